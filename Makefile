@@ -5,17 +5,16 @@ SHELL := bash
 .DEFAULT_GOAL := build
 
 # Set once, for every go command below: two sets of flags would compile everything twice.
-# The race detector needs cgo; the binary is built with it too, so that both share what they can.
-export GOFLAGS ?= -buildvcs=false
-export CGO_ENABLED ?= 1
+# With -trimpath, all checkouts share Go's build cache. For a debugger, run go build yourself.
+export GOFLAGS ?= -buildvcs=false -trimpath -gcflags=all=-dwarf=false -ldflags=-w
+export CGO_ENABLED ?= 0
 # The program that the tests run: what make build has built.
 export CHANCERY_BIN ?= $(CURDIR)/bin/chancery
 
 ENVOY := $(or $(CHANCERY_ENVOY),$(CURDIR)/.cache/envoy/1.40.0/envoy)
 TOOL  := go tool -modfile=tools/go.mod
-RELEASE := cd tools/release && GOFLAGS=-buildvcs=false CGO_ENABLED=0
-# The nested module is always built with the flags of tools/kubernetes.sh.
-NESTED := cd tools/kubernetes && GOFLAGS=-buildvcs=false CGO_ENABLED=0
+RELEASE := cd tools/release &&
+NESTED := cd tools/kubernetes &&
 
 FUZZTIME     ?= 20s
 BENCH        ?= .
@@ -44,7 +43,7 @@ test-kubernetes: build envoy nats kubernetes helm ## the tests on real API serve
 
 .PHONY: race
 race: envoy nats ## the tests of packages with goroutines, under the race detector
-	tools/test.sh race
+	CGO_ENABLED=1 tools/test.sh race
 
 .PHONY: check
 check: static test test-kubernetes race fuzz sim ## everything, the race detector and fresh seeds of the simulator included

@@ -11,7 +11,7 @@ binary=$root/.cache/helm/$version/helm
 if [[ ! -x $binary ]]; then
 	mkdir -p "$(dirname "$binary")"
 	# A rename, so that two runs at once, or a kill, never leave half a binary.
-	GOFLAGS=-buildvcs=false CGO_ENABLED=0 go build -o "$binary.$$" helm.sh/helm/v4/cmd/helm
+	go build -o "$binary.$$" helm.sh/helm/v4/cmd/helm
 	mv "$binary.$$" "$binary"
 fi
 echo "$binary"

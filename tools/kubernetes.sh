@@ -17,8 +17,6 @@ if [[ -n ${CHANCERY_KUBERNETES:-} ]]; then
 	exit 0
 fi
 
-# One set of flags for all of it, whatever the caller's are: two would compile everything twice.
-export GOFLAGS=-buildvcs=false CGO_ENABLED=0
 cd "$source"
 id=$({
 	go env GOVERSION GOOS GOARCH
