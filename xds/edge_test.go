@@ -662,3 +662,25 @@ func TestProveFails(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+// TestProbesAreHealthChecks: Envoy does not count a probe's response, and is proven while it drains
+// and fails health checks.
+func TestProbesAreHealthChecks(t *testing.T) {
+	f := serve(t, cache.Options{})
+	p := startEnvoy(t, f.socket)
+	s := newWorld(t, p.port).snapshot()
+	g := f.Offer(target(1, s), s)
+	f.acked(t, 1)
+	for counted, health := range []string{"ok", "fail"} {
+		if _, err := p.admin.Post(t.Context(), "/healthcheck/"+health); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := (&xds.Prober{Limit: patience}).Prove(t.Context(), "envoy", g); err != nil {
+			t.Fatalf("health %s: %v", health, err)
+		}
+		const name = "http.test.downstream_rq_2xx"
+		if stats, err := p.admin.Stats(t.Context(), name); err != nil || min(stats[name], 1) != uint64(counted) {
+			t.Errorf("health %s: %v, %v; want %d", health, stats, err, counted)
+		}
+	}
+}

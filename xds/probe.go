@@ -80,6 +80,9 @@ const (
 // errHungUp means that a connection ended before a certificate was presented.
 var errHungUp = errors.New("it hung up")
 
+// errDraining means that an Envoy fails health checks, and so probes, because it is about to stop.
+var errDraining = errors.New("it is draining")
+
 // ErrUnreachable means that a node cannot be reached from here.
 var ErrUnreachable = errors.New("cannot be asked from here")
 
@@ -284,6 +287,8 @@ type question struct {
 	certificates []ledger.Digest
 	// sentinel is what the table's sentinel is to answer, "" if it is not asked.
 	sentinel string
+	// unmarked asks the sentinel as any client would, without envoy.ProbeHeader.
+	unmarked bool
 }
 
 // askUntil asks until the answer is right. Its error is that of the last try that
@@ -298,6 +303,7 @@ func (q question) askUntil(ctx context.Context, host string) error {
 		if err == nil {
 			return nil
 		}
+		q.unmarked = q.unmarked || errors.Is(err, errDraining)
 		// A TCP chain without a host to connect to hangs up at once. That is its team's
 		// concern, and nobody else's rollout waits for it.
 		if hungUp++; !errors.Is(err, errHungUp) {
@@ -376,7 +382,7 @@ func (q question) ask(ctx context.Context, host string) error {
 		}
 		return askSettings(conn)
 	}
-	got, err := askSentinel(conn, q.Table)
+	got, err := q.askSentinel(conn)
 	if err == nil && got != q.sentinel {
 		return fmt.Errorf("it answers for another version (%.12s, want %.12s)", got, q.sentinel)
 	}
@@ -391,8 +397,12 @@ var allCiphers = func() (ids []uint16) {
 }()
 
 // askSentinel returns what the sentinel of a route table answers.
-func askSentinel(conn net.Conn, table string) (string, error) {
-	if _, err := io.WriteString(conn, "GET / HTTP/1.1\r\nHost: "+envoy.SentinelHost(table)+"\r\nConnection: close\r\n\r\n"); err != nil {
+func (q question) askSentinel(conn net.Conn) (string, error) {
+	request := "GET / HTTP/1.1\r\nHost: " + envoy.SentinelHost(q.Table) + "\r\nConnection: close\r\n"
+	if !q.unmarked {
+		request += envoy.ProbeHeader + ": 1\r\n"
+	}
+	if _, err := io.WriteString(conn, request+"\r\n"); err != nil {
 		return "", err
 	}
 	resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
@@ -403,6 +413,9 @@ func askSentinel(conn net.Conn, table string) (string, error) {
 	b, err := io.ReadAll(io.LimitReader(resp.Body, 4096))
 	if err != nil {
 		return "", err
+	}
+	if resp.StatusCode == http.StatusServiceUnavailable && resp.Header.Get("x-envoy-immediate-health-check-fail") != "" {
+		return "", errDraining
 	}
 	if resp.StatusCode != http.StatusOK {
 		return "", fmt.Errorf("the sentinel answers with status %d", resp.StatusCode)

@@ -172,13 +172,16 @@ func (e *Edge) greet(ctx context.Context, node string, g *cache.Generation, q qu
 	}
 }
 
-// greeting returns the n-th question of a generation, in turn.
+// greeting returns the n-th question of a generation, in turn. TCP chains are left out if there
+// are others, because each connection to them reaches a user's backend.
 func greeting(g *cache.Generation, n int) (question, bool) {
 	fronts := g.Fronts()
-	for i := range fronts {
-		f := fronts[(n+i)%len(fronts)]
-		if reachable(f) && (certified(g, f) || !f.TLS && f.Table != "") {
-			return question{Front: f, certificates: certificatesOf(g, f)}, true
+	for _, tcp := range []bool{false, true} {
+		for i := range fronts {
+			f := fronts[(n+i)%len(fronts)]
+			if tcp == (f.Table == "") && reachable(f) && (certified(g, f) || !f.TLS && !tcp) {
+				return question{Front: f, certificates: certificatesOf(g, f)}, true
+			}
 		}
 	}
 	return question{}, false

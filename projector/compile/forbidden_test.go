@@ -72,6 +72,9 @@ var standard = []string{"/dev/stdout", "/dev/stderr", "/dev/fd/1", "/dev/fd/2", 
 func (s *search) message(m protoreflect.Message, in text) {
 	switch v := m.Interface().(type) {
 	case *anypb.Any:
+		if v.TypeUrl == "" {
+			break // it only enables a filter
+		}
 		inner, err := v.UnmarshalNew()
 		if err != nil {
 			s.say("%v", err)

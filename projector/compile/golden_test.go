@@ -228,6 +228,9 @@ func httpParts(t *testing.T, c *listenerv3.FilterChain) string {
 		}
 	}
 	for _, f := range m.HttpFilters {
+		if f.Disabled {
+			continue // for probes, in every chain
+		}
 		if strings.HasSuffix(f.Name, "custom_response") {
 			out += " replies[" + statuses(t, f.GetTypedConfig()) + "]"
 		}

@@ -2,6 +2,7 @@ package envoy
 
 import (
 	"fmt"
+	"net/netip"
 	"reflect"
 	"strings"
 	"unicode"
@@ -35,8 +36,8 @@ var underscores = map[string]corev3.HttpProtocolOptions_HeadersWithUnderscoresAc
 	"drop":   corev3.HttpProtocolOptions_DROP_HEADER,
 }
 
-// connectionManager writes the network filter that terminates HTTP.
-func connectionManager(h *ir.HTTP) (*hcmv3.HttpConnectionManager, error) {
+// connectionManager writes the network filter that terminates HTTP, for a listener on an address.
+func connectionManager(h *ir.HTTP, bound netip.Addr) (*hcmv3.HttpConnectionManager, error) {
 	m := &hcmv3.HttpConnectionManager{
 		StatPrefix:                h.StatsPrefix,
 		ServerName:                h.ServerName,
@@ -81,6 +82,7 @@ func connectionManager(h *ir.HTTP) (*hcmv3.HttpConnectionManager, error) {
 	if m.AccessLog, err = accessLogs(h.AccessLogs); err != nil {
 		return nil, err
 	}
+	hideProbes(m, bound)
 	if m.Tracing, err = tracing(h.Tracing); err != nil {
 		return nil, fmt.Errorf("tracing: %w", err)
 	}
@@ -98,14 +100,15 @@ func connectionManager(h *ir.HTTP) (*hcmv3.HttpConnectionManager, error) {
 // written as serves the next: with a chain for each of ten thousand TLS hosts
 // that is most of a listener.
 type managers struct {
-	last   ir.HTTP // without its route table
-	common []byte  // what it was written as; nil before the first
-	next   ir.HTTP // a place for what is compared with the last
+	bound  netip.Addr // of the listener
+	last   ir.HTTP    // without its route table
+	common []byte     // what it was written as; nil before the first
+	next   ir.HTTP    // a place for what is compared with the last
 }
 
 func (s *managers) pack(h *ir.HTTP) (*anypb.Any, error) {
 	if h.Shards != 0 {
-		m, err := connectionManager(h)
+		m, err := connectionManager(h, s.bound)
 		if err != nil {
 			return nil, err
 		}
@@ -114,7 +117,7 @@ func (s *managers) pack(h *ir.HTTP) (*anypb.Any, error) {
 	s.next = *h
 	s.next.Routes = ""
 	if s.common == nil || !reflect.DeepEqual(&s.last, &s.next) {
-		m, err := connectionManager(&s.next)
+		m, err := connectionManager(&s.next, s.bound)
 		if err != nil {
 			return nil, err
 		}

@@ -27,7 +27,8 @@ func Listener(l ir.Listener) (projector.Resource, error) {
 }
 
 func listener(l ir.Listener) (*listenerv3.Listener, error) {
-	if _, err := netip.ParseAddr(l.Address); err != nil {
+	bound, err := netip.ParseAddr(l.Address)
+	if err != nil {
 		return nil, fmt.Errorf("address %q is not an IP address", l.Address)
 	}
 	m := &listenerv3.Listener{
@@ -44,11 +45,10 @@ func listener(l ir.Listener) (*listenerv3.Listener, error) {
 	} else if err := listenerFilters(m, l); err != nil {
 		return nil, err
 	}
-	var err error
 	if m.AccessLog, err = accessLogs(l.AccessLogs); err != nil {
 		return nil, err
 	}
-	managers := &managers{}
+	managers := &managers{bound: bound}
 	for _, c := range l.Chains {
 		chains, err := filterChains(l, c, managers)
 		if err != nil {

@@ -73,7 +73,7 @@ func start(t *testing.T, listeners int, bootstrap func(envoy.Admin) []byte) *pro
 func launch(t *testing.T, bootstrap string) {
 	t.Helper()
 	id := int(int64(os.Getpid()%100_000)*100 + baseID.Add(1))
-	cmd := exec.Command(testbed.Envoy(t), "-c", bootstrap, "--base-id", strconv.Itoa(id), "--log-level", "error", "--concurrency", "1", "--drain-time-s", "1")
+	cmd := exec.Command(testbed.Envoy(t), "-c", bootstrap, "--base-id", strconv.Itoa(id), "--log-level", "error", "--concurrency", "1", "--drain-time-s", "1", "--file-flush-interval-msec", "50")
 	output, err := cmd.StderrPipe()
 	if err != nil {
 		t.Fatal(err)

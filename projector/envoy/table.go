@@ -215,13 +215,10 @@ func (s *Sentinel) append(b []byte, table string, hash []byte) []byte {
 }
 
 func sentinelMessage(domain, body string, past []string) *routev3.VirtualHost {
-	off := &anypb.Any{
-		TypeUrl: typePrefix + string((&routev3.FilterConfig{}).ProtoReflect().Descriptor().FullName()),
-		Value:   must(marshal(&routev3.FilterConfig{Disabled: true})),
-	}
-	skips := map[string]*anypb.Any{}
+	on, off := packOwn(&routev3.FilterConfig{Config: &anypb.Any{}}), packOwn(&routev3.FilterConfig{Disabled: true})
+	filters := map[string]*anypb.Any{peerFilter: on, probeFilter: on}
 	for _, name := range past {
-		skips[name] = off
+		filters[name] = off
 	}
 	return &routev3.VirtualHost{
 		Name:    SentinelName,
@@ -230,7 +227,7 @@ func sentinelMessage(domain, body string, past []string) *routev3.VirtualHost {
 			Name:                 SentinelName,
 			Match:                &routev3.RouteMatch{PathSpecifier: &routev3.RouteMatch_Prefix{Prefix: "/"}},
 			Action:               &routev3.Route_DirectResponse{DirectResponse: &routev3.DirectResponseAction{Status: 200, Body: inline(body)}},
-			TypedPerFilterConfig: skips,
+			TypedPerFilterConfig: filters,
 		}},
 	}
 }

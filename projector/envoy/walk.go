@@ -56,6 +56,9 @@ func walk(m proto.Message, visit func(proto.Message) (bool, error)) (bool, error
 }
 
 func walkAny(a *anypb.Any, visit func(proto.Message) (bool, error)) (bool, error) {
+	if a.TypeUrl == "" && len(a.Value) == 0 {
+		return false, nil // a route enables a filter this way
+	}
 	inner, err := a.UnmarshalNew()
 	if err != nil {
 		return false, fmt.Errorf("damaged extension %s: %w", a.TypeUrl, err)

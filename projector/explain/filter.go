@@ -23,7 +23,7 @@ import (
 func (x *explainer) filters(l *listenerv3.Listener, v *routev3.VirtualHost, r *routev3.Route) error {
 	for _, f := range x.hcm.HttpFilters {
 		config := f.GetTypedConfig()
-		if config.MessageIs(&routerv3.Router{}) {
+		if config.MessageIs(&routerv3.Router{}) || f.Disabled { // only sentinels enable filters
 			continue
 		}
 		one := Filter{Name: f.Name[strings.LastIndexByte(f.Name, '.')+1:], On: true}
