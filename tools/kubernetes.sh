@@ -33,7 +33,9 @@ if [[ ! -e $cache/$id/complete ]]; then
 	for name in kubeparts testbed echo kubectl; do
 		[[ ! -e $cache/current/$name ]] || cp "$cache/current/$name" "$work/"
 	done
-	go build -ldflags='-s -w' -o "$work/" ./cmd/... k8s.io/kubernetes/cmd/kubectl >&2
+	# Charts and clients ask the API server for its version.
+	version=k8s.io/component-base/version.gitVersion=$(go list -m -f '{{.Version}}' k8s.io/kubernetes)
+	go build -ldflags="-s -w -X $version" -o "$work/" ./cmd/... k8s.io/kubernetes/cmd/kubectl >&2
 	cp images.yaml "$work/"
 	mkdir "$work/envtest"
 	ln -s ../kubeparts "$work/envtest/etcd"

@@ -1,6 +1,11 @@
 # Which local program stands for which image. ${BIN} is the folder of binaries; any other ${NAME} comes from the
 # environment. The first match wins; patterns see the image name without registry host, tag and digest.
 images:
+  # The build that tests of upgrades start from.
+  - match: chancery-testbed/previous
+    entrypoint: ["${CHANCERY_PREVIOUS}"]
+    commands:
+      chancery: ["${CHANCERY_PREVIOUS}"]
   - match: chancery
     entrypoint: ["${CHANCERY_BIN}"]
     commands:

@@ -1,7 +1,6 @@
 package chart_test
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -13,9 +12,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	appsv1 "k8s.io/api/apps/v1"
-	corev1 "k8s.io/api/core/v1"
 
 	"github.com/chancery-dev/chancery/internal/e2e/load"
 	"github.com/chancery-dev/chancery/internal/testbed"
@@ -45,7 +41,6 @@ func TestChart(t *testing.T) {
 
 	begin := time.Now()
 	notes := run(helm, "install", "chancery", chart, "--namespace", "chancery")
-	cluster.Apply(t, hub(t, run(testbed.Kubectl(t), "get", "statefulset", "chancery-hub", "--namespace", "chancery", "-o", "json")))
 	mapping := regexp.MustCompile(`(?s)<<'EOF'\n(.*?)\n *EOF`).FindStringSubmatch(notes)
 	if mapping == nil {
 		t.Fatalf("the notes have no object to apply:\n%s", notes)
@@ -150,25 +145,6 @@ func checkMetrics(t *testing.T, cluster *testbed.Cluster, root string) error {
 		}
 	}
 	return nil
-}
-
-// hub returns the pod that the controller of StatefulSets, which the lab has not, would create.
-func hub(t *testing.T, text string) string {
-	t.Helper()
-	var set appsv1.StatefulSet
-	if err := json.Unmarshal([]byte(text), &set); err != nil {
-		t.Fatal(err)
-	}
-	pod := corev1.Pod{TypeMeta: set.TypeMeta, ObjectMeta: set.Spec.Template.ObjectMeta, Spec: set.Spec.Template.Spec}
-	pod.APIVersion, pod.Kind, pod.Name, pod.Namespace = "v1", "Pod", set.Name+"-0", set.Namespace
-	for _, claim := range set.Spec.VolumeClaimTemplates {
-		pod.Spec.Volumes = append(pod.Spec.Volumes, corev1.Volume{Name: claim.Name, VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}}})
-	}
-	b, err := json.Marshal(pod)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(b)
 }
 
 func until(t testing.TB, what string, check func() error) {

@@ -36,8 +36,6 @@ func newSite(t *testing.T, cluster *testbed.Cluster) *site {
 	chart := filepath.Join(s.dir, "charts", "chancery")
 	s.run("mkdir", "-p", filepath.Dir(chart))
 	s.run("cp", "-rL", filepath.Join(root, "charts", "chancery"), chart)
-	// The lab's API server does not know its own version.
-	s.run("sed", "-i", "/^kubeVersion:/d", filepath.Join(chart, "Chart.yaml"), filepath.Join(chart, "charts", "chancery-crds", "Chart.yaml"))
 	cluster.Apply(t, `apiVersion: v1
 kind: Namespace
 metadata: {name: chancery, labels: {pod-security.kubernetes.io/enforce: restricted}}
@@ -78,9 +76,9 @@ func (s *site) uninstall() {
 	s.run(s.helm, "uninstall", "chancery", "--namespace", "chancery")
 	kubectl("delete", "secret", "--selector", "app.kubernetes.io/managed-by=chancery")
 	kubectl("delete", "lease", "chancery-collector")
-	kubectl("delete", "pod", "chancery-hub-0")
+	kubectl("delete", "pvc", "--selector", "app.kubernetes.io/instance=chancery")
 	until(s, "nothing is left", func() error {
-		left := kubectl("get", "all,secrets,configmaps,leases,roles,rolebindings,networkpolicies,poddisruptionbudgets", "-o", "name")
+		left := kubectl("get", "all,pvc,secrets,configmaps,leases,roles,rolebindings,networkpolicies,poddisruptionbudgets", "-o", "name")
 		if left != "configmap/kube-root-ca.crt\n" {
 			return errors.New(left)
 		}
@@ -109,7 +107,7 @@ spec: {hostname: west.example.com, requestPolicy: {insecure: {action: Route}}}
 	home.run(home.helm, "install", "chancery", "charts/chancery", "--namespace", "chancery", "--set", "hub.service.type=LoadBalancer")
 	address := home.LoadBalancerIP(t, "chancery", "chancery-hub")
 	home.run(home.helm, "upgrade", "chancery", "charts/chancery", "--namespace", "chancery", "--set", "hub.service.type=LoadBalancer", "--set", "hub.url=https://"+address+":7443")
-	home.Apply(t, hub(t, home.run(testbed.Kubectl(t), "get", "statefulset", "chancery-hub", "--namespace", "chancery", "-o", "json")))
+	home.run(testbed.Kubectl(t), "rollout", "status", "statefulset", "chancery-hub", "--namespace", "chancery", "--timeout", Patience.String())
 	client := filepath.Join(home.dir, "client.yaml")
 	until(t, "there is an operator", func() error {
 		out, err := exec.Command(testbed.Kubectl(t), "--kubeconfig", home.Kubeconfig, "get", "secret", "chancery-operator", "--namespace", "chancery", "-o", `go-template={{index .data "client.yaml" | base64decode}}`).Output()

@@ -80,9 +80,7 @@ func newReader(t *testing.T) *reader {
 	for _, name := range []string{".cache", "examples"} {
 		must(t, os.Symlink(filepath.Join(r.root, name), filepath.Join(checkout, name)))
 	}
-	// The lab's API server does not know its own version.
 	must(t, exec.Command("cp", "-rL", filepath.Join(r.root, "charts"), checkout).Run())
-	must(t, exec.Command("sh", "-c", "sed -i /^kubeVersion:/d $(find '"+checkout+"/charts' -name Chart.yaml)").Run())
 	helm, err := exec.Command(filepath.Join(r.root, "tools", "helm.sh")).Output()
 	must(t, err)
 	home := t.TempDir()

@@ -34,6 +34,8 @@ import (
 	"k8s.io/kubernetes/pkg/controller/namespace"
 	"k8s.io/kubernetes/pkg/controller/replicaset"
 	"k8s.io/kubernetes/pkg/controller/serviceaccount"
+	"k8s.io/kubernetes/pkg/controller/statefulset"
+	"k8s.io/kubernetes/pkg/controller/volume/pvcprotection"
 )
 
 // runControllers runs the upstream controllers that workloads and services
@@ -93,6 +95,17 @@ func runControllers(args []string) error {
 		shared.Apps().V1().ReplicaSets(), shared.Core().V1().Pods(),
 		client("replicaset-controller"), replicaset.BurstReplicas)
 	add(replicaSets.Run)
+
+	add(statefulset.NewStatefulSetController(ctx,
+		shared.Core().V1().Pods(), shared.Apps().V1().StatefulSets(), shared.Core().V1().PersistentVolumeClaims(),
+		shared.Apps().V1().ControllerRevisions(), client("statefulset-controller")).Run)
+
+	claims, err := pvcprotection.NewPVCProtectionController(klog.FromContext(ctx),
+		shared.Core().V1().PersistentVolumeClaims(), shared.Core().V1().Pods(), client("pvc-protection-controller"))
+	if err != nil {
+		return fmt.Errorf("protection of claims: %w", err)
+	}
+	add(claims.Run)
 
 	daemonSets, err := daemon.NewDaemonSetsController(ctx,
 		shared.Apps().V1().DaemonSets(), shared.Apps().V1().ControllerRevisions(),

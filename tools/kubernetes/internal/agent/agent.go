@@ -60,6 +60,9 @@ func Run(ctx context.Context, cfg Config) error {
 	if err := a.registerNode(ctx); err != nil {
 		return fmt.Errorf("node: %w", err)
 	}
+	if err := a.registerStorage(ctx); err != nil {
+		return fmt.Errorf("storage class: %w", err)
+	}
 	go a.watch(ctx)
 
 	server := &http.Server{Addr: cfg.Plan.Node() + ":10250", Handler: a.kubelet()}

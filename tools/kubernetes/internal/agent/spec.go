@@ -47,6 +47,12 @@ func (w *podWorker) containerSpec(ctx context.Context, c *corev1.Container) (*Co
 			w.agent.cfg.Plan.DNS(), w.pod.Namespace),
 		Binds: image.Binds,
 	}
+	if s := w.pod.Spec.SecurityContext; s != nil && s.RunAsUser != nil && s.RunAsGroup != nil && hasUsers() {
+		spec.User, spec.Group = int(*s.RunAsUser), int(*s.RunAsGroup)
+	}
+	if s := c.SecurityContext; s != nil {
+		spec.ReadOnly = optional(s.ReadOnlyRootFilesystem)
+	}
 	if filepath.IsAbs(argv[0]) && !underSystem(argv[0]) {
 		// Shown at a path of its own, which no volume can hide.
 		inside := "/.testbed/" + filepath.Base(argv[0])
@@ -251,7 +257,13 @@ func (w *podWorker) writeVolumes(ctx context.Context) error {
 			continue
 		}
 		dir := w.volumePath(v.Name)
-		if err := os.MkdirAll(dir, 0o777); err != nil {
+		if v.PersistentVolumeClaim != nil {
+			if err := w.attach(ctx, v.PersistentVolumeClaim.ClaimName, dir); err != nil {
+				return fmt.Errorf("volume %s: %w", v.Name, err)
+			}
+			continue
+		}
+		if err := w.makeVolume(dir); err != nil {
 			return err
 		}
 		files := map[string][]byte{}

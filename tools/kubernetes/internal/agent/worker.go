@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -234,22 +233,11 @@ func (w *podWorker) runOnce(ctx context.Context, c *corev1.Container) (int, erro
 	}
 	defer logFile.Close()
 
-	raw, err := json.Marshal(spec)
+	cmd, err := w.command(spec)
 	if err != nil {
 		return -1, err
 	}
-	cmd := exec.Command("/proc/self/exe", "_container")
-	cmd.Stdin = bytes.NewReader(raw)
 	cmd.Stdout, cmd.Stderr = logFile, logFile
-	cmd.Env = []string{}
-	cmd.WaitDelay = time.Second
-	cmd.SysProcAttr = &syscall.SysProcAttr{
-		Setpgid: true, Cloneflags: syscall.CLONE_NEWNS | syscall.CLONE_NEWUTS,
-	}
-	if w.net != nil {
-		cmd.ExtraFiles = []*os.File{w.net.NS}
-		cmd.Env = []string{"TESTBED_POD_NETNS=3"}
-	}
 	if err := startLasting(cmd); err != nil {
 		return -1, err
 	}
@@ -303,6 +291,25 @@ func (w *podWorker) runOnce(ctx context.Context, c *corev1.Container) (int, erro
 		return code, fmt.Errorf("exit: %w", err)
 	}
 	return 0, nil
+}
+
+// command returns the process that becomes a container of the pod.
+func (w *podWorker) command(spec *ContainerSpec) (*exec.Cmd, error) {
+	raw, err := json.Marshal(spec)
+	if err != nil {
+		return nil, err
+	}
+	cmd := exec.Command("/proc/self/exe", "_container")
+	cmd.Env = []string{"TESTBED_CONTAINER=" + string(raw)}
+	cmd.WaitDelay = time.Second
+	cmd.SysProcAttr = &syscall.SysProcAttr{
+		Setpgid: true, Cloneflags: syscall.CLONE_NEWNS | syscall.CLONE_NEWUTS,
+	}
+	if w.net != nil {
+		cmd.ExtraFiles = []*os.File{w.net.NS}
+		cmd.Env = append(cmd.Env, "TESTBED_POD_NETNS=3")
+	}
+	return cmd, nil
 }
 
 // terminate ends the process group that belongs to one container, after its preStop hook.
