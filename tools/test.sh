@@ -10,6 +10,9 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
+# What a new seed finds is seldom the fault of the change that is tested. make flaky and make soak draw new ones.
+export CHANCERY_SEED=${CHANCERY_SEED-1}
+
 packages() { # of the Go files in which git grep finds something
 	git grep -l --untracked -E "$@" | xargs -n1 dirname | sort -u | sed 's|^|./|'
 }

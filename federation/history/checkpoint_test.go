@@ -11,6 +11,7 @@ import (
 
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/history"
+	"github.com/chancery-dev/chancery/internal/testbed"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/ledgertest"
 )
@@ -57,8 +58,7 @@ func checkpoints(t *testing.T, w *world, every int) (all []*history.Checkpoint) 
 // TestACheckpointChangesNothing: a moment that is rebuilt from a checkpoint is
 // the one that is rebuilt from the beginning, down to unexported fields.
 func TestACheckpointChangesNothing(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testbed.Seed(t)
 	random := rand.New(rand.NewPCG(seed, 1))
 	w := newTestWorld(t)
 	for i := range 60 {

@@ -16,6 +16,7 @@ import (
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/history"
 	"github.com/chancery-dev/chancery/federation/hub"
+	"github.com/chancery-dev/chancery/internal/testbed"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 )
@@ -133,8 +134,7 @@ func TestReplayOfMany(t *testing.T) {
 	case testing.Short():
 		many = 50
 	}
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testbed.Seed(t)
 	random := rand.New(rand.NewPCG(seed, 1))
 	w := newTestWorld(t)
 	for i, n := 0, w.revisions(); n < uint64(many); i++ {

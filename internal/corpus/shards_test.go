@@ -81,8 +81,7 @@ func TestShardsAnswerAsOneTable(t *testing.T) {
 	if os.Getenv("CHANCERY_SOAK") != "" {
 		batches = 100
 	}
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testbed.Seed(t)
 	for batch := range batches {
 		compareShards(t, rand.New(rand.NewPCG(seed, uint64(batch))))
 	}

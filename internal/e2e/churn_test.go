@@ -7,12 +7,12 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"os"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/chancery-dev/chancery/internal/e2e/load"
+	"github.com/chancery-dev/chancery/internal/testbed"
 )
 
 // slots is how many Mappings a churn changes.
@@ -31,24 +31,10 @@ type churn struct {
 	counter Route
 }
 
-// SeedVariable is the environment variable that repeats a printed seed.
-const SeedVariable = "CHANCERY_E2E_SEED"
-
-func newSeed(t *testing.T) uint64 {
-	t.Helper()
-	if text := os.Getenv(SeedVariable); text != "" {
-		seed, err := strconv.ParseUint(text, 10, 64)
-		must(t, err)
-		return seed
-	}
-	return uint64(time.Now().UnixNano())
-}
-
 // newChurn returns a churn over the cluster east, which does not run yet.
-func newChurn(t *testing.T, seed uint64) *churn {
+func newChurn(t *testing.T) *churn {
 	t.Helper()
-	t.Logf("seed %d", seed)
-	c := &churn{System: newSystem(t, "east"), rng: rand.New(rand.NewPCG(seed, 0))}
+	c := &churn{System: newSystem(t, "east"), rng: rand.New(rand.NewPCG(testbed.Seed(t), 0))}
 	c.steady = []Route{
 		{Name: "steady", Host: "steady.example.com", Path: "/", Expect: []string{"steady"}},
 		{Name: "neighbour", Host: "churn.example.com", Path: "/steady/", Expect: []string{"steady"}},
@@ -194,7 +180,7 @@ func neverBack(t *testing.T, asked *load.Load, r Route) map[int]bool {
 
 func TestMixedChanges(t *testing.T) {
 	t.Parallel()
-	c := newChurn(t, newSeed(t))
+	c := newChurn(t)
 	c.begin()
 	load := c.StartLoad(50, 2, c.steady...)
 	count := c.StartLoad(100, 1, c.counter)

@@ -100,7 +100,7 @@ func (s *System) edgeGeneration() uint64 {
 
 func TestKillUnderLoad(t *testing.T) {
 	t.Parallel()
-	c := newChurn(t, newSeed(t))
+	c := newChurn(t)
 	c.begin()
 	pid := c.EnvoyPID()
 	load := c.StartLoad(50, 2, c.steady...)

@@ -13,6 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"golang.org/x/mod/sumdb/tlog"
 
+	"github.com/chancery-dev/chancery/internal/testbed"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/boltstore"
 	"github.com/chancery-dev/chancery/ledger/ledgertest"
@@ -194,8 +195,7 @@ func TestAt(t *testing.T) {
 // collectors say, after the newest records were taken out, and in a compacted
 // ledger.
 func TestAtWithClocks(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testbed.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
 	s := fresh(t)
 	stream, h := &ledgertest.Stream{Incarnation: "one"}, ledgertest.NewHub()

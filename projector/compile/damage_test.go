@@ -12,7 +12,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	"google.golang.org/protobuf/proto"
@@ -26,9 +25,6 @@ import (
 	"github.com/chancery-dev/chancery/projector/readers"
 	"github.com/chancery-dev/chancery/xds/validate"
 )
-
-// damageSeed is the environment variable that names the seed of a run to see again.
-const damageSeed = "CHANCERY_DAMAGE_SEED"
 
 // counted returns how often something is done: in CI, or in `make soak`.
 func counted(ci, soak int) int {
@@ -643,15 +639,7 @@ func (w *ward) wounds(r *rand.Rand, count int, each func(wound)) {
 
 func seed(t testing.TB) *rand.Rand {
 	t.Helper()
-	n := uint64(time.Now().UnixNano())
-	if s := os.Getenv(damageSeed); s != "" {
-		var err error
-		if n, err = strconv.ParseUint(s, 10, 64); err != nil {
-			t.Fatal(err)
-		}
-	}
-	t.Logf("%s=%d shows this run again", damageSeed, n)
-	return rand.New(rand.NewPCG(n, 0))
+	return rand.New(rand.NewPCG(testbed.Seed(t), 0))
 }
 
 // TestDamage damages every field of every kind, one object at a time, in a

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chancery-dev/chancery/internal/testbed"
 	"github.com/chancery-dev/chancery/projector/envoy"
 	"github.com/chancery-dev/chancery/projector/ir"
 )
@@ -59,8 +60,7 @@ func TestEnvoyComputesTheShard(t *testing.T) {
 		names = 100_000
 	}
 	p := sharded(t, config{Listeners: []ir.Listener{shardedListener(128), shardedListener(8)}})
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testbed.Seed(t)
 	random := rand.New(rand.NewPCG(seed, 0))
 	for shards := range map[int]bool{128: true, 8: true} {
 		conn, err := net.Dial("tcp", fmt.Sprintf("127.0.0.1:%d", p.ports[fmt.Sprintf("tcp-%d", shards)]))

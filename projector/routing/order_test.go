@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/chancery-dev/chancery/internal/testbed"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/routing"
@@ -107,7 +108,7 @@ func TestNobodyIsServedLess(t *testing.T) {
 			}
 		}
 	}
-	seed := rand.Uint64()
+	seed := testbed.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	pick := func(list []string) string { return list[rng.IntN(len(list))] }
 	for range 20_000 {
@@ -269,7 +270,7 @@ func naive(routes []routing.Route) []int {
 
 // TestOrderIsTheNaiveOne compares the order with the naive one, with many routes of few paths, hosts and tenants.
 func TestOrderIsTheNaiveOne(t *testing.T) {
-	seed := rand.Uint64()
+	seed := testbed.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	pick := func(list ...string) string { return list[rng.IntN(len(list))] }
 	for range 3000 {
