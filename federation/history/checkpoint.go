@@ -48,7 +48,7 @@ func (f *savedFold) blocks() []*[]byte {
 }
 
 // checkpointMagic opens a checkpoint; its number is the format's.
-const checkpointMagic = "chancery checkpoint 2\n"
+const checkpointMagic = "chancery checkpoint 1\n"
 
 // maxCheckpointBytes bounds what a checkpoint is decompressed to.
 const maxCheckpointBytes = 4 << 30

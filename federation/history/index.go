@@ -373,7 +373,7 @@ func placeOf(raw []byte) (p place) {
 }
 
 // indexMagic opens a saved index; its number is the format's.
-const indexMagic = "chancery index 2\n"
+const indexMagic = "chancery index 1\n"
 
 // maxIndexBytes bounds what a saved index is decompressed to.
 const maxIndexBytes = 4 << 30
