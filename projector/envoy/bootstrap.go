@@ -177,7 +177,7 @@ func BootstrapADS(o ADSOptions) ([]byte, error) {
 		ApiType:                   corev3.ApiConfigSource_DELTA_GRPC,
 		TransportApiVersion:       corev3.ApiVersion_V3,
 		SetNodeOnFirstMessageOnly: true,
-		GrpcServices:              []*corev3.GrpcService{edgeService()},
+		GrpcServices:              []*corev3.GrpcService{edgeService(o)},
 	}
 	if o.MinimumClusters > 0 {
 		v, err := extension("envoy.config.validators.minimum_clusters_validator", &minimumclustersv3.MinimumClustersValidator{MinClustersNum: o.MinimumClusters})
@@ -256,16 +256,22 @@ func xdsCluster(o ADSOptions) (*clusterv3.Cluster, error) {
 }
 
 // How long an Envoy waits before it connects to an edge again. Its own default
-// of up to 30 s would hold back what changes after an edge's restart.
+// of up to 30 s would hold back what changes after an edge's restart. An attempt on a
+// Unix socket costs next to nothing, and there is no crowd of Envoys to spread out.
 const (
-	reconnectBase = 200 * time.Millisecond
-	reconnectMax  = 2 * time.Second
+	reconnectBase   = 200 * time.Millisecond
+	reconnectMax    = 2 * time.Second
+	reconnectSocket = 100 * time.Millisecond
 )
 
-func edgeService() *corev3.GrpcService {
+func edgeService(o ADSOptions) *corev3.GrpcService {
+	base, most := reconnectBase, reconnectMax
+	if o.Socket != "" {
+		base, most = reconnectSocket, reconnectSocket
+	}
 	s := grpcService(XDSUpstream, "", 0)
 	s.GetEnvoyGrpc().RetryPolicy = &corev3.RetryPolicy{RetryBackOff: &corev3.BackoffStrategy{
-		BaseInterval: durationpb.New(reconnectBase), MaxInterval: durationpb.New(reconnectMax),
+		BaseInterval: durationpb.New(base), MaxInterval: durationpb.New(most),
 	}}
 	return s
 }

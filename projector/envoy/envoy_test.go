@@ -82,8 +82,8 @@ func snapshot(tb testing.TB, c config) *projector.Snapshot {
 // credentials are made once: a chain that is its own anchor, with both kinds
 // of key, and an empty revocation list.
 var credentials = sync.OnceValue(func() (out struct {
-	envoy.Dummies
-	CRL []byte
+	ECDSA, RSA ir.Secret
+	CA, CRL    []byte
 },
 ) {
 	ec, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -96,7 +96,6 @@ var credentials = sync.OnceValue(func() (out struct {
 		IsCA: true, BasicConstraintsValid: true, SubjectKeyId: []byte{1},
 		KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign | x509.KeyUsageDigitalSignature,
 	}
-	out.Certificates = map[envoy.KeyKind]ir.Secret{}
 	encode := func(kind string, der []byte) []byte { return pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}) }
 	ecDER, err := x509.CreateCertificate(rand.Reader, template, template, &ec.PublicKey, ec)
 	check(err)
@@ -106,8 +105,8 @@ var credentials = sync.OnceValue(func() (out struct {
 	check(err)
 	rsKey, err := x509.MarshalPKCS8PrivateKey(rs)
 	check(err)
-	out.Certificates[envoy.ECDSA] = ir.Secret{Chain: encode("CERTIFICATE", ecDER), Key: encode("PRIVATE KEY", ecKey)}
-	out.Certificates[envoy.RSA] = ir.Secret{Chain: encode("CERTIFICATE", rsDER), Key: encode("PRIVATE KEY", rsKey)}
+	out.ECDSA = ir.Secret{Chain: encode("CERTIFICATE", ecDER), Key: encode("PRIVATE KEY", ecKey)}
+	out.RSA = ir.Secret{Chain: encode("CERTIFICATE", rsDER), Key: encode("PRIVATE KEY", rsKey)}
 	out.CA = encode("CERTIFICATE", ecDER)
 	parsed, err := x509.ParseCertificate(ecDER)
 	check(err)
@@ -134,7 +133,7 @@ func live(c config) (map[string]ir.Endpoints, map[string]ir.Secret) {
 		}}
 	}
 	for _, s := range c.Secrets {
-		secret := credentials().Certificates[envoy.ECDSA]
+		secret := credentials().ECDSA
 		if s.Use == ir.UseCA {
 			secret = ir.Secret{CA: credentials().CA}
 			if s.CRL != "" {
@@ -216,7 +215,7 @@ func TestEnvoyTakesTheADSBootstrap(t *testing.T) {
 		}
 		return path
 	}
-	ec := credentials().Certificates[envoy.ECDSA]
+	ec := credentials().ECDSA
 	tls := &envoy.MutualTLS{CertFile: put("cert", ec.Chain), KeyFile: put("key", ec.Key), CAFile: put("ca", credentials().CA), ServerName: "edge.example"}
 	for name, o := range map[string]envoy.ADSOptions{
 		"addresses": {
@@ -277,12 +276,10 @@ func TestEnvoyTakesWhatIsValidated(t *testing.T) {
 	}
 	secrets := map[string]ir.Secret{}
 	for _, ref := range full().Secrets {
-		for _, kind := range []envoy.KeyKind{envoy.RSA, envoy.ECDSA, ""} {
-			if _, err := envoy.DummySecret(ref, kind, credentials().Dummies); err != nil {
-				t.Error(err)
-			}
+		if _, err := envoy.DummySecret(ref, credentials().ECDSA); err != nil {
+			t.Error(err)
 		}
-		d := credentials().Certificates[envoy.ECDSA]
+		d := credentials().ECDSA
 		d.CA = credentials().CA
 		secrets[ref.Name] = d
 	}

@@ -45,7 +45,7 @@ func TestXDSCertificateIsRenewed(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	ec, rsa := credentials().Certificates[envoy.ECDSA], credentials().Certificates[envoy.RSA]
+	ec, rsa := credentials().ECDSA, credentials().RSA
 	mount("1", ec)
 	for _, name := range []string{"cert", "key", "ca"} {
 		if err := os.Symlink(filepath.Join("data", name), filepath.Join(dir, name)); err != nil {

@@ -1,8 +1,6 @@
 package envoy
 
 import (
-	"fmt"
-
 	clusterv3 "github.com/envoyproxy/go-control-plane/envoy/config/cluster/v3"
 	endpointv3 "github.com/envoyproxy/go-control-plane/envoy/config/endpoint/v3"
 	listenerv3 "github.com/envoyproxy/go-control-plane/envoy/config/listener/v3"
@@ -75,36 +73,12 @@ func unbind(l *listenerv3.Listener) error {
 	return err
 }
 
-// KeyKind is the kind of a certificate's key. Envoy requires certificates of different kinds on one
-// chain.
-type KeyKind string
-
-// The kinds of key.
-const (
-	RSA   KeyKind = "rsa"
-	ECDSA KeyKind = "ecdsa"
-)
-
-// Dummies has certificates that prove nothing, for a validator, which must not have the real keys.
-// The caller creates them.
-type Dummies struct {
-	Certificates map[KeyKind]ir.Secret // with Chain and Key
-	CA           []byte                // PEM
-}
-
-// DummySecret returns a validator's answer to a need. kind is that of the real key, for a
-// certificate; "" means ECDSA.
-func DummySecret(ref ir.SecretRef, kind KeyKind, d Dummies) (projector.Resource, error) {
+// DummySecret returns a validator's answer to a need. dummy has a Chain and Key that prove nothing,
+// because a validator must not have the real keys.
+func DummySecret(ref ir.SecretRef, dummy ir.Secret) (projector.Resource, error) {
 	if ref.Use == ir.UseCA {
-		return Secret(ir.Secret{Name: ref.Name, CA: d.CA}, ir.UseCA)
+		dummy = ir.Secret{CA: dummy.Chain}
 	}
-	if kind == "" {
-		kind = ECDSA
-	}
-	s, ok := d.Certificates[kind]
-	if !ok {
-		return projector.Resource{}, fmt.Errorf("secret %s: there is no dummy certificate with a key of kind %q", ref.Name, kind)
-	}
-	s.Name = ref.Name
-	return Secret(s, ref.Use)
+	dummy.Name = ref.Name
+	return Secret(dummy, ref.Use)
 }

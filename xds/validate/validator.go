@@ -2,11 +2,9 @@ package validate
 
 import (
 	"context"
-	"crypto"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
-	"crypto/rsa"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/json"
@@ -43,10 +41,6 @@ type Options struct {
 	Dir string
 	// Limit is the maximum duration of a validation. Zero means DefaultLimit.
 	Limit time.Duration
-	// Dummies has the certificates that replace real ones. If it is zero, New creates them.
-	Dummies envoy.Dummies
-	// KeyKind returns the kind of the real key for a need. Nil means that all are ECDSA.
-	KeyKind func(ir.SecretRef) envoy.KeyKind
 	// Log receives messages for the operator. Nil means slog.Default.
 	Log *slog.Logger
 }
@@ -78,6 +72,7 @@ type Result struct {
 // Validations run one at a time.
 type Validator struct {
 	opts    Options
+	dummy   ir.Secret // replaces all real certificates
 	cache   *cache.Cache
 	envoy   process.Envoy
 	admin   *process.Admin
@@ -108,14 +103,13 @@ func New(opts Options) (*Validator, error) {
 	if len(dir) > maxDir {
 		return nil, fmt.Errorf("validator: the path %s is too long for a socket in it; use one of at most %d bytes", dir, maxDir)
 	}
-	if opts.Dummies.Certificates == nil {
-		if opts.Dummies, err = dummies(); err != nil {
-			return nil, fmt.Errorf("validator: %w", err)
-		}
+	dummy, err := newDummy()
+	if err != nil {
+		return nil, fmt.Errorf("validator: %w", err)
 	}
 	opts.Dir = dir
 	t := &Validator{
-		opts: opts, results: make(chan projector.EnvoyResult, 64),
+		opts: opts, dummy: dummy, results: make(chan projector.EnvoyResult, 64),
 		last: projector.EmptySnapshot(), rewritten: projector.EmptySnapshot(), cold: true,
 		admin: process.NewAdmin(filepath.Join(dir, "admin.sock")),
 	}
@@ -296,11 +290,7 @@ func (t *Validator) answers(updates []projector.Update) ([]projector.Update, err
 			if ref, err = envoy.ReadSecretNeed(*u.Resource); err != nil {
 				return nil, err
 			}
-			var kind envoy.KeyKind
-			if t.opts.KeyKind != nil {
-				kind = t.opts.KeyKind(ref)
-			}
-			r, err = envoy.DummySecret(ref, kind, t.opts.Dummies)
+			r, err = envoy.DummySecret(ref, t.dummy)
 		default:
 			continue
 		}
@@ -384,38 +374,27 @@ func (t *Validator) Culprits(ctx context.Context, n int, build func(included []i
 	})
 }
 
-// dummies makes certificates that prove nothing.
-func dummies() (envoy.Dummies, error) {
-	d := envoy.Dummies{Certificates: map[envoy.KeyKind]ir.Secret{}}
+// newDummy returns a certificate that proves nothing.
+func newDummy() (ir.Secret, error) {
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "validator.invalid"}, DNSNames: []string{"validator.invalid"},
 		NotBefore: time.Unix(0, 0), NotAfter: time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC),
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign | x509.KeyUsageDigitalSignature,
 	}
-	for _, kind := range []envoy.KeyKind{envoy.RSA, envoy.ECDSA} {
-		var (
-			key crypto.Signer
-			err error
-		)
-		if kind == envoy.RSA {
-			key, err = rsa.GenerateKey(rand.Reader, 2048)
-		} else {
-			key, err = ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-		}
-		if err != nil {
-			return d, err
-		}
-		der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
-		if err != nil {
-			return d, err
-		}
-		private, err := x509.MarshalPKCS8PrivateKey(key)
-		if err != nil {
-			return d, err
-		}
-		chain := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
-		d.Certificates[kind] = ir.Secret{Chain: chain, Key: pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private})}
-		d.CA = chain
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		return ir.Secret{}, err
 	}
-	return d, nil
+	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
+	if err != nil {
+		return ir.Secret{}, err
+	}
+	private, err := x509.MarshalPKCS8PrivateKey(key)
+	if err != nil {
+		return ir.Secret{}, err
+	}
+	return ir.Secret{
+		Chain: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}),
+		Key:   pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private}),
+	}, nil
 }
