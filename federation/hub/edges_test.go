@@ -42,9 +42,7 @@ func TestAFloodOfStatuses(t *testing.T) {
 				time.Sleep(10 * time.Millisecond)
 			}
 			_ = hostile.Publish(natsstream.EdgeSubject(federation.DefaultFleet, "hostile"), encode(federation.EdgeStatus{Edge: fmt.Sprintf("hostile/%d", n), Fleet: federation.DefaultFleet}))
-			for _, subject := range []string{natsstream.AskTargetSubject(federation.DefaultFleet), natsstream.AskTargetSubject(federation.DefaultFleet) + ".hostile"} {
-				_ = hostile.PublishRequest(subject, "_INBOX.edge.hostile.x", question)
-			}
+			_ = hostile.PublishRequest(natsstream.AskTargetSubject(federation.DefaultFleet, "hostile"), "_INBOX.edge.hostile.x", question)
 		}
 	})
 	w.wait(h, "the flood", func(i hub.Inside) bool { return len(i.Edges) > 100 })
@@ -65,7 +63,7 @@ func TestAFloodOfStatuses(t *testing.T) {
 			}
 			time.Sleep(100 * time.Millisecond)
 		}
-		if honest.AskTarget(federation.DefaultFleet, encode(federation.Witness{}), federation.EdgeSilence) == nil {
+		if honest.AskTarget(ctx, federation.DefaultFleet, encode(federation.Witness{}), federation.EdgeSilence) == nil {
 			t.Fatal("an edge gets no answer beside another that asks too much")
 		}
 		t.Logf("heard and answered after %s", time.Since(begin).Round(time.Millisecond))

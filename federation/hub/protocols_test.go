@@ -248,7 +248,7 @@ func TestEdges(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m, err := edge.Request(natsstream.AskTargetSubject(federation.DefaultFleet), question, patience)
+	m, err := edge.Request(natsstream.AskTargetSubject(federation.DefaultFleet, "a"), question, patience)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -569,7 +569,7 @@ func edge(t *testing.T, hub, conn *natsstream.Conn, said chan string) {
 		return err == nil
 	})
 	until(t, "the hub answers", func() bool {
-		return string(conn.AskTarget("default", []byte("the "), time.Second)) == "the target of edge-1.east"
+		return string(conn.AskTarget(t.Context(), "default", []byte("the "), time.Second)) == "the target of edge-1.east"
 	})
 	// The answer has the hub's rights: it goes to no other subject than an edge's inbox.
 	before := answered.Load()
@@ -577,11 +577,11 @@ func edge(t *testing.T, hub, conn *natsstream.Conn, said chan string) {
 		"$KV.CHANCERY_LEASE.decision-maker", "chancery.sync.east", "chancery.to.east.control", "chancery.replica.hub-1", "chancery.target.default",
 		"$JS.API.STREAM.DELETE.CHANCERY", "$JS.API.STREAM.PURGE.CHANCERY", "_INBOX.hub.x", "_INBOX.collector.west.x", "_INBOX.edge",
 	} {
-		if err := conn.PublishRequest(natsstream.AskTargetSubject("default"), reply, nil); err != nil {
+		if err := conn.PublishRequest(natsstream.AskTargetSubject("default", "edge-1.east"), reply, nil); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if _, err := conn.Request(natsstream.AskTargetSubject("default"), nil, patience); err != nil { // the hub has seen those before it
+	if _, err := conn.Request(natsstream.AskTargetSubject("default", "edge-1.east"), nil, patience); err != nil { // the hub has seen those before it
 		t.Fatal(err)
 	}
 	if n := answered.Load() - before; n != 1 {

@@ -95,7 +95,7 @@ func (i Identity) Permissions() Permissions {
 		fleet = "*"
 	}
 	return Permissions{
-		Publish:   []string{AskTargetSubject(fleet), AskTargetSubject(fleet) + "." + token(i.Edge), EdgeSubject(fleet, i.Edge), RenewSubject},
+		Publish:   []string{AskTargetSubject(fleet, i.Edge), EdgeSubject(fleet, i.Edge), RenewSubject},
 		Subscribe: []string{i.inbox() + ".>", TargetSubject(fleet)},
 	}
 }
@@ -119,9 +119,12 @@ const RenewSubject = "chancery.renew"
 // TargetSubject returns the subject on which the hub announces the targets of a fleet.
 func TargetSubject(f ledger.FleetName) string { return "chancery.target." + string(f) }
 
-// AskTargetSubject returns the subject on which edges request the newest target of a fleet. Conn.AskTarget
-// appends the edge's name, which older edges do not.
-func AskTargetSubject(f ledger.FleetName) string { return "chancery.ask.target." + string(f) }
+const askTargetPrefix = "chancery.ask.target."
+
+// AskTargetSubject returns the subject on which an edge requests the newest target of a fleet.
+func AskTargetSubject(f ledger.FleetName, edge string) string {
+	return askTargetPrefix + string(f) + "." + token(edge)
+}
 
 // EdgeSubject returns the subject on which an edge of a fleet reports what it serves.
 func EdgeSubject(f ledger.FleetName, edge string) string {

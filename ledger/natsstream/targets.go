@@ -1,6 +1,7 @@
 package natsstream
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -21,19 +22,19 @@ const edgeInboxes = "_INBOX.edge."
 // again when it gets no answer.
 const questionRate = 200
 
-// AskTarget asks hubs for the newest target. It returns nil if none answers in time.
-func (c *Conn) AskTarget(f ledger.FleetName, question []byte, limit time.Duration) []byte {
-	// A hub or a server of an older version does not know the edge's own subject.
-	for _, subject := range []string{AskTargetSubject(f) + "." + token(c.edge), AskTargetSubject(f)} {
-		if m, err := c.Request(subject, question, limit); err == nil {
-			return m.Data
-		}
+// AskTarget asks hubs for the newest target. It returns nil if none answers in time, or if ctx ends.
+func (c *Conn) AskTarget(ctx context.Context, f ledger.FleetName, question []byte, limit time.Duration) []byte {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	m, err := c.RequestWithContext(ctx, AskTargetSubject(f, c.edge), question)
+	if err != nil {
+		return nil
 	}
-	return nil
+	return m.Data
 }
 
 // AnswerTargets answers edges that request their newest target, until stop is called. It calls target with
-// the edge's identity and each question, from two goroutines, and sends what that returns. If target returns
+// the edge's identity and each question, from one goroutine, and sends what that returns. If target returns
 // nil, nothing is sent, and the edge asks again.
 //
 // The question names the subject of the answer: an inbox, which only the edge with that identity can
@@ -41,44 +42,37 @@ func (c *Conn) AskTarget(f ledger.FleetName, question []byte, limit time.Duratio
 // act as a lease, an event or a JetStream request in the hub's name. Such a question is not answered, and
 // is logged at most once a minute.
 func AnswerTargets(conn *Conn, target func(edge string, question []byte) []byte) (stop func() error, err error) {
-	var subs []*nats.Subscription
-	stop = func() error {
-		for _, sub := range subs {
-			if err := sub.Unsubscribe(); err != nil && !errors.Is(err, nats.ErrConnectionClosed) {
-				return err
+	var warned time.Time
+	limits := map[string]*rate.Limiter{} // by the identity that may publish there
+	sub, err := conn.Subscribe(askTargetPrefix+"*.*", func(m *nats.Msg) {
+		_, from, _ := strings.Cut(strings.TrimPrefix(m.Subject, askTargetPrefix), ".")
+		if limits[from] == nil {
+			limits[from] = rate.NewLimiter(questionRate, questionRate)
+		}
+		inbox, ok := strings.CutPrefix(m.Reply, edgeInboxes)
+		edge, _, _ := strings.Cut(inbox, ".")
+		edge, err := url.PathUnescape(edge) // as token has escaped it
+		switch {
+		case !limits[from].Allow():
+		case !ok || err != nil:
+			if now := time.Now(); now.Sub(warned) >= time.Minute {
+				warned = now
+				conn.log.Warn("a question for the target is not answered: its answer would go to no edge's inbox",
+					slog.String("subject", m.Subject), slog.String("reply", m.Reply))
 			}
+		default:
+			if b := target(edge, m.Data); b != nil {
+				_ = m.Respond(b) // the edge asks again
+			}
+		}
+	})
+	if err != nil {
+		return nil, fmt.Errorf("subscribe to questions for targets: %w", err)
+	}
+	return func() error {
+		if err := sub.Unsubscribe(); err != nil && !errors.Is(err, nats.ErrConnectionClosed) {
+			return err
 		}
 		return nil
-	}
-	for _, subject := range []string{AskTargetSubject("*"), AskTargetSubject("*") + ".*"} {
-		var warned time.Time
-		limits := map[string]*rate.Limiter{} // by who may publish there; older edges share one
-		sub, err := conn.Subscribe(subject, func(m *nats.Msg) {
-			_, from, _ := strings.Cut(strings.TrimPrefix(m.Subject, AskTargetSubject("")), ".")
-			if limits[from] == nil {
-				limits[from] = rate.NewLimiter(questionRate, questionRate)
-			}
-			inbox, ok := strings.CutPrefix(m.Reply, edgeInboxes)
-			edge, _, _ := strings.Cut(inbox, ".")
-			edge, err := url.PathUnescape(edge) // as token has escaped it
-			switch {
-			case !limits[from].Allow():
-			case !ok || err != nil:
-				if now := time.Now(); now.Sub(warned) >= time.Minute {
-					warned = now
-					conn.log.Warn("a question for the target is not answered: its answer would go to no edge's inbox",
-						slog.String("subject", m.Subject), slog.String("reply", m.Reply))
-				}
-			default:
-				if b := target(edge, m.Data); b != nil {
-					_ = m.Respond(b) // the edge asks again
-				}
-			}
-		})
-		if err != nil {
-			return nil, errors.Join(fmt.Errorf("subscribe to questions for targets: %w", err), stop())
-		}
-		subs = append(subs, sub)
-	}
-	return stop, nil
+	}, nil
 }

@@ -221,12 +221,12 @@ func TestTargets(t *testing.T) {
 	if g := e.Target().Target.Generation; g != 2 {
 		t.Fatalf("it took generation %d of a hub that does not know what it has seen", g)
 	}
-	h.answer.Store(&federation.TargetAnswer{}) // now that hub does
+	h.answer.Store(&federation.TargetAnswer{Fleet: federation.DefaultFleet}) // now that hub does
 	h.until("the target that waited", func(s federation.EdgeStatus) bool { return serves(3)(s) && s.Ahead == nil })
 	h.announce(h.target(second, 4))
 	h.until("the next target of that hub", serves(4))
 
-	h.answer.Store(&federation.TargetAnswer{SignedTarget: h.target(second, 5)})
+	h.answer.Store(&federation.TargetAnswer{Fleet: federation.DefaultFleet, SignedTarget: h.target(second, 5)})
 	h.announce(projector.SignedTarget{Target: projector.Target{Fleet: federation.DefaultFleet}}) // of a checkpoint
 	h.until("a target that was not announced", serves(5))
 }

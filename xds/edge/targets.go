@@ -35,6 +35,7 @@ type targets struct {
 	fleet   ledger.FleetName        // as a hub said; guarded by mu
 	author  string                  // of the last accepted target; guarded by mu
 	waiting *projector.SignedTarget // the newest one announced by another author; guarded by mu
+	abandon context.CancelFunc      // ends the wait for an answer, or is nil; guarded by mu
 }
 
 // askAgain is how soon an edge asks again if no hub answered, and the minimum time between questions
@@ -82,7 +83,7 @@ func (s *Server) Follow(ctx context.Context, conn *natsstream.Conn) error {
 		}
 		next := federation.AskPeriod
 		if !known {
-			next = askAgain
+			next = askAgain - time.Since(asked)
 		}
 		if s.targets.unknown.Swap(!known) == known {
 			notify(s.changed)
@@ -136,6 +137,9 @@ func (s *Server) announced(b []byte) error {
 	}
 	s.targets.mu.Lock()
 	if author != s.targets.author && s.Target().Position > 0 {
+		if s.targets.waiting == nil && s.targets.abandon != nil {
+			s.targets.abandon() // the open question may have been asked before this hub could answer
+		}
 		s.targets.waiting = &target
 		s.targets.mu.Unlock()
 		notify(s.targets.ask)
@@ -163,14 +167,20 @@ func authorOf(target projector.SignedTarget) (string, error) {
 // askTarget asks hubs for the newest target and accepts it. known is false if no hub answers that has
 // what this edge has seen.
 func (s *Server) askTarget(ctx context.Context, conn *natsstream.Conn) (known bool, err error) {
+	asking, abandon := context.WithCancel(ctx)
+	defer abandon()
 	s.targets.mu.Lock()
 	waiting := s.targets.waiting
+	s.targets.abandon = abandon
 	s.targets.mu.Unlock()
 	question, err := json.Marshal(federation.Witness{Target: s.Target(), Checkpoint: string(s.store.Checkpoint())})
 	if err != nil {
 		return false, err
 	}
-	reply := conn.AskTarget(cmp.Or(s.fleet(), federation.DefaultFleet), question, time.Second)
+	reply := conn.AskTarget(asking, cmp.Or(s.fleet(), federation.DefaultFleet), question, time.Second)
+	if reply == nil && asking.Err() != nil && ctx.Err() == nil {
+		return s.askTarget(ctx, conn) // only once: a target is waiting now
+	}
 	if reply == nil {
 		return false, nil // whatever the reason, it is asked again
 	}
@@ -183,7 +193,7 @@ func (s *Server) askTarget(ctx context.Context, conn *natsstream.Conn) (known bo
 		return false, err
 	}
 	served := s.Target()
-	fleet := cmp.Or(answer.Fleet, newest.Target.Fleet, served.Target.Fleet, federation.DefaultFleet) // older hubs do not say it
+	fleet := answer.Fleet
 	if served.Position > 0 && served.Target.Fleet != fleet {
 		return false, fmt.Errorf("this edge serves fleet %s, and the hub says that it belongs to fleet %s; to change that, start it on an empty directory", served.Target.Fleet, fleet)
 	}
