@@ -16,7 +16,7 @@ import (
 
 	"github.com/chancery-dev/chancery/federation/history"
 	"github.com/chancery-dev/chancery/federation/hub"
-	"github.com/chancery-dev/chancery/internal/offline"
+	"github.com/chancery-dev/chancery/internal/standalone"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 )
@@ -109,8 +109,8 @@ func (s *server) registerPast(api huma.API) {
 			out := bytesBody{ContentType: "application/json"}
 			var failed error
 			err := m.inspect(p.Fleet, func(hub.Inside) {
-				var d offline.Document
-				if d, failed = offline.Of(m.Result, m.Compiler).Document(&offline.Input{}); failed == nil {
+				var d standalone.Document
+				if d, failed = standalone.Of(m.Result, m.Compiler).Document(&standalone.Input{}); failed == nil {
 					out.Body, failed = json.Marshal(d)
 				}
 			})
@@ -298,7 +298,7 @@ func (c *Client) ManifestAt(ctx context.Context, q url.Values) (out Manifest, er
 }
 
 // CompileAt returns the compiled configuration as of a moment.
-func (c *Client) CompileAt(ctx context.Context, fleet, at string) (out offline.Document, err error) {
+func (c *Client) CompileAt(ctx context.Context, fleet, at string) (out standalone.Document, err error) {
 	return out, c.Get(ctx, "/v1/compile", values("fleet", fleet, "at", at), &out)
 }
 

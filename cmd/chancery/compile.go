@@ -15,7 +15,7 @@ import (
 
 	"github.com/chancery-dev/chancery/console"
 	"github.com/chancery-dev/chancery/console/show"
-	"github.com/chancery-dev/chancery/internal/offline"
+	"github.com/chancery-dev/chancery/internal/standalone"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/envoy"
@@ -83,7 +83,7 @@ What is good is written, whatever is wrong with the rest. Exit code 3, with
 			if err != nil {
 				return err
 			}
-			compiled, err := offline.Compile(in, settings, time.Now())
+			compiled, err := standalone.Compile(in, settings, time.Now())
 			if err != nil {
 				return err
 			}
@@ -110,7 +110,7 @@ What is good is written, whatever is wrong with the rest. Exit code 3, with
 }
 
 // strictly turns findings of severity error into an exit code, if that is asked for.
-func strictly(strict bool, in *offline.Input, c *offline.Compiled) error {
+func strictly(strict bool, in *standalone.Input, c *standalone.Compiled) error {
 	if strict && c.Errors(in) > 0 {
 		return &exitError{code: exitFindings}
 	}
@@ -136,7 +136,7 @@ func compileAt(cmd *cobra.Command, at string, flags compileFlagsAt) error {
 	case cmd.Flags().Changed("format") && flags.format != "json":
 		return usageError("--at goes with --format json: endpoints and certificates are not recorded")
 	}
-	var d offline.Document
+	var d standalone.Document
 	if err := g.unbounded(cmd.Context(), func(ctx context.Context, c *console.Client) (err error) {
 		d, err = c.CompileAt(ctx, g.fleet, moment)
 		return err
@@ -145,11 +145,11 @@ func compileAt(cmd *cobra.Command, at string, flags compileFlagsAt) error {
 	}
 	if !flags.quiet {
 		w := cmd.ErrOrStderr()
-		reportObjects(w, &offline.Input{}, d.Reports)
+		reportObjects(w, &standalone.Input{}, d.Reports)
 		for _, p := range d.Problems {
 			fmt.Fprintf(w, "error %s\n", show.Clean(p))
 		}
-		reportCounts(w, (&offline.Compiled{Reports: d.Reports}).Tally(&offline.Input{}), d.Routes, d.Fingerprint)
+		reportCounts(w, (&standalone.Compiled{Reports: d.Reports}).Tally(&standalone.Input{}), d.Routes, d.Fingerprint)
 	}
 	if err := writeOut(cmd, flags.out, func(w io.Writer) error { return show.Document(w, show.JSON, "Compiled", d) }); err != nil {
 		return err
@@ -161,7 +161,7 @@ func compileAt(cmd *cobra.Command, at string, flags compileFlagsAt) error {
 }
 
 // reportCompiled says what is to say about the objects.
-func reportCompiled(w io.Writer, in *offline.Input, c *offline.Compiled) {
+func reportCompiled(w io.Writer, in *standalone.Input, c *standalone.Compiled) {
 	for _, f := range in.Findings {
 		fmt.Fprintf(w, "error %s\n    %s\n", show.Clean(f.Where), show.Clean(f.Message))
 	}
@@ -178,7 +178,7 @@ func reportCompiled(w io.Writer, in *offline.Input, c *offline.Compiled) {
 	reportCounts(w, c.Tally(in), c.Result.Routes, c.Result.Snapshot.Fingerprint())
 }
 
-func reportObjects(w io.Writer, in *offline.Input, reports []projector.ObjectReport) {
+func reportObjects(w io.Writer, in *standalone.Input, reports []projector.ObjectReport) {
 	for _, r := range reports {
 		for _, f := range r.Findings {
 			object := r.Object.String()
@@ -190,11 +190,11 @@ func reportObjects(w io.Writer, in *offline.Input, reports []projector.ObjectRep
 	}
 }
 
-func reportCounts(w io.Writer, t offline.Tally, routes int, fingerprint projector.Fingerprint) {
+func reportCounts(w io.Writer, t standalone.Tally, routes int, fingerprint projector.Fingerprint) {
 	fmt.Fprintf(w, "%s; %s, %s\n", show.TallyText(t), console.Count(routes, "route"), fingerprint.Short())
 }
 
-func writeCompiled(cmd *cobra.Command, out, format string, in *offline.Input, c *offline.Compiled, ads envoy.ADSOptions) error {
+func writeCompiled(cmd *cobra.Command, out, format string, in *standalone.Input, c *standalone.Compiled, ads envoy.ADSOptions) error {
 	return writeOut(cmd, out, func(w io.Writer) error {
 		var b []byte
 		var err error

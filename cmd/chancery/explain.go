@@ -13,7 +13,7 @@ import (
 
 	"github.com/chancery-dev/chancery/console"
 	"github.com/chancery-dev/chancery/console/show"
-	"github.com/chancery-dev/chancery/internal/offline"
+	"github.com/chancery-dev/chancery/internal/standalone"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/explain"
@@ -189,11 +189,11 @@ func (f explainFlags) offline(cmd *cobra.Command, cluster string, settings proje
 	if err := ledger.ClusterName(cluster).Validate(); err != nil {
 		return explain.Explanation{}, usageError("--cluster: " + err.Error())
 	}
-	in, err := offline.Read(f.files, cmd.InOrStdin(), ledger.ClusterName(cluster))
+	in, err := standalone.Read(f.files, cmd.InOrStdin(), ledger.ClusterName(cluster))
 	if err != nil {
 		return explain.Explanation{}, err
 	}
-	compiled, err := offline.Compile(in, settings, time.Now())
+	compiled, err := standalone.Compile(in, settings, time.Now())
 	if err != nil {
 		return explain.Explanation{}, err
 	}

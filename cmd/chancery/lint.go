@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/chancery-dev/chancery/console/show"
-	"github.com/chancery-dev/chancery/internal/offline"
+	"github.com/chancery-dev/chancery/internal/standalone"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 )
@@ -59,7 +59,7 @@ Exit code 3: there are findings at or above --severity.`,
 			if err != nil {
 				return err
 			}
-			compiled, err := offline.Compile(in, settings, time.Now())
+			compiled, err := standalone.Compile(in, settings, time.Now())
 			if err != nil {
 				return err
 			}
@@ -103,8 +103,8 @@ func allFiles(flag, args []string) ([]string, error) {
 }
 
 // readFiles reads what is to be compiled. Files without anything in them are no files that are right.
-func readFiles(cmd *cobra.Command, files []string, cluster string) (*offline.Input, error) {
-	in, err := offline.Read(files, cmd.InOrStdin(), ledger.ClusterName(cluster))
+func readFiles(cmd *cobra.Command, files []string, cluster string) (*standalone.Input, error) {
+	in, err := standalone.Read(files, cmd.InOrStdin(), ledger.ClusterName(cluster))
 	if err == nil && in.Empty() {
 		return nil, fmt.Errorf("%s: there is no object in it; of a directory, files that end with .yaml, .yml or .json are read", strings.Join(files, ", "))
 	}
@@ -125,7 +125,7 @@ func lintOptions(cmd *cobra.Command) (show.Options, error) {
 	return g.show, err
 }
 
-func lintFinding(f offline.Finding) show.LintFinding {
+func lintFinding(f standalone.Finding) show.LintFinding {
 	out := show.LintFinding{
 		File: f.File, Line: f.Line, Column: f.Column, Code: string(f.Code), Severity: string(f.Severity), Path: f.Path,
 		Message: f.Message, Title: f.Info.Title, Remedy: f.Info.Remedy,

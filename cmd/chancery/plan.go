@@ -10,7 +10,7 @@ import (
 
 	"github.com/chancery-dev/chancery/console"
 	"github.com/chancery-dev/chancery/console/show"
-	"github.com/chancery-dev/chancery/internal/offline"
+	"github.com/chancery-dev/chancery/internal/standalone"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 )
@@ -142,12 +142,12 @@ func (p planFlags) plan(cmd *cobra.Command, g globals, settings projector.Settin
 }
 
 // offline compares with other files.
-func (p planFlags) offline(cmd *cobra.Command, in *offline.Input, settings projector.Settings) (console.FilePlan, error) {
+func (p planFlags) offline(cmd *cobra.Command, in *standalone.Input, settings projector.Settings) (console.FilePlan, error) {
 	out := console.FilePlan{Cluster: string(in.Cluster), Against: p.against}
 	if _, err := os.Stat(p.against); err != nil {
 		return out, usageError(fmt.Sprintf("--against %q: want live, a revision rN, or a file or directory (%v)", p.against, err))
 	}
-	over, err := offline.Read([]string{p.against}, cmd.InOrStdin(), in.Cluster)
+	over, err := standalone.Read([]string{p.against}, cmd.InOrStdin(), in.Cluster)
 	if err != nil {
 		return out, err
 	}

@@ -14,7 +14,7 @@ import (
 
 	"github.com/chancery-dev/chancery/console"
 	"github.com/chancery-dev/chancery/console/show"
-	"github.com/chancery-dev/chancery/internal/offline"
+	"github.com/chancery-dev/chancery/internal/standalone"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 )
@@ -64,7 +64,7 @@ another version.`,
 				w.objects = []awaited{{name: name}}
 			}
 			if len(files) > 0 {
-				in, err := offline.Read(files, cmd.InOrStdin(), "local")
+				in, err := standalone.Read(files, cmd.InOrStdin(), "local")
 				switch {
 				case err != nil:
 					return err

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/chancery-dev/chancery/internal/offline"
+	"github.com/chancery-dev/chancery/internal/standalone"
 )
 
 // SARIF is the exchange format of code scanners. It is only for findings in files.
@@ -18,7 +18,7 @@ const SARIF Format = "sarif"
 
 // LintReport has the findings about files.
 type LintReport struct {
-	offline.Tally
+	standalone.Tally
 	Errors   int           `json:"errors"`
 	Warnings int           `json:"warnings"`
 	Infos    int           `json:"infos"`
@@ -34,7 +34,7 @@ type LintIgnored struct {
 }
 
 // IgnoredOf returns ignored objects as they are shown.
-func IgnoredOf(groups []offline.Ignored) []LintIgnored {
+func IgnoredOf(groups []standalone.Ignored) []LintIgnored {
 	out := make([]LintIgnored, len(groups))
 	for i, g := range groups {
 		out[i].Why = g.Why
@@ -62,7 +62,7 @@ func IgnoredText(b *strings.Builder, groups []LintIgnored) {
 }
 
 // TallyText says what became of objects, in a line.
-func TallyText(t offline.Tally) string {
+func TallyText(t standalone.Tally) string {
 	s := fmt.Sprintf("%s: %d served", count(t.Served+t.Unreached+t.Ignored+t.Wrong, "object"), t.Served)
 	if t.Unreached > 0 {
 		s += fmt.Sprintf(", %d that no request reaches", t.Unreached)

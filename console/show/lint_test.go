@@ -9,12 +9,12 @@ import (
 	"testing"
 
 	"github.com/chancery-dev/chancery/console/show"
-	"github.com/chancery-dev/chancery/internal/offline"
+	"github.com/chancery-dev/chancery/internal/standalone"
 )
 
 func lintReport() show.LintReport {
 	r := show.LintReport{
-		Tally:     offline.Tally{Served: 1, Unreached: 1, Ignored: 12, Wrong: 2},
+		Tally:     standalone.Tally{Served: 1, Unreached: 1, Ignored: 12, Wrong: 2},
 		NotServed: []show.LintIgnored{{Why: "of " + hostile, Objects: slices.Repeat([]string{"web.yaml:9:1 " + hostile}, 12)}},
 	}
 	r.Add(show.LintFinding{

@@ -56,8 +56,8 @@ var may = map[string][]string{
 	"xds/validate": {"xds", "xds/cache", "xds/process", "ledger", "projector", "projector/ir", "projector/envoy"},
 	"xds/gossip":   {"xds", "xds/edge", "ledger", "projector"},
 
-	"console":      {"collector", "internal/spell", "ledger", "ledger/backup", "ledger/boltstore", "ledger/replica", "projector", "projector/envoy", "projector/compile", "projector/explain", "projector/plan", "projector/snapshots", "federation", "federation/hub", "federation/install", "federation/history", "federation/pki", "internal/offline", "xds", "api/..."},
-	"console/show": {"console", "internal/offline", "federation/history", "projector", "projector/explain", "projector/plan"},
+	"console":      {"collector", "internal/spell", "ledger", "ledger/backup", "ledger/boltstore", "ledger/replica", "projector", "projector/envoy", "projector/compile", "projector/explain", "projector/plan", "projector/snapshots", "federation", "federation/hub", "federation/install", "federation/history", "federation/pki", "internal/standalone", "xds", "api/..."},
+	"console/show": {"console", "internal/standalone", "federation/history", "projector", "projector/explain", "projector/plan"},
 
 	"chaos":        {"..."},
 	"chaos/...":    {"..."},
@@ -68,7 +68,7 @@ var may = map[string][]string{
 	"internal/corpus": {
 		"federation", "internal/loopback", "internal/testbed", "ledger", "projector", "projector/envoy", "projector/ir", "xds",
 	},
-	"internal/offline": {
+	"internal/standalone": {
 		"api/manifest", "collector", "collector/dir", "federation/live", "ledger", "projector", "projector/compile", "projector/envoy", "projector/explain", "projector/ir", "projector/plan", "projector/readers",
 	},
 }

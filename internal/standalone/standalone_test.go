@@ -1,4 +1,4 @@
-package offline_test
+package standalone_test
 
 import (
 	"crypto/ecdsa"
@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chancery-dev/chancery/internal/offline"
+	"github.com/chancery-dev/chancery/internal/standalone"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/envoy"
@@ -62,13 +62,13 @@ func certificate(t *testing.T) (cert, key []byte) {
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: pkcs8})
 }
 
-func compile(t *testing.T, text string) (*offline.Input, *offline.Compiled) {
+func compile(t *testing.T, text string) (*standalone.Input, *standalone.Compiled) {
 	t.Helper()
-	in, err := offline.Read([]string{"-"}, strings.NewReader(text), "local")
+	in, err := standalone.Read([]string{"-"}, strings.NewReader(text), "local")
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, err := offline.Compile(in, projector.DefaultSettings(), now)
+	c, err := standalone.Compile(in, projector.DefaultSettings(), now)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -143,7 +143,7 @@ func TestRead(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	in, err := offline.Read([]string{filepath.Join(dir, "sub"), filepath.Join(dir, "list.yaml"), filepath.Join(dir, "bad.yaml")}, nil, "local")
+	in, err := standalone.Read([]string{filepath.Join(dir, "sub"), filepath.Join(dir, "list.yaml"), filepath.Join(dir, "bad.yaml")}, nil, "local")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -155,11 +155,11 @@ func TestRead(t *testing.T) {
 		t.Errorf("b is in %q", where)
 	}
 	for _, wrong := range []string{filepath.Join(dir, "none"), filepath.Join(dir, "none.yaml")} {
-		if _, err := offline.Read([]string{wrong}, nil, "local"); err == nil {
+		if _, err := standalone.Read([]string{wrong}, nil, "local"); err == nil {
 			t.Errorf("%s was read", wrong)
 		}
 	}
-	if _, err := offline.Read(nil, nil, "Not A Label"); err == nil {
+	if _, err := standalone.Read(nil, nil, "Not A Label"); err == nil {
 		t.Error("a cluster's name that is none was taken")
 	}
 }

@@ -1,4 +1,4 @@
-package offline
+package standalone
 
 import (
 	"github.com/chancery-dev/chancery/ledger"

@@ -1,10 +1,10 @@
-// Package offline compiles Kubernetes YAML to an Envoy bootstrap without a running install.
+// Package standalone compiles Kubernetes YAML to an Envoy bootstrap without a running install.
 // `chancery compile` uses it.
 //
 // Objects take the same path as in an install: they are read and normalised by package collector,
 // compiled by package projector, completed with live data, and written by projector/envoy. An
 // invalid object in the input affects no other. The caller writes the output and the reports.
-package offline
+package standalone
 
 import (
 	"bytes"

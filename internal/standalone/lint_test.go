@@ -1,4 +1,4 @@
-package offline_test
+package standalone_test
 
 import (
 	"encoding/json"
@@ -11,17 +11,17 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/chancery-dev/chancery/internal/offline"
+	"github.com/chancery-dev/chancery/internal/standalone"
 	"github.com/chancery-dev/chancery/projector"
 )
 
-func lint(t *testing.T, dir string) []offline.Finding {
+func lint(t *testing.T, dir string) []standalone.Finding {
 	t.Helper()
-	in, err := offline.Read([]string{dir}, nil, "local")
+	in, err := standalone.Read([]string{dir}, nil, "local")
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, err := offline.Compile(in, projector.DefaultSettings(), now)
+	c, err := standalone.Compile(in, projector.DefaultSettings(), now)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -109,11 +109,11 @@ func FuzzLint(f *testing.F) {
 	f.Add([]byte("--- %\n%\n---\n- \t{"))
 	f.Add([]byte("A:\r000"))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		in, err := offline.Read([]string{"-"}, strings.NewReader(string(b)), "local")
+		in, err := standalone.Read([]string{"-"}, strings.NewReader(string(b)), "local")
 		if err != nil {
 			t.Fatal(err)
 		}
-		c, err := offline.Compile(in, projector.DefaultSettings(), now)
+		c, err := standalone.Compile(in, projector.DefaultSettings(), now)
 		if err != nil {
 			t.Fatal(err)
 		}
