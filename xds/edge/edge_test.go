@@ -267,11 +267,11 @@ func TestCheckpoint(t *testing.T) {
 		return string(note)
 	}
 	for _, note := range []string{sign(1, "hub"), sign(2, "hub")} {
-		h.answer.Store(&federation.TargetAnswer{Checkpoint: note})
+		h.answer.Store(&federation.TargetAnswer{Fleet: federation.DefaultFleet, Checkpoint: note})
 		h.announce(projector.SignedTarget{Target: projector.Target{Fleet: federation.DefaultFleet}})
 		h.until("the checkpoint", func(s federation.EdgeStatus) bool { return s.Checkpoint == note })
 	}
-	h.answer.Store(&federation.TargetAnswer{Checkpoint: sign(3, "east")})
+	h.answer.Store(&federation.TargetAnswer{Fleet: federation.DefaultFleet, Checkpoint: sign(3, "east")})
 	for len(h.asked) > 0 {
 		<-h.asked
 	}

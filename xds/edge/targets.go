@@ -194,6 +194,9 @@ func (s *Server) askTarget(ctx context.Context, conn *natsstream.Conn) (known bo
 	}
 	served := s.Target()
 	fleet := answer.Fleet
+	if err := fleet.Validate(); err != nil {
+		return false, err
+	}
 	if served.Position > 0 && served.Target.Fleet != fleet {
 		return false, fmt.Errorf("this edge serves fleet %s, and the hub says that it belongs to fleet %s; to change that, start it on an empty directory", served.Target.Fleet, fleet)
 	}
