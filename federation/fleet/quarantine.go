@@ -198,19 +198,26 @@ func (c *Core) try(f *federation.FleetState) *federation.Quarantine {
 		}
 		return time.Time{}
 	}
+	count, first := map[*federation.QuarantinedNamespace]int{}, map[*federation.QuarantinedNamespace]ledger.Position{}
 	for _, o := range waiting {
-		of[o.Key] = next.Of(o.Key)
+		q := next.Of(o.Key)
+		of[o.Key], first[q] = q, min(cmp.Or(first[q], o.Position), o.Position)
+		count[q]++
 	}
-	// Those of namespaces on probation are tried last.
+	// Namespaces on probation are tried last, and those with few changes first: they do not wait for a
+	// search among the many changes of another.
 	slices.SortFunc(waiting, func(a, b *projector.Object) int {
-		return cmp.Or(until(a).Compare(until(b)), cmp.Compare(a.Position, b.Position))
+		p, q := of[a.Key], of[b.Key]
+		return cmp.Or(until(a).Compare(until(b)), cmp.Compare(count[p], count[q]), cmp.Compare(first[p], first[q]), cmp.Compare(a.Position, b.Position))
 	})
 	now := len(waiting)
 	if c.batch > 0 {
 		now = min(now, c.batch)
 	}
 	for i, o := range waiting[:now] {
-		if !until(o).Equal(until(waiting[0])) {
+		// A part of a namespace's changes is not tried together with those of others.
+		split := now < len(waiting) && of[o.Key] == of[waiting[now].Key] && of[o.Key] != of[waiting[0].Key]
+		if split || !until(o).Equal(until(waiting[0])) {
 			now = i
 			break
 		}

@@ -99,6 +99,16 @@ func (v realValidator) poisoned(s *projector.Snapshot) *projector.Snapshot {
 // mappings records Mappings of a namespace, by prefix, at once.
 func (w *world) mappings(namespace string, prefixes ...string) {
 	w.t.Helper()
+	for some := range slices.Chunk(w.mappingEvents(namespace, prefixes...), 500) {
+		if err := w.append(some...); err != nil {
+			w.t.Fatal(err)
+		}
+	}
+}
+
+// mappingEvents returns the next events, which put Mappings of a namespace.
+func (w *world) mappingEvents(namespace string, prefixes ...string) []ledger.Incoming {
+	w.t.Helper()
 	var ms []ledger.Incoming
 	for _, prefix := range prefixes {
 		k := key("Mapping", "m"+strings.ReplaceAll(prefix, "/", "-")+"m")
@@ -115,11 +125,7 @@ func (w *world) mappings(namespace string, prefixes ...string) {
 		}
 		ms = append(ms, ledger.Incoming{Record: ledger.Sign(b, ledgertest.Key("east")), Subject: e.Subject})
 	}
-	for some := range slices.Chunk(ms, 500) {
-		if err := w.append(some...); err != nil {
-			w.t.Fatal(err)
-		}
-	}
+	return ms
 }
 
 // serves reports whether the target has a route to a prefix.
@@ -185,11 +191,37 @@ func TestNobodyWaitsForASearch(t *testing.T) {
 		return r.State == projector.Rejected && i.Fleet.Refused[k].Message != "" && i.Fleet.Newest().Routes == 1+routes+1+1+changes-1 && i.Fleet.Target.Fingerprint == i.Fleet.Newest().Fingerprint
 	})
 	t.Logf("%d routes: a change is served after %s, one beside %d of which one is refused after %s; that one is found after %s", routes, usual, changes, other, time.Since(begin))
-	if found := time.Since(begin); other > found {
-		t.Errorf("the other tenant's change was served after %s, the refused one was found after %s", other, found)
-	}
 	if most := 2 + bits.Len(uint(changes)); refused > most {
 		t.Errorf("%d revisions were refused until one of %d changes was found, want %d at most", refused, changes, most)
+	}
+}
+
+// TestAChangeThatIsRefusedWithManyOthers is served before the culprit among those is searched.
+func TestAChangeThatIsRefusedWithManyOthers(t *testing.T) {
+	w := newWorld(t)
+	h, stop := w.start("a", validator{hates: "/poison/"})
+	defer stop()
+	w.sync(h)
+	w.wait(h, "r1 to be good", good(1))
+	bad := numbered("/new%d/", 20)
+	bad[0] = "/poison/"
+	if err := w.append(append(w.mappingEvents("careless", bad...), w.mappingEvents("other", "/other/")...)...); err != nil {
+		t.Fatal(err)
+	}
+	w.wait(h, "the other tenant's change to be served", w.serves("/other/"))
+	refused := 0
+	w.wait(h, "the revisions", func(i hub.Inside) bool {
+		for _, r := range i.Fleet.Revisions {
+			if r.Refused() {
+				refused++
+			} else if r.Routes > i.Fleet.Revision(1).Routes {
+				break
+			}
+		}
+		return true
+	})
+	if refused != 1 {
+		t.Errorf("%d revisions were refused before the other tenant's change was accepted, want 1", refused)
 	}
 }
 
