@@ -33,7 +33,7 @@ const (
 // authorityCommand runs the certificate authority of an install in Kubernetes.
 func authorityCommand() *cobra.Command {
 	var a apart
-	var secret string
+	var secret, source string
 	var issue []string
 	var lifetime time.Duration
 	cmd := &cobra.Command{
@@ -58,7 +58,7 @@ Keep a backup of the authority's Secret. --data should be in memory.`,
 				return usageError(err.Error())
 			}
 			o := secrets.Options{
-				Namespace: g.namespace, Authority: secret, Parts: parts, Server: g.server, Lifetime: lifetime, Log: a.logger(),
+				Namespace: g.namespace, Authority: secret, Source: source, Parts: parts, Server: g.server, Lifetime: lifetime, Log: a.logger(),
 			}
 			if o.Namespace == "" {
 				o.Namespace = ownNamespace()
@@ -104,6 +104,7 @@ Keep a backup of the authority's Secret. --data should be in memory.`,
 	a.observeFlags(cmd)
 	f := cmd.Flags()
 	f.StringVar(&secret, "secret", "chancery-authority", "the Secret with the authority")
+	f.StringVar(&source, "from-secret", "", "a TLS Secret with the certificate and key of the authority, such as cert-manager writes; empty for a self-signed one")
 	f.StringArrayVar(&issue, "issue", nil, "a part, or an operator or viewer, and the Secret for its credentials, ROLE/NAME=SECRET; repeat it for more")
 	f.DurationVar(&lifetime, "lifetime", certLifetime, "how long the certificate is valid")
 	return cmd

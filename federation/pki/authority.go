@@ -77,8 +77,7 @@ func Init(dir string) (*Authority, error) {
 	return Open(dir)
 }
 
-// found makes the files of a new authority beside the folder and moves them
-// there.
+// found creates a self-signed authority.
 func found(dir string) error {
 	id := make([]byte, 8)
 	if _, err := rand.Read(id); err != nil {
@@ -86,10 +85,6 @@ func found(dir string) error {
 	}
 	install := hex.EncodeToString(id)
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		return err
-	}
-	_, decision, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
 		return err
 	}
@@ -106,6 +101,15 @@ func found(dir string) error {
 		KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 	}
 	der, err := x509.CreateCertificate(rand.Reader, tmpl, tmpl, &key.PublicKey, key)
+	if err != nil {
+		return err
+	}
+	return create(dir, der, key)
+}
+
+// create makes the files of a new authority beside the directory and moves them there.
+func create(dir string, der []byte, key *ecdsa.PrivateKey) error {
+	_, decision, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
 		return err
 	}

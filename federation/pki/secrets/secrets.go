@@ -48,7 +48,10 @@ type Options struct {
 	Client    dynamic.Interface
 	Namespace string
 	Authority string // name of the authority's Secret
-	Parts     []Part
+	// Source names a Secret of type kubernetes.io/tls with the authority's certificate and key, as
+	// pki.Adopt takes them. It is only read. If it is "", the authority is self-signed.
+	Source string
+	Parts  []Part
 	// Server is the URL of the hub for the client.yaml of people.
 	Server string
 	// Lifetime is that of certificates.
@@ -68,11 +71,11 @@ func New(o Options) *Keeper { return &Keeper{o} }
 // certificate expires. An error about one part does not keep the others from their credentials.
 func (k *Keeper) Sync(ctx context.Context) (map[Part]time.Time, error) {
 	authority, err := k.authority(ctx)
-	if err != nil {
+	if authority == nil {
 		return nil, err
 	}
 	expire := map[Part]time.Time{}
-	var errs []error
+	errs := []error{err}
 	for _, p := range k.o.Parts {
 		if expire[p], err = k.part(ctx, authority, p); err != nil {
 			errs = append(errs, fmt.Errorf("credentials of %s %s: %w", p.Role, p.Name, err))
@@ -82,6 +85,8 @@ func (k *Keeper) Sync(ctx context.Context) (map[Part]time.Time, error) {
 	return expire, errors.Join(errs...)
 }
 
+// authority returns the install's authority. If its Source has become unusable, it returns the
+// authority as it was, and the error.
 func (k *Keeper) authority(ctx context.Context) (*pki.Authority, error) {
 	dir := filepath.Join(k.o.Dir, "authority")
 	have, err := k.get(ctx, k.o.Authority)
@@ -92,7 +97,15 @@ func (k *Keeper) authority(ctx context.Context) (*pki.Authority, error) {
 		if err := replaceFiles(dir, have.Data); err != nil {
 			return nil, err
 		}
-		return pki.Open(dir)
+		authority, err := pki.Open(dir)
+		if err != nil || k.o.Source == "" {
+			return authority, err
+		}
+		renewed, err := k.open(ctx, dir)
+		if err != nil {
+			return authority, err
+		}
+		return renewed, k.put(ctx, k.o.Authority, have, dir)
 	}
 	for _, p := range k.o.Parts {
 		if s, err := k.get(ctx, p.Secret); err != nil {
@@ -102,7 +115,7 @@ func (k *Keeper) authority(ctx context.Context) (*pki.Authority, error) {
 				k.o.Namespace, k.o.Authority, p.Secret)
 		}
 	}
-	authority, err := pki.Init(dir)
+	authority, err := k.open(ctx, dir)
 	if err != nil {
 		return nil, err
 	}
@@ -110,6 +123,25 @@ func (k *Keeper) authority(ctx context.Context) (*pki.Authority, error) {
 		return nil, errors.Join(err, os.RemoveAll(dir)) // another Keeper may have been first
 	}
 	k.o.Log.InfoContext(ctx, "certificate authority created", slog.String("install", authority.Install()), slog.String("secret", k.o.Authority))
+	return authority, nil
+}
+
+// open opens or creates the authority in a directory, from the Source if there is one.
+func (k *Keeper) open(ctx context.Context, dir string) (*pki.Authority, error) {
+	if k.o.Source == "" {
+		return pki.Init(dir)
+	}
+	s, err := k.get(ctx, k.o.Source)
+	if err != nil {
+		return nil, err
+	}
+	if s == nil {
+		return nil, fmt.Errorf("secret %s/%s with the authority's key does not exist; if cert-manager is to write it, see kubectl describe certificate --namespace %[1]s", k.o.Namespace, k.o.Source)
+	}
+	authority, err := pki.Adopt(dir, s.Data[corev1.TLSCertKey], s.Data[corev1.TLSPrivateKeyKey])
+	if err != nil {
+		return nil, fmt.Errorf("secret %s/%s: %w", k.o.Namespace, k.o.Source, err)
+	}
 	return authority, nil
 }
 
