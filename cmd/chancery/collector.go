@@ -17,7 +17,7 @@ import (
 func collectorCommand() *cobra.Command {
 	var a apart
 	var c kubeConfig
-	var where, kubeconfig, lease, webhook string
+	var where, kubeconfig, lease, webhook, register string
 	cmd := &cobra.Command{
 		Use:   "collector --data DIR --credentials DIR --nats URL --cluster NAME=in-cluster",
 		Short: "Run the collector of one cluster: what changes there becomes events",
@@ -63,7 +63,7 @@ so that history names people: see docs/kubernetes.md. It refuses nothing.`,
 			if err != nil && !errors.Is(err, os.ErrNotExist) {
 				return err
 			}
-			hook, err := j.webhook(webhook, clusters[0])
+			hook, err := j.webhook(webhook, register, key, clusters[0])
 			if err != nil {
 				return errors.Join(err, j.close())
 			}
@@ -82,6 +82,7 @@ so that history names people: see docs/kubernetes.md. It refuses nothing.`,
 	f.StringVar(&lease, "lease", "", "NAMESPACE/NAME of the Lease by which one of several collectors collects, or none; in a pod: "+leaseName+" in its namespace")
 	f.StringVar(&where, "cluster", "", "what to collect: "+clusterForms)
 	f.StringVar(&webhook, "webhook", "", "address of the admission webhook that records who asks for changes, 0.0.0.0:9443; empty for none")
+	f.StringVar(&register, "webhook-register", "", "with --webhook, SERVICE.NAMESPACE.svc by which it is called: it makes its own certificate and token, and writes them into the ValidatingWebhookConfiguration of this name")
 	f.StringVar(&kubeconfig, "kubeconfig", "", "file with the contexts of kube: clusters; default: KUBECONFIG, then ~/.kube/config")
 	return cmd
 }

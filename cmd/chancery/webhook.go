@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/ed25519"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -17,15 +18,17 @@ import (
 
 	"github.com/chancery-dev/chancery/collector"
 	"github.com/chancery-dev/chancery/collector/audit"
-	"github.com/chancery-dev/chancery/federation/pki"
 )
 
 // webhookConfig says how the webhook runs that records who asks a cluster for
 // changes.
 type webhookConfig struct {
 	Address string
-	Keeper  *pki.Keeper
+	TLS     *tls.Config
 	Token   string // of the path
+	// Registration is kept in the named Configuration. It is nil if the operator registers the webhook.
+	Registration  *audit.Registration
+	Configuration string
 }
 
 // webhookToken is the file, among a collector's credentials, with the token of
@@ -33,12 +36,22 @@ type webhookConfig struct {
 const webhookToken = "webhook.token"
 
 // webhook returns the webhook on an address, nil for none.
-func (j *joined) webhook(address string, s clusterFlag) (*webhookConfig, error) {
+func (j *joined) webhook(address, register string, key ed25519.PrivateKey, s clusterFlag) (*webhookConfig, error) {
+	if address == "" && register != "" {
+		return nil, usageError("--webhook-register needs --webhook, the address to listen on")
+	}
 	if address == "" {
 		return nil, nil
 	}
 	if !s.isCluster() {
 		return nil, usageError(fmt.Sprintf("--webhook %s: the cluster %s is a directory, and no API server calls for one", address, s.Cluster))
+	}
+	if register != "" {
+		r, err := audit.NewRegistration(key, register)
+		if err != nil {
+			return nil, err
+		}
+		return &webhookConfig{Address: address, TLS: r.TLS(), Token: r.Token, Registration: r, Configuration: register}, nil
 	}
 	if !j.keeper.Serves() {
 		return nil, fmt.Errorf("--webhook %s: the certificate in %s is not for a server; issue it with the name that the API server calls: chancery pki issue --role collector --name %s --san chancery-webhook.chancery.svc",
@@ -48,7 +61,7 @@ func (j *joined) webhook(address string, s clusterFlag) (*webhookConfig, error) 
 	if err != nil {
 		return nil, fmt.Errorf("--webhook %s: %w", address, err)
 	}
-	return &webhookConfig{Address: address, Keeper: j.keeper, Token: token}, nil
+	return &webhookConfig{Address: address, TLS: j.keeper.WebhookTLS(), Token: token}, nil
 }
 
 // readToken reads a file with one word, which is checked where it is used.
@@ -80,6 +93,13 @@ func (s *collectorPart) serveWebhook(ctx context.Context, g *errgroup.Group, n c
 	if err != nil {
 		return fmt.Errorf("--webhook: %w (it is in %s, among the credentials)", err, webhookToken)
 	}
+	if cfg.Registration != nil {
+		client, err := s.kube(s.cfg.Cluster, s.cfg.Kubeconfig, "webhook")
+		if err != nil {
+			return err
+		}
+		g.Go(func() error { return cfg.Registration.Keep(ctx, client.Dynamic(), cfg.Configuration, s.log) })
+	}
 	stop, err := audit.Subscribe(s.conn, cluster, s.instance, book, time.Now, func(err error) {
 		s.log.WarnContext(ctx, "a note of another collector cannot be read", slog.String("cluster", string(cluster)), slog.Any("err", err))
 	})
@@ -92,7 +112,7 @@ func (s *collectorPart) serveWebhook(ctx context.Context, g *errgroup.Group, n c
 	}
 	s.who = book
 	g.Go(func() error {
-		err := serveHTTP(ctx, tls.NewListener(l, cfg.Keeper.WebhookTLS()), handler)
+		err := serveHTTP(ctx, tls.NewListener(l, cfg.TLS), handler)
 		return errors.Join(err, stop())
 	})
 	return nil
