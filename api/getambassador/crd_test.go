@@ -54,7 +54,7 @@ func definitions(t *testing.T, dir string) map[string]definition {
 // The published schemas, of which testdata holds the facts, and the definitions
 // that are made of the Go types say the same.
 func TestDefinitionsAgreeWithThePublishedSchemas(t *testing.T) {
-	sets := map[bool]map[string]definition{true: definitions(t, "crds"), false: definitions(t, "v2")}
+	sets := map[bool]map[string]definition{true: definitions(t, "definitions"), false: definitions(t, "v2")}
 	compared := 0
 	for _, s := range loadSchemas(t) {
 		hub := s.Version == "v3alpha1"
@@ -175,7 +175,7 @@ func TestDifferencesAreFound(t *testing.T) {
 
 // Names, versions and status are Emissary's; which versions are served is ours.
 func TestDefinitionsNameWhatEmissaryNames(t *testing.T) {
-	for dir, wantServed := range map[string]string{"crds": "v3alpha1*", "v2": "v1 v2*"} {
+	for dir, wantServed := range map[string]string{"definitions": "v3alpha1*", "v2": "v1 v2*"} {
 		set := definitions(t, dir)
 		if diff := cmp.Diff(getambassador.Kinds(), slices.Sorted(maps.Keys(set))); diff != "" {
 			t.Errorf("%s: kinds: %s", dir, diff)

@@ -13,4 +13,4 @@
 // The package is pure: it uses no clock, disk, network, randomness or goroutines.
 package getambassador
 
-//go:generate go run ./crdgen -hub ../../charts/chancery-crds/crds -legacy ../../charts/chancery-crds/v2
+//go:generate go run ./crdgen -hub ../../charts/chancery-crds/definitions -legacy ../../charts/chancery-crds/v2

@@ -22,7 +22,7 @@ import (
 // An API server with the definitions takes an object with every field, in every
 // kind and version that they serve, and gives all of it back.
 func TestAServerKeepsEveryField(t *testing.T) {
-	for dir, serves := range map[string][]string{"crds": {"v3alpha1"}, "v2": {"v1", "v2"}} {
+	for dir, serves := range map[string][]string{"definitions": {"v3alpha1"}, "v2": {"v1", "v2"}} {
 		t.Run(dir, func(t *testing.T) {
 			t.Parallel()
 			server := testbed.APIServer(t)
@@ -70,7 +70,7 @@ func TestAServerKeepsEveryField(t *testing.T) {
 					}
 				}
 			}
-			if want := map[string]int{"crds": 14 * picks, "v2": 13 + 12}[dir]; created != want {
+			if want := map[string]int{"definitions": 14 * picks, "v2": 13 + 12}[dir]; created != want {
 				t.Errorf("%d objects were created, want %d", created, want)
 			}
 		})

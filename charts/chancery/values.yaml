@@ -25,16 +25,26 @@ image:
 # The Envoy that serves traffic, and the one that validates changes.
 envoy:
   repository: envoyproxy/envoy
-  tag: v1.40.0
+  tag: v1.40.0@sha256:459f2a6404c340fe6afccd69d85527012d47f3c036765493e6f8f3113fa384de
   digest: ""
+  pullPolicy: IfNotPresent
 
 imagePullSecrets: []
 
+# Creates the definitions that the cluster lacks. Those of others are never changed.
 crds:
   enabled: true
 
 # Listeners for HTTP on port 8080 and HTTPS on port 8443, for the Hosts of all namespaces.
 createDefaultListeners: true
+listeners:
+  ambassadorID: default # the hub's --ambassador-id
+  # How the load balancer tells the addresses of clients: see README.md.
+  proxyProtocol: false
+  trustedHops: 0 # addresses that it appends to X-Forwarded-For
+
+# Each of the following parts also takes nodeSelector, tolerations, affinity, priorityClassName and
+# topologySpreadConstraints, as in a pod. All but the hub take podLabels and podAnnotations.
 
 hub:
   # Where other clusters reach the hub, such as https://hub.example.com:7443. With several replicas, members
@@ -61,15 +71,35 @@ hub:
 collector:
   replicas: 2
   args: [] # more flags of chancery collector
+  env: []
+  # An admission webhook that refuses nothing, and lets history name the user behind each change.
+  webhook: {enabled: false}
   resources: {requests: {cpu: 50m, memory: 128Mi}}
   nodeSelector: {}
   tolerations: []
 
 edge:
   replicas: 2
+  # Instead of replicas: one pod on each node, or a HorizontalPodAutoscaler.
+  daemonSet: false
+  autoscaling:
+    enabled: false
+    minReplicas: 2
+    maxReplicas: 5
+    metrics:
+    - {type: ContainerResource, containerResource: {container: envoy, name: cpu, target: {type: Utilization, averageUtilization: 60}}}
+    behavior: {}
+  maxUnavailable: 1 # of the PodDisruptionBudget
   args: [] # more flags of chancery edge
+  env: []
+  initContainers: []
+  sidecars: []
+  volumes: []
+  volumeMounts: [] # of the edge and of Envoy
   resources: {requests: {cpu: 50m, memory: 128Mi}}
   envoy:
+    args: [] # such as [--concurrency, "4"]
+    env: []
     resources: {requests: {cpu: 200m, memory: 256Mi}}
   # An Envoy that is about to stop serves on until its connections have ended: at least until load
   # balancers have removed it, and at most until maxSeconds have passed.
@@ -82,7 +112,10 @@ edge:
     # Local keeps the addresses of clients.
     externalTrafficPolicy: Local
     loadBalancerClass: ""
+    loadBalancerIP: ""
     loadBalancerSourceRanges: []
+    externalIPs: []
+    sessionAffinity: None
     ports:
     - {name: http, port: 80, targetPort: 8080}
     - {name: https, port: 443, targetPort: 8443}
@@ -90,13 +123,25 @@ edge:
 authority:
   lifetime: 2160h # of certificates; they are renewed when a third of it is left
   resources: {requests: {cpu: 10m, memory: 32Mi}}
+  # With an issuer, such as {kind: ClusterIssuer, name: root}, cert-manager makes the authority's key and
+  # certificate. Choose before the first install.
+  certManager:
+    issuerRef: {}
+    duration: 87600h
 
+# What a member has instead of the authority.
+join:
+  resources: {requests: {cpu: 10m, memory: 32Mi}}
+
+# Lets connections reach only the ports that the parts serve: for Envoy, those of edge.service.ports.
 networkPolicy:
   enabled: true
 
-# docs/monitoring.md explains the metrics and alerts. The first two need the Prometheus operator, and the
-# third Grafana with its sidecar for dashboards.
+# docs/monitoring.md explains the metrics and alerts. The dashboard needs Grafana with its sidecar,
+# and the others the Prometheus operator.
 monitoring:
+  labels: {} # by which your Prometheus selects monitors and rules
+  serviceMonitor: {enabled: false}
   podMonitor: {enabled: false}
   rules: {enabled: false}
   dashboard: {enabled: false}

@@ -69,7 +69,7 @@ type world struct {
 }
 
 func newWorld(t *testing.T) *world {
-	k := testbed.SharedAPIServer(t, filepath.Join(testbed.ModuleRoot(t), "charts", "chancery-crds", "crds", "getambassador.io_mappings.yaml"))
+	k := testbed.SharedAPIServer(t, filepath.Join(testbed.ModuleRoot(t), "charts", "chancery-crds", "definitions", "getambassador.io_mappings.yaml"))
 	k.Apply(t, logServices)
 	w := &world{t: t, k: k}
 

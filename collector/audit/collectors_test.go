@@ -27,7 +27,7 @@ import (
 // TestTwoCollectors runs two collectors of a cluster, whose API server calls the one that does not collect: who asks for
 // a change is in the events of the other.
 func TestTwoCollectors(t *testing.T) {
-	k := testbed.SharedAPIServer(t, filepath.Join(testbed.ModuleRoot(t), "charts", "chancery-crds", "crds", "getambassador.io_mappings.yaml"))
+	k := testbed.SharedAPIServer(t, filepath.Join(testbed.ModuleRoot(t), "charts", "chancery-crds", "definitions", "getambassador.io_mappings.yaml"))
 	dir, token := t.TempDir(), strings.Repeat("t", 32)
 	authority, err := pki.Init(filepath.Join(dir, "pki"))
 	if err != nil {

@@ -74,7 +74,7 @@ func object(kind, name, text string) func(*fold) error {
 // older state. The collector goes on all the while, and the ledger ends as the cluster is.
 func TestFaults(t *testing.T) {
 	k := testbed.APIServer(t)
-	k.ApplyFiles(t, filepath.Join(testbed.ModuleRoot(t), "charts", "chancery-crds", "crds"))
+	k.ApplyFiles(t, filepath.Join(testbed.ModuleRoot(t), "charts", "chancery-crds", "definitions"))
 	c := newCluster(t, k)
 	objects, want := six()
 	c.Put(objects...)

@@ -108,7 +108,7 @@ func (wide) KindWide() {}
 // leaves there.
 func shared(t testing.TB) *testbed.Kube {
 	t.Helper()
-	k := testbed.SharedAPIServer(t, filepath.Join(testbed.ModuleRoot(t), "charts", "chancery-crds", "crds"))
+	k := testbed.SharedAPIServer(t, filepath.Join(testbed.ModuleRoot(t), "charts", "chancery-crds", "definitions"))
 	t.Cleanup(func() {
 		for _, r := range []schema.GroupVersionResource{
 			mappings, apiserver.GVR("getambassador.io", "v3alpha1", "hosts"), apiserver.GVR("", "v1", "secrets"), services,

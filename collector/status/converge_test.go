@@ -22,7 +22,7 @@ import (
 func TestTwoThousandObjectsConverge(t *testing.T) {
 	const objects = 2000
 	k := testbed.APIServer(t)
-	k.ApplyFiles(t, charts(t, "crds"))
+	k.ApplyFiles(t, charts(t, "definitions"))
 	c := cluster{Kube: k, t: t, client: k.Dynamic(t), namespace: k.Namespace(t), version: "v3alpha1"}
 	fine := make([]projector.ObjectStatus, objects)
 	var wait sync.WaitGroup

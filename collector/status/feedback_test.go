@@ -22,7 +22,7 @@ import (
 // cluster: else each status would be a change, which has a status.
 func TestStatusIsNoEvent(t *testing.T) {
 	k := testbed.APIServer(t)
-	k.ApplyFiles(t, charts(t, "crds"))
+	k.ApplyFiles(t, charts(t, "definitions"))
 	c := cluster{Kube: k, t: t, client: k.Dynamic(t), namespace: k.Namespace(t), version: "v3alpha1"}
 	rig := collectortest.NewRig(t, func() collector.Source {
 		client, err := apiserver.NewClient(k.Config(), apiserver.Options{Part: "collector", Cluster: "east"})

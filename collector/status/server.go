@@ -304,11 +304,11 @@ func finding(err error) (text string, ok bool) {
 		}
 		return fmt.Sprintf("%s may not %s %s: add the RBAC rule {apiGroups: [%q], resources: [%q], verbs: [%q]} to its role", who, verb, resource, e.resource.Group, e.resource.Resource, verb), true
 	case unserved(err) && e.resource.Group == v1alpha1.GroupVersion.Group:
-		return fmt.Sprintf("the API server does not serve %s; kubectl apply --server-side -f charts/chancery-crds/crds/chancery.dev_%s.yaml, or helm install chancery-crds", resource, strings.TrimSuffix(e.resource.Resource, "/status")), true
+		return fmt.Sprintf("the API server does not serve %s; kubectl apply --server-side -f charts/chancery-crds/definitions/chancery.dev_%s.yaml, or helm install chancery-crds", resource, strings.TrimSuffix(e.resource.Resource, "/status")), true
 	case unserved(err):
 		return fmt.Sprintf("the API server does not serve %s in version %s", resource, e.resource.Version), true
 	case refusesOne(err):
-		return fmt.Sprintf("the API server does not take %s %s (%v); its definition may be older than this program: apply charts/chancery-crds/crds again", resource, e.what, e.err), true
+		return fmt.Sprintf("the API server does not take %s %s (%v); its definition may be older than this program: apply charts/chancery-crds/definitions again", resource, e.what, e.err), true
 	}
 	return "", false
 }

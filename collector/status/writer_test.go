@@ -50,7 +50,7 @@ type cluster struct {
 // server returns the cluster that the tests share. A writer sees all of it: they run one by one.
 func server(t *testing.T) cluster {
 	t.Helper()
-	k := testbed.SharedAPIServer(t, charts(t, "crds"))
+	k := testbed.SharedAPIServer(t, charts(t, "definitions"))
 	c := cluster{Kube: k, t: t, client: k.Dynamic(t), namespace: k.Namespace(t), version: "v3alpha1"}
 	// The writer of the next test would delete what is left, and its requests are counted.
 	t.Cleanup(func() {
@@ -484,7 +484,7 @@ func TestDefinitionsMayComeLater(t *testing.T) {
 		t.Errorf("findings: %v", f)
 	}
 	// A cluster that stores v2: the status is written at v2.
-	k.ApplyFiles(t, charts(t, "v2"), filepath.Join(charts(t, "crds"), "chancery.dev_objectreports.yaml"))
+	k.ApplyFiles(t, charts(t, "v2"), filepath.Join(charts(t, "definitions"), "chancery.dev_objectreports.yaml"))
 	web := bad(c.mapping("web"))
 	w.Handle(true, []projector.ObjectStatus{web})
 	c.state("web", "Inactive CHY0002 spec.prefix: must begin with a slash")

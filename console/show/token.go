@@ -56,7 +56,7 @@ spec:
     repoURL: REPOSITORY # with charts/chancery
     path: charts/chancery
     targetRevision: HEAD
-    helm: {valuesObject: {mode: member, cluster: CLUSTER, hub: {url: "URL"}, tokenSecret: chancery-token}}
+    helm: {valuesObject: {mode: member, cluster: "CLUSTER", hub: {url: "URL"}, tokenSecret: chancery-token}}
   destination: {server: https://kubernetes.default.svc, namespace: chancery}
   syncPolicy: {automated: {}}
 
@@ -66,6 +66,7 @@ kind: HelmRelease
 metadata: {name: chancery, namespace: chancery}
 spec:
   interval: 10m
+  install: {disableWait: true} # edges are ready when the cluster is activated
   chart: {spec: {chart: ./charts/chancery, sourceRef: {kind: GitRepository, name: chancery, namespace: flux-system}}}
-  values: {mode: member, cluster: CLUSTER, hub: {url: "URL"}, tokenSecret: chancery-token}
+  values: {mode: member, cluster: "CLUSTER", hub: {url: "URL"}, tokenSecret: chancery-token}
 `

@@ -72,7 +72,7 @@ func startCluster(tb testing.TB) *cluster {
 
 func definitions(tb testing.TB) string {
 	tb.Helper()
-	return filepath.Join(testbed.ModuleRoot(tb), "charts", "chancery-crds", "crds")
+	return filepath.Join(testbed.ModuleRoot(tb), "charts", "chancery-crds", "definitions")
 }
 
 func (c *cluster) flags() []string {

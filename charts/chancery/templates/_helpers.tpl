@@ -13,6 +13,37 @@ app.kubernetes.io/component: {{ index . 1 }}
 
 {{- define "chancery.metadata" -}}
 name: {{ include "chancery.name" . }}
+{{ include "chancery.labels" . }}
+{{- end }}
+
+{{/* The same for an object outside of namespaces, where a release of the same name may have one too. */}}
+{{- define "chancery.clusterMetadata" -}}
+name: {{ include "chancery.name" . }}.{{ (index . 0).Release.Namespace }}
+{{ include "chancery.labels" . }}
+{{- end }}
+
+{{/* The same for the pods of a part. */}}
+{{- define "chancery.podMetadata" -}}
+{{- $values := index (index . 0).Values (index . 1) -}}
+labels: {{ merge (include "chancery.selector" . | fromYaml) ($values.podLabels | default dict) | toJson }}
+{{- with $values.podAnnotations }}
+annotations: {{ toJson . }}
+{{- end }}
+{{- end }}
+
+{{/* Further items of a list. */}}
+{{- define "chancery.items" -}}
+{{- range . }}
+- {{ toJson . }}
+{{- end }}
+{{- end }}
+
+{{/* The DNS name of the webhook, and the name of its configuration. */}}
+{{- define "chancery.webhook" -}}
+{{ include "chancery.name" (list . "webhook") }}.{{ .Release.Namespace }}.svc
+{{- end }}
+
+{{- define "chancery.labels" -}}
 labels:
   {{- include "chancery.selector" . | nindent 2 }}
   app.kubernetes.io/version: {{ (index . 0).Chart.AppVersion | quote }}
@@ -32,6 +63,7 @@ imagePullPolicy: {{ .Values.image.pullPolicy }}
 
 {{- define "chancery.envoy" -}}
 image: {{ include "chancery.image" .Values.envoy }}
+imagePullPolicy: {{ .Values.envoy.pullPolicy }}
 {{ include "chancery.confined" . }}
 {{- end }}
 
@@ -50,15 +82,21 @@ securityContext: {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, fsGro
 {{/* Where the pods of a part run: (list . "edge"). */}}
 {{- define "chancery.placement" -}}
 {{- $values := index (index . 0).Values (index . 1) -}}
+{{- if not $values.topologySpreadConstraints -}}
 topologySpreadConstraints:
 {{- range list "kubernetes.io/hostname" "topology.kubernetes.io/zone" }}
 - {maxSkew: 1, topologyKey: {{ . }}, whenUnsatisfiable: ScheduleAnyway, labelSelector: {matchLabels: {{ include "chancery.selector" $ | fromYaml | toJson }}}}
 {{- end }}
-{{- with $values.nodeSelector }}
-nodeSelector: {{ toJson . }}
 {{- end }}
-{{- with $values.tolerations }}
-tolerations: {{ toJson . }}
+{{- include "chancery.fields" (pick $values "nodeSelector" "tolerations" "affinity" "priorityClassName" "topologySpreadConstraints") }}
+{{- end }}
+
+{{/* The fields of a map that are not empty. */}}
+{{- define "chancery.fields" -}}
+{{- range $name, $value := . }}
+{{- if $value }}
+{{ $name }}: {{ toJson $value }}
+{{- end }}
 {{- end }}
 {{- end }}
 
@@ -69,13 +107,14 @@ livenessProbe: {httpGet: {path: /livez, port: {{ . }}}, periodSeconds: 10, timeo
 readinessProbe: {httpGet: {path: /readyz, port: {{ . }}}, periodSeconds: 2, timeoutSeconds: 3}
 {{- end }}
 
-{{/* The parts bind a role: (list . "edge" "ClusterRole" "name of the role"). */}}
+{{/* The parts bind a role: (list . "edge" "ClusterRole"). */}}
 {{- define "chancery.binding" -}}
-{{- $top := index . 0 }}{{ $kind := index . 2 -}}
+{{- $top := index . 0 }}{{ $kind := index . 2 }}
+{{- $metadata := include (ternary "chancery.metadata" "chancery.clusterMetadata" (eq $kind "Role")) . -}}
 apiVersion: rbac.authorization.k8s.io/v1
 kind: {{ $kind }}Binding
-metadata: {{- include "chancery.metadata" . | nindent 2 }}
-roleRef: {apiGroup: rbac.authorization.k8s.io, kind: {{ $kind }}, name: {{ include "chancery.name" . }}}
+metadata: {{- $metadata | nindent 2 }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: {{ $kind }}, name: {{ (fromYaml $metadata).name }}}
 subjects:
 - {kind: ServiceAccount, name: {{ include "chancery.name" . }}, namespace: {{ $top.Release.Namespace }}}
 {{- end }}

@@ -1,5 +1,6 @@
 {{- if eq .Values.mode "hub" }}
-{{- $part := list . "authority" -}}
+{{- $part := list . "authority" }}
+{{- $source := include "chancery.name" (list . "ca") -}}
 # Issues the certificates of all parts into Secrets, and renews them.
 apiVersion: apps/v1
 kind: Deployment
@@ -8,9 +9,10 @@ spec:
   replicas: 1
   selector: {matchLabels: {{ include "chancery.selector" $part | fromYaml | toJson }}}
   template:
-    metadata: {labels: {{ include "chancery.selector" $part | fromYaml | toJson }}}
+    metadata: {{- include "chancery.podMetadata" $part | nindent 6 }}
     spec:
       {{- include "chancery.pod" . | nindent 6 }}
+      {{- include "chancery.placement" $part | nindent 6 }}
       serviceAccountName: {{ include "chancery.name" $part }}
       containers:
       - name: authority
@@ -25,6 +27,9 @@ spec:
         - --issue=edge/{{ .Values.cluster }}={{ include "chancery.name" (list . "edge") }}
         - --issue=operator/admin={{ include "chancery.name" (list . "operator") }}
         - --server=https://{{ include "chancery.name" (list . "hub") }}.{{ .Release.Namespace }}.svc:7443
+        {{- if .Values.authority.certManager.issuerRef }}
+        - --from-secret={{ $source }}
+        {{- end }}
         - --lifetime={{ .Values.authority.lifetime }}
         - --probes=:8081
         - --metrics=:19001
@@ -53,6 +58,26 @@ rules:
 - apiGroups: [""] # a name cannot restrict create
   resources: [secrets]
   verbs: [create]
+{{- with .Values.authority.certManager.issuerRef }}
+- apiGroups: [""]
+  resources: [secrets]
+  resourceNames: [{{ $source }}]
+  verbs: [get]
+---
+{{- $install := printf "%s/%s/%s" $.Values.cluster $.Release.Namespace $.Release.Name | sha256sum | trunc 16 }}
+apiVersion: cert-manager.io/v1
+kind: Certificate
+metadata: {{- include "chancery.metadata" (list $ "ca") | nindent 2 }}
+spec:
+  issuerRef: {{ toJson . }}
+  secretName: {{ $source }}
+  isCA: true
+  commonName: chancery {{ $install }}
+  subject: {organizations: [{{ quote $install }}]}
+  duration: {{ $.Values.authority.certManager.duration }}
+  # Members know the hub by this key.
+  privateKey: {algorithm: ECDSA, size: 256, rotationPolicy: Never}
+{{- end }}
 ---
 {{ include "chancery.binding" (append $part "Role") }}
 {{- end }}

@@ -6,7 +6,7 @@ spec:
   replicas: {{ .Values.collector.replicas }}
   selector: {matchLabels: {{ include "chancery.selector" $part | fromYaml | toJson }}}
   template:
-    metadata: {labels: {{ include "chancery.selector" $part | fromYaml | toJson }}}
+    metadata: {{- include "chancery.podMetadata" $part | nindent 6 }}
     spec:
       {{- include "chancery.pod" . | nindent 6 }}
       {{- include "chancery.placement" $part | nindent 6 }}
@@ -24,11 +24,15 @@ spec:
         - --ingress-service={{ .Release.Namespace }}/{{ include "chancery.name" (list . "edge") }}
         - --probes=:8081
         - --metrics=:19001
+        {{- if .Values.collector.webhook.enabled }}
+        - --webhook=:9443
+        - --webhook-register={{ include "chancery.webhook" . }}
+        {{- end }}
         {{- range .Values.collector.args }}
         - {{ quote . }}
         {{- end }}
-        env: {{- include "chancery.proxy" . | default "[]" | nindent 10 }}
-        ports: [{name: metrics, containerPort: 19001}]
+        env: {{- print (include "chancery.proxy" .) (include "chancery.items" .Values.collector.env) | default "[]" | nindent 10 }}
+        ports: [{name: metrics, containerPort: 19001}{{ if .Values.collector.webhook.enabled }}, {name: webhook, containerPort: 9443}{{ end }}]
         {{- include "chancery.probes" 8081 | nindent 8 }}
         resources: {{ toJson .Values.collector.resources }}
         volumeMounts:
@@ -53,7 +57,7 @@ metadata: {{- include "chancery.metadata" $part | nindent 2 }}
 # docs/kubernetes.md says what each rule is for.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
-metadata: {{- include "chancery.metadata" $part | nindent 2 }}
+metadata: {{- include "chancery.clusterMetadata" $part | nindent 2 }}
 rules:
 - apiGroups: [getambassador.io]
   resources: ["*"]
@@ -92,6 +96,12 @@ rules:
 - apiGroups: [""]
   resources: [secrets]
   verbs: [list, watch]
+{{- if .Values.collector.webhook.enabled }}
+- apiGroups: [admissionregistration.k8s.io]
+  resources: [validatingwebhookconfigurations]
+  resourceNames: [{{ include "chancery.webhook" . }}]
+  verbs: [patch]
+{{- end }}
 ---
 {{ include "chancery.binding" (append $part "ClusterRole") }}
 ---

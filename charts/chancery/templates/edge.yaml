@@ -1,13 +1,15 @@
 {{- $part := list . "edge" -}}
 apiVersion: apps/v1
-kind: Deployment
+kind: {{ ternary "DaemonSet" "Deployment" .Values.edge.daemonSet }}
 metadata: {{- include "chancery.metadata" $part | nindent 2 }}
 spec:
+  {{- if not (or .Values.edge.daemonSet .Values.edge.autoscaling.enabled) }}
   replicas: {{ .Values.edge.replicas }}
-  strategy: {rollingUpdate: {maxUnavailable: 0, maxSurge: 1}}
+  {{- end }}
+  {{ ternary "updateStrategy" "strategy" .Values.edge.daemonSet }}: {rollingUpdate: {maxUnavailable: 0, maxSurge: 1}}
   selector: {matchLabels: {{ include "chancery.selector" $part | fromYaml | toJson }}}
   template:
-    metadata: {labels: {{ include "chancery.selector" $part | fromYaml | toJson }}}
+    metadata: {{- include "chancery.podMetadata" $part | nindent 6 }}
     spec:
       {{- include "chancery.pod" . | nindent 6 }}
       {{- include "chancery.placement" $part | nindent 6 }}
@@ -18,6 +20,7 @@ spec:
         {{- include "chancery.container" . | nindent 8 }}
         args: [bootstrap, --edge=unix:/data/edge/xds.sock, --node=envoy, --admin=unix:/data/admin.sock, --file=/data/envoy.json]
         volumeMounts: [{name: data, mountPath: /data}]
+      {{- include "chancery.items" .Values.edge.initContainers | indent 6 }}
       containers:
       - name: edge
         {{- include "chancery.container" . | nindent 8 }}
@@ -41,6 +44,7 @@ spec:
         - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
         - {name: HOST_IP, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
         {{- include "chancery.proxy" . | nindent 8 }}
+        {{- include "chancery.items" .Values.edge.env | indent 8 }}
         ports: [{name: metrics, containerPort: 19001}]
         # Ready when the Envoy beside it has accepted a snapshot.
         {{- include "chancery.probes" 8081 | nindent 8 }}
@@ -48,49 +52,73 @@ spec:
         volumeMounts:
         - {name: data, mountPath: /data}
         - {name: credentials, mountPath: /credentials, readOnly: true}
+        {{- include "chancery.items" .Values.edge.volumeMounts | indent 8 }}
       - name: envoy
         {{- include "chancery.envoy" . | nindent 8 }}
         command: [envoy, --config-path, /data/envoy.json, --disable-hot-restart, --log-level, warn, --component-log-level, "rbac:error"]
+        {{- include "chancery.fields" (pick .Values.edge.envoy "args" "env") | indent 8 }}
         ports:
+        {{- $declared := dict }}
         {{- range .Values.edge.service.ports }}
-        - {name: {{ .name }}, containerPort: {{ .targetPort }}, protocol: {{ .protocol | default "TCP" }}}
+        {{- $port := printf "containerPort: %v, protocol: %s" .targetPort (.protocol | default "TCP") }}
+        {{- if not (hasKey $declared $port) }}{{ $_ := set $declared $port true }}
+        - {name: {{ .name }}, {{ $port }}}
+        {{- end }}
         {{- end }}
         # When the pod is to end, the edge drains Envoy. This waits for it, and the edge for Envoy's end.
         lifecycle: {preStop: {httpGet: {path: /drained, port: 8081}}}
         resources: {{ toJson .Values.edge.envoy.resources }}
-        volumeMounts: [{name: data, mountPath: /data}]
+        volumeMounts:
+        - {name: data, mountPath: /data}
+        {{- include "chancery.items" .Values.edge.volumeMounts | indent 8 }}
+      {{- include "chancery.items" .Values.edge.sidecars | indent 6 }}
       volumes:
       # The last good snapshots and the keys of certificates, in memory.
       - {name: data, emptyDir: {medium: Memory, sizeLimit: 1Gi}}
       - {name: credentials, secret: {secretName: {{ include "chancery.name" $part }}, defaultMode: 0440}}
+      {{- include "chancery.items" .Values.edge.volumes | indent 6 }}
+{{- with .Values.edge.autoscaling }}
+{{- if .enabled }}
+{{- if $.Values.edge.daemonSet }}{{ fail "edge.autoscaling cannot scale edge.daemonSet: choose one" }}{{ end }}
+---
+apiVersion: autoscaling/v2
+kind: HorizontalPodAutoscaler
+metadata: {{- include "chancery.metadata" $part | nindent 2 }}
+spec:
+  scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: {{ include "chancery.name" $part }}}
+  {{- include "chancery.fields" (omit . "enabled") | indent 2 }}
+{{- end }}
+{{- end }}
 ---
 apiVersion: v1
 kind: Service
 metadata:
   {{- include "chancery.metadata" $part | nindent 2 }}
-  annotations: {{ toJson .Values.edge.service.annotations }}
+  {{- $annotations := deepCopy .Values.edge.service.annotations }}
+  {{- if .Values.createDefaultListeners }}
+  {{- include "chancery.portsAreFree" . }}
+  {{- $_ := set $annotations "getambassador.io/config" (print (get $annotations "getambassador.io/config") (include "chancery.listeners" .) | trim) }}
+  {{- end }}
+  annotations: {{- toYaml $annotations | nindent 4 }}
 spec:
   {{- with .Values.edge.service }}
   type: {{ .type }}
   {{- if ne .type "ClusterIP" }}
   externalTrafficPolicy: {{ .externalTrafficPolicy }}
   {{- end }}
-  {{- with .loadBalancerClass }}
-  loadBalancerClass: {{ . }}
-  {{- end }}
-  {{- with .loadBalancerSourceRanges }}
-  loadBalancerSourceRanges: {{ toJson . }}
-  {{- end }}
+  {{- include "chancery.fields" (pick . "loadBalancerClass" "loadBalancerIP" "loadBalancerSourceRanges" "externalIPs" "sessionAffinity") | indent 2 }}
   ports: {{ toJson .ports }}
   {{- end }}
   selector: {{ include "chancery.selector" $part | fromYaml | toJson }}
+{{- if not .Values.edge.daemonSet }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata: {{- include "chancery.metadata" $part | nindent 2 }}
 spec:
-  maxUnavailable: 1
+  maxUnavailable: {{ .Values.edge.maxUnavailable }}
   selector: {matchLabels: {{ include "chancery.selector" $part | fromYaml | toJson }}}
+{{- end }}
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -98,7 +126,7 @@ metadata: {{- include "chancery.metadata" $part | nindent 2 }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
-metadata: {{- include "chancery.metadata" $part | nindent 2 }}
+metadata: {{- include "chancery.clusterMetadata" $part | nindent 2 }}
 rules:
 - apiGroups: [discovery.k8s.io]
   resources: [endpointslices]

@@ -10,9 +10,10 @@ spec:
   strategy: {type: Recreate}
   selector: {matchLabels: {{ include "chancery.selector" $part | fromYaml | toJson }}}
   template:
-    metadata: {labels: {{ include "chancery.selector" $part | fromYaml | toJson }}}
+    metadata: {{- include "chancery.podMetadata" $part | nindent 6 }}
     spec:
       {{- include "chancery.pod" . | nindent 6 }}
+      {{- include "chancery.placement" $part | nindent 6 }}
       serviceAccountName: {{ include "chancery.name" $part }}
       containers:
       - name: join
@@ -30,7 +31,7 @@ spec:
         env: {{- include "chancery.proxy" . | default "[]" | nindent 10 }}
         ports: [{name: metrics, containerPort: 19001}]
         {{- include "chancery.probes" 8081 | nindent 8 }}
-        resources: {{ toJson .Values.authority.resources }}
+        resources: {{ toJson .Values.join.resources }}
         volumeMounts:
         - {name: data, mountPath: /data}
         - {name: token, mountPath: /token, readOnly: true}
@@ -70,7 +71,7 @@ rules:
 # The UID of kube-system identifies the cluster.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
-metadata: {{- include "chancery.metadata" $part | nindent 2 }}
+metadata: {{- include "chancery.clusterMetadata" $part | nindent 2 }}
 rules:
 - apiGroups: [""]
   resources: [namespaces]

@@ -5,6 +5,7 @@
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata: {{- include "chancery.metadata" $part | nindent 2 }}
+    {{- include "chancery.fields" $monitoring.labels | indent 4 }}
 spec:
   selector: {matchLabels: {app.kubernetes.io/name: chancery, app.kubernetes.io/instance: {{ .Release.Name }}}}
   podMetricsEndpoints:
@@ -14,16 +15,47 @@ spec:
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata: {{- include "chancery.metadata" (list . "envoy") | nindent 2 }}
+    {{- include "chancery.fields" $monitoring.labels | indent 4 }}
 spec:
   selector: {matchLabels: {{ include "chancery.selector" (list . "edge") | fromYaml | toJson }}}
   podMetricsEndpoints:
   - {port: metrics, path: /envoy}
+{{- end }}
+{{- if $monitoring.serviceMonitor.enabled }}
+{{- if $monitoring.podMonitor.enabled }}{{ fail "monitoring.podMonitor and monitoring.serviceMonitor scrape the same: choose one" }}{{ end }}
+---
+apiVersion: v1
+kind: Service
+metadata: {{- include "chancery.metadata" $part | nindent 2 }}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {app.kubernetes.io/name: chancery, app.kubernetes.io/instance: {{ .Release.Name }}}
+  ports:
+  - {name: metrics, port: 19001, targetPort: metrics}
+  - {name: nats-metrics, port: 19002, targetPort: nats-metrics}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: ServiceMonitor
+metadata: {{- include "chancery.metadata" $part | nindent 2 }}
+    {{- include "chancery.fields" $monitoring.labels | indent 4 }}
+spec:
+  selector: {matchLabels: {{ include "chancery.selector" $part | fromYaml | toJson }}}
+  endpoints:
+  - {port: metrics}
+  - {port: nats-metrics}
+  - port: metrics
+    path: /envoy
+    relabelings:
+    - {action: keep, sourceLabels: [__meta_kubernetes_pod_label_app_kubernetes_io_component], regex: edge}
+    - {action: replace, targetLabel: job, replacement: {{ include "chancery.name" (list . "envoy") }}}
 {{- end }}
 {{- if $monitoring.rules.enabled }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata: {{- include "chancery.metadata" $part | nindent 2 }}
+    {{- include "chancery.fields" $monitoring.labels | indent 4 }}
 spec:
   {{- .Files.Get "files/rules.yaml" | nindent 2 }}
 {{- end }}

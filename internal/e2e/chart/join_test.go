@@ -93,7 +93,7 @@ const objects = 1000
 func TestJoin(t *testing.T) {
 	lab := testbed.OpenLab(t)
 	home, west := newSite(t, lab.Cluster(1)), newSite(t, lab.Cluster(2))
-	west.ApplyFiles(t, filepath.Join(testbed.ModuleRoot(t), "charts", "chancery-crds", "crds"))
+	west.ApplyFiles(t, filepath.Join(testbed.ModuleRoot(t), "charts", "chancery-crds", "definitions"))
 	var mappings strings.Builder
 	for i := range objects {
 		fmt.Fprintf(&mappings, "---\napiVersion: getambassador.io/v3alpha1\nkind: Mapping\nmetadata: {name: m%d, namespace: default}\nspec: {hostname: west.example.com, prefix: /%d/, service: web}\n", i, i)
@@ -134,7 +134,7 @@ spec: {hostname: west.example.com, requestPolicy: {insecure: {action: Route}}}
 	// There is no way between the clusters but through the proxy.
 	lab.Cut(t, 1, 2)
 	begin := time.Now()
-	west.run("bash", "-c", strings.TrimSuffix(line, "\n")+" --set httpsProxy="+startProxy(t))
+	west.run("bash", "-c", strings.TrimSuffix(line, "\n")+" --set collector.webhook.enabled=true --set httpsProxy="+startProxy(t))
 	until(t, "it has joined, and all of its objects are recorded", func() error {
 		out, err := chancery("clusters", "show", "west")
 		if err == nil && !strings.Contains(out, "shadow mode, nothing is served") {
@@ -168,6 +168,7 @@ spec: {hostname: west.example.com, requestPolicy: {insecure: {action: Route}}}
 	}
 	until(t, "it is served", get)
 	west.WaitPods(t, "chancery", "app.kubernetes.io/component=edge", 2) // before, they had nothing to serve
+	west.checkWebhook(chancery)
 
 	join := func(s *site, more ...string) (string, error) {
 		cmd := exec.Command(testbed.Chancery(t), append([]string{"join", "https://" + address + ":7443", "--timeout", "2m"}, more...)...)

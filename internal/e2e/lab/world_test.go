@@ -150,7 +150,7 @@ func (w *world) hubData(i int) string { return w.path("data-" + replicas[i].name
 func (w *world) join(m *member) {
 	w.Helper()
 	root := testbed.ModuleRoot(w)
-	m.ApplyFiles(w, filepath.Join(root, "charts", "chancery-crds", "crds"))
+	m.ApplyFiles(w, filepath.Join(root, "charts", "chancery-crds", "definitions"))
 	if m == w.west { // a cluster that stores v2, as Emissary's do
 		m.ApplyFiles(w, filepath.Join(root, "charts", "chancery-crds", "v2"))
 	}

@@ -1,0 +1,21 @@
+{{- /* The ports at which a part may be reached. The hub's policy is in hub.yaml. */}}
+{{- if .Values.networkPolicy.enabled }}
+{{- $metrics := list (dict "port" "metrics") }}
+{{- $open := dict "edge" $metrics "collector" $metrics (ternary "authority" "join" (eq .Values.mode "hub")) $metrics }}
+{{- range .Values.edge.service.ports }}
+{{- $_ := set $open "edge" (append $open.edge (dict "port" .targetPort "protocol" (.protocol | default "TCP"))) }}
+{{- end }}
+{{- if .Values.collector.webhook.enabled }}
+{{- $_ := set $open "collector" (append $metrics (dict "port" "webhook")) }}
+{{- end }}
+{{- range $name, $ports := $open }}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {{- include "chancery.metadata" (list $ $name) | nindent 2 }}
+spec:
+  podSelector: {matchLabels: {{ include "chancery.selector" (list $ $name) | fromYaml | toJson }}}
+  policyTypes: [Ingress]
+  ingress: [{ports: {{ toJson $ports }}}]
+{{- end }}
+{{- end }}
