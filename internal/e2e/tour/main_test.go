@@ -14,4 +14,4 @@ func must(tb testing.TB, err error) {
 	}
 }
 
-func TestMain(m *testing.M) { os.Exit(testbed.InLab(m, testbed.LabOptions{Clusters: 1})) }
+func TestMain(m *testing.M) { os.Exit(testbed.InLab(m, testbed.LabOptions{Clusters: 2})) }
