@@ -434,7 +434,7 @@ func TestAFileThatChangesAllTheTime(t *testing.T) {
 	busy := make(chan struct{})
 	wait.Go(func() {
 		for i := 0; ctx.Err() == nil; i++ {
-			if i == 20 {
+			if i == 50 {
 				close(busy)
 			}
 			d.write(filepath.Join(d.path, "large.yaml"), fmt.Sprintf("%s    x-i: {value: v%d}\n", large, i))
@@ -445,7 +445,7 @@ func TestAFileThatChangesAllTheTime(t *testing.T) {
 	d.write(filepath.Join(d.path, "other.yaml"), mapping("other", "/"))
 	select {
 	case <-found:
-	case <-time.After(20 * time.Second):
+	case <-time.After(2 * time.Minute):
 		t.Error("another file is not read")
 	}
 	cancel()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -225,12 +226,12 @@ func (w *watcher) follow() (added bool) {
 	return added
 }
 
-// onEvents takes an event and those that wait behind it. Some always do if files change faster than they can be read:
-// what was read is then told in between.
+// onEvents takes an event and those that wait behind it, for a limited time. It reads a file once, however often
+// that was replaced meanwhile: otherwise a file that changes faster than it can be read delays all others ever more.
 func (w *watcher) onEvents(e fsnotify.Event) {
-	rescan := false
+	rescan, whole := false, map[string]bool{}
 	for began := time.Now(); ; {
-		rescan = w.onEvent(e) || rescan
+		rescan = w.onEvent(e, whole) || rescan
 		w.renamed = e.Op.Has(fsnotify.Rename)
 		if time.Since(began) > w.Removal {
 			break
@@ -245,13 +246,19 @@ func (w *watcher) onEvents(e fsnotify.Event) {
 		}
 		break
 	}
+	for _, name := range slices.Sorted(maps.Keys(whole)) {
+		if w.readFile(name) {
+			delete(w.writes, name)
+		}
+	}
 	if rescan {
 		w.lookAround()
 	}
 }
 
-// onEvent takes one event, and reports whether the whole directory has to be looked at.
-func (w *watcher) onEvent(e fsnotify.Event) (rescan bool) {
+// onEvent takes one event, and reports whether the whole directory has to be looked at. It notes in whole
+// the files that need not be waited for.
+func (w *watcher) onEvent(e fsnotify.Event, whole map[string]bool) (rescan bool) {
 	now := time.Now()
 	base := filepath.Base(e.Name)
 	name, inside := w.relative(e.Name)
@@ -275,15 +282,15 @@ func (w *watcher) onEvent(e fsnotify.Event) (rescan bool) {
 		return e.Op.Has(fsnotify.Create) // it may be a directory
 	case e.Op.Has(fsnotify.Remove) || e.Op.Has(fsnotify.Rename):
 		delete(w.writes, name)
+		delete(whole, name)
 		w.removal = extend(w.removal, now, w.Removal, w.Ceiling)
 		return false
 	case e.Op == fsnotify.Chmod:
 		return w.files[name] != nil && w.files[name].unread != ""
 	case e.Op.Has(fsnotify.Create) && (w.renamed || w.placed(e.Name)):
-		if w.readFile(name) {
-			delete(w.writes, name)
-			return false
-		}
+		whole[name] = true
+	default:
+		delete(whole, name)
 	}
 	w.writes[name] = extend(w.writes[name], now, w.Write, w.Ceiling)
 	return false
