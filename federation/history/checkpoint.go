@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 	"time"
@@ -286,18 +287,28 @@ func (b *rebuilder) offerDeparted() {
 // those have been looked up that were not seen on the way. With lost, what came
 // before the checkpoint cannot be folded any more.
 func (b *rebuilder) complete(to ledger.Position, lost bool) bool {
-	for v, kept := range b.wanted {
-		if held, ok := b.HeldVersions.Held(v.object); !kept && ok && held.Object != nil && held.Object.Digest == v.digest {
-			continue
-		}
-		if b.versions[v] == nil {
-			b.offer(b.Objects.Get(v.object))
-		}
+	all := true
+	for v := range b.missing() {
+		b.offer(b.Objects.Get(v.object))
 		if b.versions[v] == nil && !b.lookUp(v, to, lost) {
-			return false
+			all = false
 		}
 	}
-	return true
+	return all
+}
+
+// missing yields the versions that a revision names and that are not at hand.
+func (b *rebuilder) missing() iter.Seq[version] {
+	return func(yield func(version) bool) {
+		for v, kept := range b.wanted {
+			if held, ok := b.HeldVersions.Held(v.object); !kept && ok && held.Object != nil && held.Object.Digest == v.digest {
+				continue
+			}
+			if b.versions[v] == nil && !yield(v) {
+				return
+			}
+		}
+	}
 }
 
 // maxLookUp bounds how many events about an object are looked at for a version.

@@ -339,7 +339,7 @@ func (o opening) project(to ledger.Position, from *Checkpoint, of *federation.Re
 	if err != nil {
 		return nil, nil, err
 	}
-	b.compiler, b.told = nil, proofs.apply
+	b.told = proofs.apply
 	if of != nil {
 		b.want(of)
 	} else if r := b.Fleet().Newest(); r != nil {
@@ -363,7 +363,7 @@ func (o opening) project(to ledger.Position, from *Checkpoint, of *federation.Re
 		return b, proofs, nil
 	case of == nil:
 		return o.project(to, from, newest) // what is kept was replaced on the way
-	case from == nil:
+	case from == nil, o.revisit(b, from.Position):
 		return b, proofs, nil
 	}
 	// What is kept is older than the checkpoint. Go back more than twice as far.
@@ -373,4 +373,50 @@ func (o opening) project(to ledger.Position, from *Checkpoint, of *federation.Re
 		return b, proofs, nil
 	}
 	return longer, theirs, err
+}
+
+// revisit finds the versions that b lacks, which were not served after a position. For each it folds only
+// the part of the ledger in which the version existed last. It reports whether it found all.
+func (o opening) revisit(b *rebuilder, before ledger.Position) bool {
+	for v := range b.missing() {
+		put, replaced := lifetime(o.ledger, v, before)
+		if put == 0 {
+			return false
+		}
+		then, _, err := begin(o.ledger, o.fleet, o.base.at(put-1))
+		if err != nil {
+			return false
+		}
+		then.wanted[v] = true
+		if then.project(replaced) != nil || then.versions[v] == nil {
+			return false
+		}
+		b.versions[v] = then.versions[v]
+	}
+	return true
+}
+
+// lifetime returns the position at which a version was put last, not after to, and that of the object's
+// next put, or to. The first is 0 if the ledger's index does not say.
+func lifetime(l Ledger, v version, to ledger.Position) (put, replaced ledger.Position) {
+	index, ok := l.(ObjectIndex)
+	if !ok {
+		return 0, 0
+	}
+	positions, err := index.Newest([]ledger.ObjectKey{v.object}, to, maxLookUp)
+	if err != nil {
+		return 0, 0
+	}
+	for _, pos := range positions {
+		switch e, err := ledger.EventAt(l, pos); {
+		case err != nil:
+			return 0, 0
+		case e.Type == ledger.ObjectDelete: // the version is served on if the deletion is pending
+		case e.ObjectDigest == v.digest:
+			return pos, to
+		default:
+			to = pos
+		}
+	}
+	return 0, 0
 }

@@ -39,12 +39,15 @@ type rebuilder struct {
 }
 
 // newRebuilder returns a rebuilder at the beginning of the ledger, for the
-// revisions in steps.
+// revisions in steps. Without any it only folds.
 func newRebuilder(l Ledger, name ledger.FleetName, steps []step) *rebuilder {
 	b := &rebuilder{
 		Fold: fleet.NewFold(name, reader(l)), ledger: l,
-		compiler: compile.New(readers.All, federation.DefaultSettings().Compile), wanted: map[version]bool{}, versions: map[version]*projector.Object{},
+		wanted: map[version]bool{}, versions: map[version]*projector.Object{},
 		good: map[ledger.ObjectKey]*projector.Object{}, held: map[ledger.ObjectKey]*projector.Object{}, departed: map[ledger.ObjectKey]bool{},
+	}
+	if len(steps) > 0 {
+		b.compiler = compile.New(readers.All, federation.DefaultSettings().Compile)
 	}
 	for _, s := range steps {
 		b.want(&s.RevisionData)
