@@ -104,11 +104,16 @@ func TestTheStreamIsSetBack(t *testing.T) {
 	}
 }
 
+// TestSameSeedSameTrace also shows that it makes no difference that replicas share what they decode.
 func TestSameSeedSameTrace(t *testing.T) {
 	digests := map[string]uint64{}
-	for seed := range uint64(3) {
+	for seed := range uint64(5) {
 		o := chaos.Options{Seed: seed, Steps: 4000}
-		first, second := run(t, o), run(t, o)
+		first := run(t, o)
+		second, err := chaos.Simulate(t.Context(), o, false)
+		if err != nil {
+			t.Fatal(err)
+		}
 		if diff := cmp.Diff(first, second); diff != "" {
 			t.Errorf("seed %d differs from itself (-first +second):\n%s", seed, diff)
 		}

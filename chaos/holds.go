@@ -18,12 +18,7 @@ import (
 func (w *world) rollback() *federation.Hold {
 	f, now := w.truth.state.Fleet(fleetName), w.truth.objects
 	point := ledger.Position(1 + w.rng.Uint64N(uint64(w.truth.Size())))
-	then := projector.NewState()
-	for pos := ledger.Position(1); pos <= point; pos++ {
-		if _, err := then.Apply(pos, w.truth.events[pos-1]); err != nil {
-			panic(err)
-		}
-	}
+	then := w.truth.objectsAt(point)
 	hold := &federation.Hold{
 		ID: f.NextHold(), Kind: federation.ObjectHold, Fleet: fleetName, Position: point, From: f.Target.Revision, Labels: projector.SelectedLabels(then, now),
 	}
@@ -179,7 +174,7 @@ func (h *holds) apply(t *truth, e ledger.Event, accepted bool, changes []project
 
 // decide takes a decision that the fold accepted.
 func (h *holds) decide(t *truth, e ledger.Event) {
-	d, err := ledger.DecodeDecision(e.Data)
+	d, err := e.Decision()
 	if err != nil {
 		panic(err)
 	}
@@ -245,12 +240,7 @@ func (h *holds) release(t *truth, hold *heldBy, r federation.Release, e ledger.E
 	}
 	var then *projector.State
 	if r.Cause == federation.BySource || r.Cause == federation.ByFix {
-		then = projector.NewState()
-		for pos := ledger.Position(1); pos <= basis; pos++ {
-			if _, err := then.Apply(pos, t.events[pos-1]); err != nil {
-				panic(err)
-			}
-		}
+		then = t.objectsAt(basis)
 	}
 	for _, k := range keys {
 		o, has := hold.objects[k]
@@ -282,7 +272,7 @@ func (h *holds) proved(t *truth, hold *heldBy, k ledger.ObjectKey, revision uint
 		return
 	}
 	_, held := r.Held[k]
-	other := source != nil && !sameBut(source, h.at(t, k, r.Position))
+	other := source != nil && !sameBut(source, t.objectsAt(r.Position).Served(k))
 	switch {
 	case !held && !other, h.compiles(basis) == r.Fingerprint:
 	case other:
@@ -303,17 +293,6 @@ func (h *holds) compiles(to ledger.Position) projector.Fingerprint {
 
 // sameBut reports whether two versions mean the same.
 func sameBut(a, b *projector.Object) bool { return a != nil && b != nil && a.Digest == b.Digest }
-
-// at returns an object as of a position.
-func (h *holds) at(t *truth, k ledger.ObjectKey, to ledger.Position) *projector.Object {
-	p := projector.NewState()
-	for pos := ledger.Position(1); pos <= to; pos++ {
-		if _, err := p.Apply(pos, t.events[pos-1]); err != nil {
-			panic(err)
-		}
-	}
-	return p.Served(k)
-}
 
 // what a source is to an object hold.
 const (

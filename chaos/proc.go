@@ -295,7 +295,7 @@ func (p *proc) take(batch []ledger.Incoming) {
 			return // not committed
 		}
 	}
-	d.commit(in)
+	d.commit(p.w, in)
 	p.w.truth.compare(p, before)
 	if p.w.hit(FaultCrash) {
 		p.crash() // right after the commit

@@ -12,20 +12,31 @@ import (
 // records are the records of a ledger, with an index like that of boltstore.
 type records struct {
 	leaves  [][]byte
+	memos   []*ledger.Memo                         // one for each leaf
 	objects map[ledger.ObjectKey][]ledger.Position // of the records about each object, in order
 }
 
 // add appends a record. object may be zero.
-func (r *records) add(leaf []byte, object ledger.ObjectKey) {
-	r.leaves = append(r.leaves, leaf)
+func (r *records) add(leaf []byte, memo *ledger.Memo, object ledger.ObjectKey) {
+	r.leaves, r.memos = append(r.leaves, leaf), append(r.memos, memo)
 	if object != (ledger.ObjectKey{}) {
 		r.objects[object] = append(r.objects[object], r.Size())
 	}
 }
 
+// memo returns the memo that all ledgers share for a leaf, or nil if this run shares nothing.
+func (w *world) memo(leaf []byte) *ledger.Memo {
+	m := w.memos[&leaf[0]]
+	if m == nil && w.memos != nil {
+		m = &ledger.Memo{}
+		w.memos[&leaf[0]] = m
+	}
+	return m
+}
+
 // upTo returns a copy of the first records.
 func (r *records) upTo(size ledger.Position) records {
-	out := records{leaves: r.leaves[:size:size], objects: make(map[ledger.ObjectKey][]ledger.Position, len(r.objects))}
+	out := records{leaves: r.leaves[:size:size], memos: r.memos[:size:size], objects: make(map[ledger.ObjectKey][]ledger.Position, len(r.objects))}
 	for k, at := range r.objects {
 		n, _ := slices.BinarySearch(at, size+1)
 		out.objects[k] = at[:n:n]
@@ -38,13 +49,13 @@ func (r *records) Size() ledger.Position { return ledger.Position(len(r.leaves))
 
 // Read returns at most limit records from position from on.
 func (r *records) Read(from ledger.Position, limit int) ([]ledger.Entry, error) {
-	var out []ledger.Entry
+	out := make([]ledger.Entry, 0, min(limit, len(r.leaves)))
 	for pos := from; pos <= r.Size() && len(out) < limit; pos++ {
 		record, err := ledger.ParseLeaf(r.leaves[pos-1])
 		if err != nil {
 			return nil, err
 		}
-		out = append(out, ledger.Entry{Position: pos, Record: record})
+		out = append(out, ledger.Entry{Position: pos, Record: record, Memo: r.memos[pos-1]})
 	}
 	return out, nil
 }
@@ -140,11 +151,11 @@ func (s *store) root(size ledger.Position) ledger.Digest {
 }
 
 // commit makes an intake durable.
-func (s *store) commit(in ledger.Intake) {
+func (s *store) commit(w *world, in ledger.Intake) {
 	leaves := in.Leaves
 	for _, r := range in.Results {
 		if r.Outcome == ledger.Append {
-			s.add(leaves[0], r.Event.Object)
+			s.add(leaves[0], w.memo(leaves[0]), r.Event.Object)
 			leaves = leaves[1:]
 		}
 	}

@@ -29,6 +29,7 @@ type truth struct {
 	hubs     int // that ever were
 
 	checkpoints []*history.Checkpoint // of the prefix, by position
+	copies      []*projector.State    // of objects, after every copyEvery events from 0 on
 }
 
 // claim is an epoch of a cluster.
@@ -115,12 +116,12 @@ func (t *truth) add(pos ledger.Position, leaf []byte) error {
 	if err != nil {
 		return err
 	}
-	e, err := ledger.DecodeEvent(r.Event)
+	e, err := ledger.Entry{Record: r, Memo: t.w.memo(leaf)}.Event()
 	if err != nil {
 		return err
 	}
 	d := ledger.DigestOf(r.Event)
-	t.records.add(leaf, e.Object)
+	t.records.add(leaf, e.Memo, e.Object)
 	t.events = append(t.events, e)
 	t.recorded[d] = pos
 	delete(t.pending, d)
@@ -131,6 +132,9 @@ func (t *truth) add(pos ledger.Position, leaf []byte) error {
 	ignored := t.state.Ignored
 	if err := t.state.Apply(pos, e, r.Event); err != nil {
 		return err
+	}
+	if t.objects.Position()%copyEvery == 0 {
+		t.copies = append(t.copies, t.objects.Clone())
 	}
 	changes, err := t.objects.Apply(pos, e)
 	if err != nil {
@@ -150,6 +154,20 @@ func (t *truth) add(pos ledger.Position, leaf []byte) error {
 	}
 	t.w.stats.Terms = t.state.Term
 	return nil
+}
+
+// copyEvery is how many events there are to a copy of the objects.
+const copyEvery = 64
+
+// objectsAt returns the objects as of an acknowledged position.
+func (t *truth) objectsAt(to ledger.Position) *projector.State {
+	p := t.copies[min(int(to/copyEvery), len(t.copies)-1)].Clone()
+	for pos := p.Position() + 1; pos <= to; pos++ {
+		if _, err := p.Apply(pos, t.events[pos-1]); err != nil {
+			panic(err)
+		}
+	}
+	return p
 }
 
 // compare checks I1 on a replica: what is acknowledged and what it has from

@@ -79,12 +79,21 @@ type Result struct {
 // Run runs a simulation until its steps are done and everything has converged, or until an
 // invariant is broken. An error means that the options are invalid.
 func Run(ctx context.Context, o Options) (Result, error) {
+	return simulate(ctx, o, o.Seed%realEvery != 0)
+}
+
+// simulate is Run. With share, what is decoded from a record is decoded once for all replicas, which does
+// not change the result.
+func simulate(ctx context.Context, o Options, share bool) (Result, error) {
 	if err := o.validate(); err != nil {
 		return Result{}, err
 	}
 	w, err := newWorld(o)
 	if err != nil {
 		return Result{}, err
+	}
+	if share {
+		w.memos = map[*byte]*ledger.Memo{}
 	}
 	w.ended = func() bool { return ctx.Err() != nil }
 	w.run()
@@ -162,8 +171,9 @@ type world struct {
 	edges     []*edge
 	truth     *truth
 	snapshots *snapshots
-	published int // decisions, for their ids
-	crashAt   int // step before which no process crashes
+	published int                    // decisions, for their ids
+	crashAt   int                    // step before which no process crashes
+	memos     map[*byte]*ledger.Memo // by the first byte of the leaf; nil for none
 	meanings  map[meant]meaning
 	versions  map[versionKey]*projector.Object
 	opened    map[ledger.Position]projector.SignedTarget // by edges

@@ -240,7 +240,7 @@ func (s *State) Apply(pos ledger.Position, e ledger.Event, raw []byte) error {
 	if s.only != "" && !s.Concerns(s.only, e) {
 		return nil
 	}
-	d, err := ledger.DecodeDecision(e.Data)
+	d, err := e.Decision()
 	if err != nil {
 		return fmt.Errorf("event %d: %w", pos, err)
 	}
@@ -281,7 +281,7 @@ func (s *State) decide(pos ledger.Position, e ledger.Event, d ledger.Decision) e
 	case k == nil:
 		s.Unknown.add(pos, e.Type)
 	case k.fold != nil:
-		return k.fold(s, recorded{position: pos, at: e.Time, by: e.Actor, reason: d.Reason}, d.Body)
+		return k.fold(s, recorded{position: pos, at: e.Time, by: e.Actor, reason: d.Reason, memo: e.Memo}, d.Body)
 	}
 	return nil
 }
@@ -292,6 +292,7 @@ type recorded struct {
 	at       time.Time
 	by       ledger.Actor
 	reason   string
+	memo     *ledger.Memo
 }
 
 // kind is a kind of decision.
@@ -316,6 +317,7 @@ var kinds = []kind{
 	kindWith(projector.TargetDecision, describeTarget, func(s *State, r recorded, b projector.Target) { s.Fleet(b.Fleet).target(r.position, r.at, b) }),
 	kindWith(ResultDecision, RingResult.describe, func(s *State, _ recorded, b RingResult) { s.Fleet(b.Fleet).result(b) }),
 	kindWith(HoldDecision, Hold.describe, func(s *State, r recorded, b Hold) {
+		b.Objects = slices.Clone(b.Objects) // later decisions change them in place
 		s.Fleet(b.Fleet).hold(&ActiveHold{Hold: b, Position: r.position, At: r.at, By: r.by, Reason: r.reason})
 	}, ActRollback, ActPin, ActFreeze),
 	kindWith(ReleaseDecision, Release.describe, func(s *State, r recorded, b Release) { s.Fleet(b.Fleet).release(r.position, r.at, b) }, ActRelease),
@@ -343,8 +345,8 @@ func kindWith[T any](name string, describe func(T) string, fold func(*State, rec
 	}}
 	if fold != nil {
 		k.fold = func(s *State, r recorded, body json.RawMessage) error {
-			var b T
-			if err := json.Unmarshal(body, &b); err != nil {
+			b, err := ledger.Unmarshal[T](r.memo, body)
+			if err != nil {
 				return err
 			}
 			fold(s, r, b)

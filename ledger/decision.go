@@ -26,6 +26,11 @@ func DecodeDecision(data []byte) (Decision, error) {
 	return d, nil
 }
 
+// Decision decodes the data of a decision event.
+func (e Event) Decision() (Decision, error) {
+	return Memoize(e.Memo, "", func() (Decision, error) { return DecodeDecision(e.Data) })
+}
+
 // decodeBody decodes the body of a decision into v.
 func decodeBody(data []byte, v any) error {
 	d, err := DecodeDecision(data)

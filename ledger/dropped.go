@@ -114,7 +114,7 @@ func (e Entry) Header() (Event, error) {
 	if d, gone := e.Dropped(); gone {
 		return d.Event, nil
 	}
-	return DecodeEvent(e.Record.Event)
+	return e.Event()
 }
 
 // AdmitDropped admits a record whose payload was dropped. It cannot check the signature, but it

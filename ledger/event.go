@@ -136,6 +136,7 @@ type Event struct {
 	Trace           string // W3C traceparent
 
 	Data json.RawMessage
+	Memo *Memo `json:"-"` // that of its Entry
 }
 
 type wireEvent struct {

@@ -103,6 +103,16 @@ type Cursor struct {
 type Entry struct {
 	Position Position
 	Record   Record
+	Memo     *Memo `json:"-"` // nil, except in simulations
+}
+
+// Event decodes the record's event. The error is ErrDropped if its payload was dropped.
+func (e Entry) Event() (Event, error) {
+	return Memoize(e.Memo, "", func() (Event, error) {
+		event, err := DecodeEvent(e.Record.Event)
+		event.Memo = e.Memo
+		return event, err
+	})
 }
 
 // Result is the result of admitting one Incoming.

@@ -14,7 +14,7 @@ const eachBatch = 1000
 // Each calls use for each record from position from to position to, in order, with its decoded
 // event. It stops at the first error that use returns.
 func Each(l Reader, from, to Position, use func(Entry, Event) error) error {
-	return each(l, from, to, func(e Entry) (Event, error) { return DecodeEvent(e.Record.Event) }, use)
+	return each(l, from, to, Entry.Event, use)
 }
 
 // EachHeader is like Each, but also accepts events whose payload was dropped. These have no data.
@@ -63,5 +63,5 @@ func EventAt(l Reader, pos Position) (Event, error) {
 	if err != nil {
 		return Event{}, err
 	}
-	return DecodeEvent(entry.Record.Event)
+	return entry.Event()
 }

@@ -41,6 +41,10 @@ func MeaningOf(o *Object, labels []string) (Meaning, error) {
 	if o == nil {
 		return Meaning{}, nil
 	}
+	return ledger.Memoize(o.Memo, strings.Join(labels, " "), func() (Meaning, error) { return meaningOf(o, labels) })
+}
+
+func meaningOf(o *Object, labels []string) (Meaning, error) {
 	if o.TooLarge > 0 {
 		return meaning(map[string]any{"bytes": json.Number(fmt.Sprint(o.TooLarge))}), nil
 	}

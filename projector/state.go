@@ -26,8 +26,9 @@ type Object struct {
 	// Only a State knows it: versions that are read from the ledger do not have it.
 	FirstTime time.Time `json:"-"`
 	Actor     ledger.Actor
-	Time      time.Time // time of the event
-	TooLarge  int       // size of an object that did not fit into an event, in bytes; Raw is nil then
+	Time      time.Time    // time of the event
+	TooLarge  int          // size of an object that did not fit into an event, in bytes; Raw is nil then
+	Memo      *ledger.Memo `json:"-"` // that of the event
 }
 
 // Change is the effect of one event, or of a sync, on one object. Before is nil for a new object,
@@ -175,7 +176,7 @@ func (p *State) decide(e ledger.Event) error {
 	if e.Type != ledger.DecisionType(DeletionApprovalDecision) {
 		return nil
 	}
-	d, err := ledger.DecodeDecision(e.Data)
+	d, err := e.Decision()
 	if err != nil {
 		return err
 	}
@@ -231,8 +232,8 @@ func (p *State) apply(pos ledger.Position, e ledger.Event) ([]Change, error) {
 			}
 		}
 	case ledger.SyncPage:
-		var d ledger.SyncPageData
-		if err := json.Unmarshal(e.Data, &d); err != nil {
+		d, err := ledger.Unmarshal[ledger.SyncPageData](e.Memo, e.Data)
+		if err != nil {
 			return nil, fmt.Errorf("event %d: %w", pos, err)
 		}
 		for _, it := range d.Unchanged {
@@ -262,7 +263,7 @@ func ObjectOf(pos ledger.Position, e ledger.Event) (*Object, error) {
 	}
 	o := &Object{
 		Key: e.Object, Digest: e.ObjectDigest, UID: e.UID, Generation: e.Generation, ResourceVersion: e.ResourceVersion,
-		Raw: e.Data, Position: pos, FirstPosition: pos, Actor: e.Actor, Time: e.Time,
+		Raw: e.Data, Position: pos, FirstPosition: pos, Actor: e.Actor, Time: e.Time, Memo: e.Memo,
 	}
 	if e.Type == ledger.ObjectTooLarge {
 		var d ledger.TooLargeData

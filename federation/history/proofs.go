@@ -50,7 +50,7 @@ func (p *proofs) applyBy(s *federation.State, pos ledger.Position, e ledger.Even
 	if name != federation.ResultDecision && name != federation.EdgeLogDecision || s.Previous[string(p.fleet)] != ledger.DigestOf(raw) {
 		return // none, or passed over
 	}
-	d, err := ledger.DecodeDecision(e.Data)
+	d, err := e.Decision()
 	if err != nil {
 		return // the fold has refused it
 	}
@@ -58,8 +58,8 @@ func (p *proofs) applyBy(s *federation.State, pos ledger.Position, e ledger.Even
 		p.log(pos, d.Body, then)
 		return
 	}
-	var v federation.RingResult
-	if json.Unmarshal(d.Body, &v) != nil || v.Fleet != p.fleet {
+	v, err := ledger.Unmarshal[federation.RingResult](e.Memo, d.Body)
+	if err != nil || v.Fleet != p.fleet {
 		return
 	}
 	if v.Result == federation.ResultNacked {

@@ -26,7 +26,7 @@ var may = map[string][]string{
 	"projector/routing":  {"ledger", "projector", "projector/ir"},
 	"projector/gateway":  {"ledger", "projector", "projector/ir", "projector/routing", "api/..."},
 	"projector/ingress":  {"ledger", "projector", "projector/ir", "projector/routing", "projector/emissary", "api/..."},
-	"projector/readers":  {"projector", "projector/routing", "projector/emissary", "projector/gateway", "projector/ingress"},
+	"projector/readers":  {"ledger", "projector", "projector/routing", "projector/emissary", "projector/gateway", "projector/ingress"},
 	"projector/envoy":    {"projector", "projector/ir"},
 	// The compiler knows no API: package readers has them.
 	"projector/compile":   {"ledger", "projector", "projector/envoy", "projector/ir", "projector/routing"},

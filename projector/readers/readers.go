@@ -3,6 +3,9 @@
 package readers
 
 import (
+	"slices"
+
+	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/emissary"
 	"github.com/chancery-dev/chancery/projector/ingress"
@@ -17,6 +20,19 @@ type reader struct{ emissary.Reader }
 
 // Decode decodes one version of an object.
 func (r reader) Decode(o *projector.Object, ambassadorID string) routing.Decoded {
+	if o.Memo == nil {
+		return r.decode(o, ambassadorID)
+	}
+	type key struct {
+		ambassadorID string
+		first        ledger.Position
+	}
+	d, _ := ledger.Memoize(o.Memo, key{ambassadorID, o.FirstPosition}, func() (routing.Decoded, error) { return r.decode(o, ambassadorID), nil })
+	d.Units, d.Findings = slices.Clone(d.Units), slices.Clone(d.Findings) // the caller owns these
+	return d
+}
+
+func (r reader) decode(o *projector.Object, ambassadorID string) routing.Decoded {
 	d := r.Reader.Decode(o, ambassadorID)
 	switch {
 	case o.Key.Group == ingress.Group:

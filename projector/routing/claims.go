@@ -236,7 +236,7 @@ func (c *Claims) change(at *clock, pos ledger.Position, ch projector.Change, cha
 	var is []string
 	delete(c.unserved, ch.Key)
 	if ch.After != nil {
-		made := c.read(ch.After, c.install)
+		made, _ := ledger.Memoize(ch.After.Memo, c.install, func() (Made, error) { return c.read(ch.After, c.install), nil })
 		if is = slices.Clone(made.Claims); !made.Whole {
 			is = append(is, was...)
 		}
@@ -357,7 +357,10 @@ func (c *Claims) expire(at *clock, changed map[projector.Claim]struct{}) {
 
 // compareLapsed orders claims by when their last holder went.
 func (c *Claims) compareLapsed(a, b projector.Claim) int {
-	return cmp.Or(cmp.Compare(c.claims[a].Left, c.claims[b].Left), compareClaims(a, b))
+	if n := cmp.Compare(c.claims[a].Left, c.claims[b].Left); n != 0 {
+		return n
+	}
+	return compareClaims(a, b)
 }
 
 // Standing returns the standing of a claim.

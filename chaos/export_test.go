@@ -1,0 +1,4 @@
+package chaos
+
+// Simulate is Run with the choice whether replicas share what they decode.
+var Simulate = simulate
