@@ -41,6 +41,10 @@ groups:
     for: 1m
     labels: {severity: critical}
     annotations: {summary: "The Envoy of {{ $labels.pod }} has stopped answering."}
+  - alert: ChanceryEnvoyRestarts
+    expr: max by (pod, instance) (increase(chancery_envoy_starts_total[10m])) >= 3
+    labels: {severity: critical}
+    annotations: {summary: "The Envoy of {{ $labels.pod }} ends again and again."}
   - alert: ChanceryCertificateExpires
     expr: min by (role, name) (chancery_certificate_expiration_timestamp_seconds) - time() < 14 * 86400
     labels: {severity: critical}

@@ -40,6 +40,7 @@ var faults = map[string][2]string{
 	"ChanceryDeletionsPending":   {`chancery_pending_deletions{fleet="a",cluster="a"} 3x60`, `chancery_pending_deletions{fleet="a",cluster="a"} 0x60`},
 	"ChanceryEnvoysBehind":       {`chancery_envoys{fleet="a",state="behind"} 1x60`, `chancery_envoys{fleet="a",state="serving"} 1x60`},
 	"ChanceryEnvoySilent":        {`chancery_edge_envoys_silent{pod="a"} 1x60`, `chancery_edge_envoys_silent{pod="a"} 0x60`},
+	"ChanceryEnvoyRestarts":      {`chancery_envoy_starts_total{pod="a"} 1+1x60`, `chancery_envoy_starts_total{pod="a"} 1x25 2x30`},
 	"ChanceryCertificateExpires": {`chancery_certificate_expiration_timestamp_seconds{role="hub",name="hub"} 864000x60`, `chancery_certificate_expiration_timestamp_seconds{role="hub",name="hub"} 7776000x60`},
 	"ChanceryClusterUnread":      {`chancery_kube_unsynced{cluster="a",resource="b"} 1x60`, `chancery_kube_unsynced{cluster="a",resource="b"} 0x60`},
 	"ChanceryDiskFull":           {`chancery_data_free_bytes{pod="a"} 1000x60`, `chancery_data_free_bytes{pod="a"} -1x60`},
