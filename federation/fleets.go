@@ -71,7 +71,7 @@ func NewStateOf(f ledger.FleetName) *State {
 // that it ignores none.
 func (s *State) Only(f ledger.FleetName) *State {
 	c := *s
-	c.only = f
+	c.only, c.Tokens = f, maps.Clone(s.Tokens)
 	c.Clusters, c.Previous, c.Fleets = maps.Clone(s.Clusters), maps.Clone(s.Previous), map[ledger.FleetName]*FleetState{}
 	for name, of := range s.Fleets {
 		if f == "" || name == f {
