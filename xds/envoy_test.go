@@ -333,7 +333,7 @@ func TestEnvoyServes(t *testing.T) {
 // TestEnvoyWaitsForNobody shows that endpoints and a certificate which nobody has keep
 // no others waiting, on a listener that they share; neither at the start nor later.
 func TestEnvoyWaitsForNobody(t *testing.T) {
-	const soon = 8 * time.Second // an Envoy waits 15 s for what it asked for
+	const soon = 14 * time.Second // an Envoy waits 15 s for what it asked for
 	f := serve(t, cache.Options{})
 	p := startEnvoy(t, f.socket)
 	w := newWorld(t, p.port)

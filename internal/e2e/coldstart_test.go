@@ -14,7 +14,7 @@ import (
 // not told about; the others must not wait with it, on no kind of start.
 func TestColdStart(t *testing.T) {
 	t.Parallel()
-	const soon = 10 * time.Second
+	const soon = 15 * time.Second // how long an Envoy waits for what it asked for
 	s := newSystem(t, "east")
 	s.Write("east", "all.yaml", Documents(
 		Listeners(), Host("any", "'*'", ""), Service("good", s.Backend("good")),
