@@ -17,11 +17,11 @@ import (
 	"github.com/chancery-dev/chancery/ledger/natsstream"
 )
 
-// told is a cluster that says what it is given.
-type told chan collector.Update
+// givenCluster is a cluster that says what it is given.
+type givenCluster chan collector.Update
 
 // Run emits the updates until ctx ends.
-func (t told) Run(ctx context.Context, emit func(collector.Update)) error {
+func (t givenCluster) Run(ctx context.Context, emit func(collector.Update)) error {
 	for {
 		select {
 		case u := <-t:
@@ -92,7 +92,7 @@ func mapping(b *testing.B, i, round int) *collector.Object {
 
 // startCollector runs a collector, a stream and a ledger that follows it, on an
 // opened install.
-func startCollector(b *testing.B) (told, *boltstore.Store) {
+func startCollector(b *testing.B) (givenCluster, *boltstore.Store) {
 	b.Helper()
 	base := b.TempDir()
 	quiet := slog.New(slog.DiscardHandler)
@@ -135,7 +135,7 @@ func startCollector(b *testing.B) (told, *boltstore.Store) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	source := make(told)
+	source := make(givenCluster)
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 2)
 	go func() { _ = follower.Run(ctx); ended <- nil }()

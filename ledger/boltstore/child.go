@@ -61,14 +61,14 @@ var kinds = map[string]error{
 	"other root": ledger.ErrOtherRoot, "behind": ErrBehind, "checkpoint": ledger.ErrCheckpoint, "range": ErrRange, "no space": ErrNoSpace,
 }
 
-// told is an error that a child told.
-type told struct {
+// childError is an error that a child reported.
+type childError struct {
 	kind error // of kinds, or nil
 	what string
 }
 
-func (e *told) Error() string { return e.what }
-func (e *told) Unwrap() error { return e.kind }
+func (e *childError) Error() string { return e.what }
+func (e *childError) Unwrap() error { return e.kind }
 
 // maxChildBytes bounds the memory of a process that reads a file which may be
 // damaged, but for the file: a page that says it is long makes bbolt note billions
@@ -243,7 +243,7 @@ func inChild(ctx context.Context, command []string, t task, patience time.Durati
 	case last.Wrong == "damaged":
 		return v, &DamageError{Path: t.Path, Position: last.Position, What: last.What}
 	case last.Wrong != "":
-		return v, &told{kind: kinds[last.Wrong], what: last.What}
+		return v, &childError{kind: kinds[last.Wrong], what: last.What}
 	}
 	return *last.Result, nil
 }

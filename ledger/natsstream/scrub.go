@@ -20,7 +20,8 @@ import (
 // in a record's header as it stands and fills the gap before it with an entry
 // for each sequence (filestore.go: indexCacheBuf). One flipped bit there takes
 // all memory of the process. So the store is read, and the sums of messages and
-// settings are computed, before the server may see it.
+// settings are computed, before the server may see it. It would not be enough to
+// discard the store after an unclean stop: bits flip after a clean one, too.
 
 // errDamaged says that a store is not as the server wrote it: changed, cut short or
 // incomplete.
