@@ -20,6 +20,8 @@ FUZZTIME     ?= 20s
 BENCH        ?= .
 COUNT        ?= 6
 PACKAGES     ?= ./...
+# TESTS=others leaves the packages that make test-kubernetes runs out of make test.
+TESTS        ?= all
 # Seeds of the simulator: a SEED given by hand, else fresh ones for SIMTIME seconds.
 SEED    ?=
 SIMTIME ?= 60
@@ -33,7 +35,7 @@ build: ## build bin/chancery
 
 .PHONY: test
 test: build envoy nats prometheus ## every test that needs no Kubernetes API server
-	tools/test.sh all
+	tools/test.sh $(TESTS)
 
 .PHONY: test-kubernetes
 test-kubernetes: build envoy nats kubernetes helm ## the tests on real API servers and whole clusters
@@ -46,6 +48,7 @@ race: envoy nats ## the tests of packages with goroutines, under the race detect
 	CGO_ENABLED=1 tools/test.sh race
 
 .PHONY: check
+check: TESTS = others
 check: static test test-kubernetes race fuzz sim ## everything, the race detector and fresh seeds of the simulator included
 
 .PHONY: demo

@@ -3,6 +3,7 @@
 #
 #	all         those that need no Kubernetes API server
 #	kubernetes  the packages with tests on one
+#	others      all, without the packages that kubernetes runs
 #	race        the packages that start goroutines or lock, under the race detector
 #
 # RERUN names a file: then up to 8 tests that fail are run again, at most twice, and are listed in the file. CI does that,
@@ -16,9 +17,13 @@ export CHANCERY_SEED=${CHANCERY_SEED-1}
 packages() { # of the Go files in which git grep finds something
 	git grep -l --untracked -E "$@" | xargs -n1 dirname | sort -u | sed 's|^|./|'
 }
+on_kubernetes() { packages -e 'testbed\.((Shared)?APIServer\(t[,)]|InLab\()' -- '*_test.go'; }
+# Many of these tests wait for timers, so one package more runs than there are processors.
+short=(-short -p "$(($(nproc) + 1))")
 case $1 in
-all) flags=(-short) packages=(./...) ;;
-kubernetes) flags=() packages=($(packages -e 'testbed\.((Shared)?APIServer\(t[,)]|InLab\()' -- '*_test.go')) ;;
+all) flags=("${short[@]}") packages=(./...) ;;
+others) flags=("${short[@]}") packages=($(go list ./... | sed "s|^$(go list -m)|.|" | grep -vxFf <(on_kubernetes))) ;;
+kubernetes) flags=() packages=($(on_kubernetes)) ;;
 race) flags=(-short -race) packages=($(packages -e '\bgo func|\.Go\(|"sync(/atomic)?"$' -- '*.go' ':!*_test.go' ':!api' ':!cmd' ':!internal' ':!projector' ':!tools')) ;;
 *) echo "test: no tests are called $1" >&2; exit 64 ;;
 esac
