@@ -38,7 +38,7 @@ test: build envoy nats prometheus ## every test that needs no Kubernetes API ser
 	tools/test.sh $(TESTS)
 
 .PHONY: test-kubernetes
-test-kubernetes: build envoy nats kubernetes helm ## the tests on real API servers and whole clusters
+test-kubernetes: build envoy nats kubernetes helm previous ## the tests on real API servers and whole clusters
 	$(NESTED) go test -vet=off ./...
 	$(RELEASE) go test -vet=off ./...
 	tools/test.sh kubernetes
@@ -88,7 +88,7 @@ sim: build ## run the simulator on fresh seeds for SIMTIME seconds
 	tools/sim.sh $(SIMTIME) $(STEPS)
 
 .PHONY: flaky
-flaky: build envoy nats kubernetes ## run the tests of PACKAGES, COUNT times, under load, and count failures; it can be interrupted
+flaky: build envoy nats prometheus kubernetes helm previous ## run the tests of PACKAGES, COUNT times, under load, and count failures; it can be interrupted
 	tools/flaky.sh '$(COUNT)' '$(PACKAGES)'
 
 .PHONY: fuzz
@@ -96,7 +96,7 @@ fuzz: ## fuzz every target for FUZZTIME
 	tools/fuzz.sh $(FUZZTIME)
 
 .PHONY: soak
-soak: build envoy nats kubernetes ## the full counts: hours
+soak: build envoy nats prometheus kubernetes helm previous ## the full counts: hours
 	CHANCERY_SOAK=1 go test -shuffle=on -timeout 24h ./...
 	bin/chancery chaos sim --seed 1 --seeds 100 --steps 100000
 	tools/fuzz.sh 1h
@@ -140,6 +140,10 @@ prometheus: ## unpack Debian's Prometheus under .cache
 .PHONY: helm
 helm: ## build helm, of the version in tools/release/go.mod, under .cache
 	@tools/helm.sh >/dev/null
+
+.PHONY: previous
+previous: ## build what tests upgrade from, under .cache: PREVIOUS, else the last release, else the commit before
+	@tools/previous.sh $(PREVIOUS)
 
 .PHONY: kubernetes
 kubernetes: ## build the pinned Kubernetes under .cache

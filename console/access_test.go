@@ -43,7 +43,7 @@ var access = map[string]string{
 	"POST /v1/rollback": holders, "POST /v1/freezes": holders, "POST /v1/holds/{id}/extend": holders, "POST /v1/holds/{id}/release": holders,
 	"POST /v1/proposals/{id}/approve": holders, "POST /v1/proposals/{id}/reject": holders,
 
-	"POST /v1/deletions/approve": operators, "POST /v1/resume": operators, "POST /v1/labels": operators, "GET /v1/backup": operators,
+	"POST /v1/deletions/approve": operators, "POST /v1/handover": operators, "POST /v1/resume": operators, "POST /v1/labels": operators, "GET /v1/backup": operators,
 
 	"GET /v1/clusters/{cluster}/plan": viewers, "GET /v1/tokens": viewers,
 	"POST /v1/clusters/{cluster}": operators, "POST /v1/tokens": operators, "POST /v1/tokens/{id}/revoke": operators,

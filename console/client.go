@@ -14,8 +14,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/danielgtaylor/huma/v2"
-
 	"github.com/chancery-dev/chancery/federation/pki"
 )
 
@@ -35,8 +33,6 @@ var (
 type failure struct {
 	kind   error
 	detail string
-	// elsewhere is the URL of the API to ask instead, of another replica of the hub.
-	elsewhere string
 }
 
 func (f *failure) Error() string { return f.detail }
@@ -87,10 +83,6 @@ func (c *Client) Post(ctx context.Context, path string, in, out any) error {
 
 func (c *Client) call(ctx context.Context, method, path string, query url.Values, in []byte, out any) error {
 	resp, err := c.send(ctx, method, path, query, in)
-	var f *failure
-	if errors.As(err, &f) && f.elsewhere != "" && f.elsewhere != c.base {
-		resp, err = (&Client{base: f.elsewhere, http: c.http}).send(ctx, method, path, query, in)
-	}
 	if err != nil {
 		return err
 	}
@@ -146,13 +138,7 @@ func failureOf(status int, b []byte) error {
 		f.detail = fmt.Sprintf("the API answered %d %s; is --server the address of a Chancery API?", status, http.StatusText(status))
 	}
 	switch status {
-	case http.StatusMisdirectedRequest:
-		var m huma.ErrorModel
-		if json.Unmarshal(b, &m) == nil && strings.HasPrefix(m.Instance, "https://") {
-			f.elsewhere = strings.TrimRight(m.Instance, "/")
-		}
-		f.kind = ErrRefused
-	case http.StatusConflict, http.StatusForbidden, http.StatusUnauthorized:
+	case http.StatusMisdirectedRequest, http.StatusConflict, http.StatusForbidden, http.StatusUnauthorized:
 		f.kind = ErrRefused
 	case http.StatusNotFound:
 		f.kind = ErrNotFound

@@ -45,6 +45,7 @@ type NewToken struct {
 	Until   time.Time `json:"until"`
 	Token   string    `json:"token"`
 	Server  string    `json:"server,omitempty" doc:"URL of the hub for the cluster"`
+	NATS    string    `json:"nats,omitempty" doc:"URLs of NATS, separated by commas; absent: port 4222 of the hub"`
 }
 
 // Token is a token without its secret.
@@ -135,7 +136,7 @@ func (s *server) createToken(ctx context.Context, p TokenCommand) (*body[NewToke
 	if _, err := s.do(ctx, "", hub.Request{Reason: p.Reason, Token: &token}); err != nil {
 		return nil, err
 	}
-	return &body[NewToken]{NewToken{ID: token.ID(), Cluster: p.Cluster, Until: token.Until, Token: secret.Text(), Server: s.URL}}, nil
+	return &body[NewToken]{NewToken{ID: token.ID(), Cluster: p.Cluster, Until: token.Until, Token: secret.Text(), Server: s.URL, NATS: s.NATS}}, nil
 }
 
 // planCluster compiles the install with, or without, the objects of a cluster.

@@ -57,6 +57,8 @@ type Config struct {
 	Snapshots Snapshots
 	// Replicas returns the status of the hub's replicas. Nil means that it is unknown.
 	Replicas func() replica.Status
+	// Handover makes this replica the primary. It is required with Replicas.
+	Handover func(context.Context) error
 	// Stream returns the reason why the hub is not connected to the stream, or "" if it is. Nil
 	// means that this is unknown.
 	Stream func() string
@@ -74,7 +76,9 @@ type Config struct {
 	// Authority issues the certificates of clusters that join. Nil means that none can.
 	Authority *pki.Authority
 	// URL is that of this API for clusters that join, or "" if it is unknown.
-	URL    string
+	URL string
+	// NATS has the URLs of NATS for them, separated by commas, or "" if it runs beside the hub.
+	NATS   string
 	Build  string           // version for the OpenAPI document
 	Logger *slog.Logger     // nil means slog.Default
 	Now    func() time.Time // nil means time.Now
@@ -154,6 +158,7 @@ func (s *server) routes() http.Handler {
 	s.registerHistory(api)
 	s.registerCommands(api)
 	s.registerClusters(api)
+	s.registerReplicas(api)
 	s.registerHolds(api)
 	s.registerProposals(api)
 	s.registerVerify(api)
@@ -277,12 +282,8 @@ func (s *server) inspectInstall(ctx context.Context, look func(hub.Inside)) erro
 func refusal(err error) error {
 	var elsewhere *hub.NotDecidingError
 	switch {
-	case errors.As(err, &elsewhere) && elsewhere.Leader.URL != "":
-		// The client asks there: see Client.call.
-		return &huma.ErrorModel{
-			Status: http.StatusMisdirectedRequest, Title: http.StatusText(http.StatusMisdirectedRequest),
-			Detail: elsewhere.Error(), Instance: elsewhere.Leader.URL,
-		}
+	case errors.As(err, &elsewhere) && elsewhere.Leader.Replica != "":
+		return misdirected(elsewhere.Leader.Replica, elsewhere.Error())
 	case errors.Is(err, hub.ErrForbidden):
 		return huma.Error403Forbidden(strings.TrimSuffix(err.Error(), ": "+hub.ErrForbidden.Error()))
 	case errors.Is(err, hub.ErrRefused):

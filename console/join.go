@@ -112,8 +112,8 @@ func answer(w http.ResponseWriter, v any) {
 func refuseJoin(w http.ResponseWriter, err error) {
 	var elsewhere *hub.NotDecidingError
 	switch {
-	case errors.As(err, &elsewhere) && elsewhere.Leader.URL != "":
-		w.Header().Set("Location", elsewhere.Leader.URL)
+	case errors.As(err, &elsewhere) && elsewhere.Leader.Replica != "":
+		w.Header().Set(headerReplica, elsewhere.Leader.Replica)
 		problem(w, http.StatusMisdirectedRequest, err.Error())
 	case errors.Is(err, federation.ErrJoin), errors.Is(err, pki.ErrIdentity), errors.Is(err, pki.ErrDamaged):
 		problem(w, http.StatusConflict, err.Error())
@@ -193,14 +193,14 @@ func NewJoinClient(server string, pin pki.Pin, now func() time.Time) (*JoinClien
 
 // Knows reports whether the hub has a cluster with this name and UID. One that lost its ledger has not.
 func (c *JoinClient) Knows(ctx context.Context, cluster, uid string) (bool, error) {
-	out, _, err := c.send(ctx, c.base, http.MethodGet, "?"+values("cluster", cluster, "uid", uid).Encode(), nil)
+	out, _, err := c.send(ctx, http.MethodGet, "?"+values("cluster", cluster, "uid", uid).Encode(), nil)
 	return out.Standing != "", err
 }
 
 // Hello reaches the hub and returns how far its clock is ahead.
 func (c *JoinClient) Hello(ctx context.Context) (time.Duration, error) {
 	begin := c.now()
-	out, cert, err := c.send(ctx, c.base, http.MethodGet, "", nil)
+	out, cert, err := c.send(ctx, http.MethodGet, "", nil)
 	if err != nil {
 		return 0, err
 	}
@@ -217,30 +217,26 @@ func (c *JoinClient) Hello(ctx context.Context) (time.Duration, error) {
 	return skew, nil
 }
 
-// Join sends a command to the hub that decides.
+// Join sends a command to the hub.
 func (c *JoinClient) Join(ctx context.Context, command JoinCommand) (Joined, error) {
 	b, err := json.Marshal(command)
 	if err != nil {
 		return Joined{}, err
 	}
-	out, _, err := c.send(ctx, c.base, http.MethodPost, "", b)
-	var f *failure
-	if errors.As(err, &f) && f.elsewhere != "" {
-		out, _, err = c.send(ctx, f.elsewhere, http.MethodPost, "", b)
-	}
+	out, _, err := c.send(ctx, http.MethodPost, "", b)
 	return out, err
 }
 
 type validity struct{ from, until time.Time }
 
-func (c *JoinClient) send(ctx context.Context, base, method, query string, in []byte) (out Joined, cert *validity, err error) {
-	r, err := http.NewRequestWithContext(ctx, method, base+joinPath+query, bytes.NewReader(in))
+func (c *JoinClient) send(ctx context.Context, method, query string, in []byte) (out Joined, cert *validity, err error) {
+	r, err := http.NewRequestWithContext(ctx, method, c.base+joinPath+query, bytes.NewReader(in))
 	if err != nil {
 		return out, nil, err
 	}
 	resp, err := c.http.Do(r)
 	if err != nil {
-		return out, nil, unreachable(base, err)
+		return out, nil, unreachable(c.base, err)
 	}
 	defer func() { _ = resp.Body.Close() }() // all was read, or is of no interest
 	if resp.TLS != nil {
@@ -250,15 +246,12 @@ func (c *JoinClient) send(ctx context.Context, base, method, query string, in []
 	b, err := io.ReadAll(io.LimitReader(resp.Body, maxBody))
 	switch {
 	case err != nil:
-		return out, nil, unreachable(base, err)
+		return out, nil, unreachable(c.base, err)
 	case resp.StatusCode == http.StatusOK:
 		return out, cert, json.Unmarshal(b, &out)
 	}
-	f := &failure{detail: fmt.Sprintf("%s answers: %s", base, problemOf(b))}
-	switch resp.StatusCode {
-	case http.StatusMisdirectedRequest:
-		f.elsewhere = resp.Header.Get("Location")
-	case http.StatusConflict, http.StatusBadRequest:
+	f := &failure{detail: fmt.Sprintf("%s answers: %s", c.base, problemOf(b))}
+	if resp.StatusCode == http.StatusConflict || resp.StatusCode == http.StatusBadRequest {
 		f.kind = ErrNotJoined
 	}
 	return out, nil, f

@@ -1,12 +1,50 @@
 package console
 
 import (
+	"context"
 	"fmt"
 	"strings"
+
+	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/ledger/replica"
 )
+
+// HandoverCommand hands the ledger over to one replica of the hub.
+type HandoverCommand struct {
+	Replica string `json:"replica" maxLength:"63"`
+}
+
+func (s *server) registerReplicas(api huma.API) {
+	huma.Register(api, commandOperation(rightOperate, "handover", "/v1/handover", "Hand the ledger over to one replica"), s.handover)
+}
+
+func (s *server) handover(ctx context.Context, p *body[HandoverCommand]) (*body[Answer], error) {
+	name := p.Body.Replica
+	var names []string
+	for _, r := range s.replicas().Replicas {
+		if r.Replica != name {
+			names = append(names, r.Replica)
+			continue
+		}
+		if !r.Own {
+			return nil, misdirected(name, "send the command to replica "+name)
+		}
+		ctx, cancel := context.WithTimeout(ctx, decideLimit)
+		defer cancel()
+		if err := s.Handover(ctx); err != nil {
+			return nil, huma.Error409Conflict(err.Error())
+		}
+		return &body[Answer]{Answer{Position: uint64(s.Ledger.Size()), Message: name + " has every acknowledged record and may run alone"}}, nil
+	}
+	return nil, huma.Error404NotFound(fmt.Sprintf("the hub has no replica %q; its replicas are %q", name, names))
+}
+
+// Handover hands the ledger over to a replica, so that the others can be removed.
+func (c *Client) Handover(ctx context.Context, replica string) (out Answer, err error) {
+	return out, c.Post(ctx, "/v1/handover", HandoverCommand{Replica: replica}, &out)
+}
 
 func (s *server) replicas() replica.Status {
 	if s.Replicas == nil {
@@ -53,6 +91,9 @@ func replicaNotes(in hub.Inside, s replica.Status) []string {
 	}
 	for _, d := range s.Diverged {
 		notes = append(notes, fmt.Sprintf("two replicas of the hub have different ledgers: %s", d))
+	}
+	if s.Primary != "" && len(s.Replicas) > 1 {
+		notes = append(notes, fmt.Sprintf("the number of replicas is changing, and nothing is recorded without %s; to keep all of them after a handover, restart it", s.Primary))
 	}
 	var silent []string
 	for _, r := range s.Replicas {

@@ -46,9 +46,16 @@ listeners:
 # Each of the following parts also takes nodeSelector, tolerations, affinity, priorityClassName and
 # topologySpreadConstraints, as in a pod. All but the hub take podLabels and podAnnotations.
 
+# NATS servers of your own, instead of those in the hub's pods; see docs/external-nats.md.
+nats:
+  url: "" # tls://host:4222; separate several by commas
+  streamReplicas: 3
+
 hub:
-  # Where other clusters reach the hub, such as https://hub.example.com:7443. With several replicas, members
-  # take a list, separated by commas.
+  # 1 or 3. With 3, changes go on while one pod is down. An upgrade may change it.
+  replicas: 1
+  # Where other clusters reach the hub, such as https://hub.example.com:7443. Members also take a list,
+  # separated by commas.
   url: ""
   # With LoadBalancer, other clusters can join.
   service:
@@ -59,9 +66,8 @@ hub:
   # The ledger and the stream.
   storage:
     size: 20Gi
-    className: "" # default: the cluster's
+    className: "" # default: the cluster's; "-" for volumes without a class
   nats:
-    url: "" # for members, tls://host:4222; default: that port of the hub's host
     resources: {requests: {cpu: 100m, memory: 128Mi}}
   envoy:
     resources: {requests: {cpu: 50m, memory: 128Mi}}

@@ -5,8 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
+	"net/url"
 	"os"
 	"os/signal"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -44,6 +47,22 @@ func (a *apart) observeFlags(cmd *cobra.Command) {
 	f.StringVar(&a.probes, "probes", "127.0.0.1:8081", "address of /livez and /readyz; empty for none")
 	f.StringVar(&a.metrics, "metrics", "127.0.0.1:19001", "address of /metrics; empty for none")
 	f.BoolVar(&a.verbose, "verbose", false, "log debugging too")
+}
+
+// replicaFlag is for replicas that share their credentials.
+func replicaFlag(cmd *cobra.Command, name *string) {
+	cmd.Flags().StringVar(name, "replica", "", "name of this replica, such as that of its pod; default: the name in its credentials")
+}
+
+// remoteNATS returns the servers of --nats that other machines can use, separated by commas.
+func (a *apart) remoteNATS() string {
+	var remote []string
+	for _, s := range a.nats {
+		if u, err := url.Parse(s); err == nil && u.Hostname() != "localhost" && !net.ParseIP(u.Hostname()).IsLoopback() {
+			remote = append(remote, u.Scheme+"://"+u.Host)
+		}
+	}
+	return strings.Join(remote, ",")
 }
 
 func (a *apart) logger() *slog.Logger {

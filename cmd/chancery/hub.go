@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"encoding/base64"
@@ -146,7 +147,7 @@ func hubCommand() *cobra.Command {
 	var a apart
 	settings := federation.DefaultSettings()
 	var collectors, fleets, peers, expire []string
-	var api, url, envoy, admin, authority string
+	var name, api, url, envoy, admin, authority string
 	var keepHistory time.Duration
 	replicas := 3
 	cmd := &cobra.Command{
@@ -156,11 +157,11 @@ func hubCommand() *cobra.Command {
 compiles snapshots, serves them to edges, and answers the API. One replica at a
 time decides; any of them may be lost.
 
-Each replica has a --data directory of its own, credentials issued for its own
-name, and names all the others with --peer; a --peer with its own name says how
-clients reach it, so that all replicas may have the same. What a majority of the
-replicas has on disk is acknowledged: only that is served, and only that may
-collectors forget.
+Each replica has a --data directory and a name of its own, and names all replicas
+with --peer. What a majority of them has on disk is acknowledged: only that is served,
+and only that may collectors forget. Any replica takes commands and forwards them to
+the one that decides. To add replicas to a single one, restart it with --peer. Before
+removing replicas, run "chancery hub handover".
 
 Each cluster is a fleet with its name: nothing that happens in one cluster delays or
 changes what the others serve. --fleet joins clusters whose edges are to serve the
@@ -206,7 +207,7 @@ objects of all of them. A cluster keeps the fleet that it was added to.`,
 			if err != nil {
 				return err
 			}
-			own := j.keeper.Identity().Name
+			own := cmp.Or(name, j.keeper.Identity().Name)
 			if url == "" {
 				url = others[own]
 			}
@@ -216,7 +217,7 @@ objects of all of them. A cluster keeps the fleet that it was added to.`,
 				return err
 			}
 			h, err := openHub(cmd.Context(), j.process, hubConfig{
-				Name: own, URL: url, Peers: others, Keeper: j.keeper,
+				Name: own, URL: url, NATS: a.remoteNATS(), Peers: others, Keeper: j.keeper,
 				Key: key, Install: j.keeper.Identity().Install, Clusters: clusters, Fleets: joined, Settings: settings, Envoy: envoy, EnvoyAdmin: admin, KeepHistory: keepHistory,
 				Stream: natsstream.StreamOptions{Replicas: replicas}, Dial: j.dial,
 			})
@@ -233,7 +234,9 @@ objects of all of them. A cluster keeps the fleet that it was added to.`,
 			return j.run(cmd, func() []console.Check { return []console.Check{h.check()} }, h.closeAll, starts...)
 		},
 	}
+	cmd.AddCommand(handoverCommand())
 	a.flags(cmd)
+	replicaFlag(cmd, &name)
 	settingsFlags(cmd, &settings)
 	f := cmd.Flags()
 	f.StringArrayVar(&collectors, "collector", nil, "a cluster and the public key of its collector, NAME=KEY; repeat it for more")
@@ -242,7 +245,7 @@ objects of all of them. A cluster keeps the fleet that it was added to.`,
 	f.StringVar(&authority, "authority", "", "folder that chancery pki init made, or a Secret of chancery authority: this replica renews the parts' certificates, and clusters can join; empty for none")
 	f.StringArrayVar(&expire, "expire", nil, "with --authority, a part whose certificate is not renewed, ROLE/NAME; repeat it for more")
 	f.StringVar(&api, "api", "0.0.0.0:7443", "address of the API, mutual TLS")
-	f.StringVar(&url, "url", "", "how clients reach this replica's API, https://host:7443, unless a --peer says it: what the others name when it decides")
+	f.StringVar(&url, "url", "", "where clusters that join reach the API, https://host:7443; default: this replica's --peer")
 	keepHistoryFlag(f, &keepHistory)
 	f.StringVar(&envoy, "envoy", "", "path of the Envoy; it validates revisions, and without it the first ring is the first to try it")
 	f.StringVar(&admin, "envoy-admin", "", "socket of the admin interface of an Envoy that runs beside this process; it validates revisions instead of --envoy, and connects by validation/ads.sock in the same folder")

@@ -1,12 +1,15 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
 	"path/filepath"
+	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/chancery-dev/chancery/console"
 	"github.com/chancery-dev/chancery/federation/pki"
@@ -16,7 +19,7 @@ import (
 // natsCommand runs the NATS server of an install whose parts run apart.
 func natsCommand() *cobra.Command {
 	var a apart
-	var address, peers string
+	var name, address, peers string
 	var routes []string
 	cmd := &cobra.Command{
 		Use:   "nats --data DIR --credentials DIR",
@@ -28,7 +31,7 @@ Who connects is identified by a certificate of the install, and its role and nam
 determine what it may do. There is no list of users: a new cluster needs no change
 here. Run it beside the hub, as a process of its own, so that it outlives the hub.
 
-With --route it is one of three servers, each with credentials for a name of its own,
+With --route it is one of three servers, each with a name of its own,
 on machines that do not fail together. The stream survives the loss of one of them. A
 server that lost its --data is replaced by itself.`,
 		Example: `  chancery pki issue --data authority --role nats --name nats-1 --san nats-1.example.com --out nats-1
@@ -42,7 +45,7 @@ server that lost its --data is replaced by itself.`,
 			}
 			var cluster *natsstream.ClusterOptions
 			if len(routes) > 0 {
-				cluster = &natsstream.ClusterOptions{Name: j.keeper.Identity().Name, Listen: peers, Routes: routes, TLS: j.keeper.PeerTLS(pki.NATS)}
+				cluster = &natsstream.ClusterOptions{Name: cmp.Or(name, j.keeper.Identity().Name), Listen: peers, Routes: routes, TLS: j.keeper.PeerTLS(pki.NATS)}
 			}
 			server, err := j.startNATS(cmd.Context(), address, j.keeper, cluster)
 			if err != nil {
@@ -53,10 +56,15 @@ server that lost its --data is replaced by itself.`,
 				return errors.Join(err, j.close())
 			}
 			return j.run(cmd, func() []console.Check { return []console.Check{{Name: "nats", Err: server.Health()}} },
-				func() error { j.conn.Close(); server.Shutdown(); return nil })
+				func() error { j.conn.Close(); server.Shutdown(); return nil },
+				func(ctx context.Context, g *errgroup.Group) error {
+					g.Go(func() error { return server.Watch(ctx, time.Minute) })
+					return nil
+				})
 		},
 	}
 	a.processFlags(cmd)
+	replicaFlag(cmd, &name)
 	f := cmd.Flags()
 	f.StringVar(&address, "listen", "0.0.0.0:4222", "address for hubs, collectors and edges, mutual TLS")
 	f.StringArrayVar(&routes, "route", nil, "a server of the same cluster, nats://host:6222; repeat it for all of them")

@@ -34,7 +34,8 @@ type hubConfig struct {
 	// Name, Peers and Keeper are set where NATS is a server of its own: this
 	// replica's name, the APIs of the others, and the credentials to ask them with.
 	Name   string
-	URL    string // of this one's API, for clients
+	URL    string // of the API, for clusters that join
+	NATS   string // likewise; see console.Config
 	Peers  map[string]string
 	Keeper *pki.Keeper
 	// Key signs decisions.
@@ -67,7 +68,8 @@ type hubPart struct {
 	past      *archive.Archive
 	conn      *natsstream.Conn
 	snapshots *snapshots.Store
-	lease     *replica.Lease // nil for a hub that is alone
+	lease     *replica.Lease    // nil for a hub that is alone
+	toPeers   http.RoundTripper // likewise
 	replica   *replica.Replica
 	// collectors is what the hub tells them by.
 	collectors *hub.Collectors
@@ -248,15 +250,17 @@ func (h *hubPart) openReplica(publisher *natsstream.Publisher) error {
 	}
 	if len(h.cfg.Peers) > 0 {
 		h.lease = replica.NewLease(h.conn.Conn, replica.LeaseOptions{
-			Holder: replica.Holder{Replica: name, Instance: h.instance, URL: h.cfg.URL},
+			Holder: replica.Holder{Replica: name, Instance: h.instance},
 			Key:    h.cfg.Key, Replicas: h.cfg.Stream.Replicas, Logger: h.log,
 		})
 		cfg.Lease = h.lease
-		cfg.Client = &http.Client{Transport: &http.Transport{
+		h.toPeers = &http.Transport{
 			TLSClientConfig: h.cfg.Keeper.ClientTLS(pki.Hub), ForceAttemptHTTP2: true,
 			DialContext:         (&net.Dialer{Timeout: 5 * time.Second}).DialContext,
 			TLSHandshakeTimeout: 5 * time.Second, ResponseHeaderTimeout: 30 * time.Second, IdleConnTimeout: time.Minute,
-		}}
+			HTTP2: &http.HTTP2Config{SendPingTimeout: 2 * time.Second, PingTimeout: 5 * time.Second},
+		}
+		cfg.Client = &http.Client{Transport: h.toPeers}
 	}
 	var err error
 	h.replica, err = replica.New(cfg)

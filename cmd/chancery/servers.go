@@ -72,19 +72,14 @@ func (h *hubPart) serveAPI(ctx context.Context, g *errgroup.Group, address strin
 		return nil, err
 	}
 	cfg := console.Config{
-		Hub: h.Hub, Authority: authority, URL: h.cfg.URL, Ledger: h.store, Snapshots: h.snapshots, Replicas: h.replica.Status, Stream: h.streamProblem, Problem: func() string { return cmp.Or(h.diskFull(), h.overdue()) }, Base: h.past.Base, Index: h.past.Finder(), Beside: h.past.Belonging, Build: h.build, Logger: h.log,
+		Hub: h.Hub, Authority: authority, URL: h.cfg.URL, NATS: h.cfg.NATS, Ledger: h.store, Snapshots: h.snapshots,
+		Replicas: h.replica.Status, Handover: h.replica.Handover, Stream: h.streamProblem, Problem: func() string { return cmp.Or(h.diskFull(), h.overdue()) },
+		Base: h.past.Base, Index: h.past.Finder(), Beside: h.past.Belonging, Build: h.build, Logger: h.log,
 	}
 	mux := http.NewServeMux()
 	mux.Handle("/", console.New(cfg))
 	mux.Handle(replica.RecordsPath, hubsOnly(replica.Handler(h.store, h.cfg.Key, h.log)))
-	joins := console.Joins(cfg)
-	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if pki.Joins(r.TLS) {
-			joins.ServeHTTP(w, r)
-		} else {
-			mux.ServeHTTP(w, r)
-		}
-	})
+	handler := console.Front{API: mux, Joins: console.Joins(cfg), Peers: h.cfg.Peers, Transport: h.toPeers}
 	g.Go(func() error { return serveTLS(ctx, l, keeper, handler) })
 	return l, nil
 }
@@ -183,5 +178,5 @@ func (h *hubPart) check() console.Check {
 	defer cancel()
 	var pos uint64
 	err := h.Inspect(ctx, func(i hub.Inside) { pos = uint64(i.State.Position) })
-	return console.Check{Name: "hub", Err: err, Detail: fmt.Sprintf("folded up to position %d of %d", pos, h.store.Size())}
+	return console.Check{Name: "hub", Err: cmp.Or(err, h.replica.Ready()), Detail: fmt.Sprintf("folded up to position %d of %d", pos, h.store.Size())}
 }

@@ -138,7 +138,7 @@ func TestLeadershipGoesToAnotherAndBack(t *testing.T) {
 	defer stopSecond()
 	w.sync(first)
 	w.wait(first, "r1 to be good", good(1))
-	there := replica.Holder{Replica: "b", URL: "https://b:7443"}
+	there := replica.Holder{Replica: "b"}
 	a.set(func() { a.leading, a.leader = false, there })
 	b.set(func() { b.leading, b.leader = true, there })
 	w.wait(second, "its term", func(i hub.Inside) bool { return i.State.Term == 2 && i.Deciding })
@@ -147,7 +147,7 @@ func TestLeadershipGoesToAnotherAndBack(t *testing.T) {
 	w.wait(first, "to follow", func(i hub.Inside) bool { return i.Following && i.Fleet.Target.Revision == 2 })
 	_, err := first.Do(t.Context(), hub.Request{Rollback: &hub.RollbackRequest{Pin: true}})
 	var not *hub.NotDecidingError
-	if !errors.As(err, &not) || not.Leader != there || !errors.Is(err, hub.ErrRefused) || !strings.Contains(err.Error(), "https://b:7443") {
+	if !errors.As(err, &not) || not.Leader != there || !errors.Is(err, hub.ErrRefused) || !strings.Contains(err.Error(), "replica b ") {
 		t.Errorf("a command to who follows: %v", err)
 	}
 	b.set(func() { b.leading = false })

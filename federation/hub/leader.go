@@ -15,14 +15,10 @@ type NotDecidingError struct {
 
 // Error names the replica that decides.
 func (e *NotDecidingError) Error() string {
-	switch l := e.Leader; {
-	case l.Replica == "":
+	if e.Leader.Replica == "" {
 		return fmt.Sprintf("this hub does not decide (term %d is another's) and no replica is known to lead; try again in a few seconds", e.Term)
-	case l.URL == "":
-		return fmt.Sprintf("replica %s of the hub decides; send the command there", l.Replica)
-	default:
-		return fmt.Sprintf("replica %s of the hub decides; send the command there, with --server %s", l.Replica, l.URL)
 	}
+	return fmt.Sprintf("replica %s of the hub decides now; try again", e.Leader.Replica)
 }
 
 // Unwrap returns ErrRefused.

@@ -73,6 +73,10 @@ func runLab(o LabOptions) (int, error) {
 	if err != nil {
 		return 0, err
 	}
+	root, err := moduleRoot()
+	if err != nil {
+		return 0, err
+	}
 	self, err := os.Executable()
 	if err != nil {
 		return 0, err
@@ -93,7 +97,8 @@ func runLab(o LabOptions) (int, error) {
 	}
 	cmd := exec.Command(filepath.Join(bin, "testbed"), append(append(args, "--", self), os.Args[1:]...)...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
-	cmd.Env = append(os.Environ(), "ENVOY="+envoy, ChanceryVariable+"="+program)
+	cmd.Env = append(os.Environ(), "ENVOY="+envoy, ChanceryVariable+"="+program,
+		"CHANCERY_PREVIOUS="+filepath.Join(root, ".cache", "previous", "chancery"))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	// The signal follows the thread that starts the child: keep it.
 	runtime.LockOSThread()

@@ -130,6 +130,32 @@ func NATS(tb testing.TB, o NATSOptions) *NATSCluster {
 	return c
 }
 
+// ExampleNATS starts three servers in a lab with the configuration of examples/nats. dir has their
+// certificates and users, in the folders nats-1 to nats-3.
+func ExampleNATS(tb testing.TB, dir string) *NATSCluster {
+	tb.Helper()
+	return NATS(tb, NATSOptions{Nodes: 3, Bind: OutsideAddress, TLS: true, Whole: func(n NATSNode) (string, []string) {
+		if err := os.CopyFS(n.Dir, os.DirFS(filepath.Join(dir, fmt.Sprintf("nats-%d", n.Index+1)))); err != nil {
+			tb.Fatal(err)
+		}
+		return n.Example(tb)
+	}})
+}
+
+// Example returns the configuration of examples/nats, and the node's variables for it.
+func (n NATSNode) Example(tb testing.TB) (config string, env []string) {
+	tb.Helper()
+	b, err := os.ReadFile(filepath.Join(ModuleRoot(tb), "examples", "nats", "nats.conf"))
+	if err != nil {
+		tb.Fatal(err)
+	}
+	at := func(port int) string { return net.JoinHostPort(n.Bind, strconv.Itoa(port)) }
+	return string(b), []string{
+		"NATS_NAME=" + n.Name, "NATS_LISTEN=" + at(n.Client), "NATS_PEERS=" + at(n.Route), "NATS_MONITOR=" + at(n.HTTP),
+		"NATS_ROUTES=['nats://" + strings.Join(n.Routes, "', 'nats://") + "']",
+	}
+}
+
 // place gives each node its ports.
 func (c *NATSCluster) place(tb testing.TB) {
 	tb.Helper()

@@ -30,7 +30,7 @@ type ClusterOptions struct {
 	Name string
 	// Listen is the host:port for the other servers.
 	Listen string
-	// Routes are where the others listen, each nats://host:port. The server's own may be among them.
+	// Routes are where all servers listen, this one included, each nats://host:port.
 	Routes []string
 	// TLS is used to accept connections and to make them. It must verify that the others are servers.
 	TLS *tls.Config
@@ -66,6 +66,23 @@ func storeName(dir, name string) (string, error) {
 	return name, nil
 }
 
+// convertStore empties the store of a server that joins a cluster or leaves one. Streams do not
+// survive that; the hub begins a new one at the end of its ledger.
+func convertStore(dir string, clustered bool) error {
+	path := filepath.Join(dir, "name")
+	_, err := os.Stat(path)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if was := err == nil; was == clustered {
+		return nil
+	}
+	if err := os.RemoveAll(filepath.Join(dir, "jetstream")); err != nil {
+		return err
+	}
+	return os.RemoveAll(path)
+}
+
 // baseName returns the name without what storeName added.
 func baseName(name string) string { return name[:max(0, strings.LastIndexByte(name, '-'))] }
 
@@ -74,7 +91,8 @@ func (c ClusterOptions) apply(opts *server.Options, storeDir string) error {
 	if err != nil {
 		return fmt.Errorf("nats address for other servers %q: %w", c.Listen, err)
 	}
-	opts.Cluster = server.ClusterOpts{Name: "chancery", Host: host, TLSConfig: c.TLS, TLSTimeout: 10}
+	// Clients may come through a load balancer or a proxy, and not reach the servers' own addresses.
+	opts.Cluster = server.ClusterOpts{Name: "chancery", Host: host, TLSConfig: c.TLS, TLSTimeout: 10, NoAdvertise: true}
 	if opts.Cluster.Port, err = strconv.Atoi(port); err != nil {
 		return fmt.Errorf("nats address for other servers %q: port: %w", c.Listen, err)
 	}
@@ -87,6 +105,43 @@ func (c ClusterOptions) apply(opts *server.Options, storeDir string) error {
 	}
 	opts.ServerName, err = storeName(storeDir, c.Name)
 	return err
+}
+
+// forming reports whether a majority of the servers has no leader and waits for the rest. Servers
+// with new stores elect one only when all are there.
+func (s *Server) forming() bool {
+	n := s.ns.NumRemotes() + 1
+	return n > s.servers/2 && n < s.servers && s.leaderless()
+}
+
+func (s *Server) leaderless() bool {
+	info, err := s.ns.Jsz(nil)
+	return err == nil && info.Meta != nil && info.Meta.Leader == ""
+}
+
+// ErrNoLeader means that the servers of a cluster cannot elect a leader any more.
+var ErrNoLeader = errors.New("all nats servers are connected and elect no leader, as after a majority lost their stores; " +
+	"start this one again: it begins with an empty store, and the hub fills the stream anew")
+
+// Watch returns nil when ctx ends, or ErrNoLeader when all servers of the cluster have been connected
+// without a leader for the given time. The store is emptied at the next start then, because it counts
+// only the votes of servers that are gone. A server with a new store waits three times as long, so
+// that the old ones go first.
+func (s *Server) Watch(ctx context.Context, patience time.Duration) error {
+	const steps = 30 // counted, so that a suspended process concludes nothing
+	tick := time.NewTicker(patience / steps)
+	defer tick.Stop()
+	for waited := 0; waited < steps || s.fresh && !s.caughtUp.Load() && waited < 3*steps; waited++ {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-tick.C:
+		}
+		if s.ns.NumRemotes()+1 < s.servers || !s.leaderless() {
+			waited = 0
+		}
+	}
+	return errors.Join(ErrNoLeader, os.Remove(filepath.Join(s.storeDir, "name")))
 }
 
 // forget removes servers that were replaced from the cluster, while this one leads it. It returns when

@@ -1,7 +1,9 @@
 package natsstream_test
 
 import (
+	"context"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -21,6 +23,7 @@ import (
 // TestCluster: three servers keep the stream when one is stopped, and one that comes back without its
 // store takes its old place.
 func TestCluster(t *testing.T) {
+	t.Parallel()
 	authority, err := pki.Init(filepath.Join(t.TempDir(), "pki"))
 	if err != nil {
 		t.Fatal(err)
@@ -55,9 +58,10 @@ func TestCluster(t *testing.T) {
 		}
 		t.Cleanup(n.server.Shutdown)
 	}
-	for _, n := range nodes {
-		start(n)
-	}
+	start(nodes[1])
+	start(nodes[2])
+	until(t, "those that wait for the third are healthy", func() bool { return nodes[1].server.Health() == nil })
+	start(nodes[0])
 	conn := connect(t, natsstream.ConnectOptions{Name: "hub", URLs: urls, TLS: keeper(t, authority, pki.Hub, "hub").ClientTLS(pki.NATS), Logger: quiet})
 	if _, err := ensure(t, conn, natsstream.StreamOptions{Replicas: 3}); err != nil {
 		t.Fatal(err)
@@ -122,4 +126,27 @@ func TestCluster(t *testing.T) {
 	for _, n := range nodes {
 		until(t, "every server is healthy", func() bool { return n.server.Health() == nil })
 	}
+
+	// Without a majority of the stores, messages may be lost, but the cluster works again.
+	for _, n := range nodes[:2] {
+		n.server.Shutdown()
+	}
+	for _, n := range nodes[:2] {
+		if err := os.RemoveAll(n.StoreDir); err != nil {
+			t.Fatal(err)
+		}
+		start(n)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	if err := nodes[2].server.Watch(ctx, 12*time.Second); !errors.Is(err, natsstream.ErrNoLeader) {
+		t.Fatalf("the server that kept its store: %v", err)
+	}
+	nodes[2].server.Shutdown()
+	start(nodes[2])
+	if _, err := ensure(t, conn, natsstream.StreamOptions{Replicas: 3}); err != nil {
+		t.Fatal(err)
+	}
+	publish()
+	until(t, "three servers have the stream", func() bool { return len(members()) == 3 })
 }

@@ -60,6 +60,18 @@ func EnsureStream(ctx context.Context, conn *Conn, o StreamOptions) (incarnation
 	return s.CachedInfo().Config.Metadata[metaIncarnation], nil
 }
 
+// DeleteStream deletes the stream, if there is one.
+func DeleteStream(ctx context.Context, conn *Conn) error {
+	js, err := jetstream.New(conn.Conn)
+	if err == nil {
+		err = js.DeleteStream(ctx, StreamName)
+	}
+	if err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) {
+		return fmt.Errorf("delete stream %s: %w", StreamName, err)
+	}
+	return nil
+}
+
 // settings compares a stream with what it must be. What may be changed is in
 // change, and fixed says that there is such a thing; wrong names every setting
 // that differs, with what to do, when there is one that is not changed unasked.

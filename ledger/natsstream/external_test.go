@@ -57,10 +57,6 @@ func startExternal(t *testing.T, nodes int) *external {
 	if e.stranger, err = pki.Init(filepath.Join(t.TempDir(), "pki")); err != nil {
 		t.Fatal(err)
 	}
-	example, err := os.ReadFile(filepath.Join(testbed.ModuleRoot(t), "examples", "nats", "nats.conf"))
-	if err != nil {
-		t.Fatal(err)
-	}
 	uri := func(r pki.Role, name string) string {
 		return pki.Identity{Install: e.authority.Install(), Role: r, Name: name}.String()
 	}
@@ -87,15 +83,7 @@ func startExternal(t *testing.T, nodes int) *external {
 		if err := os.WriteFile(filepath.Join(n.Dir, "users.conf"), []byte(usersConf), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		at := func(port int) string { return net.JoinHostPort(n.Bind, strconv.Itoa(port)) }
-		var routes []string
-		for _, r := range n.Routes {
-			routes = append(routes, "'nats://"+r+"'")
-		}
-		return string(example), []string{
-			"NATS_NAME=" + n.Name, "NATS_LISTEN=" + at(n.Client), "NATS_PEERS=" + at(n.Route), "NATS_MONITOR=" + at(n.HTTP),
-			"NATS_ROUTES=[" + strings.Join(routes, ", ") + "]",
-		}
+		return n.Example(t)
 	}})
 	return e
 }

@@ -60,6 +60,11 @@ type Server struct {
 	// Damaged is the path to which a damaged store was moved, or "" if the store was intact.
 	Damaged string
 
+	storeDir string
+	fresh    bool        // it started without a store
+	servers  int         // in its cluster
+	caughtUp atomic.Bool // with its cluster
+
 	config server.JetStreamConfig // of the goroutine of heal
 	stop   chan struct{}          // closed by Shutdown
 	ending sync.Once
@@ -67,10 +72,11 @@ type Server struct {
 }
 
 // run returns the server with what keeps its store writable.
-func run(ns *server.Server, o ServerOptions, moved string, broken <-chan struct{}, log *slog.Logger) *Server {
-	s := &Server{ns: ns, Damaged: moved, stop: make(chan struct{})}
+func run(ns *server.Server, o ServerOptions, moved string, fresh bool, broken <-chan struct{}, log *slog.Logger) *Server {
+	s := &Server{ns: ns, Damaged: moved, storeDir: o.StoreDir, fresh: fresh, stop: make(chan struct{})}
 	s.healer.Go(func() { s.heal(o.StoreDir, broken, s.stop, log) })
 	if o.Cluster != nil {
+		s.servers = len(o.Cluster.Routes)
 		s.healer.Go(func() { s.forget(log) })
 	}
 	return s
@@ -84,13 +90,15 @@ func StartServer(o ServerOptions) (*Server, error) {
 	if log == nil {
 		log = slog.Default()
 	}
-	if err := os.MkdirAll(o.StoreDir, 0o700); err != nil {
+	if err := errors.Join(os.MkdirAll(o.StoreDir, 0o700), convertStore(o.StoreDir, o.Cluster != nil)); err != nil {
 		return nil, fmt.Errorf("nats store: %w", err)
 	}
 	opts, err := o.natsOptions()
 	if err != nil {
 		return nil, err
 	}
+	_, err = os.Stat(filepath.Join(o.StoreDir, "jetstream"))
+	fresh := err != nil
 	broken := make(chan struct{}, 1)
 	var ns *server.Server
 	begin := time.Now()
@@ -100,7 +108,7 @@ func StartServer(o ServerOptions) (*Server, error) {
 	}
 	if err == nil {
 		if ns, err = start(opts, o.StartTimeout, broken, log); err == nil {
-			return run(ns, o, "", broken, log), nil
+			return run(ns, o, "", fresh, broken, log), nil
 		}
 		if errors.Is(err, errListen) {
 			return nil, err
@@ -122,17 +130,24 @@ func StartServer(o ServerOptions) (*Server, error) {
 	if ns, err = start(opts, o.StartTimeout, broken, log); err != nil {
 		return nil, err
 	}
-	return run(ns, o, moved, broken, log), nil
+	return run(ns, o, moved, true, broken, log), nil
 }
 
 // Addr returns the address for other processes, or nil if there is none.
 func (s *Server) Addr() net.Addr { return s.ns.Addr() }
 
-// Health says why the server cannot serve streams, or returns nil.
+// Health says why the server cannot serve streams, or returns nil. A server of a cluster must catch
+// up once. After that it stays healthy during elections, which would otherwise take all servers out
+// of a load balancer together. It is also healthy while the cluster waits for a server before it
+// forms, because a rolling update may start that server only then.
 func (s *Server) Health() error {
-	if h := s.ns.Healthz(&server.HealthzOptions{}); h.StatusCode != http.StatusOK {
+	if s.forming() {
+		return nil
+	}
+	if h := s.ns.Healthz(&server.HealthzOptions{JSEnabledOnly: s.caughtUp.Load()}); h.StatusCode != http.StatusOK {
 		return errors.New(h.Error)
 	}
+	s.caughtUp.Store(s.ns.JetStreamIsClustered())
 	return nil
 }
 

@@ -75,7 +75,7 @@ func ensure(t testing.TB, conn *natsstream.Conn, o natsstream.StreamOptions) (in
 	t.Helper()
 	until(t, "JetStream answers", func() bool {
 		incarnation, err = natsstream.EnsureStream(t.Context(), conn, o)
-		return !errors.Is(err, context.DeadlineExceeded)
+		return !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, natsstream.ErrUnavailable)
 	})
 	return incarnation, err
 }

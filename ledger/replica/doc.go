@@ -9,6 +9,7 @@
 //     a majority of the replicas have lost their disks or cannot be asked;
 //   - a replica that fell behind, lost its disk or was misled ends up with the same ledger as the
 //     others, even if it is killed at any moment;
+//   - no acknowledged record is lost when replicas are added or removed (see Primary);
 //   - two ledgers with different roots are reported.
 //
 // A Lease selects the replica that should decide. It is only a hint: authority comes from the terms

@@ -279,7 +279,7 @@ func (k *keeper) base(ctx context.Context, incarnation string) (ledger.Position,
 	for {
 		changed := k.Changed()
 		k.mu.Lock()
-		base, missing, ok := Base(k.cfg.Members, k.reports, incarnation)
+		base, missing, ok := Base(k.voters(), k.reports, incarnation)
 		unsettled := !k.reports.settled()
 		k.mu.Unlock()
 		unheard := unsettled || slices.ContainsFunc(missing, func(name string) bool { return !k.joiningSaid(name) })
@@ -377,7 +377,7 @@ func (r *Replica) tells() bool {
 	if r.joining || !r.begun || r.loss != nil {
 		return false
 	}
-	most, _, ok := Base(r.cfg.Members, r.reports, r.stream)
+	most, _, ok := Base(r.voters(), r.reports, r.stream)
 	return ok && r.cfg.Store.Size() >= most.Size
 }
 

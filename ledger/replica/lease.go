@@ -41,8 +41,7 @@ type LeaseOptions struct {
 // Holder identifies the holder of a lease.
 type Holder struct {
 	Replica  string `json:"replica"`
-	Instance string `json:"instance"`      // unique for each start of a process
-	URL      string `json:"url,omitempty"` // URL of its API, for clients
+	Instance string `json:"instance"` // unique for each start of a process
 }
 
 // leaseHistory is how many revisions the bucket keeps, so that one of a hub is

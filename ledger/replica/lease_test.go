@@ -21,7 +21,7 @@ type candidate struct {
 func (w *world) ask(name, instance string, expire time.Duration) *candidate {
 	w.t.Helper()
 	l := replica.NewLease(w.connect(name).Conn, replica.LeaseOptions{
-		Holder: replica.Holder{Replica: name, Instance: instance, URL: "https://" + name}, Key: ledgertest.Key("hub"), Renew: renew, Expire: expire, Logger: w.log,
+		Holder: replica.Holder{Replica: name, Instance: instance}, Key: ledgertest.Key("hub"), Renew: renew, Expire: expire, Logger: w.log,
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
@@ -50,7 +50,7 @@ func TestOneHoldsTheLease(t *testing.T) {
 		time.Sleep(renew / 10)
 	}
 	w.until("all to know it", func() bool {
-		want := replica.Holder{Replica: "a", Instance: "a-1", URL: "https://a"}
+		want := replica.Holder{Replica: "a", Instance: "a-1"}
 		return a.Leader() == want && b.Leader() == want && c.Leader() == want
 	})
 	changed := b.Changed()

@@ -51,7 +51,7 @@ type position struct {
 // replica looks after its own ledger.
 func (p position) next() plan {
 	own := p.reports[p.self]
-	if majority := outvoted(p.members, p.self, p.reports); len(majority) > 0 {
+	if majority := outvoted(p.members, p.self, p.reports); len(majority) > 0 && !own.Primary.Complete {
 		return plan{do: rebuild, peers: majority, size: own.Size}
 	}
 	if p.loss == nil {

@@ -103,6 +103,8 @@ type Replica struct {
 	progressMu sync.Mutex
 	progress   *Progress // guarded by progressMu
 
+	primaryMu sync.Mutex // held while primary is replaced; taken before mu
+
 	mu       sync.Mutex
 	changed  chan struct{}    // guarded by mu; closed when one of the following changes
 	stream   string           // guarded by mu; incarnation that is read
@@ -115,6 +117,9 @@ type Replica struct {
 	diverged []Divergence     // guarded by mu
 	strange  string           // guarded by mu; why it must not lead, of replicas that it was not told of
 	listened bool             // guarded by mu; for such
+	primary  Primary          // guarded by mu
+	growing  bool             // guarded by mu; it is the primary only until the others have its ledger
+	caughtUp bool             // guarded by mu; at some time since the start
 }
 
 // New returns a replica. Run starts it.
@@ -138,9 +143,10 @@ func New(cfg Config) (*Replica, error) {
 		progress: NewProgress(),
 		listened: !cfg.Shared || len(cfg.Members) > 1,
 	}
-	// Admission first: what it says is within the size that is read after it.
-	admission := cfg.Store.Admission()
-	r.progress.Reset(admission, cfg.Store.Size())
+	if err := r.loadMembership(); err != nil {
+		return nil, err
+	}
+	r.resetProgress()
 	return r, nil
 }
 
@@ -149,9 +155,19 @@ func New(cfg Config) (*Replica, error) {
 // or because for ten times Config.Every another replica was heard that uses this one's name, or
 // that a hub without other members does not know.
 func (r *Replica) Run(ctx context.Context) error {
+	r.mu.Lock()
+	grows := r.primary.Complete && len(r.cfg.Members) > 1
+	r.mu.Unlock()
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return r.exchange(ctx) })
-	g.Go(func() error { return r.keep(ctx) })
+	g.Go(func() error {
+		if grows {
+			if err := r.dropStream(ctx); err != nil {
+				return err
+			}
+		}
+		return r.keep(ctx)
+	})
 	err := g.Wait()
 	if ctx.Err() != nil && (errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)) {
 		return nil
@@ -165,6 +181,34 @@ func (r *Replica) Acknowledged() ledger.Position {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.acked
+}
+
+// Ready returns nil once this replica has caught up with the others, so that another may be
+// restarted. Replicas that wait for a member before they can begin are ready too, because a rolling
+// update may start that member only then.
+func (r *Replica) Ready() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.caughtUp {
+		return nil
+	}
+	if n := len(r.cfg.Members); len(r.reports) < Majority(n) {
+		return fmt.Errorf("%d of %d replicas are heard", len(r.reports), n)
+	}
+	if _, heard := r.reports[r.primary.Name]; !heard && r.primary.Name != "" {
+		return nil
+	}
+	size := r.cfg.Store.Size()
+	for name, rep := range r.reports {
+		if rep.Size > size {
+			return fmt.Errorf("the ledger has %d records, and that of %s has %d", size, name, rep.Size)
+		}
+	}
+	if r.growing && r.primary.Complete {
+		return errors.New("the new replicas do not have the ledger yet")
+	}
+	r.caughtUp = r.begun
+	return nil
 }
 
 // Changed returns a channel that is closed when Acknowledged, Incarnation,
@@ -201,6 +245,8 @@ func (r *Replica) Trims() map[ledger.ClusterName]natsstream.Trim {
 type Status struct {
 	Acknowledged ledger.Position
 	Leading      bool
+	// Primary is the name of the primary, or "" if there is none.
+	Primary string
 	// Replicas has all members, ordered by name.
 	Replicas []Member
 	Diverged []Divergence
@@ -220,7 +266,7 @@ func (r *Replica) Status() Status {
 	leading := r.Leading()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	s := Status{Acknowledged: r.acked, Leading: leading, Diverged: slices.Clone(r.diverged)}
+	s := Status{Acknowledged: r.acked, Leading: leading, Primary: r.primary.Name, Diverged: slices.Clone(r.diverged)}
 	for _, name := range slices.Sorted(slices.Values(r.cfg.Members)) {
 		rep, heard := r.reports[name]
 		rep.Replica = name
@@ -345,6 +391,9 @@ func (x *exchange) take(rep Report) {
 // refresh looks where the replicas are, publishes this one's report when there
 // is something to say, and works out what is acknowledged.
 func (x *exchange) refresh(now time.Time, due bool) {
+	if err := x.updatePrimary(x.nextPrimary); err != nil {
+		x.log.Error("the primary replica stays; it is tried again", slog.Any("err", err))
+	}
 	own, err := x.report()
 	if err != nil {
 		x.log.Error("the ledger cannot be read for a report to the other replicas", slog.Any("err", err))
@@ -361,11 +410,14 @@ func (x *exchange) refresh(now time.Time, due bool) {
 		own.Joining = false
 		fresh[own.Replica], all[own.Replica] = own, own
 	}
-	if news := own.Mark != x.sent.Mark || own.Stream != x.sent.Stream || own.Begun != x.sent.Begun || own.Consumed != x.sent.Consumed || own.Lost != x.sent.Lost || own.Joining != x.sent.Joining; x.tells(now) && (news || due || x.unsaid) {
+	if x.tells(now) && (!sameState(own, x.sent) || due || x.unsaid) {
 		x.publish(own)
 	}
 	// What a replica that is silent now said that it holds it still holds.
 	acked := Acknowledged(x.cfg.Members, own.Replica, all)
+	if p := own.Primary.Name; p != "" && p != own.Replica {
+		acked = min(acked, Acknowledged([]string{own.Replica, p}, own.Replica, all))
+	}
 	diverged := Diverged(fresh)
 	x.complain(diverged)
 
@@ -386,16 +438,19 @@ func (x *exchange) refresh(now time.Time, due bool) {
 	}
 }
 
-func sameReport(a, b Report) bool {
+func sameReport(a, b Report) bool { return sameState(a, b) && slices.Equal(a.Marks, b.Marks) }
+
+// sameState compares what two reports say about the replica itself.
+func sameState(a, b Report) bool {
 	return a.Instance == b.Instance && a.Mark == b.Mark && a.Stream == b.Stream && a.Begun == b.Begun && a.Consumed == b.Consumed &&
-		a.Lost == b.Lost && a.Joining == b.Joining && slices.Equal(a.Marks, b.Marks)
+		a.Lost == b.Lost && a.Joining == b.Joining && a.Primary == b.Primary
 }
 
 // report says where this replica is.
 func (x *exchange) report() (Report, error) {
 	x.mu.Lock()
 	r := Report{
-		Replica: x.cfg.Name, Instance: x.cfg.Instance, Stream: x.stream, Joining: x.joining,
+		Replica: x.cfg.Name, Instance: x.cfg.Instance, Stream: x.stream, Joining: x.joining, Primary: x.primary,
 		Lost: x.loss != nil && x.loss.Kind == natsstream.StreamRegressed,
 	}
 	x.mu.Unlock()

@@ -38,6 +38,8 @@ type Report struct {
 	// Joining means that the replica may have had more records before: its ledger is new or was
 	// moved aside, and it has not caught up yet.
 	Joining bool `json:"joining,omitempty"`
+	// Primary is the primary that the replica has accepted, or is.
+	Primary Primary `json:"primary,omitzero"`
 	// Mark is the end of the replica's ledger. Marks has its roots at smaller sizes, at which other
 	// replicas' ledgers end.
 	Mark

@@ -151,22 +151,34 @@ func (r *Replica) hasListened() bool {
 	return r.listened
 }
 
-// Leading reports whether this replica should decide and maintain the stream. It must hold the
-// lease, if there is one, and there must be no unknown replica.
+// Leading reports whether this replica should decide and maintain the stream. It must be the primary
+// that a majority has accepted or, without a primary, hold the lease, if there is one. There must be
+// no unknown replica.
 func (r *Replica) Leading() bool {
 	r.mu.Lock()
-	may := r.strange == "" && r.listened
-	r.mu.Unlock()
-	return may && (r.cfg.Lease == nil || r.cfg.Lease.Leading())
+	defer r.mu.Unlock()
+	switch n := len(r.cfg.Members); {
+	case r.strange != "" || !r.listened:
+		return false
+	case r.primary.Name != "":
+		return r.primary.Name == r.cfg.Name && n-len(r.without(r.agrees)) >= Majority(n)
+	}
+	return r.cfg.Lease == nil || r.cfg.Lease.Leading()
 }
 
 // Leader returns the replica that should decide, or the zero value if none is known.
 func (r *Replica) Leader() Holder {
-	switch {
+	if r.Leading() {
+		return Holder{Replica: r.cfg.Name, Instance: r.cfg.Instance}
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch p := r.primary.Name; {
+	case p == r.cfg.Name:
+	case p != "":
+		return Holder{Replica: r.reports[p].Replica, Instance: r.reports[p].Instance}
 	case r.cfg.Lease != nil:
 		return r.cfg.Lease.Leader()
-	case r.Leading():
-		return Holder{Replica: r.cfg.Name, Instance: r.cfg.Instance}
 	}
 	return Holder{}
 }

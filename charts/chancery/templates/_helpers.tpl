@@ -130,7 +130,7 @@ https://{{ include "chancery.name" (list . "hub") }}.{{ .Release.Namespace }}.sv
 
 {{- define "chancery.nats" -}}
 {{- $host := include "chancery.hub" . | trimPrefix "https://" | regexFind "^(\\[.*?\\]|[^:]+)" -}}
-{{ if eq .Values.mode "member" }}{{ .Values.hub.nats.url | default (printf "tls://%s:4222" $host) }}{{ else }}tls://{{ $host }}:4222{{ end }}
+{{ .Values.nats.url | default (printf "tls://%s:4222" $host) }}
 {{- end }}
 
 {{/* The proxy of a member, which is not for the cluster itself. */}}

@@ -1,15 +1,20 @@
 {{- if eq .Values.mode "hub" }}
-{{- $part := list . "hub" -}}
+{{- $part := list . "hub" }}
+{{- $replicas := int .Values.hub.replicas }}
+{{- $several := gt $replicas 1 }}
+{{- $pods := list }}
+{{- range until $replicas }}{{ $pods = append $pods (include "chancery.name" (list $ (printf "hub-%d" .))) }}{{ end }}
+{{- include "chancery.checkStorage" . -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: {{- include "chancery.metadata" $part | nindent 2 }}
 spec:
-  replicas: 1
+  replicas: {{ $replicas }}
   serviceName: {{ include "chancery.name" $part }}
   podManagementPolicy: Parallel
   selector: {matchLabels: {{ include "chancery.selector" $part | fromYaml | toJson }}}
   template:
-    metadata: {labels: {{ include "chancery.selector" $part | fromYaml | toJson }}}
+    metadata: {{- include "chancery.podMetadata" $part | nindent 6 }}
     spec:
       {{- include "chancery.pod" . | nindent 6 }}
       {{- include "chancery.placement" $part | nindent 6 }}
@@ -28,8 +33,12 @@ spec:
         - hub
         - --data=/data/hub
         - --credentials=/credentials
-        - --nats=tls://127.0.0.1:4222
-        - --stream-replicas=1
+        - --replica=$(POD_NAME)
+        {{- range $pods }}
+        - --peer={{ . }}=https://{{ . }}.{{ $.Release.Namespace }}.svc:7443
+        {{- end }}
+        - --nats={{ .Values.nats.url | default "tls://127.0.0.1:4222" }}
+        - --stream-replicas={{ if .Values.nats.url }}{{ .Values.nats.streamReplicas }}{{ else }}{{ $replicas }}{{ end }}
         - --collector={{ .Values.cluster }}=$(COLLECTOR_KEY)
         - --url={{ .Values.hub.url | default (include "chancery.hub" .) }}
         - --authority=/authority
@@ -41,6 +50,7 @@ spec:
         - {{ quote . }}
         {{- end }}
         env:
+        - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
         - name: COLLECTOR_KEY
           valueFrom: {secretKeyRef: {name: {{ include "chancery.name" (list . "collector") }}, key: signing.pub}}
         # For kubectl exec … -- chancery status.
@@ -54,16 +64,32 @@ spec:
         - {name: credentials, mountPath: /credentials, readOnly: true}
         - {name: operator, mountPath: /operator, readOnly: true}
         - {name: authority, mountPath: /authority, readOnly: true}
+      {{- if not .Values.nats.url }}
       # A process of its own, so that events flow while the hub restarts.
       - name: nats
         {{- include "chancery.container" . | nindent 8 }}
-        args: [nats, --data=/data/nats, --credentials=/credentials, "--listen=:4222", "--probes=:8082", "--metrics=:19002"]
-        ports: [{name: nats, containerPort: 4222}, {name: nats-metrics, containerPort: 19002}]
+        args:
+        - nats
+        - --data=/data/nats
+        - --credentials=/credentials
+        - --listen=:4222
+        {{- if $several }}
+        - --replica=$(POD_NAME)
+        - --route-listen=:6222
+        {{- range $pods }}
+        - --route=nats://{{ . }}.{{ $.Release.Namespace }}.svc:6222
+        {{- end }}
+        {{- end }}
+        - --probes=:8082
+        - --metrics=:19002
+        env: [{name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}]
+        ports: [{name: nats, containerPort: 4222}, {name: nats-routes, containerPort: 6222}, {name: nats-metrics, containerPort: 19002}]
         {{- include "chancery.probes" 8082 | nindent 8 }}
         resources: {{ toJson .Values.hub.nats.resources }}
         volumeMounts:
         - {name: data, mountPath: /data}
         - {name: nats, mountPath: /credentials, readOnly: true}
+      {{- end }}
       # Validates every change before another Envoy gets it.
       - name: envoy
         {{- include "chancery.envoy" . | nindent 8 }}
@@ -82,7 +108,7 @@ spec:
     spec:
       accessModes: [ReadWriteOnce]
       {{- with .Values.hub.storage.className }}
-      storageClassName: {{ . }}
+      storageClassName: {{ ternary "" . (eq . "-") | quote }}
       {{- end }}
       resources: {requests: {storage: {{ .Values.hub.storage.size }}}}
 ---
@@ -94,11 +120,34 @@ metadata:
 spec:
   type: {{ .Values.hub.service.type }}
   selector: {{ include "chancery.selector" $part | fromYaml | toJson }}
-  # The parts find each other while the hub starts.
-  publishNotReadyAddresses: true
+  # A single pod's NATS stays reachable while its hub restarts.
+  publishNotReadyAddresses: {{ not $several }}
   ports:
   - {name: api, port: 7443, targetPort: api}
+  {{- if not .Values.nats.url }}
   - {name: nats, port: 4222, targetPort: nats}
+  {{- end }}
+{{- if $several }}
+{{- range $i, $pod := $pods }}
+---
+# Replicas find each other before they are ready.
+apiVersion: v1
+kind: Service
+metadata: {{- include "chancery.metadata" (list $ (printf "hub-%d" $i)) | nindent 2 }}
+spec:
+  clusterIP: None
+  selector: {statefulset.kubernetes.io/pod-name: {{ $pod }}}
+  publishNotReadyAddresses: true
+  ports: [{name: api, port: 7443}, {name: nats-routes, port: 6222}]
+{{- end }}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata: {{- include "chancery.metadata" $part | nindent 2 }}
+spec:
+  maxUnavailable: 1
+  selector: {matchLabels: {{ include "chancery.selector" $part | fromYaml | toJson }}}
+{{- end }}
 {{- if .Values.networkPolicy.enabled }}
 ---
 apiVersion: networking.k8s.io/v1
@@ -112,6 +161,8 @@ spec:
     {{- if eq .Values.hub.service.type "ClusterIP" }}
     from: [{podSelector: {matchLabels: {app.kubernetes.io/name: chancery, app.kubernetes.io/instance: {{ .Release.Name }}}}}]
     {{- end }}
+  - ports: [{port: nats-routes}]
+    from: [{podSelector: {matchLabels: {{ include "chancery.selector" $part | fromYaml | toJson }}}}]
   - ports: [{port: metrics}, {port: nats-metrics}]
 {{- end }}
 {{- end }}

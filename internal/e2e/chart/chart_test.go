@@ -8,12 +8,11 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
-	"github.com/chancery-dev/chancery/internal/e2e/load"
 	"github.com/chancery-dev/chancery/internal/testbed"
 )
 
@@ -24,12 +23,11 @@ func TestMain(m *testing.M) {
 	os.Exit(testbed.InLab(m, testbed.LabOptions{Clusters: 2, Grace: 70 * time.Second}))
 }
 
-// TestChart installs the chart without any value, does what its notes say, upgrades it under load and
-// uninstalls it.
+// TestChart runs docs/install.md under load, and breaks the hubs while there are three.
 func TestChart(t *testing.T) {
 	lab := testbed.OpenLab(t)
-	s, root := newSite(t, lab.Cluster(1)), testbed.ModuleRoot(t)
-	cluster, run, helm, chart := s.Cluster, s.run, s.helm, "charts/chancery"
+	s, east, root := newSite(t, lab.Cluster(1)), newSite(t, lab.Cluster(2)), testbed.ModuleRoot(t)
+	run, helm, chart := s.run, s.helm, "charts/chancery"
 
 	run(helm, "lint", "--strict", chart)
 	monitored := run(helm, "template", "chancery", chart, "--set", "monitoring.podMonitor.enabled=true,monitoring.rules.enabled=true,monitoring.dashboard.enabled=true")
@@ -39,71 +37,85 @@ func TestChart(t *testing.T) {
 		}
 	}
 
+	s.withoutStorageClass()
+
+	guide := s.open("docs/install.md", map[string]string{"EAST": east.Cluster.Context})
 	begin := time.Now()
-	notes := run(helm, "install", "chancery", chart, "--namespace", "chancery")
+	guide.follow("One cluster")
+	notes := run(helm, "get", "notes", "chancery", "--namespace", "chancery")
 	mapping := regexp.MustCompile(`(?s)<<'EOF'\n(.*?)\n *EOF`).FindStringSubmatch(notes)
 	if mapping == nil {
 		t.Fatalf("the notes have no object to apply:\n%s", notes)
 	}
-	cluster.Apply(t, web, mapping[1])
-
-	address := cluster.LoadBalancerIP(t, "chancery", "chancery-edge")
-	until(t, "the first request is routed", func() error {
-		resp, err := cluster.Client().Get("http://" + address + "/")
-		if err != nil {
-			return err
-		}
-		defer resp.Body.Close()
-		if resp.StatusCode != http.StatusOK {
-			return fmt.Errorf("status %d", resp.StatusCode)
-		}
-		return nil
-	})
+	s.Apply(t, web, mapping[1])
+	until(t, "the first request is routed", func() error { return s.get("/", http.StatusOK) })
 	t.Logf("from helm install to the first request: %s", time.Since(begin).Round(100*time.Millisecond))
-	cluster.WaitPods(t, "chancery", "app.kubernetes.io/component=edge", 2)
-
-	// The operator's Secret works outside the cluster, too.
-	client := filepath.Join(t.TempDir(), "client.yaml")
-	text := run(testbed.Kubectl(t), "get", "secret", "chancery-operator", "--namespace", "chancery", "-o", `go-template={{index .data "client.yaml" | base64decode}}`)
-	if err := os.WriteFile(client, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
+	if out := s.kubectl("exec", "chancery-hub-0", "-c", "hub", "--", "chancery", "status"); strings.Contains(out, "no Envoy validates") {
+		t.Error(out)
 	}
-	until(t, "both edges serve what was validated", func() error {
-		out := run(testbed.Chancery(t), "status", "--client", client, "--server", "https://"+cluster.ServiceIP(t, "chancery", "chancery-hub")+":7443")
-		if !strings.HasPrefix(out, "2 of 2 Envoys serve ") || strings.Contains(out, "no Envoy validates") {
-			return errors.New(out)
-		}
-		return nil
-	})
 
-	cluster.Apply(t, `apiVersion: getambassador.io/v3alpha1
+	const wrong = `apiVersion: getambassador.io/v3alpha1
 kind: Mapping
 metadata: {name: wrong, namespace: default}
 spec: {hostname: wrong.example.com, prefix: /, service: "169.254.169.254:80"}
-`)
-	until(t, "the parts export what alerts and dashboard need", func() error { return checkMetrics(t, cluster, root) })
+`
+	s.Apply(t, wrong)
+	until(t, "the parts export what alerts and dashboard need", func() error { return checkMetrics(t, s.Cluster, root) })
+	s.Delete(t, wrong)
 
-	// An upgrade replaces the edges, and no request fails.
-	route := load.Route{Host: "web.example.com", Path: "/", Expect: []string{"web"}}
-	fresh, kept, http2 := route, route, route
-	fresh.Name, fresh.Fresh = "new connections", true
-	kept.Name = "connections that are kept"
-	http2.Name, http2.HTTP2 = "HTTP/2", true
-	requests := load.Start(t, load.Target{Address: func(bool) string { return address + ":80" }, Dialer: cluster.Dialer()}, 50, 4, fresh, kept, http2)
-	requests.More(50)
-	old := cluster.Pods(t, "chancery", "app.kubernetes.io/component=edge")
-	run(helm, "upgrade", "chancery", chart, "--namespace", "chancery", "--set", "edge.args={--verbose},edge.drain.minSeconds=1")
-	until(t, "other edges are ready", func() error {
-		pods := cluster.Pods(t, "chancery", "app.kubernetes.io/component=edge")
-		if len(pods) != 2 || slices.ContainsFunc(pods, func(p testbed.Pod) bool { return !p.Ready || p.Name == old[0].Name || p.Name == old[1].Name }) {
-			return fmt.Errorf("they are %+v", pods)
-		}
-		return nil
-	})
-	requests.More(50)
+	requests := s.startLoad()
+	guide.follow("Three hubs")
+	s.change("there are three hubs")
+	guide.follow("More clusters") // which restarts the hubs, one after the other
+	s.change("the hubs were restarted")
+	for i := range 3 { // two of them forward the command
+		s.kubectl("exec", fmt.Sprint("chancery-hub-", i), "-c", "hub", "--", "chancery", "token", "create", "--cluster", "other")
+	}
+	guide.follow("Losing a cluster")
+	guide.follow("Leaving")
+	guide.follow("Replacing a hub's volume")
+	s.change("a volume was replaced")
+	if os.Getenv("CHANCERY_SOAK") != "" { // internal/e2e/lab has these faults without the chart
+		s.breakHubs()
+		guide.follow("Back to one hub")
+		s.change("there is one hub")
+		guide.follow("Three hubs")
+		s.change("two hubs are back with their old volumes")
+	}
+	guide.follow("Back to one hub")
+	s.change("there is one hub")
 	requests.Stop()
 
-	s.uninstall()
+	guide.follow("Uninstall")
+	s.empty()
+	east.uninstall()
+}
+
+// withoutStorageClass checks that the chart says why its hub would never start.
+func (s *site) withoutStorageClass() {
+	const isDefault = "storageclass.kubernetes.io/is-default-class="
+	s.kubectl("annotate", "storageclass", "standard", "--overwrite", isDefault+"false")
+	out := s.run("bash", "-c", "! helm install chancery charts/chancery --namespace chancery 2>&1")
+	if !strings.Contains(out, "set hub.storage.className") {
+		s.Errorf("without a default StorageClass: %s", out)
+	}
+	s.kubectl("annotate", "storageclass", "standard", "--overwrite", isDefault+"true")
+}
+
+// breakHubs freezes and kills each NATS server, and so the leader, and then a majority.
+func (s *site) breakHubs() {
+	const hubs = "app.kubernetes.io/component=hub"
+	pods := s.WaitPods(s, "chancery", hubs, 3)
+	for _, p := range pods {
+		s.SignalPod(s, p, "nats", syscall.SIGSTOP)
+		s.change("NATS of " + p.Name + " is frozen")
+		s.SignalPod(s, p, "nats", syscall.SIGKILL)
+		s.change("it was killed")
+		s.WaitPods(s, "chancery", hubs, 3)
+	}
+	s.kubectl("delete", "pod", pods[0].Name, pods[1].Name)
+	s.change("a majority was lost")
+	s.WaitPods(s, "chancery", hubs, 3)
 }
 
 // checkMetrics checks that the parts export every metric that the alerts and the dashboard name.
@@ -149,7 +161,7 @@ func checkMetrics(t *testing.T, cluster *testbed.Cluster, root string) error {
 
 func until(t testing.TB, what string, check func() error) {
 	t.Helper()
-	tick := time.NewTicker(50 * time.Millisecond)
+	tick := time.NewTicker(200 * time.Millisecond)
 	defer tick.Stop()
 	for deadline := time.Now().Add(Patience); ; <-tick.C {
 		err := check()

@@ -24,6 +24,7 @@ type site struct {
 	testing.TB
 	*testbed.Cluster
 	helm, dir string // dir has charts/chancery
+	changes   int    // see change
 }
 
 func newSite(t *testing.T, cluster *testbed.Cluster) *site {
@@ -67,18 +68,30 @@ func (s *site) run(program string, args ...string) string {
 	return out.String()
 }
 
-// uninstall does what the chart's README says. That leaves nothing but definitions.
+// kubectl runs kubectl in the namespace of the release.
+func (s *site) kubectl(args ...string) string {
+	s.Helper()
+	return s.run(testbed.Kubectl(s), append([]string{"--namespace", "chancery"}, args...)...)
+}
+
+// uninstall does what the documentation says.
 func (s *site) uninstall() {
 	s.Helper()
-	kubectl := func(args ...string) string {
-		return s.run(testbed.Kubectl(s), append([]string{"--namespace", "chancery"}, args...)...)
+	s.open("docs/install.md", nil).follow("Uninstall")
+	s.empty()
+}
+
+// empty waits until nothing is left but definitions, and deletes the routes of the test.
+func (s *site) empty() {
+	s.Helper()
+	for _, kind := range []string{"mappings", "hosts"} {
+		s.kubectl("delete", "--raw", "/apis/getambassador.io/v3alpha1/namespaces/default/"+kind)
 	}
-	s.run(s.helm, "uninstall", "chancery", "--namespace", "chancery")
-	kubectl("delete", "secret", "--selector", "app.kubernetes.io/managed-by=chancery")
-	kubectl("delete", "lease", "chancery-collector")
-	kubectl("delete", "pvc", "--selector", "app.kubernetes.io/instance=chancery")
+	for _, p := range s.Pods(s, "chancery", "app.kubernetes.io/component=edge") { // they would drain for half a minute
+		s.kubectl("delete", "pod", p.Name, "--force", "--ignore-not-found")
+	}
 	until(s, "nothing is left", func() error {
-		left := kubectl("get", "all,pvc,secrets,configmaps,leases,roles,rolebindings,networkpolicies,poddisruptionbudgets", "-o", "name")
+		left := s.kubectl("get", "all,pvc,secrets,configmaps,leases,roles,rolebindings,networkpolicies,poddisruptionbudgets", "-o", "name")
 		if left != "configmap/kube-root-ca.crt\n" {
 			return errors.New(left)
 		}
@@ -195,6 +208,7 @@ spec: {hostname: west.example.com, requestPolicy: {insecure: {action: Route}}}
 	if out, err := join(west, "--cluster", "copy", "--token", strings.TrimSpace(other), "--namespace", "other"); err == nil || !strings.Contains(out, "it is a copy of west") {
 		t.Errorf("a copy: %s, %v", out, err)
 	}
+	west.uninstall()
 	home.uninstall()
 }
 

@@ -24,6 +24,9 @@ type Shell struct {
 	Patience time.Duration
 	// Once wants a promise to hold at the first run, as somebody sees it who pastes everything in one go.
 	Once bool
+	// Own has the reader's own values of variables, and Marks what is done at each mark.
+	Own   map[string]string
+	Marks map[string]func()
 
 	scratch string // a folder for blocks and their outputs
 	blocks  int
@@ -63,6 +66,24 @@ func Start(dir, scratch string, env []string) (*Shell, error) {
 
 // Do runs a step, as often as it says. The error has what was shown.
 func (s *Shell) Do(ctx context.Context, step Step) error {
+	if step.Mark != "" {
+		do := s.Marks[step.Mark]
+		if do == nil {
+			return fmt.Errorf("nothing is known of the mark %q", step.Mark)
+		}
+		do()
+		return nil
+	}
+	if step.Yours != nil {
+		step.Commands = ""
+	}
+	for _, name := range step.Yours {
+		value, ok := s.Own[name]
+		if !ok {
+			return fmt.Errorf("the reader has no value for %s", name)
+		}
+		step.Commands += "export " + name + "='" + value + "'\n"
+	}
 	each := step.Each
 	if each == nil {
 		each = []string{""}
@@ -117,7 +138,7 @@ func (s *Shell) do(ctx context.Context, commands string, promise []string) error
 		}
 		s.blocks-- // of what is asked again the last answer is enough
 		select {
-		case <-time.After(100 * time.Millisecond):
+		case <-time.After(300 * time.Millisecond):
 		case <-deadline.C:
 			return fmt.Errorf("not within %s: %w", s.Patience, err)
 		case <-ctx.Done():

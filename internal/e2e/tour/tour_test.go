@@ -2,12 +2,10 @@ package tour_test
 
 import (
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -31,8 +29,8 @@ func TestREADME(t *testing.T) {
 	r.walk(section{"README.md", "A tour on a real cluster", 17, 6})
 }
 
-// TestKubernetes runs docs/kubernetes.md: NATS, three hubs, and the parts of a cluster.
-func TestKubernetes(t *testing.T) {
+// TestMachines runs docs/machines.md: NATS, three hubs, and the parts of a cluster.
+func TestMachines(t *testing.T) {
 	r := newReader(t)
 	// Who reads this has been through README's tour.
 	must(t, r.shell.Do(t.Context(), tour.Step{Commands: "export PATH=$PWD/bin:$PATH CHANCERY_ENVOY='" + testbed.Envoy(t) + "'\n"}))
@@ -40,22 +38,8 @@ func TestKubernetes(t *testing.T) {
 		r.own[fmt.Sprintf("NATS_%d", i+1)] = testbed.OutsideAddress
 		r.own[fmt.Sprintf("HUB_%d", i+1)] = fmt.Sprintf("10.100.128.%d", i+1)
 	}
-	r.marks["NATS"] = func() { r.own["NATS"] = strings.Join(r.startNATS(t).URLs(), ",") }
-	r.walk(section{"docs/kubernetes.md", "", 14, 3})
-}
-
-// startNATS starts the servers with the configuration of examples/nats and the folders that the document has made.
-func (r *reader) startNATS(t *testing.T) *testbed.NATSCluster {
-	example, err := os.ReadFile(filepath.Join(r.root, "examples", "nats", "nats.conf"))
-	must(t, err)
-	return testbed.NATS(t, testbed.NATSOptions{Nodes: 3, Bind: testbed.OutsideAddress, TLS: true, Whole: func(n testbed.NATSNode) (string, []string) {
-		must(t, os.CopyFS(n.Dir, os.DirFS(filepath.Join(r.checkout, fmt.Sprintf("nats-%d", n.Index+1)))))
-		at := func(port int) string { return net.JoinHostPort(n.Bind, strconv.Itoa(port)) }
-		return string(example), []string{
-			"NATS_NAME=" + n.Name, "NATS_LISTEN=" + at(n.Client), "NATS_PEERS=" + at(n.Route), "NATS_MONITOR=" + at(n.HTTP),
-			"NATS_ROUTES=['nats://" + strings.Join(n.Routes, "', 'nats://") + "']",
-		}
-	}})
+	r.marks["NATS"] = func() { r.own["NATS"] = strings.Join(testbed.ExampleNATS(t, r.checkout).URLs(), ",") }
+	r.walk(section{"docs/machines.md", "", 14, 3})
 }
 
 // reader does what a document says, in a checkout of the project.
@@ -129,25 +113,7 @@ func (r *reader) walk(s section) {
 
 func (r *reader) step(document string, step tour.Step) {
 	r.Helper()
-	if step.Mark != "" {
-		do := r.marks[step.Mark]
-		if do == nil {
-			r.Fatalf("%s:%d: nothing is known of the mark %q", document, step.Line, step.Mark)
-		}
-		do()
-		return
-	}
-	if step.Yours != nil {
-		var exports strings.Builder
-		for _, name := range step.Yours {
-			value, ok := r.own[name]
-			if !ok {
-				r.Fatalf("%s:%d: the reader has no value of its own for %s", document, step.Line, name)
-			}
-			exports.WriteString("export " + name + "='" + value + "'\n")
-		}
-		step.Commands = exports.String()
-	}
+	r.shell.Own, r.shell.Marks = r.own, r.marks
 	begin := time.Now()
 	if err := r.shell.Do(r.Context(), step); err != nil {
 		r.Fatalf("%s:%d: %s%v", document, step.Line, step.Commands, err)

@@ -1,0 +1,74 @@
+package console_test
+
+import (
+	"crypto/tls"
+	"encoding/base64"
+	"encoding/pem"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/chancery-dev/chancery/console"
+	"github.com/chancery-dev/chancery/federation/pki"
+)
+
+// TestFront: a forwarded command keeps its body and its author, and only a hub speaks for others.
+func TestFront(t *testing.T) {
+	authority, err := pki.Init(filepath.Join(t.TempDir(), "pki"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	keep := func(role pki.Role) *pki.Keeper {
+		k, err := authority.Keep(role, string(role), nil, time.Hour)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return k
+	}
+	as := func(role pki.Role) *http.Transport {
+		return &http.Transport{TLSClientConfig: keep(role).ClientTLS(pki.Hub), DisableKeepAlives: true}
+	}
+	peers := map[string]string{}
+	for name, decider := range map[string]string{"a": "b", "b": "b", "c": "a"} {
+		api := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			b, _ := io.ReadAll(r.Body)
+			if name != decider {
+				w.Header().Set("Chancery-Replica", decider)
+				w.WriteHeader(http.StatusMisdirectedRequest)
+			}
+			id, _ := pki.PeerOf(*r.TLS)
+			fmt.Fprintf(w, "%s: %s by %s", name, b, id.Role)
+		})
+		s := httptest.NewUnstartedServer(console.Front{API: api, Peers: peers, Transport: as(pki.Hub)})
+		s.Listener = tls.NewListener(s.Listener, keep(pki.Hub).HubTLS(pki.Hub, pki.Viewer))
+		peers[name] = "https://" + s.Listener.Addr().String()
+		s.Start()
+		defer s.Close()
+	}
+	operator, err := authority.Issue(pki.Operator, "admin", nil, time.Hour)
+	if err != nil {
+		t.Fatal(err)
+	}
+	forged, _ := pem.Decode(operator.Cert)
+	for to, want := range map[string]string{"a": "200 b: freeze by viewer", "b": "200 b: freeze by viewer", "c": "421 a: freeze by viewer"} {
+		r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, peers[to], strings.NewReader("freeze"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.Header.Set("Chancery-Client", base64.StdEncoding.EncodeToString(forged.Bytes))
+		resp, err := as(pki.Viewer).RoundTrip(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		b, err := io.ReadAll(resp.Body)
+		_ = resp.Body.Close()
+		if got := fmt.Sprintf("%d %s", resp.StatusCode, b); err != nil || got != want {
+			t.Errorf("sent to %s: %q, %v; want %q", to, got, err, want)
+		}
+	}
+}
