@@ -38,7 +38,7 @@ func NewContent(servers []string, config *tls.Config) (*Content, error) {
 			Proxy: http.ProxyFromEnvironment, TLSClientConfig: config, ForceAttemptHTTP2: true,
 			DialContext:         (&net.Dialer{Timeout: 3 * time.Second}).DialContext,
 			TLSHandshakeTimeout: 5 * time.Second, ResponseHeaderTimeout: 10 * time.Second, MaxResponseHeaderBytes: 64 << 10,
-			IdleConnTimeout: 2 * time.Minute,
+			IdleConnTimeout: 2 * time.Minute, HTTP2: &http.HTTP2Config{SendPingTimeout: 5 * time.Second, PingTimeout: 5 * time.Second},
 		},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}
@@ -95,6 +95,7 @@ func (c *Content) fetch(ctx context.Context, path string) ([]byte, error) {
 		}
 		errs = append(errs, fmt.Errorf("%s: %w", c.bases[at], err))
 	}
+	c.client.CloseIdleConnections() // a load balancer may lead to another replica next time
 	return nil, errors.Join(errs...)
 }
 

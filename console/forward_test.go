@@ -10,11 +10,13 @@ import (
 	"net/http/httptest"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/chancery-dev/chancery/console"
 	"github.com/chancery-dev/chancery/federation/pki"
+	"github.com/chancery-dev/chancery/ledger"
 )
 
 // TestFront: a forwarded command keeps its body and its author, and only a hub speaks for others.
@@ -71,4 +73,28 @@ func TestFront(t *testing.T) {
 			t.Errorf("sent to %s: %q, %v; want %q", to, got, err, want)
 		}
 	}
+}
+
+// TestContentLeavesAStaleReplica: behind a load balancer, the first connection leads to a replica that
+// lacks the snapshot.
+func TestContentLeavesAStaleReplica(t *testing.T) {
+	var stale atomic.Value
+	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if stale.CompareAndSwap(nil, r.RemoteAddr); stale.Load() == r.RemoteAddr {
+			http.NotFound(w, r)
+		}
+	}))
+	s.EnableHTTP2 = true
+	s.StartTLS()
+	defer s.Close()
+	content, err := console.NewContent([]string{s.URL}, s.Client().Transport.(*http.Transport).TLSClientConfig)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for range 10 { // as an edge does
+		if _, err = content.Chunk(t.Context(), ledger.Digest{}); err == nil {
+			return
+		}
+	}
+	t.Error(err)
 }
