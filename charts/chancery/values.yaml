@@ -140,6 +140,10 @@ join:
   resources: {requests: {cpu: 10m, memory: 32Mi}}
 
 # Lets connections reach only the ports that the parts serve: for Envoy, those of edge.service.ports.
+# Edges get targets and snapshots from each other too, on ports 7946 and 7947; see docs/gossip.md.
+gossip:
+  enabled: true
+
 networkPolicy:
   enabled: true
 

@@ -22,6 +22,7 @@ func edgeCommand() *cobra.Command {
 	var clusters, hubs []string
 	var stopEnvoy bool
 	var instance string
+	var pool gossipConfig
 	cfg := edgeConfig{Config: edge.Config{Concurrency: min(runtime.NumCPU(), 4)}}
 	cmd := &cobra.Command{
 		Use:   "edge --data DIR --credentials DIR --nats URL --hub URL [--cluster NAME=in-cluster] [--envoy PATH]",
@@ -29,7 +30,7 @@ func edgeCommand() *cobra.Command {
 		Long: `Run an edge: it hears over NATS which snapshot to serve, fetches it from a
 hub, keeps it on disk, and feeds its Envoys. With hub and NATS gone it serves
 what it has, and endpoints and certificates of its --cluster stay current: those it
-reads itself.`,
+reads itself. With --gossip, it also gets targets and snapshots from other edges.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var err error
@@ -50,6 +51,9 @@ reads itself.`,
 			if _, err := cfg.source(nil); err != nil {
 				return usageError(err.Error())
 			}
+			if cfg.Gossip, err = pool.network(instance); err != nil {
+				return err
+			}
 			j, err := a.join(cmd, pki.Edge)
 			if err != nil {
 				return err
@@ -67,6 +71,9 @@ reads itself.`,
 				return err
 			}
 			cfg.Keeper, cfg.Source = j.keeper, content
+			if cfg.Gossip != nil {
+				cfg.Gossip.Keeper, cfg.Gossip.Keys = j.keeper, func() ([][]byte, error) { return pki.LoadGossipKeys(a.credentials) }
+			}
 			e, err := openEdge(j.process, cfg)
 			if err != nil {
 				return err
@@ -85,6 +92,7 @@ reads itself.`,
 	a.flags(cmd)
 	cfg.flags(cmd)
 	f := cmd.Flags()
+	pool.flags(f)
 	f.StringVar(&instance, "instance", "", "tells edges with the same credentials apart, such as the name of a pod")
 	f.StringSliceVar(&hubs, "hub", nil, "API of a replica of the hub, https://host:7443; repeat it for more")
 	f.StringArrayVar(&clusters, "cluster", nil, "a cluster whose endpoints and certificates are read: "+clusterForms+"; repeat it for more")

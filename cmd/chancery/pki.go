@@ -114,7 +114,11 @@ There is no revocation: choose a short --lifetime.`,
 				if err := pki.WriteClientConfig(filepath.Join(out, "client.yaml"), pki.ClientConfig{Server: g.server, Credentials: credentials}); err != nil {
 					return err
 				}
-			case pki.Edge, pki.Envoy, pki.NATS:
+			case pki.Edge:
+				if err := pki.MakeGossipKey(out); err != nil {
+					return err
+				}
+			case pki.Envoy, pki.NATS:
 			}
 			return showIssued(cmd, g, credentials, out, collector)
 		},

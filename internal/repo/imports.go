@@ -51,10 +51,10 @@ var may = map[string][]string{
 
 	"xds":          {"xds/cache", "internal/disk", "ledger", "projector", "projector/ir", "projector/envoy", "projector/snapshots"},
 	"xds/cache":    {"ledger", "projector", "projector/envoy"},
-	"xds/edge":     {"federation", "federation/live", "federation/pki", "internal/disk", "ledger", "ledger/natsstream", "projector", "projector/envoy", "projector/ir", "xds", "xds/process"},
+	"xds/edge":     {"federation", "federation/live", "federation/pki", "internal/disk", "ledger", "ledger/natsstream", "projector", "projector/envoy", "projector/ir", "xds", "xds/cache", "xds/gossip", "xds/process"},
 	"xds/process":  {"internal/disk"},
 	"xds/validate": {"xds", "xds/cache", "xds/process", "ledger", "projector", "projector/ir", "projector/envoy"},
-	"xds/gossip":   {"xds", "xds/edge", "ledger", "projector"},
+	"xds/gossip":   {"federation/pki", "ledger", "projector", "xds"},
 
 	"console":      {"collector", "internal/spell", "ledger", "ledger/backup", "ledger/boltstore", "ledger/replica", "projector", "projector/envoy", "projector/compile", "projector/explain", "projector/plan", "projector/snapshots", "federation", "federation/hub", "federation/install", "federation/history", "federation/pki", "internal/standalone", "xds", "api/..."},
 	"console/show": {"console", "internal/standalone", "federation/history", "projector", "projector/explain", "projector/plan"},

@@ -27,9 +27,11 @@ import (
 	"github.com/chancery-dev/chancery/federation/live"
 	"github.com/chancery-dev/chancery/federation/pki"
 	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/ledger/natsstream"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/envoy"
 	"github.com/chancery-dev/chancery/xds"
+	"github.com/chancery-dev/chancery/xds/gossip"
 	"github.com/chancery-dev/chancery/xds/process"
 )
 
@@ -43,6 +45,9 @@ type Config struct {
 	Hub      ed25519.PublicKey
 	// Source is where snapshots are fetched.
 	Source xds.Source
+	// Gossip makes the edge a member of a pool, from which it gets targets and snapshots too. It may
+	// be nil.
+	Gossip *gossip.Network
 
 	// Envoy is the path of the Envoy that the server runs, or "".
 	Envoy string
@@ -94,6 +99,10 @@ type Server struct {
 	admin  *process.Admin   // nil without an Envoy of its own
 	envoy  *process.Process // nil unless the server runs it
 
+	conn   atomic.Pointer[natsstream.Conn] // nil before Follow
+	pool   *gossip.Pool                    // nil without Config.Gossip
+	judged chan struct{}                   // an Envoy answered
+
 	mu       sync.Mutex
 	results  map[string]federation.EnvoyStatus // by node; guarded by mu
 	problems []string                          // of live data; guarded by mu
@@ -108,7 +117,7 @@ type Server struct {
 // Open opens the edge's files. Damaged ones are set aside, and their content is fetched again.
 func Open(cfg Config) (_ *Server, err error) {
 	s := &Server{
-		cfg: cfg, name: cfg.Name, results: map[string]federation.EnvoyStatus{}, hosts: map[string]string{},
+		cfg: cfg, name: cfg.Name, results: map[string]federation.EnvoyStatus{}, hosts: map[string]string{}, judged: make(chan struct{}, 1),
 		changed: make(chan struct{}, 1), drained: make(chan struct{}), targets: targets{ask: make(chan struct{}, 1), checkpoint: make(chan struct{}, 1)},
 	}
 	if cfg.Instance != "" {
@@ -130,6 +139,15 @@ func Open(cfg Config) (_ *Server, err error) {
 }
 
 func (s *Server) open() (err error) {
+	if s.cfg.Gossip != nil {
+		if s.pool, err = gossip.Listen(gossip.Config{
+			Network: *s.cfg.Gossip, Name: s.name, Hub: s.cfg.Hub, Origin: s.cfg.Source, Store: s.store, Relay: s.byNATS,
+			Metrics: s.cfg.Metrics, Log: s.cfg.Log,
+		}); err != nil {
+			return err
+		}
+		s.cfg.Source = s.pool
+	}
 	prober := &xds.Prober{Reach: s.reach}
 	if s.cfg.Envoy != "" {
 		s.cfg.Admin = s.path("envoy", "admin.sock")
@@ -227,6 +245,10 @@ func (s *Server) Run(ctx context.Context) error {
 			return xds.Serve(ctx, xds.Endpoint{Listener: s.cfg.Listener, TLS: s.cfg.TLS, Registry: xds.ByCertificate(s.peer)})
 		})
 	}
+	if s.pool != nil {
+		g.Go(func() error { return s.pool.Run(ctx) })
+		g.Go(func() error { s.gossip(ctx); return nil })
+	}
 	g.Go(func() error { return s.Edge.Run(ctx) })
 	g.Go(func() error { return s.runLive(ctx) })
 	return g.Wait()
@@ -290,6 +312,7 @@ func (s *Server) result(v projector.EnvoyResult) {
 	}
 	s.mu.Unlock()
 	notify(s.changed)
+	notify(s.judged)
 }
 
 // notify wakes the receiver of c, which has a buffer of one.

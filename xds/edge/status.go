@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/chancery-dev/chancery/federation"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/xds/process"
 )
@@ -66,6 +65,12 @@ func (s *Server) status() federation.EdgeStatus {
 	if s.cfg.Problems != nil {
 		out.Problems = append(out.Problems, s.cfg.Problems()...)
 	}
+	if s.pool != nil {
+		out.Problems = append(out.Problems, s.pool.Problems()...)
+		if conn := s.conn.Load(); conn != nil && !conn.IsConnected() {
+			out.Problems = append(out.Problems, "it reaches NATS only through another edge; its log says why")
+		}
+	}
 	if s.envoy != nil {
 		if n := s.envoy.Ends(); n >= loopingEnds {
 			out.Problems = append(out.Problems, fmt.Sprintf("its Envoy ended %d times within %s and was started again; %s says why", n, process.LoopWindow, s.envoy.LogPath()))
@@ -75,7 +80,7 @@ func (s *Server) status() federation.EdgeStatus {
 }
 
 // report sends the edge's status to hubs on every change, and periodically, until ctx ends.
-func (s *Server) report(ctx context.Context, conn *natsstream.Conn) {
+func (s *Server) report(ctx context.Context) {
 	tick := time.NewTicker(statusPeriod)
 	defer tick.Stop()
 	var entries uint64 // of the log, when it was last included
@@ -88,7 +93,7 @@ func (s *Server) report(ctx context.Context, conn *natsstream.Conn) {
 		}
 		b, err := json.Marshal(status)
 		if err == nil && status.Fleet != "" {
-			err = conn.Publish(natsstream.EdgeSubject(status.Fleet, s.cfg.Name), b)
+			_, err = s.toHub(ctx, statusMessage, b)
 		}
 		if err != nil && ctx.Err() == nil {
 			s.cfg.Log.WarnContext(ctx, "status not sent to the hub; it is said again", slog.Any("err", err))

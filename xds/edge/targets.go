@@ -1,7 +1,6 @@
 package edge
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -56,9 +55,10 @@ func (s *Server) fleet() ledger.FleetName {
 // Follow receives targets from hubs, and reports to them what is served, until ctx ends. Run must be
 // running.
 func (s *Server) Follow(ctx context.Context, conn *natsstream.Conn) error {
+	s.conn.Store(conn)
 	var reports sync.WaitGroup
 	defer reports.Wait()
-	reports.Go(func() { s.report(ctx, conn) })
+	reports.Go(func() { s.report(ctx) })
 	var sub *nats.Subscription // to the targets of fleet; it also ends with the connection
 	var fleet ledger.FleetName
 	for {
@@ -77,7 +77,7 @@ func (s *Server) Follow(ctx context.Context, conn *natsstream.Conn) error {
 			fleet = own
 		}
 		asked := time.Now()
-		known, err := s.askTarget(ctx, conn)
+		known, err := s.askTarget(ctx)
 		if err != nil {
 			s.cfg.Log.WarnContext(ctx, "a hub's answer was refused", slog.Any("err", err))
 		}
@@ -131,12 +131,18 @@ func (s *Server) announced(b []byte) error {
 	case target.Target.Fleet != s.fleet():
 		return nil
 	}
+	return s.consider(target)
+}
+
+// consider offers a verified target to the edge, or asks a hub first if it has another author.
+func (s *Server) consider(target projector.SignedTarget) error {
 	author, err := authorOf(target)
 	if err != nil {
 		return err
 	}
+	served, _ := authorOf(s.Target()) // it may come from disk
 	s.targets.mu.Lock()
-	if author != s.targets.author && s.Target().Position > 0 {
+	if author != s.targets.author && author != served && s.Target().Position > 0 {
 		if s.targets.waiting == nil && s.targets.abandon != nil {
 			s.targets.abandon() // the open question may have been asked before this hub could answer
 		}
@@ -166,7 +172,7 @@ func authorOf(target projector.SignedTarget) (string, error) {
 
 // askTarget asks hubs for the newest target and accepts it. known is false if no hub answers that has
 // what this edge has seen.
-func (s *Server) askTarget(ctx context.Context, conn *natsstream.Conn) (known bool, err error) {
+func (s *Server) askTarget(ctx context.Context) (known bool, err error) {
 	asking, abandon := context.WithCancel(ctx)
 	defer abandon()
 	s.targets.mu.Lock()
@@ -177,11 +183,11 @@ func (s *Server) askTarget(ctx context.Context, conn *natsstream.Conn) (known bo
 	if err != nil {
 		return false, err
 	}
-	reply := conn.AskTarget(asking, cmp.Or(s.fleet(), federation.DefaultFleet), question, time.Second)
-	if reply == nil && asking.Err() != nil && ctx.Err() == nil {
-		return s.askTarget(ctx, conn) // only once: a target is waiting now
+	reply, _ := s.toHub(asking, questionMessage, question) // report logs why NATS is not reached
+	if len(reply) == 0 && asking.Err() != nil && ctx.Err() == nil {
+		return s.askTarget(ctx) // only once: a target is waiting now
 	}
-	if reply == nil {
+	if len(reply) == 0 {
 		return false, nil // whatever the reason, it is asked again
 	}
 	var answer federation.TargetAnswer

@@ -32,6 +32,10 @@ spec:
         - --nats={{ include "chancery.nats" . }}
         - --hub={{ include "chancery.hub" . }}
         - --instance=$(POD_NAME)
+        {{- if .Values.gossip.enabled }}
+        - --gossip=$(POD_IP)
+        - --gossip-seed={{ include "chancery.name" (list . "gossip") }}.{{ .Release.Namespace }}.svc
+        {{- end }}
         - --envoy-admin=/data/admin.sock
         - --drain-min={{ .Values.edge.drain.minSeconds }}s
         - --drain-max={{ .Values.edge.drain.maxSeconds }}s
@@ -42,6 +46,7 @@ spec:
         {{- end }}
         env:
         - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+        - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
         - {name: HOST_IP, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
         {{- include "chancery.proxy" . | nindent 8 }}
         {{- include "chancery.items" .Values.edge.env | indent 8 }}

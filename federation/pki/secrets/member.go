@@ -97,6 +97,10 @@ func (m *Member) sync(ctx context.Context, due bool) (map[Part]time.Time, error)
 				return nil, err
 			}
 		}
+		if p == m.edge {
+			_, err := pki.LoadGossipKeys(dir)
+			due = due || errors.Is(err, os.ErrNotExist)
+		}
 		due = due || !valid || c.Due(time.Now())
 	}
 	if !due && time.Since(m.known) < knowsPeriod {
@@ -117,6 +121,9 @@ func (m *Member) sync(ctx context.Context, due bool) (map[Part]time.Time, error)
 		return expire, err
 	}
 	if request.Edge, err = pki.Request(m.dir(m.edge)); err != nil {
+		return expire, err
+	}
+	if err := pki.MakeGossipKey(m.dir(m.edge)); err != nil {
 		return expire, err
 	}
 	key, err := pki.MakeSigningKey(m.dir(m.collector))

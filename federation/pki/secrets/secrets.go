@@ -177,7 +177,9 @@ func (k *Keeper) part(ctx context.Context, authority *pki.Authority, p Part) (ti
 		if c, err = pki.Load(dir); err == nil {
 			err = pki.WriteClientConfig(filepath.Join(dir, "client.yaml"), pki.ClientConfig{Server: k.o.Server, Credentials: c})
 		}
-	case pki.Edge, pki.Envoy, pki.NATS:
+	case pki.Edge:
+		err = pki.MakeGossipKey(dir)
+	case pki.Envoy, pki.NATS:
 	}
 	if err != nil {
 		return time.Time{}, err

@@ -84,6 +84,7 @@ spec: {hostname: wrong.example.com, prefix: /, service: "169.254.169.254:80"}
 	}
 	guide.follow("Back to one hub")
 	s.change("there is one hub")
+	s.withoutHub()
 	requests.Stop()
 
 	guide.follow("Uninstall")
@@ -100,6 +101,14 @@ func (s *site) withoutStorageClass() {
 		s.Errorf("without a default StorageClass: %s", out)
 	}
 	s.kubectl("annotate", "storageclass", "standard", "--overwrite", isDefault+"true")
+}
+
+// withoutHub checks that a new edge gets its configuration from the others.
+func (s *site) withoutHub() {
+	s.kubectl("scale", "statefulset", "chancery-hub", "--replicas", "0")
+	s.WaitPods(s, "chancery", "app.kubernetes.io/component=hub", 0)
+	s.kubectl("scale", "deployment", "chancery-edge", "--replicas", "3")
+	s.WaitPods(s, "chancery", "app.kubernetes.io/component=edge", 3)
 }
 
 // breakHubs freezes and kills each NATS server, and so the leader, and then a majority.

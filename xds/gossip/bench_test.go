@@ -1,0 +1,107 @@
+package gossip_test
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/memberlist"
+
+	"github.com/chancery-dev/chancery/xds/gossip"
+)
+
+// BenchmarkGossip measures how long it takes until all edges have a target and its snapshot that
+// only one of them heard of, against bare memberlist with the same message, and the share of bytes
+// that come from peers when all hear of a target at once.
+func BenchmarkGossip(b *testing.B) {
+	for _, n := range []int{10, 50, 200} {
+		b.Run(fmt.Sprint("edges=", n), func(b *testing.B) {
+			w := newWorld(b)
+			w.refresh = 0
+			edges, bare := w.pool(n), w.barePool(n)
+			var ours, theirs time.Duration
+			var fetched, fromHub atomic.Int64
+			for b.Loop() {
+				var all sync.WaitGroup
+				target, begin := w.target("east"), time.Now()
+				w.take(edges[0], target)
+				for _, m := range edges[1:] {
+					all.Go(func() {
+						for m.Heard().Target != target.Target {
+							<-m.Changed()
+						}
+						w.take(m, target)
+					})
+				}
+				all.Wait()
+				ours += time.Since(begin)
+
+				message, begin := gossip.Accepted("east/1", target), time.Now()
+				bare[0].NotifyMsg(message)
+				for _, m := range bare {
+					w.until("bare memberlist has it", func() bool { _, ok := m.seen.Load(string(message)); return ok })
+				}
+				theirs += time.Since(begin)
+
+				target = w.target("east")
+				w.sent.Store(0)
+				for _, m := range edges {
+					all.Go(func() { fetched.Add(int64(w.take(m, target))) })
+				}
+				all.Wait()
+				fromHub.Add(w.sent.Load())
+				b.ReportMetric(float64(len(message)), "message-bytes")
+			}
+			b.ReportMetric(float64(ours)/float64(b.N), "ns/op")
+			b.ReportMetric(float64(ours)/float64(theirs), "x-memberlist")
+			b.ReportMetric(100-100*float64(fromHub.Load())/float64(fetched.Load()), "%-from-peers")
+		})
+	}
+}
+
+// bare is a member that passes each message on at once.
+type bare struct {
+	memberlist.TransmitLimitedQueue
+	seen sync.Map
+}
+
+func (*bare) NodeMeta(int) []byte           { return nil }
+func (*bare) LocalState(bool) []byte        { return nil }
+func (*bare) MergeRemoteState([]byte, bool) {}
+
+func (m *bare) NotifyMsg(b []byte) {
+	if _, known := m.seen.LoadOrStore(string(b), true); !known {
+		m.QueueBroadcast(rumor(bytes.Clone(b)))
+	}
+}
+
+type rumor []byte
+
+func (r rumor) Message() []byte                     { return r }
+func (rumor) Invalidates(memberlist.Broadcast) bool { return true }
+func (rumor) Finished()                             {}
+
+func (w *world) barePool(n int) (members []*bare) {
+	var lists []*memberlist.Memberlist
+	for i := range n {
+		c, m := memberlist.DefaultLANConfig(), &bare{}
+		m.NumNodes, m.RetransmitMult = func() int { return n }, c.RetransmitMult
+		c.Name, c.BindAddr, c.BindPort = fmt.Sprint(i), w.network.IP(i+1), 8946
+		c.SecretKey, c.Delegate, c.LogOutput, c.EnableCompression = oldKey, m, io.Discard, false
+		list, err := memberlist.Create(c)
+		w.must(err)
+		w.Cleanup(func() { w.must(list.Shutdown()) })
+		members, lists = append(members, m), append(lists, list)
+	}
+	for range 2 { // the second time, the first member knows all
+		for _, list := range lists {
+			_, err := list.Join([]string{w.network.IP(1) + ":8946"})
+			w.must(err)
+		}
+	}
+	return members
+}

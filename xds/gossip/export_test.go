@@ -1,0 +1,11 @@
+package gossip
+
+import "github.com/chancery-dev/chancery/projector"
+
+// Merge takes a message as if a peer had sent it.
+func (p *Pool) Merge(b []byte) error { return p.merge(b) }
+
+// Accepted returns the broadcast for a target.
+func Accepted(from string, t projector.SignedTarget) []byte {
+	return message{From: from, Accepted: recordOf(t)}.encode()
+}

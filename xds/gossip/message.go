@@ -1,0 +1,75 @@
+package gossip
+
+import (
+	"crypto/ed25519"
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"github.com/klauspost/compress/zstd"
+
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+)
+
+const (
+	version = 1
+	// maxBroadcastBytes bounds an encoded broadcast. memberlist silently keeps back one that does
+	// not fit into a packet beside its own messages.
+	maxBroadcastBytes = 1000
+	// maxMessageBytes bounds a message when it is decompressed.
+	maxMessageBytes = 16 << 10
+)
+
+// message is what a member tells others. A broadcast has one of the optional fields, and an
+// exchange of state has all.
+type message struct {
+	From       string `json:"from"`
+	Accepted   record `json:"accepted,omitzero"` // a target whose snapshot the sender has
+	Refused    record `json:"refused,omitzero"`  // a target that an Envoy refused
+	Checkpoint string `json:"checkpoint,omitempty"`
+}
+
+// record is a signed target. The event is text, which compresses better than base64.
+type record struct {
+	Position  ledger.Position `json:"position"`
+	Event     string          `json:"event"`
+	Signature []byte          `json:"signature"`
+}
+
+func recordOf(t projector.SignedTarget) record {
+	return record{Position: t.Position, Event: string(t.Record.Event), Signature: t.Record.Signature}
+}
+
+// open returns the target, or zero if there is none.
+func (r record) open(hub ed25519.PublicKey) (projector.SignedTarget, error) {
+	if r.Position == 0 {
+		return projector.SignedTarget{}, nil
+	}
+	return projector.OpenTarget(ledger.Record{Event: []byte(r.Event), Signature: r.Signature}, r.Position, hub)
+}
+
+// The options are valid, and without a stream there are no goroutines.
+var (
+	encoder, _        = zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(1<<18), zstd.WithSingleSegment(true))
+	messageDecoder, _ = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(maxMessageBytes))
+	pieceDecoder, _   = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(maxPieceBytes))
+)
+
+func (m message) encode() []byte {
+	b, _ := json.Marshal(m) // of strings and numbers
+	return encoder.EncodeAll(b, []byte{version})
+}
+
+func decode(b []byte) (m message, err error) {
+	if len(b) == 0 || b[0] != version {
+		return m, errors.New("gossip message of an unknown version")
+	}
+	if b, err = messageDecoder.DecodeAll(b[1:], nil); err == nil {
+		err = json.Unmarshal(b, &m)
+	}
+	if err != nil {
+		return m, fmt.Errorf("gossip message: %w", err)
+	}
+	return m, nil
+}
