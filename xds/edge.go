@@ -54,6 +54,9 @@ type EdgeOptions struct {
 	Prober *Prober
 	// OnResult is called with each result. It must not block.
 	OnResult func(projector.EnvoyResult)
+	// OnStart is called when an Envoy connects that has no configuration yet. It may be nil, and must
+	// not block.
+	OnStart func(node string)
 	// Soak is how long a snapshot must be served without a refusal before it counts as good. Zero
 	// means DefaultSoak.
 	Soak time.Duration
@@ -167,6 +170,9 @@ func NewEdge(opts EdgeOptions) (*Edge, error) {
 		OnConnect: func(node string, fresh bool) {
 			if fresh && opts.Prober != nil {
 				opts.Prober.Forget(node)
+			}
+			if fresh && opts.OnStart != nil {
+				opts.OnStart(node)
 			}
 		},
 	})

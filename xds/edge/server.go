@@ -108,6 +108,7 @@ type Server struct {
 	problems []string                          // of live data; guarded by mu
 	hosts    map[string]string                 // of Envoys that connect by TCP, by node; guarded by mu
 	changed  chan struct{}                     // there is something to report
+	starts   atomic.Int64                      // see started
 	answered atomic.Bool
 	stopping atomic.Bool
 	drained  chan struct{} // closed when the Envoy of another process may be stopped
@@ -155,10 +156,15 @@ func (s *Server) open() (err error) {
 	if s.cfg.Admin != "" {
 		s.admin = process.NewAdmin(s.cfg.Admin)
 		prober.Warming = s.warming
+		if err := s.cfg.Metrics.Register(prometheus.NewCounterFunc(prometheus.CounterOpts{
+			Name: "chancery_envoy_starts_total", Help: "Starts of the edge's own Envoy.",
+		}, s.envoyStarts)); err != nil {
+			return err
+		}
 	}
 	s.Edge, err = xds.NewEdge(xds.EdgeOptions{
 		Name: s.name, Ring: federation.DefaultRing, Hub: s.cfg.Hub,
-		Source: s.cfg.Source, Store: s.store, Served: s.served, Prober: prober, OnResult: s.result,
+		Source: s.cfg.Source, Store: s.store, Served: s.served, Prober: prober, OnResult: s.result, OnStart: s.started,
 		Soak: soak, Metrics: s.cfg.Metrics, Log: s.cfg.Log,
 	})
 	if err != nil || s.cfg.Envoy == "" {
@@ -175,12 +181,22 @@ func (s *Server) open() (err error) {
 		Binary: s.cfg.Envoy, Dir: s.path("envoy"), Bootstrap: bootstrap,
 		Concurrency: s.cfg.Concurrency, Keep: s.cfg.KeepEnvoy, Drain: s.drain, Log: s.cfg.Log,
 	})
-	if err != nil {
-		return err
+	return err
+}
+
+// started counts a start of the edge's own Envoy that another process runs.
+func (s *Server) started(node string) {
+	if node == s.node() {
+		s.starts.Add(1)
 	}
-	return s.cfg.Metrics.Register(prometheus.NewCounterFunc(prometheus.CounterOpts{
-		Name: "chancery_envoy_starts_total", Help: "Envoys that this edge has started; it starts another when one ends.",
-	}, func() float64 { _, _, starts, _ := s.envoy.State(); return float64(starts) }))
+}
+
+func (s *Server) envoyStarts() float64 {
+	if s.envoy == nil {
+		return float64(s.starts.Load())
+	}
+	_, _, starts, _ := s.envoy.State()
+	return float64(starts)
 }
 
 // Close closes the edge's files.

@@ -154,6 +154,9 @@ func checkMetrics(t *testing.T, cluster *testbed.Cluster, root string) error {
 	if !strings.Contains(exported.String(), "envoy_http_downstream_rq_total") || strings.Contains(exported.String(), "envoy_cluster_name=") {
 		return errors.New("the statistics of Envoy are missing, or name upstreams")
 	}
+	if !strings.Contains(exported.String(), "\nchancery_envoy_starts_total 1\n") {
+		return errors.New("the start of an Envoy in another container is not counted")
+	}
 	for _, name := range []string{"rules.yaml", "dashboard.json"} {
 		b, err := os.ReadFile(filepath.Join(root, "charts", "chancery", "files", name))
 		if err != nil {
