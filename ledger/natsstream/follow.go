@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
+	"golang.org/x/time/rate"
 
 	"github.com/chancery-dev/chancery/ledger"
 )
@@ -108,6 +109,9 @@ type Follower struct {
 	loss Loss // what OnLoss was last told
 	lost bool // whether that still holds
 	gaps map[ledger.ClusterName]reportedGap
+
+	refused uint64        // events, since the start
+	logged  *rate.Limiter // of these: a collector can send any number
 }
 
 // reportedGap is what OnGap was last told of a cluster.
@@ -142,7 +146,7 @@ func NewFollower(conn *Conn, store Store, o FollowerOptions) *Follower {
 	if o.Logger == nil {
 		o.Logger = slog.Default()
 	}
-	return &Follower{conn: conn, store: store, o: o, gaps: map[ledger.ClusterName]reportedGap{}}
+	return &Follower{conn: conn, store: store, o: o, gaps: map[ledger.ClusterName]reportedGap{}, logged: rate.NewLimiter(1, 100)}
 }
 
 // Run follows the stream until the context ends, and returns the context's error. It reports
@@ -438,7 +442,9 @@ func (f *Follower) tell(s *session, results []ledger.Result) {
 			f.ask(cluster, epoch, n)
 		}
 		if r.Outcome == ledger.Refuse {
-			f.o.Logger.Warn("event refused", slog.String("event", r.Event.ID.String()), slog.Uint64("stream_seq", r.StreamSeq), slog.String("reason", r.Reason))
+			if f.refused++; f.logged.Allow() {
+				f.o.Logger.Warn("event refused", slog.String("event", r.Event.ID.String()), slog.Uint64("stream_seq", r.StreamSeq), slog.String("reason", r.Reason), slog.Uint64("total", f.refused))
+			}
 		}
 	}
 }

@@ -66,7 +66,7 @@ type Publisher struct {
 }
 
 // NewPublisher returns a publisher on a connection. The outcome of a publish is unknown if there is
-// no answer within timeout. 0 means 10 seconds.
+// no answer within timeout. 0 means 10 seconds. A batch has as long again for each 100 messages.
 func NewPublisher(conn *Conn, timeout time.Duration) *Publisher {
 	if timeout <= 0 {
 		timeout = 10 * time.Second
@@ -98,8 +98,6 @@ func (p *Publisher) PublishBatch(ctx context.Context, ms []Message) (Ack, error)
 	if len(ms) > MaxBatch {
 		return Ack{}, fmt.Errorf("publish batch of %d: %w: at most %d", len(ms), ErrRefused, MaxBatch)
 	}
-	ctx, cancel := context.WithTimeout(ctx, p.timeout)
-	defer cancel()
 	var out Ack
 	for len(ms) > 0 {
 		n := fitting(ms)
@@ -131,12 +129,18 @@ const fewSingly = 12
 // PublishInOrder publishes up to MaxBatch records in order, and returns once they are on disk. It
 // publishes a few records one by one, and more with PublishBatch. After an error the first of them
 // may be stored.
+//
+// A stream takes 50 batches at a time, and any client can keep that many open. While there is no room
+// for another, the records go one by one.
 func (p *Publisher) PublishInOrder(ctx context.Context, ms []Message) (Ack, error) {
-	if len(ms) > fewSingly {
-		return p.PublishBatch(ctx, ms)
-	}
 	var out Ack
-	for _, m := range ms {
+	for i, m := range ms {
+		if i%fewSingly == 0 && len(ms)-i > fewSingly {
+			if ack, err := p.PublishBatch(ctx, ms[i:]); !errors.Is(err, errTooManyBatches) {
+				ack.Duplicates += out.Duplicates
+				return ack, err
+			}
+		}
 		ack, err := p.Publish(ctx, m)
 		if err != nil {
 			return out, err
@@ -161,6 +165,8 @@ func fitting(ms []Message) int {
 
 // batch stores the messages atomically with the headers of ADR-50 of NATS.
 func (p *Publisher) batch(ctx context.Context, ms []Message) (uint64, error) {
+	ctx, cancel := context.WithTimeout(ctx, p.timeout*time.Duration(1+len(ms)/100))
+	defer cancel()
 	if len(ms) == 1 {
 		ack, err := p.request(ctx, ms[0].wire())
 		return ack.Seq, err
@@ -219,6 +225,7 @@ type pubAck struct {
 const (
 	codeBatchIncomplete  = 10176 // a message of the batch did not arrive
 	codeDuplicateInBatch = 10201 // the batch has a message id that the stream knows
+	codeTooManyBatches   = 10210
 )
 
 // refusalLag is how long after a batch is found incomplete the client may tell
@@ -226,7 +233,10 @@ const (
 // tells of it beside the answers.
 const refusalLag = 250 * time.Millisecond
 
-var errDuplicateInBatch = errors.New("batch has a duplicate")
+var (
+	errDuplicateInBatch = errors.New("batch has a duplicate")
+	errTooManyBatches   = fmt.Errorf("%w: too many batches are open", ErrUnavailable)
+)
 
 // request sends one message and waits for the answer, which is empty for a
 // message that only adds to a batch.
@@ -252,6 +262,8 @@ func (p *Publisher) request(ctx context.Context, w *nats.Msg) (pubAck, error) {
 		return ack, nil
 	case e.ErrCode == codeDuplicateInBatch:
 		return pubAck{}, errDuplicateInBatch
+	case e.ErrCode == codeTooManyBatches:
+		return pubAck{}, errTooManyBatches
 	case e.ErrCode == codeBatchIncomplete:
 		select {
 		case <-ctx.Done():
