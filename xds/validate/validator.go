@@ -17,6 +17,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -78,13 +79,15 @@ type Validator struct {
 	admin   *process.Admin
 	results chan projector.EnvoyResult
 
+	version atomic.Value // a string, once the Envoy told it
+
 	mu         sync.Mutex // held for a whole validation; guards what follows
 	generation uint64
 	last       *projector.Snapshot // as given
 	rewritten  *projector.Snapshot // last, as validated
 	good       *projector.Snapshot // the last that was taken, as given; nil before the first
 	goodWire   *projector.Snapshot // good, as validated
-	version    string              // "" before the Envoy told it
+	absent     time.Time           // when a validation last waited in vain for an Envoy to run
 	cold       bool                // something may be warming since before the validation under way
 }
 
@@ -168,8 +171,6 @@ func (t *Validator) Run(ctx context.Context) error {
 
 // Version returns the version of the Envoy, such as "1.40.0", or "" if it never answered.
 func (t *Validator) Version() string {
-	t.mu.Lock()
-	defer t.mu.Unlock()
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
 	var info struct {
@@ -178,15 +179,24 @@ func (t *Validator) Version() string {
 	b, err := t.admin.Get(ctx, "/server_info")
 	if err == nil && json.Unmarshal(b, &info) == nil {
 		_, version, _ := strings.Cut(info.Version, "/")
-		t.version, _, _ = strings.Cut(version, "/")
+		version, _, _ = strings.Cut(version, "/")
+		t.version.Store(version)
 	}
-	return t.version
+	version, _ := t.version.Load().(string)
+	return version
 }
 
 // Validate validates a snapshot. An error means that there is no result. That is not a pass.
 func (t *Validator) Validate(ctx context.Context, s *projector.Snapshot) (Result, error) {
+	asked := time.Now()
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if err := context.Cause(ctx); err != nil {
+		return Result{}, err // the Envoy is not to blame, and is not restarted
+	}
+	if t.absent.After(asked) {
+		return Result{}, ErrLimit // or each one in the queue would wait as long again
+	}
 	ctx, cancel := context.WithTimeoutCause(ctx, t.opts.Limit, ErrLimit)
 	defer cancel()
 	begin := time.Now()
@@ -194,6 +204,9 @@ func (t *Validator) Validate(ctx context.Context, s *projector.Snapshot) (Result
 	r.Took = time.Since(begin)
 	if err != nil {
 		return r, fmt.Errorf("validation %s: %w", s.Fingerprint().Short(), err)
+	}
+	if t.version.Load() == nil {
+		t.Version() // before the next validation keeps the Envoy busy
 	}
 	return r, nil
 }
@@ -209,6 +222,9 @@ func (t *Validator) validation(ctx context.Context, s *projector.Snapshot) (Resu
 		return Result{Message: err.Error()}, nil //nolint:nilerr // as above
 	}
 	pid, changed, err := t.running(ctx)
+	if errors.Is(err, ErrLimit) {
+		t.absent = time.Now()
+	}
 	if err != nil {
 		return Result{}, err
 	}

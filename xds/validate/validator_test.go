@@ -332,3 +332,18 @@ func TestBeside(t *testing.T) {
 	}
 	good(t, validator, snapshot(t, "/a", "/b"))
 }
+
+// TestADroppedValidationRestartsNothing: a validation may be canceled while it waits for its turn.
+func TestADroppedValidationRestartsNothing(t *testing.T) {
+	validator, dir := run(t)
+	good(t, validator, snapshot(t, "/a"))
+	before := pid(t, dir)
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if r, err := validator.Validate(ctx, snapshot(t, "/b")); err == nil {
+		t.Errorf("got %+v", r)
+	}
+	if good(t, validator, snapshot(t, "/c")); pid(t, dir) != before {
+		t.Error("the Envoy was restarted")
+	}
+}
