@@ -9,7 +9,6 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
-	"github.com/chancery-dev/chancery/collector"
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/federation/install"
@@ -190,17 +189,23 @@ func objectOf(in hub.Inside, k ledger.ObjectKey) Object {
 // deletedState is the state of an object whose deletion is pending.
 const deletedState = "deleted"
 
-// knownKeys returns the objects that are there, and those that were deleted and are still served, by a
-// hold or until somebody approves the deletion, in order.
-func knownKeys(in hub.Inside) []ledger.ObjectKey {
-	keys := in.Objects.Keys()
+// knownKeys returns the selected objects that are there, or were deleted and are still served, by a
+// hold or until somebody approves the deletion, in order. It sorts only these: the hub waits meanwhile.
+func knownKeys(in hub.Inside, selected func(ledger.ObjectKey) bool) (keys []ledger.ObjectKey) {
+	for o := range in.Objects.All() {
+		if selected(o.Key) {
+			keys = append(keys, o.Key)
+		}
+	}
 	for k, held := range in.HeldVersions.All() {
-		if held.Object != nil && in.Objects.Get(k) == nil {
+		if held.Object != nil && in.Objects.Get(k) == nil && selected(k) {
 			keys = append(keys, k)
 		}
 	}
 	for _, d := range in.Deletions() {
-		keys = append(keys, d.Object.Key)
+		if selected(d.Object.Key) {
+			keys = append(keys, d.Object.Key)
+		}
 	}
 	slices.SortFunc(keys, ledger.ObjectKey.Compare)
 	return slices.Compact(keys)
@@ -216,10 +221,7 @@ func (s *server) objects(ctx context.Context, p objectsParams) (*body[List[Objec
 		return nil, err
 	}
 	return listAll(ctx, s, p.Fleet, func(in hub.Inside) (items []Object) {
-		for _, k := range knownKeys(in) {
-			if !selected(k) {
-				continue
-			}
+		for _, k := range knownKeys(in, selected) {
 			o := objectOf(in, k)
 			if e, ok := predicted[o.Key]; ok {
 				o.State, o.Why, o.Findings = string(e.State), e.Why, remarksOf(e)
@@ -238,15 +240,7 @@ func (s *server) object(ctx context.Context, p objectsParams) (*body[Object], er
 	var raw json.RawMessage
 	err := s.inspectAll(ctx, p.Fleet, func(in hub.Inside) {
 		before := len(found)
-		for _, k := range knownKeys(in) {
-			ns := k.Namespace
-			if ns == "" {
-				ns = "_"
-			}
-			if string(k.Cluster) == p.Cluster && ns == p.Namespace && k.Name == p.Name && kindMatches(p.Kind, collector.GroupKind{Group: k.Group, Kind: k.Kind}) {
-				found = append(found, k)
-			}
-		}
+		found = append(found, knownKeys(in, objectMatch{p.Cluster, p.Kind, p.Namespace, p.Name}.match)...)
 		if len(found) == 1 && before == 0 {
 			out.Body = objectOf(in, found[0])
 			if o := in.Objects.Get(found[0]); o != nil {

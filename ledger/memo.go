@@ -4,7 +4,8 @@ import "encoding/json"
 
 // Memo keeps what was decoded from one record. The simulator, in which many replicas read the same
 // records again and again, attaches one to each Entry; from there it passes to the Event and its object.
-// Stores attach none. A Memo is not safe for concurrent use.
+// So does a checkpoint of several fleets. Stores attach none.
+// A Memo is not safe for concurrent use.
 type Memo struct {
 	results []any // each a *memoized
 }

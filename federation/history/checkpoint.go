@@ -75,6 +75,9 @@ func MakeCheckpoint(l Ledger, pos ledger.Position, root ledger.Digest, base Base
 		return nil, fmt.Errorf("checkpoint at %d: %w", pos, err)
 	}
 	c := &Checkpoint{Position: pos, Root: root, decisions: decisions, fleets: map[ledger.FleetName]savedFold{}}
+	if len(decisions.FleetNames()) > 1 {
+		l = withIndexOf(l, &shared{Ledger: l, reads: map[ledger.Position][]ledger.Entry{}})
+	}
 	for _, name := range decisions.FleetNames() {
 		if c.fleets[name], err = saveFold(l, name, pos, base); err != nil {
 			return nil, fmt.Errorf("checkpoint at %d: %w", pos, err)

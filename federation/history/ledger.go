@@ -2,6 +2,7 @@ package history
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/chancery-dev/chancery/federation"
@@ -84,14 +85,46 @@ func (l within) Read(from ledger.Position, limit int) ([]ledger.Entry, error) {
 
 // Within returns a ledger whose reads fail once the context has ended. It is an ObjectIndex if l is
 // one, but no TimeIndex.
-func Within(ctx context.Context, l Ledger) Ledger {
+func Within(ctx context.Context, l Ledger) Ledger { return withIndexOf(l, within{l, ctx}) }
+
+// withIndexOf returns a view of l that is an ObjectIndex if l is one.
+func withIndexOf(l, view Ledger) Ledger {
 	if index, ok := l.(ObjectIndex); ok {
 		return struct {
-			within
+			Ledger
 			ObjectIndex
-		}{within{l, ctx}, index}
+		}{view, index}
 	}
-	return within{l, ctx}
+	return view
+}
+
+// maxSharedBytes bounds the events that a shared ledger keeps.
+const maxSharedBytes = 64 << 20
+
+// shared is a ledger for the folds of several fleets, which make the same reads one after the other. Each
+// record is read and decoded once. Neither it nor those folds are safe for concurrent use.
+type shared struct {
+	Ledger
+	reads map[ledger.Position][]ledger.Entry // by their first position
+	bytes int
+}
+
+// Read returns the records of an earlier read from the same position, if there was one.
+func (l *shared) Read(from ledger.Position, limit int) ([]ledger.Entry, error) {
+	if entries := l.reads[from]; len(entries) > 0 {
+		return entries[:min(limit, len(entries))], nil
+	}
+	entries, err := l.Ledger.Read(from, limit)
+	if err != nil || l.bytes >= maxSharedBytes {
+		return entries, err
+	}
+	entries = slices.Clone(entries)
+	for i := range entries {
+		entries[i].Memo = &ledger.Memo{}
+		l.bytes += len(entries[i].Record.Event)
+	}
+	l.reads[from] = entries
+	return entries, nil
 }
 
 // plan is what the decisions of a ledger say of a fleet's revisions.
