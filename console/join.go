@@ -50,7 +50,7 @@ type Joined struct {
 const (
 	joinPath = "/v1/join"
 	// maxJoins is how many requests to join are answered at once.
-	maxJoins = 16
+	maxJoins = 128
 	// memberLifetime is that of the certificates of clusters that joined.
 	memberLifetime = 90 * 24 * time.Hour
 )

@@ -12,6 +12,16 @@ func (p *State) Shadow(name ledger.ClusterName) bool {
 	return s != nil && s.Shadow
 }
 
+// AllShadow reports whether there are clusters, and all of them are in shadow mode.
+func (p *State) AllShadow() bool {
+	for _, c := range p.clusters {
+		if !c.Shadow {
+			return false
+		}
+	}
+	return len(p.clusters) > 0
+}
+
 // SetShadow says whether the objects of a cluster are only recorded, and not served. It returns, sorted
 // by key, the changes of what is served. A deletion that was pending is over.
 func (p *State) SetShadow(name ledger.ClusterName, shadow bool) []Change {

@@ -133,10 +133,10 @@ func New(cfg Config) *Core {
 	}
 }
 
-// Restart folds the ledger again, up to the position of decisions. It continues from the given
-// moment: the last good revision or, without one, any moment. Nil means the beginning. Knowledge
-// about edges and validations is kept. The core follows until Lead succeeds.
-func (c *Core) Restart(decisions *federation.State, from *Start) error {
+// Restart goes back to a moment: the last good revision or, without one, any moment. Nil means the
+// beginning. The caller must then Apply the events up to the position of decisions. Knowledge about
+// edges and validations is kept. The core follows until Lead succeeds.
+func (c *Core) Restart(decisions *federation.State, from *Start) {
 	c.out, c.state, c.leads = Effects{}, decisions, false
 	c.compiling, c.compiled, c.told, c.ruled = nil, nil, nil, 0
 	c.touched, c.good, c.refused, c.overridden = map[ledger.ObjectKey]struct{}{}, newLastGood(), map[ledger.ObjectKey]projector.Refusal{}, nil
@@ -164,11 +164,7 @@ func (c *Core) Restart(decisions *federation.State, from *Start) error {
 	c.setRefused(f)
 	c.holdAnew(held)
 	c.dirty = true
-	if err := c.advance(decisions.Position); err != nil {
-		return err
-	}
 	c.followed = uint64(len(f.Revisions))
-	return nil
 }
 
 // served returns the versions that were served.
@@ -299,6 +295,9 @@ func (c *Core) nothingYet() bool {
 	if c.decided().Newest() != nil {
 		return false
 	}
+	if c.Objects.AllShadow() {
+		return true
+	}
 	for range c.Objects.AllServed() {
 		return false
 	}
@@ -311,7 +310,7 @@ func (c *Core) firstSync() bool {
 	if c.decided().Newest() != nil {
 		return false
 	}
-	if c.Synced(c.Objects) > 0 {
+	if c.Objects.AllShadow() || c.Synced(c.Objects) > 0 {
 		c.syncSince = time.Time{}
 		return false
 	}

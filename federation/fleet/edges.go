@@ -91,7 +91,7 @@ func (c *Core) forget(identity string) {
 func (c *Core) tally() {
 	was, f := c.answers, c.decided()
 	a := federation.Tally(f.Target, c.seen, c.now)
-	if len(c.state.ClustersOf(c.cfg.Name)) > 1 && c.now.Sub(c.heard) < federation.EdgeSilence {
+	if a.Nack != nil && len(c.state.ClustersOf(c.cfg.Name)) > 1 && c.now.Sub(c.heard) < federation.EdgeSilence {
 		a.Nack = nil // others may not have been heard yet
 	}
 	if a.Soak = was.Soak; a.Proven() && (was.Generation != a.Generation || !was.Proven()) {

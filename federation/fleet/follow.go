@@ -99,7 +99,7 @@ func (c *Core) equal(r *federation.RevisionState) {
 	c.revision(r.Revision, c.compiled)
 	c.followed, c.differs = r.Revision, nil
 	c.out.Equal++
-	c.out.Save = append(c.out.Save, Save{Snapshot: s, Keep: c.prune()})
+	c.out.Save = append(c.out.Save, Save{Snapshot: s, Prune: c.pruneDue()})
 }
 
 // takeAgain takes a revision that was compiled from its record.

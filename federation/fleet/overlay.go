@@ -21,7 +21,7 @@ import (
 // Apply folds the next event and records what has to be compiled.
 func (c *Core) Apply(entry ledger.Entry, e ledger.Event) error {
 	changes, err := c.Fold.Apply(entry.Position, e, entry.Record.Event)
-	if err != nil {
+	if err != nil || !c.Decisions.Concerns(c.Name, e) {
 		return err
 	}
 	if len(changes.Objects) > 0 {

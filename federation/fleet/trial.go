@@ -40,9 +40,8 @@ type Refusal struct {
 // Save requests that a snapshot is stored for edges.
 type Save struct {
 	Snapshot *projector.Snapshot
-	// Keep lists the snapshots to keep when the store is pruned afterwards. Nil means that it is
-	// not pruned.
-	Keep map[projector.Fingerprint]bool
+	// Prune means that it is time to remove the snapshots that no fleet needs: see Core.Needed.
+	Prune bool
 	// Validate requests that a resident Envoy also validates the snapshot.
 	Validate bool
 }
@@ -83,19 +82,26 @@ func (c *Core) validate() {
 		}
 	}
 	c.validating = fp
-	c.out.Save = append(c.out.Save, Save{Snapshot: c.compiled.Snapshot, Keep: c.prune(), Validate: true})
+	c.out.Save = append(c.out.Save, Save{Snapshot: c.compiled.Snapshot, Prune: c.pruneDue(), Validate: true})
 }
 
-// prune returns the snapshots that stay on disk, when it is time to prune that:
-// those of the newest revisions, of the target, of the last good revision, of holds and
-// of labels.
-func (c *Core) prune() map[projector.Fingerprint]bool {
-	if c.unpruned++; c.unpruned < pruneEvery {
-		return nil
-	}
-	c.unpruned = 0
+// pruneDue counts a saved snapshot, and reports whether the store should be pruned.
+func (c *Core) pruneDue() bool {
+	c.unpruned = (c.unpruned + 1) % pruneEvery
+	return c.unpruned == 0
+}
+
+// Needed returns the snapshots to keep when the store is pruned: those of the newest compile and
+// revisions, of the target, of the last good revision, of holds and of labels. The core no longer
+// assumes that any other is stored.
+func (c *Core) Needed() map[projector.Fingerprint]bool {
 	f := c.decided()
-	keep := map[projector.Fingerprint]bool{f.Target.Fingerprint: true, c.compiled.Fingerprint: true}
+	keep := map[projector.Fingerprint]bool{f.Target.Fingerprint: true, c.validating: true}
+	for _, compiled := range []*Compiled{c.compiled, c.sent} {
+		if compiled != nil {
+			keep[compiled.Fingerprint] = true
+		}
+	}
 	for _, r := range f.Revisions[max(0, len(f.Revisions)-keptRevisions):] {
 		keep[r.Fingerprint] = true
 	}
@@ -110,7 +116,7 @@ func (c *Core) prune() map[projector.Fingerprint]bool {
 			keep[r.Fingerprint] = true
 		}
 	}
-	clear(c.stored)
+	maps.DeleteFunc(c.stored, func(fp projector.Fingerprint, _ bool) bool { return !keep[fp] })
 	return keep
 }
 

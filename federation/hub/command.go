@@ -120,6 +120,14 @@ func (h *Hub) Do(ctx context.Context, r Request) (Answer, error) {
 	if r.Resume != nil && r.Resume.Plan {
 		return h.planResume(ctx, r.Fleet)
 	}
+	if r.Join != nil || r.Cluster != nil { // prepareCluster takes one at a time
+		select {
+		case h.clustersTurn <- struct{}{}:
+			defer func() { <-h.clustersTurn }()
+		case <-ctx.Done():
+			return Answer{}, errBusy
+		}
+	}
 	c := command{request: r, reply: make(chan reply, 1)}
 	if err := h.ready(ctx, &c); err != nil {
 		return Answer{}, err

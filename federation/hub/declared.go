@@ -13,6 +13,7 @@ import (
 	"github.com/chancery-dev/chancery/api/chancery/v1alpha1"
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/fleet"
+	"github.com/chancery-dev/chancery/federation/install"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 )
@@ -23,7 +24,7 @@ const (
 	maxDeclared = 1000
 	// declaredRetry is how long one that was refused waits until it is tried again.
 	declaredRetry = 30 * time.Second
-	// declaredPeriod is how often Hold resources are looked at while nothing changes.
+	// declaredPeriod is how often refused Hold resources are looked at while nothing changes.
 	declaredPeriod = 5 * time.Second
 	declaredLimit  = time.Minute // for one plan
 	declaredPause  = 200 * time.Millisecond
@@ -53,18 +54,19 @@ type declaredWork struct {
 }
 
 // keepDeclared follows the Hold resources of a fleet until ctx ends.
-func (h *Hub) keepDeclared(ctx context.Context, name ledger.FleetName) {
+func (h *Hub) keepDeclared(ctx context.Context, name ledger.FleetName, wake <-chan struct{}) {
 	d := &declarer{hub: h, fleet: name, refused: map[ledger.ObjectKey]refusedHold{}}
-	tick := time.NewTicker(declaredPeriod)
-	defer tick.Stop()
 	for {
-		updated := h.cfg.Ledger.Updated()
 		d.look(ctx)
+		var retry <-chan time.Time
+		if len(d.refused) > 0 {
+			retry = time.After(declaredPeriod)
+		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-updated:
-		case <-tick.C:
+		case <-wake:
+		case <-retry:
 			continue
 		}
 		select { // what is recorded in a row is looked at once
@@ -73,6 +75,28 @@ func (h *Hub) keepDeclared(ctx context.Context, name ledger.FleetName) {
 		case <-time.After(declaredPause):
 		}
 	}
+}
+
+// wakeDeclarers wakes the declarers that may have work. Each of their looks costs a step of all fleets.
+func (h *Hub) wakeDeclarers(views []install.View) {
+	for _, v := range views {
+		var at ledger.Position
+		if v.Deciding && v.Fleet.TargetPosition > 0 {
+			at = h.declaredPosition(v.Fleet)
+		}
+		if f := h.fleets[v.Fleet.Name]; f != nil && f.declared != at {
+			f.declared = at
+			select {
+			case f.wake <- struct{}{}:
+			default:
+			}
+		}
+	}
+}
+
+// declaredPosition returns the position at which a Hold resource or a hold of a fleet changed last.
+func (h *Hub) declaredPosition(f *federation.FleetState) ledger.Position {
+	return max(h.core.Fleet(f.Name).DeclaredPosition(), f.HoldsPosition)
 }
 
 // Declined says why a Hold resource did not become a hold.
@@ -134,7 +158,7 @@ func (d *declarer) look(ctx context.Context) {
 		}
 		// All objects are gone through where a Hold or a hold changed, and to try
 		// again what was refused.
-		if at := max(d.hub.core.Fleet(d.fleet).DeclaredPosition(), i.Fleet.HoldsPosition); at > d.seen || len(d.refused) > 0 {
+		if at := d.hub.declaredPosition(i.Fleet); at > d.seen || len(d.refused) > 0 {
 			work, d.seen = d.due(i, now), at
 		}
 	}); err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"sync"
 	"time"
 
 	"github.com/chancery-dev/chancery/federation"
@@ -13,13 +14,8 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 )
 
-const (
-	// validationLimit bounds one validation; an Envoy at its limits takes seconds for
-	// 10,000 routes.
-	validationLimit = 60 * time.Second
-	// fetchLimit bounds one fetch of a snapshot.
-	fetchLimit = 60 * time.Second
-)
+// fetchLimit bounds one fetch of a snapshot.
+const fetchLimit = 60 * time.Second
 
 // do does what the core asks for. What takes time is done beside the hub's goroutine,
 // and its result goes to the core.
@@ -77,6 +73,10 @@ func (h *Hub) doFleet(ctx context.Context, e install.FleetEffects) {
 		})
 	}
 	for _, s := range e.Save {
+		if s.Prune {
+			h.prune(ctx)
+		}
+		h.spare(s.Snapshot.Fingerprint())
 		validating := ctx
 		if s.Validate {
 			validating = f.validationContext(ctx)
@@ -102,6 +102,7 @@ func (h *Hub) doFleet(ctx context.Context, e install.FleetEffects) {
 		})
 	}
 	if !e.Fetch.IsZero() && h.cfg.Fetch != nil {
+		h.spare(e.Fetch)
 		aside(func() fleet.Input { return fleet.Input{Saved: h.fetch(ctx, e.Fetch)} })
 	}
 }
@@ -122,9 +123,7 @@ func (h *Hub) save(ctx context.Context, s fleet.Save) *fleet.Saved {
 		out.Validation = &federation.Validation{OK: true}
 	}
 	if s.Validate && h.cfg.Validator != nil {
-		limited, cancel := context.WithTimeout(ctx, validationLimit)
-		refusal, err := h.cfg.Validator.Validate(limited, s.Snapshot)
-		cancel()
+		refusal, err := h.cfg.Validator.Validate(ctx, s.Snapshot)
 		out.Validation.Validator = h.cfg.Validator.Version()
 		switch {
 		case err != nil:
@@ -135,13 +134,34 @@ func (h *Hub) save(ctx context.Context, s fleet.Save) *fleet.Saved {
 			out.Validation.OK, out.Validation.Message, out.Refusal = false, refusal.Message, refusal
 		}
 	}
-	if out.Err = <-stored; out.Err == nil && s.Keep != nil {
-		s.Keep[out.Fingerprint] = true
-		if _, err := h.cfg.Snapshots.Prune(func(fp projector.Fingerprint) bool { return s.Keep[fp] }); err != nil {
-			h.log.WarnContext(ctx, "old snapshots stay on disk", slog.Any("err", err))
+	out.Err = <-stored
+	return out
+}
+
+// prune removes the snapshots that no fleet needs, in the background, unless that is under way.
+func (h *Hub) prune(ctx context.Context) {
+	keep := &sync.Map{}
+	if !h.spared.CompareAndSwap(nil, keep) {
+		return
+	}
+	for _, v := range h.core.Views() {
+		for fp := range h.core.Fleet(v.Fleet.Name).Needed() {
+			h.spare(fp)
 		}
 	}
-	return out
+	h.background.Go(func() {
+		defer h.spared.Store(nil)
+		if _, err := h.cfg.Snapshots.Prune(func(fp projector.Fingerprint) bool { _, ok := keep.Load(fp); return ok }); err != nil {
+			h.log.WarnContext(ctx, "old snapshots stay on disk", slog.Any("err", err))
+		}
+	})
+}
+
+// spare keeps the pruning under way from removing a snapshot. Call it before the snapshot is stored.
+func (h *Hub) spare(fp projector.Fingerprint) {
+	if keep := h.spared.Load(); keep != nil {
+		keep.Store(fp, true)
+	}
 }
 
 // search finds what an Envoy refuses. Newer revisions are validated in turns with it.

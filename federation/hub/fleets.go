@@ -14,16 +14,18 @@ import (
 // served is what the hub's goroutine keeps of a fleet.
 type served struct {
 	stopValidation context.CancelFunc
-	reporting      *reporting // nil if the reporter was told nothing in this term
+	reporting      *reporting      // nil if the reporter was told nothing in this term
+	declared       ledger.Position // that its declarer was woken for last
+	wake           chan struct{}   // wakes its declarer
 }
 
 // served returns what is kept of a fleet. For a new one, it begins to follow Hold resources.
 func (h *Hub) served(ctx context.Context, name ledger.FleetName) *served {
 	f := h.fleets[name]
 	if f == nil {
-		f = &served{stopValidation: func() {}}
+		f = &served{stopValidation: func() {}, wake: make(chan struct{}, 1)}
 		h.fleets[name] = f
-		h.background.Go(func() { h.keepDeclared(ctx, name) })
+		h.background.Go(func() { h.keepDeclared(ctx, name, f.wake) })
 	}
 	return f
 }

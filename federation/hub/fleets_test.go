@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -173,5 +174,50 @@ func TestTroubleStaysInItsFleet(t *testing.T) {
 		if out, err := history.Replay(w.store, history.Query{Fleet: f, Build: "test"}); err != nil || out.Different > 0 || out.Same == 0 {
 			t.Errorf("the replay of fleet %s: %+v, %v", f, out, err)
 		}
+	}
+}
+
+// pruned is a snapshot store that says when it was pruned.
+type pruned struct {
+	hub.Snapshots
+	done atomic.Bool
+}
+
+func (p *pruned) Prune(keep func(projector.Fingerprint) bool) (int, error) {
+	defer p.done.Store(true)
+	return p.Snapshots.Prune(keep)
+}
+
+// TestPruningKeepsOtherFleetsSnapshots: all fleets share a store, and new edges of a calm one need its target.
+func TestPruningKeepsOtherFleetsSnapshots(t *testing.T) {
+	w := newWorld(t)
+	busy, calm, store := &another{world: w, name: "busy"}, &another{world: w, name: "calm"}, &pruned{Snapshots: w.snapshots}
+	h, stop := w.startWith("a", func(c *hub.Config) {
+		c.Fleet, c.Clusters, c.Snapshots, c.Announce = "", []ledger.ClusterAddedData{busy.added(), calm.added()}, store, func(projector.SignedTarget) {}
+	})
+	defer stop()
+	w.wait(h, "the clusters", func(i hub.Inside) bool { return len(i.State.Clusters) == 2 })
+	var target projector.Fingerprint
+	for _, a := range []*another{busy, calm} {
+		a.list(func() []ledger.SyncItem {
+			return []ledger.SyncItem{
+				a.put("Listener", "http", `{"port":8080,"protocol":"HTTP","securityModel":"XFP","hostBinding":{"namespace":{"from":"ALL"}}}`),
+				a.mapping("web", "/"+string(a.name)+"/"),
+			}
+		})
+	}
+	w.wait(h, "a target", func(i hub.Inside) bool {
+		target = i.State.Fleet("calm").Target.Fingerprint
+		return !target.IsZero()
+	})
+	for n := 0; !store.done.Load(); n++ {
+		if n == 1000 {
+			t.Fatal("the store is never pruned")
+		}
+		busy.mapping("web", fmt.Sprintf("/%d/", n))
+		w.wait(h, "a change", w.serves(fmt.Sprintf("/%d/", n)))
+	}
+	if _, err := store.Get(target); err != nil {
+		t.Errorf("the target of the calm fleet: %v", err)
 	}
 }

@@ -42,7 +42,8 @@ type Validator interface {
 	// Version returns the Envoy's version.
 	Version() string
 	// Validate returns nil if the Envoy accepts the snapshot, and otherwise what it refused. An
-	// error means that there was no answer.
+	// error means that there was no answer. The validator sets the time limit, because the wait behind
+	// other fleets must not count.
 	Validate(ctx context.Context, s *projector.Snapshot) (*fleet.Refusal, error)
 	// Culprits returns those of n changes without which the others are accepted. It calls build for
 	// the snapshot with only the given changes. It returns none and an error if the snapshot is
@@ -146,6 +147,9 @@ type Hub struct {
 	declined   declines
 	planners   sync.Map // *planner by ledger.FleetName
 
+	spared       atomic.Pointer[sync.Map] // the fingerprints that the pruning under way keeps; nil if there is none
+	clustersTurn chan struct{}            // holds a token while a command changes how a cluster stands
+
 	forEdges atomic.Pointer[forEdges] // nil before the first step
 	commands chan command
 	inspect  chan func(Inside)
@@ -161,7 +165,7 @@ func New(cfg Config) *Hub {
 	}
 	return &Hub{
 		cfg: cfg, log: cfg.Logger,
-		waiters: map[uint64]waiter{}, fleets: map[ledger.FleetName]*served{},
+		waiters: map[uint64]waiter{}, fleets: map[ledger.FleetName]*served{}, clustersTurn: make(chan struct{}, 1),
 		commands: make(chan command),
 		inspect:  make(chan func(Inside)),
 		statuses: make(chan federation.EdgeStatus, 256),
@@ -267,6 +271,7 @@ func (h *Hub) step(ctx context.Context, in install.Input) (more bool, err error)
 	h.report(views, now)
 	h.cfg.Metrics.held(views, now)
 	h.showEdges(views)
+	h.wakeDeclarers(views)
 	return out.More, nil
 }
 

@@ -189,18 +189,29 @@ func (c *Core) Restart(decisions *federation.State, from map[ledger.FleetName]*f
 	}
 	c.unanswered = nil
 	var fleets []*served
+	oldest := decisions.Position
 	for _, name := range decisions.FleetNames() {
 		f := c.served(name)
 		if f == nil {
 			f = c.newServed(name)
 		}
-		if err := f.restart(decisions, from[name]); err != nil {
-			return err
-		}
+		f.restart(decisions, from[name])
+		oldest = min(oldest, f.Position())
 		fleets = append(fleets, f)
 	}
 	c.fleets = fleets
-	return nil
+	// The ledger is read once, however many fleets there are.
+	return ledger.Each(c.cfg.Ledger, oldest+1, decisions.Position, func(entry ledger.Entry, e ledger.Event) error {
+		for _, f := range fleets {
+			if f.Position() >= entry.Position {
+				continue
+			}
+			if err := f.Apply(entry, e); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
 }
 
 // Step processes an input and returns what to do. An error means that the ledger cannot be read;
@@ -307,7 +318,7 @@ func (c *Core) observe(entry ledger.Entry, e ledger.Event) error {
 			c.stepDown()
 		}
 	case ledger.ClusterAdded.Decision():
-		return c.addFleets()
+		c.addFleets()
 	case projector.TargetDecision:
 		c.takeTarget(entry)
 	}

@@ -27,13 +27,13 @@ func (c *Core) newServed(name ledger.FleetName) *served {
 	})}
 }
 
-func (f *served) restart(decisions *federation.State, from *fleet.Start) error {
+func (f *served) restart(decisions *federation.State, from *fleet.Start) {
 	is := decisions.Fleet(f.name)
 	f.unacked, f.ackedTarget, f.announced = nil, 0, is.Target.Generation
 	if is.TargetPosition > 0 {
 		f.unacked = []projector.SignedTarget{{Target: is.Target, Position: is.TargetPosition}}
 	}
-	return f.Restart(decisions, from)
+	f.Restart(decisions, from)
 }
 
 // served returns a fleet, or nil if there is no such fleet.
@@ -53,22 +53,19 @@ func (c *Core) fleetFor(name ledger.ClusterName) ledger.FleetName {
 }
 
 // addFleets begins the fleets of clusters that were added.
-func (c *Core) addFleets() error {
+func (c *Core) addFleets() {
 	var fleets []*served
 	for _, name := range c.state.FleetNames() {
 		f := c.served(name)
 		if f == nil {
 			from := fleet.Begin(name, c.state, func(pos ledger.Position) (ledger.Event, error) { return ledger.EventAt(c.cfg.Ledger, pos) })
 			f = c.newServed(name)
-			if err := f.restart(c.state, from); err != nil {
-				return err
-			}
+			f.restart(c.state, from)
 			c.log(slog.LevelInfo, "a fleet begins", slog.String("fleet", string(name)))
 		}
 		fleets = append(fleets, f)
 	}
 	c.fleets = fleets
-	return nil
 }
 
 // takeTarget notes a target that is to be announced once it is acknowledged.

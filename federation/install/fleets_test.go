@@ -105,3 +105,15 @@ func TestAClusterKeepsItsFleet(t *testing.T) {
 		t.Errorf("east is served by fleet %s, west by %s", east, west)
 	}
 }
+
+// TestAHoldDisturbsNoOtherFleet: they do not compile again.
+func TestAHoldDisturbsNoOtherFleet(t *testing.T) {
+	w := newWorldOf(t, "", "east", "west")
+	before := w.core.Fleet("west").Compiled()
+	w.step(install.Input{Ask: &install.Ask{ID: 1, Decisions: []federation.Decision{{
+		Scope: "east", Name: federation.HoldDecision, Body: federation.Hold{ID: "h1", Kind: federation.Freeze, Fleet: "east"},
+	}}}})
+	if w.core.Fleet("west").Compiled() != before {
+		t.Error("west compiled again")
+	}
+}

@@ -8,6 +8,7 @@
 // answered request, never an acknowledgement. No figure is asserted; docs/performance.md has the
 // results and how to repeat them.
 //
-// A test is here too: that every revision of a long history can be compiled again from its ledger.
+// Two tests are here too: that every revision of a long history can be compiled again from its ledger,
+// and that many simulated clusters join at once, and some misbehave.
 // Benchmarks of a single package are in that package.
 package measure

@@ -5,7 +5,6 @@ import (
 	"crypto/ed25519"
 	"log/slog"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"testing"
@@ -23,25 +22,13 @@ import (
 // built from this tree.
 const binaryVariable = "CHANCERY_BINARY"
 
-// built is the path of the binary, once it is built.
-var built string
-
 // binary returns the chancery to measure.
 func binary(tb testing.TB) string {
 	tb.Helper()
 	if path := os.Getenv(binaryVariable); path != "" {
 		return path
 	}
-	if built == "" {
-		path := filepath.Join(testbed.ModuleRoot(tb), "bin", "chancery-measured")
-		cmd := exec.CommandContext(tb.Context(), "go", "build", "-buildvcs=false", "-o", path, "./cmd/chancery")
-		cmd.Dir = testbed.ModuleRoot(tb)
-		if out, err := cmd.CombinedOutput(); err != nil {
-			tb.Fatalf("build chancery: %v\n%s", err, out)
-		}
-		built = path
-	}
-	return built
+	return testbed.Chancery(tb)
 }
 
 // product is a `chancery serve` on a cluster of its own, with its own Envoys.
