@@ -81,7 +81,8 @@ func LoadState(b []byte) (*State, error) {
 		}
 		f.holds = saved.Made
 		var before map[ledger.ObjectKey]ledger.Digest
-		for _, r := range f.Revisions {
+		for i, r := range f.Revisions {
+			shareMaps(&r.RevisionData, f.Revision(uint64(i)))
 			if r.KeptApart && r.Kept == nil {
 				r.Kept = before
 			} else if r.KeptApart {

@@ -391,8 +391,25 @@ func (f *FleetState) revision(pos ledger.Position, at time.Time, c RevisionData)
 	if c.KeptApart {
 		c.Kept = f.Kept
 	}
+	shareMaps(&c, f.Newest())
 	f.Revisions = append(f.Revisions, &RevisionState{RevisionData: c, At: at, Event: pos})
 	f.divide(at, c.Shards)
+}
+
+// shareMaps makes a revision use the maps of the one before, if they are equal. All revisions stay in
+// memory, and their maps, which seldom change, would be most of it.
+func shareMaps(c *RevisionData, before *RevisionState) {
+	if before == nil {
+		return
+	}
+	c.Shards, c.Kept, c.Held = shared(c.Shards, before.Shards), shared(c.Kept, before.Kept), shared(c.Held, before.Held)
+}
+
+func shared[K, V comparable](m, before map[K]V) map[K]V {
+	if len(m) > 0 && maps.Equal(m, before) {
+		return before
+	}
+	return m
 }
 
 func (f *FleetState) consent() {

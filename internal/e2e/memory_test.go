@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// BenchmarkEdits prints the memory of serve during many edits of 25 Mappings, ten for each revision.
+// BenchmarkEdits prints the memory of serve during many edits of 25 Mappings, all of them in each revision.
 // The heap is the smallest of many samples, so that it has little garbage.
 func BenchmarkEdits(b *testing.B) {
 	s := newSystem(b, "east")
@@ -21,11 +21,11 @@ func BenchmarkEdits(b *testing.B) {
 		for edit := 1; edit <= Count(10_000, 100_000); edit++ {
 			i, path := edit%len(mappings), fmt.Sprintf("/%d/", edit)
 			mappings[i] = Mapping(fmt.Sprint("web-", i), "web.example.com", path, "web:8080")
-			if edit%10 == 0 {
+			if i == 0 {
 				s.Write("east", "web.yaml", Documents(mappings...))
 				s.Served(Route{Name: "web", Host: "web.example.com", Path: path, Expect: []string{"web"}})
 			}
-			if edit%10_000 > 9000 && edit%10 == 0 {
+			if edit%10_000 > 7000 && i == 0 {
 				heap = min(heap, s.gauge("go_memstats_heap_alloc_bytes"))
 			}
 			if edit%10_000 == 0 {
