@@ -165,13 +165,16 @@ func (x *exchange) nextPrimary() Primary {
 		}
 		return p
 	}
+	empty := x.joining || x.cfg.Store.Size() == 0
 	if h, ok := x.heard[p.Name]; ok { // the primary's own word counts
-		if h.Primary.Name != p.Name {
+		switch {
+		case h.Primary.Name != p.Name:
 			return Primary{}
+		case h.Primary.Complete && !empty:
+			return p // with another handover, it has lost the ledger that it was given
 		}
 		return h.Primary.accepted()
 	}
-	empty := x.joining || x.cfg.Store.Size() == 0
 	for name, h := range x.heard {
 		_, speaks := x.heard[h.Primary.Name]
 		switch own := h.Primary.Name == name; {
@@ -192,19 +195,20 @@ func (r *Replica) voters() []string {
 }
 
 // dropStream deletes the stream before a primary with new members reads it. It may be from before
-// the primary ran alone, and nothing in it is acknowledged that the primary lacks.
+// the primary ran alone, and nothing in it is acknowledged that the primary lacks. It waits for all
+// members, because any of them may have a ledger that the primary does not know of.
 func (r *Replica) dropStream(ctx context.Context) error {
 	for {
 		r.mu.Lock()
-		changed := r.changed
-		for _, name := range r.without(r.agrees) {
-			if rep := r.reports[name]; rep.Size > 0 && !rep.Joining && rep.Primary.Name != r.cfg.Name {
+		changed, missing := r.changed, r.without(r.agrees)
+		for _, name := range missing {
+			if rep := r.reports[name]; rep.Size > 0 && !rep.Joining {
 				r.mu.Unlock()
 				return fmt.Errorf("replica %s ran alone, and %s has a ledger that it did not hand over; empty the data directory of the one that is out of date", r.cfg.Name, name)
 			}
 		}
 		r.mu.Unlock()
-		if r.Leading() {
+		if len(missing) == 0 && r.Leading() {
 			err := natsstream.DeleteStream(ctx, r.cfg.Conn)
 			if err == nil || !sleep(ctx, r.cfg.Every) {
 				return ctx.Err()

@@ -129,3 +129,29 @@ func TestAReplicaThatRanAloneByMistake(t *testing.T) {
 	w.puts(east, 3)
 	w.equal(7)
 }
+
+// TestAPrimaryThatLostItsDisk does not replace the ledgers that were handed over to it, even if an
+// empty replica agrees before the one with a ledger starts.
+func TestAPrimaryThatLostItsDisk(t *testing.T) {
+	w, _ := threeReplicas(t)
+	first := w.nodes["hub-0"]
+	if err := first.replica.Handover(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	want := w.nodes["hub-2"].mark()
+	w.stop()
+	first.wipe()
+	w.nodes["hub-1"].wipe()
+	if err := os.WriteFile(first.path+".members", []byte(`{"members":["hub-0"]}`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	first.alone().stop()
+	first.ends = make(chan error, 1)
+	w.start("hub-0", "hub-1")
+	w.until("the empty replica to agree", first.replica.Leading)
+	w.start("hub-2")
+	w.until("the primary to end", func() bool { return len(first.ends) > 0 })
+	if got := w.nodes["hub-2"].mark(); got != want {
+		t.Errorf("the ledger is %+v, want %+v", got, want)
+	}
+}

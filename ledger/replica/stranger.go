@@ -51,6 +51,10 @@ func (x *exchange) notTold(s stranger) string {
 
 // note remembers a report of a stranger.
 func (x *exchange) note(rep Report) {
+	if len(x.cfg.Members) == 1 && rep.Replica != x.cfg.Name && rep.Primary.Name == x.cfg.Name {
+		delete(x.strangers.heard, rep.Instance) // it is about to be added or removed, and does not lead
+		return
+	}
 	if _, known := x.strangers.heard[rep.Instance]; known || len(x.strangers.heard) < maxStrangers {
 		x.strangers.heard[rep.Instance] = stranger{Report: rep, at: time.Now()}
 	}
