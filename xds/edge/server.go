@@ -143,7 +143,7 @@ func (s *Server) open() (err error) {
 	if s.cfg.Gossip != nil {
 		if s.pool, err = gossip.Listen(gossip.Config{
 			Network: *s.cfg.Gossip, Name: s.name, Hub: s.cfg.Hub, Origin: s.cfg.Source, Store: s.store, Relay: s.byNATS,
-			Metrics: s.cfg.Metrics, Log: s.cfg.Log,
+			Fleet: s.fleet, Metrics: s.cfg.Metrics, Log: s.cfg.Log,
 		}); err != nil {
 			return err
 		}

@@ -52,6 +52,8 @@ type Config struct {
 	Hub    ed25519.PublicKey // signs targets and checkpoints
 	Origin xds.Source        // the hub
 	Store  Store
+	// Fleet returns the edge's fleet, or "" while it is unknown. Targets of others are refused.
+	Fleet func() ledger.FleetName
 	// Relay passes a peer's message on to the hub and returns the answer; see Pool.Relay.
 	Relay   func(ctx context.Context, kind string, body []byte) ([]byte, error)
 	Metrics prometheus.Registerer
@@ -225,6 +227,11 @@ func (p *Pool) merge(b []byte) error {
 	}
 	if err := errors.Join(acceptedErr, refusedErr, err); err != nil {
 		return err
+	}
+	for _, t := range []projector.SignedTarget{accepted, refused} {
+		if own := p.cfg.Fleet(); t.Position > 0 && own != "" && t.Target.Fleet != own {
+			return fmt.Errorf("a target of fleet %s, not of %s", t.Target.Fleet, own)
+		}
 	}
 	p.Refuse(refused)
 	p.mu.Lock()

@@ -142,6 +142,7 @@ func (w *world) add(pool string, keys ...[]byte) *member {
 			Keys: func() ([][]byte, error) { m.reads.Add(1); return *m.keys.Load(), nil },
 		},
 		Name: name, Hub: ledgertest.Public("hub"), Origin: w, Store: &m.store, Log: slog.New(slog.DiscardHandler),
+		Fleet: func() ledger.FleetName { return "east" },
 		Relay: func(_ context.Context, kind string, b []byte) ([]byte, error) {
 			return fmt.Appendf(nil, "%s %s", kind, b), nil
 		},
@@ -275,7 +276,10 @@ func TestBadMessages(t *testing.T) {
 	w.must(m.Merge(gossip.Accepted("x", old)))
 	bomb := gossip.Accepted(strings.Repeat("x", 1<<20), forged)
 	forged.Record = ledger.Sign(forged.Record.Event, ledgertest.Key("somebody"))
-	for name, b := range map[string][]byte{"empty": nil, "cut": bomb[:40], "newer": {2}, "bomb": bomb, "forged": gossip.Accepted("x", forged)} {
+	for name, b := range map[string][]byte{
+		"empty": nil, "cut": bomb[:40], "newer": {2}, "bomb": bomb, "forged": gossip.Accepted("x", forged),
+		"of another fleet": gossip.Accepted("x", w.target("west")),
+	} {
 		if m.Merge(b) == nil {
 			t.Errorf("%s: no error", name)
 		}
