@@ -17,6 +17,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+	"golang.org/x/sys/unix"
 
 	"github.com/chancery-dev/chancery/console"
 	"github.com/chancery-dev/chancery/console/show"
@@ -33,7 +34,14 @@ const (
 	exitUsage       = 64
 )
 
-func main() { os.Exit(run(os.Args[1:])) }
+func main() {
+	if os.Getenv("KUBERNETES_SERVICE_HOST") != "" {
+		// The containers of a hub's pod see each other's processes. This keeps its Envoy from reading
+		// keys through /proc.
+		_ = unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0) // it fails only for other values
+	}
+	os.Exit(run(os.Args[1:]))
+}
 
 // run carries out a command line and returns the exit code.
 func run(args []string) int {

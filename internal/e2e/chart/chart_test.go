@@ -54,6 +54,9 @@ func TestChart(t *testing.T) {
 		t.Error(out)
 	}
 
+	// In a lab that root did not start, all containers run as root.
+	s.kubectl("exec", "chancery-hub-0", "-c", "envoy", "--", "sh", "-c", "[ $(id -u) = 0 ] || ! ls /proc/*/root/authority")
+
 	const wrong = `apiVersion: getambassador.io/v3alpha1
 kind: Mapping
 metadata: {name: wrong, namespace: default}
