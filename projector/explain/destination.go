@@ -7,7 +7,6 @@ import (
 	clusterv3 "github.com/envoyproxy/go-control-plane/envoy/config/cluster/v3"
 
 	"github.com/chancery-dev/chancery/projector"
-	"github.com/chancery-dev/chancery/projector/envoy"
 )
 
 // destination describes an upstream with its endpoints.
@@ -18,7 +17,7 @@ func (x *explainer) destination(name string, share float64) (Destination, error)
 		t.Discovery = "missing: Envoy answers 503"
 		return t, nil
 	}
-	m, err := envoy.Message(r, projector.Upstreams)
+	m, err := x.Cache.message(r, projector.Upstreams)
 	if err != nil {
 		return t, err
 	}

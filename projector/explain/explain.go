@@ -195,6 +195,8 @@ type Question struct {
 	Limit int
 	// All also lists routes whose path does not match.
 	All bool
+	// Cache may be nil.
+	Cache Cache
 }
 
 // DefaultLimit is the default number of listed routes, chains and virtual hosts.

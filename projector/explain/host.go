@@ -31,7 +31,7 @@ func (x *explainer) table() (*routev3.RouteConfiguration, error) {
 		x.end(NotFound, 404, "answered 404: there is no route configuration %s", name)
 		return nil, nil
 	}
-	m, err := envoy.Message(r, projector.Routes)
+	m, err := x.Cache.message(r, projector.Routes)
 	if err != nil {
 		return nil, err
 	}

@@ -14,7 +14,6 @@ import (
 	tlsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/tls/v3"
 
 	"github.com/chancery-dev/chancery/projector"
-	"github.com/chancery-dev/chancery/projector/envoy"
 )
 
 // The ports on which Emissary's Listeners usually are, behind a load balancer
@@ -28,7 +27,7 @@ const (
 func (x *explainer) listener() (*listenerv3.Listener, error) {
 	var all []*listenerv3.Listener
 	for r := range x.Snapshot.All(projector.Listeners) {
-		m, err := envoy.Message(r, projector.Listeners)
+		m, err := x.Cache.message(r, projector.Listeners)
 		if err != nil {
 			return nil, err
 		}
