@@ -705,8 +705,29 @@ func (c *Core) room() bool {
 	return false
 }
 
+// flushDirty tells what changed. Events cannot overtake each other, so a namespace with more changes than one
+// Step tells comes after all others, and waits while that many events are not committed.
 func (c *Core) flushDirty() {
-	keys := slices.SortedFunc(maps.Keys(c.dirty), ledger.ObjectKey.Compare)
+	counts := map[string]int{}
+	for k := range c.dirty {
+		counts[k.Namespace]++
+	}
+	var few, bulk []ledger.ObjectKey
+	for k := range c.dirty {
+		if counts[k.Namespace] > maxStepRecords {
+			bulk = append(bulk, k)
+		} else {
+			few = append(few, k)
+		}
+	}
+	c.flushKeys(few)
+	if c.trimmed.Epoch < c.epoch || c.next-c.trimmed.N <= maxStepRecords {
+		c.flushKeys(bulk)
+	}
+}
+
+func (c *Core) flushKeys(keys []ledger.ObjectKey) {
+	slices.SortFunc(keys, ledger.ObjectKey.Compare)
 	var gone []ledger.ObjectKey
 	for _, k := range keys {
 		if o, keep := c.present(k); o == nil && !keep {

@@ -624,3 +624,22 @@ func TestDeterminism(t *testing.T) {
 		t.Error("two runs differ")
 	}
 }
+
+// TestBulkOfOneNamespaceIsOvertaken: the change of another namespace does not queue behind all of it.
+func TestBulkOfOneNamespaceIsOvertaken(t *testing.T) {
+	d := drive(t)
+	first, _ := full(1)
+	d.step(collector.Input{Update: first})
+	d.answers()
+	bulk, _ := full(3000)
+	d.step(collector.Input{Update: &collector.Update{Put: bulk.Put}})
+	other, ahead := *first.Put[0], d.sent
+	other.Key.Namespace = "other"
+	d.step(collector.Input{Update: &collector.Update{Put: []*collector.Object{&other}}})
+	if ahead > 2000 || d.sent != ahead+1 {
+		t.Errorf("%d events were published before the other namespace's change, and %d with it", ahead, d.sent-ahead)
+	}
+	if d.answers(); !d.core.Idle() {
+		t.Error("changes wait although everything is committed")
+	}
+}
