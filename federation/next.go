@@ -128,7 +128,7 @@ func Next(s *State, f *FleetState, in Inputs) []Decision {
 			cand.Kept, cand.KeptApart = nil, true
 		}
 		if s.Settings != nil {
-			cand.Settings = s.Settings.Digest()
+			cand.Settings = s.SettingsOf(f).Digest()
 		}
 		NamedHeld(&cand, c.Held)
 		if newest != nil {

@@ -24,6 +24,8 @@ type Quarantine struct {
 	// Refused has the versions of objects that were found to be refused. A Refusal without a digest
 	// forgets those of an object.
 	Refused map[ledger.ObjectKey]projector.Refusal `json:"refused,omitempty"`
+	// Settings is set while the newest settings are not used.
+	Settings *RefusedSettings `json:"settings,omitempty"`
 }
 
 // QuarantinedNamespace is a namespace of a cluster in quarantine.
@@ -119,6 +121,9 @@ func (q Quarantine) describe() string {
 		if n > 1 {
 			out += fmt.Sprintf(" and %d more", n-1)
 		}
+	}
+	if q.Settings != nil {
+		out = "Envoy refuses the new settings; " + out
 	}
 	var refused []ledger.ObjectKey
 	for k, r := range q.Refused {

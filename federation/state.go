@@ -77,6 +77,8 @@ type FleetState struct {
 	// Refusal is the newest revision that an Envoy refused, or 0.
 	Refusal    uint64     `json:",omitempty"`
 	Quarantine Quarantine `json:",omitzero"`
+	// FormerSettings are the settings of before, until a revision with new ones is promoted.
+	FormerSettings *projector.Settings `json:",omitempty"`
 	// Kept has the last good versions that the next revision with KeptApart serves.
 	Kept map[ledger.ObjectKey]ledger.Digest `json:",omitempty"`
 	// Divided says how the cleartext hosts of listeners are divided, by the name of their route table
@@ -309,13 +311,13 @@ var kinds = []kind{
 	kindWith("term", describeTerm, nil), // see Apply
 	kindWith("cluster-added", describeCluster, (*State).cluster),
 	kindWith(TokenDecision, Token.describe, (*State).token),
-	kindWith(SettingsDecision, Settings.describe, func(s *State, _ recorded, b Settings) { s.Settings = &b }),
+	kindWith(SettingsDecision, Settings.describe, (*State).settings),
 	kindWith(RevisionDecision, RevisionData.describe, func(s *State, r recorded, b RevisionData) { s.Fleet(b.Fleet).revision(r.position, r.at, b) }),
 	kindWith(KeptDecision, Kept.describe, func(s *State, _ recorded, b Kept) { s.Fleet(b.Fleet).kept(b) }),
 	kindWith(ValidationDecision, Validation.describe, func(s *State, r recorded, b Validation) { s.Fleet(b.Fleet).validation(r.position, b) }),
 	kindWith(QuarantineDecision, Quarantine.describe, func(s *State, r recorded, b Quarantine) { s.Fleet(b.Fleet).quarantine(r.position, b) }),
 	kindWith(projector.TargetDecision, describeTarget, func(s *State, r recorded, b projector.Target) { s.Fleet(b.Fleet).target(r.position, r.at, b) }),
-	kindWith(ResultDecision, RingResult.describe, func(s *State, _ recorded, b RingResult) { s.Fleet(b.Fleet).result(b) }),
+	kindWith(ResultDecision, RingResult.describe, (*State).result),
 	kindWith(HoldDecision, Hold.describe, func(s *State, r recorded, b Hold) {
 		b.Objects = slices.Clone(b.Objects) // later decisions change them in place
 		s.Fleet(b.Fleet).hold(&ActiveHold{Hold: b, Position: r.position, At: r.at, By: r.by, Reason: r.reason})

@@ -144,10 +144,7 @@ func (c *Core) Restart(decisions *federation.State, from *Start) {
 	c.validating, c.dropped = projector.Fingerprint{}, projector.Fingerprint{}
 	c.searching, c.trials, c.loss = false, trials{}, loss{}
 	c.extra, c.sent, c.following = nil, nil, following{stored: map[projector.Fingerprint]bool{}}
-	settings, f := c.cfg.Settings, c.decided()
-	if decisions.Settings != nil {
-		settings = decisions.Settings.Compile
-	}
+	settings, f := c.settings(), c.decided()
 	var held map[ledger.ObjectKey]*projector.Object
 	if from == nil {
 		c.Fold = NewFold(c.cfg.Name, func(pos ledger.Position) (ledger.Event, error) { return ledger.EventAt(c.cfg.Ledger, pos) })

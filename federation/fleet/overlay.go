@@ -78,18 +78,24 @@ func (c *Core) Apply(entry ledger.Entry, e ledger.Event) error {
 		c.suspects = nil
 		maps.DeleteFunc(c.validations, func(_ projector.Fingerprint, v federation.Validation) bool { return !v.OK }) // they may be tried again
 		c.setRefused(f)
+		c.setSettings()
 		c.rule()
 	case federation.ValidationDecision:
 		if c.setRefused(f) {
 			c.rule()
 		}
 	case federation.SettingsDecision:
-		if s := c.Decisions.Settings; s != nil { // else the fold passed the decision over
-			c.tell(func(to compile.Compiler) { to.SetSettings(s.Compile) })
-			c.rule()
-		}
+		c.setSettings()
 	}
 	return nil
+}
+
+// setSettings tells of the settings that count for the fleet.
+func (c *Core) setSettings() {
+	if s := c.Decisions.SettingsOf(c.Fleet()); s != nil { // else the fold passed the decision over
+		c.tell(func(to compile.Compiler) { to.SetSettings(s.Compile) })
+		c.rule()
+	}
 }
 
 // rule notes that the newest event asks for another compile than any before.

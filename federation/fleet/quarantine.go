@@ -50,7 +50,23 @@ func (c *Core) quarantine() *federation.Quarantine {
 		}
 		return c.suspect(f, r)
 	}
+	next := f.Quarantine
+	next.Fleet = f.Name
+	switch r := f.Newest(); {
+	case next.Settings != nil && next.Settings.Term != c.state.Term:
+		next.Settings = nil
+		return &next
+	case r != nil && r.Refused() && !c.outdated() && c.compiled.Fingerprint == r.Fingerprint && c.state.SettingsOnTrial(f):
+		next.Settings = c.refuseSettings(r) // the quarantine made no difference
+		return &next
+	}
 	return c.try(f)
+}
+
+// refuseSettings blames the new settings for a refusal.
+func (c *Core) refuseSettings(r *federation.RevisionState) *federation.RefusedSettings {
+	c.log(slog.LevelError, "an Envoy refuses the new settings; those of before are used", slog.String("message", messageOf(r)))
+	return &federation.RefusedSettings{Term: c.state.Term, Message: messageOf(r)}
 }
 
 // suspect puts what may have caused a refusal into quarantine. A single change that was tried is the
@@ -63,6 +79,9 @@ func (c *Core) suspect(f *federation.FleetState, r *federation.RevisionState) *f
 		return &next
 	}
 	suspects, alone := c.suspectsOf(f, r, good)
+	if len(suspects) == 0 && c.state.SettingsOnTrial(f) {
+		next.Settings = c.refuseSettings(r)
+	}
 	c.bad, c.batch = len(suspects), max(1, len(suspects)/2)
 	c.pause(c.now.Sub(r.At))
 	first := r.Nacked != nil && good == 0 // edges serve what their Envoys accepted of it; there is nothing else yet

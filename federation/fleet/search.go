@@ -30,7 +30,7 @@ func (c *Core) search() {
 	f := c.decided()
 	r := f.Newest()
 	if c.searching || r == nil || r.Revision == c.searched || r.Nacked != nil || r.Validation == nil || r.Validation.OK || len(r.Validation.Refused) > 0 ||
-		f.Unanswered() != nil || c.outdated() || c.compiled.Fingerprint != r.Fingerprint || c.now.Before(c.searchAfter) {
+		c.state.SettingsOnTrial(f) || f.Unanswered() != nil || c.outdated() || c.compiled.Fingerprint != r.Fingerprint || c.now.Before(c.searchAfter) {
 		return
 	}
 	c.searching, c.searched = true, r.Revision

@@ -203,7 +203,7 @@ func (c *Core) Scratch() *Scratch {
 }
 
 func (c *Core) settings() projector.Settings {
-	if s := c.state.Settings; s != nil {
+	if s := c.state.SettingsOf(c.decided()); s != nil {
 		return s.Compile
 	}
 	return c.cfg.Settings

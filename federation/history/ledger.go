@@ -157,7 +157,7 @@ func fold(l Ledger, fleet ledger.FleetName, to ledger.Position) (*plan, error) {
 		if r == nil || r.Event != pos {
 			return nil // another fleet's, or passed over
 		}
-		s := step{RevisionState: r, settings: p.state.Settings, quarantine: f.Quarantine, refused: map[ledger.ObjectKey]projector.Refusal{}}
+		s := step{RevisionState: r, settings: p.state.SettingsOf(f), quarantine: f.Quarantine, refused: map[ledger.ObjectKey]projector.Refusal{}}
 		for k, refusal := range f.Refused {
 			if known[k] != refusal {
 				known[k], s.refused[k] = refusal, refusal

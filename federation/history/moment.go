@@ -213,7 +213,7 @@ func Open(l Ledger, name ledger.FleetName, p Point, base Base) (*Moment, error) 
 	}
 	b.compiler = compile.New(readers.All, federation.DefaultSettings().Compile)
 	b.stock()
-	if err := b.overlay(m.Newest, m.State.Settings, m.Fleet.Refused, &m.Fleet.Quarantine, m.Held); err != nil {
+	if err := b.overlay(m.Newest, m.State.SettingsOf(m.Fleet), m.Fleet.Refused, &m.Fleet.Quarantine, m.Held); err != nil {
 		return nil, err
 	}
 	m.Quarantined = b.quarantined

@@ -312,3 +312,47 @@ func TestABrokenEnvoyHoldsUpNobody(t *testing.T) {
 		})
 	}
 }
+
+// bindValidator refuses listeners on an address.
+type bindValidator struct {
+	pairValidator
+	address string
+}
+
+func (v bindValidator) Validate(_ context.Context, s *projector.Snapshot) (refusal *fleet.Refusal, _ error) {
+	for l := range s.All(projector.Listeners) {
+		if strings.Contains(l.Name, v.address) {
+			refusal = &fleet.Refusal{Type: projector.Listeners, Resources: []string{l.Name}, Message: "cannot bind"}
+		}
+	}
+	return refusal, nil
+}
+
+// TestRefusedSettingsHoldUpNobody: changes are served with the settings of before, no object is blamed, and
+// the next start tries the new ones again.
+func TestRefusedSettingsHoldUpNobody(t *testing.T) {
+	w := newWorld(t)
+	h, stop := w.start("a", nil)
+	w.sync(h)
+	w.wait(h, "r1 to be good", good(1))
+	stop()
+	const address = "192.0.2.1"
+	for i, refused := range []string{address, address, "nothing"} {
+		before, after := fmt.Sprintf("/before%d/", i), fmt.Sprintf("/after%d/", i)
+		w.mappings("shop", before)
+		func() {
+			h, stop := w.startWith(fmt.Sprint("b", i), func(c *hub.Config) {
+				c.Settings.Compile.BindAddress, c.Validator = address, bindValidator{address: refused}
+			})
+			defer stop()
+			w.wait(h, "a change that came with the settings", w.serves(before))
+			w.mappings("wiki", after)
+			w.wait(h, "a later change, and a verdict on the settings", func(i hub.Inside) bool {
+				f := i.Fleet
+				return w.serves(after)(i) && newestGood(i) && len(f.Refused) == 0 &&
+					(f.Quarantine.Settings != nil) == (refused == address) && (f.FormerSettings != nil) == (refused == address)
+			})
+			w.replays(h)
+		}()
+	}
+}

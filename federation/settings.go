@@ -1,0 +1,50 @@
+package federation
+
+import "github.com/chancery-dev/chancery/projector"
+
+// RefusedSettings says that an Envoy refused what new settings gave, and no change of an object explains it.
+// The fleet is compiled with the settings of before, so that changes are served meanwhile. The new ones are
+// tried again in the next term.
+type RefusedSettings struct {
+	Term    uint64 `json:"term"`
+	Message string `json:"message"` // Envoy's
+}
+
+func (s *State) settings(_ recorded, next Settings) {
+	for _, f := range s.Fleets {
+		if f.Quarantine.Settings = nil; f.FormerSettings == nil && f.TargetPosition > 0 && s.Settings != nil {
+			f.FormerSettings = &s.Settings.Compile
+		}
+	}
+	s.Settings = &next
+}
+
+func (s *State) result(_ recorded, v RingResult) {
+	f := s.Fleet(v.Fleet)
+	f.result(v)
+	if r := f.Revision(v.Revision); f.FormerSettings != nil && f.Quarantine.Settings == nil && r != nil && r.Promoted && r.Settings == s.Settings.Digest() {
+		f.FormerSettings = nil
+	}
+}
+
+// SettingsOf returns the settings with which a fleet is compiled, or nil if none are recorded.
+func (s *State) SettingsOf(f *FleetState) *Settings {
+	if f.Quarantine.Settings == nil || f.FormerSettings == nil {
+		return s.Settings
+	}
+	return s.Settings.with(*f.FormerSettings)
+}
+
+// SettingsOnTrial reports whether a fleet is compiled with new settings, and could go back to others.
+func (s *State) SettingsOnTrial(f *FleetState) bool {
+	return f.Quarantine.Settings == nil && f.FormerSettings != nil && s.Settings.with(*f.FormerSettings).Digest() != s.Settings.Digest()
+}
+
+// with returns the settings with former ones for compiling. Those stay by which claims are folded, and
+// those that describe the running install.
+func (s Settings) with(former projector.Settings) *Settings {
+	former.AmbassadorID, former.Tenants = s.Compile.AmbassadorID, s.Compile.Tenants
+	former.Directories, former.OwnPorts = s.Compile.Directories, s.Compile.OwnPorts
+	s.Compile = former
+	return &s
+}
