@@ -132,6 +132,9 @@ func (s *Status) notes(in hub.Inside, newest *federation.RevisionState) {
 	if newest != nil && newest.Nacked != nil {
 		note("r%d was refused by %s: %s", newest.Revision, newest.Nacked.Node, newest.Nacked.Message)
 	}
+	if r := in.Fleet.Quarantine.Settings; r != nil {
+		note("the hub's new settings are not in effect, because an Envoy refused them: %s; changes are served with those of before; correct the flags, or what the message names, and restart the hub", r.Message)
+	}
 	if n := len(in.Fleet.Quarantine.Objects(in.Objects.AllServed())); n > 0 {
 		note("%s in quarantine: an Envoy refused changes of the same namespaces. They are tried a few at a time; all others are served", Count(n, "change"))
 	}
@@ -368,6 +371,9 @@ func pendingDeletions(in hub.Inside) []PendingDeletion {
 		}
 		w := &out[len(out)-1]
 		w.Position = max(w.Position, uint64(d.Position))
+		if i, has := slices.BinarySearch(w.Namespaces, k.Namespace); !has && len(w.Namespaces) < maxListed {
+			w.Namespaces = slices.Insert(w.Namespaces, i, k.Namespace)
+		}
 		if w.Count++; w.Count <= maxListed {
 			w.Objects = append(w.Objects, k.String())
 		}
@@ -379,7 +385,11 @@ func pendingDeletions(in hub.Inside) []PendingDeletion {
 		if more := w.Count - named; more > 0 {
 			what += fmt.Sprintf(" and %d more", more)
 		}
-		w.Message = fmt.Sprintf("%s deleted %s; still served until: chancery approve --cluster %s", w.Cluster, what, w.Cluster)
+		until := "until"
+		if len(w.Namespaces) > 1 {
+			until = "until each namespace approves its own"
+		}
+		w.Message = fmt.Sprintf("%s deleted %s; still served %s: %s", w.Cluster, what, until, w.Command())
 		if w.Count > named {
 			w.Message += " (chancery get --state deleted lists them)"
 		}

@@ -191,12 +191,25 @@ type HeldObject struct {
 // `chancery approve`. Without a cluster it describes changes that wait because the ledger lost
 // records.
 type PendingDeletion struct {
-	Cluster  string   `json:"cluster,omitempty"`
-	Position uint64   `json:"position,omitempty" doc:"of the newest deletion"`
-	Count    int      `json:"count,omitempty" doc:"objects"`
-	Objects  []string `json:"objects,omitempty" doc:"the first 100"`
-	Lost     bool     `json:"lost,omitempty" doc:"nothing is removed: the ledger lost records, and edges serve what they have"`
-	Message  string   `json:"message"`
+	Cluster    string   `json:"cluster,omitempty"`
+	Position   uint64   `json:"position,omitempty" doc:"of the newest deletion"`
+	Count      int      `json:"count,omitempty" doc:"objects"`
+	Objects    []string `json:"objects,omitempty" doc:"the first 100"`
+	Namespaces []string `json:"namespaces,omitempty" doc:"of the objects, at most 100"`
+	Lost       bool     `json:"lost,omitempty" doc:"nothing is removed: the ledger lost records, and edges serve what they have"`
+	Message    string   `json:"message"`
+}
+
+// Command returns the command that approves the deletions of one namespace, never those of several teams.
+func (d PendingDeletion) Command() string {
+	command := "chancery approve --cluster " + d.Cluster
+	switch {
+	case len(d.Namespaces) > 1:
+		command += " --namespace NAME"
+	case len(d.Namespaces) == 1 && d.Namespaces[0] != "":
+		command += " --namespace " + d.Namespaces[0]
+	}
+	return command
 }
 
 // Object is an object with the compiler's report.

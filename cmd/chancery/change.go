@@ -414,7 +414,8 @@ ten minutes ago is deleted without approval, unless much is deleted at once. To 
 object, create it again.
 
   chancery get --state deleted         list what is pending
-  chancery approve                     approve all of a cluster
+  chancery approve --namespace shop    approve those of a namespace
+  chancery approve                     approve all of a cluster, of every team
   chancery approve mapping/shop/cart   approve some: [cluster:]kind/namespace/name, kind/name, a
                                        name or a kind`,
 		RunE: func(cmd *cobra.Command, args []string) error {

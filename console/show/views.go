@@ -124,8 +124,10 @@ func nextCommand(s console.Status) string {
 	switch {
 	case s.State == console.Rejected:
 		return "chancery get edges -o wide"
+	case len(s.PendingDeletions) > 0 && len(s.PendingDeletions[0].Namespaces) > 1:
+		return "chancery get --state deleted"
 	case len(s.PendingDeletions) > 0 && s.PendingDeletions[0].Cluster != "":
-		return "chancery approve --cluster " + s.PendingDeletions[0].Cluster
+		return s.PendingDeletions[0].Command()
 	case len(s.PendingDeletions) > 0:
 		return "chancery resume"
 	case s.Errors > 0 || s.Objects["rejected"] > 0:
