@@ -21,16 +21,21 @@ type Standing struct {
 	Since ledger.Position
 	// Created is the creationTimestamp of the object, which orders what came in one sync.
 	Created string
-	// Later are the objects that joined the claim after it was made, in order.
+	// Later are the objects that joined the claim after it was made, in order: the first MaxLater.
 	Later []ledger.ObjectKey
+	// Known tells a founder's claim from one that has ended, once its cluster has such.
+	Known bool
 }
+
+// MaxLater bounds Standing.Later. Shares are whole percents, so more Mappings with one match get no requests.
+const MaxLater = 100
 
 // Founder reports whether the claim is a founder's.
 func (s Standing) Founder() bool { return s.Since == 0 }
 
 // Zero reports whether the claim is a founder's alone, which is what a claim without a
 // Standing is.
-func (s Standing) Zero() bool { return s.Founder() && len(s.Later) == 0 }
+func (s Standing) Zero() bool { return s.Founder() && len(s.Later) == 0 && !s.Known }
 
 // Compare orders standings: the older is less.
 func (s Standing) Compare(o Standing) int {

@@ -28,6 +28,7 @@ const (
 	CodeForeign       Code = "CHY0016"
 	CodeDeleted       Code = "CHY0017"
 	CodeQuarantine    Code = "CHY0018"
+	CodeQuota         Code = "CHY0019"
 	CodeNoService     Code = "CHY1001"
 	CodeServiceName   Code = "CHY1002"
 	CodeNoSecret      Code = "CHY1003"
@@ -61,6 +62,7 @@ const (
 	CodeShared        Code = "CHY3007"
 	CodeRefined       Code = "CHY3008"
 	CodeSpread        Code = "CHY3009"
+	CodeSlowCheck     Code = "CHY3010"
 	CodeFailClosed    Code = "CHY4001"
 	CodeProtection    Code = "CHY4002"
 )
@@ -85,6 +87,7 @@ var Codes = []CodeInfo{
 	{CodeForeign, "an annotation is for another ingress controller", "use the resource that the message names, then remove the annotation"},
 	{CodeDeleted, "the object was deleted and is served until that is approved", "chancery approve ends it; create the object again to keep it"},
 	{CodeQuarantine, "the change is tried apart from others before it is served", "wait; if Envoy refuses it, a finding says why"},
+	{CodeQuota, "the namespace has used up its quota", "delete other objects, or have the operator raise --namespace-quota"},
 	{CodeNoService, "no such Service", "create the Service or correct the name"},
 	{CodeServiceName, "a service name cannot be read", "write [scheme://]host[:port]"},
 	{CodeNoSecret, "no such Secret", "create the Secret or correct the reference"},
@@ -118,6 +121,7 @@ var Codes = []CodeInfo{
 	{CodeShared, "a field of one Mapping applies to all Mappings with the same match", "set the same value on all of them, or give them different matches"},
 	{CodeRefined, "another namespace serves a longer path below the Mapping's", "create a Host for the hostname to keep all of its paths"},
 	{CodeSpread, "Mappings for many hostnames have too many routes on many Hosts", "give the Mappings exact hostnames, use one Host with a wildcard for many, or raise --max-routes"},
+	{CodeSlowCheck, "the timeout of a health check is shortened", "set a shorter timeout"},
 	{CodeFailClosed, "a broken service makes every request fail", "correct the service; requests are answered 500 until then"},
 	{CodeProtection, "a protection of the cluster cannot be kept on a shared port", "give the clusters ports of their own, or the same AuthService and address lists"},
 }

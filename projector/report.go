@@ -98,7 +98,13 @@ type Settings struct {
 	// Hosts of a cluster together. A route with a regular expression, or a long one, counts as several.
 	// 0 means DefaultMaxRoutes. Founders and the platform have no limit.
 	MaxRoutes int `json:"maxRoutes,omitempty"`
+	// Quota is how many plain routes the Mappings of a namespace may cost an Envoy. Its Hosts may cost as
+	// much, and so may its TCPMappings. 0 means DefaultQuota. Founders and the platform have no quota.
+	Quota int `json:"quota,omitempty"`
 }
+
+// DefaultQuota is the default of Settings.Quota.
+const DefaultQuota = 5_000
 
 // DefaultMaxRoutes is the default of Settings.MaxRoutes. An Envoy on a busy machine reads so many in half a second.
 const DefaultMaxRoutes = 5_000

@@ -24,6 +24,7 @@ func allowFlags(f *pflag.FlagSet, s *projector.Settings, when string) {
 	f.Var(&tenancy{&s.Open}, "tenancy", "guarded: a namespace cannot take what others serve; open: Emissary's rules hold between namespaces"+when)
 	f.Var(&checkedList{&s.PlatformNamespaces, "namespace", checkNamespace}, "platform-namespace", "take Modules, Listeners and the services for authentication, rate limits, logs and traces only from this namespace; repeat it for more; default: those that had Listeners or a Module first"+when)
 	f.IntVar(&s.MaxRoutes, "max-routes", projector.DefaultMaxRoutes, "how many routes the Mappings of a namespace without an exact hostname may have on all Hosts together, and how many of others its Hosts"+when)
+	f.IntVar(&s.Quota, "namespace-quota", projector.DefaultQuota, "how many plain routes a namespace may add; it may add a fifth as many Hosts, and a 25th as many TCPMappings"+when)
 	f.Var(&tenants{&s.Tenants}, "tenant", "count namespaces as one, such as shop=shop,shop-canary; repeat it for more"+when)
 	f.Var(&checkedList{&s.SharedNamespaces, "namespace", checkNamespace}, "shared-namespace", "count this namespace as one in all clusters: what two of them have there is served by both; repeat it for more"+when)
 	f.Var(&checkedList{&s.AllowUpstreams, "CIDR", checkRange}, "allow-upstream", "let upstreams have the addresses in this range though they are local to Envoys, such as 127.0.0.1/32; repeat it for more"+when)

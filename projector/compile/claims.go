@@ -110,9 +110,17 @@ func (w world) tenant(namespace string) string {
 	return routing.Tenants(w.Settings().Tenants).Of(namespace)
 }
 
+// ended is the age of a claim that only a last good or held version makes any more: all others are older.
+const ended = math.MaxInt64 - 1
+
 // claim returns the standing of what an object's tenant claims.
 func (w world) claim(o ledger.ObjectKey, what string) projector.Standing {
-	s, _ := w.c.t.claims.get(projector.Claim{Cluster: w.cluster, Tenant: w.tenant(o.Namespace), What: what})
+	s, ok := w.c.t.claims.get(projector.Claim{Cluster: w.cluster, Tenant: w.tenant(o.Namespace), What: what})
+	if !ok && o.Namespace != "" && routing.Served(what) {
+		if _, expired := w.c.t.claims.get(projector.Claim{Cluster: w.cluster, What: routing.ExpiredClaim()}); expired && !w.platform(o.Namespace) {
+			s.Since = ended
+		}
+	}
 	return s
 }
 
@@ -269,7 +277,7 @@ func (c *compiler) rival(h *routing.Host) (by routing.UnitKey, why string) {
 		return by, ""
 	}
 	if o := c.first(h, had); o != nil {
-		return o.Key, belongs(h, cmp.Or(w.owner(o), o.Key.Namespace), o.Key)
+		return o.Key, w.belongs(h, cmp.Or(w.owner(o), o.Key.Namespace), o.Key, o.Hostname)
 	}
 	owner := w.owner(h)
 	if owner == "" || w.claim(h.Key.Object, routing.HostClaim(h.Hostname)).Founder() {
@@ -278,14 +286,28 @@ func (c *compiler) rival(h *routing.Host) (by routing.UnitKey, why string) {
 	for _, o := range wider { // a wildcard of a team's own has all names below it
 		its := w.owner(o)
 		if its != "" && its != owner && (w.given(o) || w.claim(o.Key.Object, routing.HostClaim(o.Hostname)).Compare(had) < 0) {
-			return o.Key, belongs(h, its, o.Key)
+			return o.Key, w.belongs(h, its, o.Key, o.Hostname)
 		}
 	}
 	return c.occupant(h, wider)
 }
 
-func belongs(h *routing.Host, tenant string, by routing.UnitKey) string {
-	return fmt.Sprintf("%q belongs to namespace %s, which had it first by %s", h.Hostname, tenant, by)
+// sinceWhen says how old a claim is.
+func sinceWhen(s projector.Standing) string {
+	switch {
+	case s.Founder():
+		return "since the cluster was first read"
+	case s.Since == ended:
+		return "in an earlier version"
+	case s.Since == math.MaxInt64:
+		return "by this change" // see Planned
+	}
+	return fmt.Sprintf("since position %d", s.Since)
+}
+
+// belongs says that a tenant has the hostname of a Host, by a resource for the hostname named.
+func (w world) belongs(h *routing.Host, tenant string, by routing.UnitKey, named string) string {
+	return fmt.Sprintf("%q belongs to namespace %s, which had it first by %s (%s)", h.Hostname, tenant, by, sinceWhen(w.claim(by.Object, routing.HostnameClaim(named))))
 }
 
 // first returns the Host of another tenant that has the hostname of a Host before it, nil if there is none.
@@ -310,13 +332,13 @@ func (c *compiler) first(h *routing.Host, had projector.Standing) *routing.Host 
 func (c *compiler) occupant(h *routing.Host, wider []*routing.Host) (by routing.UnitKey, why string) {
 	w := world{c, h.Key.Object.Cluster}
 	if g := c.namedBefore(h.Key, h.Hostname, w.had(h.Key, routing.HostnameClaim(h.Hostname), wider)); g != nil {
-		return g.First, belongs(h, g.route.Tenant, g.First)
+		return g.First, w.belongs(h, g.route.Tenant, g.First, h.Hostname)
 	}
-	if h.TLS == nil {
-		return by, ""
+	if !verifies(h) {
+		return by, "" // see presented
 	}
-	if wide, groups := c.settled(h, wider, routing.HostClaim(h.Hostname), true); len(groups) > 0 && w.certified(wide, h.Hostname) {
-		return groups[0].First, fmt.Sprintf("it would change the certificate of %q for namespace %s, which is served there by %s and %s", h.Hostname, groups[0].route.Tenant, wide.Key, groups[0].First)
+	if wide, g := c.certifier(h, wider); wide != nil {
+		return g.First, fmt.Sprintf("it would ask for client certificates at %q, where namespace %s is served by %s and %s", h.Hostname, g.route.Tenant, wide.Key, g.First)
 	}
 	return by, ""
 }
@@ -400,9 +422,45 @@ func (w world) certified(h *routing.Host, hostname string) bool {
 			continue
 		}
 		s, ok := w.Secret(ref.Namespace, ref.Secret)
-		return !ok || s.Names == nil || slices.ContainsFunc(s.Names, func(name string) bool { return routing.GlobsOverlap(strings.ToLower(name), hostname) })
+		return !ok || s.Names == nil || slices.ContainsFunc(s.Names, func(name string) bool {
+			// A wildcard in a certificate stands for one label.
+			return routing.GlobsOverlap(strings.ToLower(name), hostname) && (routing.IsGlob(hostname) || strings.Count(name, ".") == strings.Count(hostname, "."))
+		})
 	}
 	return true
+}
+
+// former returns the wider Host of others that had a hostname when a tenant came to it by a claim, or nil.
+func (c *compiler) former(h *routing.Host, wider []*routing.Host, claim string, tls bool) (wide *routing.Host) {
+	w := world{c, h.Key.Object.Cluster}
+	tenant, mine := w.tenant(h.Key.Object.Namespace), w.had(h.Key, claim, wider)
+	var oldest projector.Standing // of those with the same wildcard, the others are not served
+	for _, o := range wider {
+		owner, since := w.owner(o), w.claim(o.Key.Object, routing.HostClaim(o.Hostname))
+		if owner == tenant || tls && o.TLS == nil || !o.Implied && since.Compare(mine) >= 0 {
+			continue
+		}
+		if owner != "" && claim == routing.HostClaim(h.Hostname) && since.Compare(w.had(h.Key, routing.HostnameClaim(h.Hostname), wider)) > 0 {
+			continue // the tenant had the hostname before this team had the wildcard
+		}
+		if wide == nil || cmp.Or(len(o.Hostname)-len(wide.Hostname), oldest.Compare(since)) > 0 {
+			wide, oldest = o, since
+		}
+	}
+	return wide
+}
+
+// precedes reports whether a group was at a hostname before another tenant, which has had a Host for it
+// since host, and has named it since named.
+func (w world) precedes(g *group, hostname string, host, named projector.Standing) bool {
+	since, ok := w.names(g)
+	switch {
+	case g.route.Standing.Compare(host) < 0:
+		return true
+	case g.route.Host == hostname:
+		return ok && since.Compare(named) <= 0
+	}
+	return ok && routing.Within(g.route.Host, hostname) && since.Compare(host) < 0
 }
 
 // settled returns the groups of other tenants that a wider Host serves at a hostname to which a tenant comes by a claim, and
@@ -412,17 +470,7 @@ func (w world) certified(h *routing.Host, hostname string) bool {
 func (c *compiler) settled(h *routing.Host, wider []*routing.Host, claim string, tls bool) (wide *routing.Host, groups []*group) {
 	w := world{c, h.Key.Object.Cluster}
 	tenant, mine := w.tenant(h.Key.Object.Namespace), w.had(h.Key, claim, wider)
-	var oldest projector.Standing // of those with the same wildcard, the others are not served
-	for _, o := range wider {
-		since := w.claim(o.Key.Object, routing.HostClaim(o.Hostname))
-		if w.owner(o) == tenant || tls && o.TLS == nil || !o.Implied && since.Compare(mine) >= 0 {
-			continue
-		}
-		if wide == nil || cmp.Or(len(o.Hostname)-len(wide.Hostname), oldest.Compare(since)) > 0 {
-			wide, oldest = o, since
-		}
-	}
-	if wide == nil {
+	if wide = c.former(h, wider, claim, tls); wide == nil {
 		return nil, nil
 	}
 	all := *h
@@ -437,16 +485,6 @@ func (c *compiler) settled(h *routing.Host, wider []*routing.Host, claim string,
 		slices.SortStableFunc(groups, (*group).compare)
 	}
 	named := w.had(h.Key, routing.HostnameClaim(h.Hostname), wider)
-	older := func(g *group) bool {
-		since, ok := w.names(g)
-		switch {
-		case g.route.Standing.Compare(mine) < 0:
-			return true
-		case g.route.Host == h.Hostname:
-			return ok && since.Compare(named) <= 0
-		}
-		return ok && routing.Within(g.route.Host, h.Hostname) && since.Compare(mine) < 0
-	}
 	defaults := slices.DeleteFunc(slices.Clone(groups), func(g *group) bool {
 		return !g.route.Default || g.route.Covers == "" || !wide.Takes(&g.Group)
 	})
@@ -456,7 +494,7 @@ func (c *compiler) settled(h *routing.Host, wider []*routing.Host, claim string,
 		})
 	}
 	return wide, slices.DeleteFunc(c.implied(wide, groups), func(g *group) bool {
-		return !wide.Takes(&g.Group) || gone(g.FirstPosition) || g.route.Tenant == tenant || g.route.Default || !older(g) || idle(g)
+		return !wide.Takes(&g.Group) || gone(g.FirstPosition) || g.route.Tenant == tenant || g.route.Default || !w.precedes(g, h.Hostname, mine, named) || idle(g)
 	})
 }
 
@@ -493,9 +531,13 @@ func (c *compiler) claimTCP(k tcpKey, mappings []*routing.TCPRule) []*routing.TC
 	return slices.DeleteFunc(slices.Clone(mappings), func(m *routing.TCPRule) bool {
 		tenant, mine := w.tenant(m.Key.Object.Namespace), w.claim(m.Key.Object, m.Claim)
 		var by routing.UnitKey
+		var since projector.Standing
+		if !http {
+			by, since = c.underlying(m, mine)
+		}
 		if k.chain.tls && http {
 			if wide, g := c.abroad(m.Key, m.Host, w.age(mine, m.FirstPosition)); wide != nil {
-				by = g.First
+				by, since = g.First, g.route.Standing
 			}
 		}
 		if mine.Founder() && by == (routing.UnitKey{}) {
@@ -503,15 +545,15 @@ func (c *compiler) claimTCP(k tcpKey, mappings []*routing.TCPRule) []*routing.TC
 		}
 		for _, name := range slices.Sorted(maps.Keys(had)) {
 			if w.tenant(had[name].Object.Namespace) != tenant && claims[name].Compare(mine) < 0 {
-				by = had[name]
+				by, since = had[name], claims[name]
 			}
 		}
 		if by == (routing.UnitKey{}) && k.chain.tls && http && !w.platform(m.Key.Object.Namespace) {
 			h := &routing.Host{Key: m.Key, Hostname: m.Host}
 			if g := c.namedBefore(m.Key, m.Host, mine); g != nil {
-				by = g.First
+				by, since = g.First, g.route.Standing
 			} else if _, groups := c.settled(h, c.wider(h), m.Claim, true); len(groups) > 0 {
-				by = groups[0].First
+				by, since = groups[0].First, groups[0].route.Standing
 			}
 		}
 		if by == (routing.UnitKey{}) {
@@ -520,7 +562,7 @@ func (c *compiler) claimTCP(k tcpKey, mappings []*routing.TCPRule) []*routing.TC
 		other := by.Object
 		return c.refuse(m.Key, "tcp rival", m.Key.String(), projector.Finding{
 			Code: projector.CodeHostTaken, Path: "spec.port", Other: &other,
-			Message: fmt.Sprintf("the connections belong to namespace %s, which had them first by %s: use another port or host", other.Namespace, by),
+			Message: fmt.Sprintf("the connections belong to namespace %s, which had them first by %s (%s): use another port or host", other.Namespace, by, sinceWhen(since)),
 		})
 	})
 }
@@ -553,10 +595,10 @@ func (k hostKey) of(h *routing.Host) hostKey {
 
 // routedBy returns what a Host serves on a chain.
 func (c *compiler) routedBy(k hostKey, h *routing.Host) routed {
-	r := routed{groups: c.implied(h, c.groupsOf(h))}
+	r := routed{groups: c.implied(h, c.groupsOn(h))}
 	w := world{c, h.Key.Object.Cluster}
 	mine := w.claim(h.Key.Object, routing.HostClaim(h.Hostname))
-	if w.owner(h) == "" || w.given(h) || mine.Founder() {
+	if w.owner(h) == "" || w.given(h) || mine.Founder() || c.crowd(h) != nil {
 		return r
 	}
 	if wide, settled := c.settled(h, c.wider(h), routing.HostClaim(h.Hostname), k.chain.tls); len(settled) > 0 && !c.x.hostAttached.empty(k.of(wide)) {
@@ -585,7 +627,6 @@ func (c *compiler) routedBy(k hostKey, h *routing.Host) routed {
 
 // order puts the groups that a Host serves in the order in which their routes are tried.
 func (c *compiler) order(h *routing.Host, r *routed) {
-	r.groups = c.spared(h, r.groups)
 	w := world{c, h.Key.Object.Cluster}
 	if len(r.groups) < 2 || !shared(r.groups) {
 		return
@@ -593,8 +634,10 @@ func (c *compiler) order(h *routing.Host, r *routed) {
 	owner, founder := w.owner(h), !w.given(h) && w.claim(h.Key.Object, routing.HostClaim(h.Hostname)).Founder()
 	routes := make([]routing.Route, len(r.groups))
 	r.guests = map[*group]bool{}
+	ownerOf := c.owners(h)
 	for i, g := range r.groups {
 		routes[i] = g.route
+		routes[i].Owner = ownerOf(g)
 		routes[i].Guest = owner != "" && g.route.Tenant != owner && r.as[g] == nil && (!founder || !g.route.Founder)
 		if routes[i].Guest && (g.Host == "" || routing.IsGlob(g.Host)) {
 			r.guests[g] = true
@@ -606,30 +649,45 @@ func (c *compiler) order(h *routing.Host, r *routed) {
 	ordered := routing.Order(routes)
 	r.notes = make(map[*group]projector.Finding, len(ordered.Behind)+len(ordered.Refined))
 	for i, by := range ordered.Refined {
+		if w.Settings().Open && by > i {
+			continue // Emissary's order holds
+		}
 		other := r.groups[by].First
 		r.notes[r.groups[i]] = projector.Finding{
 			Code: projector.CodeRefined, Severity: projector.Info, Path: "spec.prefix", Other: &other.Object,
 			Message: fmt.Sprintf("%s has a longer path below this one, and gets its requests: to keep all paths of a hostname, create a Host for it", other),
 		}
 	}
-	severity, message := projector.Warning, "%s is older and gets the requests that both match: precedence, weight and other matches count within a namespace only; use another path or hostname"
-	if w.Settings().Open {
-		severity, message = projector.Info, guardedWould+"%s, which is older, would get the requests that both match"
-	}
 	for i, by := range ordered.Behind {
-		other := r.groups[by].First
-		r.notes[r.groups[i]] = projector.Finding{
-			Code: projector.CodeHostTaken, Severity: severity, Path: "spec.prefix", Other: &other.Object, Message: fmt.Sprintf(message, other),
+		f := behindOf(r.groups[by], "%s is older and gets the requests that both match: precedence, weight and other matches count within a namespace only; use another path or hostname")
+		if w.Settings().Open {
+			f = behindOf(r.groups[by], guardedWould+"%s, which is older, would get the requests that both match")
+			f.Severity = projector.Info
+		}
+		r.notes[r.groups[i]] = f
+	}
+	if !w.Settings().Open {
+		r.groups = c.inOrder(h, r, ordered)
+	}
+}
+
+// behindOf returns the finding on a Mapping that comes after another one, which format names.
+func behindOf(other *group, format string) projector.Finding {
+	name := fmt.Sprintf("%s (%s)", other.First, sinceWhen(other.route.Standing))
+	return projector.Finding{Code: projector.CodeHostTaken, Severity: projector.Warning, Path: "spec.prefix", Other: &other.First.Object, Message: fmt.Sprintf(format, name)}
+}
+
+// widest returns the Mapping whose claim counts for a group: one that ignores letters does so for all.
+func widest(mappings []*routing.Rule, g *routing.Group) *routing.Rule {
+	for _, m := range mappings {
+		if _, kept := g.Kept[m.Key]; kept {
+			m = m.Fallback
+		}
+		if m.Route.Match.IgnoreCase && slices.Contains(g.Members, m.Key) {
+			return m
 		}
 	}
-	if w.Settings().Open {
-		return
-	}
-	groups := make([]*group, len(r.groups))
-	for n, i := range ordered.Order {
-		groups[n] = r.groups[i]
-	}
-	r.groups = groups
+	return mappings[0]
 }
 
 // route returns what the order of a group's routes between tenants depends on.
@@ -730,10 +788,16 @@ func (c *compiler) byAge(mappings []*routing.Rule) []*routing.Rule {
 
 func (c *compiler) aged(mappings []*routing.Rule) []*routing.Rule {
 	w := world{c, mappings[0].Key.Object.Cluster}
-	joined := func(m *routing.Rule) int {
-		return 1 + slices.Index(w.claim(m.Key.Object, routing.MatchClaim(m.Matches)).Later, m.Key.Object)
+	joined, read := map[ledger.ObjectKey]int{}, map[[2]string]bool{}
+	for _, m := range mappings {
+		if claim := [2]string{m.Key.Object.Namespace, m.Matches}; !read[claim] {
+			read[claim] = true
+			for i, k := range w.claim(m.Key.Object, routing.MatchClaim(m.Matches)).Later {
+				joined[k] = 1 + i
+			}
+		}
 	}
 	out := slices.Clone(mappings)
-	slices.SortStableFunc(out, func(a, b *routing.Rule) int { return joined(a) - joined(b) })
+	slices.SortStableFunc(out, func(a, b *routing.Rule) int { return joined[a.Key.Object] - joined[b.Key.Object] })
 	return out
 }

@@ -20,7 +20,7 @@ func deletedButServed(o *projector.Object, d *routing.Decoded) projector.Finding
 	}
 	return projector.Finding{
 		Code: projector.CodeDeleted, Severity: projector.Warning,
-		Message: fmt.Sprintf("cluster %s deleted it; it is served until chancery approve --cluster %s", o.Key.Cluster, o.Key.Cluster),
+		Message: fmt.Sprintf("cluster %s deleted it; it is served until chancery approve %s", o.Key.Cluster, o.Key),
 	}
 }
 

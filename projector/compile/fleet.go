@@ -91,6 +91,9 @@ func (c *compiler) bind(b routing.Bound) {
 }
 
 func (c *compiler) readHost(k unitID, row unitRow) {
+	if c.exceeds(k.Value()) {
+		return
+	}
 	var awaiting *routing.Host // a certificate; it is served without, if there is no last good version
 	h, ok := read(c, "host", c.unit(k.Value(), row), func(w reader, u routing.Unit) (*routing.Host, []projector.Finding, bool) {
 		h, found, ok := part(w, u, func(h *routing.Host) error { return tryTLS(h.TLS) })
@@ -138,7 +141,7 @@ func (c *compiler) readMapping(k routing.UnitKey, row unitRow) {
 	c.report(k.Object, "mapping", k.String(), o.found)
 	c.setState(k.Object, "mapping", k.String(), o.state)
 	if o.ok {
-		c.t.mappings.put(k, c.passing.mapping(o.value))
+		c.t.mappings.put(k, c.passing.mapping(o.value, c.chargeRule(o.value)))
 	}
 }
 
@@ -147,6 +150,7 @@ func (c *compiler) makeMapping(u routing.Unit) outcome[*routing.Rule] {
 		m, found, ok := part(w, u, c.tryRule)
 		if ok {
 			w.apart(m)
+			found = append(found, w.boundChecks(m)...)
 		}
 		return m, found, ok
 	})
@@ -174,6 +178,7 @@ func (c *compiler) fallback(u routing.Unit, m *routing.Rule) *routing.Rule {
 		if fault := attempt(func() {
 			if old, _, readable = part(w, o, c.tryRule); readable {
 				w.apart(old)
+				w.boundChecks(old)
 			}
 		}); fault != nil || !readable {
 			return nil
@@ -188,6 +193,9 @@ func (c *compiler) fallback(u routing.Unit, m *routing.Rule) *routing.Rule {
 
 func (c *compiler) buildGroup(k named) {
 	mappings := c.byAge(c.mappingsOf(k))
+	if len(mappings) == 0 {
+		return // all are beyond a quota
+	}
 	c.reportJoined(mappings)
 	g, found := c.reader.Group(mappings)
 	c.reportAged(mappings, g)
@@ -219,7 +227,7 @@ func (c *compiler) buildGroup(k named) {
 	// What upstreams are is not written in routes: a change of it ends here.
 	needed := g.Backends
 	g.Backends = nil
-	c.t.groups.put(k, c.newGroup(g, c.route(mappings[0])))
+	c.t.groups.put(k, c.newGroup(g, c.route(widest(mappings, g))))
 	user := string(k.cluster) + "/" + k.name
 	var seen map[string]bool
 	if len(needed) > 1 {
@@ -277,15 +285,16 @@ func (c *compiler) taken(g *group) bool {
 // attach binds a Host to the Listeners of its cluster.
 func (c *compiler) attach(k unitID, h *routing.Host) {
 	cluster := h.Key.Object.Cluster
-	if c.crowded(h) || c.overtakes(h) {
+	if c.overtakes(h) {
 		return
 	}
+	c.own(k, h)
 	remote, ok := c.t.remoteAddress.get(cluster)
 	if !ok {
 		remote = true
 	}
 	bound := map[routing.Bound]bool{}
-	attached := false
+	attached, merged, crowded := false, false, c.crowd(h) != nil
 	for _, e := range c.x.listenersOf.bucket(cluster) {
 		if bound[e.value.Bound] {
 			continue // not the first on its port
@@ -297,8 +306,16 @@ func (c *compiler) attach(k unitID, h *routing.Host) {
 				key.sni = h.Hostname
 			}
 			attached = true
+			if crowded && c.merges(e.value, a, remote) {
+				merged = true
+				c.t.merged.put(attachKey{hostKey{key, h.Hostname}, k}, h)
+				continue
+			}
 			c.t.attachments.put(attachKey{hostKey{key, h.Hostname}, k}, a)
 		}
+	}
+	if crowded {
+		c.reportCrowded(h, merged)
 	}
 	if !attached && !h.Implied {
 		c.report(h.Key.Object, "attach", h.Key.String(), []projector.Finding{{
@@ -343,6 +360,7 @@ func (c *compiler) chooseChain(k chainKey) {
 			c.hostTaken(e.key, "chain", winner)
 		}
 	}
+	winner = c.presented(k, winner)
 	c.t.chains.put(k, chainRow{winner})
 	for i := range winner.Secrets {
 		s := &winner.Secrets[i]
@@ -443,6 +461,7 @@ func (c *compiler) writeHost(k hostKey) {
 		}
 	}
 	r.groups = c.spared(a.Host, r.groups)
+	c.addMerged(k, a.Host, &r)
 	c.order(a.Host, &r)
 	c.putHost(k, a, r, []unitID{winner.key.unit})
 }
@@ -475,11 +494,11 @@ func (c *compiler) filtering(chain chainKey, cluster ledger.ClusterName) ledger.
 func (c *compiler) guards(owner, cluster ledger.ClusterName) (ok, without bool) {
 	theirs, hasTheirs := c.t.policies.get(policyKey{owner, routing.RoleAuthentication})
 	mine, hasMine := c.t.policies.get(policyKey{cluster, routing.RoleAuthentication})
-	if hasMine && (!hasTheirs || !deep(mine, theirs)) {
+	if hasMine && (!hasTheirs || !c.samePolicy(cluster, mine, owner, theirs)) {
 		return false, false
 	}
 	limit, limits := c.t.policies.get(policyKey{cluster, routing.RoleRateLimit})
-	if ownerLimit, _ := c.t.policies.get(policyKey{owner, routing.RoleRateLimit}); limits && !deep(limit, ownerLimit) {
+	if ownerLimit, _ := c.t.policies.get(policyKey{owner, routing.RoleRateLimit}); limits && !c.samePolicy(cluster, limit, owner, ownerLimit) {
 		return false, false
 	}
 	lists := addressLists(c.moduleOf(cluster))
@@ -497,7 +516,7 @@ func (c *compiler) unprotected(u routing.UnitKey, k hostKey) {
 	about := u.String() + " " + k.chain.table()
 	c.report(u.Object, "virtual host", about, []projector.Finding{{
 		Code: projector.CodeProtection, Severity: projector.Error,
-		Message: fmt.Sprintf("port %d is shared with another cluster, whose AuthService, RateLimitService or address lists are not this one's: %q is not served there; give the clusters ports of their own", k.chain.bound.Value().Port, k.hostname),
+		Message: fmt.Sprintf("port %d is shared with another cluster, whose AuthService, RateLimitService or address lists are not this one's: %q is not served there; give the clusters ports of their own, or the same settings with a service at one address or in a --shared-namespace", k.chain.bound.Value().Port, k.hostname),
 	}})
 	c.setState(u.Object, "virtual host", about, state{State: projector.Rejected})
 }
@@ -548,6 +567,11 @@ func (c *compiler) writeImplied(k hostKey, es []*entry[attachKey, routing.Attach
 		c.groupTaken(k, g, o.First)
 	}
 	c.join(&r, shared)
+	for _, e := range es {
+		if ok, without := c.protected(k.chain, e.value.Host.Key.Object.Cluster); ok && !without {
+			c.addMerged(k, e.value.Host, &r)
+		}
+	}
 	c.order(es[0].value.Host, &r)
 	a := es[0].value
 	host := *a.Host
@@ -653,13 +677,13 @@ func (c *compiler) reportShadowed(k hostKey, r routed) {
 			}
 			if w := (world{c, g.Cluster}); w.tenant(other.Namespace) != g.route.Tenant && !g.route.Founder {
 				f.Code, f.Path = projector.CodeHostTaken, "spec.prefix"
-				f.Message = fmt.Sprintf("its requests for %q belong to namespace %s, which had them first by %s: use another path or hostname", k.hostname, other.Namespace, by.First)
+				f.Message = fmt.Sprintf("its requests for %q belong to namespace %s, which had them first by %s (%s): use another path or hostname", k.hostname, other.Namespace, by.First, sinceWhen(by.route.Standing))
 			}
 		} else if !noted {
 			continue
 		}
 		for _, m := range g.Members {
-			c.report(m.Object, "shadowed", k.about()+" "+m.String(), []projector.Finding{f})
+			c.report(m.Object, "shadowed", k.about()+" "+m.String()+" "+g.ID, []projector.Finding{f})
 		}
 	}
 }

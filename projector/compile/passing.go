@@ -83,17 +83,18 @@ func (c *compiler) unit(k routing.UnitKey, r unitRow) routing.Unit {
 type mappingRow struct {
 	group   string // its id
 	mapping *held[routing.Rule]
+	charged bool // against a quota
 }
 
 // equal is false if one has gone: then the group is built again, and compared.
 func (r mappingRow) equal(o mappingRow) bool {
-	return r.mapping.value != nil && o.mapping.value != nil && reflect.DeepEqual(r.mapping.value, o.mapping.value)
+	return r.charged == o.charged && r.mapping.value != nil && o.mapping.value != nil && reflect.DeepEqual(r.mapping.value, o.mapping.value)
 }
 
-func (p *passing) mapping(m *routing.Rule) mappingRow {
+func (p *passing) mapping(m *routing.Rule, charged bool) mappingRow {
 	h := &held[routing.Rule]{m}
 	p.mappings = append(p.mappings, h)
-	return mappingRow{m.GroupID, h}
+	return mappingRow{m.GroupID, h, charged}
 }
 
 // mapping returns a Mapping that was read, again if it has gone.
@@ -149,9 +150,11 @@ func (c *compiler) whole(g *group) *routing.Group {
 
 func (c *compiler) mappingsOf(k named) []*routing.Rule {
 	bucket := c.x.mappingsOf.bucket(k)
-	out := make([]*routing.Rule, len(bucket))
-	for i, e := range bucket {
-		out[i] = c.mapping(e.key, e.value)
+	out := make([]*routing.Rule, 0, len(bucket))
+	for _, e := range bucket {
+		if !e.value.charged || !c.exceeds(e.key) {
+			out = append(out, c.mapping(e.key, e.value))
+		}
 	}
 	return yield(out, func(m *routing.Rule) ledger.Position { return m.FirstPosition })
 }

@@ -4,7 +4,9 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
+	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/ir"
 	"github.com/chancery-dev/chancery/projector/routing"
@@ -48,6 +50,50 @@ func (c *compiler) readPolicy(k policyKey) {
 		c.t.upstreamUses.put(useKey{n.Upstream.Name, user}, c.passing.use(n, by))
 	}
 	if p.Filter != nil || p.Tracing != nil || len(p.Logs) > 0 {
-		c.t.policies.put(k, routing.Policy{Filter: p.Filter, Domain: p.Domain, Tracing: p.Tracing, Logs: p.Logs})
+		c.t.policies.put(k, routing.Policy{Filter: p.Filter, Domain: p.Domain, Tracing: p.Tracing, Logs: p.Logs, Backends: p.Backends})
 	}
+}
+
+// samePolicy reports whether the filters of two clusters ask the same service in the same way.
+func (c *compiler) samePolicy(a ledger.ClusterName, p routing.Policy, b ledger.ClusterName, q routing.Policy) bool {
+	return p.Filter != nil && q.Filter != nil && deep(unnamed(*p.Filter), unnamed(*q.Filter)) &&
+		slices.EqualFunc(p.Backends, q.Backends, func(m, n routing.Backend) bool { return deep(c.reached(a, m), c.reached(b, n)) })
+}
+
+// unnamed returns a filter without the name of its upstream, which has that of the cluster.
+func unnamed(f ir.Filter) ir.Filter {
+	if f.ExtAuthz != nil {
+		f.ExtAuthz = new(*f.ExtAuthz)
+		f.ExtAuthz.Upstream = ""
+	}
+	if f.RateLimit != nil {
+		f.RateLimit = new(*f.RateLimit)
+		f.RateLimit.Upstream = ""
+	}
+	return f
+}
+
+// reached returns the upstream of a cluster's backend for comparison with another cluster's. Services and
+// Secrets of the same name are the same only in a shared namespace.
+func (c *compiler) reached(cluster ledger.ClusterName, n routing.Backend) ir.Upstream {
+	shared := func(namespace string) bool {
+		return slices.Contains(world{c, cluster}.Settings().SharedNamespaces, namespace)
+	}
+	local := func(name string) string { return strings.TrimPrefix(name, string(cluster)) }
+	u := n.Upstream
+	switch s := n.Service; {
+	case s != routing.NamespacedName{} && shared(s.Namespace):
+		u.Endpoints = ir.Name(s.Namespace, s.Name)
+	case s != routing.NamespacedName{}:
+		c.addressed.read(c.g, hashOf(placed{cluster, s.Namespace, s.Name}))
+		u, _ = c.at(cluster, &n)
+	case n.Endpoints != nil && (shared(n.Endpoints.Namespace) || n.Endpoints.Consul != ir.Consul{}):
+		u.Endpoints = local(u.Endpoints)
+	}
+	if u.TLS != nil && !slices.ContainsFunc(n.Secrets, func(s ir.SecretRef) bool { return !shared(s.Namespace) }) {
+		u.TLS = new(*u.TLS)
+		u.TLS.Certificate, u.TLS.CA = local(u.TLS.Certificate), local(u.TLS.CA)
+	}
+	u.Name, u.AltStat, u.Addresses = "", "", ""
+	return u
 }

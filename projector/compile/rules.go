@@ -286,7 +286,11 @@ type tables struct {
 	wide          *table[named, []wide]   // these groups
 	near          *table[named, []string] // patterns that a Host's hostname overlaps with
 	spreads       *table[named, spread]   // by tenant: which Hosts have the routes of its spreading groups
-	crowded       *table[named, turn]     // by namespace: the first Host that is not served, for there are too many
+	crowded       *table[named, *crowd]   // by namespace
+	charges       *table[routing.UnitKey, charge]
+	excess        *table[routing.UnitKey, struct{}] // beyond a quota
+	owned         *table[unitID, ownedRow]
+	merged        *table[attachKey, *routing.Host] // into a wider Host
 	around        *table[ledger.ClusterName, aroundRow]
 	policies      *table[policyKey, routing.Policy]
 
@@ -343,6 +347,8 @@ type indexes struct {
 	patterns       *index[ledger.ClusterName, named, struct{}]
 	contextsFor    *index[named, routing.UnitKey, *routing.TLS] // by each name that they list
 	tcpMappingsAt  *index[tcpKey, routing.UnitKey, *routing.TCPRule]
+	listenersOn    *index[uint32, routing.UnitKey, *routing.Listener] // by port
+	tcpMappingsOn  *index[uint32, routing.UnitKey, *routing.TCPRule]  // by port
 	tcpGroupsAt    *index[chainKey, tcpKey, *routing.TCPGroup]
 	tcpChainsOf    *index[routing.Bound, chainKey, tcpChainRow]
 	ports          *index[routing.Bound, portKey, struct{}]
@@ -356,6 +362,8 @@ type indexes struct {
 	endpointUses   *index[string, useKey, ir.EndpointSet]
 	secretUses     *index[string, useKey, secretUse]
 
+	owned        *index[named, unitID, ownedRow] // by hostname; "" has those with a wildcard
+	merged       *index[mergedKey, attachKey, *routing.Host]
 	grantsIn     *index[named, ledger.ObjectKey, []*grant]
 	consulsNamed *index[named, routing.UnitKey, ir.Consul]
 	grpcNamed    *index[named, routing.UnitKey, grpcRow]
@@ -431,7 +439,11 @@ func (c *compiler) makeTables() {
 	t.wide = newTable[named](g, "wide groups", slices.Equal[[]wide])
 	t.near = newTable[named](g, "patterns of hosts", slices.Equal[[]string])
 	t.spreads = newTable[named](g, "spreads", deep[spread])
-	t.crowded = newTable[named](g, "crowded namespaces", deep[turn])
+	t.crowded = newTable[named](g, "crowded namespaces", (*crowd).equal)
+	t.charges = newTable[routing.UnitKey](g, "charges", func(a, b charge) bool { return a == b })
+	t.excess = newTable[routing.UnitKey](g, "excess", func(_, _ struct{}) bool { return true })
+	t.owned = newTable[unitID](g, "owned hosts", deep[ownedRow])
+	t.merged = newTable[attachKey](g, "merged hosts", deep[*routing.Host])
 	t.around = newTable[ledger.ClusterName](g, "around hosts", deep[aroundRow])
 	t.policies = newTable[policyKey](g, "read policies", deep[routing.Policy])
 	t.tcpMappings = newTable[routing.UnitKey](g, "read tcp mappings", deep[*routing.TCPRule])
@@ -573,6 +585,17 @@ func (c *compiler) makeIndexes() {
 	x.hostsOf = newIndex(t.hosts, one(func(k unitID, _ *routing.Host) named {
 		return named{k.Value().Object.Cluster, k.Value().Object.Namespace}
 	}), byHost)
+	x.owned = newIndex(t.owned, one(func(k unitID, o ownedRow) named {
+		if routing.IsGlob(o.hostname) {
+			return named{cluster: k.Value().Object.Cluster}
+		}
+		return named{k.Value().Object.Cluster, o.hostname}
+	}), byHost)
+	x.merged = newIndex(t.merged, one(func(k attachKey, h *routing.Host) mergedKey {
+		return mergedKey{h.Key.Object.Cluster, k.host.chain.bound.Value(), k.host.chain.tls}
+	}), func(a, b *entry[attachKey, *routing.Host]) int {
+		return cmp.Or(len(strings.Trim(a.value.Hostname, "*"))-len(strings.Trim(b.value.Hostname, "*")), a.value.Key.Compare(b.value.Key))
+	})
 	x.hostsLabel = newIndex(t.hosts, func(into []label, _ unitID, h *routing.Host) []label {
 		if h.Selector == nil {
 			return into
@@ -642,6 +665,8 @@ func (c *compiler) makeIndexes() {
 	x.tcpMappingsAt = newIndex(t.tcpMappings, one(func(k routing.UnitKey, m *routing.TCPRule) tcpKey {
 		return tcpKey{chainKey{unique.Make(m.Bound), m.Host != "", m.Host}, k.Object.Cluster}
 	}), byUnit)
+	x.listenersOn = newIndex(t.listeners, one(func(_ routing.UnitKey, l *routing.Listener) uint32 { return l.Bound.Port }), byUnit)
+	x.tcpMappingsOn = newIndex(t.tcpMappings, one(func(_ routing.UnitKey, m *routing.TCPRule) uint32 { return m.Bound.Port }), byUnit)
 	x.tcpGroupsAt = newIndex(t.tcpGroups, one(func(k tcpKey, _ *routing.TCPGroup) chainKey { return k.chain }),
 		func(a, b *entry[tcpKey, *routing.TCPGroup]) int { return cmp.Compare(a.key.cluster, b.key.cluster) })
 	x.tcpChainsOf = newIndex(t.tcpChains, one(func(k chainKey, _ tcpChainRow) routing.Bound { return k.bound.Value() }),
@@ -727,11 +752,13 @@ func (c *compiler) makeRules() {
 	onObject(each(t.tlsUnits, "context", readInto(c, "context", t.contexts, tryContext)), unitObject, unitAbout)
 	onObject(each(t.lstUnits, "listener", readInto(c, "listener", t.listeners, tryListener)), unitObject, unitAbout)
 	eachBucket(x.listenersAt, "bound address", c.bind)
+	c.quota(routing.RoleHost, "host quota")
 	onObject(each(t.hostUnits, "host", c.readHost), hostObject, hostAbout)
 	eachBucket(x.listenersOf, "implied host", c.implyHost)
 	eachBucket(x.selectorHosts, "selectors", c.listSelectors)
 	eachBucket(x.policyUnits, "policy", c.readPolicy)
 	onObject(each(t.mapUnits, "mapping", c.readMapping), unitObject, unitAbout)
+	c.quota(routing.RoleRule, "mapping quota")
 	c.onGroup(eachBucket(x.mappingsOf, "group", c.buildGroup))
 	eachBucket(x.groupsGlob, "pattern", func(k named) {
 		t.patterns.put(k, struct{}{})
@@ -749,6 +776,9 @@ func (c *compiler) makeRules() {
 	eachBucket(x.wildcards, "wildcard", c.checkWildcard)
 	onObject(each(t.hosts, "attach", c.attach), hostObject, hostAbout)
 	onObject(each(t.tcpUnits, "tcp mapping", readInto(c, "tcp mapping", t.tcpMappings, c.tryTCP)), unitObject, unitAbout)
+	each(t.tcpMappings, "tcp charge", c.chargeTCP)
+	c.quota(routing.RoleTCP, "tcp quota")
+	each(t.excess, "excess", c.reportExcess)
 	eachBucket(x.tcpMappingsAt, "tcp group", c.buildTCPGroup)
 	eachBucket(x.tcpGroupsAt, "tcp chain", c.chooseTCPChain)
 	each(t.bounds, "listening", func(b routing.Bound, _ boundRow) { t.ports.put(portKey{bound: b}, struct{}{}) })
@@ -1021,14 +1051,11 @@ func (c *compiler) putUnit(u routing.Unit) {
 	case routing.RoleHost:
 		c.t.hostUnits.put(unique.Make(u.Key), rowOf(u))
 		c.endImplied(u.Key)
+		c.chargeHost(u)
 	case routing.RoleRule:
 		c.t.mapUnits.put(u.Key, rowOf(u))
 		if u.GRPC != "" {
-			w := world{c, u.Key.Object.Cluster}
-			claims, _ := u.Resource.Claims(u)
-			c.t.grpcMappings.put(u.Key, grpcRow{u.GRPC, !slices.ContainsFunc(claims, func(what string) bool {
-				return !w.claim(u.Key.Object, what).Founder()
-			})})
+			c.t.grpcMappings.put(u.Key, grpcRow{u.GRPC, world{c, u.Key.Object.Cluster}.founded(u)})
 		}
 	default:
 		c.t.unitsOf(u.Role).put(u.Key, u)

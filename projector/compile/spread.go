@@ -20,11 +20,16 @@ import (
 // by what it costs an Envoy.
 //
 // Mappings beyond it are served on fewer Hosts: their tenant's first, then the oldest. Hosts beyond it
-// are not served: their hostnames stay with the wider Host that has them. Founders, the platform and the
-// first freeHosts of a namespace are not bounded.
+// get no copies of the routes of others: they are merged into the wider Host that has these, or do without
+// most of them if there is none. Founders, the platform and the first freeHosts of a namespace are not
+// bounded.
 
-// freeHosts is how many new Hosts a namespace may have, however many Mappings others have for all hostnames.
-const freeHosts = 20
+const (
+	// freeHosts is how many new Hosts of a namespace have all routes of others, however many these are.
+	freeHosts = 20
+	// freeRoutes is how many routes of others a Host beyond the limit has, unless it is merged.
+	freeRoutes = 20
+)
 
 const (
 	// So many bytes, and so many instructions of a regular expression, cost an Envoy as much time and memory as another
@@ -183,7 +188,7 @@ func wideOf(es []*entry[named, *group]) []wide {
 	return out
 }
 
-// boundHosts finds the first Host of a namespace that is not served, because too many routes of others would be copied to
+// boundHosts finds the first Host of a namespace that is beyond the limit, because too many routes of others would be copied to
 // it and those before it.
 func (c *compiler) boundHosts(k named) {
 	w := world{c, k.cluster}
@@ -231,24 +236,84 @@ func (c *compiler) boundHosts(k named) {
 			}
 		}
 		if cost > limit && i >= freeHosts {
-			c.t.crowded.put(k, h.turn)
+			c.t.crowded.put(k, &crowd{h.turn, c.fewWide(k.cluster, tenant)})
 			return
 		}
 	}
 }
 
-// crowded reports whether a Host is not served because its namespace has too many, and says so.
-func (c *compiler) crowded(h *routing.Host) bool {
+// crowd is a namespace with Hosts beyond the limit.
+type crowd struct {
+	first turn     // of these Hosts
+	wide  []*group // the groups without an exact hostname that they may have
+}
+
+func (a *crowd) equal(b *crowd) bool { return deep(a.first, b.first) && slices.Equal(a.wide, b.wide) }
+
+// fewWide returns a tenant's groups for patterns of hostnames, and the oldest of other tenants that have few.
+func (c *compiler) fewWide(cluster ledger.ClusterName, tenant string) (out []*group) {
+	es := slices.Clone(c.x.groupsRegex.bucket(cluster))
+	for _, e := range c.x.patterns.bucket(cluster) {
+		es = append(es, c.x.groupsGlob.bucket(e.key)...)
+	}
+	slices.SortStableFunc(es, func(a, b *entry[named, *group]) int { return a.value.route.Standing.Compare(b.value.route.Standing) })
+	costs, left := map[string]int{}, freeRoutes
+	for _, e := range es {
+		costs[e.value.route.Tenant] += e.value.cost
+	}
+	for _, e := range es {
+		switch g := e.value; {
+		case g.route.Tenant == tenant:
+			out = append(out, g)
+		case costs[g.route.Tenant] <= freeRoutes && g.cost <= left:
+			out, left = append(out, g), left-g.cost
+		}
+	}
+	return out
+}
+
+// crowd returns the namespace of a Host if the Host is beyond its limit, or nil.
+func (c *compiler) crowd(h *routing.Host) *crowd {
 	w := world{c, h.Key.Object.Cluster}
 	ns := h.Key.Object.Namespace
-	first, bounded := c.t.crowded.get(named{w.cluster, ns})
-	if !bounded || h.Implied || w.turn(w.tenant(ns), h).compare(first) < 0 {
-		return false
+	in, bounded := c.t.crowded.get(named{w.cluster, ns})
+	if !bounded || h.Implied || w.turn(w.tenant(ns), h).compare(in.first) < 0 {
+		return nil
+	}
+	return in
+}
+
+// groupsOn returns those of the groups that a Host takes for which its namespace's limit has room.
+func (c *compiler) groupsOn(h *routing.Host) (out []*group) {
+	in := c.crowd(h)
+	if in == nil {
+		return c.groupsOf(h)
+	}
+	if h.Selector != nil || routing.IsGlob(h.Hostname) {
+		out = slices.DeleteFunc(c.groupsOf(h), func(g *group) bool { return g.Host != "" && !g.named() })
+	} else {
+		for _, e := range c.x.groupsHost.bucket(named{h.Key.Object.Cluster, h.Hostname}) {
+			out = append(out, e.value)
+		}
+	}
+	for _, g := range in.wide {
+		if h.Takes(&g.Group) {
+			out = append(out, g)
+		}
+	}
+	slices.SortStableFunc(out, (*group).compare)
+	return out
+}
+
+// reportCrowded says how a Host beyond its namespace's limit is served.
+func (c *compiler) reportCrowded(h *routing.Host, merged bool) {
+	how := fmt.Sprintf("with at most %d of them", freeRoutes)
+	if merged {
+		how = "as a part of the wider Host that has them, with the certificate of that if it is valid"
 	}
 	c.report(h.Key.Object, "crowded", h.Key.String(), []projector.Finding{{
-		Code: projector.CodeSpread, Severity: projector.Error, Path: "spec.hostname",
-		Message: fmt.Sprintf("a Host also has the routes of older Mappings without an exact hostname, and the Hosts of %s would have more than %d from other namespaces: this Host is not served; use one with a wildcard for several hostnames, or start with a higher --max-routes", ns, w.maxRoutes()),
+		Code: projector.CodeSpread, Severity: projector.Warning, Path: "spec.hostname",
+		Message: fmt.Sprintf("the Hosts of %s would have more than %d routes of other namespaces' Mappings without an exact hostname, so this one is served %s; to avoid that, use one Host with a wildcard for several hostnames, or start with a higher --max-routes",
+			h.Key.Object.Namespace, world{c, h.Key.Object.Cluster}.maxRoutes(), how),
 	}})
-	c.setState(h.Key.Object, "crowded", h.Key.String(), state{State: projector.Rejected})
-	return true
 }

@@ -28,18 +28,18 @@ func TestHostsTimesMappings(t *testing.T) {
 	limited := func(r projector.ObjectReport) bool {
 		return slices.ContainsFunc(r.Findings, func(f projector.Finding) bool { return f.Code == projector.CodeSpread })
 	}
-	refused := 0
+	merged := 0
 	for i := range n {
 		r := put("Host", fmt.Sprint("h", i), "many", fmt.Sprintf("hostname: h%d.many.test, requestPolicy: {insecure: {action: Route}}", i))
-		if limited(r) != (r.State == projector.Rejected) {
+		if r.State != projector.Accepted {
 			t.Errorf("Host %d is %s, with %v", i, r.State, r.Findings)
 		}
 		if limited(r) {
-			refused++
+			merged++
 		}
 	}
-	if refused != n-20 {
-		t.Errorf("%d of %d Hosts are refused, which have the routes of others' Mappings for all hostnames; 20 are free", refused, n)
+	if merged != n-20 {
+		t.Errorf("%d of %d Hosts are merged, which have the routes of others' Mappings for all hostnames; 20 are free", merged, n)
 	}
 	for r := range in.c.Reports() {
 		if limited(r) && r.Object.Namespace != "many" {

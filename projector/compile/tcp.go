@@ -3,6 +3,7 @@ package compile
 import (
 	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 	"unique"
 
@@ -16,7 +17,9 @@ import (
 func (c *compiler) buildTCPGroup(k tcpKey) {
 	var mappings []*routing.TCPRule
 	for _, e := range c.x.tcpMappingsAt.bucket(k) {
-		mappings = append(mappings, e.value)
+		if !c.exceeds(e.key) {
+			mappings = append(mappings, e.value)
+		}
 	}
 	mappings = yield(mappings, func(m *routing.TCPRule) ledger.Position { return m.FirstPosition })
 	if mappings = c.claimTCP(k, mappings); len(mappings) == 0 {
@@ -51,6 +54,47 @@ func (c *compiler) buildTCPGroup(k tcpKey) {
 		user := "tcp " + string(k.cluster) + " " + k.chain.table()
 		c.t.upstreamUses.put(useKey{n.Upstream.Name, user}, c.passing.use(&n, g.Members))
 	}
+}
+
+// underlying returns the Listener or the older TCPMapping of others from which a TCPMapping would take
+// connections by another address of the same port, and its standing. The key is zero if there is none.
+func (c *compiler) underlying(m *routing.TCPRule, mine projector.Standing) (routing.UnitKey, projector.Standing) {
+	w := world{c, m.Key.Object.Cluster}
+	harms := func(k routing.UnitKey, claim string, first ledger.Position, listener bool) (projector.Standing, bool) {
+		there := world{c, k.Object.Cluster}
+		s := there.claim(k.Object, claim)
+		if there.cluster != w.cluster {
+			return s, there.age(s, first).before(w.age(mine, m.FirstPosition))
+		}
+		return s, !mine.Founder() && w.tenant(k.Object.Namespace) != w.tenant(m.Key.Object.Namespace) && (listener || s.Compare(mine) < 0)
+	}
+	for _, e := range c.x.listenersOn.bucket(m.Bound.Port) {
+		if l := e.value; diverts(m.Bound, l.Bound) {
+			if s, is := harms(l.Key, routing.ListenerClaim(l.Bound.Port), l.FirstPosition, true); is {
+				return l.Key, s
+			}
+		}
+	}
+	for _, e := range c.x.tcpMappingsOn.bucket(m.Bound.Port) {
+		if o := e.value; diverts(m.Bound, o.Bound) {
+			if s, is := harms(o.Key, o.Claim, o.FirstPosition, false); is {
+				return o.Key, s
+			}
+		}
+	}
+	return routing.UnitKey{}, projector.Standing{}
+}
+
+// diverts reports whether a socket gets connections of another one with the same port. Envoy may bind both,
+// and the kernel prefers the more specific address.
+func diverts(b, from routing.Bound) bool {
+	if b == from || from.UDP {
+		return false
+	}
+	address, _ := netip.ParseAddr(b.Address) // readers have checked them
+	other, _ := netip.ParseAddr(from.Address)
+	address, other = address.Unmap().WithZone(""), other.Unmap().WithZone("")
+	return address == other || other.IsUnspecified() && other.Is4() == address.Is4()
 }
 
 // chooseTCPChain decides which cluster's TCPMappings have a way in: the first

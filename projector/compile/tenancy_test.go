@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	listenerv3 "github.com/envoyproxy/go-control-plane/envoy/config/listener/v3"
 	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
@@ -173,12 +174,16 @@ type install struct {
 	claims  *routing.Claims
 	objects map[ledger.ObjectKey]*projector.Object
 	at      ledger.Position
+	now     time.Time
 	chains  map[string]string // by the listener's version and the name
-	last    struct {          // of answers
-		of    projector.Fingerprint
-		asked *explain.Request
-		got   []string
-	}
+	decoded explain.Cache
+	known   map[question][]string // answers
+}
+
+// question is a list of probes for a snapshot.
+type question struct {
+	of    projector.Fingerprint
+	asked *explain.Request // the first
 }
 
 func newInstall(t testing.TB, settings projector.Settings) *install {
@@ -202,7 +207,7 @@ func newInstallOf(t testing.TB, settings projector.Settings, founders, later str
 func (in *install) event(cluster ledger.ClusterName, typ ledger.Type, changes ...projector.Change) {
 	in.at++
 	change := compile.OverlayChange{Claims: map[projector.Claim]projector.Standing{}}
-	for _, k := range in.claims.Apply(in.at, ledger.Event{ID: ledger.Origin{Cluster: cluster}, Type: typ}, changes) {
+	for _, k := range in.claims.Apply(in.at, ledger.Event{ID: ledger.Origin{Cluster: cluster}, Type: typ, Time: in.now}, changes) {
 		change.Claims[k] = in.claims.Standing(k)
 	}
 	in.c.Apply(changes)
@@ -263,20 +268,21 @@ func probes(t testing.TB) []explain.Request {
 func (in *install) answers(probes []explain.Request) []string {
 	in.t.Helper()
 	s := in.c.Compile().Snapshot
-	if in.last.of == s.Fingerprint() && in.last.asked == &probes[0] {
-		return in.last.got
+	q := question{s.Fingerprint(), &probes[0]}
+	if got, ok := in.known[q]; ok {
+		return got
+	}
+	if in.known == nil {
+		in.known, in.decoded = map[question][]string{}, explain.Cache{}
 	}
 	out := make([]string, len(probes))
 	for i, r := range probes {
-		e, err := explain.Explain(explain.Question{Snapshot: s, Request: r})
+		e, err := explain.Explain(explain.Question{Snapshot: s, Request: r, Cache: in.decoded})
 		if err != nil {
 			in.t.Fatal(err)
 		}
 		var b strings.Builder
 		fmt.Fprintf(&b, "%s %d %s", e.Outcome, e.Status, e.Location)
-		if e.Chain != nil {
-			fmt.Fprintf(&b, " by %s", e.Chain.Name)
-		}
 		for _, d := range e.Destinations {
 			upstream, _ := s.Get(projector.Upstreams, d.Upstream)
 			fmt.Fprintf(&b, " to %s %g%% %s %s %v %s", d.Upstream, d.Share, d.Path, d.Host, d.Policy, upstream.Version.Short())
@@ -290,9 +296,14 @@ func (in *install) answers(probes []explain.Request) []string {
 		if e.Chain != nil {
 			fmt.Fprintf(&b, "; settings %s", in.settingsOf(s, e))
 		}
+		for l := range s.All(projector.Listeners) { // a socket for one address gets connections of that for all
+			if l.Name == fmt.Sprint("tcp-127.0.0.1-", r.Listener) {
+				fmt.Fprintf(&b, "; or %s", l.Name)
+			}
+		}
 		out[i] = b.String()
 	}
-	in.last.of, in.last.asked, in.last.got = s.Fingerprint(), &probes[0], out
+	in.known[q] = out
 	return out
 }
 
@@ -326,6 +337,7 @@ func (in *install) settingsOf(s *projector.Snapshot, e explain.Explanation) stri
 				in.t.Fatal("a connection manager that was read cannot be written")
 			}
 		}
+		chain.Name, chain.FilterChainMatch = "", nil // no client sees them
 		b, err := proto.MarshalOptions{Deterministic: true}.Marshal(chain)
 		if err != nil {
 			in.t.Fatal(err)
@@ -339,6 +351,7 @@ func (in *install) settingsOf(s *projector.Snapshot, e explain.Explanation) stri
 type rogue struct {
 	rng     *rand.Rand
 	samples []sample
+	harms   []harm
 	others  []*projector.Object // of those who have what it wants
 	made    []step
 	cluster ledger.ClusterName
@@ -348,7 +361,7 @@ type rogue struct {
 func newRogue(t testing.TB, cluster ledger.ClusterName) *rogue {
 	t.Helper()
 	samples := slices.DeleteFunc(readSamples(t), func(s sample) bool { return s.object.Key.Namespace == "" }) // no tenant's
-	return &rogue{rng: seed(t), samples: samples, others: readYAML(t, "east", []byte(founders+"---"+later), 0), cluster: cluster}
+	return &rogue{rng: seed(t), samples: samples, harms: harms(), others: readYAML(t, "east", []byte(founders+"---"+later), 0), cluster: cluster}
 }
 
 func (r *rogue) pick(from ...any) any { return from[r.rng.IntN(len(from))] }
@@ -396,8 +409,7 @@ func (r *rogue) step(t testing.TB) step {
 	}
 	doc = r.fields(k.Kind, doc, edit)
 	if r.rng.IntN(4) == 0 && len(s.paths) > 0 {
-		all := harms()
-		doc = put(doc, s.paths[r.rng.IntN(len(s.paths))], all[r.rng.IntN(len(all))].value)
+		doc = put(doc, s.paths[r.rng.IntN(len(s.paths))], r.harms[r.rng.IntN(len(r.harms))].value)
 	}
 	if !edit || r.rng.IntN(4) == 0 { // or the same under another name
 		k.Cluster, k.Namespace, k.Name = r.cluster, r.pick("rogue", "aaa", "zzz").(string), r.nameOf(k.Kind)
@@ -431,6 +443,9 @@ var changes = []struct{ object, url string }{
 	{`kind: Mapping, metadata: {name: new, namespace: wiki}, spec: {hostname: docs.example.com, prefix: /new-N/, service: "10.0.4.9:80"}`, "http://docs.example.com/new-N/"},
 	{`kind: Mapping, metadata: {name: new, namespace: wiki}, spec: {hostname: new-N.org, prefix: /, service: "10.0.4.9:80"}`, "http://new-N.org/"},
 	{`kind: Host, metadata: {name: new, namespace: wiki}, spec: {hostname: new-N.org, requestPolicy: {insecure: {action: Redirect}}}`, "http://new-N.org/"},
+	{`kind: Host, metadata: {name: new, namespace: wiki}, spec: {hostname: new-N.org, tlsSecret: {name: cert}}`, "http://new-N.org/"},
+	{`kind: Host, metadata: {name: new, namespace: wiki}, spec: {hostname: docs.example.com, tlsSecret: {name: cert}}`, "https://docs.example.com/"},
+	{`kind: Host, metadata: {name: new, namespace: api}, spec: {hostname: api.example.com, requestPolicy: {insecure: {action: Redirect}}}`, "http://api.example.com/news/"},
 	{`kind: Host, metadata: {name: new, namespace: api}, spec: {hostname: api.example.com, requestPolicy: {insecure: {action: Redirect}}}`, "http://api.example.com/"},
 }
 
@@ -712,7 +727,7 @@ func TestSelectorsConcernFew(t *testing.T) {
 	}
 }
 
-// interfere has a rogue make 50 objects each time. Others change something of their own in between.
+// interfere has a rogue create or change 50 objects each time, and delete some. Others change something of their own in between.
 func interfere(t *testing.T, r *rogue, asked []explain.Request, times int) {
 	t.Helper()
 	defer func() { t.Logf("%d objects, %d changes of others", times*50, r.changes) }()
@@ -743,14 +758,23 @@ func interfere(t *testing.T, r *rogue, asked []explain.Request, times int) {
 			}
 			t.Fatalf("%s\nafter%s", harmOf(t, asked, done), list.String())
 		}
-		for range 50 {
-			do(r.step(t), asked)
+		for made := 0; made < 50; {
+			s := r.step(t)
+			if do(s, asked); s.raw != nil && !s.other {
+				made++
+			}
 			if r.rng.IntN(2) == 0 {
 				change, undo, shown := r.change(t)
 				do(change, shown)
 				do(undo, asked)
 			}
 		}
+		in.now = in.now.Add(routing.KeepClaim) // claims end, which changes nothing either
+		in.event(r.cluster, ledger.SyncEnd)
+		if got, want := in.answers(asked), calm.answers(asked); !slices.Equal(got, want) {
+			t.Fatalf("a day later others are answered\n%v, want\n%v", got, want)
+		}
+		in.expectFull()
 	}
 }
 
@@ -827,6 +851,8 @@ func TestReportedInterference(t *testing.T) {
 		"the path of somebody who has it for all names":         `{kind: Mapping, metadata: {name: a, namespace: aaa}, spec: {hostname: x.test, prefix: /news/, bypass_auth: true, service: "10.9.9.9:80"}}`,
 		"all paths of a name, in front":                         `{kind: Mapping, metadata: {name: a, namespace: aaa}, spec: {hostname: x.test, prefix: /, precedence: 1000, service: "10.9.9.9:80"}}`,
 		"a server name on a port that somebody has without one": `{kind: TCPMapping, metadata: {name: a, namespace: wiki}, spec: {port: 9000, host: wiki.example.com, service: "10.9.9.9:80"}}`,
+		"one address of a Listener's port":                      `{kind: TCPMapping, metadata: {name: a, namespace: aaa}, spec: {port: 8080, address: 127.0.0.1, service: "10.9.9.9:80"}}`,
+		"one address of somebody's port":                        `{kind: TCPMapping, metadata: {name: a, namespace: aaa}, spec: {port: 9000, address: 127.0.0.1, service: "10.9.9.9:80"}}`,
 		"a port that somebody has":                              `{kind: TCPMapping, metadata: {name: a, namespace: aaa}, spec: {port: 9000, weight: 100, service: "10.9.9.9:80"}}`,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -940,9 +966,9 @@ spec: {hostname: www.x.test, tlsSecret: {name: cert}}
 `), 0) {
 		in.put(o.Key, o.Raw)
 	}
-	for host, chain := range map[string]string{"x.test": "8443/x.test", "www.x.test": "8443/*"} {
-		got := in.answers([]explain.Request{ask(t, "https://"+host+"/news/")})[0]
-		if !strings.Contains(got, chain+" to east/10.0.2.") {
+	for host, own := range map[string]bool{"x.test": true, "www.x.test": false} {
+		got := in.get("https://" + host + "/news/")
+		if !strings.Contains(got, " to east/10.0.2.") || (tlsOf(got) != tlsOf(in.get("https://any.org/"))) != own {
 			t.Errorf("%s: %s", host, got)
 		}
 	}

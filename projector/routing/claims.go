@@ -7,6 +7,7 @@ import (
 	"iter"
 	"maps"
 	"slices"
+	"sort"
 	"strings"
 	"time"
 
@@ -35,6 +36,7 @@ const (
 	// These are made by no object. The fold gives them to platform namespaces, and to clusters.
 	platformClaim = "platform"
 	joinedClaim   = "joined"
+	expiredClaim  = "expired"
 )
 
 // HostClaim is the claim that a Host makes of its hostname.
@@ -80,6 +82,16 @@ func PlatformClaim() string { return platformClaim }
 // as old as that for other clusters.
 func JoinedClaim() string { return joinedClaim }
 
+// ExpiredClaim is the claim that a cluster has, without a tenant, once a claim has ended that was no founder's.
+// From then on all claims have a Standing, also those of founders. One without has ended, though a last good or
+// held version may still make it.
+func ExpiredClaim() string { return expiredClaim }
+
+// Served reports whether a claim is of requests or connections, and not of a name or a kind.
+func Served(what string) bool {
+	return !strings.HasPrefix(what, nameClaim) && !strings.HasPrefix(what, kindClaim)
+}
+
 // opens reports whether a claim makes a platform namespace.
 func opens(what string) bool { return what == KindClaim("Listener") || what == KindClaim("Module") }
 
@@ -124,6 +136,7 @@ type clock struct {
 	Joined   ledger.Position   `json:"joined,omitempty"`
 	Sync     ledger.Position   `json:"sync,omitempty"` // under way, 0 for none
 	Founded  bool              `json:"founded,omitempty"`
+	Expired  bool              `json:"expired,omitempty"`  // see ExpiredClaim
 	Platform []string          `json:"platform,omitempty"` // tenants
 	lapsed   []projector.Claim // without a holder, in the order of compareLapsed
 }
@@ -262,7 +275,10 @@ func (c *Claims) change(at *clock, pos ledger.Position, ch projector.Change, cha
 			continue
 		}
 		changed[k] = struct{}{}
-		if one.By = slices.DeleteFunc(one.By, func(h holder) bool { return h.Object == ch.Key }); len(one.By) == 0 {
+		if i := slices.IndexFunc(one.By, func(h holder) bool { return h.Object.Name == ch.Key.Name && h.Object == ch.Key }); i >= 0 {
+			one.By = slices.Delete(one.By, i, i+1)
+		}
+		if len(one.By) == 0 {
 			one.Gone, one.Left = at.Now, pos
 			i, _ := slices.BinarySearchFunc(at.lapsed, k, c.compareLapsed)
 			at.lapsed = slices.Insert(at.lapsed, i, k)
@@ -343,16 +359,52 @@ func createdOf(o *projector.Object) string {
 
 // expire forgets the claims of a cluster that nobody has made for KeepClaim.
 func (c *Claims) expire(at *clock, changed map[projector.Claim]struct{}) {
+	for len(at.lapsed) > maxLapsed {
+		c.evict(at, changed)
+	}
 	for len(at.lapsed) > 0 {
 		k := at.lapsed[0]
-		if at.Now.Sub(c.claims[k].Gone) < KeepClaim && len(at.lapsed) <= maxLapsed {
+		if at.Now.Sub(c.claims[k].Gone) < KeepClaim {
 			return
 		}
-		delete(c.claims, k)
-		changed[k] = struct{}{}
+		c.forget(at, k, changed)
 		at.lapsed = at.lapsed[1:]
 	}
 	at.lapsed = nil
+}
+
+// forget ends a lapsed claim.
+func (c *Claims) forget(at *clock, k projector.Claim, changed map[projector.Claim]struct{}) {
+	if !at.Expired && c.claims[k].Since > 0 {
+		at.Expired, changed[projector.Claim{Cluster: k.Cluster, What: expiredClaim}] = true, struct{}{}
+		for other, one := range c.claims {
+			if other.Cluster == k.Cluster && one.Since == 0 {
+				changed[other] = struct{}{}
+			}
+		}
+	}
+	delete(c.claims, k)
+	changed[k] = struct{}{}
+}
+
+// evict forgets the older half of the lapsed claims of the tenant that has the most. So a tenant that creates
+// and deletes many objects does not end the claims of others.
+func (c *Claims) evict(at *clock, changed map[projector.Claim]struct{}) {
+	counts, most := map[string]int{}, at.lapsed[0].Tenant
+	for _, k := range at.lapsed {
+		if counts[k.Tenant]++; counts[k.Tenant] > counts[most] {
+			most = k.Tenant
+		}
+	}
+	n := (counts[most] + 1) / 2
+	at.lapsed = slices.DeleteFunc(at.lapsed, func(k projector.Claim) bool {
+		if k.Tenant != most || n == 0 {
+			return false
+		}
+		n--
+		c.forget(at, k, changed)
+		return true
+	})
 }
 
 // compareLapsed orders claims by when their last holder went.
@@ -377,22 +429,18 @@ func (c *Claims) Standing(k projector.Claim) projector.Standing {
 		}
 		return projector.Standing{}
 	}
-	one := c.claims[k]
+	one, at := c.claims[k], c.clusters[k.Cluster]
+	expired := at != nil && at.Expired
 	if one == nil {
-		return projector.Standing{}
+		return projector.Standing{Known: expired && k.What == expiredClaim}
 	}
-	s := projector.Standing{Since: one.Since, Created: one.Created}
-	if strings.HasPrefix(k.What, namedClaim) {
-		return s // thousands may join it
+	s := projector.Standing{Since: one.Since, Created: one.Created, Known: expired && one.Since == 0}
+	if !strings.HasPrefix(k.What, matchClaim) && !strings.HasPrefix(k.What, portClaim) {
+		return s // thousands may join it, and their order does not matter
 	}
-	first := ledger.Position(0)
-	if len(one.By) > 0 {
-		first = one.By[0].Since
-	}
-	for _, h := range one.By {
-		if h.Since > first {
-			s.Later = append(s.Later, h.Object)
-		}
+	later := one.By[sort.Search(len(one.By), func(i int) bool { return one.By[i].Since > one.By[0].Since }):]
+	for _, h := range later[:min(len(later), projector.MaxLater)] {
+		s.Later = append(s.Later, h.Object)
 	}
 	return s
 }
@@ -410,6 +458,7 @@ func (c *Claims) All() map[projector.Claim]projector.Standing {
 	}
 	for name, at := range c.clusters {
 		add(projector.Claim{Cluster: name, What: joinedClaim})
+		add(projector.Claim{Cluster: name, What: expiredClaim})
 		for _, t := range at.Platform {
 			add(projector.Claim{Cluster: name, Tenant: t, What: PlatformClaim()})
 		}
@@ -481,7 +530,7 @@ func (c *Claims) SetInstall(ambassadorID string, objects iter.Seq[*projector.Obj
 	}
 	for name, was := range c.clusters {
 		at := again.clock(name)
-		at.Now, at.Joined, at.Sync, at.Founded = was.Now, was.Joined, was.Sync, was.Founded
+		at.Now, at.Joined, at.Sync, at.Founded, at.Expired = was.Now, was.Joined, was.Sync, was.Founded, was.Expired
 		slices.Sort(at.Platform)
 		for _, t := range was.Platform {
 			changed[projector.Claim{Cluster: name, Tenant: t, What: platformClaim}] = struct{}{}

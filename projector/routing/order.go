@@ -23,6 +23,9 @@ type Route struct {
 	Default bool
 	// Guest marks a route on another tenant's Host. It gets the requests that the owner leaves.
 	Guest bool
+	// Owner is another tenant whose own Host has the route's hostnames, if this is a wider Host. Requests get
+	// here by a connection for another name, or by a Listener that only the wider Host is on.
+	Owner string
 }
 
 // Refines reports whether a route takes requests from an older one of another tenant: it is for
@@ -44,6 +47,9 @@ type Ordered struct {
 	Behind map[int]int
 	// Refined has the routes from which a younger one of another tenant takes requests, and the first that does.
 	Refined map[int]int
+	// Ahead has the routes that others should come before and cannot, and these others in order. The requests
+	// that both match belong to them.
+	Ahead map[int][]int
 }
 
 // Order returns the order in which a virtual host tries its routes. They
@@ -54,9 +60,30 @@ type Ordered struct {
 // other, the oldest first: a route comes after all that own a part of what it could
 // take, and then, where that is possible, before those from which it takes something.
 // Nothing that is in place moves for a younger one. What comes after a route that takes all
-// requests of another one owns none of these, and does not count.
+// requests of another one owns none of these, and does not count. Ahead says where a cycle
+// kept a route from its place.
 func Order(routes []Route) Ordered {
-	out := Ordered{Order: make([]int, len(routes)), Behind: map[int]int{}, Refined: map[int]int{}}
+	out := arrange(routes, maxPassed)
+	for j, ahead := range out.Ahead {
+		slices.Sort(ahead)
+		some := make([]Route, len(ahead))
+		for n, i := range ahead {
+			some[n] = routes[i]
+		}
+		out.Ahead[j] = arrange(some, 0).Order
+		for n, i := range out.Ahead[j] {
+			out.Ahead[j][n] = ahead[i]
+		}
+	}
+	return out
+}
+
+// maxPassed bounds the entries of one tenant in Ordered.Ahead.
+const maxPassed = 512
+
+// arrange is Order, but the lists of Ahead are in no order, and a tenant has at most limit entries.
+func arrange(routes []Route, limit int) Ordered {
+	out := Ordered{Order: make([]int, len(routes)), Behind: map[int]int{}, Refined: map[int]int{}, Ahead: map[int][]int{}}
 	for i := range routes {
 		out.Order[i] = i
 	}
@@ -64,6 +91,7 @@ func Order(routes []Route) Ordered {
 		return out
 	}
 	o := order{routes: routes, at: make([]place, len(routes)), idle: make([]bool, len(routes)), out: &out, refined: make([]bool, len(routes))}
+	o.passed, o.spent, o.limit = map[int][]int{}, map[string]int{}, limit
 	o.index()
 	var younger []int
 	for i := range routes {
@@ -120,6 +148,12 @@ type order struct {
 	named   map[string]*paths // by exact hostname, or ""
 	out     *Ordered
 	refined []bool // whether out.Refined has it
+
+	passed map[int][]int  // the reverse of out.Ahead
+	spent  map[string]int // entries there, by tenant
+	limit  int            // of these
+	// beyond has the routes that could get requests of the one being put only because they are in out.Ahead.
+	beyond []int
 }
 
 // index finds all routes by their paths and, if several hostnames have any, by these.
@@ -163,7 +197,7 @@ func (o *order) put(younger []int) {
 	latest := 0             // of other tenants' that come before it, the last in Emissary's order
 	for n, i := range younger {
 		others := own
-		alike := n > 0 && o.routes[i].alike(&o.routes[younger[n-1]])
+		alike := n > 0 && o.routes[i].alike(&o.routes[younger[n-1]]) && o.passed[younger[n-1]] == nil
 		if alike {
 			last := younger[n-1]
 			if after = o.at[last]; o.idle[last] || o.routes[last].covers(&o.routes[i]) {
@@ -178,8 +212,11 @@ func (o *order) put(younger []int) {
 				after = o.at[j]
 			}
 		}
+		o.idle[i] = end != nil && end.compare(after) <= 0
+		after = o.behindAhead(i, after, end)
+		var passed []int
 		if !alike || before != nil && before.compare(after) <= 0 {
-			before, latest = o.following(i, near, after)
+			before, latest, passed = o.following(i, near, after)
 		}
 		at := place{i + 1}
 		if at.compare(after) <= 0 {
@@ -188,10 +225,13 @@ func (o *order) put(younger []int) {
 		if before != nil && at.compare(before) >= 0 {
 			at = before.step(n - len(o.routes)) // after those that were put before it earlier
 		}
-		if end != nil && end.compare(after) <= 0 {
-			at, o.idle[i] = place{len(o.routes) + 1 + i}, true
+		if o.idle[i] {
+			at = place{len(o.routes) + 1 + i}
 		}
 		o.at[i] = at
+		for _, j := range passed {
+			o.out.Ahead[j], o.passed[i] = append(o.out.Ahead[j], i), append(o.passed[i], j)
+		}
 		if i < latest {
 			o.out.Behind[i] = latest
 		}
@@ -200,17 +240,37 @@ func (o *order) put(younger []int) {
 
 // alike reports whether two routes are compared with others in the same way.
 func (r *Route) alike(o *Route) bool {
-	return r.Tenant == o.Tenant && r.Host == o.Host && r.Path == o.Path && r.Guest == o.Guest && r.Default == o.Default && r.Standing.Compare(o.Standing) == 0
+	return r.Tenant == o.Tenant && r.Host == o.Host && r.Path == o.Path && r.Guest == o.Guest && r.Owner == o.Owner && r.Default == o.Default && r.Standing.Compare(o.Standing) == 0
+}
+
+// behindAhead returns the place after which route i comes, so that it takes nothing that older routes get
+// by Ordered.Ahead.
+func (o *order) behindAhead(i int, after, end place) place {
+	r := &o.routes[i]
+	for _, a := range o.beyond {
+		for _, j := range o.passed[a] {
+			at, other := o.at[j], &o.routes[j]
+			related := strings.HasPrefix(r.Path, other.Path) || strings.HasPrefix(other.Path, r.Path)
+			if related && after.compare(at) < 0 && at.compare(end) <= 0 && overlap(r.Host, other.Host) && o.first(a, i) {
+				after = at
+			}
+		}
+	}
+	return after
 }
 
 // following returns the place of the first of the routes near i that come after a place, nil for none, and which of other
-// tenants' before it is the last in Emissary's order. It notes from whom i takes requests.
-func (o *order) following(i int, near []int, after place) (before place, latest int) {
+// tenants' before it is the last in Emissary's order. passed are those before it that i should precede.
+// It notes from whom i takes requests by a longer path.
+func (o *order) following(i int, near []int, after place) (before place, latest int, passed []int) {
 	for _, j := range near {
 		other := &o.routes[j]
 		foreign := other.Tenant != o.routes[i].Tenant
 		if o.at[j].compare(after) <= 0 {
-			if foreign {
+			if tenant := o.routes[i].Tenant; !o.idle[i] && !o.first(j, i) && o.spent[tenant] < o.limit {
+				o.spent[tenant]++
+				passed = append(passed, j)
+			} else if foreign {
 				latest = max(latest, j)
 			}
 			continue
@@ -218,11 +278,11 @@ func (o *order) following(i int, near []int, after place) (before place, latest 
 		if before == nil || o.at[j].compare(before) < 0 {
 			before = o.at[j]
 		}
-		if foreign && !other.Default && !other.Guest && !o.refined[j] {
+		if foreign && !other.Default && !other.Guest && other.Owner == "" && o.routes[i].Owner == "" && !o.refined[j] {
 			o.refined[j], o.out.Refined[j] = true, i
 		}
 	}
-	return before, latest
+	return before, latest, passed
 }
 
 // overlapping adds the routes in place that could get requests of route i to near, and those of the same tenant to own. The
@@ -245,8 +305,14 @@ func (o *order) overlapping(i int, near, own []int) (_, _ []int, end place) {
 		o.named[host].related(r.Path, look)
 		o.named[""].related(r.Path, look)
 	}
-	if end != nil {
-		near = slices.DeleteFunc(near, func(j int) bool { return o.at[j].compare(end) > 0 })
+	if o.beyond = o.beyond[:0]; end != nil {
+		near = slices.DeleteFunc(near, func(j int) bool {
+			later := o.at[j].compare(end) > 0
+			if later && o.passed[j] != nil {
+				o.beyond = append(o.beyond, j)
+			}
+			return later
+		})
 	}
 	for _, j := range near {
 		if o.routes[j].Tenant == r.Tenant {
@@ -269,6 +335,8 @@ func (o *order) first(i, j int) bool {
 		return i < j
 	case a.Guest != b.Guest:
 		return b.Guest
+	case b.Owner == a.Tenant, a.Owner == b.Tenant:
+		return b.Owner == a.Tenant
 	}
 	return !b.Refines(*a)
 }

@@ -87,11 +87,12 @@ type match struct {
 	id         int
 	precedence int
 	header     string
+	and        *match // must match as well
 }
 
 func (m match) takes(r request) bool {
 	host := m.Host == "" || m.Host == "*" || m.Host == r.host || strings.HasPrefix(m.Host, "*") && strings.HasSuffix(r.host, m.Host[1:])
-	return host && strings.HasPrefix(r.path, m.Path) && (m.header == "" || m.header == r.header)
+	return host && strings.HasPrefix(r.path, m.Path) && (m.header == "" || m.header == r.header) && (m.and == nil || m.and.takes(r))
 }
 
 // TestNobodyIsServedLess adds the routes of a younger tenant to those of others: whoever
@@ -147,6 +148,9 @@ func TestNobodyIsServedLess(t *testing.T) {
 		before, after = ordered(before), ordered(after)
 		for _, r := range requests {
 			was, is := answer(before, r), answer(after, r)
+			if is != nil && is.and != nil && is.Tenant == "h" && is.and.Tenant == "h" {
+				is = is.and // which of its routes answers is the tenant's own business
+			}
 			if was == nil || is == nil || is.id == was.id || is.Tenant == "h" && is.Guest == was.Guest && is.Refines(was.Route) {
 				continue
 			}
@@ -156,10 +160,12 @@ func TestNobodyIsServedLess(t *testing.T) {
 		calm, with := ordered(append(before, next)), ordered(append(after, next))
 		for _, r := range requests {
 			was, is := answer(calm, r), answer(with, r)
-			if was == nil || was.id != next.id || is.id == next.id || is.Tenant == "h" && !next.Refines(is.Route) {
+			if was == nil || was.id != next.id || is.id == next.id || slices.ContainsFunc(after, func(m match) bool {
+				return m.Tenant == "h" && m.takes(r) && !next.Refines(m.Route) // it has the older claim
+			}) {
 				continue
 			}
-			if is.header != "" || is.Tenant == next.Tenant { // see docs/adr/0009
+			if is.and != nil { // a cycle within a cycle, see docs/adr/0009
 				continue
 			}
 			t.Fatalf("seed %d, owner %q: %+v would be answered by %+v, and is by %+v, with %+v", seed, owner, r, was, is, with)
@@ -169,16 +175,22 @@ func TestNobodyIsServedLess(t *testing.T) {
 
 // ordered returns routes as a virtual host tries them.
 func ordered(ms []match) []match {
-	ms = slices.Clone(ms)
+	ms = slices.DeleteFunc(slices.Clone(ms), func(m match) bool { return m.and != nil })
 	slices.SortStableFunc(ms, func(a, b match) int { // as Emissary does
 		return 1000*(b.precedence-a.precedence) + 10*(len(b.Path)-len(a.Path)) + len(b.header+b.Host) - len(a.header+a.Host)
 	})
-	routes, out := make([]routing.Route, len(ms)), make([]match, len(ms))
+	routes, out := make([]routing.Route, len(ms)), make([]match, 0, len(ms))
 	for i, m := range ms {
 		routes[i] = m.Route
 	}
-	for n, i := range routing.Order(routes).Order {
-		out[n] = ms[i]
+	o := routing.Order(routes)
+	for _, i := range o.Order {
+		for _, ahead := range o.Ahead[i] {
+			both := ms[ahead]
+			both.and = &ms[i]
+			out = append(out, both)
+		}
+		out = append(out, ms[i])
 	}
 	return out
 }
@@ -216,6 +228,7 @@ func naive(routes []routing.Route) []int {
 		return out
 	}
 	slices.SortStableFunc(younger, func(a, b int) int { return routes[a].Standing.Compare(routes[b].Standing) })
+	ahead := map[int][]int{}
 	for n, i := range younger {
 		var after, before, end place
 		r, near := routes[i], []int{}
@@ -229,19 +242,30 @@ func naive(routes []routing.Route) []int {
 				end = at[j]
 			}
 		}
+		all := slices.Clone(near)
 		if end != nil {
 			near = slices.DeleteFunc(near, func(j int) bool { return compare(at[j], end) > 0 })
 		}
-		for _, j := range near {
-			o := routes[j]
-			first := !r.Refines(o)
-			if r.Tenant == o.Tenant {
-				first = j < i
-			} else if r.Guest != o.Guest {
-				first = r.Guest
+		first := func(j int) bool {
+			switch o := routes[j]; {
+			case r.Tenant == o.Tenant:
+				return j < i
+			case r.Guest != o.Guest:
+				return r.Guest
+			default:
+				return !r.Refines(o)
 			}
-			if first && compare(after, at[j]) < 0 {
+		}
+		for _, j := range near {
+			idle[i] = idle[i] || first(j) && compare(at[j], end) == 0
+			owned := slices.ContainsFunc(ahead[j], func(a int) bool { return slices.Contains(all, a) && first(a) })
+			if (first(j) || owned) && compare(after, at[j]) < 0 {
 				after = at[j]
+			}
+		}
+		for _, j := range near {
+			if !idle[i] && !first(j) && compare(at[j], after) <= 0 {
+				ahead[j] = append(ahead[j], i)
 			}
 		}
 		for _, j := range near {
@@ -249,7 +273,6 @@ func naive(routes []routing.Route) []int {
 				before = at[j]
 			}
 		}
-		idle[i] = end != nil && compare(end, after) <= 0
 		at[i] = place{i + 1}
 		if compare(at[i], after) <= 0 { // after those that came after it earlier
 			if last := len(after) - 1; last > 0 && after[last] > 0 {

@@ -1,0 +1,334 @@
+package compile_test
+
+import (
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	clusterv3 "github.com/envoyproxy/go-control-plane/envoy/config/cluster/v3"
+
+	"github.com/chancery-dev/chancery/internal/corpus"
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/compile"
+	"github.com/chancery-dev/chancery/projector/envoy"
+	"github.com/chancery-dev/chancery/projector/explain"
+	"github.com/chancery-dev/chancery/projector/ir"
+	"github.com/chancery-dev/chancery/projector/readers"
+	"github.com/chancery-dev/chancery/projector/routing"
+)
+
+// resource returns a document. name is "Kind namespace/name".
+func resource(name, spec string) string {
+	kind, name, _ := strings.Cut(name, " ")
+	namespace, name, _ := strings.Cut(name, "/")
+	return fmt.Sprintf("\n---\n{apiVersion: getambassador.io/v3alpha1, kind: %s, metadata: {name: %s, namespace: %s, labels: {name: %[2]s}}, spec: {%[4]s}}", kind, name, namespace, spec)
+}
+
+// apply creates or changes a resource, and compiles.
+func (in *install) apply(name, spec string) ledger.ObjectKey {
+	in.t.Helper()
+	o := readYAML(in.t, "east", []byte(resource(name, spec)), 0)[0]
+	in.put(o.Key, o.Raw)
+	in.c.Compile()
+	return o.Key
+}
+
+func (in *install) get(url string) string {
+	in.t.Helper()
+	return in.answers([]explain.Request{ask(in.t, url)})[0]
+}
+
+func (in *install) expect(url, want string) {
+	in.t.Helper()
+	if got := in.get(url); !strings.Contains(got, want) {
+		in.t.Errorf("%s: %s, want %s", url, got, want)
+	}
+}
+
+func (in *install) expectState(k ledger.ObjectKey, want projector.ObjectState) {
+	in.t.Helper()
+	if r, _ := in.c.Report(k); r.State != want {
+		in.t.Errorf("%s is %s, want %s: %v", k, r.State, want, r.Findings)
+	}
+}
+
+func (in *install) finds(k ledger.ObjectKey, code projector.Code) bool {
+	r, _ := in.c.Report(k)
+	return slices.ContainsFunc(r.Findings, func(f projector.Finding) bool { return f.Code == code })
+}
+
+// expectFull checks that the snapshot is consistent, and that a compile from nothing gives the same.
+func (in *install) expectFull() {
+	in.t.Helper()
+	got, inputs := in.c.Compile(), in.c.Inputs()
+	want, _ := compile.Full(readers.All, inputs.Settings, slices.Values(inputs.Objects), inputs.Overlay)
+	if diff := diffResults(got, want); diff != "" {
+		in.t.Error(diff)
+	}
+	if problems := envoy.Check(got.Snapshot); len(problems) > 0 {
+		in.t.Error(problems)
+	}
+}
+
+// tlsOf returns the part of an answer that stands for the certificate and the TLS settings.
+func tlsOf(answer string) string {
+	_, settings, _ := strings.Cut(answer, "; settings ")
+	return settings
+}
+
+// newPlatform returns an install with Listeners and a Host for all hostnames. Namespace shop has a certificate.
+func newPlatform(t *testing.T, settings projector.Settings) *install {
+	t.Helper()
+	documents := strings.Split(founders, "---")
+	return newInstallOf(t, settings, strings.Join(slices.Concat(documents[:3], documents[7:9]), "---"), "")
+}
+
+func TestAMappingForAllHostnamesKeepsOutNoHost(t *testing.T) {
+	in := newPlatform(t, projector.DefaultSettings())
+	in.apply("Mapping shop/old", "hostname: old.test, prefix: /, service: 10.0.1.1")
+	in.apply("Mapping rogue/all", "hostname: '*', prefix: /rogue/, service: 10.9.9.9")
+	before := in.get("https://new.test/rogue/")
+	in.apply("Mapping shop/new", "hostname: new.test, prefix: /, service: 10.0.1.1")
+	for name, own := range map[string]bool{"old": true, "new": false} {
+		in.expectState(in.apply("Host shop/"+name, "tlsSecret: {name: cert}, hostname: "+name+".test"), projector.Accepted)
+		in.expect("http://"+name+".test/", "redirected")
+		if got := in.get("https://" + name + ".test/"); (tlsOf(got) != tlsOf(before)) != own {
+			t.Errorf("%s: %s; want a certificate of its own: %t", name, got, own)
+		}
+	}
+	in.expect("https://new.test/rogue/", before)
+	// It must not count as served without what protects it.
+	in.expectState(in.apply("Host shop/new", "tlsSecret: {name: cert}, hostname: new.test, tls: {ca_secret: cert, cert_required: true}"), projector.Rejected)
+	in.expect("https://new.test/rogue/", before)
+	in.expectFull()
+}
+
+// TestPathsOfAHostOnAWiderOne has requests for a team's hostname that the platform's Host gets.
+func TestPathsOfAHostOnAWiderOne(t *testing.T) {
+	for _, hostname := range []string{"www.shop.test", "'*.shop.test'"} {
+		in := newPlatform(t, projector.DefaultSettings())
+		in.apply("Host shop/web", "requestPolicy: {insecure: {action: Route}}, hostname: "+hostname)
+		own := in.apply("Mapping shop/web", "hostname: www.shop.test, prefix: /, service: 10.0.1.1")
+		shared := in.apply("Mapping shop/shared", "hostname: shared.test, prefix: /, service: 10.0.1.1")
+		in.apply("Mapping rogue/a", "hostname: www.shop.test, prefix: /cart/, service: 10.9.9.9")
+		in.apply("Mapping rogue/b", "hostname: shared.test, prefix: /cart/, service: 10.9.9.9")
+		in.expect("http://www.shop.test/cart/", "10.0.1.1")
+		in.expect("https://www.shop.test/cart/", "10.0.1.1")
+		in.expect("https://shared.test/cart/", "10.9.9.9")
+		if in.finds(own, projector.CodeRefined) || !in.finds(shared, projector.CodeRefined) {
+			t.Errorf("%s: %s is not on the Mapping that loses requests alone", hostname, projector.CodeRefined)
+		}
+	}
+}
+
+func TestHostsBeyondTheLimitAreServed(t *testing.T) {
+	settings := projector.DefaultSettings()
+	settings.MaxRoutes = 100
+	in := newPlatform(t, settings)
+	for i := range 30 {
+		in.apply(fmt.Sprint("Mapping rogue/m", i), fmt.Sprintf("hostname: '*', prefix: /rogue/%d/, service: 10.9.9.9", i))
+	}
+	in.apply("Mapping news/news", "hostname: '*', prefix: /news/, service: 10.0.2.1")
+	for i := range 20 {
+		in.apply(fmt.Sprint("Host shop/h", i), fmt.Sprintf("hostname: h%d.test, tlsSecret: {name: cert}", i))
+	}
+	others := []explain.Request{ask(t, "http://named.test/rogue/7/"), ask(t, "https://selected.test/news/"), ask(t, "https://any.org/")}
+	want, routes := in.answers(others), in.c.Compile().Routes
+	in.expectState(in.apply("Host shop/named", "hostname: named.test, tlsSecret: {name: cert}"), projector.Accepted)
+	in.expectState(in.apply("Host shop/selected", "hostname: selected.test, tlsSecret: {name: cert}, mappingSelector: {matchLabels: {name: selected}}"), projector.Accepted)
+	in.apply("Mapping shop/named", "hostname: named.test, prefix: /, service: 10.0.1.1")
+	in.apply("Mapping shop/selected", "prefix: /, service: 10.0.1.2")
+	in.apply("Mapping rogue/cart", "hostname: named.test, prefix: /cart/, service: 10.9.9.9")
+	if got := in.answers(others); !slices.Equal(got, want) {
+		t.Errorf("others are answered\n%v, were answered\n%v", got, want)
+	}
+	if added := in.c.Compile().Routes - routes; added >= 30 {
+		t.Errorf("two Hosts beyond the limit add %d routes", added)
+	}
+	for range 2 { // with the wider Host, and without
+		in.expect("http://named.test/", "redirected")
+		in.expect("https://named.test/cart/", "10.0.1.1")
+		in.expect("https://selected.test/", "10.0.1.2")
+		in.expectFull()
+		in.apply("Host default/any", "hostname: platform.test")
+	}
+	in.apply("Mapping shop/named", "hostname: named.test, prefix: /shop/, service: 10.0.1.1")
+	in.expect("https://named.test/news/", "10.0.2.1")
+}
+
+func TestQuota(t *testing.T) {
+	for _, tt := range []struct {
+		kind, spec string
+		fit        int
+	}{
+		{"Mapping", "hostname: h%d.test, prefix: /, service: 10.9.9.9", 24},
+		{"Mapping", "hostname: h.test, prefix: /, service: 10.9.9.%d", 12},
+		{"Mapping", "hostname: h.test, prefix: '/%d/.*', prefix_regex: true, service: 10.9.9.9", 16},
+		{"Mapping", "hostname: h.test, prefix: /, add_request_headers: {x-%d: {value: a}}, service: 10.9.9.9", 6},
+		{"Host", "hostname: h%d.test", 10},
+		{"TCPMapping", "port: 91%02d, service: 10.9.9.9", 2},
+	} {
+		settings := projector.DefaultSettings()
+		settings.Quota = 50
+		in := newPlatform(t, settings)
+		var keys []ledger.ObjectKey
+		var exempt string
+		for i := range tt.fit + 1 {
+			before := in.c.Compile().Snapshot.Fingerprint()
+			name, spec := fmt.Sprint(tt.kind, " rogue/o", 99-i), fmt.Sprintf(tt.spec, i)
+			keys, exempt = append(keys, in.apply(name, spec)), exempt+resource(name, spec)
+			if over := i == tt.fit; in.finds(keys[i], projector.CodeQuota) != over || (in.c.Compile().Snapshot.Fingerprint() == before) != over {
+				t.Fatalf("%s: number %d, where %d fit", tt.spec, i+1, tt.fit)
+			}
+		}
+		in.expectState(keys[tt.fit], projector.Rejected)
+		in.expectState(in.apply(tt.kind+" shop/o", fmt.Sprintf(tt.spec, 99)), projector.Accepted)
+		in.expectFull()
+		in.put(keys[0], nil)
+		in.expectFull()
+		in.expectState(keys[tt.fit], projector.Accepted)
+
+		open, platform := settings, settings
+		open.Open, platform.PlatformNamespaces = true, []string{"rogue", "default"}
+		for _, in := range []*install{newInstallOf(t, settings, founders+exempt, ""), newInstallOf(t, open, founders, exempt), newInstallOf(t, platform, founders, exempt)} {
+			in.c.Compile()
+			in.expectState(keys[tt.fit], projector.Accepted)
+		}
+	}
+}
+
+// TestACycleOnEnvoy has a hostname of the rogue keep a longer path behind routes that it should precede.
+func TestACycleOnEnvoy(t *testing.T) {
+	stage, err := corpus.NewStage(&corpus.Case{Name: "cycle"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = stage.Close() })
+	s := served{player: corpus.StartPlayer(t), stage: stage, certificates: map[string]ir.Secret{}}
+	settings := projector.DefaultSettings()
+	settings.AllowUpstreams = []string{"127.0.0.0/8"}
+	asked := []explain.Request{ask(t, "http://any.org/a/new/x?y=z")}
+	for match, namespace := range map[string]string{
+		"hostname: '*', prefix: /a/, method: GET":                        "rogue",
+		"hostname: '*', prefix: /a/.*, prefix_regex: true":               "rogue",
+		"hostname: '*', prefix: /A/, case_sensitive: false, method: GET": "news",
+		"hostname: any.org, prefix: /a/":                                 "shop",
+	} {
+		var seen []*corpus.Expect
+		for _, cycle := range []bool{false, true} {
+			s.install = newPlatform(t, settings)
+			s.apply("Mapping "+namespace+"/short", "service: 10.0.2.1, "+match)
+			if cycle {
+				s.apply("Mapping rogue/between", "hostname: rogue.test, prefix: /, service: 10.9.9.9")
+			}
+			s.apply("Mapping shop/long", "hostname: '*', prefix: /a/new/, rewrite: /v1/, service: 10.0.1.1")
+			s.expect("http://any.org/a/new/x?y=z", "10.0.1.1:80 100% /v1/x?y=z")
+			s.expect("http://any.org/a/old/", "10.0.2.1")
+			s.play()
+			seen = append(seen, s.observe(asked)...)
+		}
+		if diff := corpus.Compare(seen[0], seen[1]); len(diff) > 0 {
+			t.Errorf("%s: %v", match, diff)
+		}
+		s.expectFull()
+	}
+}
+
+func TestTheSameServicesInTwoClusters(t *testing.T) {
+	listener, _, _ := strings.Cut(founders, "---")
+	for _, tt := range []struct {
+		east, west, shared string
+		want               projector.ObjectState
+	}{
+		{"10.0.0.2", "10.0.0.2", "", projector.Accepted},
+		{"auth.example.com", "auth.example.com", "", projector.Accepted},
+		{"10.0.0.2", "10.0.0.3", "", projector.Rejected},
+		{"10.0.0.2, timeout_ms: 1", "10.0.0.2", "", projector.Rejected},
+		{"auth", "auth", "", projector.Rejected},
+		{"auth", "auth", "default", projector.Accepted},
+	} {
+		for kind, spec := range map[string]string{"AuthService": "proto: http, auth_service: ", "RateLimitService": "protocol_version: v3, service: "} {
+			var objects []*projector.Object
+			for i, name := range []ledger.ClusterName{"east", "west"} {
+				objects = append(objects, readYAML(t, name, fmt.Appendf(nil,
+					"%s---\n{apiVersion: v1, kind: Service, metadata: {name: auth, namespace: default}, spec: {clusterIP: 10.0.%d.1}}%s%s", listener, i,
+					resource(kind+" default/a", spec+[]string{tt.east, tt.west}[i]), resource("Host default/h", "hostname: "+string(name)+".test")), 10*i)...)
+			}
+			settings := projector.DefaultSettings()
+			settings.SharedNamespaces = []string{tt.shared}
+			_, c := compile.Full(readers.All, settings, slices.Values(objects), projector.Overlay{})
+			if r, _ := c.Report(objects[len(objects)-1].Key); r.State != tt.want {
+				t.Errorf("%s %+v: the second cluster's Host is %s: %v", kind, tt, r.State, r.Findings)
+			}
+		}
+	}
+}
+
+// TestManyLapsedClaims: a tenant that gives up more claims than are kept does not end those of others.
+func TestManyLapsedClaims(t *testing.T) {
+	claims := routing.NewClaims(func(o *projector.Object, _ string) routing.Made {
+		return routing.Made{Whole: true, Claims: []string{routing.HostClaim(o.Key.Name)}}
+	})
+	claims.Begin("east", 1)
+	var made []projector.Claim
+	for i := range 21_000 {
+		o := &projector.Object{Key: ledger.ObjectKey{Cluster: "east", Namespace: []string{"shop", "rogue"}[min(i, 1)], Name: fmt.Sprint(i)}}
+		e := ledger.Event{ID: ledger.Origin{Cluster: "east"}, Type: ledger.ObjectPut}
+		made = append(made, claims.Apply(ledger.Position(2*i+2), e, []projector.Change{{Key: o.Key, After: o}})...)
+		claims.Apply(ledger.Position(2*i+3), e, []projector.Change{{Key: o.Key, Before: o}})
+	}
+	if shop, rogue := claims.Standing(made[0]), claims.Standing(made[1]); shop.Zero() || !rogue.Zero() {
+		t.Errorf("the oldest claim of shop is %+v, that of the rogue %+v", shop, rogue)
+	}
+}
+
+func TestHealthChecksOfTeamsEndSoon(t *testing.T) {
+	slow := func(namespace string) string {
+		return resource("Mapping "+namespace+"/slow", "hostname: '*', prefix: /slow/"+namespace+", service: 10.9.9.9, resolver: endpoint, health_checks: [{timeout: 100s, health_check: {http: {path: /}}}]")
+	}
+	in := newInstallOf(t, projector.DefaultSettings(), founders+slow("shop"), slow("rogue")+slow("default"))
+	in.expectFull()
+	var got []time.Duration
+	for r := range in.c.Compile().Snapshot.All(projector.Upstreams) {
+		m, err := envoy.Message(r, projector.Upstreams)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, check := range m.(*clusterv3.Cluster).HealthChecks {
+			got = append(got, check.Timeout.AsDuration())
+		}
+	}
+	if slices.Sort(got); fmt.Sprint(got) != "[3s 10s 1m40s]" {
+		t.Errorf("a team, a founder and the platform have the timeouts %v", got)
+	}
+}
+
+// TestALastGoodVersionOutlivesItsClaim: it does not become a founder by that.
+func TestALastGoodVersionOutlivesItsClaim(t *testing.T) {
+	in, asked := newInstall(t, projector.DefaultSettings()), probes(t)
+	want := in.answers(asked)
+	k := in.apply("Mapping rogue/a", "hostname: '*', prefix: /news/, precedence: 9, service: 10.9.9.9")
+	in.c.SetOverlay(compile.OverlayChange{LastGood: map[ledger.ObjectKey]*projector.Object{k: in.objects[k]}})
+	in.expectState(in.apply("Mapping rogue/a", "hostname: '*', prefix: /other/, resolver: none, service: 10.9.9.9"), projector.Rejected)
+	in.now = in.now.Add(routing.KeepClaim)
+	in.event("east", ledger.SyncEnd)
+	if got := in.answers(asked); !slices.Equal(got, want) {
+		t.Errorf("others are answered\n%v, were answered\n%v", got, want)
+	}
+	if got, want := in.c.Inputs().Overlay.Claims, in.claims.All(); !reflect.DeepEqual(got, want) {
+		t.Errorf("the compiler was told of the claims\n%v, want\n%v", got, want)
+	}
+}
+
+// TestAGroupMatchesNoMoreThanItClaims has a second Mapping make the first one ignore letters.
+func TestAGroupMatchesNoMoreThanItClaims(t *testing.T) {
+	in := newPlatform(t, projector.DefaultSettings())
+	in.apply("Mapping news/news", "hostname: '*', prefix: /news/, service: 10.0.2.1")
+	in.apply("Mapping rogue/a", "hostname: '*', prefix: /NEWS/, precedence: 9, service: 10.9.9.9")
+	in.apply("Mapping rogue/b", "hostname: '*', prefix: /NEWS/, precedence: 9, service: 10.9.9.9, case_sensitive: false")
+	in.expect("http://any.org/news/", "10.0.2.")
+}
