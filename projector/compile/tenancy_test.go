@@ -375,6 +375,9 @@ type step struct {
 	sync ledger.Type
 }
 
+// common reports whether a step happens without the rogue too. What comes in one list is equally old.
+func (s step) common() bool { return s.other || s.sync != "" }
+
 func (in *install) do(s step) {
 	if s.sync != "" {
 		in.event(s.k.Cluster, s.sync)
@@ -583,7 +586,7 @@ func harmOf(t testing.TB, asked []explain.Request, steps []step) string {
 	t.Helper()
 	calm, in := newInstall(t, projector.DefaultSettings()), newInstall(t, projector.DefaultSettings())
 	for _, s := range steps {
-		if s.other {
+		if s.common() {
 			calm.do(s)
 		}
 		in.do(s)
@@ -739,7 +742,7 @@ func interfere(t *testing.T, r *rogue, asked []explain.Request, times int) {
 		var done []step
 		do := func(s step, asked []explain.Request) {
 			in.do(s)
-			if s.other {
+			if s.common() {
 				calm.do(s)
 			}
 			if done = append(done, s); slices.Equal(in.answers(asked), calm.answers(asked)) {
