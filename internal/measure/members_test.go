@@ -2,6 +2,7 @@ package measure_test
 
 import (
 	"bytes"
+	"flag"
 	"fmt"
 	"os"
 	"slices"
@@ -151,7 +152,9 @@ func (m *member) attack(victim ledger.ClusterName) {
 	}()
 }
 
-// BenchmarkMembers measures a hub with many clusters of 1,000 objects, which do everything at once.
+var listing = flag.Int("listing", 10, "how many clusters of BenchmarkMembers send their first lists at once")
+
+// BenchmarkMembers measures a hub with many clusters of 1,000 objects.
 func BenchmarkMembers(b *testing.B) {
 	for _, n := range []int{10, 100} {
 		b.Run(strconv.Itoa(n), func(b *testing.B) { measureMembers(b, n, 1000) })
@@ -189,9 +192,11 @@ func measureMembers(b *testing.B, clusters, objects int) {
 	}
 	phase("join", func() { h.atOnce(members, (*member).join) })
 	phase("list", func() {
-		h.atOnce(members, func(m *member) error { m.collect("first", "a", m.objects(objects)); return nil })
-		for _, m := range members {
-			m.listed(objects)
+		for group := range slices.Chunk(members, *listing) {
+			h.atOnce(group, func(m *member) error { m.collect("first", "a", m.objects(objects)); return nil })
+			for _, m := range group {
+				m.listed(objects)
+			}
 		}
 	})
 	phase("activate", func() {
