@@ -74,7 +74,7 @@ linters:
     generated: strict
     rules:
       # The pure packages of DESIGN: the same list as in internal/repo.
-      - path-except: ^(ledger|projector|projector/(ir|emissary|gateway|ingress|readers|routing|envoy|compile|explain|plan)|federation|federation/(fleet|install|history))/[^/]+\.go$
+      - path-except: ^(ledger|projector|projector/(ir|emissary|gateway|ingress|multicluster|readers|routing|envoy|compile|explain|plan)|federation|federation/(fleet|install|history))/[^/]+\.go$
         linters: [forbidigo]
       - path: _test\.go$
         linters: [forbidigo]

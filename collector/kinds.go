@@ -22,9 +22,10 @@ func (gk GroupKind) String() string {
 }
 
 const (
-	ambassadorGroup = getambassador.Group
-	ingressGroup    = "networking.k8s.io"
-	gatewayGroup    = "gateway.networking.k8s.io"
+	ambassadorGroup   = getambassador.Group
+	ingressGroup      = "networking.k8s.io"
+	gatewayGroup      = "gateway.networking.k8s.io"
+	multiclusterGroup = "multicluster.x-k8s.io"
 )
 
 // Kinds returns the kinds whose objects are recorded as events.
@@ -36,6 +37,11 @@ func Kinds() []GroupKind {
 		{ingressGroup, "Ingress"},
 		{ingressGroup, "IngressClass"},
 		{v1alpha1.GroupVersion.Group, v1alpha1.HoldKind},
+		{v1alpha1.GroupVersion.Group, v1alpha1.FleetKind},
+		{v1alpha1.GroupVersion.Group, v1alpha1.HostClaimKind},
+		{multiclusterGroup, "ClusterProfile"},
+		{multiclusterGroup, "ServiceExport"},
+		{multiclusterGroup, "ServiceImport"},
 	}
 	for _, k := range getambassador.Kinds() {
 		kinds = append(kinds, GroupKind{ambassadorGroup, k})

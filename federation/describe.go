@@ -26,6 +26,9 @@ func describeStream(d ledger.StreamBegunData) string {
 func describeTerm(d ledger.TermBegunData) string { return fmt.Sprintf("term %d begins", d.Term) }
 
 func describeTarget(d projector.Target) string {
+	if d.Wave != "" {
+		d.Why += " to " + d.Wave
+	}
 	return fmt.Sprintf("ring %s serves r%d (%s), generation %d", d.Ring, d.Revision, d.Why, d.Generation)
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/ir"
 )
 
 // EdgeStatus is an edge's report about itself. The edge sends it on every change, and once a
@@ -47,7 +48,26 @@ type TargetAnswer struct {
 	Fleet                  ledger.FleetName `json:"fleet"` // of the edge
 	projector.SignedTarget                  // the newest target; zero if there is none
 	// the newest signed checkpoint; "" if there is none
-	Checkpoint string `json:"checkpoint,omitempty"`
+	Checkpoint string  `json:"checkpoint,omitempty"`
+	Members    Members `json:"members,omitzero"`
+}
+
+// Members tells an edge with whom it exchanges endpoints.
+type Members struct {
+	// Clusters lists the members of its fleet that have joined and not left.
+	Clusters []ledger.ClusterName `json:"clusters"`
+	// Addresses says which addresses the endpoints of its own cluster may have.
+	Addresses ir.AddressPolicy `json:"addresses,omitempty"`
+}
+
+// MembersOf returns the members of a fleet for one of its edges. There are none unless a Fleet describes it.
+func (s *State) MembersOf(f ledger.FleetName, edge string) (p Members) {
+	for _, name := range s.ClustersOf(f) {
+		if c := s.Clusters[name]; !c.Left && !c.Pending && s.Settings != nil && s.Settings.Compile.FleetOf(name) != nil {
+			p = Members{append(p.Clusters, name), s.Settings.Compile.Addresses(projector.ClusterOfEdge(edge))}
+		}
+	}
+	return p
 }
 
 // EnvoyStatus is the newest result of a connected Envoy.
@@ -108,6 +128,11 @@ const EdgeSilence = 10 * time.Second
 
 // Online reports whether the edge sent a status recently.
 func (e SeenEdge) Online(now time.Time) bool { return now.Sub(e.At) < EdgeSilence }
+
+// Working reports whether the edge is online and has Envoys that keep up with its targets.
+func (e SeenEdge) Working(now time.Time) bool {
+	return e.Online(now) && len(e.Envoys) > 0 && now.Sub(e.Current) < EdgePatience
+}
 
 // Tally summarises the answers of the Envoys on a fleet's online edges to a target. The caller sets
 // Soak, which depends on earlier answers.

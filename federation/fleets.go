@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
 )
 
 // DefaultFleet is the fleet of clusters that were added without one, and of an install without clusters.
@@ -55,9 +55,9 @@ func (s *State) Revisions() []*RevisionState {
 // FleetOfEdge returns the fleet of an edge whose identity says for which cluster it was issued, as in "east"
 // and "east.zone-a". ok is false for other edges, which stay in the fleet of their first target.
 func (s *State) FleetOfEdge(identity string) (_ ledger.FleetName, ok bool) {
-	cluster, _, _ := strings.Cut(identity, ".")
-	_, ok = s.Clusters[ledger.ClusterName(cluster)]
-	return s.FleetOf(ledger.ClusterName(cluster)), ok
+	cluster := projector.ClusterOfEdge(identity)
+	_, ok = s.Clusters[cluster]
+	return s.FleetOf(cluster), ok
 }
 
 // NewStateOf returns the fold of an empty ledger that ignores the decisions about all fleets but one.

@@ -53,6 +53,7 @@ type Inputs struct {
 	// Validations has the results of validations, by fingerprint.
 	Validations map[projector.Fingerprint]Validation
 	Answers     Answers
+	Waves       Waves
 	// Ended and Reached are the due decisions according to HeldVersions.
 	Ended   []Release
 	Reached []Reach
@@ -147,7 +148,7 @@ func Next(s *State, f *FleetState, in Inputs) []Decision {
 		add(ValidationDecision, t)
 		validated = &t
 	}
-	if h := f.desired(newest, validated, in); h != nil {
+	if h := f.inWaves(f.desired(newest, validated, in), in); h != nil {
 		add(projector.TargetDecision, *h)
 	}
 	return out
@@ -170,7 +171,7 @@ func (f *FleetState) fallback() *RevisionState {
 func (f *FleetState) desired(newest *RevisionState, validated *Validation, in Inputs) *projector.Target {
 	if pin := f.Pinned(); pin != nil {
 		r := f.Revision(pin.Revision)
-		if r == nil || f.open() && !f.Lost.Consented && r.Fingerprint != f.Lost.Fingerprint || !f.open() && r.Fingerprint == f.Target.Fingerprint {
+		if r == nil || f.open() && !f.Lost.Consented && r.Fingerprint != f.Lost.Fingerprint || !f.open() && r.Fingerprint == f.Target.Fingerprint && f.Target.Wave == "" {
 			return nil
 		}
 		h := f.next(r, "pin")
@@ -302,7 +303,7 @@ func (s *State) NextSoak(f *FleetState, a Answers, now time.Time) Soak {
 
 // proven reports whether every connected Envoy was proved to serve the target.
 func (f *FleetState) proven(a Answers) bool {
-	return f.TargetPosition > 0 && a.Generation == f.Target.Generation && a.Proven()
+	return f.TargetPosition > 0 && f.Target.Wave == "" && a.Generation == f.Target.Generation && a.Proven()
 }
 
 func (s *State) soak() time.Duration {

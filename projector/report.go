@@ -94,6 +94,10 @@ type Settings struct {
 	// SharedNamespaces are counted as one tenant with those of the same name in other clusters. An
 	// object that two clusters have there is served as one, by both.
 	SharedNamespaces []string `json:"sharedNamespaces,omitempty"`
+	// Home is the namespace whose Fleets and HostClaims are taken, or zero.
+	Home       Place       `json:"home,omitzero"`
+	Fleets     []Fleet     `json:"fleets,omitempty"`
+	HostClaims []HostClaim `json:"hostClaims,omitempty"`
 	// MaxRoutes is how many routes the Mappings of a tenant without an exact hostname may have on all
 	// Hosts of a cluster together. A route with a regular expression, or a long one, counts as several.
 	// 0 means DefaultMaxRoutes. Founders and the platform have no limit.

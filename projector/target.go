@@ -4,6 +4,8 @@ import (
 	"crypto/ed25519"
 	"encoding/json"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/chancery-dev/chancery/ledger"
@@ -22,6 +24,23 @@ type Target struct {
 	Fingerprint Fingerprint      `json:"fingerprint"`
 	// Why is "rollout", "pin", "release", "nack" or "restore".
 	Why string `json:"why"`
+	// Wave lists, with commas, the clusters whose edges are to serve it. Other edges keep what they
+	// have. "" means all.
+	Wave string `json:"wave,omitempty"`
+}
+
+// Reaches reports whether the target is for the edges of a cluster.
+func (t Target) Reaches(c ledger.ClusterName) bool {
+	return t.Wave == "" || slices.Contains(strings.Split(t.Wave, ","), string(c))
+}
+
+// ClusterOfEdge returns the cluster for which an edge's certificate was issued: "east" for the
+// edges "east", "east.zone-a" and "east/pod". There may be no such cluster.
+func ClusterOfEdge(edge string) ledger.ClusterName {
+	if i := strings.IndexAny(edge, "./"); i >= 0 {
+		edge = edge[:i]
+	}
+	return ledger.ClusterName(edge)
 }
 
 // SignedTarget is a target with the signed decision that made it.

@@ -263,6 +263,9 @@ func (e *Edge) Target() projector.SignedTarget {
 // applies reports whether the edge must apply a verified target.
 func (e *Edge) applies(h projector.SignedTarget) bool {
 	current := e.Target()
+	if current.Position > 0 && !h.Target.Reaches(projector.ClusterOfEdge(e.opts.Name)) {
+		return false // its wave comes later; an edge that has nothing does not wait
+	}
 	return Applies(current, h, cmp.Or(e.opts.Fleet, current.Target.Fleet, h.Target.Fleet), e.opts.Ring)
 }
 

@@ -684,3 +684,17 @@ func TestProbesAreHealthChecks(t *testing.T) {
 		}
 	}
 }
+
+func TestAnEdgeWaitsForItsWave(t *testing.T) {
+	h, s := newHub(t), projector.EmptySnapshot()
+	h.publish(s)
+	r := runEdge(t, t.TempDir(), h, func(o *xds.EdgeOptions) { o.Name = "west.zone-a/pod" })
+	offer := func(generation uint64, wave string) {
+		r.offer(t, h.sign(t, projector.Target{Fleet: "default", Ring: "default", Generation: generation, Fingerprint: s.Fingerprint(), Wave: wave}, 1))
+	}
+	offer(1, "east") // it has nothing else
+	r.reach(t, 1)
+	offer(3, "east,northwest") // if it were taken, the next would be too old
+	offer(2, "east,west")
+	r.reach(t, 2)
+}

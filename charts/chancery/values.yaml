@@ -110,6 +110,8 @@ edge:
   # An Envoy that is about to stop serves on until its connections have ended: at least until load
   # balancers have removed it, and at most until maxSeconds have passed.
   drain: {minSeconds: 30, maxSeconds: 60}
+  # A Service by which the fleet's edges on other networks reach this cluster's pods; see docs/failover.md.
+  gateway: {enabled: false, type: LoadBalancer, annotations: {}}
   nodeSelector: {}
   tolerations: []
   service:

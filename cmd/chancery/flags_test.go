@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
 )
 
 // TestOneNameOneMeaning: a variable CHANCERY_NAME sets the flag in every command that has it, so it has to be the same
@@ -63,7 +64,7 @@ func TestFleets(t *testing.T) {
 		{[]string{"coast=east,west", "other=west"}, "cluster west belongs to fleet coast already"},
 		{[]string{"south=east,west"}, "choose another, or add the cluster"},
 	} {
-		_, err := parseFleets(tt.flags, known)
+		_, err := parseFleets(&projector.Settings{}, tt.flags, known)
 		if (err == nil) != (tt.want == "") || err != nil && !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%q: %v, want %q", tt.flags, err, tt.want)
 		}

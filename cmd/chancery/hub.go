@@ -7,7 +7,6 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
-	"maps"
 	"net"
 	"path/filepath"
 	"regexp"
@@ -35,6 +34,8 @@ func settingsFlags(cmd *cobra.Command, s *federation.Settings) {
 	f.StringVar(&s.Compile.ClusterDomain, "cluster-domain", s.Compile.ClusterDomain, "ending of the DNS names of Services")
 	f.Var(&shards{&s.Compile.CleartextShards}, "cleartext-shards", shardsUsage)
 	allowFlags(f, &s.Compile, "")
+	fleetsFlag(f, &s.Compile)
+	homeFlag(f, &s.Compile)
 	f.DurationVar(&s.Rollout.Soak, "soak", s.Rollout.Soak, "how long a snapshot must be served before it counts as good")
 	f.Var((*actions)(&s.Approvals.Actions), "approvals", "what a second person has to approve, such as pin,freeze,deletion")
 	f.DurationVar(&s.Approvals.Within, "approval-within", s.Approvals.Within, "how long a proposal waits for its approval; 0 is 1h")
@@ -113,37 +114,6 @@ func parseCollectors(flags []string) ([]ledger.ClusterAddedData, error) {
 	return out, nil
 }
 
-// parseFleets reads --fleet NAME=CLUSTER,CLUSTER flags. known has the clusters of other flags.
-func parseFleets(flags []string, known []ledger.ClusterAddedData) (map[ledger.ClusterName]ledger.FleetName, error) {
-	out := map[ledger.ClusterName]ledger.FleetName{}
-	for _, f := range flags {
-		name, clusters, ok := strings.Cut(f, "=")
-		if !ok {
-			return nil, fmt.Errorf("--fleet %q: want NAME=CLUSTER,CLUSTER", f)
-		}
-		fleet := ledger.FleetName(name)
-		if err := fleet.Validate(); err != nil {
-			return nil, fmt.Errorf("--fleet %q: %w", f, err)
-		}
-		for _, c := range strings.Split(clusters, ",") {
-			cluster := ledger.ClusterName(c)
-			if err := cluster.Validate(); err != nil {
-				return nil, fmt.Errorf("--fleet %q: %w", f, err)
-			}
-			if other, taken := out[cluster]; taken && other != fleet {
-				return nil, fmt.Errorf("--fleet %q: cluster %s belongs to fleet %s already", f, cluster, other)
-			}
-			out[cluster] = fleet
-		}
-	}
-	for _, c := range known {
-		if _, joined := out[c.Cluster]; !joined && slices.Contains(slices.Collect(maps.Values(out)), ledger.FleetName(c.Cluster)) {
-			return nil, fmt.Errorf("--fleet %s=…: this is the name of a cluster with a fleet of its own; choose another, or add the cluster", c.Cluster)
-		}
-	}
-	return out, nil
-}
-
 // hubCommand runs a replica of the hub.
 func hubCommand() *cobra.Command {
 	var a apart
@@ -167,7 +137,8 @@ removing replicas, run "chancery hub handover".
 
 Each cluster is a fleet with its name: nothing that happens in one cluster delays or
 changes what the others serve. --fleet joins clusters whose edges are to serve the
-objects of all of them. A cluster keeps the fleet that it was added to.`,
+objects of all of them; so does a Fleet in --fleets or --home, which can also give
+them weights and gateways. A cluster keeps the fleet that it was added to.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := errors.Join(checkSettings(settings), exclusive(cmd, "envoy", "envoy-admin")); err != nil {
@@ -188,7 +159,7 @@ objects of all of them. A cluster keeps the fleet that it was added to.`,
 			if len(clusters) == 0 && authority == "" {
 				return usageError("hub needs --authority, so that clusters can join, or at least one --collector NAME=KEY")
 			}
-			joined, err := parseFleets(fleets, clusters)
+			joined, err := parseFleets(&settings.Compile, fleets, clusters)
 			if err != nil {
 				return usageError(err.Error())
 			}

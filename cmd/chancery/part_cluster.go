@@ -14,6 +14,7 @@ import (
 	"github.com/chancery-dev/chancery/collector"
 	kubesource "github.com/chancery-dev/chancery/collector/kube"
 	"github.com/chancery-dev/chancery/collector/outbox"
+	"github.com/chancery-dev/chancery/collector/profiles"
 	"github.com/chancery-dev/chancery/collector/status"
 	"github.com/chancery-dev/chancery/federation/pki/secrets"
 	"github.com/chancery-dev/chancery/internal/kube"
@@ -99,6 +100,7 @@ func (s *collectorPart) cluster(n collector.Normaliser, control <-chan collector
 		g.Go(func() error { return s.collect(ctx, instance, findings, box, control) })
 		if !s.cfg.NoStatus {
 			g.Go(func() error { return s.writeStatus(ctx, client, instance, findings.Set) })
+			g.Go(func() error { return profiles.Run(ctx, s.conn, s.cfg.Cluster.Cluster, client.Dynamic(), s.log) })
 		}
 		return ended(ctx, g.Wait())
 	}

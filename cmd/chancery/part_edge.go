@@ -32,8 +32,8 @@ type edgeConfig struct {
 	// CertificateFiles is the directory below which certificates in files are
 	// read that resources name, "" for none.
 	CertificateFiles string
-	XDS              string      // address for other Envoys, "" for none
-	Keeper           *pki.Keeper // has the certificate for XDS
+	XDS              string // address for other Envoys, "" for none
+	GatewayAddress   string // for the edges of other clusters, "" for none
 	consulConfig
 }
 
@@ -69,6 +69,11 @@ func openEdge(p *process, cfg edgeConfig) (*edge.Server, error) {
 	var err error
 	if cfg.Consul, err = cfg.source(p.log); err != nil {
 		return nil, err
+	}
+	if cfg.GatewayAddress != "" {
+		if cfg.Gateway, err = listen("gateway", "--gateway", cfg.GatewayAddress); err != nil {
+			return nil, err
+		}
 	}
 	if cfg.XDS != "" {
 		if cfg.Listener, err = listen("xDS", "--xds", cfg.XDS); err != nil {

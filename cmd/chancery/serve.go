@@ -63,6 +63,11 @@ next serve on the same directory adopts it. --stop-envoy stops it instead.`,
 			if err := checkSettings(settings); err != nil {
 				return err
 			}
+			for _, f := range settings.Compile.Fleets {
+				if f.Name != federation.DefaultFleet {
+					return usageError(fmt.Sprintf("--fleets: Fleet %s: serve has one fleet; name it %s", f.Name, federation.DefaultFleet))
+				}
+			}
 			cfg.Settings, cfg.KeepEnvoy, cfg.Build = settings, !stopEnvoy, buildVersion()
 			level := slog.LevelInfo
 			if verbose {

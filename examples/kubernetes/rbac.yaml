@@ -29,7 +29,10 @@ rules:
   resources: [customresourcedefinitions]
   verbs: [get, list, watch]
 - apiGroups: [chancery.dev]
-  resources: [holds]
+  resources: [holds, fleets, hostclaims]
+  verbs: [list, watch]
+- apiGroups: [multicluster.x-k8s.io]
+  resources: [serviceimports, serviceexports, clusterprofiles]
   verbs: [list, watch]
 - apiGroups: [""]
   resources: [services, namespaces]
@@ -63,6 +66,12 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata: {name: chancery-collector, namespace: chancery}
 rules:
+- apiGroups: [multicluster.x-k8s.io]
+  resources: [clusterprofiles]
+  verbs: [create, delete]
+- apiGroups: [multicluster.x-k8s.io]
+  resources: [clusterprofiles/status]
+  verbs: [patch]
 - apiGroups: [coordination.k8s.io]
   resources: [leases]
   verbs: [get, create, update]

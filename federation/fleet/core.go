@@ -141,6 +141,7 @@ func (c *Core) Restart(decisions *federation.State, from *Start) {
 	c.compiling, c.compiled, c.told, c.ruled = nil, nil, nil, 0
 	c.touched, c.good, c.refused, c.overridden = map[ledger.ObjectKey]struct{}{}, newLastGood(), map[ledger.ObjectKey]projector.Refusal{}, nil
 	c.divisions = nil
+	c.waves = federation.Waves{}
 	c.validating, c.dropped = projector.Fingerprint{}, projector.Fingerprint{}
 	c.searching, c.trials, c.loss = false, trials{}, loss{}
 	c.extra, c.sent, c.following = nil, nil, following{stored: map[projector.Fingerprint]bool{}}
@@ -326,7 +327,7 @@ func (c *Core) Due() []federation.Decision {
 	}
 	f := c.decided()
 	in := federation.Inputs{
-		Build: c.cfg.Build, Compiled: c.Newest(), Outdated: c.outdated(), Validations: c.validations, Answers: c.answers, Now: c.now,
+		Build: c.cfg.Build, Compiled: c.Newest(), Outdated: c.outdated(), Validations: c.validations, Answers: c.answers, Waves: c.waves, Now: c.now,
 		Ended: c.HeldVersions.Ended(f, c.now, c.proved), Reached: c.HeldVersions.Reached(f), Lapsing: f.Lapsing(c.now),
 		Quarantine: c.quarantine(), Untried: c.Untried(),
 	}
@@ -365,8 +366,8 @@ func (c *Core) Answers() federation.Answers { return c.answers }
 // or nil if there is none.
 func (c *Core) Differs() *Difference { return c.differs }
 
-// DeclaredPosition returns the position of the newest event that changed a Hold resource, or the
-// position from which the core continued.
+// DeclaredPosition returns the position of the newest event that changed a Hold resource or one that
+// becomes a setting, or the position from which the core continued.
 func (c *Core) DeclaredPosition() ledger.Position { return c.declaredPosition }
 
 // recorded takes a revision that was recorded, of this core or of another.

@@ -12,6 +12,7 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/compile"
+	"github.com/chancery-dev/chancery/projector/multicluster"
 )
 
 // What is compiled is the source, with an overlay: what holds serve in place of it,
@@ -28,7 +29,8 @@ func (c *Core) Apply(entry ledger.Entry, e ledger.Event) error {
 		c.tell(func(to compile.Compiler) { to.Apply(changes.Objects) })
 		for _, change := range changes.Objects {
 			c.touch(change.Key, e.Time)
-			if IsHold(change.Key) {
+			c.noteShared(change.Key)
+			if IsHold(change.Key) || multicluster.Declares(change.Key) {
 				c.declaredPosition = entry.Position
 			}
 		}

@@ -150,7 +150,7 @@ func (e *Edges) answer(h *Hub, edge string, question []byte) ([]byte, error) {
 	if err != nil || !ok {
 		return nil, err
 	}
-	answer := federation.TargetAnswer{Fleet: fleet, SignedTarget: target}
+	answer := federation.TargetAnswer{Fleet: fleet, SignedTarget: target, Members: h.forEdges.Load().clusters.MembersOf(fleet, edge)}
 	notes, err := e.Ledger.Checkpoints(1)
 	if err != nil {
 		return nil, err
@@ -163,7 +163,7 @@ func (e *Edges) answer(h *Hub, edge string, question []byte) ([]byte, error) {
 
 // forEdges is what edges' questions are answered from, without the hub's goroutine: there may be many.
 type forEdges struct {
-	clusters federation.State // has nothing else
+	clusters federation.State // has only them and the settings
 	fleets   map[ledger.FleetName]forFleet
 }
 
@@ -174,7 +174,7 @@ type forFleet struct {
 
 // showEdges updates what edges' questions are answered from.
 func (h *Hub) showEdges(views []install.View) {
-	now := &forEdges{clusters: federation.State{Clusters: maps.Clone(views[0].State.Clusters)}, fleets: map[ledger.FleetName]forFleet{}}
+	now := &forEdges{clusters: federation.State{Clusters: maps.Clone(views[0].State.Clusters), Settings: views[0].State.Settings}, fleets: map[ledger.FleetName]forFleet{}}
 	for _, v := range views {
 		f := forFleet{target: v.TargetPosition}
 		if l := v.Fleet.Lost; l != nil {

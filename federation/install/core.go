@@ -157,10 +157,10 @@ type Core struct {
 	fencedAt  time.Time
 	grownAt   time.Time // when something new was read last
 
-	settings   *federation.Settings // as recorded, if they are those of cfg
-	author     *federation.Author   // nil: no term is claimed
-	ours       bool                 // its term is recorded
-	unrecorded []Signed             // of the author; nothing else is decided before they are recorded
+	settled    basis              // with which the recorded settings were last found right
+	author     *federation.Author // nil: no term is claimed
+	ours       bool               // its term is recorded
+	unrecorded []Signed           // of the author; nothing else is decided before they are recorded
 	publishing bool
 	retryAt    time.Time
 	asked      []ask                     // not recorded yet
@@ -433,10 +433,9 @@ func (c *Core) claim() error {
 // first, then what is asked for, then the rollouts. Nothing else is decided together with a
 // decision that concerns it.
 func (c *Core) due() []federation.Decision {
-	if s := c.state.Settings; s == nil || s != c.settings && s.Digest() != c.cfg.Settings.Digest() {
-		return []federation.Decision{{Scope: ledger.InstallScope, Name: federation.SettingsDecision, Body: c.cfg.Settings, Actor: federation.HubActor}}
+	if s := c.dueSettings(); s != nil {
+		return []federation.Decision{{Scope: ledger.InstallScope, Name: federation.SettingsDecision, Body: *s, Actor: federation.HubActor}}
 	}
-	c.settings = c.state.Settings
 	var ds []federation.Decision
 	for _, cluster := range c.cfg.Clusters {
 		if have, ok := c.state.Clusters[cluster.Cluster]; !ok || !have.Key.Equal(cluster.Key) || have.Cluster != cluster.Cluster {

@@ -49,7 +49,11 @@ func (c *Core) fleetFor(name ledger.ClusterName) ledger.FleetName {
 	if have, known := c.state.Clusters[name]; known {
 		return have.Fleet
 	}
-	return cmp.Or(c.cfg.Fleets[name], c.cfg.Fleet, ledger.FleetName(name))
+	own := ledger.FleetName(name)
+	if f := c.state.Settings.Compile.FleetOf(name); f != nil { // settings are recorded first
+		own = f.Name
+	}
+	return cmp.Or(c.cfg.Fleets[name], c.cfg.Fleet, own)
 }
 
 // addFleets begins the fleets of clusters that were added.

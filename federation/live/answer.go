@@ -13,6 +13,11 @@ import (
 )
 
 func (p *Data) answerEndpoints(need ir.EndpointSet, now time.Time) {
+	p.stopRamp(need.Name)
+	if len(need.Localities) > 0 {
+		p.answerFleet(need, now)
+		return
+	}
 	at := servicePlace(need)
 	about := Ref{kindService, need.Namespace, need.Service}
 	old, had := p.answers.Endpoints[need.Name]

@@ -531,6 +531,9 @@ func (p *Data) touch(name ledger.ClusterName, c *cluster, r Ref, e *entry) {
 	default:
 		for _, at := range e.at {
 			maps.Copy(p.dirtyEndpoints, p.byService[at])
+			if p.export != nil && name == p.home {
+				p.export.clean[shardOf(at).number] = false
+			}
 		}
 		if c.broken[r] { // whoever it is for; see unreadable
 			p.touchScope(name, Scope{Kind: kindSlice, Namespace: r.Namespace})

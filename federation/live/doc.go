@@ -16,6 +16,9 @@
 //   - No key appears in an error, a problem, a log line or JSON: Object and Secret print as
 //     "redacted".
 //
+// In a fleet of several clusters, Data also turns the endpoints of its own cluster into Shards, and
+// combines those of the others into answers with priorities and weights.
+//
 // Run is the shell around a Data, with one goroutine that owns it. A Source reads a cluster,
 // package xds serves the answers, and the edge stores them on disk.
 package live

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"time"
 
@@ -39,6 +40,10 @@ type Delta struct {
 	// none of the four maps.
 	MissingEndpoints, MissingSecrets map[string]bool
 	Problems                         []Problem // all current problems, sorted
+	// Shards has the changed shards of the edge's own cluster, by number; see Data.Export.
+	// ShardsCurrent is false while that cluster cannot be read.
+	Shards        map[int]Shard
+	ShardsCurrent bool
 	// Revision is that of the Answers.
 	Revision uint64
 }
@@ -62,6 +67,14 @@ type Data struct {
 
 	// Clusters that are read here; nil for all.
 	confined map[ledger.ClusterName]bool
+
+	// For needs with localities.
+	home    ledger.ClusterName // "" for none
+	export  *export            // nil unless its endpoints are published
+	shards  map[shardKey]Shard // of other clusters
+	byShard map[shardKey]map[string]bool
+	outages map[string]map[string]outage // by need and cluster, until slow start has ended
+	ramping map[string]time.Time         // by need: the next step of a slow start
 
 	// Needs to answer again.
 	dirtyEndpoints, dirtySecrets map[string]bool
@@ -124,6 +137,10 @@ func NewData() *Data {
 		freshEndpoints: map[string]bool{},
 		freshSecrets:   map[string]bool{},
 		unanswered:     map[needKey]time.Time{},
+		shards:         map[shardKey]Shard{},
+		byShard:        map[shardKey]map[string]bool{},
+		outages:        map[string]map[string]outage{},
+		ramping:        map[string]time.Time{},
 
 		missingEndpoints: map[string]bool{},
 		missingSecrets:   map[string]bool{},
@@ -132,7 +149,8 @@ func NewData() *Data {
 }
 
 // Confine lists the clusters that are read here. All other clusters are known not to be read: their
-// endpoints are empty and not unknown, so nothing waits for them. Call it before setting any needs.
+// endpoints are empty and not unknown, so nothing waits for them, unless they are localities of a
+// need. Call it before setting any needs.
 func (p *Data) Confine(clusters []ledger.ClusterName) {
 	p.confined = map[ledger.ClusterName]bool{}
 	for _, c := range clusters {
@@ -260,7 +278,7 @@ func decodeNeed(u projector.Update, into any) error {
 
 func (p *Data) needEndpoints(e ir.EndpointSet) {
 	old, ok := p.endpoints[e.Name]
-	if ok && old == e {
+	if ok && reflect.DeepEqual(old, e) {
 		return
 	}
 	if ok {
@@ -286,13 +304,21 @@ func (p *Data) linkEndpoints(e ir.EndpointSet) {
 		link(p.byConsul, s, e.Name)
 		return
 	}
-	link(p.byService, servicePlace(e), e.Name)
+	for _, at := range servicePlaces(e) {
+		link(p.byService, at, e.Name)
+		if p.foreign(at.cluster) {
+			link(p.byShard, shardOf(at), e.Name)
+		}
+	}
 }
 
 func (p *Data) unlinkEndpoints(e ir.EndpointSet) {
 	s, ok := consulOf(e)
 	if !ok {
-		unlink(p.byService, servicePlace(e), e.Name)
+		for _, at := range servicePlaces(e) {
+			unlink(p.byService, at, e.Name)
+			unlink(p.byShard, shardOf(at), e.Name)
+		}
 		return
 	}
 	if unlink(p.byConsul, s, e.Name); p.byConsul[s] == nil {
@@ -307,12 +333,17 @@ func (p *Data) forgetEndpoints(name string) {
 	}
 	delete(p.endpoints, name)
 	delete(p.dirtyEndpoints, name)
+	delete(p.outages, name)
+	p.stopRamp(name)
 	p.say(endpointsProblem+name, nil)
 	p.setEndpoints(name, nil)
 	p.answered(projector.EndpointNeeds, name)
 }
 
 func (p *Data) needSecret(s ir.SecretRef) {
+	if s.Shared && p.home != "" && p.foreign(ledger.ClusterName(s.Cluster)) {
+		s.Cluster = string(p.home)
+	}
 	old, known := p.secrets[s.Name]
 	if known && sameRef(old, s) {
 		return
@@ -417,6 +448,14 @@ func servicePlace(e ir.EndpointSet) place {
 	return place{ledger.ClusterName(e.Cluster), e.Namespace, e.Service}
 }
 
+func servicePlaces(e ir.EndpointSet) []place {
+	out := []place{servicePlace(e)}
+	for _, l := range e.Localities {
+		out = append(out, place{ledger.ClusterName(l.Cluster), e.Namespace, e.Service})
+	}
+	return out
+}
+
 func secretPlaces(s ir.SecretRef) []place {
 	out := []place{{ledger.ClusterName(s.Cluster), s.Namespace, s.Secret}}
 	if s.CRL != "" {
@@ -450,6 +489,7 @@ func unlink[K comparable](index map[K]map[string]bool, at K, name string) {
 const (
 	endpointsProblem = "endpoints "
 	foreignProblem   = "foreign "
+	shardProblem     = "shard "
 	secretProblem    = "secret "
 )
 
@@ -464,8 +504,10 @@ func (p *Data) Answers(now time.Time) Answers {
 // Delta is like Answers, but returns only what changed since the last Delta. The first Delta has
 // all answers.
 func (p *Data) Delta(now time.Time) Delta {
+	shards, current := p.exported()
 	p.refresh(now)
 	d := Delta{
+		Shards: shards, ShardsCurrent: current,
 		Endpoints: make(map[string]Endpoints, len(p.freshEndpoints)), Secrets: make(map[string]Secret, len(p.freshSecrets)),
 		MissingEndpoints: maps.Clone(p.missingEndpoints), MissingSecrets: maps.Clone(p.missingSecrets),
 		Problems: p.answers.Problems, Revision: p.answers.Revision,
@@ -491,7 +533,8 @@ func (d *Delta) merge(later Delta) {
 	}
 	mergeAnswers(d.Endpoints, later.Endpoints, d.MissingEndpoints, later.MissingEndpoints)
 	mergeAnswers(d.Secrets, later.Secrets, d.MissingSecrets, later.MissingSecrets)
-	d.Problems, d.Revision = later.Problems, later.Revision
+	maps.Copy(d.Shards, later.Shards)
+	d.Problems, d.Revision, d.ShardsCurrent = later.Problems, later.Revision, later.ShardsCurrent
 }
 
 func mergeAnswers[T any](answers, later map[string]T, missing, laterMissing map[string]bool) {
@@ -511,6 +554,11 @@ func (p *Data) refresh(now time.Time) {
 		for name, h := range p.served {
 			if _, needed := p.secrets[name]; needed && !h.next.IsZero() && !now.Before(h.next) {
 				p.dirtySecrets[name] = true
+			}
+		}
+		for name, at := range p.ramping {
+			if !now.Before(at) {
+				p.dirtyEndpoints[name] = true
 			}
 		}
 		for k, until := range p.unanswered {
@@ -545,6 +593,9 @@ func (p *Data) Next() time.Time {
 			if _, needed := p.secrets[name]; needed && !h.next.IsZero() && (p.next.IsZero() || h.next.Before(p.next)) {
 				p.next = h.next
 			}
+		}
+		for _, at := range p.ramping {
+			p.next = laterThan(time.Time{}, p.next, at)
 		}
 		for _, until := range p.unanswered {
 			if !until.IsZero() && (p.next.IsZero() || until.Before(p.next)) {

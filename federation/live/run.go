@@ -34,7 +34,7 @@ type Config struct {
 	// ones.
 	Consul ConsulSource
 	// Needs delivers changes of the needs. Each is a function that Run calls with the live data, on
-	// its own goroutine, and that calls SetNeeds or UpdateNeeds.
+	// its own goroutine, and that calls SetNeeds, UpdateNeeds, ApplyShard or Export.
 	Needs <-chan func(*Data)
 	// Out receives all answers first, and then changes. If the receiver is slow, changes are
 	// combined into one Delta with the latest answers.

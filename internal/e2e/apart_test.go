@@ -12,60 +12,75 @@ import (
 	"github.com/chancery-dev/chancery/internal/testbed"
 )
 
+// parts is a system whose parts are processes of their own.
+type parts struct{ *System }
+
+func newParts(tb testing.TB, clusters ...string) parts {
+	s := parts{newSystem(tb, clusters...)}
+	must(tb, exec.Command(testbed.Chancery(tb), "pki", "init", "--data", s.at("pki")).Run())
+	return s
+}
+
+func (s parts) at(name string) string { return filepath.Join(s.dir, name) }
+
+// issue issues the credentials of a part, and returns what a hub needs to know of a collector.
+func (s parts) issue(role, name string, more ...string) (collector string) {
+	t := s.TB
+	t.Helper()
+	var issued struct{ Collector string }
+	args := append([]string{"pki", "issue", "--data", s.at("pki"), "--role", role, "--name", name, "--out", s.at(role + "-" + name), "-o", "json"}, more...)
+	out, err := exec.Command(testbed.Chancery(t), args...).Output()
+	must(t, err)
+	must(t, json.Unmarshal(out, &issued))
+	return issued.Collector
+}
+
+// start runs a part until the test ends.
+func (s parts) start(role, name string, args ...string) *exec.Cmd {
+	t := s.TB
+	t.Helper()
+	part := role + "-" + name
+	log, err := os.OpenFile(s.at(part+".log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
+	must(t, err)
+	defer func() { _ = log.Close() }() // the process has its own descriptor
+	cmd := exec.Command(testbed.Chancery(t), append([]string{
+		role, "--data", s.at("data-" + part), "--credentials", s.at(part), "--probes", "", "--metrics", "",
+	}, args...)...)
+	cmd.Stderr = log
+	must(t, cmd.Start())
+	t.Cleanup(func() {
+		_ = cmd.Process.Signal(syscall.SIGTERM) // it may be gone
+		_ = cmd.Wait()                          // likewise
+		if b, err := os.ReadFile(s.at(part + ".log")); t.Failed() && err == nil {
+			t.Logf("the end of the log of %s:\n%s", part, tail(string(b), 4<<10))
+		}
+	})
+	return cmd
+}
+
 // TestApart runs every part as a process of its own, with one replica of each,
 // crashes the NATS server, and waits until the certificates are renewed.
 func TestApart(t *testing.T) {
-	s := newSystem(t, "east")
-	at := func(name string) string { return filepath.Join(s.dir, name) }
-	issue := func(role, name string, more ...string) (collector string) {
-		t.Helper()
-		var issued struct{ Collector string }
-		args := append([]string{"pki", "issue", "--data", at("pki"), "--role", role, "--name", name, "--out", at(role), "-o", "json"}, more...)
-		out, err := exec.Command(testbed.Chancery(t), args...).Output()
-		must(t, err)
-		must(t, json.Unmarshal(out, &issued))
-		return issued.Collector
-	}
-	start := func(part string, args ...string) *exec.Cmd {
-		t.Helper()
-		log, err := os.OpenFile(at(part+".log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
-		must(t, err)
-		defer func() { _ = log.Close() }() // the process has its own descriptor
-		cmd := exec.Command(testbed.Chancery(t), append([]string{
-			part, "--data", at("data-" + part), "--credentials", at(part), "--probes", "", "--metrics", "",
-		}, args...)...)
-		cmd.Stderr = log
-		must(t, cmd.Start())
-		t.Cleanup(func() {
-			_ = cmd.Process.Signal(syscall.SIGTERM) // it may be gone
-			_ = cmd.Wait()                          // likewise
-			if b, err := os.ReadFile(at(part + ".log")); t.Failed() && err == nil {
-				t.Logf("the end of the log of %s:\n%s", part, tail(string(b), 4<<10))
-			}
-		})
-		return cmd
-	}
-
-	must(t, exec.Command(testbed.Chancery(t), "pki", "init", "--data", at("pki")).Run())
+	s := newParts(t, "east")
 	nats, api := s.IP(3)+":4222", s.IP(3)+":7443"
 	// The certificates are to be renewed during the test.
-	issue("nats", "main", "--lifetime", "30s")
-	issue("hub", "hub", "--lifetime", "30s")
-	issue("edge", "east", "--lifetime", "30s")
-	collector := issue("collector", "east", "--lifetime", "30s")
+	s.issue("nats", "main", "--lifetime", "30s")
+	s.issue("hub", "hub", "--lifetime", "30s")
+	s.issue("edge", "east", "--lifetime", "30s")
+	collector := s.issue("collector", "east", "--lifetime", "30s")
 	certificates := func() (all []string) {
-		for _, part := range []string{"nats", "hub", "edge", "collector"} {
-			b, err := os.ReadFile(filepath.Join(at(part), "tls.crt"))
+		for _, part := range []string{"nats-main", "hub-hub", "edge-east", "collector-east"} {
+			b, err := os.ReadFile(filepath.Join(s.at(part), "tls.crt"))
 			must(t, err)
 			all = append(all, string(b))
 		}
 		return all
 	}
 	issued := certificates()
-	server := start("nats", "--listen", nats)
-	start("hub", "--nats", "tls://"+nats, "--api", api, "--authority", at("pki"), "--stream-replicas", "1", "--soak", "200ms", "--bind", s.IP(1), "--allow-upstream", "127.0.0.0/8", "--collector", collector)
-	start("collector", "--nats", "tls://"+nats, "--cluster", "east=dir:"+s.ClusterPath("east", ""))
-	start("edge", "--nats", "tls://"+nats, "--hub", "https://"+api, "--cluster", "east=dir:"+s.ClusterPath("east", ""), "--xds", "", "--envoy", s.Envoy, "--concurrency", "1", "--stop-envoy")
+	server := s.start("nats", "main", "--listen", nats)
+	s.start("hub", "hub", "--nats", "tls://"+nats, "--api", api, "--authority", s.at("pki"), "--stream-replicas", "1", "--soak", "200ms", "--bind", s.IP(1), "--allow-upstream", "127.0.0.0/8", "--collector", collector)
+	s.start("collector", "east", "--nats", "tls://"+nats, "--cluster", "east=dir:"+s.ClusterPath("east", ""))
+	s.start("edge", "east", "--nats", "tls://"+nats, "--hub", "https://"+api, "--cluster", "east=dir:"+s.ClusterPath("east", ""), "--xds", "", "--envoy", s.Envoy, "--concurrency", "1", "--stop-envoy")
 
 	first, second := Route{Name: "first", Host: "first.example.com", Path: "/", Expect: []string{"first"}}, Route{Name: "second", Host: "second.example.com", Path: "/", Expect: []string{"second"}}
 	s.Write("east", "first.yaml", Documents(Listeners(), Host("first", first.Host, ""), Mapping("first", first.Host, "/", s.Backend("first")+":8080")))
@@ -78,7 +93,7 @@ func TestApart(t *testing.T) {
 	if o := s.Get(first); o.Err != nil {
 		t.Errorf("without NATS: %v", o.Err)
 	}
-	start("nats", "--listen", nats)
+	s.start("nats", "main", "--listen", nats)
 	s.Served(second)
 
 	s.Eventually("all certificates are renewed", func() error {

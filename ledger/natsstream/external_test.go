@@ -525,6 +525,7 @@ func keepsLease(t *testing.T, hub, conn *natsstream.Conn) {
 // edge does what edge-1.east must be able to, and what it must not.
 func edge(t *testing.T, hub, conn *natsstream.Conn, said chan string) {
 	t.Helper()
+	endpoints(t, hub, conn, said)
 	targets, err := conn.SubscribeSync(natsstream.TargetSubject("default"))
 	if err != nil {
 		t.Fatal(err)
@@ -646,4 +647,26 @@ func TestServerConfig(t *testing.T) {
 			t.Errorf("a collector %q is %+v", cluster, id)
 		}
 	}
+}
+
+// endpoints: an edge publishes a bounded number of shards, for its own cluster only, and the newest of
+// each is kept.
+func endpoints(t *testing.T, hub, conn *natsstream.Conn, said chan string) {
+	t.Helper()
+	until(t, "the stream exists", func() bool { return natsstream.EnsureLive(t.Context(), hub, 1) == nil })
+	stop, err := natsstream.AnswerLive(t.Context(), hub)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = stop() }()
+	for _, text := range []string{"old", "new"} {
+		until(t, "the shard is stored", func() bool {
+			_ = conn.Publish(natsstream.LiveSubject("edge-1", 3), []byte(text))
+			b, _ := conn.AskLive(t.Context(), "edge-1", 3)
+			return string(b) == text
+		})
+	}
+	refused(t, conn, said, []string{
+		natsstream.LiveSubject("east", 0), natsstream.LiveSubject("edge-1", natsstream.LiveShards), "$JS.API.STREAM.PURGE." + natsstream.LiveStreamName,
+	}, nil)
 }

@@ -19,7 +19,7 @@ type Identity struct {
 	// cluster's other collectors, and read the stream to check whether its claim was the first.
 	Cluster ledger.ClusterName
 	// Edge is an edge's name. An edge may receive targets, request the target, and report what it
-	// serves.
+	// serves. It may publish the endpoints of the cluster in its name, and receive those of others.
 	Edge string
 	// Fleet is the edge's fleet. It is empty if the identity does not restrict it, and then any
 	// fleet is allowed.
@@ -95,8 +95,8 @@ func (i Identity) Permissions() Permissions {
 		fleet = "*"
 	}
 	return Permissions{
-		Publish:   []string{AskTargetSubject(fleet, i.Edge), EdgeSubject(fleet, i.Edge), RenewSubject},
-		Subscribe: []string{i.inbox() + ".>", TargetSubject(fleet)},
+		Publish:   append([]string{AskTargetSubject(fleet, i.Edge), EdgeSubject(fleet, i.Edge), RenewSubject}, livePermissions(i.Edge)...),
+		Subscribe: []string{i.inbox() + ".>", TargetSubject(fleet), livePrefix + "*.*"},
 	}
 }
 

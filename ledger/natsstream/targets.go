@@ -42,12 +42,17 @@ func (c *Conn) AskTarget(ctx context.Context, f ledger.FleetName, question []byt
 // act as a lease, an event or a JetStream request in the hub's name. Such a question is not answered, and
 // is logged at most once a minute.
 func AnswerTargets(conn *Conn, target func(edge string, question []byte) []byte) (stop func() error, err error) {
+	return answerEdges(conn, askTargetPrefix, questionRate, target)
+}
+
+// answerEdges is AnswerTargets for the questions on the subjects "<prefix><anything>.<edge>".
+func answerEdges(conn *Conn, prefix string, perSecond int, answer func(edge string, question []byte) []byte) (stop func() error, err error) {
 	var warned time.Time
 	limits := map[string]*rate.Limiter{} // by the identity that may publish there
-	sub, err := conn.Subscribe(askTargetPrefix+"*.*", func(m *nats.Msg) {
-		_, from, _ := strings.Cut(strings.TrimPrefix(m.Subject, askTargetPrefix), ".")
+	sub, err := conn.Subscribe(prefix+"*.*", func(m *nats.Msg) {
+		_, from, _ := strings.Cut(strings.TrimPrefix(m.Subject, prefix), ".")
 		if limits[from] == nil {
-			limits[from] = rate.NewLimiter(questionRate, questionRate)
+			limits[from] = rate.NewLimiter(rate.Limit(perSecond), perSecond)
 		}
 		inbox, ok := strings.CutPrefix(m.Reply, edgeInboxes)
 		edge, _, _ := strings.Cut(inbox, ".")
@@ -57,17 +62,17 @@ func AnswerTargets(conn *Conn, target func(edge string, question []byte) []byte)
 		case !ok || err != nil:
 			if now := time.Now(); now.Sub(warned) >= time.Minute {
 				warned = now
-				conn.log.Warn("a question for the target is not answered: its answer would go to no edge's inbox",
+				conn.log.Warn("a question is not answered: its answer would go to no edge's inbox",
 					slog.String("subject", m.Subject), slog.String("reply", m.Reply))
 			}
 		default:
-			if b := target(edge, m.Data); b != nil {
+			if b := answer(edge, m.Data); b != nil {
 				_ = m.Respond(b) // the edge asks again
 			}
 		}
 	})
 	if err != nil {
-		return nil, fmt.Errorf("subscribe to questions for targets: %w", err)
+		return nil, fmt.Errorf("subscribe to questions of edges: %w", err)
 	}
 	return func() error {
 		if err := sub.Unsubscribe(); err != nil && !errors.Is(err, nats.ErrConnectionClosed) {

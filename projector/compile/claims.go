@@ -270,7 +270,7 @@ func (c *compiler) rival(h *routing.Host) (by routing.UnitKey, why string) {
 	}
 	wider := c.wider(h)
 	had := w.had(h.Key, routing.HostnameClaim(h.Hostname), wider)
-	if wide, g := c.abroad(h.Key, h.Hostname, w.age(had, h.FirstPosition)); wide != nil {
+	if wide, g := c.abroad(h.Key, h.Hostname, w.age(had, h.FirstPosition)); wide != nil && !c.overrides(h, wide) {
 		return g.First, fmt.Sprintf("%q is served to cluster %s, by %s and %s", h.Hostname, wide.Key.Object.Cluster, wide.Key, g.First)
 	}
 	if w.given(h) {
@@ -280,7 +280,7 @@ func (c *compiler) rival(h *routing.Host) (by routing.UnitKey, why string) {
 		return o.Key, w.belongs(h, cmp.Or(w.owner(o), o.Key.Namespace), o.Key, o.Hostname)
 	}
 	owner := w.owner(h)
-	if owner == "" || w.claim(h.Key.Object, routing.HostClaim(h.Hostname)).Founder() {
+	if owner == "" || c.entitled(h) || w.claim(h.Key.Object, routing.HostClaim(h.Hostname)).Founder() {
 		return by, ""
 	}
 	for _, o := range wider { // a wildcard of a team's own has all names below it
@@ -319,6 +319,12 @@ func (c *compiler) first(h *routing.Host, had projector.Standing) *routing.Host 
 		if gone(o.FirstPosition) || o.Implied || w.owner(o) == owner {
 			continue
 		}
+		if theirs := c.entitled(o); theirs != c.entitled(h) {
+			if theirs {
+				return o
+			}
+			continue
+		}
 		if w.given(o) || !mine.Founder() && cmp.Or(
 			w.claim(o.Key.Object, routing.HostnameClaim(h.Hostname)).Compare(had),
 			w.claim(o.Key.Object, routing.HostClaim(h.Hostname)).Compare(mine)) < 0 {
@@ -352,7 +358,7 @@ func (c *compiler) checkWildcard(k unitID) {
 		return
 	}
 	refused := c.first(h, w.claim(h.Key.Object, routing.HostnameClaim(h.Hostname))) != nil
-	if owner := w.owner(h); !refused && owner != "" && !w.claim(h.Key.Object, routing.HostClaim(h.Hostname)).Founder() {
+	if owner := w.owner(h); !refused && owner != "" && !c.entitled(h) && !w.claim(h.Key.Object, routing.HostClaim(h.Hostname)).Founder() {
 		_, why := c.occupant(h, c.wildcards(h, func(_ unitID, o *routing.Host) bool { return w.owner(o) != owner }))
 		refused = why != ""
 	}
@@ -598,7 +604,7 @@ func (c *compiler) routedBy(k hostKey, h *routing.Host) routed {
 	r := routed{groups: c.implied(h, c.groupsOn(h))}
 	w := world{c, h.Key.Object.Cluster}
 	mine := w.claim(h.Key.Object, routing.HostClaim(h.Hostname))
-	if w.owner(h) == "" || w.given(h) || mine.Founder() || c.crowd(h) != nil {
+	if w.owner(h) == "" || w.given(h) || c.entitled(h) || mine.Founder() || c.crowd(h) != nil {
 		return r
 	}
 	if wide, settled := c.settled(h, c.wider(h), routing.HostClaim(h.Hostname), k.chain.tls); len(settled) > 0 && !c.x.hostAttached.empty(k.of(wide)) {

@@ -82,7 +82,7 @@ func (c *compiler) firstCluster(es []*entry[attachKey, routing.Attachment]) ledg
 
 // together reports whether the operator counts a namespace of two clusters as one tenant.
 func (c *compiler) together(a, b routing.UnitKey) bool {
-	return a.Object.Namespace == b.Object.Namespace && slices.Contains(world{c, a.Object.Cluster}.Settings().SharedNamespaces, a.Object.Namespace)
+	return a.Object.Namespace == b.Object.Namespace && world{c, a.Object.Cluster}.Settings().Shares(a.Object.Cluster, a.Object.Namespace)
 }
 
 // abroad returns a group of another cluster that is served at a hostname, and the wildcard Host that serves it, if both are
@@ -123,10 +123,10 @@ func above(hostname string) []string {
 	return out
 }
 
-// joinFrom adds to what a Host serves what the tenants of shared namespaces have for the Host of another cluster. It does
+// joinFrom adds to what a Host serves what the tenants of shared namespaces and the owners of HostClaims have for the Host of another cluster. It does
 // so only if the filters of the chain protect that as those of its own cluster do.
 func (c *compiler) joinFrom(k hostKey, a routing.Attachment, r *routed, other *routing.Host) {
-	shared := slices.DeleteFunc(slices.Clone(c.groupsOf(other)), func(g *group) bool { return !c.together(g.First, g.First) })
+	shared := slices.DeleteFunc(slices.Clone(c.groupsOf(other)), func(g *group) bool { return !c.together(g.First, g.First) && c.claimFor(g) == nil })
 	if len(shared) == 0 {
 		return
 	}

@@ -105,7 +105,7 @@ func (c *compiler) readHost(k unitID, row unitRow) {
 	if !ok {
 		h = awaiting
 	}
-	if h != nil {
+	if h != nil && (c.ownsPrefix(h) || !c.trespasses(h.Key, h.Hostname, "")) {
 		c.t.hosts.put(k, h)
 	}
 }
@@ -140,7 +140,7 @@ func (c *compiler) readMapping(k routing.UnitKey, row unitRow) {
 	o := c.makeMapping(c.unit(k, row))
 	c.report(k.Object, "mapping", k.String(), o.found)
 	c.setState(k.Object, "mapping", k.String(), o.state)
-	if o.ok {
+	if o.ok && !c.ruleTrespasses(o.value) {
 		c.t.mappings.put(k, c.passing.mapping(o.value, c.chargeRule(o.value)))
 	}
 }
@@ -356,7 +356,7 @@ func (c *compiler) chooseChain(k chainKey) {
 		}
 	}
 	for _, e := range es {
-		if e.value.Host.Key.Object.Cluster != cluster && !e.value.Host.Implied && !c.together(e.value.Host.Key, winner.Key) {
+		if e.value.Host.Key.Object.Cluster != cluster && !e.value.Host.Implied && !c.coexists(e.value.Host, winner) {
 			c.hostTaken(e.key, "chain", winner)
 		}
 	}
@@ -436,7 +436,7 @@ func (c *compiler) writeHost(k hostKey) {
 		switch {
 		case e.key == winner.key:
 		case e.value.Host.Key.Object.Cluster != cluster:
-			if !c.together(e.value.Host.Key, winner.value.Host.Key) {
+			if !c.coexists(e.value.Host, winner.value.Host) {
 				c.loseHost(k, e, winner.value.Host)
 			}
 		default:
@@ -463,6 +463,7 @@ func (c *compiler) writeHost(k hostKey) {
 	r.groups = c.spared(a.Host, r.groups)
 	c.addMerged(k, a.Host, &r)
 	c.order(a.Host, &r)
+	c.ownersFirst(a.Host, &r)
 	c.putHost(k, a, r, []unitID{winner.key.unit})
 }
 
@@ -522,9 +523,12 @@ func (c *compiler) unprotected(u routing.UnitKey, k hostKey) {
 }
 
 // ownerOf lets a Host that someone wrote win over one that
-// is only implied.
+// is only implied, and one with a HostClaim over both.
 func (c *compiler) ownerOf(es []*entry[attachKey, routing.Attachment]) ledger.ClusterName {
 	own := slices.DeleteFunc(slices.Clone(es), func(e *entry[attachKey, routing.Attachment]) bool { return e.value.Host.Implied })
+	if entitled := slices.DeleteFunc(slices.Clone(own), func(e *entry[attachKey, routing.Attachment]) bool { return !c.entitled(e.value.Host) }); len(entitled) > 0 {
+		own = entitled
+	}
 	if len(own) > 0 {
 		return c.firstCluster(own)
 	}
@@ -560,7 +564,7 @@ func (c *compiler) writeImplied(k hostKey, es []*entry[attachKey, routing.Attach
 			r.groups = append(r.groups, g)
 			continue
 		}
-		if c.together(g.First, o.First) {
+		if c.together(g.First, o.First) || c.claimFor(g) != nil {
 			shared = append(shared, g)
 			continue
 		}
@@ -573,6 +577,7 @@ func (c *compiler) writeImplied(k hostKey, es []*entry[attachKey, routing.Attach
 		}
 	}
 	c.order(es[0].value.Host, &r)
+	c.ownersFirst(es[0].value.Host, &r)
 	a := es[0].value
 	host := *a.Host
 	host.Key.Object.Cluster = ledger.ClusterName("all")

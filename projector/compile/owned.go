@@ -24,7 +24,7 @@ func (c *compiler) own(k unitID, h *routing.Host) {
 	wider := c.wider(h)
 	if tenant := w.owner(h); tenant != "" && len(wider) > 0 {
 		since := w.had(h.Key, routing.HostClaim(h.Hostname), wider)
-		c.t.owned.put(k, ownedRow{h.Hostname, tenant, w.given(h) || since.Founder(), since, w.had(h.Key, routing.HostnameClaim(h.Hostname), wider)})
+		c.t.owned.put(k, ownedRow{h.Hostname, tenant, w.given(h) || c.entitled(h) || since.Founder(), since, w.had(h.Key, routing.HostnameClaim(h.Hostname), wider)})
 	}
 }
 
@@ -64,7 +64,7 @@ func (c *compiler) owners(h *routing.Host) func(*group) string {
 func (c *compiler) certifier(h *routing.Host, wider []*routing.Host) (*routing.Host, *group) {
 	w := world{c, h.Key.Object.Cluster}
 	claim := routing.HostClaim(h.Hostname)
-	if h.TLS == nil || w.owner(h) == "" || w.given(h) || w.claim(h.Key.Object, claim).Founder() {
+	if h.TLS == nil || w.owner(h) == "" || w.given(h) || c.entitled(h) || w.claim(h.Key.Object, claim).Founder() {
 		return nil, nil
 	}
 	if wide := c.former(h, wider, claim, true); wide == nil || !w.certified(wide, h.Hostname) {

@@ -12,6 +12,9 @@ import (
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
+// policyUser begins the user of an upstream that a policy asks.
+const policyUser = "policy "
+
 // readPolicy makes what the services of one role do with all requests of a cluster.
 func (c *compiler) readPolicy(k policyKey) {
 	w := world{c, k.cluster}
@@ -46,7 +49,7 @@ func (c *compiler) readPolicy(k policyKey) {
 	}
 	for i := range p.Backends {
 		n, by := &p.Backends[i], p.By[i]
-		user := fmt.Sprintf("policy %d %s %s", k.role, k.cluster, by[0])
+		user := policyUser + fmt.Sprintf("%d %s %s", k.role, k.cluster, by[0])
 		c.t.upstreamUses.put(useKey{n.Upstream.Name, user}, c.passing.use(n, by))
 	}
 	if p.Filter != nil || p.Tracing != nil || len(p.Logs) > 0 {
@@ -77,13 +80,15 @@ func unnamed(f ir.Filter) ir.Filter {
 // Secrets of the same name are the same only in a shared namespace.
 func (c *compiler) reached(cluster ledger.ClusterName, n routing.Backend) ir.Upstream {
 	shared := func(namespace string) bool {
-		return slices.Contains(world{c, cluster}.Settings().SharedNamespaces, namespace)
+		return world{c, cluster}.Settings().Shares(cluster, namespace)
 	}
 	local := func(name string) string { return strings.TrimPrefix(name, string(cluster)) }
 	u := n.Upstream
 	switch s := n.Service; {
 	case s != routing.NamespacedName{} && shared(s.Namespace):
 		u.Endpoints = ir.Name(s.Namespace, s.Name)
+	case s != routing.NamespacedName{} && world{c, cluster}.Settings().FleetOf(cluster) != nil:
+		u.Endpoints = string(cluster) // one address is another Service in each cluster
 	case s != routing.NamespacedName{}:
 		c.addressed.read(c.g, hashOf(placed{cluster, s.Namespace, s.Name}))
 		u, _ = c.at(cluster, &n)

@@ -246,6 +246,8 @@ type tables struct {
 	classes   *table[named, struct{}]
 
 	services *table[placed, serviceRow]
+	imports  *table[placed, *routing.Service]
+	exports  *table[placed, struct{}]
 	secrets  *table[placed, *routing.Secret]
 	grants   *table[ledger.ObjectKey, []*grant]
 	// Secrets that are gone: as the overlay says, read, and by whom they are used.
@@ -408,6 +410,8 @@ func (c *compiler) makeTables() {
 	t.classes = newTable[named](g, "classes", deep[struct{}])
 	t.services = newTable[placed](g, "services", deep[serviceRow])
 	t.services.same = func(a, b serviceRow) bool { return deep(a.service, b.service) }
+	t.imports = newTable[placed](g, "service imports", deep[*routing.Service])
+	t.exports = newTable[placed](g, "service exports", deep[struct{}])
 	t.secrets = newTable[placed](g, "secrets", deep[*routing.Secret])
 	t.grants = newTable[ledger.ObjectKey](g, "reference grants", deep[[]*grant])
 	t.gone = newTable[ledger.ObjectKey](g, "deleted secrets", sameDeparted)
@@ -775,7 +779,7 @@ func (c *compiler) makeRules() {
 	eachBucket(x.hostsAll, "around hosts", func(cluster ledger.ClusterName) { c.t.around.put(cluster, c.readAround(cluster)) })
 	eachBucket(x.wildcards, "wildcard", c.checkWildcard)
 	onObject(each(t.hosts, "attach", c.attach), hostObject, hostAbout)
-	onObject(each(t.tcpUnits, "tcp mapping", readInto(c, "tcp mapping", t.tcpMappings, c.tryTCP)), unitObject, unitAbout)
+	onObject(each(t.tcpUnits, "tcp mapping", c.readTCP), unitObject, unitAbout)
 	each(t.tcpMappings, "tcp charge", c.chargeTCP)
 	c.quota(routing.RoleTCP, "tcp quota")
 	each(t.excess, "excess", c.reportExcess)
@@ -910,6 +914,7 @@ func (c *compiler) decode(k ledger.ObjectKey, s slot) {
 	if d.Service != nil {
 		c.t.services.put(placed{k.Cluster, k.Namespace, k.Name}, serviceRow{d.Service, d.Address})
 	}
+	c.putFederated(k, &d)
 	if d.Class {
 		c.t.classes.put(named{k.Cluster, k.Name}, struct{}{})
 	}
@@ -984,6 +989,7 @@ func withLastGood(d, old routing.Decoded) routing.Decoded {
 		d.Secret = old.Secret
 	}
 	d.Class = d.Class || old.Class
+	d.Import = cmp.Or(d.Import, old.Import)
 	return d
 }
 
@@ -1170,14 +1176,15 @@ func (c *compiler) writeUpstream(name string) {
 			}
 		}
 	}
+	u, endpoints := c.federate(k.cluster, n, u)
 	r, err := c.upstream(u)
 	if err != nil {
 		c.unwritable(uses[0].value.by, "upstream", name, err)
 		return
 	}
 	c.putResource(projector.Upstreams, r)
-	if n.Endpoints != nil {
-		c.t.endpointUses.put(useKey{n.Endpoints.Name, name}, *n.Endpoints)
+	if endpoints != nil {
+		c.t.endpointUses.put(useKey{endpoints.Name, name}, *endpoints)
 	}
 	for _, s := range n.Secrets {
 		c.t.secretUses.put(useKey{s.Name, name}, secretUse{ref: &s})
@@ -1202,6 +1209,8 @@ func (c *compiler) writeSecret(name string) {
 	}
 	slices.Sort(hosts)
 	ref.Hosts = slices.Compact(hosts)
+	w := world{c, ledger.ClusterName(ref.Cluster)}
+	ref.Shared = w.Settings().Shares(w.cluster, ref.Namespace) && w.Settings().Shares(w.cluster, cmp.Or(ref.CRLNamespace, ref.Namespace))
 	r, err := envoy.SecretNeed(ref)
 	if err != nil {
 		panic(broken(err.Error()))

@@ -195,3 +195,12 @@ func tcpChain(k chainKey, g *routing.TCPGroup, l *routing.Listener) ir.Chain {
 	}
 	return chain
 }
+
+func (c *compiler) readTCP(k routing.UnitKey, u routing.Unit) {
+	m, ok := read(c, "tcp mapping", u, func(w reader, u routing.Unit) (*routing.TCPRule, []projector.Finding, bool) {
+		return part(w, u, c.tryTCP)
+	})
+	if ok && !c.trespasses(k, m.Host, "") {
+		c.t.tcpMappings.put(k, m)
+	}
+}

@@ -84,6 +84,7 @@ func (w world) TLS(string, string) (*routing.TLS, bool)              { return ni
 func (w world) Granted(routing.Referrer, string, string) bool        { return false }
 func (w world) Service(string, string) (*routing.Service, bool)      { return nil, false }
 func (w world) Secret(string, string) (*routing.Secret, bool)        { return nil, false }
+func (w world) Import(_, _ string) (*routing.Service, bool)          { return nil, false }
 func (w world) RateLimitDomain() string                              { return "" }
 func (w world) GRPCBefore(string, routing.UnitKey) (routing.UnitKey, bool) {
 	return routing.UnitKey{}, false

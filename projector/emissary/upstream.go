@@ -143,6 +143,11 @@ func discover(w World, f *findings, n *routing.Backend, t target, kind string, n
 		u.Discovery, u.Hosts = ir.DiscoverStatic, []ir.HostPort{{Host: name.Host, Port: name.Port}}
 		return allowed(w, f, t.path, what, name.Host, name.Port)
 	}
+	if imported(w, f, n, t, name) {
+		return true
+	}
+	// The edges of a fleet must not ask DNS for a Service: each would get that of its own cluster.
+	fleet := w.Settings().FleetOf(ledger.ClusterName(w.Cluster())) != nil
 	ns, svc, kubernetes := kubernetesName(name.Host, w.Settings().Namespace, w.Settings().ClusterDomain)
 	var service *routing.Service
 	if kubernetes && name.Host != "localhost" {
@@ -160,7 +165,7 @@ func discover(w World, f *findings, n *routing.Backend, t target, kind string, n
 		switch {
 		case !kubernetes || name.Host == "localhost":
 			return useDNS()
-		case kind == EndpointResolver:
+		case kind == EndpointResolver, fleet && (ns == t.by.Namespace || strings.Count(strings.TrimSuffix(name.Host, "."), ".") != 1):
 			f.warnf(projector.CodeNoService, t.path, fmt.Sprintf("there is no Service %s/%s in cluster %s, so there are no endpoints; create it or correct the name", ns, svc, w.Cluster()))
 			u.DNS = nil
 			endpoints(w, n, ns, svc, routing.ServicePort{Port: name.Port})
@@ -170,6 +175,9 @@ func discover(w World, f *findings, n *routing.Backend, t target, kind string, n
 		}
 	case service.Type == "ExternalName":
 		what = fmt.Sprintf("%s, the externalName of Service %s/%s", service.ExternalName, ns, svc)
+		if fleet {
+			name.Host = canonicalHost(service.ExternalName)
+		}
 		return useDNS() && allowed(w, f, t.path, what, canonicalHost(service.ExternalName), name.Port)
 	case kind == EndpointResolver:
 		u.DNS = nil
@@ -178,7 +186,7 @@ func discover(w World, f *findings, n *routing.Backend, t target, kind string, n
 			f.warnf(projector.CodeNoPort, t.path, fmt.Sprintf("Service %s/%s has no port %d; there will be no endpoints", ns, svc, name.Port))
 		}
 		endpoints(w, n, ns, svc, port)
-	case service.ClusterIP == "None":
+	case service.ClusterIP == "None", fleet && service.ClusterIP != routing.SomeAddress:
 		u.DNS = nil
 		port, ok := service.Port(name.Port)
 		if !ok {
@@ -195,6 +203,28 @@ func discover(w World, f *findings, n *routing.Backend, t target, kind string, n
 	default:
 		return useDNS()
 	}
+	return true
+}
+
+// imported reports whether a name is that of a ServiceImport in a fleet, and if so uses its
+// endpoints. Otherwise the name is left to DNS, where another implementation may answer.
+func imported(w World, f *findings, n *routing.Backend, t target, name ServiceName) bool {
+	short, ok := strings.CutSuffix(strings.TrimSuffix(name.Host, "."), ".svc.clusterset.local")
+	if !ok || w.Settings().FleetOf(ledger.ClusterName(w.Cluster())) == nil {
+		return false
+	}
+	svc, ns, _ := strings.Cut(short, ".")
+	service, ok := w.Import(ns, svc)
+	if !ok {
+		f.warnf(projector.CodeNoService, t.path, fmt.Sprintf("there is no ServiceImport %s/%s in cluster %s; the name %q is left to DNS", ns, svc, w.Cluster(), name.Host))
+		return false
+	}
+	port, ok := service.Port(name.Port)
+	if !ok {
+		f.warnf(projector.CodeNoPort, t.path, fmt.Sprintf("ServiceImport %s/%s has no port %d", ns, svc, name.Port))
+	}
+	n.Imported, n.Upstream.DNS = true, nil
+	endpoints(w, n, ns, svc, port)
 	return true
 }
 

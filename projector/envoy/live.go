@@ -57,7 +57,7 @@ func readNeed[T any](r projector.Resource) (T, error) {
 	return v, nil
 }
 
-// Endpoints returns an Envoy cluster load assignment. Addresses are grouped by zone and unique, and
+// Endpoints returns an Envoy cluster load assignment. Addresses are grouped by locality and unique, and
 // their order depends only on the content. Draining addresses get new requests only if there are no
 // others.
 func Endpoints(e ir.Endpoints) (projector.Resource, error) {
@@ -66,13 +66,17 @@ func Endpoints(e ir.Endpoints) (projector.Resource, error) {
 			return projector.Resource{}, fmt.Errorf("endpoints %s: %q is not an IP address", e.Name, a.IP)
 		}
 	}
-	return resource("endpoints", e.Name, loadAssignment(e))
+	m, err := loadAssignment(e)
+	if err != nil {
+		return projector.Resource{}, fmt.Errorf("endpoints %s: %w", e.Name, err)
+	}
+	return resource("endpoints", e.Name, m)
 }
 
-func loadAssignment(e ir.Endpoints) *endpointv3.ClusterLoadAssignment {
+func loadAssignment(e ir.Endpoints) (*endpointv3.ClusterLoadAssignment, error) {
 	order := slices.Clone(e.Addresses)
 	slices.SortFunc(order, func(a, b ir.Endpoint) int {
-		return cmp.Or(cmp.Compare(a.Zone, b.Zone), cmp.Compare(a.IP, b.IP), cmp.Compare(a.Port, b.Port))
+		return cmp.Or(cmp.Compare(a.Priority, b.Priority), cmp.Compare(a.Cluster, b.Cluster), cmp.Compare(a.Zone, b.Zone), cmp.Compare(a.IP, b.IP), cmp.Compare(a.Port, b.Port))
 	})
 	ready := slices.ContainsFunc(order, func(a ir.Endpoint) bool { return !a.Draining })
 	m := &endpointv3.ClusterLoadAssignment{ClusterName: e.Name}
@@ -85,16 +89,23 @@ func loadAssignment(e ir.Endpoints) *endpointv3.ClusterLoadAssignment {
 			}
 			continue
 		}
-		if n := len(m.Endpoints); n == 0 || m.Endpoints[n-1].Locality.GetZone() != a.Zone {
-			l := &endpointv3.LocalityLbEndpoints{}
-			if a.Zone != "" {
-				l.Locality = &corev3.Locality{Zone: a.Zone}
+		if n := len(m.Endpoints); n == 0 || m.Endpoints[n-1].Locality.GetZone() != a.Zone || m.Endpoints[n-1].Locality.GetRegion() != a.Cluster {
+			l := &endpointv3.LocalityLbEndpoints{Priority: a.Priority}
+			if a.Zone != "" || a.Cluster != "" {
+				l.Locality = &corev3.Locality{Region: a.Cluster, Zone: a.Zone}
 			}
 			m.Endpoints = append(m.Endpoints, l)
 		}
 		lb := &endpointv3.LbEndpoint{HostIdentifier: &endpointv3.LbEndpoint_Endpoint{
 			Endpoint: &endpointv3.Endpoint{Address: socketAddress(a.IP, a.Port, false)},
 		}}
+		lb.LoadBalancingWeight = positive32(a.Weight)
+		if a.Proxy != "" {
+			var err error
+			if lb.Metadata, err = proxyMetadata(a.Proxy); err != nil {
+				return nil, err
+			}
+		}
 		if a.Draining && ready {
 			lb.HealthStatus = corev3.HealthStatus_DRAINING
 		}
@@ -102,7 +113,7 @@ func loadAssignment(e ir.Endpoints) *endpointv3.ClusterLoadAssignment {
 		l := m.Endpoints[len(m.Endpoints)-1]
 		l.LbEndpoints = append(l.LbEndpoints, lb)
 	}
-	return m
+	return m, nil
 }
 
 // Secret returns an Envoy secret for the given use. The result has a private key: never log, record
@@ -139,7 +150,7 @@ func Secret(s ir.Secret, use ir.SecretUse) (projector.Resource, error) {
 	return projector.NewResource(s.Name, b), nil
 }
 
-// ReadEndpoints decodes the result of Endpoints.
+// ReadEndpoints decodes the result of Endpoints, without gateways and proxies.
 func ReadEndpoints(r projector.Resource) (ir.Endpoints, error) {
 	var m endpointv3.ClusterLoadAssignment
 	if err := proto.Unmarshal(r.Bytes, &m); err != nil {
@@ -152,6 +163,7 @@ func ReadEndpoints(r projector.Resource) (ir.Endpoints, error) {
 			out.Addresses = append(out.Addresses, ir.Endpoint{
 				IP: a.GetAddress(), Port: a.GetPortValue(), Zone: l.GetLocality().GetZone(),
 				Draining: lb.GetHealthStatus() == corev3.HealthStatus_DRAINING,
+				Cluster:  l.GetLocality().GetRegion(), Priority: l.GetPriority(), Weight: lb.GetLoadBalancingWeight().GetValue(),
 			})
 		}
 	}

@@ -2,6 +2,7 @@ package envoy_test
 
 import (
 	"bytes"
+	"reflect"
 	"strings"
 	"testing"
 
@@ -112,7 +113,7 @@ func TestNeeds(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, err := envoy.ReadEndpointNeed(e); err != nil || got != c.Endpoints[0] {
+	if got, err := envoy.ReadEndpointNeed(e); err != nil || !reflect.DeepEqual(got, c.Endpoints[0]) {
 		t.Errorf("read %+v %v", got, err)
 	}
 	s, err := envoy.SecretNeed(c.Secrets[1])

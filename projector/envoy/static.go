@@ -57,7 +57,11 @@ func BootstrapStatic(s *projector.Snapshot, endpoints map[string]ir.Endpoints, s
 			e := endpoints[eds.ServiceName]
 			e.Name = c.Name
 			c.ClusterDiscoveryType = &clusterv3.Cluster_Type{Type: clusterv3.Cluster_STATIC}
-			c.EdsClusterConfig, c.LoadAssignment = nil, loadAssignment(e)
+			c.EdsClusterConfig = nil
+			var err error
+			if c.LoadAssignment, err = loadAssignment(e); err != nil {
+				return nil, err
+			}
 		}
 		b.StaticResources.Clusters = append(b.StaticResources.Clusters, c)
 	}

@@ -17,6 +17,7 @@ import (
 	typev3 "github.com/envoyproxy/go-control-plane/envoy/type/v3"
 	"google.golang.org/protobuf/types/known/anypb"
 	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/ir"
@@ -76,6 +77,14 @@ func cluster(u ir.Upstream) (*clusterv3.Cluster, error) {
 	if c.TransportSocket, err = upstreamSocket(u); err != nil {
 		return nil, err
 	}
+	if u.Tunnel {
+		if c.TransportSocket, err = tunneled(c.TransportSocket); err != nil {
+			return nil, err
+		}
+	}
+	if u.Failover {
+		failover(c)
+	}
 	if k := u.Keepalive; k != nil {
 		c.UpstreamConnectionOptions = &clusterv3.UpstreamConnectionOptions{TcpKeepalive: &corev3.TcpKeepalive{
 			KeepaliveProbes:   uint32Value(k.Probes),
@@ -84,6 +93,19 @@ func cluster(u ir.Upstream) (*clusterv3.Cluster, error) {
 		}}
 	}
 	return c, nil
+}
+
+// failover ejects endpoints that cannot be reached or answer 502 to 504, unless the user has other
+// rules. Ejected endpoints get requests only if hardly any others are left.
+func failover(c *clusterv3.Cluster) {
+	c.CommonLbConfig = &clusterv3.Cluster_CommonLbConfig{HealthyPanicThreshold: &typev3.Percent{Value: 1}}
+	if c.OutlierDetection == nil {
+		c.OutlierDetection = &clusterv3.OutlierDetection{
+			ConsecutiveGatewayFailure: wrapperspb.UInt32(3), EnforcingConsecutiveGatewayFailure: wrapperspb.UInt32(100),
+			EnforcingConsecutive_5Xx: wrapperspb.UInt32(0), EnforcingSuccessRate: wrapperspb.UInt32(0),
+			MaxEjectionPercent: wrapperspb.UInt32(100),
+		}
+	}
 }
 
 // discovery says how the upstream's addresses are found.

@@ -34,6 +34,7 @@ func (world) Resolver(string, string) (kind string, ok, near bool) { return "", 
 func (world) TLS(string, string) (*routing.TLS, bool)              { return nil, false }
 func (world) Granted(routing.Referrer, string, string) bool        { return true }
 func (world) Selectors() []map[string]string                       { return nil }
+func (world) Import(_, _ string) (*routing.Service, bool)          { return nil, false }
 func (world) RateLimitDomain() string                              { return "" }
 func (world) GRPCBefore(string, routing.UnitKey) (routing.UnitKey, bool) {
 	return routing.UnitKey{}, false

@@ -491,6 +491,9 @@ type Upstream struct {
 	Outlier    *Outlier
 	ProxyProto uint32 // version of the PROXY protocol to send, 1 or 2; 0 means none
 	HeaderCase bool
+	// Failover ejects endpoints that cannot be reached, even all of a cluster. Tunnel lets endpoints
+	// have a Proxy. Neither is part of the name.
+	Failover, Tunnel bool `json:"-"`
 }
 
 // Discovery is the way in which an upstream's addresses are found.
@@ -596,6 +599,26 @@ type EndpointSet struct {
 	Consul Consul `json:"consul,omitzero"`
 	// Addresses says which addresses the endpoints and the Consul may have.
 	Addresses AddressPolicy `json:"addresses,omitempty"`
+	// Localities lists the clusters of a fleet whose Services supply the endpoints. If there are any,
+	// the set has the name of its upstream, and PortName is not used.
+	Localities []Locality `json:"localities,omitempty"`
+	// ClusterIP, if set, is the only endpoint for the edges of Cluster, with Port.
+	ClusterIP string `json:"clusterIP,omitempty"`
+	// SlowStart is how long a locality that had no endpoints takes to get its full share.
+	SlowStart time.Duration `json:"slowStart,omitempty"`
+}
+
+// Locality is one cluster's part of an EndpointSet.
+type Locality struct {
+	Cluster  string `json:"cluster"`
+	PortName string `json:"portName,omitempty"`
+	// Weight is its share of the requests. With 0 it stands by. If all have 0, each edge prefers its
+	// own cluster.
+	Weight uint32 `json:"weight,omitempty"`
+	// Network lists the clusters that reach the endpoints directly; nil means all. Others need
+	// Gateway, a host:port.
+	Network []string `json:"network,omitempty"`
+	Gateway string   `json:"gateway,omitempty"`
 }
 
 // Consul identifies a datacenter through an agent.
@@ -638,4 +661,6 @@ type SecretRef struct {
 	CRL string `json:"crl,omitempty"`
 	// CRLNamespace is the namespace of the CRL. "" means Namespace.
 	CRLNamespace string `json:"crlNamespace,omitempty"`
+	// Shared means that the edges of other clusters use their own cluster's Secrets of these names.
+	Shared bool `json:"shared,omitempty"`
 }

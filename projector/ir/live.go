@@ -13,6 +13,13 @@ type Endpoint struct {
 	Zone     string
 	Node     string
 	Draining bool // terminating, but still serving
+
+	// The other fields are for sets with localities.
+	Cluster  string
+	Priority uint32 // 1 gets requests only as far as 0 fails
+	Weight   uint32 // within the priority; 0 if all are equal
+	Gateway  string // host:port of the gateway that it is behind, or ""
+	Proxy    string // Unix socket by which Envoy reaches that gateway
 }
 
 // Secret is the content of a SecretRef. It is an answer of the live data. It has private keys:

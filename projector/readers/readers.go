@@ -9,6 +9,7 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/emissary"
 	"github.com/chancery-dev/chancery/projector/ingress"
+	"github.com/chancery-dev/chancery/projector/multicluster"
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
@@ -35,6 +36,8 @@ func (r reader) Decode(o *projector.Object, ambassadorID string) routing.Decoded
 func (r reader) decode(o *projector.Object, ambassadorID string) routing.Decoded {
 	d := r.Reader.Decode(o, ambassadorID)
 	switch {
+	case !d.Bad && (o.Key.Group == multicluster.Group || multicluster.Declares(o.Key)):
+		return multicluster.Decode(o)
 	case o.Key.Group == ingress.Group:
 		ingress.Decode(o, ambassadorID, &d)
 	case o.Key.Group == "gateway.networking.k8s.io" && o.Key.Kind != "ReferenceGrant":

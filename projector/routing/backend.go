@@ -16,6 +16,8 @@ type Backend struct {
 	// Service identifies the Service whose address the upstream uses, if any. The address is
 	// missing in the upstream until At sets it.
 	Service NamespacedName
+	// Imported means that Endpoints are those of all clusters that export the Service.
+	Imported bool
 }
 
 // At returns the upstream with the address of its Service. If upstreams may not have that address,

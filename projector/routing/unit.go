@@ -127,7 +127,12 @@ type Decoded struct {
 	Service *Service
 	Address string // address of a Service, or "" if it has none
 	Secret  *Secret
-	Class   bool // the object is a class whose Ingresses are for this installation
+	Class   bool     // the object is a class whose Ingresses are for this installation
+	Import  *Service // a ServiceImport
+	Export  bool     // the object exports the Service with its name
+	// Setting means that the object takes effect through the settings. Fleet is the one that it describes.
+	Setting bool
+	Fleet   ledger.FleetName
 	// Ignored says why nothing of the object has an effect, or is "".
 	Ignored  string
 	Findings []projector.Finding
@@ -176,6 +181,8 @@ type World interface {
 	// resource's own namespace, be shared by the operator, or have a ReferenceGrant.
 	Granted(by Referrer, namespace, secret string) bool
 	Service(namespace, name string) (*Service, bool)
+	// Import returns a ServiceImport.
+	Import(namespace, name string) (*Service, bool)
 	Secret(namespace, name string) (*Secret, bool)
 	// Selectors returns the selectors of the cluster's Hosts, in the order of the Hosts.
 	Selectors() []map[string]string

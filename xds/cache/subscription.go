@@ -5,6 +5,7 @@ import (
 
 	clusterv3 "github.com/envoyproxy/go-control-plane/envoy/config/cluster/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
+	http11proxyv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/http_11_proxy/v3"
 	proxyprotocolv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/proxy_protocol/v3"
 	quicv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/quic/v3"
 	tlsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/tls/v3"
@@ -86,6 +87,8 @@ func tlsOf(s *corev3.TransportSocket) tlsContext {
 		return tlsContext{d.GetCommonTlsContext(), d.GetRequireClientCertificate().GetValue()}
 	case *tlsv3.UpstreamTlsContext:
 		return tlsContext{common: m.GetCommonTlsContext()}
+	case *http11proxyv3.Http11ProxyUpstreamTransport:
+		return tlsOf(m.GetTransportSocket())
 	case *proxyprotocolv3.ProxyProtocolUpstreamTransport:
 		return tlsOf(m.GetTransportSocket())
 	}

@@ -13,9 +13,11 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/chancery-dev/chancery/federation/live"
+	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/envoy"
 	"github.com/chancery-dev/chancery/projector/ir"
+	"github.com/chancery-dev/chancery/xds/tunnel"
 )
 
 // maxProblems bounds the problems of live data in an edge's status.
@@ -28,14 +30,17 @@ func (s *Server) runLive(ctx context.Context) error {
 		s.cfg.Log.WarnContext(ctx, "the last answers of the live data cannot be read; they are asked for anew", slog.Any("err", err))
 	}
 	data.Confine(slices.Collect(maps.Keys(s.cfg.Sources)))
-	needs, answers := make(chan func(*live.Data), 1), make(chan live.Delta, 1)
+	data.SetHome(s.home())
+	s.forwarders.open = map[ledger.ClusterName]*tunnel.Forwarder{}
+	defer s.forwarders.running.Wait()
+	answers := make(chan live.Delta, 1)
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
 		return live.Run(ctx, live.Config{
-			Data: data, Sources: s.cfg.Sources, Consul: s.cfg.Consul, Needs: needs, Out: answers, Now: time.Now, Log: s.cfg.Log,
+			Data: data, Sources: s.cfg.Sources, Consul: s.cfg.Consul, Needs: s.needs, Out: answers, Now: time.Now, Log: s.cfg.Log,
 		})
 	})
-	g.Go(func() error { s.followNeeds(ctx, needs); return nil })
+	g.Go(func() error { s.followNeeds(ctx); return nil })
 	g.Go(func() error {
 		for {
 			select {
@@ -79,22 +84,18 @@ func (s *Server) restoreLive(data *live.Data) error {
 }
 
 // followNeeds tells the live data what the served snapshots need, until ctx ends.
-func (s *Server) followNeeds(ctx context.Context, needs chan<- func(*live.Data)) {
+func (s *Server) followNeeds(ctx context.Context) {
 	last := projector.EmptySnapshot()
 	for {
 		gen, changed := s.Cache().Current()
 		if gen != nil && gen.Snapshot.Fingerprint() != last.Fingerprint() {
 			updates := projector.Diff(last, gen.Snapshot)
 			last = gen.Snapshot
-			select {
-			case needs <- func(d *live.Data) {
+			s.tell(ctx, func(d *live.Data) {
 				if err := d.UpdateNeeds(updates); err != nil {
 					s.cfg.Log.ErrorContext(ctx, "needs of a snapshot cannot be read", slog.String("fingerprint", gen.Snapshot.Fingerprint().Short()), slog.Any("err", err))
 				}
-			}:
-			case <-ctx.Done():
-				return
-			}
+			})
 		}
 		select {
 		case <-ctx.Done():
@@ -106,6 +107,7 @@ func (s *Server) followNeeds(ctx context.Context, needs chan<- func(*live.Data))
 
 // answer serves new live data, and notes its problems.
 func (s *Server) answer(ctx context.Context, d live.Delta) {
+	s.own.take(d, time.Now())
 	var updates []projector.Update
 	add := func(t projector.ResourceType, name string, r projector.Resource, err error) {
 		if err != nil {
@@ -115,7 +117,11 @@ func (s *Server) answer(ctx context.Context, d live.Delta) {
 		updates = append(updates, projector.Update{Type: t, Name: name, Resource: &r})
 	}
 	for name, endpoints := range d.Endpoints {
-		r, err := envoy.Endpoints(endpoints.Endpoints)
+		reached, err := s.proxied(ctx, endpoints.Endpoints)
+		if err != nil {
+			s.cfg.Log.ErrorContext(ctx, "endpoints behind a gateway are left out", slog.String("need", name), slog.Any("err", err))
+		}
+		r, err := envoy.Endpoints(reached)
 		add(projector.EndpointNeeds, name, r, err)
 	}
 	for name, secret := range d.Secrets {

@@ -66,6 +66,10 @@ type Config struct {
 	// may be nil.
 	Listener net.Listener
 	TLS      *tls.Config // of Listener
+	// Gateway is for the edges of clusters on other networks. Run closes it. It may be nil.
+	Gateway net.Listener
+	// Keeper has the edge's certificate, which both ends of a gateway need. Otherwise it may be nil.
+	Keeper *pki.Keeper
 
 	// Sources provide the endpoints and certificates of clusters, and Consul those of services in
 	// Consul.
@@ -103,6 +107,12 @@ type Server struct {
 	pool   *gossip.Pool                    // nil without Config.Gossip
 	judged chan struct{}                   // an Envoy answered
 
+	needs          chan func(*live.Data)
+	members        atomic.Pointer[federation.Members]
+	membersChanged chan struct{}
+	own            exports
+	forwarders     forwarders // owned by the goroutine that takes the answers of the live data
+
 	mu       sync.Mutex
 	results  map[string]federation.EnvoyStatus // by node; guarded by mu
 	problems []string                          // of live data; guarded by mu
@@ -119,8 +129,10 @@ type Server struct {
 func Open(cfg Config) (_ *Server, err error) {
 	s := &Server{
 		cfg: cfg, name: cfg.Name, results: map[string]federation.EnvoyStatus{}, hosts: map[string]string{}, judged: make(chan struct{}, 1),
+		needs: make(chan func(*live.Data), 1), membersChanged: make(chan struct{}, 1), own: exports{changed: make(chan struct{}, 1)},
 		changed: make(chan struct{}, 1), drained: make(chan struct{}), targets: targets{ask: make(chan struct{}, 1), checkpoint: make(chan struct{}, 1)},
 	}
+	s.loadMembers()
 	if cfg.Instance != "" {
 		s.name += "/" + cfg.Instance
 	}
@@ -256,6 +268,9 @@ func (s *Server) Run(ctx context.Context) error {
 	g.Go(func() error {
 		return xds.Serve(ctx, xds.Endpoint{Listener: socket, Registry: xds.Only(s.Cache(), s.node())})
 	})
+	if s.cfg.Gateway != nil {
+		g.Go(func() error { s.runGateway(failed); return nil })
+	}
 	if s.cfg.Listener != nil {
 		g.Go(func() error {
 			return xds.Serve(ctx, xds.Endpoint{Listener: s.cfg.Listener, TLS: s.cfg.TLS, Registry: xds.ByCertificate(s.peer)})

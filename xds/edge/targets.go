@@ -59,6 +59,7 @@ func (s *Server) Follow(ctx context.Context, conn *natsstream.Conn) error {
 	var reports sync.WaitGroup
 	defer reports.Wait()
 	reports.Go(func() { s.report(ctx) })
+	reports.Go(func() { s.exchange(ctx, conn) })
 	var sub *nats.Subscription // to the targets of fleet; it also ends with the connection
 	var fleet ledger.FleetName
 	for {
@@ -209,6 +210,7 @@ func (s *Server) askTarget(ctx context.Context) (known bool, err error) {
 	s.targets.mu.Lock()
 	s.targets.fleet = fleet
 	s.targets.mu.Unlock()
+	s.setMembers(ctx, answer.Members)
 	if waiting != nil && waiting.Newer(newest) {
 		newest = *waiting
 	}

@@ -36,6 +36,9 @@ spec:
         - --gossip=$(POD_IP)
         - --gossip-seed={{ include "chancery.name" (list . "gossip") }}.{{ .Release.Namespace }}.svc
         {{- end }}
+        {{- if .Values.edge.gateway.enabled }}
+        - --gateway=:7444
+        {{- end }}
         - --envoy-admin=/data/admin.sock
         - --drain-min={{ .Values.edge.drain.minSeconds }}s
         - --drain-max={{ .Values.edge.drain.maxSeconds }}s
@@ -115,6 +118,18 @@ spec:
   ports: {{ toJson .ports }}
   {{- end }}
   selector: {{ include "chancery.selector" $part | fromYaml | toJson }}
+{{- if .Values.edge.gateway.enabled }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  {{- include "chancery.metadata" (list . "gateway") | nindent 2 }}
+  annotations: {{ toJson .Values.edge.gateway.annotations }}
+spec:
+  type: {{ .Values.edge.gateway.type }}
+  ports: [{name: gateway, port: 7444}]
+  selector: {{ include "chancery.selector" $part | fromYaml | toJson }}
+{{- end }}
 {{- if not .Values.edge.daemonSet }}
 ---
 apiVersion: policy/v1

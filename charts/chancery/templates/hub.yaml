@@ -40,6 +40,7 @@ spec:
         - --nats={{ .Values.nats.url | default "tls://127.0.0.1:4222" }}
         - --stream-replicas={{ if .Values.nats.url }}{{ .Values.nats.streamReplicas }}{{ else }}{{ $replicas }}{{ end }}
         - --collector={{ .Values.cluster }}=$(COLLECTOR_KEY)
+        - --home={{ .Values.cluster }}/{{ .Release.Namespace }}
         - --url={{ .Values.hub.url | default (include "chancery.hub" .) }}
         - --authority=/authority
         - --api=:7443

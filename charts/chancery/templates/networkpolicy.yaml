@@ -5,6 +5,9 @@
 {{- range .Values.edge.service.ports }}
 {{- $_ := set $open "edge" (append $open.edge (dict "port" .targetPort "protocol" (.protocol | default "TCP"))) }}
 {{- end }}
+{{- if .Values.edge.gateway.enabled }}
+{{- $_ := set $open "edge" (append $open.edge (dict "port" 7444)) }}
+{{- end }}
 {{- if .Values.collector.webhook.enabled }}
 {{- $_ := set $open "collector" (append $metrics (dict "port" "webhook")) }}
 {{- end }}

@@ -7,6 +7,7 @@ collector:
   podAnnotations: {a: mark-collector-annotation}
   nodeSelector: {a: mark-node}
 edge:
+  gateway: {enabled: true, annotations: {a: mark-gateway}}
   autoscaling: {enabled: true, behavior: {scaleDown: {stabilizationWindowSeconds: 600}}}
   maxUnavailable: 25%
   podLabels: {a: mark-label, app.kubernetes.io/name: not-the-selector}

@@ -1,0 +1,77 @@
+package hub
+
+import (
+	"context"
+	"encoding/json"
+	"log/slog"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/projector"
+)
+
+// livePeriod is how often the hub checks that the stream for endpoints exists.
+const livePeriod = 10 * time.Second
+
+// KeepLive keeps the stream in which the clusters of fleets leave their endpoints, and answers edges
+// from it, until ctx ends. Without such a fleet there is no stream.
+func (e *Edges) KeepLive(ctx context.Context, h *Hub, replicas int) error {
+	stop, err := natsstream.AnswerLive(ctx, e.Conn)
+	if err != nil {
+		return err
+	}
+	var due time.Time
+	for now := range ticks(ctx, time.Second/4) {
+		all := h.forEdges.Load()
+		if now.Before(due) || all == nil || all.clusters.Settings == nil || len(all.clusters.Settings.Compile.Fleets) == 0 {
+			continue
+		}
+		due = now.Add(livePeriod)
+		if err := natsstream.EnsureLive(ctx, e.Conn, replicas); err != nil && ctx.Err() == nil {
+			e.Logger.WarnContext(ctx, "endpoints are not stored; edges that start wait until other clusters publish them again", slog.Any("err", err))
+		}
+	}
+	return stop()
+}
+
+// SendProfiles tells the collector of the home cluster how all clusters stand, until ctx ends.
+func (h *Hub) SendProfiles(ctx context.Context, conn *natsstream.Conn) {
+	home := h.cfg.Settings.Compile.Home
+	if home.Cluster == "" {
+		return
+	}
+	for now := range ticks(ctx, federation.AskPeriod) {
+		m := natsstream.Profiles{Namespace: home.Namespace}
+		if h.Inspect(ctx, func(i Inside) { m.Clusters = i.profiles(now) }) != nil || len(m.Clusters) == 0 {
+			continue
+		}
+		if b, err := json.Marshal(m); err == nil {
+			_ = conn.Publish(natsstream.ProfilesSubject(home.Cluster), b) // it is repeated
+		}
+	}
+}
+
+// profiles returns the clusters that have not left, if this replica decides.
+func (i Inside) profiles(now time.Time) (out []natsstream.Profile) {
+	if !i.Deciding {
+		return nil
+	}
+	serving := map[ledger.ClusterName]bool{}
+	for i := range i.Each() {
+		for name, e := range i.Edges {
+			if e.Working(now) {
+				serving[projector.ClusterOfEdge(name)] = true
+			}
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(i.State.Clusters)) {
+		if c := i.State.Clusters[name]; !c.Left {
+			out = append(out, natsstream.Profile{Cluster: name, Fleet: i.State.FleetOf(name), Standing: federation.Standing(c), Joined: !c.Pending, Serving: serving[name]})
+		}
+	}
+	return out
+}

@@ -1,0 +1,167 @@
+package live
+
+import (
+	"slices"
+	"time"
+
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/ir"
+)
+
+const (
+	// rampSteps is the number of steps in which a cluster that returns gets its share.
+	rampSteps = 10
+	// totalWeight is about the sum of the weights in one priority.
+	totalWeight = 100_000
+)
+
+// SetHome names the edge's own cluster. Call it before setting any needs.
+func (p *Data) SetHome(c ledger.ClusterName) { p.home = c }
+
+// outage is a time in which a locality of a need had no ready endpoints.
+type outage struct{ ended time.Time } // zero while it lasts
+
+// locality is one cluster's part of an answer.
+type locality struct {
+	endpoints []ir.Endpoint
+	weight    float64 // 0 if it stands by
+	ramp      float64 // the part of its share that it has: 0 without ready endpoints, 1 after slow start
+}
+
+// answerFleet answers a need with localities.
+func (p *Data) answerFleet(need ir.EndpointSet, now time.Time) {
+	old, had := p.answers.Endpoints[need.Name]
+	weighted := slices.ContainsFunc(need.Localities, func(l ir.Locality) bool { return l.Weight > 0 })
+	var parts []locality
+	var said []Problem
+	complete := true
+	for _, l := range need.Localities {
+		endpoints, known, problem := p.endpointsOf(need, l, old.Addresses)
+		if complete = complete && known; problem.Text != "" {
+			problem.Object, problem.Need = Ref{kindService, need.Namespace, need.Service}.key(ledger.ClusterName(l.Cluster)), need.Name
+			said = append(said, problem)
+		}
+		part := locality{endpoints: endpoints, weight: float64(l.Weight)}
+		if !weighted && l.Cluster == string(p.home) {
+			part.weight = 1
+		}
+		if known || len(endpoints) > 0 {
+			part.ramp = p.ramp(need, l.Cluster, len(endpoints) > 0 && !endpoints[0].Draining, now)
+		}
+		parts = append(parts, part)
+	}
+	p.say(endpointsProblem+need.Name, said)
+	switch out := balance(parts); {
+	case len(out) == 0 && !complete && !had:
+		p.lacks(projector.EndpointNeeds, need.Name, true, now)
+	case !had || !slices.Equal(old.Addresses, out):
+		p.setEndpoints(need.Name, new(NewEndpoints(ir.Endpoints{Name: need.Name, Addresses: out})))
+	}
+}
+
+// endpointsOf returns the endpoints of a locality as this edge reaches them. If they are not known,
+// they are those in the last answer.
+func (p *Data) endpointsOf(need ir.EndpointSet, l ir.Locality, last []ir.Endpoint) (out []ir.Endpoint, known bool, problem Problem) {
+	at := place{ledger.ClusterName(l.Cluster), need.Namespace, need.Service}
+	switch {
+	case p.foreign(at.cluster):
+		out, known = p.published(at, l.PortName)
+	case need.ClusterIP != "" && (p.home == "" || p.home == at.cluster):
+		out, known = []ir.Endpoint{{IP: need.ClusterIP, Port: need.Port}}, true
+	default:
+		from, sight := p.clusters[at.cluster].slicesOf(at)
+		out = addresses(from, l.PortName)
+		known = len(out) > 0 || sight == upToDate
+	}
+	if !known {
+		out = slices.DeleteFunc(slices.Clone(last), func(e ir.Endpoint) bool { return e.Cluster != l.Cluster })
+		problem = Problem{Text: "its endpoints are not known here yet; the last known ones are kept, if there are any", Remedy: "see in chancery get edges whether an edge of its cluster runs"}
+	}
+	out, forbidden := reachable(out, need.Addresses)
+	if forbidden != "" {
+		problem = Problem{Text: forbidden, Remedy: allowRemedy}
+	}
+	if l.Network == nil || slices.Contains(l.Network, string(p.home)) || p.home == "" && !p.foreign(at.cluster) {
+		l.Gateway = ""
+	} else if l.Gateway == "" {
+		return nil, true, Problem{Text: "its cluster is on another network and has no gateway", Remedy: "list the cluster in the Fleet, with its network and gateway"}
+	}
+	for i := range out {
+		out[i].Cluster, out[i].Gateway = l.Cluster, l.Gateway
+	}
+	return out, known, problem
+}
+
+// ramp returns the part of its share that a locality has now, and notes when that changes.
+func (p *Data) ramp(need ir.EndpointSet, cluster string, ready bool, now time.Time) float64 {
+	o, was := p.outages[need.Name][cluster]
+	if !ready {
+		if p.outages[need.Name] == nil {
+			p.outages[need.Name] = map[string]outage{}
+		}
+		p.outages[need.Name][cluster] = outage{}
+		return 0
+	}
+	if o.ended.IsZero() || o.ended.After(now) {
+		o.ended = now
+	}
+	step := need.SlowStart / (rampSteps - 1)
+	if !was || step == 0 || now.Sub(o.ended)/step >= rampSteps-1 {
+		delete(p.outages[need.Name], cluster)
+		return 1
+	}
+	steps := now.Sub(o.ended)/step + 1
+	p.outages[need.Name][cluster] = o
+	p.ramping[need.Name], p.heldChanged = laterThan(now, p.ramping[need.Name], o.ended.Add(steps*step)), true
+	return float64(steps) / rampSteps
+}
+
+func (p *Data) stopRamp(need string) {
+	if _, ok := p.ramping[need]; ok {
+		delete(p.ramping, need)
+		p.heldChanged = true
+	}
+}
+
+// balance gives the endpoints priorities and weights. Localities with a weight share the requests by
+// it. Those that stand by get what none of them can take yet, and otherwise the next priority, so that
+// Envoy fails over by itself. Terminating endpoints are used only if no others are left anywhere.
+func balance(parts []locality) (out []ir.Endpoint) {
+	if !slices.ContainsFunc(parts, func(l locality) bool { return l.ramp > 0 }) {
+		for i := range parts {
+			parts[i].ramp = 1
+		}
+	}
+	parts = slices.DeleteFunc(parts, func(l locality) bool { return l.ramp == 0 || len(l.endpoints) == 0 })
+	var preferred, standby, taken float64
+	for _, l := range parts {
+		if l.weight > 0 {
+			preferred, taken = preferred+l.weight*l.ramp, max(taken, l.ramp)
+		} else {
+			standby += l.ramp
+		}
+	}
+	if standby == 0 {
+		taken = 1
+	}
+	for _, l := range parts {
+		var share float64
+		var priority uint32
+		switch {
+		case l.weight > 0:
+			share = taken * l.weight * l.ramp / preferred
+		case taken < 1:
+			share = (1 - taken) * l.ramp / standby
+		default:
+			share, priority = l.ramp/standby, 1
+		}
+		for _, e := range l.endpoints {
+			if e.Priority, e.Weight = priority, 0; share < 1 {
+				e.Weight = max(1, uint32(share*totalWeight/float64(len(l.endpoints))+0.5))
+			}
+			out = append(out, e)
+		}
+	}
+	return out
+}

@@ -1,0 +1,82 @@
+package projector
+
+import (
+	"slices"
+	"time"
+
+	"github.com/chancery-dev/chancery/ledger"
+)
+
+// Fleet says how the clusters of a fleet share traffic. Its fields are those of the Fleet resource.
+type Fleet struct {
+	Name             ledger.FleetName `json:"name"`
+	Members          []Member         `json:"members"`
+	SharedNamespaces []string         `json:"sharedNamespaces,omitempty"`
+	SlowStart        time.Duration    `json:"slowStart,omitempty"`
+	Pause            time.Duration    `json:"pause,omitempty"`
+	// Elsewhere lists the clusters that were named as members, but belong to other fleets.
+	Elsewhere []ledger.ClusterName `json:"elsewhere,omitempty"`
+	// Declared means that it comes from a resource in the home namespace.
+	Declared bool `json:"declared,omitempty"`
+}
+
+// Member is a cluster of a Fleet.
+type Member struct {
+	Cluster ledger.ClusterName `json:"cluster"`
+	Weight  uint32             `json:"weight,omitempty"`
+	Network string             `json:"network,omitempty"`
+	Gateway string             `json:"gateway,omitempty"`
+}
+
+// Has reports whether a cluster is a member.
+func (f *Fleet) Has(c ledger.ClusterName) bool {
+	return slices.ContainsFunc(f.Members, func(m Member) bool { return m.Cluster == c })
+}
+
+// FleetOf returns the Fleet of which a cluster is a member, or nil.
+func (s Settings) FleetOf(c ledger.ClusterName) *Fleet {
+	for i := range s.Fleets {
+		if s.Fleets[i].Has(c) {
+			return &s.Fleets[i]
+		}
+	}
+	return nil
+}
+
+// Shares reports whether a cluster's namespace is one tenant with those of the same name in the
+// other clusters of its fleet.
+func (s Settings) Shares(c ledger.ClusterName, namespace string) bool {
+	f := s.FleetOf(c)
+	return slices.Contains(s.SharedNamespaces, namespace) || f != nil && slices.Contains(f.SharedNamespaces, namespace)
+}
+
+// HostClaim gives a hostname, or a path prefix of it, to its owners.
+type HostClaim struct {
+	Name     string  `json:"name"`
+	Hostname string  `json:"hostname"`
+	Prefix   string  `json:"prefix,omitempty"` // "" for all paths
+	Owners   []Place `json:"owners"`
+	// Warn means that others are served all the same.
+	Warn     bool `json:"warn,omitempty"`
+	Declared bool `json:"declared,omitempty"` // as in Fleet
+}
+
+// Place is a namespace of a cluster. In the owners of a HostClaim, "" stands for all.
+type Place struct {
+	Cluster   ledger.ClusterName `json:"cluster,omitempty"`
+	Namespace string             `json:"namespace,omitempty"`
+}
+
+// PlaceOf returns where an object is.
+func PlaceOf(k ledger.ObjectKey) Place { return Place{k.Cluster, k.Namespace} }
+
+// String returns a description, such as "namespace shop of cluster east".
+func (p Place) String() string {
+	switch {
+	case p.Cluster == "":
+		return "namespace " + p.Namespace
+	case p.Namespace == "":
+		return "cluster " + string(p.Cluster)
+	}
+	return "namespace " + p.Namespace + " of cluster " + string(p.Cluster)
+}

@@ -1,0 +1,184 @@
+package multicluster
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"iter"
+	"maps"
+	"slices"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/chancery-dev/chancery/api/chancery/v1alpha1"
+	"github.com/chancery-dev/chancery/api/manifest"
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+)
+
+const profileKind = "ClusterProfile"
+
+// ReadFile adds the Fleets and HostClaims in YAML documents to the settings.
+func ReadFile(s *projector.Settings, content []byte) error {
+	for _, d := range manifest.Documents(content) {
+		if err := readDocument(s, d); err != nil {
+			return fmt.Errorf("document at line %d: %w", d.Line, err)
+		}
+	}
+	return nil
+}
+
+func readDocument(s *projector.Settings, d manifest.Document) error {
+	value, err := d.Value()
+	if err != nil {
+		return err
+	}
+	var o metav1.PartialObjectMetadata
+	raw, err := json.Marshal(value)
+	if err := cmp.Or(err, json.Unmarshal(raw, &o)); err != nil {
+		return err
+	}
+	switch o.GroupVersionKind() {
+	case v1alpha1.GroupVersion.WithKind(v1alpha1.FleetKind):
+		f, selector, err := readFleet(o.Name, raw)
+		if err != nil {
+			return err
+		}
+		if selector != nil {
+			return errors.New("spec.clusterSelector selects nothing in a file; list the clusters")
+		}
+		return Add(s, f)
+	case v1alpha1.GroupVersion.WithKind(v1alpha1.HostClaimKind):
+		c, err := readClaim(o.Name, raw)
+		if c != nil {
+			s.HostClaims = append(s.HostClaims, *c)
+		}
+		return err
+	}
+	return fmt.Errorf("want a Fleet or a HostClaim of %s", v1alpha1.GroupVersion)
+}
+
+// Add adds a fleet to the settings, unless its name or one of its members is taken.
+func Add(s *projector.Settings, f projector.Fleet) error {
+	if slices.ContainsFunc(s.Fleets, func(o projector.Fleet) bool { return o.Name == f.Name }) {
+		return fmt.Errorf("fleet %s is defined twice", f.Name)
+	}
+	for _, m := range f.Members {
+		if other := s.FleetOf(m.Cluster); other != nil {
+			return fmt.Errorf("cluster %s belongs to fleet %s already", m.Cluster, other.Name)
+		}
+	}
+	s.Fleets = append(s.Fleets, f)
+	return nil
+}
+
+// Declares reports whether an object of this kind can change the result of Declare.
+func Declares(k ledger.ObjectKey) bool {
+	return k.Group == Group && k.Kind == profileKind ||
+		k.Group == v1alpha1.GroupVersion.Group && (k.Kind == v1alpha1.FleetKind || k.Kind == v1alpha1.HostClaimKind)
+}
+
+// Declare returns the operator's settings with the Fleets and HostClaims of the home namespace.
+// objects is nil if those are unknown. joined has the fleet of each cluster that has joined.
+//
+// What is unknown or invalid stays as it is recorded. So does a Fleet that was deleted, because its
+// members stay in it.
+func Declare(s, recorded projector.Settings, objects iter.Seq[*projector.Object], joined map[ledger.ClusterName]ledger.FleetName) projector.Settings {
+	fleets := map[ledger.FleetName]projector.Fleet{}
+	for _, f := range recorded.Fleets {
+		fleets[f.Name] = f
+	}
+	for _, f := range s.Fleets {
+		if !fleets[f.Name].Declared || s.Home != recorded.Home {
+			fleets[f.Name] = f
+		}
+	}
+	s.HostClaims = slices.Clone(s.HostClaims)
+	keep := func(name string) { // "" for all
+		for _, c := range recorded.HostClaims {
+			if c.Declared && s.Home == recorded.Home && (name == "" || c.Name == name) {
+				s.HostClaims = append(s.HostClaims, c)
+			}
+		}
+	}
+	var home []*projector.Object
+	if objects == nil {
+		keep("")
+	} else {
+		home = declaredIn(s.Home, objects)
+	}
+	for _, o := range home {
+		switch o.Key.Kind {
+		case v1alpha1.FleetKind:
+			if f, selector, err := readFleet(o.Key.Name, o.Raw); err == nil {
+				f.Declared = true
+				addSelected(&f, selector, home)
+				fleets[f.Name] = f
+			}
+		case v1alpha1.HostClaimKind:
+			if c, err := readClaim(o.Key.Name, o.Raw); err != nil {
+				keep(o.Key.Name)
+			} else if c != nil {
+				c.Declared = true
+				s.HostClaims = append(s.HostClaims, *c)
+			}
+		}
+	}
+	defined := s.Fleets
+	s.Fleets = nil
+	for _, name := range slices.Sorted(maps.Keys(fleets)) {
+		f := fleets[name]
+		exists := objects == nil && f.Declared || slices.ContainsFunc(defined, func(o projector.Fleet) bool { return o.Name == name }) ||
+			slices.ContainsFunc(home, func(o *projector.Object) bool { return o.Key.Kind == v1alpha1.FleetKind && o.Key.Name == string(name) })
+		if f = settle(f, exists, s, joined); exists || len(f.Members) > 1 {
+			s.Fleets = append(s.Fleets, f)
+		}
+	}
+	return s
+}
+
+func declaredIn(home projector.Place, objects iter.Seq[*projector.Object]) (out []*projector.Object) {
+	for o := range objects {
+		if Declares(o.Key) && projector.PlaceOf(o.Key) == home {
+			out = append(out, o)
+		}
+	}
+	slices.SortFunc(out, func(a, b *projector.Object) int { return a.Key.Compare(b.Key) })
+	return out
+}
+
+// addSelected adds the clusters whose ClusterProfiles match the selector, which may be nil.
+func addSelected(f *projector.Fleet, selector labels.Selector, objects []*projector.Object) {
+	for _, o := range objects {
+		var profile metav1.PartialObjectMetadata
+		if selector == nil || o.Key.Kind != profileKind || json.Unmarshal(o.Raw, &profile) != nil {
+			continue
+		}
+		if c := ledger.ClusterName(o.Key.Name); selector.Matches(labels.Set(profile.Labels)) && c.Validate() == nil && !f.Has(c) {
+			f.Members = append(f.Members, projector.Member{Cluster: c})
+		}
+	}
+}
+
+// settle returns a fleet whose members are the clusters that have joined it and, if it is open,
+// those that it names and nobody else has.
+func settle(f projector.Fleet, open bool, others projector.Settings, joined map[ledger.ClusterName]ledger.FleetName) projector.Fleet {
+	named := f.Members
+	f.Members, f.Elsewhere = nil, slices.Clone(f.Elsewhere)
+	for _, m := range named {
+		switch in, known := joined[m.Cluster]; {
+		case in == f.Name, !known && open && others.FleetOf(m.Cluster) == nil:
+			f.Members = append(f.Members, m)
+		case open:
+			f.Elsewhere = append(f.Elsewhere, m.Cluster)
+		}
+	}
+	for _, c := range slices.Sorted(maps.Keys(joined)) {
+		if joined[c] == f.Name && !f.Has(c) {
+			f.Members = append(f.Members, projector.Member{Cluster: c})
+		}
+	}
+	return f
+}

@@ -1,0 +1,225 @@
+package edge
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"log/slog"
+	"os"
+	"reflect"
+	"sync"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"golang.org/x/time/rate"
+
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/live"
+	"github.com/chancery-dev/chancery/internal/disk"
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/projector"
+)
+
+const (
+	membersFile = "members.json"
+	// exchangePause is the minimum time between two rounds of publishing, and between two of reading
+	// one cluster's shards. Only the newest version of a shard counts, so a flood queues nothing.
+	exchangePause = 50 * time.Millisecond
+	// republish is how often a shard that has not changed is published, because messages may be lost.
+	republish = 30 * time.Second
+	// readRate bounds the bytes per second that are decoded for one cluster.
+	readRate = 8 << 20
+)
+
+// home returns the edge's own cluster, or "" if it does not read the one in its name.
+func (s *Server) home() ledger.ClusterName {
+	if c := projector.ClusterOfEdge(s.cfg.Name); s.cfg.Sources[c] != nil {
+		return c
+	}
+	return ""
+}
+
+// loadMembers reads the members of the last process, so that the gateway works without a hub.
+func (s *Server) loadMembers() {
+	var members federation.Members
+	if b, err := os.ReadFile(s.path(membersFile)); err != nil || json.Unmarshal(b, &members) != nil {
+		members = federation.Members{} // a hub tells them
+	}
+	s.members.Store(&members)
+}
+
+// setMembers takes the members that a hub named.
+func (s *Server) setMembers(ctx context.Context, members federation.Members) {
+	if reflect.DeepEqual(s.members.Load(), &members) {
+		return
+	}
+	s.members.Store(&members)
+	notify(s.membersChanged)
+	b, err := json.Marshal(members)
+	if err == nil {
+		err = disk.Replace(s.path(membersFile), b)
+	}
+	if err != nil {
+		s.cfg.Log.WarnContext(ctx, "the clusters of the fleet are not kept on disk", slog.Any("err", err))
+	}
+}
+
+// tell has the live data changed.
+func (s *Server) tell(ctx context.Context, change func(*live.Data)) {
+	select {
+	case s.needs <- change:
+	case <-ctx.Done():
+	}
+}
+
+// exchange publishes the endpoints of the edge's cluster and receives those of the others, until ctx
+// ends.
+func (s *Server) exchange(ctx context.Context, conn *natsstream.Conn) {
+	for ctx.Err() == nil {
+		var all sync.WaitGroup
+		these, stop := context.WithCancel(ctx)
+		members := s.members.Load()
+		for _, c := range members.Clusters {
+			switch {
+			case c == s.home():
+				s.tell(ctx, func(d *live.Data) { d.Export(members.Addresses) })
+				all.Go(func() { s.publish(these, conn, c) })
+			case s.cfg.Sources[c] == nil:
+				all.Go(func() { s.receive(these, conn, c) })
+			}
+		}
+		select {
+		case <-ctx.Done():
+		case <-s.membersChanged:
+		}
+		stop()
+		all.Wait()
+	}
+}
+
+// rounds calls round at first, when woken, and once a second, until ctx ends. reconnected says that
+// messages may have been lost since the last call.
+func rounds(ctx context.Context, conn *natsstream.Conn, wake <-chan struct{}, round func(reconnected bool)) {
+	pace := rate.NewLimiter(rate.Every(exchangePause), 1)
+	for last := conn.Stats().Reconnects; pace.Wait(ctx) == nil; {
+		now := conn.Stats().Reconnects
+		round(now != last)
+		last = now
+		select {
+		case <-ctx.Done():
+		case <-wake:
+		case <-time.After(time.Second):
+		}
+	}
+}
+
+// publish publishes the shards of the edge's own cluster while it can read that. Each edge of the
+// cluster does, so that none has to be elected.
+func (s *Server) publish(ctx context.Context, conn *natsstream.Conn, cluster ledger.ClusterName) {
+	var sent [natsstream.LiveShards][]byte
+	var due time.Time
+	wait := time.Second // short at first, when the stream may not be ready
+	rounds(ctx, conn, s.own.changed, func(reconnected bool) {
+		if reconnected {
+			due, wait = time.Time{}, time.Second
+		}
+		if now := time.Now(); now.After(due) {
+			clear(sent[:])
+			due, wait = now.Add(wait), min(2*wait, republish)
+		}
+		for n, b := range s.own.messages() {
+			if b != nil && !bytes.Equal(b, sent[n]) && conn.Publish(natsstream.LiveSubject(cluster, n), b) == nil {
+				sent[n] = b
+			}
+		}
+	})
+}
+
+// inbox has the newest message of each shard of a cluster.
+type inbox struct {
+	mu       sync.Mutex
+	messages [live.Shards][]byte // nil for none since the connection began; guarded by mu
+	changed  chan struct{}
+}
+
+// put takes a message. A stored one is older than any that was received directly.
+func (i *inbox) put(n int, b []byte, stored bool) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if len(b) > 0 && (!stored || i.messages[n] == nil) {
+		i.messages[n] = b
+		notify(i.changed)
+	}
+}
+
+// get returns the messages, and forgets them if asked to.
+func (i *inbox) get(forget bool) [live.Shards][]byte {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	messages := i.messages
+	if forget {
+		clear(i.messages[:])
+	}
+	return messages
+}
+
+// receive gives the live data what another cluster publishes. NATS lets only the edges of that
+// cluster publish on its subjects.
+func (s *Server) receive(ctx context.Context, conn *natsstream.Conn, cluster ledger.ClusterName) {
+	log := s.cfg.Log.With(slog.String("cluster", string(cluster)))
+	in := &inbox{changed: make(chan struct{}, 1)}
+	for n := range live.Shards {
+		sub, err := conn.Subscribe(natsstream.LiveSubject(cluster, n), func(m *nats.Msg) { in.put(n, m.Data, false) })
+		if err != nil {
+			log.ErrorContext(ctx, "the endpoints of a cluster are not received", slog.Any("err", err))
+			return
+		}
+		defer func() { _ = sub.Unsubscribe() }() // it also ends with the connection
+	}
+	var asking sync.WaitGroup
+	defer asking.Wait()
+	asking.Go(func() { rounds(ctx, conn, nil, func(reconnected bool) { in.fill(ctx, conn, cluster, reconnected) }) })
+
+	var read [live.Shards][]byte
+	budget, warn := rate.NewLimiter(readRate, readRate), rate.Sometimes{Interval: time.Minute}
+	rounds(ctx, conn, in.changed, func(bool) {
+		for n, b := range in.get(false) {
+			if b == nil || bytes.Equal(b, read[n]) || budget.WaitN(ctx, len(b)) != nil {
+				continue
+			}
+			read[n] = b
+			shard, err := live.ReadShard(cluster, n, b)
+			if err != nil {
+				warn.Do(func() {
+					log.WarnContext(ctx, "endpoints of a cluster were refused; the last ones stay", slog.Any("err", err))
+				})
+				continue
+			}
+			s.tell(ctx, func(d *live.Data) { d.ApplyShard(shard) })
+		}
+	})
+}
+
+// fill asks for the stored messages of the shards that have none, or of all.
+func (i *inbox) fill(ctx context.Context, conn *natsstream.Conn, cluster ledger.ClusterName, all bool) {
+	ask := func(n int) bool {
+		b, _ := conn.AskLive(ctx, cluster, n) // the next round asks again
+		i.put(n, b, true)
+		return len(b) > 0
+	}
+	var rest sync.WaitGroup
+	defer rest.Wait()
+	answered := false
+	for n, have := range i.get(all) {
+		switch {
+		case have != nil && !all:
+		case answered:
+			rest.Go(func() { ask(n) })
+		default:
+			if answered = ask(n); !answered {
+				return
+			}
+		}
+	}
+}
