@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net/http"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -105,6 +106,8 @@ type server struct {
 	verifying chan struct{} // one verification or replay at a time
 	moments   *moments
 	planning  chan struct{} // a place for each plan of objects, which is large and compiled
+
+	extracting sync.Map // by cluster, the one place for an excerpt
 }
 
 // New returns the handler of the API. Its server must request client certificates (see
@@ -165,6 +168,7 @@ func (s *server) routes() http.Handler {
 	s.registerReplay(api)
 	s.registerPast(api)
 	s.registerContent(api)
+	s.registerAlone(api)
 	s.registerProof(api)
 	s.registerExport(api)
 	return mux

@@ -152,6 +152,9 @@ func (s *Status) notes(in hub.Inside, newest *federation.RevisionState) {
 		note("the Hold %s is refused: %s", d.Object, d.Message)
 	}
 	for _, cluster := range s.Clusters {
+		if !cluster.CutOff.IsZero() {
+			note("cluster %s is cut off since %s UTC: none of its edges is heard. Its objects stay, and edges that run keep serving", cluster.Cluster, cluster.CutOff.UTC().Format(time.DateTime))
+		}
 		if cluster.Problem != "" {
 			note("cluster %s: %s", cluster.Cluster, cluster.Problem)
 		}
@@ -335,6 +338,9 @@ func clustersOf(in hub.Inside) []Cluster {
 	for i := range out {
 		s := in.State.Clusters[ledger.ClusterName(out[i].Cluster)]
 		out[i].Standing, out[i].UID, out[i].Until = federation.Standing(s), s.UID, s.Until
+		if !s.Left {
+			out[i].CutOff = cutOff(in, s.Cluster)
+		}
 	}
 	slices.SortFunc(out, func(a, b Cluster) int { return strings.Compare(a.Cluster, b.Cluster) })
 	return out

@@ -103,6 +103,7 @@ type Cluster struct {
 	Standing string    `json:"standing" doc:"active, shadow, pending, draining, left, or left, served"`
 	UID      string    `json:"uid,omitempty" doc:"of the namespace kube-system of a cluster that joined"`
 	Until    time.Time `json:"until,omitzero" doc:"when a cluster that is drained is served no longer"`
+	CutOff   time.Time `json:"cutOff,omitzero" doc:"since when none of its edges has been heard"`
 	// Findings lists what could not be read.
 	Findings []ledger.ClusterFinding `json:"findings,omitempty"`
 }

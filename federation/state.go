@@ -333,6 +333,7 @@ var kinds = []kind{
 		s.Fleet(b.Fleet).propose(&PendingProposal{Proposal: b, Position: r.position, At: r.at, By: r.by, Reason: r.reason})
 	}),
 	kindWith(SettleDecision, Settle.describe, func(s *State, r recorded, b Settle) { s.Fleet(b.Fleet).settle(r.position, r.by, b) }),
+	kindWith(AloneDecision, Alone.describe, nil), // see fleet.Core.Apply
 	kindWith(EdgeLogDecision, EdgeLog.describe, func(s *State, r recorded, b EdgeLog) { s.Fleet(b.Fleet).logged(r.position, r.at, b) }),
 }
 

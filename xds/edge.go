@@ -10,6 +10,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -109,6 +110,11 @@ type Edge struct {
 
 	watched watch
 
+	turning     sync.Mutex                             // held while a snapshot is stored and offered
+	servedAlone uint64                                 // calls of offerAlone; guarded by turning
+	replaced    atomic.Pointer[projector.SignedTarget] // the hub's target while the edge is alone
+	rejoin      atomic.Pointer[ledger.Position]        // see Rejoin; nil before it
+
 	wake    chan struct{}              // pending was set
 	results chan projector.EnvoyResult // from the cache, bounded by maxResults
 
@@ -202,6 +208,10 @@ func (e *Edge) begin() error {
 		return fmt.Errorf("edge store: it is of fleet %s, ring %s, not of fleet %s, ring %s; use another directory",
 			h.Target.Fleet, h.Target.Ring, e.opts.Fleet, e.opts.Ring)
 	}
+	if own := e.opts.Store.Alone(); own != nil {
+		e.offerAlone(h, own)
+		return nil
+	}
 	e.cache.Offer(h, snapshot)
 	e.note(h, false)
 	e.generation.Set(float64(h.Target.Generation))
@@ -252,8 +262,16 @@ func (e *Edge) wrote(what string, err error) (ok bool, failed error) {
 // Cache returns the cache for the server.
 func (e *Edge) Cache() *cache.Cache { return e.cache }
 
-// Target returns the target that is served, or zero if there is none.
+// Target returns the hub's target that was applied last, or zero if there is none.
 func (e *Edge) Target() projector.SignedTarget {
+	if h := e.Serving(); !isAlone(h) {
+		return h
+	}
+	return *e.replaced.Load()
+}
+
+// Serving returns the target that is served. While the edge is alone, nobody has signed it.
+func (e *Edge) Serving() projector.SignedTarget {
 	if g, _ := e.cache.Current(); g != nil {
 		return g.Target
 	}
@@ -265,6 +283,14 @@ func (e *Edge) applies(h projector.SignedTarget) bool {
 	current := e.Target()
 	if current.Position > 0 && !h.Target.Reaches(projector.ClusterOfEdge(e.opts.Name)) {
 		return false // its wave comes later; an edge that has nothing does not wait
+	}
+	if e.Alone() {
+		if from := e.rejoin.Load(); from == nil || h.Position < *from {
+			return false
+		}
+		if h.Term == current.Term && h.Target == current.Target {
+			return true
+		}
 	}
 	return Applies(current, h, cmp.Or(e.opts.Fleet, current.Target.Fleet, h.Target.Fleet), e.opts.Ring)
 }
@@ -403,6 +429,8 @@ func (e *Edge) one(ctx context.Context, h projector.SignedTarget) error {
 		}
 		return nil // it is offered again, or a newer one is
 	}
+	e.turning.Lock()
+	defer e.turning.Unlock()
 	// Only here is it decided, for targets may have been applied since it came.
 	if !e.applies(h) {
 		return nil
@@ -592,8 +620,8 @@ func (e *Edge) judge(ctx context.Context) error {
 	}
 	// settle begins the soak of what is served now.
 	settle := func(v projector.EnvoyResult) {
-		h := e.Target()
-		if h.Target.Generation != v.Generation || soaking.Target.Generation == v.Generation {
+		h := e.Serving()
+		if isAlone(h) || h.Target.Generation != v.Generation || soaking.Target.Generation == v.Generation {
 			return
 		}
 		soaking = h
@@ -646,7 +674,7 @@ func (e *Edge) judge(ctx context.Context) error {
 				continue // a changed certificate
 			}
 			e.served.Inc()
-			if h := e.Target(); noted != v.Generation && h.Target.Generation == v.Generation && e.allProven() {
+			if h := e.Serving(); !isAlone(h) && noted != v.Generation && h.Target.Generation == v.Generation && e.allProven() {
 				noted = v.Generation
 				e.note(h, true)
 			}
@@ -654,7 +682,7 @@ func (e *Edge) judge(ctx context.Context) error {
 			settle(v)
 		case <-soak:
 			soaked = nil
-			if refused[soaking.Target.Generation] || e.Target().Target.Generation != soaking.Target.Generation {
+			if refused[soaking.Target.Generation] || e.Serving().Target.Generation != soaking.Target.Generation {
 				continue
 			}
 			if ok, err := e.wrote("what proved good", e.opts.Store.Promote(soaking)); err != nil {
@@ -695,7 +723,7 @@ func (e *Edge) connected(node string) bool {
 // is served now; what is known of others is forgotten.
 func (e *Edge) allProven() bool {
 	nodes := e.cache.Nodes()
-	generation := e.Target().Target.Generation
+	generation := e.Serving().Target.Generation
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	connected, all := map[string]bool{}, true
@@ -741,7 +769,7 @@ func (e *Edge) prove(ctx context.Context, acked projector.EnvoyResult, g *cache.
 			e.opts.Log.WarnContext(ctx, "an envoy acknowledged what it is not proven to serve", slog.String("node", acked.Node),
 				slog.Uint64("generation", acked.Generation), slog.Any("error", err))
 		}
-		if errors.Is(err, ErrUnreachable) || e.Target().Target.Generation != acked.Generation || !e.connected(acked.Node) {
+		if errors.Is(err, ErrUnreachable) || e.Serving().Target.Generation != acked.Generation || !e.connected(acked.Node) {
 			return
 		}
 	}

@@ -49,6 +49,8 @@ type targets struct {
 	Version int                      `json:"version"`
 	Current *projector.SignedTarget  `json:"current,omitempty"`
 	Good    []projector.SignedTarget `json:"good,omitempty"` // newest first
+	// Alone is the snapshot that is served instead of that of Current, or zero.
+	Alone projector.Fingerprint `json:"alone,omitzero"`
 }
 
 // live is the content of live.json.
@@ -281,8 +283,31 @@ func (s *Store) Put(h projector.SignedTarget, snapshot *projector.Snapshot) erro
 		return fmt.Errorf("edge store: %w", err)
 	}
 	next := s.targets
-	next.Current = &h
+	next.Current, next.Alone = &h, projector.Fingerprint{}
 	return s.writeTargets(next)
+}
+
+// PutAlone stores a snapshot that is served instead of the current target's, until the next Put.
+func (s *Store) PutAlone(snapshot *projector.Snapshot) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err := s.snapshots.Put(snapshot); err != nil {
+		return fmt.Errorf("edge store: %w", err)
+	}
+	next := s.targets
+	next.Alone = snapshot.Fingerprint()
+	return s.keepOnly(next)
+}
+
+// Alone returns the snapshot of PutAlone, or nil if there is none or it is damaged.
+func (s *Store) Alone() *projector.Snapshot {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	snapshot, err := s.snapshots.Get(s.targets.Alone)
+	if err != nil {
+		return nil
+	}
+	return snapshot
 }
 
 // Promote records that the target's snapshot proved good. It removes older good snapshots beyond
@@ -297,10 +322,15 @@ func (s *Store) Promote(h projector.SignedTarget) error {
 			next.Good = append(next.Good, g)
 		}
 	}
+	return s.keepOnly(next)
+}
+
+// keepOnly writes the targets and removes the snapshots that they do not name.
+func (s *Store) keepOnly(next targets) error {
 	if err := s.writeTargets(next); err != nil {
 		return err
 	}
-	keep := map[projector.Fingerprint]bool{}
+	keep := map[projector.Fingerprint]bool{next.Alone: true}
 	for _, p := range next.all() {
 		keep[p.Target.Fingerprint] = true
 	}

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/chancery-dev/chancery/console"
+	"github.com/chancery-dev/chancery/federation/alone"
 	"github.com/chancery-dev/chancery/federation/pki"
 	"github.com/chancery-dev/chancery/xds/edge"
 )
@@ -21,6 +22,7 @@ func edgeCommand() *cobra.Command {
 	var a apart
 	var clusters, hubs []string
 	var stopEnvoy bool
+	var policy aloneConfig
 	var instance string
 	var pool gossipConfig
 	cfg := edgeConfig{Config: edge.Config{Concurrency: min(runtime.NumCPU(), 4)}}
@@ -30,7 +32,8 @@ func edgeCommand() *cobra.Command {
 		Long: `Run an edge: it hears over NATS which snapshot to serve, fetches it from a
 hub, keeps it on disk, and feeds its Envoys. With hub and NATS gone it serves
 what it has, and endpoints and certificates of its --cluster stay current: those it
-reads itself. With --gossip, it also gets targets and snapshots from other edges.`,
+reads itself. With --gossip, it also gets targets and snapshots from other edges.
+With --alone-after, it serves the changes of its own cluster while it is cut off.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var err error
@@ -39,6 +42,9 @@ reads itself. With --gossip, it also gets targets and snapshots from other edges
 			}
 			if cfg.Clusters, err = parseClusters(clusters); err != nil {
 				return usageError(err.Error())
+			}
+			if policy.after < 0 {
+				return usageError(fmt.Sprintf("--alone-after %s: want a time such as 10m, or 0 for never", policy.after))
 			}
 			if len(hubs) == 0 {
 				return usageError("edge needs --hub https://host:7443, where it fetches snapshots")
@@ -74,8 +80,15 @@ reads itself. With --gossip, it also gets targets and snapshots from other edges
 			if cfg.Gossip != nil {
 				cfg.Gossip.Keeper, cfg.Gossip.Keys = j.keeper, func() ([][]byte, error) { return pki.LoadGossipKeys(a.credentials) }
 			}
+			var runner *alone.Runner
+			if policy.after > 0 {
+				cfg.Problems = func() []string { return []string{runner.Problem()} }
+			}
 			e, err := openEdge(j.process, cfg)
 			if err != nil {
+				return err
+			}
+			if runner, err = policy.open(j.process, cfg, e, content); err != nil {
 				return err
 			}
 			j.drained = e.Drained()
@@ -85,6 +98,9 @@ reads itself. With --gossip, it also gets targets and snapshots from other edges
 			return j.run(cmd, func() []console.Check { return []console.Check{edgeCheck(e)} }, e.Close,
 				func(ctx context.Context, g *errgroup.Group) error {
 					g.Go(func() error { return e.Run(ctx) })
+					if runner != nil {
+						g.Go(func() error { runner.Run(ctx); return nil })
+					}
 					return followHub(ctx, g, e, cfg.Name, j.dial)
 				})
 		},
@@ -103,6 +119,7 @@ reads itself. With --gossip, it also gets targets and snapshots from other edges
 	f.StringVar(&cfg.Admin, "envoy-admin", "", "socket of the admin interface of an Envoy that runs beside this process; it connects by DATA/edge/xds.sock")
 	f.BoolVar(&stopEnvoy, "stop-envoy", false, "stop the Envoy at the end; without, it serves on")
 	drainFlags(f, &cfg.DrainMin, &cfg.DrainMax)
+	policy.flags(f)
 	statsFlag(f, &cfg.Stats)
 	f.IntVar(&cfg.Concurrency, "concurrency", cfg.Concurrency, "worker threads of the Envoy")
 	f.StringVar(&cfg.XDS, "xds", "127.0.0.1:18000", "address for Envoys, mutual TLS; empty for none")

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/chancery-dev/chancery/console"
+	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/live"
 	"github.com/chancery-dev/chancery/federation/live/files"
 	livekube "github.com/chancery-dev/chancery/federation/live/kube"
@@ -51,8 +52,13 @@ func edgeDir(data string) string { return filepath.Join(data, "edge") }
 // openEdge opens an edge of this process.
 func openEdge(p *process, cfg edgeConfig) (*edge.Server, error) {
 	cfg.Build, cfg.Dir, cfg.Metrics, cfg.Log = p.build, edgeDir(p.data), p.registry, p.log
+	more := cfg.Problems
 	cfg.Problems = func() []string {
-		return slices.DeleteFunc([]string{p.diskFull(), p.overdue()}, func(s string) bool { return s == "" })
+		all := []string{p.diskFull(), p.overdue()}
+		if more != nil {
+			all = append(all, more()...)
+		}
+		return slices.DeleteFunc(all, func(s string) bool { return s == "" })
 	}
 	cfg.Sources = map[ledger.ClusterName]live.Source{}
 	for _, c := range cfg.Clusters {
@@ -101,5 +107,12 @@ func followHub(ctx context.Context, g *errgroup.Group, e *edge.Server, name stri
 // an edge unready: it serves what it has.
 func edgeCheck(e *edge.Server) console.Check {
 	target := e.Target().Target
-	return console.Check{Name: "snapshot", Err: e.Ready(), Detail: fmt.Sprintf("serving r%d, %s", target.Revision, target.Fingerprint.Short())}
+	detail := fmt.Sprintf("serving r%d, %s", target.Revision, target.Fingerprint.Short())
+	if e.Alone() {
+		detail = fmt.Sprintf("serving %s, compiled alone after r%d", e.Serving().Target.Fingerprint.Short(), target.Revision)
+	}
+	if since := e.CutOff(); !since.IsZero() && time.Since(since) >= federation.EdgeSilence {
+		detail += "; cut off since " + since.UTC().Format(time.DateTime) + " UTC"
+	}
+	return console.Check{Name: "snapshot", Err: e.Ready(), Detail: detail}
 }

@@ -155,7 +155,7 @@ func (h *hubPart) start(ctx context.Context, g *errgroup.Group) error {
 		}
 	}
 	if h.cfg.Envoy+h.cfg.EnvoyAdmin != "" {
-		if cfg.Validator, err = h.startValidator(ctx, g); err != nil {
+		if cfg.Validator, err = h.startValidator(ctx, g, h.cfg.Envoy, h.cfg.EnvoyAdmin); err != nil {
 			return err
 		}
 	}

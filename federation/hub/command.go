@@ -43,6 +43,8 @@ type Request struct {
 	Cluster          *ClusterRequest
 	Approve          *ApproveRequest
 	Reject           *RejectRequest
+	Alone            *federation.Alone
+	Rejoin           *RejoinRequest
 }
 
 // ReleaseRequest ends a hold.
@@ -116,6 +118,9 @@ const maxWaiters = 64
 func (h *Hub) Do(ctx context.Context, r Request) (Answer, error) {
 	if err := h.resolve(ctx, &r); err != nil {
 		return Answer{}, err
+	}
+	if r.Rejoin != nil {
+		return h.rejoin(ctx, r)
 	}
 	if r.Resume != nil && r.Resume.Plan {
 		return h.planResume(ctx, r.Fleet)
@@ -274,6 +279,8 @@ func (h *Hub) carryOut(f *federation.FleetState, c command) (waiter, error) {
 		return h.prepareResume(f)
 	case r.Label != nil:
 		return prepareLabel(f, *r.Label)
+	case r.Alone != nil:
+		return h.prepareAlone(*r.Alone)
 	case r.Token != nil:
 		return h.prepareToken(*r.Token)
 	case r.Join != nil:

@@ -149,6 +149,7 @@ type Hub struct {
 
 	spared       atomic.Pointer[sync.Map] // the fingerprints that the pruning under way keeps; nil if there is none
 	clustersTurn chan struct{}            // holds a token while a command changes how a cluster stands
+	aloneLimits  sync.Map                 // *rate.Limiter by the identity of edges
 
 	forEdges atomic.Pointer[forEdges] // nil before the first step
 	commands chan command

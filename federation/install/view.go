@@ -12,6 +12,7 @@ import (
 // Compiler.
 type View struct {
 	State        *federation.State
+	Core         *fleet.Core // nil unless a hub runs
 	Fold         *fleet.Fold // of what is compiled
 	Fleet        *federation.FleetState
 	Objects      *projector.State
@@ -54,7 +55,7 @@ func (c *Core) Views() []View {
 	out := make([]View, len(c.fleets))
 	for i, f := range c.fleets {
 		out[i] = View{
-			State: c.state, Fold: f.Fold, Fleet: c.state.Fleet(f.name), Objects: f.Objects, Compiler: f.Compiled(), HeldVersions: f.HeldVersions, Lost: c.Lost(f.name),
+			State: c.state, Core: f.Core, Fold: f.Fold, Fleet: c.state.Fleet(f.name), Objects: f.Objects, Compiler: f.Compiled(), HeldVersions: f.HeldVersions, Lost: c.Lost(f.name),
 			Edges: f.Edges(), Answers: f.Answers(), Deciding: c.author != nil && f.Leads(), Begun: c.ours && len(c.seen) == 0, Fenced: c.fenced,
 			Following: !f.Leads(), Acknowledged: c.acknowledged(), TargetPosition: f.ackedTarget, Differs: f.Differs(), Unsent: unsent,
 		}

@@ -41,6 +41,7 @@ var may = map[string][]string{
 	"federation/install":         {"federation", "federation/fleet", "ledger", "projector", "projector/compile", "projector/multicluster"},
 	"federation/hub":             {"federation", "federation/fleet", "federation/install", "federation/history", "federation/history/archive", "ledger/...", "projector/...", "api/..."},
 	"federation/history":         {"federation", "federation/fleet", "ledger", "projector", "projector/compile", "projector/readers"},
+	"federation/alone":           {"collector", "federation", "federation/fleet", "internal/disk", "ledger", "projector"},
 	"federation/history/archive": {"federation/history", "ledger"},
 
 	"federation/pki":         {"internal/disk"},
@@ -58,7 +59,7 @@ var may = map[string][]string{
 	"xds/validate": {"xds", "xds/cache", "xds/process", "ledger", "projector", "projector/ir", "projector/envoy"},
 	"xds/gossip":   {"federation/pki", "ledger", "projector", "xds"},
 
-	"console":      {"collector", "internal/spell", "ledger", "ledger/backup", "ledger/boltstore", "ledger/replica", "projector", "projector/envoy", "projector/compile", "projector/explain", "projector/plan", "projector/snapshots", "federation", "federation/hub", "federation/install", "federation/history", "federation/pki", "internal/standalone", "xds", "api/..."},
+	"console":      {"collector", "internal/spell", "ledger", "ledger/backup", "ledger/boltstore", "ledger/replica", "projector", "projector/envoy", "projector/compile", "projector/explain", "projector/plan", "projector/snapshots", "federation", "federation/alone", "federation/hub", "federation/install", "federation/history", "federation/pki", "internal/standalone", "xds", "api/..."},
 	"console/show": {"console", "internal/standalone", "federation/history", "projector", "projector/explain", "projector/plan"},
 
 	"chaos":        {"..."},

@@ -78,7 +78,7 @@ func (s *Server) gossip(ctx context.Context) {
 func (s *Server) passOn() {
 	target, nodes := s.Target(), s.Cache().Nodes()
 	switch {
-	case s.Target().Newer(target), s.admin != nil && len(nodes) == 0:
+	case s.Alone(), s.Target().Newer(target), s.admin != nil && len(nodes) == 0:
 	case slices.ContainsFunc(nodes, func(n cache.Node) bool { return n.Refused }):
 		s.pool.Refuse(target)
 	case !slices.ContainsFunc(nodes, func(n cache.Node) bool { return n.Generation != target.Target.Generation }):

@@ -130,9 +130,10 @@ func Open(cfg Config) (_ *Server, err error) {
 	s := &Server{
 		cfg: cfg, name: cfg.Name, results: map[string]federation.EnvoyStatus{}, hosts: map[string]string{}, judged: make(chan struct{}, 1),
 		needs: make(chan func(*live.Data), 1), membersChanged: make(chan struct{}, 1), own: exports{changed: make(chan struct{}, 1)},
-		changed: make(chan struct{}, 1), drained: make(chan struct{}), targets: targets{ask: make(chan struct{}, 1), checkpoint: make(chan struct{}, 1)},
+		changed: make(chan struct{}, 1), drained: make(chan struct{}), targets: targets{ask: make(chan struct{}, 1), checkpoint: make(chan struct{}, 1), heard: make(chan struct{}, 1)},
 	}
 	s.loadMembers()
+	s.targets.cutOff = time.Now()
 	if cfg.Instance != "" {
 		s.name += "/" + cfg.Instance
 	}
@@ -156,6 +157,7 @@ func (s *Server) open() (err error) {
 		if s.pool, err = gossip.Listen(gossip.Config{
 			Network: *s.cfg.Gossip, Name: s.name, Hub: s.cfg.Hub, Origin: s.cfg.Source, Store: s.store, Relay: s.byNATS,
 			Fleet: s.fleet, Metrics: s.cfg.Metrics, Log: s.cfg.Log,
+			Alone: func() bool { return s.Alone() },
 		}); err != nil {
 			return err
 		}
@@ -179,6 +181,16 @@ func (s *Server) open() (err error) {
 		Source: s.cfg.Source, Store: s.store, Served: s.served, Prober: prober, OnResult: s.result, OnStart: s.started,
 		Soak: soak, Metrics: s.cfg.Metrics, Log: s.cfg.Log,
 	})
+	if err == nil {
+		err = s.cfg.Metrics.Register(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+			Name: "chancery_edge_alone", Help: "1 while the edge serves a snapshot that it compiled itself.",
+		}, func() float64 {
+			if s.Alone() {
+				return 1
+			}
+			return 0
+		}))
+	}
 	if err != nil || s.cfg.Envoy == "" {
 		return err
 	}
@@ -334,7 +346,7 @@ func (s *Server) result(v projector.EnvoyResult) {
 	s.mu.Lock()
 	last := s.results[v.Node]
 	// After a hub lost part of its ledger, the served generation may be a lower one.
-	served := s.Target().Target.Generation
+	served := s.Serving().Target.Generation
 	if v.Generation > last.Generation || v.Generation == served && v.Generation != last.Generation ||
 		v.Generation == last.Generation && rank(v.Kind) >= rank(last.Kind) {
 		s.results[v.Node] = federation.EnvoyStatus{

@@ -30,12 +30,12 @@ func rank(k projector.ResultKind) int {
 	return slices.Index([]projector.ResultKind{projector.Acked, projector.Served, projector.Nacked}, k)
 }
 
-// status returns the edge's status, without the summary of its log.
-func (s *Server) status() federation.EdgeStatus {
-	target := s.Target()
+// Status returns the edge's status, without the summary of its log.
+func (s *Server) Status() federation.EdgeStatus {
+	target, serving := s.Target(), s.Serving().Target
 	out := federation.EdgeStatus{
 		Edge: s.name, Fleet: s.fleet(), Ring: federation.DefaultRing,
-		Generation: target.Target.Generation, Revision: target.Target.Revision, Fingerprint: target.Target.Fingerprint, Build: s.cfg.Build,
+		Generation: serving.Generation, Revision: target.Target.Revision, Fingerprint: serving.Fingerprint, Build: s.cfg.Build,
 		Checkpoint: string(s.store.Checkpoint()),
 	}
 	if s.targets.unknown.Load() && target.Position > 0 {
@@ -85,8 +85,9 @@ func (s *Server) report(ctx context.Context) {
 	defer tick.Stop()
 	var entries uint64 // of the log, when it was last included
 	var included time.Time
+	failing := false
 	for {
-		status := s.status()
+		status := s.Status()
 		if log := s.served.Summary(); log.Entries != entries || time.Since(included) >= logPeriod {
 			status.Log = &federation.EdgeLog{Entries: log.Entries, Digest: log.Digest, Newest: log.Newest}
 			entries, included = log.Entries, time.Now()
@@ -95,9 +96,10 @@ func (s *Server) report(ctx context.Context) {
 		if err == nil && status.Fleet != "" {
 			_, err = s.toHub(ctx, statusMessage, b)
 		}
-		if err != nil && ctx.Err() == nil {
+		if err != nil && !failing && ctx.Err() == nil {
 			s.cfg.Log.WarnContext(ctx, "status not sent to the hub; it is said again", slog.Any("err", err))
 		}
+		failing = err != nil
 		select {
 		case <-ctx.Done():
 			return

@@ -29,9 +29,11 @@ type targets struct {
 	unknown    atomic.Bool   // no hub answered the last question
 	ask        chan struct{} // an announced target waits for an answer
 	checkpoint chan struct{} // there is a newer checkpoint
+	heard      chan struct{} // see Server.Heard
 
 	mu      sync.Mutex
 	fleet   ledger.FleetName        // as a hub said; guarded by mu
+	cutOff  time.Time               // see Server.CutOff; guarded by mu
 	author  string                  // of the last accepted target; guarded by mu
 	waiting *projector.SignedTarget // the newest one announced by another author; guarded by mu
 	abandon context.CancelFunc      // ends the wait for an answer, or is nil; guarded by mu
@@ -82,6 +84,7 @@ func (s *Server) Follow(ctx context.Context, conn *natsstream.Conn) error {
 		if err != nil {
 			s.cfg.Log.WarnContext(ctx, "a hub's answer was refused", slog.Any("err", err))
 		}
+		s.targets.answered(known, asked)
 		next := federation.AskPeriod
 		if !known {
 			next = askAgain - time.Since(asked)
@@ -98,6 +101,36 @@ func (s *Server) Follow(ctx context.Context, conn *natsstream.Conn) error {
 			}
 			return nil
 		}
+	}
+}
+
+// answered notes whether a hub answered the question that was asked at a time.
+func (t *targets) answered(known bool, asked time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	switch {
+	case known:
+		t.cutOff = time.Time{}
+		notify(t.heard)
+	case t.cutOff.IsZero():
+		t.cutOff = asked
+	}
+}
+
+// CutOff returns since when no hub has answered this process, or zero if one answers.
+func (s *Server) CutOff() time.Time {
+	s.targets.mu.Lock()
+	defer s.targets.mu.Unlock()
+	return s.targets.cutOff
+}
+
+// Heard returns a channel that wakes one receiver when a hub has answered or announced a target.
+func (s *Server) Heard() <-chan struct{} { return s.targets.heard }
+
+// Rejoin is like that of xds.Edge, and asks for the target at once.
+func (s *Server) Rejoin(from ledger.Position) {
+	if s.Edge.Rejoin(from); s.Alone() {
+		notify(s.targets.ask)
 	}
 }
 
@@ -154,6 +187,7 @@ func (s *Server) consider(target projector.SignedTarget) error {
 	}
 	s.targets.author = author
 	s.targets.mu.Unlock()
+	notify(s.targets.heard)
 	return s.Offer(target)
 }
 

@@ -54,6 +54,9 @@ type Config struct {
 	Store  Store
 	// Fleet returns the edge's fleet, or "" while it is unknown. Targets of others are refused.
 	Fleet func() ledger.FleetName
+	// Alone reports whether the edge serves changes that no target has. Peers get no snapshots then,
+	// because a new one would serve something older. It may be nil.
+	Alone func() bool
 	// Relay passes a peer's message on to the hub and returns the answer; see Pool.Relay.
 	Relay   func(ctx context.Context, kind string, body []byte) ([]byte, error)
 	Metrics prometheus.Registerer
