@@ -104,6 +104,9 @@ const objects = 1000
 
 // TestJoin installs a hub, and joins another cluster with the line that "chancery token create" prints.
 func TestJoin(t *testing.T) {
+	if os.Getenv("CHANCERY_SOAK") != "" && !t.Run("fleet", joinFleet) {
+		return // the clusters are not empty
+	}
 	lab := testbed.OpenLab(t)
 	home, west := newSite(t, lab.Cluster(1)), newSite(t, lab.Cluster(2))
 	west.ApplyFiles(t, filepath.Join(testbed.ModuleRoot(t), "charts", "chancery-crds", "definitions"))
