@@ -383,7 +383,11 @@ func awaitServed(ctx context.Context, cmd *cobra.Command, c *console.Client, g g
 }
 
 func sayServed(cmd *cobra.Command, s console.Status, started time.Time) {
-	fmt.Fprintf(cmd.ErrOrStderr(), "served by %d of %d Envoys, r%d, after %s\n", s.Served, s.Envoys, s.Target.Revision, time.Since(started).Round(time.Millisecond))
+	revision := "" // several fleets have none in common
+	if s.Target != nil {
+		revision = fmt.Sprintf(" r%d,", s.Target.Revision)
+	}
+	fmt.Fprintf(cmd.ErrOrStderr(), "served by %d of %d Envoys,%s after %s\n", s.Served, s.Envoys, revision, time.Since(started).Round(time.Millisecond))
 }
 
 // waits says what keeps a fleet from serving anything newer, "" for nothing.

@@ -188,6 +188,7 @@ func (w *waiter) look(ctx context.Context) (s console.Status, missing string, er
 	if s, err = w.client.Status(ctx, w.fleet); err != nil {
 		return s, "", err
 	}
+	var fleets []console.Status
 	for _, f := range s.Fleets {
 		if w.cluster != "" && !slices.Contains(f.Clusters, w.cluster) || len(w.objects) > 0 && !w.in(f) {
 			continue
@@ -199,6 +200,10 @@ func (w *waiter) look(ctx context.Context) (s console.Status, missing string, er
 		if one, missing, err = w.served(one); missing != "" || err != nil {
 			return one, missing, err
 		}
+		fleets = append(fleets, one)
+	}
+	if len(fleets) == 1 {
+		return fleets[0], "", nil
 	}
 	if len(s.Fleets) > 0 {
 		return s, "", nil
