@@ -73,6 +73,9 @@ changed.`,
 				return err
 			}
 			defer func() { err = errors.Join(err, s.close()) }()
+			if s.key == nil {
+				return fmt.Errorf("%s has only the public key; compact needs the folder pki of the install", data)
+			}
 			for _, k := range c.Shred {
 				if found, err := s.store.Object(k, 1); err != nil {
 					return err

@@ -24,7 +24,8 @@ import (
 type stored struct {
 	lock  *os.File
 	store *boltstore.Store
-	key   ed25519.PrivateKey // that signed its decisions
+	hub   ed25519.PublicKey  // that its decisions are verified with
+	key   ed25519.PrivateKey // that signed them; nil in a copy for reading
 }
 
 // openStored is holdStored for a command that can ask a running install too.
@@ -42,18 +43,18 @@ func holdStored(data string) (*stored, error) {
 	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("there is no ledger in %s; name the data directory of a chancery serve with --data", data)
 	}
-	authority, err := pki.Open(filepath.Join(data, "pki"))
+	hub, key, err := storedKeys(data)
 	if err != nil {
 		return nil, err
 	}
-	s := &stored{key: authority.DecisionKey()}
+	s := &stored{hub: hub, key: key}
 	if s.lock, err = lockData(data); err != nil {
 		return nil, err
 	}
 	child, err := ledgerChild()
 	if err == nil {
 		s.store, err = boltstore.Open(path, boltstore.Options{
-			Hub: s.key.Public().(ed25519.PublicKey), Key: s.key, Child: child,
+			Hub: hub, Key: s.key, Child: child,
 		})
 	}
 	if err != nil {
@@ -62,9 +63,25 @@ func holdStored(data string) (*stored, error) {
 	return s, nil
 }
 
+// storedKeys returns the keys of a data directory's decisions. A copy for reading has decision.pub
+// in place of the folder pki, and no private key.
+func storedKeys(data string) (ed25519.PublicKey, ed25519.PrivateKey, error) {
+	dir := filepath.Join(data, "pki")
+	if b, err := os.ReadFile(filepath.Join(data, "decision.pub")); err == nil && !exists(dir) {
+		hub, err := pki.DecodePublicKey(b)
+		return hub, nil, err
+	}
+	authority, err := pki.Open(dir)
+	if err != nil {
+		return nil, nil, err
+	}
+	key := authority.DecisionKey()
+	return key.Public().(ed25519.PublicKey), key, nil
+}
+
 // archive opens the state checkpoints of the data directory.
 func (s *stored) archive(data string) (*archive.Archive, error) {
-	return openArchive(data, s.store, s.key, nil)
+	return archive.Open(archive.Options{Dir: checkpointsPath(data), Ledger: s.store, Hub: s.hub, Key: s.key})
 }
 
 // openArchive opens the state checkpoints of a data directory, which the key

@@ -122,7 +122,7 @@ func copyStored(data, to string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, lock.Close()) }()
-	for _, name := range []string{"ledger.db", "snapshots.db", "pki"} {
+	for _, name := range []string{"ledger.db", "snapshots.db", "pki", "decision.pub"} {
 		from := filepath.Join(data, name)
 		if !exists(from) {
 			continue

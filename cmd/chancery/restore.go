@@ -8,7 +8,6 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"path/filepath"
 
 	"filippo.io/age"
 	"github.com/spf13/cobra"
@@ -31,7 +30,8 @@ func restoreCommand() *cobra.Command {
 		Long: `Write the ledger of a backup into a data directory that has none, and that nobody
 holds. The whole of it is verified first, every signature with the install's key:
 that in the directory's own folder pki, which must be back before, or that in the
-credentials of a hub (--credentials DIR).
+credentials of a hub (--credentials DIR). To read the ledger with --offline, it is enough
+to put decision.pub, of any part's credentials, into the directory.
 
 --identity FILE holds the age key that opens a sealed backup.
 --checkpoint FILE compares the ledger with a signed checkpoint that was kept
@@ -177,11 +177,11 @@ func hubKey(data, credentials string) (ed25519.PublicKey, error) {
 		}
 		return pki.DecodePublicKey(c.Decision)
 	}
-	authority, err := pki.Open(filepath.Join(data, "pki"))
+	hub, _, err := storedKeys(data)
 	if err != nil {
 		return nil, fmt.Errorf("%w; put the folder pki of the install back first, or name the credentials of a hub with --credentials DIR", err)
 	}
-	return authority.DecisionKey().Public().(ed25519.PublicKey), nil
+	return hub, nil
 }
 
 func ageIdentities(files []string) ([]age.Identity, error) {
