@@ -14,6 +14,7 @@ export CHANCERY_BIN ?= $(CURDIR)/bin/chancery
 ENVOY := $(or $(CHANCERY_ENVOY),$(CURDIR)/.cache/envoy/1.40.0/envoy)
 TOOL  := go tool -modfile=tools/go.mod
 RELEASE := cd tools/release &&
+INSTALLER := cd cmd/chancery-install &&
 NESTED := cd tools/kubernetes &&
 
 FUZZTIME     ?= 20s
@@ -33,14 +34,19 @@ STEPS   ?= 100000
 build: ## build bin/chancery
 	go build -o bin/ ./cmd/chancery
 
+.PHONY: installer
+installer: build ## build bin/chancery-install too, for chancery install, upgrade, uninstall and check
+	$(INSTALLER) go build -o ../../bin/ .
+
 .PHONY: test
 test: build envoy nats prometheus ## every test that needs no Kubernetes API server
 	tools/test.sh $(TESTS)
 
 .PHONY: test-kubernetes
-test-kubernetes: build envoy nats kubernetes helm previous ## the tests on real API servers and whole clusters
+test-kubernetes: installer envoy nats kubernetes helm previous ## the tests on real API servers and whole clusters
 	$(NESTED) go test -vet=off ./...
 	$(RELEASE) go test -vet=off ./...
+	$(INSTALLER) go test -vet=off ./...
 	tools/test.sh kubernetes
 
 .PHONY: race
@@ -88,7 +94,7 @@ sim: build ## run the simulator on fresh seeds for SIMTIME seconds
 	tools/sim.sh $(SIMTIME) $(STEPS)
 
 .PHONY: flaky
-flaky: build envoy nats prometheus kubernetes helm previous ## run the tests of PACKAGES, COUNT times, under load, and count failures; it can be interrupted
+flaky: installer envoy nats prometheus kubernetes helm previous ## run the tests of PACKAGES, COUNT times, under load, and count failures; it can be interrupted
 	tools/flaky.sh '$(COUNT)' '$(PACKAGES)'
 
 .PHONY: fuzz
@@ -96,7 +102,7 @@ fuzz: ## fuzz every target for FUZZTIME
 	tools/fuzz.sh $(FUZZTIME)
 
 .PHONY: soak
-soak: build envoy nats prometheus kubernetes helm previous ## the full counts: hours
+soak: installer envoy nats prometheus kubernetes helm previous ## the full counts: hours
 	CHANCERY_SOAK=1 go test -shuffle=on -timeout 24h ./...
 	bin/chancery chaos sim --seed 1 --seeds 100 --steps 100000
 	tools/fuzz.sh 1h
@@ -113,6 +119,8 @@ lint: ## formatting, vet and the linters
 	$(NESTED) go vet ./internal/... ./cmd/testbed ./cmd/echo
 	# Vet is one of its linters.
 	$(TOOL) golangci-lint run
+	# Without the linters that would analyse all of Helm too.
+	linter=$$($(TOOL) -n golangci-lint) && $(INSTALLER) "$$linter" run --disable govet,staticcheck,exhaustive,nilerr,unparam,unused
 
 .PHONY: tidy
 tidy: ## every go.mod file is tidy
@@ -120,6 +128,7 @@ tidy: ## every go.mod file is tidy
 	cd tools && go mod tidy -diff
 	$(NESTED) go mod tidy -diff
 	$(RELEASE) go mod tidy -diff
+	$(INSTALLER) go mod tidy -diff
 
 .PHONY: generated
 generated: ## go generate changes nothing

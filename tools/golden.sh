@@ -12,7 +12,7 @@ run() { # flag, packages
 	local flag=$1 package
 	shift
 	for package in "$@"; do
-		go test -count=1 "./$package" "$flag"
+		go test -C "$package" -count=1 . "$flag" # it may be of another module
 	done
 }
 

@@ -107,6 +107,10 @@ func commands() []*cobra.Command {
 		statusCommand(), waitCommand(), getCommand(), describeCommand(), historyCommand(), verifyCommand(), backupCommand(), restoreCommand(), compactCommand(),
 		rollbackCommand(), holdCommand(), freezeCommand(), unfreezeCommand(), approveDeletionsCommand(), resumeCommand(),
 		compileCommand(), lintCommand(), explainCommand(), planCommand(), diffCommand(), showCommand(), blameCommand(), labelCommand(), replayCommand(),
+		installerCommand("install", "Install a gateway on one cluster or several"),
+		installerCommand("upgrade", "Upgrade an install, one cluster at a time"),
+		installerCommand("uninstall", "Remove an install, or some of its members"),
+		installerCommand("check", "Check an install, or whether clusters are fit for one"),
 		joinCommand(), tokenCommand(), clustersCommand(), bootstrapCommand(), pkiCommand(), chaosCommand(), versionCommand(),
 		serveCommand(), authorityCommand(), natsCommand(), hubCommand(), collectorCommand(), edgeCommand(), demoCommand(), readLedger(),
 	}

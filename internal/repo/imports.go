@@ -66,6 +66,9 @@ var may = map[string][]string{
 	"chaos/...":    {"..."},
 	"cmd/chancery": {"..."},
 
+	// A module of its own, which does not require the main one.
+	"cmd/chancery-install/...": {"charts", "cmd/chancery-install/..."},
+
 	"api/...":      {"api/..."},
 	"internal/...": {"internal/..."},
 	"internal/corpus": {

@@ -1,0 +1,61 @@
+package installer
+
+import (
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/json"
+	"encoding/pem"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+)
+
+// TestVerdicts has the faults that take too long to plant in a cluster.
+func TestVerdicts(t *testing.T) {
+	day := func(n int) time.Time { return time.Date(2026, 1, 1+n, 0, 0, 0, 0, time.UTC) }
+	key, cert := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)), &x509.Certificate{NotBefore: day(0), NotAfter: day(90)}
+	der, err := x509.CreateCertificate(rand.Reader, cert, cert, key.Public(), key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	secrets := []corev1.Secret{{}, {Data: map[string][]byte{"tls.crt": pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})}}}
+	var s status
+	if err := json.Unmarshal([]byte(`{
+		"errors": 1,
+		"replicas": [{"name": "a", "heard": true}, {"name": "b"}],
+		"fleets": [{"clusters": ["east", "north"], "inSync": true}, {"clusters": ["west"], "sentence": "1 behind"}],
+		"clusters": [
+			{"cluster": "east", "standing": "active", "synced": 1, "findings": [{"where": "hosts", "message": "forbidden"}]},
+			{"cluster": "west", "standing": "shadow", "synced": 1},
+			{"cluster": "north", "standing": "left, served", "synced": 1}],
+		"edges": [{"name": "east/a", "build": "2"}, {"name": "east/b", "build": "1", "state": "Offline"}, {"name": "west/a", "build": "1"}]
+	}`), &s); err != nil {
+		t.Fatal(err)
+	}
+	for name, tt := range map[string]struct {
+		err  error
+		want Verdict
+	}{
+		"certificate due":     {expiry(secrets, day(61)), OK},
+		"certificate overdue": {expiry(secrets, day(70)), Warn},
+		"certificate expired": {expiry(secrets, day(91)), Fail},
+		"silent replica":      {s.replicas(), Fail},
+		"rejected object":     {s.findings(), Warn},
+		"old edge has gone":   {s.sameBuild("east", "2"), OK},
+		"old edge":            {s.sameBuild("west", "2"), Warn},
+		"in sync":             {s.inSync("east"), OK},
+		"behind":              {s.inSync("west"), Fail},
+		"only others' edges":  {s.inSync("north"), Fail},
+		"kind not read":       {s.member("east").health(), Fail},
+		"shadow":              {s.member("west").health(), Warn},
+		"left":                {s.member("north").health(), Fail},
+		"unknown":             {s.member("south").health(), Fail},
+	} {
+		c := cluster{run: &run{}, report: &ClusterReport{}}
+		if c.require(Check{}, tt.err); c.report.Checks[0].Verdict != tt.want {
+			t.Errorf("%s: %+v, want %s", name, c.report.Checks[0], tt.want)
+		}
+	}
+}

@@ -1,0 +1,238 @@
+package installer
+
+import (
+	"cmp"
+	"encoding/json"
+	"encoding/xml"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"text/tabwriter"
+	"unicode"
+)
+
+// Report is the outcome of a command.
+type Report struct {
+	Command  string           `json:"command"`
+	Clusters []*ClusterReport `json:"clusters"`
+}
+
+// ClusterReport is the outcome of a command in one cluster.
+type ClusterReport struct {
+	Name    string `json:"name"`
+	Context string `json:"context"`
+	Role    string `json:"role"` // hub or member
+	// Result is "" if the cluster was only checked.
+	Result   Result    `json:"result,omitempty"`
+	Message  string    `json:"message,omitempty"`
+	Standing string    `json:"standing,omitempty"` // as in "chancery clusters ls"
+	Gateway  string    `json:"gateway,omitempty"`  // the host of the edges' load balancer
+	Changes  []string  `json:"changes,omitempty"`  // of values and objects, each after +, - or ~
+	Checks   []Finding `json:"checks"`             // by code
+}
+
+// Result says what became of a cluster.
+type Result string
+
+// The results.
+const (
+	NotStarted  Result = "not started"
+	Installed   Result = "installed"
+	Upgraded    Result = "upgraded"
+	Removed     Result = "removed"
+	Unchanged   Result = "unchanged"
+	WouldChange Result = "would change"
+	ChangeInGit Result = "change in Git"
+	Failed      Result = "failed"
+	TimedOut    Result = "timed out"
+)
+
+// Finding is the outcome of a check.
+type Finding struct {
+	Check
+	Verdict Verdict `json:"verdict"`
+	Message string  `json:"message,omitempty"`
+}
+
+// Verdict says whether a check passed.
+type Verdict string
+
+// The verdicts.
+const (
+	OK   Verdict = "ok"
+	Warn Verdict = "warn"
+	Fail Verdict = "fail"
+)
+
+// Count returns the number of checks with a verdict.
+func (r Report) Count(v Verdict) int {
+	n := 0
+	for _, c := range r.Clusters {
+		for _, f := range c.Checks {
+			if f.Verdict == v {
+				n++
+			}
+		}
+	}
+	return n
+}
+
+// Has reports whether a cluster has one of the results.
+func (r Report) Has(results ...Result) bool {
+	return slices.ContainsFunc(r.Clusters, func(c *ClusterReport) bool { return slices.Contains(results, c.Result) })
+}
+
+// WriteText writes the report for people. Only that of a check lists the checks that passed.
+func (r Report) WriteText(w io.Writer) error {
+	var b strings.Builder
+	for _, c := range r.Clusters {
+		category := ""
+		for _, f := range c.Checks {
+			if f.Verdict == OK && r.Command != string(check) {
+				continue
+			}
+			if f.Category != category {
+				category = f.Category
+				fmt.Fprintf(&b, "%s: %s\n", c.Name, category)
+			}
+			if f.Verdict == OK {
+				fmt.Fprintf(&b, "  ok    %s\n", f.Title)
+				continue
+			}
+			fmt.Fprintf(&b, "  %s  %s (%s)\n", strings.ToUpper(string(f.Verdict)), f.Title, f.Code)
+			indent(&b, 8, f.Message, "hint: "+f.Hint)
+		}
+		if category != "" {
+			b.WriteString("\n")
+		}
+	}
+	fmt.Fprintf(&b, "Checks: %d ok, %d with a warning, %d failed.\n", r.Count(OK), r.Count(Warn), r.Count(Fail))
+	switch {
+	case r.Command == string(check):
+	case r.Count(Fail) > 0:
+		b.WriteString("Nothing was changed.\n")
+	default:
+		r.writeResults(&b)
+	}
+	_, err := io.WriteString(w, clean(b.String()))
+	return err
+}
+
+func (r Report) writeResults(b *strings.Builder) {
+	table := tabwriter.NewWriter(b, 0, 0, 3, ' ', 0)
+	fmt.Fprintln(table, "\nCLUSTER\tROLE\tRESULT\tSTANDING\tGATEWAY")
+	for _, c := range r.Clusters {
+		if c.Result != "" {
+			fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", c.Name, c.Role, c.Result, cmp.Or(c.Standing, "-"), cmp.Or(c.Gateway, "-"))
+		}
+	}
+	_ = table.Flush() // into memory
+	for _, c := range r.Clusters {
+		if c.Message != "" || len(c.Changes) > 0 {
+			fmt.Fprintf(b, "\n%s:\n", c.Name)
+			indent(b, 2, c.Message)
+			indent(b, 2, c.Changes...)
+		}
+	}
+	if r.Has(Failed, TimedOut) {
+		b.WriteString("\nNot all clusters are done. Remove the cause and repeat the command: it resumes.\n")
+	}
+}
+
+func indent(b *strings.Builder, width int, texts ...string) {
+	for _, text := range texts {
+		for line := range strings.Lines(strings.TrimSpace(text)) {
+			fmt.Fprintf(b, "%*s%s\n", width, "", strings.TrimSuffix(line, "\n"))
+		}
+	}
+}
+
+// clean replaces the control characters in text from a cluster, which a terminal would obey.
+func clean(s string) string {
+	return strings.Map(func(r rune) rune {
+		if r != '\n' && unicode.IsControl(r) {
+			return ' '
+		}
+		return r
+	}, s)
+}
+
+// WriteJSON writes the report as one JSON document.
+func (r Report) WriteJSON(w io.Writer) error {
+	e := json.NewEncoder(w)
+	e.SetIndent("", "  ")
+	e.SetEscapeHTML(false)
+	return e.Encode(struct {
+		APIVersion string `json:"apiVersion"`
+		Kind       string `json:"kind"`
+		Report
+	}{"cli.chancery.dev/v1", "InstallReport", r})
+}
+
+type junitSuite struct {
+	Name     string      `xml:"name,attr"`
+	Tests    int         `xml:"tests,attr"`
+	Failures int         `xml:"failures,attr"`
+	Cases    []junitCase `xml:"testcase"`
+}
+
+type junitCase struct {
+	Class   string     `xml:"classname,attr"`
+	Name    string     `xml:"name,attr"`
+	Failure *junitNote `xml:"failure"`
+	Skipped *junitNote `xml:"skipped"`
+	Output  string     `xml:"system-out,omitempty"`
+}
+
+type junitNote struct {
+	Message string `xml:"message,attr"`
+	Text    string `xml:",chardata"`
+}
+
+func (s *junitSuite) add(c junitCase) {
+	s.Cases = append(s.Cases, c)
+	if s.Tests++; c.Failure != nil {
+		s.Failures++
+	}
+}
+
+// WriteJUnit writes the report as JUnit XML: a suite for each cluster, with a case for each check
+// and one for the result. A warning is the output of a case that passed.
+func (r Report) WriteJUnit(w io.Writer) error {
+	var all struct {
+		XMLName xml.Name     `xml:"testsuites"`
+		Suites  []junitSuite `xml:"testsuite"`
+	}
+	for _, c := range r.Clusters {
+		suite := junitSuite{Name: c.Name}
+		for _, f := range c.Checks {
+			one := junitCase{Class: c.Name + "." + f.Category, Name: f.Code + " " + f.Title}
+			switch f.Verdict {
+			case Fail:
+				one.Failure = &junitNote{f.Message, f.Hint}
+			case Warn:
+				one.Output = "warning: " + f.Message + "\nhint: " + f.Hint
+			case OK:
+			}
+			suite.add(one)
+		}
+		if c.Result != "" {
+			one := junitCase{Class: c.Name, Name: r.Command, Output: strings.Join(c.Changes, "\n")}
+			switch note := (&junitNote{string(c.Result), c.Message}); c.Result {
+			case Failed, TimedOut:
+				one.Failure = note
+			case NotStarted, WouldChange, ChangeInGit:
+				one.Skipped = note
+			default:
+			}
+			suite.add(one)
+		}
+		all.Suites = append(all.Suites, suite)
+	}
+	b, err := xml.MarshalIndent(all, "", "  ")
+	if err == nil {
+		_, err = fmt.Fprintf(w, "%s%s\n", xml.Header, b)
+	}
+	return err
+}
