@@ -146,6 +146,8 @@ func (s *State) Join(j Joining, now time.Time) (ledger.ClusterAddedData, error) 
 		return refuse("%s has left the install; to join again, %s", j.Cluster, again)
 	}
 	switch {
+	case known && have.UID == "" && j.Token.IsZero() && have.Key.Equal(j.Key):
+		// The hub has moved away from this cluster, which has shown its certificate.
 	case known && have.UID == "":
 		return refuse("%s is the name of a cluster that the hubs have from --collector; choose another name", j.Cluster)
 	case known && have.UID != j.UID && have.Left && !have.Shadow:

@@ -48,7 +48,7 @@ func main() {
 	context.AfterFunc(ctx, stop) // a second signal kills
 	root := &cobra.Command{Use: "chancery", SilenceErrors: true, SilenceUsage: true}
 	root.CompletionOptions.DisableDefaultCmd = true
-	root.AddCommand(installCommand(), upgradeCommand(), uninstallCommand(), checkCommand())
+	root.AddCommand(installCommand(), upgradeCommand(), uninstallCommand(), checkCommand(), hubCommand())
 	cmd, err := root.ExecuteContextC(ctx)
 	if err == nil {
 		return

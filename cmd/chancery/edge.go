@@ -64,7 +64,9 @@ With --alone-after, it serves the changes of its own cluster while it is cut off
 			if err != nil {
 				return err
 			}
-			content, err := console.NewContent(hubs, j.keeper.ClientTLS(pki.Hub))
+			to := redirect{hubs, j.nats}.redirected(j.data)
+			j.nats = to.NATS
+			content, err := console.NewContent(to.Hub, j.keeper.ClientTLS(pki.Hub))
 			if err != nil {
 				return usageError(err.Error())
 			}
@@ -101,10 +103,12 @@ With --alone-after, it serves the changes of its own cluster while it is cut off
 					if runner != nil {
 						g.Go(func() error { runner.Run(ctx); return nil })
 					}
+					g.Go(func() error { to.watch(ctx, j.process); return nil })
 					return followHub(ctx, g, e, cfg.Name, j.dial)
 				})
 		},
 	}
+	cmd.AddCommand(redirectCommand())
 	a.flags(cmd)
 	cfg.flags(cmd)
 	f := cmd.Flags()

@@ -211,6 +211,7 @@ them weights and gateways. A cluster keeps the fleet that it was added to.`,
 	a.flags(cmd)
 	replicaFlag(cmd, &name)
 	settingsFlags(cmd, &settings)
+	cmd.AddCommand(installerCommand("move", "Move the hub to another cluster"), installerCommand("restore", "Start the hub from a backup"), volumeCommand())
 	f := cmd.Flags()
 	f.StringArrayVar(&collectors, "collector", nil, "a cluster and the public key of its collector, NAME=KEY; repeat it for more")
 	f.StringArrayVar(&fleets, "fleet", nil, "clusters that share a fleet, NAME=CLUSTER,CLUSTER; repeat it for more")

@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -15,12 +16,13 @@ const installer = "chancery-install"
 
 // installerCommand returns a command that the installer carries out, with flags of its own.
 func installerCommand(name, short string) *cobra.Command {
+	words := func(cmd *cobra.Command) []string { return strings.Fields(cmd.CommandPath())[1:] }
 	cmd := &cobra.Command{
 		Use: name, Short: short, DisableFlagParsing: true,
-		RunE: func(_ *cobra.Command, args []string) error { return execInstaller(append([]string{name}, args...)) },
+		RunE: func(cmd *cobra.Command, args []string) error { return execInstaller(append(words(cmd), args...)) },
 	}
 	cmd.SetHelpFunc(func(cmd *cobra.Command, _ []string) {
-		cmd.PrintErrln("chancery:", execInstaller([]string{name, "--help"}))
+		cmd.PrintErrln("chancery:", execInstaller(append(words(cmd), "--help")))
 	})
 	return cmd
 }

@@ -26,7 +26,7 @@ func restoreCommand() *cobra.Command {
 	var older bool
 	var s3 backup.S3
 	cmd := &cobra.Command{
-		Use: "restore FILE|s3://BUCKET/KEY --data DIR", Short: "Put a backup of the ledger in place, verified",
+		Use: "restore FILE|s3://BUCKET/KEY|- --data DIR", Short: "Put a backup of the ledger in place, verified",
 		Long: `Write the ledger of a backup into a data directory that has none, and that nobody
 holds. The whole of it is verified first, every signature with the install's key:
 that in the directory's own folder pki, which must be back before, or that in the
@@ -80,9 +80,11 @@ chancery resume.`,
 				return err
 			}
 			defer func() { err = errors.Join(err, lock.Close()) }()
-			in, err := place.Open(cmd.Context())
-			if err != nil {
-				return err
+			in := io.NopCloser(cmd.InOrStdin())
+			if args[0] != "-" {
+				if in, err = place.Open(cmd.Context()); err != nil {
+					return err
+				}
 			}
 			defer in.Close()
 			r, err := backup.NewReader(in, with...)

@@ -165,6 +165,8 @@ func (e *Edges) answer(h *Hub, edge string, question []byte) ([]byte, error) {
 type forEdges struct {
 	clusters federation.State // has only them and the settings
 	fleets   map[ledger.FleetName]forFleet
+	// listening means that the ledger was restored, and edges may yet say what it lacks.
+	listening bool
 }
 
 type forFleet struct {
@@ -175,6 +177,11 @@ type forFleet struct {
 // showEdges updates what edges' questions are answered from.
 func (h *Hub) showEdges(views []install.View) {
 	now := &forEdges{clusters: federation.State{Clusters: maps.Clone(views[0].State.Clusters), Settings: views[0].State.Settings}, fleets: map[ledger.FleetName]forFleet{}}
+	if was := h.forEdges.Load(); h.cfg.Listen > 0 && (was == nil || was.listening) {
+		v := views[0]
+		follows := v.Following && h.leader().Replica != "" && h.cfg.Now().Sub(h.started) > 2*h.cfg.Listen
+		now.listening = !follows && (!v.Begun || v.Unsent > 0)
+	}
 	for _, v := range views {
 		f := forFleet{target: v.TargetPosition}
 		if l := v.Fleet.Lost; l != nil {
@@ -212,7 +219,8 @@ func (h *Hub) fleetOfEdge(identity string, w federation.Witness) (ledger.FleetNa
 
 // TargetFor returns the newest target that the edges of a fleet may be told, or zero if there is none. ok is false
 // if the edge has seen something that the ledger lacks. Such an edge keeps serving what it has,
-// until the loss is recorded and a new target was recorded after it.
+// until the loss is recorded and a new target was recorded after it. A new edge gets nothing in
+// that time either: it would serve something older than the others.
 func (h *Hub) TargetFor(f ledger.FleetName, w federation.Witness) (target projector.SignedTarget, ok bool, err error) {
 	all := h.forEdges.Load()
 	if all == nil {
@@ -223,6 +231,9 @@ func (h *Hub) TargetFor(f ledger.FleetName, w federation.Witness) (target projec
 		return target, false, fmt.Errorf("there is no fleet %.*q", maxEdgeName, f)
 	}
 	pos, last := now.target, now.lost
+	if w.Target.Position == 0 && (all.listening || last != nil && last.Open) {
+		return target, false, nil
+	}
 	settled := last != nil && !last.Open && !(&federation.FleetState{Lost: last}).Missing(w.Target)
 	key := h.cfg.Key.Public().(ed25519.PublicKey)
 	if !settled {

@@ -137,6 +137,7 @@ type Hub struct {
 
 	// Owned by the goroutine of Run.
 	core     *install.Core
+	started  time.Time
 	cuts     uint64            // of the ledger, when it was folded from the start
 	waiters  map[uint64]waiter // for decisions, by the ID of their install.Ask
 	asked    uint64            // the newest ID
@@ -197,9 +198,10 @@ func (h *Hub) CheckpointSigned() {
 func (h *Hub) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	h.started = h.cfg.Now()
 	h.core = install.New(install.Config{
 		Instance: h.cfg.Instance, Build: h.cfg.Build, Key: h.cfg.Key, Fleet: h.cfg.Fleet, Fleets: h.cfg.Fleets, Settings: h.cfg.Settings, Clusters: h.cfg.Clusters,
-		Ledger: h.cfg.Ledger, Snapshots: h.cfg.Snapshots, Shared: h.cfg.Leadership != nil, Listen: h.cfg.Now().Add(h.cfg.Listen), LogEvery: h.cfg.EdgeLogEvery,
+		Ledger: h.cfg.Ledger, Snapshots: h.cfg.Snapshots, Shared: h.cfg.Leadership != nil, Listen: h.started.Add(h.cfg.Listen), LogEvery: h.cfg.EdgeLogEvery,
 	})
 	h.core.See(h.cfg.Seen)
 	if err := h.reopen(ctx); err != nil {

@@ -55,6 +55,9 @@ func TestAHubIsToldWhatItLost(t *testing.T) {
 	if _, ok, err := h.TargetFor(federation.DefaultFleet, federation.Witness{Target: lost}); err != nil || ok {
 		t.Errorf("the edge is told to serve something else: %v", err)
 	}
+	if _, ok, err := h.TargetFor(federation.DefaultFleet, federation.Witness{}); err != nil || ok {
+		t.Errorf("a new edge is told to serve something older than the others: %v", err)
+	}
 	if _, err := h.Do(t.Context(), hub.Request{ApproveDeletions: &hub.ApproveDeletionsRequest{}}); !errors.Is(err, hub.ErrRefused) {
 		t.Errorf("an approval of deletions is about the loss, too: %v", err)
 	}

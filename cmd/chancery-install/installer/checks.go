@@ -39,6 +39,8 @@ var (
 	checkReplicas = Check{"CHY9303", "hub", "all replicas of the hub take part", "chancery status shows each replica"}
 	checkOrphans  = Check{"CHY9304", "hub", "no member is left without the hub", "add its --context or, if it is gone, run chancery clusters leave"}
 	checkReplay   = Check{"CHY9305", "hub", "the new version compiles the same configuration", "see the changelog; --accept-changes rolls changes out, and --skip CHY9305 upgrades without a replay"}
+	checkLedger   = Check{"CHY9306", "hub", "there is one ledger to move or restore", "docs/hub.md describes both"}
+	checkHome     = Check{"CHY9307", "hub", "the new hub has the Fleets and HostClaims", "apply them in its cluster too; with --home in hub.args, add --skip CHY9307"}
 
 	checkMember   = Check{"CHY9401", "gateway", "the cluster is active and reports its objects", "chancery clusters show NAME says more"}
 	checkEnvoys   = Check{"CHY9402", "gateway", "all Envoys serve what they should", "chancery get edges has the answer of each"}
@@ -51,7 +53,7 @@ var Checks = []Check{
 	checkAPI, checkVersion, checkClock, checkPermissions, checkStorage,
 	checkIdentity, checkValues, checkObjects, checkIdle, checkImages, checkOwner, checkDeployed,
 	checkPods, checkCertificates, checkBuilds,
-	checkAddress, checkHub, checkReplicas, checkOrphans, checkReplay,
+	checkAddress, checkHub, checkReplicas, checkOrphans, checkReplay, checkLedger, checkHome,
 	checkMember, checkEnvoys, checkGateway, checkFindings,
 }
 

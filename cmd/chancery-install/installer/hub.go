@@ -32,8 +32,13 @@ func (c *cluster) exec(ctx context.Context, stdout io.Writer, args ...string) er
 	if i < 0 {
 		return errors.New("no pod of the hub is ready" + c.trouble(ctx, "hub"))
 	}
-	url := c.CoreV1().RESTClient().Post().Timeout(0).Namespace(c.namespace).Resource("pods").Name(pods[i].Name).SubResource("exec").
-		VersionedParams(&corev1.PodExecOptions{Container: "hub", Command: append([]string{"chancery"}, args...), Stdout: true, Stderr: true}, scheme.ParameterCodec).URL()
+	return c.execIn(ctx, pods[i].Name, "hub", nil, stdout, args...)
+}
+
+// execIn runs chancery in a container. stdin may be nil.
+func (c *cluster) execIn(ctx context.Context, pod, container string, stdin io.Reader, stdout io.Writer, args ...string) error {
+	url := c.CoreV1().RESTClient().Post().Timeout(0).Namespace(c.namespace).Resource("pods").Name(pod).SubResource("exec").
+		VersionedParams(&corev1.PodExecOptions{Container: container, Command: append([]string{"chancery"}, args...), Stdin: stdin != nil, Stdout: true, Stderr: true}, scheme.ParameterCodec).URL()
 	websocket, err := remotecommand.NewWebSocketExecutor(c.config, http.MethodGet, url.String())
 	if err != nil {
 		return err
@@ -49,7 +54,7 @@ func (c *cluster) exec(ctx context.Context, stdout io.Writer, args ...string) er
 		return err
 	}
 	var stderr bytes.Buffer
-	err = executor.StreamWithContext(ctx, remotecommand.StreamOptions{Stdout: stdout, Stderr: &stderr})
+	err = executor.StreamWithContext(ctx, remotecommand.StreamOptions{Stdin: stdin, Stdout: stdout, Stderr: &stderr})
 	switch {
 	case err == nil:
 		return nil
@@ -58,7 +63,7 @@ func (c *cluster) exec(ctx context.Context, stdout io.Writer, args ...string) er
 	case stderr.Len() > 0:
 		err = fmt.Errorf("%w: %s", err, ending(stderr.String()))
 	}
-	return fmt.Errorf("chancery %s in %s: %w", args[0], pods[i].Name, err)
+	return fmt.Errorf("chancery %s in %s: %w", args[0], pod, err)
 }
 
 // ask runs chancery in a pod of the hub and decodes its answer.

@@ -37,12 +37,7 @@ func (c *cluster) install(ctx context.Context) error {
 		if c.isHub() {
 			steps = []func(context.Context) error{c.expose, c.plan, c.apply, c.settle}
 		}
-		for _, step := range steps {
-			if err := step(ctx); err != nil {
-				return err
-			}
-		}
-		return nil
+		return inOrder(ctx, steps...)
 	})
 }
 

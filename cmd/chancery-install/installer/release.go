@@ -125,7 +125,7 @@ func (c *cluster) apply(ctx context.Context) error {
 		return errors.Join(context.Cause(ctx), err)
 	}
 	c.report.Result = Installed
-	if c.run.command == upgrade {
+	if c.run.command != install {
 		c.report.Result = Upgraded
 	}
 	// Helm only logs that it could not record a success.

@@ -69,6 +69,8 @@ const (
 	upgrade   command = "upgrade"
 	uninstall command = "uninstall"
 	check     command = "check"
+	move      command = "hub move"
+	restore   command = "hub restore"
 )
 
 // run is one execution of a command.

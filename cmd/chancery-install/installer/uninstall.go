@@ -54,7 +54,7 @@ func Uninstall(ctx context.Context, o Options, purge bool) Report {
 func (r *run) orphans(s status) error {
 	var errs []error
 	for _, m := range s.Clusters {
-		if m.joined() && m.UID != "" && !slices.ContainsFunc(r.members, func(c *cluster) bool { return c.uid == m.UID }) {
+		if m.joined() && m.UID != "" && !slices.ContainsFunc(r.all(), func(c *cluster) bool { return c.uid == m.UID }) {
 			errs = append(errs, fmt.Errorf("%s is still a member", m.Cluster))
 		}
 	}

@@ -35,6 +35,7 @@ func TestInstall(t *testing.T) {
 	if soak() {
 		t.Run("replicas and Argo CD", replicasAndArgoCD)
 		t.Run("killed at every write", killedAtEveryWrite)
+		t.Run("drills", drills)
 	}
 }
 
