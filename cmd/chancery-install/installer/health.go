@@ -71,9 +71,6 @@ func Health(ctx context.Context, o Options) Report {
 // checkHub returns the hub's status, or nil if it does not answer or decide.
 func (r *run) checkHub(ctx context.Context) *status {
 	s, err := r.status(ctx)
-	if err == nil && !s.Deciding && s.Decider == "" {
-		err = errors.New("no replica decides, so changes wait")
-	}
 	r.hub.check(checkHub, func() error { return err })
 	if err != nil {
 		return nil

@@ -114,7 +114,15 @@ type member struct {
 func (m member) joined() bool { return m.Standing != "" && !strings.HasPrefix(m.Standing, "left") }
 func (m member) served() bool { return m.Standing == "active" || m.Standing == "draining" }
 
-func (r *run) status(ctx context.Context) (status, error) { return ask[status](ctx, r.hub, "status") }
+// status asks the hub. It is an error if no replica decides: edges that are in sync then say nothing
+// about what a new version compiles.
+func (r *run) status(ctx context.Context) (status, error) {
+	s, err := ask[status](ctx, r.hub, "status")
+	if err == nil && !s.Deciding && s.Decider == "" {
+		err = errors.New("no replica decides, so changes wait")
+	}
+	return s, err
+}
 
 // member returns the zero value for a cluster that the hub does not know.
 func (s status) member(name string) member {
