@@ -97,8 +97,9 @@ func (h *hub) Manifest(_ context.Context, fp projector.Fingerprint) ([]byte, err
 func (h *hub) Chunk(_ context.Context, d ledger.Digest) ([]byte, error) { return h.get(d.String()) }
 
 // sign returns a target as the hub records it.
-func (h *hub) sign(tb testing.TB, target projector.Target, term uint64) projector.SignedTarget {
+func (h *hub) sign(tb testing.TB, target projector.Target) projector.SignedTarget {
 	tb.Helper()
+	const term = 1
 	body, err := json.Marshal(target)
 	if err != nil {
 		tb.Fatal(err)
@@ -120,7 +121,7 @@ func (h *hub) sign(tb testing.TB, target projector.Target, term uint64) projecto
 
 func (h *hub) target(tb testing.TB, generation uint64, s *projector.Snapshot) projector.SignedTarget {
 	tb.Helper()
-	return h.sign(tb, projector.Target{Fleet: "default", Ring: "default", Generation: generation, Fingerprint: s.Fingerprint(), Why: "rollout"}, 1)
+	return h.sign(tb, projector.Target{Fleet: "default", Ring: "default", Generation: generation, Fingerprint: s.Fingerprint(), Why: "rollout"})
 }
 
 // running is an edge that runs, with its store.
@@ -275,8 +276,8 @@ func TestEdgeTakesOnlyNewerSignedTargets(t *testing.T) {
 	r.offer(t, h.target(t, 5, s))
 	r.reach(t, 5)
 	r.offer(t, h.target(t, 4, s))
-	r.offer(t, h.sign(t, projector.Target{Fleet: "other", Ring: "default", Generation: 9, Fingerprint: s.Fingerprint()}, 1))
-	r.offer(t, h.sign(t, projector.Target{Fleet: "default", Ring: "canary", Generation: 9, Fingerprint: s.Fingerprint()}, 1))
+	r.offer(t, h.sign(t, projector.Target{Fleet: "other", Ring: "default", Generation: 9, Fingerprint: s.Fingerprint()}))
+	r.offer(t, h.sign(t, projector.Target{Fleet: "default", Ring: "canary", Generation: 9, Fingerprint: s.Fingerprint()}))
 	forger := newHub(t)
 	if err := r.Offer(forger.target(t, 9, s)); err == nil || !strings.Contains(err.Error(), "not signed") {
 		t.Errorf("a forged target: got %v", err)
@@ -690,7 +691,7 @@ func TestAnEdgeWaitsForItsWave(t *testing.T) {
 	h.publish(s)
 	r := runEdge(t, t.TempDir(), h, func(o *xds.EdgeOptions) { o.Name = "west.zone-a/pod" })
 	offer := func(generation uint64, wave string) {
-		r.offer(t, h.sign(t, projector.Target{Fleet: "default", Ring: "default", Generation: generation, Fingerprint: s.Fingerprint(), Wave: wave}, 1))
+		r.offer(t, h.sign(t, projector.Target{Fleet: "default", Ring: "default", Generation: generation, Fingerprint: s.Fingerprint(), Wave: wave}))
 	}
 	offer(1, "east") // it has nothing else
 	r.reach(t, 1)

@@ -54,7 +54,7 @@ func (g guide) follow(section string) {
 	}
 	begin := time.Now()
 	for _, step := range steps {
-		if err := g.Do(g.TB.Context(), step); err != nil {
+		if err := g.Do(g.Context(), step); err != nil {
 			g.Fatalf("%s:%d: %s%v", g.page, step.Line, step.Commands, err)
 		}
 	}

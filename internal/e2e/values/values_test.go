@@ -189,18 +189,20 @@ func (s *shell) addSkaffold(cases map[string][]string) {
 func TestWrongValues(t *testing.T) {
 	s := newShell(t, "")
 	for values, want := range map[string]string{
-		"replicaCount=3":                              "replicaCount",
-		"mode=spoke":                                  "/mode",
-		"mode=member":                                 "a member needs hub.url",
-		"mode=member,hub.url=http://hub":              "/hub/url",
-		"token=secret":                                "/token",
-		"cluster=East":                                "/cluster",
-		"envoy.digest=latest":                         "/envoy/digest",
-		"edge.replicas=0":                             "/edge/replicas",
-		"edge.autoscaling.enable=true":                "/edge/autoscaling",
-		"edge.podLabels.version=1":                    "/edge/podLabels/version",
-		"listeners.trustedHops=-1":                    "/listeners/trustedHops",
+		"replicaCount=3":                 "replicaCount",
+		"mode=spoke":                     "/mode",
+		"mode=member":                    "a member needs hub.url",
+		"mode=member,hub.url=http://hub": "/hub/url",
+		"token=secret":                   "/token",
+		"cluster=East":                   "/cluster",
+		"envoy.digest=latest":            "/envoy/digest",
+		"edge.replicas=0":                "/edge/replicas",
+		"edge.autoscaling.enable=true":   "/edge/autoscaling",
+		"edge.podLabels.version=1":       "/edge/podLabels/version",
+		"listeners.trustedHops=-1":       "/listeners/trustedHops",
+
 		"authority.certManager.issuerRef.kind=Issuer": "/authority/certManager/issuerRef",
+
 		"edge.daemonSet=true,edge.autoscaling.enabled=true":                         "choose one",
 		"monitoring.podMonitor.enabled=true,monitoring.serviceMonitor.enabled=true": "choose one",
 	} {
