@@ -247,7 +247,7 @@ spec:
 
 	k.Apply(t, "apiVersion: getambassador.io/v3alpha1\nkind: Listener\nmetadata: {name: theirs, namespace: default}\n"+
 		"spec: {port: 8080, protocol: HTTP, securityModel: XFP, hostBinding: {namespace: {from: ALL}}}\n")
-	if _, err := s.try("", s.helm, "install", "chancery", chart, "-n", one); err == nil || !strings.Contains(err.Error(), "Listener default/theirs has port 8080") {
+	if _, err := s.try("", s.helm, "install", "chancery", chart, "-n", one, "--set=hub.storage.className=-"); err == nil || !strings.Contains(err.Error(), "Listener default/theirs has port 8080") {
 		t.Errorf("beside another Listener: %v", err)
 	}
 
