@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -12,6 +13,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/chancery-dev/chancery/internal/testbed"
 )
@@ -93,7 +95,7 @@ spec: {hostname: "*", prefix: %s, service: %q}
 	other := filepath.Join(dir, "other.yaml")
 	write(other, "/other/")
 	waits(exitTimeout, "home:Mapping.getambassador.io/default/web is not recorded as the file has it", "-f", other, "--timeout", "1s")
-	waits(exitTimeout, `there is no mapping "none"`, "mapping/none", "--timeout", "100ms")
+	waits(exitTimeout, `there is no mapping "none"`, "mapping/none", "--timeout", "1s")
 	waits(exitUsage, "did you mean mapping?", "maping/web", "--timeout", "3m")
 	write(file, "7")
 	waits(exitFindings, "spec.prefix: wants a string", "-f", file, "--timeout", "3m")
@@ -107,7 +109,15 @@ spec: {hostname: "*", prefix: %s, service: %q}
 		}
 		return path
 	}
+	limited, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	defer cancel()
 	put("broken.yaml", "{{{")
+	// A file is reported only after it has stayed broken for a moment.
+	for status := []byte{}; !strings.Contains(string(status), "broken.yaml"); {
+		if status, err = exec.CommandContext(limited, testbed.Chancery(t), "get", "findings", "--data", data).Output(); err != nil {
+			t.Fatal(err)
+		}
+	}
 	write(file, "/web/")
 	waits(exitOK, "served by", "-f", file, "--timeout", "3m")
 	waits(exitFindings, "cluster home cannot be read completely: broken.yaml, document 1: is not YAML", "--timeout", "3m")
