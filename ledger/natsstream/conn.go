@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"math/rand/v2"
 	"net"
 	"net/url"
 	"os"
@@ -141,6 +142,9 @@ func (o ConnectOptions) client(c *Conn) ([]nats.Option, error) {
 		}),
 		nats.CustomInboxPrefix(Identity{Cluster: o.Cluster, Edge: o.Edge}.inbox()),
 	}
+	if o.Edge != "" {
+		opts = append(opts, nats.CustomReconnectDelay(EdgeReconnectDelay))
+	}
 	config, err := o.tls()
 	if err != nil {
 		return nil, err
@@ -156,6 +160,14 @@ func (o ConnectOptions) client(c *Conn) ([]nats.Option, error) {
 		opts = append(opts, opt)
 	}
 	return append(opts, o.Extra...), nil
+}
+
+// EdgeReconnectDelay returns how long an edge waits after it has tried all servers a number of times.
+// The wait is random and grows with the outage, so that a server that returns does not get the
+// handshakes of all edges at once. It stays below 5 s, half of the time for which a restored hub listens
+// to edges.
+func EdgeReconnectDelay(attempts int) time.Duration {
+	return 200*time.Millisecond + rand.N(time.Duration(min(attempts+1, 96))*50*time.Millisecond)
 }
 
 // tls returns the configuration of TLS, nil for none.

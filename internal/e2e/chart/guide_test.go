@@ -108,14 +108,27 @@ spec: {hostname: "*", prefix: /change-%[1]d/, service: example.com, host_redirec
 func (s *site) startLoad() *load.Load {
 	s.Helper()
 	trust := load.NewTrust(s)
-	cert, key, _ := trust.Issue(s, "web.example.com", time.Hour)
-	s.Apply(s, web, fmt.Sprintf(`apiVersion: v1
+	s.publish(trust)
+	return s.send(trust, 20)
+}
+
+// renew gives the application a new certificate, and returns its serial number.
+func (s *site) renew(trust *load.Trust) int64 {
+	s.Helper()
+	cert, key, serial := trust.Issue(s, "web.example.com", time.Hour)
+	s.Apply(s, fmt.Sprintf(`apiVersion: v1
 kind: Secret
 metadata: {name: web, namespace: default}
 type: kubernetes.io/tls
 stringData: {tls.crt: %q, tls.key: %q}
----
-apiVersion: getambassador.io/v3alpha1
+`, cert, key))
+	return serial
+}
+
+func (s *site) publish(trust *load.Trust) {
+	s.Helper()
+	s.renew(trust)
+	s.Apply(s, web, `apiVersion: getambassador.io/v3alpha1
 kind: Host
 metadata: {name: web, namespace: default}
 spec: {hostname: web.example.com, tlsSecret: {name: web}, requestPolicy: {insecure: {action: Route}}}
@@ -124,7 +137,7 @@ apiVersion: getambassador.io/v3alpha1
 kind: Mapping
 metadata: {name: web, namespace: default}
 spec: {hostname: "*", prefix: /, service: web}
-`, cert, key))
+`)
 	secure := tls.Dialer{NetDialer: s.Dialer(), Config: &tls.Config{RootCAs: trust.Pool(), ServerName: "web.example.com"}}
 	until(s, "the application is served", func() error {
 		return errors.Join(s.get("/", http.StatusOK), s.eachEdge(func(p testbed.Pod) error {
@@ -136,11 +149,15 @@ spec: {hostname: "*", prefix: /, service: web}
 		}))
 	})
 	s.change("the gateway is installed")
+}
+
+// send sends requests of each kind through the load balancer.
+func (s *site) send(trust *load.Trust, perSecond int) *load.Load {
 	routes := []load.Route{{Name: "new connections", TLS: true, Fresh: true}, {Name: "kept connections", TLS: true}, {Name: "HTTP/2", HTTP2: true}}
 	for i := range routes {
 		routes[i].Host, routes[i].Path, routes[i].Expect = "web.example.com", "/", []string{"web"}
 	}
 	address := s.LoadBalancerIP(s, "chancery", "chancery-edge")
 	ports := map[bool]string{false: ":80", true: ":443"}
-	return load.Start(s, load.Target{Address: func(secure bool) string { return address + ports[secure] }, Trust: trust, Dialer: s.Dialer()}, 20, 2, routes...)
+	return load.Start(s, load.Target{Address: func(secure bool) string { return address + ports[secure] }, Trust: trust, Dialer: s.Dialer()}, perSecond, 2, routes...)
 }
