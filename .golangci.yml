@@ -4,6 +4,7 @@ issues:
   max-same-issues: 0
 run:
   timeout: 30m
+  build-tags: [soak]
 linters:
   default: none
   enable: # keep sorted
@@ -74,7 +75,7 @@ linters:
     generated: strict
     rules:
       # The pure packages of DESIGN: the same list as in internal/repo.
-      - path-except: ^(ledger|projector|projector/(ir|emissary|gateway|ingress|multicluster|readers|routing|envoy|compile|explain|plan)|federation|federation/(fleet|install|history))/[^/]+\.go$
+      - path-except: ^(ledger|projector|projector/(ir|emissary|gateway|ingress|multicluster|readers|routing|envoy|compile|explain|plan)|federation|federation/(breakglass|fleet|install|history))/[^/]+\.go$
         linters: [forbidigo]
       - path: _test\.go$
         linters: [forbidigo]

@@ -103,7 +103,7 @@ fuzz: ## fuzz every target for FUZZTIME
 
 .PHONY: soak
 soak: installer envoy nats prometheus kubernetes helm previous ## the full counts: hours
-	CHANCERY_SOAK=1 go test -shuffle=on -timeout 24h ./...
+	CHANCERY_SOAK=1 go test -tags soak -shuffle=on -timeout 24h ./...
 	bin/chancery chaos sim --seed 1 --seeds 100 --steps 100000
 	tools/fuzz.sh 1h
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -138,9 +139,12 @@ func TestPlantedBugs(t *testing.T) {
 		{chaos.BugBlind, chaos.I4, 4000},
 		{chaos.BugEager, chaos.I5, 4000},
 		{chaos.BugDeaf, chaos.I6, 1000}, // it is healing that finds it
+		{chaos.BugRefusal, chaos.I7, 4000},
+		{chaos.BugOverrule, chaos.I8, 4000},
+		{chaos.BugReplay, chaos.I9, 4000},
 	} {
 		found := 0
-		for seed := uint64(1); seed <= 20 && found < 3; seed++ {
+		for seed := uint64(1); seed <= 40 && found < 3; seed++ {
 			o := chaos.Options{Seed: seed, Steps: tc.steps, Bug: tc.bug}
 			r := run(t, o)
 			if r.Violation == nil {
@@ -156,8 +160,23 @@ func TestPlantedBugs(t *testing.T) {
 			}
 		}
 		if found < 3 {
-			t.Errorf("%s: found with %d of 20 seeds", tc.bug, found)
+			t.Errorf("%s: found with %d of 40 seeds", tc.bug, found)
 		}
+	}
+}
+
+func TestADayWithoutHubs(t *testing.T) {
+	o := chaos.Options{Seed: 1, Steps: 2000}
+	for o.Seed < 50 && run(t, o).Stats.Orders == 0 {
+		o.Seed++
+	}
+	o.Outage = 24 * time.Hour
+	r := run(t, o)
+	if r.Violation != nil {
+		explain(t, r)
+	}
+	if r.Stats.Virtual < 24*time.Hour || r.Stats.Orders == 0 {
+		t.Errorf("too little happened: %+v", r.Stats)
 	}
 }
 

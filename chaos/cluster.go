@@ -99,7 +99,7 @@ func (s *cluster) edit() {
 		s.unreadable[slots[r.IntN(len(slots))]] = true
 	}
 	s.look(false)
-	s.w.after(s.w.between(20*time.Millisecond, 900*time.Millisecond), "edit "+string(s.cluster), s.edit)
+	s.w.after(s.w.pace(s.w.between(20*time.Millisecond, 900*time.Millisecond)), "edit "+string(s.cluster), s.edit)
 }
 
 // mend makes everything readable and whole, at the end.

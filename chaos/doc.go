@@ -4,7 +4,8 @@
 // Run simulates clusters, collectors, the stream, ledger replicas, decision-makers and edges as
 // steps on one heap of events, in virtual time, from one seed. The code that makes decisions is the
 // real code: collector.Normaliser and collector.Core, ledger.Take, replica.Base, install.Core with
-// everything below it, history.Resume and history.Open, projector.OpenTarget and xds.Applies. The
+// everything below it, history.Resume and history.Open, projector.OpenTarget, xds.Applies,
+// gossip.State and breakglass.State. The
 // shells around it (goroutines, sockets, files) are modelled as their packages document them. Each
 // model defines what a crash leaves behind.
 //
@@ -19,6 +20,7 @@
 //   - The stream is wiped, or set back to an older copy of itself, even while a new stream begins.
 //   - Two decision-makers believe that they lead, or one sleeps through the end of its term.
 //   - Envoys refuse snapshots, files cannot be read, and people delete most of a cluster.
+//   - Edges reach only each other, and get break-glass orders, also old ones again.
 //
 // Meanwhile an operator holds, freezes, pins, extends and releases.
 //
@@ -40,6 +42,10 @@
 //     bad change and was promoted.
 //   - I6: When the faults end, everything converges. The ledgers are equal, they have what the
 //     directories have, and the edges serve the newest target.
+//   - I7: An edge neither passes on nor takes from a peer a target that it knows to be refused.
+//   - I8: An edge serves what its order pins, and applies no target that was decided before the hub took
+//     the order over. The fleet is pinned then.
+//   - I9: An order that has ended never holds an edge again, and none is recorded twice.
 //
 // The same Options give the same steps, the same trace digest and the same violation on every
 // machine. For each invariant a bug can be planted, to show that the check can fail.

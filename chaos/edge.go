@@ -10,6 +10,7 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/xds"
+	"github.com/chancery-dev/chancery/xds/gossip"
 )
 
 // edge is an edge server with one Envoy: the real rule for targets, and a model
@@ -19,6 +20,8 @@ type edge struct {
 	name string
 	disk projector.SignedTarget // the last known good one; outlives the process
 	high projector.SignedTarget // what the checker saw it serve last
+
+	member
 
 	life     int
 	up       bool
@@ -38,6 +41,8 @@ func (e *edge) start() {
 	e.life++
 	e.up = true
 	e.serving, e.pending, e.fetching, e.proved = projector.SignedTarget{}, nil, false, ""
+	e.rumors, e.refused = gossip.State{}, nil
+	e.obey()
 	if e.disk.Target.Generation > 0 {
 		e.serve(e.disk)
 	}
@@ -82,9 +87,11 @@ func (e *edge) hear(what string, do func()) {
 // applies is the edge's rule: the real one, unless a bug is planted.
 func (e *edge) applies(current, offered projector.SignedTarget) bool {
 	switch {
-	case e.w.opt.Bug == BugEdge:
-		return offered.Target.Fingerprint != current.Target.Fingerprint
+	case e.w.opt.Bug == BugEdge && e.held.Serial == 0 && offered.Target.Fingerprint != current.Target.Fingerprint:
+		return true
 	case e.w.opt.Bug == BugDeaf && e == e.w.edges[0]:
+		return false
+	case e.w.opt.Bug != BugOverrule && !e.orders.Admits(offered.Target):
 		return false
 	}
 	return xds.Applies(current, offered, fleetName, federation.DefaultRing)
@@ -146,14 +153,16 @@ func (e *edge) fetch() {
 // apply puts a target on disk and then into service. An edge whose disk fails
 // stops.
 func (e *edge) apply(h projector.SignedTarget) {
+	e.keepsOrder(h)
 	if e.w.hit(FaultDisk) {
 		if e.w.rng.IntN(2) == 0 {
-			e.disk = h
+			e.disk, e.orders = h, e.orders.Applied(h.Target)
 		}
 		e.crash()
 		return
 	}
-	e.disk = h
+	e.disk, e.orders = h, e.orders.Applied(h.Target)
+	e.obey()
 	if e.w.hit(FaultCrash) {
 		e.crash()
 		return
@@ -167,13 +176,14 @@ func (e *edge) serve(h projector.SignedTarget) {
 	e.w.truth.serve(e, e.high, h)
 	e.high, e.serving, e.proved = h, h, ""
 	e.then(e.w.between(time.Millisecond, 100*time.Millisecond), "envoy", func() {
-		if e.serving.Target.Generation != h.Target.Generation {
+		if e.serving.Target.Generation != h.Target.Generation || e.orders.Pinned != nil {
 			return
 		}
 		e.proved = projector.Served
-		if e.w.refuses(h.Target.Fingerprint, 1) {
+		if e.w.refuses(h.Target.Fingerprint, 1) || e == e.w.edges[0] && e.w.refuses(h.Target.Fingerprint, 2) {
 			e.proved = projector.Nacked
 		}
+		e.judged(h)
 		e.status()
 	})
 }
@@ -183,19 +193,20 @@ func (e *edge) serve(h projector.SignedTarget) {
 func (e *edge) talk() {
 	e.then(e.w.between(500*time.Millisecond, 1500*time.Millisecond), "talk", func() {
 		e.status()
-		if o := e.w.edges[e.w.rng.IntN(len(e.w.edges))]; o != e && e.serving.Target.Generation > 0 {
-			r, pos := e.serving.Record, e.serving.Position
-			o.hear("gossip", func() { o.offer(r, pos) })
-		}
+		e.gossip()
 		e.talk()
 	})
 }
 
 func (e *edge) status() {
+	if !e.linked() || e.w.now < e.w.hubsBack {
+		return
+	}
 	h := e.serving.Target
 	s := federation.EdgeStatus{
 		Edge: e.name, Fleet: fleetName, Ring: federation.DefaultRing, Generation: h.Generation, Revision: h.Revision, Fingerprint: h.Fingerprint,
 		Envoys: []federation.EnvoyStatus{{Node: e.name + "-envoy", Kind: e.proved, Generation: h.Generation, Message: "model"}},
+		Orders: e.unrecorded(),
 	}
 	for _, p := range e.w.procs {
 		p.hear("status", func() {
@@ -209,5 +220,5 @@ func (e *edge) unsettled() string {
 	if !e.up || e.serving.Target.Generation != f.Target.Generation || e.serving.Target.Fingerprint != f.Target.Fingerprint {
 		return fmt.Sprintf("%s serves generation %d, the target is %d", e.name, e.serving.Target.Generation, f.Target.Generation)
 	}
-	return ""
+	return e.unsettledOrders()
 }

@@ -275,7 +275,9 @@ func (h *hub) ask() {
 // announce tells the edges of a target.
 func (h *hub) announce(r ledger.Record, pos ledger.Position) {
 	for _, e := range h.w.edges {
-		e.hear("target", func() { e.offer(r, pos) })
+		if e.linked() {
+			e.hear("target", func() { e.offer(r, pos) })
+		}
 	}
 }
 
@@ -356,8 +358,8 @@ func (w *world) base() (ledger.Position, ledger.Digest) {
 	}
 }
 
-// refuses says whether a validator (0) or an Envoy (1) refuses a snapshot, which
-// depends on nothing else.
+// refuses says whether a validator (0), every Envoy (1) or the first (2) refuses a snapshot,
+// which depends on nothing else.
 func (w *world) refuses(fp projector.Fingerprint, who int) bool {
 	rate, ok := w.plan.rate[FaultRefuse]
 	return ok && float64(fp[who]) < rate*256
@@ -407,7 +409,8 @@ func (w *world) operate() {
 			leader.tell(install.Input{Ask: &install.Ask{ID: leader.asks, Decisions: []federation.Decision{d}}})
 		}
 	}
-	w.after(w.between(300*time.Millisecond, 2*time.Second), "operator", w.operate)
+	w.disturb()
+	w.after(w.pace(w.between(300*time.Millisecond, 2*time.Second)), "operator", w.operate)
 }
 
 // maxHolds is how many holds the operator has in force at most.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // Bug names a bug that can be planted in a wrapper around real code, to show that the check of an
@@ -28,10 +29,16 @@ const (
 	BugEager Bug = "eager-release"
 	// BugDeaf: one edge accepts no target (I6).
 	BugDeaf Bug = "deaf-edge"
+	// BugRefusal: an edge ignores the refusals that its peers tell (I7).
+	BugRefusal Bug = "ignored-refusal"
+	// BugOverrule: a held edge applies any newer target (I8).
+	BugOverrule Bug = "overruled-order"
+	// BugReplay: an edge forgets which orders have ended (I9).
+	BugReplay Bug = "replayed-order"
 )
 
 // Bugs lists the planted bugs.
-var Bugs = []Bug{BugTrim, BugClock, BugEdge, BugBlind, BugEager, BugDeaf}
+var Bugs = []Bug{BugTrim, BugClock, BugEdge, BugBlind, BugEager, BugDeaf, BugRefusal, BugOverrule, BugReplay}
 
 // Fault is a kind of fault that a run injects.
 type Fault string
@@ -51,13 +58,15 @@ const (
 	FaultRefuse     Fault = "refuse"     // a validator or an Envoy refuses a snapshot
 	FaultUnreadable Fault = "unreadable" // a file of a cluster cannot be read
 	// the hub's message to a collector arrives a minute late, when it is no longer true
-	FaultStale Fault = "stale"
+	FaultStale  Fault = "stale"
+	FaultCutOff Fault = "cutoff" // an edge reaches only its peers for a while
+	FaultOrder  Fault = "order"  // an operator gives a break-glass order, or somebody replays one
 )
 
 // Faults lists all kinds of fault.
 var Faults = []Fault{
 	FaultLoss, FaultDelay, FaultDuplicate, FaultUnknown, FaultCrash, FaultDisk, FaultOutbox, FaultWipe, FaultRegress,
-	FaultLeaders, FaultRefuse, FaultUnreadable, FaultStale,
+	FaultLeaders, FaultRefuse, FaultUnreadable, FaultStale, FaultCutOff, FaultOrder,
 }
 
 // Options configure a run. Equal options give equal runs.
@@ -65,6 +74,8 @@ type Options struct {
 	Seed  uint64
 	Steps int // events with faults, at least 1; the convergence afterwards is not included
 	Bug   Bug
+	// Outage is how long all hubs are stopped after the steps, in virtual time.
+	Outage time.Duration
 	// Without lists the kinds of fault to leave out.
 	Without []Fault
 }
@@ -98,6 +109,9 @@ func (o Options) Command() string {
 	if o.Bug != NoBug {
 		c += " --bug " + string(o.Bug)
 	}
+	if o.Outage > 0 {
+		c += " --outage " + o.Outage.String()
+	}
 	if len(o.Without) > 0 {
 		c += " --skip " + strings.ReplaceAll(names(o.Without), ", ", ",")
 	}
@@ -115,7 +129,7 @@ type plan struct {
 var occasion = map[Fault]float64{
 	FaultLoss: 0.08, FaultDelay: 0.10, FaultDuplicate: 0.06, FaultUnknown: 0.08, FaultCrash: 0.0015, FaultDisk: 0.01,
 	FaultOutbox: 0.0001, FaultWipe: 0.0003, FaultRegress: 0.0003, FaultLeaders: 0.0006, FaultRefuse: 0.06,
-	FaultUnreadable: 0.06, FaultStale: 0.06,
+	FaultUnreadable: 0.06, FaultStale: 0.06, FaultCutOff: 0.08, FaultOrder: 0.07,
 }
 
 // expand draws a plan. Each fault is drawn whether it is left out or not, so

@@ -82,14 +82,18 @@ func (p *proc) start() {
 	p.tickSoon()
 }
 
+func (p *proc) stop() {
+	p.up, p.hub = false, nil
+	p.life++
+}
+
 func (p *proc) crash() {
 	if !p.up {
 		return
 	}
 	p.w.stats.Crashes++
 	p.w.note("%s stops", p.name)
-	p.up, p.hub = false, nil
-	p.life++
+	p.stop()
 	life := p.life
 	p.w.after(p.w.between(10*time.Millisecond, 3*time.Second), "start "+p.name, func() {
 		if p.life == life {

@@ -26,6 +26,8 @@ type truth struct {
 	objects  *projector.State
 	targets  map[uint64]target // accepted, by generation
 	holds    *holds
+	declined map[int64]bool // of all recorded orders
+	taken    []takenOrder
 	hubs     int // that ever were
 
 	checkpoints []*history.Checkpoint // of the prefix, by position
@@ -48,7 +50,7 @@ type target struct {
 func newTruth(w *world) *truth {
 	return &truth{
 		w: w, records: records{objects: map[ledger.ObjectKey][]ledger.Position{}}, holds: newHolds(w), recorded: map[ledger.Digest]ledger.Position{}, pending: map[ledger.Digest]collector.Item{}, claims: map[claim]string{},
-		state: federation.NewState(), objects: projector.NewState(), targets: map[uint64]target{},
+		state: federation.NewState(), objects: projector.NewState(), targets: map[uint64]target{}, declined: map[int64]bool{},
 	}
 }
 
@@ -141,6 +143,9 @@ func (t *truth) add(pos ledger.Position, leaf []byte) error {
 		return err
 	}
 	t.holds.apply(t, e, e.Type.IsDecision() && t.state.Ignored == ignored, t.objects.ServedChanges(changes))
+	if e.Type.Decision() == federation.BreakGlassDecision && t.state.Ignored == ignored {
+		t.order(pos, e)
+	}
 	f := t.state.Fleet(federation.DefaultFleet)
 	if n := f.Newest(); n != nil && n.Event == pos {
 		t.w.stats.Revisions++

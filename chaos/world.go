@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/chancery-dev/chancery/federation/breakglass"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 )
@@ -28,6 +29,9 @@ const (
 	I4 Invariant = "I4" // a held object is served as its hold says
 	I5 Invariant = "I5" // a hold ends only for one of its reasons
 	I6 Invariant = "I6" // after the faults end, everything converges
+	I7 Invariant = "I7" // what an Envoy refused is not passed on
+	I8 Invariant = "I8" // an order holds until it is lifted or taken over
+	I9 Invariant = "I9" // an order that has ended never counts again
 	// Broken: a part panicked, or returned an error that it must not return.
 	Broken Invariant = "broken"
 )
@@ -57,6 +61,7 @@ type Stats struct {
 	Lost     int            `json:"lost"`  // lost messages
 	Late     int            `json:"late"`
 	Doubled  int            `json:"doubled"`
+	Orders   int            `json:"orders"` // of break-glass
 	Holds    int            `json:"holds"`
 	Held     int            `json:"held"`     // held objects, summed over all events
 	Reached  int            `json:"reached"`  // decisions that a hold also applies to other clusters' objects
@@ -169,6 +174,8 @@ type world struct {
 	clusters  []*cluster
 	procs     []*proc
 	edges     []*edge
+	orders    []breakglass.Order // all that were given
+	hubsBack  time.Duration      // the end of the outage
 	truth     *truth
 	snapshots *snapshots
 	published int                    // decisions, for their ids
@@ -314,6 +321,7 @@ func (w *world) run() {
 		w.step()
 		w.nemesis()
 	}
+	w.outage()
 	w.heal()
 }
 

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/chancery-dev/chancery/federation/breakglass"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/ir"
@@ -26,6 +27,8 @@ type EdgeStatus struct {
 	Ahead *projector.SignedTarget `json:"ahead,omitempty"`
 	// Checkpoint is the newest signed checkpoint that the edge was sent, or "" if there is none.
 	Checkpoint string `json:"checkpoint,omitempty"`
+	// Orders has the break-glass orders that the hub has not said to be recorded.
+	Orders []breakglass.Order `json:"orders,omitempty"`
 	// Log is a summary of the edge's log. It is sent only now and then; nil means no change.
 	Log *EdgeLog `json:"log,omitempty"`
 	// Problems lists problems of the edge, such as live data that it cannot read.
@@ -50,6 +53,7 @@ type TargetAnswer struct {
 	// the newest signed checkpoint; "" if there is none
 	Checkpoint string  `json:"checkpoint,omitempty"`
 	Members    Members `json:"members,omitzero"`
+	Orders     []int64 `json:"orders,omitempty"` // Orders.Recorded of the fleet
 }
 
 // Members tells an edge with whom it exchanges endpoints.

@@ -91,6 +91,8 @@ type FleetState struct {
 	// Proposals has the open proposals. Proposed is the number of all proposals ever made.
 	Proposals []*PendingProposal `json:",omitempty"`
 	Proposed  int                `json:",omitempty"`
+	// Orders says which break-glass orders are recorded.
+	Orders Orders `json:",omitzero"`
 	// Lost is the newest recorded loss, or nil.
 	Lost *FoundLost `json:",omitempty"`
 }
@@ -333,6 +335,7 @@ var kinds = []kind{
 		s.Fleet(b.Fleet).propose(&PendingProposal{Proposal: b, Position: r.position, At: r.at, By: r.by, Reason: r.reason})
 	}),
 	kindWith(SettleDecision, Settle.describe, func(s *State, r recorded, b Settle) { s.Fleet(b.Fleet).settle(r.position, r.by, b) }),
+	kindWith(BreakGlassDecision, BreakGlass.describe, func(s *State, _ recorded, b BreakGlass) { s.Fleet(b.Fleet).Orders.fold(b) }),
 	kindWith(AloneDecision, Alone.describe, nil), // see fleet.Core.Apply
 	kindWith(EdgeLogDecision, EdgeLog.describe, func(s *State, r recorded, b EdgeLog) { s.Fleet(b.Fleet).logged(r.position, r.at, b) }),
 }

@@ -27,6 +27,9 @@ type Target struct {
 	// Wave lists, with commas, the clusters whose edges are to serve it. Other edges keep what they
 	// have. "" means all.
 	Wave string `json:"wave,omitempty"`
+	// Order is the serial of the newest break-glass order that the hub has taken over, or 0. The target
+	// ends that order and all older ones.
+	Order int64 `json:"order,omitempty"`
 }
 
 // Reaches reports whether the target is for the edges of a cluster.

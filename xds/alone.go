@@ -7,17 +7,19 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 )
 
-// firstAlone is the generation of the first snapshot that an edge compiled itself. No hub gets that
-// far, so a result about one is never taken for a result about a target.
-const firstAlone = 1 << 52
+// firstLocal is the generation of the first snapshot that an edge serves in place of the hub's target:
+// one that it compiled itself, or that an operator pinned. No hub gets that far,
+// so a result about one is never taken for a result about a target.
+const firstLocal = 1 << 52
 
 // ServeAlone stores and serves a snapshot that no hub has named, instead of the target at a
-// position. It does nothing if the edge has another target by now. Targets are ignored until Rejoin.
+// position. It does nothing if the edge has another target by now, or is held. Targets are
+// ignored until Rejoin.
 func (e *Edge) ServeAlone(instead ledger.Position, s *projector.Snapshot) error {
 	e.turning.Lock()
 	defer e.turning.Unlock()
 	h := e.Target()
-	if h.Position != instead {
+	if h.Position != instead || e.Held() || e.opts.Store.Orders().Pinned != nil {
 		return nil
 	}
 	e.rejoin.Store(nil)
@@ -29,20 +31,25 @@ func (e *Edge) ServeAlone(instead ledger.Position, s *projector.Snapshot) error 
 }
 
 func (e *Edge) offerAlone(instead projector.SignedTarget, s *projector.Snapshot) {
-	own := projector.SignedTarget{Target: projector.Target{
-		Fleet: instead.Target.Fleet, Ring: instead.Target.Ring, Generation: firstAlone + e.servedAlone, Fingerprint: s.Fingerprint(),
-	}}
-	e.servedAlone++
-	e.replaced.Store(&instead)
-	e.cache.Offer(own, s)
-	e.note(own, false)
+	e.alone.Store(true)
+	e.offerLocal(instead, 0, s)
 	e.opts.Log.Info("serving what was compiled alone", slog.String("fingerprint", s.Fingerprint().Short()))
 }
 
-// Alone reports whether the edge serves a snapshot of ServeAlone.
-func (e *Edge) Alone() bool { return isAlone(e.Serving()) }
+func (e *Edge) offerLocal(instead projector.SignedTarget, revision uint64, s *projector.Snapshot) {
+	own := projector.SignedTarget{Target: projector.Target{
+		Fleet: instead.Target.Fleet, Ring: instead.Target.Ring, Generation: firstLocal + e.servedLocal, Revision: revision, Fingerprint: s.Fingerprint(),
+	}}
+	e.servedLocal++
+	e.replaced.Store(&instead)
+	e.cache.Offer(own, s)
+	e.note(own, false)
+}
 
-func isAlone(h projector.SignedTarget) bool { return h.Target.Generation >= firstAlone }
+// Alone reports whether the edge serves a snapshot of ServeAlone, or would without a pin.
+func (e *Edge) Alone() bool { return isLocal(e.Serving()) && e.alone.Load() }
+
+func isLocal(h projector.SignedTarget) bool { return h.Target.Generation >= firstLocal }
 
 // Rejoin lets an edge that is alone apply the targets from a position on, when they are offered.
 func (e *Edge) Rejoin(from ledger.Position) { e.rejoin.Store(&from) }

@@ -111,10 +111,12 @@ type Edge struct {
 	watched watch
 
 	turning     sync.Mutex                             // held while a snapshot is stored and offered
-	servedAlone uint64                                 // calls of offerAlone; guarded by turning
-	replaced    atomic.Pointer[projector.SignedTarget] // the hub's target while the edge is alone
+	servedLocal uint64                                 // calls of offerLocal; guarded by turning
+	replaced    atomic.Pointer[projector.SignedTarget] // the hub's target while the edge is alone or pinned
+	alone       atomic.Bool                            // the store has a snapshot of ServeAlone
 	rejoin      atomic.Pointer[ledger.Position]        // see Rejoin; nil before it
 
+	ordered chan struct{}              // there is a new break-glass order
 	wake    chan struct{}              // pending was set
 	results chan projector.EnvoyResult // from the cache, bounded by maxResults
 
@@ -160,7 +162,7 @@ func NewEdge(opts EdgeOptions) (*Edge, error) {
 	e := &Edge{
 		opts: opts, answers: map[need]projector.Update{}, full: map[string]bool{},
 		proven: map[string]uint64{}, unproven: map[string]string{}, watched: watch{limit: cmp.Or(opts.Silence, DefaultSilence)},
-		wake: make(chan struct{}, 1), results: make(chan projector.EnvoyResult, maxResults),
+		ordered: make(chan struct{}, 1), wake: make(chan struct{}, 1), results: make(chan projector.EnvoyResult, maxResults),
 		generation: prometheus.NewGauge(prometheus.GaugeOpts{Name: "chancery_edge_generation", Help: "Generation of the target that the edge serves."}),
 		fetched:    prometheus.NewCounterVec(prometheus.CounterOpts{Name: "chancery_edge_fetches_total", Help: "Pieces of snapshots fetched, by outcome."}, []string{"outcome"}),
 		served:     prometheus.NewCounter(prometheus.CounterOpts{Name: "chancery_edge_served_total", Help: "Targets that an Envoy was proven to serve."}),
@@ -208,14 +210,7 @@ func (e *Edge) begin() error {
 		return fmt.Errorf("edge store: it is of fleet %s, ring %s, not of fleet %s, ring %s; use another directory",
 			h.Target.Fleet, h.Target.Ring, e.opts.Fleet, e.opts.Ring)
 	}
-	if own := e.opts.Store.Alone(); own != nil {
-		e.offerAlone(h, own)
-		return nil
-	}
-	e.cache.Offer(h, snapshot)
-	e.note(h, false)
-	e.generation.Set(float64(h.Target.Generation))
-	e.opts.Log.Info("serving from disk", slog.String("fleet", string(h.Target.Fleet)), slog.Uint64("generation", h.Target.Generation), slog.String("fingerprint", snapshot.Fingerprint().Short()))
+	e.resume(h, snapshot)
 	return nil
 }
 
@@ -264,13 +259,13 @@ func (e *Edge) Cache() *cache.Cache { return e.cache }
 
 // Target returns the hub's target that was applied last, or zero if there is none.
 func (e *Edge) Target() projector.SignedTarget {
-	if h := e.Serving(); !isAlone(h) {
+	if h := e.Serving(); !isLocal(h) {
 		return h
 	}
 	return *e.replaced.Load()
 }
 
-// Serving returns the target that is served. While the edge is alone, nobody has signed it.
+// Serving returns the target that is served. While the edge is alone or pinned, nobody has signed it.
 func (e *Edge) Serving() projector.SignedTarget {
 	if g, _ := e.cache.Current(); g != nil {
 		return g.Target
@@ -283,6 +278,9 @@ func (e *Edge) applies(h projector.SignedTarget) bool {
 	current := e.Target()
 	if current.Position > 0 && !h.Target.Reaches(projector.ClusterOfEdge(e.opts.Name)) {
 		return false // its wave comes later; an edge that has nothing does not wait
+	}
+	if !e.opts.Store.Orders().Admits(h.Target) {
+		return false
 	}
 	if e.Alone() {
 		if from := e.rejoin.Load(); from == nil || h.Position < *from {
@@ -348,6 +346,7 @@ func (e *Edge) take(v projector.EnvoyResult) {
 func (e *Edge) Run(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return e.apply(ctx) })
+	group.Go(func() error { e.obey(ctx); return nil })
 	group.Go(func() error { return e.judge(ctx) })
 	group.Go(func() error { return e.watch(ctx) })
 	group.Go(func() error { return e.save(ctx) })
@@ -621,7 +620,7 @@ func (e *Edge) judge(ctx context.Context) error {
 	// settle begins the soak of what is served now.
 	settle := func(v projector.EnvoyResult) {
 		h := e.Serving()
-		if isAlone(h) || h.Target.Generation != v.Generation || soaking.Target.Generation == v.Generation {
+		if isLocal(h) || h.Target.Generation != v.Generation || soaking.Target.Generation == v.Generation {
 			return
 		}
 		soaking = h
@@ -674,7 +673,7 @@ func (e *Edge) judge(ctx context.Context) error {
 				continue // a changed certificate
 			}
 			e.served.Inc()
-			if h := e.Serving(); !isAlone(h) && noted != v.Generation && h.Target.Generation == v.Generation && e.allProven() {
+			if h := e.Serving(); !isLocal(h) && noted != v.Generation && h.Target.Generation == v.Generation && e.allProven() {
 				noted = v.Generation
 				e.note(h, true)
 			}

@@ -24,6 +24,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/chancery-dev/chancery/federation/breakglass"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/envoy"
@@ -698,4 +699,72 @@ func TestAnEdgeWaitsForItsWave(t *testing.T) {
 	offer(3, "east,northwest") // if it were taken, the next would be too old
 	offer(2, "east,west")
 	r.reach(t, 2)
+}
+
+func TestSnapshotsThatNeverProveGoodAreRemoved(t *testing.T) {
+	store, first := openStore(t, t.TempDir(), newHub(t)), probed(t)
+	defer store.Close()
+	for n, s := uint64(1), first; n <= 64; n, s = n+1, probed(t, raw(upstreams, "a", fmt.Sprint(n))) {
+		if err := store.Put(target(n, s), s); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if _, err := store.Manifest(first.Fingerprint()); err == nil {
+		t.Error("the first snapshot is still there")
+	}
+	if _, _, err := store.Load(); err != nil {
+		t.Error(err)
+	}
+}
+
+// TestOrders holds an edge that is alone, and restarts it.
+func TestOrders(t *testing.T) {
+	h, dir := newHub(t), t.TempDir()
+	good, bad, own := probed(t), probed(t, raw(upstreams, "a", "bad")), probed(t, raw(upstreams, "a", "own"))
+	h.publish(good)
+	h.publish(bad)
+	e := runEdge(t, dir, h, nil)
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	order := func(serial int64, action breakglass.Action) {
+		t.Helper()
+		body, _ := json.Marshal(breakglass.Terms{Serial: serial, Action: action, Target: h.target(t, 1, good), Reason: "test"})
+		o, err := breakglass.Order{Body: body}.Read(h.public())
+		check(errors.Join(err, e.Order(o)))
+	}
+	serves := func(what string, s *projector.Snapshot) {
+		t.Helper()
+		waitFor(t, what, func() bool { return e.Snapshot().Fingerprint() == s.Fingerprint() })
+		e.stop()
+		if e = runEdge(t, dir, h, nil); e.Snapshot().Fingerprint() != s.Fingerprint() {
+			t.Fatalf("after a restart it does not serve %s", what)
+		}
+	}
+	e.offer(t, h.target(t, 2, bad))
+	e.reach(t, 2)
+	check(e.ServeAlone(2, own))
+	order(1, breakglass.Freeze)
+	check(e.ServeAlone(2, bad))
+	serves("what was frozen", own)
+	order(2, breakglass.Pin)
+	serves("the pin", good)
+	order(3, breakglass.Lift)
+	serves("what it compiled", own)
+	order(4, breakglass.Pin)
+	serves("the second pin", good)
+
+	e.Rejoin(0)
+	e.offer(t, h.target(t, 9, bad)) // it would keep the next from being applied
+	e.offer(t, h.sign(t, projector.Target{Fleet: "default", Ring: "default", Generation: 3, Fingerprint: bad.Fingerprint(), Order: 4}))
+	e.reach(t, 3)
+	check(e.ForgetOrders([]int64{1, 2, 3, 4}))
+	serves("the target that ends the order", bad)
+	order(4, breakglass.Pin)
+	if orders, _ := e.Orders(); len(orders.Orders) > 0 || e.Alone() {
+		t.Errorf("after a replay: %+v, alone: %v", orders, e.Alone())
+	}
 }

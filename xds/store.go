@@ -2,6 +2,7 @@ package xds
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/aes"
 	"crypto/cipher"
 	"crypto/ed25519"
@@ -13,7 +14,9 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 
+	"github.com/chancery-dev/chancery/federation/breakglass"
 	"github.com/chancery-dev/chancery/internal/disk"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
@@ -24,7 +27,8 @@ import (
 // directory contains:
 //
 //   - edge.db, the snapshots (a projector/snapshots): chunks by digest, manifests;
-//   - targets.json, the current target and the last known good ones, as signed by the hub;
+//   - targets.json, the current target and the last known good ones, as signed by the hub, and
+//     break-glass orders;
 //   - checkpoint, the newest signed checkpoint of the ledger that the edge was sent;
 //   - live.json, the last answers of the live data, with encrypted secrets;
 //   - edge.key, the key for these secrets (mode 0600);
@@ -37,11 +41,13 @@ type Store struct {
 	hub       ed25519.PublicKey
 	snapshots *snapshots.Store
 	seal      cipher.AEAD
+	orders    atomic.Pointer[breakglass.State] // those of targets, for readers that cannot wait for a write
 
 	mu      sync.Mutex // guards what follows, and orders writes
 	targets targets
 	note    []byte // the signed checkpoint, nil for none
 	aside   []string
+	puts    int
 }
 
 // targets is the content of targets.json.
@@ -50,7 +56,8 @@ type targets struct {
 	Current *projector.SignedTarget  `json:"current,omitempty"`
 	Good    []projector.SignedTarget `json:"good,omitempty"` // newest first
 	// Alone is the snapshot that is served instead of that of Current, or zero.
-	Alone projector.Fingerprint `json:"alone,omitzero"`
+	Alone      projector.Fingerprint `json:"alone,omitzero"`
+	BreakGlass breakglass.State      `json:"breakGlass,omitzero"`
 }
 
 // live is the content of live.json.
@@ -70,6 +77,8 @@ const (
 	keyBytes     = 32 // of AES-256
 	// KeptGood is the number of last known good snapshots that are kept.
 	KeptGood = 3
+	// pruneEvery bounds the snapshots that pile up while targets change too often for one to prove good.
+	pruneEvery = 64
 )
 
 // ErrStoreNewer means that a newer chancery wrote a file.
@@ -84,6 +93,7 @@ func OpenStore(dir string, hub ed25519.PublicKey) (*Store, error) {
 		return nil, fmt.Errorf("edge store: %w", err)
 	}
 	s := &Store{dir: dir, hub: hub}
+	s.orders.Store(&breakglass.State{})
 	key, err := s.key()
 	if err != nil {
 		return nil, err
@@ -217,7 +227,18 @@ func (s *Store) readTargets() error {
 		}
 		*p = opened
 	}
+	for i, o := range h.BreakGlass.Orders {
+		if h.BreakGlass.Orders[i], err = o.Read(s.hub); err != nil {
+			return s.putAside("targets.json")
+		}
+	}
+	if p := h.BreakGlass.Pinned; p != nil {
+		if _, err := s.snapshots.Get(p.Target.Fingerprint); err != nil {
+			h.BreakGlass.Pinned = nil // it is fetched again
+		}
+	}
 	s.targets = h
+	s.orders.Store(&h.BreakGlass)
 	return nil
 }
 
@@ -268,6 +289,9 @@ func (h *targets) all() []*projector.SignedTarget {
 	if h.Current != nil {
 		out = append(out, h.Current)
 	}
+	if h.BreakGlass.Pinned != nil {
+		out = append(out, h.BreakGlass.Pinned)
+	}
 	for i := range h.Good {
 		out = append(out, &h.Good[i])
 	}
@@ -284,7 +308,39 @@ func (s *Store) Put(h projector.SignedTarget, snapshot *projector.Snapshot) erro
 	}
 	next := s.targets
 	next.Current, next.Alone = &h, projector.Fingerprint{}
+	next.BreakGlass = next.BreakGlass.Applied(h.Target)
+	if s.puts++; s.puts%pruneEvery == 0 {
+		if err := s.prune(s.targets, next); err != nil {
+			return err
+		}
+	}
 	return s.writeTargets(next)
+}
+
+// Orders returns the break-glass orders.
+func (s *Store) Orders() breakglass.State { return *s.orders.Load() }
+
+// PutOrders stores break-glass orders, after the snapshot that they ask for, which may be nil. In a
+// store without a target, the pinned one becomes the current one too.
+func (s *Store) PutOrders(orders breakglass.State, snapshot *projector.Snapshot) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if snapshot != nil {
+		if err := s.snapshots.Put(snapshot); err != nil {
+			return fmt.Errorf("edge store: %w", err)
+		}
+	}
+	next := s.targets
+	next.BreakGlass, next.Current = orders, cmp.Or(next.Current, orders.Pinned)
+	return s.writeTargets(next)
+}
+
+// Pinned returns the snapshot that an order has pinned, or nil if there is none or it is damaged.
+func (s *Store) Pinned() (snapshot *projector.Snapshot) {
+	if p := s.Orders().Pinned; p != nil {
+		snapshot, _ = s.snapshots.Get(p.Target.Fingerprint)
+	}
+	return snapshot
 }
 
 // PutAlone stores a snapshot that is served instead of the current target's, until the next Put.
@@ -330,9 +386,17 @@ func (s *Store) keepOnly(next targets) error {
 	if err := s.writeTargets(next); err != nil {
 		return err
 	}
-	keep := map[projector.Fingerprint]bool{next.Alone: true}
-	for _, p := range next.all() {
-		keep[p.Target.Fingerprint] = true
+	return s.prune(next)
+}
+
+// prune removes the snapshots that none of the targets name.
+func (s *Store) prune(named ...targets) error {
+	keep := map[projector.Fingerprint]bool{}
+	for _, t := range named {
+		keep[t.Alone] = true
+		for _, p := range t.all() {
+			keep[p.Target.Fingerprint] = true
+		}
 	}
 	if _, err := s.snapshots.Prune(func(fp projector.Fingerprint) bool { return keep[fp] }); err != nil {
 		return fmt.Errorf("edge store: %w", err)
@@ -350,6 +414,7 @@ func (s *Store) writeTargets(next targets) error {
 		return err
 	}
 	s.targets = next
+	s.orders.Store(&next.BreakGlass)
 	return nil
 }
 

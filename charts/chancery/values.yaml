@@ -110,6 +110,8 @@ edge:
   # An Envoy that is about to stop serves on until its connections have ended: at least until load
   # balancers have removed it, and at most until maxSeconds have passed.
   drain: {minSeconds: 30, maxSeconds: 60}
+  # Edges take the orders of operators by kubectl port-forward; see docs/break-glass.md.
+  breakGlass: true
   # A Service by which the fleet's edges on other networks reach this cluster's pods; see docs/failover.md.
   gateway: {enabled: false, type: LoadBalancer, annotations: {}}
   # When no hub has answered for so long, such as 10m, each edge compiles the changes of this cluster
@@ -146,11 +148,11 @@ authority:
 join:
   resources: {requests: {cpu: 10m, memory: 32Mi}}
 
-# Lets connections reach only the ports that the parts serve: for Envoy, those of edge.service.ports.
 # Edges get targets and snapshots from each other too, on ports 7946 and 7947; see docs/gossip.md.
 gossip:
   enabled: true
 
+# Lets connections reach only the ports that the parts serve: for Envoy, those of edge.service.ports.
 networkPolicy:
   enabled: true
 

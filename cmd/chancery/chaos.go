@@ -42,7 +42,7 @@ func chaosCommand() *cobra.Command {
 	var seeds, steps, jobs int
 	var bug string
 	var without []string
-	var limit time.Duration
+	var limit, outage time.Duration
 	sim := &cobra.Command{
 		Use: "sim", Short: "Simulate the whole install under faults, by seed",
 		Long: `Run the real parts under a seeded schedule of crashes, delays, losses, repeats
@@ -71,7 +71,7 @@ Exit code 3: an invariant is broken; what was printed runs it again.`,
 				_, _ = rand.Read(b[:]) // never fails
 				seed = binary.LittleEndian.Uint64(b[:]) >> 16
 			}
-			o := chaos.Options{Seed: seed, Steps: steps, Bug: chaos.Bug(bug)}
+			o := chaos.Options{Seed: seed, Steps: steps, Bug: chaos.Bug(bug), Outage: outage}
 			for _, f := range without {
 				o.Without = append(o.Without, chaos.Fault(f))
 			}
@@ -93,6 +93,7 @@ Exit code 3: an invariant is broken; what was printed runs it again.`,
 	f.IntVar(&seeds, "seeds", 1, "how many seeds, counted up from the first")
 	f.IntVar(&steps, "steps", 100_000, "steps under faults for each seed")
 	f.DurationVar(&limit, "for", 0, "begin no more seeds after this long; without --seeds as many as fit")
+	f.DurationVar(&outage, "outage", 0, "after the steps, stop all hubs for this long, in virtual time")
 	f.StringVar(&bug, "bug", "", "plant a bug that the simulator must find")
 	f.StringSliceVar(&without, "skip", nil, "leave these kinds of fault out")
 	f.IntVar(&jobs, "jobs", runtime.NumCPU(), "seeds at once")

@@ -91,6 +91,22 @@ func (g globals) connect() (*console.Client, func() error, error) {
 	if g.offline {
 		return g.connectOffline()
 	}
+	c, err := g.clientConfig()
+	if err != nil {
+		return nil, nil, err
+	}
+	if g.server != "" {
+		c.Server = g.server
+	}
+	client, err := console.NewClient(c)
+	if err != nil {
+		return nil, nil, err
+	}
+	return client, func() error { return nil }, nil
+}
+
+// clientConfig reads the client file that the flags name.
+func (g globals) clientConfig() (pki.ClientConfig, error) {
 	file := g.client
 	switch {
 	case file != "":
@@ -103,21 +119,10 @@ func (g globals) connect() (*console.Client, func() error, error) {
 			_, err = os.Stat(file)
 		}
 		if err != nil {
-			return nil, nil, usageError("which install? name its data directory with --data DIR or CHANCERY_DATA, or a client file with --client FILE")
+			return pki.ClientConfig{}, usageError("which install? name its data directory with --data DIR or CHANCERY_DATA, or a client file with --client FILE")
 		}
 	}
-	c, err := pki.ReadClientConfig(file)
-	if err != nil {
-		return nil, nil, err
-	}
-	if g.server != "" {
-		c.Server = g.server
-	}
-	client, err := console.NewClient(c)
-	if err != nil {
-		return nil, nil, err
-	}
-	return client, func() error { return nil }, nil
+	return pki.ReadClientConfig(file)
 }
 
 // ask connects, asks within the time limit, and ends.

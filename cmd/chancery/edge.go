@@ -119,6 +119,8 @@ With --alone-after, it serves the changes of its own cluster while it is cut off
 	f.StringVar(&cfg.Kubeconfig, "kubeconfig", "", "file with the contexts of kube: clusters; default: KUBECONFIG, then ~/.kube/config")
 	f.StringVar(&cfg.CertificateFiles, "certificate-files", "", "directory below which certificates in files may be read that resources name; empty for none")
 	f.StringVar(&cfg.GatewayAddress, "gateway", "", "address at which the fleet's edges on other networks reach this cluster's pods, mutual TLS; empty for none")
+	f.StringVar(&cfg.BreakGlassAddress, "break-glass", "", "address for the orders of chancery break-glass, such as :7948, mutual TLS; empty for none")
+	f.DurationVar(&cfg.GoodAfter, "good-after", edge.DefaultGoodAfter, "how long a snapshot is served before it is kept as one of the last three good ones")
 	f.StringVar(&cfg.Envoy, "envoy", "", "path of the Envoy; it is run, and without it Envoys connect by --xds")
 	f.StringVar(&cfg.Admin, "envoy-admin", "", "socket of the admin interface of an Envoy that runs beside this process; it connects by DATA/edge/xds.sock")
 	f.BoolVar(&stopEnvoy, "stop-envoy", false, "stop the Envoy at the end; without, it serves on")

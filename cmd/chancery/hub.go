@@ -190,7 +190,7 @@ them weights and gateways. A cluster keeps the fleet that it was added to.`,
 				return err
 			}
 			h, err := openHub(cmd.Context(), j.process, hubConfig{
-				Name: own, URL: url, NATS: a.remoteNATS(), Peers: others, Keeper: j.keeper,
+				Name: own, URL: url, NATS: a.remoteNATS(), Peers: others, Keeper: j.keeper, Verify: j.keeper.VerifyOrder,
 				Key: key, Install: j.keeper.Identity().Install, Clusters: clusters, Fleets: joined, Settings: settings, Envoy: envoy, EnvoyAdmin: admin, KeepHistory: keepHistory,
 				Stream: natsstream.StreamOptions{Replicas: replicas}, Dial: j.dial,
 			})

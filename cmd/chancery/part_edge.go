@@ -32,9 +32,10 @@ type edgeConfig struct {
 	Kubeconfig string
 	// CertificateFiles is the directory below which certificates in files are
 	// read that resources name, "" for none.
-	CertificateFiles string
-	XDS              string // address for other Envoys, "" for none
-	GatewayAddress   string // for the edges of other clusters, "" for none
+	CertificateFiles  string
+	XDS               string // address for other Envoys, "" for none
+	GatewayAddress    string // for the edges of other clusters, "" for none
+	BreakGlassAddress string // for operators, "" for none
 	consulConfig
 }
 
@@ -81,6 +82,11 @@ func openEdge(p *process, cfg edgeConfig) (*edge.Server, error) {
 			return nil, err
 		}
 	}
+	if cfg.BreakGlassAddress != "" {
+		if cfg.BreakGlass, err = listen("break-glass", "--break-glass", cfg.BreakGlassAddress); err != nil {
+			return nil, err
+		}
+	}
 	if cfg.XDS != "" {
 		if cfg.Listener, err = listen("xDS", "--xds", cfg.XDS); err != nil {
 			return nil, err
@@ -110,6 +116,9 @@ func edgeCheck(e *edge.Server) console.Check {
 	detail := fmt.Sprintf("serving r%d, %s", target.Revision, target.Fingerprint.Short())
 	if e.Alone() {
 		detail = fmt.Sprintf("serving %s, compiled alone after r%d", e.Serving().Target.Fingerprint.Short(), target.Revision)
+	}
+	if orders, obeyed := e.Orders(); obeyed && orders.Pinned != nil {
+		detail = fmt.Sprintf("serving r%d, pinned by break-glass", orders.Pinned.Target.Revision)
 	}
 	if since := e.CutOff(); !since.IsZero() && time.Since(since) >= federation.EdgeSilence {
 		detail += "; cut off since " + since.UTC().Format(time.DateTime) + " UTC"

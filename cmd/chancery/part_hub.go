@@ -18,6 +18,7 @@ import (
 
 	"github.com/chancery-dev/chancery/console"
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/breakglass"
 	"github.com/chancery-dev/chancery/federation/history/archive"
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/federation/pki"
@@ -38,6 +39,9 @@ type hubConfig struct {
 	NATS   string // likewise; see console.Config
 	Peers  map[string]string
 	Keeper *pki.Keeper
+
+	Verify breakglass.Verifier
+
 	// Key signs decisions.
 	Key     ed25519.PrivateKey
 	Install string // its id
@@ -138,7 +142,7 @@ func (h *hubPart) start(ctx context.Context, g *errgroup.Group) error {
 	if err := h.openReplica(publisher); err != nil {
 		return err
 	}
-	edges := &hub.Edges{Conn: h.conn, Ledger: h.store, Logger: h.log}
+	edges := &hub.Edges{Conn: h.conn, Ledger: h.store, Verify: h.cfg.Verify, Logger: h.log}
 	sender := natsstream.NewReportsSender(h.conn.Conn, h.instance)
 	cfg := hub.Config{
 		Seen: h.cfg.Seen, Listen: h.listen(), Quorum: h.replica, Incarnation: h.replica.Incarnation,

@@ -219,6 +219,7 @@ func (in *install) open(ctx context.Context) error {
 	}
 	hub := hubConfig{
 		Key: in.authority.DecisionKey(), Install: in.authority.Install(), Fleet: federation.DefaultFleet, Settings: in.cfg.settings(), Envoy: in.cfg.Envoy, KeepHistory: in.cfg.KeepHistory, Seen: seen, Dial: in.dial,
+		Verify: in.authority.VerifyOrder,
 	}
 	for _, s := range in.cfg.Clusters {
 		part, err := in.openCollector(ctx, s)

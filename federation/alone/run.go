@@ -28,6 +28,7 @@ type Edge interface {
 	Target() projector.SignedTarget
 	Snapshot() *projector.Snapshot
 	Alone() bool
+	Held() bool
 	ServeAlone(instead ledger.Position, s *projector.Snapshot) error
 	Rejoin(from ledger.Position)
 }
@@ -128,6 +129,7 @@ func (r *Runner) Run(ctx context.Context) {
 		since := edge.CutOff()
 		due := edge.Alone() || !since.IsZero() && time.Since(since) >= r.cfg.After && edge.Target().Position > 0
 		switch {
+		case edge.Held() && !since.IsZero():
 		case due && time.Since(failed) >= branchRetry:
 			err := r.runBranch(ctx)
 			if r.setProblem(ctx, "it cannot compile alone", err); err == nil || ctx.Err() != nil {
@@ -250,7 +252,7 @@ func (r *Runner) loop(ctx context.Context, updates <-chan collector.Update) erro
 		case answers && time.Since(back.tried) >= period:
 			r.setProblem(ctx, "it still serves what it compiled alone", r.rejoin(ctx, &back))
 			back.tried = time.Now()
-		case !answers && r.branch.listed:
+		case !answers && r.branch.listed && !edge.Held():
 			back = rejoining{}
 			r.problem.Store(new(""))
 			if err := r.serve(ctx); err != nil {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/breakglass"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/compile"
@@ -75,6 +76,8 @@ type Core struct {
 	cfg   Config
 	state *federation.State // all decisions that are recorded
 	leads bool
+
+	orders breakglass.State // that edges have reported
 
 	// What the compiler is to be told, and what it made.
 	compiler         *Compiler
@@ -193,6 +196,7 @@ func (c *Core) decided() *federation.FleetState { return c.state.Fleet(c.cfg.Nam
 // Step processes an input and returns what to do. An error means that the ledger cannot be read.
 func (c *Core) Step(in Input, now time.Time) (Effects, error) {
 	c.now = now
+	c.takeOrders(in.Statuses)
 	c.takeStatuses(in.Statuses)
 	if in.Compiled != nil {
 		c.takeCompiled(in.Compiled)
@@ -326,12 +330,15 @@ func (c *Core) Due() []federation.Decision {
 		return ds
 	}
 	f := c.decided()
+	if ds := federation.RecordOrder(c.state, f, c.orders); len(ds) > 0 {
+		return ds
+	}
 	in := federation.Inputs{
 		Build: c.cfg.Build, Compiled: c.Newest(), Outdated: c.outdated(), Validations: c.validations, Answers: c.answers, Waves: c.waves, Now: c.now,
 		Ended: c.HeldVersions.Ended(f, c.now, c.proved), Reached: c.HeldVersions.Reached(f), Lapsing: f.Lapsing(c.now),
 		Quarantine: c.quarantine(), Untried: c.Untried(),
 	}
-	ds := federation.Next(c.state, f, in)
+	ds := f.EndOrders(federation.Next(c.state, f, in))
 	if len(ds) == 0 {
 		return c.dueLogs(f)
 	}

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/breakglass"
 	"github.com/chancery-dev/chancery/federation/install"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/boltstore"
@@ -33,15 +34,17 @@ const (
 	statusRate  = 2 << 20 // bytes per second
 	statusBurst = 4 << 20
 	statusCost  = 1 << 10 // of each, besides its bytes
+	orderRate   = 4       // statuses per second
 	// warnPeriod is the minimum time between two warnings about an identity.
 	warnPeriod = time.Minute
 )
 
 // sender is an identity that statuses come from.
 type sender struct {
-	limit *rate.Limiter
-	log   *slog.Logger
-	next  time.Time // when it may be warned of again
+	limit  *rate.Limiter
+	orders *rate.Limiter // of statuses whose orders are opened
+	log    *slog.Logger
+	next   time.Time // when it may be warned of again
 }
 
 // read reads a status. ok is false if there is none that counts.
@@ -53,17 +56,26 @@ func (s *sender) read(ctx context.Context, m *nats.Msg) (status federation.EdgeS
 			return status, true
 		}
 	}
-	if !now.Before(s.next) {
-		s.next = now.Add(warnPeriod)
+	if s.mayWarn() {
 		s.log.WarnContext(ctx, "an edge's status was ignored", slog.String("subject", m.Subject), slog.Any("err", err))
 	}
 	return status, false
+}
+
+func (s *sender) mayWarn() bool {
+	now := time.Now()
+	if now.Before(s.next) {
+		return false
+	}
+	s.next = now.Add(warnPeriod)
+	return true
 }
 
 // Edges connects a hub to its edges over NATS. Package xds/edge is the other end.
 type Edges struct {
 	Conn   *natsstream.Conn
 	Ledger *boltstore.Store
+	Verify breakglass.Verifier // nil means that no order is recorded
 	Logger *slog.Logger
 }
 
@@ -87,12 +99,20 @@ func (e *Edges) Subscribe(ctx context.Context, h *Hub) (stop func() error, err e
 		identity := m.Subject[strings.LastIndexByte(m.Subject, '.')+1:]
 		from := senders[identity]
 		if from == nil {
-			from = &sender{limit: rate.NewLimiter(statusRate, statusBurst), log: e.Logger}
+			from = &sender{limit: rate.NewLimiter(statusRate, statusBurst), orders: rate.NewLimiter(orderRate, orderRate), log: e.Logger}
 			senders[identity] = from
 		}
-		if s, ok := from.read(ctx, m); ok {
-			h.Status(s)
+		s, ok := from.read(ctx, m)
+		if !ok {
+			return
 		}
+		if len(s.Orders) > 0 && e.Verify != nil && from.orders.Allow() {
+			var err error
+			if s.Orders, err = h.openOrders(ctx, s, e.Verify); err != nil && from.mayWarn() {
+				e.Logger.WarnContext(ctx, "an edge reports a break-glass order with a problem", slog.String("edge", s.Edge), slog.Any("err", err))
+			}
+		}
+		h.Status(s)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("subscribe to edges: %w", err)
@@ -150,7 +170,8 @@ func (e *Edges) answer(h *Hub, edge string, question []byte) ([]byte, error) {
 	if err != nil || !ok {
 		return nil, err
 	}
-	answer := federation.TargetAnswer{Fleet: fleet, SignedTarget: target, Members: h.forEdges.Load().clusters.MembersOf(fleet, edge)}
+	now := h.forEdges.Load()
+	answer := federation.TargetAnswer{Fleet: fleet, SignedTarget: target, Members: now.clusters.MembersOf(fleet, edge), Orders: now.fleets[fleet].orders}
 	notes, err := e.Ledger.Checkpoints(1)
 	if err != nil {
 		return nil, err
@@ -172,6 +193,7 @@ type forEdges struct {
 type forFleet struct {
 	target ledger.Position // of the newest target that its edges may be told, 0 for none
 	lost   *federation.FoundLost
+	orders []int64
 }
 
 // showEdges updates what edges' questions are answered from.
@@ -183,7 +205,7 @@ func (h *Hub) showEdges(views []install.View) {
 		now.listening = !follows && (!v.Begun || v.Unsent > 0)
 	}
 	for _, v := range views {
-		f := forFleet{target: v.TargetPosition}
+		f := forFleet{target: v.TargetPosition, orders: v.Fleet.Orders.Recorded}
 		if l := v.Fleet.Lost; l != nil {
 			f.lost = new(*l)
 		}

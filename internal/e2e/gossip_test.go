@@ -2,6 +2,7 @@ package e2e_test
 
 import (
 	"errors"
+	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -14,17 +15,11 @@ import (
 func TestAnEdgeIsServedThroughAPeer(t *testing.T) {
 	t.Parallel()
 	f := startFar(t)
-	peer := &far{story: f.story, log: f.log, args: []string{
-		"edge", "--data", filepath.Join(f.dir, "peer"), "--credentials", f.args[slices.Index(f.args, "--credentials")+1],
-		"--nats", "tls://" + f.relays[0].to, "--hub", "https://" + f.relays[1].to,
-		"--instance", "peer", "--gossip", f.IP(1), "--xds", "", "--probes", "", "--metrics", "",
-	}}
-	peer.run()
-	t.Cleanup(func() { peer.end(syscall.SIGTERM) })
+	f.startPeer(1, f.relays[0].to, f.relays[1].to)
 	load := f.StartLoad(50, 2, f.steady)
 	f.end(syscall.SIGTERM)
 	f.cutOff(true)
-	f.args = append(f.args, "--instance", "cut", "--gossip", f.IP(2), "--gossip-seed", f.IP(1))
+	f.args = append(f.args, f.gossipFlags(2)...)
 	f.run()
 
 	f.Write("east", "changed.yaml", committed("c2", "v2"))
@@ -41,4 +36,19 @@ func TestAnEdgeIsServedThroughAPeer(t *testing.T) {
 		return nil
 	})
 	load.Stop()
+}
+
+// gossipFlags are those of the n-th edge of a pool.
+func (f *far) gossipFlags(n int) []string {
+	return []string{"--instance", fmt.Sprint(n), "--gossip", f.IP(n), "--gossip-seed", f.IP(1), "--break-glass", f.IP(n) + ":7948", "--good-after", "1ms"}
+}
+
+// startPeer starts an edge without an Envoy.
+func (f *far) startPeer(n int, nats, hub string) {
+	peer := &far{story: f.story, log: f.log, args: append([]string{
+		"edge", "--data", filepath.Join(f.dir, fmt.Sprint("peer-", n)), "--credentials", f.args[slices.Index(f.args, "--credentials")+1],
+		"--nats", "tls://" + nats, "--hub", "https://" + hub, "--xds", "", "--probes", "", "--metrics", "",
+	}, f.gossipFlags(n)...)}
+	peer.run()
+	f.TB.Cleanup(func() { peer.end(syscall.SIGTERM) })
 }

@@ -48,13 +48,16 @@ func (s *Server) byNATS(ctx context.Context, kind string, body []byte) ([]byte, 
 	return nil, fmt.Errorf("unknown kind of message %.20q", kind)
 }
 
-// gossip exchanges targets and checkpoints with the pool until ctx ends. A peer's target counts as
+// gossip exchanges targets, orders and checkpoints with the pool until ctx ends. A peer's target counts as
 // an announcement of the hub.
 func (s *Server) gossip(ctx context.Context) {
 	tick := time.NewTicker(statusPeriod) // a fetch may have failed
 	defer tick.Stop()
 	for {
 		_, changed := s.Cache().Current()
+		if orders, obeyed := s.Orders(); obeyed {
+			s.pool.Obeyed(orders)
+		}
 		s.passOn()
 		s.pool.Witness(s.store.Checkpoint())
 		if heard := s.pool.Heard(); heard.Newer(s.Target()) {
@@ -78,7 +81,7 @@ func (s *Server) gossip(ctx context.Context) {
 func (s *Server) passOn() {
 	target, nodes := s.Target(), s.Cache().Nodes()
 	switch {
-	case s.Alone(), s.Target().Newer(target), s.admin != nil && len(nodes) == 0:
+	case s.Serving().Target.Generation != target.Target.Generation, s.admin != nil && len(nodes) == 0:
 	case slices.ContainsFunc(nodes, func(n cache.Node) bool { return n.Refused }):
 		s.pool.Refuse(target)
 	case !slices.ContainsFunc(nodes, func(n cache.Node) bool { return n.Generation != target.Target.Generation }):

@@ -7,6 +7,7 @@
 package edge
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"crypto/tls"
@@ -68,7 +69,11 @@ type Config struct {
 	TLS      *tls.Config // of Listener
 	// Gateway is for the edges of clusters on other networks. Run closes it. It may be nil.
 	Gateway net.Listener
-	// Keeper has the edge's certificate, which both ends of a gateway need. Otherwise it may be nil.
+	// BreakGlass is for operators' orders. Run closes it. It may be nil.
+	BreakGlass net.Listener
+	// GoodAfter is how long a snapshot is served before it is kept as a good one. 0 means DefaultGoodAfter.
+	GoodAfter time.Duration
+	// Keeper has the edge's certificate, for gateways, gossip and orders. Without these it may be nil.
 	Keeper *pki.Keeper
 
 	// Sources provide the endpoints and certificates of clusters, and Consul those of services in
@@ -82,8 +87,8 @@ type Config struct {
 	Log      *slog.Logger
 }
 
-// soak is how long a snapshot is served before it counts as good.
-const soak = 30 * time.Second
+// DefaultGoodAfter is the default of Config.GoodAfter.
+const DefaultGoodAfter = 30 * time.Second
 
 // DefaultStats selects the statistics of an Envoy that name no hosts and no Services.
 const DefaultStats = `^(http|listener|listener_manager|cluster_manager|server)\.`
@@ -105,7 +110,7 @@ type Server struct {
 
 	conn   atomic.Pointer[natsstream.Conn] // nil before Follow
 	pool   *gossip.Pool                    // nil without Config.Gossip
-	judged chan struct{}                   // an Envoy answered
+	judged chan struct{}                   // an Envoy answered, or an order came
 
 	needs          chan func(*live.Data)
 	members        atomic.Pointer[federation.Members]
@@ -116,6 +121,7 @@ type Server struct {
 	mu       sync.Mutex
 	results  map[string]federation.EnvoyStatus // by node; guarded by mu
 	problems []string                          // of live data; guarded by mu
+	recorded []int64                           // break-glass orders, as a hub said; guarded by mu
 	hosts    map[string]string                 // of Envoys that connect by TCP, by node; guarded by mu
 	changed  chan struct{}                     // there is something to report
 	starts   atomic.Int64                      // see started
@@ -157,7 +163,7 @@ func (s *Server) open() (err error) {
 		if s.pool, err = gossip.Listen(gossip.Config{
 			Network: *s.cfg.Gossip, Name: s.name, Hub: s.cfg.Hub, Origin: s.cfg.Source, Store: s.store, Relay: s.byNATS,
 			Fleet: s.fleet, Metrics: s.cfg.Metrics, Log: s.cfg.Log,
-			Alone: func() bool { return s.Alone() },
+			Alone: func() bool { return s.Alone() && s.store.Orders().Pinned == nil }, Order: s.order,
 		}); err != nil {
 			return err
 		}
@@ -179,17 +185,13 @@ func (s *Server) open() (err error) {
 	s.Edge, err = xds.NewEdge(xds.EdgeOptions{
 		Name: s.name, Ring: federation.DefaultRing, Hub: s.cfg.Hub,
 		Source: s.cfg.Source, Store: s.store, Served: s.served, Prober: prober, OnResult: s.result, OnStart: s.started,
-		Soak: soak, Metrics: s.cfg.Metrics, Log: s.cfg.Log,
+		Soak: cmp.Or(s.cfg.GoodAfter, DefaultGoodAfter), Metrics: s.cfg.Metrics, Log: s.cfg.Log,
 	})
 	if err == nil {
-		err = s.cfg.Metrics.Register(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "chancery_edge_alone", Help: "1 while the edge serves a snapshot that it compiled itself.",
-		}, func() float64 {
-			if s.Alone() {
-				return 1
-			}
-			return 0
-		}))
+		err = errors.Join(
+			s.gauge("chancery_edge_alone", "1 while the edge serves a snapshot that it compiled itself.", s.Alone),
+			s.gauge("chancery_edge_break_glass", "1 while a break-glass order holds the edge.", s.Held),
+		)
 	}
 	if err != nil || s.cfg.Envoy == "" {
 		return err
@@ -206,6 +208,16 @@ func (s *Server) open() (err error) {
 		Concurrency: s.cfg.Concurrency, Keep: s.cfg.KeepEnvoy, Drain: s.drain, Log: s.cfg.Log,
 	})
 	return err
+}
+
+// gauge registers a metric that is 1 while a condition holds.
+func (s *Server) gauge(name, help string, holds func() bool) error {
+	return s.cfg.Metrics.Register(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 {
+		if holds() {
+			return 1
+		}
+		return 0
+	}))
 }
 
 // started counts a start of the edge's own Envoy that another process runs.
@@ -287,6 +299,9 @@ func (s *Server) Run(ctx context.Context) error {
 		g.Go(func() error {
 			return xds.Serve(ctx, xds.Endpoint{Listener: s.cfg.Listener, TLS: s.cfg.TLS, Registry: xds.ByCertificate(s.peer)})
 		})
+	}
+	if s.cfg.BreakGlass != nil {
+		g.Go(func() error { return s.serveOperators(ctx) })
 	}
 	if s.pool != nil {
 		g.Go(func() error { return s.pool.Run(ctx) })

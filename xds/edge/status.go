@@ -35,7 +35,7 @@ func (s *Server) Status() federation.EdgeStatus {
 	target, serving := s.Target(), s.Serving().Target
 	out := federation.EdgeStatus{
 		Edge: s.name, Fleet: s.fleet(), Ring: federation.DefaultRing,
-		Generation: serving.Generation, Revision: target.Target.Revision, Fingerprint: serving.Fingerprint, Build: s.cfg.Build,
+		Generation: serving.Generation, Revision: cmp.Or(serving.Revision, target.Target.Revision), Fingerprint: serving.Fingerprint, Build: s.cfg.Build,
 		Checkpoint: string(s.store.Checkpoint()),
 	}
 	if s.targets.unknown.Load() && target.Position > 0 {
@@ -62,6 +62,11 @@ func (s *Server) Status() federation.EdgeStatus {
 	maps.DeleteFunc(s.results, func(node string, _ federation.EnvoyStatus) bool { return !connected[node] })
 	slices.SortFunc(out.Envoys, func(a, b federation.EnvoyStatus) int { return cmp.Compare(a.Node, b.Node) })
 	out.Problems = slices.Clone(s.problems)
+	orders := s.store.Orders()
+	out.Orders = orders.Unrecorded(s.recorded)
+	if o := orders.InForce(); o != nil {
+		out.Problems = append(out.Problems, fmt.Sprintf("it follows a %s; if the hub does not take that over, end it with chancery break-glass lift", o))
+	}
 	if s.cfg.Problems != nil {
 		out.Problems = append(out.Problems, s.cfg.Problems()...)
 	}

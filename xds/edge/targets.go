@@ -245,6 +245,12 @@ func (s *Server) askTarget(ctx context.Context) (known bool, err error) {
 	s.targets.fleet = fleet
 	s.targets.mu.Unlock()
 	s.setMembers(ctx, answer.Members)
+	s.mu.Lock()
+	s.recorded = answer.Orders
+	s.mu.Unlock()
+	if err := s.ForgetOrders(answer.Orders); err != nil {
+		s.cfg.Log.WarnContext(ctx, "orders that have ended stay on disk", slog.Any("err", err))
+	}
 	if waiting != nil && waiting.Newer(newest) {
 		newest = *waiting
 	}

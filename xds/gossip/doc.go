@@ -1,9 +1,9 @@
 // Package gossip replicates targets and snapshots among the edges of one network.
 //
 // Edges whose certificates have the same name form a pool. They find each other with memberlist,
-// which carries only what the hub has signed: targets and checkpoints. Snapshots are fetched by
-// digest from peers, with mutual TLS. A peer also relays the messages of an edge that cannot reach
-// NATS.
+// which carries only signed targets and checkpoints, and the serials of break-glass
+// orders. Snapshots and orders are fetched from peers, with mutual TLS. A peer also relays the messages
+// of an edge that cannot reach NATS.
 //
 // The package guarantees that:
 //

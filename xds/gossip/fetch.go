@@ -90,7 +90,7 @@ func (p *Pool) sources(c piece) (out []peer) {
 	for name, peer := range p.peers {
 		switch s := score(name); {
 		case time.Since(peer.failed) < avoidFor:
-		case name == p.state.holder && p.state.heard.Newer(p.state.accepted), time.Since(peer.relayed) < avoidFor:
+		case p.state.has(name), time.Since(peer.relayed) < avoidFor:
 			out = append(out, *peer)
 		case bytes.Compare(s, best) > 0:
 			owner, best = peer, s
@@ -152,7 +152,7 @@ func (p *Pool) fromHub(ctx context.Context, c piece) ([]byte, error) {
 func (p *Pool) provide(ctx context.Context, c piece) (b []byte, err error) {
 	fp := projector.Fingerprint(c.digest)
 	p.mu.Lock()
-	refused := fp == p.state.refused.Target.Fingerprint && fp != p.state.usable(p.state.accepted).Target.Fingerprint
+	refused := p.state.withholds(fp)
 	p.mu.Unlock()
 	switch {
 	case refused:

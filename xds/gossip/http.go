@@ -108,6 +108,7 @@ func (p *Pool) serve(ctx context.Context) error {
 			return p.provide(r.Context(), piece{kind, d})
 		}))
 	}
+	mux.Handle("GET "+ordersPath, p.handler(p.provideOrders))
 	mux.Handle("POST /v1/relay/{kind}", p.handler(func(r *http.Request) ([]byte, error) {
 		b, err := io.ReadAll(r.Body)
 		if err != nil {

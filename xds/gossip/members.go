@@ -67,7 +67,7 @@ func (p *Pool) memberlistConfig() *memberlist.Config {
 	c.EnableCompression = false
 	c.Keyring = &memberlist.Keyring{}
 	c.Delegate, c.Events = delegate{p}, delegate{p}
-	c.Logger = log.New(logWriter{p.cfg.Log, rate.NewLimiter(rate.Every(10*time.Second), 5)}, "", 0)
+	c.Logger = log.New(logWriter{p.cfg.Log, p.warnings}, "", 0)
 	return c
 }
 
@@ -159,8 +159,8 @@ func (d delegate) GetBroadcasts(overhead, limit int) [][]byte {
 func (d delegate) LocalState(bool) []byte {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	s := &d.state
-	return message{From: d.cfg.Name, Accepted: recordOf(s.usable(s.accepted)), Refused: recordOf(s.refused), Checkpoint: s.checkpoint}.encode()
+	r := d.state.Tell()
+	return message{From: d.cfg.Name, Accepted: recordOf(r.Accepted), Refused: recordOf(r.Refused), Order: r.Order, Checkpoint: d.state.checkpoint}.encode()
 }
 
 // MergeRemoteState takes a peer's LocalState.

@@ -27,6 +27,7 @@ type message struct {
 	From       string `json:"from"`
 	Accepted   record `json:"accepted,omitzero"` // a target whose snapshot the sender has
 	Refused    record `json:"refused,omitzero"`  // a target that an Envoy refused
+	Order      int64  `json:"order,omitempty"`   // as in Rumor
 	Checkpoint string `json:"checkpoint,omitempty"`
 }
 

@@ -17,7 +17,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/time/rate"
 
+	"github.com/chancery-dev/chancery/federation/breakglass"
 	"github.com/chancery-dev/chancery/federation/pki"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
@@ -57,6 +59,8 @@ type Config struct {
 	// Alone reports whether the edge serves changes that no target has. Peers get no snapshots then,
 	// because a new one would serve something older. It may be nil.
 	Alone func() bool
+	// Order verifies and takes a peer's break-glass orders.
+	Order func(...breakglass.Order) error
 	// Relay passes a peer's message on to the hub and returns the answer; see Pool.Relay.
 	Relay   func(ctx context.Context, kind string, body []byte) ([]byte, error)
 	Metrics prometheus.Registerer
@@ -75,10 +79,12 @@ type Pool struct {
 	size     atomic.Int64 // of the pool, with this member
 	incoming chan []byte
 	changed  chan struct{}
+	ordered  chan peer // has a newer order
+	warnings *rate.Limiter
 	pieces   pieces
 
 	mu      sync.Mutex // guards what follows
-	state   state
+	state   State
 	peers   map[string]*peer // by name
 	serving map[string]int   // requests in progress, by the peer's address
 	problem string           // with the keys or the port
@@ -104,7 +110,8 @@ func Listen(cfg Config) (*Pool, error) {
 	metrics := promauto.With(cfg.Metrics)
 	p := &Pool{
 		cfg: cfg, listener: l, client: newClient(cfg.Keeper, cfg.Address.Addr()), peers: map[string]*peer{}, serving: map[string]int{},
-		incoming: make(chan []byte, maxWaiting), changed: make(chan struct{}, 1),
+		incoming: make(chan []byte, maxWaiting), changed: make(chan struct{}, 1), ordered: make(chan peer, 1),
+		warnings: rate.NewLimiter(rate.Every(10*time.Second), 5),
 		fetched: metrics.NewCounterVec(prometheus.CounterOpts{
 			Name: "chancery_gossip_fetched_bytes_total", Help: "Uncompressed bytes of snapshots, by source: hub or peer.",
 		}, []string{"source"}),
@@ -125,6 +132,7 @@ func (p *Pool) Run(ctx context.Context) error {
 	defer p.client.CloseIdleConnections()
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return p.serve(ctx) })
+	g.Go(func() error { p.fetchOrders(ctx); return nil })
 	g.Go(func() error { return p.stayJoined(ctx) })
 	for {
 		select {
@@ -147,7 +155,7 @@ func (p *Pool) Members() int { return int(p.size.Load()) }
 func (p *Pool) Heard() projector.SignedTarget {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.state.usable(p.state.heard)
+	return p.state.Heard()
 }
 
 // Changed returns a channel that receives when Heard may have changed. It is for one receiver.
@@ -157,7 +165,7 @@ func (p *Pool) Changed() <-chan struct{} { return p.changed }
 func (p *Pool) Accept(t projector.SignedTarget) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if advance(&p.state.accepted, p.state.usable(t)) {
+	if p.state.Accept(t) {
 		p.broadcast("accepted", message{Accepted: recordOf(t)})
 	}
 }
@@ -166,10 +174,13 @@ func (p *Pool) Accept(t projector.SignedTarget) {
 func (p *Pool) Refuse(t projector.SignedTarget) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !advance(&p.state.refused, t) {
-		return
+	if p.state.Refuse(t) {
+		p.broadcastRefusal(t)
 	}
-	if p.state.usable(p.state.accepted).Position == 0 {
+}
+
+func (p *Pool) broadcastRefusal(t projector.SignedTarget) {
+	if p.state.Tell().Accepted.Position == 0 {
 		p.broadcast("accepted", message{}) // replaces what still waits to be sent
 	}
 	p.broadcast("refused", message{Refused: recordOf(t)})
@@ -236,13 +247,22 @@ func (p *Pool) merge(b []byte) error {
 			return fmt.Errorf("a target of fleet %s, not of %s", t.Target.Fleet, own)
 		}
 	}
-	p.Refuse(refused)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if m.Checkpoint != "" {
 		p.state.witness(c, m.From, time.Now())
 	}
-	if p.state.hear(accepted, m.From) {
+	news := p.state.Merge(m.From, Rumor{Accepted: accepted, Refused: refused, Order: m.Order})
+	if news.Refused {
+		p.broadcastRefusal(refused)
+	}
+	if from := p.peers[m.From]; news.Order && from != nil {
+		select {
+		case p.ordered <- *from:
+		default: // the broadcast is repeated
+		}
+	}
+	if news.Accepted {
 		select {
 		case p.changed <- struct{}{}:
 		default:

@@ -105,6 +105,7 @@ func (w *world) target(fleet string) projector.SignedTarget {
 	n := w.author.NextN
 	_, b, err := w.author.Encode(federation.Decision{Scope: fleet, Name: projector.TargetDecision, Actor: federation.HubActor, Body: projector.Target{
 		Fleet: ledger.FleetName(fleet), Ring: federation.DefaultRing, Generation: n, Revision: n, Fingerprint: snapshot.Fingerprint(), Why: "rollout",
+		Order: time.Now().UnixMicro(),
 	}}, ledger.Position(n), time.Now())
 	w.must(err)
 	t, err := projector.OpenTarget(ledger.Sign(b, ledgertest.Key("hub")), ledger.Position(n), ledgertest.Public("hub"))
@@ -259,6 +260,7 @@ func TestARefusedTargetIsNotPassedOn(t *testing.T) {
 	w.hears(edges[2], bad)
 	edges[1].Refuse(bad)
 	w.hears(edges[2], projector.SignedTarget{})
+	edges[2].Refuse(w.target("east"))                      // which does not make it forget the first
 	w.must(edges[2].Merge(gossip.Accepted("east/1", bad))) // replayed
 	if edges[2].Heard().Position != 0 {
 		t.Error("a refused target came back")

@@ -5,23 +5,30 @@ import (
 	"slices"
 	"time"
 
+	"github.com/chancery-dev/chancery/federation/breakglass"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 )
 
 const (
+	// MaxRefusals is how many refused targets a member remembers: the newest.
+	MaxRefusals = 16
 	// maxCheckpoints is how many checkpoints a member compares others with.
 	maxCheckpoints = 64
 	// forkShown is how long a fork is reported after it was last seen.
 	forkShown = 10 * time.Minute
 )
 
-// state is what a member knows. Its methods take verified values, and use no clock.
-type state struct {
-	accepted projector.SignedTarget // by this edge's Envoys
-	heard    projector.SignedTarget // the newest that a peer accepted
-	holder   string                 // that peer
-	refused  projector.SignedTarget // the newest that an Envoy refused
+// State is what a member knows. Its methods take verified values, and are pure: package chaos runs them.
+type State struct {
+	Orders    breakglass.State // that the edge has carried out
+	informed  int64            // the serial of a newer one
+	informant string           // the peer that has it
+
+	accepted projector.SignedTarget   // by this edge's Envoys
+	heard    projector.SignedTarget   // the newest that a peer accepted
+	holder   string                   // that peer
+	refused  []projector.SignedTarget // by Envoys, the newest first
 
 	checkpoint  string              // this edge's, signed
 	checkpoints []ledger.Checkpoint // recently seen, the oldest first
@@ -30,19 +37,85 @@ type state struct {
 }
 
 // usable returns the target, or zero if it was refused.
-func (s *state) usable(t projector.SignedTarget) projector.SignedTarget {
-	if !t.Newer(s.refused) && t.Target.Fingerprint == s.refused.Target.Fingerprint {
+func (s *State) usable(t projector.SignedTarget) projector.SignedTarget {
+	if slices.ContainsFunc(s.refused, func(r projector.SignedTarget) bool {
+		return !t.Newer(r) && t.Target.Fingerprint == r.Target.Fingerprint
+	}) {
 		return projector.SignedTarget{}
 	}
 	return t
 }
 
-// hear notes that a peer has a target, and reports whether the target is news.
-func (s *state) hear(t projector.SignedTarget, from string) bool {
-	if !s.heard.Newer(t) {
+// Rumor is what a member tells others about targets and orders. Each field may be zero.
+type Rumor struct {
+	Accepted, Refused projector.SignedTarget
+	Order             int64 // the serial of its newest break-glass order
+}
+
+// News says which parts of a Rumor were new.
+type News struct{ Accepted, Refused, Order bool }
+
+// Tell returns what the member passes on. While it is held, that is no target: a new edge could serve
+// it before it has the order.
+func (s *State) Tell() Rumor {
+	var r Rumor
+	if len(s.refused) > 0 {
+		r.Refused = s.refused[0]
+	}
+	if s.Orders.InForce() == nil {
+		r.Accepted = s.usable(s.accepted)
+	}
+	if last := s.Orders.Last(); last > s.Orders.Ended {
+		r.Order = last
+	}
+	return r
+}
+
+// Merge takes what a peer told.
+func (s *State) Merge(from string, r Rumor) News {
+	if !s.heard.Newer(r.Accepted) {
 		s.holder = from // the last one who spoke is most likely alive
 	}
-	return advance(&s.heard, t)
+	news := News{Refused: s.Refuse(r.Refused), Accepted: advance(&s.heard, r.Accepted), Order: r.Order > s.Orders.Last()}
+	if news.Order {
+		s.informant, s.informed = from, r.Order
+	}
+	return news
+}
+
+// Heard returns the newest target that a peer has accepted, or zero if there is none or an Envoy
+// refused it.
+func (s *State) Heard() projector.SignedTarget { return s.usable(s.heard) }
+
+// Accept notes that the edge's Envoys accepted a target, and reports whether to pass it on.
+func (s *State) Accept(t projector.SignedTarget) bool {
+	return advance(&s.accepted, s.usable(t)) && s.Orders.InForce() == nil
+}
+
+// Refuse notes that an Envoy refused a target, and reports whether it is the newest now.
+func (s *State) Refuse(t projector.SignedTarget) bool {
+	i := 0
+	for i < len(s.refused) && s.refused[i].Newer(t) {
+		i++
+	}
+	if t.Position == 0 || i == MaxRefusals || i < len(s.refused) && !t.Newer(s.refused[i]) {
+		return false
+	}
+	s.refused = slices.Insert(s.refused[:min(len(s.refused), MaxRefusals-1)], i, t)
+	return i == 0
+}
+
+// withholds reports whether a snapshot is kept from peers: an Envoy refused it, and neither a newer target
+// nor an operator has named it since.
+func (s *State) withholds(fp projector.Fingerprint) bool {
+	names := func(t projector.SignedTarget) bool { return t.Target.Fingerprint == fp }
+	o := s.Orders.InForce()
+	return slices.ContainsFunc(s.refused, names) && !names(s.usable(s.accepted)) && (o == nil || !names(o.Target))
+}
+
+// has reports whether a peer is known to have a snapshot that this member lacks.
+func (s *State) has(peer string) bool {
+	return peer == s.holder && s.heard.Newer(s.accepted) || peer == s.informant && s.informed > s.Orders.Last()
 }
 
 // advance replaces a target with a newer one, and reports whether it did.
@@ -55,7 +128,7 @@ func advance(old *projector.SignedTarget, t projector.SignedTarget) bool {
 }
 
 // witness compares a checkpoint with those seen before, and reports whether it is news.
-func (s *state) witness(c ledger.Checkpoint, from string, now time.Time) bool {
+func (s *State) witness(c ledger.Checkpoint, from string, now time.Time) bool {
 	for _, seen := range s.checkpoints {
 		if seen.Size == c.Size && seen.Root != c.Root {
 			s.forkAt = now

@@ -49,6 +49,9 @@ spec:
         {{- if .Values.edge.gateway.enabled }}
         - --gateway=:7444
         {{- end }}
+        {{- if .Values.edge.breakGlass }}
+        - --break-glass=127.0.0.1:7948
+        {{- end }}
         - --envoy-admin=/data/admin.sock
         - --drain-min={{ .Values.edge.drain.minSeconds }}s
         - --drain-max={{ .Values.edge.drain.maxSeconds }}s

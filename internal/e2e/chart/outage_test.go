@@ -1,10 +1,11 @@
+//go:build soak
+
 package chart_test
 
 import (
 	"errors"
 	"flag"
 	"fmt"
-	"os"
 	"syscall"
 	"testing"
 	"time"
@@ -16,11 +17,9 @@ import (
 var outage = flag.Duration("outage", time.Hour, "how long TestOutage stops hub and NATS")
 
 // TestOutage stops hub and NATS for long. Meanwhile backends roll, certificates renew, and edges are
-// deleted one by one, as in a node drain. At the end the API server stops too.
+// deleted one by one, as in a node drain. At the end the API server stops too. internal/e2e/lab has short
+// outages.
 func TestOutage(t *testing.T) {
-	if os.Getenv("CHANCERY_SOAK") == "" {
-		t.Skip("it takes an hour; internal/e2e/lab has short outages")
-	}
 	const edges, perSecond, period = "app.kubernetes.io/component=edge", 2, 6 * time.Minute
 	s, trust := newSite(t, testbed.OpenLab(t).Cluster(1)), load.NewTrust(t)
 	s.run(s.helm, "install", "chancery", "charts/chancery", "--namespace", "chancery", "--set", "collector.replicas=1,edge.drain.minSeconds=15")

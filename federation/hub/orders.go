@@ -1,0 +1,39 @@
+package hub
+
+import (
+	"context"
+	"crypto/ed25519"
+	"errors"
+	"fmt"
+
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/breakglass"
+)
+
+// openOrders returns the break-glass orders of a status that operators have signed and that are not
+// recorded, and what is wrong with others. It stores the snapshots that their pins will need.
+func (h *Hub) openOrders(ctx context.Context, s federation.EdgeStatus, verify breakglass.Verifier) (opened []breakglass.Order, wrong error) {
+	for _, o := range s.Orders[:min(len(s.Orders), breakglass.MaxOrders)] {
+		o, err := o.Open(h.cfg.Key.Public().(ed25519.PublicKey), verify, h.cfg.Now())
+		if err == nil && o.Fleet() != s.Fleet {
+			err = fmt.Errorf("the order is for fleet %s", o.Fleet())
+		}
+		var pinned *federation.RevisionState
+		if err == nil {
+			err = h.inspectFleet(ctx, s.Fleet, func(i Inside) {
+				if breakglass.IsRecorded(i.Fleet.Orders.Recorded, o.Serial) {
+					return
+				}
+				opened = append(opened, o)
+				if r := i.Fleet.Revision(o.Target.Target.Revision); r != nil && o.Action != breakglass.Lift {
+					pinned = new(*r)
+				}
+			})
+		}
+		if pinned != nil {
+			err = h.ensureStored(pinned) // otherwise only edges have it
+		}
+		wrong = errors.Join(wrong, err)
+	}
+	return opened, wrong
+}

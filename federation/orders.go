@@ -1,0 +1,115 @@
+package federation
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/chancery-dev/chancery/federation/breakglass"
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+)
+
+// BreakGlassDecision is the name of the decision with a BreakGlass body.
+const BreakGlassDecision = "break-glass"
+
+// BreakGlass records an order that an operator gave to edges. Actor and reason are the order's.
+type BreakGlass struct {
+	Fleet    ledger.FleetName  `json:"fleet"`
+	Serial   int64             `json:"serial"`
+	Action   breakglass.Action `json:"action"`
+	Revision uint64            `json:"revision"`
+	Order    breakglass.Order  `json:"order"`          // as evidence
+	Hold     string            `json:"hold,omitempty"` // the pin that continues the order
+	// Declined says why the hub does not take the order over, or is "".
+	Declined string `json:"declined,omitempty"`
+}
+
+// Orders is the fold of a fleet's BreakGlass decisions.
+type Orders struct {
+	Recorded []int64 `json:",omitempty"` // see breakglass.Record
+	// Taken is the serial of the newest order that the hub took over, and Hold the pin that it made.
+	Taken int64  `json:",omitempty"`
+	Hold  string `json:",omitempty"`
+}
+
+func (o *Orders) fold(b BreakGlass) {
+	o.Recorded = breakglass.Record(o.Recorded, b.Serial)
+	if b.Declined == "" && b.Serial > o.Taken {
+		o.Taken, o.Hold = b.Serial, b.Hold
+	}
+}
+
+func (b BreakGlass) describe() string {
+	out := fmt.Sprintf("%s, given to edges at %s UTC", b.Action.On(b.Revision), breakglass.Terms{Serial: b.Serial}.At().Format(time.DateTime))
+	switch {
+	case b.Declined != "":
+		out += "; not taken over: " + b.Declined
+	case b.Hold != "":
+		out += "; continued by " + b.Hold
+	}
+	return out
+}
+
+// RecordOrder returns the decisions that record the oldest of the orders that is not recorded yet.
+//
+// The newest order replaces the pin of the one before. A freeze becomes a pin too: a Freeze would begin
+// after the changes that collectors report when the hub returns.
+func RecordOrder(s *State, f *FleetState, reported breakglass.State) (out []Decision) {
+	due := reported.Unrecorded(f.Orders.Recorded)
+	if len(due) == 0 {
+		return nil
+	}
+	o := due[0]
+	add := func(name string, body any) {
+		out = append(out, Decision{
+			Scope: string(f.Name), Name: name, Body: body, Actor: ledger.Actor{Name: o.By, Source: "operator"}, Reason: o.Reason, WithNext: name != BreakGlassDecision,
+		})
+	}
+	b := BreakGlass{Fleet: f.Name, Serial: o.Serial, Action: o.Action, Revision: o.Target.Target.Revision, Order: o}
+	r, pin, recorded := f.Revision(b.Revision), f.Pinned(), f.Orders.Recorded
+	switch {
+	case len(due) > 1, len(recorded) > 0 && o.Serial < recorded[len(recorded)-1]:
+		b.Declined = "there is a newer order"
+	case o.Action == breakglass.Lift:
+	case pin != nil && pin.ID != f.Orders.Hold && (pin.At.After(o.At()) || pin.Fingerprint == o.Target.Target.Fingerprint && pin.Until.IsZero()):
+		// That pin is an operator's last word, or says the same.
+	case s.Settings != nil && s.Settings.Approvals.Needs(ActPin):
+		b.Declined = "a pin needs approval"
+	case r == nil || r.Fingerprint != o.Target.Target.Fingerprint:
+		b.Declined = "the ledger has lost that revision"
+	case r.Refused():
+		b.Declined = "that revision was refused"
+	case len(f.Holds) >= MaxHolds:
+		b.Declined = "the fleet has too many holds"
+	default:
+		b.Hold = f.NextHold()
+		add(HoldDecision, Hold{ID: b.Hold, Kind: Pin, Fleet: f.Name, Revision: r.Revision, Fingerprint: r.Fingerprint, From: f.Target.Revision})
+	}
+	if b.Declined == "" && f.Hold(f.Orders.Hold) != nil {
+		add(ReleaseDecision, Release{Fleet: f.Name, ID: f.Orders.Hold, Cause: ByHand})
+	}
+	add(BreakGlassDecision, b)
+	return out
+}
+
+// EndOrders makes the targets among the due decisions tell edges which orders the hub has taken over. If
+// nothing is due and they have not been told, it repeats the target.
+func (f *FleetState) EndOrders(due []Decision) []Decision {
+	order := func(t projector.Target) int64 {
+		if pin := f.Pinned(); pin != nil && pin.Fingerprint != t.Fingerprint {
+			return f.Target.Order // the pin's target is yet to come
+		}
+		return f.Orders.Taken
+	}
+	if again := f.Target; len(due) == 0 && f.TargetPosition > 0 && !f.open() && order(again) > again.Order {
+		again.Generation++
+		due = []Decision{{Scope: string(f.Name), Name: projector.TargetDecision, Body: again, Actor: HubActor}}
+	}
+	for i, d := range due {
+		if t, ok := d.Body.(projector.Target); ok {
+			t.Order = order(t)
+			due[i].Body = t
+		}
+	}
+	return due
+}

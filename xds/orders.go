@@ -1,0 +1,125 @@
+package xds
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/chancery-dev/chancery/federation/breakglass"
+	"github.com/chancery-dev/chancery/projector"
+)
+
+// obeyAgain is how soon an edge tries again to carry out an order.
+const obeyAgain = time.Second
+
+// Order stores opened break-glass orders of the edge's fleet. When it returns, no target undoes them.
+// Run carries them out.
+func (e *Edge) Order(orders ...breakglass.Order) error {
+	e.turning.Lock()
+	defer e.turning.Unlock()
+	state, news := e.opts.Store.Orders(), false
+	for _, o := range orders {
+		if next, ok := state.Add(o); ok {
+			state, news = next, true
+			e.opts.Log.Warn("an operator gave an order", slog.String("order", o.String()))
+		}
+	}
+	if !news {
+		return nil
+	}
+	if err := e.opts.Store.PutOrders(state, nil); err != nil {
+		return err
+	}
+	select {
+	case e.ordered <- struct{}{}:
+	default:
+	}
+	return nil
+}
+
+// Orders returns the edge's break-glass orders, and whether it has the snapshot that they ask for.
+func (e *Edge) Orders() (_ breakglass.State, obeyed bool) {
+	state := e.opts.Store.Orders()
+	_, due := state.Obey(e.Target().Position == 0)
+	return state, !due
+}
+
+// Held reports whether a break-glass order is in force.
+func (e *Edge) Held() bool { return e.opts.Store.Orders().InForce() != nil }
+
+// ForgetOrders drops the orders that have ended and that the hub has recorded.
+func (e *Edge) ForgetOrders(recorded []int64) error {
+	e.turning.Lock()
+	defer e.turning.Unlock()
+	if state, changed := e.opts.Store.Orders().Forget(recorded); changed {
+		return e.opts.Store.PutOrders(state, nil)
+	}
+	return nil
+}
+
+// obey carries out orders until ctx ends. A new one ends the fetching for the one before.
+func (e *Edge) obey(ctx context.Context) {
+	for ctx.Err() == nil {
+		var attempt sync.WaitGroup
+		current, cancel := context.WithCancel(ctx)
+		attempt.Go(func() {
+			for err := e.obeyOnce(current); err != nil && sleep(current, obeyAgain); err = e.obeyOnce(current) {
+				e.opts.Log.ErrorContext(ctx, "an order is not carried out; it is tried again", slog.Any("error", err))
+			}
+		})
+		select {
+		case <-e.ordered:
+		case <-ctx.Done():
+		}
+		cancel()
+		attempt.Wait()
+	}
+}
+
+func (e *Edge) obeyOnce(ctx context.Context) error {
+	h := e.Target()
+	want, due := e.opts.Store.Orders().Obey(h.Position == 0)
+	if !due {
+		return nil
+	}
+	fp := cmp.Or(want.Pinned, &h).Target.Fingerprint
+	snapshot, err := e.fetch(ctx, fp)
+	if err != nil {
+		return err
+	}
+	e.turning.Lock()
+	defer e.turning.Unlock()
+	h = e.Target()
+	if want, due = e.opts.Store.Orders().Obey(h.Position == 0); !due || cmp.Or(want.Pinned, &h).Target.Fingerprint != fp {
+		return nil // a target or another order came meanwhile
+	}
+	if err := e.opts.Store.PutOrders(want, snapshot); err != nil {
+		return err
+	}
+	if h.Position == 0 {
+		h = *want.Pinned
+	}
+	e.resume(h, snapshot)
+	return nil
+}
+
+// resume serves what the store says: the snapshot of a pin, one that was compiled alone, or else the
+// given one of the hub's target.
+func (e *Edge) resume(h projector.SignedTarget, snapshot *projector.Snapshot) {
+	own := e.opts.Store.Alone()
+	e.alone.Store(own != nil)
+	switch pinned := e.opts.Store.Pinned(); {
+	case pinned != nil:
+		e.offerLocal(h, e.opts.Store.Orders().Pinned.Target.Revision, pinned)
+		e.opts.Log.Warn("serving what an operator pinned", slog.String("fingerprint", pinned.Fingerprint().Short()))
+	case own != nil:
+		e.offerAlone(h, own)
+	default:
+		e.cache.Offer(h, snapshot)
+		e.note(h, false)
+		e.generation.Set(float64(h.Target.Generation))
+		e.opts.Log.Info("serving from disk", slog.String("fleet", string(h.Target.Fleet)), slog.Uint64("generation", h.Target.Generation), slog.String("fingerprint", snapshot.Fingerprint().Short()))
+	}
+}
