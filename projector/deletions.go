@@ -306,26 +306,37 @@ func (c *deletions) lostMuch() []string {
 	for namespace, n := range c.kept {
 		deleted[namespace] += n
 	}
-	all, most, next := 0, 0, 0 // most and next are the two largest
+	without, before := withoutAnother(deleted), -c.hidden
 	for _, n := range deleted {
-		all += n
-		most, next = max(most, n), max(next, min(most, n))
+		before += n
 	}
-	before := all - c.hidden
 	for _, n := range c.routes {
 		before += n
 	}
 	var out []string
 	for _, namespace := range slices.Sorted(maps.Keys(c.lost)) {
-		own, n := deleted[namespace], all-most
-		if own == most {
-			n = all - next
-		}
+		own, n := deleted[namespace], without(namespace)
 		if n >= minLostRoutes && n*100 > maxLostPercent*before && own*100 > maxLostPercent*(own+c.routes[namespace]) {
 			out = append(out, namespace)
 		}
 	}
 	return out
+}
+
+// withoutAnother takes what each namespace lost. It returns a function that gives the loss that counts
+// against a namespace: the sum, without the largest loss of another one.
+func withoutAnother(lost map[string]int) func(namespace string) int {
+	all, most, next := 0, 0, 0 // most and next are the two largest
+	for _, n := range lost {
+		all += n
+		most, next = max(most, n), max(next, min(most, n))
+	}
+	return func(namespace string) int {
+		if lost[namespace] == most {
+			return all - next
+		}
+		return all - most
+	}
 }
 
 // keep makes pending what a namespace deleted, as of the event at pos: whoever approves earlier

@@ -254,6 +254,21 @@ func TestDeletions(t *testing.T) {
 		c.delete(mappings("c", 0, 13)...) // without any one of the three it is too much, too
 		c.pending(slices.Concat(mappings("a", 0, 15), mappings("b", 0, 14), mappings("c", 0, 13))...)
 	})
+	t.Run("a deletion in one list with another's mass deletion", func(t *testing.T) {
+		c := fill(t)
+		c.make("Mapping small/only")
+		c.at = c.at.Add(time.Hour)
+		c.list(func(k ledger.ObjectKey) bool { return k.Namespace != "b" && k.Namespace != "small" })
+		c.pending(mappings("b", 0, 20)...)
+	})
+	t.Run("an empty list", func(t *testing.T) {
+		c := newCluster(t)
+		all := append(mappings("b", 0, 20), "Mapping small/only")
+		c.make(all...)
+		c.listed()
+		c.list(func(ledger.ObjectKey) bool { return false })
+		c.pending(all...)
+	})
 	t.Run("a list lacks another namespace", func(t *testing.T) {
 		c := fill(t)
 		c.list(func(k ledger.ObjectKey) bool { return k.Namespace != "b" && k.Namespace != "c" && k.Name != "m00" })

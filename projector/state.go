@@ -358,10 +358,11 @@ func (p *State) endSync(s *cluster, pos ledger.Position, e ledger.Event) ([]Chan
 		}
 	}
 	slices.SortFunc(gone, ledger.ObjectKey.Compare)
-	doubtful := suspicious(len(gone), len(seen), of, len(s.keys))
+	without, all := withoutAnother(lost), len(s.keys)
 	changes := make([]Change, 0, len(gone))
 	for _, k := range gone {
-		changes = append(changes, Change{Key: k, Before: p.objects[k], Doubtful: doubtful && lost[k.Namespace]*100 > massDelete*had[k.Namespace]})
+		doubtful := suspicious(without(k.Namespace), len(seen), of, all) && lost[k.Namespace]*100 > massDelete*had[k.Namespace]
+		changes = append(changes, Change{Key: k, Before: p.objects[k], Doubtful: doubtful})
 		p.remove(s, k)
 	}
 	return changes, nil
@@ -372,16 +373,9 @@ func (p *State) endSync(s *cluster, pos ledger.Position, e ledger.Event) ([]Chan
 // ordinary work.
 const emptied = 3
 
-// suspicious reports whether a list removes so much that it may be wrong: all
-// objects of the cluster, or more than massDelete percent of them, or every
-// object of the kinds that it is about. gone of the list's of objects are not
-// among those that it holds, of all objects of the cluster.
+// suspicious reports whether a list removes so much that it may be wrong: more than massDelete
+// percent of the cluster's objects, or every object of the kinds that it is about. all counts the
+// cluster's objects, of those of the list's kinds, held those in the list, and gone those removed.
 func suspicious(gone, held, of, all int) bool {
-	switch {
-	case gone == 0:
-		return false
-	case gone == all, gone > 1 && gone*100 > massDelete*all:
-		return true
-	}
-	return held == 0 && of >= emptied
+	return gone > 1 && gone*100 > massDelete*all || held == 0 && (of == all || of >= emptied)
 }

@@ -20,6 +20,7 @@ import (
 // trials is the progress of trying what is in quarantine.
 type trials struct {
 	quarantined map[ledger.ObjectKey]bool              // objects in quarantine, as the compiler was told
+	released    map[ledger.ObjectKey]ledger.Position   // objects that left it, by the position of the first compile with them
 	lastRefused uint64                                 // the newest refused revision that was seen
 	suspects    map[ledger.ObjectKey]*projector.Object // what it and later ones served of what had changed
 	cleared     map[ledger.ObjectKey]ledger.Digest     // versions that made no difference when they were tried last
@@ -119,7 +120,11 @@ func (c *Core) pause(took time.Duration) {
 func (c *Core) suspectsOf(f *federation.FleetState, r *federation.RevisionState, good ledger.Position) (out []*projector.Object, alone bool) {
 	changed := map[ledger.ObjectKey]*projector.Object{}
 	for o := range c.Objects.AllServed() {
-		if o.Position > good && o.Position <= r.Position && !c.quarantined[o.Key] {
+		at := o.Position
+		if refusal := f.Refused[o.Key]; refusal.Of(o.Digest) == nil {
+			at = max(at, c.released[o.Key]) // to leave quarantine is a change
+		}
+		if at > good && at <= r.Position && !c.quarantined[o.Key] {
 			changed[o.Key] = o
 		}
 	}
@@ -298,10 +303,16 @@ func (c *Core) setQuarantined() {
 		return
 	}
 	c.quarantined = now
+	if c.released == nil {
+		c.released = map[ledger.ObjectKey]ledger.Position{}
+	}
+	if good := c.Fleet().Revision(c.Fleet().LastGood); good != nil {
+		maps.DeleteFunc(c.released, func(_ ledger.ObjectKey, at ledger.Position) bool { return at <= good.Position })
+	}
 	change := compile.OverlayChange{Quarantined: map[ledger.ObjectKey]bool{}}
 	for k := range before {
 		if !now[k] {
-			change.Quarantined[k] = false
+			change.Quarantined[k], c.released[k] = false, c.Position()
 		}
 	}
 	for k := range now {

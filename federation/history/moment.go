@@ -127,7 +127,7 @@ type Moment struct {
 	// Basis is the fold of the objects. For a revision it is as of the position that the revision
 	// was compiled from, which is before Position.
 	Basis *fleet.Fold
-	// Kept has the last good versions served by the newest revision. Held has the versions that
+	// Kept has the last good versions that were served. Held has the versions that
 	// holds serve; nil means that a hold serves none. If Exact is set, both are as recorded in that
 	// revision.
 	Kept, Held map[ledger.ObjectKey]*projector.Object
@@ -218,7 +218,69 @@ func Open(l Ledger, name ledger.FleetName, p Point, base Base) (*Moment, error) 
 	}
 	m.Quarantined = b.quarantined
 	m.Compiler, m.Result = fleet.NewCompiler(b.compiler), b.compiler.Compile()
+	if err := m.keepUnrecorded(b, base); err != nil {
+		return nil, err
+	}
 	return m, nil
+}
+
+// keepUnrecorded serves the last good versions of objects that broke after the newest revision was
+// compiled. No revision names them, because a change that alters nothing makes none.
+func (m *Moment) keepUnrecorded(b *rebuilder, base Base) error {
+	r := m.Fleet.Revision(m.Fleet.LastGood)
+	if r == nil || m.Exact {
+		return nil
+	}
+	keys := b.Departures.Keys()
+	for o := range b.Objects.AllServed() {
+		if o.Position <= m.Newest.Position {
+			continue
+		}
+		// A Secret is rejected only if it is worse than its last good version.
+		if report, _ := b.compiler.Report(o.Key); report.State == projector.Rejected || o.Key.Kind == "Secret" {
+			keys = append(keys, o.Key)
+		}
+	}
+	if keys = slices.DeleteFunc(keys, func(k ledger.ObjectKey) bool { return m.Kept[k] != nil }); len(keys) == 0 {
+		return nil
+	}
+	then, err := Fold(b.ledger, b.Name, Point{Position: r.Event, Revision: r.Revision}, base)
+	if errors.Is(err, ledger.ErrDropped) {
+		return nil // the versions are not kept any more
+	} else if err != nil {
+		return err
+	}
+	change := compile.OverlayChange{LastGood: map[ledger.ObjectKey]*projector.Object{}, Departed: map[ledger.ObjectKey]projector.Departed{}}
+	for _, k := range keys {
+		good, held := b.HeldVersions.HeldTo(k)
+		if !held {
+			good = then.served(k)
+		}
+		change.LastGood[k] = good
+		if g, ok := b.Departures.Get(k); ok {
+			g.Object = good
+			change.Departed[k] = g
+		}
+	}
+	b.compiler.SetOverlay(change)
+	m.Result = b.compiler.Compile()
+	for k, good := range change.LastGood {
+		if _, kept := m.Result.Kept[k]; kept {
+			m.Kept[k] = good
+		}
+	}
+	return nil
+}
+
+// served returns the version of an object that counted, or nil.
+func (m *Moment) served(k ledger.ObjectKey) *projector.Object {
+	if o := m.Kept[k]; o != nil {
+		return o
+	}
+	if o, held := m.Held[k]; held {
+		return o
+	}
+	return m.Basis.Objects.Served(k)
 }
 
 // opening is a moment that is being rebuilt.

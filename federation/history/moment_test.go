@@ -107,3 +107,21 @@ func TestMoments(t *testing.T) {
 		}
 	}
 }
+
+// TestAMomentAfterABadEdit has the last good version, although no revision names it.
+func TestAMomentAfterABadEdit(t *testing.T) {
+	w := newTestWorld(t)
+	good := w.mapping("web", "/one/")
+	w.wait("the edit to be promoted", func(i hub.Inside) bool {
+		r, o := i.Fleet.Revision(i.Fleet.LastGood), i.Objects.Get(key("Mapping", "web"))
+		return r != nil && o.Digest == good && r.Position >= o.Position
+	})
+	w.put("Mapping", "web", `{"hostname":"*","prefix":17}`, "mallory")
+	m, err := history.Open(w, federation.DefaultFleet, history.Point{Position: w.Size()}, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if r, _ := m.Compiler.Report(key("Mapping", "web")); r.Serving != good || m.Result.Snapshot.Fingerprint() != m.Newest.Fingerprint {
+		t.Errorf("the moment is not what r%d served: %+v", m.Newest.Revision, r)
+	}
+}

@@ -281,6 +281,23 @@ func TestAHarmlessChangeBesideARefusedOne(t *testing.T) {
 	}
 }
 
+// TestARefusedObjectThatIsRejectedInPart is found, although no revision counts it among its changes.
+func TestARefusedObjectThatIsRejectedInPart(t *testing.T) {
+	w := newWorld(t)
+	w.refuses = "poison.test"
+	w.put("Mapping", "web", `{"hostname":"*","prefix":"/good/","service":"10.0.0.1:9000","timeout_ms":3000}`) // the default
+	w.put("Mapping", "idle", `{"hostname":"*","prefix":17}`)
+	w.put("Host", "poison", `{"hostname":"poison.test","tlsSecret":{"name":"missing"}}`)
+	for range 200 {
+		w.now = w.now.Add(100 * time.Millisecond)
+		w.step(install.Input{})
+	}
+	f := w.core.State().Fleet(federation.DefaultFleet)
+	if _, found := f.Refused[key("Host", "poison")]; !found || len(f.Refused) > 1 || len(f.Revisions) > 10 {
+		t.Errorf("%d revisions, refused are %v", len(f.Revisions), f.Refused)
+	}
+}
+
 // TestAHoldOvertakesACompile: what was compiled before a hold is not served after it.
 func TestAHoldOvertakesACompile(t *testing.T) {
 	w := newWorld(t)
