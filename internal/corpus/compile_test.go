@@ -312,7 +312,7 @@ var differs = map[string]string{
 	"kat-map-simple-mapping-ingress-http":              ingressPrefix,
 	"kat-tls-ingress-test":                             ingressPrefix,
 	"kat-tcp-mapping-weight-test":                      "TCPMappings of 30 and 70 share as 30 to 70; recorded was 30 to 100",
-	"kat-host-crd-client-cert-crl-empty-list":          "its revocation list expired on 2026-12-23, so Envoy refuses the client",
+	"kat-host-crd-client-cert-crl-empty-list":          "its revocation list expired on 2026-12-23, so Envoy refuses the client; see tls-revocation-list",
 	"prefix-regex-case-insensitive":                    "case_sensitive: false holds for regex prefixes too",
 	"mapping-error-overrides":                          "error_response_overrides are served; recorded was a Mapping without any route",
 }
@@ -331,8 +331,8 @@ func why(name string) string {
 
 // How many cases pass: those of this repository, and with the further ones.
 const (
-	ownPass = 173
-	allPass = 333
+	ownPass = 174
+	allPass = 334
 )
 
 // play plays cases and fails the test for each that does not pass and may not differ.
