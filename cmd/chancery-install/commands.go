@@ -174,7 +174,7 @@ The categories are kubernetes, release, workloads, hub and gateway.`,
 			} else if len(o.Config.Overrides) > 0 || o.hubURL != "" || o.ForceConflicts {
 				return errors.New("values are only checked with --pre")
 			}
-			for end := time.Now().Add(wait); ; time.Sleep(checkPause) {
+			for end := time.Now().Add(wait); ; {
 				ctx, cancel := context.WithTimeoutCause(cmd.Context(), o.Timeout, installer.ErrTimeout)
 				report := check(ctx, o.Options)
 				cancel()
@@ -186,6 +186,11 @@ The categories are kubernetes, release, workloads, hub and gateway.`,
 					return o.finish(cmd, report, nil)
 				}
 				fmt.Fprintf(cmd.ErrOrStderr(), "checks that fail: %d; trying again\n", failed)
+				select {
+				case <-time.After(checkPause):
+				case <-cmd.Context().Done():
+					return o.finish(cmd, report, nil)
+				}
 			}
 		})
 	o.valueFlags(cmd)
