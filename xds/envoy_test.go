@@ -37,8 +37,9 @@ type proxy struct {
 	stop  func()
 }
 
-// startEnvoy runs an Envoy on the fixture's socket until the test ends.
-func startEnvoy(tb testing.TB, socket string) *proxy {
+// startEnvoy runs an Envoy on the fixture's socket until the test ends. edits are pairs of old and new
+// text for its bootstrap.
+func startEnvoy(tb testing.TB, socket string, edits ...string) *proxy {
 	tb.Helper()
 	dir := filepath.Join(filepath.Dir(socket), "envoy")
 	adminSocket := filepath.Join(filepath.Dir(socket), "admin.sock")
@@ -49,6 +50,7 @@ func startEnvoy(tb testing.TB, socket string) *proxy {
 	if err != nil {
 		tb.Fatal(err)
 	}
+	bootstrap = []byte(strings.NewReplacer(edits...).Replace(string(bootstrap)))
 	p, err := process.New(process.Options{Binary: testbed.Envoy(tb), Dir: dir, Bootstrap: bootstrap, Concurrency: 1})
 	if err != nil {
 		tb.Fatal(err)
@@ -436,6 +438,46 @@ func TestEnvoyRefuses(t *testing.T) {
 	p.until("two")
 	l.more(t, 50)
 	l.none(t)
+}
+
+// TestASilentNameServer holds up other upstreams for two tries only.
+func TestASilentNameServer(t *testing.T) {
+	dns, err := net.ListenPacket("udp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer dns.Close()
+	f := serve(t, cache.Options{})
+	const resolver = `CaresDnsResolverConfig",`
+	p := startEnvoy(t, f.socket, resolver, resolver+fmt.Sprintf(
+		`"resolvers": [{"socket_address": {"address": "127.0.0.1", "port_value": %d}}],`, addressOf(t, dns.LocalAddr().String()).Port))
+	w := newWorld(t, p.port)
+	route := func(generation uint64, name string) {
+		w.upstream(name)
+		w.routes["/"] = name
+		s := w.snapshot()
+		f.Offer(target(generation, s), s, answer(t, name, backend(t, name)))
+	}
+	query := func() (id string) {
+		b := make([]byte, 1500)
+		_ = dns.SetReadDeadline(time.Now().Add(patience))
+		if _, _, err := dns.ReadFrom(b); err != nil {
+			t.Fatal(err)
+		}
+		return string(b[:2])
+	}
+	route(1, "one")
+	p.until("one")
+	w.upstreams["silent"] = ir.Upstream{
+		Name: "silent", Discovery: ir.DiscoverDNS, Hosts: []ir.HostPort{{Host: "silent.test", Port: 80}}, DNS: &ir.DNS{V4: true}, Connect: time.Second,
+	}
+	route(2, "one")
+	first := query()
+	route(3, "two")
+	t.Logf("another upstream is served after %s", p.until("two"))
+	if query() == first && query() == first && query() == first { // the next lookup has another ID
+		t.Error("the name server was asked four times for one lookup")
+	}
 }
 
 // TestEnvoyMoves shows that nothing fails while upstreams come and go under a

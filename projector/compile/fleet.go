@@ -464,6 +464,7 @@ func (c *compiler) writeHost(k hostKey) {
 	c.addMerged(k, a.Host, &r)
 	c.order(a.Host, &r)
 	c.ownersFirst(a.Host, &r)
+	c.refuseUnverified(k, a.Host, &r)
 	c.putHost(k, a, r, []unitID{winner.key.unit})
 }
 

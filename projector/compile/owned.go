@@ -59,15 +59,16 @@ func (c *compiler) owners(h *routing.Host) func(*group) string {
 	}
 }
 
-// certifier returns the wider Host with whose valid certificate others were served at the hostname of a
-// team's Host before the team came, and one of their groups. Both are nil if there is none.
+// certifier returns the wider Host with whose valid certificate, or check of clients, others were served
+// at the hostname of a team's Host before the team came, and one of their groups. Both are nil if there
+// is none.
 func (c *compiler) certifier(h *routing.Host, wider []*routing.Host) (*routing.Host, *group) {
 	w := world{c, h.Key.Object.Cluster}
 	claim := routing.HostClaim(h.Hostname)
 	if h.TLS == nil || w.owner(h) == "" || w.given(h) || c.entitled(h) || w.claim(h.Key.Object, claim).Founder() {
 		return nil, nil
 	}
-	if wide := c.former(h, wider, claim, true); wide == nil || !w.certified(wide, h.Hostname) {
+	if wide := c.former(h, wider, claim, true); wide == nil || !verifies(wide) && !w.certified(wide, h.Hostname) {
 		return nil, nil
 	}
 	named := w.had(h.Key, routing.HostnameClaim(h.Hostname), wider)
@@ -93,8 +94,8 @@ func (c *compiler) presented(k chainKey, h *routing.Host) *routing.Host {
 	}
 	f := projector.Finding{
 		Code: projector.CodeHostTaken, Severity: projector.Warning, Path: "spec.tlsSecret", Other: &g.First.Object,
-		Message: fmt.Sprintf("the Host is served with the certificate and TLS settings of %s, which are valid for %q, and with which %s was served there first; to use your own, ask the platform team for a Host with the annotation %s: %s",
-			wide.Key, h.Hostname, g.First, projector.GivenAnnotation, w.owner(h)),
+		Message: fmt.Sprintf("the Host is served with the certificate and TLS settings of %s, with which %s was served at %q first; to use your own, ask the platform team for a Host with the annotation %s: %s",
+			wide.Key, g.First, h.Hostname, projector.GivenAnnotation, w.owner(h)),
 	}
 	with := *h
 	if w.Settings().Open {
@@ -104,11 +105,6 @@ func (c *compiler) presented(k chainKey, h *routing.Host) *routing.Host {
 	}
 	c.report(h.Key.Object, "certificate", h.Key.String(), []projector.Finding{f})
 	return &with
-}
-
-// verifies reports whether a Host asks clients for certificates.
-func verifies(h *routing.Host) bool {
-	return h.TLS != nil && (h.TLS.ClientCA != "" || h.TLS.RequireCert)
 }
 
 // mergedKey is where Hosts of a cluster are merged into wider ones.

@@ -330,6 +330,7 @@ type indexes struct {
 	listenersOf    *index[ledger.ClusterName, routing.UnitKey, *routing.Listener]
 	listenersAt    *index[routing.Bound, routing.UnitKey, *routing.Listener]
 	selectorHosts  *index[ledger.ClusterName, unitID, *routing.Host]
+	hostsRequiring *index[ledger.ClusterName, unitID, *routing.Host] // a client certificate
 	hostsNamed     *index[named, unitID, *routing.Host]
 	hostsGlob      *index[ledger.ClusterName, unitID, *routing.Host]
 	wildcards      *index[unitID, unitID, *routing.Host] // these, each by itself
@@ -569,6 +570,12 @@ func (c *compiler) makeIndexes() {
 	x.hostsNamed = newIndex(t.hosts, one(func(_ unitID, h *routing.Host) named { return named{h.Key.Object.Cluster, h.Hostname} }), byHost)
 	x.hostsGlob = newIndex(t.hosts, func(into []ledger.ClusterName, _ unitID, h *routing.Host) []ledger.ClusterName {
 		if !routing.IsGlob(h.Hostname) {
+			return into
+		}
+		return append(into, h.Key.Object.Cluster)
+	}, byHost)
+	x.hostsRequiring = newIndex(t.hosts, func(into []ledger.ClusterName, _ unitID, h *routing.Host) []ledger.ClusterName {
+		if h.TLS == nil || !h.TLS.RequireCert {
 			return into
 		}
 		return append(into, h.Key.Object.Cluster)

@@ -104,7 +104,61 @@ func TestAMappingForAllHostnamesKeepsOutNoHost(t *testing.T) {
 	// It must not count as served without what protects it.
 	in.expectState(in.apply("Host shop/new", "tlsSecret: {name: cert}, hostname: new.test, tls: {ca_secret: cert, cert_required: true}"), projector.Rejected)
 	in.expect("https://new.test/rogue/", before)
+	in.expect("https://new.test/", " 421 ")
+	in.expect("http://new.test/", " 421 ")
 	in.expectFull()
+}
+
+const requiresCertificate = "tlsSecret: {name: cert}, tls: {ca_secret: cert, cert_required: true}, "
+
+// certificate gives a namespace the Secret cert, for one name.
+func (in *install) certificate(namespace, name string) {
+	o := readYAML(in.t, "east", fmt.Appendf(nil, `{apiVersion: v1, kind: Secret, metadata: {name: cert, namespace: %s}, type: kubernetes.io/tls,
+  facts: {keys: {tls.crt: "hmac-sha256:00", tls.key: "hmac-sha256:00"}, certificate: {sans: [%q]}}}`, namespace, name), 0)[0]
+	in.put(o.Key, o.Raw)
+}
+
+// TestNoOtherHostAvoidsAClientCertificate has clients without one connect under other server names.
+func TestNoOtherHostAvoidsAClientCertificate(t *testing.T) {
+	stage, err := corpus.NewStage(&corpus.Case{Name: "clients"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = stage.Close() })
+	s := served{player: corpus.StartPlayer(t), stage: stage, certificates: map[string]ir.Secret{}}
+	for _, tt := range []struct {
+		hostname string
+		open     bool
+		want     int
+	}{{"www.shop.test", false, 421}, {"'*.shop.test'", false, 421}, {"www.shop.test", true, 200}} {
+		settings := projector.DefaultSettings()
+		settings.AllowUpstreams, settings.Open = []string{"127.0.0.0/8"}, tt.open
+		s.install = newPlatform(t, settings)
+		s.apply("Mapping shop/web", "hostname: www.shop.test, prefix: /, service: 10.0.1.1")
+		s.apply("Host shop/web", requiresCertificate+"hostname: "+tt.hostname)
+		s.certificate("rogue", "*.test")
+		s.expectState(s.apply("Host rogue/wide", "hostname: '*.test', tlsSecret: {name: cert}"), projector.Accepted)
+		s.expect("https://www.shop.test/", "10.0.1.1")
+		s.expectFull()
+		s.play()
+		for sni, want := range map[string]int{"www.shop.test": 0, "rogue.test": tt.want, "platform.org": tt.want, "-": tt.want} {
+			got, err := stage.Observe(t.Context(), &corpus.Probe{Method: "GET", URL: "https://www.shop.test/", SNI: sni, Connect: 8443})
+			if err != nil || got.Status != want {
+				t.Errorf("%+v, server name %s: %+v, %v, want status %d", tt, sni, got, err, want)
+			}
+		}
+	}
+}
+
+// TestANewHostKeepsTheCheckOfClients of the wider Host, also where the certificate of that is not valid.
+func TestANewHostKeepsTheCheckOfClients(t *testing.T) {
+	in := newPlatform(t, projector.DefaultSettings())
+	in.certificate("default", "platform.org")
+	in.apply("Host default/any", requiresCertificate+"hostname: '*'")
+	in.apply("Mapping news/news", "hostname: '*', prefix: /news/, service: 10.0.2.1")
+	before := in.get("https://shop.test/news/")
+	in.apply("Host shop/web", "hostname: shop.test, tlsSecret: {name: cert}")
+	in.expect("https://shop.test/news/", before)
 }
 
 // TestPathsOfAHostOnAWiderOne has requests for a team's hostname that the platform's Host gets.

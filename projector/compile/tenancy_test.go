@@ -533,7 +533,7 @@ func (r *rogue) fields(kind string, doc any, edit bool) any {
 		set(r.pick("Reject", "Redirect", "Route"), "spec", "requestPolicy", "insecure", "action")
 		set(r.pick("keep", absent{}, map[string]any{"name": "cert", "namespace": "shop"}), "spec", "tlsSecret")
 		set(r.pick("keep", absent{}, map[string]any{"matchLabels": map[string]any{"host": "shop"}}), "spec", "mappingSelector")
-		set(r.pick("keep", absent{}), "spec", "tls")
+		set(r.pick("keep", absent{}, map[string]any{"ca_secret": "cert", "cert_required": true}), "spec", "tls")
 		set(r.pick("keep", "keep", map[string]any{"name": "shared"}, map[string]any{"name": "partner"}), "spec", "tlsContext")
 		set(r.pick("keep", "keep", "aaa"), "metadata", "annotations", projector.GivenAnnotation)
 	case "Listener":

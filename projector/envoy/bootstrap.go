@@ -12,6 +12,7 @@ import (
 	endpointv3 "github.com/envoyproxy/go-control-plane/envoy/config/endpoint/v3"
 	metricsv3 "github.com/envoyproxy/go-control-plane/envoy/config/metrics/v3"
 	minimumclustersv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/config/validators/minimum_clusters/v3"
+	caresv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/network/dns_resolver/cares/v3"
 	tlsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/tls/v3"
 	upstreamhttpv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/upstreams/http/v3"
 	discoveryv3 "github.com/envoyproxy/go-control-plane/envoy/service/discovery/v3"
@@ -19,6 +20,7 @@ import (
 	"google.golang.org/protobuf/types/known/anypb"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/structpb"
+	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/chancery-dev/chancery/projector/ir"
 )
@@ -168,6 +170,9 @@ func BootstrapADS(o ADSOptions) ([]byte, error) {
 		b.StatsConfig = &metricsv3.StatsConfig{StatsMatcher: fewStats()}
 	}
 	b.Node = &corev3.Node{Id: o.NodeID, Cluster: o.NodeCluster}
+	if b.TypedDnsResolverConfig, err = resolver(); err != nil {
+		return nil, fmt.Errorf("bootstrap: %w", err)
+	}
 	xds, err := xdsCluster(o)
 	if err != nil {
 		return nil, fmt.Errorf("bootstrap: %w", err)
@@ -190,6 +195,15 @@ func BootstrapADS(o ADSOptions) ([]byte, error) {
 	source.InitialFetchTimeout = durationpb.New(o.InitialFetch)
 	b.DynamicResources = &bootstrapv3.Bootstrap_DynamicResources{LdsConfig: source, CdsConfig: source, AdsConfig: stream}
 	return bootstrapJSON(b)
+}
+
+// resolver gives up on a name server after three seconds: one for the first try, and twice that for the
+// second. An Envoy takes no other upstream until the first lookup of a new one has ended. A lookup that
+// fails is repeated, and the addresses of before stay.
+func resolver() (*corev3.TypedExtensionConfig, error) {
+	return extension("envoy.network.dns_resolver.cares", &caresv3.CaresDnsResolverConfig{
+		QueryTimeoutSeconds: wrapperspb.UInt64(1), QueryTries: wrapperspb.UInt32(2),
+	})
 }
 
 func bootstrapJSON(b *bootstrapv3.Bootstrap) ([]byte, error) {
