@@ -5,6 +5,7 @@ import (
 	"crypto/ed25519"
 	"encoding/json"
 	"errors"
+	"flag"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -25,6 +26,8 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 )
 
+var update = flag.Bool("update", false, "write the files that scripts compare with anew")
+
 func TestMain(m *testing.M) { testscript.Main(m, map[string]func(){"chancery": main}) }
 
 // TestScripts runs testdata/script. Beside testscript's own commands there are
@@ -39,7 +42,7 @@ func TestMain(m *testing.M) { testscript.Main(m, map[string]func(){"chancery": m
 //	client FILE DIR       writes DIR/client.yaml, for the server of another one
 func TestScripts(t *testing.T) {
 	testscript.Run(t, testscript.Params{
-		Dir: "testdata/script", UpdateScripts: os.Getenv("UPDATE_GOLDEN") != "",
+		Dir: "testdata/script", UpdateScripts: *update,
 		Setup: func(e *testscript.Env) error {
 			e.Setenv("XDG_CONFIG_HOME", filepath.Join(e.WorkDir, "config"))
 			return nil

@@ -347,7 +347,7 @@ func TestRefusedSettingsHoldUpNobody(t *testing.T) {
 			defer stop()
 			w.wait(h, "a change that came with the settings", w.serves(before))
 			w.mappings("wiki", after)
-			w.wait(h, "a later change, and a verdict on the settings", func(i hub.Inside) bool {
+			w.wait(h, "a later change, and a decision on the settings", func(i hub.Inside) bool {
 				f := i.Fleet
 				return w.serves(after)(i) && newestGood(i) && len(f.Refused) == 0 &&
 					(f.Quarantine.Settings != nil) == (refused == address) && (f.FormerSettings != nil) == (refused == address)

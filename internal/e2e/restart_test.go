@@ -32,7 +32,7 @@ func BenchmarkRestart(b *testing.B) {
 		}
 		systems = append(systems, s)
 	}
-	took := make([][]time.Duration, len(systems))
+	took, usual := make([][]time.Duration, len(systems)), make([][]time.Duration, len(systems))
 	for b.Loop() {
 		for i, s := range systems {
 			began := time.Now()
@@ -41,12 +41,18 @@ func BenchmarkRestart(b *testing.B) {
 			s.Start()
 			s.Served(r)
 			took[i] = append(took[i], time.Since(began).Round(time.Millisecond))
-			s.Served(change(s))
+			for range 5 {
+				began = time.Now()
+				s.Served(change(s))
+				usual[i] = append(usual[i], time.Since(began).Round(time.Millisecond))
+			}
 		}
 	}
 	for i, s := range systems {
 		slices.Sort(took[i])
 		b.Logf("%s: median %s of %s", s.program(), took[i][len(took[i])/2], took[i])
+		slices.Sort(usual[i])
+		b.Logf("without a crash %s; resident %.0f MB", usual[i][len(usual[i])/2], s.gauge("process_resident_memory_bytes")/1e6)
 	}
 	b.ReportMetric(took[0][len(took[0])/2].Seconds(), "median-s")
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
-// verdict is what the most specific HostClaims for a hostname and a path say about an object.
-type verdict struct {
+// ruling is what the most specific HostClaims for a hostname and a path say about an object.
+type ruling struct {
 	claim *projector.HostClaim // nil if there is none
 	owner bool
 }
@@ -25,9 +25,9 @@ func specificity(c *projector.HostClaim) []int {
 	return []int{len(strings.TrimPrefix(c.Hostname, "*")), len(c.Prefix)}
 }
 
-// judge returns the verdict on an object that is for the paths of a hostname that begin with path.
+// judge returns the ruling on an object that is for the paths of a hostname that begin with path.
 // Claims that only warn count if warn is set.
-func (c *compiler) judge(o ledger.ObjectKey, hostname, path string, warn bool) (v verdict) {
+func (c *compiler) judge(o ledger.ObjectKey, hostname, path string, warn bool) (v ruling) {
 	w := world{c, o.Cluster}
 	claims := w.Settings().HostClaims
 	for i := range claims {
@@ -36,7 +36,7 @@ func (c *compiler) judge(o ledger.ObjectKey, hostname, path string, warn bool) (
 			continue
 		}
 		if more := slices.Compare(specificity(claim), specificity(v.claim)); more > 0 || more == 0 && !v.owner {
-			v = verdict{claim, w.owns(claim, o.Namespace)}
+			v = ruling{claim, w.owns(claim, o.Namespace)}
 		}
 	}
 	return v
