@@ -35,6 +35,9 @@ imagePullSecrets: []
 crds:
   enabled: true
 
+# Envoys listen on IPv6 as well as IPv4; see docs/edges.md.
+ipv6: false
+
 # Listeners for HTTP on port 8080 and HTTPS on port 8443, for the Hosts of all namespaces.
 createDefaultListeners: true
 listeners:
@@ -106,6 +109,8 @@ edge:
   envoy:
     args: [] # such as [--concurrency, "4"]
     env: []
+    # Envoy sheds load beyond so many connections of clients, and near a limit of its memory.
+    maxConnections: 50000
     resources: {requests: {cpu: 200m, memory: 256Mi}}
   # An Envoy that is about to stop serves on until its connections have ended: at least until load
   # balancers have removed it, and at most until maxSeconds have passed.

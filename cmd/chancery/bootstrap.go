@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -10,6 +11,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+	"k8s.io/apimachinery/pkg/api/resource"
 
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/projector/envoy"
@@ -29,10 +32,36 @@ type adsFlags struct {
 	minimum       uint32
 	fewStats      bool
 	initialFetch  time.Duration
+	limits        envoy.Limits
 }
+
+func limitFlags(f *pflag.FlagSet, l *envoy.Limits) {
+	f.Uint32Var(&l.Connections, "max-connections", envoy.DefaultConnections, "how many connections of clients an Envoy takes, 0 for any number")
+	f.Var((*byteSize)(&l.MemoryBytes), "envoy-memory", "the memory that an Envoy may use, such as 1Gi; it sheds requests before it has used it")
+}
+
+// byteSize is a flag in the notation of Kubernetes.
+type byteSize uint64
+
+// Set takes a quantity.
+func (b *byteSize) Set(s string) error {
+	q, err := resource.ParseQuantity(s)
+	if err != nil || q.Value() < 1<<20 && !q.IsZero() {
+		return errors.New("want a size such as 512Mi, or 0 for no limit")
+	}
+	*b = byteSize(q.Value())
+	return nil
+}
+
+// String returns the bytes.
+func (b *byteSize) String() string { return fmt.Sprint(uint64(*b)) }
+
+// Type names a value in help.
+func (*byteSize) Type() string { return "size" }
 
 func (a *adsFlags) register(cmd *cobra.Command) {
 	f := cmd.Flags()
+	limitFlags(f, &a.limits)
 	f.StringArrayVar(&a.edges, "edge", nil, "an edge: HOST:PORT, or unix:PATH; repeat it for more")
 	f.StringVar(&a.node, "node", "envoy", "the Envoy's name, for results")
 	f.StringVar(&a.pki, "pki", "", "folder on the Envoy's machine with tls.crt, tls.key and ca.crt, as chancery pki issue writes them")
@@ -51,7 +80,7 @@ func (a *adsFlags) options(fleet string) (envoy.ADSOptions, error) {
 	if fleet == "" {
 		fleet = string(federation.DefaultFleet)
 	}
-	o := envoy.ADSOptions{NodeID: a.node, NodeCluster: fleet, MinimumClusters: a.minimum, FewStats: a.fewStats, InitialFetch: a.initialFetch}
+	o := envoy.ADSOptions{NodeID: a.node, NodeCluster: fleet, MinimumClusters: a.minimum, FewStats: a.fewStats, InitialFetch: a.initialFetch, Limits: a.limits}
 	if len(a.edges) == 0 {
 		return o, usageError("--edge is missing: HOST:PORT of an edge (18000 is its usual port), or unix:PATH")
 	}
@@ -106,6 +135,26 @@ func (a *adsFlags) tls(o *envoy.ADSOptions) error {
 	return nil
 }
 
+// writeSDS writes the documents of envoy.FileSecrets, and names them in t.
+func writeSDS(dir string, t *envoy.MutualTLS) error {
+	if t == nil {
+		return usageError("--sds needs a certificate: --pki DIR")
+	}
+	dir, err := filepath.Abs(dir)
+	if err != nil {
+		return err
+	}
+	t.CertificateSDS, t.CASDS = filepath.Join(dir, "certificate.json"), filepath.Join(dir, "ca.json")
+	certificate, ca, err := envoy.FileSecrets(*t)
+	if err == nil {
+		err = os.MkdirAll(dir, 0o700)
+	}
+	if err != nil {
+		return err
+	}
+	return errors.Join(os.WriteFile(t.CertificateSDS, certificate, 0o600), os.WriteFile(t.CASDS, ca, 0o600))
+}
+
 func hostPort(s string) (string, uint32, error) {
 	host, port, err := net.SplitHostPort(s)
 	if err == nil {
@@ -120,7 +169,7 @@ func hostPort(s string) (string, uint32, error) {
 // bootstrapCommand writes what an Envoy starts from.
 func bootstrapCommand() *cobra.Command {
 	var flags adsFlags
-	var file string
+	var file, sds string
 	cmd := &cobra.Command{
 		Use: "bootstrap --edge HOST:PORT", Short: "Write the bootstrap of an Envoy that an edge feeds",
 		Long: `Write, as JSON, the bootstrap of an Envoy that gets everything from an edge by
@@ -135,6 +184,11 @@ one delta stream: envoy -c bootstrap.json.`,
 			if err != nil {
 				return err
 			}
+			if sds != "" {
+				if err := writeSDS(sds, o.TLS); err != nil {
+					return err
+				}
+			}
 			b, err := envoy.BootstrapADS(o)
 			if err != nil {
 				return usageError(err.Error())
@@ -148,5 +202,6 @@ one delta stream: envoy -c bootstrap.json.`,
 	}
 	flags.register(cmd)
 	cmd.Flags().StringVar(&file, "file", "", "file to write instead of standard output")
+	cmd.Flags().StringVar(&sds, "sds", "", "folder to write two more files to, with which the Envoy follows renewals of its certificate")
 	return cmd
 }

@@ -108,7 +108,7 @@ With --alone-after, it serves the changes of its own cluster while it is cut off
 				})
 		},
 	}
-	cmd.AddCommand(redirectCommand())
+	cmd.AddCommand(redirectCommand(), drainCommand())
 	a.flags(cmd)
 	cfg.flags(cmd)
 	f := cmd.Flags()
@@ -124,6 +124,7 @@ With --alone-after, it serves the changes of its own cluster while it is cut off
 	f.StringVar(&cfg.Envoy, "envoy", "", "path of the Envoy; it is run, and without it Envoys connect by --xds")
 	f.StringVar(&cfg.Admin, "envoy-admin", "", "socket of the admin interface of an Envoy that runs beside this process; it connects by DATA/edge/xds.sock")
 	f.BoolVar(&stopEnvoy, "stop-envoy", false, "stop the Envoy at the end; without, it serves on")
+	limitFlags(f, &cfg.Limits)
 	drainFlags(f, &cfg.DrainMin, &cfg.DrainMax)
 	policy.flags(f)
 	statsFlag(f, &cfg.Stats)

@@ -30,7 +30,7 @@ func settingsFlags(cmd *cobra.Command, s *federation.Settings) {
 	f := cmd.Flags()
 	f.StringVar(&s.Compile.AmbassadorID, "ambassador-id", s.Compile.AmbassadorID, "take resources with this ambassador_id")
 	f.StringVar(&s.Compile.Namespace, "namespace-of-emissary", s.Compile.Namespace, "Emissary's own namespace, where unqualified names resolve")
-	f.StringVar(&s.Compile.BindAddress, "bind", s.Compile.BindAddress, "IP that Listeners bind to")
+	f.StringVar(&s.Compile.BindAddress, "bind", s.Compile.BindAddress, "IP that Listeners bind to; :: is for IPv6 and IPv4")
 	f.StringVar(&s.Compile.ClusterDomain, "cluster-domain", s.Compile.ClusterDomain, "ending of the DNS names of Services")
 	f.Var(&shards{&s.Compile.CleartextShards}, "cleartext-shards", shardsUsage)
 	allowFlags(f, &s.Compile, "")

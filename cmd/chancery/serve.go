@@ -91,6 +91,7 @@ next serve on the same directory adopts it. --stop-envoy stops it instead.`,
 	f.StringVar(&cfg.CertificateFiles, "certificate-files", "", "directory below which certificates in files may be read that resources name; empty for none, and --allow-certificate-files is needed too")
 	f.StringVar(&cfg.Envoy, "envoy", "", "path of the Envoy; it is run, and validates revisions, and without it Envoys connect by --xds")
 	f.BoolVar(&stopEnvoy, "stop-envoy", false, "stop the Envoy at the end; without, it serves on")
+	limitFlags(f, &cfg.Limits)
 	drainFlags(f, &cfg.DrainMin, &cfg.DrainMax)
 	statsFlag(f, &cfg.Stats)
 	f.IntVar(&cfg.Concurrency, "concurrency", cfg.Concurrency, "worker threads of the Envoy")

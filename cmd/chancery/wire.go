@@ -22,6 +22,7 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/natsstream"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/envoy"
 	"github.com/chancery-dev/chancery/projector/snapshots"
 	"github.com/chancery-dev/chancery/xds"
 	"github.com/chancery-dev/chancery/xds/edge"
@@ -41,7 +42,8 @@ type serveConfig struct {
 	KeepHistory      time.Duration // as a hub's
 	// KeepEnvoy leaves the Envoy serving when the process ends.
 	KeepEnvoy          bool
-	Stats              string        // as an edge's
+	Stats              string // as an edge's
+	Limits             envoy.Limits
 	DrainMin, DrainMax time.Duration // as an edge's
 	Concurrency        int
 	// Addresses, "" for not at all.
@@ -152,7 +154,7 @@ func (in *install) openEdge(ctx context.Context, g *errgroup.Group) error {
 	cfg := edgeConfig{
 		Config: edge.Config{
 			Name: edgeName, Source: &in.snapshots, Envoy: in.cfg.Envoy, KeepEnvoy: in.cfg.KeepEnvoy, Concurrency: in.cfg.Concurrency,
-			DrainMin: in.cfg.DrainMin, DrainMax: in.cfg.DrainMax, Stats: in.cfg.Stats,
+			DrainMin: in.cfg.DrainMin, DrainMax: in.cfg.DrainMax, Stats: in.cfg.Stats, Limits: in.cfg.Limits,
 		},
 		Clusters: in.cfg.Clusters, Kubeconfig: in.cfg.Kubeconfig, XDS: in.cfg.XDS, consulConfig: in.cfg.Consul, CertificateFiles: in.cfg.CertificateFiles,
 	}

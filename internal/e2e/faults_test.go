@@ -280,14 +280,14 @@ func TestDamagedFiles(t *testing.T) {
 // namespaceVariable says that the test runs in a namespace of its own.
 const namespaceVariable = "CHANCERY_E2E_NAMESPACE"
 
-// inNamespace runs the test again as root of a user namespace, where it may
-// mount.
-func inNamespace(t *testing.T) {
+// inNamespace runs the test again as root of a user namespace, with the other namespaces
+// of the flags.
+func inNamespace(t *testing.T, flags uintptr) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.v", "-test.run=^"+t.Name()+"$")
 	cmd.Env = append(os.Environ(), namespaceVariable+"=1", testbed.ChanceryVariable+"="+testbed.Chancery(t))
 	cmd.SysProcAttr = &syscall.SysProcAttr{
-		Cloneflags:  syscall.CLONE_NEWUSER | syscall.CLONE_NEWNS,
+		Cloneflags:  syscall.CLONE_NEWUSER | flags,
 		UidMappings: []syscall.SysProcIDMap{{ContainerID: 0, HostID: os.Getuid(), Size: 1}},
 		GidMappings: []syscall.SysProcIDMap{{ContainerID: 0, HostID: os.Getgid(), Size: 1}},
 	}
@@ -302,7 +302,7 @@ func TestDiskFull(t *testing.T) {
 	must(t, os.MkdirAll(p.Data, 0o700))
 	err := syscall.Mount("tmpfs", p.Data, "tmpfs", 0, "size=64m")
 	if errors.Is(err, syscall.EPERM) && os.Getenv(namespaceVariable) == "" {
-		inNamespace(t)
+		inNamespace(t, syscall.CLONE_NEWNS)
 		return
 	}
 	if err != nil {

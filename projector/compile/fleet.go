@@ -787,7 +787,7 @@ func (c *compiler) writeListener(b routing.Bound) {
 		}
 		row.listeners = nil
 	}
-	l := ir.Listener{Name: b.Name(), Address: b.Address, Port: b.Port, UDP: b.UDP}
+	l := ir.Listener{Name: b.Name(), Address: b.Address, DualStack: c.dualStack(b), Port: b.Port, UDP: b.UDP}
 	listeners := map[ledger.ClusterName]*routing.Listener{}
 	if len(row.listeners) > 0 {
 		first := row.listeners[0]

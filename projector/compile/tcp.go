@@ -69,14 +69,14 @@ func (c *compiler) underlying(m *routing.TCPRule, mine projector.Standing) (rout
 		return s, !mine.Founder() && w.tenant(k.Object.Namespace) != w.tenant(m.Key.Object.Namespace) && (listener || s.Compare(mine) < 0)
 	}
 	for _, e := range c.x.listenersOn.bucket(m.Bound.Port) {
-		if l := e.value; diverts(m.Bound, l.Bound) {
+		if l := e.value; c.diverts(m.Bound, l.Bound) {
 			if s, is := harms(l.Key, routing.ListenerClaim(l.Bound.Port), l.FirstPosition, true); is {
 				return l.Key, s
 			}
 		}
 	}
 	for _, e := range c.x.tcpMappingsOn.bucket(m.Bound.Port) {
-		if o := e.value; diverts(m.Bound, o.Bound) {
+		if o := e.value; c.diverts(m.Bound, o.Bound) {
 			if s, is := harms(o.Key, o.Claim, o.FirstPosition, false); is {
 				return o.Key, s
 			}
@@ -87,14 +87,21 @@ func (c *compiler) underlying(m *routing.TCPRule, mine projector.Standing) (rout
 
 // diverts reports whether a socket gets connections of another one with the same port. Envoy may bind both,
 // and the kernel prefers the more specific address.
-func diverts(b, from routing.Bound) bool {
+func (c *compiler) diverts(b, from routing.Bound) bool {
 	if b == from || from.UDP {
 		return false
 	}
 	address, _ := netip.ParseAddr(b.Address) // readers have checked them
 	other, _ := netip.ParseAddr(from.Address)
 	address, other = address.Unmap().WithZone(""), other.Unmap().WithZone("")
-	return address == other || other.IsUnspecified() && other.Is4() == address.Is4()
+	return address == other || other.IsUnspecified() && other.Is4() == address.Is4() || c.dualStack(from)
+}
+
+// dualStack reports whether a socket takes both families: it does if the operator binds Listeners to "::".
+// Otherwise a TCPMapping for "::" may stand beside one for "0.0.0.0", as in Emissary.
+func (c *compiler) dualStack(b routing.Bound) bool {
+	address, _ := netip.ParseAddr(b.Address)
+	return address == netip.IPv6Unspecified() && b.Address == world{c: c}.Settings().BindAddress
 }
 
 // chooseTCPChain decides which cluster's TCPMappings have a way in: the first

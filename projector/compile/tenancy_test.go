@@ -1215,3 +1215,16 @@ func TestOpenTenancy(t *testing.T) {
 		t.Error("nothing differed")
 	}
 }
+
+// TestDualStackPortsAreProtected: the kernel would give a TCPMapping the IPv4 clients of a Listener on "::".
+func TestDualStackPortsAreProtected(t *testing.T) {
+	settings := projector.DefaultSettings()
+	settings.BindAddress = "::"
+	in := newInstall(t, settings)
+	o := readYAML(t, "east", []byte(`{apiVersion: getambassador.io/v3alpha1, kind: TCPMapping, metadata: {name: a, namespace: aaa}, spec: {port: 8080, address: 0.0.0.0, service: "10.9.9.9:80"}}`), 0)[0]
+	in.put(o.Key, o.Raw)
+	in.c.Compile()
+	if r, _ := in.c.Report(o.Key); r.State == projector.Accepted {
+		t.Errorf("it is served: %+v", r)
+	}
+}

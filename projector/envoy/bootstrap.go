@@ -141,7 +141,8 @@ type ADSOptions struct {
 	Socket string
 	TLS    *MutualTLS // nil means no TLS, as on a Unix socket
 
-	Admin Admin
+	Admin  Admin
+	Limits Limits
 	// MinimumClusters makes Envoy refuse updates with fewer upstreams, as a last defence against an
 	// empty configuration. 0 disables the check.
 	MinimumClusters uint32
@@ -168,6 +169,9 @@ func BootstrapADS(o ADSOptions) ([]byte, error) {
 	}
 	if o.FewStats {
 		b.StatsConfig = &metricsv3.StatsConfig{StatsMatcher: fewStats()}
+	}
+	if b.OverloadManager = o.Limits.overloadManager(); b.Admin != nil {
+		b.Admin.IgnoreGlobalConnLimit = o.Limits.Connections > 0
 	}
 	b.Node = &corev3.Node{Id: o.NodeID, Cluster: o.NodeCluster}
 	if b.TypedDnsResolverConfig, err = resolver(); err != nil {

@@ -151,7 +151,7 @@ func full() config {
 		Listeners: []ir.Listener{
 			{
 				Name: "web-https-8443", Address: "127.0.0.1", Port: 18443, StatsPrefix: "web", ProxyProto: ir.BeforeTLS,
-				InspectTLS: true, BufferLimit: 32768, AccessLogs: tcpLogs,
+				InspectTLS: true, DualStack: true, BufferLimit: 32768, AccessLogs: tcpLogs,
 				Chains: []ir.Chain{
 					{
 						Name: "shop", ServerNames: []string{"shop.example", "*.shop.example"}, TLSOnly: true,

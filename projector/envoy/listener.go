@@ -37,6 +37,7 @@ func listener(l ir.Listener) (*listenerv3.Listener, error) {
 		StatPrefix:                    l.StatsPrefix,
 		PerConnectionBufferLimitBytes: positive32(l.BufferLimit),
 	}
+	m.Address.GetSocketAddress().Ipv4Compat = l.DualStack
 	if l.UDP {
 		if l.ProxyProto != ir.Absent {
 			return nil, fmt.Errorf("the PROXY protocol is not spoken over UDP")

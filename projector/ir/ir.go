@@ -8,6 +8,7 @@ import (
 type Listener struct {
 	Name        string // unique and stable: "<fleet-wide name>-<protocol>-<port>"
 	Address     string // IP to bind
+	DualStack   bool   // an IPv6 socket takes IPv4 connections too
 	Port        uint32
 	UDP         bool    // QUIC
 	StatsPrefix string  // "" means the proxy's default

@@ -17,6 +17,7 @@ import (
 	"net"
 	"net/url"
 	"path/filepath"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -55,6 +56,7 @@ type Config struct {
 	// KeepEnvoy leaves it running when Run returns.
 	KeepEnvoy   bool
 	Concurrency int // its worker threads
+	Limits      envoy.Limits
 	// Admin is the admin socket of an Envoy that another process runs and that connects by the
 	// edge's own socket. It is ignored if Envoy is set.
 	Admin string
@@ -122,7 +124,6 @@ type Server struct {
 	results  map[string]federation.EnvoyStatus // by node; guarded by mu
 	problems []string                          // of live data; guarded by mu
 	recorded []int64                           // break-glass orders, as a hub said; guarded by mu
-	hosts    map[string]string                 // of Envoys that connect by TCP, by node; guarded by mu
 	changed  chan struct{}                     // there is something to report
 	starts   atomic.Int64                      // see started
 	answered atomic.Bool
@@ -134,7 +135,7 @@ type Server struct {
 // Open opens the edge's files. Damaged ones are set aside, and their content is fetched again.
 func Open(cfg Config) (_ *Server, err error) {
 	s := &Server{
-		cfg: cfg, name: cfg.Name, results: map[string]federation.EnvoyStatus{}, hosts: map[string]string{}, judged: make(chan struct{}, 1),
+		cfg: cfg, name: cfg.Name, results: map[string]federation.EnvoyStatus{}, judged: make(chan struct{}, 1),
 		needs: make(chan func(*live.Data), 1), membersChanged: make(chan struct{}, 1), own: exports{changed: make(chan struct{}, 1)},
 		changed: make(chan struct{}, 1), drained: make(chan struct{}), targets: targets{ask: make(chan struct{}, 1), checkpoint: make(chan struct{}, 1), heard: make(chan struct{}, 1)},
 	}
@@ -198,7 +199,7 @@ func (s *Server) open() (err error) {
 	}
 	bootstrap, err := envoy.BootstrapADS(envoy.ADSOptions{
 		NodeID: s.node(), NodeCluster: string(federation.DefaultFleet), Socket: s.path("xds.sock"),
-		Admin: envoy.Admin{Socket: s.cfg.Admin}, InitialFetch: 15 * time.Second,
+		Admin: envoy.Admin{Socket: s.cfg.Admin}, InitialFetch: 15 * time.Second, Limits: s.cfg.Limits,
 	})
 	if err != nil {
 		return err
@@ -312,36 +313,25 @@ func (s *Server) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// peer identifies an Envoy that connects by TCP: by the name in its certificate. The Envoy is asked
-// for proof at the address that it connects from.
+// peer identifies an Envoy that connects by TCP: by the name in its certificate, which others may
+// share, and the address that it connects from. It is asked for proof there.
 func (s *Server) peer(state tls.ConnectionState, from net.Addr) (xds.Peer, error) {
 	id, err := pki.PeerOf(state)
 	if err != nil {
 		return xds.Peer{}, err
 	}
-	if id.Name == s.node() {
-		return xds.Peer{}, fmt.Errorf("the name %s is that of this edge's own Envoy; issue the certificate for another", id.Name)
-	}
 	host, _, err := net.SplitHostPort(from.String())
 	if err != nil {
 		return xds.Peer{}, fmt.Errorf("peer address: %w", err)
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.hosts[id.Name] = host
-	return xds.Peer{Cache: s.Cache(), Node: id.Name}, nil
+	return xds.Peer{Cache: s.Cache(), Node: id.Name + "@" + host}, nil
 }
 
 // reach returns the host on which a node listens. The edge's own Envoy listens where the listeners
 // say.
 func (s *Server) reach(node string) (host string, ok bool) {
-	if node == s.node() {
-		return "", true
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	host, ok = s.hosts[node]
-	return host, ok
+	_, host, _ = strings.Cut(node, "@")
+	return host, true
 }
 
 // warming asks the edge's own Envoy how many resources are warming. Others cannot be asked; they

@@ -22,7 +22,16 @@ spec:
       initContainers:
       - name: bootstrap
         {{- include "chancery.container" . | nindent 8 }}
-        args: [bootstrap, --edge=unix:/data/edge/xds.sock, --node=envoy, --admin=unix:/data/admin.sock, --file=/data/envoy.json]
+        args:
+        - bootstrap
+        - --edge=unix:/data/edge/xds.sock
+        - --node=envoy
+        - --admin=unix:/data/admin.sock
+        - --file=/data/envoy.json
+        - --max-connections={{ int .Values.edge.envoy.maxConnections }}
+        {{- with ((.Values.edge.envoy.resources).limits).memory }}
+        - --envoy-memory={{ . }}
+        {{- end }}
         volumeMounts: [{name: data, mountPath: /data}]
       {{- if .Values.edge.alone.after }}
       - name: bootstrap-validator
@@ -134,6 +143,9 @@ metadata:
   {{- end }}
   annotations: {{- toYaml $annotations | nindent 4 }}
 spec:
+  {{- if .Values.ipv6 }}
+  ipFamilyPolicy: PreferDualStack
+  {{- end }}
   {{- with .Values.edge.service }}
   type: {{ .type }}
   {{- if ne .type "ClusterIP" }}

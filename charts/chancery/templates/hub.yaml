@@ -44,6 +44,9 @@ spec:
         - --url={{ .Values.hub.url | default (include "chancery.hub" .) }}
         - --authority=/authority
         - --api=:7443
+        {{- if .Values.ipv6 }}
+        - "--bind=::"
+        {{- end }}
         - --envoy-admin=/envoy/admin.sock
         - --probes=:8081
         - --metrics=:19001

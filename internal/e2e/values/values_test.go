@@ -99,6 +99,7 @@ func TestDryRun(t *testing.T) {
 	k.Apply(t, "apiVersion: v1\nkind: Namespace\nmetadata: {name: chancery, labels: {pod-security.kubernetes.io/warn: restricted}}\n")
 	cases := map[string][]string{
 		"hub": nil, "member": {member}, "all, hub": {"-f", all}, "all, member": {"-f", all, member},
+		"dual stack":   {"--set=ipv6=true,edge.envoy.resources.limits.memory=1Gi"},
 		"on each node": {"--set=edge.daemonSet=true,edge.service.type=ClusterIP,createDefaultListeners=false,monitoring.podMonitor.enabled=true"},
 	}
 	s.addGitOps(cases)
@@ -114,6 +115,11 @@ func TestDryRun(t *testing.T) {
 			}
 			if s.render(args...) != text || strings.Contains(text, "helm.sh/hook") {
 				t.Errorf("%s: the chart has random values or hooks", name)
+			}
+		}
+		for _, want := range []string{"--bind=::", "PreferDualStack", "--envoy-memory=1Gi"} {
+			if strings.Contains(text, want) != (name == "dual stack") {
+				t.Errorf("%s: wrong about %s", name, want)
 			}
 		}
 		var known strings.Builder
