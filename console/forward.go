@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/http/httputil"
 	"net/url"
+	"time"
 
 	"github.com/danielgtaylor/huma/v2"
 
@@ -35,9 +36,16 @@ type Front struct {
 	Transport http.RoundTripper
 }
 
+// IdleTimeout is how long a server of Front may keep an idle connection, so that none outlives its
+// client's certificate.
+const IdleTimeout = 2 * time.Minute
+
 // ServeHTTP implements http.Handler. A request is forwarded at most once.
 func (f Front) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	id, err := identify(r)
+	if err == nil && time.Until(r.TLS.PeerCertificates[0].NotAfter) < 2*IdleTimeout {
+		w.Header().Set("Connection", "close") // the next handshake needs a valid certificate
+	}
 	switch client := r.Header.Get(headerClient); {
 	case pki.Joins(r.TLS):
 		f.serve(w, r, f.Joins, joiningClient)

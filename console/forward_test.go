@@ -2,12 +2,14 @@ package console_test
 
 import (
 	"crypto/tls"
+	"crypto/x509"
 	"encoding/base64"
 	"encoding/pem"
 	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
@@ -71,6 +73,18 @@ func TestFront(t *testing.T) {
 		_ = resp.Body.Close()
 		if got := fmt.Sprintf("%d %s", resp.StatusCode, b); err != nil || got != want {
 			t.Errorf("sent to %s: %q, %v; want %q", to, got, err, want)
+		}
+	}
+}
+
+func TestNoConnectionOutlivesItsCertificate(t *testing.T) {
+	for left, want := range map[time.Duration]string{time.Hour: "", console.IdleTimeout: "close"} {
+		chain := []*x509.Certificate{{NotAfter: time.Now().Add(left), URIs: []*url.URL{{Scheme: "chancery", Host: "12345678", Path: "/edge/east"}}}}
+		w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil)
+		r.TLS = &tls.ConnectionState{PeerCertificates: chain, VerifiedChains: [][]*x509.Certificate{chain}}
+		console.Front{API: http.NotFoundHandler()}.ServeHTTP(w, r)
+		if got := w.Header().Get("Connection"); got != want {
+			t.Errorf("%s before it expires: Connection is %q, want %q", left, got, want)
 		}
 	}
 }

@@ -629,6 +629,8 @@ func (e *Edge) judge(ctx context.Context) error {
 		}
 		soaked = time.NewTimer(e.opts.Soak)
 	}
+	sweep := time.NewTicker(watchPeriod)
+	defer sweep.Stop()
 	now, changed := e.cache.Current()
 	for {
 		var soak <-chan time.Time
@@ -638,6 +640,13 @@ func (e *Edge) judge(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
+		case <-sweep.C:
+			for node, cancel := range e.gone(proofs) {
+				cancel()
+				delete(proofs, node)
+				delete(acked, node)
+				e.opts.Prober.Forget(node)
+			}
 		case <-changed:
 			before := now
 			now, changed = e.cache.Current()
@@ -718,21 +727,28 @@ func (e *Edge) connected(node string) bool {
 	return slices.ContainsFunc(e.cache.Nodes(), func(n cache.Node) bool { return n.ID == node })
 }
 
+// gone returns the proofs of nodes that are no longer connected. It forgets the results of nodes
+// without a proof.
+func (e *Edge) gone(proofs map[string]context.CancelFunc) map[string]context.CancelFunc {
+	gone := maps.Clone(proofs)
+	for _, n := range e.cache.Nodes() {
+		delete(gone, n.ID)
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	maps.DeleteFunc(e.proven, func(node string, _ uint64) bool { return proofs[node] == nil })
+	maps.DeleteFunc(e.unproven, func(node, _ string) bool { return proofs[node] == nil })
+	return gone
+}
+
 // allProven reports whether every node that is connected was proven to serve what
-// is served now; what is known of others is forgotten.
+// is served now.
 func (e *Edge) allProven() bool {
 	nodes := e.cache.Nodes()
 	generation := e.Serving().Target.Generation
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	connected, all := map[string]bool{}, true
-	for _, n := range nodes {
-		connected[n.ID] = true
-		all = all && e.proven[n.ID] == generation
-	}
-	maps.DeleteFunc(e.proven, func(node string, _ uint64) bool { return !connected[node] })
-	maps.DeleteFunc(e.unproven, func(node, _ string) bool { return !connected[node] })
-	return all && len(connected) > 0
+	return len(nodes) > 0 && !slices.ContainsFunc(nodes, func(n cache.Node) bool { return e.proven[n.ID] != generation })
 }
 
 // Troubles returns, by node, what keeps Envoys from serving what they acknowledged. An Envoy that

@@ -126,7 +126,7 @@ func Serve(ctx context.Context, e Endpoint) error {
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
 	}
 	if e.TLS != nil {
-		opts = append(opts, grpc.Creds(credentials.NewTLS(e.TLS)))
+		opts = append(opts, grpc.Creds(expiring{credentials.NewTLS(e.TLS)}))
 	}
 	g := grpc.NewServer(opts...)
 	discovery.RegisterAggregatedDiscoveryServiceServer(g, &ads{ctx: ctx, registry: e.Registry})
@@ -145,6 +145,33 @@ func Serve(ctx context.Context, e Endpoint) error {
 		return fmt.Errorf("serve xds on %s: %w", e.Listener.Addr(), err)
 	}
 	return nil
+}
+
+// expiring ends each connection when its client's certificate expires. A client with a renewed one
+// connects again.
+type expiring struct {
+	credentials.TransportCredentials
+}
+
+// ServerHandshake implements credentials.TransportCredentials.
+func (e expiring) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	conn, info, err := e.TransportCredentials.ServerHandshake(raw)
+	if err != nil {
+		return nil, nil, err
+	}
+	left := time.Until(info.(credentials.TLSInfo).State.PeerCertificates[0].NotAfter)
+	return expiringConn{conn, time.AfterFunc(left, func() { _ = conn.Close() })}, info, nil
+}
+
+type expiringConn struct {
+	net.Conn
+	end *time.Timer
+}
+
+// Close implements net.Conn.
+func (c expiringConn) Close() error {
+	c.end.Stop()
+	return c.Conn.Close()
 }
 
 // ads is the gRPC service.

@@ -4,9 +4,11 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"net"
 	"testing"
+	"time"
 
 	discovery "github.com/envoyproxy/go-control-plane/envoy/service/discovery/v3"
 	"google.golang.org/grpc"
@@ -14,6 +16,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/status"
 
+	"github.com/chancery-dev/chancery/federation/pki"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/xds"
 	"github.com/chancery-dev/chancery/xds/cache"
@@ -115,5 +118,41 @@ func TestTLSIsRequired(t *testing.T) {
 		if err := xds.Serve(t.Context(), xds.Endpoint{Listener: lis, TLS: config}); err == nil {
 			t.Errorf("%s: served", name)
 		}
+	}
+}
+
+// TestAConnectionEndsWithItsCertificate shakes hands by a clock of the past.
+func TestAConnectionEndsWithItsCertificate(t *testing.T) {
+	a, err := pki.Init(t.TempDir() + "/pki")
+	if err != nil {
+		t.Fatal(err)
+	}
+	past := time.Now().Add(time.Second - time.Minute)
+	a.Now = func() time.Time { return past }
+	edge, edgeErr := a.Keep(pki.Edge, "east", nil, time.Hour)
+	envoy, envoyErr := a.Keep(pki.Envoy, "web", nil, time.Minute)
+	lis, err := net.Listen("tcp", "127.0.0.1:0")
+	if err := errors.Join(err, edgeErr, envoyErr); err != nil {
+		t.Fatal(err)
+	}
+	done := make(chan error, 1)
+	go func() {
+		done <- xds.Serve(t.Context(), xds.Endpoint{Listener: lis, TLS: edge.ServerTLS(pki.Envoy), Registry: xds.Only(cache.New(cache.Options{}), "")})
+	}()
+	t.Cleanup(func() { <-done })
+	config := envoy.ClientTLS(pki.Edge)
+	conn, err := grpc.NewClient(lis.Addr().String(), grpc.WithTransportCredentials(credentials.NewTLS(config)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	str, err := discovery.NewAggregatedDiscoveryServiceClient(conn).DeltaAggregatedResources(ctx)
+	if err == nil {
+		_, err = str.Recv()
+	}
+	if status.Code(err) != codes.Unavailable || time.Now().Before(envoy.NotAfter()) {
+		t.Errorf("with a certificate until %s: %v", envoy.NotAfter(), err)
 	}
 }

@@ -149,6 +149,9 @@ authority:
     issuerRef: {}
     duration: 87600h
 
+# Parts and people whose certificates are refused, such as operator/ops or edge/east.
+revoked: []
+
 # What a member has instead of the authority.
 join:
   resources: {requests: {cpu: 10m, memory: 32Mi}}

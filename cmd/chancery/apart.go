@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"os"
 	"os/signal"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -27,6 +28,7 @@ import (
 type apart struct {
 	nats            []string
 	credentials     string
+	revoked         []string
 	probes, metrics string
 	verbose         bool
 }
@@ -39,7 +41,15 @@ func (a *apart) flags(cmd *cobra.Command) {
 
 func (a *apart) processFlags(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&a.credentials, "credentials", "", "folder that chancery pki issue wrote, or a Secret with its files")
+	cmd.Flags().Var(&checkedList{&a.revoked, "ROLE/NAME", checkIdentity}, "revoke", "refuse the certificates of this part or person; repeat it for more")
 	a.observeFlags(cmd)
+}
+
+func checkIdentity(s string) error {
+	if role, name, _ := strings.Cut(s, "/"); name == "" || !slices.Contains(pki.Roles, pki.Role(role)) {
+		return errors.New("want ROLE/NAME, such as edge/east")
+	}
+	return nil
 }
 
 func (a *apart) observeFlags(cmd *cobra.Command) {
@@ -113,7 +123,7 @@ func (a *apart) join(cmd *cobra.Command, role pki.Role) (*joined, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.keeper = keeper
+	p.keeper, keeper.Revoked = keeper, a.revoked
 	p.showExpiry(role, keeper.Identity().Name, keeper.NotAfter)
 	return &joined{process: p, apart: *a, ca: loaded.CA, hub: loaded.Decision}, nil
 }

@@ -202,7 +202,7 @@ them weights and gateways. A cluster keeps the fleet that it was added to.`,
 				return err
 			}}
 			if renewing != nil {
-				starts = append(starts, h.renewals(renewing, expire))
+				starts = append(starts, h.renewals(renewing, append(expire, a.revoked...)))
 			}
 			return j.run(cmd, func() []console.Check { return []console.Check{h.check()} }, h.closeAll, starts...)
 		},

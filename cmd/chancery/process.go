@@ -24,6 +24,7 @@ import (
 
 	"github.com/chancery-dev/chancery/collector"
 	"github.com/chancery-dev/chancery/collector/status"
+	"github.com/chancery-dev/chancery/console"
 	"github.com/chancery-dev/chancery/federation/pki"
 	"github.com/chancery-dev/chancery/internal/disk"
 	"github.com/chancery-dev/chancery/internal/kube"
@@ -229,7 +230,7 @@ func listen(what, flag, address string) (net.Listener, error) {
 // serveHTTP serves until ctx ends, then lets requests finish for a while.
 func serveHTTP(ctx context.Context, l net.Listener, h http.Handler) error {
 	srv := &http.Server{
-		Handler: h, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 64 << 10,
+		Handler: h, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: console.IdleTimeout, MaxHeaderBytes: 64 << 10,
 		BaseContext: func(net.Listener) context.Context { return ctx },
 	}
 	done := make(chan error, 1)

@@ -60,6 +60,9 @@ func TestOnlyOperatorsGiveOrders(t *testing.T) {
 		}
 	}
 	check("another install's", sign(keeper(theirs, pki.Operator), nil), 0, "unknown authority")
+	edge.Revoked = []string{"operator/ops"}
+	check("revoked", good, 0, "is revoked")
+	edge.Revoked = nil
 	borrowed, changed := sign(edge, nil), good
 	borrowed.Certificate, changed.Body = good.Certificate, bytes.Replace(good.Body, []byte(`"pin"`), []byte(`"lift"`), 1)
 	check("a borrowed certificate", borrowed, 0, "verification fail")

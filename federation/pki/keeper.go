@@ -17,6 +17,10 @@ import (
 // Keeper has a part's current credentials and replaces them without interrupting connections. It is
 // safe for concurrent use.
 type Keeper struct {
+	// Revoked lists identities, as ROLE/NAME, that are refused as peers and as signers of orders. Set it
+	// before use.
+	Revoked []string
+
 	now  func() time.Time
 	next func(have *parsed, now time.Time) (Credentials, error)
 
@@ -266,6 +270,13 @@ func (k *Keeper) admit(s tls.ConnectionState, allowed []Role) error {
 		return fmt.Errorf("%w: %s is of another install than %s", ErrIdentity, id, k.Identity())
 	case !slices.Contains(allowed, id.Role):
 		return fmt.Errorf("%w: %s has role %s, and this is for %v; use a certificate of that role: chancery pki issue", ErrIdentity, id, id.Role, allowed)
+	}
+	return k.checkRevoked(id.Role, id.Name)
+}
+
+func (k *Keeper) checkRevoked(role Role, name string) error {
+	if slices.Contains(k.Revoked, string(role)+"/"+name) {
+		return fmt.Errorf("%w: %s/%s is revoked; issue a certificate for another name", ErrIdentity, role, name)
 	}
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"crypto"
 	"crypto/rand"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"time"
 )
@@ -21,7 +22,8 @@ func (k *Keeper) SignOrder(body []byte) (signature, certificate []byte, err erro
 // VerifyOrder returns the name of the operator of this install who signed a body with SignOrder. The
 // certificate must have been valid at the given time.
 func (k *Keeper) VerifyOrder(body, signature, certificate []byte, at time.Time) (name string, err error) {
-	return verifyOrder(k.current.Load().roots, k.Identity().Install, body, signature, certificate, at)
+	name, err = verifyOrder(k.current.Load().roots, k.Identity().Install, body, signature, certificate, at)
+	return name, errors.Join(err, k.checkRevoked(Operator, name))
 }
 
 // VerifyOrder is like that of Keeper.

@@ -74,15 +74,15 @@ func TestEnvoysElsewhere(t *testing.T) {
 	s.start("edge", "east", "--nats=tls://[::1]:1", "--hub=https://[::1]:1", "--instance=far", "--gossip=[::1]:8946", "--gossip-seed=::1",
 		"--data", s.at("far"), cluster, "--xds=:18000", "--probes=:8081")
 
-	backend := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.Header.Get("X-Forwarded-For")) }))
+	backend := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.Header.Get("X-Client")) }))
 	l, err := net.Listen("tcp", "[::1]:9000")
 	must(t, errors.Join(err, backend.Listener.Close()))
 	backend.Listener = l
 	backend.Start()
 	t.Cleanup(backend.Close)
-	const host = "web.example.com"
-	s.Write("east", "all.yaml", Documents(Listeners(), Host("web", host, ""), Mapping("address", host, "/address/", `"[::1]:9000"`),
-		Mapping("service", host, "/service/", "web:9000"), Mapping("pods", host, "/pods/", "web:9000", "resolver: endpoint"), `
+	const host, tell = "web.example.com", `add_request_headers: {x-client: {value: "%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%"}}`
+	s.Write("east", "all.yaml", Documents(Listeners(), Host("web", host, ""), Mapping("address", host, "/address/", `"[::1]:9000"`, tell),
+		Mapping("service", host, "/service/", "web:9000", tell), Mapping("pods", host, "/pods/", "web:9000", "resolver: endpoint", tell), `
 {apiVersion: getambassador.io/v3alpha1, kind: KubernetesEndpointResolver, metadata: {name: endpoint, namespace: default}, spec: {}}
 ---
 {apiVersion: v1, kind: Service, metadata: {name: web, namespace: default}, spec: {clusterIP: "::1", ports: [{name: http, port: 9000}]}}

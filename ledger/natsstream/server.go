@@ -235,7 +235,8 @@ func (a *authenticator) Check(c server.ClientAuthentication) bool {
 		return true
 	}
 	p := who.Permissions()
-	c.RegisterUser(&server.User{Username: who.inbox(), Permissions: &server.Permissions{
+	// A client with a renewed certificate connects again.
+	c.RegisterUser(&server.User{Username: who.inbox(), ConnectionDeadline: state.VerifiedChains[0][0].NotAfter, Permissions: &server.Permissions{
 		Publish:   &server.SubjectPermission{Allow: p.Publish},
 		Subscribe: &server.SubjectPermission{Allow: p.Subscribe},
 	}})

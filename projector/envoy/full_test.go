@@ -150,7 +150,7 @@ func full() config {
 	return config{
 		Listeners: []ir.Listener{
 			{
-				Name: "web-https-8443", Address: "127.0.0.1", Port: 18443, StatsPrefix: "web", ProxyProto: ir.BeforeTLS,
+				Name: "web-https-8443", Address: "::ffff:127.0.0.1", Port: 18443, StatsPrefix: "web", ProxyProto: ir.BeforeTLS,
 				InspectTLS: true, DualStack: true, BufferLimit: 32768, AccessLogs: tcpLogs,
 				Chains: []ir.Chain{
 					{

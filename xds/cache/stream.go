@@ -3,6 +3,7 @@ package cache
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
@@ -23,10 +24,17 @@ import (
 // state of the world again and again in a hot loop after refusing it.
 var ErrStateOfTheWorld = errors.New("this server speaks delta xDS only: set api_type to DELTA_GRPC in ads_config")
 
+// The server remembers all subscriptions of a stream. One that exceeds these bounds is ended.
+const (
+	MaxSubscribed   = 500_000 // names of one type
+	maxUnknownTypes = 8
+)
+
 // Stream is one Envoy's stream. For each type it remembers the set of resources that the Envoy has,
 // and what differs from it.
 type Stream struct {
-	cache *Cache
+	cache   *Cache
+	unknown []string // types that it subscribes to; owned by the goroutine of its requests
 
 	mu      sync.Mutex // guards what follows; the cache's may be taken under it
 	node    string     // set at the latest by the first request
@@ -320,9 +328,18 @@ func named(names []string, message string) []string {
 // CreateDeltaWatch opens the watch for a type. The server calls it after each request, from one
 // goroutine for each stream.
 func (s *Stream) CreateDeltaWatch(req *gcp.DeltaRequest, sub gcp.Subscription, ch chan gcp.DeltaResponse) (func(), error) {
+	if n := len(sub.SubscribedResources()); n > MaxSubscribed {
+		return nil, fmt.Errorf("the stream subscribes to %d resources of type %.100s, more than %d", n, req.GetTypeUrl(), MaxSubscribed)
+	}
 	t, ok := typeOf(req.GetTypeUrl())
-	if !ok {
-		return nil, nil // a type that we have nothing of
+	if !ok { // a type that we have nothing of
+		if !slices.Contains(s.unknown, req.GetTypeUrl()) {
+			s.unknown = append(s.unknown, req.GetTypeUrl())
+		}
+		if len(s.unknown) > maxUnknownTypes {
+			return nil, fmt.Errorf("the stream subscribes to more than %d unknown types", maxUnknownTypes)
+		}
+		return nil, nil
 	}
 	w := &watch{req: req, sub: sub, ch: ch}
 	s.mu.Lock()

@@ -16,6 +16,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/pki"
 	"github.com/chancery-dev/chancery/internal/loopback"
@@ -47,6 +49,7 @@ type world struct {
 	network   *loopback.Network
 	author    federation.Author
 	refresh   time.Duration
+	skew      time.Duration // of the hub's clock
 	members   []*member
 	hub       store
 	down      atomic.Bool
@@ -106,7 +109,7 @@ func (w *world) target(fleet string) projector.SignedTarget {
 	_, b, err := w.author.Encode(federation.Decision{Scope: fleet, Name: projector.TargetDecision, Actor: federation.HubActor, Body: projector.Target{
 		Fleet: ledger.FleetName(fleet), Ring: federation.DefaultRing, Generation: n, Revision: n, Fingerprint: snapshot.Fingerprint(), Why: "rollout",
 		Order: time.Now().UnixMicro(),
-	}}, ledger.Position(n), time.Now())
+	}}, ledger.Position(n), time.Now().Add(w.skew))
 	w.must(err)
 	t, err := projector.OpenTarget(ledger.Sign(b, ledgertest.Key("hub")), ledger.Position(n), ledgertest.Public("hub"))
 	w.must(err)
@@ -116,9 +119,21 @@ func (w *world) target(fleet string) projector.SignedTarget {
 type member struct {
 	*gossip.Pool
 	store
-	keys  atomic.Pointer[[][]byte]
-	reads atomic.Int64 // of the keys
-	stop  func()
+	metrics *prometheus.Registry
+	keys    atomic.Pointer[[][]byte]
+	reads   atomic.Int64 // of the keys
+	stop    func()
+}
+
+// invalid returns how many messages and pieces the member has refused.
+func (m *member) invalid() (n float64) {
+	families, _ := m.metrics.Gather()
+	for _, f := range families {
+		if f.GetName() == "chancery_gossip_invalid_total" {
+			n = f.GetMetric()[0].GetCounter().GetValue()
+		}
+	}
+	return n
 }
 
 func (w *world) keeper(name string) *pki.Keeper {
@@ -131,10 +146,14 @@ func (w *world) keeper(name string) *pki.Keeper {
 
 // add starts an edge whose seed is the first one.
 func (w *world) add(pool string, keys ...[]byte) *member {
-	m := &member{}
+	return w.addAs(pool, len(w.members)+1, keys...)
+}
+
+func (w *world) addAs(pool string, instance int, keys ...[]byte) *member {
+	m := &member{metrics: prometheus.NewRegistry()}
 	m.keys.Store(&keys)
 	w.members = append(w.members, m)
-	name := fmt.Sprint(pool, "/", len(w.members))
+	name := fmt.Sprint(pool, "/", instance)
 	var err error
 	m.Pool, err = gossip.Listen(gossip.Config{
 		Network: gossip.Network{
@@ -142,7 +161,7 @@ func (w *world) add(pool string, keys ...[]byte) *member {
 			Keeper: w.keeper(pool), Refresh: w.refresh,
 			Keys: func() ([][]byte, error) { m.reads.Add(1); return *m.keys.Load(), nil },
 		},
-		Name: name, Hub: ledgertest.Public("hub"), Origin: w, Store: &m.store, Log: slog.New(slog.DiscardHandler),
+		Name: name, Hub: ledgertest.Public("hub"), Origin: w, Store: &m.store, Metrics: m.metrics, Log: slog.New(slog.DiscardHandler),
 		Fleet: func() ledger.FleetName { return "east" },
 		Relay: func(_ context.Context, kind string, b []byte) ([]byte, error) {
 			return fmt.Appendf(nil, "%s %s", kind, b), nil

@@ -50,6 +50,9 @@ spec:
         - --cluster={{ .Values.cluster }}=in-cluster
         - --nats={{ include "chancery.nats" . }}
         - --hub={{ include "chancery.hub" . }}
+        {{- range .Values.revoked }}
+        - --revoke={{ . }}
+        {{- end }}
         - --instance=$(POD_NAME)
         {{- if .Values.gossip.enabled }}
         - --gossip=$(POD_IP)

@@ -43,6 +43,9 @@ spec:
         - --home={{ .Values.cluster }}/{{ .Release.Namespace }}
         - --url={{ .Values.hub.url | default (include "chancery.hub" .) }}
         - --authority=/authority
+        {{- range .Values.revoked }}
+        - --revoke={{ . }}
+        {{- end }}
         - --api=:7443
         {{- if .Values.ipv6 }}
         - "--bind=::"
@@ -77,6 +80,9 @@ spec:
         - nats
         - --data=/data/nats
         - --credentials=/credentials
+        {{- range .Values.revoked }}
+        - --revoke={{ . }}
+        {{- end }}
         - --listen=:4222
         {{- if $several }}
         - --replica=$(POD_NAME)

@@ -42,3 +42,4 @@ monitoring:
   serviceMonitor: {enabled: true}
   rules: {enabled: true}
   dashboard: {enabled: true}
+revoked: [operator/mark-revoked]

@@ -1,0 +1,86 @@
+package gossip_test
+
+import (
+	"crypto/rand"
+	"fmt"
+	"io"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/memberlist"
+
+	"github.com/chancery-dev/chancery/xds/gossip"
+)
+
+// TestADividedPoolHeals gives half of a pool another key, so that nothing passes between the halves, until
+// each has given the other up.
+func TestADividedPoolHeals(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	edges := w.pool(4)
+	divide := func(key []byte, members int) {
+		for _, m := range edges[2:] {
+			m.keys.Store(&[][]byte{key})
+		}
+		for _, m := range edges {
+			w.until(fmt.Sprint("an edge sees ", members), func() bool { return m.Members() == members })
+		}
+	}
+	divide(newKey, 2)
+	target := w.target("east")
+	w.take(edges[0], target)
+	w.down.Store(true)
+	divide(oldKey, 4)
+	for _, m := range edges[1:] {
+		w.hears(m, target)
+		w.take(m, target)
+	}
+}
+
+// TestAMemberReturns with an old target, at another address. By the hubs' clocks, the old target is a week
+// newer than the new one.
+func TestAMemberReturns(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	edges, old := w.pool(2), w.target("east")
+	edges[1].stop()
+	w.until("it has left", func() bool { return edges[0].Members() == 1 })
+	w.skew, w.author.NextN = -7*24*time.Hour, 10_000
+	target := w.target("east")
+	w.take(edges[0], target)
+	w.down.Store(true)
+	back := w.addAs("east", 2, oldKey)
+	back.Accept(old)
+	w.hears(back, target)
+	w.take(back, target)
+	w.hears(edges[0], target)
+}
+
+// TestAMemberSendsTooMuch has the pool's key.
+func TestAMemberSendsTooMuch(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	m, c := w.add("east", oldKey), memberlist.DefaultLANConfig()
+	c.Label, c.BindAddr, c.SecretKey, c.LogOutput = w.authority.Install()+"/east", w.network.IP(9), oldKey, io.Discard
+	rogue, err := memberlist.Create(c)
+	w.must(err)
+	defer func() { w.must(rogue.Shutdown()) }()
+	w.until("it has joined", func() bool { n, _ := rogue.Join([]string{w.network.IP(1)}); return n == 1 })
+	noise, target := make([]byte, 1<<20), w.target("east")
+	rand.Read(noise)
+	send := func(b []byte) {
+		for _, n := range rogue.Members() {
+			if n.Name == "east/1" {
+				_ = rogue.SendReliable(n, b) // it is sent again
+			}
+		}
+	}
+	for _, b := range [][]byte{noise, make([]byte, 8<<20), gossip.Accepted(string(make([]byte, 1<<20)), target)} {
+		before := m.invalid()
+		w.until("a message is refused", func() bool { send(b); return m.invalid() > before })
+	}
+	if m.Heard().Position != 0 {
+		t.Error("a bomb was taken")
+	}
+	w.until("a valid message is taken", func() bool { send(gossip.Accepted("rogue", target)); return m.Heard().Position > 0 })
+}
