@@ -43,7 +43,12 @@ const AskPeriod = 5 * time.Second
 type Witness struct {
 	Target     projector.SignedTarget `json:"target"`               // the target that it serves; zero if there is none
 	Checkpoint string                 `json:"checkpoint,omitempty"` // as in EdgeStatus
+	// Unproven has the sizes of checkpoints that its pool has seen. The first MaxProofs count.
+	Unproven []ledger.Position `json:"unproven,omitempty"`
 }
+
+// MaxProofs bounds the proofs in a TargetAnswer.
+const MaxProofs = 4
 
 // TargetAnswer is the hub's answer to a Witness. If the ledger lacks what the edge has seen, the
 // edge gets no answer until the loss is recorded and resolved.
@@ -54,6 +59,8 @@ type TargetAnswer struct {
 	Checkpoint string  `json:"checkpoint,omitempty"`
 	Members    Members `json:"members,omitzero"`
 	Orders     []int64 `json:"orders,omitempty"` // Orders.Recorded of the fleet
+	// Proofs lead from Witness.Unproven to Checkpoint.
+	Proofs ledger.Proofs `json:"proofs,omitempty"`
 }
 
 // Members tells an edge with whom it exchanges endpoints.

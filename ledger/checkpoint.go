@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"golang.org/x/mod/sumdb/note"
+	"golang.org/x/mod/sumdb/tlog"
 )
 
 // Checkpoint states the root of an install's ledger at a size. In signed form it is a C2SP
@@ -29,6 +30,14 @@ func CheckpointOrigin(install string) string { return "chancery.dev/ledger/" + i
 func (c Checkpoint) text() string {
 	return c.Origin + "\n" + strconv.FormatUint(uint64(c.Size), 10) + "\n" +
 		base64.StdEncoding.EncodeToString(c.Root[:]) + "\n"
+}
+
+// Proofs has consistency proofs for a checkpoint, by the size of the older ledger.
+type Proofs map[Position]tlog.TreeProof
+
+// Extends reports whether the proofs show that an older ledger is the beginning of this one.
+func (c Checkpoint) Extends(older Checkpoint, proofs Proofs) bool {
+	return tlog.CheckTree(proofs[older.Size], int64(c.Size), tlog.Hash(c.Root), int64(older.Size), tlog.Hash(older.Root)) == nil
 }
 
 // SignCheckpoint returns the signed note.

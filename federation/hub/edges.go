@@ -178,8 +178,24 @@ func (e *Edges) answer(h *Hub, edge string, question []byte) ([]byte, error) {
 	}
 	if len(notes) > 0 {
 		answer.Checkpoint = string(notes[0])
+		answer.Proofs = e.prove(seen.Unproven, ledger.CheckpointSize(notes[0]), now.fleets[fleet].lost)
 	}
 	return json.Marshal(answer)
+}
+
+// prove returns proofs from older sizes of the ledger. There is none from a size in a recorded loss: that
+// fork is known.
+func (e *Edges) prove(older []ledger.Position, size ledger.Position, lost *federation.FoundLost) ledger.Proofs {
+	proofs := ledger.Proofs{}
+	for _, n := range older[:min(len(older), federation.MaxProofs)] {
+		if lost != nil && n > lost.After && n <= lost.Last() {
+			continue
+		}
+		if proof, err := e.Ledger.ConsistencyProof(size, n); err == nil { // else another replica is ahead
+			proofs[n] = proof
+		}
+	}
+	return proofs
 }
 
 // forEdges is what edges' questions are answered from, without the hub's goroutine: there may be many.

@@ -244,7 +244,7 @@ func TestEdges(t *testing.T) {
 	}
 
 	edge := connect(natsstream.ConnectOptions{Name: "edge", Edge: "a"})
-	question, err := json.Marshal(federation.Witness{})
+	question, err := json.Marshal(federation.Witness{Unproven: []ledger.Position{2, 0, 1 << 40}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -259,6 +259,10 @@ func TestEdges(t *testing.T) {
 	target, err := projector.OpenTarget(answer.Record, answer.Position, ledgertest.Public("hub"))
 	if err != nil || target.Target.Revision != 1 || ledger.CheckpointSize([]byte(answer.Checkpoint)) == 0 {
 		t.Errorf("the answer has %+v, %v, and the checkpoint %q", target.Target, err, answer.Checkpoint)
+	}
+	newest, _ := ledger.OpenCheckpointOf([]byte(answer.Checkpoint), ledgertest.Public("hub"))
+	if root, err := w.store.Root(2); len(answer.Proofs) != 1 || !newest.Extends(ledger.Checkpoint{Size: 2, Root: root}, answer.Proofs) {
+		t.Errorf("proofs: %v, %v", answer.Proofs, err)
 	}
 
 	announced, err := edge.SubscribeSync(natsstream.TargetSubject(federation.DefaultFleet))

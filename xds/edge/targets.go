@@ -214,7 +214,11 @@ func (s *Server) askTarget(ctx context.Context) (known bool, err error) {
 	waiting := s.targets.waiting
 	s.targets.abandon = abandon
 	s.targets.mu.Unlock()
-	question, err := json.Marshal(federation.Witness{Target: s.Target(), Checkpoint: string(s.store.Checkpoint())})
+	seen := federation.Witness{Target: s.Target(), Checkpoint: string(s.store.Checkpoint())}
+	if s.pool != nil {
+		seen.Unproven = s.pool.Unproven()
+	}
+	question, err := json.Marshal(seen)
 	if err != nil {
 		return false, err
 	}
@@ -268,6 +272,9 @@ func (s *Server) askTarget(ctx context.Context) (known bool, err error) {
 		if err := s.Offer(newest); err != nil {
 			return false, err
 		}
+	}
+	if s.pool != nil {
+		s.pool.Audit([]byte(answer.Checkpoint), answer.Proofs)
 	}
 	if answer.Checkpoint == "" || answer.Checkpoint == string(s.store.Checkpoint()) {
 		return true, nil

@@ -25,6 +25,11 @@ func BenchmarkGossip(b *testing.B) {
 			edges, bare := w.pool(n), w.barePool(n)
 			var ours, theirs time.Duration
 			var fetched, fromHub atomic.Int64
+			quiet := func() {
+				for i := range n {
+					w.until("all broadcasts are sent", func() bool { return edges[i].Queued()+bare[i].NumQueued() == 0 })
+				}
+			}
 			for b.Loop() {
 				var all sync.WaitGroup
 				target, begin := w.target("east"), time.Now()
@@ -39,6 +44,7 @@ func BenchmarkGossip(b *testing.B) {
 				}
 				all.Wait()
 				ours += time.Since(begin)
+				quiet()
 
 				message, begin := gossip.Accepted("east/1", target), time.Now()
 				bare[0].NotifyMsg(message)
@@ -46,6 +52,7 @@ func BenchmarkGossip(b *testing.B) {
 					w.until("bare memberlist has it", func() bool { _, ok := m.seen.Load(string(message)); return ok })
 				}
 				theirs += time.Since(begin)
+				quiet()
 
 				target = w.target("east")
 				w.sent.Store(0)
@@ -54,8 +61,14 @@ func BenchmarkGossip(b *testing.B) {
 				}
 				all.Wait()
 				fromHub.Add(w.sent.Load())
+				quiet()
 				b.ReportMetric(float64(len(message)), "message-bytes")
 			}
+			sent := 0.0
+			for _, m := range edges {
+				sent += m.counter("sent_bytes")
+			}
+			b.ReportMetric(sent/float64(2*b.N*n), "sent-bytes/edge")
 			b.ReportMetric(float64(ours)/float64(b.N), "ns/op")
 			b.ReportMetric(float64(ours)/float64(theirs), "x-memberlist")
 			b.ReportMetric(100-100*float64(fromHub.Load())/float64(fetched.Load()), "%-from-peers")

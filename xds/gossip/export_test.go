@@ -9,3 +9,6 @@ func (p *Pool) Merge(b []byte) error { return p.merge(b) }
 func Accepted(from string, t projector.SignedTarget) []byte {
 	return message{From: from, Accepted: recordOf(t)}.encode()
 }
+
+// Queued returns the number of broadcasts that are still being sent.
+func (p *Pool) Queued() int { return p.queue.NumQueued() }

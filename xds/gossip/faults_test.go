@@ -76,8 +76,8 @@ func TestAMemberSendsTooMuch(t *testing.T) {
 		}
 	}
 	for _, b := range [][]byte{noise, make([]byte, 8<<20), gossip.Accepted(string(make([]byte, 1<<20)), target)} {
-		before := m.invalid()
-		w.until("a message is refused", func() bool { send(b); return m.invalid() > before })
+		before := m.counter("invalid")
+		w.until("a message is refused", func() bool { send(b); return m.counter("invalid") > before })
 	}
 	if m.Heard().Position != 0 {
 		t.Error("a bomb was taken")

@@ -32,6 +32,7 @@ func (p *Pool) stayJoined(ctx context.Context) error {
 		err := p.loadKeys(config.Keyring)
 		if err == nil && list == nil {
 			list, err = memberlist.Create(config)
+			p.list.Store(list)
 		}
 		p.mu.Lock()
 		p.problem = ""
@@ -120,7 +121,22 @@ func (p *Pool) others() []peer {
 	for _, peer := range p.peers {
 		out = append(out, *peer)
 	}
+	rand.Shuffle(len(out), func(i, j int) { out[i], out[j] = out[j], out[i] })
 	return out
+}
+
+// pushTo is how many peers get a target or a refusal at once.
+const pushTo = 3
+
+// push sends a broadcast to a few peers. Each hop has waited for a fetch and for Envoy already, and would
+// wait up to 200 ms more for memberlist.
+func (p *Pool) push(b []byte) {
+	list, peers := p.list.Load(), p.others()
+	for _, to := range peers[:min(len(peers), pushTo)] {
+		if list != nil && list.SendBestEffort(&memberlist.Node{Name: to.name, Addr: to.address.Addr().AsSlice(), Port: to.address.Port()}, b) == nil {
+			p.sent.Add(float64(len(b)))
+		}
+	}
 }
 
 // update changes what is known of a peer, if it is still a member.
@@ -152,7 +168,11 @@ func (d delegate) NotifyMsg(b []byte) {
 
 // GetBroadcasts returns the messages for a packet.
 func (d delegate) GetBroadcasts(overhead, limit int) [][]byte {
-	return d.queue.GetBroadcasts(overhead, limit)
+	messages := d.queue.GetBroadcasts(overhead, limit)
+	for _, m := range messages {
+		d.sent.Add(float64(len(m)))
+	}
+	return messages
 }
 
 // LocalState returns all that this member passes on.

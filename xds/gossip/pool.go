@@ -76,8 +76,10 @@ type Pool struct {
 	listener net.Listener
 	client   *http.Client
 	queue    memberlist.TransmitLimitedQueue
-	size     atomic.Int64 // of the pool, with this member
+	size     atomic.Int64                          // of the pool, with this member
+	list     atomic.Pointer[memberlist.Memberlist] // nil while there is no key
 	incoming chan []byte
+	urgent   chan []byte // broadcasts that do not wait for the next round
 	changed  chan struct{}
 	ordered  chan peer // has a newer order
 	warnings *rate.Limiter
@@ -91,6 +93,7 @@ type Pool struct {
 
 	fetched *prometheus.CounterVec
 	invalid prometheus.Counter
+	sent    prometheus.Counter
 }
 
 // peer is another member.
@@ -111,10 +114,13 @@ func Listen(cfg Config) (*Pool, error) {
 	p := &Pool{
 		cfg: cfg, listener: l, client: newClient(cfg.Keeper, cfg.Address.Addr()), peers: map[string]*peer{}, serving: map[string]int{},
 		incoming: make(chan []byte, maxWaiting), changed: make(chan struct{}, 1), ordered: make(chan peer, 1),
-		warnings: rate.NewLimiter(rate.Every(10*time.Second), 5),
+		urgent: make(chan []byte, maxWaiting), warnings: rate.NewLimiter(rate.Every(10*time.Second), 5),
 		fetched: metrics.NewCounterVec(prometheus.CounterOpts{
 			Name: "chancery_gossip_fetched_bytes_total", Help: "Uncompressed bytes of snapshots, by source: hub or peer.",
 		}, []string{"source"}),
+		sent: metrics.NewCounter(prometheus.CounterOpts{
+			Name: "chancery_gossip_sent_bytes_total", Help: "Bytes of broadcasts, without memberlist's own.",
+		}),
 		invalid: metrics.NewCounter(prometheus.CounterOpts{
 			Name: "chancery_gossip_invalid_total", Help: "Messages and pieces of snapshots from peers that failed verification.",
 		}),
@@ -138,6 +144,8 @@ func (p *Pool) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return g.Wait()
+		case b := <-p.urgent:
+			p.push(b)
 		case b := <-p.incoming:
 			if err := p.merge(b); err != nil {
 				p.invalid.Inc()
@@ -203,6 +211,26 @@ func (p *Pool) Witness(signed []byte) {
 	}
 }
 
+// Unproven returns the sizes of the checkpoints for which Audit wants proofs, the newest first.
+func (p *Pool) Unproven() (sizes []ledger.Position) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, c := range p.state.unproven {
+		sizes = append(sizes, c.Size)
+	}
+	return sizes
+}
+
+// Audit checks that a signed checkpoint of the hub continues those that the pool has seen, as far as there
+// are proofs. It ignores an invalid checkpoint.
+func (p *Pool) Audit(signed []byte, proofs ledger.Proofs) {
+	if c, err := ledger.OpenCheckpointOf(signed, p.cfg.Hub); err == nil {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.state.audit(c, proofs, time.Now())
+	}
+}
+
 // Problems returns what an operator should know: a fork of the ledger, or why this edge cannot gossip.
 func (p *Pool) Problems() (problems []string) {
 	p.mu.Lock()
@@ -225,6 +253,12 @@ func (p *Pool) broadcast(topic string, m message) {
 		return
 	}
 	p.queue.QueueBroadcast(&broadcast{topic, b})
+	if m.Accepted.Position > 0 || m.Refused.Position > 0 {
+		select {
+		case p.urgent <- b:
+		default:
+		}
+	}
 }
 
 // merge verifies a peer's message and adds it to the state.

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/mod/sumdb/tlog"
 
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/pki"
@@ -125,11 +126,10 @@ type member struct {
 	stop    func()
 }
 
-// invalid returns how many messages and pieces the member has refused.
-func (m *member) invalid() (n float64) {
+func (m *member) counter(name string) (n float64) {
 	families, _ := m.metrics.Gather()
 	for _, f := range families {
-		if f.GetName() == "chancery_gossip_invalid_total" {
+		if f.GetName() == "chancery_gossip_"+name+"_total" {
 			n = f.GetMetric()[0].GetCounter().GetValue()
 		}
 	}
@@ -372,4 +372,24 @@ func TestAForkIsReported(t *testing.T) {
 		}
 	}
 	w.until("the third edge reports it", func() bool { return strings.Contains(fmt.Sprint(edges[2].Problems()), "two ledgers of 7 records") })
+}
+
+func TestAForkBetweenSizesIsReported(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	sign := func(size ledger.Position, root tlog.Hash) []byte {
+		signed, err := ledger.SignCheckpoint(ledger.Checkpoint{Origin: ledger.CheckpointOrigin("test"), Size: size, Root: ledger.Digest(root)}, ledgertest.Key("hub"))
+		w.must(err)
+		return signed
+	}
+	edges, first, rewritten, second := w.pool(3), tlog.Hash{1}, tlog.Hash{2}, tlog.Hash{3}
+	edges[2].Witness(sign(1, first))
+	for forks, leaf := range []tlog.Hash{first, rewritten} {
+		m := edges[forks]
+		w.until("a peer wants a proof", func() bool { return len(m.Unproven()) == 1 })
+		m.Audit(sign(2, tlog.NodeHash(leaf, second)), ledger.Proofs{1: {second}})
+		if len(m.Problems()) != forks || len(m.Unproven()) > 0 {
+			t.Errorf("want %d forks: %q; unproven: %v", forks, m.Problems(), m.Unproven())
+		}
+	}
 }

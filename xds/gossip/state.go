@@ -32,6 +32,7 @@ type State struct {
 
 	checkpoint  string              // this edge's, signed
 	checkpoints []ledger.Checkpoint // recently seen, the oldest first
+	unproven    []ledger.Checkpoint // not known to be the beginning of a newer one, the newest first
 	fork        string
 	forkAt      time.Time
 }
@@ -140,5 +141,21 @@ func (s *State) witness(c ledger.Checkpoint, from string, now time.Time) bool {
 		return false
 	}
 	s.checkpoints = append(s.checkpoints[max(0, len(s.checkpoints)+1-maxCheckpoints):], c)
+	s.unproven = slices.Insert(s.unproven[:min(len(s.unproven), maxCheckpoints-1)], 0, c)
 	return true
+}
+
+// audit checks the hub's proofs that checkpoints are the beginning of a newer one.
+func (s *State) audit(newer ledger.Checkpoint, proofs ledger.Proofs, now time.Time) {
+	s.unproven = slices.DeleteFunc(s.unproven, func(c ledger.Checkpoint) bool {
+		if _, given := proofs[c.Size]; !given || c == newer {
+			return false
+		}
+		if !newer.Extends(c, proofs) {
+			s.forkAt = now
+			s.fork = fmt.Sprintf("the hub signed a ledger of %d records with root %s, and one of %d that does not begin with it; unless a backup was restored, history was rewritten: run chancery verify",
+				c.Size, c.Root.Short(), newer.Size)
+		}
+		return true
+	})
 }
