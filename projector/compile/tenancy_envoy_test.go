@@ -132,8 +132,9 @@ func TestTenantsDoNotInterfereOnEnvoy(t *testing.T) {
 				break
 			}
 			next := r.step(t)
-			// What others do may change the answers by itself, and the stage has one address for all.
-			for next.other || next.k.Kind == "TCPMapping" && bytes.Contains(next.raw, []byte(`"address"`)) {
+			// What others do may change the answers by itself, and the stage has one address for all
+			// TCPMappings, also for those in annotations.
+			for next.other || bytes.Contains(next.raw, []byte("TCPMapping")) && bytes.Contains(next.raw, []byte(`"address`)) {
 				next = r.step(t)
 			}
 			s.do(next)
