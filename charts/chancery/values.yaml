@@ -64,6 +64,9 @@ hub:
   service:
     type: ClusterIP
     annotations: {}
+  # Clusters that share traffic, such as {all: [east, west]}; see docs/failover.md. Name them before
+  # they are installed: a cluster keeps its fleet.
+  fleets: {}
   args: [] # more flags of chancery hub, such as --ambassador-id=main
   resources: {requests: {cpu: 200m, memory: 256Mi}}
   # The ledger and the stream.

@@ -171,7 +171,7 @@ The categories are kubernetes, release, workloads, hub and gateway.`,
 			check := installer.Health
 			if pre {
 				check = installer.Preflight
-			} else if len(o.Config.Overrides) > 0 || o.hubURL != "" || o.ForceConflicts {
+			} else if len(o.Config.Overrides) > 0 || o.hubURL != "" || o.fleet != "" || o.ForceConflicts {
 				return errors.New("values are only checked with --pre")
 			}
 			for end := time.Now().Add(wait); ; {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"strings"
 	"time"
 
@@ -17,9 +18,9 @@ import (
 // flags are those that the commands share. resolve completes the Options from the rest.
 type flags struct {
 	installer.Options
-	contexts                        []string
-	file, namespace, hubURL, format string
-	values                          values.Options
+	contexts                               []string
+	file, namespace, hubURL, fleet, format string
+	values                                 values.Options
 }
 
 var formats = map[string]func(installer.Report, io.Writer) error{
@@ -33,10 +34,15 @@ func (o *flags) command(name, short, long string, run func(*cobra.Command) error
 		Long: long + `
 
 Exit codes: 0 done, 1 a cluster failed, 2 changes remain (a dry run, or GitOps), 3 a check
-failed and nothing was changed, 4 timed out, 64 wrong usage. Flags are not read from
-CHANCERY_ variables. docs/installer.md says more.`,
+failed and nothing was changed, 4 timed out, 64 wrong usage.
+
+CHANCERY_INSTALL_FILE, _KUBECONFIG, _NAMESPACE, _TIMEOUT and _FORMAT stand in for these
+flags. docs/installer.md says more.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			o.Progress = cmd.ErrOrStderr()
+			if err := fromEnvironment(cmd); err != nil {
+				return err
+			}
 			if err := o.resolve(); err != nil {
 				return err
 			}
@@ -56,10 +62,27 @@ CHANCERY_ variables. docs/installer.md says more.`,
 	return cmd
 }
 
+// fromEnvironment sets flags that were not given. The variables are not those of chancery's other
+// commands, where a namespace or a file means something else, and none of them confirms anything.
+func fromEnvironment(cmd *cobra.Command) error {
+	f := cmd.Flags()
+	overrides := map[string]string{"file": "context", "format": "output"}
+	for _, flag := range []string{"file", "kubeconfig", "namespace", "timeout", "format"} {
+		name := "CHANCERY_INSTALL_" + strings.ToUpper(flag)
+		if v := os.Getenv(name); v != "" && !f.Changed(flag) && !f.Changed(overrides[flag]) {
+			if err := f.Set(flag, v); err != nil {
+				return fmt.Errorf("environment variable %s: %w", name, err)
+			}
+		}
+	}
+	return nil
+}
+
 // valueFlags adds the flags that say what is applied.
 func (o *flags) valueFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&o.hubURL, "hub-url", "", "where members reach the hub, https://HOST:7443; default: its load balancer")
+	f.StringVar(&o.fleet, "fleet", "", "put the clusters into one fleet of this name, so that they can share traffic")
 	f.StringArrayVar(&o.values.ValueFiles, "values", nil, "file with values of the chart, for all clusters")
 	f.StringArrayVar(&o.values.Values, "set", nil, "KEY=VALUE for all clusters, as with helm")
 	f.StringArrayVar(&o.values.StringValues, "set-string", nil, "like --set, for a string that looks like a number")
@@ -83,7 +106,7 @@ func (o *flags) resolve() (err error) {
 		}
 		c.Clusters = append(c.Clusters, installer.Cluster{Name: name, Context: context})
 	}
-	c.Namespace, c.HubURL = cmp.Or(o.namespace, c.Namespace), cmp.Or(o.hubURL, c.HubURL)
+	c.Namespace, c.HubURL, c.Fleet = cmp.Or(o.namespace, c.Namespace), cmp.Or(o.hubURL, c.HubURL), cmp.Or(o.fleet, c.Fleet)
 	if c.Overrides, err = o.values.MergeValues(nil); err != nil {
 		return err
 	}

@@ -41,6 +41,9 @@ spec:
         - --stream-replicas={{ if .Values.nats.url }}{{ .Values.nats.streamReplicas }}{{ else }}{{ $replicas }}{{ end }}
         - --collector={{ .Values.cluster }}=$(COLLECTOR_KEY)
         - --home={{ .Values.cluster }}/{{ .Release.Namespace }}
+        {{- range $name, $clusters := .Values.hub.fleets }}
+        - --fleet={{ $name }}={{ join "," $clusters }}
+        {{- end }}
         - --url={{ .Values.hub.url | default (include "chancery.hub" .) }}
         - --authority=/authority
         {{- range .Values.revoked }}

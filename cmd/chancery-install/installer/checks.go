@@ -41,6 +41,7 @@ var (
 	checkReplay   = Check{"CHY9305", "hub", "the new version compiles the same configuration", "see the changelog; --accept-changes rolls changes out, and --skip CHY9305 upgrades without a replay"}
 	checkLedger   = Check{"CHY9306", "hub", "there is one ledger to move or restore", "docs/hub.md describes both"}
 	checkHome     = Check{"CHY9307", "hub", "the new hub has the Fleets and HostClaims", "apply them in its cluster too; with --home in hub.args, add --skip CHY9307"}
+	checkFleets   = Check{"CHY9308", "hub", "the clusters can be in their fleets", "a cluster keeps the fleet that it joined; docs/failover.md says how to replace it"}
 
 	checkMember   = Check{"CHY9401", "gateway", "the cluster is active and reports its objects", "chancery clusters show NAME says more"}
 	checkEnvoys   = Check{"CHY9402", "gateway", "all Envoys serve what they should", "chancery get edges has the answer of each"}
@@ -53,7 +54,7 @@ var Checks = []Check{
 	checkAPI, checkVersion, checkClock, checkPermissions, checkStorage,
 	checkIdentity, checkValues, checkObjects, checkIdle, checkImages, checkOwner, checkDeployed,
 	checkPods, checkCertificates, checkBuilds,
-	checkAddress, checkHub, checkReplicas, checkOrphans, checkReplay, checkLedger, checkHome,
+	checkAddress, checkHub, checkReplicas, checkOrphans, checkReplay, checkLedger, checkHome, checkFleets,
 	checkMember, checkEnvoys, checkGateway, checkFindings,
 }
 

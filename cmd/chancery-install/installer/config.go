@@ -18,6 +18,8 @@ type Config struct {
 	Namespace string `json:"namespace"`
 	// HubURL is where members reach the hub. The default is the address of its load balancer.
 	HubURL string `json:"hubURL"`
+	// Fleet is the fleet of all clusters. By default each has its own.
+	Fleet string `json:"fleet"`
 	// Values are the chart's values for all clusters.
 	Values Values `json:"values"`
 	// Clusters lists the hub's cluster, followed by the members.
@@ -63,6 +65,9 @@ func (c Config) Validate() error {
 	}
 	if len(validation.IsDNS1123Label(c.namespace())) > 0 {
 		return fmt.Errorf("namespace %q: want lower-case letters, digits and hyphens", c.Namespace)
+	}
+	if c.Fleet != "" && len(validation.IsDNS1123Label(c.Fleet)) > 0 {
+		return fmt.Errorf("fleet %q: want lower-case letters, digits and hyphens", c.Fleet)
 	}
 	for one := range strings.SplitSeq(c.HubURL, ",") {
 		if u, err := url.Parse(one); c.HubURL != "" && (err != nil || u.Scheme != "https" || u.Host == "" || u.Path != "") {

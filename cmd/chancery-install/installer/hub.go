@@ -134,15 +134,19 @@ func (s status) member(name string) member {
 	return member{}
 }
 
-// inSync returns an error unless a cluster has an edge, and its fleet serves what it should.
-func (s status) inSync(name string) error {
-	own := s.fleet
+// fleetOf returns the fleet of a cluster that the hub knows.
+func (s status) fleetOf(name string) fleet {
 	for _, f := range s.Fleets {
 		if slices.Contains(f.Clusters, name) {
-			own = f
+			return f
 		}
 	}
-	switch {
+	return s.fleet
+}
+
+// inSync returns an error unless a cluster has an edge, and its fleet serves what it should.
+func (s status) inSync(name string) error {
+	switch own := s.fleetOf(name); {
 	case !own.InSync:
 		return errors.New(own.Sentence)
 	case len(s.builds(name)) == 0:

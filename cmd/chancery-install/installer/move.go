@@ -185,7 +185,7 @@ func (m *relocation) openBackup(ctx context.Context, b Backup) error {
 // check plans all clusters and runs their checks.
 func (m *relocation) check(ctx context.Context) {
 	if s := m.source; s != nil && s.release != nil && m.Config.Reuse {
-		inherited := pick(s.release.Config, "hub.replicas", "hub.args", "hub.resources", "hub.nats", "hub.envoy", "hub.storage.size", "nats", "authority.lifetime")
+		inherited := pick(s.release.Config, "hub.replicas", "hub.fleets", "hub.args", "hub.resources", "hub.nats", "hub.envoy", "hub.storage.size", "nats", "authority.lifetime")
 		if m.hub.release == nil {
 			inherited = merge(inherited, pick(s.release.Config, "image", "envoy", "imagePullSecrets"))
 		}
@@ -263,10 +263,7 @@ func (m *relocation) startHub(ctx context.Context) error {
 	return m.hub.locked(ctx, func(ctx context.Context) error {
 		return inOrder(ctx, m.address, m.load, m.redirect, m.hub.apply, func(ctx context.Context) error {
 			return m.hub.wait(ctx, "the hub", func() error {
-				s, err := m.status(ctx)
-				if err == nil && !s.Deciding && s.Decider == "" {
-					err = errors.New("it does not decide yet")
-				}
+				_, err := m.status(ctx)
 				return err
 			})
 		})

@@ -1,10 +1,13 @@
 package installer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
+	"reflect"
 	"slices"
 	"strconv"
 	"time"
@@ -43,6 +46,9 @@ func (r *run) preflight(ctx context.Context) {
 		valid := hub.require(checkValues, hub.plan(ctx))
 		if len(r.Config.Clusters) > 1 {
 			hub.require(checkAddress, r.addressable())
+		}
+		if fleets := lookup[Values](hub.values, "hub.fleets"); s != nil && len(fleets) > 0 {
+			hub.check(checkFleets, func() error { return cmp.Or(s.keepFleets(fleets), r.hubLearns(fleets)) })
 		}
 		if r.hubChosen() {
 			hub.check(checkStorage, func() error { return hub.storage(ctx) })
@@ -102,6 +108,27 @@ func (c *cluster) installed() error {
 func (r *run) addressable() error {
 	if r.needsURL() && (!r.hubChosen() || r.hub.owner != "" || r.command == upgrade || lookup[string](r.hub.values, "hub.service.type") != "LoadBalancer") {
 		return fmt.Errorf("the Service %s has no load balancer", hubName)
+	}
+	return nil
+}
+
+// keepFleets returns an error for each cluster that hub.fleets would move. The hub would not start.
+func (s status) keepFleets(fleets Values) error {
+	var errs []error
+	for _, name := range slices.Sorted(maps.Keys(fleets)) {
+		for _, m := range s.Clusters {
+			if has := s.fleetOf(m.Cluster).Fleet; has != name && slices.Contains(lookup[[]any](fleets, name), any(m.Cluster)) {
+				errs = append(errs, fmt.Errorf("%s is in the fleet %s, and cannot move to %s", m.Cluster, has, name))
+			}
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// hubLearns returns an error if members would join before the hub knows their fleets.
+func (r *run) hubLearns(fleets Values) error {
+	if have := r.hub.release; !r.hubChosen() && have != nil && !reflect.DeepEqual(fleets, lookup[Values](have.Config, "hub.fleets")) {
+		return fmt.Errorf("the hub has other hub.fleets; add --cluster %s", r.hub.name)
 	}
 	return nil
 }

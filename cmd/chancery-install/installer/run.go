@@ -120,6 +120,10 @@ func begin(ctx context.Context, command command, o Options) *run {
 			c.client = nil
 		}
 	})
+	r.Config.Clusters = slices.Clone(o.Config.Clusters)
+	for _, c := range r.all() {
+		r.Config.Clusters[c.index].Name = c.name // it may be installed under another than its context's
+	}
 	if r.hub.client != nil && len(o.Config.Clusters) > 1 {
 		_ = r.findHub(ctx) // there is no load balancer before the first install
 	}

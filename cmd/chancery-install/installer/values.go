@@ -57,6 +57,9 @@ func (c Config) valuesOf(i int, name, hubURL string, base Values) Values {
 	own := Values{"mode": "member", "cluster": name}
 	if i == 0 {
 		own["mode"] = "hub"
+		if c.Fleet != "" {
+			base = merge(base, c.fleetValues(base))
+		}
 		if len(c.Clusters) > 1 {
 			base = merge(value("hub.service.type", "LoadBalancer"), base)
 		}
@@ -65,6 +68,18 @@ func (c Config) valuesOf(i int, name, hubURL string, base Values) Values {
 		base = merge(base, value("hub.url", url))
 	}
 	return merge(base, c.given(c.Clusters[i]), own)
+}
+
+// fleetValues returns values that add the clusters to those that the fleet has in base.
+func (c Config) fleetValues(base Values) Values {
+	path := "hub.fleets." + c.Fleet
+	members := slices.Clone(lookup[[]any](base, path))
+	for _, one := range c.Clusters {
+		if name := cmp.Or(one.Name, one.Context); !slices.Contains(members, any(name)) {
+			members = append(members, name)
+		}
+	}
+	return value(path, members)
 }
 
 // diffValues returns a line for each value that differs. It hides those that may be secret.
