@@ -62,10 +62,10 @@ theirs >before`)
 		}
 	}
 	var requests *load.Load
-	r.own["NS"], r.own["EMISSARY"] = "emissary", "emissary-ingress"
-	r.marks = map[string]func(){
+	r.shell.Own["NS"], r.shell.Own["EMISSARY"] = "emissary", "emissary-ingress"
+	r.shell.Marks = map[string]func(){
 		"installed": func() {
-			r.own["HUB"], r.own["EDGE"] = cluster.ServiceIP(t, "emissary", "chancery-hub")+":7443", cluster.ServiceIP(t, "emissary", "chancery-edge")
+			r.shell.Own["HUB"], r.shell.Own["EDGE"] = cluster.ServiceIP(t, "emissary", "chancery-hub")+":7443", cluster.ServiceIP(t, "emissary", "chancery-edge")
 			share(0, 0)
 			requests = load.Start(t, load.Target{Address: func(bool) string { return address + ":80" }, Dialer: cluster.Dialer()}, 20, 2,
 				load.Route{Name: "shop", Host: "shop.example.com", Path: "/", Fresh: true, Expect: []string{"emissary", "through-chancery"}})

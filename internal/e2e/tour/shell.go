@@ -38,7 +38,7 @@ type Shell struct {
 // Start starts a shell in a folder, with an environment as os/exec takes it. Scratch is a folder for its own files. End
 // must be called.
 func Start(dir, scratch string, env []string) (*Shell, error) {
-	s := &Shell{Patience: time.Minute, scratch: scratch, done: make(chan string, 1)}
+	s := &Shell{Patience: time.Minute, Own: map[string]string{}, Marks: map[string]func(){}, scratch: scratch, done: make(chan string, 1)}
 	s.cmd = exec.Command("bash", "--noprofile", "--norc", "-euo", "pipefail")
 	s.cmd.Dir, s.cmd.Env = dir, env
 	s.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}

@@ -35,10 +35,10 @@ func TestMachines(t *testing.T) {
 	// Who reads this has been through README's tour.
 	must(t, r.shell.Do(t.Context(), tour.Step{Commands: "export PATH=$PWD/bin:$PATH CHANCERY_ENVOY='" + testbed.Envoy(t) + "'\n"}))
 	for i := range 3 {
-		r.own[fmt.Sprintf("NATS_%d", i+1)] = testbed.OutsideAddress
-		r.own[fmt.Sprintf("HUB_%d", i+1)] = fmt.Sprintf("10.100.128.%d", i+1)
+		r.shell.Own[fmt.Sprintf("NATS_%d", i+1)] = testbed.OutsideAddress
+		r.shell.Own[fmt.Sprintf("HUB_%d", i+1)] = fmt.Sprintf("10.100.128.%d", i+1)
 	}
-	r.marks["NATS"] = func() { r.own["NATS"] = strings.Join(testbed.ExampleNATS(t, r.checkout).URLs(), ",") }
+	r.shell.Marks["NATS"] = func() { r.shell.Own["NATS"] = strings.Join(testbed.ExampleNATS(t, r.checkout).URLs(), ",") }
 	r.walk(section{"docs/machines.md", "", 14, 3})
 }
 
@@ -48,14 +48,10 @@ type reader struct {
 	root     string // of the repository
 	checkout string
 	shell    *tour.Shell
-	// own are the reader's own values of variables.
-	own map[string]string
-	// marks are what the document leaves to others.
-	marks map[string]func()
 }
 
 func newReader(t *testing.T) *reader {
-	r := &reader{TB: t, root: testbed.ModuleRoot(t), own: map[string]string{}, marks: map[string]func(){}}
+	r := &reader{TB: t, root: testbed.ModuleRoot(t)}
 	// The checkout: what the commands read of it, and the program under test where make build puts it.
 	checkout, scratch := t.TempDir(), t.TempDir()
 	r.checkout = checkout
@@ -113,7 +109,6 @@ func (r *reader) walk(s section) {
 
 func (r *reader) step(document string, step tour.Step) {
 	r.Helper()
-	r.shell.Own, r.shell.Marks = r.own, r.marks
 	begin := time.Now()
 	if err := r.shell.Do(r.Context(), step); err != nil {
 		r.Fatalf("%s:%d: %s%v", document, step.Line, step.Commands, err)
