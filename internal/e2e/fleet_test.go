@@ -172,10 +172,11 @@ func TestFailover(t *testing.T) {
 	f.Served(Route{Name: "secure", Host: f.far.Host, Path: "/secure/", Expect: []string{"secure"}})
 
 	// The gateway was the only way to west. Nobody says that it is gone: Envoy finds out.
+	l = f.StartLoad(200, 8, f.shared)
+	f.split(l, 45, 55)
 	must(t, f.west.Process.Kill())
-	l = f.StartLoad(200, 1, f.shared)
 	f.split(l, 0, 0)
-	t.Logf("%d requests failed when a cluster vanished", len(l.Failed()))
+	l.Stop()
 }
 
 // BenchmarkFederatedRoute reports the median and the 5th percentile of requests to the own cluster and to

@@ -238,7 +238,7 @@ func routes(g *routing.Group, members []*routing.Rule, shadow, s *routing.Rule, 
 		common := &s.Route
 		r.Name, r.Metadata, r.Match = routeName(m.Key), m.Key.Source(), matchOf(m, s)
 		r.Action.Forward = []ir.Weighted{{Upstream: m.Backend.Upstream.Name}}
-		r.Retry, r.Mirrors, r.Hash, r.Upgrades = common.Retry, mirrors, common.Hash, common.Upgrades
+		r.Retry, r.Mirrors, r.Hash, r.Upgrades = cmp.Or(common.Retry, m.Backend.Retry()), mirrors, common.Hash, common.Upgrades
 		r.AddRequestHeaders, r.DelRequestHeaders = common.AddRequestHeaders, common.DelRequestHeaders
 		r.AddResponseHeaders, r.DelResponseHeaders = common.AddResponseHeaders, common.DelResponseHeaders
 		r.RateLimits, r.LocalReplies = towards(common.RateLimits, m.Known), common.LocalReplies

@@ -149,6 +149,7 @@ func discover(w World, f *findings, n *routing.Backend, t target, kind string, n
 	// The edges of a fleet must not ask DNS for a Service: each would get that of its own cluster.
 	fleet := w.Settings().FleetOf(ledger.ClusterName(w.Cluster())) != nil
 	ns, svc, kubernetes := kubernetesName(name.Host, w.Settings().Namespace, w.Settings().ClusterDomain)
+	n.Shared = fleet && kubernetes && w.Settings().Shares(ledger.ClusterName(w.Cluster()), ns)
 	var service *routing.Service
 	if kubernetes && name.Host != "localhost" {
 		service, _ = w.Service(ns, svc)

@@ -212,6 +212,13 @@ func retry(r *ir.Retry) (*routev3.RetryPolicy, error) {
 	case r.BackoffMax != nil:
 		return nil, fmt.Errorf("a longest wait without a first one; set both")
 	}
+	for _, m := range r.Methods {
+		out.RetriableRequestHeaders = append(out.RetriableRequestHeaders, &routev3.HeaderMatcher{
+			Name: ":method", HeaderMatchSpecifier: &routev3.HeaderMatcher_StringMatch{
+				StringMatch: &matcherv3.StringMatcher{MatchPattern: &matcherv3.StringMatcher_Exact{Exact: m}},
+			},
+		})
+	}
 	if r.PreviousHosts {
 		e, err := extension("envoy.retry_host_predicates.previous_hosts", &previoushostsv3.PreviousHostsPredicate{})
 		if err != nil {

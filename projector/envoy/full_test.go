@@ -96,7 +96,7 @@ func full() config {
 		Timeout:  second, IdleTimeout: second, MaxStreamDuration: second,
 		Retry: &ir.Retry{
 			On: "5xx,retriable-status-codes", Count: ptr(uint32(2)), PerTry: second, StatusCodes: []uint32{429},
-			BackoffBase: second, BackoffMax: ptr(3 * time.Second), PreviousHosts: true,
+			BackoffBase: second, BackoffMax: ptr(3 * time.Second), PreviousHosts: true, Methods: []string{"GET"},
 		},
 		Rewrite: ir.Rewrite{Prefix: ptr("/new"), Host: "inside.example"},
 		Mirrors: []ir.Mirror{{Upstream: "static", Percent: 10}, {Upstream: "dns", Percent: 5, Denominator: 1000}},

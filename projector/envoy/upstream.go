@@ -99,6 +99,9 @@ func cluster(u ir.Upstream) (*clusterv3.Cluster, error) {
 // rules. Ejected endpoints get requests only if hardly any others are left.
 func failover(c *clusterv3.Cluster) {
 	c.CommonLbConfig = &clusterv3.Cluster_CommonLbConfig{HealthyPanicThreshold: &typev3.Percent{Value: 1}}
+	if c.CircuitBreakers == nil { // Envoy would repeat only 3 of its 1024 requests at a time
+		c.CircuitBreakers = &clusterv3.CircuitBreakers{Thresholds: []*clusterv3.CircuitBreakers_Thresholds{{MaxRetries: wrapperspb.UInt32(1024)}}}
+	}
 	if c.OutlierDetection == nil {
 		c.OutlierDetection = &clusterv3.OutlierDetection{
 			ConsecutiveGatewayFailure: wrapperspb.UInt32(3), EnforcingConsecutiveGatewayFailure: wrapperspb.UInt32(100),

@@ -288,6 +288,7 @@ type Retry struct {
 	BackoffBase   *time.Duration
 	BackoffMax    *time.Duration
 	PreviousHosts bool
+	Methods       []string // of the requests that are repeated; none means all
 }
 
 // Mirror sends copies of requests.

@@ -18,6 +18,8 @@ type Backend struct {
 	Service NamespacedName
 	// Imported means that Endpoints are those of all clusters that export the Service.
 	Imported bool
+	// Shared means that its Service is in a namespace that the clusters of a fleet share.
+	Shared bool
 }
 
 // At returns the upstream with the address of its Service. If upstreams may not have that address,
@@ -44,4 +46,13 @@ func LocalAddress(path, what string, ip netip.Addr, port uint32) *projector.Find
 		Message: fmt.Sprintf("%s: %s is local to Envoy, as metrics, admin interfaces and credentials are; use another address, or have the operator allow it with --allow-upstream %s",
 			what, netip.AddrPortFrom(ip, uint16(port)), netip.PrefixFrom(ip, ip.BitLen())),
 	}
+}
+
+// Retry returns the policy of routes to the backend that have none, or nil. A cluster may vanish while its
+// endpoints are listed. Behind a gateway that looks like a reset, so only safe methods are repeated.
+func (b *Backend) Retry() *ir.Retry {
+	if !b.Imported && !b.Shared {
+		return nil
+	}
+	return &ir.Retry{On: "reset", Count: new(uint32(3)), PreviousHosts: true, Methods: []string{"GET", "HEAD", "OPTIONS"}}
 }
