@@ -1,57 +1,37 @@
 package install_test
 
 import (
-	"fmt"
 	"strings"
-	"testing"
-	"time"
 
 	"filippo.io/age"
 
 	"github.com/chancery-dev/chancery/internal/e2e/load"
-	"github.com/chancery-dev/chancery/internal/testbed"
 )
-
-// publish adds a host to a cluster, and sends requests to it as soon as it is served.
-func (o *operator) publish(n int, name string) *load.Load {
-	o.Helper()
-	cluster, host := testbed.OpenLab(o).Cluster(n), name+".example.com"
-	cluster.Apply(o, strings.NewReplacer("name: web,", "name: "+name+",", "web.example.com", host).Replace(routes))
-	address := cluster.LoadBalancerIP(o, "chancery", "chancery-edge")
-	for _, p := range cluster.Pods(o, "chancery", "app.kubernetes.io/component=edge") {
-		o.run(0, "curl -fs -o /dev/null --retry 200 --retry-delay 1 --retry-all-errors -H 'Host: "+host+"' "+p.IP+":8080")
-	}
-	route := load.Route{Name: fmt.Sprint(name, " in cluster ", n), Host: host, Path: "/", Expect: []string{"web"}}
-	return load.Start(o, load.Target{Address: func(bool) string { return address + ":80" }, Dialer: cluster.Dialer()}, 10, 2, route)
-}
-
-// loaded calls do under load on a host of each cluster, which goes on until replaced edges have ended.
-func (o *operator) loaded(name string, do func()) {
-	loads := []*load.Load{o.publish(1, name), o.publish(2, name), o.publish(3, name)}
-	do()
-	for i, l := range loads {
-		for len(testbed.OpenLab(o).Cluster(i+1).Pods(o, "chancery", "app.kubernetes.io/component=edge")) > 1 {
-			l.More(10)
-		}
-		l.Stop()
-	}
-}
 
 const page = "docs/hub.md"
 
-// moveDrill moves the hub to east.
-func (o *operator) moveDrill() {
-	o.run(0, "chancery label r1 before-move --fleet west --reason drill")
-	o.run(3, "chancery hub move --to east --context hub --context east", "west is still a member", "Nothing was changed.")
-	o.loaded("web", func() { o.read(page, "Move", 1, nil) })
+// change adds a host to west, and waits until all clusters serve it.
+func (o *operator) change(name string) load.Route {
+	o.Helper()
+	o.clusters["west"].Apply(o, site(name, name, "web"))
+	o.replaced()
+	o.everywhere(route(name, "west"))
+	return route(name, "west")
+}
+
+// move moves the hub to east.
+func (o *operator) move() {
+	o.run(0, "chancery label r1 before-move --reason drill")
+	o.read(page, "Move", 2, nil)
 	o.run(1, "kubectl --context hub get secret chancery-authority")
 	if out := o.run(0, "chancery history --type lost -o json"); strings.Contains(out, "is lost") {
 		o.Error("the move lost records")
 	}
+	o.change("moved")
 }
 
-// restoreDrill follows moveDrill. Afterwards the hub is where it was.
-func (o *operator) restoreDrill() {
+// restore follows move. Afterwards the hub is where it was.
+func (o *operator) restore() {
 	key, err := age.GenerateX25519Identity()
 	o.must(err)
 	o.write("backup.key", key.String())
@@ -59,31 +39,29 @@ func (o *operator) restoreDrill() {
 	o.read(page, "Back up", 2, nil)
 	o.run(3, "chancery hub restore ledger.age --authority authority.yaml"+all, "east has a hub; …", "Nothing was changed.")
 	o.run(3, "chancery hub restore ledger.age --authority authority.yaml --replace"+all, "…--identity FILE…", "Nothing was changed.")
-	// The backup lacks these hosts.
-	o.loaded("late", func() { o.read(page, "Restore", 3, nil) })
+	requests := load.Start(o, o.gateway(hub), 10, 1, o.change("not-in-the-backup"))
+	o.read(page, "Restore", 3, nil)
 	o.run(0, "chancery history --type label -o json", "…labelled before-move…")
+	o.change("restored")
+	requests.Stop()
 }
 
-// drills runs docs/hub.md, and then lets a cluster work alone.
-func drills(t *testing.T) {
-	o, lab := inLab(t), testbed.OpenLab(t)
-	o.write("values.yaml", "{collector: {replicas: 1}, edge: {replicas: 1, drain: {minSeconds: 3}, alone: {after: 5s}}}")
-	for _, k := range o.clusters {
-		k.Apply(t, web)
+// threeReplicas follows restore. It replaces the running hub by three replicas from a backup, and moves
+// these to east. The commands are killed when there is no hub, and repeated.
+func (o *operator) threeReplicas() {
+	o.run(0, "chancery backup second.age --recipient $RECIPIENT")
+	for _, step := range []struct{ name, in, line string }{
+		{"replaced", "hub", "restore second.age --identity backup.key --replace --set hub.replicas=3"},
+		{"three-moved", "east", "move --to east"},
+	} {
+		line := "chancery hub " + step.line + " --save-client client.yaml" + all
+		o.killAt(step.in, "/persistentvolumeclaims", line)
+		o.run(0, line)
+		o.run(0, "chancery check --wait 3m --only CHY9303 --context "+step.in, "ok all replicas of the hub take part")
+		o.change(step.name)
 	}
-	o.run(0, "chancery install --values values.yaml --save-client client.yaml"+all)
-	o.env = append(o.env, "CHANCERY_CLIENT=client.yaml")
-	o.moveDrill()
-	o.restoreDrill()
-
-	lab.Cut(t, 1, 3)
-	requests := o.publish(3, "alone")
-	lab.Heal(t, 1, 3)
-	begin := time.Now()
-	o.publish(3, "back").Stop()
-	o.run(0, "bash -c 'until chancery history --type alone | grep west/; do sleep 1; done'")
-	t.Logf("the cluster was back after %s", time.Since(begin).Round(time.Second))
-	requests.Stop()
-
-	o.run(0, "chancery uninstall --purge --yes"+all)
+	o.home = "east"
+	o.run(0, "kubectl --context hub delete pvc --all") // a move keeps them
+	o.run(0, "chancery verify")
+	o.run(0, "chancery history --type label -o json", "…labelled before-move…")
 }

@@ -11,7 +11,6 @@ import (
 
 	rbacv1 "k8s.io/api/rbac/v1"
 
-	"github.com/chancery-dev/chancery/internal/e2e/load"
 	"github.com/chancery-dev/chancery/internal/testbed"
 )
 
@@ -29,13 +28,10 @@ func inLab(t *testing.T) *operator {
 
 func TestInstall(t *testing.T) {
 	testbed.NeedsKubernetes(t)
-	if t.Run("tutorial", tutorial) { // otherwise the clusters are not empty
-		t.Run("three clusters", threeClusters)
-	}
-	if soak() {
-		t.Run("replicas and Argo CD", replicasAndArgoCD)
+	// After a failure the clusters are not empty.
+	if t.Run("tutorial", tutorial) && t.Run("story", story) && soak() {
 		t.Run("killed at every write", killedAtEveryWrite)
-		t.Run("drills", drills)
+		_ = t.Run("replicas and Argo CD", replicasAndArgoCD) && t.Run("troubles", troubles) && t.Run("late fleet", lateFleet)
 	}
 }
 
@@ -45,45 +41,6 @@ func tutorial(t *testing.T) {
 	o.read("docs/tutorial.md", "", 15, map[string]string{"EAST": "east", "WEST": "west", "IMAGE": "chancery"})
 	o.nothingLeft("east")
 	o.nothingLeft("west")
-}
-
-// threeClusters follows an install from the first check to its removal.
-func threeClusters(t *testing.T) {
-	o := inLab(t)
-	o.write("values.yaml", small)
-	o.preflight()
-
-	for _, k := range o.clusters {
-		k.Apply(t, web)
-	}
-	o.killAt("hub", "/deployments/", "chancery install --values values.yaml"+all)
-	o.run(0, "helm --kube-context hub history chancery", "1 … pending-install …")
-	o.read("README.md", "Install it on your clusters", 2, nil)
-	o.run(0, "chancery install --save-client client.yaml --cluster east"+all, "east member unchanged active 10.…")
-	o.env = append(o.env, "CHANCERY_CLIENT=client.yaml")
-	o.write("routes.yaml", routes)
-	for _, k := range o.clusters {
-		k.Apply(t, routes)
-	}
-	for name := range o.clusters {
-		o.run(0, "chancery wait --timeout 3m -f routes.yaml --cluster "+name, "served by 1 of 1 Envoys, r…")
-	}
-	o.run(0, "chancery wait --timeout 3m", "served by 3 of 3 Envoys, after …")
-
-	o.with(o.readOnly, o.mistakes)
-	o.upgrade()
-	o.gitOps()
-	if soak() {
-		o.troubles()
-	}
-
-	o.killAt("hub", "/statefulsets/", "chancery uninstall --purge --yes"+all)
-	o.run(0, "chancery uninstall --purge --yes"+all, "hub hub removed …", "east member removed …", "west member removed …")
-	for name, k := range o.clusters {
-		o.nothingLeft(name)
-		o.run(0, "kubectl -n default delete -f routes.yaml --context "+name) // they are still there
-		k.Delete(t, web)
-	}
 }
 
 // preflight: a fault in any cluster keeps all of them from being changed.
@@ -120,40 +77,43 @@ func (o *operator) mistakes() {
 	o.run(3, "chancery install --context east --context hub --context south=west --skip CHY9103 --set image.tag=next",
 		"it is a member, and is listed as the hub", "FAIL … (CHY9105)", "it has a hub, and is listed as a member", "it is installed as west")
 	o.run(3, "chancery uninstall --yes --context hub --context east", "west is still a member")
-	o.run(64, "chancery uninstall"+all, "… confirm it with --yes")
+	o.run(3, "chancery install --fleet other --context hub --skip CHY9103", "FAIL … (CHY9308)", "hub is in the fleet all, and cannot move to other")
+	o.write("install.yaml", "clusters: [{context: hub}, {context: east}]")
+	o.run(64, "env CHANCERY_INSTALL_FILE=install.yaml CHANCERY_YES=true chancery uninstall", "… gateways of hub, east; confirm it with --yes")
+	o.run(64, "env CHANCERY_INSTALL_FILE=install.yaml chancery uninstall"+all, "… gateways of hub, east, west; confirm it with --yes")
+	o.with(func(_ string, w http.ResponseWriter, r *http.Request) bool {
+		if !strings.HasSuffix(r.URL.Path, "/services/chancery-edge") {
+			return true
+		}
+		w.Header().Set("Content-Type", "application/json")
+		fmt.Fprint(w, `{"apiVersion": "v1", "kind": "Service", "spec": {"type": "LoadBalancer"}}`)
+		return false
+	}, func() {
+		o.run(0, "chancery check --only CHY9403 --context hub", "WARN … (CHY9403)", "… chancery-edge has no address")
+	})
 
-	// To leave out an object is a way to compile differently.
-	o.write("next", "#!/bin/sh\ncase $* in *--fleet=west*) set -- \"$@\" --without mapping/default/web --cluster west; esac\nexec chancery \"$@\"\n")
-	o.run(3, "chancery upgrade --context hub --compiler ./next", "FAIL … (CHY9305)", "fleet west: the new version changes r…")
+	o.write("next", otherCompiler)
+	o.run(3, "chancery upgrade --context hub --compiler ./next", "FAIL … (CHY9305)", "fleet all: the new version changes r…")
 }
 
-// upgrade replaces every pod under load. It fails once and is killed once, and no request fails.
+// otherCompiler compiles differently, by leaving out an object.
+const otherCompiler = `#!/bin/sh
+[ $1 != replay ] || set -- "$@" --without mapping/default/web --cluster west
+exec chancery "$@"
+`
+
+// upgrade replaces every pod. It fails once and is killed once.
 func (o *operator) upgrade() {
-	var loads []*load.Load
-	for i := range 3 {
-		cluster := testbed.OpenLab(o).Cluster(i + 1)
-		address := cluster.LoadBalancerIP(o, "chancery", "chancery-edge")
-		o.run(0, "curl -fsS -o /dev/null --retry 100 --retry-delay 1 --retry-all-errors -H 'Host: web.example.com' "+address)
-		kept := load.Route{Name: "kept connections", Host: "web.example.com", Path: "/", Expect: []string{"web"}}
-		fresh := kept
-		fresh.Name, fresh.Fresh = "new connections", true
-		loads = append(loads, load.Start(o, load.Target{Address: func(bool) string { return address + ":80" }, Dialer: cluster.Dialer()}, 10, 2, kept, fresh))
-	}
 	const line = "chancery upgrade --set image.tag=next" + all
+	o.write("next", otherCompiler)
 	o.with(refuse("east", "/deployments/chancery-edge"), func() {
-		o.run(1, line+" --compiler ./next --accept-changes", "WARN … (CHY9305)",
+		o.run(1, line+" --compiler ./next --revisions 100 --accept-changes", "WARN … (CHY9305)",
 			"hub hub upgraded active …", "east member failed …", "west member not started …", "…refused by the test…")
 	})
 	o.killAt("east", "/deployments/chancery-edge", line+" --cluster east")
-	o.run(3, "chancery check --only release -o junit"+all, `<testsuite name="east" … failures="1">`, `<failure message="revision 3 is pending-upgrade…`)
-	o.run(0, line, "… hub: replaying r1..r… of the fleet west", "… east: revision 3 was left pending-upgrade; resuming",
+	o.run(3, "chancery check --only release -o junit"+all, `<testsuite name="east" … failures="1">`, `<failure message="revision … is pending-upgrade…`)
+	o.run(0, line, "… hub: replaying r… of the fleet all", "… east: revision … was left pending-upgrade; resuming",
 		"hub hub unchanged …", "east member upgraded active …", "west member upgraded active …")
-	for i, l := range loads {
-		for len(testbed.OpenLab(o).Cluster(i+1).Pods(o, "chancery", "app.kubernetes.io/component=edge")) > 1 {
-			l.More(10) // the lab ends the old edge after its grace period
-		}
-		l.Stop()
-	}
 }
 
 // gitOps: a release with Flux's labels is not written, and the command says what to change.
@@ -169,8 +129,10 @@ func (o *operator) gitOps() {
 }
 
 // troubles has the rarer paths, which take minutes.
-func (o *operator) troubles() {
-	lab := testbed.OpenLab(o)
+func troubles(t *testing.T) {
+	o, lab := inLab(t), testbed.OpenLab(t)
+	o.write("values.yaml", small)
+	o.run(0, "chancery install --values values.yaml --save-client client.yaml"+all)
 	// Others change the release.
 	o.run(0, "helm --kube-context east upgrade chancery $CHART --reuse-values --set collector.replicas=2")
 	o.run(0, "kubectl --context east scale deployment chancery-collector --replicas 1")
@@ -189,6 +151,23 @@ func (o *operator) troubles() {
 	lab.Heal(o, 1, 3)
 	o.run(0, "chancery install --save-client client.yaml"+all, "east member unchanged shadow -", "west member installed active …")
 	o.run(0, "chancery history --type cluster-added -o json", `"reason": "chancery uninstall",`)
+	o.run(0, "chancery uninstall --purge --yes"+all)
+}
+
+// lateFleet joins clusters that have fleets of their own, as docs/failover.md says.
+func lateFleet(t *testing.T) {
+	o := inLab(t)
+	o.write("values.yaml", small)
+	const both = " --context hub --context east"
+	o.run(0, "chancery install --values values.yaml"+both)
+	o.clusters["east"].Apply(t, web("east"), site("web", "east", "web"))
+	o.run(3, "chancery install --fleet hub"+both, "east is in the fleet east, and cannot move to hub")
+	o.run(0, "chancery uninstall --cluster east --yes"+both)
+	const join = "chancery install --context hub --context east-2=east --fleet hub --values values.yaml"
+	o.run(3, join+" --cluster east-2", "the hub has other hub.fleets; add --cluster hub")
+	o.run(0, join)
+	o.served(hub, route("east", "east"))
+	o.run(0, "chancery uninstall --purge --yes"+both)
 }
 
 // replicasAndArgoCD installs three replicas of the hub, adds a member that Argo CD owns, and returns to one.
@@ -256,26 +235,3 @@ provisioner: kubernetes.io/no-provisioner`)
 	}
 	t.Logf("killed before each of %d writes", n-1)
 }
-
-// web is an application.
-const web = `apiVersion: v1
-kind: Pod
-metadata: {name: web, namespace: default, labels: {app: web}}
-spec: {containers: [{name: web, image: chancery-testbed/echo, env: [{name: VERSION, value: web}]}]}
----
-apiVersion: v1
-kind: Service
-metadata: {name: web, namespace: default}
-spec: {selector: {app: web}, ports: [{port: 80, targetPort: 8080}]}
-`
-
-const routes = `apiVersion: getambassador.io/v3alpha1
-kind: Host
-metadata: {name: web, namespace: default}
-spec: {hostname: web.example.com, requestPolicy: {insecure: {action: Route}}}
----
-apiVersion: getambassador.io/v3alpha1
-kind: Mapping
-metadata: {name: web, namespace: default}
-spec: {hostname: web.example.com, prefix: /, service: web}
-`

@@ -43,6 +43,8 @@ type operator struct {
 	dir      string
 	env      []string
 	clusters map[string]*testbed.Kube // by context
+	home     string                   // the context with the hub
+	marks    map[string]func()        // of documents
 	fault    atomic.Pointer[fault]
 }
 
@@ -50,7 +52,7 @@ type operator struct {
 type fault func(cluster string, w http.ResponseWriter, r *http.Request) bool
 
 func newOperator(t *testing.T, clusters map[string]*testbed.Kube) *operator {
-	o := &operator{T: t, dir: t.TempDir(), clusters: clusters}
+	o := &operator{T: t, dir: t.TempDir(), clusters: clusters, home: "hub"}
 	bin := filepath.Dir(testbed.Chancery(t))
 	if _, err := os.Stat(filepath.Join(bin, "chancery-install")); err != nil {
 		t.Fatalf("%v; run make installer", err)
@@ -65,6 +67,7 @@ func newOperator(t *testing.T, clusters map[string]*testbed.Kube) *operator {
 	}
 	o.must(clientcmd.WriteToFile(*config, path))
 	o.env = []string{
+		"CHANCERY_CLIENT=client.yaml",
 		"HOME=" + o.dir, "TMPDIR=" + o.dir, "KUBECONFIG=" + path, "CHART=" + filepath.Join(testbed.ModuleRoot(t), "charts", "chancery"),
 		"PATH=" + strings.Join([]string{bin, filepath.Dir(testbed.Kubectl(t)), filepath.Dir(string(helm)), os.Getenv("PATH")}, ":"),
 	}
@@ -96,8 +99,7 @@ func writes(r *http.Request, text string) bool {
 
 // with calls do while there is a fault.
 func (o *operator) with(f fault, do func()) {
-	o.fault.Store(&f)
-	defer o.fault.Store(nil)
+	defer o.fault.Store(o.fault.Swap(&f))
 	do()
 }
 
@@ -115,6 +117,36 @@ func refuse(in, text string) fault {
 		}
 		http.Error(w, "refused by the test", http.StatusForbidden)
 		return false
+	}
+}
+
+// part runs a subtest, and reports whether it passed or was left out.
+func (o *operator) part(name string, do func()) bool {
+	defer func(whole *testing.T) { o.T = whole }(o.T)
+	return o.Run(name, func(t *testing.T) {
+		o.T = t
+		defer func() {
+			if t.Failed() {
+				o.exec(t.Context(), "bash -c 'chancery status; chancery get edges -o wide; chancery get findings; chancery history'")
+			}
+		}()
+		do()
+	})
+}
+
+// until waits until check succeeds.
+func (o *operator) until(what string, check func() error) {
+	o.Helper()
+	begin := time.Now()
+	for tick := time.Tick(100 * time.Millisecond); ; <-tick {
+		err := check()
+		if err == nil {
+			o.Logf("%s after %s", what, time.Since(begin).Round(100*time.Millisecond))
+			return
+		}
+		if time.Since(begin) > patience {
+			o.Fatalf("not within %s: %s: %v", patience, what, err)
+		}
 	}
 }
 
@@ -201,7 +233,7 @@ func (o *operator) read(name, section string, least int, own map[string]string) 
 	}
 	shell, err := tour.Start(o.dir, o.TempDir(), o.env)
 	o.must(err)
-	shell.Patience, shell.Own = patience, own
+	shell.Patience, shell.Own, shell.Marks = patience, own, o.marks
 	defer func(begin time.Time) {
 		o.Logf("%s%s took %s", shell.Output(), name, time.Since(begin).Round(100*time.Millisecond))
 		o.must(shell.End())
