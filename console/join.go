@@ -35,6 +35,18 @@ type JoinCommand struct {
 	// Collector and Edge are requests for certificates, as pki.Request returns them.
 	Collector []byte `json:"collector"`
 	Edge      []byte `json:"edge"`
+	// Proof shows that the sender has the other half of Key; see Sign.
+	Proof []byte `json:"proof,omitempty"`
+}
+
+// Sign sets Key and Proof. A token that was used is good only for the same key, which is public. Without
+// the proof, whoever found that token would get certificates.
+func (c *JoinCommand) Sign(key ed25519.PrivateKey) {
+	c.Key, c.Proof = key.Public().(ed25519.PublicKey), ed25519.Sign(key, c.signed())
+}
+
+func (c *JoinCommand) signed() []byte {
+	return fmt.Appendf(nil, "chancery join %q %q %x %x", c.Cluster, c.UID, c.Collector, c.Edge)
 }
 
 // Joined is the answer to a JoinCommand. Without certificates, the cluster waits for approval.
@@ -76,16 +88,18 @@ func Joins(cfg Config) http.Handler {
 		answer(w, out)
 	})
 	mux.HandleFunc("POST "+joinPath, func(w http.ResponseWriter, r *http.Request) {
+		// Anybody may send this, as slowly as they like: it takes no place until it is read.
+		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(2 * decideLimit)) // our servers support it
+		var c JoinCommand
+		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxBody)).Decode(&c); err != nil {
+			problem(w, http.StatusBadRequest, "the request cannot be read: "+err.Error())
+			return
+		}
 		select {
 		case places <- struct{}{}:
 			defer func() { <-places }()
 		default:
 			problem(w, http.StatusServiceUnavailable, "many clusters are joining; try again in a second")
-			return
-		}
-		var c JoinCommand
-		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxBody)).Decode(&c); err != nil {
-			problem(w, http.StatusBadRequest, "the request cannot be read: "+err.Error())
 			return
 		}
 		ctx, cancel := context.WithTimeout(r.Context(), decideLimit)
@@ -133,7 +147,7 @@ func (s *server) join(ctx context.Context, c JoinCommand) (out Joined, err error
 	case j.UID == "" || len(j.UID) > 63 || len(j.Key) != ed25519.PublicKeySize:
 		return out, fmt.Errorf("%w: the request lacks the cluster's UID or key", federation.ErrJoin)
 	case len(c.Secret) > 0:
-		j.Token = ledger.DigestOf(c.Secret)
+		j.Token, j.Proved = ledger.DigestOf(c.Secret), ed25519.Verify(c.Key, c.signed(), c.Proof)
 	default:
 		id, err := s.Authority.Member(c.Cert, c.Collector)
 		if err != nil {

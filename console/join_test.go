@@ -18,7 +18,7 @@ import (
 type member struct {
 	*install
 	name, uid, dir string
-	key            string // that events are signed with
+	key            string // that requests are signed with
 	clock          func() time.Time
 }
 
@@ -50,7 +50,7 @@ func (m *member) join(token string, cert []byte) (console.Joined, error) {
 	if _, err := client.Hello(m.t.Context()); err != nil {
 		return console.Joined{}, err
 	}
-	c := console.JoinCommand{Cluster: m.name, UID: m.uid, Key: ledgertest.Public(m.key), Cert: cert}
+	c := console.JoinCommand{Cluster: m.name, UID: m.uid, Cert: cert}
 	if cert == nil {
 		c.Secret = t.Secret[:]
 	}
@@ -59,6 +59,8 @@ func (m *member) join(token string, cert []byte) (console.Joined, error) {
 			m.t.Fatal(err)
 		}
 	}
+	c.Sign(ledgertest.Key(m.key))
+	c.Key = ledgertest.Public(m.name)
 	return client.Join(m.t.Context(), c)
 }
 
@@ -167,6 +169,8 @@ func TestJoinRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	thief := in.member("west", "uid-west")
+	thief.key = "thief"
 	slow := in.member("north", "uid-north")
 	slow.clock = func() time.Time { return time.Now().Add(-2 * time.Hour) }
 	for name, c := range map[string]struct {
@@ -176,6 +180,7 @@ func TestJoinRefused(t *testing.T) {
 		kind   error
 	}{
 		"used":                   {in.member("west", "uid-other"), west, "the token was used at", console.ErrNotJoined},
+		"used, and found":        {thief, west, "the token was used at", console.ErrNotJoined},
 		"unknown":                {in.member("north", "uid-north"), pki.NewJoinToken(own).Text(), "does not know the token", console.ErrNotJoined},
 		"of another install":     {in.member("north", "uid-north"), pki.NewJoinToken(pin).Text(), "not a hub of the install that the token is for", nil},
 		"for another cluster":    {in.member("south", "uid-south"), in.token("north", false), "for the cluster north", console.ErrNotJoined},

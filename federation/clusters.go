@@ -109,6 +109,8 @@ type Joining struct {
 	Key     ed25519.PublicKey // that its events are signed with
 	// Token is the hash of a token's secret. It is zero for a member, who showed its certificate.
 	Token ledger.Digest
+	// Proved means that the request is signed with Key. Only then may it be repeated with the same token.
+	Proved bool
 }
 
 // ErrJoin means that a cluster may not join. The error says why, and who has to do what.
@@ -134,7 +136,7 @@ func (s *State) Join(j Joining, now time.Time) (ledger.ClusterAddedData, error) 
 			return refuse("the hub does not know the token: it was revoked, expired long ago, or is of another install; %s", again)
 		case t.Cluster != j.Cluster:
 			return refuse("the token is for the cluster %s, not for %s", t.Cluster, j.Cluster)
-		case !t.Used.IsZero() && (have.Token != t.ID() || have.UID != j.UID || !have.Key.Equal(j.Key)):
+		case !t.Used.IsZero() && (!j.Proved || have.Token != t.ID() || have.UID != j.UID || !have.Key.Equal(j.Key)):
 			return refuse("the token was used at %s UTC, and is good for one use; %s", t.Used.UTC().Format(time.DateTime), again)
 		case t.Used.IsZero() && now.After(t.Until):
 			return refuse("the token expired at %s UTC; %s", t.Until.UTC().Format(time.DateTime), again)

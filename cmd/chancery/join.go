@@ -112,7 +112,8 @@ func (j joining) Join(ctx context.Context, r secrets.Request) (collector, edge p
 	if err != nil {
 		return collector, edge, err
 	}
-	command := console.JoinCommand{Cluster: j.cluster, UID: r.UID, Key: r.Key, Collector: r.Collector, Edge: r.Edge}
+	command := console.JoinCommand{Cluster: j.cluster, UID: r.UID, Collector: r.Collector, Edge: r.Edge}
+	command.Sign(r.Key)
 	var joined console.Joined
 	err = fmt.Errorf("%w: there is no token; make one where you operate the hub: chancery token create --cluster %s", console.ErrNotJoined, j.cluster)
 	if r.Cert != nil && (j.keep || token == nil) {

@@ -27,7 +27,7 @@ type Request struct {
 	// Cert is the collector's valid certificate, and CA the authority that issued it. Cert is nil if there is none.
 	Cert []byte
 	CA   pki.Pin
-	Key  ed25519.PublicKey // that the collector signs events with
+	Key  ed25519.PrivateKey // that the collector signs events with; it signs the request too
 	// Collector and Edge are requests for certificates.
 	Collector, Edge []byte
 }
@@ -130,8 +130,8 @@ func (m *Member) sync(ctx context.Context, due bool) (map[Part]time.Time, error)
 	if err != nil {
 		return expire, err
 	}
-	request.Key = key.Public().(ed25519.PublicKey)
-	public := []byte(base64.StdEncoding.EncodeToString(request.Key))
+	request.Key = key
+	public := []byte(base64.StdEncoding.EncodeToString(key.Public().(ed25519.PublicKey)))
 	for name, b := range map[string][]byte{SigningPublic: public, ClusterUID: []byte(request.UID)} {
 		if err := os.WriteFile(filepath.Join(m.dir(m.collector), name), b, 0o600); err != nil {
 			return expire, err
