@@ -97,7 +97,9 @@ const DefaultStats = `^(http|listener|listener_manager|cluster_manager|server)\.
 
 // EnvoyStats returns statistics of the edge's own Envoy in the text format of Prometheus.
 func (s *Server) EnvoyStats(ctx context.Context) ([]byte, error) {
-	return s.admin.Get(ctx, "/stats/prometheus?filter="+url.QueryEscape(s.cfg.Stats))
+	return s.requests.scrape(func() ([]byte, error) {
+		return s.admin.Get(ctx, "/stats/prometheus?filter="+url.QueryEscape(s.cfg.Stats))
+	})
 }
 
 // Server is an edge server. Use Open to create one.
@@ -109,6 +111,8 @@ type Server struct {
 	served *xds.ServedLog
 	admin  *process.Admin   // nil without an Envoy of its own
 	envoy  *process.Process // nil unless the server runs it
+
+	requests requestCounters
 
 	conn   atomic.Pointer[natsstream.Conn] // nil before Follow
 	pool   *gossip.Pool                    // nil without Config.Gossip
