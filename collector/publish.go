@@ -11,11 +11,8 @@ import (
 	"github.com/cenkalti/backoff/v5"
 )
 
-// The bounds on one publish.
-const (
-	maxPublishItems = 500
-	maxPublishBytes = 4 << 20
-)
+// maxPublishBytes bounds one publish.
+const maxPublishBytes = 4 << 20
 
 // publisher publishes what is in the outbox, in order, and asks the stream who has an epoch. run is its one
 // goroutine.
@@ -23,16 +20,18 @@ type publisher struct {
 	Config
 	answers chan<- Input
 	wake    chan struct{} // holds at most one
+	portion int           // how many items run publishes at a time
 
 	mu       sync.Mutex
 	cursor   Number // guarded by mu: the next item to publish is at or after it
+	trimmed  Number // guarded by mu: the newest item that the hub has acknowledged
 	rewinds  int    // guarded by mu: how often the hub asked for events again; part of message ids
 	changes  int    // guarded by mu: how often cursor was moved by another than run
 	readBack uint64 // guarded by mu: the epoch to ask about once its claim is published
 }
 
 func newPublisher(cfg Config, answers chan<- Input) *publisher {
-	return &publisher{Config: cfg, answers: answers, wake: make(chan struct{}, 1)}
+	return &publisher{Config: cfg, answers: answers, wake: make(chan struct{}, 1), portion: minPortion}
 }
 
 // enqueue tells run of new items and of what else a step wants.
@@ -42,8 +41,11 @@ func (p *publisher) enqueue(out Effects) {
 		p.readBack = out.ReadBack
 	}
 	if out.Persist.Reset {
-		p.cursor = Number{}
+		p.cursor, p.trimmed = Number{}, Number{}
 		p.changes++
+	}
+	if out.Persist.Trim != nil {
+		p.trimmed = *out.Persist.Trim
 	}
 	if out.Republish != nil {
 		p.cursor = *out.Republish
@@ -105,7 +107,7 @@ func (p *publisher) publishAll(ctx context.Context) bool {
 		cursor, rewinds, changes := p.cursor, p.rewinds, p.changes
 		p.mu.Unlock()
 		items, ok := retry(ctx, p, "outbox", func() ([]Item, error) {
-			return p.Outbox.Read(cursor, maxPublishItems, maxPublishBytes)
+			return p.Outbox.Read(cursor, p.portion, maxPublishBytes)
 		})
 		if !ok {
 			return false
@@ -137,6 +139,9 @@ func (p *publisher) publishAll(ctx context.Context) bool {
 		}
 		p.mu.Unlock()
 		if ask != 0 && !p.askWhose(ctx, ask, pause) {
+			return false
+		}
+		if len(items) >= minPortion && !p.pace(ctx, items[0].At, started) {
 			return false
 		}
 	}

@@ -245,7 +245,12 @@ func (r *runner) step(in Input) {
 		if !out.More || r.ctx.Err() != nil {
 			return
 		}
-		in = Input{}
+		select {
+		case m := <-r.Control: // the publisher may wait for it
+			in = Input{Control: &m}
+		default:
+			in = Input{}
+		}
 	}
 }
 

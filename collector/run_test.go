@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/chancery-dev/chancery/collector"
 	"github.com/chancery-dev/chancery/collector/collectortest"
@@ -98,6 +100,35 @@ func TestOutboxLimit(t *testing.T) {
 	}
 	rig.Hub.SetMute(false)
 	rig.Wait(collectortest.Mappings(map[string]string{"a": prefix}))
+}
+
+// TestBackPressure: a long list waits in the outbox while the hub acknowledges nothing, but not for ever.
+func TestBackPressure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := newMemorySource()
+		cluster.edit(func() {
+			for i := range 1000 {
+				cluster.objects[fmt.Sprint("m", i)] = "/"
+			}
+		})
+		rig := collectortest.NewRig(t, func() collector.Source { return run{cluster} })
+		defer rig.Stop()
+		rig.Hub.SetMute(true)
+		rig.Start()
+		expect := func(least, most int) {
+			t.Helper()
+			synctest.Wait()
+			if n := len(rig.Hub.Events()); n < least || n > most {
+				t.Errorf("%d events are published, want %d to %d", n, least, most)
+			}
+		}
+		expect(100, 110)
+		<-time.After(11 * time.Second)
+		expect(200, 210)
+		rig.Hub.SetMute(false)
+		<-time.After(10 * time.Second) // this hub speaks only after a publish
+		expect(1000, 1010)
+	})
 }
 
 func TestConfig(t *testing.T) {
