@@ -24,6 +24,8 @@ type Incoming struct {
 	// from another ledger, in which incarnations follow one another.
 	Incarnation string
 	StreamSeq   uint64 // its sequence number in that incarnation, from 1
+	// More means that the next record came in the same message, so the cursor does not pass that yet.
+	More bool
 
 	prepared *prepared
 }
@@ -171,7 +173,7 @@ func Take(a *Admission, cursor Cursor, size Position, stored tlog.HashReader, ba
 		if out.Halt {
 			break
 		}
-		if rec.Incarnation != "" {
+		if rec.Incarnation != "" && !rec.More {
 			last = &batch[i]
 			in.Cursor = Cursor{Incarnation: rec.Incarnation, StreamSeq: rec.StreamSeq}
 		}

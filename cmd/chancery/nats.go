@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
 
@@ -59,7 +60,7 @@ server that lost its --data is replaced by itself.`,
 				func() error { j.conn.Close(); server.Shutdown(); return nil },
 				func(ctx context.Context, g *errgroup.Group) error {
 					g.Go(func() error { return server.Watch(ctx, time.Minute) })
-					return nil
+					return server.Guard(j.conn)
 				})
 		},
 	}
@@ -79,8 +80,29 @@ func (p *process) startNATS(ctx context.Context, address string, keeper *pki.Kee
 		o.Listen, o.TLS, o.Authorize = address, keeper.ServerTLS(pki.Hub, pki.Collector, pki.Edge), natsIdentity
 	}
 	server, err := natsstream.StartServer(o)
-	if err == nil && server.Damaged != "" {
+	if err != nil {
+		return nil, err
+	}
+	p.registry.MustRegister(quarantines{server})
+	if server.Damaged != "" {
 		p.log.WarnContext(ctx, "the stream's store was damaged and moved away; the stream begins anew, the ledger is the record", slog.String("moved_to", server.Damaged))
 	}
-	return server, err
+	return server, nil
+}
+
+// quarantines is a prometheus.Collector.
+type quarantines struct{ server *natsstream.Server }
+
+var quarantinedDesc = prometheus.NewDesc("chancery_nats_quarantined", "1 while the collectors of a cluster are refused because they exceeded their budget or abused NATS.", []string{"cluster"}, nil)
+
+func (quarantines) Describe(out chan<- *prometheus.Desc) { out <- quarantinedDesc }
+
+func (q quarantines) Collect(out chan<- prometheus.Metric) {
+	for cluster, is := range q.server.Quarantined() {
+		value := 0.0
+		if is {
+			value = 1
+		}
+		out <- prometheus.MustNewConstMetric(quarantinedDesc, prometheus.GaugeValue, value, string(cluster))
+	}
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -94,6 +95,9 @@ func (h *hubPart) renewals(authority *pki.Authority, expire []string) func(conte
 	}
 	return func(ctx context.Context, g *errgroup.Group) error {
 		sub, err := h.conn.QueueSubscribe(natsstream.RenewSubject, "hub", func(m *nats.Msg) {
+			if !strings.HasPrefix(m.Reply, nats.InboxPrefix) { // the answer would have the hub's permissions
+				return
+			}
 			b, err := json.Marshal(answer(ctx, m.Data))
 			if err == nil {
 				err = m.Respond(b)

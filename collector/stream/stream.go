@@ -21,8 +21,9 @@ import (
 
 // Stream implements collector.Stream on a connection to NATS. It serves one collector.
 type Stream struct {
-	conn *natsstream.Conn
-	pub  *natsstream.Publisher
+	conn   *natsstream.Conn
+	pub    *natsstream.Publisher
+	budget natsstream.Budget
 
 	mu    sync.Mutex
 	below uint64 // guarded by mu: a stream sequence before which no epoch is claimed that is still of interest
@@ -30,14 +31,21 @@ type Stream struct {
 
 // New returns a stream on the given connection.
 func New(conn *natsstream.Conn, pub *natsstream.Publisher) *Stream {
-	return &Stream{conn: conn, pub: pub}
+	return &Stream{conn: conn, pub: pub, budget: natsstream.EventBudget()}
 }
 
-// Publish publishes the messages in order: a few one by one, more as atomic batches.
+// Publish publishes the messages in order: a few one by one, more as atomic batches. It waits
+// rather than exceed the cluster's budget.
 func (s *Stream) Publish(ctx context.Context, messages []collector.Message) error {
 	out := make([]natsstream.Message, len(messages))
 	for i, m := range messages {
 		out[i] = natsstream.Message{Record: m.Record, Subject: m.Subject, MsgID: m.ID}
+		if s.conn.InProcess() {
+			continue
+		}
+		if err := s.budget.Wait(ctx, out[i]); err != nil {
+			return err
+		}
 	}
 	for len(out) > 0 {
 		n := min(len(out), natsstream.MaxBatch)

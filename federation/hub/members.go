@@ -38,6 +38,24 @@ func (e *Edges) KeepLive(ctx context.Context, h *Hub, replicas int) error {
 	return stop()
 }
 
+// SendLeft tells the NATS servers which clusters have left, until ctx ends. Their certificates stay valid.
+func (h *Hub) SendLeft(ctx context.Context, conn *natsstream.Conn) {
+	for range ticks(ctx, progressPeriod) {
+		var left []ledger.ClusterName
+		var deciding bool
+		if h.Inspect(ctx, func(i Inside) {
+			deciding = i.Deciding
+			for name, c := range i.State.Clusters {
+				if c.Left {
+					left = append(left, name)
+				}
+			}
+		}) == nil && deciding {
+			_ = natsstream.SendLeft(conn, left) // it is repeated
+		}
+	}
+}
+
 // SendProfiles tells the collector of the home cluster how all clusters stand, until ctx ends.
 func (h *Hub) SendProfiles(ctx context.Context, conn *natsstream.Conn) {
 	home := h.cfg.Settings.Compile.Home

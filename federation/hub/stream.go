@@ -3,10 +3,9 @@ package hub
 import (
 	"context"
 	"crypto/ed25519"
+	"crypto/rand"
 	"slices"
 	"time"
-
-	"github.com/nats-io/nuid"
 
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/install"
@@ -19,16 +18,16 @@ import (
 type StreamPublisher struct{ *natsstream.Publisher }
 
 // PublishDecisions publishes decisions with new message IDs. Admission skips those that are already
-// recorded.
+// recorded. The IDs are random: a collector that used one first would make the stream drop the decision.
 func (p StreamPublisher) PublishDecisions(ctx context.Context, ds []install.Signed) error {
 	publish := p.PublishInOrder
 	if slices.ContainsFunc(ds, func(d install.Signed) bool { return d.WithNext }) {
-		publish = p.PublishBatch
+		publish = p.PublishTogether
 	}
 	for batch := range slices.Chunk(ds, natsstream.MaxBatch) {
 		ms := make([]natsstream.Message, len(batch))
 		for i, d := range batch {
-			ms[i] = natsstream.Message{Record: d.Record, Subject: d.Subject, MsgID: nuid.Next()}
+			ms[i] = natsstream.Message{Record: d.Record, Subject: d.Subject, MsgID: rand.Text()}
 		}
 		if _, err := publish(ctx, ms); err != nil {
 			return err

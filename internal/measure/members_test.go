@@ -2,7 +2,7 @@ package measure_test
 
 import (
 	"bytes"
-	"flag"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -21,17 +21,19 @@ import (
 	"github.com/chancery-dev/chancery/projector/explain"
 )
 
-// TestMembers has 50 clusters join at once, each at its first attempt. Then some of them misbehave.
+// TestMembers has 55 clusters join at once, each at its first attempt, and send their lists. Then some
+// misbehave.
 func TestMembers(t *testing.T) {
 	const objects = 20
 	h := startHome(t)
-	members := h.invite(50)
+	members := h.invite(55)
 	h.atOnce(members, (*member).join)
 	var stop []func()
-	for _, m := range members {
+	for _, m := range members[:5] {
 		stop = append(stop, m.collect("first", "a", m.objects(objects)))
 	}
-	for _, m := range members {
+	h.listAtOnce(members[5:], 250)
+	for _, m := range members[:5] {
 		m.listed(objects)
 	}
 	h.atOnce(members[:5], (*member).activate)
@@ -107,6 +109,19 @@ func TestMembers(t *testing.T) {
 	if n := bytes.Count(sure(os.ReadFile(h.hub.logPath)), []byte("event refused")); n == 0 || n > floods/2 {
 		t.Errorf("the hub logs %d of some %d refusals", n, 3*floods)
 	}
+
+	t.Log("a cluster that has left cannot read the stream")
+	m = members[5]
+	conn := m.connect()
+	h.until("it is connected", conn.Flush)
+	sure(h.operator.Cluster(t.Context(), string(m.name), console.ClusterCommand{Action: "leave"}))
+	h.until("it is refused", func() error {
+		conn, err := nats.Connect(h.natsURL, nats.Secure(conn.Opts.TLSConfig))
+		if conn.Close(); errors.Is(err, nats.ErrAuthorization) {
+			return nil
+		}
+		return fmt.Errorf("connect: %w", err)
+	})
 }
 
 // floods is how often a rogue sends each of its messages.
@@ -152,7 +167,16 @@ func (m *member) attack(victim ledger.ClusterName) {
 	}()
 }
 
-var listing = flag.Int("listing", 10, "how many clusters of BenchmarkMembers send their first lists at once")
+// listAtOnce has all clusters send their first lists together. None may have to begin again.
+func (h *home) listAtOnce(members []*member, objects int) {
+	h.atOnce(members, func(m *member) error { m.collect("first", "a", m.objects(objects)); return nil })
+	for _, m := range members {
+		m.listed(objects)
+		if s := sure(h.operator.Status(h.Context(), string(m.name))); s.Clusters[0].Epoch != 1 {
+			h.Errorf("it began again: %+v", s.Clusters)
+		}
+	}
+}
 
 // BenchmarkMembers measures a hub with many clusters of 1,000 objects.
 func BenchmarkMembers(b *testing.B) {
@@ -191,14 +215,7 @@ func measureMembers(b *testing.B, clusters, objects int) {
 		}
 	}
 	phase("join", func() { h.atOnce(members, (*member).join) })
-	phase("list", func() {
-		for group := range slices.Chunk(members, *listing) {
-			h.atOnce(group, func(m *member) error { m.collect("first", "a", m.objects(objects)); return nil })
-			for _, m := range group {
-				m.listed(objects)
-			}
-		}
-	})
+	phase("list", func() { h.listAtOnce(members, objects) })
 	phase("activate", func() {
 		for _, m := range members {
 			sure(0, m.activate())

@@ -282,7 +282,7 @@ func explain(err error) error {
 	case errors.As(err, &dns):
 		hint = "the name is not known; look at the URL"
 	case errors.Is(err, nats.ErrAuthorization), errors.Is(err, nats.ErrAuthExpired), errors.Is(err, nats.ErrAuthRevoked):
-		hint = "it does not know this part; add the URI of its certificate to the users of the account: chancery pki nats-users"
+		hint = "it does not know this part; add the URI of its certificate to the users of the account: chancery pki nats-users. chancery nats also refuses a cluster that has left or exceeded its budget"
 	case errors.Is(err, nats.ErrSecureConnRequired):
 		hint = "it wants TLS; give credentials"
 	case errors.Is(err, nats.ErrSecureConnWanted):
@@ -328,6 +328,9 @@ func (c *Conn) stillAway(name string) nats.ConnErrHandler {
 		c.log.Warn("nats is not reached; it is tried again", slog.String("name", name), slog.String("reason", text))
 	}
 }
+
+// InProcess reports whether the server runs in this process. No budget applies then.
+func (c *Conn) InProcess() bool { return c.embedded }
 
 // Logger returns the connection's logger.
 func (c *Conn) Logger() *slog.Logger { return c.log }

@@ -287,7 +287,7 @@ func (f *Follower) look(ctx context.Context, js jetstream.JetStream) (s session,
 		if err != nil && !errors.Is(err, jetstream.ErrMsgNotFound) {
 			return s, 0, fmt.Errorf("look at stream %s: message %d: %w", StreamName, cur.StreamSeq, err)
 		}
-		if err == nil && ledger.DigestOf(m.Data) != cur.Last {
+		if err == nil && lastDigest(m) != cur.Last {
 			return s, 0, lost(StreamRegressed, "message %d is not the one that was consumed", cur.StreamSeq)
 		}
 	}
@@ -323,7 +323,7 @@ func (f *Follower) consume(ctx context.Context, js jetstream.JetStream, s sessio
 			linger.Reset(f.o.Linger)
 			var stop error
 			for more := true; more; {
-				in, waiting, err := s.admit(s.inlet.take(m))
+				records, waiting, err := s.admit(s.inlet.take(m))
 				if err != nil && !s.begun {
 					stop = err // what is passed over may go
 					break
@@ -332,7 +332,13 @@ func (f *Follower) consume(ctx context.Context, js jetstream.JetStream, s sessio
 					stop = f.report(Loss{Kind: MessagesMissing, Incarnation: s.incarnation, Reason: err.Error()})
 					break
 				}
-				batch, bytes = append(batch, in), bytes+len(in.Record.Event)
+				if len(batch)+len(records) > f.o.MaxBatch { // a message is committed whole
+					if again, err := f.commit(ctx, &s, batch); again || err != nil {
+						return err
+					}
+					batch, bytes = batch[:0], 0
+				}
+				batch, bytes = append(batch, records...), bytes+int(m.bytes)
 				if len(batch) >= f.o.MaxBatch || bytes >= maxCommitBytes {
 					break
 				}
@@ -367,17 +373,18 @@ func nextOf(msgs <-chan *arrival, linger *time.Timer, waiting bool) (*arrival, b
 	}
 }
 
-// admit returns a message, whether the stream had more when it was sent, and an
+// admit returns the records of a message, whether the stream had more when it was sent, and an
 // error when it is not the next.
-func (s *session) admit(m *arrival) (in ledger.Incoming, waiting bool, err error) {
+func (s *session) admit(m *arrival) (records []ledger.Incoming, waiting bool, err error) {
 	if m.err != nil {
-		return ledger.Incoming{}, false, m.err
+		return nil, false, m.err
 	}
-	if s.next != 0 && m.in.StreamSeq != s.next {
-		return ledger.Incoming{}, false, fmt.Errorf("message %d comes where %d should", m.in.StreamSeq, s.next)
+	seq := m.records[0].StreamSeq
+	if s.next != 0 && seq != s.next {
+		return nil, false, fmt.Errorf("message %d comes where %d should", seq, s.next)
 	}
-	s.next = m.in.StreamSeq + 1
-	return m.in, m.waiting, nil
+	s.next = seq + 1
+	return m.records, m.waiting, nil
 }
 
 // caughtUp reports whether all has been consumed that was in the stream when

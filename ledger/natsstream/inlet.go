@@ -2,7 +2,6 @@ package natsstream
 
 import (
 	"context"
-	"encoding/base64"
 	"fmt"
 	"runtime"
 	"sync"
@@ -35,7 +34,7 @@ type arrival struct {
 	msg     jetstream.Msg
 	bytes   int64         // of room
 	ready   chan struct{} // closed when what follows is there
-	in      ledger.Incoming
+	records []ledger.Incoming
 	waiting bool  // whether the stream had more when it was sent
 	err     error // why it cannot be read
 }
@@ -93,15 +92,12 @@ func (i *inlet) prepare(m *arrival, incarnation string) {
 		m.err = fmt.Errorf("message without its place in the stream: %w", err)
 		return
 	}
-	// A signature that cannot be read verifies as little as one that is wrong.
-	sig, _ := base64.StdEncoding.DecodeString(m.msg.Headers().Get(HeaderSignature))
-	m.in = ledger.Incoming{
-		Record:      ledger.Record{Event: m.msg.Data(), Signature: sig},
-		Subject:     m.msg.Subject(),
-		Incarnation: incarnation,
-		StreamSeq:   meta.Sequence.Stream,
+	m.records = recordsOf(m.msg.Subject(), m.msg.Headers(), m.msg.Data())
+	for n := range m.records {
+		in := &m.records[n]
+		in.Incarnation, in.StreamSeq = incarnation, meta.Sequence.Stream
+		in.Prepare(i.keys.Load())
 	}
-	m.in.Prepare(i.keys.Load())
 	m.waiting = meta.NumPending > 0
 }
 

@@ -3,6 +3,7 @@ package natsstream
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -11,7 +12,6 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
-	"github.com/nats-io/nuid"
 
 	"github.com/chancery-dev/chancery/ledger"
 )
@@ -177,7 +177,7 @@ func (p *Publisher) batch(ctx context.Context, ms []Message) (uint64, error) {
 	}
 	ctx, done := p.conn.watchRefusal(ctx, subjects...)
 	defer done()
-	id := nuid.Next()
+	id := rand.Text() // whoever can guess it can end the batch
 	for i, m := range ms {
 		w := m.wire()
 		w.Header["Nats-Batch-Id"] = []string{id}

@@ -19,6 +19,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 
 	"github.com/chancery-dev/chancery/internal/disk"
+	"github.com/chancery-dev/chancery/ledger"
 )
 
 // maxPayloadBytes bounds a message with its headers; an event of
@@ -60,6 +61,7 @@ type Server struct {
 	// Damaged is the path to which a damaged store was moved, or "" if the store was intact.
 	Damaged string
 
+	guard    *guard
 	storeDir string
 	fresh    bool        // it started without a store
 	servers  int         // in its cluster
@@ -72,9 +74,12 @@ type Server struct {
 }
 
 // run returns the server with what keeps its store writable.
-func run(ns *server.Server, o ServerOptions, moved string, fresh bool, broken <-chan struct{}, log *slog.Logger) *Server {
-	s := &Server{ns: ns, Damaged: moved, storeDir: o.StoreDir, fresh: fresh, stop: make(chan struct{})}
+func run(ns *server.Server, g *guard, o ServerOptions, moved string, fresh bool, broken <-chan struct{}, log *slog.Logger) *Server {
+	s := &Server{ns: ns, guard: g, Damaged: moved, storeDir: o.StoreDir, fresh: fresh, stop: make(chan struct{})}
 	s.healer.Go(func() { s.heal(o.StoreDir, broken, s.stop, log) })
+	if o.Listen != "" {
+		s.healer.Go(func() { g.run(ns, s.stop, log) })
+	}
 	if o.Cluster != nil {
 		s.servers = len(o.Cluster.Routes)
 		s.healer.Go(func() { s.forget(log) })
@@ -93,7 +98,8 @@ func StartServer(o ServerOptions) (*Server, error) {
 	if err := errors.Join(os.MkdirAll(o.StoreDir, 0o700), convertStore(o.StoreDir, o.Cluster != nil)); err != nil {
 		return nil, fmt.Errorf("nats store: %w", err)
 	}
-	opts, err := o.natsOptions()
+	g := &guard{accounts: map[ledger.ClusterName]*account{}}
+	opts, err := o.natsOptions(g)
 	if err != nil {
 		return nil, err
 	}
@@ -108,7 +114,7 @@ func StartServer(o ServerOptions) (*Server, error) {
 	}
 	if err == nil {
 		if ns, err = start(opts, o.StartTimeout, broken, log); err == nil {
-			return run(ns, o, "", fresh, broken, log), nil
+			return run(ns, g, o, "", fresh, broken, log), nil
 		}
 		if errors.Is(err, errListen) {
 			return nil, err
@@ -124,13 +130,13 @@ func StartServer(o ServerOptions) (*Server, error) {
 		return nil, err // there is no store to blame
 	}
 	log.Error("nats store set aside", slog.String("store", o.StoreDir), slog.String("moved_to", moved), slog.Any("err", err))
-	if opts, err = o.natsOptions(); err != nil { // an empty store has another name in a cluster
+	if opts, err = o.natsOptions(g); err != nil { // an empty store has another name in a cluster
 		return nil, err
 	}
 	if ns, err = start(opts, o.StartTimeout, broken, log); err != nil {
 		return nil, err
 	}
-	return run(ns, o, moved, true, broken, log), nil
+	return run(ns, g, o, moved, true, broken, log), nil
 }
 
 // Addr returns the address for other processes, or nil if there is none.
@@ -159,7 +165,7 @@ func (s *Server) Shutdown() {
 	s.ns.WaitForShutdown()
 }
 
-func (o ServerOptions) natsOptions() (*server.Options, error) {
+func (o ServerOptions) natsOptions(g *guard) (*server.Options, error) {
 	maxStore := o.MaxStoreBytes
 	if maxStore <= 0 {
 		maxStore = 16 << 30
@@ -200,7 +206,7 @@ func (o ServerOptions) natsOptions() (*server.Options, error) {
 	opts.Host = host
 	opts.TLS, opts.TLSVerify, opts.TLSConfig = true, true, o.TLS
 	opts.TLSTimeout = 10
-	opts.CustomClientAuthentication = &authenticator{authorize: o.Authorize}
+	opts.CustomClientAuthentication = &authenticator{authorize: o.Authorize, guard: g}
 	if o.Cluster != nil {
 		err = o.Cluster.apply(opts, o.StoreDir)
 	}
@@ -210,6 +216,7 @@ func (o ServerOptions) natsOptions() (*server.Options, error) {
 // authenticator decides over clients by their certificate.
 type authenticator struct {
 	authorize func(*x509.Certificate) (Identity, error)
+	guard     *guard
 	server    atomic.Pointer[server.Server] // nil before it starts
 }
 
@@ -228,7 +235,7 @@ func (a *authenticator) Check(c server.ClientAuthentication) bool {
 		return false
 	}
 	who, err := a.authorize(state.VerifiedChains[0][0])
-	if err != nil || who.validate() != nil {
+	if err != nil || who.validate() != nil || who.Cluster != "" && !a.guard.admit(who.Cluster, c.GetID()) {
 		return false
 	}
 	if who.Hub {
