@@ -7,7 +7,9 @@ import (
 	"log/slog"
 	"os"
 	"reflect"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -46,10 +48,11 @@ func (s *Server) loadMembers() {
 	if b, err := os.ReadFile(s.path(membersFile)); err != nil || json.Unmarshal(b, &members) != nil {
 		members = federation.Members{} // a hub tells them
 	}
+	s.warm.Store(len(members.Clusters) > 0) // their endpoints are on disk too
 	s.members.Store(&members)
 }
 
-// setMembers takes the members that a hub named.
+// setMembers takes the members that a hub or a peer named.
 func (s *Server) setMembers(ctx context.Context, members federation.Members) {
 	if reflect.DeepEqual(s.members.Load(), &members) {
 		return
@@ -136,41 +139,64 @@ func (s *Server) publish(ctx context.Context, conn *natsstream.Conn, cluster led
 	})
 }
 
+// origin says how a shard came. A greater one is newer.
+type origin int
+
+const (
+	earlier  origin = iota // from a peer, or before the connection began
+	stored                 // from the stream
+	received               // directly
+)
+
 // inbox has the newest message of each shard of a cluster.
 type inbox struct {
 	mu       sync.Mutex
-	messages [live.Shards][]byte // nil for none since the connection began; guarded by mu
+	messages [live.Shards][]byte // nil for none; guarded by mu
+	origins  [live.Shards]origin // guarded by mu
 	changed  chan struct{}
+	complete atomic.Bool // the live data has been given all shards
 }
 
-// put takes a message. A stored one is older than any that was received directly.
-func (i *inbox) put(n int, b []byte, stored bool) {
+// inboxOf returns the inbox of a member.
+func (s *Server) inboxOf(c ledger.ClusterName) *inbox {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.inboxes[c] == nil {
+		s.inboxes[c] = &inbox{changed: make(chan struct{}, 1)}
+	}
+	return s.inboxes[c]
+}
+
+func (i *inbox) put(n int, b []byte, from origin) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	if len(b) > 0 && (!stored || i.messages[n] == nil) {
-		i.messages[n] = b
+	if len(b) > 0 && from >= i.origins[n] {
+		i.messages[n], i.origins[n] = b, from
 		notify(i.changed)
 	}
 }
 
-// get returns the messages, and forgets them if asked to.
-func (i *inbox) get(forget bool) [live.Shards][]byte {
+func (i *inbox) get() ([live.Shards][]byte, [live.Shards]origin) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	messages := i.messages
-	if forget {
-		clear(i.messages[:])
-	}
-	return messages
+	return i.messages, i.origins
+}
+
+// outdate notes that messages may have been lost.
+func (i *inbox) outdate() {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	clear(i.origins[:])
 }
 
 // receive gives the live data what another cluster publishes. NATS lets only the edges of that
 // cluster publish on its subjects.
 func (s *Server) receive(ctx context.Context, conn *natsstream.Conn, cluster ledger.ClusterName) {
 	log := s.cfg.Log.With(slog.String("cluster", string(cluster)))
-	in := &inbox{changed: make(chan struct{}, 1)}
+	in := s.inboxOf(cluster)
+	in.outdate()
 	for n := range live.Shards {
-		sub, err := conn.Subscribe(natsstream.LiveSubject(cluster, n), func(m *nats.Msg) { in.put(n, m.Data, false) })
+		sub, err := conn.Subscribe(natsstream.LiveSubject(cluster, n), func(m *nats.Msg) { in.put(n, m.Data, received) })
 		if err != nil {
 			log.ErrorContext(ctx, "the endpoints of a cluster are not received", slog.Any("err", err))
 			return
@@ -180,11 +206,15 @@ func (s *Server) receive(ctx context.Context, conn *natsstream.Conn, cluster led
 	var asking sync.WaitGroup
 	defer asking.Wait()
 	asking.Go(func() { rounds(ctx, conn, nil, func(reconnected bool) { in.fill(ctx, conn, cluster, reconnected) }) })
+	if s.pool != nil {
+		asking.Go(func() { rounds(ctx, conn, nil, func(bool) { s.borrowShards(ctx, cluster) }) })
+	}
 
 	var read [live.Shards][]byte
 	budget, warn := rate.NewLimiter(readRate, readRate), rate.Sometimes{Interval: time.Minute}
 	rounds(ctx, conn, in.changed, func(bool) {
-		for n, b := range in.get(false) {
+		messages, _ := in.get()
+		for n, b := range messages {
 			if b == nil || bytes.Equal(b, read[n]) || budget.WaitN(ctx, len(b)) != nil {
 				continue
 			}
@@ -198,22 +228,27 @@ func (s *Server) receive(ctx context.Context, conn *natsstream.Conn, cluster led
 			}
 			s.tell(ctx, func(d *live.Data) { d.ApplyShard(shard) })
 		}
+		in.complete.Store(!slices.ContainsFunc(read[:], func(b []byte) bool { return b == nil }))
 	})
 }
 
-// fill asks for the stored messages of the shards that have none, or of all.
-func (i *inbox) fill(ctx context.Context, conn *natsstream.Conn, cluster ledger.ClusterName, all bool) {
+// fill asks for the stored messages of the shards that may be outdated.
+func (i *inbox) fill(ctx context.Context, conn *natsstream.Conn, cluster ledger.ClusterName, reconnected bool) {
+	if reconnected {
+		i.outdate()
+	}
 	ask := func(n int) bool {
 		b, _ := conn.AskLive(ctx, cluster, n) // the next round asks again
-		i.put(n, b, true)
+		i.put(n, b, stored)
 		return len(b) > 0
 	}
 	var rest sync.WaitGroup
 	defer rest.Wait()
 	answered := false
-	for n, have := range i.get(all) {
+	_, origins := i.get()
+	for n, from := range origins {
 		switch {
-		case have != nil && !all:
+		case from != earlier:
 		case answered:
 			rest.Go(func() { ask(n) })
 		default:

@@ -61,6 +61,7 @@ func (s *Server) gossip(ctx context.Context) {
 		s.passOn()
 		s.pool.Witness(s.store.Checkpoint())
 		if heard := s.pool.Heard(); heard.Newer(s.Target()) {
+			s.borrowMembers(ctx)
 			if err := s.consider(heard); err != nil {
 				s.cfg.Log.WarnContext(ctx, "a peer's target was refused", slog.Any("err", err))
 			}

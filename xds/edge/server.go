@@ -121,6 +121,9 @@ type Server struct {
 	needs          chan func(*live.Data)
 	members        atomic.Pointer[federation.Members]
 	membersChanged chan struct{}
+	inboxes        map[ledger.ClusterName]*inbox // guarded by mu
+	warm           atomic.Bool                   // see knowsMembers
+	coldSince      atomic.Pointer[time.Time]     // likewise
 	own            exports
 	forwarders     forwarders // owned by the goroutine that takes the answers of the live data
 
@@ -142,6 +145,7 @@ func Open(cfg Config) (_ *Server, err error) {
 		cfg: cfg, name: cfg.Name, results: map[string]federation.EnvoyStatus{}, judged: make(chan struct{}, 1),
 		needs: make(chan func(*live.Data), 1), membersChanged: make(chan struct{}, 1), own: exports{changed: make(chan struct{}, 1)},
 		changed: make(chan struct{}, 1), drained: make(chan struct{}), targets: targets{ask: make(chan struct{}, 1), checkpoint: make(chan struct{}, 1), heard: make(chan struct{}, 1)},
+		inboxes: map[ledger.ClusterName]*inbox{},
 	}
 	s.loadMembers()
 	s.targets.cutOff = time.Now()
@@ -166,7 +170,7 @@ func Open(cfg Config) (_ *Server, err error) {
 func (s *Server) open() (err error) {
 	if s.cfg.Gossip != nil {
 		if s.pool, err = gossip.Listen(gossip.Config{
-			Network: *s.cfg.Gossip, Name: s.name, Hub: s.cfg.Hub, Origin: s.cfg.Source, Store: s.store, Relay: s.byNATS,
+			Network: *s.cfg.Gossip, Name: s.name, Hub: s.cfg.Hub, Origin: s.cfg.Source, Store: s.store, Relay: s.answerPeer,
 			Fleet: s.fleet, Metrics: s.cfg.Metrics, Log: s.cfg.Log,
 			Alone: func() bool { return s.Alone() && s.store.Orders().Pinned == nil }, Order: s.order,
 		}); err != nil {
@@ -277,7 +281,7 @@ func (s *Server) Ready() error {
 	if s.stopping.Load() {
 		return errors.New("the Envoy of this edge is about to stop")
 	}
-	return nil
+	return s.knowsMembers()
 }
 
 // Run serves Envoys until ctx ends, and its own Envoy until that has drained and stopped.
