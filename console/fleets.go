@@ -24,6 +24,8 @@ type FleetStatus struct {
 	Envoys   int      `json:"envoys" doc:"connected"`
 	Served   int      `json:"served" doc:"of the Envoys, that serve the target"`
 	Sentence string   `json:"sentence"`
+
+	Recovering bool `json:"recovering,omitempty" doc:"as in the status"`
 }
 
 // choose returns the state with the named fleet, or the only one.
@@ -94,6 +96,7 @@ func statusOfAll(all []Status) Status {
 	inSync, noted := 0, map[string]int{}
 	for _, s := range all {
 		one := FleetStatus{Fleet: s.Fleet, Clusters: []string{}, State: s.State, InSync: s.InSync, Envoys: s.Envoys, Served: s.Served, Sentence: s.Sentence}
+		one.Recovering, out.Recovering = s.Recovering, out.Recovering || s.Recovering
 		if s.Target != nil {
 			one.Revision = s.Target.Revision
 		}

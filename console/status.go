@@ -77,6 +77,7 @@ func statusOf(in hub.Inside, install string, replicas replica.Status) Status {
 	if (out.State == Serving || out.State == Held) && changesWait(in) {
 		out.State = Applying
 	}
+	out.Recovering = in.Listening || f.Lost != nil && f.Lost.Open
 	out.InSync = out.Target != nil && (out.State == Serving || out.State == Held)
 	out.Sentence = out.sentence(newest)
 	return out

@@ -37,6 +37,8 @@ type Status struct {
 	Term     uint64 `json:"term"`
 	Deciding bool   `json:"deciding" doc:"this replica of the hub makes the decisions"`
 	Decider  string `json:"decider,omitempty" doc:"the replica that makes them, as far as is known"`
+
+	Recovering bool `json:"recovering,omitempty" doc:"the ledger may lack what edges serve, so changes wait"`
 	// Acknowledged is the number of records that a majority of the replicas has on disk.
 	Acknowledged uint64 `json:"acknowledged,omitempty"`
 	// Replicas lists the hub's replicas, if there are several.

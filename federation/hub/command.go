@@ -482,11 +482,14 @@ type Inside struct {
 	Leader   replica.Holder // the replica that should decide, if known
 	Now      time.Time
 	Stored   bool // nobody decides: the ledger is read from a data directory that no process holds
+	// Listening means that the ledger was restored, and edges may yet say what it lacks.
+	Listening bool
 }
 
 func (h *Hub) inside() Inside {
-	views := h.core.Views()
-	return Inside{View: views[0], Views: views, Declined: h.declined.list(), Leader: h.leader(), Now: h.cfg.Now()}
+	views, edges := h.core.Views(), h.forEdges.Load()
+	listening := h.cfg.Listen > 0 && (edges == nil || edges.listening)
+	return Inside{View: views[0], Views: views, Declined: h.declined.list(), Leader: h.leader(), Now: h.cfg.Now(), Listening: listening}
 }
 
 // Inspect calls look on the hub's goroutine, with the state of the first fleet; Inside.Of has the others.

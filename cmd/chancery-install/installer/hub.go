@@ -89,8 +89,11 @@ type status struct {
 	Deciding         bool
 	Decider          string
 	Errors           int
-	PendingDeletions []struct{ Message string }
-	Replicas         []struct {
+	PendingDeletions []struct {
+		Message string
+		Lost    bool
+	}
+	Replicas []struct {
 		Name, Note     string
 		Heard, Joining bool
 	}
@@ -98,10 +101,10 @@ type status struct {
 }
 
 type fleet struct {
-	Fleet, Sentence string
-	Clusters        []string
-	InSync          bool
-	Revision        uint64 // that should be served
+	Fleet, Sentence    string
+	Clusters           []string
+	InSync, Recovering bool
+	Revision           uint64 // that should be served
 }
 
 // member is a cluster as the hub knows it.

@@ -374,15 +374,18 @@ func (c *cluster) forgetHub(ctx context.Context) error {
 	return nil
 }
 
-// recovered waits while changes wait because the ledger lacks what an edge of the cluster has seen.
+// recovered waits while changes wait because the ledger may lack what the cluster's fleet serves.
 func (c *cluster) recovered(ctx context.Context) error {
 	return c.wait(ctx, "the hub to compile what is served", func() error {
 		s, err := c.run.status(ctx)
+		if err != nil || !s.fleetOf(c.name).Recovering {
+			return err
+		}
 		for _, d := range s.PendingDeletions {
-			if strings.Contains(d.Message, "edge "+c.name+"/") {
+			if d.Lost {
 				return errors.New(d.Message)
 			}
 		}
-		return err
+		return errors.New("it has not heard all edges and collectors yet")
 	})
 }
