@@ -160,6 +160,7 @@ func (s *server) routes() http.Handler {
 	s.registerPlan(api)
 	s.registerHistory(api)
 	s.registerCommands(api)
+	s.registerRollouts(api)
 	s.registerClusters(api)
 	s.registerReplicas(api)
 	s.registerHolds(api)

@@ -457,7 +457,7 @@ func (c change) outcome(in hub.Inside) string {
 		return ""
 	}
 	has := func(r *federation.RevisionState) bool { return c.next == 0 || uint64(r.Position) < c.next }
-	fate := func() string { return all[i].Fate(i == len(all)-1) }
+	fate := func() string { return in.Fleet.Fate(all[i]) }
 	digest, _ := ledger.ParseDigest(c.Digest)
 	refusal := in.Fleet.Refused[c.key]
 	blamed := !digest.IsZero() && refusal.Of(digest) != nil
@@ -465,7 +465,11 @@ func (c change) outcome(in hub.Inside) string {
 	// may serve the last good version.
 	passed := func() bool {
 		_, kept := all[i].Kept[c.key]
-		return fate() == "replaced" || !blamed && (kept || all[i].Refused())
+		later := slices.ContainsFunc(all[i+1:min(i+maxRetried, len(all))], func(r *federation.RevisionState) bool {
+			_, held := r.Held[c.key]
+			return has(r) && !held && r.Targeted
+		})
+		return fate() == "replaced" || !all[i].Has(c.key, ledger.Position(c.served)) || fate() == "halted" && later || !blamed && (kept || all[i].Refused())
 	}
 	for i+1 < len(all) && has(all[i+1]) && passed() {
 		i++
@@ -479,6 +483,8 @@ func (c change) outcome(in hub.Inside) string {
 	switch {
 	case !has(all[i]):
 		return "replaced"
+	case !all[i].Has(c.key, ledger.Position(c.served)):
+		return "waiting"
 	case (kept || held) && c.Type == "delete":
 		return name + " still serves it"
 	case kept:
@@ -488,6 +494,9 @@ func (c change) outcome(in hub.Inside) string {
 	}
 	return name + " " + fate()
 }
+
+// maxRetried is how many revisions after a halted one are searched for another try of its changes.
+const maxRetried = 64
 
 // CheckEventType returns an error if an event type is invalid. "" is valid and means all types.
 func CheckEventType(t string) error {

@@ -248,7 +248,7 @@ func (s *server) rollbackRequest(ctx context.Context, c *RollbackCommand) (hub.R
 		return hub.RollbackRequest{}, err
 	}
 	r := hub.RollbackRequest{
-		Fleet: ledger.FleetName(c.Fleet), To: c.To, At: c.At, Position: ledger.Position(c.Position), Until: c.Until, Force: c.Force, Consent: c.Consent, Expect: c.Expect, Pin: c.Pin,
+		Fleet: ledger.FleetName(c.Fleet), To: c.To, At: c.At, Position: ledger.Position(c.Position), Until: c.Until, Force: c.Force, Consent: c.Consent, Emergency: c.Emergency, Expect: c.Expect, Pin: c.Pin,
 		Only: federation.Scope{Cluster: ledger.ClusterName(c.Cluster), Namespace: c.Namespace},
 	}
 	labelled := uint64(0)

@@ -156,7 +156,7 @@ func listOf[T any](in hub.Inside, items []T) List[T] {
 func objectOf(in hub.Inside, k ledger.ObjectKey) Object {
 	v := Object{
 		Cluster: string(k.Cluster), Group: k.Group, Kind: k.Kind, Namespace: k.Namespace, Name: k.Name, Key: k.String(),
-		State: string(unknownState), Hold: objectHold(in, k),
+		State: string(unknownState), Hold: objectHold(in, k), RolledOut: in.Core != nil && in.Core.Staged() && in.Core.Stable(k),
 	}
 	o := in.Objects.Get(k)
 	if _, held := in.HeldVersions.Held(k); o == nil && !held {
@@ -335,7 +335,7 @@ func severity(f Finding) int {
 func revisionOf(f *federation.FleetState, r *federation.RevisionState, whole bool) Revision {
 	v := Revision{
 		Revision: r.Revision, Fleet: string(r.Fleet), Position: uint64(r.Position), Event: uint64(r.Event), At: r.At,
-		Fingerprint: r.Fingerprint.String(), Build: r.Build, Routes: r.Routes, Listeners: r.Listeners, State: r.Fate(r == f.Newest()),
+		Fingerprint: r.Fingerprint.String(), Build: r.Build, Routes: r.Routes, Listeners: r.Listeners, State: f.Fate(r),
 		Target: f.TargetPosition > 0 && f.Target.Revision == r.Revision, Labels: labelsOf(f, r.Revision),
 	}
 	if r.Validation != nil {

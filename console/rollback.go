@@ -27,6 +27,7 @@ type RollbackCommand struct {
 	Namespace string    `json:"namespace,omitempty" maxLength:"63" doc:"only of this namespace"`
 	Until     time.Time `json:"until,omitzero" doc:"when the hold ends in any case"`
 	Force     bool      `json:"force,omitempty" doc:"go back although something that the restore point needs is gone"`
+	Emergency bool      `json:"emergency,omitempty" doc:"roll it out to the first ring, and then to all"`
 	Consent   bool      `json:"consent,omitempty" doc:"go back although that exposes more than is exposed now"`
 	Expect    string    `json:"expect,omitempty" maxLength:"100" doc:"digest of the plan that was looked at: anything else is refused"`
 	Reason    string    `json:"reason,omitempty" maxLength:"1000"`

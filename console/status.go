@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -33,13 +34,13 @@ func statusOf(in hub.Inside, install string, replicas replica.Status) Status {
 			Ring: f.Target.Ring, Generation: f.Target.Generation, Revision: f.Target.Revision,
 			Fingerprint: f.Target.Fingerprint.String(), Why: f.Target.Why, Position: uint64(f.TargetPosition), At: f.TargetAt,
 		}
-		if r := f.Revision(f.Target.Revision); r != nil {
-			out.Target.CompiledPosition = uint64(r.Position)
-		}
+		stable, _ := f.Target.Stable()
+		out.Target.CompiledPosition = wholePosition(f, stable)
 	}
-	if r := f.Revision(f.LastGood); r != nil {
-		out.GoodPosition = uint64(r.Position)
+	if r := f.Rollout(); r != nil {
+		out.Rollout = new(rolloutOf(in, *r))
 	}
+	out.GoodPosition = wholePosition(f, f.LastGood)
 	out.replicas(in, replicas)
 	newest := f.Newest()
 	if newest != nil {
@@ -87,12 +88,14 @@ func statusOf(in hub.Inside, install string, replicas replica.Status) Status {
 func changesWait(in hub.Inside) bool {
 	f := in.Fleet
 	switch {
+	case f.Rollout() != nil:
+		return true
 	case !in.Deciding, f.Pinned() != nil, in.Lost != nil:
 		return false
 	case in.Compiled.IsZero():
 		return true
 	}
-	n := f.Newest()
+	n := f.Head()
 	return in.Compiled != f.Target.Fingerprint && (n == nil || n.Fingerprint != in.Compiled || !n.Refused())
 }
 
@@ -132,6 +135,13 @@ func (s *Status) notes(in hub.Inside, newest *federation.RevisionState) {
 	}
 	if newest != nil && newest.Nacked != nil {
 		note("r%d was refused by %s: %s", newest.Revision, newest.Nacked.Node, newest.Nacked.Message)
+	}
+	if r := s.Rollout; r != nil && r.Message != "" {
+		note("rollout %d in ring %s: %s", r.ID, r.Ring(), r.Message)
+	}
+	if r := in.Fleet.Blocking(); r != nil && changesWait(in) {
+		r := rolloutOf(in, *r)
+		note("changes wait after rollout %d: %s; %s", r.ID, r.Message, r.Next)
 	}
 	if r := in.Fleet.Quarantine.Settings; r != nil {
 		note("the hub's new settings are not in effect, because an Envoy refused them: %s; changes are served with those of before; correct the flags, or what the message names, and restart the hub", r.Message)
@@ -178,6 +188,15 @@ func (s *Status) sentence(newest *federation.RevisionState) string {
 			return fmt.Sprintf("Nothing is served yet: r%d was refused by the validator.", newest.Revision)
 		}
 		return "Nothing is served yet."
+	}
+	if r := s.Rollout; r != nil {
+		reached := 0
+		for _, e := range s.Edges {
+			if e.Revision == r.Revision && (e.State == Serving || e.State == Held) {
+				reached += len(e.Envoys)
+			}
+		}
+		return fmt.Sprintf("%d of %d Envoys serve r%d, in place of r%d: rollout %d is %s in ring %s%s.", reached, s.Envoys, r.Revision, r.Stable, r.ID, r.State, r.Ring(), s.also())
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "%d of %d Envoys serve r%d (%s old)", s.Served, s.Envoys, s.Target.Revision, Age(s.Now.Sub(s.Target.At)))
@@ -303,7 +322,7 @@ func edgeState(in hub.Inside, e federation.SeenEdge) (Word, string) {
 	case len(e.Envoys) == 0:
 		note = "no Envoy is connected"
 	case e.Generation == target.Generation:
-		note = fmt.Sprintf("%d of %d Envoys serve r%d", served, len(e.Envoys), target.Revision)
+		note = fmt.Sprintf("%d of %d Envoys serve r%d", served, len(e.Envoys), e.Revision)
 		if len(troubles) > 0 {
 			note += "; " + strings.Join(troubles, "; ")
 		}
@@ -348,11 +367,11 @@ func clustersOf(in hub.Inside) []Cluster {
 }
 
 func edgesOf(in hub.Inside) []Edge {
-	out := []Edge{}
+	out, rings := []Edge{}, ringsOf(in)
 	for _, name := range slices.Sorted(maps.Keys(in.Edges)) {
 		e := in.Edges[name]
 		v := Edge{
-			Name: e.Edge, Fleet: string(e.Fleet), Ring: e.Ring, Revision: e.Revision, Generation: e.Generation,
+			Name: e.Edge, Fleet: string(e.Fleet), Ring: cmp.Or(rings[name], e.Ring), Revision: e.Revision, Generation: e.Generation,
 			Fingerprint: e.Fingerprint.String(), Build: e.Build, Seen: e.At, Problems: slices.Clone(e.Problems), Checkpoint: e.Checkpoint,
 		}
 		v.State, v.Note = edgeState(in, e)

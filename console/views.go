@@ -48,6 +48,7 @@ type Status struct {
 	Fleets []FleetStatus `json:"fleets,omitempty"`
 
 	Target           *Target           `json:"target,omitempty"`
+	Rollout          *Rollout          `json:"rollout,omitempty" doc:"under way; until it ends, only some edges serve the target's revision"`
 	Compiled         string            `json:"compiled,omitempty" doc:"fingerprint of what all that is folded compiles to, by the replica that decides"`
 	Newest           uint64            `json:"newest,omitempty" doc:"revision"`
 	LastGood         uint64            `json:"lastGood,omitempty" doc:"revision that was served and soaked"`
@@ -87,7 +88,7 @@ type Target struct {
 	Why         string    `json:"why"`
 	Position    uint64    `json:"position"`
 	At          time.Time `json:"at"`
-	// CompiledPosition is the position of the ledger's prefix that was compiled.
+	// CompiledPosition is the position up to which all edges are to serve all changes.
 	CompiledPosition uint64 `json:"compiledPosition"`
 }
 
@@ -235,6 +236,8 @@ type Object struct {
 	// Deleted means that the object was deleted at its source and is still served, because of a hold or
 	// until somebody approves the deletion.
 	Deleted bool `json:"deleted,omitempty"`
+	// RolledOut means that all rings are to serve this version. It is set only in a fleet with rings.
+	RolledOut bool `json:"rolledOut,omitempty"`
 	// Hold is the hold that serves another version, or whose end is on trial.
 	Hold *ObjectHold `json:"hold,omitempty"`
 	// Canonical is the object itself. It is set only if a single object was requested. A Secret has

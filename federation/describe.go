@@ -26,8 +26,8 @@ func describeStream(d ledger.StreamBegunData) string {
 func describeTerm(d ledger.TermBegunData) string { return fmt.Sprintf("term %d begins", d.Term) }
 
 func describeTarget(d projector.Target) string {
-	if d.Wave != "" {
-		d.Why += " to " + d.Wave
+	if w := d.Wave; w.Rollout > 0 {
+		return fmt.Sprintf("wave %d of rollout %d serves r%d, other edges r%d, generation %d", w.Number, w.Rollout, d.Revision, w.Stable, d.Generation)
 	}
 	return fmt.Sprintf("ring %s serves r%d (%s), generation %d", d.Ring, d.Revision, d.Why, d.Generation)
 }
@@ -45,6 +45,9 @@ func (r RevisionData) describe() string {
 	held := ""
 	if n := max(len(r.Held), r.HeldCount); n > 0 {
 		held = fmt.Sprintf(", %d held", n)
+	}
+	if n := len(r.Withheld); n > 0 {
+		held += ", without " + Count(n, "waiting change")
 	}
 	return fmt.Sprintf("r%d is %s: %s, %s, from position %d%s", r.Revision, r.Fingerprint.Short(), Count(r.Routes, "route"), Count(r.Listeners, "listener"), r.Position, held)
 }
@@ -99,6 +102,8 @@ func (r Release) describe() string {
 		return fmt.Sprintf("%s ended: fixed, as r%d proved", of, r.Revision)
 	case BySource:
 		return of + " ended: the source means the same as the served version"
+	case ByGate:
+		return of + " ended: a newer version failed a gate too"
 	case ByUntil:
 		return of + " ended: it expired"
 	default:

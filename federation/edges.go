@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/chancery-dev/chancery/federation/breakglass"
+	"github.com/chancery-dev/chancery/federation/rollout"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/ir"
@@ -22,6 +23,12 @@ type EdgeStatus struct {
 	Fingerprint projector.Fingerprint `json:"fingerprint"`
 	Build       string                `json:"build,omitempty"`
 	Envoys      []EnvoyStatus         `json:"envoys,omitempty"`
+	// Labels select its ring.
+	Labels map[string]string `json:"labels,omitempty"`
+	// Rollout is set while its target is a wave.
+	Rollout rollout.Report `json:"rollout,omitzero"`
+	// Stopping means that its Envoy is about to stop.
+	Stopping bool `json:"stopping,omitempty"`
 	// Ahead is the target that the edge serves, if no hub has confirmed that it knows what the edge
 	// has seen (see Witness). The ledger may have lost it.
 	Ahead *projector.SignedTarget `json:"ahead,omitempty"`
@@ -60,7 +67,24 @@ type TargetAnswer struct {
 	Members    Members `json:"members,omitzero"`
 	Orders     []int64 `json:"orders,omitempty"` // Orders.Recorded of the fleet
 	// Proofs lead from Witness.Unproven to Checkpoint.
-	Proofs ledger.Proofs `json:"proofs,omitempty"`
+	Proofs    ledger.Proofs `json:"proofs,omitempty"`
+	Synthetic Synthetic     `json:"synthetic,omitzero"`
+}
+
+// Synthetic tells an edge what to request of its Envoy during rollouts.
+type Synthetic struct {
+	URLs     []string `json:"urls"`
+	Requests uint64   `json:"requests"` // that a gate needs
+}
+
+// SyntheticOf returns the synthetic requests of a fleet, or zero if it has none.
+func (s *State) SyntheticOf(name ledger.FleetName) Synthetic {
+	if s.Settings != nil {
+		if f := s.Settings.Compile.Fleet(name); f != nil && f.Rollout != nil {
+			return Synthetic{f.Rollout.Synthetic, f.Rollout.MinRequests}
+		}
+	}
+	return Synthetic{}
 }
 
 // Members tells an edge with whom it exchanges endpoints.
@@ -101,12 +125,15 @@ func IdentityOf(edge string) string {
 // Bytes returns about how much memory the status takes.
 func (s EdgeStatus) Bytes() int {
 	const each = 16 // for the header of a string
-	n := 256 + len(s.Edge) + len(s.Ring) + len(s.Build) + len(s.Checkpoint)
+	n := 640 + len(s.Edge) + len(s.Ring) + len(s.Build) + len(s.Checkpoint)
 	for _, e := range s.Envoys {
 		n += 8*each + len(e.Node) + len(e.Message)
 		for _, r := range e.Resources {
 			n += each + len(r)
 		}
+	}
+	for k, v := range s.Labels {
+		n += 4*each + len(k) + len(v)
 	}
 	for _, p := range s.Problems {
 		n += each + len(p)

@@ -126,7 +126,7 @@ func (h *HeldVersions) Apply(f *FleetState, p *projector.State, changes []projec
 			continue
 		}
 		again[c.Key] = struct{}{}
-		if err := h.freeze(c); err != nil {
+		if err := h.freeze(c, p); err != nil {
 			return nil, err
 		}
 		if h.on(c.Key) {
@@ -275,18 +275,30 @@ func readVersion(o *projector.Object, labels []string) (*versionIn, error) {
 	return &versionIn{o, m}, nil
 }
 
-// freeze notes what is served of an object that changes for the first time since
-// a freeze began.
-func (h *HeldVersions) freeze(c projector.Change) error {
+// freeze notes what is served of an object that changes for the first time since a freeze began, or
+// that changes on the fast lane.
+func (h *HeldVersions) freeze(c projector.Change, p *projector.State) error {
+	served := func(k ledger.ObjectKey) *projector.Object {
+		if was, ok := h.held[k]; ok {
+			return was.Object
+		}
+		if k == c.Key {
+			return c.Before
+		}
+		return p.Served(k)
+	}
 	for _, in := range h.holds {
-		if in.hold.Kind != Freeze || !in.hold.Scope.Has(c.Key) || in.frozen[c.Key] != nil {
+		if in.hold.Kind != Freeze || !in.hold.Scope.Has(c.Key) {
 			continue
 		}
-		served := c.Before
-		if was, ok := h.held[c.Key]; ok {
-			served = was.Object
+		o := served(c.Key)
+		if v := in.frozen[c.Key]; v != nil {
+			o = v.object
 		}
-		v, err := readVersion(served, in.hold.Labels)
+		if _, onHold := h.HeldTo(c.Key); !onHold && projector.FastLane(c.Key, o, c.After, served) {
+			o = c.After
+		}
+		v, err := readVersion(o, in.hold.Labels)
 		if err != nil {
 			return err
 		}
@@ -328,7 +340,7 @@ func (h *HeldVersions) evaluate(f *FleetState, p *projector.State, k ledger.Obje
 			labels = in.hold.Labels
 		}
 		if in.hold.Kind == Freeze {
-			if v := in.frozen[k]; frozen == nil && m.Digest() != v.meaning.Digest() && !passes(source, v.object) {
+			if v := in.frozen[k]; frozen == nil && m.Digest() != v.meaning.Digest() {
 				frozen = in
 			}
 			continue
@@ -373,12 +385,6 @@ func (h *HeldVersions) evaluate(f *FleetState, p *projector.State, k ledger.Obje
 // about reports whether a hold has something to say of an object.
 func (in *holdIn) about(k ledger.ObjectKey) bool {
 	return in.objects[k] != nil || in.frozen[k] != nil || in.alike[identityOf(k)] != nil
-}
-
-// passes reports whether a change goes through freezes: an answer to a challenge
-// that comes, changes or goes.
-func passes(source, served *projector.Object) bool {
-	return (source == nil || projector.Challenge(source)) && (served == nil || projector.Challenge(served)) && (source != nil || served != nil)
 }
 
 // judge says what an object hold makes of an object with this meaning, and what it
@@ -463,14 +469,14 @@ func (h *HeldVersions) Objects() map[ledger.ObjectKey]*projector.Object {
 // fold. These are the versions named in the revision or, if it names none, those of the fold.
 // version returns a version that the fold no longer has, or nil.
 func (h *HeldVersions) Served(r *RevisionState, version func(ledger.ObjectKey, ledger.Digest) *projector.Object) (map[ledger.ObjectKey]*projector.Object, error) {
+	out := map[ledger.ObjectKey]*projector.Object{}
 	if !r.HeldDigest.IsZero() {
 		digests := h.Digests()
 		if HeldDigest(digests) != r.HeldDigest {
 			return nil, fmt.Errorf("%d objects are held by this build, other than the %d that its record says; run the build %s", len(digests), r.HeldCount, r.Build)
 		}
-		return h.Objects(), nil
+		out = h.Objects()
 	}
-	out := map[ledger.ObjectKey]*projector.Object{}
 	for k, digest := range r.Held {
 		if held, ok := h.Held(k); ok && held.Object != nil && held.Object.Digest == digest {
 			out[k] = held.Object

@@ -26,7 +26,7 @@ const (
 	// has any part of that change.
 	ObjectHold HoldKind = "object"
 	// Freeze serves objects as they were served when the freeze began, whatever changes in their
-	// meaning. Challenges of certificate authorities are exempt.
+	// meaning. Changes on the fast lane are exempt: see projector.FastLane.
 	Freeze HoldKind = "freeze"
 )
 
@@ -63,6 +63,11 @@ type Hold struct {
 	Scope Scope `json:"scope,omitzero"`
 	// Until is the time at which the hold ends by itself, or zero if it does not.
 	Until time.Time `json:"until,omitzero"`
+	// Emergency means that an object hold is rolled out to one ring, and then to all.
+	Emergency bool `json:"emergency,omitempty"`
+	// Rollout is the rollout whose end made the hold, or 0. Such a hold is on exact versions, and has no
+	// bad fields.
+	Rollout uint64 `json:"rollout,omitempty"`
 	// Consents means that the hold is a Consent as well.
 	Consents bool `json:"consents,omitempty"`
 	// Declared is the Hold resource that requested the hold, or nil for a command.
@@ -277,9 +282,6 @@ func HeldFields(changed []projector.Field) []HeldField {
 	return out
 }
 
-// weightPath is the field that progressive delivery moves on in steps.
-const weightPath = "spec.weight"
-
 // judgement is what a version of a held object is to its hold.
 type judgement int
 
@@ -308,13 +310,13 @@ func (o HeldObject) judge(source, good projector.Meaning) judgement {
 	case source.Digest() == o.Bad:
 		return bad
 	}
-	if len(o.Fields) == 1 && o.Fields[0].Path == weightPath {
-		if bytes.Equal(source.At(weightPath), good.At(weightPath)) {
+	if len(o.Fields) == 1 && o.Fields[0].Path == projector.WeightPath {
+		if bytes.Equal(source.At(projector.WeightPath), good.At(projector.WeightPath)) {
 			return clean
 		}
 		return bad
 	}
-	if slices.ContainsFunc(o.Fields, func(f HeldField) bool { return f.Path != weightPath && f.in(source) }) {
+	if slices.ContainsFunc(o.Fields, func(f HeldField) bool { return f.Path != projector.WeightPath && f.in(source) }) {
 		return bad
 	}
 	return clean
@@ -368,8 +370,9 @@ type ReleaseCause string
 const (
 	ByHand   ReleaseCause = "hand"
 	ByUntil  ReleaseCause = "until"
-	BySource ReleaseCause = "source" // the source means the same as the served version
-	ByFix    ReleaseCause = "fixed"  // a revision was promoted whose source has none of the bad values
+	BySource ReleaseCause = "source"   // the source means the same as the served version
+	ByGate   ReleaseCause = "replaced" // a newer version failed a gate too, and has a hold of its own
+	ByFix    ReleaseCause = "fixed"    // a revision was promoted whose source has none of the bad values
 )
 
 // Release ends a hold, completely or for some objects.

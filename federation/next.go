@@ -53,7 +53,8 @@ type Inputs struct {
 	// Validations has the results of validations, by fingerprint.
 	Validations map[projector.Fingerprint]Validation
 	Answers     Answers
-	Waves       Waves
+	// Staged means that new revisions go out in waves. The caller decides their targets then.
+	Staged bool
 	// Ended and Reached are the due decisions according to HeldVersions.
 	Ended   []Release
 	Reached []Reach
@@ -89,7 +90,7 @@ func Next(s *State, f *FleetState, in Inputs) []Decision {
 		add(ResultDecision, *v)
 		if good := f.fallback(); good != nil && good.Fingerprint != f.Target.Fingerprint {
 			out[0].WithNext = true
-			add(projector.TargetDecision, f.next(good, "nack"))
+			add(projector.TargetDecision, f.NextTarget(good, "nack"))
 		}
 		return out
 	}
@@ -112,31 +113,14 @@ func Next(s *State, f *FleetState, in Inputs) []Decision {
 		add(ResultDecision, v)
 	}
 
-	newest := f.Newest()
+	newest := f.Head()
 	if c := in.Compiled; c != nil && !in.Outdated && (newest == nil || newest.Fingerprint != c.Fingerprint) && f.lost(*c) == nil {
-		cand := RevisionData{
-			Fleet: f.Name, Revision: uint64(len(f.Revisions)) + 1, Position: c.Position, Build: in.Build,
-			Fingerprint: c.Fingerprint, Routes: c.Routes, Listeners: c.Listeners, Shards: c.Shards, Kept: c.Kept,
+		first, next := s.Revise(f, *c, in.Build)
+		if out = append(out, first...); next == nil {
+			return out
 		}
-		if keptBytes(c.Kept) > maxKeptBytes {
-			kept, more := f.keep(c.Kept)
-			if kept != nil {
-				add(KeptDecision, *kept)
-			}
-			if more {
-				return out // the rest first
-			}
-			cand.Kept, cand.KeptApart = nil, true
-		}
-		if s.Settings != nil {
-			cand.Settings = s.SettingsOf(f).Digest()
-		}
-		NamedHeld(&cand, c.Held)
-		if newest != nil {
-			cand.Base = newest.Fingerprint
-		}
-		add(RevisionDecision, cand)
-		newest = &RevisionState{RevisionData: cand}
+		add(RevisionDecision, *next)
+		newest = &RevisionState{RevisionData: *next}
 	}
 	if newest == nil {
 		return out
@@ -148,11 +132,41 @@ func Next(s *State, f *FleetState, in Inputs) []Decision {
 		add(ValidationDecision, t)
 		validated = &t
 	}
-	if h := f.inWaves(f.desired(newest, validated, in), in); h != nil {
+	if h := f.desired(newest, validated, in); h != nil && !in.Staged {
 		add(projector.TargetDecision, *h)
 	}
 	return out
 }
+
+// Revise returns the next revision for a compile, and the decisions to record before it. The revision is
+// nil if there are more of those: call Revise again when they are recorded.
+func (s *State) Revise(f *FleetState, c Compiled, build string) (first []Decision, _ *RevisionData) {
+	next := &RevisionData{
+		Fleet: f.Name, Revision: uint64(len(f.Revisions)) + 1, Position: c.Position, Build: build,
+		Fingerprint: c.Fingerprint, Routes: c.Routes, Listeners: c.Listeners, Shards: c.Shards, Kept: c.Kept,
+	}
+	if keptBytes(c.Kept) > maxKeptBytes {
+		kept, more := f.keep(c.Kept)
+		if kept != nil {
+			first = []Decision{{Scope: string(f.Name), Name: KeptDecision, Body: *kept, Actor: HubActor}}
+		}
+		if more {
+			return first, nil
+		}
+		next.Kept, next.KeptApart = nil, true
+	}
+	if s.Settings != nil {
+		next.Settings = s.SettingsOf(f).Digest()
+	}
+	NamedHeld(next, c.Held)
+	if newest := f.Newest(); newest != nil {
+		next.Base = newest.Fingerprint
+	}
+	return first, next
+}
+
+// Follows reports whether the fleet has a target, and new revisions replace it.
+func (f *FleetState) Follows() bool { return f.TargetPosition > 0 && f.Pinned() == nil && !f.open() }
 
 // fallback returns the revision to serve when an Envoy refuses the target: the newest one that every
 // Envoy served, unless somebody rolled back from it. That may be the target itself if it is promoted,
@@ -171,10 +185,10 @@ func (f *FleetState) fallback() *RevisionState {
 func (f *FleetState) desired(newest *RevisionState, validated *Validation, in Inputs) *projector.Target {
 	if pin := f.Pinned(); pin != nil {
 		r := f.Revision(pin.Revision)
-		if r == nil || f.open() && !f.Lost.Consented && r.Fingerprint != f.Lost.Fingerprint || !f.open() && r.Fingerprint == f.Target.Fingerprint && f.Target.Wave == "" {
+		if r == nil || f.open() && !f.Lost.Consented && r.Fingerprint != f.Lost.Fingerprint || !f.open() && r.Fingerprint == f.Target.Fingerprint && f.Target.Wave.Rollout == 0 {
 			return nil
 		}
-		h := f.next(r, "pin")
+		h := f.NextTarget(r, "pin")
 		return &h
 	}
 	if validated == nil || !validated.OK || newest.Nacked != nil || in.Outdated {
@@ -185,7 +199,7 @@ func (f *FleetState) desired(newest *RevisionState, validated *Validation, in In
 		if c == nil || c.Fingerprint != newest.Fingerprint || f.lost(*c) != nil {
 			return nil
 		}
-	case newest.Fingerprint == f.Target.Fingerprint, f.Arriving(in.Answers, in.Now):
+	case newest.Fingerprint == f.Target.Fingerprint && f.Target.Wave.Rollout == 0, f.Arriving(in.Answers, in.Now):
 		return nil
 	case f.TargetPosition == 0 && in.Untried > 0 && in.Now.Sub(f.Revisions[0].At) < maxFirstTrials:
 		return nil
@@ -197,7 +211,7 @@ func (f *FleetState) desired(newest *RevisionState, validated *Validation, in In
 	case f.TargetPosition > 0 && newest.Targeted:
 		why = "release"
 	}
-	h := f.next(newest, why)
+	h := f.NextTarget(newest, why)
 	return &h
 }
 
@@ -212,10 +226,11 @@ const maxFirstTrials = time.Minute
 // that a stream of changes does not keep every target from being proved. Holds do not wait.
 func (f *FleetState) Arriving(a Answers, now time.Time) bool {
 	r := f.Revision(f.Target.Revision)
-	return r != nil && a.Envoys > 0 && !f.proven(a) && now.Sub(f.TargetAt).Abs() < maxArrival && f.HoldsPosition <= r.Position
+	return r != nil && a.Envoys > 0 && (a.Generation != f.Target.Generation || !a.Proven()) && now.Sub(f.TargetAt).Abs() < maxArrival && f.HoldsPosition <= r.Position
 }
 
-func (f *FleetState) next(r *RevisionState, why string) projector.Target {
+// NextTarget returns the target that follows the present one, for all edges.
+func (f *FleetState) NextTarget(r *RevisionState, why string) projector.Target {
 	generation := f.Target.Generation
 	if f.Lost != nil {
 		generation = max(generation, f.Lost.Generation)
@@ -248,7 +263,7 @@ func nacked(f *FleetState, in Inputs) *RingResult {
 func (f *FleetState) proved(s *State, in Inputs) []RingResult {
 	var out []RingResult
 	a := in.Answers
-	if f.proven(a) && f.Served < f.Target.Generation {
+	if f.NewlyServed(a) {
 		v := ringResult(f.Target, ResultServed)
 		v.Envoys, v.Edges = a.Served, a.Edges
 		out = append(out, v)
@@ -262,6 +277,11 @@ func (f *FleetState) proved(s *State, in Inputs) []RingResult {
 		out = append(out, v)
 	}
 	return out
+}
+
+// NewlyServed reports whether all edges serve the target, and that is not recorded yet.
+func (f *FleetState) NewlyServed(a Answers) bool {
+	return f.proven(a) && f.Served < f.Target.Generation
 }
 
 // SoakDue returns the time at which the current soak ends, or zero if there is none.
@@ -303,7 +323,7 @@ func (s *State) NextSoak(f *FleetState, a Answers, now time.Time) Soak {
 
 // proven reports whether every connected Envoy was proved to serve the target.
 func (f *FleetState) proven(a Answers) bool {
-	return f.TargetPosition > 0 && f.Target.Wave == "" && a.Generation == f.Target.Generation && a.Proven()
+	return f.TargetPosition > 0 && f.Target.Wave.Rollout == 0 && a.Generation == f.Target.Generation && a.Proven()
 }
 
 func (s *State) soak() time.Duration {

@@ -25,6 +25,8 @@ type RevisionState struct {
 	// Undone means that an operator rolled back from it, or from a later revision to an earlier
 	// one.
 	Undone bool `json:",omitempty"`
+	// Halted means that its rollout failed a gate or was aborted.
+	Halted bool `json:",omitempty"`
 }
 
 // Refused reports whether an Envoy refused the revision.
@@ -32,7 +34,7 @@ func (r *RevisionState) Refused() bool {
 	return r.Nacked != nil || r.Validation != nil && !r.Validation.OK
 }
 
-// Fate returns what became of a revision: refused, promoted, served, or replaced by a newer one before
+// Fate returns what became of a revision: refused, promoted, served, halted, or replaced by a newer one before
 // it was served. The newest may also be validating, waiting or targeted.
 func (r *RevisionState) Fate(newest bool) string {
 	switch {
@@ -42,6 +44,8 @@ func (r *RevisionState) Fate(newest bool) string {
 		return "promoted"
 	case r.Served:
 		return "served"
+	case r.Halted:
+		return "halted"
 	case !newest:
 		return "replaced"
 	case r.Targeted:
@@ -93,6 +97,13 @@ type FleetState struct {
 	Proposed  int                `json:",omitempty"`
 	// Orders says which break-glass orders are recorded.
 	Orders Orders `json:",omitzero"`
+	// Rollouts has the newest rollouts in waves, oldest first.
+	Rollouts []Rollout `json:",omitempty"`
+	// Paused is a copy of the rollout that was paused and not resumed, or nil. If it ends, for example
+	// because of a rollback, the next rollout of its changes begins paused.
+	Paused *Rollout `json:",omitempty"`
+	// Edges is how many edges proved the newest served target, up to MaxProvers.
+	Edges int `json:",omitempty"`
 	// Lost is the newest recorded loss, or nil.
 	Lost *FoundLost `json:",omitempty"`
 }
@@ -103,6 +114,26 @@ func (f *FleetState) Newest() *RevisionState {
 		return nil
 	}
 	return f.Revisions[len(f.Revisions)-1]
+}
+
+// Head returns the newest revision that is not partial, or nil if there is none.
+func (f *FleetState) Head() *RevisionState {
+	for _, r := range slices.Backward(f.Revisions) {
+		if !r.Partial {
+			return r
+		}
+	}
+	return nil
+}
+
+// Fate returns what became of a revision, as RevisionState.Fate does. One that only returns to what the target
+// has shares its fate.
+func (f *FleetState) Fate(r *RevisionState) string {
+	w, head := f.Target.Wave, r == f.Head()
+	if head && !r.Refused() && r.Fingerprint == f.Target.Fingerprint && f.Revision(f.Target.Revision) != nil {
+		r = f.Revision(f.Target.Revision)
+	}
+	return r.Fate(head || r.Revision == w.Stable || r.Revision == f.Target.Revision && (w.Rollout > 0 || r.Partial))
 }
 
 // Revision returns the revision rN, or nil if there is none.
@@ -210,6 +241,7 @@ func (f *FleetState) clone() *FleetState {
 	}
 	c.Condemned, c.Declared, c.Refused = maps.Clone(f.Condemned), maps.Clone(f.Declared), maps.Clone(f.Refused)
 	c.Labels, c.Logs, c.Proposals = maps.Clone(f.Labels), maps.Clone(f.Logs), slices.Clone(f.Proposals)
+	c.Rollouts = slices.Clone(f.Rollouts)
 	if f.Lost != nil {
 		lost := *f.Lost
 		c.Lost = &lost
@@ -330,6 +362,7 @@ var kinds = []kind{
 	kindWith(ConsentDecision, Consent.describe, func(s *State, _ recorded, b Consent) { s.Fleet(b.Fleet).consent() }),
 	kindWith(projector.DeletionApprovalDecision, describeDeletions, nil, ActDeletion), // see projector.Deletions
 	kindWith(LabelDecision, Label.describe, func(s *State, _ recorded, b Label) { s.Fleet(b.Fleet).label(b) }, ActLabel),
+	kindWith(RolloutDecision, RolloutStep.describe, func(s *State, r recorded, b RolloutStep) { s.Fleet(b.Fleet).step(r, b) }, ActPromote),
 	kindWith(LostDecision, Lost.describe, func(s *State, r recorded, b Lost) { s.Fleet(b.Fleet).lose(r.position, r.at, b) }),
 	kindWith(ProposeDecision, Proposal.describe, func(s *State, r recorded, b Proposal) {
 		s.Fleet(b.Fleet).propose(&PendingProposal{Proposal: b, Position: r.position, At: r.at, By: r.by, Reason: r.reason})
@@ -397,6 +430,12 @@ func (f *FleetState) revision(pos ledger.Position, at time.Time, c RevisionData)
 	if c.KeptApart {
 		c.Kept = f.Kept
 	}
+	if len(c.Withheld) > 0 {
+		c.Held = maps.Collect(maps.All(c.Held))
+		for k, v := range c.Withheld {
+			c.Held[k] = v.Digest
+		}
+	}
 	shareMaps(&c, f.Newest())
 	f.Revisions = append(f.Revisions, &RevisionState{RevisionData: c, At: at, Event: pos})
 	f.divide(at, c.Shards)
@@ -443,6 +482,7 @@ func (f *FleetState) target(pos ledger.Position, at time.Time, h projector.Targe
 		return // targets only move forward
 	}
 	f.Target, f.TargetPosition, f.TargetAt = h, pos, at
+	f.wave(at, h)
 	if f.Lost != nil {
 		f.Lost.Open = false
 	}
@@ -461,7 +501,7 @@ func (f *FleetState) result(v RingResult) {
 		r.Nacked, f.Refusal = &v, max(f.Refusal, v.Revision)
 	case ResultServed:
 		r.Served = true
-		f.Served = max(f.Served, v.Generation)
+		f.Served, f.Edges = max(f.Served, v.Generation), len(v.Edges)
 	case ResultPromoted:
 		r.Served, r.Promoted = true, true
 		f.Served, f.Promoted = max(f.Served, v.Generation), max(f.Promoted, v.Generation)

@@ -14,6 +14,7 @@ type Fleet struct {
 	SharedNamespaces []string         `json:"sharedNamespaces,omitempty"`
 	SlowStart        time.Duration    `json:"slowStart,omitempty"`
 	Pause            time.Duration    `json:"pause,omitempty"`
+	Rollout          *RolloutPolicy   `json:"rollout,omitempty"` // nil if none is written
 	// Elsewhere lists the clusters that were named as members, but belong to other fleets.
 	Elsewhere []ledger.ClusterName `json:"elsewhere,omitempty"`
 	// Declared means that it comes from a resource in the home namespace.
@@ -33,12 +34,29 @@ func (f *Fleet) Has(c ledger.ClusterName) bool {
 	return slices.ContainsFunc(f.Members, func(m Member) bool { return m.Cluster == c })
 }
 
+// Fleet returns the Fleet with a name, or nil.
+func (s Settings) Fleet(name ledger.FleetName) *Fleet {
+	if i := slices.IndexFunc(s.Fleets, func(f Fleet) bool { return f.Name == name }); i >= 0 {
+		return &s.Fleets[i]
+	}
+	return nil
+}
+
 // FleetOf returns the Fleet of which a cluster is a member, or nil.
 func (s Settings) FleetOf(c ledger.ClusterName) *Fleet {
 	for i := range s.Fleets {
 		if s.Fleets[i].Has(c) {
 			return &s.Fleets[i]
 		}
+	}
+	return nil
+}
+
+// Federation is like FleetOf, but ignores a Fleet that only gives rings to a single cluster. Writing one
+// does not change how Services are reached.
+func (s Settings) Federation(c ledger.ClusterName) *Fleet {
+	if f := s.FleetOf(c); f != nil && (f.Rollout == nil || len(f.Members) > 1 || len(f.SharedNamespaces) > 0) {
+		return f
 	}
 	return nil
 }

@@ -313,14 +313,10 @@ func Holdable(k ledger.ObjectKey) bool {
 // who has a host.
 const challengePrefix = "/.well-known/acme-challenge/"
 
-// Challenge reports whether the object only answers the challenges of a certificate authority. For
-// a Mapping or an Ingress that is decided by its paths, whatever its labels say. For other kinds it
-// is decided by the label of cert-manager's solvers.
+// Challenge reports whether the object only answers the challenges of a certificate authority. That
+// is decided by its paths, whatever its labels say.
 func Challenge(o *Object) bool {
 	var c struct {
-		Metadata struct {
-			Labels map[string]json.RawMessage `json:"labels"`
-		} `json:"metadata"`
 		Spec struct {
 			Prefix         string            `json:"prefix"`
 			PrefixRegex    bool              `json:"prefix_regex"`
@@ -352,9 +348,6 @@ func Challenge(o *Object) bool {
 			}
 		}
 		return paths > 0 && len(c.Spec.DefaultBackend) == 0 && len(c.Spec.TLS) == 0
-	case "Host", "Listener", "Module", "AuthService", "TLSContext", "TCPMapping", "IngressClass":
-		return false
 	}
-	_, solver := c.Metadata.Labels["acme.cert-manager.io/http01-solver"]
-	return solver
+	return false
 }

@@ -215,7 +215,7 @@ func TestChallenges(t *testing.T) {
 		{"Ingress", `{` + solver + `"spec":{"tls":[{}],"rules":[{"http":{"paths":[{"path":"/.well-known/acme-challenge/x"}]}}]}}`, false},
 		{"Ingress", `{` + solver + `"spec":{}}`, false},
 		{"Host", `{` + solver + `"spec":{}}`, false},
-		{"HTTPRoute", `{` + solver + `"spec":{}}`, true},
+		{"RateLimitService", `{` + solver + `"spec":{}}`, false},
 		{"HTTPRoute", `{"spec":{"acme":1}}`, false},
 	} {
 		if got := projector.Challenge(object(t, c.kind, c.raw)); got != c.want {

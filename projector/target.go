@@ -4,7 +4,6 @@ import (
 	"crypto/ed25519"
 	"encoding/json"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -22,19 +21,21 @@ type Target struct {
 	Generation  uint64           `json:"generation"`
 	Revision    uint64           `json:"revision"` // number N of the revision rN
 	Fingerprint Fingerprint      `json:"fingerprint"`
-	// Why is "rollout", "pin", "release", "nack" or "restore".
+	// Why is "rollout", "halt", "pin", "release", "nack" or "restore".
 	Why string `json:"why"`
-	// Wave lists, with commas, the clusters whose edges are to serve it. Other edges keep what they
-	// have. "" means all.
-	Wave string `json:"wave,omitempty"`
+	// Wave is set while a rollout has brought the revision to some edges only.
+	Wave Wave `json:"rollout,omitzero"`
 	// Order is the serial of the newest break-glass order that the hub has taken over, or 0. The target
 	// ends that order and all older ones.
 	Order int64 `json:"order,omitempty"`
 }
 
-// Reaches reports whether the target is for the edges of a cluster.
-func (t Target) Reaches(c ledger.ClusterName) bool {
-	return t.Wave == "" || slices.Contains(strings.Split(t.Wave, ","), string(c))
+// Stable returns the revision that edges serve unless a rollout has reached them.
+func (t Target) Stable() (uint64, Fingerprint) {
+	if t.Wave.Rollout == 0 {
+		return t.Revision, t.Fingerprint
+	}
+	return t.Wave.Stable, t.Wave.Fingerprint
 }
 
 // ClusterOfEdge returns the cluster for which an edge's certificate was issued: "east" for the
@@ -52,6 +53,9 @@ type SignedTarget struct {
 	Term     uint64          `json:"-"`
 	Record   ledger.Record   `json:"record"`
 	Position ledger.Position `json:"position"` // position of the decision in the ledger
+	// Reached is the wave in which the rollout reached the edge that has this target, or 0. It is not
+	// signed: the edge sets it with For.
+	Reached int `json:"reached,omitempty"`
 }
 
 // OpenTarget verifies a decision with the hub's key and decodes the target.

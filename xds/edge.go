@@ -44,6 +44,8 @@ type EdgeOptions struct {
 	// Fleet may be "". The edge then belongs to the fleet of its first target.
 	Fleet ledger.FleetName
 	Ring  string
+	// Labels decide, with Name, in which wave a rollout reaches the edge.
+	Labels map[string]string
 	// Hub is the public key for targets.
 	Hub    ed25519.PublicKey
 	Source Source
@@ -276,9 +278,6 @@ func (e *Edge) Serving() projector.SignedTarget {
 // applies reports whether the edge must apply a verified target.
 func (e *Edge) applies(h projector.SignedTarget) bool {
 	current := e.Target()
-	if current.Position > 0 && !h.Target.Reaches(projector.ClusterOfEdge(e.opts.Name)) {
-		return false // its wave comes later; an edge that has nothing does not wait
-	}
 	if !e.opts.Store.Orders().Admits(h.Target) {
 		return false
 	}
@@ -286,7 +285,7 @@ func (e *Edge) applies(h projector.SignedTarget) bool {
 		if from := e.rejoin.Load(); from == nil || h.Position < *from {
 			return false
 		}
-		if h.Term == current.Term && h.Target == current.Target {
+		if h.Term == current.Term && h.Target.Generation == current.Target.Generation {
 			return true
 		}
 	}
@@ -389,7 +388,7 @@ func (e *Edge) apply(ctx context.Context) error {
 				return nil
 			}
 		}
-		err := e.one(ctx, h)
+		err := e.one(ctx, h.For(e.opts.Name, e.opts.Labels, e.Target()))
 		e.landed()
 		if err != nil {
 			return err
@@ -620,7 +619,7 @@ func (e *Edge) judge(ctx context.Context) error {
 	// settle begins the soak of what is served now.
 	settle := func(v projector.EnvoyResult) {
 		h := e.Serving()
-		if isLocal(h) || h.Target.Generation != v.Generation || soaking.Target.Generation == v.Generation {
+		if isLocal(h) || h.Reached > 0 || h.Target.Generation != v.Generation || soaking.Target.Generation == v.Generation {
 			return
 		}
 		soaking = h

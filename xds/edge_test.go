@@ -688,17 +688,30 @@ func TestProbesAreHealthChecks(t *testing.T) {
 }
 
 func TestAnEdgeWaitsForItsWave(t *testing.T) {
-	h, s := newHub(t), projector.EmptySnapshot()
-	h.publish(s)
-	r := runEdge(t, t.TempDir(), h, func(o *xds.EdgeOptions) { o.Name = "west.zone-a/pod" })
-	offer := func(generation uint64, wave string) {
-		r.offer(t, h.sign(t, projector.Target{Fleet: "default", Ring: "default", Generation: generation, Fingerprint: s.Fingerprint(), Wave: wave}))
+	h, dir, stable, next := newHub(t), t.TempDir(), projector.EmptySnapshot(), probed(t)
+	h.publish(stable)
+	h.publish(next)
+	before := projector.Fingerprint{}
+	for i, tt := range []struct {
+		rollout uint64
+		labels  string
+		want    *projector.Snapshot
+	}{{1, "cluster=east", stable}, {1, "cluster=west,zone=b", stable}, {1, "cluster=west,zone=a", next}, {1, "cluster=north", next}, {2, "cluster=east", stable}} {
+		t.Run(tt.labels, func(t *testing.T) { // each time, the edge starts from disk
+			r := runEdge(t, dir, h, func(o *xds.EdgeOptions) { o.Name, o.Labels = "west.vm/1", map[string]string{"zone": "a"} })
+			if r.Target().Target.Fingerprint != before {
+				t.Error("it serves something else than before the restart")
+			}
+			r.offer(t, h.sign(t, projector.Target{
+				Fleet: "default", Ring: "default", Generation: uint64(i + 1), Fingerprint: next.Fingerprint(),
+				Wave: projector.Wave{Rollout: tt.rollout, Number: i + 1, Labels: tt.labels, MaxRank: 1<<32 - 1, Fingerprint: stable.Fingerprint()},
+			}))
+			r.reach(t, uint64(i+1))
+			if before = r.Snapshot().Fingerprint(); before != tt.want.Fingerprint() {
+				t.Error("it serves the other snapshot")
+			}
+		})
 	}
-	offer(1, "east") // it has nothing else
-	r.reach(t, 1)
-	offer(3, "east,northwest") // if it were taken, the next would be too old
-	offer(2, "east,west")
-	r.reach(t, 2)
 }
 
 func TestSnapshotsThatNeverProveGoodAreRemoved(t *testing.T) {

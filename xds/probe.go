@@ -328,11 +328,10 @@ func over(ctx context.Context) bool {
 	return ctx.Err() != nil || limited && !time.Now().Before(end)
 }
 
-// ask asks once, on a connection of its own: an older one would be answered by
-// the listener that accepted it.
-func (q question) ask(ctx context.Context, host string) error {
+// dial connects to a front. host is as in Prober.Reach.
+func dial(ctx context.Context, f cache.Front, host string) (net.Conn, error) {
 	if host == "" {
-		host = q.Address
+		host = f.Address
 		if a, err := netip.ParseAddr(host); err == nil && a.IsUnspecified() {
 			host = "127.0.0.1"
 			if a.Is6() {
@@ -340,18 +339,25 @@ func (q question) ask(ctx context.Context, host string) error {
 			}
 		}
 	}
-	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", net.JoinHostPort(host, strconv.Itoa(int(q.Port))))
+	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", net.JoinHostPort(host, strconv.Itoa(int(f.Port))))
+	if err == nil && f.ProxyProtocol {
+		if _, err := io.WriteString(conn, "PROXY UNKNOWN\r\n"); err != nil {
+			return nil, errors.Join(err, conn.Close())
+		}
+	}
+	return conn, err
+}
+
+// ask asks once, on a connection of its own: an older one would be answered by
+// the listener that accepted it.
+func (q question) ask(ctx context.Context, host string) error {
+	conn, err := dial(ctx, q.Front, host)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = conn.Close() }() // the answer is read by then
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	defer stop()
-	if q.ProxyProtocol {
-		if _, err := io.WriteString(conn, "PROXY UNKNOWN\r\n"); err != nil {
-			return err
-		}
-	}
 	if q.TLS {
 		var leaf ledger.Digest
 		c := tls.Client(conn, &tls.Config{

@@ -147,6 +147,21 @@ func (e *Edge) watch(ctx context.Context) error {
 	}
 }
 
+// Proven reports whether a node was proven to serve what the edge offers.
+func (e *Edge) Proven(node string) bool { return e.serves(node, e.Serving().Target.Generation) }
+
+// DialListener connects to the listener with a port, of an Envoy on this host.
+func (e *Edge) DialListener(ctx context.Context, port string) (net.Conn, error) {
+	if g, _ := e.cache.Current(); g != nil {
+		for _, f := range g.Fronts() {
+			if !f.UDP && fmt.Sprint(f.Port) == port {
+				return dial(ctx, f, "")
+			}
+		}
+	}
+	return nil, fmt.Errorf("no listener has port %s", port)
+}
+
 // serves reports whether the node was proven to serve the generation.
 func (e *Edge) serves(node string, generation uint64) bool {
 	e.mu.Lock()

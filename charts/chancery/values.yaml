@@ -120,6 +120,8 @@ edge:
   drain: {minSeconds: 30, maxSeconds: 60}
   # Edges take the orders of operators by kubectl port-forward; see docs/break-glass.md.
   breakGlass: true
+  # Labels by which the rings of a Fleet select these edges, such as region: eu; see docs/rollouts.md.
+  ringLabels: {}
   # A Service by which the fleet's edges on other networks reach this cluster's pods; see docs/failover.md.
   gateway: {enabled: false, type: LoadBalancer, annotations: {}}
   # When no hub has answered for so long, such as 10m, each edge compiles the changes of this cluster

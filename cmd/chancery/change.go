@@ -359,12 +359,20 @@ const servedPoll = 20 * time.Millisecond
 // whatever becomes of the wait.
 func awaitServed(ctx context.Context, cmd *cobra.Command, c *console.Client, g globals, wanted func(console.Status) bool) error {
 	started := time.Now()
+	var own *console.Rollout // the one that is waited for
 	for {
 		s, err := c.Status(ctx, g.fleet)
 		switch {
 		case err == nil && s.Envoys == 0:
 			fmt.Fprintln(cmd.ErrOrStderr(), "no Envoy is connected: nothing to wait for")
 			return nil
+		case err == nil && s.Rollout != nil && (own == nil || own.Kind == "change" || s.Rollout.Kind != "change"):
+			if r := s.Rollout; own == nil || own.ID != r.ID || own.Ring() != r.Ring() {
+				fmt.Fprintf(cmd.ErrOrStderr(), "rollout %d (%s) is in ring %s\n", r.ID, show.Clean(r.Kind), show.Clean(r.Ring()))
+			}
+			own = s.Rollout
+		case err == nil && own != nil && s.Target.Why == "halt":
+			return &exitError{code: exitRefused, err: fmt.Errorf("recorded, but its rollout was halted; see chancery rollout show %d", own.ID)}
 		case err == nil && s.Target != nil && s.Served+s.Behind == s.Envoys && (wanted(s) || time.Since(started) > settleAfter):
 			if why := waits(s); why != "" && !wanted(s) {
 				return &exitError{code: exitTimeout, err: fmt.Errorf("recorded, but not served yet: %s", why)}
@@ -384,7 +392,9 @@ func awaitServed(ctx context.Context, cmd *cobra.Command, c *console.Client, g g
 
 func sayServed(cmd *cobra.Command, s console.Status, started time.Time) {
 	revision := "" // several fleets have none in common
-	if s.Target != nil {
+	if s.Rollout != nil {
+		revision = fmt.Sprintf(" r%d,", s.Rollout.Stable)
+	} else if s.Target != nil {
 		revision = fmt.Sprintf(" r%d,", s.Target.Revision)
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "served by %d of %d Envoys,%s after %s\n", s.Served, s.Envoys, revision, time.Since(started).Round(time.Millisecond))

@@ -8,10 +8,12 @@ import (
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
+	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/chancery-dev/chancery/console"
 	"github.com/chancery-dev/chancery/federation/alone"
 	"github.com/chancery-dev/chancery/federation/pki"
+	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/xds/edge"
 )
 
@@ -73,6 +75,12 @@ With --alone-after, it serves the changes of its own cluster while it is cut off
 			if instance != "" && !validName(instance) {
 				return usageError(fmt.Sprintf("--instance %q: want 1 to 63 letters, digits, dots and hyphens", instance))
 			}
+			if _, err := labels.ValidatedSelectorFromSet(cfg.Labels); err != nil {
+				return usageError("--label: " + err.Error())
+			}
+			if _, set := cfg.Labels[projector.ClusterLabel]; set {
+				return usageError("--label cluster: the edge's certificate says that; choose another key")
+			}
 			cfg.Instance = instance
 			cfg.Name, cfg.KeepEnvoy = j.keeper.Identity().Name, !stopEnvoy
 			if cfg.Hub, err = pki.DecodePublicKey(j.hub); err != nil {
@@ -113,6 +121,7 @@ With --alone-after, it serves the changes of its own cluster while it is cut off
 	cfg.flags(cmd)
 	f := cmd.Flags()
 	pool.flags(f)
+	f.StringToStringVar(&cfg.Labels, "label", nil, "a `KEY=VALUE` by which a Fleet's rings select this edge; repeatable")
 	f.StringVar(&instance, "instance", "", "tells edges with the same credentials apart, such as the name of a pod")
 	f.StringSliceVar(&hubs, "hub", nil, "API of a replica of the hub, https://host:7443; repeat it for more")
 	f.StringArrayVar(&clusters, "cluster", nil, "a cluster whose endpoints and certificates are read: "+clusterForms+"; repeat it for more")

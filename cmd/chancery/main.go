@@ -105,7 +105,7 @@ func exitCode(err error) int {
 func commands() []*cobra.Command {
 	return []*cobra.Command{
 		statusCommand(), waitCommand(), getCommand(), describeCommand(), historyCommand(), verifyCommand(), backupCommand(), restoreCommand(), compactCommand(),
-		rollbackCommand(), holdCommand(), freezeCommand(), unfreezeCommand(), approveDeletionsCommand(), resumeCommand(), breakGlassCommand(),
+		rollbackCommand(), rolloutCommand(), holdCommand(), freezeCommand(), unfreezeCommand(), approveDeletionsCommand(), resumeCommand(), breakGlassCommand(),
 		compileCommand(), lintCommand(), explainCommand(), planCommand(), diffCommand(), showCommand(), blameCommand(), labelCommand(), replayCommand(),
 		installerCommand("install", "Install a gateway on one cluster or several"),
 		installerCommand("upgrade", "Upgrade an install, one cluster at a time"),

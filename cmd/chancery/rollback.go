@@ -19,8 +19,8 @@ import (
 
 // rollback is what the flags of chancery rollback say.
 type rollback struct {
-	to, until, reason                string
-	pin, yes, dryRun, force, consent bool
+	to, until, reason                           string
+	pin, yes, dryRun, force, consent, emergency bool
 }
 
 // rollbackCommand goes back without writing to anybody's objects.
@@ -72,6 +72,8 @@ exposed than is now (--consent).`,
 				return usageError("why? say it with --reason: history keeps it")
 			}
 			switch {
+			case r.pin && r.emergency:
+				return usageError("a pin reaches all edges at once; leave out --emergency")
 			case r.pin && len(args) > 0:
 				return usageError("--pin is for a whole fleet; leave it out to go back for single objects")
 			case r.pin && r.to != "" && to.revision == 0 && to.label == "":
@@ -79,7 +81,7 @@ exposed than is now (--consent).`,
 			}
 			return r.run(cmd, g, console.RollbackCommand{
 				Fleet: g.fleet, Cluster: g.cluster, Namespace: g.namespace, Objects: objectNames(args), Pin: r.pin,
-				To: to.revision, Label: to.label, Position: to.pos, At: to.at, Until: until, Force: r.force, Consent: r.consent,
+				To: to.revision, Label: to.label, Position: to.pos, At: to.at, Until: until, Force: r.force, Consent: r.consent, Emergency: r.emergency,
 			})
 		},
 	}
@@ -91,6 +93,7 @@ exposed than is now (--consent).`,
 	f.BoolVar(&r.yes, "yes", false, "do not ask")
 	f.BoolVar(&r.dryRun, "dry-run", false, "only show the plan")
 	f.BoolVar(&r.force, "force", false, "go back although something that the restore point needs is gone")
+	f.BoolVar(&r.emergency, "emergency", false, "go to all edges as soon as the first ring serves it, without a soak")
 	f.BoolVar(&r.consent, "consent", false, "go back although more is exposed than is now")
 	return cmd
 }

@@ -61,6 +61,8 @@ edge it says what that had proved to serve by then.`,
 // refreshPeriod is how often a watched status is asked for.
 const refreshPeriod = time.Second
 
+const clearScreen = "\x1b[H\x1b[2J"
+
 // watchStatus shows the status again and again: on a terminal in place, else
 // whenever more than ages has changed.
 func watchStatus(cmd *cobra.Command, g globals) (err error) {
@@ -101,7 +103,7 @@ func watchStatus(cmd *cobra.Command, g globals) (err error) {
 		}
 		switch {
 		case g.show.Colour:
-			out = *bytes.NewBuffer(append([]byte("\x1b[H\x1b[2J"), out.Bytes()...))
+			out = *bytes.NewBuffer(append([]byte(clearScreen), out.Bytes()...))
 		case now == last:
 			out.Reset()
 		case last != "" && g.show.Format != show.JSON:

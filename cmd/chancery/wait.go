@@ -109,7 +109,8 @@ type awaited struct {
 	want *projector.Object // as it is to be, nil: as it is
 	same map[string]bool   // whether a version is like that, by its digest
 	// clusters are those that have the object as it is wanted, compiled.
-	clusters []string
+	clusters  []string
+	rolledOut bool // in all of them; see console.Object
 }
 
 func (w *waiter) run(cmd *cobra.Command) error {
@@ -226,10 +227,15 @@ func (w *waiter) served(s console.Status) (_ console.Status, missing string, err
 		}
 	}
 	w.position = cmp.Or(w.position, s.Position)
-	switch {
-	case len(s.Clusters) == 0 || s.Target == nil:
+	if len(s.Clusters) == 0 || s.Target == nil {
 		return s, s.Sentence, nil
-	case s.Target.CompiledPosition < w.position && s.Compiled != s.Target.Fingerprint && (s.Deciding || s.Newest != s.Target.Revision):
+	}
+	// A change may pass others that wait in a rollout.
+	told := s.Target.CompiledPosition >= w.position || len(w.objects) > 0 && !slices.ContainsFunc(w.objects, func(a awaited) bool { return !a.rolledOut })
+	switch {
+	case !told && s.Rollout != nil:
+		return s, fmt.Sprintf("rollout %d is in ring %s: %s", s.Rollout.ID, s.Rollout.Ring(), s.Rollout.Message), nil
+	case !told && s.Compiled != s.Target.Fingerprint && (s.Deciding || s.Newest != s.Target.Revision):
 		if why := waits(s); why != "" {
 			return s, "", &exitError{code: exitTimeout, err: errors.New("not served: " + why)}
 		}
@@ -267,7 +273,7 @@ func (w *waiter) object(ctx context.Context, a *awaited) (missing string, err er
 		of[o.Cluster] = true
 	}
 	// Another cluster may have an object of this name, too, and it may be wrong.
-	a.clusters = nil
+	a.clusters, a.rolledOut = nil, true
 	var wrong error
 	for _, o := range found.Items {
 		why, err := w.version(ctx, a, o)
@@ -278,7 +284,7 @@ func (w *waiter) object(ctx context.Context, a *awaited) (missing string, err er
 		case err != nil:
 			return "", err
 		case why == "":
-			a.clusters = append(a.clusters, o.Cluster)
+			a.clusters, a.rolledOut = append(a.clusters, o.Cluster), a.rolledOut && o.RolledOut
 		default:
 			missing = cmp.Or(missing, why)
 		}

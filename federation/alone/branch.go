@@ -64,7 +64,7 @@ func openBranch(ctx context.Context, cfg *Config, x *Excerpt, saved savedBranch)
 	if base == nil {
 		base = x.Base
 	}
-	if b.core, b.decisions, err = importCore(fleet.Config{Build: cfg.Build, Ledger: x, Snapshots: b.snapshots}, base); err != nil {
+	if b.core, b.decisions, err = importCore(fleet.Config{Build: cfg.Build, Ledger: x, Snapshots: b.snapshots, Alone: true}, base); err != nil {
 		return nil, err
 	}
 	if saved.Core == nil {

@@ -75,6 +75,9 @@ type Compile struct {
 	touched  map[ledger.ObjectKey]struct{}
 	versions map[ledger.ObjectKey]version
 	out      *Compiled
+	// A partial compile holds the withheld versions, and then restores the overlay.
+	withheld objects
+	restore  *compile.OverlayChange // nil for other compiles
 }
 
 // version is the version of an object that counts.
@@ -102,10 +105,18 @@ func (c *Compile) Run() *Compiled {
 	c.compiler.mu.Lock()
 	defer c.compiler.mu.Unlock()
 	compiler, out := c.compiler.c, c.out
+	if c.restore != nil {
+		compiler.SetOverlay(compile.OverlayChange{Hold: c.withheld})
+	}
 	result := compiler.Compile()
 	out.Snapshot, out.Fingerprint, out.Kept = result.Snapshot, result.Snapshot.Fingerprint(), result.Kept
 	out.Shards = result.Shards
 	out.Routes, out.Listeners = result.Routes, result.Snapshot.Len(projector.Listeners)
+	if c.restore != nil {
+		compiler.SetOverlay(*c.restore)
+		compiler.Compile() // others ask it for the sources of resources
+		return out
+	}
 	for _, k := range compiler.Changed() {
 		c.touched[k] = struct{}{}
 	}
@@ -149,7 +160,7 @@ func (c *Compiled) Inputs() compile.Inputs {
 
 // compile begins a compile of what is folded.
 func (c *Core) compile() {
-	c.setQuarantined()
+	c.updateVersions()
 	next := &Compiled{
 		Compiled: federation.Compiled{Position: c.Position(), Synced: c.Synced(c.Objects), Held: c.HeldVersions.Digests()},
 		compiler: c.compiler, served: map[ledger.ObjectKey]*projector.Object{}, observed: c.observed,
@@ -168,16 +179,22 @@ func (c *Core) takeCompiled(r *Compiled) {
 	if job == nil || job.out != r {
 		return // it was begun before the ledger was folded anew
 	}
-	was := c.compiled
-	c.compiled, c.compiling = r, nil
 	for _, change := range c.told {
 		c.compiler.tell(change)
 	}
-	c.told = nil
+	c.compiling, c.told = nil, nil
+	if job.restore != nil {
+		c.takePartial(r)
+		return
+	}
+	was := c.compiled
+	c.compiled = r
+	c.noteAccepted(was, r)
+	c.noteContents(r.Fingerprint, &contents{except: objects{}, stale: r.Position < c.settingsAt})
 	if was != nil && !was.observed.IsZero() {
 		r.observed = was.observed
 	}
-	if n := c.decided().Newest(); n != nil && n.Fingerprint == r.Fingerprint {
+	if n := c.decided().Head(); n != nil && n.Fingerprint == r.Fingerprint {
 		r.observed = time.Time{} // what changed makes no difference
 	}
 }

@@ -28,6 +28,8 @@ type Config struct {
 	Settings  projector.Settings // used until settings are recorded
 	// LogEvery is the minimum time between two records of an edge's log.
 	LogEvery time.Duration
+	// Alone means that the core decides for one edge only, and so has no rings.
+	Alone bool
 }
 
 // Input describes what happened. Results answer the Effects with the corresponding names.
@@ -37,6 +39,7 @@ type Input struct {
 	Searched *Searched
 	Compared *projector.Fingerprint
 	Again    *Again
+	Queried  *Queried
 	Statuses []federation.EdgeStatus // from edges, in the order in which they came
 	// Read means that everything recorded was read, and Quiet that this has been so for a while.
 	Read, Quiet bool
@@ -50,6 +53,7 @@ type Effects struct {
 	StopValidation bool
 	Search         *Search
 	Compare        *Compare
+	Query          *Query
 	// Again requests that a revision is compiled again from its record, as package history does.
 	Again *federation.RevisionState
 	// Fetch requests a snapshot from another replica. Zero means none.
@@ -94,6 +98,12 @@ type Core struct {
 	refused          map[ledger.ObjectKey]projector.Refusal // as the compiler was told
 	divisions        map[string]projector.Division          // as the compiler was told
 	declaredPosition ledger.Position
+	settingsAt       ledger.Position // when the settings changed last
+
+	versions versions
+	waves    waves
+	batches  batches
+	stage    stage
 
 	trial
 	trials
@@ -144,7 +154,7 @@ func (c *Core) Restart(decisions *federation.State, from *Start) {
 	c.compiling, c.compiled, c.told, c.ruled = nil, nil, nil, 0
 	c.touched, c.good, c.refused, c.overridden = map[ledger.ObjectKey]struct{}{}, newLastGood(), map[ledger.ObjectKey]projector.Refusal{}, nil
 	c.divisions = nil
-	c.waves = federation.Waves{}
+	c.stage, c.batches, c.settingsAt = stage{}, batches{ordered: map[ledger.ObjectKey]order{}, failed: objects{}, failedAt: map[projector.Place]time.Time{}}, 0
 	c.validating, c.dropped = projector.Fingerprint{}, projector.Fingerprint{}
 	c.searching, c.trials, c.loss = false, trials{}, loss{}
 	c.extra, c.sent, c.following = nil, nil, following{stored: map[projector.Fingerprint]bool{}}
@@ -164,6 +174,12 @@ func (c *Core) Restart(decisions *federation.State, from *Start) {
 	c.setLastGood(slices.Collect(maps.Keys(c.good.objects)))
 	c.setRefused(f)
 	c.holdAnew(held)
+	c.resetVersions()
+	if r := f.Revision(f.LastGood); r != nil {
+		for k := range r.Withheld {
+			c.touch(k, time.Time{})
+		}
+	}
 	c.dirty = true
 	c.followed = uint64(len(f.Revisions))
 }
@@ -203,6 +219,8 @@ func (c *Core) Step(in Input, now time.Time) (Effects, error) {
 	}
 	switch s := in.Saved; {
 	case s == nil:
+	case s.Validation != nil && c.stage.awaits(s.Fingerprint):
+		c.takeOffered(*s)
 	case s.Validation != nil:
 		c.takeValidation(*s)
 	default:
@@ -217,9 +235,12 @@ func (c *Core) Step(in Input, now time.Time) (Effects, error) {
 	if in.Again != nil {
 		c.takeAgain(*in.Again)
 	}
+	c.tally()
+	c.judge(in.Queried)
 	var err error
 	if c.leads {
 		c.expire()
+		c.stageNext()
 		c.compileNewest()
 		c.validate()
 		c.search()
@@ -227,7 +248,6 @@ func (c *Core) Step(in Input, now time.Time) (Effects, error) {
 	} else {
 		err = c.follow(in)
 	}
-	c.tally()
 	out := c.out
 	c.out = Effects{}
 	return out, err
@@ -250,7 +270,11 @@ func (c *Core) Lead() (bool, error) {
 func (c *Core) Leads() bool { return c.leads }
 
 // Follow makes the core follow, because another replica decides.
-func (c *Core) Follow() { c.leads, c.extra = false, nil }
+func (c *Core) Follow() {
+	if c.leads {
+		c.leads, c.extra, c.stage = false, nil, stage{}
+	}
+}
 
 // firstSyncLimit is how long the very first compile waits for the first complete list of each cluster.
 const firstSyncLimit = 5 * time.Second
@@ -271,6 +295,8 @@ const maxBusy = 2 * time.Second
 func (c *Core) busy() bool {
 	f := c.decided()
 	switch {
+	case c.stage.offer != nil:
+		return true
 	case c.compiled == nil, c.outdated(), f.Waits(c.Newest()) != nil:
 		return false
 	case f.Unanswered() != nil, c.unrecorded():
@@ -281,12 +307,13 @@ func (c *Core) busy() bool {
 		return true
 	}
 	v, known := c.validations[c.compiled.Fingerprint]
-	return (v.OK || !known) && c.compiled.Fingerprint != f.Target.Fingerprint && c.now.Sub(c.accepted) < maxBusy
+	staged := c.waves.staged && c.stage.done[forReached].compiled == c.compiled
+	return (v.OK || !known) && !staged && c.compiled.Fingerprint != f.Target.Fingerprint && c.now.Sub(c.accepted) < maxBusy
 }
 
 // unrecorded reports whether the validator refused the newest compile, and that is not recorded yet.
 func (c *Core) unrecorded() bool {
-	n := c.decided().Newest()
+	n := c.decided().Head()
 	v, known := c.validations[c.compiled.Fingerprint]
 	return known && !v.OK && (n == nil || n.Fingerprint != c.compiled.Fingerprint || n.Validation == nil)
 }
@@ -333,8 +360,16 @@ func (c *Core) Due() []federation.Decision {
 	if ds := federation.RecordOrder(c.state, f, c.orders); len(ds) > 0 {
 		return ds
 	}
+	if c.waves.staged && c.answers.Nack == nil {
+		if ds := c.dueWave(f); len(ds) > 0 {
+			return f.EndOrders(ds)
+		}
+	}
+	if ds := c.dueOffer(f); len(ds) > 0 {
+		return f.EndOrders(ds)
+	}
 	in := federation.Inputs{
-		Build: c.cfg.Build, Compiled: c.Newest(), Outdated: c.outdated(), Validations: c.validations, Answers: c.answers, Waves: c.waves, Now: c.now,
+		Build: c.cfg.Build, Compiled: c.Newest(), Outdated: c.outdated(), Validations: c.validations, Answers: c.answers, Staged: c.waves.staged, Now: c.now,
 		Ended: c.HeldVersions.Ended(f, c.now, c.proved), Reached: c.HeldVersions.Reached(f), Lapsing: f.Lapsing(c.now),
 		Quarantine: c.quarantine(), Untried: c.Untried(),
 	}
@@ -379,7 +414,7 @@ func (c *Core) DeclaredPosition() ledger.Position { return c.declaredPosition }
 
 // recorded takes a revision that was recorded, of this core or of another.
 func (c *Core) recorded(r *federation.RevisionState) {
-	if s := c.sent; s != nil && s.Position == r.Position && s.Fingerprint == r.Fingerprint {
+	if s := c.sent; s != nil && !r.Partial && s.Position == r.Position && s.Fingerprint == r.Fingerprint {
 		c.revision(r.Revision, s)
 	}
 	c.followed = r.Revision

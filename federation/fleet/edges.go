@@ -14,7 +14,6 @@ type edges struct {
 	seen       map[string]federation.SeenEdge
 	logs       map[string]federation.EdgeLog
 	answers    federation.Answers   // about the target, as of the newest Step
-	waves      federation.Waves     // likewise
 	heard      time.Time            // when the first edge was
 	observedOf map[uint64]time.Time // by revision: when its first change was observed
 }
@@ -50,7 +49,7 @@ func (c *Core) takeStatus(s federation.EdgeStatus) {
 	}
 	s.Ahead, s.Log = nil, nil
 	e := federation.SeenEdge{EdgeStatus: s, At: c.now, Current: c.now}
-	if was, known := c.seen[s.Edge]; known && !current(s, c.decided().Target) {
+	if was, known := c.seen[s.Edge]; known && !s.Serves(c.decided().Target) {
 		e.Current = was.Current
 	}
 	c.seen[s.Edge] = e
@@ -95,9 +94,8 @@ func (c *Core) tally() {
 	if a.Nack != nil && len(c.state.ClustersOf(c.cfg.Name)) > 1 && c.now.Sub(c.heard) < federation.EdgeSilence {
 		a.Nack = nil // others may not have been heard yet
 	}
-	a.Nack = cmp.Or(c.tallyWaves(f.Target), a.Nack)
 	if a.Soak = was.Soak; a.Proven() && (was.Generation != a.Generation || !was.Proven()) {
-		if at, ok := c.observedOf[f.Target.Revision]; ok && c.leads {
+		if at, ok := c.observedOf[f.Target.Revision]; ok && c.leads && f.Target.Wave.Rollout == 0 {
 			c.out.Propagated = c.now.Sub(at)
 		}
 	}

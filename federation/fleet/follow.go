@@ -64,6 +64,15 @@ func (c *Core) follow(in Input) error {
 			c.over(c.Departures.Record(r.Position, r.Kept))
 		}
 		switch {
+		case r.Partial:
+			withheld, err := c.withheldBy(r)
+			if err != nil || c.Position() != r.Position {
+				c.again, c.out.Again = r, r
+				return nil
+			}
+			c.updateVersions()
+			c.compilePartial(&offer{withheld: withheld, following: r})
+			return nil
 		case c.compiled == nil, c.dirty && c.Position() <= r.Position:
 			c.compile()
 			return nil
@@ -102,6 +111,17 @@ func (c *Core) equal(r *federation.RevisionState) {
 	c.out.Save = append(c.out.Save, Save{Snapshot: s, Prune: c.pruneDue()})
 }
 
+// followPartial takes the snapshot that a partial revision was compiled to here.
+func (c *Core) followPartial(r *federation.RevisionState, s *projector.Snapshot) {
+	if s.Fingerprint() != r.Fingerprint {
+		c.again, c.out.Again = r, r
+		return
+	}
+	c.followed = r.Revision
+	c.out.Equal++
+	c.out.Save = append(c.out.Save, Save{Snapshot: s, Prune: c.pruneDue()})
+}
+
 // takeAgain takes a revision that was compiled from its record.
 func (c *Core) takeAgain(a Again) {
 	r := c.again
@@ -113,7 +133,10 @@ func (c *Core) takeAgain(a Again) {
 	var ours projector.Fingerprint
 	if a.Err != nil {
 		c.log(slog.LevelError, "a revision cannot be compiled here", revision, slog.Any("err", a.Err))
-	} else if ours = a.Snapshot.Fingerprint(); ours == r.Fingerprint {
+	} else if ours = a.Snapshot.Fingerprint(); ours == r.Fingerprint && r.Partial {
+		c.followPartial(r, a.Snapshot)
+		return
+	} else if ours == r.Fingerprint {
 		c.adopt(a.Start)
 		c.adopted = a.Snapshot
 		return
@@ -150,6 +173,10 @@ func (c *Core) adopt(from Start) {
 	c.setLastGood(slices.Collect(maps.Keys(c.good.objects)))
 	c.setRefused(c.Fleet())
 	c.holdAnew(from.Held)
+	for k := range c.versions.current {
+		c.versions.moved[k] = struct{}{}
+	}
+	c.moveAll()
 }
 
 // takeSaved takes what became of a snapshot that was to be kept or fetched.

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 )
@@ -51,13 +52,22 @@ func (g *lastGood) revision(revision uint64, c *Compiled) {
 	g.waiting = append(g.waiting, next)
 }
 
-// promote makes what the revisions up to this one serve the last good versions,
+// promote makes what the revisions up to the last good one serve the last good versions,
 // and returns which changed; nil: none is left. A deleted Secret that is served on
-// stays.
-func (g *lastGood) promote(revision uint64, departed func(ledger.ObjectKey) bool) map[ledger.ObjectKey]*projector.Object {
-	changed := map[ledger.ObjectKey]*projector.Object{}
-	for len(g.waiting) > 0 && g.waiting[0].revision <= revision {
+// stays. What that revision withholds goes on waiting, and untried versions are dropped.
+func (g *lastGood) promote(f *federation.FleetState, departed func(ledger.ObjectKey) bool, untried func(*projector.Object) bool) map[ledger.ObjectKey]*projector.Object {
+	changed, withheld := objects{}, objects{}
+	good := f.Revision(f.LastGood)
+	for len(g.waiting) > 0 && g.waiting[0].revision <= f.LastGood {
 		for k, o := range g.waiting[0].objects {
+			if v, ok := good.Withheld[k]; ok && v.Digest != federation.VersionOf(o).Digest {
+				withheld[k] = o
+				continue
+			}
+			if o != nil && !f.Revision(g.waiting[0].revision).Served && untried(o) {
+				continue
+			}
+			delete(withheld, k)
 			if o == nil {
 				if departed(k) {
 					continue
@@ -69,6 +79,9 @@ func (g *lastGood) promote(revision uint64, departed func(ledger.ObjectKey) bool
 			changed[k] = o
 		}
 		g.waiting = g.waiting[1:]
+	}
+	if len(withheld) > 0 {
+		g.waiting = slices.Insert(g.waiting, 0, served{f.LastGood, withheld})
 	}
 	return changed
 }

@@ -21,6 +21,8 @@ import (
 
 // Apply folds the next event and records what has to be compiled.
 func (c *Core) Apply(entry ledger.Entry, e ledger.Event) error {
+	c.recall()
+	gated, settings := c.heldByGates(e), c.Decisions.SettingsOf(c.Fleet())
 	changes, err := c.Fold.Apply(entry.Position, e, entry.Record.Event)
 	if err != nil || !c.Decisions.Concerns(c.Name, e) {
 		return err
@@ -29,7 +31,6 @@ func (c *Core) Apply(entry ledger.Entry, e ledger.Event) error {
 		c.tell(func(to compile.Compiler) { to.Apply(changes.Objects) })
 		for _, change := range changes.Objects {
 			c.touch(change.Key, e.Time)
-			c.noteShared(change.Key)
 			if IsHold(change.Key) || multicluster.Declares(change.Key) {
 				c.declaredPosition = entry.Position
 			}
@@ -43,11 +44,12 @@ func (c *Core) Apply(entry ledger.Entry, e ledger.Event) error {
 		c.touch(k, time.Time{})
 	}
 	c.setHeld(changes.Held, e.Time)
+	c.noteOrders(e, changes.Held, gated)
 	f := c.Fleet()
 	c.noteListed(changes.Objects)
 	if f.Refusal > c.lastRefused {
 		c.lastRefused = f.Refusal
-		dropped := c.good.drop(f.Refusal)
+		dropped := c.good.drop(firstSuspect(f))
 		maps.Copy(dropped, c.suspects)
 		c.suspects = dropped
 	}
@@ -67,7 +69,7 @@ func (c *Core) Apply(entry ledger.Entry, e ledger.Event) error {
 		c.override()
 		c.rule()
 	case federation.ResultDecision:
-		promoted := slices.Collect(maps.Keys(c.good.promote(f.LastGood, c.isDeparted)))
+		promoted := slices.Collect(maps.Keys(c.good.promote(f, c.isDeparted, c.skipped)))
 		c.setLastGood(promoted)
 		c.setDeparted(slices.DeleteFunc(promoted, func(k ledger.ObjectKey) bool { return !c.isDeparted(k) }))
 	case federation.RevisionDecision:
@@ -82,22 +84,28 @@ func (c *Core) Apply(entry ledger.Entry, e ledger.Event) error {
 		c.suspects = nil
 		maps.DeleteFunc(c.validations, func(_ projector.Fingerprint, v federation.Validation) bool { return !v.OK }) // they may be tried again
 		c.setRefused(f)
-		c.setSettings()
+		c.setSettings(settings)
 		c.rule()
 	case federation.ValidationDecision:
 		if c.setRefused(f) {
 			c.rule()
 		}
 	case federation.SettingsDecision:
-		c.setSettings()
+		c.setSettings(settings)
 	}
 	return nil
 }
 
 // setSettings tells of the settings that count for the fleet.
-func (c *Core) setSettings() {
+func (c *Core) setSettings(before *federation.Settings) {
 	if s := c.Decisions.SettingsOf(c.Fleet()); s != nil { // else the fold passed the decision over
 		c.tell(func(to compile.Compiler) { to.SetSettings(s.Compile) })
+		if before == nil || !reflect.DeepEqual(before.Compile, s.Compile) {
+			c.settingsAt = c.Position()
+			for _, s := range c.versions.of {
+				s.stale = true
+			}
+		}
 		c.rule()
 	}
 }
@@ -125,7 +133,7 @@ func (c *Core) overlay(change compile.OverlayChange) {
 
 // touch notes that another version of an object counts, since an event of that time.
 func (c *Core) touch(k ledger.ObjectKey, at time.Time) {
-	c.touched[k], c.good.changed[k] = struct{}{}, c.Position()
+	c.touched[k], c.versions.moved[k], c.good.changed[k] = struct{}{}, struct{}{}, c.Position()
 	if c.observed.IsZero() {
 		c.observed = at
 	}

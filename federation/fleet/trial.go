@@ -69,14 +69,14 @@ const (
 
 // validation has the newest compile stored and validated.
 func (c *Core) validate() {
-	if c.outdated() || !c.validating.IsZero() || c.now.Before(c.validationAfter) {
+	if c.outdated() || !c.validating.IsZero() || c.stage.offer != nil || c.now.Before(c.validationAfter) {
 		return
 	}
 	fp := c.compiled.Fingerprint
 	if _, ok := c.validations[fp]; ok {
 		return
 	}
-	if n := c.decided().Newest(); n != nil && n.Fingerprint == fp && n.Validation != nil {
+	if n := c.decided().Head(); n != nil && n.Fingerprint == fp && n.Validation != nil {
 		if _, err := c.cfg.Snapshots.Get(fp); err == nil {
 			return
 		}
@@ -96,7 +96,10 @@ func (c *Core) pruneDue() bool {
 // assumes that any other is stored.
 func (c *Core) Needed() map[projector.Fingerprint]bool {
 	f := c.decided()
-	keep := map[projector.Fingerprint]bool{f.Target.Fingerprint: true, c.validating: true}
+	keep := map[projector.Fingerprint]bool{f.Target.Fingerprint: true, f.Target.Wave.Fingerprint: true, c.validating: true}
+	if o := c.stage.offer; o != nil && o.compiled != nil {
+		keep[o.compiled.Fingerprint] = true
+	}
 	for _, compiled := range []*Compiled{c.compiled, c.sent} {
 		if compiled != nil {
 			keep[compiled.Fingerprint] = true

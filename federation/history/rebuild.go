@@ -62,6 +62,11 @@ func (b *rebuilder) want(c *federation.RevisionData) {
 			b.wanted[v] = false
 		}
 	}
+	for k, v := range c.Withheld {
+		if !v.Digest.IsZero() {
+			b.wanted[version{k, v.Digest}] = true
+		}
+	}
 	for k, d := range c.Kept {
 		if !d.IsZero() {
 			b.wanted[version{k, d}] = true

@@ -38,6 +38,7 @@ type Request struct {
 	ApproveDeletions *ApproveDeletionsRequest
 	Resume           *ResumeRequest
 	Label            *LabelRequest
+	Rollout          *RolloutRequest
 	Token            *federation.Token
 	Join             *federation.Joining
 	Cluster          *ClusterRequest
@@ -279,6 +280,8 @@ func (h *Hub) carryOut(f *federation.FleetState, c command) (waiter, error) {
 		return h.prepareResume(f)
 	case r.Label != nil:
 		return prepareLabel(f, *r.Label)
+	case r.Rollout != nil:
+		return prepareRollout(f, *r.Rollout)
 	case r.Alone != nil:
 		return h.prepareAlone(*r.Alone)
 	case r.Token != nil:
@@ -309,6 +312,8 @@ func (r Request) action() federation.Action {
 		return federation.ActDeletion
 	case r.Label != nil:
 		return federation.ActLabel
+	case r.Rollout != nil && (r.Rollout.Step == federation.Promote || r.Rollout.Step == federation.PromoteFull):
+		return federation.ActPromote
 	}
 	return ""
 }
@@ -321,6 +326,8 @@ func within(f *federation.FleetState, r Request) error {
 	}
 	id := ""
 	switch {
+	case r.Rollback != nil && r.Rollback.Emergency:
+		return beyond(r.Within, "an emergency, which skips the fleet's gates,")
 	case r.Rollback != nil && !r.Rollback.Pin:
 		return nil
 	case r.Freeze != nil && r.Within.Covers(r.Freeze.Scope):
@@ -443,7 +450,7 @@ func (h *Hub) prepareFreeze(f *federation.FleetState, r FreezeRequest, labels []
 		return waiter{}, fmt.Errorf("nothing is known of %s; see chancery get objects: %w", r.Scope, ErrRefused)
 	}
 	return h.prepareHold(f, federation.Hold{Kind: federation.Freeze, Scope: r.Scope, Labels: labels, Until: r.Until, Declared: r.Declared}, func(hold federation.Hold) string {
-		return fmt.Sprintf("%s of fleet %s is frozen by %s until %s; endpoints, certificates and their challenges pass", hold.Scope, f.Name, hold.ID, untilOr(hold.Until, "it is released"))
+		return fmt.Sprintf("%s of fleet %s is frozen by %s until %s; endpoints, weights, certificates and their challenges pass", hold.Scope, f.Name, hold.ID, untilOr(hold.Until, "it is released"))
 	})
 }
 

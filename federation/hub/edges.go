@@ -172,6 +172,7 @@ func (e *Edges) answer(h *Hub, edge string, question []byte) ([]byte, error) {
 	}
 	now := h.forEdges.Load()
 	answer := federation.TargetAnswer{Fleet: fleet, SignedTarget: target, Members: now.clusters.MembersOf(fleet, edge), Orders: now.fleets[fleet].orders}
+	answer.Synthetic = now.clusters.SyntheticOf(fleet)
 	notes, err := e.Ledger.Checkpoints(1)
 	if err != nil {
 		return nil, err

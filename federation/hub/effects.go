@@ -86,6 +86,9 @@ func (h *Hub) doFleet(ctx context.Context, e install.FleetEffects) {
 	if e.Search != nil {
 		aside(func() fleet.Input { return fleet.Input{Searched: h.search(ctx, e.Search)} })
 	}
+	if e.Query != nil {
+		aside(func() fleet.Input { return fleet.Input{Queried: query(ctx, e.Query)} })
+	}
 	if e.Compare != nil {
 		aside(func() fleet.Input {
 			fp := e.Compare.Run()
@@ -222,7 +225,7 @@ func (h *Hub) storeSnapshots() {
 	}
 	for _, v := range h.core.Views() {
 		f, core := v.Fleet, h.core.Fleet(v.Fleet.Name)
-		for _, n := range []uint64{f.LastGood, f.Target.Revision} {
+		for _, n := range []uint64{f.LastGood, f.Target.Wave.Stable, f.Target.Revision} {
 			r := f.Revision(n)
 			if r == nil || core.Has(r.Fingerprint) {
 				continue

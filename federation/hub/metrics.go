@@ -58,7 +58,7 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 	m.results = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "chancery_revision_results_total", Help: "What became of revisions, since the process began.",
 	}, []string{"result"})
-	for _, r := range []string{"served", "promoted", "refused"} {
+	for _, r := range []string{"served", "promoted", "refused", "halted"} {
 		m.results.WithLabelValues(r)
 	}
 	reg.MustRegister(m.results, m.events, m.compile, m.propagation, m.resources, m.followed, m.holds, m.holdAge, m.heldObjects)
@@ -84,12 +84,13 @@ func (m *Metrics) event(e ledger.Event, unknown bool) {
 // result counts what became of a revision.
 func (m *Metrics) result(e ledger.Event) {
 	name := e.Type.Decision()
-	if name != federation.ResultDecision && name != federation.ValidationDecision {
+	if name != federation.ResultDecision && name != federation.ValidationDecision && name != federation.RolloutDecision {
 		return
 	}
 	var body struct {
 		OK     bool
 		Result federation.ResultKind
+		Step   federation.Step
 	}
 	d, err := ledger.DecodeDecision(e.Data)
 	if err != nil || json.Unmarshal(d.Body, &body) != nil {
@@ -98,6 +99,9 @@ func (m *Metrics) result(e ledger.Event) {
 	switch {
 	case body.Result == federation.ResultServed, body.Result == federation.ResultPromoted:
 		m.results.WithLabelValues(string(body.Result)).Inc()
+	case body.Step == federation.Halt:
+		m.results.WithLabelValues("halted").Inc()
+	case body.Step != "":
 	case !body.OK: // also a refusal by Envoys
 		m.results.WithLabelValues("refused").Inc()
 	}

@@ -39,6 +39,8 @@ type RollbackRequest struct {
 	// Force allows a rollback although the restore point needs something that no longer exists.
 	// Consent allows it although more becomes exposed or much is lost.
 	Force, Consent bool
+	// Emergency rolls it out to one ring, and then to all.
+	Emergency bool
 	// Expect is the digest of the plan that the operator saw. "" accepts any.
 	Expect string
 	// Declared is the Hold resource that makes the request, or nil for a command.
@@ -195,7 +197,7 @@ func (p planned) hold(r RollbackRequest) federation.Hold {
 	}
 	return federation.Hold{
 		Kind: federation.ObjectHold, Revision: p.To, Fingerprint: p.After, Position: p.Position,
-		Objects: p.objects, Labels: p.labels, Until: r.Until, Consents: p.Loses != nil && p.Loses.Lost, Declared: r.Declared, Within: r.Within,
+		Objects: p.objects, Labels: p.labels, Until: r.Until, Consents: p.Loses != nil && p.Loses.Lost, Declared: r.Declared, Within: r.Within, Emergency: r.Emergency,
 	}
 }
 
@@ -492,7 +494,7 @@ func (m momentary) stays(now *projector.State) []ledger.ObjectKey {
 		if before != nil && after != nil && before.Digest == after.Digest {
 			return
 		}
-		if before != nil && configures(before) || after != nil && configures(after) {
+		if projector.Configures(before) || projector.Configures(after) {
 			out = append(out, k)
 		}
 	}
@@ -522,13 +524,6 @@ func (h *Hub) lastTurn(ctx context.Context, b planBasis, k ledger.ObjectKey, lab
 		}
 	}
 	return t, nil
-}
-
-// configures reports whether an object that is always served as it is holds
-// configuration in an annotation.
-func configures(o *projector.Object) bool {
-	m, err := projector.MeaningOf(o, nil)
-	return err == nil && m.At("metadata.annotations[getambassador.io/config]") != nil
 }
 
 func sameMeaning(a, b *projector.Object, labels []string) (bool, error) {

@@ -266,12 +266,12 @@ type reporting struct {
 	compiled *fleet.Compiled                // that was told of
 	pending  map[ledger.ObjectKey]time.Time // not served yet, and since when
 	due      time.Time                      // when the first of pending is told to be waiting; zero for none
-	rollout  rollout                        // that was told of
+	progress progress                       // that was told of
 	holds    reportedHolds
 }
 
-// rollout is what the delivery of all objects depends on.
-type rollout struct {
+// progress is what the delivery of all objects depends on.
+type progress struct {
 	generation, served, nacked uint64
 	pins                       string
 	lost                       bool // the newest compile waits for approval
@@ -311,8 +311,8 @@ func (h *Hub) report(views []install.View, now time.Time) {
 // changed; all objects are looked at when this hub begins to decide and when a hold
 // begins or ends.
 func (r *reporting) report(v install.View, now time.Time) {
-	was, before, compiled, is := r.compiled, r.rollout, r.core.Compiled(), rolloutOf(v)
-	r.compiled, r.rollout = compiled, is
+	was, before, compiled, is := r.compiled, r.progress, r.core.Compiled(), progressOf(v)
+	r.compiled, r.progress = compiled, is
 	switch {
 	case was == nil, before.pins != is.pins:
 		for _, k := range r.reporter.about(v.State.ClustersOf(v.Fleet.Name)) {
@@ -341,13 +341,13 @@ func (r *reporting) report(v install.View, now time.Time) {
 	}
 }
 
-func rolloutOf(v install.View) rollout {
+func progressOf(v install.View) progress {
 	f := v.Fleet
-	is := rollout{generation: f.Target.Generation, served: f.Served, lost: v.Lost != nil}
+	is := progress{generation: f.Target.Generation, served: f.Served, lost: v.Lost != nil}
 	for _, hold := range f.Holds {
 		is.pins += fmt.Sprintf("%s %d ", hold.ID, hold.Until.Unix())
 	}
-	if n := f.Newest(); n != nil && n.Nacked != nil {
+	if n := f.Head(); n != nil && n.Nacked != nil {
 		is.nacked = n.Revision
 	}
 	return is
@@ -421,7 +421,7 @@ func (r *reporting) deliver(o *projector.Object, s *projector.ObjectStatus) {
 		return
 	}
 	target := f.Revision(f.Target.Revision)
-	switch first := firstServed(f, o.Position); {
+	switch first := firstServed(f, o.Key, o.Position); {
 	case first != nil:
 		s.Delivery = projector.Delivered
 		by(first)
@@ -433,16 +433,18 @@ func (r *reporting) deliver(o *projector.Object, s *projector.ObjectStatus) {
 		return
 	}
 	s.Delivery = projector.Waiting
-	if r := firstServed(f, o.FirstPosition); r != nil {
+	if r := firstServed(f, o.Key, o.FirstPosition); r != nil {
 		s.Older = true
 		by(r)
 	}
-	n := f.Newest()
+	n := f.Head()
 	switch {
-	case r.rollout.lost:
+	case r.progress.lost:
 		s.Why = "the snapshot that holds it waits for approval, for the ledger lost decisions; see chancery status"
 	case n != nil && n.Nacked != nil && n.Position >= o.Position:
 		s.Why = fmt.Sprintf("an Envoy refused r%d: %s; see chancery get edges", n.Revision, n.Nacked.Message)
+	case f.Rollout() != nil:
+		s.Why = fmt.Sprintf("rollout %d is in ring %s; see chancery rollout show", f.Rollout().ID, f.Rollout().Wave().Ring)
 	case n != nil && n.Targeted && n.Position >= o.Position:
 		s.Why = fmt.Sprintf("r%d is not proved to be served by every Envoy; see chancery get edges", n.Revision)
 	default:
@@ -459,7 +461,7 @@ func (r *reporting) deliverHeld(o *projector.Object, s *projector.ObjectStatus) 
 		return // it is another compile's; what follows says more
 	}
 	s.Delivery, s.Older, s.Since = projector.Waiting, held.Object != nil, hold.At
-	by := firstServed(f, hold.Position)
+	by := firstServed(f, o.Key, hold.Position)
 	if target := f.Revision(f.Target.Revision); by == nil && target != nil && target.Served && r.compiled.Fingerprint == target.Fingerprint {
 		by = target // the hold makes no difference to what was served
 	}
@@ -522,10 +524,10 @@ func fieldNames(fields []federation.HeldField) string {
 
 // firstServed returns the first revision with an event that was proved to be
 // served, nil when there is none.
-func firstServed(f *federation.FleetState, pos ledger.Position) *federation.RevisionState {
+func firstServed(f *federation.FleetState, k ledger.ObjectKey, pos ledger.Position) *federation.RevisionState {
 	i := sort.Search(len(f.Revisions), func(i int) bool { return f.Revisions[i].Position >= pos })
 	for _, r := range f.Revisions[i:] {
-		if r.Served {
+		if r.Served && r.Has(k, pos) {
 			return r
 		}
 	}

@@ -571,8 +571,10 @@ func (c *Core) Wake(now time.Time) time.Duration {
 		if c.following && f.Position() < c.state.Position && quietAt.After(now) {
 			d = min(d, quietAt.Sub(now))
 		}
-		if due := f.TrialDue(); due.After(now) {
-			d = min(d, due.Sub(now))
+		for _, due := range [...]time.Time{f.TrialDue(), f.WaveDue()} {
+			if due.After(now) {
+				d = min(d, due.Sub(now))
+			}
 		}
 	}
 	if len(c.unrecorded) > 0 && !c.publishing {

@@ -23,6 +23,7 @@ type world struct {
 	t      *testing.T
 	memory *ledger.Memory
 	stream ledgertest.Stream
+	cfg    install.Config
 	core   *install.Core
 	now    time.Time
 	n      map[ledger.ClusterName]uint64 // of the next event
@@ -61,7 +62,7 @@ func newWorldOf(t *testing.T, fleet ledger.FleetName, clusters ...ledger.Cluster
 	for _, c := range clusters {
 		cfg.Clusters = append(cfg.Clusters, ledger.ClusterAddedData{Cluster: c, Key: ledgertest.Public(string(c)), Source: "dir:" + string(c)})
 	}
-	w.core = install.New(cfg)
+	w.cfg, w.core = cfg, install.New(cfg)
 	if err := w.core.Restart(federation.NewState(), nil); err != nil {
 		t.Fatal(err)
 	}

@@ -36,11 +36,12 @@ var may = map[string][]string{
 	"projector/plan":      {"ledger", "projector", "projector/compile", "projector/readers", "projector/envoy", "projector/explain"},
 	"projector/snapshots": {"internal/boltfile", "internal/disk", "projector", "projector/ir", "ledger"},
 
-	"federation":                 {"federation/breakglass", "ledger", "projector", "projector/ir", "api/..."},
+	"federation":                 {"federation/breakglass", "federation/rollout", "ledger", "projector", "projector/ir", "api/..."},
 	"federation/breakglass":      {"ledger", "projector"},
-	"federation/fleet":           {"federation/breakglass", "federation", "ledger", "projector", "projector/compile", "projector/multicluster", "projector/readers", "projector/routing", "api/..."},
+	"federation/fleet":           {"federation/breakglass", "federation/rollout", "federation", "ledger", "projector", "projector/compile", "projector/multicluster", "projector/readers", "projector/routing", "api/..."},
 	"federation/install":         {"federation", "federation/fleet", "ledger", "projector", "projector/compile", "projector/multicluster"},
-	"federation/hub":             {"federation/breakglass", "federation", "federation/fleet", "federation/install", "federation/history", "federation/history/archive", "ledger/...", "projector/...", "api/..."},
+	"federation/hub":             {"federation/breakglass", "federation/rollout", "federation", "federation/fleet", "federation/install", "federation/history", "federation/history/archive", "ledger/...", "projector/...", "api/..."},
+	"federation/rollout":         {"projector"},
 	"federation/history":         {"federation", "federation/fleet", "ledger", "projector", "projector/compile", "projector/readers"},
 	"federation/alone":           {"collector", "federation", "federation/fleet", "internal/disk", "ledger", "projector"},
 	"federation/history/archive": {"federation/history", "ledger"},
@@ -55,12 +56,12 @@ var may = map[string][]string{
 
 	"xds":          {"federation/breakglass", "xds/cache", "internal/disk", "ledger", "projector", "projector/ir", "projector/envoy", "projector/snapshots"},
 	"xds/cache":    {"ledger", "projector", "projector/envoy"},
-	"xds/edge":     {"federation/breakglass", "federation", "federation/live", "federation/pki", "internal/disk", "ledger", "ledger/natsstream", "projector", "projector/envoy", "projector/ir", "xds", "xds/cache", "xds/gossip", "xds/process", "xds/tunnel"},
+	"xds/edge":     {"federation/breakglass", "federation/rollout", "federation", "federation/live", "federation/pki", "internal/disk", "ledger", "ledger/natsstream", "projector", "projector/envoy", "projector/ir", "xds", "xds/cache", "xds/gossip", "xds/process", "xds/tunnel"},
 	"xds/process":  {"internal/disk"},
 	"xds/validate": {"xds", "xds/cache", "xds/process", "ledger", "projector", "projector/ir", "projector/envoy"},
 	"xds/gossip":   {"federation/breakglass", "federation/pki", "ledger", "projector", "xds"},
 
-	"console":      {"collector", "internal/spell", "ledger", "ledger/backup", "ledger/boltstore", "ledger/replica", "projector", "projector/envoy", "projector/compile", "projector/explain", "projector/plan", "projector/snapshots", "federation", "federation/alone", "federation/hub", "federation/install", "federation/history", "federation/pki", "internal/standalone", "xds", "api/..."},
+	"console":      {"federation/rollout", "collector", "internal/spell", "ledger", "ledger/backup", "ledger/boltstore", "ledger/replica", "projector", "projector/envoy", "projector/compile", "projector/explain", "projector/plan", "projector/snapshots", "federation", "federation/alone", "federation/hub", "federation/install", "federation/history", "federation/pki", "internal/standalone", "xds", "api/..."},
 	"console/show": {"console", "internal/standalone", "federation/history", "projector", "projector/explain", "projector/plan"},
 
 	"chaos":        {"..."},

@@ -22,7 +22,7 @@ const tunnelAge = 10 * time.Second
 // something only in its own cluster: so each edge supplies the addresses.
 func (c *compiler) federate(cluster ledger.ClusterName, n *routing.Backend, u ir.Upstream) (ir.Upstream, *ir.EndpointSet) {
 	settings := world{c, cluster}.Settings()
-	fleet := settings.FleetOf(cluster)
+	fleet := settings.Federation(cluster)
 	var set ir.EndpointSet
 	switch {
 	case fleet == nil:
@@ -135,6 +135,12 @@ func (c *compiler) checkSetting(k ledger.ObjectKey, d *routing.Decoded) {
 		d.Ignored = fmt.Sprintf("a %s has an effect only in the hub's home namespace, and there is none; start the hub with --home CLUSTER/NAMESPACE", k.Kind)
 	case projector.PlaceOf(k):
 		for _, f := range s.Fleets {
+			if f.Name == d.Fleet && len(f.Members)+len(f.Elsewhere) == 0 {
+				d.Findings = append(d.Findings, projector.Finding{
+					Code: projector.CodeInvalid, Severity: projector.Warning, Path: "spec.clusters",
+					Message: fmt.Sprintf("the fleet has no cluster; list some, or give it the name of a cluster's own fleet, such as %s", k.Cluster),
+				})
+			}
 			if f.Name == d.Fleet && len(f.Elsewhere) > 0 {
 				d.Findings = append(d.Findings, projector.Finding{
 					Code: projector.CodeInvalid, Severity: projector.Error, Path: "spec.clusters",

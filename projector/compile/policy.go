@@ -87,7 +87,7 @@ func (c *compiler) reached(cluster ledger.ClusterName, n routing.Backend) ir.Ups
 	switch s := n.Service; {
 	case s != routing.NamespacedName{} && shared(s.Namespace):
 		u.Endpoints = ir.Name(s.Namespace, s.Name)
-	case s != routing.NamespacedName{} && world{c, cluster}.Settings().FleetOf(cluster) != nil:
+	case s != routing.NamespacedName{} && world{c, cluster}.Settings().Federation(cluster) != nil:
 		u.Endpoints = string(cluster) // one address is another Service in each cluster
 	case s != routing.NamespacedName{}:
 		c.addressed.read(c.g, hashOf(placed{cluster, s.Namespace, s.Name}))

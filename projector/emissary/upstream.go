@@ -147,7 +147,7 @@ func discover(w World, f *findings, n *routing.Backend, t target, kind string, n
 		return true
 	}
 	// The edges of a fleet must not ask DNS for a Service: each would get that of its own cluster.
-	fleet := w.Settings().FleetOf(ledger.ClusterName(w.Cluster())) != nil
+	fleet := w.Settings().Federation(ledger.ClusterName(w.Cluster())) != nil
 	ns, svc, kubernetes := kubernetesName(name.Host, w.Settings().Namespace, w.Settings().ClusterDomain)
 	n.Shared = fleet && kubernetes && w.Settings().Shares(ledger.ClusterName(w.Cluster()), ns)
 	var service *routing.Service
@@ -211,7 +211,7 @@ func discover(w World, f *findings, n *routing.Backend, t target, kind string, n
 // endpoints. Otherwise the name is left to DNS, where another implementation may answer.
 func imported(w World, f *findings, n *routing.Backend, t target, name ServiceName) bool {
 	short, ok := strings.CutSuffix(strings.TrimSuffix(name.Host, "."), ".svc.clusterset.local")
-	if !ok || w.Settings().FleetOf(ledger.ClusterName(w.Cluster())) == nil {
+	if !ok || w.Settings().Federation(ledger.ClusterName(w.Cluster())) == nil {
 		return false
 	}
 	svc, ns, _ := strings.Cut(short, ".")

@@ -87,6 +87,9 @@ func readFleet(name string, raw []byte) (f projector.Fleet, selector labels.Sele
 	if err := cmp.Or(err, f.Name.Validate(), readDuration("slowStart", spec.SlowStart, &f.SlowStart), readDuration("pause", spec.Pause, &f.Pause)); err != nil {
 		return f, nil, err
 	}
+	if f.Rollout, err = readRollout(spec.Rollout); err != nil {
+		return f, nil, err
+	}
 	if len(spec.Clusters) > maxListed {
 		return f, nil, fmt.Errorf("spec.clusters: want at most %d", maxListed)
 	}

@@ -28,6 +28,7 @@ import (
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/live"
 	"github.com/chancery-dev/chancery/federation/pki"
+	"github.com/chancery-dev/chancery/federation/rollout"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/natsstream"
 	"github.com/chancery-dev/chancery/projector"
@@ -42,8 +43,9 @@ type Config struct {
 	Name string
 	// Instance distinguishes edges with the same name. It may be "".
 	Instance string
-	Build    string // version of this program
-	Dir      string // of the edge's files and sockets
+	Labels   map[string]string // select the edge's ring
+	Build    string            // version of this program
+	Dir      string            // of the edge's files and sockets
 	Hub      ed25519.PublicKey
 	// Source is where snapshots are fetched.
 	Source xds.Source
@@ -127,16 +129,18 @@ type Server struct {
 	own            exports
 	forwarders     forwarders // owned by the goroutine that takes the answers of the live data
 
-	mu       sync.Mutex
-	results  map[string]federation.EnvoyStatus // by node; guarded by mu
-	problems []string                          // of live data; guarded by mu
-	recorded []int64                           // break-glass orders, as a hub said; guarded by mu
-	changed  chan struct{}                     // there is something to report
-	starts   atomic.Int64                      // see started
-	answered atomic.Bool
-	stopping atomic.Bool
-	drained  chan struct{} // closed when the Envoy of another process may be stopped
-	targets  targets
+	mu        sync.Mutex
+	results   map[string]federation.EnvoyStatus // by node; guarded by mu
+	problems  []string                          // of live data; guarded by mu
+	recorded  []int64                           // break-glass orders, as a hub said; guarded by mu
+	meter     rollout.Meter                     // guarded by mu
+	synthetic federation.Synthetic              // guarded by mu
+	changed   chan struct{}                     // there is something to report
+	starts    atomic.Int64                      // see started
+	answered  atomic.Bool
+	stopping  atomic.Bool
+	drained   chan struct{} // closed when the Envoy of another process may be stopped
+	targets   targets
 }
 
 // Open opens the edge's files. Damaged ones are set aside, and their content is fetched again.
@@ -192,7 +196,7 @@ func (s *Server) open() (err error) {
 		}
 	}
 	s.Edge, err = xds.NewEdge(xds.EdgeOptions{
-		Name: s.name, Ring: federation.DefaultRing, Hub: s.cfg.Hub,
+		Name: s.name, Labels: s.cfg.Labels, Ring: federation.DefaultRing, Hub: s.cfg.Hub,
 		Source: s.cfg.Source, Store: s.store, Served: s.served, Prober: prober, OnResult: s.result, OnStart: s.started,
 		Soak: cmp.Or(s.cfg.GoodAfter, DefaultGoodAfter), Metrics: s.cfg.Metrics, Log: s.cfg.Log,
 	})
@@ -229,10 +233,15 @@ func (s *Server) gauge(name, help string, holds func() bool) error {
 	}))
 }
 
-// started counts a start of the edge's own Envoy that another process runs.
+// started counts a start of the edge's own Envoy.
 func (s *Server) started(node string) {
-	if node == s.node() {
-		s.starts.Add(1)
+	if node != s.node() {
+		return
+	}
+	if s.starts.Add(1) > 1 || s.answered.Load() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.meter.Restarted()
 	}
 }
 
@@ -315,6 +324,10 @@ func (s *Server) Run(ctx context.Context) error {
 	if s.pool != nil {
 		g.Go(func() error { return s.pool.Run(ctx) })
 		g.Go(func() error { s.gossip(ctx); return nil })
+	}
+	g.Go(func() error { s.measure(ctx); return nil })
+	if s.admin != nil {
+		g.Go(func() error { s.synthesize(ctx); return nil })
 	}
 	g.Go(func() error { return s.Edge.Run(ctx) })
 	g.Go(func() error { return s.runLive(ctx) })

@@ -61,6 +61,7 @@ func (s *Server) Status() federation.EdgeStatus {
 	}
 	maps.DeleteFunc(s.results, func(node string, _ federation.EnvoyStatus) bool { return !connected[node] })
 	slices.SortFunc(out.Envoys, func(a, b federation.EnvoyStatus) int { return cmp.Compare(a.Node, b.Node) })
+	out.Labels, out.Rollout, out.Stopping = s.cfg.Labels, s.meter.Report(), s.stopping.Load()
 	out.Problems = slices.Clone(s.problems)
 	orders := s.store.Orders()
 	out.Orders = orders.Unrecorded(s.recorded)

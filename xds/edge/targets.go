@@ -248,6 +248,9 @@ func (s *Server) askTarget(ctx context.Context) (known bool, err error) {
 	s.targets.mu.Lock()
 	s.targets.fleet = fleet
 	s.targets.mu.Unlock()
+	s.mu.Lock()
+	s.synthetic = answer.Synthetic
+	s.mu.Unlock()
 	s.setMembers(ctx, answer.Members)
 	s.mu.Lock()
 	s.recorded = answer.Orders

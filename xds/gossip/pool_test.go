@@ -45,6 +45,7 @@ func (s *store) Chunk(d ledger.Digest) ([]byte, error) {
 
 // world is a hub with the edges of one network.
 type world struct {
+	wave projector.Wave // of new targets
 	testing.TB
 	authority *pki.Authority
 	network   *loopback.Network
@@ -109,7 +110,7 @@ func (w *world) target(fleet string) projector.SignedTarget {
 	n := w.author.NextN
 	_, b, err := w.author.Encode(federation.Decision{Scope: fleet, Name: projector.TargetDecision, Actor: federation.HubActor, Body: projector.Target{
 		Fleet: ledger.FleetName(fleet), Ring: federation.DefaultRing, Generation: n, Revision: n, Fingerprint: snapshot.Fingerprint(), Why: "rollout",
-		Order: time.Now().UnixMicro(),
+		Order: time.Now().UnixMicro(), Wave: w.wave,
 	}}, ledger.Position(n), time.Now().Add(w.skew))
 	w.must(err)
 	t, err := projector.OpenTarget(ledger.Sign(b, ledgertest.Key("hub")), ledger.Position(n), ledgertest.Public("hub"))
@@ -316,6 +317,7 @@ func TestTheLargestTargetFitsIntoAPacket(t *testing.T) {
 	name := func() string { return strings.ToLower(rand.Text() + rand.Text() + rand.Text())[:63] }
 	fleet := name()
 	w.author.Term, w.author.NextN = 1<<32, 1<<50
+	w.wave = projector.Wave{Rollout: 1 << 30, Number: 100, Labels: (name() + "=" + name())[:80], MaxRank: 1 << 31, Stable: 1 << 49, Fingerprint: projector.Fingerprint(ledger.DigestOf(nil))}
 	w.target(fleet) // so that the next has a predecessor
 	if n := len(gossip.Accepted(name()+"/"+name(), w.target(fleet))); n > 1000 {
 		t.Errorf("it has %d bytes", n)

@@ -50,6 +50,10 @@ type FleetSpec struct {
 	//
 	// +optional
 	Pause *metav1.Duration `json:"pause,omitempty"`
+	// rollout says how all changes reach the edges. It replaces pause.
+	//
+	// +optional
+	Rollout *Rollout `json:"rollout,omitempty"`
 }
 
 // FleetCluster is a member of a fleet.

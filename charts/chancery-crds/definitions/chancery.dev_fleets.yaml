@@ -133,6 +133,141 @@ spec:
                   pause is how long one cluster has a change to a shared namespace before the next gets it. The
                   default is 5s. With 0s all get it at once.
                 type: string
+              rollout:
+                description: rollout says how all changes reach the edges. It replaces
+                  pause.
+                properties:
+                  ignore:
+                    description: ignore lists the signals in Envoy's statistics that
+                      do not halt a rollout.
+                    items:
+                      enum:
+                      - serverErrors
+                      - noRoute
+                      - clientErrors
+                      - tlsFailures
+                      - connectFailures
+                      - latency
+                      - volume
+                      - membership
+                      type: string
+                    type: array
+                    x-kubernetes-list-type: set
+                  minRequests:
+                    description: |-
+                      minRequests is how many requests with and without a change are needed to judge it. The default
+                      is 100.
+                    format: int32
+                    minimum: 1
+                    type: integer
+                  onNoData:
+                    description: onNoData says what happens while a gate has too little
+                      data. The default is proceedAfter.
+                    enum:
+                    - wait
+                    - synthetic
+                    - proceedAfter
+                    type: string
+                  proceedAfter:
+                    description: proceedAfter is how long a ring waits for data. The
+                      default is its soak.
+                    type: string
+                  prometheus:
+                    description: prometheus is the URL of the server that answers
+                      the queries.
+                    type: string
+                  queries:
+                    description: queries are evaluated when a ring has soaked.
+                    items:
+                      description: Query is a gate in PromQL.
+                      properties:
+                        expr:
+                          description: |-
+                            expr must return 1 for each series if the change is good, as a comparison with "bool" does.
+                            $ring stands for the name of the ring.
+                          maxLength: 2000
+                          type: string
+                        name:
+                          description: name is the name of the gate.
+                          maxLength: 63
+                          type: string
+                      required:
+                      - expr
+                      - name
+                      type: object
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
+                  quorum:
+                    description: quorum is the percentage of a ring's edges that must
+                      serve a change. The default is 80.
+                    format: int32
+                    maximum: 100
+                    minimum: 1
+                    type: integer
+                  rings:
+                    description: |-
+                      rings get a change one after the other, and then all other edges do. An edge belongs to the
+                      first ring that selects it. Without rings, all edges get changes at once.
+                    items:
+                      description: Ring is a part of a fleet's edges. It needs labels,
+                        a share, or both.
+                      properties:
+                        approval:
+                          description: approval keeps a change in this ring until
+                            an operator promotes it.
+                          type: boolean
+                        labels:
+                          additionalProperties:
+                            type: string
+                          description: |-
+                            labels selects the edges that have all of these. Each edge has the label "cluster", and those
+                            that it was started with.
+                          type: object
+                        name:
+                          description: name is the name of the ring.
+                          maxLength: 63
+                          type: string
+                        share:
+                          description: |-
+                            share is about the percentage of those edges that has the change after this ring, including
+                            earlier rings. The ring has at least one edge.
+                          format: int32
+                          maximum: 100
+                          minimum: 1
+                          type: integer
+                        soak:
+                          description: soak replaces that of the rollout.
+                          type: string
+                      required:
+                      - name
+                      type: object
+                    maxItems: 100
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  soak:
+                    description: soak is how long a ring serves a change before the
+                      next gets it. The default is 30s.
+                    type: string
+                  synthetic:
+                    description: |-
+                      synthetic lists the URLs that each edge requests of its own Envoy during a rollout, if onNoData
+                      is synthetic. Their ports are those of Listeners.
+                    items:
+                      type: string
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-list-type: set
+                  tolerance:
+                    description: tolerance is the share of requests that a change
+                      may make fail. The default is "1%".
+                    pattern: ^[0-9]{1,2}(\.[0-9]+)?%$
+                    type: string
+                required:
+                - rings
+                type: object
               sharedNamespaces:
                 description: |-
                   sharedNamespaces belong to the same team in all members. Services of the same name there are

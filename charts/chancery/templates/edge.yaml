@@ -54,6 +54,9 @@ spec:
         - --revoke={{ . }}
         {{- end }}
         - --instance=$(POD_NAME)
+        {{- range $key, $value := .Values.edge.ringLabels }}
+        - --label={{ $key }}={{ $value }}
+        {{- end }}
         {{- if .Values.gossip.enabled }}
         - --gossip=$(POD_IP)
         - --gossip-seed={{ include "chancery.name" (list . "gossip") }}.{{ .Release.Namespace }}.svc

@@ -101,29 +101,7 @@ func TestAlerts(t *testing.T) {
 // TestAnAlertIsRaised has a real Prometheus scrape a real install in which an object is rejected.
 func TestAnAlertIsRaised(t *testing.T) {
 	bin, dir := prometheus(t), t.TempDir()
-	write := func(name, text string) string {
-		t.Helper()
-		path := filepath.Join(dir, name)
-		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		return path
-	}
-	start := func(program string, args ...string) {
-		t.Helper()
-		cmd := exec.Command(program, args...)
-		cmd.Stdout, cmd.Stderr = t.Output(), t.Output()
-		if err := cmd.Start(); err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() {
-			_ = cmd.Process.Signal(syscall.SIGTERM) // it may have ended
-			_ = cmd.Wait()
-		})
-	}
+	write, start := helpers(t, dir)
 	write("cluster/web.yaml", "apiVersion: getambassador.io/v3alpha1\nkind: Mapping\nmetadata: {name: web, namespace: default}\nspec: {hostname: \"*\", prefix: /, service: \"169.254.169.254:80\"}\n")
 	metrics := fmt.Sprintf("127.0.0.1:%d", testbed.FreePort(t, "127.0.0.1"))
 	data, err := os.MkdirTemp("", "mon") //nolint:usetesting // t.TempDir is too long for the path of a socket
@@ -169,4 +147,78 @@ func TestAnAlertIsRaised(t *testing.T) {
 		}
 	}
 	t.Errorf("the alert is not raised: %s", last)
+}
+
+// helpers returns functions that write a file below a directory, and that run a program until the test ends.
+func helpers(t *testing.T, dir string) (write func(name, text string) string, start func(program string, args ...string)) {
+	write = func(name, text string) string {
+		t.Helper()
+		path := filepath.Join(dir, name)
+		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return path
+	}
+	start = func(program string, args ...string) {
+		t.Helper()
+		cmd := exec.Command(program, args...)
+		cmd.Stdout, cmd.Stderr = t.Output(), t.Output()
+		if err := cmd.Start(); err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() {
+			_ = cmd.Process.Signal(syscall.SIGTERM) // it may have ended
+			_ = cmd.Wait()
+		})
+	}
+	return write, start
+}
+
+// TestAQueryIsAGate has a real Prometheus let a change pass one ring and fail the next.
+func TestAQueryIsAGate(t *testing.T) {
+	dir, err := os.MkdirTemp("", "mon") //nolint:usetesting // t.TempDir is too long for the path of a socket
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	write, start := helpers(t, dir)
+	api, data := fmt.Sprintf("127.0.0.1:%d", testbed.FreePort(t, "127.0.0.1")), filepath.Join(dir, "data")
+	start(filepath.Join(prometheus(t), "prometheus"), "--config.file", write("prometheus.yaml", "{}"), "--storage.tsdb.path", filepath.Join(dir, "tsdb"), "--web.listen-address", api, "--log.level", "error")
+	says := func(want string, command ...string) {
+		t.Helper()
+		deadline := time.Now().Add(patience)
+		for now := range time.Tick(100 * time.Millisecond) {
+			out, err := exec.Command(command[0], command[1:]...).CombinedOutput()
+			if regexp.MustCompile("(?s)" + want).Match(out) {
+				return
+			}
+			if now.After(deadline) {
+				t.Fatalf("%q: %v, want %s:\n%s", command, err, want, out)
+			}
+		}
+	}
+	says("=> 1", filepath.Join(prometheus(t), "promtool"), "query", "instant", "http://"+api, "vector(1)")
+	fleets := write("fleets.yaml", `apiVersion: chancery.dev/v1alpha1
+kind: Fleet
+metadata: {name: default}
+spec:
+  rollout:
+    rings: [{name: "1", share: 1}, {name: "2", share: 2}]
+    soak: 0s
+    prometheus: http://`+api+`
+    queries: [{name: low, expr: vector($ring) < bool 2}, {name: absent, expr: nothing}]
+`)
+	const objects = `apiVersion: getambassador.io/v3alpha1
+kind: Listener
+metadata: {name: http}
+spec: {port: %d, protocol: HTTP, securityModel: XFP, hostBinding: {namespace: {from: ALL}}}
+`
+	write("cluster/web.yaml", fmt.Sprintf(objects, 8080))
+	start(testbed.Chancery(t), "serve", "--data", data, "--cluster", "home=dir:"+filepath.Join(dir, "cluster"), "--fleets", fleets, "--metrics", "", "--api", "127.0.0.1:0", "--xds", "", "--probes", "")
+	says("serve r1", testbed.Chancery(t), "status", "--data", data)
+	write("cluster/web.yaml", fmt.Sprintf(objects, 8090))
+	says(`halted.*low +passed.*absent +skipped +no data.*low +failed.*hold release h1`, testbed.Chancery(t), "rollout", "show", "--data", data)
 }

@@ -1,0 +1,125 @@
+package console
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/hub"
+	"github.com/chancery-dev/chancery/federation/rollout"
+)
+
+// Rollout is a rollout in waves.
+type Rollout struct {
+	ID       uint64    `json:"id"`
+	Fleet    string    `json:"fleet"`
+	Kind     string    `json:"kind" enum:"change,override,rollback,emergency"`
+	State    string    `json:"state" enum:"running,paused,completed,halted,aborted,replaced"`
+	Revision uint64    `json:"revision" doc:"that has the changes"`
+	Stable   uint64    `json:"stable" doc:"revision that the other edges serve"`
+	Changed  int       `json:"changed" doc:"number of objects; 0 for new settings, a new compiler, or the end of a pin"`
+	Changes  []string  `json:"changes,omitempty" doc:"the first of them"`
+	Ended    time.Time `json:"ended,omitzero"`
+	// Waves has those that have begun, at least one. The gates of the one under way are current.
+	Waves   []federation.RolloutWave `json:"waves"`
+	Ahead   []string                 `json:"ahead,omitempty" doc:"rings that are still to come"`
+	Message string                   `json:"message,omitempty" doc:"what it waits for, or why it ended"`
+	Next    string                   `json:"next,omitempty" doc:"what an operator can do"`
+}
+
+// Ring returns the last ring that the rollout has reached.
+func (r Rollout) Ring() string { return r.Waves[len(r.Waves)-1].Ring }
+
+// RolloutCommand steers the rollout under way.
+type RolloutCommand struct {
+	Fleet  string `json:"fleet,omitempty" maxLength:"63"`
+	Step   string `json:"step" enum:"promote,promote-full,pause,resume,abort"`
+	ID     uint64 `json:"id,omitempty" doc:"refuse if another rollout is under way"`
+	Reason string `json:"reason,omitempty" maxLength:"1000"`
+}
+
+func (s *server) registerRollouts(api huma.API) {
+	huma.Register(api, readOperation("rollouts", "/v1/rollouts", "Recent rollouts in waves, newest first"),
+		func(ctx context.Context, p *FleetParam) (*body[List[Rollout]], error) {
+			out, err := listAll(ctx, s, p.Fleet, func(in hub.Inside) (all []Rollout) {
+				for _, r := range slices.Backward(in.Fleet.Rollouts) {
+					all = append(all, rolloutOf(in, r))
+				}
+				return all
+			})
+			slices.SortStableFunc(out.Body.Items, func(a, b Rollout) int { return b.Waves[0].At.Compare(a.Waves[0].At) })
+			return out, err
+		})
+	huma.Register(api, commandOperation(rightOperate, "steer-rollout", "/v1/rollouts/steer", "Promote, pause, resume or abort a rollout"),
+		func(ctx context.Context, p *struct{ Body RolloutCommand }) (*body[Answer], error) {
+			return s.do(ctx, p.Body.Fleet, hub.Request{Reason: p.Body.Reason, Rollout: &hub.RolloutRequest{Step: federation.Step(p.Body.Step), ID: p.Body.ID}})
+		})
+}
+
+// SteerRollout promotes, pauses, resumes or aborts a rollout.
+func (c *Client) SteerRollout(ctx context.Context, p RolloutCommand) (out Answer, err error) {
+	return out, c.Post(ctx, "/v1/rollouts/steer", p, &out)
+}
+
+func rolloutOf(in hub.Inside, r federation.Rollout) Rollout {
+	f := in.Fleet
+	out := Rollout{
+		ID: r.ID, Fleet: string(f.Name), Kind: string(r.Kind), State: string(r.State), Revision: r.Revision, Stable: r.Stable,
+		Changed: r.Changed, Ended: r.Ended, Waves: slices.Clone(r.Waves),
+	}
+	for _, k := range r.Changes {
+		out.Changes = append(out.Changes, k.String())
+	}
+	wave := &out.Waves[len(out.Waves)-1]
+	if r.Ended.IsZero() && in.Core != nil {
+		rings, _ := in.Core.Rings()
+		wave.Gates, out.Ahead = in.Core.Gates(), rings[min(f.Target.Wave.Number, len(rings)):]
+	}
+	switch failed, waiting := wave.Gates.First(rollout.Failed), wave.Gates.First(rollout.Waiting); {
+	case r.State == federation.Paused:
+		out.Message, out.Next = fmt.Sprintf("paused by %s: %s", r.By.Name, r.Reason), "chancery rollout resume"
+	case r.State == federation.Aborted:
+		out.Message = fmt.Sprintf("aborted by %s: %s", r.By.Name, r.Reason)
+	case failed != nil:
+		out.Message = fmt.Sprintf("failed the gate %s (%s)", failed.Name, failed.Detail)
+	case waiting != nil && r.Ended.IsZero():
+		out.Message = fmt.Sprintf("waits for the gate %s (%s)", waiting.Name, waiting.Detail)
+	}
+	for _, h := range f.Holds {
+		if h.Rollout == r.ID {
+			out.Next = "fix the source, and the hold ends by itself; or, if the change is meant: chancery hold release " + h.ID
+		}
+	}
+	if b := f.Blocking(); b != nil && b.ID == r.ID {
+		out.Next = "no object is known to be at fault: undo the change of the settings, the version or the source, or: chancery rollout promote --full"
+	}
+	return out
+}
+
+// ringsOf returns the ring of each edge that has one.
+func ringsOf(in hub.Inside) map[string]string {
+	out := map[string]string{}
+	if in.Core != nil {
+		names, parts := in.Core.Rings()
+		for i, p := range parts {
+			for _, edge := range p.Edges {
+				out[edge] = names[i]
+			}
+		}
+	}
+	return out
+}
+
+// wholePosition returns the position up to which a revision has all changes.
+func wholePosition(f *federation.FleetState, revision uint64) uint64 {
+	for n := revision; f.Revision(n) != nil; n-- {
+		if r := f.Revision(n); len(r.Withheld) == 0 && (n == revision || r.Served) {
+			return uint64(r.Position)
+		}
+	}
+	return 0
+}

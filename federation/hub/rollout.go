@@ -1,0 +1,113 @@
+package hub
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/api"
+	promv1 "github.com/prometheus/client_golang/api/prometheus/v1"
+	"github.com/prometheus/common/model"
+
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/fleet"
+	"github.com/chancery-dev/chancery/federation/rollout"
+)
+
+// RolloutRequest steers a rollout in waves.
+type RolloutRequest struct {
+	Step federation.Step // one of those of operators
+	// ID and Wave are what the operator saw. 0 means the newest.
+	ID   uint64
+	Wave int
+}
+
+func prepareRollout(f *federation.FleetState, asked RolloutRequest) (waiter, error) {
+	r, promotes := f.Rollout(), asked.Step == federation.Promote || asked.Step == federation.PromoteFull
+	if r == nil && asked.Step == federation.PromoteFull {
+		r = f.Blocking()
+	}
+	refuse := func(format string, args ...any) (waiter, error) {
+		return waiter{}, fmt.Errorf("%s; see chancery rollout show: %w", fmt.Sprintf(format, args...), ErrRefused)
+	}
+	switch {
+	case r == nil:
+		return refuse("fleet %s has no rollout under way", f.Name)
+	case asked.ID != 0 && asked.ID != r.ID:
+		return refuse("the newest rollout is %d, not %d", r.ID, asked.ID)
+	case asked.Wave != 0 && asked.Wave != f.Target.Wave.Number:
+		return refuse("rollout %d has gone on to ring %s", r.ID, r.Wave().Ring)
+	case promotes && r.State == federation.Paused:
+		return refuse("rollout %d is paused; resume it first", r.ID)
+	case asked.Step == federation.Pause && r.State != federation.Running, asked.Step == federation.Resume && r.State != federation.Paused:
+		return refuse("rollout %d is %s", r.ID, r.State)
+	}
+	effect, ok := map[federation.Step]string{
+		federation.Promote:     "goes on as soon as ring " + r.Wave().Ring + " serves it",
+		federation.PromoteFull: "goes on to all edges, each ring as soon as the one before serves it",
+		federation.Pause:       "stays in ring " + r.Wave().Ring + " until: chancery rollout resume",
+		federation.Resume:      "goes on",
+		federation.Abort:       fmt.Sprintf("is aborted: all edges return to r%d, and its changes are held", r.Stable),
+	}[asked.Step]
+	switch {
+	case !ok:
+		return refuse("there is no step %q", asked.Step)
+	case f.Rollout() == nil:
+		effect = "is tried again, without judging its traffic"
+	}
+	step := federation.RolloutStep{Fleet: f.Name, ID: r.ID, Step: asked.Step, Wave: f.Target.Wave.Number}
+	return waiter{
+		decision: federation.Decision{Scope: string(f.Name), Name: federation.RolloutDecision, Body: step},
+		summary:  fmt.Sprintf("%s of rollout %d in ring %s", asked.Step, r.ID, r.Wave().Ring),
+		answer:   Answer{Revision: r.Revision, Message: fmt.Sprintf("rollout %d of fleet %s %s", r.ID, f.Name, effect)},
+	}, nil
+}
+
+// queryLimit bounds the evaluation of a wave's PromQL gates.
+const queryLimit = 10 * time.Second
+
+// query evaluates PromQL gates.
+func query(ctx context.Context, q *fleet.Query) *fleet.Queried {
+	ctx, cancel := context.WithTimeout(ctx, queryLimit)
+	defer cancel()
+	out := &fleet.Queried{Wave: q.Wave, Results: make(rollout.Gates, len(q.Queries))}
+	var all sync.WaitGroup
+	for i, one := range q.Queries {
+		all.Go(func() {
+			state, detail := evaluate(ctx, q.Prometheus, one.Expr)
+			out.Results[i] = rollout.Gate{Name: one.Name, State: state, Detail: federation.BoundSummary(detail)}
+		})
+	}
+	all.Wait()
+	return out
+}
+
+// evaluate returns the state of a gate, which waits if there is no data.
+func evaluate(ctx context.Context, server, expr string) (rollout.State, string) {
+	client, err := api.NewClient(api.Config{Address: server})
+	if err != nil {
+		return rollout.Waiting, err.Error()
+	}
+	value, _, _, err := promv1.NewAPI(client).Query(ctx, expr, time.Time{})
+	if err != nil {
+		return rollout.Waiting, err.Error()
+	}
+	series, _ := value.(model.Vector)
+	if s, ok := value.(*model.Scalar); ok {
+		series = model.Vector{{Value: s.Value}}
+	}
+	state, detail := rollout.Waiting, "the query returns nothing"
+	for _, s := range series {
+		switch {
+		case s.Value == 0:
+			return rollout.Failed, fmt.Sprintf("%s is 0 for %s", expr, s.Metric)
+		case s.Value == 1:
+			state, detail = rollout.Passed, expr
+		case !math.IsNaN(float64(s.Value)):
+			return rollout.Waiting, fmt.Sprintf("the query returns %s; want 0 or 1, as from a comparison with bool", s.Value)
+		}
+	}
+	return state, detail
+}

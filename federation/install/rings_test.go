@@ -1,0 +1,230 @@
+package install_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/fleet"
+	"github.com/chancery-dev/chancery/federation/history"
+	"github.com/chancery-dev/chancery/federation/install"
+	"github.com/chancery-dev/chancery/federation/rollout"
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/multicluster"
+)
+
+// The model of an Envoy does these things while it has a route with such a path.
+const (
+	errs    = "/errs"
+	crashes = "/crashes"
+	hangs   = "/hangs"
+	nacks   = "/nacks"
+)
+
+// rings is a world with edges. They apply targets and count traffic with the real code.
+type rings struct {
+	*world
+	rng   *rand.Rand
+	edges []*edge
+	rate  uint64 // requests per edge and second
+	needs string // requests have no route unless routes contain this
+	texts map[projector.Fingerprint]string
+	// harmed is the most edges that had a harmful route at once.
+	harmed int
+}
+
+type edge struct {
+	name   string
+	target projector.SignedTarget
+	meter  rollout.Meter
+	away   int // seconds for which it is still cut off
+	busy   bool
+}
+
+// newRings returns a fleet of n edges in each cluster. spec is that of its Fleet, or "".
+func newRings(t *testing.T, n int, spec string, clusters ...ledger.ClusterName) *rings {
+	clusters = append([]ledger.ClusterName{"east"}, clusters...)
+	r := &rings{world: newWorldOf(t, federation.DefaultFleet, clusters...), rng: rand.New(rand.NewPCG(1, 1)), rate: 100, texts: map[projector.Fingerprint]string{}}
+	if spec != "" {
+		r.must(multicluster.ReadFile(&r.cfg.Settings.Compile, []byte("apiVersion: chancery.dev/v1alpha1\nkind: Fleet\nmetadata: {name: default}\nspec: "+spec)))
+		r.restart()
+	}
+	for _, c := range clusters {
+		for i := range n {
+			r.edges = append(r.edges, &edge{name: fmt.Sprintf("%s/%d", c, i)})
+		}
+	}
+	r.run(15)
+	t.Cleanup(r.replay)
+	return r
+}
+
+func (w *world) must(err error) {
+	w.t.Helper()
+	if err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+// restart replaces the core by one that knows only the ledger.
+func (w *world) restart() {
+	decisions, from, err := history.Resume(w.memory, nil)
+	w.must(err)
+	w.cfg.Instance = fmt.Sprint("i", w.memory.Size())
+	w.core = install.New(w.cfg)
+	w.must(w.core.Restart(decisions, from))
+	w.step(install.Input{})
+}
+
+func (r *rings) fleet() *federation.FleetState { return r.core.Views()[0].Fleet }
+
+func (r *rings) has(e *edge, text string) bool {
+	fp := e.target.Target.Fingerprint
+	if _, ok := r.texts[fp]; !ok && !fp.IsZero() {
+		r.texts[fp] = routesIn(r.kept[fp])
+	}
+	return strings.Contains(r.texts[fp], text)
+}
+
+// run lets some seconds pass.
+func (r *rings) run(seconds int) {
+	for range seconds {
+		r.step(install.Input{})
+		r.now = r.now.Add(time.Second)
+		target, harmed := projector.SignedTarget{Target: r.fleet().Target}, 0
+		var statuses []federation.EdgeStatus
+		for _, e := range r.edges {
+			if e.away > 0 {
+				e.away--
+				continue
+			}
+			s, well := r.serve(e, target)
+			if statuses = append(statuses, s); !well {
+				harmed++
+			}
+		}
+		r.harmed = max(r.harmed, harmed)
+		r.step(install.Input{Statuses: statuses})
+	}
+}
+
+func (r *rings) serve(e *edge, target projector.SignedTarget) (_ federation.EdgeStatus, well bool) {
+	e.target = target.For(e.name, nil, e.target)
+	e.meter.Serve(e.target, r.now)
+	traffic, answer := rollout.Traffic{Requests: r.rate, ServerErrors: r.rng.Uint64N(r.rate/50 + 1), Millis: 1000}, projector.Served
+	if e.busy {
+		traffic.ServerErrors += r.rate / 3
+	}
+	switch {
+	case r.has(e, nacks):
+		answer = projector.Nacked
+	case r.has(e, hangs):
+		answer = projector.Acked
+	case r.has(e, crashes):
+		e.meter.Restarted()
+	case r.has(e, errs):
+		traffic.ServerErrors += r.rate / 4
+	case !r.has(e, r.needs):
+		traffic.NoRoute, traffic.ClientErrors = r.rate/4, r.rate/4
+	default:
+		well = true
+	}
+	e.meter.Add(traffic, r.now)
+	t := e.target.Target
+	return federation.EdgeStatus{
+		Edge: e.name, Fleet: t.Fleet, Generation: t.Generation, Revision: t.Revision, Fingerprint: t.Fingerprint, Rollout: e.meter.Report(),
+		Envoys: []federation.EnvoyStatus{{Node: "envoy", Kind: answer, Generation: t.Generation, Message: "no"}},
+	}, well
+}
+
+// route writes a Mapping NAMESPACE/NAME. It deletes it if the prefix is "".
+func (r *rings) route(name, prefix string, more ...string) ledger.ObjectKey {
+	k := key("Mapping", "")
+	k.Namespace, k.Name, _ = strings.Cut(name, "/")
+	if prefix == "" {
+		r.event(ledger.Event{Type: ledger.ObjectDelete, Subject: k.Subject(), Object: k})
+		return k
+	}
+	data := fmt.Appendf(nil, `{"apiVersion":"getambassador.io/v3alpha1","kind":"Mapping","metadata":{"name":%q,"namespace":%q},"spec":{"hostname":"*","prefix":%q,"service":"10.0.0.%d:80"%s}}`,
+		k.Name, k.Namespace, prefix, len(name), strings.Join(more, ""))
+	r.event(ledger.Event{Type: ledger.ObjectPut, Subject: k.Subject(), Object: k, ObjectDigest: ledger.DigestOf(data), Data: data})
+	return k
+}
+
+func (r *rings) serving(text string) (n int) {
+	for _, e := range r.edges {
+		if r.has(e, text) {
+			n++
+		}
+	}
+	return n
+}
+
+// expect checks how many edges have a route after some seconds.
+func (r *rings) expect(seconds int, text string, want int) {
+	r.t.Helper()
+	if r.run(seconds); r.serving(text) != want {
+		r.t.Fatalf("%d edges have %s, want %d\n%s", r.serving(text), text, want, r)
+	}
+}
+
+func (r *rings) String() string {
+	out := fmt.Sprintf("gates: %v\n", r.core.Fleet(federation.DefaultFleet).Gates())
+	for _, o := range r.fleet().Rollouts {
+		out += fmt.Sprintf("%d %s %s r%d over r%d %v %v\n", o.ID, o.Kind, o.State, o.Revision, o.Stable, o.Changes, o.Wave().Gates.First(rollout.Failed))
+	}
+	return out
+}
+
+// held returns the names of the objects that are held.
+func (r *rings) held() (names []string) {
+	for _, h := range r.fleet().Holds {
+		for _, o := range h.Objects {
+			names = append(names, o.Object.Namespace+"/"+o.Object.Name)
+		}
+	}
+	return names
+}
+
+func (r *rings) steer(s federation.Step) {
+	f := r.fleet()
+	r.step(ask(1, federation.RolloutDecision, federation.RolloutStep{Fleet: f.Name, ID: f.LastRollout().ID, Step: s, Wave: f.Target.Wave.Number}))
+}
+
+// replay checks that history, and another replica, compile each revision to the same.
+func (r *rings) replay() {
+	for _, want := range r.fleet().Revisions {
+		if !want.Partial {
+			continue
+		}
+		m, err := history.Open(r.memory, want.Fleet, history.Point{Position: want.Event, Revision: want.Revision}, nil)
+		if r.must(err); m.Result.Snapshot.Fingerprint() != want.Fingerprint {
+			r.t.Errorf("history compiles r%d to something else", want.Revision)
+		}
+	}
+	replica, equal := install.New(r.cfg), 0
+	r.must(replica.Restart(federation.NewState(), nil))
+	for inbox := []install.Input{{}}; len(inbox) > 0; inbox = inbox[1:] {
+		inbox[0].Recorded = r.memory.Size()
+		out, err := replica.Step(inbox[0], r.now)
+		r.must(err)
+		f := out.Fleets[0]
+		switch equal += f.Equal; {
+		case f.Compile != nil:
+			inbox = append(inbox, of(f.Name, fleet.Input{Compiled: f.Compile.Run()}))
+		case f.Again != nil:
+			m, err := history.Open(r.memory, f.Name, history.Point{Position: f.Again.Event, Revision: f.Again.Revision}, nil)
+			r.must(err)
+			inbox = append(inbox, of(f.Name, fleet.Input{Again: &fleet.Again{Start: *m.Start()}}))
+		case out.More:
+			inbox = append(inbox, install.Input{})
+		}
+	}
+	if n := len(r.fleet().Revisions); equal != n {
+		r.t.Errorf("another replica compiles %d of %d revisions to the same", equal, n)
+	}
+}

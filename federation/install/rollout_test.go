@@ -1,0 +1,368 @@
+package install_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/install"
+	"github.com/chancery-dev/chancery/internal/testbed"
+	"github.com/chancery-dev/chancery/projector"
+)
+
+// With six edges, each of these rings has one.
+const (
+	twoRings = `{rollout: {soak: 10s, rings: [{name: canary, share: 1}, {name: early, share: 2}]}}`
+	approved = `{rollout: {soak: 3s, rings: [{name: canary, share: 1, approval: true}]}}`
+)
+
+func TestWaves(t *testing.T) {
+	r := newRings(t, 6, twoRings)
+	r.route("shop/cart", "/one/")
+	r.expect(5, "/one/", 1)
+	r.route("blog/posts", "/waits/")
+	r.expect(1, "/waits/", 0)
+	r.route("blog/posts", "/two/")
+	r.edges = append(r.edges, &edge{name: "east/new"})
+	r.expect(1, "/one/", 1)
+	r.expect(0, "/good/", 7)
+	r.edges = r.edges[:6]
+	r.expect(8, "/one/", 2)
+	r.restart()
+	r.expect(5, "/one/", 2)
+	r.expect(10, "/one/", 6)
+	r.expect(0, "/two/", 1)
+	r.expect(30, "/two/", 6)
+	if f := r.fleet(); len(f.Rollouts) != 2 || f.Promoted != f.Target.Generation {
+		t.Errorf("generation %d of %d is promoted\n%s", f.Promoted, f.Target.Generation, r)
+	}
+}
+
+func TestDefaultRings(t *testing.T) {
+	one := newRings(t, 1, "")
+	one.route("shop/cart", "/new/")
+	one.expect(1, "/new/", 1)
+
+	r := newRings(t, 3, "")
+	r.route("shop/cart", "/new/")
+	r.expect(1, "/new/", 1)
+	r.expect(4, "/new/", 3)
+	r.route("shop/cart", errs)
+	r.restart() // it has heard no edge yet
+	if r.expect(10, "/new/", 3); r.harmed != 1 {
+		t.Errorf("%d edges were harmed", r.harmed)
+	}
+
+	r = newRings(t, 1, `{clusters: [{name: west}, {name: east}, {name: north}], sharedNamespaces: [shop]}`, "west", "north")
+	r.route("shop/cart", "/shared/")
+	r.route("blog/posts", "/own/")
+	r.expect(3, "/own/", 3)
+	if r.expect(0, "/shared/", 1); !r.has(r.edges[1], "/shared/") {
+		t.Error("west is not the first")
+	}
+	r.expect(6, "/shared/", 2)
+	r.expect(6, "/shared/", 3)
+}
+
+func TestABadChangeIsFoundAndHeld(t *testing.T) {
+	for _, bad := range []string{errs, crashes, hangs, nacks, ""} {
+		t.Run(bad, func(t *testing.T) {
+			r := newRings(t, 6, twoRings)
+			r.route("shop/cart", "/cart/")
+			r.expect(30, "/cart/", 6)
+			r.needs = "/cart/"
+			r.route("shop/cart", bad)
+			others := []string{"shop/list", "shop/pay", "blog/posts", "wiki/pages"}
+			for _, name := range others {
+				r.route(name, "/"+name)
+			}
+			r.expect(400, "/cart/", 6)
+			for _, name := range others {
+				r.expect(0, "/"+name, 6)
+			}
+			if held := r.held(); r.harmed != 1 || !slices.Equal(held, []string{"shop/cart"}) {
+				t.Fatalf("%d edges were harmed, and %q is held\n%s", r.harmed, held, r)
+			}
+			r.route("shop/cart", "/cart/mended")
+			if r.expect(30, "/cart/mended", 6); len(r.held()) > 0 {
+				t.Error("the hold has not ended")
+			}
+		})
+	}
+}
+
+func TestAReleaseOverridesAGate(t *testing.T) {
+	r := newRings(t, 6, twoRings)
+	r.route("shop/cart", errs+"/meant")
+	r.expect(10, errs, 0)
+	r.route("blog/posts", errs+"/stowaway")
+	r.step(ask(1, federation.ReleaseDecision, federation.Release{Fleet: "default", ID: "h1"}))
+	r.expect(25, errs+"/meant", 6)
+	if n := r.serving("/stowaway"); n > 1 {
+		t.Errorf("another change came along to %d edges", n)
+	}
+}
+
+func TestOtherCausesDoNotHalt(t *testing.T) {
+	for name, cause := range map[string]func(*rings){
+		"an outage": func(r *rings) {
+			for _, e := range r.edges {
+				e.busy = true
+			}
+		},
+		"one crash":           func(r *rings) { r.canary().meter.Restarted() },
+		"the canary vanishes": func(r *rings) { r.canary().away = 40 },
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRings(t, 6, twoRings)
+			r.route("shop/cart", "/new/")
+			r.run(2)
+			cause(r)
+			r.expect(60, "/new/", 6)
+		})
+	}
+	r := newRings(t, 6, twoRings)
+	r.canary().busy = true // it always has more errors
+	r.run(600)
+	r.route("shop/cart", "/new/")
+	r.expect(30, "/new/", 6)
+}
+
+func (r *rings) canary() *edge {
+	return slices.MinFunc(r.edges, func(a, b *edge) int { return int(projector.Rank(a.name)) - int(projector.Rank(b.name)) })
+}
+
+func TestNoData(t *testing.T) {
+	for policy, want := range map[string]int{"onNoData: wait": 1, "proceedAfter: 1m": 6} {
+		r := newRings(t, 6, `{rollout: {soak: 3s, rings: [{name: canary, share: 1}], `+policy+`}}`)
+		r.rate = 0
+		r.route("shop/cart", "/new/")
+		r.expect(50, "/new/", 1)
+		r.expect(50, "/new/", want)
+		r.rate = 100
+		r.expect(3, "/new/", 6)
+	}
+}
+
+func TestOperatorsSteer(t *testing.T) {
+	r := newRings(t, 6, approved)
+	r.route("shop/cart", "/first/")
+	r.expect(60, "/first/", 1)
+	r.route("shop/cart", "/second/")
+	r.expect(5, "/second/", 1)
+	r.steer(federation.Promote)
+	r.expect(2, "/second/", 6)
+	r.route("shop/cart", "/third/")
+	r.expect(60, "/third/", 1)
+	r.steer(federation.Abort)
+	r.restart()
+	r.expect(20, "/second/", 6)
+
+	r = newRings(t, 6, twoRings)
+	r.route("shop/cart", "/new/")
+	r.run(1)
+	r.steer(federation.Pause)
+	r.expect(60, "/new/", 1)
+	r.route("shop/cart", "/mended/")
+	r.expect(5, "/mended/", 0)
+	r.steer(federation.Resume)
+	r.expect(1, "/new/", 0)
+	r.steer(federation.PromoteFull)
+	r.expect(3, "/mended/", 6)
+}
+
+func TestNothingSlipsPastTheGates(t *testing.T) {
+	t.Run("the change kills the canary", func(t *testing.T) {
+		r := newRings(t, 2, "")
+		r.route("shop/cart", hangs)
+		r.run(1)
+		r.canary().away = 300
+		r.expect(200, hangs, 1)
+	})
+	t.Run("the hub hears nobody", func(t *testing.T) {
+		r := newRings(t, 3, "")
+		r.route("shop/cart", hangs)
+		r.run(1)
+		for _, e := range r.edges {
+			e.away = 20
+		}
+		if r.expect(200, hangs, 0); r.harmed > 1 {
+			t.Error(r)
+		}
+	})
+	t.Run("a ring is removed", func(t *testing.T) {
+		r := newRings(t, 6, `{rollout: {soak: 1s, rings: [{name: a, share: 1}, {name: b, share: 2, approval: true}, {name: c, share: 3}]}}`)
+		r.route("shop/cart", "/new/")
+		r.expect(20, "/new/", 2)
+		policy := r.cfg.Settings.Compile.Fleets[0].Rollout
+		policy.Rings = policy.Rings[1:]
+		r.restart()
+		r.expect(20, "/new/", 2)
+	})
+}
+
+func TestTheFastLane(t *testing.T) {
+	r := newRings(t, 6, approved)
+	r.route("shop/cart", "/cart/")
+	r.run(2)
+	r.steer(federation.Promote)
+	r.run(5)
+	r.route("blog/posts", "/unapproved/")
+	r.run(5)
+	r.route("wiki/pages", "/waits/")
+	r.run(1)
+	r.step(ask(1, federation.HoldDecision, federation.Hold{ID: "h1", Kind: federation.Freeze, Fleet: "default"}))
+	r.cfg.Build, r.cfg.Settings.Compile.Quota = "next", 4000 // neither makes a difference
+	r.restart()
+	r.run(2)
+	for i, change := range []func(){
+		func() { r.route("shop/solver", "/.well-known/acme-challenge/x") },
+		func() { r.route("shop/cart-canary", "/cart/", `,"weight":10`) },
+		func() { r.route("shop/cart-canary", "/cart/", `,"weight":50`) },
+		func() { r.route("shop/cart-canary", "") },
+	} {
+		before := r.fleet().Target
+		change()
+		r.expect(2, "/unapproved/", 1)
+		r.expect(0, "/waits/", 0)
+		if now := r.fleet().Target; now.Fingerprint == before.Fingerprint || now.Wave.Fingerprint == before.Wave.Fingerprint || now.Wave.Rollout != before.Wave.Rollout {
+			t.Fatalf("change %d: %+v follows %+v", i, now, before)
+		}
+	}
+	r.step(ask(2, federation.ReleaseDecision, federation.Release{Fleet: "default", ID: "h1"}))
+	r.route("shop/cart-canary", "/impostor/", `,"weight":100`)
+	r.expect(5, "/impostor/", 0)
+	r.steer(federation.Promote)
+	r.expect(5, "/unapproved/", 6)
+	r.expect(0, "/impostor/", 1)
+}
+
+func TestARollbackGoesFirstAndAlone(t *testing.T) {
+	for emergency, want := range map[bool]int{false: 1, true: 6} {
+		r := newRings(t, 6, twoRings)
+		k := r.route("shop/cart", "/regretted/")
+		r.expect(30, "/regretted/", 6)
+		r.route("blog/posts", "/paused/")
+		r.run(2)
+		r.steer(federation.Pause)
+		o, _, err := federation.BadChange(k, nil, r.core.Views()[0].Objects.Get(k), nil)
+		r.must(err)
+		r.needs = "/regretted/" // the operator knows
+		r.step(ask(1, federation.HoldDecision, federation.Hold{ID: "h1", Kind: federation.ObjectHold, Fleet: "default", Objects: []federation.HeldObject{o}, Emergency: emergency}))
+		r.expect(1, "/regretted/", 5)
+		r.expect(1, "/regretted/", 6-want)
+		r.expect(100, "/regretted/", 0)
+		r.expect(0, "/paused/", 1)
+	}
+}
+
+func TestAVersionThatNoGateSawIsNotTheLastGoodOne(t *testing.T) {
+	r := newRings(t, 6, twoRings)
+	r.route("shop/cart", "/cart/")
+	r.run(30)
+	r.route("blog/posts", "/posts/")
+	for _, more := range []string{"", `,"timeout_ms":"invalid"`} {
+		r.run(2)
+		r.route("shop/cart", errs, more)
+		r.route("shop/new", errs+"/new", more)
+	}
+	r.route("wiki/pages", "/pages/")
+	if r.expect(100, "/cart/", 6); r.harmed > 0 {
+		t.Errorf("%d edges were harmed\n%s", r.harmed, r)
+	}
+}
+
+func TestNewSettingsAreTriedAlone(t *testing.T) {
+	r := newRings(t, 6, twoRings)
+	r.route("shop/cart", "/cart/")
+	r.cfg.Settings.Compile.BindAddress = "127.0.0.1"
+	r.restart()
+	r.expect(3, "/cart/", 0)
+	r.canary().busy = true
+	r.run(3)
+	r.canary().busy = false
+	if r.expect(60, "/cart/", 0); r.fleet().Blocking() == nil || len(r.held()) > 0 {
+		t.Fatal(r)
+	}
+	r.steer(federation.PromoteFull)
+	r.expect(60, "/cart/", 6)
+}
+
+func TestATeamWithBadChangesHoldsUpNobody(t *testing.T) {
+	r := newRings(t, 6, twoRings)
+	for second := range 80 {
+		if r.route(fmt.Sprint("rogue/", second%20), fmt.Sprint(errs, second)); second == 40 {
+			r.route("shop/cart", "/cart/")
+		}
+		r.run(1)
+	}
+	if r.expect(0, "/cart/", 6); r.harmed != 1 {
+		t.Errorf("%d edges were harmed", r.harmed)
+	}
+}
+
+// TestRolloutsUnderFaults has teams make good and harmful changes, while edges are cut off and the hub
+// restarts. No more edges than a ring has are ever harmed, and in the end exactly the good changes are served.
+func TestRolloutsUnderFaults(t *testing.T) {
+	sizes := []struct{ edges, rings, seeds int }{{200, 4, 5}}
+	if os.Getenv("CHANCERY_SOAK") != "" {
+		sizes = []struct{ edges, rings, seeds int }{{200, 4, 1000}, {10_000, 100, 20}}
+	}
+	first := testbed.Seed(t)
+	for _, size := range sizes {
+		var all []string
+		for i := 1; i < size.rings; i++ {
+			all = append(all, fmt.Sprintf("{name: r%d, share: %d}", i, max(i, i*i*100/size.rings/size.rings)))
+		}
+		for seed := first; seed < first+uint64(size.seeds); seed++ {
+			t.Run(fmt.Sprintf("%d/%d", size.edges, seed), func(t *testing.T) {
+				r := newRings(t, size.edges, `{rollout: {soak: 1s, onNoData: wait, rings: [`+strings.Join(all, ",")+`]}}`)
+				r.rng = rand.New(rand.NewPCG(seed, 0))
+				r.underFaults()
+			})
+		}
+	}
+}
+
+func (r *rings) underFaults() {
+	_, parts := r.core.Fleet(federation.DefaultFleet).Rings()
+	source, good := map[string]string{}, []string{"/fine", "/fine", "/fine", "/.well-known/acme-challenge/"}
+	kinds := append([]string{errs, crashes, nacks}, good...)
+	for n := range 30 {
+		switch r.rng.IntN(10) {
+		case 0:
+			r.restart()
+		case 1:
+			for _, i := range r.rng.Perm(len(r.edges))[:len(r.edges)/2] {
+				r.edges[i].away = 1 + r.rng.IntN(30)
+			}
+		default:
+			name := fmt.Sprintf("team%d/m%d", r.rng.IntN(3), r.rng.IntN(2))
+			source[name] = fmt.Sprintf("%s%d/", kinds[r.rng.IntN(len(kinds))], n)
+			r.route(name, source[name])
+			r.step(install.Input{})
+		}
+		r.run(r.rng.IntN(4))
+	}
+	for quiet, limit := 0, 5000; quiet < 35; quiet, limit = quiet+1, limit-1 {
+		if r.run(1); r.fleet().Rollout() != nil {
+			quiet = 0
+		}
+		if limit == 0 {
+			r.t.Fatalf("rollouts do not end\n%s", r)
+		}
+	}
+	for name, prefix := range source {
+		isGood := slices.ContainsFunc(good, func(kind string) bool { return strings.HasPrefix(prefix, kind) })
+		if n, held := r.serving(prefix), slices.Contains(r.held(), name); isGood && n != len(r.edges) || !isGood && n > 0 || held == isGood {
+			r.t.Fatalf("%d edges serve %s of %s; it is held: %t\n%s", n, prefix, name, held, r)
+		}
+	}
+	if r.harmed > len(parts[0].Edges) {
+		r.t.Errorf("%d edges were harmed, and the first ring has %d\n%s", r.harmed, len(parts[0].Edges), r)
+	}
+}

@@ -1,0 +1,164 @@
+package chart_test
+
+import (
+	"encoding/json"
+	"flag"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/chancery-dev/chancery/console"
+	"github.com/chancery-dev/chancery/internal/e2e/load"
+	"github.com/chancery-dev/chancery/internal/testbed"
+)
+
+var rounds = flag.Int("rounds", 100, "how many rounds TestRollouts has in a soak")
+
+// TestRollouts runs docs/rollouts.md under load. Then each round has changes and rollbacks, the kill of an
+// edge, a change that Envoys refuse, and one that raises errors.
+func TestRollouts(t *testing.T) {
+	edges, n, changes := 3, 1, 1
+	if os.Getenv("CHANCERY_SOAK") != "" {
+		edges, n, changes = 6, *rounds, 4
+	}
+	s := newSite(t, testbed.OpenLab(t).Cluster(1))
+	s.run(s.helm, "install", "chancery", "charts/chancery", "--namespace", "chancery", "--set", "collector.replicas=1,edge.drain.minSeconds=1,edge.ringLabels.zone=a")
+	trust := load.NewTrust(t)
+	s.publish(trust)
+	s.kubectl("scale", "deployment", "chancery-edge", "--replicas", fmt.Sprint(edges))
+	r := &ringed{site: s, pods: s.WaitPods(t, "chancery", "app.kubernetes.io/component=edge", edges)}
+	untouched := r.sendToEach("/", 5)
+	s.open("docs/rollouts.md", nil).follow("Try it")
+
+	s.kubectl("delete", "fleet", "local")
+	s.Apply(t, `apiVersion: chancery.dev/v1alpha1
+kind: Fleet
+metadata: {name: local, namespace: chancery}
+spec: {rollout: {rings: [{name: first, share: 1, labels: {zone: a}}, {name: second, share: 10}], soak: 1s, minRequests: 20, onNoData: wait, ignore: [volume]}}
+`)
+	r.await("the new rings apply", func(s console.Status) bool {
+		return slices.ContainsFunc(s.Edges, func(e console.Edge) bool { return e.Ring == "first" })
+	})
+	touched := r.sendToEach("/cart/", 20)
+	var undone []time.Duration
+	for round := range n {
+		for range changes {
+			r.rollOut("completed", func() { r.route("web") })
+			r.rollOut("completed", func() { r.chancery("rollback", "mapping", "cart", "--yes", "--reason", "test", "--timeout", "3m") })
+		}
+		r.rollOut("completed", func() {
+			r.route("web")
+			s.SignalPod(t, r.pods[round%edges], "edge", syscall.SIGKILL)
+		})
+		r.rollOut("refuses it", func() { // the edges gossip on that port
+			s.Apply(t, fmt.Sprintf(`apiVersion: getambassador.io/v3alpha1
+kind: Listener
+metadata: {name: taken, namespace: chancery}
+spec: {port: 7946, protocol: HTTP, securityModel: XFP, statsPrefix: round%d, hostBinding: {namespace: {from: ALL}}}
+`, round))
+		})
+		undone = append(undone, r.raiseErrors(touched))
+		r.rollOut("completed", func() { r.route("web") })
+		t.Logf("round %d: %d rollouts so far; errors lasted %s", round+1, r.newest().ID, undone[round].Round(time.Millisecond))
+	}
+	slices.Sort(undone)
+	t.Logf("from the first error to the last: median %s, longest %s", undone[n/2], undone[n-1])
+	for i := range r.pods {
+		touched[i].Halt()
+		untouched[i].Stop()
+	}
+	s.uninstall()
+}
+
+// ringed is a site with rings.
+type ringed struct {
+	*site
+	pods []testbed.Pod
+}
+
+func (r *ringed) sendToEach(path string, perSecond int) (loads []*load.Load) {
+	for _, p := range r.pods {
+		to := load.Target{Address: func(bool) string { return p.IP + ":8080" }, Dialer: r.Dialer()}
+		loads = append(loads, load.Start(r, to, perSecond, 1, load.Route{Name: path, Host: "web.example.com", Path: path}))
+	}
+	return loads
+}
+
+// route writes a new version of the Mapping.
+func (r *ringed) route(service string) {
+	r.changes++
+	r.Apply(r, fmt.Sprintf(`apiVersion: getambassador.io/v3alpha1
+kind: Mapping
+metadata: {name: cart, namespace: default}
+spec: {hostname: "*", prefix: /cart/, service: %s, timeout_ms: %d}
+`, service, 20_000+r.changes))
+}
+
+func (r *ringed) chancery(args ...string) string {
+	return r.kubectl(append([]string{"exec", "chancery-hub-0", "-c", "hub", "--", "chancery"}, args...)...)
+}
+
+func (r *ringed) read(into any, args ...string) {
+	if err := json.Unmarshal([]byte(r.chancery(append(args, "-o", "json")...)), into); err != nil {
+		r.Fatal(err)
+	}
+}
+
+func (r *ringed) await(what string, holds func(console.Status) bool) (s console.Status) {
+	until(r, what, func() error {
+		s = console.Status{}
+		if r.read(&s, "status"); !holds(s) {
+			return fmt.Errorf("%s %q", s.Sentence, s.Notes)
+		}
+		return nil
+	})
+	return s
+}
+
+func (r *ringed) newest() (newest console.Rollout) {
+	r.read(&newest, "rollout", "show")
+	return newest
+}
+
+// rollOut makes a change, and checks the state or the message with which its rollout ends.
+func (r *ringed) rollOut(want string, change func()) {
+	r.Helper()
+	got := r.newest()
+	before := got.ID
+	change()
+	until(r, "a rollout ends", func() error {
+		r.run("sh", "-c", `"$0" --namespace chancery exec chancery-hub-0 -c hub -- chancery rollout show --watch || true`, testbed.Kubectl(r))
+		if got = r.newest(); got.ID == before || got.Ended.IsZero() {
+			return fmt.Errorf("%+v", got)
+		}
+		return nil
+	})
+	if !strings.Contains(got.State+got.Message, want) {
+		r.Fatalf("want %q:\n%s%s", want, r.chancery("rollout", "ls"), r.chancery("rollout", "show"))
+	}
+}
+
+// raiseErrors makes a bad change, checks that it harms the first ring only, and returns for how long.
+func (r *ringed) raiseErrors(loads []*load.Load) (lasted time.Duration) {
+	settled := func(s console.Status) bool { return s.InSync && s.Served == len(r.pods) }
+	status := r.await("all edges are back", settled)
+	begin := time.Now()
+	r.rollOut("serverErrors", func() { r.route("wbe.invalid") })
+	r.await("the change is undone", settled)
+	for i, l := range loads {
+		l.More(2)
+		failed := slices.DeleteFunc(l.Since("/cart/", begin), func(o load.Outcome) bool { return o.Err == nil })
+		if len(failed) == 0 {
+			continue
+		}
+		lasted = max(lasted, failed[len(failed)-1].At.Sub(failed[0].At))
+		if !slices.ContainsFunc(status.Edges, func(e console.Edge) bool { return e.Ring == "first" && strings.HasSuffix(e.Name, r.pods[i].Name) }) {
+			r.Errorf("%d requests failed at %s, which is not in the first ring", len(failed), r.pods[i].Name)
+		}
+	}
+	return lasted
+}

@@ -1,0 +1,68 @@
+package edge
+
+import (
+	"context"
+	"crypto/tls"
+	"io"
+	"net"
+	"net/http"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+)
+
+const (
+	syntheticPeriod = 50 * time.Millisecond
+	syntheticAtOnce = 16
+	syntheticLimit  = 30 * time.Second // for one request
+	// syntheticEnough is the number of requests in a wave from which none are added.
+	syntheticEnough = 1000
+)
+
+// synthesize sends the fleet's synthetic requests to the edge's own Envoy during rollouts, until ctx
+// ends. The gates see the results in Envoy's statistics.
+func (s *Server) synthesize(ctx context.Context) {
+	transport := &http.Transport{
+		DisableKeepAlives: true,                                  // a kept connection stays with the listener that accepted it
+		TLSClientConfig:   &tls.Config{InsecureSkipVerify: true}, // whether the certificate is trusted is for the clients
+		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
+			_, port, _ := net.SplitHostPort(address)
+			return s.DialListener(ctx, port)
+		},
+	}
+	var requests errgroup.Group
+	requests.SetLimit(syntheticAtOnce)
+	defer func() { _ = requests.Wait() }() // see above
+	for n := 0; ; n++ {
+		s.mu.Lock()
+		report, synthetic := s.meter.Report(), s.synthetic
+		s.mu.Unlock()
+		pause := statusPeriod
+		if urls := synthetic.URLs; len(urls) > 0 && report.Rollout > 0 && report.During.Requests < max(syntheticEnough, synthetic.Requests) {
+			pause = syntheticPeriod
+			requests.TryGo(func() error { return fetch(ctx, transport, urls[n%len(urls)]) })
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(pause):
+		}
+	}
+}
+
+func fetch(ctx context.Context, transport http.RoundTripper, url string) error {
+	ctx, cancel := context.WithTimeout(ctx, syntheticLimit)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return err
+	}
+	req.Host = req.URL.Hostname() // clients reach the listener's port through a load balancer
+	req.Header.Set("User-Agent", "chancery-synthetic")
+	resp, err := transport.RoundTrip(req)
+	if err != nil {
+		return err
+	}
+	_, _ = io.CopyN(io.Discard, resp.Body, 1<<20)
+	return resp.Body.Close()
+}

@@ -1,0 +1,153 @@
+package edge
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/chancery-dev/chancery/federation/rollout"
+)
+
+// How often the edge reads its Envoy's statistics, during a rollout and otherwise.
+const (
+	samplePeriod     = 500 * time.Millisecond
+	idleSamplePeriod = 10 * time.Second
+)
+
+// measure counts the traffic of the edge's own Envoy for the gates of rollouts, until ctx ends.
+func (s *Server) measure(ctx context.Context) {
+	timer := time.NewTimer(samplePeriod)
+	defer timer.Stop()
+	var last *sample // nil unless the traffic since counts
+	for {
+		_, changed := s.Cache().Current()
+		target := s.Serving()
+		s.mu.Lock()
+		turned, report := s.meter.Serve(target, time.Now()), s.meter.Report()
+		s.mu.Unlock()
+		if turned {
+			last = nil
+			timer.Reset(samplePeriod / 10)
+			notify(s.changed)
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-changed:
+			continue
+		case <-timer.C:
+		}
+		if s.admin == nil {
+			continue
+		}
+		if last == nil && !s.Proven(s.node()) {
+			timer.Reset(samplePeriod / 5)
+			continue
+		}
+		began := time.Now()
+		now, _ := s.sample(ctx) // an Envoy that does not answer has no data, and is reported otherwise
+		if now != nil && last != nil {
+			s.mu.Lock()
+			s.meter.Add(now.since(last), now.at)
+			s.mu.Unlock()
+			notify(s.changed)
+		}
+		switch {
+		case report.Rollout == 0:
+			timer.Reset(idleSamplePeriod)
+		case last == nil:
+			timer.Reset(samplePeriod)
+		default: // with many upstreams, a sample keeps Envoy's main thread busy
+			timer.Reset(max(samplePeriod, 5*time.Since(began)))
+		}
+		last = now
+	}
+}
+
+// sample has an Envoy's statistics at a time.
+type sample struct {
+	at     time.Time
+	values map[string]uint64
+	// durations has the buckets of each histogram, which count the requests up to a bound.
+	durations map[string][]bucket
+}
+
+type bucket struct {
+	Bound float64 `json:"upper_bound"`
+	Count uint64  `json:"cumulative"`
+}
+
+const sampled = `^(http\..*\.(downstream_rq_(completed|4xx|5xx|time)|no_route)|listener\..*\.(downstream_cx_total|no_filter_chain_match|ssl\.connection_error)|` +
+	`cluster\..*\.(upstream_cx_(total|connect_fail)|membership_healthy))$`
+
+func (s *Server) sample(ctx context.Context) (*sample, error) {
+	b, err := s.admin.Get(ctx, "/stats?format=json&usedonly&histogram_buckets=cumulative&filter="+url.QueryEscape(sampled))
+	if err != nil {
+		return nil, err
+	}
+	var answer struct {
+		Stats []struct {
+			Name       string
+			Value      uint64
+			Histograms []struct {
+				Name    string
+				Buckets []bucket
+			}
+		}
+	}
+	if err := json.Unmarshal(b, &answer); err != nil {
+		return nil, fmt.Errorf("envoy's statistics: %w", err)
+	}
+	out := &sample{time.Now(), map[string]uint64{}, map[string][]bucket{}}
+	for _, stat := range answer.Stats {
+		if ofUsers(stat.Name) {
+			out.values[stat.Name] = stat.Value
+		}
+		for _, h := range stat.Histograms {
+			if ofUsers(h.Name) && len(h.Buckets) > 0 {
+				out.durations[h.Name] = h.Buckets
+			}
+		}
+	}
+	return out, nil
+}
+
+// ofUsers reports whether a statistic is about users' traffic, and not a part of another.
+func ofUsers(name string) bool {
+	return !strings.HasPrefix(name, "http.admin.") && !strings.HasPrefix(name, "http.async-client.") && !strings.HasPrefix(name, "listener.admin.") &&
+		(!strings.HasPrefix(name, "listener.") || !strings.Contains(name, ".worker_"))
+}
+
+// since returns the traffic since an earlier sample. Statistics come and go with what they are about, so
+// each is compared by itself.
+func (s *sample) since(before *sample) rollout.Traffic {
+	t := rollout.Traffic{Millis: uint64(s.at.Sub(before.at).Milliseconds())}
+	sums := map[string]*uint64{
+		"downstream_rq_completed": &t.Requests, "downstream_rq_4xx": &t.ClientErrors, "downstream_rq_5xx": &t.ServerErrors, "no_route": &t.NoRoute,
+		"downstream_cx_total": &t.Connections, "no_filter_chain_match": &t.TLSFailures, "connection_error": &t.TLSFailures,
+		"upstream_cx_total": &t.Connects, "upstream_cx_connect_fail": &t.ConnectFailures,
+	}
+	growth := func(now, was uint64) uint64 { return now - min(now, was) }
+	for name, v := range s.values {
+		if sum := sums[name[strings.LastIndexByte(name, '.')+1:]]; sum != nil {
+			*sum += growth(v, before.values[name])
+		} else {
+			t.Healthy += v
+		}
+	}
+	for name, buckets := range s.durations {
+		was := append(slices.Clone(before.durations[name]), make([]bucket, len(buckets))...)
+		all := growth(buckets[len(buckets)-1].Count, was[len(buckets)-1].Count)
+		t.Timed += all
+		for i, b := range buckets {
+			if j := slices.Index(rollout.SlowBounds[:], b.Bound); j >= 0 {
+				t.Slower[j] += growth(all, growth(b.Count, was[i].Count))
+			}
+		}
+	}
+	return t
+}
