@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/danielgtaylor/huma/v2"
 
@@ -90,7 +91,7 @@ func statusOfAll(all []Status) Status {
 		return out
 	}
 	out.Fleet, out.Target, out.Compiled, out.Newest, out.LastGood, out.GoodPosition = "", nil, "", 0, 0, 0
-	out.Rollout = nil
+	out.Rollout, out.BehindSince = nil, time.Time{}
 	out.Envoys, out.Served, out.Behind, out.Errors, out.Warnings = 0, 0, 0, 0, 0
 	out.Clusters, out.Edges, out.Holds, out.PendingDeletions = []Cluster{}, []Edge{}, []Hold{}, []PendingDeletion{}
 	out.Objects, out.Ignored, out.Notes = map[string]int{}, map[string]int{}, []string{}

@@ -79,9 +79,29 @@ func statusOf(in hub.Inside, install string, replicas replica.Status) Status {
 		out.State = Applying
 	}
 	out.Recovering = in.Listening || f.Lost != nil && f.Lost.Open
-	out.InSync = out.Target != nil && (out.State == Serving || out.State == Held)
+	out.InSync = out.Target != nil && (out.State == Serving || out.State == Held) && out.unreadable() == ""
+	for _, e := range in.Edges {
+		if w, _ := edgeState(in, e); (w == Behind || w == Rejected) && (out.BehindSince.IsZero() || e.Current.Before(out.BehindSince)) {
+			out.BehindSince = e.Current
+		}
+	}
 	out.Sentence = out.sentence(newest)
 	return out
+}
+
+// unreadable returns a served cluster of which something cannot be read, or "".
+func (s *Status) unreadable() string {
+	for _, c := range s.Clusters {
+		if len(c.Findings) > 0 && c.Standing == "active" {
+			return c.Cluster
+		}
+	}
+	return ""
+}
+
+// Degraded reports whether a cluster cannot be read, or an Envoy refuses its target or does not answer.
+func (s *Status) Degraded() bool {
+	return s.unreadable() != "" || s.Served < s.Envoys && (s.State == Behind || s.State == Rejected)
 }
 
 // changesWait reports whether changes were recorded that are still on their way into the target.
@@ -211,6 +231,11 @@ func (s *Status) sentence(newest *federation.RevisionState) string {
 		b.WriteString(": in sync")
 	case s.State == Behind:
 		fmt.Fprintf(&b, ": %d behind", s.Envoys-s.Served)
+		if !s.BehindSince.IsZero() {
+			b.WriteString(", the oldest for " + Age(s.Now.Sub(s.BehindSince)))
+		}
+	case s.unreadable() != "":
+		b.WriteString(": cluster " + s.unreadable() + " cannot be read completely")
 	default:
 		b.WriteString(": applying")
 	}

@@ -32,7 +32,7 @@ type Status struct {
 	// Sentence is a summary.
 	Sentence string `json:"sentence"`
 	State    Word   `json:"state"`
-	InSync   bool   `json:"inSync" doc:"every connected Envoy was proved to serve the target, and no change is on its way"`
+	InSync   bool   `json:"inSync" doc:"every connected Envoy was proved to serve the target, no change is on its way, and all clusters can be read"`
 	Position uint64 `json:"position" doc:"of the newest event that is folded"`
 	Term     uint64 `json:"term"`
 	Deciding bool   `json:"deciding" doc:"this replica of the hub makes the decisions"`
@@ -56,6 +56,7 @@ type Status struct {
 	Envoys           int               `json:"envoys" doc:"connected"`
 	Served           int               `json:"served" doc:"of the Envoys, that serve the target"`
 	Behind           int               `json:"behind" doc:"of the Envoys, that refuse the target or take too long; nothing waits for them"`
+	BehindSince      time.Time         `json:"behindSince,omitzero" doc:"when the edge that has been behind for longest last served its target"`
 	Clusters         []Cluster         `json:"clusters"`
 	Edges            []Edge            `json:"edges"`
 	Holds            []Hold            `json:"holds"`

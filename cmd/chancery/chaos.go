@@ -61,7 +61,7 @@ Exit code 3: an invariant is broken; what was printed runs it again.`,
 			case jobs < 1 || jobs > 1024:
 				return usageError(fmt.Sprintf("--jobs %d: want 1 to 1024", jobs))
 			case limit < 0:
-				return usageError("--for: want a positive duration")
+				return usageError("--duration: want a positive duration")
 			}
 			if limit > 0 && !cmd.Flags().Changed("seeds") {
 				seeds = maxSeeds
@@ -89,10 +89,10 @@ Exit code 3: an invariant is broken; what was printed runs it again.`,
 		},
 	}
 	f := sim.Flags()
-	f.Uint64Var(&seed, "seed", 1, "first seed; with --for a random one, which is printed")
+	f.Uint64Var(&seed, "seed", 1, "first seed; with --duration a random one, which is printed")
 	f.IntVar(&seeds, "seeds", 1, "how many seeds, counted up from the first")
 	f.IntVar(&steps, "steps", 100_000, "steps under faults for each seed")
-	f.DurationVar(&limit, "for", 0, "begin no more seeds after this long; without --seeds as many as fit")
+	f.DurationVar(&limit, "duration", 0, "begin no more seeds after this long; without --seeds as many as fit")
 	f.DurationVar(&outage, "outage", 0, "after the steps, stop all hubs for this long, in virtual time")
 	f.StringVar(&bug, "bug", "", "plant a bug that the simulator must find")
 	f.StringSliceVar(&without, "skip", nil, "leave these kinds of fault out")

@@ -19,7 +19,7 @@ import (
 
 // statusCommand says how an install is.
 func statusCommand() *cobra.Command {
-	var watch bool
+	var watch, wait bool
 	var at *string
 	cmd := &cobra.Command{
 		Use: "status", Short: "Are all edges serving what they should?",
@@ -27,10 +27,13 @@ func statusCommand() *cobra.Command {
 pending. The words are Serving, Applying, Behind, Rejected, Held and Offline.
 
 With --at: how it was. What was to be served is what was recorded by then; of each
-edge it says what that had proved to serve by then.`,
+edge it says what that had proved to serve by then.
+
+Exit code 3: a cluster cannot be read, or an Envoy refuses its target or does not answer;
+with -o json or yaml, look at inSync instead. 4: with --wait, not in sync within --timeout.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := exclusive(cmd, "at", "watch"); err != nil {
+			if err := errors.Join(exclusive(cmd, "at", "watch", "wait"), exclusive(cmd, "watch", "wait")); err != nil {
 				return err
 			}
 			g, err := globalsOf(cmd)
@@ -43,19 +46,56 @@ edge it says what that had proved to serve by then.`,
 				return err
 			case watch:
 				return watchStatus(cmd, g)
+			case wait:
+				return awaitSync(cmd, g)
 			}
 			return g.ask(cmd.Context(), func(ctx context.Context, c *console.Client) error {
 				var s console.Status
 				if err := c.Get(ctx, "/v1/status", query("fleet", g.fleet, "at", then), &s); err != nil {
 					return err
 				}
-				return show.Status(cmd.OutOrStdout(), s, g.show)
+				err := show.Status(cmd.OutOrStdout(), s, g.show)
+				if document := g.show.Format == show.JSON || g.show.Format == show.YAML; err == nil && !document && !g.offline && then == "" && s.Degraded() {
+					return &exitError{code: exitFindings}
+				}
+				return err
 			})
 		},
 	}
 	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "go on, until interrupted")
+	cmd.Flags().BoolVar(&wait, "wait", false, "wait until the install is in sync")
 	at = atFlag(cmd)
 	return cmd
+}
+
+// awaitSync shows the status once it is in sync.
+func awaitSync(cmd *cobra.Command, g globals) error {
+	ctx, cancel := context.WithTimeout(cmd.Context(), g.timeout)
+	defer cancel()
+	for missing := ""; ; {
+		var s console.Status
+		err := g.ask(ctx, func(ctx context.Context, c *console.Client) (err error) {
+			s, err = c.Status(ctx, g.fleet)
+			return err
+		})
+		var final *exitError
+		switch {
+		case s.InSync:
+			return show.Status(cmd.OutOrStdout(), s, g.show)
+		case ctx.Err() != nil:
+		case errors.As(err, &final):
+			return err
+		case err != nil: // the hub may be starting
+			missing = err.Error()
+		default:
+			missing = s.Sentence
+		}
+		select {
+		case <-ctx.Done():
+			return &exitError{code: exitTimeout, err: fmt.Errorf("not in sync within %s: %s", g.timeout, missing)}
+		case <-time.After(refreshPeriod / 4):
+		}
+	}
 }
 
 // refreshPeriod is how often a watched status is asked for.

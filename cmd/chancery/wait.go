@@ -22,7 +22,7 @@ import (
 // waitCommand waits until something is served.
 func waitCommand() *cobra.Command {
 	var files []string
-	var promoted bool
+	var state string
 	cmd := &cobra.Command{
 		Use: "wait [KIND NAME | OBJECT] [-f FILE…]", Short: "Wait until a change is served by every Envoy",
 		Long: `Wait until every connected Envoy was proved to serve what is recorded. An install that
@@ -52,7 +52,10 @@ another version.`,
 			if g.offline {
 				return usageError("--offline has nothing to wait for: no process serves the data directory")
 			}
-			w := waiter{globals: g, promoted: promoted}
+			if state != "served" && state != "promoted" {
+				return usageError(fmt.Sprintf("--for %q: want served or promoted", state))
+			}
+			w := waiter{globals: g, promoted: state == "promoted"}
 			if len(args) > 0 {
 				name, err := objectName(args)
 				switch {
@@ -87,7 +90,7 @@ another version.`,
 		},
 	}
 	filesFlag(cmd.Flags(), &files)
-	cmd.Flags().BoolVar(&promoted, "promoted", false, "wait until the revision is promoted, too: it counts as good then, and ends holds")
+	cmd.Flags().StringVar(&state, "for", "served", "served, or promoted: the revision counts as good then, and ends holds")
 	return cmd
 }
 

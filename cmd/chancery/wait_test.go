@@ -86,11 +86,14 @@ spec: {hostname: "*", prefix: %s, service: %q}
 		"--concurrency", "1", "--bind", "127.0.0.1", "--api", freeAddress(t), "--xds", "", "--probes", "", "--metrics", "")
 	waits(exitOK, "served by 1 of 1 Envoys", "--timeout", "3m")
 	answers("/web/")
+	if out, err := exec.Command(testbed.Chancery(t), "status", "--data", data, "--wait", "--timeout", "3m").CombinedOutput(); err != nil {
+		t.Fatalf("status --wait: %v: %s", err, out)
+	}
 
 	write(file, "/shop/")
 	waits(exitOK, "served by", "--timeout", "3m", "-f", file)
 	answers("/shop/")
-	waits(exitOK, "served by", "mapping", "web", "--promoted", "--timeout", "3m")
+	waits(exitOK, "served by", "mapping", "web", "--for", "promoted", "--timeout", "3m")
 
 	other := filepath.Join(dir, "other.yaml")
 	write(other, "/other/")
@@ -121,6 +124,12 @@ spec: {hostname: "*", prefix: %s, service: %q}
 	write(file, "/web/")
 	waits(exitOK, "served by", "-f", file, "--timeout", "3m")
 	waits(exitFindings, "cluster home cannot be read completely: broken.yaml, document 1: is not YAML", "--timeout", "3m")
+	for code, args := range map[int][]string{exitFindings: nil, exitTimeout: {"--wait", "--timeout", "1s"}} {
+		status := exec.Command(testbed.Chancery(t), append([]string{"status", "--data", data}, args...)...)
+		if out, _ := status.CombinedOutput(); status.ProcessState.ExitCode() != code || strings.Contains(string(out), ": in sync") {
+			t.Errorf("status %q: %s, want %d:\n%s", args, status.ProcessState, code, out)
+		}
+	}
 	// Nothing refers to it, so it is never recorded.
 	waits(exitOK, "served by", "-f", put("secret.yaml", "apiVersion: v1\nkind: Secret\nmetadata: {name: lonely}\n"), "--timeout", "3m")
 

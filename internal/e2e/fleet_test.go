@@ -150,7 +150,7 @@ func TestFailover(t *testing.T) {
 	f.split(l, 45, 55)
 
 	// Both clusters get a bad change, and one command undoes it.
-	f.command("wait", "--promoted", "--timeout", "2m")
+	f.command("wait", "--for", "promoted", "--timeout", "2m")
 	good := time.Now().Format(time.RFC3339Nano)
 	for _, c := range f.clusters {
 		f.Write(c, "shop.yaml", Mapping("shop", f.shared.Host, "/", "west:8080"))

@@ -57,7 +57,7 @@ func joinFleet(t *testing.T) {
 
 	route := load.Route{Name: "shop", Host: "shop.example.com", Path: "/"}
 	loads := map[string]*load.Load{}
-	chancery("wait --promoted --timeout 20s", "2 of 2 Envoys")
+	chancery("wait --for promoted --timeout 20s", "2 of 2 Envoys")
 	for name, s := range sites {
 		address := s.LoadBalancerIP(t, "chancery", "chancery-edge") + ":80"
 		edge := load.Target{Address: func(bool) string { return address }, Dialer: s.Dialer()}
