@@ -31,7 +31,7 @@ func NewToken(w io.Writer, t console.NewToken, o Options) error {
 		if t.NATS != "" {
 			flag, value = " --set-literal nats.url="+Clean(t.NATS), fmt.Sprintf(", nats: {url: %q}", t.NATS)
 		}
-		r := strings.NewReplacer(" NATS_FLAG", flag, ", NATS_VALUE", value, "TOKEN", Clean(t.Token), "URL", Clean(t.Server), "CLUSTER", Clean(t.Cluster))
+		r := strings.NewReplacer(" NATS_FLAG", flag, ", NATS_VALUE", value, "TOKEN", Clean(t.Token), "HUB_URL", Clean(t.Server), "CLUSTER", Clean(t.Cluster))
 		fmt.Fprintf(b, "%s can join once until %s UTC. Do one of these in that cluster:\n", Clean(t.Cluster), clock(t.Until))
 		_, _ = r.WriteString(b, joining) // never fails
 	}}.write(w, o)
@@ -41,10 +41,10 @@ func NewToken(w io.Writer, t console.NewToken, o Options) error {
 const joining = `
 # Helm
 helm install chancery charts/chancery --namespace chancery --create-namespace \
-  --set mode=member --set cluster=CLUSTER --set hub.url=URL NATS_FLAG --set token=TOKEN
+  --set mode=member --set cluster=CLUSTER --set hub.url=HUB_URL NATS_FLAG --set token=TOKEN
 
-# only the certificates, for parts that you start otherwise
-chancery join URL --cluster CLUSTER --token TOKEN
+# only the Secrets with the certificates, for pods that you deploy otherwise
+chancery join HUB_URL --cluster CLUSTER --token TOKEN
 
 # Argo CD and Flux: the token is in a Secret, and not in Git
 kubectl create namespace chancery
@@ -60,7 +60,7 @@ spec:
     repoURL: REPOSITORY # with charts/chancery
     path: charts/chancery
     targetRevision: HEAD
-    helm: {valuesObject: {mode: member, cluster: "CLUSTER", hub: {url: "URL"}, NATS_VALUE, tokenSecret: chancery-token}}
+    helm: {valuesObject: {mode: member, cluster: "CLUSTER", hub: {url: "HUB_URL"}, NATS_VALUE, tokenSecret: chancery-token}}
   destination: {server: https://kubernetes.default.svc, namespace: chancery}
   syncPolicy: {automated: {}}
 
@@ -72,5 +72,5 @@ spec:
   interval: 10m
   install: {disableWait: true} # edges are ready when the cluster is activated
   chart: {spec: {chart: ./charts/chancery, sourceRef: {kind: GitRepository, name: chancery, namespace: flux-system}}}
-  values: {mode: member, cluster: "CLUSTER", hub: {url: "URL"}, NATS_VALUE, tokenSecret: chancery-token}
+  values: {mode: member, cluster: "CLUSTER", hub: {url: "HUB_URL"}, NATS_VALUE, tokenSecret: chancery-token}
 `
