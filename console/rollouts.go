@@ -114,6 +114,20 @@ func ringsOf(in hub.Inside) map[string]string {
 	return out
 }
 
+// emptyRings returns the rings without an edge, if the rest has some.
+func emptyRings(in hub.Inside) (out []string) {
+	if in.Core == nil {
+		return nil
+	}
+	names, parts := in.Core.Rings()
+	for i, p := range parts {
+		if len(p.Edges) == 0 && len(parts[len(parts)-1].Edges) > 0 {
+			out = append(out, names[i])
+		}
+	}
+	return out
+}
+
 // wholePosition returns the position up to which a revision has all changes.
 func wholePosition(f *federation.FleetState, revision uint64) uint64 {
 	for n := revision; f.Revision(n) != nil; n-- {

@@ -159,6 +159,9 @@ func (s *Status) notes(in hub.Inside, newest *federation.RevisionState) {
 	if r := s.Rollout; r != nil && r.Message != "" {
 		note("rollout %d in ring %s: %s", r.ID, r.Ring(), r.Message)
 	}
+	if empty := emptyRings(in); len(empty) > 0 {
+		note("these rings have no edge, and so try no change: %s; compare their labels with those of the edges", strings.Join(empty, ", "))
+	}
 	if r := in.Fleet.Blocking(); r != nil && changesWait(in) {
 		r := rolloutOf(in, *r)
 		note("changes wait after rollout %d: %s; %s", r.ID, r.Message, r.Next)

@@ -30,8 +30,8 @@ const (
 
 // The steps of operators.
 const (
-	Promote     Step = "promote"      // the wave waits only until it is served
-	PromoteFull Step = "promote-full" // so do all that follow
+	Promote     Step = "promote"      // the wave is approved, or else waits only until it is served
+	PromoteFull Step = "promote-full" // all waves wait only until they are served
 	Pause       Step = "pause"
 	Resume      Step = "resume"
 	Abort       Step = "abort"

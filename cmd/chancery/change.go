@@ -373,7 +373,7 @@ func awaitServed(ctx context.Context, cmd *cobra.Command, c *console.Client, g g
 			own = s.Rollout
 		case err == nil && own != nil && s.Target.Why == "halt":
 			return &exitError{code: exitRefused, err: fmt.Errorf("recorded, but its rollout was halted; see chancery rollout show %d", own.ID)}
-		case err == nil && s.Target != nil && s.Served+s.Behind == s.Envoys && (wanted(s) || time.Since(started) > settleAfter):
+		case err == nil && s.Target != nil && s.Served+s.Behind == s.Envoys && (wanted(s) || time.Since(started) > settleAfter && (s.Target.Why != "halt" || s.State != console.Applying)):
 			if why := waits(s); why != "" && !wanted(s) {
 				return &exitError{code: exitTimeout, err: fmt.Errorf("recorded, but not served yet: %s", why)}
 			}

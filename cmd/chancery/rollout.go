@@ -25,7 +25,7 @@ them. If a gate fails, all edges return to the stable revision, the object at fa
 held, and the other changes go on. A Fleet's spec.rollout sets rings and gates.`,
 	}
 	cmd.AddCommand(rolloutListCommand(), rolloutShowCommand(),
-		steerCommand(federation.Promote, "Approve the present ring, and skip its gates that still wait"),
+		steerCommand(federation.Promote, "Approve the present ring or, if it needs no approval, stop waiting for its gates"),
 		steerCommand(federation.Pause, "Keep the rollout in its present ring; gates can still halt it"),
 		steerCommand(federation.Resume, "Let a paused rollout go on"),
 		steerCommand(federation.Abort, "Return all edges to the stable revision, and hold the rollout's changes"))
@@ -136,7 +136,7 @@ func steerCommand(step federation.Step, short string) *cobra.Command {
 	}
 	cmd.Flags().StringVar(&reason, "reason", "", "why, for history; asked for on a terminal")
 	if step == federation.Promote {
-		cmd.Flags().BoolVar(&full, "full", false, "do so for all remaining rings")
+		cmd.Flags().BoolVar(&full, "full", false, "approve all remaining rings, and wait only until each serves the change")
 	}
 	return cmd
 }

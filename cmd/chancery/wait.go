@@ -122,6 +122,9 @@ func (w *waiter) run(cmd *cobra.Command) error {
 	started, missing := time.Now(), ""
 	for {
 		s, why, err := w.look(ctx)
+		for i := 0; i < len(w.objects) && why == "" && err == nil; i++ {
+			why, err = w.object(ctx, &w.objects[i]) // a gate may have held it meanwhile
+		}
 		var final *exitError
 		switch {
 		case ctx.Err() != nil:
@@ -194,7 +197,7 @@ func (w *waiter) look(ctx context.Context) (s console.Status, missing string, er
 	}
 	var fleets []console.Status
 	for _, f := range s.Fleets {
-		if w.cluster != "" && !slices.Contains(f.Clusters, w.cluster) || len(w.objects) > 0 && !w.in(f) {
+		if w.cluster != "" && !slices.Contains(f.Clusters, w.cluster) || len(w.objects) > 0 && !w.in(f.Clusters...) {
 			continue
 		}
 		one, err := w.client.Status(ctx, f.Fleet)
@@ -215,17 +218,17 @@ func (w *waiter) look(ctx context.Context) (s console.Status, missing string, er
 	return w.served(s)
 }
 
-// in reports whether a fleet serves one of the objects that are waited for.
-func (w *waiter) in(f console.FleetStatus) bool {
+// in reports whether the clusters have one of the objects that are waited for.
+func (w *waiter) in(clusters ...string) bool {
 	return slices.ContainsFunc(w.objects, func(a awaited) bool {
-		return len(a.clusters) == 0 || slices.ContainsFunc(a.clusters, func(c string) bool { return slices.Contains(f.Clusters, c) })
+		return len(a.clusters) == 0 || slices.ContainsFunc(a.clusters, func(c string) bool { return slices.Contains(clusters, c) })
 	})
 }
 
 // served says what is missing until a fleet serves everything, "" for nothing.
 func (w *waiter) served(s console.Status) (_ console.Status, missing string, err error) {
 	for _, c := range s.Clusters {
-		if (c.Synced == 0 || c.Syncing) && (w.cluster == "" || w.cluster == c.Cluster) {
+		if (c.Synced == 0 || c.Syncing) && (w.cluster == "" || w.cluster == c.Cluster) && (len(w.objects) == 0 || w.in(c.Cluster)) {
 			return s, "the objects of cluster " + c.Cluster + " are being read", nil
 		}
 	}
@@ -324,7 +327,7 @@ func (w *waiter) version(ctx context.Context, a *awaited, o console.Object) (mis
 			why = strings.TrimSpace(o.Findings[0].Code + " " + o.Findings[0].Path + ": " + o.Findings[0].Message)
 		}
 		return "", &exitError{code: exitFindings, err: fmt.Errorf("%s is rejected: %s", o.Key, why)}
-	case o.State == string(projector.Held) && o.Hold != nil:
+	case o.Hold != nil && (o.State == string(projector.Held) || !o.Hold.Trial):
 		return "", &exitError{code: exitRefused, err: fmt.Errorf("%s: a hold serves another version; see chancery hold show %s", o.Key, show.Clean(o.Hold.ID))}
 	case o.State == string(projector.Ignored) && a.want == nil:
 		return "", &exitError{code: exitFindings, err: fmt.Errorf("nothing is served of %s: %s", o.Key, o.Why)}

@@ -77,10 +77,23 @@ func (c *Core) noteOrders(e ledger.Event, changed []ledger.ObjectKey, gated map[
 		case e.Type.Decision() != federation.HoldDecision || hold == nil || hold.Rollout > 0:
 		case hold.Emergency:
 			c.batches.ordered[k] = order{rollout.Emergency, held.Object}
-		default:
+		case len(hold.Within) == 0 || wasServed(c.Fleet(), held.Object, hold.Hold.Position):
 			c.batches.ordered[k] = order{rollout.Rollback, held.Object}
 		}
 	}
+}
+
+// wasServed reports whether all edges have served a version that counted at a restore point. A team's rollback
+// to any other has to pass all gates.
+func wasServed(f *federation.FleetState, o *projector.Object, point ledger.Position) bool {
+	return o == nil || slices.ContainsFunc(f.Revisions, func(r *federation.RevisionState) bool {
+		if !r.Served || r.Position < o.Position || r.Position > point {
+			return false
+		}
+		held, isHeld := r.Held[o.Key]
+		kept, isKept := r.Kept[o.Key]
+		return (!isHeld || held == o.Digest) && (!isKept || kept == o.Digest)
+	})
 }
 
 // heldByGates returns the objects that gates hold, if the event is a release by a person.
@@ -185,6 +198,9 @@ func (c *Core) halt(f *federation.FleetState, r *federation.Rollout) []federatio
 		return append(out, back)
 	}
 	keys, _ := c.changes(stable, target)
+	if r.Kind == rollout.Change { // a rollback that had to come along goes on
+		keys = slices.DeleteFunc(keys, func(k ledger.ObjectKey) bool { return b.ordered[k].kind != "" })
+	}
 	hold := c.decide(federation.HoldDecision, nil)
 	if hold.WithNext = true; r.State == federation.Aborted {
 		hold.Actor, hold.Reason = r.By, fmt.Sprintf("rollout %d was aborted: %s", r.ID, r.Reason)

@@ -55,8 +55,13 @@ type offer struct {
 	following  *federation.RevisionState // of another replica, or nil
 }
 
-// maxWithheld bounds the changes that a partial revision leaves out.
-const maxWithheld = 500
+// maxWithheld bounds the changes that the partial revision leaves out. Rollbacks are rare, and may fill an event.
+func (o *offer) maxWithheld() int {
+	if o.batch.kind == rollout.Rollback || o.batch.kind == rollout.Emergency {
+		return 20_000
+	}
+	return 500
+}
 
 // maxNamed is the number of changes that a rollout names.
 const maxNamed = 16
@@ -139,7 +144,7 @@ func (c *Core) plan(f *federation.FleetState, u use) *offer {
 		if o.batch = c.nextBatch(gated); len(o.batch.keys) == 0 && r == nil && !stale {
 			return nil
 		}
-		if c.batches.entire || len(gated)-len(o.batch.keys) > maxWithheld {
+		if c.batches.entire || len(gated)-len(o.batch.keys) > o.maxWithheld() {
 			o.batch.keys, o.batch.kind, o.batch.entire = gated, rollout.Change, true
 		}
 	}
@@ -183,7 +188,7 @@ func (c *Core) prepare(f *federation.FleetState, o *offer) {
 			o.withheld[k] = version
 		}
 	}
-	if len(o.withheld) > maxWithheld {
+	if len(o.withheld) > o.maxWithheld() {
 		c.giveUp("too many changes wait")
 		return
 	}

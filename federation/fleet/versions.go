@@ -161,7 +161,7 @@ func (c *Core) skipped(o *projector.Object) bool {
 func (c *Core) Staged() bool { return c.waves.staged }
 
 // Stable reports whether the stable revision of a rollout, or else the target, is known to have the
-// newest version of an object.
+// version of an object that counts: the source's, or that of a hold.
 func (c *Core) Stable(k ledger.ObjectKey) bool {
 	_, fp := c.decided().Target.Stable()
 	s := c.versions.of[fp]

@@ -160,7 +160,7 @@ func (c *Core) judge(queried *Queried) {
 	if !w.servedAt.IsZero() {
 		is.Soaked = c.now.Sub(w.servedAt)
 	}
-	is.Vanished = w.vanished
+	is.Vanished, is.Full = w.vanished, r.Full
 	w.gates = is.Judge(w.members)
 	if w.servedAt.IsZero() && w.gates[:1].Open() {
 		w.servedAt = c.now

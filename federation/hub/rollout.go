@@ -45,7 +45,7 @@ func prepareRollout(f *federation.FleetState, asked RolloutRequest) (waiter, err
 		return refuse("rollout %d is %s", r.ID, r.State)
 	}
 	effect, ok := map[federation.Step]string{
-		federation.Promote:     "goes on as soon as ring " + r.Wave().Ring + " serves it",
+		federation.Promote:     "may go on from ring " + r.Wave().Ring,
 		federation.PromoteFull: "goes on to all edges, each ring as soon as the one before serves it",
 		federation.Pause:       "stays in ring " + r.Wave().Ring + " until: chancery rollout resume",
 		federation.Resume:      "goes on",

@@ -194,6 +194,23 @@ func TestNothingSlipsPastTheGates(t *testing.T) {
 			t.Error(r)
 		}
 	})
+	t.Run("a team rolls back to what was never approved", func(t *testing.T) {
+		r := newRings(t, 6, approved)
+		k := r.route("shop/cart", "/unapproved/")
+		r.run(2)
+		first := r.core.Views()[0].Objects.Get(k)
+		r.route("shop/cart", "/harmless/")
+		r.run(2)
+		r.steer(federation.Promote)
+		r.expect(1, "/harmless/", 1) // it soaks
+		r.expect(10, "/harmless/", 6)
+		o, _, err := federation.BadChange(k, first, r.core.Views()[0].Objects.Get(k), nil)
+		r.must(err)
+		r.step(ask(1, federation.HoldDecision, federation.Hold{
+			ID: "h1", Kind: federation.ObjectHold, Fleet: "default", Objects: []federation.HeldObject{o}, Position: first.Position, Within: federation.Within{{Namespace: "shop"}},
+		}))
+		r.expect(30, "/unapproved/", 1)
+	})
 	t.Run("a ring is removed", func(t *testing.T) {
 		r := newRings(t, 6, `{rollout: {soak: 1s, rings: [{name: a, share: 1}, {name: b, share: 2, approval: true}, {name: c, share: 3}]}}`)
 		r.route("shop/cart", "/new/")
@@ -246,7 +263,9 @@ func TestARollbackGoesFirstAndAlone(t *testing.T) {
 		r := newRings(t, 6, twoRings)
 		k := r.route("shop/cart", "/regretted/")
 		r.expect(30, "/regretted/", 6)
-		r.route("blog/posts", "/paused/")
+		for i := range 520 {
+			r.route(fmt.Sprint("blog/", i), fmt.Sprint("/paused/", i))
+		}
 		r.run(2)
 		r.steer(federation.Pause)
 		o, _, err := federation.BadChange(k, nil, r.core.Views()[0].Objects.Get(k), nil)

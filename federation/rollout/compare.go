@@ -13,6 +13,9 @@ import (
 // signal.
 const critical = 20
 
+// inFlight is by how much two of Envoy's counters may differ because they are not read at once.
+const inFlight = 3
+
 // group is the traffic of several edges.
 type group struct{ during, before Traffic }
 
@@ -76,6 +79,11 @@ func (c comparison) harm() string {
 func (c comparison) signal(s projector.Signal) string {
 	switch s {
 	case projector.ServerErrors:
+		// Another team's backend that fails for this ring only must not get the change blamed.
+		t := c.changed.during
+		if own := (share{t.ServerErrors - min(t.ServerErrors, t.Unrelated), t.Requests}); own.fraction() <= c.Tolerance || own.bad <= inFlight {
+			return ""
+		}
 		return c.failures("requests got a 5xx", func(t Traffic) share { return share{t.ServerErrors, t.Requests} })
 	case projector.NoRoute:
 		return c.failures("requests had no route", func(t Traffic) share { return share{t.NoRoute, t.Requests} })

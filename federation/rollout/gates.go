@@ -70,8 +70,8 @@ type Wave struct {
 	Kind   Kind
 	// Age is the time since it began, and Soaked the time since its ring first served it.
 	Age, Soaked time.Duration
-	// Promoted means that an operator has let it pass.
-	Promoted bool
+	// Promoted means that an operator has let it pass, and Full all waves.
+	Promoted, Full bool
 	// Vanished lists the edges that went offline after it reached them.
 	Vanished []string
 	// Queries has the newest results of the policy's queries. Waiting means that there is no data.
@@ -110,10 +110,12 @@ func (w Wave) Judge(edges []Edge) Gates {
 		gates = append(gates, until("soak", w.Soaked >= w.Ring.Soak, fmt.Sprintf("%s of %s", min(w.Soaked.Truncate(time.Second), w.Ring.Soak), w.Ring.Soak)))
 	}
 	if w.Ring.Approval && (w.Kind == Change || w.Kind == Override) {
-		gates = append(gates, until("approval", w.Promoted, "by chancery rollout promote"))
+		gates = append(gates, until("approval", w.Promoted, fmt.Sprint("by chancery rollout promote ", w.Rollout)))
 	}
+	// An approval does not shorten the soak, in which the other gates get their data.
+	hurry := w.Full || w.Promoted && (!w.Ring.Approval || w.Soaked >= w.Ring.Soak && len(w.Queries) == len(w.Policy.Queries))
 	for i, g := range gates {
-		if w.Promoted && g.State == Waiting && (i > 0 || len(ring) == 0) {
+		if hurry && g.State == Waiting && (i > 0 || len(ring) == 0) {
 			gates[i].State = Skipped
 		}
 	}

@@ -32,8 +32,8 @@ type Edge struct {
 // ignores the signals that intended changes raise too, such as the removal of a route.
 func Canary() projector.RolloutPolicy {
 	return projector.RolloutPolicy{
-		Rings: []projector.Ring{{Name: "canary", Share: 10, Soak: 2 * time.Second}}, MinRequests: 50, Tolerance: 0.01, OnNoData: projector.ProceedAfter,
-		Ignore: []projector.Signal{projector.NoRoute, projector.ClientErrors, projector.TLSFailures, projector.Latency, projector.Volume, projector.Membership},
+		Rings: []projector.Ring{{Name: "canary", Share: 10, Soak: 2 * time.Second}}, MinRequests: 20, Tolerance: 0.01, OnNoData: projector.ProceedAfter,
+		Ignore: slices.DeleteFunc(projector.Signals(), func(s projector.Signal) bool { return s == projector.ServerErrors }),
 	}
 }
 

@@ -65,6 +65,11 @@ func TestSignals(t *testing.T) {
 			}
 		}
 	}
+	neighbour := usual
+	neighbour.ServerErrors, neighbour.Unrelated = 300, 300
+	if g := judge(usual, neighbour, usual); g.State != rollout.Passed {
+		t.Errorf("the errors are of another upstream: %+v", g)
+	}
 	unready := usual
 	unready.NoRoute, unready.ClientErrors, unready.ServerErrors, unready.ConnectFailures = 0, 0, 100, 100
 	if g := judge(usual, unready, usual); g.State != rollout.Passed {

@@ -12,8 +12,10 @@ var SlowBounds = [...]float64{25, 50, 100, 250, 500, 1000, 2500, 5000, 10000}
 
 // Traffic counts what Envoys did in some time.
 type Traffic struct {
-	Requests        uint64 `json:"requests,omitempty"` // that were answered
-	ServerErrors    uint64 `json:"5xx,omitempty"`
+	Requests     uint64 `json:"requests,omitempty"` // that were answered
+	ServerErrors uint64 `json:"5xx,omitempty"`
+	// Unrelated is how many of these came from upstreams to which the change does not matter.
+	Unrelated       uint64 `json:"unrelated,omitempty"`
 	ClientErrors    uint64 `json:"4xx,omitempty"`
 	NoRoute         uint64 `json:"noRoute,omitempty"`
 	Connections     uint64 `json:"connections,omitempty"` // from clients
@@ -36,7 +38,8 @@ func (t Traffic) combine(u Traffic, op func(a, b uint64) uint64) Traffic {
 		t.Slower[i] = op(t.Slower[i], u.Slower[i])
 	}
 	return Traffic{
-		op(t.Requests, u.Requests), op(t.ServerErrors, u.ServerErrors), op(t.ClientErrors, u.ClientErrors), op(t.NoRoute, u.NoRoute),
+		op(t.Requests, u.Requests), op(t.ServerErrors, u.ServerErrors), op(t.Unrelated, u.Unrelated),
+		op(t.ClientErrors, u.ClientErrors), op(t.NoRoute, u.NoRoute),
 		op(t.Connections, u.Connections), op(t.TLSFailures, u.TLSFailures), op(t.Connects, u.Connects), op(t.ConnectFailures, u.ConnectFailures),
 		op(t.Timed, u.Timed), t.Slower, op(t.Healthy, u.Healthy), op(t.Millis, u.Millis),
 	}

@@ -134,8 +134,9 @@ func BreakGlass(ctx context.Context, url string, operator *pki.Keeper, o *breakg
 	}
 	err = json.Unmarshal(body, &r)
 	for i := 0; i < len(r.Kept) && err == nil; i++ {
+		reached := r.Kept[i].Reached
 		r.Kept[i], err = projector.ReadTarget(r.Kept[i].Record, r.Kept[i].Position) // whoever gets an order verifies it
-		r.Kept[i] = r.Kept[i].ReachedIn(0)
+		r.Kept[i] = r.Kept[i].ReachedIn(reached)
 	}
 	return r, err
 }

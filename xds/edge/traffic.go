@@ -7,9 +7,12 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/chancery-dev/chancery/federation/rollout"
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/envoy"
 )
 
 // How often the edge reads its Envoy's statistics, during a rollout and otherwise.
@@ -23,9 +26,22 @@ func (s *Server) measure(ctx context.Context) {
 	timer := time.NewTimer(samplePeriod)
 	defer timer.Stop()
 	var last *sample // nil unless the traffic since counts
+	var stable, previous *projector.Snapshot
+	var unchanged func() map[string]bool // see envoy.UnchangedUpstreams
+	var target projector.SignedTarget
 	for {
-		_, changed := s.Cache().Current()
-		target := s.Serving()
+		g, changed := s.Cache().Current()
+		if g != nil && g.Target.Target != target.Target {
+			target, unchanged = g.Target, nil
+			for _, snapshot := range []*projector.Snapshot{previous, g.Snapshot} {
+				if _, fp := target.Target.Stable(); snapshot != nil && snapshot.Fingerprint() == fp {
+					stable = snapshot
+				}
+			}
+			if previous = g.Snapshot; target.Reached > 0 && stable != nil {
+				unchanged = sync.OnceValue(func() map[string]bool { return envoy.UnchangedUpstreams(stable, g.Snapshot) })
+			}
+		}
 		s.mu.Lock()
 		turned, report := s.meter.Serve(target, time.Now()), s.meter.Report()
 		s.mu.Unlock()
@@ -51,8 +67,9 @@ func (s *Server) measure(ctx context.Context) {
 		began := time.Now()
 		now, _ := s.sample(ctx) // an Envoy that does not answer has no data, and is reported otherwise
 		if now != nil && last != nil {
+			traffic := now.since(last, unchanged)
 			s.mu.Lock()
-			s.meter.Add(now.since(last), now.at)
+			s.meter.Add(traffic, now.at)
 			s.mu.Unlock()
 			notify(s.changed)
 		}
@@ -82,7 +99,7 @@ type bucket struct {
 }
 
 const sampled = `^(http\..*\.(downstream_rq_(completed|4xx|5xx|time)|no_route)|listener\..*\.(downstream_cx_total|no_filter_chain_match|ssl\.connection_error)|` +
-	`cluster\..*\.(upstream_cx_(total|connect_fail)|membership_healthy))$`
+	`cluster\..*\.(upstream_cx_(total|connect_fail)|upstream_rq_5xx|membership_healthy))$`
 
 func (s *Server) sample(ctx context.Context) (*sample, error) {
 	b, err := s.admin.Get(ctx, "/stats?format=json&usedonly&histogram_buckets=cumulative&filter="+url.QueryEscape(sampled))
@@ -123,8 +140,8 @@ func ofUsers(name string) bool {
 }
 
 // since returns the traffic since an earlier sample. Statistics come and go with what they are about, so
-// each is compared by itself.
-func (s *sample) since(before *sample) rollout.Traffic {
+// each is compared by itself. unchanged may be nil.
+func (s *sample) since(before *sample, unchanged func() map[string]bool) rollout.Traffic {
 	t := rollout.Traffic{Millis: uint64(s.at.Sub(before.at).Milliseconds())}
 	sums := map[string]*uint64{
 		"downstream_rq_completed": &t.Requests, "downstream_rq_4xx": &t.ClientErrors, "downstream_rq_5xx": &t.ServerErrors, "no_route": &t.NoRoute,
@@ -135,8 +152,10 @@ func (s *sample) since(before *sample) rollout.Traffic {
 	for name, v := range s.values {
 		if sum := sums[name[strings.LastIndexByte(name, '.')+1:]]; sum != nil {
 			*sum += growth(v, before.values[name])
-		} else {
+		} else if upstream, failures := strings.CutSuffix(name, ".upstream_rq_5xx"); !failures {
 			t.Healthy += v
+		} else if n := growth(v, before.values[name]); n > 0 && unchanged != nil && unchanged()[strings.TrimPrefix(upstream, "cluster.")] {
+			t.Unrelated += n
 		}
 	}
 	for name, buckets := range s.durations {

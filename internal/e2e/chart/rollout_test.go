@@ -38,12 +38,13 @@ func TestRollouts(t *testing.T) {
 	s.Apply(t, `apiVersion: chancery.dev/v1alpha1
 kind: Fleet
 metadata: {name: local, namespace: chancery}
-spec: {rollout: {rings: [{name: first, share: 1, labels: {zone: a}}, {name: second, share: 10}], soak: 1s, minRequests: 20, onNoData: wait, ignore: [volume]}}
+spec: {rollout: {rings: [{name: first, share: 1, labels: {zone: a}}, {name: second, share: 10}], soak: 1s, minRequests: 20, onNoData: wait, ignore: [volume, latency]}}
 `)
 	r.await("the new rings apply", func(s console.Status) bool {
 		return slices.ContainsFunc(s.Edges, func(e console.Edge) bool { return e.Ring == "first" })
 	})
 	touched := r.sendToEach("/cart/", 20)
+	r.besideFailures()
 	var undone []time.Duration
 	for round := range n {
 		for range changes {
@@ -156,9 +157,30 @@ func (r *ringed) raiseErrors(loads []*load.Load) (lasted time.Duration) {
 			continue
 		}
 		lasted = max(lasted, failed[len(failed)-1].At.Sub(failed[0].At))
-		if !slices.ContainsFunc(status.Edges, func(e console.Edge) bool { return e.Ring == "first" && strings.HasSuffix(e.Name, r.pods[i].Name) }) {
+		if !inFirstRing(status, r.pods[i]) {
 			r.Errorf("%d requests failed at %s, which is not in the first ring", len(failed), r.pods[i].Name)
 		}
 	}
 	return lasted
+}
+
+// besideFailures checks that a change passes while another route fails in the first ring only.
+func (r *ringed) besideFailures() {
+	r.rollOut("completed", func() {
+		r.Apply(r, `apiVersion: getambassador.io/v3alpha1
+kind: Mapping
+metadata: {name: broken, namespace: default}
+spec: {hostname: "*", prefix: /broken/, service: broken.invalid}
+`)
+	})
+	status := r.await("all edges have the route", func(s console.Status) bool { return s.InSync })
+	first := ringed{r.site, slices.DeleteFunc(slices.Clone(r.pods), func(p testbed.Pod) bool { return !inFirstRing(status, p) })}
+	for _, l := range first.sendToEach("/broken/", 50) {
+		defer l.Halt()
+	}
+	r.rollOut("completed", func() { r.route("web") })
+}
+
+func inFirstRing(s console.Status, p testbed.Pod) bool {
+	return slices.ContainsFunc(s.Edges, func(e console.Edge) bool { return e.Ring == "first" && strings.HasSuffix(e.Name, p.Name) })
 }

@@ -89,7 +89,7 @@ func (o *operator) rollback() {
 	o.run(0, "kubectl --context west -n shop expose pod web-west --name only-west --port 80 --target-port 8080")
 	o.clusters["west"].Apply(o, site("only-west", "only-west", "only-west.shop"))
 	o.everywhere(route("only-west", "web-west"))
-	o.run(0, "chancery wait --promoted --timeout 3m")
+	o.run(0, "chancery wait --for promoted --timeout 3m")
 	good := time.Now().Format(time.RFC3339Nano)
 	for _, c := range []string{"east", "west"} {
 		o.run(0, "sed 's/service: web/service: only-west/' shop.yaml | kubectl apply -f - --context "+c)
@@ -123,7 +123,7 @@ func (o *operator) hostnames() {
 // cutOff: west serves a change by itself, and all catch up when it is back.
 func (o *operator) cutOff() {
 	lab := testbed.OpenLab(o)
-	o.run(0, "chancery wait --promoted --timeout 3m")
+	o.run(0, "chancery wait --for promoted --timeout 3m")
 	o.served(west, route("shop", "web-west"))
 	for _, other := range []int{hub, east} {
 		lab.Cut(o, other, west)
