@@ -22,14 +22,6 @@ const (
 	maxFindings    = 200
 )
 
-// For yieldFor after a change of another namespace, changes in bulk are told at the rate of bulkPart per
-// bulkPause. Recording them at full speed would take the processors from that change's rollout.
-const (
-	bulkPart  = 250
-	bulkPause = 500 * time.Millisecond
-	yieldFor  = 10 * time.Second
-)
-
 // The hub repeats what it asks for. Events are published again at most once per resendEvery, and when the same is
 // still asked for after resendFor without any progress, everything is told in a new epoch.
 const (
@@ -222,8 +214,6 @@ type Effects struct {
 	// More means that there is more to do. Call Step again with an empty Input when Persist is
 	// done.
 	More bool
-	// After, if not 0, requests another Step after this time at the latest.
-	After time.Duration
 	// Waiting means that changes wait for space in the outbox.
 	Waiting bool
 	// Superseded, if not nil, names the other collector of the cluster that had taken over. The
@@ -278,9 +268,6 @@ type Core struct {
 		want        Number
 		first, last time.Time // when it was asked for, and when it was last answered
 	}
-
-	// When changes in bulk were told last, and when others overtook them.
-	bulkAt, yieldedAt time.Time
 
 	out   Effects // of the Step that runs
 	bytes int     // appended by it
@@ -719,7 +706,7 @@ func (c *Core) room() bool {
 }
 
 // flushDirty tells what changed. Events cannot overtake each other, so a namespace with more changes than one
-// Step tells comes after all others, waits while that many events are not committed, and slows down for others.
+// Step tells comes after all others, and waits while that many events are not committed.
 func (c *Core) flushDirty() {
 	counts := map[string]int{}
 	for k := range c.dirty {
@@ -733,43 +720,28 @@ func (c *Core) flushDirty() {
 			few = append(few, k)
 		}
 	}
-	if c.flushKeys(few, len(few)); len(bulk) == 0 {
-		return
-	}
-	if len(few) > 0 {
-		c.yieldedAt = c.now
-	}
-	switch pause := bulkPause - c.now.Sub(c.bulkAt).Abs(); {
-	case c.trimmed.Epoch == c.epoch && c.next-c.trimmed.N > maxStepRecords:
-	case c.now.Sub(c.yieldedAt).Abs() >= yieldFor:
-		c.bulkAt = c.now
-		c.flushKeys(bulk, len(bulk))
-	case pause > 0:
-		c.out.After = pause
-	default:
-		c.bulkAt, c.out.After = c.now, bulkPause
-		c.flushKeys(bulk, bulkPart)
+	c.flushKeys(few)
+	if c.trimmed.Epoch < c.epoch || c.next-c.trimmed.N <= maxStepRecords {
+		c.flushKeys(bulk)
 	}
 }
 
-// flushKeys tells of some objects, deletions last, in at most limit events.
-func (c *Core) flushKeys(keys []ledger.ObjectKey, limit int) {
+func (c *Core) flushKeys(keys []ledger.ObjectKey) {
 	slices.SortFunc(keys, ledger.ObjectKey.Compare)
-	end := c.next + uint64(limit)
 	var gone []ledger.ObjectKey
 	for _, k := range keys {
 		if o, keep := c.present(k); o == nil && !keep {
 			gone = append(gone, k)
 			continue
 		}
-		if c.next == end || !c.room() {
+		if !c.room() {
 			return
 		}
 		c.tell(k)
 		delete(c.dirty, k)
 	}
 	for _, k := range gone {
-		if c.next == end || !c.room() {
+		if !c.room() {
 			return
 		}
 		c.untell(k)

@@ -631,7 +631,7 @@ func TestBulkOfOneNamespaceIsOvertaken(t *testing.T) {
 	first, _ := full(1)
 	d.step(collector.Input{Update: first})
 	d.answers()
-	bulk, _ := full(4000)
+	bulk, _ := full(3000)
 	d.step(collector.Input{Update: &collector.Update{Put: bulk.Put}})
 	other, ahead := *first.Put[0], d.sent
 	other.Key.Namespace = "other"
@@ -639,18 +639,6 @@ func TestBulkOfOneNamespaceIsOvertaken(t *testing.T) {
 	if ahead > 2000 || d.sent != ahead+1 {
 		t.Errorf("%d events were published before the other namespace's change, and %d with it", ahead, d.sent-ahead)
 	}
-	for d.answers(); d.sent < 2000; d.answers() {
-		if d.sent > ahead+1+250 || d.last.After == 0 {
-			t.Fatalf("%d events follow at once, and the next after %s", d.sent-ahead, d.last.After)
-		}
-		ahead, d.now = d.sent, d.now.Add(d.last.After)
-		d.step(collector.Input{})
-	}
-	if d.core.Idle() {
-		t.Error("the bulk did not slow down")
-	}
-	d.now = d.now.Add(time.Minute)
-	d.step(collector.Input{})
 	if d.answers(); !d.core.Idle() {
 		t.Error("changes wait although everything is committed")
 	}

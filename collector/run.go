@@ -181,7 +181,6 @@ type runner struct {
 
 	broken  *backoff.ExponentialBackOff // not nil while the outbox cannot be written
 	retry   <-chan time.Time
-	wake    <-chan time.Time // see Effects.After
 	waiting bool
 }
 
@@ -206,8 +205,6 @@ func (r *runner) loop() error {
 			if r.broken == nil {
 				r.step(Input{Control: &m})
 			}
-		case <-r.wake:
-			r.step(Input{})
 		case <-r.retry:
 			r.reload()
 		}
@@ -239,9 +236,6 @@ func (r *runner) step(in Input) {
 			r.Metrics.persisted(r.Cluster, out.Persist)
 		}
 		r.pub.enqueue(out)
-		if out.After > 0 {
-			r.wake = time.After(out.After)
-		}
 		if !out.More || r.ctx.Err() != nil {
 			return
 		}
