@@ -82,18 +82,18 @@ func (c *cluster) check(k Check, try func() error) bool {
 
 // require records the result of a check that cannot be skipped, and returns false if it failed.
 func (c *cluster) require(k Check, err error) bool {
-	f := Finding{Check: k, Verdict: Fail}
+	f := Finding{Check: k, Status: Fail}
 	switch {
 	case err == nil && !c.run.selects(k):
 		return true
 	case err == nil:
-		f.Verdict, f.Hint = OK, ""
+		f.Status, f.Hint = OK, ""
 	case errors.As(err, &warning{}):
-		f.Verdict, f.Message = Warn, err.Error()
+		f.Status, f.Message = Warn, err.Error()
 	default:
 		f.Message = err.Error()
 	}
 	i, _ := slices.BinarySearchFunc(c.report.Checks, k.Code, func(f Finding, code string) int { return strings.Compare(f.Code, code) })
 	c.report.Checks = slices.Insert(c.report.Checks, i, f)
-	return f.Verdict != Fail
+	return f.Status != Fail
 }

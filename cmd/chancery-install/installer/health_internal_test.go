@@ -12,8 +12,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// TestVerdicts has the faults that take too long to plant in a cluster.
-func TestVerdicts(t *testing.T) {
+// TestStatuss has the faults that take too long to plant in a cluster.
+func TestStatuss(t *testing.T) {
 	day := func(n int) time.Time { return time.Date(2026, 1, 1+n, 0, 0, 0, 0, time.UTC) }
 	key, cert := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)), &x509.Certificate{NotBefore: day(0), NotAfter: day(90)}
 	der, err := x509.CreateCertificate(rand.Reader, cert, cert, key.Public(), key)
@@ -36,7 +36,7 @@ func TestVerdicts(t *testing.T) {
 	}
 	for name, tt := range map[string]struct {
 		err  error
-		want Verdict
+		want Status
 	}{
 		"certificate due":     {expiry(secrets, day(61)), OK},
 		"certificate overdue": {expiry(secrets, day(70)), Warn},
@@ -54,7 +54,7 @@ func TestVerdicts(t *testing.T) {
 		"unknown":             {s.member("south").health(), Fail},
 	} {
 		c := cluster{run: &run{}, report: &ClusterReport{}}
-		if c.require(Check{}, tt.err); c.report.Checks[0].Verdict != tt.want {
+		if c.require(Check{}, tt.err); c.report.Checks[0].Status != tt.want {
 			t.Errorf("%s: %+v, want %s", name, c.report.Checks[0], tt.want)
 		}
 	}

@@ -122,7 +122,7 @@ func TestReport(t *testing.T) {
 	r := installer.Report{Command: "upgrade", Clusters: []*installer.ClusterReport{
 		{
 			Name: "east", Context: "a", Role: "hub", Result: installer.Failed, Message: "a log with <xml>\nand \x1b[2J", Changes: []string{"~ edge.replicas: 1 → 2"},
-			Checks: []installer.Finding{{Check: installer.Checks[2], Verdict: installer.Warn, Message: "no answer"}},
+			Checks: []installer.Finding{{Check: installer.Checks[2], Status: installer.Warn, Message: "no answer"}},
 		},
 		{Name: "west", Context: "b", Role: "member", Result: installer.NotStarted, Checks: []installer.Finding{}},
 	}}

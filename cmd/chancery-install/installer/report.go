@@ -51,26 +51,26 @@ const (
 // Finding is the outcome of a check.
 type Finding struct {
 	Check
-	Verdict Verdict `json:"verdict"`
-	Message string  `json:"message,omitempty"`
+	Status  Status `json:"status"`
+	Message string `json:"message,omitempty"`
 }
 
-// Verdict says whether a check passed.
-type Verdict string
+// Status says whether a check passed.
+type Status string
 
-// The verdicts.
+// The statuses.
 const (
-	OK   Verdict = "ok"
-	Warn Verdict = "warn"
-	Fail Verdict = "fail"
+	OK   Status = "ok"
+	Warn Status = "warn"
+	Fail Status = "fail"
 )
 
-// Count returns the number of checks with a verdict.
-func (r Report) Count(v Verdict) int {
+// Count returns the number of checks with a status.
+func (r Report) Count(v Status) int {
 	n := 0
 	for _, c := range r.Clusters {
 		for _, f := range c.Checks {
-			if f.Verdict == v {
+			if f.Status == v {
 				n++
 			}
 		}
@@ -89,18 +89,18 @@ func (r Report) WriteText(w io.Writer) error {
 	for _, c := range r.Clusters {
 		category := ""
 		for _, f := range c.Checks {
-			if f.Verdict == OK && r.Command != string(check) {
+			if f.Status == OK && r.Command != string(check) {
 				continue
 			}
 			if f.Category != category {
 				category = f.Category
 				fmt.Fprintf(&b, "%s: %s\n", c.Name, category)
 			}
-			if f.Verdict == OK {
+			if f.Status == OK {
 				fmt.Fprintf(&b, "  ok    %s\n", f.Title)
 				continue
 			}
-			fmt.Fprintf(&b, "  %s  %s (%s)\n", strings.ToUpper(string(f.Verdict)), f.Title, f.Code)
+			fmt.Fprintf(&b, "  %s  %s (%s)\n", strings.ToUpper(string(f.Status)), f.Title, f.Code)
 			indent(&b, 8, f.Message, "hint: "+f.Hint)
 		}
 		if category != "" {
@@ -208,7 +208,7 @@ func (r Report) WriteJUnit(w io.Writer) error {
 		suite := junitSuite{Name: c.Name}
 		for _, f := range c.Checks {
 			one := junitCase{Class: c.Name + "." + f.Category, Name: f.Code + " " + f.Title}
-			switch f.Verdict {
+			switch f.Status {
 			case Fail:
 				one.Failure = &junitNote{f.Message, f.Hint}
 			case Warn:

@@ -46,7 +46,7 @@ func tutorial(t *testing.T) {
 // preflight: a fault in any cluster keeps all of them from being changed.
 func (o *operator) preflight() {
 	reader := o.clusters["hub"].UserKubeconfig(o, "reader", []rbacv1.PolicyRule{{APIGroups: []string{"*"}, Resources: []string{"*"}, Verbs: []string{"get", "list"}}})
-	o.run(3, "chancery check --pre -o json --context c1 --kubeconfig "+reader, `"code": "CHY9004",`, `"verdict": "fail",`, "… pods/exec: you may not create…")
+	o.run(3, "chancery check --pre -o json --context c1 --kubeconfig "+reader, `"code": "CHY9004",`, `"status": "fail",`, "… pods/exec: you may not create…")
 	o.with(func(cluster string, w http.ResponseWriter, r *http.Request) bool {
 		if cluster == "east" {
 			w.Header().Set("Date", time.Now().Add(time.Hour).UTC().Format(http.TimeFormat))
