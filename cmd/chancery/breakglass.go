@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -66,7 +67,8 @@ func orderCommand(use, short string, action breakglass.Action) *cobra.Command {
 			}
 			ctx, cancel := context.WithTimeout(cmd.Context(), g.timeout)
 			defer cancel()
-			r, err := edge.BreakGlass(ctx, g.server, operator, nil)
+			to := edge.Client{URL: g.server, Transport: &http.Transport{TLSClientConfig: operator.ClientTLS(pki.Edge)}}
+			r, err := to.Order(ctx, nil)
 			if err != nil {
 				return err
 			}
@@ -74,7 +76,7 @@ func orderCommand(use, short string, action breakglass.Action) *cobra.Command {
 				return &exitError{code: exitRefused, err: err}
 			}
 			if action != "" {
-				if r, err = giveOrder(ctx, g.server, operator, terms, r.Last); err != nil {
+				if r, err = giveOrder(ctx, to, operator, terms, r.Last); err != nil {
 					return err
 				}
 			}
@@ -121,11 +123,11 @@ func keptRevisions(r edge.Report) string {
 	for _, t := range r.Kept {
 		names = append(names, fmt.Sprint("r", t.Target.Revision))
 	}
-	return strings.Join(names, ", ")
+	return strings.Join(slices.Compact(names), ", ")
 }
 
 // giveOrder signs the order after the last one, and waits until the edge's Envoys serve what it asks for.
-func giveOrder(ctx context.Context, url string, operator *pki.Keeper, t breakglass.Terms, last int64) (r edge.Report, err error) {
+func giveOrder(ctx context.Context, to edge.Client, operator *pki.Keeper, t breakglass.Terms, last int64) (r edge.Report, err error) {
 	t.By = operator.Identity().Name
 	if t.Serial, err = breakglass.NextSerial(last, time.Now()); err != nil {
 		return r, err
@@ -134,12 +136,12 @@ func giveOrder(ctx context.Context, url string, operator *pki.Keeper, t breakgla
 	if err != nil {
 		return r, err
 	}
-	if r, err = edge.BreakGlass(ctx, url, operator, &o); err != nil {
+	if r, err = to.Order(ctx, &o); err != nil {
 		return r, err
 	}
 	for tick := time.Tick(100 * time.Millisecond); r.Last == t.Serial && !r.Served; {
 		<-tick
-		if r, err = edge.BreakGlass(ctx, url, operator, nil); err != nil {
+		if r, err = to.Order(ctx, nil); err != nil {
 			return r, fmt.Errorf("the edge took the order, but its Envoys are not proved to follow it; see its log: %w", cmp.Or(ctx.Err(), err))
 		}
 	}
@@ -160,8 +162,7 @@ func showReport(w io.Writer, f show.Format, r edge.Report) error {
 	if r.Alone {
 		serves += " what it compiled alone after"
 	}
-	t := r.Kept[0].Target
-	_, err := fmt.Fprintf(w, "%s\nkeeps:  %s\npool:   %s\norder:  %s\n", show.Clean(fmt.Sprintf("edge %s %s r%d of fleet %s", r.Edge, serves, t.Revision, t.Fleet)),
+	_, err := fmt.Fprintf(w, "%s\nkeeps:  %s\npool:   %s\norder:  %s\n", show.Clean(fmt.Sprintf("edge %s %s r%d of fleet %s", r.Edge, serves, r.Revision, r.Kept[0].Target.Fleet)),
 		keptRevisions(r), federation.Count(r.Members, "edge"), show.Clean(cmp.Or(r.Order, "none")))
 	return err
 }

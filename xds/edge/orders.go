@@ -28,8 +28,9 @@ const (
 
 // Report is an edge's answer to an operator.
 type Report struct {
-	Edge    string `json:"edge"`
-	Members int    `json:"members"` // of its pool, with itself
+	Edge     string `json:"edge"`
+	Members  int    `json:"members"`  // of its pool, with itself
+	Revision uint64 `json:"revision"` // that it serves
 	// Kept has the targets whose snapshots it has, the served one first.
 	Kept   []projector.SignedTarget `json:"kept"`
 	Alone  bool                     `json:"alone,omitempty"`
@@ -73,6 +74,7 @@ func (s *Server) operatorReport() Report {
 		r.Order = o.String()
 	}
 	serving, status := s.Serving().Target, s.Status()
+	r.Revision = status.Revision
 	r.Served = obeyed && len(r.Kept) > 0 && (r.Alone || serving.Fingerprint == r.Kept[0].Target.Fingerprint) &&
 		(status.Serves(serving) || len(status.Envoys) == 0 && s.admin == nil)
 	return r
@@ -86,6 +88,10 @@ func (s *Server) serveOperators(ctx context.Context) error {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET "+breakGlassPath, report)
 	mux.HandleFunc("POST "+breakGlassPath, func(w http.ResponseWriter, r *http.Request) {
+		if time.Now().After(r.TLS.PeerCertificates[0].NotAfter) {
+			http.Error(w, "the certificate of this connection has expired", http.StatusForbidden)
+			return
+		}
 		var o breakglass.Order
 		err := json.NewDecoder(r.Body).Decode(&o)
 		if err == nil {
@@ -101,7 +107,6 @@ func (s *Server) serveOperators(ctx context.Context) error {
 		Handler: http.MaxBytesHandler(mux, 2*breakglass.MaxBytes), ReadTimeout: requestLimit, WriteTimeout: requestLimit,
 		ErrorLog: slog.NewLogLogger(s.cfg.Log.Handler(), slog.LevelDebug),
 	}
-	server.SetKeepAlivesEnabled(false)                            // no connection outlives its certificate
 	stop := context.AfterFunc(ctx, func() { _ = server.Close() }) // Serve returns the error that counts
 	defer stop()
 	if err := server.Serve(tls.NewListener(s.cfg.BreakGlass, s.cfg.Keeper.ServerTLS(pki.Operator))); !errors.Is(err, http.ErrServerClosed) {
@@ -110,27 +115,33 @@ func (s *Server) serveOperators(ctx context.Context) error {
 	return nil
 }
 
-// BreakGlass gives an order, unless it is nil, to the edge at https://host:port, and returns its report.
-func BreakGlass(ctx context.Context, url string, operator *pki.Keeper, o *breakglass.Order) (r Report, err error) {
+// Client is an operator's connection to an edge.
+type Client struct {
+	URL       string            // https://host:port
+	Transport http.RoundTripper // with the operator's certificate
+}
+
+// Order gives an order, unless it is nil, and returns the edge's report.
+func (c Client) Order(ctx context.Context, o *breakglass.Order) (r Report, err error) {
 	method, body := http.MethodGet, []byte(nil)
 	if o != nil {
 		method = http.MethodPost
 		body, _ = json.Marshal(o) // of bytes
 	}
-	req, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(url, "/")+breakGlassPath, bytes.NewReader(body))
+	req, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(c.URL, "/")+breakGlassPath, bytes.NewReader(body))
 	if err != nil {
 		return r, err
 	}
-	resp, err := (&http.Transport{TLSClientConfig: operator.ClientTLS(pki.Edge), DisableKeepAlives: true}).RoundTrip(req)
+	resp, err := c.Transport.RoundTrip(req)
 	if err != nil {
-		return r, fmt.Errorf("%s: %w; it must be the --break-glass address of an edge", url, err)
+		return r, fmt.Errorf("%s: %w; it must be the --break-glass address of an edge", c.URL, err)
 	}
 	defer resp.Body.Close()
 	if body, err = io.ReadAll(io.LimitReader(resp.Body, maxReportBytes)); err != nil {
 		return r, err
 	}
 	if resp.StatusCode != http.StatusOK {
-		return r, fmt.Errorf("the edge at %s refuses: %.500s", url, bytes.TrimSpace(body))
+		return r, fmt.Errorf("the edge at %s refuses: %.500s", c.URL, bytes.TrimSpace(body))
 	}
 	err = json.Unmarshal(body, &r)
 	for i := 0; i < len(r.Kept) && err == nil; i++ {

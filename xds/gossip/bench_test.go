@@ -22,6 +22,9 @@ func BenchmarkGossip(b *testing.B) {
 		b.Run(fmt.Sprint("edges=", n), func(b *testing.B) {
 			w := newWorld(b)
 			w.refresh = 0
+			for i := 2; i <= n; i++ { // as the chart's Service lists them
+				w.seeds = append(w.seeds, w.network.IP(i)+":7946")
+			}
 			edges, bare := w.pool(n), w.barePool(n)
 			var ours, theirs time.Duration
 			var fetched, fromHub atomic.Int64

@@ -52,6 +52,7 @@ type world struct {
 	author    federation.Author
 	refresh   time.Duration
 	skew      time.Duration // of the hub's clock
+	seeds     []string      // besides the first member
 	members   []*member
 	hub       store
 	down      atomic.Bool
@@ -158,7 +159,7 @@ func (w *world) addAs(pool string, instance int, keys ...[]byte) *member {
 	var err error
 	m.Pool, err = gossip.Listen(gossip.Config{
 		Network: gossip.Network{
-			Address: netip.MustParseAddrPort(w.network.IP(len(w.members)) + ":7946"), Seeds: []string{w.network.IP(1) + ":7946"},
+			Address: netip.MustParseAddrPort(w.network.IP(len(w.members)) + ":7946"), Seeds: append([]string{w.network.IP(1) + ":7946"}, w.seeds...),
 			Keeper: w.keeper(pool), Refresh: w.refresh,
 			Keys: func() ([][]byte, error) { m.reads.Add(1); return *m.keys.Load(), nil },
 		},

@@ -65,7 +65,7 @@ spec:
         - --gateway=:7444
         {{- end }}
         {{- if .Values.edge.breakGlass }}
-        - --break-glass=127.0.0.1:7948
+        - --break-glass=:7948
         {{- end }}
         - --envoy-admin=/data/admin.sock
         - --drain-min={{ .Values.edge.drain.minSeconds }}s
