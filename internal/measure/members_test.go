@@ -178,6 +178,19 @@ func (h *home) listAtOnce(members []*member, objects int) {
 	}
 }
 
+// BenchmarkFirstLists has 100 clusters send 1,000 objects each at once.
+func BenchmarkFirstLists(b *testing.B) {
+	h := startHome(b)
+	members := h.invite(100)
+	h.atOnce(members, (*member).join)
+	b.ResetTimer()
+	h.listAtOnce(members, 1000)
+	b.StopTimer()
+	b.ReportMetric(h.hub.scrape(b, "chancery_ledger_records")[0].value, "records")
+	b.ReportMetric(h.nats.scrape(b, "process_cpu_seconds_total")[0].value, "nats-cpu-s")
+	b.ReportMetric(h.nats.memory(b).peak/mib, "nats-MiB")
+}
+
 // BenchmarkMembers measures a hub with many clusters of 1,000 objects.
 func BenchmarkMembers(b *testing.B) {
 	for _, n := range []int{10, 100} {
