@@ -127,7 +127,8 @@ func (c *Collectors) Report(ctx context.Context, p Progress) {
 
 // Reconcile asks the collectors whose list does not agree with the ledger to begin a new epoch and
 // report all objects, until ctx ends. Collectors only report what changed since their last report,
-// and a ledger that was set back may have lost that.
+// and a ledger that was set back may have lost that. It also asks those whose list a fleet awaits after
+// a loss: a collector that lost no event does not notice one.
 func (c *Collectors) Reconcile(ctx context.Context, h *Hub) {
 	type retry struct {
 		next time.Time
@@ -139,7 +140,9 @@ func (c *Collectors) Reconcile(ctx context.Context, h *Hub) {
 		if err := h.Inspect(ctx, func(i Inside) {
 			for i := range i.Each() {
 				for _, s := range i.Objects.Clusters() {
-					if s.Problem != "" && !s.Syncing && i.Deciding {
+					lost := i.Fleet.Lost
+					awaited := lost != nil && lost.Open && s.Synced <= lost.After
+					if (s.Problem != "" || awaited) && !s.Syncing && i.Deciding {
 						wrong[s.Cluster] = s.Epoch
 					}
 				}
