@@ -106,12 +106,30 @@ func (s *site) withoutStorageClass() {
 	s.kubectl("annotate", "storageclass", "standard", "--overwrite", isDefault+"true")
 }
 
-// withoutHub checks that a new edge gets its configuration from the others.
+// withoutHub checks that a new edge gets its configuration from the others, and that an order reaches all.
 func (s *site) withoutHub() {
 	s.kubectl("scale", "statefulset", "chancery-hub", "--replicas", "0")
 	s.WaitPods(s, "chancery", "app.kubernetes.io/component=hub", 0)
 	s.kubectl("scale", "deployment", "chancery-edge", "--replicas", "3")
-	s.WaitPods(s, "chancery", "app.kubernetes.io/component=edge", 3)
+	pods := s.WaitPods(s, "chancery", "app.kubernetes.io/component=edge", 3)
+	guide := s.open("docs/break-glass.md", nil)
+	guide.follow("Before you need it")
+	guide.follow("Giving an order")
+	begin := time.Now()
+	for _, p := range pods {
+		until(s, p.Name+" is held", func() error {
+			resp, err := s.Client().Get("http://" + p.IP + ":19001/metrics")
+			if err != nil {
+				return err
+			}
+			defer resp.Body.Close()
+			if b, _ := io.ReadAll(resp.Body); !strings.Contains(string(b), "\nchancery_edge_break_glass 1") {
+				return errors.New("it is not")
+			}
+			return nil
+		})
+	}
+	s.Logf("all edges were held %s after the command", time.Since(begin).Round(time.Millisecond))
 }
 
 // breakHubs freezes and kills each NATS server, and so the leader, and then a majority.
