@@ -19,11 +19,13 @@ packages() { # of the Go files in which git grep finds something
 }
 on_kubernetes() { packages -e 'testbed\.((Shared)?APIServer\(t[,)]|InLab\()' -- '*_test.go'; }
 # Many of these tests wait for timers, so one package more runs than there are processors.
-short=(-short -p "$(($(nproc) + 1))")
+at_once=$(($(nproc) + 1))
+short=(-short -p "$at_once")
 case $1 in
 all) flags=("${short[@]}") packages=(./...) ;;
 others) flags=("${short[@]}") packages=($(go list ./... | sed "s|^$(go list -m)|.|" | grep -vxFf <(on_kubernetes))) ;;
-kubernetes) flags=() packages=($(on_kubernetes)) ;;
+# The stories on whole clusters take longest, so they begin first.
+kubernetes) flags=(-p "$at_once") packages=($(on_kubernetes | grep /e2e/) $(on_kubernetes | grep -v /e2e/)) ;;
 race) flags=(-short -race) packages=($(packages -e '\bgo func|\.Go\(|"sync(/atomic)?"$' -- '*.go' ':!*_test.go' ':!api' ':!cmd' ':!internal' ':!projector' ':!tools')) ;;
 *) echo "test: no tests are called $1" >&2; exit 64 ;;
 esac
