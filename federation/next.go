@@ -241,7 +241,7 @@ func (f *FleetState) NextTarget(r *RevisionState, why string) projector.Target {
 	}
 }
 
-// DefaultRing is the ring of a fleet without named rings.
+// DefaultRing stands for all edges of a fleet. Every target is for it; projector.Wave tells rings apart.
 const DefaultRing = "default"
 
 func nacked(f *FleetState, in Inputs) *RingResult {

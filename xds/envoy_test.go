@@ -475,9 +475,12 @@ func TestASilentNameServer(t *testing.T) {
 	first := query()
 	route(3, "two")
 	t.Logf("another upstream is served after %s", p.until("two"))
-	if query() == first && query() == first && query() == first { // the next lookup has another ID
-		t.Error("the name server was asked four times for one lookup")
+	for range 3 {
+		if query() != first { // the next lookup has another ID
+			return
+		}
 	}
+	t.Error("the name server was asked four times for one lookup")
 }
 
 // TestEnvoyMoves shows that nothing fails while upstreams come and go under a

@@ -139,7 +139,11 @@ func TestAConnectionEndsWithItsCertificate(t *testing.T) {
 	go func() {
 		done <- xds.Serve(t.Context(), xds.Endpoint{Listener: lis, TLS: edge.ServerTLS(pki.Envoy), Registry: xds.Only(cache.New(cache.Options{}), "")})
 	}()
-	t.Cleanup(func() { <-done })
+	t.Cleanup(func() {
+		if err := <-done; err != nil {
+			t.Error(err)
+		}
+	})
 	config := envoy.ClientTLS(pki.Edge)
 	conn, err := grpc.NewClient(lis.Addr().String(), grpc.WithTransportCredentials(credentials.NewTLS(config)))
 	if err != nil {

@@ -65,13 +65,7 @@ func (c *Core) follow(in Input) error {
 		}
 		switch {
 		case r.Partial:
-			withheld, err := c.withheldBy(r)
-			if err != nil || c.Position() != r.Position {
-				c.again, c.out.Again = r, r
-				return nil
-			}
-			c.updateVersions()
-			c.compilePartial(&offer{withheld: withheld, following: r})
+			c.recompilePartial(r)
 			return nil
 		case c.compiled == nil, c.dirty && c.Position() <= r.Position:
 			c.compile()
@@ -109,6 +103,17 @@ func (c *Core) equal(r *federation.RevisionState) {
 	c.followed, c.differs = r.Revision, nil
 	c.out.Equal++
 	c.out.Save = append(c.out.Save, Save{Snapshot: s, Prune: c.pruneDue()})
+}
+
+// recompilePartial begins to compile a partial revision: from the fold if possible, or else from its record.
+func (c *Core) recompilePartial(r *federation.RevisionState) {
+	withheld, err := c.withheldBy(r)
+	if err != nil || c.Position() != r.Position {
+		c.again, c.out.Again = r, r
+		return
+	}
+	c.updateVersions()
+	c.compilePartial(&offer{withheld: withheld, following: r})
 }
 
 // followPartial takes the snapshot that a partial revision was compiled to here.

@@ -95,6 +95,7 @@ func holdStatus(f *federation.FleetState, d federation.Declared, declined string
 		out.Reason, out.Message = "Reverted", "the source means the same as the served version"
 	case federation.ByUntil:
 		out.Reason, out.Message = "UntilPassed", "its end has passed"
+	case federation.ByGate: // only the holds of gates end so
 	case federation.ByHand:
 		out.Reason, out.Message = "ByHand", "it was released by hand"
 	}

@@ -14,7 +14,7 @@ import (
 // TestAFlappingLink cuts an edge off again and again, in the middle of changes.
 func TestAFlappingLink(t *testing.T) {
 	t.Parallel()
-	f, random := startFar(t), rand.New(rand.NewPCG(uint64(testbed.Seed(t)), 0))
+	f, random := startFar(t), rand.New(rand.NewPCG(testbed.Seed(t), 0))
 	load := f.StartLoad(100, 1, f.noise)
 	for i := range Count(20, 1000) {
 		f.edit()

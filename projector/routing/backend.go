@@ -50,8 +50,8 @@ func LocalAddress(path, what string, ip netip.Addr, port uint32) *projector.Find
 
 // Retry returns the policy of routes to the backend that have none, or nil. A cluster may vanish while its
 // endpoints are listed. Behind a gateway that looks like a reset, so only safe methods are repeated.
-func (b *Backend) Retry() *ir.Retry {
-	if !b.Imported && !b.Shared {
+func (n *Backend) Retry() *ir.Retry {
+	if !n.Imported && !n.Shared {
 		return nil
 	}
 	return &ir.Retry{On: "reset", Count: new(uint32(3)), PreviousHosts: true, Methods: []string{"GET", "HEAD", "OPTIONS"}}
