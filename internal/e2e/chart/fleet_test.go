@@ -103,7 +103,6 @@ func joinFleet(t *testing.T) {
 	for name, s := range sites {
 		s.Delete(t, fmt.Sprintf(shop, name))
 	}
-	east.kubectl("delete", "fleet", "all")
 	west.uninstall()
 	east.uninstall()
 }

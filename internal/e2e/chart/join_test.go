@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -50,6 +51,11 @@ metadata: {name: chancery, labels: {pod-security.kubernetes.io/enforce: restrict
 				}
 			}
 		}
+		if t.Failed() { // the next test needs the cluster
+			s.run("bash", "-c", "helm uninstall chancery --namespace chancery --no-hooks --ignore-not-found")
+			s.kubectl("delete", "deployments,statefulsets,pods,secrets,leases,pvc", "--all", "--force")
+			s.empty()
+		}
 	})
 	return s
 }
@@ -81,17 +87,22 @@ func (s *site) uninstall() {
 	s.empty()
 }
 
-// empty waits until nothing is left but definitions, and deletes the routes of the test.
+// empty deletes the test's objects that configure a gateway, and waits until nothing of the chart is left
+// but definitions.
 func (s *site) empty() {
 	s.Helper()
-	for _, kind := range []string{"mappings", "hosts"} {
-		s.kubectl("delete", "--raw", "/apis/getambassador.io/v3alpha1/namespaces/default/"+kind)
+	// One request for each kind and namespace: kubectl would send one for each object.
+	const collections = `{range .items[*]}/apis/{.apiVersion}/namespaces/{.metadata.namespace}/{.kind}s{"\n"}{end}`
+	found := s.kubectl("get", "mappings,hosts,listeners,fleets", "--all-namespaces", "-o", "jsonpath="+collections)
+	for _, path := range slices.Compact(strings.Fields(strings.ToLower(found))) {
+		s.kubectl("delete", "--raw", path)
 	}
 	for _, p := range s.Pods(s, "chancery", "app.kubernetes.io/component=edge") { // they would drain for half a minute
 		s.kubectl("delete", "pod", p.Name, "--force", "--ignore-not-found")
 	}
 	until(s, "nothing is left", func() error {
-		left := s.kubectl("get", "all,pvc,secrets,configmaps,leases,roles,rolebindings,networkpolicies,poddisruptionbudgets", "-o", "name")
+		left := s.kubectl("get", "all,pvc,secrets,configmaps,leases,roles,rolebindings,networkpolicies,poddisruptionbudgets", "-o", "name") +
+			s.kubectl("get", "clusterroles,clusterrolebindings,validatingwebhookconfigurations", "--selector", "app.kubernetes.io/instance=chancery", "-o", "name")
 		if left != "configmap/kube-root-ca.crt\n" {
 			return errors.New(left)
 		}
