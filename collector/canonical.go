@@ -92,7 +92,7 @@ func checkName(field, s string) error {
 	}
 	for _, r := range s {
 		if r <= ' ' || r == 0x7f || r == '/' || r == '%' || r == utf8.RuneError {
-			return fmt.Errorf("%s %q holds a character that a name cannot have", field, s)
+			return fmt.Errorf("%s %q contains a character that is not allowed in a name", field, s)
 		}
 	}
 	return nil
@@ -304,7 +304,7 @@ func appendString(b []byte, s string) ([]byte, error) {
 		case c == '\t':
 			b = append(b, '\\', 't')
 		case c < ' ' || c == 0x7f:
-			return nil, fmt.Errorf("%.40q holds a control character", s)
+			return nil, fmt.Errorf("%.40q contains a control character", s)
 		default:
 			b = append(b, c)
 		}

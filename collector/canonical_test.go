@@ -73,7 +73,7 @@ func TestCanonicalBounds(t *testing.T) {
 		"control":         {func(o, _ map[string]any) { o["spec"] = "a\x1b[31m" }, "control character"},
 		"control in key":  {func(o, _ map[string]any) { o["spec"] = map[string]any{"a\x00": 1} }, "control character"},
 		"long name":       {func(_, m map[string]any) { m["name"] = strings.Repeat("n", 254) }, "has 254 bytes, at most 253"},
-		"slash in name":   {func(_, m map[string]any) { m["name"] = "a/b" }, "a character that a name cannot have"},
+		"slash in name":   {func(_, m map[string]any) { m["name"] = "a/b" }, "a character that is not allowed in a name"},
 		"name not text":   {func(_, m map[string]any) { m["name"] = json.Number("5") }, "metadata.name is missing or not a string"},
 		"no name":         {func(_, m map[string]any) { delete(m, "name") }, "metadata.name is missing"},
 		"namespace":       {func(_, m map[string]any) { m["namespace"] = true }, "metadata.namespace is not a string"},

@@ -28,20 +28,20 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 	}
 	m := &Metrics{
 		events: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "chancery_collector_events_total", Help: "Events made and kept in the outbox.",
+			Name: "chancery_collector_events_total", Help: "Events created and stored in the outbox.",
 		}, cluster),
 		sent: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "chancery_collector_published_total", Help: "Events that the stream has acknowledged, repeats included.",
 		}, cluster),
 		failures: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "chancery_collector_failures_total", Help: "Failed tries, by what was tried.",
+			Name: "chancery_collector_failures_total", Help: "Failed attempts, by operation.",
 		}, []string{"cluster", "what"}),
 		publish: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name: "chancery_collector_publish_seconds", Help: "Time until the stream has a batch on disk, retries included.",
 			Buckets: prometheus.ExponentialBuckets(0.0005, 2, 16),
 		}, cluster),
 		bytes: gauge("outbox_bytes", "Bytes of events in the outbox that the hub has not yet committed."),
-		limit: gauge("outbox_limit_bytes", "Bytes of events that the outbox takes."),
+		limit: gauge("outbox_limit_bytes", "Capacity of the outbox in bytes."),
 		epoch: gauge("epoch", "Epoch of the collector."),
 		idle:  gauge("idle", "1 if all changes in the cluster have been reported."),
 	}

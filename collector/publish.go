@@ -210,7 +210,7 @@ func retry[T any](ctx context.Context, p *publisher, what string, try func() (T,
 		p.Metrics.failures.WithLabelValues(string(p.Cluster), what).Inc()
 		if !failed {
 			failed = true
-			p.Logger.ErrorContext(ctx, "stream does not answer; events wait in the outbox",
+			p.Logger.ErrorContext(ctx, "stream does not respond; events wait in the outbox",
 				slog.String("cluster", string(p.Cluster)), slog.String("what", what), slog.Any("error", err))
 		}
 		select {

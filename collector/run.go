@@ -263,7 +263,7 @@ func (r *runner) note(out Effects, used, limit int64) {
 			slog.String("cluster", string(r.Cluster)), slog.Int64("bytes", used), slog.Int64("limit", limit))
 		return
 	}
-	r.Logger.Info("outbox takes events again", slog.String("cluster", string(r.Cluster)), slog.Int64("bytes", used))
+	r.Logger.Info("outbox accepts events again", slog.String("cluster", string(r.Cluster)), slog.Int64("bytes", used))
 }
 
 // breakdown stops all telling until the outbox has been read back: whether the batch is in it is not known.
@@ -293,5 +293,5 @@ func (r *runner) reload() {
 		r.broken = was // go on waiting longer
 		return
 	}
-	r.Logger.Info("outbox is written again", slog.String("cluster", string(r.Cluster)))
+	r.Logger.Info("outbox is writable again", slog.String("cluster", string(r.Cluster)))
 }

@@ -35,7 +35,7 @@ func unread(apiVersion string, gk GroupKind) error {
 	isOurs := GroupKind{ambassadorGroup, kind}.Collected()
 	switch instead, ofEdgeStack := edgeStack[gk.Kind]; {
 	case strings.HasSuffix(name, ambassadorGroup) && ofEdgeStack:
-		return wrong("%s is of Ambassador Edge Stack; %s", gk.Kind, instead)
+		return wrong("%s belongs to Ambassador Edge Stack; %s", gk.Kind, instead)
 	case name == "ambassador" && isOurs:
 		if version != "v1" {
 			version = "v2"

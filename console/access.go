@@ -57,7 +57,7 @@ func forbidden(id pki.Identity, what string, r right) string {
 // an identity with one of the same roles.
 func identify(r *http.Request) (pki.Identity, error) {
 	if r.TLS == nil {
-		return pki.Identity{}, fmt.Errorf("the API is reached by mutual TLS only; use the certificate in client.yaml of the data directory, or one from: %s", issueAny)
+		return pki.Identity{}, fmt.Errorf("the API requires mutual TLS; use the certificate in client.yaml of the data directory, or one from: %s", issueAny)
 	}
 	id, err := pki.PeerOf(*r.TLS)
 	if err != nil {

@@ -42,7 +42,7 @@ type excerptParams struct {
 func (s *server) registerAlone(api huma.API) {
 	huma.Register(api, octets(operation(rightServe, "excerpt", http.MethodGet, alonePath+"excerpt", "The part of the ledger that concerns the edge's fleet"), "application/json", "docs/format/edge.md"), s.excerpt)
 	huma.Register(api, commandOperation(rightServe, "record-alone", alonePath+"record", "Record what the edge served alone"), s.recordAlone)
-	huma.Register(api, commandOperation(rightServe, "rejoin", alonePath+"rejoin", "The position of the target with which the edge can follow again"),
+	huma.Register(api, commandOperation(rightServe, "rejoin", alonePath+"rejoin", "The position of the target from which the edge can follow the hub again"),
 		func(ctx context.Context, p *body[RejoinCommand]) (*body[Answer], error) {
 			_, fleet, err := s.homeOfEdge(ctx)
 			if err != nil {
@@ -81,7 +81,7 @@ func (s *server) excerpt(ctx context.Context, p *excerptParams) (*bytesBody, err
 	case place.(chan struct{}) <- struct{}{}:
 		defer func() { <-place.(chan struct{}) }()
 	case <-time.After(time.Second):
-		return nil, huma.Error503ServiceUnavailable("other edges of the cluster are being answered; try again")
+		return nil, huma.Error503ServiceUnavailable("the hub is busy with other edges of the cluster; try again")
 	}
 	var extract func() (*alone.Excerpt, error)
 	if err := s.inspect(ctx, string(fleet), func(in hub.Inside) {
@@ -111,7 +111,7 @@ func (s *server) recordAlone(ctx context.Context, p *body[AloneCommand]) (*body[
 	}
 	kept := slices.Collect(maps.Keys(a.Kept))
 	if federation.IdentityOf(a.Edge) != peer(ctx).Name || slices.ContainsFunc(slices.Concat(kept, a.Changed), func(k ledger.ObjectKey) bool { return k.Cluster != cluster }) {
-		return nil, huma.Error403Forbidden(fmt.Sprintf("edge %s speaks only for itself and for objects of cluster %s", peer(ctx).Name, cluster))
+		return nil, huma.Error403Forbidden(fmt.Sprintf("edge %s may report only for itself and for objects of cluster %s", peer(ctx).Name, cluster))
 	}
 	for _, k := range kept {
 		o, err := s.versionOf(k, a.Kept[k].Digest)

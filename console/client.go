@@ -158,7 +158,7 @@ func (c *Client) broken(err error) error {
 		err = u.Err // the address is said below
 	}
 	if errors.Is(err, context.DeadlineExceeded) || errors.As(err, &timeout) && timeout.Timeout() {
-		return &failure{kind: ErrTimeout, detail: fmt.Sprintf("%s did not answer in time: %v; look at its log, or try again", c.base, err)}
+		return &failure{kind: ErrTimeout, detail: fmt.Sprintf("%s did not answer in time: %v; check its log, or try again", c.base, err)}
 	}
 	return fmt.Errorf("reach %s: %w; is chancery serve running? --data DIR or --server URL name another", c.base, err)
 }

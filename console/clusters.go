@@ -70,7 +70,7 @@ func (s *server) registerClusters(api huma.API) {
 				Cluster: ledger.ClusterName(p.Cluster), Action: hub.ClusterAction(p.Body.Action), Objects: hub.Objects(p.Body.Objects), For: time.Duration(p.Body.Seconds) * time.Second,
 			}})
 		})
-	huma.Register(api, operation(rightView, "plan-cluster", http.MethodGet, "/v1/clusters/{cluster}/plan", "What changes if a cluster that is not served is activated, or one that is served is drained"),
+	huma.Register(api, operation(rightView, "plan-cluster", http.MethodGet, "/v1/clusters/{cluster}/plan", "The effect of activating a cluster that is not served, or of draining one that is"),
 		func(ctx context.Context, p *struct {
 			Cluster string `path:"cluster" maxLength:"63"`
 		},
@@ -87,7 +87,7 @@ func (s *server) registerClusters(api huma.API) {
 		func(ctx context.Context, p *struct{ Body TokenCommand }) (*body[NewToken], error) {
 			return s.createToken(ctx, p.Body)
 		})
-	huma.Register(api, commandOperation(rightOperate, "revoke-token", "/v1/tokens/{id}/revoke", "Take back a token"),
+	huma.Register(api, commandOperation(rightOperate, "revoke-token", "/v1/tokens/{id}/revoke", "Revoke a token"),
 		func(ctx context.Context, p *struct {
 			ID   string `path:"id" maxLength:"63"`
 			Body struct {
@@ -123,7 +123,7 @@ func (s *server) createToken(ctx context.Context, p TokenCommand) (*body[NewToke
 		return nil, huma.Error422UnprocessableEntity(err.Error())
 	}
 	if s.Authority == nil {
-		return nil, huma.Error409Conflict("this hub cannot issue certificates; start it with --authority DIR, the directory that chancery pki init made")
+		return nil, huma.Error409Conflict("this hub cannot issue certificates; start it with --authority DIR, the directory that chancery pki init created")
 	}
 	pin, err := pki.PinOf(s.Authority.CA())
 	if err != nil {

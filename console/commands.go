@@ -72,11 +72,11 @@ func (s *server) registerCommands(api huma.API) {
 				Cluster: ledger.ClusterName(p.Body.Cluster), Objects: objects, Position: ledger.Position(p.Body.Position),
 			}})
 		})
-	huma.Register(api, commandOperation(rightOperate, "resume", "/v1/resume", "Serve what is compiled after the ledger lost records"),
+	huma.Register(api, commandOperation(rightOperate, "resume", "/v1/resume", "Resume serving changes after the ledger lost records"),
 		func(ctx context.Context, p *struct{ Body ResumeCommand }) (*body[Answer], error) {
 			return s.do(ctx, p.Body.Fleet, hub.Request{Reason: p.Body.Reason, Resume: &hub.ResumeRequest{Plan: p.Body.Plan}})
 		})
-	huma.Register(api, commandOperation(rightOperate, "label", "/v1/labels", "Give a revision a name, or take one away"),
+	huma.Register(api, commandOperation(rightOperate, "label", "/v1/labels", "Add a label to a revision, or remove one"),
 		func(ctx context.Context, p *struct{ Body LabelCommand }) (*body[Answer], error) {
 			if err := federation.ValidateLabel(p.Body.Name); err != nil {
 				return nil, huma.Error422UnprocessableEntity(err.Error())

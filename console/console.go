@@ -146,7 +146,7 @@ func newServer(cfg Config) *server {
 func (s *server) routes() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
-		problem(w, http.StatusNotFound, fmt.Sprintf("there is no %s %.200q here; /openapi.json lists what there is", r.Method, r.URL.Path))
+		problem(w, http.StatusNotFound, fmt.Sprintf("there is no %s %.200q here; /openapi.json lists the endpoints", r.Method, r.URL.Path))
 	})
 	config := huma.DefaultConfig("Chancery", s.Build)
 	config.CreateHooks = nil // no $schema in answers
@@ -190,7 +190,7 @@ func (s *server) bound(next http.Handler) http.Handler {
 			defer func() { <-s.requests }()
 		default:
 			w.Header().Set("Retry-After", "1")
-			problem(w, http.StatusServiceUnavailable, fmt.Sprintf("%d requests are being answered; try again in a second", maxRequests))
+			problem(w, http.StatusServiceUnavailable, fmt.Sprintf("%d requests are in progress; try again in a second", maxRequests))
 			return
 		}
 		limit := int64(maxBody)
@@ -201,7 +201,7 @@ func (s *server) bound(next http.Handler) http.Handler {
 				defer func() { <-s.planning }()
 			default:
 				w.Header().Set("Retry-After", "5")
-				problem(w, http.StatusServiceUnavailable, fmt.Sprintf("%d plans are being made; try again in a few seconds", maxPlans))
+				problem(w, http.StatusServiceUnavailable, fmt.Sprintf("%d plans are in progress; try again in a few seconds", maxPlans))
 				return
 			}
 		}
@@ -214,7 +214,7 @@ func (s *server) bound(next http.Handler) http.Handler {
 				defer func() { <-s.streams }()
 			default:
 				w.Header().Set("Retry-After", "5")
-				problem(w, http.StatusServiceUnavailable, fmt.Sprintf("%d clients follow already; end one (a history -w or verify), or poll", maxStreams))
+				problem(w, http.StatusServiceUnavailable, fmt.Sprintf("%d clients are already watching; stop one (a history -w or verify), or poll", maxStreams))
 				return
 			}
 		} else {
@@ -278,7 +278,7 @@ func (s *server) inspectInstall(ctx context.Context, look func(hub.Inside)) erro
 	defer cancel()
 	if err := s.Hub.Inspect(ctx, look); err != nil {
 		s.Logger.WarnContext(ctx, "the hub did not answer the API", slog.Any("err", err))
-		return huma.Error503ServiceUnavailable(fmt.Sprintf("%v; it may be starting, try again; if it stays so look at its log", err))
+		return huma.Error503ServiceUnavailable(fmt.Sprintf("%v; it may be starting; try again, and check its log if this persists", err))
 	}
 	return nil
 }

@@ -479,7 +479,7 @@ func TestWords(t *testing.T) {
 	nacked, applying, silent := base, base, base
 	nacked.Envoys = []federation.EnvoyStatus{{Node: "envoy-1", Kind: projector.Nacked, Generation: s.Target.Generation, Type: projector.Routes, Resources: []string{"x"}, Message: "no"}}
 	applying.Envoys = []federation.EnvoyStatus{{Node: "envoy-1"}}
-	silent.Envoys = []federation.EnvoyStatus{{Node: "envoy-1", Kind: projector.Acked, Generation: s.Target.Generation, Message: "does not answer since 12:00:00 UTC"}}
+	silent.Envoys = []federation.EnvoyStatus{{Node: "envoy-1", Kind: projector.Acked, Generation: s.Target.Generation, Message: "has not answered since 12:00:00 UTC"}}
 	for _, c := range []struct {
 		status federation.EdgeStatus
 		want   console.Word
@@ -489,7 +489,7 @@ func TestWords(t *testing.T) {
 		if s.State != c.want {
 			t.Errorf("the fleet is %s, want %s", s.State, c.want)
 		}
-		if c.want == console.Behind && (s.InSync || !strings.Contains(s.Edges[0].Note, "envoy-1 does not answer since 12:00:00 UTC")) {
+		if c.want == console.Behind && (s.InSync || !strings.Contains(s.Edges[0].Note, "envoy-1 has not answered since 12:00:00 UTC")) {
 			t.Errorf("of a silent Envoy it is said: %q, %q", s.Sentence, s.Edges[0].Note)
 		}
 	}

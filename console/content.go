@@ -70,7 +70,7 @@ func (s *server) registerContent(api huma.API) {
 				return nil, s.ledgerProblem(ctx, err)
 			}
 			if len(notes) == 0 {
-				return nil, huma.Error404NotFound("no checkpoint has been signed yet; the hub signs one some seconds after the ledger grows")
+				return nil, huma.Error404NotFound("no checkpoint has been signed yet; the hub signs one a few seconds after the ledger grows")
 			}
 			return &bytesBody{ContentType: "text/plain; charset=utf-8", CacheControl: "no-store", Body: notes[0]}, nil
 		})
@@ -79,7 +79,7 @@ func (s *server) registerContent(api huma.API) {
 func parseDigest(s string) (ledger.Digest, error) {
 	d, err := ledger.ParseDigest(s)
 	if err == nil && d.IsZero() {
-		err = errors.New("an empty digest names nothing")
+		err = errors.New("the digest is empty")
 	}
 	if err != nil {
 		return d, huma.Error422UnprocessableEntity(err.Error())
@@ -150,7 +150,7 @@ func (s *server) registerVerify(api huma.API) {
 		select {
 		case s.verifying <- struct{}{}:
 		default:
-			return nil, huma.Error409Conflict("a verification is under way; wait for it to end")
+			return nil, huma.Error409Conflict("a verification is under way; wait for it to finish")
 		}
 		return stream(func(ctx context.Context, send sender) error {
 			defer func() { <-s.verifying }()

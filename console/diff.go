@@ -111,7 +111,7 @@ func (s *server) compare(ctx context.Context, fleet string, from, to uint64) (*b
 		x.Parts, x.More = o.Parts, o.More
 	}
 	if from > to && len(changes) > 0 {
-		d.Notes = append(d.Notes, "from the newer to the older revision: objects are shown as they changed on the way from the older to the newer")
+		d.Notes = append(d.Notes, "comparing a newer revision with an older one: objects are shown as they changed from the older to the newer")
 	}
 	slices.SortStableFunc(d.Objects, func(x, y ObjectDiff) int { return strings.Compare(x.Object, y.Object) })
 	return &body[Diff]{d}, nil
@@ -125,7 +125,7 @@ const maxDiffEvents = 50_000
 func (s *server) changesBetween(ctx context.Context, d *Diff, a, b ledger.Position) ([]ObjectDiff, error) {
 	from, to := min(a, b)+1, max(a, b)
 	if to >= from && to-from >= maxDiffEvents {
-		d.Notes = append(d.Notes, fmt.Sprintf("only the newest %d events in between are looked at", maxDiffEvents))
+		d.Notes = append(d.Notes, fmt.Sprintf("only the newest %d events in between were examined", maxDiffEvents))
 		from = to - maxDiffEvents + 1
 	}
 	newest := map[ledger.ObjectKey]ObjectDiff{}
@@ -249,7 +249,7 @@ func (s *server) compareSnapshots(ctx context.Context, fleet string, d *Diff, sn
 		for ; len(revisions) > 0; revisions = revisions[1:] {
 			m, err := s.open(ctx, revisions[0].Fleet, history.Point{Position: revisions[0].Event, Revision: revisions[0].Revision})
 			if err != nil {
-				d.Notes = append(d.Notes, fmt.Sprintf("what r%d was made of is not known: %v", revisions[0].Revision, err))
+				d.Notes = append(d.Notes, fmt.Sprintf("the inputs of r%d are not known: %v", revisions[0].Revision, err))
 				continue
 			}
 			then = append(then, m)

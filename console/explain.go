@@ -24,7 +24,7 @@ type ExplainCommand struct {
 }
 
 func (s *server) registerExplain(api huma.API) {
-	op := operation(rightView, "explain", http.MethodPost, "/v1/explain", "What becomes of a request, and why")
+	op := operation(rightView, "explain", http.MethodPost, "/v1/explain", "How a request is handled, and why")
 	op.Errors = append(op.Errors, http.StatusNotFound)
 	huma.Register(api, op, func(ctx context.Context, p *struct{ Body ExplainCommand }) (*body[explain.Explanation], error) {
 		return s.explain(ctx, p.Body)
@@ -85,7 +85,7 @@ func (s *server) explain(ctx context.Context, p ExplainCommand) (*body[explain.E
 	e.Of = &explain.Snapshot{Revision: target.Revision, Fingerprint: target.Fingerprint.String()}
 	e.Notes = append(e.Notes, notes...)
 	if p.At != "" {
-		e.Notes = append(e.Notes, fmt.Sprintf("%s; endpoints and certificates are those of now", momentOf(ctx).explained(p.At)))
+		e.Notes = append(e.Notes, fmt.Sprintf("%s; endpoints and certificates are the current ones", momentOf(ctx).explained(p.At)))
 	}
 	if newer {
 		e.Notes = append(e.Notes, "a newer revision is not served yet: objects and their changes are those of the newest")

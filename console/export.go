@@ -22,7 +22,7 @@ import (
 
 func (s *server) registerExport(api huma.API) {
 	export := octets(operation(rightView, "export", http.MethodGet, "/v1/export", "Recorded events as they are, oldest first"),
-		"application/x-ndjson", "CloudEvents 1.0, one JSON document a line, in the order of the ledger")
+		"application/x-ndjson", "CloudEvents 1.0, one JSON document per line, in the order of the ledger")
 	huma.Register(api, export, func(_ context.Context, p *struct{ EventsParam }) (*huma.StreamResponse, error) {
 		sel, err := p.selector()
 		if err != nil {
@@ -55,7 +55,7 @@ func (s *server) download(kind, what string, write func(context.Context, io.Writ
 		}
 		if err != nil {
 			if c.Context().Err() == nil {
-				s.Logger.WarnContext(c.Context(), "download broken off", slog.String("what", what), slog.Any("err", err))
+				s.Logger.WarnContext(c.Context(), "download interrupted", slog.String("what", what), slog.Any("err", err))
 			}
 			panic(http.ErrAbortHandler)
 		}
@@ -156,7 +156,7 @@ func (c *Client) download(ctx context.Context, path string, q url.Values, use fu
 	defer func() { _ = resp.Body.Close() }() // all was read, or is of no interest
 	err = use(resp.Body)
 	if errors.Is(err, io.ErrUnexpectedEOF) && ctx.Err() == nil {
-		return fmt.Errorf("%s broke off its answer to %s (its log says why); try again: %w", c.base, path, err)
+		return fmt.Errorf("%s interrupted its response to %s (see its log); try again: %w", c.base, path, err)
 	}
 	return err
 }

@@ -69,7 +69,7 @@ func (c *Content) Snapshot(ctx context.Context, fp projector.Fingerprint) (*proj
 		return nil, err
 	}
 	if projector.Fingerprint(ledger.DigestOf(manifest)) != fp {
-		return nil, fmt.Errorf("the manifest is of another snapshot: %w", projector.ErrChunk)
+		return nil, fmt.Errorf("the manifest belongs to another snapshot: %w", projector.ErrChunk)
 	}
 	return projector.Assemble(manifest, fp, func(d ledger.Digest) (*projector.Chunk, error) {
 		b, err := c.Chunk(ctx, d)

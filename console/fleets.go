@@ -49,7 +49,7 @@ func noFleet(fleet string, known []ledger.FleetName) error {
 }
 
 func severalFleets(known []ledger.FleetName) error {
-	return huma.Error422UnprocessableEntity("there are several fleets; name one with --fleet, of " + federation.SomeFleets(known))
+	return huma.Error422UnprocessableEntity("there are several fleets; name one with --fleet: " + federation.SomeFleets(known))
 }
 
 // inspectAll calls look with what the hub knows of the named fleet or, without a name, of each. It is like

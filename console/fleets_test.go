@@ -67,7 +67,7 @@ func TestSeveralFleets(t *testing.T) {
 	// What is about one fleet asks for it; lists are of all.
 	needs := func(what string, err error) {
 		t.Helper()
-		if err == nil || !strings.Contains(err.Error(), "--fleet, of east, south, west") {
+		if err == nil || !strings.Contains(err.Error(), "--fleet: east, south, west") {
 			t.Errorf("%s without a fleet: %v", what, err)
 		}
 	}

@@ -567,7 +567,7 @@ func clusterSummary(e ledger.Event) string {
 			what = "new"
 		}
 		if e.Data == nil {
-			what += "; its content is not kept any more"
+			what += "; its content is no longer kept"
 		}
 		return what
 	case ledger.SyncBegin:

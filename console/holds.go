@@ -28,7 +28,7 @@ func (s *server) registerHolds(api huma.API) {
 	huma.Register(api, plan, func(ctx context.Context, p *struct{ Body RollbackCommand }) (*body[RollbackPlan], error) {
 		return s.planRollback(ctx, p.Body)
 	})
-	huma.Register(api, commandOperation(rightHold, "rollback", "/v1/rollback", "Serve what changed since a restore point as it was there, until it is fixed"),
+	huma.Register(api, commandOperation(rightHold, "rollback", "/v1/rollback", "Serve objects as they were at a restore point, until they are fixed"),
 		func(ctx context.Context, p *struct{ Body RollbackCommand }) (*body[Answer], error) {
 			r, err := s.rollbackRequest(ctx, &p.Body)
 			if err != nil {
@@ -36,12 +36,12 @@ func (s *server) registerHolds(api huma.API) {
 			}
 			return s.do(ctx, p.Body.Fleet, hub.Request{Reason: p.Body.Reason, Rollback: &r})
 		})
-	huma.Register(api, commandOperation(rightHold, "freeze", "/v1/freezes", "Serve nothing new of a scope until it is unfrozen: its hold is released"),
+	huma.Register(api, commandOperation(rightHold, "freeze", "/v1/freezes", "Freeze a scope until its hold is released"),
 		func(ctx context.Context, p *struct{ Body FreezeCommand }) (*body[Answer], error) {
 			scope := federation.Scope{Cluster: ledger.ClusterName(p.Body.Cluster), Namespace: p.Body.Namespace}
 			return s.do(ctx, p.Body.Fleet, hub.Request{Reason: p.Body.Reason, Freeze: &hub.FreezeRequest{Scope: scope, Until: p.Body.Until}})
 		})
-	huma.Register(api, commandOperation(rightHold, "extend", "/v1/holds/{id}/extend", "Give a hold another end"),
+	huma.Register(api, commandOperation(rightHold, "extend", "/v1/holds/{id}/extend", "Change when a hold expires"),
 		func(ctx context.Context, p *struct {
 			ID   string `path:"id" maxLength:"63"`
 			Body ExtendCommand
@@ -286,7 +286,7 @@ func (s *server) named(ctx context.Context, fleet string, only federation.Scope,
 		found, err := s.resolve(ctx, fleet, word, only.Has)
 		if err != nil {
 			if ref, wrong := history.ParseRef(word); wrong == nil && ref.Label == "" {
-				err = huma.Error422UnprocessableEntity(fmt.Sprintf("there is no object %q; to go back to that moment say --to %[1]s", word))
+				err = huma.Error422UnprocessableEntity(fmt.Sprintf("there is no object %q; to roll back to that moment, use --to %[1]s", word))
 			}
 			return nil, err
 		}
@@ -363,7 +363,7 @@ func (s *server) planRollback(ctx context.Context, c RollbackCommand) (*body[Rol
 		out.Body.ToAt = c.At
 	}
 	if held != "" && c.To == 0 && c.Label == "" && c.Position == 0 && c.At.IsZero() && len(c.Objects) == 0 {
-		out.Body.Notes = append(out.Body.Notes, held+" has gone back already: this goes further")
+		out.Body.Notes = append(out.Body.Notes, held+" has already rolled back: this goes further back")
 	}
 	d := Diff{Same: p.Before == p.After}
 	if len(p.Objects) > 0 || p.Pin {
@@ -418,7 +418,7 @@ func rollbackPlanOf(in hub.Inside, p hub.RollbackPlan) RollbackPlan {
 	}
 
 	if pin := in.Fleet.Pinned(); pin != nil && !p.Pin {
-		out.Notes = append(out.Notes, fmt.Sprintf("the fleet is pinned to r%d by %s: nothing of this is served before that is released", pin.Revision, pin.ID))
+		out.Notes = append(out.Notes, fmt.Sprintf("the fleet is pinned to r%d by %s: none of this is served until that hold is released", pin.Revision, pin.ID))
 	}
 	return out
 }

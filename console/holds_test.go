@@ -90,7 +90,7 @@ func TestRollback(t *testing.T) {
 	}
 	// The same without a restore point: the version before the last change of meaning.
 	again, err := c.PlanRollback(ctx, console.RollbackCommand{Objects: []string{"web"}})
-	if !errors.Is(err, console.ErrInvalid) || !strings.Contains(err.Error(), "say which") || !strings.Contains(err.Error(), "\n  "+webKey) {
+	if !errors.Is(err, console.ErrInvalid) || !strings.Contains(err.Error(), "use the full name") || !strings.Contains(err.Error(), "\n  "+webKey) {
 		t.Errorf("a word for a Mapping and a Host: %+v, %v", again.Objects, err)
 	}
 	if again, err = c.PlanRollback(ctx, console.RollbackCommand{Objects: []string{"east:mapping/default/web"}}); err != nil {

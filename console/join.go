@@ -106,7 +106,7 @@ func Joins(cfg Config) http.Handler {
 		defer cancel()
 		out, err := s.join(ctx, c)
 		if err != nil {
-			s.Logger.WarnContext(ctx, "a cluster did not join", slog.String("cluster", c.Cluster), slog.String("from", r.RemoteAddr), slog.Any("err", err))
+			s.Logger.WarnContext(ctx, "a cluster failed to join", slog.String("cluster", c.Cluster), slog.String("from", r.RemoteAddr), slog.Any("err", err))
 			refuseJoin(w, err)
 			return
 		}
@@ -154,7 +154,7 @@ func (s *server) join(ctx context.Context, c JoinCommand) (out Joined, err error
 			return out, err
 		}
 		if id.Role != pki.Collector || id.Name != c.Cluster {
-			return out, fmt.Errorf("%w: %s does not speak for the cluster %s", pki.ErrIdentity, id, c.Cluster)
+			return out, fmt.Errorf("%w: %s may not act for the cluster %s", pki.ErrIdentity, id, c.Cluster)
 		}
 	}
 	cluster, err := s.Hub.Join(ctx, j)
@@ -278,15 +278,15 @@ func unreachable(base string, err error) error {
 	hint := ""
 	switch {
 	case errors.As(err, &dns):
-		hint = "the name is not known here; look at the URL and at the DNS of this cluster"
+		hint = "the name does not resolve; check the URL and this cluster's DNS"
 	case errors.Is(err, pki.ErrPin):
-		hint = "another server answers there, or a proxy that opens TLS connections: let it pass those to the hub, with NO_PROXY or an exception"
+		hint = "another server answers there, or a proxy intercepts TLS: exempt connections to the hub with NO_PROXY or an exception"
 	case errors.Is(err, syscall.ECONNREFUSED):
-		hint = "nobody listens there; look at the port, and whether the hub runs"
+		hint = "nothing is listening there; check the port, and that the hub is running"
 	case errors.As(err, &record):
-		hint = "what answers there does not speak TLS; look at the port"
+		hint = "the server there does not speak TLS; check the port"
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded):
-		hint = "nothing answers; a firewall may be in the way: connections go out from this cluster to the hub's ports for the API and NATS"
+		hint = "nothing answers; a firewall may be in the way: this cluster must be able to connect to the hub's API and NATS ports"
 	}
 	var u *url.Error
 	if errors.As(err, &u) {

@@ -133,7 +133,7 @@ func TestJoin(t *testing.T) {
 		t.Errorf("activated again, %s is served; it was %s", s.Target.Fingerprint, p.Fingerprint)
 	}
 	_, err = c.Cluster(ctx, "west", console.ClusterCommand{Action: "leave"})
-	refused(t, err, "say what becomes of them")
+	refused(t, err, "choose what happens to them")
 	do("leave", console.ClusterCommand{Objects: "remove"})
 	_, err = m.join(token, joined.Collector)
 	refused(t, err, "west has left the install")

@@ -82,7 +82,7 @@ func (m *moment) explained(name string) string {
 	if ref, err := history.ParseRef(name); err == nil && (ref.Revision > 0 || ref.Label != "") {
 		return fmt.Sprintf("this is what r%d does, whether or not it was served", m.Revision)
 	}
-	return fmt.Sprintf("as of %s: r%d was to be served", name, m.Revision)
+	return fmt.Sprintf("as of %s: the target was r%d", name, m.Revision)
 }
 
 // travel has a request with a parameter at answered as of that moment.
@@ -94,7 +94,7 @@ func (s *server) travel(api huma.API) func(huma.Context, func(huma.Context)) {
 			return
 		}
 		if op := ctx.Operation(); !policyOf(op).past {
-			_ = huma.WriteErr(api, ctx, http.StatusUnprocessableEntity, fmt.Sprintf("%s is about now: it takes no at", op.OperationID)) // the client is gone
+			_ = huma.WriteErr(api, ctx, http.StatusUnprocessableEntity, fmt.Sprintf("%s applies only to the present: it does not accept at", op.OperationID)) // the client is gone
 			return
 		}
 		fleet, err := s.fleetOf(ctx.Context(), ctx.Query("fleet"), cmp.Or(ctx.Query("cluster"), ctx.Param("cluster")))
@@ -118,7 +118,7 @@ func (s *server) travel(api huma.API) func(huma.Context, func(huma.Context)) {
 // find reads how a moment is named.
 func (s *server) find(ctx context.Context, fleet, at string) (name ledger.FleetName, p history.Point, err error) {
 	if len(at) > maxRef {
-		return "", p, huma.Error422UnprocessableEntity(fmt.Sprintf("a moment is named in at most %d bytes", maxRef))
+		return "", p, huma.Error422UnprocessableEntity(fmt.Sprintf("the name of a moment may have at most %d bytes", maxRef))
 	}
 	ref, err := history.ParseRef(at)
 	if err != nil {
@@ -188,7 +188,7 @@ func (s *server) open(ctx context.Context, fleet ledger.FleetName, p history.Poi
 	opened, err := history.Open(history.Within(ctx, s.Ledger), fleet, p, s.Base)
 	switch {
 	case ctx.Err() != nil:
-		return nil, huma.Error504GatewayTimeout(fmt.Sprintf("position:%d could not be rebuilt in time; ask with --offline, which has no limit", p.Position))
+		return nil, huma.Error504GatewayTimeout(fmt.Sprintf("position:%d could not be rebuilt in time; use --offline, which has no limit", p.Position))
 	case err != nil:
 		return nil, s.ledgerProblem(ctx, err)
 	}
@@ -273,14 +273,14 @@ func (m *moment) asOf(out *Status) {
 	case out.Target == nil:
 		out.Sentence = when + " nothing was served yet."
 	case len(m.Edges) == 0:
-		out.Sentence = fmt.Sprintf("%s r%d was to be served; which edges had proved it is not recorded.", when, out.Target.Revision)
+		out.Sentence = fmt.Sprintf("%s the target was r%d; which edges had proved it is not recorded.", when, out.Target.Revision)
 	default:
-		out.Sentence = fmt.Sprintf("%s r%d was to be served; %d of %d edges had proved it.", when, out.Target.Revision, proved, len(m.Edges))
+		out.Sentence = fmt.Sprintf("%s the target was r%d; %d of %d edges had proved it.", when, out.Target.Revision, proved, len(m.Edges))
 	}
 	out.Notes = slices.DeleteFunc(out.Notes, func(n string) bool { return strings.HasPrefix(n, "no replica of the hub") })
 	out.Notes = append(out.Notes,
 		"objects, revisions and holds are those recorded then; an edge is shown with the newest revision that it had proved by then",
-		"endpoints and certificates are not recorded: those of now are served with any revision")
+		"endpoints and certificates are not recorded: the current ones are served with any revision")
 }
 
 // snapshot returns the snapshot of a revision: from the snapshot store, or compiled
@@ -292,10 +292,10 @@ func (s *server) snapshot(ctx context.Context, r federation.RevisionState) (*pro
 	}
 	m, err := s.open(ctx, r.Fleet, history.Point{Position: r.Event, Revision: r.Revision})
 	if err != nil {
-		return nil, fmt.Errorf("r%d is not kept (%w) and cannot be compiled again: %w", r.Revision, missing, err)
+		return nil, fmt.Errorf("r%d is no longer stored (%w) and cannot be compiled again: %w", r.Revision, missing, err)
 	}
 	if now := m.Result.Snapshot.Fingerprint(); now != r.Fingerprint {
-		return nil, fmt.Errorf("r%d is not kept and this build compiles it to %s, not %s; the build %s made it", r.Revision, now.Short(), r.Fingerprint.Short(), r.Build)
+		return nil, fmt.Errorf("r%d is no longer stored, and this build compiles it to %s, not %s; the build %s made it", r.Revision, now.Short(), r.Fingerprint.Short(), r.Build)
 	}
 	return m.Result.Snapshot, nil
 }

@@ -119,9 +119,9 @@ func NoObject(word string) error {
 	case ofKind:
 		return &failure{kind: ErrNotFound, detail: fmt.Sprintf("there is no %s %.200q; chancery get %[1]s lists all", kind, name)}
 	case numbered(word, "r"):
-		return &failure{kind: ErrNotFound, detail: fmt.Sprintf("there is no object %q; of a revision: chancery show %[1]s", word)}
+		return &failure{kind: ErrNotFound, detail: fmt.Sprintf("there is no object %q; for a revision: chancery show %[1]s", word)}
 	case numbered(word, "h"):
-		return &failure{kind: ErrNotFound, detail: fmt.Sprintf("there is no object %q; of a hold: chancery hold show %[1]s, and of those that ended: chancery history --type release", word)}
+		return &failure{kind: ErrNotFound, detail: fmt.Sprintf("there is no object %q; for a hold: chancery hold show %[1]s, and for holds that ended: chancery history --type release", word)}
 	case near != "":
 		return &failure{kind: ErrInvalid, detail: fmt.Sprintf("there is no object and no kind %q; did you mean %s?", word, near)}
 	}
@@ -219,7 +219,7 @@ const maxCandidates = 10
 
 // WhichOne returns the error for a kind without the name of an object.
 func WhichOne(kind string) error {
-	return &failure{kind: ErrInvalid, detail: fmt.Sprintf("which %s? chancery get %[1]s lists them", kind)}
+	return &failure{kind: ErrInvalid, detail: fmt.Sprintf("name one %s; chancery get %[1]s lists them", kind)}
 }
 
 // Ambiguous returns the error for a word that names several objects. It lists them, one per line,
@@ -229,5 +229,5 @@ func Ambiguous(word string, found []string) error {
 	if n := len(found) - maxCandidates; n > 0 {
 		found, more = found[:maxCandidates], fmt.Sprintf("\n  and %d more", n)
 	}
-	return &failure{kind: ErrInvalid, detail: fmt.Sprintf("%.200q names several objects; say which, in full or with -n and --cluster:\n  %s%s", word, strings.Join(found, "\n  "), more)}
+	return &failure{kind: ErrInvalid, detail: fmt.Sprintf("%.200q matches several objects; use the full name, or -n and --cluster:\n  %s%s", word, strings.Join(found, "\n  "), more)}
 }

@@ -100,11 +100,11 @@ func (s *server) registerPast(api huma.API) {
 		})
 		return &body[Manifest]{out}, err
 	})
-	huma.Register(api, octets(readOperation("compile", "/v1/compile", "What was compiled as of a moment"), "application/json", "resources by type with the objects that they come from, and reports: as chancery compile --format json has it"),
+	huma.Register(api, octets(readOperation("compile", "/v1/compile", "What was compiled as of a moment"), "application/json", "resources by type, with their source objects, and reports, as in chancery compile --format json"),
 		func(ctx context.Context, p *FleetParam) (*bytesBody, error) {
 			m := momentOf(ctx)
 			if m == nil {
-				return nil, huma.Error422UnprocessableEntity("as of when? say at; what is served now is under /v1/resources")
+				return nil, huma.Error422UnprocessableEntity("the parameter at is required; /v1/resources has what is served now")
 			}
 			out := bytesBody{ContentType: "application/json"}
 			var failed error

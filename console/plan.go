@@ -59,7 +59,7 @@ const (
 func plans(r *http.Request) bool { return r.Method == http.MethodPost && r.URL.Path == planPath }
 
 func (s *server) registerPlan(api huma.API) {
-	op := operation(rightView, "plan-files", http.MethodPost, planPath, "What objects would do if they were put")
+	op := operation(rightView, "plan-files", http.MethodPost, planPath, "The effect of applying objects")
 	op.MaxBodyBytes = maxPlanBody
 	op.Errors = append(op.Errors, http.StatusNotFound)
 	huma.Register(api, op, func(ctx context.Context, p *struct{ Body PlanFilesCommand }) (*body[FilePlan], error) {
@@ -139,7 +139,7 @@ func clusterOf(named string, known []ledger.ClusterName) (ledger.ClusterName, er
 		return known[0], nil
 	}
 	if named == "" && len(known) > 1 {
-		return "", huma.Error422UnprocessableEntity(fmt.Sprintf("there are the clusters %s; say whose objects they are with --cluster", namesOf(known)))
+		return "", huma.Error422UnprocessableEntity(fmt.Sprintf("there are the clusters %s; name the objects' cluster with --cluster", namesOf(known)))
 	}
 	for _, k := range known {
 		if string(k) == named {

@@ -25,7 +25,7 @@ func (p Proof) Tree() (tlog.TreeProof, error) {
 	out := make(tlog.TreeProof, len(p.Hashes))
 	for i, h := range p.Hashes {
 		if len(h) != len(out[i]) {
-			return nil, errors.New("a proof whose hashes are not of 32 bytes")
+			return nil, errors.New("a proof has hashes that are not 32 bytes long")
 		}
 		copy(out[i][:], h)
 	}
@@ -33,7 +33,7 @@ func (p Proof) Tree() (tlog.TreeProof, error) {
 }
 
 func (s *server) registerProof(api huma.API) {
-	huma.Register(api, operation(rightView, "proof", http.MethodGet, "/v1/proof", "Prove that the ledger at one size is the beginning of that at another"),
+	huma.Register(api, operation(rightView, "proof", http.MethodGet, "/v1/proof", "Prove that the ledger at one size is a prefix of the ledger at another"),
 		func(ctx context.Context, p *struct {
 			Older uint64 `query:"older" minimum:"1" required:"true"`
 			Newer uint64 `query:"newer" minimum:"1" required:"true"`

@@ -43,11 +43,11 @@ type RejectCommand struct {
 }
 
 func (s *server) registerProposals(api huma.API) {
-	huma.Register(api, readOperation("proposals", "/v1/proposals", "What waits for an approval"),
+	huma.Register(api, readOperation("proposals", "/v1/proposals", "Proposals that are waiting for approval"),
 		func(ctx context.Context, p *FleetParam) (*body[List[Proposal]], error) {
 			return listAll(ctx, s, p.Fleet, proposalsOf)
 		})
-	huma.Register(api, commandOperation(rightHold, "approve", "/v1/proposals/{id}/approve", "Carry out what somebody else proposed"),
+	huma.Register(api, commandOperation(rightHold, "approve", "/v1/proposals/{id}/approve", "Approve and carry out someone else's proposal"),
 		func(ctx context.Context, p *struct {
 			ID   string `path:"id" maxLength:"63"`
 			Body ApproveCommand
@@ -55,7 +55,7 @@ func (s *server) registerProposals(api huma.API) {
 		) (*body[Answer], error) {
 			return s.do(ctx, p.Body.Fleet, hub.Request{Reason: p.Body.Reason, Approve: &hub.ApproveRequest{ID: p.ID, Expect: p.Body.Expect}})
 		})
-	huma.Register(api, commandOperation(rightHold, "reject", "/v1/proposals/{id}/reject", "End a proposal without carrying it out"),
+	huma.Register(api, commandOperation(rightHold, "reject", "/v1/proposals/{id}/reject", "Reject a proposal"),
 		func(ctx context.Context, p *struct {
 			ID   string `path:"id" maxLength:"63"`
 			Body RejectCommand

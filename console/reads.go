@@ -46,7 +46,7 @@ func (p objectsParams) match() (func(ledger.ObjectKey) bool, error) {
 }
 
 func (s *server) registerReads(api huma.API) {
-	huma.Register(api, readOperation("status", "/v1/status", "How the install is"),
+	huma.Register(api, readOperation("status", "/v1/status", "The status of the install"),
 		func(ctx context.Context, p *FleetParam) (*body[Status], error) {
 			var out body[Status]
 			if m := momentOf(ctx); m != nil {
@@ -67,12 +67,12 @@ func (s *server) registerReads(api huma.API) {
 			}
 			if s.Stream != nil && err == nil {
 				if why := s.Stream(); why != "" {
-					out.Body.Notes = append([]string{"this hub is not connected to NATS (" + why + "): no changes arrive and no edge can be heard"}, out.Body.Notes...)
+					out.Body.Notes = append([]string{"this hub is not connected to NATS (" + why + "): it receives no changes and no reports from edges"}, out.Body.Notes...)
 				}
 			}
 			return &out, err
 		})
-	huma.Register(api, readOperation("objects", "/v1/objects", "Objects and what became of them"),
+	huma.Register(api, readOperation("objects", "/v1/objects", "Objects and their state"),
 		func(ctx context.Context, p *objectsParams) (*body[List[Object]], error) { return s.objects(ctx, *p) })
 	huma.Register(api, readOperation("object", "/v1/objects/{cluster}/{kind}/{namespace}/{name}", "One object with its report and its canonical form"),
 		func(ctx context.Context, p *struct {
@@ -85,7 +85,7 @@ func (s *server) registerReads(api huma.API) {
 		) (*body[Object], error) {
 			return s.object(ctx, objectsParams{FleetParam: p.FleetParam, Cluster: p.Cluster, Kind: p.Kind, Namespace: p.Namespace, Name: p.Name})
 		})
-	huma.Register(api, readOperation("findings", "/v1/findings", "What is to say about objects and clusters, errors first"),
+	huma.Register(api, readOperation("findings", "/v1/findings", "Findings about objects and clusters, errors first"),
 		func(ctx context.Context, p *objectsParams) (*body[List[Finding]], error) { return s.findings(ctx, *p) })
 	huma.Register(api, readOperation("edges", "/v1/edges", "Edge servers and their Envoys"),
 		func(ctx context.Context, p *FleetParam) (*body[List[Edge]], error) {
@@ -143,7 +143,7 @@ func (s *server) registerReads(api huma.API) {
 			}
 			return &out, err
 		})
-	huma.Register(api, readOperation("resources", "/v1/resources", "Resources of the snapshot that is served; of one resource with its body"),
+	huma.Register(api, readOperation("resources", "/v1/resources", "Resources of the snapshot that is served, or one resource with its body"),
 		func(ctx context.Context, p *resourcesParams) (*body[List[Resource]], error) {
 			return s.resources(ctx, *p)
 		})

@@ -61,7 +61,7 @@ func (s *server) registerReplay(api huma.API) {
 		select {
 		case s.verifying <- struct{}{}:
 		default:
-			return nil, huma.Error409Conflict("a verification or a replay is under way; wait for it to end")
+			return nil, huma.Error409Conflict("a verification or a replay is under way; wait for it to finish")
 		}
 		return stream(func(ctx context.Context, send sender) error {
 			defer func() { <-s.verifying }()

@@ -106,7 +106,7 @@ func replicaNotes(in hub.Inside, s replica.Status) []string {
 			strings.Join(silent, ", "), replica.Majority(len(s.Replicas)), len(s.Replicas)))
 	}
 	if d := in.Differs; d != nil {
-		notes = append(notes, fmt.Sprintf("this replica compiles r%d to another snapshot than the one recorded by build %s; run the same build everywhere", d.Revision, d.Build))
+		notes = append(notes, fmt.Sprintf("this replica compiles r%d to a different snapshot from the one recorded by build %s; run the same build everywhere", d.Revision, d.Build))
 	}
 	return notes
 }

@@ -60,15 +60,15 @@ func (h *StoredHub) Inspect(_ context.Context, look func(hub.Inside)) error {
 
 // Do returns an error.
 func (*StoredHub) Do(context.Context, hub.Request) (hub.Answer, error) {
-	return hub.Answer{}, fmt.Errorf("nothing is decided with --offline; start chancery serve and leave it out: %w", hub.ErrRefused)
+	return hub.Answer{}, fmt.Errorf("cannot make decisions with --offline; start chancery serve and omit the flag: %w", hub.ErrRefused)
 }
 
 // Join returns an error.
 func (*StoredHub) Join(context.Context, federation.Joining) (ledger.ClusterAddedData, error) {
-	return ledger.ClusterAddedData{}, fmt.Errorf("no cluster joins with --offline: %w", hub.ErrRefused)
+	return ledger.ClusterAddedData{}, fmt.Errorf("clusters cannot join with --offline: %w", hub.ErrRefused)
 }
 
 // Plan returns an error.
 func (*StoredHub) Plan(context.Context, hub.RollbackRequest) (hub.RollbackPlan, error) {
-	return hub.RollbackPlan{}, fmt.Errorf("nothing is planned with --offline; start chancery serve and leave it out: %w", hub.ErrRefused)
+	return hub.RollbackPlan{}, fmt.Errorf("cannot plan with --offline; start chancery serve and omit the flag: %w", hub.ErrRefused)
 }

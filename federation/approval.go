@@ -98,10 +98,10 @@ type Proposal struct {
 // Validate returns an error if the proposal cannot be recorded.
 func (p Proposal) Validate() error {
 	if !slices.Contains(Actions(), p.Action) || p.Digest == "" || p.Until.IsZero() {
-		return errors.New("a proposal names its action, a digest and an end")
+		return errors.New("a proposal needs an action, a digest and an expiry time")
 	}
 	if len(p.Request)+len(p.Summary) > MaxHoldBytes {
-		return fmt.Errorf("what is proposed has %d bytes, at most %d: %w", len(p.Request), MaxHoldBytes, ErrHoldTooLarge)
+		return fmt.Errorf("the proposal has %d bytes, at most %d: %w", len(p.Request), MaxHoldBytes, ErrHoldTooLarge)
 	}
 	return nil
 }

@@ -128,16 +128,16 @@ func (s *State) Join(j Joining, now time.Time) (ledger.ClusterAddedData, error) 
 	refuse := func(format string, args ...any) (ledger.ClusterAddedData, error) {
 		return ledger.ClusterAddedData{}, fmt.Errorf("%w: %s", ErrJoin, fmt.Sprintf(format, args...))
 	}
-	again := fmt.Sprintf("make another where you operate the hub: chancery token create --cluster %s", j.Cluster)
+	again := fmt.Sprintf("create another where you operate the hub: chancery token create --cluster %s", j.Cluster)
 	if !j.Token.IsZero() {
 		t, ok := s.Tokens[j.Token.Short()]
 		switch {
 		case !ok || t.Hash != j.Token:
-			return refuse("the hub does not know the token: it was revoked, expired long ago, or is of another install; %s", again)
+			return refuse("the hub does not know the token: it was revoked, expired long ago, or belongs to another install; %s", again)
 		case t.Cluster != j.Cluster:
 			return refuse("the token is for the cluster %s, not for %s", t.Cluster, j.Cluster)
 		case !t.Used.IsZero() && (!j.Proved || have.Token != t.ID() || have.UID != j.UID || !have.Key.Equal(j.Key)):
-			return refuse("the token was used at %s UTC, and is good for one use; %s", t.Used.UTC().Format(time.DateTime), again)
+			return refuse("the token was used at %s UTC, and can be used only once; %s", t.Used.UTC().Format(time.DateTime), again)
 		case t.Used.IsZero() && now.After(t.Until):
 			return refuse("the token expired at %s UTC; %s", t.Until.UTC().Format(time.DateTime), again)
 		}

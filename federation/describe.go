@@ -101,7 +101,7 @@ func (r Release) describe() string {
 	case ByFix:
 		return fmt.Sprintf("%s ended: fixed, as r%d proved", of, r.Revision)
 	case BySource:
-		return of + " ended: the source means the same as the served version"
+		return of + " ended: the source is equivalent to the served version"
 	case ByGate:
 		return of + " ended: a newer version failed a gate too"
 	case ByUntil:
@@ -113,7 +113,7 @@ func (r Release) describe() string {
 
 func (e Extend) describe() string {
 	if e.Until.IsZero() {
-		return e.ID + " has no end of its own any more"
+		return e.ID + " no longer expires"
 	}
 	return fmt.Sprintf("%s ends at %s UTC", e.ID, e.Until.UTC().Format(time.DateTime))
 }
@@ -142,7 +142,7 @@ func (p Proposal) describe() string {
 func (s Settle) describe() string { return s.ID + " " + string(s.Outcome) }
 
 func (c Consent) describe() string {
-	return "snapshot " + c.Fingerprint.Short() + " let through, whatever the ledger lost"
+	return "snapshot " + c.Fingerprint.Short() + " let through, despite the records that the ledger lost"
 }
 
 func heldKeys(os []HeldObject) []ledger.ObjectKey {

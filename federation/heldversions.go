@@ -363,7 +363,7 @@ func (h *HeldVersions) evaluate(f *FleetState, p *projector.State, k ledger.Obje
 		if by == nil && (is == bad || refusal != nil) {
 			by = &HeldVersion{By: in.hold.ID, Kind: ObjectHold, Object: served.object}
 			if refusal != nil {
-				by.Refused = cmp.Or(refusal.Message, "without a word")
+				by.Refused = cmp.Or(refusal.Message, "no reason given")
 			}
 		}
 	}
@@ -473,7 +473,7 @@ func (h *HeldVersions) Served(r *RevisionState, version func(ledger.ObjectKey, l
 	if !r.HeldDigest.IsZero() {
 		digests := h.Digests()
 		if HeldDigest(digests) != r.HeldDigest {
-			return nil, fmt.Errorf("%d objects are held by this build, other than the %d that its record says; run the build %s", len(digests), r.HeldCount, r.Build)
+			return nil, fmt.Errorf("%d objects are held by this build, but its record lists %d; run the build %s", len(digests), r.HeldCount, r.Build)
 		}
 		out = h.Objects()
 	}

@@ -36,7 +36,7 @@ func ValidateLabel(name string) error {
 		c := name[i]
 		letter, digit := c >= 'a' && c <= 'z', c >= '0' && c <= '9'
 		if !letter && (i == 0 || !digit && c != '.' && c != '-' && c != '_') {
-			return fmt.Errorf("label %q: want small letters, digits, dots, dashes and underscores, the first a letter", name)
+			return fmt.Errorf("label %q: want lower-case letters, digits, dots, dashes and underscores, starting with a letter", name)
 		}
 		revision = revision && (i == 0 || digit)
 	}

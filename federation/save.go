@@ -77,7 +77,7 @@ func LoadState(b []byte) (*State, error) {
 		}
 		f := saved.Fleet
 		if f == nil || f.Name != name || f.Refused == nil {
-			return nil, fmt.Errorf("load decisions: fleet %s is not whole", name)
+			return nil, fmt.Errorf("load decisions: fleet %s is incomplete", name)
 		}
 		f.holds = saved.Made
 		var before map[ledger.ObjectKey]ledger.Digest
@@ -172,7 +172,7 @@ func (h *HeldVersions) restore(b []byte, f *FleetState, p *projector.State) erro
 	}
 	objects = append([]*projector.Object{nil}, objects...)
 	if saved.Seen != f.HoldsPosition {
-		return fmt.Errorf("they are of event %d, the decisions of %d", saved.Seen, f.HoldsPosition)
+		return fmt.Errorf("they are from event %d, but the decisions are from %d", saved.Seen, f.HoldsPosition)
 	}
 	h.seen = saved.Seen
 	maps.Copy(h.since, saved.Since)

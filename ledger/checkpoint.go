@@ -62,7 +62,7 @@ func OpenCheckpoint(signed []byte, origin string, key ed25519.PublicKey) (Checkp
 	// Some bits of base64 are ignored by decoders. Reject a note in which they were changed.
 	for _, sig := range n.Sigs {
 		if !canonical(sig.Base64) {
-			return Checkpoint{}, fmt.Errorf("%w: signature of %s is not written as it is made", ErrCheckpoint, sig.Name)
+			return Checkpoint{}, fmt.Errorf("%w: signature of %s is not in canonical form", ErrCheckpoint, sig.Name)
 		}
 	}
 	lines := strings.Split(n.Text, "\n")

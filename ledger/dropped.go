@@ -21,7 +21,7 @@ const (
 )
 
 // ErrDropped means that the payload of a record was dropped.
-var ErrDropped = errors.New("its payload is not kept any more")
+var ErrDropped = errors.New("its payload is no longer kept")
 
 // Dropped replaces a record whose payload was dropped. The record's hash stays in the Merkle tree,
 // so anybody who still has the record can prove that it was there. Nothing proves the other
@@ -73,18 +73,18 @@ func IsDropped(b []byte) bool { return len(b) > 0 && b[0] == droppedMark }
 // DecodeDropped decodes the bytes that Encode returned.
 func DecodeDropped(b []byte) (Dropped, error) {
 	if !IsDropped(b) || len(b) < 5 || crc32.Checksum(b[5:], castagnoli) != binary.BigEndian.Uint32(b[1:]) {
-		return Dropped{}, fmt.Errorf("%w: what stands for a dropped payload", ErrLeaf)
+		return Dropped{}, fmt.Errorf("%w: placeholder of a dropped payload", ErrLeaf)
 	}
 	var w wireDropped
 	if err := json.Unmarshal(b[5:], &w); err != nil {
-		return Dropped{}, fmt.Errorf("%w: what stands for a dropped payload: %w", ErrLeaf, err)
+		return Dropped{}, fmt.Errorf("%w: placeholder of a dropped payload: %w", ErrLeaf, err)
 	}
 	e, err := DecodeEvent(w.Event)
 	if err != nil {
-		return Dropped{}, fmt.Errorf("%w: what stands for a dropped payload: %w", ErrLeaf, err)
+		return Dropped{}, fmt.Errorf("%w: placeholder of a dropped payload: %w", ErrLeaf, err)
 	}
 	if e.Data != nil {
-		return Dropped{}, fmt.Errorf("%w: a dropped payload that is there", ErrLeaf)
+		return Dropped{}, fmt.Errorf("%w: a dropped payload is still present", ErrLeaf)
 	}
 	return Drop(e, w.Why)
 }
@@ -95,7 +95,7 @@ func refusal(b []byte) error {
 	if err != nil {
 		return err
 	}
-	return fmt.Errorf("%s (%s of %s at %s): %w (%s): begin from a checkpoint of the objects after it, or read a ledger or a backup that still has it",
+	return fmt.Errorf("%s (%s of %s at %s): %w (%s): start from a later state checkpoint, or read a ledger or a backup that still has it",
 		d.Event.ID, d.Event.Type, d.Event.Object, d.Event.Time.Format(time.RFC3339), ErrDropped, d.Why)
 }
 

@@ -93,7 +93,7 @@ func LoadState(b []byte) (*State, error) {
 		p.objects[o.Key] = o
 	}
 	if len(p.objects) != len(objects) {
-		return nil, errors.New("load state: an object is there twice")
+		return nil, errors.New("load state: an object appears twice")
 	}
 	for _, one := range s.Clusters {
 		keys := map[ledger.ObjectKey]struct{}{}
@@ -151,7 +151,7 @@ func LoadObjects(b []byte) ([]*Object, error) {
 		}
 		if !s.Absent {
 			if o.Raw = bytes.Clone(raw); ledger.DigestOf(raw) != s.Digest {
-				return nil, fmt.Errorf("%s: its content is not that of its digest", s.Key)
+				return nil, fmt.Errorf("%s: its content does not match its digest", s.Key)
 			}
 		}
 		out[i] = o

@@ -401,7 +401,7 @@ func eachEntry(manifest []byte, f func(ResourceType, byte, ledger.Digest) error)
 // fingerprint.
 func Assemble(manifest []byte, want Fingerprint, chunk func(ledger.Digest) (*Chunk, error)) (*Snapshot, error) {
 	if got := Fingerprint(ledger.DigestOf(manifest)); got != want {
-		return nil, fmt.Errorf("snapshot %s: manifest is of %s: %w", want.Short(), got.Short(), ErrChunk)
+		return nil, fmt.Errorf("snapshot %s: manifest belongs to %s: %w", want.Short(), got.Short(), ErrChunk)
 	}
 	s := &Snapshot{fingerprint: want}
 	for t := range s.chunks {

@@ -196,7 +196,7 @@ func (e *Edge) begin() error {
 		return err
 	}
 	for _, name := range e.opts.Store.SetAside() {
-		e.opts.Log.Error("a damaged file was set aside; its content is fetched again", slog.String("file", name))
+		e.opts.Log.Error("a damaged file was set aside; fetching its content again", slog.String("file", name))
 	}
 	for _, u := range answers {
 		e.answers[need{u.Type, u.Name}] = u
@@ -209,7 +209,7 @@ func (e *Edge) begin() error {
 	case err != nil:
 		return err
 	case e.opts.Fleet != "" && h.Target.Fleet != e.opts.Fleet || h.Target.Ring != e.opts.Ring:
-		return fmt.Errorf("edge store: it is of fleet %s, ring %s, not of fleet %s, ring %s; use another directory",
+		return fmt.Errorf("edge store: it belongs to fleet %s, ring %s, not to fleet %s, ring %s; use another directory",
 			h.Target.Fleet, h.Target.Ring, e.opts.Fleet, e.opts.Ring)
 	}
 	e.resume(h, snapshot)
@@ -231,7 +231,7 @@ func (e *Edge) logged(write func(*ServedLog) error) {
 		return
 	}
 	if _, err := e.wrote("the log of what is served", write(e.opts.Served)); err != nil {
-		e.opts.Log.Error("the log of what is served is not written; it is tried again", slog.Any("error", err))
+		e.opts.Log.Error("cannot write the log of what is served; retrying", slog.Any("error", err))
 	}
 }
 
@@ -251,7 +251,7 @@ func (e *Edge) wrote(what string, err error) (ok bool, failed error) {
 	case full && !was:
 		e.opts.Log.Error("the disk is full; the edge keeps serving and tries again", slog.String("not_written", what), slog.Any("error", err))
 	case was && !full:
-		e.opts.Log.Info("the disk has room again", slog.String("written", what))
+		e.opts.Log.Info("the disk has free space again", slog.String("written", what))
 	}
 	return !full, nil
 }
@@ -334,7 +334,7 @@ func (e *Edge) take(v projector.EnvoyResult) {
 	select {
 	case e.results <- v:
 	default:
-		e.opts.Log.Error("too many results wait, one is dropped", slog.String("node", v.Node), slog.String("kind", string(v.Kind)), slog.Uint64("generation", v.Generation))
+		e.opts.Log.Error("too many results are waiting; dropping one", slog.String("node", v.Node), slog.String("kind", string(v.Kind)), slog.Uint64("generation", v.Generation))
 	}
 }
 
@@ -422,7 +422,7 @@ func (e *Edge) one(ctx context.Context, h projector.SignedTarget) error {
 	}
 	if r.err != nil {
 		if ctx.Err() == nil && fctx.Err() == nil {
-			e.opts.Log.ErrorContext(ctx, "cannot fetch a snapshot, still serving the one before", slog.Uint64("generation", h.Target.Generation),
+			e.opts.Log.ErrorContext(ctx, "cannot fetch a snapshot, still serving the previous one", slog.Uint64("generation", h.Target.Generation),
 				slog.String("fingerprint", h.Target.Fingerprint.Short()), slog.Any("error", r.err))
 		}
 		return nil // it is offered again, or a newer one is
@@ -465,7 +465,7 @@ func (e *Edge) fetch(ctx context.Context, fp projector.Fingerprint) (*projector.
 		if manifest, err = try(ctx, e, "manifest of "+fp.Short(), func() ([]byte, error) {
 			b, err := e.opts.Source.Manifest(ctx, fp)
 			if err == nil && projector.Fingerprint(ledger.DigestOf(b)) != fp {
-				return nil, fmt.Errorf("the manifest is of another snapshot: %w", projector.ErrChunk)
+				return nil, fmt.Errorf("the manifest belongs to another snapshot: %w", projector.ErrChunk)
 			}
 			return b, err
 		}); err != nil {
@@ -699,7 +699,7 @@ func (e *Edge) judge(ctx context.Context) error {
 				continue
 			}
 			clear(refused)
-			e.opts.Log.InfoContext(ctx, "a snapshot is a last known good one", slog.Uint64("generation", soaking.Target.Generation),
+			e.opts.Log.InfoContext(ctx, "a snapshot is now a last known good one", slog.Uint64("generation", soaking.Target.Generation),
 				slog.String("fingerprint", soaking.Target.Fingerprint.Short()))
 		}
 	}
@@ -790,7 +790,7 @@ func (e *Edge) prove(ctx context.Context, acked projector.EnvoyResult, g *cache.
 	v := acked
 	v.Kind = projector.Served
 	if len(unasked) > 0 {
-		v.Message = fmt.Sprintf("%d route tables could not be asked from outside (client certificate, no certificate yet, QUIC or no sentinel), such as %s; nothing is warming", len(unasked), unasked[0])
+		v.Message = fmt.Sprintf("%d route tables could not be probed from outside (client certificate, no certificate yet, QUIC or no sentinel), such as %s; nothing is warming", len(unasked), unasked[0])
 	}
 	select {
 	case out <- v:

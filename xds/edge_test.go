@@ -632,7 +632,7 @@ func TestUnaskable(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.offer(t, h.target(t, 1, s))
-	if v := r.served(t, 1); !strings.Contains(v.Message, "1 route tables could not be asked") {
+	if v := r.served(t, 1); !strings.Contains(v.Message, "1 route tables could not be probed") {
 		t.Errorf("got result %+v", v)
 	}
 }

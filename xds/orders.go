@@ -66,7 +66,7 @@ func (e *Edge) obey(ctx context.Context) {
 		current, cancel := context.WithCancel(ctx)
 		attempt.Go(func() {
 			for err := e.obeyOnce(current); err != nil && sleep(current, obeyAgain); err = e.obeyOnce(current) {
-				e.opts.Log.ErrorContext(ctx, "an order is not carried out; it is tried again", slog.Any("error", err))
+				e.opts.Log.ErrorContext(ctx, "cannot carry out an order; retrying", slog.Any("error", err))
 			}
 		})
 		select {

@@ -84,7 +84,7 @@ var errHungUp = errors.New("it hung up")
 var errDraining = errors.New("it is draining")
 
 // ErrUnreachable means that a node cannot be reached from here.
-var ErrUnreachable = errors.New("cannot be asked from here")
+var ErrUnreachable = errors.New("cannot be probed from here")
 
 // Prove sends requests for everything that changed since the node was last proven. It returns when
 // nothing is warming, each filter chain with TLS presents the right certificate, and the sentinel

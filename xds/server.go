@@ -113,7 +113,7 @@ func ListenUnix(path string) (net.Listener, error) {
 // fails. All streams are closed when it returns.
 func Serve(ctx context.Context, e Endpoint) error {
 	if e.TLS == nil && e.Listener.Addr().Network() != "unix" {
-		return errors.Join(fmt.Errorf("serve xds on %s: TLS with client certificates is required off a Unix socket", e.Listener.Addr()), e.Listener.Close())
+		return errors.Join(fmt.Errorf("serve xds on %s: TLS with client certificates is required except on a Unix socket", e.Listener.Addr()), e.Listener.Close())
 	}
 	if e.TLS != nil && e.TLS.ClientAuth != tls.RequireAndVerifyClientCert {
 		return errors.Join(fmt.Errorf("serve xds on %s: the TLS configuration must require and verify client certificates", e.Listener.Addr()), e.Listener.Close())

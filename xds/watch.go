@@ -54,7 +54,7 @@ func (w *watch) troubles(now time.Time) map[string]string {
 		if now.Sub(longest.since) < w.limit {
 			continue
 		}
-		out[node] = "does not answer since " + longest.since.UTC().Format(time.TimeOnly) + " UTC"
+		out[node] = "has not answered since " + longest.since.UTC().Format(time.TimeOnly) + " UTC"
 		if longest.err != nil {
 			out[node] += ": " + longest.err.Error()
 		}
@@ -119,7 +119,7 @@ func (e *Edge) watch(ctx context.Context) error {
 		}
 		for node := range said {
 			if silent[node] == "" {
-				e.opts.Log.InfoContext(ctx, "an envoy answers again, or ended", slog.String("node", node))
+				e.opts.Log.InfoContext(ctx, "an envoy answers again, or has exited", slog.String("node", node))
 			}
 		}
 		said = silent

@@ -33,7 +33,7 @@ func TestSilentEnvoy(t *testing.T) {
 	r.offer(t, h.target(t, 1, s))
 	r.served(t, 1)
 	silent := func(want bool) func() bool {
-		return func() bool { return strings.HasPrefix(r.Troubles()["envoy"], "does not answer since ") == want }
+		return func() bool { return strings.HasPrefix(r.Troubles()["envoy"], "has not answered since ") == want }
 	}
 	pid, _, _, _ := p.State()
 	signal := func(s syscall.Signal) {
@@ -125,7 +125,7 @@ func TestCertificatesAreProven(t *testing.T) {
 	s := projector.EmptySnapshot().With(updates)
 	h.publish(s)
 	r.offer(t, h.target(t, 1, s))
-	if v := r.served(t, 1); !strings.HasPrefix(v.Message, "2 route tables could not be asked") {
+	if v := r.served(t, 1); !strings.HasPrefix(v.Message, "2 route tables could not be probed") {
 		t.Errorf("got %+v, %v", v, r.Troubles())
 	}
 

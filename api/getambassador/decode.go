@@ -36,7 +36,7 @@ func Decode(raw []byte) (Object, []FieldProblem, error) {
 		return nil, nil, fmt.Errorf("%w: it is null", ErrMalformed)
 	}
 	if _, err := p.Token(); !errors.Is(err, io.EOF) {
-		return nil, nil, fmt.Errorf("%w: there is more after it", ErrMalformed)
+		return nil, nil, fmt.Errorf("%w: it is followed by more data", ErrMalformed)
 	}
 	p.source.Reset(nil)
 	parsers.Put(p)
@@ -380,7 +380,7 @@ func (d *decoder) shadowed(path fieldPath, m map[string]any, f *fieldSchema, nam
 	}
 	for _, other := range f.legacy {
 		if other != name && m[other] != nil {
-			d.warnf(path.field(other), "is another name of %s, which is set: it has no effect", name)
+			d.warnf(path.field(other), "is another name for %s, which is set: it has no effect", name)
 		}
 	}
 }

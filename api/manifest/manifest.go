@@ -147,7 +147,7 @@ func value(d *json.Decoder) (any, error) {
 			}
 			key, ok := token.(string)
 			if !ok {
-				return nil, errors.New("a key is no string")
+				return nil, errors.New("a key is not a string")
 			}
 			if _, twice := object[key]; twice {
 				return nil, fmt.Errorf("key %q already set: remove one", key)

@@ -41,8 +41,8 @@ Repeat the command to resume after a failure, or to add a cluster.`,
 	o.valueFlags(cmd)
 	f := cmd.Flags()
 	f.BoolVar(&o.DryRun, "dry-run", false, "check, and show what would change")
-	f.BoolVar(&shadow, "shadow", false, "leave new members in shadow mode, until: chancery clusters activate")
-	f.StringVar(&client, "save-client", "", "write the operator's credentials to this file, for --client of other commands")
+	f.BoolVar(&shadow, "shadow", false, "keep new members in shadow mode until you run chancery clusters activate")
+	f.StringVar(&client, "save-client", "", "write the operator's credentials to this file, for use with --client")
 	f.StringVar(&export.Dir, "output", "", "write each cluster's values into this directory, and install nothing")
 	f.StringVar(&export.GitOps, "gitops", "", "with --output: write manifests too, for argocd or flux")
 	f.StringVar(&export.Repository, "repository", "", "with --gitops: URL of a Git repository that has charts/chancery")
@@ -83,10 +83,10 @@ func upgradeCommand() *cobra.Command {
 	var o flags
 	var replay installer.Replay
 	cmd := o.command("upgrade", "Upgrade an install, one cluster at a time",
-		`Bring the clusters to the version of this program, or change their values.
+		`Upgrade the clusters to the version of this program, or change their values.
 
 First the new compiler replays the last revisions of each fleet, on a copy of the ledger.
-If one comes out differently, nothing is changed. Then the hub is upgraded, and each member
+If one compiles differently, nothing is changed. Then the hub is upgraded, and each member
 once the cluster before it serves again. Repeat the command to resume after a failure.`,
 		func(cmd *cobra.Command) error {
 			if replay.Revisions < 1 || replay.Revisions > maxRevisions {
@@ -98,9 +98,9 @@ once the cluster before it serves again. Repeat the command to resume after a fa
 	o.valueFlags(cmd)
 	f := cmd.Flags()
 	f.BoolVar(&o.DryRun, "dry-run", false, "check and replay, and show what would change")
-	f.Uint64Var(&replay.Revisions, "revisions", 20, "how many revisions of each fleet are replayed")
+	f.Uint64Var(&replay.Revisions, "revisions", 20, "number of revisions of each fleet to replay")
 	f.StringVar(&replay.Compiler, "compiler", "", "the chancery binary of the new image; default: this one")
-	f.BoolVar(&replay.AcceptChanges, "accept-changes", false, "upgrade although revisions compile differently")
+	f.BoolVar(&replay.AcceptChanges, "accept-changes", false, "upgrade even if revisions compile differently")
 	return cmd
 }
 
@@ -108,8 +108,9 @@ func uninstallCommand() *cobra.Command {
 	var o flags
 	var purge, yes bool
 	cmd := o.command("uninstall", "Remove an install, or some of its members",
-		`Let the members leave, and remove their gateways and then the hub. With --cluster, only
-these clusters are removed. The namespace, the resource definitions and your objects stay.`,
+		`Remove the members from the install, then remove their gateways and the hub. With
+--cluster, only those clusters are removed. The namespace, the resource definitions and
+your objects are kept.`,
 		func(cmd *cobra.Command) error {
 			if !yes {
 				if err := confirm(cmd, o.Options, purge); err != nil {
@@ -120,7 +121,7 @@ these clusters are removed. The namespace, the resource definitions and your obj
 		})
 	cmd.Example = "  chancery uninstall --context hub --context west --cluster west"
 	cmd.Flags().BoolVar(&purge, "purge", false, "delete the hub's ledger and certificate authority too")
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	return cmd
 }
 
@@ -162,9 +163,9 @@ func checkCommand() *cobra.Command {
 	var o flags
 	var pre bool
 	var wait time.Duration
-	cmd := o.command("check", "Check an install, or whether clusters are fit for one",
-		`Check every cluster of an install, and say what to do about each problem. With --pre, run
-the checks with which chancery install begins. Nothing is changed.
+	cmd := o.command("check", "Check an install, or whether clusters are ready for one",
+		`Check every cluster of an install, and report how to fix each problem. With --pre, run
+the checks that chancery install runs first. Nothing is changed.
 
 The categories are kubernetes, release, workloads, hub and gateway.`,
 		func(cmd *cobra.Command) error {
@@ -185,7 +186,7 @@ The categories are kubernetes, release, workloads, hub and gateway.`,
 				case failed == 0 || time.Now().After(end) || cmd.Context().Err() != nil:
 					return o.finish(cmd, report, nil)
 				}
-				fmt.Fprintf(cmd.ErrOrStderr(), "checks that fail: %d; trying again\n", failed)
+				fmt.Fprintf(cmd.ErrOrStderr(), "failed checks: %d; trying again\n", failed)
 				select {
 				case <-time.After(checkPause):
 				case <-cmd.Context().Done():
@@ -196,8 +197,8 @@ The categories are kubernetes, release, workloads, hub and gateway.`,
 	o.valueFlags(cmd)
 	f := cmd.Flags()
 	f.BoolVar(&pre, "pre", false, "check before an install")
-	f.StringSliceVar(&o.Only, "only", nil, "only the checks with these codes or categories")
-	f.DurationVar(&wait, "wait", 0, "repeat the checks for this long, until none fails")
+	f.StringSliceVar(&o.Only, "only", nil, "run only the checks with these codes or categories")
+	f.DurationVar(&wait, "wait", 0, "repeat the checks until none fails, for at most this long")
 	f.StringVar(&o.format, "output", "table", "the same as --format")
 	return cmd
 }

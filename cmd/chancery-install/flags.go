@@ -36,8 +36,8 @@ func (o *flags) command(name, short, long string, run func(*cobra.Command) error
 Exit codes: 0 done, 1 a cluster failed, 2 changes remain (a dry run, or GitOps), 3 a check
 failed and nothing was changed, 4 timed out, 64 wrong usage.
 
-CHANCERY_INSTALL_FILE, _KUBECONFIG, _NAMESPACE, _TIMEOUT and _FORMAT stand in for these
-flags. docs/installer.md says more.`,
+CHANCERY_INSTALL_FILE, _KUBECONFIG, _NAMESPACE, _TIMEOUT and _FORMAT set the corresponding
+flags. See docs/installer.md for details.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			o.Progress = cmd.ErrOrStderr()
 			if err := fromEnvironment(cmd); err != nil {
@@ -54,8 +54,8 @@ flags. docs/installer.md says more.`,
 	f.StringVarP(&o.file, "file", "f", "", "file with the clusters and all of their values, instead of --context")
 	f.StringVar(&o.Kubeconfig, "kubeconfig", "", "kubeconfig with the contexts; default: kubectl's")
 	f.StringVarP(&o.namespace, "namespace", "n", "", "namespace of the release; default: chancery")
-	f.StringSliceVar(&o.Clusters, "cluster", nil, "only these of the clusters")
-	f.StringSliceVar(&o.Skip, "skip", nil, "leave out the checks with these codes or categories")
+	f.StringSliceVar(&o.Clusters, "cluster", nil, "act only on these clusters")
+	f.StringSliceVar(&o.Skip, "skip", nil, "skip the checks with these codes or categories")
 	f.DurationVar(&o.Timeout, "timeout", 10*time.Minute, "how long each cluster may take")
 	f.StringVarP(&o.format, "format", "o", "table", "format of the report: table, json or junit")
 	cmd.MarkFlagsMutuallyExclusive("context", "file")

@@ -24,8 +24,9 @@ func moveCommand() *cobra.Command {
 	var to, client string
 	cmd := o.command("move --to CLUSTER", "Move the hub to another cluster",
 		`Stop the hub, copy its ledger and its certificate authority to another cluster, start it
-there, and tell all clusters its address. No cluster joins again, and the one that had the
-hub becomes a member. Requests go on; changes wait. List every cluster of the install.
+there, and send its address to all clusters. No cluster has to join again, and the one that
+had the hub becomes a member. Requests are still served during the move; changes wait. List
+every cluster of the install.
 
 Repeat the command to resume after a failure. See docs/hub.md.`,
 		func(cmd *cobra.Command) error {
@@ -40,7 +41,7 @@ Repeat the command to resume after a failure. See docs/hub.md.`,
 	cmd.Example = "  chancery hub move --to west --context east --context west"
 	o.valueFlags(cmd)
 	cmd.Flags().StringVar(&client, "save-client", "", saveClientUsage)
-	cmd.Flags().StringVar(&to, "to", "", "the cluster that gets the hub")
+	cmd.Flags().StringVar(&to, "to", "", "the cluster to move the hub to")
 	return cmd
 }
 
@@ -49,15 +50,15 @@ func restoreCommand() *cobra.Command {
 	var client string
 	b := installer.Backup{Chancery: cmp.Or(os.Getenv("CHANCERY_CALLER"), "chancery")}
 	passed := []struct{ name, usage, value string }{
-		{name: "identity", usage: "file with the age key that opens the backup; it stays on this machine"},
-		{name: "s3-endpoint", usage: "URL of an S3-compatible store, https://HOST; without it AWS"},
-		{name: "s3-region", usage: "region of the bucket; without it the store is asked"},
+		{name: "identity", usage: "file with the age key that decrypts the backup; it stays on this machine"},
+		{name: "s3-endpoint", usage: "URL of an S3-compatible store, https://HOST; default: AWS"},
+		{name: "s3-region", usage: "region of the bucket; default: ask the store"},
 	}
 	cmd := o.command("restore FILE|s3://BUCKET/KEY", "Start the hub from a backup",
-		`Verify a backup on this machine, start the hub from it in the first cluster, and tell all
-clusters its address. No cluster joins again. List the clusters that are left, and give the
-values that the hub had. Edges keep what they serve until the hub compiles the same, or
-until: chancery resume.
+		`Verify a backup on this machine, start the hub from it in the first cluster, and send its
+address to all clusters. No cluster has to join again. List the remaining clusters, and pass
+the values that the hub had. Edges keep their configuration until the hub compiles the same
+one, or until you run chancery resume.
 
 Repeat the command to resume after a failure. See docs/hub.md.`,
 		func(cmd *cobra.Command) error {
@@ -77,6 +78,6 @@ Repeat the command to resume after a failure. See docs/hub.md.`,
 	}
 	cmd.Flags().StringVar(&client, "save-client", "", saveClientUsage)
 	cmd.Flags().StringVar(&b.Authority, "authority", "", "file with the Secret chancery-authority; default: the one in the first cluster")
-	cmd.Flags().BoolVar(&b.Replace, "replace", false, "stop a hub that exists, and give up its ledger; the files stay on its volumes")
+	cmd.Flags().BoolVar(&b.Replace, "replace", false, "stop an existing hub and abandon its ledger; the files stay on its volumes")
 	return cmd
 }

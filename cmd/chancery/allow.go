@@ -17,17 +17,17 @@ import (
 // allowFlags are those by which an operator lets resources reach further than by themselves
 // (docs/security.md). when ends the text on each.
 func allowFlags(f *pflag.FlagSet, s *projector.Settings, when string) {
-	f.Var(&checkedList{&s.LuaNamespaces, "namespace", checkNamespace}, "allow-lua", "let Lua in Modules of this namespace run in Envoys, where it can do what Envoy can; repeat it for more"+when)
-	f.Var(&checkedList{&s.LogFolders, "folder", checkFolder}, "log-folder", "let Modules have Envoys write access logs to files in this folder; repeat it for more"+when)
-	f.Var(&checkedList{&s.SharedSecretsFrom, "namespace", checkNamespace}, "shared-secrets-from", "let resources of all namespaces use the Secrets of this namespace without a ReferenceGrant; repeat it for more"+when)
-	f.BoolVar(&s.AllowFiles, "allow-certificate-files", s.AllowFiles, "let resources name certificates in files of the edges, which edges read below their --certificate-files"+when)
-	f.Var(&tenancy{&s.Open}, "tenancy", "guarded: a namespace cannot take what others serve; open: Emissary's rules hold between namespaces"+when)
-	f.Var(&checkedList{&s.PlatformNamespaces, "namespace", checkNamespace}, "platform-namespace", "take Modules, Listeners and the services for authentication, rate limits, logs and traces only from this namespace; repeat it for more; default: those that had Listeners or a Module first"+when)
-	f.IntVar(&s.MaxRoutes, "max-routes", projector.DefaultMaxRoutes, "how many routes the Mappings of a namespace without an exact hostname may have on all Hosts together, and how many of others its Hosts"+when)
-	f.IntVar(&s.Quota, "namespace-quota", projector.DefaultQuota, "how many plain routes a namespace may add; it may add a fifth as many Hosts, and a 25th as many TCPMappings"+when)
-	f.Var(&tenants{&s.Tenants}, "tenant", "count namespaces as one, such as shop=shop,shop-canary; repeat it for more"+when)
-	f.Var(&checkedList{&s.SharedNamespaces, "namespace", checkNamespace}, "shared-namespace", "count this namespace as one in all clusters: what two of them have there is served by both; repeat it for more"+when)
-	f.Var(&checkedList{&s.AllowUpstreams, "CIDR", checkRange}, "allow-upstream", "let upstreams have the addresses in this range though they are local to Envoys, such as 127.0.0.1/32; repeat it for more"+when)
+	f.Var(&checkedList{&s.LuaNamespaces, "namespace", checkNamespace}, "allow-lua", "allow Lua in Modules of this namespace; it runs with all of Envoy's privileges; can be repeated"+when)
+	f.Var(&checkedList{&s.LogFolders, "folder", checkFolder}, "log-folder", "allow Modules to write access logs to files in this directory; can be repeated"+when)
+	f.Var(&checkedList{&s.SharedSecretsFrom, "namespace", checkNamespace}, "shared-secrets-from", "let resources of all namespaces use the Secrets of this namespace without a ReferenceGrant; can be repeated"+when)
+	f.BoolVar(&s.AllowFiles, "allow-certificate-files", s.AllowFiles, "allow resources to refer to certificate files, which edges read under their --certificate-files"+when)
+	f.Var(&tenancy{&s.Open}, "tenancy", "guarded: a namespace cannot take what others serve; open: Emissary's rules apply between namespaces"+when)
+	f.Var(&checkedList{&s.PlatformNamespaces, "namespace", checkNamespace}, "platform-namespace", "accept Modules, Listeners and the services for authentication, rate limits, logs and traces only from this namespace; can be repeated; default: the namespaces that had Listeners or a Module first"+when)
+	f.IntVar(&s.MaxRoutes, "max-routes", projector.DefaultMaxRoutes, "maximum number of routes that a namespace's Mappings without an exact hostname may have across all Hosts, and that its Hosts may get from other namespaces"+when)
+	f.IntVar(&s.Quota, "namespace-quota", projector.DefaultQuota, "maximum number of plain routes that a namespace may add; it may add 1/5 as many Hosts and 1/25 as many TCPMappings"+when)
+	f.Var(&tenants{&s.Tenants}, "tenant", "treat namespaces as one, such as shop=shop,shop-canary; can be repeated"+when)
+	f.Var(&checkedList{&s.SharedNamespaces, "namespace", checkNamespace}, "shared-namespace", "treat this namespace as one across all clusters: what two clusters both have in it is served by both; can be repeated"+when)
+	f.Var(&checkedList{&s.AllowUpstreams, "CIDR", checkRange}, "allow-upstream", "allow upstream addresses in this range even though they are local to Envoy, such as 127.0.0.1/32; can be repeated"+when)
 }
 
 // checkedList is a flag that can be repeated, each time with a value that check takes.
@@ -86,12 +86,12 @@ func (t *tenants) Set(s string) error {
 		return errors.New("want NAME=NAMESPACE,NAMESPACE")
 	}
 	if !slices.Contains(namespaces, name) { // or a namespace of that name would join them
-		return fmt.Errorf("call the tenant like one of its namespaces: %s=%s", namespaces[0], list)
+		return fmt.Errorf("name the tenant after one of its namespaces: %s=%s", namespaces[0], list)
 	}
 	for _, ns := range namespaces {
 		for other, has := range *t.values {
 			if slices.Contains(has, ns) {
-				return fmt.Errorf("%s is in tenant %s already", ns, other)
+				return fmt.Errorf("%s is already in tenant %s", ns, other)
 			}
 		}
 	}

@@ -35,13 +35,13 @@ type apart struct {
 
 // flags are those of a client of NATS.
 func (a *apart) flags(cmd *cobra.Command) {
-	cmd.Flags().StringSliceVar(&a.nats, "nats", nil, "URL of a NATS server, tls://host:4222; repeat it for more of its cluster")
+	cmd.Flags().StringSliceVar(&a.nats, "nats", nil, "URL of a NATS server, tls://host:4222; repeat for other servers of the same cluster")
 	a.processFlags(cmd)
 }
 
 func (a *apart) processFlags(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&a.credentials, "credentials", "", "folder that chancery pki issue wrote, or a Secret with its files")
-	cmd.Flags().Var(&checkedList{&a.revoked, "ROLE/NAME", checkIdentity}, "revoke", "refuse the certificates of this part or person; repeat it for more")
+	cmd.Flags().StringVar(&a.credentials, "credentials", "", "directory written by chancery pki issue, or a Secret with its files")
+	cmd.Flags().Var(&checkedList{&a.revoked, "ROLE/NAME", checkIdentity}, "revoke", "refuse the certificates of this part or person; can be repeated")
 	a.observeFlags(cmd)
 }
 
@@ -56,7 +56,7 @@ func (a *apart) observeFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&a.probes, "probes", "127.0.0.1:8081", "address of /livez and /readyz; empty for none")
 	f.StringVar(&a.metrics, "metrics", "127.0.0.1:19001", "address of /metrics; empty for none")
-	f.BoolVar(&a.verbose, "verbose", false, "log debugging too")
+	f.BoolVar(&a.verbose, "verbose", false, "enable debug logging")
 }
 
 // replicaFlag is for replicas that share their credentials.
@@ -102,7 +102,7 @@ func (a *apart) join(cmd *cobra.Command, role pki.Role) (*joined, error) {
 	name := cmd.Name()
 	switch {
 	case data == "":
-		return nil, usageError(name + " needs --data DIR, where it keeps what must outlive it")
+		return nil, usageError(name + " needs --data DIR, the directory for its persistent state")
 	case len(a.nats) == 0 && role != pki.NATS:
 		return nil, usageError(name + " needs --nats URL, a NATS server")
 	case a.credentials == "":
@@ -113,7 +113,7 @@ func (a *apart) join(cmd *cobra.Command, role pki.Role) (*joined, error) {
 		return nil, err
 	}
 	if id := keeper.Identity(); id.Role != role {
-		return nil, fmt.Errorf("--credentials %s: they are those of a %s (%s), and %s needs those of a %s; issue them with: chancery pki issue --role %s", a.credentials, id.Role, id, name, role, role)
+		return nil, fmt.Errorf("--credentials %s: they belong to a %s (%s), but %s needs credentials for a %s; issue them with: chancery pki issue --role %s", a.credentials, id.Role, id, name, role, role)
 	}
 	loaded, err := pki.Load(a.credentials)
 	if err != nil {

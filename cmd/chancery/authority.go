@@ -87,7 +87,7 @@ Keep a backup of the authority's Secret. --data should be in memory.`,
 			defer stop()
 			group, ctx := errgroup.WithContext(ctx)
 			var now atomic.Pointer[kept]
-			now.Store(&kept{err: errors.New("the Secrets were not looked at yet")})
+			now.Store(&kept{err: errors.New("the Secrets have not been checked yet")})
 			for _, part := range parts {
 				p.showExpiry(part.Role, part.Name, func() time.Time { return now.Load().expire[part] })
 			}
@@ -104,8 +104,8 @@ Keep a backup of the authority's Secret. --data should be in memory.`,
 	a.observeFlags(cmd)
 	f := cmd.Flags()
 	f.StringVar(&secret, "secret", "chancery-authority", "the Secret with the authority")
-	f.StringVar(&source, "from-secret", "", "a TLS Secret with the certificate and key of the authority, such as cert-manager writes; empty for a self-signed one")
-	f.StringArrayVar(&issue, "issue", nil, "a part, or an operator or viewer, and the Secret for its credentials, ROLE/NAME=SECRET; repeat it for more")
+	f.StringVar(&source, "from-secret", "", "a TLS Secret with the certificate and key of the authority, as written by cert-manager; empty for a self-signed one")
+	f.StringArrayVar(&issue, "issue", nil, "a part, or an operator or viewer, and the Secret for its credentials, ROLE/NAME=SECRET; can be repeated")
 	f.DurationVar(&lifetime, "lifetime", certLifetime, "how long the certificate is valid")
 	return cmd
 }
@@ -136,7 +136,7 @@ func (p *process) keepSecrets(ctx context.Context, sync func(context.Context) (m
 // parseIssue reads --issue ROLE/NAME=SECRET flags.
 func parseIssue(flags []string) ([]secrets.Part, error) {
 	if len(flags) == 0 {
-		return nil, errors.New("authority needs --issue ROLE/NAME=SECRET: whose credentials it keeps")
+		return nil, errors.New("authority needs --issue ROLE/NAME=SECRET, the credentials to maintain")
 	}
 	var out []secrets.Part
 	for _, f := range flags {

@@ -21,8 +21,8 @@ const maxKeyFile = 1 << 20
 
 // s3Flags say how an S3-compatible store is reached.
 func s3Flags(cmd *cobra.Command, s *backup.S3) {
-	cmd.Flags().StringVar(&s.Endpoint, "s3-endpoint", "", "URL of an S3-compatible store, https://HOST; without it AWS")
-	cmd.Flags().StringVar(&s.Region, "s3-region", "", "region of the bucket; without it the store is asked")
+	cmd.Flags().StringVar(&s.Endpoint, "s3-endpoint", "", "URL of an S3-compatible store, https://HOST; default: AWS")
+	cmd.Flags().StringVar(&s.Region, "s3-region", "", "region of the bucket; default: ask the store")
 }
 
 // backupCommand copies the ledger to where it outlives the install.
@@ -31,24 +31,24 @@ func backupCommand() *cobra.Command {
 	var unsealed bool
 	var s3 backup.S3
 	cmd := &cobra.Command{
-		Use: "backup FILE|s3://BUCKET/KEY|-", Short: "Copy the ledger to a file or an S3-compatible store, sealed",
-		Long: `Write the ledger as it is now, with its newest signed checkpoint, to a new file or
-a new object of an S3-compatible store, or with - to standard output. The install
-goes on meanwhile. With
---offline --data DIR the data directory of one that does not run is read.
+		Use: "backup FILE|s3://BUCKET/KEY|-", Short: "Back up the ledger to a file or an S3-compatible store",
+		Long: `Write the current ledger, with its newest signed checkpoint, to a new file, to a
+new object in an S3-compatible store, or with - to standard output. The install
+keeps running. To back up a stopped install, use --offline --data DIR.
 
-The backup is sealed with age to each --recipient (age1…, of age-keygen) and each
-in a --recipients-file: who has the key of one can read it. It holds the whole
-configuration; --unsealed writes it for everybody to read.
+The backup is sealed (encrypted) with age for each --recipient (age1…, from
+age-keygen) and each recipient in a --recipients-file. Anyone with the key of one
+recipient can read it. The backup contains the whole configuration; --unsealed
+writes it without encryption.
 
-Where payloads were dropped (--keep-history, compact), the state checkpoints
-are in it that the hub starts from.
+If payloads were dropped (--keep-history, compact), the backup includes the state
+checkpoints that the hub needs to start.
 
-The keys of the install are not in it: without the folder pki of the data
-directory no hub can go on with the ledger. Keep a copy of that folder too.
+The backup does not include the keys of the install. No hub can continue the
+ledger without the pki directory of the data directory, so keep a copy of that too.
 
-Credentials of a store are taken from AWS_ACCESS_KEY_ID and
-AWS_SECRET_ACCESS_KEY, from the files of the AWS tools, or from the machine.`,
+Credentials for a store come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY,
+from the files of the AWS tools, or from the machine.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			g, err := globalsOf(cmd)
@@ -60,9 +60,9 @@ AWS_SECRET_ACCESS_KEY, from the files of the AWS tools, or from the machine.`,
 			case err != nil:
 				return err
 			case len(to) == 0 && !unsealed:
-				return usageError("for whom is it sealed? --recipient age1… (age-keygen makes a key), or --unsealed")
+				return usageError("no recipient is specified; use --recipient age1… (age-keygen creates a key), or --unsealed")
 			case len(to) > 0 && unsealed:
-				return usageError("--unsealed goes with no --recipient")
+				return usageError("--unsealed cannot be used with --recipient")
 			}
 			var info backup.Info
 			write := func(w io.Writer) error {
@@ -77,7 +77,7 @@ AWS_SECRET_ACCESS_KEY, from the files of the AWS tools, or from the machine.`,
 			}
 			if args[0] == "-" {
 				if isTerminal(os.Stdout) {
-					return usageError("a backup is not for a terminal: chancery backup - > FILE")
+					return usageError("cannot write a backup to a terminal; use chancery backup - > FILE")
 				}
 				if err := write(cmd.OutOrStdout()); err != nil {
 					return err
@@ -95,8 +95,8 @@ AWS_SECRET_ACCESS_KEY, from the files of the AWS tools, or from the machine.`,
 		},
 	}
 	f := cmd.Flags()
-	f.StringSliceVar(&recipients, "recipient", nil, "age recipient to seal to; repeat it for more")
-	f.StringSliceVar(&files, "recipients-file", nil, "file with age recipients, one a line; repeat it for more")
+	f.StringSliceVar(&recipients, "recipient", nil, "age recipient to seal the backup for; can be repeated")
+	f.StringSliceVar(&files, "recipients-file", nil, "file with age recipients, one per line; can be repeated")
 	f.BoolVar(&unsealed, "unsealed", false, "do not seal the backup")
 	s3Flags(cmd, &s3)
 	return cmd

@@ -17,15 +17,15 @@ import (
 // blameCommand tells who set what is set.
 func blameCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "blame KIND NAME | OBJECT | HOST/PATH | URL", Short: "Who set each field that is in force?",
-		Long: `Tell the last change behind each field of an object: when, who, and the Git
-revision that the object named then.
+		Use: "blame KIND NAME | OBJECT | HOST/PATH | URL", Short: "Show who set each field that is served",
+		Long: `Show the last change to each field of an object: when it was made, who made it,
+and the Git revision that the object named at the time.
 
   chancery blame mapping cart -n shop
-  chancery blame shop.example.com/cart     of what a request for that path meets
+  chancery blame shop.example.com/cart     the objects that handle a request for that path
 
-OBJECT is [cluster:]kind/namespace/name, kind/name or a name. What has a dot in its
-first part, or a scheme, is taken for a host.`,
+OBJECT is [cluster:]kind/namespace/name, kind/name or a name. An argument with a
+scheme, or with a dot in its first part, is treated as a host.`,
 		Args: cobra.RangeArgs(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			g, err := globalsOf(cmd)
@@ -111,5 +111,5 @@ func behind(ctx context.Context, g globals, c *console.Client, where string) ([]
 		}
 		return names, nil
 	}
-	return nil, errors.New("no route takes " + where + "; chancery explain says why")
+	return nil, errors.New("no route matches " + where + "; chancery explain shows why")
 }

@@ -36,8 +36,8 @@ type adsFlags struct {
 }
 
 func limitFlags(f *pflag.FlagSet, l *envoy.Limits) {
-	f.Uint32Var(&l.Connections, "max-connections", envoy.DefaultConnections, "how many connections of clients an Envoy takes, 0 for any number")
-	f.Var((*byteSize)(&l.MemoryBytes), "envoy-memory", "the memory that an Envoy may use, such as 1Gi; it sheds requests before it has used it")
+	f.Uint32Var(&l.Connections, "max-connections", envoy.DefaultConnections, "maximum number of client connections per Envoy, 0 for no limit")
+	f.Var((*byteSize)(&l.MemoryBytes), "envoy-memory", "the memory that an Envoy may use, such as 1Gi; it sheds requests before it reaches the limit")
 }
 
 // byteSize is a flag in the notation of Kubernetes.
@@ -62,17 +62,17 @@ func (*byteSize) Type() string { return "size" }
 func (a *adsFlags) register(cmd *cobra.Command) {
 	f := cmd.Flags()
 	limitFlags(f, &a.limits)
-	f.StringArrayVar(&a.edges, "edge", nil, "an edge: HOST:PORT, or unix:PATH; repeat it for more")
-	f.StringVar(&a.node, "node", "envoy", "the Envoy's name, for results")
-	f.StringVar(&a.pki, "pki", "", "folder on the Envoy's machine with tls.crt, tls.key and ca.crt, as chancery pki issue writes them")
+	f.StringArrayVar(&a.edges, "edge", nil, "an edge: HOST:PORT, or unix:PATH; can be repeated")
+	f.StringVar(&a.node, "node", "envoy", "the Envoy's name, as shown in results")
+	f.StringVar(&a.pki, "pki", "", "directory on the Envoy's machine with tls.crt, tls.key and ca.crt, as written by chancery pki issue")
 	f.StringVar(&a.cert, "cert", "", "the Envoy's certificate, a file on its machine")
 	f.StringVar(&a.key, "key", "", "its private key")
-	f.StringVar(&a.ca, "ca", "", "who signed the edges' certificates")
+	f.StringVar(&a.ca, "ca", "", "certificate of the CA that signed the edges' certificates")
 	f.StringVar(&a.serverName, "server-name", "edge.chancery", "name in the edges' certificates")
 	f.StringVar(&a.admin, "admin", defaultAdmin, "the Envoy's admin interface: a loopback HOST:PORT, unix:PATH, or none")
-	f.Uint32Var(&a.minimum, "minimum-clusters", 0, "upstreams below which Envoy refuses an update, 0 for no such check")
-	f.BoolVar(&a.fewStats, "few-stats", false, "keep only the statistics that Chancery reads, for an Envoy that validates")
-	f.DurationVar(&a.initialFetch, "initial-fetch", 15*time.Second, "how long Envoy waits for its first configuration, 0 for ever")
+	f.Uint32Var(&a.minimum, "minimum-clusters", 0, "minimum number of upstreams; Envoy refuses an update with fewer, and 0 disables the check")
+	f.BoolVar(&a.fewStats, "few-stats", false, "keep only the statistics that Chancery reads, for a validating Envoy")
+	f.DurationVar(&a.initialFetch, "initial-fetch", 15*time.Second, "how long Envoy waits for its first configuration, 0 for no limit")
 }
 
 // options reads the flags.
@@ -87,7 +87,7 @@ func (a *adsFlags) options(fleet string) (envoy.ADSOptions, error) {
 	for _, e := range a.edges {
 		if path, ok := strings.CutPrefix(e, "unix:"); ok {
 			if len(a.edges) > 1 || path == "" {
-				return o, usageError("--edge unix:PATH stands alone")
+				return o, usageError("--edge unix:PATH cannot be combined with another --edge")
 			}
 			o.Socket = path
 			continue
@@ -120,7 +120,7 @@ func (a *adsFlags) options(fleet string) (envoy.ADSOptions, error) {
 func (a *adsFlags) tls(o *envoy.ADSOptions) error {
 	if a.pki != "" {
 		if a.cert+a.key+a.ca != "" {
-			return usageError("--pki stands for --cert, --key and --ca: give one or the others")
+			return usageError("--pki replaces --cert, --key and --ca; do not combine them")
 		}
 		a.cert, a.key, a.ca = filepath.Join(a.pki, "tls.crt"), filepath.Join(a.pki, "tls.key"), filepath.Join(a.pki, "ca.crt")
 	}
@@ -128,9 +128,9 @@ func (a *adsFlags) tls(o *envoy.ADSOptions) error {
 	case given:
 		o.TLS = &envoy.MutualTLS{CertFile: a.cert, KeyFile: a.key, CAFile: a.ca, ServerName: a.serverName}
 	case a.cert+a.key+a.ca != "":
-		return usageError("--cert, --key and --ca belong together")
+		return usageError("--cert, --key and --ca must be used together")
 	case o.Socket == "":
-		return usageError("an edge on a network wants a certificate: --pki DIR, or --cert, --key and --ca; chancery pki issue --role envoy makes them")
+		return usageError("an edge on a network requires a certificate: --pki DIR, or --cert, --key and --ca; chancery pki issue --role envoy creates them")
 	}
 	return nil
 }
@@ -171,9 +171,9 @@ func bootstrapCommand() *cobra.Command {
 	var flags adsFlags
 	var file, sds string
 	cmd := &cobra.Command{
-		Use: "bootstrap --edge HOST:PORT", Short: "Write the bootstrap of an Envoy that an edge feeds",
-		Long: `Write, as JSON, the bootstrap of an Envoy that gets everything from an edge by
-one delta stream: envoy -c bootstrap.json.`,
+		Use: "bootstrap --edge HOST:PORT", Short: "Write the bootstrap for an Envoy that connects to an edge",
+		Long: `Write the JSON bootstrap for an Envoy that gets all of its configuration from an
+edge over one delta stream. Use it with: envoy -c bootstrap.json`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			g, err := globalsOf(cmd)
@@ -202,6 +202,6 @@ one delta stream: envoy -c bootstrap.json.`,
 	}
 	flags.register(cmd)
 	cmd.Flags().StringVar(&file, "file", "", "file to write instead of standard output")
-	cmd.Flags().StringVar(&sds, "sds", "", "folder to write two more files to, with which the Envoy follows renewals of its certificate")
+	cmd.Flags().StringVar(&sds, "sds", "", "directory for two more files, which let the Envoy pick up renewals of its certificate")
 	return cmd
 }

@@ -23,16 +23,16 @@ import (
 // breakGlassCommand gives orders to edges.
 func breakGlassCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "break-glass", Short: "Pin or freeze edges while the hub is away",
-		Long: `Give a signed order to the edge at --server, which passes it on to its pool.
-It needs an operator's client file, and neither hub nor NATS. When the hub
+		Use: "break-glass", Short: "Pin or freeze edges while the hub is unreachable",
+		Long: `Send a signed order to the edge at --server, which passes it on to its pool.
+This needs an operator's client file, but neither the hub nor NATS. When the hub
 returns, it records the order and continues it as a pin of the fleet.`,
 	}
 	cmd.AddCommand(
 		orderCommand("show", "Show what an edge serves and keeps", ""),
-		orderCommand("pin rN", "Go back to a revision that the edge keeps", breakglass.Pin),
-		orderCommand("freeze", "Keep what is served", breakglass.Freeze),
-		orderCommand("lift", "End a pin or freeze of break-glass", breakglass.Lift),
+		orderCommand("pin rN", "Roll back to a revision that the edge has kept", breakglass.Pin),
+		orderCommand("freeze", "Keep serving the current configuration", breakglass.Freeze),
+		orderCommand("lift", "End a break-glass pin or freeze", breakglass.Lift),
 	)
 	return cmd
 }
@@ -54,7 +54,7 @@ func orderCommand(use, short string, action breakglass.Action) *cobra.Command {
 				}
 			}
 			if !strings.HasPrefix(g.server, "https://") {
-				return usageError("which edge? name its --break-glass address with --server https://host:7948")
+				return usageError("no edge is specified; name its --break-glass address with --server https://host:7948")
 			}
 			if action != "" {
 				if terms.Reason, err = (&asker{cmd: cmd}).reason(terms.Reason); err != nil {
@@ -84,7 +84,7 @@ func orderCommand(use, short string, action breakglass.Action) *cobra.Command {
 		},
 	}
 	if action != "" {
-		cmd.Flags().StringVar(&terms.Reason, "reason", "", "why, for history; asked for on a terminal")
+		cmd.Flags().StringVar(&terms.Reason, "reason", "", "reason to record in the history; prompted for on a terminal")
 	}
 	return cmd
 }
@@ -142,7 +142,7 @@ func giveOrder(ctx context.Context, to edge.Client, operator *pki.Keeper, t brea
 	for tick := time.Tick(100 * time.Millisecond); r.Last == t.Serial && !r.Served; {
 		<-tick
 		if r, err = to.Order(ctx, nil); err != nil {
-			return r, fmt.Errorf("the edge took the order, but its Envoys are not proved to follow it; see its log: %w", cmp.Or(ctx.Err(), err))
+			return r, fmt.Errorf("the edge accepted the order, but its Envoys have not proved that they follow it; see its log: %w", cmp.Or(ctx.Err(), err))
 		}
 	}
 	if r.Last != t.Serial || len(r.Kept) == 0 {

@@ -21,7 +21,7 @@ func holdCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "hold", Short: "List, show, release and extend holds"}
 	cmd.AddCommand(
 		holdsCommand(), oneHoldCommand(),
-		releaseCommand("release ID", "End a hold: what is served follows the source again", cobra.ExactArgs(1), nil),
+		releaseCommand("release ID", "End a hold, so that its source is served again", cobra.ExactArgs(1), nil),
 		extendCommand(), approveCommand(), rejectCommand(), proposalsCommand(),
 	)
 	return cmd
@@ -31,7 +31,7 @@ func holdCommand() *cobra.Command {
 func holdsCommand() *cobra.Command {
 	var at *string
 	cmd := &cobra.Command{
-		Use: "ls", Aliases: []string{"list"}, Short: "List the holds in force", Args: cobra.NoArgs,
+		Use: "ls", Aliases: []string{"list"}, Short: "List active holds", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return askAt(cmd, *at, func(ctx context.Context, g globals, c *console.Client, then string) error {
 				q := query("fleet", g.fleet, "at", then)
@@ -58,7 +58,7 @@ func holdsCommand() *cobra.Command {
 func oneHoldCommand() *cobra.Command {
 	var at *string
 	cmd := &cobra.Command{
-		Use: "show ID", Short: "Show one hold: what it holds, why, and how it ends", Args: cobra.ExactArgs(1),
+		Use: "show ID", Short: "Show what a hold covers, why it exists and how it ends", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return askAt(cmd, *at, func(ctx context.Context, g globals, c *console.Client, then string) error {
 				var h console.Hold
@@ -76,7 +76,7 @@ func oneHoldCommand() *cobra.Command {
 // proposalsCommand lists what waits for an approval.
 func proposalsCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "proposals", Short: "List what waits for an approval", Args: cobra.NoArgs,
+		Use: "proposals", Short: "List proposals that are waiting for approval", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			g, err := globalsOf(cmd)
 			if err != nil {
@@ -98,9 +98,9 @@ func approveCommand() *cobra.Command {
 	var reason string
 	var yes bool
 	cmd := &cobra.Command{
-		Use: "approve PROPOSAL", Short: "Carry out what somebody else proposed",
-		Long: `Carry out what somebody else proposed, as it was proposed: what would be another
-thing by now is refused. Nobody approves what they proposed themselves.`,
+		Use: "approve PROPOSAL", Short: "Approve and carry out someone else's proposal",
+		Long: `Carry out someone else's proposal exactly as it was proposed. If it would now have a
+different effect, it is refused. You cannot approve your own proposal.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			g, err := globalsOf(cmd)
@@ -120,7 +120,7 @@ thing by now is refused. Nobody approves what they proposed themselves.`,
 			}
 			l.Items = slices.DeleteFunc(l.Items, func(p console.Proposal) bool { return p.ID != args[0] })
 			if len(l.Items) == 0 {
-				return &exitError{code: exitRefused, err: fmt.Errorf("no proposal %q waits; see chancery hold ls", args[0])}
+				return &exitError{code: exitRefused, err: fmt.Errorf("no proposal %q is pending; see chancery hold ls", args[0])}
 			}
 			talk := g.show
 			talk.Format = show.Tables
@@ -148,8 +148,8 @@ thing by now is refused. Nobody approves what they proposed themselves.`,
 			return show.Answer(cmd.OutOrStdout(), a, g.show)
 		},
 	}
-	cmd.Flags().StringVar(&reason, "reason", "", "why, for history; asked for on a terminal")
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the history; prompted for on a terminal")
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	return cmd
 }
 
@@ -157,7 +157,7 @@ thing by now is refused. Nobody approves what they proposed themselves.`,
 func rejectCommand() *cobra.Command {
 	var reason string
 	cmd := &cobra.Command{
-		Use: "reject PROPOSAL", Short: "End a proposal without carrying it out", Args: cobra.ExactArgs(1),
+		Use: "reject PROPOSAL", Short: "Reject a proposal", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			g, err := globalsOf(cmd)
 			if err != nil {
@@ -175,7 +175,7 @@ func rejectCommand() *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().StringVar(&reason, "reason", "", "why, for history; asked for on a terminal")
+	cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the history; prompted for on a terminal")
 	return cmd
 }
 
@@ -184,7 +184,7 @@ func rejectCommand() *cobra.Command {
 func answered(cmd *cobra.Command, g globals, a console.Answer) (bool, error) {
 	g = g.about(a.Fleet)
 	if a.Proposal != "" {
-		fmt.Fprintf(cmd.ErrOrStderr(), "next, by somebody else: chancery hold approve %s%s\n", show.Clean(a.Proposal), g.show.Flags)
+		fmt.Fprintf(cmd.ErrOrStderr(), "next, someone else runs: chancery hold approve %s%s\n", show.Clean(a.Proposal), g.show.Flags)
 	}
 	return a.Proposal == "", show.Answer(cmd.OutOrStdout(), a, g.show)
 }
@@ -238,7 +238,7 @@ func releaseCommand(use, short string, args cobra.PositionalArgs, fits func(cons
 			})
 		},
 	}
-	cmd.Flags().StringVar(&reason, "reason", "", "why, for history; asked for on a terminal")
+	cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the history; prompted for on a terminal")
 	return cmd
 }
 
@@ -271,14 +271,14 @@ func theHold(ctx context.Context, c *console.Client, g globals, id string, fits 
 func extendCommand() *cobra.Command {
 	var until, reason string
 	cmd := &cobra.Command{
-		Use: "extend ID --until DURATION|TIME", Short: "Give a hold another end", Args: cobra.ExactArgs(1),
+		Use: "extend ID --until DURATION|TIME", Short: "Change when a hold expires", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			g, err := globalsOf(cmd)
 			if err != nil {
 				return err
 			}
 			if until == "" {
-				return usageError("until when? say --until 2h, or a time")
+				return usageError("--until is missing; use a duration such as 2h, or a time")
 			}
 			end, err := parseUntil(until, time.Now())
 			if err != nil {
@@ -292,8 +292,8 @@ func extendCommand() *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().StringVar(&until, "until", "", "when it ends in any case: a duration from now (90m, 2h, 7d) or a time (RFC 3339)")
-	cmd.Flags().StringVar(&reason, "reason", "", "why, for history; asked for on a terminal")
+	cmd.Flags().StringVar(&until, "until", "", "when the hold expires: a duration from now (90m, 2h, 7d) or a time (RFC 3339)")
+	cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the history; prompted for on a terminal")
 	return cmd
 }
 
@@ -301,13 +301,13 @@ func extendCommand() *cobra.Command {
 func freezeCommand() *cobra.Command {
 	var until, reason string
 	cmd := &cobra.Command{
-		Use: "freeze [--cluster NAME] [-n NAMESPACE] [--until DURATION|TIME] --reason TEXT", Short: "Serve nothing new, until unfrozen",
-		Long: `Serve every object as it is recorded now, whatever is changed from now on: of a
-cluster, of a namespace, or everything. What changes is recorded, compiled and
-waits; chancery hold show says how much. Endpoints and certificates stay current,
-and routes that prove domains to a certificate authority pass.
+		Use: "freeze [--cluster NAME] [-n NAMESPACE] [--until DURATION|TIME] --reason TEXT", Short: "Stop serving new changes until unfrozen",
+		Long: `Keep serving every object as it is recorded now, regardless of later changes. A freeze
+covers a cluster, a namespace or everything. Changes are still recorded and compiled, but
+they wait; chancery hold show reports how many. Endpoints and certificates stay current,
+and routes that prove domain ownership to a certificate authority are not frozen.
 
-It ends with chancery unfreeze, or at --until.`,
+The freeze ends with chancery unfreeze, or at --until.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			g, err := globalsOf(cmd)
@@ -331,19 +331,19 @@ It ends with chancery unfreeze, or at --until.`,
 				if done, err := answered(cmd, g, a); err != nil || !done {
 					return err
 				}
-				fmt.Fprintf(cmd.ErrOrStderr(), "next: chancery hold show %[1]s%[2]s, and in the end: chancery unfreeze %[1]s%[2]s\n", show.Clean(a.Hold), g.about(a.Fleet).show.Flags)
+				fmt.Fprintf(cmd.ErrOrStderr(), "next: chancery hold show %[1]s%[2]s, and to end it: chancery unfreeze %[1]s%[2]s\n", show.Clean(a.Hold), g.about(a.Fleet).show.Flags)
 				return nil
 			})
 		},
 	}
-	cmd.Flags().StringVar(&until, "until", "", "when it ends in any case: a duration from now (90m, 2h, 7d) or a time (RFC 3339)")
-	cmd.Flags().StringVar(&reason, "reason", "", "why, for history; asked for on a terminal")
+	cmd.Flags().StringVar(&until, "until", "", "when the hold expires: a duration from now (90m, 2h, 7d) or a time (RFC 3339)")
+	cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the history; prompted for on a terminal")
 	return cmd
 }
 
 // unfreezeCommand ends a freeze.
 func unfreezeCommand() *cobra.Command {
-	return releaseCommand("unfreeze [ID]", "End a freeze: what waited is served", cobra.MaximumNArgs(1), func(h console.Hold) bool { return h.Kind == "freeze" })
+	return releaseCommand("unfreeze [ID]", "End a freeze and serve the waiting changes", cobra.MaximumNArgs(1), func(h console.Hold) bool { return h.Kind == "freeze" })
 }
 
 // settleAfter is how long a decision may take to lead to a new target, where none
@@ -385,7 +385,7 @@ func awaitServed(ctx context.Context, cmd *cobra.Command, c *console.Client, g g
 		select {
 		case <-time.After(servedPoll):
 		case <-ctx.Done():
-			return &exitError{code: exitTimeout, err: fmt.Errorf("recorded, but not proved to be served by every Envoy within %s; see chancery status", g.timeout)}
+			return &exitError{code: exitTimeout, err: fmt.Errorf("recorded, but not every Envoy proved that it serves the change within %s; see chancery status", g.timeout)}
 		}
 	}
 }
@@ -421,15 +421,15 @@ func approveDeletionsCommand() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use: "approve [--cluster NAME] [OBJECT…]", Short: "Approve pending deletions",
-		Long: `Stop serving what a cluster deleted. When a cluster deletes a Listener, its last Host, an
-IngressClass, or much at once, the objects are served until somebody approves the
-deletion. Everything else is served as it changes. An object that was created less than
-ten minutes ago is deleted without approval, unless much is deleted at once. To keep an
+		Long: `Stop serving objects that a cluster deleted. When a cluster deletes a Listener, its last Host, an
+IngressClass, or many objects at once, they are served until someone approves the
+deletion. Other changes are served as usual. An object that was created less than
+ten minutes ago is deleted without approval, unless many are deleted at once. To keep an
 object, create it again.
 
-  chancery get --state deleted         list what is pending
-  chancery approve --namespace shop    approve those of a namespace
-  chancery approve                     approve all of a cluster, of every team
+  chancery get --state deleted         list pending deletions
+  chancery approve --namespace shop    approve those in a namespace
+  chancery approve                     approve all in a cluster, for every team
   chancery approve mapping/shop/cart   approve some: [cluster:]kind/namespace/name, kind/name, a
                                        name or a kind`,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -455,8 +455,8 @@ object, create it again.
 			})
 		},
 	}
-	cmd.Flags().StringVar(&reason, "reason", "", "why, for history; asked for on a terminal")
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the history; prompted for on a terminal")
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	return cmd
 }
 
@@ -493,9 +493,9 @@ func showPending(cmd *cobra.Command, g globals, words []string, ask *console.App
 		return err
 	}
 	if i := slices.IndexFunc(pending, func(o console.Object) bool { return o.Cluster != pending[0].Cluster }); i > 0 {
-		return usageError(fmt.Sprintf("several clusters have pending deletions: approve those of one with --cluster %s or --cluster %s", pending[0].Cluster, pending[i].Cluster))
+		return usageError(fmt.Sprintf("several clusters have pending deletions: choose one with --cluster %s or --cluster %s", pending[0].Cluster, pending[i].Cluster))
 	}
-	fmt.Fprintln(cmd.ErrOrStderr(), "These were deleted and will be served no longer:")
+	fmt.Fprintln(cmd.ErrOrStderr(), "These objects were deleted and will no longer be served:")
 	for i, o := range pending {
 		if i == maxPending {
 			fmt.Fprintf(cmd.ErrOrStderr(), "  and %d more; chancery get --state deleted lists them\n", len(pending)-i)

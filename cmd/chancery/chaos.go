@@ -37,7 +37,7 @@ const maxSeeds = 10_000_000
 
 // chaosCommand tries the parts under faults.
 func chaosCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "chaos", Short: "Try the parts under faults"}
+	cmd := &cobra.Command{Use: "chaos", Short: "Test the parts under faults"}
 	var seed uint64
 	var seeds, steps, jobs int
 	var bug string
@@ -45,10 +45,10 @@ func chaosCommand() *cobra.Command {
 	var limit, outage time.Duration
 	sim := &cobra.Command{
 		Use: "sim", Short: "Simulate the whole install under faults, by seed",
-		Long: `Run the real parts under a seeded schedule of crashes, delays, losses, repeats
-and reorderings, and check the invariants. Equal options give equal runs.
+		Long: `Run the real parts under a seeded schedule of crashes, delays, losses, duplicates
+and reorderings, and check the invariants. The same options give the same run.
 
-Exit code 3: an invariant is broken; what was printed runs it again.`,
+Exit code 3: an invariant was violated; the printed command reproduces it.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			g, err := globalsOf(cmd)
@@ -89,14 +89,14 @@ Exit code 3: an invariant is broken; what was printed runs it again.`,
 		},
 	}
 	f := sim.Flags()
-	f.Uint64Var(&seed, "seed", 1, "first seed; with --duration a random one, which is printed")
-	f.IntVar(&seeds, "seeds", 1, "how many seeds, counted up from the first")
+	f.Uint64Var(&seed, "seed", 1, "first seed; with --duration the default is random, and is printed")
+	f.IntVar(&seeds, "seeds", 1, "number of seeds, counting up from the first")
 	f.IntVar(&steps, "steps", 100_000, "steps under faults for each seed")
-	f.DurationVar(&limit, "duration", 0, "begin no more seeds after this long; without --seeds as many as fit")
+	f.DurationVar(&limit, "duration", 0, "start no more seeds after this long; without --seeds, run as many as fit")
 	f.DurationVar(&outage, "outage", 0, "after the steps, stop all hubs for this long, in virtual time")
 	f.StringVar(&bug, "bug", "", "plant a bug that the simulator must find")
-	f.StringSliceVar(&without, "skip", nil, "leave these kinds of fault out")
-	f.IntVar(&jobs, "jobs", runtime.NumCPU(), "seeds at once")
+	f.StringSliceVar(&without, "skip", nil, "skip these kinds of fault")
+	f.IntVar(&jobs, "jobs", runtime.NumCPU(), "number of seeds to run in parallel")
 	cmd.AddCommand(sim)
 	return cmd
 }
@@ -154,7 +154,7 @@ func simulate(ctx context.Context, talk io.Writer, o chaos.Options, seeds, jobs 
 	}
 	err := g.Wait()
 	if err == nil && len(out.Broken) > 0 {
-		fmt.Fprintln(talk, "looking for a simpler run that breaks the same")
+		fmt.Fprintln(talk, "looking for a simpler run that breaks the same invariant")
 		limited, cancel := context.WithTimeout(ctx, shrinkLimit)
 		defer cancel()
 		out.Simplest = chaos.Shrink(limited, out.Broken[0]).Options.Command()

@@ -13,7 +13,7 @@ import (
 
 // clustersCommand manages the clusters of an install.
 func clustersCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "clusters", Short: "List clusters, and say which are served"}
+	cmd := &cobra.Command{Use: "clusters", Short: "List clusters and choose which are served"}
 	list := &cobra.Command{
 		Use: "ls", Aliases: []string{"list"}, Short: "List the clusters", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -23,7 +23,7 @@ func clustersCommand() *cobra.Command {
 		},
 	}
 	one := &cobra.Command{
-		Use: "show NAME", Short: "Show a cluster, and what becomes of its objects", Args: cobra.ExactArgs(1),
+		Use: "show NAME", Short: "Show a cluster and the state of its objects", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return askAt(cmd, "", func(ctx context.Context, g globals, c *console.Client, _ string) error {
 				return get(ctx, cmd, g, c, []string{"clusters", args[0]}, "", "", 0)
@@ -32,23 +32,23 @@ func clustersCommand() *cobra.Command {
 	}
 	var objects string
 	var drain, grace time.Duration
-	leave := clusterAction("leave", "End the membership of a cluster", `Take no more events from a cluster, and renew its certificates no longer. Its Envoys keep
-the configuration that they have. If its objects are served, --routes says what becomes
-of them: "keep" serves them as they are, "drain" does so for --grace, and "remove" ends it
-at once. To undo it, join the cluster again.`,
+	leave := clusterAction("leave", "Remove a cluster from the install", `Stop accepting events from a cluster and stop renewing its certificates. Its Envoys keep
+their current configuration. If its objects are served, --routes decides what happens to
+them: "keep" serves them as they are, "drain" serves them for --grace, and "remove" stops
+serving them immediately. To undo this, join the cluster again.`,
 		func() console.ClusterCommand {
 			return console.ClusterCommand{Objects: objects, Seconds: int(grace.Seconds())}
 		})
-	leave.Flags().StringVar(&objects, "routes", "", "what becomes of its objects, if they are served: keep, drain or remove")
-	leave.Flags().DurationVar(&grace, "grace", defaultDrain, "how long its objects are still served")
-	out := clusterAction("drain", "Serve the objects of a cluster no longer", `Serve the objects of a cluster for a while, so that its users can go elsewhere, and then no
-longer. The cluster stays a member in shadow mode. To undo it: chancery clusters activate.`,
+	leave.Flags().StringVar(&objects, "routes", "", "what to do with its objects if they are served: keep, drain or remove")
+	leave.Flags().DurationVar(&grace, "grace", defaultDrain, "how long to keep serving its objects")
+	out := clusterAction("drain", "Stop serving the objects of a cluster", `Stop serving the objects of a cluster after a grace period, which lets its users move
+elsewhere. The cluster stays a member in shadow mode. To undo this: chancery clusters activate.`,
 		func() console.ClusterCommand { return console.ClusterCommand{Seconds: int(drain.Seconds())} })
-	out.Flags().DurationVar(&drain, "grace", defaultDrain, "how long its objects are still served")
+	out.Flags().DurationVar(&drain, "grace", defaultDrain, "how long to keep serving its objects")
 	none := func() console.ClusterCommand { return console.ClusterCommand{} }
 	cmd.AddCommand(list, one,
-		clusterAction("approve", "Let a cluster in that joined", `Give a cluster its certificates, if its token was created with --approve. Its objects are
-then recorded, and not served yet.`, none),
+		clusterAction("approve", "Approve a cluster that asked to join", `Issue certificates to a cluster whose token was created with --approve. Its objects are
+then recorded, but not served yet.`, none),
 		clusterAction("activate", "Serve the objects of a cluster", "Serve the objects of a cluster that joined, or was drained.", none),
 		out, leave,
 	)
@@ -86,8 +86,8 @@ func clusterAction(name, short, long string, command func() console.ClusterComma
 			})
 		},
 	}
-	cmd.Flags().StringVar(&reason, "reason", "", "why, for history; asked for on a terminal")
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the history; prompted for on a terminal")
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	return cmd
 }
 
@@ -104,10 +104,10 @@ func showClusterPlan(ctx context.Context, cmd *cobra.Command, g globals, c *cons
 
 // tokenCommand manages the tokens with which clusters join.
 func tokenCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "token", Short: "Let clusters join"}
+	cmd := &cobra.Command{Use: "token", Short: "Manage the tokens that let clusters join"}
 	var reason string
 	revoke := &cobra.Command{
-		Use: "revoke ID", Short: "Take back a token", Args: cobra.ExactArgs(1),
+		Use: "revoke ID", Short: "Revoke a token", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			g, err := globalsOf(cmd)
 			if err != nil {
@@ -121,7 +121,7 @@ func tokenCommand() *cobra.Command {
 			})
 		},
 	}
-	revoke.Flags().StringVar(&reason, "reason", "", "why, for history; asked for on a terminal")
+	revoke.Flags().StringVar(&reason, "reason", "", "reason to record in the history; prompted for on a terminal")
 	list := &cobra.Command{
 		Use: "ls", Aliases: []string{"list"}, Short: "List the tokens, without their secrets", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -141,10 +141,10 @@ func createTokenCommand() *cobra.Command {
 	var p console.TokenCommand
 	var ttl time.Duration
 	cmd := &cobra.Command{
-		Use: "create --cluster NAME", Short: "Create a token, and print how the cluster joins with it",
-		Long: `Create a token with which one cluster can join the install, once. The output has the
-whole command for it, and what to apply instead with Helm, Argo CD or Flux. Only a hash of
-the token is stored: it is not shown again.`,
+		Use: "create --cluster NAME", Short: "Create a token and print the command to join with it",
+		Long: `Create a single-use token that lets one cluster join the install. The output includes the
+complete join command, and the equivalents for Helm, Argo CD and Flux. Only a hash of the
+token is stored, so it cannot be shown again.`,
 		Example: "  chancery token create --cluster east --ttl 1h",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -168,8 +168,8 @@ the token is stored: it is not shown again.`,
 			})
 		},
 	}
-	cmd.Flags().DurationVar(&ttl, "ttl", time.Hour, "how long the token is good")
+	cmd.Flags().DurationVar(&ttl, "ttl", time.Hour, "how long the token is valid")
 	cmd.Flags().BoolVar(&p.Approve, "approve", false, "the cluster gets its certificates only after: chancery clusters approve")
-	cmd.Flags().StringVar(&p.Reason, "reason", "", "why, for history")
+	cmd.Flags().StringVar(&p.Reason, "reason", "", "reason to record in the history")
 	return cmd
 }

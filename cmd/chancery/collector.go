@@ -20,15 +20,16 @@ func collectorCommand() *cobra.Command {
 	var where, kubeconfig, lease, webhook, register string
 	cmd := &cobra.Command{
 		Use:   "collector --data DIR --credentials DIR --nats URL --cluster NAME=in-cluster",
-		Short: "Run the collector of one cluster: what changes there becomes events",
-		Long: `Run the collector of one cluster on a NATS JetStream cluster. The name of the
-cluster is that of the credentials: what it publishes is taken for that cluster only.
+		Short: "Run the collector, which records a cluster's changes as events",
+		Long: `Run the collector of one cluster on a NATS JetStream cluster. The cluster's name
+comes from the credentials, and the collector can publish only for that cluster.
 
-Several may run for one cluster, each with a --data directory of its own: by a
-Lease one of them collects at a time.
+Several collectors may run for one cluster, each with its own --data directory. A
+Lease ensures that only one collects at a time.
 
-With --webhook the API server tells all of them which user asks for a change,
-so that history names people: see docs/kubernetes.md. It refuses nothing.`,
+With --webhook, the API server reports to all of them which user requested a change,
+so that the history names people; see docs/kubernetes.md. The webhook never rejects
+a request.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			clusters, err := parseClusters([]string{where})
@@ -79,10 +80,10 @@ so that history names people: see docs/kubernetes.md. It refuses nothing.`,
 	a.flags(cmd)
 	c.flags(cmd)
 	f := cmd.Flags()
-	f.StringVar(&lease, "lease", "", "NAMESPACE/NAME of the Lease by which one of several collectors collects, or none; in a pod: "+leaseName+" in its namespace")
+	f.StringVar(&lease, "lease", "", "NAMESPACE/NAME of the Lease that elects the active collector, or none; in a pod: "+leaseName+" in its namespace")
 	f.StringVar(&where, "cluster", "", "what to collect: "+clusterForms)
-	f.StringVar(&webhook, "webhook", "", "address of the admission webhook that records who asks for changes, 0.0.0.0:9443; empty for none")
-	f.StringVar(&register, "webhook-register", "", "with --webhook, SERVICE.NAMESPACE.svc by which it is called: it makes its own certificate and token, and writes them into the ValidatingWebhookConfiguration of this name")
+	f.StringVar(&webhook, "webhook", "", "address of the admission webhook that records who requests changes, 0.0.0.0:9443; empty for none")
+	f.StringVar(&register, "webhook-register", "", "with --webhook, the webhook's name, SERVICE.NAMESPACE.svc; the collector creates its own certificate and token, and writes them to the ValidatingWebhookConfiguration of this name")
 	f.StringVar(&kubeconfig, "kubeconfig", "", "file with the contexts of kube: clusters; default: KUBECONFIG, then ~/.kube/config")
 	return cmd
 }

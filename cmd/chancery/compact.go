@@ -24,26 +24,25 @@ func compactCommand() *cobra.Command {
 	var shred []string
 	var yes bool
 	cmd := &cobra.Command{
-		Use: "compact --data DIR [--into FILE]", Short: "Write the ledger anew, without free space or without old payloads",
-		Long: `Write the ledger of a data directory that nobody holds to a new file, verify it,
-and put it in place of the old one.
+		Use: "compact --data DIR [--into FILE]", Short: "Rewrite the ledger to reclaim free space or drop old payloads",
+		Long: `Copy the ledger to a new file, verify the copy, and replace the old file with it.
+The data directory must not be in use.
 
-With --into FILE the old one stays and the new one is FILE.
+With --into FILE, the new ledger is written to FILE and the old one is kept.
 
---drop-before leaves out the payloads of versions of objects that a later one had
-replaced before a time, an age or an event. What stays is what the hub starts from,
-what holds serve, and all that revisions with labels were made of: state
-checkpoints of what is needed of the time before are made in DIR/checkpoints first,
-and belong to the ledger then. What was left out cannot be looked at or replayed,
-and is gone for good: it is asked for on a terminal, and scripts say --yes.
+--drop-before drops the payloads of object versions that were replaced before a
+time, an age or an event. It keeps what the hub needs to start, the versions that
+holds serve, and the inputs of labelled revisions. The state checkpoints needed for
+the earlier history are first written to DIR/checkpoints, and are part of the ledger
+from then on. Dropped payloads are gone permanently and cannot be viewed or replayed,
+so the command asks for confirmation on a terminal. Scripts must pass --yes.
 
---shred leaves out all that the ledger holds of an object, only with --into: a hub
-starts on such a ledger where it has a checkpoint of after the last of it, and
-checkpoints of before hold the object still.
+--shred drops all payloads of an object, and requires --into. A hub can start from
+such a ledger only if it has a state checkpoint from after the object's last event.
+Earlier checkpoints still contain the object.
 
-Every record keeps its hash: the root, the checkpoints and all proofs stay as they
-are, and chancery verify tells a payload that was left out from one that was
-changed.`,
+Every record keeps its hash, so the root, the checkpoints and all proofs stay valid,
+and chancery verify can distinguish a dropped payload from a modified one.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			g, err := globalsOf(cmd)
@@ -55,10 +54,10 @@ changed.`,
 				return err
 			}
 			if before != "" && into == "" && !yes && !isTerminal(os.Stdin) {
-				return usageError("there is no terminal to ask on: say --yes if old payloads may go for good, or keep the old file with --into FILE")
+				return usageError("cannot ask for confirmation without a terminal: pass --yes to drop old payloads permanently, or keep the old file with --into FILE")
 			}
 			if into == "" && len(shred) > 0 {
-				return usageError("--shred needs --into FILE: the state checkpoints of the data directory hold the object still")
+				return usageError("--shred needs --into FILE: the state checkpoints of the data directory still contain the object")
 			}
 			c := boltstore.Compaction{}
 			for _, name := range shred {
@@ -74,13 +73,13 @@ changed.`,
 			}
 			defer func() { err = errors.Join(err, s.close()) }()
 			if s.key == nil {
-				return fmt.Errorf("%s has only the public key; compact needs the folder pki of the install", data)
+				return fmt.Errorf("%s has only the public key; compact needs the install's pki directory", data)
 			}
 			for _, k := range c.Shred {
 				if found, err := s.store.Object(k, 1); err != nil {
 					return err
 				} else if len(found) == 0 {
-					return fmt.Errorf("--shred: nothing is recorded of %s; chancery history --offline --data %s -o wide lists what is", k, data)
+					return fmt.Errorf("--shred: nothing is recorded for %s; chancery history --offline --data %s -o wide lists the recorded objects", k, data)
 				}
 			}
 			if before != "" {
@@ -105,16 +104,16 @@ changed.`,
 				e.SetIndent("", "  ")
 				return e.Encode(done)
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Compacted %d events: %d bytes, before %d; payloads left out: %d\nroot: %s\n",
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Compacted %d events: %d bytes, before %d; payloads dropped: %d\nroot: %s\n",
 				done.Size, done.BytesAfter, done.BytesBefore, done.Dropped, done.Root)
 			return err
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&into, "into", "", "new file, instead of the ledger's place")
-	f.StringVar(&before, "drop-before", "", "leave out payloads that were replaced before this: a time (RFC 3339), an age (90d) or an event's position")
-	f.BoolVar(&yes, "yes", false, "do not ask")
-	f.StringSliceVar(&shred, "shred", nil, "leave out all payloads of the object CLUSTER:KIND.GROUP/NAMESPACE/NAME; repeat it for more")
+	f.StringVar(&into, "into", "", "write the new ledger to this file instead of replacing the old one")
+	f.StringVar(&before, "drop-before", "", "drop payloads that were replaced before this: a time (RFC 3339), an age (90d) or an event's position")
+	f.BoolVar(&yes, "yes", false, "do not ask for confirmation")
+	f.StringSliceVar(&shred, "shred", nil, "drop all payloads of the object CLUSTER:KIND.GROUP/NAMESPACE/NAME; can be repeated")
 	return cmd
 }
 
@@ -156,7 +155,7 @@ func (s *stored) retain(data string, c *boltstore.Compaction) error {
 	}
 	need, err := checkpoints.Retain(c.Before)
 	if err != nil {
-		return fmt.Errorf("what must stay of the ledger: %w", err)
+		return fmt.Errorf("determine which payloads to keep: %w", err)
 	}
 	c.Before, c.Keep = need.Before, need.Payloads
 	return nil
@@ -172,7 +171,7 @@ func askToDrop(cmd *cobra.Command, s *boltstore.Store, c boltstore.Compaction) e
 	if err := ledger.EachHeader(s, c.Before-1, c.Before-1, func(_ ledger.Entry, e ledger.Event) error { last = e; return nil }); err != nil {
 		return err
 	}
-	fmt.Fprintf(cmd.ErrOrStderr(), "The contents of %d versions of objects go for good: of those that another had replaced by event %d of %s UTC.\n",
+	fmt.Fprintf(cmd.ErrOrStderr(), "The contents of %d object versions will be dropped permanently. They had been replaced by the time of event %d (%s UTC).\n",
 		n, c.Before-1, last.Time.UTC().Format(time.DateTime))
 	return (&asker{cmd: cmd}).agreed("Proceed?")
 }
@@ -192,7 +191,7 @@ func (s *stored) positionOf(data, text string) (ledger.Position, error) {
 		return 0, usageError("--drop-before " + err.Error() + ", or an event's position")
 	}
 	if t.After(now) {
-		return 0, usageError(fmt.Sprintf("--drop-before %s: that is to come", text))
+		return 0, usageError(fmt.Sprintf("--drop-before %s: that is in the future", text))
 	}
 	checkpoints, err := s.archive(data)
 	if err != nil {

@@ -25,7 +25,7 @@ func TestCompactAsks(t *testing.T) {
 	var out strings.Builder
 	cmd := &cobra.Command{}
 	cmd.SetErr(&out)
-	if err := askToDrop(cmd, store, boltstore.Compaction{Before: store.Size()}); err == nil || !strings.Contains(out.String(), "contents of 1 versions") {
+	if err := askToDrop(cmd, store, boltstore.Compaction{Before: store.Size()}); err == nil || !strings.Contains(out.String(), "contents of 1 object versions") {
 		t.Errorf("askToDrop printed %q, %v", out.String(), err)
 	}
 }

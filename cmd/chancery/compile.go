@@ -33,21 +33,22 @@ func compileCommand() *cobra.Command {
 	var at *string
 	var ads adsFlags
 	cmd := &cobra.Command{
-		Use: "compile FILE… | --at MOMENT", Short: "Compile YAML to an Envoy bootstrap, offline, or what was recorded",
-		Long: `Compile Kubernetes YAML, Secrets and EndpointSlices included, as an install
-would, and write a complete Envoy bootstrap as JSON:
+		Use: "compile FILE… | --at MOMENT", Short: "Compile YAML files or a recorded moment to Envoy configuration",
+		Long: `Compile Kubernetes YAML, including Secrets and EndpointSlices, as an install
+would, and write a complete Envoy bootstrap as JSON. The formats are:
 
-  envoy-static   everything in one file (it holds private keys: --file makes it 0600)
-  envoy-ads      for an Envoy that an edge feeds; needs --edge
-  json           resources by type with the objects that they come from, and reports
+  envoy-static   everything in one file (it contains private keys, so --file uses mode 0600)
+  envoy-ads      for an Envoy that connects to an edge; needs --edge
+  json           resources by type, with their source objects, and reports
 
-With --at an install compiles what it had recorded then, with its settings, holds and
-last good versions, as json: endpoints and certificates are not recorded.
+With --at, an install compiles what it had recorded at that moment, with the settings,
+holds and last good versions of that time. The format is json, because endpoints and
+certificates are not recorded.
 
-What is to say about the objects goes to standard error.
+Findings about the objects are written to standard error.
 
-What is good is written, whatever is wrong with the rest. Exit code 3, with
---strict: there are findings of severity error.`,
+Valid objects are compiled even if others have errors. With --strict, the exit code
+is 3 if there are findings of severity error.`,
 		Args: cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if err := exclusive(cmd, "at", "filename"); err != nil {
@@ -55,9 +56,9 @@ What is good is written, whatever is wrong with the rest. Exit code 3, with
 			}
 			switch {
 			case cmd.Flags().Changed("output"):
-				return usageError("--format says what is written, and --file FILE where")
+				return usageError("use --format to choose the output format, and --file FILE to choose the destination")
 			case *at != "" && len(args) > 0:
-				return usageError("--at takes no files: a moment has its own objects")
+				return usageError("--at cannot be used with files: it compiles the recorded objects")
 			case *at != "":
 				return compileAt(cmd, *at, compileFlagsAt{format, out, quiet, strict})
 			case !slices.Contains(compileFormats, format):
@@ -101,9 +102,9 @@ What is good is written, whatever is wrong with the rest. Exit code 3, with
 	filesFlag(f, &files)
 	f.StringVar(&format, "format", compileFormats[0], "envoy-static, envoy-ads or json")
 	f.StringVar(&out, "file", "", "file to write instead of standard output")
-	f.StringVar(&cluster, "cluster", "local", "name of the cluster that the objects are of")
+	f.StringVar(&cluster, "cluster", "local", "name of the cluster that the objects belong to")
 	compileFlags(f, &settings, "")
-	f.BoolVarP(&quiet, "quiet", "q", false, "do not report")
+	f.BoolVarP(&quiet, "quiet", "q", false, "do not print findings or the summary")
 	f.BoolVar(&strict, "strict", false, "exit with 3 if there are findings of severity error")
 	ads.register(cmd)
 	return cmd
@@ -134,7 +135,7 @@ func compileAt(cmd *cobra.Command, at string, flags compileFlagsAt) error {
 	case err != nil:
 		return err
 	case cmd.Flags().Changed("format") && flags.format != "json":
-		return usageError("--at goes with --format json: endpoints and certificates are not recorded")
+		return usageError("--at requires --format json: endpoints and certificates are not recorded")
 	}
 	var d standalone.Document
 	if err := g.unbounded(cmd.Context(), func(ctx context.Context, c *console.Client) (err error) {

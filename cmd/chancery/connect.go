@@ -119,7 +119,7 @@ func (g globals) clientConfig() (pki.ClientConfig, error) {
 			_, err = os.Stat(file)
 		}
 		if err != nil {
-			return pki.ClientConfig{}, usageError("which install? name its data directory with --data DIR or CHANCERY_DATA, or a client file with --client FILE")
+			return pki.ClientConfig{}, usageError("no install is specified; name its data directory with --data DIR or CHANCERY_DATA, or a client file with --client FILE")
 		}
 	}
 	return pki.ReadClientConfig(file)
@@ -146,7 +146,7 @@ func (g globals) needData(what string) (string, error) {
 	info, err := os.Stat(g.data)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return "", fmt.Errorf("data directory %s does not exist; chancery serve --data %s makes one", g.data, g.data)
+		return "", fmt.Errorf("data directory %s does not exist; chancery serve --data %s creates one", g.data, g.data)
 	case err != nil:
 		return "", fmt.Errorf("data directory: %w", err)
 	case !info.IsDir():

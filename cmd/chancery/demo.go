@@ -43,14 +43,14 @@ func demoCommand() *cobra.Command {
 	var d demo
 	cmd := &cobra.Command{
 		Use:   "demo [--envoy PATH | --no-envoy] [--script]",
-		Short: "Run everything on two pretend clusters and walk through a change, a rollback and a mistake",
+		Short: "Run a guided demo on two pretend clusters",
 		Long: `Run everything in one process: two pretend clusters (directories), echo
-backends, the control plane and a real Envoy. It prints a curl that works, then
-walks through a change, a rollback, its release, and a broken Mapping.
+backends, the control plane and a real Envoy. The demo prints a working curl command,
+then walks through a change, a rollback, its release, and a broken Mapping.
 
 On a terminal each step waits for Enter, and everything is left running until
-Ctrl-C. With --script the steps follow each other, each must be observed through
-Envoy, and the exit code says whether all were.`,
+Ctrl-C. With --script the steps run without pauses. Each must be observed through
+Envoy, and the exit code reports whether all were.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var err error
@@ -77,8 +77,8 @@ Envoy, and the exit code says whether all were.`,
 	f := cmd.Flags()
 	f.StringVar(&d.envoy, "envoy", "", "path of the Envoy")
 	f.BoolVar(&d.noEnvoy, "no-envoy", false, "compile only: no Envoy, no requests")
-	f.BoolVar(&d.script, "script", false, "walk without waiting for Enter, and exit")
-	f.BoolVar(&d.verbose, "verbose", false, "log debugging too; what the parts do is not shown without")
+	f.BoolVar(&d.script, "script", false, "run all steps without waiting for Enter, then exit")
+	f.BoolVar(&d.verbose, "verbose", false, "enable debug logging; without it the parts' logs are not shown")
 	return cmd
 }
 
@@ -125,7 +125,7 @@ func (d *demo) run(ctx context.Context) error {
 		for _, a := range []string{demoHTTP, demoHTTPS} {
 			l, err := net.Listen("tcp", a)
 			if err != nil {
-				return fmt.Errorf("demo: Envoy is to listen on %s: %w; stop what uses the port and start the demo again", a, err)
+				return fmt.Errorf("demo: Envoy needs to listen on %s: %w; stop what uses the port and start the demo again", a, err)
 			}
 			_ = l.Close()
 		}
@@ -283,7 +283,7 @@ func (d *demo) tour(ctx context.Context) error {
 	d.say("Try it:\n  curl -H 'Host: east.example.com' http://%s/quote/\n  curl -H 'Host: west.example.com' http://%s/orders/", demoHTTP, demoHTTP)
 	d.say("  curl -k --connect-to ::%s https://east.example.com/quote/", demoHTTPS)
 	if !d.script && !d.interactive {
-		d.say("\nLeft running until Ctrl-C. Run it on a terminal for the walk, or with --script.")
+		d.say("\nLeft running until Ctrl-C. Run it on a terminal for the tour, or with --script.")
 		return nil
 	}
 	for i, step := range []struct {
@@ -291,7 +291,7 @@ func (d *demo) tour(ctx context.Context) error {
 		do    func(context.Context) error
 	}{
 		{"Change a Mapping: east's quote goes to version 2", d.change},
-		{"Roll back: serve what changed as it was before", d.rollback},
+		{"Roll back: serve the changed objects as they were before", d.rollback},
 		{"Release the hold: the fleet follows its source again", d.release},
 		{"Break the Mapping: its last good version and everything else stay", d.breakIt},
 	} {

@@ -22,13 +22,13 @@ const (
 func describeCommand() *cobra.Command {
 	var at *string
 	cmd := &cobra.Command{
-		Use: "describe KIND NAME | OBJECT", Short: "All that is known of an object",
-		Long: `Tell what became of an object: its report, its canonical form, its last changes,
-the holds in force that may keep another version of it served, the Envoy resources
-that it is a part of, and the edges that serve them.
+		Use: "describe KIND NAME | OBJECT", Short: "Show everything known about an object",
+		Long: `Show the state of an object: its report, its canonical form, its latest changes,
+the active holds that may serve another version of it, the Envoy resources that it
+contributes to, and the edges that serve them.
 
   chancery describe mapping cart -n shop
-  chancery describe mapping/shop/cart --at 14:03     as it was`,
+  chancery describe mapping/shop/cart --at 14:03     as it was at that time`,
 		Args: cobra.RangeArgs(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name, err := objectName(args)
@@ -110,7 +110,7 @@ func describe(ctx context.Context, g globals, c *console.Client, name, at string
 	case ctx.Err() != nil:
 		return d, err
 	case err != nil: // such as a revision that another build made and nobody keeps
-		d.Notes = append(d.Notes, "which resources it is a part of cannot be told: "+err.Error())
+		d.Notes = append(d.Notes, "cannot determine which resources it contributes to: "+err.Error())
 	}
 	return d, fetch(ctx, c, "/v1/edges", q, func(l console.List[console.Edge]) error {
 		d.Edges = l.Items

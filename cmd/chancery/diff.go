@@ -13,16 +13,16 @@ import (
 // diffCommand compares revisions.
 func diffCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "diff A [B]", Short: "How do two revisions or moments differ?",
-		Long: `Compare two revisions: which objects changed, and what that changed of hosts,
-routes, upstreams and listeners, by object.
+		Use: "diff A [B]", Short: "Compare two revisions or moments",
+		Long: `Compare two revisions. The output lists the objects that changed, and the effect
+of each on hosts, routes, upstreams and listeners.
 
   chancery diff r41 r42
-  chancery diff r41          with what is to be served now
-  chancery diff 14:03 15:00  what was to be served then; an age such as 2h, position:N
-                             and labels are moments too
+  chancery diff r41          compare with the current target
+  chancery diff 14:03 15:00  compare the targets at those times; a moment can also be
+                             an age such as 2h, position:N or a label
 
-Exit code 2: they differ.`,
+Exit code 2: the revisions differ.`,
 		Args: cobra.RangeArgs(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			g, err := globalsOf(cmd)

@@ -15,8 +15,8 @@ func drainCommand() *cobra.Command {
 	var atLeast, atMost time.Duration
 	cmd := &cobra.Command{
 		Use: "drain SOCKET", Short: "Drain an Envoy that has no edge beside it",
-		Long: `Ask the clients of the Envoy with this admin socket to reconnect, and wait until
-they are gone. Run it before that Envoy is stopped. Exit code 4: some are left.`,
+		Long: `Ask the clients of the Envoy with this admin socket to reconnect, and wait until they
+have disconnected. Run it before stopping that Envoy. Exit code 4: some clients remain.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if atLeast >= atMost {

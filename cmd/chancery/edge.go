@@ -30,11 +30,13 @@ func edgeCommand() *cobra.Command {
 	cfg := edgeConfig{Config: edge.Config{Concurrency: min(runtime.NumCPU(), 4)}}
 	cmd := &cobra.Command{
 		Use:   "edge --data DIR --credentials DIR --nats URL --hub URL [--cluster NAME=in-cluster] [--envoy PATH]",
-		Short: "Run an edge: the xDS server that feeds Envoys",
-		Long: `Run an edge: it hears over NATS which snapshot to serve, fetches it from a
-hub, keeps it on disk, and feeds its Envoys. With hub and NATS gone it serves
-what it has, and endpoints and certificates of its --cluster stay current: those it
-reads itself. With --gossip, it also gets targets and snapshots from other edges.
+		Short: "Run an edge, the xDS server that configures Envoys",
+		Long: `Run an edge. It learns over NATS which snapshot to serve, fetches the snapshot from
+a hub, stores it on disk, and serves it to its Envoys. If the hub and NATS are
+unreachable, it keeps serving what it has. The endpoints and certificates of its
+--cluster stay current, because the edge reads them itself.
+
+With --gossip, it also gets targets and snapshots from other edges.
 With --alone-after, it serves the changes of its own cluster while it is cut off.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -79,7 +81,7 @@ With --alone-after, it serves the changes of its own cluster while it is cut off
 				return usageError("--label: " + err.Error())
 			}
 			if _, set := cfg.Labels[projector.ClusterLabel]; set {
-				return usageError("--label cluster: the edge's certificate says that; choose another key")
+				return usageError("--label cluster: this label comes from the edge's certificate; choose another key")
 			}
 			cfg.Instance = instance
 			cfg.Name, cfg.KeepEnvoy = j.keeper.Identity().Name, !stopEnvoy
@@ -121,18 +123,18 @@ With --alone-after, it serves the changes of its own cluster while it is cut off
 	cfg.flags(cmd)
 	f := cmd.Flags()
 	pool.flags(f)
-	f.StringToStringVar(&cfg.Labels, "label", nil, "a `KEY=VALUE` by which a Fleet's rings select this edge; repeatable")
-	f.StringVar(&instance, "instance", "", "tells edges with the same credentials apart, such as the name of a pod")
-	f.StringSliceVar(&hubs, "hub", nil, "API of a replica of the hub, https://host:7443; repeat it for more")
-	f.StringArrayVar(&clusters, "cluster", nil, "a cluster whose endpoints and certificates are read: "+clusterForms+"; repeat it for more")
+	f.StringToStringVar(&cfg.Labels, "label", nil, "a `KEY=VALUE` by which a Fleet's rings select this edge; can be repeated")
+	f.StringVar(&instance, "instance", "", "name that distinguishes edges with the same credentials, such as the name of a pod")
+	f.StringSliceVar(&hubs, "hub", nil, "API of a replica of the hub, https://host:7443; can be repeated")
+	f.StringArrayVar(&clusters, "cluster", nil, "a cluster whose endpoints and certificates are read: "+clusterForms+"; can be repeated")
 	f.StringVar(&cfg.Kubeconfig, "kubeconfig", "", "file with the contexts of kube: clusters; default: KUBECONFIG, then ~/.kube/config")
-	f.StringVar(&cfg.CertificateFiles, "certificate-files", "", "directory below which certificates in files may be read that resources name; empty for none")
+	f.StringVar(&cfg.CertificateFiles, "certificate-files", "", "directory under which resources may refer to certificate files; empty for none")
 	f.StringVar(&cfg.GatewayAddress, "gateway", "", "address at which the fleet's edges on other networks reach this cluster's pods, mutual TLS; empty for none")
 	f.StringVar(&cfg.BreakGlassAddress, "break-glass", "", "address for the orders of chancery break-glass, such as :7948, mutual TLS; empty for none")
 	f.DurationVar(&cfg.GoodAfter, "good-after", edge.DefaultGoodAfter, "how long a snapshot is served before it is kept as one of the last three good ones")
-	f.StringVar(&cfg.Envoy, "envoy", "", "path of the Envoy; it is run, and without it Envoys connect by --xds")
-	f.StringVar(&cfg.Admin, "envoy-admin", "", "socket of the admin interface of an Envoy that runs beside this process; it connects by DATA/edge/xds.sock")
-	f.BoolVar(&stopEnvoy, "stop-envoy", false, "stop the Envoy at the end; without, it serves on")
+	f.StringVar(&cfg.Envoy, "envoy", "", "path of the Envoy; the edge runs it, and without it Envoys connect through --xds")
+	f.StringVar(&cfg.Admin, "envoy-admin", "", "socket of the admin interface of an Envoy that runs beside this process; it connects through DATA/edge/xds.sock")
+	f.BoolVar(&stopEnvoy, "stop-envoy", false, "stop the Envoy on exit; by default it keeps serving")
 	limitFlags(f, &cfg.Limits)
 	drainFlags(f, &cfg.DrainMin, &cfg.DrainMax)
 	policy.flags(f)

@@ -39,22 +39,22 @@ func explainCommand() *cobra.Command {
 	var flags explainFlags
 	var at *string
 	cmd := &cobra.Command{
-		Use: "explain URL", Short: "Why does a request go where it goes?",
-		Long: `Say what becomes of a request, and why: listener, filter chain, virtual host,
-every route that could have been meant with what decided it, filters, upstream
-and endpoints, each with the object that it comes from and its last change.
+		Use: "explain URL", Short: "Explain how a request is routed",
+		Long: `Show how a request is handled, and why: the listener, the filter chain, the virtual
+host, every candidate route with the reason it matched or not, the filters, the
+upstream and the endpoints. Each is shown with its source object and last change.
 
   chancery explain https://shop.example.com/cart
   chancery explain -X POST -H 'x-canary: yes' https://shop.example.com/cart
   chancery explain curl -k -H 'x-canary: yes' https://shop.example.com/cart
 
-Flags that shape the request are named like curl's, so a curl command can be
-pasted behind "explain". Flags of curl that do not change the request are ignored.
+Flags that shape the request have the same names as curl's, so you can paste a curl
+command after "explain". Curl flags that do not change the request are ignored.
 
-Asked is what the install serves now, or with -f what YAML compiles to. It is
-worked out, not tried: nothing is sent. What filters answer is not known, and
-endpoints only with -f; what an Envoy refuses before it looks at its routes (too
-many headers, names with underscores) is not looked at.`,
+The request is evaluated against what the install serves now or, with -f, against
+what the YAML compiles to. No request is sent, so the responses of filters are
+unknown. Endpoints are known only with -f. Checks that Envoy makes before routing
+(too many headers, names with underscores) are not evaluated.`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := exclusive(cmd, "at", "filename"); err != nil {
@@ -91,14 +91,14 @@ many headers, names with underscores) is not looked at.`,
 	at = atFlag(cmd)
 	f := cmd.Flags()
 	filesFlag(f, &flags.files)
-	f.Uint16Var(&flags.port, "port", 0, "port of the Listener, where a load balancer has another one")
+	f.Uint16Var(&flags.port, "port", 0, "port of the Listener, if a load balancer exposes a different one")
 	f.StringVar(&flags.sni, "sni", "", "server name in the TLS handshake, instead of the URL's host; - for none")
-	f.StringVar(&flags.source, "source", "", "IP address of the client, where it matters")
-	f.BoolVar(&flags.all, "all", false, "leave nothing out; list routes whose path does not fit, too")
-	f.IntVar(&flags.limit, "limit", explain.DefaultLimit, "at most so many, 1 to 1000; of routes")
+	f.StringVar(&flags.source, "source", "", "IP address of the client, if routing depends on it")
+	f.BoolVar(&flags.all, "all", false, "show everything; also list routes whose path does not match")
+	f.IntVar(&flags.limit, "limit", explain.DefaultLimit, "maximum number of results, 1 to 1000; applies to routes")
 	f.StringVarP(&flags.method, "request", "X", "", "method; by default GET, or POST with data")
-	f.StringArrayVarP(&flags.headers, "header", "H", nil, "header, as 'NAME: VALUE'; repeat it for more")
-	f.StringArrayVarP(&flags.data, "data-raw", "d", nil, "body of a form; repeat it for more")
+	f.StringArrayVarP(&flags.headers, "header", "H", nil, "header, as 'NAME: VALUE'; can be repeated")
+	f.StringArrayVarP(&flags.data, "data-raw", "d", nil, "body of a form; can be repeated")
 	f.StringArrayVar(&flags.json, "json", nil, "body in JSON")
 	f.BoolVarP(&flags.get, "get", "G", false, "send the data in the query")
 	f.BoolVarP(&flags.head, "head", "I", false, "method HEAD")
@@ -132,7 +132,7 @@ func (f explainFlags) request(args []string) (explain.Request, error) {
 		args = args[1:]
 	}
 	if kind, _, _ := strings.Cut(args[0], "/"); console.IsKind(kind) {
-		return explain.Request{}, fmt.Errorf("want the URL of a request; of an object: chancery describe %s", strings.Join(args, " "))
+		return explain.Request{}, fmt.Errorf("want the URL of a request; for an object, use chancery describe %s", strings.Join(args, " "))
 	}
 	if len(args) != 1 {
 		return explain.Request{}, fmt.Errorf("want one URL, not %d", len(args))
@@ -198,7 +198,7 @@ func (f explainFlags) offline(cmd *cobra.Command, cluster string, settings proje
 		return explain.Explanation{}, err
 	}
 	if n := compiled.Errors(in); n > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "The files have %d errors: chancery lint says which.\n", n)
+		fmt.Fprintf(cmd.ErrOrStderr(), "The files have %d errors: chancery lint lists them.\n", n)
 	}
 	return compiled.Explain(in, r, f.limit, f.all)
 }

@@ -61,7 +61,7 @@ func TestFleets(t *testing.T) {
 		{[]string{"coast"}, "want NAME=CLUSTER,CLUSTER"},
 		{[]string{"coast=east,"}, "cluster name"},
 		{[]string{"The Coast=east"}, "fleet name"},
-		{[]string{"coast=east,west", "other=west"}, "cluster west belongs to fleet coast already"},
+		{[]string{"coast=east,west", "other=west"}, "cluster west already belongs to fleet coast"},
 		{[]string{"south=east,west"}, "choose another, or add the cluster"},
 	} {
 		_, err := parseFleets(&projector.Settings{}, tt.flags, known)
@@ -81,10 +81,10 @@ func TestTenants(t *testing.T) {
 		{[]string{"shop"}, "want NAME=NAMESPACE,NAMESPACE"},
 		{[]string{"shop=shop,"}, "want NAME=NAMESPACE,NAMESPACE"},
 		{[]string{"shop=shop,*"}, "want NAME=NAMESPACE,NAMESPACE"},
-		{[]string{"team=shop,shop-canary"}, "call the tenant like one of its namespaces: shop=shop,shop-canary"},
-		{[]string{"shop=shop,canary", "shop=shop,beta"}, "shop is in tenant shop already"},
-		{[]string{"shop=shop,canary", "pay=pay,canary"}, "canary is in tenant shop already"},
-		{[]string{"shop=shop,pay", "pay=pay,canary"}, "pay is in tenant shop already"},
+		{[]string{"team=shop,shop-canary"}, "name the tenant after one of its namespaces: shop=shop,shop-canary"},
+		{[]string{"shop=shop,canary", "shop=shop,beta"}, "shop is already in tenant shop"},
+		{[]string{"shop=shop,canary", "pay=pay,canary"}, "canary is already in tenant shop"},
+		{[]string{"shop=shop,pay", "pay=pay,canary"}, "pay is already in tenant shop"},
 	} {
 		var values map[string][]string
 		f := tenants{&values}

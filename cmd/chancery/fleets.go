@@ -26,7 +26,7 @@ func fleetsFlag(f *pflag.FlagSet, s *projector.Settings) {
 }
 
 func homeFlag(f *pflag.FlagSet, s *projector.Settings) {
-	f.Func("home", "take Fleets, HostClaims and ClusterProfiles from this `CLUSTER/NAMESPACE`, and publish ClusterProfiles there", func(value string) error {
+	f.Func("home", "read Fleets, HostClaims and ClusterProfiles from this `CLUSTER/NAMESPACE`, and publish ClusterProfiles there", func(value string) error {
 		cluster, namespace, ok := strings.Cut(value, "/")
 		if !ok {
 			return errors.New("want CLUSTER/NAMESPACE")

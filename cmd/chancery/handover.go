@@ -12,7 +12,7 @@ import (
 func handoverCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "handover REPLICA", Short: "Hand the ledger over to one replica, so that the others can be removed",
-		Long: `Wait until REPLICA has every record that any replica has. From then on it decides, and
+		Long: `Wait until REPLICA has every record that any replica has. From then on it leads, and
 nothing is acknowledged without it. Then stop the others, and restart it without --peer.
 A replica refuses to start with fewer peers unless the ledger was handed over to it.
 

@@ -28,22 +28,22 @@ import (
 // settingsFlags are the flags of what changes a compile or a decision.
 func settingsFlags(cmd *cobra.Command, s *federation.Settings) {
 	f := cmd.Flags()
-	f.StringVar(&s.Compile.AmbassadorID, "ambassador-id", s.Compile.AmbassadorID, "take resources with this ambassador_id")
+	f.StringVar(&s.Compile.AmbassadorID, "ambassador-id", s.Compile.AmbassadorID, "accept resources with this ambassador_id")
 	f.StringVar(&s.Compile.Namespace, "namespace-of-emissary", s.Compile.Namespace, "Emissary's own namespace, where unqualified names resolve")
 	f.StringVar(&s.Compile.BindAddress, "bind", s.Compile.BindAddress, "IP that Listeners bind to; :: is for IPv6 and IPv4")
-	f.StringVar(&s.Compile.ClusterDomain, "cluster-domain", s.Compile.ClusterDomain, "ending of the DNS names of Services")
+	f.StringVar(&s.Compile.ClusterDomain, "cluster-domain", s.Compile.ClusterDomain, "DNS suffix of Service names")
 	f.Var(&shards{&s.Compile.CleartextShards}, "cleartext-shards", shardsUsage)
 	allowFlags(f, &s.Compile, "")
 	fleetsFlag(f, &s.Compile)
 	homeFlag(f, &s.Compile)
 	f.DurationVar(&s.Rollout.Soak, "soak", s.Rollout.Soak, "how long a snapshot must be served before it counts as good")
-	f.Var((*actions)(&s.Approvals.Actions), "approvals", "what a second person has to approve, such as pin,freeze,deletion")
-	f.DurationVar(&s.Approvals.Within, "approval-within", s.Approvals.Within, "how long a proposal waits for its approval; 0 is 1h")
+	f.Var((*actions)(&s.Approvals.Actions), "approvals", "actions that a second person must approve, such as pin,freeze,deletion")
+	f.DurationVar(&s.Approvals.Within, "approval-within", s.Approvals.Within, "how long a proposal waits for its approval; 0 means 1h")
 }
 
 // keepHistoryFlag is the flag for how long a hub keeps payloads of replaced versions.
 func keepHistoryFlag(f *pflag.FlagSet, keep *time.Duration) {
-	f.DurationVar(keep, "keep-history", 0, "keep the payload of a version of an object for so long after another replaced it; 0 is for ever")
+	f.DurationVar(keep, "keep-history", 0, "how long to keep the payload of an object version after it is replaced; 0 means forever")
 }
 
 // actions is a flag that names actions.
@@ -125,20 +125,20 @@ func hubCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "hub --data DIR --credentials DIR --nats URL --collector NAME=KEY [--peer NAME=URL]",
 		Short: "Run a replica of the hub: ledger, projector, decisions, API",
-		Long: `Run a replica of the hub on a NATS JetStream cluster: it keeps the ledger,
-compiles snapshots, serves them to edges, and answers the API. One replica at a
-time decides; any of them may be lost.
+		Long: `Run a replica of the hub on a NATS JetStream cluster. The hub keeps the ledger,
+compiles snapshots, serves them to edges, and serves the API. One replica at a time
+makes decisions, and any replica may be lost.
 
-Each replica has a --data directory and a name of its own, and names all replicas
-with --peer. What a majority of them has on disk is acknowledged: only that is served,
-and only that may collectors forget. Any replica takes commands and forwards them to
-the one that decides. To add replicas to a single one, restart it with --peer. Before
-removing replicas, run "chancery hub handover".
+Each replica has its own --data directory and name, and lists all replicas with --peer.
+An event is acknowledged once a majority of them has it on disk. Only acknowledged events
+are served, and only those may be discarded by collectors. Any replica accepts commands
+and forwards them to the one that decides. To add replicas to a single one, restart it
+with --peer. Before removing replicas, run "chancery hub handover".
 
-Each cluster is a fleet with its name: nothing that happens in one cluster delays or
-changes what the others serve. --fleet joins clusters whose edges are to serve the
-objects of all of them; so does a Fleet in --fleets or --home, which can also give
-them weights and gateways. A cluster keeps the fleet that it was added to.`,
+By default each cluster is its own fleet, with the same name, so nothing in one cluster
+delays or changes what the others serve. --fleet groups clusters whose edges serve the
+objects of all of them. A Fleet in --fleets or --home does the same, and can also set
+weights and gateways. A cluster stays in the fleet that it was added to.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := errors.Join(checkSettings(settings), exclusive(cmd, "envoy", "envoy-admin")); err != nil {
@@ -213,16 +213,16 @@ them weights and gateways. A cluster keeps the fleet that it was added to.`,
 	settingsFlags(cmd, &settings)
 	cmd.AddCommand(installerCommand("move", "Move the hub to another cluster"), installerCommand("restore", "Start the hub from a backup"), volumeCommand())
 	f := cmd.Flags()
-	f.StringArrayVar(&collectors, "collector", nil, "a cluster and the public key of its collector, NAME=KEY; repeat it for more")
-	f.StringArrayVar(&fleets, "fleet", nil, "clusters that share a fleet, NAME=CLUSTER,CLUSTER; repeat it for more")
-	f.StringArrayVar(&peers, "peer", nil, "a replica and its API, NAME=https://host:7443; repeat it for more")
-	f.StringVar(&authority, "authority", "", "folder that chancery pki init made, or a Secret of chancery authority: this replica renews the parts' certificates, and clusters can join; empty for none")
-	f.StringArrayVar(&expire, "expire", nil, "with --authority, a part whose certificate is not renewed, ROLE/NAME; repeat it for more")
+	f.StringArrayVar(&collectors, "collector", nil, "a cluster and the public key of its collector, NAME=KEY; can be repeated")
+	f.StringArrayVar(&fleets, "fleet", nil, "clusters that share a fleet, NAME=CLUSTER,CLUSTER; can be repeated")
+	f.StringArrayVar(&peers, "peer", nil, "a replica and its API, NAME=https://host:7443; can be repeated")
+	f.StringVar(&authority, "authority", "", "directory created by chancery pki init, or a Secret of chancery authority: this replica renews the parts' certificates and lets clusters join; empty for none")
+	f.StringArrayVar(&expire, "expire", nil, "with --authority, a part whose certificate is not renewed, ROLE/NAME; can be repeated")
 	f.StringVar(&api, "api", "0.0.0.0:7443", "address of the API, mutual TLS")
-	f.StringVar(&url, "url", "", "where clusters that join reach the API, https://host:7443; default: this replica's --peer")
+	f.StringVar(&url, "url", "", "URL at which joining clusters reach the API, https://host:7443; default: this replica's --peer")
 	keepHistoryFlag(f, &keepHistory)
 	f.StringVar(&envoy, "envoy", "", "path of the Envoy; it validates revisions, and without it the first ring is the first to try it")
-	f.StringVar(&admin, "envoy-admin", "", "socket of the admin interface of an Envoy that runs beside this process; it validates revisions instead of --envoy, and connects by validation/ads.sock in the same folder")
+	f.StringVar(&admin, "envoy-admin", "", "socket of the admin interface of an Envoy that runs beside this process; it validates revisions instead of --envoy, and connects through validation/ads.sock in the same directory")
 	f.IntVar(&replicas, "stream-replicas", replicas, "copies of the stream that NATS keeps, 1, 3 or 5")
 	return cmd
 }

@@ -42,17 +42,18 @@ func joinCommand() *cobra.Command {
 	var o joinOptions
 	cmd := &cobra.Command{
 		Use: "join URL --cluster NAME --token TOKEN", Short: "Make a cluster a member of an install",
-		Long: `Get the certificates with which a cluster's collector and edges connect to the hub at
-URL, and store them in Secrets of the cluster. Several replicas are separated by commas. "chancery token create" prints the whole
-command. All connections go out from the cluster, through the proxy that HTTPS_PROXY
-names if there is one. The keys are made here, and the hub gets no credentials of the
-cluster.
+		Long: `Get the certificates that a cluster's collector and edges need to connect to the hub at
+URL, and store them in Secrets of the cluster. Separate the URLs of several replicas with
+commas. "chancery token create" prints the complete command.
 
-The cluster is that of the current context, or of --context. Its objects are recorded
-and not served until "chancery clusters activate". To join again renews the
-certificates; it needs no token while they are valid.
+All connections are outbound from the cluster, through HTTPS_PROXY if it is set. The keys
+are generated locally, and the hub gets no credentials for the cluster.
 
-The chart runs this command with --keep, which renews them in time.`,
+The command uses the cluster of the current context, or of --context. Its objects are
+recorded, but not served until "chancery clusters activate". Joining again renews the
+certificates, and needs no token while they are valid.
+
+The chart runs this command with --keep, which renews them before they expire.`,
 		Example: "  chancery join https://hub.example.com:7443 --cluster east --token chy_…",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -80,8 +81,8 @@ The chart runs this command with --keep, which renews them in time.`,
 	f.StringVar(&o.token, "token", "", "the token that chancery token create printed")
 	f.StringVar(&o.tokenFile, "token-file", "", "file with the token, instead of --token")
 	f.StringVar(&o.context, "context", "", "context of the kubeconfig; default: the current one")
-	f.StringVar(&o.prefix, "release", "chancery", "name of the chart's release, with which the names of the Secrets begin")
-	f.BoolVar(&o.keep, "keep", false, "go on, and renew the certificates")
+	f.StringVar(&o.prefix, "release", "chancery", "name of the chart's release, used as the prefix of the Secrets' names")
+	f.BoolVar(&o.keep, "keep", false, "keep running and renew the certificates")
 	return cmd
 }
 
@@ -115,7 +116,7 @@ func (j joining) Join(ctx context.Context, r secrets.Request) (collector, edge p
 	command := console.JoinCommand{Cluster: j.cluster, UID: r.UID, Collector: r.Collector, Edge: r.Edge}
 	command.Sign(r.Key)
 	var joined console.Joined
-	err = fmt.Errorf("%w: there is no token; make one where you operate the hub: chancery token create --cluster %s", console.ErrNotJoined, j.cluster)
+	err = fmt.Errorf("%w: there is no token; create one where you operate the hub: chancery token create --cluster %s", console.ErrNotJoined, j.cluster)
 	if r.Cert != nil && (j.keep || token == nil) {
 		command.Cert = r.Cert
 		joined, err = j.ask(ctx, r.CA, command, j.say)
@@ -212,7 +213,7 @@ func (o *joinOptions) once(cmd *cobra.Command, g globals) error {
 		}
 		if err.Error() != last {
 			last = err.Error()
-			say("%v; it is tried again for %s", err, g.timeout)
+			say("%v; retrying for %s", err, g.timeout)
 		}
 		select {
 		case <-ctx.Done():
@@ -259,7 +260,7 @@ func (o *joinOptions) stay(cmd *cobra.Command, g globals) error {
 	group, ctx := errgroup.WithContext(ctx)
 	member := o.member(client, filepath.Join(p.data, "secrets"), log, func(format string, args ...any) { log.Info("join", slog.String("what", fmt.Sprintf(format, args...))) })
 	var now atomic.Pointer[kept]
-	now.Store(&kept{err: errors.New("the Secrets were not looked at yet")})
+	now.Store(&kept{err: errors.New("the Secrets have not been checked yet")})
 	for _, part := range member.Parts() {
 		p.showExpiry(part.Role, part.Name, func() time.Time { return now.Load().expire[part] })
 	}

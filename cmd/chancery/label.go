@@ -14,9 +14,9 @@ func labelCommand() *cobra.Command {
 	var reason string
 	var remove bool
 	cmd := &cobra.Command{
-		Use: "label rN NAME | label NAME --remove", Short: "Give a revision a name that stays",
-		Long: `Give a revision a name, such as before-sale. What is labelled is kept for ever, and
-can be named so for --at and --to, and by show, diff, replay and get revisions.`,
+		Use: "label rN NAME | label NAME --remove", Short: "Give a revision a permanent name",
+		Long: `Give a revision a name, such as before-sale. A labelled revision is kept forever. You
+can use the name with --at and --to, and with show, diff, replay and get revisions.`,
 		Args: cobra.RangeArgs(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			g, err := globalsOf(cmd)
@@ -26,9 +26,9 @@ can be named so for --at and --to, and by show, diff, replay and get revisions.`
 			p := console.LabelCommand{Fleet: g.fleet, Name: args[len(args)-1]}
 			switch {
 			case remove && len(args) == 2:
-				return usageError("--remove takes the NAME only")
+				return usageError("--remove takes only the NAME")
 			case !remove && len(args) == 1:
-				return usageError("which revision? chancery label rN " + args[0])
+				return usageError("no revision is specified; use chancery label rN " + args[0])
 			case !remove:
 				if p.Revision, err = parseRevision(args[0]); err != nil {
 					return err
@@ -43,7 +43,7 @@ can be named so for --at and --to, and by show, diff, replay and get revisions.`
 			return g.command(cmd, func(ctx context.Context, c *console.Client) (console.Answer, error) { return c.Label(ctx, p) })
 		},
 	}
-	cmd.Flags().StringVar(&reason, "reason", "", "why, for history; asked for on a terminal")
-	cmd.Flags().BoolVar(&remove, "remove", false, "take the name away")
+	cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the history; prompted for on a terminal")
+	cmd.Flags().BoolVar(&remove, "remove", false, "remove the label")
 	return cmd
 }

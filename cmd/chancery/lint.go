@@ -24,13 +24,13 @@ func lintCommand() *cobra.Command {
 	var files, suppress []string
 	var cluster, severity string
 	cmd := &cobra.Command{
-		Use: "lint FILE…", Short: "Say what is wrong with YAML, and where",
-		Long: `Compile Kubernetes YAML as an install would and say what there is to say about
-it: for each finding its code, file, line and column, the other object if there
-is one, and the fix. Fields without effect are among the findings.
+		Use: "lint FILE…", Short: "Check YAML files for problems",
+		Long: `Compile Kubernetes YAML as an install would, and report the findings. Each finding
+has a code, a file, line and column, the other object involved, if any, and the
+fix. Fields that have no effect are reported too.
 
-What objects refer to should be among the files, Secrets and Services included.
-For the objects of an install ask: chancery get findings
+Include the objects that the files refer to, such as Secrets and Services.
+To see the findings of a running install, use: chancery get findings
 
 Formats: -o table, wide, json, yaml, name or sarif.
 
@@ -46,7 +46,7 @@ Exit code 3: there are findings at or above --severity.`,
 			}
 			for _, code := range suppress {
 				if !slices.ContainsFunc(projector.Codes, func(i projector.CodeInfo) bool { return string(i.Code) == code }) {
-					return usageError(fmt.Sprintf("--suppress %q: there is no such code; codes are like %s", code, projector.CodeNoEffect))
+					return usageError(fmt.Sprintf("--suppress %q: there is no such code; codes look like %s", code, projector.CodeNoEffect))
 				}
 			}
 			if err := ledger.ClusterName(cluster).Validate(); err != nil {
@@ -83,21 +83,21 @@ Exit code 3: there are findings at or above --severity.`,
 	}
 	f := cmd.Flags()
 	filesFlag(f, &files)
-	f.StringVar(&severity, "severity", string(projector.Error), "least severity that makes the exit code 3: error, warning or info")
-	f.StringSliceVar(&suppress, "suppress", nil, "codes of findings to leave out")
-	f.StringVar(&cluster, "cluster", "local", "name of the cluster that the objects are of")
+	f.StringVar(&severity, "severity", string(projector.Error), "lowest severity that causes exit code 3: error, warning or info")
+	f.StringSliceVar(&suppress, "suppress", nil, "codes of findings to omit")
+	f.StringVar(&cluster, "cluster", "local", "name of the cluster that the objects belong to")
 	compileFlags(f, &settings, "")
 	return cmd
 }
 
 // filesFlag adds -f to a command that reads files. allFiles returns them with those that stand as arguments.
 func filesFlag(f *pflag.FlagSet, files *[]string) {
-	f.StringArrayVarP(files, "filename", "f", nil, "a YAML or JSON file, a directory of them, or -; repeat it for more")
+	f.StringArrayVarP(files, "filename", "f", nil, "a YAML or JSON file, a directory of them, or -; can be repeated")
 }
 
 func allFiles(flag, args []string) ([]string, error) {
 	if len(flag)+len(args) == 0 {
-		return nil, usageError("no file is named: want files, directories, or - for standard input")
+		return nil, usageError("no files are specified: want files, directories, or - for standard input")
 	}
 	return slices.Concat(flag, args), nil
 }
@@ -106,7 +106,7 @@ func allFiles(flag, args []string) ([]string, error) {
 func readFiles(cmd *cobra.Command, files []string, cluster string) (*standalone.Input, error) {
 	in, err := standalone.Read(files, cmd.InOrStdin(), ledger.ClusterName(cluster))
 	if err == nil && in.Empty() {
-		return nil, fmt.Errorf("%s: there is no object in it; of a directory, files that end with .yaml, .yml or .json are read", strings.Join(files, ", "))
+		return nil, fmt.Errorf("%s: no objects found; in a directory, only files that end in .yaml, .yml or .json are read", strings.Join(files, ", "))
 	}
 	return in, err
 }
@@ -142,10 +142,10 @@ func lintFinding(f standalone.Finding) show.LintFinding {
 
 // compileFlags are those of what compiles files. when ends the text on each.
 func compileFlags(f *pflag.FlagSet, s *projector.Settings, when string) {
-	f.StringVar(&s.AmbassadorID, "ambassador-id", s.AmbassadorID, "take resources with this ambassador_id"+when)
+	f.StringVar(&s.AmbassadorID, "ambassador-id", s.AmbassadorID, "accept resources with this ambassador_id"+when)
 	f.StringVar(&s.Namespace, "namespace-of-emissary", s.Namespace, "Emissary's own namespace, where unqualified names resolve"+when)
 	f.StringVar(&s.BindAddress, "bind", s.BindAddress, "IP that Listeners bind to"+when)
-	f.StringVar(&s.ClusterDomain, "cluster-domain", s.ClusterDomain, "ending of the DNS names of Services"+when)
+	f.StringVar(&s.ClusterDomain, "cluster-domain", s.ClusterDomain, "DNS suffix of Service names"+when)
 	f.Var(&shards{&s.CleartextShards}, "cleartext-shards", shardsUsage+when)
 	allowFlags(f, s, when)
 }

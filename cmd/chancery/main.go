@@ -110,7 +110,7 @@ func commands() []*cobra.Command {
 		installerCommand("install", "Install a gateway on one cluster or several"),
 		installerCommand("upgrade", "Upgrade an install, one cluster at a time"),
 		installerCommand("uninstall", "Remove an install, or some of its members"),
-		installerCommand("check", "Check an install, or whether clusters are fit for one"),
+		installerCommand("check", "Check an install, or whether clusters are ready for one"),
 		joinCommand(), tokenCommand(), clustersCommand(), bootstrapCommand(), pkiCommand(), chaosCommand(), versionCommand(),
 		serveCommand(), authorityCommand(), natsCommand(), hubCommand(), collectorCommand(), edgeCommand(), demoCommand(), readLedger(),
 	}
@@ -123,28 +123,28 @@ func rootCommand() *cobra.Command {
 		Long: `Chancery is an event-sourced control plane for Envoy.
 
 Exit codes: 0 done, 1 error, 2 differences, 3 findings, 4 timed out, 5 refused,
-64 wrong usage. Every flag can be given as an environment variable: --data as
+64 wrong usage. Every flag can be set with an environment variable: --data as
 CHANCERY_DATA, --no-headers as CHANCERY_NO_HEADERS.`,
 		SilenceErrors: true, SilenceUsage: true,
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error { return fromEnvironment(cmd.Flags()) },
 	}
 	f := root.PersistentFlags()
 	f.StringP("output", "o", string(show.Tables), "output format: table, wide, json, yaml or name")
-	f.Bool("no-headers", false, "leave out the headers of tables")
-	f.String("server", "", "URL of the API, https://host:port; default: as the client file says")
-	f.String("data", "", "data directory of a chancery serve; its client.yaml says how to reach the API")
+	f.Bool("no-headers", false, "omit table headers")
+	f.String("server", "", "URL of the API, https://host:port; default: from the client file")
+	f.String("data", "", "data directory of a chancery serve; its client.yaml is used to reach the API")
 	f.String("client", "", "client file, instead of client.yaml in the data directory")
-	f.Bool("offline", false, "read the data directory itself, which no process may hold")
-	f.Duration("timeout", 30*time.Second, "how long to wait for an answer")
-	f.String("fleet", "", "fleet, where there are several")
-	f.String("cluster", "", "only of this cluster")
-	f.StringP("namespace", "n", "", "only of this namespace")
-	f.BoolP("all-namespaces", "A", false, "of all namespaces, which is the default")
+	f.Bool("offline", false, "read the data directory directly; it must not be in use")
+	f.Duration("timeout", 30*time.Second, "how long to wait for a response")
+	f.String("fleet", "", "fleet to use, if there are several")
+	f.String("cluster", "", "limit to this cluster")
+	f.StringP("namespace", "n", "", "limit to this namespace")
+	f.BoolP("all-namespaces", "A", false, "include all namespaces, which is the default")
 	root.AddCommand(commands()...)
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
 	group(root)
-	root.Flags().Bool("version", false, "say what this program was made of, as chancery version does")
+	root.Flags().Bool("version", false, "print version and build information, like chancery version")
 	help := root.RunE
 	root.RunE = func(cmd *cobra.Command, args []string) error {
 		if v, err := cmd.Flags().GetBool("version"); v || err != nil {
@@ -221,7 +221,7 @@ func exclusive(cmd *cobra.Command, name string, others ...string) error {
 		switch {
 		case isDefault(one) || isDefault(other):
 		case one.Changed == other.Changed:
-			return usageError(fmt.Sprintf("--%s and --%s exclude each other", one.Name, other.Name))
+			return usageError(fmt.Sprintf("--%s and --%s cannot be used together", one.Name, other.Name))
 		case one.Changed:
 			reset(other)
 		default:

@@ -74,7 +74,7 @@ func redirectPath(data string) string { return filepath.Join(data, "redirect.jso
 func redirectCommand() *cobra.Command {
 	var to redirect
 	cmd := &cobra.Command{
-		Use: "redirect DATA --hub URL --nats URL", Short: "Tell a running edge where the hub has moved", Hidden: true, Args: cobra.ExactArgs(1),
+		Use: "redirect DATA --hub URL --nats URL", Short: "Send the hub's new address to a running edge", Hidden: true, Args: cobra.ExactArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
 			if _, err := console.NewContent(to.Hub, nil); err != nil || len(to.NATS) == 0 {
 				return usageError("redirect needs --hub https://host:7443 and --nats tls://host:4222")
@@ -114,9 +114,9 @@ func (r redirect) watch(ctx context.Context, p *process) {
 		if reflect.DeepEqual(r, r.redirected(p.data)) {
 			continue
 		}
-		p.log.InfoContext(ctx, "the hub has moved; starting again", slog.String("file", redirectPath(p.data)))
+		p.log.InfoContext(ctx, "the hub has moved; restarting", slog.String("file", redirectPath(p.data)))
 		err := syscall.Exec("/proc/self/exe", os.Args, os.Environ())
-		p.log.ErrorContext(ctx, "the edge cannot follow the hub that has moved; restart it", slog.Any("err", err))
+		p.log.ErrorContext(ctx, "the edge cannot switch to the hub's new address; restart it", slog.Any("err", err))
 		return
 	}
 }

@@ -28,13 +28,13 @@ func natsCommand() *cobra.Command {
 		Long: `Run a NATS JetStream server that is set up for Chancery. It acknowledges an event
 only when it is on disk.
 
-Who connects is identified by a certificate of the install, and its role and name
-determine what it may do. There is no list of users: a new cluster needs no change
-here. Run it beside the hub, as a process of its own, so that it outlives the hub.
+Each client is identified by a certificate of the install, whose role and name
+determine what it may do. There is no list of users, so a new cluster needs no change
+here. Run the server beside the hub as a separate process, so that it outlives the hub.
 
-With --route it is one of three servers, each with a name of its own,
-on machines that do not fail together. The stream survives the loss of one of them. A
-server that lost its --data is replaced by itself.`,
+With --route it is one of three servers. Give each its own name, and run them on
+machines that do not fail together. The stream survives the loss of one of them. A
+server that lost its --data is replaced automatically.`,
 		Example: `  chancery pki issue --data authority --role nats --name nats-1 --san nats-1.example.com --out nats-1
   chancery nats --data data --credentials nats-1 --route nats://nats-1.example.com:6222 \
     --route nats://nats-2.example.com:6222 --route nats://nats-3.example.com:6222`,
@@ -68,7 +68,7 @@ server that lost its --data is replaced by itself.`,
 	replicaFlag(cmd, &name)
 	f := cmd.Flags()
 	f.StringVar(&address, "listen", "0.0.0.0:4222", "address for hubs, collectors and edges, mutual TLS")
-	f.StringArrayVar(&routes, "route", nil, "a server of the same cluster, nats://host:6222; repeat it for all of them")
+	f.StringArrayVar(&routes, "route", nil, "a server of the same cluster, nats://host:6222; repeat for each server")
 	f.StringVar(&peers, "route-listen", "0.0.0.0:6222", "address for the other servers, mutual TLS")
 	return cmd
 }
@@ -85,7 +85,7 @@ func (p *process) startNATS(ctx context.Context, address string, keeper *pki.Kee
 	}
 	p.registry.MustRegister(quarantines{server})
 	if server.Damaged != "" {
-		p.log.WarnContext(ctx, "the stream's store was damaged and moved away; the stream begins anew, the ledger is the record", slog.String("moved_to", server.Damaged))
+		p.log.WarnContext(ctx, "the stream's store was damaged and set aside; starting a new stream, the ledger keeps the history", slog.String("moved_to", server.Damaged))
 	}
 	return server, nil
 }

@@ -32,7 +32,7 @@ type stored struct {
 func openStored(data string) (*stored, error) {
 	s, err := holdStored(data)
 	if errors.Is(err, errDataInUse) {
-		return nil, fmt.Errorf("%w; or leave out --offline to ask it", err)
+		return nil, fmt.Errorf("%w; or omit --offline to query the running process", err)
 	}
 	return s, err
 }

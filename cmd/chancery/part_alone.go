@@ -26,8 +26,8 @@ type aloneConfig struct {
 }
 
 func (c *aloneConfig) flags(f *pflag.FlagSet) {
-	f.DurationVar(&c.after, "alone-after", 0, "how long no hub may answer before the edge compiles the changes of its own cluster; 0 is never")
-	f.StringVar(&c.admin, "validator-admin", "", "with --alone-after, socket of the admin interface of a second Envoy, which validates changes; it connects by validation/ads.sock in the same folder")
+	f.DurationVar(&c.after, "alone-after", 0, "how long the hub must be unreachable before the edge compiles the changes of its own cluster; 0 means never")
+	f.StringVar(&c.admin, "validator-admin", "", "with --alone-after, socket of the admin interface of a second Envoy, which validates changes; it connects through validation/ads.sock in the same directory")
 }
 
 // open returns what lets an edge work alone, or nil if it must not.

@@ -38,10 +38,10 @@ type kubeConfig struct {
 
 func (c *kubeConfig) flags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&c.Secrets, "secrets", string(kubesource.SecretsByName), "how Secrets of clusters are followed: by-name, by-namespace or all")
-	f.StringVar(&c.IngressService, "ingress-service", "", "NAMESPACE/NAME of the Service that users reach the edges by: Ingresses that are served get its address")
-	f.StringSliceVar(&c.IngressAddresses, "ingress-address", nil, "IP addresses or names that Ingresses that are served get, instead of a Service's")
-	f.BoolVar(&c.NoStatus, "no-status", false, "do not write into clusters what became of their objects")
+	f.StringVar(&c.Secrets, "secrets", string(kubesource.SecretsByName), "how to watch the Secrets of clusters: by-name, by-namespace or all")
+	f.StringVar(&c.IngressService, "ingress-service", "", "NAMESPACE/NAME of the Service through which users reach the edges; served Ingresses get its address")
+	f.StringSliceVar(&c.IngressAddresses, "ingress-address", nil, "IP addresses or names to set on served Ingresses, instead of a Service's")
+	f.BoolVar(&c.NoStatus, "no-status", false, "do not write the status of objects back to clusters")
 }
 
 // validate says what cannot be.
@@ -126,7 +126,7 @@ func (s *collectorPart) ownCluster(ctx context.Context, client *kube.Client) err
 	}
 	uid, err := secrets.UIDOf(ctx, client.Dynamic())
 	if err == nil && uid != s.cfg.UID {
-		err = fmt.Errorf("the credentials are of another cluster, %s: its namespace kube-system has the UID %s, and here it is %s. Delete the Secrets that were copied from there, and join with another name",
+		err = fmt.Errorf("the credentials belong to another cluster, %s: its namespace kube-system has the UID %s, and here it is %s. Delete the Secrets that were copied from there, and join with another name",
 			s.cfg.Cluster.Cluster, s.cfg.UID, uid)
 	}
 	return err
@@ -149,11 +149,11 @@ func (s *collectorPart) writeStatus(ctx context.Context, client *kube.Client, in
 		return natsstream.FollowReports(ctx, s.conn.Conn, cluster, func(set natsstream.ReportSet) {
 			statuses, err := status.Decode(set.Items)
 			if err != nil {
-				s.log.WarnContext(ctx, "some of what the hub says of objects cannot be read", slog.String("cluster", string(cluster)), slog.Any("err", err))
+				s.log.WarnContext(ctx, "cannot decode some of the hub's object statuses", slog.String("cluster", string(cluster)), slog.Any("err", err))
 			}
 			w.Handle(set.Full, statuses)
 		}, func(err error) {
-			s.log.WarnContext(ctx, "a report of the hub cannot be read", slog.String("cluster", string(cluster)), slog.Any("err", err))
+			s.log.WarnContext(ctx, "cannot decode a report from the hub", slog.String("cluster", string(cluster)), slog.Any("err", err))
 		})
 	})
 	return ended(ctx, g.Wait())

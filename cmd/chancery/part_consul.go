@@ -23,7 +23,7 @@ type consulConfig struct {
 
 func (c *consulConfig) flags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringArrayVar(&c.ConsulTokens, "consul-token", nil, "ADDRESS=FILE with the token for the Consul at an address that ConsulResolvers name; repeat it for more")
+	f.StringArrayVar(&c.ConsulTokens, "consul-token", nil, "ADDRESS=FILE with the token for the Consul at an address used in ConsulResolvers; can be repeated")
 	f.StringVar(&c.ConsulCA, "consul-ca", "", "file with trust anchors for Consuls at https:// addresses; default: the machine's")
 }
 
@@ -44,7 +44,7 @@ func (c consulConfig) source(log *slog.Logger) (live.ConsulSource, error) {
 		}
 		pool := x509.NewCertPool()
 		if !pool.AppendCertsFromPEM(b) {
-			return nil, fmt.Errorf("--consul-ca %s: it holds no certificate in PEM", c.ConsulCA)
+			return nil, fmt.Errorf("--consul-ca %s: the file has no PEM certificate", c.ConsulCA)
 		}
 		o.TLS = &tls.Config{RootCAs: pool, MinVersion: tls.VersionTLS12}
 	}

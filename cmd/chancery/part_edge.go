@@ -40,12 +40,12 @@ type edgeConfig struct {
 }
 
 func drainFlags(f *pflag.FlagSet, atLeast, atMost *time.Duration) {
-	f.DurationVar(atLeast, "drain-min", 0, "how long an Envoy that is about to stop goes on at least, so that load balancers can remove it")
-	f.DurationVar(atMost, "drain-max", 5*time.Second, "how long the connections of an Envoy that is about to stop may take to end")
+	f.DurationVar(atLeast, "drain-min", 0, "minimum time that a stopping Envoy keeps serving, so that load balancers can remove it")
+	f.DurationVar(atMost, "drain-max", 5*time.Second, "maximum time to wait for the connections of a stopping Envoy to close")
 }
 
 func statsFlag(f *pflag.FlagSet, stats *string) {
-	f.StringVar(stats, "envoy-stats", edge.DefaultStats, "the statistics of the Envoy that --metrics serves as /envoy, a regular expression for their names; those of upstreams name Services")
+	f.StringVar(stats, "envoy-stats", edge.DefaultStats, "regular expression for the names of the Envoy statistics that --metrics serves at /envoy; upstream statistics contain Service names")
 }
 
 func edgeDir(data string) string { return filepath.Join(data, "edge") }

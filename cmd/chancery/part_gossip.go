@@ -20,8 +20,8 @@ type gossipConfig struct {
 }
 
 func (c *gossipConfig) flags(f *pflag.FlagSet) {
-	f.StringVar(&c.address, "gossip", "", "where edges with credentials of the same name reach this one, IP or IP:port; it uses that port (7946) and the next; empty for no gossip")
-	f.StringSliceVar(&c.seeds, "gossip-seed", nil, "another edge to gossip with, host or host:port; a DNS name may stand for many; repeat it for more")
+	f.StringVar(&c.address, "gossip", "", "address at which edges with credentials of the same name reach this one, IP or IP:port; it uses that port (7946) and the next; empty for no gossip")
+	f.StringSliceVar(&c.seeds, "gossip-seed", nil, "another edge to gossip with, host or host:port; a DNS name may resolve to several; can be repeated")
 }
 
 // network returns the addresses of the flags, or nil without gossip.

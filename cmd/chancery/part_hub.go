@@ -106,7 +106,7 @@ func openHub(ctx context.Context, p *process, cfg hubConfig) (*hubPart, error) {
 		return nil, errors.Join(err, h.store.Close())
 	}
 	if aside := h.snapshots.SetAside(); aside != "" {
-		p.log.WarnContext(ctx, "the store of snapshots was damaged and set aside; snapshots are compiled again", slog.String("moved_to", aside))
+		p.log.WarnContext(ctx, "the snapshot store was damaged and set aside; compiling snapshots again", slog.String("moved_to", aside))
 	}
 	return h, nil
 }
@@ -166,7 +166,7 @@ func (h *hubPart) start(ctx context.Context, g *errgroup.Group) error {
 	h.Hub = hub.New(cfg)
 	h.registry.MustRegister(h.Collector())
 	if h.restored() {
-		h.log.InfoContext(ctx, "the ledger comes from a backup; what edges have seen is heard before anything is decided", slog.Duration("for", cfg.Listen))
+		h.log.InfoContext(ctx, "the ledger was restored from a backup; waiting for edges to report what they have seen before making decisions", slog.Duration("for", cfg.Listen))
 		g.Go(func() error {
 			if h.Settled(ctx) != nil {
 				return nil //nolint:nilerr // ctx ended

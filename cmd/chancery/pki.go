@@ -32,21 +32,21 @@ type issued struct {
 
 // pkiCommand hands out identities.
 func pkiCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "pki", Short: "Certificates of the parts of an install"}
+	cmd := &cobra.Command{Use: "pki", Short: "Manage the certificates of an install"}
 	var role, name, out string
 	var names, namespaces []string
 	var lifetime time.Duration
 	issue := &cobra.Command{
-		Use: "issue --role ROLE --name NAME --out DIR --data DIR", Short: "Issue a certificate for a part, or for somebody",
-		Long: `Issue a certificate from the authority in the data directory, for a part that
-runs elsewhere or for somebody. The folder gets tls.crt, tls.key (mode 0600),
-ca.crt and decision.pub; a hub's gets decision.key too, with which all of its
-replicas sign; a collector's gets signing.key, whose public half the hub is told
-of by --collector.
+		Use: "issue --role ROLE --name NAME --out DIR --data DIR", Short: "Issue a certificate for a part or a person",
+		Long: `Issue a certificate from the authority in the data directory, for a person or for a
+part that runs elsewhere. The output directory gets tls.crt, tls.key (mode 0600),
+ca.crt and decision.pub. A hub also gets decision.key, which all of its replicas
+sign with. A collector also gets signing.key; pass its public key to the hub with
+--collector.
 
-A viewer may look at everything and change nothing. A holder may also roll back,
-freeze and release in the --namespaces. An operator may do everything. Their
-folders get a client.yaml where --server is given, and decisions name --name.
+A viewer may read everything and change nothing. A holder may also roll back,
+freeze and release in --namespaces. An operator may do everything. With --server,
+these roles also get a client.yaml. Their decisions are recorded under --name.
 
 There is no revocation: choose a short --lifetime.`,
 		Example: `  chancery pki issue --role viewer --name bob --server https://hub:7443 --out bob --data ./authority
@@ -69,9 +69,9 @@ There is no revocation: choose a short --lifetime.`,
 			case out == "":
 				return usageError("--out DIR is missing: where to write the certificate and its key")
 			case (pki.Role(role) == pki.Holder) != (len(namespaces) > 0):
-				return usageError("a holder, and nobody else, has --namespaces CLUSTER/NAMESPACE,...")
+				return usageError("--namespaces CLUSTER/NAMESPACE,... is required for a holder, and not allowed for other roles")
 			case pki.Role(role) == pki.Holder && len(names) > 0:
-				return usageError("--san is for parts that are reached by a name")
+				return usageError("--san is only for parts that are reached by name")
 			}
 			owned := pki.Namespaces("")
 			if len(namespaces) > 0 {
@@ -84,9 +84,9 @@ There is no revocation: choose a short --lifetime.`,
 				return err
 			}
 			if entries, err := os.ReadDir(out); err == nil && len(entries) > 0 {
-				return fmt.Errorf("%s is not empty; name a new folder with --out", out)
+				return fmt.Errorf("%s is not empty; name a new directory with --out", out)
 			} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
-				return fmt.Errorf("--out: %w; name a new folder", err)
+				return fmt.Errorf("--out: %w; name a new directory", err)
 			}
 			credentials, err := issueFor(authority, pki.Role(role), name, names, owned, lifetime)
 			if err != nil {
@@ -126,9 +126,9 @@ There is no revocation: choose a short --lifetime.`,
 	f := issue.Flags()
 	f.StringVar(&role, "role", "", "hub, collector, edge, envoy or nats; operator, holder or viewer")
 	f.StringVar(&name, "name", "", "the part's name, or the person's")
-	f.StringSliceVar(&namespaces, "namespaces", nil, "CLUSTER/NAMESPACE,... that a holder speaks for; one of the two may be *")
-	f.StringVar(&out, "out", "", "new or empty folder for the files")
-	f.StringArrayVar(&names, "san", nil, "DNS name or IP address that the part is reached by; repeat it for more")
+	f.StringSliceVar(&namespaces, "namespaces", nil, "CLUSTER/NAMESPACE,... that a holder may act in; one of the two parts may be *")
+	f.StringVar(&out, "out", "", "new or empty directory for the files")
+	f.StringArrayVar(&names, "san", nil, "DNS name or IP address at which the part is reached; can be repeated")
 	f.DurationVar(&lifetime, "lifetime", 90*24*time.Hour, "how long the certificate is valid")
 	cmd.AddCommand(pkiInit(), issue, pkiNATSUsers())
 	return cmd
@@ -144,10 +144,10 @@ func issueFor(a *pki.Authority, role pki.Role, name string, names []string, owne
 // authority opens the authority of the data directory that a command needs.
 func (g globals) authority(what string) (*pki.Authority, error) {
 	if g.data == "" {
-		return nil, usageError(what + " needs --data DIR, where chancery pki init or chancery serve made the authority")
+		return nil, usageError(what + " needs --data DIR, where chancery pki init or chancery serve created the authority")
 	}
 	if _, err := os.Stat(g.data); errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("data directory %s does not exist; chancery pki init --data %s makes an authority there", g.data, g.data)
+		return nil, fmt.Errorf("data directory %s does not exist; chancery pki init --data %s creates an authority there", g.data, g.data)
 	}
 	data, err := g.needData(what)
 	if err != nil {
@@ -159,10 +159,10 @@ func (g globals) authority(what string) (*pki.Authority, error) {
 // pkiInit makes an authority where no serve does.
 func pkiInit() *cobra.Command {
 	return &cobra.Command{
-		Use: "init --data DIR", Short: "Make the certificate authority of an install whose parts run apart",
-		Long: `Make the certificate authority of an install whose parts run apart, in DIR/pki:
-its certificate and key, and the key that decisions are signed with. Keep the
-folder: who has it can speak for the install. chancery serve makes its own.`,
+		Use: "init --data DIR", Short: "Create the certificate authority for an install whose parts run separately",
+		Long: `Create the certificate authority for an install whose parts run separately. DIR/pki
+gets its certificate and key, and the key that signs decisions. Keep this directory
+safe: anyone who has it can act as the install. chancery serve creates its own.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			g, err := globalsOf(cmd)
@@ -170,7 +170,7 @@ folder: who has it can speak for the install. chancery serve makes its own.`,
 				return err
 			}
 			if g.data == "" {
-				return usageError("pki init needs --data DIR, where it makes the authority")
+				return usageError("pki init needs --data DIR, where it creates the authority")
 			}
 			authority, err := pki.Init(filepath.Join(g.data, "pki"))
 			if err != nil {
@@ -186,14 +186,14 @@ folder: who has it can speak for the install. chancery serve makes its own.`,
 func pkiNATSUsers() *cobra.Command {
 	var servers string
 	cmd := &cobra.Command{
-		Use: "nats-users ROLE/NAME… --data DIR", Short: "Write who may do what on an external NATS cluster",
-		Long: `Write the part of a nats-server's configuration that says who is let in and what
-each may do: hub/NAME, collector/CLUSTER and edge/NAME, as their certificates
-are issued. examples/nats says where it goes.`,
+		Use: "nats-users ROLE/NAME… --data DIR", Short: "Write the users and permissions for an external NATS cluster",
+		Long: `Write the part of a nats-server configuration that lists the users and their
+permissions. Name each user as its certificate does: hub/NAME, collector/CLUSTER or
+edge/NAME. See examples/nats for where to put the output.`,
 		Example: "  chancery pki nats-users --data ./authority hub/hub-1 collector/east edge/edge-1 > users.conf",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) == 0 {
-				return usageError("pki nats-users needs the parts that are let in: hub/NAME, collector/CLUSTER or edge/NAME")
+				return usageError("pki nats-users needs the parts to allow: hub/NAME, collector/CLUSTER or edge/NAME")
 			}
 			return nil
 		},

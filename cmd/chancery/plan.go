@@ -32,21 +32,21 @@ func planCommand() *cobra.Command {
 	settings := projector.DefaultSettings()
 	var flags planFlags
 	cmd := &cobra.Command{
-		Use: "plan FILE…", Short: "What would a change do, before it is made?",
-		Long: `Say what putting the objects of YAML files would do to hosts, routes, upstreams
-and listeners, by the object that makes each, and what there would be to say
-about the objects. Nothing is changed.
+		Use: "plan FILE…", Short: "Preview the effect of a change",
+		Long: `Show how applying the objects in YAML files would change hosts, routes, upstreams
+and listeners, grouped by source object, and which findings would result. Nothing
+is changed.
 
-  chancery plan change.yaml                             on what the install has now
-  chancery plan change.yaml --against r41               on what r41 was made of
+  chancery plan change.yaml                             against the install's current objects
+  chancery plan change.yaml --against r41               against the objects of r41
   chancery plan new/ --against old/ --prune             two directories, without an install
 
-The files' objects come to those that are there, as with kubectl apply; with
---prune the others of the same kinds in the same namespaces go, but for Secrets.
-Values of Secrets are not compared. What an Envoy says is found out when the
-change is made.
+The objects in the files are added to the existing ones, as with kubectl apply.
+With --prune, other objects of the same kinds in the same namespaces are deleted,
+except Secrets. Secret values are not compared. Envoy validates the change only
+when it is applied.
 
-Exit code 0: nothing would change. 2: something would. 3: with errors.`,
+Exit code 0: nothing would change. 2: something would change. 3: there are errors.`,
 		Args: cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			g, err := globalsOf(cmd)
@@ -79,8 +79,8 @@ Exit code 0: nothing would change. 2: something would. 3: with errors.`,
 	}
 	f := cmd.Flags()
 	filesFlag(f, &flags.files)
-	f.StringVar(&flags.against, "against", againstLive, "what the objects are put on: live, a revision rN, or a file or directory")
-	f.BoolVar(&flags.prune, "prune", false, "other objects of the same kinds in the same namespaces go")
+	f.StringVar(&flags.against, "against", againstLive, "what to apply the objects to: live, a revision rN, or a file or directory")
+	f.BoolVar(&flags.prune, "prune", false, "plan to delete other objects of the same kinds in the same namespaces")
 	compileFlags(f, &settings, " (with --against PATH)")
 	return cmd
 }
@@ -152,7 +152,7 @@ func (p planFlags) offline(cmd *cobra.Command, in *standalone.Input, settings pr
 		return out, err
 	}
 	if n := len(over.Findings); n > 0 {
-		out.Notes = append(out.Notes, fmt.Sprintf("%d documents of %s cannot be read, and are left out: chancery lint says which", n, p.against))
+		out.Notes = append(out.Notes, fmt.Sprintf("%d documents of %s cannot be read, and are skipped: chancery lint lists them", n, p.against))
 	}
 	out.Plan, err = in.Plan(over, settings, p.prune)
 	return out, err

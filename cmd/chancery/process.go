@@ -106,7 +106,7 @@ func openProcess(data, build string, log *slog.Logger) (*process, error) {
 		return nil, fmt.Errorf("data directory: %w", err)
 	}
 	if len(data) > maxDataPath {
-		return nil, fmt.Errorf("data directory %s: its path has %d bytes, and the sockets in it leave room for %d; use a shorter one", data, len(data), maxDataPath)
+		return nil, fmt.Errorf("data directory %s: its path has %d bytes, and the sockets in it allow at most %d; use a shorter one", data, len(data), maxDataPath)
 	}
 	if err := os.MkdirAll(data, 0o700); err != nil {
 		return nil, fmt.Errorf("data directory: %w", err)
@@ -114,7 +114,7 @@ func openProcess(data, build string, log *slog.Logger) (*process, error) {
 	p := &process{data: data, build: build, instance: newInstance(), log: log, registry: prometheus.NewRegistry()}
 	p.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	p.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "chancery_data_free_bytes", Help: "Room on the disk of the data directory; -1 when that is not known.",
+		Name: "chancery_data_free_bytes", Help: "Free space on the disk of the data directory; -1 if unknown.",
 	}, func() float64 {
 		free, err := disk.Free(data)
 		if err != nil {
@@ -143,7 +143,7 @@ func (p *process) diskFull() string {
 	if err != nil || free >= leastFree {
 		return ""
 	}
-	return fmt.Sprintf("the disk of %s is full (%d KiB are free): nothing new is recorded or served before there is room; what is served stays", p.data, free>>10)
+	return fmt.Sprintf("the disk of %s is full (%d KiB are free): nothing new is recorded or served until space is freed; the current configuration is still served", p.data, free>>10)
 }
 
 func (p *process) close() error { return p.lock.Close() }
@@ -171,7 +171,7 @@ func lockData(data string) (*os.File, error) {
 	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
 		holder, _ := os.ReadFile(path) // a hint only
 		_ = f.Close()
-		return nil, fmt.Errorf("%w: %s is held by another chancery (process %s); stop that one, or use another --data", errDataInUse, data, strings.TrimSpace(string(holder)))
+		return nil, fmt.Errorf("%w: %s is locked by another chancery (process %s); stop that one, or use another --data", errDataInUse, data, strings.TrimSpace(string(holder)))
 	}
 	if err := f.Truncate(0); err == nil {
 		_, _ = f.WriteAt([]byte(strconv.Itoa(os.Getpid())+"\n"), 0) // a hint only

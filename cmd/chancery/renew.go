@@ -54,7 +54,7 @@ func (j *joined) renew(ctx context.Context) error {
 	}
 	for {
 		if err := j.keeper.Renew(j.credentials, ask); err != nil && ctx.Err() == nil {
-			j.log.WarnContext(ctx, "certificate was not renewed; it is tried again", slog.Time("valid_until", j.keeper.NotAfter()), slog.Any("err", err))
+			j.log.WarnContext(ctx, "cannot renew the certificate; retrying", slog.Time("valid_until", j.keeper.NotAfter()), slog.Any("err", err))
 		}
 		select {
 		case <-ctx.Done():
@@ -69,7 +69,7 @@ func (p *process) overdue() string {
 	if p.keeper == nil || !p.keeper.Overdue() {
 		return ""
 	}
-	return fmt.Sprintf("the certificate of %s %s expires %s and was not renewed: its log says why",
+	return fmt.Sprintf("the certificate of %s %s expires %s and was not renewed; see its log",
 		p.keeper.Identity().Role, p.keeper.Identity().Name, p.keeper.NotAfter().UTC().Format(time.DateTime+" UTC"))
 }
 
@@ -88,7 +88,7 @@ func (h *hubPart) renewals(authority *pki.Authority, expire []string) func(conte
 			out.Cert, err = authority.Renew(cert, gone)
 		}
 		if err != nil {
-			h.log.WarnContext(ctx, "a part gets no new certificate", slog.Any("err", err))
+			h.log.WarnContext(ctx, "cannot renew the certificate of a part", slog.Any("err", err))
 			out.Error = err.Error()
 		}
 		return out
@@ -103,7 +103,7 @@ func (h *hubPart) renewals(authority *pki.Authority, expire []string) func(conte
 				err = m.Respond(b)
 			}
 			if err != nil {
-				h.log.WarnContext(ctx, "no answer to a part that wants a new certificate; it asks again", slog.Any("err", err))
+				h.log.WarnContext(ctx, "cannot reply to a renewal request; the part will retry", slog.Any("err", err))
 			}
 		})
 		if err != nil {

@@ -26,26 +26,25 @@ type replayFlags struct {
 func replayCommand() *cobra.Command {
 	var flags replayFlags
 	cmd := &cobra.Command{
-		Use: "replay [rA..rB]", Short: "Rebuild revisions from the ledger, and compare",
-		Long: `Compile every revision of a range again from the ledger alone, as its revision
-says that it was compiled, and compare each fingerprint with the recorded one.
+		Use: "replay [rA..rB]", Short: "Recompile revisions from the ledger and compare them",
+		Long: `Compile each revision in a range again, from the ledger alone and with the inputs
+that the revision records, and compare its fingerprint with the recorded one.
 
   chancery replay                     all revisions
-  chancery replay r40..r60            a part of them; r40.. and ..r60 too
-  chancery replay before-sale..       labels, times and ages are revisions too
+  chancery replay r40..r60            a range; r40.. and ..r60 also work
+  chancery replay before-sale..       labels, times and ages also name revisions
   chancery replay r40..r60 --without mapping/shop/cart
-                                      would it have worked without what was changed
-                                      there since r40?
+                                      without the changes to that object since r40
   chancery replay r40.. --without mapping/shop/cart@1f3a9c20
-                                      without that version of it
+                                      without that version of the object
   chancery replay --offline --data DIR --compiler PATH
-                                      what another chancery makes of the same ledger
+                                      compare with another chancery binary
   chancery replay --offline --data DIR r40.. --validate --envoy PATH --speed 10
-                                      put a scratch Envoy through it, ten times as fast
+                                      send them to a scratch Envoy at ten times the speed
 
-Endpoints and certificates are not in the ledger: nothing is said about them.
+Endpoints and certificates are not in the ledger, so they are not compared.
 
-Exit code 2: something differs. With --validate 3: Envoy refuses a revision.`,
+Exit code 2: a revision differs. Exit code 3, with --validate: Envoy refuses a revision.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			g, err := globalsOf(cmd)
@@ -64,17 +63,17 @@ Exit code 2: something differs. With --validate 3: Envoy refuses a revision.`,
 			c.Without, c.Digest, _ = strings.Cut(flags.without, "@")
 			switch {
 			case flags.speed < 0 || cmd.Flags().Changed("speed") && flags.speed == 0:
-				return usageError("--speed: want how many times as fast as it was, such as 10")
+				return usageError("--speed: want a multiple of the original speed, such as 10")
 			case flags.speed > 0 && !flags.validate:
 				return usageError("--speed needs --validate")
 			case flags.validate && flags.envoy == "":
 				return usageError("--validate needs --envoy PATH")
 			case cmd.Flags().Changed("envoy") && !flags.validate:
-				return usageError("--envoy is for --validate, which gives it every revision")
+				return usageError("--envoy needs --validate, which sends it every revision")
 			case (flags.compiler != "" || flags.validate) && !g.offline:
 				return usageError("--compiler and --validate need --offline --data DIR: stop chancery serve, or restore a backup")
 			case flags.compiler != "" && (flags.without != "" || flags.validate):
-				return usageError("--compiler goes with neither --without nor --validate")
+				return usageError("--compiler cannot be used with --without or --validate")
 			case flags.compiler != "":
 				return replayWith(cmd, g, flags.compiler, args)
 			case flags.validate:
@@ -97,11 +96,11 @@ Exit code 2: something differs. With --validate 3: Envoy refuses a revision.`,
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&flags.without, "without", "", "take a change out: OBJECT for all since the range's first revision, OBJECT@DIGEST for one version")
-	f.StringVar(&flags.compiler, "compiler", "", "another chancery binary that compiles too, and what it makes of each revision (with --offline)")
-	f.BoolVar(&flags.validate, "validate", false, "give every revision to a scratch Envoy (with --offline)")
+	f.StringVar(&flags.without, "without", "", "omit changes: OBJECT for all of its changes since the first revision of the range, OBJECT@DIGEST for one version")
+	f.StringVar(&flags.compiler, "compiler", "", "another chancery binary; compare its result for each revision (with --offline)")
+	f.BoolVar(&flags.validate, "validate", false, "send every revision to a scratch Envoy (with --offline)")
 	f.StringVar(&flags.envoy, "envoy", "", "path of the Envoy; with --validate")
-	f.Float64Var(&flags.speed, "speed", 0, "with --validate: keep the pace of that time, so many times as fast; absent: no pauses")
+	f.Float64Var(&flags.speed, "speed", 0, "with --validate, replay at this multiple of the original speed; default: no pauses")
 	return cmd
 }
 
@@ -163,7 +162,7 @@ func parseRange(s string) (from, to uint64, err error) {
 		}
 	}
 	if to > 0 && from > to {
-		return 0, 0, usageError(fmt.Sprintf("range %q: the older revision comes first", s))
+		return 0, 0, usageError(fmt.Sprintf("range %q: the older revision must come first", s))
 	}
 	return from, to, nil
 }
@@ -199,5 +198,5 @@ func askAt(cmd *cobra.Command, at string, use func(ctx context.Context, g global
 
 // atFlag adds --at to a command that reads.
 func atFlag(cmd *cobra.Command) *string {
-	return cmd.Flags().String("at", "", "as of a moment: rN, position:N, a label, a time, a time of day (UTC) or an age like 2h")
+	return cmd.Flags().String("at", "", "show the state at a moment: rN, position:N, a label, a time, a time of day (UTC) or an age like 2h")
 }

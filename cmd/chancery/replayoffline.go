@@ -89,7 +89,7 @@ func replayBy(ctx context.Context, program, copied, fleet string, args ...string
 		return out, fmt.Errorf("%s cannot replay this ledger: %w: %s", program, err, show.Clean(lastLine(said.String())))
 	}
 	if err := json.Unmarshal(answer.Bytes(), &out); err != nil {
-		return out, fmt.Errorf("%s: what it answers is no replay: %w", program, err)
+		return out, fmt.Errorf("%s: its output is not a replay: %w", program, err)
 	}
 	return out, nil
 }
@@ -179,7 +179,7 @@ func replayThrough(cmd *cobra.Command, g globals, flags replayFlags, c console.R
 	}
 	q := history.Query{Fleet: ledger.FleetName(g.fleet), From: c.From, To: c.To, Build: buildVersion()}
 	if known := decisions.FleetNames(); g.fleet == "" && len(known) > 1 {
-		return usageError("there are several fleets; name one with --fleet, of " + federation.SomeFleets(known))
+		return usageError("there are several fleets; name one with --fleet: " + federation.SomeFleets(known))
 	} else if g.fleet == "" {
 		q.Fleet = known[0]
 	}
@@ -261,7 +261,7 @@ func (d *drive) each(r history.Rebuilt, s *projector.Snapshot, _ int) error {
 func withoutStored(s *stored, c console.ReplayCommand) (*history.Without, error) {
 	var out history.Without
 	if err := out.Object.UnmarshalText([]byte(c.Without)); err != nil {
-		return nil, usageError("--without with --envoy wants the object as chancery history writes it: " + err.Error())
+		return nil, usageError("--without with --envoy needs the object as chancery history prints it: " + err.Error())
 	}
 	if c.Digest == "" {
 		return &out, nil

@@ -26,23 +26,25 @@ func restoreCommand() *cobra.Command {
 	var older bool
 	var s3 backup.S3
 	cmd := &cobra.Command{
-		Use: "restore FILE|s3://BUCKET/KEY|- --data DIR", Short: "Put a backup of the ledger in place, verified",
-		Long: `Write the ledger of a backup into a data directory that has none, and that nobody
-holds. The whole of it is verified first, every signature with the install's key:
-that in the directory's own folder pki, which must be back before, or that in the
-credentials of a hub (--credentials DIR). To read the ledger with --offline, it is enough
-to put decision.pub, of any part's credentials, into the directory.
+		Use: "restore FILE|s3://BUCKET/KEY|- --data DIR", Short: "Verify and restore a backup of the ledger",
+		Long: `Restore the ledger from a backup into a data directory that has no ledger and is not
+in use. The whole backup is verified first, including every signature. The install's
+key for this comes from the pki directory of the data directory, which you must
+restore first, or from the credentials of a hub (--credentials DIR). If you only want
+to read the ledger with --offline, it is enough to copy decision.pub from any part's
+credentials into the data directory.
 
---identity FILE holds the age key that opens a sealed backup.
---checkpoint FILE compares the ledger with a signed checkpoint that was kept
-elsewhere: an older one than the ledger must be its beginning. After a newer one
-something is missing: --older restores what there is, and says how much.
+--identity FILE names the age key that decrypts a sealed backup.
+--checkpoint FILE compares the ledger with a signed checkpoint that was kept elsewhere.
+A checkpoint older than the ledger must match the start of the ledger. A newer one
+means that records are missing; --older then restores the backup anyway and reports
+how many.
 
-When it is started next, the hub hears for some seconds what edges have seen, begins
-a term above that, and gets from the stream, from other replicas and from collectors
-what it lacks. What none of them has is lost: chancery status and chancery history
-say what, and what edges serve stays until the same is compiled again, or until
-chancery resume.`,
+On its next start, the hub waits a few seconds for edges to report what they have seen,
+begins a higher term, and fetches missing records from the stream, other replicas and
+collectors. Records that none of them has are lost; chancery status and chancery history
+report the loss. Edges keep their configuration until the hub compiles the same one
+again, or until you run chancery resume.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			g, err := globalsOf(cmd)
@@ -50,7 +52,7 @@ chancery resume.`,
 				return err
 			}
 			if g.data == "" {
-				return usageError("restore needs --data DIR, where the ledger is put")
+				return usageError("restore needs --data DIR, the directory to restore into")
 			}
 			hub, err := hubKey(g.data, credentials)
 			if err != nil {
@@ -58,7 +60,7 @@ chancery resume.`,
 			}
 			by := boltstore.Evidence{}
 			if older && against == "" {
-				return usageError("--older goes with --checkpoint FILE, which says how much is missing")
+				return usageError("--older needs --checkpoint FILE, which shows how much is missing")
 			}
 			if against != "" {
 				signed, err := readCheckpoint(against)
@@ -112,7 +114,7 @@ chancery resume.`,
 				case !older:
 					return size, root, fmt.Errorf("%w; without a newer backup, --older restores this one", err)
 				}
-				fmt.Fprintf(cmd.ErrOrStderr(), "Not everything is in this backup: %v\n", err)
+				fmt.Fprintf(cmd.ErrOrStderr(), "The backup is incomplete: %v\n", err)
 				// All but the comparison, which comes last, was in order.
 				return verifyWith(hub, boltstore.Evidence{Covered: true}, checkpointsPath(g.data))(ctx, path)
 			}); err != nil {
@@ -122,10 +124,10 @@ chancery resume.`,
 		},
 	}
 	f := cmd.Flags()
-	f.StringSliceVarP(&identities, "identity", "i", nil, "file with the age key that opens the backup; repeat it for more")
+	f.StringSliceVarP(&identities, "identity", "i", nil, "file with the age key that decrypts the backup; can be repeated")
 	f.StringVar(&against, "checkpoint", "", "signed checkpoint from elsewhere to compare with; a file")
-	f.BoolVar(&older, "older", false, "restore a ledger that ends before that of --checkpoint, too")
-	f.StringVar(&credentials, "credentials", "", "folder that chancery pki issue wrote, or a Secret with its files; of a hub, in place of the folder pki")
+	f.BoolVar(&older, "older", false, "restore the ledger even if it ends before --checkpoint")
+	f.StringVar(&credentials, "credentials", "", "directory written by chancery pki issue, or a Secret with its files; a hub's credentials, used instead of the pki directory")
 	s3Flags(cmd, &s3)
 	return cmd
 }
@@ -181,7 +183,7 @@ func hubKey(data, credentials string) (ed25519.PublicKey, error) {
 	}
 	hub, _, err := storedKeys(data)
 	if err != nil {
-		return nil, fmt.Errorf("%w; put the folder pki of the install back first, or name the credentials of a hub with --credentials DIR", err)
+		return nil, fmt.Errorf("%w; restore the install's pki directory first, or name the credentials of a hub with --credentials DIR", err)
 	}
 	return hub, nil
 }

@@ -17,12 +17,12 @@ func resumeCommand() *cobra.Command {
 	var reason string
 	var yes bool
 	cmd := &cobra.Command{
-		Use: "resume", Short: "Serve what is compiled after the ledger lost records",
-		Long: `After the ledger lost records, for example because an older backup was restored, edges
-keep serving what they have until the clusters produce the same again. If they do not,
-changes wait. resume shows what would change, asks, and serves what is compiled now.
+		Use: "resume", Short: "Resume serving changes after the ledger lost records",
+		Long: `After the ledger loses records, for example because an older backup was restored, edges
+keep their configuration until the clusters produce the same one again. Until then, changes
+wait. resume shows what would change, asks for confirmation, and serves what is compiled now.
 
-Lost decisions, such as holds, are not made again. To keep what they held, roll back
+Lost decisions, such as holds, are not restored. To keep what they held, roll back
 first: chancery rollback --consent.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -53,7 +53,7 @@ first: chancery rollback --consent.`,
 			})
 		},
 	}
-	cmd.Flags().StringVar(&reason, "reason", "", "why, for history; asked for on a terminal")
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the history; prompted for on a terminal")
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	return cmd
 }

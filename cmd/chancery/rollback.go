@@ -27,26 +27,27 @@ type rollback struct {
 func rollbackCommand() *cobra.Command {
 	var r rollback
 	cmd := &cobra.Command{
-		Use: "rollback [KIND NAME... | OBJECT...] [--to TIME|rN|LABEL|position:N]", Short: "Serve what changed as it was before",
-		Long: `Serve the objects that changed since the restore point as they were there, until they
-are mended. Your objects are never written, so nothing fights the source, which may
-keep the bad change: the hold that is recorded ends by itself once the source has
-none of the bad values any more and that is served. Labels, annotations and other
-fields release nothing. Endpoints and certificates are never rolled back.
+		Use: "rollback [KIND NAME... | OBJECT...] [--to TIME|rN|LABEL|position:N]", Short: "Serve changed objects as they were before",
+		Long: `Serve the objects that changed since a restore point as they were at that point, until
+they are fixed. Your objects are never written, so nothing fights the source, which may
+keep the bad change. The rollback is recorded as a hold. The hold ends by itself once the
+source has none of the bad values and that version is served. Changes to labels,
+annotations and other fields do not release it. Endpoints and certificates are never
+rolled back.
 
   chancery rollback                      to the previous good revision
-  chancery rollback --to 10m             for what changed in the last 10 minutes
-  chancery rollback --to 10m -n shop     and in the namespace shop only
-  chancery rollback --to r41             for what changed since r41
-  chancery rollback mapping cart         of one object only
-  chancery rollback --pin [--to rN]      serve an older revision whole, and nothing
+  chancery rollback --to 10m             what changed in the last 10 minutes
+  chancery rollback --to 10m -n shop     the same, only in the namespace shop
+  chancery rollback --to r41             what changed since r41
+  chancery rollback mapping cart         one object only
+  chancery rollback --pin [--to rN]      serve an entire older revision, and nothing
                                          newer until the hold is released
 
-OBJECT is [cluster:]kind/namespace/name, kind/name or a name. A plan comes first.
-It is asked for on a terminal; scripts say --yes and --reason.
+OBJECT is [cluster:]kind/namespace/name, kind/name or a name. The command shows a plan
+and asks for confirmation on a terminal. Scripts must pass --yes and --reason.
 
-Exit code 5: refused. The restore point may need what is gone (--force), or more would be
-exposed than is now (--consent).`,
+Exit code 5: refused. The restore point may need something that no longer exists (--force),
+or the rollback may expose more than is exposed now (--consent).`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := exclusive(cmd, "pin", "cluster", "namespace"); err != nil {
 				return fmt.Errorf("%w: a pin is for the whole fleet", err)
@@ -66,18 +67,18 @@ exposed than is now (--consent).`,
 				}
 			}
 			if !r.dryRun && !r.yes && !isTerminal(os.Stdin) {
-				return usageError("there is no terminal to ask on: look at the plan with --dry-run, and say --yes and --reason if it is right")
+				return usageError("cannot ask for confirmation without a terminal: review the plan with --dry-run, then pass --yes and --reason")
 			}
 			if r.yes && r.reason == "" && !r.dryRun {
-				return usageError("why? say it with --reason: history keeps it")
+				return usageError("a reason is required for the history; pass it with --reason")
 			}
 			switch {
 			case r.pin && r.emergency:
-				return usageError("a pin reaches all edges at once; leave out --emergency")
+				return usageError("a pin reaches all edges at once; omit --emergency")
 			case r.pin && len(args) > 0:
-				return usageError("--pin is for a whole fleet; leave it out to go back for single objects")
+				return usageError("--pin is for a whole fleet; omit it to roll back single objects")
 			case r.pin && r.to != "" && to.revision == 0 && to.label == "":
-				return usageError(fmt.Sprintf("--to %q: a pin wants rN or a label, as chancery get revisions lists them", r.to))
+				return usageError(fmt.Sprintf("--to %q: a pin needs rN or a label, as chancery get revisions lists them", r.to))
 			}
 			return r.run(cmd, g, console.RollbackCommand{
 				Fleet: g.fleet, Cluster: g.cluster, Namespace: g.namespace, Objects: objectNames(args), Pin: r.pin,
@@ -86,15 +87,15 @@ exposed than is now (--consent).`,
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&r.to, "to", "", "go back to: rN, a label, a time (RFC 3339), an age (90s, 2h, 7d) or position:N; default: the previous good revision, or for objects the moment before their last change")
+	f.StringVar(&r.to, "to", "", "restore point: rN, a label, a time (RFC 3339), an age (90s, 2h, 7d) or position:N; default: the previous good revision, or for objects the moment before their last change")
 	f.BoolVar(&r.pin, "pin", false, "pin the whole fleet to the older revision")
-	f.StringVar(&r.until, "until", "", "when it ends in any case: a duration from now (90m, 2h, 7d) or a time (RFC 3339)")
-	f.StringVar(&r.reason, "reason", "", "why, for history; asked for on a terminal")
-	f.BoolVar(&r.yes, "yes", false, "do not ask")
+	f.StringVar(&r.until, "until", "", "when the hold expires: a duration from now (90m, 2h, 7d) or a time (RFC 3339)")
+	f.StringVar(&r.reason, "reason", "", "reason to record in the history; prompted for on a terminal")
+	f.BoolVar(&r.yes, "yes", false, "do not ask for confirmation")
 	f.BoolVar(&r.dryRun, "dry-run", false, "only show the plan")
-	f.BoolVar(&r.force, "force", false, "go back although something that the restore point needs is gone")
-	f.BoolVar(&r.emergency, "emergency", false, "go to all edges as soon as the first ring serves it, without a soak")
-	f.BoolVar(&r.consent, "consent", false, "go back although more is exposed than is now")
+	f.BoolVar(&r.force, "force", false, "roll back even if the restore point needs something that no longer exists")
+	f.BoolVar(&r.emergency, "emergency", false, "roll out to all edges as soon as the first ring serves it, without a soak")
+	f.BoolVar(&r.consent, "consent", false, "roll back even if that exposes more than is exposed now")
 	return cmd
 }
 
@@ -122,7 +123,7 @@ func (r rollback) run(cmd *cobra.Command, g globals, ask console.RollbackCommand
 		return err
 	}
 	if len(plan.Objects) == 0 && !plan.Pin {
-		return &exitError{code: exitRefused, err: errors.New("there is nothing to go back for; another restore point? chancery get revisions, chancery history")}
+		return &exitError{code: exitRefused, err: errors.New("there is nothing to roll back; to find another restore point, see chancery get revisions or chancery history")}
 	}
 	q := asker{cmd: cmd}
 	if !r.yes {
@@ -132,8 +133,8 @@ func (r rollback) run(cmd *cobra.Command, g globals, ask console.RollbackCommand
 			there    bool
 			question string
 		}{
-			{&ask.Force, len(plan.Missing) > 0, "Something that the restore point needs is gone. Go back anyway?"},
-			{&ask.Consent, len(plan.Exposes) > 0 || plan.Loses != "", "More is exposed, or much is lost. Do you consent?"},
+			{&ask.Force, len(plan.Missing) > 0, "The restore point needs something that no longer exists. Roll back anyway?"},
+			{&ask.Consent, len(plan.Exposes) > 0 || plan.Loses != "", "This exposes more, or removes much of what is served. Do you consent?"},
 		} {
 			if objection.there && !*objection.given {
 				if err := q.agreed(objection.question); err != nil {
@@ -195,7 +196,7 @@ func (a *asker) line(question string) (string, error) {
 // agreed asks whether to go on, and returns an error if not.
 func (a *asker) agreed(question string) error {
 	if !isTerminal(os.Stdin) {
-		return usageError("there is no terminal to ask on: say --yes if the plan is right")
+		return usageError("cannot ask for confirmation without a terminal: pass --yes to accept the plan")
 	}
 	answer, err := a.line(question + " [y/N]")
 	if err != nil {
@@ -219,7 +220,7 @@ func (a *asker) reason(given string) (string, error) {
 			return answer, err
 		}
 	}
-	return "", usageError("why? say it with --reason: history keeps it")
+	return "", usageError("a reason is required for the history; pass it with --reason")
 }
 
 // confirmed returns why something is done whose plan was shown. On a terminal it also asks whether to go on, unless yes
@@ -272,7 +273,7 @@ func parseUntil(s string, now time.Time) (time.Time, error) {
 		t = now.Add(now.Sub(ago))
 	}
 	if !t.After(now) {
-		return t, usageError(fmt.Sprintf("--until %q: that is over already", s))
+		return t, usageError(fmt.Sprintf("--until %q: that is in the past", s))
 	}
 	return t.UTC(), nil
 }

@@ -19,15 +19,15 @@ import (
 // rolloutCommand shows and steers rollouts in waves.
 func rolloutCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "rollout", Short: "Show and steer rollouts in waves",
+		Use: "rollout", Short: "Show and control rollouts in waves",
 		Long: `A change reaches the rings of a fleet one after the other, and passes gates between
 them. If a gate fails, all edges return to the stable revision, the object at fault is
-held, and the other changes go on. A Fleet's spec.rollout sets rings and gates.`,
+held, and the other changes continue. A Fleet's spec.rollout sets rings and gates.`,
 	}
 	cmd.AddCommand(rolloutListCommand(), rolloutShowCommand(),
-		steerCommand(federation.Promote, "Approve the present ring or, if it needs no approval, stop waiting for its gates"),
-		steerCommand(federation.Pause, "Keep the rollout in its present ring; gates can still halt it"),
-		steerCommand(federation.Resume, "Let a paused rollout go on"),
+		steerCommand(federation.Promote, "Approve the current ring or, if it needs no approval, stop waiting for its gates"),
+		steerCommand(federation.Pause, "Keep the rollout in its current ring; gates can still halt it"),
+		steerCommand(federation.Resume, "Resume a paused rollout"),
 		steerCommand(federation.Abort, "Return all edges to the stable revision, and hold the rollout's changes"))
 	return cmd
 }
@@ -88,7 +88,7 @@ func rolloutShowCommand() *cobra.Command {
 			}
 		},
 	}
-	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "go on, until interrupted; ends with the rollout, and with exit code 5 unless it was completed")
+	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "keep watching until interrupted; exits when the rollout ends, with exit code 5 unless it completed")
 	return cmd
 }
 
@@ -118,7 +118,7 @@ func steerCommand(step federation.Step, short string) *cobra.Command {
 	var full bool
 	cmd := &cobra.Command{
 		Use: string(step) + " [ROLLOUT]", Short: short, Args: cobra.MaximumNArgs(1),
-		Long: short + ".\n\nWith ROLLOUT, the command is refused if another rollout is under way by now.",
+		Long: short + ".\n\nWith ROLLOUT, the command is refused if another rollout is now under way.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			g, id, err := rolloutArgs(cmd, args)
 			if err != nil {
@@ -134,7 +134,7 @@ func steerCommand(step federation.Step, short string) *cobra.Command {
 			return g.command(cmd, func(ctx context.Context, c *console.Client) (console.Answer, error) { return c.SteerRollout(ctx, p) })
 		},
 	}
-	cmd.Flags().StringVar(&reason, "reason", "", "why, for history; asked for on a terminal")
+	cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the history; prompted for on a terminal")
 	if step == federation.Promote {
 		cmd.Flags().BoolVar(&full, "full", false, "approve all remaining rings, and wait only until each serves the change")
 	}

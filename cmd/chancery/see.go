@@ -22,15 +22,16 @@ func statusCommand() *cobra.Command {
 	var watch, wait bool
 	var at *string
 	cmd := &cobra.Command{
-		Use: "status", Short: "Are all edges serving what they should?",
-		Long: `Say how the install is: one sentence, then clusters, edges, holds and what is
-pending. The words are Serving, Applying, Behind, Rejected, Held and Offline.
+		Use: "status", Short: "Show the status of the install",
+		Long: `Show the status of the install: a one-line summary, then clusters, edges, holds and
+pending items. The states are Serving, Applying, Behind, Rejected, Held and Offline.
 
-With --at: how it was. What was to be served is what was recorded by then; of each
-edge it says what that had proved to serve by then.
+With --at, show the status at a past moment: the target recorded by then, and the
+revision that each edge had proved to serve by then.
 
-Exit code 3: a cluster cannot be read, or an Envoy refuses its target or does not answer;
-with -o json or yaml, look at inSync instead. 4: with --wait, not in sync within --timeout.`,
+Exit code 3: a cluster cannot be read, or an Envoy refuses its target or does not respond.
+With -o json or yaml, check inSync instead.
+Exit code 4, with --wait: the install was not in sync within --timeout.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := errors.Join(exclusive(cmd, "at", "watch", "wait"), exclusive(cmd, "watch", "wait")); err != nil {
@@ -62,7 +63,7 @@ with -o json or yaml, look at inSync instead. 4: with --wait, not in sync within
 			})
 		},
 	}
-	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "go on, until interrupted")
+	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "keep watching until interrupted")
 	cmd.Flags().BoolVar(&wait, "wait", false, "wait until the install is in sync")
 	at = atFlag(cmd)
 	return cmd
@@ -168,16 +169,16 @@ func getCommand() *cobra.Command {
 	var at *string
 	cmd := &cobra.Command{
 		Use: "get [KIND [NAME]]", Short: "List objects, revisions, edges, clusters, holds, findings or resources",
-		Long: `List objects, or those of a Kubernetes kind, with what became of them:
+		Long: `List all objects, or those of one Kubernetes kind, with their state:
 
   chancery get                     all objects
-  chancery get mappings -n shop    of a kind, in a namespace
+  chancery get mappings -n shop    objects of one kind in a namespace
   chancery get mapping web         one object, its report and its canonical form
-  chancery get mapping/shop/web    the same, as tables and history write it
-  chancery get web                 whatever has this name
-  chancery get findings            what is to say about objects, errors first
-  chancery get revisions [rN]      what was compiled, and what became of it
-  chancery get resources [TYPE/NAME]   of the snapshot that is served
+  chancery get mapping/shop/web    the same, named as in tables and history
+  chancery get web                 any object with this name
+  chancery get findings            findings about objects, errors first
+  chancery get revisions [rN]      compiled revisions and their results
+  chancery get resources [TYPE/NAME]   resources of the snapshot that is served
   chancery get edges | clusters | holds`,
 		Args: cobra.MaximumNArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -186,8 +187,8 @@ func getCommand() *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().StringVar(&state, "state", "", "only objects in this state: accepted, rejected, held, ignored, deleted (and served until that is approved) or unknown")
-	cmd.Flags().IntVar(&limit, "limit", 50, "at most so many, 1 to 1000; of revisions")
+	cmd.Flags().StringVar(&state, "state", "", "only objects in this state: accepted, rejected, held, ignored, deleted (but served until the deletion is approved) or unknown")
+	cmd.Flags().IntVar(&limit, "limit", 50, "maximum number of results, 1 to 1000; applies to revisions")
 	at = atFlag(cmd)
 	return cmd
 }
@@ -352,17 +353,17 @@ func historyCommand() *cobra.Command {
 	var limit int
 	var watch, export, all bool
 	cmd := &cobra.Command{
-		Use: "history [KIND | KIND NAME | OBJECT | HOST/PATH | /PATH]", Short: "Who changed what, when and why",
-		Long: `List the changes of objects and what operators decided, newest first, with what
-became of each; of an object also what was decided about holds on it. --all lists
-everything that the ledger recorded: revisions, validations, targets, results, syncs.
+		Use: "history [KIND | KIND NAME | OBJECT | HOST/PATH | /PATH]", Short: "Show who changed what, when and why",
+		Long: `List changes to objects and decisions of operators, newest first, with the outcome of
+each. For one object, the list includes decisions about holds on it. --all lists
+everything in the ledger: revisions, validations, targets, results and syncs.
 
   chancery history mapping cart            or [cluster:]kind/namespace/name, kind/name, a name, a kind
-  chancery history shop.example.com/cart   of objects that were ever about it
-  chancery history -n shop --since 14:03   of a namespace
+  chancery history shop.example.com/cart   objects that ever applied to this host and path
+  chancery history -n shop --since 14:03   changes in a namespace
 
-Who made a change stands with how that is known: (file) is the owner of a file,
-(managed-fields) a tool, (operator) a certificate's name.`,
+The author of a change is shown with the source of that information: (file) is the owner
+of a file, (managed-fields) is a tool, and (operator) is the name in a certificate.`,
 		Args: cobra.MaximumNArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			g, err := globalsOf(cmd)
@@ -374,7 +375,7 @@ Who made a change stands with how that is known: (file) is the owner of a file,
 			case len(args) == 0:
 			case len(args) == 1 && (isHost(args[0]) || strings.HasPrefix(args[0], "/")):
 				if host+path != "" {
-					return usageError("say the host and the path once: as HOST/PATH, or with --host and --path")
+					return usageError("specify the host and the path only once: as HOST/PATH, or with --host and --path")
 				}
 				host, path = hostAndPath(args[0])
 			default:
@@ -408,7 +409,7 @@ Who made a change stands with how that is known: (file) is the owner of a file,
 			}
 			switch {
 			case export && cmd.Flags().Changed("limit"):
-				return usageError("--export writes all that matches: narrow it with --since and --before, not with --limit")
+				return usageError("--export writes all matching events: narrow it with --since and --before, not with --limit")
 			case watch:
 				return watchHistory(cmd, g, q)
 			case export:
@@ -424,7 +425,7 @@ Who made a change stands with how that is known: (file) is the owner of a file,
 				}
 				switch {
 				case !l.Back.IsZero():
-					fmt.Fprintf(cmd.ErrOrStderr(), "There may be more: go on with --before %s\n", l.Back.UTC().Format(time.RFC3339Nano))
+					fmt.Fprintf(cmd.ErrOrStderr(), "There may be more: continue with --before %s\n", l.Back.UTC().Format(time.RFC3339Nano))
 				case l.More:
 					fmt.Fprintln(cmd.ErrOrStderr(), "There is more: raise --limit, or narrow with --since and --before.")
 				}
@@ -435,14 +436,14 @@ Who made a change stands with how that is known: (file) is the owner of a file,
 	f := cmd.Flags()
 	f.StringVar(&since, "since", "", "not older than this: a time (RFC 3339), a time of day (14:03, UTC) or an age (90s, 2h, 7d)")
 	f.StringVar(&before, "before", "", "not newer than this: a time, a time of day or an age")
-	f.StringVar(&host, "host", "", "only of objects that are about this host")
-	f.StringVar(&path, "path", "", "only of objects with a route that takes this path")
-	f.StringVar(&actor, "actor", "", "only by those whose name has this in it")
+	f.StringVar(&host, "host", "", "only objects that apply to this host")
+	f.StringVar(&path, "path", "", "only objects with a route that matches this path")
+	f.StringVar(&actor, "actor", "", "only actors whose name contains this text")
 	f.StringVar(&kind, "type", "", "only events of this type: put, delete, target, hold, …")
-	f.IntVar(&limit, "limit", 50, "at most so many, 1 to 1000")
-	f.BoolVarP(&watch, "watch", "w", false, "go on, until interrupted; oldest first")
-	f.BoolVar(&all, "all", false, "leave nothing out; list all events")
-	f.BoolVar(&export, "export", false, "write all that matches as it was recorded: CloudEvents, one JSON document a line, oldest first")
+	f.IntVar(&limit, "limit", 50, "maximum number of results, 1 to 1000")
+	f.BoolVarP(&watch, "watch", "w", false, "keep watching until interrupted; oldest first")
+	f.BoolVar(&all, "all", false, "show everything; list all events")
+	f.BoolVar(&export, "export", false, "write all matching events as recorded: CloudEvents, one JSON document per line, oldest first")
 	return cmd
 }
 

@@ -28,8 +28,8 @@ for each cluster, ledger, projector, an edge server and, with --envoy, an Envoy.
 A cluster is a cluster of the kubeconfig, the cluster that serve itself runs in, or
 a directory of YAML.
 
-The command line finds the running server by --data DIR (it reads
-DIR/client.yaml). The Envoy goes on serving when serve ends or is killed; the
+The command line finds the running server through --data DIR (it reads
+DIR/client.yaml). The Envoy keeps serving when serve exits or is killed; the
 next serve on the same directory adopts it. --stop-envoy stops it instead.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -86,11 +86,11 @@ next serve on the same directory adopts it. --stop-envoy stops it instead.`,
 	cfg.Kubernetes.flags(cmd)
 	cfg.Consul.flags(cmd)
 	f := cmd.Flags()
-	f.StringArrayVar(&clusters, "cluster", nil, "a source of objects, "+clusterForms+"; repeat it for more")
+	f.StringArrayVar(&clusters, "cluster", nil, "a source of objects, "+clusterForms+"; can be repeated")
 	f.StringVar(&cfg.Kubeconfig, "kubeconfig", "", "file with the contexts of kube: clusters; default: KUBECONFIG, then ~/.kube/config")
-	f.StringVar(&cfg.CertificateFiles, "certificate-files", "", "directory below which certificates in files may be read that resources name; empty for none, and --allow-certificate-files is needed too")
-	f.StringVar(&cfg.Envoy, "envoy", "", "path of the Envoy; it is run, and validates revisions, and without it Envoys connect by --xds")
-	f.BoolVar(&stopEnvoy, "stop-envoy", false, "stop the Envoy at the end; without, it serves on")
+	f.StringVar(&cfg.CertificateFiles, "certificate-files", "", "directory under which resources may refer to certificate files; empty for none, and --allow-certificate-files is needed too")
+	f.StringVar(&cfg.Envoy, "envoy", "", "path of the Envoy; serve runs it and validates revisions with it, and without it Envoys connect through --xds")
+	f.BoolVar(&stopEnvoy, "stop-envoy", false, "stop the Envoy on exit; by default it keeps serving")
 	limitFlags(f, &cfg.Limits)
 	drainFlags(f, &cfg.DrainMin, &cfg.DrainMax)
 	statsFlag(f, &cfg.Stats)
@@ -101,7 +101,7 @@ next serve on the same directory adopts it. --stop-envoy stops it instead.`,
 	f.StringVar(&cfg.Metrics, "metrics", "127.0.0.1:19001", "address of /metrics; empty for none")
 	f.StringVar(&cfg.NATS, "nats-listen", "", "address of the embedded NATS for other processes, mutual TLS; empty for this process only")
 	keepHistoryFlag(f, &cfg.KeepHistory)
-	f.BoolVar(&verbose, "verbose", false, "log debugging too")
+	f.BoolVar(&verbose, "verbose", false, "enable debug logging")
 	return cmd
 }
 
@@ -120,7 +120,7 @@ func checkEnvoy(path string) error {
 	case err != nil:
 		return fmt.Errorf("--envoy: %w; make envoy installs one, its path is in the Makefile", err)
 	case info.IsDir() || info.Mode()&0o111 == 0:
-		return fmt.Errorf("--envoy: %s is not a program", path)
+		return fmt.Errorf("--envoy: %s is not an executable", path)
 	}
 	return nil
 }

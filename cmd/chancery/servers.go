@@ -100,11 +100,11 @@ func (h *hubPart) streamProblem() string {
 func hubsOnly(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.TLS == nil {
-			http.Error(w, "this is for replicas of the hub, by mutual TLS", http.StatusUnauthorized)
+			http.Error(w, "only replicas of the hub may call this, over mutual TLS", http.StatusUnauthorized)
 			return
 		}
 		if id, err := pki.PeerOf(*r.TLS); err != nil || id.Role != pki.Hub {
-			http.Error(w, "this is for replicas of the hub", http.StatusForbidden)
+			http.Error(w, "only replicas of the hub may call this", http.StatusForbidden)
 			return
 		}
 		next.ServeHTTP(w, r)
@@ -149,7 +149,7 @@ func (in *install) startAPI(ctx context.Context, g *errgroup.Group) error {
 	if err = write(); err == nil {
 		return nil
 	}
-	in.log.WarnContext(ctx, "client.yaml cannot be written, and is tried again; the command line uses the one from before", slog.Any("err", err))
+	in.log.WarnContext(ctx, "cannot write client.yaml; retrying, and the command line uses the previous one", slog.Any("err", err))
 	g.Go(func() error {
 		for write() != nil {
 			select {

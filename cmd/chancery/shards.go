@@ -7,7 +7,7 @@ import (
 	"github.com/chancery-dev/chancery/projector/envoy"
 )
 
-const shardsUsage = "number of route tables for the cleartext hosts of a Listener: auto, or a power of two up to 128; with more, a change costs an Envoy less and each request a little more"
+const shardsUsage = "number of route tables for the cleartext hosts of a Listener: auto, or a power of two up to 128; more tables make changes cheaper for Envoy and each request slightly more expensive"
 
 // shards is a flag with a number of route tables. 0 is auto.
 type shards struct{ n *int }

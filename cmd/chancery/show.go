@@ -19,17 +19,17 @@ import (
 func showCommand() *cobra.Command {
 	var objects, served bool
 	cmd := &cobra.Command{
-		Use: "show rN | MOMENT --objects", Short: "What is a revision made of, who changed what, and what became of it?",
-		Long: `Tell what changed for a revision, who changed it, with what effect, and what was
-decided about it.
+		Use: "show rN | MOMENT --objects", Short: "Show the changes, authors and outcome of a revision",
+		Long: `Show what changed in a revision, who changed it, the effect of each change, and the
+decisions about the revision.
 
   chancery show r42
   chancery show r42 --objects -o yaml > r42.yaml    its objects, for kubectl apply or Git
-  chancery show 14:03 --objects -o yaml             those of any moment
+  chancery show 14:03 --objects -o yaml             the objects at any moment
 
-Objects are printed as their sources had them; with --served, in the versions
-that were served: those of holds, and the last good ones of what was rejected.
-Secrets are left out: the ledger has none of their data.`,
+Objects are printed as they were in their sources. With --served, they are printed as
+they were served: held objects in their held versions, and rejected objects in their
+last good versions. Secrets are omitted, because the ledger has none of their data.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			g, err := globalsOf(cmd)
@@ -40,7 +40,7 @@ Secrets are left out: the ledger has none of their data.`,
 				return showObjects(cmd, g, args[0], served)
 			}
 			if served {
-				return usageError("--served goes with --objects")
+				return usageError("--served needs --objects")
 			}
 			if err := checkMoment(args[0]); err != nil {
 				return err
@@ -66,7 +66,7 @@ Secrets are left out: the ledger has none of their data.`,
 		},
 	}
 	cmd.Flags().BoolVar(&objects, "objects", false, "print the objects, to be applied or committed")
-	cmd.Flags().BoolVar(&served, "served", false, "with --objects: in the versions that were served")
+	cmd.Flags().BoolVar(&served, "served", false, "with --objects, print the versions that were served")
 	return cmd
 }
 

@@ -81,25 +81,25 @@ func verifyCommand() *cobra.Command {
 	var since, against, save string
 	var covered bool
 	cmd := &cobra.Command{
-		Use: "verify", Short: "Prove that the ledger is whole",
-		Long: `Verify every signature, hash and index of the ledger: of a running install, or
-with --offline --data DIR of a data directory that nobody holds, in a process of
-its own.
+		Use: "verify", Short: "Verify that the ledger is intact",
+		Long: `Verify every signature, hash and index in the ledger of a running install. With
+--offline --data DIR, verify a data directory that is not in use, in a separate
+process.
 
---covered checks all but the signatures of events that the newest signed
-checkpoint of the ledger covers: the hub signed it when it had checked them, and
-its root proves their bytes. It is many times as fast.
---covered-by FILE does so with a signed checkpoint that was kept elsewhere.
---checkpoint FILE, URL or edge:NAME compares the ledger with a signed checkpoint from
-elsewhere, which a ledger that was rewritten, or set back to an older copy of
-itself, does not pass: one that was kept in a file, the newest of another replica's
-API, or the newest that an edge was sent. An edge keeps that in edge/checkpoint of
-its data directory.
---save FILE keeps the newest signed checkpoint of a running install that is whole,
-to be compared with later: verify --checkpoint FILE --save FILE goes on from there.
+--covered skips the signatures of events that the ledger's newest signed checkpoint
+covers, which is many times faster. The hub checked them before it signed the
+checkpoint, and the checkpoint's root proves their bytes.
+--covered-by FILE does the same with a signed checkpoint that was kept elsewhere.
+--checkpoint compares the ledger with a signed checkpoint from elsewhere. This detects
+a ledger that was rewritten or replaced with an older copy. The value is a FILE, the
+URL of another replica's API for that replica's newest checkpoint, or edge:NAME for
+the newest one sent to that edge. An edge stores it in edge/checkpoint in its data
+directory.
+--save FILE saves the newest signed checkpoint of a running install if its ledger is
+intact. To compare with it later and then update it: verify --checkpoint FILE --save FILE.
 
-Exit code 3: the ledger is damaged, is another than that of the checkpoint, or
-ends before it; the message says where and what to do.`,
+Exit code 3: the ledger is damaged, does not match the checkpoint, or ends before it.
+The message says where, and what to do.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			g, err := globalsOf(cmd)
@@ -107,7 +107,7 @@ ends before it; the message says where and what to do.`,
 				return err
 			}
 			if save != "" && g.offline {
-				return usageError("--save asks a running install; leave out --offline")
+				return usageError("--save needs a running install; omit --offline")
 			}
 			var signed []byte // of before, so that what is kept was verified
 			if save != "" {
@@ -133,9 +133,9 @@ ends before it; the message says where and what to do.`,
 			return nil
 		},
 	}
-	cmd.Flags().StringVar(&since, "covered-by", "", "file with a signed checkpoint: do not check again the signatures of events that it covers")
-	cmd.Flags().StringVar(&save, "save", "", "file to keep the newest signed checkpoint in")
-	cmd.Flags().BoolVar(&covered, "covered", false, "do not check again the signatures of events that the newest signed checkpoint covers")
+	cmd.Flags().StringVar(&since, "covered-by", "", "file with a signed checkpoint: skip the signatures of events that it covers")
+	cmd.Flags().StringVar(&save, "save", "", "file in which to save the newest signed checkpoint")
+	cmd.Flags().BoolVar(&covered, "covered", false, "skip the signatures of events that the newest signed checkpoint covers")
 	cmd.Flags().StringVar(&against, "checkpoint", "", "signed checkpoint from elsewhere to compare with; a file, the URL of another replica's API, or edge:NAME")
 	return cmd
 }
@@ -165,9 +165,9 @@ func verify(cmd *cobra.Command, g globals, with console.VerifyCommand, since, ag
 	edge, ofEdge := strings.CutPrefix(against, edgePrefix)
 	switch {
 	case strings.Contains(since, "://") || strings.HasPrefix(since, edgePrefix):
-		return console.Verified{}, usageError("--covered-by takes a file; --checkpoint takes others too")
+		return console.Verified{}, usageError("--covered-by accepts only a file; --checkpoint also accepts a URL or edge:NAME")
 	case ofEdge && g.offline:
-		return console.Verified{}, usageError("--checkpoint edge:NAME asks a running install; with --offline name the file edge/checkpoint of the edge's data directory")
+		return console.Verified{}, usageError("--checkpoint edge:NAME needs a running install; with --offline, name the file edge/checkpoint of the edge's data directory")
 	}
 	if g.offline {
 		return verifyOffline(cmd.Context(), g, with, against, progress)
@@ -208,14 +208,14 @@ func edgeCheckpoint(ctx context.Context, c *console.Client, name string) (string
 			continue
 		}
 		if e.Checkpoint == "" {
-			return "", fmt.Errorf("edge %s has no checkpoint yet: it gets one soon after it reaches the hub; try again in some seconds", name)
+			return "", fmt.Errorf("edge %s has no checkpoint yet: it gets one soon after it reaches the hub; try again in a few seconds", name)
 		}
 		return e.Checkpoint, nil
 	}
 	if len(names) == 0 {
-		return "", fmt.Errorf("edge %q is not heard, and no other is; see chancery status", name)
+		return "", fmt.Errorf("edge %q is not reporting, and neither is any other; see chancery status", name)
 	}
-	return "", fmt.Errorf("edge %q is not heard; these are: %s", name, strings.Join(names, ", "))
+	return "", fmt.Errorf("edge %q is not reporting; these edges are: %s", name, strings.Join(names, ", "))
 }
 
 // ownCheckpoint asks a running install for its newest signed checkpoint.
@@ -244,7 +244,7 @@ func readCheckpoint(path string) (string, error) {
 	defer f.Close()
 	b, err := io.ReadAll(io.LimitReader(f, maxNote+1))
 	if err == nil && (len(b) > maxNote || ledger.CheckpointSize(b) == 0) {
-		err = fmt.Errorf("%s is not a signed checkpoint, as chancery verify --save keeps one", path)
+		err = fmt.Errorf("%s is not a signed checkpoint as written by chancery verify --save", path)
 	}
 	return string(b), err
 }
@@ -294,7 +294,7 @@ func verifyOffline(ctx context.Context, g globals, with console.VerifyCommand, a
 	}
 	lock, err := lockData(data)
 	if err != nil {
-		return out, fmt.Errorf("%w; or leave out --offline to ask it", err)
+		return out, fmt.Errorf("%w; or omit --offline to query the running process", err)
 	}
 	defer lock.Close()
 	child, err := ledgerChild()

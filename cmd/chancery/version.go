@@ -80,7 +80,7 @@ func buildVersion() string {
 
 func versionCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "version", Short: "Say what this program was made of", Args: cobra.NoArgs,
+		Use: "version", Short: "Print version and build information", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return showVersion(cmd) },
 	}
 }

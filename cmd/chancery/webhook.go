@@ -44,7 +44,7 @@ func (j *joined) webhook(address, register string, key ed25519.PrivateKey, s clu
 		return nil, nil
 	}
 	if !s.isCluster() {
-		return nil, usageError(fmt.Sprintf("--webhook %s: the cluster %s is a directory, and no API server calls for one", address, s.Cluster))
+		return nil, usageError(fmt.Sprintf("--webhook %s: the cluster %s is a directory, so no API server calls the webhook", address, s.Cluster))
 	}
 	if register != "" {
 		r, err := audit.NewRegistration(key, register)
@@ -68,7 +68,7 @@ func (j *joined) webhook(address, register string, key ed25519.PrivateKey, s clu
 func readToken(path string) (string, error) {
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return "", fmt.Errorf("%s is missing: the word that ends the path of the webhook, which only the API server is to know; make one with: openssl rand -hex 16", path)
+		return "", fmt.Errorf("%s is missing: it holds the secret last segment of the webhook's path, which only the API server may know; create one with: openssl rand -hex 16", path)
 	}
 	if err != nil {
 		return "", err
@@ -101,7 +101,7 @@ func (s *collectorPart) serveWebhook(ctx context.Context, g *errgroup.Group, n c
 		g.Go(func() error { return cfg.Registration.Keep(ctx, client.Dynamic(), cfg.Configuration, s.log) })
 	}
 	stop, err := audit.Subscribe(s.conn, cluster, s.instance, book, time.Now, func(err error) {
-		s.log.WarnContext(ctx, "a note of another collector cannot be read", slog.String("cluster", string(cluster)), slog.Any("err", err))
+		s.log.WarnContext(ctx, "cannot decode a note from another collector", slog.String("cluster", string(cluster)), slog.Any("err", err))
 	})
 	if err != nil {
 		return err

@@ -115,7 +115,7 @@ func serve(ctx context.Context, cfg serveConfig) (err error) {
 		if in.edge.Target().Position == 0 || ctx.Err() != nil || errors.Is(err, syscall.EADDRINUSE) {
 			return stopped(g, err)
 		}
-		in.log.ErrorContext(ctx, "nothing new can be served; the edge goes on with what it has on disk. Mend this and start chancery again", slog.Any("err", err))
+		in.log.ErrorContext(ctx, "nothing new can be served; the edge keeps serving what it has on disk. Fix the error and restart chancery", slog.Any("err", err))
 		if err := in.serveProbes(ctx, g, cfg.Probes, cfg.Metrics, func() []console.Check {
 			return []console.Check{{Name: "hub", Detail: "cannot start: " + err.Error()}, edgeCheck(in.edge)}
 		}); err != nil {
@@ -162,7 +162,7 @@ func (in *install) openEdge(ctx context.Context, g *errgroup.Group) error {
 		cfg.Hub = in.authority.DecisionKey().Public().(ed25519.PublicKey)
 		known, err := xds.StoredHub(edgeDir(in.data))
 		if _, none := os.Stat(ledgerPath(in.data)); none == nil && err == nil && !known.Equal(cfg.Hub) {
-			in.noAuthority = fmt.Errorf("%s is not the authority that the ledger was made with; restore it from a backup", filepath.Join(in.data, "pki"))
+			in.noAuthority = fmt.Errorf("%s is not the authority that the ledger was created with; restore it from a backup", filepath.Join(in.data, "pki"))
 			cfg.Hub, cfg.XDS = known, ""
 		}
 	} else if cfg.Hub, err = xds.StoredHub(edgeDir(in.data)); err != nil {
@@ -192,7 +192,7 @@ type snapshotsSource struct {
 	atomic.Pointer[snapshots.Store]
 }
 
-var errNoSnapshots = errors.New("the hub in this process does not run")
+var errNoSnapshots = errors.New("the hub in this process is not running")
 
 // Manifest returns a snapshot's manifest.
 func (s *snapshotsSource) Manifest(_ context.Context, fp projector.Fingerprint) ([]byte, error) {
@@ -272,7 +272,7 @@ func (in *install) openCollector(ctx context.Context, s clusterFlag) (*collector
 		if asideErr != nil {
 			return nil, errors.Join(err, asideErr)
 		}
-		in.log.WarnContext(ctx, "the signing key of a collector was damaged and set aside; it gets another", slog.String("cluster", string(s.Cluster)), slog.String("moved_to", aside))
+		in.log.WarnContext(ctx, "the signing key of a collector was damaged and set aside; creating a new one", slog.String("cluster", string(s.Cluster)), slog.String("moved_to", aside))
 		key, err = pki.SigningKey(path)
 	}
 	if err != nil {

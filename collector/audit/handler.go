@@ -104,7 +104,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		defer func() { <-h.slots }()
 	default:
 		h.Metrics.review(h.Normaliser.Cluster, "busy")
-		http.Error(w, "too many at once", http.StatusServiceUnavailable)
+		http.Error(w, "too many concurrent requests", http.StatusServiceUnavailable)
 		return
 	}
 	request, code, err := read(w, r)
@@ -138,7 +138,7 @@ func read(w http.ResponseWriter, r *http.Request) (*admissionv1.AdmissionRequest
 	}
 	var review admissionv1.AdmissionReview
 	if err := json.Unmarshal(body, &review); err != nil {
-		return nil, http.StatusBadRequest, errors.New("not an AdmissionReview: it is not JSON of one")
+		return nil, http.StatusBadRequest, errors.New("not an AdmissionReview: the body does not decode as one")
 	}
 	if review.Kind != "AdmissionReview" || review.APIVersion != admissionv1.SchemeGroupVersion.String() || review.Request == nil || review.Request.UID == "" {
 		return nil, http.StatusBadRequest, errors.New("not an AdmissionReview of admission.k8s.io/v1 with a request")
@@ -235,10 +235,10 @@ func (h *handler) share(ctx context.Context, n Note) {
 	}
 	if was := h.alone.Swap(err != nil); was != (err != nil) {
 		if err != nil {
-			h.Logger.WarnContext(ctx, "notes about who asks for changes do not reach the cluster's other collectors",
+			h.Logger.WarnContext(ctx, "cannot send notes about who requested changes to the cluster's other collectors",
 				slog.String("cluster", string(h.Normaliser.Cluster)), slog.Any("error", err))
 			return
 		}
-		h.Logger.InfoContext(ctx, "notes about who asks for changes reach the cluster's other collectors again", slog.String("cluster", string(h.Normaliser.Cluster)))
+		h.Logger.InfoContext(ctx, "notes about who requested changes reach the cluster's other collectors again", slog.String("cluster", string(h.Normaliser.Cluster)))
 	}
 }

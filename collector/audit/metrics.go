@@ -17,7 +17,7 @@ type Metrics struct {
 func NewMetrics(reg prometheus.Registerer, book *Book) *Metrics {
 	m := &Metrics{
 		reviews: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "chancery_collector_webhook_reviews_total", Help: "Requests to the webhook, by what became of them.",
+			Name: "chancery_collector_webhook_reviews_total", Help: "Requests to the webhook, by outcome.",
 		}, []string{"cluster", "outcome"}),
 		failures: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "chancery_collector_webhook_unshared_total", Help: "Notes that did not reach the cluster's other collectors in time.",
@@ -25,7 +25,7 @@ func NewMetrics(reg prometheus.Registerer, book *Book) *Metrics {
 	}
 	if reg != nil {
 		reg.MustRegister(m.reviews, m.failures, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "chancery_collector_webhook_notes", Help: "Notes of who asked for what; at most 8192.",
+			Name: "chancery_collector_webhook_notes", Help: "Notes of who requested which change; at most 8192.",
 		}, func() float64 { return float64(book.Len()) }))
 	}
 	return m

@@ -45,7 +45,7 @@ func (n Note) validate() error {
 	case n.Generation < 0:
 		return fmt.Errorf("%w: generation %d", ErrNote, n.Generation)
 	case n.Delete != n.Digest.IsZero():
-		return fmt.Errorf("%w: a digest is of what is put, and of nothing else", ErrNote)
+		return fmt.Errorf("%w: a put must have a digest, and a delete must not", ErrNote)
 	}
 	return nil
 }

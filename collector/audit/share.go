@@ -26,10 +26,10 @@ func Share(conn *natsstream.Conn, cluster ledger.ClusterName, from string) func(
 			return err
 		}
 		if err := conn.Publish(subject, b); err != nil {
-			return fmt.Errorf("tell collectors of %s: %w", cluster, err)
+			return fmt.Errorf("send to collectors of %s: %w", cluster, err)
 		}
 		if err := conn.FlushWithContext(ctx); err != nil {
-			return fmt.Errorf("tell collectors of %s: %w", cluster, err)
+			return fmt.Errorf("send to collectors of %s: %w", cluster, err)
 		}
 		return nil
 	}
@@ -49,14 +49,14 @@ func Subscribe(conn *natsstream.Conn, cluster ledger.ClusterName, from string, b
 		}
 	})
 	if err != nil {
-		return nil, fmt.Errorf("hear collectors of %s: %w", cluster, err)
+		return nil, fmt.Errorf("subscribe to collectors of %s: %w", cluster, err)
 	}
 	if err := sub.SetPendingLimits(maxPending, maxPending*MaxNoteBytes); err != nil {
-		return nil, errors.Join(fmt.Errorf("hear collectors of %s: %w", cluster, err), sub.Unsubscribe())
+		return nil, errors.Join(fmt.Errorf("subscribe to collectors of %s: %w", cluster, err), sub.Unsubscribe())
 	}
 	return func() error {
 		if err := sub.Unsubscribe(); err != nil && !errors.Is(err, nats.ErrConnectionClosed) {
-			return fmt.Errorf("end hearing collectors of %s: %w", cluster, err)
+			return fmt.Errorf("unsubscribe from collectors of %s: %w", cluster, err)
 		}
 		return nil
 	}, nil

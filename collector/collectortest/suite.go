@@ -220,7 +220,7 @@ func putBeside(s Fixture, want, later map[string]string) func(*Fold) error {
 				return nil
 			}
 		}
-		return fmt.Errorf("the Service beside is not told of")
+		return fmt.Errorf("the Service beside it was not reported")
 	})
 }
 
@@ -453,7 +453,7 @@ func TestSecrets(t *testing.T, source func(t *testing.T) Fixture) {
 		r.Wait(secrets("unused"))
 		for _, e := range r.Hub.Events() {
 			if strings.Contains(string(e.Data), body) || strings.Contains(string(e.Data), "not-a-key-but-secret") {
-				t.Errorf("%s tells what is in a secret: %s", e.ID, e.Data)
+				t.Errorf("%s reveals the content of a secret: %s", e.ID, e.Data)
 			}
 		}
 	})
@@ -505,7 +505,7 @@ func (r *Rig) lastAbout(name string) ledger.Event {
 			return e
 		}
 	}
-	r.T.Fatalf("nothing was told of the Mapping %s", name)
+	r.T.Fatalf("the Mapping %s was not reported", name)
 	return ledger.Event{}
 }
 

@@ -129,7 +129,7 @@ func eachObject(value any, depth int, add func(map[string]any)) error {
 		return nil
 	}
 	if depth > 4 {
-		return errors.New("has Lists in Lists in Lists")
+		return errors.New("has Lists that are nested too deeply")
 	}
 	for _, it := range items {
 		if err := eachObject(it, depth+1, add); err != nil {

@@ -245,7 +245,7 @@ func maybe(problems []problem, id ID) bool {
 }
 
 var (
-	errChanging  = errors.New("changes while it is read")
+	errChanging  = errors.New("changed while it was being read")
 	errIrregular = errors.New("not a regular file")
 )
 

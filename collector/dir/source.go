@@ -28,7 +28,7 @@ func (s *Source) Run(ctx context.Context, emit func(collector.Update)) error {
 	return watch(ctx, s.root, s.timing, s.accept, func(c Change) {
 		if c.Report != nil && s.Logger != nil {
 			for _, f := range c.Report.Findings {
-				s.Logger.WarnContext(ctx, "a file cannot be read; its objects stay as they were", slog.String("where", f.Where), slog.String("why", f.Message))
+				s.Logger.WarnContext(ctx, "cannot read a file; its objects stay as they were", slog.String("where", f.Where), slog.String("why", f.Message))
 			}
 		}
 		u := collector.Update{Full: c.Full, Report: c.Report}

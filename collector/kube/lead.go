@@ -166,7 +166,7 @@ func (e *election) renew(ctx context.Context) bool {
 	case apierrors.IsConflict(err), apierrors.IsAlreadyExists(err), errors.Is(err, context.Canceled):
 	case err.Error() != e.warned:
 		e.warned = err.Error()
-		e.log.WarnContext(ctx, "the Lease cannot be acquired or renewed; that takes the permissions get, create and update for leases in coordination.k8s.io", slog.Any("error", err))
+		e.log.WarnContext(ctx, "cannot acquire or renew the Lease; this needs the permissions get, create and update for leases in coordination.k8s.io", slog.Any("error", err))
 	}
 	return err == nil
 }

@@ -45,7 +45,7 @@ func NewSource(o Options) (*Source, error) {
 	case o.Client == nil:
 		return nil, fmt.Errorf("cluster of %s: Client is required", o.Normaliser.Cluster)
 	case o.Secrets != SecretsByName && o.Secrets != SecretsByNamespace && o.Secrets != SecretsAll:
-		return nil, fmt.Errorf("cluster of %s: no way to follow Secrets is called %q; use %s, %s or %s",
+		return nil, fmt.Errorf("cluster of %s: unknown mode %q for watching Secrets; use %s, %s or %s",
 			o.Normaliser.Cluster, o.Secrets, SecretsByName, SecretsByNamespace, SecretsAll)
 	}
 	if o.Logger == nil {
@@ -261,7 +261,7 @@ func (r *run) onDefinitions(c apiserver.Change[definition]) {
 			r.Logger.Info("following a kind", slog.String("kind", k.where), slog.String("version", d.query.Resource.Version))
 			k.stream = r.start(k, d.query, k.stream)
 		case !exists && k.stream != nil:
-			r.Logger.Info("a kind is gone with its definition", slog.String("kind", k.where))
+			r.Logger.Info("a kind was removed with its definition", slog.String("kind", k.where))
 			k.stream.end()
 			for id := range k.stream.objects {
 				r.remove(k.stream, id)

@@ -153,10 +153,10 @@ func (r *run) fill(u *collector.Update) {
 func (r *run) note(report collector.Report) {
 	switch n := len(report.Findings); {
 	case n > 0 && !slices.Equal(report.Findings, r.report.Findings):
-		r.Logger.Warn("the cluster cannot be read completely; what is unknown stays as it was",
+		r.Logger.Warn("cannot read the whole cluster; unreadable objects stay as they were",
 			slog.Int("findings", n), slog.String("where", report.Findings[0].Where), slog.String("first", report.Findings[0].Message))
 	case n == 0 && len(r.report.Findings) > 0:
-		r.Logger.Info("the cluster is read completely again")
+		r.Logger.Info("the whole cluster is readable again")
 	}
 }
 
@@ -241,7 +241,7 @@ func (r *run) newReport() collector.Report {
 		unknown(collector.Unknown{Where: secretsOf(k.Namespace), Namespace: k.Namespace, Name: k.Name, Secrets: true})
 	}
 	if n := len(r.excess); n > 0 {
-		what := fmt.Sprintf("%d Secrets are referred to, and %d of them followed by name at most; follow Secrets %s or %s",
+		what := fmt.Sprintf("%d Secrets are referenced, but at most %d can be watched by name; watch Secrets %s or %s",
 			len(r.refs), maxNamed, SecretsByNamespace, SecretsAll)
 		problems[what] = []string{"Secret"}
 	}

@@ -104,7 +104,7 @@ func Open(path string, cluster ledger.ClusterName, o Options) (*Box, error) {
 func openBox(path string, cluster ledger.ClusterName, o Options) (*Box, error) {
 	db, err := boltfile.Open(path, o.Timeout)
 	if errors.Is(err, ErrLocked) {
-		return nil, fmt.Errorf("outbox %s: %w; end that process, or give this one another data directory", path, err)
+		return nil, fmt.Errorf("outbox %s: %w; stop that process, or give this one another data directory", path, err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("outbox %s: %w", path, err)
@@ -147,7 +147,7 @@ func (b *Box) initialise(cluster ledger.ClusterName) error {
 			return b.damaged("cluster")
 		}
 		if string(name) != string(cluster) {
-			return fmt.Errorf("open %s: %w: it is of %s, not %s; give each cluster its own file", b.path, ErrOtherCluster, name, cluster)
+			return fmt.Errorf("open %s: %w: it belongs to %s, not %s; give each cluster its own file", b.path, ErrOtherCluster, name, cluster)
 		}
 		return nil
 	})

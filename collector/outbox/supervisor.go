@@ -47,7 +47,7 @@ func (s *Supervisor) open() error {
 	}
 	s.box.Store(box)
 	if aside := box.SetAside(); aside != "" {
-		s.log.Warn("the outbox of a collector was damaged and set aside; everything is told again", slog.String("moved_to", aside))
+		s.log.Warn("the outbox of a collector was damaged and set aside; sending all objects again", slog.String("moved_to", aside))
 	}
 	return nil
 }
@@ -58,12 +58,12 @@ func (s *Supervisor) Close() error { return s.box.Load().Close() }
 // Check returns how full the outbox is. The error says why nothing is collected.
 func (s *Supervisor) Check() (detail string, err error) {
 	used, limit := s.box.Load().Size()
-	detail = fmt.Sprintf("%d of %d bytes wait", used, limit)
+	detail = fmt.Sprintf("%d of %d bytes are waiting", used, limit)
 	switch fault := s.fault.Load(); {
 	case fault != nil:
 		return detail, *fault
 	case used >= limit:
-		return detail, errors.New("the outbox is full: the hub has not committed events for long")
+		return detail, errors.New("the outbox is full: the hub has not committed events for a long time")
 	}
 	return detail, nil
 }
@@ -89,7 +89,7 @@ func (s *Supervisor) Run(ctx context.Context, collect func(context.Context, *Box
 			wait.Reset()
 		}
 		pause := wait.NextBackOff()
-		s.log.ErrorContext(ctx, "a cluster is not collected and is tried again; what it told before stays served", slog.Duration("in", pause), slog.Any("err", err))
+		s.log.ErrorContext(ctx, "cannot collect a cluster; retrying, and the objects that it reported earlier are still served", slog.Duration("in", pause), slog.Any("err", err))
 		select {
 		case <-time.After(pause):
 		case <-ctx.Done():

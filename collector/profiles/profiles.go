@@ -63,7 +63,7 @@ func Run(ctx context.Context, conn *natsstream.Conn, cluster ledger.ClusterName,
 			}
 			last, at = p, time.Now()
 			if err := Write(ctx, client, p); err != nil && ctx.Err() == nil {
-				log.WarnContext(ctx, "ClusterProfiles are not written; it is tried again", slog.Any("err", err))
+				log.WarnContext(ctx, "cannot write ClusterProfiles; retrying", slog.Any("err", err))
 			}
 		}
 	}

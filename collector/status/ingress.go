@@ -132,11 +132,11 @@ func (w *Writer) followService(ctx context.Context) {
 		case len(c.Put) > 0:
 			found, problem := c.Put[len(c.Put)-1], ""
 			if len(found) == 0 {
-				problem = where + " has no address yet, so Ingresses have none: see whether it is of type LoadBalancer and its load balancer is made, or name addresses with --ingress-address"
+				problem = where + " has no address yet, so Ingresses have none: check that it is of type LoadBalancer and that its load balancer exists, or name addresses with --ingress-address"
 			}
 			w.setAddress(found, problem)
 		case c.Full || len(c.Delete) > 0:
-			w.setAddress([]networkingv1.IngressLoadBalancerIngress{}, "there is no "+where+", so Ingresses have no address: make it, or correct --ingress-service")
+			w.setAddress([]networkingv1.IngressLoadBalancerIngress{}, "there is no "+where+", so Ingresses have no address: create it, or correct --ingress-service")
 		case c.State.Problem != "":
 			w.setAddress(nil, where+", whose address Ingresses have: "+c.State.Problem)
 		}

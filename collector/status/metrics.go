@@ -23,13 +23,13 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 	cluster := []string{"cluster"}
 	m := &Metrics{
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "chancery_status_requests_total", Help: "Requests to the API server to write status, by what they ask for and the answer.",
+			Name: "chancery_status_requests_total", Help: "Requests to the API server to write status, by request and response.",
 		}, []string{"cluster", "verb", "resource", "code"}),
 		backlog: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Name: "chancery_status_backlog", Help: "Objects whose status may not be as it should be.",
+			Name: "chancery_status_backlog", Help: "Objects whose status may be out of date.",
 		}, cluster),
 		findings: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Name: "chancery_status_findings", Help: "Things that keep status from being written, such as missing permissions.",
+			Name: "chancery_status_findings", Help: "Problems that prevent status from being written, such as missing permissions.",
 		}, cluster),
 		dropped: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "chancery_status_events_dropped_total", Help: "Events that were not written, because there were too many.",

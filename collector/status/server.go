@@ -308,7 +308,7 @@ func finding(err error) (text string, ok bool) {
 	case unserved(err):
 		return fmt.Sprintf("the API server does not serve %s in version %s", resource, e.resource.Version), true
 	case refusesOne(err):
-		return fmt.Sprintf("the API server does not take %s %s (%v); its definition may be older than this program: apply charts/chancery-crds/definitions again", resource, e.what, e.err), true
+		return fmt.Sprintf("the API server does not accept %s %s (%v); its definition may be older than this program: apply charts/chancery-crds/definitions again", resource, e.what, e.err), true
 	}
 	return "", false
 }

@@ -269,7 +269,7 @@ func (w *Writer) open(ctx context.Context) bool {
 			if err == nil || errors.Is(err, errBlocked) {
 				break
 			}
-			w.logFailure(ctx, "what the cluster says of its objects cannot be read yet", err)
+			w.logFailure(ctx, "cannot read the status of the cluster's objects yet", err)
 			timer := time.NewTimer(pause)
 			select {
 			case <-ctx.Done():
@@ -290,7 +290,7 @@ func (w *Writer) reads(yield func(string, func(context.Context) error) bool) {
 
 func (w *Writer) logFailure(ctx context.Context, what string, err error) {
 	if w.logs.Allow() {
-		w.log.WarnContext(ctx, "status of the cluster's objects is behind; it is tried again", slog.String("cluster", string(w.cfg.Cluster)), slog.String("what", what), slog.Int("backlog", w.state.queue.Len()), slog.Any("err", err))
+		w.log.WarnContext(ctx, "the status of the cluster's objects is out of date; retrying", slog.String("cluster", string(w.cfg.Cluster)), slog.String("what", what), slog.Int("backlog", w.state.queue.Len()), slog.Any("err", err))
 	}
 }
 
@@ -319,7 +319,7 @@ func (w *Writer) readReports(ctx context.Context) error {
 		return err
 	}
 	if damaged != nil {
-		w.log.WarnContext(ctx, "a report in this cluster cannot be read; it is written again", slog.Any("err", damaged))
+		w.log.WarnContext(ctx, "cannot read a report in this cluster; rewriting it", slog.Any("err", damaged))
 	}
 	w.state.mu.Lock()
 	defer w.state.mu.Unlock()
@@ -433,7 +433,7 @@ func (w *Writer) retry(ctx context.Context) {
 			continue
 		}
 		if err := w.attempt(what, "", func() error { return step(ctx) }); err != nil && !errors.Is(err, errBlocked) {
-			w.logFailure(ctx, "what the cluster says of its objects cannot be read", err)
+			w.logFailure(ctx, "cannot read the status of the cluster's objects", err)
 		}
 	}
 	for k := range parked {
@@ -480,7 +480,7 @@ func (w *Writer) work(ctx context.Context) bool {
 }
 
 // errBlocked says that something cannot succeed as things are.
-var errBlocked = errors.New("it cannot succeed as things are")
+var errBlocked = errors.New("it cannot succeed in the current state")
 
 // do brings what the API server has of an object to what it should. It returns
 // what failed.
@@ -595,7 +595,7 @@ func (w *Writer) doMapping(ctx context.Context, k ledger.ObjectKey, s projector.
 	})
 	switch {
 	case err == nil && (now.state != want.state || now.reason != want.reason):
-		return fmt.Errorf("the API server took %s %q and has %q", k, want.state, now.state)
+		return fmt.Errorf("the API server accepted %s %q but stored %q", k, want.state, now.state)
 	case err == nil:
 	case gone(err):
 		now = storedMapping{} // an object of that name is told of on its own

@@ -186,7 +186,7 @@ func Subscribe(conn *natsstream.Conn, cluster ledger.ClusterName, to chan<- coll
 	}
 	return func() error {
 		if err := sub.Unsubscribe(); err != nil && !errors.Is(err, nats.ErrConnectionClosed) {
-			return fmt.Errorf("end the hub's messages to %s: %w", cluster, err)
+			return fmt.Errorf("unsubscribe from the hub's messages to %s: %w", cluster, err)
 		}
 		return nil
 	}, nil

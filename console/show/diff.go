@@ -63,7 +63,7 @@ func diffObject(b *strings.Builder, x console.ObjectDiff, compared bool, o Optio
 	name, sign := x.Object, "~"
 	switch {
 	case name == "":
-		name, sign = "(no one object)", " "
+		name, sign = "(no single object)", " "
 	case x.What == "deleted":
 		sign = "-"
 	case x.What == "":

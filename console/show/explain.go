@@ -155,7 +155,7 @@ func (p steps) routes(e explain.Explanation) {
 		p.line("", "  "+r.Why)
 	}
 	if e.Unlisted > 0 {
-		p.line("  lost", fmt.Sprintf("%d more of %s: their path does not fit, or there are too many; --all and --limit list them", e.Unlisted, count(e.Tried, "route")))
+		p.line("  lost", fmt.Sprintf("%d more of %s: their path does not match, or there are too many; --all and --limit list them", e.Unlisted, count(e.Tried, "route")))
 	}
 }
 
@@ -179,7 +179,7 @@ func (p steps) targets(e explain.Explanation) {
 		if t.Path != "" {
 			host := "host " + t.Host
 			if t.Host == "" {
-				host = "host as the endpoint's"
+				host = "host set to the endpoint's"
 			}
 			p.line("", "gets "+t.Path, host)
 		}

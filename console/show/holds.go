@@ -122,12 +122,12 @@ func Hold(w io.Writer, h console.Hold, o Options) error {
 
 // Causes describes the reasons why a hold ended.
 var Causes = map[string]string{
-	"hand": "released by hand", "until": "it expired", "source": "the source means the same as the served version", "fixed": "a fixed version was served",
+	"hand": "released by hand", "until": "it expired", "source": "the source is equivalent to the served version", "fixed": "a fixed version was served",
 }
 
 // heldStates say what a hold makes of an object now.
 var heldStates = map[string]string{
-	"held": "held", "trial": "on trial: its source is served, and the hold ends when that is promoted", "same": "its source means the same as the version that would be served instead", "ended": "ended",
+	"held": "held", "trial": "on trial: its source is served, and the hold ends when that is promoted", "same": "its source is equivalent to the version that would be served instead", "ended": "ended",
 }
 
 func heldObject(b *strings.Builder, x console.HeldObject, o Options) {

@@ -29,12 +29,12 @@ func replayedText(b *strings.Builder, r history.Replayed, counterfactual bool, o
 		fmt.Fprintf(b, "No such change was made on the way from %s: nothing differs.\n", span)
 		return
 	case counterfactual:
-		fmt.Fprintf(b, "Without %s, %d of %d revisions from %s are something else.\n", count(r.Taken, "change"), r.Different, r.Same+r.Different, span)
+		fmt.Fprintf(b, "Without %s, %d of %d revisions from %s are different.\n", count(r.Taken, "change"), r.Different, r.Same+r.Different, span)
 	case r.Different == 0:
 		fmt.Fprintf(b, "%s: %s compiled again, every fingerprint is the recorded one.\n", span, count(r.Same, "revision"))
 		return
 	default:
-		fmt.Fprintf(b, "%s: %d of %d revisions compile to something else than was recorded.\n", span, r.Different, r.Same+r.Different)
+		fmt.Fprintf(b, "%s: %d of %d revisions compile differently from what was recorded.\n", span, r.Different, r.Same+r.Different)
 	}
 	if len(r.Revisions) > 0 {
 		b.WriteByte('\n')
@@ -71,7 +71,7 @@ func resourcesText(one history.Rebuilt) string {
 	case one.Same:
 		return "the same"
 	case !one.Compared:
-		return "the recorded one is not kept"
+		return "the recorded one is no longer stored"
 	}
 	counts := map[string]int{}
 	for _, c := range one.Resources {
@@ -118,7 +118,7 @@ func Blame(w io.Writer, bl console.Blame, o Options) error {
 		}
 		t.write(b, o)
 		if bl.More {
-			b.WriteString("note: it has older versions than were looked at; what stands with the oldest may be older\n")
+			b.WriteString("note: older versions were not examined; fields attributed to the oldest change shown may be older\n")
 		}
 	}}.write(w, o)
 }
@@ -127,7 +127,7 @@ func Blame(w io.Writer, bl console.Blame, o Options) error {
 func blamedInstead(b *strings.Builder, bl console.Blame) {
 	served := "nothing of it is served"
 	if bl.Served > 0 {
-		served = fmt.Sprintf("served is its version of position %d", bl.Served)
+		served = fmt.Sprintf("the served version is from position %d", bl.Served)
 	}
 	switch h := bl.Hold; {
 	case h != nil:
@@ -135,9 +135,9 @@ func blamedInstead(b *strings.Builder, bl console.Blame) {
 		if h.Reason != "" {
 			why = ", " + strconv.Quote(h.Reason)
 		}
-		fmt.Fprintf(b, "%s, by the hold %s of %s%s; chancery hold show %s says more\n", served, Clean(h.ID), Clean(by(h.By, h.BySource)), Clean(why), Clean(h.ID))
+		fmt.Fprintf(b, "%s, by the hold %s of %s%s; see chancery hold show %s\n", served, Clean(h.ID), Clean(by(h.By, h.BySource)), Clean(why), Clean(h.ID))
 	case bl.Served > 0 && bl.Served < bl.Position:
-		fmt.Fprintf(b, "%s: that of position %d is rejected; chancery get findings says why\n", served, bl.Position)
+		fmt.Fprintf(b, "%s: the version at position %d is rejected; see chancery get findings\n", served, bl.Position)
 	}
 }
 
@@ -184,18 +184,18 @@ func Story(w io.Writer, s Shown, o Options) error {
 		fields(b, "revision", revision(r.Revision), "fleet", r.Fleet, "state", r.State, "labels", strings.Join(r.Labels, " "), "fingerprint", r.Fingerprint,
 			"compiled", fmt.Sprintf("from position %d by %s, %s", r.Position, r.Build, clock(r.At)), "message", r.Message)
 		if s.Diff != nil {
-			b.WriteString("\nWhat changed since the revision before:\n")
+			b.WriteString("\nChanges since the previous revision:\n")
 			diffText(b, *s.Diff, o)
 			for _, n := range s.Diff.Notes {
 				b.WriteString("note: " + Clean(n) + "\n")
 			}
 		}
 		if len(s.Events) > 0 {
-			b.WriteString("\nWhat was decided:\n")
+			b.WriteString("\nDecisions:\n")
 			eventTable(s.Events).write(b, o)
 		}
 		if s.More {
-			b.WriteString("There are later events than were looked at; see chancery history\n")
+			b.WriteString("Later events were not examined; see chancery history\n")
 		}
 	}}.write(w, o)
 }

@@ -51,7 +51,7 @@ func planObject(b *strings.Builder, x plan.Effect, place string, o Options) {
 	sign := map[plan.What]string{plan.New: "+", plan.Changed: "~", plan.Deleted: "-", plan.Unchanged: " "}[x.What]
 	name := x.Key
 	if name == "" {
-		name = "(no one object)"
+		name = "(no single object)"
 	}
 	b.WriteString(sign + " " + Clean(name))
 	if place != "" {

@@ -62,10 +62,10 @@ func Compilers(w io.Writer, c Compiled, o Options) error {
 	return view{kind: "Compilers", data: c, names: names, text: func(b *strings.Builder) {
 		span := revision(c.From) + " to " + revision(c.To)
 		if len(c.Revisions) == 0 {
-			b.WriteString(span + ": both builds make the same of every revision.\n")
+			b.WriteString(span + ": both builds compile every revision identically.\n")
 			return
 		}
-		fmt.Fprintf(b, "%s: the builds make something else of %s.\n\n", span, count(len(c.Revisions), "revision"))
+		fmt.Fprintf(b, "%s: the builds differ on %s.\n\n", span, count(len(c.Revisions), "revision"))
 		t := Table{Columns: columns("REVISION", "RECORDED", "THIS BUILD", "THE OTHER")}
 		for _, r := range c.Revisions {
 			t.Rows = append(t.Rows, []string{revision(r.Revision), r.Recorded.Short(), fingerprint(r.Ours), fingerprint(r.Theirs)})
@@ -130,7 +130,7 @@ func Drive(w io.Writer, d Driven, counterfactual bool, o Options) error {
 	}
 	return view{kind: "Driven", data: d, names: names, text: func(b *strings.Builder) {
 		replayedText(b, d.Replayed, counterfactual, o)
-		fmt.Fprintf(b, "\nEnvoy %s took %s and refused %d.\n\n", Clean(d.Envoy), count(d.Taken, "revision"), d.Refused)
+		fmt.Fprintf(b, "\nEnvoy %s accepted %s and refused %d.\n\n", Clean(d.Envoy), count(d.Taken, "revision"), d.Refused)
 		t := Table{Columns: columns("REVISION", "WAS", "ANSWER", "MS", "MESSAGE")}
 		for _, r := range d.Revisions {
 			answer := "taken"

@@ -28,7 +28,7 @@ func RollbackPlan(w io.Writer, p console.RollbackPlan, o Options) error {
 	return view{kind: "RollbackPlan", data: p, names: names, text: func(b *strings.Builder) {
 		switch {
 		case p.Pin:
-			fmt.Fprintf(b, "Pin fleet %s from %s to %s, whole. Since then changed:\n", Clean(p.Fleet), revision(p.From), point(p))
+			fmt.Fprintf(b, "Pin fleet %s from %s to %s. Changed since then:\n", Clean(p.Fleet), revision(p.From), point(p))
 			if len(p.Objects) == 0 {
 				b.WriteString("  no object that is served\n")
 			}
@@ -61,7 +61,7 @@ func heldBack(b *strings.Builder, p console.RollbackPlan) {
 	if len(p.Held) == 0 {
 		return
 	}
-	b.WriteString("\nSTAYS as a hold serves it, from before a bad change:\n")
+	b.WriteString("\nSTAYS as an existing hold serves it, from before a bad change:\n")
 	for _, h := range p.Held {
 		b.WriteString("  " + Clean(h.Object.String()) + "   " + Clean(h.Hold) + "\n")
 	}
@@ -167,7 +167,7 @@ func rollbackEffect(b *strings.Builder, p console.RollbackPlan, o Options) {
 	on := fmt.Sprintf("%s with %s", count(p.Edges, "edge"), count(p.Envoys, "Envoy"))
 	switch {
 	case !p.Compared:
-		fmt.Fprintf(b, "\nWhat that changes of what is served is not known; it is sent to %s.\n", on)
+		fmt.Fprintf(b, "\nThe effect on what is served is not known; it is sent to %s.\n", on)
 		return
 	case p.Before == p.After:
 		b.WriteString("\nWhat is served does not change.\n")
@@ -187,7 +187,7 @@ func rollbackEffect(b *strings.Builder, p console.RollbackPlan, o Options) {
 	case o.Format == Wide:
 		end = ":"
 	case len(effect) > 0:
-		end = ". Of others:"
+		end = ". Effects on other objects:"
 	}
 	fmt.Fprintf(b, "\nThat changes %s, on %s%s\n", strings.Join(parts, ", "), on, end)
 	for i, x := range effect {
@@ -197,7 +197,7 @@ func rollbackEffect(b *strings.Builder, p console.RollbackPlan, o Options) {
 		}
 		name := x.Object
 		if name == "" {
-			name = "(no one object)"
+			name = "(no single object)"
 		}
 		b.WriteString("  " + Clean(name) + "\n")
 		partsText(b, x.Parts, x.More, o)

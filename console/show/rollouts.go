@@ -23,7 +23,7 @@ func Rollouts(w io.Writer, l console.List[console.Rollout], o Options) error {
 		})
 	}
 	t = t.byFleet(each(l.Items, func(r console.Rollout) string { return r.Fleet }))
-	return list(w, "RolloutList", l, t, rolloutName, "No rollouts in waves: all edges have got each change at once.", o)
+	return list(w, "RolloutList", l, t, rolloutName, "No rollouts in waves: all edges received each change at once.", o)
 }
 
 func rolloutName(r console.Rollout) string { return strconv.FormatUint(r.ID, 10) }

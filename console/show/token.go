@@ -43,7 +43,7 @@ const joining = `
 helm install chancery charts/chancery --namespace chancery --create-namespace \
   --set mode=member --set cluster=CLUSTER --set hub.url=HUB_URL NATS_FLAG --set token=TOKEN
 
-# only the Secrets with the certificates, for pods that you deploy otherwise
+# only the Secrets with the certificates, for pods that you deploy yourself
 chancery join HUB_URL --cluster CLUSTER --token TOKEN
 
 # Argo CD and Flux: the token is in a Secret, and not in Git

@@ -191,7 +191,7 @@ func clusterTable(clusters []console.Cluster, now time.Time) Table {
 		case s.Syncing:
 			note = "reading everything"
 		case s.Synced == 0:
-			note = "nothing heard yet"
+			note = "no reports yet"
 		case s.Standing == "shadow":
 			note = "shadow mode, nothing is served: chancery plan --cluster " + s.Cluster
 		case s.Standing == "draining":
@@ -563,7 +563,7 @@ func Verified(w io.Writer, v console.Verified, o Options) error {
 			fmt.Fprintf(b, "The ledger is intact: %d events, every signature, hash and index verified.\n", v.Size)
 		}
 		if v.Dropped > 0 {
-			fmt.Fprintf(b, "Of %d events the payload is not kept any more: their places and hashes were verified.\n", v.Dropped)
+			fmt.Fprintf(b, "The payloads of %d events are no longer kept: their positions and hashes were verified.\n", v.Dropped)
 		}
 		if v.Unstartable != "" {
 			b.WriteString("No hub can start from it: " + Clean(v.Unstartable) + "\n")

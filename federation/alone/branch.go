@@ -80,7 +80,7 @@ func openBranch(ctx context.Context, cfg *Config, x *Excerpt, saved savedBranch)
 		return nil, err
 	}
 	if ok, err := b.core.Lead(); err != nil || !ok {
-		return nil, errors.Join(errors.New("the hub's revisions cannot be followed"), err)
+		return nil, errors.Join(errors.New("cannot follow the hub's revisions"), err)
 	}
 	// Where objects are is unknown. With Partial, none counts as deleted while anything is unreadable.
 	state := collector.State{Inventory: map[ledger.ObjectKey]collector.InventoryItem{}, Partial: true}
@@ -266,7 +266,7 @@ func (b *branch) save(ctx context.Context, s fleet.Save) *fleet.Saved {
 	}
 	var err error
 	if out.Refusal, err = b.validator.Validate(ctx, s.Snapshot); err != nil {
-		b.cfg.Log.WarnContext(ctx, "validator cannot be asked; the edge's Envoys are the first to try it", slog.Any("err", err))
+		b.cfg.Log.WarnContext(ctx, "cannot reach the validator; the edge's Envoys are the first to try the snapshot", slog.Any("err", err))
 	} else if out.Refusal != nil {
 		out.Validation = &federation.Validation{Message: out.Refusal.Message}
 	}

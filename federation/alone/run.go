@@ -111,7 +111,7 @@ func (r *Runner) setProblem(ctx context.Context, what string, err error) {
 // Run runs until ctx ends. Whatever fails, the edge keeps serving what it has.
 func (r *Runner) Run(ctx context.Context) {
 	if err := r.loadExcerpt(); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		r.cfg.Log.WarnContext(ctx, "the excerpt of the ledger cannot be read; it is fetched again", slog.Any("err", err))
+		r.cfg.Log.WarnContext(ctx, "cannot read the excerpt of the ledger; fetching it again", slog.Any("err", err))
 	}
 	tick := time.NewTicker(period)
 	defer tick.Stop()

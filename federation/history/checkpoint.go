@@ -155,7 +155,7 @@ func DecodeCheckpoint(b []byte, hub ed25519.PublicKey) (*Checkpoint, error) {
 	}
 	body := b[:len(b)-ed25519.SignatureSize]
 	if !ed25519.Verify(hub, body, b[len(body):]) {
-		return nil, errors.New("the checkpoint is damaged, or not of this install's hub")
+		return nil, errors.New("the checkpoint is damaged, or was not written by this install's hub")
 	}
 	dec, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(maxCheckpointBytes))
 	if err != nil {
@@ -222,7 +222,7 @@ func begin(l Ledger, name ledger.FleetName, c *Checkpoint) (*rebuilder, *proofs,
 		return nil, nil, err
 	}
 	if b.Decisions.Position != c.Position || b.Objects.Position() != c.Position {
-		return nil, nil, fmt.Errorf("the checkpoint at %d is not of one moment of fleet %s", c.Position, name)
+		return nil, nil, fmt.Errorf("the checkpoint at %d is inconsistent for fleet %s", c.Position, name)
 	}
 	for name, p := range saved.proofs {
 		proofs.edges[name] = p

@@ -15,7 +15,7 @@ type Rooted interface {
 }
 
 // ErrIndexing means that the index of a ledger is still being made.
-var ErrIndexing = errors.New("the index of the ledger is being made")
+var ErrIndexing = errors.New("the index of the ledger is being built")
 
 // Finder provides an up-to-date index of a ledger. It is safe for concurrent use.
 type Finder struct {
@@ -77,7 +77,7 @@ func (f *Finder) update(ctx context.Context) error {
 	}
 	for x.pos < size {
 		if ctx.Err() != nil {
-			return fmt.Errorf("%w: %d of %d events are read: %w", ErrIndexing, x.pos, size, ctx.Err())
+			return fmt.Errorf("%w: %d of %d events have been read: %w", ErrIndexing, x.pos, size, ctx.Err())
 		}
 		to := min(x.pos+indexBatch, size)
 		err := ledger.EachHeader(f.ledger, x.pos+1, to, func(r ledger.Entry, e ledger.Event) error { return x.add(r.Position, e) })

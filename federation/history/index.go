@@ -415,7 +415,7 @@ func DecodeIndex(b []byte, hub ed25519.PublicKey) (*Index, error) {
 	}
 	body := b[:len(b)-ed25519.SignatureSize]
 	if !ed25519.Verify(hub, body, b[len(body):]) {
-		return nil, errors.New("the index is damaged, or not of this install's hub")
+		return nil, errors.New("the index is damaged, or was not written by this install's hub")
 	}
 	dec, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(maxIndexBytes))
 	if err != nil {

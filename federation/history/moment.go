@@ -85,7 +85,7 @@ func (r Ref) Find(l Ledger, fleet *federation.FleetState) (Point, error) {
 		if !ok {
 			known := "none is recorded; chancery label rN NAME records one"
 			if names := slices.Sorted(maps.Keys(fleet.Labels)); len(names) > 0 {
-				known = "known are " + strings.Join(names[:min(len(names), 20)], ", ")
+				known = "known labels are " + strings.Join(names[:min(len(names), 20)], ", ")
 			}
 			return Point{}, fmt.Errorf("%w: no revision is labelled %q; %s", ErrNoMoment, r.Label, known)
 		}

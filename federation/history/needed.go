@@ -86,7 +86,7 @@ func Startable(l Ledger, base Base) error {
 // errors unchanged.
 func Lacking(err error) error {
 	if errors.Is(err, ledger.ErrDropped) {
-		return fmt.Errorf("this ledger lacks payloads that the hub starts from, and there is no state checkpoint of after them: put the directory checkpoints that belongs to it into the data directory, or restore a backup that has them: %w", err)
+		return fmt.Errorf("this ledger lacks payloads that the hub needs to start, and there is no later state checkpoint: copy its checkpoints directory into the data directory, or restore a backup that has them: %w", err)
 	}
 	return err
 }

@@ -43,7 +43,7 @@ func (h *Hub) propose(f *federation.FleetState, c command, w waiter) (waiter, er
 		}
 	}
 	if len(f.Proposals) >= federation.MaxProposals {
-		return waiter{}, fmt.Errorf("fleet %s has %d proposals that wait, which is the most; approve or reject some, see chancery hold ls: %w", f.Name, len(f.Proposals), ErrRefused)
+		return waiter{}, fmt.Errorf("fleet %s has %d pending proposals, which is the limit; approve or reject some, see chancery hold ls: %w", f.Name, len(f.Proposals), ErrRefused)
 	}
 	// What is carried out later is what was found now.
 	switch {
@@ -81,7 +81,7 @@ func (h *Hub) propose(f *federation.FleetState, c command, w waiter) (waiter, er
 	return waiter{
 		decision: federation.Decision{Scope: string(f.Name), Name: federation.ProposeDecision, Body: p},
 		answer: Answer{Proposal: p.ID, Revision: w.answer.Revision, From: w.answer.From, Objects: w.answer.Objects, Message: fmt.Sprintf(
-			"%s is proposed as %s: it is done when somebody else says chancery hold approve %[2]s, and lapses at %s", p.Summary, p.ID, untilOr(p.Until, ""))},
+			"%s is proposed as %s: it takes effect when someone else runs chancery hold approve %[2]s, and lapses at %s", p.Summary, p.ID, untilOr(p.Until, ""))},
 	}, nil
 }
 
@@ -124,9 +124,9 @@ func (h *Hub) readyApproval(ctx context.Context, c *command) error {
 		case err != nil:
 			failed = err
 		case p.Own(c.request.Actor):
-			failed = fmt.Errorf("%s is your own proposal, %s: somebody else has to approve it: %w", p.ID, p.By.Name, ErrForbidden)
+			failed = fmt.Errorf("%s is your own proposal, %s: someone else has to approve it: %w", p.ID, p.By.Name, ErrForbidden)
 		case r.Expect != "" && r.Expect != p.Digest:
-			failed = fmt.Errorf("%s is of %s, not of %s; look at it again with chancery hold ls: %w", p.ID, short(p.Digest), short(r.Expect), ErrRefused)
+			failed = fmt.Errorf("%s is for %s, not for %s; check it with chancery hold ls: %w", p.ID, short(p.Digest), short(r.Expect), ErrRefused)
 		default:
 			raw = p.Request
 		}
@@ -151,7 +151,7 @@ func (h *Hub) pending(f *federation.FleetState, id string) (*federation.PendingP
 	}
 	p := f.Proposal(id)
 	if p == nil || !h.cfg.Now().Before(p.Until) {
-		return nil, fmt.Errorf("no proposal %q waits; see chancery hold ls, and chancery history --type settle for those that ended: %w", id, ErrRefused)
+		return nil, fmt.Errorf("no proposal %q is pending; see chancery hold ls, and chancery history --type settle for those that ended: %w", id, ErrRefused)
 	}
 	return p, nil
 }

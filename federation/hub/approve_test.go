@@ -66,9 +66,9 @@ func TestASecondPersonApproves(t *testing.T) {
 	_, err = approve(ledger.Actor{Name: "alice", Source: "holder"}, p)
 	refused("one's own with another certificate", err, hub.ErrForbidden, "is your own proposal")
 	_, err = approve(bob, "p9")
-	refused("none", err, hub.ErrRefused, `no proposal "p9" waits`)
+	refused("none", err, hub.ErrRefused, `no proposal "p9" is pending`)
 	_, err = h.Do(t.Context(), hub.Request{Actor: bob, Approve: &hub.ApproveRequest{ID: p, Expect: "sha256:another"}})
-	refused("another than was seen", err, hub.ErrRefused, "look at it again")
+	refused("another than was seen", err, hub.ErrRefused, "check it with")
 	_, err = h.Do(t.Context(), hub.Request{Actor: carol, Within: federation.Within{{Cluster: "east", Namespace: "default"}}, Approve: &hub.ApproveRequest{ID: p}})
 	refused("somebody of a namespace, of what may reach others", err, hub.ErrForbidden, "reaches beyond")
 	// It outlives the hub, and what was proposed stays what it was when others come.
@@ -93,7 +93,7 @@ func TestASecondPersonApproves(t *testing.T) {
 		t.Errorf("the approval's reason is %q", d.Reason)
 	}
 	_, err = approve(bob, p)
-	refused("twice", err, hub.ErrRefused, "waits")
+	refused("twice", err, hub.ErrRefused, "is pending")
 
 	// What would be another thing by now is refused.
 	p = propose(hub.Request{Release: &hub.ReleaseRequest{ID: "h1"}})

@@ -95,7 +95,7 @@ func (h *Hub) prepareToken(t federation.Token) (waiter, error) {
 		t, message = have.Token, fmt.Sprintf("token %s for %s is revoked", t.ID(), have.Cluster)
 		t.Revoked = true
 	case len(s.Tokens) >= federation.MaxTokens:
-		return waiter{}, fmt.Errorf("there are %d tokens, which is the most; revoke some, see chancery token ls: %w", len(s.Tokens), ErrRefused)
+		return waiter{}, fmt.Errorf("there are %d tokens, which is the limit; revoke some, see chancery token ls: %w", len(s.Tokens), ErrRefused)
 	case h.cfg.Fleet == "" && h.cfg.Fleets[t.Cluster] == "" && shares(s, t.Cluster):
 		return waiter{}, fmt.Errorf("%s is the name of a fleet of other clusters; choose another name for the cluster, or add it to the fleet with --fleet of the hubs: %w", t.Cluster, ErrRefused)
 	case slices.ContainsFunc(h.cfg.Clusters, func(c ledger.ClusterAddedData) bool { return c.Cluster == t.Cluster }):
@@ -127,7 +127,7 @@ func (h *Hub) prepareClusterRequest(r ClusterRequest) (waiter, error) {
 	switch r.Action {
 	case ClusterApprove:
 		if !c.Pending {
-			return refuse("%s does not wait for approval: it is %s", r.Cluster, is)
+			return refuse("%s is not waiting for approval: it is %s", r.Cluster, is)
 		}
 		c.Pending = false
 		message = fmt.Sprintf("%s is approved and gets its certificates; next: chancery plan --cluster %[1]s", r.Cluster)
@@ -152,11 +152,11 @@ func (h *Hub) prepareClusterRequest(r ClusterRequest) (waiter, error) {
 	case ClusterLeave:
 		switch {
 		case c.Left:
-			return refuse("%s has left already", r.Cluster)
+			return refuse("%s has already left", r.Cluster)
 		case slices.ContainsFunc(h.cfg.Clusters, func(own ledger.ClusterAddedData) bool { return own.Cluster == r.Cluster }):
 			return refuse("the hubs have %s from --collector; remove that flag first", r.Cluster)
 		case !c.Shadow && r.Objects == "":
-			return refuse("the objects of %s are served; say what becomes of them, with --routes keep, drain or remove", r.Cluster)
+			return refuse("the objects of %s are served; choose what happens to them with --routes keep, drain or remove", r.Cluster)
 		}
 		var err error
 		if c.Key, _, err = ed25519.GenerateKey(nil); err != nil { // nobody has the other half
@@ -183,7 +183,7 @@ func (h *Hub) prepareClusterRequest(r ClusterRequest) (waiter, error) {
 func (h *Hub) drainCluster(c *ledger.ClusterAddedData, after time.Duration) string {
 	if after <= 0 {
 		c.Shadow, c.Until = true, time.Time{}
-		return fmt.Sprintf("the objects of %s are served no longer", c.Cluster)
+		return fmt.Sprintf("the objects of %s are no longer served", c.Cluster)
 	}
 	c.Until = h.cfg.Now().Add(min(after, MaxDrain)).UTC()
 	return fmt.Sprintf("the objects of %s are served until %s", c.Cluster, untilOr(c.Until, ""))

@@ -46,7 +46,7 @@ type Progress interface {
 
 func (c *Collectors) send(cluster ledger.ClusterName, m natsstream.Control) {
 	if err := c.Send(cluster, m); err != nil {
-		c.Logger.Debug("control message not sent; it is repeated", slog.String("cluster", string(cluster)), slog.Any("err", err))
+		c.Logger.Debug("cannot send a control message; it will be repeated", slog.String("cluster", string(cluster)), slog.Any("err", err))
 	}
 }
 
@@ -81,7 +81,7 @@ func (c *Collectors) Admitted(ctx context.Context) error {
 			if ctx.Err() != nil {
 				return nil
 			}
-			return errors.New("the clusters are not recorded after a minute: the stream does not take decisions; see the warnings above")
+			return errors.New("the clusters are not recorded after a minute: the stream does not accept decisions; see the warnings above")
 		}
 	}
 }
@@ -158,7 +158,7 @@ func (c *Collectors) Reconcile(ctx context.Context, h *Hub) {
 			r.wait = min(max(2*r.wait, firstRetry), lastRetry)
 			r.next = now.Add(r.wait)
 			asked[cluster] = r
-			c.Logger.WarnContext(ctx, "a cluster's list does not agree with the ledger; its collector is asked to tell everything", slog.String("cluster", string(cluster)), slog.Uint64("epoch", epoch))
+			c.Logger.WarnContext(ctx, "a cluster's list does not match the ledger; asking its collector to send all objects", slog.String("cluster", string(cluster)), slog.Uint64("epoch", epoch))
 			c.send(cluster, natsstream.Control{Claim: &natsstream.Claim{Epoch: epoch + 1}})
 		}
 		for cluster, r := range asked {

@@ -339,7 +339,7 @@ func within(f *federation.FleetState, r Request) error {
 	case r.Extend != nil:
 		id = r.Extend.ID
 	default:
-		return beyond(r.Within, "this is of the whole fleet")
+		return beyond(r.Within, "a command for the whole fleet")
 	}
 	if hold := f.Hold(id); hold != nil && !r.Within.Speaks(hold.Hold) {
 		return beyond(r.Within, fmt.Sprintf("%s, which %s made,", hold.ID, hold.By.Name))
@@ -359,7 +359,7 @@ func afterRelease(f *federation.FleetState, id string) string {
 		}
 	}
 	if others := len(f.Holds) - 1; others > 0 {
-		return "follows its source again but for " + federation.Count(others, "more hold")
+		return "follows its source again, except for " + federation.Count(others, "more hold")
 	}
 	return "follows its source again"
 }
@@ -378,14 +378,14 @@ func (h *Hub) prepareHold(f *federation.FleetState, hold federation.Hold, says f
 	hold.ID, hold.Fleet, hold.From = f.NextHold(), f.Name, f.Target.Revision
 	for _, w := range h.waiters {
 		if other, ok := w.decision.Body.(federation.Hold); ok && other.ID == hold.ID && other.Fleet == f.Name {
-			return waiter{}, fmt.Errorf("another hold of fleet %s is being recorded; look at chancery status and try again: %w", f.Name, ErrRefused)
+			return waiter{}, fmt.Errorf("another hold of fleet %s is being recorded; check chancery status and try again: %w", f.Name, ErrRefused)
 		}
 	}
 	if err := h.future(hold.Until); err != nil {
 		return waiter{}, err
 	}
 	if len(f.Holds) >= federation.MaxHolds {
-		return waiter{}, fmt.Errorf("fleet %s has %d holds, which is the most; release one first, see chancery hold ls: %w", f.Name, len(f.Holds), ErrRefused)
+		return waiter{}, fmt.Errorf("fleet %s has %d holds, which is the limit; release one first, see chancery hold ls: %w", f.Name, len(f.Holds), ErrRefused)
 	}
 	if err := hold.Validate(); err != nil {
 		return waiter{}, fmt.Errorf("%w: %w", err, ErrRefused)
@@ -398,7 +398,7 @@ func (h *Hub) prepareHold(f *federation.FleetState, hold federation.Hold, says f
 
 func (h *Hub) future(until time.Time) error {
 	if !until.IsZero() && !until.After(h.cfg.Now()) {
-		return fmt.Errorf("the end %s has passed: %w", until.UTC().Format(time.RFC3339), ErrRefused)
+		return fmt.Errorf("the expiry time %s has passed: %w", until.UTC().Format(time.RFC3339), ErrRefused)
 	}
 	return nil
 }
@@ -447,7 +447,7 @@ func (h *Hub) prepareFreeze(f *federation.FleetState, r FreezeRequest, labels []
 		return waiter{}, fmt.Errorf("cluster %s is served by fleet %s, not by %s: %w", r.Scope.Cluster, other, f.Name, ErrRefused)
 	}
 	if r.Scope.Namespace != "" && !inhabited(h.core.Fleet(f.Name).Objects, r.Scope) {
-		return waiter{}, fmt.Errorf("nothing is known of %s; see chancery get objects: %w", r.Scope, ErrRefused)
+		return waiter{}, fmt.Errorf("nothing is known about %s; see chancery get objects: %w", r.Scope, ErrRefused)
 	}
 	return h.prepareHold(f, federation.Hold{Kind: federation.Freeze, Scope: r.Scope, Labels: labels, Until: r.Until, Declared: r.Declared}, func(hold federation.Hold) string {
 		return fmt.Sprintf("%s of fleet %s is frozen by %s until %s; endpoints, weights, certificates and their challenges pass", hold.Scope, f.Name, hold.ID, untilOr(hold.Until, "it is released"))
@@ -526,11 +526,11 @@ func prepareLabel(f *federation.FleetState, r LabelRequest) (waiter, error) {
 	case f.Revision(r.Revision) == nil:
 		return waiter{}, fmt.Errorf("fleet %s has no revision r%d; see chancery get revisions: %w", f.Name, r.Revision, ErrRefused)
 	case known && was == r.Revision:
-		return waiter{}, fmt.Errorf("r%d is labelled %s already: %w", was, r.Name, ErrRefused)
+		return waiter{}, fmt.Errorf("r%d is already labelled %s: %w", was, r.Name, ErrRefused)
 	case known:
-		return waiter{}, fmt.Errorf("%s is r%d; take the label away first, with chancery label %s --remove: %w", r.Name, was, r.Name, ErrRefused)
+		return waiter{}, fmt.Errorf("%s is r%d; remove the label first, with chancery label %s --remove: %w", r.Name, was, r.Name, ErrRefused)
 	case len(f.Labels) >= federation.MaxLabels:
-		return waiter{}, fmt.Errorf("fleet %s has %d labels, the most there may be; take one away first: %w", f.Name, len(f.Labels), ErrRefused)
+		return waiter{}, fmt.Errorf("fleet %s has %d labels, which is the limit; remove one first: %w", f.Name, len(f.Labels), ErrRefused)
 	}
 	return waiter{
 		decision: federation.Decision{

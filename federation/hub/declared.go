@@ -270,20 +270,20 @@ func declaredRequest(o *projector.Object, d federation.Declared) (Request, error
 	}
 	switch {
 	case spec.Reason == "":
-		return r, errors.New("spec.reason is missing: say why")
+		return r, errors.New("spec.reason is required")
 	case len(spec.Objects) > v1alpha1.MaxHeldObjects:
 		return r, fmt.Errorf("spec.objects names %d objects, at most %d", len(spec.Objects), v1alpha1.MaxHeldObjects)
 	case spec.Kind == v1alpha1.Freeze && (len(spec.Objects) > 0 || spec.To != nil):
-		return r, errors.New("a Freeze is of the whole namespace: it names no objects and no restore point")
+		return r, errors.New("a Freeze applies to the whole namespace: it cannot name objects or a restore point")
 	case spec.Kind == v1alpha1.Freeze:
 		r.Freeze = &FreezeRequest{Scope: own, Until: spec.Until.Time, Declared: &d}
 		return r, nil
 	case spec.Kind != v1alpha1.ObjectHold:
 		return r, fmt.Errorf("spec.kind is %q: want Object or Freeze", spec.Kind)
 	case len(spec.Objects) == 0:
-		return r, errors.New("spec.objects is empty: an Object hold names objects")
+		return r, errors.New("spec.objects is empty: an Object hold must name objects")
 	case spec.To == nil || (spec.To.Revision > 0) == !spec.To.Time.IsZero():
-		return r, errors.New("spec.to wants one of revision and time")
+		return r, errors.New("spec.to needs exactly one of revision and time")
 	}
 	r.Rollback = &RollbackRequest{Until: spec.Until.Time, Declared: &d}
 	if spec.To.Revision > 0 {

@@ -83,14 +83,14 @@ func TestAHoldCanBeDeclared(t *testing.T) {
 // TestADeclaredHoldThatIsRefused: what a Hold resource cannot ask for is said.
 func TestADeclaredHoldThatIsRefused(t *testing.T) {
 	for name, tt := range map[string]struct{ spec, says string }{
-		"no reason":        {`{"kind":"Freeze"}`, "spec.reason is missing"},
-		"no kind":          {`{"reason":"x"}`, "want Object or Freeze"},
-		"no objects":       {`{"kind":"Object","to":{"revision":1},"reason":"x"}`, "spec.objects is empty"},
-		"no restore point": {`{"kind":"Object","objects":[{"kind":"Mapping","name":"web"}],"reason":"x"}`, "one of revision and time"},
-		"a freeze of one":  {`{"kind":"Freeze","objects":[{"kind":"Mapping","name":"web"}],"reason":"x"}`, "whole namespace"},
-		"no such revision": {`{"kind":"Object","objects":[{"group":"getambassador.io","kind":"Mapping","name":"web"}],"to":{"revision":99},"reason":"x"}`, "no revision r99"},
-		"not config":       {`{"kind":"Object","objects":[{"kind":"Secret","name":"web"}],"to":{"revision":1},"reason":"x"}`, ""},
-		"nonsense":         {`"nonsense"`, "cannot be read"},
+		"no reason":          {`{"kind":"Freeze"}`, "spec.reason is required"},
+		"no kind":            {`{"reason":"x"}`, "want Object or Freeze"},
+		"no objects":         {`{"kind":"Object","to":{"revision":1},"reason":"x"}`, "spec.objects is empty"},
+		"or a restore point": {`{"kind":"Object","objects":[{"kind":"Mapping","name":"web"}],"reason":"x"}`, "one of revision and time"},
+		"a freeze of one":    {`{"kind":"Freeze","objects":[{"kind":"Mapping","name":"web"}],"reason":"x"}`, "whole namespace"},
+		"no such revision":   {`{"kind":"Object","objects":[{"group":"getambassador.io","kind":"Mapping","name":"web"}],"to":{"revision":99},"reason":"x"}`, "no revision r99"},
+		"not config":         {`{"kind":"Object","objects":[{"kind":"Secret","name":"web"}],"to":{"revision":1},"reason":"x"}`, ""},
+		"nonsense":           {`"nonsense"`, "cannot be read"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -137,11 +137,11 @@ func TestAHoldIsTold(t *testing.T) {
 	}
 	objectHold := fmt.Sprintf(`{"kind":"Object","objects":[{"group":"getambassador.io","kind":"Mapping","name":"web"}],"to":{"revision":%d},"reason":"too slow"}`, good)
 	w.declare("bad", `{"kind":"Freeze"}`)
-	outgoing("bad", "Refused  Refused", "spec.reason is missing")
+	outgoing("bad", "Refused  Refused", "spec.reason is required")
 	w.undeclare("bad")
 	outgoing("bad", "")
 	w.declare("slow", objectHold)
-	outgoing("slow", "Active h1 InForce", "h1 serves what it names", "chancery hold show h1")
+	outgoing("slow", "Active h1 InForce", "h1 serves the named objects", "chancery hold show h1")
 	w.stamped("fixed", fmt.Sprintf(webSpec, 2000))
 	outgoing("slow", "Released h1 Fixed", "h1 ended: the source was fixed")
 	w.declare("sale", `{"kind":"Freeze","reason":"sale","until":"2099-01-01T00:00:00Z"}`)

@@ -68,7 +68,7 @@ func (h *Hub) prepareDeletions(f *federation.FleetState, r ApproveDeletionsReque
 	clusters := slices.Sorted(maps.Keys(pending))
 	switch {
 	case len(clusters) > 1:
-		return waiter{}, fmt.Errorf("several clusters have pending deletions; name one with --cluster, of %v: %w", clusters, ErrRefused)
+		return waiter{}, fmt.Errorf("several clusters have pending deletions; name one with --cluster: %v: %w", clusters, ErrRefused)
 	case len(clusters) == 1:
 		approved := pending[clusters[0]]
 		body := projector.DeletionApproval{Cluster: clusters[0], Position: newest}

@@ -50,7 +50,7 @@ type sender struct {
 // read reads a status. ok is false if there is none that counts.
 func (s *sender) read(ctx context.Context, m *nats.Msg) (status federation.EdgeStatus, ok bool) {
 	now := time.Now()
-	err := errors.New("its edges send more than is read")
+	err := errors.New("its edges exceed the rate limit")
 	if s.limit.AllowN(now, min(len(m.Data)+statusCost, statusBurst)) {
 		if status, err = readStatus(m); err == nil {
 			return status, true
@@ -87,7 +87,7 @@ func (e *Edges) Announce(s projector.SignedTarget) {
 		err = e.Conn.Publish(natsstream.TargetSubject(s.Target.Fleet), b)
 	}
 	if err != nil {
-		e.Logger.Debug("target not announced; edges ask for it", slog.Any("err", err))
+		e.Logger.Debug("cannot announce the target; edges will request it", slog.Any("err", err))
 	}
 }
 

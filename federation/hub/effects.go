@@ -131,8 +131,8 @@ func (h *Hub) save(ctx context.Context, s fleet.Save) *fleet.Saved {
 		switch {
 		case err != nil:
 			// Unknown is not a refusal: the first ring validates, and the record says so.
-			h.log.WarnContext(ctx, "validator cannot be asked; the first ring is the first to try it", slog.Any("err", err))
-			out.Validation.Validator, out.Validation.Message = "", "the validator could not be asked: "+err.Error()
+			h.log.WarnContext(ctx, "cannot reach the validator; the first ring is the first to try the revision", slog.Any("err", err))
+			out.Validation.Validator, out.Validation.Message = "", "the validator could not be reached: "+err.Error()
 		case refusal != nil:
 			out.Validation.OK, out.Validation.Message, out.Refusal = false, refusal.Message, refusal
 		}
@@ -155,7 +155,7 @@ func (h *Hub) prune(ctx context.Context) {
 	h.background.Go(func() {
 		defer h.spared.Store(nil)
 		if _, err := h.cfg.Snapshots.Prune(func(fp projector.Fingerprint) bool { _, ok := keep.Load(fp); return ok }); err != nil {
-			h.log.WarnContext(ctx, "old snapshots stay on disk", slog.Any("err", err))
+			h.log.WarnContext(ctx, "cannot remove old snapshots from disk", slog.Any("err", err))
 		}
 	})
 }
@@ -182,7 +182,7 @@ func (h *Hub) fetch(ctx context.Context, fp projector.Fingerprint) *fleet.Saved 
 	switch {
 	case err != nil:
 	case s.Fingerprint() != fp:
-		err = fmt.Errorf("another snapshot came: %s", s.Fingerprint().Short())
+		err = fmt.Errorf("received a different snapshot: %s", s.Fingerprint().Short())
 	default:
 		err = h.cfg.Snapshots.Put(s)
 	}
@@ -231,7 +231,7 @@ func (h *Hub) storeSnapshots() {
 				continue
 			}
 			if err := h.ensureStored(r); err != nil {
-				h.log.Info("a snapshot is fetched from another replica", slog.String("fleet", string(f.Name)), slog.Uint64("revision", r.Revision), slog.Any("reason", err))
+				h.log.Info("fetching a snapshot from another replica", slog.String("fleet", string(f.Name)), slog.Uint64("revision", r.Revision), slog.Any("reason", err))
 				core.Want(r.Fingerprint)
 			}
 		}

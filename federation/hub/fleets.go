@@ -117,11 +117,11 @@ func (i Inside) FleetFor(r Request) (ledger.FleetName, error) {
 	names := slices.Sorted(maps.Keys(found))
 	switch len(names) {
 	case 0:
-		return "", fmt.Errorf("there are several fleets; name one with --fleet, of %s: %w", federation.SomeFleets(i.Fleets()), ErrRefused)
+		return "", fmt.Errorf("there are several fleets; name one with --fleet: %s: %w", federation.SomeFleets(i.Fleets()), ErrRefused)
 	case 1:
 		return names[0], nil
 	}
-	return "", fmt.Errorf("this is about several fleets; name one with --fleet, of %s: %w", federation.SomeFleets(names), ErrRefused)
+	return "", fmt.Errorf("this affects several fleets; name one with --fleet: %s: %w", federation.SomeFleets(names), ErrRefused)
 }
 
 // clusters returns the clusters that a command names.

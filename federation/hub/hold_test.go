@@ -303,7 +303,7 @@ func TestAFixThatAnEnvoyRefusesIsNotServed(t *testing.T) {
 		return ok && held.Refused != "" && i.Fleet.Newest().Fingerprint == i.Fleet.Target.Fingerprint && served(4000)(i)
 	})
 	w.wait(h, "word of the refusal", func(hub.Inside) bool {
-		return strings.Contains(c.get(web).Why, "because an Envoy refused the version that mends it: no /poison/")
+		return strings.Contains(c.get(web).Why, "because an Envoy refused the version that fixes it: no /poison/")
 	})
 	w.put("Mapping", "web", fmt.Sprintf(webSpec, 2000))
 	w.settled(h, "another fix", func(i hub.Inside) bool { return holds(0)(i) && served(2000)(i) })
@@ -401,14 +401,14 @@ func TestWhatAPlanRefuses(t *testing.T) {
 	w.settled(h, "the start", func(hub.Inside) bool { return true })
 	refuse("without an earlier revision", "no revision r99", hub.RollbackRequest{To: 99})
 	refuse("of a Secret", "always served as it is", hub.RollbackRequest{To: 1, Objects: []ledger.ObjectKey{certKey}})
-	refuse("of what never was", "neither now nor at r1", hub.RollbackRequest{To: 1, Objects: []ledger.ObjectKey{key("Mapping", "never")}})
+	refuse("of what never was", "either now or at r1", hub.RollbackRequest{To: 1, Objects: []ledger.ObjectKey{key("Mapping", "never")}})
 	refuse("to two restore points", "has one restore point", hub.RollbackRequest{To: 1, Position: 1})
 	refuse("to the future", "not recorded yet", hub.RollbackRequest{Position: 1 << 40})
 	refuse("to a time before all", "nothing was recorded", hub.RollbackRequest{At: time.Unix(1, 0)})
 	var newest uint64
 	w.wait(h, "the newest", func(i hub.Inside) bool { newest = i.Fleet.Target.Revision; return true })
-	refuse("to what is served", "nothing is to go back", hub.RollbackRequest{To: newest})
-	refuse("to a time to come", "is to come", hub.RollbackRequest{At: time.Now().Add(time.Hour)})
+	refuse("to what is served", "nothing to roll back", hub.RollbackRequest{To: newest})
+	refuse("to a time to come", "is in the future", hub.RollbackRequest{At: time.Now().Add(time.Hour)})
 
 	// The restore point has a Host whose Secret is gone.
 	w.remove(key("Host", "shop"))
@@ -421,10 +421,10 @@ func TestWhatAPlanRefuses(t *testing.T) {
 		t.Errorf("a deleted Host is planned as %+v", p)
 	}
 	refuse("a host that comes back", "more is exposed: east:Host.getambassador.io/default/shop: host shop.example.com is served again", hub.RollbackRequest{To: newest})
-	refuse("another plan than was seen", "the plan is another now", hub.RollbackRequest{To: newest, Expect: "sha256:" + strings.Repeat("0", 64), Consent: true})
+	refuse("another plan than was seen", "the plan has changed", hub.RollbackRequest{To: newest, Expect: "sha256:" + strings.Repeat("0", 64), Consent: true})
 	w.remove(certKey)
 	w.wait(h, "the Secret to be gone", func(i hub.Inside) bool { return i.Objects.Get(certKey) == nil })
-	refuse("with a Secret that is gone", "what the restore point needs is gone: east:Host.getambassador.io/default/shop:", hub.RollbackRequest{To: newest, Consent: true})
+	refuse("with a Secret that is gone", "the restore point needs something that no longer exists: east:Host.getambassador.io/default/shop:", hub.RollbackRequest{To: newest, Consent: true})
 	a := w.do(h, hub.Request{Rollback: &hub.RollbackRequest{To: newest, Consent: true, Force: true}})
 	w.wait(h, "the hold", func(i hub.Inside) bool { n, _ := i.HeldVersions.Count(a.Hold); return n == 1 })
 	if p := w.plan(h, hub.RollbackRequest{At: time.Now()}); len(p.Objects) != 0 || p.Position == 0 || p.To != 0 {
@@ -814,14 +814,14 @@ func TestAPinIsPlannedLikeARollback(t *testing.T) {
 	if len(p.Exposes) != 1 || p.Exposes[0].What != "authentication is gone" || p.After != open.Fingerprint || len(p.Objects) != 1 {
 		t.Errorf("planned: %+v", p)
 	}
-	if _, err := h.Do(t.Context(), hub.Request{Rollback: &pin}); !errors.Is(err, hub.ErrRefused) || !strings.Contains(err.Error(), "authentication is gone; say --consent") {
+	if _, err := h.Do(t.Context(), hub.Request{Rollback: &pin}); !errors.Is(err, hub.ErrRefused) || !strings.Contains(err.Error(), "authentication is gone; pass --consent") {
 		t.Errorf("without consent: %v", err)
 	}
 	w.remove(key("Host", "shop"))
 	w.remove(certKey)
 	w.wait(h, "the Secret to be gone", func(i hub.Inside) bool { return i.Objects.Get(certKey) == nil })
 	pin.Consent = true
-	if _, err := h.Do(t.Context(), hub.Request{Rollback: &pin}); !errors.Is(err, hub.ErrRefused) || !strings.Contains(err.Error(), "what the restore point needs is gone") {
+	if _, err := h.Do(t.Context(), hub.Request{Rollback: &pin}); !errors.Is(err, hub.ErrRefused) || !strings.Contains(err.Error(), "the restore point needs something that no longer exists") {
 		t.Errorf("with a Secret that is gone: %v", err)
 	}
 	pin.Force = true

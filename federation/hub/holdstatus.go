@@ -57,18 +57,18 @@ func holdStatus(f *federation.FleetState, d federation.Declared, declined string
 	}
 	was, known := f.Declared[d.Object]
 	if !known || was.Declared != d {
-		return projector.HoldStatus{State: projector.HoldPending, Reason: "Pending", Message: "it is being looked at; chancery status says what the install waits for"}
+		return projector.HoldStatus{State: projector.HoldPending, Reason: "Pending", Message: "it is being processed; chancery status shows what the install is waiting for"}
 	}
 	if was.Hold == "" {
 		if p := f.Proposal(was.Proposal); p != nil {
 			return projector.HoldStatus{
 				State: projector.HoldPending, Reason: "AwaitsApproval", Since: was.At,
-				Message: fmt.Sprintf("somebody has to approve it until %s: chancery hold approve %s", untilOr(p.Until, ""), p.ID),
+				Message: fmt.Sprintf("someone has to approve it by %s: chancery hold approve %s", untilOr(p.Until, ""), p.ID),
 			}
 		}
 		return projector.HoldStatus{
 			State: projector.HoldRefused, Reason: "NotApproved", Since: was.At,
-			Message: was.Proposal + " was rejected or lapsed; another spec is another proposal, see chancery history --type settle",
+			Message: was.Proposal + " was rejected or lapsed; change the spec to make a new proposal, see chancery history --type settle",
 		}
 	}
 	out := projector.HoldStatus{ID: was.Hold, Since: was.At}
@@ -77,13 +77,13 @@ func holdStatus(f *federation.FleetState, d federation.Declared, declined string
 		until := untilOr(hold.Until, "")
 		switch {
 		case hold.Kind == federation.Freeze && until == "":
-			out.Message = fmt.Sprintf("%s: nothing new of %s is served; chancery hold show %[1]s has what waits", hold.ID, hold.Scope)
+			out.Message = fmt.Sprintf("%s: no new changes in %s are served; chancery hold show %[1]s lists the waiting changes", hold.ID, hold.Scope)
 		case hold.Kind == federation.Freeze:
-			out.Message = fmt.Sprintf("%s: nothing new of %s is served until %s; chancery hold show %[1]s has what waits", hold.ID, hold.Scope, until)
+			out.Message = fmt.Sprintf("%s: no new changes in %s are served until %s; chancery hold show %[1]s lists the waiting changes", hold.ID, hold.Scope, until)
 		case until == "":
-			out.Message = fmt.Sprintf("%s serves what it names as at the restore point until that is fixed; chancery hold show %[1]s", hold.ID)
+			out.Message = fmt.Sprintf("%s serves the named objects as they were at the restore point until they are fixed; chancery hold show %[1]s", hold.ID)
 		default:
-			out.Message = fmt.Sprintf("%s serves what it names as at the restore point until that is fixed, or until %s; chancery hold show %[1]s", hold.ID, until)
+			out.Message = fmt.Sprintf("%s serves the named objects as they were at the restore point until they are fixed, or until %s; chancery hold show %[1]s", hold.ID, until)
 		}
 		return out
 	}
@@ -92,13 +92,13 @@ func holdStatus(f *federation.FleetState, d federation.Declared, declined string
 	case federation.ByFix:
 		out.Reason, out.Message = "Fixed", "the source was fixed and is served"
 	case federation.BySource:
-		out.Reason, out.Message = "Reverted", "the source means the same as the served version"
+		out.Reason, out.Message = "Reverted", "the source is equivalent to the served version"
 	case federation.ByUntil:
-		out.Reason, out.Message = "UntilPassed", "its end has passed"
+		out.Reason, out.Message = "UntilPassed", "it expired"
 	case federation.ByGate: // only the holds of gates end so
 	case federation.ByHand:
 		out.Reason, out.Message = "ByHand", "it was released by hand"
 	}
-	out.Message = fmt.Sprintf("%s ended: %s; another spec is another hold", was.Hold, out.Message)
+	out.Message = fmt.Sprintf("%s ended: %s; change the spec to make a new hold", was.Hold, out.Message)
 	return out
 }

@@ -252,7 +252,7 @@ func (h *Hub) Run(ctx context.Context) error {
 // there is more to fold.
 func (h *Hub) step(ctx context.Context, in install.Input) (more bool, err error) {
 	if h.cut() {
-		h.log.WarnContext(ctx, "records were removed from the ledger; it is folded again")
+		h.log.WarnContext(ctx, "records were removed from the ledger; folding it again")
 		if err := h.reopen(ctx); err != nil {
 			return false, err
 		}
@@ -289,7 +289,7 @@ func (h *Hub) drain() {
 		select {
 		case in := <-h.results:
 			if in.Published != nil && in.Published.Err != nil {
-				h.log.Info("the last decisions are not acknowledged; they may be recorded or not", slog.Any("err", in.Published.Err))
+				h.log.Info("the last decisions are not acknowledged; they may or may not be recorded", slog.Any("err", in.Published.Err))
 			}
 			continue
 		case <-done:

@@ -16,7 +16,7 @@ type NotDecidingError struct {
 // Error names the replica that decides.
 func (e *NotDecidingError) Error() string {
 	if e.Leader.Replica == "" {
-		return fmt.Sprintf("this hub does not decide (term %d is another's) and no replica is known to lead; try again in a few seconds", e.Term)
+		return fmt.Sprintf("this hub does not decide (term %d belongs to another replica) and no replica is known to lead; try again in a few seconds", e.Term)
 	}
 	return fmt.Sprintf("replica %s of the hub decides now; try again", e.Leader.Replica)
 }

@@ -32,7 +32,7 @@ func (e *Edges) KeepLive(ctx context.Context, h *Hub, replicas int) error {
 		}
 		due = now.Add(livePeriod)
 		if err := natsstream.EnsureLive(ctx, e.Conn, replicas); err != nil && ctx.Err() == nil {
-			e.Logger.WarnContext(ctx, "endpoints are not stored; edges that start wait until other clusters publish them again", slog.Any("err", err))
+			e.Logger.WarnContext(ctx, "cannot store endpoints; edges that start will wait until other clusters publish them again", slog.Any("err", err))
 		}
 	}
 	return stop()

@@ -29,7 +29,7 @@ type Metrics struct {
 func NewMetrics(reg prometheus.Registerer) *Metrics {
 	m := &Metrics{
 		events: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "chancery_events_total", Help: "Events folded since the process began.",
+			Name: "chancery_events_total", Help: "Events folded since the process started.",
 		}, []string{"cluster", "type"}),
 		compile: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name: "chancery_compile_duration_seconds", Help: "Time of one compile.",
@@ -44,7 +44,7 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 		}, []string{"type"}),
 	}
 	m.followed = prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "chancery_followed_revisions_total", Help: "Revisions of the deciding replica, by whether this one compiled the same.",
+		Name: "chancery_followed_revisions_total", Help: "Revisions of the deciding replica, by whether this one compiled the same snapshot.",
 	}, []string{"result"})
 	m.holds = prometheus.NewGaugeVec(prometheus.GaugeOpts{
 		Name: "chancery_holds", Help: "Holds in force.",
@@ -53,10 +53,10 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 		Name: "chancery_hold_age_seconds", Help: "Age of the oldest hold in force, 0 when there is none.",
 	})
 	m.heldObjects = prometheus.NewGaugeVec(prometheus.GaugeOpts{
-		Name: "chancery_held_objects", Help: "Objects that are served in another version than the source's, by the kind of hold; those of a freeze are its queue.",
+		Name: "chancery_held_objects", Help: "Objects served in a version that differs from the source, by kind of hold; for a freeze, its waiting changes.",
 	}, []string{"kind"})
 	m.results = prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "chancery_revision_results_total", Help: "What became of revisions, since the process began.",
+		Name: "chancery_revision_results_total", Help: "Results of revisions since the process started.",
 	}, []string{"result"})
 	for _, r := range []string{"served", "promoted", "refused", "halted"} {
 		m.results.WithLabelValues(r)

@@ -172,7 +172,7 @@ func (r *RollbackRequest) narrow() error {
 	case r.Only == (federation.Scope{}):
 		return nil
 	case r.Pin:
-		return fmt.Errorf("a pin is of the whole fleet, not of %s: %w", r.Only, ErrRefused)
+		return fmt.Errorf("a pin applies to the whole fleet, not to %s: %w", r.Only, ErrRefused)
 	}
 	within, any := r.Within.Narrow(r.Only)
 	if !any {
@@ -205,21 +205,21 @@ func (p planned) hold(r RollbackRequest) federation.Hold {
 func (p planned) allowed(r RollbackRequest) error {
 	switch {
 	case len(p.Objects) == 0 && len(p.Held) > 0:
-		return fmt.Errorf("nothing is to go back: %s serves %s as it was before a bad change; choose another restore point, or release that first: %w", p.Held[0].Hold, p.Held[0].Object, ErrRefused)
+		return fmt.Errorf("nothing to roll back: %s serves %s as it was before a bad change; choose another restore point, or release that hold first: %w", p.Held[0].Hold, p.Held[0].Object, ErrRefused)
 	case len(p.Objects) == 0 && !p.Pin:
-		return fmt.Errorf("nothing is to go back: no object means another thing than at %s; see chancery diff: %w", targetName(p.RollbackPlan), ErrRefused)
+		return fmt.Errorf("nothing to roll back: no object has effectively changed since %s; see chancery diff: %w", targetName(p.RollbackPlan), ErrRefused)
 	case r.Expect != "" && r.Expect != p.Digest:
-		return fmt.Errorf("the plan is another now (%s, not %s): something changed since it was shown; look at it again with --dry-run: %w", short(p.Digest), short(r.Expect), ErrRefused)
+		return fmt.Errorf("the plan has changed since it was shown (%s, not %s); review it again with --dry-run: %w", short(p.Digest), short(r.Expect), ErrRefused)
 	case len(p.Missing) > 0 && !r.Force:
-		return fmt.Errorf("what the restore point needs is gone: %s; name the objects that are to go back, or use --force: %w", summed(p.Missing), ErrRefused)
+		return fmt.Errorf("the restore point needs something that no longer exists: %s; name the objects to roll back, or use --force: %w", summed(p.Missing), ErrRefused)
 	case len(p.Exposes) > 0 && !r.Consent:
 		lines := make([]string, len(p.Exposes))
 		for i, e := range p.Exposes {
 			lines[i] = e.String()
 		}
-		return fmt.Errorf("more is exposed: %s; say --consent if that is meant: %w", summed(lines), ErrRefused)
+		return fmt.Errorf("more is exposed: %s; pass --consent if that is intended: %w", summed(lines), ErrRefused)
 	case p.Loses != nil && !r.Consent:
-		return fmt.Errorf("%s; say --consent if that is meant, or let what was removed go back as well: %w", p.Loses, ErrRefused)
+		return fmt.Errorf("%s; pass --consent if that is intended, or also roll back what was removed: %w", p.Loses, ErrRefused)
 	}
 	return nil
 }
@@ -381,7 +381,7 @@ func planPoint(f *federation.FleetState, r RollbackRequest) (*federation.Revisio
 	}
 	switch {
 	case r.Pin && (asked > 1 || asked == 1 && r.To == 0 || len(r.Objects) > 0):
-		return nil, fmt.Errorf("a pin is of the whole fleet, to a revision: %w", ErrRefused)
+		return nil, fmt.Errorf("a pin applies to the whole fleet, and its restore point must be a revision: %w", ErrRefused)
 	case asked > 1:
 		return nil, fmt.Errorf("a rollback has one restore point: a revision, a time or a position: %w", ErrRefused)
 	case r.To > 0:
@@ -397,7 +397,7 @@ func planPoint(f *federation.FleetState, r RollbackRequest) (*federation.Revisio
 		}
 		// Pinning what is served keeps what comes next from it; once is enough.
 		if pin := f.Pinned(); pin != nil && pin.Revision == t.Revision {
-			return nil, fmt.Errorf("fleet %s is pinned to r%d already, by %s: %w", f.Name, pin.Revision, pin.ID, ErrRefused)
+			return nil, fmt.Errorf("fleet %s is already pinned to r%d by %s: %w", f.Name, pin.Revision, pin.ID, ErrRefused)
 		}
 		return t, nil
 	case asked == 1:
@@ -405,7 +405,7 @@ func planPoint(f *federation.FleetState, r RollbackRequest) (*federation.Revisio
 	}
 	t := f.PreviousGood()
 	if t == nil {
-		return nil, fmt.Errorf("fleet %s has no earlier revision that was served, differs from r%d and was not gone back from; name a restore point with --to, see chancery get revisions: %w", f.Name, f.Target.Revision, ErrRefused)
+		return nil, fmt.Errorf("fleet %s has no earlier revision that was served, differs from r%d and was not rolled back; name a restore point with --to, see chancery get revisions: %w", f.Name, f.Target.Revision, ErrRefused)
 	}
 	return t, nil
 }
@@ -425,9 +425,9 @@ func (h *Hub) planPosition(b planBasis, r RollbackRequest) (uint64, ledger.Posit
 	}
 	switch {
 	case pos == 0:
-		return 0, 0, fmt.Errorf("nothing was recorded at %s or before: %w", r.At.UTC().Format(time.RFC3339), ErrRefused)
+		return 0, 0, fmt.Errorf("nothing was recorded at or before %s: %w", r.At.UTC().Format(time.RFC3339), ErrRefused)
 	case r.At.After(h.cfg.Now()):
-		return 0, 0, fmt.Errorf("%s is to come; what has the restore point as it was? A time without a zone is UTC: %w", r.At.UTC().Format(time.RFC3339), ErrRefused)
+		return 0, 0, fmt.Errorf("%s is in the future, so it cannot be a restore point; a time without a zone is UTC: %w", r.At.UTC().Format(time.RFC3339), ErrRefused)
 	case pos > b.now.Position():
 		return 0, 0, fmt.Errorf("position %d is not recorded yet; the newest is %d: %w", pos, b.now.Position(), ErrRefused)
 	}
@@ -545,7 +545,7 @@ func (h *Hub) compare(ctx context.Context, b planBasis, r RollbackRequest, then 
 		case !projector.Holdable(k):
 			return fmt.Errorf("%s is not configuration and is always served as it is; name what refers to it: %w", k, ErrRefused)
 		case then.objects[k] == nil && b.now.Served(k) == nil:
-			return fmt.Errorf("there is no %s, neither now nor at %s; see chancery get objects: %w", k, targetName(out.RollbackPlan), ErrRefused)
+			return fmt.Errorf("there is no %s, either now or at %s; see chancery get objects: %w", k, targetName(out.RollbackPlan), ErrRefused)
 		}
 	}
 	if len(keys) == 0 {
@@ -775,7 +775,7 @@ func (l Loss) large() bool {
 // String describes the loss for people.
 func (l Loss) String() string {
 	if l.Lost {
-		return "it is not what edges serve by a target that the ledger lost (chancery status), and would take its place"
+		return "it would replace what edges serve, whose target the ledger lost (see chancery status)"
 	}
 	var lost []string
 	if n := l.RoutesBefore - l.Routes; n > 0 {

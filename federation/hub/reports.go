@@ -109,9 +109,9 @@ func (r *Reporter) Run(ctx context.Context) {
 		}
 		if (err != nil) != failing {
 			if failing = err != nil; failing {
-				r.log.WarnContext(ctx, "reports cannot be sent; they are sent again", slog.Any("err", err))
+				r.log.WarnContext(ctx, "cannot send reports; retrying", slog.Any("err", err))
 			} else {
-				r.log.InfoContext(ctx, "reports are sent again")
+				r.log.InfoContext(ctx, "sending reports works again")
 			}
 		}
 	}
@@ -440,13 +440,13 @@ func (r *reporting) deliver(o *projector.Object, s *projector.ObjectStatus) {
 	n := f.Head()
 	switch {
 	case r.progress.lost:
-		s.Why = "the snapshot that holds it waits for approval, for the ledger lost decisions; see chancery status"
+		s.Why = "the snapshot that contains it is waiting for approval, because the ledger lost decisions; see chancery status"
 	case n != nil && n.Nacked != nil && n.Position >= o.Position:
 		s.Why = fmt.Sprintf("an Envoy refused r%d: %s; see chancery get edges", n.Revision, n.Nacked.Message)
 	case f.Rollout() != nil:
 		s.Why = fmt.Sprintf("rollout %d is in ring %s; see chancery rollout show", f.Rollout().ID, f.Rollout().Wave().Ring)
 	case n != nil && n.Targeted && n.Position >= o.Position:
-		s.Why = fmt.Sprintf("r%d is not proved to be served by every Envoy; see chancery get edges", n.Revision)
+		s.Why = fmt.Sprintf("not every Envoy has proved that it serves r%d; see chancery get edges", n.Revision)
 	default:
 		s.Why = "it is not rolled out yet; see chancery status"
 	}
@@ -478,7 +478,7 @@ func (r *reporting) deliverHeld(o *projector.Object, s *projector.ObjectStatus) 
 	s.Why = fmt.Sprintf("%s %s since %s", holder(hold), what, hold.At.UTC().Format(time.RFC3339))
 	switch i, ok := slices.BinarySearchFunc(hold.Objects, o.Key, func(a federation.HeldObject, k ledger.ObjectKey) int { return a.Object.Compare(k) }); {
 	case held.Refused != "":
-		s.Why += ", because an Envoy refused the version that mends it: " + held.Refused + "; another version, or"
+		s.Why += ", because an Envoy refused the version that fixes it: " + held.Refused + "; another version, or"
 	case held.Kind == federation.Freeze:
 		s.Why += ", as nothing changes in " + hold.Scope.String() + ";"
 	case ok && hold.Objects[i].What == federation.WhatCreated:

@@ -13,7 +13,7 @@ import (
 )
 
 // errNothingLost refuses a ResumeRequest that nothing waits for.
-var errNothingLost = fmt.Errorf("no change waits because of lost records: %w", ErrRefused)
+var errNothingLost = fmt.Errorf("no changes are waiting because of lost records: %w", ErrRefused)
 
 // maxResumeLines bounds the resources that the plan of a ResumeRequest lists.
 const maxResumeLines = 30
@@ -34,13 +34,13 @@ func (h *Hub) planResume(ctx context.Context, name ledger.FleetName) (Answer, er
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s is lost, with decisions such as holds.\n", lost.Extent())
-	fmt.Fprintf(&b, "In place of r%d, which edges serve since %s UTC, they would serve what is compiled now: %s and %s.\n",
+	fmt.Fprintf(&b, "In place of r%d, which edges have served since %s UTC, they would serve what is compiled now: %s and %s.\n",
 		lost.Revision, lost.At.UTC().Format(time.DateTime), federation.Count(now.Routes, "route"), federation.Count(now.Listeners, "listener"))
 	var changes []history.ResourceChange
 	if before, err := h.cfg.Snapshots.Get(lost.Fingerprint); err == nil {
 		changes = history.Differences(before, now.Snapshot)
 	} else {
-		fmt.Fprintf(&b, "The hub does not have r%d any more, so it cannot say what would change.\n", lost.Revision)
+		fmt.Fprintf(&b, "The hub no longer has r%d, so it cannot show what would change.\n", lost.Revision)
 	}
 	for i, c := range changes {
 		if i == maxResumeLines {

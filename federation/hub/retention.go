@@ -46,7 +46,7 @@ func (r *Retention) Run(ctx context.Context, h *Hub) {
 			err = r.drop(ctx, revisions, now.Add(-r.Keep))
 		}
 		if err != nil && ctx.Err() == nil {
-			r.Logger.WarnContext(ctx, "old payloads cannot be dropped; they are kept", slog.Any("err", err))
+			r.Logger.WarnContext(ctx, "cannot drop old payloads; keeping them", slog.Any("err", err))
 		}
 	}
 }

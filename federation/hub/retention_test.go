@@ -100,7 +100,7 @@ func TestRetention(t *testing.T) {
 		t.Fatal(err)
 	}
 	var b bytes.Buffer
-	if _, err := backup.Write(t.Context(), &b, store, checkpoints.Belonging, middle.Time); !errors.Is(err, ledger.ErrDropped) || !strings.Contains(err.Error(), "put the directory checkpoints") || b.Len() > 0 {
+	if _, err := backup.Write(t.Context(), &b, store, checkpoints.Belonging, middle.Time); !errors.Is(err, ledger.ErrDropped) || !strings.Contains(err.Error(), "copy its checkpoints directory") || b.Len() > 0 {
 		t.Errorf("a backup without what belongs to the ledger: %d bytes, %v", b.Len(), err)
 	}
 }

@@ -38,15 +38,15 @@ func prepareRollout(f *federation.FleetState, asked RolloutRequest) (waiter, err
 	case asked.ID != 0 && asked.ID != r.ID:
 		return refuse("the newest rollout is %d, not %d", r.ID, asked.ID)
 	case asked.Wave != 0 && asked.Wave != f.Target.Wave.Number:
-		return refuse("rollout %d has gone on to ring %s", r.ID, r.Wave().Ring)
+		return refuse("rollout %d has moved on to ring %s", r.ID, r.Wave().Ring)
 	case promotes && r.State == federation.Paused:
 		return refuse("rollout %d is paused; resume it first", r.ID)
 	case asked.Step == federation.Pause && r.State != federation.Running, asked.Step == federation.Resume && r.State != federation.Paused:
 		return refuse("rollout %d is %s", r.ID, r.State)
 	}
 	effect, ok := map[federation.Step]string{
-		federation.Promote:     "may go on from ring " + r.Wave().Ring,
-		federation.PromoteFull: "goes on to all edges, each ring as soon as the one before serves it",
+		federation.Promote:     "may continue from ring " + r.Wave().Ring,
+		federation.PromoteFull: "continues to all edges, each ring as soon as the one before serves it",
 		federation.Pause:       "stays in ring " + r.Wave().Ring + " until: chancery rollout resume",
 		federation.Resume:      "goes on",
 		federation.Abort:       fmt.Sprintf("is aborted: all edges return to r%d, and its changes are held", r.Stable),

@@ -20,12 +20,12 @@ func desc(name, help string, labels ...string) *prometheus.Desc {
 
 // What is counted when somebody asks. Labels have no names of users' objects or hosts.
 var (
-	objectsDesc   = desc("objects", "Objects by what became of them. Of what is rejected, the last good version is served if there is one.", "fleet", "cluster", "state")
+	objectsDesc   = desc("objects", "Objects by state. For a rejected object, the last good version is served if there is one.", "fleet", "cluster", "state")
 	findingsDesc  = desc("findings", "Findings about objects, by their code.", "fleet", "cluster", "code", "severity")
-	deletionsDesc = desc("pending_deletions", "Deleted objects that are served until somebody approves the deletion.", "fleet", "cluster")
-	envoysDesc    = desc("envoys", "Connected Envoys by their answer to the newest target. Nobody waits for one that is behind.", "fleet", "state")
+	deletionsDesc = desc("pending_deletions", "Deleted objects that are served until someone approves the deletion.", "fleet", "cluster")
+	envoysDesc    = desc("envoys", "Connected Envoys by their result for the newest target. Nothing waits for one that is behind.", "fleet", "state")
 	waitingDesc   = desc("changes_waiting", "1 while changes were compiled that are not in the target yet.", "fleet")
-	unsentDesc    = desc("unrecorded_decisions", "Decisions that the stream or the ledger has not taken yet.")
+	unsentDesc    = desc("unrecorded_decisions", "Decisions that the stream or the ledger has not accepted yet.")
 )
 
 // collector counts what the hub serves.

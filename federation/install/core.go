@@ -116,7 +116,7 @@ type Answer struct {
 // Reasons why an Ask may not be recorded.
 var (
 	ErrNotDeciding = errors.New("another replica decides")
-	ErrTakenBack   = errors.New("the decision was recorded and may have been taken back")
+	ErrTakenBack   = errors.New("the decision was recorded and may have been reverted")
 	ErrOvertaken   = errors.New("another decision was recorded first")
 )
 
@@ -517,7 +517,7 @@ func (c *Core) takePublished(err error) {
 	c.retryAt = c.now.Add(lostRetry)
 	if err != nil && len(c.unrecorded) > 0 { // else the ledger was quicker than the answer
 		c.retryAt = c.now.Add(publishRetry)
-		c.log(slog.LevelWarn, "decisions are not acknowledged; they are published again", slog.Int("count", len(c.unrecorded)), slog.Any("err", err))
+		c.log(slog.LevelWarn, "decisions are not acknowledged; publishing them again", slog.Int("count", len(c.unrecorded)), slog.Any("err", err))
 	}
 }
 

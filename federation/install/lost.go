@@ -57,7 +57,7 @@ func (c *Core) lost(name ledger.FleetName) (again bool, d *federation.Decision) 
 		known, err = misplaced(c.cfg.Ledger, s.Target)
 	}
 	if err != nil {
-		c.log(slog.LevelWarn, "what an edge has seen cannot be looked up", slog.String("edge", s.by), slog.Any("err", err))
+		c.log(slog.LevelWarn, "cannot look up what an edge has seen", slog.String("edge", s.by), slog.Any("err", err))
 	}
 	if err != nil || known || !f.Missing(s.Target) { // unknown is not lost
 		delete(c.seen, name)
@@ -74,12 +74,12 @@ func (c *Core) lost(name ledger.FleetName) (again bool, d *federation.Decision) 
 		var e ledger.Event
 		if e, err = ledger.DecodeEvent(s.Target.Record.Event); err == nil {
 			l.At = e.Time
-			c.log(slog.LevelError, "the ledger lost what an edge has seen; what edges serve stays until it is compiled again, or somebody says chancery resume",
+			c.log(slog.LevelError, "the ledger lost records that an edge has seen; edges keep their configuration until it is compiled again, or until someone runs chancery resume",
 				slog.String("edge", s.by), slog.Uint64("lost_after_position", uint64(l.After)), slog.Uint64("up_to_position", uint64(l.Last())), slog.Uint64("generation", l.Generation))
 			return false, &federation.Decision{Scope: string(name), Name: federation.LostDecision, Actor: federation.HubActor, Body: l}
 		}
 	}
-	c.log(slog.LevelError, "what the ledger lost cannot be recorded", slog.String("edge", s.by), slog.Any("err", err))
+	c.log(slog.LevelError, "cannot record the ledger's loss", slog.String("edge", s.by), slog.Any("err", err))
 	delete(c.seen, name)
 	return false, nil
 }
@@ -150,7 +150,7 @@ func (c *Core) begun(last ledger.Position) (ledger.Position, error) {
 			}
 			return nil
 		}); err != nil {
-			return 0, fmt.Errorf("look where the stream began: %w", err)
+			return 0, fmt.Errorf("find where the stream began: %w", err)
 		}
 		if found > 0 {
 			return found - 1, nil

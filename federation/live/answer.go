@@ -25,7 +25,7 @@ func (p *Data) answerEndpoints(need ir.EndpointSet, now time.Time) {
 		p.say(endpointsProblem+need.Name, nil)
 		p.say(foreignProblem+string(at.cluster), []Problem{{
 			Object: ledger.ObjectKey{Cluster: at.cluster, Kind: "Service", Name: "*"},
-			Text:   "endpoints of this cluster are not read here; its routes answer 503 by this edge", Remedy: "name the cluster with --cluster where it can be reached from here",
+			Text:   "endpoints of this cluster are not read here; its routes return 503 on this edge", Remedy: "name the cluster with --cluster where it can be reached from here",
 		}})
 		if !had || len(old.Addresses) > 0 {
 			e := NewEndpoints(ir.Endpoints{Name: need.Name})
@@ -45,15 +45,15 @@ func (p *Data) answerEndpoints(need ir.EndpointSet, now time.Time) {
 		text, remedy = forbidden, allowRemedy
 	case len(out) > 0:
 	case known == unread:
-		text, remedy = "its endpoints have not been read yet; the last known ones are kept, if there are any", "wait for the cluster, or see it in chancery status"
+		text, remedy = "its endpoints have not been read yet; the last known ones are kept, if there are any", "wait for the cluster, or check it in chancery status"
 		if p.clusters[at.cluster].explains(kindSlice, at.namespace, "") {
 			text = ""
 		}
 	case known == stale:
 	case len(from) == 0 && p.clusters[at.cluster].lacks(about):
-		text, remedy = "there is no such Service; it has no endpoints", "make the Service, or correct the name in what refers to it"
+		text, remedy = "there is no such Service; it has no endpoints", "create the Service, or correct the name in what refers to it"
 	case len(from) == 0:
-		text, remedy = "it has neither EndpointSlice nor Endpoints; it has no endpoints", "see whether there is such a Service, and whether its selector matches any pod"
+		text, remedy = "it has neither EndpointSlice nor Endpoints; it has no endpoints", "check that the Service exists and that its selector matches a pod"
 	default:
 		if ports := portNames(from); len(ports) > 0 && !slices.Contains(ports, need.PortName) {
 			text = fmt.Sprintf("its EndpointSlices have no TCP port named %q, only %q; it has no endpoints", need.PortName, ports)
@@ -110,13 +110,13 @@ func (p *Data) answerSecret(need ir.SecretRef, now time.Time) {
 	switch {
 	case absent && known == unread && !c.explains(where.Kind, where.Namespace, where.Name):
 		about = where
-		problem("wait for the cluster, or see it in chancery status", "the Secret has not been read yet; %s", kept)
+		problem("wait for the cluster, or check it in chancery status", "the Secret has not been read yet; %s", kept)
 	case absent && known != upToDate:
 		about = where
-		problem("see the cluster in chancery status", "the Secret is not among what could be read of its cluster; %s", kept)
+		problem("check the cluster in chancery status", "the Secret is not in the readable part of its cluster; %s", kept)
 	case absent:
 		about = where
-		problem("make the Secret, or correct the name in what refers to it", "there is no such Secret; %s", kept)
+		problem("create the Secret, or correct the name in what refers to it", "there is no such Secret; %s", kept)
 	case err != nil:
 		about = where
 		problem("correct the Secret's data", "%v; %s", err, kept)
@@ -141,14 +141,14 @@ func (p *Data) answerDeleted(need ir.SecretRef, current *servedSecret, where Ref
 	which := strings.TrimSpace(where.Namespace + "/" + where.Name)
 	switch {
 	case until.IsZero():
-		problem("restore the Secret, or remove what refers to it", "Secret %s was deleted; what it held is still served", which)
+		problem("restore the Secret, or remove what refers to it", "Secret %s was deleted; its last content is still served", which)
 		return
 	case now.Before(until):
 		current.next = until
-		problem("restore the Secret, or remove what refers to it", "Secret %s was deleted; what it held is served until it ends, %s", which, until.UTC().Format(time.RFC3339))
+		problem("restore the Secret, or remove what refers to it", "Secret %s was deleted; its last content is served until it expires, %s", which, until.UTC().Format(time.RFC3339))
 		return
 	}
-	problem("make the Secret, or remove what refers to it", "Secret %s was deleted, and what it held ended %s; nothing is served in its place", which, until.UTC().Format(time.RFC3339))
+	problem("create the Secret, or remove what refers to it", "Secret %s was deleted, and its last content expired %s; nothing is served in its place", which, until.UTC().Format(time.RFC3339))
 	delete(p.served, need.Name)
 	p.setSecret(need.Name, nil)
 }
@@ -172,12 +172,12 @@ func (p *Data) choose(need ir.SecretRef, current *servedSecret, candidate Secret
 			return
 		case now.Before(candidate.NotBefore):
 			current.next = earlier(candidate.NotBefore, old.NotAfter)
-			problem("nothing needs to be done, if the time is meant", "the new certificate is not valid before %s; the previous one is being served (valid until %s)",
+			problem("no action is needed if the time is intended", "the new certificate is not valid before %s; the previous one is being served (valid until %s)",
 				day(candidate.NotBefore), day(old.NotAfter))
 			return
 		case candidate.NotAfter.Before(old.NotAfter):
 			current.next = old.NotAfter
-			problem(renew, "the new certificate ends %s, before the previous one; that is being served until it ends, %s",
+			problem(renew, "the new certificate expires %s, before the previous one; the previous one is being served until it expires, %s",
 				day(candidate.NotAfter), day(old.NotAfter))
 			return
 		}
@@ -191,9 +191,9 @@ func (p *Data) choose(need ir.SecretRef, current *servedSecret, candidate Secret
 	case !now.Before(candidate.NotAfter):
 		problem(renew, "the certificate expired %s; it is served because there is no better one", day(candidate.NotAfter))
 	case now.Before(candidate.NotBefore):
-		problem("see whether the clocks are right", "the certificate is not valid before %s; it is served because there is no better one", day(candidate.NotBefore))
+		problem("check the clocks", "the certificate is not valid before %s; it is served because there is no better one", day(candidate.NotBefore))
 	case !now.Before(overdue(candidate)):
-		problem(renew, "the certificate ends %s, and was not renewed", day(candidate.NotAfter))
+		problem(renew, "the certificate expires %s, and was not renewed", day(candidate.NotAfter))
 	}
 	if missing != "" {
 		names := "only for " + strings.Join(candidate.SANs, ", ")

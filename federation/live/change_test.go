@@ -47,7 +47,7 @@ func TestParts(t *testing.T) {
 			{list(webTLS), ", -", []string{"neither EndpointSlice nor", "there is no such Secret"}},
 		},
 		"the whole cluster cannot be read": {
-			{live.Change{Unread: []live.Unread{{Why: "no route to host"}}}, "-, -", []string{"its endpoints and Secrets cannot be read completely now: no route to host", "the Secret is not among what"}},
+			{live.Change{Unread: []live.Unread{{Why: "no route to host"}}}, "-, -", []string{"its endpoints and Secrets cannot be read completely now: no route to host", "the Secret is not in the readable part"}},
 			{list(allSlices, slice("10.0.0.1")...), "10.0.0.1:80, -", []string{"Secret has not been read yet"}},
 			{list(webTLS, cert(first)...), "10.0.0.1:80, first", nil},
 			{live.Change{Unread: []live.Unread{{Why: "no route to host"}}}, "10.0.0.1:80, first", []string{"its endpoints and Secrets cannot be read completely now: no route to host"}},
@@ -63,8 +63,8 @@ func TestParts(t *testing.T) {
 		},
 		"a Secret fails, EndpointSlices do not": {
 			{list(allSlices, slice("10.0.0.1")...), "10.0.0.1:80, -", []string{"Secret has not been read yet"}},
-			{live.Change{Unread: []live.Unread{{webTLS, "forbidden", "grant it"}}}, "10.0.0.1:80, -", []string{"Secret default/web-tls cannot be read now: forbidden", "not among what could be read"}},
-			{live.Change{Put: slice("10.0.0.2")}, "10.0.0.2:80, -", []string{"cannot be read now: forbidden", "not among"}},
+			{live.Change{Unread: []live.Unread{{webTLS, "forbidden", "grant it"}}}, "10.0.0.1:80, -", []string{"Secret default/web-tls cannot be read now: forbidden", "not in the readable part"}},
+			{live.Change{Put: slice("10.0.0.2")}, "10.0.0.2:80, -", []string{"cannot be read now: forbidden", "not in the readable part"}},
 			{list(webTLS, cert(first)...), "10.0.0.2:80, first", nil},
 			{live.Change{Unread: []live.Unread{{webTLS, "forbidden", "grant it"}}}, "10.0.0.2:80, first", []string{"cannot be read now"}},
 			{list(webTLS), "10.0.0.2:80, first", []string{"was deleted"}},
@@ -79,8 +79,8 @@ func TestParts(t *testing.T) {
 		},
 		"all slices gone at once": {
 			{list(allSlices, slice("10.0.0.1")...), "10.0.0.1:80, -", []string{"Secret has not"}},
-			{list(allSlices), "10.0.0.1:80, -", []string{"it suddenly holds no EndpointSlices", "Secret has not"}},
-			{list(allSlices), "10.0.0.1:80, -", []string{"it suddenly holds no EndpointSlices", "Secret has not"}},
+			{list(allSlices), "10.0.0.1:80, -", []string{"it suddenly has no EndpointSlices", "Secret has not"}},
+			{list(allSlices), "10.0.0.1:80, -", []string{"it suddenly has no EndpointSlices", "Secret has not"}},
 			{live.Change{Put: []live.Object{endpointSlice(t, "other", "other", http, "10.0.0.2")}}, ", -", []string{"neither EndpointSlice nor", "Secret has not"}},
 		},
 		"all slices gone at once, and back": {

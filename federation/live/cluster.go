@@ -190,9 +190,9 @@ func what(scopes []Scope, why string) string {
 	whole := scopes[0] == (Scope{})
 	switch {
 	case why == emptiedWhy && whole:
-		return "it suddenly holds no Services, endpoints and Secrets"
+		return "it suddenly has no Services, endpoints or Secrets"
 	case why == emptiedWhy:
-		return "it suddenly holds no " + strings.Join(names, ", no ")
+		return "it suddenly has no " + strings.Join(names, ", no ")
 	case whole && why == unsaid:
 		return "its endpoints and Secrets cannot be read completely now"
 	case whole:
@@ -465,7 +465,7 @@ func (p *Data) put(name ledger.ClusterName, c *cluster, o Object) {
 		})
 	case skipped > 0:
 		p.sayOf(c, r, &Problem{
-			Object: r.key(name), Text: fmt.Sprintf("%d of its addresses are no IP addresses; they are left out", skipped),
+			Object: r.key(name), Text: fmt.Sprintf("%d of its addresses are not IP addresses; they are left out", skipped),
 			Remedy: "use addresses of type IPv4 or IPv6, or a Mapping to the DNS name",
 		})
 	default:

@@ -148,7 +148,7 @@ func (p *Data) answerConsul(need ir.EndpointSet, now time.Time) {
 	case s.why != "":
 		text = fmt.Sprintf("Consul at %s cannot be read now: %s; what was last read is served", service.Address, s.why)
 	case len(s.endpoints) == 0 && s.skipped == 0:
-		text, remedy = fmt.Sprintf("Consul at %s knows no instance that passes its checks; it has no endpoints", service.Address), "see whether the name and the datacenter are right, and whether its checks pass"
+		text, remedy = fmt.Sprintf("Consul at %s knows no instance that passes its checks; it has no endpoints", service.Address), "check the name and the datacenter, and that its checks pass"
 	case forbidden != "":
 		text, remedy = forbidden, allowRemedy
 	case s.skipped > 0:
@@ -157,7 +157,7 @@ func (p *Data) answerConsul(need ir.EndpointSet, now time.Time) {
 	var said []Problem
 	if text != "" {
 		about := ledger.ObjectKey{Cluster: ledger.ClusterName(need.Cluster), Kind: "Consul", Namespace: need.Consul.Datacenter, Name: need.Service}
-		said = []Problem{{Object: about, Need: need.Name, Text: text, Remedy: cmp.Or(remedy, "see whether the address in the ConsulResolver is right, and whether Consul is up")}}
+		said = []Problem{{Object: about, Need: need.Name, Text: text, Remedy: cmp.Or(remedy, "check the address in the ConsulResolver, and that Consul is up")}}
 	}
 	p.say(endpointsProblem+need.Name, said)
 	switch {

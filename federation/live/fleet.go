@@ -76,7 +76,7 @@ func (p *Data) endpointsOf(need ir.EndpointSet, l ir.Locality, last []ir.Endpoin
 	}
 	if !known {
 		out = slices.DeleteFunc(slices.Clone(last), func(e ir.Endpoint) bool { return e.Cluster != l.Cluster })
-		problem = Problem{Text: "its endpoints are not known here yet; the last known ones are kept, if there are any", Remedy: "see in chancery get edges whether an edge of its cluster runs"}
+		problem = Problem{Text: "its endpoints are not known here yet; the last known ones are kept, if there are any", Remedy: "check in chancery get edges that an edge of its cluster is running"}
 	}
 	out, forbidden := reachable(out, need.Addresses)
 	if forbidden != "" {

@@ -130,7 +130,7 @@ func TestEndpoints(t *testing.T) {
 		{"local addresses only", []live.Object{service(t, "web"), object(t, "Endpoints", "web", map[string]any{"subsets": []any{
 			map[string]any{"addresses": []any{map[string]any{"ip": "127.0.0.1"}}, "ports": []any{map[string]any{"name": "http", "port": 80}}},
 		}})}, "http", "", "--allow-upstream"},
-		{"a DNS name", []live.Object{service(t, "web"), endpointSlice(t, "web-1", "web", http, "a.example", "10.0.0.1")}, "http", "10.0.0.1:8080", "1 of its addresses are no IP addresses"},
+		{"a DNS name", []live.Object{service(t, "web"), endpointSlice(t, "web-1", "web", http, "a.example", "10.0.0.1")}, "http", "10.0.0.1:8080", "1 of its addresses are not IP addresses"},
 		{"Endpoints", []live.Object{service(t, "web"), object(t, "Endpoints", "web", map[string]any{"subsets": []any{
 			map[string]any{"addresses": []any{map[string]any{"ip": "10.0.0.1"}}, "notReadyAddresses": []any{map[string]any{"ip": "10.0.0.2"}}, "ports": []any{map[string]any{"name": "http", "port": 80}}},
 			map[string]any{"addresses": []any{map[string]any{"ip": "10.0.0.3"}}, "ports": []any{map[string]any{"name": "http", "port": 81}}},
@@ -251,7 +251,7 @@ func TestUnknownIsNotEmpty(t *testing.T) {
 		p := start()
 		p.SetObjects("east", good, false)
 		p.SetObjects("east", nil, false)
-		expect(t, p, "10.0.0.1:8080", "no Services, endpoints and Secrets")
+		expect(t, p, "10.0.0.1:8080", "no Services, endpoints or Secrets")
 		p.SetObjects("east", good[:1], false)
 		expect(t, p, "", "neither")
 	})
@@ -556,23 +556,23 @@ func TestCertificateLife(t *testing.T) {
 		"should have been renewed": {nil, []step{
 			{0, &a, false, &a, ""},
 			{89 * hour, &a, false, &a, ""},
-			{90 * hour, &a, false, &a, "ends 2026-01-05 04:00 UTC, and was not renewed"},
+			{90 * hour, &a, false, &a, "expires 2026-01-05 04:00 UTC, and was not renewed"},
 			{91 * hour, &longer, false, &longer, ""},
 		}},
 		"common name":   {[]string{"web.example"}, []step{{0, &byCN, false, &byCN, ""}}},
 		"wildcard host": {[]string{"*.example", "*"}, []step{{0, &longer, false, &longer, ""}, {hour, &a, false, &longer, "not for *.example"}}},
 		"deleted": {nil, []step{
 			{0, &a, false, &a, ""},
-			{hour, nil, false, &a, "was deleted; what it held is served until it ends, 2026-01-05T04:00:00Z"},
+			{hour, nil, false, &a, "was deleted; its last content is served until it expires, 2026-01-05T04:00:00Z"},
 			{99 * hour, nil, false, &a, "was deleted"},
-			{100 * hour, nil, false, nil, "ended 2026-01-05T04:00:00Z"},
+			{100 * hour, nil, false, nil, "expired 2026-01-05T04:00:00Z"},
 		}},
 		"deleted and back": {nil, []step{
 			{0, &a, false, &a, ""},
 			{hour, nil, false, &a, "was deleted"},
 			{2 * hour, &a, false, &a, ""},
 			{3 * hour, nil, false, &a, "was deleted"},
-			{100 * hour, nil, false, nil, "was deleted, and what it held ended"},
+			{100 * hour, nil, false, nil, "was deleted, and its last content expired"},
 		}},
 		"absent from a stale view": {nil, []step{
 			{0, &a, false, &a, ""},

@@ -194,7 +194,7 @@ func (l *loop) offerConsul() {
 	wanted := l.Data.WantedConsul()
 	if l.Consul == nil {
 		for _, s := range wanted {
-			l.Data.ApplyConsul(ConsulChange{Service: s, Why: "Consul is not asked here"})
+			l.Data.ApplyConsul(ConsulChange{Service: s, Why: "Consul is not queried here"})
 		}
 		return
 	}

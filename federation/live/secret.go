@@ -115,11 +115,11 @@ func readCertificate(name string, data map[string][]byte) (Secret, error) {
 	switch k := leaf.PublicKey.(type) {
 	case *rsa.PublicKey:
 		if k.N.BitLen() < 2048 {
-			return Secret{}, fmt.Errorf("its RSA key has %d bits, and Envoy takes 2048 or more", k.N.BitLen())
+			return Secret{}, fmt.Errorf("its RSA key has %d bits, and Envoy requires 2048 or more", k.N.BitLen())
 		}
 	case *ecdsa.PublicKey:
 		if k.Curve == elliptic.P224() {
-			return Secret{}, errors.New("its key is on curve P-224, and Envoy takes P-256, P-384 or P-521")
+			return Secret{}, errors.New("its key is on curve P-224, and Envoy requires P-256, P-384 or P-521")
 		}
 	}
 	return Secret{

@@ -269,7 +269,7 @@ func (a *Authority) certify(id Identity, sans []string, lifetime time.Duration, 
 	now := a.Now()
 	end := now.Add(lifetime)
 	if !now.Before(a.ca.NotAfter) {
-		return nil, fmt.Errorf("the authority ended %s; remove %s for a new one", a.ca.NotAfter.UTC().Format(time.RFC3339), a.dir)
+		return nil, fmt.Errorf("the authority expired %s; remove %s for a new one", a.ca.NotAfter.UTC().Format(time.RFC3339), a.dir)
 	}
 	if end.After(a.ca.NotAfter) {
 		end = a.ca.NotAfter

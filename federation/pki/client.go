@@ -80,7 +80,7 @@ func ReadClientConfig(path string) (ClientConfig, error) {
 	} {
 		switch {
 		case (part.inline == "") == (part.file == ""):
-			return ClientConfig{}, fail(fmt.Errorf("it wants one of %s and %sFile", part.name, part.name))
+			return ClientConfig{}, fail(fmt.Errorf("it needs exactly one of %s and %sFile", part.name, part.name))
 		case part.inline != "":
 			*part.into = []byte(part.inline)
 		default:

@@ -71,7 +71,7 @@ func (i Identity) validate() error {
 	case !namePattern.MatchString(i.Name):
 		return fmt.Errorf("name %q is not 1 to 253 of a-z, 0-9, '-', '_' and '.', with a letter or digit at both ends", i.Name)
 	case i.Role == Holder && i.Namespaces == "":
-		return errors.New("a holder speaks for namespaces: name them as CLUSTER/NAMESPACE")
+		return errors.New("a holder needs namespaces: name them as CLUSTER/NAMESPACE")
 	case i.Role != Holder && i.Namespaces != "":
 		return fmt.Errorf("role %s has no namespaces; only a holder has", i.Role)
 	case i.Namespaces != "":

@@ -64,7 +64,7 @@ func ParseJoinToken(s string) (t JoinToken, err error) {
 	text, ok := strings.CutPrefix(strings.TrimSpace(s), tokenPrefix)
 	b, err := base64.RawURLEncoding.DecodeString(text)
 	if !ok || err != nil || len(b) != len(t.Secret)+len(t.Pin) {
-		return t, fmt.Errorf("this is no token: want %s and %d characters, as chancery token create prints it", tokenPrefix, base64.RawURLEncoding.EncodedLen(len(t.Secret)+len(t.Pin)))
+		return t, fmt.Errorf("this is not a token: want %s and %d characters, as chancery token create prints it", tokenPrefix, base64.RawURLEncoding.EncodedLen(len(t.Secret)+len(t.Pin)))
 	}
 	copy(t.Pin[:], b[copy(t.Secret[:], b):])
 	return t, nil
@@ -199,7 +199,7 @@ func (a *Authority) Member(cert, request []byte) (Identity, error) {
 	case err != nil:
 		return Identity{}, err
 	case c.CheckSignatureFrom(a.ca) != nil:
-		return Identity{}, fmt.Errorf("%w: the certificate is of another install", ErrIdentity)
+		return Identity{}, fmt.Errorf("%w: the certificate belongs to another install", ErrIdentity)
 	case a.Now().After(c.NotAfter):
 		return Identity{}, fmt.Errorf("%w: the certificate expired %s", ErrIdentity, c.NotAfter.UTC().Format(time.RFC3339))
 	case !r.PublicKey.(*ecdsa.PublicKey).Equal(c.PublicKey):

@@ -97,7 +97,7 @@ func (k *Keeper) Renew(dir string, ask func(cert []byte) ([]byte, error)) error 
 		return err
 	}
 	if p.id != have.id {
-		return fmt.Errorf("%w: the new certificate is of %s", ErrIdentity, p.id)
+		return fmt.Errorf("%w: the new certificate is for %s", ErrIdentity, p.id)
 	}
 	if err := writeFile(filepath.Join(dir, fileCert), c.Cert); err != nil {
 		return err
@@ -154,7 +154,7 @@ func (k *Keeper) Check() (bool, error) {
 		return false, err
 	}
 	if have != nil && p.id != have.id {
-		return false, fmt.Errorf("%w: the new certificate is of %s, this process is %s; restart it to become another", ErrIdentity, p.id, have.id)
+		return false, fmt.Errorf("%w: the new certificate is for %s, this process is %s; restart it to change its identity", ErrIdentity, p.id, have.id)
 	}
 	k.raw = &c
 	k.current.Store(p)
@@ -267,7 +267,7 @@ func (k *Keeper) admit(s tls.ConnectionState, allowed []Role) error {
 	}
 	switch {
 	case id.Install != k.Identity().Install:
-		return fmt.Errorf("%w: %s is of another install than %s", ErrIdentity, id, k.Identity())
+		return fmt.Errorf("%w: %s belongs to a different install from %s", ErrIdentity, id, k.Identity())
 	case !slices.Contains(allowed, id.Role):
 		return fmt.Errorf("%w: %s has role %s, and this is for %v; use a certificate of that role: chancery pki issue", ErrIdentity, id, id.Role, allowed)
 	}

@@ -449,7 +449,7 @@ func TestExpiry(t *testing.T) {
 		t.Errorf("an expired hub: %v", err)
 	}
 	c.advance(11 * 365 * 24 * time.Hour)
-	if _, err := a.Issue(pki.Operator, "me", nil, time.Hour); err == nil || !strings.Contains(err.Error(), "the authority ended") {
+	if _, err := a.Issue(pki.Operator, "me", nil, time.Hour); err == nil || !strings.Contains(err.Error(), "the authority expired") {
 		t.Errorf("issue by an expired authority: %v", err)
 	}
 }

@@ -424,7 +424,7 @@ func TestFrozenEnvoy(t *testing.T) {
 	must(t, syscall.Kill(pid, syscall.SIGSTOP))
 	p.Eventually("status tells of the frozen Envoy", func() error {
 		st, err := p.Status()
-		if err == nil && (st.InSync || len(st.Edges) != 1 || !strings.Contains(st.Edges[0].Note, "does not answer since")) {
+		if err == nil && (st.InSync || len(st.Edges) != 1 || !strings.Contains(st.Edges[0].Note, "has not answered since")) {
 			return fmt.Errorf("status: %s %+v", st.Sentence, st.Edges)
 		}
 		return err

@@ -70,13 +70,13 @@ func TestACertificateExpires(t *testing.T) {
 	s.Start()
 	s.Ready()
 	s.shows("a.example.com", ending)
-	s.saysOfEdge("a-tls", "ends", "was not renewed")
+	s.saysOfEdge("a-tls", "expires", "was not renewed")
 
 	// For another host, and one that ended already: the previous one is kept.
 	put("other.example.com", time.Hour)
 	s.saysOfEdge("a-tls", "is not for a.example.com", "the previous one is being served")
 	put("a.example.com", -time.Minute)
-	s.saysOfEdge("a-tls", "before the previous one", "being served until it ends")
+	s.saysOfEdge("a-tls", "before the previous one", "being served until it expires")
 	s.shows("a.example.com", ending)
 
 	s.saysOfEdge("a-tls", "expired", "no better one")
@@ -136,7 +136,7 @@ func TestANewCompiler(t *testing.T) {
 	}
 	s.Stop()
 	out, talk, code := s.Run("replay", "--offline", "--compiler", next)
-	if code != 2 || !strings.Contains(out, fmt.Sprintf("something else of %d revisions", before.Newest)) {
+	if code != 2 || !strings.Contains(out, fmt.Sprintf("differ on %d revisions", before.Newest)) {
 		t.Errorf("a replay with the next build ended with %d, want 2 and the revisions that differ:\n%s%s", code, out, talk)
 	}
 

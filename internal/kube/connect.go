@@ -131,7 +131,7 @@ func load(o Options) (*rest.Config, error) {
 		return nil, fmt.Errorf("kubeconfig %s: %w", where, err)
 	}
 	if len(raw.Contexts) == 0 {
-		return nil, fmt.Errorf("kubeconfig %s has no context; let KUBECONFIG name one that has", where)
+		return nil, fmt.Errorf("kubeconfig %s has no context; set KUBECONFIG to a file that has one", where)
 	}
 	name := cmp.Or(o.Context, raw.CurrentContext)
 	if raw.Contexts[name] == nil {

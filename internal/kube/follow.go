@@ -185,7 +185,7 @@ func (f *follower[T]) note(err error) {
 		f.unclear = s.Problem
 		return
 	}
-	f.log.Debug("resource cannot be followed", slog.String("problem", s.Problem), slog.Any("error", err))
+	f.log.Debug("cannot watch a resource", slog.String("problem", s.Problem), slog.Any("error", err))
 	f.tell(Change[T]{State: s})
 }
 
@@ -226,7 +226,7 @@ func (f *follower[T]) begin(ctx context.Context) error {
 		how = "pages"
 		l, err = f.pages(ctx)
 		if err == nil && !started.Before(f.noStream) {
-			f.log.InfoContext(ctx, "no stream of the initial objects; they are listed in pages", slog.Any("error", without))
+			f.log.InfoContext(ctx, "cannot stream the initial objects; listing them in pages", slog.Any("error", without))
 			f.noStream = started.Add(f.NoStream)
 		}
 	}
@@ -355,7 +355,7 @@ func (f *follower[T]) stream(ctx context.Context) (list[T], error) {
 		case <-ctx.Done():
 			return l, ctx.Err()
 		case <-idle.C:
-			return l, fmt.Errorf("%w: nothing was heard for %s", errNoStream, f.Stream)
+			return l, fmt.Errorf("%w: nothing was received for %s", errNoStream, f.Stream)
 		case <-limit.C:
 			return l, fmt.Errorf("%w: it did not end within %s", errNoStream, f.StreamMax)
 		case e, ok = <-f.watch.ResultChan():
@@ -503,7 +503,7 @@ func (f *follower[T]) consume(ctx context.Context, due time.Time) error {
 			case f.silences >= mute || now.Before(next):
 			case asked:
 				f.silences++
-				return fmt.Errorf("%w: nothing was heard of a watch for %s", errSilent, f.Stall)
+				return fmt.Errorf("%w: nothing was received from a watch for %s", errSilent, f.Stall)
 			default:
 				asked = true
 				current, err := f.probe(ctx)

@@ -26,10 +26,10 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 			append([]string{"cluster", "resource"}, labels...))
 	}
 	m := &Metrics{
-		requests: counter("requests_total", "Requests to the API server; code is error where there was no answer.", "verb", "code"),
-		bytes:    counter("received_bytes_total", "Bytes of the API server's answers, after decompression.", "verb"),
-		lists:    counter("lists_total", "Complete lists, by how they came: stream (a watch with the initial objects) or pages.", "how"),
-		broken:   counter("watches_broken_total", "Watches and lists that ended otherwise than by their time, by why.", "why"),
+		requests: counter("requests_total", "Requests to the API server; code is error if there was no response.", "verb", "code"),
+		bytes:    counter("received_bytes_total", "Bytes of the API server's responses, after decompression.", "verb"),
+		lists:    counter("lists_total", "Complete lists, by method: stream (a watch with the initial objects) or pages.", "how"),
+		broken:   counter("watches_broken_total", "Watches and lists that ended other than by their timeout, by reason.", "why"),
 		unsynced: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "chancery_kube_unsynced", Help: "Followers of the resource that are not up to date now.",
 		}, []string{"cluster", "resource"}),

@@ -92,7 +92,7 @@ var (
 	// errAgain: nothing is wrong, but a complete list is due.
 	errAgain = errors.New("a list is due")
 	// errGarbage: the answer makes no sense.
-	errGarbage = errors.New("the API server's answer makes no sense")
+	errGarbage = errors.New("the API server's response is invalid")
 	// errSilent: nothing was heard in time.
 	errSilent = errors.New("the API server is silent")
 	// errBack: the resource version went back.
@@ -115,9 +115,9 @@ func stateOf(err error, q Query) State {
 	case apierrors.IsUnauthorized(err):
 		return State{Health: Refused, Problem: "the API server does not accept the credentials (401); renew them, or name another context"}
 	case apierrors.IsNotFound(err):
-		return State{Health: Gone, Problem: fmt.Sprintf("the API server does not serve %s in version %s; install it, or look at kubectl api-resources", name, q.Resource.Version)}
+		return State{Health: Gone, Problem: fmt.Sprintf("the API server does not serve %s in version %s; install it, or check kubectl api-resources", name, q.Resource.Version)}
 	case errors.Is(err, errSilent), errors.Is(err, errGarbage), errors.Is(err, errBack):
-		return State{Health: Stale, Problem: err.Error() + "; what was there stays as it was. Look at the API server, and at what stands before it"}
+		return State{Health: Stale, Problem: err.Error() + "; what was there stays as it was. Check the API server and any proxy in front of it"}
 	}
 	if s := apierrors.APIStatus(nil); errors.As(err, &s) && s.Status().Code != 0 {
 		st := s.Status()

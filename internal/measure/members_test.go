@@ -245,7 +245,7 @@ func measureMembers(b *testing.B, clusters, objects int) {
 	for _, pid := range children(b, h.hub.cmd.Process.Pid, "envoy") {
 		fmt.Printf("validating Envoy: %.0f MiB peak RSS\n", memoryOf(b, pid).peak/mib)
 	}
-	if n := strings.Count(string(sure(os.ReadFile(h.hub.logPath))), "validator cannot be asked"); n > 0 {
+	if n := strings.Count(string(sure(os.ReadFile(h.hub.logPath))), "cannot reach the validator"); n > 0 {
 		b.Errorf("%d revisions were not validated", n)
 	}
 	phase("restart", func() {

@@ -103,7 +103,7 @@ func (c *Compiled) Ignored(in *Input) []Ignored {
 		}
 	}
 	for _, k := range in.others {
-		add("nothing is read of this kind", k)
+		add("this kind is not read", k)
 	}
 	var out []Ignored
 	for _, why := range slices.Sorted(maps.Keys(by)) {

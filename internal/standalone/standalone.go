@@ -186,7 +186,7 @@ func Compile(in *Input, settings projector.Settings, now time.Time) (*Compiled, 
 	data.SetNeeds(needs)
 	data.SetObjects(in.Cluster, in.live, false)
 	for _, s := range data.WantedConsul() {
-		data.ApplyConsul(live.ConsulChange{Service: s, Why: "Consul is not asked offline", Remedy: "serve it with an edge"})
+		data.ApplyConsul(live.ConsulChange{Service: s, Why: "Consul is not queried offline", Remedy: "serve it with an edge"})
 	}
 	answers := data.Answers(now)
 	out.Live = answers.Problems

@@ -36,11 +36,11 @@ const (
 // Errors that callers distinguish.
 var (
 	// ErrFormat: the data is not a complete backup.
-	ErrFormat = errors.New("not a whole backup of a ledger")
+	ErrFormat = errors.New("not a complete backup of a ledger")
 	// ErrSealed: none of the given keys opens the backup.
 	ErrSealed = errors.New("backup is sealed")
 	// ErrExists: there is already something where the ledger is to be restored.
-	ErrExists = errors.New("there is a ledger already")
+	ErrExists = errors.New("a ledger already exists")
 )
 
 // Info describes the ledger in a backup.
@@ -205,13 +205,13 @@ func NewReader(r io.Reader, identities ...age.Identity) (*Reader, error) {
 	in := bufio.NewReaderSize(r, 256<<10)
 	if begin, _ := in.Peek(len(sealedMagic)); string(begin) == sealedMagic {
 		if len(identities) == 0 {
-			return nil, fmt.Errorf("%w: name the file with the key that opens it", ErrSealed)
+			return nil, fmt.Errorf("%w: name the file with the key that decrypts it", ErrSealed)
 		}
 		plain, err := age.Decrypt(in, identities...)
 		var none *age.NoIdentityMatchError
 		switch {
 		case errors.As(err, &none):
-			return nil, fmt.Errorf("%w: none of the %d keys opens it", ErrSealed, len(identities))
+			return nil, fmt.Errorf("%w: none of the %d keys decrypts it", ErrSealed, len(identities))
 		case err != nil:
 			return nil, fmt.Errorf("%w: %w", ErrFormat, err)
 		}
@@ -219,7 +219,7 @@ func NewReader(r io.Reader, identities ...age.Identity) (*Reader, error) {
 	}
 	begin := make([]byte, len(magic))
 	if _, err := io.ReadFull(in, begin); err != nil || string(begin) != magic {
-		return nil, fmt.Errorf("%w: it does not begin as one of format 1", ErrFormat)
+		return nil, fmt.Errorf("%w: it does not start like a backup of format 1", ErrFormat)
 	}
 	z, err := zstd.NewReader(in, zstd.WithDecoderMaxWindow(maxWindow), zstd.WithDecoderConcurrency(1))
 	if err != nil {
@@ -265,7 +265,7 @@ func (b *Reader) header() error {
 // The files are known to be intact only after the ledger has been read too.
 func (b *Reader) Beside(use func(f File, r io.Reader) error) error {
 	if b.beside {
-		return errors.New("what belongs to the ledger was read already")
+		return errors.New("the files that belong to the ledger were already read")
 	}
 	b.beside = true
 	for _, f := range b.Info.Beside {
@@ -315,7 +315,7 @@ func (b *Reader) end() error {
 		return fmt.Errorf("%w: its checksum does not match", ErrFormat)
 	}
 	if n, err := io.Copy(io.Discard, io.LimitReader(b.z, 1)); err != nil || n > 0 {
-		return errors.Join(fmt.Errorf("%w: something is behind its end", ErrFormat), err)
+		return errors.Join(fmt.Errorf("%w: it has trailing data", ErrFormat), err)
 	}
 	b.done = true
 	return io.EOF

@@ -37,7 +37,7 @@ func Restore(ctx context.Context, from *Reader, path, beside string, verify Veri
 		return fmt.Errorf("restore ledger: %w", err)
 	}
 	if err := writeBeside(ctx, beside, from); err != nil {
-		return fmt.Errorf("restore what belongs to the ledger: %w", err)
+		return fmt.Errorf("restore the files that belong to the ledger: %w", err)
 	}
 	file := path + ".restoring"
 	if err := os.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -53,7 +53,7 @@ func Restore(ctx context.Context, from *Reader, path, beside string, verify Veri
 	}
 	size, root, err := verify(ctx, file)
 	if err != nil {
-		return fmt.Errorf("the ledger in the backup is not restored: %w", err)
+		return fmt.Errorf("the ledger in the backup was not restored: %w", err)
 	}
 	if size != from.Info.Size || root != from.Info.Root {
 		return fmt.Errorf("%w: it says %d records with root %s, and the ledger in it has %d with %s", ErrFormat, from.Info.Size, from.Info.Root.Short(), size, root.Short())

@@ -133,7 +133,7 @@ func checkMeta(path string) (used int64, err error) {
 		return 0, damaged(path, 0, "meta pages of transactions %d and %d", txid[0], txid[1])
 	}
 	if used > info.Size() {
-		return 0, damaged(path, 0, "the file has %d bytes, %d are in use: it was cut short", info.Size(), used)
+		return 0, damaged(path, 0, "the file has %d bytes, %d are in use: it was truncated", info.Size(), used)
 	}
 	return used, nil
 }

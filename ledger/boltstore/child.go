@@ -108,7 +108,7 @@ func ChildMain(ctx context.Context, in io.Reader, out io.Writer) int {
 func carryOut(ctx context.Context, in io.Reader, progress func(at, size ledger.Position) error) (v Verification, err error) {
 	var t task
 	if err := json.NewDecoder(in).Decode(&t); err != nil {
-		return v, fmt.Errorf("what to do with a ledger file: %w", err)
+		return v, fmt.Errorf("read the request for a ledger file: %w", err)
 	}
 	go func() {
 		_, _ = io.Copy(io.Discard, in)
@@ -234,7 +234,7 @@ func inChild(ctx context.Context, command []string, t task, patience time.Durati
 	err = cmd.Wait()
 	switch {
 	case hangs.Load():
-		return v, damaged(t.Path, 0, "reading it does not end")
+		return v, damaged(t.Path, 0, "reading it does not finish")
 	case ctx.Err() != nil:
 		return v, ctx.Err()
 	case err != nil || last == nil || last.Result == nil && last.Wrong == "":

@@ -55,7 +55,7 @@ func (s *Store) Compact(ctx context.Context, path string, c Compaction) (out Com
 	s.write.Lock()
 	defer s.write.Unlock()
 	if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
-		return out, errors.Join(fmt.Errorf("compact ledger %s: there is a file at %s already; name another", s.path, path), err)
+		return out, errors.Join(fmt.Errorf("compact ledger %s: %s already exists; name another", s.path, path), err)
 	}
 	beside := path + ".new"
 	if err := os.Remove(beside); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -70,7 +70,7 @@ func (s *Store) Compact(ctx context.Context, path string, c Compaction) (out Com
 		return out, fmt.Errorf("compact ledger %s: %w", s.path, err)
 	}
 	if out, err = s.compare(ctx, beside); err != nil {
-		return out, fmt.Errorf("the compacted ledger is not what it was: %w", err)
+		return out, fmt.Errorf("the compacted ledger differs from the original: %w", err)
 	}
 	if err := errors.Join(os.Link(beside, path), disk.SyncDir(filepath.Dir(path))); err != nil {
 		return out, fmt.Errorf("compact ledger: %w", err)
@@ -275,7 +275,7 @@ func newestCheckpoint(tx *bolt.Tx) ledger.Position {
 }
 
 func uncovered(pos ledger.Position) error {
-	return fmt.Errorf("%w: no signed checkpoint covers record %d, whose payload would go; the hub signs one while it runs", ErrRange, pos)
+	return fmt.Errorf("%w: no signed checkpoint covers record %d, whose payload would be dropped; the hub signs one while it runs", ErrRange, pos)
 }
 
 // drops is which payloads go, and how many are gone.

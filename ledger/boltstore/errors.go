@@ -45,8 +45,8 @@ func (e *DamageError) Error() string {
 	if e.Position > 0 {
 		where = fmt.Sprintf(" at %d", e.Position)
 	}
-	return fmt.Sprintf("ledger file %s is damaged%s: %s; stop chancery and move the file away (mv %s %s.damaged). Where this hub is alone, put its newest backup in place (chancery restore): "+
-		"what the stream has no more is lost without one, holds among it. Then start again: the ledger is filled from the stream, and from other replicas where there are any",
+	return fmt.Sprintf("ledger file %s is damaged%s: %s; stop chancery and move the file away (mv %s %s.damaged). If this is the only hub, restore its newest backup (chancery restore): without one, "+
+		"records that the stream no longer has are lost, including holds. Then start again: the ledger is filled from the stream, and from other replicas if there are any",
 		e.Path, where, e.What, e.Path, e.Path)
 }
 

@@ -115,6 +115,6 @@ func (s *Store) Against(cp ledger.Checkpoint, older ledger.Position, proof tlog.
 }
 
 func otherHistory(at ledger.Position, root ledger.Digest, cp ledger.Checkpoint) error {
-	return fmt.Errorf("%w: %s at %d, which does not go with %s at %d of the checkpoint; one of two histories was rewritten: keep both files, and compare them with the checkpoints of other replicas and of edges",
+	return fmt.Errorf("%w: %s at %d, which is inconsistent with %s at %d of the checkpoint; one of two histories was rewritten: keep both files, and compare them with the checkpoints of other replicas and of edges",
 		ledger.ErrOtherRoot, root.Short(), at, cp.Root.Short(), cp.Size)
 }

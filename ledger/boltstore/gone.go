@@ -69,7 +69,7 @@ func (s *Store) prove(g *segment) ([]byte, error) {
 		return nil, nil
 	}
 	if len(s.key) != ed25519.PrivateKeySize || !bytes.Equal(s.key.Public().(ed25519.PublicKey), s.about.Hub) {
-		return nil, errors.New("payloads are dropped with the key of the hub only")
+		return nil, errors.New("only the hub's key can drop payloads")
 	}
 	return append(key64(is.count), ed25519.Sign(s.key, is.text(s.about.Install))...), nil
 }

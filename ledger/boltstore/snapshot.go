@@ -13,7 +13,7 @@ import (
 )
 
 // ErrBusy means that the ledger is importing records. Try again when that has ended.
-var ErrBusy = errors.New("ledger is taking in records")
+var ErrBusy = errors.New("ledger is importing records")
 
 // Snapshot describes a ledger file between two transactions.
 type Snapshot struct {

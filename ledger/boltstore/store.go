@@ -290,11 +290,11 @@ func (s *Store) load(o Options) (err error) {
 	case err != nil:
 		return err
 	case !bytes.Equal(s.about.Hub, o.Hub):
-		return fmt.Errorf("%w: %s was made with another hub key; start with the data directory that the key belongs to", ErrOtherInstall, s.path)
+		return fmt.Errorf("%w: %s was created with another hub key; start with the data directory that the key belongs to", ErrOtherInstall, s.path)
 	case o.Install != "" && o.Install != s.about.Install:
-		return fmt.Errorf("%w: %s is of install %s, want %s", ErrOtherInstall, s.path, s.about.Install, o.Install)
+		return fmt.Errorf("%w: %s belongs to install %s, want %s", ErrOtherInstall, s.path, s.about.Install, o.Install)
 	case importing:
-		s.log.Warn("import of ledger records did not end; going back", slog.Uint64("size", uint64(s.state.size)), slog.Uint64("back_to", uint64(before)))
+		s.log.Warn("import of ledger records did not finish; rolling it back", slog.Uint64("size", uint64(s.state.size)), slog.Uint64("back_to", uint64(before)))
 		s.write.Lock()
 		defer s.write.Unlock()
 		return s.truncate(before)

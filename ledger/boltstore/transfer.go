@@ -285,7 +285,7 @@ func (s *Store) exportAside(ctx context.Context, base, size ledger.Position) (st
 		}
 		return path, nil
 	}
-	return "", fmt.Errorf("%d files of the same records are there already; remove %s.aside-*", maxAside, s.path)
+	return "", fmt.Errorf("%d files of the same records already exist; remove %s.aside-*", maxAside, s.path)
 }
 
 // truncate takes the records after base out of the ledger, in one transaction.

@@ -515,7 +515,7 @@ func (v *verifier) indexes(tx *bolt.Tx, size ledger.Position) error {
 	if err := newVerifier(v.path, v.about, 1).records(tx, size); err != nil {
 		return err
 	}
-	return damaged(v.path, 0, "the indexes have what no record is: by-time %d of %d, objects %d of %d", times.count, v.times.count, objects.count, v.objects.count)
+	return damaged(v.path, 0, "the indexes have entries without a record: by-time %d of %d, objects %d of %d", times.count, v.times.count, objects.count, v.objects.count)
 }
 
 // totals checks that there is nothing beside what records has seen.

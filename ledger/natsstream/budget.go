@@ -86,7 +86,7 @@ func (g *guard) account(cluster ledger.ClusterName) *account {
 func (g *guard) quarantine(cluster ledger.ClusterName, now time.Time, log *slog.Logger, reason string) {
 	if a := g.account(cluster); !g.refuses(cluster, now) {
 		a.until = now.Add(quarantineTime)
-		log.Error("a cluster is quarantined; its changes wait, and its credentials may be stolen",
+		log.Error("a cluster is blocked; its changes wait, and its credentials may be stolen",
 			slog.String("cluster", string(cluster)), slog.String("reason", reason), slog.Time("until", a.until))
 	}
 }
@@ -180,7 +180,7 @@ func SendLeft(conn *Conn, clusters []ledger.ClusterName) error {
 // wants no answer itself. After the first one, the server looks at every event to find the sender.
 func (s *Server) Guard(conn *Conn) error {
 	watch := sync.OnceFunc(func() {
-		conn.log.Error("some client had an answer sent to JetStream; a collector that does it again is quarantined")
+		conn.log.Error("a client directed a reply to JetStream; a collector that does it again will be blocked")
 		for _, subject := range []string{"chancery.event.*.>", "chancery.sync.*"} {
 			_, _ = conn.Subscribe(subject, func(m *nats.Msg) { s.guard.checkReply(m, conn.log) }) // it fails only if conn is closed
 		}
@@ -212,5 +212,5 @@ func (g *guard) checkReply(m *nats.Msg, log *slog.Logger) {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.quarantine(ledger.ClusterName(strings.Split(m.Subject, ".")[2]), time.Now(), log, "it had an answer sent to "+m.Reply)
+	g.quarantine(ledger.ClusterName(strings.Split(m.Subject, ".")[2]), time.Now(), log, "it directed a reply to "+m.Reply)
 }

@@ -58,7 +58,7 @@ func CheckServer(ctx context.Context, conn *Conn, o StreamOptions) (Facts, error
 		return facts, fmt.Errorf("%s: %w", facts.Server, err)
 	}
 	if most, need := conn.MaxPayload(), int64(ledger.MaxEventBytes+maxHeaderBytes); most < need {
-		return facts, fmt.Errorf("%w: %s: max_payload is %d, and an event takes up to %d; set max_payload: 1MB, the default", ErrServer, facts.Server, most, need)
+		return facts, fmt.Errorf("%w: %s: max_payload is %d, and an event needs up to %d; set max_payload: 1MB, the default", ErrServer, facts.Server, most, need)
 	}
 	js, err := jetstream.New(conn.Conn)
 	if err != nil {
@@ -76,7 +76,7 @@ func CheckServer(ctx context.Context, conn *Conn, o StreamOptions) (Facts, error
 	case errors.Is(err, jetstream.ErrJetStreamNotEnabledForAccount):
 		return facts, fmt.Errorf("%w: %s: JetStream is off in the account; add jetstream: enabled to it", ErrServer, facts.Server)
 	case err != nil:
-		return facts, fmt.Errorf("%w: %s does not tell its limits: %w; a cluster without a majority has no leader", ErrUnavailable, facts.Server, err)
+		return facts, fmt.Errorf("%w: %s does not report its limits: %w; a cluster without a majority has no leader", ErrUnavailable, facts.Server, err)
 	}
 	if err := checkLimits(info, o.config()); err != nil {
 		return facts, fmt.Errorf("%w: %s: %w", ErrServer, facts.Server, err)
@@ -87,7 +87,7 @@ func CheckServer(ctx context.Context, conn *Conn, o StreamOptions) (Facts, error
 	strict, err := strictJSON(ctx, conn)
 	switch {
 	case err != nil:
-		return facts, fmt.Errorf("%w: %s does not say whether it takes malformed requests: %w", ErrUnavailable, facts.Server, err)
+		return facts, fmt.Errorf("%w: %s does not report whether it accepts malformed requests: %w", ErrUnavailable, facts.Server, err)
 	case !strict:
 		return facts, fmt.Errorf("%w: %s: %s", ErrServer, facts.Server, notStrict)
 	}
@@ -96,7 +96,7 @@ func CheckServer(ctx context.Context, conn *Conn, o StreamOptions) (Facts, error
 }
 
 // notStrict says what is wrong with a server that is not strict.
-const notStrict = "JetStream takes requests with fields that it does not know; remove strict: false from its jetstream block"
+const notStrict = "JetStream accepts requests with unknown fields; remove strict: false from its jetstream block"
 
 // strictJSON reports whether JetStream refuses requests with fields that it does
 // not know. Anybody who may ask something can have the answer sent to any
@@ -133,7 +133,7 @@ func checkVersion(version string) error {
 	case semver.Compare(v, "v"+batchVersion) < 0:
 		return fmt.Errorf("%w: its version is %s, and atomic batches need %s; upgrade it to %s or later", ErrServer, version, batchVersion, minVersion)
 	case semver.Compare(v, "v"+minVersion) < 0:
-		return fmt.Errorf("%w: its version is %s; from %s on it was shown to keep what it acknowledges when power is cut; upgrade it", ErrServer, version, minVersion)
+		return fmt.Errorf("%w: its version is %s; only %s and later are known to keep acknowledged messages after a power failure; upgrade it", ErrServer, version, minVersion)
 	}
 	return nil
 }
@@ -166,7 +166,7 @@ func checkLimits(info *jetstream.AccountInfo, want jetstream.StreamConfig) error
 // logUnverified tells an operator what nobody has looked at.
 func logUnverified(log *slog.Logger, f Facts) {
 	for _, setting := range f.Unverified {
-		log.Info("nats server setting cannot be seen by a client; look at the configuration of each server", slog.String("setting", setting),
+		log.Info("a client cannot see a nats server setting; check the configuration of each server", slog.String("setting", setting),
 			slog.String("server", f.Server), slog.String("version", f.Version), slog.String("nats_cluster", f.Cluster))
 	}
 }

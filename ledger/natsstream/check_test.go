@@ -108,7 +108,7 @@ func TestConnectErrors(t *testing.T) {
 	if err == nil {
 		t.Fatal("it connects")
 	}
-	for _, want := range []string{c.URL() + ": nats: Authorization Violation: it does not know this part", gone.URL() + ": nats: no servers available for connection: nobody listens there", "nowhere.invalid:4222: "} {
+	for _, want := range []string{c.URL() + ": nats: Authorization Violation: it does not know this part", gone.URL() + ": nats: no servers available for connection: nothing is listening there", "nowhere.invalid:4222: "} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("%v does not hold %q", err, want)
 		}
@@ -167,8 +167,8 @@ func TestNotReached(t *testing.T) {
 		}
 	}
 	_, err := natsstream.NewPublisher(conn, patience).Publish(t.Context(), puts(ledgertest.NewCollector("east"), 1)[0])
-	if !errors.Is(err, natsstream.ErrUnavailable) || !strings.HasSuffix(err.Error(), "nats is not reached") {
-		t.Errorf("%v; want that nats is not reached", err)
+	if !errors.Is(err, natsstream.ErrUnavailable) || !strings.HasSuffix(err.Error(), "nats is unreachable") {
+		t.Errorf("%v; want that nats is unreachable", err)
 	}
 }
 

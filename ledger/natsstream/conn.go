@@ -228,9 +228,9 @@ func splitURLs(in []string) ([]string, error) {
 	}
 	switch {
 	case len(out) == 0:
-		return nil, errors.New("no server is named; give the URL of at least one, tls://host:4222")
+		return nil, errors.New("no server is specified; give the URL of at least one, tls://host:4222")
 	case len(out) > maxURLs:
-		return nil, fmt.Errorf("%d servers are named, more than %d; a few of the cluster are enough", len(out), maxURLs)
+		return nil, fmt.Errorf("%d servers are specified, more than %d; a few of the cluster are enough", len(out), maxURLs)
 	}
 	return out, nil
 }
@@ -274,25 +274,25 @@ func explain(err error) error {
 	hint := ""
 	switch {
 	case errors.As(err, &authority):
-		hint = "its certificate is from another authority than ours; name that one, or give the servers certificates of this install: chancery pki issue --role nats"
+		hint = "its certificate is from a different authority; name that one, or give the servers certificates of this install: chancery pki issue --role nats"
 	case errors.As(err, &host):
 		hint = "its certificate is for another name; issue it for the name in the URL, or as one of this install: chancery pki issue --role nats"
 	case errors.As(err, &invalid):
-		hint = "its certificate is not valid; look at its dates and the clocks"
+		hint = "its certificate is not valid; check its dates and the clocks"
 	case errors.As(err, &dns):
-		hint = "the name is not known; look at the URL"
+		hint = "the name does not resolve; check the URL"
 	case errors.Is(err, nats.ErrAuthorization), errors.Is(err, nats.ErrAuthExpired), errors.Is(err, nats.ErrAuthRevoked):
 		hint = "it does not know this part; add the URI of its certificate to the users of the account: chancery pki nats-users. chancery nats also refuses a cluster that has left or exceeded its budget"
 	case errors.Is(err, nats.ErrSecureConnRequired):
-		hint = "it wants TLS; give credentials"
+		hint = "it requires TLS; provide credentials"
 	case errors.Is(err, nats.ErrSecureConnWanted):
 		hint = "it does not offer TLS; add a tls block to its configuration"
 	case errors.Is(err, nats.ErrNoServers):
-		hint = "nobody listens there; look whether the server runs and at the port"
+		hint = "nothing is listening there; check the port, and that the server is running"
 	case errors.Is(err, nats.ErrTLS), errors.As(err, &remote) && remote.Op == "remote error":
-		hint = "it does not accept this part's certificate; look at ca_file in its configuration and at the dates of the certificate"
+		hint = "it does not accept this part's certificate; check ca_file in its configuration and the dates of the certificate"
 	case errors.Is(err, nats.ErrTimeout), errors.Is(err, os.ErrDeadlineExceeded):
-		hint = "it does not answer; look whether it hangs and for a firewall"
+		hint = "it does not answer; check whether it hangs or a firewall is in the way"
 	}
 	if hint == "" {
 		return err
@@ -325,7 +325,7 @@ func (c *Conn) stillAway(name string) nats.ConnErrHandler {
 			clear(said)
 		}
 		said[key] = time.Now()
-		c.log.Warn("nats is not reached; it is tried again", slog.String("name", name), slog.String("reason", text))
+		c.log.Warn("cannot reach nats; retrying", slog.String("name", name), slog.String("reason", text))
 	}
 }
 

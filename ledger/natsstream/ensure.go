@@ -13,7 +13,7 @@ import (
 )
 
 // ErrStreamSettings means that the stream exists with settings that Chancery cannot use.
-var ErrStreamSettings = errors.New("stream has other settings")
+var ErrStreamSettings = errors.New("stream has different settings")
 
 // EnsureStream checks the server with CheckServer, creates the stream if it does not exist, and
 // returns its incarnation. It updates the settings of an existing stream if the server allows it.
@@ -76,7 +76,7 @@ func DeleteStream(ctx context.Context, conn *Conn) error {
 // change, and fixed says that there is such a thing; wrong names every setting
 // that differs, with what to do, when there is one that is not changed unasked.
 func settings(have, want jetstream.StreamConfig) (change jetstream.StreamConfig, wrong []string, fixed bool) {
-	const anew = "cannot be changed: nats stream rm " + StreamName + " has it made anew, and filled again from the outboxes"
+	const anew = "cannot be changed: nats stream rm " + StreamName + " makes Chancery recreate it and refill it from the outboxes"
 	edit := func(flags string) string { return "nats stream edit " + StreamName + " " + flags }
 	change = have
 	refused := false
@@ -93,7 +93,7 @@ func settings(have, want jetstream.StreamConfig) (change jetstream.StreamConfig,
 		if !ok {
 			fixed = true
 			do()
-			differs(name, have, want, "is set when the others are right")
+			differs(name, have, want, "will be set once the other settings are correct")
 		}
 	}
 	subjects := slices.Sorted(slices.Values(have.Subjects))
@@ -103,14 +103,14 @@ func settings(have, want jetstream.StreamConfig) (change jetstream.StreamConfig,
 	must("retention", have.Retention == want.Retention, have.Retention, want.Retention, anew)
 	must("discard", have.Discard == want.Discard, have.Discard, want.Discard, edit("--discard old"))
 	must("replicas", have.Replicas <= want.Replicas, have.Replicas, want.Replicas,
-		"copies are not given up unasked: ask for as many, or "+edit(fmt.Sprintf("--replicas %d", want.Replicas)))
-	must("persist_mode", have.PersistMode == jetstream.DefaultPersistMode, have.PersistMode, "default: another acknowledges what is not on disk", anew)
+		"replicas are never removed automatically: configure the same number, or "+edit(fmt.Sprintf("--replicas %d", want.Replicas)))
+	must("persist_mode", have.PersistMode == jetstream.DefaultPersistMode, have.PersistMode, "default: other modes acknowledge messages that are not on disk", anew)
 	must("no_ack", !have.NoAck, have.NoAck, false, edit("--ack"))
 	must("sealed", !have.Sealed, have.Sealed, false, anew)
-	must("mirror", have.Mirror == nil && len(have.Sources) == 0, "of other streams", "none", anew)
+	must("mirror", have.Mirror == nil && len(have.Sources) == 0, "set to other streams", "none", anew)
 	must("subject_transform", have.SubjectTransform == nil, "set", "none", anew)
 	must("republish", have.RePublish == nil, "set", "none: it repeats events on other subjects", anew)
-	must("metadata "+metaIncarnation, have.Metadata[metaIncarnation] != "", `""`, "the id that Chancery gives a stream that it makes", anew)
+	must("metadata "+metaIncarnation, have.Metadata[metaIncarnation] != "", `""`, "the id that Chancery assigns when it creates a stream", anew)
 
 	fix("max_age", have.MaxAge == want.MaxAge, have.MaxAge, want.MaxAge, func() { change.MaxAge = want.MaxAge })
 	fix("max_bytes", have.MaxBytes == want.MaxBytes, have.MaxBytes, want.MaxBytes, func() { change.MaxBytes = want.MaxBytes })
@@ -155,7 +155,7 @@ func explainJetStream(err error, want jetstream.StreamConfig) error {
 	case codeNotClustered:
 		hint = fmt.Sprintf("a stream with %d replicas needs a cluster of as many nats-servers; add a cluster block to their configuration, or ask for 1 replica", want.Replicas)
 	case codeNoPeers:
-		hint = fmt.Sprintf("%d servers with JetStream must run and have room for %d MiB each; look at nats server report jetstream", want.Replicas, want.MaxBytes>>20)
+		hint = fmt.Sprintf("%d servers with JetStream must run and have room for %d MiB each; see nats server report jetstream", want.Replicas, want.MaxBytes>>20)
 	case codeNoStorage, codeNoResources:
 		hint = fmt.Sprintf("the stream reserves %d MiB on each server; raise max_file_store of the servers and max_store of the account, or keep fewer bytes", want.MaxBytes>>20)
 	case codeMaxStreams:

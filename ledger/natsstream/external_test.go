@@ -163,10 +163,10 @@ func TestExternalPermissions(t *testing.T) {
 			o    natsstream.ConnectOptions
 			want string
 		}{
-			"anonymous, in the clear":               {plain, "another authority than ours"},
+			"anonymous, in the clear":               {plain, "from a different authority"},
 			"without a certificate":                 {bare, "does not accept this part's certificate"},
 			"another install's":                     {other, "does not accept this part's certificate"},
-			"a server of an authority not known":    {untrusting, "another authority than ours"},
+			"a server of an authority not known":    {untrusting, "from a different authority"},
 			"a cluster that is not in users.conf":   {e.as(t, pki.Collector, "north"), "it does not know this part"},
 			"a server as a client":                  {e.as(t, pki.NATS, "main"), "it does not know this part"},
 			"an operator":                           {e.as(t, pki.Operator, "me"), "it does not know this part"},

@@ -194,7 +194,7 @@ func (f *Follower) report(l Loss) error {
 		f.loss, f.lost = l, true
 		switch size := f.store.Size(); {
 		case size == 0 && l.Kind == StreamMissing:
-			f.o.Logger.Info("there is no stream yet; a new stream is made")
+			f.o.Logger.Info("there is no stream yet; creating one")
 		case size == 0 && l.Kind == NotBegun:
 			f.o.Logger.Info("the stream has not begun for this ledger yet", slog.String("incarnation", l.Incarnation))
 		default:
@@ -259,7 +259,7 @@ func (f *Follower) look(ctx context.Context, js jetstream.JetStream) (s session,
 		return s, 0, f.report(Loss{Kind: StreamMissing, Reason: "there is no stream " + StreamName})
 	}
 	if err != nil {
-		return s, 0, fmt.Errorf("look at stream %s: %w", StreamName, err)
+		return s, 0, fmt.Errorf("inspect stream %s: %w", StreamName, err)
 	}
 	info, cur := stream.CachedInfo(), f.store.Cursor()
 	s = session{
@@ -268,7 +268,7 @@ func (f *Follower) look(ctx context.Context, js jetstream.JetStream) (s session,
 	}
 	s.begun = s.incarnation == f.store.Admission().Incarnation()
 	if s.incarnation == "" {
-		return s, 0, fmt.Errorf("look at stream %s: %w: it has no incarnation", StreamName, ErrStreamSettings)
+		return s, 0, fmt.Errorf("inspect stream %s: %w: it has no incarnation", StreamName, ErrStreamSettings)
 	}
 	if cur.Incarnation != s.incarnation || !s.begun {
 		f.o.OnStream(s.incarnation, s.begun)
@@ -285,7 +285,7 @@ func (f *Follower) look(ctx context.Context, js jetstream.JetStream) (s session,
 	case first <= cur.StreamSeq && cur.StreamSeq > 0:
 		m, err := stream.GetMsg(ctx, cur.StreamSeq)
 		if err != nil && !errors.Is(err, jetstream.ErrMsgNotFound) {
-			return s, 0, fmt.Errorf("look at stream %s: message %d: %w", StreamName, cur.StreamSeq, err)
+			return s, 0, fmt.Errorf("inspect stream %s: message %d: %w", StreamName, cur.StreamSeq, err)
 		}
 		if err == nil && lastDigest(m) != cur.Last {
 			return s, 0, lost(StreamRegressed, "message %d is not the one that was consumed", cur.StreamSeq)
@@ -381,7 +381,7 @@ func (s *session) admit(m *arrival) (records []ledger.Incoming, waiting bool, er
 	}
 	seq := m.records[0].StreamSeq
 	if s.next != 0 && seq != s.next {
-		return nil, false, fmt.Errorf("message %d comes where %d should", seq, s.next)
+		return nil, false, fmt.Errorf("received message %d, want %d", seq, s.next)
 	}
 	s.next = seq + 1
 	return m.records, m.waiting, nil

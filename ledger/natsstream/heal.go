@@ -35,7 +35,7 @@ func (s *Server) heal(storeDir string, broken, stop <-chan struct{}, log *slog.L
 		case <-stop:
 			return
 		}
-		log.Error("nats store takes no writes; it is opened again when there is room", slog.String("store", storeDir), slog.Int("bytes_wanted", healBytes))
+		log.Error("nats store does not accept writes; it will be reopened when there is free space", slog.String("store", storeDir), slog.Int("bytes_wanted", healBytes))
 		for healed := false; !healed; {
 			wait := time.NewTimer(healPeriod)
 			select {
@@ -49,14 +49,14 @@ func (s *Server) heal(storeDir string, broken, stop <-chan struct{}, log *slog.L
 			}
 			err := s.reopen(storeDir)
 			if healed = err == nil; !healed {
-				log.Error("nats store cannot be opened again yet", slog.String("store", storeDir), slog.Any("err", err))
+				log.Error("cannot reopen nats store yet", slog.String("store", storeDir), slog.Any("err", err))
 			}
 		}
 		select {
 		case <-broken: // said before it was healed
 		default:
 		}
-		log.Info("nats store takes writes again", slog.String("store", storeDir))
+		log.Info("nats store accepts writes again", slog.String("store", storeDir))
 	}
 }
 

@@ -27,7 +27,7 @@ type Identity struct {
 }
 
 // ErrStranger means that a certificate belongs to nobody who uses NATS.
-var ErrStranger = errors.New("no part that uses nats")
+var ErrStranger = errors.New("not a part that uses nats")
 
 // IdentityFor returns the identity of a part from the role and name in its certificate: "hub",
 // "collector" with a cluster's name, or "edge". The error is ErrStranger for all others.
@@ -196,7 +196,7 @@ func ServerConfig(peer string, users []ServerUser) (string, error) {
 			return "", fmt.Errorf("nats-server configuration: user %s: %w", u.Name, err)
 		}
 		if u.Name == last || u.Name == peer {
-			return "", fmt.Errorf("nats-server configuration: user %s is there twice", u.Name)
+			return "", fmt.Errorf("nats-server configuration: user %s is listed twice", u.Name)
 		}
 		last = u.Name
 		p := u.Identity.Permissions()

@@ -22,7 +22,7 @@ func (l *logger) last() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.lastErr == "" {
-		return "it says nothing"
+		return "it logged nothing"
 	}
 	return l.lastErr
 }

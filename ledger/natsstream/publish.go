@@ -288,7 +288,7 @@ func classify(err error) error {
 		return fmt.Errorf("%w: %w", ErrRefused, err)
 	case errors.Is(err, nats.ErrReconnectBufExceeded), errors.Is(err, nats.ErrHeadersNotSupported):
 		// The client's words for that it is not connected and queues nothing, and that it never was.
-		return fmt.Errorf("%w: nats is not reached", ErrUnavailable)
+		return fmt.Errorf("%w: nats is unreachable", ErrUnavailable)
 	case errors.Is(err, nats.ErrNoResponders), errors.Is(err, nats.ErrConnectionClosed):
 		return fmt.Errorf("%w: %w", ErrUnavailable, err)
 	default:

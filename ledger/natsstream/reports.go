@@ -185,7 +185,7 @@ func SubscribeReportsAsks(nc *nats.Conn, asked func(ledger.ClusterName)) (*nats.
 		}
 	})
 	if err != nil {
-		return nil, fmt.Errorf("subscribe to asks for reports: %w", err)
+		return nil, fmt.Errorf("subscribe to requests for reports: %w", err)
 	}
 	return sub, nil
 }

@@ -122,7 +122,7 @@ func scrubMeta(dir, stream string) error {
 	}
 	hash.Write(meta) //nolint:errcheck // a hash takes all
 	if hex.EncodeToString(hash.Sum(nil)) != string(sum) {
-		return fmt.Errorf("%w: %s is not what its sum says", errDamaged, filepath.Join(dir, "meta.inf"))
+		return fmt.Errorf("%w: %s does not match its checksum", errDamaged, filepath.Join(dir, "meta.inf"))
 	}
 	return nil
 }

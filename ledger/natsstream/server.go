@@ -110,7 +110,7 @@ func StartServer(o ServerOptions) (*Server, error) {
 	begin := time.Now()
 	err = scrub(o.StoreDir)
 	if took := time.Since(begin); took > scrubNoted {
-		log.Info("nats store was read before the server starts on it", slog.String("store", o.StoreDir), slog.Duration("took", took))
+		log.Info("nats store checked before starting the server", slog.String("store", o.StoreDir), slog.Duration("took", took))
 	}
 	if err == nil {
 		if ns, err = start(opts, o.StartTimeout, broken, log); err == nil {
@@ -201,7 +201,7 @@ func (o ServerOptions) natsOptions(g *guard) (*server.Options, error) {
 		opts.Port = server.RANDOM_PORT
 	}
 	if o.TLS == nil || o.TLS.ClientAuth != tls.RequireAndVerifyClientCert || o.Authorize == nil {
-		return nil, fmt.Errorf("nats listen address %q: other processes are let in only with verified client certificates", o.Listen)
+		return nil, fmt.Errorf("nats listen address %q: other processes may connect only with verified client certificates", o.Listen)
 	}
 	opts.Host = host
 	opts.TLS, opts.TLSVerify, opts.TLSConfig = true, true, o.TLS

@@ -62,7 +62,7 @@ func answerEdges(conn *Conn, prefix string, perSecond int, answer func(edge stri
 		case !ok || err != nil:
 			if now := time.Now(); now.Sub(warned) >= time.Minute {
 				warned = now
-				conn.log.Warn("a question is not answered: its answer would go to no edge's inbox",
+				conn.log.Warn("ignoring a request whose reply subject is not an edge's inbox",
 					slog.String("subject", m.Subject), slog.String("reply", m.Reply))
 			}
 		default:
@@ -72,7 +72,7 @@ func answerEdges(conn *Conn, prefix string, perSecond int, answer func(edge stri
 		}
 	})
 	if err != nil {
-		return nil, fmt.Errorf("subscribe to questions of edges: %w", err)
+		return nil, fmt.Errorf("subscribe to requests from edges: %w", err)
 	}
 	return func() error {
 		if err := sub.Unsubscribe(); err != nil && !errors.Is(err, nats.ErrConnectionClosed) {

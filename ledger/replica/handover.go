@@ -213,7 +213,7 @@ func (r *Replica) dropStream(ctx context.Context) error {
 			if err == nil || !sleep(ctx, r.cfg.Every) {
 				return ctx.Err()
 			}
-			r.log.WarnContext(ctx, "the stream of the former replicas is not deleted yet", slog.Any("err", err))
+			r.log.WarnContext(ctx, "the stream of the former replicas has not been deleted yet", slog.Any("err", err))
 			continue
 		}
 		select {

@@ -27,7 +27,7 @@ const (
 const askEvery = 30 * time.Second
 
 // errAgain says that a follower has to be started anew.
-var errAgain = errors.New("look at the stream anew")
+var errAgain = errors.New("inspect the stream again")
 
 // keep follows the stream into the ledger and mends what does not fit. The
 // follower is stopped while records are taken from a peer, so that there is one
@@ -45,7 +45,7 @@ func (r *Replica) keep(ctx context.Context) error {
 		// looked at.
 		if p.do.takes() && (p.do != rebuild || r.cfg.Store.Size() >= p.size) {
 			if err := r.mend(ctx, p); err != nil {
-				r.log.WarnContext(ctx, "records cannot be taken from another replica; it is tried again", slog.Any("err", err))
+				r.log.WarnContext(ctx, "cannot fetch records from another replica; retrying", slog.Any("err", err))
 				if !sleep(ctx, r.cfg.Every) {
 					return ctx.Err()
 				}
@@ -109,7 +109,7 @@ func (r *Replica) follow(ctx context.Context) (plan, error) {
 				return plan{}, err
 			}
 			wait = k.retry
-			r.log.WarnContext(ctx, "the stream cannot be kept; it is tried again", slog.Any("err", err), slog.Duration("retry_in", wait))
+			r.log.WarnContext(ctx, "cannot maintain the stream; retrying", slog.Any("err", err), slog.Duration("retry_in", wait))
 			k.retry = min(2*k.retry, mostRetry)
 			changed = nil
 		case p.do != nothing:
@@ -133,7 +133,7 @@ func (r *Replica) follow(ctx context.Context) (plan, error) {
 }
 
 // errStop says that only an operator can tell which ledger is right.
-var errStop = errors.New("the ledger is not the stream's")
+var errStop = errors.New("the ledger does not match the stream")
 
 // keeper watches over one follower.
 type keeper struct {
@@ -227,11 +227,11 @@ func (k *keeper) open(ctx context.Context, o natsstream.Opening, loss *natsstrea
 	ctx, cancel := context.WithTimeout(ctx, 2*baseLimit)
 	defer cancel()
 	if o.Renew {
-		reason := "another replica misses what it has consumed of it"
+		reason := "another replica found that messages it had consumed are missing"
 		if loss != nil {
 			reason = loss.Kind.String() + ": " + loss.Reason
 		}
-		k.log.WarnContext(ctx, "a new stream begins, and collectors publish again", slog.String("reason", reason))
+		k.log.WarnContext(ctx, "starting a new stream; collectors will publish again", slog.String("reason", reason))
 	}
 	incarnation, err := natsstream.EnsureStream(ctx, k.cfg.Conn, k.cfg.Stream)
 	if err != nil {
@@ -244,7 +244,7 @@ func (k *keeper) open(ctx context.Context, o natsstream.Opening, loss *natsstrea
 	if incarnation, err = natsstream.Bootstrap(ctx, k.cfg.Conn, k.cfg.Publisher, o); err != nil {
 		return err
 	}
-	k.log.InfoContext(ctx, "the stream's incarnation is opened", slog.String("incarnation", incarnation))
+	k.log.InfoContext(ctx, "opened the stream's incarnation", slog.String("incarnation", incarnation))
 	return k.begin(ctx, incarnation)
 }
 
@@ -288,7 +288,7 @@ func (k *keeper) base(ctx context.Context, incarnation string) (ledger.Position,
 				return 0, ledger.Digest{}, errors.New("another replica leads now")
 			}
 			if len(missing) > 0 {
-				k.log.WarnContext(ctx, "the stream begins without the word of all replicas", slog.Any("missing", missing), slog.Uint64("base", uint64(base.Size)))
+				k.log.WarnContext(ctx, "starting the stream without reports from all replicas", slog.Any("missing", missing), slog.Uint64("base", uint64(base.Size)))
 			}
 			return base.Size, base.Root, nil
 		}
@@ -297,9 +297,9 @@ func (k *keeper) base(ctx context.Context, incarnation string) (ledger.Position,
 		case <-ctx.Done():
 			timer.Stop()
 			if len(missing) == 0 {
-				return 0, ledger.Digest{}, errors.New("what the stream may begin on is not known: no majority of the replicas has one ledger; see chancery status, and move away the ledgers that are wrong")
+				return 0, ledger.Digest{}, errors.New("cannot determine where the stream may begin: no majority of the replicas has the same ledger; see chancery status, and move away the ledgers that are wrong")
 			}
-			return 0, ledger.Digest{}, fmt.Errorf("what the stream may begin on is not known without a word from %q; start these replicas, or let them get their records", missing)
+			return 0, ledger.Digest{}, fmt.Errorf("cannot determine where the stream may begin without reports from %q; start these replicas, or let them fetch their records", missing)
 		case <-changed:
 		case <-timer.C:
 		}
@@ -327,7 +327,7 @@ func (r *Replica) mend(ctx context.Context, p plan) error {
 		return out
 	}()
 	if len(urls) == 0 {
-		return fmt.Errorf("replicas %q could give the records that are missing here, and no address of theirs is configured", p.peers)
+		return fmt.Errorf("replicas %q have the records that are missing here, but none of their addresses is configured", p.peers)
 	}
 	if p.do == rebuild {
 		if err := r.moveAside(ctx); err != nil {
@@ -335,10 +335,10 @@ func (r *Replica) mend(ctx context.Context, p plan) error {
 		}
 	}
 	before := r.cfg.Store.Size()
-	r.log.WarnContext(ctx, "this replica takes records from another", slog.Uint64("size", uint64(before)), slog.Any("replicas", p.peers))
+	r.log.WarnContext(ctx, "fetching records from another replica", slog.Uint64("size", uint64(before)), slog.Any("replicas", p.peers))
 	err := Refill(ctx, r.cfg.Client, urls, r.cfg.Store, r.cfg.Hub, p.upTo)
 	if errors.Is(err, ErrDiverged) && before > 0 && p.do != extend { // it had what this one has, and this one may be acknowledged
-		r.log.ErrorContext(ctx, "this replica's ledger is not that of the others", slog.Any("err", err))
+		r.log.ErrorContext(ctx, "this replica's ledger differs from that of the others", slog.Any("err", err))
 		if err := r.moveAside(ctx); err != nil {
 			return err
 		}
@@ -346,7 +346,7 @@ func (r *Replica) mend(ctx context.Context, p plan) error {
 	}
 	r.cfg.Metrics.refilled(err)
 	if err == nil {
-		r.log.InfoContext(ctx, "this replica has the records of another", slog.Uint64("before", uint64(before)), slog.Uint64("size", uint64(r.cfg.Store.Size())))
+		r.log.InfoContext(ctx, "fetched records from another replica", slog.Uint64("before", uint64(before)), slog.Uint64("size", uint64(r.cfg.Store.Size())))
 	}
 	return err
 }
@@ -366,7 +366,7 @@ func (r *Replica) moveAside(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r.log.ErrorContext(ctx, "the ledger was not that of the other replicas; it is set aside and taken from them", slog.String("file", path))
+	r.log.ErrorContext(ctx, "the ledger differed from that of the other replicas; setting it aside and fetching theirs", slog.String("file", path))
 	return nil
 }
 
@@ -426,7 +426,7 @@ func (r *Replica) followerOptions(ctx context.Context) natsstream.FollowerOption
 	o.OnLoss = func(l natsstream.Loss) {
 		if l.Kind == natsstream.TailSetAside {
 			r.resetProgress()
-			r.log.ErrorContext(ctx, "the stream begins at a smaller size; what this ledger had beyond it is set aside, and comes again from the collectors",
+			r.log.ErrorContext(ctx, "the stream begins at a smaller size; later records of this ledger are set aside, and the collectors will send them again",
 				slog.Uint64("base", uint64(l.Base)), slog.String("file", l.Aside))
 		}
 		r.change(func() {

@@ -173,9 +173,9 @@ func (l *Lease) Run(ctx context.Context) error {
 		case ctx.Err() != nil:
 			return l.release(js)
 		case err != nil && !failing:
-			l.log.WarnContext(ctx, "the lease of the decision-maker cannot be looked at; it is tried again", slog.Any("err", err))
+			l.log.WarnContext(ctx, "cannot read the leader lease; retrying", slog.Any("err", err))
 		case err == nil && failing:
-			l.log.InfoContext(ctx, "the lease of the decision-maker can be looked at again")
+			l.log.InfoContext(ctx, "the leader lease is readable again")
 		}
 		failing = err != nil
 		l.say()
@@ -268,7 +268,7 @@ func (l *Lease) renew(ctx context.Context, js jetstream.JetStream) error {
 			return nil // another was faster
 		}
 	}
-	return errors.New("lease: others than hubs write it faster than it is renewed; look who has credentials for nats")
+	return errors.New("lease: clients other than hubs overwrite it faster than it is renewed; check who has credentials for nats")
 }
 
 // isWrongRevision reports whether a key was not changed because it has another
@@ -310,7 +310,7 @@ func (l *Lease) passOver(ctx context.Context, revision uint64) error {
 	now := time.Now()
 	if now.Sub(l.warned) >= time.Minute {
 		l.warned = now
-		l.log.WarnContext(ctx, "the lease of the decision-maker was not written by a hub; it is ignored", slog.Uint64("revision", revision))
+		l.log.WarnContext(ctx, "the leader lease was not written by a hub; ignoring it", slog.Uint64("revision", revision))
 	}
 	history, err := l.kv.History(ctx, leaseKey)
 	if err != nil {
@@ -415,7 +415,7 @@ func (l *Lease) release(js jetstream.JetStream) error {
 		}
 	}
 	if err != nil {
-		l.log.Info("the lease of the decision-maker was not given back; it ends by itself", slog.Any("err", err))
+		l.log.Info("cannot release the leader lease; it will expire", slog.Any("err", err))
 	}
 	return nil
 }

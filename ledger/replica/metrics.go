@@ -17,11 +17,11 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 		size:         prometheus.NewGauge(prometheus.GaugeOpts{Name: "chancery_ledger_records", Help: "Records in this replica's ledger."}),
 		acknowledged: prometheus.NewGauge(prometheus.GaugeOpts{Name: "chancery_ledger_acknowledged_records", Help: "Records of this replica's ledger that a majority of the replicas holds."}),
 		others: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Name: "chancery_ledger_replica_records", Help: "Records in the ledgers of the replicas, as they say.",
+			Name: "chancery_ledger_replica_records", Help: "Records in the ledgers of the replicas, as they report.",
 		}, []string{"replica"}),
-		diverged: prometheus.NewGauge(prometheus.GaugeOpts{Name: "chancery_ledger_diverged_pairs", Help: "Pairs of replicas whose ledgers have different roots at one size. Anything but 0 needs a look."}),
+		diverged: prometheus.NewGauge(prometheus.GaugeOpts{Name: "chancery_ledger_diverged_pairs", Help: "Pairs of replicas whose ledgers have different roots at one size. Anything but 0 needs attention."}),
 		refills: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "chancery_ledger_refills_total", Help: "How often this replica took records from another, by outcome.",
+			Name: "chancery_ledger_refills_total", Help: "How often this replica fetched records from another, by outcome.",
 		}, []string{"outcome"}),
 		leading: prometheus.NewGauge(prometheus.GaugeOpts{Name: "chancery_hub_leading", Help: "1 on the replica that should decide."}),
 	}

@@ -57,7 +57,7 @@ func Handler(source Source, key ed25519.PrivateKey, log *slog.Logger) http.Handl
 		case slots <- struct{}{}:
 			defer func() { <-slots }()
 		default:
-			http.Error(w, "enough replicas are being served; try again", http.StatusServiceUnavailable)
+			http.Error(w, "too many replicas are fetching records; try again", http.StatusServiceUnavailable)
 			return
 		}
 		from, to, root, err := readAsked(r.URL.Query())
@@ -80,7 +80,7 @@ func Handler(source Source, key ed25519.PrivateKey, log *slog.Logger) http.Handl
 			return
 		}
 		if err := send(w, r, source, key, from, to); err != nil && r.Context().Err() == nil {
-			log.WarnContext(r.Context(), "a replica was not given all records that it asked for; it asks again", slog.Any("err", err))
+			log.WarnContext(r.Context(), "a replica did not receive all records that it requested; it will retry", slog.Any("err", err))
 		}
 	})
 }
@@ -155,7 +155,7 @@ type Sink interface {
 }
 
 // ErrDiverged means that a peer has another root at the size of the requesting ledger.
-var ErrDiverged = errors.New("the peer's ledger is another")
+var ErrDiverged = errors.New("the peer has a different ledger")
 
 // Refill fetches the records that a ledger lacks from its peers, up to size upTo, or everything if
 // upTo is 0. peers are the base URLs of hubs. Refill tries them in order until one has sent

@@ -75,13 +75,13 @@ type Config struct {
 func (c Config) validate() error {
 	switch {
 	case !slices.Contains(c.Members, c.Name):
-		return fmt.Errorf("replica %q is not among the replicas %q; give every replica the same list, its own name in it", c.Name, c.Members)
+		return fmt.Errorf("replica %q is not among the replicas %q; give every replica the same list, including its own name", c.Name, c.Members)
 	case len(c.Members) > MaxMembers:
 		return fmt.Errorf("%d replicas, at most %d", len(c.Members), MaxMembers)
 	case len(slices.Compact(slices.Sorted(slices.Values(c.Members)))) != len(c.Members):
-		return fmt.Errorf("replicas %q: a name is there twice", c.Members)
+		return fmt.Errorf("replicas %q: a name is listed twice", c.Members)
 	case len(c.Members) > 1 && c.Lease == nil:
-		return errors.New("several replicas need a lease that says which of them decides")
+		return errors.New("several replicas need a lease to elect the one that decides")
 	}
 	for _, name := range c.Members {
 		if ledger.ClusterName(name).Validate() != nil {
@@ -193,7 +193,7 @@ func (r *Replica) Ready() error {
 		return nil
 	}
 	if n := len(r.cfg.Members); len(r.reports) < Majority(n) {
-		return fmt.Errorf("%d of %d replicas are heard", len(r.reports), n)
+		return fmt.Errorf("%d of %d replicas are reporting", len(r.reports), n)
 	}
 	if _, heard := r.reports[r.primary.Name]; !heard && r.primary.Name != "" {
 		return nil
@@ -322,7 +322,7 @@ func (r *Replica) exchange(ctx context.Context) error {
 	sub, err := r.cfg.Conn.Subscribe(reportSubject+"*", func(m *nats.Msg) {
 		rep, err := DecodeReport(m.Data)
 		if err != nil || m.Subject != reportSubject+rep.Replica {
-			r.log.WarnContext(ctx, "a replica's report cannot be read", slog.String("subject", m.Subject), slog.Any("err", err))
+			r.log.WarnContext(ctx, "cannot decode a replica's report", slog.String("subject", m.Subject), slog.Any("err", err))
 			return
 		}
 		select {
@@ -331,7 +331,7 @@ func (r *Replica) exchange(ctx context.Context) error {
 		}
 	})
 	if err != nil {
-		return fmt.Errorf("hear the replicas: %w", err)
+		return fmt.Errorf("subscribe to the replicas' reports: %w", err)
 	}
 	defer func() { _ = sub.Unsubscribe() }() // the connection may be gone
 	tick := time.NewTicker(r.cfg.Every)
@@ -392,11 +392,11 @@ func (x *exchange) take(rep Report) {
 // is something to say, and works out what is acknowledged.
 func (x *exchange) refresh(now time.Time, due bool) {
 	if err := x.updatePrimary(x.nextPrimary); err != nil {
-		x.log.Error("the primary replica stays; it is tried again", slog.Any("err", err))
+		x.log.Error("cannot change the primary replica; retrying", slog.Any("err", err))
 	}
 	own, err := x.report()
 	if err != nil {
-		x.log.Error("the ledger cannot be read for a report to the other replicas", slog.Any("err", err))
+		x.log.Error("cannot read the ledger for a report to the other replicas", slog.Any("err", err))
 		return
 	}
 	fresh, all := Reports{own.Replica: own}, Reports{own.Replica: own}
@@ -423,7 +423,7 @@ func (x *exchange) refresh(now time.Time, due bool) {
 
 	x.mu.Lock()
 	if own.Size < x.acked {
-		x.log.Error("records that were acknowledged are not in the ledger any more", slog.Uint64("size", uint64(own.Size)), slog.Uint64("acknowledged", uint64(x.acked)))
+		x.log.Error("acknowledged records are no longer in the ledger", slog.Uint64("size", uint64(own.Size)), slog.Uint64("acknowledged", uint64(x.acked)))
 		x.acked = own.Size
 	}
 	acked = max(acked, x.acked)
@@ -490,7 +490,7 @@ func (x *exchange) publish(own Report) {
 		err = x.cfg.Conn.Publish(reportSubject+own.Replica, b)
 	}
 	if err != nil {
-		x.log.Debug("report to the other replicas not sent; it is repeated", slog.Any("err", err))
+		x.log.Debug("cannot send the report to the other replicas; it will be repeated", slog.Any("err", err))
 		return
 	}
 	x.sent, x.unsaid = own, false
@@ -510,13 +510,13 @@ func (x *exchange) join(fresh Reports, own Report) bool {
 		return false
 	}
 	if err := markJoined(x.cfg.Store.Path()); err != nil {
-		x.log.Error("the mark of a joining replica stays", slog.Any("err", err))
+		x.log.Error("cannot remove the mark of a joining replica", slog.Any("err", err))
 		return false
 	}
 	x.goalSet = false
 	x.change(func() { x.joining = false })
 	if len(x.cfg.Members) > 1 {
-		x.log.Info("this replica has what the others have", slog.Uint64("size", uint64(own.Size)))
+		x.log.Info("this replica has caught up with the others", slog.Uint64("size", uint64(own.Size)))
 	}
 	return true
 }
@@ -536,6 +536,6 @@ func (x *exchange) complain(diverged []Divergence) {
 			slog.String("replica", d.A), slog.String("root", d.RootA.Short()), slog.String("other", d.B), slog.String("other_root", d.RootB.Short()))
 	}
 	if len(diverged) == 0 {
-		x.log.Info("all replicas that report have one ledger again")
+		x.log.Info("all reporting replicas have the same ledger again")
 	}
 }

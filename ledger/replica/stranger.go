@@ -77,7 +77,7 @@ func (x *exchange) alone(now time.Time) error {
 		s.since = time.Time{}
 		x.quiet(now)
 		if x.stray() != "" {
-			x.log.Info("no unknown replica is heard any more")
+			x.log.Info("no unknown replica is reporting any more")
 			x.change(func() { x.strange = "" })
 		}
 		return nil
@@ -91,11 +91,11 @@ func (x *exchange) alone(now time.Time) error {
 		x.change(func() { x.strange = why })
 	}
 	if now.Sub(s.since) >= strangerLimit*x.cfg.Every && (found.Replica == x.cfg.Name || len(x.cfg.Members) == 1) {
-		return fmt.Errorf("replica %s ends: %s", x.cfg.Name, why)
+		return fmt.Errorf("replica %s is stopping: %s", x.cfg.Name, why)
 	}
 	if now.Sub(s.said) >= strangerLimit*x.cfg.Every {
 		s.said = now
-		x.log.Error("this replica does not lead while an unknown replica is heard",
+		x.log.Error("this replica does not lead while an unknown replica is reporting",
 			slog.String("replica", found.Replica), slog.String("instance", found.Instance), slog.String("reason", why))
 	}
 	return nil

@@ -247,7 +247,7 @@ func (c *compiler) overtakes(h *routing.Host) bool {
 	if h.GivenTo != "" && !w.given(h) {
 		c.report(h.Key.Object, "given", h.Key.String(), []projector.Finding{{
 			Code: projector.CodePlatform, Severity: projector.Warning, Path: "metadata.annotations[" + projector.GivenAnnotation + "]",
-			Message: fmt.Sprintf("has an effect only in a platform namespace, and %s is none", h.Key.Object.Namespace),
+			Message: fmt.Sprintf("has an effect only in a platform namespace, and %s is not one", h.Key.Object.Namespace),
 		}})
 	}
 	by, why := c.rival(h)
@@ -773,9 +773,9 @@ func (c *compiler) reportAged(mappings []*routing.Rule, g *routing.Group) {
 		if has(g) == has(would) {
 			continue
 		}
-		message := "it would be served, and younger Mappings with the same match that do not fit it would not"
+		message := "it would be served, and newer Mappings with the same match that conflict with it would not"
 		if has(g) {
-			message = "it would not be served, because it does not fit older Mappings with the same match"
+			message = "it would not be served, because it conflicts with older Mappings with the same match"
 		}
 		c.report(m.Key.Object, "aged", m.Key.String(), []projector.Finding{{
 			Code: projector.CodeGroup, Severity: projector.Info, Message: guardedWould + message,

@@ -30,7 +30,7 @@ func TestCertificateFiles(t *testing.T) {
 		{"not allowed", `{"hosts":["a.example.com"],"cert_chain_file":"/c/tls.crt","private_key_file":"/c/tls.key"}`, false, nil, "--allow-certificate-files"},
 		{"a certificate", `{"hosts":["a.example.com"],"cert_chain_file":"/c/tls.crt","private_key_file":"/c/tls.key"}`, true, []string{"/c/tls.crt|/c/tls.key"}, ""},
 		{"and trust anchors", `{"hosts":["a.example.com"],"cert_chain_file":"/c/tls.crt","private_key_file":"/c/tls.key","cacert_chain_file":"/c/ca.crt"}`, true, []string{"/c/ca.crt", "/c/tls.crt|/c/tls.key"}, ""},
-		{"a part", `{"cert_chain_file":"/c/tls.crt"}`, true, nil, "go together"},
+		{"a part", `{"cert_chain_file":"/c/tls.crt"}`, true, nil, "must be used together"},
 		{"with a Secret", `{"secret":"x","cert_chain_file":"/c/tls.crt","private_key_file":"/c/tls.key"}`, true, nil, "secret is set as well"},
 		{"with a CA's Secret", `{"ca_secret":"x","cacert_chain_file":"/c/ca.crt"}`, true, nil, "ca_secret is set as well"},
 		{"a path that climbs", `{"cert_chain_file":"/c/../x","private_key_file":"/c/tls.key"}`, true, nil, "want an absolute path"},

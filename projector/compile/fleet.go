@@ -75,7 +75,7 @@ func (c *compiler) bind(b routing.Bound) {
 			other := first.Object
 			c.report(e.key.Object, "bound address", e.key.String(), []projector.Finding{{
 				Code: projector.CodeSamePort, Severity: projector.Error, Path: "spec.port", Other: &other,
-				Message: fmt.Sprintf("%s has port %d already; this Listener is not served", first, b.Port),
+				Message: fmt.Sprintf("%s already has port %d; this Listener is not served", first, b.Port),
 			}})
 			c.setState(e.key.Object, "bound address", e.key.String(), state{State: projector.Rejected})
 			continue
@@ -376,7 +376,7 @@ func (c *compiler) hostTakenBy(k attachKey, rule string, winner routing.UnitKey)
 	other, u := winner.Object, k.unit.Value()
 	c.report(u.Object, rule, u.String()+" "+k.host.chain.table(), []projector.Finding{{
 		Code: projector.CodeHostTaken, Severity: projector.Error, Path: "spec.hostname", Other: &other,
-		Message: fmt.Sprintf("%q belongs to %s of cluster %s, which had it first; use another hostname, or make a HostClaim", k.host.hostname, winner, winner.Object.Cluster),
+		Message: fmt.Sprintf("%q belongs to %s of cluster %s, which had it first; use another hostname, or create a HostClaim", k.host.hostname, winner, winner.Object.Cluster),
 	}})
 	c.setState(u.Object, rule, u.String()+" "+k.host.chain.table(), state{State: projector.Rejected})
 }
@@ -399,7 +399,7 @@ func (c *compiler) groupTaken(k hostKey, g *group, winner routing.UnitKey) {
 		about := m.String() + " " + k.chain.table()
 		c.report(m.Object, "virtual host", about, []projector.Finding{{
 			Code: projector.CodeHostTaken, Severity: projector.Error, Path: "spec.hostname", Other: &other,
-			Message: fmt.Sprintf("hostname %q belongs to %s of cluster %s, which had it first; use another hostname, or make a HostClaim", g.Host, winner, winner.Object.Cluster),
+			Message: fmt.Sprintf("hostname %q belongs to %s of cluster %s, which had it first; use another hostname, or create a HostClaim", g.Host, winner, winner.Object.Cluster),
 		}})
 		c.setState(m.Object, "virtual host", about, state{State: projector.Rejected})
 	}
@@ -518,7 +518,7 @@ func (c *compiler) unprotected(u routing.UnitKey, k hostKey) {
 	about := u.String() + " " + k.chain.table()
 	c.report(u.Object, "virtual host", about, []projector.Finding{{
 		Code: projector.CodeProtection, Severity: projector.Error,
-		Message: fmt.Sprintf("port %d is shared with another cluster, whose AuthService, RateLimitService or address lists are not this one's: %q is not served there; give the clusters ports of their own, or the same settings with a service at one address or in a --shared-namespace", k.chain.bound.Value().Port, k.hostname),
+		Message: fmt.Sprintf("port %d is shared with another cluster, whose AuthService, RateLimitService or address lists differ from this one's: %q is not served there; give the clusters ports of their own, or the same settings with a service at one address or in a --shared-namespace", k.chain.bound.Value().Port, k.hostname),
 	}})
 	c.setState(u.Object, "virtual host", about, state{State: projector.Rejected})
 }

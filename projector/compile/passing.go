@@ -76,7 +76,7 @@ func (c *compiler) unit(k routing.UnitKey, r unitRow) routing.Unit {
 			return u
 		}
 	}
-	panic(fmt.Sprintf("version %s of %s is gone, of which there is a unit", r.digest.Short(), k))
+	panic(fmt.Sprintf("version %s of %s is gone, but a unit still refers to it", r.digest.Short(), k))
 }
 
 // mappingRow is a Mapping that was read, as it is kept.

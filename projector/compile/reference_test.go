@@ -121,7 +121,7 @@ func TestReferences(t *testing.T) {
 			if borrowed || says == "" {
 				t.Fatalf("is served with the Secret: %t; the finding says %q", borrowed, says)
 			}
-			_, grant, _ := strings.Cut(says, "create there ")
+			_, grant, _ := strings.Cut(says, "create this in that namespace: ")
 			grant, _, _ = strings.Cut(grant, "; or the operator")
 			if err := yaml.Unmarshal([]byte(grant), &map[string]any{}); err != nil {
 				t.Fatalf("what the finding says to write is no YAML: %s: %v", grant, err)

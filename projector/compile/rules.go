@@ -909,7 +909,7 @@ func (c *compiler) decode(k ledger.ObjectKey, s slot) {
 		if old := c.decodeVersion(good, settings.AmbassadorID).Secret; old != nil && d.Secret.Worse(old) {
 			st = state{State: projector.Rejected, Serving: good.Digest}
 			d.Findings = append(d.Findings, projector.Finding{
-				Code: projector.CodeBadSecret, Severity: projector.Error, Message: "has no certificate with its key any more, or a damaged one",
+				Code: projector.CodeBadSecret, Severity: projector.Error, Message: "no longer has a certificate with its key, or has a damaged one",
 			})
 			notes = append(notes, servedInstead(good))
 			d.Secret = old
@@ -975,7 +975,7 @@ func attempt(f func()) (fault *projector.Finding) {
 // quarantined is the finding on an object in quarantine.
 var quarantined = projector.Finding{
 	Code: projector.CodeQuarantine, Severity: projector.Warning,
-	Message: "Envoy refused changes of this namespace; this one is served as soon as it was tried apart from others",
+	Message: "Envoy refused changes of this namespace; this one is served as soon as it has been tried separately",
 }
 
 func servedInstead(good *projector.Object) projector.Finding {
@@ -1235,7 +1235,7 @@ func (c *compiler) unwritable(units []routing.UnitKey, rule, about string, err e
 		done[u.Object] = true
 		c.report(u.Object, rule, about, []projector.Finding{{
 			Code: projector.CodeInvalid, Severity: projector.Error,
-			Message: "it cannot be written for Envoy: " + err.Error(),
+			Message: "it cannot be translated for Envoy: " + err.Error(),
 		}})
 		c.setState(u.Object, rule, about, state{State: projector.Rejected})
 	}

@@ -309,7 +309,7 @@ func (c *compiler) groupsOn(h *routing.Host) (out []*group) {
 func (c *compiler) reportCrowded(h *routing.Host, merged bool) {
 	how := fmt.Sprintf("with at most %d of them", freeRoutes)
 	if merged {
-		how = "as a part of the wider Host that has them, with the certificate of that if it is valid"
+		how = "as part of the wider Host that has them, with that Host's certificate if it is valid"
 	}
 	c.report(h.Key.Object, "crowded", h.Key.String(), []projector.Finding{{
 		Code: projector.CodeSpread, Severity: projector.Warning, Path: "spec.hostname",

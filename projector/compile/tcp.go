@@ -183,7 +183,7 @@ func (c *compiler) httpHas(k chainKey, g *routing.TCPGroup) bool {
 	for _, m := range g.Members {
 		c.report(m.Object, "bound listener", m.String(), []projector.Finding{{
 			Code: projector.CodePortShared, Severity: projector.Error, Path: "spec.port",
-			Message: fmt.Sprintf("Hosts are served in cleartext on port %d, whose connections cannot be told apart from this TCPMapping's: use another port", k.bound.Value().Port),
+			Message: fmt.Sprintf("Hosts are served in cleartext on port %d, whose connections cannot be distinguished from this TCPMapping's: use another port", k.bound.Value().Port),
 		}})
 		c.setState(m.Object, "bound listener", m.String(), state{State: projector.Rejected})
 	}

@@ -109,5 +109,5 @@ func (c *compiler) tryTCP(r *routing.TCPRule) error {
 
 // unwritten is the finding on an object that says what cannot be written.
 func unwritten(err error) projector.Finding {
-	return projector.Finding{Code: projector.CodeInvalid, Severity: projector.Error, Message: "it cannot be written for Envoy: " + err.Error()}
+	return projector.Finding{Code: projector.CodeInvalid, Severity: projector.Error, Message: "it cannot be translated for Envoy: " + err.Error()}
 }

@@ -68,7 +68,7 @@ func readAuth(w World, units []routing.Unit, try tryPolicy) routing.Policy {
 	return a
 }
 
-const everyRequestFails = "every request is answered 500 until it is corrected or removed"
+const everyRequestFails = "every request gets status 500 until it is corrected or removed"
 
 // mergeAuth adds to an AuthService those loaded before it: their addresses
 // share its requests, and their headers are allowed as well. Other settings are

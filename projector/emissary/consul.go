@@ -54,7 +54,7 @@ func notInDatacenter(r rune) bool {
 func splitConsulAddress(address string) (host string, port uint32, problem string) {
 	plain := strings.Replace(address, HostIP, "127.0.0.1", 1)
 	if strings.ContainsAny(plain, "${}") {
-		return "", 0, "no environment variable but HOST_IP is replaced"
+		return "", 0, "only the environment variable HOST_IP is substituted"
 	}
 	if !strings.Contains(plain, "://") {
 		plain = "http://" + plain

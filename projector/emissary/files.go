@@ -22,7 +22,7 @@ func certificateFiles(w World, f *findings, chain, key string) (secret string, o
 	case !filesAllowed(w, f, "spec.cert_chain_file"):
 		return "", false
 	case chain == "" || key == "":
-		f.errorf(projector.CodeInvalid, "spec.cert_chain_file", "cert_chain_file and private_key_file go together; set both, or name a Secret in secret")
+		f.errorf(projector.CodeInvalid, "spec.cert_chain_file", "cert_chain_file and private_key_file must be used together; set both, or name a Secret in secret")
 		return "", false
 	}
 	if !usablePath(f, "spec.cert_chain_file", chain) || !usablePath(f, "spec.private_key_file", key) {

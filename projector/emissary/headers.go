@@ -24,7 +24,7 @@ func addable(f *findings, path string, add map[string]getambassador.AddedHeader)
 	for _, name := range sortedKeys(add) {
 		at := path + "[" + name + "]"
 		if pinned(name) {
-			f.errorf(projector.CodeInvalid, at, "cannot be added: for the host there is host_rewrite, and pseudo-headers are the proxy's")
+			f.errorf(projector.CodeInvalid, at, "cannot be added: use host_rewrite for the host; pseudo-headers are set by the proxy")
 			ok = false
 		}
 		ok = formatted(f, at, add[name].Value) && ok
@@ -36,7 +36,7 @@ func addable(f *findings, path string, add map[string]getambassador.AddedHeader)
 func removable(f *findings, path string, remove []string) bool {
 	for _, name := range remove {
 		if pinned(name) {
-			f.errorf(projector.CodeInvalid, path, fmt.Sprintf("%q cannot be removed: no request is without it", name))
+			f.errorf(projector.CodeInvalid, path, fmt.Sprintf("%q cannot be removed: every request needs it", name))
 			return false
 		}
 	}

@@ -24,7 +24,7 @@ func readHealth(w World, f *findings, m *getambassador.Mapping, resolver string)
 		return nil
 	}
 	if kind, _ := resolverOf(w, m.Namespace, resolver); kind == ServiceResolver {
-		f.warnf(projector.CodeResolver, "spec.health_checks", fmt.Sprintf("resolver %q knows no endpoints to check, so there are no checks; name a KubernetesEndpointResolver in resolver", resolver))
+		f.warnf(projector.CodeResolver, "spec.health_checks", fmt.Sprintf("resolver %q provides no endpoints to check, so there are no checks; name a KubernetesEndpointResolver in resolver", resolver))
 		return nil
 	}
 	list := s.HealthChecks

@@ -56,7 +56,7 @@ func readHost(w World, u routing.Unit, o *getambassador.Host) (*routing.Host, []
 		f.noEffect("spec.previewUrl", "has no effect in Emissary and is ignored")
 	}
 	if inner := strings.Trim(h.Hostname, "*"); h.Hostname != "*" && (strings.Contains(inner, "*") || inner == "" || strings.HasPrefix(h.Hostname, "*") && strings.HasSuffix(h.Hostname, "*")) {
-		f.errorf(projector.CodeHostname, "spec.hostname", fmt.Sprintf("%q cannot be served: one * may stand at the start or at the end", h.Hostname))
+		f.errorf(projector.CodeHostname, "spec.hostname", fmt.Sprintf("%q cannot be served: only one * is allowed, at the start or at the end", h.Hostname))
 		return nil, f.list, false
 	}
 	if !readSelector(f, s, h) {
@@ -202,7 +202,7 @@ func applyContext(w World, f *findings, c *routing.TLS, h *routing.Host, ns, sec
 		return false
 	}
 	if len(c.Hosts) > 0 && !slices.Contains(c.Hosts, h.Hostname) && !slices.Contains(c.Hosts, o.Name) {
-		f.warnf(projector.CodeHostTLS, "spec.tlsContext", fmt.Sprintf("TLSContext %s/%s does not list %q in hosts; it is used all the same", c.Namespace, c.Name, h.Hostname))
+		f.warnf(projector.CodeHostTLS, "spec.tlsContext", fmt.Sprintf("TLSContext %s/%s does not list %q in hosts; it is used anyway", c.Namespace, c.Name, h.Hostname))
 	}
 	h.TLS.MinVersion, h.TLS.MaxVersion = c.MinVersion, c.MaxVersion
 	h.TLS.Ciphers, h.TLS.Curves, h.TLS.ALPN = c.Ciphers, c.Curves, c.ALPN
@@ -225,7 +225,7 @@ func inlineTLS(w World, f *findings, o *getambassador.Host, h *routing.Host, anc
 		return false
 	}
 	if t.CertChainFile != "" || t.PrivateKeyFile != "" {
-		f.errorf(projector.CodeInvalid, "spec.tls.cert_chain_file", "tlsSecret names the certificate already; remove cert_chain_file and private_key_file")
+		f.errorf(projector.CodeInvalid, "spec.tls.cert_chain_file", "tlsSecret already names the certificate; remove cert_chain_file and private_key_file")
 		return false
 	}
 	h.TLS.MinVersion, h.TLS.MaxVersion = tlsVersion(t.MinTLSVersion), tlsVersion(t.MaxTLSVersion)

@@ -17,7 +17,7 @@ func ParseHostname(s string) (name, port string, err error) {
 	name = s
 	if i := strings.LastIndexByte(s, ':'); i > 0 && !isIP(s) && !strings.HasSuffix(s, "]") {
 		if _, err := strconv.ParseUint(s[i+1:], 10, 16); err != nil {
-			return "", "", fmt.Errorf("%q is no port", s[i+1:])
+			return "", "", fmt.Errorf("%q is not a port", s[i+1:])
 		}
 		name, port = s[:i], s[i+1:]
 	}
@@ -43,11 +43,11 @@ var names = idna.New(idna.MapForLookup(), idna.Transitional(false), idna.StrictD
 func hostname(f *findings, path, s string) (string, bool) {
 	name, port, err := ParseHostname(s)
 	if err != nil {
-		f.errorf(projector.CodeHostname, path, fmt.Sprintf("%q is no hostname: %v", s, err))
+		f.errorf(projector.CodeHostname, path, fmt.Sprintf("%q is not a hostname: %v", s, err))
 		return "", false
 	}
 	if port != "" {
-		f.warnf(projector.CodeNoEffect, path, fmt.Sprintf("port %s has no effect: requests for %s are accepted on every port; to tell ports apart, set them in the hostname of Mappings", port, name))
+		f.warnf(projector.CodeNoEffect, path, fmt.Sprintf("port %s has no effect: requests for %s are accepted on every port; to distinguish ports, set them in the hostname of Mappings", port, name))
 	}
 	return name, true
 }

@@ -101,7 +101,7 @@ func readMatch(w World, f *findings, s *getambassador.MappingSpec, out *routing.
 	if host != "" && !hostRegex {
 		name, port, err := ParseHostname(host)
 		if err != nil {
-			f.errorf(projector.CodeHostname, hostPath, fmt.Sprintf("%q is no hostname: %v", host, err))
+			f.errorf(projector.CodeHostname, hostPath, fmt.Sprintf("%q is not a hostname: %v", host, err))
 			return false
 		}
 		out.Host, host = name, name
@@ -393,7 +393,7 @@ func readLoadBalancer(w World, f *findings, m *getambassador.Mapping) (ir.LoadBa
 	}
 	sticky := lb.Policy == "ring_hash" || lb.Policy == "maglev"
 	if sticky && set != 1 || !sticky && set != 0 {
-		f.errorf(projector.CodeInvalid, "spec.load_balancer", "ring_hash and maglev want exactly one of cookie, header and source_ip, the other policies none")
+		f.errorf(projector.CodeInvalid, "spec.load_balancer", "ring_hash and maglev need exactly one of cookie, header and source_ip; other policies accept none")
 		return ir.LoadBalancer{}, nil, false
 	}
 	return out, hash, true

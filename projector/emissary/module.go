@@ -73,14 +73,14 @@ var deadModule = []string{
 var needless = map[string]string{
 	"envoy_validation_timeout": "every snapshot is tried on a resident Envoy before it is served, and no object waits for another",
 	"admin_port":               "the admin port is the edge's setting",
-	"diagnostics":              "chancery status, get findings and describe show what the diagnostics did, and nothing of it is served to the outside",
+	"diagnostics":              "chancery status, get findings and describe replace the diagnostics, and none of it is exposed publicly",
 }
 
 // unservedModule lists those that have an effect in Emissary and none here, and
 // why.
 var unservedModule = map[string]string{
-	"runtime_flags":  "they are the proxy's own limits against floods, of which Envoy's defaults hold; others go into layered_runtime of the bootstrap",
-	"regex_max_size": "expressions are held to 200, as by Emissary's Envoys whatever is written here",
+	"runtime_flags":  "these are the proxy's own limits against floods, and Envoy's defaults apply; put other flags in layered_runtime of the bootstrap",
+	"regex_max_size": "expressions are limited to 200, as in Emissary's Envoys, regardless of this value",
 }
 
 // knownModule lists all other fields that are read or need no word.
@@ -201,14 +201,14 @@ func (c *config) strings(key string) []string {
 		for _, it := range v {
 			s, ok := it.(string)
 			if !ok {
-				c.wrong(key, "a list of text", v)
+				c.wrong(key, "a list of strings", v)
 				return nil
 			}
 			out = append(out, s)
 		}
 		return out
 	}
-	c.wrong(key, "a list of text", v)
+	c.wrong(key, "a list of strings", v)
 	return nil
 }
 
@@ -511,7 +511,7 @@ func readAccessLog(c *config, mod *routing.Defaults, settings projector.Settings
 		if s, ok := format.(string); ok {
 			const at = "spec.config.envoy_log_format"
 			if s = strings.TrimRight(s, "\n"); strings.ContainsFunc(s, isControl) {
-				c.errorf(projector.CodeInvalid, at, "has several lines, and a request is logged in one; the default applies")
+				c.errorf(projector.CodeInvalid, at, "has several lines, but each request is logged on one line; the default applies")
 			} else if formatted(&c.findings, at, s) {
 				log.Text = s + "\n"
 			}
@@ -691,7 +691,7 @@ func ms(n int) *time.Duration {
 // ms reads a time in milliseconds. It is not ok if it is none, which is said.
 func (f *findings) ms(path string, n int) (*time.Duration, bool) {
 	if n < 0 || n > maxMs {
-		f.errorf(projector.CodeInvalid, path, fmt.Sprintf("%d is no time: want 0 to %d milliseconds", n, maxMs))
+		f.errorf(projector.CodeInvalid, path, fmt.Sprintf("%d is not a valid duration: want 0 to %d milliseconds", n, maxMs))
 		return new(time.Duration), false
 	}
 	return ms(n), true

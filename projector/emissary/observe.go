@@ -138,7 +138,7 @@ func traceTag(f *findings, path string, t getambassador.TracingCustomTag) (ir.Tr
 		out.Literal = t.Literal.Value
 	}
 	if e := t.Environment; e != nil {
-		f.warnf(projector.CodeNotServed, path+".environment", "no resource reads the proxy's environment: the tag has its default_value, and is left out without one; use literal")
+		f.warnf(projector.CodeNotServed, path+".environment", "resources cannot read the proxy's environment: the tag gets its default_value, or is omitted if it has none; use literal")
 		if e.DefaultValue == "" {
 			return out, false
 		}

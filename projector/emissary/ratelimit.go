@@ -34,7 +34,7 @@ func readRateLimit(w World, units []routing.Unit, try tryPolicy) routing.Policy 
 		path: "spec.service", service: s.Service, by: referrer(o), tls: s.TLS, stat: s.StatsName, policy: policy,
 	})
 	if !ok {
-		f.errorf(projector.CodeServiceName, "spec.service", "the service cannot be asked, so nothing is limited")
+		f.errorf(projector.CodeServiceName, "spec.service", "the service cannot be called, so nothing is limited")
 		return r
 	}
 	service := &ir.RateLimitService{
@@ -69,7 +69,7 @@ func rateLimits(w World, f *findings, labels getambassador.MappingLabels) []ir.R
 	}
 	for _, d := range slices.Sorted(maps.Keys(labels)) {
 		if d != domain {
-			f.noEffect("spec.labels["+d+"]", fmt.Sprintf("the RateLimitService is asked in domain %q only", domain))
+			f.noEffect("spec.labels["+d+"]", fmt.Sprintf("the RateLimitService is called only for domain %q", domain))
 		}
 	}
 	node := nodeCluster(w.Settings())

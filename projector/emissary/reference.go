@@ -20,7 +20,7 @@ func granted(w World, f *findings, by routing.Referrer, path, namespace, name st
 	if w.Granted(by, namespace, name) {
 		return true
 	}
-	f.errorf(projector.CodeNotGranted, path, fmt.Sprintf("Secret %s/%s belongs to another namespace, which has to allow its use: create there %s; or the operator shares all Secrets of that namespace with --shared-secrets-from %s",
+	f.errorf(projector.CodeNotGranted, path, fmt.Sprintf("Secret %s/%s belongs to another namespace, which has to allow its use: create this in that namespace: %s; or the operator shares all Secrets of that namespace with --shared-secrets-from %s",
 		namespace, name, grantFor(by, namespace, name), namespace))
 	return false
 }

@@ -165,7 +165,7 @@ func keysOf(units []routing.Unit) []routing.UnitKey {
 	return keys
 }
 
-func unwritten(err error) string { return "it cannot be written for Envoy: " + err.Error() }
+func unwritten(err error) string { return "it cannot be translated for Envoy: " + err.Error() }
 
 // World is what resources look up.
 type World = routing.World

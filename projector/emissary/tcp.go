@@ -36,7 +36,7 @@ func readTCPMapping(w World, u routing.Unit, o *getambassador.TCPMapping) (*rout
 		ok = false
 	}
 	if strings.Contains(strings.TrimPrefix(out.Host, "*."), "*") && out.Host != "*" {
-		f.errorf(projector.CodeHostname, "spec.host", fmt.Sprintf("%q cannot be asked for: a server name is exact or *.suffix", s.Host))
+		f.errorf(projector.CodeHostname, "spec.host", fmt.Sprintf("%q cannot be matched: a server name must be exact or *.suffix", s.Host))
 		ok = false
 	}
 	if s.Weight != nil && *s.Weight < 0 {

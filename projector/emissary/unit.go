@@ -184,7 +184,7 @@ func decodeAnnotation(d *routing.Decoded, o *projector.Object, ambassadorID, tex
 		if seen[key] {
 			d.Findings = append(d.Findings, projector.Finding{
 				Code: projector.CodeDuplicate, Severity: projector.Error,
-				Message: where + "the annotation has a resource of this name already; the later one is used",
+				Message: where + "the annotation already has a resource of this name; the later one is used",
 			})
 			d.Units = slices.DeleteFunc(d.Units, func(u routing.Unit) bool { return u.Key == key })
 		}
@@ -215,7 +215,7 @@ func decodeSecret(o *projector.Object) routing.Decoded {
 		return bad(projector.CodeMalformed, "", "the Secret cannot be read: "+err.Error())
 	}
 	if s.Facts == nil {
-		return bad(projector.CodeMalformed, "facts", "the Secret came without its facts; update the collector")
+		return bad(projector.CodeMalformed, "facts", "the Secret arrived without its facts; update the collector")
 	}
 	secret := &routing.Secret{Type: s.Type, Problems: s.Facts.Problems}
 	for k := range s.Facts.Keys {

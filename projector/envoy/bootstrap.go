@@ -114,7 +114,7 @@ func (t MutualTLS) check() error {
 		return fmt.Errorf("TLS: CertFile, KeyFile and CAFile are all needed")
 	}
 	if (t.CertificateSDS == "") != (t.CASDS == "") {
-		return fmt.Errorf("TLS: CertificateSDS and CASDS go together")
+		return fmt.Errorf("TLS: CertificateSDS and CASDS must be set together")
 	}
 	return nil
 }
@@ -257,7 +257,7 @@ func xdsCluster(o ADSOptions) (*clusterv3.Cluster, error) {
 	}
 	switch {
 	case (len(o.Edges) > 0) == (o.Socket != ""):
-		return nil, fmt.Errorf("one of Edges and Socket says where the edge is")
+		return nil, fmt.Errorf("exactly one of Edges and Socket must be set")
 	case o.Socket != "":
 		c.LoadAssignment = &endpointv3.ClusterLoadAssignment{ClusterName: XDSUpstream, Endpoints: []*endpointv3.LocalityLbEndpoints{{
 			LbEndpoints: []*endpointv3.LbEndpoint{{HostIdentifier: &endpointv3.LbEndpoint_Endpoint{

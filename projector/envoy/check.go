@@ -256,7 +256,7 @@ func readTable(r projector.Resource, before *facts) (*facts, error) {
 // without any.
 func chainProblems(l *listenerv3.Listener) []string {
 	if len(l.FilterChains) == 0 {
-		return []string{"it has no chain, so it can treat no connection"}
+		return []string{"it has no chain, so it cannot handle connections"}
 	}
 	var out []string
 	owners := map[string]string{}

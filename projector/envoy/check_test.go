@@ -84,7 +84,7 @@ func TestCheck(t *testing.T) {
 			"listeners l: it has two chains named any",
 		}},
 		{"no chain", config{Listeners: []ir.Listener{{Name: "l", Address: "127.0.0.1", Port: 1}}}, []string{
-			"listeners l: it has no chain, so it can treat no connection",
+			"listeners l: it has no chain, so it cannot handle connections",
 		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -210,7 +210,7 @@ func retry(r *ir.Retry) (*routev3.RetryPolicy, error) {
 	case r.BackoffBase != nil:
 		out.RetryBackOff = &routev3.RetryPolicy_RetryBackOff{BaseInterval: duration(r.BackoffBase), MaxInterval: duration(r.BackoffMax)}
 	case r.BackoffMax != nil:
-		return nil, fmt.Errorf("a longest wait without a first one; set both")
+		return nil, fmt.Errorf("a maximum backoff is set without a base backoff; set both")
 	}
 	for _, m := range r.Methods {
 		out.RetriableRequestHeaders = append(out.RetriableRequestHeaders, &routev3.HeaderMatcher{
@@ -295,7 +295,7 @@ var redirectCodes = map[uint32]routev3.RedirectAction_RedirectResponseCode{
 func redirect(m ir.Match, r ir.Redirect) (*routev3.RedirectAction, error) {
 	code, ok := redirectCodes[r.Code]
 	if !ok {
-		return nil, fmt.Errorf("redirect code %d is none of 301, 302, 303, 307 and 308", r.Code)
+		return nil, fmt.Errorf("redirect code %d is not 301, 302, 303, 307 or 308", r.Code)
 	}
 	out := &routev3.RedirectAction{HostRedirect: r.Host, PortRedirect: r.Port, ResponseCode: code, StripQuery: r.StripQuery}
 	switch {

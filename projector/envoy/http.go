@@ -67,7 +67,7 @@ func connectionManager(h *ir.HTTP, bound netip.Addr) (*hcmv3.HttpConnectionManag
 	}
 	var ok bool
 	if m.PathWithEscapedSlashesAction, ok = escapedSlashes[h.EscapedSlashes]; !ok {
-		return nil, fmt.Errorf("escaped slashes: %q is none of reject, unescape-redirect, unescape-forward and keep", h.EscapedSlashes)
+		return nil, fmt.Errorf("escaped slashes: %q is not reject, unescape-redirect, unescape-forward or keep", h.EscapedSlashes)
 	}
 	if err := clientCertificate(m, h); err != nil {
 		return nil, err
@@ -175,7 +175,7 @@ func clientCertificate(m *hcmv3.HttpConnectionManager, h *ir.HTTP) error {
 func protocols(m *hcmv3.HttpConnectionManager, h *ir.HTTP) error {
 	action, ok := underscores[h.Underscores]
 	if !ok {
-		return fmt.Errorf("headers with underscores: %q is none of allow, reject and drop", h.Underscores)
+		return fmt.Errorf("headers with underscores: %q is not allow, reject or drop", h.Underscores)
 	}
 	if h.ConnectionIdle != nil || h.Underscores != "" {
 		m.CommonHttpProtocolOptions = &corev3.HttpProtocolOptions{
@@ -222,7 +222,7 @@ func filters(m *hcmv3.HttpConnectionManager, h *ir.HTTP) error {
 		}
 		for _, other := range m.HttpFilters {
 			if other.Name == f.Name {
-				return fmt.Errorf("filter %s is twice in the chain", f.Name)
+				return fmt.Errorf("filter %s appears twice in the chain", f.Name)
 			}
 		}
 		m.HttpFilters = append(m.HttpFilters, f)

@@ -40,7 +40,7 @@ func listener(l ir.Listener) (*listenerv3.Listener, error) {
 	m.Address.GetSocketAddress().Ipv4Compat = l.DualStack
 	if l.UDP {
 		if l.ProxyProto != ir.Absent {
-			return nil, fmt.Errorf("the PROXY protocol is not spoken over UDP")
+			return nil, fmt.Errorf("the PROXY protocol is not supported over UDP")
 		}
 		m.UdpListenerConfig = &listenerv3.UdpListenerConfig{QuicOptions: &listenerv3.QuicProtocolOptions{}}
 	} else if err := listenerFilters(m, l); err != nil {
@@ -105,7 +105,7 @@ func filterChains(l ir.Listener, c ir.Chain, managers *managers) ([]*listenerv3.
 		}
 	}
 	if slices.Contains(c.ServerNames, "*") && len(match.ServerNames) > 0 {
-		return nil, fmt.Errorf("the server name * stands beside others; give it a chain of its own")
+		return nil, fmt.Errorf("the server name * is combined with others; give it a chain of its own")
 	}
 	switch {
 	case c.TLSOnly && l.UDP:

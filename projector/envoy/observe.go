@@ -169,7 +169,7 @@ func tracer(t ir.Tracing) (string, message, error) {
 			GrpcService: grpcService(t.Upstream, "", 0), ServiceName: t.ServiceName,
 		}, nil
 	}
-	return "", nil, fmt.Errorf("driver %q is none of zipkin, datadog and opentelemetry", t.Driver)
+	return "", nil, fmt.Errorf("driver %q is not zipkin, datadog or opentelemetry", t.Driver)
 }
 
 func traceTag(t ir.TraceTag) (*tracingv3.CustomTag, error) {
@@ -180,7 +180,7 @@ func traceTag(t ir.TraceTag) (*tracingv3.CustomTag, error) {
 	case t.Header != "":
 		out.Type = &tracingv3.CustomTag_RequestHeader{RequestHeader: &tracingv3.CustomTag_Header{Name: t.Header, DefaultValue: t.Default}}
 	default:
-		return nil, fmt.Errorf("it says neither a value nor a header")
+		return nil, fmt.Errorf("it has neither a value nor a header")
 	}
 	return out, nil
 }

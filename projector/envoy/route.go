@@ -188,7 +188,7 @@ func cors(c *ir.CORS) (*anypb.Any, error) {
 	}
 	for _, o := range c.Origins {
 		if o.Present || o.Invert || o.MatchEmpty {
-			return nil, fmt.Errorf("CORS: an origin is compared with a value; %+v is none", o)
+			return nil, fmt.Errorf("CORS: an origin must be compared with a value, and %+v has none", o)
 		}
 		m, err := stringMatcher(o)
 		if err != nil {

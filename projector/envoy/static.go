@@ -143,7 +143,7 @@ func staticSecret(need projector.Resource, secrets map[string]ir.Secret) (*tlsv3
 	}
 	content, ok := secrets[ref.Name]
 	if !ok {
-		return nil, fmt.Errorf("secret %s is not there; give the Secret %s of namespace %s with the other objects", ref.Name, ref.Secret, ref.Namespace)
+		return nil, fmt.Errorf("secret %s is missing; pass the Secret %s of namespace %s with the other objects", ref.Name, ref.Secret, ref.Namespace)
 	}
 	content.Name = ref.Name
 	r, err := Secret(content, ref.Use)

@@ -143,7 +143,7 @@ func Routes(t ir.RouteTable) (projector.Resource, error) {
 // construction: a failure is a bug.
 func must(b []byte, err error) []byte {
 	if err != nil {
-		panic(fmt.Sprintf("marshal a message of our own making: %v", err))
+		panic(fmt.Sprintf("marshal a generated message: %v", err))
 	}
 	return b
 }

@@ -67,7 +67,7 @@ func clientTLS(t *ir.ClientTLS) (*corev3.TransportSocket, error) {
 	}
 	switch {
 	case t.CA != "" && t.SystemCA:
-		return nil, fmt.Errorf("both a CA and the system's are to verify the peer; choose one")
+		return nil, fmt.Errorf("both a CA and the system's CAs are set to verify the peer; choose one")
 	case t.CA != "":
 		if err := validatePeer(common, t.CA, t.SANs); err != nil {
 			return nil, err
@@ -152,11 +152,11 @@ func tlsParameters(low, high string, ciphers, curves []string) (*tlsv3.TlsParame
 	}
 	for _, v := range [...]string{low, high} {
 		if _, ok := tlsVersions[v]; !ok {
-			return nil, fmt.Errorf("TLS version %q is none of 1.0, 1.1, 1.2 and 1.3", v)
+			return nil, fmt.Errorf("TLS version %q is not 1.0, 1.1, 1.2 or 1.3", v)
 		}
 	}
 	if low != "" && high != "" && low > high {
-		return nil, fmt.Errorf("TLS versions from %s to %s leave none", low, high)
+		return nil, fmt.Errorf("the range of TLS versions from %s to %s is empty", low, high)
 	}
 	if err := checkCiphers(ciphers); err != nil {
 		return nil, err

@@ -256,7 +256,7 @@ func listOf(v *routev3.VirtualHost, m *xdsmatcherv3.Matcher_OnMatch) ([]*routev3
 	}
 	list := &routev3.RouteList{}
 	if err := m.GetAction().GetTypedConfig().UnmarshalTo(list); err != nil {
-		return nil, fmt.Errorf("virtual host %s: its tree has what is no list of routes: %w", v.Name, err)
+		return nil, fmt.Errorf("virtual host %s: its tree has an action that is not a list of routes: %w", v.Name, err)
 	}
 	return list.Routes, nil
 }

@@ -52,7 +52,7 @@ var lbPolicies = map[string]clusterv3.Cluster_LbPolicy{
 func cluster(u ir.Upstream) (*clusterv3.Cluster, error) {
 	policy, ok := lbPolicies[u.LB.Policy]
 	if !ok {
-		return nil, fmt.Errorf("load balancer policy %q is none of round_robin, least_request, ring_hash, maglev and random", u.LB.Policy)
+		return nil, fmt.Errorf("load balancer policy %q is not round_robin, least_request, ring_hash, maglev or random", u.LB.Policy)
 	}
 	c := &clusterv3.Cluster{
 		Name:             u.Name,
@@ -118,13 +118,13 @@ func discovery(c *clusterv3.Cluster, u ir.Upstream) error {
 	}
 	isDNS := u.Discovery == ir.DiscoverDNS || u.Discovery == ir.DiscoverLogicalDNS
 	if u.DNS != nil && !isDNS {
-		return fmt.Errorf("DNS settings on an upstream that asks no DNS")
+		return fmt.Errorf("DNS settings on an upstream that does not use DNS")
 	}
 	switch u.Discovery {
 	case ir.DiscoverStatic:
 		for _, h := range u.Hosts {
 			if _, err := netip.ParseAddr(h.Host); err != nil {
-				return fmt.Errorf("host %q is not an IP address, and nothing is to look it up", h.Host)
+				return fmt.Errorf("host %q is not an IP address, and the upstream does not use DNS", h.Host)
 			}
 		}
 		c.ClusterDiscoveryType = &clusterv3.Cluster_Type{Type: clusterv3.Cluster_STATIC}
@@ -296,7 +296,7 @@ func protocolOptions(u ir.Upstream) (map[string]*anypb.Any, error) {
 	}
 	switch {
 	case u.HTTP2 && u.Downstream:
-		return nil, fmt.Errorf("HTTP/2 and what the client spoke are both asked for; choose one")
+		return nil, fmt.Errorf("both HTTP/2 and the client's protocol are requested; choose one")
 	case u.Downstream:
 		o.UpstreamProtocolOptions = &upstreamhttpv3.HttpProtocolOptions_UseDownstreamProtocolConfig{
 			UseDownstreamProtocolConfig: &upstreamhttpv3.HttpProtocolOptions_UseDownstreamHttpConfig{

@@ -280,7 +280,7 @@ func policies(a *routev3.RouteAction) []string {
 		}
 	}
 	if len(a.HashPolicy) > 0 {
-		out = append(out, "clients are kept together by hash")
+		out = append(out, "clients are pinned to endpoints by hash")
 	}
 	if n := len(a.RateLimits); n > 0 {
 		out = append(out, fmt.Sprintf("%d rate limit descriptors", n))

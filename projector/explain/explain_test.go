@@ -250,13 +250,13 @@ func TestWhy(t *testing.T) {
 	}
 	want := []line{
 		{2, "wants x-a = 1, and x-a is not there", "east:Mapping.getambassador.io/default/header", 0},
-		{3, "everything fits, and no earlier route takes all", "east:Mapping.getambassador.io/default/winner", 100},
+		{3, "everything matches, and no earlier route takes all requests", "east:Mapping.getambassador.io/default/winner", 100},
 		{4, "it would take the request, but route 3 comes first", "east:Mapping.getambassador.io/default/late", 0},
 	}
 	if d := cmp.Diff(want, got, cmp.AllowUnexported(line{})); d != "" {
 		t.Errorf("routes (-want +got):\n%s", d)
 	}
-	if e.Tried != 4 || e.Unlisted != 1 || e.Host.Name != "v" || len(e.Hosts) != 2 || !strings.Contains(e.Hosts[1].Why, "*.example.com fits better") {
+	if e.Tried != 4 || e.Unlisted != 1 || e.Host.Name != "v" || len(e.Hosts) != 2 || !strings.Contains(e.Hosts[1].Why, "*.example.com matches better") {
 		t.Errorf("host %+v, hosts %+v, %d tried, %d unlisted", e.Host, e.Hosts, e.Tried, e.Unlisted)
 	}
 	if d := cmp.Diff([]string{"10.0.0.1:80", "[fd00::1]:80 (draining)"}, e.Destinations[0].Endpoints); d != "" || !e.Destinations[0].EndpointsKnown {

@@ -162,5 +162,5 @@ var plainFilters = map[string]struct {
 	"grpc_stats":        {"counts gRPC calls", false},
 	"compressor":        {"compresses responses", false},
 	"custom_response":   {"replaces error responses", false},
-	"header_mutation":   {"says that HTTP/3 is there", false},
+	"header_mutation":   {"advertises HTTP/3", false},
 }

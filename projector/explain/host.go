@@ -95,9 +95,9 @@ func (x *explainer) virtualHost(t *routev3.RouteConfiguration) *routev3.VirtualH
 	}
 	slices.SortStableFunc(fits, func(a, b fit) int { return slices.Compare(a.rank[:], b.rank[:]) })
 	for i, f := range fits[:min(len(fits), x.Limit)] {
-		c := Choice{Name: f.host.Name, Match: f.domain, Won: i == 0, Why: "its domain fits best"}
+		c := Choice{Name: f.host.Name, Match: f.domain, Won: i == 0, Why: "its domain matches best"}
 		if i > 0 {
-			c.Why = fmt.Sprintf("%s fits better, and only one virtual host is looked into", fits[0].domain)
+			c.Why = fmt.Sprintf("%s matches better, and only one virtual host is searched", fits[0].domain)
 		}
 		if o := x.from(f.host.Metadata, t.Name); o != nil {
 			c.From = []Origin{*o}
@@ -107,11 +107,11 @@ func (x *explainer) virtualHost(t *routev3.RouteConfiguration) *routev3.VirtualH
 	chosen := fits[0]
 	x.e.Host = &Host{Name: chosen.host.Name, Domain: chosen.domain, From: x.from(chosen.host.Metadata, t.Name)}
 	if _, shard := envoy.ParseShard(t.Name); shard && strings.Contains(chosen.domain, "*") {
-		x.note("%s is in each of these tables, so that a change of it costs an Envoy all of them", chosen.domain)
+		x.note("%s is in each of these tables, so changing it makes Envoy rebuild all of them", chosen.domain)
 	}
 	if chosen.host.RequireTls == routev3.VirtualHost_ALL && x.proto != "https" {
 		x.e.Location = "https://" + x.host + x.path
-		x.end(Redirected, 301, "redirected (301) to %s: the virtual host wants TLS", x.e.Location)
+		x.end(Redirected, 301, "redirected (301) to %s: the virtual host requires TLS", x.e.Location)
 		return nil
 	}
 	return chosen.host

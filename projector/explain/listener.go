@@ -127,7 +127,7 @@ func (x *explainer) chain(l *listenerv3.Listener) (*listenerv3.FilterChain, erro
 	}
 	port := func(m *listenerv3.FilterChainMatch) uint32 { return m.GetDestinationPort().GetValue() }
 	if slices.ContainsFunc(left, func(c *listenerv3.FilterChain) bool { return port(c.GetFilterChainMatch()) == x.port }) {
-		keep("another chain is for this very port", func(m *listenerv3.FilterChainMatch) bool { return port(m) == x.port })
+		keep("another chain is for this exact port", func(m *listenerv3.FilterChainMatch) bool { return port(m) == x.port })
 	} else {
 		keep("it is for another port", func(m *listenerv3.FilterChainMatch) bool { return port(m) == 0 })
 	}
@@ -156,14 +156,14 @@ func (x *explainer) chain(l *listenerv3.Listener) (*listenerv3.FilterChain, erro
 	for _, c := range l.FilterChains {
 		choice := Choice{Name: c.Name, Match: chainMatch(c.GetFilterChainMatch()), Won: c == chosen, Why: cmp.Or(lost[c], "an equal one comes first")}
 		if c == chosen {
-			choice.Why = "nothing more specific fits the connection"
+			choice.Why = "nothing more specific matches the connection"
 		} else if len(x.e.Chains) >= x.Limit {
 			continue
 		}
 		x.e.Chains = append(x.e.Chains, choice)
 	}
 	if n := len(l.FilterChains) - len(x.e.Chains); n > 0 {
-		x.note("%d more chains of listener %s did not fit", n, l.Name)
+		x.note("%d more chains of listener %s did not match", n, l.Name)
 	}
 	if chosen == nil {
 		x.end(Closed, 0, "the connection is closed: no chain of listener %s takes %s", l.Name, x.connection())
@@ -179,7 +179,7 @@ func (x *explainer) chain(l *listenerv3.Listener) (*listenerv3.FilterChain, erro
 	x.secure = tls
 	switch raw := x.isRaw(chosen); {
 	case tls && x.Request.Scheme == "http":
-		x.end(Closed, 0, "the connection is closed: chain %s expects TLS, and the request is cleartext; ask with https", chosen.Name)
+		x.end(Closed, 0, "the connection is closed: chain %s expects TLS, and the request is cleartext; use https", chosen.Name)
 		return nil, nil
 	case !tls && x.Request.Scheme == "https" && !raw:
 		x.end(Closed, 0, "the TLS handshake fails: chain %s of listener %s is cleartext; no Host with a certificate takes server name %q there", chosen.Name, l.Name, x.Request.SNI)
@@ -224,14 +224,14 @@ func (x *explainer) byServerName(left []*listenerv3.FilterChain, keep func(strin
 		}
 	}
 	if best == "" {
-		why := fmt.Sprintf("the server name %q is none of its own", x.Request.SNI)
+		why := fmt.Sprintf("the server name %q is not one of its names", x.Request.SNI)
 		if x.Request.Scheme == "http" {
 			why = "it is for server names, and cleartext has none"
 		}
 		keep(why, func(m *listenerv3.FilterChainMatch) bool { return len(m.GetServerNames()) == 0 })
 		return
 	}
-	keep(fmt.Sprintf("another chain is for %q, which fits the server name better", best), func(m *listenerv3.FilterChainMatch) bool {
+	keep(fmt.Sprintf("another chain is for %q, which matches the server name better", best), func(m *listenerv3.FilterChainMatch) bool {
 		return slices.ContainsFunc(m.GetServerNames(), func(n string) bool { return strings.EqualFold(n, best) })
 	})
 }
@@ -263,7 +263,7 @@ func (x *explainer) bySource(left []*listenerv3.FilterChain, keep func(string, f
 	for _, c := range left {
 		best = max(best, bits(c.GetFilterChainMatch()))
 	}
-	keep("the client's address is none of its own", func(m *listenerv3.FilterChainMatch) bool {
+	keep("the client's address is not in its ranges", func(m *listenerv3.FilterChainMatch) bool {
 		if best < 0 {
 			return len(m.GetSourcePrefixRanges()) == 0
 		}
@@ -352,7 +352,7 @@ func (x *explainer) tcp(t *tcpproxyv3.TcpProxy) error {
 		}
 		x.e.Destinations, names = append(x.e.Destinations, destination), append(names, w.Name)
 	}
-	x.end(Raw, 0, "the connection goes to %s byte by byte; nothing looks at the request", strings.Join(names, " or "))
+	x.end(Raw, 0, "the connection goes to %s byte by byte; nothing inspects the request", strings.Join(names, " or "))
 	return nil
 }
 
@@ -367,12 +367,12 @@ func (x *explainer) forwardedProto() {
 	overwrite := x.hcm.GetUseRemoteAddress().GetValue() && x.hcm.GetXffNumTrustedHops() == 0
 	switch {
 	case overwrite && has && given != own:
-		x.note("x-forwarded-proto %q of the client is not believed: the connection says %s", given, own)
+		x.note("x-forwarded-proto %q of the client is not trusted: the connection says %s", given, own)
 		fallthrough
 	case overwrite, !has:
 		x.headers["x-forwarded-proto"] = []string{own}
 	case given != own:
-		x.note("x-forwarded-proto %q is believed: a proxy in front is trusted", given)
+		x.note("x-forwarded-proto %q is accepted: a proxy in front is trusted", given)
 	}
 	x.proto, _ = x.headers.get("x-forwarded-proto")
 	if x.proto == "http" || x.proto == "https" {
@@ -387,7 +387,7 @@ func (x *explainer) authority() {
 	x.host = x.Request.Authority
 	host, port, err := splitHostPort(x.host)
 	if err == nil && port > 0 && (x.hcm.GetStripAnyHostPort() || x.hcm.GetStripMatchingHostPort() && port == x.port) {
-		x.note("the port is taken off the host %q", x.host)
+		x.note("the port is removed from the host %q", x.host)
 		x.host = host
 	}
 	x.headers[":authority"] = []string{x.host}

@@ -47,9 +47,9 @@ func (x *explainer) route(l *listenerv3.Listener, v *routev3.VirtualHost) error 
 		default:
 			share = fraction - taken
 			taken = fraction
-			why = "everything fits, and no earlier route takes all"
+			why = "everything matches, and no earlier route takes all requests"
 			if hasFraction || share < 100 {
-				why = fmt.Sprintf("everything fits; its share is %g %%", share)
+				why = fmt.Sprintf("everything matches; its share is %g %%", share)
 			}
 			winners = append(winners, winner{i + 1, r, share})
 		}
@@ -252,7 +252,7 @@ func describeMatch(m *routev3.RouteMatch) string {
 		parts = append(parts, "path ~ "+s.SafeRegex.Regex)
 	}
 	if m.GetCaseSensitive() != nil && !m.GetCaseSensitive().GetValue() {
-		parts[len(parts)-1] += " in any case"
+		parts[len(parts)-1] += ", ignoring case"
 	}
 	for i := 0; i < len(m.Headers); i++ {
 		if name := comparedName(m.Headers[i:]); name != "" {

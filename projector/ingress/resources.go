@@ -88,7 +88,7 @@ func (p *path) rule(w routing.World, u routing.Unit) (*routing.Rule, error) {
 	case host != "":
 		name, port, err := emissary.ParseHostname(host)
 		if err != nil {
-			return nil, fmt.Errorf("%q is no hostname: %w", host, err)
+			return nil, fmt.Errorf("%q is not a hostname: %w", host, err)
 		}
 		r.Host, host = name, name
 		if port != "" {
@@ -247,7 +247,7 @@ func (r *reader) path(suffix, at, host string, p pathRule) {
 			r.rewritten(at, "ImplementationSpecific")
 		}
 	default:
-		r.errorf(projector.CodeInvalid, at+".pathType", fmt.Sprintf("%q is none of Exact, Prefix and ImplementationSpecific; the path is not served", p.PathType))
+		r.errorf(projector.CodeInvalid, at+".pathType", fmt.Sprintf("%q is not Exact, Prefix or ImplementationSpecific; the path is not served", p.PathType))
 		return
 	}
 	if !strings.HasPrefix(rule.path, "/") {

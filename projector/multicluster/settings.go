@@ -67,7 +67,7 @@ func Add(s *projector.Settings, f projector.Fleet) error {
 	}
 	for _, m := range f.Members {
 		if other := s.FleetOf(m.Cluster); other != nil {
-			return fmt.Errorf("cluster %s belongs to fleet %s already", m.Cluster, other.Name)
+			return fmt.Errorf("cluster %s already belongs to fleet %s", m.Cluster, other.Name)
 		}
 	}
 	s.Fleets = append(s.Fleets, f)

@@ -636,7 +636,7 @@ func (s *Stream) overdue(to *Generation) {
 	late := !s.closed && len(s.lanes[projector.Upstreams].sent) > 0
 	if late {
 		s.waited = true
-		s.cache.opts.Log.Warn("upstreams stay cold, sending routes without waiting longer",
+		s.cache.opts.Log.Warn("upstreams are still warming; sending routes without waiting longer",
 			slog.String("node", s.node), slog.Uint64("generation", to.Target.Target.Generation), slog.String("fingerprint", to.Snapshot.Fingerprint().Short()))
 	}
 	s.mu.Unlock()

@@ -43,7 +43,7 @@ func (s *Server) drain() {
 	ctx, cancel := context.WithTimeout(context.Background(), s.cfg.DrainMax)
 	defer cancel()
 	if err := s.admin.Drain(ctx, s.cfg.DrainMin); err != nil {
-		s.cfg.Log.Info("the envoy is stopped before all of its connections have ended", slog.Any("reason", err))
+		s.cfg.Log.Info("stopping the envoy before all of its connections have closed", slog.Any("reason", err))
 	}
 }
 

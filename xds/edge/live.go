@@ -27,7 +27,7 @@ const maxProblems = 50
 func (s *Server) runLive(ctx context.Context) error {
 	data := live.NewData()
 	if err := s.restoreLive(data); err != nil {
-		s.cfg.Log.WarnContext(ctx, "the last answers of the live data cannot be read; they are asked for anew", slog.Any("err", err))
+		s.cfg.Log.WarnContext(ctx, "cannot read the last answers of the live data; requesting them again", slog.Any("err", err))
 	}
 	data.Confine(slices.Collect(maps.Keys(s.cfg.Sources)))
 	data.SetHome(s.home())
@@ -93,7 +93,7 @@ func (s *Server) followNeeds(ctx context.Context) {
 			last = gen.Snapshot
 			s.tell(ctx, func(d *live.Data) {
 				if err := d.UpdateNeeds(updates); err != nil {
-					s.cfg.Log.ErrorContext(ctx, "needs of a snapshot cannot be read", slog.String("fingerprint", gen.Snapshot.Fingerprint().Short()), slog.Any("err", err))
+					s.cfg.Log.ErrorContext(ctx, "cannot read the needs of a snapshot", slog.String("fingerprint", gen.Snapshot.Fingerprint().Short()), slog.Any("err", err))
 				}
 			})
 		}
@@ -111,7 +111,7 @@ func (s *Server) answer(ctx context.Context, d live.Delta) {
 	var updates []projector.Update
 	add := func(t projector.ResourceType, name string, r projector.Resource, err error) {
 		if err != nil {
-			s.cfg.Log.ErrorContext(ctx, "an answer of the live data cannot be written", slog.String("need", name), slog.Any("err", err))
+			s.cfg.Log.ErrorContext(ctx, "cannot write an answer of the live data", slog.String("need", name), slog.Any("err", err))
 			return
 		}
 		updates = append(updates, projector.Update{Type: t, Name: name, Resource: &r})

@@ -64,7 +64,7 @@ func (s *Server) setMembers(ctx context.Context, members federation.Members) {
 		err = disk.Replace(s.path(membersFile), b)
 	}
 	if err != nil {
-		s.cfg.Log.WarnContext(ctx, "the clusters of the fleet are not kept on disk", slog.Any("err", err))
+		s.cfg.Log.WarnContext(ctx, "cannot store the clusters of the fleet on disk", slog.Any("err", err))
 	}
 }
 
@@ -198,7 +198,7 @@ func (s *Server) receive(ctx context.Context, conn *natsstream.Conn, cluster led
 	for n := range live.Shards {
 		sub, err := conn.Subscribe(natsstream.LiveSubject(cluster, n), func(m *nats.Msg) { in.put(n, m.Data, received) })
 		if err != nil {
-			log.ErrorContext(ctx, "the endpoints of a cluster are not received", slog.Any("err", err))
+			log.ErrorContext(ctx, "cannot receive the endpoints of a cluster", slog.Any("err", err))
 			return
 		}
 		defer func() { _ = sub.Unsubscribe() }() // it also ends with the connection
@@ -222,7 +222,7 @@ func (s *Server) receive(ctx context.Context, conn *natsstream.Conn, cluster led
 			shard, err := live.ReadShard(cluster, n, b)
 			if err != nil {
 				warn.Do(func() {
-					log.WarnContext(ctx, "endpoints of a cluster were refused; the last ones stay", slog.Any("err", err))
+					log.WarnContext(ctx, "endpoints of a cluster were refused; keeping the previous ones", slog.Any("err", err))
 				})
 				continue
 			}

@@ -32,7 +32,7 @@ func (s *Server) toHub(ctx context.Context, kind string, body []byte) ([]byte, e
 	return answer, err
 }
 
-var errDisconnected = errors.New("nats is not reached")
+var errDisconnected = errors.New("nats is unreachable")
 
 // byNATS sends a message of this edge or of a peer, which has the same identity.
 func (s *Server) byNATS(ctx context.Context, kind string, body []byte) ([]byte, error) {

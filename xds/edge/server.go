@@ -285,7 +285,7 @@ func (s *Server) Ready() error {
 		return errors.New("no snapshot is served yet")
 	}
 	if s.admin != nil && !s.answered.Load() {
-		return errors.New("the Envoy of this edge has not taken a snapshot yet")
+		return errors.New("the Envoy of this edge has not accepted a snapshot yet")
 	}
 	if s.stopping.Load() {
 		return errors.New("the Envoy of this edge is about to stop")

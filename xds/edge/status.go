@@ -74,12 +74,12 @@ func (s *Server) Status() federation.EdgeStatus {
 	if s.pool != nil {
 		out.Problems = append(out.Problems, s.pool.Problems()...)
 		if conn := s.conn.Load(); conn != nil && !conn.IsConnected() {
-			out.Problems = append(out.Problems, "it reaches NATS only through another edge; its log says why")
+			out.Problems = append(out.Problems, "it reaches NATS only through another edge; see its log")
 		}
 	}
 	if s.envoy != nil {
 		if n := s.envoy.Ends(); n >= loopingEnds {
-			out.Problems = append(out.Problems, fmt.Sprintf("its Envoy ended %d times within %s and was started again; %s says why", n, process.LoopWindow, s.envoy.LogPath()))
+			out.Problems = append(out.Problems, fmt.Sprintf("its Envoy exited %d times within %s and was restarted; see %s", n, process.LoopWindow, s.envoy.LogPath()))
 		}
 	}
 	return out
@@ -103,7 +103,7 @@ func (s *Server) report(ctx context.Context) {
 			_, err = s.toHub(ctx, statusMessage, b)
 		}
 		if err != nil && !failing && ctx.Err() == nil {
-			s.cfg.Log.WarnContext(ctx, "status not sent to the hub; it is said again", slog.Any("err", err))
+			s.cfg.Log.WarnContext(ctx, "cannot send status to the hub; it will be repeated", slog.Any("err", err))
 		}
 		failing = err != nil
 		select {

@@ -256,7 +256,7 @@ func (s *Server) askTarget(ctx context.Context) (known bool, err error) {
 	s.recorded = answer.Orders
 	s.mu.Unlock()
 	if err := s.ForgetOrders(answer.Orders); err != nil {
-		s.cfg.Log.WarnContext(ctx, "orders that have ended stay on disk", slog.Any("err", err))
+		s.cfg.Log.WarnContext(ctx, "cannot remove ended orders from disk", slog.Any("err", err))
 	}
 	if waiting != nil && waiting.Newer(newest) {
 		newest = *waiting
@@ -283,7 +283,7 @@ func (s *Server) askTarget(ctx context.Context) (known bool, err error) {
 		return true, nil
 	}
 	if err := s.store.PutCheckpoint([]byte(answer.Checkpoint)); err != nil && !disk.Full(err) { // that is reported already
-		s.cfg.Log.WarnContext(ctx, "the newest checkpoint of the ledger is not kept; it is asked for again", slog.Any("err", err))
+		s.cfg.Log.WarnContext(ctx, "cannot store the newest checkpoint of the ledger; it will be requested again", slog.Any("err", err))
 	}
 	notify(s.changed) // the status has the checkpoint
 	return true, nil

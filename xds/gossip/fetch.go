@@ -43,7 +43,7 @@ func (c piece) verify(b []byte) (err error) {
 	if c.kind == chunks {
 		_, err = projector.DecodeChunk(b, c.digest)
 	} else if ledger.DigestOf(b) != c.digest {
-		err = fmt.Errorf("the manifest is of another snapshot: %w", projector.ErrChunk)
+		err = fmt.Errorf("the manifest belongs to another snapshot: %w", projector.ErrChunk)
 	}
 	return err
 }

@@ -143,7 +143,7 @@ func (p *Pool) handler(answer func(*http.Request) ([]byte, error)) http.Handler 
 		host, _, _ := net.SplitHostPort(r.RemoteAddr)
 		defer p.count(host, -1)
 		if p.count(host, +1) > maxPerPeer {
-			http.Error(w, "too many requests at once", http.StatusTooManyRequests)
+			http.Error(w, "too many concurrent requests", http.StatusTooManyRequests)
 			return
 		}
 		b, err := answer(r)

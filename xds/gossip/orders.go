@@ -51,7 +51,7 @@ func (p *Pool) fetchOrders(ctx context.Context) {
 				}
 			}
 			if err != nil && ctx.Err() == nil && p.warnings.Allow() {
-				p.cfg.Log.WarnContext(ctx, "a peer's order was not taken", slog.String("peer", from.name), slog.Any("err", err))
+				p.cfg.Log.WarnContext(ctx, "a peer's order was not accepted", slog.String("peer", from.name), slog.Any("err", err))
 			}
 		}
 	}

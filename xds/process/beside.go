@@ -83,7 +83,7 @@ func (b *Beside) set(pid int) {
 		b.starts++
 		b.log.Info("envoy runs", slog.Int("pid", pid), slog.String("admin", b.socket))
 	} else {
-		b.log.Error("envoy ended, waiting for another", slog.Int("pid", b.pid), slog.String("admin", b.socket))
+		b.log.Error("envoy exited, waiting for another", slog.Int("pid", b.pid), slog.String("admin", b.socket))
 	}
 	b.pid = pid
 	close(b.changed)
@@ -109,4 +109,4 @@ func (b *Beside) Restart(ctx context.Context) error {
 }
 
 // LogPath says where the log is.
-func (b *Beside) LogPath() string { return "that of its container" }
+func (b *Beside) LogPath() string { return "the log of its container" }

@@ -219,7 +219,7 @@ func (p *Process) Run(ctx context.Context) error {
 		if time.Since(began) > steady {
 			wait = firstWait
 		}
-		p.opts.Log.ErrorContext(ctx, "envoy ended, starting another", slog.Int("pid", r.PID), slog.Duration("wait", wait), slog.String("log", p.LogPath()))
+		p.opts.Log.ErrorContext(ctx, "envoy exited, starting another", slog.Int("pid", r.PID), slog.Duration("wait", wait), slog.String("log", p.LogPath()))
 		select {
 		case <-time.After(wait):
 		case <-ctx.Done():
@@ -237,7 +237,7 @@ func (p *Process) lock() (*os.File, error) {
 	}
 	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		_ = f.Close() // nothing was written
-		return nil, fmt.Errorf("envoy in %s is kept by another process already: %w", p.opts.Dir, err)
+		return nil, fmt.Errorf("envoy in %s is already managed by another process: %w", p.opts.Dir, err)
 	}
 	return f, nil
 }
@@ -294,7 +294,7 @@ func (p *Process) start() (r record, exited <-chan struct{}, err error) {
 	return r, done, nil
 }
 
-var errNone = errors.New("no envoy runs")
+var errNone = errors.New("no envoy is running")
 
 // adopt finds a running Envoy of this directory.
 func (p *Process) adopt() (record, error) {
@@ -309,13 +309,13 @@ func (p *Process) adopt() (record, error) {
 		}
 		if _, err := os.Stat(p.path("bootstrap.json")); errors.Is(err, fs.ErrNotExist) {
 			// Its directory was removed, and its sockets with it.
-			p.opts.Log.Warn("an envoy of a directory that was removed is stopped", slog.Int("pid", r.PID), slog.String("dir", p.opts.Dir))
+			p.opts.Log.Warn("stopping an envoy whose directory was removed", slog.Int("pid", r.PID), slog.String("dir", p.opts.Dir))
 			p.stop(r, nil)
 			return record{}, errNone
 		}
 	}
 	if r.Bootstrap != "" && r.Bootstrap != digest(p.opts.Bootstrap) {
-		p.opts.Log.Warn("the running envoy has another bootstrap; restart it to use the new one", slog.Int("pid", r.PID), slog.String("dir", p.opts.Dir))
+		p.opts.Log.Warn("the running envoy has a different bootstrap; restart it to use the new one", slog.Int("pid", r.PID), slog.String("dir", p.opts.Dir))
 	}
 	return r, nil
 }

@@ -147,7 +147,7 @@ func TestAdoption(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := second.Run(t.Context()); err == nil || !strings.Contains(err.Error(), "kept by another process") {
+	if err := second.Run(t.Context()); err == nil || !strings.Contains(err.Error(), "managed by another process") {
 		t.Errorf("a second keeper: got %v", err)
 	}
 

@@ -137,7 +137,7 @@ func serve(accepting, carrying context.Context, l net.Listener, log *slog.Logger
 			warn(err)
 			time.Sleep(pause)
 		case len(slots) == cap(slots):
-			warn(errors.Join(fmt.Errorf("there are %d already; run more edges", maxConnections), c.Close()))
+			warn(errors.Join(fmt.Errorf("the limit of %d connections is reached; run more edges", maxConnections), c.Close()))
 		default:
 			slots <- struct{}{}
 			all.Go(func() {

@@ -256,7 +256,7 @@ func (t *Validator) validation(ctx context.Context, s *projector.Snapshot) (Resu
 			var now int
 			if now, _, _, changed = t.envoy.State(); now != pid {
 				t.back()
-				return Result{Crashed: true, Message: "envoy died of it; its log is " + t.envoy.LogPath()}, nil
+				return Result{Crashed: true, Message: "envoy crashed on it; its log is " + t.envoy.LogPath()}, nil
 			}
 		case <-ctx.Done():
 			return Result{}, t.reset(context.Cause(ctx))
@@ -345,7 +345,7 @@ func (t *Validator) warm(ctx context.Context) error {
 		case <-time.After(2 * time.Millisecond):
 		case <-ctx.Done():
 			if err == nil {
-				err = fmt.Errorf("%d upstreams and listeners stay cold", n)
+				err = fmt.Errorf("%d upstreams and listeners are still warming", n)
 			}
 			return errors.Join(context.Cause(ctx), err)
 		}

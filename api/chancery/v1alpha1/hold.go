@@ -45,9 +45,9 @@ type HoldList struct {
 
 // HoldSpec describes the requested hold.
 //
-// +kubebuilder:validation:XValidation:rule="self.kind != 'Object' || (has(self.objects) && size(self.objects) > 0)",message="an Object hold names objects"
-// +kubebuilder:validation:XValidation:rule="self.kind != 'Freeze' || !(has(self.objects) || has(self.to))",message="a Freeze is of the whole namespace: it names no objects and no restore point"
-// +kubebuilder:validation:XValidation:rule="self.kind != 'Object' || has(self.to)",message="an Object hold says to what: to.revision or to.time"
+// +kubebuilder:validation:XValidation:rule="self.kind != 'Object' || (has(self.objects) && size(self.objects) > 0)",message="an Object hold must name objects"
+// +kubebuilder:validation:XValidation:rule="self.kind != 'Freeze' || !(has(self.objects) || has(self.to))",message="a Freeze cannot name objects or a restore point"
+// +kubebuilder:validation:XValidation:rule="self.kind != 'Object' || has(self.to)",message="an Object hold needs to.revision or to.time"
 type HoldSpec struct {
 	// kind is Object or Freeze. Object serves objects as they were at a restore point until the
 	// source no longer has the bad change. Freeze keeps serving the namespace as it is.

@@ -127,13 +127,12 @@ spec:
             - reason
             type: object
             x-kubernetes-validations:
-            - message: an Object hold names objects
+            - message: an Object hold must name objects
               rule: self.kind != 'Object' || (has(self.objects) && size(self.objects)
                 > 0)
-            - message: 'a Freeze is of the whole namespace: it names no objects and
-                no restore point'
+            - message: a Freeze cannot name objects or a restore point
               rule: self.kind != 'Freeze' || !(has(self.objects) || has(self.to))
-            - message: 'an Object hold says to what: to.revision or to.time'
+            - message: an Object hold needs to.revision or to.time
               rule: self.kind != 'Object' || has(self.to)
           status:
             description: status is the state of the hold, written by Chancery.

@@ -20,17 +20,17 @@ var (
 	checkVersion     = Check{"CHY9002", "kubernetes", "the version of Kubernetes is supported", "upgrade Kubernetes"}
 	checkClock       = Check{"CHY9003", "kubernetes", "the clock agrees with the hub's", "set the clock that is wrong, for example with NTP"}
 	checkPermissions = Check{"CHY9004", "kubernetes", "you have the permissions", "use a context of an administrator of the cluster"}
-	checkStorage     = Check{"CHY9005", "kubernetes", "there is a StorageClass for the ledger", "name one of kubectl get storageclass with --set hub.storage.className=NAME"}
+	checkStorage     = Check{"CHY9005", "kubernetes", "there is a StorageClass for the ledger", "choose one from kubectl get storageclass, and pass --set hub.storage.className=NAME"}
 
 	checkIdentity = Check{"CHY9101", "release", "the name and the role fit the cluster", "list the hub first, and each cluster once; to change a name, a role or the hub, uninstall first"}
 	checkValues   = Check{"CHY9102", "release", "the values are valid", "charts/chancery/values.yaml explains each value"}
 	checkObjects  = Check{"CHY9103", "release", "the API server accepts the objects", "change the values, or remove what is in the way"}
-	checkIdle     = Check{"CHY9104", "release", "no helm command is at work", "wait for it; if it was killed, add --skip CHY9104"}
+	checkIdle     = Check{"CHY9104", "release", "no helm command is running", "wait for it; if it was killed, add --skip CHY9104"}
 	checkImages   = Check{"CHY9105", "release", "running pods keep their images", "chancery upgrade changes the version, one cluster at a time"}
 	checkOwner    = Check{"CHY9106", "release", "the installer may change the release", "changes are printed, for you to make in Git"}
 	checkDeployed = Check{"CHY9107", "release", "the release is installed", "run chancery install, or repeat the command that was interrupted"}
 
-	checkPods         = Check{"CHY9201", "workloads", "all pods are up to date and ready", "kubectl describe pod and kubectl logs say more"}
+	checkPods         = Check{"CHY9201", "workloads", "all pods are up to date and ready", "see kubectl describe pod and kubectl logs"}
 	checkCertificates = Check{"CHY9202", "workloads", "certificates are renewed in time", "see the log of chancery-authority or, in a member, of chancery-join"}
 	checkBuilds       = Check{"CHY9203", "workloads", "the edges run the hub's version", "run chancery upgrade"}
 
@@ -43,8 +43,8 @@ var (
 	checkHome     = Check{"CHY9307", "hub", "the new hub has the Fleets and HostClaims", "apply them in its cluster too; with --home in hub.args, add --skip CHY9307"}
 	checkFleets   = Check{"CHY9308", "hub", "the clusters can be in their fleets", "a cluster keeps the fleet that it joined; docs/failover.md says how to replace it"}
 
-	checkMember   = Check{"CHY9401", "gateway", "the cluster is active and reports its objects", "chancery clusters show NAME says more"}
-	checkEnvoys   = Check{"CHY9402", "gateway", "all Envoys serve what they should", "chancery get edges has the answer of each"}
+	checkMember   = Check{"CHY9401", "gateway", "the cluster is active and reports its objects", "see chancery clusters show NAME"}
+	checkEnvoys   = Check{"CHY9402", "gateway", "all Envoys serve what they should", "chancery get edges shows the result of each"}
 	checkGateway  = Check{"CHY9403", "gateway", "the gateway has an address", "see kubectl describe service chancery-edge; without load balancers, set edge.service.type"}
 	checkFindings = Check{"CHY9404", "gateway", "no object has errors or waits for approval", "chancery get findings and chancery status list them"}
 )

@@ -61,7 +61,7 @@ func (c Config) namespace() string { return cmp.Or(c.Namespace, "chancery") }
 // Validate returns the first mistake that can be found without a cluster.
 func (c Config) Validate() error {
 	if len(c.Clusters) == 0 {
-		return errors.New("which clusters? name them with --context, the hub's first, or with -f install.yaml")
+		return errors.New("no clusters are specified; name them with --context, the hub's first, or with -f install.yaml")
 	}
 	if len(validation.IsDNS1123Label(c.namespace())) > 0 {
 		return fmt.Errorf("namespace %q: want lower-case letters, digits and hyphens", c.Namespace)
@@ -81,7 +81,7 @@ func (c Config) Validate() error {
 		case one.Context == "":
 			return fmt.Errorf("cluster %d has no context; kubectl config get-contexts lists them", i+1)
 		case len(validation.IsDNS1123Label(name)) > 0:
-			return fmt.Errorf("%q cannot be the name of a cluster; give it one of lower-case letters, digits and hyphens, with --context NAME=%s or with name in the file", name, one.Context)
+			return fmt.Errorf("%q cannot be the name of a cluster; use lower-case letters, digits and hyphens, and set it with --context NAME=%s or with name in the file", name, one.Context)
 		case contexts[one.Context]:
 			return fmt.Errorf("the context %s is listed twice", one.Context)
 		case names[name]:

@@ -61,7 +61,7 @@ func (c *cluster) expose(ctx context.Context) error {
 		return fmt.Errorf("%s: %w", nameOf(service), err)
 	}
 	if err := c.wait(ctx, "the hub's address", func() error { return c.run.findHub(ctx) }); err != nil {
-		return fmt.Errorf("%w; without load balancers, say with --hub-url how members reach the hub", err)
+		return fmt.Errorf("%w; without load balancers, set --hub-url to the address at which members reach the hub", err)
 	}
 	return nil
 }

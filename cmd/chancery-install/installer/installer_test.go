@@ -74,7 +74,7 @@ func TestFilesOfTheManualsExample(t *testing.T) {
 
 func TestMistakesInTheFile(t *testing.T) {
 	for _, tt := range []struct{ config, want string }{
-		{"", "which clusters?"},
+		{"", "no clusters are specified"},
 		{"clusters: [{kontext: a}]", `unknown field "kontext"`},
 		{"clusters: [{name: a}]", "cluster 1 has no context"},
 		{"clusters: [{context: 'arn:aws:eks/a'}]", "--context NAME=arn:aws:eks/a"},

@@ -120,7 +120,7 @@ func (m *relocation) findLedger(ctx context.Context) error {
 	switch m.loaded = m.hub.hasHub; {
 	case m.loaded:
 		if err := noHubRuns(ctx, m.former); err != nil {
-			return fmt.Errorf("%w, and so has %s; to give up its ledger, delete its StatefulSet %s", err, m.hub.name, hubName)
+			return fmt.Errorf("%w, and so has %s; to abandon its ledger, delete its StatefulSet %s", err, m.hub.name, hubName)
 		}
 	case len(m.former) != 1 || !m.former[0].hasHub:
 		return errors.New("exactly one of the clusters must have the hub; if it is lost, run chancery hub restore")
@@ -164,7 +164,7 @@ func (m *relocation) openBackup(ctx context.Context, b Backup) error {
 		return nil
 	}
 	if err := noHubRuns(ctx, m.all()); err != nil && !b.Replace {
-		return fmt.Errorf("%w; chancery hub move keeps its ledger, and --replace gives it up", err)
+		return fmt.Errorf("%w; chancery hub move keeps its ledger, and --replace abandons it", err)
 	}
 	keys := filepath.Join(m.dir, "pki")
 	err = os.Mkdir(keys, 0o700)
@@ -281,11 +281,11 @@ func (m *relocation) address(ctx context.Context) error {
 	}
 	url := cmp.Or(lookup[string](m.hub.values, "hub.url"), m.hubURL)
 	if url == "" && len(m.members) > 0 {
-		return errors.New("the hub gets no load balancer; say with --hub-url how members reach it")
+		return errors.New("the hub gets no load balancer; set --hub-url to the address at which members reach it")
 	}
 	m.Config.Overrides = merge(m.Config.Overrides, value("hub.url", url))
 	if given != "" {
-		m.hub.say("%s must lead to the Service %s of this cluster from now on", url, hubName)
+		m.hub.say("%s must point to the Service %s of this cluster from now on", url, hubName)
 	}
 	for _, c := range m.all() {
 		if err := c.plan(ctx); err != nil {
@@ -386,6 +386,6 @@ func (c *cluster) recovered(ctx context.Context) error {
 				return errors.New(d.Message)
 			}
 		}
-		return errors.New("it has not heard all edges and collectors yet")
+		return errors.New("it has not heard from all edges and collectors yet")
 	})
 }

@@ -136,7 +136,7 @@ func (r Report) writeResults(b *strings.Builder) {
 		}
 	}
 	if r.Has(Failed, TimedOut) {
-		b.WriteString("\nNot all clusters are done. Remove the cause and repeat the command: it resumes.\n")
+		b.WriteString("\nNot all clusters are done. Fix the cause and repeat the command to resume.\n")
 	}
 }
 

@@ -89,10 +89,10 @@ func (c *cluster) uninstall(ctx context.Context, hubAnswers, purge bool) error {
 			return err
 		}
 		// While they run, the parts create their Secrets and Leases again.
-		if err := c.wait(ctx, "the pods to end", func() error {
+		if err := c.wait(ctx, "the pods to exit", func() error {
 			pods, err := c.pods(ctx, "")
 			if len(pods) > 0 {
-				return fmt.Errorf("%s is still there", pods[0].Name)
+				return fmt.Errorf("%s still exists", pods[0].Name)
 			}
 			return err
 		}); err != nil {

@@ -81,7 +81,7 @@ func (p Replay) check(ctx context.Context, hub *cluster) (err error) {
 	}
 	defer func() {
 		if e := os.RemoveAll(dir); e != nil {
-			hub.say("the copy of the ledger stays: %v", e)
+			hub.say("cannot remove the copy of the ledger: %v", e)
 		}
 	}()
 	hub.say("copying the ledger to %s", dir)
@@ -178,7 +178,7 @@ func differences(ctx context.Context, chancery func(context.Context, io.Writer, 
 	case len(answer.Revisions) == 0 && failure != nil:
 		return nil, failure
 	case err != nil || answer.Same+len(answer.Revisions) == 0:
-		return nil, fmt.Errorf("the answer %.100q is not that of chancery replay", stdout.String())
+		return nil, fmt.Errorf("%.100q is not the output of chancery replay", stdout.String())
 	}
 	out := map[uint64]rebuilt{}
 	for _, r := range answer.Revisions {

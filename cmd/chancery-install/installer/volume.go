@@ -50,7 +50,7 @@ func (c *cluster) gone(ctx context.Context, component string) error {
 	return c.wait(ctx, "the end of "+releaseName+"-"+component, func() error {
 		pods, err := c.pods(ctx, component)
 		if len(pods) > 0 {
-			return fmt.Errorf("%s is still there", pods[0].Name)
+			return fmt.Errorf("%s still exists", pods[0].Name)
 		}
 		return err
 	})

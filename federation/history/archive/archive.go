@@ -93,10 +93,10 @@ func (a *Archive) Base(pos ledger.Position) *history.Checkpoint {
 		if err == nil {
 			return c
 		}
-		a.opts.Logger.Warn("an unusable state checkpoint was removed; it is made again", slog.Uint64("position", uint64(at)), slog.Any("err", err))
+		a.opts.Logger.Warn("removed an unusable state checkpoint; it will be created again", slog.Uint64("position", uint64(at)), slog.Any("err", err))
 		a.last = nil
 		if err := os.Remove(a.path(at)); err != nil {
-			a.opts.Logger.Warn("a state checkpoint cannot be removed", slog.Any("err", err))
+			a.opts.Logger.Warn("cannot remove a state checkpoint", slog.Any("err", err))
 		}
 	}
 	return nil
@@ -130,7 +130,7 @@ func (a *Archive) Belonging() ([]string, error) {
 func (a *Archive) list() []ledger.Position {
 	entries, err := os.ReadDir(a.opts.Dir)
 	if err != nil {
-		a.opts.Logger.Warn("state checkpoints cannot be listed", slog.Any("err", err))
+		a.opts.Logger.Warn("cannot list state checkpoints", slog.Any("err", err))
 		return nil
 	}
 	var out []ledger.Position
@@ -168,7 +168,7 @@ func (a *Archive) read(pos ledger.Position) (*history.Checkpoint, error) {
 	case err != nil:
 		return nil, err
 	case c.Position != pos || c.Root != root:
-		return nil, errors.New("it is of another history")
+		return nil, errors.New("it belongs to another history")
 	}
 	a.last = c
 	return c, nil
@@ -269,13 +269,13 @@ func (a *Archive) Run(ctx context.Context) error {
 		if size := a.opts.Ledger.Size(); size >= indexed+a.opts.Every || size < indexed {
 			var err error
 			if indexed, err = a.keepIndex(ctx); err != nil && ctx.Err() == nil {
-				a.opts.Logger.WarnContext(ctx, "the index of the ledger cannot be stored; it is made again at the next start", slog.Any("err", err))
+				a.opts.Logger.WarnContext(ctx, "cannot store the index of the ledger; it will be rebuilt at the next start", slog.Any("err", err))
 				indexed = size
 			}
 		}
 		if size := a.opts.Ledger.Size(); size >= next {
 			if err := a.Make(size); err != nil {
-				a.opts.Logger.WarnContext(ctx, "a state checkpoint cannot be made; older moments take longer to look at", slog.Uint64("position", uint64(size)), slog.Any("err", err))
+				a.opts.Logger.WarnContext(ctx, "cannot create a state checkpoint; queries for older moments will be slower", slog.Uint64("position", uint64(size)), slog.Any("err", err))
 			}
 			next = size + a.opts.Every
 		}

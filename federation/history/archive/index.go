@@ -28,7 +28,7 @@ func (a *Archive) readIndex() *history.Index {
 		x, err = history.DecodeIndex(b, a.opts.Hub)
 	}
 	if err != nil {
-		a.opts.Logger.Warn("the index of the ledger is unusable; it is made again", slog.Any("err", err))
+		a.opts.Logger.Warn("the index of the ledger is unusable; rebuilding it", slog.Any("err", err))
 		return nil
 	}
 	return x

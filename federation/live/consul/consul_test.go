@@ -201,10 +201,10 @@ func TestUnknownIsNotEmpty(t *testing.T) {
 		{"no leader", func() { s.Fail(500, "No cluster leader") }, func() { s.Fail(0, "") }, "unknown: it answers 500: No cluster leader$"},
 		{"too many requests", func() { s.Fail(429, "Your IP is issuing too many concurrent connections") }, func() { s.Fail(0, "") }, "unknown: it answers 429"},
 		{"a redirect", func() { s.Fail(301, "elsewhere") }, func() { s.Fail(0, "") }, "unknown: it answers 301"},
-		{"not Consul", func() { s.Fail(200, "<html>") }, func() { s.Fail(0, "") }, "unknown: its answer is not that of Consul"},
-		{"null", func() { s.Fail(200, "null") }, func() { s.Fail(0, "") }, "unknown: its answer is not that of Consul"},
+		{"not Consul", func() { s.Fail(200, "<html>") }, func() { s.Fail(0, "") }, "unknown: its response is not from Consul"},
+		{"null", func() { s.Fail(200, "null") }, func() { s.Fail(0, "") }, "unknown: its response is not from Consul"},
 		{"a token is asked for", func() { s.Ask("secret", false) }, func() { s.Ask("", false) }, "unknown: it answers 403: ACL not found$"},
-		{"ACLs hide it", func() { s.Ask("secret", true) }, func() { s.Ask("", false) }, "unknown: its ACLs keep the instances from this edge$"},
+		{"ACLs hide it", func() { s.Ask("secret", true) }, func() { s.Ask("", false) }, "unknown: its ACLs hide the instances from this edge$"},
 		{"it is away", s.Stop, s.Again, "unknown: "},
 	} {
 		c.wrong()

@@ -50,7 +50,7 @@ func (f *follower) ask(ctx context.Context) ([]ir.Endpoint, *failure) {
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, base+"/v1/health/service/"+url.PathEscape(f.service.Service)+"?"+query.Encode(), nil)
 	if err != nil {
-		return nil, &failure{why: "its address is no URL", remedy: "correct the address in the ConsulResolver"}
+		return nil, &failure{why: "its address is not a URL", remedy: "correct the address in the ConsulResolver"}
 	}
 	if token != "" {
 		req.Header.Set("X-Consul-Token", token)
@@ -71,11 +71,11 @@ func (f *follower) ask(ctx context.Context) ([]ir.Endpoint, *failure) {
 	}
 	endpoints, err := read(body)
 	if err != nil {
-		return nil, &failure{why: "its answer is not that of Consul: " + err.Error()}
+		return nil, &failure{why: "its response is not from Consul: " + err.Error()}
 	}
 	if len(endpoints) == 0 && resp.Header.Get("X-Consul-Results-Filtered-By-ACLs") == "true" {
 		// It says that there is nothing, and that there is something we may not see.
-		return nil, &failure{why: "its ACLs keep the instances from this edge", remedy: tokenRemedy}
+		return nil, &failure{why: "its ACLs hide the instances from this edge", remedy: tokenRemedy}
 	}
 	f.index = next(f.index, resp.Header.Get("X-Consul-Index"))
 	return endpoints, nil
@@ -161,7 +161,7 @@ func read(body []byte) ([]ir.Endpoint, error) {
 		return nil, err
 	}
 	if in == nil {
-		return nil, errors.New("it is no list")
+		return nil, errors.New("it is not a list")
 	}
 	if len(in) > maxInstances {
 		return nil, fmt.Errorf("%d instances are more than %d", len(in), maxInstances)

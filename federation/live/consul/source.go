@@ -208,7 +208,7 @@ func (w *watcher) want(ctx context.Context, list []live.ConsulService) {
 		case w.running[s] != nil:
 		case len(w.running) >= MaxServices:
 			w.tell(live.ConsulChange{
-				Service: s, Why: "more than 1000 services in Consul are asked for; this one is not watched",
+				Service: s, Why: "more than 1000 services in Consul are requested; this one is not watched",
 				Remedy: "use fewer services of Consul, or a Mapping to the service's DNS name",
 			})
 		default:
@@ -277,7 +277,7 @@ func (f *follower) say(ctx context.Context, c live.ConsulChange) {
 		return
 	}
 	if c.Why != "" && (f.told == nil || f.told.Why == "") {
-		f.o.Log.WarnContext(ctx, "a service in Consul cannot be read; what was known of it is kept", slog.String("service", f.service.Service),
+		f.o.Log.WarnContext(ctx, "cannot read a service in Consul; keeping its last known endpoints", slog.String("service", f.service.Service),
 			slog.String("datacenter", f.service.Datacenter), slog.String("address", f.service.Address), slog.String("err", c.Why))
 	}
 	f.told = &c

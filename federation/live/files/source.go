@@ -159,7 +159,7 @@ func (r *reader) look() {
 	defer r.mu.Unlock()
 	var c live.Change
 	for i, name := range r.wanted {
-		data, err := "", errors.New("more than 1000 certificates in files are asked for")
+		data, err := "", errors.New("more than 1000 certificates in files are requested")
 		if i < MaxFiles {
 			data, err = r.read(name)
 		}

@@ -283,7 +283,7 @@ func (w *watcher) take(f *follower) {
 // unable has the Secrets of a namespace that may not be read at once read by
 // name, from now on.
 func (w *watcher) unable(ctx context.Context, f *follower, state kubeapi.State) {
-	w.Log.WarnContext(ctx, "the Secrets of a namespace may not be read at once; they are read one by one",
+	w.Log.WarnContext(ctx, "not allowed to read all Secrets of a namespace at once; reading them one by one",
 		slog.String("namespace", f.namespace), slog.String("problem", state.Problem))
 	w.refused[f.namespace] = true
 	if w.atOnce[f.namespace] == f {

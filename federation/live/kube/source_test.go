@@ -321,7 +321,7 @@ func TestSource(t *testing.T) {
 	c.secret(ns, "web-tls", pair{first.cert, second.key})
 	e.await(t, "a key that is another's", e.problem("the key does not belong to the certificate; the previous one is being served"))
 	c.deleteSecret(ns, "web-tls")
-	e.await(t, "the deletion", e.problem("was deleted; what it held is served until"))
+	e.await(t, "the deletion", e.problem("was deleted; its last content is served until"))
 	if !e.serves(tls, second)() {
 		t.Error("the certificate of a deleted Secret is not being served")
 	}
@@ -407,9 +407,9 @@ func TestFaults(t *testing.T) {
 	}{
 		"refused":       {kubetest.Forbid("edge"), `edge may not: the RBAC rule {apiGroups: ["discovery.k8s.io"], resources: ["endpointslices"]`},
 		"no answer":     {kubetest.Hang, "EndpointSlices cannot be read now: the API server is silent"},
-		"truncated":     {kubetest.Truncate, "EndpointSlices cannot be read now: the API server's answer makes no sense"},
-		"HTML":          {kubetest.Body("text/html", "<html>Welcome</html>"), "EndpointSlices cannot be read now: the API server's answer makes no sense"},
-		"an empty list": {kubetest.Body("application/json", empty), "it suddenly holds no EndpointSlices"},
+		"truncated":     {kubetest.Truncate, "EndpointSlices cannot be read now: the API server's response is invalid"},
+		"HTML":          {kubetest.Body("text/html", "<html>Welcome</html>"), "EndpointSlices cannot be read now: the API server's response is invalid"},
+		"an empty list": {kubetest.Body("application/json", empty), "it suddenly has no EndpointSlices"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			ns := k.Namespace(t)

@@ -205,7 +205,7 @@ spec: {hostname: west.example.com, requestPolicy: {insecure: {action: Route}}}
 	}
 	// To join again renews the certificates, once the hub is there, and doubles nothing.
 	home.SignalPod(t, home.Pods(t, "chancery", "app.kubernetes.io/component=hub")[0], "hub", syscall.SIGKILL)
-	if out, err := join(west, "--cluster", "west"); err != nil || !strings.Contains(out, "it is tried again") || !strings.Contains(out, "west is a member") {
+	if out, err := join(west, "--cluster", "west"); err != nil || !strings.Contains(out, "retrying for") || !strings.Contains(out, "west is a member") {
 		t.Errorf("join again: %s, %v", out, err)
 	}
 	if out, err := chancery("clusters", "ls", "--no-headers"); err != nil || strings.Count(out, "\n") != 2 {
