@@ -14,7 +14,7 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 )
 
-// The bounds on what one Step makes.
+// Limits for the output of one Step.
 const (
 	maxStepBytes   = 4 << 20
 	maxStepRecords = 1000
@@ -22,16 +22,16 @@ const (
 	maxFindings    = 200
 )
 
-// The hub repeats what it asks for. Events are published again at most once per resendEvery, and when the same is
-// still asked for after resendFor without any progress, everything is told in a new epoch.
+// The hub repeats its requests. Events are republished at most once per resendEvery. If the hub still
+// requests the same event after resendFor, all objects are reported again in a new epoch.
 const (
 	resendEvery = time.Second
 	resendFor   = time.Minute
 )
 
-// A collector whose epoch another takes over claims the next one. Two that run at the same time would do so without
-// end, so each waits longer every time, from reclaimFirst to 1024 times that, until it was left alone for
-// reclaimForget.
+// A collector whose epoch is taken over claims the next one. Two collectors that run at the same time
+// would do so forever, so each waits longer every time, from reclaimFirst up to 1024 times that. The
+// wait is reset after reclaimForget without a takeover.
 const (
 	reclaimFirst  = 100 * time.Millisecond
 	reclaimForget = 10 * time.Minute
@@ -52,7 +52,7 @@ func (p Number) Compare(o Number) int {
 type InventoryItem struct {
 	Digest ledger.Digest `json:"digest"`
 	At     Number        `json:"at"` // the event that reported it
-	// whether the event was committed was unknown when its epoch ended
+	// Unsure means that the event was not known to be committed when its epoch ended.
 	Unsure bool   `json:"unsure,omitempty"`
 	Where  string `json:"where,omitempty"` // place of the object in the cluster
 }
@@ -234,47 +234,47 @@ type Settings struct {
 type Core struct {
 	set Settings
 
-	// What the cluster holds.
+	// The contents of the cluster.
 	want     map[ledger.ObjectKey]*Object
 	refs     map[ledger.ObjectKey]int // how many objects refer to a Secret
 	complete bool                     // the cluster was read completely at least once
 	report   Report
 	tooLarge map[ledger.ObjectKey]int
-	gone     map[ledger.ObjectKey]ledger.Actor // who deleted what, of objects in told; it lasts until that is told
+	gone     map[ledger.ObjectKey]ledger.Actor // who deleted each object in the inventory, until the delete is reported
 
-	// What the ledger was told.
+	// What was reported to the ledger.
 	inventory map[ledger.ObjectKey]InventoryItem
 	findings  InventoryItem
 	trimmed   Number
-	oldest    Number // in the outbox, or before it; zero for none
+	oldest    Number // the oldest event in the outbox, or an earlier one; zero for none
 	lost      bool   // State.Partial
 
 	// The epoch.
 	known     *uint64
 	epoch     uint64
 	next      uint64 // N of the next event; 0 until the epoch is claimed in the outbox
-	claimed   bool   // read back: the epoch is ours
+	claimed   bool   // reading back confirmed that the epoch is ours
 	dirty     map[ledger.ObjectKey]struct{}
 	recheck   bool // findings may have changed
 	sync      *syncing
-	highest   uint64 // epoch that this core has claimed
-	instance  string // Settings.Instance, or a name of its own where an epoch is claimed for the second time
-	lives     int    // how often that was so
+	highest   uint64 // the highest epoch that this core has claimed
+	instance  string // Settings.Instance, with a suffix if an epoch is claimed for the second time
+	lives     int    // how often an epoch was claimed again
 	overtaken struct {
-		at    time.Time // the last time that another collector's epoch was answered with a claim
+		at    time.Time // when another collector's epoch was last answered with a claim
 		times int
 	}
 	resend struct {
 		want        Number
-		first, last time.Time // when it was asked for, and when it was last answered
+		first, last time.Time // when it was first requested, and when it was last answered
 	}
 
-	out   Effects // of the Step that runs
-	bytes int     // appended by it
+	out   Effects // effects of the current Step
+	bytes int     // bytes appended by the current Step
 	now   time.Time
 }
 
-// syncing is a full list being told.
+// syncing is a full list that is being reported.
 type syncing struct {
 	scope []GroupKind // empty for all
 	todo  []ledger.ObjectKey
@@ -367,7 +367,7 @@ func (c *Core) onClaimed(claim Claim) {
 	}
 }
 
-// forget drops the inventory: the ledger may hold anything, so everything is told again.
+// forget drops the inventory. The ledger may contain anything, so all objects are reported again.
 func (c *Core) forget() {
 	c.inventory, c.findings = map[ledger.ObjectKey]InventoryItem{}, InventoryItem{}
 	clear(c.gone)
@@ -375,7 +375,7 @@ func (c *Core) forget() {
 	c.out.Persist = Batch{Reset: true}
 }
 
-// leaveEpoch has the next flush claim last + 1.
+// leaveEpoch makes the next flush claim last + 1.
 func (c *Core) leaveEpoch(last uint64) {
 	c.epoch, c.next, c.claimed, c.sync = last, 0, false, nil
 	c.resend.want = Number{}
@@ -384,7 +384,7 @@ func (c *Core) leaveEpoch(last uint64) {
 
 func (c *Core) onControl(m Control) {
 	if c.known == nil {
-		return // nothing is claimed yet; the answer to the first claim will tell
+		return // nothing is claimed yet; the answer to the first claim will settle it
 	}
 	if m.Kind != Reclaim && m.Instance != "" && m.Epoch == c.epoch {
 		c.onClaimed(Claim{Epoch: m.Epoch, Instance: m.Instance})
@@ -416,7 +416,8 @@ func (c *Core) onControl(m Control) {
 	}
 }
 
-// onOvertaken claims an epoch above that of another collector of the cluster, now or when the hub repeats itself.
+// onOvertaken claims an epoch above that of another collector of the cluster, either now or when the
+// hub repeats its message.
 func (c *Core) onOvertaken(by Claim) {
 	o := &c.overtaken
 	if c.now.Sub(o.at) > reclaimForget {
@@ -432,9 +433,10 @@ func (c *Core) onOvertaken(by Claim) {
 	c.leaveEpoch(by.Epoch)
 }
 
-// onBehind answers a ledger whose last epoch for this cluster is last and that wants the event at want next. Where
-// that event is still in the outbox it is published again with all that follow; else the hub lost what it called
-// committed, or another collector took over, and everything is told in a new epoch.
+// onBehind handles a ledger whose last epoch for this cluster is last and that needs the event want
+// next. If that event is still in the outbox, it is republished with all later ones. Otherwise the
+// hub lost events that it had reported as committed, or another collector took over, and all objects
+// are reported again in a new epoch.
 func (c *Core) onBehind(last uint64, want Number) {
 	if want == (Number{c.epoch, c.next}) {
 		return // nothing is missing
@@ -490,7 +492,7 @@ func (c *Core) onUpdate(u Update) {
 	}
 }
 
-// replace drops what a full list does not hold.
+// replace drops the objects that are missing from a full list.
 func (c *Core) replace(u Update) {
 	has := make(map[ledger.ObjectKey]struct{}, len(u.Put))
 	for _, o := range u.Put {
@@ -581,8 +583,8 @@ func covered(unknown []Unknown, k ledger.ObjectKey, where string) bool {
 	return false
 }
 
-// present returns what the ledger should hold of an object: a version, or keep for one that cannot be read now and
-// stays as it was told, or neither.
+// present returns the version of an object that the ledger should have, or nil for none. keep is true
+// if the object cannot be read now and stays as it was last reported.
 func (c *Core) present(k ledger.ObjectKey) (o *Object, keep bool) {
 	if isSecretKey(k) && c.refs[k] == 0 {
 		_, ok := c.inventory[k]
@@ -595,7 +597,8 @@ func (c *Core) present(k ledger.ObjectKey) (o *Object, keep bool) {
 	return nil, ok && covered(c.report.Unknown, k, t.Where)
 }
 
-// flush makes the events that bring the ledger to what the cluster holds, as far as one Step may go.
+// flush creates the events that bring the ledger up to date with the cluster, within the limits of
+// one Step.
 func (c *Core) flush() {
 	if c.known == nil {
 		return
@@ -633,7 +636,8 @@ func (c *Core) claim() {
 	}
 	c.epoch++
 	if c.epoch <= c.highest {
-		// The ledger was set back. What it still has of this epoch must not be taken for what is told now.
+		// The ledger was set back. Its remaining events of this epoch must not be mistaken for the
+		// new ones.
 		c.lives++
 		c.instance = fmt.Sprintf("%s.%d", c.set.Instance, c.lives)
 	}
@@ -671,8 +675,9 @@ func (c *Core) beginSyncWithin(scope []GroupKind) {
 	c.beginSync(scope)
 }
 
-// massDelete reports whether the changes that wait remove more of the cluster than single deletes are trusted with.
-// They are then told as a full list, which the ledger's readers hold back until an operator approves it.
+// massDelete reports whether the pending changes remove too much of the cluster to be sent as single
+// deletes. They are then reported as a full list, which the ledger's readers hold back until an
+// operator approves it.
 func (c *Core) massDelete() bool {
 	gone, total := 0, 0
 	for k := range c.dirty {
@@ -705,8 +710,9 @@ func (c *Core) room() bool {
 	return false
 }
 
-// flushDirty tells what changed. Events cannot overtake each other, so a namespace with more changes than one
-// Step tells comes after all others, and waits while that many events are not committed.
+// flushDirty reports the changed objects. Events cannot overtake each other, so a namespace with more
+// changes than fit into one Step comes after all others, and waits while that many events are
+// uncommitted.
 func (c *Core) flushDirty() {
 	counts := map[string]int{}
 	for k := range c.dirty {
@@ -749,8 +755,8 @@ func (c *Core) flushKeys(keys []ledger.ObjectKey) {
 	}
 }
 
-// flushSync goes on with a full list. Changes that arrive meanwhile are told within it. As without a list, a Secret is
-// told before what refers to it, and goes after.
+// flushSync continues a full list. Changes that arrive meanwhile are reported within it. As outside a
+// list, a Secret is put before the objects that refer to it, and deleted after them.
 func (c *Core) flushSync() {
 	s := c.sync
 	if !c.flushSecrets() {
@@ -782,7 +788,7 @@ func (c *Core) flushSync() {
 		delete(c.dirty, k)
 		_, seen := s.seen[k]
 		if s.covers(k) && !seen {
-			continue // that the list does not have it says so
+			continue // its absence from the list implies the delete
 		}
 		c.flushPage()
 		c.untell(k)
@@ -790,12 +796,12 @@ func (c *Core) flushSync() {
 	}
 	c.flushPage()
 	if c.lost && len(c.report.Unknown) > 0 {
-		return // the ledger may hold what cannot be read now; the list ends when all can be read
+		return // the ledger may have objects that are unreadable now; the list ends when all are readable
 	}
 	c.endSync()
 }
 
-// flushSecrets tells the Secrets that have changed. It returns false when there was no room for all.
+// flushSecrets reports the Secrets that have changed. It returns false if there was no room for all.
 func (c *Core) flushSecrets() bool {
 	for _, k := range slices.SortedFunc(maps.Keys(c.dirty), ledger.ObjectKey.Compare) {
 		if !isSecretKey(k) {
@@ -813,7 +819,7 @@ func (c *Core) flushSecrets() bool {
 	return true
 }
 
-// tellWithin tells an object that is there while a list is being told.
+// sendWithin reports an existing object while a list is in progress.
 func (c *Core) tellWithin(k ledger.ObjectKey) {
 	if c.sync.covers(k) {
 		c.tellInSync(k)
@@ -822,7 +828,8 @@ func (c *Core) tellWithin(k ledger.ObjectKey) {
 	c.tell(k)
 }
 
-// tellInSync lists an object by digest if the ledger is known to have this version, and puts it otherwise.
+// sendInSync lists an object by digest if the ledger is known to have this version, and puts it
+// otherwise.
 func (c *Core) tellInSync(k ledger.ObjectKey) {
 	o, keep := c.present(k)
 	t, ok := c.inventory[k]
@@ -898,7 +905,7 @@ func (c *Core) tell(k ledger.ObjectKey) {
 	c.putInventory(k, InventoryItem{Digest: o.Digest, At: at, Where: o.Where})
 }
 
-// moved notes that an object is found elsewhere in the cluster, which is no event.
+// moved records that an object is now elsewhere in the cluster. This creates no event.
 func (c *Core) moved(k ledger.ObjectKey, o *Object) {
 	if t := c.inventory[k]; t.Where != o.Where {
 		t.Where = o.Where
@@ -980,7 +987,7 @@ func cut(s string, n int) string {
 	return strings.ToValidUTF8(s[:n], "") + "…"
 }
 
-// append makes an event that always fits.
+// append creates an event that is known to fit the size limit.
 func (c *Core) append(t ledger.Type, e ledger.Event, data any) Number {
 	e.Type = t
 	if data != nil {

@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// A backlog, such as a first list, is published in portions, each when the hub has reached the one before.
-// So it waits in its own outbox, and not in the stream, ahead of decisions and of others' changes.
+// A backlog, such as a first list, is published in portions, each once the hub has reached the
+// previous one. The backlog therefore waits in its own outbox, not in the stream, where it would
+// delay decisions and other clusters' changes.
 const (
 	minPortion = 100
 	maxPortion = 500

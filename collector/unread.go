@@ -8,7 +8,8 @@ import (
 	"github.com/chancery-dev/chancery/internal/spell"
 )
 
-// KindError says why nothing is read of an object though whoever wrote it expects that, and what to write in its place.
+// KindError explains why an object is not read although its author expects it to be, and what to use
+// instead.
 type KindError string
 
 func (e KindError) Error() string { return string(e) }

@@ -21,7 +21,7 @@ import (
 	"github.com/chancery-dev/chancery/projector/plan"
 )
 
-// ClusterCommand changes how a cluster stands.
+// ClusterCommand changes the standing of a cluster.
 type ClusterCommand struct {
 	Action string `json:"action" enum:"approve,activate,drain,leave"`
 	// Objects says what becomes of the objects of a cluster that leaves.
@@ -214,7 +214,7 @@ func (c *Client) PlanCluster(ctx context.Context, cluster string) (out FilePlan,
 	return out, c.Get(ctx, "/v1/clusters/"+url.PathEscape(cluster)+"/plan", nil, &out)
 }
 
-// Cluster changes how a cluster stands.
+// Cluster changes the standing of a cluster.
 func (c *Client) Cluster(ctx context.Context, cluster string, p ClusterCommand) (out Answer, err error) {
 	return out, c.Post(ctx, "/v1/clusters/"+url.PathEscape(cluster), p, &out)
 }
@@ -228,7 +228,7 @@ func (c *Client) CreateToken(ctx context.Context, p TokenCommand) (out NewToken,
 	return out, err
 }
 
-// RevokeToken takes back a token.
+// RevokeToken revokes a token.
 func (c *Client) RevokeToken(ctx context.Context, id, reason string) (out Answer, err error) {
 	return out, c.Post(ctx, "/v1/tokens/"+url.PathEscape(id)+"/revoke", map[string]string{"reason": reason}, &out)
 }

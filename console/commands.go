@@ -37,8 +37,8 @@ type ResumeCommand struct {
 	Reason string `json:"reason,omitempty" maxLength:"1000"`
 }
 
-// LabelCommand gives a label to a revision, or removes it if Revision is 0. A labelled revision
-// stays on disk for ever.
+// LabelCommand gives a label to a revision, or removes it if Revision is 0. A labelled revision stays
+// on disk forever.
 type LabelCommand struct {
 	Fleet    string `json:"fleet,omitempty" maxLength:"63"`
 	Name     string `json:"name" maxLength:"63"`

@@ -71,7 +71,7 @@ type Config struct {
 	Base history.Base
 	// Index is the index of Ledger. If it is nil, an index is made when it is first needed.
 	Index Index
-	// Beside returns the paths of the files that belong into a backup of the ledger. Nil means that
+	// Beside returns the paths of the files that belong in a backup of the ledger. Nil means that
 	// there are none.
 	Beside func() ([]string, error)
 	// Authority issues the certificates of clusters that join. Nil means that none can.

@@ -23,7 +23,7 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 )
 
-// The bounds on one look into the ledger.
+// Limits for one search of the ledger.
 const (
 	historyChunk   = 500
 	maxHistoryScan = 200_000 // events looked at for one answer

@@ -39,8 +39,8 @@ type JoinCommand struct {
 	Proof []byte `json:"proof,omitempty"`
 }
 
-// Sign sets Key and Proof. A token that was used is good only for the same key, which is public. Without
-// the proof, whoever found that token would get certificates.
+// Sign sets Key and Proof. A used token is valid only for the same key, which is public. Without the
+// proof, whoever found that token would get certificates.
 func (c *JoinCommand) Sign(key ed25519.PrivateKey) {
 	c.Key, c.Proof = key.Public().(ed25519.PublicKey), ed25519.Sign(key, c.signed())
 }
@@ -183,14 +183,15 @@ var (
 // maxSkew is how much the clocks of a cluster and its hub may differ.
 const maxSkew = 5 * time.Minute
 
-// JoinClient asks a hub to take in a cluster. It uses the proxy that HTTPS_PROXY names.
+// JoinClient asks a hub to admit a cluster. It uses the proxy that HTTPS_PROXY names.
 type JoinClient struct {
 	base string
 	http *http.Client
 	now  func() time.Time
 }
 
-// NewJoinClient returns a client for the hub with the given URL, if it is of the install with the pin.
+// NewJoinClient returns a client for the hub with the given URL, which must belong to the install
+// with the pin.
 func NewJoinClient(server string, pin pki.Pin, now func() time.Time) (*JoinClient, error) {
 	u, err := url.Parse(server)
 	if err != nil || u.Scheme != "https" || u.Host == "" || u.User != nil {
@@ -205,7 +206,8 @@ func NewJoinClient(server string, pin pki.Pin, now func() time.Time) (*JoinClien
 	}}, nil
 }
 
-// Knows reports whether the hub has a cluster with this name and UID. One that lost its ledger has not.
+// Knows reports whether the hub has a cluster with this name and UID. A hub that lost its ledger does
+// not.
 func (c *JoinClient) Knows(ctx context.Context, cluster, uid string) (bool, error) {
 	out, _, err := c.send(ctx, http.MethodGet, "?"+values("cluster", cluster, "uid", uid).Encode(), nil)
 	return out.Standing != "", err

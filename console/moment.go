@@ -21,7 +21,7 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 )
 
-// The bounds on looking back.
+// Limits for rebuilding past moments.
 const (
 	maxMoments = 2   // rebuilt moments that are kept for the next question
 	maxRef     = 100 // bytes of how a moment is named

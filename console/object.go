@@ -51,7 +51,7 @@ type Story struct {
 	More     bool     `json:"more,omitempty" doc:"there are later events than were looked at"`
 }
 
-// The bounds on what is told of the past.
+// Limits for answers about past moments.
 const (
 	maxStoryScan   = 20_000 // events after the revision
 	maxStoryEvents = 100

@@ -103,7 +103,8 @@ type Cluster struct {
 	Syncing bool      `json:"syncing,omitempty"`
 	Last    time.Time `json:"last,omitzero" doc:"time of the newest event"`
 	Problem string    `json:"problem,omitempty"`
-	// Standing says how the cluster stands. Only active, draining and "left, served" ones are served.
+	// Standing is the standing of the cluster. Only active, draining and "left, served" clusters are
+	// served.
 	Standing string    `json:"standing" doc:"active, shadow, pending, draining, left, or left, served"`
 	UID      string    `json:"uid,omitempty" doc:"of the namespace kube-system of a cluster that joined"`
 	Until    time.Time `json:"until,omitzero" doc:"when a cluster that is drained is served no longer"`
@@ -122,8 +123,7 @@ type Edge struct {
 	Generation  uint64 `json:"generation"`
 	Fingerprint string `json:"fingerprint"`
 	Build       string `json:"build,omitempty"`
-	// Seen is when the edge was last heard. It is absent for past moments, because it is not
-	// recorded.
+	// Seen is when the edge last reported. It is absent for past moments, because it is not recorded.
 	Seen     time.Time `json:"seen,omitzero"`
 	Envoys   []Envoy   `json:"envoys,omitempty"`
 	Problems []string  `json:"problems,omitempty"`

@@ -30,11 +30,11 @@ type Token struct {
 	Until   time.Time          `json:"until"`
 	// Approve means that the cluster gets no certificates before somebody approved it.
 	Approve bool `json:"approve,omitempty"`
-	// Revoked takes back the token with this hash.
+	// Revoked revokes the token with this hash.
 	Revoked bool `json:"revoked,omitempty"`
 }
 
-// ID returns the name of the token, which tells nothing of its secret.
+// ID returns the name of the token, which reveals nothing about its secret.
 func (t Token) ID() string { return t.Hash.Short() }
 
 func (t Token) describe() string {
@@ -85,7 +85,7 @@ func describeCluster(c ledger.ClusterAddedData) string {
 	return fmt.Sprintf("%s (%s)", c.Cluster, c.Source)
 }
 
-// Standing says in a word or two how a cluster stands.
+// Standing describes the standing of a cluster in a word or two.
 func Standing(c ledger.ClusterAddedData) string {
 	switch {
 	case c.Pending:
@@ -116,7 +116,7 @@ type Joining struct {
 // ErrJoin means that a cluster may not join. The error says why, and who has to do what.
 var ErrJoin = errors.New("it may not join")
 
-// Join returns how a cluster stands after a request to join. If that is how it stands already, there is
+// Join returns the standing of a cluster after a request to join. If it is unchanged, there is
 // nothing to record.
 func (s *State) Join(j Joining, now time.Time) (ledger.ClusterAddedData, error) {
 	have, known := s.Clusters[j.Cluster]
@@ -173,7 +173,7 @@ func SameStanding(a, b ledger.ClusterAddedData) bool {
 		a.Pending == b.Pending && a.Shadow == b.Shadow && a.Left == b.Left && a.Until.Equal(b.Until)
 }
 
-// Drained returns, in order, the clusters whose time to be drained is over, as they stand then.
+// Drained returns, in order, the clusters whose drain period is over, with their new standing.
 func (s *State) Drained(now time.Time) []ledger.ClusterAddedData {
 	var out []ledger.ClusterAddedData
 	for _, c := range s.Clusters {

@@ -153,7 +153,7 @@ func heldKeys(os []HeldObject) []ledger.ObjectKey {
 	return out
 }
 
-// SomeOf names the first of some objects.
+// SomeOf names the first few of the objects.
 func SomeOf(keys []ledger.ObjectKey) string {
 	const few = 3
 	var names []string
@@ -163,7 +163,7 @@ func SomeOf(keys []ledger.ObjectKey) string {
 	return someOf(names, len(keys))
 }
 
-// SomeFleets lists the first of some fleets.
+// SomeFleets lists the first few of the fleets.
 func SomeFleets(names []ledger.FleetName) string {
 	const few = 10
 	var out []string

@@ -8,13 +8,13 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 )
 
-// Divided says over how many route tables the cleartext hosts of a listener are divided, as the
-// revisions record it.
+// Divided is the number of route tables over which the cleartext hosts of a listener are divided, as
+// recorded in revisions.
 type Divided struct {
 	Shards int
-	// Former has the numbers before, with the time of the revision that ended each. Connections
-	// that were opened before go on using them until the Envoy closes them. They are served until
-	// the first revision after keepFormer.
+	// Former has the previous numbers, each with the time of the revision that ended it. Older
+	// connections keep using them until the Envoy closes them. They are served until the first
+	// revision after keepFormer.
 	Former map[int]time.Time `json:",omitempty"`
 }
 

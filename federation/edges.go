@@ -34,7 +34,7 @@ type EdgeStatus struct {
 	Ahead *projector.SignedTarget `json:"ahead,omitempty"`
 	// Checkpoint is the newest signed checkpoint that the edge was sent, or "" if there is none.
 	Checkpoint string `json:"checkpoint,omitempty"`
-	// Orders has the break-glass orders that the hub has not said to be recorded.
+	// Orders has the break-glass orders that the hub has not confirmed as recorded.
 	Orders []breakglass.Order `json:"orders,omitempty"`
 	// Log is a summary of the edge's log. It is sent only now and then; nil means no change.
 	Log *EdgeLog `json:"log,omitempty"`

@@ -17,7 +17,7 @@ const KeptDecision = "kept"
 // more than an event can name.
 type Kept struct {
 	Fleet ledger.FleetName `json:"fleet"`
-	// Set names versions, the zero digest one that is served no longer.
+	// Set names versions. The zero digest marks one that is no longer served.
 	Set map[ledger.ObjectKey]ledger.Digest `json:"set"`
 }
 

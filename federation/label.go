@@ -13,7 +13,7 @@ const (
 	ActLabel Action = "label"
 )
 
-// Label gives a revision a name. The snapshot of a labelled revision stays on disk for ever.
+// Label gives a revision a name. The snapshot of a labelled revision stays on disk forever.
 type Label struct {
 	Fleet    ledger.FleetName `json:"fleet"`
 	Name     string           `json:"name"`

@@ -92,8 +92,8 @@ func RecordOrder(s *State, f *FleetState, reported breakglass.State) (out []Deci
 	return out
 }
 
-// EndOrders makes the targets among the due decisions tell edges which orders the hub has taken over. If
-// nothing is due and they have not been told, it repeats the target.
+// EndOrders makes the targets among the due decisions tell edges which orders the hub has taken over.
+// If nothing is due and edges have not been notified, it repeats the target.
 func (f *FleetState) EndOrders(due []Decision) []Decision {
 	order := func(t projector.Target) int64 {
 		if pin := f.Pinned(); pin != nil && pin.Fingerprint != t.Fingerprint {

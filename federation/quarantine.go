@@ -13,8 +13,8 @@ import (
 // QuarantineDecision is the name of the decision with a Quarantine body.
 const QuarantineDecision = "quarantine"
 
-// Quarantine says which namespaces are in quarantine, because an Envoy refused a revision with changes
-// of them. Their newest changes are not served, so that those of others can be. They are tried a few
+// Quarantine says which namespaces are in quarantine, because an Envoy refused a revision with their
+// changes. Their newest changes are not served, so that those of others can be. They are tried a few
 // at a time, each time in a new revision, until what Envoy refuses is found.
 type Quarantine struct {
 	Fleet ledger.FleetName `json:"fleet"`

@@ -2,9 +2,9 @@ package federation
 
 import "github.com/chancery-dev/chancery/projector"
 
-// RefusedSettings says that an Envoy refused what new settings gave, and no change of an object explains it.
-// The fleet is compiled with the settings of before, so that changes are served meanwhile. The new ones are
-// tried again in the next term.
+// RefusedSettings records that an Envoy refused the result of new settings, and that no change of an
+// object explains it. The fleet is compiled with the previous settings, so that changes are still
+// served. The new ones are tried again in the next term.
 type RefusedSettings struct {
 	Term    uint64 `json:"term"`
 	Message string `json:"message"` // Envoy's

@@ -81,12 +81,12 @@ type FleetState struct {
 	// Refusal is the newest revision that an Envoy refused, or 0.
 	Refusal    uint64     `json:",omitempty"`
 	Quarantine Quarantine `json:",omitzero"`
-	// FormerSettings are the settings of before, until a revision with new ones is promoted.
+	// FormerSettings are the previous settings, until a revision with new ones is promoted.
 	FormerSettings *projector.Settings `json:",omitempty"`
 	// Kept has the last good versions that the next revision with KeptApart serves.
 	Kept map[ledger.ObjectKey]ledger.Digest `json:",omitempty"`
-	// Divided says how the cleartext hosts of listeners are divided, by the name of their route table
-	// when it is one.
+	// Divided says how the cleartext hosts of listeners are divided, by the name of their undivided
+	// route table.
 	Divided map[string]Divided `json:",omitempty"`
 	// Labels maps labels to revisions. It may be nil.
 	Labels map[string]uint64

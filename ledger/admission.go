@@ -24,8 +24,8 @@ func DecodeStreamBegun(e Event) (StreamBegunData, error) {
 	return d, err
 }
 
-// ClusterAddedData admits a cluster, and says how it stands. From here on, events of the cluster that
-// are signed by the key are recorded. It replaces what was recorded of the cluster before.
+// ClusterAddedData admits a cluster, and sets its standing. From here on, events of the cluster that
+// are signed by the key are recorded. It replaces the cluster's previous record.
 type ClusterAddedData struct {
 	Cluster ClusterName       `json:"cluster"`
 	Key     ed25519.PublicKey `json:"key"`
@@ -44,7 +44,7 @@ type ClusterAddedData struct {
 	Shadow bool `json:"shadow,omitempty"`
 	// Until is when Shadow is due, for a cluster that is being drained. Otherwise it is zero.
 	Until time.Time `json:"until,omitzero"`
-	// Left means that the cluster is no member any more. Nobody has its key.
+	// Left means that the cluster is no longer a member. Nobody has its key.
 	Left bool `json:"left,omitempty"`
 }
 

@@ -14,8 +14,8 @@ import (
 // ObjectTooLarge.
 const MaxEventBytes = 900 << 10
 
-// Type is the CloudEvents type of an event. Its last part is the version of the encoding. Readers
-// for all versions are kept for ever.
+// Type is the CloudEvents type of an event. Its last part is the version of the encoding. Readers for
+// all versions are kept forever.
 type Type string
 
 // The types of events. Decision-makers create the decision types; the collector of a cluster

@@ -6,16 +6,16 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 )
 
-// Claim is something that one tenant of a cluster wants to have: a hostname, a path
-// below one, a port. Package routing says what claims there are.
+// Claim is something that one tenant of a cluster wants to have: a hostname, a path below one, a
+// port. Package routing defines the kinds of claims.
 type Claim struct {
 	Cluster ledger.ClusterName
 	Tenant  string // a namespace, or what the operator calls several
 	What    string
 }
 
-// Standing says how old a claim is. The zero Standing is that of founders: of what was
-// there when the cluster was first read whole. Among founders Emissary's rules hold.
+// Standing is the age of a claim. The zero Standing belongs to founders: the objects that existed
+// when the cluster was first read completely. Emissary's rules apply among founders.
 type Standing struct {
 	// Since is the event that made the claim, or the sync in which it came.
 	Since ledger.Position
@@ -23,7 +23,8 @@ type Standing struct {
 	Created string
 	// Later are the objects that joined the claim after it was made, in order: the first MaxLater.
 	Later []ledger.ObjectKey
-	// Known tells a founder's claim from one that has ended, once its cluster has such.
+	// Known distinguishes a founder's claim from one that has ended, once its cluster has ended
+	// claims.
 	Known bool
 }
 
@@ -33,8 +34,7 @@ const MaxLater = 100
 // Founder reports whether the claim is a founder's.
 func (s Standing) Founder() bool { return s.Since == 0 }
 
-// Zero reports whether the claim is a founder's alone, which is what a claim without a
-// Standing is.
+// Zero reports whether the claim belongs to a founder alone, like a claim without a Standing.
 func (s Standing) Zero() bool { return s.Founder() && len(s.Later) == 0 && !s.Known }
 
 // Compare orders standings: the older is less.

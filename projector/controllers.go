@@ -25,8 +25,8 @@ var controllers = []struct{ prefix, name string }{
 	{"higress.io/", "Higress"},
 }
 
-// ForeignAnnotation reports whether an annotation configures another ingress controller, and returns which, and what
-// the annotation is called there.
+// ForeignAnnotation reports whether an annotation configures another ingress controller. It returns
+// the controller and its name for the annotation.
 func ForeignAnnotation(key string) (controller, name string, ok bool) {
 	if key == "kubernetes.io/ingress.class" {
 		return "", "", false

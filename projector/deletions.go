@@ -41,8 +41,8 @@ func Deleted(pos ledger.Position) (first ledger.Position, is bool) {
 	return pos &^ deletedMark, pos&deletedMark != 0
 }
 
-// Served returns what is served of an object: what is there, or what was deleted while
-// that is pending; nil for nothing.
+// Served returns the version of an object that is served: the existing one, or the deleted one while
+// its deletion is pending. It returns nil if there is none.
 func (p *State) Served(k ledger.ObjectKey) *Object {
 	if p.Shadow(k.Cluster) {
 		return nil
@@ -72,8 +72,7 @@ func (p *State) AllServed() iter.Seq[*Object] {
 	}
 }
 
-// ServedChanges returns what the newest event changed of what is served; changes are those
-// that Apply returned.
+// ServedChanges returns the newest event's changes to what is served. changes is the result of Apply.
 func (p *State) ServedChanges(changes []Change) []Change {
 	if len(changes) > 0 && p.Shadow(changes[0].Key.Cluster) { // all are of one cluster
 		return nil
@@ -480,10 +479,10 @@ func hostnameOf(o *Object) string {
 // DeletionApproval is the body of the decision that approves pending deletions.
 type DeletionApproval struct {
 	Cluster ledger.ClusterName `json:"cluster"`
-	// Position is the newest event whose deletions are approved: what was deleted since
-	// somebody looked waits on.
+	// Position is the newest event whose deletions are approved. Deletions after the operator looked
+	// stay pending.
 	Position ledger.Position `json:"position"`
-	// Objects are those that are approved, none for all.
+	// Objects lists the objects whose deletion is approved. Empty means all.
 	Objects []ledger.ObjectKey `json:"objects,omitempty"`
 }
 

@@ -74,7 +74,7 @@ type HostClaim struct {
 	Hostname string  `json:"hostname"`
 	Prefix   string  `json:"prefix,omitempty"` // "" for all paths
 	Owners   []Place `json:"owners"`
-	// Warn means that others are served all the same.
+	// Warn means that others are still served.
 	Warn     bool `json:"warn,omitempty"`
 	Declared bool `json:"declared,omitempty"` // as in Fleet
 }

@@ -80,11 +80,10 @@ type Settings struct {
 	Directories []ledger.ClusterName `json:"directories,omitempty"`
 	// OwnPorts lists the ports on that machine that the install itself uses.
 	OwnPorts []uint16 `json:"ownPorts,omitempty"`
-	// Open has Emissary's rules hold between tenants too: each can take what others
-	// serve.
+	// Open applies Emissary's rules between tenants too, so each can take what others serve.
 	Open bool `json:"open,omitempty"`
-	// PlatformNamespaces are those whose resources may hold for everybody; where none
-	// is named package routing says which.
+	// PlatformNamespaces lists the namespaces whose resources may apply to all namespaces. If it is
+	// empty, package routing chooses them.
 	PlatformNamespaces []string `json:"platformNamespaces,omitempty"`
 	// CleartextShards is the number of route tables, or shards, over which the cleartext hosts of
 	// each listener are divided: a power of two up to 128. 0 means that it depends on the hosts.
@@ -94,7 +93,7 @@ type Settings struct {
 	// SharedNamespaces are counted as one tenant with those of the same name in other clusters. An
 	// object that two clusters have there is served as one, by both.
 	SharedNamespaces []string `json:"sharedNamespaces,omitempty"`
-	// Home is the namespace whose Fleets and HostClaims are taken, or zero.
+	// Home is the namespace whose Fleets and HostClaims are used, or zero.
 	Home       Place       `json:"home,omitzero"`
 	Fleets     []Fleet     `json:"fleets,omitempty"`
 	HostClaims []HostClaim `json:"hostClaims,omitempty"`
@@ -110,7 +109,8 @@ type Settings struct {
 // DefaultQuota is the default of Settings.Quota.
 const DefaultQuota = 5_000
 
-// DefaultMaxRoutes is the default of Settings.MaxRoutes. An Envoy on a busy machine reads so many in half a second.
+// DefaultMaxRoutes is the default of Settings.MaxRoutes. An Envoy on a busy machine reads that many
+// in half a second.
 const DefaultMaxRoutes = 5_000
 
 // Addresses returns the policy for the addresses of a cluster's upstreams.
@@ -143,10 +143,10 @@ type Overlay struct {
 	Quarantined map[ledger.ObjectKey]bool
 	// Departed has the deleted Secrets whose last good version is still served.
 	Departed map[ledger.ObjectKey]Departed
-	// Claims are those that are not founders'.
+	// Claims has the claims that do not belong to founders.
 	Claims map[Claim]Standing
-	// Divisions says how cleartext hosts are divided, by the name of their route table when it is
-	// one. A table without an entry was never served.
+	// Divisions says how cleartext hosts are divided, by the name of their undivided route table. A
+	// table without an entry was never served.
 	Divisions map[string]Division
 }
 
@@ -154,7 +154,7 @@ type Overlay struct {
 // divided. 0 means one table.
 type Division struct {
 	Shards int // in the newest revision
-	// Former are the numbers, in order, that connections from before may still use.
+	// Former has, in order, the previous numbers that older connections may still use.
 	Former []int
 }
 
@@ -226,6 +226,6 @@ type Result struct {
 	// Routes is the number of routes in the snapshot, without sentinels.
 	Routes int
 	// Shards is the number of shards of each cleartext listener's routes, by the name of their
-	// table when it is one; 0 means that it is.
+	// undivided table. 0 means undivided.
 	Shards map[string]int
 }

@@ -22,8 +22,8 @@ func (p *State) AllShadow() bool {
 	return len(p.clusters) > 0
 }
 
-// SetShadow says whether the objects of a cluster are only recorded, and not served. It returns, sorted
-// by key, the changes of what is served. A deletion that was pending is over.
+// SetShadow sets whether the objects of a cluster are only recorded, and not served. It returns,
+// sorted by key, the changes to what is served. It ends any pending deletion.
 func (p *State) SetShadow(name ledger.ClusterName, shadow bool) []Change {
 	if p.Shadow(name) == shadow {
 		return nil

@@ -147,7 +147,7 @@ func (p *State) Clusters() []ClusterState {
 // Deletions returns the fold of deletions.
 func (p *State) Deletions() *Deletions { return p.deletions }
 
-// Skip takes note of an event that the state ignores. pos must be the next position.
+// Skip records an event that the state ignores. pos must be the next position.
 func (p *State) Skip(pos ledger.Position) error {
 	if pos != p.pos+1 {
 		return fmt.Errorf("apply event %d to a state at %d", pos, p.pos)

@@ -77,8 +77,8 @@ type EdgeOptions struct {
 // DefaultSoak is how long a snapshot must be served by default before it counts as good.
 const DefaultSoak = time.Minute
 
-// The bounds of fetching: tries for each piece, with waits doubled from the
-// first to the last, and pieces at once.
+// Limits for fetching: the attempts for each piece, the first and last of the doubling waits, and the
+// number of concurrent pieces.
 const (
 	fetchTries     = 10
 	fetchFirstWait = 20 * time.Millisecond

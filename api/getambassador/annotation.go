@@ -59,11 +59,10 @@ func (p DocumentProblem) String() string {
 	return fmt.Sprintf("annotation of %s, document %d: %s", p.Origin, p.Document, p.Message)
 }
 
-// FromAnnotations reads the text of an annotation. A document may be flat, as
-// the annotation's users write it, or have metadata and spec; the namespace is
-// the parent's, and the labels default to the parent's. A document that is no resource
-// becomes a problem, which names the line of the text, and the others are read all the same. What a resource's
-// fields say is for [Decode] to judge.
+// FromAnnotations reads the text of an annotation. A document may be flat, as the annotation's users
+// write it, or have metadata and spec; the namespace is the parent's, and the labels default to the
+// parent's. A document that is not a resource becomes a problem, which names the line of the text,
+// and the others are still read. [Decode] validates the fields of a resource.
 func FromAnnotations(parent Parent, text string) ([]Raw, []DocumentProblem) {
 	if len(text) > maxAnnotationBytes {
 		return nil, []DocumentProblem{{Origin: parent.origin(), Message: fmt.Sprintf("it has %d bytes, more than the %d that Kubernetes allows", len(text), maxAnnotationBytes)}}

@@ -21,10 +21,9 @@ const maxDepth = 64
 
 // Decode reads one resource from JSON and returns it in the hub version.
 //
-// The problems are what there is to say about single fields, warnings
-// included, at most a few dozen. The error is nil exactly if the object is
-// valid; it wraps [ErrMalformed], [ErrNotOurs] or [ErrInvalid], and then the
-// object is nil.
+// The problems concern single fields and include warnings. There are at most a few dozen. The error
+// is nil if and only if the object is valid; it wraps [ErrMalformed], [ErrNotOurs] or [ErrInvalid],
+// and then the object is nil.
 func Decode(raw []byte) (Object, []FieldProblem, error) {
 	p := parsers.Get().(*parser)
 	p.source.Reset(raw)

@@ -37,7 +37,7 @@ func (s Severity) String() string {
 	return "warning"
 }
 
-// FieldProblem is one thing that a decoder has to say about one field.
+// FieldProblem is a problem that a decoder found in one field.
 type FieldProblem struct {
 	// Path is the field as the object's own version names it, such as
 	// spec.labels[ambassador][0], or empty for the whole object.

@@ -21,7 +21,7 @@ type SecretNaming struct {
 	Namespacing bool
 }
 
-// DefaultSecretNaming is what holds if no Module says otherwise.
+// DefaultSecretNaming applies unless a Module overrides it.
 var DefaultSecretNaming = SecretNaming{Namespacing: true}
 
 // SecretNaming returns how the Module wants names of Secrets to be read:
@@ -34,9 +34,9 @@ func (o *Module) SecretNaming() SecretNaming {
 	return DefaultSecretNaming
 }
 
-// SecretRefs returns the Secrets that the object's TLS settings refer to,
-// with [DefaultSecretNaming], sorted by namespace, name and field. Other kinds
-// than Host, TLSContext and the Module named "tls" refer to none.
+// SecretRefs returns the Secrets that the object's TLS settings refer to, with [DefaultSecretNaming],
+// sorted by namespace, name and field. Kinds other than Host, TLSContext and the Module named "tls"
+// refer to none.
 func SecretRefs(o Object) []SecretRef { return DefaultSecretNaming.Refs(o) }
 
 // Refs is [SecretRefs] under this naming.

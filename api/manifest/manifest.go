@@ -26,8 +26,8 @@ type Document struct {
 	Text []byte // line for line as in the stream, without marker and directives
 }
 
-// Documents cuts a stream of YAML at its document markers, which stand at the beginning of a line and nowhere within a
-// document. Documents of nothing but comments and directives are left out.
+// Documents splits a stream of YAML at its document markers, which appear only at the beginning of a
+// line and never within a document. It omits documents that have only comments and directives.
 func Documents(content []byte) []Document {
 	content = bytes.TrimPrefix(content, []byte("\xef\xbb\xbf"))
 	var out []Document
@@ -110,7 +110,7 @@ func (d Document) explain(err error) error {
 	return fmt.Errorf("is not YAML: %s", strings.TrimPrefix(text, "error converting YAML to JSON: "))
 }
 
-// JSON decodes the next value of d, which is io.EOF where there is none; numbers are json.Number.
+// JSON decodes the next value of d, or returns io.EOF if there is none. Numbers are json.Number.
 func JSON(d *json.Decoder) (any, error) {
 	var raw json.RawMessage // of which Decode has bounded the depth
 	if err := d.Decode(&raw); err != nil {

@@ -22,9 +22,9 @@ type simulated struct {
 	Seeds  int            `json:"seeds"`
 	Steps  int            `json:"steps"`
 	Broken []chaos.Result `json:"broken"`
-	// Commands run the broken seeds again.
+	// Commands reproduce the seeds that failed.
 	Commands []string `json:"commands"`
-	// Simplest runs the simplest that was found to break what the first broke.
+	// Simplest reproduces the simplest run found that violates the same invariant as the first.
 	Simplest string `json:"simplest,omitempty"`
 	Events   int    `json:"events"`
 	Crashes  int    `json:"crashes"`

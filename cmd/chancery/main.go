@@ -1,8 +1,8 @@
 // Command chancery is every part of Chancery and the command line to operate
 // it. It is the only place that wires the parts together.
 //
-// Data goes to standard output, talk to standard error. Exit codes: 0 done, 1
-// error, 2 differences, 3 findings, 4 timed out, 5 refused, 64 wrong usage.
+// Data goes to standard output, messages to standard error. Exit codes: 0 done, 1 error, 2
+// differences, 3 findings, 4 timed out, 5 refused, 64 wrong usage.
 package main
 
 import (

@@ -26,13 +26,13 @@ import (
 type kubeConfig struct {
 	// Secrets says how Secrets are followed.
 	Secrets string
-	// NoStatus leaves it unwritten in the cluster what became of its objects.
+	// NoStatus disables writing the status of objects to the cluster.
 	NoStatus bool
-	// IngressService and IngressAddresses say which address the status of
-	// Ingresses has; without either it is left alone.
+	// IngressService and IngressAddresses set the address in the status of Ingresses. Without either,
+	// the status is left alone.
 	IngressService   string // NAMESPACE/NAME
 	IngressAddresses []string
-	// Lease settles which of several collectors collects, "" for none.
+	// Lease elects the active one of several collectors. "" means none.
 	Lease string // NAMESPACE/NAME
 }
 

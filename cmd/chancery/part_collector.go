@@ -24,7 +24,7 @@ type collectorConfig struct {
 	Cluster    clusterFlag
 	Kubeconfig string
 	Dir        string // for the outbox
-	// Key is what events are signed with.
+	// Key signs events.
 	Key  ed25519.PrivateKey
 	Dial dial
 	// UID is that of the cluster that the credentials were issued for, "" if that is unknown.

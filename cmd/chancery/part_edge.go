@@ -27,11 +27,11 @@ const edgeName = "local"
 // edgeConfig says how an edge runs, in a process of its own or in serve.
 type edgeConfig struct {
 	edge.Config
-	// Clusters are whose endpoints and certificates the edge reads itself.
+	// Clusters lists the clusters whose endpoints and certificates the edge reads itself.
 	Clusters   []clusterFlag
 	Kubeconfig string
-	// CertificateFiles is the directory below which certificates in files are
-	// read that resources name, "" for none.
+	// CertificateFiles is the directory under which resources may refer to certificate files, or ""
+	// for none.
 	CertificateFiles  string
 	XDS               string // address for other Envoys, "" for none
 	GatewayAddress    string // for the edges of other clusters, "" for none

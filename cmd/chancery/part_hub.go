@@ -32,8 +32,8 @@ import (
 
 // hubConfig says how the hub runs, in a process of its own or in serve.
 type hubConfig struct {
-	// Name, Peers and Keeper are set where NATS is a server of its own: this
-	// replica's name, the APIs of the others, and the credentials to ask them with.
+	// Name, Peers and Keeper are set if NATS is a separate server. They are this replica's name, the
+	// APIs of the other replicas, and the credentials for calling them.
 	Name   string
 	URL    string // of the API, for clusters that join
 	NATS   string // likewise; see console.Config
@@ -45,16 +45,16 @@ type hubConfig struct {
 	// Key signs decisions.
 	Key     ed25519.PrivateKey
 	Install string // its id
-	// Clusters are whose events are taken.
+	// Clusters lists the clusters whose events are accepted.
 	Clusters []ledger.ClusterAddedData
 	// Fleet and Fleets are those of hub.Config.
 	Fleet    ledger.FleetName
 	Fleets   map[ledger.ClusterName]ledger.FleetName
 	Settings federation.Settings
 	Envoy    string // to validate with, "" for none
-	// EnvoyAdmin is the socket of an Envoy to validate with that something else runs.
+	// EnvoyAdmin is the admin socket of a validating Envoy that another process runs.
 	EnvoyAdmin string
-	// KeepHistory is how long payloads of replaced versions are kept; 0 is for ever.
+	// KeepHistory is how long payloads of replaced versions are kept; 0 means forever.
 	KeepHistory time.Duration
 	// Seen is what the edge in this process has seen of the ledger, zero for nothing.
 	Seen   federation.EdgeStatus

@@ -26,7 +26,7 @@ type issued struct {
 	Dir      string    `json:"dir"`
 	NotAfter time.Time `json:"notAfter"`
 	Files    []string  `json:"files"`
-	// Collector is NAME=KEY for chancery hub --collector, of a collector.
+	// Collector is NAME=KEY for chancery hub --collector. It is set only for a collector.
 	Collector string `json:"collector,omitempty"`
 }
 

@@ -35,7 +35,7 @@ type serveConfig struct {
 	Kubeconfig string
 	Kubernetes kubeConfig
 	Consul     consulConfig
-	// CertificateFiles is as an edge's.
+	// CertificateFiles is the same as for an edge.
 	CertificateFiles string
 	Settings         federation.Settings
 	Envoy            string        // path of the binary, "" for none
@@ -46,11 +46,11 @@ type serveConfig struct {
 	Limits             envoy.Limits
 	DrainMin, DrainMax time.Duration // as an edge's
 	Concurrency        int
-	// Addresses, "" for not at all.
+	// Addresses to listen on. "" disables one.
 	API, XDS, Probes, Metrics, NATS string
 	Build                           string
 	Log                             *slog.Logger
-	// Ready is told once, when everything runs. Nil: nobody is.
+	// Ready is called once, when everything is running. It may be nil.
 	Ready func(*install)
 }
 

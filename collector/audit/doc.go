@@ -1,9 +1,9 @@
 // Package audit records which user asked a cluster for a change.
 //
 // A collector can only see which program changed an object, and nothing about who deleted one. The
-// API server knows the user, and tells admission webhooks. Handler is a webhook that allows every
-// request unchanged and notes who made it. Book keeps the notes until the collector reads the
-// change; see collector/kube.Who. The API server may call any of a cluster's collectors, but only
+// API server knows the user, and sends it to admission webhooks. Handler is a webhook that allows
+// every request unchanged and notes who made it. Book keeps the notes until the collector reads the
+// change; see collector/kube.Auditor. The API server may call any of a cluster's collectors, but only
 // one of them is active, so Share and Subscribe give all of them every note.
 //
 // No answer is delayed by more than shareLimit. A note applies to exactly one version of an object,

@@ -24,10 +24,10 @@ import (
 	"k8s.io/client-go/dynamic"
 )
 
-// Registration has a self-signed certificate and a token for a webhook, and tells the API server of
-// them. Both are derived from the cluster's signing key. All of its collectors therefore have the
-// same, there is nothing to store or renew, and the install's authority need not certify a name that
-// a member chose.
+// Registration has a self-signed certificate and a token for a webhook, and registers them with the
+// API server. Both are derived from the cluster's signing key. All of its collectors therefore have
+// the same, there is nothing to store or renew, and the install's authority need not certify a name
+// that a member chose.
 type Registration struct {
 	Token string
 	cert  tls.Certificate

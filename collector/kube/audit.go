@@ -7,8 +7,8 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 )
 
-// Who knows which users asked the cluster for changes; see collector/audit. It need not know all of
-// them. For the others, the object's metadata is used.
+// Auditor knows which users requested changes in the cluster; see collector/audit. It need not know
+// all of them. For other changes, the object's metadata is used.
 type Who interface {
 	// Changed returns the user who asked for this version of an object.
 	Changed(o *collector.Object, now time.Time) (user string, ok bool)
@@ -16,21 +16,22 @@ type Who interface {
 	Deleted(uid string, now time.Time) (user string, ok bool)
 }
 
-// Who asked for a change may be known a little after the change, by another way. A new version of which it is not known
-// waits for that, where it was known lately of others of the kind. Other objects go on.
+// The user who requested a change arrives separately, and may be known only shortly after the change.
+// A new version with an unknown user waits for it if users were recently known for other objects of
+// its class. Other objects do not wait.
 const (
-	nameLag    = 250 * time.Millisecond // that a version waits
-	nameLook   = 20 * time.Millisecond  // between two looks
+	nameLag    = 250 * time.Millisecond // how long a version waits
+	nameLook   = 20 * time.Millisecond  // interval between lookups
 	nameLately = 10 * time.Minute
 )
 
-// names is what a run knows of users.
+// names is a run's state for attributing changes to users.
 type names struct {
-	lately  map[collector.GroupKind]time.Time // when one was known, by class
+	lately  map[collector.GroupKind]time.Time // when a user was last known, by class
 	missing map[ledger.ObjectKey]missing
 }
 
-// missing is a version that nobody else has yet, and of which it is not known who asked for it.
+// missing is a version that has not been emitted yet and whose user is unknown.
 type missing struct {
 	object *collector.Object
 	since  time.Time
@@ -40,8 +41,8 @@ func newNames() names {
 	return names{lately: map[collector.GroupKind]time.Time{}, missing: map[ledger.ObjectKey]missing{}}
 }
 
-// class returns what stands for the kinds that users are known of together: a group's, but for the core group, in which
-// hardly anything is written by people.
+// class returns the key for the kinds whose users are tracked together: all kinds of an API group.
+// Each kind of the core group is its own class, because people write hardly any of those objects.
 func class(k ledger.ObjectKey) collector.GroupKind {
 	if k.Group == "" {
 		return collector.GroupKind{Kind: k.Kind}
@@ -49,8 +50,8 @@ func class(k ledger.ObjectKey) collector.GroupKind {
 	return collector.GroupKind{Group: k.Group}
 }
 
-// changedBy takes a version as a follower read it, and what it replaces, if anything. Only where it differs from that did
-// somebody change it.
+// changedBy sets the actor of a version that a follower has read. old is the version that it
+// replaces, or nil. If the two are the same, nobody changed the object, and the actor is kept.
 func (r *run) changedBy(o, old *collector.Object) {
 	if old != nil && old.Digest == o.Digest && old.Facts.UID == o.Facts.UID {
 		o.Actor = old.Actor
@@ -65,7 +66,8 @@ func (r *run) changedBy(o, old *collector.Object) {
 	}
 }
 
-// ask completes a version that nobody else has yet, if it is known who asked for it.
+// ask sets the actor of a version that has not been emitted yet, and reports whether its user is
+// known.
 func (r *run) ask(o *collector.Object, now time.Time) bool {
 	user, ok := r.Who.Changed(o, now)
 	if ok {
@@ -75,7 +77,8 @@ func (r *run) ask(o *collector.Object, now time.Time) bool {
 	return ok
 }
 
-// named reports whether a version that is due can be told, and completes it where it can. It is always so with now.
+// named reports whether a due version can be emitted, and sets its actor if the user is known. It
+// always returns true if now is set.
 func (r *run) named(o *collector.Object, at time.Time, now bool) bool {
 	m := r.names.missing[o.Key]
 	if m.object != o {
@@ -90,7 +93,8 @@ func (r *run) named(o *collector.Object, at time.Time, now bool) bool {
 	return true
 }
 
-// deletedBy returns who deleted an object, as far as it is known. It is asked when that is told, which is not at once.
+// deletedBy returns who deleted an object, if known. It is called when the delete is reported, which
+// happens after a delay.
 func (r *run) deletedBy(g gone) ledger.Actor {
 	if r.Who == nil || g.uid == "" {
 		return ledger.Actor{}

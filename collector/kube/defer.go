@@ -9,8 +9,8 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 )
 
-// An object that names Secrets anew is deferred until it is known what there is of them: told at once it would be
-// taken to refer to what does not exist. Other objects go on.
+// An object that begins to refer to Secrets is deferred until their state is known. If it were
+// reported at once, it would appear to refer to Secrets that do not exist. Other objects do not wait.
 const (
 	deferMax = 2 * time.Second // the default of Options.DeferMax
 	// deferLag is the part of DeferMax that a Secret which a list held not is waited for: one that was made before the

@@ -29,7 +29,7 @@ type gone struct {
 	uid  string            // "" where it is not known
 }
 
-// How long deletes must be quiet before they are told, and how long that can be put off.
+// How long deletes must be quiet before they are reported, and the maximum delay.
 const (
 	quiet   = 100 * time.Millisecond
 	ceiling = time.Second

@@ -14,8 +14,8 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 )
 
-// The pauses before a collector that failed is started again: doubled from the first to the last, and
-// from the first again after it ran for longer than the last.
+// The pause before a failed collector is restarted. It doubles from the first value up to the last,
+// and is reset once the collector has run for longer than the last.
 const (
 	firstPause = 100 * time.Millisecond
 	lastPause  = time.Minute

@@ -199,7 +199,7 @@ func stamp(t time.Time) metav1.Time {
 	return metav1.NewTime(t.UTC().Truncate(time.Second))
 }
 
-// The reasons of conditions that are about no finding.
+// The reasons of conditions that are not caused by a finding.
 const (
 	reasonProved   = "Proved"   // by the sentinel of each route table, through a real listener
 	reasonLastGood = "LastGood" // the last good version is served in place of this one

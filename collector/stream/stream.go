@@ -61,7 +61,7 @@ func (s *Stream) Publish(ctx context.Context, messages []collector.Message) erro
 	return nil
 }
 
-// How far back the newest epoch is looked for behind what is no sync message.
+// How far back to search for the newest epoch, past messages that are not sync events.
 const (
 	firstWindow = 64  // stream sequences, of the first step back
 	widen       = 8   // times as many, of each step after it

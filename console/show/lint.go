@@ -27,7 +27,7 @@ type LintReport struct {
 	NotServed []LintIgnored `json:"notServed"`
 }
 
-// LintIgnored are objects of which nothing is served, for one reason.
+// LintIgnored lists objects that are not served, all for the same reason.
 type LintIgnored struct {
 	Why     string   `json:"why"`
 	Objects []string `json:"objects"` // with their places
@@ -61,7 +61,7 @@ func IgnoredText(b *strings.Builder, groups []LintIgnored) {
 	}
 }
 
-// TallyText says what became of objects, in a line.
+// TallyText summarises the states of objects in one line.
 func TallyText(t standalone.Tally) string {
 	s := fmt.Sprintf("%s: %d served", count(t.Served+t.Unreached+t.Ignored+t.Wrong, "object"), t.Served)
 	if t.Unreached > 0 {

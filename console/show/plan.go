@@ -17,7 +17,7 @@ type FilePlan struct {
 	Places map[string]string `json:"places,omitempty"`
 	// Unread lists the parts of the files that could not be read.
 	Unread []LintFinding `json:"unread,omitempty"`
-	// NotServed are the files' objects of kinds that nothing is read of.
+	// NotServed lists the files' objects of kinds that are not read.
 	NotServed []LintIgnored `json:"notServed,omitempty"`
 }
 

@@ -20,7 +20,7 @@ type State struct {
 	Pinned *projector.SignedTarget `json:"pinned,omitempty"`
 }
 
-// Add adds an order, and reports whether it is news.
+// Add adds an order, and reports whether it is new.
 func (s State) Add(o Order) (State, bool) {
 	i, known := slices.BinarySearchFunc(s.Orders, o.Serial, func(o Order, serial int64) int { return cmp.Compare(o.Serial, serial) })
 	if known || o.Serial <= s.Ended || i == 0 && len(s.Orders) == MaxOrders {

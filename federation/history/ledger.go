@@ -84,7 +84,7 @@ func (l within) Read(from ledger.Position, limit int) ([]ledger.Entry, error) {
 }
 
 // Within returns a ledger whose reads fail once the context has ended. It is an ObjectIndex if l is
-// one, but no TimeIndex.
+// one, but not a TimeIndex.
 func Within(ctx context.Context, l Ledger) Ledger { return withIndexOf(l, within{l, ctx}) }
 
 // withIndexOf returns a view of l that is an ObjectIndex if l is one.

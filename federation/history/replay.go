@@ -85,7 +85,7 @@ type Replayed struct {
 	Taken int `json:"taken,omitempty"`
 }
 
-// The bounds on what a replay tells.
+// Limits for the output of a replay.
 const (
 	maxListed    = 1000
 	maxResources = 20

@@ -13,7 +13,7 @@ import (
 )
 
 // RejoinRequest asks with which target an edge that was alone can follow the hub again. The answer
-// has the target's position. It is refused while that would take back what the edge serves.
+// has the target's position. It is refused while that would revert what the edge serves.
 type RejoinRequest struct {
 	Alone ledger.Position // of the edge's federation.Alone
 }

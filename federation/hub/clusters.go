@@ -26,7 +26,7 @@ const (
 // Objects says what becomes of the objects of a cluster that leaves.
 type Objects string
 
-// What becomes of them.
+// The choices for the objects.
 const (
 	ObjectsKeep   Objects = "keep"   // they are served as they were last recorded
 	ObjectsDrain  Objects = "drain"  // so they are, for a while
@@ -36,7 +36,7 @@ const (
 // MaxDrain is how long a cluster may be drained.
 const MaxDrain = 30 * 24 * time.Hour
 
-// ClusterRequest changes how a cluster stands.
+// ClusterRequest changes the standing of a cluster.
 type ClusterRequest struct {
 	Cluster ledger.ClusterName
 	Action  ClusterAction
@@ -44,7 +44,7 @@ type ClusterRequest struct {
 	For     time.Duration // how long the objects of a cluster that is drained are still served
 }
 
-// Join admits a cluster, or a new key of a member, and returns how the cluster stands then. The error
+// Join admits a cluster, or a new key of a member, and returns the cluster's new standing. The error
 // wraps federation.ErrJoin if the cluster must change something.
 func (h *Hub) Join(ctx context.Context, j federation.Joining) (ledger.ClusterAddedData, error) {
 	var next ledger.ClusterAddedData

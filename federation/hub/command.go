@@ -489,7 +489,7 @@ type Inside struct {
 	Leader   replica.Holder // the replica that should decide, if known
 	Now      time.Time
 	Stored   bool // nobody decides: the ledger is read from a data directory that no process holds
-	// Listening means that the ledger was restored, and edges may yet say what it lacks.
+	// Listening means that the ledger was restored, and edges may still report what it lacks.
 	Listening bool
 }
 

@@ -256,10 +256,10 @@ func (h *Hub) fleetOfEdge(identity string, w federation.Witness) (ledger.FleetNa
 	return target.Target.Fleet, err
 }
 
-// TargetFor returns the newest target that the edges of a fleet may be told, or zero if there is none. ok is false
-// if the edge has seen something that the ledger lacks. Such an edge keeps serving what it has,
-// until the loss is recorded and a new target was recorded after it. A new edge gets nothing in
-// that time either: it would serve something older than the others.
+// TargetFor returns the newest target that the edges of a fleet may be sent, or zero if there is
+// none. ok is false if the edge has seen something that the ledger lacks. Such an edge keeps serving
+// what it has, until the loss is recorded and a new target was recorded after it. A new edge gets
+// nothing in that time either: it would serve something older than the others.
 func (h *Hub) TargetFor(f ledger.FleetName, w federation.Witness) (target projector.SignedTarget, ok bool, err error) {
 	all := h.forEdges.Load()
 	if all == nil {

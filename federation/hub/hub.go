@@ -185,7 +185,7 @@ func (h *Hub) Status(s federation.EdgeStatus) {
 	}
 }
 
-// CheckpointSigned says that there is a new checkpoint. The edges of all fleets are told of it.
+// CheckpointSigned reports a new checkpoint. The edges of all fleets are notified.
 func (h *Hub) CheckpointSigned() {
 	select {
 	case h.signed <- struct{}{}:

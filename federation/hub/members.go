@@ -56,7 +56,8 @@ func (h *Hub) SendLeft(ctx context.Context, conn *natsstream.Conn) {
 	}
 }
 
-// SendProfiles tells the collector of the home cluster how all clusters stand, until ctx ends.
+// SendProfiles sends the standing of all clusters to the collector of the home cluster, until ctx
+// ends.
 func (h *Hub) SendProfiles(ctx context.Context, conn *natsstream.Conn) {
 	home := h.cfg.Settings.Compile.Home
 	if home.Cluster == "" {

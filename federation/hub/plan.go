@@ -182,15 +182,15 @@ func (r *RollbackRequest) narrow() error {
 	return nil
 }
 
-// planned is a plan with what is recorded of it.
+// planned is a plan together with the data that is recorded for it.
 type planned struct {
 	RollbackPlan
 	objects []federation.HeldObject
 	labels  []string
-	key     string // of what does not depend on a compile
+	key     string // digest of the parts that do not depend on a compile
 }
 
-// hold returns the hold of the plan, but for what its place in the fleet says.
+// hold returns the plan's hold, without the fields that depend on its place in the fleet.
 func (p planned) hold(r RollbackRequest) federation.Hold {
 	if r.Pin {
 		return federation.Hold{Kind: federation.Pin, Revision: p.To, Fingerprint: p.After, Until: r.Until}
@@ -201,7 +201,7 @@ func (p planned) hold(r RollbackRequest) federation.Hold {
 	}
 }
 
-// allowed says why a plan is not carried out as it was asked for.
+// allowed returns an error if the plan may not be carried out as requested.
 func (p planned) allowed(r RollbackRequest) error {
 	switch {
 	case len(p.Objects) == 0 && len(p.Held) > 0:
@@ -224,7 +224,7 @@ func (p planned) allowed(r RollbackRequest) error {
 	return nil
 }
 
-// summed joins the first lines.
+// summed joins the first few lines and counts the rest.
 func summed(lines []string) string {
 	const shown = 3
 	if len(lines) <= shown {
@@ -239,22 +239,22 @@ func short(digest string) string {
 
 // planner makes the plans of a fleet, one at a time.
 type planner struct {
-	turn  chan struct{} // holds one while a plan is made; guards what follows
+	turn  chan struct{} // full while a plan is being made; guards the fields below
 	last  *planned
-	point foldedPoint // that it goes back to
+	point foldedPoint // restore point of the last plan
 }
 
-// planBasis is what a plan is made from: copies that the hub does not change.
+// planBasis has the inputs of a plan. They are copies, which the hub does not change.
 type planBasis struct {
 	fleet     ledger.FleetName
 	target    projector.Target
 	point     *federation.RevisionState // nil for a time or a position
 	condemned map[ledger.ObjectKey][]ledger.Digest
 	now       *projector.State
-	held      map[ledger.ObjectKey]*projector.Object // in place of the source now
+	held      map[ledger.ObjectKey]*projector.Object // versions currently served in place of the source
 	scratch   *fleet.Scratch
-	// heldBy are those of held that an object hold holds, with its id; on those
-	// that one is on.
+	// heldBy maps each entry of held that an object hold serves to the id of that hold. on has all
+	// objects that have a hold.
 	heldBy map[ledger.ObjectKey]string
 	on     map[ledger.ObjectKey]bool
 }
@@ -289,11 +289,11 @@ func (h *Hub) plan(ctx context.Context, r RollbackRequest) (planned, error) {
 		return planned{}, err
 	}
 	if err := out.hold(r).Validate(); errors.Is(err, federation.ErrHoldTooLarge) {
-		return planned{}, fmt.Errorf("%w: %w", err, ErrRefused) // before anybody waits for a compile
+		return planned{}, fmt.Errorf("%w: %w", err, ErrRefused) // fail before waiting for a compile
 	}
 	if last := plans.last; r.Expect != "" && last != nil && last.key == out.key && last.Digest == r.Expect {
-		// What the operator saw is compiled already; what changed beside it does not
-		// matter to what goes back.
+		// The plan that the operator saw is already compiled. Other changes since then do not affect
+		// what is rolled back.
 		out.RollbackPlan = last.RollbackPlan
 		plans.point = foldedPoint{}
 		if _, err := h.toServe(out.objects); err != nil {
@@ -318,7 +318,7 @@ func (h *Hub) plan(ctx context.Context, r RollbackRequest) (planned, error) {
 	return out, nil
 }
 
-// notKept says what to do where the payload of what is to be served is gone.
+// notKept adds a remedy to the error if the payload of a version to be served was dropped.
 func notKept(err error) error {
 	if errors.Is(err, ledger.ErrDropped) {
 		return fmt.Errorf("%w; choose a later restore point: %w", err, ErrRefused)
@@ -334,7 +334,7 @@ func digestOf(v any) string {
 	return ledger.DigestOf(b).String()
 }
 
-// planBasis copies what a plan is made from. It is called on the hub's goroutine.
+// planBasis copies the inputs of a plan. It is called on the hub's goroutine.
 func (h *Hub) planBasis(i Inside, r RollbackRequest) (planBasis, error) {
 	f := i.Fleet
 	switch {
@@ -363,7 +363,7 @@ func (h *Hub) planBasis(i Inside, r RollbackRequest) (planBasis, error) {
 	return b, nil
 }
 
-// served returns the version of an object that counts now, nil for none.
+// served returns the version of an object that is currently in effect, or nil if there is none.
 func (b planBasis) served(k ledger.ObjectKey) *projector.Object {
 	if o, ok := b.held[k]; ok {
 		return o
@@ -371,7 +371,7 @@ func (b planBasis) served(k ledger.ObjectKey) *projector.Object {
 	return b.now.Served(k)
 }
 
-// planPoint returns the revision that is asked for, nil for a time or a position.
+// planPoint returns the requested revision, or nil if the restore point is a time or a position.
 func planPoint(f *federation.FleetState, r RollbackRequest) (*federation.RevisionState, error) {
 	asked := 0
 	for _, is := range []bool{r.To > 0, !r.At.IsZero(), r.Position > 0} {
@@ -395,7 +395,8 @@ func planPoint(f *federation.FleetState, r RollbackRequest) (*federation.Revisio
 		if !t.Served {
 			return nil, fmt.Errorf("r%d of fleet %s was never served; choose one that was, see chancery get revisions: %w", r.To, f.Name, ErrRefused)
 		}
-		// Pinning what is served keeps what comes next from it; once is enough.
+		// Pinning the served revision is allowed, because it holds back later changes. Pinning it
+		// twice is not.
 		if pin := f.Pinned(); pin != nil && pin.Revision == t.Revision {
 			return nil, fmt.Errorf("fleet %s is already pinned to r%d by %s: %w", f.Name, pin.Revision, pin.ID, ErrRefused)
 		}
@@ -410,7 +411,7 @@ func planPoint(f *federation.FleetState, r RollbackRequest) (*federation.Revisio
 	return t, nil
 }
 
-// planPosition returns the restore point's revision, 0 for none, and what it was compiled from.
+// planPosition returns the restore point's revision, or 0 if it has none, and its position.
 func (h *Hub) planPosition(b planBasis, r RollbackRequest) (uint64, ledger.Position, error) {
 	if b.point != nil {
 		return b.point.Revision, b.point.Position, nil
@@ -434,21 +435,21 @@ func (h *Hub) planPosition(b planBasis, r RollbackRequest) (uint64, ledger.Posit
 	return 0, pos, nil
 }
 
-// foldedPoint is the moment that the last plan goes back to, nil for none.
+// foldedPoint is the moment at the restore point of the last plan. Moment is nil if there is none.
 type foldedPoint struct {
 	*history.Moment
-	cuts uint64 // of the ledger, before it was folded
+	cuts uint64 // the ledger's Cuts before it was folded
 }
 
-// momentary is what counted of configuration at a restore point.
+// momentary is the configuration that was in effect at a restore point.
 type momentary struct {
 	*history.Moment
 	objects map[ledger.ObjectKey]*projector.Object
-	labels  []string // that select, then or now
+	labels  []string // labels used by selectors, then or now
 }
 
-// moment folds the ledger to a restore point. The plan that an operator says yes to has the
-// restore point of the one that was shown: it is folded once.
+// moment folds the ledger up to a restore point. The plan that an operator confirms has the same
+// restore point as the one that was shown, so the fold is reused.
 func (h *Hub) moment(ctx context.Context, b planBasis, point ledger.Position, last *foldedPoint) (momentary, error) {
 	at := history.Point{Position: point}
 	if b.point != nil {
@@ -482,8 +483,8 @@ func (h *Hub) moment(ctx context.Context, b planBasis, point ledger.Position, la
 	return out, nil
 }
 
-// stays returns the objects that are always served as they are, hold configuration
-// and are others now.
+// stays returns the objects that contain configuration and have changed since the moment, but are
+// always served as they are.
 func (m momentary) stays(now *projector.State) []ledger.ObjectKey {
 	var out []ledger.ObjectKey
 	note := func(k ledger.ObjectKey) {
@@ -510,13 +511,13 @@ func (m momentary) stays(now *projector.State) []ledger.ObjectKey {
 	return out
 }
 
-// lastTurn returns the newest change of what an object means.
+// lastTurn returns the newest change of an object's meaning.
 func (h *Hub) lastTurn(ctx context.Context, b planBasis, k ledger.ObjectKey, labels []string) (history.Turn, error) {
 	t, err := history.LastTurn(ctx, h.cfg.Ledger, k, b.now.Position(), b.now.Served(k), labels)
 	if err != nil || t.Position > 0 {
 		return t, err
 	}
-	// A list found it gone: the newest one at the latest.
+	// The object was missing from a list. Use the newest list, which is the latest possible time.
 	for _, s := range b.now.Clusters() {
 		if s.Cluster == k.Cluster && s.Synced > t.Before {
 			e, err := ledger.EventAt(h.cfg.Ledger, s.Synced)
@@ -535,7 +536,7 @@ func sameMeaning(a, b *projector.Object, labels []string) (bool, error) {
 	return err == nil && m.Digest() == n.Digest(), err
 }
 
-// compare finds what is to go back.
+// compare finds the objects to roll back.
 func (h *Hub) compare(ctx context.Context, b planBasis, r RollbackRequest, then momentary, out *planned) error {
 	keys := slices.Clone(r.Objects)
 	for _, k := range keys {
@@ -593,7 +594,7 @@ func (h *Hub) compare(ctx context.Context, b planBasis, r RollbackRequest, then 
 			if err != nil {
 				return err
 			}
-			back = back || same // by itself, or by another hold
+			back = back || same // already rolled back, in the source or by another hold
 		}
 		hold := b.heldBy[k]
 		if !back {
@@ -640,8 +641,8 @@ func (h *Hub) compare(ctx context.Context, b planBasis, r RollbackRequest, then 
 	return h.sayWho(ctx, b, out)
 }
 
-// sayWho notes who changed each object last. It looks them up in the order of the
-// ledger: records are packed together, and what is unpacked serves for the next.
+// sayWho records who last changed each object. It looks them up in ledger order, because records are
+// packed together and one unpacked segment serves several lookups.
 func (h *Hub) sayWho(ctx context.Context, b planBasis, out *planned) error {
 	order := make([]*PlannedObject, len(out.Objects))
 	for i := range out.Objects {
@@ -658,7 +659,7 @@ func (h *Hub) sayWho(ctx context.Context, b planBasis, out *planned) error {
 	return nil
 }
 
-// condemned returns the hold for which a version of an object is bad, "" for none.
+// condemned returns the hold that considers a version of an object bad, or "" if there is none.
 func (h *Hub) condemned(ctx context.Context, b planBasis, r RollbackRequest, k ledger.ObjectKey, v *projector.Object) (by string, err error) {
 	if r.Pin || !b.on[k] {
 		return "", nil
@@ -668,7 +669,7 @@ func (h *Hub) condemned(ctx context.Context, b planBasis, r RollbackRequest, k l
 	return by, errors.Join(err, failed)
 }
 
-// goesBack says what is held of an object, and what is shown of that.
+// goesBack returns the plan's entry for an object that is rolled back, and the hold's entry for it.
 func goesBack(k ledger.ObjectKey, good, source *projector.Object, labels []string) (PlannedObject, federation.HeldObject, error) {
 	o, changed, err := federation.BadChange(k, good, source, labels)
 	p := PlannedObject{Object: k, What: o.What, Source: federation.VersionOf(source), Serving: o.Good}
@@ -681,7 +682,7 @@ func goesBack(k ledger.ObjectKey, good, source *projector.Object, labels []strin
 	return p, o, err
 }
 
-// compilePlan compiles what is now and what would be, and compares.
+// compilePlan compiles the current and the planned configuration, and compares them.
 func (h *Hub) compilePlan(ctx context.Context, b planBasis, out *planned) error {
 	out.Before, out.After = b.target.Fingerprint, b.target.Fingerprint
 	if len(out.Objects) == 0 {
@@ -698,7 +699,7 @@ func (h *Hub) compilePlan(ctx context.Context, b planBasis, out *planned) error 
 			found[rep.Object][string(f.Code)+f.Path+f.Message] = true
 		}
 	}
-	c.Changed() // as far as is known now
+	c.Changed() // reset the set of changed reports
 	good, err := h.toServe(out.objects)
 	if err != nil {
 		return err
@@ -787,8 +788,7 @@ func (l Loss) String() string {
 	return strings.Join(lost, " and ") + " would be lost"
 }
 
-// toServe reads the versions that are to be served, nil for none, in the order of the
-// ledger, as sayWho does.
+// toServe reads the versions to be served; nil means none. Like sayWho, it reads in ledger order.
 func (h *Hub) toServe(objects []federation.HeldObject) (map[ledger.ObjectKey]*projector.Object, error) {
 	out := make(map[ledger.ObjectKey]*projector.Object, len(objects))
 	for _, o := range slices.SortedFunc(slices.Values(objects), func(x, y federation.HeldObject) int { return cmp.Compare(x.Good.Position, y.Good.Position) }) {
@@ -801,14 +801,14 @@ func (h *Hub) toServe(objects []federation.HeldObject) (map[ledger.ObjectKey]*pr
 	return out, nil
 }
 
-// missing reports whether a finding says that something is gone.
+// missing reports whether a finding is about something that no longer exists.
 func missing(c projector.Code) bool {
 	return slices.Contains([]projector.Code{
 		projector.CodeNoService, projector.CodeNoSecret, projector.CodeBadSecret, projector.CodeSecretGone, projector.CodeNoPort,
 	}, c)
 }
 
-// bound cuts what is shown to what is allowed.
+// bound truncates the plan's lists to MaxPlannedLines.
 func (p *planned) bound() {
 	cut := func(n int) int {
 		p.More += max(0, n-MaxPlannedLines)

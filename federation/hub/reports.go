@@ -53,8 +53,7 @@ type outgoing struct {
 	full   bool                                       // all is to be sent
 }
 
-// How often changes are sent at most, and how often a collector hears that
-// there are none.
+// The minimum interval between reports of changes, and the interval of beats when there are none.
 const (
 	reportsEvery = 100 * time.Millisecond
 	beatEvery    = 5 * time.Second

@@ -21,7 +21,7 @@ type Retention struct {
 	// Archive has the state checkpoints that replace what is dropped.
 	Archive *archive.Archive
 	// Keep is how long the payload of a version is kept after another version replaced it. 0 means
-	// for ever.
+	// forever.
 	Keep   time.Duration
 	Logger *slog.Logger
 }

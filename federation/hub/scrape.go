@@ -18,7 +18,8 @@ func desc(name, help string, labels ...string) *prometheus.Desc {
 	return prometheus.NewDesc("chancery_"+name, help, labels, nil)
 }
 
-// What is counted when somebody asks. Labels have no names of users' objects or hosts.
+// The metrics that are computed on each scrape. Labels never contain names of users' objects or
+// hosts.
 var (
 	objectsDesc   = desc("objects", "Objects by state. For a rejected object, the last good version is served if there is one.", "fleet", "cluster", "state")
 	findingsDesc  = desc("findings", "Findings about objects, by their code.", "fleet", "cluster", "code", "severity")

@@ -37,7 +37,7 @@ type Config struct {
 	// Shared means that other replicas may lead instead. A single hub leads until another claims a
 	// newer term, and then never again.
 	Shared bool
-	// Listen is the time until which edges are heard before the first term is claimed.
+	// Listen is the time until which the core listens to edges before it claims the first term.
 	Listen time.Time
 	// LogEvery is the minimum time between two records of an edge's log. 0 means
 	// federation.EdgeLogEvery.

@@ -27,8 +27,8 @@ type View struct {
 	// Following means that this replica does not decide about the fleet, at least not yet.
 	Following bool
 	// Acknowledged is the number of records that a majority of the ledger's replicas has.
-	// TargetPosition is the position of the newest target among them, or 0. Edges may only be told
-	// about these.
+	// TargetPosition is the position of the newest target among them, or 0. Only these may be sent to
+	// edges.
 	Acknowledged   ledger.Position
 	TargetPosition ledger.Position
 	// Differs is a revision of the deciding replica that this one compiled differently, or nil.

@@ -73,9 +73,9 @@ type Change struct {
 	// Put are deleted. If a scope is also in Unread, it has been read only in part, and missing
 	// objects are kept.
 	//
-	// A scope that had objects and is suddenly empty may be a directory that is being replaced, or
-	// an API server that has not loaded its data yet. Its objects are kept until one appears or is
-	// deleted by name. Secrets do not need this, because they are served on.
+	// A scope that had objects and is suddenly empty may be a directory that is being replaced, or an
+	// API server that has not loaded its data yet. Its objects are kept until one appears or is
+	// deleted by name. Secrets do not need this, because they continue to be served.
 	Replace []Scope
 	// Read lists scopes that can be read again, without any missed changes.
 	Read []Scope

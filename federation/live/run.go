@@ -44,8 +44,7 @@ type Config struct {
 	Log *slog.Logger
 }
 
-// A source that ended is watched again after retryMin, then twice that, up to
-// retryMax.
+// A source that ended is restarted after retryMin. The pause doubles each time, up to retryMax.
 const (
 	retryMin = time.Second
 	retryMax = 30 * time.Second

@@ -64,8 +64,8 @@ func (s Secret) MarshalJSON() ([]byte, error) {
 	}{s.Name, s.Version, s.NotBefore, s.NotAfter, s.Issuer, s.SANs})
 }
 
-// The keys of a Secret's data, the first that is there. Those beside tls.crt
-// and tls.key are what Istio and Emissary-ingress write.
+// The keys of a Secret's data, in order of preference. Those other than tls.crt and tls.key are
+// written by Istio and Emissary-ingress.
 var (
 	chainKeys   = []string{"tls.crt", "cert-chain.pem"}
 	privateKeys = []string{"tls.key", "user.key", "key.pem"}

@@ -16,7 +16,7 @@ import (
 // such as cert-manager. The key must be an ECDSA key, and the subject's organization becomes the
 // install's id. Only the first certificate of a chain is trusted, never its issuer.
 //
-// An authority that the directory has already takes the certificate if key and subject are the same.
+// An existing authority in the directory adopts the certificate if key and subject are the same.
 // Otherwise it stays as it is, and Adopt returns an error.
 func Adopt(dir string, cert, key []byte) (*Authority, error) {
 	pair, err := tls.X509KeyPair(cert, key)

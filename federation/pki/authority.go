@@ -310,9 +310,9 @@ func (a *Authority) certify(id Identity, sans []string, lifetime time.Duration, 
 	return pem.EncodeToMemory(&pem.Block{Type: typeCertificate, Bytes: der}), nil
 }
 
-// Renew returns a new certificate for the holder of a valid one: for the same identity, names and key,
-// and as long a lifetime. It is of use only to who has the key, so anybody may ask for it.
-// expire lists the parts, as ROLE/NAME, that get none.
+// Renew returns a new certificate for the holder of a valid one, with the same identity, names, key
+// and lifetime. It is useless without the key, so anyone may request it. expire lists the parts, as
+// ROLE/NAME, whose certificates are not renewed.
 func (a *Authority) Renew(cert []byte, expire []string) ([]byte, error) {
 	now := a.Now()
 	old, err := decodeCertificate(cert)

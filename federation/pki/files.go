@@ -64,7 +64,7 @@ func writeFile(path string, b []byte) error {
 	return disk.SyncDir(filepath.Dir(path))
 }
 
-// Whose access to a private key is refused.
+// The permissions that make a private key too open.
 const (
 	anyoneElse fs.FileMode = 0o077
 	// Kubernetes gives a mounted Secret to the pod's group (fsGroup), to read.

@@ -188,7 +188,8 @@ func decodeRequest(text []byte) (*x509.CertificateRequest, error) {
 	return r, nil
 }
 
-// Member returns the identity in a valid certificate of the install, if the request is by who has its key.
+// Member returns the identity in a valid certificate of the install, if the request is signed with
+// its key.
 func (a *Authority) Member(cert, request []byte) (Identity, error) {
 	c, err := decodeCertificate(cert)
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 )
 
-// The most requests that one client makes, per second and in a burst.
+// The maximum request rate of one client, per second and in a burst.
 const (
 	qps   = 50
 	burst = 200

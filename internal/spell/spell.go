@@ -3,8 +3,8 @@ package spell
 
 import "strings"
 
-// Nearest returns the first of the words that takes the fewest edits to get to from word, whatever the case, or "" if
-// none is near: more than a third of its letters would change.
+// Nearest returns the first of the words with the smallest edit distance from word, ignoring case. It
+// returns "" if more than a third of the letters would have to change.
 func Nearest(word string, words []string) string {
 	best, found := max(1, len(word)/3)+1, ""
 	for _, w := range words {

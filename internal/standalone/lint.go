@@ -81,7 +81,7 @@ func (c *Compiled) Lint(in *Input) []Finding {
 	return out
 }
 
-// Ignored are objects of an input of which nothing is served, for one reason.
+// Ignored lists objects of an input that are not served, all for the same reason.
 type Ignored struct {
 	Why     string
 	Objects []Placed
@@ -93,7 +93,7 @@ type Placed struct {
 	Object ledger.ObjectKey
 }
 
-// Ignored returns the objects of which nothing is served, by reason, in the order of the reasons.
+// Ignored returns the objects that are not served, grouped and ordered by reason.
 func (c *Compiled) Ignored(in *Input) []Ignored {
 	l, by := newLocator(in), map[string][]Placed{}
 	add := func(why string, k ledger.ObjectKey) { by[why] = append(by[why], Placed{l.find(k, ""), k}) }
@@ -115,7 +115,8 @@ func (c *Compiled) Ignored(in *Input) []Ignored {
 // Tally counts the objects of an input.
 type Tally struct {
 	Served int `json:"served"`
-	// Unreached objects are right, and no request gets to them: no Host or Listener of the input takes them.
+	// Unreached objects are valid, but no request reaches them, because no Host or Listener of the
+	// input accepts them.
 	Unreached int `json:"unreached"`
 	Ignored   int `json:"ignored"`
 	Wrong     int `json:"wrong"`
@@ -124,7 +125,7 @@ type Tally struct {
 // unreached are the codes of findings by which no request gets to an object.
 var unreached = []projector.Code{projector.CodeNoHost, projector.CodeNoListener, projector.CodeIdle}
 
-// Tally counts what became of the objects of an input. What cannot be read is wrong.
+// Tally counts the objects of an input by state. Objects that cannot be read count as wrong.
 func (c *Compiled) Tally(in *Input) Tally {
 	t := Tally{Served: in.onlyLive, Ignored: len(in.others), Wrong: len(in.unread)}
 	for _, r := range c.Reports {

@@ -26,7 +26,7 @@ func (in *Input) Places() map[ledger.ObjectKey]Location {
 // Unread returns a finding for each document that cannot be read.
 func (in *Input) Unread() []Finding { return (&Compiled{}).Lint(in) }
 
-// Others returns the objects of kinds that nothing is read of.
+// Others returns the objects of kinds that are not read.
 func (in *Input) Others() []Ignored { return (&Compiled{}).Ignored(in) }
 
 // Plan returns the effect of putting the input's objects into another input.

@@ -39,9 +39,9 @@ type Verification struct {
 type task struct {
 	Path string            `json:"path"`
 	Hub  ed25519.PublicKey `json:"hub,omitempty"`
-	// By is what the ledger is verified with. Nil: it is looked at as Open does.
+	// By is the evidence to verify the ledger with. If it is nil, the ledger is checked as in Open.
 	By *Evidence `json:"by,omitempty"`
-	// Lent: the parent holds the file, and a read transaction at its end.
+	// Lent means that the parent has the file open, with a read transaction at its end.
 	Lent bool `json:"lent,omitempty"`
 }
 

@@ -67,8 +67,8 @@ func (g *segment) value(pos ledger.Position) []byte {
 	return b[n:len(b):len(b)]
 }
 
-// squeeze and stretch are shared by all stores: both hold tables that are worth
-// some megabytes, and nothing of what goes through them.
+// squeeze and stretch are shared by all stores. Both hold several megabytes of tables, and keep none
+// of the data that passes through them.
 var (
 	squeeze = sync.OnceValue(func() *zstd.Encoder {
 		e, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderCRC(false), zstd.WithWindowSize(2*segmentBytes))

@@ -114,7 +114,7 @@ func (t *tally) add(key []byte) {
 
 func (t *tally) equal(o tally) bool { return t.sums == o.sums && t.count == o.count }
 
-// The bounds on what is verified together.
+// Limits for one batch of verification.
 const (
 	stageBytes   = 4 << 20 // before it is taken out of segments, the last excepted
 	stageRecords = 1000    // outside of segments

@@ -145,7 +145,7 @@ func usages(ns *server.Server, state server.ConnState) map[uint64]usage {
 	return out
 }
 
-// Quarantined reports, for each cluster that has connected, whether it is in quarantine.
+// Blocked reports, for each cluster that has connected, whether it is blocked.
 func (s *Server) Quarantined() map[ledger.ClusterName]bool {
 	s.guard.mu.Lock()
 	defer s.guard.mu.Unlock()
@@ -156,8 +156,8 @@ func (s *Server) Quarantined() map[ledger.ClusterName]bool {
 	return out
 }
 
-// The hub's list of the clusters that have left. The header tells it from an answer of the server that
-// some client had sent there.
+// The hub's list of the clusters that have left. The header distinguishes it from a server's reply
+// that a client directed to the same subject.
 const (
 	leftSubject = "chancery.left"
 	headerLeft  = "Chancery-Left"
@@ -176,8 +176,9 @@ func SendLeft(conn *Conn, clusters []ledger.ClusterName) error {
 // conn is open.
 //
 // NATS answers the start of a batch with an empty message, on any subject that the client names, and
-// JetStream takes that for a request to purge or delete a stream. No permission prevents it. Such a request
-// wants no answer itself. After the first one, the server looks at every event to find the sender.
+// JetStream treats that as a request to purge or delete a stream. No permission prevents it. Such a
+// request has no reply subject itself. After the first one, the server inspects every event to find
+// the sender.
 func (s *Server) Guard(conn *Conn) error {
 	watch := sync.OnceFunc(func() {
 		conn.log.Error("a client directed a reply to JetStream; a collector that does it again will be blocked")

@@ -18,9 +18,8 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 )
 
-// The oldest nats-servers. From batchVersion on they store atomic batches; those
-// before minVersion were not shown to keep what they acknowledged when power is
-// cut.
+// The minimum versions of nats-server. Atomic batches need batchVersion. Versions before minVersion
+// are not known to keep acknowledged messages after a power failure.
 const (
 	minVersion   = "2.15.2"
 	batchVersion = "2.12.0"

@@ -300,8 +300,8 @@ func explain(err error) error {
 	return fmt.Errorf("%w: %s", err, hint)
 }
 
-// awayPeriod is how often it is said that a server is not reached, unless the
-// reason is another; maxAway bounds the reasons that are remembered.
+// awayPeriod is how often an unreachable server is logged, unless the reason changes. maxAway limits
+// the number of remembered reasons.
 const (
 	awayPeriod = 10 * time.Second
 	maxAway    = 2 * maxURLs

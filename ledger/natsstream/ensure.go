@@ -134,7 +134,7 @@ func settings(have, want jetstream.StreamConfig) (change jetstream.StreamConfig,
 	return change, wrong, fixed
 }
 
-// Error codes of JetStream that say what the servers are not set up for.
+// JetStream error codes for missing server configuration.
 const (
 	codeNoPeers      = 10005
 	codeNoResources  = 10023

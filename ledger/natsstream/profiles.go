@@ -9,7 +9,7 @@ type Profiles struct {
 	Clusters  []Profile `json:"clusters"`
 }
 
-// Profile says how a cluster stands.
+// Profile describes the standing of a cluster.
 type Profile struct {
 	Cluster  ledger.ClusterName `json:"cluster"`
 	Fleet    ledger.FleetName   `json:"fleet"`

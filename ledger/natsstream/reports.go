@@ -31,7 +31,7 @@ type Reports struct {
 	// Term is the term of the sender, which is the decision-maker. A message with a lower term than
 	// one already seen is outdated.
 	Term uint64 `json:"term"`
-	// Stream identifies the sender's run. Each run numbers its messages anew.
+	// Stream identifies the sender's run. Each run restarts the numbering.
 	Stream string `json:"stream"`
 	// N is the number of the message in the stream to a cluster, from 1. A beat repeats the number
 	// of the last message.
@@ -264,8 +264,8 @@ func (r *ReportsReader) Take(m Reports) *ReportSet {
 
 func (r *ReportsReader) lose() { r.synced, r.part, r.items, r.bytes = false, 0, nil, 0 }
 
-// How often a collector asks while it misses something, and how long it takes
-// silence for nothing new: beats come more often.
+// How often a collector repeats its request while it is missing reports, and how long it treats
+// silence as no news. Beats arrive more often than that.
 const (
 	askEvery      = 2 * time.Second
 	askAtMost     = 30 * time.Second

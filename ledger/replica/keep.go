@@ -13,8 +13,7 @@ import (
 	"github.com/chancery-dev/chancery/ledger/natsstream"
 )
 
-// How long keep waits after something failed, and for what others say of the
-// stream.
+// How long keep waits after a failure, and for other replicas' reports on the stream.
 const (
 	leastRetry = 100 * time.Millisecond
 	mostRetry  = 5 * time.Second

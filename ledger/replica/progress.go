@@ -11,9 +11,9 @@ import (
 // cluster become one, which is said later and still true.
 const maxSteps = 4096
 
-// Progress tracks how many events of each cluster are in the acknowledged part of a ledger.
-// Collectors may only be told about these, because they forget events that are recorded. A Progress
-// is not safe for concurrent use.
+// Progress tracks how many events of each cluster are in the acknowledged part of a ledger. Only
+// these may be reported to collectors, because they forget events that are recorded. A Progress is
+// not safe for concurrent use.
 type Progress struct {
 	told  map[ledger.ClusterName]ledger.Progress // within acked
 	steps []step                                 // beyond acked, in order

@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// What a replica that is alone on a NATS that others can reach does before it
-// leads, in Config.Every: it listens for replicas that it was not told of, then
-// lets itself be heard, so that of two that begin together both know.
+// The phases, in units of Config.Every, that a single replica on a shared NATS goes through before it
+// leads. It first listens for unknown replicas, and then announces itself, so that two replicas that
+// start together detect each other.
 const (
 	silentFor = 1.5
 	listenFor = 2.5

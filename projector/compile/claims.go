@@ -55,8 +55,8 @@ func claimsOf(read Reader) routing.Reader {
 	}
 }
 
-// Planned returns the standing of what objects would claim if they were changed now: what
-// their tenants have not claimed yet is younger than all that there is.
+// Planned returns the standings of the claims that objects would make if they were changed now. A
+// claim that their tenants have not made yet is younger than all existing ones.
 func Planned(read Reader, in Inputs, changes []projector.Change) map[projector.Claim]projector.Standing {
 	tenants := routing.Tenants(in.Settings.Tenants)
 	claimsOf := func(o *projector.Object) []string {

@@ -12,53 +12,53 @@ import (
 // earlier rules write, so one pass in order brings everything up to date.
 type graph struct {
 	rules   []*rule
-	current *node             // being run, nil outside of a rule
-	nodes   []*[nodePage]node // by their ids; the one at 0 is nobody's
-	last    nodeID            // given to a node
-	free    []*node           // forgotten, to be used again
-	runs    int               // nodes run since the graph was made
+	current *node             // the running node; nil outside a rule
+	nodes   []*[nodePage]node // indexed by id; id 0 is unused
+	last    nodeID            // the last id assigned to a node
+	free    []*node           // forgotten nodes, for reuse
+	runs    int               // nodes run since the graph was created
 
-	// What the current node has read and written; it gets a copy at its end.
+	// What the current node has read and written. The node gets a copy when it finishes.
 	reads, outputs []place
 }
 
-// nodeID stands for a node where many are named: 0 for none.
+// nodeID is a compact reference to a node. 0 means none.
 type nodeID uint32
 
-// nodePage is how many nodes are made at once.
+// nodePage is the number of nodes that are allocated at once.
 const nodePage = 64
 
 func (g *graph) node(id nodeID) *node { return &g.nodes[id/nodePage][id%nodePage] }
 
-// rule is a family of nodes, one for each row or bucket that it is made from.
+// rule is a family of nodes, one for each row or bucket of its input.
 type rule struct {
 	g     *graph
 	name  string
 	order int
 	dirty []*node
-	// onPanic says what a panic of the node of this key means; nil: the panic
-	// goes on. Its rows are written as the node's.
+	// onPanic handles a panic in the node with this key. Rows that it writes belong to that node. If
+	// it is nil, the panic propagates.
 	onPanic func(key, recovered any)
 }
 
 // node is one evaluation of a rule.
 type node struct {
 	source source
-	links  []place // what it has read, and after that the rows that it owns
-	read   uint32  // how many of the links it has read
+	links  []place // the places that it has read, followed by the rows that it owns
+	read   uint32  // the number of links that are reads
 	id     nodeID
-	turn   uint32 // the turn of its evaluation: what was read in an earlier one counts no more
-	gen    uint32 // of its rows: those of an earlier one are retracted
+	turn   uint32 // counts its evaluations; reads from an earlier turn are obsolete
+	gen    uint32 // generation of its rows; rows of an earlier one are retracted
 	dirty  bool
 	dead   bool // its source is gone: retract and forget
 }
 
-// source is what a node is made from: a row or a bucket.
+// source is the input of a node: a row or a bucket.
 type source interface {
 	of() *rule
-	about() any // its key
-	run()       // the rule
-	forget()    // the node
+	about() any // returns its key
+	run()       // runs the rule
+	forget()    // forgets the node
 }
 
 // place is what a node has read, or a row that it has written.
@@ -69,18 +69,17 @@ type place interface {
 	retract(n *node)
 }
 
-// cell knows who has read what can change: a row, or a bucket. Most are read by
-// one node only.
+// cell tracks the readers of a row or a bucket. Most have only one reader.
 type cell struct {
 	others *readers // nil for none
 	reader nodeID
 }
 
-// readers are those of a cell beyond the first. They are not looked for when they
-// leave: a reading of an earlier turn of its node is one that ended.
+// readers has the readers of a cell after the first. They are removed lazily: a reading has ended if
+// it is from an earlier turn of its node.
 type readers struct {
 	list  []reading
-	ended int // of the list, at least so many
+	ended int // lower bound on the ended readings in list
 }
 
 type reading struct {
@@ -88,13 +87,13 @@ type reading struct {
 	turn uint32
 }
 
-// add is false if n, which runs, is known already.
+// add records the running node n as a reader. It returns false if n is already recorded.
 func (c *cell) add(n *node) bool {
 	last := reading{n.id, n.turn}
 	switch o := c.others; {
 	case c.reader == n.id:
 		return false
-	case o != nil && len(o.list) > 0 && o.list[len(o.list)-1] == last: // nobody came since, for n runs
+	case o != nil && len(o.list) > 0 && o.list[len(o.list)-1] == last: // n is running, so no other reader was added since
 		return false
 	case c.reader == 0:
 		c.reader = n.id
@@ -106,7 +105,7 @@ func (c *cell) add(n *node) bool {
 	return true
 }
 
-// drop is told that a reading of n ended.
+// drop records that a reading by n has ended.
 func (c *cell) drop(g *graph, n *node) {
 	if c.reader == n.id {
 		c.reader = 0
@@ -129,8 +128,8 @@ func (c *cell) drop(g *graph, n *node) {
 // lives reports whether a reading has not ended.
 func (g *graph) lives(r reading) bool { return g.node(r.id).turn == r.turn }
 
-// lookups know who has looked for what by the hash of its key: of what is not there,
-// a tenth of what a row without a value would take.
+// lookups records, by the hash of the key, which nodes looked for something that does not exist. This
+// takes a tenth of the memory of a row without a value.
 type lookups struct{ shards *[lookupShards]*lookup }
 
 const lookupShards = 1024
@@ -138,7 +137,7 @@ const lookupShards = 1024
 type lookup struct {
 	g     *graph
 	list  []hashed
-	ended int // of the list, at least so many
+	ended int // lower bound on the ended readings in list
 }
 
 type hashed struct {
@@ -166,7 +165,7 @@ func (a *lookups) read(g *graph, hash uint64) {
 	g.reads = append(g.reads, *s)
 }
 
-// changed tells those who looked for it.
+// changed marks the nodes that looked for the hash as dirty.
 func (a *lookups) changed(g *graph, hash uint64) {
 	if a.shards == nil || a.shards[hash%lookupShards] == nil {
 		return
@@ -199,8 +198,8 @@ func (g *graph) newRule(name string) *rule {
 	return r
 }
 
-// newNode takes one that was forgotten, if there is any: its turns go on, so that
-// readings of what it was stay ended.
+// newNode returns a node for s, and reuses a forgotten one if possible. A reused node keeps its turn
+// counter, so that its old readings stay ended.
 func (g *graph) newNode(s source) *node {
 	if last := len(g.free) - 1; last >= 0 {
 		n := g.free[last]
@@ -216,8 +215,8 @@ func (g *graph) newNode(s source) *node {
 	return n
 }
 
-// happen tells the node of a source that the source changed, or is gone. The
-// node is made when there is none yet.
+// happen notifies the node of a source that the source has changed or is gone. It creates the node if
+// necessary.
 func (r *rule) happen(id *nodeID, s source, gone bool) {
 	if *id == 0 {
 		if gone {
@@ -262,11 +261,10 @@ func (g *graph) mark(n *node) {
 	r.dirty = append(r.dirty, n)
 }
 
-// manyDirty is how many nodes of a rule may have been dirty at once for their
-// list to be kept.
+// manyDirty is the largest capacity of a rule's dirty list that is kept for reuse.
 const manyDirty = 1024
 
-// update runs what is dirty, in the order of the rules.
+// update runs the dirty nodes, in the order of the rules.
 func (g *graph) update() {
 	for _, r := range g.rules {
 		for len(r.dirty) > 0 {
@@ -311,8 +309,8 @@ func (g *graph) eval(n *node) {
 	}
 }
 
-// contained runs a node; if it panics, what it wrote is taken back and the rule
-// says what to write instead.
+// contained runs a node. If the node panics, its rows are retracted and the rule's onPanic writes
+// replacements.
 func (g *graph) contained(n *node) {
 	defer func() {
 		p := recover()
@@ -333,8 +331,8 @@ func (g *graph) contained(n *node) {
 	n.source.run()
 }
 
-// unseen runs f without recording what it reads, for what only makes again what
-// is recorded elsewhere.
+// unseen runs f without recording its reads. Use it only to recompute something whose reads are
+// recorded elsewhere.
 func (g *graph) unseen(f func()) {
 	n := g.current
 	g.current = nil
@@ -342,36 +340,34 @@ func (g *graph) unseen(f func()) {
 	f()
 }
 
-// table holds rows by key. Rows are written by rules, each by one node, or set
-// from outside. At most one rule is made from the rows of a table.
+// table holds rows by key. Each row is written by one node of a rule, or set from outside. At most
+// one rule has a table as its input.
 type table[K comparable, V any] struct {
 	g       *graph
 	name    string
 	equal   func(a, b V) bool
 	hash    func(K) uint64
-	same    func(a, b V) bool     // what get reads is equal; nil: the rows are
+	same    func(a, b V) bool     // reports whether the parts that get reads are equal; nil means only if the rows are
 	rows    map[uint64]*row[K, V] // by the hash of the key
-	others  map[K]*row[K, V]      // those whose hash another row has
+	others  map[K]*row[K, V]      // rows whose hash collides with another row's
 	absent  lookups
 	watches []func(k K, old, now *entry[K, V])
 	rule    *rule
 	apply   func(k K, v V)
 }
 
-// row is a place in a table. One without a value is there as long as its node has
-// not been told.
+// row is a place in a table. A row without a value is kept until its node has been notified.
 type row[K comparable, V any] struct {
 	cell
 	t     *table[K, V]
-	entry *entry[K, V] // without a value if the row has none
+	entry *entry[K, V] // has no value if the row has none
 	owner nodeID
-	gen   uint32 // the owner's
-	node  nodeID // made from the row
+	gen   uint32 // the owner's generation
+	node  nodeID // the node whose source is this row
 	has   bool
 }
 
-// entry is what a row holds, or held. It never changes, so that indexes share
-// it.
+// entry is the current or former content of a row. It is immutable, so indexes can share it.
 type entry[K comparable, V any] struct {
 	key   K
 	value V
@@ -381,14 +377,14 @@ func newTable[K comparable, V any](g *graph, name string, equal func(a, b V) boo
 	return &table[K, V]{g: g, name: name, equal: equal, hash: hasher[K](), rows: map[uint64]*row[K, V]{}}
 }
 
-// seed is that of the hashes of keys. A row, or a bucket, knows its key: a map by
-// key would hold each a second time, and keys are a third of what a compiler
-// holds. Nothing depends on the hashes, for what has one in common is told apart.
+// seed is the seed for hashing keys. Maps are indexed by hash because a row or a bucket already has
+// its key: a map by key would store each key twice, and keys are a third of a compiler's memory. No
+// result depends on the hashes, because collisions are resolved by key.
 var seed = maphash.MakeSeed()
 
 func hashOf[K comparable](k K) uint64 { return maphash.Comparable(seed, k) }
 
-// find returns the row of a key, nil if there is none, and the hash of the key.
+// find returns the row for a key, or nil if there is none, and the hash of the key.
 func (t *table[K, V]) find(k K) (*row[K, V], uint64) {
 	h := t.hash(k)
 	if r := t.rows[h]; r != nil && r.entry.key == k {
@@ -397,7 +393,7 @@ func (t *table[K, V]) find(k K) (*row[K, V], uint64) {
 	return t.others[k], h
 }
 
-// drop takes a row out that has neither value nor node.
+// drop removes a row if it has neither a value nor a node.
 func (t *table[K, V]) drop(r *row[K, V]) {
 	if r.has || r.node != 0 {
 		return
@@ -411,10 +407,10 @@ func (t *table[K, V]) drop(r *row[K, V]) {
 	}
 }
 
-// size counts the rows, those without a value included.
+// size returns the number of rows, including those without a value.
 func (t *table[K, V]) size() int { return len(t.rows) + len(t.others) }
 
-// all yields the rows that have a value, in no order.
+// all yields the rows that have a value, in no particular order.
 func (t *table[K, V]) all() iter.Seq2[K, V] {
 	return func(yield func(K, V) bool) {
 		for _, r := range t.rows {
@@ -430,7 +426,7 @@ func (t *table[K, V]) all() iter.Seq2[K, V] {
 	}
 }
 
-// get reads a row; that it is missing is recorded as well.
+// get reads a row and records the read, even if the row is missing.
 func (t *table[K, V]) get(k K) (V, bool) {
 	r, h := t.find(k)
 	if r == nil || !r.has {
@@ -442,7 +438,7 @@ func (t *table[K, V]) get(k K) (V, bool) {
 	return r.entry.value, true
 }
 
-// peek looks at a row without recording it.
+// peek reads a row without recording the read.
 func (t *table[K, V]) peek(k K) (V, bool) {
 	if r, _ := t.find(k); r != nil {
 		return r.entry.value, r.has
@@ -470,20 +466,20 @@ func (t *table[K, V]) put(k K, v V) {
 	t.g.outputs = append(t.g.outputs, r)
 }
 
-// written reports whether the rule that runs has written a row already.
+// written reports whether the running node has already written the row.
 func (t *table[K, V]) written(k K) bool {
 	r, _ := t.find(k)
 	n := t.g.current
 	return r != nil && r.has && n != nil && r.owner == n.id && r.gen == n.gen
 }
 
-// set writes a row, from outside of any rule for tables that hold inputs.
+// set writes a row from outside any rule. It is for tables that hold inputs.
 func (t *table[K, V]) set(k K, v V) {
 	r, h := t.find(k)
 	t.write(r, h, k, v)
 }
 
-// write writes a row, nil if there is none for its key yet.
+// write writes the row r, which is nil if the key has no row yet.
 func (t *table[K, V]) write(r *row[K, V], h uint64, k K, v V) *row[K, V] {
 	var old *entry[K, V]
 	switch {
@@ -516,7 +512,7 @@ func (t *table[K, V]) write(r *row[K, V], h uint64, k K, v V) *row[K, V] {
 	return r
 }
 
-// remove takes a row away.
+// remove removes a row.
 func (t *table[K, V]) remove(k K) {
 	if r, _ := t.find(k); r != nil && r.has {
 		r.remove()
@@ -559,8 +555,8 @@ func (r *row[K, V]) forget() {
 	r.t.drop(r)
 }
 
-// each makes a rule with a node for each row of a table. The node runs again
-// when its row or anything that it read changes.
+// each creates a rule with a node for each row of a table. The node runs again when its row or
+// anything that it read changes.
 func each[K comparable, V any](t *table[K, V], name string, f func(k K, v V)) *rule {
 	if t.rule != nil {
 		panic(broken("table " + t.name + " has a rule already"))
@@ -569,28 +565,26 @@ func each[K comparable, V any](t *table[K, V], name string, f func(k K, v V)) *r
 	return t.rule
 }
 
-// index groups the rows of a table into buckets, each in order. At most one
-// rule is made from the buckets of an index.
+// index groups the rows of a table into sorted buckets. At most one rule has an index as its input.
 type index[B comparable, K comparable, V any] struct {
 	t       *table[K, V]
 	compare func(a, b *entry[K, V]) int
 	hash    func(B) uint64
 	buckets map[uint64]*bucket[B, K, V] // by the hash of the key
-	others  map[B]*bucket[B, K, V]      // those whose hash another bucket has
-	absent  lookups                     // of buckets
+	others  map[B]*bucket[B, K, V]      // buckets whose hash collides with another bucket's
+	absent  lookups                     // lookups of missing buckets
 	rule    *rule
 	apply   func(b B)
 }
 
-// bucket is there while it has rows, and as long as its node has not been told
-// that it has none.
+// bucket is a group of rows in an index. An empty bucket is kept until its node has been notified.
 type bucket[B comparable, K comparable, V any] struct {
 	cell
 	ix       *index[B, K, V]
 	occupied *occupation // changes when the bucket becomes empty
 	entries  []*entry[K, V]
-	sorted   int32  // how many of them are in order; those after were added since
-	node     nodeID // made from the bucket
+	sorted   int32  // number of sorted entries; the rest were added since
+	node     nodeID // the node whose source is this bucket
 	key      B
 }
 
@@ -635,12 +629,12 @@ func newIndex[B, K comparable, V any](t *table[K, V], of func(into []B, k K, v V
 	return ix
 }
 
-// one makes a bucket function of a function that gives a single bucket.
+// one adapts a function that returns a single bucket for newIndex.
 func one[B, K comparable, V any](of func(k K, v V) B) func([]B, K, V) []B {
 	return func(into []B, k K, v V) []B { return append(into, of(k, v)) }
 }
 
-// make returns the bucket of a key to add a row to.
+// make returns the bucket for a key, so that a row can be added. It creates the bucket if necessary.
 func (ix *index[B, K, V]) make(b B) *bucket[B, K, V] {
 	bk, h := ix.find(b)
 	if bk == nil {
@@ -660,7 +654,7 @@ func (ix *index[B, K, V]) make(b B) *bucket[B, K, V] {
 	return bk
 }
 
-// find returns the bucket of a key, nil if there is none, and the hash of the key.
+// find returns the bucket for a key, or nil if there is none, and the hash of the key.
 func (ix *index[B, K, V]) find(b B) (*bucket[B, K, V], uint64) {
 	h := ix.hash(b)
 	if bk := ix.buckets[h]; bk != nil && bk.key == b {
@@ -669,7 +663,7 @@ func (ix *index[B, K, V]) find(b B) (*bucket[B, K, V], uint64) {
 	return ix.others[b], h
 }
 
-// drop takes a bucket out that has neither rows nor node.
+// drop removes a bucket if it has neither rows nor a node.
 func (ix *index[B, K, V]) drop(bk *bucket[B, K, V]) {
 	if len(bk.entries) > 0 || bk.node != 0 {
 		return
@@ -683,7 +677,7 @@ func (ix *index[B, K, V]) drop(bk *bucket[B, K, V]) {
 	}
 }
 
-// keys yields the keys of the buckets that have rows, in no order.
+// keys yields the keys of the buckets that have rows, in no particular order.
 func (ix *index[B, K, V]) keys() iter.Seq[B] {
 	return func(yield func(B) bool) {
 		for _, bk := range ix.buckets {
@@ -706,8 +700,7 @@ func (bk *bucket[B, K, V]) add(e *entry[K, V]) {
 	}
 }
 
-// find returns the place of an entry. A bucket that nobody has read since is not
-// put in order for that.
+// find returns the position of an entry. It does not sort the bucket; only reading does.
 func (bk *bucket[B, K, V]) find(e *entry[K, V]) int {
 	i, ok := bk.search(e, int(bk.sorted))
 	if !ok || bk.entries[i] != e {
@@ -733,7 +726,7 @@ func (bk *bucket[B, K, V]) remove(i int) {
 	}
 }
 
-// settle tells of a changed bucket.
+// settle notifies the readers and the node of a changed bucket.
 func (bk *bucket[B, K, V]) settle() {
 	bk.ix.t.g.changed(&bk.cell)
 	if bk.ix.rule != nil {
@@ -757,7 +750,7 @@ func (bk *bucket[B, K, V]) forget() {
 	bk.ix.drop(bk)
 }
 
-// sort brings added entries into place: one by one while they are few.
+// sort moves added entries into place. If there are few, it inserts them one by one.
 func (bk *bucket[B, K, V]) sort() {
 	const few = 8
 	if len(bk.entries)-int(bk.sorted) > few {
@@ -786,7 +779,7 @@ func (ix *index[B, K, V]) bucket(b B) []*entry[K, V] {
 	return bk.entries
 }
 
-// empty reads whether a bucket has no rows, and nothing else of it.
+// empty reports whether a bucket has no rows. It records a read of only that fact.
 func (ix *index[B, K, V]) empty(b B) bool {
 	bk, h := ix.find(b)
 	if bk == nil || len(bk.entries) == 0 {
@@ -800,7 +793,7 @@ func (ix *index[B, K, V]) empty(b B) bool {
 	return false
 }
 
-// occupation is that a bucket has rows, as what a node has read.
+// occupation is the fact that a bucket has rows, as a place that a node can read.
 type occupation struct {
 	cell
 	g *graph
@@ -810,8 +803,8 @@ func (o *occupation) release(n *node) { o.drop(o.g, n) }
 
 func (*occupation) retract(*node) {}
 
-// eachBucket makes a rule with a node for each bucket that has rows. The node
-// runs again when the bucket or anything that it read changes.
+// eachBucket creates a rule with a node for each bucket that has rows. The node runs again when the
+// bucket or anything that it read changes.
 func eachBucket[B, K comparable, V any](ix *index[B, K, V], name string, f func(b B)) *rule {
 	if ix.rule != nil {
 		panic(broken("an index of table " + ix.t.name + " has a rule already"))

@@ -78,8 +78,8 @@ func readHost(w World, u routing.Unit, o *getambassador.Host) (*routing.Host, []
 	return h, f.list, true
 }
 
-// Terminate completes a Host that terminates TLS with a Secret of its own namespace, as a Host
-// resource does that sets nothing else. The results are those of Resource.Read.
+// Terminate completes a Host that terminates TLS with a Secret of its own namespace, like a Host
+// resource that sets nothing else. The results are those of Resource.Read.
 func Terminate(w World, h *routing.Host, hostname, secret string) (*routing.Host, []projector.Finding, bool) {
 	o := &getambassador.Host{
 		TypeMeta: getambassador.TypeMeta{Kind: h.Key.Kind}, ObjectMeta: getambassador.ObjectMeta{Name: h.Key.Name, Namespace: h.Key.Namespace, Labels: h.Labels},

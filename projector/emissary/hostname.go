@@ -52,7 +52,8 @@ func hostname(f *findings, path, s string) (string, bool) {
 	return name, true
 }
 
-// ComparableName returns a name as it is compared. One that is no name is as it was written.
+// ComparableName returns a name in the form used for comparison. An invalid name is returned
+// unchanged.
 func ComparableName(s string) string {
 	if name, _, err := ParseHostname(s); err == nil {
 		return name

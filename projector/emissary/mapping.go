@@ -35,7 +35,7 @@ func readMapping(w World, u routing.Unit, m *getambassador.Mapping) (*routing.Ru
 	return out, f.list, true
 }
 
-// Forward has a rule forward its requests to a service, as a Mapping does that sets nothing else.
+// Forward makes a rule forward its requests to a service, like a Mapping that sets nothing else.
 func Forward(w World, r *routing.Rule, service string) ([]projector.Finding, bool) {
 	m := &getambassador.Mapping{
 		TypeMeta: getambassador.TypeMeta{Kind: r.Key.Kind}, ObjectMeta: getambassador.ObjectMeta{Name: r.Key.Name, Namespace: r.Key.Namespace},

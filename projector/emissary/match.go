@@ -30,8 +30,8 @@ func (k keyValue) length() int {
 
 func (k keyValue) key() string { return k.name + "-" + k.value }
 
-// Match has a rule match the requests for its path and a host, which may have a port. It sets the
-// rule's rank and group. Without a World the rule is good for what it claims only.
+// Match makes a rule match the requests for its path and a host, which may have a port. It sets the
+// rule's rank and group. Without a World, the rule can be used only for its claims.
 func Match(w World, r *routing.Rule, precedence int, host string) {
 	var headers []keyValue
 	if host != "" {

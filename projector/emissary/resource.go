@@ -128,8 +128,7 @@ func tcpPort(s *getambassador.TCPMappingSpec) string {
 // tryPolicy returns an error if what a service does with requests, or the service, cannot be written.
 type tryPolicy = func(ir.HTTP, *routing.Backend) error
 
-// Policy reads the resources of one kind that say what services do with all requests of a
-// cluster.
+// Policy reads the resources of one kind that configure services for all requests of a cluster.
 func (Reader) Policy(w World, units []routing.Unit, try func(ir.HTTP, *routing.Backend) error) routing.Policy {
 	switch units[0].Resource.(resource).Object.(type) {
 	case *getambassador.AuthService:

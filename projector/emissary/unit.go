@@ -22,7 +22,8 @@ const (
 	MaxRegexProgram = 200
 )
 
-// Decode decodes one version of an object. What is for other installations only is Ignored.
+// Decode decodes one version of an object. Resources that are only for other installations are
+// Ignored.
 func (Reader) Decode(o *projector.Object, ambassadorID string) routing.Decoded {
 	d := decode(o, ambassadorID)
 	if len(d.Units) > 0 && !slices.ContainsFunc(d.Units, func(u routing.Unit) bool { return u.Ours }) {

@@ -221,8 +221,7 @@ func bootstrapJSON(b *bootstrapv3.Bootstrap) ([]byte, error) {
 	return out, nil
 }
 
-// The stream's keepalive: an edge that is gone without a word is noticed in
-// interval + timeout.
+// The stream's keepalive. An edge that disappears silently is detected within interval + timeout.
 const (
 	keepaliveInterval = 10 * time.Second
 	keepaliveTimeout  = 5 * time.Second

@@ -114,7 +114,7 @@ func (s Shard) String() string { return s.prefix() + strconv.Itoa(s.Number) }
 
 func (s Shard) prefix() string { return s.Table + shardMark + strconv.Itoa(s.Shards) + shardNumber }
 
-// ParseShard reads the name of a route table. ok is false if it is none of a shard.
+// ParseShard parses the name of a route table. ok is false if the table is not a shard.
 func ParseShard(table string) (s Shard, ok bool) {
 	name, number, ok := strings.Cut(table, shardMark)
 	if !ok || strings.Contains(name, "/") { // a server name
@@ -128,7 +128,7 @@ func ParseShard(table string) (s Shard, ok bool) {
 	return s, err == nil && err2 == nil && ValidShards(s.Shards) && s.Number >= 0 && s.Number < s.Shards
 }
 
-// ShardsOf returns the names of all shards beside the named one, and of itself.
+// ShardsOf returns the names of the named shard and all of its siblings.
 func ShardsOf(table string) []string {
 	s, ok := ParseShard(table)
 	if !ok {
@@ -141,7 +141,7 @@ func ShardsOf(table string) []string {
 	return names
 }
 
-// ValidShards reports whether a listener's cleartext hosts can be divided into so many tables.
+// ValidShards reports whether a listener's cleartext hosts can be divided into this many tables.
 func ValidShards(n int) bool { return 1 < n && n <= MaxShards && bits.OnesCount(uint(n)) == 1 }
 
 // shardDigits returns, by its shard, four hexadecimal digits. What they add to a host changes its

@@ -177,7 +177,7 @@ func sentinelLabel(table string) string {
 // name costs its bytes in every table.
 var sentinelSkips = []string{luaFilter, rbacFilter, extAuthzFilter, rateLimitFilter}
 
-// What stands in the template for a table's own label and hash.
+// The placeholders in the template for a table's own label and hash.
 var (
 	anyLabel = strings.Repeat("l", 16)
 	anyHash  = strings.Repeat("h", 64)

@@ -11,8 +11,8 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 )
 
-// UnchangedUpstreams returns the upstreams to which a change does not matter, by their names in statistics:
-// they are as before, and so are all listeners and all routes to them.
+// UnchangedUpstreams returns the upstreams that a change does not affect, by their names in
+// statistics. They are unchanged, and so are all listeners and all routes to them.
 func UnchangedUpstreams(before, after *projector.Snapshot) map[string]bool {
 	diff := projector.Diff(before, after)
 	if slices.ContainsFunc(diff, func(u projector.Update) bool { return u.Type == projector.Listeners }) {

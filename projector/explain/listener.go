@@ -16,8 +16,8 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 )
 
-// The ports on which Emissary's Listeners usually are, behind a load balancer
-// that has the schemes' own.
+// The usual ports of Emissary's Listeners, behind a load balancer that uses the schemes' default
+// ports.
 const (
 	usualHTTP  = 8080
 	usualHTTPS = 8443

@@ -89,13 +89,13 @@ type service struct {
 type backend struct {
 	Service  *service        `json:"service"`
 	Resource json.RawMessage `json:"resource"`
-	// What v1beta1 has for Service: the port is a number or a name.
+	// The v1beta1 form of Service. The port is a number or a name.
 	ServiceName string          `json:"serviceName"`
 	ServicePort json.RawMessage `json:"servicePort"`
 }
 
-// Decode adds what an Ingress or an IngressClass says itself to what is decoded of it, such as its
-// annotation.
+// Decode adds the content of an Ingress or an IngressClass itself to what was already decoded from
+// it, such as its annotation.
 func Decode(o *projector.Object, ambassadorID string, d *routing.Decoded) {
 	if d.Bad {
 		return

@@ -1,7 +1,7 @@
 // Package multicluster reads the resources that are about several clusters: Fleet, HostClaim, and
 // Kubernetes' ServiceImport, ServiceExport and ClusterProfile.
 //
-// Fleets and HostClaims concern other fleets than the one whose cluster has them. They therefore
+// Fleets and HostClaims concern fleets other than the one whose cluster has them. They therefore
 // become settings, which package federation/install records. The package is pure.
 package multicluster
 

@@ -15,8 +15,9 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 )
 
-// KeepClaim is how long a claim outlives the last object that made it, in the time of
-// its cluster's events: who deletes and returns gets back what he had.
+// KeepClaim is how long a claim outlives the last object that made it, measured by the times of its
+// cluster's events. A tenant that deletes an object and creates it again in that time keeps the
+// claim.
 const KeepClaim = 24 * time.Hour
 
 // maxLapsed bounds the claims without an object that are kept for one cluster.
@@ -39,55 +40,56 @@ const (
 	expiredClaim  = "expired"
 )
 
-// HostClaim is the claim that a Host makes of its hostname.
+// HostClaim is a Host's claim to its hostname.
 func HostClaim(hostname string) string { return hostClaim + strings.ToLower(hostname) }
 
-// HostnameClaim is the claim of a hostname by whatever names it, a Host or a Rule. It says who had the hostname first.
+// HostnameClaim is the claim to a hostname by any Host or Rule that names it. It records who had the
+// hostname first.
 func HostnameClaim(hostname string) string { return namedClaim + strings.ToLower(hostname) }
 
-// PathClaim is the claim of the paths of a hostname that begin with a text.
+// PathClaim is the claim to the paths of a hostname that begin with a prefix.
 func PathClaim(hostname, literal string) string {
 	return pathClaim + strings.ToLower(hostname) + " " + literal
 }
 
-// LabelClaim is the claim of the paths that begin with a text wherever Hosts select a label.
+// LabelClaim is the claim to the paths that begin with a prefix, on all Hosts that select a label.
 func LabelClaim(key, value, literal string) string {
 	return labelClaim + key + "=" + value + " " + literal
 }
 
-// MatchClaim is the claim of what a route compares, by a digest of that.
+// MatchClaim is the claim to a route's match, identified by its digest.
 func MatchClaim(digest string) string { return matchClaim + digest }
 
-// PortClaim is the claim of an address, or of one server name there.
+// PortClaim is the claim to an address, or to one server name on it.
 func PortClaim(address, serverName string) string { return portClaim + address + " " + serverName }
 
-// ListenerClaim is the claim of a Listener's port.
+// ListenerClaim is the claim to a Listener's port.
 func ListenerClaim(port uint32) string { return PortClaim(fmt.Sprintf(":%d", port), "") }
 
-// NameClaim is the claim of a name that others refer to.
+// NameClaim is the claim to a name that others refer to.
 func NameClaim(kind, name string) string { return nameClaim + kind + " " + name }
 
-// KindClaim is the claim to have objects of a kind that hold for everybody.
+// KindClaim is the claim to have objects of a kind that applies to all namespaces.
 func KindClaim(kind string) string { return kindClaim + kind }
 
 // ClassClaim is the claim that an IngressClass for the install makes.
 func ClassClaim(name string) string { return classClaim + name }
 
-// PlatformClaim is the claim of namespaces whose objects hold for everybody. It is the
-// standing of namespaces that had a Listener or a Module when their cluster was first
-// read whole or, where none had, of the first that makes one.
+// PlatformClaim is the claim of namespaces whose objects apply to all namespaces. It belongs to the
+// namespaces that had a Listener or a Module when their cluster was first read completely or, if none
+// did, to the first that creates one.
 func PlatformClaim() string { return platformClaim }
 
-// JoinedClaim is the claim that a cluster makes, without a tenant, by its first event. The claims of its founders are
-// as old as that for other clusters.
+// JoinedClaim is the claim that a cluster makes, without a tenant, by its first event. For other
+// clusters, the claims of its founders have the same age.
 func JoinedClaim() string { return joinedClaim }
 
-// ExpiredClaim is the claim that a cluster has, without a tenant, once a claim has ended that was no founder's.
-// From then on all claims have a Standing, also those of founders. One without has ended, though a last good or
-// held version may still make it.
+// ExpiredClaim is the claim that a cluster has, without a tenant, once a claim that was not a
+// founder's has ended. From then on all claims have a Standing, including those of founders. A claim
+// without one has ended, although a last good or held version may still make it.
 func ExpiredClaim() string { return expiredClaim }
 
-// Served reports whether a claim is of requests or connections, and not of a name or a kind.
+// Served reports whether a claim is to requests or connections, not to a name or a kind.
 func Served(what string) bool {
 	return !strings.HasPrefix(what, nameClaim) && !strings.HasPrefix(what, kindClaim)
 }
@@ -120,7 +122,7 @@ type claim struct {
 	Since   ledger.Position `json:"since,omitempty"`
 	Created string          `json:"created,omitempty"`
 	By      []holder        `json:"by,omitempty"`
-	// Gone is when the last holder went, at the event Left.
+	// Gone is when the last holder was removed, by the event Left.
 	Gone time.Time       `json:"gone,omitzero"`
 	Left ledger.Position `json:"left,omitempty"`
 }
@@ -160,8 +162,7 @@ func NewClaims(read Reader) *Claims {
 	return &Claims{read: read, install: projector.DefaultSettings().AmbassadorID, objects: map[ledger.ObjectKey][]string{}, claims: map[projector.Claim]*claim{}, clusters: map[ledger.ClusterName]*clock{}, unserved: map[ledger.ObjectKey]unserved{}}
 }
 
-// Apply takes what one event changed, and returns the claims whose standing may be
-// another now.
+// Apply applies the changes of one event, and returns the claims whose standing may have changed.
 func (c *Claims) Apply(pos ledger.Position, e ledger.Event, changes []projector.Change) []projector.Claim {
 	if e.Type.IsDecision() && len(changes) == 0 {
 		return nil
@@ -194,8 +195,8 @@ func (c *Claims) Apply(pos ledger.Position, e ledger.Event, changes []projector.
 	return slices.Collect(maps.Keys(changed))
 }
 
-// Begin takes note that a cluster begins to be served at pos. Apply took what it has, which counts as its
-// first list. It returns the claims whose standing may be another now.
+// Begin records that a cluster is served from pos on. The objects that Apply has seen count as its
+// first list. Begin returns the claims whose standing may have changed.
 func (c *Claims) Begin(name ledger.ClusterName, pos ledger.Position) []projector.Claim {
 	at := c.clock(name)
 	if at.Founded {
@@ -445,7 +446,7 @@ func (c *Claims) Standing(k projector.Claim) projector.Standing {
 	return s
 }
 
-// All returns the claims that have another standing than that of founders.
+// All returns the claims whose standing is not that of founders.
 func (c *Claims) All() map[projector.Claim]projector.Standing {
 	out := map[projector.Claim]projector.Standing{}
 	add := func(k projector.Claim) {
@@ -470,7 +471,7 @@ func (c *Claims) All() map[projector.Claim]projector.Standing {
 // tenant.
 type Tenants map[string][]string
 
-// Of returns the tenant of a namespace: itself where the operator says nothing.
+// Of returns the tenant of a namespace. By default that is the namespace itself.
 func (t Tenants) Of(namespace string) string {
 	for _, name := range slices.Sorted(maps.Keys(t)) {
 		if slices.Contains(t[name], namespace) {
@@ -480,8 +481,8 @@ func (t Tenants) Of(namespace string) string {
 	return namespace
 }
 
-// SetTenants says which namespaces are counted as one from now on. It returns the claims
-// whose standing may be another now.
+// SetTenants sets which namespaces are counted as one from now on. It returns the claims whose
+// standing may have changed.
 func (c *Claims) SetTenants(t Tenants) []projector.Claim {
 	if maps.EqualFunc(c.tenants, t, slices.Equal[[]string]) {
 		return nil
@@ -516,8 +517,9 @@ func (c *Claims) SetTenants(t Tenants) []projector.Claim {
 	return slices.Collect(maps.Keys(changed))
 }
 
-// SetInstall sets the ambassador_id whose resources make claims. With another one than before, all objects
-// that there are become founders, as in a new install. It returns the claims whose standing may be another now.
+// SetInstall sets the ambassador_id whose resources make claims. If it changes, all existing objects
+// become founders, as in a new install. SetInstall returns the claims whose standing may have
+// changed.
 func (c *Claims) SetInstall(ambassadorID string, objects iter.Seq[*projector.Object]) []projector.Claim {
 	if ambassadorID = cmp.Or(ambassadorID, projector.DefaultSettings().AmbassadorID); ambassadorID == c.install {
 		return nil
@@ -594,7 +596,7 @@ type savedClaims struct {
 	Unserved []unserved                    `json:"unserved,omitempty"`
 }
 
-// Save returns the fold as bytes, the same for equal folds.
+// Save encodes the fold. Equal folds have equal encodings.
 func (c *Claims) Save() ([]byte, error) {
 	out := savedClaims{Install: c.install, Tenants: c.tenants, Clusters: c.clusters, Claims: make([]savedClaim, 0, len(c.claims))}
 	for _, k := range slices.SortedFunc(maps.Keys(c.claims), compareClaims) {

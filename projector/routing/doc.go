@@ -7,9 +7,8 @@
 // projector/compile writes Envoy's configuration from it. A reader decodes an object into Units.
 // Each Unit has a Role, and a Resource that can be read as the part of the model with that role.
 //
-// The package also decides who owns what between tenants that share an install, for all
-// kinds of resources. A tenant is a namespace, or several that the operator counts as
-// one. Claims is the fold of the ledger that says how old each claim is. Order puts the
-// routes of several tenants into one virtual host, so that nobody is served less because
-// somebody else came.
+// The package also decides who owns what between tenants that share an install, for all kinds of
+// resources. A tenant is a namespace, or several that the operator counts as one. Claims is the fold
+// of the ledger that says how old each claim is. Order puts the routes of several tenants into one
+// virtual host, so that no tenant loses requests because another one arrives.
 package routing

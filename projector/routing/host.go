@@ -59,8 +59,8 @@ func (h *Host) Covers(g *Group) bool {
 	return h.Hostname[0] == '*' && g.Host[0] == '*' && strings.HasSuffix(h.Hostname, g.Host[1:])
 }
 
-// Spellings returns a name or glob as clients may send it: Envoy compares domains and server names without regard to
-// letters, but a trailing dot makes another name.
+// Spellings returns a name or glob as clients may send it: Envoy compares domains and server names
+// without regard to case, but a trailing dot makes a different name.
 func Spellings(name string) []string {
 	if _, err := netip.ParseAddr(strings.Trim(name, "[]")); err == nil || strings.HasSuffix(name, "*") {
 		return []string{name}

@@ -208,8 +208,8 @@ func (a Attachment) Probing(probes []Probe) []ir.Route {
 	return out
 }
 
-// ForwardedProto is the header by which a Listener of model XFP tells secure
-// requests from others.
+// ForwardedProto is the header by which a Listener of model XFP distinguishes secure requests from
+// others.
 const ForwardedProto = "x-forwarded-proto"
 
 // withoutProto leaves out what a Mapping itself says of the header: a Listener

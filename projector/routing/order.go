@@ -8,7 +8,7 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 )
 
-// Route is what Order has to know of the routes with one match.
+// Route is what Order needs to know about the routes with one match.
 type Route struct {
 	Tenant  string
 	Founder bool // it was there when the cluster was first read whole
@@ -23,8 +23,9 @@ type Route struct {
 	Default bool
 	// Guest marks a route on another tenant's Host. It gets the requests that the owner leaves.
 	Guest bool
-	// Owner is another tenant whose own Host has the route's hostnames, if this is a wider Host. Requests get
-	// here by a connection for another name, or by a Listener that only the wider Host is on.
+	// Owner is another tenant whose own Host has the route's hostnames, if this is a wider Host.
+	// Requests arrive here on a connection for another name, or through a Listener that only the
+	// wider Host is on.
 	Owner string
 }
 
@@ -35,7 +36,7 @@ func (r Route) Refines(o Route) bool {
 	return Within(r.Host, o.Host) && (longer || o.Default && r.Host != o.Host)
 }
 
-// Apart reports whether the rules between tenants order two routes, and not Emissary's.
+// Apart reports whether two routes are ordered by the rules between tenants instead of Emissary's.
 func (r Route) Apart(o Route) bool {
 	return r.Founder != o.Founder || !r.Founder && r.Tenant != o.Tenant
 }
@@ -43,12 +44,14 @@ func (r Route) Apart(o Route) bool {
 // Ordered is the order in which a virtual host tries its routes, which are named by their indexes.
 type Ordered struct {
 	Order []int
-	// Behind has the routes that come after one of another tenant which Emissary would try later, and that one.
+	// Behind maps each route that comes after another tenant's route, which Emissary would try later,
+	// to that route.
 	Behind map[int]int
-	// Refined has the routes from which a younger one of another tenant takes requests, and the first that does.
+	// Refined maps each route that loses requests to a younger route of another tenant to the first
+	// such route.
 	Refined map[int]int
-	// Ahead has the routes that others should come before and cannot, and these others in order. The requests
-	// that both match belong to them.
+	// Ahead maps each route that others should precede, but cannot, to those others, in order. The
+	// requests that both match belong to the others.
 	Ahead map[int][]int
 }
 

@@ -15,12 +15,11 @@ type Defaults struct {
 	Before      []ir.Filter
 	BufferLimit uint32
 	Probes      []Probe
-	// Rules is what the reader keeps for reading rules. Nobody else looks into it.
+	// Rules is what the reader keeps for reading rules. It is opaque to all other code.
 	Rules any
 }
 
-// Policy is what services do with all requests of a cluster: they authenticate, limit, trace or log
-// them.
+// Policy configures the services that authenticate, limit, trace or log all requests of a cluster.
 type Policy struct {
 	Filter  *ir.Filter
 	Domain  string // of a rate limit service

@@ -74,7 +74,7 @@ func (r *Rule) Claims() []string {
 	return claims
 }
 
-// Ordered returns what the order of routes between tenants depends on, but for the tenant and its
+// Ordered returns what the order of routes between tenants depends on, except for the tenant and its
 // standing.
 func (r *Rule) Ordered() Route {
 	return Route{Host: strings.ToLower(r.claimedHost()), Path: r.literal()}

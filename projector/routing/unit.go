@@ -88,13 +88,14 @@ type Unit struct {
 	Ours          bool // whether it is for this installation
 	// ForEverybody means that it applies to all namespaces of its cluster.
 	ForEverybody bool
-	// Closed means that no older version may be served in its place: it would open what is closed.
+	// Closed means that no older version may be served in its place, because that would remove a
+	// protection.
 	Closed bool
 	// GRPC is the key by which World.GRPCBefore finds the resource, or "".
 	GRPC string
 	// Secrets are those that the resource may refer to.
 	Secrets []NamespacedName
-	// Class is an IngressClass that must be for this installation for the resource to be, or "".
+	// Class is an IngressClass that must be for this installation for the resource to exist, or "".
 	Class string
 	// Path is the field of the original object, if the resource was derived from another one.
 	// Findings about the resource's own fields use this path.

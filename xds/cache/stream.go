@@ -20,11 +20,11 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 )
 
-// ErrStateOfTheWorld refuses clients that do not use the delta protocol. An Envoy would request a
-// state of the world again and again in a hot loop after refusing it.
+// ErrStateOfTheWorld refuses clients that do not use the delta protocol. After refusing a state of
+// the world, an Envoy would request it again in a hot loop.
 var ErrStateOfTheWorld = errors.New("this server speaks delta xDS only: set api_type to DELTA_GRPC in ads_config")
 
-// The server remembers all subscriptions of a stream. One that exceeds these bounds is ended.
+// The server remembers all subscriptions of a stream. A stream that exceeds these limits is closed.
 const (
 	MaxSubscribed   = 500_000 // names of one type
 	maxUnknownTypes = 8
@@ -34,22 +34,22 @@ const (
 // and what differs from it.
 type Stream struct {
 	cache   *Cache
-	unknown []string // types that it subscribes to; owned by the goroutine of its requests
+	unknown []string // unknown types that it subscribes to; owned by the goroutine of its requests
 
-	mu      sync.Mutex // guards what follows; the cache's may be taken under it
-	node    string     // set at the latest by the first request
-	known   bool       // there was a first request
+	mu      sync.Mutex // guards the fields below; the cache's lock may be taken while it is held
+	node    string     // set no later than the first request
+	known   bool       // the first request has arrived
 	lanes   [numTypes]lane
-	target  *Generation // what upstreams, listeners and routes are on their way to
-	acked   key         // the target that was acknowledged last
-	nacked  key         // the target that was refused last
-	settled bool        // all of what is served was acknowledged
+	target  *Generation // the generation that upstreams, listeners and routes are moving to
+	acked   key         // the last acknowledged target
+	nacked  key         // the last refused target
+	settled bool        // everything that is served was acknowledged
 	behind  bool        // counted in the metric
-	// timer runs while the upstreams are unanswered; waited says it rang.
+	// timer runs while the upstreams are unanswered. waited means that it has fired.
 	timer  *time.Timer
 	waited bool
 	closed bool
-	told   []projector.EnvoyResult // to be passed on without the lock
+	told   []projector.EnvoyResult // to be delivered after the lock is released
 }
 
 var (
@@ -61,37 +61,37 @@ var (
 type lane struct {
 	typ  projector.ResourceType
 	open bool
-	// watch is the request that waits for news, nil while there is none. Each
-	// is answered at most once.
+	// watch is the request that waits for changes, or nil if there is none. Each watch is answered at
+	// most once.
 	watch *watch
-	// at is the set that the client was brought to: of the names that it
-	// subscribes it was sent these versions, except for
+	// at is the set that the client was last updated to. It was sent these versions of the names that
+	// it subscribes to, except for owed, lingering and early.
 	at *projector.Snapshot
-	// owed, which it is to be sent whatever the version,
+	// owed has the names that must be sent regardless of their version.
 	owed map[string]struct{}
-	// lingering, which it has and which are to be removed,
+	// lingering has the names that the client has and that must be removed.
 	lingering map[string]struct{}
-	// and early, which it was sent before the upstreams and listeners that
-	// subscribe to them, and is to be sent again after them.
+	// early has the names that were sent before the upstreams and listeners that subscribe to them.
+	// They must be sent again afterwards.
 	early map[string]struct{}
-	// first are the versions that a reconnecting client said it has, until
-	// there is something to compare them with; started says that was done.
+	// first has the versions that a reconnecting client reported, until they can be compared with a
+	// generation. started means that they were compared.
 	first   map[string]string
 	started bool
-	// greeting says that a client that asked for everything and has nothing is
-	// to be told even that there is nothing: it waits for a first response.
+	// greeting means that the client subscribed to everything and has nothing. It waits for a first
+	// response, so it must get one even if that is empty.
 	greeting bool
-	// unanswered is what remains of first: versions of what is needed but has
-	// no answer of the live data yet. Unknown is not gone.
+	// unanswered is the rest of first: the versions of needed resources for which the live data has
+	// no answer yet. They are unknown, not deleted.
 	unanswered map[string]string
-	// sent are the unanswered responses, oldest first.
+	// sent has the unanswered responses, oldest first.
 	sent []*response
-	// acked is the generation that was last acknowledged, nil if none was.
+	// acked is the last acknowledged generation, or nil if there is none.
 	acked *Generation
-	// refused is the set that was refused last, of a live type.
+	// refused is the last refused set. It is used only for live types.
 	refused *projector.Snapshot
-	// doubted are the names in refused responses that there was nothing better
-	// to put in place of: what the client has of them is unknown.
+	// doubted has the names in refused responses for which there was no better version to send. The
+	// client's versions of them are unknown.
 	doubted []string
 }
 
@@ -101,8 +101,7 @@ type watch struct {
 	ch  chan gcp.DeltaResponse
 }
 
-// subscribes reports whether the client wants to have the resource. There must
-// be a watch.
+// subscribes reports whether the client subscribes to the resource. The lane must have a watch.
 func (l *lane) subscribes(name string) bool {
 	if l.watch.sub.IsWildcard() {
 		return true
@@ -131,12 +130,12 @@ func (l *lane) linger(name string) {
 	l.lingering[name] = struct{}{}
 }
 
-// response is what the server sends for a watch. The resources are in it as
-// bytes that all streams share; nonce and type are its own.
+// response is what the server sends for a watch. Its resources are bytes that all streams share. Only
+// the nonce and the type are its own.
 type response struct {
 	req   *discovery.DeltaDiscoveryRequest
 	msg   *discovery.DeltaDiscoveryResponse
-	names []string // of the resources in it, removals included
+	names []string // names of its resources, including removals
 	to    *Generation
 	wire  *projector.Snapshot
 }
@@ -199,8 +198,7 @@ func (s *Stream) OnDeltaStreamClosed(int64, *corev3.Node) {
 // OnStreamDeltaResponse records the nonce that the server gave to a response. The client cannot
 // answer before.
 func (s *Stream) OnStreamDeltaResponse(int64, *discovery.DeltaDiscoveryRequest, *discovery.DeltaDiscoveryResponse) {
-	// The response on its way is the very message in lane.sent, so its nonce
-	// is there already.
+	// The outgoing response is the same message as in lane.sent, so its nonce is already there.
 }
 
 // OnStreamDeltaRequest processes the answer to a response, if the request is one. The server then
@@ -224,7 +222,7 @@ func (s *Stream) OnStreamDeltaRequest(_ int64, req *discovery.DeltaDiscoveryRequ
 	l := &s.lanes[t]
 	i := slices.IndexFunc(l.sent, func(r *response) bool { return r.msg.GetNonce() == req.GetResponseNonce() })
 	if i < 0 {
-		return nil // an answer to what was answered before
+		return nil // that response was already answered
 	}
 	r := l.sent[i]
 	l.sent = slices.Delete(l.sent, 0, i+1)
@@ -248,10 +246,10 @@ func (s *Stream) rest() {
 	s.waited = false
 }
 
-// maxNamed bounds the resources that a result names.
+// maxNamed is the maximum number of resources that a result names.
 const maxNamed = 100
 
-// refuse takes a NACK. What was in the response may be applied in part.
+// refuse handles a NACK. The client may have applied part of the response.
 func (s *Stream) refuse(l *lane, r *response, message string) {
 	m := s.cache.opts.Metrics
 	m.nacks.WithLabelValues(l.typ.String()).Inc()
@@ -260,7 +258,7 @@ func (s *Stream) refuse(l *lane, r *response, message string) {
 		s.nacked = k
 		for _, name := range r.names {
 			if _, ok := r.wire.Get(l.typ, name); !ok {
-				l.linger(name) // it was to be removed and may still be there; tried once more
+				l.linger(name) // its removal may have failed; try once more
 			}
 		}
 		s.told = append(s.told, projector.EnvoyResult{
@@ -272,27 +270,27 @@ func (s *Stream) refuse(l *lane, r *response, message string) {
 	s.cache.opts.Log.Warn("envoy refused a response", slog.String("node", s.node), slog.String("type", l.typ.String()),
 		slog.Uint64("generation", k.generation), slog.String("fingerprint", k.fingerprint.Short()), slog.String("message", message))
 	if l.live() {
-		// The answers of the live data have no target to go back to: what was
-		// acknowledged before is sent again, until they change.
+		// Live data has no target to return to. The last acknowledged answers are sent again, until
+		// the answers change.
 		l.refused = r.wire
 		return
 	}
 	s.cache.refuse(s.node, k)
 	next, _ := s.cache.target(s.node)
-	// Nobody knows which part of the response was applied, so all of it is sent
-	// once more as it is to be.
+	// It is unknown which part of the response was applied, so all of its resources are sent again in
+	// their correct versions.
 	l.doubted = append(l.doubted, r.names...)
 	if next.key() == k {
 		return // there is nothing better yet
 	}
-	// At once, also to a newer target: what follows in the refused one relies on
+	// Switch at once, even to a newer target, because the rest of the refused generation depends on
 	// what was refused.
 	s.turn(next)
 }
 
-// turn makes g what upstreams, listeners and routes are on their way to. What
-// a refusal left unknown is sent once more for another target: with equal content
-// there would be nothing to send, and silence would pass for consent.
+// turn makes g the generation that upstreams, listeners and routes are moving to. For a different
+// target, it resends the resources that a refusal left unknown. Otherwise equal content would leave
+// nothing to send, and silence would count as acceptance.
 func (s *Stream) turn(g *Generation) {
 	s.target = g
 	if g.key() == s.nacked {
@@ -311,7 +309,7 @@ func (s *Stream) turn(g *Generation) {
 	}
 }
 
-// named returns the names that the message mentions, else all.
+// named returns the names that the message mentions, or all names if it mentions none.
 func named(names []string, message string) []string {
 	var hit []string
 	for _, n := range names {
@@ -332,7 +330,7 @@ func (s *Stream) CreateDeltaWatch(req *gcp.DeltaRequest, sub gcp.Subscription, c
 		return nil, fmt.Errorf("the stream subscribes to %d resources of type %.100s, more than %d", n, req.GetTypeUrl(), MaxSubscribed)
 	}
 	t, ok := typeOf(req.GetTypeUrl())
-	if !ok { // a type that we have nothing of
+	if !ok { // a type that we do not serve
 		if !slices.Contains(s.unknown, req.GetTypeUrl()) {
 			s.unknown = append(s.unknown, req.GetTypeUrl())
 		}
@@ -353,7 +351,7 @@ func (s *Stream) CreateDeltaWatch(req *gcp.DeltaRequest, sub gcp.Subscription, c
 		delete(l.owed, name)
 		delete(l.lingering, name)
 		if sub.IsWildcard() && name != "*" {
-			l.owe(name) // the protocol wants it sent once more
+			l.owe(name) // the protocol requires it to be sent again
 		}
 	}
 	if l.started {
@@ -388,8 +386,8 @@ func (s *Stream) advance() {
 	}
 }
 
-// run takes steps until there is none to take. Each either sends or finds
-// that there is nothing to send, so the loop ends.
+// run takes steps until none is left. Each step either sends something or finds that there is nothing
+// to send, so the loop terminates.
 func (s *Stream) run() {
 	for !s.closed {
 		want, refused := s.cache.target(s.node)
@@ -403,8 +401,8 @@ func (s *Stream) run() {
 		if step.Settled {
 			s.finish(want)
 			if s.target != want {
-				// Before endpoints are sent: those of changed upstreams come
-				// after the upstreams.
+				// Switch before sending endpoints, because the endpoints of changed upstreams must
+				// follow the upstreams.
 				s.turn(want)
 				continue
 			}
@@ -428,7 +426,7 @@ func (s *Stream) run() {
 	}
 }
 
-// towards returns the set that a lane is on its way to.
+// towards returns the generation that a lane is moving to.
 func (s *Stream) towards(l *lane, want *Generation) *Generation {
 	if !l.live() {
 		return s.target
@@ -439,7 +437,7 @@ func (s *Stream) towards(l *lane, want *Generation) *Generation {
 	return want
 }
 
-// facts prepares each lane and says where it is.
+// facts prepares each lane and returns its state.
 func (s *Stream) facts(want *Generation) Facts {
 	f := Facts{WaitedEnough: s.waited}
 	for t := range s.lanes {
@@ -472,7 +470,7 @@ func (s *Stream) facts(want *Generation) Facts {
 	return f
 }
 
-// subscribers are the types whose resources subscribe to those of a type.
+// subscribers lists, for each type, the types whose resources subscribe to it.
 var subscribers = [numTypes][]projector.ResourceType{
 	projector.EndpointNeeds: {projector.Upstreams},
 	projector.SecretNeeds:   {projector.Upstreams, projector.Listeners},
@@ -480,8 +478,8 @@ var subscribers = [numTypes][]projector.ResourceType{
 	projector.Routes:        {projector.Listeners, projector.Scopes},
 }
 
-// precedes reports whether what the lane sends of a set would come before
-// upstreams or listeners of it that may subscribe to it.
+// precedes reports whether the lane's resources in a set would be sent before upstreams or listeners
+// of that set that may subscribe to them.
 func (s *Stream) precedes(l *lane, to *projector.Snapshot) bool {
 	return slices.ContainsFunc(subscribers[l.typ], func(t projector.ResourceType) bool {
 		by := &s.lanes[t]
@@ -489,7 +487,7 @@ func (s *Stream) precedes(l *lane, to *projector.Snapshot) bool {
 	})
 }
 
-// start compares what the client said that it has with what it should have.
+// start compares the versions that the client reported with those that it should have.
 func (l *lane) start(g *Generation) {
 	to := g.wire
 	l.started = true
@@ -498,7 +496,7 @@ func (l *lane) start(g *Generation) {
 	wildcard := l.watch.sub.IsWildcard()
 	if wildcard && len(first) == 0 {
 		l.greeting = true
-		return // all of it, from the shared delta
+		return // send everything, from the shared delta
 	}
 	l.at = to
 	stale := func(r projector.Resource) {
@@ -515,7 +513,7 @@ func (l *lane) start(g *Generation) {
 		if r, ok := to.Get(l.typ, name); ok {
 			stale(r)
 		} else {
-			l.owe(name) // it may be in the generation that the client is still at
+			l.owe(name) // it may be in the generation that the client still has
 		}
 	}
 	for name, v := range first {
@@ -534,7 +532,7 @@ func (l *lane) start(g *Generation) {
 	}
 }
 
-// send sends one thing, or finds that there is nothing to send.
+// send sends one response, or finds that there is nothing to send.
 func (s *Stream) send(x Send, want *Generation) {
 	l := &s.lanes[x.Type]
 	if x.Removals {
@@ -581,7 +579,7 @@ func (s *Stream) send(x Send, want *Generation) {
 	}
 	var again []subscription
 	if len(l.owed) > 0 {
-		wire = slices.Clip(wire) // never write behind what streams share
+		wire = slices.Clip(wire) // never append in place to bytes that streams share
 	}
 	for _, name := range slices.Sorted(maps.Keys(l.owed)) {
 		if !l.subscribes(name) {
@@ -592,11 +590,11 @@ func (s *Stream) send(x Send, want *Generation) {
 			r, ok = s.target.wire.Get(l.typ, name)
 		}
 		if !ok {
-			continue // asked for before it exists; it is sent when it does
+			continue // requested before it exists; it is sent once it does
 		}
 		if early {
-			// Without a version, for it is as good as not sent if the connection
-			// ends before it is sent again.
+			// Omit the version, so that the resource counts as not sent if the connection closes
+			// before it is sent again.
 			r.Version = ledger.Digest{}
 			if l.early == nil {
 				l.early = map[string]struct{}{}
@@ -618,8 +616,7 @@ func (s *Stream) send(x Send, want *Generation) {
 	if !s.push(l, to, wire, names, removed) {
 		return
 	}
-	// What the client had of these is not known, so neither is whether their
-	// subscriptions are new to it.
+	// The client's versions of these resources are unknown, so their subscriptions may be new to it.
 	for _, x := range again {
 		s.lanes[x.typ].owe(x.name)
 	}
@@ -630,7 +627,7 @@ func (s *Stream) send(x Send, want *Generation) {
 	s.timer = time.AfterFunc(s.cache.opts.WarmLimit, func() { s.overdue(to) })
 }
 
-// overdue stops the wait for upstreams that do not get warm.
+// overdue stops the wait for upstreams that do not finish warming.
 func (s *Stream) overdue(to *Generation) {
 	s.mu.Lock()
 	late := !s.closed && len(s.lanes[projector.Upstreams].sent) > 0
@@ -645,8 +642,7 @@ func (s *Stream) overdue(to *Generation) {
 	}
 }
 
-// push answers the lane's watch, and reports whether there was anything to
-// answer it with.
+// push answers the lane's watch, and reports whether there was anything to send.
 func (s *Stream) push(l *lane, to *Generation, wire []byte, names, removed []string) bool {
 	if !l.watch.sub.IsWildcard() {
 		removed = slices.DeleteFunc(removed, func(n string) bool { return !l.subscribes(n) })
@@ -673,8 +669,8 @@ func (s *Stream) push(l *lane, to *Generation, wire []byte, names, removed []str
 	select {
 	case l.watch.ch <- r:
 	default:
-		// The server has room for two responses of each type and takes them
-		// out before it lets a watch be opened.
+		// The server has room for two responses of each type, and removes them before it opens a
+		// watch.
 		panic("xds: no room for the response to a " + l.typ.String() + " watch")
 	}
 	l.watch = nil
@@ -686,8 +682,8 @@ func (s *Stream) push(l *lane, to *Generation, wire []byte, names, removed []str
 	return true
 }
 
-// whole reports whether the client acknowledged everything of the generation
-// and asked for everything in it that its listeners refer to.
+// whole reports whether the client acknowledged the whole generation and subscribed to everything in
+// it that its listeners refer to.
 func (s *Stream) whole(g *Generation) bool {
 	for _, t := range []projector.ResourceType{projector.Upstreams, projector.Listeners, projector.Scopes, projector.Routes} {
 		l := &s.lanes[t]
@@ -721,7 +717,7 @@ func (s *Stream) whole(g *Generation) bool {
 	return true
 }
 
-// finish tells that the target was acknowledged, if it was.
+// finish reports that the target was acknowledged, if it was.
 func (s *Stream) finish(want *Generation) {
 	g := s.target
 	k := g.key()
@@ -739,7 +735,7 @@ func (s *Stream) finish(want *Generation) {
 	})
 }
 
-// describe returns what is known of the node.
+// describe returns what is known about the node.
 func (s *Stream) describe() Node {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -747,7 +743,7 @@ func (s *Stream) describe() Node {
 	want, refused := s.cache.target(s.node)
 	if want != nil {
 		n.Fleet = want.Target.Target.Fleet
-		// What the stream last ran with may be older than what is served now.
+		// The stream's last run may have used an older generation than the one served now.
 		n.Settled = n.Settled && s.target == want
 	}
 	n.Refused = refused

@@ -13,8 +13,8 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 )
 
-// A new edge can get its target from a peer while the hub is away. It then needs the endpoints of other
-// clusters from there too. A peer answers these messages itself.
+// A new edge can get its target from a peer while the hub is unreachable. It then needs the endpoints
+// of other clusters from that peer too. A peer answers these messages itself.
 const (
 	membersMessage = "members" // empty; the answer is a federation.Members
 	shardMessage   = "shard"   // "<cluster> <number>"; the answer is a live.Shard

@@ -62,8 +62,8 @@ type Config struct {
 	// Admin is the admin socket of an Envoy that another process runs and that connects by the
 	// edge's own socket. It is ignored if Envoy is set.
 	Admin string
-	// An Envoy that is about to stop drains, for DrainMin at least and DrainMax at most. DrainMin gives
-	// load balancers time to send new connections elsewhere.
+	// An Envoy that is about to stop drains for at least DrainMin and at most DrainMax. DrainMin
+	// gives load balancers time to send new connections elsewhere.
 	DrainMin, DrainMax time.Duration
 	// Stats selects the statistics that EnvoyStats returns, by a regular expression for their names.
 	Stats string
@@ -268,7 +268,7 @@ func (s *Server) path(names ...string) string {
 // node is the node ID of the edge's own Envoy.
 func (s *Server) node() string { return "envoy-" + s.cfg.Name }
 
-// Seen returns what the edge has on disk of what hubs sent, or zero if there is nothing.
+// Seen returns what the edge has stored of the hubs' messages, or zero if there is nothing.
 func (s *Server) Seen() (federation.EdgeStatus, error) {
 	target, _, err := s.store.Load()
 	if errors.Is(err, xds.ErrNothingStored) {

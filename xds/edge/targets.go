@@ -117,7 +117,7 @@ func (t *targets) answered(known bool, asked time.Time) {
 	}
 }
 
-// CutOff returns since when no hub has answered this process, or zero if one answers.
+// CutOff returns the time since which no hub has answered this process, or zero if one answers.
 func (s *Server) CutOff() time.Time {
 	s.targets.mu.Lock()
 	defer s.targets.mu.Unlock()

@@ -47,7 +47,7 @@ func (s *State) usable(t projector.SignedTarget) projector.SignedTarget {
 	return t
 }
 
-// Rumor is what a member tells others about targets and orders. Each field may be zero.
+// Rumor is what a member sends to others about targets and orders. Each field may be zero.
 type Rumor struct {
 	Accepted, Refused projector.SignedTarget
 	Order             int64 // the serial of its newest break-glass order
@@ -56,8 +56,8 @@ type Rumor struct {
 // News says which parts of a Rumor were new.
 type News struct{ Accepted, Refused, Order bool }
 
-// Tell returns what the member passes on. While it is held, that is no target: a new edge could serve
-// it before it has the order.
+// Tell returns the rumor that the member passes on. While the member is held, the rumor has no
+// target, because a new edge could serve it before it has the order.
 func (s *State) Tell() Rumor {
 	var r Rumor
 	if len(s.refused) > 0 {
@@ -72,7 +72,7 @@ func (s *State) Tell() Rumor {
 	return r
 }
 
-// Merge takes what a peer told.
+// Merge applies a peer's rumor.
 func (s *State) Merge(from string, r Rumor) News {
 	if !s.heard.Newer(r.Accepted) {
 		s.holder = from // the last one who spoke is most likely alive

@@ -115,8 +115,8 @@ func (a *Admin) Warming(ctx context.Context) (int, error) {
 }
 
 // Drain asks the Envoy's clients to reconnect: Envoy closes each HTTP connection after its next
-// response, which says "Connection: close" or is followed by GOAWAY. Envoy goes on serving, new
-// connections too. Drain returns nil when the given time has passed and no connection is left.
+// response, which says "Connection: close" or is followed by GOAWAY. Envoy keeps serving, including
+// new connections. Drain returns nil when the given time has passed and no connection is left.
 func (a *Admin) Drain(ctx context.Context, atLeast time.Duration) error {
 	if _, err := a.Post(ctx, "/healthcheck/fail"); err != nil {
 		return err

@@ -14,7 +14,7 @@ import (
 
 // Beside follows an Envoy that something else starts, such as another container of the same pod. It
 // knows the Envoy by the Unix socket of its admin interface. To restart the Envoy it kills it, which
-// takes the same user and the same process namespace.
+// requires the same user and the same process namespace.
 type Beside struct {
 	socket string
 	log    *slog.Logger

@@ -55,10 +55,9 @@ const (
 	DefaultStopLimit   = 5 * time.Second
 )
 
-// The wait before a dead Envoy is started again: doubled from firstWait to
-// lastWait, and from firstWait again after it stayed up for steady. An Envoy
-// needs up to a second to start, and an edge must serve again within two
-// however often it dies.
+// The wait before a dead Envoy is restarted. It doubles from firstWait up to lastWait, and is reset
+// once the Envoy has stayed up for steady. An Envoy needs up to a second to start, and an edge must
+// serve again within two seconds, however often its Envoy dies.
 const (
 	firstWait = 50 * time.Millisecond
 	lastWait  = 500 * time.Millisecond
@@ -78,8 +77,8 @@ const tick = 250 * time.Millisecond
 // record is what the next keeper knows the Envoy by (Dir/envoy.json).
 type record struct {
 	PID int `json:"pid"`
-	// Started is the process's start in clock ticks since boot, which tells it
-	// from a later one with the same PID.
+	// Started is the process's start in clock ticks since boot, which distinguishes it from a later
+	// one with the same PID.
 	Started   uint64 `json:"started"`
 	Binary    string `json:"binary"`
 	Bootstrap string `json:"bootstrap"` // SHA-256

@@ -60,7 +60,7 @@ type Gateway struct {
 	Admit func(tls.ConnectionState) error
 	// Leads reports whether an address is an endpoint of the cluster.
 	Leads func(netip.AddrPort) bool
-	// A gateway that is to stop accepts connections for DrainMin, and closes them after DrainMax.
+	// A stopping gateway accepts connections for DrainMin, and closes them after DrainMax.
 	DrainMin, DrainMax time.Duration
 	Log                *slog.Logger
 }

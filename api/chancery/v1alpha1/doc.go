@@ -1,9 +1,8 @@
 // Package v1alpha1 holds the resources of chancery.dev as Go types, from which
 // their CustomResourceDefinitions are made.
 //
-// It promises that what is written with these types can be read back by kubectl
-// and every client. It leaves to collector/status when they are written and what
-// they say.
+// It guarantees that what is written with these types can be read back by kubectl and every client.
+// Package collector/status decides when they are written and what they contain.
 //
 // +kubebuilder:object:generate=true
 // +groupName=chancery.dev

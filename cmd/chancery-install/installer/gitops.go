@@ -25,7 +25,7 @@ type Export struct {
 	Repository, Ref string
 }
 
-// WriteFiles writes a directory for each cluster, and returns the paths of the files. It asks no
+// WriteFiles writes a directory for each cluster, and returns the paths of the files. It contacts no
 // cluster, and writes nothing if any values are invalid. The files contain no token.
 func WriteFiles(ctx context.Context, c Config, e Export) ([]string, error) {
 	hubURL := cmp.Or(lookup[string](c.given(c.Clusters[0]), "hub.url"), c.HubURL)

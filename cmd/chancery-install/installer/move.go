@@ -27,7 +27,7 @@ type Backup struct {
 	Chancery string
 	// Authority is a file with the authority's Secret, or "" if the hub's cluster still has it.
 	Authority string
-	// Replace allows that an existing hub is stopped.
+	// Replace allows an existing hub to be stopped.
 	Replace bool
 }
 

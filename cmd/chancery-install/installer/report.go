@@ -83,7 +83,8 @@ func (r Report) Has(results ...Result) bool {
 	return slices.ContainsFunc(r.Clusters, func(c *ClusterReport) bool { return slices.Contains(results, c.Result) })
 }
 
-// WriteText writes the report for people. Only that of a check lists the checks that passed.
+// WriteText writes the report for people. Only the report of the check command lists the checks that
+// passed.
 func (r Report) WriteText(w io.Writer) error {
 	var b strings.Builder
 	for _, c := range r.Clusters {

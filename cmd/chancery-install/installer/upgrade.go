@@ -23,7 +23,7 @@ type Replay struct {
 	Compiler string
 	// Revisions is how many of each fleet's newest revisions are compiled; at least 1.
 	Revisions uint64
-	// AcceptChanges makes a warning of revisions that compile differently.
+	// AcceptChanges reports revisions that compile differently as a warning, not a failure.
 	AcceptChanges bool
 }
 

@@ -43,8 +43,8 @@ type Hub interface {
 // knowsPeriod is how often the hub is asked whether it still knows the cluster.
 const knowsPeriod = 2 * time.Minute
 
-// Member keeps the credentials of a cluster's collector and edges in Secrets of the cluster. Their keys are
-// made here, and leave the cluster with nobody.
+// Member keeps the credentials of a cluster's collector and edges in Secrets of the cluster. Their
+// keys are generated here and never leave the cluster.
 type Member struct {
 	keeper          Keeper
 	collector, edge Part
@@ -52,8 +52,8 @@ type Member struct {
 	known           time.Time // when the hub knew the cluster last
 }
 
-// NewMember returns a Member. Of the options it uses Client, Namespace, Dir and Log. prefix is what the names of the
-// Secrets begin with.
+// NewMember returns a Member. Of the options it uses Client, Namespace, Dir and Log. prefix is the
+// prefix of the Secrets' names.
 func NewMember(o Options, cluster, prefix string, hub Hub) *Member {
 	return &Member{
 		keeper: Keeper{o}, hub: hub,
