@@ -83,26 +83,26 @@ func (p *process) startNATS(ctx context.Context, address string, keeper *pki.Kee
 	if err != nil {
 		return nil, err
 	}
-	p.registry.MustRegister(quarantines{server})
+	p.registry.MustRegister(blockedClusters{server})
 	if server.Damaged != "" {
 		p.log.WarnContext(ctx, "the stream's store was damaged and set aside; starting a new stream, the ledger keeps the history", slog.String("moved_to", server.Damaged))
 	}
 	return server, nil
 }
 
-// quarantines is a prometheus.Collector.
-type quarantines struct{ server *natsstream.Server }
+// blockedClusters is a prometheus.Collector.
+type blockedClusters struct{ server *natsstream.Server }
 
-var quarantinedDesc = prometheus.NewDesc("chancery_nats_quarantined", "1 while the collectors of a cluster are refused because they exceeded their budget or abused NATS.", []string{"cluster"}, nil)
+var blockedDesc = prometheus.NewDesc("chancery_nats_blocked", "1 while the collectors of a cluster are refused because they exceeded their budget or abused NATS.", []string{"cluster"}, nil)
 
-func (quarantines) Describe(out chan<- *prometheus.Desc) { out <- quarantinedDesc }
+func (blockedClusters) Describe(out chan<- *prometheus.Desc) { out <- blockedDesc }
 
-func (q quarantines) Collect(out chan<- prometheus.Metric) {
-	for cluster, is := range q.server.Quarantined() {
+func (b blockedClusters) Collect(out chan<- prometheus.Metric) {
+	for cluster, is := range b.server.Blocked() {
 		value := 0.0
 		if is {
 			value = 1
 		}
-		out <- prometheus.MustNewConstMetric(quarantinedDesc, prometheus.GaugeValue, value, string(cluster))
+		out <- prometheus.MustNewConstMetric(blockedDesc, prometheus.GaugeValue, value, string(cluster))
 	}
 }

@@ -25,8 +25,8 @@ const (
 	budgetBytes    = 4 << 20 // per second
 	budgetSeconds  = 100     // of both can be saved up
 	maxConnections = 100
-	// quarantineTime is how long a cluster that exceeded its budget is refused.
-	quarantineTime = 10 * time.Minute
+	// blockTime is how long a cluster that exceeded its budget is refused.
+	blockTime = 10 * time.Minute
 	// countPeriod is how often a server counts what it has received.
 	countPeriod = time.Second
 )
@@ -59,7 +59,7 @@ type guard struct {
 type account struct {
 	Budget
 	counted map[uint64]usage // by connection
-	until   time.Time        // the end of its quarantine
+	until   time.Time        // when it is no longer blocked
 }
 
 type usage struct{ messages, bytes int64 }
@@ -83,9 +83,9 @@ func (g *guard) account(cluster ledger.ClusterName) *account {
 	return g.accounts[cluster]
 }
 
-func (g *guard) quarantine(cluster ledger.ClusterName, now time.Time, log *slog.Logger, reason string) {
+func (g *guard) block(cluster ledger.ClusterName, now time.Time, log *slog.Logger, reason string) {
 	if a := g.account(cluster); !g.refuses(cluster, now) {
-		a.until = now.Add(quarantineTime)
+		a.until = now.Add(blockTime)
 		log.Error("a cluster is blocked; its changes wait, and its credentials may be stolen",
 			slog.String("cluster", string(cluster)), slog.String("reason", reason), slog.Time("until", a.until))
 	}
@@ -126,7 +126,7 @@ func (g *guard) count(ns *server.Server, now time.Time, log *slog.Logger) (refus
 			sent = usage{sent.messages + is.messages - was.messages, sent.bytes + is.bytes - was.bytes}
 		}
 		if !a.messages.AllowN(now, int(sent.messages)) || !a.bytes.AllowN(now, int(sent.bytes)) {
-			g.quarantine(cluster, now, log, fmt.Sprintf("its last %d messages of %d bytes exceed its budget", sent.messages, sent.bytes))
+			g.block(cluster, now, log, fmt.Sprintf("its last %d messages of %d bytes exceed its budget", sent.messages, sent.bytes))
 		}
 		if g.refuses(cluster, now) {
 			refused = slices.AppendSeq(refused, maps.Keys(a.counted))
@@ -146,7 +146,7 @@ func usages(ns *server.Server, state server.ConnState) map[uint64]usage {
 }
 
 // Blocked reports, for each cluster that has connected, whether it is blocked.
-func (s *Server) Quarantined() map[ledger.ClusterName]bool {
+func (s *Server) Blocked() map[ledger.ClusterName]bool {
 	s.guard.mu.Lock()
 	defer s.guard.mu.Unlock()
 	out := map[ledger.ClusterName]bool{}
@@ -205,7 +205,7 @@ func (g *guard) setLeft(m *nats.Msg) {
 	}
 }
 
-// checkReply quarantines a cluster whose event is to be answered outside of the inboxes. The subject
+// checkReply blocks a cluster whose event is to be answered outside of the inboxes. The subject
 // names the sender, because misdirected answers have no reply subject.
 func (g *guard) checkReply(m *nats.Msg, log *slog.Logger) {
 	if m.Reply == "" || strings.HasPrefix(m.Reply, nats.InboxPrefix) {
@@ -213,5 +213,5 @@ func (g *guard) checkReply(m *nats.Msg, log *slog.Logger) {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.quarantine(ledger.ClusterName(strings.Split(m.Subject, ".")[2]), time.Now(), log, "it directed a reply to "+m.Reply)
+	g.block(ledger.ClusterName(strings.Split(m.Subject, ".")[2]), time.Now(), log, "it directed a reply to "+m.Reply)
 }

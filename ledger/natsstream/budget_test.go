@@ -56,14 +56,14 @@ func TestBudget(t *testing.T) {
 		idle, err := connect(cluster)
 		noError(t, err)
 		body := make([]byte, flood.bytes)
-		until(t, "it is quarantined", func() bool {
+		until(t, "it is blocked", func() bool {
 			if conn, err := connect(cluster); err == nil {
 				for range flood.messages {
 					_ = conn.Publish(natsstream.AuditSubject(cluster), body) // until it is closed
 				}
 				conn.Close()
 			}
-			return p.srv.Quarantined()[cluster]
+			return p.srv.Blocked()[cluster]
 		})
 		until(t, "its connections are closed", idle.IsClosed)
 		if _, err := connect(cluster); !errors.Is(err, nats.ErrAuthorization) {
@@ -127,7 +127,7 @@ func TestMisdirectedAnswers(t *testing.T) {
 		p.publish(t, ledgertest.NewCollector("east").Begin())
 		return rogue.IsClosed()
 	})
-	if q := p.srv.Quarantined(); !q["rogue"] || q["east"] {
-		t.Errorf("quarantined: %v", q)
+	if q := p.srv.Blocked(); !q["rogue"] || q["east"] {
+		t.Errorf("blocked: %v", q)
 	}
 }

@@ -54,8 +54,8 @@ groups:
     for: 5m
     labels: {severity: warning}
     annotations: {summary: "The collector of cluster {{ $labels.cluster }} cannot deliver its events."}
-  - alert: ChanceryClusterQuarantined
-    expr: max by (cluster) (chancery_nats_quarantined) > 0
+  - alert: ChanceryClusterBlocked
+    expr: max by (cluster) (chancery_nats_blocked) > 0
     labels: {severity: critical}
     annotations: {summary: "Cluster {{ $labels.cluster }} sent what no collector sends, and is refused."}
   - alert: ChanceryClusterUnread

@@ -43,7 +43,7 @@ var faults = map[string][2]string{
 	"ChanceryEnvoyRestarts":      {`chancery_envoy_starts_total{pod="a"} 1+1x60`, `chancery_envoy_starts_total{pod="a"} 1x25 2x30`},
 	"ChanceryCertificateExpires": {`chancery_certificate_expiration_timestamp_seconds{role="hub",name="hub"} 864000x60`, `chancery_certificate_expiration_timestamp_seconds{role="hub",name="hub"} 7776000x60`},
 	"ChanceryClusterUnread":      {`chancery_kube_unsynced{cluster="a",resource="b"} 1x60`, `chancery_kube_unsynced{cluster="a",resource="b"} 0x60`},
-	"ChanceryClusterQuarantined": {`chancery_nats_quarantined{cluster="a"} 1x60`, `chancery_nats_quarantined{cluster="a"} 0x60`},
+	"ChanceryClusterBlocked":     {`chancery_nats_blocked{cluster="a"} 1x60`, `chancery_nats_blocked{cluster="a"} 0x60`},
 	"ChanceryDiskFull":           {`chancery_data_free_bytes{pod="a"} 1000x60`, `chancery_data_free_bytes{pod="a"} -1x60`},
 	"ChanceryLedgersDiffer":      {`chancery_ledger_diverged_pairs 1x60`, `chancery_ledger_diverged_pairs 0x60`},
 	"ChanceryOutboxFills": {
