@@ -743,14 +743,14 @@ func (c *Core) flushKeys(keys []ledger.ObjectKey) {
 		if !c.room() {
 			return
 		}
-		c.tell(k)
+		c.send(k)
 		delete(c.dirty, k)
 	}
 	for _, k := range gone {
 		if !c.room() {
 			return
 		}
-		c.untell(k)
+		c.sendDelete(k)
 		delete(c.dirty, k)
 	}
 }
@@ -766,7 +766,7 @@ func (c *Core) flushSync() {
 		if !c.room() {
 			return
 		}
-		c.tellInSync(s.todo[0])
+		c.sendInSync(s.todo[0])
 		s.todo = s.todo[1:]
 	}
 	var gone []ledger.ObjectKey
@@ -779,7 +779,7 @@ func (c *Core) flushSync() {
 			return
 		}
 		delete(c.dirty, k)
-		c.tellWithin(k)
+		c.sendWithin(k)
 	}
 	for _, k := range gone {
 		if !c.room() {
@@ -791,7 +791,7 @@ func (c *Core) flushSync() {
 			continue // its absence from the list implies the delete
 		}
 		c.flushPage()
-		c.untell(k)
+		c.sendDelete(k)
 		delete(s.seen, k)
 	}
 	c.flushPage()
@@ -814,23 +814,23 @@ func (c *Core) flushSecrets() bool {
 			return false
 		}
 		delete(c.dirty, k)
-		c.tellWithin(k)
+		c.sendWithin(k)
 	}
 	return true
 }
 
 // sendWithin reports an existing object while a list is in progress.
-func (c *Core) tellWithin(k ledger.ObjectKey) {
+func (c *Core) sendWithin(k ledger.ObjectKey) {
 	if c.sync.covers(k) {
-		c.tellInSync(k)
+		c.sendInSync(k)
 		return
 	}
-	c.tell(k)
+	c.send(k)
 }
 
 // sendInSync lists an object by digest if the ledger is known to have this version, and puts it
 // otherwise.
-func (c *Core) tellInSync(k ledger.ObjectKey) {
+func (c *Core) sendInSync(k ledger.ObjectKey) {
 	o, keep := c.present(k)
 	t, ok := c.inventory[k]
 	switch {
@@ -848,7 +848,7 @@ func (c *Core) tellInSync(k ledger.ObjectKey) {
 		}
 	default:
 		c.flushPage()
-		c.tell(k)
+		c.send(k)
 	}
 	c.sync.seen[k] = struct{}{}
 }
@@ -877,7 +877,7 @@ func (c *Core) endSync() {
 	c.sync = nil
 }
 
-func (c *Core) tell(k ledger.ObjectKey) {
+func (c *Core) send(k ledger.ObjectKey) {
 	o, keep := c.present(k)
 	if keep {
 		return
@@ -913,7 +913,7 @@ func (c *Core) moved(k ledger.ObjectKey, o *Object) {
 	}
 }
 
-func (c *Core) untell(k ledger.ObjectKey) {
+func (c *Core) sendDelete(k ledger.ObjectKey) {
 	t, ok := c.inventory[k]
 	if !ok {
 		return

@@ -183,11 +183,11 @@ func Verify(ctx context.Context, l *boltstore.Store, by boltstore.Evidence, prog
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	out := Verified{Size: uint64(l.Size()), Install: l.Install()}
-	var told time.Time
+	var reported time.Time
 	err := l.VerifyBy(ctx, by, func(at ledger.Position) {
 		out.Position = uint64(at)
-		if now := time.Now(); now.Sub(told) >= progressEvery || out.Position == out.Size {
-			told = now
+		if now := time.Now(); now.Sub(reported) >= progressEvery || out.Position == out.Size {
+			reported = now
 			if err := progress(Progress{Position: out.Position, Size: out.Size}); err != nil {
 				cancel(err)
 			}

@@ -144,7 +144,7 @@ func (s *server) changesBetween(ctx context.Context, d *Diff, a, b ledger.Positi
 				if err != nil {
 					return fmt.Errorf("event %d: %w", entry.Position, err)
 				}
-				for _, e := range told(x, entry.Position, e) {
+				for _, e := range withDeletions(x, entry.Position, e) {
 					what := "put"
 					switch e.Type {
 					case ledger.ObjectPut, ledger.ObjectTooLarge:
@@ -185,15 +185,15 @@ func (s *server) holdsBetween(ctx context.Context, d *Diff, a, b ledger.Position
 			if err != nil {
 				return err
 			}
-			told, about := eventOf(pos, e), x.About(pos, e)
-			if told.Type == projector.DeletionApprovalDecision && len(about) > 0 {
-				told.Summary = "its deletion"
+			view, about := eventOf(pos, e), x.About(pos, e)
+			if view.Type == projector.DeletionApprovalDecision && len(about) > 0 {
+				view.Summary = "its deletion"
 			}
 			for _, k := range about {
-				d.object(k.String()).Hold = &told
+				d.object(k.String()).Hold = &view
 			}
 			if len(about) == 0 {
-				d.Holds = append(d.Holds, told)
+				d.Holds = append(d.Holds, view)
 			}
 		}
 		return nil

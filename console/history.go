@@ -172,9 +172,9 @@ func (s *server) look(ctx context.Context, sel selector, use func(*history.Index
 	return use(nil)
 }
 
-// told returns an event and the deletions that follow from it: those of objects that a full list no
+// withDeletions returns an event and the deletions that follow from it: those of objects that a full list no
 // longer had. x may be nil.
-func told(x *history.Index, pos ledger.Position, e ledger.Event) []ledger.Event {
+func withDeletions(x *history.Index, pos ledger.Position, e ledger.Event) []ledger.Event {
 	out := []ledger.Event{e}
 	if x == nil || e.Type != ledger.SyncEnd {
 		return out
@@ -211,7 +211,7 @@ func (s *server) backward(ctx context.Context, sel selector, pos ledger.Position
 					return fmt.Errorf("event %d: %w", entry.Position, err)
 				}
 				out.Back = e.Time
-				for _, e := range slices.Backward(told(x, entry.Position, e)) {
+				for _, e := range slices.Backward(withDeletions(x, entry.Position, e)) {
 					if !sel.match(x, entry.Position, e) {
 						continue
 					}
@@ -335,7 +335,7 @@ func (s *server) follow(ctx context.Context, sel selector, pos ledger.Position, 
 						return fmt.Errorf("event %d: %w", entry.Position, err)
 					}
 					pos = entry.Position
-					for _, e := range told(x, pos, e) {
+					for _, e := range withDeletions(x, pos, e) {
 						if sel.match(x, pos, e) {
 							found = append(found, eventOf(pos, e))
 						}

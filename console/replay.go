@@ -77,7 +77,7 @@ func (s *server) registerReplay(api huma.API) {
 // Replay compiles revisions again and compares them. It calls progress several times a second; if
 // progress returns an error, the replay ends.
 func Replay(ctx context.Context, l *boltstore.Store, q history.Query, progress func(Progress) error) (history.Replayed, error) {
-	var told time.Time
+	var reported time.Time
 	done, each := uint64(0), q.Each
 	q.Each = func(r history.Rebuilt, snapshot *projector.Snapshot, total int) error {
 		done++
@@ -86,8 +86,8 @@ func Replay(ctx context.Context, l *boltstore.Store, q history.Query, progress f
 				return err
 			}
 		}
-		if now := time.Now(); now.Sub(told) >= progressEvery || done == uint64(total) {
-			told = now
+		if now := time.Now(); now.Sub(reported) >= progressEvery || done == uint64(total) {
+			reported = now
 			return progress(Progress{Position: done, Size: uint64(total)})
 		}
 		return ctx.Err()

@@ -603,7 +603,7 @@ func (e *Edge) judge(ctx context.Context) error {
 			soaked.Stop()
 		}
 	}()
-	tell := func(v projector.EnvoyResult) {
+	report := func(v projector.EnvoyResult) {
 		if e.opts.OnResult != nil {
 			e.opts.OnResult(v)
 		}
@@ -661,7 +661,7 @@ func (e *Edge) judge(ctx context.Context) error {
 				}
 			}
 		case v := <-e.results:
-			tell(v)
+			report(v)
 			switch {
 			case v.Kind == projector.Nacked:
 				refused[v.Generation] = true
@@ -685,7 +685,7 @@ func (e *Edge) judge(ctx context.Context) error {
 				noted = v.Generation
 				e.note(h, true)
 			}
-			tell(v)
+			report(v)
 			settle(v)
 		case <-soak:
 			soaked = nil

@@ -79,8 +79,8 @@ func (s *collectorPart) cluster(n collector.Normaliser, control <-chan collector
 		return nil, err
 	}
 	options := kubesource.Options{Client: client, Normaliser: n, Secrets: kubesource.SecretAccess(s.cfg.Secrets), Logger: s.log}
-	if s.who != nil {
-		options.Who = s.who
+	if s.auditor != nil {
+		options.Auditor = s.auditor
 	}
 	cluster, err := kubesource.NewSource(options)
 	if err != nil {

@@ -41,7 +41,7 @@ type collectorPart struct {
 	digestKey []byte // for digests of what Secrets hold
 	outbox    *outbox.Supervisor
 	conn      *natsstream.Conn
-	who       *audit.Book // nil for none
+	auditor   *audit.Book // nil for none
 }
 
 // openCollector opens what the collector has on disk.

@@ -69,7 +69,7 @@ type hubPart struct {
 	cfg       hubConfig
 	store     *boltstore.Store
 	verified  bool // the whole of store, at the start
-	past      *archive.Archive
+	history   *archive.Archive
 	conn      *natsstream.Conn
 	snapshots *snapshots.Store
 	lease     *replica.Lease    // nil for a hub that is alone
@@ -99,7 +99,7 @@ func openHub(ctx context.Context, p *process, cfg hubConfig) (*hubPart, error) {
 	if h.verified, err = verifyFirst(ctx, h.store); err != nil {
 		return nil, errors.Join(err, h.store.Close())
 	}
-	if h.past, err = openArchive(p.data, h.store, cfg.Key, p.log); err != nil {
+	if h.history, err = openArchive(p.data, h.store, cfg.Key, p.log); err != nil {
 		return nil, errors.Join(err, h.store.Close())
 	}
 	if h.snapshots, err = snapshots.Open(filepath.Join(p.data, "snapshots.db")); err != nil {
@@ -147,7 +147,7 @@ func (h *hubPart) start(ctx context.Context, g *errgroup.Group) error {
 	cfg := hub.Config{
 		Seen: h.cfg.Seen, Listen: h.listen(), Quorum: h.replica, Incarnation: h.replica.Incarnation,
 		Instance: h.instance, Build: h.build, Key: h.cfg.Key, Fleet: h.cfg.Fleet, Fleets: h.cfg.Fleets,
-		Settings: h.cfg.Settings, Clusters: h.cfg.Clusters, Ledger: h.store, Base: h.past.Base, Publisher: hub.StreamPublisher{Publisher: publisher}, Snapshots: h.snapshots,
+		Settings: h.cfg.Settings, Clusters: h.cfg.Clusters, Ledger: h.store, Base: h.history.Base, Publisher: hub.StreamPublisher{Publisher: publisher}, Snapshots: h.snapshots,
 		Announce: edges.Announce, Reporter: hub.NewReporter(sender, h.log), Logger: h.log, Metrics: hub.NewMetrics(h.registry),
 	}
 	if h.shared() {
@@ -192,14 +192,14 @@ func (h *hubPart) start(ctx context.Context, g *errgroup.Group) error {
 			h.CheckpointSigned()
 		}
 	}}
-	retention := &hub.Retention{Ledger: h.store, Archive: h.past, Keep: h.cfg.KeepHistory, Logger: h.log}
+	retention := &hub.Retention{Ledger: h.store, Archive: h.history, Keep: h.cfg.KeepHistory, Logger: h.log}
 	g.Go(func() error { h.collectors.Report(ctx, h.replica); return nil })
 	g.Go(func() error { h.collectors.Reconcile(ctx, h.Hub); return nil })
 	g.Go(func() error { return edges.KeepLive(ctx, h.Hub, h.cfg.Stream.Replicas) })
 	g.Go(func() error { h.SendLeft(ctx, h.conn); return nil })
 	g.Go(func() error { h.SendProfiles(ctx, h.conn); return nil })
 	g.Go(func() error { return checkpoints.Run(ctx) })
-	g.Go(func() error { return h.past.Run(ctx) })
+	g.Go(func() error { return h.history.Run(ctx) })
 	g.Go(func() error { retention.Run(ctx, h.Hub); return nil })
 	g.Go(func() error { return h.Run(ctx) })
 	h.verifyBehind(ctx, g)

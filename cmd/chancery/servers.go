@@ -74,7 +74,7 @@ func (h *hubPart) serveAPI(ctx context.Context, g *errgroup.Group, address strin
 	cfg := console.Config{
 		Hub: h.Hub, Authority: authority, URL: h.cfg.URL, NATS: h.cfg.NATS, Ledger: h.store, Snapshots: h.snapshots,
 		Replicas: h.replica.Status, Handover: h.replica.Handover, Stream: h.streamProblem, Problem: func() string { return cmp.Or(h.diskFull(), h.overdue()) },
-		Base: h.past.Base, Index: h.past.Finder(), Beside: h.past.Belonging, Build: h.build, Logger: h.log,
+		Base: h.history.Base, Index: h.history.Finder(), Beside: h.history.Belonging, Build: h.build, Logger: h.log,
 	}
 	mux := http.NewServeMux()
 	mux.Handle("/", console.New(cfg))

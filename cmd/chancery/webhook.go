@@ -110,7 +110,7 @@ func (s *collectorPart) serveWebhook(ctx context.Context, g *errgroup.Group, n c
 	if err != nil {
 		return errors.Join(err, stop())
 	}
-	s.who = book
+	s.auditor = book
 	g.Go(func() error {
 		err := serveHTTP(ctx, tls.NewListener(l, cfg.TLS), handler)
 		return errors.Join(err, stop())

@@ -107,7 +107,7 @@ func newWorld(t *testing.T) *world {
 		t.Fatal(err)
 	}
 	w.rig = collectortest.NewRig(t, func() collector.Source {
-		s, err := kube.NewSource(kube.Options{Client: c, Normaliser: collectortest.Normaliser(), Who: w.book})
+		s, err := kube.NewSource(kube.Options{Client: c, Normaliser: collectortest.Normaliser(), Auditor: w.book})
 		if err != nil {
 			t.Fatal(err)
 		}

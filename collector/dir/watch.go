@@ -107,7 +107,7 @@ type watcher struct {
 	unseen   string           // why some directory is not watched, "" if all are
 	complete bool             // a Change with Full was emitted
 	now      collector.Report // what cannot be read now
-	told     collector.Report
+	reported collector.Report
 
 	renamed bool                 // the event before was of a file's old name, so that this one's is whole
 	writes  map[string]*deadline // files that are being written
@@ -134,7 +134,7 @@ func (w *watcher) run(ctx context.Context) error {
 	wake := time.NewTimer(time.Hour)
 	defer wake.Stop()
 	w.lookAround()
-	w.tell(false)
+	w.flush(false)
 	for {
 		wake.Reset(w.untilNext())
 		select {
@@ -167,7 +167,7 @@ func (w *watcher) run(ctx context.Context) error {
 			w.removal = nil
 			w.lookAround()
 		}
-		w.tell(believe)
+		w.flush(believe)
 	}
 }
 
@@ -308,9 +308,9 @@ func (w *watcher) relative(full string) (string, bool) {
 	return filepath.ToSlash(rel), true
 }
 
-// tell emits what differs from what was told last. Puts, and findings that are over, are told at once; what is gone
-// and new findings only where they are to be believed now.
-func (w *watcher) tell(believe bool) {
+// flush emits the changes since the last call. Puts and resolved findings are reported at once; deletes
+// and new findings only if believe is set.
+func (w *watcher) flush(believe bool) {
 	if w.stale {
 		w.now = w.report()
 		if w.unseen != "" {
@@ -329,9 +329,9 @@ func (w *watcher) tell(believe bool) {
 	} else {
 		c.Put, c.Gone, waiting = w.changes(believe)
 	}
-	if !slices.Equal(report.Findings, w.told.Findings) || !slices.Equal(report.Unknown, w.told.Unknown) {
-		if believe || subset(report, w.told) {
-			w.told = report
+	if !slices.Equal(report.Findings, w.reported.Findings) || !slices.Equal(report.Unknown, w.reported.Unknown) {
+		if believe || subset(report, w.reported) {
+			w.reported = report
 			c.Report = &report
 		} else {
 			waiting = true

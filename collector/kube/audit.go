@@ -9,7 +9,7 @@ import (
 
 // Auditor knows which users requested changes in the cluster; see collector/audit. It need not know
 // all of them. For other changes, the object's metadata is used.
-type Who interface {
+type Auditor interface {
 	// Changed returns the user who asked for this version of an object.
 	Changed(o *collector.Object, now time.Time) (user string, ok bool)
 	// Deleted returns the user who asked to delete the object with the given uid.
@@ -61,7 +61,7 @@ func (r *run) changedBy(o, old *collector.Object) {
 		return
 	}
 	delete(r.names.missing, o.Key)
-	if now := time.Now(); r.Who != nil && !r.ask(o, now) {
+	if now := time.Now(); r.Auditor != nil && !r.ask(o, now) {
 		r.names.missing[o.Key] = missing{o, now}
 	}
 }
@@ -69,7 +69,7 @@ func (r *run) changedBy(o, old *collector.Object) {
 // ask sets the actor of a version that has not been emitted yet, and reports whether its user is
 // known.
 func (r *run) ask(o *collector.Object, now time.Time) bool {
-	user, ok := r.Who.Changed(o, now)
+	user, ok := r.Auditor.Changed(o, now)
 	if ok {
 		r.names.lately[class(o.Key)] = now
 		o.Actor = collector.AskedBy(user, o.Actor)
@@ -96,9 +96,9 @@ func (r *run) named(o *collector.Object, at time.Time, now bool) bool {
 // deletedBy returns who deleted an object, if known. It is called when the delete is reported, which
 // happens after a delay.
 func (r *run) deletedBy(g gone) ledger.Actor {
-	if r.Who == nil || g.uid == "" {
+	if r.Auditor == nil || g.uid == "" {
 		return ledger.Actor{}
 	}
-	user, _ := r.Who.Deleted(g.uid, time.Now())
+	user, _ := r.Auditor.Deleted(g.uid, time.Now())
 	return collector.AskedBy(user, ledger.Actor{})
 }

@@ -32,7 +32,7 @@ func (l *late) Deleted(uid string, _ time.Time) (string, bool) { return "bob", u
 func TestWho(t *testing.T) {
 	c := newCluster(t, shared(t))
 	names := &late{looks: map[ledger.ObjectKey]int{}}
-	c.set.Who = names
+	c.set.Auditor = names
 	objects, want := six()
 	c.Put(objects...)
 	r := collectortest.NewRig(t, c.Source)

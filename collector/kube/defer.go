@@ -21,20 +21,20 @@ const (
 // held is an object that is deferred. Secrets that either version refers to are followed.
 type deferred struct {
 	object      *collector.Object // the newest version
-	told        *collector.Object // the one that stands meanwhile; nil for none
+	reported    *collector.Object // the one that stands meanwhile; nil for none
 	names       []ledger.ObjectKey
 	first, last time.Time // since when it is held, and since when in this version
 }
 
 // hold holds an object back, in place of what was told of it, if it names Secrets anew of which nothing was read. It
 // returns whether it does.
-func (r *run) hold(o, told *collector.Object) bool {
-	if !r.told {
+func (r *run) hold(o, reported *collector.Object) bool {
+	if !r.reported {
 		return false // the first list waits for all
 	}
 	var names []ledger.ObjectKey
 	for _, k := range o.SecretRefs {
-		if told != nil && slices.Contains(told.SecretRefs, k) {
+		if reported != nil && slices.Contains(reported.SecretRefs, k) {
 			continue
 		}
 		if s, id := r.secretOf(k); s == nil || s.objects[id] == nil {
@@ -45,7 +45,7 @@ func (r *run) hold(o, told *collector.Object) bool {
 		return false
 	}
 	now := time.Now()
-	h := &deferred{object: o, told: told, names: names, first: now, last: now}
+	h := &deferred{object: o, reported: reported, names: names, first: now, last: now}
 	if before := r.deferred[o.Key]; before != nil {
 		h.first = before.first
 	}
@@ -56,7 +56,7 @@ func (r *run) hold(o, told *collector.Object) bool {
 // standing returns the version of an object that is to be told now, nil for none.
 func (r *run) standing(o *collector.Object) *collector.Object {
 	if h := r.deferred[o.Key]; h != nil {
-		return h.told
+		return h.reported
 	}
 	return o
 }
@@ -74,8 +74,8 @@ func (r *run) release() {
 			continue
 		}
 		delete(r.deferred, k)
-		if h.told != nil {
-			r.refer(h.told.SecretRefs, -1)
+		if h.reported != nil {
+			r.refer(h.reported.SecretRefs, -1)
 		}
 		r.pending.putOne(h.object)
 	}

@@ -31,7 +31,7 @@ type Options struct {
 	// DeferMax is how long an object waits at most for Secrets that it refers to and that have not
 	// been read yet. 0 means 2 s.
 	DeferMax time.Duration
-	Who      Who          // nil means unknown
+	Auditor  Auditor      // nil means unknown
 	Logger   *slog.Logger // nil means no logs
 }
 
@@ -112,11 +112,11 @@ type run struct {
 	deferred   map[ledger.ObjectKey]*deferred // objects that are not told yet in their newest version
 	deferTimer *time.Timer                    // when to look at them again
 
-	pending pending
-	names   names
-	wake    *time.Timer // when deletes are due, and versions that wait for a name
-	told    bool        // the first complete list
-	report  collector.Report
+	pending  pending
+	names    names
+	wake     *time.Timer // when deletes are due, and versions that wait for a name
+	reported bool        // the first complete list
+	report   collector.Report
 }
 
 // kind is one kind that is collected.
@@ -214,7 +214,7 @@ func (r *run) loop() {
 		r.followSecrets()
 		r.release()
 		r.followSecrets() // that of versions which were let go is over
-		r.tell()
+		r.flush()
 	}
 }
 
@@ -323,22 +323,22 @@ func (r *run) put(s *stream, f found) {
 	}
 	s.objects[f.id] = f.object
 	r.changedBy(f.object, old)
-	key, told := f.object.Key, old
+	key, reported := f.object.Key, old
 	r.refer(f.object.SecretRefs, +1)
 	if h := r.deferred[key]; h != nil {
 		r.refer(h.object.SecretRefs, -1)
-		told = h.told
-	} else if was := r.pending.deletes[key].told; was != nil {
-		told = was // it was made anew before that it is gone was told
+		reported = h.reported
+	} else if was := r.pending.deletes[key].reported; was != nil {
+		reported = was // it was made anew before that it is gone was told
 		r.refer(was.SecretRefs, +1)
 	}
-	if r.hold(f.object, told) {
+	if r.hold(f.object, reported) {
 		delete(r.pending.deletes, key)
 		return
 	}
 	delete(r.deferred, key)
-	if told != nil {
-		r.refer(told.SecretRefs, -1)
+	if reported != nil {
+		r.refer(reported.SecretRefs, -1)
 	}
 	r.pending.putOne(f.object)
 }
@@ -355,14 +355,14 @@ func (r *run) remove(s *stream, id apiserver.ID) {
 	delete(s.objects, id)
 	delete(r.names.missing, old.Key)
 	r.refer(old.SecretRefs, -1)
-	told := old
+	reported := old
 	if h := r.deferred[old.Key]; h != nil {
-		if told = h.told; told != nil {
-			r.refer(told.SecretRefs, -1)
+		if reported = h.reported; reported != nil {
+			r.refer(reported.SecretRefs, -1)
 		}
 		delete(r.deferred, old.Key)
 	}
-	r.pending.deleteOne(old.Key, gone{told: told, uid: old.Facts.UID})
+	r.pending.deleteOne(old.Key, gone{reported: reported, uid: old.Facts.UID})
 }
 
 func (r *run) refer(keys []ledger.ObjectKey, by int) {

@@ -118,7 +118,7 @@ func (w *Writer) setAddress(points []networkingv1.IngressLoadBalancerIngress, pr
 	default:
 	}
 	if said {
-		w.tell()
+		w.reportFindings()
 	}
 }
 

@@ -137,7 +137,7 @@ func sameObject(s projector.ObjectStatus, before *v1alpha1.ObjectReportStatus) b
 // there.
 func remember(conditions []metav1.Condition, before *v1alpha1.ObjectReportStatus) {
 	for _, past := range []struct{ condition, reason, message string }{
-		{v1alpha1.Rejected, reasonMended, "the object was rejected before, and is not served yet"},
+		{v1alpha1.Rejected, reasonFixed, "the object was rejected before, and is not served yet"},
 		{v1alpha1.Held, reasonReleased, "the object was held before, and is not served yet"},
 	} {
 		was, is := find(before.Conditions, past.condition), find(conditions, past.condition)
@@ -153,7 +153,7 @@ func owesServed(r *v1alpha1.ObjectReportStatus) bool {
 		return false
 	}
 	for _, c := range r.Conditions {
-		if c.Reason == reasonMended || c.Reason == reasonReleased {
+		if c.Reason == reasonFixed || c.Reason == reasonReleased {
 			return true
 		}
 	}
@@ -208,7 +208,7 @@ const (
 	reasonAccepted = "Accepted"
 	reasonNone     = "None"
 	// The object was rejected or held, as an Event said, and waits. The Event that it is served is still due.
-	reasonMended   = "Mended"
+	reasonFixed    = "Fixed"
 	reasonReleased = "Released"
 )
 

@@ -102,7 +102,7 @@ type stored struct {
 	listed          bool                          // reports is complete
 	blocked         map[string]obstacle           // by what cannot succeed
 	parked          map[ledger.ObjectKey]struct{} // tried again when Retry has passed
-	told            []string                      // findings, as they were handed out
+	reported        []string                      // findings, as they were handed out
 }
 
 // obstacle is why something cannot succeed, and until when it is not tried.
@@ -642,7 +642,7 @@ func (w *Writer) attempt(what, object string, request func() error) error {
 		h.blocked[what] = obstacle{text, time.Now().Add(w.cfg.Retry * 9 / 10)}
 	}
 	h.mu.Unlock()
-	w.tell()
+	w.reportFindings()
 	return fmt.Errorf("%w: %w", errBlocked, err)
 }
 
@@ -657,12 +657,12 @@ func (w *Writer) clear(whats ...string) {
 		delete(w.state.blocked, what)
 	}
 	w.state.mu.Unlock()
-	w.tell()
+	w.reportFindings()
 }
 
-// tell hands out what keeps status from being written, when it is something
-// else than before.
-func (w *Writer) tell() {
+// reportFindings reports the problems that prevent status from being written, if they
+// have changed.
+func (w *Writer) reportFindings() {
 	w.mu.Lock()
 	lost := w.address.lost
 	w.mu.Unlock()
@@ -677,10 +677,10 @@ func (w *Writer) tell() {
 		texts = append(texts, o.text)
 	}
 	slices.Sort(texts)
-	if texts = slices.Compact(texts); slices.Equal(texts, h.told) {
+	if texts = slices.Compact(texts); slices.Equal(texts, h.reported) {
 		return
 	}
-	h.told = texts
+	h.reported = texts
 	w.m.findings(len(texts))
 	if w.cfg.OnFindings == nil {
 		return

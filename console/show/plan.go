@@ -82,7 +82,7 @@ func planObject(b *strings.Builder, x plan.Effect, place string, o Options) {
 			b.WriteString("        fix: " + Clean(f.Remedy) + "\n")
 		}
 	}
-	for _, f := range x.Mended {
+	for _, f := range x.Fixed {
 		planFinding(b, f, "no longer: ")
 	}
 }

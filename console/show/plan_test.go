@@ -26,8 +26,8 @@ func TestPlanOfFiles(t *testing.T) {
 				},
 				{
 					Key: "east:Mapping/default/mended", What: plan.Changed, Before: "rejected", State: "accepted", More: 3,
-					Parts:  []explain.Difference{{Kind: explain.RoutePart, Change: explain.Added, Name: "prefix /x", On: "* of table"}},
-					Mended: []plan.Remark{{Code: "CHY0002", Severity: "error", Message: "was wrong"}},
+					Parts: []explain.Difference{{Kind: explain.RoutePart, Change: explain.Added, Name: "prefix /x", On: "* of table"}},
+					Fixed: []plan.Remark{{Code: "CHY0002", Severity: "error", Message: "was wrong"}},
 				},
 				{Key: "east:Mapping/default/touched", Before: "accepted", State: "accepted", Findings: []plan.Remark{{Code: "CHY3004", Severity: "warning", Message: "cannot be reached"}}},
 			}},

@@ -401,7 +401,7 @@ func (o opening) project(to ledger.Position, from *Checkpoint, of *federation.Re
 	if err != nil {
 		return nil, nil, err
 	}
-	b.told = proofs.apply
+	b.onEvent = proofs.apply
 	if of != nil {
 		b.want(of)
 	} else if r := b.Fleet().Newest(); r != nil {

@@ -30,7 +30,7 @@ type rebuilder struct {
 	wanted   map[version]bool              // that a revision names; true: as a last good one
 	versions map[version]*projector.Object // of those wanted, the newest of each
 	change   func([]projector.Change) []projector.Change
-	told     func(*federation.State, ledger.Position, ledger.Event, []byte) // of every event, once it is folded
+	onEvent  func(*federation.State, ledger.Position, ledger.Event, []byte) // of every event, once it is folded
 
 	// What the overlay of the compiler has.
 	good, held  map[ledger.ObjectKey]*projector.Object
@@ -85,8 +85,8 @@ func (b *rebuilder) project(pos ledger.Position) error {
 			b.offer(c.Before)
 			b.offer(c.After)
 		}
-		if b.told != nil {
-			b.told(b.Decisions, entry.Position, e, entry.Record.Event)
+		if b.onEvent != nil {
+			b.onEvent(b.Decisions, entry.Position, e, entry.Record.Event)
 		}
 		if b.compiler == nil {
 			return nil

@@ -46,7 +46,7 @@ type Reporter struct {
 	clusters map[ledger.ClusterName]*outgoing
 }
 
-// told is what is to be said to one cluster.
+// outgoing has the reports for one cluster.
 type outgoing struct {
 	wanted map[ledger.ObjectKey]projector.ObjectStatus
 	dirty  map[ledger.ObjectKey]projector.ObjectState // not sent yet; the state of what is dropped
@@ -315,19 +315,19 @@ func (r *reporting) report(v install.View, now time.Time) {
 	switch {
 	case was == nil, before.pins != is.pins:
 		for _, k := range r.reporter.about(v.State.ClustersOf(v.Fleet.Name)) {
-			r.tell(k, now)
+			r.reportObject(k, now)
 		}
 		for o := range r.core.Objects.All() {
-			r.tell(o.Key, now)
+			r.reportObject(o.Key, now)
 		}
 	case was != compiled:
 		for _, k := range compiled.Changed {
-			r.tell(k, now)
+			r.reportObject(k, now)
 		}
 		fallthrough
 	case before != is, !r.due.IsZero() && !now.Before(r.due):
 		for k := range r.pending {
-			r.tell(k, now)
+			r.reportObject(k, now)
 		}
 	default:
 		return
@@ -352,8 +352,8 @@ func progressOf(v install.View) progress {
 	return is
 }
 
-// tell says what there is to say of one object.
-func (r *reporting) tell(k ledger.ObjectKey, now time.Time) {
+// reportObject reports the status of one object.
+func (r *reporting) reportObject(k ledger.ObjectKey, now time.Time) {
 	rep, known := r.compiled.Report(k)
 	o := r.core.Objects.Get(k)
 	switch {

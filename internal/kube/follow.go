@@ -186,7 +186,7 @@ func (f *follower[T]) note(err error) {
 		return
 	}
 	f.log.Debug("cannot watch a resource", slog.String("problem", s.Problem), slog.Any("error", err))
-	f.tell(Change[T]{State: s})
+	f.send(Change[T]{State: s})
 }
 
 func whyOf(err error, s State) string {
@@ -201,7 +201,7 @@ func whyOf(err error, s State) string {
 	return s.Health.String()
 }
 
-func (f *follower[T]) tell(c Change[T]) {
+func (f *follower[T]) send(c Change[T]) {
 	if was, is := f.state.Health == Synced, c.State.Health == Synced; was != is {
 		by := 1.0
 		if is {
@@ -259,7 +259,7 @@ func (f *follower[T]) begin(ctx context.Context) error {
 	for _, id := range slices.SortedFunc(maps.Keys(l.items), ID.compare) {
 		c.Put = append(c.Put, l.items[id])
 	}
-	f.tell(c)
+	f.send(c)
 	return nil
 }
 
@@ -550,7 +550,7 @@ func (f *follower[T]) onEvent(e watch.Event) error {
 		}
 		c.Put = []T{f.read(o)}
 	}
-	f.tell(c)
+	f.send(c)
 	return nil
 }
 

@@ -21,7 +21,7 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 )
 
-// The size of the history that BenchmarkPast looks back at, and where it is kept
+// The size of the history that BenchmarkHistory looks back at, and where it is kept
 // for the next run; absent: 50,000 events, made anew.
 const (
 	eventsVariable  = "CHANCERY_BENCH_EVENTS"
@@ -192,11 +192,11 @@ func openHistory(b *testing.B, data string) (*boltstore.Store, *archive.Archive)
 	return store, a
 }
 
-// BenchmarkPast looks back at a long history: the newest moment folded, and folded
+// BenchmarkHistory looks back at a long history: the newest moment folded, and folded
 // and compiled, from the first event on and from the checkpoint that stands
 // archive.DefaultEvery events before it, which is as far as one ever does while the
 // hub runs. Opening the ledger is a part of all. Both ways must come to the same.
-func BenchmarkPast(b *testing.B) {
+func BenchmarkHistory(b *testing.B) {
 	data, events := newHistory(b)
 	store, a := openHistory(b, data)
 	if a.Base(events) == nil {

@@ -419,17 +419,17 @@ func (f *Follower) commit(ctx context.Context, s *session, batch []ledger.Incomi
 	}
 	if n := len(results); n > 0 && results[n-1].Halt {
 		if n > 1 {
-			f.tell(s, results[:n-1])
+			f.notify(s, results[:n-1])
 		}
 		return f.halted(ctx, *s, results[n-1])
 	}
 	f.lost = f.lost && !s.begun
-	f.tell(s, results)
+	f.notify(s, results)
 	return len(results) < len(batch), nil
 }
 
-// tell calls the callbacks.
-func (f *Follower) tell(s *session, results []ledger.Result) {
+// notify calls the callbacks.
+func (f *Follower) notify(s *session, results []ledger.Result) {
 	f.o.OnCommit(results)
 	for _, r := range results {
 		if r.Event.Type == ledger.StreamBegun && r.Outcome == ledger.Append {
@@ -474,8 +474,8 @@ func wanted(r ledger.Result) (cluster ledger.ClusterName, epoch, n uint64, ok bo
 // ask tells OnGap, unless it was told the same a moment ago.
 func (f *Follower) ask(cluster ledger.ClusterName, epoch, n uint64) {
 	now := time.Now()
-	told := f.gaps[cluster]
-	if told.epoch == epoch && told.n == n && now.Sub(told.at) < f.o.CheckEvery {
+	reported := f.gaps[cluster]
+	if reported.epoch == epoch && reported.n == n && now.Sub(reported.at) < f.o.CheckEvery {
 		return
 	}
 	f.gaps[cluster] = reportedGap{epoch: epoch, n: n, at: now}

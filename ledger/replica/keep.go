@@ -43,7 +43,7 @@ func (r *Replica) keep(ctx context.Context) error {
 		// A follower that has set a tail aside meanwhile left another ledger than was
 		// looked at.
 		if p.do.takes() && (p.do != rebuild || r.cfg.Store.Size() >= p.size) {
-			if err := r.mend(ctx, p); err != nil {
+			if err := r.repair(ctx, p); err != nil {
 				r.log.WarnContext(ctx, "cannot fetch records from another replica; retrying", slog.Any("err", err))
 				if !sleep(ctx, r.cfg.Every) {
 					return ctx.Err()
@@ -155,7 +155,7 @@ func (k *keeper) step(ctx context.Context) (plan, error) {
 	k.led = leading
 	k.mu.Lock()
 	k.asked = k.asked && leading
-	due := leading && (!k.asked || time.Since(k.askedAt) >= askEvery) && k.tells()
+	due := leading && (!k.asked || time.Since(k.askedAt) >= askEvery) && k.knowsGaps()
 	k.mu.Unlock()
 	if due && k.cfg.Follow.OnGap != nil {
 		k.ask()
@@ -314,9 +314,9 @@ func (k *keeper) joiningSaid(name string) bool {
 	return k.reports[name].Joining
 }
 
-// mend takes records from peers, after moving the ledger aside where it is not
+// repair takes records from peers, after moving the ledger aside where it is not
 // theirs.
-func (r *Replica) mend(ctx context.Context, p plan) error {
+func (r *Replica) repair(ctx context.Context, p plan) error {
 	urls := func() (out []string) {
 		for _, name := range p.peers {
 			if u := r.cfg.Peers[name]; u != "" {
@@ -369,10 +369,10 @@ func (r *Replica) moveAside(ctx context.Context) error {
 	return nil
 }
 
-// tells reports whether this replica can tell what was not recorded: it has all
+// knowsGaps reports whether this replica can tell what was not recorded: it has all
 // that can be acknowledged. One that catches up misses what is recorded long
 // since. The caller holds mu.
-func (r *Replica) tells() bool {
+func (r *Replica) knowsGaps() bool {
 	if r.joining || !r.begun || r.loss != nil {
 		return false
 	}
@@ -403,10 +403,10 @@ func (r *Replica) followerOptions(ctx context.Context) natsstream.FollowerOption
 	}
 	o.OnGap = func(c ledger.ClusterName, epoch, n uint64) {
 		r.mu.Lock()
-		tells := r.tells()
-		r.asked = r.asked && tells // else it asks once it can tell
+		knowsGaps := r.knowsGaps()
+		r.asked = r.asked && knowsGaps // else it asks once it can tell
 		r.mu.Unlock()
-		if tells && r.Leading() && r.cfg.Follow.OnGap != nil {
+		if knowsGaps && r.Leading() && r.cfg.Follow.OnGap != nil {
 			r.cfg.Follow.OnGap(c, epoch, n)
 		}
 	}

@@ -29,7 +29,7 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 	return m
 }
 
-func (m *Metrics) told(s Status) {
+func (m *Metrics) observe(s Status) {
 	if m == nil {
 		return
 	}

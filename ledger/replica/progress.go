@@ -15,9 +15,9 @@ const maxSteps = 4096
 // these may be reported to collectors, because they forget events that are recorded. A Progress is
 // not safe for concurrent use.
 type Progress struct {
-	told  map[ledger.ClusterName]ledger.Progress // within acked
-	steps []step                                 // beyond acked, in order
-	acked ledger.Position
+	reported map[ledger.ClusterName]ledger.Progress // within acked
+	steps    []step                                 // beyond acked, in order
+	acked    ledger.Position
 }
 
 // step says that with the record at position a cluster's events are recorded so far.
@@ -29,12 +29,12 @@ type step struct {
 
 // NewProgress returns the progress of an unknown ledger.
 func NewProgress() *Progress {
-	return &Progress{told: map[ledger.ClusterName]ledger.Progress{}}
+	return &Progress{reported: map[ledger.ClusterName]ledger.Progress{}}
 }
 
 // Reset discards all state and continues from the admission of a ledger with at least size records.
 func (p *Progress) Reset(a *ledger.Admission, size ledger.Position) {
-	clear(p.told)
+	clear(p.reported)
 	p.steps, p.acked = p.steps[:0], 0
 	for _, c := range a.Clusters() {
 		if at, _ := a.Progress(c); at.Epoch > 0 {
@@ -75,9 +75,9 @@ func (p *Progress) Acknowledged(size ledger.Position) map[ledger.ClusterName]led
 		moved[p.steps[n].cluster] = p.steps[n].at
 	}
 	p.steps = slices.Delete(p.steps, 0, n)
-	maps.Copy(p.told, moved)
+	maps.Copy(p.reported, moved)
 	return moved
 }
 
 // Of returns the progress of each cluster in the acknowledged part.
-func (p *Progress) Of() map[ledger.ClusterName]ledger.Progress { return maps.Clone(p.told) }
+func (p *Progress) Of() map[ledger.ClusterName]ledger.Progress { return maps.Clone(p.reported) }

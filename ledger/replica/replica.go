@@ -410,7 +410,7 @@ func (x *exchange) refresh(now time.Time, due bool) {
 		own.Joining = false
 		fresh[own.Replica], all[own.Replica] = own, own
 	}
-	if x.tells(now) && (!sameState(own, x.sent) || due || x.unsaid) {
+	if x.announces(now) && (!sameState(own, x.sent) || due || x.unsaid) {
 		x.publish(own)
 	}
 	// What a replica that is silent now said that it holds it still holds.
@@ -430,11 +430,11 @@ func (x *exchange) refresh(now time.Time, due bool) {
 	moved := acked != x.acked || !maps.EqualFunc(fresh, x.reports, sameReport)
 	x.mu.Unlock()
 	x.progressMu.Lock()
-	told := x.progress.Acknowledged(acked)
+	advanced := x.progress.Acknowledged(acked)
 	x.progressMu.Unlock()
-	if moved || len(told) > 0 {
+	if moved || len(advanced) > 0 {
 		x.change(func() { x.acked, x.reports, x.diverged = acked, fresh, diverged })
-		x.cfg.Metrics.told(x.Status())
+		x.cfg.Metrics.observe(x.Status())
 	}
 }
 

@@ -37,8 +37,8 @@ type strangers struct {
 	silent time.Time           // from when on nobody was heard, while connected
 }
 
-// notTold says why a stranger should not be there, and what to do.
-func (x *exchange) notTold(s stranger) string {
+// whyUnexpected says why a stranger should not be there, and what to do.
+func (x *exchange) whyUnexpected(s stranger) string {
 	switch members := x.cfg.Members; {
 	case s.Replica == x.cfg.Name:
 		return fmt.Sprintf("another process runs as replica %s; give each its own name and credentials, and stop one of the two", s.Replica)
@@ -86,7 +86,7 @@ func (x *exchange) alone(now time.Time) error {
 		s.since = now
 	}
 	s.silent = time.Time{}
-	why := x.notTold(*found)
+	why := x.whyUnexpected(*found)
 	if x.stray() != why {
 		x.change(func() { x.strange = why })
 	}
@@ -124,8 +124,8 @@ func (x *exchange) quiet(now time.Time) {
 	}
 }
 
-// tells reports whether this replica lets itself be heard.
-func (x *exchange) tells(now time.Time) bool {
+// announces reports whether this replica announces itself to the others.
+func (x *exchange) announces(now time.Time) bool {
 	switch {
 	case len(x.cfg.Members) > 1:
 		return true

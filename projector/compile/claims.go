@@ -94,8 +94,8 @@ func Planned(read Reader, in Inputs, changes []projector.Change) map[projector.C
 			case !has[k]:
 				out[k] = projector.Standing{Since: math.MaxInt64}
 			default:
-				s, told := out[k]
-				if !told {
+				s, seen := out[k]
+				if !seen {
 					s = in.Overlay.Claims[k]
 				}
 				s.Later = append(slices.Clip(s.Later), c.Key)

@@ -61,8 +61,8 @@ type Effect struct {
 	More   int                   `json:"more,omitempty" doc:"parts that are not listed"`
 	// Findings has all findings of an object that changes, and the new findings of any other.
 	Findings []Remark `json:"findings,omitempty"`
-	// Mended has the current findings that would disappear.
-	Mended []Remark `json:"mended,omitempty"`
+	// Fixed has the current findings that would disappear.
+	Fixed []Remark `json:"fixed,omitempty"`
 }
 
 // Remark is a finding with the explanation of its code.
@@ -159,7 +159,7 @@ func of(base compile.Inputs, changes []projector.Change, what map[ledger.ObjectK
 			now[k] = r
 		}
 	}
-	tell(now, old, what, at)
+	addFindings(now, old, what, at)
 	for _, p := range checker.Problems() {
 		if wrong[p.String()] {
 			continue
@@ -178,8 +178,8 @@ func of(base compile.Inputs, changes []projector.Change, what map[ledger.ObjectK
 	return out, nil
 }
 
-// tell files what there would be to say about objects, and what not any more.
-func tell(now, old map[ledger.ObjectKey]projector.ObjectReport, what map[ledger.ObjectKey]What, at func(string) *Effect) {
+// addFindings adds the findings that objects would get, and those that would disappear.
+func addFindings(now, old map[ledger.ObjectKey]projector.ObjectReport, what map[ledger.ObjectKey]What, at func(string) *Effect) {
 	keys := slices.SortedFunc(maps.Keys(now), ledger.ObjectKey.Compare)
 	for k, w := range what {
 		if w == Deleted {
@@ -198,7 +198,7 @@ func tell(now, old map[ledger.ObjectKey]projector.ObjectReport, what map[ledger.
 		for _, f := range was {
 			if !contains(is, f) {
 				o := at(k.String())
-				o.Mended = append(o.Mended, remarkOf(f))
+				o.Fixed = append(o.Fixed, remarkOf(f))
 			}
 		}
 		if was, ok := old[k]; ok && was.State != now[k].State && now[k].State != "" {

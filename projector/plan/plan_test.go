@@ -58,7 +58,7 @@ func lines(p plan.Plan) []string {
 		for _, f := range o.Findings {
 			out = append(out, fmt.Sprintf("  says %s %s", f.Severity, f.Code))
 		}
-		for _, f := range o.Mended {
+		for _, f := range o.Fixed {
 			out = append(out, fmt.Sprintf("  mended %s", f.Code))
 		}
 	}

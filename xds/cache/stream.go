@@ -46,10 +46,10 @@ type Stream struct {
 	settled bool        // everything that is served was acknowledged
 	behind  bool        // counted in the metric
 	// timer runs while the upstreams are unanswered. waited means that it has fired.
-	timer  *time.Timer
-	waited bool
-	closed bool
-	told   []projector.EnvoyResult // to be delivered after the lock is released
+	timer   *time.Timer
+	waited  bool
+	closed  bool
+	results []projector.EnvoyResult // to be delivered after the lock is released
 }
 
 var (
@@ -261,7 +261,7 @@ func (s *Stream) refuse(l *lane, r *response, message string) {
 				l.linger(name) // its removal may have failed; try once more
 			}
 		}
-		s.told = append(s.told, projector.EnvoyResult{
+		s.results = append(s.results, projector.EnvoyResult{
 			Fleet: r.to.Target.Target.Fleet, Edge: s.cache.opts.Edge, Node: s.node, Kind: projector.Nacked,
 			Generation: k.generation, Fingerprint: k.fingerprint,
 			Type: l.typ, Resources: named(r.names, message), Message: message,
@@ -376,11 +376,11 @@ func (s *Stream) CreateDeltaWatch(req *gcp.DeltaRequest, sub gcp.Subscription, c
 func (s *Stream) advance() {
 	s.mu.Lock()
 	s.run()
-	told := s.told
-	s.told = nil
+	results := s.results
+	s.results = nil
 	s.mu.Unlock()
 	if s.cache.opts.OnResult != nil {
-		for _, v := range told {
+		for _, v := range results {
 			s.cache.opts.OnResult(v)
 		}
 	}
@@ -729,7 +729,7 @@ func (s *Stream) finish(want *Generation) {
 		return
 	}
 	s.acked = k
-	s.told = append(s.told, projector.EnvoyResult{
+	s.results = append(s.results, projector.EnvoyResult{
 		Fleet: g.Target.Target.Fleet, Edge: s.cache.opts.Edge, Node: s.node, Kind: projector.Acked,
 		Generation: k.generation, Fingerprint: k.fingerprint,
 	})

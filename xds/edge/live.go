@@ -91,7 +91,7 @@ func (s *Server) followNeeds(ctx context.Context) {
 		if gen != nil && gen.Snapshot.Fingerprint() != last.Fingerprint() {
 			updates := projector.Diff(last, gen.Snapshot)
 			last = gen.Snapshot
-			s.tell(ctx, func(d *live.Data) {
+			s.updateLive(ctx, func(d *live.Data) {
 				if err := d.UpdateNeeds(updates); err != nil {
 					s.cfg.Log.ErrorContext(ctx, "cannot read the needs of a snapshot", slog.String("fingerprint", gen.Snapshot.Fingerprint().Short()), slog.Any("err", err))
 				}

@@ -68,8 +68,8 @@ func (s *Server) setMembers(ctx context.Context, members federation.Members) {
 	}
 }
 
-// tell has the live data changed.
-func (s *Server) tell(ctx context.Context, change func(*live.Data)) {
+// updateLive queues a change of the live data.
+func (s *Server) updateLive(ctx context.Context, change func(*live.Data)) {
 	select {
 	case s.needs <- change:
 	case <-ctx.Done():
@@ -86,7 +86,7 @@ func (s *Server) exchange(ctx context.Context, conn *natsstream.Conn) {
 		for _, c := range members.Clusters {
 			switch {
 			case c == s.home():
-				s.tell(ctx, func(d *live.Data) { d.Export(members.Addresses) })
+				s.updateLive(ctx, func(d *live.Data) { d.Export(members.Addresses) })
 				all.Go(func() { s.publish(these, conn, c) })
 			case s.cfg.Sources[c] == nil:
 				all.Go(func() { s.receive(these, conn, c) })
@@ -226,7 +226,7 @@ func (s *Server) receive(ctx context.Context, conn *natsstream.Conn, cluster led
 				})
 				continue
 			}
-			s.tell(ctx, func(d *live.Data) { d.ApplyShard(shard) })
+			s.updateLive(ctx, func(d *live.Data) { d.ApplyShard(shard) })
 		}
 		in.complete.Store(!slices.ContainsFunc(read[:], func(b []byte) bool { return b == nil }))
 	})

@@ -207,7 +207,7 @@ func (w *watcher) want(ctx context.Context, list []live.ConsulService) {
 		switch {
 		case w.running[s] != nil:
 		case len(w.running) >= MaxServices:
-			w.tell(live.ConsulChange{
+			w.send(live.ConsulChange{
 				Service: s, Why: "more than 1000 services in Consul are requested; this one is not watched",
 				Remedy: "use fewer services of Consul, or a Mapping to the service's DNS name",
 			})
@@ -230,7 +230,7 @@ func (w *watcher) follow(ctx context.Context, s live.ConsulService) {
 	w.wait.Go(func() { f.run(ctx) })
 }
 
-func (w *watcher) tell(c live.ConsulChange) {
+func (w *watcher) send(c live.ConsulChange) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.emit(c)
@@ -245,7 +245,7 @@ type follower struct {
 	limit   *rate.Limiter
 
 	index uint64 // that the next request waits to be passed, 0 for none
-	told  *live.ConsulChange
+	sent  *live.ConsulChange
 }
 
 // run asks until ctx ends.
@@ -273,15 +273,15 @@ func (f *follower) run(ctx context.Context) {
 
 // say tells what is not told already.
 func (f *follower) say(ctx context.Context, c live.ConsulChange) {
-	if f.told != nil && same(*f.told, c) {
+	if f.sent != nil && same(*f.sent, c) {
 		return
 	}
-	if c.Why != "" && (f.told == nil || f.told.Why == "") {
+	if c.Why != "" && (f.sent == nil || f.sent.Why == "") {
 		f.o.Log.WarnContext(ctx, "cannot read a service in Consul; keeping its last known endpoints", slog.String("service", f.service.Service),
 			slog.String("datacenter", f.service.Datacenter), slog.String("address", f.service.Address), slog.String("err", c.Why))
 	}
-	f.told = &c
-	f.tell(c)
+	f.sent = &c
+	f.send(c)
 }
 
 func same(a, b live.ConsulChange) bool {

@@ -25,8 +25,8 @@ type pending struct {
 
 // gone is an object that is to be told to be gone.
 type gone struct {
-	told *collector.Object // what was told of it, or nil
-	uid  string            // "" where it is not known
+	reported *collector.Object // what was told of it, or nil
+	uid      string            // "" where it is not known
 }
 
 // How long deletes must be quiet before they are reported, and the maximum delay.
@@ -62,18 +62,18 @@ func (p *pending) deleteOne(k ledger.ObjectKey, g gone) {
 	p.deletes[k] = g
 }
 
-// tell emits what is pending.
-func (r *run) tell() {
+// flush emits what is pending.
+func (r *run) flush() {
 	report := r.newReport()
 	var u collector.Update
 	if !slices.Equal(report.Findings, r.report.Findings) || !slices.Equal(report.Unknown, r.report.Unknown) {
 		u.Report = &report
 	}
 	switch {
-	case r.told:
+	case r.reported:
 		r.fill(&u)
 	case r.ready():
-		u.Full, u.Report, r.told = true, &report, true
+		u.Full, u.Report, r.reported = true, &report, true
 		for s := range r.streams {
 			for _, o := range s.objects {
 				r.named(o, time.Now(), true)
