@@ -119,19 +119,30 @@ func (s *Server) leaderless() bool {
 	return err == nil && info.Meta != nil && info.Meta.Leader == ""
 }
 
+// hasLog reports whether the server has entries of the cluster's log, which lists the members.
+func (s *Server) hasLog() bool {
+	for _, groups := range *s.ns.Raftz(&server.RaftzOptions{}) {
+		if groups["_meta_"].PIndex > 0 {
+			return true
+		}
+	}
+	return false
+}
+
 // ErrNoLeader means that the servers of a cluster cannot elect a leader any more.
-var ErrNoLeader = errors.New("all nats servers are connected and elect no leader, as after a majority lost their stores; " +
-	"start this one again: it begins with an empty store, and the hub fills the stream anew")
+var ErrNoLeader = errors.New("all nats servers are connected but elect no leader, which happens after a majority lost their stores; " +
+	"restart this server: it starts with an empty store, and the hub refills the stream")
 
 // Watch returns nil when ctx ends, or ErrNoLeader when all servers of the cluster have been connected
-// without a leader for the given time. The store is emptied at the next start then, because it counts
-// only the votes of servers that are gone. A server with a new store waits three times as long, so
-// that the old ones go first.
+// without a leader for the given time. The store is then emptied at the next start, because its log
+// lists members that are gone. A new store can have such a log too, from a leader that had not yet
+// noticed the loss of its majority. A server without a log waits three times as long, so that the
+// others go first.
 func (s *Server) Watch(ctx context.Context, patience time.Duration) error {
 	const steps = 30 // counted, so that a suspended process concludes nothing
 	tick := time.NewTicker(patience / steps)
 	defer tick.Stop()
-	for waited := 0; waited < steps || s.fresh && !s.caughtUp.Load() && waited < 3*steps; waited++ {
+	for waited := 0; waited < steps || waited < 3*steps && !s.hasLog(); waited++ {
 		select {
 		case <-ctx.Done():
 			return nil

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"sync"
 	"testing"
 	"time"
 
@@ -137,16 +138,35 @@ func TestCluster(t *testing.T) {
 		}
 		start(n)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	// As in a pod, a server that gives up is started again. If the survivor still led when the others
+	// returned, all three have to.
+	ctx, cancel := context.WithCancel(t.Context())
+	var watchers sync.WaitGroup
+	defer watchers.Wait()
 	defer cancel()
-	if err := nodes[2].server.Watch(ctx, 12*time.Second); !errors.Is(err, natsstream.ErrNoLeader) {
-		t.Fatalf("the server that kept its store: %v", err)
+	gaveUp := make(chan *node, len(nodes))
+	watch := func(n *node) {
+		watchers.Go(func() {
+			if errors.Is(n.server.Watch(ctx, 12*time.Second), natsstream.ErrNoLeader) {
+				gaveUp <- n
+			}
+		})
 	}
-	nodes[2].server.Shutdown()
-	start(nodes[2])
-	if _, err := ensure(t, conn, natsstream.StreamOptions{Replicas: 3}); err != nil {
-		t.Fatal(err)
+	for _, n := range nodes {
+		watch(n)
 	}
-	publish()
+	until(t, "the stream accepts messages again", func() bool {
+		for len(gaveUp) > 0 {
+			n := <-gaveUp
+			n.server.Shutdown()
+			start(n)
+			watch(n)
+		}
+		_, err := natsstream.EnsureStream(t.Context(), conn, natsstream.StreamOptions{Replicas: 3})
+		if err == nil {
+			_, err = js.Publish(t.Context(), "chancery.decision.test", nil)
+		}
+		return err == nil
+	})
 	until(t, "three servers have the stream", func() bool { return len(members()) == 3 })
 }

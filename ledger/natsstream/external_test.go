@@ -283,7 +283,7 @@ func until(t testing.TB, what string, is func() bool) {
 		select {
 		case <-tick.C:
 		case <-deadline:
-			t.Fatalf("it does not come to this: %s", what)
+			t.Fatalf("timed out waiting until %s", what)
 		}
 	}
 }

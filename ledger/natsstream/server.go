@@ -63,7 +63,6 @@ type Server struct {
 
 	guard    *guard
 	storeDir string
-	fresh    bool        // it started without a store
 	servers  int         // in its cluster
 	caughtUp atomic.Bool // with its cluster
 
@@ -74,8 +73,8 @@ type Server struct {
 }
 
 // run returns the server with what keeps its store writable.
-func run(ns *server.Server, g *guard, o ServerOptions, moved string, fresh bool, broken <-chan struct{}, log *slog.Logger) *Server {
-	s := &Server{ns: ns, guard: g, Damaged: moved, storeDir: o.StoreDir, fresh: fresh, stop: make(chan struct{})}
+func run(ns *server.Server, g *guard, o ServerOptions, moved string, broken <-chan struct{}, log *slog.Logger) *Server {
+	s := &Server{ns: ns, guard: g, Damaged: moved, storeDir: o.StoreDir, stop: make(chan struct{})}
 	s.healer.Go(func() { s.heal(o.StoreDir, broken, s.stop, log) })
 	if o.Listen != "" {
 		s.healer.Go(func() { g.run(ns, s.stop, log) })
@@ -103,8 +102,6 @@ func StartServer(o ServerOptions) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	_, err = os.Stat(filepath.Join(o.StoreDir, "jetstream"))
-	fresh := err != nil
 	broken := make(chan struct{}, 1)
 	var ns *server.Server
 	begin := time.Now()
@@ -114,7 +111,7 @@ func StartServer(o ServerOptions) (*Server, error) {
 	}
 	if err == nil {
 		if ns, err = start(opts, o.StartTimeout, broken, log); err == nil {
-			return run(ns, g, o, "", fresh, broken, log), nil
+			return run(ns, g, o, "", broken, log), nil
 		}
 		if errors.Is(err, errListen) {
 			return nil, err
@@ -136,7 +133,7 @@ func StartServer(o ServerOptions) (*Server, error) {
 	if ns, err = start(opts, o.StartTimeout, broken, log); err != nil {
 		return nil, err
 	}
-	return run(ns, g, o, moved, true, broken, log), nil
+	return run(ns, g, o, moved, broken, log), nil
 }
 
 // Addr returns the address for other processes, or nil if there is none.
