@@ -309,9 +309,9 @@ func Holdable(k ledger.ObjectKey) bool {
 	return false
 }
 
-// challengePrefix begins the paths by which a certificate authority finds out
+// ChallengePrefix begins the paths by which a certificate authority finds out
 // who has a host.
-const challengePrefix = "/.well-known/acme-challenge/"
+const ChallengePrefix = "/.well-known/acme-challenge/"
 
 // Challenge reports whether the object only answers the challenges of a certificate authority. That
 // is decided by its paths, whatever its labels say.
@@ -336,12 +336,12 @@ func Challenge(o *Object) bool {
 	}
 	switch o.Key.Kind {
 	case "Mapping":
-		return strings.HasPrefix(c.Spec.Prefix, challengePrefix) && !c.Spec.PrefixRegex
+		return strings.HasPrefix(c.Spec.Prefix, ChallengePrefix) && !c.Spec.PrefixRegex
 	case "Ingress":
 		paths := 0
 		for _, r := range c.Spec.Rules {
 			for _, p := range r.HTTP.Paths {
-				if !strings.HasPrefix(p.Path, challengePrefix) {
+				if !strings.HasPrefix(p.Path, ChallengePrefix) {
 					return false
 				}
 				paths++

@@ -44,6 +44,9 @@ func (c *compiler) inOrder(h *routing.Host, r *routed, o routing.Ordered) []*gro
 			if out = append(out, both); r.as[g] != nil {
 				r.as[both] = r.as[g]
 			}
+			if r.barred[g] {
+				r.barred[both] = true
+			}
 		}
 		out = append(out, r.groups[i])
 	}

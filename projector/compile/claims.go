@@ -589,6 +589,8 @@ type routed struct {
 	// guests are Mappings for many hostnames on the Host of a team. What they do not get there is no news to them.
 	guests map[*group]bool
 	notes  map[*group]projector.Finding
+	// barred has the groups whose routes must not match the challenges of certificate authorities.
+	barred map[*group]bool
 }
 
 // of returns the key of another Host on the same Listener.

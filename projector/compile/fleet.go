@@ -462,6 +462,7 @@ func (c *compiler) writeHost(k hostKey) {
 	}
 	r.groups = c.spared(a.Host, r.groups)
 	c.addMerged(k, a.Host, &r)
+	c.barChallenges(k, a.Host, &r)
 	c.order(a.Host, &r)
 	c.ownersFirst(a.Host, &r)
 	c.refuseUnverified(k, a.Host, &r)
@@ -577,6 +578,7 @@ func (c *compiler) writeImplied(k hostKey, es []*entry[attachKey, routing.Attach
 			c.addMerged(k, e.value.Host, &r)
 		}
 	}
+	c.barChallenges(k, es[0].value.Host, &r)
 	c.order(es[0].value.Host, &r)
 	c.ownersFirst(es[0].value.Host, &r)
 	a := es[0].value
@@ -675,7 +677,7 @@ func (c *compiler) reportShadowed(k hostKey, r routed) {
 			continue
 		}
 		f, noted := r.notes[g]
-		if by := covered[g]; by != nil {
+		if by := covered[g]; by != nil && !(g.ACME && r.barred[by]) {
 			other := by.First.Object
 			f = projector.Finding{
 				Code: projector.CodeShadowed, Severity: projector.Warning, Path: "spec.precedence", Other: &other,

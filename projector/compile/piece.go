@@ -23,6 +23,7 @@ type variant struct {
 	tls, trusted, unauthenticated, listed bool
 	covered                               bool // see routing.Host.Covers
 	auth                                  bool // the chain authenticates
+	barred                                bool // see routed.barred
 }
 
 func variantOf(a routing.Attachment) variant {
@@ -47,6 +48,9 @@ func (c *compiler) piece(a routing.Attachment, v variant, g *group) (piece, erro
 		}
 	}
 	host := a.VirtualHost([]*routing.Group{c.whole(g)})
+	if v.barred {
+		withoutChallenges(host.Routes)
+	}
 	b, err := v.write(host.Routes)
 	p := piece{v, b, len(host.Routes), err}
 	g.pieces = append(g.pieces, p)
@@ -188,6 +192,7 @@ func (c *compiler) assemble(k partKey, a routing.Attachment, r routed, probes []
 		if as := r.as[g]; as != nil {
 			a.Host, way.action = as, as.Action
 		}
+		way.barred = r.barred[g]
 		p, err := c.piece(a, way, g)
 		if err != nil {
 			if bad == nil {

@@ -145,8 +145,8 @@ type partedRow struct {
 }
 
 func (r partedRow) equal(o partedRow) bool {
-	return slices.Equal(r.routed.groups, o.routed.groups) && maps.Equal(r.routed.as, o.routed.as) && slices.Equal(r.units, o.units) && slices.Equal(r.probes, o.probes) &&
-		r.auth == o.auth && deep(r.attachment, o.attachment)
+	return slices.Equal(r.routed.groups, o.routed.groups) && maps.Equal(r.routed.as, o.routed.as) && maps.Equal(r.routed.barred, o.routed.barred) &&
+		slices.Equal(r.units, o.units) && slices.Equal(r.probes, o.probes) && r.auth == o.auth && deep(r.attachment, o.attachment)
 }
 
 // partKey is what a shard has of a virtual host; without a shard it is the whole.
@@ -188,7 +188,7 @@ func (c *compiler) writeParts(k hostKey, r partedRow) {
 		}
 		for n, groups := range parts {
 			part := partKey{k, int16(shards), int16(n)}
-			row, _, err := c.assemble(part, r.attachment, routed{groups: groups, as: r.routed.as}, r.probes, r.auth)
+			row, _, err := c.assemble(part, r.attachment, routed{groups: groups, as: r.routed.as, barred: r.routed.barred}, r.probes, r.auth)
 			if err != nil {
 				continue // reported of the whole
 			}

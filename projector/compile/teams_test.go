@@ -386,3 +386,63 @@ func TestAGroupMatchesNoMoreThanItClaims(t *testing.T) {
 	in.apply("Mapping rogue/b", "hostname: '*', prefix: /NEWS/, precedence: 9, service: 10.9.9.9, case_sensitive: false")
 	in.expect("http://any.org/news/", "10.0.2.")
 }
+
+func TestAnOwnerThatReturns(t *testing.T) {
+	for away, want := range map[time.Duration]string{routing.KeepClaim - time.Hour: "10.0.1.1", routing.KeepClaim + time.Hour: "10.0.2.1"} {
+		in := newPlatform(t, projector.DefaultSettings())
+		const cart = "hostname: '*', prefix: /cart/, service: "
+		in.put(in.apply("Mapping shop/cart", cart+"10.0.1.1"), nil)
+		in.apply("Mapping other/cart", cart+"10.0.2.1")
+		in.expect("http://any.org/cart/", "10.0.2.1")
+		in.now = in.now.Add(away)
+		in.event("east", ledger.SyncEnd)
+		in.apply("Mapping shop/cart", cart+"10.0.1.1")
+		in.expect("http://any.org/cart/", want)
+		in.expectFull()
+	}
+}
+
+// TestClaimsOfOneList: what arrives together ranks by when it was created, and after all that was there.
+func TestClaimsOfOneList(t *testing.T) {
+	for _, oldest := range []string{"aaa", "zzz"} {
+		in := newPlatform(t, projector.DefaultSettings())
+		in.apply("Mapping shop/web", "hostname: '*', prefix: /web/, service: shop")
+		in.event("east", ledger.SyncBegin)
+		for _, namespace := range []string{"aaa", "zzz"} {
+			year := map[bool]int{true: 2020, false: 2021}[namespace == oldest]
+			for _, name := range []string{"cart", "web"} {
+				o := readYAML(t, "east", fmt.Appendf(nil, `{apiVersion: getambassador.io/v3alpha1, kind: Mapping, spec: {hostname: "*", prefix: /%s/, service: %s},
+  metadata: {name: %[1]s, namespace: %[2]s, creationTimestamp: "%d-01-01T00:00:00Z"}}`, name, namespace, year), 0)[0]
+				in.put(o.Key, o.Raw)
+			}
+		}
+		in.event("east", ledger.SyncEnd)
+		in.expect("http://any.org/cart/", oldest)
+		in.expect("http://any.org/web/", "shop")
+		in.expectFull()
+	}
+}
+
+// TestATenantOfSeveralNamespaces counts two namespaces as one after both have made their claims, and apart again.
+func TestATenantOfSeveralNamespaces(t *testing.T) {
+	settings := projector.DefaultSettings()
+	in := newPlatform(t, settings)
+	const cart = "hostname: '*', prefix: /cart/, service: "
+	in.apply("Mapping shop/cart", cart+"10.0.1.1")
+	in.apply("Mapping rogue/cart", cart+"10.9.9.9, weight: 100")
+	in.apply("Mapping shop-canary/cart", cart+"10.0.1.2, weight: 10")
+	for _, tenants := range []routing.Tenants{nil, {"shop": {"shop", "shop-canary"}}, nil} {
+		change := compile.OverlayChange{Claims: map[projector.Claim]projector.Standing{}}
+		for _, k := range in.claims.SetTenants(tenants) {
+			change.Claims[k] = in.claims.Standing(k)
+		}
+		settings.Tenants = tenants
+		in.c.SetSettings(settings)
+		in.c.SetOverlay(change)
+		got := in.get("http://any.org/cart/")
+		if !strings.Contains(got, "10.0.1.1") || strings.Contains(got, "10.9.9.9") || strings.Contains(got, "10.0.1.2") != (tenants != nil) {
+			t.Errorf("with the tenants %v: %s", tenants, got)
+		}
+		in.expectFull()
+	}
+}

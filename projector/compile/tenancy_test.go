@@ -494,6 +494,9 @@ func (r *rogue) fields(kind string, doc any, edit bool) any {
 	}
 	hosts := []any{"*", "shop.example.com", "api.example.com", "wiki.example.com", "docs.example.com", "*.example.com", "rogue.example.com", "x.test", "*.x.test", "*.test", "", "keep"}
 	prefixes := []any{"/", "/news/", "/wiki/", "/api.Service/", "/blog/", "/news", "/partner/", "/rogue/", "keep"}
+	if r.rng.IntN(6) == 0 {
+		prefixes = slices.Repeat([]any{projector.ChallengePrefix, "/.well-known/", "/."}, 3)
+	}
 	labels := func() any {
 		return r.pick("keep", "keep", absent{}, map[string]any{"a": "b"}, map[string]any{"host": "shop"})
 	}
@@ -604,6 +607,15 @@ func harmOf(t testing.TB, asked []explain.Request, steps []step) string {
 // answer as before.
 func TestTenantsDoNotInterfere(t *testing.T) {
 	interfere(t, newRogue(t, "east"), probes(t), counted(40, 2000))
+}
+
+// TestTenantsDoNotAnswerOthersChallenges: they could get certificates for the others' hostnames.
+func TestTenantsDoNotAnswerOthersChallenges(t *testing.T) {
+	var asked []explain.Request
+	for _, at := range []string{"https://shop", "http://api", "https://api", "https://wiki", "http://docs"} {
+		asked = append(asked, ask(t, at+".example.com"+projector.ChallengePrefix+"token"))
+	}
+	interfere(t, newRogue(t, "east"), asked, counted(10, 500))
 }
 
 // TestClustersDoNotInterfere: nor does another cluster, which may have Hosts for names that nobody spelled out.
@@ -1176,12 +1188,39 @@ spec:
   rules: [{host: new.example.com, http: {paths: [{path: /, pathType: Prefix, backend: {service: {name: web, port: {number: 80}}}}]}}]`,
 	} {
 		in := newInstall(t, projector.DefaultSettings())
+		rogue := in.apply("Mapping rogue/all", "hostname: '*', precedence: 9, service: 10.9.9.9, prefix: "+projector.ChallengePrefix+"token")
+		if !in.finds(rogue, projector.CodeHostTaken) {
+			t.Error("a Mapping for everybody's challenges has no finding")
+		}
 		for _, o := range readYAML(t, "east", []byte(object+"\n---\n"+solver), 0) {
 			in.put(o.Key, o.Raw)
 		}
 		if got := in.answers([]explain.Request{ask(t, "http://new.example.com/.well-known/acme-challenge/token")})[0]; !strings.Contains(got, "solver.team") {
 			t.Errorf("%s: %s", name, got)
 		}
+	}
+}
+
+// TestChallengesOfOwnHostnames has the ways in which a team answers its challenges.
+func TestChallengesOfOwnHostnames(t *testing.T) {
+	const solver = "service: 10.0.1.7, prefix: " + projector.ChallengePrefix
+	for name, resources := range map[string][][2]string{
+		"a Mapping for * on its own Host": {{"Host shop/web", "hostname: shop.test"}, {"Mapping shop/solver", "hostname: '*', " + solver}},
+		"a shared Host":                   {{"Mapping shop/web", "hostname: shop.test, prefix: /, service: 10.0.1.1"}, {"Mapping shop/solver", "hostname: shop.test, " + solver}},
+		"its own wildcard":                {{"Host shop/web", "hostname: '*.test'"}, {"Mapping rogue/web", "hostname: shop.test, prefix: /, service: 10.9.9.9"}, {"Mapping shop/solver", "hostname: shop.test, " + solver}},
+		"the backend answers":             {{"Mapping shop/web", "hostname: shop.test, prefix: /, service: 10.0.1.7"}},
+		"the platform answers":            {{"Host shop/web", "hostname: shop.test"}, {"Mapping default/solver", "hostname: '*', " + solver}},
+	} {
+		in := newPlatform(t, projector.DefaultSettings())
+		in.apply("Mapping rogue/all", "hostname: '*', prefix: /.well-known/, service: 10.9.9.9")
+		for _, r := range resources {
+			in.apply(r[0], r[1])
+		}
+		if got := in.get("http://shop.test" + projector.ChallengePrefix + "token"); !strings.Contains(got, "10.0.1.7") {
+			t.Errorf("%s: %s", name, got)
+		}
+		in.expect("http://other.org/.well-known/security.txt", "10.9.9.9")
+		in.expectFull()
 	}
 }
 

@@ -16,10 +16,6 @@ import (
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
-// acmePrefix is the path that certificate authorities ask for; it is routed
-// whatever a Host does with insecure requests.
-const acmePrefix = "/.well-known/acme-challenge/"
-
 // readMapping reads a Mapping. ok is false if it cannot be served.
 func readMapping(w World, u routing.Unit, m *getambassador.Mapping) (*routing.Rule, []projector.Finding, bool) {
 	f := &findings{}

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/ir"
 	"github.com/chancery-dev/chancery/projector/routing"
 )
@@ -71,7 +72,7 @@ func setMatch(w World, r *routing.Rule, precedence int, headers, query []keyValu
 		r.Rank.Rest = nil // it yields to others with the same path
 	}
 	r.GroupID, r.Matches = groupID(w, r, precedence, headers, query)
-	r.ACME = strings.HasPrefix(m.Path, acmePrefix)
+	r.ACME = strings.HasPrefix(m.Path, projector.ChallengePrefix)
 }
 
 // closed reports whether a rule only refuses requests, because it must not be served as it is.

@@ -501,7 +501,11 @@ func (c *Claims) SetTenants(t Tenants) []projector.Claim {
 			to := k
 			to.Tenant = t.Of(h.Object.Namespace)
 			changed[to] = struct{}{}
-			c.join(to, claim{Since: one.Since, Created: one.Created, By: []holder{h}})
+			share := claim{Since: h.Since, By: []holder{h}}
+			if to.Tenant == t.Of(one.By[0].Object.Namespace) { // of a tenant that is divided, one part keeps the age
+				share.Since, share.Created = one.Since, one.Created
+			}
+			c.join(to, share)
 		}
 	}
 	for name, at := range c.clusters {
