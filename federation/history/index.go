@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/klauspost/compress/zstd"
 
@@ -96,7 +97,7 @@ func (x *Index) add(pos ledger.Position, e ledger.Event) error {
 		places := x.objects[e.Object]
 		if e.Type == ledger.ObjectPut {
 			if p := placeOf(e.Data); len(p.Hosts)+len(p.Paths) > 0 && !slices.ContainsFunc(places, p.equal) {
-				places = append(places, p)
+				places = summarize(append(places, p))
 			}
 		}
 		x.objects[e.Object] = places
@@ -289,7 +290,7 @@ func (x *Index) Select(fits func(ledger.ObjectKey) bool, frozen func(federation.
 }
 
 // Concerns reports whether an object ever applied to a host and a path. "" means any. The object's
-// path may be a prefix of path.
+// path may be a prefix of path. For an object that has moved very often, the result may be true in vain.
 func (x *Index) Concerns(k ledger.ObjectKey, host, path string) bool {
 	return host == "" && path == "" || slices.ContainsFunc(x.objects[k], func(p place) bool { return p.has(host, path) })
 }
@@ -308,6 +309,30 @@ func (x *Index) Before(to ledger.Position, cluster string, since, until time.Tim
 		}
 	}
 	return 0, 0
+}
+
+// maxPlaces bounds the places of an object, and the hosts in their summary.
+const maxPlaces = 64
+
+// summarize replaces the two oldest places by one that has all of both, if there are too many. It may have
+// more than that.
+func summarize(places []place) []place {
+	if len(places) <= maxPlaces {
+		return places
+	}
+	a, b := places[0], places[1]
+	both := place{Hosts: slices.Compact(slices.Sorted(slices.Values(slices.Concat(a.Hosts, b.Hosts))))}
+	if len(both.Hosts) > maxPlaces || slices.Contains(both.Hosts, "*") {
+		both.Hosts = []string{"*"}
+	}
+	if paths := slices.Concat(a.Paths, b.Paths); len(paths) > 0 {
+		prefix, last := slices.Min(paths), slices.Max(paths)
+		for !strings.HasPrefix(last, prefix) || !utf8.ValidString(prefix) {
+			prefix = prefix[:len(prefix)-1]
+		}
+		both.Paths = []string{prefix}
+	}
+	return slices.Replace(places, 0, 2, both)
 }
 
 func (p place) equal(o place) bool {
