@@ -145,7 +145,7 @@ func (h *HeldVersions) Apply(f *FleetState, p *projector.State, changes []projec
 		} else {
 			delete(h.held, k)
 		}
-		if holds != isHeld || now.Object != was.Object || now.By != was.By || now.Refused != was.Refused {
+		if holds != isHeld || VersionOf(now.Object) != VersionOf(was.Object) || now.By != was.By || now.Refused != was.Refused {
 			out = append(out, k)
 		}
 	}

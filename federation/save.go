@@ -116,13 +116,13 @@ type savedHolding struct {
 func (h *HeldVersions) Save() ([]byte, error) {
 	out := savedHolding{Seen: h.seen, Holds: []savedHold{}, Since: h.since}
 	var objects []*projector.Object
-	numbers := map[*projector.Object]int{nil: 0}
+	numbers := map[Version]int{{}: 0} // not by pointer: a fold that was loaded shares fewer objects
 	number := func(v *versionIn) int {
-		n, ok := numbers[v.object]
+		n, ok := numbers[VersionOf(v.object)]
 		if !ok {
 			objects = append(objects, v.object)
 			n = len(objects)
-			numbers[v.object] = n
+			numbers[VersionOf(v.object)] = n
 		}
 		return n
 	}
