@@ -151,8 +151,9 @@ helm: ## build helm, of the version in tools/release/go.mod, under .cache
 	@tools/helm.sh >/dev/null
 
 .PHONY: previous
-previous: ## build what tests upgrade from, under .cache: PREVIOUS, else the last release, else the commit before
+previous: ## set up the tests of upgrades under .cache; they start from PREVIOUS, else the last release, else the commit before
 	@tools/previous.sh $(PREVIOUS)
+	@tools/envoy.sh next >/dev/null
 
 .PHONY: kubernetes
 kubernetes: ## build the pinned Kubernetes under .cache

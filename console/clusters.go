@@ -151,7 +151,7 @@ func (s *server) planCluster(ctx context.Context, name ledger.ClusterName) (*bod
 	out := FilePlan{Cluster: string(name), Against: "live"}
 	if err := s.inspectInstall(ctx, func(in hub.Inside) {
 		if known = slices.Sorted(maps.Keys(in.State.Clusters)); in.State.Settings != nil {
-			settings = in.State.Settings.Compile
+			settings = in.State.Settings.Compile.For(in.State.FleetOf(name))
 		}
 		in, _ = in.Of(in.State.FleetOf(name))
 		out.Fleet, out.Activates, compiler = string(in.Fleet.Name), in.Objects.Shadow(name), in.Compiler

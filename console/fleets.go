@@ -91,7 +91,7 @@ func statusOfAll(all []Status) Status {
 		return out
 	}
 	out.Fleet, out.Target, out.Compiled, out.Newest, out.LastGood, out.GoodPosition = "", nil, "", 0, 0, 0
-	out.Rollout, out.BehindSince = nil, time.Time{}
+	out.Rollout, out.Upgrades, out.BehindSince, out.Missing, out.MissingSince = nil, nil, time.Time{}, 0, time.Time{}
 	out.Envoys, out.Served, out.Behind, out.Errors, out.Warnings = 0, 0, 0, 0, 0
 	out.Clusters, out.Edges, out.Holds, out.PendingDeletions = []Cluster{}, []Edge{}, []Hold{}, []PendingDeletion{}
 	out.Objects, out.Ignored, out.Notes = map[string]int{}, map[string]int{}, []string{}
@@ -112,6 +112,8 @@ func statusOfAll(all []Status) Status {
 		out.Envoys += s.Envoys
 		out.Served += s.Served
 		out.Behind += s.Behind
+		out.Missing += s.Missing
+		out.Upgrades = append(out.Upgrades, s.Upgrades...)
 		out.Errors += s.Errors
 		out.Warnings += s.Warnings
 		out.Clusters = append(out.Clusters, s.Clusters...)
@@ -140,7 +142,7 @@ func statusOfAll(all []Status) Status {
 	slices.SortFunc(out.Clusters, func(a, b Cluster) int { return strings.Compare(a.Cluster, b.Cluster) })
 	out.State = slices.MinFunc(out.Fleets, func(a, b FleetStatus) int { return cmp.Compare(severityOf(a.State), severityOf(b.State)) }).State
 	out.InSync = inSync == len(all)
-	out.Sentence = fmt.Sprintf("%d of %d fleets are in sync; %d of %d Envoys serve what they should%s.", inSync, len(all), out.Served, out.Envoys, out.also())
+	out.Sentence = fmt.Sprintf("%d of %d fleets are in sync; %d of %d Envoys serve what they should%s.", inSync, len(all), out.Served, out.Envoys+out.Missing, out.also())
 	return out
 }
 

@@ -3,6 +3,7 @@ package console
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -36,10 +37,11 @@ func (r Rollout) Ring() string { return r.Waves[len(r.Waves)-1].Ring }
 
 // RolloutCommand steers the rollout under way.
 type RolloutCommand struct {
-	Fleet  string `json:"fleet,omitempty" maxLength:"63"`
-	Step   string `json:"step" enum:"promote,promote-full,pause,resume,abort"`
-	ID     uint64 `json:"id,omitempty" doc:"refuse if another rollout is under way"`
-	Reason string `json:"reason,omitempty" maxLength:"1000"`
+	Fleet   string `json:"fleet,omitempty" maxLength:"63"`
+	Step    string `json:"step" enum:"promote,promote-full,pause,resume,abort"`
+	ID      uint64 `json:"id,omitempty" doc:"refuse if another rollout is under way"`
+	Upgrade bool   `json:"upgrade,omitempty" doc:"steer the upgrade of edges instead"`
+	Reason  string `json:"reason,omitempty" maxLength:"1000"`
 }
 
 func (s *server) registerRollouts(api huma.API) {
@@ -56,7 +58,7 @@ func (s *server) registerRollouts(api huma.API) {
 		})
 	huma.Register(api, commandOperation(rightOperate, "steer-rollout", "/v1/rollouts/steer", "Promote, pause, resume or abort a rollout"),
 		func(ctx context.Context, p *struct{ Body RolloutCommand }) (*body[Answer], error) {
-			return s.do(ctx, p.Body.Fleet, hub.Request{Reason: p.Body.Reason, Rollout: &hub.RolloutRequest{Step: federation.Step(p.Body.Step), ID: p.Body.ID}})
+			return s.do(ctx, p.Body.Fleet, hub.Request{Reason: p.Body.Reason, Rollout: &hub.RolloutRequest{Step: federation.Step(p.Body.Step), ID: p.Body.ID, Upgrade: p.Body.Upgrade}})
 		})
 }
 
@@ -91,11 +93,57 @@ func rolloutOf(in hub.Inside, r federation.Rollout) Rollout {
 	}
 	for _, h := range f.Holds {
 		if h.Rollout == r.ID {
-			out.Next = "fix the source, and the hold ends by itself; or, if the change is meant: chancery hold release " + h.ID
+			out.Next = "fix the source, and the hold ends by itself; or, if the change is intended: chancery hold release " + h.ID
 		}
 	}
 	if b := f.Blocking(); b != nil && b.ID == r.ID {
 		out.Next = "no object is known to be at fault: undo the change of the settings, the version or the source, or: chancery rollout promote --full"
+	}
+	return out
+}
+
+// Upgrade is the replacement of a pool's edges by others with another release.
+type Upgrade struct {
+	Fleet   string        `json:"fleet"`
+	Pool    string        `json:"pool" doc:"name in the certificate of the edges"`
+	From    string        `json:"from"`
+	To      string        `json:"to"`
+	State   string        `json:"state" enum:"running,halted,aborted"`
+	Ring    string        `json:"ring,omitempty" doc:"while it runs"`
+	Ready   int           `json:"ready" doc:"edges with the new release that are admitted"`
+	Waiting int           `json:"waiting" doc:"edges with the new release that are not"`
+	Gates   rollout.Gates `json:"gates,omitempty"`
+}
+
+// String describes the upgrade, and what an operator can do.
+func (u Upgrade) String() string {
+	out := fmt.Sprintf("the upgrade of the edges %s to %s is %s (%d ready, %d waiting)", u.Pool, u.To, u.State, u.Ready, u.Waiting)
+	if failed := u.Gates.First(rollout.Failed); failed != nil && u.State != string(federation.Aborted) {
+		out += fmt.Sprintf(": it failed the gate %s (%s)", failed.Name, failed.Detail)
+	}
+	if u.State != string(federation.Running) {
+		return out + "; return to " + u.From + ", or try again: chancery rollout promote --upgrade"
+	}
+	if waiting := u.Gates.First(rollout.Waiting); waiting != nil {
+		out += fmt.Sprintf(": ring %s waits for the gate %s (%s)", u.Ring, waiting.Name, waiting.Detail)
+	}
+	return out
+}
+
+// upgradesOf returns the upgrades that have not completed.
+func upgradesOf(in hub.Inside) (out []Upgrade) {
+	if in.Core == nil {
+		return nil
+	}
+	pools := in.Core.Pools().ByIdentity
+	for _, name := range slices.Sorted(maps.Keys(pools)) {
+		if p := pools[name]; p.Upgrade != nil {
+			u := Upgrade{string(in.Fleet.Name), name, p.Upgrade.From, p.Upgrade.To, string(p.Upgrade.State), p.Ring, p.Ready, p.Waiting, p.Gates}
+			if p.Gates == nil {
+				u.Gates = p.Upgrade.Gates
+			}
+			out = append(out, u)
+		}
 	}
 	return out
 }

@@ -24,7 +24,7 @@ func statusOf(in hub.Inside, install string, replicas replica.Status) Status {
 		Fleet: string(f.Name), Install: install, Now: in.Now, Position: uint64(in.State.Position), Term: in.State.Term,
 		Deciding: in.Deciding, LastGood: f.LastGood, Envoys: in.Answers.Envoys, Served: in.Answers.Served, Behind: in.Answers.Behind,
 		Clusters: clustersOf(in), Edges: edgesOf(in), Holds: holdsOf(in), PendingDeletions: pendingDeletions(in),
-		Objects: map[string]int{}, Ignored: map[string]int{}, Notes: []string{},
+		Upgrades: upgradesOf(in), Objects: map[string]int{}, Ignored: map[string]int{}, Notes: []string{},
 	}
 	if !in.Compiled.IsZero() {
 		out.Compiled = in.Compiled.String()
@@ -79,7 +79,10 @@ func statusOf(in hub.Inside, install string, replicas replica.Status) Status {
 		out.State = Applying
 	}
 	out.Recovering = in.Listening || f.Lost != nil && f.Lost.Open
-	out.InSync = out.Target != nil && (out.State == Serving || out.State == Held) && out.unreadable() == ""
+	for _, e := range slices.Backward(federation.Missing(in.Edges, in.Now)) {
+		out.Missing, out.MissingSince = out.Missing+max(len(e.Envoys), 1), e.At
+	}
+	out.InSync = out.Target != nil && (out.State == Serving || out.State == Held) && !out.Degraded()
 	for _, e := range in.Edges {
 		if w, _ := edgeState(in, e); (w == Behind || w == Rejected) && (out.BehindSince.IsZero() || e.Current.Before(out.BehindSince)) {
 			out.BehindSince = e.Current
@@ -89,11 +92,15 @@ func statusOf(in hub.Inside, install string, replicas replica.Status) Status {
 	return out
 }
 
-// unreadable returns a served cluster of which something cannot be read, or "".
+// unreadable says which served cluster cannot be read, or returns "".
 func (s *Status) unreadable() string {
 	for _, c := range s.Clusters {
-		if len(c.Findings) > 0 && c.Standing == "active" {
-			return c.Cluster
+		switch {
+		case c.Standing != "active":
+		case len(c.Findings) > 0:
+			return "cluster " + c.Cluster + " cannot be read completely"
+		case !c.Silent.IsZero():
+			return "cluster " + c.Cluster + " has not been heard for " + Age(s.Now.Sub(c.Silent))
 		}
 	}
 	return ""
@@ -101,7 +108,7 @@ func (s *Status) unreadable() string {
 
 // Degraded reports whether a cluster cannot be read, or an Envoy refuses its target or does not answer.
 func (s *Status) Degraded() bool {
-	return s.unreadable() != "" || s.Served < s.Envoys && (s.State == Behind || s.State == Rejected)
+	return s.unreadable() != "" || s.Missing > 0 || s.Served < s.Envoys && (s.State == Behind || s.State == Rejected)
 }
 
 // changesWait reports whether changes were recorded that are still on their way into the target.
@@ -159,6 +166,9 @@ func (s *Status) notes(in hub.Inside, newest *federation.RevisionState) {
 	if r := s.Rollout; r != nil && r.Message != "" {
 		note("rollout %d in ring %s: %s", r.ID, r.Ring(), r.Message)
 	}
+	for _, u := range s.Upgrades {
+		note("%s", u)
+	}
 	if empty := emptyRings(in); len(empty) > 0 {
 		note("these rings have no edge, and so try no change: %s; compare their labels with those of the edges", strings.Join(empty, ", "))
 	}
@@ -188,6 +198,9 @@ func (s *Status) notes(in hub.Inside, newest *federation.RevisionState) {
 	for _, cluster := range s.Clusters {
 		if !cluster.CutOff.IsZero() {
 			note("cluster %s is cut off since %s UTC: none of its edges is heard. Its objects stay, and edges that run keep serving", cluster.Cluster, cluster.CutOff.UTC().Format(time.DateTime))
+		}
+		if !cluster.Silent.IsZero() && cluster.CutOff.IsZero() {
+			note("no collector of cluster %s has been heard since %s UTC: its objects stay, and its changes wait", cluster.Cluster, cluster.Silent.UTC().Format(time.DateTime))
 		}
 		if cluster.Problem != "" {
 			note("cluster %s: %s", cluster.Cluster, cluster.Problem)
@@ -219,10 +232,10 @@ func (s *Status) sentence(newest *federation.RevisionState) string {
 				reached += len(e.Envoys)
 			}
 		}
-		return fmt.Sprintf("%d of %d Envoys serve r%d, in place of r%d: rollout %d is %s in ring %s%s.", reached, s.Envoys, r.Revision, r.Stable, r.ID, r.State, r.Ring(), s.also())
+		return fmt.Sprintf("%d of %d Envoys serve r%d, in place of r%d: rollout %d is %s in ring %s%s.", reached, s.Envoys+s.Missing, r.Revision, r.Stable, r.ID, r.State, r.Ring(), s.also())
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "%d of %d Envoys serve r%d (%s old)", s.Served, s.Envoys, s.Target.Revision, Age(s.Now.Sub(s.Target.At)))
+	fmt.Fprintf(&b, "%d of %d Envoys serve r%d (%s old)", s.Served, s.Envoys+s.Missing, s.Target.Revision, Age(s.Now.Sub(s.Target.At)))
 	switch {
 	case s.State == Offline:
 		b.WriteString(": no edge is connected")
@@ -238,7 +251,9 @@ func (s *Status) sentence(newest *federation.RevisionState) string {
 			b.WriteString(", the oldest for " + Age(s.Now.Sub(s.BehindSince)))
 		}
 	case s.unreadable() != "":
-		b.WriteString(": cluster " + s.unreadable() + " cannot be read completely")
+		b.WriteString(": " + s.unreadable())
+	case s.Missing > 0:
+		fmt.Fprintf(&b, ": %d not heard, the first for %s", s.Missing, Age(s.Now.Sub(s.MissingSince)))
 	default:
 		b.WriteString(": applying")
 	}
@@ -319,6 +334,9 @@ func fleetState(in hub.Inside) Word {
 // edgeState is an edge's word, with what an operator should know beside it.
 func edgeState(in hub.Inside, e federation.SeenEdge) (Word, string) {
 	target := in.Fleet.Target
+	if !e.Online(in.Now) && e.Stopping {
+		return Offline, "stopped at " + e.At.UTC().Format(time.TimeOnly) + " UTC"
+	}
 	if !e.Online(in.Now) {
 		return Offline, "not heard since " + e.At.UTC().Format(time.TimeOnly) + " UTC"
 	}
@@ -387,7 +405,7 @@ func clustersOf(in hub.Inside) []Cluster {
 		s := in.State.Clusters[ledger.ClusterName(out[i].Cluster)]
 		out[i].Standing, out[i].UID, out[i].Until = federation.Standing(s), s.UID, s.Until
 		if !s.Left {
-			out[i].CutOff = cutOff(in, s.Cluster)
+			out[i].CutOff, out[i].Silent = cutOff(in, s.Cluster), in.Silent(s.Cluster)
 		}
 	}
 	slices.SortFunc(out, func(a, b Cluster) int { return strings.Compare(a.Cluster, b.Cluster) })
@@ -400,9 +418,11 @@ func edgesOf(in hub.Inside) []Edge {
 		e := in.Edges[name]
 		v := Edge{
 			Name: e.Edge, Fleet: string(e.Fleet), Ring: cmp.Or(rings[name], e.Ring), Revision: e.Revision, Generation: e.Generation,
-			Fingerprint: e.Fingerprint.String(), Build: e.Build, Seen: e.At, Problems: slices.Clone(e.Problems), Checkpoint: e.Checkpoint,
+			Fingerprint: e.Fingerprint.String(), Build: e.Build, Release: e.Release, Waiting: e.Waiting, Seen: e.At, Problems: slices.Clone(e.Problems), Checkpoint: e.Checkpoint,
 		}
-		v.State, v.Note = edgeState(in, e)
+		if v.State, v.Note = edgeState(in, e); v.Note == "" && e.Waiting {
+			v.Note = "not ready until it is admitted"
+		}
 		for _, n := range e.Envoys {
 			envoy := Envoy{Node: n.Node, Answer: string(n.Kind), Generation: n.Generation, Message: n.Message, Resources: slices.Clone(n.Resources)}
 			if n.Kind == projector.Nacked {

@@ -32,7 +32,7 @@ type Status struct {
 	// Sentence is a summary.
 	Sentence string `json:"sentence"`
 	State    Word   `json:"state"`
-	InSync   bool   `json:"inSync" doc:"every connected Envoy was proved to serve the target, no change is on its way, and all clusters can be read"`
+	InSync   bool   `json:"inSync" doc:"every Envoy was proved to serve the target, none is missing, no change is on its way, and all clusters can be read"`
 	Position uint64 `json:"position" doc:"of the newest event that is folded"`
 	Term     uint64 `json:"term"`
 	Deciding bool   `json:"deciding" doc:"this replica of the hub makes the decisions"`
@@ -49,6 +49,7 @@ type Status struct {
 
 	Target           *Target           `json:"target,omitempty"`
 	Rollout          *Rollout          `json:"rollout,omitempty" doc:"under way; until it ends, only some edges serve the target's revision"`
+	Upgrades         []Upgrade         `json:"upgrades,omitempty" doc:"of edges, that have not completed"`
 	Compiled         string            `json:"compiled,omitempty" doc:"fingerprint of what all that is folded compiles to, by the replica that decides"`
 	Newest           uint64            `json:"newest,omitempty" doc:"revision"`
 	LastGood         uint64            `json:"lastGood,omitempty" doc:"revision that was served and soaked"`
@@ -57,6 +58,8 @@ type Status struct {
 	Served           int               `json:"served" doc:"of the Envoys, that serve the target"`
 	Behind           int               `json:"behind" doc:"of the Envoys, that refuse the target or take too long; nothing waits for them"`
 	BehindSince      time.Time         `json:"behindSince,omitzero" doc:"when the edge that has been behind for longest last served its target"`
+	Missing          int               `json:"missing,omitempty" doc:"Envoys whose edges fell silent in the last 15 minutes and were not replaced"`
+	MissingSince     time.Time         `json:"missingSince,omitzero" doc:"when the first of them was last heard"`
 	Clusters         []Cluster         `json:"clusters"`
 	Edges            []Edge            `json:"edges"`
 	Holds            []Hold            `json:"holds"`
@@ -109,6 +112,7 @@ type Cluster struct {
 	UID      string    `json:"uid,omitempty" doc:"of the namespace kube-system of a cluster that joined"`
 	Until    time.Time `json:"until,omitzero" doc:"when a cluster that is drained is served no longer"`
 	CutOff   time.Time `json:"cutOff,omitzero" doc:"since when none of its edges has been heard"`
+	Silent   time.Time `json:"silent,omitzero" doc:"since when no collector of it has been heard"`
 	// Findings lists what could not be read.
 	Findings []ledger.ClusterFinding `json:"findings,omitempty"`
 }
@@ -123,6 +127,8 @@ type Edge struct {
 	Generation  uint64 `json:"generation"`
 	Fingerprint string `json:"fingerprint"`
 	Build       string `json:"build,omitempty"`
+	Release     string `json:"release,omitempty" doc:"versions of an edge that gossips, and of its Envoy"`
+	Waiting     bool   `json:"waiting,omitempty" doc:"it is not ready, because it has not been admitted"`
 	// Seen is when the edge last reported. It is absent for past moments, because it is not recorded.
 	Seen     time.Time `json:"seen,omitzero"`
 	Envoys   []Envoy   `json:"envoys,omitempty"`

@@ -1,6 +1,7 @@
 package federation
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -27,8 +28,15 @@ type EdgeStatus struct {
 	Labels map[string]string `json:"labels,omitempty"`
 	// Rollout is set while its target is a wave.
 	Rollout rollout.Report `json:"rollout,omitzero"`
-	// Stopping means that its Envoy is about to stop.
+	// Stopping means that the edge or its Envoy is about to stop.
 	Stopping bool `json:"stopping,omitempty"`
+	// Restarts is how often its own Envoy has started again since the edge started.
+	Restarts int `json:"restarts,omitempty"`
+	// Release names the versions of the edge and of its own Envoy, if the edge waits for an Admission before
+	// it is ready. Waiting means that it has none. Traffic is all since the edge started.
+	Release string          `json:"release,omitempty"`
+	Waiting bool            `json:"waiting,omitempty"`
+	Traffic rollout.Traffic `json:"traffic,omitzero"`
 	// Ahead is the target that the edge serves, if no hub has confirmed that it knows what the edge
 	// has seen (see Witness). The ledger may have lost it.
 	Ahead *projector.SignedTarget `json:"ahead,omitempty"`
@@ -52,6 +60,9 @@ type Witness struct {
 	Checkpoint string                 `json:"checkpoint,omitempty"` // as in EdgeStatus
 	// Unproven has the sizes of checkpoints that its pool has seen. The first MaxProofs count.
 	Unproven []ledger.Position `json:"unproven,omitempty"`
+	// Edge and Release are as in EdgeStatus.
+	Edge    string `json:"edge,omitempty"`
+	Release string `json:"release,omitempty"`
 }
 
 // MaxProofs bounds the proofs in a TargetAnswer.
@@ -69,6 +80,9 @@ type TargetAnswer struct {
 	// Proofs lead from Witness.Unproven to Checkpoint.
 	Proofs    ledger.Proofs `json:"proofs,omitempty"`
 	Synthetic Synthetic     `json:"synthetic,omitzero"`
+	Admission Admission     `json:"admission,omitempty"`
+	// UpgradeWave is the wave of the running upgrade of the edge's pool, or 0.
+	UpgradeWave int `json:"upgradeWave,omitempty"`
 }
 
 // Synthetic tells an edge what to request of its Envoy during rollouts.
@@ -125,7 +139,7 @@ func IdentityOf(edge string) string {
 // Bytes returns about how much memory the status takes.
 func (s EdgeStatus) Bytes() int {
 	const each = 16 // for the header of a string
-	n := 640 + len(s.Edge) + len(s.Ring) + len(s.Build) + len(s.Checkpoint)
+	n := 896 + len(s.Release) + len(s.Edge) + len(s.Ring) + len(s.Build) + len(s.Checkpoint)
 	for _, e := range s.Envoys {
 		n += 8*each + len(e.Node) + len(e.Message)
 		for _, r := range e.Resources {
@@ -154,8 +168,30 @@ func (n EnvoyStatus) served(h projector.Target) bool {
 type SeenEdge struct {
 	EdgeStatus
 	At time.Time
-	// Current is when all its Envoys served what was the target then, or when it was first seen.
-	Current time.Time
+	// First is when it was first seen. Current is when all its Envoys served what was the target then, or
+	// else First.
+	First, Current time.Time
+	Crashes        Crashes
+}
+
+// Crashes is the newest series of restarts of an edge's Envoy.
+type Crashes struct {
+	First, Last time.Time
+	Count       int
+}
+
+// CrashGap is the time without a restart that ends a series.
+const CrashGap = 10 * time.Minute
+
+// Add returns the series with n more restarts.
+func (c Crashes) Add(n int, now time.Time) Crashes {
+	switch {
+	case n <= 0:
+		return c
+	case now.Sub(c.Last) >= CrashGap:
+		return Crashes{now, now, n}
+	}
+	return Crashes{c.First, now, c.Count + n}
 }
 
 // EdgePatience is how long the others wait for an edge that does not serve the target.
@@ -170,6 +206,34 @@ func (e SeenEdge) Online(now time.Time) bool { return now.Sub(e.At) < EdgeSilenc
 // Working reports whether the edge is online and has Envoys that keep up with its targets.
 func (e SeenEdge) Working(now time.Time) bool {
 	return e.Online(now) && len(e.Envoys) > 0 && now.Sub(e.Current) < EdgePatience
+}
+
+// edgeMissed is how long an edge that fell silent is missed.
+const edgeMissed = 15 * time.Minute
+
+// Missing returns the edges that fell silent without saying that they stop, the longest silent first. It
+// leaves out those that a new edge with their identity has replaced, and those that are long gone.
+func Missing(edges map[string]SeenEdge, now time.Time) []SeenEdge {
+	var silent []SeenEdge
+	arrivals := map[string][]time.Time{} // by identity
+	for _, e := range edges {
+		if !e.Online(now) && !e.Stopping && now.Sub(e.At) < edgeMissed {
+			silent = append(silent, e)
+		}
+		arrivals[IdentityOf(e.Edge)] = append(arrivals[IdentityOf(e.Edge)], e.First)
+	}
+	slices.SortFunc(silent, func(a, b SeenEdge) int { return cmp.Or(a.At.Compare(b.At), strings.Compare(a.Edge, b.Edge)) })
+	for _, times := range arrivals {
+		slices.SortFunc(times, time.Time.Compare)
+	}
+	return slices.DeleteFunc(silent, func(e SeenEdge) bool {
+		times := arrivals[IdentityOf(e.Edge)]
+		i := slices.IndexFunc(times, e.At.Before)
+		if i >= 0 {
+			arrivals[IdentityOf(e.Edge)] = times[i+1:]
+		}
+		return i >= 0
+	})
 }
 
 // Tally summarises the answers of the Envoys on a fleet's online edges to a target. The caller sets

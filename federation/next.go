@@ -169,8 +169,8 @@ func (s *State) Revise(f *FleetState, c Compiled, build string) (first []Decisio
 func (f *FleetState) Follows() bool { return f.TargetPosition > 0 && f.Pinned() == nil && !f.open() }
 
 // fallback returns the revision to serve when an Envoy refuses the target: the newest one that every
-// Envoy served, unless somebody rolled back from it. That may be the target itself if it is promoted,
-// and nil if there is none.
+// Envoy served, unless somebody rolled back from it. That may be the target itself if it is promoted.
+// If there is none, it returns the stable revision of the rollout under way, or nil.
 func (f *FleetState) fallback() *RevisionState {
 	for _, r := range slices.Backward(f.Revisions) {
 		refused := r.Nacked != nil || r.Fingerprint == f.Target.Fingerprint && !r.Promoted
@@ -178,7 +178,7 @@ func (f *FleetState) fallback() *RevisionState {
 			return r
 		}
 	}
-	return nil
+	return f.Revision(f.Target.Wave.Stable)
 }
 
 // desired returns the target to record, nil when the present one stays.

@@ -102,6 +102,8 @@ type FleetState struct {
 	// Paused is a copy of the rollout that was paused and not resumed, or nil. If it ends, for example
 	// because of a rollback, the next rollout of its changes begins paused.
 	Paused *Rollout `json:",omitempty"`
+	// Upgrades has the newest upgrade of each pool of edges. It may be nil.
+	Upgrades map[string]Upgrade `json:",omitempty"`
 	// Edges is how many edges proved the newest served target, up to MaxProvers.
 	Edges int `json:",omitempty"`
 	// Lost is the newest recorded loss, or nil.
@@ -363,6 +365,7 @@ var kinds = []kind{
 	kindWith(projector.DeletionApprovalDecision, describeDeletions, nil, ActDeletion), // see projector.Deletions
 	kindWith(LabelDecision, Label.describe, func(s *State, _ recorded, b Label) { s.Fleet(b.Fleet).label(b) }, ActLabel),
 	kindWith(RolloutDecision, RolloutStep.describe, func(s *State, r recorded, b RolloutStep) { s.Fleet(b.Fleet).step(r, b) }, ActPromote),
+	kindWith(UpgradeDecision, UpgradeStep.describe, func(s *State, r recorded, b UpgradeStep) { s.Fleet(b.Fleet).upgrade(r.at, b) }),
 	kindWith(LostDecision, Lost.describe, func(s *State, r recorded, b Lost) { s.Fleet(b.Fleet).lose(r.position, r.at, b) }),
 	kindWith(ProposeDecision, Proposal.describe, func(s *State, r recorded, b Proposal) {
 		s.Fleet(b.Fleet).propose(&PendingProposal{Proposal: b, Position: r.position, At: r.at, By: r.by, Reason: r.reason})

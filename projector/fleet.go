@@ -1,6 +1,7 @@
 package projector
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -15,6 +16,11 @@ type Fleet struct {
 	SlowStart        time.Duration    `json:"slowStart,omitempty"`
 	Pause            time.Duration    `json:"pause,omitempty"`
 	Rollout          *RolloutPolicy   `json:"rollout,omitempty"` // nil if none is written
+	// These replace the Settings with the same names, unless they are zero.
+	Namespaces   []string `json:"namespaces,omitempty"`
+	AmbassadorID string   `json:"ambassadorID,omitempty"`
+	MaxRoutes    int      `json:"maxRoutes,omitempty"`
+	Quota        int      `json:"quota,omitempty"`
 	// Elsewhere lists the clusters that were named as members, but belong to other fleets.
 	Elsewhere []ledger.ClusterName `json:"elsewhere,omitempty"`
 	// Declared means that it comes from a resource in the home namespace.
@@ -32,6 +38,20 @@ type Member struct {
 // Has reports whether a cluster is a member.
 func (f *Fleet) Has(c ledger.ClusterName) bool {
 	return slices.ContainsFunc(f.Members, func(m Member) bool { return m.Cluster == c })
+}
+
+// Overrides reports whether the fleet has settings of its own.
+func (f *Fleet) Overrides() bool {
+	return f != nil && (f.Namespaces != nil || f.AmbassadorID != "" || f.MaxRoutes > 0 || f.Quota > 0)
+}
+
+// For returns the settings with which a fleet is compiled.
+func (s Settings) For(name ledger.FleetName) Settings {
+	if f := s.Fleet(name); f.Overrides() {
+		s.Namespaces, s.AmbassadorID = f.Namespaces, cmp.Or(f.AmbassadorID, s.AmbassadorID)
+		s.MaxRoutes, s.Quota = cmp.Or(f.MaxRoutes, s.MaxRoutes), cmp.Or(f.Quota, s.Quota)
+	}
+	return s
 }
 
 // Fleet returns the Fleet with a name, or nil.
@@ -52,10 +72,10 @@ func (s Settings) FleetOf(c ledger.ClusterName) *Fleet {
 	return nil
 }
 
-// Federation is like FleetOf, but ignores a Fleet that only gives rings to a single cluster. Writing one
+// Federation is like FleetOf, but ignores a Fleet that only gives rings or settings to a single cluster. Writing one
 // does not change how Services are reached.
 func (s Settings) Federation(c ledger.ClusterName) *Fleet {
-	if f := s.FleetOf(c); f != nil && (f.Rollout == nil || len(f.Members) > 1 || len(f.SharedNamespaces) > 0) {
+	if f := s.FleetOf(c); f != nil && (f.Rollout == nil && !f.Overrides() || len(f.Members) > 1 || len(f.SharedNamespaces) > 0) {
 		return f
 	}
 	return nil

@@ -57,6 +57,8 @@ type ObjectReport struct {
 type Settings struct {
 	// AmbassadorID selects the resources whose ambassador_id names it.
 	AmbassadorID string `json:"ambassadorID"`
+	// Namespaces lists those whose resources are served, besides the platform's. Empty means all.
+	Namespaces []string `json:"namespaces,omitempty"`
 	// Namespace is Emissary's own namespace. Names without a namespace refer to it.
 	Namespace string `json:"namespace"`
 	// BindAddress is the address that listeners bind to. The default is "0.0.0.0".

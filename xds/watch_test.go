@@ -49,7 +49,7 @@ func TestSilentEnvoy(t *testing.T) {
 	}
 	signal(syscall.SIGCONT)
 	f.start(t)
-	waitFor(t, "the Envoy to be well again", func() bool { return silent(false)() && len(r.Cache().Nodes()) == 1 })
+	waitFor(t, "the Envoy to be well again", func() bool { return silent(false)() && len(r.Cache().Nodes()) == 1 && r.Proven("envoy") })
 
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"sync"
 
 	"golang.org/x/sync/errgroup"
 
@@ -111,6 +112,11 @@ func (s *collectorPart) start(ctx context.Context, g *errgroup.Group) error {
 
 // collect makes events of a cluster until ctx ends. instance is in their ids.
 func (s *collectorPart) collect(ctx context.Context, instance string, source collector.Source, box *outbox.Box, control <-chan collector.Control) error {
+	ctx, stop := context.WithCancel(ctx)
+	var heartbeats sync.WaitGroup
+	defer heartbeats.Wait()
+	defer stop()
+	heartbeats.Go(func() { natsstream.SendHeartbeats(ctx, s.conn, s.cfg.Cluster.Cluster) })
 	return collector.Run(ctx, collector.Config{
 		Cluster: s.cfg.Cluster.Cluster, Key: s.cfg.Key, Instance: instance, Source: source,
 		Outbox: box, Stream: stream.New(s.conn, natsstream.NewPublisher(s.conn, publishLimit)), Control: control,

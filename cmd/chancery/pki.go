@@ -48,7 +48,7 @@ A viewer may read everything and change nothing. A holder may also roll back,
 freeze and release in --namespaces. An operator may do everything. With --server,
 these roles also get a client.yaml. Their decisions are recorded under --name.
 
-There is no revocation: choose a short --lifetime.`,
+To refuse a certificate before it expires, start the parts with --revoke.`,
 		Example: `  chancery pki issue --role viewer --name bob --server https://hub:7443 --out bob --data ./authority
   chancery pki issue --role holder --name alice --namespaces east/shop,west/shop --out alice --data ./authority`,
 		Args: cobra.NoArgs,

@@ -115,7 +115,7 @@ func findRollout(ctx context.Context, g globals, id uint64) (console.Rollout, er
 
 func steerCommand(step federation.Step, short string) *cobra.Command {
 	var reason string
-	var full bool
+	var full, upgrade bool
 	cmd := &cobra.Command{
 		Use: string(step) + " [ROLLOUT]", Short: short, Args: cobra.MaximumNArgs(1),
 		Long: short + ".\n\nWith ROLLOUT, the command is refused if another rollout is now under way.",
@@ -124,7 +124,10 @@ func steerCommand(step federation.Step, short string) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			p := console.RolloutCommand{Fleet: g.fleet, Step: string(step), ID: id}
+			if upgrade && id != 0 {
+				return usageError("--upgrade takes no ROLLOUT")
+			}
+			p := console.RolloutCommand{Fleet: g.fleet, Step: string(step), ID: id, Upgrade: upgrade}
 			if full {
 				p.Step = string(federation.PromoteFull)
 			}
@@ -135,6 +138,9 @@ func steerCommand(step federation.Step, short string) *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the history; prompted for on a terminal")
+	if step == federation.Promote || step == federation.Abort {
+		cmd.Flags().BoolVar(&upgrade, "upgrade", false, "apply to the upgrade of edges or Envoys that chancery status shows, instead of a rollout")
+	}
 	if step == federation.Promote {
 		cmd.Flags().BoolVar(&full, "full", false, "approve all remaining rings, and wait only until each serves the change")
 	}

@@ -24,9 +24,10 @@ func waitCommand() *cobra.Command {
 	var files []string
 	var state string
 	cmd := &cobra.Command{
-		Use: "wait [KIND NAME | OBJECT] [-f FILE…]", Short: "Wait until a change is served by every Envoy",
-		Long: `Wait until every connected Envoy was proved to serve what is recorded. An install that
-is only just starting is waited for, too.
+		Use: "wait [KIND NAME | OBJECT] [-f FILE…]", Short: "Wait until a change is served",
+		Long: `Wait until the Envoys are proved to serve what is recorded. This also waits for an
+install that is still starting. It does not wait for an Envoy that is offline or behind
+while others serve the change; chancery status --wait does.
 
   chancery wait                        everything that the clusters have
   chancery wait mapping cart -n shop   an object in its newest version
@@ -36,12 +37,12 @@ is only just starting is waited for, too.
 
 Of objects with one name in several clusters, one suffices; --cluster says which.
 
-After a change say -f: without it there is nothing to wait for before the change has
-been noticed. Fields that an API server adds do not matter, and what it has can be
-waited for as well: kubectl get mapping cart -o yaml | chancery wait -f -
+After a change, use -f: otherwise there is nothing to wait for until the change has
+been noticed. Fields that an API server adds are ignored. To wait for the version that
+it has: kubectl get mapping cart -o yaml | chancery wait -f -
 
 Exit code 3: an object is rejected, or a file cannot be read. 4: not within --timeout,
-or not before somebody decides; the message says what is missing. 5: a hold serves
+or not until an operator acts; the message says what is missing. 5: a hold serves
 another version.`,
 		Args: cobra.MaximumNArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -24,8 +24,8 @@ type batches struct {
 	running  batch   // of the newest rollout
 	// ordered has the objects that somebody rolled back, or released from a gate's hold.
 	ordered map[ledger.ObjectKey]order
-	// failed has the versions that failed alone, until a hold or a change replaces them.
-	failed objects
+	// failed has the versions that failed alone, until a hold or a change replaces them, or a hold on them ends.
+	failed map[ledger.ObjectKey]failure
 	// failedAt says when a batch with changes of a namespace failed last, unless one has passed since.
 	failedAt map[projector.Place]time.Time
 	// entire means that the next batch must have all changes, because no part of them can be compiled.
@@ -46,6 +46,11 @@ type batch struct {
 type order struct {
 	kind    rollout.Kind
 	version *projector.Object
+}
+
+type failure struct {
+	version *projector.Object
+	held    bool // the object has been held since
 }
 
 const (
@@ -70,11 +75,16 @@ func (c *Core) mayRetry() bool {
 // held by gates before it.
 func (c *Core) noteOrders(e ledger.Event, changed []ledger.ObjectKey, gated map[ledger.ObjectKey]bool) {
 	for _, k := range changed {
-		held, _ := c.HeldVersions.Held(k)
+		held, isHeld := c.HeldVersions.Held(k)
+		if f, failed := c.batches.failed[k]; failed && isHeld {
+			c.batches.failed[k] = failure{f.version, true}
+		}
 		switch hold := c.Fleet().Hold(held.By); {
 		case gated[k]:
 			c.batches.ordered[k] = order{rollout.Override, c.version(k)}
 		case e.Type.Decision() != federation.HoldDecision || hold == nil || hold.Rollout > 0:
+		case hold.Emergency && hold.By == federation.HubActor:
+			c.batches.ordered[k] = order{rollout.Revert, held.Object}
 		case hold.Emergency:
 			c.batches.ordered[k] = order{rollout.Emergency, held.Object}
 		case len(hold.Within) == 0 || wasServed(c.Fleet(), held.Object, hold.Hold.Position):
@@ -116,8 +126,12 @@ func (c *Core) forgetOrders() {
 		return !same(o.version, c.version(k)) || c.Stable(k) && target != nil && same(c.versions.in(target, k), o.version)
 	})
 	maps.DeleteFunc(c.batches.failedAt, func(_ projector.Place, at time.Time) bool { return c.now.Sub(at) > probation })
-	maps.DeleteFunc(c.batches.failed, func(k ledger.ObjectKey, o *projector.Object) bool {
-		return c.UpToDate() && !same(o, c.version(k))
+	maps.DeleteFunc(c.batches.failed, func(k ledger.ObjectKey, f failure) bool {
+		if _, held := c.HeldVersions.Held(k); f.held && !held {
+			c.stage.done[forRollout] = occasion{}
+			return true
+		}
+		return c.UpToDate() && !same(f.version, c.version(k))
 	})
 }
 
@@ -125,7 +139,7 @@ func (c *Core) forgetOrders() {
 func (c *Core) urgent(f *federation.FleetState) bool {
 	r, target := f.Rollout(), c.versions.of[f.Target.Fingerprint]
 	for k, o := range c.batches.ordered {
-		if c.kindOf(o) == rollout.Override || r != nil && (r.Kind == rollout.Emergency || r.Kind == c.kindOf(o)) {
+		if c.kindOf(o) == rollout.Override || r != nil && o.kind != rollout.Revert && (r.Kind == rollout.Emergency || r.Kind == c.kindOf(o)) {
 			continue
 		}
 		if target == nil || !same(c.versions.in(target, k), o.version) {
@@ -148,14 +162,14 @@ func (c *Core) nextBatch(waiting []ledger.ObjectKey) batch {
 	b := &c.batches
 	rest := map[ledger.ObjectKey]bool{}
 	for _, k := range waiting {
-		if o, failed := b.failed[k]; !failed || !same(o, c.versions.in(c.versions.of[c.compiled.Fingerprint], k)) {
+		if f, failed := b.failed[k]; !failed || !same(f.version, c.versions.in(c.versions.of[c.compiled.Fingerprint], k)) {
 			rest[k] = true
 		}
 	}
 	those := func(keep func(ledger.ObjectKey) bool) []ledger.ObjectKey {
 		return slices.DeleteFunc(slices.Clone(waiting), func(k ledger.ObjectKey) bool { return !rest[k] || !keep(k) })
 	}
-	for _, kind := range []rollout.Kind{rollout.Emergency, rollout.Rollback, rollout.Override} {
+	for _, kind := range []rollout.Kind{rollout.Revert, rollout.Emergency, rollout.Rollback, rollout.Override} {
 		if keys := those(func(k ledger.ObjectKey) bool { return c.kindOf(b.ordered[k]) == kind }); len(keys) > 0 {
 			if kind != rollout.Override || b.running.kind != kind || len(keys) == len(rest) {
 				return batch{keys: keys, kind: kind}
@@ -198,8 +212,8 @@ func (c *Core) halt(f *federation.FleetState, r *federation.Rollout) []federatio
 		return append(out, back)
 	}
 	keys, _ := c.changes(stable, target)
-	if r.Kind == rollout.Change { // a rollback that had to come along goes on
-		keys = slices.DeleteFunc(keys, func(k ledger.ObjectKey) bool { return b.ordered[k].kind != "" })
+	if r.Kind == rollout.Change {
+		keys = c.batches.own(keys)
 	}
 	hold := c.decide(federation.HoldDecision, nil)
 	if hold.WithNext = true; r.State == federation.Aborted {
@@ -209,27 +223,32 @@ func (c *Core) halt(f *federation.FleetState, r *federation.Rollout) []federatio
 		hold.Reason = fmt.Sprintf("rollout %d failed the gate %s in ring %s: %s", r.ID, gate.Name, r.Wave().Ring, gate.Detail)
 		keys = c.blame(keys, r.Kind, gate.Doubtful)
 	}
-	body := federation.Hold{
-		ID: f.NextHold(), Kind: federation.ObjectHold, Fleet: f.Name, Rollout: r.ID, Labels: projector.SelectedLabels(c.Objects),
-		Revision: r.Stable, From: r.Stable, Position: f.Revision(r.Stable).Position, Fingerprint: f.Target.Wave.Fingerprint,
-	}
 	for _, k := range keys {
-		b.failed[k] = c.versions.in(target, k)
+		_, held := c.HeldVersions.Held(k)
+		b.failed[k] = failure{c.versions.in(target, k), held}
 		delete(b.ordered, k)
-		o, _, err := federation.BadChange(k, c.versions.in(stable, k), b.failed[k], body.Labels)
-		if _, held := c.HeldVersions.Held(k); err != nil || held || !projector.Holdable(k) || len(body.Objects) == maxGateHeld {
-			continue
-		}
-		o.Fields = nil // any other version is worth a try
-		body.Objects = append(body.Objects, o)
-		if scope := (federation.Scope{Cluster: k.Cluster, Namespace: k.Namespace}); r.State != federation.Aborted && k.Namespace != "" {
-			body.Within = federation.Within{scope} // its team may release it
-		}
+	}
+	body := c.holdOf(f, f.Revision(r.Stable), keys, stable, target)
+	if body.Rollout = r.ID; r.State == federation.Aborted {
+		body.Within = nil // an operator made it
 	}
 	if hold.Body = body; len(f.Holds) < maxGateHolds && body.Validate() == nil {
 		return slices.Concat(out, []federation.Decision{hold, back}, c.replaceHolds(f, body))
 	}
 	return append(out, back)
+}
+
+// own returns the changes of a rollout without those that had to come along: a rollback, which goes on, and
+// what has failed already. If there are no others, it returns all, so that the same is not tried again.
+func (b *batches) own(keys []ledger.ObjectKey) []ledger.ObjectKey {
+	own := slices.DeleteFunc(slices.Clone(keys), func(k ledger.ObjectKey) bool {
+		_, failed := b.failed[k]
+		return failed || b.ordered[k].kind != ""
+	})
+	if len(own) == 0 {
+		return keys
+	}
+	return own
 }
 
 // replaceHolds returns the decisions that end the earlier holds of rollouts on the objects of a new one.

@@ -104,6 +104,8 @@ type Core struct {
 	waves    waves
 	batches  batches
 	stage    stage
+	crashes  crashes
+	upgrades upgrades
 
 	trial
 	trials
@@ -132,7 +134,7 @@ type Start struct {
 func Begin(name ledger.FleetName, decisions *federation.State, load federation.Loader) *Start {
 	settings := projector.DefaultSettings()
 	if s := decisions.Settings; s != nil {
-		settings = s.Compile
+		settings = s.Compile.For(name)
 	}
 	return &Start{Fold: NewFoldAt(name, decisions, load), Compiler: NewCompiler(compile.New(readers.All, settings))}
 }
@@ -140,9 +142,10 @@ func Begin(name ledger.FleetName, decisions *federation.State, load federation.L
 // New returns a core for a fleet without any records.
 func New(cfg Config) *Core {
 	return &Core{
-		cfg:   cfg,
-		trial: trial{validations: map[projector.Fingerprint]federation.Validation{}},
-		edges: edges{seen: map[string]federation.SeenEdge{}, logs: map[string]federation.EdgeLog{}, observedOf: map[uint64]time.Time{}},
+		cfg:      cfg,
+		upgrades: upgrades{waves: map[string]*upgradeWave{}},
+		trial:    trial{validations: map[projector.Fingerprint]federation.Validation{}},
+		edges:    edges{seen: map[string]federation.SeenEdge{}, logs: map[string]federation.EdgeLog{}, observedOf: map[uint64]time.Time{}},
 	}
 }
 
@@ -153,8 +156,8 @@ func (c *Core) Restart(decisions *federation.State, from *Start) {
 	c.out, c.state, c.leads = Effects{}, decisions, false
 	c.compiling, c.compiled, c.told, c.ruled = nil, nil, nil, 0
 	c.touched, c.good, c.refused, c.overridden = map[ledger.ObjectKey]struct{}{}, newLastGood(), map[ledger.ObjectKey]projector.Refusal{}, nil
-	c.divisions = nil
-	c.stage, c.batches, c.settingsAt = stage{}, batches{ordered: map[ledger.ObjectKey]order{}, failed: objects{}, failedAt: map[projector.Place]time.Time{}}, 0
+	c.divisions, c.crashes = nil, crashes{}
+	c.stage, c.batches, c.settingsAt = stage{}, batches{ordered: map[ledger.ObjectKey]order{}, failed: map[ledger.ObjectKey]failure{}, failedAt: map[projector.Place]time.Time{}}, 0
 	c.validating, c.dropped = projector.Fingerprint{}, projector.Fingerprint{}
 	c.searching, c.trials, c.loss = false, trials{}, loss{}
 	c.extra, c.sent, c.following = nil, nil, following{stored: map[projector.Fingerprint]bool{}}
@@ -237,8 +240,10 @@ func (c *Core) Step(in Input, now time.Time) (Effects, error) {
 	}
 	c.tally()
 	c.judge(in.Queried)
+	c.judgeUpgrades()
 	var err error
 	if c.leads {
+		c.markStable()
 		c.expire()
 		c.stageNext()
 		c.compileNewest()
@@ -272,7 +277,7 @@ func (c *Core) Leads() bool { return c.leads }
 // Follow makes the core follow, because another replica decides.
 func (c *Core) Follow() {
 	if c.leads {
-		c.leads, c.extra, c.stage = false, nil, stage{}
+		c.leads, c.extra, c.stage, c.crashes = false, nil, stage{}, crashes{}
 	}
 }
 
@@ -360,6 +365,9 @@ func (c *Core) Due() []federation.Decision {
 	if ds := federation.RecordOrder(c.state, f, c.orders); len(ds) > 0 {
 		return ds
 	}
+	if ds := c.dueRevert(f); len(ds) > 0 {
+		return ds
+	}
 	if c.waves.staged && c.answers.Nack == nil {
 		if ds := c.dueWave(f); len(ds) > 0 {
 			return f.EndOrders(ds)
@@ -375,7 +383,7 @@ func (c *Core) Due() []federation.Decision {
 	}
 	ds := f.EndOrders(federation.Next(c.state, f, in))
 	if len(ds) == 0 {
-		return c.dueLogs(f)
+		return append(c.dueUpgrades(), c.dueLogs(f)...)
 	}
 	if slices.ContainsFunc(ds, func(d federation.Decision) bool { return d.Name == federation.RevisionDecision }) {
 		c.sent = c.compiled

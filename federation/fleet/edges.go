@@ -48,9 +48,11 @@ func (c *Core) takeStatus(s federation.EdgeStatus) {
 		c.logs[s.Edge] = s.Log.Bounded(s.Fleet)
 	}
 	s.Ahead, s.Log = nil, nil
-	e := federation.SeenEdge{EdgeStatus: s, At: c.now, Current: c.now}
-	if was, known := c.seen[s.Edge]; known && !s.Serves(c.decided().Target) {
-		e.Current = was.Current
+	e := federation.SeenEdge{EdgeStatus: s, At: c.now, First: c.now, Current: c.now}
+	if was, known := c.seen[s.Edge]; known {
+		if e.First, e.Crashes = was.First, was.Crashes.Add(s.Restarts-was.Restarts, c.now); !s.Serves(c.decided().Target) {
+			e.Current = was.Current
+		}
 	}
 	c.seen[s.Edge] = e
 }

@@ -39,7 +39,7 @@ func NewFoldAt(name ledger.FleetName, decisions *federation.State, load federati
 	}
 	if s := decisions.Settings; s != nil {
 		f.Claims.SetTenants(s.Compile.Tenants)
-		f.Claims.SetInstall(s.Compile.AmbassadorID, f.Objects.AllServed())
+		f.Claims.SetInstall(s.Compile.For(f.Name).AmbassadorID, f.Objects.AllServed())
 	}
 	return f
 }
@@ -101,7 +101,7 @@ func (f *Fold) Apply(pos ledger.Position, e ledger.Event, raw []byte) (c Changes
 	}
 	if s := f.Decisions.Settings; s != nil && e.Type.Decision() == federation.SettingsDecision {
 		c.Claims = append(c.Claims, f.Claims.SetTenants(s.Compile.Tenants)...)
-		c.Claims = append(c.Claims, f.Claims.SetInstall(s.Compile.AmbassadorID, f.Objects.AllServed())...)
+		c.Claims = append(c.Claims, f.Claims.SetInstall(s.Compile.For(f.Name).AmbassadorID, f.Objects.AllServed())...)
 	}
 	return c, nil
 }

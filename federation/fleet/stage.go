@@ -57,7 +57,7 @@ type offer struct {
 
 // maxWithheld bounds the changes that the partial revision leaves out. Rollbacks are rare, and may fill an event.
 func (o *offer) maxWithheld() int {
-	if o.batch.kind == rollout.Rollback || o.batch.kind == rollout.Emergency {
+	if o.batch.kind != rollout.Change && o.batch.kind != rollout.Override {
 		return 20_000
 	}
 	return 500
@@ -74,13 +74,17 @@ func (c *Core) occasion(f *federation.FleetState) occasion {
 // changes returns, in order, the objects that differ between two snapshots and need a rollout, and
 // whether others differ too.
 func (c *Core) changes(from, to *contents) (gated []ledger.ObjectKey, fast bool) {
-	v, settings := &c.versions, c.settings()
-	all := v.between(from, to)
+	all, settings := c.versions.between(from, to), c.settings()
 	gated = slices.DeleteFunc(slices.Clone(all), func(k ledger.ObjectKey) bool {
-		return c.waves.byCluster() && !settings.Shares(k.Cluster, k.Namespace) ||
-			projector.FastLane(k, v.in(from, k), v.in(to, k), func(k ledger.ObjectKey) *projector.Object { return v.in(from, k) })
+		return c.waves.byCluster() && !settings.Shares(k.Cluster, k.Namespace) || c.fastLane(k, from, to)
 	})
 	return gated, len(gated) < len(all)
+}
+
+// fastLane reports whether the change of an object between two snapshots needs no rollout.
+func (c *Core) fastLane(k ledger.ObjectKey, from, to *contents) bool {
+	v := &c.versions
+	return projector.FastLane(k, v.in(from, k), v.in(to, k), func(k ledger.ObjectKey) *projector.Object { return v.in(from, k) })
 }
 
 // stageNext begins work on the next target, if one is due.
@@ -274,6 +278,10 @@ func (c *Core) dueOffer(f *federation.FleetState) (out []federation.Decision) {
 	}
 	r := o.head
 	if r == nil {
+		if refusedLately(f, o.compiled.Fingerprint) {
+			c.giveUp("an Envoy has refused that")
+			return nil
+		}
 		var data *federation.RevisionData
 		if out, data = c.state.Revise(f, o.compiled.Compiled, c.cfg.Build); data == nil {
 			return out
@@ -288,9 +296,6 @@ func (c *Core) dueOffer(f *federation.FleetState) (out []federation.Decision) {
 		out = append(out, c.decide(federation.RevisionDecision, *data), c.decide(federation.ValidationDecision, v.Bounded()))
 	}
 	c.stage.offer = nil
-	if bad := f.Revision(f.Refusal); bad != nil && bad.Partial && bad.Fingerprint == r.Fingerprint {
-		return nil
-	}
 	next := f.NextTarget(r, "rollout")
 	switch next.Wave = f.Target.Wave; {
 	case o.use == forRollout:
@@ -304,6 +309,14 @@ func (c *Core) dueOffer(f *federation.FleetState) (out []federation.Decision) {
 		next.Wave.Stable, next.Wave.Fingerprint = r.Revision, r.Fingerprint
 	}
 	return append(out, c.decide(projector.TargetDecision, next))
+}
+
+// refusedLately reports whether a snapshot is that of one of the last partial revisions, and an Envoy refused it.
+func refusedLately(f *federation.FleetState, fp projector.Fingerprint) bool {
+	const lately = 32
+	return slices.ContainsFunc(f.Revisions[max(0, len(f.Revisions)-lately):], func(r *federation.RevisionState) bool {
+		return r.Partial && r.Nacked != nil && r.Fingerprint == fp
+	})
 }
 
 // begin makes a target the first wave of a rollout, and returns the decisions that precede it. ok is false
@@ -324,7 +337,7 @@ func (c *Core) begin(f *federation.FleetState, next batch, t *projector.Target) 
 	step := federation.RolloutStep{ID: f.NextRollout(), Step: federation.Begin, Kind: next.kind, Changed: len(next.keys), Changes: next.keys[:min(len(next.keys), maxNamed)]}
 	first := projector.Wave{Rollout: step.ID}
 	first.Stable, first.Fingerprint = f.Target.Stable()
-	if t.Wave, step.Ring = c.waves.after(first); step.Ring == "" || t.Fingerprint == first.Fingerprint {
+	if t.Wave, step.Ring = c.waves.after(first); step.Ring == "" || t.Fingerprint == first.Fingerprint || next.kind == rollout.Revert {
 		t.Wave, c.stage.done = projector.Wave{}, [uses]occasion{}
 		return nil, true
 	}

@@ -80,6 +80,11 @@ func (c *Core) noteContents(fp projector.Fingerprint, s *contents) {
 			}
 		}
 	}
+	for _, m := range append(c.crashes.marks, mark{RevisionState: c.crashes.stable}) {
+		if m.RevisionState != nil {
+			keep[m.Fingerprint] = true
+		}
+	}
 	maps.DeleteFunc(c.versions.of, func(fp projector.Fingerprint, _ *contents) bool { return !keep[fp] })
 	c.versions.of[fp] = s
 }

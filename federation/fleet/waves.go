@@ -115,18 +115,23 @@ func (c *Core) setMembers(f *federation.FleetState) {
 		if !e.Online(c.now) || e.Stopping || idle || e.Generation > f.Target.Generation || since.Sub(e.Current) >= federation.EdgeSilence {
 			continue
 		}
-		m := rollout.Edge{Name: name, Labels: e.Labels, Report: e.Rollout, Served: e.Serves(f.Target), Late: c.now.Sub(e.Current) >= federation.EdgePatience}
-		for _, n := range e.Envoys {
-			if n.Kind == projector.Nacked && n.Generation == f.Target.Generation {
-				m.Refusal = n.Type.String() + ": " + n.Message
-			}
-		}
-		w.members = append(w.members, m)
+		w.members = append(w.members, c.member(e, f.Target))
 	}
 	if others || len(w.members) == 0 {
 		w.vanished = nil
 	}
 	slices.SortFunc(w.members, func(a, b rollout.Edge) int { return strings.Compare(a.Name, b.Name) })
+}
+
+// member returns what gates need to know of an edge.
+func (c *Core) member(e federation.SeenEdge, target projector.Target) rollout.Edge {
+	m := rollout.Edge{Name: e.Edge, Labels: e.Labels, Report: e.Rollout, Served: e.Serves(target), Late: c.now.Sub(e.Current) >= federation.EdgePatience}
+	for _, n := range e.Envoys {
+		if n.Kind == projector.Nacked && n.Generation == target.Generation {
+			m.Refusal = n.Type.String() + ": " + n.Message
+		}
+	}
+	return m
 }
 
 // judge determines whether the fleet has rings, and the gates of the target's wave.
@@ -190,7 +195,11 @@ func (c *Core) query() {
 // after returns the wave that follows another, and the name of its ring. The name is "" if all edges
 // follow. Rings that nobody has written are skipped if they are empty or have all remaining edges.
 func (w *waves) after(wave projector.Wave) (projector.Wave, string) {
+	done := min(wave.Number, len(w.policy.Rings))
 	parts := rollout.Assign(w.policy.Rings, w.members)
+	if done > 0 { // the edges of the next ring may have stood in for those of an earlier one
+		parts = append(parts[:done], rollout.Assign(w.policy.Rings[done:], w.unreached(wave))...)
+	}
 	inhabited := func(p rollout.Part) bool { return len(p.Edges) > 0 }
 	for i := wave.Number; i < len(w.policy.Rings); i++ {
 		if w.written || inhabited(parts[i]) && slices.ContainsFunc(parts[i+1:], inhabited) {
@@ -199,6 +208,13 @@ func (w *waves) after(wave projector.Wave) (projector.Wave, string) {
 		}
 	}
 	return projector.Wave{}, ""
+}
+
+// unreached returns the edges that no wave up to this one has reached.
+func (w *waves) unreached(wave projector.Wave) []rollout.Edge {
+	return slices.DeleteFunc(slices.Clone(w.members), func(e rollout.Edge) bool {
+		return e.Rollout == wave.Rollout && e.Reached > 0 && e.Reached <= wave.Number
+	})
 }
 
 // dueWave returns the decisions that end the target's wave, or nil if it goes on.

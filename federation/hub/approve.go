@@ -61,7 +61,7 @@ func (h *Hub) propose(f *federation.FleetState, c command, w waiter) (waiter, er
 		r.Rollback, p.Declared = &asked, asked.Declared
 	case r.Freeze != nil:
 		p.Declared = r.Freeze.Declared
-	case r.Rollout != nil:
+	case r.Rollout != nil && !r.Rollout.Upgrade:
 		r.Rollout = &RolloutRequest{Step: r.Rollout.Step, ID: f.LastRollout().ID, Wave: f.Target.Wave.Number}
 	case r.ApproveDeletions != nil:
 		if seen, ok := w.decision.Body.(projector.DeletionApproval); ok {

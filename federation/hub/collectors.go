@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/chancery-dev/chancery/ledger"
@@ -167,4 +168,42 @@ func (c *Collectors) Reconcile(ctx context.Context, h *Hub) {
 			}
 		}
 	}
+}
+
+// collectorSilence is the time without a heartbeat after which a cluster counts as silent. Another
+// collector takes over within half of it.
+const collectorSilence = 35 * time.Second
+
+// heartbeats knows when the collector of each cluster was last heard.
+type heartbeats struct {
+	since time.Time
+	last  sync.Map // time.Time by ledger.ClusterName; NATS admits only clusters with a certificate
+}
+
+// Listen notes the heartbeats of collectors until ctx ends.
+func (h *Hub) Listen(ctx context.Context, conn *natsstream.Conn) error {
+	b := &heartbeats{since: h.cfg.Now()}
+	sub, err := natsstream.SubscribeHeartbeats(conn, func(c ledger.ClusterName) { b.last.Store(c, h.cfg.Now()) })
+	if err != nil {
+		return err
+	}
+	h.heartbeats.Store(b)
+	<-ctx.Done()
+	_ = sub.Unsubscribe() // the connection ends with the process
+	return nil
+}
+
+// Silent returns since when no collector of a cluster has been heard, or zero if one is, or if nobody listens.
+func (i Inside) Silent(cluster ledger.ClusterName) time.Time {
+	if i.heartbeats == nil {
+		return time.Time{}
+	}
+	since := i.heartbeats.since
+	if last, ok := i.heartbeats.last.Load(cluster); ok {
+		since = last.(time.Time)
+	}
+	if i.Now.Sub(since) < collectorSilence {
+		return time.Time{}
+	}
+	return since
 }

@@ -280,6 +280,8 @@ func (h *Hub) carryOut(f *federation.FleetState, c command) (waiter, error) {
 		return h.prepareResume(f)
 	case r.Label != nil:
 		return prepareLabel(f, *r.Label)
+	case r.Rollout != nil && r.Rollout.Upgrade:
+		return prepareUpgrade(f, r.Rollout.Step)
 	case r.Rollout != nil:
 		return prepareRollout(f, *r.Rollout)
 	case r.Alone != nil:
@@ -491,12 +493,14 @@ type Inside struct {
 	Stored   bool // nobody decides: the ledger is read from a data directory that no process holds
 	// Listening means that the ledger was restored, and edges may still report what it lacks.
 	Listening bool
+
+	heartbeats *heartbeats
 }
 
 func (h *Hub) inside() Inside {
 	views, edges := h.core.Views(), h.forEdges.Load()
 	listening := h.cfg.Listen > 0 && (edges == nil || edges.listening)
-	return Inside{View: views[0], Views: views, Declined: h.declined.list(), Leader: h.leader(), Now: h.cfg.Now(), Listening: listening}
+	return Inside{View: views[0], Views: views, Declined: h.declined.list(), Leader: h.leader(), Now: h.cfg.Now(), Listening: listening, heartbeats: h.heartbeats.Load()}
 }
 
 // Inspect calls look on the hub's goroutine, with the state of the first fleet; Inside.Of has the others.

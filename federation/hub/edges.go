@@ -17,6 +17,7 @@ import (
 
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/breakglass"
+	"github.com/chancery-dev/chancery/federation/fleet"
 	"github.com/chancery-dev/chancery/federation/install"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/boltstore"
@@ -146,6 +147,9 @@ func readStatus(m *nats.Msg) (s federation.EdgeStatus, err error) {
 	if err := json.Unmarshal(m.Data, &s); err != nil {
 		return s, err
 	}
+	if len(s.Release) > maxEdgeName {
+		return s, fmt.Errorf("its release has %d bytes; at most %d are read", len(s.Release), maxEdgeName)
+	}
 	if name := federation.IdentityOf(s.Edge); len(s.Edge) > maxEdgeName || name == "" || natsstream.EdgeSubject(s.Fleet, name) != m.Subject {
 		return s, fmt.Errorf("it is the status of another edge, %.*q", maxEdgeName, s.Edge)
 	}
@@ -172,6 +176,9 @@ func (e *Edges) answer(h *Hub, edge string, question []byte) ([]byte, error) {
 	}
 	now := h.forEdges.Load()
 	answer := federation.TargetAnswer{Fleet: fleet, SignedTarget: target, Members: now.clusters.MembersOf(fleet, edge), Orders: now.fleets[fleet].orders}
+	if federation.IdentityOf(seen.Edge) == edge {
+		answer.Admission, answer.UpgradeWave = now.fleets[fleet].pools.Admission(seen.Edge, seen.Release)
+	}
 	answer.Synthetic = now.clusters.SyntheticOf(fleet)
 	notes, err := e.Ledger.Checkpoints(1)
 	if err != nil {
@@ -211,6 +218,7 @@ type forFleet struct {
 	target ledger.Position // of the newest target that its edges may be told, 0 for none
 	lost   *federation.FoundLost
 	orders []int64
+	pools  fleet.Pools
 }
 
 // showEdges updates what edges' questions are answered from.
@@ -222,7 +230,7 @@ func (h *Hub) showEdges(views []install.View) {
 		now.listening = !follows && (!v.Begun || v.Unsent > 0)
 	}
 	for _, v := range views {
-		f := forFleet{target: v.TargetPosition, orders: v.Fleet.Orders.Recorded}
+		f := forFleet{target: v.TargetPosition, orders: v.Fleet.Orders.Recorded, pools: v.Core.Pools()}
 		if l := v.Fleet.Lost; l != nil {
 			f.lost = new(*l)
 		}

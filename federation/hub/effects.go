@@ -22,7 +22,9 @@ const fetchLimit = 60 * time.Second
 func (h *Hub) do(ctx context.Context, e install.Effects) {
 	h.write(ctx, e.Log)
 	for _, f := range e.Folded {
-		h.cfg.Metrics.event(f.Event, f.Unknown)
+		if h.cfg.Metrics.event(f.Event, f.Unknown); f.Type.Decision() == federation.UpgradeDecision {
+			h.CheckpointSigned() // which makes edges ask, and so learn of their admission
+		}
 	}
 	for _, target := range e.Announce {
 		h.cfg.Announce(target)

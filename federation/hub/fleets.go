@@ -155,6 +155,8 @@ func (i Inside) has(r Request) bool {
 		return i.Fleet.Proposal(r.Reject.ID) != nil
 	case r.ApproveDeletions != nil && r.ApproveDeletions.Cluster == "" && len(r.ApproveDeletions.Objects) == 0:
 		return len(i.Deletions()) > 0
+	case r.Rollout != nil && r.Rollout.Upgrade:
+		return i.Fleet.Upgrading()
 	case r.Rollout != nil:
 		return i.Fleet.Rollout() != nil || i.Fleet.Blocking() != nil
 	case r.Resume != nil:

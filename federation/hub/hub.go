@@ -152,12 +152,13 @@ type Hub struct {
 	clustersTurn chan struct{}            // holds a token while a command changes how a cluster stands
 	aloneLimits  sync.Map                 // *rate.Limiter by the identity of edges
 
-	forEdges atomic.Pointer[forEdges] // nil before the first step
-	commands chan command
-	inspect  chan func(Inside)
-	statuses chan federation.EdgeStatus
-	results  chan install.Input // of effects
-	signed   chan struct{}      // there is a new checkpoint
+	forEdges   atomic.Pointer[forEdges]   // nil before the first step
+	heartbeats atomic.Pointer[heartbeats] // nil before Listen
+	commands   chan command
+	inspect    chan func(Inside)
+	statuses   chan federation.EdgeStatus
+	results    chan install.Input // of effects
+	signed     chan struct{}      // there is a new checkpoint
 }
 
 // New returns a hub.

@@ -84,7 +84,7 @@ func (m *Metrics) event(e ledger.Event, unknown bool) {
 // result counts what became of a revision.
 func (m *Metrics) result(e ledger.Event) {
 	name := e.Type.Decision()
-	if name != federation.ResultDecision && name != federation.ValidationDecision && name != federation.RolloutDecision {
+	if name != federation.ResultDecision && name != federation.ValidationDecision && name != federation.RolloutDecision && name != federation.UpgradeDecision {
 		return
 	}
 	var body struct {

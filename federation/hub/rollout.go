@@ -22,6 +22,27 @@ type RolloutRequest struct {
 	// ID and Wave are what the operator saw. 0 means the newest.
 	ID   uint64
 	Wave int
+	// Upgrade steers the upgrades of edges instead. They have no IDs, and cannot be paused.
+	Upgrade bool
+}
+
+func prepareUpgrade(f *federation.FleetState, step federation.Step) (waiter, error) {
+	effect, ok := map[federation.Step]string{
+		federation.Promote:     "may continue from its ring, or is tried again if it was stopped",
+		federation.PromoteFull: "continues to all edges without gates",
+		federation.Abort:       "is aborted: new edges are not ready while enough old ones are left; undo it where you began it",
+	}[step]
+	switch {
+	case !ok:
+		return waiter{}, fmt.Errorf("an upgrade has no step %q: %w", step, ErrRefused)
+	case !f.Upgrading():
+		return waiter{}, fmt.Errorf("fleet %s has no upgrade of edges under way; see chancery status: %w", f.Name, ErrRefused)
+	}
+	return waiter{
+		decision: federation.Decision{Scope: string(f.Name), Name: federation.UpgradeDecision, Body: federation.UpgradeStep{Fleet: f.Name, Step: step}},
+		summary:  fmt.Sprintf("%s of the upgrade of edges", step),
+		answer:   Answer{Message: fmt.Sprintf("the upgrade in fleet %s %s", f.Name, effect)},
+	}, nil
 }
 
 func prepareRollout(f *federation.FleetState, asked RolloutRequest) (waiter, error) {

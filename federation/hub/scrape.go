@@ -6,6 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/fleet"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
@@ -24,7 +25,9 @@ var (
 	objectsDesc   = desc("objects", "Objects by state. For a rejected object, the last good version is served if there is one.", "fleet", "cluster", "state")
 	findingsDesc  = desc("findings", "Findings about objects, by their code.", "fleet", "cluster", "code", "severity")
 	deletionsDesc = desc("pending_deletions", "Deleted objects that are served until someone approves the deletion.", "fleet", "cluster")
-	envoysDesc    = desc("envoys", "Connected Envoys by their result for the newest target. Nothing waits for one that is behind.", "fleet", "state")
+	envoysDesc    = desc("envoys", "Envoys by their result for the newest target. Nothing waits for one that is behind or missing.", "fleet", "state")
+	silentDesc    = desc("cluster_silent", "1 while no collector of an active cluster is heard.", "fleet", "cluster")
+	stoppedDesc   = desc("upgrades_stopped", "Upgrades of edges that were halted or aborted, and not undone yet.", "fleet")
 	waitingDesc   = desc("changes_waiting", "1 while changes were compiled that are not in the target yet.", "fleet")
 	unsentDesc    = desc("unrecorded_decisions", "Decisions that the stream or the ledger has not accepted yet.")
 )
@@ -37,7 +40,7 @@ func (h *Hub) Collector() prometheus.Collector { return collector{h} }
 
 // Describe sends all descriptions.
 func (c collector) Describe(out chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{objectsDesc, findingsDesc, deletionsDesc, envoysDesc, waitingDesc, unsentDesc} {
+	for _, d := range []*prometheus.Desc{objectsDesc, findingsDesc, deletionsDesc, envoysDesc, silentDesc, stoppedDesc, waitingDesc, unsentDesc} {
 		out <- d
 	}
 }
@@ -63,16 +66,22 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 			}
 			for cluster, n := range pending {
 				gauge(deletionsDesc, n, name, string(cluster))
+				gauge(silentDesc, one(!i.Silent(cluster).IsZero() && federation.Standing(i.State.Clusters[cluster]) == "active"), name, string(cluster))
 			}
+			missing, stopped := 0, 0
+			for _, e := range federation.Missing(i.Edges, i.Now) {
+				missing += max(len(e.Envoys), 1)
+			}
+			for _, p := range i.Core.Pools().ByIdentity {
+				stopped += one(p.Upgrade != nil && p.Upgrade.State != federation.Running)
+			}
+			gauge(envoysDesc, missing, name, "missing")
+			gauge(stoppedDesc, stopped, name)
 			a := i.Answers
 			gauge(envoysDesc, a.Served, name, "serving")
 			gauge(envoysDesc, a.Behind, name, "behind")
 			gauge(envoysDesc, a.Envoys-a.Served-a.Behind, name, "applying")
-			waiting := 0
-			if i.Deciding && !i.Compiled.IsZero() && i.Compiled != i.Fleet.Target.Fingerprint && i.Fleet.Pinned() == nil {
-				waiting = 1
-			}
-			gauge(waitingDesc, waiting, name)
+			gauge(waitingDesc, one(i.Deciding && !i.Compiled.IsZero() && i.Compiled != i.Fleet.Target.Fingerprint && i.Fleet.Pinned() == nil), name)
 			clusters, compiled := i.State.ClustersOf(i.Fleet.Name), c.hub.core.Fleet(i.Fleet.Name).Compiled()
 			reports = append(reports, func() { countReports(gauge, name, clusters, compiled) })
 		}
@@ -82,6 +91,14 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	for _, count := range reports {
 		count()
 	}
+}
+
+// one returns 1 if a condition holds, and otherwise 0.
+func one(holds bool) int {
+	if holds {
+		return 1
+	}
+	return 0
 }
 
 // countReports counts objects and findings.

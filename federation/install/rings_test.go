@@ -23,6 +23,7 @@ const (
 	crashes = "/crashes"
 	hangs   = "/hangs"
 	nacks   = "/nacks"
+	later   = "/later" // it crashes after each minute
 )
 
 // rings is a world with edges. They apply targets and count traffic with the real code.
@@ -43,6 +44,15 @@ type edge struct {
 	meter  rollout.Meter
 	away   int // seconds for which it is still cut off
 	busy   bool
+
+	restarts, uptime int    // of its Envoy; the time in seconds with the route later
+	release          string // "" unless it waits for admission
+	ready            bool
+}
+
+func (e *edge) restart() {
+	e.restarts++
+	e.meter.Restarted()
 }
 
 // newRings returns a fleet of n edges in each cluster. spec is that of its Fleet, or "".
@@ -116,17 +126,24 @@ func (r *rings) serve(e *edge, target projector.SignedTarget) (_ federation.Edge
 	e.target = target.For(e.name, nil, e.target)
 	e.meter.Serve(e.target, r.now)
 	traffic, answer := rollout.Traffic{Requests: r.rate, ServerErrors: r.rng.Uint64N(r.rate/50 + 1), Millis: 1000}, projector.Served
+	if r.admit(e); e.release != "" && !e.ready {
+		traffic = rollout.Traffic{Millis: 1000}
+	}
 	if e.busy {
 		traffic.ServerErrors += r.rate / 3
 	}
 	switch {
-	case r.has(e, nacks):
+	case r.has(e, nacks), e.release == nacks:
 		answer = projector.Nacked
 	case r.has(e, hangs):
 		answer = projector.Acked
-	case r.has(e, crashes):
-		e.meter.Restarted()
-	case r.has(e, errs):
+	case r.has(e, crashes), e.ready && e.release == crashes:
+		e.restart()
+	case r.has(e, later):
+		if e.uptime++; e.uptime%60 == 0 {
+			e.restart()
+		}
+	case r.has(e, errs), e.ready && e.release == errs:
 		traffic.ServerErrors += r.rate / 4
 	case !r.has(e, r.needs):
 		traffic.NoRoute, traffic.ClientErrors = r.rate/4, r.rate/4
@@ -137,8 +154,15 @@ func (r *rings) serve(e *edge, target projector.SignedTarget) (_ federation.Edge
 	t := e.target.Target
 	return federation.EdgeStatus{
 		Edge: e.name, Fleet: t.Fleet, Generation: t.Generation, Revision: t.Revision, Fingerprint: t.Fingerprint, Rollout: e.meter.Report(),
+		Restarts: e.restarts, Release: e.release, Waiting: e.release != "" && !e.ready, Traffic: e.meter.Total(),
 		Envoys: []federation.EnvoyStatus{{Node: "envoy", Kind: answer, Generation: t.Generation, Message: "no"}},
 	}, well
+}
+
+// admit has an edge ask the hub whether it may be ready.
+func (r *rings) admit(e *edge) {
+	answer, _ := r.core.Fleet(federation.DefaultFleet).Pools().Admission(e.name, e.release)
+	e.ready = answer == federation.Admit || answer == federation.Await && e.ready
 }
 
 // route writes a Mapping NAMESPACE/NAME. It deletes it if the prefix is "".
@@ -149,8 +173,12 @@ func (r *rings) route(name, prefix string, more ...string) ledger.ObjectKey {
 		r.event(ledger.Event{Type: ledger.ObjectDelete, Subject: k.Subject(), Object: k})
 		return k
 	}
-	data := fmt.Appendf(nil, `{"apiVersion":"getambassador.io/v3alpha1","kind":"Mapping","metadata":{"name":%q,"namespace":%q},"spec":{"hostname":"*","prefix":%q,"service":"10.0.0.%d:80"%s}}`,
-		k.Name, k.Namespace, prefix, len(name), strings.Join(more, ""))
+	hostname := "*"
+	if strings.HasPrefix(prefix, projector.ChallengePrefix) {
+		hostname = k.Namespace + ".test"
+	}
+	data := fmt.Appendf(nil, `{"apiVersion":"getambassador.io/v3alpha1","kind":"Mapping","metadata":{"name":%q,"namespace":%q},"spec":{"hostname":%q,"prefix":%q,"service":"10.0.0.%d:80"%s}}`,
+		k.Name, k.Namespace, hostname, prefix, len(name), strings.Join(more, ""))
 	r.event(ledger.Event{Type: ledger.ObjectPut, Subject: k.Subject(), Object: k, ObjectDigest: ledger.DigestOf(data), Data: data})
 	return k
 }
@@ -198,7 +226,7 @@ func (r *rings) steer(s federation.Step) {
 // replay checks that history, and another replica, compile each revision to the same.
 func (r *rings) replay() {
 	for _, want := range r.fleet().Revisions {
-		if !want.Partial {
+		if !want.Partial && want != r.fleet().Newest() {
 			continue
 		}
 		m, err := history.Open(r.memory, want.Fleet, history.Point{Position: want.Event, Revision: want.Revision}, nil)

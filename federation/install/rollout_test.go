@@ -11,6 +11,7 @@ import (
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/install"
 	"github.com/chancery-dev/chancery/internal/testbed"
+	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 )
 
@@ -95,6 +96,83 @@ func TestABadChangeIsFoundAndHeld(t *testing.T) {
 	}
 }
 
+func TestCrashesAfterARollout(t *testing.T) {
+	for edges, spec := range map[int]string{1: "", 3: "", 6: twoRings} {
+		r := newRings(t, edges, spec)
+		r.route("shop/cart", "/cart/")
+		r.route("wiki/pages", "/pages/")
+		r.run(300)
+		r.route("shop/cart", later)
+		r.expect(40, later, edges)
+		for seconds := 0; len(r.held()) == 0; seconds++ {
+			if r.run(1); seconds > 180 {
+				t.Fatalf("%d edges: nothing is held\n%s", edges, r)
+			}
+		}
+		if r.expect(2, "/cart/", edges); !slices.Equal(r.held(), []string{"shop/cart"}) {
+			t.Errorf("%d edges: %q is held", edges, r.held())
+		}
+		r.route("blog/posts", "/posts/") // while the crashes are recent
+		r.route("shop/cart", "/cart/fixed")
+		r.expect(120, "/posts/", edges)
+		if r.expect(0, "/cart/fixed", edges); len(r.held()) > 0 {
+			t.Errorf("%d edges: %q is still held", edges, r.held())
+		}
+	}
+}
+
+func TestCrashesWithOtherCauses(t *testing.T) {
+	for name, c := range map[string]struct {
+		crashing      int // of three edges in each of two clusters
+		before, delay int // seconds of crashes before the change, and without any after it
+	}{
+		"a minority of the edges":  {crashing: 1},
+		"all edges of one cluster": {crashing: 3},
+		"they began before":        {crashing: 6, before: 600},
+		"the change is old":        {crashing: 6, delay: 300},
+	} {
+		r := newRings(t, 3, "", "west")
+		crash := func(seconds int) {
+			for range seconds / 30 {
+				for _, e := range r.edges[:c.crashing] {
+					e.restart()
+				}
+				r.run(30)
+			}
+		}
+		r.run(900)
+		crash(c.before)
+		r.route("shop/cart", "/cart/")
+		r.run(5 + c.delay)
+		if crash(300); len(r.held()) > 0 {
+			t.Errorf("%s: %q is held", name, r.held())
+		}
+	}
+}
+
+func TestAFleetHasSettingsOfItsOwn(t *testing.T) {
+	const ours = `,"ambassador_id":["internal"]`
+	r := newRings(t, 1, `{ambassadorID: internal, namespaces: [shop]}`)
+	listener := key("Listener", "internal")
+	data := []byte(`{"apiVersion":"getambassador.io/v3alpha1","kind":"Listener","metadata":{"name":"internal","namespace":"default"},` +
+		`"spec":{"port":8081,"protocol":"HTTP","securityModel":"XFP","hostBinding":{"namespace":{"from":"ALL"}}` + ours + `}}`)
+	r.event(ledger.Event{Type: ledger.ObjectPut, Subject: listener.Subject(), Object: listener, ObjectDigest: ledger.DigestOf(data), Data: data})
+	r.route("shop/cart", "/cart/", ours)
+	r.route("default/platform", "/platform/", ours)
+	r.route("shop/public", "/public/")
+	k := r.route("blog/posts", "/posts/", ours)
+	r.run(3)
+	for route, want := range map[string]int{"/cart/": 1, "/platform/": 1, "/public/": 0, "/posts/": 0} {
+		r.expect(0, route, want)
+	}
+	if report, _ := r.core.Views()[0].Compiler.Report(k); report.State != projector.Ignored {
+		t.Errorf("%s is %s", k, report.State)
+	}
+	r.cfg.Settings.Compile.Fleets[0].Namespaces = nil
+	r.restart()
+	r.expect(3, "/posts/", 1)
+}
+
 func TestAReleaseOverridesAGate(t *testing.T) {
 	r := newRings(t, 6, twoRings)
 	r.route("shop/cart", errs+"/meant")
@@ -114,7 +192,7 @@ func TestOtherCausesDoNotHalt(t *testing.T) {
 				e.busy = true
 			}
 		},
-		"one crash":           func(r *rings) { r.canary().meter.Restarted() },
+		"one crash":           func(r *rings) { r.canary().restart() },
 		"the canary vanishes": func(r *rings) { r.canary().away = 40 },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -250,6 +328,10 @@ func TestTheFastLane(t *testing.T) {
 			t.Fatalf("change %d: %+v follows %+v", i, now, before)
 		}
 	}
+	r.steer(federation.Pause)
+	r.route("shop/solver", "/.well-known/acme-challenge/paused")
+	r.expect(2, "/acme-challenge/paused", 6)
+	r.steer(federation.Resume)
 	r.step(ask(2, federation.ReleaseDecision, federation.Release{Fleet: "default", ID: "h1"}))
 	r.route("shop/cart-canary", "/impostor/", `,"weight":100`)
 	r.expect(5, "/impostor/", 0)

@@ -8,6 +8,6 @@
 // them, and print as "redacted". Certificates are renewed when less than a third of their lifetime
 // is left, and renewed certificates are used without a restart.
 //
-// The caller decides who gets a certificate. There is no revocation. Lifetimes are short, and a
-// server can refuse a role or name.
+// The caller decides who gets a certificate. There are no revocation lists: lifetimes are short, and a
+// server can refuse a role and name.
 package pki

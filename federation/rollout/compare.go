@@ -53,10 +53,17 @@ func samples(t Traffic) uint64 { return max(t.Requests, t.Connects, t.TLSFailure
 
 // references returns what the changed edges are compared with, as far as there is enough of it: the
 // others at the same time, which rules out an outage, and themselves before, which rules out that they
-// always had other traffic.
+// always had other traffic. Their own past is no excuse if all edges failed then, and the others have recovered.
 func (c comparison) references() []Traffic {
-	return slices.DeleteFunc([]Traffic{c.control.during, c.changed.before}, func(t Traffic) bool { return samples(t) < c.MinRequests })
+	all := []Traffic{c.control.during, c.changed.before}
+	if past := failed(c.control.before); samples(c.control.during) >= c.MinRequests && past-failed(c.control.during) > c.Tolerance && failed(c.changed.before) < 2*past {
+		all = all[:1]
+	}
+	return slices.DeleteFunc(all, func(t Traffic) bool { return samples(t) < c.MinRequests })
 }
+
+// failed returns the fraction of the requests that got a 4xx or a 5xx.
+func failed(t Traffic) float64 { return share{t.ServerErrors + t.ClientErrors, t.Requests}.fraction() }
 
 // enough reports whether there is enough traffic to pass a change.
 func (c comparison) enough() bool {
@@ -118,9 +125,8 @@ func (c comparison) worse(what string, of func(Traffic) share) string {
 // failures is like worse, unless the requests only fail in another way than before: a new route whose
 // backend is not ready yet turns a 404 into a 503.
 func (c comparison) failures(what string, of func(Traffic) share) string {
-	all := func(t Traffic) float64 { return share{t.ServerErrors + t.ClientErrors, t.Requests}.fraction() }
 	for _, t := range c.references() {
-		if is := c.changed.during; all(is)-all(t) < (of(is).fraction()-of(t).fraction())/2 {
+		if is := c.changed.during; failed(is)-failed(t) < (of(is).fraction()-of(t).fraction())/2 {
 			return ""
 		}
 	}

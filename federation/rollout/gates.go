@@ -57,6 +57,10 @@ const (
 	Rollback Kind = "rollback"
 	// Emergency only has to be served by the first ring.
 	Emergency Kind = "emergency"
+	// Revert undoes changes with which most Envoys crash. It goes to all edges at once.
+	Revert Kind = "revert"
+	// Upgrade replaces edges instead of their configuration, and has all gates.
+	Upgrade Kind = "upgrade"
 )
 
 // emergencyPatience is how long an emergency waits for edges that neither serve nor refuse it.
@@ -100,7 +104,7 @@ func (w Wave) Judge(edges []Edge) Gates {
 		}
 	}
 	gates := Gates{w.served(ring, others), w.running(ring, earlier)}
-	if w.Kind == Change {
+	if w.Kind == Change || w.Kind == Upgrade {
 		gates = append(gates, w.traffic(ring, earlier, others))
 		for _, q := range w.Policy.Queries {
 			gates = append(gates, w.query(q.Name))
@@ -109,8 +113,12 @@ func (w Wave) Judge(edges []Edge) Gates {
 	if w.Kind != Emergency {
 		gates = append(gates, until("soak", w.Soaked >= w.Ring.Soak, fmt.Sprintf("%s of %s", min(w.Soaked.Truncate(time.Second), w.Ring.Soak), w.Ring.Soak)))
 	}
-	if w.Ring.Approval && (w.Kind == Change || w.Kind == Override) {
+	switch {
+	case !w.Ring.Approval:
+	case w.Kind == Change || w.Kind == Override:
 		gates = append(gates, until("approval", w.Promoted, fmt.Sprint("by chancery rollout promote ", w.Rollout)))
+	case w.Kind == Upgrade:
+		gates = append(gates, until("approval", w.Promoted, "by chancery rollout promote --upgrade"))
 	}
 	// An approval does not shorten the soak, in which the other gates get their data.
 	hurry := w.Full || w.Promoted && (!w.Ring.Approval || w.Soaked >= w.Ring.Soak && len(w.Queries) == len(w.Policy.Queries))

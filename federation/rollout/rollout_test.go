@@ -31,13 +31,17 @@ func TestAssignIsStable(t *testing.T) {
 
 // judge returns the traffic gate for a canary and another edge that both had the same traffic before.
 func judge(before, canary, other rollout.Traffic, ignore ...projector.Signal) rollout.Gate {
+	return judgeApart(before, canary, before, other, ignore...)
+}
+
+func judgeApart(canaryBefore, canary, otherBefore, other rollout.Traffic, ignore ...projector.Signal) rollout.Gate {
 	w := rollout.Wave{
 		Wave: projector.Wave{Rollout: 1, Number: 1}, Kind: rollout.Change,
 		Policy: projector.RolloutPolicy{Quorum: 100, MinRequests: 100, Tolerance: 0.01, OnNoData: projector.Wait, Ignore: ignore},
 	}
 	return w.Judge([]rollout.Edge{
-		{Name: "canary", Served: true, Report: rollout.Report{Rollout: 1, Wave: 1, Reached: 1, Before: before, During: canary}},
-		{Name: "other", Served: true, Report: rollout.Report{Rollout: 1, Wave: 1, Before: before, During: other}},
+		{Name: "canary", Served: true, Report: rollout.Report{Rollout: 1, Wave: 1, Reached: 1, Before: canaryBefore, During: canary}},
+		{Name: "other", Served: true, Report: rollout.Report{Rollout: 1, Wave: 1, Before: otherBefore, During: other}},
 	})[2]
 }
 
@@ -59,11 +63,16 @@ func TestSignals(t *testing.T) {
 		if g := judge(usual, harmed, usual); g.State != rollout.Failed || !strings.HasPrefix(g.Detail, string(s)) {
 			t.Errorf("%s: %+v", s, g)
 		}
-		for why, g := range map[string]rollout.Gate{"ignored": judge(usual, harmed, usual, s), "everywhere": judge(usual, harmed, harmed), "as before": judge(harmed, harmed, usual)} {
+		for why, g := range map[string]rollout.Gate{"ignored": judge(usual, harmed, usual, s), "everywhere": judge(usual, harmed, harmed), "as before": judgeApart(harmed, harmed, usual, usual)} {
 			if g.State != rollout.Passed {
 				t.Errorf("%s, %s: %+v", s, why, g)
 			}
 		}
+	}
+	outage := usual
+	outage.ServerErrors = 300
+	if g := judge(outage, outage, usual); g.State != rollout.Failed {
+		t.Errorf("all but the canary have recovered from an outage: %+v", g)
 	}
 	neighbour := usual
 	neighbour.ServerErrors, neighbour.Unrelated = 300, 300

@@ -50,6 +50,12 @@ func (t Traffic) plus(u Traffic) Traffic {
 	return t.combine(u, func(a, b uint64) uint64 { return a + b })
 }
 
+// Since returns the traffic that an Envoy has had since an earlier total.
+func (t Traffic) Since(earlier Traffic) Traffic {
+	earlier.Healthy = 0
+	return t.combine(earlier, func(a, b uint64) uint64 { return a - min(a, b) })
+}
+
 // then returns the traffic of one Envoy in two successive times.
 func (t Traffic) then(u Traffic) Traffic {
 	if u.Millis > 0 {
@@ -84,6 +90,7 @@ type Meter struct {
 	report  Report
 	serving projector.Fingerprint
 	trial   Traffic // of finished waves; it counts as Before once its revision is stable
+	total   Traffic
 	changed time.Time
 }
 
@@ -113,7 +120,7 @@ func (m *Meter) Add(t Traffic, now time.Time) {
 	if now.Sub(m.changed) < histogramLag+time.Duration(t.Millis)*time.Millisecond {
 		t.Timed, t.Slower = 0, [len(SlowBounds)]uint64{}
 	}
-	if m.report.Rollout == 0 {
+	if m.total = m.total.then(t); m.report.Rollout == 0 {
 		m.remember(t)
 	} else {
 		m.report.During = m.report.During.then(t)
@@ -129,6 +136,9 @@ func (m *Meter) remember(t Traffic) {
 	b.Healthy = healthy
 	m.report.Before = b
 }
+
+// Total returns all traffic that was added.
+func (m *Meter) Total() Traffic { return m.total }
 
 // Restarted counts a restart of an Envoy.
 func (m *Meter) Restarted() { m.report.Restarts++ }

@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -413,6 +414,32 @@ func TestListenerPortInUse(t *testing.T) {
 		t.Errorf("without the Listener: %q, pending %+v", st.Sentence, st.PendingDeletions)
 	}
 	load.Stop()
+}
+
+// TestEnvoyCrashesAfterAChange kills the Envoy again and again when a change has long passed: it is undone.
+func TestEnvoyCrashesAfterAChange(t *testing.T) {
+	t.Parallel()
+	s := startStory(t)
+	s.Write("east", "changed.yaml", committed("c2", "v2"))
+	s.Served(expecting(s.changed, "v2"))
+	s.good("changed")
+	for range 3 {
+		s.Served(s.steady)
+		pid := s.EnvoyPID()
+		must(t, syscall.Kill(pid, syscall.SIGKILL))
+		s.Eventually("Envoy is started again", func() error {
+			if alive(pid) || !slices.ContainsFunc(s.envoys(), func(other int) bool { return other != pid }) {
+				return errors.New("it is not")
+			}
+			return nil
+		})
+	}
+	s.Served(s.changed)
+	if out := s.command("hold", "ls"); !strings.Contains(out, "began to crash") {
+		t.Errorf("hold ls:\n%s", out)
+	}
+	s.Write("east", "changed.yaml", committed("c3", "v2", "timeout_ms: 9000"))
+	s.Served(expecting(s.changed, "v2"))
 }
 
 // TestFrozenEnvoy freezes the Envoy: status must not go on to call it in sync.

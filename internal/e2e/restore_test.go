@@ -179,7 +179,7 @@ func TestRestoredWithoutDecisions(t *testing.T) {
 		}
 		return nil
 	})
-	if _, talk, code := s.Run("verify", "--checkpoint", "edge:nobody"); code != 1 || !strings.Contains(talk, "these are: local") {
+	if _, talk, code := s.Run("verify", "--checkpoint", "edge:nobody"); code != 1 || !strings.Contains(talk, "these edges are: local") {
 		t.Errorf("verify against an edge that there is not ended with %d: %s", code, talk)
 	}
 	kept, err := os.ReadFile(checkpoint)

@@ -98,7 +98,7 @@ func runLab(o LabOptions) (int, error) {
 	cmd := exec.Command(filepath.Join(bin, "testbed"), append(append(args, "--", self), os.Args[1:]...)...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
 	cmd.Env = append(os.Environ(), "ENVOY="+envoy, ChanceryVariable+"="+program,
-		"CHANCERY_PREVIOUS="+filepath.Join(root, ".cache", "previous", "chancery"))
+		"CHANCERY_PREVIOUS="+filepath.Join(root, ".cache", "previous", "chancery"), "ENVOY_NEXT="+filepath.Join(root, ".cache", "envoy", "next", "envoy"))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	// The signal follows the thread that starts the child: keep it.
 	runtime.LockOSThread()

@@ -1,9 +1,12 @@
 package natsstream
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
+	"time"
 
 	"github.com/nats-io/nats.go"
 
@@ -118,6 +121,34 @@ func SubscribeControl(nc *nats.Conn, cluster ledger.ClusterName, handle func(Con
 	})
 	if err != nil {
 		return nil, fmt.Errorf("subscribe to control messages of %s: %w", cluster, err)
+	}
+	return sub, nil
+}
+
+// HeartbeatPeriod is how often the active collector of a cluster says that it runs.
+const HeartbeatPeriod = 2 * time.Second
+
+// SendHeartbeats says that a cluster's collector runs, until ctx ends.
+func SendHeartbeats(ctx context.Context, conn *Conn, cluster ledger.ClusterName) {
+	tick := time.NewTicker(HeartbeatPeriod)
+	defer tick.Stop()
+	for {
+		if conn.IsConnected() {
+			_ = conn.Publish(FromSubject(cluster, "heartbeat"), nil) // it is repeated
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+	}
+}
+
+// SubscribeHeartbeats calls heard for each heartbeat of a collector, until the subscription ends.
+func SubscribeHeartbeats(conn *Conn, heard func(ledger.ClusterName)) (*nats.Subscription, error) {
+	sub, err := conn.Subscribe(FromSubject("*", "heartbeat"), func(m *nats.Msg) { heard(ledger.ClusterName(strings.Split(m.Subject, ".")[2])) })
+	if err != nil {
+		return nil, fmt.Errorf("subscribe to heartbeats: %w", err)
 	}
 	return sub, nil
 }

@@ -915,7 +915,12 @@ func (c *compiler) decode(k ledger.ObjectKey, s slot) {
 			d.Secret = old
 		}
 	}
-	if k.Kind == "Host" && len(d.Units) == 0 && k.Group != "" {
+	fed := len(settings.Namespaces) == 0 || k.Namespace == "" || slices.Contains(settings.Namespaces, k.Namespace) || world{c, k.Cluster}.platform(k.Namespace)
+	if !fed && !d.Setting && (len(d.Units) > 0 || d.Bad && k.Group != "") {
+		st, notes = state{State: projector.Accepted}, nil
+		d.Units, d.Findings, d.Ignored = nil, nil, "its namespace is not among the namespaces of the Fleet"
+	}
+	if fed && k.Kind == "Host" && len(d.Units) == 0 && k.Group != "" {
 		c.endImplied(routing.UnitKey{Object: k, Kind: k.Kind, Namespace: k.Namespace, Name: k.Name}) // though it cannot be read
 	}
 	if d.Service != nil {

@@ -111,12 +111,16 @@ func readFleet(name string, raw []byte) (f projector.Fleet, selector labels.Sele
 		}
 		f.Members = append(f.Members, m)
 	}
-	for _, ns := range spec.SharedNamespaces {
-		if !isLabel(ns) {
-			return f, nil, fmt.Errorf("spec.sharedNamespaces: %q is not the name of a namespace", ns)
+	for field, names := range [...][]string{spec.Namespaces, spec.SharedNamespaces} {
+		if i := slices.IndexFunc(names, func(name string) bool { return !isLabel(name) }); i >= 0 {
+			return f, nil, fmt.Errorf("spec.%s: %q is not the name of a namespace", [...]string{"namespaces", "sharedNamespaces"}[field], names[i])
 		}
-		f.SharedNamespaces = append(f.SharedNamespaces, ns)
 	}
+	if spec.MaxRoutes < 0 || spec.NamespaceQuota < 0 {
+		return f, nil, errors.New("spec.maxRoutes and spec.namespaceQuota must not be negative")
+	}
+	f.Namespaces, f.SharedNamespaces = append(f.Namespaces, spec.Namespaces...), append(f.SharedNamespaces, spec.SharedNamespaces...)
+	f.AmbassadorID, f.MaxRoutes, f.Quota = spec.AmbassadorID, int(spec.MaxRoutes), int(spec.NamespaceQuota)
 	if spec.ClusterSelector != nil {
 		if selector, err = metav1.LabelSelectorAsSelector(spec.ClusterSelector); err != nil {
 			return f, nil, fmt.Errorf("spec.clusterSelector: %w", err)

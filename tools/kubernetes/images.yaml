@@ -6,6 +6,11 @@ images:
     entrypoint: ["${CHANCERY_PREVIOUS}"]
     commands:
       chancery: ["${CHANCERY_PREVIOUS}"]
+  # The Envoy that they upgrade to.
+  - match: chancery-testbed/next-envoy
+    entrypoint: ["${ENVOY_NEXT}"]
+    commands:
+      envoy: ["${ENVOY_NEXT}"]
   - match: chancery
     entrypoint: ["${CHANCERY_BIN}"]
     commands:

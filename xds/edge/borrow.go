@@ -34,6 +34,11 @@ func (s *Server) answerPeer(ctx context.Context, kind string, body []byte) ([]by
 			return nil, errNotKnown
 		}
 		return json.Marshal(members)
+	case releaseMessage:
+		if a := s.admissionNow(); a.admitted {
+			return []byte(a.release), nil
+		}
+		return nil, errNotKnown
 	case shardMessage:
 		var cluster ledger.ClusterName
 		var n uint

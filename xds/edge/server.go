@@ -116,9 +116,10 @@ type Server struct {
 
 	requests requestCounters
 
-	conn   atomic.Pointer[natsstream.Conn] // nil before Follow
-	pool   *gossip.Pool                    // nil without Config.Gossip
-	judged chan struct{}                   // an Envoy answered, or an order came
+	conn     atomic.Pointer[natsstream.Conn] // nil before Follow
+	pool     *gossip.Pool                    // nil without Config.Gossip
+	judged   chan struct{}                   // an Envoy answered, or an order came
+	resample chan struct{}                   // the Envoy started, or a wave of an upgrade began
 
 	needs          chan func(*live.Data)
 	members        atomic.Pointer[federation.Members]
@@ -135,6 +136,8 @@ type Server struct {
 	recorded  []int64                           // break-glass orders, as a hub said; guarded by mu
 	meter     rollout.Meter                     // guarded by mu
 	synthetic federation.Synthetic              // guarded by mu
+	admission admission                         // guarded by mu
+	restarts  int                               // of its own Envoy; guarded by mu
 	changed   chan struct{}                     // there is something to report
 	starts    atomic.Int64                      // see started
 	answered  atomic.Bool
@@ -146,7 +149,7 @@ type Server struct {
 // Open opens the edge's files. Damaged ones are set aside, and their content is fetched again.
 func Open(cfg Config) (_ *Server, err error) {
 	s := &Server{
-		cfg: cfg, name: cfg.Name, results: map[string]federation.EnvoyStatus{}, judged: make(chan struct{}, 1),
+		cfg: cfg, name: cfg.Name, results: map[string]federation.EnvoyStatus{}, judged: make(chan struct{}, 1), resample: make(chan struct{}, 1),
 		needs: make(chan func(*live.Data), 1), membersChanged: make(chan struct{}, 1), own: exports{changed: make(chan struct{}, 1)},
 		changed: make(chan struct{}, 1), drained: make(chan struct{}), targets: targets{ask: make(chan struct{}, 1), checkpoint: make(chan struct{}, 1), heard: make(chan struct{}, 1)},
 		inboxes: map[ledger.ClusterName]*inbox{},
@@ -238,10 +241,12 @@ func (s *Server) started(node string) {
 	if node != s.node() {
 		return
 	}
+	defer notify(s.resample)
 	if s.starts.Add(1) > 1 || s.answered.Load() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.meter.Restarted()
+		s.restarts++
 	}
 }
 
@@ -278,7 +283,7 @@ func (s *Server) Seen() (federation.EdgeStatus, error) {
 }
 
 // Ready returns an error while traffic should not be sent to the Envoys of this edge: while there is
-// no snapshot, and while the edge's own Envoy has not answered. A refusal is an answer too, because
+// no snapshot, while the edge's own Envoy has not answered, and while an upgrade keeps the edge waiting. A refusal is an answer too, because
 // the Envoy continues with what it has.
 func (s *Server) Ready() error {
 	if s.Target().Position == 0 {
@@ -290,7 +295,7 @@ func (s *Server) Ready() error {
 	if s.stopping.Load() {
 		return errors.New("the Envoy of this edge is about to stop")
 	}
-	return s.knowsMembers()
+	return cmp.Or(s.admitted(), s.knowsMembers())
 }
 
 // Run serves Envoys until ctx ends, and its own Envoy until that has drained and stopped.

@@ -62,6 +62,9 @@ func (s *Server) Status() federation.EdgeStatus {
 	maps.DeleteFunc(s.results, func(node string, _ federation.EnvoyStatus) bool { return !connected[node] })
 	slices.SortFunc(out.Envoys, func(a, b federation.EnvoyStatus) int { return cmp.Compare(a.Node, b.Node) })
 	out.Labels, out.Rollout, out.Stopping = s.cfg.Labels, s.meter.Report(), s.stopping.Load()
+	if out.Restarts, out.Release = s.restarts, s.admission.release; out.Release != "" {
+		out.Waiting, out.Traffic = !s.admission.admitted, s.meter.Total()
+	}
 	out.Problems = slices.Clone(s.problems)
 	orders := s.store.Orders()
 	out.Orders = orders.Unrecorded(s.recorded)
@@ -108,9 +111,21 @@ func (s *Server) report(ctx context.Context) {
 		failing = err != nil
 		select {
 		case <-ctx.Done():
+			s.reportStop()
 			return
 		case <-s.changed:
 		case <-tick.C:
 		}
+	}
+}
+
+// reportStop tells hubs that the silence that follows is intended. Nothing depends on its arrival.
+func (s *Server) reportStop() {
+	status := s.Status()
+	status.Stopping = true
+	ctx, cancel := context.WithTimeout(context.Background(), statusPeriod)
+	defer cancel()
+	if b, err := json.Marshal(status); err == nil && status.Fleet != "" {
+		_, _ = s.toHub(ctx, statusMessage, b) // closing the connection flushes it
 	}
 }

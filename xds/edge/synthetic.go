@@ -19,8 +19,8 @@ const (
 	syntheticEnough = 1000
 )
 
-// synthesize sends the fleet's synthetic requests to the edge's own Envoy during rollouts, until ctx
-// ends. The gates see the results in Envoy's statistics.
+// synthesize sends the fleet's synthetic requests to the edge's own Envoy during rollouts and upgrades,
+// until ctx ends. The gates see the results in Envoy's statistics.
 func (s *Server) synthesize(ctx context.Context) {
 	transport := &http.Transport{
 		DisableKeepAlives: true,                                  // a kept connection stays with the listener that accepted it
@@ -33,13 +33,18 @@ func (s *Server) synthesize(ctx context.Context) {
 	var requests errgroup.Group
 	requests.SetLimit(syntheticAtOnce)
 	defer func() { _ = requests.Wait() }() // see above
+	var wave int                           // of an upgrade
+	var sent uint64                        // in it
 	for n := 0; ; n++ {
 		s.mu.Lock()
 		report, synthetic := s.meter.Report(), s.synthetic
+		if s.admission.wave != wave {
+			wave, sent = s.admission.wave, 0
+		}
 		s.mu.Unlock()
-		pause := statusPeriod
-		if urls := synthetic.URLs; len(urls) > 0 && report.Rollout > 0 && report.During.Requests < max(syntheticEnough, synthetic.Requests) {
-			pause = syntheticPeriod
+		pause, enough := statusPeriod, max(syntheticEnough, synthetic.Requests)
+		if urls := synthetic.URLs; len(urls) > 0 && (report.Rollout > 0 && report.During.Requests < enough || wave > 0 && sent < enough) {
+			pause, sent = syntheticPeriod, sent+1
 			requests.TryGo(func() error { return fetch(ctx, transport, urls[n%len(urls)]) })
 		}
 		select {

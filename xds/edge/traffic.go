@@ -55,12 +55,13 @@ func (s *Server) measure(ctx context.Context) {
 			return
 		case <-changed:
 			continue
+		case <-s.resample:
 		case <-timer.C:
 		}
 		if s.admin == nil {
 			continue
 		}
-		if last == nil && !s.Proven(s.node()) {
+		if s.learnRelease(ctx); last == nil && !s.Proven(s.node()) {
 			timer.Reset(samplePeriod / 5)
 			continue
 		}
@@ -74,7 +75,7 @@ func (s *Server) measure(ctx context.Context) {
 			notify(s.changed)
 		}
 		switch {
-		case report.Rollout == 0:
+		case report.Rollout == 0 && s.admissionNow().wave == 0:
 			timer.Reset(idleSamplePeriod)
 		case last == nil:
 			timer.Reset(samplePeriod)

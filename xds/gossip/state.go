@@ -40,7 +40,8 @@ type State struct {
 // usable returns the target, or zero if it was refused.
 func (s *State) usable(t projector.SignedTarget) projector.SignedTarget {
 	if slices.ContainsFunc(s.refused, func(r projector.SignedTarget) bool {
-		return !t.Newer(r) && t.Target.Fingerprint == r.Target.Fingerprint
+		// During a rollout, one target names another revision for each ring.
+		return !t.Newer(r) && (!r.Newer(t) || t.Target.Fingerprint == r.Target.Fingerprint)
 	}) {
 		return projector.SignedTarget{}
 	}

@@ -95,6 +95,23 @@ func (a *Admin) stats(ctx context.Context, query string) (map[string]uint64, err
 	return stats, nil
 }
 
+// Version returns the Envoy's version, such as "1.40.0".
+func (a *Admin) Version(ctx context.Context) (string, error) {
+	b, err := a.Get(ctx, "/server_info")
+	if err != nil {
+		return "", err
+	}
+	var info struct {
+		Version string `json:"version"` // <commit>/<version>/<state>/<build>/<tls library>
+	}
+	if err := json.Unmarshal(b, &info); err != nil {
+		return "", fmt.Errorf("envoy admin server_info: %w", err)
+	}
+	_, version, _ := strings.Cut(info.Version, "/")
+	version, _, _ = strings.Cut(version, "/")
+	return version, nil
+}
+
 // Warming returns how many upstreams and listeners are still warming. To answer, Envoy walks all
 // its gauges on the thread that also applies configuration. With thousands of upstreams that takes
 // tens of milliseconds.

@@ -7,7 +7,6 @@ import (
 	"crypto/rand"
 	"crypto/x509"
 	"crypto/x509/pkix"
-	"encoding/json"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -15,7 +14,6 @@ import (
 	"math/big"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -173,13 +171,7 @@ func (t *Validator) Run(ctx context.Context) error {
 func (t *Validator) Version() string {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
-	var info struct {
-		Version string `json:"version"` // <commit>/<version>/<state>/<build>/<tls library>
-	}
-	b, err := t.admin.Get(ctx, "/server_info")
-	if err == nil && json.Unmarshal(b, &info) == nil {
-		_, version, _ := strings.Cut(info.Version, "/")
-		version, _, _ = strings.Cut(version, "/")
+	if version, err := t.admin.Version(ctx); err == nil {
 		t.version.Store(version)
 	}
 	version, _ := t.version.Load().(string)

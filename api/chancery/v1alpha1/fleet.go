@@ -34,6 +34,28 @@ type FleetSpec struct {
 	//
 	// +optional
 	ClusterSelector *metav1.LabelSelector `json:"clusterSelector,omitempty"`
+	// namespaces limits the fleet to the resources of these namespaces and of the platform's. The default
+	// is all. Routes may still refer to Services elsewhere.
+	//
+	// +listType=set
+	// +optional
+	Namespaces []string `json:"namespaces,omitempty"`
+	// ambassadorID selects resources by their ambassador_id, and Ingresses by that of their class. The
+	// default is the hub's.
+	//
+	// +kubebuilder:validation:MaxLength=253
+	// +optional
+	AmbassadorID string `json:"ambassadorID,omitempty"`
+	// maxRoutes replaces the hub's --max-routes for this fleet.
+	//
+	// +kubebuilder:validation:Minimum=0
+	// +optional
+	MaxRoutes int32 `json:"maxRoutes,omitempty"`
+	// namespaceQuota replaces the hub's --namespace-quota for this fleet.
+	//
+	// +kubebuilder:validation:Minimum=0
+	// +optional
+	NamespaceQuota int32 `json:"namespaceQuota,omitempty"`
 	// sharedNamespaces belong to the same team in all members. Services of the same name there are
 	// one upstream.
 	//

@@ -78,6 +78,11 @@ func (in *FleetSpec) DeepCopyInto(out *FleetSpec) {
 		*out = new(v1.LabelSelector)
 		(*in).DeepCopyInto(*out)
 	}
+	if in.Namespaces != nil {
+		in, out := &in.Namespaces, &out.Namespaces
+		*out = make([]string, len(*in))
+		copy(*out, *in)
+	}
 	if in.SharedNamespaces != nil {
 		in, out := &in.SharedNamespaces, &out.SharedNamespaces
 		*out = make([]string, len(*in))

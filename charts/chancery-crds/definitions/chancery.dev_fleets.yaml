@@ -43,6 +43,12 @@ spec:
           spec:
             description: spec describes the fleet.
             properties:
+              ambassadorID:
+                description: |-
+                  ambassadorID selects resources by their ambassador_id, and Ingresses by that of their class. The
+                  default is the hub's.
+                maxLength: 253
+                type: string
               clusterSelector:
                 description: clusterSelector adds the clusters whose ClusterProfiles
                   in the Fleet's namespace match.
@@ -128,6 +134,25 @@ spec:
                 x-kubernetes-list-map-keys:
                 - name
                 x-kubernetes-list-type: map
+              maxRoutes:
+                description: maxRoutes replaces the hub's --max-routes for this fleet.
+                format: int32
+                minimum: 0
+                type: integer
+              namespaceQuota:
+                description: namespaceQuota replaces the hub's --namespace-quota for
+                  this fleet.
+                format: int32
+                minimum: 0
+                type: integer
+              namespaces:
+                description: |-
+                  namespaces limits the fleet to the resources of these namespaces and of the platform's. The default
+                  is all. Routes may still refer to Services elsewhere.
+                items:
+                  type: string
+                type: array
+                x-kubernetes-list-type: set
               pause:
                 description: |-
                   pause is how long one cluster has a change to a shared namespace before the next gets it. The

@@ -36,6 +36,15 @@ groups:
     for: 5m
     labels: {severity: warning}
     annotations: {summary: "{{ $value }} Envoys of fleet {{ $labels.fleet }} do not serve the newest revision."}
+  - alert: ChanceryEnvoysMissing
+    expr: max by (fleet) (chancery_envoys{state="missing"}) > 0
+    for: 2m
+    labels: {severity: warning}
+    annotations: {summary: "{{ $value }} Envoys of fleet {{ $labels.fleet }} are no longer heard."}
+  - alert: ChanceryUpgradeStopped
+    expr: max by (fleet) (chancery_upgrades_stopped) > 0
+    labels: {severity: warning}
+    annotations: {summary: "An upgrade of the edges of fleet {{ $labels.fleet }} was stopped."}
   - alert: ChanceryEnvoySilent
     expr: max by (pod, instance) (chancery_edge_envoys_silent) > 0
     for: 1m
@@ -63,6 +72,11 @@ groups:
     for: 10m
     labels: {severity: warning}
     annotations: {summary: "Some kinds of objects of cluster {{ $labels.cluster }} cannot be read."}
+  - alert: ChanceryClusterSilent
+    expr: min by (cluster) (chancery_cluster_silent) > 0
+    for: 5m
+    labels: {severity: warning}
+    annotations: {summary: "No collector of cluster {{ $labels.cluster }} is heard: its changes wait."}
   - alert: ChanceryDiskFull
     expr: min by (pod, instance) (chancery_data_free_bytes >= 0) < 100 * 1024 * 1024
     for: 1m

@@ -19,31 +19,27 @@ import (
 var rounds = flag.Int("rounds", 100, "how many rounds TestRollouts has in a soak")
 
 // TestRollouts runs docs/rollouts.md under load. Then each round has changes and rollbacks, the kill of an
-// edge, a change that Envoys refuse, and one that raises errors.
+// edge, a change that Envoys refuse, and one that raises errors. In the end, Envoy is upgraded.
 func TestRollouts(t *testing.T) {
-	edges, n, changes := 3, 1, 1
-	if os.Getenv("CHANCERY_SOAK") != "" {
-		edges, n, changes = 6, *rounds, 4
+	soak := os.Getenv("CHANCERY_SOAK") != ""
+	edges, n, changes, rate, gates := 3, 1, 1, 20, "soak: 1s, minRequests: 20, ignore: [volume, latency]"
+	if soak {
+		edges, n, changes, rate, gates = 6, *rounds, 4, 50, "soak: 2s"
 	}
 	s := newSite(t, testbed.OpenLab(t).Cluster(1))
 	s.run(s.helm, "install", "chancery", "charts/chancery", "--namespace", "chancery", "--set", "collector.replicas=1,edge.drain.minSeconds=1,edge.ringLabels.zone=a")
 	trust := load.NewTrust(t)
 	s.publish(trust)
-	s.kubectl("scale", "deployment", "chancery-edge", "--replicas", fmt.Sprint(edges))
+	s.run(s.helm, "upgrade", "chancery", "charts/chancery", "--namespace", "chancery", "--reuse-values", "--set", fmt.Sprint("edge.replicas=", edges))
 	r := &ringed{site: s, pods: s.WaitPods(t, "chancery", "app.kubernetes.io/component=edge", edges)}
 	untouched := r.sendToEach("/", 5)
-	s.open("docs/rollouts.md", nil).follow("Try it")
+	guide := s.open("docs/rollouts.md", map[string]string{"ENVOY_IMAGE": "chancery-testbed/next-envoy", "ENVOY_TAG": "test"})
+	guide.follow("Try it")
+	r.steer()
 
 	s.kubectl("delete", "fleet", "local")
-	s.Apply(t, `apiVersion: chancery.dev/v1alpha1
-kind: Fleet
-metadata: {name: local, namespace: chancery}
-spec: {rollout: {rings: [{name: first, share: 1, labels: {zone: a}}, {name: second, share: 10}], soak: 1s, minRequests: 20, onNoData: wait, ignore: [volume, latency]}}
-`)
-	r.await("the new rings apply", func(s console.Status) bool {
-		return slices.ContainsFunc(s.Edges, func(e console.Edge) bool { return e.Ring == "first" })
-	})
-	touched := r.sendToEach("/cart/", 20)
+	r.setRings("first", "{name: first, share: 1, labels: {zone: a}}, {name: second, share: 10}", gates)
+	touched := r.sendToEach("/cart/", rate)
 	r.besideFailures()
 	var undone []time.Duration
 	for round := range n {
@@ -72,6 +68,12 @@ spec: {port: 7946, protocol: HTTP, securityModel: XFP, statsPrefix: round%d, hos
 		touched[i].Halt()
 		untouched[i].Stop()
 	}
+
+	r.setRings("canary", "{name: canary, share: 1, approval: true}", gates)
+	requests := s.send(trust, 20)
+	guide.follow("Upgrades")
+	requests.More(20)
+	requests.Stop()
 	s.uninstall()
 }
 
@@ -79,6 +81,44 @@ spec: {port: 7946, protocol: HTTP, securityModel: XFP, statsPrefix: round%d, hos
 type ringed struct {
 	*site
 	pods []testbed.Pod
+}
+
+// setRings writes the fleet's rings and gates, and waits until the first ring has an edge.
+func (r *ringed) setRings(first, rings, gates string) {
+	r.Apply(r, fmt.Sprintf(`apiVersion: chancery.dev/v1alpha1
+kind: Fleet
+metadata: {name: local, namespace: chancery}
+spec: {rollout: {rings: [%s], onNoData: wait, %s}}
+`, rings, gates))
+	r.await("the new rings apply", func(s console.Status) bool {
+		return slices.ContainsFunc(s.Edges, func(e console.Edge) bool { return e.Ring == first })
+	})
+}
+
+// steer gives the commands that docs/rollouts.md only describes, while the first ring needs approval.
+func (r *ringed) steer() {
+	command := func(args ...string) { r.chancery(append(args, "--reason", "test")...) }
+	waiting := func() {
+		r.route("web")
+		r.await("a rollout waits", func(s console.Status) bool { return s.Rollout != nil && strings.Contains(s.Rollout.Message, "approval") })
+	}
+	r.rollOut("aborted", func() {
+		waiting()
+		command("rollout", "pause")
+		if got := r.newest(); got.State != "paused" {
+			r.Errorf("after pause: %+v", got)
+		}
+		command("rollout", "resume")
+		command("rollout", "abort")
+	})
+	r.rollOut("completed", func() {
+		waiting()
+		command("rollout", "promote", "--full")
+	})
+	r.rollOut("completed", func() { command("rollback", "mapping", "cart", "--emergency", "--yes", "--timeout", "3m") })
+	if got := r.newest(); got.Kind != "emergency" || len(got.Waves) != 1 {
+		r.Errorf("an emergency has one step: %+v", got)
+	}
 }
 
 func (r *ringed) sendToEach(path string, perSecond int) (loads []*load.Load) {
@@ -160,6 +200,9 @@ func (r *ringed) raiseErrors(loads []*load.Load) (lasted time.Duration) {
 		if !inFirstRing(status, r.pods[i]) {
 			r.Errorf("%d requests failed at %s, which is not in the first ring", len(failed), r.pods[i].Name)
 		}
+	}
+	if lasted == 0 {
+		r.Errorf("the bad change made no two requests fail")
 	}
 	return lasted
 }

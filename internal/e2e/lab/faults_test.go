@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -12,6 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
+	"github.com/chancery-dev/chancery/console"
 	"github.com/chancery-dev/chancery/internal/e2e/load"
 	"github.com/chancery-dev/chancery/internal/testbed"
 )
@@ -415,7 +417,15 @@ func cutOff(w *world) {
 	m := w.west
 	w.lab.CutOff(w, m.Number)
 	w.change(m, "v2")
-	nap(outage())
+	w.eventually("status tells of the cluster and its Envoy", func() error {
+		s, err := w.status(0)
+		silent := func(c console.Cluster) bool { return c.Cluster == m.name && !c.Silent.IsZero() }
+		if err == nil && (s.InSync || s.Missing == 0 || !slices.ContainsFunc(s.Clusters, silent)) {
+			err = fmt.Errorf("%s %+v", s.Sentence, s.Clusters)
+		}
+		return err
+	})
+	nap(Count(0, time.Minute))
 	w.lab.HealAll(w, m.Number)
 	w.Logf("served %s after the cut healed", w.served(m, changed(m, "v2")).Round(time.Millisecond))
 	w.works(m, "cut healed")

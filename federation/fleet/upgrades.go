@@ -1,0 +1,241 @@
+package fleet
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/rollout"
+	"github.com/chancery-dev/chancery/projector"
+)
+
+// An upgrade begins when an edge waits to become ready with a release that no ready edge of its pool has.
+// Each wave admits more such edges, and has the gates of a rollout.
+
+const (
+	// upgradeSoak is the soak of a fleet without written rings. A load balancer must find the new edge first.
+	upgradeSoak = 15 * time.Second
+	// upgradePeriod is the minimum time between the beginnings of two upgrades of a pool.
+	upgradePeriod = 5 * time.Second
+	// upgradeSilence is how long the edges that an upgrade replaces must be silent to count as gone.
+	upgradeSilence = time.Minute
+)
+
+// Pool describes the online edges with one identity that report a release. It is immutable.
+type Pool struct {
+	edges []federation.SeenEdge // in order
+	// admissions is nil if all edges have the same release.
+	admissions map[string]federation.Admission
+	// Upgrade is the recorded one if edges with its release are replacing others, or nil.
+	Upgrade *federation.Upgrade
+	// Ring and Gates are those of its wave, while it runs.
+	Ring  string
+	Gates rollout.Gates
+	// Ready and Waiting count the edges with its release.
+	Ready, Waiting int
+
+	due *federation.UpgradeStep
+}
+
+// Pools has the pools of a fleet. It is immutable.
+type Pools struct {
+	ByIdentity map[string]Pool
+	listening  bool // not all edges have been heard yet
+}
+
+// Admission returns what an edge with a release is told, and the wave of its pool's running upgrade, or 0.
+func (ps Pools) Admission(edge, release string) (_ federation.Admission, wave int) {
+	p := ps.ByIdentity[federation.IdentityOf(edge)]
+	if p.Gates != nil {
+		wave = p.Upgrade.Wave
+	}
+	i, known := slices.BinarySearchFunc(p.edges, edge, func(e federation.SeenEdge, name string) int { return strings.Compare(e.Edge, name) })
+	switch {
+	case release == "":
+		return federation.Admit, wave
+	case ps.listening:
+		return federation.Await, wave
+	case known && p.edges[i].Release == release:
+		return p.admissions[edge], wave
+	case slices.ContainsFunc(p.edges, func(e federation.SeenEdge) bool { return e.Release != release && e.Edge != edge }):
+		return federation.Await, wave // until its status has come
+	}
+	return federation.Admit, wave
+}
+
+// upgrades is the progress of the fleet's upgrades.
+type upgrades struct {
+	pools Pools
+	waves map[string]*upgradeWave // by pool
+}
+
+// upgradeWave is what a core has seen of a wave.
+type upgradeWave struct {
+	began    time.Time // of the upgrade
+	number   int
+	servedAt time.Time // since when its edges have been ready, or zero
+	// first has the first status of each edge since then. Only what follows counts.
+	first map[string]federation.EdgeStatus
+}
+
+// Pools returns the pools as of the last Step.
+func (c *Core) Pools() Pools { return c.upgrades.pools }
+
+// judgeUpgrades determines which edges may be ready, and the next step of each upgrade.
+func (c *Core) judgeUpgrades() {
+	f, byPool := c.decided(), map[string][]federation.SeenEdge{}
+	for name, e := range c.seen {
+		if e.Release != "" && e.Online(c.now) && !e.Stopping {
+			byPool[federation.IdentityOf(name)] = append(byPool[federation.IdentityOf(name)], e)
+		}
+	}
+	pools := Pools{map[string]Pool{}, f.Edges > 0 && c.now.Sub(c.waves.started) < overdue}
+	for name, edges := range byPool {
+		slices.SortFunc(edges, func(a, b federation.SeenEdge) int { return strings.Compare(a.Edge, b.Edge) })
+		pools.ByIdentity[name] = c.judgePool(name, edges, f.Upgrades[name])
+	}
+	maps.DeleteFunc(c.upgrades.waves, func(name string, _ *upgradeWave) bool { return pools.ByIdentity[name].Gates == nil })
+	c.upgrades.pools = pools
+}
+
+// upgradePolicy returns the rings and gates of upgrades.
+func (c *Core) upgradePolicy() projector.RolloutPolicy {
+	p := c.waves.policy
+	if !c.waves.written {
+		p = rollout.Canary()
+		p.Rings[0].Soak = upgradeSoak
+	}
+	p.Quorum, p.Queries = 100, nil
+	return p
+}
+
+func (c *Core) judgePool(name string, edges []federation.SeenEdge, u federation.Upgrade) Pool {
+	p := Pool{edges: edges}
+	ready, old := map[string]bool{}, 0 // releases, and the edges that u replaces
+	for _, e := range edges {
+		switch {
+		case e.Release == u.To && e.Waiting:
+			p.Waiting++
+		case e.Release == u.To:
+			p.Ready++
+		case !e.Waiting:
+			old++
+		}
+		if !e.Waiting {
+			ready[e.Release] = true
+		}
+	}
+	policy, open := c.upgradePolicy(), u.To != "" && u.State != federation.Completed
+	switch {
+	case len(ready) == 0, len(policy.Rings) == 0: // nobody could stand in, or nobody is to wait
+		return p
+	case open && old > 0 && p.Ready+p.Waiting > 0:
+		p.Upgrade = &u
+	case open && c.replaced(name, u.To):
+		p.due = &federation.UpgradeStep{Step: federation.Complete}
+	}
+	p.admissions = map[string]federation.Admission{}
+	for _, e := range edges {
+		switch {
+		case e.Release == u.To && p.Upgrade != nil && u.State != federation.Running && old >= p.Ready:
+			p.admissions[e.Edge] = federation.Withdraw
+		case e.Release == u.To && p.Upgrade != nil:
+			p.admissions[e.Edge] = federation.Await
+		case ready[e.Release], e.Release == u.From, e.Release == u.To:
+		default:
+			if p.admissions[e.Edge] = federation.Await; c.now.Sub(u.Began).Abs() >= upgradePeriod && newest(e, edges, u) {
+				p.due = &federation.UpgradeStep{Step: federation.Begin, From: slices.Min(slices.Collect(maps.Keys(ready))), To: e.Release}
+			}
+		}
+	}
+	if p.Upgrade != nil && u.State == federation.Running {
+		c.judgeWave(name, &p, policy, old)
+	}
+	return p
+}
+
+// replaced reports whether a pool has no edges left but those with a release.
+func (c *Core) replaced(pool, release string) bool {
+	for name, e := range c.seen {
+		if federation.IdentityOf(name) == pool && e.Release != release && !e.Stopping && c.now.Sub(e.At) < upgradeSilence {
+			return false
+		}
+	}
+	return c.now.Sub(c.waves.started) >= upgradeSilence
+}
+
+// newest reports whether an edge came after all that have the release of an upgrade. Otherwise two new releases
+// would replace each other's upgrade for ever.
+func newest(e federation.SeenEdge, edges []federation.SeenEdge, u federation.Upgrade) bool {
+	return u.State == federation.Completed || !slices.ContainsFunc(edges, func(o federation.SeenEdge) bool { return o.Release == u.To && !o.First.Before(e.First) })
+}
+
+// judgeWave admits the edges of an upgrade's wave, and judges its gates.
+func (c *Core) judgeWave(name string, p *Pool, policy projector.RolloutPolicy, old int) {
+	u, target := p.Upgrade, c.decided().Target
+	ring := policy.Rings[min(u.Wave, len(policy.Rings))-1]
+	size := u.Wave // labels cannot say which edges are replaced first
+	if ring.Share < 100 {
+		size = max(size, (old+p.Ready)*ring.Share/100)
+	}
+	w := c.upgrades.waves[name]
+	if w == nil || !w.began.Equal(u.Began) || w.number != u.Wave {
+		w = &upgradeWave{began: u.Began, number: u.Wave, first: map[string]federation.EdgeStatus{}}
+		c.upgrades.waves[name] = w
+	}
+	var members []rollout.Edge
+	room := size - p.Ready
+	for _, e := range p.edges {
+		m := c.member(e, target)
+		if e.Waiting {
+			if e.Release == u.To && room > 0 && m.Refusal == "" && !m.Late && len(e.Envoys) > 0 {
+				p.admissions[e.Edge], room = federation.Admit, room-1
+			}
+			continue
+		}
+		first, known := w.first[e.Edge]
+		if !known || first.Traffic.Millis > e.Traffic.Millis {
+			first, w.first[e.Edge] = e.EdgeStatus, e.EdgeStatus
+		}
+		m.Labels, m.Report = nil, rollout.Report{Rollout: 1, Wave: 1, During: e.Traffic.Since(first.Traffic)}
+		if e.Release == u.To {
+			m.Reached, m.Restarts = 1, e.Restarts-first.Restarts
+		}
+		members = append(members, m)
+	}
+	if p.Ring = ring.Name; p.Ready < size && !u.Promoted {
+		w.servedAt = time.Time{}
+	} else if w.servedAt.IsZero() {
+		w.servedAt = c.now
+	}
+	wave := rollout.Wave{Wave: projector.Wave{Rollout: 1, Number: 1}, Policy: policy, Ring: ring, Kind: rollout.Upgrade, Promoted: u.Promoted}
+	if !w.servedAt.IsZero() {
+		wave.Soaked = c.now.Sub(w.servedAt)
+	}
+	p.Gates = wave.Judge(members)
+	step := federation.UpgradeStep{Step: federation.Pass, Gates: p.Gates}
+	switch {
+	case p.Gates.First(rollout.Failed) != nil:
+		step.Step = federation.Halt
+	case w.servedAt.IsZero() || p.Ready == 0 || !p.Gates.Open():
+		return
+	case u.Wave >= len(policy.Rings):
+		step.Step = federation.Complete
+	}
+	p.due = &step
+}
+
+// dueUpgrades returns the steps of upgrades to record.
+func (c *Core) dueUpgrades() (out []federation.Decision) {
+	ps := c.upgrades.pools
+	for _, name := range slices.Sorted(maps.Keys(ps.ByIdentity)) {
+		if due := ps.ByIdentity[name].due; due != nil && !ps.listening {
+			step := *due
+			step.Fleet, step.Pool = c.cfg.Name, name
+			out = append(out, c.decide(federation.UpgradeDecision, step))
+		}
+	}
+	return out
+}
