@@ -53,6 +53,7 @@ func TestHolds(t *testing.T) {
 		sum.SetAside += s.SetAside
 		sum.Passed += s.Passed
 		sum.Holds += s.Holds
+		sum.Halts += s.Halts
 		sum.Held += s.Held
 		sum.Reached += s.Reached
 		for cause, n := range s.Ended {
@@ -63,7 +64,7 @@ func TestHolds(t *testing.T) {
 			"second term": int(sum.Terms), "crash": sum.Crashes, "lost stream": sum.Wipes, "lost message": sum.Lost,
 			"late message": sum.Late, "doubled message": sum.Doubled, "record set aside": sum.SetAside,
 			"ledger taken over for what was gone from the stream": sum.Passed,
-			"hold": sum.Holds, "held object": sum.Held, "hold on another cluster's object": sum.Reached, "hold ended by hand": sum.Ended["hand"],
+			"halted rollout": sum.Halts, "hold": sum.Holds, "held object": sum.Held, "hold on another cluster's object": sum.Reached, "hold ended by hand": sum.Ended["hand"],
 			"hold ended at its time": sum.Ended["until"], "hold ended by the source": sum.Ended["source"], "hold ended as fixed": sum.Ended["fixed"],
 		} {
 			if n <= 0 {
@@ -142,6 +143,8 @@ func TestPlantedBugs(t *testing.T) {
 		{chaos.BugRefusal, chaos.I7, 4000},
 		{chaos.BugOverrule, chaos.I8, 4000},
 		{chaos.BugReplay, chaos.I9, 4000},
+		{chaos.BugWave, chaos.I10, 1000},
+		{chaos.BugErrors, chaos.I11, 4000},
 	} {
 		found := 0
 		for seed := uint64(1); seed <= 40 && found < 3; seed++ {

@@ -5,7 +5,7 @@
 // steps on one heap of events, in virtual time, from one seed. The code that makes decisions is the
 // real code: collector.Normaliser and collector.Core, ledger.Take, replica.Base, install.Core with
 // everything below it, history.Resume and history.Open, projector.OpenTarget, xds.Applies,
-// gossip.State and breakglass.State. The
+// rollout.Meter, gossip.State and breakglass.State. The
 // shells around it (goroutines, sockets, files) are modelled as their packages document them. Each
 // model defines what a crash leaves behind.
 //
@@ -22,7 +22,8 @@
 //   - Envoys refuse snapshots, files cannot be read, and people delete most of a cluster.
 //   - Edges reach only each other, and get break-glass orders, also old ones again.
 //
-// Meanwhile an operator holds, freezes, pins, extends and releases.
+// Half of the runs have rings, and changes that make requests fail. Meanwhile an operator holds, freezes,
+// pins, extends and releases, and pauses and aborts rollouts.
 //
 // These invariants must hold at every step:
 //
@@ -46,12 +47,14 @@
 //   - I8: An edge serves what its order pins, and applies no target that was decided before the hub took
 //     the order over. The fleet is pinned then.
 //   - I9: An order that has ended never holds an edge again, and none is recorded twice.
+//   - I10: Only edges that a wave of a rollout has reached serve its change.
+//   - I11: A change that makes requests fail reaches all edges only if an operator asks for that.
 //
 // The same Options give the same steps, the same trace digest and the same violation on every
 // machine. For each invariant a bug can be planted, to show that the check can fail.
 //
 // Not modelled are torn and damaged files (ledger/boltstore and the soak tests cover these on real
 // files), messages that expire from the stream before a replica has read them, a replica that is
-// lost for ever, more than one fleet or ring, the behaviour of Envoy, endpoints and private keys,
+// lost for ever, more than one fleet, upgrades, the behaviour of Envoy, endpoints and private keys,
 // and jumps of time. An opening of the stream always hears every replica first.
 package chaos

@@ -7,6 +7,7 @@ import (
 
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/install"
+	"github.com/chancery-dev/chancery/federation/rollout"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/xds"
@@ -28,6 +29,7 @@ type edge struct {
 	serving  projector.SignedTarget
 	pending  *projector.SignedTarget
 	fetching bool
+	meter    rollout.Meter
 	proved   projector.ResultKind // of what is served, "" while unknown
 }
 
@@ -41,7 +43,7 @@ func (e *edge) start() {
 	e.life++
 	e.up = true
 	e.serving, e.pending, e.fetching, e.proved = projector.SignedTarget{}, nil, false, ""
-	e.rumors, e.refused = gossip.State{}, nil
+	e.rumors, e.refused, e.meter = gossip.State{}, nil, rollout.Meter{}
 	e.obey()
 	if e.disk.Target.Generation > 0 {
 		e.serve(e.disk)
@@ -136,7 +138,7 @@ func (e *edge) fetch() {
 	if e.fetching || e.pending == nil {
 		return
 	}
-	h := *e.pending
+	h := e.forEdge(*e.pending)
 	e.pending, e.fetching = nil, true
 	failed := e.w.hit(FaultLoss)
 	e.then(e.w.latency(), "fetched", func() {
@@ -174,7 +176,9 @@ func (e *edge) serve(h projector.SignedTarget) {
 	e.w.stats.Served++
 	e.w.note("%s serves generation %d of term %d, %s", e.name, h.Target.Generation, h.Term, h.Target.Fingerprint.Short())
 	e.w.truth.serve(e, e.high, h)
+	e.w.truth.reached(e, h)
 	e.high, e.serving, e.proved = h, h, ""
+	e.meter.Serve(h, e.w.wall())
 	e.then(e.w.between(time.Millisecond, 100*time.Millisecond), "envoy", func() {
 		if e.serving.Target.Generation != h.Target.Generation || e.orders.Pinned != nil {
 			return
@@ -199,14 +203,14 @@ func (e *edge) talk() {
 }
 
 func (e *edge) status() {
-	if !e.linked() || e.w.now < e.w.hubsBack {
+	if e.count(); !e.linked() || e.w.now < e.w.hubsBack {
 		return
 	}
 	h := e.serving.Target
 	s := federation.EdgeStatus{
 		Edge: e.name, Fleet: fleetName, Ring: federation.DefaultRing, Generation: h.Generation, Revision: h.Revision, Fingerprint: h.Fingerprint,
 		Envoys: []federation.EnvoyStatus{{Node: e.name + "-envoy", Kind: e.proved, Generation: h.Generation, Message: "model"}},
-		Orders: e.unrecorded(),
+		Orders: e.unrecorded(), Rollout: e.meter.Report(),
 	}
 	for _, p := range e.w.procs {
 		p.hear("status", func() {

@@ -62,7 +62,7 @@ func newHub(p *proc) *hub {
 		clusters = append(clusters, ledger.ClusterAddedData{Cluster: s.cluster, Key: public(w.signer(string(s.cluster))), Source: "dir:" + string(s.cluster)})
 	}
 	h.core = install.New(install.Config{
-		Instance: h.instance, Build: "chaos", Key: w.signer("hub"), Fleet: fleetName, Settings: settings(), Clusters: clusters,
+		Instance: h.instance, Build: "chaos", Key: w.signer("hub"), Fleet: fleetName, Settings: w.settings(), Clusters: clusters,
 		Ledger: p.disk, Snapshots: w.snapshots, Shared: len(w.procs) > 1,
 	})
 	h.fold()
@@ -366,9 +366,11 @@ func (w *world) refuses(fp projector.Fingerprint, who int) bool {
 }
 
 // settings are the default ones with a soak that ends between two changes.
-func settings() federation.Settings {
+func (w *world) settings() federation.Settings {
 	s := federation.DefaultSettings()
-	s.Rollout.Soak = 200 * time.Millisecond
+	if s.Rollout.Soak = 200 * time.Millisecond; w.plan.rings > 0 {
+		s.Compile.Fleets = []projector.Fleet{ringed(w.plan.rings)}
+	}
 	return s
 }
 
@@ -434,6 +436,9 @@ func (w *world) commands(h *hub) (out []federation.Decision) {
 	if h.core.Lost(fleetName) != nil && (w.calm || w.rng.IntN(3) == 0) {
 		add(string(fleetName), federation.ConsentDecision, federation.Consent{Fleet: fleetName, Fingerprint: h.core.Fleet(fleetName).Newest().Fingerprint})
 	}
+	if step := w.steer(f, h.core.Fleet(fleetName).Gates()); step != "" {
+		add(string(fleetName), federation.RolloutDecision, federation.RolloutStep{Fleet: fleetName, ID: f.LastRollout().ID, Step: step, Wave: f.Target.Wave.Number})
+	}
 	if w.opt.Bug == BugEager {
 		for _, hold := range f.Holds {
 			for _, o := range hold.Objects {
@@ -443,10 +448,14 @@ func (w *world) commands(h *hub) (out []federation.Decision) {
 			}
 		}
 	}
-	if n := len(f.Holds); n > 0 && (w.rng.IntN(10) == 0 || w.calm && w.rng.IntN(4) == 0) {
-		add(string(fleetName), federation.ReleaseDecision, federation.Release{Fleet: fleetName, ID: f.Holds[w.rng.IntN(n)].ID, Cause: federation.ByHand})
+	holds := f.Holds
+	if w.calm {
+		holds = w.truth.releasable(f)
+	}
+	if n := len(holds); n > 0 && (w.rng.IntN(10) == 0 || w.calm && w.rng.IntN(4) == 0) {
+		add(string(fleetName), federation.ReleaseDecision, federation.Release{Fleet: fleetName, ID: holds[w.rng.IntN(n)].ID, Cause: federation.ByHand})
 	} else if n > 0 && w.rng.IntN(20) == 0 {
-		add(string(fleetName), federation.ExtendDecision, federation.Extend{Fleet: fleetName, ID: f.Holds[w.rng.IntN(n)].ID, Until: w.until()})
+		add(string(fleetName), federation.ExtendDecision, federation.Extend{Fleet: fleetName, ID: holds[w.rng.IntN(n)].ID, Until: w.until()})
 	} else if f.TargetPosition > 0 && !w.calm && n < maxHolds && w.rng.IntN(8) == 0 {
 		if hold := w.rollback(); hold != nil {
 			hold.Until = w.until()

@@ -92,6 +92,9 @@ func (w *world) object(cluster ledger.ClusterName, slot string) map[string]any {
 		"hostname": []string{"*", string(cluster) + ".example.com"}[r.IntN(2)], "prefix": fmt.Sprintf("/%s/%d/", slot, r.IntN(3)),
 		"service": fmt.Sprintf("service-%d", r.IntN(3)), "timeout_ms": 1000 + r.IntN(9000),
 	}
+	if w.plan.rings > 0 && r.IntN(20) == 0 {
+		spec["prefix"] = harmfulPath + slot
+	}
 	switch {
 	case bad && r.IntN(2) == 0:
 		delete(spec, "prefix")

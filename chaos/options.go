@@ -35,10 +35,14 @@ const (
 	BugOverrule Bug = "overruled-order"
 	// BugReplay: an edge forgets which orders have ended (I9).
 	BugReplay Bug = "replayed-order"
+	// BugWave: an edge serves the revision of every wave (I10).
+	BugWave Bug = "edge-in-every-ring"
+	// BugErrors: edges do not count failed requests (I11).
+	BugErrors Bug = "uncounted-errors"
 )
 
 // Bugs lists the planted bugs.
-var Bugs = []Bug{BugTrim, BugClock, BugEdge, BugBlind, BugEager, BugDeaf, BugRefusal, BugOverrule, BugReplay}
+var Bugs = []Bug{BugTrim, BugClock, BugEdge, BugBlind, BugEager, BugDeaf, BugRefusal, BugOverrule, BugReplay, BugWave, BugErrors}
 
 // Fault is a kind of fault that a run injects.
 type Fault string
@@ -121,6 +125,7 @@ func (o Options) Command() string {
 // plan is what a seed expands to.
 type plan struct {
 	clusters, replicas, edges int
+	rings                     int               // besides the rest
 	rate                      map[Fault]float64 // probability for each occasion; absent: off
 }
 
@@ -144,13 +149,16 @@ func (o Options) expand() plan {
 			p.rate[f] = rate
 		}
 	}
+	if r.IntN(2) == 0 {
+		p.rings = min(p.edges-1, 2)
+	}
 	return p
 }
 
 // String returns the plan in one line.
 func (p plan) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%d clusters, %d replicas, %d edges;", p.clusters, p.replicas, p.edges)
+	fmt.Fprintf(&b, "%d clusters, %d replicas, %d edges, %d rings;", p.clusters, p.replicas, p.edges, 1+p.rings)
 	for _, f := range Faults {
 		if rate, ok := p.rate[f]; ok {
 			fmt.Fprintf(&b, " %s=%s", f, strconv.FormatFloat(rate, 'g', 3, 64))

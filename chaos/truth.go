@@ -24,7 +24,10 @@ type truth struct {
 	claims   map[claim]string                  // instance that the epoch is recorded as
 	state    *federation.State
 	objects  *projector.State
-	targets  map[uint64]target // accepted, by generation
+	targets  map[uint64]target             // accepted, by generation
+	waves    map[uint64][]projector.Target // by rollout
+	promoted uint64                        // the rollout that an operator promoted last
+	harmAt   ledger.Position               // of the first harmful change
 	holds    *holds
 	declined map[int64]bool // of all recorded orders
 	taken    []takenOrder
@@ -50,7 +53,7 @@ type target struct {
 func newTruth(w *world) *truth {
 	return &truth{
 		w: w, records: records{objects: map[ledger.ObjectKey][]ledger.Position{}}, holds: newHolds(w), recorded: map[ledger.Digest]ledger.Position{}, pending: map[ledger.Digest]collector.Item{}, claims: map[claim]string{},
-		state: federation.NewState(), objects: projector.NewState(), targets: map[uint64]target{}, declined: map[int64]bool{},
+		state: federation.NewState(), objects: projector.NewState(), targets: map[uint64]target{}, waves: map[uint64][]projector.Target{}, declined: map[int64]bool{},
 	}
 }
 
@@ -131,7 +134,7 @@ func (t *truth) add(pos ledger.Position, leaf []byte) error {
 		t.claims[claim{e.ID.Cluster, e.ID.Epoch}] = e.ID.Instance
 	}
 	t.w.stats.Events++
-	ignored := t.state.Ignored
+	ignored, before := t.state.Ignored, t.state.Fleet(fleetName).Target
 	if err := t.state.Apply(pos, e, r.Event); err != nil {
 		return err
 	}
@@ -141,6 +144,9 @@ func (t *truth) add(pos ledger.Position, leaf []byte) error {
 	changes, err := t.objects.Apply(pos, e)
 	if err != nil {
 		return err
+	}
+	if t.harmAt == 0 && bytes.Contains(e.Data, []byte(harmfulPath)) {
+		t.harmAt = pos
 	}
 	t.holds.apply(t, e, e.Type.IsDecision() && t.state.Ignored == ignored, t.objects.ServedChanges(changes))
 	if e.Type.Decision() == federation.BreakGlassDecision && t.state.Ignored == ignored {
@@ -156,6 +162,7 @@ func (t *truth) add(pos ledger.Position, leaf []byte) error {
 	if f.TargetPosition == pos {
 		t.targets[f.Target.Generation] = target{pos: pos, term: t.state.Term, record: r}
 		t.w.stats.Targets++
+		t.gated(f, before)
 	}
 	t.w.stats.Terms = t.state.Term
 	return nil
@@ -272,7 +279,7 @@ func (t *truth) serve(e *edge, was, is projector.SignedTarget) {
 // unsettled says what was decided and is not in force.
 func (t *truth) unsettled() string {
 	f := t.state.Fleet(federation.DefaultFleet)
-	n := f.Newest()
+	n := f.Head()
 	if n == nil || n.Validation == nil {
 		return "the newest compile is no revision, or was not validated"
 	}
@@ -289,10 +296,13 @@ func (t *truth) unsettled() string {
 		return leader.instance + " has not folded everything"
 	case leader.core.Views()[0].Compiled != n.Fingerprint:
 		return fmt.Sprintf("%s compiles %s, the newest revision is %s", leader.instance, leader.core.Views()[0].Compiled.Short(), n.Fingerprint.Short())
-	case len(f.Holds) > 0:
+	case f.Rollout() != nil:
+		return fmt.Sprintf("rollout %d is %s: %v", f.Rollout().ID, f.Rollout().State, leader.core.Fleet(fleetName).Gates())
+	case len(t.releasable(f)) > 0:
 		return "a hold is in force"
 	case !n.Refused() && leader.core.Fleet(fleetName).Untried() > 0:
 		return "changes are in quarantine"
+	case f.Blocking() != nil && t.refused(f.Blocking().ID):
 	case n.Validation.OK && n.Nacked == nil && f.Target.Fingerprint != n.Fingerprint:
 		return fmt.Sprintf("the newest revision %s is good and not the target", n.Fingerprint.Short())
 	}

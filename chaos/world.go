@@ -23,15 +23,17 @@ type Invariant string
 
 // The invariants. I6 is checked when the faults have ended.
 const (
-	I1 Invariant = "I1" // no acknowledged event is lost
-	I2 Invariant = "I2" // same prefix, same fingerprint
-	I3 Invariant = "I3" // an edge never goes back
-	I4 Invariant = "I4" // a held object is served as its hold says
-	I5 Invariant = "I5" // a hold ends only for one of its reasons
-	I6 Invariant = "I6" // after the faults end, everything converges
-	I7 Invariant = "I7" // what an Envoy refused is not passed on
-	I8 Invariant = "I8" // an order holds until it is lifted or taken over
-	I9 Invariant = "I9" // an order that has ended never counts again
+	I1  Invariant = "I1"  // no acknowledged event is lost
+	I2  Invariant = "I2"  // same prefix, same fingerprint
+	I3  Invariant = "I3"  // an edge never goes back
+	I4  Invariant = "I4"  // a held object is served as its hold says
+	I5  Invariant = "I5"  // a hold ends only for one of its reasons
+	I6  Invariant = "I6"  // after the faults end, everything converges
+	I7  Invariant = "I7"  // what an Envoy refused is not passed on
+	I8  Invariant = "I8"  // an order holds until it is lifted or taken over
+	I9  Invariant = "I9"  // an order that has ended never counts again
+	I10 Invariant = "I10" // a rollout's change is served only by edges that its waves reached
+	I11 Invariant = "I11" // no harmful change passes the gates
 	// Broken: a part panicked, or returned an error that it must not return.
 	Broken Invariant = "broken"
 )
@@ -62,6 +64,8 @@ type Stats struct {
 	Late     int            `json:"late"`
 	Doubled  int            `json:"doubled"`
 	Orders   int            `json:"orders"` // of break-glass
+	Waves    int            `json:"waves"`  // targets of rollouts in waves
+	Halts    int            `json:"halts"`
 	Holds    int            `json:"holds"`
 	Held     int            `json:"held"`     // held objects, summed over all events
 	Reached  int            `json:"reached"`  // decisions that a hold also applies to other clusters' objects
@@ -181,6 +185,7 @@ type world struct {
 	published int                    // decisions, for their ids
 	crashAt   int                    // step before which no process crashes
 	memos     map[*byte]*ledger.Memo // by the first byte of the leaf; nil for none
+	harmful   map[projector.Fingerprint]bool
 	meanings  map[meant]meaning
 	versions  map[versionKey]*projector.Object
 	opened    map[ledger.Position]projector.SignedTarget // by edges
@@ -189,7 +194,8 @@ type world struct {
 func newWorld(o Options) (*world, error) {
 	w := &world{
 		opt: o, plan: o.expand(), rng: rand.New(rand.NewPCG(o.Seed, 0x73696d)), digest: sha256.New(),
-		signers: map[string]crypto.Signer{}, snapshots: newSnapshots(), meanings: map[meant]meaning{}, versions: map[versionKey]*projector.Object{}, opened: map[ledger.Position]projector.SignedTarget{}, stats: Stats{Ended: map[string]int{}},
+		signers: map[string]crypto.Signer{}, snapshots: newSnapshots(), harmful: map[projector.Fingerprint]bool{},
+		meanings: map[meant]meaning{}, versions: map[versionKey]*projector.Object{}, opened: map[ledger.Position]projector.SignedTarget{}, stats: Stats{Ended: map[string]int{}},
 	}
 	var err error
 	if w.certs, err = makeCertificates(); err != nil {
