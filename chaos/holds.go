@@ -272,9 +272,12 @@ func (h *holds) proved(t *truth, hold *heldBy, k ledger.ObjectKey, revision uint
 		return
 	}
 	_, held := r.Held[k]
-	other := source != nil && !sameBut(source, t.objectsAt(r.Position).Served(k))
+	_, withheld := r.Withheld[k]
+	other := withheld || source != nil && !sameBut(source, t.objectsAt(r.Position).Served(k))
 	switch {
 	case !held && !other, h.compiles(basis) == r.Fingerprint:
+	case len(t.state.Fleet(fleetName).Quarantine.Namespaces) > 0:
+		// Between two revisions, the ledger does not say what objects in quarantine fall back to.
 	case other:
 		h.w.violate(I5, "%s ends on %s as r%d proved it, which was compiled from another version", hold.ID, k, revision)
 	default:

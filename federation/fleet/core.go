@@ -465,7 +465,8 @@ func (c *Core) proved(k ledger.ObjectKey) (uint64, bool) {
 	}
 	_, held := r.Held[k]
 	_, kept := r.Kept[k]
-	return r.Revision, !held && !kept
+	_, withheld := r.Withheld[k]
+	return r.Revision, !held && !kept && !withheld
 }
 
 func (c *Core) log(level slog.Level, message string, attrs ...slog.Attr) {

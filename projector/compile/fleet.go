@@ -677,7 +677,7 @@ func (c *compiler) reportShadowed(k hostKey, r routed) {
 			continue
 		}
 		f, noted := r.notes[g]
-		if by := covered[g]; by != nil && !(g.ACME && r.barred[by]) {
+		if by := covered[g]; by != nil && (!g.ACME || !r.barred[by]) {
 			other := by.First.Object
 			f = projector.Finding{
 				Code: projector.CodeShadowed, Severity: projector.Warning, Path: "spec.precedence", Other: &other,

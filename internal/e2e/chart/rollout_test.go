@@ -100,7 +100,9 @@ func (r *ringed) steer() {
 	command := func(args ...string) { r.chancery(append(args, "--reason", "test")...) }
 	waiting := func() {
 		r.route("web")
-		r.await("a rollout waits", func(s console.Status) bool { return s.Rollout != nil && strings.Contains(s.Rollout.Message, "approval") })
+		r.await("a rollout waits", func(s console.Status) bool {
+			return s.Rollout != nil && strings.Contains(s.Rollout.Message, "approval")
+		})
 	}
 	r.rollOut("aborted", func() {
 		waiting()
