@@ -285,7 +285,7 @@ func unreachable(base string, err error) error {
 		hint = "another server answers there, or a proxy intercepts TLS: exempt connections to the hub with NO_PROXY or an exception"
 	case errors.Is(err, syscall.ECONNREFUSED):
 		hint = "nothing is listening there; check the port, and that the hub is running"
-	case errors.As(err, &record):
+	case errors.As(err, &record), errors.Is(err, http.ErrSchemeMismatch):
 		hint = "the server there does not speak TLS; check the port"
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded):
 		hint = "nothing answers; a firewall may be in the way: this cluster must be able to connect to the hub's API and NATS ports"

@@ -2,6 +2,9 @@ package console_test
 
 import (
 	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"path/filepath"
 	"strings"
@@ -11,6 +14,7 @@ import (
 	"github.com/chancery-dev/chancery/console"
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/federation/pki"
+	"github.com/chancery-dev/chancery/internal/testbed"
 	"github.com/chancery-dev/chancery/ledger/ledgertest"
 )
 
@@ -215,4 +219,24 @@ func TestJoinRefused(t *testing.T) {
 	late = 2 * time.Hour
 	_, err = in.member("south", "uid-south").join(expired, nil)
 	refused(t, err, "the token expired at")
+}
+
+// TestJoinHints checks that a cluster that does not reach its hub learns what to change.
+func TestJoinHints(t *testing.T) {
+	plain, foreign := httptest.NewServer(http.NotFoundHandler()), httptest.NewTLSServer(http.NotFoundHandler())
+	defer plain.Close()
+	defer foreign.Close()
+	for hint, server := range map[string]string{
+		"nothing is listening":   fmt.Sprint("https://127.0.0.1:", testbed.FreePort(t, "127.0.0.1")),
+		"does not speak TLS":     "https://" + plain.Listener.Addr().String(),
+		"another server answers": foreign.URL,
+	} {
+		c, err := console.NewJoinClient(server, pki.Pin{}, time.Now)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := c.Hello(t.Context()); err == nil || !strings.Contains(err.Error(), hint) {
+			t.Errorf("got %v, want %q", err, hint)
+		}
+	}
 }
