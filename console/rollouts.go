@@ -3,7 +3,6 @@ package console
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -41,6 +40,7 @@ type RolloutCommand struct {
 	Step    string `json:"step" enum:"promote,promote-full,pause,resume,abort"`
 	ID      uint64 `json:"id,omitempty" doc:"refuse if another rollout is under way"`
 	Upgrade bool   `json:"upgrade,omitempty" doc:"steer the upgrade of edges instead"`
+	Pool    string `json:"pool,omitempty" maxLength:"253" doc:"of the upgrade; needed if there are several"`
 	Reason  string `json:"reason,omitempty" maxLength:"1000"`
 }
 
@@ -58,7 +58,7 @@ func (s *server) registerRollouts(api huma.API) {
 		})
 	huma.Register(api, commandOperation(rightOperate, "steer-rollout", "/v1/rollouts/steer", "Promote, pause, resume or abort a rollout"),
 		func(ctx context.Context, p *struct{ Body RolloutCommand }) (*body[Answer], error) {
-			return s.do(ctx, p.Body.Fleet, hub.Request{Reason: p.Body.Reason, Rollout: &hub.RolloutRequest{Step: federation.Step(p.Body.Step), ID: p.Body.ID, Upgrade: p.Body.Upgrade}})
+			return s.do(ctx, p.Body.Fleet, hub.Request{Reason: p.Body.Reason, Rollout: &hub.RolloutRequest{Step: federation.Step(p.Body.Step), ID: p.Body.ID, Upgrade: p.Body.Upgrade, Pool: p.Body.Pool}})
 		})
 }
 
@@ -122,7 +122,7 @@ func (u Upgrade) String() string {
 		out += fmt.Sprintf(": it failed the gate %s (%s)", failed.Name, failed.Detail)
 	}
 	if u.State != string(federation.Running) {
-		return out + "; return to " + u.From + ", or try again: chancery rollout promote --upgrade"
+		return out + "; return to " + u.From + ", or try again: chancery rollout promote --upgrade " + u.Pool
 	}
 	if waiting := u.Gates.First(rollout.Waiting); waiting != nil {
 		out += fmt.Sprintf(": ring %s waits for the gate %s (%s)", u.Ring, waiting.Name, waiting.Detail)
@@ -135,15 +135,14 @@ func upgradesOf(in hub.Inside) (out []Upgrade) {
 	if in.Core == nil {
 		return nil
 	}
-	pools := in.Core.Pools().ByIdentity
-	for _, name := range slices.Sorted(maps.Keys(pools)) {
-		if p := pools[name]; p.Upgrade != nil {
-			u := Upgrade{string(in.Fleet.Name), name, p.Upgrade.From, p.Upgrade.To, string(p.Upgrade.State), p.Ring, p.Ready, p.Waiting, p.Gates}
-			if p.Gates == nil {
-				u.Gates = p.Upgrade.Gates
-			}
-			out = append(out, u)
+	pools := in.Core.Pools()
+	for _, name := range pools.Upgrading("") {
+		p := pools.ByIdentity[name]
+		u := Upgrade{string(in.Fleet.Name), name, p.Upgrade.From, p.Upgrade.To, string(p.Upgrade.State), p.Ring, p.Ready, p.Waiting, p.Gates}
+		if p.Gates == nil {
+			u.Gates = p.Upgrade.Gates
 		}
+		out = append(out, u)
 	}
 	return out
 }

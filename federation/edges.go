@@ -141,7 +141,7 @@ func (s EdgeStatus) Bytes() int {
 	const each = 16 // for the header of a string
 	n := 896 + len(s.Release) + len(s.Edge) + len(s.Ring) + len(s.Build) + len(s.Checkpoint)
 	for _, e := range s.Envoys {
-		n += 8*each + len(e.Node) + len(e.Message)
+		n += 8*each + len(e.Node) + len(e.Kind) + len(e.Message)
 		for _, r := range e.Resources {
 			n += each + len(r)
 		}
@@ -171,6 +171,7 @@ type SeenEdge struct {
 	// First is when it was first seen. Current is when all its Envoys served what was the target then, or
 	// else First.
 	First, Current time.Time
+	Released       time.Time // when it was first seen with its release
 	Crashes        Crashes
 }
 

@@ -16,10 +16,8 @@ const UpgradeDecision = "upgrade"
 // It has the steps of a rollout, except for Pause and Resume.
 type UpgradeStep struct {
 	Fleet ledger.FleetName `json:"fleet"`
-	// Pool is the identity of the edges. An operator's step has none, and applies to all upgrades that have
-	// not completed.
-	Pool string `json:"pool,omitempty"`
-	Step Step   `json:"step"`
+	Pool  string           `json:"pool"` // the identity of the edges
+	Step  Step             `json:"step"`
 	// From and To are the releases, as in EdgeStatus. They are set for Begin.
 	From string `json:"from,omitempty"`
 	To   string `json:"to,omitempty"`
@@ -32,56 +30,48 @@ type Upgrade struct {
 	From, To string
 	State    RolloutState // Running, Completed, Halted or Aborted
 	Began    time.Time
+	Earlier  int           `json:",omitempty"` // upgrades that led up to it, each within an hour of the one before
 	Wave     int           // from 1
 	Promoted bool          `json:",omitempty"` // an operator let the wave pass
 	Gates    rollout.Gates `json:",omitempty"` // of the last wave that ended
 }
 
-// Upgrading reports whether an upgrade has not completed.
-func (f *FleetState) Upgrading() bool {
-	for _, u := range f.Upgrades {
-		if u.State != Completed {
-			return true
-		}
-	}
-	return false
-}
+// Open reports whether the upgrade has begun and not completed.
+func (u Upgrade) Open() bool { return u.To != "" && u.State != Completed }
 
 func (f *FleetState) upgrade(at time.Time, s UpgradeStep) {
-	all := maps.Collect(maps.All(f.Upgrades)) // copies of the state share the map
-	for pool, u := range all {
-		if s.Pool != "" && s.Pool != pool || u.State == Completed {
-			continue
-		}
-		if s.Gates != nil {
-			u.Gates = s.Gates
-		}
-		switch s.Step {
-		case Begin, Pause, Resume:
-		case Pass:
-			u.Wave, u.Promoted = u.Wave+1, false
-		case Promote:
-			u.State, u.Promoted = Running, u.State == Running // one that was stopped is tried again
-		case Complete, PromoteFull:
-			u.State = Completed
-		case Halt:
-			u.State = Halted
-		case Abort:
-			u.State = Aborted
-		}
-		all[pool] = u
+	u := f.Upgrades[s.Pool]
+	if s.Step != Begin && !u.Open() {
+		return
 	}
-	if s.Step == Begin {
-		all[s.Pool] = Upgrade{From: s.From, To: s.To, State: Running, Began: at, Wave: 1}
+	if s.Gates != nil {
+		u.Gates = s.Gates
 	}
-	f.Upgrades = all
+	switch s.Step {
+	case Pause, Resume:
+	case Begin:
+		if u.Earlier++; at.Sub(u.Began) > time.Hour {
+			u.Earlier = 0
+		}
+		u = Upgrade{From: s.From, To: s.To, State: Running, Began: at, Earlier: u.Earlier, Wave: 1}
+	case Pass:
+		u.Wave, u.Promoted = u.Wave+1, false
+	case Promote:
+		u.State, u.Promoted = Running, u.State == Running // one that was stopped is tried again
+	case Complete, PromoteFull:
+		u.State = Completed
+	case Halt:
+		u.State = Halted
+	case Abort:
+		u.State = Aborted
+	}
+	f.Upgrades = maps.Collect(maps.All(f.Upgrades)) // copies of the state share the map
+	f.Upgrades[s.Pool] = u
 }
 
 func (s UpgradeStep) describe() string {
 	what := string(s.Step)
 	switch failed := s.Gates.First(rollout.Failed); {
-	case s.Pool == "":
-		return "upgrade of edges: " + what
 	case s.Step == Begin:
 		what = fmt.Sprintf("%s begins to replace %s", s.To, s.From)
 	case s.Step == Pass:

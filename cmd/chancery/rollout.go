@@ -120,14 +120,15 @@ func steerCommand(step federation.Step, short string) *cobra.Command {
 		Use: string(step) + " [ROLLOUT]", Short: short, Args: cobra.MaximumNArgs(1),
 		Long: short + ".\n\nWith ROLLOUT, the command is refused if another rollout is now under way.",
 		RunE: func(cmd *cobra.Command, args []string) error {
+			pool := ""
+			if upgrade && len(args) > 0 {
+				pool, args = args[0], nil
+			}
 			g, id, err := rolloutArgs(cmd, args)
 			if err != nil {
 				return err
 			}
-			if upgrade && id != 0 {
-				return usageError("--upgrade takes no ROLLOUT")
-			}
-			p := console.RolloutCommand{Fleet: g.fleet, Step: string(step), ID: id, Upgrade: upgrade}
+			p := console.RolloutCommand{Fleet: g.fleet, Step: string(step), ID: id, Upgrade: upgrade, Pool: pool}
 			if full {
 				p.Step = string(federation.PromoteFull)
 			}
@@ -139,7 +140,7 @@ func steerCommand(step federation.Step, short string) *cobra.Command {
 	}
 	cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the history; prompted for on a terminal")
 	if step == federation.Promote || step == federation.Abort {
-		cmd.Flags().BoolVar(&upgrade, "upgrade", false, "apply to the upgrade of edges or Envoys that chancery status shows, instead of a rollout")
+		cmd.Flags().BoolVar(&upgrade, "upgrade", false, "apply to an upgrade of edges or Envoys; if chancery status shows several, name the edges in place of ROLLOUT")
 	}
 	if step == federation.Promote {
 		cmd.Flags().BoolVar(&full, "full", false, "approve all remaining rings, and wait only until each serves the change")

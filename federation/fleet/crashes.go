@@ -21,12 +21,23 @@ const (
 	minCrashes = 3
 	// markPeriod is the minimum time between two marks.
 	markPeriod = time.Minute
+	// revertTime is how long Envoys may go on crashing after changes were held for that.
+	revertTime = 10 * time.Second
 )
 
 // crashes has what a fleet can return to. A new leader begins without any of it.
 type crashes struct {
 	stable *federation.RevisionState // as of the last Step
 	marks  []mark                    // oldest first
+	calmAt time.Time                 // when the last revert has had its effect
+}
+
+// count adds restarts to the series of an edge. A revert ends all series.
+func (w *crashes) count(series federation.Crashes, restarts int, now time.Time) federation.Crashes {
+	if series.First.Before(w.calmAt) && !now.Before(w.calmAt) {
+		series = federation.Crashes{}
+	}
+	return series.Add(restarts, now)
 }
 
 // mark is a stable revision with the times at which the first and the last of some others followed it.
@@ -43,7 +54,7 @@ func (c *Core) markStable() {
 	w.stable = f.Revision(n)
 	w.marks = slices.DeleteFunc(w.marks, func(m mark) bool { return c.now.Sub(m.last) > crashWatch+federation.CrashGap })
 	switch last := len(w.marks) - 1; {
-	case was == nil || was == w.stable:
+	case was == nil || was == w.stable || c.now.Before(w.calmAt):
 	case last >= 0 && c.now.Sub(w.marks[last].first) < markPeriod:
 		w.marks[last].last = c.now
 	default:
@@ -52,27 +63,27 @@ func (c *Core) markStable() {
 }
 
 // crashing returns since when most Envoys have crashed, or zero if they do not. They must do so in most
-// pools, so that one cluster's credential cannot undo the changes of others.
+// clusters, offline ones included, so that one cluster's credentials cannot undo the changes of others.
 func (c *Core) crashing() (since time.Time, edges int) {
 	var firsts []time.Time
-	total, balance := 0, map[string]int{} // of each pool: edges that crash, less the others
+	total, balance := 0, map[ledger.ClusterName]int{} // edges that crash, less the others
 	for name, e := range c.seen {
+		vote := -1
 		switch {
 		case !e.Online(c.now) || e.Stopping:
+			vote = 0
 		case c.now.Sub(e.Crashes.Last) < federation.CrashGap:
-			balance[federation.IdentityOf(name)]++
-			firsts, total = append(firsts, e.Crashes.First), total+e.Crashes.Count
-		default:
-			balance[federation.IdentityOf(name)]--
+			vote, firsts, total = 1, append(firsts, e.Crashes.First), total+e.Crashes.Count
 		}
+		balance[projector.ClusterOfEdge(name)] += vote
 	}
-	pools := 0
+	clusters := 0
 	for _, n := range balance {
 		if n > 0 {
-			pools++
+			clusters++
 		}
 	}
-	if total < minCrashes || 2*pools <= len(balance) {
+	if total < minCrashes || 2*clusters <= len(balance) {
 		return time.Time{}, 0
 	}
 	slices.SortFunc(firsts, time.Time.Compare)
@@ -100,6 +111,7 @@ func (c *Core) dueRevert(f *federation.FleetState) []federation.Decision {
 	if body.Emergency = true; len(f.Holds) >= federation.MaxHolds || body.Validate() != nil {
 		return nil
 	}
+	w.calmAt = c.now.Add(revertTime)
 	hold := c.decide(federation.HoldDecision, body)
 	hold.Reason = fmt.Sprintf("the Envoys of %s began to crash after the changes that followed r%d", federation.Count(edges, "edge"), good.Revision)
 	c.log(slog.LevelError, "most Envoys crash; recent changes are held", slog.String("hold", body.ID), slog.Uint64("revision", good.Revision))

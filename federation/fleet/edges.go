@@ -48,10 +48,14 @@ func (c *Core) takeStatus(s federation.EdgeStatus) {
 		c.logs[s.Edge] = s.Log.Bounded(s.Fleet)
 	}
 	s.Ahead, s.Log = nil, nil
-	e := federation.SeenEdge{EdgeStatus: s, At: c.now, First: c.now, Current: c.now}
+	e := federation.SeenEdge{EdgeStatus: s, At: c.now, First: c.now, Current: c.now, Released: c.now}
 	if was, known := c.seen[s.Edge]; known {
-		if e.First, e.Crashes = was.First, was.Crashes.Add(s.Restarts-was.Restarts, c.now); !s.Serves(c.decided().Target) {
+		e.First, e.Crashes = was.First, c.crashes.count(was.Crashes, s.Restarts-was.Restarts, c.now)
+		if !s.Serves(c.decided().Target) {
 			e.Current = was.Current
+		}
+		if s.Release == was.Release {
+			e.Released = was.Released
 		}
 	}
 	c.seen[s.Edge] = e

@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -17,17 +18,19 @@ import (
 const (
 	// upgradeSoak is the soak of a fleet without written rings. A load balancer must find the new edge first.
 	upgradeSoak = 15 * time.Second
-	// upgradePeriod is the minimum time between the beginnings of two upgrades of a pool.
-	upgradePeriod = 5 * time.Second
+	// upgradePeriod is the minimum time between the beginnings of two upgrades of a pool. After manyUpgrades it
+	// is slowUpgradePeriod, so that invented releases cannot fill the ledger.
+	upgradePeriod     = 5 * time.Second
+	slowUpgradePeriod = 2 * time.Minute
+	manyUpgrades      = 20
 	// upgradeSilence is how long the edges that an upgrade replaces must be silent to count as gone.
 	upgradeSilence = time.Minute
 )
 
 // Pool describes the online edges with one identity that report a release. It is immutable.
 type Pool struct {
-	edges []federation.SeenEdge // in order
-	// admissions is nil if all edges have the same release.
-	admissions map[string]federation.Admission
+	edges      []federation.SeenEdge           // in order
+	admissions map[string]federation.Admission // by edge
 	// Upgrade is the recorded one if edges with its release are replacing others, or nil.
 	Upgrade *federation.Upgrade
 	// Ring and Gates are those of its wave, while it runs.
@@ -43,6 +46,14 @@ type Pool struct {
 type Pools struct {
 	ByIdentity map[string]Pool
 	listening  bool // not all edges have been heard yet
+	recorded   map[string]federation.Upgrade
+}
+
+// Upgrading returns, in order, the pools with an upgrade. If only is not "", it leaves out all others.
+func (ps Pools) Upgrading(only string) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(ps.ByIdentity)), func(name string) bool {
+		return ps.ByIdentity[name].Upgrade == nil || only != "" && name != only
+	})
 }
 
 // Admission returns what an edge with a release is told, and the wave of its pool's running upgrade, or 0.
@@ -57,6 +68,8 @@ func (ps Pools) Admission(edge, release string) (_ federation.Admission, wave in
 		return federation.Admit, wave
 	case ps.listening:
 		return federation.Await, wave
+	case len(p.edges) == 0 && ps.recorded[federation.IdentityOf(edge)].Open():
+		return federation.Await, wave // the pool has been cut off
 	case known && p.edges[i].Release == release:
 		return p.admissions[edge], wave
 	case slices.ContainsFunc(p.edges, func(e federation.SeenEdge) bool { return e.Release != release && e.Edge != edge }):
@@ -69,6 +82,7 @@ func (ps Pools) Admission(edge, release string) (_ federation.Admission, wave in
 type upgrades struct {
 	pools Pools
 	waves map[string]*upgradeWave // by pool
+	heard map[string]time.Time    // since when each pool has been heard without a break
 }
 
 // upgradeWave is what a core has seen of a wave.
@@ -91,8 +105,11 @@ func (c *Core) judgeUpgrades() {
 			byPool[federation.IdentityOf(name)] = append(byPool[federation.IdentityOf(name)], e)
 		}
 	}
-	pools := Pools{map[string]Pool{}, f.Edges > 0 && c.now.Sub(c.waves.started) < overdue}
+	pools := Pools{map[string]Pool{}, f.Edges > 0 && c.now.Sub(c.waves.started) < overdue, f.Upgrades}
+	heard := c.upgrades.heard
+	c.upgrades.heard = map[string]time.Time{}
 	for name, edges := range byPool {
+		c.upgrades.heard[name] = cmp.Or(heard[name], c.now)
 		slices.SortFunc(edges, func(a, b federation.SeenEdge) int { return strings.Compare(a.Edge, b.Edge) })
 		pools.ByIdentity[name] = c.judgePool(name, edges, f.Upgrades[name])
 	}
@@ -115,28 +132,42 @@ func (c *Core) judgePool(name string, edges []federation.SeenEdge, u federation.
 	p := Pool{edges: edges}
 	ready, old := map[string]bool{}, 0 // releases, and the edges that u replaces
 	for _, e := range edges {
+		serves := !e.Waiting && e.Working(c.now)
 		switch {
 		case e.Release == u.To && e.Waiting:
 			p.Waiting++
 		case e.Release == u.To:
 			p.Ready++
-		case !e.Waiting:
+		case serves:
 			old++
 		}
-		if !e.Waiting {
+		if serves {
 			ready[e.Release] = true
 		}
 	}
-	policy, open := c.upgradePolicy(), u.To != "" && u.State != federation.Completed
+	policy, open, heardFor := c.upgradePolicy(), u.Open(), c.now.Sub(c.upgrades.heard[name])
+	p.admissions = map[string]federation.Admission{}
 	switch {
-	case len(ready) == 0, len(policy.Rings) == 0: // nobody could stand in, or nobody is to wait
+	case len(policy.Rings) == 0:
+		return p
+	case open && old == 0 && heardFor < federation.EdgeSilence: // the old edges may not have been heard yet
+		for _, e := range edges {
+			if e.Release == u.To {
+				p.admissions[e.Edge] = federation.Await
+			}
+		}
+		return p
+	case len(ready) == 0: // nobody could stand in
 		return p
 	case open && old > 0 && p.Ready+p.Waiting > 0:
 		p.Upgrade = &u
-	case open && c.replaced(name, u.To):
+	case open && heardFor >= upgradeSilence && c.replaced(name, u.To):
 		p.due = &federation.UpgradeStep{Step: federation.Complete}
 	}
-	p.admissions = map[string]federation.Admission{}
+	period := upgradePeriod
+	if u.Earlier >= manyUpgrades {
+		period = slowUpgradePeriod
+	}
 	for _, e := range edges {
 		switch {
 		case e.Release == u.To && p.Upgrade != nil && u.State != federation.Running && old >= p.Ready:
@@ -145,7 +176,7 @@ func (c *Core) judgePool(name string, edges []federation.SeenEdge, u federation.
 			p.admissions[e.Edge] = federation.Await
 		case ready[e.Release], e.Release == u.From, e.Release == u.To:
 		default:
-			if p.admissions[e.Edge] = federation.Await; c.now.Sub(u.Began).Abs() >= upgradePeriod && newest(e, edges, u) {
+			if p.admissions[e.Edge] = federation.Await; c.now.Sub(u.Began).Abs() >= period && newest(e, edges, u) {
 				p.due = &federation.UpgradeStep{Step: federation.Begin, From: slices.Min(slices.Collect(maps.Keys(ready))), To: e.Release}
 			}
 		}
@@ -163,13 +194,13 @@ func (c *Core) replaced(pool, release string) bool {
 			return false
 		}
 	}
-	return c.now.Sub(c.waves.started) >= upgradeSilence
+	return true
 }
 
 // newest reports whether an edge came after all that have the release of an upgrade. Otherwise two new releases
 // would replace each other's upgrade for ever.
 func newest(e federation.SeenEdge, edges []federation.SeenEdge, u federation.Upgrade) bool {
-	return u.State == federation.Completed || !slices.ContainsFunc(edges, func(o federation.SeenEdge) bool { return o.Release == u.To && !o.First.Before(e.First) })
+	return u.State == federation.Completed || !slices.ContainsFunc(edges, func(o federation.SeenEdge) bool { return o.Release == u.To && !o.Released.Before(e.Released) })
 }
 
 // judgeWave admits the edges of an upgrade's wave, and judges its gates.

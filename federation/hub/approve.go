@@ -61,7 +61,12 @@ func (h *Hub) propose(f *federation.FleetState, c command, w waiter) (waiter, er
 		r.Rollback, p.Declared = &asked, asked.Declared
 	case r.Freeze != nil:
 		p.Declared = r.Freeze.Declared
-	case r.Rollout != nil && !r.Rollout.Upgrade:
+	case r.Rollout != nil && r.Rollout.Upgrade:
+		if seen, ok := w.decision.Body.(federation.UpgradeStep); ok {
+			u := f.Upgrades[seen.Pool]
+			r.Rollout = &RolloutRequest{Step: seen.Step, Upgrade: true, Pool: seen.Pool, Release: u.To, Wave: u.Wave}
+		}
+	case r.Rollout != nil:
 		r.Rollout = &RolloutRequest{Step: r.Rollout.Step, ID: f.LastRollout().ID, Wave: f.Target.Wave.Number}
 	case r.ApproveDeletions != nil:
 		if seen, ok := w.decision.Body.(projector.DeletionApproval); ok {

@@ -281,7 +281,7 @@ func (h *Hub) carryOut(f *federation.FleetState, c command) (waiter, error) {
 	case r.Label != nil:
 		return prepareLabel(f, *r.Label)
 	case r.Rollout != nil && r.Rollout.Upgrade:
-		return prepareUpgrade(f, r.Rollout.Step)
+		return prepareUpgrade(f, h.core.Fleet(f.Name).Pools(), *r.Rollout)
 	case r.Rollout != nil:
 		return prepareRollout(f, *r.Rollout)
 	case r.Alone != nil:

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"strings"
 	"sync"
 	"time"
 
@@ -22,26 +23,35 @@ type RolloutRequest struct {
 	// ID and Wave are what the operator saw. 0 means the newest.
 	ID   uint64
 	Wave int
-	// Upgrade steers the upgrades of edges instead. They have no IDs, and cannot be paused.
-	Upgrade bool
+	// Upgrade steers an upgrade of edges instead. It has no ID, and cannot be paused. Pool may be "" if the fleet
+	// has one. Release is what the operator saw, or "".
+	Upgrade       bool
+	Pool, Release string
 }
 
-func prepareUpgrade(f *federation.FleetState, step federation.Step) (waiter, error) {
+func prepareUpgrade(f *federation.FleetState, pools fleet.Pools, asked RolloutRequest) (waiter, error) {
 	effect, ok := map[federation.Step]string{
 		federation.Promote:     "may continue from its ring, or is tried again if it was stopped",
 		federation.PromoteFull: "continues to all edges without gates",
 		federation.Abort:       "is aborted: new edges are not ready while enough old ones are left; undo it where you began it",
-	}[step]
+	}[asked.Step]
+	names := pools.Upgrading(asked.Pool)
 	switch {
 	case !ok:
-		return waiter{}, fmt.Errorf("an upgrade has no step %q: %w", step, ErrRefused)
-	case !f.Upgrading():
-		return waiter{}, fmt.Errorf("fleet %s has no upgrade of edges under way; see chancery status: %w", f.Name, ErrRefused)
+		return waiter{}, fmt.Errorf("an upgrade has no step %q: %w", asked.Step, ErrRefused)
+	case len(names) == 0:
+		return waiter{}, fmt.Errorf("fleet %s has no such upgrade under way; see chancery status: %w", f.Name, ErrRefused)
+	case len(names) > 1:
+		return waiter{}, fmt.Errorf("several pools of edges are being upgraded; name one of %s: %w", strings.Join(names, ", "), ErrRefused)
+	}
+	pool, u := names[0], f.Upgrades[names[0]]
+	if asked.Release != "" && (asked.Release != u.To || asked.Wave != u.Wave) {
+		return waiter{}, fmt.Errorf("the upgrade of the edges %s has moved on; see chancery status: %w", pool, ErrRefused)
 	}
 	return waiter{
-		decision: federation.Decision{Scope: string(f.Name), Name: federation.UpgradeDecision, Body: federation.UpgradeStep{Fleet: f.Name, Step: step}},
-		summary:  fmt.Sprintf("%s of the upgrade of edges", step),
-		answer:   Answer{Message: fmt.Sprintf("the upgrade in fleet %s %s", f.Name, effect)},
+		decision: federation.Decision{Scope: string(f.Name), Name: federation.UpgradeDecision, Body: federation.UpgradeStep{Fleet: f.Name, Pool: pool, Step: asked.Step}},
+		summary:  fmt.Sprintf("%s of the upgrade of the edges %s to %s", asked.Step, pool, u.To),
+		answer:   Answer{Message: fmt.Sprintf("the upgrade of the edges %s to %s %s", pool, u.To, effect)},
 	}, nil
 }
 

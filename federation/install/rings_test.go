@@ -39,6 +39,7 @@ type rings struct {
 }
 
 type edge struct {
+	down   bool // its Envoy does not run
 	name   string
 	target projector.SignedTarget
 	meter  rollout.Meter
@@ -152,11 +153,15 @@ func (r *rings) serve(e *edge, target projector.SignedTarget) (_ federation.Edge
 	}
 	e.meter.Add(traffic, r.now)
 	t := e.target.Target
-	return federation.EdgeStatus{
+	s := federation.EdgeStatus{
 		Edge: e.name, Fleet: t.Fleet, Generation: t.Generation, Revision: t.Revision, Fingerprint: t.Fingerprint, Rollout: e.meter.Report(),
 		Restarts: e.restarts, Release: e.release, Waiting: e.release != "" && !e.ready, Traffic: e.meter.Total(),
 		Envoys: []federation.EnvoyStatus{{Node: "envoy", Kind: answer, Generation: t.Generation, Message: "no"}},
-	}, well
+	}
+	if e.down {
+		s.Envoys = nil
+	}
+	return s, well
 }
 
 // admit has an edge ask the hub whether it may be ready.

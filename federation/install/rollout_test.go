@@ -121,6 +121,18 @@ func TestCrashesAfterARollout(t *testing.T) {
 	}
 }
 
+func TestACrashLoopIsUndoneAgain(t *testing.T) {
+	r := newRings(t, 3, "")
+	r.route("shop/cart", "/cart/")
+	r.run(300)
+	for _, again := range []string{"", "/again"} {
+		r.route("shop/cart", later+again)
+		r.expect(20, later+again, 3)
+		r.expect(70, "/cart/", 3)
+		r.run(20)
+	}
+}
+
 func TestCrashesWithOtherCauses(t *testing.T) {
 	for name, c := range map[string]struct {
 		crashing      int // of three edges in each of two clusters

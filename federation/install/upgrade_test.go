@@ -59,7 +59,7 @@ func (d *deployment) roll(release string, seconds, want int) {
 }
 
 func (d *deployment) steer(s federation.Step) {
-	d.step(ask(1, federation.UpgradeDecision, federation.UpgradeStep{Fleet: federation.DefaultFleet, Step: s}))
+	d.step(ask(1, federation.UpgradeDecision, federation.UpgradeStep{Fleet: federation.DefaultFleet, Pool: "east", Step: s}))
 }
 
 func TestAnUpgradeGoesInWaves(t *testing.T) {
@@ -116,4 +116,43 @@ func TestAnUpgradeNeverLeavesNoEdge(t *testing.T) {
 	d.roll(errs, 20, 0)
 	d.edges = slices.DeleteFunc(d.edges, func(e *edge) bool { return e.release == "old" })
 	d.roll(errs, 20, 3)
+}
+
+func TestOldEdgesThatFailDoNotKeepNewOnesOut(t *testing.T) {
+	d := newDeployment(t, 3, "")
+	d.roll("new", 8, 1)
+	d.steer(federation.Abort)
+	d.roll("new", 5, 0)
+	for _, e := range d.edges {
+		e.down = e.release == "old"
+	}
+	if d.run(3); d.ready("new") == 0 {
+		t.Error("no edge serves")
+	}
+}
+
+// TestAStoppedUpgradeOutlastsAPartition: the new edges are the first to be heard again.
+func TestAStoppedUpgradeOutlastsAPartition(t *testing.T) {
+	d := newDeployment(t, 3, "")
+	d.roll(errs, 20, 0)
+	for _, e := range d.edges {
+		if e.away = 120; e.release == "old" {
+			e.away += 5
+		}
+	}
+	for range 200 {
+		d.roll(errs, 1, 0)
+	}
+}
+
+func TestInventedReleasesDoNotFillTheLedger(t *testing.T) {
+	d := newDeployment(t, 3, "")
+	d.edges = append(d.edges, &edge{name: "east/thief"})
+	for i := range 600 {
+		d.edges[3].release, d.edges[3].ready = fmt.Sprint(i/6), false
+		d.run(1)
+	}
+	if n := d.fleet().Upgrades["east"].Earlier; n < 10 || n > 25 {
+		t.Errorf("%d upgrades in ten minutes", n)
+	}
 }

@@ -15,7 +15,7 @@ import (
 // An edge of a pool becomes ready when the hub admits it, which it delays only during an upgrade. Without a
 // hub, the edge compares its release with a peer's.
 
-// releaseMessage asks a peer for its release. It is empty.
+// releaseMessage asks a peer for its release. It is empty. Only peers that are admitted answer.
 const releaseMessage = "release"
 
 // admissionPatience is how long an edge with another release than its peers waits for a hub. The hub is often
@@ -26,8 +26,9 @@ const admissionPatience = time.Minute
 type admission struct {
 	release  string // "" until the Envoy has been asked
 	admitted bool
-	wave     int   // as in federation.TargetAnswer
-	starts   int64 // of the Envoy, when it was asked
+	told     federation.Admission // by a hub, last
+	wave     int                  // as in federation.TargetAnswer
+	starts   int64                // of the Envoy, when it was asked
 }
 
 // paced reports whether the edge waits for admission.
@@ -54,7 +55,7 @@ func (s *Server) learnRelease(ctx context.Context) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.admission.starts = starts; release != was.release {
-		s.admission.release, s.admission.admitted = release, string(before) == release
+		s.admission.release, s.admission.admitted, s.admission.told = release, string(before) == release, federation.Admit
 		notify(s.changed)
 		notify(s.targets.ask)
 	}
@@ -69,17 +70,14 @@ func (s *Server) admit(ctx context.Context, release string, answer *federation.T
 	is := was
 	switch is.wave = 0; {
 	case answer != nil:
-		is.wave = answer.UpgradeWave
-		is.admitted = answer.Admission == federation.Admit || answer.Admission == federation.Await && was.admitted
-	case was.admitted, !s.CutOff().IsZero() && time.Since(s.CutOff()) >= admissionPatience:
-		is.admitted = true
-	default:
-		theirs, err := s.pool.Relay(ctx, releaseMessage, nil)
-		is.admitted = err != nil || string(theirs) == release
+		is.wave, is.told = answer.UpgradeWave, answer.Admission
+		is.admitted = is.told == federation.Admit || is.told == federation.Await && was.admitted
+	case !was.admitted:
+		is.admitted = s.admitsItself(ctx, was)
 	}
 	s.mu.Lock()
 	if s.admission.release == release {
-		s.admission.admitted, s.admission.wave = is.admitted, is.wave
+		s.admission.admitted, s.admission.told, s.admission.wave = is.admitted, is.told, is.wave
 	}
 	s.mu.Unlock()
 	if is.wave != was.wave {
@@ -94,6 +92,20 @@ func (s *Server) admit(ctx context.Context, release string, answer *federation.T
 		release = ""
 	}
 	_ = disk.Replace(s.path("admitted"), []byte(release)) // it only saves a restarted edge the wait
+}
+
+// admitsItself reports whether an edge becomes ready although no hub answers. One that was withdrawn does so only
+// if no peer is ready.
+func (s *Server) admitsItself(ctx context.Context, a admission) bool {
+	cutOffFor := func(d time.Duration) bool { return !s.CutOff().IsZero() && time.Since(s.CutOff()) >= d }
+	theirs, err := s.pool.Relay(ctx, releaseMessage, nil)
+	switch {
+	case a.told != federation.Withdraw && cutOffFor(admissionPatience):
+		return true
+	case a.told == federation.Admit:
+		return err != nil || string(theirs) == a.release
+	}
+	return err != nil && cutOffFor(federation.EdgeSilence)
 }
 
 // admitted returns an error while the edge waits for admission.
