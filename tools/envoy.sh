@@ -4,7 +4,8 @@
 # for tools/envoy-next.txt and .cache/envoy/next/envoy.
 set -euo pipefail
 
-version=1.40.0 pins=tools/envoy.txt
+version=1.40.0
+pins=tools/envoy.txt
 [[ ${1:-} != next ]] || version=1.40.2 pins=tools/envoy-next.txt CHANCERY_ENVOY=
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 binary=$root/.cache/envoy/${1:-$version}/envoy

@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -31,10 +32,29 @@ type Conn struct {
 	embedded bool   // in this process: its settings are ours
 	edge     string // name of the edge whose connection it is, or ""
 
+	// The client holds its lock while it tries to reconnect, which takes seconds if packets are dropped. The
+	// methods that must not wait for that use these instead.
+	away       atomic.Bool
+	reconnects atomic.Uint64
+
 	mu      sync.Mutex
 	pending map[uint64]pendingPublish // guarded by mu
 	nextID  uint64                    // guarded by mu
 }
+
+// IsConnected is like that of the client, but does not wait for an attempt to reconnect.
+func (c *Conn) IsConnected() bool { return !c.away.Load() && c.Conn.IsConnected() }
+
+// Publish is like that of the client, but does not wait for an attempt to reconnect.
+func (c *Conn) Publish(subject string, data []byte) error {
+	if c.away.Load() {
+		return nats.ErrReconnectBufExceeded // as the client says while it is down
+	}
+	return c.Conn.Publish(subject, data)
+}
+
+// Reconnects returns how often the connection has been re-established.
+func (c *Conn) Reconnects() uint64 { return c.reconnects.Load() }
 
 type pendingPublish struct {
 	subjects []string
@@ -128,13 +148,17 @@ func (o ConnectOptions) client(c *Conn) ([]nats.Option, error) {
 			if err == nil {
 				return // it was closed
 			}
+			c.away.Store(true)
 			c.log.Warn("nats disconnected", name, slog.Any("err", err))
 		}),
 		nats.ReconnectErrHandler(c.stillAway(o.Name)),
 		nats.ConnectHandler(func(nc *nats.Conn) {
+			c.away.Store(false)
 			c.log.Info("nats connected", name, slog.String("url", nc.ConnectedUrlRedacted()), slog.String("server", nc.ConnectedServerName()))
 		}),
 		nats.ReconnectHandler(func(nc *nats.Conn) {
+			c.away.Store(false)
+			c.reconnects.Add(1)
 			c.log.Info("nats reconnected", name, slog.String("url", nc.ConnectedUrlRedacted()), slog.String("server", nc.ConnectedServerName()))
 			if err := checkVersion(nc.ConnectedServerVersion()); err != nil {
 				c.log.Error("nats server is too old", name, slog.String("server", nc.ConnectedServerName()), slog.Any("err", err))
@@ -312,6 +336,7 @@ const (
 func (c *Conn) stillAway(name string) nats.ConnErrHandler {
 	said := map[string]time.Time{} // by reason, which names the server as far as one is known
 	return func(_ *nats.Conn, err error) {
+		c.away.Store(true)
 		text := explain(err).Error()
 		var op *net.OpError
 		key := text

@@ -105,8 +105,8 @@ func (s *Server) exchange(ctx context.Context, conn *natsstream.Conn) {
 // messages may have been lost since the last call.
 func rounds(ctx context.Context, conn *natsstream.Conn, wake <-chan struct{}, round func(reconnected bool)) {
 	pace := rate.NewLimiter(rate.Every(exchangePause), 1)
-	for last := conn.Stats().Reconnects; pace.Wait(ctx) == nil; {
-		now := conn.Stats().Reconnects
+	for last := conn.Reconnects(); pace.Wait(ctx) == nil; {
+		now := conn.Reconnects()
 		round(now != last)
 		last = now
 		select {

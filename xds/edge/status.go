@@ -50,7 +50,6 @@ func (s *Server) Status() federation.EdgeStatus {
 		connected[node] = true // an Envoy that hangs has no stream
 	}
 	s.mu.Lock()
-	defer s.mu.Unlock()
 	for node := range connected {
 		v := s.results[node]
 		v.Node = node
@@ -66,8 +65,10 @@ func (s *Server) Status() federation.EdgeStatus {
 		out.Waiting, out.Traffic = !s.admission.admitted, s.meter.Total()
 	}
 	out.Problems = slices.Clone(s.problems)
+	recorded := s.recorded
+	s.mu.Unlock() // readiness needs it, and must not wait for what follows
 	orders := s.store.Orders()
-	out.Orders = orders.Unrecorded(s.recorded)
+	out.Orders = orders.Unrecorded(recorded)
 	if o := orders.InForce(); o != nil {
 		out.Problems = append(out.Problems, fmt.Sprintf("it follows a %s; if the hub does not take that over, end it with chancery break-glass lift", o))
 	}
