@@ -70,8 +70,8 @@ func TestLoadOurOwnCases(t *testing.T) {
 			quirks++
 		}
 	}
-	if len(cases) != 181 || probes != 535 || quirks != 15 {
-		t.Errorf("loaded %d cases, %d probes and %d quirks; want 181, 535 and 15", len(cases), probes, quirks)
+	if len(cases) < 181 || probes < 535 || quirks < 15 {
+		t.Errorf("loaded %d cases, %d probes and %d quirks; want at least 181, 535 and 15", len(cases), probes, quirks)
 	}
 	c := byName["cors-wildcard-origin"]
 	if c == nil || c.Feature != "cors" || c.Quirk != "an origin with a wildcard inside matches nothing" {

@@ -23,9 +23,6 @@ func forward(r *ir.Route) (*routev3.RouteAction, error) {
 		IdleTimeout: duration(r.IdleTimeout),
 		Priority:    priority(r.HighPriority),
 	}
-	if r.MaxStreamDuration != nil {
-		out.MaxStreamDuration = &routev3.RouteAction_MaxStreamDuration{MaxStreamDuration: duration(r.MaxStreamDuration)}
-	}
 	if err := targets(out, r.Action.Forward); err != nil {
 		return nil, err
 	}

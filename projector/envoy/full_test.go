@@ -93,7 +93,7 @@ func full() config {
 			},
 		}},
 		Metadata: source,
-		Timeout:  second, IdleTimeout: second, MaxStreamDuration: second,
+		Timeout:  second, IdleTimeout: second,
 		Retry: &ir.Retry{
 			On: "5xx,retriable-status-codes", Count: ptr(uint32(2)), PerTry: second, StatusCodes: []uint32{429},
 			BackoffBase: second, BackoffMax: ptr(3 * time.Second), PreviousHosts: true, Methods: []string{"GET"},

@@ -145,7 +145,6 @@ type Route struct {
 
 	Timeout            *time.Duration // for the whole request; nil means the proxy's default, 0 none
 	IdleTimeout        *time.Duration
-	MaxStreamDuration  *time.Duration
 	Retry              *Retry
 	Rewrite            Rewrite
 	Mirrors            []Mirror
