@@ -160,7 +160,7 @@ func (c *Client) broken(err error) error {
 	if errors.Is(err, context.DeadlineExceeded) || errors.As(err, &timeout) && timeout.Timeout() {
 		return &failure{kind: ErrTimeout, detail: fmt.Sprintf("%s did not answer in time: %v; check its log, or try again", c.base, err)}
 	}
-	return fmt.Errorf("reach %s: %w; is chancery serve running? --data DIR or --server URL name another", c.base, err)
+	return fmt.Errorf("reach %s: %w; check that the hub or chancery serve is running, and that --server, --client or --data names the right one", c.base, err)
 }
 
 // follow calls each with the events of a stream until it ends.

@@ -34,6 +34,12 @@ type Rollout struct {
 // Ring returns the last ring that the rollout has reached.
 func (r Rollout) Ring() string { return r.Waves[len(r.Waves)-1].Ring }
 
+// NeedsApproval reports whether the rollout waits for nothing but an operator.
+func (r Rollout) NeedsApproval() bool {
+	g := r.Waves[len(r.Waves)-1].Gates.First(rollout.Waiting)
+	return g != nil && g.Name == rollout.Approval
+}
+
 // RolloutCommand steers the rollout under way.
 type RolloutCommand struct {
 	Fleet   string `json:"fleet,omitempty" maxLength:"63"`
@@ -81,6 +87,9 @@ func rolloutOf(in hub.Inside, r federation.Rollout) Rollout {
 		rings, _ := in.Core.Rings()
 		wave.Gates, out.Ahead = in.Core.Gates(), rings[min(f.Target.Wave.Number, len(rings)):]
 	}
+	if !r.Ended.IsZero() { // nothing waits any more
+		wave.Gates = slices.DeleteFunc(slices.Clone(wave.Gates), func(g rollout.Gate) bool { return g.State == rollout.Waiting })
+	}
 	switch failed, waiting := wave.Gates.First(rollout.Failed), wave.Gates.First(rollout.Waiting); {
 	case r.State == federation.Paused:
 		out.Message, out.Next = fmt.Sprintf("paused by %s: %s", r.By.Name, r.Reason), "chancery rollout resume"
@@ -88,7 +97,7 @@ func rolloutOf(in hub.Inside, r federation.Rollout) Rollout {
 		out.Message = fmt.Sprintf("aborted by %s: %s", r.By.Name, r.Reason)
 	case failed != nil:
 		out.Message = fmt.Sprintf("failed the gate %s (%s)", failed.Name, failed.Detail)
-	case waiting != nil && r.Ended.IsZero():
+	case waiting != nil:
 		out.Message = fmt.Sprintf("waits for the gate %s (%s)", waiting.Name, waiting.Detail)
 	}
 	for _, h := range f.Holds {

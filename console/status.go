@@ -1,7 +1,6 @@
 package console
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -270,6 +269,7 @@ func (s *Status) also() string {
 		one, more, sep string
 	}{
 		{len(s.Holds), "1 hold", "%d holds", ", "},
+		{len(s.Upgrades), "1 unfinished upgrade", "%d unfinished upgrades", ", "},
 		{lost, "changes wait because records were lost", "", ", "},
 		{deletions, "1 pending deletion", "%d pending deletions", ", "},
 		{s.Objects[string(projector.Rejected)], "1 object rejected", "%d objects rejected", ", "},
@@ -415,9 +415,12 @@ func clustersOf(in hub.Inside) []Cluster {
 func edgesOf(in hub.Inside) []Edge {
 	out, rings := []Edge{}, ringsOf(in)
 	for _, name := range slices.Sorted(maps.Keys(in.Edges)) {
-		e := in.Edges[name]
+		e, ring := in.Edges[name], rings[name]
+		if len(rings) == 0 {
+			ring = e.Ring
+		}
 		v := Edge{
-			Name: e.Edge, Fleet: string(e.Fleet), Ring: cmp.Or(rings[name], e.Ring), Revision: e.Revision, Generation: e.Generation,
+			Name: e.Edge, Fleet: string(e.Fleet), Ring: ring, Revision: e.Revision, Generation: e.Generation,
 			Fingerprint: e.Fingerprint.String(), Build: e.Build, Release: e.Release, Waiting: e.Waiting, Seen: e.At, Problems: slices.Clone(e.Problems), Checkpoint: e.Checkpoint,
 		}
 		if v.State, v.Note = edgeState(in, e); v.Note == "" && e.Waiting {

@@ -84,7 +84,10 @@ func (h Hold) describe() string {
 		if h.Revision == 0 {
 			point = fmt.Sprintf("position %d", h.Position)
 		}
-		return fmt.Sprintf("%s: hold of %s as of %s (was r%d)%s", h.ID, SomeOf(heldKeys(h.Objects)), point, h.From, until)
+		if h.From != h.Revision {
+			point += fmt.Sprintf(" (was r%d)", h.From)
+		}
+		return fmt.Sprintf("%s: hold of %s as of %s%s", h.ID, SomeOf(heldKeys(h.Objects)), point, until)
 	case Freeze:
 		return fmt.Sprintf("%s: freeze of %s%s", h.ID, h.Scope, until)
 	default:

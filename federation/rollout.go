@@ -141,6 +141,9 @@ func (f *FleetState) step(rec recorded, s RolloutStep) {
 	if s.Step == Begin && s.ID == f.NextRollout() {
 		r.end(Replaced, rec.at)
 		next := Rollout{ID: s.ID, Kind: s.Kind, State: Running, Changes: s.Changes, Changed: s.Changed, Waves: []RolloutWave{{Ring: s.Ring, At: rec.at}}}
+		if b := f.Blocking(); b != nil && s.Kind == rollout.Override && s.Changed == 0 {
+			next.Full = b.Full // it is the same rollout, tried again
+		}
 		if p := f.Paused; p != nil && s.Kind == rollout.Change && p.overlaps(next) {
 			next.State, next.By, next.Reason = Paused, p.By, p.Reason
 			f.Paused = new(next)

@@ -370,7 +370,9 @@ func awaitServed(ctx context.Context, cmd *cobra.Command, c *console.Client, g g
 			if r := s.Rollout; own == nil || own.ID != r.ID || own.Ring() != r.Ring() {
 				fmt.Fprintf(cmd.ErrOrStderr(), "rollout %d (%s) is in ring %s\n", r.ID, show.Clean(r.Kind), show.Clean(r.Ring()))
 			}
-			own = s.Rollout
+			if own = s.Rollout; own.Kind == "override" && own.NeedsApproval() {
+				return &exitError{code: exitTimeout, err: fmt.Errorf("recorded, but ring %s needs approval: chancery rollout promote %d%s", show.Clean(own.Ring()), own.ID, g.show.Flags)}
+			}
 		case err == nil && own != nil && s.Target.Why == "halt":
 			return &exitError{code: exitRefused, err: fmt.Errorf("recorded, but its rollout was halted; see chancery rollout show %d", own.ID)}
 		case err == nil && s.Target != nil && s.Served+s.Behind == s.Envoys && (wanted(s) || time.Since(started) > settleAfter && (s.Target.Why != "halt" || s.State != console.Applying)):

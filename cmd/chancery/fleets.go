@@ -61,7 +61,7 @@ func parseFleets(s *projector.Settings, flags []string, known []ledger.ClusterAd
 			out[m.Cluster] = f.Name
 		}
 		for _, c := range known {
-			if string(c.Cluster) == string(f.Name) && s.FleetOf(c.Cluster) == nil {
+			if string(c.Cluster) == string(f.Name) && len(f.Members) > 0 && s.FleetOf(c.Cluster) == nil {
 				return nil, fmt.Errorf("fleet %s: this is the name of a cluster with a fleet of its own; choose another, or add the cluster", c.Cluster)
 			}
 		}

@@ -34,7 +34,7 @@ held, and the other changes continue. A Fleet's spec.rollout sets rings and gate
 
 func rolloutListCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "ls", Aliases: []string{"list"}, Short: "List recent rollouts", Args: cobra.NoArgs,
+		Use: "ls", Aliases: []string{"list"}, Short: "List recent rollouts, and upgrades under way", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			g, err := globalsOf(cmd)
 			if err != nil {
@@ -42,10 +42,19 @@ func rolloutListCommand() *cobra.Command {
 			}
 			return g.ask(cmd.Context(), func(ctx context.Context, c *console.Client) error {
 				return fetch(ctx, c, "/v1/rollouts", query("fleet", g.fleet), func(l console.List[console.Rollout]) error {
+					defer sayUpgrades(ctx, cmd, c, g)
 					return show.Rollouts(cmd.OutOrStdout(), l, g.show)
 				})
 			})
 		},
+	}
+}
+
+// sayUpgrades describes the upgrades under way, which are steered like rollouts.
+func sayUpgrades(ctx context.Context, cmd *cobra.Command, c *console.Client, g globals) {
+	s, _ := c.Status(ctx, g.fleet) // it is only a note
+	for _, u := range s.Upgrades {
+		fmt.Fprintln(cmd.ErrOrStderr(), "note:", show.Clean(u.String()))
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/chancery-dev/chancery/console"
 	"github.com/chancery-dev/chancery/console/show"
+	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/internal/standalone"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
@@ -41,9 +42,9 @@ After a change, use -f: otherwise there is nothing to wait for until the change 
 been noticed. Fields that an API server adds are ignored. To wait for the version that
 it has: kubectl get mapping cart -o yaml | chancery wait -f -
 
-Exit code 3: an object is rejected, or a file cannot be read. 4: not within --timeout,
+Exit code 3: an object is rejected or ignored, or a file cannot be read. 4: not within --timeout,
 or not until an operator acts; the message says what is missing. 5: a hold serves
-another version.`,
+another version; without objects, only the hold of a failed change counts.`,
 		Args: cobra.MaximumNArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			g, err := globalsOf(cmd)
@@ -175,10 +176,19 @@ func (w *waiter) whole(ctx context.Context, s console.Status) error {
 		}
 		wrong = append(wrong, rejected.Items[0].Key+are+" rejected; chancery get findings says why")
 	}
-	if len(wrong) == 0 {
-		return nil
+	if len(wrong) > 0 {
+		return &exitError{code: exitFindings, err: errors.New(strings.Join(wrong, "\n"))}
 	}
-	return &exitError{code: exitFindings, err: errors.New(strings.Join(wrong, "\n"))}
+	var held console.List[console.Object]
+	if err := w.client.Get(ctx, "/v1/objects", query("fleet", w.fleet, "cluster", w.cluster, "namespace", w.namespace, "state", string(projector.Held)), &held); err != nil {
+		return err
+	}
+	for _, o := range held.Items {
+		if o.Hold != nil && o.Hold.BySource == federation.HubActor.Source { // nobody asked for it
+			return &exitError{code: exitRefused, err: fmt.Errorf("%s: its change failed, and is held; see chancery hold show %s", o.Key, show.Clean(o.Hold.ID))}
+		}
+	}
+	return nil
 }
 
 // look says what is missing, "" for nothing.
@@ -231,6 +241,9 @@ func (w *waiter) served(s console.Status) (_ console.Status, missing string, err
 	for _, c := range s.Clusters {
 		if (c.Synced == 0 || c.Syncing) && (w.cluster == "" || w.cluster == c.Cluster) && (len(w.objects) == 0 || w.in(c.Cluster)) {
 			return s, "the objects of cluster " + c.Cluster + " are being read", nil
+		}
+		if !c.Silent.IsZero() && c.Standing == "active" && (w.cluster == "" || w.cluster == c.Cluster) && len(w.objects) == 0 {
+			return s, "no collector of cluster " + c.Cluster + " is heard, so it may have changes that are not recorded", nil
 		}
 	}
 	w.position = cmp.Or(w.position, s.Position)
@@ -330,7 +343,7 @@ func (w *waiter) version(ctx context.Context, a *awaited, o console.Object) (mis
 		return "", &exitError{code: exitFindings, err: fmt.Errorf("%s is rejected: %s", o.Key, why)}
 	case o.Hold != nil && (o.State == string(projector.Held) || !o.Hold.Trial):
 		return "", &exitError{code: exitRefused, err: fmt.Errorf("%s: a hold serves another version; see chancery hold show %s", o.Key, show.Clean(o.Hold.ID))}
-	case o.State == string(projector.Ignored) && a.want == nil:
+	case o.State == string(projector.Ignored) && (a.want == nil || routes(a.want)):
 		return "", &exitError{code: exitFindings, err: fmt.Errorf("nothing is served of %s: %s", o.Key, o.Why)}
 	case o.State == "unknown":
 		return o.Key + " is not compiled yet", nil
@@ -351,6 +364,11 @@ func (w *waiter) secret(ctx context.Context, k ledger.ObjectKey) (missing string
 		}
 	}
 	return "", nil
+}
+
+// routes reports whether an object exists for routing only. Files have others too, such as Deployments.
+func routes(o *projector.Object) bool {
+	return slices.Contains([]string{"Listener", "Host", "Mapping", "TCPMapping", "Ingress"}, o.Key.Kind)
 }
 
 func isSecret(o *projector.Object) bool { return o.Key.Group == "" && o.Key.Kind == "Secret" }

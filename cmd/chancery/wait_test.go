@@ -133,6 +133,9 @@ spec: {hostname: "*", prefix: %s, service: %q}
 	// Nothing refers to it, so it is never recorded.
 	waits(exitOK, "served by", "-f", put("secret.yaml", "apiVersion: v1\nkind: Secret\nmetadata: {name: lonely}\n"), "--timeout", "3m")
 
+	theirs := "apiVersion: getambassador.io/v3alpha1\nkind: Mapping\nmetadata: {name: theirs}\nspec: {ambassador_id: [other], prefix: /, service: web}\n"
+	waits(exitFindings, "nothing is served of home:Mapping.getambassador.io/default/theirs", "-f", put("theirs.yaml", theirs), "--timeout", "3m")
+
 	// What another cluster has under the same name is not waited for.
 	write(filepath.Join(west, "web.yaml"), "7")
 	waits(exitFindings, "west:Mapping.getambassador.io/default/web is rejected", "--cluster", "west", "mapping", "web", "--timeout", "3m")

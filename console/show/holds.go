@@ -97,8 +97,10 @@ func Hold(w io.Writer, h console.Hold, o Options) error {
 	}{Hold: h, HoldKind: h.Kind}
 	return view{kind: "Hold", data: document, names: []string{h.ID}, text: func(b *strings.Builder) {
 		queue, instead := "", revision(h.From)
-		if h.Kind == "freeze" {
+		if h.Kind == "freeze" || h.From == h.Revision {
 			instead = "" // that is what it serves
+		}
+		if h.Kind == "freeze" {
 			queue = count(h.Held, "object") + ": changes since then wait"
 		}
 		until := ""

@@ -209,7 +209,7 @@ func clusterTable(clusters []console.Cluster, now time.Time) Table {
 }
 
 func edgeTable(edges []console.Edge, now time.Time) Table {
-	t := Table{Columns: columns("EDGE", "RING", "STATE", "REVISION", "ENVOYS", "SEEN", "NOTE", "|", "GENERATION", "FINGERPRINT", "BUILD")}
+	t := Table{Columns: columns("EDGE", "RING", "STATE", "REVISION", "ENVOYS", "SEEN", "NOTE", "|", "GENERATION", "FINGERPRINT", "BUILD", "RELEASE")}
 	for _, e := range edges {
 		served := 0
 		for _, n := range e.Envoys {
@@ -230,7 +230,7 @@ func edgeTable(edges []console.Edge, now time.Time) Table {
 		}
 		t.Rows = append(t.Rows, []string{
 			e.Name, e.Ring, string(e.State), revision(e.Revision), fmt.Sprintf("%d/%d", served, len(e.Envoys)), seen, note,
-			strconv.FormatUint(e.Generation, 10), short(e.Fingerprint), e.Build,
+			strconv.FormatUint(e.Generation, 10), short(e.Fingerprint), e.Build, e.Release,
 		})
 	}
 	return t

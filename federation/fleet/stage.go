@@ -161,12 +161,18 @@ func (c *Core) plan(f *federation.FleetState, u use) *offer {
 	return o
 }
 
-// superseded reports whether the rollout under way gives way: to a rollback, or because there are newer
-// versions of all its changes.
+// resettled reports whether the rollout under way is one of settings that have changed again.
+func (c *Core) resettled(f *federation.FleetState) bool {
+	target := c.versions.of[f.Target.Fingerprint]
+	return f.Rollout().Changed == 0 && target != nil && target.stale
+}
+
+// superseded reports whether the rollout under way gives way: to a rollback, to newer settings, or because
+// there are newer versions of all its changes.
 func (c *Core) superseded(f *federation.FleetState) bool {
 	stable, target := c.versions.of[f.Target.Wave.Fingerprint], c.versions.of[f.Target.Fingerprint]
 	switch {
-	case c.urgent(f), c.compiled.Fingerprint == f.Target.Wave.Fingerprint:
+	case c.urgent(f), c.resettled(f), c.compiled.Fingerprint == f.Target.Wave.Fingerprint:
 		return true
 	case stable == nil || target == nil || c.batches.replaced >= maxReplaced || f.Rollout().State == federation.Paused:
 		return false

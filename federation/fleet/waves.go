@@ -2,6 +2,7 @@ package fleet
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -166,11 +167,24 @@ func (c *Core) judge(queried *Queried) {
 		is.Soaked = c.now.Sub(w.servedAt)
 	}
 	is.Vanished, is.Full = w.vanished, r.Full
-	w.gates = is.Judge(w.members)
+	w.gates = append(is.Judge(w.members), shrinks(f, r)...)
 	if w.servedAt.IsZero() && w.gates[:1].Open() {
 		w.servedAt = c.now
 	}
 	c.query()
+}
+
+// shrinks returns a failed gate if new settings or a new compiler take away a listener, or most routes. No
+// traffic would show that, because requests to a closed port are not counted. When objects are deleted instead,
+// the deletion has waited for approval.
+func shrinks(f *federation.FleetState, r *federation.Rollout) rollout.Gates {
+	was, is := f.Revision(r.Stable), f.Revision(r.Revision)
+	if r.Kind != rollout.Change || r.Changed > 0 || was.Settings == is.Settings && was.Build == is.Build ||
+		is.Listeners >= was.Listeners && 2*is.Routes >= was.Routes {
+		return nil
+	}
+	return rollout.Gates{{Name: "size", State: rollout.Failed, Detail: fmt.Sprintf("%s and %s are left of %d and %d",
+		federation.Count(is.Listeners, "listener"), federation.Count(is.Routes, "route"), was.Listeners, was.Routes)}}
 }
 
 func sameWave(a, b projector.Wave) bool {
@@ -227,6 +241,8 @@ func (c *Core) dueWave(f *federation.FleetState) []federation.Decision {
 		return c.halt(f, r)
 	case r.State == federation.Paused, w.listening, c.urgent(f), c.stage.offer != nil && c.stage.offer.use == forRollout:
 		return nil
+	case c.resettled(f) && (c.outdated() || c.stage.done[forRollout] != c.occasion(f)):
+		return nil // it is about to be superseded
 	}
 	step := federation.RolloutStep{ID: r.ID, Step: federation.Pass, Gates: w.gates}
 	next := f.NextTarget(f.Revision(f.Target.Revision), "rollout")

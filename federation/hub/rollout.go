@@ -3,7 +3,9 @@ package hub
 import (
 	"context"
 	"fmt"
+	"maps"
 	"math"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -31,7 +33,7 @@ type RolloutRequest struct {
 
 func prepareUpgrade(f *federation.FleetState, pools fleet.Pools, asked RolloutRequest) (waiter, error) {
 	effect, ok := map[federation.Step]string{
-		federation.Promote:     "may continue from its ring, or is tried again if it was stopped",
+		federation.Promote:     "may continue from its ring",
 		federation.PromoteFull: "continues to all edges without gates",
 		federation.Abort:       "is aborted: new edges are not ready while enough old ones are left; undo it where you began it",
 	}[asked.Step]
@@ -47,6 +49,9 @@ func prepareUpgrade(f *federation.FleetState, pools fleet.Pools, asked RolloutRe
 	pool, u := names[0], f.Upgrades[names[0]]
 	if asked.Release != "" && (asked.Release != u.To || asked.Wave != u.Wave) {
 		return waiter{}, fmt.Errorf("the upgrade of the edges %s has moved on; see chancery status: %w", pool, ErrRefused)
+	}
+	if asked.Step == federation.Promote && u.State != federation.Running {
+		effect = "is tried again, with all gates"
 	}
 	return waiter{
 		decision: federation.Decision{Scope: string(f.Name), Name: federation.UpgradeDecision, Body: federation.UpgradeStep{Fleet: f.Name, Pool: pool, Step: asked.Step}},
@@ -64,6 +69,8 @@ func prepareRollout(f *federation.FleetState, asked RolloutRequest) (waiter, err
 		return waiter{}, fmt.Errorf("%s; see chancery rollout show: %w", fmt.Sprintf(format, args...), ErrRefused)
 	}
 	switch {
+	case r == nil && slices.ContainsFunc(slices.Collect(maps.Values(f.Upgrades)), federation.Upgrade.Open):
+		return refuse("fleet %s has no rollout under way; for its upgrade, add --upgrade", f.Name)
 	case r == nil:
 		return refuse("fleet %s has no rollout under way", f.Name)
 	case asked.ID != 0 && asked.ID != r.ID:
@@ -87,6 +94,8 @@ func prepareRollout(f *federation.FleetState, asked RolloutRequest) (waiter, err
 		return refuse("there is no step %q", asked.Step)
 	case f.Rollout() == nil:
 		effect = "is tried again, without judging its traffic"
+	case asked.Step == federation.Abort && r.Changed == 0:
+		effect = fmt.Sprintf("is aborted: all edges return to r%d. It has no object to hold, so later changes wait; see chancery status", r.Stable)
 	}
 	step := federation.RolloutStep{Fleet: f.Name, ID: r.ID, Step: asked.Step, Wave: f.Target.Wave.Number}
 	return waiter{

@@ -479,3 +479,33 @@ func (r *rings) underFaults() {
 		r.t.Errorf("%d edges were harmed, and the first ring has %d\n%s", r.harmed, len(parts[0].Edges), r)
 	}
 }
+
+func TestSettingsThatTakeEverythingAway(t *testing.T) {
+	r := newRings(t, 6, approved)
+	r.route("shop/cart", "/cart/")
+	r.run(2)
+	r.steer(federation.Promote)
+	r.expect(10, "/cart/", 6)
+	r.rate = 0 // nobody reaches a closed port
+	r.cfg.Settings.Compile.Fleets[0].AmbassadorID = "typo"
+	r.restart()
+	if r.expect(60, "/cart/", 6); !strings.Contains(r.String(), "size failed 0 listeners and 0 routes") {
+		t.Fatal(r)
+	}
+	r.steer(federation.PromoteFull)
+	r.expect(10, "/cart/", 0)
+}
+
+func TestSettingsThatAreTakenBackGoNoFurther(t *testing.T) {
+	r := newRings(t, 6, approved)
+	r.cfg.Settings.Compile.BindAddress = "127.0.0.1"
+	r.restart()
+	r.run(10)
+	regretted := r.fleet().Rollout().ID
+	r.route("shop/cart", "/cart/")
+	r.cfg.Settings.Compile.BindAddress, r.cfg.Settings.Compile.Fleets[0].Rollout = "", nil
+	r.restart()
+	if r.expect(20, "/cart/", 6); r.fleet().Rollouts[regretted-1].State != federation.Replaced {
+		t.Error(r)
+	}
+}

@@ -29,6 +29,9 @@ type Gate struct {
 	Doubtful bool `json:"doubtful,omitempty"`
 }
 
+// Approval is the name of the gate that an operator opens. It is the last of its wave.
+const Approval = "approval"
+
 // Gates are the gates of a wave.
 type Gates []Gate
 
@@ -116,9 +119,9 @@ func (w Wave) Judge(edges []Edge) Gates {
 	switch {
 	case !w.Ring.Approval:
 	case w.Kind == Change || w.Kind == Override:
-		gates = append(gates, until("approval", w.Promoted, fmt.Sprint("by chancery rollout promote ", w.Rollout)))
+		gates = append(gates, until(Approval, w.Promoted, fmt.Sprint("by chancery rollout promote ", w.Rollout)))
 	case w.Kind == Upgrade:
-		gates = append(gates, until("approval", w.Promoted, "by chancery rollout promote --upgrade"))
+		gates = append(gates, until(Approval, w.Promoted, "by chancery rollout promote --upgrade"))
 	}
 	// An approval does not shorten the soak, in which the other gates get their data.
 	hurry := w.Full || w.Promoted && (!w.Ring.Approval || w.Soaked >= w.Ring.Soak && len(w.Queries) == len(w.Policy.Queries))

@@ -141,7 +141,7 @@ func (c *compiler) boundSpread(k named) {
 		for _, m := range e.value.Members {
 			c.report(m.Object, "spread", m.String(), []projector.Finding{{
 				Code: projector.CodeSpread, Severity: projector.Error, Path: "spec.hostname",
-				Message: fmt.Sprintf("the Mappings of %s without an exact hostname cost as much as %d plain routes on each of %d Hosts, and %d in all are allowed: they are served on %d Hosts, those of %s and the oldest; give them hostnames, use prefixes instead of regular expressions, or start with a higher --max-routes",
+				Message: fmt.Sprintf("the Mappings of %s without an exact hostname cost as much as %d plain routes on each of %d Hosts, and %d in all are allowed: they are served on %d Hosts, those of %s and the oldest; give them hostnames, use prefixes instead of regular expressions, or have the operator raise --max-routes or the Fleet's maxRoutes",
 					k.name, cost, len(turns), limit, served, k.name),
 			}})
 		}
@@ -313,7 +313,7 @@ func (c *compiler) reportCrowded(h *routing.Host, merged bool) {
 	}
 	c.report(h.Key.Object, "crowded", h.Key.String(), []projector.Finding{{
 		Code: projector.CodeSpread, Severity: projector.Warning, Path: "spec.hostname",
-		Message: fmt.Sprintf("the Hosts of %s would have more than %d routes of other namespaces' Mappings without an exact hostname, so this one is served %s; to avoid that, use one Host with a wildcard for several hostnames, or start with a higher --max-routes",
+		Message: fmt.Sprintf("the Hosts of %s would have more than %d routes of other namespaces' Mappings without an exact hostname, so this one is served %s; to avoid that, use one Host with a wildcard for several hostnames, or have the operator raise --max-routes or the Fleet's maxRoutes",
 			h.Key.Object.Namespace, world{c, h.Key.Object.Cluster}.maxRoutes(), how),
 	}})
 }

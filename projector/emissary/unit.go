@@ -1,6 +1,7 @@
 package emissary
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -28,7 +29,7 @@ func (Reader) Decode(o *projector.Object, ambassadorID string) routing.Decoded {
 	d := decode(o, ambassadorID)
 	if len(d.Units) > 0 && !slices.ContainsFunc(d.Units, func(u routing.Unit) bool { return u.Ours }) {
 		ids := d.Units[0].Resource.(resource).AmbassadorIDs()
-		d.Ignored, d.Findings = fmt.Sprintf("for the ambassador_id %s only", strings.Join(ids, ", ")), nil
+		d.Ignored, d.Findings = fmt.Sprintf("for the ambassador_id %s only", cmp.Or(strings.Join(ids, ", "), "default")), nil
 	}
 	return d
 }

@@ -113,6 +113,9 @@ func (r *ringed) steer() {
 		command("rollout", "resume")
 		command("rollout", "abort")
 	})
+	if shown := r.chancery("rollout", "show"); strings.Contains(shown, "waiting") {
+		r.Errorf("an aborted rollout waits:\n%s", shown)
+	}
 	r.rollOut("completed", func() {
 		waiting()
 		command("rollout", "promote", "--full")
@@ -143,6 +146,15 @@ spec: {hostname: "*", prefix: /cart/, service: %s, timeout_ms: %d}
 
 func (r *ringed) chancery(args ...string) string {
 	return r.kubectl(append([]string{"exec", "chancery-hub-0", "-c", "hub", "--", "chancery"}, args...)...)
+}
+
+// refused checks that a command fails, and what it says.
+func (r *ringed) refused(says string, args ...string) {
+	r.Helper()
+	const script = `! "$0" --namespace chancery exec chancery-hub-0 -c hub -- chancery "$@" 2>&1`
+	if out := r.run("sh", append([]string{"-c", script, testbed.Kubectl(r)}, args...)...); !strings.Contains(out, says) {
+		r.Errorf("%q says %q, want %q", args, out, says)
+	}
 }
 
 func (r *ringed) read(into any, args ...string) {
@@ -192,6 +204,7 @@ func (r *ringed) raiseErrors(loads []*load.Load) (lasted time.Duration) {
 	begin := time.Now()
 	r.rollOut("serverErrors", func() { r.route("wbe.invalid") })
 	r.await("the change is undone", settled)
+	r.refused("its change failed, and is held", "wait", "--timeout", "3m")
 	for i, l := range loads {
 		l.More(2)
 		failed := slices.DeleteFunc(l.Since("/cart/", begin), func(o load.Outcome) bool { return o.Err == nil })
