@@ -29,7 +29,7 @@ func holdTable(holds []console.Hold, now time.Time) Table {
 		}
 		t.Rows = append(t.Rows, []string{
 			h.ID, h.Kind, serves(h), held, age(now, h.At), ends, who(h.By, h.BySource), h.Reason,
-			h.Fleet, revision(h.From), strconv.FormatUint(h.Position, 10), short(h.Fingerprint),
+			h.Fleet, insteadOf(h), strconv.FormatUint(h.Position, 10), short(h.Fingerprint),
 		})
 	}
 	return t.byFleet(each(holds, func(h console.Hold) string { return h.Fleet }))
@@ -88,6 +88,14 @@ func Proposals(w io.Writer, l console.List[console.Proposal], o Options) error {
 	return list(w, "ProposalList", l, t, func(p console.Proposal) string { return p.ID }, "No open proposals.", o)
 }
 
+// insteadOf returns the revision that a hold went back from, or "" if it keeps what was served.
+func insteadOf(h console.Hold) string {
+	if h.Kind == "freeze" || h.From == h.Revision {
+		return ""
+	}
+	return revision(h.From)
+}
+
 // Hold writes one hold with its objects.
 func Hold(w io.Writer, h console.Hold, o Options) error {
 	document := struct {
@@ -96,10 +104,7 @@ func Hold(w io.Writer, h console.Hold, o Options) error {
 		HoldKind string  `json:"holdKind"`
 	}{Hold: h, HoldKind: h.Kind}
 	return view{kind: "Hold", data: document, names: []string{h.ID}, text: func(b *strings.Builder) {
-		queue, instead := "", revision(h.From)
-		if h.Kind == "freeze" || h.From == h.Revision {
-			instead = "" // that is what it serves
-		}
+		queue := ""
 		if h.Kind == "freeze" {
 			queue = count(h.Held, "object") + ": changes since then wait"
 		}
@@ -108,7 +113,7 @@ func Hold(w io.Writer, h console.Hold, o Options) error {
 			until = clock(h.Until) + " UTC"
 		}
 		fields(b, "hold", h.ID, "kind", h.Kind, "fleet", h.Fleet, "serves", strings.TrimSpace(serves(h)+" "+short(h.Fingerprint)),
-			"instead of", instead, "queue", queue, "since", clock(h.At)+" UTC", "until", until,
+			"instead of", insteadOf(h), "queue", queue, "since", clock(h.At)+" UTC", "until", until,
 			"by", who(h.By, h.BySource), "declared by", h.Declared, "reason", h.Reason, "recorded", fmt.Sprintf("position %d", h.Position))
 		for _, x := range h.Objects {
 			heldObject(b, x, o)
