@@ -415,8 +415,8 @@ func (l lines) Write(b []byte) (int, error) {
 func TestOptions(t *testing.T) {
 	c := client(t, testbed.SharedAPIServer(t).Config())
 	for want, o := range map[string]kube.Options{
-		"Client is required": {},
-		`unknown mode "some"`:      {Client: c, Secrets: "some"},
+		"Client is required":  {},
+		`unknown mode "some"`: {Client: c, Secrets: "some"},
 	} {
 		if _, err := kube.NewSource(o); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("error %v, want one with %q", err, want)
