@@ -39,6 +39,9 @@ func statusOf(in hub.Inside, install string, replicas replica.Status) Status {
 	if r := f.Rollout(); r != nil {
 		out.Rollout = new(rolloutOf(in, *r))
 	}
+	if r := f.Blocking(); r != nil && changesWait(in) {
+		out.Blocking = new(rolloutOf(in, *r))
+	}
 	out.GoodPosition = wholePosition(f, f.LastGood)
 	out.replicas(in, replicas)
 	newest := f.Newest()
@@ -171,8 +174,7 @@ func (s *Status) notes(in hub.Inside, newest *federation.RevisionState) {
 	if empty := emptyRings(in); len(empty) > 0 {
 		note("these rings have no edge, and so try no change: %s; compare their labels with those of the edges", strings.Join(empty, ", "))
 	}
-	if r := in.Fleet.Blocking(); r != nil && changesWait(in) {
-		r := rolloutOf(in, *r)
+	if r := s.Blocking; r != nil {
 		note("changes wait after rollout %d: %s; %s", r.ID, r.Message, r.Next)
 	}
 	if r := in.Fleet.Quarantine.Settings; r != nil {
@@ -249,6 +251,8 @@ func (s *Status) sentence(newest *federation.RevisionState) string {
 		if !s.BehindSince.IsZero() {
 			b.WriteString(", the oldest for " + Age(s.Now.Sub(s.BehindSince)))
 		}
+	case s.Blocking != nil:
+		fmt.Fprintf(&b, ": changes wait, because rollout %d was %s", s.Blocking.ID, s.Blocking.State)
 	case s.unreadable() != "":
 		b.WriteString(": " + s.unreadable())
 	case s.Missing > 0:

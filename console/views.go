@@ -49,6 +49,7 @@ type Status struct {
 
 	Target           *Target           `json:"target,omitempty"`
 	Rollout          *Rollout          `json:"rollout,omitempty" doc:"under way; until it ends, only some edges serve the target's revision"`
+	Blocking         *Rollout          `json:"blocking,omitempty" doc:"that was stopped, and after which all changes wait for an operator"`
 	Upgrades         []Upgrade         `json:"upgrades,omitempty" doc:"of edges, that have not completed"`
 	Compiled         string            `json:"compiled,omitempty" doc:"fingerprint of what all that is folded compiles to, by the replica that decides"`
 	Newest           uint64            `json:"newest,omitempty" doc:"revision"`

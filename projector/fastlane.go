@@ -10,13 +10,13 @@ import (
 
 // FastLane reports whether a change may pass rollouts in waves and freezes, because another system
 // waits for it or because the old version is no longer true. Nil means that the object is absent.
-// served returns the version of another object that is served. These changes may pass:
+// served returns the version of an object that is served, or nil. These changes may pass:
 //
 //   - those of Services, Secrets and other facts, except to configuration in annotations;
 //   - a route that only answers the challenges of a certificate authority;
-//   - another weight of a Mapping that has one;
+//   - another weight of a served Mapping that has one;
 //   - the creation and deletion of a rollout tool's canary: a Mapping NAME-canary with a weight that
-//     otherwise differs from the Mapping NAME only in its service.
+//     otherwise differs from the served Mapping NAME only in its service.
 func FastLane(k ledger.ObjectKey, before, after *Object, served func(ledger.ObjectKey) *Object) bool {
 	switch {
 	case !Holdable(k):
@@ -26,7 +26,7 @@ func FastLane(k ledger.ObjectKey, before, after *Object, served func(ledger.Obje
 	case k.Kind != "Mapping" || before != nil && !weighted(before) || after != nil && !weighted(after):
 		return false
 	case before != nil && after != nil:
-		return differOnlyIn(before, after, []string{AllLabels}, WeightPath)
+		return served(k) != nil && differOnlyIn(before, after, []string{AllLabels}, WeightPath)
 	case after == nil:
 		after = before
 	}

@@ -331,23 +331,24 @@ func Challenge(o *Object) bool {
 			} `json:"rules"`
 		} `json:"spec"`
 	}
-	if o == nil || o.TooLarge > 0 || !bytes.Contains(o.Raw, []byte("acme")) || json.Unmarshal(o.Raw, &c) != nil {
+	if o == nil || o.TooLarge > 0 || !bytes.Contains(o.Raw, []byte("acme")) || Configures(o) || json.Unmarshal(o.Raw, &c) != nil {
 		return false
 	}
 	switch o.Key.Kind {
 	case "Mapping":
 		return strings.HasPrefix(c.Spec.Prefix, ChallengePrefix) && !c.Spec.PrefixRegex
 	case "Ingress":
-		paths := 0
 		for _, r := range c.Spec.Rules {
+			if len(r.HTTP.Paths) == 0 {
+				return false
+			}
 			for _, p := range r.HTTP.Paths {
 				if !strings.HasPrefix(p.Path, ChallengePrefix) {
 					return false
 				}
-				paths++
 			}
 		}
-		return paths > 0 && len(c.Spec.DefaultBackend) == 0 && len(c.Spec.TLS) == 0
+		return len(c.Spec.Rules) > 0 && len(c.Spec.DefaultBackend) == 0 && len(c.Spec.TLS) == 0
 	}
 	return false
 }

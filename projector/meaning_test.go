@@ -214,6 +214,8 @@ func TestChallenges(t *testing.T) {
 		{"Ingress", `{` + solver + `"spec":{"defaultBackend":{},"rules":[{"http":{"paths":[{"path":"/.well-known/acme-challenge/x"}]}}]}}`, false},
 		{"Ingress", `{` + solver + `"spec":{"tls":[{}],"rules":[{"http":{"paths":[{"path":"/.well-known/acme-challenge/x"}]}}]}}`, false},
 		{"Ingress", `{` + solver + `"spec":{}}`, false},
+		{"Ingress", `{"metadata":{"annotations":{"getambassador.io/config":"kind: Mapping"}},"spec":{"rules":[{"http":{"paths":[{"path":"/.well-known/acme-challenge/x"}]}}]}}`, false},
+		{"Ingress", `{"spec":{"rules":[{"host":"more.test"},{"http":{"paths":[{"path":"/.well-known/acme-challenge/x"}]}}]}}`, false},
 		{"Host", `{` + solver + `"spec":{}}`, false},
 		{"RateLimitService", `{` + solver + `"spec":{}}`, false},
 		{"HTTPRoute", `{"spec":{"acme":1}}`, false},

@@ -259,6 +259,9 @@ func (w *waiter) served(s console.Status) (_ console.Status, missing string, err
 		if why := waits(s); why != "" {
 			return s, "", &exitError{code: exitTimeout, err: errors.New("not served: " + why)}
 		}
+		if r := s.Blocking; r != nil { // not final: the settings may just have been undone
+			return s, fmt.Sprintf("changes wait after rollout %d: %s; %s", r.ID, r.Message, r.Next), nil
+		}
 		return s, "a newer revision is being made or validated; " + s.Sentence, nil
 	case s.Served == 0 || s.Served+s.Behind < s.Envoys:
 		return s, s.Sentence, nil

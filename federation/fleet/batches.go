@@ -24,6 +24,8 @@ type batches struct {
 	running  batch   // of the newest rollout
 	// ordered has the objects that somebody rolled back, or released from a gate's hold.
 	ordered map[ledger.ObjectKey]order
+	// hurried has the namespaces whose team has rolled something back since other changes last had their turn.
+	hurried map[projector.Place]bool
 	// failed has the versions that failed alone, until a hold or a change replaces them, or a hold on them ends.
 	failed map[ledger.ObjectKey]failure
 	// failedAt says when a batch with changes of a namespace failed last, unless one has passed since.
@@ -32,6 +34,13 @@ type batches struct {
 	entire   bool
 	replaced int       // rollouts in a row that newer changes replaced
 	calmAt   time.Time // when the requests that a halted rollout harmed have ended
+}
+
+func newBatches() batches {
+	return batches{
+		running: batch{kind: rollout.Change}, ordered: map[ledger.ObjectKey]order{}, hurried: map[projector.Place]bool{},
+		failed: map[ledger.ObjectKey]failure{}, failedAt: map[projector.Place]time.Time{},
+	}
 }
 
 // batch is a set of changes.
@@ -46,6 +55,8 @@ type batch struct {
 type order struct {
 	kind    rollout.Kind
 	version *projector.Object
+	// patient means that it takes turns with other changes. Otherwise one team could keep them waiting for ever.
+	patient bool
 }
 
 type failure struct {
@@ -74,21 +85,25 @@ func (c *Core) mayRetry() bool {
 // noteOrders notes the objects whose version a person changed with a decision. gated has those that were
 // held by gates before it.
 func (c *Core) noteOrders(e ledger.Event, changed []ledger.ObjectKey, gated map[ledger.ObjectKey]bool) {
+	b := &c.batches
+	hurried := maps.Clone(b.hurried)
 	for _, k := range changed {
 		held, isHeld := c.HeldVersions.Held(k)
-		if f, failed := c.batches.failed[k]; failed && isHeld {
-			c.batches.failed[k] = failure{f.version, true}
+		if f, failed := b.failed[k]; failed && isHeld {
+			b.failed[k] = failure{f.version, true}
 		}
 		switch hold := c.Fleet().Hold(held.By); {
 		case gated[k]:
-			c.batches.ordered[k] = order{rollout.Override, c.version(k)}
+			b.ordered[k] = order{rollout.Override, c.version(k), true}
 		case e.Type.Decision() != federation.HoldDecision || hold == nil || hold.Rollout > 0:
 		case hold.Emergency && hold.By == federation.HubActor:
-			c.batches.ordered[k] = order{rollout.Revert, held.Object}
+			b.ordered[k] = order{rollout.Revert, held.Object, false}
 		case hold.Emergency:
-			c.batches.ordered[k] = order{rollout.Emergency, held.Object}
-		case len(hold.Within) == 0 || wasServed(c.Fleet(), held.Object, hold.Hold.Position):
-			c.batches.ordered[k] = order{rollout.Rollback, held.Object}
+			b.ordered[k] = order{rollout.Emergency, held.Object, false}
+		case len(hold.Within) == 0:
+			b.ordered[k] = order{rollout.Rollback, held.Object, false}
+		case wasServed(c.Fleet(), held.Object, hold.Hold.Position):
+			b.ordered[k], b.hurried[projector.PlaceOf(k)] = order{rollout.Rollback, held.Object, hurried[projector.PlaceOf(k)]}, true
 		}
 	}
 }
@@ -125,6 +140,9 @@ func (c *Core) forgetOrders() {
 	maps.DeleteFunc(c.batches.ordered, func(k ledger.ObjectKey, o order) bool {
 		return !same(o.version, c.version(k)) || c.Stable(k) && target != nil && same(c.versions.in(target, k), o.version)
 	})
+	if f := c.decided(); f.Rollout() == nil && (c.batches.running.kind == rollout.Change && len(c.batches.ordered) == 0 || c.UpToDate() && c.compiled.Fingerprint == f.Target.Fingerprint) {
+		clear(c.batches.hurried)
+	}
 	maps.DeleteFunc(c.batches.failedAt, func(_ projector.Place, at time.Time) bool { return c.now.Sub(at) > probation })
 	maps.DeleteFunc(c.batches.failed, func(k ledger.ObjectKey, f failure) bool {
 		if _, held := c.HeldVersions.Held(k); f.held && !held {
@@ -139,7 +157,7 @@ func (c *Core) forgetOrders() {
 func (c *Core) urgent(f *federation.FleetState) bool {
 	r, target := f.Rollout(), c.versions.of[f.Target.Fingerprint]
 	for k, o := range c.batches.ordered {
-		if c.kindOf(o) == rollout.Override || r != nil && o.kind != rollout.Revert && (r.Kind == rollout.Emergency || r.Kind == c.kindOf(o)) {
+		if o.patient || r != nil && o.kind != rollout.Revert && (r.Kind == rollout.Emergency || r.Kind == c.kindOf(o)) {
 			continue
 		}
 		if target == nil || !same(c.versions.in(target, k), o.version) {
@@ -171,7 +189,8 @@ func (c *Core) nextBatch(waiting []ledger.ObjectKey) batch {
 	}
 	for _, kind := range []rollout.Kind{rollout.Revert, rollout.Emergency, rollout.Rollback, rollout.Override} {
 		if keys := those(func(k ledger.ObjectKey) bool { return c.kindOf(b.ordered[k]) == kind }); len(keys) > 0 {
-			if kind != rollout.Override || b.running.kind != kind || len(keys) == len(rest) {
+			patient := !slices.ContainsFunc(keys, func(k ledger.ObjectKey) bool { return !b.ordered[k].patient })
+			if !patient || b.running.kind == rollout.Change || len(keys) == len(rest) || !c.mayRetry() {
 				return batch{keys: keys, kind: kind}
 			}
 			for _, k := range keys { // it is the turn of others

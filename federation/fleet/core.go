@@ -157,7 +157,7 @@ func (c *Core) Restart(decisions *federation.State, from *Start) {
 	c.compiling, c.compiled, c.told, c.ruled = nil, nil, nil, 0
 	c.touched, c.good, c.refused, c.overridden = map[ledger.ObjectKey]struct{}{}, newLastGood(), map[ledger.ObjectKey]projector.Refusal{}, nil
 	c.divisions, c.crashes = nil, crashes{}
-	c.stage, c.batches, c.settingsAt = stage{}, batches{ordered: map[ledger.ObjectKey]order{}, failed: map[ledger.ObjectKey]failure{}, failedAt: map[projector.Place]time.Time{}}, 0
+	c.stage, c.batches, c.settingsAt = stage{}, newBatches(), 0
 	c.validating, c.dropped = projector.Fingerprint{}, projector.Fingerprint{}
 	c.searching, c.trials, c.loss = false, trials{}, loss{}
 	c.extra, c.sent, c.following = nil, nil, following{stored: map[projector.Fingerprint]bool{}}

@@ -112,6 +112,11 @@ func (g *lastGood) accepted(k ledger.ObjectKey) *projector.Object {
 	return g.objects[k]
 }
 
+// has reports whether a version is the last good one, or a later revision serves it.
+func (g *lastGood) has(o *projector.Object) bool {
+	return o != nil && (same(g.objects[o.Key], o) || slices.ContainsFunc(g.waiting, func(s served) bool { return same(s.objects[o.Key], o) }))
+}
+
 // refuse forgets a version that an Envoy refused: it does not become good with
 // the revision that is served without it.
 func (g *lastGood) refuse(k ledger.ObjectKey, version ledger.Digest) {

@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"cmp"
 	"log/slog"
 	"maps"
 	"slices"
@@ -84,7 +85,12 @@ func (c *Core) changes(from, to *contents) (gated []ledger.ObjectKey, fast bool)
 // fastLane reports whether the change of an object between two snapshots needs no rollout.
 func (c *Core) fastLane(k ledger.ObjectKey, from, to *contents) bool {
 	v := &c.versions
-	return projector.FastLane(k, v.in(from, k), v.in(to, k), func(k ledger.ObjectKey) *projector.Object { return v.in(from, k) })
+	return projector.FastLane(k, v.in(from, k), v.in(to, k), func(k ledger.ObjectKey) *projector.Object {
+		if o := v.in(from, k); c.good.has(o) { // a rejected version has passed the gates without any effect
+			return o
+		}
+		return nil
+	})
 }
 
 // stageNext begins work on the next target, if one is due.
@@ -165,6 +171,15 @@ func (c *Core) plan(f *federation.FleetState, u use) *offer {
 func (c *Core) resettled(f *federation.FleetState) bool {
 	target := c.versions.of[f.Target.Fingerprint]
 	return f.Rollout().Changed == 0 && target != nil && target.stale
+}
+
+// SettingsWait reports whether a rollout of new settings or of a new compiler has begun, and not reached all
+// edges. Any other revision would take them along.
+func (c *Core) SettingsWait() bool {
+	f := c.decided()
+	_, fp := f.Target.Stable()
+	stable, r := c.versions.of[fp], cmp.Or(f.Rollout(), f.Blocking())
+	return c.waves.staged && !c.waves.byCluster() && stable != nil && stable.stale && r != nil && r.Changed == 0
 }
 
 // superseded reports whether the rollout under way gives way: to a rollback, to newer settings, or because
@@ -301,7 +316,7 @@ func (c *Core) dueOffer(f *federation.FleetState) (out []federation.Decision) {
 		v.Fleet, v.Revision, v.Fingerprint = f.Name, r.Revision, r.Fingerprint
 		out = append(out, c.decide(federation.RevisionDecision, *data), c.decide(federation.ValidationDecision, v.Bounded()))
 	}
-	c.stage.offer = nil
+	c.stage.offer, c.versions.offered = nil, r.Fingerprint
 	next := f.NextTarget(r, "rollout")
 	switch next.Wave = f.Target.Wave; {
 	case o.use == forRollout:

@@ -17,6 +17,7 @@ type versions struct {
 	current objects                       // when the newest compile began
 	moved   map[ledger.ObjectKey]struct{} // may have changed since
 	of      map[projector.Fingerprint]*contents
+	offered projector.Fingerprint // of the newest target, which may not be recorded yet
 }
 
 // contents says what a snapshot was compiled from.
@@ -69,7 +70,7 @@ func (c *Core) updateVersions() {
 
 // noteContents notes what a snapshot has, and forgets the snapshots that no rollout needs any more.
 func (c *Core) noteContents(fp projector.Fingerprint, s *contents) {
-	keep := map[projector.Fingerprint]bool{}
+	keep := map[projector.Fingerprint]bool{c.versions.offered: true}
 	if c.compiled != nil {
 		keep[c.compiled.Fingerprint] = true
 	}

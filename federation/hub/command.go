@@ -259,6 +259,9 @@ func (h *Hub) carryOut(f *federation.FleetState, c command) (waiter, error) {
 	case r.Rollback != nil && r.Rollback.Pin:
 		return h.preparePin(f, *r.Rollback, c.planned)
 	case r.Rollback != nil:
+		if err := h.mayRollBack(f, r.Within, c.planned.hold(*r.Rollback)); err != nil {
+			return waiter{}, err
+		}
 		return h.prepareRollback(f, *r.Rollback, c.planned)
 	case r.Freeze != nil:
 		return h.prepareFreeze(f, *r.Freeze, c.labels)
@@ -345,6 +348,19 @@ func within(f *federation.FleetState, r Request) error {
 	}
 	if hold := f.Hold(id); hold != nil && !r.Within.Speaks(hold.Hold) {
 		return beyond(r.Within, fmt.Sprintf("%s, which %s made,", hold.ID, hold.By.Name))
+	}
+	return nil
+}
+
+// mayRollBack refuses a rollback that would take changes past an operator's decision.
+func (h *Hub) mayRollBack(f *federation.FleetState, w federation.Within, hold federation.Hold) error {
+	if (len(w) > 0 || f.Blocking() != nil) && h.core.Fleet(f.Name).SettingsWait() {
+		return fmt.Errorf("a rollback would take along the new settings of rollout %d, which not all edges have; an operator can undo them, promote them, or roll back with --pin: %w", f.LastRollout().ID, ErrRefused)
+	}
+	for _, freeze := range f.Holds {
+		if freeze.Kind == federation.Freeze && !w.Speaks(freeze.Hold) && slices.ContainsFunc(hold.Objects, func(o federation.HeldObject) bool { return freeze.Scope.Has(o.Object) }) {
+			return fmt.Errorf("%s has frozen %s (%s), so only an operator can roll back: %w", freeze.By.Name, freeze.Scope, freeze.ID, ErrForbidden)
+		}
 	}
 	return nil
 }

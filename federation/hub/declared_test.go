@@ -111,6 +111,19 @@ func TestADeclaredHoldThatIsRefused(t *testing.T) {
 	}
 }
 
+func TestATeamDoesNotRollBackThroughAnOperatorsFreeze(t *testing.T) {
+	w := newWorld(t)
+	h, stop := w.start("a", nil)
+	defer stop()
+	w.broken(h)
+	w.do(h, hub.Request{Freeze: &hub.FreezeRequest{}})
+	w.declare("slow", `{"kind":"Object","objects":[{"group":"getambassador.io","kind":"Mapping","name":"web"}],"to":{"revision":1},"reason":"x"}`)
+	w.wait(h, "the refusal", func(i hub.Inside) bool {
+		return len(i.Declined) == 1 && strings.Contains(i.Declined[0].Message, "only an operator can roll back")
+	})
+	w.do(h, hub.Request{Rollback: &hub.RollbackRequest{To: 1}})
+}
+
 // TestAHoldIsTold: the cluster of a Hold resource is told what became of it.
 func TestAHoldIsTold(t *testing.T) {
 	w := newWorld(t)

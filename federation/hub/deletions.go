@@ -19,7 +19,11 @@ func (i Inside) Deletions() []projector.Deletion {
 // place, such as a Listener on the same port.
 func (i Inside) displaced(k ledger.ObjectKey) bool {
 	r, ok := i.Compiler.Report(k)
-	return ok && (r.State == projector.Rejected && r.Serving.IsZero() || r.State == projector.Ignored)
+	if !ok || r.State != projector.Rejected || !r.Serving.IsZero() {
+		return ok && r.State == projector.Ignored
+	}
+	// These kinds may be rejected in part, and served in part.
+	return k.Kind != "Ingress" && k.Kind != "Service" && (k.Kind != "Host" || slices.ContainsFunc(r.Findings, func(f projector.Finding) bool { return f.Other != nil }))
 }
 
 // withDisplaced returns the objects and those that they displaced, whose deletions are pending as well.

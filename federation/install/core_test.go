@@ -29,7 +29,8 @@ type world struct {
 	n      map[ledger.ClusterName]uint64 // of the next event
 	kept   map[projector.Fingerprint]*projector.Snapshot
 
-	lose     bool // the stream loses what it acknowledged
+	lose     bool   // the stream loses what it acknowledged
+	loseFrom string // sets lose when a decision contains it
 	lost     []ledger.Incoming
 	busy     bool             // compiles are held back
 	compiles []*fleet.Compile // that are held back
@@ -158,6 +159,7 @@ func (w *world) step(in install.Input) {
 		}
 		w.answers = append(w.answers, out.Answers...)
 		if len(out.Publish) > 0 {
+			w.lose = w.lose || w.loseFrom != "" && slices.ContainsFunc(out.Publish, func(d install.Signed) bool { return strings.Contains(string(d.Record.Event), w.loseFrom) })
 			for _, d := range out.Publish {
 				e, err := ledger.DecodeEvent(d.Record.Event)
 				if err != nil {

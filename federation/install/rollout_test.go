@@ -398,11 +398,13 @@ func TestNewSettingsAreTriedAlone(t *testing.T) {
 	r.canary().busy = true
 	r.run(3)
 	r.canary().busy = false
-	if r.expect(60, "/cart/", 0); r.fleet().Blocking() == nil || len(r.held()) > 0 {
+	if r.expect(60, "/cart/", 0); r.fleet().Blocking() == nil || len(r.held()) > 0 || !r.core.Fleet(federation.DefaultFleet).SettingsWait() {
 		t.Fatal(r)
 	}
 	r.steer(federation.PromoteFull)
-	r.expect(60, "/cart/", 6)
+	if r.expect(60, "/cart/", 6); r.core.Fleet(federation.DefaultFleet).SettingsWait() {
+		t.Error("the settings still wait")
+	}
 }
 
 func TestATeamWithBadChangesHoldsUpNobody(t *testing.T) {
@@ -506,6 +508,64 @@ func TestSettingsThatAreTakenBackGoNoFurther(t *testing.T) {
 	r.cfg.Settings.Compile.BindAddress, r.cfg.Settings.Compile.Fleets[0].Rollout = "", nil
 	r.restart()
 	if r.expect(20, "/cart/", 6); r.fleet().Rollouts[regretted-1].State != federation.Replaced {
+		t.Error(r)
+	}
+}
+
+func TestWhatIsRejectedOpensNoFastLane(t *testing.T) {
+	for name, versions := range map[string][2][2]string{
+		"a canary": {{"shop/cart", `,"service":"web:99999"`}, {"shop/cart-canary", `,"weight":100`}},
+		"a weight": {{"shop/cart", `,"weight":"x"`}, {"shop/cart", `,"weight":100`}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRings(t, 6, approved)
+			for i, v := range versions {
+				r.route(v[0], "/cart/", v[1])
+				r.expect(10, "/cart/", i)
+			}
+		})
+	}
+}
+
+func TestATeamsRollbacksHoldUpNobody(t *testing.T) {
+	r := newRings(t, 6, twoRings)
+	var keys []ledger.ObjectKey
+	for i := range 12 {
+		keys = append(keys, r.route(fmt.Sprint("rogue/", i), fmt.Sprintf("/rogue/%d/", i)))
+	}
+	r.expect(60, "/rogue/11/", 6)
+	r.route("shop/cart", "/cart/")
+	r.run(2)
+	for i, k := range keys {
+		o, _, err := federation.BadChange(k, nil, r.core.Views()[0].Objects.Get(k), nil)
+		r.must(err)
+		r.step(ask(1, federation.HoldDecision, federation.Hold{
+			ID: r.fleet().NextHold(), Kind: federation.ObjectHold, Fleet: "default", Objects: []federation.HeldObject{o}, Within: federation.Within{{Namespace: "rogue"}},
+		}))
+		if r.run(8); i == 0 {
+			r.expect(0, "/rogue/0/", 5) // the first one goes first
+		}
+	}
+	r.expect(0, "/cart/", 6)
+	r.expect(60, "/rogue/", 0)
+}
+
+func TestARolloutThatIsRecordedLateKnowsItsChanges(t *testing.T) {
+	r := newRings(t, 6, twoRings)
+	k := r.route("shop/cart", "/regretted/")
+	r.run(30)
+	r.route("blog/posts", "/posts/")
+	r.run(2)
+	o, _, err := federation.BadChange(k, nil, r.core.Views()[0].Objects.Get(k), nil)
+	r.must(err)
+	r.loseFrom = `"step":"begin"`
+	r.step(ask(1, federation.HoldDecision, federation.Hold{ID: "h1", Kind: federation.ObjectHold, Fleet: "default", Objects: []federation.HeldObject{o}}))
+	r.route("wiki/pages", "/pages/")
+	if r.run(3); !r.lose {
+		t.Fatal("no rollout began")
+	}
+	r.lose, r.loseFrom = false, ""
+	if r.expect(90, "/pages/", 6); r.fleet().LastRollout().Changed != 2 {
 		t.Error(r)
 	}
 }
