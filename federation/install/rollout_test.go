@@ -559,13 +559,13 @@ func TestARolloutThatIsRecordedLateKnowsItsChanges(t *testing.T) {
 	o, _, err := federation.BadChange(k, nil, r.core.Views()[0].Objects.Get(k), nil)
 	r.must(err)
 	r.loseFrom = `"step":"begin"`
+	r.route("shop/solver", "/.well-known/acme-challenge/x") // the fast lane compiles meanwhile
 	r.step(ask(1, federation.HoldDecision, federation.Hold{ID: "h1", Kind: federation.ObjectHold, Fleet: "default", Objects: []federation.HeldObject{o}}))
-	r.route("wiki/pages", "/pages/")
-	if r.run(3); !r.lose {
+	if r.run(1); !r.lose {
 		t.Fatal("no rollout began")
 	}
 	r.lose, r.loseFrom = false, ""
-	if r.expect(90, "/pages/", 6); r.fleet().LastRollout().Changed != 2 {
+	if r.expect(90, "/posts/", 6); r.fleet().LastRollout().Changed != 1 {
 		t.Error(r)
 	}
 }
