@@ -115,7 +115,7 @@ func (s *site) startLoad() *load.Load {
 // renew gives the application a new certificate, and returns its serial number.
 func (s *site) renew(trust *load.Trust) int64 {
 	s.Helper()
-	cert, key, serial := trust.Issue(s, "web.example.com", time.Hour)
+	cert, key, serial := trust.Issue(s, "web.example.com", 12*time.Hour)
 	s.Apply(s, fmt.Sprintf(`apiVersion: v1
 kind: Secret
 metadata: {name: web, namespace: default}
