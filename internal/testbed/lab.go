@@ -158,11 +158,13 @@ func (l *Lab) Clusters() int { return len(l.clusters) }
 // Cluster returns a cluster by its number, 1 ≤ i ≤ Clusters.
 func (l *Lab) Cluster(i int) *Cluster { return l.clusters[i-1] }
 
-// Cut loses all traffic between two clusters, by number, or a cluster and the Outside, until Heal: silently, on
-// connections that exist too. The test itself still reaches a cluster through Config, Dialer and Client.
+// Cut loses all traffic between two clusters, by number, or a cluster and the Outside, silently and on
+// connections that exist too. It lasts until Heal or the end of the test. The test itself still reaches a cluster
+// through Config, Dialer and Client.
 func (l *Lab) Cut(tb testing.TB, a, b int) {
 	tb.Helper()
 	l.partition(tb, "cut", a, b)
+	tb.Cleanup(func() { l.Heal(tb, a, b) })
 }
 
 // Heal undoes Cut. To heal what is not cut is no error.

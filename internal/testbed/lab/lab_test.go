@@ -215,7 +215,6 @@ spec:
 	eventually(t, "node to Service", answered(t, one.Client(), service))
 
 	lab.Cut(t, 1, 2)
-	t.Cleanup(func() { lab.Heal(t, 1, 2) })
 	says("lost")
 	if !lost(t, one.Client(), pod) || !lost(t, one.Client(), service) {
 		t.Error("a request passed the cut")
@@ -260,7 +259,6 @@ func TestCutOffFromTheOutside(t *testing.T) {
 	eventually(t, "the API server answers the outside", list)
 
 	lab.CutOff(t, 2)
-	t.Cleanup(func() { lab.HealAll(t, 2) })
 	for name, client := range map[string]*http.Client{"kept": kept, "fresh": fresh, "of the other cluster": lab.Cluster(1).Client()} {
 		if !lost(t, client, pod) || !lost(t, client, service) {
 			t.Errorf("a request passed the cut: the client is %s", name)
