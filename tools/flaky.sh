@@ -6,7 +6,8 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 count=$1 patterns=$2
 
-id=$(git ls-files -z --cached --others --exclude-standard | xargs -0 sha256sum 2>/dev/null | sha256sum | cut -c1-12)
+sources() { git ls-files --stage && git diff && git ls-files -z --others --exclude-standard | xargs -0r sha256sum; }
+id=$(sources | sha256sum | cut -c1-12)
 export FLAKY=$PWD/.cache/flaky/$id
 mkdir -p "$FLAKY"
 echo "flaky: logs of failures are in .cache/flaky/$id"
