@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"runtime/debug"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -18,6 +20,8 @@ import (
 // only one of them heard of, against bare memberlist with the same message, and the share of bytes
 // that come from peers when all hear of a target at once.
 func BenchmarkGossip(b *testing.B) {
+	// With the default, 400 members that join in one process starve each other, and take each other for dead.
+	defer debug.SetGCPercent(debug.SetGCPercent(1000))
 	for _, n := range []int{10, 50, 200} {
 		b.Run(fmt.Sprint("edges=", n), func(b *testing.B) {
 			w := newWorld(b)
@@ -49,12 +53,7 @@ func BenchmarkGossip(b *testing.B) {
 				ours += time.Since(begin)
 				quiet()
 
-				message, begin := gossip.Accepted("east/1", target), time.Now()
-				bare[0].NotifyMsg(message)
-				for _, m := range bare {
-					w.until("bare memberlist has it", func() bool { _, ok := m.seen.Load(string(message)); return ok })
-				}
-				theirs += time.Since(begin)
+				theirs += w.spread(bare)
 				quiet()
 
 				target = w.target("east")
@@ -65,7 +64,7 @@ func BenchmarkGossip(b *testing.B) {
 				all.Wait()
 				fromHub.Add(w.sent.Load())
 				quiet()
-				b.ReportMetric(float64(len(message)), "message-bytes")
+				b.ReportMetric(float64(len(gossip.Accepted("east/1", target))), "message-bytes")
 			}
 			sent := 0.0
 			for _, m := range edges {
@@ -95,6 +94,22 @@ func (m *bare) NotifyMsg(b []byte) {
 	}
 }
 
+// spread returns how long it takes until all members have a message. Now and then, one is missed for good. Such
+// an attempt does not count.
+func (w *world) spread(members []*bare) time.Duration {
+	for {
+		message, begin := gossip.Accepted("east/1", w.target("east")), time.Now()
+		lacks := func(m *bare) bool { _, ok := m.seen.Load(string(message)); return !ok }
+		members[0].NotifyMsg(message)
+		w.until("the message has spread", func() bool {
+			return !slices.ContainsFunc(members, lacks) || !slices.ContainsFunc(members, func(m *bare) bool { return m.NumQueued() > 0 })
+		})
+		if !slices.ContainsFunc(members, lacks) {
+			return time.Since(begin)
+		}
+	}
+}
+
 type rumor []byte
 
 func (r rumor) Message() []byte                     { return r }
@@ -115,8 +130,7 @@ func (w *world) barePool(n int) (members []*bare) {
 	}
 	for range 2 { // the second time, the first member knows all
 		for _, list := range lists {
-			_, err := list.Join([]string{w.network.IP(1) + ":8946"})
-			w.must(err)
+			w.until("a member joins", func() bool { _, err := list.Join([]string{w.network.IP(1) + ":8946"}); return err == nil })
 		}
 	}
 	return members

@@ -12,3 +12,6 @@ func Accepted(from string, t projector.SignedTarget) []byte {
 
 // Queued returns the number of broadcasts that are still being sent.
 func (p *Pool) Queued() int { return p.queue.NumQueued() }
+
+// MaxPerPeer bounds the requests in progress from one address.
+const MaxPerPeer = maxPerPeer

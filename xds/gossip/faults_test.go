@@ -1,14 +1,19 @@
 package gossip_test
 
 import (
+	"context"
 	"crypto/rand"
 	"fmt"
 	"io"
+	"net"
+	"net/http"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/chancery-dev/chancery/federation/pki"
 	"github.com/chancery-dev/chancery/xds/gossip"
 )
 
@@ -83,4 +88,40 @@ func TestAMemberSendsTooMuch(t *testing.T) {
 		t.Error("a bomb was taken")
 	}
 	w.until("a valid message is taken", func() bool { send(gossip.Accepted("rogue", target)); return m.Heard().Position > 0 })
+}
+
+// TestAPeerAsksTooMuch keeps requests open. Only its own further requests are refused.
+func TestAPeerAsksTooMuch(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.add("east", oldKey)
+	keeper := w.keeper("east")
+	post := func(ctx context.Context, from int, kind string) int {
+		dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(w.network.IP(from))}}
+		client := http.Client{Transport: &http.Transport{TLSClientConfig: keeper.ClientTLS(pki.Edge), DialContext: dialer.DialContext, DisableKeepAlives: true}}
+		r, _ := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+w.network.IP(1)+":7947/v1/relay/"+kind, nil)
+		resp, err := client.Do(r)
+		if err != nil {
+			return 0
+		}
+		_ = resp.Body.Close()
+		return resp.StatusCode
+	}
+	var open sync.WaitGroup
+	ctx, giveUp := context.WithCancel(t.Context())
+	defer open.Wait()
+	defer giveUp()
+	for range gossip.MaxPerPeer {
+		open.Go(func() {
+			for ctx.Err() == nil { // the server ends a request after some seconds
+				post(ctx, 2, "endless")
+			}
+		})
+	}
+	w.until("the peer is refused", func() bool { return post(ctx, 2, "status") == http.StatusTooManyRequests })
+	if got := post(ctx, 3, "status"); got != http.StatusOK {
+		t.Errorf("another peer gets status %d", got)
+	}
+	giveUp()
+	w.until("the peer is served again", func() bool { return post(t.Context(), 2, "status") == http.StatusOK })
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -73,7 +74,7 @@ func (p *Pool) fetch(ctx context.Context, c piece) ([]byte, error) {
 	return p.fromHub(ctx, c)
 }
 
-// sources returns the peers to ask for a piece before the hub: one that has a newer target, one
+// sources returns the peers to ask for a piece before the hub: those that have a newer target, one
 // that reaches the hub for this edge, and the piece's owner.
 //
 // When all edges hear of a target at once, nobody has its pieces. So each piece has an owner, by
@@ -90,6 +91,8 @@ func (p *Pool) sources(c piece) (out []peer) {
 	for name, peer := range p.peers {
 		switch s := score(name); {
 		case time.Since(peer.failed) < avoidFor:
+		case p.state.has(name) && name == p.state.holders[0]:
+			out = slices.Insert(out, 0, *peer)
 		case p.state.has(name), time.Since(peer.relayed) < avoidFor:
 			out = append(out, *peer)
 		case bytes.Compare(s, best) > 0:

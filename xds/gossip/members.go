@@ -130,10 +130,16 @@ const pushTo = 3
 
 // push sends a broadcast to a few peers. Each hop has waited for a fetch and for Envoy already, and would
 // wait up to 200 ms more for memberlist.
+//
+// The peers are the member's successors in a generalised de Bruijn graph (Imase and Itoh, 1981). Unlike random
+// ones, they lead to all n members in log n hops, and stay the same, so that connections are used again.
 func (p *Pool) push(b []byte) {
-	list, peers := p.list.Load(), p.others()
-	for _, to := range peers[:min(len(peers), pushTo)] {
-		if list != nil && list.SendBestEffort(&memberlist.Node{Name: to.name, Addr: to.address.Addr().AsSlice(), Port: to.address.Port()}, b) == nil {
+	list, members := p.list.Load(), append(p.others(), peer{name: p.cfg.Name})
+	slices.SortFunc(members, func(a, b peer) int { return strings.Compare(a.name, b.name) })
+	self := slices.IndexFunc(members, func(m peer) bool { return m.name == p.cfg.Name })
+	for i := range min(len(members), pushTo) {
+		to := members[(pushTo*self+i)%len(members)]
+		if list != nil && to.name != p.cfg.Name && list.SendBestEffort(&memberlist.Node{Name: to.name, Addr: to.address.Addr().AsSlice(), Port: to.address.Port()}, b) == nil {
 			p.sent.Add(float64(len(b)))
 		}
 	}

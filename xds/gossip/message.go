@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"bytes"
 	"crypto/ed25519"
 	"encoding/json"
 	"errors"
@@ -42,10 +43,14 @@ func recordOf(t projector.SignedTarget) record {
 	return record{Position: t.Position, Event: string(t.Record.Event), Signature: t.Record.Signature}
 }
 
-// open returns the target, or zero if there is none.
-func (r record) open(hub ed25519.PublicKey) (projector.SignedTarget, error) {
+// open returns the target, or zero if there is none. Gossip repeats each message many times, so if it is
+// the one that was opened before, it is not verified again.
+func (r record) open(hub ed25519.PublicKey, opened projector.SignedTarget) (projector.SignedTarget, error) {
 	if r.Position == 0 {
 		return projector.SignedTarget{}, nil
+	}
+	if r.Position == opened.Position && r.Event == string(opened.Record.Event) && bytes.Equal(r.Signature, opened.Record.Signature) {
+		return opened, nil
 	}
 	return projector.OpenTarget(ledger.Record{Event: []byte(r.Event), Signature: r.Signature}, r.Position, hub)
 }

@@ -267,8 +267,11 @@ func (p *Pool) merge(b []byte) error {
 	if err != nil {
 		return err
 	}
-	accepted, acceptedErr := m.Accepted.open(p.cfg.Hub)
-	refused, refusedErr := m.Refused.open(p.cfg.Hub)
+	p.mu.Lock()
+	heard := p.state.heard
+	p.mu.Unlock()
+	accepted, acceptedErr := m.Accepted.open(p.cfg.Hub, heard)
+	refused, refusedErr := m.Refused.open(p.cfg.Hub, heard)
 	var c ledger.Checkpoint
 	if m.Checkpoint != "" {
 		c, err = ledger.OpenCheckpointOf([]byte(m.Checkpoint), p.cfg.Hub)

@@ -165,7 +165,10 @@ func (w *world) addAs(pool string, instance int, keys ...[]byte) *member {
 		},
 		Name: name, Hub: ledgertest.Public("hub"), Origin: w, Store: &m.store, Metrics: m.metrics, Log: slog.New(slog.DiscardHandler),
 		Fleet: func() ledger.FleetName { return "east" },
-		Relay: func(_ context.Context, kind string, b []byte) ([]byte, error) {
+		Relay: func(ctx context.Context, kind string, b []byte) ([]byte, error) {
+			if kind == "endless" {
+				<-ctx.Done()
+			}
 			return fmt.Appendf(nil, "%s %s", kind, b), nil
 		},
 	})

@@ -27,7 +27,7 @@ type State struct {
 
 	accepted projector.SignedTarget   // by this edge's Envoys
 	heard    projector.SignedTarget   // the newest that a peer accepted
-	holder   string                   // that peer
+	holders  [2]string                // the first peer that said so, and the last
 	refused  []projector.SignedTarget // by Envoys, the newest first
 
 	checkpoint  string              // this edge's, signed
@@ -75,8 +75,11 @@ func (s *State) Tell() Rumor {
 
 // Merge applies a peer's rumor.
 func (s *State) Merge(from string, r Rumor) News {
+	if r.Accepted.Newer(s.heard) {
+		s.holders[0] = from // most often the same, to which a connection is open
+	}
 	if !s.heard.Newer(r.Accepted) {
-		s.holder = from // the last one who spoke is most likely alive
+		s.holders[1] = from // most likely alive
 	}
 	news := News{Refused: s.Refuse(r.Refused), Accepted: advance(&s.heard, r.Accepted), Order: r.Order > s.Orders.Last()}
 	if news.Order {
@@ -117,7 +120,7 @@ func (s *State) withholds(fp projector.Fingerprint) bool {
 
 // has reports whether a peer is known to have a snapshot that this member lacks.
 func (s *State) has(peer string) bool {
-	return peer == s.holder && s.heard.Newer(s.accepted) || peer == s.informant && s.informed > s.Orders.Last()
+	return slices.Contains(s.holders[:], peer) && s.heard.Newer(s.accepted) || peer == s.informant && s.informed > s.Orders.Last()
 }
 
 // advance replaces a target with a newer one, and reports whether it did.
