@@ -436,7 +436,7 @@ func (w *world) commands(h *hub) (out []federation.Decision) {
 	if h.core.Lost(fleetName) != nil && (w.calm || w.rng.IntN(3) == 0) {
 		add(string(fleetName), federation.ConsentDecision, federation.Consent{Fleet: fleetName, Fingerprint: h.core.Fleet(fleetName).Newest().Fingerprint})
 	}
-	if step := w.steer(f, h.core.Fleet(fleetName).Gates()); step != "" {
+	if step := w.steer(f, h.core.Fleet(fleetName).Progress().Gates); step != "" {
 		add(string(fleetName), federation.RolloutDecision, federation.RolloutStep{Fleet: fleetName, ID: f.LastRollout().ID, Step: step, Wave: f.Target.Wave.Number})
 	}
 	if w.opt.Bug == BugEager {

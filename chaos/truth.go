@@ -297,7 +297,7 @@ func (t *truth) unsettled() string {
 	case leader.core.Views()[0].Compiled != n.Fingerprint:
 		return fmt.Sprintf("%s compiles %s, the newest revision is %s", leader.instance, leader.core.Views()[0].Compiled.Short(), n.Fingerprint.Short())
 	case f.Rollout() != nil:
-		return fmt.Sprintf("rollout %d is %s: %v", f.Rollout().ID, f.Rollout().State, leader.core.Fleet(fleetName).Gates())
+		return fmt.Sprintf("rollout %d is %s: %v", f.Rollout().ID, f.Rollout().State, leader.core.Fleet(fleetName).Progress().Gates)
 	case len(t.releasable(f)) > 0:
 		return "a hold is in force"
 	case !n.Refused() && leader.core.Fleet(fleetName).Untried() > 0:

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -84,10 +85,13 @@ func (s *server) excerpt(ctx context.Context, p *excerptParams) (*bytesBody, err
 		return nil, huma.Error503ServiceUnavailable("the hub is busy with other edges of the cluster; try again")
 	}
 	var extract func() (*alone.Excerpt, error)
-	if err := s.inspect(ctx, string(fleet), func(in hub.Inside) {
-		extract = alone.Extract(s.Ledger, in.Core, in.State, ledger.Position(p.After), root)
-	}); err != nil {
-		return nil, err
+	var wrong error
+	if err := s.inspectCores(ctx, func(in hub.Inside) {
+		if in, wrong = choose(in, string(fleet)); wrong == nil {
+			extract = alone.Extract(s.Ledger, in.Core, in.State, ledger.Position(p.After), root)
+		}
+	}); err != nil || wrong != nil {
+		return nil, cmp.Or(err, wrong)
 	}
 	x, err := extract()
 	if err != nil {

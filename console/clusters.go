@@ -149,7 +149,7 @@ func (s *server) planCluster(ctx context.Context, name ledger.ClusterName) (*bod
 		standings func() map[projector.Claim]projector.Standing
 	)
 	out := FilePlan{Cluster: string(name), Against: "live"}
-	if err := s.inspectInstall(ctx, func(in hub.Inside) {
+	if err := s.inspectCores(ctx, func(in hub.Inside) {
 		if known = slices.Sorted(maps.Keys(in.State.Clusters)); in.State.Settings != nil {
 			settings = in.State.Settings.Compile.For(in.State.FleetOf(name))
 		}

@@ -27,7 +27,10 @@ import (
 
 // Hub is the decision-maker behind the API. A ledger that nobody serves is a StoredHub.
 type Hub interface {
-	// Inspect calls look with the hub's state. look must keep only copies.
+	// View returns the hub's state, which must not be changed.
+	View(ctx context.Context) (hub.Inside, error)
+	// Inspect calls look with a state that has the fleets' cores and folds too. The hub waits meanwhile. look must
+	// keep only copies.
 	Inspect(ctx context.Context, look func(hub.Inside)) error
 	// Do carries out a command and returns when its decision is recorded. If the error wraps
 	// hub.ErrRefused, it says why the command is not possible.
@@ -276,11 +279,27 @@ func (s *server) inspect(ctx context.Context, fleet string, look func(hub.Inside
 func (s *server) inspectInstall(ctx context.Context, look func(hub.Inside)) error {
 	ctx, cancel := context.WithTimeout(ctx, inspectLimit)
 	defer cancel()
-	if err := s.Hub.Inspect(ctx, look); err != nil {
-		s.Logger.WarnContext(ctx, "the hub did not answer the API", slog.Any("err", err))
-		return huma.Error503ServiceUnavailable(fmt.Sprintf("%v; it may be starting; try again, and check its log if this persists", err))
+	in, err := s.Hub.View(ctx)
+	if err == nil {
+		look(in)
 	}
-	return nil
+	return s.unanswered(ctx, err)
+}
+
+// inspectCores is like inspectInstall for a look that needs cores or folds. It holds up the hub.
+func (s *server) inspectCores(ctx context.Context, look func(hub.Inside)) error {
+	ctx, cancel := context.WithTimeout(ctx, inspectLimit)
+	defer cancel()
+	return s.unanswered(ctx, s.Hub.Inspect(ctx, look))
+}
+
+// unanswered returns the problem of a hub that did not show its state, or nil if err is nil.
+func (s *server) unanswered(ctx context.Context, err error) error {
+	if err == nil {
+		return nil
+	}
+	s.Logger.WarnContext(ctx, "the hub did not answer the API", slog.Any("err", err))
+	return huma.Error503ServiceUnavailable(fmt.Sprintf("%v; it may be starting; try again, and check its log if this persists", err))
 }
 
 // refusal turns an error of a command into a problem.

@@ -156,7 +156,7 @@ func listOf[T any](in hub.Inside, items []T) List[T] {
 func objectOf(in hub.Inside, k ledger.ObjectKey) Object {
 	v := Object{
 		Cluster: string(k.Cluster), Group: k.Group, Kind: k.Kind, Namespace: k.Namespace, Name: k.Name, Key: k.String(),
-		State: string(unknownState), Hold: objectHold(in, k), RolledOut: in.Core != nil && in.Core.Staged() && in.Core.Stable(k),
+		State: string(unknownState), Hold: objectHold(in, k), RolledOut: in.Progress.RolledOut(k),
 	}
 	o := in.Objects.Get(k)
 	if _, held := in.HeldVersions.Held(k); o == nil && !held {
@@ -190,7 +190,7 @@ func objectOf(in hub.Inside, k ledger.ObjectKey) Object {
 const deletedState = "deleted"
 
 // knownKeys returns the selected objects that are there, or were deleted and are still served, by a
-// hold or until somebody approves the deletion, in order. It sorts only these: the hub waits meanwhile.
+// hold or until somebody approves the deletion, in order.
 func knownKeys(in hub.Inside, selected func(ledger.ObjectKey) bool) (keys []ledger.ObjectKey) {
 	for o := range in.Objects.All() {
 		if selected(o.Key) {

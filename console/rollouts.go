@@ -83,9 +83,9 @@ func rolloutOf(in hub.Inside, r federation.Rollout) Rollout {
 		out.Changes = append(out.Changes, k.String())
 	}
 	wave := &out.Waves[len(out.Waves)-1]
-	if r.Ended.IsZero() && in.Core != nil {
-		rings, _ := in.Core.Rings()
-		wave.Gates, out.Ahead = in.Core.Gates(), rings[min(f.Target.Wave.Number, len(rings)):]
+	if r.Ended.IsZero() && in.Progress.Rings != nil {
+		rings := in.Progress.Rings
+		wave.Gates, out.Ahead = in.Progress.Gates, rings[min(f.Target.Wave.Number, len(rings)):]
 	}
 	if !r.Ended.IsZero() { // nothing waits any more
 		wave.Gates = slices.DeleteFunc(slices.Clone(wave.Gates), func(g rollout.Gate) bool { return g.State == rollout.Waiting })
@@ -141,10 +141,7 @@ func (u Upgrade) String() string {
 
 // upgradesOf returns the upgrades that have not completed.
 func upgradesOf(in hub.Inside) (out []Upgrade) {
-	if in.Core == nil {
-		return nil
-	}
-	pools := in.Core.Pools()
+	pools := in.Pools
 	for _, name := range pools.Upgrading("") {
 		p := pools.ByIdentity[name]
 		u := Upgrade{string(in.Fleet.Name), name, p.Upgrade.From, p.Upgrade.To, string(p.Upgrade.State), p.Ring, p.Ready, p.Waiting, p.Gates}
@@ -159,12 +156,9 @@ func upgradesOf(in hub.Inside) (out []Upgrade) {
 // ringsOf returns the ring of each edge that has one.
 func ringsOf(in hub.Inside) map[string]string {
 	out := map[string]string{}
-	if in.Core != nil {
-		names, parts := in.Core.Rings()
-		for i, p := range parts {
-			for _, edge := range p.Edges {
-				out[edge] = names[i]
-			}
+	for i, p := range in.Progress.Parts {
+		for _, edge := range p.Edges {
+			out[edge] = in.Progress.Rings[i]
 		}
 	}
 	return out
@@ -172,10 +166,7 @@ func ringsOf(in hub.Inside) map[string]string {
 
 // emptyRings returns the rings without an edge, if the rest has some.
 func emptyRings(in hub.Inside) (out []string) {
-	if in.Core == nil {
-		return nil
-	}
-	names, parts := in.Core.Rings()
+	names, parts := in.Progress.Rings, in.Progress.Parts
 	for i, p := range parts {
 		if len(p.Edges) == 0 && len(parts[len(parts)-1].Edges) > 0 {
 			out = append(out, names[i])

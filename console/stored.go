@@ -19,7 +19,7 @@ type StoredHub struct {
 	ledger *boltstore.Store
 	base   history.Base
 
-	mu sync.Mutex  // held by whoever looks
+	mu sync.Mutex
 	in *hub.Inside // guarded by mu; nil until it is needed
 }
 
@@ -33,20 +33,29 @@ func (h *StoredHub) decided() (*federation.State, error) {
 	return history.Decisions(h.ledger, "", h.ledger.Size(), h.base)
 }
 
-// Inspect calls look with the state at the end of the ledger.
-func (h *StoredHub) Inspect(_ context.Context, look func(hub.Inside)) error {
+// Inspect calls look with the result of View.
+func (h *StoredHub) Inspect(ctx context.Context, look func(hub.Inside)) error {
+	in, err := h.View(ctx)
+	if err == nil {
+		look(in)
+	}
+	return err
+}
+
+// View returns the state at the end of the ledger.
+func (h *StoredHub) View(context.Context) (hub.Inside, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.in == nil {
 		state, err := h.decided()
 		if err != nil {
-			return err
+			return hub.Inside{}, err
 		}
 		in := &hub.Inside{Stored: true}
 		for _, name := range state.FleetNames() {
 			m, err := history.Open(h.ledger, name, history.Point{Position: state.Position}, h.base)
 			if err != nil {
-				return err
+				return hub.Inside{}, err
 			}
 			in.Views = append(in.Views, install.View{State: state, Fold: m.Basis, Fleet: m.Fleet, Objects: m.Basis.Objects, Compiler: m.Compiler, HeldVersions: m.Basis.HeldVersions})
 		}
@@ -54,8 +63,7 @@ func (h *StoredHub) Inspect(_ context.Context, look func(hub.Inside)) error {
 		h.in = in
 	}
 	h.in.Now = time.Now()
-	look(*h.in)
-	return nil
+	return *h.in, nil
 }
 
 // Do returns an error.

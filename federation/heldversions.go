@@ -107,6 +107,15 @@ func NewHeldVersions(load Loader) *HeldVersions {
 	}
 }
 
+// Copy returns a copy to be read. It does not change with the original, and Apply must not be called on it.
+func (h *HeldVersions) Copy() *HeldVersions {
+	c := &HeldVersions{held: maps.Clone(h.held), trials: maps.Clone(h.trials), since: maps.Clone(h.since)}
+	for _, in := range h.holds {
+		c.holds = append(c.holds, &holdIn{hold: &ActiveHold{Hold: Hold{ID: in.hold.ID, Labels: in.hold.Labels}}, lost: in.lost, objects: maps.Clone(in.objects)})
+	}
+	return c
+}
+
 // Apply applies what one event changed of what is served (see projector.State.ServedChanges). f and p
 // are the states after it. Apply returns, in
 // order, the objects for which the held version has changed. Without holds an event costs nothing.

@@ -85,6 +85,9 @@ func (c *Core) mayRetry() bool {
 // noteOrders notes the objects whose version a person changed with a decision. gated has those that were
 // held by gates before it.
 func (c *Core) noteOrders(e ledger.Event, changed []ledger.ObjectKey, gated map[ledger.ObjectKey]bool) {
+	if len(changed) == 0 {
+		return
+	}
 	b := &c.batches
 	hurried := maps.Clone(b.hurried)
 	for _, k := range changed {
@@ -138,7 +141,7 @@ func (c *Core) heldByGates(e ledger.Event) (out map[ledger.ObjectKey]bool) {
 func (c *Core) forgetOrders() {
 	target := c.versions.of[c.decided().Target.Fingerprint]
 	maps.DeleteFunc(c.batches.ordered, func(k ledger.ObjectKey, o order) bool {
-		return !same(o.version, c.version(k)) || c.Stable(k) && target != nil && same(c.versions.in(target, k), o.version)
+		return !same(o.version, c.version(k)) || c.stable(k) && target != nil && same(c.versions.in(target, k), o.version)
 	})
 	if f := c.decided(); f.Rollout() == nil && (c.batches.running.kind == rollout.Change && len(c.batches.ordered) == 0 || c.UpToDate() && c.compiled.Fingerprint == f.Target.Fingerprint) {
 		clear(c.batches.hurried)

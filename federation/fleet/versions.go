@@ -163,12 +163,9 @@ func (c *Core) skipped(o *projector.Object) bool {
 	return len(f.Rollouts) > 0 && s != nil && !same(c.versions.in(s, o.Key), o)
 }
 
-// Staged reports whether new revisions go out in waves.
-func (c *Core) Staged() bool { return c.waves.staged }
-
-// Stable reports whether the stable revision of a rollout, or else the target, is known to have the
+// stable reports whether the stable revision of a rollout, or else the target, is known to have the
 // version of an object that counts: the source's, or that of a hold.
-func (c *Core) Stable(k ledger.ObjectKey) bool {
+func (c *Core) stable(k ledger.ObjectKey) bool {
 	_, fp := c.decided().Target.Stable()
 	s := c.versions.of[fp]
 	return s != nil && same(c.versions.in(s, k), c.version(k))

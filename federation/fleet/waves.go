@@ -289,21 +289,6 @@ func (c *Core) decideStep(s federation.RolloutStep) federation.Decision {
 	return d
 }
 
-// Gates returns the gates of the target's wave, or nil if it is none.
-func (c *Core) Gates() rollout.Gates { return c.waves.gates }
-
-// Rings returns the names of the rings in order, and the edges of each. It returns nil if all edges get
-// changes at once.
-func (c *Core) Rings() (names []string, parts []rollout.Part) {
-	if !c.waves.staged {
-		return nil, nil
-	}
-	for _, r := range c.waves.policy.Rings {
-		names = append(names, r.Name)
-	}
-	return append(names, rollout.Rest), rollout.Assign(c.waves.policy.Rings, c.waves.members)
-}
-
 // WaveDue returns the time at which the soak of the target's wave ends, or zero.
 func (c *Core) WaveDue() time.Time {
 	if c.waves.gates == nil || c.waves.servedAt.IsZero() {

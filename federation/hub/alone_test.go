@@ -22,10 +22,15 @@ func TestExcerpt(t *testing.T) {
 		var finish func() (*alone.Excerpt, error)
 		w.wait(h, "the objects", func(i hub.Inside) bool {
 			i, _ = i.Of("own")
-			finish = alone.Extract(w.store, i.Core, i.State, after, root)
-			state, _ = i.Objects.Save() // it is compared
 			return i.Deciding && i.Objects.Len() == objects
 		})
+		if err := h.Inspect(t.Context(), func(i hub.Inside) {
+			i, _ = i.Of("own")
+			finish = alone.Extract(w.store, i.Core, i.State, after, root)
+			state, _ = i.Objects.Save() // it is compared
+		}); err != nil {
+			t.Fatal(err)
+		}
 		x, err := finish()
 		if err != nil {
 			t.Fatal(err)

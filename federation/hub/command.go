@@ -259,10 +259,7 @@ func (h *Hub) carryOut(f *federation.FleetState, c command) (waiter, error) {
 	case r.Rollback != nil && r.Rollback.Pin:
 		return h.preparePin(f, *r.Rollback, c.planned)
 	case r.Rollback != nil:
-		if err := h.mayRollBack(f, r.Within, c.planned.hold(*r.Rollback)); err != nil {
-			return waiter{}, err
-		}
-		return h.prepareRollback(f, *r.Rollback, c.planned)
+		return h.prepareRollback(f, *r.Rollback, r.Within, c.planned)
 	case r.Freeze != nil:
 		return h.prepareFreeze(f, *r.Freeze, c.labels)
 	case r.Extend != nil:
@@ -286,7 +283,7 @@ func (h *Hub) carryOut(f *federation.FleetState, c command) (waiter, error) {
 	case r.Rollout != nil && r.Rollout.Upgrade:
 		return prepareUpgrade(f, h.core.Fleet(f.Name).Pools(), *r.Rollout)
 	case r.Rollout != nil:
-		return prepareRollout(f, *r.Rollout)
+		return prepareRollout(f, h.core.Fleet(f.Name).Pools(), *r.Rollout)
 	case r.Alone != nil:
 		return h.prepareAlone(*r.Alone)
 	case r.Token != nil:
@@ -428,8 +425,12 @@ func untilOr(until time.Time, never string) string {
 	return until.UTC().Format(time.RFC3339)
 }
 
-func (h *Hub) prepareRollback(f *federation.FleetState, r RollbackRequest, p planned) (waiter, error) {
-	return h.prepareHold(f, p.hold(r), func(hold federation.Hold) string {
+func (h *Hub) prepareRollback(f *federation.FleetState, r RollbackRequest, w federation.Within, p planned) (waiter, error) {
+	hold := p.hold(r)
+	if err := h.mayRollBack(f, w, hold); err != nil {
+		return waiter{}, err
+	}
+	return h.prepareHold(f, hold, func(hold federation.Hold) string {
 		n := len(hold.Objects)
 		ends := []string{"the source is fixed", "it is released"}
 		if !hold.Until.IsZero() {
@@ -497,8 +498,8 @@ func (h *Hub) prepareExtend(f *federation.FleetState, r ExtendRequest) (waiter, 
 	}, nil
 }
 
-// Inside is the hub's internal state, with that of one fleet. It is valid only during a call of Inspect,
-// except for the Compiler.
+// Inside is the hub's internal state, with that of one fleet. One from View is immutable. Any other
+// is valid only during a call of Inspect, except for the Compiler.
 type Inside struct {
 	install.View
 	// Views has the state of all fleets, in order of their names. It may be nil if there is one.
@@ -519,8 +520,19 @@ func (h *Hub) inside() Inside {
 	return Inside{View: views[0], Views: views, Declined: h.declined.list(), Leader: h.leader(), Now: h.cfg.Now(), Listening: listening, heartbeats: h.heartbeats.Load()}
 }
 
-// Inspect calls look on the hub's goroutine, with the state of the first fleet; Inside.Of has the others.
-// look must be quick, change nothing and keep only copies.
+// View returns the current state, with that of the first fleet; Inside.Of has the others. The hub goes on while
+// the caller reads it. Other callers share it, so it must not be changed.
+func (h *Hub) View(ctx context.Context) (view Inside, err error) {
+	err = h.Inspect(ctx, func(in Inside) {
+		in.Views = h.core.Copies()
+		in.View = in.Views[0]
+		view = in
+	})
+	return view, err
+}
+
+// Inspect calls look on the hub's goroutine, with the state itself, which includes the cores of the fleets. Nothing
+// is decided meanwhile, so look must be quick. It must change nothing and keep only copies.
 func (h *Hub) Inspect(ctx context.Context, look func(Inside)) error {
 	done := make(chan struct{})
 	select {

@@ -230,7 +230,7 @@ func (h *Hub) showEdges(views []install.View) {
 		now.listening = !follows && (!v.Begun || v.Unsent > 0)
 	}
 	for _, v := range views {
-		f := forFleet{target: v.TargetPosition, orders: v.Fleet.Orders.Recorded, pools: v.Core.Pools()}
+		f := forFleet{target: v.TargetPosition, orders: v.Fleet.Orders.Recorded, pools: v.Pools}
 		if l := v.Fleet.Lost; l != nil {
 			f.lost = new(*l)
 		}

@@ -156,7 +156,7 @@ func (i Inside) has(r Request) bool {
 	case r.ApproveDeletions != nil && r.ApproveDeletions.Cluster == "" && len(r.ApproveDeletions.Objects) == 0:
 		return len(i.Deletions()) > 0
 	case r.Rollout != nil && r.Rollout.Upgrade:
-		return i.Core != nil && len(i.Core.Pools().Upgrading(r.Rollout.Pool)) > 0
+		return len(i.Pools.Upgrading(r.Rollout.Pool)) > 0
 	case r.Rollout != nil:
 		return i.Fleet.Rollout() != nil || i.Fleet.Blocking() != nil
 	case r.Resume != nil:

@@ -17,6 +17,7 @@ import (
 	"github.com/chancery-dev/chancery/federation/fleet"
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/federation/install"
+	"github.com/chancery-dev/chancery/internal/testbed"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/boltstore"
 	"github.com/chancery-dev/chancery/ledger/ledgertest"
@@ -176,16 +177,16 @@ func (w *world) wait(h *hub.Hub, what string, done func(hub.Inside) bool) {
 	told := w.store.Size()
 	for {
 		updated := w.store.Updated()
-		ok, seen := false, ""
-		if err := h.Inspect(ctx, func(i hub.Inside) {
-			ok = i.State.Position >= told && done(i)
-			seen = fmt.Sprintf("target r%d g%d, newest r%d, last good r%d, term %d", i.Fleet.Target.Revision, i.Fleet.Target.Generation, len(i.Fleet.Revisions), i.Fleet.LastGood, i.State.Term)
-		}); err != nil {
-			w.t.Fatalf("wait for %s: %v; %s", what, err, seen)
+		i, err := h.View(ctx)
+		if err != nil {
+			w.t.Fatalf("wait for %s: %v", what, err)
 		}
-		if ok {
+		if i.State.Position >= told && done(i) {
+			i.Compiler = nil // it is shared, and has a lock
+			testbed.Immutable(w.t, i.View)
 			return
 		}
+		seen := fmt.Sprintf("target r%d g%d, newest r%d, last good r%d, term %d", i.Fleet.Target.Revision, i.Fleet.Target.Generation, len(i.Fleet.Revisions), i.Fleet.LastGood, i.State.Term)
 		select {
 		case <-updated:
 		case <-time.After(20 * time.Millisecond):

@@ -3,9 +3,7 @@ package hub
 import (
 	"context"
 	"fmt"
-	"maps"
 	"math"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -60,7 +58,7 @@ func prepareUpgrade(f *federation.FleetState, pools fleet.Pools, asked RolloutRe
 	}, nil
 }
 
-func prepareRollout(f *federation.FleetState, asked RolloutRequest) (waiter, error) {
+func prepareRollout(f *federation.FleetState, pools fleet.Pools, asked RolloutRequest) (waiter, error) {
 	r, promotes := f.Rollout(), asked.Step == federation.Promote || asked.Step == federation.PromoteFull
 	if r == nil && asked.Step == federation.PromoteFull {
 		r = f.Blocking()
@@ -69,7 +67,7 @@ func prepareRollout(f *federation.FleetState, asked RolloutRequest) (waiter, err
 		return waiter{}, fmt.Errorf("%s; see chancery rollout show: %w", fmt.Sprintf(format, args...), ErrRefused)
 	}
 	switch {
-	case r == nil && slices.ContainsFunc(slices.Collect(maps.Values(f.Upgrades)), federation.Upgrade.Open):
+	case r == nil && len(pools.Upgrading("")) > 0:
 		return refuse("fleet %s has no rollout under way; for its upgrade, add --upgrade", f.Name)
 	case r == nil:
 		return refuse("fleet %s has no rollout under way", f.Name)

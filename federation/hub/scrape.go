@@ -72,7 +72,7 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 			for _, e := range federation.Missing(i.Edges, i.Now) {
 				missing += max(len(e.Envoys), 1)
 			}
-			for _, p := range i.Core.Pools().ByIdentity {
+			for _, p := range i.Pools.ByIdentity {
 				stopped += one(p.Upgrade != nil && p.Upgrade.State != federation.Running)
 			}
 			gauge(envoysDesc, missing, name, "missing")

@@ -151,6 +151,7 @@ const (
 type Core struct {
 	cfg       Config
 	state     *federation.State // all decisions that are recorded
+	copied    *federation.State // the newest copy of it, or nil
 	fleets    []*served         // those of State.FleetNames, in order
 	following bool              // another decides, or none does
 	fenced    bool              // another has claimed a newer term
@@ -179,7 +180,7 @@ func New(cfg Config) *Core { return &Core{cfg: cfg, seen: map[ledger.FleetName]s
 // Restart folds the ledger again, at the start and after records were removed from it. decisions is
 // the fold of all recorded decisions. See fleet.Core.Restart for from, which has a moment of each fleet.
 func (c *Core) Restart(decisions *federation.State, from map[ledger.FleetName]*fleet.Start) error {
-	c.state, c.following = decisions, true
+	c.state, c.copied, c.following = decisions, nil, true
 	c.beginAnew()
 	for i := range c.asked {
 		c.asked[i].term = 0 // terms may be counted anew
@@ -217,6 +218,7 @@ func (c *Core) Restart(decisions *federation.State, from map[ledger.FleetName]*f
 // Step processes an input and returns what to do. An error means that the ledger cannot be read;
 // continue with Restart.
 func (c *Core) Step(in Input, now time.Time) (Effects, error) {
+	defer c.dropCopies()
 	c.in, c.now = in, now
 	if in.Published != nil {
 		c.takePublished(in.Published.Err)

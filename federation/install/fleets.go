@@ -19,6 +19,7 @@ type served struct {
 	unacked     []projector.SignedTarget // recorded and not announced, oldest first
 	ackedTarget ledger.Position          // of the newest target that is acknowledged, 0 for none
 	announced   uint64                   // generation
+	copied      copiedFold
 }
 
 func (c *Core) newServed(name ledger.FleetName) *served {
@@ -29,7 +30,7 @@ func (c *Core) newServed(name ledger.FleetName) *served {
 
 func (f *served) restart(decisions *federation.State, from *fleet.Start) {
 	is := decisions.Fleet(f.name)
-	f.unacked, f.ackedTarget, f.announced = nil, 0, is.Target.Generation
+	f.unacked, f.ackedTarget, f.announced, f.copied = nil, 0, is.Target.Generation, copiedFold{}
 	if is.TargetPosition > 0 {
 		f.unacked = []projector.SignedTarget{{Target: is.Target, Position: is.TargetPosition}}
 	}

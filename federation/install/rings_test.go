@@ -206,7 +206,7 @@ func (r *rings) expect(seconds int, text string, want int) {
 }
 
 func (r *rings) String() string {
-	out := fmt.Sprintf("gates: %v\n", r.core.Fleet(federation.DefaultFleet).Gates())
+	out := fmt.Sprintf("gates: %v\n", r.core.Fleet(federation.DefaultFleet).Progress().Gates)
 	for _, o := range r.fleet().Rollouts {
 		out += fmt.Sprintf("%d %s %s r%d over r%d %v %v\n", o.ID, o.Kind, o.State, o.Revision, o.Stable, o.Changes, o.Wave().Gates.First(rollout.Failed))
 	}

@@ -444,7 +444,7 @@ func TestRolloutsUnderFaults(t *testing.T) {
 }
 
 func (r *rings) underFaults() {
-	_, parts := r.core.Fleet(federation.DefaultFleet).Rings()
+	parts := r.core.Fleet(federation.DefaultFleet).Progress().Parts
 	source, good := map[string]string{}, []string{"/fine", "/fine", "/fine", "/.well-known/acme-challenge/"}
 	kinds := append([]string{errs, crashes, nacks}, good...)
 	for n := range 30 {
@@ -567,5 +567,28 @@ func TestARolloutThatIsRecordedLateKnowsItsChanges(t *testing.T) {
 	r.lose, r.loseFrom = false, ""
 	if r.expect(90, "/posts/", 6); r.fleet().LastRollout().Changed != 1 {
 		t.Error(r)
+	}
+}
+
+func TestACopyOfTheViewStaysAsItWas(t *testing.T) {
+	r := newRings(t, 6, twoRings)
+	for second := range 40 {
+		switch second {
+		case 0, 20:
+			r.route("shop/cart", fmt.Sprint("/cart/", second))
+		case 10:
+			r.route("shop/cart", errs)
+		case 22:
+			r.steer(federation.Pause)
+		case 24:
+			r.steer(federation.Abort)
+		}
+		r.run(1)
+		view := r.core.Copies()[0]
+		if view.State.Position != r.core.State().Position || view.Objects.Position() != view.State.Position {
+			t.Fatalf("the copy is of position %d, the core at %d", view.State.Position, r.core.State().Position)
+		}
+		view.Compiler = nil // it is shared, and has a lock
+		testbed.Immutable(t, view)
 	}
 }

@@ -1,6 +1,8 @@
 package install
 
 import (
+	"maps"
+
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/fleet"
 	"github.com/chancery-dev/chancery/ledger"
@@ -8,12 +10,14 @@ import (
 	"github.com/chancery-dev/chancery/projector/compile"
 )
 
-// View is the state of a core and one of its fleets. It is valid until the next Step, except for
-// Compiler.
+// View is the state of a core and one of its fleets. One from Core.Views is valid until the next Step, except
+// for Compiler. One from Core.Copies is immutable.
 type View struct {
 	State        *federation.State
-	Core         *fleet.Core // nil unless a hub runs
-	Fold         *fleet.Fold // of what is compiled
+	Core         *fleet.Core    // nil in a copy, and unless a hub runs
+	Fold         *fleet.Fold    // of what is compiled; nil in a copy
+	Progress     fleet.Progress // zero except in a copy
+	Pools        fleet.Pools
 	Fleet        *federation.FleetState
 	Objects      *projector.State
 	Compiler     Reports                  // may be kept and used by any goroutine
@@ -56,7 +60,7 @@ func (c *Core) Views() []View {
 	for i, f := range c.fleets {
 		out[i] = View{
 			State: c.state, Core: f.Core, Fold: f.Fold, Fleet: c.state.Fleet(f.name), Objects: f.Objects, Compiler: f.Compiled(), HeldVersions: f.HeldVersions, Lost: c.Lost(f.name),
-			Edges: f.Edges(), Answers: f.Answers(), Deciding: c.author != nil && f.Leads(), Begun: c.ours && len(c.seen) == 0, Fenced: c.fenced,
+			Pools: f.Pools(), Edges: f.Edges(), Answers: f.Answers(), Deciding: c.author != nil && f.Leads(), Begun: c.ours && len(c.seen) == 0, Fenced: c.fenced,
 			Following: !f.Leads(), Acknowledged: c.acknowledged(), TargetPosition: f.ackedTarget, Differs: f.Differs(), Unsent: unsent,
 		}
 		if f.UpToDate() && f.Leads() {
@@ -64,6 +68,45 @@ func (c *Core) Views() []View {
 		}
 	}
 	return out
+}
+
+// Copies is like Views, but its result never changes, and any goroutine may read it. The folds are copied once for
+// each position, when somebody asks. That takes a few milliseconds for 10,000 objects.
+func (c *Core) Copies() []View {
+	views := c.Views()
+	if c.copied == nil {
+		c.copied = c.state.Only("")
+	}
+	for i, f := range c.fleets {
+		if f.copied.objects == nil {
+			f.copied = copiedFold{f.Objects.Clone(), f.HeldVersions.Copy()}
+		}
+		v := &views[i]
+		v.State, v.Fleet, v.Objects, v.HeldVersions = c.copied, c.copied.Fleet(f.name), f.copied.objects, f.copied.held
+		v.Core, v.Fold, v.Progress, v.Edges = nil, nil, f.Progress(), maps.Clone(v.Edges)
+		if v.Lost != nil {
+			v.Lost = new(*v.Lost)
+		}
+	}
+	return views
+}
+
+// dropCopies forgets the copies of folds that have moved on.
+func (c *Core) dropCopies() {
+	if c.copied != nil && c.copied.Position != c.state.Position {
+		c.copied = nil
+	}
+	for _, f := range c.fleets {
+		if f.copied.objects != nil && f.copied.objects.Position() != f.Position() {
+			f.copied = copiedFold{}
+		}
+	}
+}
+
+// copiedFold is what the newest copy of a view has of a fleet's fold.
+type copiedFold struct {
+	objects *projector.State
+	held    *federation.HeldVersions
 }
 
 // State returns the fold of all decisions.
