@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -137,11 +138,7 @@ func (c *Cluster) service(tb testing.TB, namespace, name string, address func(co
 // as the pod's restart policy says, SIGSTOP and SIGCONT freeze and unfreeze it. It returns when a frozen one stands still.
 func (c *Cluster) SignalPod(tb testing.TB, pod Pod, container string, sig syscall.Signal) {
 	tb.Helper()
-	raw, err := os.ReadFile(filepath.Join(c.Dir, "pods", pod.UID, container+".pid"))
-	var pid int
-	if err == nil {
-		pid, err = strconv.Atoi(string(raw))
-	}
+	pid, err := c.pidOf(pod, container)
 	switch {
 	case err != nil:
 	case sig == syscall.SIGSTOP:
@@ -152,6 +149,34 @@ func (c *Cluster) SignalPod(tb testing.TB, pod Pod, container string, sig syscal
 	if err != nil {
 		tb.Fatalf("send %v to %s of %s/%s/%s: %v", sig, container, c.Context, pod.Namespace, pod.Name, err)
 	}
+}
+
+// pidOf returns the process group of a pod's container.
+func (c *Cluster) pidOf(pod Pod, container string) (int, error) {
+	raw, err := os.ReadFile(filepath.Join(c.Dir, "pods", pod.UID, container+".pid"))
+	if err != nil {
+		return 0, err
+	}
+	return strconv.Atoi(string(raw))
+}
+
+// CutPod silently loses all that a pod sends to some IP addresses, until heal is called or the pod ends. container
+// is one of its containers that runs.
+func (c *Cluster) CutPod(tb testing.TB, pod Pod, container string, to ...string) (heal func()) {
+	tb.Helper()
+	do := func(verb string) {
+		tb.Helper()
+		var out []byte
+		pid, err := c.pidOf(pod, container)
+		if err == nil {
+			out, err = exec.CommandContext(outlive(tb), filepath.Join(Kubernetes(tb), "testbed"), append([]string{verb, strconv.Itoa(pid)}, to...)...).CombinedOutput()
+		}
+		if err != nil {
+			tb.Fatalf("%s %s: %v: %s", verb, pod.Name, err, out)
+		}
+	}
+	do("cut-pod")
+	return func() { do("heal-pod") }
 }
 
 // Logs returns what a pod's container has written so far, each line with its time in front, all restarts together. They

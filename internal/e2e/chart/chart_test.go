@@ -117,19 +117,26 @@ func (s *site) withoutHub() {
 	guide.follow("Giving an order")
 	begin := time.Now()
 	for _, p := range pods {
-		until(s, p.Name+" is held", func() error {
-			resp, err := s.Client().Get("http://" + p.IP + ":19001/metrics")
-			if err != nil {
-				return err
-			}
-			defer resp.Body.Close()
-			if b, _ := io.ReadAll(resp.Body); !strings.Contains(string(b), "\nchancery_edge_break_glass 1") {
-				return errors.New("it is not")
-			}
-			return nil
-		})
+		s.awaitMetric(p, "chancery_edge_break_glass", 1)
 	}
 	s.Logf("all edges were held %s after the command", time.Since(begin).Round(time.Millisecond))
+}
+
+// awaitMetric waits until a metric of a pod, without labels, has a value.
+func (s *site) awaitMetric(p testbed.Pod, name string, want int) {
+	s.Helper()
+	until(s, fmt.Sprint(name, " of ", p.Name, " is ", want), func() error {
+		resp, err := s.Client().Get("http://" + p.IP + ":19001/metrics")
+		if err != nil {
+			return err
+		}
+		defer resp.Body.Close()
+		b, _ := io.ReadAll(resp.Body)
+		if got := regexp.MustCompile(`(?m)^` + name + ` .*`).Find(b); string(got) != fmt.Sprint(name, " ", want) {
+			return fmt.Errorf("it has %q", got)
+		}
+		return nil
+	})
 }
 
 // breakHubs freezes and kills each NATS server, and so the leader, and then a majority.

@@ -63,22 +63,24 @@ func (g guide) follow(section string) {
 
 // get checks the status with which each edge answers a request for web.example.com.
 func (s *site) get(path string, want int) error {
-	return s.eachEdge(func(p testbed.Pod) error {
-		r, err := http.NewRequest(http.MethodGet, "http://"+p.IP+":8080"+path, nil)
-		if err != nil {
-			return err
-		}
-		r.Host, r.Close = "web.example.com", true
-		resp, err := s.Client().Transport.RoundTrip(r)
-		if err != nil {
-			return err
-		}
-		defer resp.Body.Close()
-		if resp.StatusCode != want {
-			return fmt.Errorf("%s answers with status %d", p.Name, resp.StatusCode)
-		}
-		return nil
-	})
+	return s.eachEdge(func(p testbed.Pod) error { return s.getFrom(p, path, want) })
+}
+
+func (s *site) getFrom(p testbed.Pod, path string, want int) error {
+	r, err := http.NewRequest(http.MethodGet, "http://"+p.IP+":8080"+path, nil)
+	if err != nil {
+		return err
+	}
+	r.Host, r.Close = "web.example.com", true
+	resp, err := s.Client().Transport.RoundTrip(r)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != want {
+		return fmt.Errorf("%s answers with status %d", p.Name, resp.StatusCode)
+	}
+	return nil
 }
 
 func (s *site) eachEdge(check func(testbed.Pod) error) error {

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
+	"net/http"
 	"os"
 	"slices"
 	"strings"
@@ -19,11 +20,14 @@ import (
 var rounds = flag.Int("rounds", 100, "how many rounds TestRollouts has in a soak")
 
 // TestRollouts runs docs/rollouts.md under load. Then each round has changes and rollbacks, the kill of an
-// edge, a change that Envoys refuse, and one that raises errors. In the end, Envoy is upgraded.
+// edge, a change that Envoys refuse, and one that raises errors. Then the network divides the edges. In
+// the end, Envoy is upgraded.
 func TestRollouts(t *testing.T) {
 	soak := os.Getenv("CHANCERY_SOAK") != ""
 	edges, n, changes, rate, gates := 3, 1, 1, 20, "soak: 1s, minRequests: 20, ignore: [volume, latency]"
+	var apart time.Duration
 	if soak {
+		apart = 5 * time.Minute
 		edges, n, changes, rate, gates = 6, *rounds, 4, 50, "soak: 2s"
 	}
 	s := newSite(t, testbed.OpenLab(t).Cluster(1))
@@ -64,6 +68,7 @@ spec: {port: 7946, protocol: HTTP, securityModel: XFP, statsPrefix: round%d, hos
 	}
 	slices.Sort(undone)
 	t.Logf("from the first error to the last: median %s, longest %s", undone[n/2], undone[n-1])
+	r.divide(apart)
 	for i := range r.pods {
 		touched[i].Halt()
 		untouched[i].Stop()
@@ -224,6 +229,55 @@ func (r *ringed) raiseErrors(loads []*load.Load) (lasted time.Duration) {
 		r.Errorf("the bad change made no two requests fail")
 	}
 	return lasted
+}
+
+// divide cuts half of the edges off from the others and from the hub, for at least some time. A change is rolled
+// out without them. They get it from their peers, when only these can be reached again.
+func (r *ringed) divide(atLeast time.Duration) {
+	near, far := r.pods[:len(r.pods)/2], r.pods[len(r.pods)/2:]
+	var toPeers, toHub []func()
+	for _, p := range far {
+		toHub = append(toHub, r.CutPod(r, p, "edge", r.ServiceIP(r, "chancery", "chancery-hub")))
+		for _, q := range near {
+			toPeers = append(toPeers, r.CutPod(r, p, "edge", q.IP), r.CutPod(r, q, "edge", p.IP))
+		}
+	}
+	ends := time.After(atLeast)
+	for _, half := range [][]testbed.Pod{near, far} {
+		for _, p := range half {
+			r.awaitMetric(p, "chancery_gossip_members", len(half))
+		}
+	}
+	r.await("the edges are missed", func(s console.Status) bool { return !s.InSync && s.Missing == len(far) })
+	r.rollOut("completed", func() {
+		r.Apply(r, `apiVersion: getambassador.io/v3alpha1
+kind: Mapping
+metadata: {name: divided, namespace: default}
+spec: {hostname: "*", prefix: /divided/, service: example.com, host_redirect: true, redirect_response_code: 307}
+`)
+	})
+	answer := func(pods []testbed.Pod, status int) {
+		for _, p := range pods {
+			until(r, fmt.Sprint("the new route has status ", status), func() error { return r.getFrom(p, "/divided/", status) })
+		}
+	}
+	answer(near, http.StatusTemporaryRedirect)
+	<-ends
+	answer(far, http.StatusOK)
+
+	begin := time.Now()
+	for _, heal := range toPeers {
+		heal()
+	}
+	answer(far, http.StatusTemporaryRedirect)
+	r.Logf("the edges that were cut off served the change %s after their peers were back", time.Since(begin).Round(100*time.Millisecond))
+	for _, p := range r.pods {
+		r.awaitMetric(p, "chancery_gossip_members", len(r.pods))
+	}
+	r.await("peers relay the status", func(s console.Status) bool { return s.InSync && s.Served == len(r.pods) })
+	for _, heal := range toHub {
+		heal()
+	}
 }
 
 // besideFailures checks that a change passes while another route fails in the first ring only.

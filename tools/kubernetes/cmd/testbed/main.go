@@ -7,6 +7,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"strconv"
@@ -25,6 +26,7 @@ const usage = `usage:
   testbed apiserver -dir DIR           etcd and an API server on loopback, until standard input ends
   testbed apply [-kubeconfig F] PATH...   server-side apply of YAML files or folders
   testbed cut  A B / testbed heal A B  (inside the lab) partition two clusters, by number; 0 is the outside
+  testbed cut-pod PID IP... / heal-pod    (inside the lab) lose what the pod of a process sends to these addresses
 `
 
 func main() {
@@ -45,6 +47,8 @@ func main() {
 		err = apply(args)
 	case "cut", "heal":
 		err = partition(os.Args[1] == "cut", args)
+	case "cut-pod", "heal-pod":
+		err = partitionPod(os.Args[1] == "cut-pod", args)
 	case "_init":
 		err = initProcess()
 	case "_supervise":
@@ -90,4 +94,23 @@ func partition(cut bool, args []string) error {
 		plans[i].Index = n
 	}
 	return netlab.Partition(plans[0], plans[1], cut)
+}
+
+func partitionPod(cut bool, args []string) error {
+	if len(args) < 2 {
+		return errors.New("want the id of a process in the pod, and IP addresses")
+	}
+	pid, err := strconv.Atoi(args[0])
+	if err != nil {
+		return fmt.Errorf("process id %q", args[0])
+	}
+	var to []net.IP
+	for _, a := range args[1:] {
+		ip := net.ParseIP(a)
+		if ip == nil {
+			return fmt.Errorf("IP address %q", a)
+		}
+		to = append(to, ip)
+	}
+	return netlab.PartitionPod(pid, to, cut)
 }
