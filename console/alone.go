@@ -27,17 +27,17 @@ const maxEdgeName = 200
 
 // AloneCommand records what an edge served alone.
 type AloneCommand struct {
-	Decision json.RawMessage `json:"decision" doc:"the body of the decision alone"`
+	Decision json.RawMessage `json:"decision" doc:"the body of the edge's 'alone' decision"`
 }
 
 // RejoinCommand asks for the target that has everything that an edge served alone.
 type RejoinCommand struct {
-	Recorded uint64 `json:"recorded" doc:"position of the edge's decision alone"`
+	Recorded uint64 `json:"recorded" doc:"position of the edge's decision to compile alone"`
 }
 
 type excerptParams struct {
 	After uint64 `query:"after" doc:"position at which the edge's excerpt ends"`
-	Root  string `query:"root" maxLength:"71" doc:"root of the ledger there"`
+	Root  string `query:"root" maxLength:"71" doc:"root of the ledger at that position"`
 }
 
 func (s *server) registerAlone(api huma.API) {
@@ -57,7 +57,7 @@ func (s *server) registerAlone(api huma.API) {
 func (s *server) homeOfEdge(ctx context.Context) (cluster ledger.ClusterName, fleet ledger.FleetName, err error) {
 	identity, member := peer(ctx).Name, false
 	cluster = projector.ClusterOfEdge(identity)
-	err = s.inspectInstall(ctx, func(in hub.Inside) {
+	err = s.inspectLive(ctx, func(in hub.Inside) {
 		fleet, member = in.State.FleetOfEdge(identity)
 		member = member && !in.State.Clusters[cluster].Left
 	})
@@ -86,7 +86,7 @@ func (s *server) excerpt(ctx context.Context, p *excerptParams) (*bytesBody, err
 	}
 	var extract func() (*alone.Excerpt, error)
 	var wrong error
-	if err := s.inspectCores(ctx, func(in hub.Inside) {
+	if err := s.inspectLive(ctx, func(in hub.Inside) {
 		if in, wrong = choose(in, string(fleet)); wrong == nil {
 			extract = alone.Extract(s.Ledger, in.Core, in.State, ledger.Position(p.After), root)
 		}

@@ -26,15 +26,15 @@ type ClusterCommand struct {
 	Action string `json:"action" enum:"approve,activate,drain,leave"`
 	// Objects says what becomes of the objects of a cluster that leaves.
 	Objects string `json:"objects,omitempty" enum:"keep,drain,remove"`
-	Seconds int    `json:"seconds,omitempty" minimum:"0" maximum:"2592000" doc:"how long the objects of a cluster that is drained are still served"`
+	Seconds int    `json:"seconds,omitempty" minimum:"0" maximum:"2592000" doc:"how long a drained cluster's objects are still served"`
 	Reason  string `json:"reason,omitempty" maxLength:"1000"`
 }
 
 // TokenCommand lets a cluster join.
 type TokenCommand struct {
 	Cluster string `json:"cluster" maxLength:"63"`
-	Seconds int    `json:"seconds" minimum:"60" maximum:"604800" doc:"how long the token is good"`
-	Approve bool   `json:"approve,omitempty" doc:"somebody has to approve the cluster after it joined"`
+	Seconds int    `json:"seconds" minimum:"60" maximum:"604800" doc:"how long the token is valid"`
+	Approve bool   `json:"approve,omitempty" doc:"the cluster needs approval after it joins"`
 	Reason  string `json:"reason,omitempty" maxLength:"1000"`
 }
 
@@ -45,7 +45,7 @@ type NewToken struct {
 	Until   time.Time `json:"until"`
 	Token   string    `json:"token"`
 	Server  string    `json:"server,omitempty" doc:"URL of the hub for the cluster"`
-	NATS    string    `json:"nats,omitempty" doc:"URLs of NATS, separated by commas; absent: port 4222 of the hub"`
+	NATS    string    `json:"nats,omitempty" doc:"NATS URLs, separated by commas; defaults to port 4222 of the hub"`
 }
 
 // Token is a token without its secret.
@@ -149,7 +149,7 @@ func (s *server) planCluster(ctx context.Context, name ledger.ClusterName) (*bod
 		standings func() map[projector.Claim]projector.Standing
 	)
 	out := FilePlan{Cluster: string(name), Against: "live"}
-	if err := s.inspectCores(ctx, func(in hub.Inside) {
+	if err := s.inspectLive(ctx, func(in hub.Inside) {
 		if known = slices.Sorted(maps.Keys(in.State.Clusters)); in.State.Settings != nil {
 			settings = in.State.Settings.Compile.For(in.State.FleetOf(name))
 		}

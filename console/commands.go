@@ -24,8 +24,8 @@ type ReleaseCommand struct {
 // ApproveDeletionsCommand approves pending deletions.
 type ApproveDeletionsCommand struct {
 	Fleet    string   `json:"fleet,omitempty" maxLength:"63"`
-	Cluster  string   `json:"cluster,omitempty" maxLength:"63" doc:"absent: the only one with pending deletions"`
-	Objects  []string `json:"objects,omitempty" maxItems:"5000" doc:"absent: all that are pending"`
+	Cluster  string   `json:"cluster,omitempty" maxLength:"63" doc:"defaults to the only cluster with pending deletions"`
+	Objects  []string `json:"objects,omitempty" maxItems:"5000" doc:"defaults to all pending deletions"`
 	Position uint64   `json:"position,omitempty" doc:"the newest deletion that was seen; what was deleted since stays pending"`
 	Reason   string   `json:"reason,omitempty" maxLength:"1000"`
 }
@@ -33,7 +33,7 @@ type ApproveDeletionsCommand struct {
 // ResumeCommand serves what is compiled after the ledger lost records.
 type ResumeCommand struct {
 	Fleet  string `json:"fleet,omitempty" maxLength:"63"`
-	Plan   bool   `json:"plan,omitempty" doc:"only say what would change"`
+	Plan   bool   `json:"plan,omitempty" doc:"only report what would change"`
 	Reason string `json:"reason,omitempty" maxLength:"1000"`
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 	"github.com/danielgtaylor/huma/v2/adapters/humago"
+	"github.com/klauspost/compress/gzhttp"
 
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/history"
@@ -175,7 +176,12 @@ func (s *server) routes() http.Handler {
 	s.registerAlone(api)
 	s.registerProof(api)
 	s.registerExport(api)
-	return mux
+	outer := http.NewServeMux()
+	outer.Handle("/", mux)
+	for _, content := range []string{"/v1/snapshots/", "/v1/chunks/"} {
+		outer.Handle(content, gzhttp.GzipHandler(mux)) // with zstd, if the client accepts it
+	}
+	return outer
 }
 
 // problem writes an RFC 9457 problem.
@@ -240,8 +246,8 @@ type body[T any] struct{ Body T }
 // FleetParam is the parameter for the fleet of a request. Most operations have it. It is exported
 // so that the OpenAPI document includes it.
 type FleetParam struct {
-	Fleet string `query:"fleet" maxLength:"63" doc:"a fleet's name; needed only where there are several"`
-	At    string `query:"at" maxLength:"100" doc:"of reads: as of this time (RFC 3339), rN, position:N or label, as it was recorded"`
+	Fleet string `query:"fleet" maxLength:"63" doc:"name of the fleet; required if there are several"`
+	At    string `query:"at" maxLength:"100" doc:"read the state as of this time (RFC 3339), rN, position:N or label"`
 }
 
 // operation describes an operation and the right that it needs.
@@ -286,8 +292,9 @@ func (s *server) inspectInstall(ctx context.Context, look func(hub.Inside)) erro
 	return s.unanswered(ctx, err)
 }
 
-// inspectCores is like inspectInstall for a look that needs cores or folds. It holds up the hub.
-func (s *server) inspectCores(ctx context.Context, look func(hub.Inside)) error {
+// inspectLive is like inspectInstall, but look sees the state itself, and the hub waits meanwhile. It is for a look
+// that needs cores or folds, and for a single lookup, which takes less time than a copy.
+func (s *server) inspectLive(ctx context.Context, look func(hub.Inside)) error {
 	ctx, cancel := context.WithTimeout(ctx, inspectLimit)
 	defer cancel()
 	return s.unanswered(ctx, s.Hub.Inspect(ctx, look))

@@ -11,13 +11,16 @@ import (
 	"net/http/httptest"
 	"net/url"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 	"golang.org/x/mod/sumdb/tlog"
 
 	"github.com/chancery-dev/chancery/console"
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/federation/pki"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/backup"
@@ -408,6 +411,28 @@ func TestContent(t *testing.T) {
 	if s.Len(projector.Listeners) != 1 {
 		t.Errorf("%d listeners, want 1", s.Len(projector.Listeners))
 	}
+	keeper, err := pki.Hold(in.issue(pki.Edge, "east"), time.Now)
+	if err != nil {
+		t.Fatal(err)
+	}
+	content, err := console.NewContent([]string{in.url}, keeper.ClientTLS(pki.Hub))
+	if err == nil {
+		_, err = content.Snapshot(t.Context(), fp)
+	}
+	if err != nil {
+		t.Error(err)
+	}
+	for chunk := range s.Chunks() {
+		r, _ := http.NewRequest(http.MethodGet, in.url+"/v1/chunks/"+chunk.Digest().String(), nil)
+		r.Header.Set("Accept-Encoding", "zstd")
+		resp, err := in.web(pki.Edge).Do(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if resp.Body.Close(); (resp.Header.Get("Content-Encoding") == "zstd") != (len(chunk.Encode()) >= 1024) {
+			t.Errorf("%d bytes have the encoding %q", len(chunk.Encode()), resp.Header.Get("Content-Encoding"))
+		}
+	}
 	var b []byte
 	if err := c.Get(t.Context(), "/v1/chunks/"+ledger.DigestOf([]byte("x")).String(), nil, &b); !errors.Is(err, console.ErrNotFound) {
 		t.Errorf("a chunk that is not there: %v", err)
@@ -530,5 +555,23 @@ func TestIgnored(t *testing.T) {
 	l := get[console.List[console.Object]](t, in.client(pki.Operator), "/v1/objects?kind=httproute")
 	if len(l.Items) != 1 || l.Items[0].State != "ignored" || !strings.Contains(l.Items[0].Why, "not served") || s.Ignored[l.Items[0].Why] != 1 {
 		t.Errorf("of an HTTPRoute nothing is served: %+v, %v", l.Items, s.Ignored)
+	}
+}
+
+// TestAnEdgeWithoutAnEnvoy is in order if it is a spare for Envoys elsewhere, and not if it has lost its own.
+func TestAnEdgeWithoutAnEnvoy(t *testing.T) {
+	var ahead atomic.Int64
+	in := start(t, func(c *hub.Config) { c.Now = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) } })
+	in.tell(in.east.gateway()...)
+	in.served(1)
+	for _, remote := range []bool{true, false} {
+		ahead.Add(int64(console.Patience + federation.EdgeSilence))
+		s := in.waitStatus(func(s console.Status) bool {
+			in.hub.Status(federation.EdgeStatus{Edge: "edge-2", Fleet: federation.DefaultFleet, Remote: remote})
+			return len(s.Edges) == 2 && s.Served == 1 && s.Edges[1].State == console.Behind && s.InSync == remote && s.Degraded() != remote
+		})
+		if want := map[bool]string{true: "1 of 1 Envoys serve r1", false: "1 of 2 Envoys serve r1"}[remote]; !strings.HasPrefix(s.Sentence, want) {
+			t.Errorf("got %q, want %q", s.Sentence, want)
+		}
 	}
 }

@@ -172,8 +172,8 @@ func (s *server) registerVerify(api huma.API) {
 type VerifyCommand struct {
 	Since   string `json:"since,omitempty" maxLength:"4096" doc:"a signed checkpoint of this ledger: the signatures of events that it covers are not checked again"`
 	Covered bool   `json:"covered,omitempty" required:"false" doc:"the signatures of events that the newest signed checkpoint covers are not checked again"`
-	Against string `json:"against,omitempty" maxLength:"4096" doc:"a signed checkpoint from elsewhere, to which the ledger is compared"`
-	Proof   Proof  `json:"proof,omitzero" required:"false" doc:"to that of against, from a size that this ledger has"`
+	Against string `json:"against,omitempty" maxLength:"4096" doc:"a signed checkpoint from another source, to compare the ledger with"`
+	Proof   Proof  `json:"proof,omitzero" required:"false" doc:"consistency proof from a size of this ledger to the checkpoint in against"`
 }
 
 // Verify verifies a ledger and returns the result. It calls progress several times a second; if

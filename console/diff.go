@@ -48,12 +48,12 @@ type ObjectDiff struct {
 	At          time.Time `json:"at,omitzero"`
 	By          string    `json:"by,omitempty"`
 	BySource    string    `json:"bySource,omitempty"`
-	GitRevision string    `json:"gitRevision,omitempty" doc:"that the object names"`
+	GitRevision string    `json:"gitRevision,omitempty" doc:"Git revision that the object names"`
 	// Hold is the newest decision in between about a hold on the object, or about its deletion.
 	Hold *Event `json:"hold,omitempty"`
 	// Parts lists the differing parts of the configuration.
 	Parts []explain.Difference `json:"parts,omitempty"`
-	More  int                  `json:"more,omitempty" doc:"parts that are not listed"`
+	More  int                  `json:"more,omitempty" doc:"number of parts that are not listed"`
 }
 
 func (s *server) registerDiff(api huma.API) {

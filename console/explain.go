@@ -18,9 +18,9 @@ import (
 type ExplainCommand struct {
 	Fleet   string          `json:"fleet,omitempty" maxLength:"63"`
 	Request explain.Request `json:"request"`
-	At      string          `json:"at,omitempty" maxLength:"100" doc:"of what was to be served at this time (RFC 3339), rN, position:N or label"`
-	Limit   int             `json:"limit,omitempty" minimum:"0" maximum:"1000" doc:"most routes that are listed, 0 or absent: 50"`
-	All     bool            `json:"all,omitempty" doc:"list routes whose path does not fit too"`
+	At      string          `json:"at,omitempty" maxLength:"100" doc:"explain the target as of this time (RFC 3339), rN, position:N or label"`
+	Limit   int             `json:"limit,omitempty" minimum:"0" maximum:"1000" doc:"maximum number of routes to list; defaults to 50"`
+	All     bool            `json:"all,omitempty" doc:"also list routes whose path does not match"`
 }
 
 func (s *server) registerExplain(api huma.API) {

@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/klauspost/compress/gzhttp"
+
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 )
@@ -20,7 +22,8 @@ import (
 // caller knows the digest. It is safe for concurrent use.
 type Content struct {
 	bases  []string
-	client *http.Client
+	pool   *http.Transport
+	client *http.Client // uses pool, and asks for zstd
 	first  atomic.Int64 // index of the replica that answered last
 }
 
@@ -33,15 +36,13 @@ func NewContent(servers []string, config *tls.Config) (*Content, error) {
 	if len(servers) == 0 {
 		return nil, errors.New("no hub to fetch snapshots from: name one with --hub https://host:7443")
 	}
-	c := &Content{client: &http.Client{
-		Transport: &http.Transport{
-			Proxy: http.ProxyFromEnvironment, TLSClientConfig: config, ForceAttemptHTTP2: true,
-			DialContext:         (&net.Dialer{Timeout: 3 * time.Second}).DialContext,
-			TLSHandshakeTimeout: 5 * time.Second, ResponseHeaderTimeout: 10 * time.Second, MaxResponseHeaderBytes: 64 << 10,
-			IdleConnTimeout: 2 * time.Minute, HTTP2: &http.HTTP2Config{SendPingTimeout: 5 * time.Second, PingTimeout: 5 * time.Second},
-		},
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	c := &Content{pool: &http.Transport{
+		Proxy: http.ProxyFromEnvironment, TLSClientConfig: config, ForceAttemptHTTP2: true,
+		DialContext:         (&net.Dialer{Timeout: 3 * time.Second}).DialContext,
+		TLSHandshakeTimeout: 5 * time.Second, ResponseHeaderTimeout: 10 * time.Second, MaxResponseHeaderBytes: 64 << 10,
+		IdleConnTimeout: 2 * time.Minute, HTTP2: &http.HTTP2Config{SendPingTimeout: 5 * time.Second, PingTimeout: 5 * time.Second},
 	}}
+	c.client = &http.Client{Transport: gzhttp.Transport(c.pool), CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	for _, s := range servers {
 		u, err := url.Parse(s)
 		if err != nil || u.Scheme != "https" || u.Host == "" || u.User != nil {
@@ -95,7 +96,7 @@ func (c *Content) fetch(ctx context.Context, path string) ([]byte, error) {
 		}
 		errs = append(errs, fmt.Errorf("%s: %w", c.bases[at], err))
 	}
-	c.client.CloseIdleConnections() // a load balancer may lead to another replica next time
+	c.pool.CloseIdleConnections() // a load balancer may lead to another replica next time
 	return nil, errors.Join(errs...)
 }
 

@@ -21,9 +21,9 @@ type FleetStatus struct {
 	Clusters []string `json:"clusters"`
 	State    Word     `json:"state"`
 	InSync   bool     `json:"inSync"`
-	Revision uint64   `json:"revision,omitempty" doc:"that should be served"`
-	Envoys   int      `json:"envoys" doc:"connected"`
-	Served   int      `json:"served" doc:"of the Envoys, that serve the target"`
+	Revision uint64   `json:"revision,omitempty" doc:"revision that should be served"`
+	Envoys   int      `json:"envoys" doc:"number of connected Envoys"`
+	Served   int      `json:"served" doc:"number of Envoys that serve the target"`
 	Sentence string   `json:"sentence"`
 
 	Recovering bool `json:"recovering,omitempty" doc:"as in the status"`
@@ -77,7 +77,7 @@ func (s *server) fleetOf(ctx context.Context, fleet, cluster string) (string, er
 	if fleet != "" || cluster == "" || momentOf(ctx) != nil {
 		return fleet, nil
 	}
-	return fleet, s.inspectInstall(ctx, func(in hub.Inside) {
+	return fleet, s.inspectLive(ctx, func(in hub.Inside) {
 		if _, known := in.State.Clusters[ledger.ClusterName(cluster)]; known && len(in.Views) > 1 {
 			fleet = string(in.State.FleetOf(ledger.ClusterName(cluster)))
 		}

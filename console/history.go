@@ -33,14 +33,14 @@ const (
 // EventsParam has the parameters for selecting events that history and export share. Empty fields
 // select everything. It is exported so that the OpenAPI document includes it.
 type EventsParam struct {
-	Object    string    `query:"object" maxLength:"1000" doc:"[cluster:]kind[.group][/namespace]/name, or a name; decisions about holds on it, too"`
-	Host      string    `query:"host" maxLength:"253" doc:"only of objects that were ever about this host"`
-	Path      string    `query:"path" maxLength:"2000" doc:"only of objects that ever had a route that takes this path"`
-	Actor     string    `query:"actor" maxLength:"253" doc:"only by those whose name has this in it"`
+	Object    string    `query:"object" maxLength:"1000" doc:"[cluster:]kind[.group][/namespace]/name, or a name; includes decisions about holds on the object"`
+	Host      string    `query:"host" maxLength:"253" doc:"only objects that ever had this host"`
+	Path      string    `query:"path" maxLength:"2000" doc:"only objects that ever had a route matching this path"`
+	Actor     string    `query:"actor" maxLength:"253" doc:"only actors whose name contains this text"`
 	Cluster   string    `query:"cluster" maxLength:"63"`
-	Namespace string    `query:"namespace" maxLength:"253" doc:"only of objects of this namespace, and of holds on them"`
+	Namespace string    `query:"namespace" maxLength:"253" doc:"only objects in this namespace, and holds on them"`
 	Type      string    `query:"type" maxLength:"63" doc:"put, delete, sync-begin, …, or a decision's name"`
-	Changes   bool      `query:"changes" doc:"only changes of objects and decisions of operators, not what the hub and the collectors made of them"`
+	Changes   bool      `query:"changes" doc:"only object changes and operators' decisions"`
 	Since     time.Time `query:"since" doc:"RFC 3339"`
 	Until     time.Time `query:"until" doc:"RFC 3339"`
 }
@@ -49,7 +49,7 @@ type EventsParam struct {
 type historyParams struct {
 	EventsParam
 	Limit int  `query:"limit" minimum:"1" maximum:"1000" default:"50"`
-	Watch bool `query:"watch" doc:"follow: a stream of server-sent events, oldest first"`
+	Watch bool `query:"watch" doc:"stream server-sent events, oldest first"`
 }
 
 // selector is EventsParam ready for use.

@@ -75,7 +75,7 @@ func Joins(cfg Config) http.Handler {
 	mux.HandleFunc("GET "+joinPath, func(w http.ResponseWriter, r *http.Request) {
 		out := Joined{Now: s.Now()}
 		if uid := r.FormValue("uid"); uid != "" { // only the cluster knows it
-			err := s.inspectInstall(r.Context(), func(in hub.Inside) {
+			err := s.inspectLive(r.Context(), func(in hub.Inside) {
 				if c := in.State.Clusters[ledger.ClusterName(r.FormValue("cluster"))]; c.UID == uid {
 					out.Standing = federation.Standing(c)
 				}

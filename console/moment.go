@@ -85,7 +85,7 @@ func (m *moment) explained(name string) string {
 	return fmt.Sprintf("as of %s: the target was r%d", name, m.Revision)
 }
 
-// travel has a request with a parameter at answered as of that moment.
+// travel answers a request that has the parameter "at" from the state at that moment.
 func (s *server) travel(api huma.API) func(huma.Context, func(huma.Context)) {
 	return func(ctx huma.Context, next func(huma.Context)) {
 		at := ctx.Query("at")

@@ -190,8 +190,8 @@ func (s *server) resolve(ctx context.Context, fleet, word string, fits func(ledg
 
 // ScopeParam restricts the objects that a word may name. Empty fields mean no restriction.
 type ScopeParam struct {
-	Cluster   string `json:"cluster,omitempty" query:"cluster" maxLength:"63" doc:"only an object of this cluster"`
-	Namespace string `json:"namespace,omitempty" query:"namespace" maxLength:"253" doc:"only an object of this namespace"`
+	Cluster   string `json:"cluster,omitempty" query:"cluster" maxLength:"63" doc:"look only in this cluster"`
+	Namespace string `json:"namespace,omitempty" query:"namespace" maxLength:"253" doc:"look only in this namespace"`
 }
 
 // resolveOne returns the one object that a person's word names.

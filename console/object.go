@@ -24,7 +24,7 @@ import (
 // Blame has the last change of each field of an object as it is served.
 type Blame struct {
 	Object   string `json:"object"`
-	Position uint64 `json:"position" doc:"of the newest event about it"`
+	Position uint64 `json:"position" doc:"position of the object's newest event"`
 	// Served is the position of the served version, or 0 if none is served. Hold is the hold that
 	// serves it, if it is not the source's. If there is none, the source was rejected.
 	Served uint64         `json:"served,omitempty"`
@@ -48,7 +48,7 @@ type Manifest struct {
 type Story struct {
 	Revision Revision `json:"revision"`
 	Events   []Event  `json:"events"`
-	More     bool     `json:"more,omitempty" doc:"there are later events than were looked at"`
+	More     bool     `json:"more,omitempty" doc:"there are later events that were not examined"`
 }
 
 // Limits for answers about past moments.
@@ -72,7 +72,7 @@ func (s *server) registerPast(api huma.API) {
 	huma.Register(api, op, func(ctx context.Context, p *struct {
 		Fleet     string `query:"fleet" maxLength:"63"`
 		As        string `query:"as" required:"true" maxLength:"100" doc:"a time (RFC 3339), rN, position:N or a label"`
-		Served    bool   `query:"served" doc:"with held objects and those that were rejected in the versions that were served of them"`
+		Served    bool   `query:"served" doc:"use the versions that were served for held and rejected objects"`
 		Cluster   string `query:"cluster" maxLength:"63"`
 		Namespace string `query:"namespace" maxLength:"253"`
 	},

@@ -20,12 +20,12 @@ import (
 // PlanFilesCommand asks what would happen if objects were put into a cluster. It changes nothing.
 type PlanFilesCommand struct {
 	Fleet   string `json:"fleet,omitempty" maxLength:"63"`
-	Cluster string `json:"cluster,omitempty" maxLength:"63" doc:"whose objects they are; needed only where there are several"`
+	Cluster string `json:"cluster,omitempty" maxLength:"63" doc:"cluster of the objects; required if there are several"`
 	// Against is the revision to compare with, or 0 for the current state.
-	Against uint64       `json:"against,omitempty" doc:"revision, 0 or absent: what there is now"`
+	Against uint64       `json:"against,omitempty" doc:"revision to compare with; defaults to the current state"`
 	Objects []PlanObject `json:"objects" maxItems:"100000"`
 	// Prune deletes the cluster's other objects of the same kinds and namespaces.
-	Prune bool `json:"prune,omitempty" doc:"other objects of the same kinds in the same namespaces go"`
+	Prune bool `json:"prune,omitempty" doc:"delete other objects of the same kinds in the same namespaces"`
 }
 
 // PlanObject is an object in its canonical form.
@@ -34,7 +34,7 @@ type PlanObject struct {
 	Kind      string          `json:"kind" maxLength:"63"`
 	Namespace string          `json:"namespace,omitempty" maxLength:"253"`
 	Name      string          `json:"name" maxLength:"253"`
-	Object    json.RawMessage `json:"object" doc:"in its canonical form"`
+	Object    json.RawMessage `json:"object" doc:"the object in canonical form"`
 }
 
 // FilePlan is the predicted effect of putting objects into a cluster.

@@ -17,7 +17,7 @@ import (
 type Proof struct {
 	Older  uint64   `json:"older"`
 	Newer  uint64   `json:"newer"`
-	Hashes [][]byte `json:"hashes" doc:"of 32 bytes each, RFC 6962"`
+	Hashes [][]byte `json:"hashes" doc:"hashes of 32 bytes each, as in RFC 6962"`
 }
 
 // Tree returns the hashes in the form used by tlog.

@@ -14,7 +14,7 @@ import (
 type Proposal struct {
 	ID     string `json:"id"`
 	Fleet  string `json:"fleet"`
-	Action string `json:"action" enum:"rollback,pin,freeze,extend,release,deletion,label"`
+	Action string `json:"action" doc:"the kind of command, as in --approvals"`
 	// Summary says what is done on approval.
 	Summary string `json:"summary"`
 	// Digest identifies what is proposed. If it is sent as expect, an approval of anything else is
@@ -25,14 +25,14 @@ type Proposal struct {
 	By       string    `json:"by"`
 	BySource string    `json:"bySource,omitempty"`
 	Reason   string    `json:"reason,omitempty"`
-	Until    time.Time `json:"until" doc:"when it lapses"`
-	Declared string    `json:"declared,omitempty" doc:"the Hold resource that asks"`
+	Until    time.Time `json:"until" doc:"when the proposal expires"`
+	Declared string    `json:"declared,omitempty" doc:"the Hold resource that made the proposal"`
 }
 
 // ApproveCommand approves and carries out somebody else's proposal.
 type ApproveCommand struct {
 	Fleet  string `json:"fleet,omitempty" maxLength:"63"`
-	Expect string `json:"expect,omitempty" maxLength:"100" doc:"digest of the proposal that was looked at: anything else is refused"`
+	Expect string `json:"expect,omitempty" maxLength:"100" doc:"digest of the reviewed proposal; any other is refused"`
 	Reason string `json:"reason,omitempty" maxLength:"1000"`
 }
 

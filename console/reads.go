@@ -357,7 +357,7 @@ func revisionOf(f *federation.FleetState, r *federation.RevisionState, whole boo
 type resourcesParams struct {
 	FleetParam
 	Type string `query:"type" enum:"upstreams,listeners,routes,endpoints,secrets"`
-	Name string `query:"name" maxLength:"2000" doc:"exact; the answer has the body then"`
+	Name string `query:"name" maxLength:"2000" doc:"exact name; the response then includes the body"`
 }
 
 func (s *server) resources(ctx context.Context, p resourcesParams) (*body[List[Resource]], error) {

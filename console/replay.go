@@ -16,13 +16,13 @@ import (
 // ReplayCommand requests that revisions are compiled again. It changes nothing.
 type ReplayCommand struct {
 	Fleet string `json:"fleet,omitempty" maxLength:"63"`
-	From  uint64 `json:"from,omitempty" doc:"the first revision, absent: r1"`
-	To    uint64 `json:"to,omitempty" doc:"the last revision, absent: the newest"`
+	From  uint64 `json:"from,omitempty" doc:"first revision; defaults to r1"`
+	To    uint64 `json:"to,omitempty" doc:"last revision; defaults to the newest"`
 	// Without names an object within ScopeParam, and Digest one of its versions, to leave out of
 	// history.
 	ScopeParam
 	Without string `json:"without,omitempty" maxLength:"1000" doc:"[cluster:]kind[.group][/namespace]/name, or a name"`
-	Digest  string `json:"digest,omitempty" maxLength:"71" doc:"sha256:… or the beginning of it; absent: all changes since the first revision of the range"`
+	Digest  string `json:"digest,omitempty" maxLength:"71" doc:"sha256:… or a prefix of it; defaults to all changes since the first revision of the range"`
 }
 
 func (s *server) registerReplay(api huma.API) {

@@ -16,29 +16,29 @@ import (
 // differs.
 type RollbackCommand struct {
 	Fleet    string    `json:"fleet,omitempty" maxLength:"63"`
-	Objects  []string  `json:"objects,omitempty" maxItems:"100" doc:"[cluster:]kind[.group]/namespace/name, kind/name or a name; absent: all that changed since the restore point"`
+	Objects  []string  `json:"objects,omitempty" maxItems:"100" doc:"[cluster:]kind[.group]/namespace/name, kind/name or a name; defaults to all objects changed since the restore point"`
 	To       uint64    `json:"to,omitempty" doc:"the restore point as a revision"`
 	Label    string    `json:"label,omitempty" maxLength:"63" doc:"the restore point as a label of a revision"`
 	Position uint64    `json:"position,omitempty" doc:"the restore point as a position in the ledger"`
 	At       time.Time `json:"at,omitzero" doc:"the restore point as a time"`
-	Pin      bool      `json:"pin,omitempty" doc:"serve the revision whole, and nothing newer until the hold is released"`
+	Pin      bool      `json:"pin,omitempty" doc:"serve the whole revision, and nothing newer until the hold is released"`
 	// Cluster and Namespace limit what is rolled back, and what the hold applies to later.
-	Cluster   string    `json:"cluster,omitempty" maxLength:"63" doc:"only of this cluster"`
-	Namespace string    `json:"namespace,omitempty" maxLength:"63" doc:"only of this namespace"`
-	Until     time.Time `json:"until,omitzero" doc:"when the hold ends in any case"`
-	Force     bool      `json:"force,omitempty" doc:"go back although something that the restore point needs is gone"`
+	Cluster   string    `json:"cluster,omitempty" maxLength:"63" doc:"only objects in this cluster"`
+	Namespace string    `json:"namespace,omitempty" maxLength:"63" doc:"only objects in this namespace"`
+	Until     time.Time `json:"until,omitzero" doc:"when the hold ends at the latest"`
+	Force     bool      `json:"force,omitempty" doc:"roll back even if something that the restore point needs is gone"`
 	Emergency bool      `json:"emergency,omitempty" doc:"roll it out to the first ring, and then to all"`
-	Consent   bool      `json:"consent,omitempty" doc:"go back although that exposes more than is exposed now"`
-	Expect    string    `json:"expect,omitempty" maxLength:"100" doc:"digest of the plan that was looked at: anything else is refused"`
+	Consent   bool      `json:"consent,omitempty" doc:"roll back even if that exposes more than is exposed now"`
+	Expect    string    `json:"expect,omitempty" maxLength:"100" doc:"digest of the reviewed plan; any other is refused"`
 	Reason    string    `json:"reason,omitempty" maxLength:"1000"`
 }
 
 // RollbackPlan is the predicted effect of a rollback.
 type RollbackPlan struct {
 	Fleet  string `json:"fleet"`
-	Digest string `json:"digest" doc:"of the plan; with it as expect a rollback does this, or is refused"`
+	Digest string `json:"digest" doc:"digest of the plan; pass it as expect to carry out exactly this plan"`
 	From   uint64 `json:"from" doc:"revision that is served now"`
-	Pin    bool   `json:"pin,omitempty" doc:"the revision is served whole"`
+	Pin    bool   `json:"pin,omitempty" doc:"the whole revision is served"`
 	// To is the revision of the restore point, or 0 if it is not a revision.
 	To         uint64    `json:"to,omitempty"`
 	ToPosition uint64    `json:"toPosition" doc:"position in the ledger to go back to"`
@@ -55,13 +55,13 @@ type RollbackPlan struct {
 	// has the number of changed parts of each kind.
 	Effect []explain.ObjectDifference `json:"effect,omitempty"`
 	Counts map[string]int             `json:"counts,omitempty"`
-	Edges  int                        `json:"edges" doc:"edge servers of the fleet"`
-	Envoys int                        `json:"envoys" doc:"connected"`
+	Edges  int                        `json:"edges" doc:"number of edge servers in the fleet"`
+	Envoys int                        `json:"envoys" doc:"number of connected Envoys"`
 	// If Missing is not empty, the rollback is refused without force; for Exposes and Loses, it is
 	// refused without consent.
-	Missing []string       `json:"missing,omitempty" doc:"what the restore point needs and is gone"`
-	Exposes []hub.Exposure `json:"exposes,omitempty" doc:"what is more exposed than it is now"`
-	Loses   string         `json:"loses,omitempty" doc:"what is lost, where it is much"`
+	Missing []string       `json:"missing,omitempty" doc:"things that the restore point needs and that are gone"`
+	Exposes []hub.Exposure `json:"exposes,omitempty" doc:"what the rollback would newly expose"`
+	Loses   string         `json:"loses,omitempty" doc:"what the rollback would remove, if that is a lot"`
 	// Held lists objects that changed since the restore point but stay as a hold serves them.
 	// Either the hold already does what was requested, or it considers their version at the restore
 	// point bad.
@@ -70,20 +70,20 @@ type RollbackPlan struct {
 	Stays []string `json:"stays,omitempty"`
 	// Problems lists findings that do not exist now.
 	Problems []Finding `json:"problems,omitempty"`
-	More     int       `json:"more,omitempty" doc:"lines of missing, exposes, held, stays and problems that are left out"`
+	More     int       `json:"more,omitempty" doc:"number of lines omitted from missing, exposes, held, stays and problems"`
 	Notes    []string  `json:"notes,omitempty"`
 }
 
 // PlannedObject is one object of a RollbackPlan.
 type PlannedObject struct {
 	Object string `json:"object"`
-	What   string `json:"what" enum:"changed,created,deleted" doc:"since the restore point"`
+	What   string `json:"what" enum:"changed,created,deleted" doc:"what has changed since the restore point"`
 	// Serving is the digest of the version that would be served, or "" for none. ServingPosition is
 	// where it was recorded.
 	Serving         string        `json:"serving,omitempty"`
 	ServingPosition uint64        `json:"servingPosition,omitempty"`
 	Fields          []FieldChange `json:"fields,omitempty"`
-	More            int           `json:"more,omitempty" doc:"fields that are not listed"`
+	More            int           `json:"more,omitempty" doc:"number of fields that are not listed"`
 	// Position, At and By describe the newest change.
 	Position uint64    `json:"position,omitempty"`
 	At       time.Time `json:"at,omitzero"`
@@ -106,16 +106,16 @@ type FieldChange struct {
 // FreezeCommand freezes a scope, so that nothing new in it is served.
 type FreezeCommand struct {
 	Fleet     string    `json:"fleet,omitempty" maxLength:"63"`
-	Cluster   string    `json:"cluster,omitempty" maxLength:"63" doc:"absent: of all clusters"`
-	Namespace string    `json:"namespace,omitempty" maxLength:"253" doc:"absent: of all namespaces"`
-	Until     time.Time `json:"until,omitzero" doc:"when it ends in any case"`
+	Cluster   string    `json:"cluster,omitempty" maxLength:"63" doc:"defaults to all clusters"`
+	Namespace string    `json:"namespace,omitempty" maxLength:"253" doc:"defaults to all namespaces"`
+	Until     time.Time `json:"until,omitzero" doc:"when the freeze ends at the latest"`
 	Reason    string    `json:"reason,omitempty" maxLength:"1000"`
 }
 
 // ExtendCommand changes the end of a hold.
 type ExtendCommand struct {
 	Fleet  string    `json:"fleet,omitempty" maxLength:"63"`
-	Until  time.Time `json:"until" doc:"when it ends in any case"`
+	Until  time.Time `json:"until" doc:"when the hold ends at the latest"`
 	Reason string    `json:"reason,omitempty" maxLength:"1000"`
 }
 

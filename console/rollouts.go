@@ -19,10 +19,10 @@ type Rollout struct {
 	Fleet    string    `json:"fleet"`
 	Kind     string    `json:"kind" enum:"change,override,rollback,emergency"`
 	State    string    `json:"state" enum:"running,paused,completed,halted,aborted,replaced"`
-	Revision uint64    `json:"revision" doc:"that has the changes"`
+	Revision uint64    `json:"revision" doc:"revision that has the changes"`
 	Stable   uint64    `json:"stable" doc:"revision that the other edges serve"`
 	Changed  int       `json:"changed" doc:"number of objects; 0 for new settings, a new compiler, or the end of a pin"`
-	Changes  []string  `json:"changes,omitempty" doc:"the first of them"`
+	Changes  []string  `json:"changes,omitempty" doc:"the first changed objects"`
 	Ended    time.Time `json:"ended,omitzero"`
 	// Waves has those that have begun, at least one. The gates of the one under way are current.
 	Waves   []federation.RolloutWave `json:"waves"`
@@ -46,7 +46,7 @@ type RolloutCommand struct {
 	Step    string `json:"step" enum:"promote,promote-full,pause,resume,abort"`
 	ID      uint64 `json:"id,omitempty" doc:"refuse if another rollout is under way"`
 	Upgrade bool   `json:"upgrade,omitempty" doc:"steer the upgrade of edges instead"`
-	Pool    string `json:"pool,omitempty" maxLength:"253" doc:"of the upgrade; needed if there are several"`
+	Pool    string `json:"pool,omitempty" maxLength:"253" doc:"pool being upgraded; required if there are several"`
 	Reason  string `json:"reason,omitempty" maxLength:"1000"`
 }
 
@@ -83,7 +83,7 @@ func rolloutOf(in hub.Inside, r federation.Rollout) Rollout {
 		out.Changes = append(out.Changes, k.String())
 	}
 	wave := &out.Waves[len(out.Waves)-1]
-	if r.Ended.IsZero() && in.Progress.Rings != nil {
+	if r.Ended.IsZero() && in.Progress.Gates != nil {
 		rings := in.Progress.Rings
 		wave.Gates, out.Ahead = in.Progress.Gates, rings[min(f.Target.Wave.Number, len(rings)):]
 	}
@@ -118,9 +118,9 @@ type Upgrade struct {
 	From    string        `json:"from"`
 	To      string        `json:"to"`
 	State   string        `json:"state" enum:"running,halted,aborted"`
-	Ring    string        `json:"ring,omitempty" doc:"while it runs"`
-	Ready   int           `json:"ready" doc:"edges with the new release that are admitted"`
-	Waiting int           `json:"waiting" doc:"edges with the new release that are not"`
+	Ring    string        `json:"ring,omitempty" doc:"current ring, while the upgrade runs"`
+	Ready   int           `json:"ready" doc:"number of admitted edges with the new release"`
+	Waiting int           `json:"waiting" doc:"number of edges with the new release that await admission"`
 	Gates   rollout.Gates `json:"gates,omitempty"`
 }
 

@@ -48,7 +48,8 @@ func statusOf(in hub.Inside, install string, replicas replica.Status) Status {
 	if newest != nil {
 		out.Newest = newest.Revision
 	}
-	for _, k := range in.Objects.Keys() {
+	for o := range in.Objects.All() {
+		k := o.Key
 		if in.Objects.Shadow(k.Cluster) {
 			continue
 		}
@@ -83,6 +84,14 @@ func statusOf(in hub.Inside, install string, replicas replica.Status) Status {
 	out.Recovering = in.Listening || f.Lost != nil && f.Lost.Open
 	for _, e := range slices.Backward(federation.Missing(in.Edges, in.Now)) {
 		out.Missing, out.MissingSince = out.Missing+max(len(e.Envoys), 1), e.At
+	}
+	for _, e := range in.Edges {
+		if !e.LacksEnvoy(in.Now) {
+			continue
+		}
+		if out.Missing++; out.MissingSince.IsZero() || e.Current.Before(out.MissingSince) {
+			out.MissingSince = e.Current
+		}
 	}
 	out.InSync = out.Target != nil && (out.State == Serving || out.State == Held) && !out.Degraded()
 	for _, e := range in.Edges {
@@ -246,7 +255,7 @@ func (s *Status) sentence(newest *federation.RevisionState) string {
 		b.WriteString(": no Envoy is connected")
 	case s.InSync:
 		b.WriteString(": in sync")
-	case s.State == Behind:
+	case s.State == Behind && s.Served < s.Envoys:
 		fmt.Fprintf(&b, ": %d behind", s.Envoys-s.Served)
 		if !s.BehindSince.IsZero() {
 			b.WriteString(", the oldest for " + Age(s.Now.Sub(s.BehindSince)))
@@ -317,11 +326,16 @@ func Age(d time.Duration) string {
 	return fmt.Sprintf("%dd", int(d.Hours()/24))
 }
 
-// fleetState is the worst word of the edges that are online, or Offline.
+// fleetState is the worst word of the edges that are online, or Offline. A spare edge for Envoys elsewhere does
+// not count while they use another.
 func fleetState(in hub.Inside) Word {
 	seen := map[Word]bool{}
 	for _, name := range slices.Sorted(maps.Keys(in.Edges)) {
-		w, _ := edgeState(in, in.Edges[name])
+		e := in.Edges[name]
+		if e.Remote && len(e.Envoys) == 0 && in.Answers.Envoys > 0 {
+			continue
+		}
+		w, _ := edgeState(in, e)
 		if w == Rejected && in.Answers.Behind > 0 {
 			w = Behind // of the others
 		}

@@ -14,7 +14,13 @@ import (
 	"github.com/chancery-dev/chancery/ledger/boltstore"
 )
 
-// StoredHub is a Hub of a ledger that nobody serves. It refuses all commands.
+// History falls back to reading all records if a ledger lacks these.
+var (
+	_ history.ObjectIndex = (*boltstore.Store)(nil)
+	_ history.TimeIndex   = (*boltstore.Store)(nil)
+)
+
+// StoredHub is a read-only Hub over the ledger of a stopped install.
 type StoredHub struct {
 	ledger *boltstore.Store
 	base   history.Base

@@ -33,10 +33,10 @@ type Status struct {
 	Sentence string `json:"sentence"`
 	State    Word   `json:"state"`
 	InSync   bool   `json:"inSync" doc:"every Envoy was proved to serve the target, none is missing, no change is on its way, and all clusters can be read"`
-	Position uint64 `json:"position" doc:"of the newest event that is folded"`
+	Position uint64 `json:"position" doc:"position of the newest folded event"`
 	Term     uint64 `json:"term"`
 	Deciding bool   `json:"deciding" doc:"this replica of the hub makes the decisions"`
-	Decider  string `json:"decider,omitempty" doc:"the replica that makes them, as far as is known"`
+	Decider  string `json:"decider,omitempty" doc:"the deciding replica, if known"`
 
 	Recovering bool `json:"recovering,omitempty" doc:"the ledger may lack what edges serve, so changes wait"`
 	// Acknowledged is the number of records that a majority of the replicas has on disk.
@@ -48,39 +48,39 @@ type Status struct {
 	Fleets []FleetStatus `json:"fleets,omitempty"`
 
 	Target           *Target           `json:"target,omitempty"`
-	Rollout          *Rollout          `json:"rollout,omitempty" doc:"under way; until it ends, only some edges serve the target's revision"`
-	Blocking         *Rollout          `json:"blocking,omitempty" doc:"that was stopped, and after which all changes wait for an operator"`
-	Upgrades         []Upgrade         `json:"upgrades,omitempty" doc:"of edges, that have not completed"`
-	Compiled         string            `json:"compiled,omitempty" doc:"fingerprint of what all that is folded compiles to, by the replica that decides"`
-	Newest           uint64            `json:"newest,omitempty" doc:"revision"`
-	LastGood         uint64            `json:"lastGood,omitempty" doc:"revision that was served and soaked"`
-	GoodPosition     uint64            `json:"goodPosition,omitempty" doc:"of the newest event that is in it"`
-	Envoys           int               `json:"envoys" doc:"connected"`
-	Served           int               `json:"served" doc:"of the Envoys, that serve the target"`
-	Behind           int               `json:"behind" doc:"of the Envoys, that refuse the target or take too long; nothing waits for them"`
+	Rollout          *Rollout          `json:"rollout,omitempty" doc:"the running rollout; until it ends, only some edges serve the target's revision"`
+	Blocking         *Rollout          `json:"blocking,omitempty" doc:"a stopped rollout that makes all changes wait for an operator"`
+	Upgrades         []Upgrade         `json:"upgrades,omitempty" doc:"unfinished edge upgrades"`
+	Compiled         string            `json:"compiled,omitempty" doc:"fingerprint of the deciding replica's newest compile"`
+	Newest           uint64            `json:"newest,omitempty" doc:"newest revision"`
+	LastGood         uint64            `json:"lastGood,omitempty" doc:"newest revision that was served and soaked"`
+	GoodPosition     uint64            `json:"goodPosition,omitempty" doc:"position of the newest event in the last good revision"`
+	Envoys           int               `json:"envoys" doc:"number of connected Envoys"`
+	Served           int               `json:"served" doc:"number of Envoys that serve the target"`
+	Behind           int               `json:"behind" doc:"number of Envoys that refuse the target or take too long; nothing waits for them"`
 	BehindSince      time.Time         `json:"behindSince,omitzero" doc:"when the edge that has been behind for longest last served its target"`
-	Missing          int               `json:"missing,omitempty" doc:"Envoys whose edges fell silent in the last 15 minutes and were not replaced"`
-	MissingSince     time.Time         `json:"missingSince,omitzero" doc:"when the first of them was last heard"`
+	Missing          int               `json:"missing,omitempty" doc:"number of Envoys that have stopped, or whose edges fell silent in the last 15 minutes and were not replaced"`
+	MissingSince     time.Time         `json:"missingSince,omitzero" doc:"when the first missing Envoy was last heard"`
 	Clusters         []Cluster         `json:"clusters"`
 	Edges            []Edge            `json:"edges"`
 	Holds            []Hold            `json:"holds"`
 	PendingDeletions []PendingDeletion `json:"pendingDeletions"`
 	Objects          map[string]int    `json:"objects" doc:"counts by state"`
 	Ignored          map[string]int    `json:"ignored,omitempty" doc:"counts of ignored objects by the reason"`
-	Errors           int               `json:"errors" doc:"findings of severity error"`
-	Warnings         int               `json:"warnings" doc:"findings of severity warning"`
+	Errors           int               `json:"errors" doc:"number of error findings"`
+	Warnings         int               `json:"warnings" doc:"number of warning findings"`
 	Notes            []string          `json:"notes" doc:"what else an operator should know"`
 }
 
 // Replica is a replica of the hub, as seen by the one that answers.
 type Replica struct {
 	Name     string `json:"name"`
-	Own      bool   `json:"own,omitempty" doc:"the one that was asked"`
+	Own      bool   `json:"own,omitempty" doc:"this is the replica that answered"`
 	Deciding bool   `json:"deciding,omitempty"`
-	Heard    bool   `json:"heard" doc:"it was heard lately"`
-	Joining  bool   `json:"joining,omitempty" doc:"it is being refilled"`
-	Size     uint64 `json:"size" doc:"records in its ledger"`
-	Root     string `json:"root,omitempty" doc:"of its ledger"`
+	Heard    bool   `json:"heard" doc:"the replica was heard recently"`
+	Joining  bool   `json:"joining,omitempty" doc:"the replica's ledger is being refilled"`
+	Size     uint64 `json:"size" doc:"number of records in its ledger"`
+	Root     string `json:"root,omitempty" doc:"root hash of its ledger"`
 	Note     string `json:"note,omitempty"`
 }
 
@@ -100,7 +100,7 @@ type Target struct {
 // Cluster is a cluster with its state.
 type Cluster struct {
 	Cluster string    `json:"cluster"`
-	Source  string    `json:"source,omitempty" doc:"as it was added, dir:PATH"`
+	Source  string    `json:"source,omitempty" doc:"source of the cluster when it was added, such as dir:PATH"`
 	Objects int       `json:"objects"`
 	Epoch   uint64    `json:"epoch"`
 	Synced  uint64    `json:"synced,omitempty" doc:"position of the newest complete list"`
@@ -110,10 +110,10 @@ type Cluster struct {
 	// Standing is the standing of the cluster. Only active, draining and "left, served" clusters are
 	// served.
 	Standing string    `json:"standing" doc:"active, shadow, pending, draining, left, or left, served"`
-	UID      string    `json:"uid,omitempty" doc:"of the namespace kube-system of a cluster that joined"`
-	Until    time.Time `json:"until,omitzero" doc:"when a cluster that is drained is served no longer"`
-	CutOff   time.Time `json:"cutOff,omitzero" doc:"since when none of its edges has been heard"`
-	Silent   time.Time `json:"silent,omitzero" doc:"since when no collector of it has been heard"`
+	UID      string    `json:"uid,omitempty" doc:"UID of a joined cluster's kube-system namespace"`
+	Until    time.Time `json:"until,omitzero" doc:"when a draining cluster stops being served"`
+	CutOff   time.Time `json:"cutOff,omitzero" doc:"when its edges went silent"`
+	Silent   time.Time `json:"silent,omitzero" doc:"when its collectors went silent"`
 	// Findings lists what could not be read.
 	Findings []ledger.ClusterFinding `json:"findings,omitempty"`
 }
@@ -143,8 +143,8 @@ type Edge struct {
 type Envoy struct {
 	Node       string   `json:"node"`
 	Answer     string   `json:"answer,omitempty" doc:"acked, nacked, served"`
-	Generation uint64   `json:"generation,omitempty" doc:"that the answer is about"`
-	Type       string   `json:"type,omitempty" doc:"of the refused resources"`
+	Generation uint64   `json:"generation,omitempty" doc:"generation that the answer refers to"`
+	Type       string   `json:"type,omitempty" doc:"type of the refused resources"`
 	Resources  []string `json:"resources,omitempty"`
 	Message    string   `json:"message,omitempty"`
 }
@@ -157,18 +157,18 @@ type Hold struct {
 	// Revision is the revision served by a pin, or the restore point of an object hold. It is 0 if
 	// the restore point is not a revision. Fingerprint is set for a pin.
 	Revision    uint64    `json:"revision,omitempty"`
-	ToPosition  uint64    `json:"toPosition,omitempty" doc:"of an object hold or a freeze: the position whose versions are served"`
+	ToPosition  uint64    `json:"toPosition,omitempty" doc:"position whose versions an object hold or a freeze serves"`
 	Fingerprint string    `json:"fingerprint,omitempty"`
 	From        uint64    `json:"from,omitempty" doc:"revision that was served when it was made"`
 	Declared    string    `json:"declared,omitempty" doc:"the Hold resource that asked for it; absent for a command"`
-	Cluster     string    `json:"cluster,omitempty" doc:"of a freeze; absent: all"`
-	Namespace   string    `json:"namespace,omitempty" doc:"of a freeze; absent: all"`
+	Cluster     string    `json:"cluster,omitempty" doc:"cluster of a freeze; absent means all"`
+	Namespace   string    `json:"namespace,omitempty" doc:"namespace of a freeze; absent means all"`
 	Position    uint64    `json:"position"`
 	At          time.Time `json:"at"`
 	By          string    `json:"by"`
 	BySource    string    `json:"bySource,omitempty"`
 	Reason      string    `json:"reason,omitempty"`
-	Until       time.Time `json:"until,omitzero" doc:"when it ends in any case"`
+	Until       time.Time `json:"until,omitzero" doc:"when the hold ends at the latest"`
 	Ends        string    `json:"ends" doc:"how it ends"`
 	// Count is the number of objects that the hold names. Held is the number of objects that are
 	// compiled in another version than the source's, or for a freeze the number of waiting changes.
@@ -178,20 +178,20 @@ type Hold struct {
 	Trial int `json:"trial,omitempty"`
 	// Objects is set only if a single hold was requested.
 	Objects []HeldObject `json:"objects,omitempty"`
-	More    int          `json:"more,omitempty" doc:"objects that are not listed"`
+	More    int          `json:"more,omitempty" doc:"number of objects that are not listed"`
 }
 
 // HeldObject is an object of a hold.
 type HeldObject struct {
 	Object string `json:"object"`
-	What   string `json:"what,omitempty" enum:"changed,created,deleted" doc:"since the restore point"`
+	What   string `json:"what,omitempty" enum:"changed,created,deleted" doc:"what has changed since the restore point"`
 	// State is the current effect of the hold: with held, another version is compiled; with trial,
 	// the source is; with same, the source means the same as that version; with ended, the hold no
 	// longer applies to the object.
 	State   string `json:"state" enum:"held,trial,same,ended"`
 	Cause   string `json:"cause,omitempty" enum:"hand,until,source,fixed" doc:"why it ended"`
 	Refused string `json:"refused,omitempty" doc:"an Envoy's message about its fixed version"`
-	Instead string `json:"instead,omitempty" doc:"the newer hold that holds it, if another"`
+	Instead string `json:"instead,omitempty" doc:"a newer hold that applies to the object instead"`
 	// Serving is the digest of the version that is served instead, or "" for none. ServingPosition
 	// is where it was recorded.
 	Serving         string        `json:"serving,omitempty"`
@@ -204,10 +204,10 @@ type HeldObject struct {
 // records.
 type PendingDeletion struct {
 	Cluster    string   `json:"cluster,omitempty"`
-	Position   uint64   `json:"position,omitempty" doc:"of the newest deletion"`
-	Count      int      `json:"count,omitempty" doc:"objects"`
-	Objects    []string `json:"objects,omitempty" doc:"the first 100"`
-	Namespaces []string `json:"namespaces,omitempty" doc:"of the objects, at most 100"`
+	Position   uint64   `json:"position,omitempty" doc:"position of the newest deletion"`
+	Count      int      `json:"count,omitempty" doc:"number of objects"`
+	Objects    []string `json:"objects,omitempty" doc:"the first 100 objects"`
+	Namespaces []string `json:"namespaces,omitempty" doc:"namespaces of the objects, at most 100"`
 	Lost       bool     `json:"lost,omitempty" doc:"nothing is removed: the ledger lost records, and edges serve what they have"`
 	Message    string   `json:"message"`
 }
@@ -233,10 +233,10 @@ type Object struct {
 	Name      string    `json:"name"`
 	Key       string    `json:"key"`
 	State     string    `json:"state" enum:"accepted,rejected,held,ignored,deleted,unknown"`
-	Why       string    `json:"why,omitempty" doc:"why nothing is served of it, where it is ignored"`
+	Why       string    `json:"why,omitempty" doc:"why the object is ignored"`
 	Digest    string    `json:"digest"`
-	Serving   string    `json:"serving,omitempty" doc:"digest of the version that is compiled, if another"`
-	Position  uint64    `json:"position" doc:"of the event that recorded this version"`
+	Serving   string    `json:"serving,omitempty" doc:"digest of the compiled version, if it is not the newest"`
+	Position  uint64    `json:"position" doc:"position of the event that recorded this version"`
 	At        time.Time `json:"at"`
 	By        string    `json:"by,omitempty"`
 	BySource  string    `json:"bySource,omitempty"`
@@ -292,11 +292,11 @@ type Event struct {
 	By       string    `json:"by,omitempty"`
 	// BySource says how By is known.
 	BySource string `json:"bySource,omitempty"`
-	Digest   string `json:"digest,omitempty" doc:"of the object"`
+	Digest   string `json:"digest,omitempty" doc:"digest of the object"`
 	// GitRevision is the Git revision named by this version of the object.
 	GitRevision string `json:"gitRevision,omitempty"`
 	Summary     string `json:"summary,omitempty"`
-	Reason      string `json:"reason,omitempty" doc:"what the operator gave as reason"`
+	Reason      string `json:"reason,omitempty" doc:"the operator's reason"`
 	Outcome     string `json:"outcome,omitempty" doc:"what became of a change: the first revision with it and whether that is served, or that the object is rejected, ignored or held"`
 	ID          string `json:"id"`
 }
@@ -305,7 +305,7 @@ type Event struct {
 type Revision struct {
 	Revision    uint64            `json:"revision"`
 	Fleet       string            `json:"fleet"`
-	Position    uint64            `json:"position" doc:"of the prefix that it was compiled from"`
+	Position    uint64            `json:"position" doc:"position up to which the ledger was compiled"`
 	Event       uint64            `json:"event" doc:"position of the revision decision"`
 	At          time.Time         `json:"at"`
 	Fingerprint string            `json:"fingerprint"`
@@ -313,8 +313,8 @@ type Revision struct {
 	Routes      int               `json:"routes"`
 	Listeners   int               `json:"listeners"`
 	State       string            `json:"state" enum:"validating,waiting,targeted,served,promoted,refused,replaced"`
-	Target      bool              `json:"target,omitempty" doc:"it is what should be served now"`
-	Labels      []string          `json:"labels,omitempty" doc:"its names; what is labelled is kept for ever"`
+	Target      bool              `json:"target,omitempty" doc:"the revision is the current target"`
+	Labels      []string          `json:"labels,omitempty" doc:"labels of the revision; labelled revisions are kept forever"`
 	Validator   string            `json:"validator,omitempty"`
 	Message     string            `json:"message,omitempty" doc:"why it was refused"`
 	Kept        map[string]string `json:"kept,omitempty" doc:"last good versions served in place of rejected objects"`
@@ -326,38 +326,38 @@ type Resource struct {
 	Name    string   `json:"name"`
 	Version string   `json:"version"`
 	Bytes   int      `json:"bytes"`
-	Sources []string `json:"sources,omitempty" doc:"objects that it comes from"`
+	Sources []string `json:"sources,omitempty" doc:"objects that the resource is compiled from"`
 	// Body is Envoy's JSON, or a need. It is set only if a single resource was requested.
 	Body json.RawMessage `json:"body,omitempty"`
 }
 
 // Answer is the result of a command.
 type Answer struct {
-	Position uint64 `json:"position" doc:"of the decision that was recorded"`
+	Position uint64 `json:"position" doc:"position of the recorded decision"`
 	Hold     string `json:"hold,omitempty"`
 	Revision uint64 `json:"revision,omitempty"`
 	From     uint64 `json:"from,omitempty"`
-	Objects  int    `json:"objects,omitempty" doc:"that a rollback holds"`
-	Proposal string `json:"proposal,omitempty" doc:"what was proposed instead, for somebody else to approve"`
-	Fleet    string `json:"fleet,omitempty" doc:"that it is about, if there are several"`
+	Objects  int    `json:"objects,omitempty" doc:"objects that a rollback holds"`
+	Proposal string `json:"proposal,omitempty" doc:"the proposal that was made instead, if a second person must approve"`
+	Fleet    string `json:"fleet,omitempty" doc:"the affected fleet, if there are several"`
 	Message  string `json:"message"`
 }
 
 // Verified is the result of verifying the ledger.
 type Verified struct {
 	OK       bool   `json:"ok"`
-	Position uint64 `json:"position" doc:"up to which it was verified"`
+	Position uint64 `json:"position" doc:"position up to which the ledger was verified"`
 	Size     uint64 `json:"size"`
 	Root     string `json:"root,omitempty"`
 	Install  string `json:"install,omitempty"`
 	// Checkpoint is the size of the newest signed checkpoint.
 	Checkpoint uint64 `json:"checkpoint,omitempty"`
 	// Dropped is the number of events whose payload was dropped.
-	Dropped uint64 `json:"dropped,omitempty" doc:"events whose payload is not kept any more; their hashes are"`
+	Dropped uint64 `json:"dropped,omitempty" doc:"number of events whose payload was dropped; their hashes remain"`
 	// Unstartable says why no hub can start from the ledger. It is "" if one can.
 	Unstartable string `json:"unstartable,omitempty"`
-	Covered     uint64 `json:"covered,omitempty" doc:"up to which signatures were not checked again: a signed checkpoint covers the events"`
-	BadPosition uint64 `json:"badPosition,omitempty" doc:"first damaged position, 0 if it is not about one"`
+	Covered     uint64 `json:"covered,omitempty" doc:"position up to which a signed checkpoint replaced the check of signatures"`
+	BadPosition uint64 `json:"badPosition,omitempty" doc:"first damaged position, or 0 if the problem has no position"`
 	Message     string `json:"message,omitempty"`
 }
 

@@ -24,6 +24,8 @@ type EdgeStatus struct {
 	Fingerprint projector.Fingerprint `json:"fingerprint"`
 	Build       string                `json:"build,omitempty"`
 	Envoys      []EnvoyStatus         `json:"envoys,omitempty"`
+	// Remote means that the edge has no Envoy of its own. It is in order if none is connected.
+	Remote bool `json:"remote,omitempty"`
 	// Labels select its ring.
 	Labels map[string]string `json:"labels,omitempty"`
 	// Rollout is set while its target is a wave.
@@ -211,6 +213,11 @@ func (e SeenEdge) Working(now time.Time) bool {
 
 // edgeMissed is how long an edge that fell silent is missed.
 const edgeMissed = 15 * time.Minute
+
+// LacksEnvoy reports whether the edge is online, and its own Envoy is gone for longer than a restart takes.
+func (e SeenEdge) LacksEnvoy(now time.Time) bool {
+	return e.Online(now) && !e.Remote && !e.Stopping && len(e.Envoys) == 0 && now.Sub(e.Current) >= EdgeSilence
+}
 
 // Missing returns the edges that fell silent without saying that they stop, the longest silent first. It
 // leaves out those that a new edge with their identity has replaced, and those that are long gone.

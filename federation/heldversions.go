@@ -116,7 +116,7 @@ func (h *HeldVersions) Copy() *HeldVersions {
 	return c
 }
 
-// Apply applies what one event changed of what is served (see projector.State.ServedChanges). f and p
+// Apply applies one event's changes to the served objects (see projector.State.ServedChanges). f and p
 // are the states after it. Apply returns, in
 // order, the objects for which the held version has changed. Without holds an event costs nothing.
 func (h *HeldVersions) Apply(f *FleetState, p *projector.State, changes []projector.Change) ([]ledger.ObjectKey, error) {

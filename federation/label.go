@@ -51,7 +51,7 @@ func ValidateLabel(name string) error {
 
 func (l Label) describe() string {
 	if l.Revision == 0 {
-		return "label " + l.Name + " taken away"
+		return "label " + l.Name + " removed"
 	}
 	return fmt.Sprintf("r%d labelled %s", l.Revision, l.Name)
 }

@@ -118,7 +118,7 @@ func (p planFlags) plan(cmd *cobra.Command, g globals, settings projector.Settin
 			return err
 		})
 	} else {
-		out.FilePlan, err = p.offline(cmd, in, settings)
+		out.FilePlan, err = p.standalone(cmd, in, settings)
 	}
 	if err != nil {
 		return out, err
@@ -141,8 +141,8 @@ func (p planFlags) plan(cmd *cobra.Command, g globals, settings projector.Settin
 	return out, nil
 }
 
-// offline compares with other files.
-func (p planFlags) offline(cmd *cobra.Command, in *standalone.Input, settings projector.Settings) (console.FilePlan, error) {
+// standalone compares with other files.
+func (p planFlags) standalone(cmd *cobra.Command, in *standalone.Input, settings projector.Settings) (console.FilePlan, error) {
 	out := console.FilePlan{Cluster: string(in.Cluster), Against: p.against}
 	if _, err := os.Stat(p.against); err != nil {
 		return out, usageError(fmt.Sprintf("--against %q: want live, a revision rN, or a file or directory (%v)", p.against, err))

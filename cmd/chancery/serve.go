@@ -25,8 +25,8 @@ func serveCommand() *cobra.Command {
 		Short: "Run every part in one process on a data directory",
 		Long: `Run every part in one process on a data directory: embedded NATS, a collector
 for each cluster, ledger, projector, an edge server and, with --envoy, an Envoy.
-A cluster is a cluster of the kubeconfig, the cluster that serve itself runs in, or
-a directory of YAML.
+A cluster is a kubeconfig context, the cluster that serve runs in, or a
+directory of YAML.
 
 The command line finds the running server through --data DIR (it reads
 DIR/client.yaml). The Envoy keeps serving when serve exits or is killed; the

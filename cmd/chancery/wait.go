@@ -36,7 +36,8 @@ while others serve the change; chancery status --wait does.
                                        them, and served; Secrets only if something
                                        refers to them
 
-Of objects with one name in several clusters, one suffices; --cluster says which.
+If several clusters have an object of that name, any one is enough; use --cluster
+to choose.
 
 After a change, use -f: otherwise there is nothing to wait for until the change has
 been noticed. Fields that an API server adds are ignored. To wait for the version that

@@ -198,3 +198,16 @@ func (h *Hub) read(name ledger.ClusterName) bool {
 	}
 	return false
 }
+
+// Departed returns the identities, as ROLE/NAME, of the clusters that have left. Their certificates must not be
+// renewed.
+func (h *Hub) Departed(ctx context.Context) (identities []string, err error) {
+	err = h.Inspect(ctx, func(i Inside) {
+		for name, c := range i.State.Clusters {
+			if c.Left {
+				identities = append(identities, "collector/"+string(name), "edge/"+string(name))
+			}
+		}
+	})
+	return identities, err
+}

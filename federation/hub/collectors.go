@@ -193,7 +193,7 @@ func (h *Hub) Listen(ctx context.Context, conn *natsstream.Conn) error {
 	return nil
 }
 
-// Silent returns since when no collector of a cluster has been heard, or zero if one is, or if nobody listens.
+// Silent returns when a cluster's collectors went silent, or zero if one is active or the hub is not listening.
 func (i Inside) Silent(cluster ledger.ClusterName) time.Time {
 	if i.heartbeats == nil {
 		return time.Time{}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/install"
@@ -591,4 +592,29 @@ func TestACopyOfTheViewStaysAsItWas(t *testing.T) {
 		view.Compiler = nil // it is shared, and has a lock
 		testbed.Immutable(t, view)
 	}
+}
+
+func TestARouteThatChangesAllTheTimeIsRolledOut(t *testing.T) {
+	r := newRings(t, 6, twoRings)
+	for second := range 60 {
+		r.route("shop/cart", fmt.Sprint("/cart/", second))
+		r.run(1)
+	}
+	r.expect(0, "/cart/", 6)
+	if !slices.ContainsFunc(r.fleet().Rollouts, func(o federation.Rollout) bool { return o.State == federation.Replaced }) {
+		t.Errorf("no newer version has replaced an older one\n%s", r)
+	}
+}
+
+func TestTheFastLaneAfterAHalt(t *testing.T) {
+	r := newRings(t, 6, twoRings)
+	r.route("shop/cart", errs)
+	for r.fleet().LastRollout() == nil || r.fleet().LastRollout().State != federation.Halted {
+		if r.run(1); r.now.Sub(r.fleet().TargetAt) > time.Minute {
+			t.Fatal(r)
+		}
+	}
+	r.route("shop/solver", "/.well-known/acme-challenge/x")
+	r.expect(2, "/acme-challenge/x", 6)
+	r.expect(0, errs, 0)
 }

@@ -406,7 +406,7 @@ func (p *Data) forget(name ledger.ClusterName, c *cluster, s Scope) {
 	p.touchScope(name, s)
 }
 
-// touchScope has the needs that a scope concerns answered again.
+// touchScope marks the needs in a scope for recomputation.
 func (p *Data) touchScope(name ledger.ClusterName, s Scope) {
 	if s.Kind == kindSecret && s.Name != "" {
 		maps.Copy(p.dirtySecrets, p.bySecret[place{name, s.Namespace, s.Name}])
@@ -520,7 +520,7 @@ func (p *Data) sayOf(c *cluster, r Ref, problem *Problem) {
 	p.saidChanged = true
 }
 
-// touch has the needs that an object concerns answered again.
+// touch marks the needs that depend on an object for recomputation.
 func (p *Data) touch(name ledger.ClusterName, c *cluster, r Ref, e *entry) {
 	at := place{name, r.Namespace, r.Name}
 	switch r.Kind {

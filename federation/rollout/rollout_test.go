@@ -125,3 +125,30 @@ func TestAHaltedChangeIsNoBaseline(t *testing.T) {
 		}
 	}
 }
+
+func TestQuorum(t *testing.T) {
+	for _, c := range []struct {
+		served, refused, late int // of 10
+		want                  rollout.State
+	}{
+		{8, 0, 0, rollout.Passed},
+		{8, 1, 1, rollout.Passed},
+		{7, 0, 0, rollout.Waiting},
+		{7, 1, 1, rollout.Waiting},
+		{7, 3, 0, rollout.Failed},
+		{0, 1, 2, rollout.Failed},
+	} {
+		edges := []rollout.Edge{{Name: "other", Served: true, Report: rollout.Report{Rollout: 1, Wave: 1}}}
+		for i := range 10 {
+			e := rollout.Edge{Name: fmt.Sprint(i), Served: i < c.served, Late: i >= 10-c.late, Report: rollout.Report{Rollout: 1, Wave: 1, Reached: 1}}
+			if i >= c.served && i < c.served+c.refused {
+				e.Refusal = "no"
+			}
+			edges = append(edges, e)
+		}
+		w := rollout.Wave{Wave: projector.Wave{Rollout: 1, Number: 1}, Kind: rollout.Change, Policy: projector.RolloutPolicy{Quorum: 80}}
+		if got := w.Judge(edges)[0]; got.State != c.want {
+			t.Errorf("%+v: %+v", c, got)
+		}
+	}
+}

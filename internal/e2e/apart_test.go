@@ -2,7 +2,9 @@ package e2e_test
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -80,7 +82,9 @@ func TestApart(t *testing.T) {
 	server := s.start("nats", "main", "--listen", nats)
 	s.start("hub", "hub", "--nats", "tls://"+nats, "--api", api, "--authority", s.at("pki"), "--stream-replicas", "1", "--soak", "200ms", "--bind", s.IP(1), "--allow-upstream", "127.0.0.0/8", "--collector", collector)
 	s.start("collector", "east", "--nats", "tls://"+nats, "--cluster", "east=dir:"+s.ClusterPath("east", ""))
-	s.start("edge", "east", "--nats", "tls://"+nats, "--hub", "https://"+api, "--cluster", "east=dir:"+s.ClusterPath("east", ""), "--xds", "", "--envoy", s.Envoy, "--concurrency", "1", "--stop-envoy")
+	edge := s.start("edge", "east", "--nats", "tls://"+nats, "--hub", "https://"+api, "--cluster", "east=dir:"+s.ClusterPath("east", ""), "--xds", "",
+		"--envoy", s.Envoy, "--concurrency", "1", "--stop-envoy", "--probes", s.IP(2)+":8081", "--drain-min", "1h", "--drain-max", "1h")
+	t.Cleanup(func() { _ = edge.Process.Kill() }) // it would drain for the hour
 
 	first, second := Route{Name: "first", Host: "first.example.com", Path: "/", Expect: []string{"first"}}, Route{Name: "second", Host: "second.example.com", Path: "/", Expect: []string{"second"}}
 	s.Write("east", "first.yaml", Documents(Listeners(), Host("first", first.Host, ""), Mapping("first", first.Host, "/", s.Backend("first")+":8080")))
@@ -104,4 +108,21 @@ func TestApart(t *testing.T) {
 		}
 		return nil
 	})
+
+	// An edge that is told to stop turns load balancers away first, and its Envoy serves on.
+	ready := func(want int) {
+		s.Eventually(fmt.Sprint("/readyz has status ", want), func() error {
+			resp, err := http.Get("http://" + s.IP(2) + ":8081/readyz")
+			if err == nil && resp.Body.Close() == nil && resp.StatusCode != want {
+				err = errors.New(resp.Status)
+			}
+			return err
+		})
+	}
+	ready(http.StatusOK)
+	must(t, edge.Process.Signal(syscall.SIGTERM))
+	ready(http.StatusServiceUnavailable)
+	if first.Fresh = true; s.Get(first).Err != nil {
+		t.Error("a draining Envoy refuses new connections at once")
+	}
 }

@@ -1,12 +1,18 @@
 package e2e_test
 
 import (
+	"crypto/tls"
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"regexp"
 	"strconv"
 	"testing"
+	"time"
+
+	"github.com/chancery-dev/chancery/federation/rollout"
+	"github.com/chancery-dev/chancery/xds/edge"
 )
 
 // TestProbesAreNotCounted compares the requests in /envoy with the answers to users.
@@ -35,4 +41,50 @@ func TestProbesAreNotCounted(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+// TestGatesSeeEachKindOfHarm provokes each of them, and reads the statistics of the Envoy as its edge does.
+func TestGatesSeeEachKindOfHarm(t *testing.T) {
+	t.Parallel()
+	s, _, _, _ := startSecured(t)
+	backend := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/slow" {
+			time.Sleep(2 * time.Duration(rollout.SlowBounds[0]) * time.Millisecond)
+		}
+		w.WriteHeader(map[string]int{"/": http.StatusOK, "/slow": http.StatusOK, "/login": http.StatusUnauthorized}[r.URL.Path])
+	}))
+	t.Cleanup(backend.Close)
+	const host = "harm.example.com"
+	s.Write("east", "harm.yaml", Documents(Host("harm", host, ""),
+		Mapping("up", host, "/up/", backend.Listener.Addr().String()), Mapping("down", host, "/down/", s.IP(99)+":8080")))
+	s.Served(Route{Host: host, Path: "/up/"})
+	get := func(path string) func() { return func() { s.Get(Route{Host: host, Path: path}) } }
+	for _, c := range []struct {
+		name    string
+		provoke func()
+		seen    func(rollout.Traffic) bool
+	}{
+		{"no route", get("/nowhere"), func(t rollout.Traffic) bool { return t.NoRoute > 0 && t.Requests > 0 }},
+		{"401", get("/up/login"), func(t rollout.Traffic) bool { return t.ClientErrors > t.NoRoute }},
+		{"a refused connection", get("/down/"), func(t rollout.Traffic) bool { return t.ServerErrors > 0 && t.ConnectFailures > 0 && t.Connects > 0 }},
+		{"a slow answer", get("/up/slow"), func(t rollout.Traffic) bool { return t.Slower[0] > 0 && t.Timed >= t.Slower[0] }},
+		{"endpoints", func() {}, func(t rollout.Traffic) bool { return t.Healthy >= 4 }},
+		{"a broken handshake", func() {
+			conn, err := tls.Dial("tcp", s.address(true), &tls.Config{ServerName: "a.example.com"}) // it does not trust the certificate
+			if err == nil {
+				t.Error("the handshake succeeded", conn.Close())
+			}
+		}, func(t rollout.Traffic) bool { return t.TLSFailures > 0 && t.Connections > 0 }},
+	} {
+		before, err := edge.TakeSample(t.Context(), s.Admin())
+		must(t, err)
+		s.Eventually("the statistics show "+c.name, func() error {
+			c.provoke()
+			now, err := edge.TakeSample(t.Context(), s.Admin())
+			if err == nil && !c.seen(now.Since(before, nil)) {
+				err = fmt.Errorf("%+v", now.Since(before, nil))
+			}
+			return err
+		})
+	}
 }

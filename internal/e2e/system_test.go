@@ -126,7 +126,7 @@ func (s *System) envoys() []int {
 			continue
 		}
 		line, err := os.ReadFile(filepath.Join("/proc", p.Name(), "cmdline"))
-		if err == nil && bytes.Contains(line, []byte("\x00"+s.Data+"/")) && bytes.Contains(line, []byte("bootstrap.json")) {
+		if err == nil && bytes.Contains(line, []byte("\x00"+s.dir+"/")) && bytes.Contains(line, []byte("bootstrap.json")) {
 			pids = append(pids, pid)
 		}
 	}

@@ -186,7 +186,7 @@ func Compile(in *Input, settings projector.Settings, now time.Time) (*Compiled, 
 	data.SetNeeds(needs)
 	data.SetObjects(in.Cluster, in.live, false)
 	for _, s := range data.WantedConsul() {
-		data.ApplyConsul(live.ConsulChange{Service: s, Why: "Consul is not queried offline", Remedy: "serve it with an edge"})
+		data.ApplyConsul(live.ConsulChange{Service: s, Why: "Consul is not queried without an edge", Remedy: "serve it with an edge"})
 	}
 	answers := data.Answers(now)
 	out.Live = answers.Problems
@@ -223,7 +223,7 @@ func (c *Compiled) warnOfLocal(errors map[ledger.ObjectKey][]projector.Finding) 
 			if slices.ContainsFunc(r.Findings, func(g projector.Finding) bool { return g.Path == f.Path && g.Message == f.Message }) {
 				continue
 			}
-			f.Severity, f.Message = projector.Warning, "only a cluster that is a directory may have this upstream, not a Kubernetes cluster: "+f.Message
+			f.Severity, f.Message = projector.Warning, "this upstream is allowed only in clusters that are directories: "+f.Message
 			c.Reports[i].Findings = append(slices.Clip(c.Reports[i].Findings), f)
 		}
 	}

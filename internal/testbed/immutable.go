@@ -13,7 +13,7 @@ import (
 // Immutable fails the test if anything that v refers to has changed by the end of the test. It does not notice
 // if values have only changed places.
 func Immutable(tb testing.TB, v any) {
-	_ = time.Local.String() // it is loaded when it is first used
+	_ = time.Local.String()    // it is loaded when it is first used
 	lines := func() []string { // sorted, because spew cannot sort the keys of unexported maps
 		dump := (&spew.ConfigState{DisableMethods: true}).Sdump(v)
 		return slices.Sorted(strings.Lines(strings.ReplaceAll(dump, ",\n", "\n")))

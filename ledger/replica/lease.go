@@ -195,7 +195,7 @@ func (l *Lease) Run(ctx context.Context) error {
 	}
 }
 
-// say tells who waits of a change.
+// say notifies waiters of a change.
 func (l *Lease) say() {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -36,7 +36,7 @@ func (s *Server) Status() federation.EdgeStatus {
 	out := federation.EdgeStatus{
 		Edge: s.name, Fleet: s.fleet(), Ring: federation.DefaultRing,
 		Generation: serving.Generation, Revision: cmp.Or(serving.Revision, target.Target.Revision), Fingerprint: serving.Fingerprint, Build: s.cfg.Build,
-		Checkpoint: string(s.store.Checkpoint()),
+		Checkpoint: string(s.store.Checkpoint()), Remote: s.admin == nil,
 	}
 	if s.targets.unknown.Load() && target.Position > 0 {
 		out.Ahead = &target

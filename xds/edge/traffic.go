@@ -13,6 +13,7 @@ import (
 	"github.com/chancery-dev/chancery/federation/rollout"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/envoy"
+	"github.com/chancery-dev/chancery/xds/process"
 )
 
 // How often the edge reads its Envoy's statistics, during a rollout and otherwise.
@@ -25,7 +26,7 @@ const (
 func (s *Server) measure(ctx context.Context) {
 	timer := time.NewTimer(samplePeriod)
 	defer timer.Stop()
-	var last *sample // nil unless the traffic since counts
+	var last *Sample // nil unless the traffic since counts
 	var stable, previous *projector.Snapshot
 	var unchanged func() map[string]bool // see envoy.UnchangedUpstreams
 	var target projector.SignedTarget
@@ -66,9 +67,9 @@ func (s *Server) measure(ctx context.Context) {
 			continue
 		}
 		began := time.Now()
-		now, _ := s.sample(ctx) // an Envoy that does not answer has no data, and is reported otherwise
+		now, _ := TakeSample(ctx, s.admin) // an Envoy that does not answer has no data, and is reported otherwise
 		if now != nil && last != nil {
-			traffic := now.since(last, unchanged)
+			traffic := now.Since(last, unchanged)
 			s.mu.Lock()
 			s.meter.Add(traffic, now.at)
 			s.mu.Unlock()
@@ -86,8 +87,8 @@ func (s *Server) measure(ctx context.Context) {
 	}
 }
 
-// sample has an Envoy's statistics at a time.
-type sample struct {
+// Sample has an Envoy's statistics at a time.
+type Sample struct {
 	at     time.Time
 	values map[string]uint64
 	// durations has the buckets of each histogram, which count the requests up to a bound.
@@ -102,8 +103,9 @@ type bucket struct {
 const sampled = `^(http\..*\.(downstream_rq_(completed|4xx|5xx|time)|no_route)|listener\..*\.(downstream_cx_total|no_filter_chain_match|ssl\.connection_error)|` +
 	`cluster\..*\.(upstream_cx_(total|connect_fail)|upstream_rq_5xx|membership_healthy))$`
 
-func (s *Server) sample(ctx context.Context) (*sample, error) {
-	b, err := s.admin.Get(ctx, "/stats?format=json&usedonly&histogram_buckets=cumulative&filter="+url.QueryEscape(sampled))
+// TakeSample reads the statistics by which gates judge an Envoy.
+func TakeSample(ctx context.Context, admin *process.Admin) (*Sample, error) {
+	b, err := admin.Get(ctx, "/stats?format=json&usedonly&histogram_buckets=cumulative&filter="+url.QueryEscape(sampled))
 	if err != nil {
 		return nil, err
 	}
@@ -120,7 +122,7 @@ func (s *Server) sample(ctx context.Context) (*sample, error) {
 	if err := json.Unmarshal(b, &answer); err != nil {
 		return nil, fmt.Errorf("envoy's statistics: %w", err)
 	}
-	out := &sample{time.Now(), map[string]uint64{}, map[string][]bucket{}}
+	out := &Sample{time.Now(), map[string]uint64{}, map[string][]bucket{}}
 	for _, stat := range answer.Stats {
 		if ofUsers(stat.Name) {
 			out.values[stat.Name] = stat.Value
@@ -140,9 +142,9 @@ func ofUsers(name string) bool {
 		(!strings.HasPrefix(name, "listener.") || !strings.Contains(name, ".worker_"))
 }
 
-// since returns the traffic since an earlier sample. Statistics come and go with what they are about, so
-// each is compared by itself. unchanged may be nil.
-func (s *sample) since(before *sample, unchanged func() map[string]bool) rollout.Traffic {
+// Since returns the traffic since an earlier sample. Statistics come and go with what they are about, so
+// each is compared by itself. unchanged returns the upstreams whose errors count as unrelated. It may be nil.
+func (s *Sample) Since(before *Sample, unchanged func() map[string]bool) rollout.Traffic {
 	t := rollout.Traffic{Millis: uint64(s.at.Sub(before.at).Milliseconds())}
 	sums := map[string]*uint64{
 		"downstream_rq_completed": &t.Requests, "downstream_rq_4xx": &t.ClientErrors, "downstream_rq_5xx": &t.ServerErrors, "no_route": &t.NoRoute,

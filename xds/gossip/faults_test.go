@@ -125,3 +125,31 @@ func TestAPeerAsksTooMuch(t *testing.T) {
 	giveUp()
 	w.until("the peer is served again", func() bool { return post(t.Context(), 2, "status") == http.StatusOK })
 }
+
+// TestAPeersCertificateExpires while its connection is open.
+func TestAPeersCertificateExpires(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.add("east", oldKey)
+	var client http.Client
+	post := func() int {
+		resp, err := client.Post("https://"+w.network.IP(1)+":7947/v1/relay/status", "", nil)
+		if err != nil {
+			return 0
+		}
+		defer resp.Body.Close()
+		_, _ = io.Copy(io.Discard, resp.Body) // so that the connection is kept
+		return resp.StatusCode
+	}
+	w.until("the peer is served", func() bool {
+		c, err := w.authority.Issue(pki.Edge, "east", nil, 10*time.Second)
+		w.must(err)
+		k, err := pki.Hold(c, time.Now)
+		if err != nil {
+			return false // it has expired already
+		}
+		client.Transport = &http.Transport{TLSClientConfig: k.ClientTLS(pki.Edge)}
+		return post() == http.StatusOK
+	})
+	w.until("the peer is refused", func() bool { return post() != http.StatusOK })
+}

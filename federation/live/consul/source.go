@@ -271,7 +271,7 @@ func (f *follower) run(ctx context.Context) {
 	}
 }
 
-// say tells what is not told already.
+// say reports a change, unless it was already reported.
 func (f *follower) say(ctx context.Context, c live.ConsulChange) {
 	if f.sent != nil && same(*f.sent, c) {
 		return

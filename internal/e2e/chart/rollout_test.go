@@ -68,6 +68,7 @@ spec: {port: 7946, protocol: HTTP, securityModel: XFP, statsPrefix: round%d, hos
 	}
 	slices.Sort(undone)
 	t.Logf("from the first error to the last: median %s, longest %s", undone[n/2], undone[n-1])
+	r.setRings("only", "{name: only, share: 1}", gates) // a ring without edges would wait for them
 	r.divide(apart)
 	for i := range r.pods {
 		touched[i].Halt()
@@ -122,6 +123,9 @@ func (r *ringed) steer() {
 		command("rollout", "resume")
 		command("rollout", "abort")
 	})
+	if listed := r.chancery("rollout", "ls"); !strings.Contains(listed, "aborted") {
+		r.Errorf("the aborted rollout is not listed:\n%s", listed)
+	}
 	if shown := r.chancery("rollout", "show"); strings.Contains(shown, "waiting") {
 		r.Errorf("an aborted rollout waits:\n%s", shown)
 	}
@@ -195,7 +199,7 @@ func (r *ringed) rollOut(want string, change func()) {
 	before := got.ID
 	change()
 	until(r, "a rollout ends", func() error {
-		r.run("sh", "-c", `"$0" --namespace chancery exec chancery-hub-0 -c hub -- chancery rollout show --watch || true`, testbed.Kubectl(r))
+		r.run("sh", "-c", `timeout 1m "$0" --namespace chancery exec chancery-hub-0 -c hub -- chancery rollout show --watch || true`, testbed.Kubectl(r))
 		if got = r.newest(); got.ID == before || got.Ended.IsZero() {
 			return fmt.Errorf("%+v", got)
 		}
@@ -213,7 +217,7 @@ func (r *ringed) raiseErrors(loads []*load.Load) (lasted time.Duration) {
 	begin := time.Now()
 	r.rollOut("serverErrors", func() { r.route("wbe.invalid") })
 	r.await("the change is undone", settled)
-	r.refused("its change failed, and is held", "wait", "--timeout", "3m")
+	r.refused("its change failed, and is held", "wait", "--fleet", "local", "--timeout", "3m")
 	for i, l := range loads {
 		l.More(2)
 		failed := slices.DeleteFunc(l.Since("/cart/", begin), func(o load.Outcome) bool { return o.Err == nil })

@@ -14,7 +14,7 @@ import (
 	"github.com/chancery-dev/chancery/projector/ir"
 )
 
-// Needs are the needs of snapshots.
+// Needs lists the endpoints and secrets that snapshots require.
 type Needs struct {
 	Endpoints []ir.EndpointSet
 	Secrets   []ir.SecretRef
