@@ -12,6 +12,7 @@ import (
 // edges is what edges say of themselves.
 type edges struct {
 	seen       map[string]federation.SeenEdge
+	names      []string // the keys of seen in order, or nil
 	logs       map[string]federation.EdgeLog
 	answers    federation.Answers   // about the target, as of the newest Step
 	heard      time.Time            // when the first edge was
@@ -30,14 +31,26 @@ const (
 )
 
 func (c *Core) takeStatuses(all []federation.EdgeStatus) {
-	identities := map[string]bool{}
 	for _, s := range all {
 		c.takeStatus(s)
-		identities[federation.IdentityOf(s.Edge)] = true
 	}
-	for identity := range identities {
-		c.forget(identity)
+	if len(all) > 0 {
+		c.forget()
 	}
+}
+
+// edgeNames returns the names of the edges, in order.
+func (c *Core) edgeNames() []string {
+	if c.names == nil {
+		c.names = slices.Sorted(maps.Keys(c.seen))
+	}
+	return c.names
+}
+
+func (c *Core) dropEdge(name string) {
+	delete(c.seen, name)
+	delete(c.logs, name)
+	c.names = nil
 }
 
 func (c *Core) takeStatus(s federation.EdgeStatus) {
@@ -57,29 +70,32 @@ func (c *Core) takeStatus(s federation.EdgeStatus) {
 		if s.Release == was.Release {
 			e.Released = was.Released
 		}
+	} else {
+		c.names = nil
 	}
 	c.seen[s.Edge] = e
 }
 
-// forget forgets the edges that have been silent for long and, if there is too much of an identity, those
-// of it that were heard longest ago.
-func (c *Core) forget(identity string) {
-	drop := func(name string) {
-		delete(c.seen, name)
-		delete(c.logs, name)
-	}
-	instances, bytes := 0, 0
+// forget forgets the edges that have been silent for long, and trims the identities of which there is too much.
+func (c *Core) forget() {
+	instances, bytes := map[string]int{}, map[string]int{} // by identity
 	for name, e := range c.seen {
-		if c.now.Sub(e.At) > forgetEdge {
-			drop(name)
-		} else if federation.IdentityOf(name) == identity {
-			instances++
-			bytes += e.Bytes()
+		if identity := federation.IdentityOf(name); c.now.Sub(e.At) > forgetEdge {
+			c.dropEdge(name)
+		} else {
+			instances[identity]++
+			bytes[identity] += e.Bytes()
 		}
 	}
-	if instances <= maxInstances && bytes <= maxIdentityBytes {
-		return
+	for identity, n := range instances {
+		if n > maxInstances || bytes[identity] > maxIdentityBytes {
+			c.trim(identity, n, bytes[identity])
+		}
 	}
+}
+
+// trim forgets the edges of an identity that were heard longest ago.
+func (c *Core) trim(identity string, instances, bytes int) {
 	theirs := slices.DeleteFunc(slices.Collect(maps.Keys(c.seen)), func(name string) bool { return federation.IdentityOf(name) != identity })
 	slices.SortFunc(theirs, func(a, b string) int { return c.seen[a].At.Compare(c.seen[b].At) })
 	// Some more than needed, because the next ones may come soon.
@@ -89,7 +105,7 @@ func (c *Core) forget(identity string) {
 		}
 		instances--
 		bytes -= c.seen[name].Bytes()
-		drop(name)
+		c.dropEdge(name)
 	}
 }
 

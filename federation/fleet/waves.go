@@ -104,7 +104,8 @@ func (c *Core) setMembers(f *federation.FleetState) {
 	}
 	w.members, w.fading, w.vanished = w.members[:0], false, nil
 	others := false // have fallen silent too
-	for name, e := range c.seen {
+	for _, name := range c.edgeNames() {
+		e := c.seen[name]
 		if c.now.Sub(e.At) > overdue && !e.Stopping && e.At.After(since.Add(-overdue)) {
 			if w.fading = w.fading || e.Online(c.now); f.Rollout() == nil || !f.Target.Wave.Selects(name, e.Labels) {
 				others = true
@@ -121,7 +122,6 @@ func (c *Core) setMembers(f *federation.FleetState) {
 	if others || len(w.members) == 0 {
 		w.vanished = nil
 	}
-	slices.SortFunc(w.members, func(a, b rollout.Edge) int { return strings.Compare(a.Name, b.Name) })
 }
 
 // member returns what gates need to know of an edge.

@@ -252,10 +252,9 @@ func (c *Core) step() error {
 		if c.in.Fleet.Name == f.name {
 			in = c.in.Fleet.Input
 		}
-		for _, s := range c.in.Statuses {
-			if s.Fleet == f.name {
-				in.Statuses = append(in.Statuses, s)
-			}
+		foreign := func(s federation.EdgeStatus) bool { return s.Fleet != f.name }
+		if in.Statuses = c.in.Statuses; slices.ContainsFunc(in.Statuses, foreign) {
+			in.Statuses = slices.DeleteFunc(slices.Clone(in.Statuses), foreign)
 		}
 		in.Read, in.Quiet = !c.out.More, !c.out.More && c.now.Sub(c.grownAt) >= quiet
 		out, err := f.Step(in, c.now)

@@ -33,7 +33,7 @@ type rings struct {
 	edges []*edge
 	rate  uint64 // requests per edge and second
 	needs string // requests have no route unless routes contain this
-	texts map[projector.Fingerprint]string
+	found map[textIn]bool
 	// harmed is the most edges that had a harmful route at once.
 	harmed int
 }
@@ -59,14 +59,18 @@ func (e *edge) restart() {
 // newRings returns a fleet of n edges in each cluster. spec is that of its Fleet, or "".
 func newRings(t *testing.T, n int, spec string, clusters ...ledger.ClusterName) *rings {
 	clusters = append([]ledger.ClusterName{"east"}, clusters...)
-	r := &rings{world: newWorldOf(t, federation.DefaultFleet, clusters...), rng: rand.New(rand.NewPCG(1, 1)), rate: 100, texts: map[projector.Fingerprint]string{}}
+	r := &rings{world: newWorldOf(t, federation.DefaultFleet, clusters...), rng: rand.New(rand.NewPCG(1, 1)), rate: 100, found: map[textIn]bool{}}
 	if spec != "" {
 		r.must(multicluster.ReadFile(&r.cfg.Settings.Compile, []byte("apiVersion: chancery.dev/v1alpha1\nkind: Fleet\nmetadata: {name: default}\nspec: "+spec)))
 		r.restart()
 	}
 	for _, c := range clusters {
 		for i := range n {
-			r.edges = append(r.edges, &edge{name: fmt.Sprintf("%s/%d", c, i)})
+			name := fmt.Sprintf("%s/%d", c, i)
+			if pool := i / 500; pool > 0 { // a hub remembers only so many edges with one identity
+				name = fmt.Sprintf("%s.%d/%d", c, pool, i)
+			}
+			r.edges = append(r.edges, &edge{name: name})
 		}
 	}
 	r.run(15)
@@ -94,11 +98,18 @@ func (w *world) restart() {
 func (r *rings) fleet() *federation.FleetState { return r.core.Views()[0].Fleet }
 
 func (r *rings) has(e *edge, text string) bool {
-	fp := e.target.Target.Fingerprint
-	if _, ok := r.texts[fp]; !ok && !fp.IsZero() {
-		r.texts[fp] = routesIn(r.kept[fp])
+	k := textIn{e.target.Target.Fingerprint, text}
+	found, known := r.found[k]
+	if !known && !k.snapshot.IsZero() {
+		found = strings.Contains(routesIn(r.kept[k.snapshot]), text)
+		r.found[k] = found
 	}
-	return strings.Contains(r.texts[fp], text)
+	return found
+}
+
+type textIn struct {
+	snapshot projector.Fingerprint
+	text     string
 }
 
 // run lets some seconds pass.
@@ -107,7 +118,7 @@ func (r *rings) run(seconds int) {
 		r.step(install.Input{})
 		r.now = r.now.Add(time.Second)
 		target, harmed := projector.SignedTarget{Target: r.fleet().Target}, 0
-		var statuses []federation.EdgeStatus
+		statuses := make([]federation.EdgeStatus, 0, len(r.edges))
 		for _, e := range r.edges {
 			if e.away > 0 {
 				e.away--

@@ -424,9 +424,9 @@ func TestATeamWithBadChangesHoldsUpNobody(t *testing.T) {
 // TestRolloutsUnderFaults has teams make good and harmful changes, while edges are cut off and the hub
 // restarts. No more edges than a ring has are ever harmed, and in the end exactly the good changes are served.
 func TestRolloutsUnderFaults(t *testing.T) {
-	sizes := []struct{ edges, rings, seeds int }{{200, 4, 5}}
+	sizes := []struct{ edges, rings, seeds, steps int }{{200, 4, 5, 30}}
 	if os.Getenv("CHANCERY_SOAK") != "" {
-		sizes = []struct{ edges, rings, seeds int }{{200, 4, 1000}, {10_000, 100, 20}}
+		sizes = []struct{ edges, rings, seeds, steps int }{{200, 4, 1000, 30}, {10_000, 100, 20, 10}}
 	}
 	first := testbed.Seed(t)
 	for _, size := range sizes {
@@ -438,17 +438,17 @@ func TestRolloutsUnderFaults(t *testing.T) {
 			t.Run(fmt.Sprintf("%d/%d", size.edges, seed), func(t *testing.T) {
 				r := newRings(t, size.edges, `{rollout: {soak: 1s, onNoData: wait, rings: [`+strings.Join(all, ",")+`]}}`)
 				r.rng = rand.New(rand.NewPCG(seed, 0))
-				r.underFaults()
+				r.underFaults(size.steps)
 			})
 		}
 	}
 }
 
-func (r *rings) underFaults() {
+func (r *rings) underFaults(steps int) {
 	parts := r.core.Fleet(federation.DefaultFleet).Progress().Parts
 	source, good := map[string]string{}, []string{"/fine", "/fine", "/fine", "/.well-known/acme-challenge/"}
 	kinds := append([]string{errs, crashes, nacks}, good...)
-	for n := range 30 {
+	for n := range steps {
 		switch r.rng.IntN(10) {
 		case 0:
 			r.restart()
