@@ -22,7 +22,7 @@ import (
 // Apply folds the next event and records what has to be compiled.
 func (c *Core) Apply(entry ledger.Entry, e ledger.Event) error {
 	c.recall()
-	gated, settings := c.heldByGates(e), c.Decisions.SettingsOf(c.Fleet())
+	gated, settings, quarantine := c.heldByGates(e), c.Decisions.SettingsOf(c.Fleet()), c.Fleet().Quarantine
 	changes, err := c.Fold.Apply(entry.Position, e, entry.Record.Event)
 	if err != nil || !c.Decisions.Concerns(c.Name, e) {
 		return err
@@ -82,6 +82,7 @@ func (c *Core) Apply(entry ledger.Entry, e ledger.Event) error {
 		}
 	case federation.QuarantineDecision:
 		c.suspects = nil
+		c.noteReleased(quarantine)
 		maps.DeleteFunc(c.validations, func(_ projector.Fingerprint, v federation.Validation) bool { return !v.OK }) // they may be tried again
 		c.setRefused(f)
 		c.setSettings(settings)

@@ -20,7 +20,7 @@ import (
 // trials is the progress of trying what is in quarantine.
 type trials struct {
 	quarantined map[ledger.ObjectKey]bool              // objects in quarantine, as the compiler was told
-	released    map[ledger.ObjectKey]ledger.Position   // objects that left it, by the position of the first compile with them
+	released    map[ledger.ObjectKey]ledger.Position   // objects that left it, and the position of that decision
 	lastRefused uint64                                 // the newest refused revision that was seen
 	suspects    map[ledger.ObjectKey]*projector.Object // what it and later ones served of what had changed
 	cleared     map[ledger.ObjectKey]ledger.Digest     // versions that made no difference when they were tried last
@@ -309,6 +309,24 @@ func (c *Core) TrialDue() time.Time {
 	return c.tryAfter
 }
 
+// noteReleased notes the objects that a decision has just let out of quarantine. It is part of the fold, so that
+// a hub that restarts still knows what was tried.
+func (c *Core) noteReleased(before federation.Quarantine) {
+	f := c.Fleet()
+	if c.released == nil {
+		c.released = map[ledger.ObjectKey]ledger.Position{}
+	}
+	if good := f.Revision(f.LastGood); good != nil {
+		maps.DeleteFunc(c.released, func(_ ledger.ObjectKey, at ledger.Position) bool { return at <= good.Position })
+	}
+	still := f.Quarantine.Objects(c.Objects.AllServed())
+	for k := range before.Objects(c.Objects.AllServed()) {
+		if !still[k] {
+			c.released[k] = c.Position()
+		}
+	}
+}
+
 // setQuarantined tells the compiler what is in quarantine.
 func (c *Core) setQuarantined() {
 	before, now := c.quarantined, c.Fleet().Quarantine.Objects(c.Objects.AllServed())
@@ -316,16 +334,10 @@ func (c *Core) setQuarantined() {
 		return
 	}
 	c.quarantined = now
-	if c.released == nil {
-		c.released = map[ledger.ObjectKey]ledger.Position{}
-	}
-	if good := c.Fleet().Revision(c.Fleet().LastGood); good != nil {
-		maps.DeleteFunc(c.released, func(_ ledger.ObjectKey, at ledger.Position) bool { return at <= good.Position })
-	}
 	change := compile.OverlayChange{Quarantined: map[ledger.ObjectKey]bool{}}
 	for k := range before {
 		if !now[k] {
-			change.Quarantined[k], c.released[k] = false, c.Position()
+			change.Quarantined[k] = false
 		}
 	}
 	for k := range now {

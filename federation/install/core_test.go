@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -31,6 +32,7 @@ type world struct {
 
 	lose     bool   // the stream loses what it acknowledged
 	loseFrom string // sets lose when a decision contains it
+	loseAt   int    // sets lose when names has so many, unless it is 0
 	lost     []ledger.Incoming
 	busy     bool             // compiles are held back
 	compiles []*fleet.Compile // that are held back
@@ -159,6 +161,7 @@ func (w *world) step(in install.Input) {
 		}
 		w.answers = append(w.answers, out.Answers...)
 		if len(out.Publish) > 0 {
+			w.lose = w.lose || w.loseAt > 0 && len(w.names) >= w.loseAt
 			w.lose = w.lose || w.loseFrom != "" && slices.ContainsFunc(out.Publish, func(d install.Signed) bool { return strings.Contains(string(d.Record.Event), w.loseFrom) })
 			for _, d := range out.Publish {
 				e, err := ledger.DecodeEvent(d.Record.Event)
@@ -444,6 +447,36 @@ func TestAHeldObjectIsDeleted(t *testing.T) {
 	for l := range w.kept[w.core.Views()[0].Fleet.Target.Fingerprint].All(projector.Listeners) {
 		if !strings.Contains(l.Name, "8080") {
 			t.Errorf("listener %s is served", l.Name)
+		}
+	}
+}
+
+// TestARestartWhileACulpritIsSought ends the hub after each of its decisions. The next one blames the
+// right change, the first, and needs no search among objects that were good.
+func TestARestartWhileACulpritIsSought(t *testing.T) {
+	for _, changed := range [][]string{{"web"}, {"new"}, {"web", "other"}, {"new", "other"}} {
+		for n, ended := 1, true; ended; n++ {
+			w := newWorld(t)
+			pass := func() {
+				for range 40 {
+					w.now = w.now.Add(time.Second)
+					w.says("edge", projector.Served)
+				}
+			}
+			pass()
+			w.refuses, w.loseAt = "/poison/", len(w.names)+n
+			for i, name := range changed {
+				w.put("Mapping", name, `{"hostname":"*","prefix":"`+[]string{"/poison/", "/other/"}[i]+`","service":"10.0.0.1:9000"}`)
+			}
+			pass()
+			ended, w.lose, w.loseAt = w.lose, false, 0
+			w.restart()
+			w.put("Mapping", "later", `{"hostname":"*","prefix":"/later/","service":"10.0.0.1:9000"}`)
+			pass()
+			refused := slices.Collect(maps.Keys(w.core.State().Fleet(federation.DefaultFleet).Refused))
+			if !slices.Equal(refused, []ledger.ObjectKey{key("Mapping", changed[0])}) || !strings.Contains(w.routes(), "/later/") {
+				t.Errorf("%s, after %d decisions: %v are refused; the decisions were %v", changed, n, refused, w.names)
+			}
 		}
 	}
 }
