@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -155,8 +156,8 @@ func refused(t *testing.T, err error, why string) {
 
 // TestJoinRefused says to those who may not join what to do.
 func TestJoinRefused(t *testing.T) {
-	late := time.Duration(0)
-	in := start(t, func(c *hub.Config) { c.Now = func() time.Time { return time.Now().Add(late) } })
+	var late atomic.Int64
+	in := start(t, func(c *hub.Config) { c.Now = func() time.Time { return time.Now().Add(time.Duration(late.Load())) } })
 	west := in.token("west", false)
 	if _, err := in.member("west", "uid-west").join(west, nil); err != nil {
 		t.Fatal(err)
@@ -216,7 +217,7 @@ func TestJoinRefused(t *testing.T) {
 	}
 
 	expired := in.token("south", false)
-	late = 2 * time.Hour
+	late.Store(int64(2 * time.Hour))
 	_, err = in.member("south", "uid-south").join(expired, nil)
 	refused(t, err, "the token expired at")
 }

@@ -218,7 +218,10 @@ func (c *Core) judgeWave(name string, p *Pool, policy projector.RolloutPolicy, o
 	}
 	var members []rollout.Edge
 	room := size - p.Ready
-	for _, e := range p.edges {
+	// The oldest are admitted first, so a retry takes the edges that were withdrawn. Kubernetes may still count
+	// these as ready, and would remove an old edge for each other one.
+	byAge := func(a, b federation.SeenEdge) int { return a.Released.Compare(b.Released) }
+	for _, e := range slices.SortedStableFunc(slices.Values(p.edges), byAge) {
 		m := c.member(e, target)
 		if e.Waiting {
 			if e.Release == u.To && room > 0 && m.Refusal == "" && !m.Late && len(e.Envoys) > 0 {

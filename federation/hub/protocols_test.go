@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"path/filepath"
 	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -87,9 +88,14 @@ func TestCheckpoints(t *testing.T) {
 }
 
 // control collects control messages as "cluster: message".
-type control struct{ sent []string }
+type control struct {
+	mu   sync.Mutex
+	sent []string // guarded by mu
+}
 
 func (c *control) send(cluster ledger.ClusterName, m natsstream.Control) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	b, err := m.Encode()
 	c.sent = append(c.sent, fmt.Sprintf("%s: %s", cluster, b))
 	return err
@@ -116,6 +122,8 @@ func TestCollectorsReport(t *testing.T) {
 			t.Helper()
 			time.Sleep(after)
 			synctest.Wait()
+			out.mu.Lock()
+			defer out.mu.Unlock()
 			slices.Sort(out.sent)
 			if !slices.Equal(out.sent, want) {
 				t.Errorf("%s: sent %q, want %q", when, out.sent, want)

@@ -48,7 +48,7 @@ func (d *deployment) roll(release string, seconds, want int) {
 		}
 		if old := slices.ContainsFunc(d.edges, func(e *edge) bool { return e.release != release }); old && len(d.edges) <= d.replicas || len(d.edges) < d.replicas {
 			d.made++
-			d.edges = append(d.edges, &edge{name: fmt.Sprint("east/new-", d.made), release: release})
+			d.edges = append(d.edges, &edge{name: fmt.Sprint("east/new-", 999-d.made), release: release}) // names say nothing about age
 		}
 		d.run(1)
 		d.most = max(d.most, d.ready(release))
@@ -102,10 +102,13 @@ func TestABadReleaseIsWithdrawn(t *testing.T) {
 func TestOperatorsSteerAnUpgrade(t *testing.T) {
 	d := newDeployment(t, 4, "")
 	d.roll("new", 8, 1)
+	canary := d.edges[slices.IndexFunc(d.edges, func(e *edge) bool { return e.ready && e.release == "new" })]
 	d.steer(federation.Abort)
 	d.roll("new", 60, 0)
 	d.steer(federation.Promote)
-	d.roll("new", 8, 1)
+	if d.roll("new", 8, 1); !canary.ready {
+		t.Error("another edge is tried than before")
+	}
 	d.steer(federation.PromoteFull)
 	d.roll("new", 8, 4)
 }
