@@ -97,17 +97,18 @@ func Diverged(reports Reports) []Divergence {
 	return out
 }
 
-// outvoted returns the replicas that a majority of the members forms at a size
-// at which self has another root, none while self is not alone like that.
+// outvoted returns a majority of the members that agrees on a root where self has another, or nil if
+// there is none. A member without a report has no vote.
 func outvoted(members []string, self string, reports Reports) (majority []string) {
 	own := reports[self]
 	voters := map[Mark][]string{}
 	for _, name := range members {
-		if name == self {
+		r, said := reports[name]
+		if !said || name == self {
 			continue
 		}
 		seen := map[Mark]bool{}
-		for _, m := range reports[name].all() {
+		for _, m := range r.all() {
 			if root, ok := own.At(m.Size); ok && root != m.Root && !seen[m] {
 				seen[m] = true
 				voters[m] = append(voters[m], name)

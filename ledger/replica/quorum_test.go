@@ -314,6 +314,8 @@ func TestPlans(t *testing.T) {
 		"joining, others parted":  {replica.Situation{Reports: three(with(at(2, ""), joins), at(9, "one"), with(at(9, "one"), func(r *replica.Report) { r.Root = root("other") })), Loss: loss(natsstream.NotBegun, 0)}, "open", "nothing"},
 		"joining, not sure":       {replica.Situation{Reports: replica.Reports{"a": with(at(2, ""), joins), "b": at(9, "one")}, Loss: loss(natsstream.NotBegun, 0)}, "open", "nothing"},
 		"outvoted":                {replica.Situation{Reports: three(parted, at(9, "two"), at(9, "two"))}, "rebuild b c", "rebuild b c"},
+		"empty, nobody heard":     {replica.Situation{Reports: replica.Reports{"a": with(at(0, ""), joins)}}, "nothing", "nothing"},
+		"empty, one unheard":      {replica.Situation{Reports: replica.Reports{"a": with(at(0, ""), joins), "b": with(at(0, ""), joins)}}, "nothing", "nothing"},
 		"one against one":         {replica.Situation{Reports: replica.Reports{"a": parted, "b": at(9, "two")}}, "nothing", "nothing"},
 		"alone, set back":         {replica.Situation{Members: []string{"a"}, Reports: replica.Reports{"a": at(9, "two")}, Loss: loss(natsstream.StreamRegressed, 0)}, "renew", "nothing"},
 		"alone, missing":          {replica.Situation{Members: []string{"a"}, Reports: replica.Reports{"a": at(9, "two")}, Loss: loss(natsstream.MessagesMissing, 0)}, "renew", "nothing"},
