@@ -106,7 +106,7 @@ func (w Wave) Judge(edges []Edge) Gates {
 			others = append(others, e)
 		}
 	}
-	gates := Gates{w.served(ring, others), w.running(ring, earlier)}
+	gates := Gates{w.served(ring, earlier, others), w.running(ring, earlier)}
 	if w.Kind == Change || w.Kind == Upgrade {
 		gates = append(gates, w.traffic(ring, earlier, others))
 		for _, q := range w.Policy.Queries {
@@ -151,7 +151,7 @@ func (w Wave) noData(name, detail string, waited time.Duration) Gate {
 
 // served checks that a quorum of the ring has acknowledged the change, has nothing warming, and
 // answers for it.
-func (w Wave) served(ring, others []*Edge) Gate {
+func (w Wave) served(ring, earlier, others []*Edge) Gate {
 	const name = "served"
 	if len(ring) == 0 {
 		return w.noData(name, "the ring has no edge", w.Age)
@@ -180,9 +180,14 @@ func (w Wave) served(ring, others []*Edge) Gate {
 		g.State = Skipped
 	case g.State == Passed:
 	case len(ring)-refused-late < need:
-		// If nobody serves the stable revision either, the change is not the cause.
-		if len(others) == 0 || slices.ContainsFunc(others, func(e *Edge) bool { return e.Served }) {
+		serves := func(e *Edge) bool { return e.Served }
+		switch {
+		case len(others) == 0 || slices.ContainsFunc(others, serves):
 			g.State, g.Doubtful = Failed, refused == 0
+		case refused > 0 && slices.ContainsFunc(earlier, serves):
+			// Nobody serves the stable revision, so the change may not be the cause. But while earlier rings
+			// serve it, the target is not refused as a whole, and nothing else would end the wave.
+			g.State, g.Doubtful = Failed, true
 		}
 	case w.Kind == Emergency && w.Age >= emergencyPatience:
 		g.State = Skipped

@@ -152,3 +152,19 @@ func TestQuorum(t *testing.T) {
 		}
 	}
 }
+
+// TestARefusalWhileNobodyServesTheStableRevision ends the wave only if an earlier ring serves the change. Otherwise
+// all Envoys refuse the target, and that is not the rollout's fault.
+func TestARefusalWhileNobodyServesTheStableRevision(t *testing.T) {
+	w := rollout.Wave{Wave: projector.Wave{Rollout: 1, Number: 2}, Kind: rollout.Change, Policy: projector.RolloutPolicy{Quorum: 80}}
+	for earlierServes, want := range map[bool]rollout.State{true: rollout.Failed, false: rollout.Waiting} {
+		g := w.Judge([]rollout.Edge{
+			{Name: "earlier", Served: earlierServes, Report: rollout.Report{Rollout: 1, Wave: 2, Reached: 1}},
+			{Name: "ring", Refusal: "no", Report: rollout.Report{Rollout: 1, Wave: 2, Reached: 2}},
+			{Name: "other", Refusal: "no", Report: rollout.Report{Rollout: 1, Wave: 2}},
+		})[0]
+		if g.State != want || g.Doubtful != earlierServes {
+			t.Errorf("an earlier ring serves it: %t: got %+v, want %s", earlierServes, g, want)
+		}
+	}
+}
