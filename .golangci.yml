@@ -75,7 +75,7 @@ linters:
     generated: strict
     rules:
       # The pure packages of DESIGN: the same list as in internal/repo.
-      - path-except: ^(ledger|projector|projector/(ir|emissary|gateway|ingress|multicluster|readers|routing|envoy|compile|explain|plan)|federation|federation/(breakglass|fleet|install|history))/[^/]+\.go$
+      - path-except: ^(ledger|projector|projector/(ir|emissary|gateway|ingress|multicluster|readers|routing|envoy|compile|explain|plan)|federation|federation/(breakglass|command|fleet|install|history|rollout))/[^/]+\.go$
         linters: [forbidigo]
       - path: _test\.go$
         linters: [forbidigo]

@@ -3,3 +3,4 @@
 defaultBaseImage: alpine:3.22
 defaultPlatforms: [linux/amd64, linux/arm64]
 defaultLdflags: [-s, -w]
+defaultFlags: [-tags=grpcnotrace]

@@ -6,7 +6,8 @@ SHELL := bash
 
 # Set once, for every go command below: two sets of flags would compile everything twice.
 # With -trimpath, all checkouts share Go's build cache. For a debugger, run go build yourself.
-export GOFLAGS ?= -buildvcs=false -trimpath -gcflags=all=-dwarf=false -ldflags=-w
+# gRPC's trace pages execute templates, and then the linker keeps every exported method: 12 MB.
+export GOFLAGS ?= -buildvcs=false -trimpath -tags=grpcnotrace -gcflags=all=-dwarf=false -ldflags=-s
 export CGO_ENABLED ?= 0
 # The program that the tests run: what make build has built.
 export CHANCERY_BIN ?= $(CURDIR)/bin/chancery
@@ -103,7 +104,7 @@ fuzz: ## fuzz every target for FUZZTIME
 
 .PHONY: soak
 soak: installer envoy nats prometheus kubernetes helm previous ## the full counts: hours
-	CHANCERY_SOAK=1 go test -tags soak -shuffle=on -timeout 24h ./...
+	CHANCERY_SOAK=1 go test -tags soak,grpcnotrace -shuffle=on -timeout 24h ./...
 	bin/chancery chaos sim --seed 1 --seeds 100 --steps 100000
 	tools/fuzz.sh 1h
 

@@ -4,10 +4,10 @@
 // Run simulates clusters, collectors, the stream, ledger replicas, decision-makers and edges as
 // steps on one heap of events, in virtual time, from one seed. The code that makes decisions is the
 // real code: collector.Normaliser and collector.Core, ledger.Take, replica.Base, install.Core with
-// everything below it, history.Resume and history.Open, projector.OpenTarget, xds.Applies,
-// rollout.Meter, gossip.State and breakglass.State. The
-// shells around it (goroutines, sockets, files) are modelled as their packages document them. Each
-// model defines what a crash leaves behind.
+// everything below it, command.Planner and command.Queue, history.Resume and history.Open,
+// projector.OpenTarget, xds.Applies, rollout.Meter, gossip.State and breakglass.State. The shells
+// around it (goroutines, sockets, files) are modelled as their packages document them. Each model
+// defines what a crash leaves behind.
 //
 // These faults are injected:
 //
@@ -56,6 +56,5 @@
 // Not modelled are torn and damaged files (ledger/boltstore and the soak tests cover these on real
 // files), messages that expire from the stream before a replica has read them, a replica that is
 // lost for ever, more than one fleet, upgrades, the behaviour of Envoy, endpoints and private keys,
-// and jumps of time. An operator's commands enter the core as decisions, without the checks that
-// federation/hub makes first. An opening of the stream always hears every replica first.
+// and jumps of time. An opening of the stream always hears every replica first.
 package chaos

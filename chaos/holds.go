@@ -5,63 +5,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/history"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 )
-
-// rollback returns the hold of what changed since a moment of some objects,
-// as the plan of a hub makes it; nil when nothing did.
-func (w *world) rollback() *federation.Hold {
-	f, now := w.truth.state.Fleet(fleetName), w.truth.objects
-	point := ledger.Position(1 + w.rng.Uint64N(uint64(w.truth.Size())))
-	then := w.truth.objectsAt(point)
-	hold := &federation.Hold{
-		ID: f.NextHold(), Kind: federation.ObjectHold, Fleet: fleetName, Position: point, From: f.Target.Revision, Labels: projector.SelectedLabels(then, now),
-	}
-	keys := slices.Concat(then.Keys(), now.Keys())
-	slices.SortFunc(keys, ledger.ObjectKey.Compare)
-	keys = slices.Compact(keys)
-	w.rng.Shuffle(len(keys), func(i, j int) { keys[i], keys[j] = keys[j], keys[i] })
-	most := 1 + w.rng.IntN(3)
-	for _, k := range keys {
-		good, source := then.Served(k), now.Served(k)
-		if !projector.Holdable(k) || len(hold.Objects) == most || w.means(good, hold.Labels).digest == w.means(source, hold.Labels).digest {
-			continue
-		}
-		o, _, err := federation.BadChange(k, good, source, hold.Labels)
-		if err != nil {
-			panic(err)
-		}
-		o.Earlier = f.Condemned[k]
-		for _, s := range w.clusters {
-			other := k
-			if other.Cluster = s.cluster; other != k && then.Served(other) != nil {
-				if o.Elsewhere == nil {
-					o.Elsewhere = map[ledger.ClusterName]federation.Version{}
-				}
-				o.Elsewhere[s.cluster] = federation.VersionOf(then.Served(other))
-			}
-		}
-		hold.Objects = append(hold.Objects, o)
-	}
-	if len(hold.Objects) == 0 {
-		return nil
-	}
-	slices.SortFunc(hold.Objects, func(a, b federation.HeldObject) int { return a.Object.Compare(b.Object) })
-	return hold
-}
-
-// until draws when a hold ends by itself, zero for never.
-func (w *world) until() time.Time {
-	if w.rng.IntN(2) == 0 {
-		return time.Time{}
-	}
-	return w.wall().Add(w.between(2*time.Second, time.Minute))
-}
 
 // meant is an object with the labels that have an effect.
 type meant struct {
@@ -272,8 +221,8 @@ func (h *holds) proved(t *truth, hold *heldBy, k ledger.ObjectKey, revision uint
 		return
 	}
 	_, held := r.Held[k]
-	_, withheld := r.Withheld[k]
-	other := withheld || source != nil && !sameBut(source, t.objectsAt(r.Position).Served(k))
+	_, deferred := r.Deferred[k]
+	other := deferred || source != nil && !sameBut(source, t.objectsAt(r.Position).Served(k))
 	switch {
 	case !held && !other, h.compiles(basis) == r.Fingerprint:
 	case len(t.state.Fleet(fleetName).Quarantine.Namespaces) > 0:

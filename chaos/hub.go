@@ -1,15 +1,16 @@
 package chaos
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
-	"slices"
 	"time"
 
 	"github.com/chancery-dev/chancery/collector"
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/federation/fleet"
 	"github.com/chancery-dev/chancery/federation/history"
 	"github.com/chancery-dev/chancery/federation/install"
@@ -26,7 +27,7 @@ type hub struct {
 	w        *world
 	instance string
 	core     *install.Core
-	cuts     int             // of the ledger, when it was folded
+	cuts     uint64          // of the ledger, when it was folded
 	inbox    []install.Input // what happened since the last step
 	leads    bool            // it believes that it has the lease
 	until    time.Duration   // when it finds out that it has not, 0 for never
@@ -40,8 +41,11 @@ type hub struct {
 	asked       bool // the collectors, at askedAt
 	askedAt     time.Duration
 	targetAgain time.Duration
-	asks        uint64 // what the operator has asked for
-	answered    uint64 // as far as it was answered
+
+	planner  command.Planner
+	queue    command.Queue
+	prepared []command.Prepared // for the next step
+	underWay int                // commands that are prepared and not taken yet
 }
 
 // word is what a collector was last told of how far it is recorded.
@@ -65,6 +69,10 @@ func newHub(p *proc) *hub {
 		Instance: h.instance, Build: "chaos", Key: w.signer("hub"), Fleet: fleetName, Settings: w.settings(), Clusters: clusters,
 		Ledger: p.disk, Snapshots: w.snapshots, Shared: len(w.procs) > 1,
 	})
+	h.planner = command.Planner{
+		Ledger: p.disk, Base: p.checkpoint, Snapshots: w.snapshots, Now: w.wall,
+		Inspect: func(_ context.Context, look func(*install.Core)) error { look(h.core); return nil },
+	}
 	h.fold()
 	return h
 }
@@ -110,13 +118,15 @@ func (h *hub) step() {
 	}
 	inbox := append(h.inbox, install.Input{})
 	h.inbox = nil
-	for more := true; more || len(inbox) > 0; {
+	for more := true; more || len(inbox) > 0 || len(h.prepared) > 0; {
+		if h.cuts != h.p.disk.cuts {
+			h.fold()
+		}
 		var in install.Input
 		if len(inbox) > 0 {
 			in, inbox = inbox[0], inbox[1:]
-		}
-		if h.cuts != h.p.disk.cuts {
-			h.fold()
+		} else if len(h.prepared) > 0 {
+			in.Ask = h.take()
 		}
 		in.Recorded, in.Acknowledged, in.Leads = h.p.disk.Size(), h.p.acked, h.leads
 		if !h.p.lost {
@@ -163,8 +173,8 @@ func (h *hub) do(e install.Effects) {
 	for _, target := range e.Announce {
 		h.announce(target.Record, target.Position)
 	}
-	for _, a := range e.Answers {
-		h.answered = max(h.answered, a.ID)
+	for _, r := range e.Receipts {
+		h.queue.Finish(r)
 	}
 	h.doFleet(e.Fleets[0].Effects)
 }
@@ -393,90 +403,6 @@ func (h *hub) words() {
 	}
 }
 
-// operate is the operator, and whoever grants the lease.
-func (w *world) operate() {
-	var leader *hub
-	for _, p := range w.procs {
-		if p.up && p.hub.leads && p.hub.until == 0 {
-			leader = p.hub
-		}
-	}
-	if leader == nil {
-		if p := w.procs[w.rng.IntN(len(w.procs))]; p.up {
-			p.lead()
-		}
-	} else if leader.decides() && leader.asks == leader.answered {
-		for _, d := range w.commands(leader) {
-			leader.asks++
-			leader.tell(install.Input{Ask: &install.Ask{ID: leader.asks, Decisions: []federation.Decision{d}}})
-		}
-	}
-	w.disturb()
-	w.after(w.pace(w.between(300*time.Millisecond, 2*time.Second)), "operator", w.operate)
-}
-
-// maxHolds is how many holds the operator has in force at most.
-const maxHolds = 5
-
-// commands returns what the operator asks of a decision-maker now.
-func (w *world) commands(h *hub) (out []federation.Decision) {
-	f, who := w.truth.state.Fleet(fleetName), ledger.Actor{Name: "operator", Source: "operator"}
-	add := func(scope, name string, body any) {
-		out = append(out, federation.Decision{Scope: scope, Name: name, Body: body, Actor: who})
-	}
-	pending := map[ledger.ClusterName]ledger.Position{}
-	for _, d := range w.truth.objects.Deletions().Pending() {
-		pending[d.Object.Key.Cluster] = max(pending[d.Object.Key.Cluster], d.Position)
-	}
-	for _, cluster := range slices.Sorted(maps.Keys(pending)) {
-		if w.calm || w.rng.IntN(3) == 0 {
-			add(ledger.InstallScope, projector.DeletionApprovalDecision, projector.DeletionApproval{Cluster: cluster, Position: pending[cluster]})
-		}
-	}
-	if h.core.Lost(fleetName) != nil && (w.calm || w.rng.IntN(3) == 0) {
-		add(string(fleetName), federation.ConsentDecision, federation.Consent{Fleet: fleetName, Fingerprint: h.core.Fleet(fleetName).Newest().Fingerprint})
-	}
-	if step := w.steer(f, h.core.Fleet(fleetName).Progress().Gates); step != "" {
-		add(string(fleetName), federation.RolloutDecision, federation.RolloutStep{Fleet: fleetName, ID: f.LastRollout().ID, Step: step, Wave: f.Target.Wave.Number})
-	}
-	if w.opt.Bug == BugEager {
-		for _, hold := range f.Holds {
-			for _, o := range hold.Objects {
-				if h.core.Fleet(fleetName).HeldVersions.Trial(o.Object) == hold.ID {
-					add(string(fleetName), federation.ReleaseDecision, federation.Release{Fleet: fleetName, ID: hold.ID, Cause: federation.ByFix, Objects: []ledger.ObjectKey{o.Object}, Revision: f.Target.Revision})
-				}
-			}
-		}
-	}
-	holds := f.Holds
-	if w.calm {
-		holds = w.truth.releasable(f)
-	}
-	if n := len(holds); n > 0 && (w.rng.IntN(10) == 0 || w.calm && w.rng.IntN(4) == 0) {
-		add(string(fleetName), federation.ReleaseDecision, federation.Release{Fleet: fleetName, ID: holds[w.rng.IntN(n)].ID, Cause: federation.ByHand})
-	} else if n > 0 && w.rng.IntN(20) == 0 {
-		add(string(fleetName), federation.ExtendDecision, federation.Extend{Fleet: fleetName, ID: holds[w.rng.IntN(n)].ID, Until: w.until()})
-	} else if f.TargetPosition > 0 && !w.calm && n < maxHolds && w.rng.IntN(8) == 0 {
-		if hold := w.rollback(); hold != nil {
-			hold.Until = w.until()
-			add(string(fleetName), federation.HoldDecision, *hold)
-		}
-	} else if f.TargetPosition > 0 && !w.calm && n < maxHolds && w.rng.IntN(20) == 0 {
-		scope := federation.Scope{Namespace: "default"}
-		if w.rng.IntN(2) == 0 {
-			scope = federation.Scope{Cluster: w.clusters[w.rng.IntN(len(w.clusters))].cluster}
-		}
-		add(string(fleetName), federation.HoldDecision, federation.Hold{
-			ID: f.NextHold(), Kind: federation.Freeze, Fleet: fleetName, Scope: scope, Labels: projector.SelectedLabels(w.truth.objects), Until: w.until(), From: f.Target.Revision,
-		})
-	} else if r := f.PreviousGood(); r != nil && len(f.Holds) == 0 && !w.calm && w.rng.IntN(40) == 0 {
-		add(string(fleetName), federation.HoldDecision, federation.Hold{
-			ID: f.NextHold(), Kind: federation.Pin, Fleet: fleetName, Revision: r.Revision, Fingerprint: r.Fingerprint, From: f.Target.Revision,
-		})
-	}
-	return out
-}
-
 // snapshots is where edges fetch snapshots, and replicas from each other.
 type snapshots struct {
 	snapshots map[projector.Fingerprint]*projector.Snapshot
@@ -487,6 +413,9 @@ func newSnapshots() *snapshots {
 }
 
 func (s *snapshots) put(snapshot *projector.Snapshot) { s.snapshots[snapshot.Fingerprint()] = snapshot }
+
+// Put stores a snapshot.
+func (s *snapshots) Put(snapshot *projector.Snapshot) error { s.put(snapshot); return nil }
 
 // Get returns a snapshot.
 func (s *snapshots) Get(f projector.Fingerprint) (*projector.Snapshot, error) {

@@ -94,10 +94,13 @@ type store struct {
 	cursor    ledger.Cursor
 	admission *ledger.Admission
 	marks     []mark // admissions after the newest commits
-	cuts      int    // how often records were taken out
+	cuts      uint64 // how often records were taken out
 
 	roots map[ledger.Position]ledger.Digest // some that were asked for
 }
+
+// Cuts implements command.Ledger.
+func (s *store) Cuts() uint64 { return s.cuts }
 
 type mark struct {
 	size      ledger.Position

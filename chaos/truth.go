@@ -279,7 +279,7 @@ func (t *truth) serve(e *edge, was, is projector.SignedTarget) {
 // unsettled says what was decided and is not in force.
 func (t *truth) unsettled() string {
 	f := t.state.Fleet(federation.DefaultFleet)
-	n := f.Head()
+	n := f.NewestFull()
 	if n == nil || n.Validation == nil {
 		return "the newest compile is no revision, or was not validated"
 	}

@@ -170,7 +170,7 @@ func TestHolder(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(plan.Objects) != 1 || plan.Objects[0].Object != webKey {
+	if len(plan.Objects) != 1 || plan.Objects[0].Object.String() != webKey {
 		t.Errorf("what a holder's rollback is of: %+v", plan.Objects)
 	}
 	a, err := holder.Rollback(ctx, console.RollbackCommand{To: good, Expect: plan.Digest, Reason: "5xx"})

@@ -14,6 +14,7 @@ import (
 
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/alone"
+	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
@@ -44,12 +45,12 @@ func (s *server) registerAlone(api huma.API) {
 	huma.Register(api, octets(operation(rightServe, "excerpt", http.MethodGet, alonePath+"excerpt", "The part of the ledger that concerns the edge's fleet"), "application/json", "docs/format/edge.md"), s.excerpt)
 	huma.Register(api, commandOperation(rightServe, "record-alone", alonePath+"record", "Record what the edge served alone"), s.recordAlone)
 	huma.Register(api, commandOperation(rightServe, "rejoin", alonePath+"rejoin", "The position of the target from which the edge can follow the hub again"),
-		func(ctx context.Context, p *body[RejoinCommand]) (*body[Answer], error) {
+		func(ctx context.Context, p *body[RejoinCommand]) (*body[command.Answer], error) {
 			_, fleet, err := s.homeOfEdge(ctx)
 			if err != nil {
 				return nil, err
 			}
-			return s.do(ctx, string(fleet), hub.Request{Rejoin: &hub.RejoinRequest{Alone: ledger.Position(p.Body.Recorded)}})
+			return s.do(ctx, string(fleet), command.Request{Rejoin: &command.RejoinRequest{Alone: ledger.Position(p.Body.Recorded)}})
 		})
 }
 
@@ -101,7 +102,7 @@ func (s *server) excerpt(ctx context.Context, p *excerptParams) (*bytesBody, err
 	return &bytesBody{ContentType: "application/json", CacheControl: "no-store", Body: b}, err
 }
 
-func (s *server) recordAlone(ctx context.Context, p *body[AloneCommand]) (*body[Answer], error) {
+func (s *server) recordAlone(ctx context.Context, p *body[AloneCommand]) (*body[command.Answer], error) {
 	cluster, fleet, err := s.homeOfEdge(ctx)
 	if err != nil {
 		return nil, err
@@ -127,7 +128,7 @@ func (s *server) recordAlone(ctx context.Context, p *body[AloneCommand]) (*body[
 		}
 	}
 	a.Fleet = fleet
-	return s.do(ctx, string(fleet), hub.Request{Alone: &a})
+	return s.do(ctx, string(fleet), command.Request{Alone: &a})
 }
 
 // cutOff returns when an edge of a cluster was heard last, if all of them are offline, or zero.
@@ -173,7 +174,7 @@ func (c *Content) Rejoin(ctx context.Context, recorded ledger.Position) (ledger.
 func (c *Content) command(ctx context.Context, path string, in any) (ledger.Position, error) {
 	ctx, cancel := context.WithTimeout(ctx, fetchLimit)
 	defer cancel()
-	var out Answer
+	var out command.Answer
 	err := (&Client{base: c.bases[c.first.Load()], http: c.client}).Post(ctx, path, in, &out)
-	return ledger.Position(out.Position), err
+	return out.Position, err
 }

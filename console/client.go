@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/federation/pki"
 )
 
@@ -272,14 +273,14 @@ func followResult[T any](ctx context.Context, c *Client, path string, command an
 }
 
 // Release ends a hold.
-func (c *Client) Release(ctx context.Context, id string, p ReleaseCommand) (Answer, error) {
-	var out Answer
+func (c *Client) Release(ctx context.Context, id string, p ReleaseCommand) (command.Answer, error) {
+	var out command.Answer
 	return out, c.Post(ctx, "/v1/holds/"+url.PathEscape(id)+"/release", p, &out)
 }
 
 // ApproveDeletions approves pending deletions.
-func (c *Client) ApproveDeletions(ctx context.Context, p ApproveDeletionsCommand) (Answer, error) {
-	var out Answer
+func (c *Client) ApproveDeletions(ctx context.Context, p ApproveDeletionsCommand) (command.Answer, error) {
+	var out command.Answer
 	return out, c.Post(ctx, "/v1/deletions/approve", p, &out)
 }
 

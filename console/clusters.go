@@ -13,6 +13,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/federation/install"
 	"github.com/chancery-dev/chancery/federation/pki"
@@ -65,9 +66,9 @@ func (s *server) registerClusters(api huma.API) {
 			Cluster string `path:"cluster" maxLength:"63"`
 			Body    ClusterCommand
 		},
-		) (*body[Answer], error) {
-			return s.do(ctx, "", hub.Request{Reason: p.Body.Reason, Cluster: &hub.ClusterRequest{
-				Cluster: ledger.ClusterName(p.Cluster), Action: hub.ClusterAction(p.Body.Action), Objects: hub.Objects(p.Body.Objects), For: time.Duration(p.Body.Seconds) * time.Second,
+		) (*body[command.Answer], error) {
+			return s.do(ctx, "", command.Request{Reason: p.Body.Reason, Cluster: &command.ClusterRequest{
+				Cluster: ledger.ClusterName(p.Cluster), Action: command.ClusterAction(p.Body.Action), Objects: command.Objects(p.Body.Objects), For: time.Duration(p.Body.Seconds) * time.Second,
 			}})
 		})
 	huma.Register(api, operation(rightView, "plan-cluster", http.MethodGet, "/v1/clusters/{cluster}/plan", "The effect of activating a cluster that is not served, or of draining one that is"),
@@ -94,7 +95,7 @@ func (s *server) registerClusters(api huma.API) {
 				Reason string `json:"reason,omitempty" maxLength:"1000"`
 			}
 		},
-		) (*body[Answer], error) {
+		) (*body[command.Answer], error) {
 			var token federation.Token
 			if err := s.inspectInstall(ctx, func(in hub.Inside) { token = in.State.Tokens[p.ID].Token }); err != nil {
 				return nil, err
@@ -103,7 +104,7 @@ func (s *server) registerClusters(api huma.API) {
 				return nil, huma.Error404NotFound("there is no token " + p.ID + "; see chancery token ls")
 			}
 			token.Revoked = true
-			return s.do(ctx, "", hub.Request{Reason: p.Body.Reason, Token: &token})
+			return s.do(ctx, "", command.Request{Reason: p.Body.Reason, Token: &token})
 		})
 }
 
@@ -133,7 +134,7 @@ func (s *server) createToken(ctx context.Context, p TokenCommand) (*body[NewToke
 	token := federation.Token{
 		Cluster: name, Hash: ledger.DigestOf(secret.Secret[:]), Until: s.Now().Add(time.Duration(p.Seconds) * time.Second).UTC().Truncate(time.Second), Approve: p.Approve,
 	}
-	if _, err := s.do(ctx, "", hub.Request{Reason: p.Reason, Token: &token}); err != nil {
+	if _, err := s.do(ctx, "", command.Request{Reason: p.Reason, Token: &token}); err != nil {
 		return nil, err
 	}
 	return &body[NewToken]{NewToken{ID: token.ID(), Cluster: p.Cluster, Until: token.Until, Token: secret.Text(), Server: s.URL, NATS: s.NATS}}, nil
@@ -215,7 +216,7 @@ func (c *Client) PlanCluster(ctx context.Context, cluster string) (out FilePlan,
 }
 
 // Cluster changes the standing of a cluster.
-func (c *Client) Cluster(ctx context.Context, cluster string, p ClusterCommand) (out Answer, err error) {
+func (c *Client) Cluster(ctx context.Context, cluster string, p ClusterCommand) (out command.Answer, err error) {
 	return out, c.Post(ctx, "/v1/clusters/"+url.PathEscape(cluster), p, &out)
 }
 
@@ -229,6 +230,6 @@ func (c *Client) CreateToken(ctx context.Context, p TokenCommand) (out NewToken,
 }
 
 // RevokeToken revokes a token.
-func (c *Client) RevokeToken(ctx context.Context, id, reason string) (out Answer, err error) {
+func (c *Client) RevokeToken(ctx context.Context, id, reason string) (out command.Answer, err error) {
 	return out, c.Post(ctx, "/v1/tokens/"+url.PathEscape(id)+"/revoke", map[string]string{"reason": reason}, &out)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/ledger"
 )
@@ -59,29 +60,29 @@ func (s *server) registerCommands(api huma.API) {
 			ID   string `path:"id" maxLength:"63"`
 			Body ReleaseCommand
 		},
-		) (*body[Answer], error) {
-			return s.do(ctx, p.Body.Fleet, hub.Request{Reason: p.Body.Reason, Release: &hub.ReleaseRequest{ID: p.ID}})
+		) (*body[command.Answer], error) {
+			return s.do(ctx, p.Body.Fleet, command.Request{Reason: p.Body.Reason, Release: &command.ReleaseRequest{ID: p.ID}})
 		})
 	huma.Register(api, commandOperation(rightOperate, "approve-deletions", "/v1/deletions/approve", "Approve pending deletions"),
-		func(ctx context.Context, p *struct{ Body ApproveDeletionsCommand }) (*body[Answer], error) {
+		func(ctx context.Context, p *struct{ Body ApproveDeletionsCommand }) (*body[command.Answer], error) {
 			objects, err := s.named(ctx, p.Body.Fleet, federation.Scope{Cluster: ledger.ClusterName(p.Body.Cluster)}, p.Body.Objects)
 			if err != nil {
 				return nil, err
 			}
-			return s.do(ctx, p.Body.Fleet, hub.Request{Reason: p.Body.Reason, ApproveDeletions: &hub.ApproveDeletionsRequest{
+			return s.do(ctx, p.Body.Fleet, command.Request{Reason: p.Body.Reason, ApproveDeletions: &command.ApproveDeletionsRequest{
 				Cluster: ledger.ClusterName(p.Body.Cluster), Objects: objects, Position: ledger.Position(p.Body.Position),
 			}})
 		})
 	huma.Register(api, commandOperation(rightOperate, "resume", "/v1/resume", "Resume serving changes after the ledger lost records"),
-		func(ctx context.Context, p *struct{ Body ResumeCommand }) (*body[Answer], error) {
-			return s.do(ctx, p.Body.Fleet, hub.Request{Reason: p.Body.Reason, Resume: &hub.ResumeRequest{Plan: p.Body.Plan}})
+		func(ctx context.Context, p *struct{ Body ResumeCommand }) (*body[command.Answer], error) {
+			return s.do(ctx, p.Body.Fleet, command.Request{Reason: p.Body.Reason, Resume: &command.ResumeRequest{Plan: p.Body.Plan}})
 		})
 	huma.Register(api, commandOperation(rightOperate, "label", "/v1/labels", "Add a label to a revision, or remove one"),
-		func(ctx context.Context, p *struct{ Body LabelCommand }) (*body[Answer], error) {
+		func(ctx context.Context, p *struct{ Body LabelCommand }) (*body[command.Answer], error) {
 			if err := federation.ValidateLabel(p.Body.Name); err != nil {
 				return nil, huma.Error422UnprocessableEntity(err.Error())
 			}
-			return s.do(ctx, p.Body.Fleet, hub.Request{Reason: p.Body.Reason, Label: &hub.LabelRequest{Name: p.Body.Name, Revision: p.Body.Revision}})
+			return s.do(ctx, p.Body.Fleet, command.Request{Reason: p.Body.Reason, Label: &command.LabelRequest{Name: p.Body.Name, Revision: p.Body.Revision}})
 		})
 }
 
@@ -92,7 +93,7 @@ const (
 	leaderPause = 200 * time.Millisecond
 )
 
-func (s *server) do(ctx context.Context, fleet string, r hub.Request) (*body[Answer], error) {
+func (s *server) do(ctx context.Context, fleet string, r command.Request) (*body[command.Answer], error) {
 	if fleet != "" {
 		if err := s.inspect(ctx, fleet, func(hub.Inside) {}); err != nil {
 			return nil, err // there is no such fleet
@@ -126,11 +127,10 @@ func (s *server) do(ctx context.Context, fleet string, r hub.Request) (*body[Ans
 		return nil, refusal(err)
 	}
 	s.Logger.InfoContext(ctx, "operator's command", slog.String("by", who.Name), slog.Uint64("position", uint64(a.Position)), slog.String("what", a.Message))
-	out := Answer{Position: uint64(a.Position), Hold: a.Hold, Revision: a.Revision, From: a.From, Objects: a.Objects, Proposal: a.Proposal, Message: a.Message}
 	if several {
-		out.Fleet = string(r.Fleet)
+		a.Fleet = r.Fleet
 	}
-	return &body[Answer]{out}, nil
+	return &body[command.Answer]{a}, nil
 }
 
 // problemOf reads a problem's detail, "" if there is none.
@@ -147,11 +147,11 @@ func problemOf(b []byte) string {
 }
 
 // Resume serves what is compiled after the ledger lost records, or says what that would change.
-func (c *Client) Resume(ctx context.Context, p ResumeCommand) (out Answer, err error) {
+func (c *Client) Resume(ctx context.Context, p ResumeCommand) (out command.Answer, err error) {
 	return out, c.Post(ctx, "/v1/resume", p, &out)
 }
 
 // Label gives a label to a revision.
-func (c *Client) Label(ctx context.Context, p LabelCommand) (out Answer, err error) {
+func (c *Client) Label(ctx context.Context, p LabelCommand) (out command.Answer, err error) {
 	return out, c.Post(ctx, "/v1/labels", p, &out)
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/klauspost/compress/gzhttp"
 
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/federation/history"
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/federation/pki"
@@ -34,11 +35,11 @@ type Hub interface {
 	// keep only copies.
 	Inspect(ctx context.Context, look func(hub.Inside)) error
 	// Do carries out a command and returns when its decision is recorded. If the error wraps
-	// hub.ErrRefused, it says why the command is not possible.
-	Do(ctx context.Context, r hub.Request) (hub.Answer, error)
+	// command.ErrRefused, it says why the command is not possible.
+	Do(ctx context.Context, r command.Request) (command.Answer, error)
 	// Plan returns the effect of a rollback, which may take seconds. Its errors are like those of
 	// Do.
-	Plan(ctx context.Context, r hub.RollbackRequest) (hub.RollbackPlan, error)
+	Plan(ctx context.Context, r command.RollbackRequest) (command.RollbackPlan, error)
 	// Join admits a cluster, or a new key of a member.
 	Join(ctx context.Context, j federation.Joining) (ledger.ClusterAddedData, error)
 }
@@ -315,10 +316,10 @@ func refusal(err error) error {
 	switch {
 	case errors.As(err, &elsewhere) && elsewhere.Leader.Replica != "":
 		return misdirected(elsewhere.Leader.Replica, elsewhere.Error())
-	case errors.Is(err, hub.ErrForbidden):
-		return huma.Error403Forbidden(strings.TrimSuffix(err.Error(), ": "+hub.ErrForbidden.Error()))
-	case errors.Is(err, hub.ErrRefused):
-		return huma.Error409Conflict(strings.TrimSuffix(err.Error(), ": "+hub.ErrRefused.Error()))
+	case errors.Is(err, command.ErrForbidden):
+		return huma.Error403Forbidden(strings.TrimSuffix(err.Error(), ": "+command.ErrForbidden.Error()))
+	case errors.Is(err, command.ErrRefused):
+		return huma.Error409Conflict(strings.TrimSuffix(err.Error(), ": "+command.ErrRefused.Error()))
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
 		return huma.Error504GatewayTimeout(err.Error())
 	}

@@ -110,7 +110,7 @@ func TestStory(t *testing.T) {
 		}
 		var changed []string
 		for _, o := range p.Objects {
-			changed = append(changed, o.What+" "+o.Object)
+			changed = append(changed, string(o.What)+" "+o.Object.String())
 		}
 		want := []string{
 			"created east:Mapping.getambassador.io/default/api", "created east:Mapping.getambassador.io/default/broken", "changed east:Mapping.getambassador.io/default/web",

@@ -94,7 +94,7 @@ func TestSeveralFleets(t *testing.T) {
 	// A freeze goes to the fleet of its cluster, and concerns no other.
 	for _, name := range []string{"west", "south"} {
 		a, err := c.Freeze(ctx, console.FreezeCommand{Cluster: name, Reason: "test"})
-		if err != nil || a.Fleet != name || a.Hold != "h1" {
+		if err != nil || string(a.Fleet) != name || a.Hold != "h1" {
 			t.Fatalf("freeze of %s: %+v, %v", name, a, err)
 		}
 	}

@@ -12,11 +12,11 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/federation/history"
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
-	"github.com/chancery-dev/chancery/projector/explain"
 )
 
 // maxHeldListed bounds the objects that are listed of one hold.
@@ -25,29 +25,29 @@ const maxHeldListed = 1000
 func (s *server) registerHolds(api huma.API) {
 	plan := operation(rightView, "planRollback", http.MethodPost, "/v1/rollback/plan", "What a rollback would do")
 	plan.Errors = append(plan.Errors, http.StatusNotFound, http.StatusConflict, http.StatusGatewayTimeout)
-	huma.Register(api, plan, func(ctx context.Context, p *struct{ Body RollbackCommand }) (*body[RollbackPlan], error) {
+	huma.Register(api, plan, func(ctx context.Context, p *struct{ Body RollbackCommand }) (*body[RollbackPreview], error) {
 		return s.planRollback(ctx, p.Body)
 	})
 	huma.Register(api, commandOperation(rightHold, "rollback", "/v1/rollback", "Serve objects as they were at a restore point, until they are fixed"),
-		func(ctx context.Context, p *struct{ Body RollbackCommand }) (*body[Answer], error) {
+		func(ctx context.Context, p *struct{ Body RollbackCommand }) (*body[command.Answer], error) {
 			r, err := s.rollbackRequest(ctx, &p.Body)
 			if err != nil {
 				return nil, err
 			}
-			return s.do(ctx, p.Body.Fleet, hub.Request{Reason: p.Body.Reason, Rollback: &r})
+			return s.do(ctx, p.Body.Fleet, command.Request{Reason: p.Body.Reason, Rollback: &r})
 		})
 	huma.Register(api, commandOperation(rightHold, "freeze", "/v1/freezes", "Freeze a scope until its hold is released"),
-		func(ctx context.Context, p *struct{ Body FreezeCommand }) (*body[Answer], error) {
+		func(ctx context.Context, p *struct{ Body FreezeCommand }) (*body[command.Answer], error) {
 			scope := federation.Scope{Cluster: ledger.ClusterName(p.Body.Cluster), Namespace: p.Body.Namespace}
-			return s.do(ctx, p.Body.Fleet, hub.Request{Reason: p.Body.Reason, Freeze: &hub.FreezeRequest{Scope: scope, Until: p.Body.Until}})
+			return s.do(ctx, p.Body.Fleet, command.Request{Reason: p.Body.Reason, Freeze: &command.FreezeRequest{Scope: scope, Until: p.Body.Until}})
 		})
 	huma.Register(api, commandOperation(rightHold, "extend", "/v1/holds/{id}/extend", "Change when a hold expires"),
 		func(ctx context.Context, p *struct {
 			ID   string `path:"id" maxLength:"63"`
 			Body ExtendCommand
 		},
-		) (*body[Answer], error) {
-			return s.do(ctx, p.Body.Fleet, hub.Request{Reason: p.Body.Reason, Extend: &hub.ExtendRequest{ID: p.ID, Until: p.Body.Until}})
+		) (*body[command.Answer], error) {
+			return s.do(ctx, p.Body.Fleet, command.Request{Reason: p.Body.Reason, Extend: &command.ExtendRequest{ID: p.ID, Until: p.Body.Until}})
 		})
 	one := readOperation("hold", "/v1/holds/{id}", "One hold in force, with its objects")
 	one.Errors = append(one.Errors, http.StatusNotFound)
@@ -220,7 +220,7 @@ func objectHold(in hub.Inside, k ledger.ObjectKey) *ObjectHold {
 
 // rollbackFleet finds out which fleet a rollback is for, if the command does not say it.
 func (s *server) rollbackFleet(ctx context.Context, c *RollbackCommand) error {
-	r := hub.RollbackRequest{Only: federation.Scope{Cluster: ledger.ClusterName(c.Cluster), Namespace: c.Namespace}}
+	r := command.RollbackRequest{Only: federation.Scope{Cluster: ledger.ClusterName(c.Cluster), Namespace: c.Namespace}}
 	var err error
 	if c.Fleet == "" && len(c.Objects) > 0 {
 		if r.Objects, err = s.named(ctx, "", r.Only, c.Objects); err != nil {
@@ -233,7 +233,7 @@ func (s *server) rollbackFleet(ctx context.Context, c *RollbackCommand) error {
 	var unclear error
 	err = s.inspectInstall(ctx, func(in hub.Inside) {
 		var name ledger.FleetName
-		name, unclear = in.FleetFor(hub.Request{Rollback: &r})
+		name, unclear = in.FleetFor(command.Request{Rollback: &r})
 		c.Fleet = string(name)
 	})
 	if unclear != nil {
@@ -243,11 +243,11 @@ func (s *server) rollbackFleet(ctx context.Context, c *RollbackCommand) error {
 }
 
 // rollbackRequest says a command as the hub takes it, and adds its fleet to the command.
-func (s *server) rollbackRequest(ctx context.Context, c *RollbackCommand) (hub.RollbackRequest, error) {
+func (s *server) rollbackRequest(ctx context.Context, c *RollbackCommand) (command.RollbackRequest, error) {
 	if err := s.rollbackFleet(ctx, c); err != nil {
-		return hub.RollbackRequest{}, err
+		return command.RollbackRequest{}, err
 	}
-	r := hub.RollbackRequest{
+	r := command.RollbackRequest{
 		Fleet: ledger.FleetName(c.Fleet), To: c.To, At: c.At, Position: ledger.Position(c.Position), Until: c.Until, Force: c.Force, Consent: c.Consent, Emergency: c.Emergency, Expect: c.Expect, Pin: c.Pin,
 		Only: federation.Scope{Cluster: ledger.ClusterName(c.Cluster), Namespace: c.Namespace},
 	}
@@ -332,7 +332,7 @@ func (s *server) beforeLastChange(ctx context.Context, fleet string, objects []l
 	return point, nil
 }
 
-func (s *server) planRollback(ctx context.Context, c RollbackCommand) (*body[RollbackPlan], error) {
+func (s *server) planRollback(ctx context.Context, c RollbackCommand) (*body[RollbackPreview], error) {
 	r, err := s.rollbackRequest(ctx, &c)
 	if err != nil {
 		return nil, err
@@ -342,28 +342,9 @@ func (s *server) planRollback(ctx context.Context, c RollbackCommand) (*body[Rol
 	if err != nil {
 		return nil, refusal(err)
 	}
-	var out body[RollbackPlan]
-	held := ""
-	err = s.inspect(ctx, c.Fleet, func(in hub.Inside) {
-		for _, h := range in.Fleet.Holds {
-			if h.Kind != federation.Freeze {
-				held = h.ID
-			}
-		}
-		out.Body = rollbackPlanOf(in, p)
-		if t := in.Fleet.Revision(p.To); t != nil {
-			out.Body.ToAt = t.At
-		}
-	})
-	if err != nil {
-		return nil, err
-	}
-	out.Body.Until = c.Until
-	if out.Body.ToAt.IsZero() {
-		out.Body.ToAt = c.At
-	}
-	if held != "" && c.To == 0 && c.Label == "" && c.Position == 0 && c.At.IsZero() && len(c.Objects) == 0 {
-		out.Body.Notes = append(out.Body.Notes, held+" has already rolled back: this goes further back")
+	out := body[RollbackPreview]{RollbackPreview{RollbackPlan: p, Counts: map[string]int{}}}
+	for _, f := range p.Findings {
+		out.Body.Problems = append(out.Body.Problems, findingOf(f.Finding, &f.Object))
 	}
 	d := Diff{Same: p.Before == p.After}
 	if len(p.Objects) > 0 || p.Pin {
@@ -378,47 +359,4 @@ func (s *server) planRollback(ctx context.Context, c RollbackCommand) (*body[Rol
 		}
 	}
 	return &out, nil
-}
-
-func rollbackPlanOf(in hub.Inside, p hub.RollbackPlan) RollbackPlan {
-	out := RollbackPlan{
-		Fleet: string(in.Fleet.Name), Digest: p.Digest, From: p.From, Pin: p.Pin, To: p.To, ToPosition: uint64(p.Position),
-		Before: p.Before.String(), After: p.After.String(), Counts: map[string]int{}, Envoys: in.Answers.Envoys,
-		Missing: p.Missing, Exposes: p.Exposes, Held: p.Held, More: p.More, Objects: []PlannedObject{}, Effect: []explain.ObjectDifference{},
-	}
-	for _, e := range in.Edges {
-		if e.Online(in.Now) {
-			out.Edges++
-		}
-	}
-	for _, o := range p.Objects {
-		x := PlannedObject{
-			Object: o.Object.String(), What: string(o.What), ServingPosition: uint64(o.Serving.Position), More: o.More,
-			Position: uint64(o.Position), At: o.At, By: o.By.Name, BySource: o.By.Source,
-		}
-		if source := in.Objects.Get(o.Object); source != nil {
-			x.GitRevision = history.GitRevision(source.Raw)
-		}
-		if !o.Serving.Digest.IsZero() {
-			x.Serving = o.Serving.Digest.String()
-		}
-		for _, f := range o.Fields {
-			x.Fields = append(x.Fields, FieldChange{Path: f.Path, Bad: f.Bad, Good: f.Good})
-		}
-		out.Objects = append(out.Objects, x)
-	}
-	for _, k := range p.Stays {
-		out.Stays = append(out.Stays, k.String())
-	}
-	for _, f := range p.Problems {
-		out.Problems = append(out.Problems, findingOf(f.Finding, &f.Object))
-	}
-	if p.Loses != nil {
-		out.Loses = p.Loses.String()
-	}
-
-	if pin := in.Fleet.Pinned(); pin != nil && !p.Pin {
-		out.Notes = append(out.Notes, fmt.Sprintf("the fleet is pinned to r%d by %s: none of this is served until that hold is released", pin.Revision, pin.ID))
-	}
-	return out
 }

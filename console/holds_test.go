@@ -12,8 +12,10 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/chancery-dev/chancery/console"
+	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/federation/pki"
 	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
 )
 
 const webKey = "east:Mapping.getambassador.io/default/web"
@@ -67,18 +69,18 @@ func TestRollback(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := console.PlannedObject{
-		Object: webKey, What: "changed", By: "alice", BySource: "file", GitRevision: "c2",
-		Fields: []console.FieldChange{{Path: "spec.timeout_ms", Bad: json.RawMessage("300"), Good: json.RawMessage("5000")}},
+	want := command.PlannedObject{
+		What: "changed", By: "alice", BySource: "file", GitRevision: "c2",
+		Fields: []projector.Field{{Path: "spec.timeout_ms", Bad: json.RawMessage("300"), Good: json.RawMessage("5000")}},
 	}
 	if len(p.Objects) != 1 {
 		t.Fatalf("plan: %+v", p)
 	}
 	got := p.Objects[0]
-	if got.Serving == "" || got.ServingPosition == 0 || got.Position <= got.ServingPosition || got.At.IsZero() {
+	if got.Object.String() != webKey || got.Serving.IsZero() || got.ServingPosition == 0 || got.Position <= got.ServingPosition || got.At.IsZero() {
 		t.Errorf("planned %+v", got)
 	}
-	got.Serving, got.ServingPosition, got.Position, got.At = "", 0, 0, time.Time{}
+	got.Object, got.Serving, got.ServingPosition, got.Position, got.At = ledger.ObjectKey{}, ledger.Digest{}, 0, 0, time.Time{}
 	if d := cmp.Diff(want, got); d != "" {
 		t.Errorf("planned (-want +got):\n%s", d)
 	}
@@ -109,8 +111,8 @@ func TestRollback(t *testing.T) {
 	if a.Hold != "h1" || a.Objects != 1 || a.Position == 0 {
 		t.Errorf("answer %+v", a)
 	}
-	s = in.waitStatus(func(s console.Status) bool { return s.Target.CompiledPosition >= a.Position && s.InSync })
-	if s.Target.Fingerprint != p.After {
+	s = in.waitStatus(func(s console.Status) bool { return s.Target.CompiledPosition >= uint64(a.Position) && s.InSync })
+	if s.Target.Fingerprint != p.After.String() {
 		t.Errorf("served is %s, planned was %s", s.Target.Fingerprint, p.After)
 	}
 	if s.State != console.Held || !strings.Contains(s.Sentence, "in sync, 1 hold") || len(s.Holds) != 1 {
@@ -131,7 +133,7 @@ func TestRollback(t *testing.T) {
 		t.Errorf("held objects %+v", h.Objects)
 	}
 	one := get[console.Object](t, c, "/v1/objects/east/Mapping.getambassador.io/default/web")
-	if one.State != "held" || one.Hold == nil || one.Hold.ID != "h1" || one.Hold.Trial || one.Serving != p.Objects[0].Serving {
+	if one.State != "held" || one.Hold == nil || one.Hold.ID != "h1" || one.Hold.Trial || one.Serving != p.Objects[0].Serving.String() {
 		t.Errorf("object %+v, hold %+v", one, one.Hold)
 	}
 
@@ -184,16 +186,16 @@ func TestRollbackOfADeletion(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(p.Objects) != 1 || p.Objects[0].What != "deleted" || p.Objects[0].Serving == "" {
+	if len(p.Objects) != 1 || p.Objects[0].What != "deleted" || p.Objects[0].Serving.IsZero() {
 		t.Fatalf("plan %+v", p)
 	}
 	a, err := c.Rollback(ctx, console.RollbackCommand{Objects: []string{"mapping/default/gone"}, Expect: p.Digest, Consent: true, Reason: "an accident"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	in.waitStatus(func(s console.Status) bool { return s.Target.CompiledPosition >= a.Position && s.InSync })
+	in.waitStatus(func(s console.Status) bool { return s.Target.CompiledPosition >= uint64(a.Position) && s.InSync })
 	one := get[console.Object](t, c, "/v1/objects/east/Mapping/default/gone")
-	if !one.Deleted || one.State != "held" || one.Hold == nil || one.Serving != p.Objects[0].Serving || !strings.Contains(string(one.Canonical), `"/gone/"`) {
+	if !one.Deleted || one.State != "held" || one.Hold == nil || one.Serving != p.Objects[0].Serving.String() || !strings.Contains(string(one.Canonical), `"/gone/"`) {
 		t.Errorf("object %+v", one)
 	}
 	if l := get[console.List[console.Object]](t, c, "/v1/objects?state=held"); len(l.Items) != 1 {

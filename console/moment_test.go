@@ -356,7 +356,7 @@ func TestWhatAHoldServes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(d.Objects) != 1 || d.Objects[0].Hold == nil || d.Objects[0].Hold.Reason != "5xx" || d.Objects[0].Hold.Position != a.Position || len(d.Objects[0].Parts) == 0 {
+	if len(d.Objects) != 1 || d.Objects[0].Hold == nil || d.Objects[0].Hold.Reason != "5xx" || d.Objects[0].Hold.Position != uint64(a.Position) || len(d.Objects[0].Parts) == 0 {
 		t.Errorf("diff %+v", d.Objects)
 	}
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/federation/hub"
 )
 
@@ -52,16 +53,16 @@ func (s *server) registerProposals(api huma.API) {
 			ID   string `path:"id" maxLength:"63"`
 			Body ApproveCommand
 		},
-		) (*body[Answer], error) {
-			return s.do(ctx, p.Body.Fleet, hub.Request{Reason: p.Body.Reason, Approve: &hub.ApproveRequest{ID: p.ID, Expect: p.Body.Expect}})
+		) (*body[command.Answer], error) {
+			return s.do(ctx, p.Body.Fleet, command.Request{Reason: p.Body.Reason, Approve: &command.ApproveRequest{ID: p.ID, Expect: p.Body.Expect}})
 		})
 	huma.Register(api, commandOperation(rightHold, "reject", "/v1/proposals/{id}/reject", "Reject a proposal"),
 		func(ctx context.Context, p *struct {
 			ID   string `path:"id" maxLength:"63"`
 			Body RejectCommand
 		},
-		) (*body[Answer], error) {
-			return s.do(ctx, p.Body.Fleet, hub.Request{Reason: p.Body.Reason, Reject: &hub.RejectRequest{ID: p.ID}})
+		) (*body[command.Answer], error) {
+			return s.do(ctx, p.Body.Fleet, command.Request{Reason: p.Body.Reason, Reject: &command.RejectRequest{ID: p.ID}})
 		})
 }
 
@@ -87,13 +88,13 @@ func (c *Client) Proposals(ctx context.Context, fleet string) (List[Proposal], e
 }
 
 // Approve approves and carries out somebody else's proposal.
-func (c *Client) Approve(ctx context.Context, id string, p ApproveCommand) (Answer, error) {
-	var out Answer
+func (c *Client) Approve(ctx context.Context, id string, p ApproveCommand) (command.Answer, error) {
+	var out command.Answer
 	return out, c.Post(ctx, "/v1/proposals/"+url.PathEscape(id)+"/approve", p, &out)
 }
 
 // Reject ends a proposal.
-func (c *Client) Reject(ctx context.Context, id string, p RejectCommand) (Answer, error) {
-	var out Answer
+func (c *Client) Reject(ctx context.Context, id string, p RejectCommand) (command.Answer, error) {
+	var out command.Answer
 	return out, c.Post(ctx, "/v1/proposals/"+url.PathEscape(id)+"/reject", p, &out)
 }

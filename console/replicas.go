@@ -7,6 +7,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/ledger/replica"
 )
@@ -20,7 +21,7 @@ func (s *server) registerReplicas(api huma.API) {
 	huma.Register(api, commandOperation(rightOperate, "handover", "/v1/handover", "Hand the ledger over to one replica"), s.handover)
 }
 
-func (s *server) handover(ctx context.Context, p *body[HandoverCommand]) (*body[Answer], error) {
+func (s *server) handover(ctx context.Context, p *body[HandoverCommand]) (*body[command.Answer], error) {
 	name := p.Body.Replica
 	var names []string
 	for _, r := range s.replicas().Replicas {
@@ -36,13 +37,13 @@ func (s *server) handover(ctx context.Context, p *body[HandoverCommand]) (*body[
 		if err := s.Handover(ctx); err != nil {
 			return nil, huma.Error409Conflict(err.Error())
 		}
-		return &body[Answer]{Answer{Position: uint64(s.Ledger.Size()), Message: name + " has every acknowledged record and may run alone"}}, nil
+		return &body[command.Answer]{command.Answer{Position: s.Ledger.Size(), Message: name + " has every acknowledged record and may run alone"}}, nil
 	}
 	return nil, huma.Error404NotFound(fmt.Sprintf("the hub has no replica %q; its replicas are %q", name, names))
 }
 
 // Handover hands the ledger over to a replica, so that the others can be removed.
-func (c *Client) Handover(ctx context.Context, replica string) (out Answer, err error) {
+func (c *Client) Handover(ctx context.Context, replica string) (out command.Answer, err error) {
 	return out, c.Post(ctx, "/v1/handover", HandoverCommand{Replica: replica}, &out)
 }
 

@@ -6,7 +6,7 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/chancery-dev/chancery/federation/hub"
+	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/projector/explain"
 )
 
@@ -33,64 +33,17 @@ type RollbackCommand struct {
 	Reason    string    `json:"reason,omitempty" maxLength:"1000"`
 }
 
-// RollbackPlan is the predicted effect of a rollback.
-type RollbackPlan struct {
-	Fleet  string `json:"fleet"`
-	Digest string `json:"digest" doc:"digest of the plan; pass it as expect to carry out exactly this plan"`
-	From   uint64 `json:"from" doc:"revision that is served now"`
-	Pin    bool   `json:"pin,omitempty" doc:"the whole revision is served"`
-	// To is the revision of the restore point, or 0 if it is not a revision.
-	To         uint64    `json:"to,omitempty"`
-	ToPosition uint64    `json:"toPosition" doc:"position in the ledger to go back to"`
-	ToAt       time.Time `json:"toAt,omitzero"`
-	Until      time.Time `json:"until,omitzero"`
-	// Objects lists the objects that are served as they were at the restore point.
-	Objects []PlannedObject `json:"objects"`
-	// Before and After are the fingerprints of what is served now and of what would be served.
-	Before string `json:"before"`
-	After  string `json:"after"`
+// RollbackPreview is the plan of a rollback, with its effect on what Envoys get.
+type RollbackPreview struct {
+	command.RollbackPlan
 	// Compared is false if a snapshot is not stored. The effect is then unknown.
 	Compared bool `json:"compared"`
 	// Effect lists the changes of the configuration, grouped by the objects that cause them. Counts
 	// has the number of changed parts of each kind.
 	Effect []explain.ObjectDifference `json:"effect,omitempty"`
 	Counts map[string]int             `json:"counts,omitempty"`
-	Edges  int                        `json:"edges" doc:"number of edge servers in the fleet"`
-	Envoys int                        `json:"envoys" doc:"number of connected Envoys"`
-	// If Missing is not empty, the rollback is refused without force; for Exposes and Loses, it is
-	// refused without consent.
-	Missing []string       `json:"missing,omitempty" doc:"things that the restore point needs and that are gone"`
-	Exposes []hub.Exposure `json:"exposes,omitempty" doc:"what the rollback would newly expose"`
-	Loses   string         `json:"loses,omitempty" doc:"what the rollback would remove, if that is a lot"`
-	// Held lists objects that changed since the restore point but stay as a hold serves them.
-	// Either the hold already does what was requested, or it considers their version at the restore
-	// point bad.
-	Held []hub.HeldBack `json:"held,omitempty"`
-	// Stays lists objects that changed since the restore point but are always served as they are.
-	Stays []string `json:"stays,omitempty"`
 	// Problems lists findings that do not exist now.
 	Problems []Finding `json:"problems,omitempty"`
-	More     int       `json:"more,omitempty" doc:"number of lines omitted from missing, exposes, held, stays and problems"`
-	Notes    []string  `json:"notes,omitempty"`
-}
-
-// PlannedObject is one object of a RollbackPlan.
-type PlannedObject struct {
-	Object string `json:"object"`
-	What   string `json:"what" enum:"changed,created,deleted" doc:"what has changed since the restore point"`
-	// Serving is the digest of the version that would be served, or "" for none. ServingPosition is
-	// where it was recorded.
-	Serving         string        `json:"serving,omitempty"`
-	ServingPosition uint64        `json:"servingPosition,omitempty"`
-	Fields          []FieldChange `json:"fields,omitempty"`
-	More            int           `json:"more,omitempty" doc:"number of fields that are not listed"`
-	// Position, At and By describe the newest change.
-	Position uint64    `json:"position,omitempty"`
-	At       time.Time `json:"at,omitzero"`
-	By       string    `json:"by,omitempty"`
-	BySource string    `json:"bySource,omitempty"`
-	// GitRevision is the Git revision named by the source.
-	GitRevision string `json:"gitRevision,omitempty"`
 }
 
 // FieldChange is a field with its bad and its good value. A value is absent if that version does
@@ -120,20 +73,20 @@ type ExtendCommand struct {
 }
 
 // PlanRollback returns the effect of a rollback.
-func (c *Client) PlanRollback(ctx context.Context, p RollbackCommand) (RollbackPlan, error) {
-	var out RollbackPlan
+func (c *Client) PlanRollback(ctx context.Context, p RollbackCommand) (RollbackPreview, error) {
+	var out RollbackPreview
 	return out, c.Post(ctx, "/v1/rollback/plan", p, &out)
 }
 
 // Rollback serves what changed since a restore point as it was there.
-func (c *Client) Rollback(ctx context.Context, p RollbackCommand) (Answer, error) {
-	var out Answer
+func (c *Client) Rollback(ctx context.Context, p RollbackCommand) (command.Answer, error) {
+	var out command.Answer
 	return out, c.Post(ctx, "/v1/rollback", p, &out)
 }
 
 // Freeze freezes a scope.
-func (c *Client) Freeze(ctx context.Context, p FreezeCommand) (Answer, error) {
-	var out Answer
+func (c *Client) Freeze(ctx context.Context, p FreezeCommand) (command.Answer, error) {
+	var out command.Answer
 	return out, c.Post(ctx, "/v1/freezes", p, &out)
 }
 
@@ -144,7 +97,7 @@ func (c *Client) Hold(ctx context.Context, fleet, id string) (Hold, error) {
 }
 
 // Extend changes the end of a hold.
-func (c *Client) Extend(ctx context.Context, id string, p ExtendCommand) (Answer, error) {
-	var out Answer
+func (c *Client) Extend(ctx context.Context, id string, p ExtendCommand) (command.Answer, error) {
+	var out command.Answer
 	return out, c.Post(ctx, "/v1/holds/"+url.PathEscape(id)+"/extend", p, &out)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/federation/rollout"
 )
@@ -63,13 +64,13 @@ func (s *server) registerRollouts(api huma.API) {
 			return out, err
 		})
 	huma.Register(api, commandOperation(rightOperate, "steer-rollout", "/v1/rollouts/steer", "Promote, pause, resume or abort a rollout"),
-		func(ctx context.Context, p *struct{ Body RolloutCommand }) (*body[Answer], error) {
-			return s.do(ctx, p.Body.Fleet, hub.Request{Reason: p.Body.Reason, Rollout: &hub.RolloutRequest{Step: federation.Step(p.Body.Step), ID: p.Body.ID, Upgrade: p.Body.Upgrade, Pool: p.Body.Pool}})
+		func(ctx context.Context, p *struct{ Body RolloutCommand }) (*body[command.Answer], error) {
+			return s.do(ctx, p.Body.Fleet, command.Request{Reason: p.Body.Reason, Rollout: &command.RolloutRequest{Step: federation.Step(p.Body.Step), ID: p.Body.ID, Upgrade: p.Body.Upgrade, Pool: p.Body.Pool}})
 		})
 }
 
 // SteerRollout promotes, pauses, resumes or aborts a rollout.
-func (c *Client) SteerRollout(ctx context.Context, p RolloutCommand) (out Answer, err error) {
+func (c *Client) SteerRollout(ctx context.Context, p RolloutCommand) (out command.Answer, err error) {
 	return out, c.Post(ctx, "/v1/rollouts/steer", p, &out)
 }
 
@@ -178,7 +179,7 @@ func emptyRings(in hub.Inside) (out []string) {
 // wholePosition returns the position up to which a revision has all changes.
 func wholePosition(f *federation.FleetState, revision uint64) uint64 {
 	for n := revision; f.Revision(n) != nil; n-- {
-		if r := f.Revision(n); len(r.Withheld) == 0 && (n == revision || r.Served) {
+		if r := f.Revision(n); len(r.Deferred) == 0 && (n == revision || r.Served) {
 			return uint64(r.Position)
 		}
 	}

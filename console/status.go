@@ -82,17 +82,7 @@ func statusOf(in hub.Inside, install string, replicas replica.Status) Status {
 		out.State = Applying
 	}
 	out.Recovering = in.Listening || f.Lost != nil && f.Lost.Open
-	for _, e := range slices.Backward(federation.Missing(in.Edges, in.Now)) {
-		out.Missing, out.MissingSince = out.Missing+max(len(e.Envoys), 1), e.At
-	}
-	for _, e := range in.Edges {
-		if !e.LacksEnvoy(in.Now) {
-			continue
-		}
-		if out.Missing++; out.MissingSince.IsZero() || e.Current.Before(out.MissingSince) {
-			out.MissingSince = e.Current
-		}
-	}
+	out.Missing, out.MissingSince = federation.MissingEnvoys(in.Edges, in.Now)
 	out.InSync = out.Target != nil && (out.State == Serving || out.State == Held) && !out.Degraded()
 	for _, e := range in.Edges {
 		if w, _ := edgeState(in, e); (w == Behind || w == Rejected) && (out.BehindSince.IsZero() || e.Current.Before(out.BehindSince)) {
@@ -133,7 +123,7 @@ func changesWait(in hub.Inside) bool {
 	case in.Compiled.IsZero():
 		return true
 	}
-	n := f.Head()
+	n := f.NewestFull()
 	return in.Compiled != f.Target.Fingerprint && (n == nil || n.Fingerprint != in.Compiled || !n.Refused())
 }
 

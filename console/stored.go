@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/federation/history"
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/federation/install"
@@ -73,16 +74,16 @@ func (h *StoredHub) View(context.Context) (hub.Inside, error) {
 }
 
 // Do returns an error.
-func (*StoredHub) Do(context.Context, hub.Request) (hub.Answer, error) {
-	return hub.Answer{}, fmt.Errorf("cannot make decisions with --offline; start chancery serve and omit the flag: %w", hub.ErrRefused)
+func (*StoredHub) Do(context.Context, command.Request) (command.Answer, error) {
+	return command.Answer{}, fmt.Errorf("cannot make decisions with --offline; start chancery serve and omit the flag: %w", command.ErrRefused)
 }
 
 // Join returns an error.
 func (*StoredHub) Join(context.Context, federation.Joining) (ledger.ClusterAddedData, error) {
-	return ledger.ClusterAddedData{}, fmt.Errorf("clusters cannot join with --offline: %w", hub.ErrRefused)
+	return ledger.ClusterAddedData{}, fmt.Errorf("clusters cannot join with --offline: %w", command.ErrRefused)
 }
 
 // Plan returns an error.
-func (*StoredHub) Plan(context.Context, hub.RollbackRequest) (hub.RollbackPlan, error) {
-	return hub.RollbackPlan{}, fmt.Errorf("cannot plan with --offline; start chancery serve and omit the flag: %w", hub.ErrRefused)
+func (*StoredHub) Plan(context.Context, command.RollbackRequest) (command.RollbackPlan, error) {
+	return command.RollbackPlan{}, fmt.Errorf("cannot plan with --offline; start chancery serve and omit the flag: %w", command.ErrRefused)
 }

@@ -331,18 +331,6 @@ type Resource struct {
 	Body json.RawMessage `json:"body,omitempty"`
 }
 
-// Answer is the result of a command.
-type Answer struct {
-	Position uint64 `json:"position" doc:"position of the recorded decision"`
-	Hold     string `json:"hold,omitempty"`
-	Revision uint64 `json:"revision,omitempty"`
-	From     uint64 `json:"from,omitempty"`
-	Objects  int    `json:"objects,omitempty" doc:"objects that a rollback holds"`
-	Proposal string `json:"proposal,omitempty" doc:"the proposal that was made instead, if a second person must approve"`
-	Fleet    string `json:"fleet,omitempty" doc:"the affected fleet, if there are several"`
-	Message  string `json:"message"`
-}
-
 // Verified is the result of verifying the ledger.
 type Verified struct {
 	OK       bool   `json:"ok"`

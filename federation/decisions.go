@@ -81,17 +81,17 @@ type RevisionData struct {
 	Held       map[ledger.ObjectKey]ledger.Digest `json:"held,omitempty"`
 	HeldDigest ledger.Digest                      `json:"heldDigest,omitzero"`
 	HeldCount  int                                `json:"heldCount,omitempty"`
-	// Partial means that the revision was compiled for a rollout in waves. Withheld has the earlier
+	// Partial means that the revision was compiled for a rollout in waves. Deferred has the earlier
 	// versions of the objects whose changes it leaves out. A FleetState adds them to Held.
 	Partial  bool                         `json:"partial,omitempty"`
-	Withheld map[ledger.ObjectKey]Version `json:"withheld,omitempty"`
+	Deferred map[ledger.ObjectKey]Version `json:"deferred,omitempty"`
 }
 
-// Withhold makes the revision a partial one. It fails if that does not fit into an event.
-func (r *RevisionData) Withhold(versions map[ledger.ObjectKey]*projector.Object) error {
-	r.Partial, r.Withheld = true, map[ledger.ObjectKey]Version{}
+// Defer makes the revision a partial one. It fails if that does not fit into an event.
+func (r *RevisionData) Defer(versions map[ledger.ObjectKey]*projector.Object) error {
+	r.Partial, r.Deferred = true, map[ledger.ObjectKey]Version{}
 	for k, o := range versions {
-		r.Withheld[k] = VersionOf(o)
+		r.Deferred[k] = VersionOf(o)
 	}
 	if b, err := json.Marshal(r); err != nil || len(b) > MaxHoldBytes {
 		return errors.New("too many objects are held")
@@ -101,7 +101,7 @@ func (r *RevisionData) Withhold(versions map[ledger.ObjectKey]*projector.Object)
 
 // Has reports whether the revision was compiled from a version of an object or from a later one.
 func (r *RevisionData) Has(k ledger.ObjectKey, version ledger.Position) bool {
-	if v, ok := r.Withheld[k]; ok {
+	if v, ok := r.Deferred[k]; ok {
 		return v.Position >= version
 	}
 	return r.Position >= version

@@ -46,7 +46,7 @@ func (r RevisionData) describe() string {
 	if n := max(len(r.Held), r.HeldCount); n > 0 {
 		held = fmt.Sprintf(", %d held", n)
 	}
-	if n := len(r.Withheld); n > 0 {
+	if n := len(r.Deferred); n > 0 {
 		held += ", without " + Count(n, "waiting change")
 	}
 	return fmt.Sprintf("r%d is %s: %s, %s, from position %d%s", r.Revision, r.Fingerprint.Short(), Count(r.Routes, "route"), Count(r.Listeners, "listener"), r.Position, held)

@@ -219,9 +219,28 @@ func (e SeenEdge) LacksEnvoy(now time.Time) bool {
 	return e.Online(now) && !e.Remote && !e.Stopping && len(e.Envoys) == 0 && now.Sub(e.Current) >= EdgeSilence
 }
 
-// Missing returns the edges that fell silent without saying that they stop, the longest silent first. It
+// MissingEnvoys returns the number of Envoys that should serve and are not heard of, and since when the first of
+// them is missing.
+func MissingEnvoys(edges map[string]SeenEdge, now time.Time) (n int, since time.Time) {
+	add := func(envoys int, at time.Time) {
+		if n += envoys; since.IsZero() || at.Before(since) {
+			since = at
+		}
+	}
+	for _, e := range missingEdges(edges, now) {
+		add(max(len(e.Envoys), 1), e.At)
+	}
+	for _, e := range edges {
+		if e.LacksEnvoy(now) {
+			add(1, e.Current)
+		}
+	}
+	return n, since
+}
+
+// missingEdges returns the edges that fell silent without saying that they stop, the longest silent first. It
 // leaves out those that a new edge with their identity has replaced, and those that are long gone.
-func Missing(edges map[string]SeenEdge, now time.Time) []SeenEdge {
+func missingEdges(edges map[string]SeenEdge, now time.Time) []SeenEdge {
 	var silent []SeenEdge
 	arrivals := map[string][]time.Time{} // by identity
 	for _, e := range edges {

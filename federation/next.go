@@ -113,7 +113,7 @@ func Next(s *State, f *FleetState, in Inputs) []Decision {
 		add(ResultDecision, v)
 	}
 
-	newest := f.Head()
+	newest := f.NewestFull()
 	if c := in.Compiled; c != nil && !in.Outdated && (newest == nil || newest.Fingerprint != c.Fingerprint) && f.lost(*c) == nil {
 		first, next := s.Revise(f, *c, in.Build)
 		if out = append(out, first...); next == nil {

@@ -208,7 +208,7 @@ func (f *FleetState) wave(at time.Time, t projector.Target) {
 		return
 	}
 	f.LastRollout().end(Replaced, at)
-	if r := f.Revision(t.Revision); t.Why == "rollout" && r != nil && len(r.Withheld) == 0 {
+	if r := f.Revision(t.Revision); t.Why == "rollout" && r != nil && len(r.Deferred) == 0 {
 		f.Paused = nil // nothing waits any more
 	}
 }

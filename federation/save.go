@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
@@ -120,7 +121,9 @@ func (h *HeldVersions) Save() ([]byte, error) {
 	number := func(v *versionIn) int {
 		n, ok := numbers[VersionOf(v.object)]
 		if !ok {
-			objects = append(objects, v.object)
+			o := *v.object
+			o.FirstTime = time.Time{} // only versions from the fold have it, and no hold reads it
+			objects = append(objects, &o)
 			n = len(objects)
 			numbers[VersionOf(v.object)] = n
 		}

@@ -118,8 +118,8 @@ func (f *FleetState) Newest() *RevisionState {
 	return f.Revisions[len(f.Revisions)-1]
 }
 
-// Head returns the newest revision that is not partial, or nil if there is none.
-func (f *FleetState) Head() *RevisionState {
+// NewestFull returns the newest revision that is not partial, or nil if there is none.
+func (f *FleetState) NewestFull() *RevisionState {
 	for _, r := range slices.Backward(f.Revisions) {
 		if !r.Partial {
 			return r
@@ -131,11 +131,11 @@ func (f *FleetState) Head() *RevisionState {
 // Fate returns what became of a revision, as RevisionState.Fate does. One that only returns to what the target
 // has shares its fate.
 func (f *FleetState) Fate(r *RevisionState) string {
-	w, head := f.Target.Wave, r == f.Head()
-	if head && !r.Refused() && r.Fingerprint == f.Target.Fingerprint && f.Revision(f.Target.Revision) != nil {
+	w, full := f.Target.Wave, r == f.NewestFull()
+	if full && !r.Refused() && r.Fingerprint == f.Target.Fingerprint && f.Revision(f.Target.Revision) != nil {
 		r = f.Revision(f.Target.Revision)
 	}
-	return r.Fate(head || r.Revision == w.Stable || r.Revision == f.Target.Revision && (w.Rollout > 0 || r.Partial))
+	return r.Fate(full || r.Revision == w.Stable || r.Revision == f.Target.Revision && (w.Rollout > 0 || r.Partial))
 }
 
 // Revision returns the revision rN, or nil if there is none.
@@ -433,9 +433,9 @@ func (f *FleetState) revision(pos ledger.Position, at time.Time, c RevisionData)
 	if c.KeptApart {
 		c.Kept = f.Kept
 	}
-	if len(c.Withheld) > 0 {
+	if len(c.Deferred) > 0 {
 		c.Held = maps.Collect(maps.All(c.Held))
-		for k, v := range c.Withheld {
+		for k, v := range c.Deferred {
 			c.Held[k] = v.Digest
 		}
 	}

@@ -18,7 +18,7 @@ const (
 	Accepted ObjectState = "accepted" // in the snapshot, as far as it has an effect
 	Rejected ObjectState = "rejected" // not in the snapshot; its last good version is, if it had one
 	Held     ObjectState = "held"     // a hold serves another version of it
-	Ignored  ObjectState = "ignored"  // nothing is served of it, and ObjectReport.Why says why
+	Ignored  ObjectState = "ignored"  // it is not served, and ObjectReport.Why says why
 )
 
 // Severity is the severity of a finding.

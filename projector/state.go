@@ -55,7 +55,7 @@ type ClusterState struct {
 	// Problem says why the newest sync was not accepted, or is "" if it was.
 	Problem string
 	Last    time.Time // time of the newest event
-	// Shadow means that nothing of the cluster is served. See SetShadow.
+	// Shadow means that the cluster's objects are not served. See SetShadow.
 	Shadow bool `json:",omitempty"`
 	// Takeovers is how often another collector process has taken over, each time within takeoverWindow of the
 	// last time, TakenAt. Collector is the process.

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the tests of the packages that $2 names $1 times each, more at once than there are processors, so that each is
 # disturbed by others, and prints how often each package failed. What ran is kept in .cache/flaky/ID, where ID stands for
-# the sources: after an interruption the same command goes on there.
+# the sources: after an interruption the same command goes on there. JOBS sets how many run at once.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 count=$1 patterns=$2
@@ -34,7 +34,7 @@ one() { # name, package, number of the run
 export -f one
 for ((run = 1; run <= count; run++)); do
 	printf "%s $run\n" "${names[@]}"
-done | xargs -L 1 -P "$((2 * $(nproc)))" bash -c 'one "$@"' one
+done | xargs -L 1 -P "${JOBS:-$((2 * $(nproc)))}" bash -c 'one "$@"' one
 
 failures=0
 for name in "${names[@]}"; do

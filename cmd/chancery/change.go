@@ -14,6 +14,7 @@ import (
 
 	"github.com/chancery-dev/chancery/console"
 	"github.com/chancery-dev/chancery/console/show"
+	"github.com/chancery-dev/chancery/federation/command"
 )
 
 // holdCommand manages holds.
@@ -181,8 +182,8 @@ func rejectCommand() *cobra.Command {
 
 // answered writes what a command did, and reports whether that is done: what was
 // only proposed is not.
-func answered(cmd *cobra.Command, g globals, a console.Answer) (bool, error) {
-	g = g.about(a.Fleet)
+func answered(cmd *cobra.Command, g globals, a command.Answer) (bool, error) {
+	g = g.about(string(a.Fleet))
 	if a.Proposal != "" {
 		fmt.Fprintf(cmd.ErrOrStderr(), "next, someone else runs: chancery hold approve %s%s\n", show.Clean(a.Proposal), g.show.Flags)
 	}
@@ -190,7 +191,7 @@ func answered(cmd *cobra.Command, g globals, a console.Answer) (bool, error) {
 }
 
 // command sends a command and writes what it did.
-func (g globals) command(cmd *cobra.Command, send func(context.Context, *console.Client) (console.Answer, error)) error {
+func (g globals) command(cmd *cobra.Command, send func(context.Context, *console.Client) (command.Answer, error)) error {
 	return g.ask(cmd.Context(), func(ctx context.Context, c *console.Client) error {
 		a, err := send(ctx, c)
 		if err != nil {
@@ -232,8 +233,8 @@ func releaseCommand(use, short string, args cobra.PositionalArgs, fits func(cons
 				if done, err := answered(cmd, g, a); err != nil || !done {
 					return err
 				}
-				return awaitServed(ctx, cmd, c, g.about(a.Fleet), func(s console.Status) bool {
-					return s.Target.Position > a.Position || s.Position >= a.Position && s.Compiled == s.Target.Fingerprint // nothing was held
+				return awaitServed(ctx, cmd, c, g.about(string(a.Fleet)), func(s console.Status) bool {
+					return s.Target.Position > uint64(a.Position) || s.Position >= uint64(a.Position) && s.Compiled == s.Target.Fingerprint // nothing was held
 				})
 			})
 		},
@@ -287,7 +288,7 @@ func extendCommand() *cobra.Command {
 			if reason, err = (&asker{cmd: cmd}).reason(reason); err != nil {
 				return err
 			}
-			return g.command(cmd, func(ctx context.Context, c *console.Client) (console.Answer, error) {
+			return g.command(cmd, func(ctx context.Context, c *console.Client) (command.Answer, error) {
 				return c.Extend(ctx, args[0], console.ExtendCommand{Fleet: g.fleet, Until: end, Reason: reason})
 			})
 		},
@@ -331,7 +332,7 @@ The freeze ends with chancery unfreeze, or at --until.`,
 				if done, err := answered(cmd, g, a); err != nil || !done {
 					return err
 				}
-				fmt.Fprintf(cmd.ErrOrStderr(), "next: chancery hold show %[1]s%[2]s, and to end it: chancery unfreeze %[1]s%[2]s\n", show.Clean(a.Hold), g.about(a.Fleet).show.Flags)
+				fmt.Fprintf(cmd.ErrOrStderr(), "next: chancery hold show %[1]s%[2]s, and to end it: chancery unfreeze %[1]s%[2]s\n", show.Clean(a.Hold), g.about(string(a.Fleet)).show.Flags)
 				return nil
 			})
 		},
@@ -452,7 +453,7 @@ object, create it again.
 			if ask.Reason, err = q.confirmed(reason, yes); err != nil {
 				return err
 			}
-			return g.command(cmd, func(ctx context.Context, c *console.Client) (console.Answer, error) {
+			return g.command(cmd, func(ctx context.Context, c *console.Client) (command.Answer, error) {
 				return c.ApproveDeletions(ctx, ask)
 			})
 		},

@@ -9,6 +9,7 @@ import (
 
 	"github.com/chancery-dev/chancery/console"
 	"github.com/chancery-dev/chancery/console/show"
+	"github.com/chancery-dev/chancery/federation/command"
 )
 
 // clustersCommand manages the clusters of an install.
@@ -59,7 +60,7 @@ then recorded, but not served yet.`, none),
 const defaultDrain = 10 * time.Minute
 
 // clusterAction returns a command that changes how a cluster stands. Before, it shows what that changes for users.
-func clusterAction(name, short, long string, command func() console.ClusterCommand) *cobra.Command {
+func clusterAction(name, short, long string, body func() console.ClusterCommand) *cobra.Command {
 	var reason string
 	var yes bool
 	cmd := &cobra.Command{
@@ -69,7 +70,7 @@ func clusterAction(name, short, long string, command func() console.ClusterComma
 			if err != nil {
 				return err
 			}
-			p := command()
+			p := body()
 			p.Action = name
 			if name != "approve" && p.Objects != "keep" {
 				if err := g.ask(cmd.Context(), func(ctx context.Context, c *console.Client) error {
@@ -81,7 +82,7 @@ func clusterAction(name, short, long string, command func() console.ClusterComma
 			if p.Reason, err = (&asker{cmd: cmd}).confirmed(reason, yes); err != nil {
 				return err
 			}
-			return g.command(cmd, func(ctx context.Context, c *console.Client) (console.Answer, error) {
+			return g.command(cmd, func(ctx context.Context, c *console.Client) (command.Answer, error) {
 				return c.Cluster(ctx, args[0], p)
 			})
 		},
@@ -116,7 +117,7 @@ func tokenCommand() *cobra.Command {
 			if reason, err = (&asker{cmd: cmd}).reason(reason); err != nil {
 				return err
 			}
-			return g.command(cmd, func(ctx context.Context, c *console.Client) (console.Answer, error) {
+			return g.command(cmd, func(ctx context.Context, c *console.Client) (command.Answer, error) {
 				return c.RevokeToken(ctx, args[0], reason)
 			})
 		},

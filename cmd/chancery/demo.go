@@ -33,6 +33,7 @@ import (
 
 	"github.com/chancery-dev/chancery/examples"
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
@@ -358,7 +359,7 @@ func (d *demo) change(ctx context.Context) error {
 var operator = ledger.Actor{Name: "visitor", Source: "operator"}
 
 func (d *demo) rollback(ctx context.Context) error {
-	a, err := d.in.hub.Do(ctx, hub.Request{Actor: operator, Reason: "trying it out", Rollback: &hub.RollbackRequest{}})
+	a, err := d.in.hub.Do(ctx, command.Request{Actor: operator, Reason: "trying it out", Rollback: &command.RollbackRequest{}})
 	if err != nil {
 		return err
 	}
@@ -375,7 +376,7 @@ func (d *demo) release(ctx context.Context) error {
 	}); err != nil {
 		return err
 	}
-	a, err := d.in.hub.Do(ctx, hub.Request{Actor: operator, Release: &hub.ReleaseRequest{ID: hold}})
+	a, err := d.in.hub.Do(ctx, command.Request{Actor: operator, Release: &command.ReleaseRequest{ID: hold}})
 	if err != nil {
 		return err
 	}

@@ -30,7 +30,7 @@ func TestDemo(t *testing.T) {
 	if err := cmd.Run(); err != nil {
 		t.Fatalf("demo: %v\n%s", err, out.String())
 	}
-	for _, want := range []string{"first routed request after", "is served as at r1", "h1 released", "is rejected", "All steps were observed"} {
+	for _, want := range []string{"first routed request after", "rolls back 1 object of fleet default to r1", "h1 released", "is rejected", "All steps were observed"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("the demo does not say %q:\n%s", want, out.String())
 		}

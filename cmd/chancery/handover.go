@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/chancery-dev/chancery/console"
+	"github.com/chancery-dev/chancery/federation/command"
 )
 
 // handoverCommand prepares the removal of replicas.
@@ -25,7 +26,7 @@ The chart runs this command when hub.replicas goes from 3 to 1.`,
 			if err != nil {
 				return err
 			}
-			return g.command(cmd, func(ctx context.Context, c *console.Client) (console.Answer, error) {
+			return g.command(cmd, func(ctx context.Context, c *console.Client) (command.Answer, error) {
 				return c.Handover(ctx, args[0])
 			})
 		},

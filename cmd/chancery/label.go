@@ -7,6 +7,7 @@ import (
 
 	"github.com/chancery-dev/chancery/console"
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/command"
 )
 
 // labelCommand gives a revision a name.
@@ -40,7 +41,7 @@ can use the name with --at and --to, and with show, diff, replay and get revisio
 			if p.Reason, err = (&asker{cmd: cmd}).reason(reason); err != nil {
 				return err
 			}
-			return g.command(cmd, func(ctx context.Context, c *console.Client) (console.Answer, error) { return c.Label(ctx, p) })
+			return g.command(cmd, func(ctx context.Context, c *console.Client) (command.Answer, error) { return c.Label(ctx, p) })
 		},
 	}
 	cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the history; prompted for on a terminal")

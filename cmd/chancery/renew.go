@@ -47,7 +47,7 @@ func (p *process) overdue() string {
 func (h *hubPart) renewals(authority *pki.Authority, expire []string) func(context.Context, *errgroup.Group) error {
 	return func(ctx context.Context, g *errgroup.Group) error {
 		stop, err := natsstream.AnswerRenewals(h.conn, func(cert []byte) ([]byte, error) {
-			departed, err := h.Departed(ctx)
+			departed, err := h.FormerMembers(ctx)
 			if err != nil {
 				return nil, err
 			}

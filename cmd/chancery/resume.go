@@ -10,6 +10,7 @@ import (
 
 	"github.com/chancery-dev/chancery/console"
 	"github.com/chancery-dev/chancery/console/show"
+	"github.com/chancery-dev/chancery/federation/command"
 )
 
 // resumeCommand serves what is compiled although the ledger lost records.
@@ -48,7 +49,7 @@ first: chancery rollback --consent.`,
 			if reason, err = q.confirmed(reason, yes); err != nil {
 				return err
 			}
-			return g.command(cmd, func(ctx context.Context, c *console.Client) (console.Answer, error) {
+			return g.command(cmd, func(ctx context.Context, c *console.Client) (command.Answer, error) {
 				return c.Resume(ctx, console.ResumeCommand{Fleet: g.fleet, Reason: reason})
 			})
 		},

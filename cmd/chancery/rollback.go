@@ -113,7 +113,7 @@ func (r rollback) run(cmd *cobra.Command, g globals, ask console.RollbackCommand
 	if err != nil {
 		return err
 	}
-	ask.Fleet = plan.Fleet
+	ask.Fleet = string(plan.Fleet)
 	if r.dryRun {
 		return show.RollbackPlan(cmd.OutOrStdout(), plan, g.show)
 	}
@@ -162,9 +162,9 @@ func (r rollback) run(cmd *cobra.Command, g globals, ask console.RollbackCommand
 	if done, err := answered(cmd, g, a); err != nil || !done {
 		return err
 	}
-	g = g.about(a.Fleet)
+	g = g.about(string(a.Fleet))
 	err = awaitServed(limited, cmd, client, g, func(s console.Status) bool {
-		return !plan.Pin && s.Target.CompiledPosition >= a.Position || s.Target.Fingerprint == plan.After
+		return !plan.Pin && s.Target.CompiledPosition >= uint64(a.Position) || s.Target.Fingerprint == plan.After.String()
 	})
 	next := "fix the source, and the hold ends by itself; or end it: chancery hold release %[1]s"
 	if plan.Pin {

@@ -14,6 +14,7 @@ import (
 	"github.com/chancery-dev/chancery/console"
 	"github.com/chancery-dev/chancery/console/show"
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/command"
 )
 
 // rolloutCommand shows and steers rollouts in waves.
@@ -144,7 +145,7 @@ func steerCommand(step federation.Step, short string) *cobra.Command {
 			if p.Reason, err = (&asker{cmd: cmd}).reason(reason); err != nil {
 				return err
 			}
-			return g.command(cmd, func(ctx context.Context, c *console.Client) (console.Answer, error) { return c.SteerRollout(ctx, p) })
+			return g.command(cmd, func(ctx context.Context, c *console.Client) (command.Answer, error) { return c.SteerRollout(ctx, p) })
 		},
 	}
 	cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the history; prompted for on a terminal")

@@ -348,7 +348,7 @@ func (w *waiter) version(ctx context.Context, a *awaited, o console.Object) (mis
 	case o.Hold != nil && (o.State == string(projector.Held) || !o.Hold.Trial):
 		return "", &exitError{code: exitRefused, err: fmt.Errorf("%s: a hold serves another version; see chancery hold show %s", o.Key, show.Clean(o.Hold.ID))}
 	case o.State == string(projector.Ignored) && (a.want == nil || routes(a.want)):
-		return "", &exitError{code: exitFindings, err: fmt.Errorf("nothing is served of %s: %s", o.Key, o.Why)}
+		return "", &exitError{code: exitFindings, err: fmt.Errorf("%s is ignored: %s", o.Key, o.Why)}
 	case o.State == "unknown":
 		return o.Key + " is not compiled yet", nil
 	}

@@ -134,7 +134,7 @@ spec: {hostname: "*", prefix: %s, service: %q}
 	waits(exitOK, "served by", "-f", put("secret.yaml", "apiVersion: v1\nkind: Secret\nmetadata: {name: lonely}\n"), "--timeout", "3m")
 
 	theirs := "apiVersion: getambassador.io/v3alpha1\nkind: Mapping\nmetadata: {name: theirs}\nspec: {ambassador_id: [other], prefix: /, service: web}\n"
-	waits(exitFindings, "nothing is served of home:Mapping.getambassador.io/default/theirs", "-f", put("theirs.yaml", theirs), "--timeout", "3m")
+	waits(exitFindings, "home:Mapping.getambassador.io/default/theirs is ignored", "-f", put("theirs.yaml", theirs), "--timeout", "3m")
 
 	// What another cluster has under the same name is not waited for.
 	write(filepath.Join(west, "web.yaml"), "7")

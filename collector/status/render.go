@@ -236,11 +236,11 @@ func conditionsOf(s projector.ObjectStatus) []metav1.Condition {
 	pinned := s.Delivery == projector.Pinned
 	switch held := s.State == projector.Held; {
 	case rejected && s.Serving.IsZero():
-		out = append(out, condition(v1alpha1.Served, false, bad.code, "nothing of the object is served: "+bad.text, recorded))
+		out = append(out, condition(v1alpha1.Served, false, bad.code, "the object is not served: "+bad.text, recorded))
 	case rejected:
 		out = append(out, condition(v1alpha1.Served, false, reasonLastGood, "the last good version is served in its place: "+bad.text, recorded))
 	case pinned || held:
-		out = append(out, condition(v1alpha1.Served, false, reasonHeld, olderOr(s, "nothing of the object is served")+": "+holder(s), decided))
+		out = append(out, condition(v1alpha1.Served, false, reasonHeld, olderOr(s, "the object is not served")+": "+holder(s), decided))
 	case s.Delivery == projector.Waiting:
 		out = append(out, condition(v1alpha1.Served, false, reasonWaiting, olderOr(s, "the object is not served yet")+": "+s.Why, recorded))
 	default:

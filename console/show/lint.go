@@ -51,7 +51,7 @@ const maxIgnored = 10
 // IgnoredText writes which objects are ignored, and why.
 func IgnoredText(b *strings.Builder, groups []LintIgnored) {
 	for _, g := range groups {
-		fmt.Fprintf(b, "nothing is served of %s: %s\n", count(len(g.Objects), "object"), Clean(g.Why))
+		fmt.Fprintf(b, "%s ignored: %s\n", count(len(g.Objects), "object"), Clean(g.Why))
 		for _, o := range g.Objects[:min(len(g.Objects), maxIgnored)] {
 			b.WriteString("    " + Clean(o) + "\n")
 		}

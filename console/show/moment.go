@@ -113,7 +113,7 @@ func Blame(w io.Writer, bl console.Blame, o Options) error {
 			})
 		}
 		if len(t.Rows) == 0 {
-			b.WriteString("Nothing of it is served, or it has no fields.\n")
+			b.WriteString("It is not served, or it has no fields.\n")
 			return
 		}
 		t.write(b, o)
@@ -125,7 +125,7 @@ func Blame(w io.Writer, bl console.Blame, o Options) error {
 
 // blamedInstead says why what is served is not what its source has.
 func blamedInstead(b *strings.Builder, bl console.Blame) {
-	served := "nothing of it is served"
+	served := "it is not served"
 	if bl.Served > 0 {
 		served = fmt.Sprintf("the served version is from position %d", bl.Served)
 	}

@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/chancery-dev/chancery/console"
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/projector/explain"
 )
 
@@ -20,15 +22,15 @@ const (
 
 // RollbackPlan writes the predicted effect of a rollback: the objects with their changes, the
 // effect on what is served, and the problems.
-func RollbackPlan(w io.Writer, p console.RollbackPlan, o Options) error {
+func RollbackPlan(w io.Writer, p console.RollbackPreview, o Options) error {
 	var names []string
 	for _, x := range p.Objects {
-		names = append(names, x.Object)
+		names = append(names, x.Object.String())
 	}
 	return view{kind: "RollbackPlan", data: p, names: names, text: func(b *strings.Builder) {
 		switch {
 		case p.Pin:
-			fmt.Fprintf(b, "Pin fleet %s from %s to %s. Changed since then:\n", Clean(p.Fleet), revision(p.From), point(p))
+			fmt.Fprintf(b, "Pin fleet %s from %s to %s. Changed since then:\n", Clean(string(p.Fleet)), revision(p.From), point(p))
 			if len(p.Objects) == 0 {
 				b.WriteString("  no object that is served\n")
 			}
@@ -49,7 +51,7 @@ func RollbackPlan(w io.Writer, p console.RollbackPlan, o Options) error {
 	}}.write(w, o)
 }
 
-func planned(b *strings.Builder, p console.RollbackPlan, o Options) {
+func planned(b *strings.Builder, p console.RollbackPreview, o Options) {
 	plannedObjects(b, p, o)
 	rollbackEffect(b, p, o)
 	rollbackObjections(b, p)
@@ -57,7 +59,7 @@ func planned(b *strings.Builder, p console.RollbackPlan, o Options) {
 }
 
 // heldBack lists what is left to holds.
-func heldBack(b *strings.Builder, p console.RollbackPlan) {
+func heldBack(b *strings.Builder, p console.RollbackPreview) {
 	if len(p.Held) == 0 {
 		return
 	}
@@ -68,7 +70,7 @@ func heldBack(b *strings.Builder, p console.RollbackPlan) {
 }
 
 // rollbackEnds says how the hold would end.
-func rollbackEnds(p console.RollbackPlan) string {
+func rollbackEnds(p console.RollbackPreview) string {
 	ends := "when it is released"
 	if !p.Until.IsZero() {
 		ends = "at " + clock(p.Until) + " UTC, or " + ends
@@ -80,10 +82,10 @@ func rollbackEnds(p console.RollbackPlan) string {
 }
 
 // restore point names the moment that a plan goes back to.
-func point(p console.RollbackPlan) string {
+func point(p console.RollbackPreview) string {
 	s := revision(p.To)
 	if s == "" {
-		s = fmt.Sprintf("position %d", p.ToPosition)
+		s = fmt.Sprintf("position %d", p.Position)
 	}
 	if !p.ToAt.IsZero() {
 		s += " (" + clock(p.ToAt) + " UTC)"
@@ -91,11 +93,11 @@ func point(p console.RollbackPlan) string {
 	return s
 }
 
-var undoing = map[string]struct{ sign, word string }{
+var undoing = map[federation.What]struct{ sign, word string }{
 	"changed": {"~", "changed"}, "created": {"-", "created"}, "deleted": {"+", "deleted"},
 }
 
-func plannedObjects(b *strings.Builder, p console.RollbackPlan, o Options) {
+func plannedObjects(b *strings.Builder, p console.RollbackPreview, o Options) {
 	b.WriteByte('\n')
 	for i, x := range p.Objects {
 		if i == maxPlanObjects {
@@ -103,7 +105,7 @@ func plannedObjects(b *strings.Builder, p console.RollbackPlan, o Options) {
 			return
 		}
 		how := undoing[x.What]
-		fmt.Fprintf(b, "%s %s   %s", how.sign, Clean(x.Object), how.word)
+		fmt.Fprintf(b, "%s %s   %s", how.sign, Clean(x.Object.String()), how.word)
 		if x.Position > 0 {
 			fmt.Fprintf(b, " at position %d, %s UTC", x.Position, clock(x.At))
 		}
@@ -121,7 +123,11 @@ func plannedObjects(b *strings.Builder, p console.RollbackPlan, o Options) {
 			fmt.Fprintf(b, "    is served as recorded at position %d\n", x.ServingPosition)
 		}
 		if x.What == "changed" {
-			fieldChanges(b, x.Fields, x.More)
+			var fields []console.FieldChange
+			for _, f := range x.Fields {
+				fields = append(fields, console.FieldChange{Path: f.Path, Bad: f.Bad, Good: f.Good})
+			}
+			fieldChanges(b, fields, x.More)
 		}
 	}
 }
@@ -163,7 +169,7 @@ func value(raw json.RawMessage) string {
 
 // rollbackEffect says what changes of what is served: in detail only where other objects are concerned, or in
 // the wide format.
-func rollbackEffect(b *strings.Builder, p console.RollbackPlan, o Options) {
+func rollbackEffect(b *strings.Builder, p console.RollbackPreview, o Options) {
 	on := fmt.Sprintf("%s with %s", count(p.Edges, "edge"), count(p.Envoys, "Envoy"))
 	switch {
 	case !p.Compared:
@@ -180,7 +186,7 @@ func rollbackEffect(b *strings.Builder, p console.RollbackPlan, o Options) {
 		}
 	}
 	effect := slices.DeleteFunc(slices.Clone(p.Effect), func(e explain.ObjectDifference) bool {
-		return o.Format != Wide && (e.Object == "" || slices.ContainsFunc(p.Objects, func(x console.PlannedObject) bool { return x.Object == e.Object }))
+		return o.Format != Wide && (e.Object == "" || slices.ContainsFunc(p.Objects, func(x command.PlannedObject) bool { return x.Object.String() == e.Object }))
 	})
 	end := "."
 	switch {
@@ -205,7 +211,7 @@ func rollbackEffect(b *strings.Builder, p console.RollbackPlan, o Options) {
 }
 
 // rollbackObjections says what speaks against it.
-func rollbackObjections(b *strings.Builder, p console.RollbackPlan) {
+func rollbackObjections(b *strings.Builder, p console.RollbackPreview) {
 	if len(p.Missing) > 0 {
 		b.WriteString("\nMISSING: the restore point needs what no longer exists. Refused without --force; or name only the objects that do not need it.\n")
 		for _, m := range p.Missing {
@@ -233,7 +239,7 @@ func rollbackObjections(b *strings.Builder, p console.RollbackPlan) {
 	if len(p.Stays) > 0 {
 		b.WriteString("\nAlso changed, but always served as it is:\n")
 		for _, k := range p.Stays {
-			b.WriteString("  " + Clean(k) + "\n")
+			b.WriteString("  " + Clean(k.String()) + "\n")
 		}
 	}
 	for _, x := range p.Objects {

@@ -16,9 +16,10 @@ import (
 
 	"github.com/chancery-dev/chancery/console"
 	"github.com/chancery-dev/chancery/console/show"
+	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/federation/history"
-	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/explain"
 )
 
@@ -80,30 +81,40 @@ func freeze() console.Hold {
 	return console.Hold{ID: "h3", Kind: "freeze", Fleet: "default", Cluster: "east", Namespace: hostile, ToPosition: 40, Position: 41, At: now.Add(-time.Hour), By: "bob", Held: 7}
 }
 
-func rollbackPlan() console.RollbackPlan {
-	p := console.RollbackPlan{
-		Fleet: "default", Digest: digest, From: 5, To: 3, ToPosition: 30, ToAt: now.Add(-time.Hour), Until: now.Add(time.Hour),
-		Before: digest, After: digest[:7] + "f" + digest[8:], Compared: true, Counts: map[string]int{"route": 2, "host": 1}, Edges: 1, Envoys: 2,
-		Objects: []console.PlannedObject{
-			{Object: object().Key, What: "changed", Serving: digest, ServingPosition: 12, Position: 31, At: now, By: "alice", BySource: "managed-fields", Fields: []console.FieldChange{
+func rollbackPlan() console.RollbackPreview {
+	key := func(kind, name string) ledger.ObjectKey {
+		return ledger.ObjectKey{Cluster: "east", Kind: kind, Namespace: "default", Name: name}
+	}
+	changed := key("Mapping", hostile)
+	changed.Group = "getambassador.io"
+	var serving ledger.Digest
+	if err := serving.UnmarshalText([]byte(digest)); err != nil {
+		panic(err)
+	}
+	p := console.RollbackPreview{Compared: true, Counts: map[string]int{"route": 2, "host": 1}}
+	p.RollbackPlan = command.RollbackPlan{
+		Fleet: "default", Digest: digest, From: 5, To: 3, Position: 30, ToAt: now.Add(-time.Hour), Until: now.Add(time.Hour),
+		Before: projector.Fingerprint(serving), After: projector.Fingerprint{1}, Edges: 1, Envoys: 2,
+		Objects: []command.PlannedObject{
+			{Object: changed, What: "changed", Serving: serving, ServingPosition: 12, Position: 31, At: now, By: "alice", BySource: "managed-fields", Fields: []projector.Field{
 				{Path: "spec.timeout_ms", Bad: json.RawMessage("300"), Good: json.RawMessage("3000")},
 				{Path: "spec." + hostile, Bad: json.RawMessage(`"` + strings.Repeat("x", 200) + "\u009b" + `"`)},
 			}},
-			{Object: "east:Mapping/default/new", What: "created", Position: 32, At: now},
-			{Object: "east:Host/default/gone", What: "deleted", Serving: digest, ServingPosition: 9, Position: 33, At: now},
+			{Object: key("Mapping", "new"), What: "created", Position: 32, At: now},
+			{Object: key("Host", "gone"), What: "deleted", Serving: serving, ServingPosition: 9, Position: 33, At: now},
 		},
-		Effect: []explain.ObjectDifference{
-			{Object: object().Key, Parts: []explain.Difference{{Kind: explain.RoutePart, Change: explain.Changed, Name: "prefix / to web", On: "* of table", Details: []string{"timeout 300ms → timeout 3s"}}}},
-			{Parts: []explain.Difference{{Kind: explain.HostPart, Change: explain.Added, Name: hostile}}, More: 2},
-		},
-		Missing:  []string{"Secret default/tls of east, which Host default/gone needs"},
-		Exposes:  []hub.Exposure{{Object: ledger.ObjectKey{Cluster: "east", Kind: "Host", Namespace: "default", Name: "gone"}, What: "is served again"}},
-		Problems: []console.Finding{{Code: "CHY1003", Severity: "error", Object: "east:Host/default/gone", Path: "spec.tlsSecret", Message: "there is no Secret"}},
-		Stays:    []string{"east:Service/default/" + hostile}, Loses: "there would be 2 routes instead of 20", More: 3,
+		Missing: []string{"Secret default/tls of east, which Host default/gone needs"},
+		Exposes: []command.Exposure{{Object: ledger.ObjectKey{Cluster: "east", Kind: "Host", Namespace: "default", Name: "gone"}, What: "is served again"}},
+		Stays:   []ledger.ObjectKey{key("Service", hostile)}, Loses: "there would be 2 routes instead of 20", More: 3,
 		Notes: []string{"a note of " + hostile},
 	}
+	p.Effect = []explain.ObjectDifference{
+		{Object: changed.String(), Parts: []explain.Difference{{Kind: explain.RoutePart, Change: explain.Changed, Name: "prefix / to web", On: "* of table", Details: []string{"timeout 300ms → timeout 3s"}}}},
+		{Parts: []explain.Difference{{Kind: explain.HostPart, Change: explain.Added, Name: hostile}}, More: 2},
+	}
+	p.Problems = []console.Finding{{Code: "CHY1003", Severity: "error", Object: "east:Host/default/gone", Path: "spec.tlsSecret", Message: "there is no Secret"}}
 	for i := range 30 {
-		p.Objects[0].Fields = append(p.Objects[0].Fields, console.FieldChange{Path: fmt.Sprintf("spec.f%d", i), Good: json.RawMessage("true")})
+		p.Objects[0].Fields = append(p.Objects[0].Fields, projector.Field{Path: fmt.Sprintf("spec.f%d", i), Good: json.RawMessage("true")})
 	}
 	return p
 }
@@ -171,7 +182,7 @@ func TestGolden(t *testing.T) {
 		{"hold-freeze", func(b *bytes.Buffer, o show.Options) error { return show.Hold(b, freeze(), o) }},
 		{"rollback-plan", func(b *bytes.Buffer, o show.Options) error { return show.RollbackPlan(b, rollbackPlan(), o) }},
 		{"rollback-plan-empty", func(b *bytes.Buffer, o show.Options) error {
-			return show.RollbackPlan(b, console.RollbackPlan{Fleet: "default", ToPosition: 9}, o)
+			return show.RollbackPlan(b, console.RollbackPreview{RollbackPlan: command.RollbackPlan{Fleet: "default", Position: 9}}, o)
 		}},
 		{"hold", func(b *bytes.Buffer, o show.Options) error { return show.Hold(b, hold(), o) }},
 		{"revisions", func(b *bytes.Buffer, o show.Options) error {
@@ -197,11 +208,11 @@ func TestGolden(t *testing.T) {
 		}},
 		{"rollback-plan-held", func(b *bytes.Buffer, o show.Options) error {
 			p := rollbackPlan()
-			p.Held = []hub.HeldBack{{Object: ledger.ObjectKey{Cluster: "east", Group: "getambassador.io", Kind: "Mapping", Namespace: "default", Name: hostile}, Hold: "h2"}}
+			p.Held = []command.HeldBack{{Object: ledger.ObjectKey{Cluster: "east", Group: "getambassador.io", Kind: "Mapping", Namespace: "default", Name: hostile}, Hold: "h2"}}
 			return show.RollbackPlan(b, p, o)
 		}},
 		{"answer", func(b *bytes.Buffer, o show.Options) error {
-			return show.Answer(b, console.Answer{Position: 42, Hold: "h1", Message: "fleet default is pinned to r4"}, o)
+			return show.Answer(b, command.Answer{Position: 42, Hold: "h1", Message: "fleet default is pinned to r4"}, o)
 		}},
 		{"verified", func(b *bytes.Buffer, o show.Options) error {
 			return show.Verified(b, console.Verified{OK: true, Position: 42, Size: 42, Root: digest, Install: "abc", Checkpoint: 40}, o)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/chancery-dev/chancery/console"
+	"github.com/chancery-dev/chancery/federation/command"
 )
 
 // short returns the first 12 digits of a digest.
@@ -76,17 +77,23 @@ func statusText(b *strings.Builder, s console.Status, o Options) {
 		section(holdTable(s.Holds, s.Now))
 	}
 	section(replicaTable(s.Replicas))
-	if len(s.PendingDeletions) > 0 {
-		b.WriteString("\nPENDING DELETIONS\n")
-		for _, wh := range s.PendingDeletions {
-			b.WriteString("  " + Clean(wh.Message) + "\n")
+	heading := ""
+	for _, p := range s.PendingDeletions {
+		next := "PENDING DELETIONS"
+		if p.Lost {
+			next = "LOST RECORDS"
 		}
+		if next != heading {
+			heading = next
+			b.WriteString("\n" + heading + "\n")
+		}
+		b.WriteString("  " + Clean(p.Message) + "\n")
 	}
 	if s.Errors+s.Warnings > 0 {
 		fmt.Fprintf(b, "\nFINDINGS  %s, %s: chancery get findings%s\n", count(s.Errors, "error"), count(s.Warnings, "warning"), o.Flags)
 	}
 	if n := s.Objects["ignored"]; n > 0 {
-		fmt.Fprintf(b, "\nIGNORED  nothing is served of %s: chancery get --state ignored%s\n", count(n, "object"), o.Flags)
+		fmt.Fprintf(b, "\nIGNORED  %s: chancery get --state ignored%s\n", count(n, "object"), o.Flags)
 		counted(b, s.Ignored)
 	}
 	if len(s.Notes) > 0 {
@@ -447,12 +454,12 @@ func Clusters(w io.Writer, l console.List[console.Cluster], o Options) error {
 func Revisions(w io.Writer, l console.List[console.Revision], o Options) error {
 	t := Table{Columns: columns("REVISION", "STATE", "TARGET", "ROUTES", "LISTENERS", "AGE", "FINGERPRINT", "LABELS", "MESSAGE", "|", "POSITION", "VALIDATOR", "BUILD")}
 	for _, r := range l.Items {
-		head := ""
+		target := ""
 		if r.Target {
-			head = "*"
+			target = "*"
 		}
 		t.Rows = append(t.Rows, []string{
-			revision(r.Revision), r.State, head, strconv.Itoa(r.Routes), strconv.Itoa(r.Listeners), age(l.Now, r.At), short(r.Fingerprint), strings.Join(r.Labels, " "), r.Message,
+			revision(r.Revision), r.State, target, strconv.Itoa(r.Routes), strconv.Itoa(r.Listeners), age(l.Now, r.At), short(r.Fingerprint), strings.Join(r.Labels, " "), r.Message,
 			strconv.FormatUint(r.Position, 10), r.Validator, r.Build,
 		})
 	}
@@ -540,10 +547,10 @@ func EventLine(w io.Writer, e console.Event, o Options) error {
 }
 
 // Answer writes the result of a command.
-func Answer(w io.Writer, a console.Answer, o Options) error {
+func Answer(w io.Writer, a command.Answer, o Options) error {
 	name := cmp.Or(a.Hold, a.Proposal)
 	if name == "" {
-		name = strconv.FormatUint(a.Position, 10)
+		name = strconv.FormatUint(uint64(a.Position), 10)
 	}
 	return view{kind: "Answer", data: a, names: []string{name}, text: func(b *strings.Builder) {
 		fmt.Fprintf(b, "%s (position %d)\n", Clean(a.Message), a.Position)

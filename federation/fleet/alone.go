@@ -57,7 +57,7 @@ func (c *Core) Targets(decision ledger.Position) bool {
 		pinned := f.Revision(pin.Revision)
 		return pinned == nil || pinned.Fingerprint == f.Target.Fingerprint
 	}
-	if r == nil || f.Rollout() != nil || len(r.Withheld) > 0 || c.outdated() || c.Untried() > 0 {
+	if r == nil || f.Rollout() != nil || len(r.Deferred) > 0 || c.outdated() || c.Untried() > 0 {
 		return false
 	}
 	return r.Position >= max(decision, c.ruled) || c.compiled.Fingerprint == r.Fingerprint && c.compiled.Position >= decision

@@ -75,8 +75,8 @@ type Compile struct {
 	touched  map[ledger.ObjectKey]struct{}
 	versions map[ledger.ObjectKey]version
 	out      *Compiled
-	// A partial compile holds the withheld versions, and then restores the overlay.
-	withheld objects
+	// A partial compile holds the deferred versions, and then restores the overlay.
+	deferred objects
 	restore  *compile.OverlayChange // nil for other compiles
 }
 
@@ -106,7 +106,7 @@ func (c *Compile) Run() *Compiled {
 	defer c.compiler.mu.Unlock()
 	compiler, out := c.compiler.c, c.out
 	if c.restore != nil {
-		compiler.SetOverlay(compile.OverlayChange{Hold: c.withheld})
+		compiler.SetOverlay(compile.OverlayChange{Hold: c.deferred})
 	}
 	result := compiler.Compile()
 	out.Snapshot, out.Fingerprint, out.Kept = result.Snapshot, result.Snapshot.Fingerprint(), result.Kept
@@ -194,7 +194,7 @@ func (c *Core) takeCompiled(r *Compiled) {
 	if was != nil && !was.observed.IsZero() {
 		r.observed = was.observed
 	}
-	if n := c.decided().Head(); n != nil && n.Fingerprint == r.Fingerprint {
+	if n := c.decided().NewestFull(); n != nil && n.Fingerprint == r.Fingerprint {
 		r.observed = time.Time{} // what changed makes no difference
 	}
 }

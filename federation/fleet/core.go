@@ -179,7 +179,7 @@ func (c *Core) Restart(decisions *federation.State, from *Start) {
 	c.holdAnew(held)
 	c.resetVersions()
 	if r := f.Revision(f.LastGood); r != nil {
-		for k := range r.Withheld {
+		for k := range r.Deferred {
 			c.touch(k, time.Time{})
 		}
 	}
@@ -318,7 +318,7 @@ func (c *Core) busy() bool {
 
 // unrecorded reports whether the validator refused the newest compile, and that is not recorded yet.
 func (c *Core) unrecorded() bool {
-	n := c.decided().Head()
+	n := c.decided().NewestFull()
 	v, known := c.validations[c.compiled.Fingerprint]
 	return known && !v.OK && (n == nil || n.Fingerprint != c.compiled.Fingerprint || n.Validation == nil)
 }
@@ -465,8 +465,8 @@ func (c *Core) proved(k ledger.ObjectKey) (uint64, bool) {
 	}
 	_, held := r.Held[k]
 	_, kept := r.Kept[k]
-	_, withheld := r.Withheld[k]
-	return r.Revision, !held && !kept && !withheld
+	_, deferred := r.Deferred[k]
+	return r.Revision, !held && !kept && !deferred
 }
 
 func (c *Core) log(level slog.Level, message string, attrs ...slog.Attr) {

@@ -49,9 +49,9 @@ func (c *Core) Export() (encode func() ([]byte, error)) {
 	out.Departures, out.HeldVersions, out.Claims = block(c.Departures.Save()), block(c.HeldVersions.Save()), block(c.Claims.Save())
 	decisions, objects := c.Decisions.Only(c.Name), c.Objects.Clone()
 	decisions.Tokens = nil
-	good := []served{{objects: maps.Clone(c.good.objects)}}
+	good := []revisionChanges{{objects: maps.Clone(c.good.objects)}}
 	for _, s := range c.good.waiting {
-		good = append(good, served{s.revision, maps.Clone(s.objects)})
+		good = append(good, revisionChanges{s.revision, maps.Clone(s.objects)})
 	}
 	return func() ([]byte, error) {
 		out.Decisions, out.Objects = block(decisions.Save()), block(objects.Save())
@@ -99,7 +99,7 @@ func (c *Core) load(in exported) error {
 	if err != nil {
 		return err
 	}
-	good := make([]served, len(in.Good))
+	good := make([]revisionChanges, len(in.Good))
 	for i, v := range in.Good {
 		if good[i], err = v.load(fold.Objects); err != nil {
 			return err
@@ -139,8 +139,8 @@ func (in exported) fold(load federation.Loader) (*Fold, error) {
 	return f, err
 }
 
-func (v exportedVersions) load(source *projector.State) (served, error) {
-	out := served{v.Revision, map[ledger.ObjectKey]*projector.Object{}}
+func (v exportedVersions) load(source *projector.State) (revisionChanges, error) {
+	out := revisionChanges{v.Revision, map[ledger.ObjectKey]*projector.Object{}}
 	for _, k := range v.Source {
 		out.objects[k] = source.Get(k)
 	}

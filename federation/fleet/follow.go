@@ -107,13 +107,13 @@ func (c *Core) equal(r *federation.RevisionState) {
 
 // recompilePartial begins to compile a partial revision: from the fold if possible, or else from its record.
 func (c *Core) recompilePartial(r *federation.RevisionState) {
-	withheld, err := c.withheldBy(r)
+	deferred, err := c.deferredBy(r)
 	if err != nil || c.Position() != r.Position {
 		c.again, c.out.Again = r, r
 		return
 	}
 	c.updateVersions()
-	c.compilePartial(&offer{withheld: withheld, following: r})
+	c.compilePartial(&offer{deferred: deferred, following: r})
 }
 
 // followPartial takes the snapshot that a partial revision was compiled to here.

@@ -14,12 +14,12 @@ import (
 type lastGood struct {
 	objects map[ledger.ObjectKey]*projector.Object
 	changed map[ledger.ObjectKey]ledger.Position // since the newest revision was compiled, and when last
-	waiting []served                             // by revisions that are not promoted yet, oldest first
+	waiting []revisionChanges                    // by revisions that are not promoted yet, oldest first
 }
 
-// served is what a revision serves of the objects that changed since the one before;
-// nil: nothing.
-type served struct {
+// revisionChanges has the versions in a revision of the objects that changed since the one before. Nil stands
+// for an absent object.
+type revisionChanges struct {
 	revision uint64
 	objects  map[ledger.ObjectKey]*projector.Object
 }
@@ -39,7 +39,7 @@ func (g *lastGood) revision(revision uint64, c *Compiled) {
 			delete(g.changed, k)
 		}
 	}
-	next := served{revision, c.served}
+	next := revisionChanges{revision, c.served}
 	if len(g.waiting) == maxWaiting {
 		older := g.waiting[0]
 		g.waiting = g.waiting[1:]
@@ -54,20 +54,20 @@ func (g *lastGood) revision(revision uint64, c *Compiled) {
 
 // promote makes what the revisions up to the last good one serve the last good versions,
 // and returns which changed; nil: none is left. A deleted Secret that is served on
-// stays. What that revision withholds goes on waiting, and untried versions are dropped.
+// stays. What that revision defers goes on waiting, and untried versions are dropped.
 func (g *lastGood) promote(f *federation.FleetState, departed func(ledger.ObjectKey) bool, untried func(*projector.Object) bool) map[ledger.ObjectKey]*projector.Object {
-	changed, withheld := objects{}, objects{}
+	changed, deferred := objects{}, objects{}
 	good := f.Revision(f.LastGood)
 	for len(g.waiting) > 0 && g.waiting[0].revision <= f.LastGood {
 		for k, o := range g.waiting[0].objects {
-			if v, ok := good.Withheld[k]; ok && v.Digest != federation.VersionOf(o).Digest {
-				withheld[k] = o
+			if v, ok := good.Deferred[k]; ok && v.Digest != federation.VersionOf(o).Digest {
+				deferred[k] = o
 				continue
 			}
 			if o != nil && !f.Revision(g.waiting[0].revision).Served && untried(o) {
 				continue
 			}
-			delete(withheld, k)
+			delete(deferred, k)
 			if o == nil {
 				if departed(k) {
 					continue
@@ -80,8 +80,8 @@ func (g *lastGood) promote(f *federation.FleetState, departed func(ledger.Object
 		}
 		g.waiting = g.waiting[1:]
 	}
-	if len(withheld) > 0 {
-		g.waiting = slices.Insert(g.waiting, 0, served{f.LastGood, withheld})
+	if len(deferred) > 0 {
+		g.waiting = slices.Insert(g.waiting, 0, revisionChanges{f.LastGood, deferred})
 	}
 	return changed
 }
@@ -89,7 +89,7 @@ func (g *lastGood) promote(f *federation.FleetState, departed func(ledger.Object
 // drop forgets what a refused revision and later ones serve, and returns it.
 func (g *lastGood) drop(revision uint64) map[ledger.ObjectKey]*projector.Object {
 	dropped := map[ledger.ObjectKey]*projector.Object{}
-	g.waiting = slices.DeleteFunc(g.waiting, func(s served) bool {
+	g.waiting = slices.DeleteFunc(g.waiting, func(s revisionChanges) bool {
 		if s.revision < revision {
 			return false
 		}
@@ -114,7 +114,7 @@ func (g *lastGood) accepted(k ledger.ObjectKey) *projector.Object {
 
 // has reports whether a version is the last good one, or a later revision serves it.
 func (g *lastGood) has(o *projector.Object) bool {
-	return o != nil && (same(g.objects[o.Key], o) || slices.ContainsFunc(g.waiting, func(s served) bool { return same(s.objects[o.Key], o) }))
+	return o != nil && (same(g.objects[o.Key], o) || slices.ContainsFunc(g.waiting, func(s revisionChanges) bool { return same(s.objects[o.Key], o) }))
 }
 
 // refuse forgets a version that an Envoy refused: it does not become good with

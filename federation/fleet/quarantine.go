@@ -53,7 +53,7 @@ func (c *Core) quarantine() *federation.Quarantine {
 	}
 	next := f.Quarantine
 	next.Fleet = f.Name
-	switch r := f.Head(); {
+	switch r := f.NewestFull(); {
 	case next.Settings != nil && next.Settings.Term != c.state.Term:
 		next.Settings = nil
 		return &next
@@ -164,7 +164,7 @@ func (c *Core) suspectsOf(f *federation.FleetState, r *federation.RevisionState,
 // an edge's Envoy refused r, one that all of them served. later means that it is newer than r.
 func proven(f *federation.FleetState, r *federation.RevisionState) (pos ledger.Position, later bool) {
 	for _, b := range slices.Backward(f.Revisions) {
-		if !b.Refused() && len(b.Withheld) == 0 && b.Validation != nil && (r.Nacked == nil || b.Served) {
+		if !b.Refused() && len(b.Deferred) == 0 && b.Validation != nil && (r.Nacked == nil || b.Served) {
 			return b.Position, b.Revision > r.Revision
 		}
 	}
@@ -178,7 +178,7 @@ func firstSuspect(f *federation.FleetState) uint64 {
 	if len(f.Rollouts) == 0 || f.Revision(n).Nacked == nil {
 		return n
 	}
-	for n > 1 && (!f.Revision(n-1).Served || len(f.Revision(n-1).Withheld) > 0) {
+	for n > 1 && (!f.Revision(n-1).Served || len(f.Revision(n-1).Deferred) > 0) {
 		n--
 	}
 	return n
@@ -208,7 +208,7 @@ func (c *Core) forgotten(f *federation.FleetState) map[ledger.ObjectKey]projecto
 // try lets the next changes out of quarantine, once the newest revision is served. A namespace leaves it
 // when all its changes are served, unless it is on probation.
 func (c *Core) try(f *federation.FleetState) *federation.Quarantine {
-	r := f.Head()
+	r := f.NewestFull()
 	if len(f.Quarantine.Namespaces) == 0 || r == nil || r.Validation == nil || r.Refused() || c.now.Before(c.tryAfter) ||
 		c.outdated() || c.compiled.Fingerprint != r.Fingerprint ||
 		f.TargetPosition > 0 && f.Pinned() == nil && !c.triedOut(f) {

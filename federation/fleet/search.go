@@ -28,7 +28,7 @@ type Searched struct {
 // search begins a search if nothing else explains why the newest revision was refused.
 func (c *Core) search() {
 	f := c.decided()
-	r := f.Head()
+	r := f.NewestFull()
 	if c.searching || r == nil || r.Revision == c.searched || r.Nacked != nil || r.Validation == nil || r.Validation.OK || len(r.Validation.Refused) > 0 ||
 		c.state.SettingsOnTrial(f) || f.Unanswered() != nil || c.outdated() || c.compiled.Fingerprint != r.Fingerprint || c.now.Before(c.searchAfter) {
 		return

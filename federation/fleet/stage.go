@@ -46,18 +46,18 @@ type offer struct {
 	use      use
 	batch    batch
 	occasion occasion
-	head     *federation.RevisionState // nil if a partial revision is made
+	full     *federation.RevisionState // nil if a partial revision is made
 	// check means that it only finds out whether new settings change the revision in use.
 	check bool
 	// The rest is of a partial revision.
-	withheld   objects
+	deferred   objects
 	compiled   *Compiled
 	validation *federation.Validation
 	following  *federation.RevisionState // of another replica, or nil
 }
 
-// maxWithheld bounds the changes that the partial revision leaves out. Rollbacks are rare, and may fill an event.
-func (o *offer) maxWithheld() int {
+// maxDeferred bounds the changes that the partial revision leaves out. Rollbacks are rare, and may fill an event.
+func (o *offer) maxDeferred() int {
 	if o.batch.kind != rollout.Change && o.batch.kind != rollout.Override {
 		return 20_000
 	}
@@ -97,12 +97,12 @@ func (c *Core) fastLane(k ledger.ObjectKey, from, to *contents) bool {
 func (c *Core) stageNext() {
 	f := c.decided()
 	c.forgetOrders()
-	head, now := f.Head(), c.occasion(f)
-	if o := c.stage.offer; o != nil && (o.head != nil || o.validation != nil) && (!c.waves.staged || c.outdated() || o.occasion != now) {
+	full, now := f.NewestFull(), c.occasion(f)
+	if o := c.stage.offer; o != nil && (o.full != nil || o.validation != nil) && (!c.waves.staged || c.outdated() || o.occasion != now) {
 		c.stage = stage{}
 	}
 	if !c.waves.staged || c.waves.listening || c.stage.offer != nil || c.compiling != nil || c.outdated() || f.Unanswered() != nil ||
-		head.Fingerprint != c.compiled.Fingerprint || head.Validation == nil || head.Refused() {
+		full.Fingerprint != c.compiled.Fingerprint || full.Validation == nil || full.Refused() {
 		return
 	}
 	urgent := c.urgent(f)
@@ -128,8 +128,8 @@ func (c *Core) plan(f *federation.FleetState, u use) *offer {
 	if u == forReached {
 		fp = f.Target.Fingerprint
 	}
-	from, head, r := c.versions.of[fp], c.versions.of[c.compiled.Fingerprint], f.Rollout()
-	o := &offer{use: u, batch: batch{kind: rollout.Change}, withheld: objects{}}
+	from, full, r := c.versions.of[fp], c.versions.of[c.compiled.Fingerprint], f.Rollout()
+	o := &offer{use: u, batch: batch{kind: rollout.Change}, deferred: objects{}}
 	switch {
 	case u == forReached && r == nil, u == forRollout && r != nil && !c.superseded(f):
 		return nil
@@ -141,28 +141,28 @@ func (c *Core) plan(f *federation.FleetState, u use) *offer {
 		clear(c.batches.ordered) // they cannot be told from other changes
 		return o
 	}
-	gated, fast := c.changes(from, head)
+	gated, fast := c.changes(from, full)
 	stale := from.stale && !c.waves.byCluster()
 	switch {
 	case u != forRollout && !fast && (stale || len(gated) > 0):
 		return nil
 	case u != forRollout && stale:
-		gated, o.check = c.versions.between(from, head), true
+		gated, o.check = c.versions.between(from, full), true
 	case u != forRollout:
 	case stale && !c.batches.entire && !c.urgent(f): // new settings and compilers are tried alone
 	default:
 		if o.batch = c.nextBatch(gated); len(o.batch.keys) == 0 && r == nil && !stale {
 			return nil
 		}
-		if c.batches.entire || len(gated)-len(o.batch.keys) > o.maxWithheld() {
+		if c.batches.entire || len(gated)-len(o.batch.keys) > o.maxDeferred() {
 			o.batch.keys, o.batch.kind, o.batch.entire = gated, rollout.Change, true
 		}
 	}
 	for _, k := range gated {
-		o.withheld[k] = c.versions.in(from, k)
+		o.deferred[k] = c.versions.in(from, k)
 	}
 	for _, k := range o.batch.keys {
-		delete(o.withheld, k)
+		delete(o.deferred, k)
 	}
 	return o
 }
@@ -203,27 +203,27 @@ func (c *Core) superseded(f *federation.FleetState) bool {
 // prepare gets the revision for an offer. A rollout never ends with an older revision than the stable one.
 func (c *Core) prepare(f *federation.FleetState, o *offer) {
 	c.stage.offer = o
-	if head := f.Head(); len(o.withheld) == 0 && head == f.Newest() {
-		o.head = head
+	if full := f.NewestFull(); len(o.deferred) == 0 && full == f.Newest() {
+		o.full = full
 		return
 	}
 	c.updateVersions()
 	for k, version := range c.versions.of[c.compiled.Fingerprint].except { // they are not validated yet
-		if _, ok := o.withheld[k]; !ok && (projector.Holdable(k) || projector.Configures(version) || projector.Configures(c.version(k))) {
-			o.withheld[k] = version
+		if _, ok := o.deferred[k]; !ok && (projector.Holdable(k) || projector.Configures(version) || projector.Configures(c.version(k))) {
+			o.deferred[k] = version
 		}
 	}
-	if len(o.withheld) > o.maxWithheld() {
+	if len(o.deferred) > o.maxDeferred() {
 		c.giveUp("too many changes wait")
 		return
 	}
 	c.compilePartial(o)
 }
 
-// compilePartial begins to compile the fold with the earlier versions of what an offer withholds.
+// compilePartial begins to compile the fold with the earlier versions of what an offer defers.
 func (c *Core) compilePartial(o *offer) {
 	restore := &compile.OverlayChange{Hold: objects{}}
-	for k := range o.withheld {
+	for k := range o.deferred {
 		if held, ok := c.HeldVersions.Held(k); ok {
 			restore.Hold[k] = held.Object
 		} else {
@@ -231,7 +231,7 @@ func (c *Core) compilePartial(o *offer) {
 		}
 	}
 	out := &Compiled{Compiled: federation.Compiled{Position: c.Position(), Held: c.HeldVersions.Digests()}}
-	c.compiling = &Compile{compiler: c.compiler, withheld: o.withheld, restore: restore, out: out}
+	c.compiling = &Compile{compiler: c.compiler, deferred: o.deferred, restore: restore, out: out}
 	c.stage.offer, c.out.Compile = o, c.compiling
 }
 
@@ -242,7 +242,7 @@ func (c *Core) takePartial(r *Compiled) {
 	if o == nil {
 		return // the core has stopped leading
 	}
-	c.noteContents(r.Fingerprint, &contents{except: maps.Clone(o.withheld), stale: r.Position < c.settingsAt})
+	c.noteContents(r.Fingerprint, &contents{except: maps.Clone(o.deferred), stale: r.Position < c.settingsAt})
 	_, has := f.Target.Stable()
 	if o.use == forReached {
 		has = f.Target.Fingerprint
@@ -258,7 +258,7 @@ func (c *Core) takePartial(r *Compiled) {
 		o.compiled, c.stage.offer = r, o
 		c.out.Save = append(c.out.Save, Save{Snapshot: r.Snapshot, Prune: c.pruneDue(), Validate: true})
 	case o.use == forRollout && f.Rollout() != nil:
-		o.head, c.stage.offer = f.Revision(f.Target.Wave.Stable), o
+		o.full, c.stage.offer = f.Revision(f.Target.Wave.Stable), o
 	case o.use == forRollout: // the batch makes no difference; the next one may
 		c.stage.done[forRollout] = occasion{}
 	}
@@ -294,10 +294,10 @@ func (c *Core) giveUp(why string) {
 // dueOffer returns the decisions that make a target of the offer, or nil if none is ready.
 func (c *Core) dueOffer(f *federation.FleetState) (out []federation.Decision) {
 	o := c.stage.offer
-	if o == nil || o.head == nil && o.validation == nil {
+	if o == nil || o.full == nil && o.validation == nil {
 		return nil
 	}
-	r := o.head
+	r := o.full
 	if r == nil {
 		if refusedLately(f, o.compiled.Fingerprint) {
 			c.giveUp("an Envoy has refused that")
@@ -307,7 +307,7 @@ func (c *Core) dueOffer(f *federation.FleetState) (out []federation.Decision) {
 		if out, data = c.state.Revise(f, o.compiled.Compiled, c.cfg.Build); data == nil {
 			return out
 		}
-		if err := data.Withhold(o.withheld); err != nil {
+		if err := data.Defer(o.deferred); err != nil {
 			c.giveUp(err.Error())
 			return nil
 		}
@@ -374,7 +374,7 @@ func (c *Core) repeats(f *federation.FleetState, halted *federation.RevisionStat
 // triedOut reports whether edges have got all of the newest revision that they will get.
 func (c *Core) triedOut(f *federation.FleetState) bool {
 	if !c.waves.staged {
-		return f.Target.Fingerprint == f.Head().Fingerprint && !f.Arriving(c.answers, c.now)
+		return f.Target.Fingerprint == f.NewestFull().Fingerprint && !f.Arriving(c.answers, c.now)
 	}
 	if f.Revision(f.Refusal).Nacked == nil {
 		return true // the validator refused it, so edges have nothing to add

@@ -76,7 +76,7 @@ func (c *Core) validate() {
 	if _, ok := c.validations[fp]; ok {
 		return
 	}
-	if n := c.decided().Head(); n != nil && n.Fingerprint == fp && n.Validation != nil {
+	if n := c.decided().NewestFull(); n != nil && n.Fingerprint == fp && n.Validation != nil {
 		if _, err := c.cfg.Snapshots.Get(fp); err == nil {
 			return
 		}

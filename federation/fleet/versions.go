@@ -117,17 +117,17 @@ func (c *Core) recall() {
 		if r == nil || r.Position != c.Position() || c.compiling != nil || r.Revision > c.followed || c.versions.of[r.Fingerprint] != nil {
 			continue
 		}
-		if withheld, err := c.withheldBy(r); err == nil { // otherwise rollouts do without
+		if deferred, err := c.deferredBy(r); err == nil { // otherwise rollouts do without
 			c.updateVersions()
-			c.noteContents(r.Fingerprint, &contents{except: withheld, stale: r.Build != c.cfg.Build})
+			c.noteContents(r.Fingerprint, &contents{except: deferred, stale: r.Build != c.cfg.Build})
 		}
 	}
 }
 
-// withheldBy reads the versions that a revision has in place of those that it withholds.
-func (c *Core) withheldBy(r *federation.RevisionState) (out objects, err error) {
+// deferredBy reads the versions that a revision has in place of those that it defers.
+func (c *Core) deferredBy(r *federation.RevisionState) (out objects, err error) {
 	out = objects{}
-	for k, v := range r.Withheld {
+	for k, v := range r.Deferred {
 		if out[k], err = federation.ReadVersion(loader(c.cfg.Ledger), k, v); err != nil {
 			return nil, err
 		}

@@ -116,7 +116,7 @@ func saveFold(l Ledger, name ledger.FleetName, pos ledger.Position, base Base) (
 // Encode encodes the checkpoint as described in docs/format/checkpoint.md, and signs it with the
 // key for decisions.
 func (c *Checkpoint) Encode(key ed25519.PrivateKey) ([]byte, error) {
-	head := checkpointHeader{Position: c.Position, Root: c.Root, Good: c.Good, Labels: c.Labelled}
+	header := checkpointHeader{Position: c.Position, Root: c.Root, Good: c.Good, Labels: c.Labelled}
 	decisions, err := c.decisions.Save()
 	if err != nil {
 		return nil, err
@@ -124,10 +124,10 @@ func (c *Checkpoint) Encode(key ed25519.PrivateKey) ([]byte, error) {
 	blocks := []*[]byte{nil, &decisions}
 	for _, name := range slices.Sorted(maps.Keys(c.fleets)) {
 		f := c.fleets[name]
-		head.Fleets = append(head.Fleets, checkpointFleet{name, f.proofs})
+		header.Fleets = append(header.Fleets, checkpointFleet{name, f.proofs})
 		blocks = append(blocks, f.blocks()...)
 	}
-	first, err := json.Marshal(head)
+	first, err := json.Marshal(header)
 	if err != nil {
 		return nil, err
 	}
@@ -177,15 +177,15 @@ func DecodeCheckpoint(b []byte, hub ed25519.PublicKey) (*Checkpoint, error) {
 		plain = plain[w+int(n):]
 		return b
 	}
-	var head checkpointHeader
-	if err := json.Unmarshal(next(), &head); err != nil {
-		return nil, fmt.Errorf("the checkpoint's head: %w", err)
+	var header checkpointHeader
+	if err := json.Unmarshal(next(), &header); err != nil {
+		return nil, fmt.Errorf("the checkpoint's header: %w", err)
 	}
-	c := &Checkpoint{Position: head.Position, Root: head.Root, Good: head.Good, Labelled: head.Labels, fleets: map[ledger.FleetName]savedFold{}}
+	c := &Checkpoint{Position: header.Position, Root: header.Root, Good: header.Good, Labelled: header.Labels, fleets: map[ledger.FleetName]savedFold{}}
 	if c.decisions, err = federation.LoadState(next()); err != nil {
 		return nil, fmt.Errorf("the checkpoint is damaged: %w", err)
 	}
-	for _, of := range head.Fleets {
+	for _, of := range header.Fleets {
 		f := savedFold{proofs: of.Proofs}
 		for _, b := range f.blocks() {
 			*b = next()
@@ -332,15 +332,20 @@ func (b *rebuilder) lookUp(v version, to ledger.Position, lost bool) bool {
 	}
 	now := b.Objects.Get(v.object)
 	var found *projector.Object
+	var before ledger.Event
 	first, began := ledger.Position(0), time.Time{}
 	for _, entry := range entries {
 		if entry.Position > to {
 			break
 		}
 		e, err := entry.Header()
+		again := found != nil && before.Type == e.Type && before.ObjectDigest == e.ObjectDigest && before.UID == e.UID
+		before = e
 		switch {
 		case err != nil:
 			return false
+		case again: // as in the fold, a version that is sent again keeps its first position
+			continue
 		case e.Type == ledger.ObjectDelete:
 			first = 0
 			continue

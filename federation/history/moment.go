@@ -418,8 +418,8 @@ func (o opening) project(to ledger.Position, from *Checkpoint, of *federation.Re
 	if r := b.Fleet().Newest(); newest == nil && r != nil {
 		newest = &r.RevisionData
 		b.want(newest)
-		b.offerDeparted()
 	}
+	b.offerDeparted() // last, so that it does not matter which equal versions the fold has passed
 	switch {
 	case b.complete(to, false):
 		return b, proofs, nil

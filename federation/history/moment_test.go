@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/federation/history"
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/ledger"
@@ -47,7 +48,7 @@ func TestMoments(t *testing.T) {
 	w.mapping("web", "/two/")
 	w.put("Mapping", "api", `{"hostname":"*","prefix":17}`, "mallory")
 	w.settle()
-	if _, err := w.hub.Do(t.Context(), hub.Request{Actor: ledger.Actor{Name: "op"}, Rollback: &hub.RollbackRequest{Pin: true, To: one}}); err != nil {
+	if _, err := w.hub.Do(t.Context(), command.Request{Actor: ledger.Actor{Name: "op"}, Rollback: &command.RollbackRequest{Pin: true, To: one}}); err != nil {
 		t.Fatal(err)
 	}
 	var fleet federation.FleetState

@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/federation/history"
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/ledger"
@@ -94,7 +95,7 @@ func TestALabelledRevisionThatWasRecordedLate(t *testing.T) {
 		}
 		return sale.Revision > 0
 	})
-	w.do(0, hub.Request{Label: &hub.LabelRequest{Revision: sale.Revision, Name: "sale"}})
+	w.do(0, command.Request{Label: &command.LabelRequest{Revision: sale.Revision, Name: "sale"}})
 	w.mapping("web", "/after/")
 	w.settle()
 	stop()
@@ -133,7 +134,7 @@ func TestAHubStartsWithoutOldPayloads(t *testing.T) {
 		}
 		edits(rapid.IntRange(1, 15).Draw(t, "edits"))
 		labelled := rapid.Uint64Range(1, w.revisions()).Draw(t, "labelled")
-		w.do(0, hub.Request{Label: &hub.LabelRequest{Revision: labelled, Name: "sale"}})
+		w.do(0, command.Request{Label: &command.LabelRequest{Revision: labelled, Name: "sale"}})
 		edits(rapid.IntRange(1, 15).Draw(t, "more edits"))
 		stop()
 		stop = func() {}

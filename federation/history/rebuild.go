@@ -62,7 +62,7 @@ func (b *rebuilder) want(c *federation.RevisionData) {
 			b.wanted[v] = false
 		}
 	}
-	for k, v := range c.Withheld {
+	for k, v := range c.Deferred {
 		if !v.Digest.IsZero() {
 			b.wanted[version{k, v.Digest}] = true
 		}

@@ -14,6 +14,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/federation/history"
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/internal/testbed"
@@ -41,25 +42,25 @@ func (w *world) edit(i int, pick func(n int) int) {
 	case 9:
 		w.put("Host", fmt.Sprintf("h%d", pick(3)), fmt.Sprintf(`{"hostname":"h%d.example.com","tlsSecret":{"name":"cert"}}`, pick(3)), "ann")
 	case 10:
-		w.hold(i, hub.Request{Rollback: &hub.RollbackRequest{Pin: true}}, pick)
+		w.hold(i, command.Request{Rollback: &command.RollbackRequest{Pin: true}}, pick)
 	case 11:
-		w.hold(i, hub.Request{Rollback: &hub.RollbackRequest{Force: true, Consent: true}}, pick)
+		w.hold(i, command.Request{Rollback: &command.RollbackRequest{Force: true, Consent: true}}, pick)
 	case 12:
-		w.hold(i, hub.Request{Freeze: &hub.FreezeRequest{}}, pick)
+		w.hold(i, command.Request{Freeze: &command.FreezeRequest{}}, pick)
 	case 13:
-		w.hold(i, hub.Request{}, pick)
+		w.hold(i, command.Request{}, pick)
 	case 14:
 		w.put("Mapping", name, fmt.Sprintf(`{"hostname":"shop.example.com","prefix":"/s%d/","service":"10.0.0.1:9000","timeout_ms":%d}`, pick(9), 1000+pick(9)), "ann")
 	}
 }
 
 // hold makes a hold, or where there is none to make or are some already ends one.
-func (w *world) hold(i int, r hub.Request, pick func(int) int) {
+func (w *world) hold(i int, r command.Request, pick func(int) int) {
 	w.t.Helper()
 	nothing := r.Rollback == nil && r.Freeze == nil
 	w.wait("an answer", func(in hub.Inside) bool {
 		if n := len(in.Fleet.Holds); n > 0 && (nothing || n > 2) {
-			r = hub.Request{Release: &hub.ReleaseRequest{ID: in.Fleet.Holds[pick(n)].ID}}
+			r = command.Request{Release: &command.ReleaseRequest{ID: in.Fleet.Holds[pick(n)].ID}}
 		}
 		return true
 	})
@@ -69,10 +70,10 @@ func (w *world) hold(i int, r hub.Request, pick func(int) int) {
 }
 
 // do carries out a command, which may be refused.
-func (w *world) do(i int, r hub.Request) {
+func (w *world) do(i int, r command.Request) {
 	w.t.Helper()
 	r.Actor, r.Reason = ledger.Actor{Name: "op", Source: "operator"}, "test"
-	if _, err := w.hub.Do(contextOf(w.t), r); err != nil && !errors.Is(err, hub.ErrRefused) {
+	if _, err := w.hub.Do(contextOf(w.t), r); err != nil && !errors.Is(err, command.ErrRefused) {
 		w.t.Fatalf("edit %d: %v", i, err)
 	}
 }

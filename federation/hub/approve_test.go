@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
@@ -29,7 +30,7 @@ func TestASecondPersonApproves(t *testing.T) {
 	w := newWorld(t)
 	h, stop := w.startWith("a", approving)
 	w.broken(h)
-	propose := func(r hub.Request) string {
+	propose := func(r command.Request) string {
 		t.Helper()
 		r.Actor, r.Reason = alice, "5xx"
 		a, err := h.Do(t.Context(), r)
@@ -41,8 +42,8 @@ func TestASecondPersonApproves(t *testing.T) {
 		}
 		return a.Proposal
 	}
-	approve := func(by ledger.Actor, id string) (hub.Answer, error) {
-		return h.Do(t.Context(), hub.Request{Actor: by, Reason: "looked at", Approve: &hub.ApproveRequest{ID: id}})
+	approve := func(by ledger.Actor, id string) (command.Answer, error) {
+		return h.Do(t.Context(), command.Request{Actor: by, Reason: "looked at", Approve: &command.ApproveRequest{ID: id}})
 	}
 	refused := func(what string, err, kind error, says string) {
 		t.Helper()
@@ -51,7 +52,7 @@ func TestASecondPersonApproves(t *testing.T) {
 		}
 	}
 
-	p := propose(hub.Request{Rollback: &hub.RollbackRequest{}})
+	p := propose(command.Request{Rollback: &command.RollbackRequest{}})
 	w.wait(h, "the proposal", func(i hub.Inside) bool {
 		if len(i.Fleet.Proposals) != 1 || len(i.Fleet.Holds) != 0 {
 			return false
@@ -62,15 +63,15 @@ func TestASecondPersonApproves(t *testing.T) {
 		return true
 	})
 	_, err := approve(alice, p)
-	refused("one's own", err, hub.ErrForbidden, "is your own proposal")
+	refused("one's own", err, command.ErrForbidden, "is your own proposal")
 	_, err = approve(ledger.Actor{Name: "alice", Source: "holder"}, p)
-	refused("one's own with another certificate", err, hub.ErrForbidden, "is your own proposal")
+	refused("one's own with another certificate", err, command.ErrForbidden, "is your own proposal")
 	_, err = approve(bob, "p9")
-	refused("none", err, hub.ErrRefused, `no proposal "p9" is pending`)
-	_, err = h.Do(t.Context(), hub.Request{Actor: bob, Approve: &hub.ApproveRequest{ID: p, Expect: "sha256:another"}})
-	refused("another than was seen", err, hub.ErrRefused, "check it with")
-	_, err = h.Do(t.Context(), hub.Request{Actor: carol, Within: federation.Within{{Cluster: "east", Namespace: "default"}}, Approve: &hub.ApproveRequest{ID: p}})
-	refused("somebody of a namespace, of what may reach others", err, hub.ErrForbidden, "reaches beyond")
+	refused("none", err, command.ErrRefused, `no proposal "p9" is pending`)
+	_, err = h.Do(t.Context(), command.Request{Actor: bob, Approve: &command.ApproveRequest{ID: p, Expect: "sha256:another"}})
+	refused("another than was seen", err, command.ErrRefused, "check it with")
+	_, err = h.Do(t.Context(), command.Request{Actor: carol, Within: federation.Within{{Cluster: "east", Namespace: "default"}}, Approve: &command.ApproveRequest{ID: p}})
+	refused("somebody of a namespace, of what may reach others", err, command.ErrForbidden, "reaches beyond")
 	// It outlives the hub, and what was proposed stays what it was when others come.
 	stop()
 	h, stop = w.startWith("b", approving)
@@ -93,32 +94,32 @@ func TestASecondPersonApproves(t *testing.T) {
 		t.Errorf("the approval's reason is %q", d.Reason)
 	}
 	_, err = approve(bob, p)
-	refused("twice", err, hub.ErrRefused, "is pending")
+	refused("twice", err, command.ErrRefused, "is pending")
 
 	// What would be another thing by now is refused.
-	p = propose(hub.Request{Release: &hub.ReleaseRequest{ID: "h1"}})
-	other := propose(hub.Request{Release: &hub.ReleaseRequest{ID: "h1"}})
+	p = propose(command.Request{Release: &command.ReleaseRequest{ID: "h1"}})
+	other := propose(command.Request{Release: &command.ReleaseRequest{ID: "h1"}})
 	if _, err := approve(bob, p); err != nil {
 		t.Fatal(err)
 	}
 	_, err = approve(bob, other)
-	refused("a release of what is released", err, hub.ErrRefused, `no hold "h1"`)
-	if _, err := h.Do(t.Context(), hub.Request{Actor: alice, Reject: &hub.RejectRequest{ID: other}}); err != nil {
+	refused("a release of what is released", err, command.ErrRefused, `no hold "h1"`)
+	if _, err := h.Do(t.Context(), command.Request{Actor: alice, Reject: &command.RejectRequest{ID: other}}); err != nil {
 		t.Errorf("withdraw: %v", err)
 	}
 	w.wait(h, "nothing that waits", func(i hub.Inside) bool { return len(i.Fleet.Proposals) == 0 && len(i.Fleet.Holds) == 0 })
 
 	// A holder approves what is of its namespace.
 	within := federation.Within{{Cluster: "east", Namespace: "default"}}
-	p = propose(hub.Request{Within: within, Freeze: &hub.FreezeRequest{Scope: within[0]}})
-	if a, err = h.Do(t.Context(), hub.Request{Actor: carol, Within: within, Approve: &hub.ApproveRequest{ID: p}}); err != nil || a.Hold != "h2" {
+	p = propose(command.Request{Within: within, Freeze: &command.FreezeRequest{Scope: within[0]}})
+	if a, err = h.Do(t.Context(), command.Request{Actor: carol, Within: within, Approve: &command.ApproveRequest{ID: p}}); err != nil || a.Hold != "h2" {
 		t.Errorf("a freeze of a namespace by its holders: %+v, %v", a, err)
 	}
-	p = propose(hub.Request{Rollback: &hub.RollbackRequest{Pin: true}})
-	_, err = h.Do(t.Context(), hub.Request{Actor: carol, Within: within, Approve: &hub.ApproveRequest{ID: p}})
-	refused("a pin by a holder", err, hub.ErrForbidden, "reaches beyond")
-	_, err = h.Do(t.Context(), hub.Request{Actor: carol, Within: within, Reject: &hub.RejectRequest{ID: p}})
-	refused("a rejection by a holder", err, hub.ErrForbidden, "reaches beyond")
+	p = propose(command.Request{Rollback: &command.RollbackRequest{Pin: true}})
+	_, err = h.Do(t.Context(), command.Request{Actor: carol, Within: within, Approve: &command.ApproveRequest{ID: p}})
+	refused("a pin by a holder", err, command.ErrForbidden, "reaches beyond")
+	_, err = h.Do(t.Context(), command.Request{Actor: carol, Within: within, Reject: &command.RejectRequest{ID: p}})
+	refused("a rejection by a holder", err, command.ErrForbidden, "reaches beyond")
 	stop()
 }
 
@@ -131,7 +132,7 @@ func TestAProposalLapses(t *testing.T) {
 	})
 	defer stop()
 	w.broken(h)
-	if _, err := h.Do(t.Context(), hub.Request{Actor: alice, Freeze: &hub.FreezeRequest{}}); err != nil {
+	if _, err := h.Do(t.Context(), command.Request{Actor: alice, Freeze: &command.FreezeRequest{}}); err != nil {
 		t.Fatal(err)
 	}
 	w.wait(h, "its end", func(i hub.Inside) bool { return i.Fleet.Proposed == 1 && len(i.Fleet.Proposals) == 0 })
@@ -171,13 +172,13 @@ func TestADeclaredHoldIsApproved(t *testing.T) {
 	w.wait(h, "its end with the Hold", waits(0))
 	w.declare("sale", `{"kind":"Freeze","reason":"sale again"}`)
 	w.wait(h, "another", waits(1))
-	if _, err := h.Do(t.Context(), hub.Request{Actor: bob, Reject: &hub.RejectRequest{ID: "p2"}}); err != nil {
+	if _, err := h.Do(t.Context(), command.Request{Actor: bob, Reject: &command.RejectRequest{ID: "p2"}}); err != nil {
 		t.Fatal(err)
 	}
 	outgoing(projector.HoldRefused, "NotApproved")
 	w.declare("sale", `{"kind":"Freeze","reason":"sale at last"}`)
 	w.wait(h, "a third", waits(1))
-	if _, err := h.Do(t.Context(), hub.Request{Actor: bob, Approve: &hub.ApproveRequest{ID: "p3"}}); err != nil {
+	if _, err := h.Do(t.Context(), command.Request{Actor: bob, Approve: &command.ApproveRequest{ID: "p3"}}); err != nil {
 		t.Fatal(err)
 	}
 	outgoing(projector.HoldActive, "InForce")

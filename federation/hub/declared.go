@@ -12,6 +12,7 @@ import (
 
 	"github.com/chancery-dev/chancery/api/chancery/v1alpha1"
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/federation/fleet"
 	"github.com/chancery-dev/chancery/federation/install"
 	"github.com/chancery-dev/chancery/ledger"
@@ -48,7 +49,7 @@ type refusedHold struct {
 
 // declaredWork is what is to be done about one Hold resource.
 type declaredWork struct {
-	request  Request
+	request  command.Request
 	declared federation.Declared
 	err      error
 }
@@ -151,8 +152,9 @@ func (d *declines) list() []Declined {
 func (d *declarer) look(ctx context.Context) {
 	var work []declaredWork
 	now := d.hub.cfg.Now()
-	if err := d.hub.inspectFleet(ctx, d.fleet, func(i Inside) {
-		if !i.Deciding || i.Fleet.TargetPosition == 0 {
+	if err := d.hub.Inspect(ctx, func(in Inside) {
+		i, ok := in.Of(d.fleet)
+		if !ok || !i.Deciding || i.Fleet.TargetPosition == 0 {
 			d.seen = 0
 			return
 		}
@@ -217,7 +219,7 @@ func (d *declarer) due(i Inside, now time.Time) []declaredWork {
 		if p.Declared != nil && stands[p.Declared.Object] != *p.Declared {
 			out = append(out, declaredWork{
 				declared: *p.Declared,
-				request:  Request{Actor: federation.HubActor, Reason: "the Hold " + p.Declared.Object.String() + " is gone or asks for something else", Reject: &RejectRequest{ID: p.ID}},
+				request:  command.Request{Actor: federation.HubActor, Reason: "the Hold " + p.Declared.Object.String() + " is gone or asks for something else", Reject: &command.RejectRequest{ID: p.ID}},
 			})
 		}
 	}
@@ -232,7 +234,7 @@ func (d *declarer) due(i Inside, now time.Time) []declaredWork {
 		// The old one ends first, so that what the new one asks for is not held already.
 		out = slices.Insert(out, 0, declaredWork{
 			declared: *hold.Declared,
-			request:  Request{Actor: federation.HubActor, Reason: reason, Release: &ReleaseRequest{ID: hold.ID}},
+			request:  command.Request{Actor: federation.HubActor, Reason: reason, Release: &command.ReleaseRequest{ID: hold.ID}},
 		})
 	}
 	return out
@@ -257,14 +259,14 @@ func declaredOf(o *projector.Object) (federation.Declared, error) {
 }
 
 // declaredRequest reads what a Hold resource asks for.
-func declaredRequest(o *projector.Object, d federation.Declared) (Request, error) {
+func declaredRequest(o *projector.Object, d federation.Declared) (command.Request, error) {
 	var hold v1alpha1.Hold
 	if err := json.Unmarshal(o.Raw, &hold); err != nil {
-		return Request{}, fmt.Errorf("it cannot be read: %w", err)
+		return command.Request{}, fmt.Errorf("it cannot be read: %w", err)
 	}
 	spec := hold.Spec
 	own := federation.Scope{Cluster: o.Key.Cluster, Namespace: o.Key.Namespace}
-	r := Request{Actor: o.Actor, Reason: spec.Reason, Within: federation.Within{own}}
+	r := command.Request{Actor: o.Actor, Reason: spec.Reason, Within: federation.Within{own}}
 	if r.Actor.Name == "" {
 		r.Actor = ledger.Actor{Name: string(o.Key.Cluster), Source: "hold"}
 	}
@@ -276,7 +278,7 @@ func declaredRequest(o *projector.Object, d federation.Declared) (Request, error
 	case spec.Kind == v1alpha1.Freeze && (len(spec.Objects) > 0 || spec.To != nil):
 		return r, errors.New("a Freeze applies to the whole namespace: it cannot name objects or a restore point")
 	case spec.Kind == v1alpha1.Freeze:
-		r.Freeze = &FreezeRequest{Scope: own, Until: spec.Until.Time, Declared: &d}
+		r.Freeze = &command.FreezeRequest{Scope: own, Until: spec.Until.Time, Declared: &d}
 		return r, nil
 	case spec.Kind != v1alpha1.ObjectHold:
 		return r, fmt.Errorf("spec.kind is %q: want Object or Freeze", spec.Kind)
@@ -285,7 +287,7 @@ func declaredRequest(o *projector.Object, d federation.Declared) (Request, error
 	case spec.To == nil || (spec.To.Revision > 0) == !spec.To.Time.IsZero():
 		return r, errors.New("spec.to needs exactly one of revision and time")
 	}
-	r.Rollback = &RollbackRequest{Until: spec.Until.Time, Declared: &d}
+	r.Rollback = &command.RollbackRequest{Until: spec.Until.Time, Declared: &d}
 	if spec.To.Revision > 0 {
 		r.Rollback.To = uint64(spec.To.Revision)
 	} else {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/ledger"
 )
@@ -32,7 +33,7 @@ func TestAHoldCanBeDeclared(t *testing.T) {
 	w := newWorld(t)
 	h, stop := w.start("a", nil)
 	w.broken(h)
-	good := int(w.plan(h, hub.RollbackRequest{}).To)
+	good := int(w.plan(h, command.RollbackRequest{}).To)
 	objectHold := func(revision int, name string) string {
 		return fmt.Sprintf(`{"kind":"Object","objects":[{"group":"getambassador.io","kind":"Mapping","name":%q}],"to":{"revision":%d},"reason":"too slow"}`, name, revision)
 	}
@@ -116,12 +117,12 @@ func TestATeamDoesNotRollBackThroughAnOperatorsFreeze(t *testing.T) {
 	h, stop := w.start("a", nil)
 	defer stop()
 	w.broken(h)
-	w.do(h, hub.Request{Freeze: &hub.FreezeRequest{}})
+	w.do(h, command.Request{Freeze: &command.FreezeRequest{}})
 	w.declare("slow", `{"kind":"Object","objects":[{"group":"getambassador.io","kind":"Mapping","name":"web"}],"to":{"revision":1},"reason":"x"}`)
 	w.wait(h, "the refusal", func(i hub.Inside) bool {
 		return len(i.Declined) == 1 && strings.Contains(i.Declined[0].Message, "only an operator can roll back")
 	})
-	w.do(h, hub.Request{Rollback: &hub.RollbackRequest{To: 1}})
+	w.do(h, command.Request{Rollback: &command.RollbackRequest{To: 1}})
 }
 
 // TestAHoldIsTold: the cluster of a Hold resource is told what became of it.
@@ -130,7 +131,7 @@ func TestAHoldIsTold(t *testing.T) {
 	c := w.report()
 	h, stop := w.start("a", nil)
 	w.broken(h)
-	good := int(w.plan(h, hub.RollbackRequest{}).To)
+	good := int(w.plan(h, command.RollbackRequest{}).To)
 	outgoing := func(name, want string, says ...string) {
 		t.Helper()
 		message := ""
@@ -159,7 +160,7 @@ func TestAHoldIsTold(t *testing.T) {
 	outgoing("slow", "Released h1 Fixed", "h1 ended: the source was fixed")
 	w.declare("sale", `{"kind":"Freeze","reason":"sale","until":"2099-01-01T00:00:00Z"}`)
 	outgoing("sale", "Active h2 InForce", "namespace default of cluster east", "until 2099-01-01T00:00:00Z")
-	if _, err := h.Do(t.Context(), hub.Request{Actor: alice, Reason: "over", Release: &hub.ReleaseRequest{ID: "h2"}}); err != nil {
+	if _, err := h.Do(t.Context(), command.Request{Actor: alice, Reason: "over", Release: &command.ReleaseRequest{ID: "h2"}}); err != nil {
 		t.Fatal(err)
 	}
 	outgoing("sale", "Released h2 ByHand", "released by hand")

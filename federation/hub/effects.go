@@ -29,7 +29,7 @@ func (h *Hub) do(ctx context.Context, e install.Effects) {
 	for _, target := range e.Announce {
 		h.cfg.Announce(target)
 	}
-	for _, a := range e.Answers {
+	for _, a := range e.Receipts {
 		h.answer(a)
 	}
 	if len(e.Publish) > 0 {
@@ -57,7 +57,7 @@ func (h *Hub) aside(do func() install.Input) {
 }
 
 func (h *Hub) doFleet(ctx context.Context, e install.FleetEffects) {
-	f := h.served(ctx, e.Name)
+	f := h.tasks(ctx, e.Name)
 	aside := func(do func() fleet.Input) {
 		h.aside(func() install.Input { return install.Input{Fleet: install.FleetInput{Name: e.Name, Input: do()}} })
 	}
@@ -113,7 +113,7 @@ func (h *Hub) doFleet(ctx context.Context, e install.FleetEffects) {
 }
 
 // validationContext returns the context of the next validation; a fleet has one at a time.
-func (f *served) validationContext(ctx context.Context) context.Context {
+func (f *fleetTasks) validationContext(ctx context.Context) context.Context {
 	f.stopValidation()
 	ctx, f.stopValidation = context.WithCancel(ctx)
 	return ctx
@@ -202,23 +202,6 @@ func (h *Hub) compileAt(r *federation.RevisionState) (*history.Moment, error) {
 	return m, nil
 }
 
-// ensureStored makes sure that edges can fetch a revision: from the snapshot store, or
-// compiled again.
-func (h *Hub) ensureStored(r *federation.RevisionState) error {
-	if _, err := h.cfg.Snapshots.Get(r.Fingerprint); err == nil {
-		return nil
-	}
-	again, err := h.compileAt(r)
-	if err != nil {
-		return err
-	}
-	if now := again.Result.Snapshot.Fingerprint(); now != r.Fingerprint {
-		return fmt.Errorf("r%d is not on disk and this build compiles it to %s, not %s; run the build %s to bring it back",
-			r.Revision, now.Short(), r.Fingerprint.Short(), r.Build)
-	}
-	return h.cfg.Snapshots.Put(again.Result.Snapshot)
-}
-
 // storeSnapshots makes sure that the snapshots that edges may need are on disk. On one of several
 // replicas they may be missing, because another decided to serve them.
 func (h *Hub) storeSnapshots() {
@@ -232,7 +215,7 @@ func (h *Hub) storeSnapshots() {
 			if r == nil || core.Has(r.Fingerprint) {
 				continue
 			}
-			if err := h.ensureStored(r); err != nil {
+			if err := h.planner.Restore(r); err != nil {
 				h.log.Info("fetching a snapshot from another replica", slog.String("fleet", string(f.Name)), slog.Uint64("revision", r.Revision), slog.Any("reason", err))
 				core.Want(r.Fingerprint)
 			}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/federation/history"
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/ledger"
@@ -122,7 +123,7 @@ func TestTroubleStaysInItsFleet(t *testing.T) {
 	for f := range clusters {
 		wait(first, f, "r1 to be good", good(1))
 	}
-	w.do(first, hub.Request{Fleet: "frozen", Freeze: &hub.FreezeRequest{}})
+	w.do(first, command.Request{Fleet: "frozen", Freeze: &command.FreezeRequest{}})
 	checkpoint, err := history.MakeCheckpoint(w.store, w.store.Size(), ledger.Digest{}, nil)
 	if err != nil {
 		t.Fatal(err)

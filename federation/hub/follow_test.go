@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/federation/install"
 	"github.com/chancery-dev/chancery/ledger"
@@ -145,9 +146,9 @@ func TestLeadershipGoesToAnotherAndBack(t *testing.T) {
 	w.mapping("web", "/new/")
 	w.wait(second, "r2 to be good", good(2))
 	w.wait(first, "to follow", func(i hub.Inside) bool { return i.Following && i.Fleet.Target.Revision == 2 })
-	_, err := first.Do(t.Context(), hub.Request{Rollback: &hub.RollbackRequest{Pin: true}})
+	_, err := first.Do(t.Context(), command.Request{Rollback: &command.RollbackRequest{Pin: true}})
 	var not *hub.NotDecidingError
-	if !errors.As(err, &not) || not.Leader != there || !errors.Is(err, hub.ErrRefused) || !strings.Contains(err.Error(), "replica b ") {
+	if !errors.As(err, &not) || not.Leader != there || !errors.Is(err, command.ErrRefused) || !strings.Contains(err.Error(), "replica b ") {
 		t.Errorf("a command to who follows: %v", err)
 	}
 	b.set(func() { b.leading = false })
@@ -233,7 +234,7 @@ func TestOnlyWhatIsAcknowledgedIsTold(t *testing.T) {
 	}
 	done := make(chan error, 1)
 	go func() {
-		_, err := h.Do(t.Context(), hub.Request{Rollback: &hub.RollbackRequest{Pin: true}})
+		_, err := h.Do(t.Context(), command.Request{Rollback: &command.RollbackRequest{Pin: true}})
 		done <- err
 	}()
 	w.wait(h, "the pin", func(i hub.Inside) bool { return i.Fleet.Pinned() != nil })

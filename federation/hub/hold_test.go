@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/federation/fleet"
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/ledger"
@@ -69,7 +70,7 @@ func holds(n int) func(hub.Inside) bool {
 	return func(i hub.Inside) bool { return len(i.Fleet.Holds) == n }
 }
 
-func (w *world) do(h *hub.Hub, r hub.Request) hub.Answer {
+func (w *world) do(h *hub.Hub, r command.Request) command.Answer {
 	w.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
@@ -81,7 +82,7 @@ func (w *world) do(h *hub.Hub, r hub.Request) hub.Answer {
 	return a
 }
 
-func (w *world) plan(h *hub.Hub, r hub.RollbackRequest) hub.RollbackPlan {
+func (w *world) plan(h *hub.Hub, r command.RollbackRequest) command.RollbackPlan {
 	w.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
@@ -116,11 +117,11 @@ func (w *world) replays(h *hub.Hub) {
 		if _, err := w.snapshots.Prune(func(projector.Fingerprint) bool { return false }); err != nil {
 			w.t.Fatal(err)
 		}
-		a := w.do(h, hub.Request{Rollback: &hub.RollbackRequest{Pin: true, To: n}})
+		a := w.do(h, command.Request{Rollback: &command.RollbackRequest{Pin: true, To: n}})
 		if _, err := w.snapshots.Get(r.Fingerprint); err != nil {
 			w.t.Errorf("r%d is not rebuilt: %v", n, err)
 		}
-		w.do(h, hub.Request{Release: &hub.ReleaseRequest{ID: a.Hold}})
+		w.do(h, command.Request{Release: &command.ReleaseRequest{ID: a.Hold}})
 	}
 }
 
@@ -133,13 +134,13 @@ func TestARollbackHoldsTheBadChange(t *testing.T) {
 	w.broken(h)
 	web := key("Mapping", "web")
 
-	p := w.plan(h, hub.RollbackRequest{})
-	if len(p.Objects) != 1 || p.Before == p.After || len(p.Missing)+len(p.Exposes)+len(p.Problems)+p.More > 0 || p.Loses != nil || p.Digest == "" {
+	p := w.plan(h, command.RollbackRequest{})
+	if len(p.Objects) != 1 || p.Before == p.After || len(p.Missing)+len(p.Exposes)+len(p.Findings)+p.More > 0 || p.Loses != "" || p.Digest == "" {
 		t.Fatalf("the plan: %+v", p)
 	}
 	o := p.Objects[0]
 	want := []projector.Field{{Path: "spec.timeout_ms", Bad: json.RawMessage("1"), Good: json.RawMessage("4000")}}
-	if d := cmp.Diff(want, o.Fields); d != "" || o.Object != web || o.What != federation.WhatChanged || o.By.Name != "argocd" || o.At.IsZero() || o.Serving.Position == 0 {
+	if d := cmp.Diff(want, o.Fields); d != "" || o.Object != web || o.What != federation.WhatChanged || o.By != "argocd" || o.At.IsZero() || o.ServingPosition == 0 {
 		t.Errorf("of the object: %+v %s", o, d)
 	}
 	for _, fp := range []projector.Fingerprint{p.Before, p.After} {
@@ -151,19 +152,19 @@ func TestARollbackHoldsTheBadChange(t *testing.T) {
 		return len(i.Fleet.Holds) == 0 && i.Fleet.Target.Fingerprint == p.Before && i.Fleet.Revision(p.To).Fingerprint == p.After
 	})
 
-	a := w.do(h, hub.Request{Rollback: &hub.RollbackRequest{Expect: p.Digest}})
-	if a.Hold != "h1" || a.Objects != 1 || a.Revision != p.To || a.Message != fmt.Sprintf("1 object of fleet default is served as at r%d by h1 until the source is fixed or it is released", p.To) {
+	a := w.do(h, command.Request{Rollback: &command.RollbackRequest{Expect: p.Digest}})
+	if a.Hold != "h1" || a.Objects != 1 || a.Revision != p.To || a.Message != fmt.Sprintf("h1 rolls back 1 object of fleet default to r%d until the source is fixed or it is released", p.To) {
 		t.Errorf("answered %+v", a)
 	}
 	r := w.settled(h, "the rollback", served(4000))
-	if r.Fingerprint != p.After || r.Held[web] != o.Serving.Digest {
+	if r.Fingerprint != p.After || r.Held[web] != o.Serving {
 		t.Errorf("r%d is %s and holds %v; planned was %s", r.Revision, r.Fingerprint.Short(), r.Held, p.After.Short())
 	}
 	w.until(h, c, web, fmt.Sprintf("held served r%d older=true CHY0010", r.Revision))
 	if s := c.get(web); !strings.HasPrefix(s.Why, "h1 of alice (5xx spike) serves its version of event ") || !strings.HasSuffix(s.Why, "; changing spec.timeout_ms, or chancery hold release h1 ends it") {
 		t.Errorf("told why: %s", s.Why)
 	}
-	if again := w.plan(h, hub.RollbackRequest{To: p.To}); len(again.Objects) != 0 || again.Before != again.After {
+	if again := w.plan(h, command.RollbackRequest{To: p.To}); len(again.Objects) != 0 || again.Before != again.After {
 		t.Errorf("what is taken back is planned again: %+v", again)
 	}
 
@@ -185,14 +186,14 @@ func TestARollbackHoldsTheBadChange(t *testing.T) {
 	w.put("Mapping", "web", `{"hostname":"*","prefix":7,"service":"10.0.0.1:9000","timeout_ms":2000}`)
 	w.wait(h, "the invalid version to be rejected", func(i hub.Inside) bool {
 		rep, _ := i.Compiler.Report(web)
-		return rep.State == projector.Rejected && rep.Serving == o.Serving.Digest && len(i.Fleet.Holds) == 1
+		return rep.State == projector.Rejected && rep.Serving == o.Serving && len(i.Fleet.Holds) == 1
 	})
 	stop()
 	h, stop = w.start("c", nil)
 	w.wait(h, "its term", inTerm(3))
 	w.mapping("other", "/other/5/")
 	r = w.settled(h, "the held version to be kept", func(i hub.Inside) bool {
-		return i.Fleet.Newest().Position >= i.Objects.Get(key("Mapping", "other")).Position && i.Fleet.Newest().Kept[web] == o.Serving.Digest
+		return i.Fleet.Newest().Position >= i.Objects.Get(key("Mapping", "other")).Position && i.Fleet.Newest().Kept[web] == o.Serving
 	})
 	if len(r.Held) != 0 {
 		t.Errorf("held beside kept: %v", r.Held)
@@ -255,7 +256,7 @@ func TestAReplicaFollowsHolds(t *testing.T) {
 		})
 	}
 	w.broken(first)
-	w.do(first, hub.Request{Rollback: &hub.RollbackRequest{}})
+	w.do(first, command.Request{Rollback: &command.RollbackRequest{}})
 	equal("the rollback", served(4000))
 	w.mapping("other", "/other/")
 	equal("others", func(i hub.Inside) bool { return i.Fleet.Newest().Routes == 2 })
@@ -267,14 +268,14 @@ func TestAReplicaFollowsHolds(t *testing.T) {
 	second, stopSecond = w.startWith("c", func(c *hub.Config) { c.Leadership, c.Snapshots = b, snapshotsB })
 	w.put("Mapping", "web", fmt.Sprintf(webSpec, 2000))
 	equal("the fix", func(i hub.Inside) bool { return holds(0)(i) && served(2000)(i) })
-	freeze := w.do(first, hub.Request{Freeze: &hub.FreezeRequest{}})
+	freeze := w.do(first, command.Request{Freeze: &command.FreezeRequest{}})
 	w.mapping("other", "/frozen/")
 	w.mapping("solver", "/.well-known/acme-challenge/x")
 	equal("a challenge in a freeze", func(i hub.Inside) bool {
 		n, _ := i.HeldVersions.Count(freeze.Hold)
 		return i.Fleet.Newest().Routes == 3 && n == 1 && len(i.Fleet.Newest().Held) == 1
 	})
-	w.do(first, hub.Request{Release: &hub.ReleaseRequest{ID: freeze.Hold}})
+	w.do(first, command.Request{Release: &command.ReleaseRequest{ID: freeze.Hold}})
 	equal("the unfreeze", func(i hub.Inside) bool { return len(i.Fleet.Newest().Held) == 0 && holds(0)(i) })
 	stopFirst()
 	stopFirst = func() {}
@@ -294,7 +295,7 @@ func TestAFixThatAnEnvoyRefusesIsNotServed(t *testing.T) {
 	h, stop := w.start("a", validator{hates: "/poison/"})
 	defer stop()
 	w.broken(h)
-	w.do(h, hub.Request{Rollback: &hub.RollbackRequest{}})
+	w.do(h, command.Request{Rollback: &command.RollbackRequest{}})
 	w.settled(h, "the rollback", served(4000))
 	w.put("Mapping", "web", strings.Replace(fmt.Sprintf(webSpec, 2000), "/web/", "/poison/", 1))
 	web := key("Mapping", "web")
@@ -317,14 +318,14 @@ func TestHoldsEndAtTheirTime(t *testing.T) {
 	h, stop := w.startWith("a", func(c *hub.Config) { c.Now, c.Metrics = cl.now, hub.NewMetrics(reg) })
 	defer stop()
 	w.broken(h)
-	if _, err := h.Do(t.Context(), hub.Request{Rollback: &hub.RollbackRequest{Until: time.Now().Add(-time.Hour)}}); !errors.Is(err, hub.ErrRefused) {
+	if _, err := h.Do(t.Context(), command.Request{Rollback: &command.RollbackRequest{Until: time.Now().Add(-time.Hour)}}); !errors.Is(err, command.ErrRefused) {
 		t.Errorf("a rollback that has ended: %v", err)
 	}
-	a := w.do(h, hub.Request{Rollback: &hub.RollbackRequest{Until: time.Now().Add(time.Hour)}})
+	a := w.do(h, command.Request{Rollback: &command.RollbackRequest{Until: time.Now().Add(time.Hour)}})
 	w.settled(h, "the rollback", served(4000))
-	w.do(h, hub.Request{Extend: &hub.ExtendRequest{ID: a.Hold, Until: time.Now().Add(3 * time.Hour)}})
+	w.do(h, command.Request{Extend: &command.ExtendRequest{ID: a.Hold, Until: time.Now().Add(3 * time.Hour)}})
 	cl.to(2 * time.Hour)
-	f := w.do(h, hub.Request{Freeze: &hub.FreezeRequest{Scope: federation.Scope{Namespace: "default"}, Until: cl.now().Add(2 * time.Hour)}})
+	f := w.do(h, command.Request{Freeze: &command.FreezeRequest{Scope: federation.Scope{Namespace: "default"}, Until: cl.now().Add(2 * time.Hour)}})
 	w.put("Mapping", "web", fmt.Sprintf(webSpec, 5))
 	w.wait(h, "a frozen trial", func(i hub.Inside) bool {
 		n, _ := i.HeldVersions.Count(f.Hold)
@@ -341,7 +342,7 @@ func TestHoldsEndAtTheirTime(t *testing.T) {
 	w.wait(h, "the first to end", func(i hub.Inside) bool { return i.Fleet.Hold(a.Hold) == nil && i.Fleet.Hold(f.Hold) != nil })
 	cl.to(5 * time.Hour)
 	w.settled(h, "the second to end", func(i hub.Inside) bool { return holds(0)(i) && served(5)(i) })
-	pin := w.do(h, hub.Request{Rollback: &hub.RollbackRequest{Pin: true, Until: cl.now().Add(time.Hour)}})
+	pin := w.do(h, command.Request{Rollback: &command.RollbackRequest{Pin: true, Until: cl.now().Add(time.Hour)}})
 	w.wait(h, "the pin", func(i hub.Inside) bool { return i.Fleet.Target.Revision == pin.Revision && i.Fleet.Target.Why == "pin" })
 	cl.to(7 * time.Hour)
 	w.settled(h, "the pin to end", func(i hub.Inside) bool { return i.Fleet.Hold(pin.Hold) == nil })
@@ -349,14 +350,14 @@ func TestHoldsEndAtTheirTime(t *testing.T) {
 	if err := json.Unmarshal(w.lastDecision(federation.ReleaseDecision).Body, &release); err != nil || release.Cause != federation.ByUntil {
 		t.Errorf("released %+v, %v", release, err)
 	}
-	for what, r := range map[string]hub.Request{
-		"a hold that is not there":     {Extend: &hub.ExtendRequest{ID: "h9"}},
-		"an unknown cluster":           {Freeze: &hub.FreezeRequest{Scope: federation.Scope{Cluster: "nowhere"}}},
-		"a freeze that has ended":      {Freeze: &hub.FreezeRequest{Until: cl.now().Add(-time.Second)}},
+	for what, r := range map[string]command.Request{
+		"a hold that is not there":     {Extend: &command.ExtendRequest{ID: "h9"}},
+		"an unknown cluster":           {Freeze: &command.FreezeRequest{Scope: federation.Scope{Cluster: "nowhere"}}},
+		"a freeze that has ended":      {Freeze: &command.FreezeRequest{Until: cl.now().Add(-time.Second)}},
 		"nothing":                      {},
-		"the release of a hold of old": {Release: &hub.ReleaseRequest{ID: a.Hold}},
+		"the release of a hold of old": {Release: &command.ReleaseRequest{ID: a.Hold}},
 	} {
-		if _, err := h.Do(t.Context(), r); !errors.Is(err, hub.ErrRefused) {
+		if _, err := h.Do(t.Context(), r); !errors.Is(err, command.ErrRefused) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
@@ -390,25 +391,25 @@ func TestWhatAPlanRefuses(t *testing.T) {
 	w := newWorld(t)
 	h, stop := w.start("a", nil)
 	defer stop()
-	refuse := func(what, says string, r hub.RollbackRequest) {
+	refuse := func(what, says string, r command.RollbackRequest) {
 		t.Helper()
-		if _, err := h.Do(t.Context(), hub.Request{Rollback: &r}); !errors.Is(err, hub.ErrRefused) || !strings.Contains(err.Error(), says) {
+		if _, err := h.Do(t.Context(), command.Request{Rollback: &r}); !errors.Is(err, command.ErrRefused) || !strings.Contains(err.Error(), says) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-	refuse("before anything is served", "serves nothing yet", hub.RollbackRequest{})
+	refuse("before anything is served", "serves nothing yet", command.RollbackRequest{})
 	w.secured(h)
 	w.settled(h, "the start", func(hub.Inside) bool { return true })
-	refuse("without an earlier revision", "no revision r99", hub.RollbackRequest{To: 99})
-	refuse("of a Secret", "always served as it is", hub.RollbackRequest{To: 1, Objects: []ledger.ObjectKey{certKey}})
-	refuse("of what never was", "either now or at r1", hub.RollbackRequest{To: 1, Objects: []ledger.ObjectKey{key("Mapping", "never")}})
-	refuse("to two restore points", "has one restore point", hub.RollbackRequest{To: 1, Position: 1})
-	refuse("to the future", "not recorded yet", hub.RollbackRequest{Position: 1 << 40})
-	refuse("to a time before all", "nothing was recorded", hub.RollbackRequest{At: time.Unix(1, 0)})
+	refuse("without an earlier revision", "no revision r99", command.RollbackRequest{To: 99})
+	refuse("of a Secret", "always served as it is", command.RollbackRequest{To: 1, Objects: []ledger.ObjectKey{certKey}})
+	refuse("of what never was", "either now or at r1", command.RollbackRequest{To: 1, Objects: []ledger.ObjectKey{key("Mapping", "never")}})
+	refuse("to two restore points", "has one restore point", command.RollbackRequest{To: 1, Position: 1})
+	refuse("to the future", "not recorded yet", command.RollbackRequest{Position: 1 << 40})
+	refuse("to a time before all", "nothing was recorded", command.RollbackRequest{At: time.Unix(1, 0)})
 	var newest uint64
 	w.wait(h, "the newest", func(i hub.Inside) bool { newest = i.Fleet.Target.Revision; return true })
-	refuse("to what is served", "nothing to roll back", hub.RollbackRequest{To: newest})
-	refuse("to a time to come", "is in the future", hub.RollbackRequest{At: time.Now().Add(time.Hour)})
+	refuse("to what is served", "nothing to roll back", command.RollbackRequest{To: newest})
+	refuse("to a time to come", "is in the future", command.RollbackRequest{At: time.Now().Add(time.Hour)})
 
 	// The restore point has a Host whose Secret is gone.
 	w.remove(key("Host", "shop"))
@@ -416,21 +417,21 @@ func TestWhatAPlanRefuses(t *testing.T) {
 		n := i.Fleet.Newest()
 		return i.Objects.Get(key("Host", "shop")) == nil && n.Revision > newest
 	})
-	p := w.plan(h, hub.RollbackRequest{To: newest})
+	p := w.plan(h, command.RollbackRequest{To: newest})
 	if len(p.Objects) != 1 || p.Objects[0].What != federation.WhatDeleted || len(p.Exposes) != 1 || p.Exposes[0].What != "host shop.example.com is served again" {
 		t.Errorf("a deleted Host is planned as %+v", p)
 	}
-	refuse("a host that comes back", "more is exposed: east:Host.getambassador.io/default/shop: host shop.example.com is served again", hub.RollbackRequest{To: newest})
-	refuse("another plan than was seen", "the plan has changed", hub.RollbackRequest{To: newest, Expect: "sha256:" + strings.Repeat("0", 64), Consent: true})
+	refuse("a host that comes back", "more is exposed: east:Host.getambassador.io/default/shop: host shop.example.com is served again", command.RollbackRequest{To: newest})
+	refuse("another plan than was seen", "the plan has changed", command.RollbackRequest{To: newest, Expect: "sha256:" + strings.Repeat("0", 64), Consent: true})
 	w.remove(certKey)
 	w.wait(h, "the Secret to be gone", func(i hub.Inside) bool { return i.Objects.Get(certKey) == nil })
-	refuse("with a Secret that is gone", "the restore point needs something that no longer exists: east:Host.getambassador.io/default/shop:", hub.RollbackRequest{To: newest, Consent: true})
-	a := w.do(h, hub.Request{Rollback: &hub.RollbackRequest{To: newest, Consent: true, Force: true}})
+	refuse("with a Secret that is gone", "the restore point needs something that no longer exists: east:Host.getambassador.io/default/shop:", command.RollbackRequest{To: newest, Consent: true})
+	a := w.do(h, command.Request{Rollback: &command.RollbackRequest{To: newest, Consent: true, Force: true}})
 	w.wait(h, "the hold", func(i hub.Inside) bool { n, _ := i.HeldVersions.Count(a.Hold); return n == 1 })
-	if p := w.plan(h, hub.RollbackRequest{At: time.Now()}); len(p.Objects) != 0 || p.Position == 0 || p.To != 0 {
+	if p := w.plan(h, command.RollbackRequest{At: time.Now()}); len(p.Objects) != 0 || p.Position == 0 || p.To != 0 {
 		t.Errorf("back to now: %+v", p)
 	}
-	w.do(h, hub.Request{Release: &hub.ReleaseRequest{ID: a.Hold}})
+	w.do(h, command.Request{Release: &command.ReleaseRequest{ID: a.Hold}})
 }
 
 // TestARollbackOfMuchNeedsConsent: it is not pending then.
@@ -444,14 +445,14 @@ func TestARollbackOfMuchNeedsConsent(t *testing.T) {
 		w.mapping(fmt.Sprintf("m%d", i), fmt.Sprintf("/m%d/", i))
 	}
 	w.settled(h, "many routes", func(i hub.Inside) bool { return i.Fleet.Newest().Routes == 21 })
-	p := w.plan(h, hub.RollbackRequest{To: 1})
-	if p.Loses == nil || p.Loses.Routes != 1 || len(p.Objects) != 20 {
+	p := w.plan(h, command.RollbackRequest{To: 1})
+	if p.Loses != "20 of 21 routes would be lost" || len(p.Objects) != 20 {
 		t.Fatalf("planned %+v", p)
 	}
-	if _, err := h.Do(t.Context(), hub.Request{Rollback: &hub.RollbackRequest{To: 1}}); !errors.Is(err, hub.ErrRefused) || !strings.Contains(err.Error(), "20 of 21 routes would be lost") {
+	if _, err := h.Do(t.Context(), command.Request{Rollback: &command.RollbackRequest{To: 1}}); !errors.Is(err, command.ErrRefused) || !strings.Contains(err.Error(), "20 of 21 routes would be lost") {
 		t.Errorf("without consent: %v", err)
 	}
-	w.do(h, hub.Request{Rollback: &hub.RollbackRequest{To: 1, Consent: true}})
+	w.do(h, command.Request{Rollback: &command.RollbackRequest{To: 1, Consent: true}})
 	w.settled(h, "the rollback", func(i hub.Inside) bool { return i.Fleet.Newest().Routes == 1 })
 }
 
@@ -478,13 +479,13 @@ func TestWhatAPlanExposes(t *testing.T) {
 	w.put("Module", "ambassador", `{"config":{"ip_allow":[{"peer":"10.0.0.0/8"}]}}`)
 	w.mapping("web", "/web2/")
 	now := w.settled(h, "now", last(key("Mapping", "web")))
-	lines := func(p hub.RollbackPlan) (out []string) {
+	lines := func(p command.RollbackPlan) (out []string) {
 		for _, e := range p.Exposes {
 			out = append(out, e.Object.Kind+" "+e.Object.Name+": "+e.What)
 		}
 		return out
 	}
-	p := w.plan(h, hub.RollbackRequest{To: then.Revision})
+	p := w.plan(h, command.RollbackRequest{To: then.Revision})
 	want := []string{
 		"AuthService auth: authentication is gone",
 		"Host plain: host plain.example.com is served without TLS (spec.requestPolicy.insecure.action)",
@@ -495,13 +496,13 @@ func TestWhatAPlanExposes(t *testing.T) {
 	if d := cmp.Diff(want, lines(p)); d != "" || len(p.Objects) != 6 {
 		t.Errorf("%d objects, exposed: %s", len(p.Objects), d)
 	}
-	if p := w.plan(h, hub.RollbackRequest{To: then.Revision, Objects: []ledger.ObjectKey{key("Mapping", "web")}}); len(p.Objects) != 1 || len(p.Exposes) != 0 {
+	if p := w.plan(h, command.RollbackRequest{To: then.Revision, Objects: []ledger.ObjectKey{key("Mapping", "web")}}); len(p.Objects) != 1 || len(p.Exposes) != 0 {
 		t.Errorf("of one object: %+v", p)
 	}
-	w.do(h, hub.Request{Rollback: &hub.RollbackRequest{To: then.Revision, Consent: true}})
+	w.do(h, command.Request{Rollback: &command.RollbackRequest{To: then.Revision, Consent: true}})
 	w.settled(h, "the rollback", func(i hub.Inside) bool { return i.Fleet.Newest().Fingerprint == then.Fingerprint })
 	// The other way nothing is exposed: with the hold, now is the past.
-	if p := w.plan(h, hub.RollbackRequest{To: now.Revision}); len(p.Objects) != 0 {
+	if p := w.plan(h, command.RollbackRequest{To: now.Revision}); len(p.Objects) != 0 {
 		t.Errorf("what the source says is planned: %+v", p)
 	}
 }
@@ -523,7 +524,7 @@ func TestARollbackReachesOtherClusters(t *testing.T) {
 	w.settled(h, "a good revision", served(4000))
 	w.put("Mapping", "web", fmt.Sprintf(webSpec, 1))
 	w.settled(h, "the bad revision", served(1))
-	a := w.do(h, hub.Request{Rollback: &hub.RollbackRequest{Objects: []ledger.ObjectKey{key("Mapping", "web")}}})
+	a := w.do(h, command.Request{Rollback: &command.RollbackRequest{Objects: []ledger.ObjectKey{key("Mapping", "web")}}})
 	w.settled(h, "the rollback", served(4000))
 	put(1)
 	w.wait(h, "the same change to be held", func(i hub.Inside) bool {
@@ -575,14 +576,14 @@ func TestARollbackToWhatIsNotKept(t *testing.T) {
 	h, stop := w.startWith("a", func(c *hub.Config) { c.Ledger = l })
 	defer stop()
 	w.broken(h)
-	p := w.plan(h, hub.RollbackRequest{})
-	l.gone.Store(uint64(p.Objects[0].Serving.Position))
-	_, err := h.Do(t.Context(), hub.Request{Rollback: &hub.RollbackRequest{Expect: p.Digest}})
-	if !errors.Is(err, hub.ErrRefused) || !errors.Is(err, ledger.ErrDropped) || !strings.Contains(err.Error(), "Mapping.getambassador.io/default/web") {
+	p := w.plan(h, command.RollbackRequest{})
+	l.gone.Store(uint64(p.Objects[0].ServingPosition))
+	_, err := h.Do(t.Context(), command.Request{Rollback: &command.RollbackRequest{Expect: p.Digest}})
+	if !errors.Is(err, command.ErrRefused) || !errors.Is(err, ledger.ErrDropped) || !strings.Contains(err.Error(), "Mapping.getambassador.io/default/web") {
 		t.Errorf("got %v", err)
 	}
 	l.gone.Store(0)
-	w.do(h, hub.Request{Rollback: &hub.RollbackRequest{Expect: p.Digest}})
+	w.do(h, command.Request{Rollback: &command.RollbackRequest{Expect: p.Digest}})
 	w.settled(h, "the rollback", served(4000))
 }
 
@@ -620,7 +621,7 @@ func TestARollbackReadsLittle(t *testing.T) {
 	const few = 50 // of the hundreds that were recorded since
 	l.after.Store(uint64(point.Event))
 	l.read.Store(0)
-	p := w.plan(h, hub.RollbackRequest{To: 1, Objects: []ledger.ObjectKey{key("Mapping", "web")}})
+	p := w.plan(h, command.RollbackRequest{To: 1, Objects: []ledger.ObjectKey{key("Mapping", "web")}})
 	if n := l.read.Load(); n > few {
 		t.Errorf("a plan read %d records since its restore point", n)
 	}
@@ -629,7 +630,7 @@ func TestARollbackReadsLittle(t *testing.T) {
 	}
 	l.after.Store(0)
 	l.read.Store(0)
-	w.do(h, hub.Request{Rollback: &hub.RollbackRequest{To: 1, Objects: []ledger.ObjectKey{key("Mapping", "web")}, Expect: p.Digest}})
+	w.do(h, command.Request{Rollback: &command.RollbackRequest{To: 1, Objects: []ledger.ObjectKey{key("Mapping", "web")}, Expect: p.Digest}})
 	if n := l.read.Load(); n > few {
 		t.Errorf("what was planned read %d records to be carried out", n)
 	}
@@ -674,7 +675,7 @@ func TestARollbackDuringARollout(t *testing.T) {
 	w.put("Mapping", "web", fmt.Sprintf(webSpec, 1))
 	<-s.begun
 	w.wait(h, "the rollout under way", func(i hub.Inside) bool { return i.Fleet.Newest().Revision > good.Revision })
-	w.do(h, hub.Request{Rollback: &hub.RollbackRequest{To: good.Revision}})
+	w.do(h, command.Request{Rollback: &command.RollbackRequest{To: good.Revision}})
 	w.wait(h, "a revision without it", func(i hub.Inside) bool {
 		n := i.Fleet.Newest()
 		return n.Revision == good.Revision+2 && n.Fingerprint == good.Fingerprint && len(n.Held) == 1 && n.Validation != nil && i.Fleet.Target.Fingerprint == good.Fingerprint && i.Fleet.Served == i.Fleet.Target.Generation
@@ -691,7 +692,7 @@ func TestMoreIsHeldThanARevisionNames(t *testing.T) {
 	defer func() { stop() }()
 	w.sync(h)
 	w.settled(h, "r1", func(hub.Inside) bool { return true })
-	f := w.do(h, hub.Request{Freeze: &hub.FreezeRequest{}})
+	f := w.do(h, command.Request{Freeze: &command.FreezeRequest{}})
 	const many = federation.MaxHeldNamed + 20
 	var batch []ledger.Incoming
 	for i := range many {
@@ -745,14 +746,14 @@ func TestARollbackThatIsTooLarge(t *testing.T) {
 	}
 	w.wait(h, "what is", func(i hub.Inside) bool { return i.Objects.Get(key("Mapping", fmt.Sprintf("m%d", n-1))) != nil })
 	for what, do := range map[string]func() error{
-		"plan": func() error { _, err := h.Plan(t.Context(), hub.RollbackRequest{Position: at}); return err },
+		"plan": func() error { _, err := h.Plan(t.Context(), command.RollbackRequest{Position: at}); return err },
 		"rollback": func() error {
-			_, err := h.Do(t.Context(), hub.Request{Actor: alice, Reason: "x", Rollback: &hub.RollbackRequest{Position: at}})
+			_, err := h.Do(t.Context(), command.Request{Actor: alice, Reason: "x", Rollback: &command.RollbackRequest{Position: at}})
 			return err
 		},
 	} {
 		err := do()
-		if !errors.Is(err, hub.ErrRefused) || !errors.Is(err, federation.ErrHoldTooLarge) || !strings.Contains(err.Error(), "choose objects or a later restore point, or pin the fleet") {
+		if !errors.Is(err, command.ErrRefused) || !errors.Is(err, federation.ErrHoldTooLarge) || !strings.Contains(err.Error(), "choose objects or a later restore point, or pin the fleet") {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
@@ -760,7 +761,7 @@ func TestARollbackThatIsTooLarge(t *testing.T) {
 		t.Errorf("%d holds were recorded", n)
 	}
 	// Fewer of them go back.
-	if p := w.plan(h, hub.RollbackRequest{Position: at, Objects: []ledger.ObjectKey{key("Mapping", "m1"), key("Mapping", "m2")}}); len(p.Objects) != 2 {
+	if p := w.plan(h, command.RollbackRequest{Position: at, Objects: []ledger.ObjectKey{key("Mapping", "m1"), key("Mapping", "m2")}}); len(p.Objects) != 2 {
 		t.Errorf("two objects: %+v", p.Objects)
 	}
 }
@@ -778,7 +779,7 @@ func TestARollbackNeverBringsBackWhatIsHeld(t *testing.T) {
 	w.put("Mapping", "web", fmt.Sprintf(webSpec, 1))
 	bad := w.settled(h, "the bad revision", served(1)).Revision
 	web := key("Mapping", "web")
-	a := w.do(h, hub.Request{Rollback: &hub.RollbackRequest{}})
+	a := w.do(h, command.Request{Rollback: &command.RollbackRequest{}})
 	w.settled(h, "the rollback", served(4000))
 	w.put("Mapping", "web", `{"hostname":"*","prefix":"/","service":"10.0.0.1:9000","timeout_ms":1,"idle_timeout_ms":9}`)
 	w.wait(h, "another version with the bad value", func(i hub.Inside) bool {
@@ -786,16 +787,16 @@ func TestARollbackNeverBringsBackWhatIsHeld(t *testing.T) {
 	})
 
 	for _, pin := range []bool{false, true} {
-		if p := w.plan(h, hub.RollbackRequest{Pin: pin}); p.To != first {
+		if p := w.plan(h, command.RollbackRequest{Pin: pin}); p.To != first {
 			t.Errorf("the next rollback, pin %t, goes to r%d, want r%d", pin, p.To, first)
 		}
 	}
-	p := w.plan(h, hub.RollbackRequest{To: bad})
-	if want := []hub.HeldBack{{Object: web, Hold: a.Hold}}; len(p.Objects) != 0 || !slices.Equal(p.Held, want) {
+	p := w.plan(h, command.RollbackRequest{To: bad})
+	if want := []command.HeldBack{{Object: web, Hold: a.Hold}}; len(p.Objects) != 0 || !slices.Equal(p.Held, want) {
 		t.Errorf("to the bad revision: %+v, held %+v, want %+v", p.Objects, p.Held, want)
 	}
-	_, err := h.Do(t.Context(), hub.Request{Rollback: &hub.RollbackRequest{To: bad, Objects: []ledger.ObjectKey{web}}})
-	if !errors.Is(err, hub.ErrRefused) || !strings.Contains(err.Error(), a.Hold+" serves") {
+	_, err := h.Do(t.Context(), command.Request{Rollback: &command.RollbackRequest{To: bad, Objects: []ledger.ObjectKey{web}}})
+	if !errors.Is(err, command.ErrRefused) || !strings.Contains(err.Error(), a.Hold+" serves") {
 		t.Errorf("to the bad revision by name: %v", err)
 	}
 }
@@ -809,23 +810,23 @@ func TestAPinIsPlannedLikeARollback(t *testing.T) {
 	open := w.settled(h, "the restore point", func(hub.Inside) bool { return true })
 	w.put("AuthService", "auth", `{"auth_service":"10.0.0.1:3000","proto":"http"}`)
 	w.settled(h, "authentication", func(i hub.Inside) bool { return i.Fleet.Target.Revision > open.Revision })
-	pin := hub.RollbackRequest{Pin: true, To: open.Revision}
+	pin := command.RollbackRequest{Pin: true, To: open.Revision}
 	p := w.plan(h, pin)
 	if len(p.Exposes) != 1 || p.Exposes[0].What != "authentication is gone" || p.After != open.Fingerprint || len(p.Objects) != 1 {
 		t.Errorf("planned: %+v", p)
 	}
-	if _, err := h.Do(t.Context(), hub.Request{Rollback: &pin}); !errors.Is(err, hub.ErrRefused) || !strings.Contains(err.Error(), "authentication is gone; pass --consent") {
+	if _, err := h.Do(t.Context(), command.Request{Rollback: &pin}); !errors.Is(err, command.ErrRefused) || !strings.Contains(err.Error(), "authentication is gone; pass --consent") {
 		t.Errorf("without consent: %v", err)
 	}
 	w.remove(key("Host", "shop"))
 	w.remove(certKey)
 	w.wait(h, "the Secret to be gone", func(i hub.Inside) bool { return i.Objects.Get(certKey) == nil })
 	pin.Consent = true
-	if _, err := h.Do(t.Context(), hub.Request{Rollback: &pin}); !errors.Is(err, hub.ErrRefused) || !strings.Contains(err.Error(), "the restore point needs something that no longer exists") {
+	if _, err := h.Do(t.Context(), command.Request{Rollback: &pin}); !errors.Is(err, command.ErrRefused) || !strings.Contains(err.Error(), "the restore point needs something that no longer exists") {
 		t.Errorf("with a Secret that is gone: %v", err)
 	}
 	pin.Force = true
-	w.do(h, hub.Request{Rollback: &pin})
+	w.do(h, command.Request{Rollback: &pin})
 	w.wait(h, "the pin", func(i hub.Inside) bool { return i.Fleet.Target.Fingerprint == open.Fingerprint })
 }
 
@@ -835,13 +836,13 @@ func TestARollbackOfOneCluster(t *testing.T) {
 	h, stop := w.start("a", nil)
 	defer stop()
 	w.broken(h)
-	if p := w.plan(h, hub.RollbackRequest{Only: federation.Scope{Cluster: "west"}}); len(p.Objects) != 0 {
+	if p := w.plan(h, command.RollbackRequest{Only: federation.Scope{Cluster: "west"}}); len(p.Objects) != 0 {
 		t.Errorf("of another cluster: %+v", p.Objects)
 	}
-	if p := w.plan(h, hub.RollbackRequest{Only: federation.Scope{Cluster: "east", Namespace: "default"}}); len(p.Objects) != 1 {
+	if p := w.plan(h, command.RollbackRequest{Only: federation.Scope{Cluster: "east", Namespace: "default"}}); len(p.Objects) != 1 {
 		t.Errorf("of its own: %+v", p.Objects)
 	}
-	w.do(h, hub.Request{Rollback: &hub.RollbackRequest{Only: federation.Scope{Namespace: "default"}}})
+	w.do(h, command.Request{Rollback: &command.RollbackRequest{Only: federation.Scope{Namespace: "default"}}})
 	w.wait(h, "the hold", func(i hub.Inside) bool {
 		return len(i.Fleet.Holds) == 1 && slices.Equal(i.Fleet.Holds[0].Within, federation.Within{{Namespace: "default"}})
 	})
@@ -856,7 +857,7 @@ func TestClientCertificatesAreProtection(t *testing.T) {
 	plain := w.settled(h, "the restore point", func(hub.Inside) bool { return true })
 	w.put("Host", "shop", `{"hostname":"shop.example.com","tlsSecret":{"name":"cert"},"tls":{"ca_secret":"cert","cert_required":true}}`)
 	w.settled(h, "client certificates", func(i hub.Inside) bool { return i.Fleet.Target.Revision > plain.Revision })
-	p := w.plan(h, hub.RollbackRequest{To: plain.Revision})
+	p := w.plan(h, command.RollbackRequest{To: plain.Revision})
 	if len(p.Exposes) != 1 || p.Exposes[0].String() != "clients of shop.example.com need no certificate any more" {
 		t.Errorf("exposed: %+v", p.Exposes)
 	}

@@ -3,8 +3,10 @@ package hub
 import (
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 )
@@ -53,7 +55,7 @@ func (r *reporting) reportHolds(declines *declines) {
 // is refused, "" if it is not.
 func holdStatus(f *federation.FleetState, d federation.Declared, declined string) projector.HoldStatus {
 	if declined != "" {
-		return projector.HoldStatus{State: projector.HoldRefused, Reason: "Refused", Message: strings.TrimSuffix(declined, ": "+ErrRefused.Error())}
+		return projector.HoldStatus{State: projector.HoldRefused, Reason: "Refused", Message: strings.TrimSuffix(declined, ": "+command.ErrRefused.Error())}
 	}
 	was, known := f.Declared[d.Object]
 	if !known || was.Declared != d {
@@ -63,7 +65,7 @@ func holdStatus(f *federation.FleetState, d federation.Declared, declined string
 		if p := f.Proposal(was.Proposal); p != nil {
 			return projector.HoldStatus{
 				State: projector.HoldPending, Reason: "AwaitsApproval", Since: was.At,
-				Message: fmt.Sprintf("someone has to approve it by %s: chancery hold approve %s", untilOr(p.Until, ""), p.ID),
+				Message: fmt.Sprintf("someone has to approve it by %s: chancery hold approve %s", p.Until.UTC().Format(time.RFC3339), p.ID),
 			}
 		}
 		return projector.HoldStatus{
@@ -74,7 +76,10 @@ func holdStatus(f *federation.FleetState, d federation.Declared, declined string
 	out := projector.HoldStatus{ID: was.Hold, Since: was.At}
 	if hold := f.Hold(was.Hold); hold != nil {
 		out.State, out.Reason = projector.HoldActive, "InForce"
-		until := untilOr(hold.Until, "")
+		until := ""
+		if !hold.Until.IsZero() {
+			until = hold.Until.UTC().Format(time.RFC3339)
+		}
 		switch {
 		case hold.Kind == federation.Freeze && until == "":
 			out.Message = fmt.Sprintf("%s: no new changes in %s are served; chancery hold show %[1]s lists the waiting changes", hold.ID, hold.Scope)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/federation/fleet"
 	"github.com/chancery-dev/chancery/federation/history"
 	"github.com/chancery-dev/chancery/federation/install"
@@ -23,10 +24,7 @@ import (
 // Ledger is the ledger that the hub follows. boltstore.Store implements it. Plans are made faster
 // from one that is also a history.ObjectIndex and a history.TimeIndex.
 type Ledger interface {
-	install.Ledger
-	// Cuts returns how often records were removed, because a new incarnation of the stream did not
-	// have them.
-	Cuts() uint64
+	command.Ledger
 	// Updated returns a channel that is closed when the ledger grows.
 	Updated() <-chan struct{}
 }
@@ -53,8 +51,7 @@ type Validator interface {
 
 // Snapshots stores snapshots for edges.
 type Snapshots interface {
-	Put(s *projector.Snapshot) error
-	Get(f projector.Fingerprint) (*projector.Snapshot, error)
+	command.Snapshots
 	// Prune removes the snapshots for which keep returns false, and returns their number.
 	Prune(keep func(projector.Fingerprint) bool) (int, error)
 }
@@ -138,24 +135,23 @@ type Hub struct {
 	// Owned by the goroutine of Run.
 	core     *install.Core
 	started  time.Time
-	cuts     uint64            // of the ledger, when it was folded from the start
-	waiters  map[uint64]waiter // for decisions, by the ID of their install.Ask
-	asked    uint64            // the newest ID
-	fleets   map[ledger.FleetName]*served
+	cuts     uint64 // of the ledger, when it was folded from the start
+	queue    command.Queue
+	replies  map[uint64]chan reply // to the commands in the queue, by the ID of their install.Ask
+	fleets   map[ledger.FleetName]*fleetTasks
 	reported uint64 // term in which the reporter was told; 0 if it was not
 
 	background sync.WaitGroup // of effects, and of Hold resources
 	declined   declines
-	planners   sync.Map // *planner by ledger.FleetName
+	planner    *command.Planner
 
 	spared       atomic.Pointer[sync.Map] // the fingerprints that the pruning under way keeps; nil if there is none
 	clustersTurn chan struct{}            // holds a token while a command changes how a cluster stands
-	aloneLimits  sync.Map                 // *rate.Limiter by the identity of edges
 
 	forEdges   atomic.Pointer[forEdges]   // nil before the first step
 	heartbeats atomic.Pointer[heartbeats] // nil before Listen
-	commands   chan command
-	inspect    chan func(Inside)
+	calls      chan call
+	inspect    chan func()
 	statuses   chan federation.EdgeStatus
 	results    chan install.Input // of effects
 	signed     chan struct{}      // there is a new checkpoint
@@ -166,15 +162,17 @@ func New(cfg Config) *Hub {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	return &Hub{
+	h := &Hub{
 		cfg: cfg, log: cfg.Logger,
-		waiters: map[uint64]waiter{}, fleets: map[ledger.FleetName]*served{}, clustersTurn: make(chan struct{}, 1),
-		commands: make(chan command),
-		inspect:  make(chan func(Inside)),
+		replies: map[uint64]chan reply{}, fleets: map[ledger.FleetName]*fleetTasks{}, clustersTurn: make(chan struct{}, 1),
+		calls:    make(chan call),
+		inspect:  make(chan func()),
 		statuses: make(chan federation.EdgeStatus, 256),
 		results:  make(chan install.Input),
 		signed:   make(chan struct{}, 1),
 	}
+	h.planner = &command.Planner{Ledger: cfg.Ledger, Base: cfg.Base, Snapshots: cfg.Snapshots, Inspect: h.inspectCore, Now: cfg.Now}
+	return h
 }
 
 // Status processes an edge's status. If the hub is far behind, it drops the status; the edge sends
@@ -234,14 +232,14 @@ func (h *Hub) Run(ctx context.Context) error {
 			for range len(h.statuses) {
 				in.Statuses = append(in.Statuses, <-h.statuses)
 			}
-		case c := <-h.commands:
+		case c := <-h.calls:
 			in.Ask = h.take(c)
 		case look := <-h.inspect:
-			look(h.inside())
+			look()
 		case in = <-h.results:
 		case <-h.signed:
-			for i := range h.inside().Each() {
-				h.cfg.Announce(projector.SignedTarget{Target: projector.Target{Fleet: i.Fleet.Name}})
+			for _, name := range h.core.State().FleetNames() {
+				h.cfg.Announce(projector.SignedTarget{Target: projector.Target{Fleet: name}})
 			}
 		case <-timer.C:
 		}
@@ -297,8 +295,8 @@ func (h *Hub) drain() {
 		}
 		break
 	}
-	for _, w := range h.waiters {
-		w.reply <- reply{err: errors.New("the hub is stopping; the decision may have been recorded, see chancery history")}
+	for _, waiting := range h.replies {
+		waiting <- reply{err: errors.New("the hub is stopping; the decision may have been recorded, see chancery history")}
 	}
 }
 

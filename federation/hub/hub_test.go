@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/federation/fleet"
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/federation/install"
@@ -465,7 +466,7 @@ func TestAPinIsServedAlsoFromALostSnapshots(t *testing.T) {
 	if _, err := w.snapshots.Prune(func(f projector.Fingerprint) bool { return f != first }); err != nil {
 		t.Fatal(err)
 	}
-	a, err := h.Do(t.Context(), hub.Request{Actor: ledger.Actor{Name: "alice", Source: "operator"}, Reason: "bad", Rollback: &hub.RollbackRequest{Pin: true}})
+	a, err := h.Do(t.Context(), command.Request{Actor: ledger.Actor{Name: "alice", Source: "operator"}, Reason: "bad", Rollback: &command.RollbackRequest{Pin: true}})
 	if err != nil || a.Revision != 1 || a.From != 2 {
 		t.Fatalf("pin: %+v, %v", a, err)
 	}
@@ -482,23 +483,23 @@ func TestAPinIsServedAlsoFromALostSnapshots(t *testing.T) {
 	w.mapping("web", "/newer/")
 	w.wait(h, "r3", func(i hub.Inside) bool { return len(i.Fleet.Revisions) == 3 && i.Fleet.Newest().Validation != nil })
 	w.wait(h, "the pin to stay", func(i hub.Inside) bool { return i.Fleet.Target.Fingerprint == first })
-	if _, err := h.Do(t.Context(), hub.Request{Release: &hub.ReleaseRequest{ID: "h7"}}); !errors.Is(err, hub.ErrRefused) {
+	if _, err := h.Do(t.Context(), command.Request{Release: &command.ReleaseRequest{ID: "h7"}}); !errors.Is(err, command.ErrRefused) {
 		t.Errorf("the release of a hold that is not there: %v", err)
 	}
-	if _, err := h.Do(t.Context(), hub.Request{Rollback: &hub.RollbackRequest{Pin: true, To: 1}}); !errors.Is(err, hub.ErrRefused) {
+	if _, err := h.Do(t.Context(), command.Request{Rollback: &command.RollbackRequest{Pin: true, To: 1}}); !errors.Is(err, command.ErrRefused) {
 		t.Errorf("the same pin twice: %v", err)
 	}
 	// Of two pins the newer is served; with one released the other holds.
-	b, err := h.Do(t.Context(), hub.Request{Rollback: &hub.RollbackRequest{Pin: true, To: 2}})
+	b, err := h.Do(t.Context(), command.Request{Rollback: &command.RollbackRequest{Pin: true, To: 2}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	w.wait(h, "the second pin", func(i hub.Inside) bool { return i.Fleet.Target.Revision == 2 })
-	r, err := h.Do(t.Context(), hub.Request{Release: &hub.ReleaseRequest{ID: a.Hold}})
+	r, err := h.Do(t.Context(), command.Request{Release: &command.ReleaseRequest{ID: a.Hold}})
 	if want := "h1 released; fleet default stays pinned to r2 by h2"; err != nil || r.Message != want {
 		t.Errorf("got %q, %v, want %q", r.Message, err, want)
 	}
-	if _, err := h.Do(t.Context(), hub.Request{Release: &hub.ReleaseRequest{ID: b.Hold}}); err != nil {
+	if _, err := h.Do(t.Context(), command.Request{Release: &command.ReleaseRequest{ID: b.Hold}}); err != nil {
 		t.Fatal(err)
 	}
 	w.wait(h, "r3 to be good", good(3))
@@ -516,7 +517,7 @@ func TestANewerTermFencesAHub(t *testing.T) {
 	w.wait(h, "to be fenced", func(i hub.Inside) bool { return i.Fenced && !i.Deciding })
 	w.mapping("web", "/new/")
 	w.wait(second, "r2 to be good", good(2))
-	if _, err := h.Do(t.Context(), hub.Request{Rollback: &hub.RollbackRequest{Pin: true}}); !errors.Is(err, hub.ErrRefused) {
+	if _, err := h.Do(t.Context(), command.Request{Rollback: &command.RollbackRequest{Pin: true}}); !errors.Is(err, command.ErrRefused) {
 		t.Errorf("a fenced hub takes a command: %v", err)
 	}
 	if n := w.decisions("revision"); n != 2 {
@@ -581,14 +582,14 @@ func TestAPendingDeletionHoldsBackItself(t *testing.T) {
 		n := i.Fleet.Newest()
 		return n.Promoted && n.Routes == 2 && n.Listeners == 1 && pending(i) == 1
 	})
-	if _, err := h.Do(t.Context(), hub.Request{ApproveDeletions: &hub.ApproveDeletionsRequest{Objects: []ledger.ObjectKey{key("Listener", "https")}}}); !errors.Is(err, hub.ErrRefused) {
+	if _, err := h.Do(t.Context(), command.Request{ApproveDeletions: &command.ApproveDeletionsRequest{Objects: []ledger.ObjectKey{key("Listener", "https")}}}); !errors.Is(err, command.ErrRefused) {
 		t.Errorf("an approval of what is not pending: %v", err)
 	}
-	if _, err := h.Do(t.Context(), hub.Request{ApproveDeletions: &hub.ApproveDeletionsRequest{}}); err != nil {
+	if _, err := h.Do(t.Context(), command.Request{ApproveDeletions: &command.ApproveDeletionsRequest{}}); err != nil {
 		t.Fatal(err)
 	}
 	w.wait(h, "the Listener to be gone", func(i hub.Inside) bool { return i.Fleet.Newest().Listeners == 0 && pending(i) == 0 })
-	if _, err := h.Do(t.Context(), hub.Request{ApproveDeletions: &hub.ApproveDeletionsRequest{}}); !errors.Is(err, hub.ErrRefused) {
+	if _, err := h.Do(t.Context(), command.Request{ApproveDeletions: &command.ApproveDeletionsRequest{}}); !errors.Is(err, command.ErrRefused) {
 		t.Errorf("a second approval: %v", err)
 	}
 }
@@ -603,11 +604,11 @@ func TestAnApprovalIsRolledBack(t *testing.T) {
 	w.remove(key("Listener", "http"))
 	w.mapping("other", "/other/")
 	w.wait(h, "r2 to be good", good(2))
-	if _, err := h.Do(t.Context(), hub.Request{ApproveDeletions: &hub.ApproveDeletionsRequest{}}); err != nil {
+	if _, err := h.Do(t.Context(), command.Request{ApproveDeletions: &command.ApproveDeletionsRequest{}}); err != nil {
 		t.Fatal(err)
 	}
 	w.wait(h, "the Listener to be gone", func(i hub.Inside) bool { return i.Fleet.Newest().Listeners == 0 && i.Fleet.Newest().Promoted })
-	if _, err := h.Do(t.Context(), hub.Request{Rollback: &hub.RollbackRequest{To: 2, Consent: true}}); err != nil {
+	if _, err := h.Do(t.Context(), command.Request{Rollback: &command.RollbackRequest{To: 2, Consent: true}}); err != nil {
 		t.Fatal(err)
 	}
 	w.wait(h, "the Listener to be back", func(i hub.Inside) bool { return i.Fleet.Newest().Listeners == 1 && i.Fleet.Newest().Promoted })

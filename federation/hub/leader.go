@@ -1,31 +1,37 @@
 package hub
 
 import (
+	"errors"
 	"fmt"
 
+	"github.com/chancery-dev/chancery/federation/command"
+	"github.com/chancery-dev/chancery/federation/install"
 	"github.com/chancery-dev/chancery/ledger/replica"
 )
 
 // NotDecidingError means that a command was sent to a replica that does not decide. It wraps
-// ErrRefused.
+// command.ErrRefused.
 type NotDecidingError struct {
 	Leader replica.Holder // the zero value if nobody leads
-	Term   uint64
 }
 
 // Error names the replica that decides.
 func (e *NotDecidingError) Error() string {
 	if e.Leader.Replica == "" {
-		return fmt.Sprintf("this hub does not decide (term %d belongs to another replica) and no replica is known to lead; try again in a few seconds", e.Term)
+		return "this hub does not decide and no replica is known to lead; try again in a few seconds"
 	}
 	return fmt.Sprintf("replica %s of the hub decides now; try again", e.Leader.Replica)
 }
 
-// Unwrap returns ErrRefused.
-func (e *NotDecidingError) Unwrap() error { return ErrRefused }
+// Unwrap returns command.ErrRefused.
+func (e *NotDecidingError) Unwrap() error { return command.ErrRefused }
 
-func (h *Hub) notDeciding() error {
-	return &NotDecidingError{Leader: h.leader(), Term: h.core.State().Term}
+// nameLeader replaces install.ErrNotDeciding with a NotDecidingError.
+func (h *Hub) nameLeader(err error) error {
+	if errors.Is(err, install.ErrNotDeciding) {
+		return &NotDecidingError{Leader: h.leader()}
+	}
+	return err
 }
 
 func (h *Hub) leader() replica.Holder {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/ledgertest"
@@ -58,16 +59,16 @@ func TestAHubIsToldWhatItLost(t *testing.T) {
 	if _, ok, err := h.TargetFor(federation.DefaultFleet, federation.Witness{}); err != nil || ok {
 		t.Errorf("a new edge is told to serve something older than the others: %v", err)
 	}
-	if _, err := h.Do(t.Context(), hub.Request{ApproveDeletions: &hub.ApproveDeletionsRequest{}}); !errors.Is(err, hub.ErrRefused) {
+	if _, err := h.Do(t.Context(), command.Request{ApproveDeletions: &command.ApproveDeletionsRequest{}}); !errors.Is(err, command.ErrRefused) {
 		t.Errorf("an approval of deletions is about the loss, too: %v", err)
 	}
-	if plan, err := h.Do(t.Context(), hub.Request{Resume: &hub.ResumeRequest{Plan: true}}); err != nil || !strings.Contains(plan.Message, "1 route and 1 listener") {
+	if plan, err := h.Do(t.Context(), command.Request{Resume: &command.ResumeRequest{Plan: true}}); err != nil || !strings.Contains(plan.Message, "1 route and 1 listener") {
 		t.Errorf("the plan is %q, %v", plan.Message, err)
 	}
-	if _, err := h.Do(t.Context(), hub.Request{Resume: &hub.ResumeRequest{}}); err != nil {
+	if _, err := h.Do(t.Context(), command.Request{Resume: &command.ResumeRequest{}}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := h.Do(t.Context(), hub.Request{Resume: &hub.ResumeRequest{Plan: true}}); !errors.Is(err, hub.ErrRefused) {
+	if _, err := h.Do(t.Context(), command.Request{Resume: &command.ResumeRequest{Plan: true}}); !errors.Is(err, command.ErrRefused) {
 		t.Errorf("a plan when nothing waits: %v", err)
 	}
 	w.wait(h, "a target above what the edge has", func(i hub.Inside) bool {

@@ -20,8 +20,9 @@ func (h *Hub) openOrders(ctx context.Context, s federation.EdgeStatus, verify br
 		}
 		var pinned *federation.RevisionState
 		if err == nil {
-			err = h.inspectFleet(ctx, s.Fleet, func(i Inside) {
-				if breakglass.IsRecorded(i.Fleet.Orders.Recorded, o.Serial) {
+			err = h.Inspect(ctx, func(in Inside) {
+				i, ok := in.Of(s.Fleet)
+				if !ok || breakglass.IsRecorded(i.Fleet.Orders.Recorded, o.Serial) {
 					return
 				}
 				opened = append(opened, o)
@@ -31,7 +32,7 @@ func (h *Hub) openOrders(ctx context.Context, s federation.EdgeStatus, verify br
 			})
 		}
 		if pinned != nil {
-			err = h.ensureStored(pinned) // otherwise only edges have it
+			err = h.planner.Restore(pinned) // otherwise only edges have it
 		}
 		wrong = errors.Join(wrong, err)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/nats-io/nuid"
 
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/boltstore"
@@ -278,10 +279,10 @@ func TestThreeHubs(t *testing.T) {
 		n := i.Fleet.Newest()
 		return n.Revision >= 3 && m.good(i, n.Revision)
 	})
-	if _, err := first.Do(t.Context(), hub.Request{Rollback: &hub.RollbackRequest{Pin: true}}); err == nil {
+	if _, err := first.Do(t.Context(), command.Request{Rollback: &command.RollbackRequest{Pin: true}}); err == nil {
 		t.Error("a hub that follows takes a command")
 	}
-	answer, err := second.Do(t.Context(), hub.Request{Actor: ledger.Actor{Name: "alice", Source: "operator"}, Rollback: &hub.RollbackRequest{Pin: true}})
+	answer, err := second.Do(t.Context(), command.Request{Actor: ledger.Actor{Name: "alice", Source: "operator"}, Rollback: &command.RollbackRequest{Pin: true}})
 	if err != nil {
 		t.Fatal(err)
 	}

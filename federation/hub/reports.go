@@ -346,7 +346,7 @@ func progressOf(v install.View) progress {
 	for _, hold := range f.Holds {
 		is.pins += fmt.Sprintf("%s %d ", hold.ID, hold.Until.Unix())
 	}
-	if n := f.Head(); n != nil && n.Nacked != nil {
+	if n := f.NewestFull(); n != nil && n.Nacked != nil {
 		is.nacked = n.Revision
 	}
 	return is
@@ -436,7 +436,7 @@ func (r *reporting) deliver(o *projector.Object, s *projector.ObjectStatus) {
 		s.Older = true
 		by(r)
 	}
-	n := f.Head()
+	n := f.NewestFull()
 	switch {
 	case r.progress.lost:
 		s.Why = "the snapshot that contains it is waiting for approval, because the ledger lost decisions; see chancery status"

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
@@ -160,7 +161,7 @@ func testACollectorIsToldWhatBecameOfItsObjects(t *testing.T) {
 
 	// A pin holds what is newer, and nothing else.
 	w.wait(h, "r3 to be good", good(3))
-	a, err := h.Do(t.Context(), hub.Request{Reason: "5xx", Rollback: &hub.RollbackRequest{Pin: true, To: 2}})
+	a, err := h.Do(t.Context(), command.Request{Reason: "5xx", Rollback: &command.RollbackRequest{Pin: true, To: 2}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -171,7 +172,7 @@ func testACollectorIsToldWhatBecameOfItsObjects(t *testing.T) {
 	if got := c.say(web); got != "accepted served r1 older=false " {
 		t.Errorf("what the pin does not hold: %q", got)
 	}
-	if _, err := h.Do(t.Context(), hub.Request{Release: &hub.ReleaseRequest{ID: a.Hold}}); err != nil {
+	if _, err := h.Do(t.Context(), command.Request{Release: &command.ReleaseRequest{ID: a.Hold}}); err != nil {
 		t.Fatal(err)
 	}
 	w.until(h, c, other, "accepted served r3 older=false ")

@@ -68,10 +68,8 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 				gauge(deletionsDesc, n, name, string(cluster))
 				gauge(silentDesc, one(!i.Silent(cluster).IsZero() && federation.Standing(i.State.Clusters[cluster]) == "active"), name, string(cluster))
 			}
-			missing, stopped := 0, 0
-			for _, e := range federation.Missing(i.Edges, i.Now) {
-				missing += max(len(e.Envoys), 1)
-			}
+			missing, _ := federation.MissingEnvoys(i.Edges, i.Now)
+			stopped := 0
 			for _, p := range i.Pools.ByIdentity {
 				stopped += one(p.Upgrade != nil && p.Upgrade.State != federation.Running)
 			}

@@ -78,7 +78,7 @@ type Effects struct {
 	// be published.
 	Publish  []Signed
 	Announce []projector.SignedTarget // targets that edges may serve, in order
-	Answers  []Answer
+	Receipts []Receipt
 	Fleets   []FleetEffects
 	Folded   []Folded // events that were read
 	Log      []slog.Record
@@ -106,8 +106,8 @@ type Ask struct {
 	Decisions []federation.Decision
 }
 
-// Answer says that the requested decisions are acknowledged, or why that is not known.
-type Answer struct {
+// Receipt says that the requested decisions are acknowledged, or why that is not known.
+type Receipt struct {
 	ID       uint64
 	Position ledger.Position // position of the last decision
 	Err      error
@@ -152,7 +152,7 @@ type Core struct {
 	cfg       Config
 	state     *federation.State // all decisions that are recorded
 	copied    *federation.State // the newest copy of it, or nil
-	fleets    []*served         // those of State.FleetNames, in order
+	fleets    []*runningFleet   // those of State.FleetNames, in order
 	following bool              // another decides, or none does
 	fenced    bool              // another has claimed a newer term
 	fencedAt  time.Time
@@ -186,15 +186,15 @@ func (c *Core) Restart(decisions *federation.State, from map[ledger.FleetName]*f
 		c.asked[i].term = 0 // terms may be counted anew
 	}
 	for _, a := range c.unanswered {
-		c.out.Answers = append(c.out.Answers, Answer{ID: a.ID, Err: ErrTakenBack})
+		c.out.Receipts = append(c.out.Receipts, Receipt{ID: a.ID, Err: ErrTakenBack})
 	}
 	c.unanswered = nil
-	var fleets []*served
+	var fleets []*runningFleet
 	oldest := decisions.Position
 	for _, name := range decisions.FleetNames() {
-		f := c.served(name)
+		f := c.fleet(name)
 		if f == nil {
-			f = c.newServed(name)
+			f = c.newFleet(name)
 		}
 		f.restart(decisions, from[name])
 		oldest = min(oldest, f.Position())
@@ -371,14 +371,14 @@ func (c *Core) stepDown() {
 	}
 	c.beginAnew()
 	for _, a := range c.asked {
-		c.out.Answers = append(c.out.Answers, Answer{ID: a.ID, Err: ErrNotDeciding})
+		c.out.Receipts = append(c.out.Receipts, Receipt{ID: a.ID, Err: ErrNotDeciding})
 	}
 	c.asked = nil
 }
 
 func (c *Core) take(a Ask) {
 	if c.following {
-		c.out.Answers = append(c.out.Answers, Answer{ID: a.ID, Err: ErrNotDeciding})
+		c.out.Receipts = append(c.out.Receipts, Receipt{ID: a.ID, Err: ErrNotDeciding})
 		return
 	}
 	for i := range len(a.Decisions) - 1 {
@@ -453,7 +453,7 @@ func (c *Core) due() []federation.Decision {
 		if a.term == c.author.Term || !c.overtaken(a.Decisions) {
 			return false
 		}
-		c.out.Answers = append(c.out.Answers, Answer{ID: a.ID, Err: ErrOvertaken})
+		c.out.Receipts = append(c.out.Receipts, Receipt{ID: a.ID, Err: ErrOvertaken})
 		return true
 	})
 	for i := range c.asked {
@@ -556,7 +556,7 @@ func (c *Core) acknowledge() {
 		if a.pos > acked {
 			return false
 		}
-		c.out.Answers = append(c.out.Answers, Answer{ID: a.ID, Position: a.pos})
+		c.out.Receipts = append(c.out.Receipts, Receipt{ID: a.ID, Position: a.pos})
 		return true
 	})
 }

@@ -41,7 +41,7 @@ type world struct {
 	saves    []fleet.Save     // of the validations that are held back
 	refuses  string           // the validator refuses snapshots with routes that contain this, "" for none
 	names    []string         // of the decisions that were published
-	answers  []install.Answer
+	answers  []install.Receipt
 }
 
 func newWorld(t *testing.T) *world {
@@ -159,7 +159,7 @@ func (w *world) step(in install.Input) {
 		if err != nil {
 			w.t.Fatal(err)
 		}
-		w.answers = append(w.answers, out.Answers...)
+		w.answers = append(w.answers, out.Receipts...)
 		if len(out.Publish) > 0 {
 			w.lose = w.lose || w.loseAt > 0 && len(w.names) >= w.loseAt
 			w.lose = w.lose || w.loseFrom != "" && slices.ContainsFunc(out.Publish, func(d install.Signed) bool { return strings.Contains(string(d.Record.Event), w.loseFrom) })

@@ -11,8 +11,8 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 )
 
-// served is a fleet's core with how far its targets are announced.
-type served struct {
+// runningFleet is a fleet's core with how far its targets are announced.
+type runningFleet struct {
 	*fleet.Core
 	name ledger.FleetName
 
@@ -22,13 +22,13 @@ type served struct {
 	copied      copiedFold
 }
 
-func (c *Core) newServed(name ledger.FleetName) *served {
-	return &served{name: name, Core: fleet.New(fleet.Config{
+func (c *Core) newFleet(name ledger.FleetName) *runningFleet {
+	return &runningFleet{name: name, Core: fleet.New(fleet.Config{
 		Name: name, Build: c.cfg.Build, Settings: c.cfg.Settings.Compile, Ledger: c.cfg.Ledger, Snapshots: c.cfg.Snapshots, LogEvery: c.cfg.LogEvery,
 	})}
 }
 
-func (f *served) restart(decisions *federation.State, from *fleet.Start) {
+func (f *runningFleet) restart(decisions *federation.State, from *fleet.Start) {
 	is := decisions.Fleet(f.name)
 	f.unacked, f.ackedTarget, f.announced, f.copied = nil, 0, is.Target.Generation, copiedFold{}
 	if is.TargetPosition > 0 {
@@ -37,9 +37,9 @@ func (f *served) restart(decisions *federation.State, from *fleet.Start) {
 	f.Restart(decisions, from)
 }
 
-// served returns a fleet, or nil if there is no such fleet.
-func (c *Core) served(name ledger.FleetName) *served {
-	if i := slices.IndexFunc(c.fleets, func(f *served) bool { return f.name == name }); i >= 0 {
+// fleet returns a fleet, or nil if there is no such fleet.
+func (c *Core) fleet(name ledger.FleetName) *runningFleet {
+	if i := slices.IndexFunc(c.fleets, func(f *runningFleet) bool { return f.name == name }); i >= 0 {
 		return c.fleets[i]
 	}
 	return nil
@@ -59,12 +59,12 @@ func (c *Core) fleetFor(name ledger.ClusterName) ledger.FleetName {
 
 // addFleets begins the fleets of clusters that were added.
 func (c *Core) addFleets() {
-	var fleets []*served
+	var fleets []*runningFleet
 	for _, name := range c.state.FleetNames() {
-		f := c.served(name)
+		f := c.fleet(name)
 		if f == nil {
 			from := fleet.Begin(name, c.state, func(pos ledger.Position) (ledger.Event, error) { return ledger.EventAt(c.cfg.Ledger, pos) })
-			f = c.newServed(name)
+			f = c.newFleet(name)
 			f.restart(c.state, from)
 			c.log(slog.LevelInfo, "a fleet begins", slog.String("fleet", string(name)))
 		}
@@ -80,7 +80,7 @@ func (c *Core) takeTarget(entry ledger.Entry) {
 		c.log(slog.LevelError, "recorded target cannot be read", slog.Uint64("position", uint64(entry.Position)), slog.Any("err", err))
 		return
 	}
-	f := c.served(target.Target.Fleet)
+	f := c.fleet(target.Target.Fleet)
 	if f == nil || c.state.Fleet(f.name).TargetPosition != entry.Position {
 		return // passed over
 	}
@@ -91,7 +91,7 @@ func (c *Core) takeTarget(entry ledger.Entry) {
 }
 
 // announce announces the targets of a fleet that a majority of the ledger's replicas has.
-func (c *Core) announce(f *served, acked ledger.Position) {
+func (c *Core) announce(f *runningFleet, acked ledger.Position) {
 	for len(f.unacked) > 0 && f.unacked[0].Position <= acked {
 		target := f.unacked[0]
 		if c.following && target.Target.Generation > f.announced && !f.Has(target.Target.Fingerprint) {

@@ -22,7 +22,7 @@ func (c *Core) dueSettings() *federation.Settings {
 	want, now := c.cfg.Settings, basis{recorded: c.state.Settings, clusters: len(c.state.Clusters)}
 	var objects iter.Seq[*projector.Object]
 	if home := want.Compile.Home.Cluster; home != "" {
-		if f := c.served(c.state.FleetOf(home)); f != nil && f.Leads() {
+		if f := c.fleet(c.state.FleetOf(home)); f != nil && f.Leads() {
 			objects, now.declared = f.Objects.AllServed(), f.DeclaredPosition()+1
 		}
 	}

@@ -52,22 +52,34 @@ type Reports interface {
 
 // Views returns the current state of each fleet, in order of their names. There is at least one.
 func (c *Core) Views() []View {
-	unsent := len(c.unrecorded)
-	if c.publishing {
-		unsent = max(unsent, 1) // it may be in the ledger; nothing is decided before the stream's answer
-	}
 	out := make([]View, len(c.fleets))
 	for i, f := range c.fleets {
-		out[i] = View{
-			State: c.state, Core: f.Core, Fold: f.Fold, Fleet: c.state.Fleet(f.name), Objects: f.Objects, Compiler: f.Compiled(), HeldVersions: f.HeldVersions, Lost: c.Lost(f.name),
-			Pools: f.Pools(), Edges: f.Edges(), Answers: f.Answers(), Deciding: c.author != nil && f.Leads(), Begun: c.ours && len(c.seen) == 0, Fenced: c.fenced,
-			Following: !f.Leads(), Acknowledged: c.acknowledged(), TargetPosition: f.ackedTarget, Differs: f.Differs(), Unsent: unsent,
-		}
-		if f.UpToDate() && f.Leads() {
-			out[i].Compiled = f.Compiled().Fingerprint
-		}
+		out[i] = c.view(f)
 	}
 	return out
+}
+
+// View returns the current state of a fleet. ok is false if there is no such fleet.
+func (c *Core) View(name ledger.FleetName) (_ View, ok bool) {
+	if f := c.fleet(name); f != nil {
+		return c.view(f), true
+	}
+	return View{}, false
+}
+
+func (c *Core) view(f *runningFleet) View {
+	v := View{
+		State: c.state, Core: f.Core, Fold: f.Fold, Fleet: c.state.Fleet(f.name), Objects: f.Objects, Compiler: f.Compiled(), HeldVersions: f.HeldVersions, Lost: c.Lost(f.name),
+		Pools: f.Pools(), Edges: f.Edges(), Answers: f.Answers(), Deciding: c.author != nil && f.Leads(), Begun: c.ours && len(c.seen) == 0, Fenced: c.fenced,
+		Following: !f.Leads(), Acknowledged: c.acknowledged(), TargetPosition: f.ackedTarget, Differs: f.Differs(), Unsent: len(c.unrecorded),
+	}
+	if c.publishing {
+		v.Unsent = max(v.Unsent, 1) // it may be in the ledger; nothing is decided before the stream's answer
+	}
+	if f.UpToDate() && f.Leads() {
+		v.Compiled = f.Compiled().Fingerprint
+	}
+	return v
 }
 
 // Copies is like Views, but its result never changes, and any goroutine may read it. The folds are copied once for
@@ -109,12 +121,15 @@ type copiedFold struct {
 	held    *federation.HeldVersions
 }
 
+// Config returns the configuration. The caller must not change it.
+func (c *Core) Config() *Config { return &c.cfg }
+
 // State returns the fold of all decisions.
 func (c *Core) State() *federation.State { return c.state }
 
 // Fleet returns the core of a fleet, or nil if there is no such fleet. The caller must not change it.
 func (c *Core) Fleet(name ledger.FleetName) *fleet.Core {
-	if f := c.served(name); f != nil {
+	if f := c.fleet(name); f != nil {
 		return f.Core
 	}
 	return nil

@@ -187,7 +187,7 @@ func TestRestoredWithoutDecisions(t *testing.T) {
 
 	s.lose(true)
 	s.Eventually("the loss is said", func() error {
-		if text := s.command("status"); !strings.Contains(text, "is lost since") {
+		if text := s.statusText(); !strings.Contains(text, "is lost since") {
 			return errors.New(text)
 		}
 		return nil
@@ -292,6 +292,13 @@ func TestRestoredWithALateEdge(t *testing.T) {
 	f.told("lost", "edge far serves")
 }
 
+// statusText returns the output of chancery status. After a loss its exit code depends on the time: an edge that
+// keeps what it serves counts as behind once the target is old enough.
+func (s *System) statusText() string {
+	text, _, _ := s.Run("status")
+	return text
+}
+
 // TestRestoredWithoutAHold: a rollback is among what was lost. The bad change is
 // not served before somebody says so.
 func TestRestoredWithoutAHold(t *testing.T) {
@@ -318,7 +325,7 @@ func TestRestoredWithoutAHold(t *testing.T) {
 	if n := counted(s.Get(s.noise)); n != edition {
 		t.Errorf("edit %d is served, %d was when the hub was lost", n, edition)
 	}
-	if text := s.command("status"); !strings.Contains(text, "chancery resume") {
+	if text := s.statusText(); !strings.Contains(text, "LOST RECORDS") || !strings.Contains(text, "chancery resume") {
 		t.Errorf("status does not name the way out:\n%s", text)
 	}
 

@@ -40,7 +40,8 @@ var may = map[string][]string{
 	"federation/breakglass":      {"ledger", "projector"},
 	"federation/fleet":           {"federation/breakglass", "federation/rollout", "federation", "ledger", "projector", "projector/compile", "projector/multicluster", "projector/readers", "projector/routing", "api/..."},
 	"federation/install":         {"federation", "federation/fleet", "ledger", "projector", "projector/compile", "projector/multicluster"},
-	"federation/hub":             {"federation/breakglass", "federation/rollout", "federation", "federation/fleet", "federation/install", "federation/history", "federation/history/archive", "ledger/...", "projector/...", "api/..."},
+	"federation/command":         {"federation", "federation/fleet", "federation/history", "federation/install", "ledger", "projector", "projector/compile", "projector/explain"},
+	"federation/hub":             {"federation/command", "federation/breakglass", "federation/rollout", "federation", "federation/fleet", "federation/install", "federation/history", "federation/history/archive", "ledger/...", "projector/...", "api/..."},
 	"federation/rollout":         {"projector"},
 	"federation/history":         {"federation", "federation/fleet", "ledger", "projector", "projector/compile", "projector/readers"},
 	"federation/alone":           {"collector", "federation", "federation/fleet", "internal/disk", "ledger", "projector"},
@@ -61,8 +62,8 @@ var may = map[string][]string{
 	"xds/validate": {"xds", "xds/cache", "xds/process", "ledger", "projector", "projector/ir", "projector/envoy"},
 	"xds/gossip":   {"federation/breakglass", "federation/pki", "ledger", "projector", "xds"},
 
-	"console":      {"federation/rollout", "collector", "internal/spell", "ledger", "ledger/backup", "ledger/boltstore", "ledger/replica", "projector", "projector/envoy", "projector/compile", "projector/explain", "projector/plan", "projector/snapshots", "federation", "federation/alone", "federation/hub", "federation/install", "federation/history", "federation/pki", "internal/standalone", "xds", "api/..."},
-	"console/show": {"console", "internal/standalone", "federation/history", "projector", "projector/explain", "projector/plan"},
+	"console":      {"federation/rollout", "collector", "internal/spell", "ledger", "ledger/backup", "ledger/boltstore", "ledger/replica", "projector", "projector/envoy", "projector/compile", "projector/explain", "projector/plan", "projector/snapshots", "federation", "federation/alone", "federation/command", "federation/hub", "federation/install", "federation/history", "federation/pki", "internal/standalone", "xds", "api/..."},
+	"console/show": {"console", "internal/standalone", "federation", "federation/command", "federation/history", "projector", "projector/explain", "projector/plan"},
 
 	"chaos":        {"..."},
 	"chaos/...":    {"..."},

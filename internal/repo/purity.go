@@ -13,7 +13,7 @@ var pure = []string{
 	"ledger",
 	"projector",
 	"projector/ir", "projector/emissary", "projector/gateway", "projector/ingress", "projector/multicluster", "projector/readers", "projector/routing", "projector/envoy", "projector/compile", "projector/explain", "projector/plan",
-	"federation", "federation/breakglass", "federation/rollout", "federation/fleet", "federation/install", "federation/history",
+	"federation", "federation/breakglass", "federation/rollout", "federation/fleet", "federation/install", "federation/command", "federation/history",
 }
 
 // impure lists what a pure package may not import: network, disk, processes, randomness and logs.

@@ -200,8 +200,13 @@ func (l *Lab) partition(tb testing.TB, verb string, a, b int) {
 			tb.Fatalf("%s %d and %d: there are the clusters 1 to %d, and %d is the outside", verb, a, b, len(l.clusters), Outside)
 		}
 	}
-	out, err := exec.CommandContext(outlive(tb), filepath.Join(Kubernetes(tb), "testbed"), verb, strconv.Itoa(a), strconv.Itoa(b)).CombinedOutput()
-	if err != nil {
-		tb.Fatalf("%s %d and %d: %v: %s", verb, a, b, err, out)
+	runTestbed(tb, verb, strconv.Itoa(a), strconv.Itoa(b))
+}
+
+// runTestbed runs a command of the program that manages the lab.
+func runTestbed(tb testing.TB, args ...string) {
+	tb.Helper()
+	if out, err := exec.CommandContext(outlive(tb), filepath.Join(Kubernetes(tb), "testbed"), args...).CombinedOutput(); err != nil {
+		tb.Fatalf("testbed %q: %v: %s", args, err, out)
 	}
 }

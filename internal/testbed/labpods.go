@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -166,14 +165,11 @@ func (c *Cluster) CutPod(tb testing.TB, pod Pod, container string, to ...string)
 	tb.Helper()
 	do := func(verb string) {
 		tb.Helper()
-		var out []byte
 		pid, err := c.pidOf(pod, container)
-		if err == nil {
-			out, err = exec.CommandContext(outlive(tb), filepath.Join(Kubernetes(tb), "testbed"), append([]string{verb, strconv.Itoa(pid)}, to...)...).CombinedOutput()
-		}
 		if err != nil {
-			tb.Fatalf("%s %s: %v: %s", verb, pod.Name, err, out)
+			tb.Fatalf("%s %s: %v", verb, pod.Name, err)
 		}
+		runTestbed(tb, append([]string{verb, strconv.Itoa(pid)}, to...)...)
 	}
 	do("cut-pod")
 	return func() { do("heal-pod") }

@@ -23,14 +23,14 @@ import (
 
 // passing is what goes at the end of the update under way.
 type passing struct {
-	mappings []*held[routing.Rule]
+	mappings []*transient[routing.Rule]
 	groups   []*group
-	needed   []*held[routing.Backend]
+	needed   []*transient[routing.Backend]
 	buffer   []byte // for digests
 }
 
-// held is a value that may have gone.
-type held[T any] struct{ value *T }
+// transient is a value that is kept only until the compile ends.
+type transient[T any] struct{ value *T }
 
 func (p *passing) end() {
 	for _, h := range p.mappings {
@@ -49,13 +49,13 @@ func (p *passing) end() {
 type unitRow struct {
 	digest ledger.Digest
 	first  ledger.Position
-	unit   *held[routing.Unit]
+	unit   *transient[routing.Unit]
 }
 
 func (r unitRow) equal(o unitRow) bool { return r.digest == o.digest && r.first == o.first }
 
 func rowOf(u routing.Unit) unitRow {
-	return unitRow{u.Digest, u.FirstPosition, &held[routing.Unit]{&u}}
+	return unitRow{u.Digest, u.FirstPosition, &transient[routing.Unit]{&u}}
 }
 
 // unit returns a unit to be read, decoded again if it has gone. It goes with that.
@@ -82,7 +82,7 @@ func (c *compiler) unit(k routing.UnitKey, r unitRow) routing.Unit {
 // mappingRow is a Mapping that was read, as it is kept.
 type mappingRow struct {
 	group   string // its id
-	mapping *held[routing.Rule]
+	mapping *transient[routing.Rule]
 	charged bool // against a quota
 }
 
@@ -92,7 +92,7 @@ func (r mappingRow) equal(o mappingRow) bool {
 }
 
 func (p *passing) mapping(m *routing.Rule, charged bool) mappingRow {
-	h := &held[routing.Rule]{m}
+	h := &transient[routing.Rule]{m}
 	p.mappings = append(p.mappings, h)
 	return mappingRow{m.GroupID, h, charged}
 }
@@ -161,7 +161,7 @@ func (c *compiler) mappingsOf(k named) []*routing.Rule {
 
 // use is an upstream that is needed, as it is kept.
 func (p *passing) use(n *routing.Backend, by []routing.UnitKey) upstreamUse {
-	return upstreamUse{digest: p.digestOf(n), needed: &held[routing.Backend]{n}, by: by}
+	return upstreamUse{digest: p.digestOf(n), needed: &transient[routing.Backend]{n}, by: by}
 }
 
 // needed returns the upstream that a use is of; a group's is looked for among its

@@ -176,7 +176,7 @@ type serviceRow struct {
 // upstreamUse is one group's use of an upstream.
 type upstreamUse struct {
 	digest ledger.Digest // of needed
-	needed *held[routing.Backend]
+	needed *transient[routing.Backend]
 	by     []routing.UnitKey
 }
 

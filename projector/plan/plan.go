@@ -56,7 +56,7 @@ type Effect struct {
 	// does not exist.
 	State  projector.ObjectState `json:"state,omitempty"`
 	Before projector.ObjectState `json:"before,omitempty"`
-	Why    string                `json:"why,omitempty" doc:"why nothing is served of it, where it is ignored"`
+	Why    string                `json:"why,omitempty" doc:"why it is ignored, if it is"`
 	Parts  []explain.Difference  `json:"parts,omitempty"`
 	More   int                   `json:"more,omitempty" doc:"parts that are not listed"`
 	// Findings has all findings of an object that changes, and the new findings of any other.

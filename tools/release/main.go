@@ -62,6 +62,7 @@ func image(ctx context.Context, source, pkg, out string) (v1.Hash, error) {
 			return ref, root, err
 		}),
 		build.WithPlatforms(names...), build.WithTrimpath(true), build.WithDefaultLdflags([]string{"-s", "-w"}),
+		build.WithDefaultFlags([]string{"-tags=grpcnotrace"}),
 		build.WithDefaultEnv([]string{"CGO_ENABLED=0"}), build.WithUser("65532:65532"), build.WithJobs(1),
 		build.WithSPDX(""), build.WithSBOMDir(filepath.Join(work, "sbom")),
 	)

@@ -155,7 +155,7 @@ func (p *Pool) fromHub(ctx context.Context, c piece) ([]byte, error) {
 func (p *Pool) provide(ctx context.Context, c piece) (b []byte, err error) {
 	fp := projector.Fingerprint(c.digest)
 	p.mu.Lock()
-	refused := p.state.withholds(fp)
+	refused := p.state.blocks(fp)
 	p.mu.Unlock()
 	switch {
 	case refused:

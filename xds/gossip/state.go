@@ -110,9 +110,9 @@ func (s *State) Refuse(t projector.SignedTarget) bool {
 	return i == 0
 }
 
-// withholds reports whether a snapshot is kept from peers: an Envoy refused it, and neither a newer target
+// blocks reports whether a snapshot is kept from peers: an Envoy refused it, and neither a newer target
 // nor an operator has named it since.
-func (s *State) withholds(fp projector.Fingerprint) bool {
+func (s *State) blocks(fp projector.Fingerprint) bool {
 	names := func(t projector.SignedTarget) bool { return t.Target.Fingerprint == fp }
 	o := s.Orders.InForce()
 	return slices.ContainsFunc(s.refused, names) && !names(s.usable(s.accepted)) && (o == nil || !names(o.Target))

@@ -54,7 +54,7 @@ type HoldSpec struct {
 	//
 	// +kubebuilder:validation:Enum=Object;Freeze
 	Kind HoldSpecKind `json:"kind"`
-	// objects lists the objects in the Hold's namespace that are served as at the restore point.
+	// objects lists the objects in the Hold's namespace that are rolled back to the restore point.
 	//
 	// +listType=atomic
 	// +kubebuilder:validation:MaxItems=64

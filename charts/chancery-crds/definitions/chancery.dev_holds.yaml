@@ -71,7 +71,7 @@ spec:
                 type: string
               objects:
                 description: objects lists the objects in the Hold's namespace that
-                  are served as at the restore point.
+                  are rolled back to the restore point.
                 items:
                   description: HeldObject names an object in the Hold's namespace.
                   properties:

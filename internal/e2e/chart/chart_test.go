@@ -26,7 +26,7 @@ func TestMain(m *testing.M) {
 // TestChart runs docs/install.md under load, and breaks the hubs while there are three.
 func TestChart(t *testing.T) {
 	lab := testbed.OpenLab(t)
-	s, east, root := newSite(t, lab.Cluster(1)), newSite(t, lab.Cluster(2)), testbed.ModuleRoot(t)
+	s, east, root := newGateway(t, lab.Cluster(1)), newGateway(t, lab.Cluster(2)), testbed.ModuleRoot(t)
 	run, helm, chart := s.run, s.helm, "charts/chancery"
 
 	run(helm, "lint", "--strict", chart)
@@ -96,7 +96,7 @@ spec: {hostname: wrong.example.com, prefix: /, service: "169.254.169.254:80"}
 }
 
 // withoutStorageClass checks that the chart says why its hub would never start.
-func (s *site) withoutStorageClass() {
+func (s *gateway) withoutStorageClass() {
 	const isDefault = "storageclass.kubernetes.io/is-default-class="
 	s.kubectl("annotate", "storageclass", "standard", "--overwrite", isDefault+"false")
 	out := s.run("bash", "-c", "! helm install chancery charts/chancery --namespace chancery 2>&1")
@@ -107,7 +107,7 @@ func (s *site) withoutStorageClass() {
 }
 
 // withoutHub checks that a new edge gets its configuration from the others, and that an order reaches all.
-func (s *site) withoutHub() {
+func (s *gateway) withoutHub() {
 	s.kubectl("scale", "statefulset", "chancery-hub", "--replicas", "0")
 	s.WaitPods(s, "chancery", "app.kubernetes.io/component=hub", 0)
 	s.kubectl("scale", "deployment", "chancery-edge", "--replicas", "3")
@@ -123,7 +123,7 @@ func (s *site) withoutHub() {
 }
 
 // awaitMetric waits until a metric of a pod, without labels, has a value.
-func (s *site) awaitMetric(p testbed.Pod, name string, want int) {
+func (s *gateway) awaitMetric(p testbed.Pod, name string, want int) {
 	s.Helper()
 	until(s, fmt.Sprint(name, " of ", p.Name, " is ", want), func() error {
 		resp, err := s.Client().Get("http://" + p.IP + ":19001/metrics")
@@ -140,7 +140,7 @@ func (s *site) awaitMetric(p testbed.Pod, name string, want int) {
 }
 
 // breakHubs freezes and kills each NATS server, and so the leader, and then a majority.
-func (s *site) breakHubs() {
+func (s *gateway) breakHubs() {
 	const hubs = "app.kubernetes.io/component=hub"
 	pods := s.WaitPods(s, "chancery", hubs, 3)
 	for _, p := range pods {

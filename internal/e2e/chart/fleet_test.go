@@ -17,8 +17,8 @@ import (
 // joinFleet joins two clusters in a fleet with gateways, and sends load to the edges of both.
 func joinFleet(t *testing.T) {
 	lab := testbed.OpenLab(t)
-	east, west := newSite(t, lab.Cluster(1)), newSite(t, lab.Cluster(2))
-	sites := map[string]*site{"east": east, "west": west}
+	east, west := newGateway(t, lab.Cluster(1)), newGateway(t, lab.Cluster(2))
+	gateways := map[string]*gateway{"east": east, "west": west}
 	const small = " --set collector.replicas=1,edge.replicas=1,edge.gateway.enabled=true"
 	east.run("bash", "-c", `helm install chancery charts/chancery -n chancery --set cluster=east,hub.service.type=LoadBalancer --set-json 'hub.args=["--fleet=all=east"]'`+small)
 	url := "https://" + east.LoadBalancerIP(t, "chancery", "chancery-hub") + ":7443"
@@ -49,7 +49,7 @@ func joinFleet(t *testing.T) {
 	west.run("bash", "-c", "helm install chancery charts/chancery -n chancery --set mode=member,cluster=west,hub.url="+url+",token="+token+small)
 	fleet(fmt.Sprintf("{name: east, network: a, gateway: '%s:7444'}, {name: west, network: b, gateway: '%s:7444'}",
 		east.LoadBalancerIP(t, "chancery", "chancery-gateway"), west.LoadBalancerIP(t, "chancery", "chancery-gateway")))
-	for name, s := range sites {
+	for name, s := range gateways {
 		s.Apply(t, fmt.Sprintf(shop, name), fmt.Sprintf(shopMapping, "shop"))
 	}
 	chancery("clusters show west", "shadow mode, nothing is served")
@@ -58,10 +58,10 @@ func joinFleet(t *testing.T) {
 	route := load.Route{Name: "shop", Host: "shop.example.com", Path: "/"}
 	loads := map[string]*load.Load{}
 	chancery("wait --for promoted --timeout 20s", "2 of 2 Envoys")
-	for name, s := range sites {
+	for name, s := range gateways {
 		address := s.LoadBalancerIP(t, "chancery", "chancery-edge") + ":80"
 		edge := load.Target{Address: func(bool) string { return address }, Dialer: s.Dialer()}
-		for other := range sites {
+		for other := range gateways {
 			until(t, name+" reaches "+other, func() error {
 				return load.Get(edge, load.Route{Host: route.Host, Path: "/" + other + "/", Expect: []string{other}}).Err
 			})
@@ -90,7 +90,7 @@ func joinFleet(t *testing.T) {
 	answer("east", "west")
 
 	good := time.Now().Format(time.RFC3339Nano)
-	for _, s := range sites {
+	for _, s := range gateways {
 		s.Apply(t, fmt.Sprintf(shopMapping, "only-east"))
 	}
 	answer("east", "east")
@@ -100,7 +100,7 @@ func joinFleet(t *testing.T) {
 	for _, l := range loads {
 		l.Stop()
 	}
-	for name, s := range sites {
+	for name, s := range gateways {
 		s.Delete(t, fmt.Sprintf(shop, name))
 	}
 	west.uninstall()

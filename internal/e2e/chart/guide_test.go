@@ -15,15 +15,15 @@ import (
 	"github.com/chancery-dev/chancery/internal/testbed"
 )
 
-// guide is a page of the documentation, with a shell in which the site is the current cluster.
+// guide is a page of the documentation, with a shell in which the gateway is the current cluster.
 type guide struct {
-	*site
+	*gateway
 	*tour.Shell
 	page string
 }
 
 // open returns a guide. own has the values that the page leaves to its reader.
-func (s *site) open(page string, own map[string]string) guide {
+func (s *gateway) open(page string, own map[string]string) guide {
 	s.Helper()
 	path := []string{filepath.Dir(s.helm), filepath.Dir(testbed.Kubectl(s)), filepath.Dir(testbed.Chancery(s)), "/usr/bin", "/bin"}
 	shell, err := tour.Start(s.dir, s.TempDir(), []string{
@@ -44,7 +44,7 @@ func (s *site) open(page string, own map[string]string) guide {
 // follow runs the commands of a section.
 func (g guide) follow(section string) {
 	g.Helper()
-	text, err := os.ReadFile(filepath.Join(testbed.ModuleRoot(g.site), g.page))
+	text, err := os.ReadFile(filepath.Join(testbed.ModuleRoot(g.gateway), g.page))
 	if err != nil {
 		g.Fatal(err)
 	}
@@ -62,11 +62,11 @@ func (g guide) follow(section string) {
 }
 
 // get checks the status with which each edge answers a request for web.example.com.
-func (s *site) get(path string, want int) error {
+func (s *gateway) get(path string, want int) error {
 	return s.eachEdge(func(p testbed.Pod) error { return s.getFrom(p, path, want) })
 }
 
-func (s *site) getFrom(p testbed.Pod, path string, want int) error {
+func (s *gateway) getFrom(p testbed.Pod, path string, want int) error {
 	r, err := http.NewRequest(http.MethodGet, "http://"+p.IP+":8080"+path, nil)
 	if err != nil {
 		return err
@@ -83,7 +83,7 @@ func (s *site) getFrom(p testbed.Pod, path string, want int) error {
 	return nil
 }
 
-func (s *site) eachEdge(check func(testbed.Pod) error) error {
+func (s *gateway) eachEdge(check func(testbed.Pod) error) error {
 	for _, p := range s.WaitPods(s, "chancery", "app.kubernetes.io/component=edge", 2) {
 		if err := check(p); err != nil {
 			return err
@@ -93,7 +93,7 @@ func (s *site) eachEdge(check func(testbed.Pod) error) error {
 }
 
 // change adds a route and waits until it is served.
-func (s *site) change(when string) {
+func (s *gateway) change(when string) {
 	s.Helper()
 	s.changes++
 	begin := time.Now()
@@ -107,7 +107,7 @@ spec: {hostname: "*", prefix: /change-%[1]d/, service: example.com, host_redirec
 }
 
 // startLoad publishes the application with TLS, and sends requests of each kind to it.
-func (s *site) startLoad() *load.Load {
+func (s *gateway) startLoad() *load.Load {
 	s.Helper()
 	trust := load.NewTrust(s)
 	s.publish(trust)
@@ -115,7 +115,7 @@ func (s *site) startLoad() *load.Load {
 }
 
 // renew gives the application a new certificate, and returns its serial number.
-func (s *site) renew(trust *load.Trust) int64 {
+func (s *gateway) renew(trust *load.Trust) int64 {
 	s.Helper()
 	cert, key, serial := trust.Issue(s, "web.example.com", 12*time.Hour)
 	s.Apply(s, fmt.Sprintf(`apiVersion: v1
@@ -127,7 +127,7 @@ stringData: {tls.crt: %q, tls.key: %q}
 	return serial
 }
 
-func (s *site) publish(trust *load.Trust) {
+func (s *gateway) publish(trust *load.Trust) {
 	s.Helper()
 	s.renew(trust)
 	s.Apply(s, web, `apiVersion: getambassador.io/v3alpha1
@@ -154,7 +154,7 @@ spec: {hostname: "*", prefix: /, service: web}
 }
 
 // send sends requests of each kind through the load balancer.
-func (s *site) send(trust *load.Trust, perSecond int) *load.Load {
+func (s *gateway) send(trust *load.Trust, perSecond int) *load.Load {
 	routes := []load.Route{{Name: "new connections", TLS: true, Fresh: true}, {Name: "kept connections", TLS: true}, {Name: "HTTP/2", HTTP2: true}}
 	for i := range routes {
 		routes[i].Host, routes[i].Path, routes[i].Expect = "web.example.com", "/", []string{"web"}

@@ -20,21 +20,21 @@ import (
 	"github.com/chancery-dev/chancery/internal/testbed"
 )
 
-// site is a cluster on which the chart is installed.
-type site struct {
+// gateway is an install of the chart on one cluster.
+type gateway struct {
 	testing.TB
 	*testbed.Cluster
 	helm, dir string // dir has charts/chancery
 	changes   int    // see change
 }
 
-func newSite(t *testing.T, cluster *testbed.Cluster) *site {
+func newGateway(t *testing.T, cluster *testbed.Cluster) *gateway {
 	root := testbed.ModuleRoot(t)
 	out, err := exec.Command(filepath.Join(root, "tools", "helm.sh")).Output()
 	if err != nil {
 		t.Fatalf("no helm: %v; run make helm", err)
 	}
-	s := &site{TB: t, Cluster: cluster, helm: strings.TrimSpace(string(out)), dir: t.TempDir()}
+	s := &gateway{TB: t, Cluster: cluster, helm: strings.TrimSpace(string(out)), dir: t.TempDir()}
 	chart := filepath.Join(s.dir, "charts", "chancery")
 	s.run("mkdir", "-p", filepath.Dir(chart))
 	s.run("cp", "-rL", filepath.Join(root, "charts", "chancery"), chart)
@@ -61,7 +61,7 @@ metadata: {name: chancery, labels: {pod-security.kubernetes.io/enforce: restrict
 }
 
 // run runs a program for whom the cluster is the current one.
-func (s *site) run(program string, args ...string) string {
+func (s *gateway) run(program string, args ...string) string {
 	s.Helper()
 	cmd := exec.Command(program, args...)
 	cmd.Dir = s.dir
@@ -75,13 +75,13 @@ func (s *site) run(program string, args ...string) string {
 }
 
 // kubectl runs kubectl in the namespace of the release.
-func (s *site) kubectl(args ...string) string {
+func (s *gateway) kubectl(args ...string) string {
 	s.Helper()
 	return s.run(testbed.Kubectl(s), append([]string{"--namespace", "chancery"}, args...)...)
 }
 
 // uninstall does what the documentation says.
-func (s *site) uninstall() {
+func (s *gateway) uninstall() {
 	s.Helper()
 	s.open("docs/install.md", nil).follow("Uninstall")
 	s.empty()
@@ -89,11 +89,14 @@ func (s *site) uninstall() {
 
 // empty deletes the test's objects that configure a gateway, and waits until nothing of the chart is left
 // but definitions.
-func (s *site) empty() {
+func (s *gateway) empty() {
 	s.Helper()
 	// One request for each kind and namespace: kubectl would send one for each object.
 	const collections = `{range .items[*]}/apis/{.apiVersion}/namespaces/{.metadata.namespace}/{.kind}s{"\n"}{end}`
-	found := s.kubectl("get", "mappings,hosts,listeners,fleets", "--all-namespaces", "-o", "jsonpath="+collections)
+	var found string
+	if s.kubectl("get", "crd", "mappings.getambassador.io", "--ignore-not-found", "-o", "name") != "" { // a test may fail before it installs
+		found = s.kubectl("get", "mappings,hosts,listeners,fleets", "--all-namespaces", "-o", "jsonpath="+collections)
+	}
 	for _, path := range slices.Compact(strings.Fields(strings.ToLower(found))) {
 		s.kubectl("delete", "--raw", path)
 	}
@@ -119,7 +122,7 @@ func TestJoin(t *testing.T) {
 		return // the clusters are not empty
 	}
 	lab := testbed.OpenLab(t)
-	home, west := newSite(t, lab.Cluster(1)), newSite(t, lab.Cluster(2))
+	home, west := newGateway(t, lab.Cluster(1)), newGateway(t, lab.Cluster(2))
 	west.ApplyFiles(t, filepath.Join(testbed.ModuleRoot(t), "charts", "chancery-crds", "definitions"))
 	var mappings strings.Builder
 	for i := range objects {
@@ -197,7 +200,7 @@ spec: {hostname: west.example.com, requestPolicy: {insecure: {action: Route}}}
 	west.WaitPods(t, "chancery", "app.kubernetes.io/component=edge", 2) // before, they had nothing to serve
 	west.checkWebhook(chancery)
 
-	join := func(s *site, more ...string) (string, error) {
+	join := func(s *gateway, more ...string) (string, error) {
 		cmd := exec.Command(testbed.Chancery(t), append([]string{"join", "https://" + address + ":7443", "--timeout", "2m"}, more...)...)
 		cmd.Env = append(os.Environ(), "KUBECONFIG="+s.Kubeconfig)
 		out, err := cmd.CombinedOutput()

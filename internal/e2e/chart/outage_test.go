@@ -21,7 +21,7 @@ var outage = flag.Duration("outage", time.Hour, "how long TestOutage stops hub a
 // outages.
 func TestOutage(t *testing.T) {
 	const edges, perSecond, period = "app.kubernetes.io/component=edge", 2, 6 * time.Minute
-	s, trust := newSite(t, testbed.OpenLab(t).Cluster(1)), load.NewTrust(t)
+	s, trust := newGateway(t, testbed.OpenLab(t).Cluster(1)), load.NewTrust(t)
 	s.run(s.helm, "install", "chancery", "charts/chancery", "--namespace", "chancery", "--set", "collector.replicas=1,edge.drain.minSeconds=15")
 	s.publish(trust)
 	s.Apply(t, rolling(0))

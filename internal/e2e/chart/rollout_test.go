@@ -30,12 +30,12 @@ func TestRollouts(t *testing.T) {
 		apart = 5 * time.Minute
 		edges, n, changes, rate, gates = 6, *rounds, 4, 50, "soak: 2s"
 	}
-	s := newSite(t, testbed.OpenLab(t).Cluster(1))
+	s := newGateway(t, testbed.OpenLab(t).Cluster(1))
 	s.run(s.helm, "install", "chancery", "charts/chancery", "--namespace", "chancery", "--set", "collector.replicas=1,edge.drain.minSeconds=1,edge.ringLabels.zone=a")
 	trust := load.NewTrust(t)
 	s.publish(trust)
 	s.run(s.helm, "upgrade", "chancery", "charts/chancery", "--namespace", "chancery", "--reuse-values", "--set", fmt.Sprint("edge.replicas=", edges))
-	r := &ringed{site: s, pods: s.WaitPods(t, "chancery", "app.kubernetes.io/component=edge", edges)}
+	r := &ringed{gateway: s, pods: s.WaitPods(t, "chancery", "app.kubernetes.io/component=edge", edges)}
 	untouched := r.sendToEach("/", 5)
 	guide := s.open("docs/rollouts.md", map[string]string{"ENVOY_IMAGE": "chancery-testbed/next-envoy", "ENVOY_TAG": "test"})
 	guide.follow("Try it")
@@ -87,9 +87,9 @@ spec: {port: 7946, protocol: HTTP, securityModel: XFP, statsPrefix: round%d, hos
 	s.uninstall()
 }
 
-// ringed is a site with rings.
+// ringed is a gateway with rings.
 type ringed struct {
-	*site
+	*gateway
 	pods []testbed.Pod
 }
 
@@ -294,7 +294,7 @@ spec: {hostname: "*", prefix: /broken/, service: broken.invalid}
 `)
 	})
 	status := r.await("all edges have the route", func(s console.Status) bool { return s.InSync })
-	first := ringed{r.site, slices.DeleteFunc(slices.Clone(r.pods), func(p testbed.Pod) bool { return !inFirstRing(status, p) })}
+	first := ringed{r.gateway, slices.DeleteFunc(slices.Clone(r.pods), func(p testbed.Pod) bool { return !inFirstRing(status, p) })}
 	for _, l := range first.sendToEach("/broken/", 50) {
 		defer l.Halt()
 	}

@@ -13,7 +13,7 @@ import (
 // other's hub.
 func TestUpgrade(t *testing.T) {
 	const previous, current = "chancery-testbed/previous", "chancery-dev/chancery"
-	s := newSite(t, testbed.OpenLab(t).Cluster(1))
+	s := newGateway(t, testbed.OpenLab(t).Cluster(1))
 	t.Parallel()
 	chart := filepath.Join(testbed.ModuleRoot(t), ".cache", "previous", "charts", "chancery")
 	if _, err := os.Stat(chart); err != nil {
@@ -38,7 +38,7 @@ func TestUpgrade(t *testing.T) {
 
 // TestExternalNATS runs docs/external-nats.md.
 func TestExternalNATS(t *testing.T) {
-	s := newSite(t, testbed.OpenLab(t).Cluster(2))
+	s := newGateway(t, testbed.OpenLab(t).Cluster(2))
 	t.Parallel()
 	const here = testbed.OutsideAddress
 	guide := s.open("docs/external-nats.md", map[string]string{"NATS_1": here, "NATS_2": here, "NATS_3": here})

@@ -8,9 +8,9 @@ import (
 	"github.com/chancery-dev/chancery/internal/testbed"
 )
 
-// checkWebhook checks a site with collector.webhook.enabled and the Mapping m0: history names who
+// checkWebhook checks a gateway with collector.webhook.enabled and the Mapping m0: history names who
 // changes it, and an upgrade keeps what the collectors registered.
-func (s *site) checkWebhook(chancery func(args ...string) (string, error)) {
+func (s *gateway) checkWebhook(chancery func(args ...string) (string, error)) {
 	kubectl, n := testbed.Kubectl(s), 0
 	until(s, "history names the user", func() error {
 		n++ // a busy webhook may miss a change

@@ -13,7 +13,7 @@ const page = "docs/hub.md"
 // change adds a host to west, and waits until all clusters serve it.
 func (o *operator) change(name string) load.Route {
 	o.Helper()
-	o.clusters["west"].Apply(o, site(name, name, "web"))
+	o.clusters["west"].Apply(o, mapping(name, name, "web"))
 	o.replaced()
 	o.everywhere(route(name, "west"))
 	return route(name, "west")

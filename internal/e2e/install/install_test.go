@@ -160,7 +160,7 @@ func lateFleet(t *testing.T) {
 	o.write("values.yaml", small)
 	const both = " --context hub --context east"
 	o.run(0, "chancery install --values values.yaml"+both)
-	o.clusters["east"].Apply(t, web("east"), site("web", "east", "web"))
+	o.clusters["east"].Apply(t, web("east"), mapping("web", "east", "web"))
 	o.run(3, "chancery install --fleet hub"+both, "east is in the fleet east, and cannot move to hub")
 	o.run(0, "chancery uninstall --cluster east --yes"+both)
 	const join = "chancery install --context hub --context east-2=east --fleet hub --values values.yaml"

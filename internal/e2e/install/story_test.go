@@ -69,7 +69,7 @@ func (o *operator) install() {
 	o.read("README.md", "Install it on your clusters", 2, nil)
 	o.run(0, "chancery install --save-client client.yaml --cluster east"+all, "east member unchanged active 10.…")
 	for name, k := range o.clusters {
-		k.Apply(o, site("web", name, "web"))
+		k.Apply(o, mapping("web", name, "web"))
 	}
 	for name := range o.clusters {
 		o.everywhere(route(name, name))
@@ -87,7 +87,7 @@ func (o *operator) failover() {
 // rollback: two clusters get a change that sends all requests west, and one command undoes it.
 func (o *operator) rollback() {
 	o.run(0, "kubectl --context west -n shop expose pod web-west --name only-west --port 80 --target-port 8080")
-	o.clusters["west"].Apply(o, site("only-west", "only-west", "only-west.shop"))
+	o.clusters["west"].Apply(o, mapping("only-west", "only-west", "only-west.shop"))
 	o.everywhere(route("only-west", "web-west"))
 	o.run(0, "chancery wait --for promoted --timeout 3m")
 	good := time.Now().Format(time.RFC3339Nano)
@@ -107,7 +107,7 @@ func (o *operator) imports() {
 		for _, kind := range []string{"ServiceExport", "ServiceImport"} {
 			k.Apply(o, fmt.Sprintf(multiClusterDefinition, kind, strings.ToLower(kind), c.version))
 		}
-		k.Apply(o, fmt.Sprintf(multiClusterService, c.name, c.other, c.version), site("import", "from-"+c.other, c.other+".default.svc.clusterset.local"))
+		k.Apply(o, fmt.Sprintf(multiClusterService, c.name, c.other, c.version), mapping("import", "from-"+c.other, c.other+".default.svc.clusterset.local"))
 	}
 	o.everywhere(route("from-east", "east"))
 	o.everywhere(route("from-west", "west"))
@@ -129,8 +129,8 @@ func (o *operator) cutOff() {
 		lab.Cut(o, other, west)
 	}
 	defer lab.HealAll(o, west)
-	o.clusters["west"].Apply(o, site("alone", "alone", "web"))
-	o.clusters["east"].Apply(o, site("meanwhile", "meanwhile", "web"))
+	o.clusters["west"].Apply(o, mapping("alone", "alone", "web"))
+	o.clusters["east"].Apply(o, mapping("meanwhile", "meanwhile", "web"))
 	o.served(west, route("alone", "west"))
 	requests := load.Start(o, o.gateway(west), 10, 1, route("alone", "west"))
 	o.served(hub, route("meanwhile", "east"))
@@ -211,8 +211,8 @@ spec: {selector: {app: web}, ports: [{port: 80, targetPort: 8080}]}
 `, name)
 }
 
-// site returns a Host and a Mapping for route(host).
-func site(name, host, service string) string {
+// mapping returns a Host and a Mapping for route(host).
+func mapping(name, host, service string) string {
 	return fmt.Sprintf(`apiVersion: getambassador.io/v3alpha1
 kind: Host
 metadata: {name: %[1]s, namespace: default}

@@ -1,8 +1,6 @@
-package hub
+package command
 
 import (
-	"context"
-	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"slices"
@@ -44,64 +42,48 @@ type ClusterRequest struct {
 	For     time.Duration // how long the objects of a cluster that is drained are still served
 }
 
-// Join admits a cluster, or a new key of a member, and returns the cluster's new standing. The error
-// wraps federation.ErrJoin if the cluster must change something.
-func (h *Hub) Join(ctx context.Context, j federation.Joining) (ledger.ClusterAddedData, error) {
-	var next ledger.ClusterAddedData
-	stands := false // nothing is to be recorded
-	if err := h.Inspect(ctx, func(i Inside) {
-		var err error // the replica that decides may know better
-		next, err = i.State.Join(j, i.Now)
-		stands = err == nil && federation.SameStanding(next, i.State.Clusters[j.Cluster]) && i.Acknowledged >= i.State.Position
-	}); err != nil || stands {
-		return next, err
-	}
-	_, err := h.Do(ctx, Request{Actor: ledger.Actor{Name: string(j.Cluster), Source: "join"}, Join: &j})
-	return next, err
-}
+// ErrBusy means that a command has to be repeated.
+var ErrBusy = errors.New("another change of the clusters is being recorded; try again")
 
-// errBusy means that a command has to be repeated.
-var errBusy = errors.New("another change of the clusters is being recorded; try again")
-
-func (h *Hub) prepareJoin(j federation.Joining) (waiter, error) {
-	next, err := h.core.State().Join(j, h.cfg.Now())
+func (a attempt) join(j federation.Joining) (outcome, error) {
+	next, err := a.core.State().Join(j, a.now)
 	if err != nil {
-		return waiter{}, err
+		return outcome{}, err
 	}
-	return h.prepareCluster(next, fmt.Sprintf("cluster %s joined: %s", next.Cluster, federation.Standing(next)))
+	return a.recordCluster(next, fmt.Sprintf("cluster %s joined: %s", next.Cluster, federation.Standing(next)))
 }
 
-// prepareCluster records how a cluster stands. One at a time: each record is based on the one before.
-func (h *Hub) prepareCluster(next ledger.ClusterAddedData, message string) (waiter, error) {
-	for _, w := range h.waiters {
-		if _, ok := w.decision.Body.(ledger.ClusterAddedData); ok {
-			return waiter{}, errBusy
+// recordCluster records how a cluster stands. One at a time: each record is based on the one before.
+func (a attempt) recordCluster(next ledger.ClusterAddedData, message string) (outcome, error) {
+	for _, o := range a.pending {
+		if _, ok := o.decision.Body.(ledger.ClusterAddedData); ok {
+			return outcome{}, ErrBusy
 		}
 	}
-	return waiter{
+	return outcome{
 		decision: federation.Decision{Scope: ledger.InstallScope, Name: "cluster-added", Body: next},
 		answer:   Answer{Message: message},
 	}, nil
 }
 
-func (h *Hub) prepareToken(t federation.Token) (waiter, error) {
-	s := h.core.State()
+func (a attempt) token(t federation.Token) (outcome, error) {
+	s := a.core.State()
 	message := fmt.Sprintf("%s may join until %s", t.Cluster, untilOr(t.Until, ""))
 	have, known := s.Tokens[t.ID()]
 	switch {
 	case t.Revoked && !known:
-		return waiter{}, fmt.Errorf("there is no token %s; see chancery token ls: %w", t.ID(), ErrRefused)
+		return outcome{}, fmt.Errorf("there is no token %s; see chancery token ls: %w", t.ID(), ErrRefused)
 	case t.Revoked:
 		t, message = have.Token, fmt.Sprintf("token %s for %s is revoked", t.ID(), have.Cluster)
 		t.Revoked = true
 	case len(s.Tokens) >= federation.MaxTokens:
-		return waiter{}, fmt.Errorf("there are %d tokens, which is the limit; revoke some, see chancery token ls: %w", len(s.Tokens), ErrRefused)
-	case h.cfg.Fleet == "" && h.cfg.Fleets[t.Cluster] == "" && shares(s, t.Cluster):
-		return waiter{}, fmt.Errorf("%s is the name of a fleet of other clusters; choose another name for the cluster, or add it to the fleet with --fleet of the hubs: %w", t.Cluster, ErrRefused)
-	case slices.ContainsFunc(h.cfg.Clusters, func(c ledger.ClusterAddedData) bool { return c.Cluster == t.Cluster }):
-		return waiter{}, fmt.Errorf("%s is the name of a cluster that the hubs have from --collector; choose another name: %w", t.Cluster, ErrRefused)
+		return outcome{}, fmt.Errorf("there are %d tokens, which is the limit; revoke some, see chancery token ls: %w", len(s.Tokens), ErrRefused)
+	case a.core.Config().Fleet == "" && a.core.Config().Fleets[t.Cluster] == "" && shares(s, t.Cluster):
+		return outcome{}, fmt.Errorf("%s is the name of a fleet of other clusters; choose another name for the cluster, or add it to the fleet with --fleet of the hubs: %w", t.Cluster, ErrRefused)
+	case slices.ContainsFunc(a.core.Config().Clusters, func(c ledger.ClusterAddedData) bool { return c.Cluster == t.Cluster }):
+		return outcome{}, fmt.Errorf("%s is the name of a cluster that the hubs have from --collector; choose another name: %w", t.Cluster, ErrRefused)
 	}
-	return waiter{
+	return outcome{
 		decision: federation.Decision{Scope: ledger.InstallScope, Name: federation.TokenDecision, Body: t},
 		answer:   Answer{Message: message},
 	}, nil
@@ -113,12 +95,12 @@ func shares(s *federation.State, name ledger.ClusterName) bool {
 	return !known && len(s.ClustersOf(ledger.FleetName(name))) > 0
 }
 
-// prepareClusterRequest carries out what an operator does with a cluster.
-func (h *Hub) prepareClusterRequest(r ClusterRequest) (waiter, error) {
-	refuse := func(format string, args ...any) (waiter, error) {
-		return waiter{}, fmt.Errorf("%s: %w", fmt.Sprintf(format, args...), ErrRefused)
+// changeCluster carries out what an operator does with a cluster.
+func (a attempt) changeCluster(r ClusterRequest) (outcome, error) {
+	refuse := func(format string, args ...any) (outcome, error) {
+		return outcome{}, fmt.Errorf("%s: %w", fmt.Sprintf(format, args...), ErrRefused)
 	}
-	c, known := h.core.State().Clusters[r.Cluster]
+	c, known := a.core.State().Clusters[r.Cluster]
 	is := federation.Standing(c)
 	if !known {
 		return refuse("there is no cluster %q; see chancery clusters ls", r.Cluster)
@@ -139,75 +121,60 @@ func (h *Hub) prepareClusterRequest(r ClusterRequest) (waiter, error) {
 			return refuse("%s has left the install", r.Cluster)
 		case !c.Shadow && c.Until.IsZero():
 			return refuse("%s is active", r.Cluster)
-		case c.Shadow && !h.read(r.Cluster):
+		case c.Shadow && !a.read(r.Cluster):
 			return refuse("%s has not reported all of its objects yet; see chancery clusters ls", r.Cluster)
 		}
 		c.Shadow, c.Until = false, time.Time{}
 		message = fmt.Sprintf("the objects of %s are served", r.Cluster)
 	case ClusterDrain:
 		if c.Shadow {
-			return refuse("nothing of %s is served: it is %s", r.Cluster, is)
+			return refuse("the objects of %s are not served: it is %s", r.Cluster, is)
 		}
-		message = h.drainCluster(&c, r.For)
+		message = a.drainCluster(&c, r.For)
 	case ClusterLeave:
 		switch {
 		case c.Left:
 			return refuse("%s has already left", r.Cluster)
-		case slices.ContainsFunc(h.cfg.Clusters, func(own ledger.ClusterAddedData) bool { return own.Cluster == r.Cluster }):
+		case slices.ContainsFunc(a.core.Config().Clusters, func(own ledger.ClusterAddedData) bool { return own.Cluster == r.Cluster }):
 			return refuse("the hubs have %s from --collector; remove that flag first", r.Cluster)
 		case !c.Shadow && r.Objects == "":
 			return refuse("the objects of %s are served; choose what happens to them with --routes keep, drain or remove", r.Cluster)
 		}
-		var err error
-		if c.Key, _, err = ed25519.GenerateKey(nil); err != nil { // nobody has the other half
-			return waiter{}, err
-		}
+		key := ledger.DigestOf(c.Key) // a hash, so nobody has the private key
+		c.Key = key[:]
 		c.Left, c.Pending, message = true, false, "its objects were not served"
 		switch {
 		case c.Shadow:
 		case r.Objects == ObjectsKeep:
 			c.Until, message = time.Time{}, "its objects are served as they are, until: chancery clusters drain "+string(r.Cluster)
 		case r.Objects == ObjectsDrain:
-			message = h.drainCluster(&c, r.For)
+			message = a.drainCluster(&c, r.For)
 		default:
-			message = h.drainCluster(&c, 0)
+			message = a.drainCluster(&c, 0)
 		}
 		message = fmt.Sprintf("%s has left: %s", r.Cluster, message)
 	default:
 		return refuse("there is no action %q", r.Action)
 	}
-	return h.prepareCluster(c, message)
+	return a.recordCluster(c, message)
 }
 
 // drainCluster ends the serving of a cluster's objects after some time, and says so.
-func (h *Hub) drainCluster(c *ledger.ClusterAddedData, after time.Duration) string {
+func (a attempt) drainCluster(c *ledger.ClusterAddedData, after time.Duration) string {
 	if after <= 0 {
 		c.Shadow, c.Until = true, time.Time{}
 		return fmt.Sprintf("the objects of %s are no longer served", c.Cluster)
 	}
-	c.Until = h.cfg.Now().Add(min(after, MaxDrain)).UTC()
+	c.Until = a.now.Add(min(after, MaxDrain)).UTC()
 	return fmt.Sprintf("the objects of %s are served until %s", c.Cluster, untilOr(c.Until, ""))
 }
 
 // read reports whether a cluster has reported all of its objects.
-func (h *Hub) read(name ledger.ClusterName) bool {
-	for _, c := range h.core.Fleet(h.core.State().FleetOf(name)).Objects.Clusters() {
+func (a attempt) read(name ledger.ClusterName) bool {
+	for _, c := range a.core.Fleet(a.core.State().FleetOf(name)).Objects.Clusters() {
 		if c.Cluster == name {
 			return c.Synced > 0
 		}
 	}
 	return false
-}
-
-// Departed returns the identities, as ROLE/NAME, of the clusters that have left. Their certificates must not be
-// renewed.
-func (h *Hub) Departed(ctx context.Context) (identities []string, err error) {
-	err = h.Inspect(ctx, func(i Inside) {
-		for name, c := range i.State.Clusters {
-			if c.Left {
-				identities = append(identities, "collector/"+string(name), "edge/"+string(name))
-			}
-		}
-	})
-	return identities, err
 }

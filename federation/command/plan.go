@@ -1,4 +1,4 @@
-package hub
+package command
 
 import (
 	"cmp"
@@ -14,6 +14,7 @@ import (
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/fleet"
 	"github.com/chancery-dev/chancery/federation/history"
+	"github.com/chancery-dev/chancery/federation/install"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/compile"
@@ -46,7 +47,7 @@ type RollbackRequest struct {
 	// Declared is the Hold resource that makes the request, or nil for a command.
 	Declared *federation.Declared
 	// Within limits the rollback, and what the hold applies to later, to the objects that the actor
-	// may hold. Nil means all. Naming an object outside it is refused with ErrForbidden. Do sets
+	// may hold. Nil means all. Naming an object outside it is refused with ErrForbidden. Prepare sets
 	// this field.
 	Within federation.Within
 }
@@ -54,59 +55,83 @@ type RollbackRequest struct {
 // Limits for the texts of a plan. Omitted lines are counted.
 const (
 	MaxPlannedFields = 32 // for one object
-	MaxPlannedLines  = 64 // for each of Missing, Exposes and Problems
+	MaxPlannedLines  = 64 // for each of Held, Stays, Missing, Exposes and Findings
 )
 
 // RollbackPlan is the predicted effect of a rollback. If Objects is empty there is nothing to do.
 type RollbackPlan struct {
-	// Digest identifies the plan. It covers the restore point, the objects with their bad and good
-	// versions, what is missing and what becomes exposed. Stamps do not affect it.
-	Digest string `json:"digest"`
-	Pin    bool   `json:"pin,omitempty"`
-	// To is the revision of the restore point, or 0 if it is not a revision.
-	To       uint64          `json:"to,omitempty"`
-	Position ledger.Position `json:"position"` // position of the restore point
-	From     uint64          `json:"from,omitempty"`
-	Objects  []PlannedObject `json:"objects"`
-	// Held lists objects that changed since the restore point but stay as a hold serves them.
-	// Either the hold already serves them as requested and they were named, or it considers their
-	// version at the restore point bad. There are at most MaxPlannedLines.
-	Held []HeldBack `json:"held,omitempty"`
-	// Stays lists objects that changed since the restore point but are always served as they are,
-	// such as Services whose annotations have configuration. There are at most MaxPlannedLines.
-	Stays []ledger.ObjectKey `json:"stays,omitempty"`
+	Fleet ledger.FleetName `json:"fleet"`
+	// Digest covers the restore point, the objects with their bad and good versions, what is missing
+	// and what becomes exposed. Stamps do not affect it.
+	Digest   string          `json:"digest" doc:"digest of the plan; pass it as expect to carry out exactly this plan"`
+	From     uint64          `json:"from" doc:"revision that is served now"`
+	Pin      bool            `json:"pin,omitempty" doc:"the whole revision is served"`
+	To       uint64          `json:"to,omitempty" doc:"revision of the restore point, if it is one"`
+	Position ledger.Position `json:"toPosition" doc:"position of the restore point"`
+	ToAt     time.Time       `json:"toAt,omitzero"`
+	Until    time.Time       `json:"until,omitzero"`
+	Objects  []PlannedObject `json:"objects" doc:"objects that are served as they were at the restore point"`
 	// Before is the snapshot that is served now, and After the one that would be. Both are stored,
 	// except for a pin that needs to be compiled again.
-	Before projector.Fingerprint `json:"before"`
-	After  projector.Fingerprint `json:"after"`
-	// Missing lists what the restore point needs but no longer exists. The rollback is refused
-	// without Force.
-	Missing []string `json:"missing,omitempty"`
-	// Exposes lists what becomes more exposed. The rollback is refused without Consent.
-	Exposes []Exposure `json:"exposes,omitempty"`
-	// Loses is set if much of what is served now would be lost. The rollback is refused without
-	// Consent.
-	Loses *Loss `json:"loses,omitempty"`
-	// Problems lists findings of After that Before does not have.
-	Problems []PlannedProblem `json:"problems,omitempty"`
-	// More is the number of lines omitted from Held, Stays, Missing, Exposes and Problems.
-	More int `json:"more,omitempty"`
+	Before  projector.Fingerprint `json:"before"`
+	After   projector.Fingerprint `json:"after"`
+	Edges   int                   `json:"edges" doc:"number of edge servers in the fleet"`
+	Envoys  int                   `json:"envoys" doc:"number of connected Envoys"`
+	Missing []string              `json:"missing,omitempty" doc:"things that the restore point needs and that are gone; refused without force"`
+	Exposes []Exposure            `json:"exposes,omitempty" doc:"what the rollback would newly expose; refused without consent"`
+	Loses   string                `json:"loses,omitempty" doc:"what the rollback would remove, if that is a lot; refused without consent"`
+	// Held lists objects that changed since the restore point but stay as a hold serves them.
+	// Either the hold already serves them as requested and they were named, or it considers their
+	// version at the restore point bad.
+	Held []HeldBack `json:"held,omitempty"`
+	// Stays lists objects that changed since the restore point but are always served as they are,
+	// such as Services whose annotations have configuration.
+	Stays []ledger.ObjectKey `json:"stays,omitempty"`
+	// Findings lists the findings of After that Before does not have. The API adds their remedies.
+	Findings []PlannedFinding `json:"-"`
+	More     int              `json:"more,omitempty" doc:"number of lines omitted from missing, exposes, held, stays and problems"`
+	Notes    []string         `json:"notes,omitempty"`
+}
+
+// describe adds what an operator should know besides the effect.
+func (p *RollbackPlan) describe(v install.View, r RollbackRequest, now time.Time) {
+	p.Fleet, p.ToAt, p.Until, p.Envoys = v.Fleet.Name, r.At, r.Until, v.Answers.Envoys
+	if point := v.Fleet.Revision(p.To); point != nil {
+		p.ToAt = point.At
+	}
+	for _, e := range v.Edges {
+		if e.Online(now) {
+			p.Edges++
+		}
+	}
+	if pin := v.Fleet.Pinned(); pin != nil && !p.Pin {
+		p.Notes = append(p.Notes, fmt.Sprintf("the fleet is pinned to r%d by %s: none of this is served until that hold is released", pin.Revision, pin.ID))
+	}
+	if r.To > 0 || r.Position > 0 || !r.At.IsZero() {
+		return
+	}
+	for _, h := range slices.Backward(v.Fleet.Holds) {
+		if h.Kind != federation.Freeze {
+			p.Notes = append(p.Notes, h.ID+" has already rolled back: this goes further back")
+			return
+		}
+	}
 }
 
 // PlannedObject is an object that would be rolled back.
 type PlannedObject struct {
-	Object ledger.ObjectKey `json:"object"`
-	What   federation.What  `json:"what"` // what happened to it since the restore point
-	// Source is the current version, or zero for a deleted object. Serving is the version that
-	// would be served, or zero for none.
-	Source  federation.Version `json:"source"`
-	Serving federation.Version `json:"serving"`
-	Fields  []projector.Field  `json:"fields,omitempty"` // at most MaxPlannedFields
-	More    int                `json:"more,omitempty"`   // number of omitted fields
-	// Position, By and At describe the newest change of its meaning.
-	Position ledger.Position `json:"position"`
-	By       ledger.Actor    `json:"by"`
-	At       time.Time       `json:"at"`
+	Object          ledger.ObjectKey  `json:"object"`
+	What            federation.What   `json:"what" enum:"changed,created,deleted" doc:"what has happened to it since the restore point"`
+	Serving         ledger.Digest     `json:"serving,omitzero" doc:"the version that would be served, if any"`
+	ServingPosition ledger.Position   `json:"servingPosition,omitempty" doc:"where that version was recorded"`
+	Fields          []projector.Field `json:"fields,omitempty"` // at most MaxPlannedFields
+	More            int               `json:"more,omitempty" doc:"number of fields that are not listed"`
+	// Position, At and By describe the newest change of its meaning.
+	Position    ledger.Position `json:"position,omitempty"`
+	At          time.Time       `json:"at,omitzero"`
+	By          string          `json:"by,omitempty"`
+	BySource    string          `json:"bySource,omitempty"`
+	GitRevision string          `json:"gitRevision,omitempty" doc:"the Git revision that the source names"`
 }
 
 // HeldBack is an object that a rollback leaves to an existing hold.
@@ -128,40 +153,10 @@ func (e Exposure) String() string {
 	return fmt.Sprintf("%s: %s", e.Object, e.What)
 }
 
-// PlannedProblem is a finding that a rollback would cause.
-type PlannedProblem struct {
-	Object ledger.ObjectKey `json:"object"`
+// PlannedFinding is a finding that a rollback would cause.
+type PlannedFinding struct {
+	Object ledger.ObjectKey
 	projector.Finding
-}
-
-// FreezeRequest requests that objects continue to be served as they are now, whatever changes.
-type FreezeRequest struct {
-	Scope federation.Scope
-	Until time.Time // when the freeze ends by itself; zero means never
-	// Declared is the Hold resource that makes the request, or nil for a command.
-	Declared *federation.Declared
-}
-
-// ExtendRequest changes the end of a hold.
-type ExtendRequest struct {
-	ID    string
-	Until time.Time // zero means that the hold does not end by itself
-}
-
-// Plan returns the effect of a rollback without carrying it out. It compiles outside the hub's
-// goroutine, one plan at a time, which takes seconds with 10,000 Mappings. If the error wraps
-// ErrRefused, it says why the rollback is not possible.
-func (h *Hub) Plan(ctx context.Context, r RollbackRequest) (RollbackPlan, error) {
-	if err := r.narrow(); err != nil {
-		return RollbackPlan{}, err
-	}
-	named := Request{Fleet: r.Fleet, Rollback: &r}
-	if err := h.resolve(ctx, &named); err != nil {
-		return RollbackPlan{}, err
-	}
-	r.Fleet = named.Fleet
-	p, err := h.plan(ctx, r)
-	return p.RollbackPlan, err
 }
 
 // narrow restricts Within to Only.
@@ -185,8 +180,10 @@ func (r *RollbackRequest) narrow() error {
 // planned is a plan together with the data that is recorded for it.
 type planned struct {
 	RollbackPlan
+	point   *federation.RevisionState // nil for a time or a position
 	objects []federation.HeldObject
 	labels  []string
+	loss    loss
 	key     string // digest of the parts that do not depend on a compile
 }
 
@@ -197,7 +194,7 @@ func (p planned) hold(r RollbackRequest) federation.Hold {
 	}
 	return federation.Hold{
 		Kind: federation.ObjectHold, Revision: p.To, Fingerprint: p.After, Position: p.Position,
-		Objects: p.objects, Labels: p.labels, Until: r.Until, Consents: p.Loses != nil && p.Loses.Lost, Declared: r.Declared, Within: r.Within, Emergency: r.Emergency,
+		Objects: p.objects, Labels: p.labels, Until: r.Until, Consents: p.loss.Lost, Declared: r.Declared, Within: r.Within, Emergency: r.Emergency,
 	}
 }
 
@@ -218,7 +215,7 @@ func (p planned) allowed(r RollbackRequest) error {
 			lines[i] = e.String()
 		}
 		return fmt.Errorf("more is exposed: %s; pass --consent if that is intended: %w", summed(lines), ErrRefused)
-	case p.Loses != nil && !r.Consent:
+	case p.Loses != "" && !r.Consent:
 		return fmt.Errorf("%s; pass --consent if that is intended, or also roll back what was removed: %w", p.Loses, ErrRefused)
 	}
 	return nil
@@ -237,14 +234,7 @@ func short(digest string) string {
 	return strings.TrimPrefix(digest, "sha256:")[:min(12, len(strings.TrimPrefix(digest, "sha256:")))]
 }
 
-// planner makes the plans of a fleet, one at a time.
-type planner struct {
-	turn  chan struct{} // full while a plan is being made; guards the fields below
-	last  *planned
-	point foldedPoint // restore point of the last plan
-}
-
-// planBasis has the inputs of a plan. They are copies, which the hub does not change.
+// planBasis has the inputs of a plan. They are copies, which the core does not change.
 type planBasis struct {
 	fleet     ledger.FleetName
 	target    projector.Target
@@ -259,9 +249,9 @@ type planBasis struct {
 	on     map[ledger.ObjectKey]bool
 }
 
-func (h *Hub) plan(ctx context.Context, r RollbackRequest) (planned, error) {
-	made, _ := h.planners.LoadOrStore(r.Fleet, &planner{turn: make(chan struct{}, 1)})
-	plans := made.(*planner)
+func (p *Planner) plan(ctx context.Context, r RollbackRequest) (planned, error) {
+	made, _ := p.fleets.LoadOrStore(r.Fleet, &plans{turn: make(chan struct{}, 1)})
+	plans := made.(*plans)
 	select {
 	case plans.turn <- struct{}{}:
 		defer func() { <-plans.turn }()
@@ -269,23 +259,19 @@ func (h *Hub) plan(ctx context.Context, r RollbackRequest) (planned, error) {
 		return planned{}, fmt.Errorf("another plan is being made: %w", ctx.Err())
 	}
 	var b planBasis
-	var failed error
-	if err := h.inspectFleet(ctx, r.Fleet, func(i Inside) { b, failed = h.planBasis(i, r) }); err != nil {
+	err := p.inspect(ctx, r.Fleet, func(v install.View) (err error) { b, err = basisOf(v, r); return err })
+	if err != nil {
 		return planned{}, err
 	}
-	if failed != nil {
-		return planned{}, failed
-	}
-	out := planned{RollbackPlan: RollbackPlan{From: b.target.Revision, Pin: r.Pin}}
-	var err error
-	if out.To, out.Position, err = h.planPosition(b, r); err != nil {
+	out := planned{RollbackPlan: RollbackPlan{From: b.target.Revision, Pin: r.Pin, Objects: []PlannedObject{}}, point: b.point}
+	if out.To, out.Position, err = p.planPosition(b, r); err != nil {
 		return planned{}, err
 	}
-	then, err := h.moment(ctx, b, out.Position, &plans.point)
+	then, err := p.moment(ctx, b, out.Position, &plans.point)
 	if err != nil {
 		return planned{}, notKept(err)
 	}
-	if err := h.compare(ctx, b, r, then, &out); err != nil {
+	if err := p.compare(ctx, b, r, then, &out); err != nil {
 		return planned{}, err
 	}
 	if err := out.hold(r).Validate(); errors.Is(err, federation.ErrHoldTooLarge) {
@@ -294,14 +280,14 @@ func (h *Hub) plan(ctx context.Context, r RollbackRequest) (planned, error) {
 	if last := plans.last; r.Expect != "" && last != nil && last.key == out.key && last.Digest == r.Expect {
 		// The plan that the operator saw is already compiled. Other changes since then do not affect
 		// what is rolled back.
-		out.RollbackPlan = last.RollbackPlan
+		out.RollbackPlan, out.loss = last.RollbackPlan, last.loss
 		plans.point = foldedPoint{}
-		if _, err := h.toServe(out.objects); err != nil {
+		if _, err := p.toServe(out.objects); err != nil {
 			return planned{}, notKept(err)
 		}
 		return out, nil
 	}
-	if err := h.compilePlan(ctx, b, &out); err != nil {
+	if err := p.compilePlan(ctx, b, &out); err != nil {
 		return planned{}, notKept(err)
 	}
 	if r.Pin {
@@ -312,7 +298,7 @@ func (h *Hub) plan(ctx context.Context, r RollbackRequest) (planned, error) {
 		Missing []string
 		Exposes []Exposure
 		Loses   bool
-	}{out.key, out.Missing, out.Exposes, out.Loses != nil})
+	}{out.key, out.Missing, out.Exposes, out.Loses != ""})
 	out.bound()
 	plans.last = &out
 	return out, nil
@@ -334,12 +320,12 @@ func digestOf(v any) string {
 	return ledger.DigestOf(b).String()
 }
 
-// planBasis copies the inputs of a plan. It is called on the hub's goroutine.
-func (h *Hub) planBasis(i Inside, r RollbackRequest) (planBasis, error) {
-	f := i.Fleet
+// basisOf copies the inputs of a plan.
+func basisOf(v install.View, r RollbackRequest) (planBasis, error) {
+	f := v.Fleet
 	switch {
-	case i.Following:
-		return planBasis{}, h.notDeciding()
+	case v.Following:
+		return planBasis{}, install.ErrNotDeciding
 	case f.TargetPosition == 0:
 		return planBasis{}, fmt.Errorf("fleet %s serves nothing yet: %w", f.Name, ErrRefused)
 	}
@@ -347,15 +333,18 @@ func (h *Hub) planBasis(i Inside, r RollbackRequest) (planBasis, error) {
 	if err != nil {
 		return planBasis{}, err
 	}
+	if point != nil {
+		point = new(*point)
+	}
 	b := planBasis{
 		fleet: f.Name, target: f.Target, point: point, condemned: maps.Clone(f.Condemned),
-		now: i.Objects.Clone(), held: map[ledger.ObjectKey]*projector.Object{}, scratch: h.core.Fleet(f.Name).Scratch(),
+		now: v.Objects.Clone(), held: map[ledger.ObjectKey]*projector.Object{}, scratch: v.Core.Scratch(),
 		heldBy: map[ledger.ObjectKey]string{}, on: map[ledger.ObjectKey]bool{},
 	}
-	for k := range i.HeldVersions.OnHold() {
+	for k := range v.HeldVersions.OnHold() {
 		b.on[k] = true
 	}
-	for k, held := range i.HeldVersions.All() {
+	for k, held := range v.HeldVersions.All() {
 		if b.held[k] = held.Object; held.Kind == federation.ObjectHold {
 			b.heldBy[k] = held.By
 		}
@@ -412,14 +401,14 @@ func planPoint(f *federation.FleetState, r RollbackRequest) (*federation.Revisio
 }
 
 // planPosition returns the restore point's revision, or 0 if it has none, and its position.
-func (h *Hub) planPosition(b planBasis, r RollbackRequest) (uint64, ledger.Position, error) {
+func (p *Planner) planPosition(b planBasis, r RollbackRequest) (uint64, ledger.Position, error) {
 	if b.point != nil {
 		return b.point.Revision, b.point.Position, nil
 	}
 	pos := r.Position
 	if !r.At.IsZero() {
 		var err error
-		if pos, err = history.At(h.cfg.Ledger, r.At); err != nil {
+		if pos, err = history.At(p.Ledger, r.At); err != nil {
 			return 0, 0, err
 		}
 		pos = min(pos, b.now.Position())
@@ -427,7 +416,7 @@ func (h *Hub) planPosition(b planBasis, r RollbackRequest) (uint64, ledger.Posit
 	switch {
 	case pos == 0:
 		return 0, 0, fmt.Errorf("nothing was recorded at or before %s: %w", r.At.UTC().Format(time.RFC3339), ErrRefused)
-	case r.At.After(h.cfg.Now()):
+	case r.At.After(p.Now()):
 		return 0, 0, fmt.Errorf("%s is in the future, so it cannot be a restore point; a time without a zone is UTC: %w", r.At.UTC().Format(time.RFC3339), ErrRefused)
 	case pos > b.now.Position():
 		return 0, 0, fmt.Errorf("position %d is not recorded yet; the newest is %d: %w", pos, b.now.Position(), ErrRefused)
@@ -441,8 +430,8 @@ type foldedPoint struct {
 	cuts uint64 // the ledger's Cuts before it was folded
 }
 
-// momentary is the configuration that was in effect at a restore point.
-type momentary struct {
+// restorePoint is the configuration that was in effect at a restore point.
+type restorePoint struct {
 	*history.Moment
 	objects map[ledger.ObjectKey]*projector.Object
 	labels  []string // labels used by selectors, then or now
@@ -450,20 +439,20 @@ type momentary struct {
 
 // moment folds the ledger up to a restore point. The plan that an operator confirms has the same
 // restore point as the one that was shown, so the fold is reused.
-func (h *Hub) moment(ctx context.Context, b planBasis, point ledger.Position, last *foldedPoint) (momentary, error) {
+func (p *Planner) moment(ctx context.Context, b planBasis, point ledger.Position, last *foldedPoint) (restorePoint, error) {
 	at := history.Point{Position: point}
 	if b.point != nil {
 		at = history.Point{Position: b.point.Event, Revision: b.point.Revision}
 	}
-	then, cuts := last.Moment, h.cfg.Ledger.Cuts()
+	then, cuts := last.Moment, p.Ledger.Cuts()
 	if then == nil || then.Point != at || last.cuts != cuts {
 		var err error
-		if then, err = history.Fold(history.Within(ctx, h.cfg.Ledger), b.fleet, at, h.cfg.Base); err != nil {
-			return momentary{}, fmt.Errorf("the restore point at position %d: %w", point, err)
+		if then, err = history.Fold(history.Within(ctx, p.Ledger), b.fleet, at, p.Base); err != nil {
+			return restorePoint{}, fmt.Errorf("the restore point at position %d: %w", point, err)
 		}
 		*last = foldedPoint{then, cuts}
 	}
-	out := momentary{Moment: then, objects: map[ledger.ObjectKey]*projector.Object{}, labels: projector.SelectedLabels(then.Basis.Objects, b.now)}
+	out := restorePoint{Moment: then, objects: map[ledger.ObjectKey]*projector.Object{}, labels: projector.SelectedLabels(then.Basis.Objects, b.now)}
 	for o := range then.Basis.Objects.AllServed() {
 		if !projector.Holdable(o.Key) {
 			continue
@@ -485,7 +474,7 @@ func (h *Hub) moment(ctx context.Context, b planBasis, point ledger.Position, la
 
 // stays returns the objects that contain configuration and have changed since the moment, but are
 // always served as they are.
-func (m momentary) stays(now *projector.State) []ledger.ObjectKey {
+func (m restorePoint) stays(now *projector.State) []ledger.ObjectKey {
 	var out []ledger.ObjectKey
 	note := func(k ledger.ObjectKey) {
 		if projector.Holdable(k) {
@@ -512,15 +501,15 @@ func (m momentary) stays(now *projector.State) []ledger.ObjectKey {
 }
 
 // lastTurn returns the newest change of an object's meaning.
-func (h *Hub) lastTurn(ctx context.Context, b planBasis, k ledger.ObjectKey, labels []string) (history.Turn, error) {
-	t, err := history.LastTurn(ctx, h.cfg.Ledger, k, b.now.Position(), b.now.Served(k), labels)
+func (p *Planner) lastTurn(ctx context.Context, b planBasis, k ledger.ObjectKey, labels []string) (history.Turn, error) {
+	t, err := history.LastTurn(ctx, p.Ledger, k, b.now.Position(), b.now.Served(k), labels)
 	if err != nil || t.Position > 0 {
 		return t, err
 	}
 	// The object was missing from a list. Use the newest list, which is the latest possible time.
 	for _, s := range b.now.Clusters() {
 		if s.Cluster == k.Cluster && s.Synced > t.Before {
-			e, err := ledger.EventAt(h.cfg.Ledger, s.Synced)
+			e, err := ledger.EventAt(p.Ledger, s.Synced)
 			return history.Turn{Before: t.Before, Position: s.Synced, At: e.Time}, err
 		}
 	}
@@ -537,7 +526,7 @@ func sameMeaning(a, b *projector.Object, labels []string) (bool, error) {
 }
 
 // compare finds the objects to roll back.
-func (h *Hub) compare(ctx context.Context, b planBasis, r RollbackRequest, then momentary, out *planned) error {
+func (p *Planner) compare(ctx context.Context, b planBasis, r RollbackRequest, then restorePoint, out *planned) error {
 	keys := slices.Clone(r.Objects)
 	for _, k := range keys {
 		switch {
@@ -599,7 +588,7 @@ func (h *Hub) compare(ctx context.Context, b planBasis, r RollbackRequest, then 
 		hold := b.heldBy[k]
 		if !back {
 			var err error
-			if hold, err = h.condemned(ctx, b, r, k, good); err != nil {
+			if hold, err = p.condemned(ctx, b, r, k, good); err != nil {
 				return err
 			}
 		}
@@ -610,7 +599,7 @@ func (h *Hub) compare(ctx context.Context, b planBasis, r RollbackRequest, then 
 		case back:
 			continue
 		}
-		p, o, err := goesBack(k, good, source, then.labels)
+		entry, o, err := goesBack(k, good, source, then.labels)
 		if err != nil {
 			return err
 		}
@@ -625,7 +614,7 @@ func (h *Hub) compare(ctx context.Context, b planBasis, r RollbackRequest, then 
 			}
 			o.Elsewhere[s.Cluster] = federation.VersionOf(then.objects[there])
 		}
-		out.Objects, out.objects = append(out.Objects, p), append(out.objects, o)
+		out.Objects, out.objects = append(out.Objects, entry), append(out.objects, o)
 		named = append(named, identified{o.What, k, o.Bad, o.Good.Digest})
 		exposes, err := exposed(k, b.served(k), good)
 		if err != nil {
@@ -638,41 +627,44 @@ func (h *Hub) compare(ctx context.Context, b planBasis, r RollbackRequest, then 
 		Position ledger.Position
 		Objects  []identified
 	}{out.Pin, out.Position, named})
-	return h.sayWho(ctx, b, out)
+	return p.addAuthors(ctx, b, out)
 }
 
-// sayWho records who last changed each object. It looks them up in ledger order, because records are
+// addAuthors records who last changed each object. It looks them up in ledger order, because records are
 // packed together and one unpacked segment serves several lookups.
-func (h *Hub) sayWho(ctx context.Context, b planBasis, out *planned) error {
+func (p *Planner) addAuthors(ctx context.Context, b planBasis, out *planned) error {
 	order := make([]*PlannedObject, len(out.Objects))
 	for i := range out.Objects {
 		order[i] = &out.Objects[i]
 	}
-	slices.SortFunc(order, func(x, y *PlannedObject) int { return cmp.Compare(x.Source.Position, y.Source.Position) })
-	for _, p := range order {
-		last, err := h.lastTurn(ctx, b, p.Object, out.labels)
+	recorded := func(o *PlannedObject) ledger.Position { return federation.VersionOf(b.now.Served(o.Object)).Position }
+	slices.SortFunc(order, func(x, y *PlannedObject) int { return cmp.Compare(recorded(x), recorded(y)) })
+	for _, o := range order {
+		last, err := p.lastTurn(ctx, b, o.Object, out.labels)
 		if err != nil {
 			return err
 		}
-		p.Position, p.By, p.At = last.Position, last.By, last.At
+		o.Position, o.At, o.By, o.BySource = last.Position, last.At, last.By.Name, last.By.Source
+		if source := b.now.Get(o.Object); source != nil {
+			o.GitRevision = history.GitRevision(source.Raw)
+		}
 	}
 	return nil
 }
 
 // condemned returns the hold that considers a version of an object bad, or "" if there is none.
-func (h *Hub) condemned(ctx context.Context, b planBasis, r RollbackRequest, k ledger.ObjectKey, v *projector.Object) (by string, err error) {
+func (p *Planner) condemned(ctx context.Context, b planBasis, r RollbackRequest, k ledger.ObjectKey, v *projector.Object) (by string, err error) {
 	if r.Pin || !b.on[k] {
 		return "", nil
 	}
-	var failed error
-	err = h.inspectFleet(ctx, b.fleet, func(i Inside) { by, failed = i.HeldVersions.Condemns(k, v) })
-	return by, errors.Join(err, failed)
+	err = p.inspect(ctx, b.fleet, func(view install.View) (err error) { by, err = view.HeldVersions.Condemns(k, v); return err })
+	return by, err
 }
 
 // goesBack returns the plan's entry for an object that is rolled back, and the hold's entry for it.
 func goesBack(k ledger.ObjectKey, good, source *projector.Object, labels []string) (PlannedObject, federation.HeldObject, error) {
 	o, changed, err := federation.BadChange(k, good, source, labels)
-	p := PlannedObject{Object: k, What: o.What, Source: federation.VersionOf(source), Serving: o.Good}
+	p := PlannedObject{Object: k, What: o.What, Serving: o.Good.Digest, ServingPosition: o.Good.Position}
 	if p.More = len(changed) - MaxPlannedFields; p.More > 0 {
 		changed = changed[:MaxPlannedFields]
 	} else {
@@ -683,7 +675,7 @@ func goesBack(k ledger.ObjectKey, good, source *projector.Object, labels []strin
 }
 
 // compilePlan compiles the current and the planned configuration, and compares them.
-func (h *Hub) compilePlan(ctx context.Context, b planBasis, out *planned) error {
+func (p *Planner) compilePlan(ctx context.Context, b planBasis, out *planned) error {
 	out.Before, out.After = b.target.Fingerprint, b.target.Fingerprint
 	if len(out.Objects) == 0 {
 		return nil
@@ -700,7 +692,7 @@ func (h *Hub) compilePlan(ctx context.Context, b planBasis, out *planned) error 
 		}
 	}
 	c.Changed() // reset the set of changed reports
-	good, err := h.toServe(out.objects)
+	good, err := p.toServe(out.objects)
 	if err != nil {
 		return err
 	}
@@ -710,7 +702,7 @@ func (h *Hub) compilePlan(ctx context.Context, b planBasis, out *planned) error 
 		return err
 	}
 	if out.After = after.Snapshot.Fingerprint(); !out.Pin {
-		if err := h.cfg.Snapshots.Put(after.Snapshot); err != nil {
+		if err := p.Snapshots.Put(after.Snapshot); err != nil {
 			return fmt.Errorf("the plan's snapshot %s cannot be stored: %w", out.After.Short(), err)
 		}
 	}
@@ -724,7 +716,7 @@ func (h *Hub) compilePlan(ctx context.Context, b planBasis, out *planned) error 
 				out.Missing = append(out.Missing, fmt.Sprintf("%s: %s %s", k, f.Path, f.Message))
 				continue
 			}
-			out.Problems = append(out.Problems, PlannedProblem{k, f})
+			out.Findings = append(out.Findings, PlannedFinding{k, f})
 		}
 	}
 	open, err := explain.NoClientCertificates(before.Snapshot, after.Snapshot)
@@ -737,26 +729,26 @@ func (h *Hub) compilePlan(ctx context.Context, b planBasis, out *planned) error 
 	if out.Pin {
 		return nil
 	}
-	loss := lossOf(before, after)
-	return h.inspectFleet(ctx, b.fleet, func(i Inside) {
-		loss.Lost = i.Fleet.Waits(&federation.Compiled{Fingerprint: out.After, Synced: i.Fold.Synced(b.now)}) != nil
-		if loss.large() {
-			out.Loses = &loss
+	out.loss = lossOf(before, after)
+	return p.inspect(ctx, b.fleet, func(v install.View) error {
+		out.loss.Lost = v.Fleet.Waits(&federation.Compiled{Fingerprint: out.After, Synced: v.Fold.Synced(b.now)}) != nil
+		if out.loss.large() {
+			out.Loses = out.loss.String()
 		}
+		return nil
 	})
 }
 
-// Loss describes what a rollback removes.
-type Loss struct {
-	Routes       int      `json:"routes"`
-	RoutesBefore int      `json:"routesBefore"`
-	Listeners    []string `json:"listeners,omitempty"`
+// loss describes what a rollback removes.
+type loss struct {
+	Routes, RoutesBefore int
+	Listeners            []string
 	// Lost means that the ledger lost records and the rollback replaces what edges serve.
-	Lost bool `json:"lost,omitempty"`
+	Lost bool
 }
 
-func lossOf(before, after projector.Result) Loss {
-	l := Loss{Routes: after.Routes, RoutesBefore: before.Routes}
+func lossOf(before, after projector.Result) loss {
+	l := loss{Routes: after.Routes, RoutesBefore: before.Routes}
 	for r := range before.Snapshot.All(projector.Listeners) {
 		if _, ok := after.Snapshot.Get(projector.Listeners, r.Name); !ok {
 			l.Listeners = append(l.Listeners, r.Name)
@@ -767,14 +759,14 @@ func lossOf(before, after projector.Result) Loss {
 }
 
 // large reports whether a loss needs consent.
-func (l Loss) large() bool {
+func (l loss) large() bool {
 	const routes, percent = 10, 30
 	gone := l.RoutesBefore - l.Routes
 	return l.Lost || len(l.Listeners) > 0 || gone >= routes && gone*100 > percent*l.RoutesBefore
 }
 
 // String describes the loss for people.
-func (l Loss) String() string {
+func (l loss) String() string {
 	if l.Lost {
 		return "it would replace what edges serve, whose target the ledger lost (see chancery status)"
 	}
@@ -788,11 +780,11 @@ func (l Loss) String() string {
 	return strings.Join(lost, " and ") + " would be lost"
 }
 
-// toServe reads the versions to be served; nil means none. Like sayWho, it reads in ledger order.
-func (h *Hub) toServe(objects []federation.HeldObject) (map[ledger.ObjectKey]*projector.Object, error) {
+// toServe reads the versions to be served; nil means none. Like addAuthors, it reads in ledger order.
+func (p *Planner) toServe(objects []federation.HeldObject) (map[ledger.ObjectKey]*projector.Object, error) {
 	out := make(map[ledger.ObjectKey]*projector.Object, len(objects))
 	for _, o := range slices.SortedFunc(slices.Values(objects), func(x, y federation.HeldObject) int { return cmp.Compare(x.Good.Position, y.Good.Position) }) {
-		v, err := federation.ReadVersion(func(pos ledger.Position) (ledger.Event, error) { return ledger.EventAt(h.cfg.Ledger, pos) }, o.Object, o.Good)
+		v, err := federation.ReadVersion(func(pos ledger.Position) (ledger.Event, error) { return ledger.EventAt(p.Ledger, pos) }, o.Object, o.Good)
 		if err != nil {
 			return nil, err
 		}
@@ -818,5 +810,5 @@ func (p *planned) bound() {
 	p.Stays = p.Stays[:cut(len(p.Stays))]
 	p.Missing = p.Missing[:cut(len(p.Missing))]
 	p.Exposes = p.Exposes[:cut(len(p.Exposes))]
-	p.Problems = p.Problems[:cut(len(p.Problems))]
+	p.Findings = p.Findings[:cut(len(p.Findings))]
 }

@@ -1,20 +1,11 @@
-package hub
+package command
 
 import (
-	"context"
 	"fmt"
-	"math"
 	"strings"
-	"sync"
-	"time"
-
-	"github.com/prometheus/client_golang/api"
-	promv1 "github.com/prometheus/client_golang/api/prometheus/v1"
-	"github.com/prometheus/common/model"
 
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/fleet"
-	"github.com/chancery-dev/chancery/federation/rollout"
 )
 
 // RolloutRequest steers a rollout in waves.
@@ -29,7 +20,7 @@ type RolloutRequest struct {
 	Pool, Release string
 }
 
-func prepareUpgrade(f *federation.FleetState, pools fleet.Pools, asked RolloutRequest) (waiter, error) {
+func steerUpgrade(f *federation.FleetState, pools fleet.Pools, asked RolloutRequest) (outcome, error) {
 	effect, ok := map[federation.Step]string{
 		federation.Promote:     "may continue from its ring",
 		federation.PromoteFull: "continues to all edges without gates",
@@ -38,33 +29,33 @@ func prepareUpgrade(f *federation.FleetState, pools fleet.Pools, asked RolloutRe
 	names := pools.Upgrading(asked.Pool)
 	switch {
 	case !ok:
-		return waiter{}, fmt.Errorf("an upgrade has no step %q: %w", asked.Step, ErrRefused)
+		return outcome{}, fmt.Errorf("an upgrade has no step %q: %w", asked.Step, ErrRefused)
 	case len(names) == 0:
-		return waiter{}, fmt.Errorf("fleet %s has no such upgrade under way; see chancery status: %w", f.Name, ErrRefused)
+		return outcome{}, fmt.Errorf("fleet %s has no such upgrade under way; see chancery status: %w", f.Name, ErrRefused)
 	case len(names) > 1:
-		return waiter{}, fmt.Errorf("several pools of edges are being upgraded; name one of %s: %w", strings.Join(names, ", "), ErrRefused)
+		return outcome{}, fmt.Errorf("several pools of edges are being upgraded; name one of %s: %w", strings.Join(names, ", "), ErrRefused)
 	}
 	pool, u := names[0], f.Upgrades[names[0]]
 	if asked.Release != "" && (asked.Release != u.To || asked.Wave != u.Wave) {
-		return waiter{}, fmt.Errorf("the upgrade of the edges %s has moved on; see chancery status: %w", pool, ErrRefused)
+		return outcome{}, fmt.Errorf("the upgrade of the edges %s has moved on; see chancery status: %w", pool, ErrRefused)
 	}
 	if asked.Step == federation.Promote && u.State != federation.Running {
 		effect = "is tried again, with all gates"
 	}
-	return waiter{
+	return outcome{
 		decision: federation.Decision{Scope: string(f.Name), Name: federation.UpgradeDecision, Body: federation.UpgradeStep{Fleet: f.Name, Pool: pool, Step: asked.Step}},
 		summary:  fmt.Sprintf("%s of the upgrade of the edges %s to %s", asked.Step, pool, u.To),
 		answer:   Answer{Message: fmt.Sprintf("the upgrade of the edges %s to %s %s", pool, u.To, effect)},
 	}, nil
 }
 
-func prepareRollout(f *federation.FleetState, pools fleet.Pools, asked RolloutRequest) (waiter, error) {
+func steerRollout(f *federation.FleetState, pools fleet.Pools, asked RolloutRequest) (outcome, error) {
 	r, promotes := f.Rollout(), asked.Step == federation.Promote || asked.Step == federation.PromoteFull
 	if r == nil && asked.Step == federation.PromoteFull {
 		r = f.Blocking()
 	}
-	refuse := func(format string, args ...any) (waiter, error) {
-		return waiter{}, fmt.Errorf("%s; see chancery rollout show: %w", fmt.Sprintf(format, args...), ErrRefused)
+	refuse := func(format string, args ...any) (outcome, error) {
+		return outcome{}, fmt.Errorf("%s; see chancery rollout show: %w", fmt.Sprintf(format, args...), ErrRefused)
 	}
 	switch {
 	case r == nil && len(pools.Upgrading("")) > 0:
@@ -96,56 +87,9 @@ func prepareRollout(f *federation.FleetState, pools fleet.Pools, asked RolloutRe
 		effect = fmt.Sprintf("is aborted: all edges return to r%d. It has no object to hold, so later changes wait; see chancery status", r.Stable)
 	}
 	step := federation.RolloutStep{Fleet: f.Name, ID: r.ID, Step: asked.Step, Wave: f.Target.Wave.Number}
-	return waiter{
+	return outcome{
 		decision: federation.Decision{Scope: string(f.Name), Name: federation.RolloutDecision, Body: step},
 		summary:  fmt.Sprintf("%s of rollout %d in ring %s", asked.Step, r.ID, r.Wave().Ring),
 		answer:   Answer{Revision: r.Revision, Message: fmt.Sprintf("rollout %d of fleet %s %s", r.ID, f.Name, effect)},
 	}, nil
-}
-
-// queryLimit bounds the evaluation of a wave's PromQL gates.
-const queryLimit = 10 * time.Second
-
-// query evaluates PromQL gates.
-func query(ctx context.Context, q *fleet.Query) *fleet.Queried {
-	ctx, cancel := context.WithTimeout(ctx, queryLimit)
-	defer cancel()
-	out := &fleet.Queried{Wave: q.Wave, Results: make(rollout.Gates, len(q.Queries))}
-	var all sync.WaitGroup
-	for i, one := range q.Queries {
-		all.Go(func() {
-			state, detail := evaluate(ctx, q.Prometheus, one.Expr)
-			out.Results[i] = rollout.Gate{Name: one.Name, State: state, Detail: federation.BoundSummary(detail)}
-		})
-	}
-	all.Wait()
-	return out
-}
-
-// evaluate returns the state of a gate, which waits if there is no data.
-func evaluate(ctx context.Context, server, expr string) (rollout.State, string) {
-	client, err := api.NewClient(api.Config{Address: server})
-	if err != nil {
-		return rollout.Waiting, err.Error()
-	}
-	value, _, _, err := promv1.NewAPI(client).Query(ctx, expr, time.Time{})
-	if err != nil {
-		return rollout.Waiting, err.Error()
-	}
-	series, _ := value.(model.Vector)
-	if s, ok := value.(*model.Scalar); ok {
-		series = model.Vector{{Value: s.Value}}
-	}
-	state, detail := rollout.Waiting, "the query returns nothing"
-	for _, s := range series {
-		switch {
-		case s.Value == 0:
-			return rollout.Failed, fmt.Sprintf("%s is 0 for %s", expr, s.Metric)
-		case s.Value == 1:
-			state, detail = rollout.Passed, expr
-		case !math.IsNaN(float64(s.Value)):
-			return rollout.Waiting, fmt.Sprintf("the query returns %s; want 0 or 1, as from a comparison with bool", s.Value)
-		}
-	}
-	return state, detail
 }

@@ -1,0 +1,63 @@
+package command
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+)
+
+// ApproveDeletionsRequest approves pending deletions of a cluster.
+type ApproveDeletionsRequest struct {
+	Cluster ledger.ClusterName // may be "" if only one has pending deletions
+	// Objects lists the objects whose deletion is approved. Empty means all.
+	Objects []ledger.ObjectKey
+	// Position is that of the newest deletion that the operator saw. 0 means all.
+	Position ledger.Position
+}
+
+// maxNamedDeletions bounds the objects that an approval names. A larger one is of all deletions up to a
+// position.
+const maxNamedDeletions = 5000
+
+func (a attempt) approveDeletions(f *federation.FleetState, r ApproveDeletionsRequest) (outcome, error) {
+	in, _ := a.core.View(f.Name)
+	pending, newest := map[ledger.ClusterName][]ledger.ObjectKey{}, ledger.Position(0)
+	asked := map[ledger.ObjectKey]bool{}
+	for _, k := range r.Objects {
+		asked[k] = true
+	}
+	for _, d := range in.Deletions() {
+		k := d.Object.Key
+		if r.Position > 0 && d.Position > r.Position || len(asked) > 0 && !asked[k] || r.Cluster != "" && r.Cluster != k.Cluster {
+			continue
+		}
+		pending[k.Cluster] = append(pending[k.Cluster], k)
+		newest = max(newest, d.Position)
+	}
+	clusters := slices.Sorted(maps.Keys(pending))
+	switch {
+	case len(clusters) > 1:
+		return outcome{}, fmt.Errorf("several clusters have pending deletions; name one with --cluster: %v: %w", clusters, ErrRefused)
+	case len(clusters) == 1:
+		approved := pending[clusters[0]]
+		body := projector.DeletionApproval{Cluster: clusters[0], Position: newest}
+		if all := in.WithDisplaced(approved); len(all) <= maxNamedDeletions {
+			body.Objects, body.Position = all, in.Objects.Position()
+		}
+		n, names := len(approved), federation.SomeOf(approved)
+		return outcome{
+			decision: federation.Decision{Scope: ledger.InstallScope, Name: projector.DeletionApprovalDecision, Body: body},
+			summary:  "the deletion of " + names,
+			answer:   Answer{Objects: n, Message: fmt.Sprintf("%s %s approved: %s", federation.Count(n, "deletion"), isAre(n), names)},
+		}, nil
+	case r.Cluster != "" || len(r.Objects) > 0:
+		return outcome{}, fmt.Errorf("no such deletion is pending; see chancery get --state deleted: %w", ErrRefused)
+	case in.Lost != nil:
+		return outcome{}, fmt.Errorf("no deletion is pending; changes wait because the ledger lost records, see chancery resume: %w", ErrRefused)
+	}
+	return outcome{}, fmt.Errorf("no deletion is pending: %w", ErrRefused)
+}

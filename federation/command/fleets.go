@@ -1,0 +1,91 @@
+package command
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/install"
+	"github.com/chancery-dev/chancery/ledger"
+)
+
+// FleetOf returns the fleet that a command is for: the one that it names, the one that has what it names,
+// or the only one.
+func FleetOf(views []install.View, r Request) (ledger.FleetName, error) {
+	var all []ledger.FleetName
+	for _, v := range views {
+		all = append(all, v.Fleet.Name)
+	}
+	if r.Fleet != "" {
+		if !slices.Contains(all, r.Fleet) {
+			return "", noFleet(r.Fleet, all)
+		}
+		return r.Fleet, nil
+	}
+	if len(all) < 2 || r.Token != nil || r.Join != nil || r.Cluster != nil { // these are about the install
+		return all[0], nil
+	}
+	found := map[ledger.FleetName]struct{}{}
+	for _, c := range r.clusters() {
+		found[views[0].State.FleetOf(c)] = struct{}{}
+	}
+	for _, v := range views {
+		if has(v, r) {
+			found[v.Fleet.Name] = struct{}{}
+		}
+	}
+	names := slices.Sorted(maps.Keys(found))
+	switch len(names) {
+	case 0:
+		return "", fmt.Errorf("there are several fleets; name one with --fleet: %s: %w", federation.SomeFleets(all), ErrRefused)
+	case 1:
+		return names[0], nil
+	}
+	return "", fmt.Errorf("this affects several fleets; name one with --fleet: %s: %w", federation.SomeFleets(names), ErrRefused)
+}
+
+// clusters returns the clusters that a command names.
+func (r Request) clusters() []ledger.ClusterName {
+	var out []ledger.ClusterName
+	var objects []ledger.ObjectKey
+	switch {
+	case r.Rollback != nil:
+		out, objects = append(out, r.Rollback.Only.Cluster), r.Rollback.Objects
+	case r.Freeze != nil:
+		out = append(out, r.Freeze.Scope.Cluster)
+	case r.ApproveDeletions != nil:
+		out, objects = append(out, r.ApproveDeletions.Cluster), r.ApproveDeletions.Objects
+	}
+	for _, k := range objects {
+		out = append(out, k.Cluster)
+	}
+	return slices.DeleteFunc(out, func(c ledger.ClusterName) bool { return c == "" })
+}
+
+// has reports whether a fleet has what a command names: a hold, a proposal, or pending deletions.
+func has(v install.View, r Request) bool {
+	switch {
+	case r.Release != nil:
+		return v.Fleet.Hold(r.Release.ID) != nil
+	case r.Extend != nil:
+		return v.Fleet.Hold(r.Extend.ID) != nil
+	case r.Approve != nil:
+		return v.Fleet.Proposal(r.Approve.ID) != nil
+	case r.Reject != nil:
+		return v.Fleet.Proposal(r.Reject.ID) != nil
+	case r.ApproveDeletions != nil && r.ApproveDeletions.Cluster == "" && len(r.ApproveDeletions.Objects) == 0:
+		return len(v.Deletions()) > 0
+	case r.Rollout != nil && r.Rollout.Upgrade:
+		return len(v.Pools.Upgrading(r.Rollout.Pool)) > 0
+	case r.Rollout != nil:
+		return v.Fleet.Rollout() != nil || v.Fleet.Blocking() != nil
+	case r.Resume != nil:
+		return v.Lost != nil
+	}
+	return false
+}
+
+func noFleet(name ledger.FleetName, all []ledger.FleetName) error {
+	return fmt.Errorf("there is no fleet %q; there are %s: %w", name, federation.SomeFleets(all), ErrRefused)
+}

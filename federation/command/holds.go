@@ -1,0 +1,185 @@
+package command
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/projector"
+)
+
+// FreezeRequest requests that objects continue to be served as they are now, whatever changes.
+type FreezeRequest struct {
+	Scope federation.Scope
+	Until time.Time // when the freeze ends by itself; zero means never
+	// Declared is the Hold resource that makes the request, or nil for a command.
+	Declared *federation.Declared
+}
+
+// ExtendRequest changes the end of a hold.
+type ExtendRequest struct {
+	ID    string
+	Until time.Time // zero means that the hold does not end by itself
+}
+
+// ReleaseRequest ends a hold.
+type ReleaseRequest struct {
+	ID string
+}
+
+func (a attempt) pin(f *federation.FleetState, r RollbackRequest, p planned) (outcome, error) {
+	if _, err := planPoint(f, RollbackRequest{Pin: true, To: p.To}); err != nil {
+		return outcome{}, err
+	}
+	return a.addHold(f, p.hold(r), func(hold federation.Hold) string {
+		return fmt.Sprintf("fleet %s is pinned to r%d (was r%d) by %s until %s", f.Name, hold.Revision, hold.From, hold.ID, untilOr(hold.Until, "it is released"))
+	})
+}
+
+func (a attempt) rollBack(f *federation.FleetState, r RollbackRequest, w federation.Within, p planned) (outcome, error) {
+	hold := p.hold(r)
+	if err := a.mayRollBack(f, w, hold); err != nil {
+		return outcome{}, err
+	}
+	return a.addHold(f, hold, func(hold federation.Hold) string {
+		n := len(hold.Objects)
+		ends := []string{"the source is fixed", "it is released"}
+		if !hold.Until.IsZero() {
+			ends = slices.Insert(ends, 1, hold.Until.UTC().Format(time.RFC3339))
+		}
+		return fmt.Sprintf("%s rolls back %s of fleet %s to %s until %s", hold.ID, federation.Count(n, "object"), f.Name, targetName(p.RollbackPlan), strings.Join(ends, " or "))
+	})
+}
+
+// mayRollBack refuses a rollback that would take changes past an operator's decision.
+func (a attempt) mayRollBack(f *federation.FleetState, w federation.Within, hold federation.Hold) error {
+	if (len(w) > 0 || f.Blocking() != nil) && a.core.Fleet(f.Name).SettingsWait() {
+		return fmt.Errorf("a rollback would take along the new settings of rollout %d, which not all edges have; an operator can undo them, promote them, or roll back with --pin: %w", f.LastRollout().ID, ErrRefused)
+	}
+	for _, freeze := range f.Holds {
+		if freeze.Kind == federation.Freeze && !w.Speaks(freeze.Hold) && slices.ContainsFunc(hold.Objects, func(o federation.HeldObject) bool { return freeze.Scope.Has(o.Object) }) {
+			return fmt.Errorf("%s has frozen %s (%s), so only an operator can roll back: %w", freeze.By.Name, freeze.Scope, freeze.ID, ErrForbidden)
+		}
+	}
+	return nil
+}
+
+func (a attempt) freeze(f *federation.FleetState, r FreezeRequest, labels []string) (outcome, error) {
+	if f.TargetPosition == 0 {
+		return outcome{}, fmt.Errorf("fleet %s serves nothing yet: %w", f.Name, ErrRefused)
+	}
+	state := a.core.State()
+	if _, known := state.Clusters[r.Scope.Cluster]; r.Scope.Cluster != "" && !known {
+		return outcome{}, fmt.Errorf("no cluster %q; see chancery get clusters: %w", r.Scope.Cluster, ErrRefused)
+	}
+	if other := state.FleetOf(r.Scope.Cluster); r.Scope.Cluster != "" && other != f.Name {
+		return outcome{}, fmt.Errorf("cluster %s is served by fleet %s, not by %s: %w", r.Scope.Cluster, other, f.Name, ErrRefused)
+	}
+	if r.Scope.Namespace != "" && !inhabited(a.core.Fleet(f.Name).Objects, r.Scope) {
+		return outcome{}, fmt.Errorf("nothing is known about %s; see chancery get objects: %w", r.Scope, ErrRefused)
+	}
+	return a.addHold(f, federation.Hold{Kind: federation.Freeze, Scope: r.Scope, Labels: labels, Until: r.Until, Declared: r.Declared}, func(hold federation.Hold) string {
+		return fmt.Sprintf("%s of fleet %s is frozen by %s until %s; endpoints, weights, certificates and their challenges pass", hold.Scope, f.Name, hold.ID, untilOr(hold.Until, "it is released"))
+	})
+}
+
+// inhabited reports whether there is a namespace of a scope, or anything in it.
+func inhabited(objects *projector.State, s federation.Scope) bool {
+	for o := range objects.All() {
+		k := o.Key
+		if (s.Cluster == "" || s.Cluster == k.Cluster) && (k.Namespace == s.Namespace || k.Group == "" && k.Kind == "Namespace" && k.Name == s.Namespace) {
+			return true
+		}
+	}
+	return false
+}
+
+// addHold numbers a hold and checks that it can be recorded.
+func (a attempt) addHold(f *federation.FleetState, hold federation.Hold, says func(federation.Hold) string) (outcome, error) {
+	hold.ID, hold.Fleet, hold.From = f.NextHold(), f.Name, f.Target.Revision
+	for _, o := range a.pending {
+		if other, ok := o.decision.Body.(federation.Hold); ok && other.ID == hold.ID && other.Fleet == f.Name {
+			return outcome{}, fmt.Errorf("another hold of fleet %s is being recorded; check chancery status and try again: %w", f.Name, ErrRefused)
+		}
+	}
+	if err := a.future(hold.Until); err != nil {
+		return outcome{}, err
+	}
+	if len(f.Holds) >= federation.MaxHolds {
+		return outcome{}, fmt.Errorf("fleet %s has %d holds, which is the limit; release one first, see chancery hold ls: %w", f.Name, len(f.Holds), ErrRefused)
+	}
+	if err := hold.Validate(); err != nil {
+		return outcome{}, fmt.Errorf("%w: %w", err, ErrRefused)
+	}
+	return outcome{
+		decision: federation.Decision{Scope: string(f.Name), Name: federation.HoldDecision, Body: hold},
+		answer:   Answer{Hold: hold.ID, Revision: hold.Revision, From: hold.From, Objects: len(hold.Objects), Message: says(hold)},
+	}, nil
+}
+
+func (a attempt) extend(f *federation.FleetState, r ExtendRequest) (outcome, error) {
+	hold := f.Hold(r.ID)
+	if hold == nil {
+		return outcome{}, fmt.Errorf("fleet %s has no hold %q; see chancery hold ls: %w", f.Name, r.ID, ErrRefused)
+	}
+	if err := a.future(r.Until); err != nil {
+		return outcome{}, err
+	}
+	return outcome{
+		decision: federation.Decision{Scope: string(f.Name), Name: federation.ExtendDecision, Body: federation.Extend{Fleet: f.Name, ID: hold.ID, Until: r.Until.UTC()}},
+		answer:   Answer{Hold: hold.ID, Message: fmt.Sprintf("%s lasts until %s", hold.ID, untilOr(r.Until, "it is released"))},
+	}, nil
+}
+
+func release(f *federation.FleetState, id string) (outcome, error) {
+	if f.Hold(id) == nil {
+		return outcome{}, fmt.Errorf("fleet %s has no hold %q; see chancery hold ls: %w", f.Name, id, ErrRefused)
+	}
+	return outcome{
+		decision: federation.Decision{Scope: string(f.Name), Name: federation.ReleaseDecision, Body: federation.Release{Fleet: f.Name, ID: id, Cause: federation.ByHand}},
+		answer:   Answer{Hold: id, Message: fmt.Sprintf("%s released; fleet %s %s", id, f.Name, afterRelease(f, id))},
+	}, nil
+}
+
+// afterRelease says what a fleet does without the hold.
+func afterRelease(f *federation.FleetState, id string) string {
+	for _, hold := range slices.Backward(f.Holds) {
+		if hold.Kind == federation.Pin && hold.ID != id {
+			return fmt.Sprintf("stays pinned to r%d by %s", hold.Revision, hold.ID)
+		}
+	}
+	if others := len(f.Holds) - 1; others > 0 {
+		return "follows its source again, except for " + federation.Count(others, "more hold")
+	}
+	return "follows its source again"
+}
+
+func (a attempt) future(until time.Time) error {
+	if !until.IsZero() && !until.After(a.now) {
+		return fmt.Errorf("the expiry time %s has passed: %w", until.UTC().Format(time.RFC3339), ErrRefused)
+	}
+	return nil
+}
+
+func untilOr(until time.Time, never string) string {
+	if until.IsZero() {
+		return never
+	}
+	return until.UTC().Format(time.RFC3339)
+}
+
+func isAre(n int) string {
+	if n == 1 {
+		return "is"
+	}
+	return "are"
+}
+
+func targetName(p RollbackPlan) string {
+	if p.To > 0 {
+		return fmt.Sprintf("r%d", p.To)
+	}
+	return fmt.Sprintf("position %d", p.Position)
+}

@@ -1,0 +1,93 @@
+package command
+
+import (
+	"fmt"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/install"
+)
+
+// maxPending bounds the commands under way.
+const maxPending = 64
+
+// Queue has the commands whose decisions are on their way into the ledger. The zero value is ready to use. It
+// belongs to the goroutine that steps the core.
+type Queue struct {
+	pending     map[uint64]outcome // by the ID of their install.Ask
+	newest      uint64
+	aloneLimits map[string]*rate.Limiter // by the identity of edges
+}
+
+// outcome is what a command comes to.
+type outcome struct {
+	first    *federation.Decision // recorded before the decision and together with it; nil if there is none
+	decision federation.Decision
+	answer   Answer
+	summary  string // for a proposal; "" if summaryOf has one
+}
+
+// attempt is the state against which a command is checked.
+type attempt struct {
+	*Queue
+	core *install.Core
+	now  time.Time
+}
+
+// Take checks a command and returns the input for the core's next step. The error wraps ErrRefused,
+// ErrForbidden or federation.ErrJoin if the command is not possible, and is install.ErrNotDeciding if the core
+// follows another.
+func (q *Queue) Take(core *install.Core, c Prepared, now time.Time) (*install.Ask, error) {
+	if core.Following() {
+		return nil, install.ErrNotDeciding
+	}
+	if q.pending == nil {
+		q.pending, q.aloneLimits = map[uint64]outcome{}, map[string]*rate.Limiter{}
+	}
+	o, err := attempt{q, core, now}.decide(c)
+	if err != nil {
+		return nil, err
+	}
+	if len(q.pending) >= maxPending {
+		return nil, fmt.Errorf("%d commands are under way; try again: %w", maxPending, ErrRefused)
+	}
+	q.newest++
+	ask := &install.Ask{ID: q.newest}
+	if o.first == nil {
+		o.decision.Actor, o.decision.Reason = c.request.Actor, c.request.Reason
+	} else { // the decision is the proposer's
+		ask.Decisions = append(ask.Decisions, *o.first)
+	}
+	ask.Decisions = append(ask.Decisions, o.decision)
+	q.pending[ask.ID] = o
+	return ask, nil
+}
+
+// Finish removes the command that a receipt is for, and returns its answer.
+func (q *Queue) Finish(r install.Receipt) Answer {
+	answer := q.pending[r.ID].answer
+	delete(q.pending, r.ID)
+	answer.Position = r.Position
+	return answer
+}
+
+// Len returns the number of commands under way.
+func (q *Queue) Len() int { return len(q.pending) }
+
+// decide carries out a command, or proposes it if it needs an approval.
+func (a attempt) decide(c Prepared) (outcome, error) {
+	f, r := a.core.State().Fleet(c.request.Fleet), c.request
+	switch {
+	case r.Approve != nil:
+		return a.approve(f, c)
+	case r.Reject != nil:
+		return a.reject(f, r)
+	}
+	o, err := a.carryOut(f, c)
+	if err != nil || !a.proposes(r) {
+		return o, err
+	}
+	return a.propose(f, c, o)
+}

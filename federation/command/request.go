@@ -1,0 +1,185 @@
+package command
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/ledger"
+)
+
+// ErrRefused means that a command conflicts with the current state.
+var ErrRefused = errors.New("refused")
+
+// ErrForbidden means that a command exceeds the actor's permissions.
+var ErrForbidden = errors.New("forbidden")
+
+// Request is an operator's command. Exactly one field is set, besides Fleet, Actor, Reason and Within.
+type Request struct {
+	// Fleet may be "" if there is only one, or if only one has what the command names.
+	Fleet  ledger.FleetName
+	Actor  ledger.Actor
+	Reason string
+	// Within limits the command to the objects that the actor may hold. Nil means all. Commands
+	// that go further are refused with ErrForbidden.
+	Within federation.Within
+
+	Rollback         *RollbackRequest
+	Freeze           *FreezeRequest
+	Extend           *ExtendRequest
+	Release          *ReleaseRequest // for any kind of hold
+	ApproveDeletions *ApproveDeletionsRequest
+	Resume           *ResumeRequest
+	Label            *LabelRequest
+	Rollout          *RolloutRequest
+	Token            *federation.Token
+	Join             *federation.Joining
+	Cluster          *ClusterRequest
+	Approve          *ApproveRequest
+	Reject           *RejectRequest
+	Alone            *federation.Alone
+	Rejoin           *RejoinRequest
+}
+
+// LabelRequest gives a label to a revision. With Revision 0 it removes the label.
+type LabelRequest struct {
+	Name     string
+	Revision uint64
+}
+
+// Answer is the result of a command.
+type Answer struct {
+	Position ledger.Position  `json:"position" doc:"position of the recorded decision"`
+	Hold     string           `json:"hold,omitempty"`
+	Revision uint64           `json:"revision,omitempty" doc:"the revision that is served, or labelled"`
+	From     uint64           `json:"from,omitempty" doc:"the revision that was served before"`
+	Objects  int              `json:"objects,omitempty" doc:"objects that a rollback holds"`
+	Proposal string           `json:"proposal,omitempty" doc:"the proposal that was made instead, if a second person must approve"`
+	Fleet    ledger.FleetName `json:"fleet,omitempty" doc:"the affected fleet, if there are several"`
+	Message  string           `json:"message"`
+}
+
+// carryOut returns the decision that a command comes to.
+func (a attempt) carryOut(f *federation.FleetState, c Prepared) (outcome, error) {
+	r := c.request
+	if err := within(f, r); err != nil {
+		return outcome{}, err
+	}
+	switch {
+	case r.Rollback != nil && r.Rollback.Pin:
+		return a.pin(f, *r.Rollback, c.planned)
+	case r.Rollback != nil:
+		return a.rollBack(f, *r.Rollback, r.Within, c.planned)
+	case r.Freeze != nil:
+		return a.freeze(f, *r.Freeze, c.labels)
+	case r.Extend != nil:
+		return a.extend(f, *r.Extend)
+	case r.Release != nil:
+		return release(f, r.Release.ID)
+	case r.ApproveDeletions != nil:
+		return a.approveDeletions(f, *r.ApproveDeletions)
+	case r.Resume != nil:
+		return a.resume(f)
+	case r.Label != nil:
+		return label(f, *r.Label)
+	case r.Rollout != nil && r.Rollout.Upgrade:
+		return steerUpgrade(f, a.core.Fleet(f.Name).Pools(), *r.Rollout)
+	case r.Rollout != nil:
+		return steerRollout(f, a.core.Fleet(f.Name).Pools(), *r.Rollout)
+	case r.Alone != nil:
+		return a.alone(*r.Alone)
+	case r.Token != nil:
+		return a.token(*r.Token)
+	case r.Join != nil:
+		return a.join(*r.Join)
+	case r.Cluster != nil:
+		return a.changeCluster(*r.Cluster)
+	}
+	return outcome{}, fmt.Errorf("empty command: %w", ErrRefused)
+}
+
+// action returns what kind of command a request is, "" for one that nobody has to
+// approve.
+func (r Request) action() federation.Action {
+	switch {
+	case r.Rollback != nil && r.Rollback.Pin:
+		return federation.ActPin
+	case r.Rollback != nil:
+		return federation.ActRollback
+	case r.Freeze != nil:
+		return federation.ActFreeze
+	case r.Extend != nil:
+		return federation.ActExtend
+	case r.Release != nil:
+		return federation.ActRelease
+	case r.ApproveDeletions != nil, r.Resume != nil:
+		return federation.ActDeletion
+	case r.Label != nil:
+		return federation.ActLabel
+	case r.Rollout != nil && (r.Rollout.Step == federation.Promote || r.Rollout.Step == federation.PromoteFull):
+		return federation.ActPromote
+	}
+	return ""
+}
+
+// within refuses a command that reaches beyond what the actor speaks for. What a
+// rollback reaches, its plan knows.
+func within(f *federation.FleetState, r Request) error {
+	if len(r.Within) == 0 {
+		return nil
+	}
+	id := ""
+	switch {
+	case r.Rollback != nil && r.Rollback.Emergency:
+		return beyond(r.Within, "an emergency, which skips the fleet's gates,")
+	case r.Rollback != nil && !r.Rollback.Pin:
+		return nil
+	case r.Freeze != nil && r.Within.Covers(r.Freeze.Scope):
+		return nil
+	case r.Freeze != nil:
+		return beyond(r.Within, "a freeze of "+r.Freeze.Scope.String())
+	case r.Release != nil:
+		id = r.Release.ID
+	case r.Extend != nil:
+		id = r.Extend.ID
+	default:
+		return beyond(r.Within, "a command for the whole fleet")
+	}
+	if hold := f.Hold(id); hold != nil && !r.Within.Speaks(hold.Hold) {
+		return beyond(r.Within, fmt.Sprintf("%s, which %s made,", hold.ID, hold.By.Name))
+	}
+	return nil
+}
+
+func beyond(w federation.Within, what string) error {
+	return fmt.Errorf("%s reaches beyond %s, which is all that you may hold; ask an operator: %w", what, w, ErrForbidden)
+}
+
+func label(f *federation.FleetState, r LabelRequest) (outcome, error) {
+	if err := federation.ValidateLabel(r.Name); err != nil {
+		return outcome{}, fmt.Errorf("%w: %w", err, ErrRefused)
+	}
+	was, known := f.Labels[r.Name]
+	message, summary := fmt.Sprintf("r%d of fleet %s is labelled %s", r.Revision, f.Name, r.Name), fmt.Sprintf("the label %s of r%d", r.Name, r.Revision)
+	switch {
+	case r.Revision == 0 && !known:
+		return outcome{}, fmt.Errorf("fleet %s has no label %q; see chancery get revisions: %w", f.Name, r.Name, ErrRefused)
+	case r.Revision == 0:
+		message, summary = fmt.Sprintf("r%d of fleet %s is no longer labelled %s", was, f.Name, r.Name), fmt.Sprintf("taking the label %s from r%d", r.Name, was)
+	case f.Revision(r.Revision) == nil:
+		return outcome{}, fmt.Errorf("fleet %s has no revision r%d; see chancery get revisions: %w", f.Name, r.Revision, ErrRefused)
+	case known && was == r.Revision:
+		return outcome{}, fmt.Errorf("r%d is already labelled %s: %w", was, r.Name, ErrRefused)
+	case known:
+		return outcome{}, fmt.Errorf("%s is r%d; remove the label first, with chancery label %s --remove: %w", r.Name, was, r.Name, ErrRefused)
+	case len(f.Labels) >= federation.MaxLabels:
+		return outcome{}, fmt.Errorf("fleet %s has %d labels, which is the limit; remove one first: %w", f.Name, len(f.Labels), ErrRefused)
+	}
+	return outcome{
+		decision: federation.Decision{
+			Scope: string(f.Name), Name: federation.LabelDecision, Body: federation.Label{Fleet: f.Name, Name: r.Name, Revision: r.Revision},
+		},
+		summary: summary,
+		answer:  Answer{Revision: max(r.Revision, was), Message: message},
+	}, nil
+}

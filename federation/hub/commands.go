@@ -1,0 +1,114 @@
+package hub
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/command"
+	"github.com/chancery-dev/chancery/federation/install"
+	"github.com/chancery-dev/chancery/ledger"
+)
+
+// call is a command with whoever waits for its answer.
+type call struct {
+	command.Prepared
+	reply chan reply
+}
+
+type reply struct {
+	answer command.Answer
+	err    error
+}
+
+// Do carries out an operator's command. It returns when the decision is in the ledger. If the error
+// wraps command.ErrRefused, it says why the command is not possible.
+func (h *Hub) Do(ctx context.Context, r command.Request) (command.Answer, error) {
+	if answer, ok, err := h.planner.Query(ctx, r); ok {
+		return answer, h.nameLeader(err)
+	}
+	if r.Join != nil || r.Cluster != nil { // the queue takes one at a time
+		select {
+		case h.clustersTurn <- struct{}{}:
+			defer func() { <-h.clustersTurn }()
+		case <-ctx.Done():
+			return command.Answer{}, command.ErrBusy
+		}
+	}
+	prepared, err := h.planner.Prepare(ctx, r)
+	if err != nil {
+		return command.Answer{}, h.nameLeader(err)
+	}
+	c := call{prepared, make(chan reply, 1)}
+	select {
+	case h.calls <- c:
+	case <-ctx.Done():
+		return command.Answer{}, fmt.Errorf("the hub does not answer: %w", ctx.Err())
+	}
+	select {
+	case got := <-c.reply:
+		return got.answer, got.err
+	case <-ctx.Done():
+		return command.Answer{}, fmt.Errorf("the decision is not confirmed yet; it may still be recorded, see chancery history: %w", ctx.Err())
+	}
+}
+
+// Plan is command.Planner.Plan.
+func (h *Hub) Plan(ctx context.Context, r command.RollbackRequest) (command.RollbackPlan, error) {
+	plan, err := h.planner.Plan(ctx, r)
+	return plan, h.nameLeader(err)
+}
+
+// take returns what the core is to record for a command, or nil if the command is refused.
+func (h *Hub) take(c call) *install.Ask {
+	ask, err := h.queue.Take(h.core, c.Prepared, h.cfg.Now())
+	if err != nil {
+		c.reply <- reply{err: h.nameLeader(err)}
+		return nil
+	}
+	h.replies[ask.ID] = c.reply
+	return ask
+}
+
+// answer tells the caller of Do what became of a command.
+func (h *Hub) answer(receipt install.Receipt) {
+	r := reply{answer: h.queue.Finish(receipt)}
+	switch {
+	case errors.Is(receipt.Err, install.ErrNotDeciding):
+		r.err = fmt.Errorf("%w; what was sent already may be recorded, see chancery history", h.nameLeader(receipt.Err))
+	case receipt.Err != nil:
+		r.err = fmt.Errorf("%w; see chancery history, and send it again if it is missing", receipt.Err)
+	}
+	h.replies[receipt.ID] <- r
+	delete(h.replies, receipt.ID)
+}
+
+// Join admits a cluster, or a new key of a member, and returns the cluster's new standing. The error
+// wraps federation.ErrJoin if the cluster must change something.
+func (h *Hub) Join(ctx context.Context, j federation.Joining) (ledger.ClusterAddedData, error) {
+	var next ledger.ClusterAddedData
+	stands := false // nothing is to be recorded
+	if err := h.Inspect(ctx, func(i Inside) {
+		var err error // the replica that decides may know better
+		next, err = i.State.Join(j, i.Now)
+		stands = err == nil && federation.SameStanding(next, i.State.Clusters[j.Cluster]) && i.Acknowledged >= i.State.Position
+	}); err != nil || stands {
+		return next, err
+	}
+	_, err := h.Do(ctx, command.Request{Actor: ledger.Actor{Name: string(j.Cluster), Source: "join"}, Join: &j})
+	return next, err
+}
+
+// FormerMembers returns the identities, as ROLE/NAME, of the clusters that have left. Their certificates must not be
+// renewed.
+func (h *Hub) FormerMembers(ctx context.Context) (identities []string, err error) {
+	err = h.Inspect(ctx, func(i Inside) {
+		for name, c := range i.State.Clusters {
+			if c.Left {
+				identities = append(identities, "collector/"+string(name), "edge/"+string(name))
+			}
+		}
+	})
+	return identities, err
+}

@@ -1,0 +1,64 @@
+package hub
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/api"
+	promv1 "github.com/prometheus/client_golang/api/prometheus/v1"
+	"github.com/prometheus/common/model"
+
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/fleet"
+	"github.com/chancery-dev/chancery/federation/rollout"
+)
+
+// queryLimit bounds the evaluation of a wave's PromQL gates.
+const queryLimit = 10 * time.Second
+
+// query evaluates PromQL gates.
+func query(ctx context.Context, q *fleet.Query) *fleet.Queried {
+	ctx, cancel := context.WithTimeout(ctx, queryLimit)
+	defer cancel()
+	out := &fleet.Queried{Wave: q.Wave, Results: make(rollout.Gates, len(q.Queries))}
+	var all sync.WaitGroup
+	for i, one := range q.Queries {
+		all.Go(func() {
+			state, detail := evaluate(ctx, q.Prometheus, one.Expr)
+			out.Results[i] = rollout.Gate{Name: one.Name, State: state, Detail: federation.BoundSummary(detail)}
+		})
+	}
+	all.Wait()
+	return out
+}
+
+// evaluate returns the state of a gate, which waits if there is no data.
+func evaluate(ctx context.Context, server, expr string) (rollout.State, string) {
+	client, err := api.NewClient(api.Config{Address: server})
+	if err != nil {
+		return rollout.Waiting, err.Error()
+	}
+	value, _, _, err := promv1.NewAPI(client).Query(ctx, expr, time.Time{})
+	if err != nil {
+		return rollout.Waiting, err.Error()
+	}
+	series, _ := value.(model.Vector)
+	if s, ok := value.(*model.Scalar); ok {
+		series = model.Vector{{Value: s.Value}}
+	}
+	state, detail := rollout.Waiting, "the query returns nothing"
+	for _, s := range series {
+		switch {
+		case s.Value == 0:
+			return rollout.Failed, fmt.Sprintf("%s is 0 for %s", expr, s.Metric)
+		case s.Value == 1:
+			state, detail = rollout.Passed, expr
+		case !math.IsNaN(float64(s.Value)):
+			return rollout.Waiting, fmt.Sprintf("the query returns %s; want 0 or 1, as from a comparison with bool", s.Value)
+		}
+	}
+	return state, detail
+}

@@ -1,0 +1,49 @@
+package install
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+)
+
+// Deletions returns, in order of their objects, the pending deletions of what is served.
+func (v View) Deletions() []projector.Deletion {
+	return slices.DeleteFunc(v.Objects.Deletions().Pending(), func(d projector.Deletion) bool { return v.displaced(d.Object.Key) })
+}
+
+// displaced reports whether nothing is served of an object whose deletion is pending. Another one has its
+// place, such as a Listener on the same port.
+func (v View) displaced(k ledger.ObjectKey) bool {
+	r, ok := v.Compiler.Report(k)
+	if !ok || r.State != projector.Rejected || !r.Serving.IsZero() {
+		return ok && r.State == projector.Ignored
+	}
+	// These kinds may be rejected in part, and served in part.
+	return k.Kind != "Ingress" && k.Kind != "Service" && (k.Kind != "Host" || slices.ContainsFunc(r.Findings, func(f projector.Finding) bool { return f.Other != nil }))
+}
+
+// WithDisplaced returns the objects and those that they displaced, whose deletions are pending as well.
+// They would be served in their place.
+func (v View) WithDisplaced(objects []ledger.ObjectKey) []ledger.ObjectKey {
+	leaves := map[ledger.ObjectKey]bool{}
+	for _, k := range objects {
+		leaves[k] = true
+	}
+	pending := v.Objects.Deletions().Pending()
+	for more := true; more; {
+		more = false
+		for _, d := range pending {
+			k := d.Object.Key
+			if leaves[k] || !v.displaced(k) {
+				continue
+			}
+			r, _ := v.Compiler.Report(k)
+			if slices.ContainsFunc(r.Findings, func(f projector.Finding) bool { return f.Other != nil && leaves[*f.Other] }) {
+				leaves[k], more = true, true
+			}
+		}
+	}
+	return slices.SortedFunc(maps.Keys(leaves), ledger.ObjectKey.Compare)
+}
