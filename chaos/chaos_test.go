@@ -10,6 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/chancery-dev/chancery/chaos"
+	"github.com/chancery-dev/chancery/federation"
 )
 
 func run(t *testing.T, o chaos.Options) chaos.Result {
@@ -30,7 +31,7 @@ func explain(t *testing.T, r chaos.Result) {
 // happen.
 func TestHolds(t *testing.T) {
 	var sum chaos.Stats
-	sum.Ended = map[string]int{}
+	sum.Ended, sum.Commanded = map[string]int{}, map[string]int{}
 	seed := uint64(0)
 	for missing := []string{""}; len(missing) > 0; seed++ {
 		if seed == 200 {
@@ -59,11 +60,15 @@ func TestHolds(t *testing.T) {
 		for cause, n := range s.Ended {
 			sum.Ended[cause] += n
 		}
+		for kind, n := range s.Commanded {
+			sum.Commanded[kind] += n
+		}
 		missing = nil
 		for what, n := range map[string]int{
 			"second term": int(sum.Terms), "crash": sum.Crashes, "lost stream": sum.Wipes, "lost message": sum.Lost,
 			"late message": sum.Late, "doubled message": sum.Doubled, "record set aside": sum.SetAside,
 			"ledger taken over for what was gone from the stream": sum.Passed,
+			"rollback": sum.Commanded[string(federation.ObjectHold)], "pin": sum.Commanded[string(federation.Pin)], "freeze": sum.Commanded[string(federation.Freeze)],
 			"halted rollout": sum.Halts, "hold": sum.Holds, "held object": sum.Held, "hold on another cluster's object": sum.Reached, "hold ended by hand": sum.Ended["hand"],
 			"hold ended at its time": sum.Ended["until"], "hold ended by the source": sum.Ended["source"], "hold ended as fixed": sum.Ended["fixed"],
 		} {

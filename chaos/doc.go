@@ -56,5 +56,6 @@
 // Not modelled are torn and damaged files (ledger/boltstore and the soak tests cover these on real
 // files), messages that expire from the stream before a replica has read them, a replica that is
 // lost for ever, more than one fleet, upgrades, the behaviour of Envoy, endpoints and private keys,
-// and jumps of time. An opening of the stream always hears every replica first.
+// jumps of time, approvals, operators with limited rights, labels, and commands about clusters.
+// An opening of the stream always hears every replica first.
 package chaos

@@ -218,7 +218,7 @@ func (h *hub) doFleet(e fleet.Effects) {
 	}
 	if r := e.Again; r != nil {
 		h.later(w.between(time.Millisecond, 40*time.Millisecond), "again", func() install.Input {
-			m, err := history.Open(h.p.disk, fleetName, history.Point{Position: r.Event, Revision: r.Revision}, h.p.checkpoint)
+			m, err := history.Reopen(h.p.disk, r, h.p.checkpoint)
 			if err != nil {
 				return fleetInput(fleet.Input{Again: &fleet.Again{Err: err}})
 			}

@@ -89,7 +89,7 @@ func (w *world) commands(h *hub) (out []command.Request) {
 	return append(out, r)
 }
 
-// rollback draws a restore point, and up to three objects that have changed since.
+// rollback draws a restore point, and up to three objects that have changed since. Without any, all are rolled back.
 func (w *world) rollback() *command.RollbackRequest {
 	point := w.rng.IntN(max(len(w.truth.events), 1))
 	r := &command.RollbackRequest{Position: ledger.Position(point + 1), Force: true, Consent: true, Until: w.until()}
@@ -130,6 +130,10 @@ func (h *hub) take() *install.Ask {
 	ask, err := h.queue.Take(h.core, c, h.w.wall())
 	if err != nil {
 		h.refused(err)
+		return nil
+	}
+	if hold, ok := ask.Decisions[0].Body.(federation.Hold); ok {
+		h.w.stats.Commanded[string(hold.Kind)]++
 	}
 	return ask
 }

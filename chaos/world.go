@@ -56,21 +56,22 @@ type Stats struct {
 	Terms     uint64        `json:"terms"`
 	Served    int           `json:"served"` // targets put into service, by all edges
 	// compiles of prefixes that were compared with a recorded fingerprint
-	Compiles int            `json:"compiles"`
-	Full     int            `json:"full"` // those of them that were compiled from nothing
-	Crashes  int            `json:"crashes"`
-	Wipes    int            `json:"wipes"` // times the stream was wiped or set back
-	Lost     int            `json:"lost"`  // lost messages
-	Late     int            `json:"late"`
-	Doubled  int            `json:"doubled"`
-	Orders   int            `json:"orders"` // of break-glass
-	Waves    int            `json:"waves"`  // targets of rollouts in waves
-	Halts    int            `json:"halts"`
-	Holds    int            `json:"holds"`
-	Held     int            `json:"held"`     // held objects, summed over all events
-	Reached  int            `json:"reached"`  // decisions that a hold also applies to other clusters' objects
-	Ended    map[string]int `json:"ended"`    // ended holds, by reason
-	SetAside int            `json:"setAside"` // tails and whole ledgers that replicas set aside
+	Compiles  int            `json:"compiles"`
+	Full      int            `json:"full"` // those of them that were compiled from nothing
+	Crashes   int            `json:"crashes"`
+	Wipes     int            `json:"wipes"` // times the stream was wiped or set back
+	Lost      int            `json:"lost"`  // lost messages
+	Late      int            `json:"late"`
+	Doubled   int            `json:"doubled"`
+	Orders    int            `json:"orders"` // of break-glass
+	Waves     int            `json:"waves"`  // targets of rollouts in waves
+	Halts     int            `json:"halts"`
+	Holds     int            `json:"holds"`
+	Commanded map[string]int `json:"commanded"` // holds that the operator's commands came to, by kind
+	Held      int            `json:"held"`      // held objects, summed over all events
+	Reached   int            `json:"reached"`   // decisions that a hold also applies to other clusters' objects
+	Ended     map[string]int `json:"ended"`     // ended holds, by reason
+	SetAside  int            `json:"setAside"`  // tails and whole ledgers that replicas set aside
 	// those of them that were set aside because the stream no longer had what was needed
 	Passed int `json:"passed"`
 }
@@ -195,7 +196,7 @@ func newWorld(o Options) (*world, error) {
 	w := &world{
 		opt: o, plan: o.expand(), rng: rand.New(rand.NewPCG(o.Seed, 0x73696d)), digest: sha256.New(),
 		signers: map[string]crypto.Signer{}, snapshots: newSnapshots(), harmful: map[projector.Fingerprint]bool{},
-		meanings: map[meant]meaning{}, versions: map[versionKey]*projector.Object{}, opened: map[ledger.Position]projector.SignedTarget{}, stats: Stats{Ended: map[string]int{}},
+		meanings: map[meant]meaning{}, versions: map[versionKey]*projector.Object{}, opened: map[ledger.Position]projector.SignedTarget{}, stats: Stats{Ended: map[string]int{}, Commanded: map[string]int{}},
 	}
 	var err error
 	if w.certs, err = makeCertificates(); err != nil {

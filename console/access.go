@@ -22,7 +22,7 @@ const (
 	rightFetch   right = "fetch"   // what is named by its content
 	rightServe   right = "serve"   // what an edge needs in order to work alone
 	rightView    right = "view"    // everything that there is to see
-	rightHold    right = "hold"    // holds in namespaces; which, the hub asks hub.Request.Within
+	rightHold    right = "hold"    // holds in namespaces; which, the hub asks command.Request.Within
 	rightOperate right = "operate" // everything else
 )
 
@@ -43,14 +43,14 @@ func forbidden(id pki.Identity, what string, r right) string {
 	out := fmt.Sprintf("role %s of %s may not %s: it lacks the right to %s", id.Role, id.Name, what, r)
 	switch r {
 	case rightHold:
-		return out + "; ask an operator, or for a certificate from: chancery pki issue --role holder --namespaces CLUSTER/NAMESPACE"
+		return out + "; ask an operator, or get a certificate from: chancery pki issue --role holder --namespaces CLUSTER/NAMESPACE"
 	case rightView:
 		return out + "; ask an operator for a certificate from: chancery pki issue --role viewer"
 	case rightServe:
 		return out + "; that is for certificates from: chancery pki issue --role edge"
 	case rightFetch, rightOperate:
 	}
-	return out + "; ask an operator, or for a certificate from: chancery pki issue --role operator"
+	return out + "; ask an operator, or get a certificate from: chancery pki issue --role operator"
 }
 
 // identify says who asks, by the certificate. Signing on in another way would give

@@ -124,7 +124,7 @@ func endsOf(in hub.Inside, h *federation.ActiveHold) string {
 	if !h.Until.IsZero() {
 		return fmt.Sprintf("%sIt ends at %s UTC, or with: %s", self, h.Until.UTC().Format(time.DateTime), hand)
 	}
-	return self + "It ends with: " + hand
+	return self + "To end it now: " + hand
 }
 
 // heldOf lists the objects of a hold: of an object hold all, of a freeze those

@@ -186,7 +186,7 @@ func (s *Status) notes(in hub.Inside, newest *federation.RevisionState) {
 		note("%s is lost since %s UTC; make lost decisions, such as holds, again: chancery history --type lost", l.Extent(), l.Found.UTC().Format(time.DateTime))
 	}
 	for _, p := range in.Fleet.Proposals {
-		note("%s by %s needs approval by somebody else until %s UTC (chancery hold approve %[1]s): %s", p.ID, p.By.Name, p.Until.UTC().Format(time.DateTime), p.Summary)
+		note("%s by %s needs approval by somebody else until %s UTC (chancery hold approve %[1]s): %[4]s", p.ID, p.By.Name, p.Until.UTC().Format(time.DateTime), p.Summary)
 	}
 	for i, d := range in.Declined {
 		if i == maxDeclinedNotes {

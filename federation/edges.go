@@ -219,7 +219,7 @@ func (e SeenEdge) LacksEnvoy(now time.Time) bool {
 	return e.Online(now) && !e.Remote && !e.Stopping && len(e.Envoys) == 0 && now.Sub(e.Current) >= EdgeSilence
 }
 
-// MissingEnvoys returns the number of Envoys that should serve and are not heard of, and since when the first of
+// MissingEnvoys returns the number of Envoys that should serve but have not been heard from, and since when the first of
 // them is missing.
 func MissingEnvoys(edges map[string]SeenEdge, now time.Time) (n int, since time.Time) {
 	add := func(envoys int, at time.Time) {

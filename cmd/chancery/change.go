@@ -14,7 +14,9 @@ import (
 
 	"github.com/chancery-dev/chancery/console"
 	"github.com/chancery-dev/chancery/console/show"
+	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/command"
+	"github.com/chancery-dev/chancery/ledger"
 )
 
 // holdCommand manages holds.
@@ -22,7 +24,7 @@ func holdCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "hold", Short: "List, show, release and extend holds"}
 	cmd.AddCommand(
 		holdsCommand(), oneHoldCommand(),
-		releaseCommand("release ID", "End a hold, so that its source is served again", cobra.ExactArgs(1), nil),
+		releaseCommand("release ID", "End a hold, so that its source is served again", cobra.ExactArgs(1), false),
 		extendCommand(), approveCommand(), rejectCommand(), proposalsCommand(),
 	)
 	return cmd
@@ -183,11 +185,15 @@ func rejectCommand() *cobra.Command {
 // answered writes what a command did, and reports whether that is done: what was
 // only proposed is not.
 func answered(cmd *cobra.Command, g globals, a command.Answer) (bool, error) {
-	g = g.about(string(a.Fleet))
-	if a.Proposal != "" {
-		fmt.Fprintf(cmd.ErrOrStderr(), "next, someone else runs: chancery hold approve %s%s\n", show.Clean(a.Proposal), g.show.Flags)
+	if err := show.Answer(cmd.OutOrStdout(), a, g.show); err != nil || a.Proposal == "" {
+		return a.Proposal == "", err
 	}
-	return a.Proposal == "", show.Answer(cmd.OutOrStdout(), a, g.show)
+	flags := "" // the proposer's credentials would not do
+	if fleet := g.about(string(a.Fleet)).fleet; fleet != "" {
+		flags = " --fleet " + fleet
+	}
+	fmt.Fprintf(cmd.ErrOrStderr(), "next, someone else runs: chancery hold approve %s\n", show.Clean(a.Proposal+flags))
+	return false, nil
 }
 
 // command sends a command and writes what it did.
@@ -202,9 +208,8 @@ func (g globals) command(cmd *cobra.Command, send func(context.Context, *console
 	})
 }
 
-// releaseCommand ends a hold: the one that is named, or the only one of which
-// fits is true.
-func releaseCommand(use, short string, args cobra.PositionalArgs, fits func(console.Hold) bool) *cobra.Command {
+// releaseCommand ends a hold. With unfreeze, that must be a freeze, and need not be named.
+func releaseCommand(use, short string, args cobra.PositionalArgs, unfreeze bool) *cobra.Command {
 	var reason string
 	cmd := &cobra.Command{
 		Use: use, Short: short, Args: args,
@@ -221,8 +226,8 @@ func releaseCommand(use, short string, args cobra.PositionalArgs, fits func(cons
 				if len(args) == 1 {
 					id = args[0]
 				}
-				if fits != nil {
-					if id, err = theHold(ctx, c, g, id, fits); err != nil {
+				if unfreeze {
+					if id, err = findFreeze(ctx, c, g, id); err != nil {
 						return err
 					}
 				}
@@ -243,12 +248,17 @@ func releaseCommand(use, short string, args cobra.PositionalArgs, fits func(cons
 	return cmd
 }
 
-// theHold returns the id of a freeze: the one that is named, or the only one.
-func theHold(ctx context.Context, c *console.Client, g globals, id string, fits func(console.Hold) bool) (string, error) {
+// findFreeze returns the id of a freeze: the one that is named, or the only one. If there is --cluster or
+// --namespace, the freeze must be limited to that.
+func findFreeze(ctx context.Context, c *console.Client, g globals, id string) (string, error) {
+	of := ""
+	if g.cluster+g.namespace != "" {
+		of = " of " + federation.Scope{Cluster: ledger.ClusterName(g.cluster), Namespace: g.namespace}.String()
+	}
 	var ids []string
 	err := fetch(ctx, c, "/v1/holds", query("fleet", g.fleet), func(l console.List[console.Hold]) error {
 		for _, h := range l.Items {
-			if fits(h) {
+			if h.Kind == "freeze" && (g.cluster == "" || g.cluster == h.Cluster) && (g.namespace == "" || g.namespace == h.Namespace) {
 				ids = append(ids, h.ID)
 			}
 		}
@@ -260,11 +270,13 @@ func theHold(ctx context.Context, c *console.Client, g globals, id string, fits 
 	case id != "" && slices.Contains(ids, id):
 		return id, nil
 	case id != "":
-		return "", &exitError{code: exitRefused, err: fmt.Errorf("there is no freeze %q; see chancery hold ls", id)}
+		return "", &exitError{code: exitRefused, err: fmt.Errorf("there is no freeze %q%s; see chancery hold ls", id, of)}
+	case len(ids) == 0 && of != "":
+		return "", &exitError{code: exitRefused, err: fmt.Errorf("there is no freeze%s; see chancery hold ls", of)}
 	case len(ids) == 0:
 		return "", &exitError{code: exitRefused, err: errors.New("nothing is frozen; see chancery hold ls")}
 	case len(ids) > 1:
-		return "", usageError(fmt.Sprintf("there are several freezes, name one: chancery unfreeze %s", strings.Join(ids, " | ")))
+		return "", usageError("there are several freezes; name one of " + strings.Join(ids, ", "))
 	}
 	return ids[0], nil
 }
@@ -305,8 +317,9 @@ func freezeCommand() *cobra.Command {
 		Use: "freeze [--cluster NAME] [-n NAMESPACE] [--until DURATION|TIME] --reason TEXT", Short: "Stop serving new changes until unfrozen",
 		Long: `Keep serving every object as it is recorded now, regardless of later changes. A freeze
 covers a cluster, a namespace or everything. Changes are still recorded and compiled, but
-they wait; chancery hold show reports how many. Endpoints and certificates stay current,
-and routes that prove domain ownership to a certificate authority are not frozen.
+they wait; chancery hold show reports how many. Endpoints and certificates stay current.
+Changes of existing weights, and routes that prove domain ownership to a certificate
+authority, are not frozen.
 
 The freeze ends with chancery unfreeze, or at --until.`,
 		Args: cobra.NoArgs,
@@ -344,7 +357,7 @@ The freeze ends with chancery unfreeze, or at --until.`,
 
 // unfreezeCommand ends a freeze.
 func unfreezeCommand() *cobra.Command {
-	return releaseCommand("unfreeze [ID]", "End a freeze and serve the waiting changes", cobra.MaximumNArgs(1), func(h console.Hold) bool { return h.Kind == "freeze" })
+	return releaseCommand("unfreeze [ID] [--cluster NAME] [-n NAMESPACE]", "End a freeze and serve the waiting changes", cobra.MaximumNArgs(1), true)
 }
 
 // settleAfter is how long a decision may take to lead to a new target, where none
@@ -407,7 +420,7 @@ func sayServed(cmd *cobra.Command, s console.Status, started time.Time) {
 func waits(s console.Status) string {
 	for _, h := range slices.Backward(s.Holds) {
 		if h.Kind == "pin" {
-			return fmt.Sprintf("the fleet is pinned to r%d, until: chancery hold release %s", h.Revision, show.Clean(h.ID))
+			return fmt.Sprintf("the fleet is pinned to r%d; to end the pin, run chancery hold release %s", h.Revision, show.Clean(h.ID))
 		}
 	}
 	for _, w := range s.PendingDeletions {
@@ -479,6 +492,8 @@ func showPending(cmd *cobra.Command, g globals, words []string, ask *console.App
 			q := query("fleet", g.fleet, "cluster", g.cluster, "namespace", g.namespace, "state", "deleted", "object", word)
 			if err := fetch(ctx, c, "/v1/objects", q, func(l console.List[console.Object]) error {
 				switch {
+				case word == "" && len(l.Items) == 0 && !all: // a request without objects would approve all
+					return &exitError{code: exitRefused, err: fmt.Errorf("no deletion is pending in namespace %s; see chancery get --state deleted", g.namespace)}
 				case word == "":
 				case len(l.Items) == 0:
 					return &exitError{code: exitRefused, err: fmt.Errorf("no deletion of %q is pending; chancery get --state deleted lists those that are", word)}

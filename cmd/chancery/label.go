@@ -28,6 +28,8 @@ can use the name with --at and --to, and with show, diff, replay and get revisio
 			switch {
 			case remove && len(args) == 2:
 				return usageError("--remove takes only the NAME")
+			case !remove && len(args) == 1 && federation.ValidateLabel(args[0]) != nil:
+				return usageError("a revision and a name are required, as in chancery label r7 before-sale")
 			case !remove && len(args) == 1:
 				return usageError("no revision is specified; use chancery label rN " + args[0])
 			case !remove:

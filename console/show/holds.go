@@ -18,7 +18,7 @@ func holdTable(holds []console.Hold, now time.Time) Table {
 		switch h.Kind {
 		case "pin":
 			if held = "all"; h.ID != counts {
-				held = "none: " + counts + " counts"
+				held = "overridden by " + counts
 			}
 		case "object":
 			held = fmt.Sprintf("%d of %d", h.Held, h.Count)
@@ -106,14 +106,14 @@ func Hold(w io.Writer, h console.Hold, o Options) error {
 	return view{kind: "Hold", data: document, names: []string{h.ID}, text: func(b *strings.Builder) {
 		queue := ""
 		if h.Kind == "freeze" {
-			queue = count(h.Held, "object") + ": changes since then wait"
+			queue = "changes of " + count(h.Held, "object")
 		}
 		until := ""
 		if !h.Until.IsZero() {
 			until = clock(h.Until) + " UTC"
 		}
 		fields(b, "hold", h.ID, "kind", h.Kind, "fleet", h.Fleet, "serves", strings.TrimSpace(serves(h)+" "+short(h.Fingerprint)),
-			"instead of", insteadOf(h), "queue", queue, "since", clock(h.At)+" UTC", "until", until,
+			"instead of", insteadOf(h), "waiting", queue, "since", clock(h.At)+" UTC", "until", until,
 			"by", who(h.By, h.BySource), "declared by", h.Declared, "reason", h.Reason, "recorded", fmt.Sprintf("position %d", h.Position))
 		for _, x := range h.Objects {
 			heldObject(b, x, o)

@@ -81,7 +81,7 @@ func rollbackEnds(p console.RollbackPreview) string {
 	return "The hold ends by itself when the source is fixed, or " + ends + "."
 }
 
-// restore point names the moment that a plan goes back to.
+// point names the restore point of a plan.
 func point(p console.RollbackPreview) string {
 	s := revision(p.To)
 	if s == "" {
@@ -107,6 +107,9 @@ func plannedObjects(b *strings.Builder, p console.RollbackPreview, o Options) {
 		how := undoing[x.What]
 		fmt.Fprintf(b, "%s %s   %s", how.sign, Clean(x.Object.String()), how.word)
 		if x.Position > 0 {
+			if x.What == federation.WhatCreated {
+				b.WriteString(", last written")
+			}
 			fmt.Fprintf(b, " at position %d, %s UTC", x.Position, clock(x.At))
 		}
 		if by := who(x.By, x.BySource); by != "" {
@@ -116,7 +119,7 @@ func plannedObjects(b *strings.Builder, p console.RollbackPreview, o Options) {
 			b.WriteString(", Git " + Clean(gitShort(x.GitRevision)))
 		}
 		if x.What == "created" {
-			b.WriteString("; is not served any more")
+			b.WriteString("; it will no longer be served")
 		}
 		b.WriteByte('\n')
 		if x.ServingPosition > 0 && o.Format == Wide {

@@ -77,18 +77,16 @@ func statusText(b *strings.Builder, s console.Status, o Options) {
 		section(holdTable(s.Holds, s.Now))
 	}
 	section(replicaTable(s.Replicas))
-	heading := ""
-	for _, p := range s.PendingDeletions {
-		next := "PENDING DELETIONS"
-		if p.Lost {
-			next = "LOST RECORDS"
+	waiting := func(heading string, lost bool) {
+		for _, p := range s.PendingDeletions {
+			if p.Lost == lost {
+				b.WriteString(heading + "  " + Clean(p.Message) + "\n")
+				heading = ""
+			}
 		}
-		if next != heading {
-			heading = next
-			b.WriteString("\n" + heading + "\n")
-		}
-		b.WriteString("  " + Clean(p.Message) + "\n")
 	}
+	waiting("\nPENDING DELETIONS\n", false)
+	waiting("\nLOST RECORDS\n", true)
 	if s.Errors+s.Warnings > 0 {
 		fmt.Fprintf(b, "\nFINDINGS  %s, %s: chancery get findings%s\n", count(s.Errors, "error"), count(s.Warnings, "warning"), o.Flags)
 	}

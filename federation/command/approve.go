@@ -3,6 +3,7 @@ package command
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -25,9 +26,18 @@ type RejectRequest struct {
 }
 
 // proposes reports whether a command needs an approval. The hub's own commands need none, such as the
-// release of a hold whose Hold resource is gone.
-func (a attempt) proposes(r Request) bool {
-	return r.Actor != federation.HubActor && a.core.State().Settings != nil && a.core.State().Settings.Approvals.Needs(r.action())
+// release of a hold whose Hold resource is gone. To shorten a hold is also to release it.
+func (a attempt) proposes(f *federation.FleetState, r Request) bool {
+	settings := a.core.State().Settings
+	if r.Actor == federation.HubActor || settings == nil {
+		return false
+	}
+	if x := r.Extend; x != nil && !x.Until.IsZero() && settings.Approvals.Needs(federation.ActRelease) {
+		if until := f.Hold(x.ID).Until; until.IsZero() || x.Until.Before(until) {
+			return true
+		}
+	}
+	return settings.Approvals.Needs(r.action())
 }
 
 // propose turns a command that can be carried out into a proposal of it.
@@ -86,7 +96,7 @@ func (a attempt) propose(f *federation.FleetState, c Prepared, o outcome) (outco
 	return outcome{
 		decision: federation.Decision{Scope: string(f.Name), Name: federation.ProposeDecision, Body: p},
 		answer: Answer{Proposal: p.ID, Revision: o.answer.Revision, From: o.answer.From, Objects: o.answer.Objects, Message: fmt.Sprintf(
-			"%s is proposed as %s: it takes effect when someone else runs chancery hold approve %[2]s, and lapses at %s", p.Summary, p.ID, untilOr(p.Until, ""))},
+			"proposed as %s: %s. It takes effect when someone else runs chancery hold approve %[1]s, and lapses at %[3]s", p.ID, p.Summary, untilOr(p.Until, ""))},
 	}, nil
 }
 
@@ -100,11 +110,11 @@ func summaryOf(c Prepared, o outcome) string {
 		for i, o := range c.planned.Objects {
 			names[i] = o.Object.String()
 		}
-		return fmt.Sprintf("rollback of %s to %s, %s", summed(names), targetName(c.planned.RollbackPlan), untilOr(r.Rollback.Until, "until it is fixed"))
+		return fmt.Sprintf("rollback of %s to %s until %s", summed(names), targetName(c.planned.RollbackPlan), untilOr(r.Rollback.Until, "it is fixed"))
 	case r.Freeze != nil:
 		return fmt.Sprintf("freeze of %s until %s", r.Freeze.Scope, untilOr(r.Freeze.Until, "it is released"))
 	case r.Extend != nil:
-		return fmt.Sprintf("another end of %s: %s", r.Extend.ID, untilOr(r.Extend.Until, "until it is released"))
+		return fmt.Sprintf("%s lasts until %s", r.Extend.ID, untilOr(r.Extend.Until, "it is released"))
 	case r.Release != nil:
 		return "release of " + r.Release.ID
 	}
@@ -139,6 +149,14 @@ func (p *Planner) prepareApproval(ctx context.Context, c *Prepared) error {
 	}
 	inner, err := p.Prepare(ctx, proposed)
 	c.planned, c.labels, c.proposed = inner.planned, inner.labels, &inner.request
+	return outdated(r.ID, err)
+}
+
+// outdated adds the remedy to the refusal of what a proposal asks for.
+func outdated(id string, err error) error {
+	if errors.Is(err, ErrRefused) {
+		return fmt.Errorf("%s cannot be carried out as proposed; end it with chancery hold reject %[1]s: %[2]w", id, err)
+	}
 	return err
 }
 
@@ -164,7 +182,7 @@ func (a attempt) approve(f *federation.FleetState, c Prepared) (outcome, error) 
 	}
 	o, err := a.carryOut(f, Prepared{request: *c.proposed, planned: c.planned, labels: c.labels})
 	if err != nil {
-		return outcome{}, err
+		return outcome{}, outdated(p.ID, err)
 	}
 	if err := maySettle(f, c.request.Within, *c.proposed, o.decision); err != nil {
 		return outcome{}, err
@@ -174,7 +192,7 @@ func (a attempt) approve(f *federation.FleetState, c Prepared) (outcome, error) 
 		Body: federation.Settle{Fleet: f.Name, ID: p.ID, Outcome: federation.Approved, Digest: p.Digest},
 	}
 	o.decision.Actor, o.decision.Reason = p.By, p.Reason
-	o.answer.Message = fmt.Sprintf("%s of %s is approved: %s", p.ID, p.By.Name, o.answer.Message)
+	o.answer.Message = fmt.Sprintf("%s's proposal %s is approved: %s", p.By.Name, p.ID, o.answer.Message)
 	return o, nil
 }
 

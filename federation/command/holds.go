@@ -81,15 +81,19 @@ func (a attempt) freeze(f *federation.FleetState, r FreezeRequest, labels []stri
 		return outcome{}, fmt.Errorf("nothing is known about %s; see chancery get objects: %w", r.Scope, ErrRefused)
 	}
 	return a.addHold(f, federation.Hold{Kind: federation.Freeze, Scope: r.Scope, Labels: labels, Until: r.Until, Declared: r.Declared}, func(hold federation.Hold) string {
-		return fmt.Sprintf("%s of fleet %s is frozen by %s until %s; endpoints, weights, certificates and their challenges pass", hold.Scope, f.Name, hold.ID, untilOr(hold.Until, "it is released"))
+		what := "fleet " + string(f.Name)
+		if hold.Scope != (federation.Scope{}) {
+			what = hold.Scope.String() + " of " + what
+		}
+		return fmt.Sprintf("%s is frozen by %s until %s; endpoints, existing weights, certificates and their challenges can still change", what, hold.ID, untilOr(hold.Until, "it is released"))
 	})
 }
 
-// inhabited reports whether there is a namespace of a scope, or anything in it.
+// inhabited reports whether a scope has any object. That may be the namespace itself.
 func inhabited(objects *projector.State, s federation.Scope) bool {
 	for o := range objects.All() {
 		k := o.Key
-		if (s.Cluster == "" || s.Cluster == k.Cluster) && (k.Namespace == s.Namespace || k.Group == "" && k.Kind == "Namespace" && k.Name == s.Namespace) {
+		if s.Has(k) || (s.Cluster == "" || s.Cluster == k.Cluster) && k.Group == "" && k.Kind == "Namespace" && k.Name == s.Namespace {
 			return true
 		}
 	}

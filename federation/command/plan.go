@@ -271,6 +271,9 @@ func (p *Planner) plan(ctx context.Context, r RollbackRequest) (planned, error) 
 	if err != nil {
 		return planned{}, notKept(err)
 	}
+	if r.Only != (federation.Scope{}) && !inhabited(b.now, r.Only) && !inhabited(then.Basis.Objects, r.Only) {
+		return planned{}, fmt.Errorf("nothing is known about %s; see chancery get objects: %w", r.Only, ErrRefused)
+	}
 	if err := p.compare(ctx, b, r, then, &out); err != nil {
 		return planned{}, err
 	}

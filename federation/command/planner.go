@@ -136,9 +136,9 @@ func (p *Planner) Restore(r *federation.RevisionState) error {
 	if _, err := p.Snapshots.Get(r.Fingerprint); err == nil {
 		return nil
 	}
-	again, err := history.Open(p.Ledger, r.Fleet, history.Point{Position: r.Event, Revision: r.Revision}, p.Base)
+	again, err := history.Reopen(p.Ledger, r, p.Base)
 	if err != nil {
-		return fmt.Errorf("compile r%d again: %w", r.Revision, err)
+		return err
 	}
 	if now := again.Result.Snapshot.Fingerprint(); now != r.Fingerprint {
 		return fmt.Errorf("r%d is not on disk and this build compiles it to %s, not %s; run the build %s to bring it back",

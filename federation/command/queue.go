@@ -86,7 +86,7 @@ func (a attempt) decide(c Prepared) (outcome, error) {
 		return a.reject(f, r)
 	}
 	o, err := a.carryOut(f, c)
-	if err != nil || !a.proposes(r) {
+	if err != nil || !a.proposes(f, r) {
 		return o, err
 	}
 	return a.propose(f, c, o)

@@ -122,8 +122,8 @@ func (r Request) action() federation.Action {
 	return ""
 }
 
-// within refuses a command that reaches beyond what the actor speaks for. What a
-// rollback reaches, its plan knows.
+// within refuses a command that exceeds the permissions of the actor. The scope of a rollback is checked by its
+// plan.
 func within(f *federation.FleetState, r Request) error {
 	if len(r.Within) == 0 {
 		return nil

@@ -46,7 +46,7 @@ type offer struct {
 	use      use
 	batch    batch
 	occasion occasion
-	full     *federation.RevisionState // nil if a partial revision is made
+	existing *federation.RevisionState // nil if a partial revision is made
 	// check means that it only finds out whether new settings change the revision in use.
 	check bool
 	// The rest is of a partial revision.
@@ -98,7 +98,7 @@ func (c *Core) stageNext() {
 	f := c.decided()
 	c.forgetOrders()
 	full, now := f.NewestFull(), c.occasion(f)
-	if o := c.stage.offer; o != nil && (o.full != nil || o.validation != nil) && (!c.waves.staged || c.outdated() || o.occasion != now) {
+	if o := c.stage.offer; o != nil && (o.existing != nil || o.validation != nil) && (!c.waves.staged || c.outdated() || o.occasion != now) {
 		c.stage = stage{}
 	}
 	if !c.waves.staged || c.waves.listening || c.stage.offer != nil || c.compiling != nil || c.outdated() || f.Unanswered() != nil ||
@@ -204,7 +204,7 @@ func (c *Core) superseded(f *federation.FleetState) bool {
 func (c *Core) prepare(f *federation.FleetState, o *offer) {
 	c.stage.offer = o
 	if full := f.NewestFull(); len(o.deferred) == 0 && full == f.Newest() {
-		o.full = full
+		o.existing = full
 		return
 	}
 	c.updateVersions()
@@ -258,7 +258,7 @@ func (c *Core) takePartial(r *Compiled) {
 		o.compiled, c.stage.offer = r, o
 		c.out.Save = append(c.out.Save, Save{Snapshot: r.Snapshot, Prune: c.pruneDue(), Validate: true})
 	case o.use == forRollout && f.Rollout() != nil:
-		o.full, c.stage.offer = f.Revision(f.Target.Wave.Stable), o
+		o.existing, c.stage.offer = f.Revision(f.Target.Wave.Stable), o
 	case o.use == forRollout: // the batch makes no difference; the next one may
 		c.stage.done[forRollout] = occasion{}
 	}
@@ -294,10 +294,10 @@ func (c *Core) giveUp(why string) {
 // dueOffer returns the decisions that make a target of the offer, or nil if none is ready.
 func (c *Core) dueOffer(f *federation.FleetState) (out []federation.Decision) {
 	o := c.stage.offer
-	if o == nil || o.full == nil && o.validation == nil {
+	if o == nil || o.existing == nil && o.validation == nil {
 		return nil
 	}
-	r := o.full
+	r := o.existing
 	if r == nil {
 		if refusedLately(f, o.compiled.Fingerprint) {
 			c.giveUp("an Envoy has refused that")

@@ -339,7 +339,8 @@ func (b *rebuilder) lookUp(v version, to ledger.Position, lost bool) bool {
 			break
 		}
 		e, err := entry.Header()
-		again := found != nil && before.Type == e.Type && before.ObjectDigest == e.ObjectDigest && before.UID == e.UID
+		again := found != nil && before.Type == e.Type && before.ObjectDigest == e.ObjectDigest && before.UID == e.UID &&
+			(now == nil || entry.Position != now.FirstPosition) // a sync deletes without an event
 		before = e
 		switch {
 		case err != nil:

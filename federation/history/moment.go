@@ -224,6 +224,16 @@ func Open(l Ledger, name ledger.FleetName, p Point, base Base) (*Moment, error) 
 	return m, nil
 }
 
+// Reopen compiles a revision again, from the same prefix and with the same last good versions, refusals and
+// held versions.
+func Reopen(l Ledger, r *federation.RevisionState, base Base) (*Moment, error) {
+	m, err := Open(l, r.Fleet, Point{Position: r.Event, Revision: r.Revision}, base)
+	if err != nil {
+		return nil, fmt.Errorf("compile r%d again: %w", r.Revision, err)
+	}
+	return m, nil
+}
+
 // keepUnrecorded serves the last good versions of objects that broke after the newest revision was
 // compiled. No revision names them, because a change that alters nothing makes none.
 func (m *Moment) keepUnrecorded(b *rebuilder, base Base) error {

@@ -83,7 +83,7 @@ func TestASecondPersonApproves(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if a.Hold != "h1" || a.Objects != 1 || !strings.Contains(a.Message, "p1 of alice is approved") {
+	if a.Hold != "h1" || a.Objects != 1 || !strings.Contains(a.Message, "alice's proposal p1 is approved") {
 		t.Errorf("answer %+v", a)
 	}
 	w.settled(h, "what was proposed", func(i hub.Inside) bool {

@@ -11,7 +11,7 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 )
 
-// call is a command with whoever waits for its answer.
+// call is a command and the channel for its reply.
 type call struct {
 	command.Prepared
 	reply chan reply
@@ -28,7 +28,7 @@ func (h *Hub) Do(ctx context.Context, r command.Request) (command.Answer, error)
 	if answer, ok, err := h.planner.Query(ctx, r); ok {
 		return answer, h.nameLeader(err)
 	}
-	if r.Join != nil || r.Cluster != nil { // the queue takes one at a time
+	if r.Join != nil || r.Cluster != nil { // the queue refuses a second one while the first is under way
 		select {
 		case h.clustersTurn <- struct{}{}:
 			defer func() { <-h.clustersTurn }()

@@ -29,8 +29,8 @@ func (h *Hub) do(ctx context.Context, e install.Effects) {
 	for _, target := range e.Announce {
 		h.cfg.Announce(target)
 	}
-	for _, a := range e.Receipts {
-		h.answer(a)
+	for _, r := range e.Receipts {
+		h.answer(r)
 	}
 	if len(e.Publish) > 0 {
 		h.aside(func() install.Input {
@@ -99,7 +99,7 @@ func (h *Hub) doFleet(ctx context.Context, e install.FleetEffects) {
 	}
 	if r := e.Again; r != nil {
 		aside(func() fleet.Input {
-			m, err := h.compileAt(r)
+			m, err := history.Reopen(h.cfg.Ledger, r, h.cfg.Base)
 			if err != nil {
 				return fleet.Input{Again: &fleet.Again{Err: err}}
 			}
@@ -189,17 +189,6 @@ func (h *Hub) fetch(ctx context.Context, fp projector.Fingerprint) *fleet.Saved 
 		err = h.cfg.Snapshots.Put(s)
 	}
 	return &fleet.Saved{Fingerprint: fp, Err: err, Fetched: true}
-}
-
-// compileAt compiles a revision from the prefix that it was compiled from,
-// with the last good versions, refusals and held versions that its revision
-// rests on.
-func (h *Hub) compileAt(r *federation.RevisionState) (*history.Moment, error) {
-	m, err := history.Open(h.cfg.Ledger, r.Fleet, history.Point{Position: r.Event, Revision: r.Revision}, h.cfg.Base)
-	if err != nil {
-		return nil, fmt.Errorf("compile r%d again: %w", r.Revision, err)
-	}
-	return m, nil
 }
 
 // storeSnapshots makes sure that the snapshots that edges may need are on disk. On one of several

@@ -836,8 +836,8 @@ func TestARollbackOfOneCluster(t *testing.T) {
 	h, stop := w.start("a", nil)
 	defer stop()
 	w.broken(h)
-	if p := w.plan(h, command.RollbackRequest{Only: federation.Scope{Cluster: "west"}}); len(p.Objects) != 0 {
-		t.Errorf("of another cluster: %+v", p.Objects)
+	if p, err := h.Plan(t.Context(), command.RollbackRequest{Only: federation.Scope{Cluster: "west"}}); !errors.Is(err, command.ErrRefused) {
+		t.Errorf("of an unknown cluster: %+v, %v; want a refusal", p.Objects, err)
 	}
 	if p := w.plan(h, command.RollbackRequest{Only: federation.Scope{Cluster: "east", Namespace: "default"}}); len(p.Objects) != 1 {
 		t.Errorf("of its own: %+v", p.Objects)

@@ -12,13 +12,13 @@ import (
 // NotDecidingError means that a command was sent to a replica that does not decide. It wraps
 // command.ErrRefused.
 type NotDecidingError struct {
-	Leader replica.Holder // the zero value if nobody leads
+	Leader replica.Holder // the zero value if no other replica leads
 }
 
 // Error names the replica that decides.
 func (e *NotDecidingError) Error() string {
 	if e.Leader.Replica == "" {
-		return "this hub does not decide and no replica is known to lead; try again in a few seconds"
+		return "no replica of the hub decides at the moment; try again in a few seconds"
 	}
 	return fmt.Sprintf("replica %s of the hub decides now; try again", e.Leader.Replica)
 }
@@ -28,10 +28,13 @@ func (e *NotDecidingError) Unwrap() error { return command.ErrRefused }
 
 // nameLeader replaces install.ErrNotDeciding with a NotDecidingError.
 func (h *Hub) nameLeader(err error) error {
-	if errors.Is(err, install.ErrNotDeciding) {
-		return &NotDecidingError{Leader: h.leader()}
+	switch {
+	case !errors.Is(err, install.ErrNotDeciding):
+		return err
+	case h.leading(): // and is about to decide
+		return &NotDecidingError{}
 	}
-	return err
+	return &NotDecidingError{Leader: h.leader()}
 }
 
 func (h *Hub) leader() replica.Holder {

@@ -13,7 +13,7 @@ func (v View) Deletions() []projector.Deletion {
 	return slices.DeleteFunc(v.Objects.Deletions().Pending(), func(d projector.Deletion) bool { return v.displaced(d.Object.Key) })
 }
 
-// displaced reports whether nothing is served of an object whose deletion is pending. Another one has its
+// displaced reports whether an object whose deletion is pending is not served, because another one has its
 // place, such as a Listener on the same port.
 func (v View) displaced(k ledger.ObjectKey) bool {
 	r, ok := v.Compiler.Report(k)

@@ -186,7 +186,8 @@ func (w Wave) served(ring, earlier, others []*Edge) Gate {
 			g.State, g.Doubtful = Failed, refused == 0
 		case refused > 0 && slices.ContainsFunc(earlier, serves):
 			// Nobody serves the stable revision, so the change may not be the cause. But while earlier rings
-			// serve it, the target is not refused as a whole, and nothing else would end the wave.
+			// serve it, the target is not refused as a whole, and nothing else would end the wave. Edges that
+			// are only late may still recover.
 			g.State, g.Doubtful = Failed, true
 		}
 	case w.Kind == Emergency && w.Age >= emergencyPatience:

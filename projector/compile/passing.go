@@ -29,7 +29,7 @@ type passing struct {
 	buffer   []byte // for digests
 }
 
-// transient is a value that is kept only until the compile ends.
+// transient is a value that may have been dropped.
 type transient[T any] struct{ value *T }
 
 func (p *passing) end() {

@@ -15,7 +15,7 @@ import (
 	"github.com/chancery-dev/chancery/internal/testbed"
 )
 
-// guide is a page of the documentation, with a shell in which the gateway is the current cluster.
+// guide is a page of the documentation, with a shell in which the gateway's cluster is the current one.
 type guide struct {
 	*gateway
 	*tour.Shell
