@@ -6,8 +6,8 @@
 #	others      all, without the packages that kubernetes runs
 #	race        the packages that start goroutines or lock, under the race detector
 #
-# RERUN names a file: then up to 8 tests that fail are run again, at most twice, and are listed in the file. CI does that,
-# so that one test that fails by chance does not hold up everybody. A data race and a crash are final.
+# RERUN names a file: then up to 8 tests that fail are run again, at most twice, and are listed in the file. CI does that
+# for the tests on Kubernetes. A data race and a crash are final.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
