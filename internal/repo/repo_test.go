@@ -15,6 +15,7 @@ var checks = map[string]func([]repo.File) []repo.Problem{
 	"replaces": repo.Replaces,
 	"skips":    repo.Skips,
 	"text":     repo.Text,
+	"versions": repo.Versions,
 }
 
 func TestTree(t *testing.T) {
@@ -112,5 +113,15 @@ func TestPlanted(t *testing.T) {
 				t.Errorf("found %q, want %q in it", got, c.want)
 			}
 		})
+	}
+}
+
+func TestVersions(t *testing.T) {
+	got := repo.Versions([]repo.File{
+		{Path: "go.mod", Source: []byte("module x\nrequire a.example/b v1.9.0\nrequire a.example/c v1.0.0\n")},
+		{Path: "tools/go.mod", Source: []byte("module y\nrequire a.example/b v1.10.0\nrequire a.example/c v1.0.0\n")},
+	})
+	if want := "go.mod:2: another go.mod has a newer version; run go get a.example/b@v1.10.0"; len(got) != 1 || got[0].String() != want {
+		t.Errorf("found %q, want %q", got, want)
 	}
 }

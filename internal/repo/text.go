@@ -3,11 +3,13 @@ package repo
 import (
 	"bytes"
 	"go/ast"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
 
 	"golang.org/x/mod/modfile"
+	"golang.org/x/mod/semver"
 )
 
 // Docs returns a problem for each package whose files carry no package comment in the usual form.
@@ -54,6 +56,38 @@ func Replaces(files []File) []Problem {
 		}
 		for _, r := range mod.Replace {
 			problems = append(problems, Problem{Path: f.Path, Line: r.Syntax.Start.Line, Text: "go.mod may not replace " + r.Old.Path})
+		}
+	}
+	return problems
+}
+
+// Versions returns a problem for each go.mod that requires an older version of a module than another does. Go's build
+// cache then shares neither that module nor anything that imports it, which costs minutes for client-go.
+func Versions(files []File) []Problem {
+	var problems []Problem
+	var mods []*modfile.File
+	newest := map[string]string{}
+	for _, f := range files {
+		if path.Base(f.Path) != "go.mod" {
+			continue
+		}
+		mod, err := modfile.Parse(f.Path, f.Source, nil)
+		if err != nil {
+			problems = append(problems, Problem{Path: f.Path, Text: err.Error()})
+			continue
+		}
+		mods = append(mods, mod)
+		for _, r := range mod.Require {
+			if semver.Compare(r.Mod.Version, newest[r.Mod.Path]) > 0 {
+				newest[r.Mod.Path] = r.Mod.Version
+			}
+		}
+	}
+	for _, mod := range mods {
+		for _, r := range mod.Require {
+			if want := newest[r.Mod.Path]; want != r.Mod.Version {
+				problems = append(problems, Problem{Path: mod.Syntax.Name, Line: r.Syntax.Start.Line, Text: "another go.mod has a newer version; run go get " + r.Mod.Path + "@" + want})
+			}
 		}
 	}
 	return problems
