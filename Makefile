@@ -9,11 +9,13 @@ SHELL := bash
 # gRPC's trace pages execute templates, and then the linker keeps every exported method: 12 MB.
 export GOFLAGS ?= -buildvcs=false -trimpath -tags=grpcnotrace -gcflags=all=-dwarf=false -ldflags=-s
 export CGO_ENABLED ?= 0
+# The compiler takes a quarter less processor time with it. Benchmarks, the demo and the soak run with Go's default.
+export GOGC ?= 400
 # The program that the tests run: what make build has built.
 export CHANCERY_BIN ?= $(CURDIR)/bin/chancery
 
 ENVOY := $(or $(CHANCERY_ENVOY),$(CURDIR)/.cache/envoy/1.40.0/envoy)
-TOOL  := go tool -modfile=tools/go.mod
+LINTER := $(CURDIR)/.cache/tools/golangci-lint
 RELEASE := cd tools/release &&
 INSTALLER := cd cmd/chancery-install &&
 NESTED := cd tools/kubernetes &&
@@ -60,15 +62,15 @@ check: static test test-kubernetes race fuzz sim ## everything, the race detecto
 
 .PHONY: demo
 demo: build envoy ## the guided tour through a real Envoy; SCRIPT=1 walks it without a terminal
-	bin/chancery demo --envoy $(ENVOY) $(if $(SCRIPT),--script)
+	GOGC= bin/chancery demo --envoy $(ENVOY) $(if $(SCRIPT),--script)
 
 .PHONY: image
 image: ## build the image for amd64 and arm64 into .cache/image, an OCI layout
 	$(RELEASE) go run . -source ../.. -out ../../.cache/image
 
 .PHONY: fmt
-fmt: ## format every Go file
-	$(TOOL) golangci-lint fmt
+fmt: linter ## format every Go file
+	$(LINTER) fmt
 
 .PHONY: golden
 golden: ## write the golden files and scenarios anew; read the difference before you commit it
@@ -82,7 +84,7 @@ generate: ## write the generated code anew
 
 .PHONY: bench
 bench: envoy nats kubernetes ## run BENCH COUNT times and print medians; the raw numbers stay in .cache/bench
-	tools/bench.sh '$(BENCH)' '$(COUNT)'
+	GOGC= tools/bench.sh '$(BENCH)' '$(COUNT)'
 
 .PHONY: chaos
 chaos: ## run the simulator with one SEED, the way to see a printed failure again
@@ -104,7 +106,7 @@ fuzz: ## fuzz every target for FUZZTIME
 
 .PHONY: soak
 soak: installer envoy nats prometheus kubernetes helm previous ## the full counts: hours
-	CHANCERY_SOAK=1 go test -tags soak,grpcnotrace -shuffle=on -timeout 24h ./...
+	GOGC= CHANCERY_SOAK=1 go test -tags soak,grpcnotrace -shuffle=on -timeout 24h ./...
 	bin/chancery chaos sim --seed 1 --seeds 100 --steps 100000
 	tools/fuzz.sh 1h
 
@@ -114,14 +116,14 @@ soak: installer envoy nats prometheus kubernetes helm previous ## the full count
 static: lint tidy generated ## everything that runs no test
 
 .PHONY: lint
-lint: ## formatting, vet and the linters
-	$(TOOL) golangci-lint fmt --diff
+lint: linter ## formatting, vet and the linters
+	$(LINTER) fmt --diff
 	# Not kubeparts: vet would look at all of Kubernetes for it.
 	$(NESTED) go vet ./internal/... ./cmd/testbed ./cmd/echo
 	# Vet is one of its linters.
-	$(TOOL) golangci-lint run
+	$(LINTER) run
 	# Without the linters that would analyse all of Helm too.
-	linter=$$($(TOOL) -n golangci-lint) && $(INSTALLER) "$$linter" run --disable govet,staticcheck,exhaustive,nilerr,unparam,unused
+	$(INSTALLER) $(LINTER) run --disable govet,staticcheck,exhaustive,nilerr,unparam,unused
 
 .PHONY: tidy
 tidy: ## every go.mod file is tidy
@@ -134,6 +136,11 @@ tidy: ## every go.mod file is tidy
 .PHONY: generated
 generated: ## go generate changes nothing
 	tools/generated.sh
+
+# Not go tool, which ignores GOFLAGS and so compiles the standard library and all shared packages again.
+.PHONY: linter
+linter: ## build golangci-lint, of the version in tools/go.mod, under .cache
+	@go build -modfile=tools/go.mod -o $(LINTER) github.com/golangci/golangci-lint/v2/cmd/golangci-lint
 
 .PHONY: envoy
 envoy: ## install the pinned Envoy under .cache

@@ -30,7 +30,8 @@ race) flags=(-short -race) packages=($(packages -e '\bgo func|\.Go\(|"sync(/atom
 *) echo "test: no tests are called $1" >&2; exit 64 ;;
 esac
 
-gotestsum=$(go tool -modfile=tools/go.mod -n gotestsum)
+gotestsum=.cache/tools/gotestsum
+go build -modfile=tools/go.mod -o $gotestsum gotest.tools/gotestsum
 log=$(mktemp)
 trap 'rm -f "$log"' EXIT
 status=0

@@ -8,7 +8,7 @@
 // +groupName=chancery.dev
 package v1alpha1
 
-//go:generate go tool -modfile=../../../tools/go.mod controller-gen object crd paths=. output:crd:dir=../../../charts/chancery-crds/definitions
+//go:generate go run -modfile=../../../tools/go.mod sigs.k8s.io/controller-tools/cmd/controller-gen object crd paths=. output:crd:dir=../../../charts/chancery-crds/definitions
 
 import "k8s.io/apimachinery/pkg/runtime/schema"
 
