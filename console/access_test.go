@@ -38,7 +38,7 @@ var access = map[string]string{
 	"GET /v1/rollouts": viewers, "POST /v1/rollouts/steer": operators,
 	"GET /v1/status": viewers, "GET /v1/objects": viewers, "GET /v1/objects/{cluster}/{kind}/{namespace}/{name}": viewers,
 	"GET /v1/findings": viewers, "GET /v1/edges": viewers, "GET /v1/clusters": viewers, "GET /v1/resources": viewers,
-	"GET /v1/proposals": viewers, "GET /v1/holds": viewers, "GET /v1/holds/{id}": viewers, "GET /v1/revisions": viewers, "GET /v1/revisions/{revision}": viewers,
+	"GET /v1/proposals": viewers, "POST /v1/proposals/{id}/plan": viewers, "GET /v1/holds": viewers, "GET /v1/holds/{id}": viewers, "GET /v1/revisions": viewers, "GET /v1/revisions/{revision}": viewers,
 	"GET /v1/revisions/{revision}/story": viewers, "GET /v1/history": viewers, "GET /v1/export": viewers, "GET /v1/blame": viewers,
 	"GET /v1/manifest": viewers, "GET /v1/diff": viewers, "GET /v1/compile": viewers, "POST /v1/explain": viewers, "POST /v1/plan": viewers,
 	"POST /v1/rollback/plan": viewers, "GET /v1/checkpoint": viewers, "GET /v1/proof": viewers, "POST /v1/verify": viewers, "POST /v1/replay": viewers,

@@ -1,11 +1,14 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -26,7 +29,8 @@ type ReleaseCommand struct {
 type ApproveDeletionsCommand struct {
 	Fleet    string   `json:"fleet,omitempty" maxLength:"63"`
 	Cluster  string   `json:"cluster,omitempty" maxLength:"63" doc:"defaults to the only cluster with pending deletions"`
-	Objects  []string `json:"objects,omitempty" maxItems:"5000" doc:"defaults to all pending deletions"`
+	Objects  []string `json:"objects,omitempty" maxItems:"5000" doc:"the deletions to approve; required without all"`
+	All      bool     `json:"all,omitempty" doc:"approve the pending deletions of every namespace"`
 	Position uint64   `json:"position,omitempty" doc:"the newest deletion that was seen; what was deleted since stays pending"`
 	Reason   string   `json:"reason,omitempty" maxLength:"1000"`
 }
@@ -65,6 +69,9 @@ func (s *server) registerCommands(api huma.API) {
 		})
 	huma.Register(api, commandOperation(rightOperate, "approve-deletions", "/v1/deletions/approve", "Approve pending deletions"),
 		func(ctx context.Context, p *struct{ Body ApproveDeletionsCommand }) (*body[command.Answer], error) {
+			if p.Body.All == (len(p.Body.Objects) > 0) {
+				return nil, huma.Error422UnprocessableEntity("name the deletions to approve in objects, or set all, but not both")
+			}
 			objects, err := s.named(ctx, p.Body.Fleet, federation.Scope{Cluster: ledger.ClusterName(p.Body.Cluster)}, p.Body.Objects)
 			if err != nil {
 				return nil, err
@@ -139,11 +146,20 @@ func problemOf(b []byte) string {
 	if json.Unmarshal(b, &m) != nil {
 		return ""
 	}
-	detail := m.Detail
+	var details []string
 	for _, e := range m.Errors {
-		detail += "; " + e.Error()
+		// A location is like query.state or body.objects[3].
+		_, field, _ := strings.Cut(e.Location, ".")
+		switch value, isText := e.Value.(string); {
+		case field == "":
+			details = append(details, e.Message)
+		case isText:
+			details = append(details, fmt.Sprintf("%s %.60q: %s", field, value, e.Message))
+		default:
+			details = append(details, field+": "+e.Message)
+		}
 	}
-	return detail
+	return cmp.Or(strings.Join(details, "; "), m.Detail)
 }
 
 // Resume serves what is compiled after the ledger lost records, or says what that would change.

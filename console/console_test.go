@@ -162,13 +162,13 @@ func TestStory(t *testing.T) {
 	})
 
 	t.Run("approve-deletions", func(t *testing.T) {
-		if _, err := c.ApproveDeletions(ctx, console.ApproveDeletionsCommand{Cluster: "east"}); !errors.Is(err, console.ErrRefused) {
+		if _, err := c.ApproveDeletions(ctx, console.ApproveDeletionsCommand{Cluster: "east", All: true}); !errors.Is(err, console.ErrRefused) {
 			t.Errorf("approval with nothing pending: %v", err)
 		}
 		if err := c.Get(ctx, "/v1/objects", url.Values{"fleet": {"other"}}, &struct{}{}); !errors.Is(err, console.ErrNotFound) {
 			t.Errorf("objects of another fleet: %v", err)
 		}
-		if _, err := c.ApproveDeletions(ctx, console.ApproveDeletionsCommand{Fleet: "other"}); !errors.Is(err, console.ErrNotFound) {
+		if _, err := c.ApproveDeletions(ctx, console.ApproveDeletionsCommand{Fleet: "other", All: true}); !errors.Is(err, console.ErrNotFound) {
 			t.Errorf("another fleet: %v", err)
 		}
 		before := in.waitStatus(func(console.Status) bool { return true })
@@ -179,7 +179,10 @@ func TestStory(t *testing.T) {
 		if w := s.PendingDeletions[0]; w.Cluster != "east" || w.Count != served || !strings.Contains(w.Message, "chancery approve --cluster east") {
 			t.Errorf("pending: %+v", w)
 		}
-		if _, err := c.ApproveDeletions(ctx, console.ApproveDeletionsCommand{Cluster: "east"}); err != nil {
+		if _, err := c.ApproveDeletions(ctx, console.ApproveDeletionsCommand{Cluster: "east"}); !errors.Is(err, console.ErrInvalid) {
+			t.Errorf("an approval that names nothing: %v", err)
+		}
+		if _, err := c.ApproveDeletions(ctx, console.ApproveDeletionsCommand{Cluster: "east", All: true}); err != nil {
 			t.Fatal(err)
 		}
 		in.waitStatus(func(s console.Status) bool {

@@ -503,6 +503,12 @@ func CheckEventType(t string) error {
 	if t == "" || strings.Contains(t, ".") || slices.Contains(EventTypes, t) {
 		return nil
 	}
+	switch t {
+	case "freeze", "rollback", "pin":
+		return fmt.Errorf("a %s is recorded as a hold; use --type hold", t)
+	case "unfreeze":
+		return errors.New("the end of a freeze is recorded as a release; use --type release")
+	}
 	return fmt.Errorf("there are no events of type %q; there are %s", t, strings.Join(EventTypes, ", "))
 }
 

@@ -342,21 +342,27 @@ func (s *server) planRollback(ctx context.Context, c RollbackCommand) (*body[Rol
 	if err != nil {
 		return nil, refusal(err)
 	}
-	out := body[RollbackPreview]{RollbackPreview{RollbackPlan: p, Counts: map[string]int{}}}
+	out, err := s.preview(ctx, p)
+	return &body[RollbackPreview]{out}, err
+}
+
+// preview adds to a plan its effect on what Envoys get.
+func (s *server) preview(ctx context.Context, p command.RollbackPlan) (out RollbackPreview, err error) {
+	out = RollbackPreview{RollbackPlan: p, Counts: map[string]int{}}
 	for _, f := range p.Findings {
-		out.Body.Problems = append(out.Body.Problems, findingOf(f.Finding, &f.Object))
+		out.Problems = append(out.Problems, findingOf(f.Finding, &f.Object))
 	}
 	d := Diff{Same: p.Before == p.After}
 	if len(p.Objects) > 0 || p.Pin {
-		if out.Body.Effect, err = s.parts(ctx, c.Fleet, &d, p.Before, p.After); err != nil {
-			return nil, err
+		if out.Effect, err = s.parts(ctx, string(p.Fleet), &d, p.Before, p.After); err != nil {
+			return out, err
 		}
 	}
-	out.Body.Compared, out.Body.Notes = d.Compared, append(out.Body.Notes, d.Notes...)
-	for _, o := range out.Body.Effect {
+	out.Compared, out.Notes = d.Compared, append(out.Notes, d.Notes...)
+	for _, o := range out.Effect {
 		for _, part := range o.Parts {
-			out.Body.Counts[string(part.Kind)]++
+			out.Counts[string(part.Kind)]++
 		}
 	}
-	return &out, nil
+	return out, nil
 }

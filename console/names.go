@@ -49,6 +49,8 @@ func parseMatch(s string) (objectMatch, error) {
 	switch {
 	case m.name == "":
 		return m, fmt.Errorf("object %q: want [cluster:]kind/namespace/name, kind/name or a name", s)
+	case len(parts) == 2 && !IsKind(m.kind) && nearKind(m.kind) == "":
+		return m, &failure{kind: ErrInvalid, detail: fmt.Sprintf("there is no kind %.60q; if it is a namespace, write KIND/%.200s, or use -n", m.kind, rest)}
 	case m.kind != "" && !IsKind(m.kind):
 		return m, UnknownKind(m.kind)
 	}
@@ -116,6 +118,8 @@ func NoObject(word string) error {
 	kind, name, ofKind := strings.Cut(word[strings.IndexByte(word, ':')+1:], "/")
 	near := nearKind(word)
 	switch {
+	case ofKind && kindMatches(kind, collector.GroupKind{Kind: "Hold"}) && numbered(name, "h"):
+		return NoObject(name)
 	case ofKind:
 		return &failure{kind: ErrNotFound, detail: fmt.Sprintf("there is no %s %.200q; chancery get %[1]s lists all", kind, name)}
 	case numbered(word, "r"):

@@ -2,13 +2,17 @@ package console
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"net/url"
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/federation/hub"
+	"github.com/chancery-dev/chancery/ledger"
 )
 
 // Proposal is a command that waits for approval by a second person.
@@ -30,6 +34,19 @@ type Proposal struct {
 	Declared string    `json:"declared,omitempty" doc:"the Hold resource that made the proposal"`
 }
 
+// ReviewCommand asks what a proposal would do.
+type ReviewCommand struct {
+	Fleet string `json:"fleet,omitempty" maxLength:"63"`
+}
+
+// Review is a proposal with what its approver should see.
+type Review struct {
+	Proposal
+	Plan *RollbackPreview `json:"plan,omitempty" doc:"the effect of a rollback or a pin, as it would be now"`
+	// Outdated says why a rollback or a pin can no longer be carried out as proposed.
+	Outdated string `json:"outdated,omitempty"`
+}
+
 // ApproveCommand approves and carries out somebody else's proposal.
 type ApproveCommand struct {
 	Fleet  string `json:"fleet,omitempty" maxLength:"63"`
@@ -47,6 +64,15 @@ func (s *server) registerProposals(api huma.API) {
 	huma.Register(api, readOperation("proposals", "/v1/proposals", "Proposals that are waiting for approval"),
 		func(ctx context.Context, p *FleetParam) (*body[List[Proposal]], error) {
 			return listAll(ctx, s, p.Fleet, proposalsOf)
+		})
+	huma.Register(api, commandOperation(rightView, "review", "/v1/proposals/{id}/plan", "What a proposal would do"),
+		func(ctx context.Context, p *struct {
+			ID   string `path:"id" maxLength:"63"`
+			Body ReviewCommand
+		},
+		) (*body[Review], error) {
+			r, err := s.review(ctx, p.Body.Fleet, p.ID)
+			return &body[Review]{r}, err
 		})
 	huma.Register(api, commandOperation(rightHold, "approve", "/v1/proposals/{id}/approve", "Approve and carry out someone else's proposal"),
 		func(ctx context.Context, p *struct {
@@ -66,19 +92,67 @@ func (s *server) registerProposals(api huma.API) {
 		})
 }
 
+// review finds a proposal, and plans it again if it is of a rollback.
+func (s *server) review(ctx context.Context, fleet, id string) (Review, error) {
+	var out Review
+	var proposal federation.Proposal
+	var of []ledger.FleetName
+	err := s.inspectAll(ctx, fleet, func(in hub.Inside) {
+		if p := in.Fleet.Proposal(id); p != nil {
+			of, proposal, out.Proposal = append(of, p.Fleet), p.Proposal, proposalOf(p)
+		}
+	})
+	switch {
+	case err != nil:
+		return out, err
+	case len(of) > 1:
+		return out, severalFleets(of)
+	case len(of) == 0:
+		return out, huma.Error404NotFound(fmt.Sprintf("no proposal %q is pending; see chancery hold ls, and chancery history --type settle for those that ended", id))
+	}
+	r, err := command.Proposed(proposal)
+	var plan command.RollbackPlan
+	if err == nil && r.Rollback != nil {
+		plan, err = s.Hub.Plan(ctx, *r.Rollback)
+	}
+	switch {
+	case errors.Is(err, command.ErrRefused):
+		out.Outdated = refusal(err).Error()
+		return out, nil
+	case err != nil:
+		return out, refusal(err)
+	case r.Rollback == nil:
+		return out, nil
+	case plan.Digest != proposal.Digest:
+		out.Outdated = "its plan has changed since it was proposed"
+	}
+	preview, err := s.preview(ctx, plan)
+	out.Plan = &preview
+	return out, err
+}
+
 func proposalsOf(in hub.Inside) []Proposal {
 	out := []Proposal{}
 	for _, p := range in.Fleet.Proposals {
-		v := Proposal{
-			ID: p.ID, Fleet: string(p.Fleet), Action: string(p.Action), Summary: p.Summary, Digest: p.Digest, Position: uint64(p.Position),
-			At: p.At, By: p.By.Name, BySource: p.By.Source, Reason: p.Reason, Until: p.Until,
-		}
-		if p.Declared != nil {
-			v.Declared = p.Declared.Object.String()
-		}
-		out = append(out, v)
+		out = append(out, proposalOf(p))
 	}
 	return out
+}
+
+func proposalOf(p *federation.PendingProposal) Proposal {
+	v := Proposal{
+		ID: p.ID, Fleet: string(p.Fleet), Action: string(p.Action), Summary: p.Summary, Digest: p.Digest, Position: uint64(p.Position),
+		At: p.At, By: p.By.Name, BySource: p.By.Source, Reason: p.Reason, Until: p.Until,
+	}
+	if p.Declared != nil {
+		v.Declared = p.Declared.Object.String()
+	}
+	return v
+}
+
+// Review returns an open proposal with its plan.
+func (c *Client) Review(ctx context.Context, fleet, id string) (out Review, err error) {
+	return out, c.Post(ctx, "/v1/proposals/"+url.PathEscape(id)+"/plan", ReviewCommand{Fleet: fleet}, &out)
 }
 
 // Proposals returns the open proposals.

@@ -171,6 +171,11 @@ func objectOf(in hub.Inside, k ledger.ObjectKey) Object {
 		return v
 	}
 	v.Digest, v.Position, v.At, v.By, v.BySource, v.TooLarge = o.Digest.String(), uint64(o.Position), o.Time, o.Actor.Name, o.Actor.Source, o.TooLarge
+	if pin := in.Fleet.Pinned(); pin != nil {
+		if r := in.Fleet.Revision(pin.Revision); r != nil && o.Position > r.Position {
+			v.Pin = pin.ID
+		}
+	}
 	if r, ok := in.Compiler.Report(k); ok {
 		v.State, v.Why = string(r.State), r.Why
 		if r.Serving != r.Digest && !r.Serving.IsZero() {

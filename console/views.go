@@ -248,6 +248,8 @@ type Object struct {
 	RolledOut bool `json:"rolledOut,omitempty"`
 	// Hold is the hold that serves another version, or whose end is on trial.
 	Hold *ObjectHold `json:"hold,omitempty"`
+	// Pin is the pin that keeps this version from being served, because it is newer.
+	Pin string `json:"pin,omitempty"`
 	// Canonical is the object itself. It is set only if a single object was requested. A Secret has
 	// public facts instead of data.
 	Canonical json.RawMessage `json:"canonical,omitempty"`

@@ -107,6 +107,7 @@ Keep a backup of the authority's Secret. --data should be in memory.`,
 	f.StringVar(&source, "from-secret", "", "a TLS Secret with the certificate and key of the authority, as written by cert-manager; empty for a self-signed one")
 	f.StringArrayVar(&issue, "issue", nil, "a part, or an operator or viewer, and the Secret for its credentials, ROLE/NAME=SECRET; can be repeated")
 	f.DurationVar(&lifetime, "lifetime", certLifetime, "how long the certificate is valid")
+	cmd.Flags().StringP("namespace", "n", "", "Kubernetes namespace; where the Secrets are; default: the pod's own")
 	return cmd
 }
 

@@ -16,7 +16,7 @@ import (
 
 // blameCommand tells who set what is set.
 func blameCommand() *cobra.Command {
-	return &cobra.Command{
+	cmd := &cobra.Command{
 		Use: "blame KIND NAME | OBJECT | HOST/PATH | URL", Short: "Show who set each field that is served",
 		Long: `Show the last change to each field of an object: when it was made, who made it,
 and the Git revision that the object named at the time.
@@ -59,6 +59,8 @@ scheme, or with a dot in its first part, is treated as a host.`,
 			})
 		},
 	}
+	scopeFlags(cmd)
+	return cmd
 }
 
 // isHost tells a host with a path from an object.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/url"
 	"os"
 	"slices"
@@ -14,9 +15,7 @@ import (
 
 	"github.com/chancery-dev/chancery/console"
 	"github.com/chancery-dev/chancery/console/show"
-	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/command"
-	"github.com/chancery-dev/chancery/ledger"
 )
 
 // holdCommand manages holds.
@@ -61,9 +60,19 @@ func holdsCommand() *cobra.Command {
 func oneHoldCommand() *cobra.Command {
 	var at *string
 	cmd := &cobra.Command{
-		Use: "show ID", Short: "Show what a hold covers, why it exists and how it ends", Args: cobra.ExactArgs(1),
+		Use: "show ID", Short: "Show what a hold covers and how it ends, or what a proposal would do", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return askAt(cmd, *at, func(ctx context.Context, g globals, c *console.Client, then string) error {
+				if strings.HasPrefix(args[0], "p") {
+					if then != "" {
+						return usageError("a proposal has a plan only now; omit --at, or list those of that moment with chancery hold ls --at")
+					}
+					r, err := c.Review(ctx, g.fleet, args[0])
+					if err != nil {
+						return err
+					}
+					return show.Review(cmd.OutOrStdout(), r, g.show)
+				}
 				var h console.Hold
 				if err := c.Get(ctx, "/v1/holds/"+url.PathEscape(args[0]), query("fleet", g.fleet, "at", then), &h); err != nil {
 					return err
@@ -105,30 +114,29 @@ func approveCommand() *cobra.Command {
 		Long: `Carry out someone else's proposal exactly as it was proposed. If it would now have a
 different effect, it is refused. You cannot approve your own proposal.`,
 		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) (err error) {
+		RunE: func(cmd *cobra.Command, args []string) error {
 			g, err := globalsOf(cmd)
 			if err != nil {
 				return err
 			}
-			client, done, err := g.connect()
-			if err != nil {
+			var r console.Review
+			err = g.ask(cmd.Context(), func(ctx context.Context, c *console.Client) (err error) {
+				r, err = c.Review(ctx, g.fleet, args[0])
 				return err
-			}
-			defer func() { err = errors.Join(err, done()) }()
-			limited, cancel := context.WithTimeout(cmd.Context(), g.timeout)
-			l, err := client.Proposals(limited, g.fleet)
-			cancel()
-			if err != nil {
+			})
+			switch {
+			case errors.Is(err, console.ErrNotFound):
+				return &exitError{code: exitRefused, err: err}
+			case err != nil:
 				return err
-			}
-			l.Items = slices.DeleteFunc(l.Items, func(p console.Proposal) bool { return p.ID != args[0] })
-			if len(l.Items) == 0 {
-				return &exitError{code: exitRefused, err: fmt.Errorf("no proposal %q is pending; see chancery hold ls", args[0])}
 			}
 			talk := g.show
 			talk.Format = show.Tables
-			if err := show.Proposals(cmd.ErrOrStderr(), l, talk); err != nil {
+			if err := show.Review(cmd.ErrOrStderr(), r, talk); err != nil {
 				return err
+			}
+			if r.Outdated != "" {
+				return &exitError{code: exitRefused, err: fmt.Errorf("%s cannot be carried out as proposed; end it with chancery hold reject %[1]s", r.ID)}
 			}
 			q := asker{cmd: cmd}
 			if reason, err = q.reason(reason); err != nil {
@@ -139,16 +147,9 @@ different effect, it is refused. You cannot approve your own proposal.`,
 					return err
 				}
 			}
-			limited, cancel = context.WithTimeout(cmd.Context(), g.timeout)
-			defer cancel()
-			if len(l.Items) > 1 {
-				return usageError(fmt.Sprintf("several fleets have a proposal %s; name one with --fleet, such as %s", args[0], l.Items[0].Fleet))
-			}
-			a, err := client.Approve(limited, args[0], console.ApproveCommand{Fleet: g.fleet, Expect: l.Items[0].Digest, Reason: reason})
-			if err != nil {
-				return err
-			}
-			return show.Answer(cmd.OutOrStdout(), a, g.show)
+			return g.command(cmd, func(ctx context.Context, c *console.Client) (command.Answer, error) {
+				return c.Approve(ctx, r.ID, console.ApproveCommand{Fleet: r.Fleet, Expect: r.Digest, Reason: reason})
+			})
 		},
 	}
 	cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the history; prompted for on a terminal")
@@ -251,10 +252,7 @@ func releaseCommand(use, short string, args cobra.PositionalArgs, unfreeze bool)
 // findFreeze returns the id of a freeze: the one that is named, or the only one. If there is --cluster or
 // --namespace, the freeze must be limited to that.
 func findFreeze(ctx context.Context, c *console.Client, g globals, id string) (string, error) {
-	of := ""
-	if g.cluster+g.namespace != "" {
-		of = " of " + federation.Scope{Cluster: ledger.ClusterName(g.cluster), Namespace: g.namespace}.String()
-	}
+	of := g.scope(" of ")
 	var ids []string
 	err := fetch(ctx, c, "/v1/holds", query("fleet", g.fleet), func(l console.List[console.Hold]) error {
 		for _, h := range l.Items {
@@ -352,12 +350,15 @@ The freeze ends with chancery unfreeze, or at --until.`,
 	}
 	cmd.Flags().StringVar(&until, "until", "", "when the hold expires: a duration from now (90m, 2h, 7d) or a time (RFC 3339)")
 	cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the history; prompted for on a terminal")
+	scopeFlags(cmd)
 	return cmd
 }
 
 // unfreezeCommand ends a freeze.
 func unfreezeCommand() *cobra.Command {
-	return releaseCommand("unfreeze [ID] [--cluster NAME] [-n NAMESPACE]", "End a freeze and serve the waiting changes", cobra.MaximumNArgs(1), true)
+	cmd := releaseCommand("unfreeze [ID] [--cluster NAME] [-n NAMESPACE]", "End a freeze and serve the waiting changes", cobra.MaximumNArgs(1), true)
+	scopeFlags(cmd)
+	return cmd
 }
 
 // settleAfter is how long a decision may take to lead to a new target, where none
@@ -434,9 +435,9 @@ func waits(s console.Status) string {
 // approveDeletionsCommand approves pending deletions.
 func approveDeletionsCommand() *cobra.Command {
 	var reason string
-	var yes bool
+	var yes, dryRun bool
 	cmd := &cobra.Command{
-		Use: "approve [--cluster NAME] [OBJECT…]", Short: "Approve pending deletions",
+		Use: "approve [--cluster NAME] [-n NAMESPACE] [OBJECT…]", Short: "Approve pending deletions",
 		Long: `Stop serving objects that a cluster deleted. When a cluster deletes a Listener, its last Host, an
 IngressClass, or many objects at once, they are served until someone approves the
 deletion. Other changes are served as usual. An object that was created less than
@@ -454,14 +455,26 @@ object, create it again.
 				return err
 			}
 			q := &asker{cmd: cmd}
-			if !isTerminal(os.Stdin) {
+			if !dryRun && !isTerminal(os.Stdin) {
 				if reason, err = q.reason(reason); err != nil {
 					return err
 				}
 			}
-			ask := console.ApproveDeletionsCommand{Fleet: g.fleet, Cluster: g.cluster}
-			if err := showPending(cmd, g, objectNames(args), &ask); err != nil {
+			pending, err := pendingDeletions(cmd.Context(), g, objectNames(args))
+			if err != nil {
 				return err
+			}
+			if listPending(cmd.ErrOrStderr(), pending.Items, dryRun); dryRun {
+				return nil
+			}
+			// What is deleted after the list's position was not shown, and stays pending.
+			ask := console.ApproveDeletionsCommand{
+				Fleet: g.fleet, Cluster: pending.Items[0].Cluster, Position: pending.Position, All: len(args) == 0 && g.namespace == "",
+			}
+			if !ask.All {
+				for _, o := range pending.Items {
+					ask.Objects = append(ask.Objects, o.Key)
+				}
 			}
 			if ask.Reason, err = q.confirmed(reason, yes); err != nil {
 				return err
@@ -473,58 +486,56 @@ object, create it again.
 	}
 	cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the history; prompted for on a terminal")
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only show the plan")
+	scopeFlags(cmd)
 	return cmd
+}
+
+// pendingDeletions returns the pending deletions that words name, or all. They are of one cluster, and there is at
+// least one.
+func pendingDeletions(ctx context.Context, g globals, words []string) (pending console.List[console.Object], err error) {
+	if len(words) == 0 {
+		words = []string{""}
+	}
+	err = g.ask(ctx, func(ctx context.Context, c *console.Client) error {
+		for _, word := range words {
+			var l console.List[console.Object]
+			q := query("fleet", g.fleet, "cluster", g.cluster, "namespace", g.namespace, "state", "deleted", "object", word)
+			switch err := c.Get(ctx, "/v1/objects", q, &l); {
+			case err != nil:
+				return err
+			case len(l.Items) == 0 && word != "":
+				return &exitError{code: exitRefused, err: fmt.Errorf("no deletion of %q is pending; chancery get --state deleted lists those that are", word)}
+			case len(l.Items) == 0:
+				return &exitError{code: exitRefused, err: fmt.Errorf("no deletion is pending%s; see chancery status", g.scope(" in "))}
+			case len(l.Items) > 1 && word != "" && !console.IsKind(word):
+				return ambiguous(word, l.Items)
+			}
+			pending.Position, pending.Items = l.Position, append(pending.Items, l.Items...)
+		}
+		return nil
+	})
+	for _, o := range pending.Items {
+		if first := pending.Items[0].Cluster; err == nil && o.Cluster != first {
+			err = usageError(fmt.Sprintf("several clusters have pending deletions: choose one with --cluster %s or --cluster %s", first, o.Cluster))
+		}
+	}
+	return pending, err
 }
 
 // maxPending is how many pending deletions are listed before they are approved.
 const maxPending = 100
 
-// showPending lists the pending deletions that words name, or all, and asks for their approval: what is
-// deleted later was not shown.
-func showPending(cmd *cobra.Command, g globals, words []string, ask *console.ApproveDeletionsCommand) error {
-	all := len(words) == 0 && g.namespace == ""
-	if len(words) == 0 {
-		words = []string{""}
+func listPending(w io.Writer, pending []console.Object, dryRun bool) {
+	will := "will"
+	if dryRun {
+		will = "would"
 	}
-	var pending []console.Object
-	if err := g.ask(cmd.Context(), func(ctx context.Context, c *console.Client) error {
-		for _, word := range words {
-			q := query("fleet", g.fleet, "cluster", g.cluster, "namespace", g.namespace, "state", "deleted", "object", word)
-			if err := fetch(ctx, c, "/v1/objects", q, func(l console.List[console.Object]) error {
-				switch {
-				case word == "" && len(l.Items) == 0 && !all: // a request without objects would approve all
-					return &exitError{code: exitRefused, err: fmt.Errorf("no deletion is pending in namespace %s; see chancery get --state deleted", g.namespace)}
-				case word == "":
-				case len(l.Items) == 0:
-					return &exitError{code: exitRefused, err: fmt.Errorf("no deletion of %q is pending; chancery get --state deleted lists those that are", word)}
-				case len(l.Items) > 1 && !console.IsKind(word):
-					return ambiguous(word, l.Items)
-				}
-				ask.Position, pending = l.Position, append(pending, l.Items...)
-				return nil
-			}); err != nil {
-				return err
-			}
-		}
-		return nil
-	}); err != nil || len(pending) == 0 {
-		return err
+	fmt.Fprintf(w, "These objects were deleted and %s no longer be served:\n", will)
+	for _, o := range pending[:min(len(pending), maxPending)] {
+		fmt.Fprintf(w, "  %s\n", show.Clean(o.Key))
 	}
-	if i := slices.IndexFunc(pending, func(o console.Object) bool { return o.Cluster != pending[0].Cluster }); i > 0 {
-		return usageError(fmt.Sprintf("several clusters have pending deletions: choose one with --cluster %s or --cluster %s", pending[0].Cluster, pending[i].Cluster))
+	if more := len(pending) - maxPending; more > 0 {
+		fmt.Fprintf(w, "  and %d more; chancery get --state deleted lists them\n", more)
 	}
-	fmt.Fprintln(cmd.ErrOrStderr(), "These objects were deleted and will no longer be served:")
-	for i, o := range pending {
-		if i == maxPending {
-			fmt.Fprintf(cmd.ErrOrStderr(), "  and %d more; chancery get --state deleted lists them\n", len(pending)-i)
-			break
-		}
-		fmt.Fprintf(cmd.ErrOrStderr(), "  %s\n", show.Clean(o.Key))
-	}
-	if ask.Cluster = pending[0].Cluster; !all {
-		for _, o := range pending {
-			ask.Objects = append(ask.Objects, o.Key)
-		}
-	}
-	return nil
 }

@@ -172,5 +172,6 @@ token is stored, so it cannot be shown again.`,
 	cmd.Flags().DurationVar(&ttl, "ttl", time.Hour, "how long the token is valid")
 	cmd.Flags().BoolVar(&p.Approve, "approve", false, "the cluster gets its certificates only after: chancery clusters approve")
 	cmd.Flags().StringVar(&p.Reason, "reason", "", "reason to record in the history")
+	cmd.Flags().String("cluster", "", "name that the cluster will have")
 	return cmd
 }

@@ -15,10 +15,12 @@ import (
 
 	"github.com/chancery-dev/chancery/console"
 	"github.com/chancery-dev/chancery/console/show"
+	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/pki"
+	"github.com/chancery-dev/chancery/ledger"
 )
 
-// globals are the flags that every command has.
+// globals are the flags that every command has, and those of scopeFlags where it has them.
 type globals struct {
 	server, data, client      string
 	fleet, cluster, namespace string
@@ -27,14 +29,39 @@ type globals struct {
 	show                      show.Options
 }
 
+// scopeFlags adds --cluster, --namespace and --all-namespaces to a command that can be limited by them.
+func scopeFlags(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.String("cluster", "", "limit to this cluster")
+	f.StringP("namespace", "n", "", "Kubernetes namespace; limit to its objects")
+	f.BoolP("all-namespaces", "A", false, "include all namespaces, which is the default")
+}
+
+// notEmpty refuses flags that are given without a value. An unset variable in a script would otherwise widen a
+// command to everything.
+func notEmpty(cmd *cobra.Command, names ...string) error {
+	for _, name := range names {
+		if f := cmd.Flags().Lookup(name); f != nil && f.Changed && f.Value.String() == "" {
+			return usageError(fmt.Sprintf("--%s is empty; give it a value, or omit it", name))
+		}
+	}
+	return nil
+}
+
 func globalsOf(cmd *cobra.Command) (globals, error) {
 	f := cmd.Flags()
 	var g globals
-	err := exclusive(cmd, "namespace", "all-namespaces")
+	err := notEmpty(cmd, "cluster", "namespace", "to", "until")
+	if f.Lookup("all-namespaces") != nil {
+		err = errors.Join(err, exclusive(cmd, "namespace", "all-namespaces"))
+	}
 	if err != nil {
 		return g, err
 	}
 	text := func(name string) string {
+		if f.Lookup(name) == nil {
+			return ""
+		}
 		v, e := f.GetString(name)
 		err = errors.Join(err, e)
 		return v
@@ -77,6 +104,14 @@ func (g globals) about(fleet string) globals {
 		g.show.Flags += " --fleet " + fleet
 	}
 	return g
+}
+
+// scope describes --cluster and --namespace after a preposition. It returns "" if neither is set.
+func (g globals) scope(preposition string) string {
+	if g.cluster+g.namespace == "" {
+		return ""
+	}
+	return preposition + federation.Scope{Cluster: ledger.ClusterName(g.cluster), Namespace: g.namespace}.String()
 }
 
 // isTerminal reports whether a person is at the file.

@@ -48,6 +48,7 @@ contributes to, and the edges that serve them.
 		},
 	}
 	at = atFlag(cmd)
+	scopeFlags(cmd)
 	return cmd
 }
 

@@ -106,6 +106,7 @@ unknown. Endpoints are known only with -f. Checks that Envoy makes before routin
 	f.BoolVar(&flags.http3, "http3", false, "use HTTP/3")
 	ignoreCurlFlags(f)
 	compileFlags(f, &settings, " (with -f)")
+	cmd.Flags().String("cluster", "", "name of the cluster that the objects in files belong to")
 	return cmd
 }
 

@@ -83,6 +83,8 @@ The chart runs this command with --keep, which renews them before they expire.`,
 	f.StringVar(&o.context, "context", "", "context of the kubeconfig; default: the current one")
 	f.StringVar(&o.prefix, "release", "chancery", "name of the chart's release, used as the prefix of the Secrets' names")
 	f.BoolVar(&o.keep, "keep", false, "keep running and renew the certificates")
+	f.String("cluster", "", "name that the cluster will have")
+	f.StringP("namespace", "n", "", "Kubernetes namespace; where the Secrets are; default: the pod's own, or chancery")
 	return cmd
 }
 

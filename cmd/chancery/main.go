@@ -104,10 +104,10 @@ func exitCode(err error) int {
 // commands returns the commands that stand at the top.
 func commands() []*cobra.Command {
 	return []*cobra.Command{
-		statusCommand(), waitCommand(), getCommand(), describeCommand(), historyCommand(), unscoped(verifyCommand()), unscoped(backupCommand()), unscoped(restoreCommand()), unscoped(compactCommand()),
-		scoped(rollbackCommand()), scoped(freezeCommand()), scoped(unfreezeCommand()), scoped(approveDeletionsCommand()),
-		unscoped(rolloutCommand()), unscoped(holdCommand()), unscoped(resumeCommand()), unscoped(breakGlassCommand()),
-		compileCommand(), lintCommand(), explainCommand(), planCommand(), diffCommand(), showCommand(), blameCommand(), unscoped(labelCommand()), replayCommand(),
+		statusCommand(), waitCommand(), getCommand(), describeCommand(), historyCommand(), verifyCommand(), backupCommand(), restoreCommand(), compactCommand(),
+		rollbackCommand(), freezeCommand(), unfreezeCommand(), approveDeletionsCommand(),
+		rolloutCommand(), holdCommand(), resumeCommand(), breakGlassCommand(),
+		compileCommand(), lintCommand(), explainCommand(), planCommand(), diffCommand(), showCommand(), blameCommand(), labelCommand(), replayCommand(),
 		installerCommand("install", "Install a gateway on one cluster or several"),
 		installerCommand("upgrade", "Upgrade an install, one cluster at a time"),
 		installerCommand("uninstall", "Remove an install, or some of its members"),
@@ -115,36 +115,6 @@ func commands() []*cobra.Command {
 		joinCommand(), tokenCommand(), clustersCommand(), bootstrapCommand(), pkiCommand(), chaosCommand(), versionCommand(),
 		serveCommand(), authorityCommand(), natsCommand(), hubCommand(), collectorCommand(), edgeCommand(), demoCommand(), readLedger(),
 	}
-}
-
-// scoped makes a command that changes what is served refuse an empty --cluster, --namespace or --to. An unset
-// variable in a script would otherwise widen the command to everything.
-func scoped(cmd *cobra.Command) *cobra.Command {
-	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error {
-		for _, name := range []string{"cluster", "namespace", "to"} {
-			if f := cmd.Flags().Lookup(name); f != nil && f.Changed && f.Value.String() == "" {
-				return usageError(fmt.Sprintf("--%s is empty; give it a value, or omit it", name))
-			}
-		}
-		return nil
-	}
-	return cmd
-}
-
-// unscoped makes a command and those below it refuse the global --cluster and --namespace, which they would ignore.
-func unscoped(cmd *cobra.Command) *cobra.Command {
-	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error {
-		for _, name := range []string{"cluster", "namespace"} {
-			if f := cmd.InheritedFlags().Lookup(name); f != nil && f.Changed {
-				return usageError(fmt.Sprintf("%s cannot be limited with --%s", cmd.CommandPath(), name))
-			}
-		}
-		return nil
-	}
-	for _, sub := range cmd.Commands() {
-		unscoped(sub)
-	}
-	return cmd
 }
 
 func rootCommand() *cobra.Command {
@@ -168,9 +138,6 @@ CHANCERY_DATA, --no-headers as CHANCERY_NO_HEADERS.`,
 	f.Bool("offline", false, "read the data directory directly; it must not be in use")
 	f.Duration("timeout", 30*time.Second, "how long to wait for a response")
 	f.String("fleet", "", "fleet to use, if there are several")
-	f.String("cluster", "", "limit to this cluster")
-	f.StringP("namespace", "n", "", "limit to this namespace")
-	f.BoolP("all-namespaces", "A", false, "include all namespaces, which is the default")
 	root.AddCommand(commands()...)
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
@@ -208,14 +175,11 @@ func strict(cmd *cobra.Command) {
 	cmd.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usageError(err.Error()) })
 	if check := cmd.Args; check != nil {
 		cmd.Args = func(cmd *cobra.Command, args []string) error {
-			switch err := check(cmd, args); {
-			case err == nil:
-				return nil
-			case strings.Contains(err.Error(), "arg(s)"), strings.HasPrefix(err.Error(), "unknown command"): // cobra's own
+			err := check(cmd, args)
+			if err != nil && exitCode(err) != exitUsage { // one of cobra's, which only count
 				return usageError("wrong number of arguments; usage: " + strings.TrimSuffix(cmd.UseLine(), " [flags]"))
-			default:
-				return usageError(err.Error())
 			}
+			return err
 		}
 	}
 	for _, sub := range cmd.Commands() {

@@ -101,6 +101,7 @@ Exit code 2: a revision differs. Exit code 3, with --validate: Envoy refuses a r
 	f.BoolVar(&flags.validate, "validate", false, "send every revision to a scratch Envoy (with --offline)")
 	f.StringVar(&flags.envoy, "envoy", "", "path of the Envoy; with --validate")
 	f.Float64Var(&flags.speed, "speed", 0, "with --validate, replay at this multiple of the original speed; default: no pauses")
+	scopeFlags(cmd)
 	return cmd
 }
 

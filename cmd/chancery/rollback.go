@@ -96,6 +96,7 @@ or the rollback may expose more than is exposed now (--consent).`,
 	f.BoolVar(&r.force, "force", false, "roll back even if the restore point needs something that no longer exists")
 	f.BoolVar(&r.emergency, "emergency", false, "roll out to all edges as soon as the first ring serves it, without a soak")
 	f.BoolVar(&r.consent, "consent", false, "roll back even if that exposes more than is exposed now")
+	scopeFlags(cmd)
 	return cmd
 }
 

@@ -190,6 +190,7 @@ func getCommand() *cobra.Command {
 	cmd.Flags().StringVar(&state, "state", "", "only objects in this state: accepted, rejected, held, ignored, deleted (but served until the deletion is approved) or unknown")
 	cmd.Flags().IntVar(&limit, "limit", 50, "maximum number of results, 1 to 1000; applies to revisions")
 	at = atFlag(cmd)
+	scopeFlags(cmd)
 	return cmd
 }
 
@@ -197,6 +198,13 @@ func get(ctx context.Context, cmd *cobra.Command, g globals, c *console.Client, 
 	kind, name := "objects", ""
 	if len(args) > 0 {
 		kind, name = kindAndName(args)
+	}
+	if list := strings.TrimSuffix(kind, "s"); slices.Contains([]string{"revision", "rev", "edge", "cluster", "hold", "resource"}, list) {
+		for _, flag := range []string{"cluster", "namespace", "state"} {
+			if cmd.Flags().Changed(flag) {
+				return usageError(fmt.Sprintf("--%s is for objects and findings, not for %s", flag, kind))
+			}
+		}
 	}
 	w, q := cmd.OutOrStdout(), query("fleet", g.fleet, "at", at)
 	// found refuses what was named and is not there: empty is an answer to a list only.
@@ -444,6 +452,7 @@ of a file, (managed-fields) is a tool, and (operator) is the name in a certifica
 	f.BoolVarP(&watch, "watch", "w", false, "keep watching until interrupted; oldest first")
 	f.BoolVar(&all, "all", false, "show everything; list all events")
 	f.BoolVar(&export, "export", false, "write all matching events as recorded: CloudEvents, one JSON document per line, oldest first")
+	scopeFlags(cmd)
 	return cmd
 }
 

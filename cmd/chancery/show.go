@@ -67,6 +67,7 @@ last good versions. Secrets are omitted, because the ledger has none of their da
 	}
 	cmd.Flags().BoolVar(&objects, "objects", false, "print the objects, to be applied or committed")
 	cmd.Flags().BoolVar(&served, "served", false, "with --objects, print the versions that were served")
+	scopeFlags(cmd)
 	return cmd
 }
 

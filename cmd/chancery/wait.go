@@ -94,6 +94,7 @@ another version; without objects, only the hold of a failed change counts.`,
 	}
 	filesFlag(cmd.Flags(), &files)
 	cmd.Flags().StringVar(&state, "for", "served", "served, or promoted: the revision counts as good then, and ends holds")
+	scopeFlags(cmd)
 	return cmd
 }
 

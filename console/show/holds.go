@@ -88,6 +88,18 @@ func Proposals(w io.Writer, l console.List[console.Proposal], o Options) error {
 	return list(w, "ProposalList", l, t, func(p console.Proposal) string { return p.ID }, "No open proposals.", o)
 }
 
+// Review writes one proposal with its plan.
+func Review(w io.Writer, r console.Review, o Options) error {
+	return view{kind: "Proposal", data: r, names: []string{r.ID}, text: func(b *strings.Builder) {
+		fields(b, "proposal", r.ID, "what", r.Summary, "fleet", r.Fleet, "by", who(r.By, r.BySource), "declared by", r.Declared,
+			"reason", r.Reason, "since", clock(r.At)+" UTC", "lapses", clock(r.Until)+" UTC", "outdated", r.Outdated)
+		if r.Plan != nil {
+			b.WriteByte('\n')
+			planText(b, *r.Plan, o)
+		}
+	}}.write(w, o)
+}
+
 // insteadOf returns the revision that a hold went back from, or "" if it keeps what was served.
 func insteadOf(h console.Hold) string {
 	if h.Kind == "freeze" || h.From == h.Revision {

@@ -27,28 +27,30 @@ func RollbackPlan(w io.Writer, p console.RollbackPreview, o Options) error {
 	for _, x := range p.Objects {
 		names = append(names, x.Object.String())
 	}
-	return view{kind: "RollbackPlan", data: p, names: names, text: func(b *strings.Builder) {
-		switch {
-		case p.Pin:
-			fmt.Fprintf(b, "Pin fleet %s from %s to %s. Changed since then:\n", Clean(string(p.Fleet)), revision(p.From), point(p))
-			if len(p.Objects) == 0 {
-				b.WriteString("  no object that is served\n")
-			}
-			planned(b, p, o)
-		case len(p.Objects) == 0:
-			fmt.Fprintf(b, "Nothing to roll back: nothing that changed since %s is served.\n", point(p))
-			heldBack(b, p)
-		default:
-			fmt.Fprintf(b, "Roll back to %s. Changed since then:\n", point(p))
-			planned(b, p, o)
+	return view{kind: "RollbackPlan", data: p, names: names, text: func(b *strings.Builder) { planText(b, p, o) }}.write(w, o)
+}
+
+func planText(b *strings.Builder, p console.RollbackPreview, o Options) {
+	switch {
+	case p.Pin:
+		fmt.Fprintf(b, "Pin fleet %s from %s to %s. Changed since then:\n", Clean(string(p.Fleet)), revision(p.From), point(p))
+		if len(p.Objects) == 0 {
+			b.WriteString("  no object that is served\n")
 		}
-		if p.Pin || len(p.Objects) > 0 {
-			b.WriteString("\nYour objects, endpoints and certificates stay as they are. " + rollbackEnds(p) + "\n")
-		}
-		for _, n := range p.Notes {
-			b.WriteString("note: " + Clean(n) + "\n")
-		}
-	}}.write(w, o)
+		planned(b, p, o)
+	case len(p.Objects) == 0:
+		fmt.Fprintf(b, "Nothing to roll back: nothing that changed since %s is served.\n", point(p))
+		heldBack(b, p)
+	default:
+		fmt.Fprintf(b, "Roll back to %s. Changed since then:\n", point(p))
+		planned(b, p, o)
+	}
+	if p.Pin || len(p.Objects) > 0 {
+		b.WriteString("\nYour objects, endpoints and certificates stay as they are. " + rollbackEnds(p) + "\n")
+	}
+	for _, n := range p.Notes {
+		b.WriteString("note: " + Clean(n) + "\n")
+	}
 }
 
 func planned(b *strings.Builder, p console.RollbackPreview, o Options) {

@@ -280,6 +280,8 @@ func compiled(o console.Object) string {
 		return o.Hold.ID + " " + short(o.Serving)
 	case o.Serving != "":
 		return "last good " + short(o.Serving)
+	case o.State == "accepted" && o.Pin != "":
+		return "yes, newer than pin " + o.Pin
 	case o.State == "accepted", o.State == "deleted":
 		return "yes"
 	case o.State == "rejected", o.State == "ignored":

@@ -123,33 +123,41 @@ func summaryOf(c Prepared, o outcome) string {
 
 // prepareApproval reads what was proposed, and prepares it.
 func (p *Planner) prepareApproval(ctx context.Context, c *Prepared) error {
-	var raw json.RawMessage
+	var proposal federation.Proposal
 	r := *c.request.Approve
 	if err := p.inspect(ctx, c.request.Fleet, func(v install.View) error {
 		if v.Following {
 			return install.ErrNotDeciding
 		}
-		proposal, err := pending(v.Fleet, r.ID, p.Now())
+		found, err := pending(v.Fleet, r.ID, p.Now())
 		switch {
 		case err != nil:
 			return err
-		case proposal.Own(c.request.Actor):
-			return fmt.Errorf("%s is your own proposal, %s: someone else has to approve it: %w", r.ID, proposal.By.Name, ErrForbidden)
-		case r.Expect != "" && r.Expect != proposal.Digest:
-			return fmt.Errorf("%s is for %s, not for %s; check it with chancery hold ls: %w", r.ID, short(proposal.Digest), short(r.Expect), ErrRefused)
+		case found.Own(c.request.Actor):
+			return fmt.Errorf("%s is your own proposal, %s: someone else has to approve it: %w", r.ID, found.By.Name, ErrForbidden)
+		case r.Expect != "" && r.Expect != found.Digest:
+			return fmt.Errorf("%s is for %s, not for %s; check it with chancery hold show %[1]s: %[4]w", r.ID, short(found.Digest), short(r.Expect), ErrRefused)
 		}
-		raw = proposal.Request
+		proposal = found.Proposal
 		return nil
 	}); err != nil {
 		return err
 	}
-	var proposed Request
-	if err := json.Unmarshal(raw, &proposed); err != nil {
-		return fmt.Errorf("%s was proposed by another version and cannot be read: %w; reject it and propose it again: %w", r.ID, err, ErrRefused)
+	proposed, err := Proposed(proposal)
+	if err != nil {
+		return err
 	}
 	inner, err := p.Prepare(ctx, proposed)
 	c.planned, c.labels, c.proposed = inner.planned, inner.labels, &inner.request
 	return outdated(r.ID, err)
+}
+
+// Proposed returns the command that a proposal asks for. The error wraps ErrRefused.
+func Proposed(p federation.Proposal) (r Request, err error) {
+	if err := json.Unmarshal(p.Request, &r); err != nil {
+		return r, fmt.Errorf("%s was proposed by another version and cannot be read: %w; reject it and propose it again: %w", p.ID, err, ErrRefused)
+	}
+	return r, nil
 }
 
 // outdated adds the remedy to the refusal of what a proposal asks for.

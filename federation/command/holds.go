@@ -78,14 +78,20 @@ func (a attempt) freeze(f *federation.FleetState, r FreezeRequest, labels []stri
 		return outcome{}, fmt.Errorf("cluster %s is served by fleet %s, not by %s: %w", r.Scope.Cluster, other, f.Name, ErrRefused)
 	}
 	if r.Scope.Namespace != "" && !inhabited(a.core.Fleet(f.Name).Objects, r.Scope) {
-		return outcome{}, fmt.Errorf("nothing is known about %s; see chancery get objects: %w", r.Scope, ErrRefused)
+		return outcome{}, uninhabited(r.Scope)
 	}
 	return a.addHold(f, federation.Hold{Kind: federation.Freeze, Scope: r.Scope, Labels: labels, Until: r.Until, Declared: r.Declared}, func(hold federation.Hold) string {
 		what := "fleet " + string(f.Name)
 		if hold.Scope != (federation.Scope{}) {
 			what = hold.Scope.String() + " of " + what
 		}
-		return fmt.Sprintf("%s is frozen by %s until %s; endpoints, existing weights, certificates and their challenges can still change", what, hold.ID, untilOr(hold.Until, "it is released"))
+		message := fmt.Sprintf("%s is frozen by %s until %s; endpoints, existing weights, certificates and their challenges can still change", what, hold.ID, untilOr(hold.Until, "it is released"))
+		for _, other := range f.Holds {
+			if other.Kind == federation.Freeze && other.Scope == hold.Scope {
+				return fmt.Sprintf("%s; %s freezes the same, and ends separately", message, other.ID)
+			}
+		}
+		return message
 	})
 }
 
@@ -98,6 +104,10 @@ func inhabited(objects *projector.State, s federation.Scope) bool {
 		}
 	}
 	return false
+}
+
+func uninhabited(s federation.Scope) error {
+	return fmt.Errorf("nothing is known about %s; see chancery get objects: %w", s, ErrRefused)
 }
 
 // addHold numbers a hold and checks that it can be recorded.
@@ -126,7 +136,7 @@ func (a attempt) addHold(f *federation.FleetState, hold federation.Hold, says fu
 func (a attempt) extend(f *federation.FleetState, r ExtendRequest) (outcome, error) {
 	hold := f.Hold(r.ID)
 	if hold == nil {
-		return outcome{}, fmt.Errorf("fleet %s has no hold %q; see chancery hold ls: %w", f.Name, r.ID, ErrRefused)
+		return outcome{}, noHold(f, r.ID)
 	}
 	if err := a.future(r.Until); err != nil {
 		return outcome{}, err
@@ -139,12 +149,16 @@ func (a attempt) extend(f *federation.FleetState, r ExtendRequest) (outcome, err
 
 func release(f *federation.FleetState, id string) (outcome, error) {
 	if f.Hold(id) == nil {
-		return outcome{}, fmt.Errorf("fleet %s has no hold %q; see chancery hold ls: %w", f.Name, id, ErrRefused)
+		return outcome{}, noHold(f, id)
 	}
 	return outcome{
 		decision: federation.Decision{Scope: string(f.Name), Name: federation.ReleaseDecision, Body: federation.Release{Fleet: f.Name, ID: id, Cause: federation.ByHand}},
 		answer:   Answer{Hold: id, Message: fmt.Sprintf("%s released; fleet %s %s", id, f.Name, afterRelease(f, id))},
 	}, nil
+}
+
+func noHold(f *federation.FleetState, id string) error {
+	return fmt.Errorf("fleet %s has no hold %q; see chancery hold ls: %w", f.Name, id, ErrRefused)
 }
 
 // afterRelease says what a fleet does without the hold.

@@ -105,7 +105,7 @@ func (p *RollbackPlan) describe(v install.View, r RollbackRequest, now time.Time
 		}
 	}
 	if pin := v.Fleet.Pinned(); pin != nil && !p.Pin {
-		p.Notes = append(p.Notes, fmt.Sprintf("the fleet is pinned to r%d by %s: none of this is served until that hold is released", pin.Revision, pin.ID))
+		p.Notes = append(p.Notes, fmt.Sprintf("the fleet is pinned to r%d by %s: none of this is served until that hold is released, and the effect includes that of its release", pin.Revision, pin.ID))
 	}
 	if r.To > 0 || r.Position > 0 || !r.At.IsZero() {
 		return
@@ -272,7 +272,7 @@ func (p *Planner) plan(ctx context.Context, r RollbackRequest) (planned, error) 
 		return planned{}, notKept(err)
 	}
 	if r.Only != (federation.Scope{}) && !inhabited(b.now, r.Only) && !inhabited(then.Basis.Objects, r.Only) {
-		return planned{}, fmt.Errorf("nothing is known about %s; see chancery get objects: %w", r.Only, ErrRefused)
+		return planned{}, uninhabited(r.Only)
 	}
 	if err := p.compare(ctx, b, r, then, &out); err != nil {
 		return planned{}, err
