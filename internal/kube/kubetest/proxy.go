@@ -217,23 +217,24 @@ func CloseAfter(d time.Duration) Fault {
 
 // Truncate ends every answer to a list in its middle, as if it were complete, and every event of a watch.
 func Truncate(w http.ResponseWriter, r Request) {
-	if r.Watch {
-		r.Serve(&lines{ResponseWriter: w, edit: func(b []byte) []byte { return append(b[:len(b)/2], '\n') }}, r.Request)
-		return
-	}
-	Edit(func(b []byte) []byte { return b[:len(b)/2] })(w, r)
+	Edit(func(b []byte) []byte {
+		if b = b[:len(b)/2]; r.Watch {
+			b = append(b, '\n')
+		}
+		return b
+	})(w, r)
 }
 
 // Edit changes what the API server answers: each event of a watch, which ends with a newline, or the body of another
 // request. An event of which nothing is left is not sent.
 func Edit(edit func(body []byte) []byte) Fault {
 	return func(w http.ResponseWriter, r Request) {
+		r.Header.Del("Accept-Encoding") // since 1.37, streams of the initial objects are compressed too
 		if r.Watch {
 			r.Serve(&lines{ResponseWriter: w, edit: edit}, r.Request)
 			return
 		}
 		rec := httptest.NewRecorder()
-		r.Header.Del("Accept-Encoding")
 		r.Serve(rec, r.Request)
 		for k, v := range rec.Header() {
 			if k != "Content-Length" {
