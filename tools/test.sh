@@ -5,9 +5,6 @@
 #	kubernetes  the packages with tests on one
 #	others      all, without the packages that kubernetes runs
 #	race        the packages that start goroutines or lock, under the race detector
-#
-# RERUN names a file: then up to 8 tests that fail are run again, at most twice, and are listed in the file. CI does that
-# for the tests on Kubernetes. A data race and a crash are final.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -35,10 +32,8 @@ go build -modfile=tools/go.mod -o $gotestsum gotest.tools/gotestsum
 log=$(mktemp)
 trap 'rm -f "$log"' EXIT
 status=0
-again=()
-[[ -z ${RERUN:-} ]] || again=(--rerun-fails=2 --rerun-fails-max-failures=8 --rerun-fails-run-root-test --rerun-fails-abort-on-data-race "--rerun-fails-report=$RERUN")
 # Vet runs as a linter.
-"$gotestsum" --format standard-quiet --jsonfile "$log" "${again[@]}" --packages "${packages[*]}" -- -vet=off -shuffle=on -timeout 40m "${flags[@]}" || status=$?
+"$gotestsum" --format standard-quiet --jsonfile "$log" --packages "${packages[*]}" -- -vet=off -shuffle=on -timeout 40m "${flags[@]}" || status=$?
 echo "The slowest tests:"
 "$gotestsum" tool slowest --num 10 --jsonfile "$log"
 exit "$status"
