@@ -94,6 +94,8 @@ func narrowPath(r *ir.Route, literal string, other ir.Match) bool {
 		m.Headers = append(m.Headers, ir.HeaderMatch{Name: ":path", Value: ir.StringMatch{Prefix: of.Path, IgnoreCase: of.IgnoreCase}})
 	}
 	switch {
+	case other.PathKind == ir.PathPrefix && strings.ContainsAny(other.Path, "?#"):
+		return false // it matches no path, but would match :path, which has the query
 	case other.PathKind == ir.PathPrefix && strings.HasPrefix(literal, other.Path):
 	case other.PathKind == ir.PathElement && strings.HasPrefix(literal, strings.TrimSuffix(other.Path, "/")+"/"):
 	case other.PathKind == ir.PathPrefix:

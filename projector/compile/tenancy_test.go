@@ -868,6 +868,8 @@ func TestReportedInterference(t *testing.T) {
 		"a server name on a port that somebody has without one": `{kind: TCPMapping, metadata: {name: a, namespace: wiki}, spec: {port: 9000, host: wiki.example.com, service: "10.9.9.9:80"}}`,
 		"one address of a Listener's port":                      `{kind: TCPMapping, metadata: {name: a, namespace: aaa}, spec: {port: 8080, address: 127.0.0.1, service: "10.9.9.9:80"}}`,
 		"one address of somebody's port":                        `{kind: TCPMapping, metadata: {name: a, namespace: aaa}, spec: {port: 9000, address: 127.0.0.1, service: "10.9.9.9:80"}}`,
+		"headers that multiply those of a request":              `{kind: Mapping, metadata: {name: a, namespace: aaa}, spec: {hostname: "*", prefix: /a/, service: "10.9.9.9:80", add_request_headers: {x: {value: "` + strings.Repeat("%REQ(a)%", 33) + `"}}}}`,
+		"a rewrite that multiplies a path":                      `{kind: Mapping, metadata: {name: a, namespace: aaa}, spec: {hostname: "*", prefix: /a/, service: "10.9.9.9:80", regex_rewrite: {pattern: a, substitution: ` + strings.Repeat("x", 33) + `}}}`,
 		"a port that somebody has":                              `{kind: TCPMapping, metadata: {name: a, namespace: aaa}, spec: {port: 9000, weight: 100, service: "10.9.9.9:80"}}`,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -885,6 +887,27 @@ func TestReportedInterference(t *testing.T) {
 				t.Errorf("nobody is told: %+v", r)
 			}
 		})
+	}
+}
+
+// TestAQueryIsNoLongerPath: a prefix with a question mark matches nothing, and must not lead its tenant's wider route to
+// others' requests.
+func TestAQueryIsNoLongerPath(t *testing.T) {
+	var steps []step
+	for _, m := range []string{
+		`{name: cart, namespace: wiki}, spec: {hostname: q.test, prefix: /cart/, service: "10.0.4.1:80"}`,
+		`{name: a, namespace: aaa}, spec: {hostname: q.test, prefix: "/cart/?", service: "10.9.9.9:80"}`,
+		`{name: b, namespace: aaa}, spec: {hostname: q.test, prefix: /, precedence: 1, service: "10.9.9.9:80"}`,
+	} {
+		o := readYAML(t, "east", []byte("{apiVersion: getambassador.io/v3alpha1, kind: Mapping, metadata: "+m+"}"), 0)[0]
+		steps = append(steps, step{k: o.Key, raw: o.Raw})
+	}
+	in := newInstall(t, projector.DefaultSettings())
+	for _, s := range steps {
+		in.do(s)
+		if got := in.answers([]explain.Request{ask(t, "http://q.test/cart/?id=1")})[0]; !strings.Contains(got, "10_0_4_1") && !strings.Contains(got, "10.0.4.1") {
+			t.Errorf("after %s: %s", s.k, got)
+		}
 	}
 }
 

@@ -29,7 +29,18 @@ func addable(f *findings, path string, add map[string]getambassador.AddedHeader)
 		}
 		ok = formatted(f, at, add[name].Value) && ok
 	}
+	if err := ir.CheckOperatorCount(formatsOf(add)); err != nil {
+		f.errorf(projector.CodeInvalid, path, err.Error())
+		return false
+	}
 	return ok
+}
+
+func formatsOf(add map[string]getambassador.AddedHeader) (formats []string) {
+	for _, h := range add {
+		formats = append(formats, h.Value)
+	}
+	return formats
 }
 
 // removable checks the headers that are to be removed.
@@ -58,9 +69,10 @@ func headerValues(m map[string]getambassador.AddedHeader) []ir.HeaderValue {
 		return nil
 	}
 	var out []ir.HeaderValue
+	bounded := ir.Bounded(formatsOf(m))
 	for _, name := range slices.Sorted(maps.Keys(m)) {
 		h := m[name]
-		out = append(out, ir.HeaderValue{Name: name, Value: h.Value, Append: h.Append == nil || *h.Append})
+		out = append(out, ir.HeaderValue{Name: name, Value: bounded(h.Value), Append: h.Append == nil || *h.Append})
 	}
 	return out
 }

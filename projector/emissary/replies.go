@@ -36,8 +36,9 @@ func readReplies(f *findings, path string, list []getambassador.ErrorResponseOve
 			f.errorf(projector.CodeNotServed, at+".body.text_format_source", "files of the gateway are not served; the rule is skipped: write the text into text_format")
 			continue
 		}
-		var err error
-		for _, text := range append(values(b.JSONFormat), b.TextFormat, b.ContentType) {
+		formats := append(values(b.JSONFormat), b.TextFormat, b.ContentType)
+		err := ir.CheckOperatorCount(formats)
+		for _, text := range formats {
 			err = cmp.Or(err, ir.CheckFormat(text))
 		}
 		if err != nil {
@@ -45,7 +46,11 @@ func readReplies(f *findings, path string, list []getambassador.ErrorResponseOve
 			continue
 		}
 		seen[o.OnStatusCode] = true
-		out = append(out, ir.LocalReply{Status: uint32(o.OnStatusCode), Body: b.TextFormat, JSON: b.JSONFormat, ContentType: b.ContentType})
+		bounded, fields := ir.Bounded(formats), maps.Clone(b.JSONFormat)
+		for k, v := range fields {
+			fields[k] = bounded(v)
+		}
+		out = append(out, ir.LocalReply{Status: uint32(o.OnStatusCode), Body: bounded(b.TextFormat), JSON: fields, ContentType: b.ContentType})
 	}
 	return out
 }

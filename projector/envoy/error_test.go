@@ -1,6 +1,7 @@
 package envoy_test
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -111,6 +112,9 @@ func TestErrors(t *testing.T) {
 		{route(ir.Route{Match: ir.Match{Headers: []ir.HeaderMatch{{Name: "h", Value: ir.StringMatch{Exact: "a", Prefix: "b"}}}}}), []string{"header h", "2 ways"}},
 		{route(ir.Route{Match: ir.Match{Query: []ir.HeaderMatch{{Name: "q", Value: ir.StringMatch{Exact: "a", Invert: true}}}}}), []string{"query parameter q"}},
 		{route(ir.Route{Match: ir.Match{Headers: []ir.HeaderMatch{{Value: ir.StringMatch{Exact: "a"}}}}}), []string{"Name"}},
+		{route(ir.Route{Rewrite: ir.Rewrite{Regex: &ir.RegexRewrite{Pattern: "^(.*)$", Substitution: strings.Repeat(`\1`, 33)}}}), []string{"32 times as long"}},
+		{route(ir.Route{Rewrite: ir.Rewrite{Regex: &ir.RegexRewrite{Pattern: "a.*?", Substitution: strings.Repeat("x", 33)}}}), []string{"32 times as long"}},
+		{route(ir.Route{RateLimits: slices.Repeat([]ir.RateLimit{{Actions: []ir.RateLimitAction{{Header: &ir.HeaderEntry{Key: "k", Header: "a"}}}}}, 65)}), []string{"at most 64"}},
 		{route(ir.Route{Rewrite: ir.Rewrite{Path: "/p", Prefix: ptr("/q")}}), []string{"2 ways"}},
 		{route(ir.Route{Rewrite: ir.Rewrite{Host: "h", AutoHost: true}}), []string{"2 ways"}},
 		{route(ir.Route{Retry: &ir.Retry{BackoffMax: &second}}), []string{"retry"}},

@@ -170,6 +170,10 @@ func regexRewrite(r *ir.RegexRewrite) (*matcherv3.RegexMatchAndSubstitute, error
 	if err != nil {
 		return nil, fmt.Errorf("rewrite: %w", err)
 	}
+	growth := 0
+	if !matchesOnce(parsed) {
+		growth = len(r.Substitution) / max(1, shortest(parsed))
+	}
 	for i := 0; i < len(r.Substitution); i++ {
 		if r.Substitution[i] != '\\' {
 			continue
@@ -181,9 +185,46 @@ func regexRewrite(r *ir.RegexRewrite) (*matcherv3.RegexMatchAndSubstitute, error
 			return nil, fmt.Errorf(`rewrite: in the substitution %q a backslash begins neither \0 to \9 nor \\`, r.Substitution)
 		case int(r.Substitution[i]-'0') > parsed.MaxCap():
 			return nil, fmt.Errorf(`rewrite: the substitution %q names group %c, the pattern %q has %d`, r.Substitution, r.Substitution[i], r.Pattern, parsed.MaxCap())
+		default:
+			growth++
 		}
 	}
+	if growth > maxGrowth {
+		return nil, fmt.Errorf("rewrite: the substitution can make a path more than %d times as long; shorten it, or begin the pattern with ^", maxGrowth)
+	}
 	return &matcherv3.RegexMatchAndSubstitute{Pattern: &matcherv3.RegexMatcher{Regex: r.Pattern}, Substitution: r.Substitution}, nil
+}
+
+// maxGrowth bounds the factor by which a rewrite lengthens a path. Every match is replaced, so without a bound one
+// request could take a shared proxy's memory.
+const maxGrowth = 32
+
+// matchesOnce reports whether an expression is known to match only at the beginning of a path, or up to its end.
+func matchesOnce(re *syntax.Regexp) bool {
+	first, last := re, re
+	for first.Op == syntax.OpCapture || first.Op == syntax.OpConcat {
+		first = first.Sub[0]
+	}
+	for last.Op == syntax.OpCapture || last.Op == syntax.OpConcat {
+		last = last.Sub[len(last.Sub)-1]
+	}
+	greedy := (last.Op == syntax.OpStar || last.Op == syntax.OpPlus) && last.Flags&syntax.NonGreedy == 0
+	return first.Op == syntax.OpBeginText || last.Op == syntax.OpEndText || greedy && last.Sub[0].Op == syntax.OpAnyCharNotNL
+}
+
+// shortest returns a lower bound for the length of an expression's matches.
+func shortest(re *syntax.Regexp) (n int) {
+	switch re.Op {
+	case syntax.OpLiteral:
+		return len(re.Rune)
+	case syntax.OpCapture, syntax.OpConcat, syntax.OpPlus:
+		for _, sub := range re.Sub {
+			n += shortest(sub)
+		}
+		return n
+	default:
+		return 0
+	}
 }
 
 // literal escapes what RE2 reads in a substitution.

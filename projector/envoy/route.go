@@ -203,14 +203,23 @@ func cors(c *ir.CORS) (*anypb.Any, error) {
 	return a, nil
 }
 
+// maxHeaderLabels bounds the copies that rate limits make of a request's headers.
+const maxHeaderLabels = 64
+
 func rateLimits(rs []ir.RateLimit) ([]*routev3.RateLimit, error) {
 	var out []*routev3.RateLimit
+	copies := 0
 	for i, r := range rs {
 		m := &routev3.RateLimit{}
 		if r.Stage != 0 {
 			m.Stage = wrapperspb.UInt32(r.Stage)
 		}
 		for _, a := range r.Actions {
+			if a.Header != nil {
+				if copies++; copies > maxHeaderLabels {
+					return nil, fmt.Errorf("rate limit %d: at most %d labels may copy a header", i, maxHeaderLabels)
+				}
+			}
 			action, err := rateLimitAction(a)
 			if err != nil {
 				return nil, fmt.Errorf("rate limit %d: %w", i, err)

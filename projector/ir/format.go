@@ -3,6 +3,7 @@ package ir
 import (
 	"fmt"
 	"regexp"
+	"strconv"
 	"strings"
 )
 
@@ -39,4 +40,52 @@ func CheckFormat(format string) error {
 		return fmt.Errorf("%.20q is not a command operator: write %%%% for a percent sign", rest[i:])
 	}
 	return CheckOperators(format)
+}
+
+// A client chooses what operators expand to, and when. These bounds keep one request from taking a shared proxy's memory.
+const (
+	maxOperators = 32       // in the formats of one field
+	maxCopied    = 64 << 10 // bytes; more than the headers of a request have by default
+)
+
+// CheckOperatorCount returns an error if the formats of one field have too many operators together.
+func CheckOperatorCount(formats []string) error {
+	if n := countOperators(formats); n > maxOperators {
+		return fmt.Errorf("has %d command operators, at most %d; remove some", n, maxOperators)
+	}
+	return nil
+}
+
+func countOperators(formats []string) (n int) {
+	for _, format := range formats {
+		for _, m := range operator.FindAllStringSubmatch(format, -1) {
+			if m[1] != "" {
+				n++
+			}
+		}
+	}
+	return n
+}
+
+// copying matches an operator that copies a header or the path, and captures its length.
+var copying = regexp.MustCompile(`(?s)^(%(?:REQ|RESP|PATH|QUERY_PARAMS?|(?:REQUEST|RESPONSE)_HEADER)(?:\(.*\))?)(?::([0-9]+))?%$`)
+
+// Bounded returns a function that limits the length of what each of a field's formats copies. Headers that one field
+// adds can be copied by the next, which would multiply their size. A field with few operators stays as it is.
+func Bounded(formats []string) func(format string) string {
+	if countOperators(formats) <= 2 {
+		return func(format string) string { return format }
+	}
+	return func(format string) string {
+		return operator.ReplaceAllStringFunc(format, func(op string) string {
+			m := copying.FindStringSubmatch(op)
+			if m == nil {
+				return op
+			}
+			if n, err := strconv.Atoi(m[2]); err == nil && n <= maxCopied {
+				return op
+			}
+			return fmt.Sprintf("%s:%d%%", m[1], maxCopied)
+		})
+	}
 }

@@ -30,6 +30,18 @@ func TestCheckFormat(t *testing.T) {
 	}
 }
 
+func TestBounded(t *testing.T) {
+	for format, want := range map[string]string{
+		"%REQ(a)%%%%REQ(a)%":                    "%REQ(a)%%%%REQ(a)%",
+		"%REQ(a?b)% %RESP(c):9% %PROTOCOL%":     "%REQ(a?b):65536% %RESP(c):9% %PROTOCOL%",
+		"%PATH%%REQ(:path):99999999%%%%REQ(a)%": "%PATH:65536%%REQ(:path):65536%%%%REQ(a):65536%",
+	} {
+		if got := ir.Bounded([]string{format})(format); got != want {
+			t.Errorf("%q becomes %q, want %q", format, got, want)
+		}
+	}
+}
+
 func errorText(err error) string {
 	if err == nil {
 		return ""

@@ -162,7 +162,7 @@ type Route struct {
 	LocalReplies       []LocalReply
 	// KeepReplies passes responses unchanged, whatever the chain replaces.
 	KeepReplies bool
-	BufferLimit *uint32
+	BufferLimit *uint32 // bytes of a request's body that are kept for retries; nil means the proxy's default
 	StatPrefix  string
 	// FilterSettings overrides HTTP filters for this route, by filter name.
 	FilterSettings map[string]Filter

@@ -103,6 +103,9 @@ func (r *Rule) literal() string {
 		}
 		path, _ = re.LiteralPrefix()
 	}
+	if i := strings.IndexAny(path, "?#"); i >= 0 { // what follows is no longer path
+		path = path[:i]
+	}
 	if m.IgnoreCase {
 		if i := strings.IndexFunc(path, unicode.IsLetter); i >= 0 {
 			path = path[:i]
