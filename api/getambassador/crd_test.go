@@ -115,7 +115,7 @@ func differences(want *node, value any, path string) []string {
 			say(what, nil, got[what])
 			return
 		}
-		say(what, *want, got[what])
+		say(what, float64(*want), got[what]) // as JSON decodes it
 	}
 	bound("minimum", want.Minimum)
 	bound("maximum", want.Maximum)
