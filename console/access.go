@@ -39,8 +39,8 @@ var rights = map[pki.Role][]right{
 func may(id pki.Identity, r right) bool { return slices.Contains(rights[id.Role], r) }
 
 // forbidden says to somebody what is missing, and how to get it.
-func forbidden(id pki.Identity, what string, r right) string {
-	out := fmt.Sprintf("role %s of %s may not %s: it lacks the right to %s", id.Role, id.Name, what, r)
+func forbidden(id pki.Identity, r right) string {
+	out := fmt.Sprintf("role %s of %s lacks the right to %s", id.Role, id.Name, r)
 	switch r {
 	case rightHold:
 		return out + "; ask an operator, or get a certificate from: chancery pki issue --role holder --namespaces CLUSTER/NAMESPACE"
@@ -102,7 +102,7 @@ func (s *server) authorize(next http.Handler) http.Handler {
 		case err != nil:
 			problem(w, http.StatusUnauthorized, err.Error())
 		case !may(id, rightView) && (!may(id, rightFetch) || !content(r.URL.Path)):
-			problem(w, http.StatusForbidden, forbidden(id, fmt.Sprintf("use %.200s", r.URL.Path), rightView))
+			problem(w, http.StatusForbidden, forbidden(id, rightView))
 		default:
 			next.ServeHTTP(w, r.WithContext(withPeer(r.Context(), id)))
 		}
@@ -131,7 +131,7 @@ func (s *server) allow(api huma.API) func(huma.Context, func(huma.Context)) {
 		need := policyOf(ctx.Operation()).right
 		id := peer(ctx.Context())
 		if !may(id, need) {
-			_ = huma.WriteErr(api, ctx, http.StatusForbidden, forbidden(id, ctx.Operation().OperationID, need)) // the client is gone
+			_ = huma.WriteErr(api, ctx, http.StatusForbidden, forbidden(id, need)) // the client is gone
 			return
 		}
 		next(ctx)

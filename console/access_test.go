@@ -98,11 +98,11 @@ func TestAccess(t *testing.T) {
 			}
 			// A holder may freeze, but not everything: that is another answer.
 			text, allowed := string(b), slices.Contains(strings.Fields(who), string(role))
-			refused := resp.StatusCode == http.StatusForbidden && strings.Contains(text, "role "+string(role)+" of tester may not")
+			refused := resp.StatusCode == http.StatusForbidden && strings.Contains(text, "role "+string(role)+" of tester lacks")
 			switch {
 			case allowed == refused:
 				t.Errorf("%s as %s: %d %.300s", operation, role, resp.StatusCode, text)
-			case refused && (resp.Header.Get("Content-Type") != "application/problem+json" || !strings.Contains(text, "it lacks the right to ") || !strings.Contains(text, "chancery pki issue --role ")):
+			case refused && (resp.Header.Get("Content-Type") != "application/problem+json" || !strings.Contains(text, "lacks the right to ") || !strings.Contains(text, "chancery pki issue --role ")):
 				t.Errorf("%s as %s: the problem does not say what is missing, or no remedy: %s", operation, role, text)
 			case strings.Contains(path, "%2F") && resp.StatusCode < 400:
 				t.Errorf("%s as %s leads out of chunks: %d", operation, role, resp.StatusCode)

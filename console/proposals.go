@@ -42,8 +42,12 @@ type ReviewCommand struct {
 // Review is a proposal with what its approver should see.
 type Review struct {
 	Proposal
-	Plan *RollbackPreview `json:"plan,omitempty" doc:"the effect of a rollback or a pin, as it would be now"`
-	// Outdated says why a rollback or a pin can no longer be carried out as proposed.
+	Plan      *RollbackPreview   `json:"plan,omitempty" doc:"the effect of a rollback or a pin, as it would be now"`
+	Consent   bool               `json:"consent,omitempty" doc:"the author consented to what the plan exposes or loses"`
+	Force     bool               `json:"force,omitempty" doc:"the author accepted what the plan lacks"`
+	Hold      *Hold              `json:"hold,omitempty" doc:"the hold that would be released or extended"`
+	Deletions []ledger.ObjectKey `json:"deletions,omitempty" doc:"the objects that would no longer be served"`
+	// Outdated says why it can no longer be carried out as proposed.
 	Outdated string `json:"outdated,omitempty"`
 }
 
@@ -112,8 +116,24 @@ func (s *server) review(ctx context.Context, fleet, id string) (Review, error) {
 	}
 	r, err := command.Proposed(proposal)
 	var plan command.RollbackPlan
-	if err == nil && r.Rollback != nil {
+	switch {
+	case err != nil:
+	case r.Rollback != nil:
+		out.Consent, out.Force = r.Rollback.Consent, r.Rollback.Force
 		plan, err = s.Hub.Plan(ctx, *r.Rollback)
+	case r.ApproveDeletions != nil:
+		out.Deletions = r.ApproveDeletions.Objects
+	case r.HoldID() != "":
+		err = s.inspect(ctx, out.Fleet, func(in hub.Inside) {
+			h := in.Fleet.Hold(r.HoldID())
+			if h == nil {
+				out.Outdated = r.HoldID() + " has ended"
+				return
+			}
+			out.Hold = new(holdOf(in, h))
+			heldOf(in, h, out.Hold)
+		})
+		return out, err
 	}
 	switch {
 	case errors.Is(err, command.ErrRefused):

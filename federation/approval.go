@@ -93,6 +93,8 @@ type Proposal struct {
 	Until   time.Time       `json:"until"` // when it lapses
 	// Declared is the Hold resource that made the proposal, or nil for a command.
 	Declared *Declared `json:"declared,omitempty"`
+	// Within is what its author may hold. Nil means everything.
+	Within Within `json:"within,omitempty"`
 }
 
 // Validate returns an error if the proposal cannot be recorded.

@@ -464,9 +464,10 @@ object, create it again.
 			if err != nil {
 				return err
 			}
-			if listPending(cmd.ErrOrStderr(), pending.Items, dryRun); dryRun {
-				return nil
+			if dryRun {
+				return show.Objects(cmd.OutOrStdout(), pending, g.show)
 			}
+			listPending(cmd.ErrOrStderr(), pending.Items)
 			// What is deleted after the list's position was not shown, and stays pending.
 			ask := console.ApproveDeletionsCommand{
 				Fleet: g.fleet, Cluster: pending.Items[0].Cluster, Position: pending.Position, All: len(args) == 0 && g.namespace == "",
@@ -505,7 +506,7 @@ func pendingDeletions(ctx context.Context, g globals, words []string) (pending c
 			case err != nil:
 				return err
 			case len(l.Items) == 0 && word != "":
-				return &exitError{code: exitRefused, err: fmt.Errorf("no deletion of %q is pending; chancery get --state deleted lists those that are", word)}
+				return &exitError{code: exitRefused, err: fmt.Errorf("no deletion of %q is pending; chancery get --state deleted lists those that are, and chancery hold approve is for proposals", word)}
 			case len(l.Items) == 0:
 				return &exitError{code: exitRefused, err: fmt.Errorf("no deletion is pending%s; see chancery status", g.scope(" in "))}
 			case len(l.Items) > 1 && word != "" && !console.IsKind(word):
@@ -526,12 +527,8 @@ func pendingDeletions(ctx context.Context, g globals, words []string) (pending c
 // maxPending is how many pending deletions are listed before they are approved.
 const maxPending = 100
 
-func listPending(w io.Writer, pending []console.Object, dryRun bool) {
-	will := "will"
-	if dryRun {
-		will = "would"
-	}
-	fmt.Fprintf(w, "These objects were deleted and %s no longer be served:\n", will)
+func listPending(w io.Writer, pending []console.Object) {
+	fmt.Fprintln(w, "These objects were deleted and will no longer be served:")
 	for _, o := range pending[:min(len(pending), maxPending)] {
 		fmt.Fprintf(w, "  %s\n", show.Clean(o.Key))
 	}

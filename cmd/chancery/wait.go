@@ -340,10 +340,12 @@ func (w *waiter) version(ctx context.Context, a *awaited, o console.Object) (mis
 		return o.Key + " was deleted", nil
 	case a.want != nil && !a.same[o.Digest]:
 		return o.Key + " is not recorded as the file has it", nil
+	case slices.ContainsFunc(o.Findings, func(f console.Finding) bool { return f.Code == string(projector.CodeQuarantine) }):
+		return o.Key + " is in quarantine until it has been tried separately", nil
 	case o.State == string(projector.Rejected):
 		why := "chancery get findings says why"
-		if len(o.Findings) > 0 {
-			why = strings.TrimSpace(o.Findings[0].Code + " " + o.Findings[0].Path + ": " + o.Findings[0].Message)
+		if i := slices.IndexFunc(o.Findings, func(f console.Finding) bool { return f.Severity == string(projector.Error) }); i >= 0 {
+			why = strings.TrimSpace(o.Findings[i].Code+" "+o.Findings[i].Path) + ": " + o.Findings[i].Message
 		}
 		return "", &exitError{code: exitFindings, err: fmt.Errorf("%s is rejected: %s", o.Key, why)}
 	case o.Hold != nil && (o.State == string(projector.Held) || !o.Hold.Trial):

@@ -91,11 +91,28 @@ func Proposals(w io.Writer, l console.List[console.Proposal], o Options) error {
 // Review writes one proposal with its plan.
 func Review(w io.Writer, r console.Review, o Options) error {
 	return view{kind: "Proposal", data: r, names: []string{r.ID}, text: func(b *strings.Builder) {
+		var given []string
+		if r.Consent {
+			given = append(given, "--consent")
+		}
+		if r.Force {
+			given = append(given, "--force")
+		}
 		fields(b, "proposal", r.ID, "what", r.Summary, "fleet", r.Fleet, "by", who(r.By, r.BySource), "declared by", r.Declared,
-			"reason", r.Reason, "since", clock(r.At)+" UTC", "lapses", clock(r.Until)+" UTC", "outdated", r.Outdated)
+			"reason", r.Reason, "with", strings.Join(given, " "), "since", clock(r.At)+" UTC", "lapses", clock(r.Until)+" UTC", "outdated", r.Outdated)
 		if r.Plan != nil {
 			b.WriteByte('\n')
 			planText(b, *r.Plan, o)
+		}
+		if r.Hold != nil {
+			b.WriteByte('\n')
+			holdText(b, *r.Hold, o)
+		}
+		if len(r.Deletions) > 0 {
+			b.WriteString("\nThese objects would no longer be served:\n")
+		}
+		for _, k := range r.Deletions {
+			b.WriteString("  " + Clean(k.String()) + "\n")
 		}
 	}}.write(w, o)
 }
@@ -116,27 +133,30 @@ func Hold(w io.Writer, h console.Hold, o Options) error {
 		HoldKind string  `json:"holdKind"`
 	}{Hold: h, HoldKind: h.Kind}
 	return view{kind: "Hold", data: document, names: []string{h.ID}, text: func(b *strings.Builder) {
-		queue := ""
-		if h.Kind == "freeze" {
-			queue = "changes of " + count(h.Held, "object")
-		}
-		until := ""
-		if !h.Until.IsZero() {
-			until = clock(h.Until) + " UTC"
-		}
-		fields(b, "hold", h.ID, "kind", h.Kind, "fleet", h.Fleet, "serves", strings.TrimSpace(serves(h)+" "+short(h.Fingerprint)),
-			"instead of", insteadOf(h), "waiting", queue, "since", clock(h.At)+" UTC", "until", until,
-			"by", who(h.By, h.BySource), "declared by", h.Declared, "reason", h.Reason, "recorded", fmt.Sprintf("position %d", h.Position))
-		for _, x := range h.Objects {
-			heldObject(b, x, o)
-		}
-		if h.More > 0 {
-			fmt.Fprintf(b, "\nand %s more\n", count(h.More, "object"))
-		}
-		if h.Ends != "" {
+		if holdText(b, h, o); h.Ends != "" {
 			b.WriteString("\n" + Clean(h.Ends) + "\n")
 		}
 	}}.write(w, o)
+}
+
+func holdText(b *strings.Builder, h console.Hold, o Options) {
+	queue := ""
+	if h.Kind == "freeze" {
+		queue = "changes of " + count(h.Held, "object")
+	}
+	until := ""
+	if !h.Until.IsZero() {
+		until = clock(h.Until) + " UTC"
+	}
+	fields(b, "hold", h.ID, "kind", h.Kind, "fleet", h.Fleet, "serves", strings.TrimSpace(serves(h)+" "+short(h.Fingerprint)),
+		"instead of", insteadOf(h), "waiting", queue, "since", clock(h.At)+" UTC", "until", until,
+		"by", who(h.By, h.BySource), "declared by", h.Declared, "reason", h.Reason, "recorded", fmt.Sprintf("position %d", h.Position))
+	for _, x := range h.Objects {
+		heldObject(b, x, o)
+	}
+	if h.More > 0 {
+		fmt.Fprintf(b, "\nand %s more\n", count(h.More, "object"))
+	}
 }
 
 // Causes describes the reasons why a hold ended.

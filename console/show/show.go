@@ -7,6 +7,8 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"unicode"
+	"unicode/utf8"
 
 	"sigs.k8s.io/yaml"
 )
@@ -101,20 +103,18 @@ func document(kind string, data any) ([]byte, error) {
 	return escapeControls(append([]byte(head), b[1:]...)), nil
 }
 
-// escapeControls writes the control characters that JSON allows as they are,
-// U+007F to U+009F, as escapes: some terminals obey them.
+// escapeControls escapes the characters that JSON allows and terminals obey: U+007F to U+009F, and those that change
+// the direction of text.
 func escapeControls(b []byte) []byte {
 	var out []byte
-	for i := 0; i < len(b); i++ {
-		switch {
-		case b[i] == 0x7f:
-			out = append(out, `\u007f`...)
-		case b[i] == 0xc2 && i+1 < len(b) && b[i+1] >= 0x80 && b[i+1] <= 0x9f:
-			i++
-			out = fmt.Appendf(out, `\u%04x`, b[i])
-		default:
-			out = append(out, b[i])
+	for len(b) > 0 {
+		r, n := utf8.DecodeRune(b)
+		if r >= 0x7f && r <= 0x9f || unicode.Is(unicode.Bidi_Control, r) {
+			out = fmt.Appendf(out, `\u%04x`, r)
+		} else {
+			out = append(out, b[:n]...)
 		}
+		b = b[n:]
 	}
 	return out
 }

@@ -281,7 +281,7 @@ func compiled(o console.Object) string {
 	case o.Serving != "":
 		return "last good " + short(o.Serving)
 	case o.State == "accepted" && o.Pin != "":
-		return "yes, newer than pin " + o.Pin
+		return "yes, not served: pin " + o.Pin
 	case o.State == "accepted", o.State == "deleted":
 		return "yes"
 	case o.State == "rejected", o.State == "ignored":

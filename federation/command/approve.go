@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -45,15 +46,21 @@ func (a attempt) propose(f *federation.FleetState, c Prepared, o outcome) (outco
 	r := c.request
 	p := federation.Proposal{
 		ID: f.NextProposal(), Fleet: f.Name, Action: r.action(), Summary: federation.BoundSummary(summaryOf(c, o)),
-		Until: a.now.Add(a.core.State().Settings.Approvals.Lasts()).UTC(),
+		Until: a.now.Add(a.core.State().Settings.Approvals.Lasts()).UTC(), Within: r.Within,
 	}
 	for _, other := range a.pending {
 		if q, ok := other.decision.Body.(federation.Proposal); ok && q.ID == p.ID && q.Fleet == f.Name {
 			return outcome{}, fmt.Errorf("another proposal of fleet %s is being recorded; try again: %w", f.Name, ErrRefused)
 		}
 	}
-	if len(f.Proposals) >= federation.MaxProposals {
-		return outcome{}, fmt.Errorf("fleet %s has %d pending proposals, which is the limit; approve or reject some, see chancery hold ls: %w", f.Name, len(f.Proposals), ErrRefused)
+	own := 0
+	for _, other := range f.Proposals {
+		if len(other.Within) > 0 && slices.ContainsFunc(other.Within, r.Within.Covers) {
+			own++
+		}
+	}
+	if err := proposalQuota.check(f.Name, len(f.Proposals), r.Within, own); err != nil {
+		return outcome{}, err
 	}
 	// What is carried out later is what was found now.
 	switch {

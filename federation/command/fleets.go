@@ -66,10 +66,8 @@ func (r Request) clusters() []ledger.ClusterName {
 // has reports whether a fleet has what a command names: a hold, a proposal, or pending deletions.
 func has(v install.View, r Request) bool {
 	switch {
-	case r.Release != nil:
-		return v.Fleet.Hold(r.Release.ID) != nil
-	case r.Extend != nil:
-		return v.Fleet.Hold(r.Extend.ID) != nil
+	case r.HoldID() != "":
+		return v.Fleet.Hold(r.HoldID()) != nil
 	case r.Approve != nil:
 		return v.Fleet.Proposal(r.Approve.ID) != nil
 	case r.Reject != nil:

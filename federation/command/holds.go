@@ -33,7 +33,7 @@ func (a attempt) pin(f *federation.FleetState, r RollbackRequest, p planned) (ou
 	if _, err := planPoint(f, RollbackRequest{Pin: true, To: p.To}); err != nil {
 		return outcome{}, err
 	}
-	return a.addHold(f, p.hold(r), func(hold federation.Hold) string {
+	return a.addHold(f, nil, p.hold(r), func(hold federation.Hold) string {
 		return fmt.Sprintf("fleet %s is pinned to r%d (was r%d) by %s until %s", f.Name, hold.Revision, hold.From, hold.ID, untilOr(hold.Until, "it is released"))
 	})
 }
@@ -43,7 +43,7 @@ func (a attempt) rollBack(f *federation.FleetState, r RollbackRequest, w federat
 	if err := a.mayRollBack(f, w, hold); err != nil {
 		return outcome{}, err
 	}
-	return a.addHold(f, hold, func(hold federation.Hold) string {
+	return a.addHold(f, w, hold, func(hold federation.Hold) string {
 		n := len(hold.Objects)
 		ends := []string{"the source is fixed", "it is released"}
 		if !hold.Until.IsZero() {
@@ -66,7 +66,7 @@ func (a attempt) mayRollBack(f *federation.FleetState, w federation.Within, hold
 	return nil
 }
 
-func (a attempt) freeze(f *federation.FleetState, r FreezeRequest, labels []string) (outcome, error) {
+func (a attempt) freeze(f *federation.FleetState, r FreezeRequest, w federation.Within, labels []string) (outcome, error) {
 	if f.TargetPosition == 0 {
 		return outcome{}, fmt.Errorf("fleet %s serves nothing yet: %w", f.Name, ErrRefused)
 	}
@@ -80,7 +80,7 @@ func (a attempt) freeze(f *federation.FleetState, r FreezeRequest, labels []stri
 	if r.Scope.Namespace != "" && !inhabited(a.core.Fleet(f.Name).Objects, r.Scope) {
 		return outcome{}, uninhabited(r.Scope)
 	}
-	return a.addHold(f, federation.Hold{Kind: federation.Freeze, Scope: r.Scope, Labels: labels, Until: r.Until, Declared: r.Declared}, func(hold federation.Hold) string {
+	return a.addHold(f, w, federation.Hold{Kind: federation.Freeze, Scope: r.Scope, Labels: labels, Until: r.Until, Declared: r.Declared}, func(hold federation.Hold) string {
 		what := "fleet " + string(f.Name)
 		if hold.Scope != (federation.Scope{}) {
 			what = hold.Scope.String() + " of " + what
@@ -111,7 +111,7 @@ func uninhabited(s federation.Scope) error {
 }
 
 // addHold numbers a hold and checks that it can be recorded.
-func (a attempt) addHold(f *federation.FleetState, hold federation.Hold, says func(federation.Hold) string) (outcome, error) {
+func (a attempt) addHold(f *federation.FleetState, w federation.Within, hold federation.Hold, says func(federation.Hold) string) (outcome, error) {
 	hold.ID, hold.Fleet, hold.From = f.NextHold(), f.Name, f.Target.Revision
 	for _, o := range a.pending {
 		if other, ok := o.decision.Body.(federation.Hold); ok && other.ID == hold.ID && other.Fleet == f.Name {
@@ -121,8 +121,14 @@ func (a attempt) addHold(f *federation.FleetState, hold federation.Hold, says fu
 	if err := a.future(hold.Until); err != nil {
 		return outcome{}, err
 	}
-	if len(f.Holds) >= federation.MaxHolds {
-		return outcome{}, fmt.Errorf("fleet %s has %d holds, which is the limit; release one first, see chancery hold ls: %w", f.Name, len(f.Holds), ErrRefused)
+	own := 0
+	for _, other := range f.Holds {
+		if w.Speaks(other.Hold) {
+			own++
+		}
+	}
+	if err := holdQuota.check(f.Name, len(f.Holds), w, own); err != nil {
+		return outcome{}, err
 	}
 	if err := hold.Validate(); err != nil {
 		return outcome{}, fmt.Errorf("%w: %w", err, ErrRefused)
@@ -158,6 +164,9 @@ func release(f *federation.FleetState, id string) (outcome, error) {
 }
 
 func noHold(f *federation.FleetState, id string) error {
+	if f.Proposal(id) != nil {
+		return fmt.Errorf("%s is a proposal; end it with chancery hold reject %[1]s: %[2]w", id, ErrRefused)
+	}
 	return fmt.Errorf("fleet %s has no hold %q; see chancery hold ls: %w", f.Name, id, ErrRefused)
 }
 

@@ -62,7 +62,7 @@ const (
 type RollbackPlan struct {
 	Fleet ledger.FleetName `json:"fleet"`
 	// Digest covers the restore point, the objects with their bad and good versions, what is missing
-	// and what becomes exposed. Stamps do not affect it.
+	// and what becomes exposed. Stamps do not affect it, and for a pin the objects do not.
 	Digest   string          `json:"digest" doc:"digest of the plan; pass it as expect to carry out exactly this plan"`
 	From     uint64          `json:"from" doc:"revision that is served now"`
 	Pin      bool            `json:"pin,omitempty" doc:"the whole revision is served"`
@@ -293,15 +293,17 @@ func (p *Planner) plan(ctx context.Context, r RollbackRequest) (planned, error) 
 	if err := p.compilePlan(ctx, b, &out); err != nil {
 		return planned{}, notKept(err)
 	}
-	if r.Pin {
+	what := out.key
+	if r.Pin { // which serves the same whatever changes meanwhile, so that no team can void its proposal by an edit
 		out.After = b.point.Fingerprint
+		what = out.After.String()
 	}
 	out.Digest = digestOf(struct {
 		Key     string
 		Missing []string
 		Exposes []Exposure
 		Loses   bool
-	}{out.key, out.Missing, out.Exposes, out.Loses != ""})
+	}{what, out.Missing, out.Exposes, out.Loses != ""})
 	out.bound()
 	plans.last = &out
 	return out, nil
@@ -694,6 +696,14 @@ func (p *Planner) compilePlan(ctx context.Context, b planBasis, out *planned) er
 			found[rep.Object][string(f.Code)+f.Path+f.Message] = true
 		}
 	}
+	// What only the platform may set protects nothing in a team's namespace.
+	dropIneffective := func() {
+		out.Exposes = slices.DeleteFunc(out.Exposes, func(e Exposure) bool {
+			rep, _ := c.Report(e.Object)
+			return rep.Serving.IsZero() && slices.ContainsFunc(rep.Findings, func(f projector.Finding) bool { return f.Code == projector.CodePlatform })
+		})
+	}
+	dropIneffective()
 	c.Changed() // reset the set of changed reports
 	good, err := p.toServe(out.objects)
 	if err != nil {
@@ -701,6 +711,7 @@ func (p *Planner) compilePlan(ctx context.Context, b planBasis, out *planned) er
 	}
 	c.SetOverlay(compile.OverlayChange{Hold: good, LastGood: good})
 	after := c.Compile()
+	dropIneffective()
 	if err := ctx.Err(); err != nil {
 		return err
 	}

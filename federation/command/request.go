@@ -41,6 +41,17 @@ type Request struct {
 	Rejoin           *RejoinRequest
 }
 
+// HoldID returns the hold that a command releases or extends, or "".
+func (r Request) HoldID() string {
+	switch {
+	case r.Release != nil:
+		return r.Release.ID
+	case r.Extend != nil:
+		return r.Extend.ID
+	}
+	return ""
+}
+
 // LabelRequest gives a label to a revision. With Revision 0 it removes the label.
 type LabelRequest struct {
 	Name     string
@@ -71,7 +82,7 @@ func (a attempt) carryOut(f *federation.FleetState, c Prepared) (outcome, error)
 	case r.Rollback != nil:
 		return a.rollBack(f, *r.Rollback, r.Within, c.planned)
 	case r.Freeze != nil:
-		return a.freeze(f, *r.Freeze, c.labels)
+		return a.freeze(f, *r.Freeze, r.Within, c.labels)
 	case r.Extend != nil:
 		return a.extend(f, *r.Extend)
 	case r.Release != nil:
@@ -128,7 +139,6 @@ func within(f *federation.FleetState, r Request) error {
 	if len(r.Within) == 0 {
 		return nil
 	}
-	id := ""
 	switch {
 	case r.Rollback != nil && r.Rollback.Emergency:
 		return beyond(r.Within, "an emergency, which skips the fleet's gates,")
@@ -136,16 +146,14 @@ func within(f *federation.FleetState, r Request) error {
 		return nil
 	case r.Freeze != nil && r.Within.Covers(r.Freeze.Scope):
 		return nil
+	case r.Freeze != nil && len(r.Within) == 1 && r.Within.Covers(federation.Scope{Cluster: r.Within[0].Cluster, Namespace: r.Freeze.Scope.Namespace}) && r.Freeze.Scope.Cluster == "":
+		return fmt.Errorf("you may hold only %s; add --cluster %s: %w", r.Within, r.Within[0].Cluster, ErrForbidden)
 	case r.Freeze != nil:
 		return beyond(r.Within, "a freeze of "+r.Freeze.Scope.String())
-	case r.Release != nil:
-		id = r.Release.ID
-	case r.Extend != nil:
-		id = r.Extend.ID
-	default:
+	case r.Release == nil && r.Extend == nil:
 		return beyond(r.Within, "a command for the whole fleet")
 	}
-	if hold := f.Hold(id); hold != nil && !r.Within.Speaks(hold.Hold) {
+	if hold := f.Hold(r.HoldID()); hold != nil && !r.Within.Speaks(hold.Hold) {
 		return beyond(r.Within, fmt.Sprintf("%s, which %s made,", hold.ID, hold.By.Name))
 	}
 	return nil

@@ -188,3 +188,17 @@ func TestADeclaredHoldIsApproved(t *testing.T) {
 		t.Errorf("%d proposals were recorded", n)
 	}
 }
+
+// TestAnEditDoesNotVoidAProposedPin: the pin serves the same, so no team can keep an operator from pinning.
+func TestAnEditDoesNotVoidAProposedPin(t *testing.T) {
+	w := newWorld(t)
+	h, stop := w.startWith("a", approving)
+	defer stop()
+	w.broken(h)
+	proposal := w.do(h, command.Request{Rollback: &command.RollbackRequest{Pin: true}}).Proposal
+	w.stamped("later", fmt.Sprintf(webSpec, 2500))
+	w.settled(h, "the edit", served(2500))
+	if _, err := h.Do(t.Context(), command.Request{Actor: bob, Approve: &command.ApproveRequest{ID: proposal}}); err != nil {
+		t.Error(err)
+	}
+}

@@ -21,8 +21,8 @@ import (
 
 // The bounds on Hold resources.
 const (
-	// maxDeclared bounds the Hold resources that count, the first by name.
-	maxDeclared = 1000
+	// maxDeclared bounds the Hold resources that count, the first by name, and maxDeclaredEach those of one namespace.
+	maxDeclared, maxDeclaredEach = 1000, 20
 	// declaredRetry is how long one that was refused waits until it is tried again.
 	declaredRetry = 30 * time.Second
 	// declaredPeriod is how often refused Hold resources are looked at while nothing changes.
@@ -249,6 +249,12 @@ func holdResources(p *projector.State) []ledger.ObjectKey {
 		}
 	}
 	slices.SortFunc(keys, ledger.ObjectKey.Compare)
+	seen := map[federation.Scope]int{}
+	keys = slices.DeleteFunc(keys, func(k ledger.ObjectKey) bool {
+		own := federation.Scope{Cluster: k.Cluster, Namespace: k.Namespace}
+		seen[own]++
+		return seen[own] > maxDeclaredEach
+	})
 	return keys[:min(len(keys), maxDeclared)]
 }
 

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 )
@@ -25,11 +26,12 @@ func (v View) displaced(k ledger.ObjectKey) bool {
 }
 
 // WithDisplaced returns the objects and those that they displaced, whose deletions are pending as well.
-// They would be served in their place.
+// They would be served in their place. It adds the rejected ones of the same namespaces, which nobody
+// sees as pending, and which could become valid later.
 func (v View) WithDisplaced(objects []ledger.ObjectKey) []ledger.ObjectKey {
-	leaves := map[ledger.ObjectKey]bool{}
+	leaves, namespaces := map[ledger.ObjectKey]bool{}, map[federation.Scope]bool{}
 	for _, k := range objects {
-		leaves[k] = true
+		leaves[k], namespaces[federation.Scope{Cluster: k.Cluster, Namespace: k.Namespace}] = true, true
 	}
 	pending := v.Objects.Deletions().Pending()
 	for more := true; more; {
@@ -40,7 +42,9 @@ func (v View) WithDisplaced(objects []ledger.ObjectKey) []ledger.ObjectKey {
 				continue
 			}
 			r, _ := v.Compiler.Report(k)
-			if slices.ContainsFunc(r.Findings, func(f projector.Finding) bool { return f.Other != nil && leaves[*f.Other] }) {
+			invalid := !slices.ContainsFunc(r.Findings, func(f projector.Finding) bool { return f.Other != nil })
+			if invalid && namespaces[federation.Scope{Cluster: k.Cluster, Namespace: k.Namespace}] ||
+				slices.ContainsFunc(r.Findings, func(f projector.Finding) bool { return f.Other != nil && leaves[*f.Other] }) {
 				leaves[k], more = true, true
 			}
 		}

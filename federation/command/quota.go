@@ -1,0 +1,36 @@
+package command
+
+import (
+	"fmt"
+
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/ledger"
+)
+
+// quota bounds the holds or the proposals of a fleet. No team can use up those of other teams, and all teams
+// together leave a quarter to operators.
+type quota struct {
+	fleet, team  int
+	what, remedy string
+}
+
+var (
+	holdQuota     = quota{fleet: federation.MaxHolds, team: 16, what: "holds", remedy: "release one first"}
+	proposalQuota = quota{fleet: federation.MaxProposals, team: 8, what: "pending proposals", remedy: "approve or reject some"}
+)
+
+// check refuses one more. The fleet has all, of which own are within what the actor may hold.
+func (q quota) check(fleet ledger.FleetName, all int, w federation.Within, own int) error {
+	var full string
+	switch {
+	case all >= q.fleet:
+		full = fmt.Sprintf("fleet %s has %d %s, which is the limit", fleet, all, q.what)
+	case len(w) > 0 && own >= q.team:
+		full = fmt.Sprintf("%s has %d %s, which is the limit", w, own, q.what)
+	case len(w) > 0 && all >= q.fleet*3/4:
+		full = fmt.Sprintf("fleet %s has %d %s, and the rest is reserved for operators", fleet, all, q.what)
+	default:
+		return nil
+	}
+	return fmt.Errorf("%s; %s, see chancery hold ls: %w", full, q.remedy, ErrRefused)
+}
