@@ -3,7 +3,6 @@ issues:
   max-issues-per-linter: 0
   max-same-issues: 0
 run:
-  timeout: 30m
   build-tags: [soak]
 linters:
   default: none

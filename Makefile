@@ -9,7 +9,8 @@ SHELL := bash
 # gRPC's trace pages execute templates, and then the linker keeps every exported method: 12 MB.
 export GOFLAGS ?= -buildvcs=false -trimpath -tags=grpcnotrace -gcflags=all=-dwarf=false -ldflags=-s
 export CGO_ENABLED ?= 0
-# The compiler takes a quarter less processor time with it. Benchmarks, the demo and the soak run with Go's default.
+# For builds, linters and tests: the compiler takes a quarter less processor time with it. What is measured runs with AS_GIVEN.
+AS_GIVEN := GOGC=$(GOGC)
 export GOGC ?= 400
 # The program that the tests run: what make build has built.
 export CHANCERY_BIN ?= $(CURDIR)/bin/chancery
@@ -62,7 +63,7 @@ check: static test test-kubernetes race fuzz sim ## everything, the race detecto
 
 .PHONY: demo
 demo: build envoy ## the guided tour through a real Envoy; SCRIPT=1 walks it without a terminal
-	GOGC= bin/chancery demo --envoy $(ENVOY) $(if $(SCRIPT),--script)
+	$(AS_GIVEN) bin/chancery demo --envoy $(ENVOY) $(if $(SCRIPT),--script)
 
 .PHONY: image
 image: ## build the image for amd64 and arm64 into .cache/image, an OCI layout
@@ -84,7 +85,7 @@ generate: ## write the generated code anew
 
 .PHONY: bench
 bench: envoy nats kubernetes ## run BENCH COUNT times and print medians; the raw numbers stay in .cache/bench
-	GOGC= tools/bench.sh '$(BENCH)' '$(COUNT)'
+	$(AS_GIVEN) tools/bench.sh '$(BENCH)' '$(COUNT)'
 
 .PHONY: chaos
 chaos: ## run the simulator with one SEED, the way to see a printed failure again
@@ -106,7 +107,7 @@ fuzz: ## fuzz every target for FUZZTIME
 
 .PHONY: soak
 soak: installer envoy nats prometheus kubernetes helm previous ## the full counts: hours
-	GOGC= CHANCERY_SOAK=1 go test -tags soak,grpcnotrace -shuffle=on -timeout 24h ./...
+	$(AS_GIVEN) CHANCERY_SOAK=1 go test -tags soak,grpcnotrace -shuffle=on -timeout 24h ./...
 	bin/chancery chaos sim --seed 1 --seeds 100 --steps 100000
 	tools/fuzz.sh 1h
 
