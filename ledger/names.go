@@ -162,15 +162,15 @@ func ParseObjectKey(s string) (ObjectKey, error) {
 
 // Compare orders keys by cluster, group, kind, namespace and name.
 func (k ObjectKey) Compare(o ObjectKey) int {
-	for _, c := range [...]int{
-		strings.Compare(string(k.Cluster), string(o.Cluster)),
-		strings.Compare(k.Group, o.Group),
-		strings.Compare(k.Kind, o.Kind),
-		strings.Compare(k.Namespace, o.Namespace),
-	} {
-		if c != 0 {
-			return c
-		}
+	switch {
+	case k.Cluster != o.Cluster:
+		return strings.Compare(string(k.Cluster), string(o.Cluster))
+	case k.Group != o.Group:
+		return strings.Compare(k.Group, o.Group)
+	case k.Kind != o.Kind:
+		return strings.Compare(k.Kind, o.Kind)
+	case k.Namespace != o.Namespace:
+		return strings.Compare(k.Namespace, o.Namespace)
 	}
 	return strings.Compare(k.Name, o.Name)
 }

@@ -734,6 +734,7 @@ func (c *compiler) groupsOf(h *routing.Host) []*group {
 	}
 	k := named{cluster, h.Hostname}
 	take(c.x.groupsHost.bucket(k))
+	sorted := len(out) // as each bucket is
 	if c.around(cluster).regex {
 		take(c.x.groupsRegex.bucket(cluster))
 	}
@@ -750,7 +751,9 @@ func (c *compiler) groupsOf(h *routing.Host) []*group {
 	case routing.IsGlob(h.Hostname):
 		take(c.x.groupsExact.bucket(cluster))
 	}
-	slices.SortStableFunc(out, (*group).compare)
+	if len(out) > sorted {
+		slices.SortStableFunc(out, (*group).compare)
+	}
 	return out
 }
 
