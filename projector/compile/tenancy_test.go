@@ -1,6 +1,7 @@
 package compile_test
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -890,23 +891,45 @@ func TestReportedInterference(t *testing.T) {
 	}
 }
 
-// TestAQueryIsNoLongerPath: a prefix with a question mark matches nothing, and must not lead its tenant's wider route to
-// others' requests.
-func TestAQueryIsNoLongerPath(t *testing.T) {
-	var steps []step
-	for _, m := range []string{
-		`{name: cart, namespace: wiki}, spec: {hostname: q.test, prefix: /cart/, service: "10.0.4.1:80"}`,
-		`{name: a, namespace: aaa}, spec: {hostname: q.test, prefix: "/cart/?", service: "10.9.9.9:80"}`,
-		`{name: b, namespace: aaa}, spec: {hostname: q.test, prefix: /, precedence: 1, service: "10.9.9.9:80"}`,
-	} {
-		o := readYAML(t, "east", []byte("{apiVersion: getambassador.io/v3alpha1, kind: Mapping, metadata: "+m+"}"), 0)[0]
-		steps = append(steps, step{k: o.Key, raw: o.Raw})
-	}
+// TestOperatorsOfAGroupCountTogether: the headers of all Mappings with one match are added to each request.
+func TestOperatorsOfAGroupCountTogether(t *testing.T) {
 	in := newInstall(t, projector.DefaultSettings())
-	for _, s := range steps {
-		in.do(s)
-		if got := in.answers([]explain.Request{ask(t, "http://q.test/cart/?id=1")})[0]; !strings.Contains(got, "10_0_4_1") && !strings.Contains(got, "10.0.4.1") {
-			t.Errorf("after %s: %s", s.k, got)
+	for i := range 17 {
+		o := readYAML(t, "east", fmt.Appendf(nil, `{apiVersion: getambassador.io/v3alpha1, kind: Mapping, metadata: {name: m%02d, namespace: aaa},
+  spec: {hostname: q.test, prefix: /, service: "10.9.9.9:80", add_response_headers: {x-%[1]d: {value: "%%REQ(a)%%%%REQ(a)%%"}}}}`, i), 0)[0]
+		in.put(o.Key, o.Raw)
+		snapshot := in.c.Compile().Snapshot
+		if r, _ := in.c.Report(o.Key); (r.State == projector.Rejected) != (i == 16) {
+			t.Errorf("Mapping %d: %+v", i, r)
+		}
+		bounded := false
+		for r := range snapshot.All(projector.Routes) {
+			bounded = bounded || bytes.Contains(r.Bytes, []byte("%REQ(a):65536%"))
+		}
+		if bounded != (i > 0) {
+			t.Errorf("with %d operators, bounded is %t", 2*(i+1), bounded)
+		}
+	}
+}
+
+// TestPathsThatOnlySeemLonger take nothing from an older route.
+func TestPathsThatOnlySeemLonger(t *testing.T) {
+	for name, specs := range map[string][]string{
+		"a query":           {`prefix: /cart/`, `prefix: "/cart/?"`, `prefix: /, precedence: 1`},
+		"letters of a path": {`prefix: /cart/, case_sensitive: false`, `prefix: /c, precedence: 1`, `prefix: /cart/, precedence: 1`},
+	} {
+		in := newInstall(t, projector.DefaultSettings())
+		for i, spec := range specs {
+			namespace, service := "aaa", "10.9.9.9"
+			if i == 0 {
+				namespace, service = "wiki", "10.0.4.1"
+			}
+			o := readYAML(t, "east", fmt.Appendf(nil, `{apiVersion: getambassador.io/v3alpha1, kind: Mapping, metadata: {name: m%d, namespace: %s},
+  spec: {hostname: q.test, service: "%s:80", %s}}`, i, namespace, service, spec), 0)[0]
+			in.put(o.Key, o.Raw)
+			if got := in.answers([]explain.Request{ask(t, "http://q.test/cart/?id=1")})[0]; !strings.Contains(got, "10.0.4.1") {
+				t.Errorf("%s, after %s: %s", name, spec, got)
+			}
 		}
 	}
 }

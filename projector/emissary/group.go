@@ -70,6 +70,26 @@ type roles struct {
 	redirect, shadow *routing.Rule
 }
 
+// addsTooMuch returns an error if the members and m have too many command operators in a field together.
+func (r *roles) addsTooMuch(m *routing.Rule) (field string, err error) {
+	if len(r.members) == 0 || len(m.Route.AddRequestHeaders)+len(m.Route.AddResponseHeaders) == 0 {
+		return "", nil
+	}
+	request, response := map[ir.HeaderValue]bool{}, map[ir.HeaderValue]bool{}
+	for _, m := range append(slices.Clip(r.members), m) {
+		for _, h := range m.Route.AddRequestHeaders {
+			request[h] = true
+		}
+		for _, h := range m.Route.AddResponseHeaders {
+			response[h] = true
+		}
+	}
+	if err := ir.CheckOperatorCount(formatsIn(slices.Collect(maps.Keys(request)))); err != nil {
+		return "spec.add_request_headers", err
+	}
+	return "spec.add_response_headers", ir.CheckOperatorCount(formatsIn(slices.Collect(maps.Keys(response))))
+}
+
 func (r *roles) take(m *routing.Rule) {
 	switch {
 	case m.Shadow:
@@ -100,6 +120,9 @@ func (r *roles) refuse(m *routing.Rule) *projector.Finding {
 		return because(projector.CodeRedirect, "spec.host_redirect", fmt.Sprintf("%s already redirects this match", r.redirect.Key), r.redirect)
 	case m.Answers() && len(r.members) > 0:
 		return because(projector.CodeRedirect, "spec.host_redirect", fmt.Sprintf("%s already routes this match", r.members[0].Key), r.members[0])
+	}
+	if field, err := r.addsTooMuch(m); err != nil {
+		return because(projector.CodeGroup, field, "with the other Mappings of the same match, it "+err.Error(), r.members[0])
 	}
 	return nil
 }
@@ -148,6 +171,7 @@ func flatten(g *routing.Group, first *routing.Rule, members []*routing.Rule, red
 		take(&s, m)
 		g.Host, g.HostRegex = m.Host, m.HostRegex
 	}
+	s.Route.AddRequestHeaders, s.Route.AddResponseHeaders = boundedHeaders(s.Route.AddRequestHeaders), boundedHeaders(s.Route.AddResponseHeaders)
 	g.Labels = s.Labels
 	if len(members) > 1 {
 		reportShared(all, found)

@@ -29,18 +29,27 @@ func addable(f *findings, path string, add map[string]getambassador.AddedHeader)
 		}
 		ok = formatted(f, at, add[name].Value) && ok
 	}
-	if err := ir.CheckOperatorCount(formatsOf(add)); err != nil {
+	if err := ir.CheckOperatorCount(formatsIn(headerValues(add))); err != nil {
 		f.errorf(projector.CodeInvalid, path, err.Error())
 		return false
 	}
 	return ok
 }
 
-func formatsOf(add map[string]getambassador.AddedHeader) (formats []string) {
-	for _, h := range add {
+func formatsIn(headers []ir.HeaderValue) (formats []string) {
+	for _, h := range headers {
 		formats = append(formats, h.Value)
 	}
 	return formats
+}
+
+// boundedHeaders returns the headers of one field with the bounds of ir.Bounded.
+func boundedHeaders(headers []ir.HeaderValue) []ir.HeaderValue {
+	bounded, out := ir.Bounded(formatsIn(headers)), slices.Clone(headers)
+	for i := range out {
+		out[i].Value = bounded(out[i].Value)
+	}
+	return out
 }
 
 // removable checks the headers that are to be removed.
@@ -69,10 +78,9 @@ func headerValues(m map[string]getambassador.AddedHeader) []ir.HeaderValue {
 		return nil
 	}
 	var out []ir.HeaderValue
-	bounded := ir.Bounded(formatsOf(m))
 	for _, name := range slices.Sorted(maps.Keys(m)) {
 		h := m[name]
-		out = append(out, ir.HeaderValue{Name: name, Value: bounded(h.Value), Append: h.Append == nil || *h.Append})
+		out = append(out, ir.HeaderValue{Name: name, Value: h.Value, Append: h.Append == nil || *h.Append})
 	}
 	return out
 }

@@ -50,7 +50,7 @@ func readReplies(f *findings, path string, list []getambassador.ErrorResponseOve
 		for k, v := range fields {
 			fields[k] = bounded(v)
 		}
-		out = append(out, ir.LocalReply{Status: uint32(o.OnStatusCode), Body: bounded(b.TextFormat), JSON: fields, ContentType: b.ContentType})
+		out = append(out, ir.LocalReply{Status: uint32(o.OnStatusCode), Body: bounded(b.TextFormat), JSON: fields, ContentType: bounded(b.ContentType)})
 	}
 	return out
 }

@@ -10,6 +10,16 @@ import (
 	"github.com/chancery-dev/chancery/projector/ir"
 )
 
+func TestOrdinaryRewritesMayBeLong(t *testing.T) {
+	for _, pattern := range []string{"^/a|^/b", "[0-9a-f]{32}", "(.*)", "/foo/([0-9]*)/list", "/(v1|v2)/", "/$"} {
+		r := ir.Route{Action: ir.Action{Forward: []ir.Weighted{{Upstream: "u"}}}}
+		r.Rewrite.Regex = &ir.RegexRewrite{Pattern: pattern, Substitution: strings.Repeat("/segment", 12)}
+		if _, err := envoy.VirtualHost(ir.VirtualHost{Name: "v", Domains: []string{"*"}, Routes: []ir.Route{r}}); err != nil {
+			t.Errorf("%s: %v", pattern, err)
+		}
+	}
+}
+
 // TestErrors: what cannot be written is refused with the names of the resource
 // and of what is wrong.
 func TestErrors(t *testing.T) {
@@ -113,7 +123,7 @@ func TestErrors(t *testing.T) {
 		{route(ir.Route{Match: ir.Match{Query: []ir.HeaderMatch{{Name: "q", Value: ir.StringMatch{Exact: "a", Invert: true}}}}}), []string{"query parameter q"}},
 		{route(ir.Route{Match: ir.Match{Headers: []ir.HeaderMatch{{Value: ir.StringMatch{Exact: "a"}}}}}), []string{"Name"}},
 		{route(ir.Route{Rewrite: ir.Rewrite{Regex: &ir.RegexRewrite{Pattern: "^(.*)$", Substitution: strings.Repeat(`\1`, 33)}}}), []string{"32 times as long"}},
-		{route(ir.Route{Rewrite: ir.Rewrite{Regex: &ir.RegexRewrite{Pattern: "a.*?", Substitution: strings.Repeat("x", 33)}}}), []string{"32 times as long"}},
+		{route(ir.Route{Rewrite: ir.Rewrite{Regex: &ir.RegexRewrite{Pattern: "^a|b.*?", Substitution: strings.Repeat("x", 33)}}}), []string{"32 times as long"}},
 		{route(ir.Route{RateLimits: slices.Repeat([]ir.RateLimit{{Actions: []ir.RateLimitAction{{Header: &ir.HeaderEntry{Key: "k", Header: "a"}}}}}, 65)}), []string{"at most 64"}},
 		{route(ir.Route{Rewrite: ir.Rewrite{Path: "/p", Prefix: ptr("/q")}}), []string{"2 ways"}},
 		{route(ir.Route{Rewrite: ir.Rewrite{Host: "h", AutoHost: true}}), []string{"2 ways"}},

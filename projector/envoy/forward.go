@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"regexp"
 	"regexp/syntax"
+	"slices"
 	"strings"
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
@@ -171,8 +172,12 @@ func regexRewrite(r *ir.RegexRewrite) (*matcherv3.RegexMatchAndSubstitute, error
 		return nil, fmt.Errorf("rewrite: %w", err)
 	}
 	growth := 0
-	if !matchesOnce(parsed) {
-		growth = len(r.Substitution) / max(1, shortest(parsed))
+	if !anchored(parsed) {
+		match := max(1, shortest(parsed))
+		if takesRest(parsed) {
+			match += 4 // allows ordinary substitutions, and still bounds paths that are not UTF-8
+		}
+		growth = len(r.Substitution) / match
 	}
 	for i := 0; i < len(r.Substitution); i++ {
 		if r.Substitution[i] != '\\' {
@@ -199,29 +204,46 @@ func regexRewrite(r *ir.RegexRewrite) (*matcherv3.RegexMatchAndSubstitute, error
 // request could take a shared proxy's memory.
 const maxGrowth = 32
 
-// matchesOnce reports whether an expression is known to match only at the beginning of a path, or up to its end.
-func matchesOnce(re *syntax.Regexp) bool {
-	first, last := re, re
-	for first.Op == syntax.OpCapture || first.Op == syntax.OpConcat {
-		first = first.Sub[0]
+// anchored reports whether an expression matches only at the beginning of a path, or at its end.
+func anchored(re *syntax.Regexp) bool {
+	switch re.Op {
+	case syntax.OpBeginText, syntax.OpEndText:
+		return true
+	case syntax.OpCapture, syntax.OpConcat:
+		return slices.ContainsFunc(re.Sub, anchored)
+	case syntax.OpAlternate:
+		return !slices.ContainsFunc(re.Sub, func(sub *syntax.Regexp) bool { return !anchored(sub) })
+	default:
+		return false
 	}
-	for last.Op == syntax.OpCapture || last.Op == syntax.OpConcat {
-		last = last.Sub[len(last.Sub)-1]
+}
+
+// takesRest reports whether an expression ends with a greedy .* or .+, and so matches a path of valid UTF-8 once.
+func takesRest(re *syntax.Regexp) bool {
+	for re.Op == syntax.OpCapture || re.Op == syntax.OpConcat {
+		re = re.Sub[len(re.Sub)-1]
 	}
-	greedy := (last.Op == syntax.OpStar || last.Op == syntax.OpPlus) && last.Flags&syntax.NonGreedy == 0
-	return first.Op == syntax.OpBeginText || last.Op == syntax.OpEndText || greedy && last.Sub[0].Op == syntax.OpAnyCharNotNL
+	return (re.Op == syntax.OpStar || re.Op == syntax.OpPlus) && re.Flags&syntax.NonGreedy == 0 && re.Sub[0].Op == syntax.OpAnyCharNotNL
 }
 
 // shortest returns a lower bound for the length of an expression's matches.
-func shortest(re *syntax.Regexp) (n int) {
+func shortest(re *syntax.Regexp) int {
+	lengths, sum := make([]int, len(re.Sub)), 0
+	for i, sub := range re.Sub {
+		lengths[i] = shortest(sub)
+		sum += lengths[i]
+	}
 	switch re.Op {
 	case syntax.OpLiteral:
 		return len(re.Rune)
+	case syntax.OpCharClass, syntax.OpAnyChar, syntax.OpAnyCharNotNL:
+		return 1
 	case syntax.OpCapture, syntax.OpConcat, syntax.OpPlus:
-		for _, sub := range re.Sub {
-			n += shortest(sub)
-		}
-		return n
+		return sum
+	case syntax.OpRepeat:
+		return sum * re.Min
+	case syntax.OpAlternate:
+		return slices.Min(lengths)
 	default:
 		return 0
 	}

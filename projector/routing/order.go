@@ -16,6 +16,8 @@ type Route struct {
 	Standing projector.Standing
 	Host     string // as in a Mapping: exact, with a *, or "" for all
 	Path     string // the literal beginning
+	// Whole is the path of a route that ignores the case of letters, of which Path has only the beginning.
+	Whole string
 	// Covers means that the route takes every request for its hosts whose path begins with this text. "" means that it
 	// compares more than that.
 	Covers string
@@ -32,7 +34,7 @@ type Route struct {
 // Refines reports whether a route takes requests from an older one of another tenant: it is for
 // a longer path of the same hostnames, or of some of them.
 func (r Route) Refines(o Route) bool {
-	longer := len(strings.TrimRight(r.Path, "/")) > len(strings.TrimRight(o.Path, "/"))
+	longer := len(strings.TrimRight(r.Path, "/")) > len(strings.TrimRight(cmp.Or(o.Whole, o.Path), "/"))
 	return Within(r.Host, o.Host) && (longer || o.Default && r.Host != o.Host)
 }
 
@@ -243,7 +245,7 @@ func (o *order) put(younger []int) {
 
 // alike reports whether two routes are compared with others in the same way.
 func (r *Route) alike(o *Route) bool {
-	return r.Tenant == o.Tenant && r.Host == o.Host && r.Path == o.Path && r.Guest == o.Guest && r.Owner == o.Owner && r.Default == o.Default && r.Standing.Compare(o.Standing) == 0
+	return r.Tenant == o.Tenant && r.Host == o.Host && r.Path == o.Path && r.Whole == o.Whole && r.Guest == o.Guest && r.Owner == o.Owner && r.Default == o.Default && r.Standing.Compare(o.Standing) == 0
 }
 
 // behindAhead returns the place after which route i comes, so that it takes nothing that older routes get

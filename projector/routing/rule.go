@@ -77,7 +77,11 @@ func (r *Rule) Claims() []string {
 // Ordered returns what the order of routes between tenants depends on, except for the tenant and its
 // standing.
 func (r *Rule) Ordered() Route {
-	return Route{Host: strings.ToLower(r.claimedHost()), Path: r.literal()}
+	out := Route{Host: strings.ToLower(r.claimedHost()), Path: r.literal()}
+	if m := &r.Route.Match; m.IgnoreCase && m.PathKind != ir.PathRegex {
+		out.Whole = m.Path
+	}
+	return out
 }
 
 // claimedHost returns the hosts that the rule is about: an expression can be about all.
@@ -155,9 +159,8 @@ func (g *Group) Replies() bool {
 
 // Compare compares groups by the order in which their routes are tried. The first is less.
 func (g *Group) Compare(o *Group) int {
-	return cmp.Or(
-		o.Rank.Compare(g.Rank),
-		// Emissary sorts and then reverses: of equal ones the later is first.
-		o.First.Compare(g.First),
-	)
+	if c := o.Rank.Compare(g.Rank); c != 0 {
+		return c
+	}
+	return o.First.Compare(g.First) // Emissary sorts and then reverses: of equal ones the later is first
 }
