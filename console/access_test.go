@@ -226,6 +226,14 @@ func TestApproval(t *testing.T) {
 	if s := in.waitStatus(func(console.Status) bool { return true }); len(s.Holds) != 0 || !strings.Contains(strings.Join(s.Notes, "\n"), "p1 by alice needs approval by somebody else") {
 		t.Errorf("status: %q", s.Notes)
 	}
+	if r, err := bob.Review(ctx, "", "p1"); err != nil || r.Outdated != "" || r.Plan == nil || len(r.Plan.Objects) != 1 {
+		t.Errorf("review: %+v, %v", r, err)
+	}
+	in.follows.Store(true)
+	if r, err := bob.Review(ctx, "", "p1"); err == nil || !strings.Contains(err.Error(), "hub-b") {
+		t.Errorf("a follower does not name the replica to ask: %+v, %v", r, err)
+	}
+	in.follows.Store(false)
 	if _, err := alice.Approve(ctx, "p1", console.ApproveCommand{}); !errors.Is(err, console.ErrRefused) || !strings.Contains(err.Error(), "your own proposal") {
 		t.Errorf("one's own: %v", err)
 	}

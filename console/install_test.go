@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -20,12 +21,14 @@ import (
 
 	"github.com/chancery-dev/chancery/console"
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/federation/hub"
 	core "github.com/chancery-dev/chancery/federation/install"
 	"github.com/chancery-dev/chancery/federation/pki"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/boltstore"
 	"github.com/chancery-dev/chancery/ledger/ledgertest"
+	"github.com/chancery-dev/chancery/ledger/replica"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/snapshots"
 )
@@ -36,6 +39,8 @@ const patience = 3 * time.Minute
 // install is a real hub on a real ledger and snapshots, with a stream and an edge
 // that are nothing but this.
 type install struct {
+	follows atomic.Bool // the hub plans as a replica that does not decide
+
 	t         *testing.T
 	authority *pki.Authority
 	store     *boltstore.Store
@@ -115,7 +120,7 @@ func start(t *testing.T, change ...func(*hub.Config)) *install {
 		c(&cfg)
 	}
 	in.hub = hub.New(cfg)
-	api := console.Config{Hub: in.hub, Ledger: in.store, Snapshots: in.snapshots, Authority: in.authority, Build: "test", Logger: log}
+	api := console.Config{Hub: replicaOf{in.hub, in}, Ledger: in.store, Snapshots: in.snapshots, Authority: in.authority, Build: "test", Logger: log}
 	members, joins := console.New(api), console.Joins(api)
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if pki.Joins(r.TLS) {
@@ -347,3 +352,16 @@ func (s *cluster) gateway() []ledger.Incoming {
 }
 
 func (in *install) key() ed25519.PublicKey { return ledgertest.Public("hub") }
+
+// replicaOf is the hub of an install, which may pretend to follow another.
+type replicaOf struct {
+	*hub.Hub
+	in *install
+}
+
+func (r replicaOf) Plan(ctx context.Context, ask command.RollbackRequest) (command.RollbackPlan, error) {
+	if r.in.follows.Load() {
+		return command.RollbackPlan{}, &hub.NotDecidingError{Leader: replica.Holder{Replica: "hub-b"}}
+	}
+	return r.Hub.Plan(ctx, ask)
+}

@@ -135,8 +135,9 @@ func (s *server) review(ctx context.Context, fleet, id string) (Review, error) {
 		})
 		return out, err
 	}
+	var elsewhere *hub.NotDecidingError
 	switch {
-	case errors.Is(err, command.ErrRefused):
+	case errors.Is(err, command.ErrRefused) && !errors.As(err, &elsewhere) && !errors.Is(err, errNoPlans):
 		out.Outdated = refusal(err).Error()
 		return out, nil
 	case err != nil:

@@ -85,5 +85,7 @@ func (*StoredHub) Join(context.Context, federation.Joining) (ledger.ClusterAdded
 
 // Plan returns an error.
 func (*StoredHub) Plan(context.Context, command.RollbackRequest) (command.RollbackPlan, error) {
-	return command.RollbackPlan{}, fmt.Errorf("cannot plan with --offline; start chancery serve and omit the flag: %w", command.ErrRefused)
+	return command.RollbackPlan{}, errNoPlans
 }
+
+var errNoPlans = fmt.Errorf("cannot plan with --offline; start chancery serve and omit the flag: %w", command.ErrRefused)

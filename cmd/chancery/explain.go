@@ -72,6 +72,9 @@ unknown. Endpoints are known only with -f. Checks that Envoy makes before routin
 			if err != nil {
 				return err
 			}
+			if len(flags.files) == 0 && cmd.Flags().Changed("cluster") {
+				return usageError("--cluster is for objects in files; to choose a cluster's fleet, use --fleet")
+			}
 			var e explain.Explanation
 			if len(flags.files) > 0 {
 				e, err = flags.offline(cmd, g.cluster, settings, request)

@@ -39,8 +39,10 @@ last good versions. Secrets are omitted, because the ledger has none of their da
 			if objects {
 				return showObjects(cmd, g, args[0], served)
 			}
-			if served {
-				return usageError("--served needs --objects")
+			for _, flag := range []string{"served", "cluster", "namespace"} {
+				if cmd.Flags().Changed(flag) {
+					return usageError("--" + flag + " needs --objects")
+				}
 			}
 			if err := checkMoment(args[0]); err != nil {
 				return err

@@ -39,7 +39,8 @@ func planText(b *strings.Builder, p console.RollbackPreview, o Options) {
 		}
 		planned(b, p, o)
 	case len(p.Objects) == 0:
-		fmt.Fprintf(b, "Nothing to roll back: nothing that changed since %s is served.\n", point(p))
+		fmt.Fprintf(b, "Nothing to roll back to %s.\n", point(p))
+		rollbackObjections(b, p)
 		heldBack(b, p)
 	default:
 		fmt.Fprintf(b, "Roll back to %s. Changed since then:\n", point(p))

@@ -45,8 +45,11 @@ func (a attempt) approveDeletions(f *federation.FleetState, r ApproveDeletionsRe
 	case len(clusters) == 1:
 		approved := pending[clusters[0]]
 		body := projector.DeletionApproval{Cluster: clusters[0], Position: newest}
-		if all := in.WithDisplaced(approved); len(all) <= maxNamedDeletions {
+		switch all := in.WithDisplaced(approved); {
+		case len(all) <= maxNamedDeletions:
 			body.Objects, body.Position = all, in.Objects.Position()
+		case len(r.Objects) > 0: // without names it would be of every namespace
+			body.Objects = approved
 		}
 		n, names := len(approved), federation.SomeOf(approved)
 		return outcome{

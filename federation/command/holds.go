@@ -123,7 +123,7 @@ func (a attempt) addHold(f *federation.FleetState, w federation.Within, hold fed
 	}
 	own := 0
 	for _, other := range f.Holds {
-		if w.Speaks(other.Hold) {
+		if other.By != federation.HubActor && w.Speaks(other.Hold) {
 			own++
 		}
 	}

@@ -62,7 +62,7 @@ const (
 type RollbackPlan struct {
 	Fleet ledger.FleetName `json:"fleet"`
 	// Digest covers the restore point, the objects with their bad and good versions, what is missing
-	// and what becomes exposed. Stamps do not affect it, and for a pin the objects do not.
+	// and what becomes exposed. Stamps do not affect it. For a pin it covers only the revision.
 	Digest   string          `json:"digest" doc:"digest of the plan; pass it as expect to carry out exactly this plan"`
 	From     uint64          `json:"from" doc:"revision that is served now"`
 	Pin      bool            `json:"pin,omitempty" doc:"the whole revision is served"`
@@ -278,7 +278,7 @@ func (p *Planner) plan(ctx context.Context, r RollbackRequest) (planned, error) 
 		return planned{}, err
 	}
 	if err := out.hold(r).Validate(); errors.Is(err, federation.ErrHoldTooLarge) {
-		return planned{}, fmt.Errorf("%w: %w", err, ErrRefused) // fail before waiting for a compile
+		return planned{}, fmt.Errorf("%w; %s: %w", err, mostChanged(out.Objects), ErrRefused) // fail before waiting for a compile
 	}
 	if last := plans.last; r.Expect != "" && last != nil && last.key == out.key && last.Digest == r.Expect {
 		// The plan that the operator saw is already compiled. Other changes since then do not affect
@@ -293,20 +293,30 @@ func (p *Planner) plan(ctx context.Context, r RollbackRequest) (planned, error) 
 	if err := p.compilePlan(ctx, b, &out); err != nil {
 		return planned{}, notKept(err)
 	}
-	what := out.key
-	if r.Pin { // which serves the same whatever changes meanwhile, so that no team can void its proposal by an edit
-		out.After = b.point.Fingerprint
-		what = out.After.String()
-	}
 	out.Digest = digestOf(struct {
 		Key     string
 		Missing []string
 		Exposes []Exposure
 		Loses   bool
-	}{what, out.Missing, out.Exposes, out.Loses != ""})
+	}{out.key, out.Missing, out.Exposes, out.Loses != ""})
+	if r.Pin { // it serves the same whatever changes meanwhile
+		out.After = b.point.Fingerprint
+		out.Digest = digestOf([]any{out.To, out.After})
+	}
 	out.bound()
 	plans.last = &out
 	return out, nil
+}
+
+// mostChanged names the namespace with the most objects.
+func mostChanged(objects []PlannedObject) string {
+	counts, most := map[string]int{}, ""
+	for _, o := range objects {
+		if counts[o.Object.Namespace]++; counts[o.Object.Namespace] > counts[most] {
+			most = o.Object.Namespace
+		}
+	}
+	return fmt.Sprintf("%d are in namespace %s, and -n limits a rollback to one namespace", counts[most], most)
 }
 
 // notKept adds a remedy to the error if the payload of a version to be served was dropped.
@@ -582,10 +592,10 @@ func (p *Planner) compare(ctx context.Context, b planBasis, r RollbackRequest, t
 		if b.heldBy[k] != "" {
 			versions = append(versions, b.held[k])
 		}
-		back := false
+		back, same := false, false // same is of the last version, which is served
 		for _, v := range versions {
-			same, err := sameMeaning(good, v, then.labels)
-			if err != nil {
+			var err error
+			if same, err = sameMeaning(good, v, then.labels); err != nil {
 				return err
 			}
 			back = back || same // already rolled back, in the source or by another hold
@@ -598,7 +608,7 @@ func (p *Planner) compare(ctx context.Context, b planBasis, r RollbackRequest, t
 			}
 		}
 		switch {
-		case hold != "" && (!back || len(r.Objects) > 0):
+		case hold != "" && (!same || len(r.Objects) > 0):
 			out.Held = append(out.Held, HeldBack{k, hold})
 			continue
 		case back:
@@ -697,13 +707,12 @@ func (p *Planner) compilePlan(ctx context.Context, b planBasis, out *planned) er
 		}
 	}
 	// What only the platform may set protects nothing in a team's namespace.
-	dropIneffective := func() {
-		out.Exposes = slices.DeleteFunc(out.Exposes, func(e Exposure) bool {
-			rep, _ := c.Report(e.Object)
-			return rep.Serving.IsZero() && slices.ContainsFunc(rep.Findings, func(f projector.Finding) bool { return f.Code == projector.CodePlatform })
+	out.Exposes = slices.DeleteFunc(out.Exposes, func(e Exposure) bool {
+		rep, _ := c.Report(e.Object)
+		return rep.State == projector.Rejected && rep.Serving.IsZero() && slices.ContainsFunc(rep.Findings, func(f projector.Finding) bool {
+			return f.Code == projector.CodePlatform && f.Severity == projector.Error
 		})
-	}
-	dropIneffective()
+	})
 	c.Changed() // reset the set of changed reports
 	good, err := p.toServe(out.objects)
 	if err != nil {
@@ -711,7 +720,6 @@ func (p *Planner) compilePlan(ctx context.Context, b planBasis, out *planned) er
 	}
 	c.SetOverlay(compile.OverlayChange{Hold: good, LastGood: good})
 	after := c.Compile()
-	dropIneffective()
 	if err := ctx.Err(); err != nil {
 		return err
 	}

@@ -7,8 +7,8 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 )
 
-// quota bounds the holds or the proposals of a fleet. No team can use up those of other teams, and all teams
-// together leave a quarter to operators.
+// quota bounds the holds or the proposals of a fleet. Each team has a share, and all teams together leave a
+// quarter to operators and gates.
 type quota struct {
 	fleet, team  int
 	what, remedy string

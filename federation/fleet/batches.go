@@ -67,8 +67,8 @@ type failure struct {
 const (
 	maxReplaced = 3
 	maxCalm     = 5 * time.Second
-	// maxGateHolds leaves room for the holds of people.
-	maxGateHolds = federation.MaxHolds / 2
+	// maxGateHolds leaves room for the holds of teams, and operatorHolds for those of operators.
+	maxGateHolds, operatorHolds = federation.MaxHolds / 2, federation.MaxHolds / 8
 	// maxGateHeld is the number of objects in one hold of a gate.
 	maxGateHeld = 1000
 )
@@ -254,7 +254,13 @@ func (c *Core) halt(f *federation.FleetState, r *federation.Rollout) []federatio
 	if body.Rollout = r.ID; r.State == federation.Aborted {
 		body.Within = nil // an operator made it
 	}
-	if hold.Body = body; len(f.Holds) < maxGateHolds && body.Validate() == nil {
+	ofGates := 0
+	for _, h := range f.Holds {
+		if h.Rollout > 0 {
+			ofGates++
+		}
+	}
+	if hold.Body = body; ofGates < maxGateHolds && len(f.Holds) < federation.MaxHolds-operatorHolds && body.Validate() == nil {
 		return slices.Concat(out, []federation.Decision{hold, back}, c.replaceHolds(f, body))
 	}
 	return append(out, back)

@@ -1,6 +1,7 @@
 package hub
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -21,7 +22,7 @@ import (
 
 // The bounds on Hold resources.
 const (
-	// maxDeclared bounds the Hold resources that count, the first by name, and maxDeclaredEach those of one namespace.
+	// maxDeclared bounds the Hold resources that count, and maxDeclaredEach those of one namespace.
 	maxDeclared, maxDeclaredEach = 1000, 20
 	// declaredRetry is how long one that was refused waits until it is tried again.
 	declaredRetry = 30 * time.Second
@@ -189,7 +190,7 @@ func (d *declarer) look(ctx context.Context) {
 
 // due compares the Hold resources with the holds that they made.
 func (d *declarer) due(i Inside, now time.Time) []declaredWork {
-	keys := holdResources(i.Objects)
+	keys := holdResources(i.Objects, i.Fleet)
 	for k := range d.refused {
 		if !slices.Contains(keys, k) {
 			delete(d.refused, k)
@@ -240,22 +241,30 @@ func (d *declarer) due(i Inside, now time.Time) []declaredWork {
 	return out
 }
 
-// holdResources returns the Hold resources that count, in order.
-func holdResources(p *projector.State) []ledger.ObjectKey {
-	var keys []ledger.ObjectKey
+// holdResources returns the Hold resources that count, in order: those with an active hold or an open proposal, and
+// then the most recently changed.
+func holdResources(p *projector.State, f *federation.FleetState) []ledger.ObjectKey {
+	var all []*projector.Object
 	for o := range p.All() {
 		if fleet.IsHold(o.Key) && !p.Shadow(o.Key.Cluster) {
-			keys = append(keys, o.Key)
+			all = append(all, o)
 		}
 	}
+	slices.SortFunc(all, func(a, b *projector.Object) int { return cmp.Compare(b.Position, a.Position) })
+	var keys []ledger.ObjectKey
+	seen, others := map[federation.Scope]int{}, 0
+	for _, o := range all {
+		if d, made := f.Declared[o.Key]; !made || f.Hold(d.Hold) == nil && f.Proposal(d.Proposal) == nil {
+			own := federation.Scope{Cluster: o.Key.Cluster, Namespace: o.Key.Namespace}
+			if seen[own]++; seen[own] > maxDeclaredEach || others == maxDeclared {
+				continue
+			}
+			others++
+		}
+		keys = append(keys, o.Key)
+	}
 	slices.SortFunc(keys, ledger.ObjectKey.Compare)
-	seen := map[federation.Scope]int{}
-	keys = slices.DeleteFunc(keys, func(k ledger.ObjectKey) bool {
-		own := federation.Scope{Cluster: k.Cluster, Namespace: k.Namespace}
-		seen[own]++
-		return seen[own] > maxDeclaredEach
-	})
-	return keys[:min(len(keys), maxDeclared)]
+	return keys
 }
 
 // declaredOf names the version of a Hold resource.

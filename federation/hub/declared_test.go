@@ -127,7 +127,7 @@ func TestATeamDoesNotUseUpHolds(t *testing.T) {
 				w.declare(fmt.Sprintf("z%02d", n), `{"kind":"Freeze","reason":"x"}`)
 			}
 			w.wait(h, "the refusals", func(i hub.Inside) bool {
-				return len(i.Fleet.Holds)+len(i.Fleet.Proposals) == tt.made && len(i.Declined) == 20-tt.made &&
+				return len(i.Fleet.Holds)+len(i.Fleet.Proposals) == tt.made && len(i.Declined) == 20 &&
 					strings.Contains(i.Declined[0].Message, fmt.Sprintf("namespace default of cluster east has %d %s", tt.made, name))
 			})
 			w.do(h, command.Request{Freeze: &command.FreezeRequest{}})

@@ -30,7 +30,7 @@ func (r *reporting) reportHolds(declines *declines) {
 		why[d.Object] = d.Message
 	}
 	is := map[ledger.ObjectKey]struct{}{}
-	for _, k := range holdResources(r.core.Objects) {
+	for _, k := range holdResources(r.core.Objects, r.fleet) {
 		o := r.core.Objects.Get(k)
 		d, err := declaredOf(o)
 		if err != nil {
