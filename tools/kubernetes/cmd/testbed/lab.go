@@ -207,7 +207,8 @@ func labEnv(dir string, n int) []string {
 	if n != 1 {
 		kubeconfig = filepath.Join(dir, clusterName(n), "kubeconfig")
 	}
-	return []string{"TESTBED_DIR=" + dir, "KUBECONFIG=" + kubeconfig}
+	// kubectl names its cache after the server's address, which all labs share.
+	return []string{"TESTBED_DIR=" + dir, "KUBECONFIG=" + kubeconfig, "KUBECACHEDIR=" + filepath.Join(dir, "kubectl-cache")}
 }
 
 func clusterName(n int) string { return fmt.Sprintf("c%d", n) }
