@@ -68,26 +68,42 @@ type roles struct {
 	core             map[string]string // of the first, nil before another is compared with it
 	members          []*routing.Rule
 	redirect, shadow *routing.Rule
+	// request and response have the headers that the members add.
+	request, response operators
+}
+
+// operators has the number of command operators of each header that has any.
+type operators map[ir.HeaderValue]int
+
+// with returns a copy that has the headers too.
+func (o operators) with(headers []ir.HeaderValue) operators {
+	out := operators{}
+	maps.Copy(out, o)
+	for _, h := range headers {
+		if n := ir.CountOperators(h.Value); n > 0 {
+			out[h] = n
+		}
+	}
+	return out
+}
+
+func (o operators) check() error {
+	sum := 0
+	for _, n := range o {
+		sum += n
+	}
+	return ir.CheckOperatorCount(sum)
 }
 
 // addsTooMuch returns an error if the members and m have too many command operators in a field together.
 func (r *roles) addsTooMuch(m *routing.Rule) (field string, err error) {
-	if len(r.members) == 0 || len(m.Route.AddRequestHeaders)+len(m.Route.AddResponseHeaders) == 0 {
+	if len(r.members) == 0 {
 		return "", nil
 	}
-	request, response := map[ir.HeaderValue]bool{}, map[ir.HeaderValue]bool{}
-	for _, m := range append(slices.Clip(r.members), m) {
-		for _, h := range m.Route.AddRequestHeaders {
-			request[h] = true
-		}
-		for _, h := range m.Route.AddResponseHeaders {
-			response[h] = true
-		}
-	}
-	if err := ir.CheckOperatorCount(formatsIn(slices.Collect(maps.Keys(request)))); err != nil {
+	if err := r.request.with(m.Route.AddRequestHeaders).check(); err != nil {
 		return "spec.add_request_headers", err
 	}
-	return "spec.add_response_headers", ir.CheckOperatorCount(formatsIn(slices.Collect(maps.Keys(response))))
+	return "spec.add_response_headers", r.response.with(m.Route.AddResponseHeaders).check()
 }
 
 func (r *roles) take(m *routing.Rule) {
@@ -98,6 +114,9 @@ func (r *roles) take(m *routing.Rule) {
 		r.redirect = m
 	default:
 		r.members = append(r.members, m)
+		if len(m.Route.AddRequestHeaders)+len(m.Route.AddResponseHeaders) > 0 {
+			r.request, r.response = r.request.with(m.Route.AddRequestHeaders), r.response.with(m.Route.AddResponseHeaders)
+		}
 	}
 }
 

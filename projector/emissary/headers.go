@@ -29,7 +29,7 @@ func addable(f *findings, path string, add map[string]getambassador.AddedHeader)
 		}
 		ok = formatted(f, at, add[name].Value) && ok
 	}
-	if err := ir.CheckOperatorCount(formatsIn(headerValues(add))); err != nil {
+	if err := ir.CheckOperatorCount(ir.CountOperators(formatsIn(headerValues(add))...)); err != nil {
 		f.errorf(projector.CodeInvalid, path, err.Error())
 		return false
 	}

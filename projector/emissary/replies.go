@@ -37,7 +37,7 @@ func readReplies(f *findings, path string, list []getambassador.ErrorResponseOve
 			continue
 		}
 		formats := append(values(b.JSONFormat), b.TextFormat, b.ContentType)
-		err := ir.CheckOperatorCount(formats)
+		err := ir.CheckOperatorCount(ir.CountOperators(formats...))
 		for _, text := range formats {
 			err = cmp.Or(err, ir.CheckFormat(text))
 		}

@@ -48,15 +48,16 @@ const (
 	maxCopied    = 64 << 10 // bytes; more than the headers of a request have by default
 )
 
-// CheckOperatorCount returns an error if the formats of one field have too many operators together.
-func CheckOperatorCount(formats []string) error {
-	if n := countOperators(formats); n > maxOperators {
+// CheckOperatorCount returns an error if n operators are too many for the formats of one field together.
+func CheckOperatorCount(n int) error {
+	if n > maxOperators {
 		return fmt.Errorf("has %d command operators, at most %d; remove some", n, maxOperators)
 	}
 	return nil
 }
 
-func countOperators(formats []string) (n int) {
+// CountOperators returns the number of operators in formats.
+func CountOperators(formats ...string) (n int) {
 	for _, format := range formats {
 		for _, m := range operator.FindAllStringSubmatch(format, -1) {
 			if m[1] != "" {
@@ -73,7 +74,7 @@ var copying = regexp.MustCompile(`(?s)^(%(?:REQ|RESP|PATH|QUERY_PARAMS?|(?:REQUE
 // Bounded returns a function that limits the length of what each of a field's formats copies. Headers that one field
 // adds can be copied by the next, which would multiply their size. A field with few operators stays as it is.
 func Bounded(formats []string) func(format string) string {
-	if countOperators(formats) <= 2 {
+	if CountOperators(formats...) <= 2 {
 		return func(format string) string { return format }
 	}
 	return func(format string) string {
