@@ -10,7 +10,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/chancery-dev/chancery/federation"
-	"github.com/chancery-dev/chancery/federation/pki"
+	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/ledger"
 )
 
@@ -20,7 +20,6 @@ type right string
 // The rights.
 const (
 	rightFetch   right = "fetch"   // what is named by its content
-	rightServe   right = "serve"   // what an edge needs in order to work alone
 	rightView    right = "view"    // everything that there is to see
 	rightHold    right = "hold"    // holds in namespaces; which, the hub asks command.Request.Within
 	rightOperate right = "operate" // everything else
@@ -31,7 +30,7 @@ var rights = map[pki.Role][]right{
 	pki.Operator: {rightFetch, rightView, rightHold, rightOperate},
 	pki.Holder:   {rightFetch, rightView, rightHold},
 	pki.Viewer:   {rightFetch, rightView},
-	pki.Edge:     {rightFetch, rightServe},
+	pki.Edge:     {rightFetch},
 	pki.Hub:      {rightFetch},
 }
 
@@ -46,8 +45,6 @@ func forbidden(id pki.Identity, r right) string {
 		return out + "; ask an operator, or get a certificate from: chancery pki issue --role holder --namespaces CLUSTER/NAMESPACE"
 	case rightView:
 		return out + "; ask an operator for a certificate from: chancery pki issue --role viewer"
-	case rightServe:
-		return out + "; that is for certificates from: chancery pki issue --role edge"
 	case rightFetch, rightOperate:
 	}
 	return out + "; ask an operator, or get a certificate from: chancery pki issue --role operator"
@@ -140,5 +137,5 @@ func (s *server) allow(api huma.API) func(huma.Context, func(huma.Context)) {
 
 // content reports whether a path is of what edges fetch.
 func content(path string) bool {
-	return path == "/v1/target" || strings.HasPrefix(path, alonePath) || strings.HasPrefix(path, "/v1/snapshots/") || strings.HasPrefix(path, "/v1/chunks/")
+	return path == "/v1/target" || strings.HasPrefix(path, "/v1/snapshots/") || strings.HasPrefix(path, "/v1/chunks/")
 }

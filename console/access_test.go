@@ -17,7 +17,7 @@ import (
 	"github.com/chancery-dev/chancery/console"
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/hub"
-	"github.com/chancery-dev/chancery/federation/pki"
+	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/ledger"
 )
 
@@ -32,8 +32,6 @@ const (
 // access is who may use each operation of the API. There is none that is not here.
 var access = map[string]string{
 	"GET /v1/target": fetchers, "GET /v1/snapshots/{fingerprint}/manifest": fetchers, "GET /v1/chunks/{digest}": fetchers,
-
-	"GET /v1/alone/excerpt": "edge", "POST /v1/alone/record": "edge", "POST /v1/alone/rejoin": "edge",
 
 	"GET /v1/rollouts": viewers, "POST /v1/rollouts/steer": operators,
 	"GET /v1/status": viewers, "GET /v1/objects": viewers, "GET /v1/objects/{cluster}/{kind}/{namespace}/{name}": viewers,

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/chancery-dev/chancery/federation/command"
-	"github.com/chancery-dev/chancery/federation/pki"
+	"github.com/chancery-dev/chancery/internal/pki"
 )
 
 // Errors that callers of a client distinguish.

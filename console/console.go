@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"net/http"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -20,7 +19,7 @@ import (
 	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/federation/history"
 	"github.com/chancery-dev/chancery/federation/hub"
-	"github.com/chancery-dev/chancery/federation/pki"
+	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/boltstore"
 	"github.com/chancery-dev/chancery/ledger/replica"
@@ -111,8 +110,6 @@ type server struct {
 	verifying chan struct{} // one verification or replay at a time
 	moments   *moments
 	planning  chan struct{} // a place for each plan of objects, which is large and compiled
-
-	extracting sync.Map // by cluster, the one place for an excerpt
 }
 
 // New returns the handler of the API. Its server must request client certificates (see
@@ -174,7 +171,6 @@ func (s *server) routes() http.Handler {
 	s.registerReplay(api)
 	s.registerPast(api)
 	s.registerContent(api)
-	s.registerAlone(api)
 	s.registerProof(api)
 	s.registerExport(api)
 	outer := http.NewServeMux()

@@ -21,7 +21,7 @@ import (
 	"github.com/chancery-dev/chancery/console"
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/hub"
-	"github.com/chancery-dev/chancery/federation/pki"
+	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/backup"
 	"github.com/chancery-dev/chancery/ledger/ledgertest"

@@ -9,7 +9,7 @@ import (
 	"github.com/chancery-dev/chancery/console"
 	"github.com/chancery-dev/chancery/federation/fleet"
 	"github.com/chancery-dev/chancery/federation/hub"
-	"github.com/chancery-dev/chancery/federation/pki"
+	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/projector"
 )
 

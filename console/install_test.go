@@ -24,7 +24,7 @@ import (
 	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/federation/hub"
 	core "github.com/chancery-dev/chancery/federation/install"
-	"github.com/chancery-dev/chancery/federation/pki"
+	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/boltstore"
 	"github.com/chancery-dev/chancery/ledger/ledgertest"

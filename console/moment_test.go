@@ -14,7 +14,7 @@ import (
 
 	"github.com/chancery-dev/chancery/console"
 	"github.com/chancery-dev/chancery/federation/history"
-	"github.com/chancery-dev/chancery/federation/pki"
+	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/explain"

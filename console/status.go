@@ -492,3 +492,17 @@ func pendingDeletions(in hub.Inside) []PendingDeletion {
 	}
 	return out
 }
+
+// cutOff returns when an edge of a cluster was heard last, if all of them are offline, or zero.
+func cutOff(in hub.Inside, cluster ledger.ClusterName) (since time.Time) {
+	for name, e := range in.Edges {
+		switch {
+		case projector.ClusterOfEdge(name) != cluster:
+		case e.Online(in.Now):
+			return time.Time{}
+		case e.At.After(since):
+			since = e.At
+		}
+	}
+	return since
+}

@@ -6,6 +6,6 @@
 // since (a compile, a validation, the answers of edges, the time), it computes the decisions to
 // record. HeldVersions is the fold of what holds and freezes serve in place of the source.
 //
-// Package federation/hub records decisions, compiles and validates. Package federation/live
-// provides endpoints and certificates, and package federation/pki identities.
+// Package federation/hub records decisions, compiles and validates. Package xds/live
+// provides endpoints and certificates, and package internal/pki identities.
 package federation

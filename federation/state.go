@@ -369,7 +369,6 @@ var kinds = []kind{
 	}),
 	kindWith(SettleDecision, Settle.describe, func(s *State, r recorded, b Settle) { s.Fleet(b.Fleet).settle(r.position, r.by, b) }),
 	kindWith(BreakGlassDecision, BreakGlass.describe, func(s *State, _ recorded, b BreakGlass) { s.Fleet(b.Fleet).Orders.fold(b) }),
-	kindWith(AloneDecision, Alone.describe, nil), // see fleet.Core.Apply
 	kindWith(EdgeLogDecision, EdgeLog.describe, func(s *State, r recorded, b EdgeLog) { s.Fleet(b.Fleet).logged(r.position, r.at, b) }),
 }
 

@@ -15,6 +15,7 @@ packages() { # of the Go files in which git grep finds something
 	git grep -l --untracked -E "$@" | xargs -n1 dirname | sort -u | sed 's|^|./|'
 }
 on_kubernetes() { packages -e 'testbed\.((Shared)?APIServer\(t[,)]|InLab\()' -- '*_test.go'; }
+concurrent() { packages -e '\bgo func|\.Go\(|"sync(/atomic)?"$' -- "$@" ':!*_test.go'; }
 # Many of these tests wait for timers, so one package more runs than there are processors.
 at_once=$(($(nproc) + 1))
 short=(-short -p "$at_once")
@@ -23,7 +24,7 @@ all) flags=("${short[@]}") packages=(./...) ;;
 others) flags=("${short[@]}") packages=($(go list ./... | sed "s|^$(go list -m)|.|" | grep -vxFf <(on_kubernetes))) ;;
 # The stories on whole clusters take longest, so they begin first.
 kubernetes) flags=(-p "$at_once") packages=($(on_kubernetes | grep /e2e/) $(on_kubernetes | grep -v /e2e/)) ;;
-race) flags=(-short -race) packages=($(packages -e '\bgo func|\.Go\(|"sync(/atomic)?"$' -- '*.go' ':!*_test.go' ':!api' ':!cmd' ':!internal' ':!projector' ':!tools')) ;;
+race) flags=(-short -race) packages=($(concurrent '*.go' ':!api' ':!cmd' ':!internal' ':!projector' ':!tools') $(concurrent 'internal/pki/*.go')) ;;
 *) echo "test: no tests are called $1" >&2; exit 64 ;;
 esac
 

@@ -9,6 +9,6 @@
 // that has only its own disk serves what it served last. The fleet of a connection is never taken
 // from what the client says about itself.
 //
-// Package federation decides what is served, package federation/live provides live data, and
+// Package federation decides what is served, package xds/live provides live data, and
 // package xds/process runs Envoys.
 package xds

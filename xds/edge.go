@@ -119,11 +119,9 @@ type Edge struct {
 
 	watched watch
 
-	turning     sync.Mutex                             // held while a snapshot is stored and offered
-	servedLocal uint64                                 // calls of offerLocal; guarded by turning
-	replaced    atomic.Pointer[projector.SignedTarget] // the hub's target while the edge is alone or pinned
-	alone       atomic.Bool                            // the store has a snapshot of ServeAlone
-	rejoin      atomic.Pointer[ledger.Position]        // see Rejoin; nil before it
+	turning  sync.Mutex                             // held while a snapshot is stored and offered
+	pins     uint64                                 // calls of offerPinned; guarded by turning
+	replaced atomic.Pointer[projector.SignedTarget] // the hub's target while the edge is pinned
 
 	ordered chan struct{}              // there is a new break-glass order
 	wake    chan struct{}              // pending was set
@@ -272,13 +270,13 @@ func (e *Edge) Cache() *cache.Cache { return e.cache }
 
 // Target returns the hub's target that was applied last, or zero if there is none.
 func (e *Edge) Target() projector.SignedTarget {
-	if h := e.Serving(); !isLocal(h) {
+	if h := e.Serving(); !isPinned(h) {
 		return h
 	}
 	return *e.replaced.Load()
 }
 
-// Serving returns the target that is served. While the edge is alone or pinned, nobody has signed it.
+// Serving returns the target that is served. While the edge is pinned, nobody has signed it.
 func (e *Edge) Serving() projector.SignedTarget {
 	if g, _ := e.cache.Current(); g != nil {
 		return g.Target
@@ -286,19 +284,19 @@ func (e *Edge) Serving() projector.SignedTarget {
 	return projector.SignedTarget{}
 }
 
+// Snapshot returns the snapshot that is served, or nil.
+func (e *Edge) Snapshot() *projector.Snapshot {
+	if g, _ := e.cache.Current(); g != nil {
+		return g.Snapshot
+	}
+	return nil
+}
+
 // applies reports whether the edge must apply a verified target.
 func (e *Edge) applies(h projector.SignedTarget) bool {
 	current := e.Target()
 	if !e.opts.Store.Orders().Admits(h.Target) {
 		return false
-	}
-	if e.Alone() {
-		if from := e.rejoin.Load(); from == nil || h.Position < *from {
-			return false
-		}
-		if h.Term == current.Term && h.Target.Generation == current.Target.Generation {
-			return true
-		}
 	}
 	return Applies(current, h, cmp.Or(e.opts.Fleet, current.Target.Fleet, h.Target.Fleet), e.opts.Ring)
 }
@@ -646,7 +644,7 @@ func (e *Edge) judge(ctx context.Context) error {
 	// settle begins the soak of what is served now.
 	settle := func(v projector.EnvoyResult) {
 		h := e.Serving()
-		if isLocal(h) || h.Reached > 0 || h.Target.Generation != v.Generation || soaking.Target.Generation == v.Generation {
+		if isPinned(h) || h.Reached > 0 || h.Target.Generation != v.Generation || soaking.Target.Generation == v.Generation {
 			return
 		}
 		soaking = h
@@ -716,7 +714,7 @@ func (e *Edge) judge(ctx context.Context) error {
 				continue // a changed certificate
 			}
 			e.served.Inc()
-			if h := e.Serving(); !isLocal(h) && noted != v.Generation && h.Target.Generation == v.Generation && e.allProven() {
+			if h := e.Serving(); !isPinned(h) && noted != v.Generation && h.Target.Generation == v.Generation && e.allProven() {
 				noted = v.Generation
 				e.note(h, true)
 			}

@@ -730,10 +730,10 @@ func TestSnapshotsThatNeverProveGoodAreRemoved(t *testing.T) {
 	}
 }
 
-// TestOrders holds an edge that is alone, and restarts it.
+// TestOrders freezes and pins an edge, and restarts it.
 func TestOrders(t *testing.T) {
 	h, dir := newHub(t), t.TempDir()
-	good, bad, own := probed(t), probed(t, raw(upstreams, "a", "bad")), probed(t, raw(upstreams, "a", "own"))
+	good, bad := probed(t), probed(t, raw(upstreams, "a", "bad"))
 	h.publish(good)
 	h.publish(bad)
 	e := runEdge(t, dir, h, nil)
@@ -759,25 +759,22 @@ func TestOrders(t *testing.T) {
 	}
 	e.offer(t, h.target(t, 2, bad))
 	e.reach(t, 2)
-	check(e.ServeAlone(2, own))
 	order(1, breakglass.Freeze)
-	check(e.ServeAlone(2, bad))
-	serves("what was frozen", own)
+	serves("what was frozen", bad)
 	order(2, breakglass.Pin)
 	serves("the pin", good)
 	order(3, breakglass.Lift)
-	serves("what it compiled", own)
+	serves("the target again", bad)
 	order(4, breakglass.Pin)
 	serves("the second pin", good)
 
-	e.Rejoin(0)
 	e.offer(t, h.target(t, 9, bad)) // it would keep the next from being applied
 	e.offer(t, h.sign(t, projector.Target{Fleet: "default", Ring: "default", Generation: 3, Fingerprint: bad.Fingerprint(), Order: 4}))
 	e.reach(t, 3)
 	check(e.ForgetOrders([]int64{1, 2, 3, 4}))
 	serves("the target that ends the order", bad)
 	order(4, breakglass.Pin)
-	if orders, _ := e.Orders(); len(orders.Orders) > 0 || e.Alone() {
-		t.Errorf("after a replay: %+v, alone: %v", orders, e.Alone())
+	if orders, _ := e.Orders(); len(orders.Orders) > 0 {
+		t.Errorf("after a replay: %+v", orders)
 	}
 }

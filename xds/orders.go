@@ -14,6 +14,10 @@ import (
 // obeyAgain is how soon an edge tries again to carry out an order.
 const obeyAgain = time.Second
 
+// firstPinned is the generation of the first snapshot that an edge serves because an operator pinned it.
+// No hub gets that far, so a result about a pin is never taken for a result about a target.
+const firstPinned = 1 << 52
+
 // Order stores opened break-glass orders of the edge's fleet. When it returns, no target undoes them.
 // Run carries them out.
 func (e *Edge) Order(orders ...breakglass.Order) error {
@@ -105,21 +109,30 @@ func (e *Edge) obeyOnce(ctx context.Context) error {
 	return nil
 }
 
-// resume serves what the store says: the snapshot of a pin, one that was compiled alone, or else the
-// given one of the hub's target.
+// resume serves the snapshot of a pin if the store has one, and otherwise the given one of the hub's target.
 func (e *Edge) resume(h projector.SignedTarget, snapshot *projector.Snapshot) {
-	own := e.opts.Store.Alone()
-	e.alone.Store(own != nil)
-	switch pinned := e.opts.Store.Pinned(); {
-	case pinned != nil:
-		e.offerLocal(h, e.opts.Store.Orders().Pinned.Target.Revision, pinned)
-		e.opts.Log.Warn("serving what an operator pinned", slog.String("fingerprint", pinned.Fingerprint().Short()))
-	case own != nil:
-		e.offerAlone(h, own)
-	default:
-		e.cache.Offer(h, snapshot)
-		e.note(h, false)
-		e.generation.Set(float64(h.Target.Generation))
-		e.opts.Log.Info("serving from disk", slog.String("fleet", string(h.Target.Fleet)), slog.Uint64("generation", h.Target.Generation), slog.String("fingerprint", snapshot.Fingerprint().Short()))
+	if pinned := e.opts.Store.Pinned(); pinned != nil {
+		e.offerPinned(h, pinned)
+		return
 	}
+	e.cache.Offer(h, snapshot)
+	e.note(h, false)
+	e.generation.Set(float64(h.Target.Generation))
+	e.opts.Log.Info("serving from disk", slog.String("fleet", string(h.Target.Fleet)),
+		slog.Uint64("generation", h.Target.Generation), slog.String("fingerprint", snapshot.Fingerprint().Short()))
 }
+
+// offerPinned serves the snapshot of the pin in place of the hub's target.
+func (e *Edge) offerPinned(instead projector.SignedTarget, s *projector.Snapshot) {
+	own := projector.SignedTarget{Target: projector.Target{
+		Fleet: instead.Target.Fleet, Ring: instead.Target.Ring, Generation: firstPinned + e.pins,
+		Revision: e.opts.Store.Orders().Pinned.Target.Revision, Fingerprint: s.Fingerprint(),
+	}}
+	e.pins++
+	e.replaced.Store(&instead)
+	e.cache.Offer(own, s)
+	e.note(own, false)
+	e.opts.Log.Warn("serving what an operator pinned", slog.String("fingerprint", s.Fingerprint().Short()))
+}
+
+func isPinned(h projector.SignedTarget) bool { return h.Target.Generation >= firstPinned }

@@ -53,12 +53,10 @@ type Store struct {
 
 // targets is the content of targets.json.
 type targets struct {
-	Version int                      `json:"version"`
-	Current *projector.SignedTarget  `json:"current,omitempty"`
-	Good    []projector.SignedTarget `json:"good,omitempty"` // newest first
-	// Alone is the snapshot that is served instead of that of Current, or zero.
-	Alone      projector.Fingerprint `json:"alone,omitzero"`
-	BreakGlass breakglass.State      `json:"breakGlass,omitzero"`
+	Version    int                      `json:"version"`
+	Current    *projector.SignedTarget  `json:"current,omitempty"`
+	Good       []projector.SignedTarget `json:"good,omitempty"` // newest first
+	BreakGlass breakglass.State         `json:"breakGlass,omitzero"`
 }
 
 // live is the content of live.json.
@@ -310,7 +308,7 @@ func (s *Store) Put(h projector.SignedTarget, snapshot *projector.Snapshot) erro
 		return fmt.Errorf("edge store: %w", err)
 	}
 	next := s.targets
-	next.Current, next.Alone = &h, projector.Fingerprint{}
+	next.Current = &h
 	next.BreakGlass = next.BreakGlass.Applied(h.Target)
 	if s.puts++; s.puts%pruneEvery == 0 {
 		if err := s.prune(s.targets, next); err != nil {
@@ -346,29 +344,6 @@ func (s *Store) Pinned() (snapshot *projector.Snapshot) {
 	return snapshot
 }
 
-// PutAlone stores a snapshot that is served instead of the current target's, until the next Put.
-func (s *Store) PutAlone(snapshot *projector.Snapshot) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if err := s.snapshots.Put(snapshot); err != nil {
-		return fmt.Errorf("edge store: %w", err)
-	}
-	next := s.targets
-	next.Alone = snapshot.Fingerprint()
-	return s.keepOnly(next)
-}
-
-// Alone returns the snapshot of PutAlone, or nil if there is none or it is damaged.
-func (s *Store) Alone() *projector.Snapshot {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	snapshot, err := s.snapshots.Get(s.targets.Alone)
-	if err != nil {
-		return nil
-	}
-	return snapshot
-}
-
 // Promote records that the target's snapshot proved good. It removes older good snapshots beyond
 // KeptGood, except the current one.
 func (s *Store) Promote(h projector.SignedTarget) error {
@@ -381,11 +356,6 @@ func (s *Store) Promote(h projector.SignedTarget) error {
 			next.Good = append(next.Good, g)
 		}
 	}
-	return s.keepOnly(next)
-}
-
-// keepOnly writes the targets and removes the snapshots that they do not name.
-func (s *Store) keepOnly(next targets) error {
 	if err := s.writeTargets(next); err != nil {
 		return err
 	}
@@ -396,7 +366,6 @@ func (s *Store) keepOnly(next targets) error {
 func (s *Store) prune(named ...targets) error {
 	keep := map[projector.Fingerprint]bool{}
 	for _, t := range named {
-		keep[t.Alone] = true
 		for _, p := range t.all() {
 			keep[p.Target.Fingerprint] = true
 		}

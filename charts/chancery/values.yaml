@@ -129,11 +129,6 @@ edge:
   ringLabels: {}
   # A Service by which the fleet's edges on other networks reach this cluster's pods; see docs/failover.md.
   gateway: {enabled: false, type: LoadBalancer, annotations: {}}
-  # When no hub has answered for so long, such as 10m, each edge compiles the changes of this cluster
-  # itself: see docs/alone.md. Without it, changes wait.
-  alone:
-    after: ""
-    resources: {requests: {cpu: 10m, memory: 64Mi}} # of the Envoy that validates them
   nodeSelector: {}
   tolerations: []
   service:

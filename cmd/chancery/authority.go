@@ -19,9 +19,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/chancery-dev/chancery/console"
-	"github.com/chancery-dev/chancery/federation/pki"
-	"github.com/chancery-dev/chancery/federation/pki/secrets"
 	"github.com/chancery-dev/chancery/internal/kube"
+	"github.com/chancery-dev/chancery/internal/pki"
+	"github.com/chancery-dev/chancery/internal/pki/secrets"
 )
 
 const (

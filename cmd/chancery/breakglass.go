@@ -15,7 +15,7 @@ import (
 	"github.com/chancery-dev/chancery/console/show"
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/breakglass"
-	"github.com/chancery-dev/chancery/federation/pki"
+	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/xds/edge"
 )
@@ -158,9 +158,6 @@ func showReport(w io.Writer, f show.Format, r edge.Report) error {
 	serves := "serves"
 	if !r.Served {
 		serves = "is not proved to serve"
-	}
-	if r.Alone {
-		serves += " what it compiled alone after"
 	}
 	_, err := fmt.Fprintf(w, "%s\nkeeps:  %s\npool:   %s\norder:  %s\n", show.Clean(fmt.Sprintf("edge %s %s r%d of fleet %s", r.Edge, serves, r.Revision, r.Kept[0].Target.Fleet)),
 		keptRevisions(r), federation.Count(r.Members, "edge"), show.Clean(cmp.Or(r.Order, "none")))

@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/chancery-dev/chancery/console"
-	"github.com/chancery-dev/chancery/federation/pki"
-	"github.com/chancery-dev/chancery/federation/pki/secrets"
+	"github.com/chancery-dev/chancery/internal/pki"
+	"github.com/chancery-dev/chancery/internal/pki/secrets"
 )
 
 // collectorCommand runs the collector of one cluster.

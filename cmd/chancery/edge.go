@@ -12,8 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/chancery-dev/chancery/console"
-	"github.com/chancery-dev/chancery/federation/alone"
-	"github.com/chancery-dev/chancery/federation/pki"
+	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/xds/edge"
 )
@@ -25,7 +24,6 @@ func edgeCommand() *cobra.Command {
 	var a apart
 	var clusters, hubs []string
 	var stopEnvoy bool
-	var policy aloneConfig
 	var instance, bind string
 	var pool gossipConfig
 	cfg := edgeConfig{Config: edge.Config{Concurrency: min(runtime.NumCPU(), 4)}}
@@ -37,8 +35,7 @@ a hub, stores it on disk, and serves it to its Envoys. If the hub and NATS are
 unreachable, it keeps serving what it has. The endpoints and certificates of its
 --cluster stay current, because the edge reads them itself.
 
-With --gossip, it also gets targets and snapshots from other edges.
-With --alone-after, it serves the changes of its own cluster while it is cut off.`,
+With --gossip, it also gets targets and snapshots from other edges.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var err error
@@ -47,9 +44,6 @@ With --alone-after, it serves the changes of its own cluster while it is cut off
 			}
 			if cfg.Clusters, err = parseClusters(clusters); err != nil {
 				return usageError(err.Error())
-			}
-			if policy.after < 0 {
-				return usageError(fmt.Sprintf("--alone-after %s: want a time such as 10m, or 0 for never", policy.after))
 			}
 			if len(hubs) == 0 {
 				return usageError("edge needs --hub https://host:7443, where it fetches snapshots")
@@ -100,15 +94,8 @@ With --alone-after, it serves the changes of its own cluster while it is cut off
 			if cfg.Gossip != nil {
 				cfg.Gossip.Keeper, cfg.Gossip.Keys = j.keeper, func() ([][]byte, error) { return pki.LoadGossipKeys(a.credentials) }
 			}
-			var runner *alone.Runner
-			if policy.after > 0 {
-				cfg.Problems = func() []string { return []string{runner.Problem()} }
-			}
 			e, err := openEdge(j.process, cfg)
 			if err != nil {
-				return err
-			}
-			if runner, err = policy.open(j.process, cfg, e, content); err != nil {
 				return err
 			}
 			j.drained = e.Drained()
@@ -118,9 +105,6 @@ With --alone-after, it serves the changes of its own cluster while it is cut off
 			return j.run(cmd, func() []console.Check { return []console.Check{edgeCheck(e)} }, e.Close,
 				func(ctx context.Context, g *errgroup.Group) error {
 					g.Go(func() error { return e.Run(ctx) })
-					if runner != nil {
-						g.Go(func() error { runner.Run(ctx); return nil })
-					}
 					g.Go(func() error { to.watch(ctx, j.process); return nil })
 					return followHub(ctx, g, e, cfg.Name, j.dial)
 				})
@@ -146,7 +130,6 @@ With --alone-after, it serves the changes of its own cluster while it is cut off
 	f.BoolVar(&stopEnvoy, "stop-envoy", false, "stop the Envoy on exit; by default it keeps serving")
 	limitFlags(f, &cfg.Limits)
 	drainFlags(f, &cfg.DrainMin, &cfg.DrainMax)
-	policy.flags(f)
 	statsFlag(f, &cfg.Stats)
 	f.IntVar(&cfg.Concurrency, "concurrency", cfg.Concurrency, "worker threads of the Envoy")
 	f.StringVar(&cfg.XDS, "xds", "127.0.0.1:18000", "address for Envoys, mutual TLS; empty for none")

@@ -22,9 +22,9 @@ import (
 
 	"github.com/chancery-dev/chancery/console"
 	"github.com/chancery-dev/chancery/console/show"
-	"github.com/chancery-dev/chancery/federation/pki"
-	"github.com/chancery-dev/chancery/federation/pki/secrets"
 	"github.com/chancery-dev/chancery/internal/kube"
+	"github.com/chancery-dev/chancery/internal/pki"
+	"github.com/chancery-dev/chancery/internal/pki/secrets"
 	"github.com/chancery-dev/chancery/ledger"
 )
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/chancery-dev/chancery/collector/dir"
-	"github.com/chancery-dev/chancery/federation/live"
+	"github.com/chancery-dev/chancery/xds/live"
 )
 
 // liveDir is the path of a cluster that is a directory, as a live.Source. Packages dir and live do not

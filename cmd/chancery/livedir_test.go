@@ -9,7 +9,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/chancery-dev/chancery/federation/live"
+	"github.com/chancery-dev/chancery/xds/live"
 )
 
 // TestLiveDir checks what is emitted of a directory while its files change.

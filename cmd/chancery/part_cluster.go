@@ -16,8 +16,8 @@ import (
 	"github.com/chancery-dev/chancery/collector/outbox"
 	"github.com/chancery-dev/chancery/collector/profiles"
 	"github.com/chancery-dev/chancery/collector/status"
-	"github.com/chancery-dev/chancery/federation/pki/secrets"
 	"github.com/chancery-dev/chancery/internal/kube"
+	"github.com/chancery-dev/chancery/internal/pki/secrets"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/natsstream"
 )

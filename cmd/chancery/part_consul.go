@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/chancery-dev/chancery/federation/live"
-	"github.com/chancery-dev/chancery/federation/live/consul"
+	"github.com/chancery-dev/chancery/xds/live"
+	"github.com/chancery-dev/chancery/xds/live/consul"
 )
 
 // consulConfig says how an edge asks the Consuls that ConsulResolvers name.

@@ -12,13 +12,13 @@ import (
 
 	"github.com/chancery-dev/chancery/console"
 	"github.com/chancery-dev/chancery/federation"
-	"github.com/chancery-dev/chancery/federation/live"
-	"github.com/chancery-dev/chancery/federation/live/files"
-	livekube "github.com/chancery-dev/chancery/federation/live/kube"
-	"github.com/chancery-dev/chancery/federation/pki"
+	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/natsstream"
 	"github.com/chancery-dev/chancery/xds/edge"
+	"github.com/chancery-dev/chancery/xds/live"
+	"github.com/chancery-dev/chancery/xds/live/files"
+	livekube "github.com/chancery-dev/chancery/xds/live/kube"
 )
 
 // edgeName is the name of the edge that runs in the same process as the hub.
@@ -53,13 +53,8 @@ func edgeDir(data string) string { return filepath.Join(data, "edge") }
 // openEdge opens an edge of this process.
 func openEdge(p *process, cfg edgeConfig) (*edge.Server, error) {
 	cfg.Build, cfg.Dir, cfg.Metrics, cfg.Log = p.build, edgeDir(p.data), p.registry, p.log
-	more := cfg.Problems
 	cfg.Problems = func() []string {
-		all := []string{p.diskFull(), p.overdue()}
-		if more != nil {
-			all = append(all, more()...)
-		}
-		return slices.DeleteFunc(all, func(s string) bool { return s == "" })
+		return slices.DeleteFunc([]string{p.diskFull(), p.overdue()}, func(s string) bool { return s == "" })
 	}
 	cfg.Sources = map[ledger.ClusterName]live.Source{}
 	for _, c := range cfg.Clusters {
@@ -114,9 +109,6 @@ func followHub(ctx context.Context, g *errgroup.Group, e *edge.Server, name stri
 func edgeCheck(e *edge.Server) console.Check {
 	target := e.Target().Target
 	detail := fmt.Sprintf("serving r%d, %s", target.Revision, target.Fingerprint.Short())
-	if e.Alone() {
-		detail = fmt.Sprintf("serving %s, compiled alone after r%d", e.Serving().Target.Fingerprint.Short(), target.Revision)
-	}
 	if orders, obeyed := e.Orders(); obeyed && orders.Pinned != nil {
 		detail = fmt.Sprintf("serving r%d, pinned by break-glass", orders.Pinned.Target.Revision)
 	}

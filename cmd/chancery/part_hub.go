@@ -21,7 +21,7 @@ import (
 	"github.com/chancery-dev/chancery/federation/breakglass"
 	"github.com/chancery-dev/chancery/federation/history/archive"
 	"github.com/chancery-dev/chancery/federation/hub"
-	"github.com/chancery-dev/chancery/federation/pki"
+	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/boltstore"
 	"github.com/chancery-dev/chancery/ledger/natsstream"
@@ -159,7 +159,7 @@ func (h *hubPart) start(ctx context.Context, g *errgroup.Group) error {
 		}
 	}
 	if h.cfg.Envoy+h.cfg.EnvoyAdmin != "" {
-		if cfg.Validator, err = h.startValidator(ctx, g, h.cfg.Envoy, h.cfg.EnvoyAdmin); err != nil {
+		if cfg.Validator, err = h.startValidator(ctx, g); err != nil {
 			return err
 		}
 	}

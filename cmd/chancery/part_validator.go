@@ -15,8 +15,8 @@ import (
 type validatorParts struct{ *validate.Validator }
 
 // startValidator starts the Envoy that validates revisions.
-func (p *process) startValidator(ctx context.Context, g *errgroup.Group, binary, admin string) (*validatorParts, error) {
-	o := validate.Options{Binary: binary, Admin: admin, Dir: filepath.Join(p.data, "validation"), Log: p.log}
+func (h *hubPart) startValidator(ctx context.Context, g *errgroup.Group) (*validatorParts, error) {
+	o := validate.Options{Binary: h.cfg.Envoy, Admin: h.cfg.EnvoyAdmin, Dir: filepath.Join(h.data, "validation"), Log: h.log}
 	if o.Admin != "" { // they share a directory
 		o.Dir = filepath.Join(filepath.Dir(o.Admin), "validation")
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/chancery-dev/chancery/console/show"
-	"github.com/chancery-dev/chancery/federation/pki"
+	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/ledger/natsstream"
 )
 

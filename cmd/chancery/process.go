@@ -25,9 +25,9 @@ import (
 	"github.com/chancery-dev/chancery/collector"
 	"github.com/chancery-dev/chancery/collector/status"
 	"github.com/chancery-dev/chancery/console"
-	"github.com/chancery-dev/chancery/federation/pki"
 	"github.com/chancery-dev/chancery/internal/disk"
 	"github.com/chancery-dev/chancery/internal/kube"
+	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/ledger/natsstream"
 )
 

@@ -17,9 +17,9 @@ import (
 
 // replayFlags are the flags of replay.
 type replayFlags struct {
-	without, compiler, envoy string
-	validate                 bool
-	speed                    float64
+	without, envoy string
+	validate       bool
+	speed          float64
 }
 
 // replayCommand compiles the past again.
@@ -37,8 +37,6 @@ that the revision records, and compare its fingerprint with the recorded one.
                                       without the changes to that object since r40
   chancery replay r40.. --without mapping/shop/cart@1f3a9c20
                                       without that version of the object
-  chancery replay --offline --data DIR --compiler PATH
-                                      compare with another chancery binary
   chancery replay --offline --data DIR r40.. --validate --envoy PATH --speed 10
                                       send them to a scratch Envoy at ten times the speed
 
@@ -70,12 +68,8 @@ Exit code 2: a revision differs. Exit code 3, with --validate: Envoy refuses a r
 				return usageError("--validate needs --envoy PATH")
 			case cmd.Flags().Changed("envoy") && !flags.validate:
 				return usageError("--envoy needs --validate, which sends it every revision")
-			case (flags.compiler != "" || flags.validate) && !g.offline:
-				return usageError("--compiler and --validate need --offline --data DIR: stop chancery serve, or restore a backup")
-			case flags.compiler != "" && (flags.without != "" || flags.validate):
-				return usageError("--compiler cannot be used with --without or --validate")
-			case flags.compiler != "":
-				return replayWith(cmd, g, flags.compiler, args)
+			case flags.validate && !g.offline:
+				return usageError("--validate needs --offline --data DIR: stop chancery serve, or restore a backup")
 			case flags.validate:
 				return replayThrough(cmd, g, flags, c)
 			}
@@ -97,7 +91,6 @@ Exit code 2: a revision differs. Exit code 3, with --validate: Envoy refuses a r
 	}
 	f := cmd.Flags()
 	f.StringVar(&flags.without, "without", "", "omit changes: OBJECT for all of its changes since the first revision of the range, OBJECT@DIGEST for one version")
-	f.StringVar(&flags.compiler, "compiler", "", "another chancery binary; compare its result for each revision (with --offline)")
 	f.BoolVar(&flags.validate, "validate", false, "send every revision to a scratch Envoy (with --offline)")
 	f.StringVar(&flags.envoy, "envoy", "", "path of the Envoy; with --validate")
 	f.Float64Var(&flags.speed, "speed", 0, "with --validate, replay at this multiple of the original speed; default: no pauses")

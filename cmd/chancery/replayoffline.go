@@ -1,17 +1,11 @@
 package main
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"io/fs"
 	"log/slog"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"time"
 
@@ -25,139 +19,6 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/xds/validate"
 )
-
-// replayWith has another chancery compile the same ledger, and compares what it
-// makes of every revision with what this one makes of it.
-func replayWith(cmd *cobra.Command, g globals, compiler string, args []string) (err error) {
-	data, err := g.needData("--offline")
-	if err != nil {
-		return err
-	}
-	ours, err := replayOwn(cmd, g, args)
-	if err != nil {
-		return err
-	}
-	copied, remove, err := copyOf(data)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, remove()) }()
-	theirs, err := replayBy(cmd.Context(), compiler, copied, g.fleet, args...)
-	if err != nil {
-		return err
-	}
-	both := show.CompareReplays(ours, theirs)
-	if err := show.Compilers(cmd.OutOrStdout(), both, g.show); err != nil {
-		return err
-	}
-	if len(both.Revisions) > 0 {
-		return &exitError{code: exitDifferences}
-	}
-	return nil
-}
-
-// copyOf copies a data directory into itself, for a program of another build,
-// which may write what this one does not read.
-func copyOf(data string) (copied string, remove func() error, err error) {
-	left, err := filepath.Glob(filepath.Join(data, ".replay-*"))
-	if err == nil {
-		for _, path := range left { // of one that was killed
-			err = errors.Join(err, os.RemoveAll(path))
-		}
-	}
-	if err != nil {
-		return "", nil, err
-	}
-	if copied, err = os.MkdirTemp(data, ".replay-*"); err != nil {
-		return "", nil, err
-	}
-	remove = func() error { return os.RemoveAll(copied) }
-	if err := copyStored(data, copied); err != nil {
-		return "", nil, errors.Join(err, remove())
-	}
-	return copied, remove, nil
-}
-
-// replayBy has another program replay a copy of a data directory.
-func replayBy(ctx context.Context, program, copied, fleet string, args ...string) (out history.Replayed, err error) {
-	var answer, said bytes.Buffer
-	command := exec.CommandContext(ctx, program, append([]string{"replay", "--offline", "--data", copied, "--output", "json", "--fleet", fleet}, args...)...)
-	command.Stdout, command.Stderr = &answer, &said
-	command.Env = append(os.Environ(), "CHANCERY_DATA="+copied, "CHANCERY_SERVER=", "CHANCERY_CLIENT=")
-	var exit *exec.ExitError
-	if err := command.Run(); err != nil && (!errors.As(err, &exit) || exit.ExitCode() != exitDifferences) {
-		return out, fmt.Errorf("%s cannot replay this ledger: %w: %s", program, err, show.Clean(lastLine(said.String())))
-	}
-	if err := json.Unmarshal(answer.Bytes(), &out); err != nil {
-		return out, fmt.Errorf("%s: its output is not a replay: %w", program, err)
-	}
-	return out, nil
-}
-
-// replayOwn replays the range with this build.
-func replayOwn(cmd *cobra.Command, g globals, args []string) (out history.Replayed, err error) {
-	c := console.ReplayCommand{Fleet: g.fleet}
-	if len(args) == 1 {
-		if c.From, c.To, err = parseRange(args[0]); err != nil {
-			return out, err
-		}
-	}
-	err = g.unbounded(cmd.Context(), func(ctx context.Context, client *console.Client) (err error) {
-		out, err = client.Replay(ctx, c, replayProgress(cmd))
-		return err
-	})
-	return out, err
-}
-
-func lastLine(s string) string {
-	lines := strings.Split(strings.TrimSpace(s), "\n")
-	return lines[len(lines)-1]
-}
-
-// copyStored copies what reading a data directory offline needs, while nobody
-// holds it.
-func copyStored(data, to string) (err error) {
-	lock, err := lockData(data)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, lock.Close()) }()
-	for _, name := range []string{"ledger.db", "snapshots.db", "pki", "decision.pub"} {
-		from := filepath.Join(data, name)
-		if !exists(from) {
-			continue
-		}
-		if err := filepath.WalkDir(from, func(path string, d fs.DirEntry, err error) error {
-			if err != nil {
-				return err
-			}
-			rel, err := filepath.Rel(data, path)
-			if err != nil {
-				return err
-			}
-			if d.IsDir() {
-				return os.MkdirAll(filepath.Join(to, rel), 0o700)
-			}
-			return copyFile(path, filepath.Join(to, rel))
-		}); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func copyFile(from, to string) error {
-	in, err := os.Open(from)
-	if err != nil {
-		return err
-	}
-	out, err := os.OpenFile(to, os.O_CREATE|os.O_WRONLY|os.O_EXCL, 0o600)
-	if err != nil {
-		return errors.Join(err, in.Close())
-	}
-	_, err = io.Copy(out, in)
-	return errors.Join(err, in.Close(), out.Close())
-}
 
 // maxPause bounds how long a replay waits between two revisions.
 const maxPause = time.Minute

@@ -17,8 +17,8 @@ import (
 
 	"github.com/chancery-dev/chancery/console"
 	"github.com/chancery-dev/chancery/federation"
-	"github.com/chancery-dev/chancery/federation/pki"
 	"github.com/chancery-dev/chancery/internal/disk"
+	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/natsstream"
 	"github.com/chancery-dev/chancery/projector"

@@ -32,8 +32,8 @@ import (
 	"github.com/chancery-dev/chancery/collector/audit"
 	"github.com/chancery-dev/chancery/collector/collectortest"
 	"github.com/chancery-dev/chancery/collector/kube"
-	"github.com/chancery-dev/chancery/federation/pki"
 	apiserver "github.com/chancery-dev/chancery/internal/kube"
+	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/internal/testbed"
 	"github.com/chancery-dev/chancery/ledger"
 )

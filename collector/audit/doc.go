@@ -15,6 +15,6 @@
 // The API server presents no client certificate to webhooks. A token in the path keeps others from
 // sending false information. Anybody who may read the webhook's configuration knows the token.
 //
-// Registration or package federation/pki provides TLS, collector.AskedBy chooses the name for the
+// Registration or package internal/pki provides TLS, collector.AskedBy chooses the name for the
 // event, and ledger/natsstream restricts the NATS subject.
 package audit

@@ -19,5 +19,5 @@
 // epoch.
 //
 // Package internal/kube follows resources reliably, and package collector decides on events.
-// EndpointSlices and private keys, which never leave their cluster, are read by federation/live.
+// EndpointSlices and private keys, which never leave their cluster, are read by xds/live.
 package kube

@@ -118,16 +118,13 @@ func (p *Planner) Plan(ctx context.Context, r RollbackRequest) (RollbackPlan, er
 
 // Query answers a request that records nothing. ok is false for any other.
 func (p *Planner) Query(ctx context.Context, r Request) (out Answer, ok bool, err error) {
-	if r.Rejoin == nil && (r.Resume == nil || !r.Resume.Plan) {
+	if r.Resume == nil || !r.Resume.Plan {
 		return Answer{}, false, nil
 	}
-	switch err = p.resolve(ctx, &r); {
-	case err != nil:
-	case r.Rejoin != nil:
-		out, err = p.rejoin(ctx, r)
-	default:
-		out, err = p.planResume(ctx, r.Fleet)
+	if err := p.resolve(ctx, &r); err != nil {
+		return Answer{}, true, err
 	}
+	out, err = p.planResume(ctx, r.Fleet)
 	return out, true, err
 }
 

@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"time"
 
-	"golang.org/x/time/rate"
-
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/install"
 )
@@ -16,9 +14,8 @@ const maxPending = 64
 // Queue has the commands whose decisions are on their way into the ledger. The zero value is ready to use. It
 // belongs to the goroutine that steps the core.
 type Queue struct {
-	pending     map[uint64]outcome // by the ID of their install.Ask
-	newest      uint64
-	aloneLimits map[string]*rate.Limiter // by the identity of edges
+	pending map[uint64]outcome // by the ID of their install.Ask
+	newest  uint64
 }
 
 // outcome is what a command comes to.
@@ -44,7 +41,7 @@ func (q *Queue) Take(core *install.Core, c Prepared, now time.Time) (*install.As
 		return nil, install.ErrNotDeciding
 	}
 	if q.pending == nil {
-		q.pending, q.aloneLimits = map[uint64]outcome{}, map[string]*rate.Limiter{}
+		q.pending = map[uint64]outcome{}
 	}
 	o, err := attempt{q, core, now}.decide(c)
 	if err != nil {

@@ -37,8 +37,6 @@ type Request struct {
 	Cluster          *ClusterRequest
 	Approve          *ApproveRequest
 	Reject           *RejectRequest
-	Alone            *federation.Alone
-	Rejoin           *RejoinRequest
 }
 
 // HoldID returns the hold that a command releases or extends, or "".
@@ -97,8 +95,6 @@ func (a attempt) carryOut(f *federation.FleetState, c Prepared) (outcome, error)
 		return steerUpgrade(f, a.core.Fleet(f.Name).Pools(), *r.Rollout)
 	case r.Rollout != nil:
 		return steerRollout(f, a.core.Fleet(f.Name).Pools(), *r.Rollout)
-	case r.Alone != nil:
-		return a.alone(*r.Alone)
 	case r.Token != nil:
 		return a.token(*r.Token)
 	case r.Join != nil:

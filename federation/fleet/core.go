@@ -28,8 +28,6 @@ type Config struct {
 	Settings  projector.Settings // used until settings are recorded
 	// LogEvery is the minimum time between two records of an edge's log.
 	LogEvery time.Duration
-	// Alone means that the core decides for one edge only, and so has no rings.
-	Alone bool
 }
 
 // Input describes what happened. Results answer the Effects with the corresponding names.
@@ -163,7 +161,7 @@ func (c *Core) Restart(decisions *federation.State, from *Start) {
 	settings, f := c.settings(), c.decided()
 	var held map[ledger.ObjectKey]*projector.Object
 	if from == nil {
-		c.Fold = NewFold(c.cfg.Name, func(pos ledger.Position) (ledger.Event, error) { return ledger.EventAt(c.cfg.Ledger, pos) })
+		c.Fold = NewFold(c.cfg.Name, loader(c.cfg.Ledger))
 		c.compiler = NewCompiler(compile.New(readers.All, settings))
 	} else {
 		c.Fold, c.compiler, held, c.quarantined = from.Fold, from.Compiler, from.Held, from.Quarantined
@@ -472,4 +470,8 @@ func (c *Core) log(level slog.Level, message string, attrs ...slog.Attr) {
 	r := slog.NewRecord(c.now, level, message, 0)
 	r.AddAttrs(append(attrs, slog.String("fleet", string(c.cfg.Name)))...)
 	c.out.Log = append(c.out.Log, r)
+}
+
+func loader(l ledger.Reader) federation.Loader {
+	return func(pos ledger.Position) (ledger.Event, error) { return ledger.EventAt(l, pos) }
 }

@@ -57,8 +57,6 @@ func (c *Core) Apply(entry ledger.Entry, e ledger.Event) error {
 		c.dirty = true // that the cluster has told all is what a compile waits for
 	}
 	switch e.Type.Decision() {
-	case federation.AloneDecision:
-		return c.keepServedAlone(entry, e)
 	case federation.LostDecision:
 		c.dirty = true
 	case federation.HoldDecision:

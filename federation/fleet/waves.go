@@ -64,8 +64,6 @@ func (c *Core) setPolicy(f *federation.FleetState) {
 	}
 	w.written = described != nil && described.Rollout != nil
 	switch {
-	case c.cfg.Alone:
-		w.policy = projector.RolloutPolicy{}
 	case w.written:
 		w.policy = *described.Rollout
 	case max(len(c.seen), f.Edges) > 1 && c.oneCluster():

@@ -24,7 +24,6 @@ import (
 	sigsyaml "sigs.k8s.io/yaml"
 
 	"github.com/chancery-dev/chancery/collector"
-	"github.com/chancery-dev/chancery/federation/live"
 	"github.com/chancery-dev/chancery/internal/corpus"
 	"github.com/chancery-dev/chancery/internal/testbed"
 	"github.com/chancery-dev/chancery/ledger"
@@ -33,6 +32,7 @@ import (
 	"github.com/chancery-dev/chancery/projector/envoy"
 	"github.com/chancery-dev/chancery/projector/ir"
 	"github.com/chancery-dev/chancery/projector/readers"
+	"github.com/chancery-dev/chancery/xds/live"
 )
 
 // cluster is the objects of a case as a collector and the live data see them.

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/chancery-dev/chancery/console"
-	"github.com/chancery-dev/chancery/federation/pki"
+	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/boltstore"
 )

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/chancery-dev/chancery/federation/live/consul/consultest"
+	"github.com/chancery-dev/chancery/xds/live/consul/consultest"
 )
 
 // TestConsul serves services that Consul knows: they follow it, stay as they

@@ -16,7 +16,7 @@ import (
 	"github.com/chancery-dev/chancery/collector/outbox"
 	"github.com/chancery-dev/chancery/collector/stream"
 	"github.com/chancery-dev/chancery/console"
-	"github.com/chancery-dev/chancery/federation/pki"
+	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/internal/testbed"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/ledgertest"

@@ -44,25 +44,21 @@ var may = map[string][]string{
 	"federation/hub":             {"federation/command", "federation/breakglass", "federation/rollout", "federation", "federation/fleet", "federation/install", "federation/history", "federation/history/archive", "ledger/...", "projector/...", "api/..."},
 	"federation/rollout":         {"projector"},
 	"federation/history":         {"federation", "federation/fleet", "ledger", "projector", "projector/compile", "projector/readers"},
-	"federation/alone":           {"collector", "federation", "federation/fleet", "internal/disk", "ledger", "projector"},
 	"federation/history/archive": {"federation/history", "ledger"},
 
-	"federation/pki":         {"internal/disk"},
-	"federation/pki/secrets": {"federation/pki"},
-	"federation/live":        {"federation", "internal/safex509", "ledger", "projector", "projector/ir", "api/..."},
-
-	"federation/live/files":  {"federation/live", "projector/ir"},
-	"federation/live/consul": {"federation/live", "projector/ir"},
-	"federation/live/kube":   {"federation/live", "internal/kube"},
+	"xds/live":        {"internal/safex509", "ledger", "projector", "projector/ir", "api/..."},
+	"xds/live/files":  {"xds/live", "projector/ir"},
+	"xds/live/consul": {"xds/live", "projector/ir"},
+	"xds/live/kube":   {"xds/live", "internal/kube"},
 
 	"xds":          {"federation/breakglass", "xds/cache", "internal/disk", "ledger", "projector", "projector/ir", "projector/envoy", "projector/snapshots"},
 	"xds/cache":    {"ledger", "projector", "projector/envoy", "projector/ir"},
-	"xds/edge":     {"federation/breakglass", "federation/rollout", "federation", "federation/live", "federation/pki", "internal/disk", "ledger", "ledger/natsstream", "projector", "projector/envoy", "projector/ir", "xds", "xds/cache", "xds/gossip", "xds/process", "xds/tunnel"},
+	"xds/edge":     {"federation/breakglass", "federation/rollout", "federation", "xds/live", "internal/pki", "internal/disk", "ledger", "ledger/natsstream", "projector", "projector/envoy", "projector/ir", "xds", "xds/cache", "xds/gossip", "xds/process", "xds/tunnel"},
 	"xds/process":  {"internal/disk"},
 	"xds/validate": {"xds", "xds/cache", "xds/process", "ledger", "projector", "projector/ir", "projector/envoy"},
-	"xds/gossip":   {"federation/breakglass", "federation/pki", "ledger", "projector", "xds"},
+	"xds/gossip":   {"federation/breakglass", "internal/pki", "ledger", "projector", "xds"},
 
-	"console":      {"federation/rollout", "collector", "internal/spell", "ledger", "ledger/backup", "ledger/boltstore", "ledger/replica", "projector", "projector/envoy", "projector/compile", "projector/explain", "projector/plan", "projector/snapshots", "federation", "federation/alone", "federation/command", "federation/hub", "federation/install", "federation/history", "federation/pki", "internal/standalone", "xds", "api/..."},
+	"console":      {"federation/rollout", "collector", "internal/spell", "ledger", "ledger/backup", "ledger/boltstore", "ledger/replica", "projector", "projector/envoy", "projector/compile", "projector/explain", "projector/plan", "projector/snapshots", "federation", "federation/command", "federation/hub", "federation/install", "federation/history", "internal/pki", "internal/standalone", "xds", "api/..."},
 	"console/show": {"console", "internal/standalone", "federation", "federation/command", "federation/history", "projector", "projector/explain", "projector/plan"},
 
 	"chaos":        {"..."},
@@ -77,14 +73,16 @@ var may = map[string][]string{
 	"internal/corpus": {
 		"federation", "internal/loopback", "internal/testbed", "ledger", "projector", "projector/envoy", "projector/ir", "xds",
 	},
-	"internal/demo": {"examples", "internal/loopback"},
+	"internal/pki":         {"internal/disk"},
+	"internal/pki/secrets": {"internal/pki"},
+	"internal/demo":        {"examples", "internal/loopback"},
 	"internal/standalone": {
-		"api/manifest", "collector", "collector/dir", "federation/live", "ledger", "projector", "projector/compile", "projector/envoy", "projector/explain", "projector/ir", "projector/plan", "projector/readers",
+		"api/manifest", "collector", "collector/dir", "xds/live", "ledger", "projector", "projector/compile", "projector/envoy", "projector/explain", "projector/ir", "projector/plan", "projector/readers",
 	},
 }
 
 // testOnly lists the packages that only tests, and other packages of the kind, may import.
-var testOnly = []string{"federation/live/consul/consultest", "ledger/ledgertest", "collector/collectortest", "internal/kube/kubetest", "internal/testbed", "internal/corpus", "internal/repo"}
+var testOnly = []string{"xds/live/consul/consultest", "ledger/ledgertest", "collector/collectortest", "internal/kube/kubetest", "internal/testbed", "internal/corpus", "internal/repo"}
 
 // Imports returns a problem for each import of ours that the map does not allow.
 func Imports(files []File) []Problem {

@@ -21,13 +21,13 @@ import (
 
 	"github.com/chancery-dev/chancery/collector"
 	"github.com/chancery-dev/chancery/collector/dir"
-	"github.com/chancery-dev/chancery/federation/live"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/compile"
 	"github.com/chancery-dev/chancery/projector/envoy"
 	"github.com/chancery-dev/chancery/projector/ir"
 	"github.com/chancery-dev/chancery/projector/readers"
+	"github.com/chancery-dev/chancery/xds/live"
 )
 
 // Input has the objects of a cluster. It may have private keys.

@@ -15,11 +15,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chancery-dev/chancery/federation/live"
 	"github.com/chancery-dev/chancery/internal/corpus"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/explain"
 	"github.com/chancery-dev/chancery/projector/ir"
+	"github.com/chancery-dev/chancery/xds/live"
 )
 
 // served is an install that an Envoy serves.

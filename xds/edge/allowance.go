@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"github.com/chancery-dev/chancery/federation"
-	"github.com/chancery-dev/chancery/federation/live"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/envoy"
+	"github.com/chancery-dev/chancery/xds/live"
 	"github.com/chancery-dev/chancery/xds/process"
 )
 

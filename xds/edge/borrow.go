@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/chancery-dev/chancery/federation"
-	"github.com/chancery-dev/chancery/federation/live"
 	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/xds/live"
 )
 
 // A new edge can get its target from a peer while the hub is unreachable. It then needs the endpoints

@@ -9,8 +9,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/chancery-dev/chancery/federation"
-	"github.com/chancery-dev/chancery/federation/live"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/xds/live"
 )
 
 // What a tenant spends its budget on.

@@ -5,12 +5,12 @@ import (
 	"fmt"
 
 	"github.com/chancery-dev/chancery/federation"
-	"github.com/chancery-dev/chancery/federation/live"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/envoy"
 	"github.com/chancery-dev/chancery/projector/ir"
 	"github.com/chancery-dev/chancery/xds/cache"
+	"github.com/chancery-dev/chancery/xds/live"
 )
 
 // unusableSecrets returns the findings about Secrets whose content the live data cannot read.

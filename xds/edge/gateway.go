@@ -14,13 +14,13 @@ import (
 	"sync"
 	"time"
 
-	"github.com/chancery-dev/chancery/federation/live"
-	"github.com/chancery-dev/chancery/federation/pki"
+	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/natsstream"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/ir"
 	"github.com/chancery-dev/chancery/xds"
+	"github.com/chancery-dev/chancery/xds/live"
 	"github.com/chancery-dev/chancery/xds/tunnel"
 )
 

@@ -12,11 +12,11 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/chancery-dev/chancery/federation/live"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/envoy"
 	"github.com/chancery-dev/chancery/projector/ir"
+	"github.com/chancery-dev/chancery/xds/live"
 	"github.com/chancery-dev/chancery/xds/tunnel"
 )
 

@@ -16,11 +16,11 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/chancery-dev/chancery/federation"
-	"github.com/chancery-dev/chancery/federation/live"
 	"github.com/chancery-dev/chancery/internal/disk"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/natsstream"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/xds/live"
 )
 
 const (

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/chancery-dev/chancery/federation/breakglass"
-	"github.com/chancery-dev/chancery/federation/pki"
+	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/projector"
 )
 
@@ -33,7 +33,6 @@ type Report struct {
 	Revision uint64 `json:"revision"` // that it serves
 	// Kept has the targets whose snapshots it has, the served one first.
 	Kept   []projector.SignedTarget `json:"kept"`
-	Alone  bool                     `json:"alone,omitempty"`
 	Last   int64                    `json:"last"`            // the highest serial of an order
 	Order  string                   `json:"order,omitempty"` // describes the one in force
 	Served bool                     `json:"served"`          // all of its Envoys were proved to serve what they should
@@ -58,7 +57,7 @@ func (s *Server) order(orders ...breakglass.Order) (wrong error) {
 
 func (s *Server) operatorReport() Report {
 	state, obeyed := s.Orders()
-	r := Report{Edge: s.name, Members: 1, Last: state.Last(), Alone: s.Alone() && state.Pinned == nil}
+	r := Report{Edge: s.name, Members: 1, Last: state.Last()}
 	if s.pool != nil {
 		r.Members = s.pool.Members()
 	}
@@ -75,7 +74,7 @@ func (s *Server) operatorReport() Report {
 	}
 	serving, status := s.Serving().Target, s.Status()
 	r.Revision = status.Revision
-	r.Served = obeyed && len(r.Kept) > 0 && (r.Alone || serving.Fingerprint == r.Kept[0].Target.Fingerprint) &&
+	r.Served = obeyed && len(r.Kept) > 0 && serving.Fingerprint == r.Kept[0].Target.Fingerprint &&
 		(status.Serves(serving) || len(status.Envoys) == 0 && s.admin == nil)
 	return r
 }

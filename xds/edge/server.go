@@ -27,15 +27,15 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/chancery-dev/chancery/federation"
-	"github.com/chancery-dev/chancery/federation/live"
-	"github.com/chancery-dev/chancery/federation/pki"
 	"github.com/chancery-dev/chancery/federation/rollout"
+	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/natsstream"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/envoy"
 	"github.com/chancery-dev/chancery/xds"
 	"github.com/chancery-dev/chancery/xds/gossip"
+	"github.com/chancery-dev/chancery/xds/live"
 	"github.com/chancery-dev/chancery/xds/process"
 )
 
@@ -156,7 +156,7 @@ func Open(cfg Config) (_ *Server, err error) {
 	s := &Server{
 		cfg: cfg, name: cfg.Name, results: map[string]federation.EnvoyStatus{}, judged: make(chan struct{}, 1), resample: make(chan struct{}, 1),
 		needs: make(chan func(*live.Data), 1), membersChanged: make(chan struct{}, 1), own: exports{changed: make(chan struct{}, 1)},
-		changed: make(chan struct{}, 1), drained: make(chan struct{}), targets: targets{ask: make(chan struct{}, 1), checkpoint: make(chan struct{}, 1), heard: make(chan struct{}, 1)},
+		changed: make(chan struct{}, 1), drained: make(chan struct{}), targets: targets{ask: make(chan struct{}, 1), checkpoint: make(chan struct{}, 1)},
 		inboxes: map[ledger.ClusterName]*inbox{}, budgets: newBudgetGauge(), findings: map[string][]federation.EdgeFinding{},
 	}
 	s.loadMembers()
@@ -184,7 +184,7 @@ func (s *Server) open() (err error) {
 		if s.pool, err = gossip.Listen(gossip.Config{
 			Network: *s.cfg.Gossip, Name: s.name, Hub: s.cfg.Hub, Origin: s.cfg.Source, Store: s.store, Relay: s.answerPeer,
 			Fleet: s.fleet, Metrics: s.cfg.Metrics, Log: s.cfg.Log,
-			Alone: func() bool { return s.Alone() && s.store.Orders().Pinned == nil }, Order: s.order,
+			Order: s.order,
 		}); err != nil {
 			return err
 		}
@@ -210,7 +210,6 @@ func (s *Server) open() (err error) {
 	})
 	if err == nil {
 		err = errors.Join(
-			s.gauge("chancery_edge_alone", "1 while the edge serves a snapshot that it compiled itself.", s.Alone),
 			s.gauge("chancery_edge_break_glass", "1 while a break-glass order holds the edge.", s.Held),
 			s.cfg.Metrics.Register(s.budgets),
 		)

@@ -29,7 +29,6 @@ type targets struct {
 	unknown    atomic.Bool   // no hub answered the last question
 	ask        chan struct{} // an announced target waits for an answer
 	checkpoint chan struct{} // there is a newer checkpoint
-	heard      chan struct{} // see Server.Heard
 
 	mu      sync.Mutex
 	fleet   ledger.FleetName        // as a hub said; guarded by mu
@@ -111,7 +110,6 @@ func (t *targets) answered(known bool, asked time.Time) {
 	switch {
 	case known:
 		t.cutOff = time.Time{}
-		notify(t.heard)
 	case t.cutOff.IsZero():
 		t.cutOff = asked
 	}
@@ -122,16 +120,6 @@ func (s *Server) CutOff() time.Time {
 	s.targets.mu.Lock()
 	defer s.targets.mu.Unlock()
 	return s.targets.cutOff
-}
-
-// Heard returns a channel that wakes one receiver when a hub has answered or announced a target.
-func (s *Server) Heard() <-chan struct{} { return s.targets.heard }
-
-// Rejoin is like that of xds.Edge, and asks for the target at once.
-func (s *Server) Rejoin(from ledger.Position) {
-	if s.Edge.Rejoin(from); s.Alone() {
-		notify(s.targets.ask)
-	}
 }
 
 // wait waits until it is time to ask. It returns false when ctx ends.
@@ -187,7 +175,6 @@ func (s *Server) consider(target projector.SignedTarget) error {
 	}
 	s.targets.author = author
 	s.targets.mu.Unlock()
-	notify(s.targets.heard)
 	return s.Offer(target)
 }
 

@@ -160,8 +160,6 @@ func (p *Pool) provide(ctx context.Context, c piece) (b []byte, err error) {
 	switch {
 	case refused:
 		return nil, errors.New("an Envoy refused this snapshot")
-	case p.cfg.Alone != nil && p.cfg.Alone():
-		return nil, errors.New("this edge serves what it compiled alone")
 	case c.kind == chunks:
 		b, err = p.cfg.Store.Chunk(c.digest)
 	default:

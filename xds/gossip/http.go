@@ -14,7 +14,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/chancery-dev/chancery/federation/pki"
+	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/ledger"
 )
 

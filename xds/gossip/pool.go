@@ -20,7 +20,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/chancery-dev/chancery/federation/breakglass"
-	"github.com/chancery-dev/chancery/federation/pki"
+	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/xds"
@@ -56,9 +56,6 @@ type Config struct {
 	Store  Store
 	// Fleet returns the edge's fleet, or "" while it is unknown. Targets of others are refused.
 	Fleet func() ledger.FleetName
-	// Alone reports whether the edge serves changes that no target has. Peers get no snapshots then,
-	// because a new one would serve something older. It may be nil.
-	Alone func() bool
 	// Order verifies and takes a peer's break-glass orders.
 	Order func(...breakglass.Order) error
 	// Relay passes a peer's message on to the hub and returns the answer; see Pool.Relay.

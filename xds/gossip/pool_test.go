@@ -20,8 +20,8 @@ import (
 	"golang.org/x/mod/sumdb/tlog"
 
 	"github.com/chancery-dev/chancery/federation"
-	"github.com/chancery-dev/chancery/federation/pki"
 	"github.com/chancery-dev/chancery/internal/loopback"
+	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/internal/testbed"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/ledgertest"

@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chancery-dev/chancery/federation/pki"
+	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/xds/tunnel"
 )
 

@@ -59,7 +59,27 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: {{- include "chancery.clusterMetadata" $part | nindent 2 }}
 rules:
-{{ include "chancery.readObjects" . }}
+- apiGroups: [getambassador.io]
+  resources: ["*"]
+  verbs: [list, watch]
+- apiGroups: [gateway.networking.k8s.io]
+  resources: ["*"]
+  verbs: [list, watch]
+- apiGroups: [networking.k8s.io]
+  resources: [ingresses, ingressclasses]
+  verbs: [list, watch]
+- apiGroups: [apiextensions.k8s.io]
+  resources: [customresourcedefinitions]
+  verbs: [get, list, watch]
+- apiGroups: [chancery.dev]
+  resources: [holds, fleets, hostclaims]
+  verbs: [list, watch]
+- apiGroups: [multicluster.x-k8s.io]
+  resources: [serviceimports, serviceexports, clusterprofiles]
+  verbs: [list, watch]
+- apiGroups: [""]
+  resources: [services, namespaces]
+  verbs: [list, watch]
 # Results are written into ObjectReports, Events, and the status of Mappings, Ingresses and Holds.
 - apiGroups: [chancery.dev]
   resources: [objectreports]

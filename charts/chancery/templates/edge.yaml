@@ -15,10 +15,6 @@ spec:
       {{- include "chancery.placement" $part | nindent 6 }}
       serviceAccountName: {{ include "chancery.name" $part }}
       terminationGracePeriodSeconds: {{ add .Values.edge.drain.maxSeconds 10 }}
-      {{- if .Values.edge.alone.after }}
-      # The edge ends a validating Envoy that hangs.
-      shareProcessNamespace: true
-      {{- end }}
       initContainers:
       - name: bootstrap
         {{- include "chancery.container" . | nindent 8 }}
@@ -33,12 +29,6 @@ spec:
         - --envoy-memory={{ . }}
         {{- end }}
         volumeMounts: [{name: data, mountPath: /data}]
-      {{- if .Values.edge.alone.after }}
-      - name: bootstrap-validator
-        {{- include "chancery.container" . | nindent 8 }}
-        args: [bootstrap, --edge=unix:/data/validation/ads.sock, --node=validator, --admin=unix:/data/validator.sock, --few-stats, --file=/data/validator.json]
-        volumeMounts: [{name: data, mountPath: /data}]
-      {{- end }}
       {{- include "chancery.items" .Values.edge.initContainers | indent 6 }}
       containers:
       - name: edge
@@ -70,10 +60,6 @@ spec:
         - --envoy-admin=/data/admin.sock
         - --drain-min={{ .Values.edge.drain.minSeconds }}s
         - --drain-max={{ .Values.edge.drain.maxSeconds }}s
-        {{- with .Values.edge.alone.after }}
-        - --alone-after={{ . }}
-        - --validator-admin=/data/validator.sock
-        {{- end }}
         - --probes=:8081
         - --metrics=:19001
         {{- range .Values.edge.args }}
@@ -111,14 +97,6 @@ spec:
         volumeMounts:
         - {name: data, mountPath: /data}
         {{- include "chancery.items" .Values.edge.volumeMounts | indent 8 }}
-      {{- if .Values.edge.alone.after }}
-      # Validates what the edge compiles while it is alone.
-      - name: validator
-        {{- include "chancery.envoy" . | nindent 8 }}
-        command: [envoy, --config-path, /data/validator.json, --disable-hot-restart, --concurrency, "1", --log-level, error]
-        resources: {{ toJson .Values.edge.alone.resources }}
-        volumeMounts: [{name: data, mountPath: /data}]
-      {{- end }}
       {{- include "chancery.items" .Values.edge.sidecars | indent 6 }}
       volumes:
       # The last good snapshots and the keys of certificates, in memory.
@@ -197,8 +175,5 @@ rules:
 - apiGroups: [""]
   resources: [secrets]
   verbs: [list, watch]
-{{- if .Values.edge.alone.after }}
-{{ include "chancery.readObjects" . }}
-{{- end }}
 ---
 {{ include "chancery.binding" (append $part "ClusterRole") }}

@@ -60,7 +60,7 @@ func story(t *testing.T) {
 
 // install runs the command of docs/tour.md, after one that was killed.
 func (o *operator) install() {
-	o.write("values.yaml", "{collector: {replicas: 1}, edge: {replicas: 1, drain: {minSeconds: 3}, gateway: {enabled: true}, alone: {after: 5s}}}")
+	o.write("values.yaml", "{collector: {replicas: 1}, edge: {replicas: 1, drain: {minSeconds: 3}, gateway: {enabled: true}}}")
 	for name, k := range o.clusters {
 		k.Apply(o, web(name))
 	}
@@ -120,7 +120,7 @@ func (o *operator) hostnames() {
 		"FAIL … (CHY9307)", "Fleet/all of hub is missing or differs", "HostClaim/news of hub …", "west is still a member", "Nothing was changed.")
 }
 
-// cutOff: west serves a change by itself, and all catch up when it is back.
+// cutOff: west keeps serving, its change waits, and all catch up when it is back.
 func (o *operator) cutOff() {
 	lab := testbed.OpenLab(o)
 	o.run(0, "chancery wait --for promoted --timeout 3m")
@@ -129,16 +129,14 @@ func (o *operator) cutOff() {
 		lab.Cut(o, other, west)
 	}
 	defer lab.HealAll(o, west)
-	o.clusters["west"].Apply(o, mapping("alone", "alone", "web"))
+	o.clusters["west"].Apply(o, mapping("waiting", "waiting", "web"))
 	o.clusters["east"].Apply(o, mapping("meanwhile", "meanwhile", "web"))
-	o.served(west, route("alone", "west"))
-	requests := load.Start(o, o.gateway(west), 10, 1, route("alone", "west"))
+	requests := load.Start(o, o.gateway(west), 10, 1, route("shop", "web-west"))
 	o.served(hub, route("meanwhile", "east"))
 	o.run(0, "bash -c 'until chancery status | grep \"west is cut off since\"; do sleep 1; done'")
 	lab.HealAll(o, west)
-	o.everywhere(route("alone", "west"))
+	o.everywhere(route("waiting", "west"))
 	o.everywhere(route("meanwhile", "east"))
-	o.run(0, "chancery history --type alone", "…west/…")
 	requests.Stop()
 }
 

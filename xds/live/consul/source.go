@@ -1,0 +1,341 @@
+package consul
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"log/slog"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"net/netip"
+	"os"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/chancery-dev/chancery/projector/ir"
+	"github.com/chancery-dev/chancery/xds/live"
+)
+
+// Options configure a Source.
+type Options struct {
+	// HostIP replaces ${HOST_IP} in addresses. It may be "".
+	HostIP string
+	// Tokens maps addresses, as written in ConsulResolvers, to files with a token. The files are
+	// read for each request.
+	Tokens map[string]string
+	// for https:// addresses; nil means the machine's trust anchors
+	TLS    *tls.Config
+	Timing Timing
+	Log    *slog.Logger // nil means no logs
+}
+
+// Timing configures how long a Source waits. Zero values mean the defaults.
+type Timing struct {
+	// Wait is how long Consul may hold a request without news. The maximum is 10 min, which is
+	// Consul's own limit. The default is 5 min.
+	Wait time.Duration
+	// Crowded replaces Wait for an agent with more than MaxAtOnce services, which then take turns.
+	// The default is 10 s.
+	Crowded time.Duration
+	// Slack is how long an answer may take beyond Wait, and what Consul adds to it. The default is
+	// 15 s.
+	Slack time.Duration
+	// RetryMin and RetryMax limit the jittered pause after a failure. The defaults are 500 ms and
+	// 30 s.
+	RetryMin, RetryMax time.Duration
+	// Every is the minimum time between answers for a service that changes constantly. The first
+	// few answers in a row do not wait. The default is 2 s.
+	Every time.Duration
+}
+
+func (t Timing) withDefaults() Timing {
+	for _, f := range []struct {
+		at  *time.Duration
+		def time.Duration
+	}{
+		{&t.Wait, 5 * time.Minute},
+		{&t.Crowded, 10 * time.Second},
+		{&t.Slack, 15 * time.Second},
+		{&t.RetryMin, 500 * time.Millisecond},
+		{&t.RetryMax, 30 * time.Second},
+		{&t.Every, 2 * time.Second},
+	} {
+		if *f.at <= 0 {
+			*f.at = f.def
+		}
+	}
+	t.Wait = min(t.Wait, 10*time.Minute)
+	return t
+}
+
+// Limits for requests.
+const (
+	// MaxServices is the maximum number of watched services. Others are reported as unreadable.
+	MaxServices = 1000
+	// MaxAtOnce is the maximum number of simultaneous requests to one agent. By default, agents
+	// refuse more than 200 connections from one client.
+	MaxAtOnce = 150
+	// MaxAnswerBytes is the maximum size of an answer.
+	MaxAnswerBytes = 8 << 20
+	// maxInstances bounds the instances of one service.
+	maxInstances = 10000
+	// burst is how many answers of one service may come in a row.
+	burst = 5
+)
+
+// Source implements live.ConsulSource.
+type Source struct {
+	o Options
+
+	mu      sync.Mutex
+	clients map[ir.AddressPolicy]*http.Client // guarded by mu
+}
+
+var _ live.ConsulSource = (*Source)(nil)
+
+// New returns a Source. It sends no requests until Watch is called.
+func New(o Options) *Source {
+	o.Timing = o.Timing.withDefaults()
+	if o.Log == nil {
+		o.Log = slog.New(slog.DiscardHandler)
+	}
+	return &Source{o: o, clients: map[ir.AddressPolicy]*http.Client{}}
+}
+
+// client returns the client that connects only to addresses that the policy allows,
+// whatever their names resolve to.
+func (s *Source) client(p ir.AddressPolicy) *http.Client {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if c := s.clients[p]; c != nil {
+		return c
+	}
+	dialer := &net.Dialer{Timeout: 5 * time.Second, KeepAlive: 15 * time.Second, Control: func(_, address string, _ syscall.RawConn) error {
+		if a, err := netip.ParseAddrPort(address); err != nil || !p.Allows(a.Addr(), uint32(a.Port())) {
+			return errors.New("the address is local to the edge; the operator may allow it with --allow-upstream")
+		}
+		return nil
+	}}
+	c := &http.Client{
+		Transport: &http.Transport{
+			Proxy:               nil, // what the operator names is asked itself
+			DialContext:         dialer.DialContext,
+			TLSClientConfig:     s.o.TLS,
+			TLSHandshakeTimeout: 5 * time.Second, IdleConnTimeout: 30 * time.Second,
+			MaxResponseHeaderBytes: 64 << 10, MaxIdleConnsPerHost: MaxAtOnce, ForceAttemptHTTP2: true,
+		},
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
+	s.clients[p] = c
+	return c
+}
+
+func (s *Source) closeIdle() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, c := range s.clients {
+		c.CloseIdleConnections()
+	}
+}
+
+// watcher is one Watch. One goroutine has it, but for emit.
+type watcher struct {
+	*Source
+	running map[live.ConsulService]*follower
+	agents  map[string]*agent
+	wait    sync.WaitGroup
+	mu      sync.Mutex // held while emit runs: one call at a time
+	emit    func(live.ConsulChange)
+}
+
+// agent is who is asked at one address.
+type agent struct {
+	places   chan struct{}
+	mu       sync.Mutex
+	services int // guarded by mu
+}
+
+func (a *agent) count(more int) {
+	a.mu.Lock()
+	a.services += more
+	a.mu.Unlock()
+}
+
+// crowded reports whether services have to take turns.
+func (a *agent) crowded() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.services > MaxAtOnce
+}
+
+// Watch watches the wanted services until ctx ends. It continues if a Consul is unavailable.
+func (s *Source) Watch(ctx context.Context, wanted <-chan []live.ConsulService, emit func(live.ConsulChange)) error {
+	ctx, cancel := context.WithCancel(ctx)
+	w := &watcher{Source: s, running: map[live.ConsulService]*follower{}, agents: map[string]*agent{}, emit: emit}
+	defer s.closeIdle()
+	defer w.wait.Wait()
+	defer cancel()
+	for {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case list := <-wanted:
+			w.want(ctx, list)
+		}
+	}
+}
+
+// want brings the followers in line with what is wanted.
+func (w *watcher) want(ctx context.Context, list []live.ConsulService) {
+	wants := map[live.ConsulService]bool{}
+	for _, s := range list {
+		wants[s] = true
+	}
+	for s, f := range w.running {
+		if !wants[s] {
+			f.stop()
+			f.agent.count(-1)
+			delete(w.running, s)
+		}
+	}
+	for _, s := range list {
+		switch {
+		case w.running[s] != nil:
+		case len(w.running) >= MaxServices:
+			w.send(live.ConsulChange{
+				Service: s, Why: "more than 1000 services in Consul are requested; this one is not watched",
+				Remedy: "use fewer services of Consul, or a Mapping to the service's DNS name",
+			})
+		default:
+			w.follow(ctx, s)
+		}
+	}
+}
+
+func (w *watcher) follow(ctx context.Context, s live.ConsulService) {
+	a := w.agents[s.Address]
+	if a == nil {
+		a = &agent{places: make(chan struct{}, MaxAtOnce)}
+		w.agents[s.Address] = a
+	}
+	a.count(1)
+	ctx, stop := context.WithCancel(ctx)
+	f := &follower{watcher: w, service: s, agent: a, stop: stop, limit: rate.NewLimiter(rate.Every(w.o.Timing.Every), burst)}
+	w.running[s] = f
+	w.wait.Go(func() { f.run(ctx) })
+}
+
+func (w *watcher) send(c live.ConsulChange) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.emit(c)
+}
+
+// follower follows one service. Its goroutine has it.
+type follower struct {
+	*watcher
+	service live.ConsulService
+	agent   *agent
+	stop    context.CancelFunc
+	limit   *rate.Limiter
+
+	index uint64 // that the next request waits to be passed, 0 for none
+	sent  *live.ConsulChange
+}
+
+// run asks until ctx ends.
+func (f *follower) run(ctx context.Context) {
+	defer f.stop()
+	pause := f.o.Timing.RetryMin
+	for ctx.Err() == nil {
+		endpoints, err := f.ask(ctx)
+		switch {
+		case ctx.Err() != nil:
+			return
+		case err != nil:
+			f.say(ctx, live.ConsulChange{Service: f.service, Why: err.why, Remedy: err.remedy})
+			// What it was then is not what to wait for now.
+			f.index = 0
+			sleep(ctx, time.Duration((0.5+rand.Float64()/2)*float64(pause)))
+			pause = min(2*pause, f.o.Timing.RetryMax)
+		default:
+			pause = f.o.Timing.RetryMin
+			f.say(ctx, live.ConsulChange{Service: f.service, Known: true, Endpoints: endpoints})
+			_ = f.limit.Wait(ctx) // which ends the loop
+		}
+	}
+}
+
+// say reports a change, unless it was already reported.
+func (f *follower) say(ctx context.Context, c live.ConsulChange) {
+	if f.sent != nil && same(*f.sent, c) {
+		return
+	}
+	if c.Why != "" && (f.sent == nil || f.sent.Why == "") {
+		f.o.Log.WarnContext(ctx, "cannot read a service in Consul; keeping its last known endpoints", slog.String("service", f.service.Service),
+			slog.String("datacenter", f.service.Datacenter), slog.String("address", f.service.Address), slog.String("err", c.Why))
+	}
+	f.sent = &c
+	f.send(c)
+}
+
+func same(a, b live.ConsulChange) bool {
+	if a.Known != b.Known || a.Why != b.Why || len(a.Endpoints) != len(b.Endpoints) {
+		return false
+	}
+	for i := range a.Endpoints {
+		if a.Endpoints[i] != b.Endpoints[i] {
+			return false
+		}
+	}
+	return true
+}
+
+func sleep(ctx context.Context, d time.Duration) {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-ctx.Done():
+	case <-t.C:
+	}
+}
+
+// hostIP is what stands in addresses for the machine's own.
+const hostIP = "${HOST_IP}"
+
+// base returns the URL of the agent.
+func (s *Source) base(c ir.Consul) (string, *failure) {
+	address := c.Address
+	if strings.Contains(address, hostIP) {
+		if s.o.HostIP == "" {
+			return "", &failure{"this edge has no environment variable HOST_IP", "set HOST_IP for the edge, from status.hostIP of its pod"}
+		}
+		ip := s.o.HostIP
+		if a, err := netip.ParseAddr(ip); err == nil && a.Is6() {
+			ip = "[" + ip + "]"
+		}
+		address = strings.Replace(address, hostIP, ip, 1)
+	}
+	if !strings.Contains(address, "://") {
+		address = "http://" + address
+	}
+	return address, nil
+}
+
+// token returns the token for an agent, "" for none.
+func (s *Source) token(c ir.Consul) (string, *failure) {
+	path, ok := s.o.Tokens[c.Address]
+	if !ok {
+		return "", nil
+	}
+	b, err := os.ReadFile(path)
+	if err != nil {
+		return "", &failure{"the token for it cannot be read: " + err.Error(), "correct --consul-token"}
+	}
+	return strings.TrimSpace(string(b)), nil
+}
