@@ -32,6 +32,10 @@ type Host struct {
 	GivenTo string
 	// Implied marks the default Host of a cluster that has no Hosts.
 	Implied bool
+	// Inline marks a Host that an object declares beside its own rules, as an Ingress does. It takes
+	// only inline rules, and yields to a Host resource with the same hostname. Inline Hosts with the same
+	// hostname are merged: for each type of key, the oldest certificate counts.
+	Inline bool
 }
 
 // Takes reports whether the Host serves the routes of a group, like Emissary's matches_httpgroup.

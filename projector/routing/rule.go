@@ -28,6 +28,11 @@ type Rule struct {
 	Labels    map[string]string
 	// ACME means that certificate authorities ask for the path.
 	ACME bool
+	// Inline marks a rule that needs no Host resource, as the path of an Ingress does. If no Host covers its
+	// hostname, it is served in cleartext. Among inline rules, a more specific hostname comes first.
+	Inline bool
+	// Cleartext says how the rule treats insecure requests.
+	Cleartext Cleartext
 
 	// Route is the rule's route. What it leaves nil, others of its group may set.
 	Route ir.Route
@@ -47,6 +52,16 @@ type Rule struct {
 	// there is none with the same match.
 	Fallback *Rule
 }
+
+// Cleartext is the treatment of insecure requests that a rule asks for.
+type Cleartext uint8
+
+// The treatments. A Host that rejects insecure requests does so for all of them.
+const (
+	CleartextAsHost          Cleartext = iota // the action of the Host applies
+	CleartextRedirectWithTLS                  // redirect to HTTPS if the Host terminates TLS
+	CleartextRedirect                         // always redirect to HTTPS
+)
 
 // Bypasses reports whether the rule asks that its requests are not authenticated.
 func (r *Rule) Bypasses() bool { return r.DisableAuth != nil && *r.DisableAuth }
@@ -159,6 +174,8 @@ type Group struct {
 	HostRegex     bool
 	Labels        map[string]string
 	ACME          bool
+	Inline        bool
+	Cleartext     Cleartext
 	Members       []UnitKey
 	Backends      []Backend
 	// Kept lists the members that are served in their last good versions.

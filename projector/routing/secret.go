@@ -51,10 +51,12 @@ type ServicePort struct {
 // Secret is what the compiler knows about a Secret: which keys it has and what is wrong with it,
 // but no values.
 type Secret struct {
-	Type     string
-	Keys     []string // sorted
-	Names    []string // for which its certificate is valid; nil if that is unknown
-	Problems []string
+	Type  string
+	Keys  []string // sorted
+	Names []string // for which its certificate is valid; nil if that is unknown
+	// KeyAlgorithm is that of the certificate's key, such as "RSA" or "ECDSA"; "" if that is unknown.
+	KeyAlgorithm string
+	Problems     []string
 	// SizeClass bounds its certificates and its revocation list, in KiB. It is 0 for up to 16 KiB.
 	SizeClass int
 	// Deleted is the time at which the Secret was deleted, or zero if it exists. Its last good

@@ -14,6 +14,9 @@ import (
 type UnitKey struct {
 	Object                ledger.ObjectKey
 	Kind, Namespace, Name string
+	// Field is the field of the object that a part comes from, such as "spec.rules[0].http.paths[1]".
+	// It is the path of all findings on the part. It is "" for a whole resource.
+	Field string
 }
 
 // Rkey returns the name by which Emissary sorts resources.
@@ -30,7 +33,10 @@ func (k UnitKey) Compare(o UnitKey) int {
 	if c := strings.Compare(k.Kind, o.Kind); c != 0 {
 		return c
 	}
-	return k.Object.Compare(o.Object)
+	if c := k.Object.Compare(o.Object); c != 0 {
+		return c
+	}
+	return strings.Compare(k.Field, o.Field)
 }
 
 // compareRkey compares Rkey, which it makes only where one name begins the other.
@@ -55,7 +61,7 @@ func (k UnitKey) Source() ir.Source {
 
 // Own reports whether the resource is an object of its own.
 func (k *UnitKey) Own() bool {
-	return k.Kind == k.Object.Kind && k.Name == k.Object.Name && k.Namespace == k.Object.Namespace
+	return k.Kind == k.Object.Kind && k.Name == k.Object.Name && k.Namespace == k.Object.Namespace && k.Field == ""
 }
 
 // Role is what a resource is in the model. It says what Resource.Read returns.
@@ -70,6 +76,7 @@ const (
 	RoleResolver                   // is never read
 	RoleConsul                     // ir.Consul; a resolver as well
 	RoleTemplate                   // []Unit that the resource stands for, or Ignored
+	RoleGuard                      // []Guard of protections that are not supported: they are always closed
 	RoleListener                   // *Listener
 	RoleDefaults                   // *Defaults
 	RoleAuthentication             // a Policy, which several resources make together
@@ -138,6 +145,8 @@ type Decoded struct {
 	// Ignored says why nothing of the object has an effect, or is "".
 	Ignored  string
 	Findings []projector.Finding
+	// Guards close if the object is Bad and has no last good version.
+	Guards []Guard
 	// Bad means that at least a part of the object cannot be used.
 	Bad bool
 }
