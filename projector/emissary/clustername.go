@@ -12,6 +12,7 @@ import (
 	"github.com/chancery-dev/chancery/api/getambassador"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/ir"
+	"github.com/chancery-dev/chancery/projector/routing"
 )
 
 // Names by which Emissary's Envoys are known to a rate limit service: what is
@@ -69,7 +70,7 @@ func clusterName(w World, m *getambassador.Mapping) string {
 	if lb := cmp.Or(s.LoadBalancer, d.LoadBalancer); lb != nil {
 		fields = append(fields, balancerName(lb))
 	}
-	return shortName(sanitize(strings.Join(fields, "_")))
+	return shortName(routing.StatName(strings.Join(fields, "_")))
 }
 
 // commonCluster tells apart what Emissary tells apart by a cluster's name, as

@@ -34,7 +34,9 @@ func readConsul(w World, r *getambassador.ConsulResolver) (ir.Consul, []projecto
 		f.errorf(projector.CodeInvalid, "spec.address", fmt.Sprintf("address %q: %s; write [http://|https://]host[:port]", r.Spec.Address, problem))
 		ok = false
 	case !strings.Contains(c.Address, HostIP): // which only the edge knows
-		ok = allowed(w, &f, "spec.address", fmt.Sprintf("address %q", c.Address), host, port)
+		if local := routing.CheckAddress(w, "spec.address", fmt.Sprintf("address %q", c.Address), host, port); local != nil {
+			f.list, ok = append(f.list, *local), false
+		}
 	}
 	c.Address = strings.TrimSuffix(c.Address, "/")
 	if c.Datacenter == "" || len(c.Datacenter) > 128 || strings.ContainsFunc(c.Datacenter, notInDatacenter) {
@@ -74,7 +76,7 @@ func splitConsulAddress(address string) (host string, port uint32, problem strin
 	if err != nil || n == 0 {
 		return "", 0, fmt.Sprintf("%q is not a port", u.Port())
 	}
-	return canonicalHost(u.Hostname()), uint32(n), ""
+	return routing.CanonicalHost(u.Hostname()), uint32(n), ""
 }
 
 // readConsulService takes a service name as that of a service in Consul.
@@ -93,20 +95,4 @@ func readConsulService(w World, f *findings, t target, resolver string, name *Se
 		name.Port = 0
 	}
 	return c, true
-}
-
-// consulName returns the parts of the name of endpoints in Consul.
-func consulName(set *ir.EndpointSet) []string {
-	return []string{set.Cluster, "consul", set.Consul.Datacenter, set.Consul.Address, set.Service}
-}
-
-// consulEndpoints has the upstream's addresses found in Consul.
-func consulEndpoints(w World, n *routing.Backend, c ir.Consul, service string) {
-	set := &ir.EndpointSet{
-		Cluster: w.Cluster(), Service: service, Consul: c, Addresses: addresses(w),
-	}
-	set.Name = ir.Name(consulName(set)...)
-	n.Endpoints = set
-	n.Upstream.DNS = nil
-	n.Upstream.Discovery, n.Upstream.Endpoints = ir.DiscoverEndpoints, set.Name
 }

@@ -95,7 +95,7 @@ func readMatch(w World, f *findings, s *getambassador.MappingSpec, out *routing.
 	}
 	out.Host, out.HostRegex = host, hostRegex
 	if host != "" && !hostRegex {
-		name, port, err := ParseHostname(host)
+		name, port, err := routing.ParseHostname(host)
 		if err != nil {
 			f.errorf(projector.CodeHostname, hostPath, fmt.Sprintf("%q is not a hostname: %v", host, err))
 			return false
@@ -192,10 +192,10 @@ func readAction(w World, f *findings, m *getambassador.Mapping, out *routing.Rul
 	if !ok || !lbOK || !serviceOK {
 		return false
 	}
-	assignOwner(w, &needed, name, out.Key.Object.Namespace)
+	needed.AssignOwner(w, name.Host, out.Key.Object.Namespace)
 	out.Backend, out.Target.Host = needed, targetHost(&needed, name)
 	r := &out.Route
-	r.Timeout = ms(defaults(w).RequestTimeoutMs)
+	r.Timeout = ms(*cmp.Or(defaults(w).RequestTimeoutMs, new(DefaultTimeoutMs)))
 	if s.TimeoutMs != nil {
 		d, good := f.ms("spec.timeout_ms", *s.TimeoutMs)
 		r.Timeout, ok = d, ok && good
@@ -212,7 +212,7 @@ func readAction(w World, f *findings, m *getambassador.Mapping, out *routing.Rul
 		r.Rewrite.Prefix = nil
 	}
 	r.Rewrite.Host, r.Rewrite.AutoHost = s.HostRewrite, isSet(s.AutoHostRewrite) && s.HostRewrite == ""
-	if d := needed.Upstream.Discovery; r.Rewrite.AutoHost && (d == ir.DiscoverStatic || d == ir.DiscoverEndpoints) && !isIP(name.Host) {
+	if d := needed.Upstream.Discovery; r.Rewrite.AutoHost && (d == ir.DiscoverStatic || d == ir.DiscoverEndpoints) && !routing.IsIP(name.Host) {
 		// The proxy takes the name from an upstream that it resolves by DNS; of
 		// one that is looked up here the name is known.
 		r.Rewrite.Host, r.Rewrite.AutoHost = name.Host, false
@@ -235,11 +235,15 @@ func readAction(w World, f *findings, m *getambassador.Mapping, out *routing.Rul
 	r.AddRequestHeaders = headerValues(headersOr(s.AddRequestHeaders, defaults(w).AddRequest))
 	r.AddResponseHeaders = headerValues(headersOr(s.AddResponseHeaders, defaults(w).AddResponse))
 	if linkerd {
-		r.AddRequestHeaders = addHeaders(r.AddRequestHeaders, []ir.HeaderValue{{
-			Name: "l5d-dst-override", Value: name.Host + ":" + strconv.FormatUint(uint64(name.Port), 10),
-		}})
+		addLinkerdHeader(r, name.Host, name.Port)
 	}
 	return true
+}
+
+// addLinkerdHeader tells Linkerd's proxy which service a request is for.
+func addLinkerdHeader(r *ir.Route, host string, port uint32) {
+	header := ir.HeaderValue{Name: "l5d-dst-override", Value: host + ":" + strconv.FormatUint(uint64(port), 10)}
+	r.AddRequestHeaders = addHeaders(r.AddRequestHeaders, []ir.HeaderValue{header})
 }
 
 func headersOr(own, otherwise map[string]getambassador.AddedHeader) map[string]getambassador.AddedHeader {
@@ -298,7 +302,7 @@ func upstreamPolicy(w World, f *findings, m *getambassador.Mapping) (ir.Upstream
 	s := &m.Spec
 	d := defaults(w)
 	ok := true
-	p := ir.Upstream{Connect: 3 * time.Second, HTTP2: s.GRPC != nil && *s.GRPC}
+	p := ir.Upstream{Connect: routing.DefaultConnect, HTTP2: s.GRPC != nil && *s.GRPC}
 	if s.ConnectTimeoutMs != nil {
 		d, good := f.ms("spec.connect_timeout_ms", *s.ConnectTimeoutMs)
 		p.Connect, ok = *d, ok && good
@@ -318,7 +322,7 @@ func upstreamPolicy(w World, f *findings, m *getambassador.Mapping) (ir.Upstream
 	var breakersOK bool
 	p.Breakers, breakersOK = readBreakers(f, breakers)
 	ok = ok && breakersOK
-	p.Health = readHealth(w, f, m, cmp.Or(s.Resolver, d.Resolver))
+	p.Health = readHealth(w, f, m, d.resolver(s.Resolver))
 	p.Outlier = readOutlier(f, s.OutlierDetection)
 	if k := cmp.Or(s.KeepAlive, d.KeepAlive); k != nil {
 		p.Keepalive = &ir.Keepalive{Probes: seconds(k.Probes), Time: seconds(k.IdleTime), Interval: seconds(k.Interval)}
@@ -355,7 +359,7 @@ func readLoadBalancer(w World, f *findings, m *getambassador.Mapping) (ir.LoadBa
 	if lb == nil {
 		return ir.LoadBalancer{}, nil, true
 	}
-	resolver := cmp.Or(s.Resolver, defaults(w).Resolver)
+	resolver := defaults(w).resolver(s.Resolver)
 	if kind, _ := resolverOf(w, m.Namespace, resolver); kind == ServiceResolver && s.LoadBalancer != nil {
 		f.errorf(projector.CodeResolver, "spec.load_balancer", fmt.Sprintf("resolver %q leaves load balancing to the Service; name a KubernetesEndpointResolver in resolver", resolver))
 		return ir.LoadBalancer{}, nil, false

@@ -22,8 +22,8 @@ const DefaultTimeoutMs = 3000
 type MappingDefaults struct {
 	AmbassadorNamespace bool
 	SecretNaming        getambassador.SecretNaming
-	Resolver            string
-	RequestTimeoutMs    int
+	Resolver            string // "" for DefaultResolver
+	RequestTimeoutMs    *int   // nil for DefaultTimeoutMs
 	ClusterIdleMs       *int
 	MaxLifetimeMs       *int
 	EnableIPv4          *bool
@@ -51,10 +51,7 @@ const DefaultAccessLog = `ACCESS [%START_TIME%] "%REQ(:METHOD)% %REQ(X-ENVOY-ORI
 // Defaults returns the settings of a cluster without a Module.
 func (Reader) Defaults() *routing.Defaults {
 	return &routing.Defaults{
-		Rules: &MappingDefaults{
-			SecretNaming: getambassador.DefaultSecretNaming, Resolver: DefaultResolver, RequestTimeoutMs: DefaultTimeoutMs,
-			LabelDomain: "ambassador",
-		},
+		Rules: &MappingDefaults{SecretNaming: getambassador.DefaultSecretNaming, LabelDomain: "ambassador"},
 		HTTP: ir.HTTP{
 			UseRemoteAddress: true, ServerName: "envoy",
 			AccessLogs: []ir.AccessLog{{File: ir.Stdout, Text: DefaultAccessLog}},
@@ -240,9 +237,7 @@ func readMappingDefaults(c *config, mod *routing.Defaults, o *getambassador.Modu
 	d.SecretNaming = o.SecretNaming()
 	c.boolean("use_ambassador_namespace_for_service_resolution", &d.AmbassadorNamespace)
 	c.text("resolver", &d.Resolver)
-	if n := c.number("cluster_request_timeout_ms"); n != nil {
-		d.RequestTimeoutMs = *n
-	}
+	d.RequestTimeoutMs = c.number("cluster_request_timeout_ms")
 	d.ClusterIdleMs = c.number("cluster_idle_timeout_ms")
 	d.MaxLifetimeMs = c.number("cluster_max_connection_lifetime_ms")
 	d.EnableIPv4, d.EnableIPv6 = c.optionalBool("enable_ipv4"), c.optionalBool("enable_ipv6")

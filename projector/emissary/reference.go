@@ -2,7 +2,6 @@ package emissary
 
 import (
 	"cmp"
-	"fmt"
 
 	"github.com/chancery-dev/chancery/api/getambassador"
 	"github.com/chancery-dev/chancery/projector"
@@ -12,17 +11,6 @@ import (
 
 func referrer(o getambassador.Object) routing.Referrer {
 	return routing.Referrer{Group: getambassador.Group, Kind: o.ObjectKind(), Namespace: o.Meta().Namespace}
-}
-
-// granted reports whether a resource may use a Secret, and says what to write if
-// it may not. Whether the Secret exists is not said then.
-func granted(w World, f *findings, by routing.Referrer, path, namespace, name string) bool {
-	if w.Granted(by, namespace, name) {
-		return true
-	}
-	f.errorf(projector.CodeNotGranted, path, fmt.Sprintf("Secret %s/%s belongs to another namespace, which has to allow its use: create this in that namespace: %s; or the operator shares all Secrets of that namespace with --shared-secrets-from %s",
-		namespace, name, by.Grant("Secret", namespace, name), namespace))
-	return false
 }
 
 // grantedAll is granted for what a TLSContext or a Host of another namespace
@@ -39,14 +27,30 @@ func grantedAll(w World, f *findings, by routing.Referrer, path string, secrets 
 	return true
 }
 
-// lookUp returns a Secret that a resource refers to, and says why it cannot.
+// granted reports whether a resource may use a Secret.
+func granted(w World, f *findings, by routing.Referrer, path, namespace, name string) bool {
+	return f.take(routing.CheckGrant(w, by, path, namespace, name))
+}
+
+// lookUp returns a Secret that a resource refers to.
 func lookUp(w World, f *findings, by routing.Referrer, path, namespace, name string) (*routing.Secret, bool) {
-	if !granted(w, f, by, path, namespace, name) {
-		return nil, false
+	s, found := routing.LookUpSecret(w, by, path, namespace, name)
+	return s, f.take(found)
+}
+
+// usableCertificate reports whether a Secret has a certificate that a resource can use.
+func usableCertificate(w World, f *findings, by routing.Referrer, path, namespace, name string) bool {
+	return f.take(routing.CheckCertificate(w, by, path, namespace, name))
+}
+
+// servedOn warns if a Secret was deleted.
+func servedOn(f *findings, path string, s *routing.Secret) { f.take(s.CheckDeleted(path)) }
+
+// take adds a finding, unless it is nil. It returns false for an error.
+func (f *findings) take(found *projector.Finding) bool {
+	if found == nil {
+		return true
 	}
-	s, ok := w.Secret(namespace, name)
-	if !ok {
-		f.errorf(projector.CodeNoSecret, path, fmt.Sprintf("Secret %s/%s does not exist; create it or correct the reference", namespace, name))
-	}
-	return s, ok
+	f.list = append(f.list, *found)
+	return found.Severity != projector.Error
 }

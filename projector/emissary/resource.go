@@ -93,7 +93,7 @@ func (r resource) Claims(u routing.Unit) (claims []string, ok bool) {
 	name := routing.NameClaim(u.Key.Kind, u.Key.Name)
 	switch o := r.Object.(type) {
 	case *getambassador.Host:
-		hostname := ComparableName(cmp.Or(o.Spec.Hostname, "*"))
+		hostname := routing.ComparableName(cmp.Or(o.Spec.Hostname, "*"))
 		return []string{routing.HostClaim(hostname), routing.HostnameClaim(hostname), name}, true
 	case *getambassador.Mapping:
 		m := &routing.Rule{Labels: o.Labels, DisableAuth: o.Spec.BypassAuth}
@@ -133,7 +133,7 @@ func tcpBackendClaim(s *getambassador.TCPMappingSpec) string {
 func tcpPort(s *getambassador.TCPMappingSpec) string {
 	host := ""
 	if s.Host != "" {
-		host = ComparableName(s.Host)
+		host = routing.ComparableName(s.Host)
 	}
 	return routing.PortClaim(s.Address+":"+strconv.Itoa(s.Port), host)
 }

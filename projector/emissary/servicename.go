@@ -1,9 +1,7 @@
 package emissary
 
 import (
-	"cmp"
 	"fmt"
-	"net/netip"
 	"net/url"
 	"strconv"
 	"strings"
@@ -78,59 +76,6 @@ func ParseService(s string) (name ServiceName, complaint string) {
 	return name, complaint
 }
 
-// isIP reports whether a host is an address.
-func isIP(host string) bool {
-	_, err := netip.ParseAddr(host)
-	return err == nil
-}
-
-// knownAddress returns the address that a host has on every machine, whatever DNS
-// says. It is not ok for others.
-func knownAddress(host string) (ip netip.Addr, ok bool) {
-	switch host = strings.TrimSuffix(host, "."); {
-	case host == "localhost", strings.HasSuffix(host, ".localhost"), // RFC 6761
-		host == "localhost.localdomain", host == "ip6-localhost", host == "ip6-loopback": // of /etc/hosts
-		return netip.AddrFrom4([4]byte{127, 0, 0, 1}), true
-	case host == "metadata.google.internal", host == "metadata.goog":
-		return netip.AddrFrom4([4]byte{169, 254, 169, 254}), true
-	}
-	ip, err := netip.ParseAddr(host)
-	return ip, err == nil
-}
-
-// canonicalHost returns a host in lower case, and an IPv4 address in its common
-// spelling. It reads what inet_aton does, and so some resolvers: 127.1, 0x7f.1,
-// 2130706433.
-func canonicalHost(host string) string {
-	host = strings.ToLower(host)
-	if host == "" || host[0] < '0' || host[0] > '9' {
-		return host
-	}
-	parts := strings.Split(strings.TrimSuffix(host, "."), ".")
-	if len(parts) > 4 {
-		return host
-	}
-	var ip uint64
-	for i, part := range parts {
-		base := 10
-		if hex, ok := strings.CutPrefix(part, "0x"); ok {
-			base, part = 16, cmp.Or(hex, "0")
-		} else if len(part) > 1 && part[0] == '0' {
-			base = 8
-		}
-		bits := 8 // the last part has all that is left
-		if i == len(parts)-1 {
-			bits = 8 * (5 - len(parts))
-		}
-		n, err := strconv.ParseUint(part, base, bits)
-		if err != nil {
-			return host
-		}
-		ip = ip<<bits | n
-	}
-	return netip.AddrFrom4([4]byte{byte(ip >> 24), byte(ip >> 16), byte(ip >> 8), byte(ip)}).String()
-}
-
 // Qualify appends the Mapping's namespace to a host that has none, like Emissary does for
 // Kubernetes resolvers.
 func Qualify(host, mappingNamespace string, w World) string {
@@ -139,19 +84,4 @@ func Qualify(host, mappingNamespace string, w World) string {
 		return host
 	}
 	return host + "." + mappingNamespace
-}
-
-// kubernetesName splits a host that may name a Service of the cluster into
-// namespace and name: name, name.ns, name.ns.svc, name.ns.svc.<domain>.
-func kubernetesName(host, home, domain string) (namespace, name string, ok bool) {
-	host = strings.TrimSuffix(host, ".")
-	host = strings.TrimSuffix(host, "."+domain)
-	parts := strings.Split(host, ".")
-	switch {
-	case len(parts) == 1:
-		return home, parts[0], true
-	case len(parts) == 2, len(parts) == 3 && parts[2] == "svc":
-		return parts[1], parts[0], true
-	}
-	return "", "", false
 }

@@ -64,7 +64,7 @@ func readTCPMapping(w World, u routing.Unit, o *getambassador.TCPMapping) (*rout
 	if !ok || !breakersOK || !serviceOK {
 		return nil, f.list, false
 	}
-	assignOwner(w, &needed, name, u.Key.Object.Namespace)
+	needed.AssignOwner(w, name.Host, u.Key.Object.Namespace)
 	out.Backend = needed
 	out.Target = routing.Target{Host: targetHost(&needed, name), Claim: tcpBackendClaim(s)}
 	return out, f.list, true

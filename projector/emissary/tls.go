@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/chancery-dev/chancery/api/getambassador"
 	"github.com/chancery-dev/chancery/projector"
@@ -153,39 +152,6 @@ func addCRL(w World, f *findings, naming getambassador.SecretNaming, by routing.
 	}
 	addTrust(need, s)
 	return true
-}
-
-// usableCertificate looks up a certificate's Secret and says what is wrong.
-func usableCertificate(w World, f *findings, by routing.Referrer, path, namespace, name string) bool {
-	s, ok := lookUp(w, f, by, path, namespace, name)
-	if !ok {
-		return false
-	}
-	hasCert := s.Has("tls.crt") || s.Has("cert-chain.pem")
-	hasKey := s.Has("tls.key") || s.Has("user.key") || s.Has("key.pem")
-	if !hasCert || !hasKey {
-		f.errorf(projector.CodeBadSecret, path, fmt.Sprintf("Secret %s/%s needs both tls.crt and tls.key", namespace, name))
-		return false
-	}
-	if len(s.Problems) > 0 {
-		f.errorf(projector.CodeBadSecret, path, fmt.Sprintf("Secret %s/%s cannot be used: %s", namespace, name, strings.Join(s.Problems, "; ")))
-		return false
-	}
-	servedOn(f, path, s)
-	return true
-}
-
-// servedOn says that a Secret is gone and for how long it is still served.
-func servedOn(f *findings, path string, s *routing.Secret) {
-	if s.Deleted.IsZero() {
-		return
-	}
-	o := s.Object
-	f.list = append(f.list, projector.Finding{
-		Code: projector.CodeSecretGone, Severity: projector.Warning, Path: path, Other: &o,
-		Message: fmt.Sprintf("Secret %s/%s was deleted at %s; its last good version is served until %s: create it again or remove the reference",
-			o.Namespace, o.Name, s.Deleted.UTC().Format(time.RFC3339), s.Until.UTC().Format(time.RFC3339)),
-	})
 }
 
 // alpn reads comma-separated protocols. As in Emissary a space is part of a

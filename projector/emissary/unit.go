@@ -101,12 +101,14 @@ type serviceObject struct {
 		Annotations map[string]string `json:"annotations"`
 	} `json:"metadata"`
 	Spec struct {
-		Type         string `json:"type"`
-		ClusterIP    string `json:"clusterIP"`
-		ExternalName string `json:"externalName"`
+		Type         string             `json:"type"`
+		ClusterIP    string             `json:"clusterIP"`
+		ExternalName string             `json:"externalName"`
+		Selector     map[string]present `json:"selector"`
 		Ports        []struct {
-			Name string `json:"name"`
-			Port uint32 `json:"port"`
+			Name        string `json:"name"`
+			Port        uint32 `json:"port"`
+			AppProtocol string `json:"appProtocol"`
 		} `json:"ports"`
 	} `json:"spec"`
 }
@@ -116,12 +118,14 @@ func decodeService(o *projector.Object, ambassadorID string, t *tally) routing.D
 	if err := json.Unmarshal(o.Raw, &s); err != nil {
 		return bad(projector.CodeMalformed, "", "the Service cannot be read: "+err.Error())
 	}
-	d := routing.Decoded{Service: &routing.Service{Type: s.Spec.Type, ClusterIP: s.Spec.ClusterIP, ExternalName: s.Spec.ExternalName}}
-	if isIP(s.Spec.ClusterIP) {
+	d := routing.Decoded{Service: &routing.Service{
+		Type: s.Spec.Type, ClusterIP: s.Spec.ClusterIP, ExternalName: s.Spec.ExternalName, SelectsPods: len(s.Spec.Selector) > 0,
+	}}
+	if routing.IsIP(s.Spec.ClusterIP) {
 		d.Service.ClusterIP, d.Address = routing.SomeAddress, s.Spec.ClusterIP
 	}
 	for _, p := range s.Spec.Ports {
-		d.Service.Ports = append(d.Service.Ports, routing.ServicePort{Name: p.Name, Port: p.Port})
+		d.Service.Ports = append(d.Service.Ports, routing.ServicePort{Name: p.Name, Port: p.Port, AppProtocol: p.AppProtocol})
 	}
 	decodeAnnotation(&d, o, ambassadorID, s.Metadata.Annotations[getambassador.AnnotationKey], s.Metadata.Labels, t)
 	return d
@@ -219,7 +223,8 @@ type secretObject struct {
 	Facts *struct {
 		Keys        map[string]present `json:"keys"`
 		Certificate *struct {
-			SANs []string `json:"sans"`
+			SANs         []string `json:"sans"`
+			KeyAlgorithm string   `json:"keyAlgorithm"`
 		} `json:"certificate"`
 		Problems  []string `json:"problems"`
 		SizeClass uint16   `json:"sizeClass"`
@@ -245,7 +250,7 @@ func decodeSecret(o *projector.Object) routing.Decoded {
 	}
 	slices.Sort(secret.Keys)
 	if c := s.Facts.Certificate; c != nil {
-		secret.Names = append([]string{}, c.SANs...)
+		secret.Names, secret.KeyAlgorithm = append([]string{}, c.SANs...), c.KeyAlgorithm
 	}
 	return routing.Decoded{Secret: secret}
 }

@@ -55,7 +55,7 @@ func (h *host) Read(w routing.World, u routing.Unit) (any, []projector.Finding, 
 }
 
 func (h *host) Claims(u routing.Unit) ([]string, bool) {
-	hostname := emissary.ComparableName(h.name)
+	hostname := routing.ComparableName(h.name)
 	return []string{routing.HostClaim(hostname), routing.HostnameClaim(hostname), routing.NameClaim(u.Key.Kind, u.Key.Name)}, true
 }
 
@@ -86,7 +86,7 @@ func (p *path) rule(w routing.World, u routing.Unit) (*routing.Rule, error) {
 		host = `^[a-z0-9]([-a-z0-9]*[a-z0-9])?` + regexp.QuoteMeta(host[1:]) + "$"
 		r.Host, r.HostRegex = host, true
 	case host != "":
-		name, port, err := emissary.ParseHostname(host)
+		name, port, err := routing.ParseHostname(host)
 		if err != nil {
 			return nil, fmt.Errorf("%q is not a hostname: %w", host, err)
 		}

@@ -19,6 +19,7 @@ const (
 type Host struct {
 	Key           UnitKey
 	FirstPosition ledger.Position
+	Created       string // creationTimestamp of the object of an inline Host, in RFC 3339; "" if it has none
 	Hostname      string // as ParseHostname returns it; also the server name in TLS
 	// TLS terminates TLS. Nil means cleartext only.
 	TLS     *ir.ServerTLS

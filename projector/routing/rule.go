@@ -17,6 +17,7 @@ type Rule struct {
 	Key           UnitKey
 	FirstPosition ledger.Position
 	Digest        ledger.Digest // of the version of its object
+	Created       string        // creationTimestamp of the object of an inline rule, in RFC 3339; "" if it has none
 	GroupID       string
 	// Matches identifies what the rule matches, with its precedence. GroupID adds the labels that
 	// Hosts select.

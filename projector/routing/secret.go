@@ -14,6 +14,7 @@ type Service struct {
 	ClusterIP    string // SomeAddress, "None" for a headless one, or ""
 	ExternalName string
 	Ports        []ServicePort
+	SelectsPods  bool // it has a selector, so Kubernetes keeps its endpoints
 }
 
 // Has reports whether the Service has a port, as far as is known.
@@ -44,8 +45,9 @@ const SomeAddress = "address"
 
 // ServicePort is one port of a Service.
 type ServicePort struct {
-	Name string
-	Port uint32
+	Name        string
+	Port        uint32
+	AppProtocol string // such as "kubernetes.io/h2c", or ""
 }
 
 // Secret is what the compiler knows about a Secret: which keys it has and what is wrong with it,
@@ -73,8 +75,13 @@ func (s *Secret) Has(key string) bool {
 
 // certificate reports whether there are a certificate and its key, which can be
 // used as far as is known.
-func (s *Secret) certificate() bool {
-	return (s.Has("tls.crt") || s.Has("cert-chain.pem")) && (s.Has("tls.key") || s.Has("user.key") || s.Has("key.pem")) && len(s.Problems) == 0
+func (s *Secret) certificate() bool { return s.hasPair() && len(s.Problems) == 0 }
+
+// hasPair reports whether the Secret has keys for a certificate and for its private key.
+func (s *Secret) hasPair() bool {
+	hasCertificate := s.Has("tls.crt") || s.Has("cert-chain.pem")
+	hasKey := s.Has("tls.key") || s.Has("user.key") || s.Has("key.pem")
+	return hasCertificate && hasKey
 }
 
 // Worse reports whether the old version of the Secret has a usable certificate and this one does

@@ -1,9 +1,9 @@
-package emissary_test
+package routing_test
 
 import (
 	"testing"
 
-	"github.com/chancery-dev/chancery/projector/emissary"
+	"github.com/chancery-dev/chancery/projector/routing"
 )
 
 func TestParseHostname(t *testing.T) {
@@ -21,13 +21,13 @@ func TestParseHostname(t *testing.T) {
 		{"[::1]:80", "[::1]", "80"},
 		{"[::1]", "[::1]", ""},
 	} {
-		name, port, err := emissary.ParseHostname(c.in)
+		name, port, err := routing.ParseHostname(c.in)
 		if err != nil || name != c.name || port != c.port {
 			t.Errorf("%q is %q, port %q, %v; want %q, port %q", c.in, name, port, err, c.name, c.port)
 		}
 	}
 	for _, bad := range []string{"shop:http", "shop:99999", "shop:"} {
-		if name, port, err := emissary.ParseHostname(bad); err == nil {
+		if name, port, err := routing.ParseHostname(bad); err == nil {
 			t.Errorf("%q is %q, port %q; want an error", bad, name, port)
 		}
 	}

@@ -1,0 +1,199 @@
+package routing
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/ir"
+)
+
+// Destination is a backend as a resource names it.
+type Destination struct {
+	// Host is an address, a DNS name, or the name of a Service, such as "web.shop". It is in lower case.
+	Host string
+	Port uint32
+	// Endpoints balances requests over the endpoints of a Service, instead of sending them to its address.
+	Endpoints bool
+	// Consul, unless it is zero, is the Consul in which Host is registered.
+	Consul ir.Consul
+
+	// From is the namespace of the resource, Path the field that names the backend, and Text its value.
+	From, Path, Text string
+
+	// TLS is the source of the upstream's TLS settings, if they have one.
+	TLS *TLS
+	// Stat names the upstream in statistics, and Tag keeps it apart from equal ones. Both are optional.
+	Stat, Tag string
+}
+
+// Resolve completes a backend whose Upstream has only its policy: it decides how the addresses are
+// found, and names the upstream. ok is false if the destination has an address that upstreams may not have.
+func (n *Backend) Resolve(w World, d Destination) (found []projector.Finding, ok bool) {
+	r := resolver{w: w, backend: n, Destination: d}
+	ok = r.discover()
+	n.name(w, d)
+	n.Upstream.Addresses = addresses(w)
+	return r.found, ok
+}
+
+// AssignOwner makes the upstream for a Destination.Host that of a namespace's tenant.
+func (n *Backend) AssignOwner(w World, host, namespace string) {
+	s := w.Settings()
+	home, _, ok := kubernetesName(host, s.Namespace, s.ClusterDomain)
+	if !ok {
+		home = s.Namespace
+	}
+	n.Own(s.Tenants, namespace, home)
+}
+
+// CheckAddress returns an error if a host is known to have an address that upstreams may not have, and
+// otherwise nil. what names the host in the message.
+func CheckAddress(w World, path, what, host string, port uint32) *projector.Finding {
+	ip, ok := knownAddress(host)
+	if !ok || addresses(w).Allows(ip, port) {
+		return nil
+	}
+	return LocalAddress(path, what, ip, port)
+}
+
+// addresses returns which addresses upstreams may have.
+func addresses(w World) ir.AddressPolicy {
+	return w.Settings().Addresses(ledger.ClusterName(w.Cluster()))
+}
+
+// Federated reports whether the World's cluster shares traffic with others.
+func Federated(w World) bool {
+	return w.Settings().Federation(ledger.ClusterName(w.Cluster())) != nil
+}
+
+// resolver is the work of Resolve.
+type resolver struct {
+	Destination
+	w       World
+	backend *Backend
+	found   []projector.Finding
+}
+
+func (r *resolver) warnf(code projector.Code, format string, args ...any) {
+	r.found = append(r.found, projector.Finding{Code: code, Severity: projector.Warning, Path: r.Path, Message: fmt.Sprintf(format, args...)})
+}
+
+func (r *resolver) allowed(what, host string) bool {
+	local := CheckAddress(r.w, r.Path, what, host, r.Port)
+	if local != nil {
+		r.found = append(r.found, *local)
+	}
+	return local == nil
+}
+
+// discover decides how the upstream's addresses are found. It returns false if the upstream may not have them.
+func (r *resolver) discover() bool {
+	what := fmt.Sprintf("service %q", r.Text)
+	switch {
+	case r.Consul != ir.Consul{}:
+		set := &ir.EndpointSet{Cluster: r.w.Cluster(), Service: r.Host, Consul: r.Consul}
+		set.Name = ir.Name(consulName(set)...)
+		r.use(set)
+		return true
+	case IsIP(r.Host):
+		r.useAddress(r.Host)
+		return r.allowed(what, r.Host)
+	case r.useImport():
+		return true
+	}
+	settings := r.w.Settings()
+	namespace, name, ok := kubernetesName(r.Host, settings.Namespace, settings.ClusterDomain)
+	// The edges of a fleet must not ask DNS for a Service: each would get that of its own cluster.
+	fleet := Federated(r.w)
+	r.backend.Shared = fleet && ok && settings.Shares(ledger.ClusterName(r.w.Cluster()), namespace)
+	if !ok || r.Host == "localhost" {
+		return r.useDNS(what, r.Host)
+	}
+	service, _ := r.w.Service(namespace, name)
+	switch {
+	case service == nil:
+		mayBeDomain := namespace != r.From && strings.Count(strings.TrimSuffix(r.Host, "."), ".") == 1
+		if !r.Endpoints && (!fleet || mayBeDomain) {
+			r.warnf(projector.CodeNoService, "there is no Service %s/%s in cluster %s; the name %q is left to DNS", namespace, name, r.w.Cluster(), r.Host)
+			return r.useDNS(what, r.Host)
+		}
+		r.warnf(projector.CodeNoService, "there is no Service %s/%s in cluster %s, so there are no endpoints; create it or correct the name",
+			namespace, name, r.w.Cluster())
+		r.useEndpoints(namespace, name, ServicePort{Port: r.Port})
+	case service.Type == "ExternalName":
+		what = fmt.Sprintf("%s, the externalName of Service %s/%s", service.ExternalName, namespace, name)
+		host, external := r.Host, CanonicalHost(service.ExternalName)
+		if fleet {
+			host = external
+		}
+		return r.useDNS(what, host) && r.allowed(what, external)
+	case r.Endpoints, service.ClusterIP == "None", fleet && service.ClusterIP != SomeAddress:
+		port, ok := service.Port(r.Port)
+		if !ok {
+			r.warnf(projector.CodeNoPort, "Service %s/%s has no port %d; there will be no endpoints", namespace, name, r.Port)
+		}
+		r.useEndpoints(namespace, name, port)
+	case service.ClusterIP == SomeAddress:
+		if !service.Has(r.Port) {
+			r.warnf(projector.CodeNoPort, "Service %s/%s has no port %d", namespace, name, r.Port)
+		}
+		r.backend.Service = NamespacedName{Namespace: namespace, Name: name}
+		r.useAddress("") // see Backend.At
+	default:
+		return r.useDNS(what, r.Host)
+	}
+	return true
+}
+
+// useImport reports whether the host is the name of a ServiceImport in a fleet, and if so uses its
+// endpoints. Otherwise the name is left to DNS, where another implementation may answer.
+func (r *resolver) useImport() bool {
+	short, ok := strings.CutSuffix(strings.TrimSuffix(r.Host, "."), ".svc.clusterset.local")
+	if !ok || !Federated(r.w) {
+		return false
+	}
+	name, namespace, _ := strings.Cut(short, ".")
+	service, ok := r.w.Import(namespace, name)
+	if !ok {
+		r.warnf(projector.CodeNoService, "there is no ServiceImport %s/%s in cluster %s; the name %q is left to DNS", namespace, name, r.w.Cluster(), r.Host)
+		return false
+	}
+	port, ok := service.Port(r.Port)
+	if !ok {
+		r.warnf(projector.CodeNoPort, "ServiceImport %s/%s has no port %d", namespace, name, r.Port)
+	}
+	r.backend.Imported = true
+	r.useEndpoints(namespace, name, port)
+	return true
+}
+
+func (r *resolver) useAddress(ip string) {
+	u := &r.backend.Upstream
+	u.Discovery, u.Hosts, u.DNS = ir.DiscoverStatic, []ir.HostPort{{Host: ip, Port: r.Port}}, nil
+}
+
+func (r *resolver) useDNS(what, host string) bool {
+	u := &r.backend.Upstream
+	if u.Discovery != ir.DiscoverLogicalDNS {
+		u.Discovery = ir.DiscoverDNS
+	}
+	u.Hosts = []ir.HostPort{{Host: host, Port: r.Port}}
+	return r.allowed(what, host)
+}
+
+func (r *resolver) useEndpoints(namespace, service string, port ServicePort) {
+	r.use(&ir.EndpointSet{
+		Name:    ir.Name(r.w.Cluster(), namespace, service, strconv.FormatUint(uint64(port.Port), 10)),
+		Cluster: r.w.Cluster(), Namespace: namespace, Service: service, PortName: port.Name, Port: port.Port,
+	})
+}
+
+func (r *resolver) use(set *ir.EndpointSet) {
+	set.Addresses = addresses(r.w)
+	r.backend.Endpoints = set
+	u := &r.backend.Upstream
+	u.Discovery, u.Endpoints, u.DNS = ir.DiscoverEndpoints, set.Name, nil
+}
