@@ -2,8 +2,11 @@ package console
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
+	"strings"
+	"unicode/utf8"
 
 	"github.com/danielgtaylor/huma/v2"
 
@@ -124,5 +127,12 @@ func heldBy(h ObjectHold) string {
 // Explain returns what happens to a request, and why.
 func (c *Client) Explain(ctx context.Context, p ExplainCommand) (explain.Explanation, error) {
 	var out explain.Explanation
+	texts := []string{p.Request.Authority, p.Request.Path}
+	for _, h := range p.Request.Headers {
+		texts = append(texts, h.Value)
+	}
+	if !utf8.ValidString(strings.Join(texts, " ")) { // JSON would replace them, and another request would be explained
+		return out, errors.New("the request has bytes that are not UTF-8; explain it with -f, against files")
+	}
 	return out, c.Post(ctx, "/v1/explain", p, &out)
 }

@@ -30,7 +30,8 @@ type explainFlags struct {
 	// As curl's.
 	method, user        string
 	headers, data, json []string
-	get, head, http3    bool
+	get, head           bool
+	http2, http3        bool
 }
 
 // explainCommand says what becomes of a request.
@@ -53,8 +54,8 @@ command after "explain". Curl flags that do not change the request are ignored.
 
 The request is evaluated against what the install serves now or, with -f, against
 what the YAML compiles to. No request is sent, so the responses of filters are
-unknown. Endpoints are known only with -f. Checks that Envoy makes before routing
-(too many headers, names with underscores) are not evaluated.`,
+unknown. Endpoints are known only with -f. If the route depends on something that
+cannot be predicted, such as a header that Envoy generates, the outcome is "unknown".`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := exclusive(cmd, "at", "filename"); err != nil {
@@ -106,6 +107,7 @@ unknown. Endpoints are known only with -f. Checks that Envoy makes before routin
 	f.BoolVarP(&flags.get, "get", "G", false, "send the data in the query")
 	f.BoolVarP(&flags.head, "head", "I", false, "method HEAD")
 	f.StringVarP(&flags.user, "user", "u", "", "NAME:PASSWORD")
+	f.BoolVar(&flags.http2, "http2", false, "use HTTP/2 instead of HTTP/1.1")
 	f.BoolVar(&flags.http3, "http3", false, "use HTTP/3")
 	ignoreCurlFlags(f)
 	addCompileFlags(cmd, &settings, ", with -f")
@@ -116,7 +118,7 @@ unknown. Endpoints are known only with -f. Checks that Envoy makes before routin
 // ignoreCurlFlags accepts the flags of curl that people paste and that do not change the request.
 func ignoreCurlFlags(f *pflag.FlagSet) {
 	for name, short := range map[string]string{
-		"insecure": "k", "silent": "s", "show-error": "S", "include": "i", "verbose": "v", "location": "L", "compressed": "", "http1.1": "", "http2": "",
+		"insecure": "k", "silent": "s", "show-error": "S", "include": "i", "verbose": "v", "location": "L", "compressed": "", "http1.1": "",
 	} {
 		f.BoolP(name, short, false, "")
 		f.Lookup(name).Hidden = true
@@ -173,7 +175,7 @@ func (f explainFlags) request(args []string) (explain.Request, error) {
 	if err != nil {
 		return r, err
 	}
-	r.Listener, r.Source, r.HTTP3 = uint32(f.port), f.source, f.http3
+	r.Listener, r.Source, r.HTTP2, r.HTTP3 = uint32(f.port), f.source, f.http2, f.http3
 	switch {
 	case f.sni != "" && r.Scheme != "https":
 		return r, errors.New("--sni: the request is cleartext")
@@ -202,7 +204,7 @@ func (f explainFlags) offline(cmd *cobra.Command, cluster string, settings proje
 		return explain.Explanation{}, err
 	}
 	if n := compiled.Errors(in); n > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "The files have %d errors: chancery lint lists them.\n", n)
+		fmt.Fprintf(cmd.ErrOrStderr(), "The files have %s; see chancery lint.\n", console.Count(n, "error"))
 	}
 	return compiled.Explain(in, r, f.limit, f.all)
 }

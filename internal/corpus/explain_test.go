@@ -21,7 +21,7 @@ func question(p *corpus.Probe) explain.Request {
 	scheme, rest, _ := strings.Cut(p.URL, "://")
 	r := explain.Request{
 		Method: p.Method, Scheme: strings.NewReplacer("wss", "https", "ws", "http").Replace(scheme), Authority: rest, Path: "/",
-		Listener: uint32(p.Connect), Source: cmp.Or(p.ProxyProtocol, p.SourceIP, "127.0.0.50"),
+		Listener: uint32(p.Connect), Source: cmp.Or(p.ProxyProtocol, p.SourceIP, "127.0.0.50"), HTTP2: p.HTTP2,
 	}
 	if i := strings.IndexAny(rest, "/?"); i >= 0 {
 		r.Authority, r.Path = rest[:i], rest[i:]
@@ -175,14 +175,6 @@ var explainDiffers = map[string]string{
 	"mix-options-method: 02 CONNECT /a/":              "CONNECT is not explained",
 }
 
-// explainStopsShort names cases of what an Envoy refuses before it looks at its
-// routes, which explain does not speak of.
-var explainStopsShort = map[string]string{
-	"kat-max-request-header-kb-max-test":       "the size of all headers",
-	"kat-max-request-header-kb-test":           "the size of all headers",
-	"kat-reject-headers-with-underscores-test": "names of headers with underscores",
-}
-
 // explained is what explain says of the probes of cases, beside what an Envoy did. It is safe for concurrent use.
 type explained struct {
 	mu       sync.Mutex // guards what follows
@@ -211,9 +203,6 @@ func (x *explained) of(c *corpus.Case) (corpus.Config, error) {
 
 // check is a corpus.Options.Check.
 func (x *explained) check(c *corpus.Case, p *corpus.Probe, got *corpus.Expect) string {
-	if explainStopsShort[c.Name] != "" {
-		return ""
-	}
 	name := c.Name + ": " + p.Name
 	if explainDiffers[name] != "" {
 		x.mu.Lock()

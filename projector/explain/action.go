@@ -3,7 +3,6 @@ package explain
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"strings"
 	"time"
 
@@ -57,6 +56,12 @@ func weighted(a *routev3.RouteAction) []weight {
 // outcome; the destinations are of all.
 func (x *explainer) act(index int, r *routev3.Route, share float64) error {
 	first := x.e.Outcome == ""
+	if x.refusesUpgrade(r.GetRoute()) {
+		if first {
+			x.end(Refused, 403, "answered 403: upgrades to %s are not allowed on route %d", x.headers["upgrade"][0], index)
+		}
+		return nil
+	}
 	switch a := r.Action.(type) {
 	case *routev3.Route_DirectResponse:
 		if !first {
@@ -68,6 +73,9 @@ func (x *explainer) act(index int, r *routev3.Route, share float64) error {
 		if !first {
 			return nil
 		}
+		if field := unknownField(a.Redirect, redirectFields); field != "" {
+			x.unknown("the redirect of route %d has the setting %s", index, field)
+		}
 		x.e.Location = x.location(r.Match, a.Redirect)
 		why := fmt.Sprintf("as route %d says", index)
 		if a.Redirect.GetHttpsRedirect() { // only Hosts have it made
@@ -75,11 +83,8 @@ func (x *explainer) act(index int, r *routev3.Route, share float64) error {
 		}
 		x.end(Redirected, redirectCode(a.Redirect), "redirected (%d) to %s, %s", redirectCode(a.Redirect), x.e.Location, why)
 	case *routev3.Route_Route:
-		if protocol, upgrade := x.headers.get("upgrade"); upgrade && !x.upgrades(a.Route, protocol) {
-			if first {
-				x.end(Refused, 403, "answered 403: upgrades to %s are not allowed on route %d", protocol, index)
-			}
-			return nil
+		if field := unknownField(a.Route, actionFields); field != "" {
+			x.unknown("route %d has the setting %s", index, field)
 		}
 		for _, w := range weighted(a.Route) {
 			t, err := x.destination(w.name, share*w.share/100)
@@ -93,6 +98,8 @@ func (x *explainer) act(index int, r *routev3.Route, share float64) error {
 				x.end(Forwarded, 0, "forwarded to %s, as route %d says", w.name, index)
 			}
 		}
+	default:
+		x.unknown("route %d has an action of another kind", index)
 	}
 	return nil
 }
@@ -109,20 +116,24 @@ func (x *explainer) hostName() string {
 	}
 }
 
-// upgrades reports whether a protocol upgrade passes: the chain or the route
-// allows it, and the route has the last word. h2c is none.
-func (x *explainer) upgrades(a *routev3.RouteAction, protocol string) bool {
-	for _, u := range a.UpgradeConfigs {
-		if strings.EqualFold(u.UpgradeType, protocol) {
-			return u.Enabled == nil || u.Enabled.Value
+// refusesUpgrade reports whether the request asks for an upgrade that is not allowed. The route,
+// which may be nil, has the last word over the chain.
+func (x *explainer) refusesUpgrade(a *routev3.RouteAction) bool {
+	protocol, asks := x.headers.get("upgrade")
+	if !asks {
+		return false
+	}
+	for _, u := range a.GetUpgradeConfigs() {
+		if lowerASCII(u.UpgradeType) == lowerASCII(protocol) {
+			return u.Enabled != nil && !u.Enabled.Value
 		}
 	}
 	for _, u := range x.hcm.UpgradeConfigs {
-		if strings.EqualFold(u.UpgradeType, protocol) {
-			return u.Enabled == nil || u.Enabled.Value
+		if lowerASCII(u.UpgradeType) == lowerASCII(protocol) {
+			return u.Enabled != nil && !u.Enabled.Value
 		}
 	}
-	return strings.EqualFold(protocol, "h2c")
+	return true
 }
 
 func redirectCode(r *routev3.RedirectAction) uint32 {
@@ -153,46 +164,60 @@ func (x *explainer) location(m *routev3.RouteMatch, r *routev3.RedirectAction) s
 	host := r.HostRedirect
 	if host == "" {
 		host = x.host
-		if bare, port, err := splitHostPort(host); err == nil && port > 0 {
-			// Envoy asks x-forwarded-proto, which can be neither, and not the scheme.
-			if r.PortRedirect != 0 || scheme != x.proto && (x.proto == "http" && port == 80 || x.proto == "https" && port == 443) {
-				host = bare
-			}
+		// Envoy asks x-forwarded-proto, which can be neither, and not the scheme.
+		bare, port := cutPortForRedirect(host)
+		usual := x.proto == "http" && port == ":80" || x.proto == "https" && port == ":443"
+		if r.PortRedirect != 0 || usual && scheme != x.proto {
+			host = bare
 		}
 	}
 	if r.PortRedirect != 0 {
 		host += fmt.Sprintf(":%d", r.PortRedirect)
 	}
-	path, query, hasQuery := strings.Cut(x.path, "?")
-	keep := hasQuery && !r.StripQuery
+	path, query := splitQuery(x.path)
 	switch p := r.PathRewriteSpecifier.(type) {
 	case *routev3.RedirectAction_PathRedirect:
 		path = p.PathRedirect
-		keep = keep && !strings.Contains(path, "?")
 	case *routev3.RedirectAction_PrefixRewrite:
 		path = prefixed(m, path, p.PrefixRewrite)
 	case *routev3.RedirectAction_RegexRewrite:
-		path = substituted(p.RegexRewrite, path)
+		path = x.substituted(p.RegexRewrite, path)
 	}
-	if keep {
-		path += "?" + query
+	switch {
+	case strings.Contains(r.GetPathRedirect(), "?"): // it has a query of its own
+	case r.StripQuery:
+		path, _ = splitQuery(path)
+	default:
+		path += query
 	}
-	return scheme + "://" + host + path
+	return scheme + "://" + host + "/" + strings.TrimPrefix(path, "/")
+}
+
+// cutPortForRedirect is cutPort as Envoy does it for redirects. They differ for malformed hosts.
+func cutPortForRedirect(authority string) (host, suffix string) {
+	i := strings.LastIndexByte(authority, ':')
+	if strings.HasPrefix(authority, "[") {
+		i = strings.LastIndex(authority, "]:") + 1
+		if i == 0 {
+			return authority, ""
+		}
+	}
+	if i < 0 {
+		return authority, ""
+	}
+	return authority[:i], authority[i:]
 }
 
 // rewritten is the path that the upstream gets.
 func (x *explainer) rewritten(m *routev3.RouteMatch, a *routev3.RouteAction) string {
-	path, query, hasQuery := strings.Cut(x.path, "?")
+	path, query := splitQuery(x.path)
 	switch {
 	case a.PrefixRewrite != "":
 		path = prefixed(m, path, a.PrefixRewrite)
 	case a.RegexRewrite != nil:
-		path = substituted(a.RegexRewrite, path)
+		path = x.substituted(a.RegexRewrite, path)
 	}
-	if hasQuery {
-		path += "?" + query
-	}
-	return path
+	return path + query
 }
 
 // prefixed replaces what of the path the match took.
@@ -207,22 +232,13 @@ func prefixed(m *routev3.RouteMatch, path, to string) string {
 	return to + path[min(taken, len(path)):]
 }
 
-// substitution is a reference to a group, or an escaped backslash.
-var substitution = regexp.MustCompile(`\\[0-9\\]`)
-
-// substituted replaces every match of an expression, whose substitution is RE2's.
-func substituted(r *matcherv3.RegexMatchAndSubstitute, path string) string {
-	re, err := regexp.Compile(r.GetPattern().GetRegex())
+// substituted applies a rewrite by regular expression to a path.
+func (x *explainer) substituted(r *matcherv3.RegexMatchAndSubstitute, path string) string {
+	out, err := replaceAll(r.GetPattern().GetRegex(), r.Substitution, path)
 	if err != nil {
-		return path
+		x.unknown("the path is rewritten by the expression %s: %v", r.GetPattern().GetRegex(), err)
 	}
-	to := substitution.ReplaceAllStringFunc(strings.ReplaceAll(r.Substitution, "$", "$$"), func(s string) string {
-		if s == `\\` {
-			return `\`
-		}
-		return "${" + s[1:] + "}"
-	})
-	return re.ReplaceAllString(path, to)
+	return cmp.Or(out, path) // Envoy ignores a rewrite that leaves nothing
 }
 
 func (x *explainer) upstreamHost(a *routev3.RouteAction) string {
@@ -234,8 +250,8 @@ func (x *explainer) upstreamHost(a *routev3.RouteAction) string {
 			return ""
 		}
 	case *routev3.RouteAction_HostRewriteHeader:
-		if v, ok := x.headers.get(h.HostRewriteHeader); ok {
-			return v
+		if v := x.headers[lowerASCII(h.HostRewriteHeader)]; len(v) > 0 && v[0] != "" {
+			return v[0]
 		}
 	}
 	return x.host

@@ -3,9 +3,10 @@
 // the reason why it matches or not, the filters, the upstream and its endpoints. For each it names
 // the object that it comes from. NewRequest builds a request from a URL, as curl does.
 //
-// The package follows Envoy's rules for everything that projector/envoy writes; internal/corpus
-// checks it against real Envoys. If the outcome depends on something unknown, such as a random
-// choice, a filter's answer or the client's address, the explanation says so and does not guess.
+// The package follows Envoy's rules for everything that projector/envoy writes. A differential
+// fuzzer and internal/corpus check it against real Envoys. If the outcome depends on a random choice,
+// a filter's answer or the client's address, the explanation says so. If it depends on a setting or a
+// header that is not modelled here, the outcome is Unknown.
 //
 // The package is pure. The caller adds when an object was changed and by whom
 // (Explanation.EachObject), and displays the result.

@@ -3,7 +3,6 @@ package explain
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
@@ -25,12 +24,13 @@ const (
 	Refused    Outcome = "refused"    // by the proxy before routing, with Status
 	Closed     Outcome = "closed"     // the connection, or its TLS handshake, fails
 	Raw        Outcome = "tcp"        // the bytes of the connection go to Destinations
+	Unknown    Outcome = "unknown"    // it cannot be predicted; Sentence says why
 )
 
 // Explanation says what an Envoy does with a request, and why.
 type Explanation struct {
 	Request  Request `json:"request"`
-	Outcome  Outcome `json:"outcome" enum:"forwarded,redirected,answered,not-found,refused,closed,tcp"`
+	Outcome  Outcome `json:"outcome" enum:"forwarded,redirected,answered,not-found,refused,closed,tcp,unknown"`
 	Sentence string  `json:"sentence" doc:"the outcome for people"`
 	Status   uint32  `json:"status,omitempty"`
 	// GRPCStatus is the status that a gRPC client gets, with Status 200, when the proxy itself
@@ -215,6 +215,14 @@ func Explain(q Question) (Explanation, error) {
 	if err := x.run(); err != nil {
 		return Explanation{}, err
 	}
+	if x.doubt != "" {
+		x.e.Destinations, x.e.Location, x.e.Body = nil, "", ""
+		x.end(Unknown, 0, "unknown: %s", x.doubt)
+	}
+	if x.e.Status != 0 && x.isGRPC() {
+		x.e.GRPCStatus = grpcStatus(x.e.Status)
+		x.note("a gRPC client gets this as 200 with grpc-status %d", x.e.GRPCStatus)
+	}
 	return *x.e, nil
 }
 
@@ -229,6 +237,7 @@ type explainer struct {
 	proto   string // X-Forwarded-Proto as routes see it
 	path    string // as routes see it, with the query
 	host    string // as routes see it
+	doubt   string // why the outcome is unknown, "" if it is known
 
 	// byName finds objects of the route configuration, nil until it is needed.
 	byName map[resourceName]ledger.ObjectKey
@@ -251,12 +260,15 @@ func (x *explainer) run() error {
 	if err != nil || table == nil {
 		return err
 	}
+	if field := unknownField(table, tableFields); field != "" {
+		x.unknown("route configuration %s has the setting %s", table.Name, field)
+	}
 	if v := x.virtualHost(table); v != nil {
 		err = x.route(l, v)
 	}
-	if x.e.Outcome != Forwarded && x.isGRPC() {
-		x.e.GRPCStatus = grpcStatus(x.e.Status)
-		x.note("a gRPC client gets this as 200 with grpc-status %d", x.e.GRPCStatus)
+	// The filter that counts passes runs when the route has been chosen.
+	if x.e.Outcome != Refused && x.loops() {
+		x.e.Destinations, x.e.Location, x.e.Body = nil, "", ""
 	}
 	return err
 }
@@ -288,6 +300,14 @@ func (x *explainer) end(o Outcome, status uint32, format string, args ...any) {
 	x.e.Outcome, x.e.Status, x.e.Sentence = o, status, fmt.Sprintf(format, args...)
 }
 
+// unknown makes the outcome Unknown, whatever is found later. The first reason is kept.
+func (x *explainer) unknown(format string, args ...any) {
+	x.e.Outcome = Unknown
+	if x.doubt == "" {
+		x.doubt = fmt.Sprintf(format, args...)
+	}
+}
+
 // sources returns where a resource comes from, those of some kinds only if any
 // are named.
 func (x *explainer) sources(t projector.ResourceType, name string, kinds ...string) []Origin {
@@ -301,22 +321,4 @@ func (x *explainer) sources(t projector.ResourceType, name string, kinds ...stri
 		}
 	}
 	return out
-}
-
-// headers are what a request has, by lower-case name.
-type headers map[string][]string
-
-func headersOf(r Request) headers {
-	h := headers{":method": {r.Method}, ":scheme": {r.Scheme}}
-	for _, one := range r.Headers {
-		name := strings.ToLower(one.Name)
-		h[name] = append(h[name], strings.Trim(one.Value, " \t"))
-	}
-	return h
-}
-
-// get returns a header's values as one.
-func (h headers) get(name string) (string, bool) {
-	v, ok := h[strings.ToLower(name)]
-	return strings.Join(v, ","), ok
 }

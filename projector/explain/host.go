@@ -43,7 +43,7 @@ func (x *explainer) table() (*routev3.RouteConfiguration, error) {
 // domainRank orders domains as Envoy does: exact ones first, then the longest
 // suffix, then the longest prefix, then "*". Not ok: the domain does not fit.
 func domainRank(domain, host string) (rank [2]int, ok bool) {
-	d, h := strings.ToLower(domain), strings.ToLower(host)
+	d, h := lowerASCII(domain), lowerASCII(host)
 	switch {
 	case d == h:
 		return [2]int{0, 0}, true
@@ -65,8 +65,8 @@ func (x *explainer) virtualHost(t *routev3.RouteConfiguration) *routev3.VirtualH
 		rank   [2]int
 	}
 	host := x.host
-	if i := strings.LastIndexByte(host, ':'); t.IgnorePortInHostMatching && i >= 0 && !strings.HasSuffix(host, "]") {
-		host = host[:i]
+	if t.IgnorePortInHostMatching {
+		host, _ = cutPort(host)
 	}
 	var fits []fit
 	for _, v := range t.VirtualHosts {
@@ -111,7 +111,15 @@ func (x *explainer) virtualHost(t *routev3.RouteConfiguration) *routev3.VirtualH
 	if _, shard := envoy.ParseShard(t.Name); shard && strings.Contains(chosen.domain, "*") {
 		x.note("%s is in each of these tables, so changing it makes Envoy rebuild all of them", chosen.domain)
 	}
+	if x.proto == "" {
+		x.end(NotFound, 404, "answered 404: Envoy finds no route for a request whose x-forwarded-proto is empty")
+		return nil
+	}
 	if chosen.host.RequireTls == routev3.VirtualHost_ALL && x.proto != "https" {
+		if x.refusesUpgrade(nil) {
+			x.end(Refused, 403, "answered 403: upgrades to %s are not allowed", x.headers["upgrade"][0])
+			return nil
+		}
 		x.e.Location = "https://" + x.host + x.path
 		x.end(Redirected, 301, "redirected (301) to %s: the virtual host requires TLS", x.e.Location)
 		return nil

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 
 	listenerv3 "github.com/envoyproxy/go-control-plane/envoy/config/listener/v3"
@@ -114,6 +115,11 @@ func (x *explainer) speaks(l *listenerv3.Listener) bool {
 // name, transport protocol and source address, each time the most specific of
 // what is left, without ever going back.
 func (x *explainer) chain(l *listenerv3.Listener) (*listenerv3.FilterChain, error) {
+	for _, c := range l.FilterChains {
+		if field := unknownField(c.GetFilterChainMatch(), chainMatchFields); field != "" {
+			x.unknown("chain %s is chosen by %s", c.Name, field)
+		}
+	}
 	left := slices.Clone(l.FilterChains)
 	lost := map[*listenerv3.FilterChain]string{}
 	keep := func(why string, ok func(*listenerv3.FilterChainMatch) bool) {
@@ -330,9 +336,15 @@ func (x *explainer) enter(c *listenerv3.FilterChain) (done bool, err error) {
 	if err := config.UnmarshalTo(x.hcm); err != nil {
 		return true, fmt.Errorf("chain %s: %w", c.Name, err)
 	}
+	if field := unknownField(x.hcm, managerFields); field != "" {
+		x.unknown("chain %s has the setting %s", c.Name, field)
+	}
+	if x.parse() || x.dropHopByHop() {
+		return true, nil
+	}
 	x.forwardedProto()
 	x.authority()
-	return x.normalise() || x.loops(), nil
+	return x.normalise(), nil
 }
 
 func (x *explainer) tcp(t *tcpproxyv3.TcpProxy) error {
@@ -375,21 +387,31 @@ func (x *explainer) forwardedProto() {
 		x.note("x-forwarded-proto %q is accepted: a proxy in front is trusted", given)
 	}
 	x.proto, _ = x.headers.get("x-forwarded-proto")
-	if x.proto == "http" || x.proto == "https" {
-		x.headers[":scheme"] = []string{x.proto}
-	} else {
-		x.headers[":scheme"] = []string{own}
+	// Only in HTTP/1.1 does a request have no scheme of its own.
+	if scheme := lowerASCII(x.proto); x.Request.isHTTP1() && (scheme == "http" || scheme == "https") {
+		x.headers[":scheme"] = []string{scheme}
 	}
 }
 
 // authority sets the host as Envoy compares it.
 func (x *explainer) authority() {
 	x.host = x.Request.Authority
-	host, port, err := splitHostPort(x.host)
-	if err == nil && port > 0 && (x.hcm.GetStripAnyHostPort() || x.hcm.GetStripMatchingHostPort() && port == x.port) {
+	host, suffix := cutPort(x.host)
+	port, err := strconv.ParseUint(strings.TrimPrefix(strings.TrimPrefix(suffix, ":"), "+"), 10, 32)
+	matching := x.hcm.GetStripMatchingHostPort() && uint32(port) == x.port
+	if err == nil && (matching || x.hcm.GetStripAnyHostPort()) {
 		x.note("the port is removed from the host %q", x.host)
 		x.host = host
 	}
 	x.headers[":authority"] = []string{x.host}
-	x.headers["host"] = []string{x.host}
+}
+
+// cutPort splits a Host header before its last colon, unless that is part of an IPv6 address. What
+// follows need not be a number.
+func cutPort(authority string) (host, suffix string) {
+	i := strings.LastIndexByte(authority, ':')
+	if i < 0 || i < strings.LastIndexByte(authority, ']') {
+		return authority, ""
+	}
+	return authority[:i], authority[i:]
 }

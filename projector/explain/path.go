@@ -1,121 +1,183 @@
 package explain
 
 import (
+	"fmt"
+	"strconv"
 	"strings"
 
 	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
 )
 
-// normalise brings the path into the form in which routes see it. done: the
-// request ends here.
-func (x *explainer) normalise() (done bool) {
-	path, query, hasQuery := strings.Cut(x.Request.Path, "?")
-	with := func(p string) string {
-		if hasQuery {
-			return p + "?" + query
-		}
-		return p
-	}
-	lower := strings.ToLower(path)
-	if x.hcm.GetNormalizePath().GetValue() && strings.Contains(lower, "%00") {
-		x.end(Refused, 400, "answered 400: the path has an escaped zero byte")
-		return true
-	}
-	if strings.Contains(lower, "%2f") || strings.Contains(lower, "%5c") {
-		unescaped := unescapeSlashes(path)
-		switch x.hcm.GetPathWithEscapedSlashesAction() {
-		case hcmv3.HttpConnectionManager_REJECT_REQUEST:
-			x.end(Refused, 400, "answered 400: the path has an escaped slash, which the Module rejects")
-			return true
-		case hcmv3.HttpConnectionManager_UNESCAPE_AND_REDIRECT:
-			x.e.Location = with(x.finish(unescaped))
-			x.end(Redirected, 307, "redirected (307) to %s: the path has an escaped slash", x.e.Location)
-			return true
-		case hcmv3.HttpConnectionManager_UNESCAPE_AND_FORWARD:
-			path = unescaped
-		default:
-		}
-	}
-	normal := x.finish(path)
-	x.path = with(normal)
-	if x.path != x.Request.Path {
-		x.note("the path is routed as %s", x.path)
-	}
-	x.headers[":path"] = []string{x.path}
-	return false
+// PathOptions are the settings of a listener that change the paths of requests.
+type PathOptions struct {
+	UnescapeSlashes bool // %2F and %5C separate segments
+	MergeSlashes    bool // repeated slashes are one
 }
 
-func (x *explainer) finish(path string) string {
-	if x.hcm.GetNormalizePath().GetValue() {
-		path = normalPath(path)
+// NormalisePath returns the path that routes are compared with, and that upstreams get, for a path
+// as a client sends it. The path begins with a slash; a query after it is left as it is. ok is false
+// if Envoy refuses the path with 400.
+//
+// Backslashes become slashes. Letters, digits and "-._~" are unescaped, and bytes that a URL may
+// not have are escaped. Dot segments are resolved, also those with parameters: /pub/..;x/admin is
+// /admin.
+func NormalisePath(sent string, o PathOptions) (normal string, ok bool) {
+	path, query := splitQuery(sent)
+	if strings.Contains(path, "%00") {
+		return "", false
 	}
-	if x.hcm.GetMergeSlashes() {
-		for strings.Contains(path, "//") {
-			path = strings.ReplaceAll(path, "//", "/")
-		}
+	if o.UnescapeSlashes {
+		path = slashUnescaper.Replace(path)
+	}
+	// Envoy looks for parameters before it unescapes, so /%2e%2e;x/ is no dot segment.
+	path = resolveDots(canonicalEscapes(dropDotParameters(path)))
+	if o.MergeSlashes {
+		path = mergeSlashes(path)
+	}
+	return path + query, true
+}
+
+// mergeSlashes replaces repeated slashes by one. Of a path that has nothing else, Envoy leaves two.
+func mergeSlashes(path string) string {
+	if len(path) > 1 && strings.Trim(path, "/") == "" {
+		return "//"
+	}
+	for strings.Contains(path, "//") {
+		path = strings.ReplaceAll(path, "//", "/")
 	}
 	return path
 }
 
-func unescapeSlashes(p string) string {
-	return strings.NewReplacer("%2F", "/", "%2f", "/", "%5C", `\`, "%5c", `\`).Replace(p)
+// splitQuery splits a path before its question mark.
+func splitQuery(s string) (path, query string) {
+	if i := strings.IndexByte(s, '?'); i >= 0 {
+		return s[:i], s[i:]
+	}
+	return s, ""
 }
 
-// normalPath is what Envoy's normalize_path makes of a path: backslashes are
-// slashes, what need not be escaped is not, and dot segments are gone.
-func normalPath(p string) string {
+var slashUnescaper = strings.NewReplacer("%2F", "/", "%2f", "/", "%5C", `\`, "%5c", `\`)
+
+// dropDotParameters turns the segments "..;x" and ".;x" into ".." and ".".
+func dropDotParameters(path string) string {
+	segments := strings.Split(path, "/")
+	for i, s := range segments {
+		if name, _, _ := strings.Cut(s, ";"); name == "." || name == ".." {
+			segments[i] = name
+		}
+	}
+	return strings.Join(segments, "/")
+}
+
+// canonicalEscapes escapes the bytes that need it and unescapes the unreserved ones.
+func canonicalEscapes(path string) string {
 	var b strings.Builder
-	for i := 0; i < len(p); i++ {
-		switch c := p[i]; {
+	for path != "" {
+		c, rest := nextByte(path)
+		switch {
 		case c == '\\':
 			b.WriteByte('/')
-		case c == '%' && i+2 < len(p) && isHex(p[i+1]) && isHex(p[i+2]):
-			if d := unhex(p[i+1])<<4 | unhex(p[i+2]); unreserved(d) {
-				b.WriteByte(d)
-			} else {
-				b.WriteString(p[i : i+3])
-			}
-			i += 2
 		case c <= ' ' || c >= 0x7f || strings.IndexByte("\"<>`{}^|", c) >= 0:
-			const digits = "0123456789ABCDEF"
-			b.Write([]byte{'%', digits[c>>4], digits[c&15]})
+			fmt.Fprintf(&b, "%%%02X", c)
+		case c == '%' && wouldBecomeEscape(path):
+			b.WriteString("%25")
 		default:
 			b.WriteByte(c)
 		}
+		path = rest
 	}
-	segments := strings.Split(b.String(), "/")[1:]
+	return b.String()
+}
+
+// nextByte takes a byte off a string that is not empty. The escape of an unreserved byte counts as that byte.
+func nextByte(s string) (c byte, rest string) {
+	if c, ok := escapeAt(s); ok && unreserved(c) {
+		return c, s[3:]
+	}
+	return s[0], s[1:]
+}
+
+// wouldBecomeEscape reports whether s begins with a stray percent sign that unescaping turns into
+// an escape, as in "%%32e".
+func wouldBecomeEscape(s string) bool {
+	if _, ok := escapeAt(s); ok {
+		return false
+	}
+	start := []byte{'%'}
+	for rest := s[1:]; rest != "" && len(start) < 3; {
+		var c byte
+		c, rest = nextByte(rest)
+		start = append(start, c)
+	}
+	_, ok := escapeAt(string(start))
+	return ok
+}
+
+// escapeAt returns the byte for the percent escape that s begins with, if there is one.
+func escapeAt(s string) (byte, bool) {
+	if len(s) < 3 || s[0] != '%' {
+		return 0, false
+	}
+	n, err := strconv.ParseUint(s[1:3], 16, 8)
+	return byte(n), err == nil
+}
+
+func unreserved(c byte) bool { return alphanumeric(c) || strings.IndexByte("-._~", c) >= 0 }
+
+func alphanumeric(c byte) bool {
+	lower := c | 0x20
+	return 'a' <= lower && lower <= 'z' || '0' <= c && c <= '9'
+}
+
+// resolveDots removes the segments "." and "..", as in RFC 3986, section 5.2.4.
+func resolveDots(path string) string {
+	segments := strings.Split(path, "/")[1:]
 	var out []string
 	for i, s := range segments {
-		last := i == len(segments)-1
-		switch s {
-		case ".", "..":
-			if s == ".." && len(out) > 0 {
-				out = out[:len(out)-1]
-			}
-			if last {
-				out = append(out, "")
-			}
-		default:
+		if s != "." && s != ".." {
 			out = append(out, s)
+			continue
+		}
+		if s == ".." && len(out) > 0 {
+			out = out[:len(out)-1]
+		}
+		if i == len(segments)-1 {
+			out = append(out, "")
 		}
 	}
 	return "/" + strings.Join(out, "/")
 }
 
-func unreserved(c byte) bool {
-	return c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || strings.IndexByte("-._~", c) >= 0
-}
-
-func isHex(c byte) bool {
-	return c >= '0' && c <= '9' || c >= 'a' && c <= 'f' || c >= 'A' && c <= 'F'
-}
-
-func unhex(c byte) byte {
-	switch {
-	case c >= 'a':
-		return c - 'a' + 10
-	case c >= 'A':
-		return c - 'A' + 10
+// normalise sets the path as routes see it. done means that the request ends here.
+func (x *explainer) normalise() (done bool) {
+	sent, _ := splitQuery(x.Request.Path)
+	escapedSlash := slashUnescaper.Replace(sent) != sent
+	action := x.hcm.GetPathWithEscapedSlashesAction()
+	if escapedSlash && action == hcmv3.HttpConnectionManager_REJECT_REQUEST {
+		x.end(Refused, 400, "answered 400: the path has an escaped slash, which the listener rejects")
+		return true
 	}
-	return c - '0'
+	redirects := action == hcmv3.HttpConnectionManager_UNESCAPE_AND_REDIRECT
+	path, ok := NormalisePath(x.Request.Path, PathOptions{
+		UnescapeSlashes: redirects || action == hcmv3.HttpConnectionManager_UNESCAPE_AND_FORWARD,
+		MergeSlashes:    x.hcm.GetMergeSlashes(),
+	})
+	switch {
+	case !ok:
+		x.end(Refused, 400, "answered 400: the path has an escaped zero byte")
+		return true
+	case escapedSlash && redirects && x.isGRPC():
+		x.end(Refused, 400, "answered 400: the path has an escaped slash, and a gRPC client cannot be redirected")
+		return true
+	case escapedSlash && redirects:
+		x.e.Location = path
+		x.end(Redirected, 307, "redirected (307) to %s: the path has an escaped slash", path)
+		return true
+	}
+	if path != x.Request.Path {
+		x.note("the path is routed as %s", path)
+	}
+	x.path = path
+	x.headers[":path"] = []string{path}
+	return false
 }

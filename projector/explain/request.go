@@ -31,23 +31,26 @@ type Request struct {
 	// Listener is the port on Envoy, if known. 0 means that Port and Scheme determine it.
 	Listener uint32 `json:"listener,omitempty"`
 	SNI      string `json:"sni,omitempty" doc:"server name in the TLS handshake"`
-	HTTP3    bool   `json:"http3,omitempty"`
-	Source   string `json:"source,omitempty" doc:"the client's IP address, if it matters"`
+	// The request is in HTTP/1.1 unless one of these is set.
+	HTTP2  bool   `json:"http2,omitempty"`
+	HTTP3  bool   `json:"http3,omitempty"`
+	Source string `json:"source,omitempty" doc:"the client's IP address, if it matters"`
 }
 
 // The bounds on a request.
 const (
-	maxBytes   = 64 << 10
+	maxBytes   = 256 << 10
 	maxHeaders = 200
 )
 
 // Validate returns an error for the first invalid field.
 func (r Request) Validate() error {
-	size := len(r.Authority) + len(r.Path) + len(r.Method) + len(r.SNI)
 	for _, h := range r.Headers {
-		size += len(h.Name) + len(h.Value)
 		if h.Name == "" || strings.ContainsAny(h.Name, ": \t\r\n\x00") || strings.ContainsAny(h.Value, "\r\n\x00") {
 			return fmt.Errorf("header %q: want NAME: VALUE on one line", h.Name)
+		}
+		if strings.EqualFold(h.Name, "host") {
+			return errors.New("header Host: give the host as the request's authority")
 		}
 	}
 	switch {
@@ -59,16 +62,29 @@ func (r Request) Validate() error {
 		return fmt.Errorf("method %q: want one word such as GET", r.Method)
 	case r.Method == "CONNECT":
 		return errors.New("method CONNECT is not explained")
-	case !strings.HasPrefix(r.Path, "/") || strings.ContainsAny(r.Path, " \r\n\x00#"):
-		return fmt.Errorf("path %q: want one that begins with / and has no space and no fragment", r.Path)
+	case !strings.HasPrefix(r.Path, "/") || strings.ContainsAny(r.Path, " #") || strings.ContainsFunc(r.Path, isControl):
+		return fmt.Errorf("path %q: want one that begins with / and has no space, control character or fragment", r.Path)
 	case r.HTTP3 && r.Scheme != "https":
 		return errors.New("HTTP/3 needs https")
+	case r.HTTP2 && r.HTTP3:
+		return errors.New("choose one of HTTP/2 and HTTP/3")
 	case r.Port > 65535 || r.Listener > 65535:
 		return errors.New("a port is at most 65535")
-	case len(r.Headers) > maxHeaders || size > maxBytes:
+	case len(r.Headers) > maxHeaders || r.size()+len(r.SNI) > maxBytes:
 		return fmt.Errorf("more than %d headers or %d bytes", maxHeaders, maxBytes)
 	}
 	return nil
+}
+
+func (r Request) isHTTP1() bool { return !r.HTTP2 && !r.HTTP3 }
+
+// size returns the bytes in the request line and the headers, without separators.
+func (r Request) size() int {
+	n := len(r.Authority) + len(r.Path) + len(r.Method)
+	for _, h := range r.Headers {
+		n += len(h.Name) + len(h.Value)
+	}
+	return n
 }
 
 // NewRequest returns the request that curl sends to a URL with the given headers. An empty method
