@@ -79,11 +79,11 @@ func (x *explainer) parse() (done bool) {
 	fault := x.malformed()
 	x.checkSize()
 	switch {
+	case !x.framed():
+		x.unknown("Envoy may refuse these values of Content-Length and Transfer-Encoding")
 	case x.e.Outcome != "" && fault != "":
 		x.unknown("the request is refused with 400 or 431: it is large, and %s", fault)
 	case x.e.Outcome != "":
-	case !x.framed():
-		x.unknown("Envoy may refuse these values of Content-Length and Transfer-Encoding")
 	case r.HTTP3 && (fault != "" || !isASCII(r.Path) || !slices.Contains(methods, r.Method)):
 		x.unknown("Envoy may refuse this path, method or header in HTTP/3")
 	case fault != "" && r.HTTP2:
