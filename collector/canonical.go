@@ -292,7 +292,7 @@ func appendString(b []byte, s string) ([]byte, error) {
 	if !utf8.ValidString(s) {
 		return nil, fmt.Errorf("%.40q is not UTF-8", s)
 	}
-	b = append(b, '"')
+	b = append(slices.Grow(b, len(s)+2), '"')
 	for i := range len(s) {
 		switch c := s[i]; {
 		case c == '"' || c == '\\':

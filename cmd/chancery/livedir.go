@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"maps"
 	"slices"
 
@@ -20,7 +19,7 @@ func (d liveDir) Watch(ctx context.Context, _ <-chan live.Wanted, emit func(live
 	objects := map[dir.ID]live.Object{}
 	complete, partial := false, false
 	unread := live.Unread{Remedy: "correct the file"}
-	return dir.Watch(ctx, string(d), dir.Timing{}, func(c dir.Change) {
+	return dir.Watch(ctx, string(d), dir.Timing{}, live.Reads, func(c dir.Change) {
 		var change live.Change
 		for _, id := range c.Gone {
 			if o, ok := objects[id]; ok {
@@ -29,14 +28,7 @@ func (d liveDir) Watch(ctx context.Context, _ <-chan live.Wanted, emit func(live
 			}
 		}
 		for _, o := range c.Put {
-			if !live.Reads(o.ID.Kind) {
-				continue
-			}
-			raw, err := json.Marshal(o.Raw)
-			if err != nil {
-				continue // it was decoded from JSON
-			}
-			objects[o.ID] = live.NewObject(o.ID.Kind, o.ID.Namespace, o.ID.Name, raw)
+			objects[o.ID] = live.NewObject(o.ID.Kind, o.ID.Namespace, o.ID.Name, o.JSON)
 			change.Put = append(change.Put, objects[o.ID])
 		}
 		complete = complete || c.Full

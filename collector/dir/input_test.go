@@ -2,6 +2,7 @@ package dir_test
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"net"
 	"os"
@@ -165,12 +166,14 @@ type view struct {
 	full    int
 }
 
+func anyKind(string) bool { return true }
+
 func watch(t *testing.T, root string) *view {
 	t.Helper()
 	v := &view{t: t, changes: make(chan dir.Change, 1000), objects: map[string]string{}}
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
-	go func() { ended <- dir.Watch(ctx, root, dir.Timing{}, func(c dir.Change) { v.changes <- c }) }()
+	go func() { ended <- dir.Watch(ctx, root, dir.Timing{}, anyKind, func(c dir.Change) { v.changes <- c }) }()
 	t.Cleanup(func() {
 		cancel()
 		if err := <-ended; err != nil {
@@ -210,8 +213,11 @@ func (v *view) apply(c dir.Change) {
 		v.full++
 	}
 	for _, o := range c.Put {
-		spec, _ := o.Raw["spec"].(map[string]any)
-		v.objects[o.ID.Name] = fmt.Sprint(spec["prefix"])
+		var object struct{ Spec map[string]any }
+		if err := json.Unmarshal(o.JSON, &object); err != nil {
+			v.t.Fatal(err)
+		}
+		v.objects[o.ID.Name] = fmt.Sprint(object.Spec["prefix"])
 	}
 	for _, id := range c.Gone {
 		delete(v.objects, id.Name)
@@ -415,7 +421,7 @@ func TestAFileThatChangesAllTheTime(t *testing.T) {
 	found := make(chan string, 1)
 	var wait sync.WaitGroup
 	wait.Go(func() {
-		if err := dir.Watch(ctx, d.path, dir.Timing{}, func(c dir.Change) {
+		if err := dir.Watch(ctx, d.path, dir.Timing{}, anyKind, func(c dir.Change) {
 			for _, o := range c.Put {
 				if o.ID.Name != "large" {
 					found <- o.ID.Name

@@ -21,8 +21,11 @@ type ID struct{ Group, Kind, Namespace, Name string }
 // Object is an object in a file. It is immutable.
 type Object struct {
 	ID ID
-	// Raw is the object decoded from JSON, with numbers as json.Number.
-	Raw      map[string]any
+	// Raw is the object decoded from JSON, with numbers as json.Number. Only Read and Parse set it: it is
+	// several times as large as the object, and a watch keeps its objects.
+	Raw map[string]any
+	// JSON is the encoded object. Only Watch sets it.
+	JSON     []byte
 	Where    string // path of the file relative to the directory, with slashes
 	Document int    // number of the document in the file, from 1
 	Owner    string // name of the user who owns the file, or "" if unknown

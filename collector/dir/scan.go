@@ -1,6 +1,7 @@
 package dir
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -10,7 +11,6 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"reflect"
 	"slices"
 	"strings"
 	"syscall"
@@ -273,7 +273,10 @@ func (s *scanner) read(name string) (content []byte, st stamp, owner string, err
 	if !info.Mode().IsRegular() || virtual(f.Fd()) {
 		return nil, stamp{}, "", errIrregular
 	}
-	if content, err = io.ReadAll(io.LimitReader(f, MaxFileBytes+1)); err != nil {
+	content = make([]byte, min(info.Size(), MaxFileBytes))
+	if _, err := io.ReadFull(f, content); errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+		return nil, stamp{}, "", errChanging
+	} else if err != nil {
 		return nil, stamp{}, "", err
 	}
 	after, err := f.Stat()
@@ -325,10 +328,13 @@ func (s *scanner) changes(wantGone bool) (put []*Object, gone []ID, waiting bool
 			gone = append(gone, id)
 			delete(s.shown, id)
 		case len(h) > 0:
-			if o := s.files[h[0]].objects[id]; old == nil || !o.equal(old) {
-				put = append(put, o)
-				s.shown[id] = o
+			objects := s.files[h[0]].objects
+			if old != nil && objects[id].equal(old) {
+				objects[id] = old // the receiver has this copy, so the new one can be freed
+				break
 			}
+			put = append(put, objects[id])
+			s.shown[id] = objects[id]
 		}
 		delete(s.touched, id)
 	}
@@ -363,7 +369,7 @@ func (o *Object) equal(p *Object) bool {
 		return o.normal.Digest == p.normal.Digest && o.normal.Facts == p.normal.Facts &&
 			slices.Equal(o.normal.SecretRefs, p.normal.SecretRefs)
 	}
-	return reflect.DeepEqual(o.Raw, p.Raw)
+	return bytes.Equal(o.JSON, p.JSON)
 }
 
 // report returns what cannot be read now, in order.

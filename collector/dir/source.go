@@ -47,6 +47,7 @@ func (s *Source) Run(ctx context.Context, emit func(collector.Update)) error {
 // accept normalises an object where it is parsed, so that one that cannot be is a finding about its document.
 func (s *Source) accept(o *Object) (wanted bool, err error) {
 	o.normal, err = s.normal.Normalise(o.Raw, o.Where, o.Owner)
+	o.Raw = nil
 	return o.normal != nil, err
 }
 

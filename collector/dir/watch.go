@@ -2,6 +2,7 @@ package dir
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -77,11 +78,19 @@ type Change struct {
 	Report *collector.Report // nil if it has not changed
 }
 
-// Watch reads a directory and calls emit for every change, one call at a time, until ctx ends. It
-// then returns nil. Changes that happen while emit blocks are part of the next call. A missing
-// directory is a finding, not an error.
-func Watch(ctx context.Context, root string, t Timing, emit func(Change)) error {
-	return watch(ctx, root, t, everything, emit)
+// Watch reads a directory and calls emit for every change of an object whose kind is wanted, one call at
+// a time, until ctx ends. It then returns nil. Changes that happen while emit blocks are part of the next
+// call. A missing directory is a finding, not an error.
+func Watch(ctx context.Context, root string, t Timing, wanted func(kind string) bool, emit func(Change)) error {
+	keep := func(o *Object) (ok bool, err error) {
+		if !wanted(o.ID.Kind) {
+			return false, nil
+		}
+		o.JSON, err = json.Marshal(o.Raw)
+		o.Raw = nil
+		return true, err
+	}
+	return watch(ctx, root, t, keep, emit)
 }
 
 func watch(ctx context.Context, root string, t Timing, keep filter, emit func(Change)) error {
