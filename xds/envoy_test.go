@@ -332,6 +332,36 @@ func TestEnvoyServes(t *testing.T) {
 	p.until("one")
 }
 
+// TestEnvoyReconnects moves a route and removes its old upstream while the Envoy is not connected.
+func TestEnvoyReconnects(t *testing.T) {
+	f := serve(t, cache.Options{})
+	p := startEnvoy(t, f.socket)
+	const rounds = 4
+	w := newWorld(t, p.port)
+	var live []projector.Update
+	for i := range rounds + 1 {
+		name := fmt.Sprint("u", i)
+		w.upstream(name)
+		live = append(live, answer(t, name, backend(t, name)))
+	}
+	w.routes["/"] = "u0"
+	s := w.snapshot()
+	f.Offer(target(1, s), s, live...)
+	p.until("u0")
+	requests := startLoad(&http.Client{Timeout: patience}, fmt.Sprintf("http://127.0.0.1:%d/", p.port), 2)
+	for i := range uint64(rounds) {
+		f.stop()
+		delete(w.upstreams, w.routes["/"])
+		w.routes["/"] = fmt.Sprint("u", i+1)
+		s = w.snapshot()
+		f.Offer(target(i+2, s), s)
+		f.start(t)
+		f.acked(t, i+2)
+		p.until(w.routes["/"])
+	}
+	requests.none(t)
+}
+
 // TestEnvoyWaitsForNobody shows that endpoints and a certificate which nobody has keep
 // no others waiting, on a listener that they share; neither at the start nor later.
 func TestEnvoyWaitsForNobody(t *testing.T) {

@@ -6,10 +6,12 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+	"weak"
 
 	clusterv3 "github.com/envoyproxy/go-control-plane/envoy/config/cluster/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
@@ -378,6 +380,98 @@ func TestReconnectIsSentNothing(t *testing.T) {
 	f3.Answer(raw(endpoints, "set", "e2"))
 	c3.expect("endpoints +set")
 	c3.quiet(f3)
+}
+
+// TestReconnectKeepsTheOrder lets a client ask for one type after another, as an Envoy does. While it was
+// away, its route has moved to a new upstream or to an existing one, and the old upstream was removed.
+func TestReconnectKeepsTheOrder(t *testing.T) {
+	snapshot := func(routed string, names ...string) *projector.Snapshot {
+		w := newWorld(t, 8080)
+		w.routes["/"] = routed
+		for _, name := range names {
+			w.upstream(name)
+		}
+		return w.snapshot().With([]projector.Update{raw(secrets, "probe", "{}")})
+	}
+	reconnect := func(t *testing.T, warmLimit time.Duration, after *projector.Snapshot) (*fixture, *client) {
+		t.Helper()
+		f := serve(t, cache.Options{WarmLimit: warmLimit})
+		before := snapshot("a", "a", "b")
+		f.Offer(target(1, before), before)
+		old := dial(t, f.socket)
+		old.ask(upstreams)
+		old.expect("upstreams +a +b")
+		old.ask(listeners)
+		old.expect("listeners +listener")
+		old.ask(routes, "table")
+		old.expect("routes +table")
+		old.hangUp()
+
+		f.Offer(target(2, after), after)
+		c := dial(t, f.socket)
+		c.has = old.has
+		c.ask(secrets, "probe")
+		return f, c
+	}
+	// expect skips the probe, which is sent again when the upstreams and listeners are known.
+	expect := func(c *client, want string) {
+		c.tb.Helper()
+		r, got := c.next()
+		for ; got == "secrets +probe"; r, got = c.next() {
+			c.ack(r)
+		}
+		if got != want {
+			c.tb.Fatalf("got response %q, want %q", got, want)
+		}
+		c.ack(r)
+	}
+	t.Run("removals wait for routes", func(t *testing.T) {
+		f, c := reconnect(t, time.Hour, snapshot("b", "b"))
+		c.ask(upstreams)
+		c.quiet(f)
+		c.ask(listeners)
+		c.quiet(f)
+		c.ask(routes, "table")
+		expect(c, "routes +table")
+		expect(c, "upstreams -a")
+	})
+	t.Run("routes wait for upstreams", func(t *testing.T) {
+		f, c := reconnect(t, time.Hour, snapshot("c", "b", "c"))
+		c.ask(listeners)
+		c.ask(routes, "table")
+		c.quiet(f)
+		c.ask(upstreams)
+		expect(c, "upstreams +c")
+		expect(c, "routes +table")
+		expect(c, "upstreams -a")
+	})
+	t.Run("but not for ever", func(t *testing.T) {
+		_, c := reconnect(t, time.Millisecond, snapshot("c", "b", "c"))
+		c.ask(listeners)
+		c.ask(routes, "table")
+		expect(c, "routes +table")
+	})
+}
+
+// TestOldAnswersAreFreed replaces a set of endpoints again and again.
+func TestOldAnswersAreFreed(t *testing.T) {
+	f := serve(t, cache.Options{})
+	s := probed(t, raw(endpoints, "set", "{}"))
+	f.Offer(target(1, s), s)
+	c := dial(t, f.socket)
+	c.ask(endpoints, "set")
+	var served []weak.Pointer[projector.Snapshot]
+	for i := range 12 {
+		served = append(served, weak.Make(f.Answer(raw(endpoints, "set", fmt.Sprint("e", i))).Wire()))
+		c.expect("endpoints +set")
+	}
+	runtime.GC()
+	// The first may still be the last good one.
+	for i, p := range served[1:6] {
+		if p.Value() != nil {
+			t.Errorf("version %d of %d is still in memory", i+2, len(served))
+		}
+	}
 }
 
 // TestNothingIsAnAnswer shows that a client that waits for everything is told

@@ -192,6 +192,7 @@ func (c *Cache) turn(target projector.SignedTarget, snapshot *projector.Snapshot
 			wire: c.spare.wire, fronts: c.spare.fronts,
 		}
 	}
+	c.deltas.sweep()
 	c.current = g
 	close(c.changed)
 	c.changed = make(chan struct{})
@@ -271,6 +272,8 @@ func (c *Cache) accept(g *Generation) {
 type Node struct {
 	// ID is the node's name in the registry, or the name that it gave itself.
 	ID string
+	// Asked means that its first request has arrived, and Options.OnConnect was called.
+	Asked bool
 	// Fleet is the fleet of the target that it was offered.
 	Fleet ledger.FleetName
 	// Generation and Fingerprint are those of the last acknowledged target, or zero.

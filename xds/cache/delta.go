@@ -1,6 +1,7 @@
 package cache
 
 import (
+	"slices"
 	"sync"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -108,10 +109,11 @@ type transition struct {
 	from, to *projector.Snapshot
 	diff     func() []projector.Update
 	deltas   [numTypes]func() *delta
+	used     bool // since the last sweep; guarded by transitions.mu
 }
 
 func newTransition(from, to *projector.Snapshot) *transition {
-	tr := &transition{from: from, to: to}
+	tr := &transition{from: from, to: to, used: true}
 	tr.diff = sync.OnceValue(func() []projector.Update { return projector.Diff(from, to) })
 	for t := range tr.deltas {
 		tr.deltas[t] = sync.OnceValue(func() *delta { return newDelta(tr.diff(), projector.ResourceType(t)) })
@@ -162,13 +164,25 @@ func (ts *transitions) get(from, to *projector.Snapshot) *transition {
 	defer ts.mu.Unlock()
 	for _, tr := range ts.last {
 		if tr.from == from && tr.to == to {
+			tr.used = true
 			return tr
 		}
 	}
 	tr := newTransition(from, to)
 	if len(ts.last) == maxTransitions {
-		ts.last = append(ts.last[:0], ts.last[1:]...)
+		ts.last = slices.Delete(ts.last, 0, 1)
 	}
 	ts.last = append(ts.last, tr)
 	return tr
+}
+
+// sweep forgets the transitions that no stream has used since the last sweep. Each keeps two sets of
+// resources and the encoded difference, which may be all the endpoints or certificates of a tenant.
+func (ts *transitions) sweep() {
+	ts.mu.Lock()
+	defer ts.mu.Unlock()
+	ts.last = slices.DeleteFunc(ts.last, func(tr *transition) bool { return !tr.used })
+	for _, tr := range ts.last {
+		tr.used = false
+	}
 }

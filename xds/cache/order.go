@@ -33,6 +33,9 @@ type Facts struct {
 	// SecretsInDoubt means that the client may hold a secret that it refuses: it has not answered one yet,
 	// or a refused one is not replaced yet.
 	SecretsInDoubt bool
+	// Resubscribing means that the client has reconnected, and has not asked again for its listeners,
+	// scopes or routes. Those that it still has may refer to what is to be removed.
+	Resubscribing bool
 }
 
 // Send is something that a stream may send.
@@ -70,7 +73,7 @@ type Step struct {
 // Upstreams and listeners wait while secrets are in doubt. An Envoy refuses those that use a secret
 // which it has refused.
 //
-// Types to which the client did not subscribe delay nothing.
+// Types to which the client did not subscribe delay nothing, unless it is resubscribing.
 func Next(f Facts) Step {
 	var step Step
 	done := func(t projector.ResourceType) bool {
@@ -112,8 +115,8 @@ func Next(f Facts) Step {
 		return step
 	}
 	step.Settled = true
-	if f.Moving {
-		return step // the scopes still lead to what would be removed
+	if f.Moving || f.Resubscribing {
+		return step // the client may still use what would be removed
 	}
 	for _, t := range []projector.ResourceType{
 		projector.Scopes, projector.Routes, projector.Upstreams, projector.EndpointNeeds, projector.SecretNeeds,

@@ -41,6 +41,7 @@ type Stream struct {
 	mu      sync.Mutex // guards the fields below; the cache's lock may be taken while it is held
 	node    string     // set no later than the first request
 	known   bool       // the first request has arrived
+	resumed bool       // the client has configuration from an earlier stream
 	lanes   [numTypes]lane
 	target  *Generation // the generation that upstreams, listeners and routes are moving to
 	acked   key         // the last acknowledged target
@@ -231,6 +232,10 @@ func (s *Stream) OnStreamDeltaRequest(_ int64, req *discovery.DeltaDiscoveryRequ
 			s.cache.opts.OnConnect(s.node, len(req.GetInitialResourceVersions()) == 0)
 		}
 	}
+	if !s.resumed && len(req.GetInitialResourceVersions()) > 0 {
+		s.resumed = true
+		s.waitForUpstreams()
+	}
 	t, ok := typeOf(req.GetTypeUrl())
 	if !ok || req.GetResponseNonce() == "" {
 		return nil
@@ -254,6 +259,12 @@ func (s *Stream) OnStreamDeltaRequest(_ int64, req *discovery.DeltaDiscoveryRequ
 		l.acked = r.to
 	}
 	return nil
+}
+
+// waitForUpstreams begins the time for which routes wait for upstreams that are warming.
+func (s *Stream) waitForUpstreams() {
+	s.rest()
+	s.timer = time.AfterFunc(s.cache.opts.WarmLimit, s.overdue)
 }
 
 // rest stops the wait for the upstreams.
@@ -484,9 +495,23 @@ func (s *Stream) facts(want *Generation) Facts {
 			Lingering: len(l.lingering) > 0 && (!l.live() || s.target == want),
 		}
 	}
+	if s.awaits(projector.Upstreams) {
+		// An Envoy does not ask for upstreams while some are warming. That counts as a missing answer.
+		f.Lanes[projector.Upstreams] = Lane{Open: true}
+	}
+	f.Resubscribing = s.awaits(projector.Listeners) || s.awaits(projector.Scopes) || s.awaits(projector.Routes)
 	f.Moving = len(s.lanes[projector.Scopes].moving) > 0
 	f.Loaded = f.Moving && s.target.key() != s.nacked && s.subscribesToTables(s.target)
 	return f
+}
+
+// awaits reports whether a client that has reconnected has yet to ask for a type that the target needs.
+// It asks for one type after another, and keeps using what it has meanwhile.
+func (s *Stream) awaits(t projector.ResourceType) bool {
+	if !s.resumed || s.lanes[t].open || s.target.wire.Len(t) == 0 {
+		return false
+	}
+	return t == projector.Upstreams || t == projector.Listeners || len(s.target.tables()) > 0
 }
 
 // subscribers lists, for each type, the types whose resources subscribe to it.
@@ -658,11 +683,9 @@ func (s *Stream) send(x Send, want *Generation) {
 	for _, x := range again {
 		s.lanes[x.typ].owe(x.name)
 	}
-	if l.typ != projector.Upstreams {
-		return
+	if l.typ == projector.Upstreams {
+		s.waitForUpstreams()
 	}
-	s.rest()
-	s.timer = time.AfterFunc(s.cache.opts.WarmLimit, func() { s.overdue(to) })
 }
 
 // lookUp returns a resource of a set. Live data that the set lacks may belong to the generation that
@@ -676,13 +699,13 @@ func (s *Stream) lookUp(l *lane, set *projector.Snapshot, name string) (projecto
 }
 
 // overdue stops the wait for upstreams that do not finish warming.
-func (s *Stream) overdue(to *Generation) {
+func (s *Stream) overdue() {
 	s.mu.Lock()
-	late := !s.closed && len(s.lanes[projector.Upstreams].sent) > 0
+	upstreams := &s.lanes[projector.Upstreams]
+	late := !s.closed && (len(upstreams.sent) > 0 || !upstreams.open)
 	if late {
 		s.waited = true
-		s.cache.opts.Log.Warn("upstreams are still warming; sending routes without waiting longer",
-			slog.String("node", s.node), slog.Uint64("generation", to.Target.Target.Generation), slog.String("fingerprint", to.Snapshot.Fingerprint().Short()))
+		s.cache.opts.Log.Warn("upstreams are still warming; sending routes without waiting longer", slog.String("node", s.node))
 	}
 	s.mu.Unlock()
 	if late {
@@ -798,7 +821,7 @@ func (s *Stream) finish(want *Generation) {
 func (s *Stream) describe() Node {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	n := Node{ID: s.node, Generation: s.acked.generation, Fingerprint: s.acked.fingerprint, Settled: s.settled}
+	n := Node{ID: s.node, Asked: s.known, Generation: s.acked.generation, Fingerprint: s.acked.fingerprint, Settled: s.settled}
 	want, refused := s.cache.target(s.node)
 	if want != nil {
 		n.Fleet = want.Target.Target.Fleet
