@@ -16,7 +16,8 @@ import (
 	"github.com/chancery-dev/chancery/xds/edge"
 )
 
-// TestReady checks that an Envoy which refuses a snapshot is ready only if it has an earlier one.
+// TestReady checks that an Envoy which refuses a snapshot is ready only if it has an earlier one, and
+// that one which has crashed is not.
 func TestReady(t *testing.T) {
 	for name, has := range map[string]map[string]string{"new": nil, "old": {"upstream": "earlier"}} {
 		t.Run(name, func(t *testing.T) {
@@ -60,6 +61,13 @@ func TestReady(t *testing.T) {
 			answer(nil, projector.Acked)
 			if err := e.Ready(); err != nil {
 				t.Error(err)
+			}
+			if err := conn.Close(); err != nil {
+				t.Fatal(err)
+			}
+			h.until("no Envoy", func(s federation.EdgeStatus) bool { return len(s.Envoys) == 0 })
+			if e.Ready() == nil {
+				t.Error("the edge is ready although its Envoy is gone")
 			}
 		})
 	}

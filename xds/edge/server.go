@@ -18,6 +18,7 @@ import (
 	"net/netip"
 	"net/url"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -34,6 +35,7 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/envoy"
 	"github.com/chancery-dev/chancery/xds"
+	"github.com/chancery-dev/chancery/xds/cache"
 	"github.com/chancery-dev/chancery/xds/gossip"
 	"github.com/chancery-dev/chancery/xds/live"
 	"github.com/chancery-dev/chancery/xds/process"
@@ -289,11 +291,15 @@ func (s *Server) Seen() (federation.EdgeStatus, error) {
 }
 
 // Ready returns an error while traffic should not be sent to the Envoys of this edge: while there is
-// no snapshot, while the edge's own Envoy has not accepted one since it started, and while an upgrade
-// keeps the edge waiting.
+// no snapshot, while the edge's own Envoy is not connected or has not accepted one since it started, and
+// while an upgrade keeps the edge waiting.
 func (s *Server) Ready() error {
 	if s.Target().Position == 0 {
 		return errors.New("no snapshot is served yet")
+	}
+	own := func(n cache.Node) bool { return n.ID == s.node() && n.Asked }
+	if s.admin != nil && !slices.ContainsFunc(s.Cache().Nodes(), own) {
+		return errors.New("the Envoy of this edge is not connected")
 	}
 	if s.admin != nil && !s.accepted.Load() {
 		return errors.New("the Envoy of this edge has not accepted a snapshot yet")
