@@ -96,10 +96,11 @@ func (r *proving) blame(ctx context.Context, wrong []question, tries int, settle
 // listener will do.
 func (r *proving) listenerAnswers(ctx context.Context, listener string, wrong []question) bool {
 	suspect, namespaces := map[part]bool{}, map[string]bool{}
+	owners := newOwners(r.g)
 	for _, q := range wrong {
 		suspect[q.chain()] = true
 		if q.Listener == listener {
-			namespaces[namespaceOf(r.g, q.Front)] = true
+			namespaces[owners.namespaceOf(q.Front)] = true
 		}
 	}
 	var witness *question
@@ -134,12 +135,25 @@ func missingSecret(g *cache.Generation, f cache.Front) string {
 	return ""
 }
 
+// owners finds the namespaces of a generation's chains. It decodes the need of a certificate only once,
+// because that lists all the hosts which share the certificate.
+type owners struct {
+	g      *cache.Generation
+	byNeed map[string]string
+}
+
+func newOwners(g *cache.Generation) owners { return owners{g, map[string]string{}} }
+
 // namespaceOf returns the namespace of a chain's certificate, or "".
-func namespaceOf(g *cache.Generation, f cache.Front) string {
+func (o owners) namespaceOf(f cache.Front) string {
 	for _, name := range f.Certificates {
 		need, _ := envoy.SplitSecretName(name)
-		r, _ := g.Snapshot.Get(projector.SecretNeeds, need)
+		if namespace, ok := o.byNeed[need]; ok {
+			return namespace
+		}
+		r, _ := o.g.Snapshot.Get(projector.SecretNeeds, need)
 		if ref, err := envoy.ReadSecretNeed(r); err == nil {
+			o.byNeed[need] = ref.Namespace
 			return ref.Namespace
 		}
 	}
@@ -222,12 +236,13 @@ func (e *Edge) Unproved() []Unproved {
 		return nil
 	}
 	var out []Unproved
+	owners := newOwners(g)
 	for _, node := range e.cache.Nodes() {
 		for _, f := range e.opts.Prober.failures(node.ID, g) {
 			if f.asked.IsZero() {
 				continue
 			}
-			u := Unproved{Chain: f.Chain, Namespace: namespaceOf(g, f.Front)}
+			u := Unproved{Chain: f.Chain, Namespace: owners.namespaceOf(f.Front)}
 			var status statusError
 			switch missing := missingSecret(g, f.Front); {
 			case missing != "":

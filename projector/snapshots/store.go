@@ -228,11 +228,12 @@ func (s *Store) Manifest(fp projector.Fingerprint) ([]byte, error) {
 // Chunk returns an encoded chunk, checked against the digest. The error may be ErrNotFound or
 // ErrDamaged. The caller owns the result.
 func (s *Store) Chunk(d ledger.Digest) ([]byte, error) {
-	c, err := s.chunk(d)
-	if err != nil {
-		return nil, err
+	if c := s.cache.get(d); c != nil {
+		return c.Encode(), nil
 	}
-	return c.Encode(), nil
+	// It is not cached: edges ask for the chunks of every revision, and seldom for an old one again.
+	_, encoded, err := s.read(d)
+	return encoded, err
 }
 
 // Get returns a snapshot. The error may be ErrNotFound or ErrDamaged. Snapshots share their common
@@ -253,35 +254,44 @@ func (s *Store) Get(fp projector.Fingerprint) (*projector.Snapshot, error) {
 	return snapshot, err
 }
 
-// chunk returns a decoded chunk. A damaged one is removed, so that the next
-// Put writes it again.
+// chunk returns a decoded chunk.
 func (s *Store) chunk(d ledger.Digest) (*projector.Chunk, error) {
 	if c := s.cache.get(d); c != nil {
 		return c, nil
 	}
+	c, encoded, err := s.read(d)
+	if err != nil {
+		return nil, err
+	}
+	s.cache.add(c, len(encoded))
+	return c, nil
+}
+
+// read returns a chunk from the disk, and the encoding that it aliases. A damaged one is removed, so that
+// the next Put writes it again.
+func (s *Store) read(d ledger.Digest) (*projector.Chunk, []byte, error) {
 	var compressed []byte
 	err := s.view(func(tx *bbolt.Tx) error {
 		compressed = bytes.Clone(tx.Bucket(bucketChunks).Get(d[:]))
 		return nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("chunk %s: %w", d.Short(), err)
+		return nil, nil, fmt.Errorf("chunk %s: %w", d.Short(), err)
 	}
 	if compressed == nil {
-		return nil, fmt.Errorf("chunk %s: %w", d.Short(), ErrNotFound)
+		return nil, nil, fmt.Errorf("chunk %s: %w", d.Short(), ErrNotFound)
 	}
 	encoded, err := s.dec.DecodeAll(compressed, nil)
 	if err == nil {
 		var c *projector.Chunk
 		if c, err = projector.DecodeChunk(encoded, d); err == nil {
-			s.cache.add(c, len(encoded))
-			return c, nil
+			return c, encoded, nil
 		}
 	}
 	err = fmt.Errorf("chunk %s: %w: %w", d.Short(), ErrDamaged, err)
 	s.writing.Lock()
 	defer s.writing.Unlock()
-	return nil, errors.Join(err, s.update(func(tx *bbolt.Tx) error {
+	return nil, nil, errors.Join(err, s.update(func(tx *bbolt.Tx) error {
 		chunks := tx.Bucket(bucketChunks)
 		if !bytes.Equal(chunks.Get(d[:]), compressed) {
 			return nil // put again meanwhile

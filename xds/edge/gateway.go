@@ -105,7 +105,7 @@ type forwarders struct {
 // proxied returns endpoints with the sockets for their gateways, which are served until ctx ends.
 // With an error, it leaves out the endpoints that have none.
 func (s *Server) proxied(ctx context.Context, e ir.Endpoints) (_ ir.Endpoints, failed error) {
-	out := ir.Endpoints{Name: e.Name}
+	out := ir.Endpoints{Name: e.Name, Addresses: make([]ir.Endpoint, 0, len(e.Addresses))}
 	for _, a := range e.Addresses {
 		if a.Gateway != "" {
 			f, err := s.forwarder(ctx, ledger.ClusterName(a.Cluster), a.Gateway)
