@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"net"
 	"net/http"
 	"os"
@@ -18,6 +19,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/KimMachineGun/automemlimit/memlimit"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"k8s.io/klog/v2"
@@ -111,6 +113,7 @@ func openProcess(data, build string, log *slog.Logger) (*process, error) {
 	if err := os.MkdirAll(data, 0o700); err != nil {
 		return nil, fmt.Errorf("data directory: %w", err)
 	}
+	limitMemory(log, memlimit.FromCgroup)
 	p := &process{data: data, build: build, instance: newInstance(), log: log, registry: prometheus.NewRegistry()}
 	p.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	p.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
@@ -132,6 +135,18 @@ func openProcess(data, build string, log *slog.Logger) (*process, error) {
 		return nil, errors.Join(err, p.close())
 	}
 	return p, nil
+}
+
+// limitMemory sets Go's soft memory limit to 90 % of the container's, unless GOMEMLIMIT is set. Without it,
+// the heap grows to twice the live data, and the kernel kills a process that would have fitted.
+func limitMemory(log *slog.Logger, container memlimit.Provider) {
+	limit, err := memlimit.Set(memlimit.WithProvider(container))
+	switch {
+	case err != nil:
+		log.Debug("cannot read the container's memory limit", slog.Any("err", err))
+	case limit < math.MaxInt64:
+		log.Info("garbage is collected sooner near the memory limit", slog.Int64("bytes", limit))
+	}
 }
 
 // leastFree is how many bytes a disk must have free not to be called full.
