@@ -10,6 +10,7 @@ import (
 	"github.com/chancery-dev/chancery/federation/history"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
 // meant is an object with the labels that have an effect.
@@ -29,7 +30,7 @@ func (w *world) means(o *projector.Object, labels []string) meaning {
 	k := meant{o, strings.Join(labels, " ")}
 	m, ok := w.meanings[k]
 	if !ok {
-		is, err := projector.MeaningOf(o, labels)
+		is, err := kinds.All.MeaningOf(o, labels)
 		if err != nil {
 			panic(err)
 		}
@@ -319,7 +320,7 @@ func (h *holds) reaches(hold *heldBy, k ledger.ObjectKey, source *projector.Obje
 // serves works out what is served of an object.
 func (h *holds) serves(t *truth, k ledger.ObjectKey) *projector.Object {
 	source := t.objects.Served(k)
-	if !projector.Holdable(k) {
+	if !kinds.All.Holdable(k) {
 		return source
 	}
 	refusals := t.state.Fleet(fleetName).Refused[k]

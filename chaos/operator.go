@@ -10,7 +10,7 @@ import (
 	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/federation/install"
 	"github.com/chancery-dev/chancery/ledger"
-	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
 var operator = ledger.Actor{Name: "operator", Source: "operator"}
@@ -95,7 +95,7 @@ func (w *world) rollback() *command.RollbackRequest {
 	r := &command.RollbackRequest{Position: ledger.Position(point + 1), Force: true, Consent: true, Until: w.until()}
 	later, most := w.truth.events[point:], 1+w.rng.IntN(3)
 	for range min(len(later), 30) {
-		if k := later[w.rng.IntN(len(later))].Object; k.Name != "" && projector.Holdable(k) && len(r.Objects) < most {
+		if k := later[w.rng.IntN(len(later))].Object; k.Name != "" && kinds.All.Holdable(k) && len(r.Objects) < most {
 			r.Objects = append(r.Objects, k)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/chancery-dev/chancery/federation/history"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
 // truth is what the checker knows: the acknowledged prefix, which only grows,
@@ -53,7 +54,7 @@ type target struct {
 func newTruth(w *world) *truth {
 	return &truth{
 		w: w, records: records{objects: map[ledger.ObjectKey][]ledger.Position{}}, holds: newHolds(w), recorded: map[ledger.Digest]ledger.Position{}, pending: map[ledger.Digest]collector.Item{}, claims: map[claim]string{},
-		state: federation.NewState(), objects: projector.NewState(), targets: map[uint64]target{}, waves: map[uint64][]projector.Target{}, declined: map[int64]bool{},
+		state: federation.NewState(), objects: projector.NewState(kinds.All), targets: map[uint64]target{}, waves: map[uint64][]projector.Target{}, declined: map[int64]bool{},
 	}
 }
 

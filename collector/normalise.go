@@ -3,8 +3,9 @@ package collector
 import (
 	"fmt"
 
-	"github.com/chancery-dev/chancery/api/getambassador"
 	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
 // Normaliser converts an object from the form in a cluster to the form in events. It is a pure
@@ -49,7 +50,7 @@ func (n Normaliser) Normalise(obj map[string]any, where, owner string) (*Object,
 		return nil, err
 	}
 	o.Digest = ledger.DigestOf(o.Data)
-	o.SecretRefs = n.refs(obj, o)
+	o.SecretRefs = refs(o)
 	return o, nil
 }
 
@@ -80,54 +81,15 @@ func (n Normaliser) withoutSecrets(obj map[string]any) (map[string]any, error) {
 	}, nil
 }
 
-// refs returns the Secrets that an object's TLS settings refer to, each once. How a dot in a name is read is up to
-// the Module, so both readings count: the facts of a Secret too many do no harm.
-func (n Normaliser) refs(obj map[string]any, o *Object) []ledger.ObjectKey {
+// refs returns the Secrets that an object refers to, each once.
+func refs(o *Object) []ledger.ObjectKey {
 	var keys []ledger.ObjectKey
 	seen := map[ledger.ObjectKey]bool{}
-	add := func(namespace, name string) {
-		k := ledger.ObjectKey{Cluster: n.Cluster, Kind: "Secret", Namespace: namespace, Name: name}
-		valid := namespace != "" && name != "" && checkName("", name) == nil && checkName("", namespace) == nil
+	for _, k := range kinds.All.Refs(&projector.Object{Key: o.Key, Raw: o.Data}) {
+		valid := k.Namespace != "" && k.Name != "" && checkName("", k.Name) == nil && checkName("", k.Namespace) == nil
 		if valid && !seen[k] {
 			seen[k] = true
 			keys = append(keys, k)
-		}
-	}
-	decoded := func(raw []byte) {
-		d, _, err := getambassador.Decode(raw)
-		if err != nil {
-			return // the compiler reports it
-		}
-		for _, namespacing := range []bool{true, false} {
-			for _, r := range (getambassador.SecretNaming{Namespacing: namespacing}).Refs(d) {
-				add(r.Namespace, r.Name)
-			}
-		}
-	}
-	switch o.Key.Group + "/" + o.Key.Kind {
-	case "getambassador.io/Host", "getambassador.io/TLSContext", "getambassador.io/Module":
-		decoded(o.Data)
-	case "networking.k8s.io/Ingress":
-		spec, _ := obj["spec"].(map[string]any)
-		tls, _ := spec["tls"].([]any)
-		for _, e := range tls {
-			entry, _ := e.(map[string]any)
-			name, _ := entry["secretName"].(string)
-			add(o.Key.Namespace, name)
-		}
-		fallthrough
-	case "/Service":
-		meta, _ := obj["metadata"].(map[string]any)
-		annotations, _ := meta["annotations"].(map[string]any)
-		text, _ := annotations[getambassador.AnnotationKey].(string)
-		if text == "" {
-			break
-		}
-		found, _ := getambassador.FromAnnotations(getambassador.Parent{
-			Kind: o.Key.Kind, Namespace: o.Key.Namespace, Name: o.Key.Name,
-		}, text)
-		for _, raw := range found {
-			decoded(raw.JSON)
 		}
 	}
 	return keys

@@ -12,6 +12,7 @@ import (
 
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
 // Loader reads an event from the ledger that is being folded.
@@ -131,7 +132,7 @@ func (h *HeldVersions) Apply(f *FleetState, p *projector.State, changes []projec
 		return nil, nil
 	}
 	for _, c := range changes {
-		if !projector.Holdable(c.Key) {
+		if !kinds.All.Holdable(c.Key) {
 			continue
 		}
 		again[c.Key] = struct{}{}
@@ -277,7 +278,7 @@ func ReadVersion(load Loader, k ledger.ObjectKey, v Version) (*projector.Object,
 }
 
 func readVersion(o *projector.Object, labels []string) (*versionIn, error) {
-	m, err := projector.MeaningOf(o, labels)
+	m, err := kinds.All.MeaningOf(o, labels)
 	if err != nil {
 		return nil, err
 	}
@@ -304,7 +305,7 @@ func (h *HeldVersions) freeze(c projector.Change, p *projector.State) error {
 		if v := in.frozen[c.Key]; v != nil {
 			o = v.object
 		}
-		if _, onHold := h.HeldTo(c.Key); !onHold && projector.FastLane(c.Key, o, c.After, served) {
+		if _, onHold := h.HeldTo(c.Key); !onHold && kinds.All.FastLane(c.Key, o, c.After, served) {
 			o = c.After
 		}
 		v, err := readVersion(o, in.hold.Labels)
@@ -343,7 +344,7 @@ func (h *HeldVersions) evaluate(f *FleetState, p *projector.State, k ledger.Obje
 		}
 		if m.Absent() || !slices.Equal(labels, in.hold.Labels) {
 			var err error
-			if m, err = projector.MeaningOf(source, in.hold.Labels); err != nil {
+			if m, err = kinds.All.MeaningOf(source, in.hold.Labels); err != nil {
 				return HeldVersion{}, false, err
 			}
 			labels = in.hold.Labels
@@ -567,7 +568,7 @@ func (h *HeldVersions) Condemns(k ledger.ObjectKey, v *projector.Object) (string
 		if e == nil {
 			continue
 		}
-		m, err := projector.MeaningOf(v, in.hold.Labels)
+		m, err := kinds.All.MeaningOf(v, in.hold.Labels)
 		if err != nil {
 			return "", err
 		}

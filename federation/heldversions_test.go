@@ -17,6 +17,7 @@ import (
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
 // failer is what ends a test or a drawn case.
@@ -42,7 +43,7 @@ type book struct {
 
 func newBook(f failer) *book {
 	b := &book{failer: f, now: epoch, marks: map[string]ledger.Position{}, n: map[ledger.ClusterName]uint64{}}
-	b.state, b.objects = federation.NewState(), projector.NewState()
+	b.state, b.objects = federation.NewState(), projector.NewState(kinds.All)
 	b.heldVersions = federation.NewHeldVersions(b.event)
 	b.author = &federation.Author{Term: 1, Instance: "a", Previous: map[string]ledger.Digest{}}
 	b.decide(federation.Decision{Scope: ledger.InstallScope, Name: "term", Body: ledger.TermBegunData{Term: 1, Instance: "a"}})
@@ -87,7 +88,7 @@ func resume(saved [3][]byte, load federation.Loader) (*folds, error) {
 	if f.state, err = federation.LoadState(saved[0]); err != nil {
 		return nil, err
 	}
-	if f.objects, err = projector.LoadState(saved[1]); err != nil {
+	if f.objects, err = projector.LoadState(kinds.All, saved[1]); err != nil {
 		return nil, err
 	}
 	f.heldVersions, err = federation.LoadHeldVersions(saved[2], load, f.state.Fleet(federation.DefaultFleet), f.objects)
@@ -253,7 +254,7 @@ func (b *book) objectEvent(e ledger.Event) {
 
 // at folds the ledger up to a position.
 func (b *book) at(pos ledger.Position) (*federation.State, *projector.State, *federation.HeldVersions) {
-	s, p, h := federation.NewState(), projector.NewState(), federation.NewHeldVersions(b.event)
+	s, p, h := federation.NewState(), projector.NewState(kinds.All), federation.NewHeldVersions(b.event)
 	for i, r := range b.log[:pos] {
 		if _, err := fold(s, p, h, ledger.Position(i+1), r); err != nil {
 			b.Fatalf("event %d again: %v", i+1, err)
@@ -281,7 +282,7 @@ func (b *book) rollback(pos ledger.Position, only func(ledger.ObjectKey) bool, u
 	}
 	slices.SortFunc(keys, ledger.ObjectKey.Compare)
 	for _, k := range slices.Compact(keys) {
-		if !projector.Holdable(k) || !only(k) {
+		if !kinds.All.Holdable(k) || !only(k) {
 			continue
 		}
 		good, source := served(k), b.objects.Get(k)
@@ -438,7 +439,7 @@ func TestHolding(t *testing.T) {
 			var out []string
 			switch d.Cmd {
 			case "put": // CLUSTER [KIND/]NAME [label=K:V]: the input is the spec
-				meta := `{"name":"x"`
+				meta := fmt.Sprintf(`{"name":%q`, mappingKey(arg(0), arg(1)).Name)
 				if l := option("label"); l != "" {
 					k, v, _ := strings.Cut(l, ":")
 					meta += fmt.Sprintf(`,"labels":{%q:%q}`, k, v)
@@ -446,7 +447,7 @@ func TestHolding(t *testing.T) {
 				if a := option("annotation"); a != "" {
 					meta += fmt.Sprintf(`,"annotations":{"commit":%q}`, a)
 				}
-				b.put(mappingKey(arg(0), arg(1)), `{"apiVersion":"v3","kind":"K","metadata":`+meta+`},"spec":`+d.Input+`}`)
+				b.put(mappingKey(arg(0), arg(1)), `{"apiVersion":"getambassador.io/v3alpha1","kind":"`+mappingKey(arg(0), arg(1)).Kind+`","metadata":`+meta+`},"spec":`+d.Input+`}`)
 			case "delete":
 				b.remove(mappingKey(arg(0), arg(1)))
 			case "mark":
@@ -561,11 +562,11 @@ func TestReplicasAgreeOnWhatIsHeld(t *testing.T) {
 				if hold == nil {
 					rt.Fatalf("%s is held by %s, which has ended", k, held.By)
 				}
-				is, err := projector.MeaningOf(b.objects.Get(k), hold.Labels)
+				is, err := kinds.All.MeaningOf(b.objects.Get(k), hold.Labels)
 				if err != nil {
 					rt.Fatal(err)
 				}
-				was, err := projector.MeaningOf(held.Object, hold.Labels)
+				was, err := kinds.All.MeaningOf(held.Object, hold.Labels)
 				if err != nil {
 					rt.Fatal(err)
 				}
@@ -599,7 +600,7 @@ func TestWhatIsNotKeptIsNotHeld(t *testing.T) {
 	if n, _ := h.Count("h1"); n != 1 || !cmp.Equal(h.Lost(), map[string][]ledger.ObjectKey{"h1": {web}}) {
 		t.Errorf("%d are held, %v lost", n, h.Lost())
 	}
-	s, p := federation.NewState(), projector.NewState()
+	s, p := federation.NewState(), projector.NewState(kinds.All)
 	broken := federation.NewHeldVersions(func(ledger.Position) (ledger.Event, error) { return ledger.Event{}, errors.New("disk") })
 	var failed error
 	for i, r := range b.log {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
 // HoldKind is the kind of a hold.
@@ -26,7 +27,7 @@ const (
 	// has any part of that change.
 	ObjectHold HoldKind = "object"
 	// Freeze serves objects as they were served when the freeze began, whatever changes in their
-	// meaning. Changes on the fast lane are exempt: see projector.FastLane.
+	// meaning. Changes on the fast lane are exempt: see projector.Kinds.FastLane.
 	Freeze HoldKind = "freeze"
 )
 
@@ -104,7 +105,7 @@ type Scope struct {
 
 // Has reports whether the object can be held and is in the scope.
 func (s Scope) Has(k ledger.ObjectKey) bool {
-	return projector.Holdable(k) && (s.Cluster == "" || s.Cluster == k.Cluster) && (s.Namespace == "" || s.Namespace == k.Namespace)
+	return kinds.All.Holdable(k) && (s.Cluster == "" || s.Cluster == k.Cluster) && (s.Namespace == "" || s.Namespace == k.Namespace)
 }
 
 // String returns a description of the scope.
@@ -248,11 +249,11 @@ func (f HeldField) in(m projector.Meaning) bool {
 // fields that differ. One of the two may be nil.
 func BadChange(k ledger.ObjectKey, good, source *projector.Object, labels []string) (HeldObject, []projector.Field, error) {
 	o := HeldObject{Object: k, What: WhatChanged, Good: VersionOf(good)}
-	was, err := projector.MeaningOf(good, labels)
+	was, err := kinds.All.MeaningOf(good, labels)
 	if err != nil {
 		return o, nil, err
 	}
-	is, err := projector.MeaningOf(source, labels)
+	is, err := kinds.All.MeaningOf(source, labels)
 	if err != nil {
 		return o, nil, err
 	}
@@ -310,13 +311,14 @@ func (o HeldObject) judge(source, good projector.Meaning) judgement {
 	case source.Digest() == o.Bad:
 		return bad
 	}
-	if len(o.Fields) == 1 && o.Fields[0].Path == projector.WeightPath {
-		if bytes.Equal(source.At(projector.WeightPath), good.At(projector.WeightPath)) {
+	weight := kinds.All.WeightPath(o.Object)
+	if len(o.Fields) == 1 && o.Fields[0].Path == weight {
+		if bytes.Equal(source.At(weight), good.At(weight)) {
 			return clean
 		}
 		return bad
 	}
-	if slices.ContainsFunc(o.Fields, func(f HeldField) bool { return f.Path != projector.WeightPath && f.in(source) }) {
+	if slices.ContainsFunc(o.Fields, func(f HeldField) bool { return f.Path != weight && f.in(source) }) {
 		return bad
 	}
 	return clean
@@ -419,7 +421,7 @@ func (h Hold) Validate() error {
 		return fmt.Errorf("%d objects, at most %d: %w", len(h.Objects), MaxHeldObjects, ErrHoldTooLarge)
 	}
 	for _, o := range h.Objects {
-		if !projector.Holdable(o.Object) {
+		if !kinds.All.Holdable(o.Object) {
 			return fmt.Errorf("%s is not configuration and is always served as it is", o.Object)
 		}
 		if len(o.Fields) > MaxHeldFields {

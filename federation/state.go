@@ -338,8 +338,8 @@ type kind struct {
 	actions  []Action                                               // that are recorded so, and may need approval
 }
 
-// kinds lists all kinds of decisions.
-var kinds = []kind{
+// decisionKinds lists all kinds of decisions.
+var decisionKinds = []kind{
 	kindWith("stream-begin", describeStream, func(s *State, _ recorded, b ledger.StreamBegunData) { s.Incarnation = b.Incarnation }),
 	kindWith("term", describeTerm, nil), // see Apply
 	kindWith("cluster-added", describeCluster, (*State).cluster),
@@ -396,9 +396,9 @@ func kindWith[T any](name string, describe func(T) string, fold func(*State, rec
 
 // kindOf returns the kind of decisions with a name, or nil if this build does not know it.
 func kindOf(name string) *kind {
-	for i := range kinds {
-		if kinds[i].name == name {
-			return &kinds[i]
+	for i := range decisionKinds {
+		if decisionKinds[i].name == name {
+			return &decisionKinds[i]
 		}
 	}
 	return nil
@@ -406,8 +406,8 @@ func kindOf(name string) *kind {
 
 // DecisionNames returns the names of all decisions.
 func DecisionNames() []string {
-	names := make([]string, len(kinds))
-	for i, k := range kinds {
+	names := make([]string, len(decisionKinds))
+	for i, k := range decisionKinds {
 		names[i] = k.name
 	}
 	return names
@@ -416,7 +416,7 @@ func DecisionNames() []string {
 // Actions returns all actions that a second person may have to approve.
 func Actions() []Action {
 	var out []Action
-	for _, k := range kinds {
+	for _, k := range decisionKinds {
 		out = append(out, k.actions...)
 	}
 	return out

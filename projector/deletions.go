@@ -1,8 +1,6 @@
 package projector
 
 import (
-	"bytes"
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"iter"
@@ -96,7 +94,8 @@ func (p *State) ServedChanges(changes []Change) []Change {
 // Deletions is the fold that decides which deletions need approval. Until a deletion is approved, or
 // the object exists again, the object is served. Deletions of these need approval:
 //
-//   - a Listener, an IngressClass or a cluster's last Host, because other objects depend on them;
+//   - essential objects (see Kind.Essential), because others depend on them, and objects with an unknown
+//     number of routes;
 //   - everything that a namespace deleted within DeletionWindow, if it lost too many of its routes in
 //     that time, and so did the cluster, even without any one other namespace;
 //   - objects that a list lacks, if it lacks too many (Change.Doubtful).
@@ -106,11 +105,13 @@ func (p *State) ServedChanges(changes []Change) []Change {
 // A pending deletion does not affect other objects.
 // Deletions belongs to a State, which updates it.
 type Deletions struct {
+	kinds    Kinds
 	clusters map[ledger.ClusterName]*deletions
 	changed  map[ledger.ObjectKey]*Object // by the newest event: what was served before, nil for nothing
 }
 
 type deletions struct {
+	kinds  Kinds
 	gone   map[ledger.ObjectKey]Deletion // those of the last DeletionWindow, and those pending
 	pruned time.Time
 
@@ -119,8 +120,8 @@ type deletions struct {
 	routes     map[string]int                // by namespace, without those of young objects
 	young      map[ledger.ObjectKey]struct{} // that were younger than DeletionWindow when last pruned
 	lost, kept map[string]int                // by namespace: served no longer, and pending
-	hosts      map[string]ledger.ObjectKey   // Hosts that are gone while Mappings have their hostname, by that
-	hidden     int                           // lost routes of such Mappings, which are there
+	hosts      map[string]ledger.ObjectKey   // deleted objects that served routes of others, by their hostname
+	hidden     int                           // the number of those routes, whose objects still exist
 }
 
 type savedDeletion struct {
@@ -170,7 +171,7 @@ func loadDeletions(b []byte, p *State) (*Deletions, error) {
 	case len(objects) != len(in.Gone):
 		return nil, fmt.Errorf("%d objects of %d are deleted", len(objects), len(in.Gone))
 	}
-	d := newDeletions()
+	d := newDeletions(p.kinds)
 	for name, at := range in.Pruned {
 		d.of(name).pruned = at
 	}
@@ -183,12 +184,12 @@ func loadDeletions(b []byte, p *State) (*Deletions, error) {
 	return d, nil
 }
 
-func newDeletions() *Deletions {
-	return &Deletions{clusters: map[ledger.ClusterName]*deletions{}, changed: map[ledger.ObjectKey]*Object{}}
+func newDeletions(kinds Kinds) *Deletions {
+	return &Deletions{kinds: kinds, clusters: map[ledger.ClusterName]*deletions{}, changed: map[ledger.ObjectKey]*Object{}}
 }
 
 func (d *Deletions) clone() *Deletions {
-	out := newDeletions()
+	out := newDeletions(d.kinds)
 	for name, c := range d.clusters {
 		c := *c
 		c.gone, c.routes, c.young, c.lost, c.kept, c.hosts = maps.Clone(c.gone), maps.Clone(c.routes), maps.Clone(c.young), maps.Clone(c.lost), maps.Clone(c.kept), maps.Clone(c.hosts)
@@ -202,7 +203,7 @@ func (d *Deletions) of(name ledger.ClusterName) *deletions {
 	if c == nil {
 		c = &deletions{
 			gone: map[ledger.ObjectKey]Deletion{}, routes: map[string]int{}, young: map[ledger.ObjectKey]struct{}{}, lost: map[string]int{}, kept: map[string]int{},
-			hosts: map[string]ledger.ObjectKey{},
+			hosts: map[string]ledger.ObjectKey{}, kinds: d.kinds,
 		}
 		d.clusters[name] = c
 	}
@@ -286,7 +287,7 @@ func (c *deletions) count(o *Object, sign int) {
 	switch {
 	case o == nil:
 	case !o.youngerThan(DeletionWindow, c.pruned):
-		c.routes[o.Key.Namespace] += sign * routesIn(o)
+		c.routes[o.Key.Namespace] += sign * c.kinds.Routes(o)
 	case sign > 0:
 		c.young[o.Key] = struct{}{}
 	default:
@@ -357,8 +358,8 @@ func (c *deletions) keep(namespace string, pos ledger.Position, changes []Change
 func (c *deletions) note(g Deletion) {
 	c.gone[g.Object.Key] = g
 	c.add(g, 1)
-	if g.Object.Key.Kind == "Host" && g.Routes > 0 {
-		c.hosts[hostnameOf(g.Object)] = g.Object.Key
+	if hostname, ok := c.hides(g); ok {
+		c.hosts[hostname] = g.Object.Key
 	}
 }
 
@@ -369,8 +370,8 @@ func (c *deletions) forget(k ledger.ObjectKey) Deletion {
 	}
 	delete(c.gone, k)
 	c.add(g, -1)
-	if k.Kind == "Host" && g.Routes > 0 {
-		delete(c.hosts, hostnameOf(g.Object))
+	if hostname, ok := c.hides(g); ok {
+		delete(c.hosts, hostname)
 	}
 	return g
 }
@@ -387,7 +388,7 @@ func (c *deletions) add(g Deletion, sign int) {
 	if in[ns] += sign * g.Routes; in[ns] == 0 {
 		delete(in, ns)
 	}
-	if g.Object.Key.Kind == "Host" {
+	if _, ok := c.hides(g); ok {
 		c.hidden += sign * g.Routes
 	}
 }
@@ -401,7 +402,7 @@ func (c *deletions) prune(p *State, now time.Time) {
 	for k := range c.young {
 		if o := p.objects[k]; !o.youngerThan(DeletionWindow, c.pruned) {
 			delete(c.young, k)
-			c.routes[k.Namespace] += routesIn(o)
+			c.routes[k.Namespace] += c.kinds.Routes(o)
 		}
 	}
 	for k, g := range c.gone {
@@ -415,65 +416,52 @@ func (c *deletions) prune(p *State, now time.Time) {
 	}
 }
 
-// routesWith returns how many routes went with an object: with a Host those of the
-// Mappings that have its hostname. essential says that others depend on the object.
+// routesWith returns how many routes went with a deleted object: its own, or those that it served for other
+// objects. essential means that the deletion needs approval, whatever their number.
 func (c *deletions) routesWith(p *State, o *Object) (n int, essential bool) {
-	switch o.Key.Kind {
-	case "Listener", "IngressClass":
-		return 0, true
-	case "Mapping":
-		if host, ok := c.hosts[hostnameOf(o)]; ok { // it was counted with that
-			g := c.forget(host)
-			g.Routes--
-			c.note(g)
-		}
-	case "Host":
-		essential = true
-		hostname := hostnameOf(o)
-		for k := range p.clusters[o.Key.Cluster].keys {
-			if k.Kind != "Host" && k.Kind != "Mapping" {
-				continue
-			}
-			essential = essential && k.Kind != "Host"
-			if other := p.objects[k]; !bytes.Contains(other.Raw, []byte(hostname)) || hostnameOf(other) != hostname {
-				continue
-			}
-			if k.Kind == "Host" {
-				return 0, false // it serves the same
-			}
-			n++
-		}
+	kind := c.kinds.Of(o.Key)
+	if kind.OneRoute && len(c.hosts) == 0 {
+		return 1, false
+	}
+	facts := c.kinds.Facts(o)
+	if host, ok := c.hosts[facts.Hostname]; ok && facts.Needs { // its routes were counted with that one
+		g := c.forget(host)
+		g.Routes -= min(g.Routes, facts.Routes)
+		c.note(g)
+	}
+	n = c.kinds.Routes(o)
+	// An older version of an unreadable object may be served, with any number of routes.
+	essential = kind.Essential != NotEssential || facts.Unreadable && kind.Routing && !kind.OneRoute
+	if kind.Essential != LastIsEssential && !facts.Serves {
 		return n, essential
 	}
-	return routesIn(o), false
+	served, last := 0, true
+	for k := range p.clusters[o.Key.Cluster].keys {
+		last = last && (k.Group != o.Key.Group || k.Kind != o.Key.Kind)
+		if !facts.Serves || k.Group != o.Key.Group {
+			continue
+		}
+		switch other := c.kinds.Facts(p.objects[k]); {
+		case other.Hostname != facts.Hostname:
+		case other.Serves:
+			return n, false // the routes are still served
+		case other.Needs:
+			served += other.Routes
+		}
+	}
+	if kind.Essential == LastIsEssential {
+		essential = last
+	}
+	return n + served, essential
 }
 
-// routesIn returns how many routes an object makes, as far as can be told without
-// compiling it.
-func routesIn(o *Object) int {
-	if o == nil {
-		return 0
+// hides returns the hostname of the other objects' routes that a deletion took away. ok is false if it took none.
+func (c *deletions) hides(g Deletion) (hostname string, ok bool) {
+	if g.Routes == 0 || c.kinds.Of(g.Object.Key).OneRoute {
+		return "", false
 	}
-	switch o.Key.Kind {
-	case "Mapping", "TCPMapping":
-		return 1
-	case "Ingress":
-		return max(1, bytes.Count(o.Raw, []byte(`"pathType":`)))
-	case "Service": // in its annotation
-		return bytes.Count(o.Raw, []byte("kind: Mapping"))
-	}
-	return 0
-}
-
-// hostnameOf returns the hostname of a Host or a Mapping, "" for none.
-func hostnameOf(o *Object) string {
-	var v struct {
-		Spec struct{ Hostname, Host string }
-	}
-	if json.Unmarshal(o.Raw, &v) != nil {
-		return ""
-	}
-	return cmp.Or(v.Spec.Hostname, v.Spec.Host)
+	facts := c.kinds.Facts(g.Object)
+	return facts.Hostname, facts.Serves
 }
 
 // DeletionApproval is the body of the decision that approves pending deletions.

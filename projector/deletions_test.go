@@ -9,6 +9,7 @@ import (
 
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
 // cluster is a cluster that makes and deletes objects at times of its own.
@@ -21,7 +22,7 @@ type cluster struct {
 }
 
 func newCluster(t *testing.T) *cluster {
-	return &cluster{t: t, served: map[ledger.ObjectKey]*projector.Object{}, p: projector.NewState(), at: time.Date(2026, 1, 2, 12, 0, 0, 0, time.UTC)}
+	return &cluster{t: t, served: map[ledger.ObjectKey]*projector.Object{}, p: projector.NewState(kinds.All), at: time.Date(2026, 1, 2, 12, 0, 0, 0, time.UTC)}
 }
 
 func (c *cluster) event(e ledger.Event) {
@@ -59,8 +60,12 @@ func named(text string) ledger.ObjectKey {
 
 func (c *cluster) put(object, hostname string) {
 	c.t.Helper()
-	e := event(ledger.ObjectPut, "east", map[string]any{"spec": map[string]any{"hostname": hostname}})
-	e.Object, e.UID, e.ObjectDigest = named(object), object, ledger.DigestOf(e.Data)
+	k := named(object)
+	e := event(ledger.ObjectPut, "east", map[string]any{
+		"apiVersion": "getambassador.io/v3alpha1", "kind": k.Kind, "metadata": map[string]any{"name": k.Name},
+		"spec": map[string]any{"hostname": hostname, "prefix": "/", "service": "web"},
+	})
+	e.Object, e.UID, e.ObjectDigest = k, object, ledger.DigestOf(e.Data)
 	c.event(e)
 }
 
@@ -112,7 +117,7 @@ func (c *cluster) pending(want ...string) {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	again, err := projector.LoadState(b)
+	again, err := projector.LoadState(kinds.All, b)
 	if err != nil {
 		c.t.Fatal(err)
 	}

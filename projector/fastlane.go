@@ -2,8 +2,8 @@ package projector
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
-	"strings"
 
 	"github.com/chancery-dev/chancery/ledger"
 )
@@ -12,54 +12,44 @@ import (
 // waits for it or because the old version is no longer true. Nil means that the object is absent.
 // served returns the version of an object that is served, or nil. These changes may pass:
 //
-//   - those of Services, Secrets and other facts, except to configuration in annotations;
+//   - those of kinds that are Current, such as Services and Secrets;
 //   - a route that only answers the challenges of a certificate authority;
-//   - another weight of a served Mapping that has one;
-//   - the creation and deletion of a rollout tool's canary: a Mapping NAME-canary with a weight that
-//     otherwise differs from the served Mapping NAME only in its service.
-func FastLane(k ledger.ObjectKey, before, after *Object, served func(ledger.ObjectKey) *Object) bool {
+//   - other weights in a served object that has weights;
+//   - the creation and deletion of a rollout tool's canary: an object with a weight that otherwise differs
+//     from its served original only in its backend.
+func (t Kinds) FastLane(k ledger.ObjectKey, before, after *Object, served func(ledger.ObjectKey) *Object) bool {
+	kind := t.Of(k)
+	if kind.Current || Configures(before) || Configures(after) {
+		return kind.Current && bytes.Equal(annotatedConfig(before), annotatedConfig(after))
+	}
+	was, is := t.Facts(before), t.Facts(after)
 	switch {
-	case !Holdable(k):
-		return bytes.Equal(annotatedConfig(before), annotatedConfig(after))
-	case (before == nil || Challenge(before)) && (after == nil || Challenge(after)):
+	case (before == nil || was.Challenge) && (after == nil || is.Challenge):
 		return true
-	case k.Kind != "Mapping" || before != nil && !weighted(before) || after != nil && !weighted(after):
+	case before != nil && !was.Weighted, after != nil && !is.Weighted:
 		return false
 	case before != nil && after != nil:
-		return served(k) != nil && differOnlyIn(before, after, []string{AllLabels}, WeightPath)
-	case after == nil:
-		after = before
+		return served(k) != nil && t.differOnlyIn(before, after, []string{AllLabels}, kind.weightPath())
 	}
-	var canary bool
-	k.Name, canary = strings.CutSuffix(k.Name, "-canary")
-	return canary && served(k) != nil && differOnlyIn(served(k), after, nil, WeightPath, "spec.service")
+	k.Name = cmp.Or(was.CanaryOf, is.CanaryOf)
+	return k.Name != "" && served(k) != nil && t.differOnlyIn(served(k), cmp.Or(before, after), nil, kind.weightPath(), kind.Backend)
 }
-
-// WeightPath is the field that progressive delivery changes in steps.
-const WeightPath = "spec.weight"
-
-func weighted(o *Object) bool { return fieldOf(o, `"weight"`, WeightPath) != nil }
 
 // Configures reports whether an object has configuration in an annotation.
 func Configures(o *Object) bool { return annotatedConfig(o) != nil }
 
 func annotatedConfig(o *Object) []byte {
 	const name = "getambassador.io/config"
-	return fieldOf(o, name, "metadata.annotations["+name+"]")
-}
-
-// fieldOf returns a field, or nil. It decodes only objects that contain the hint.
-func fieldOf(o *Object, hint, path string) []byte {
-	if o == nil || !bytes.Contains(o.Raw, []byte(hint)) {
+	if o == nil || !bytes.Contains(o.Raw, []byte(name)) {
 		return nil
 	}
-	m, _ := MeaningOf(o, nil) // an object that cannot be read has no fields
-	return m.At(path)
+	m, _ := Kinds{}.MeaningOf(&Object{Key: o.Key, Raw: o.Raw}, nil) // an object that cannot be read has no fields
+	return m.At("metadata.annotations[" + name + "]")
 }
 
-func differOnlyIn(a, b *Object, labels []string, paths ...string) bool {
-	m, errA := MeaningOf(a, labels)
-	n, errB := MeaningOf(b, labels)
+func (t Kinds) differOnlyIn(a, b *Object, labels []string, paths ...string) bool {
+	m, errA := t.MeaningOf(a, labels)
+	n, errB := t.MeaningOf(b, labels)
 	return errA == nil && errB == nil &&
 		!slices.ContainsFunc(ChangedFields(m, n, len(paths)), func(f Field) bool { return !slices.Contains(paths, f.Path) })
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
 func TestFactsTakeTheFastLane(t *testing.T) {
@@ -26,7 +27,7 @@ func TestFactsTakeTheFastLane(t *testing.T) {
 			"configuration changed":      {version(80, one), version(80, other), false},
 			"deleted with configuration": {version(80, one), nil, false},
 		} {
-			if got := projector.FastLane(k, c.before, c.after, nil); got != c.want {
+			if got := kinds.All.FastLane(k, c.before, c.after, nil); got != c.want {
 				t.Errorf("%s, %s: %t, want %t", kind, name, got, c.want)
 			}
 		}

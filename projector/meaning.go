@@ -12,17 +12,8 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 )
 
-// AllLabels means, in a list of label keys, that every label counts.
-const AllLabels = "*"
-
-// MaxSelectedLabels is the maximum number of label keys that SelectedLabels lists.
-const MaxSelectedLabels = 256
-
 // GivenAnnotation names, on a Host of the platform, the namespace to which its hostname belongs.
 const GivenAnnotation = "chancery.dev/given-to"
-
-// annotationsRead are the annotations that the compiler reads.
-var annotationsRead = []string{"getambassador.io/config", "getambassador.io/ambassador-id", "kubernetes.io/ingress.class", GivenAnnotation}
 
 // Meaning is what the compiler reads from one version of an object: everything except apiVersion,
 // kind, status and metadata, and those labels and annotations that have an effect. A null field
@@ -37,14 +28,14 @@ func meaning(fields map[string]any) Meaning { return Meaning{fields, ledger.Dige
 // MeaningOf returns the meaning of an object. labels has the keys of the labels that have an
 // effect. The meaning of a nil object is zero. The meaning of an object that was too large to
 // record says only that.
-func MeaningOf(o *Object, labels []string) (Meaning, error) {
+func (t Kinds) MeaningOf(o *Object, labels []string) (Meaning, error) {
 	if o == nil {
 		return Meaning{}, nil
 	}
-	return ledger.Memoize(o.Memo, strings.Join(labels, " "), func() (Meaning, error) { return meaningOf(o, labels) })
+	return ledger.Memoize(o.Memo, strings.Join(labels, " "), func() (Meaning, error) { return meaningOf(t.Of(o.Key), o, labels) })
 }
 
-func meaningOf(o *Object, labels []string) (Meaning, error) {
+func meaningOf(kind Kind, o *Object, labels []string) (Meaning, error) {
 	if o.TooLarge > 0 {
 		return meaning(map[string]any{"bytes": json.Number(fmt.Sprint(o.TooLarge))}), nil
 	}
@@ -62,39 +53,61 @@ func meaningOf(o *Object, labels []string) (Meaning, error) {
 		delete(fields, k)
 	}
 	kept := map[string]any{}
-	read := keep(metadata["annotations"], annotationsRead)
-	if annotations, _ := metadata["annotations"].(map[string]any); o.Key.Kind == "Ingress" {
-		for name, value := range annotations {
-			if _, _, foreign := ForeignAnnotation(name); foreign {
-				read[name] = value
-			}
-		}
-	}
-	if len(read) > 0 {
+	if read := keep(metadata["annotations"], kind.Annotation); len(read) > 0 {
 		kept["annotations"] = read
 	}
-	if read := keep(metadata["labels"], labels); len(read) > 0 {
+	selected := func(key string) bool { return slices.Contains(labels, key) || slices.Contains(labels, AllLabels) }
+	if read := keep(metadata["labels"], selected); len(read) > 0 {
 		kept["labels"] = read
 	}
 	if len(kept) > 0 {
 		fields["metadata"] = kept
 	}
+	if kind.weightPath() == listedWeights {
+		fields[listedWeights] = extract(fields, strings.Split(kind.Weight, "."))
+	}
 	dropNulls(fields)
 	return meaning(fields), nil
 }
 
-func keep(v any, keys []string) map[string]any {
+// keep returns the entries of a map that count. A nil function keeps none.
+func keep(v any, counts func(key string) bool) map[string]any {
 	m, _ := v.(map[string]any)
-	if slices.Contains(keys, AllLabels) {
-		return m
+	maps.DeleteFunc(m, func(key string, _ any) bool { return counts == nil || !counts(key) })
+	return m
+}
+
+// listedWeights is the field of a Meaning that has the weights from within lists. Lists are compared whole, so
+// a change of weights could not be told from other changes if they stayed there.
+const listedWeights = "weights"
+
+// weightPath returns the path of the weights in the Meaning of an object, or "" if there are none.
+func (k Kind) weightPath() string {
+	if strings.Contains(k.Weight, "*") {
+		return listedWeights
 	}
-	out := map[string]any{}
-	for _, k := range keys {
-		if value, ok := m[k]; ok {
-			out[k] = value
+	return k.Weight
+}
+
+// WeightPath returns the path of an object's weights in the form of ChangedFields, or "" if its kind has none.
+func (t Kinds) WeightPath(k ledger.ObjectKey) string { return t.Of(k).weightPath() }
+
+// extract removes the values at a path from v and returns them, in one list for each "*" in the path.
+func extract(v any, path []string) any {
+	if list, ok := v.([]any); ok && path[0] == "*" {
+		values := make([]any, len(list))
+		for i, element := range list {
+			values[i] = extract(element, path[1:])
 		}
+		return values
 	}
-	return out
+	fields, _ := v.(map[string]any)
+	value := fields[path[0]]
+	if len(path) > 1 {
+		return extract(value, path[1:])
+	}
+	delete(fields, path[0])
+	return value
 }
 
 // dropNulls takes out fields that are null; in arrays a null is a value.
@@ -264,97 +277,4 @@ func splitPath(path string) (keys []string, ok bool) {
 		keys, rest = append(keys, key.String()), rest[i+1:]
 	}
 	return keys, len(keys) > 0
-}
-
-// SelectedLabels returns, in order, the keys of the labels by which Hosts and Listeners in the
-// states select other objects. If there are more than MaxSelectedLabels, it returns only AllLabels.
-// It does not search selectors in annotations.
-func SelectedLabels(objects ...*State) []string {
-	keys := map[string]struct{}{}
-	for _, p := range objects {
-		for o := range p.All() {
-			if o.Key.Group != "getambassador.io" || o.Key.Kind != "Host" && o.Key.Kind != "Listener" || !bytes.Contains(o.Raw, []byte(`"matchLabels"`)) {
-				continue
-			}
-			type selector struct {
-				MatchLabels map[string]json.RawMessage `json:"matchLabels"`
-			}
-			var s struct {
-				Spec struct {
-					MappingSelector selector `json:"mappingSelector"`
-					Selector        selector `json:"selector"`
-					HostBinding     struct {
-						Selector selector `json:"selector"`
-					} `json:"hostBinding"`
-				} `json:"spec"`
-			}
-			if json.Unmarshal(o.Raw, &s) != nil {
-				continue // it selects nothing: the compiler rejects it
-			}
-			for _, one := range []selector{s.Spec.MappingSelector, s.Spec.Selector, s.Spec.HostBinding.Selector} {
-				for k := range one.MatchLabels {
-					keys[k] = struct{}{}
-				}
-			}
-		}
-	}
-	if len(keys) > MaxSelectedLabels {
-		return []string{AllLabels}
-	}
-	return slices.Sorted(maps.Keys(keys))
-}
-
-// Holdable reports whether a hold may serve another version of the object. Configuration can be
-// held. Secrets, Services, endpoints and namespaces are facts about a cluster, and always served as
-// they are.
-func Holdable(k ledger.ObjectKey) bool {
-	switch k.Group {
-	case "getambassador.io", "networking.k8s.io", "gateway.networking.k8s.io":
-		return true
-	}
-	return false
-}
-
-// ChallengePrefix begins the paths by which a certificate authority finds out
-// who has a host.
-const ChallengePrefix = "/.well-known/acme-challenge/"
-
-// Challenge reports whether the object only answers the challenges of a certificate authority. That
-// is decided by its paths, whatever its labels say.
-func Challenge(o *Object) bool {
-	var c struct {
-		Spec struct {
-			Prefix         string            `json:"prefix"`
-			PrefixRegex    bool              `json:"prefix_regex"`
-			DefaultBackend json.RawMessage   `json:"defaultBackend"`
-			TLS            []json.RawMessage `json:"tls"`
-			Rules          []struct {
-				HTTP struct {
-					Paths []struct {
-						Path string `json:"path"`
-					} `json:"paths"`
-				} `json:"http"`
-			} `json:"rules"`
-		} `json:"spec"`
-	}
-	if o == nil || o.TooLarge > 0 || !bytes.Contains(o.Raw, []byte("acme")) || Configures(o) || json.Unmarshal(o.Raw, &c) != nil {
-		return false
-	}
-	switch o.Key.Kind {
-	case "Mapping":
-		return strings.HasPrefix(c.Spec.Prefix, ChallengePrefix) && !c.Spec.PrefixRegex
-	case "Ingress":
-		for _, r := range c.Spec.Rules {
-			if len(r.HTTP.Paths) == 0 {
-				return false
-			}
-			for _, p := range r.HTTP.Paths {
-				if !strings.HasPrefix(p.Path, ChallengePrefix) {
-					return false
-				}
-			}
-		}
-		return len(c.Spec.Rules) > 0 && len(c.Spec.DefaultBackend) == 0 && len(c.Spec.TLS) == 0
-	}
-	return false
 }

@@ -2,7 +2,6 @@ package projector_test
 
 import (
 	"encoding/json"
-	"fmt"
 	"strings"
 	"testing"
 
@@ -11,6 +10,7 @@ import (
 
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
 func object(t interface{ Fatal(...any) }, kind, raw string) *projector.Object {
@@ -26,7 +26,7 @@ func object(t interface{ Fatal(...any) }, kind, raw string) *projector.Object {
 
 func meaning(t *testing.T, raw string, labels ...string) projector.Meaning {
 	t.Helper()
-	m, err := projector.MeaningOf(object(t, "Mapping", raw), labels)
+	m, err := kinds.All.MeaningOf(object(t, "Mapping", raw), labels)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -36,7 +36,7 @@ func meaning(t *testing.T, raw string, labels ...string) projector.Meaning {
 // TestForeignAnnotationsMean holds that an Ingress means something else with an annotation of another controller.
 func TestForeignAnnotationsMean(t *testing.T) {
 	digest := func(annotation string) ledger.Digest {
-		m, err := projector.MeaningOf(object(t, "Ingress", `{"metadata":{"annotations":{"`+annotation+`":"v"}},"spec":{}}`), nil)
+		m, err := kinds.All.MeaningOf(object(t, "Ingress", `{"metadata":{"annotations":{"`+annotation+`":"v"}},"spec":{}}`), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -48,7 +48,7 @@ func TestForeignAnnotationsMean(t *testing.T) {
 }
 
 func TestStampsChangeNoMeaning(t *testing.T) {
-	const base = `{"apiVersion":"a/v1","kind":"Mapping","metadata":{"name":"web","labels":{"team":"a","app":"x"},"annotations":{"getambassador.io/config":"c"}},"spec":{"prefix":"/","timeout_ms":10}}`
+	const base = `{"apiVersion":"a/v1","kind":"Mapping","metadata":{"name":"web","labels":{"team":"a","app":"x"},"annotations":{"note":"c"}},"spec":{"prefix":"/","timeout_ms":10}}`
 	want := meaning(t, base, "team").Digest()
 	for _, same := range []string{
 		strings.Replace(base, "a/v1", "a/v2", 1),
@@ -63,8 +63,6 @@ func TestStampsChangeNoMeaning(t *testing.T) {
 	}
 	for _, other := range []string{
 		strings.Replace(base, `"team":"a"`, `"team":"b"`, 1),
-		strings.Replace(base, `/config":"c"`, `/config":"d"`, 1),
-		strings.Replace(base, `/config":"c"`, `/config":"c","kubernetes.io/ingress.class":"ambassador"`, 1),
 		strings.Replace(base, `10`, `11`, 1),
 		strings.Replace(base, `10`, `"10"`, 1),
 		strings.Replace(base, `10`, `{}`, 1),
@@ -85,16 +83,16 @@ func TestAMeaningOfWhatCannotBeRead(t *testing.T) {
 	for _, raw := range []string{`null`, `[]`, `{`, `7`} {
 		o := object(t, "Mapping", `{}`)
 		o.Raw = []byte(raw)
-		if _, err := projector.MeaningOf(o, nil); err == nil || !strings.Contains(err.Error(), "Mapping.getambassador.io/default/web") {
+		if _, err := kinds.All.MeaningOf(o, nil); err == nil || !strings.Contains(err.Error(), "Mapping.getambassador.io/default/web") {
 			t.Errorf("%s: %v", raw, err)
 		}
 	}
-	if m, err := projector.MeaningOf(nil, nil); err != nil || !m.Absent() {
+	if m, err := kinds.All.MeaningOf(nil, nil); err != nil || !m.Absent() {
 		t.Errorf("of no object: %v", err)
 	}
 	large := object(t, "Mapping", `{}`)
 	large.Raw, large.TooLarge = nil, 1<<20
-	if m, err := projector.MeaningOf(large, nil); err != nil || m.Absent() {
+	if m, err := kinds.All.MeaningOf(large, nil); err != nil || m.Absent() {
 		t.Errorf("of one that is too large: %v", err)
 	}
 }
@@ -154,7 +152,7 @@ func TestPathsLeadBack(t *testing.T) {
 			return string(b)
 		})
 		read := func(raw string) projector.Meaning {
-			m, err := projector.MeaningOf(object(rt, "Mapping", raw), nil)
+			m, err := kinds.All.MeaningOf(object(rt, "Mapping", raw), nil)
 			if err != nil {
 				rt.Fatal(err)
 			}
@@ -173,58 +171,4 @@ func TestPathsLeadBack(t *testing.T) {
 			}
 		}
 	})
-}
-
-func TestSelectedLabels(t *testing.T) {
-	put := func(p *projector.State, kind, name, spec string) {
-		k := ledger.ObjectKey{Cluster: "east", Group: "getambassador.io", Kind: kind, Namespace: "default", Name: name}
-		raw := []byte(`{"spec":` + spec + `}`)
-		if _, err := p.Apply(p.Position()+1, ledger.Event{ID: ledger.Origin{Cluster: "east"}, Type: ledger.ObjectPut, Object: k, ObjectDigest: ledger.DigestOf(raw), Data: raw}); err != nil {
-			t.Fatal(err)
-		}
-	}
-	p, other := projector.NewState(), projector.NewState()
-	put(p, "Host", "a", `{"mappingSelector":{"matchLabels":{"team":"x"}},"selector":{"matchLabels":{"old":"x"}}}`)
-	put(p, "Mapping", "b", `{"selector":{"matchLabels":{"none":"x"}}}`)
-	put(p, "Host", "c", `{"selector":{"matchLabels":7}}`)
-	put(other, "Listener", "d", `{"hostBinding":{"selector":{"matchLabels":{"listen":"x"}}}}`)
-	if d := cmp.Diff([]string{"listen", "old", "team"}, projector.SelectedLabels(p, other)); d != "" {
-		t.Error(d)
-	}
-	for i := range projector.MaxSelectedLabels {
-		put(other, "Host", fmt.Sprint(i), fmt.Sprintf(`{"selector":{"matchLabels":{"k%d":"x"}}}`, i))
-	}
-	if d := cmp.Diff([]string{projector.AllLabels}, projector.SelectedLabels(p, other)); d != "" {
-		t.Error(d)
-	}
-}
-
-func TestChallenges(t *testing.T) {
-	const solver = `"metadata":{"labels":{"acme.cert-manager.io/http01-solver":"true"}},`
-	for _, c := range []struct {
-		kind, raw string
-		want      bool
-	}{
-		{"Mapping", `{"spec":{"prefix":"/.well-known/acme-challenge/x"}}`, true},
-		{"Mapping", `{"spec":{"prefix":"/.well-known/acme-challenge/x|/.*","prefix_regex":true}}`, false},
-		{"Mapping", `{` + solver + `"spec":{"prefix":"/"}}`, false},
-		{"Mapping", `{"spec":{"prefix":"/acme/"}}`, false},
-		{"Ingress", `{` + solver + `"spec":{"rules":[{"http":{"paths":[{"path":"/.well-known/acme-challenge/x"}]}}]}}`, true},
-		{"Ingress", `{` + solver + `"spec":{"rules":[{"http":{"paths":[{"path":"/.well-known/acme-challenge/x"},{"path":"/"}]}}]}}`, false},
-		{"Ingress", `{` + solver + `"spec":{"defaultBackend":{},"rules":[{"http":{"paths":[{"path":"/.well-known/acme-challenge/x"}]}}]}}`, false},
-		{"Ingress", `{` + solver + `"spec":{"tls":[{}],"rules":[{"http":{"paths":[{"path":"/.well-known/acme-challenge/x"}]}}]}}`, false},
-		{"Ingress", `{` + solver + `"spec":{}}`, false},
-		{"Ingress", `{"metadata":{"annotations":{"getambassador.io/config":"kind: Mapping"}},"spec":{"rules":[{"http":{"paths":[{"path":"/.well-known/acme-challenge/x"}]}}]}}`, false},
-		{"Ingress", `{"spec":{"rules":[{"host":"more.test"},{"http":{"paths":[{"path":"/.well-known/acme-challenge/x"}]}}]}}`, false},
-		{"Host", `{` + solver + `"spec":{}}`, false},
-		{"RateLimitService", `{` + solver + `"spec":{}}`, false},
-		{"HTTPRoute", `{"spec":{"acme":1}}`, false},
-	} {
-		if got := projector.Challenge(object(t, c.kind, c.raw)); got != c.want {
-			t.Errorf("%s %s: %v", c.kind, c.raw, got)
-		}
-	}
-	if projector.Challenge(nil) {
-		t.Error("no object answers a challenge")
-	}
 }

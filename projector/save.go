@@ -70,7 +70,7 @@ func (p *State) Save() ([]byte, error) {
 }
 
 // LoadState decodes the result of Save. It checks the content of every object against its digest.
-func LoadState(b []byte) (*State, error) {
+func LoadState(kinds Kinds, b []byte) (*State, error) {
 	head, rest, err := cutBlock(b)
 	if err != nil {
 		return nil, fmt.Errorf("load state: %w", err)
@@ -87,7 +87,7 @@ func LoadState(b []byte) (*State, error) {
 	if err != nil {
 		return nil, fmt.Errorf("load state: %w", err)
 	}
-	p := NewState()
+	p := NewState(kinds)
 	p.pos = s.Position
 	for _, o := range objects {
 		p.objects[o.Key] = o
@@ -148,6 +148,7 @@ func LoadObjects(b []byte) ([]*Object, error) {
 		o := &Object{
 			Key: s.Key, Digest: s.Digest, UID: s.UID, Generation: s.Generation, ResourceVersion: s.ResourceVersion,
 			Position: s.Position, FirstPosition: s.FirstPosition, FirstTime: s.FirstTime, Actor: s.Actor, Time: s.Time, TooLarge: s.TooLarge,
+			facts: newFactsCache(),
 		}
 		if !s.Absent {
 			if o.Raw = bytes.Clone(raw); ledger.DigestOf(raw) != s.Digest {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
 // TestShadow records the objects of a cluster, and serves them once the cluster is in shadow mode no longer.
@@ -45,7 +46,7 @@ func TestShadow(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if l.p, err = projector.LoadState(saved); err != nil {
+	if l.p, err = projector.LoadState(kinds.All, saved); err != nil {
 		t.Fatal(err)
 	}
 	check("activated", keys(l.p.SetShadow("west", false)), []string{"b false true", "c false true"})

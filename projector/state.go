@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"iter"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -29,6 +30,16 @@ type Object struct {
 	Time      time.Time    // time of the event
 	TooLarge  int          // size of an object that did not fit into an event, in bytes; Raw is nil then
 	Memo      *ledger.Memo `json:"-"` // that of the event
+
+	facts factsCache // nil if the object was not read from an event or a checkpoint
+}
+
+// Equal reports whether two objects are equal, apart from what was cached of them.
+func (o Object) Equal(p Object) bool {
+	sameTimes := o.Time.Equal(p.Time) && o.FirstTime.Equal(p.FirstTime)
+	o.Time, o.FirstTime, o.Memo, o.facts = p.Time, p.FirstTime, p.Memo, nil
+	p.facts = nil
+	return sameTimes && reflect.DeepEqual(o, p)
 }
 
 // Change is the effect of one event, or of a sync, on one object. Before is nil for a new object,
@@ -84,6 +95,7 @@ func (s *ClusterState) taken(e ledger.Event) {
 // State has all objects as of a position. It is the fold of the ledger's object and sync events. It
 // is not safe for concurrent use. The objects that it returns are immutable and may be kept.
 type State struct {
+	kinds     Kinds
 	pos       ledger.Position
 	objects   map[ledger.ObjectKey]*Object
 	clusters  map[ledger.ClusterName]*cluster
@@ -98,20 +110,25 @@ type cluster struct {
 }
 
 // NewState returns the state of an empty ledger.
-func NewState() *State {
-	return &State{objects: map[ledger.ObjectKey]*Object{}, clusters: map[ledger.ClusterName]*cluster{}, deletions: newDeletions()}
+func NewState(kinds Kinds) *State {
+	return &State{
+		kinds: kinds, objects: map[ledger.ObjectKey]*Object{}, clusters: map[ledger.ClusterName]*cluster{}, deletions: newDeletions(kinds),
+	}
 }
 
 // NewStateAt returns the state of a ledger that has no events about any object up to a position.
-func NewStateAt(pos ledger.Position) *State {
-	p := NewState()
+func NewStateAt(kinds Kinds, pos ledger.Position) *State {
+	p := NewState(kinds)
 	p.pos = pos
 	return p
 }
 
 // Clone returns an independent copy.
 func (p *State) Clone() *State {
-	c := &State{pos: p.pos, objects: maps.Clone(p.objects), clusters: make(map[ledger.ClusterName]*cluster, len(p.clusters)), deletions: p.deletions.clone()}
+	c := &State{
+		kinds: p.kinds, pos: p.pos, objects: maps.Clone(p.objects), clusters: make(map[ledger.ClusterName]*cluster, len(p.clusters)),
+		deletions: p.deletions.clone(),
+	}
 	for name, s := range p.clusters {
 		s := *s
 		s.keys, s.seen, s.scope = maps.Clone(s.keys), maps.Clone(s.seen), maps.Clone(s.scope)
@@ -265,7 +282,7 @@ func ObjectOf(pos ledger.Position, e ledger.Event) (*Object, error) {
 	}
 	o := &Object{
 		Key: e.Object, Digest: e.ObjectDigest, UID: e.UID, Generation: e.Generation, ResourceVersion: e.ResourceVersion,
-		Raw: e.Data, Position: pos, FirstPosition: pos, Actor: e.Actor, Time: e.Time, Memo: e.Memo,
+		Raw: e.Data, Position: pos, FirstPosition: pos, Actor: e.Actor, Time: e.Time, Memo: e.Memo, facts: newFactsCache(),
 	}
 	if e.Type == ledger.ObjectTooLarge {
 		var d ledger.TooLargeData

@@ -14,6 +14,7 @@ import (
 
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
 func objectKey(cluster, name string) ledger.ObjectKey {
@@ -28,7 +29,7 @@ type log struct {
 	changes [][]projector.Change
 }
 
-func newLog(t testing.TB) *log { return &log{t: t, p: projector.NewState()} }
+func newLog(t testing.TB) *log { return &log{t: t, p: projector.NewState(kinds.All)} }
 
 func (l *log) add(e ledger.Event) []projector.Change {
 	l.t.Helper()
@@ -212,7 +213,7 @@ func TestSyncRemovesOnPositiveEvidence(t *testing.T) {
 }
 
 func TestApplyWantsTheNextPosition(t *testing.T) {
-	p := projector.NewState()
+	p := projector.NewState(kinds.All)
 	for _, pos := range []ledger.Position{0, 2} {
 		if _, err := p.Apply(pos, put("east", "a", "u", "1")); err == nil {
 			t.Errorf("event %d is taken first", pos)
@@ -290,7 +291,7 @@ func TestChangesAreTheProjection(t *testing.T) {
 				rt.Fatalf("%s is not the same", what)
 			}
 		}
-		replayed := projector.NewState()
+		replayed := projector.NewState(kinds.All)
 		for i, e := range l.events {
 			if _, err := replayed.Apply(ledger.Position(i+1), e); err != nil {
 				rt.Fatal(err)

@@ -25,21 +25,40 @@ const maxDepth = 64
 // is nil if and only if the object is valid; it wraps [ErrMalformed], [ErrNotOurs] or [ErrInvalid],
 // and then the object is nil.
 func Decode(raw []byte) (Object, []FieldProblem, error) {
+	value, err := parse(raw)
+	if err != nil {
+		return nil, nil, err
+	}
+	return DecodeValue(value)
+}
+
+// DecodeLegible is like [Decode], but with [ErrInvalid] it also returns the object with those fields that
+// could be read. Such an object must not be served.
+func DecodeLegible(raw []byte) (Object, error) {
+	value, err := parse(raw)
+	if err != nil {
+		return nil, err
+	}
+	obj, _, err := decodeLegible(value)
+	return obj, err
+}
+
+func parse(raw []byte) (map[string]any, error) {
 	p := parsers.Get().(*parser)
 	p.source.Reset(raw)
 	var value map[string]any
 	if err := p.Decode(&value); err != nil {
-		return nil, nil, fmt.Errorf("%w: %w", ErrMalformed, err)
+		return nil, fmt.Errorf("%w: %w", ErrMalformed, err)
 	}
 	if value == nil {
-		return nil, nil, fmt.Errorf("%w: it is null", ErrMalformed)
+		return nil, fmt.Errorf("%w: it is null", ErrMalformed)
 	}
 	if _, err := p.Token(); !errors.Is(err, io.EOF) {
-		return nil, nil, fmt.Errorf("%w: it is followed by more data", ErrMalformed)
+		return nil, fmt.Errorf("%w: it is followed by more data", ErrMalformed)
 	}
 	p.source.Reset(nil)
 	parsers.Put(p)
-	return DecodeValue(value)
+	return value, nil
 }
 
 // parser reads one document after the other, for a decoder's buffer is larger than
@@ -60,6 +79,14 @@ var parsers = sync.Pool{New: func() any {
 // json.Number, float64 or int64. It neither changes value nor keeps a
 // reference to it.
 func DecodeValue(value map[string]any) (Object, []FieldProblem, error) {
+	obj, problems, err := decodeLegible(value)
+	if err != nil {
+		return nil, problems, err
+	}
+	return obj, problems, nil
+}
+
+func decodeLegible(value map[string]any) (Object, []FieldProblem, error) {
 	apiVersion, _ := value["apiVersion"].(string)
 	kind, _ := value["kind"].(string)
 	version, err := CanonicalVersion(apiVersion)
@@ -83,10 +110,7 @@ func DecodeValue(value map[string]any) (Object, []FieldProblem, error) {
 	typeMeta := reflect.ValueOf(obj).Elem().FieldByName("TypeMeta")
 	typeMeta.Set(reflect.ValueOf(TypeMeta{APIVersion: APIVersion, Kind: kind}))
 	problems := d.finish()
-	if err := invalid(Describe(obj), problems); err != nil {
-		return nil, problems, err
-	}
-	return obj, problems, nil
+	return obj, problems, invalid(Describe(obj), problems)
 }
 
 // hasVersion says whether the kind was published in the canonical version.

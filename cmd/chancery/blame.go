@@ -76,7 +76,7 @@ func isHost(s string) bool {
 
 // isKind reports whether a word is a kind with its group, Mapping.getambassador.io.
 func isKind(kind, word string) bool {
-	return kind != "" && kind[0] >= 'A' && kind[0] <= 'Z' || strings.HasSuffix(word, ".getambassador.io") || strings.HasSuffix(word, ".networking.k8s.io")
+	return kind != "" && kind[0] >= 'A' && kind[0] <= 'Z' || console.IsKind(word)
 }
 
 // behind returns the objects that decide about a request.

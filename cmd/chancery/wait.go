@@ -18,6 +18,7 @@ import (
 	"github.com/chancery-dev/chancery/internal/standalone"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
 // waitCommand waits until something is served.
@@ -357,7 +358,7 @@ func (w *waiter) version(ctx context.Context, a *awaited, o console.Object) (mis
 		return "", &exitError{code: exitFindings, err: fmt.Errorf("%s is rejected: %s", o.Key, why)}
 	case o.Hold != nil && (o.State == string(projector.Held) || !o.Hold.Trial):
 		return "", &exitError{code: exitRefused, err: fmt.Errorf("%s: a hold serves another version; see chancery hold show %s", o.Key, show.Clean(o.Hold.ID))}
-	case o.State == string(projector.Ignored) && (a.want == nil || routes(a.want)):
+	case o.State == string(projector.Ignored) && (a.want == nil || kinds.All.Of(a.want.Key).Routing):
 		return "", &exitError{code: exitFindings, err: fmt.Errorf("%s is ignored: %s", o.Key, o.Why)}
 	case o.State == "unknown":
 		return o.Key + " is not compiled yet", nil
@@ -378,11 +379,6 @@ func (w *waiter) secret(ctx context.Context, k ledger.ObjectKey) (missing string
 		}
 	}
 	return "", nil
-}
-
-// routes reports whether an object exists for routing only. Files have others too, such as Deployments.
-func routes(o *projector.Object) bool {
-	return slices.Contains([]string{"Listener", "Host", "Mapping", "TCPMapping", "Ingress"}, o.Key.Kind)
 }
 
 func isSecret(o *projector.Object) bool { return o.Key.Group == "" && o.Key.Kind == "Secret" }

@@ -1,101 +1,54 @@
 package command
 
 import (
-	"encoding/json"
-	"fmt"
+	"maps"
 	"slices"
 
+	"github.com/chancery-dev/chancery/federation/fleet"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
-// exposed says what becomes more exposed when an object is served in another
-// version than now; nil is one that is absent. It knows what takes protection
-// away by itself: authentication, rate limits, lists of addresses, redirects to
-// TLS, and hosts that come back. It does not know what a changed match lets in.
-// Client certificates are looked at in what is compiled.
-func exposed(k ledger.ObjectKey, now, then *projector.Object) ([]Exposure, error) {
-	is, err := projector.MeaningOf(now, nil)
-	if err != nil {
-		return nil, err
-	}
-	was, err := projector.MeaningOf(then, nil)
-	if err != nil {
-		return nil, err
-	}
+// exposures returns what may become reachable if objects are served in the given versions; nil means none. The
+// compiler of now must have compiled what is served now. projector.Access has the rule.
+func exposures(now *fleet.Scratch, versions map[ledger.ObjectKey]*projector.Object, labels []string) []Exposure {
 	var out []Exposure
-	add := func(format string, args ...any) {
-		out = append(out, Exposure{k, fmt.Sprintf(format, args...)})
-	}
-	const yes = "true"
-	switch k.Kind {
-	case "AuthService":
-		switch {
-		case was.Absent():
-			add("authentication is gone")
-		case string(was.At("spec.failure_mode_allow")) == yes && string(is.At("spec.failure_mode_allow")) != yes:
-			add("requests pass while the AuthService fails")
+	for _, k := range slices.SortedFunc(maps.Keys(versions), ledger.ObjectKey.Compare) {
+		served, next := now.Served(k), versions[k]
+		report, _ := now.Compiler().Report(k)
+		if served == nil && next == nil || notOfPlatform(report) {
+			continue
 		}
-	case "RateLimitService":
-		if was.Absent() {
-			add("rate limits are gone")
-		}
-	case "Mapping":
-		if string(was.At("spec.bypass_auth")) == yes && string(is.At("spec.bypass_auth")) != yes {
-			add("requests pass without authentication (spec.bypass_auth)")
-		}
-	case "Host":
-		switch {
-		case then == nil:
-		case now == nil || hostname(is) != hostname(was):
-			add("host %s is served again", hostname(was))
-		case string(was.At("spec.requestPolicy.insecure.action")) == `"Route"` && string(is.At("spec.requestPolicy.insecure.action")) != `"Route"`:
-			add("host %s is served without TLS (spec.requestPolicy.insecure.action)", hostname(was))
-		}
-	case "TCPMapping":
-		if now == nil {
-			add("its port is served again")
-		}
-	case "Ingress":
-		if now == nil {
-			add("its hosts are served again")
-		}
-	case "Module":
-		for _, list := range []string{"ip_allow", "ip_deny"} {
-			path := "spec.config." + list
-			before, after := addresses(is.At(path)), addresses(was.At(path))
-			widened := false
-			if list == "ip_allow" {
-				widened = before != nil && (after == nil || slices.ContainsFunc(after, func(a string) bool { return !slices.Contains(before, a) }))
-			} else {
-				widened = slices.ContainsFunc(before, func(a string) bool { return !slices.Contains(after, a) })
-			}
-			if widened {
-				add("more addresses are let in (%s)", path)
-			}
+		for _, what := range kinds.All.Exposed(served, next, report.State == projector.Ignored, labels) {
+			out = append(out, Exposure{k, what})
 		}
 	}
-	return out, nil
+	return out
 }
 
-func hostname(m projector.Meaning) string {
-	var name string
-	if json.Unmarshal(m.At("spec.hostname"), &name) != nil || name == "" {
-		return "*"
-	}
-	return name
+// notOfPlatform reports whether an object has no effect in any version, because only the platform may have it.
+func notOfPlatform(r projector.ObjectReport) bool {
+	return r.State == projector.Rejected && r.Serving.IsZero() && slices.ContainsFunc(r.Findings, func(f projector.Finding) bool {
+		return f.Code == projector.CodePlatform && f.Severity == projector.Error
+	})
 }
 
-// addresses returns the entries of a list of addresses as they are written, nil
-// when there is no list.
-func addresses(raw json.RawMessage) []string {
-	var entries []json.RawMessage
-	if json.Unmarshal(raw, &entries) != nil {
-		return nil
-	}
-	out := make([]string, len(entries))
-	for i, e := range entries {
-		out[i] = string(e)
+// pinnedExposures returns what a pin exposes beyond that. It also serves the old versions of objects that no other
+// hold applies to, such as a ReferenceGrant that was withdrawn since.
+func pinnedExposures(now, then *projector.State) []Exposure {
+	keys := append(now.Keys(), then.Keys()...)
+	keys = slices.DeleteFunc(keys, kinds.All.Holdable)
+	slices.SortFunc(keys, ledger.ObjectKey.Compare)
+	var out []Exposure
+	for _, k := range slices.Compact(keys) {
+		served, next := now.Served(k), then.Served(k)
+		if served == nil && next == nil {
+			continue
+		}
+		for _, what := range kinds.All.Exposed(served, next, false, nil) {
+			out = append(out, Exposure{k, what})
+		}
 	}
 	return out
 }

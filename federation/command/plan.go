@@ -19,6 +19,7 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/compile"
 	"github.com/chancery-dev/chancery/projector/explain"
+	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
 // RollbackRequest requests that objects are served as they were at a restore point. That is a
@@ -290,7 +291,7 @@ func (p *Planner) plan(ctx context.Context, r RollbackRequest) (planned, error) 
 		}
 		return out, nil
 	}
-	if err := p.compilePlan(ctx, b, &out); err != nil {
+	if err := p.compilePlan(ctx, b, then, &out); err != nil {
 		return planned{}, notKept(err)
 	}
 	out.Digest = digestOf(struct {
@@ -469,7 +470,7 @@ func (p *Planner) moment(ctx context.Context, b planBasis, point ledger.Position
 	}
 	out := restorePoint{Moment: then, objects: map[ledger.ObjectKey]*projector.Object{}, labels: projector.SelectedLabels(then.Basis.Objects, b.now)}
 	for o := range then.Basis.Objects.AllServed() {
-		if !projector.Holdable(o.Key) {
+		if !kinds.All.Holdable(o.Key) {
 			continue
 		}
 		out.objects[o.Key] = o
@@ -492,7 +493,7 @@ func (p *Planner) moment(ctx context.Context, b planBasis, point ledger.Position
 func (m restorePoint) stays(now *projector.State) []ledger.ObjectKey {
 	var out []ledger.ObjectKey
 	note := func(k ledger.ObjectKey) {
-		if projector.Holdable(k) {
+		if kinds.All.Holdable(k) {
 			return
 		}
 		before, after := m.Basis.Objects.Get(k), now.Get(k)
@@ -532,11 +533,11 @@ func (p *Planner) lastTurn(ctx context.Context, b planBasis, k ledger.ObjectKey,
 }
 
 func sameMeaning(a, b *projector.Object, labels []string) (bool, error) {
-	m, err := projector.MeaningOf(a, labels)
+	m, err := kinds.All.MeaningOf(a, labels)
 	if err != nil {
 		return false, err
 	}
-	n, err := projector.MeaningOf(b, labels)
+	n, err := kinds.All.MeaningOf(b, labels)
 	return err == nil && m.Digest() == n.Digest(), err
 }
 
@@ -547,7 +548,7 @@ func (p *Planner) compare(ctx context.Context, b planBasis, r RollbackRequest, t
 		switch {
 		case !r.Within.Has(k):
 			return beyond(r.Within, "a rollback of "+k.String())
-		case !projector.Holdable(k):
+		case !kinds.All.Holdable(k):
 			return fmt.Errorf("%s is not configuration and is always served as it is; name what refers to it: %w", k, ErrRefused)
 		case then.objects[k] == nil && b.now.Served(k) == nil:
 			return fmt.Errorf("there is no %s, either now or at %s; see chancery get objects: %w", k, targetName(out.RollbackPlan), ErrRefused)
@@ -559,7 +560,7 @@ func (p *Planner) compare(ctx context.Context, b planBasis, r RollbackRequest, t
 			all[k] = struct{}{}
 		}
 		for o := range b.now.AllServed() {
-			if projector.Holdable(o.Key) {
+			if kinds.All.Holdable(o.Key) {
 				all[o.Key] = struct{}{}
 			}
 		}
@@ -631,11 +632,6 @@ func (p *Planner) compare(ctx context.Context, b planBasis, r RollbackRequest, t
 		}
 		out.Objects, out.objects = append(out.Objects, entry), append(out.objects, o)
 		named = append(named, identified{o.What, k, o.Bad, o.Good.Digest})
-		exposes, err := exposed(k, b.served(k), good)
-		if err != nil {
-			return err
-		}
-		out.Exposes = append(out.Exposes, exposes...)
 	}
 	out.key = digestOf(struct {
 		Pin      bool `json:",omitempty"`
@@ -690,8 +686,11 @@ func goesBack(k ledger.ObjectKey, good, source *projector.Object, labels []strin
 }
 
 // compilePlan compiles the current and the planned configuration, and compares them.
-func (p *Planner) compilePlan(ctx context.Context, b planBasis, out *planned) error {
+func (p *Planner) compilePlan(ctx context.Context, b planBasis, then restorePoint, out *planned) error {
 	out.Before, out.After = b.target.Fingerprint, b.target.Fingerprint
+	if out.Pin {
+		out.Exposes = pinnedExposures(b.now, then.Basis.Objects)
+	}
 	if len(out.Objects) == 0 {
 		return nil
 	}
@@ -706,18 +705,12 @@ func (p *Planner) compilePlan(ctx context.Context, b planBasis, out *planned) er
 			found[rep.Object][string(f.Code)+f.Path+f.Message] = true
 		}
 	}
-	// What only the platform may set protects nothing in a team's namespace.
-	out.Exposes = slices.DeleteFunc(out.Exposes, func(e Exposure) bool {
-		rep, _ := c.Report(e.Object)
-		return rep.State == projector.Rejected && rep.Serving.IsZero() && slices.ContainsFunc(rep.Findings, func(f projector.Finding) bool {
-			return f.Code == projector.CodePlatform && f.Severity == projector.Error
-		})
-	})
 	c.Changed() // reset the set of changed reports
 	good, err := p.toServe(out.objects)
 	if err != nil {
 		return err
 	}
+	out.Exposes = append(out.Exposes, exposures(b.scratch, good, out.labels)...)
 	c.SetOverlay(compile.OverlayChange{Hold: good, LastGood: good})
 	after := c.Compile()
 	if err := ctx.Err(); err != nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
 // Gates see a crash only while a change is rolled out. If most Envoys of a fleet begin to crash soon after
@@ -129,7 +130,7 @@ func (c *Core) holdOf(f *federation.FleetState, good *federation.RevisionState, 
 	scopes := map[federation.Scope]bool{}
 	for _, k := range keys {
 		o, _, err := federation.BadChange(k, c.versions.in(from, k), c.versions.in(to, k), h.Labels)
-		if _, held := c.HeldVersions.Held(k); err != nil || held || !projector.Holdable(k) || len(h.Objects) == maxGateHeld {
+		if _, held := c.HeldVersions.Held(k); err != nil || held || !kinds.All.Holdable(k) || len(h.Objects) == maxGateHeld {
 			continue
 		}
 		o.Fields = nil // any other version is worth a try

@@ -5,6 +5,7 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/compile"
+	"github.com/chancery-dev/chancery/projector/kinds"
 	"github.com/chancery-dev/chancery/projector/readers"
 	"github.com/chancery-dev/chancery/projector/routing"
 )
@@ -24,7 +25,7 @@ type Fold struct {
 // NewFold returns the fold of an empty ledger. load reads the versions that holds restore.
 func NewFold(name ledger.FleetName, load federation.Loader) *Fold {
 	return &Fold{
-		Name: name, Decisions: federation.NewStateOf(name), Objects: projector.NewState(),
+		Name: name, Decisions: federation.NewStateOf(name), Objects: projector.NewState(kinds.All),
 		HeldVersions: federation.NewHeldVersions(load), Departures: compile.NewDepartures(readers.All), Claims: compile.NewClaims(readers.All),
 	}
 }
@@ -33,7 +34,7 @@ func NewFold(name ledger.FleetName, load federation.Loader) *Fold {
 // decisions is the fold of all decisions.
 func NewFoldAt(name ledger.FleetName, decisions *federation.State, load federation.Loader) *Fold {
 	f := NewFold(name, load)
-	f.Decisions, f.Objects = decisions.Only(name), projector.NewStateAt(decisions.Position)
+	f.Decisions, f.Objects = decisions.Only(name), projector.NewStateAt(kinds.All, decisions.Position)
 	for _, cluster := range decisions.ClustersOf(name) {
 		f.Objects.SetShadow(cluster, decisions.Clusters[cluster].Shadow)
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
 // If no change explains a refusal, an object is refused that was good before: by another Envoy, from
@@ -57,7 +58,7 @@ func (s *Search) Run(culprits func(n int, build func(included []int) (*projector
 	for _, k := range slices.SortedFunc(maps.Keys(s.served), ledger.ObjectKey.Compare) {
 		if s.doubtful[k] {
 			doubtful = append(doubtful, k)
-		} else if k.Kind != "Listener" && k.Kind != "Module" { // without which nothing is served
+		} else if !kinds.All.Of(k).Base {
 			good = append(good, k)
 		}
 	}

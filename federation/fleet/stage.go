@@ -11,6 +11,7 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/compile"
+	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
 // In a fleet with rings, the newest compile does not simply become the target. Edges get it without the
@@ -85,7 +86,7 @@ func (c *Core) changes(from, to *contents) (gated []ledger.ObjectKey, fast bool)
 // fastLane reports whether the change of an object between two snapshots needs no rollout.
 func (c *Core) fastLane(k ledger.ObjectKey, from, to *contents) bool {
 	v := &c.versions
-	return projector.FastLane(k, v.in(from, k), v.in(to, k), func(k ledger.ObjectKey) *projector.Object {
+	return kinds.All.FastLane(k, v.in(from, k), v.in(to, k), func(k ledger.ObjectKey) *projector.Object {
 		if o := v.in(from, k); c.good.has(o) { // a rejected version has passed the gates without any effect
 			return o
 		}
@@ -209,7 +210,7 @@ func (c *Core) prepare(f *federation.FleetState, o *offer) {
 	}
 	c.updateVersions()
 	for k, version := range c.versions.of[c.compiled.Fingerprint].except { // they are not validated yet
-		if _, ok := o.deferred[k]; !ok && (projector.Holdable(k) || projector.Configures(version) || projector.Configures(c.version(k))) {
+		if _, ok := o.deferred[k]; !ok && (kinds.All.Holdable(k) || projector.Configures(version) || projector.Configures(c.version(k))) {
 			o.deferred[k] = version
 		}
 	}

@@ -205,6 +205,15 @@ func (c *Core) Scratch() *Scratch {
 	return s
 }
 
+// Served returns the version of an object from which something is served, or nil. For a rejected object that is
+// its last good version, if it has one.
+func (s *Scratch) Served(k ledger.ObjectKey) *projector.Object {
+	if o, ok := s.served[k]; ok {
+		return o
+	}
+	return s.overlay.Hold[k] // its source is deleted
+}
+
 func (c *Core) settings() projector.Settings {
 	if s := c.state.SettingsOf(c.decided()); s != nil {
 		return s.Compile

@@ -7,6 +7,7 @@ import (
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
 // objects maps objects to versions. Nil means that an object is absent.
@@ -95,7 +96,7 @@ func (c *Core) noteContents(fp projector.Fingerprint, s *contents) {
 func (c *Core) noteAccepted(was, now *Compiled) {
 	for _, k := range now.Changed {
 		before, _ := was.Report(k)
-		if after, _ := now.Report(k); before.State != projector.Rejected || after.State != projector.Accepted || !projector.Holdable(k) {
+		if after, _ := now.Report(k); before.State != projector.Rejected || after.State != projector.Accepted || !kinds.All.Holdable(k) {
 			continue
 		}
 		for _, s := range c.versions.of {

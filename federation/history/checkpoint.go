@@ -19,6 +19,7 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/compile"
+	"github.com/chancery-dev/chancery/projector/kinds"
 	"github.com/chancery-dev/chancery/projector/readers"
 )
 
@@ -209,7 +210,7 @@ func begin(l Ledger, name ledger.FleetName, c *Checkpoint) (*rebuilder, *proofs,
 		return b, proofs, nil
 	}
 	b.Decisions = c.decisions.Only(name)
-	if b.Objects, err = projector.LoadState(saved.objects); err != nil {
+	if b.Objects, err = projector.LoadState(kinds.All, saved.objects); err != nil {
 		return nil, nil, err
 	}
 	if b.Departures, err = compile.LoadDepartures(readers.All, saved.departures); err != nil {

@@ -17,6 +17,7 @@ import (
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
 // Index says what the events of a ledger are about, so that few of them have to be read for a
@@ -71,7 +72,7 @@ type span struct {
 
 // NewIndex returns the index of an empty ledger.
 func NewIndex() *Index {
-	return &Index{objects: map[ledger.ObjectKey][]place{}, held: map[string][]ledger.ObjectKey{}, scopes: map[string]federation.Scope{}, state: projector.NewState()}
+	return &Index{objects: map[ledger.ObjectKey][]place{}, held: map[string][]ledger.ObjectKey{}, scopes: map[string]federation.Scope{}, state: projector.NewState(kinds.All)}
 }
 
 // Position returns the position of the newest event in the index.
@@ -460,7 +461,7 @@ func DecodeIndex(b []byte, hub ed25519.PublicKey) (*Index, error) {
 	}
 	x := NewIndex()
 	x.pos, x.root, x.ranges, x.gone = s.Position, s.Root, s.Ranges, s.Gone
-	if x.state, err = projector.LoadState(s.State); err != nil {
+	if x.state, err = projector.LoadState(kinds.All, s.State); err != nil {
 		return nil, fmt.Errorf("the index is damaged: %w", err)
 	}
 	if s.Objects != nil {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
 // Turn says when an object got its current meaning.
@@ -28,7 +29,7 @@ const turnBatch = 32
 // whose payload was dropped counts as another meaning. The result is zero if the ledger has no
 // ObjectIndex.
 func LastTurn(ctx context.Context, l Ledger, k ledger.ObjectKey, to ledger.Position, now *projector.Object, labels []string) (Turn, error) {
-	want, err := projector.MeaningOf(now, labels)
+	want, err := kinds.All.MeaningOf(now, labels)
 	if err != nil {
 		return Turn{}, err
 	}
@@ -82,6 +83,6 @@ func means(l Ledger, pos ledger.Position, k ledger.ObjectKey, now *projector.Obj
 	if o != nil && now != nil && o.Digest == now.Digest {
 		return e, true, nil
 	}
-	m, err := projector.MeaningOf(o, labels)
+	m, err := kinds.All.MeaningOf(o, labels)
 	return e, err == nil && m.Digest() == want.Digest(), err
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/chancery-dev/chancery/federation/install"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
 // The bounds on Hold resources.
@@ -269,7 +270,7 @@ func holdResources(p *projector.State, f *federation.FleetState) []ledger.Object
 
 // declaredOf names the version of a Hold resource.
 func declaredOf(o *projector.Object) (federation.Declared, error) {
-	meaning, err := projector.MeaningOf(o, nil)
+	meaning, err := kinds.All.MeaningOf(o, nil)
 	return federation.Declared{Object: o.Key, First: o.FirstPosition, Digest: meaning.Digest()}, err
 }
 

@@ -858,7 +858,7 @@ func TestClientCertificatesAreProtection(t *testing.T) {
 	w.put("Host", "shop", `{"hostname":"shop.example.com","tlsSecret":{"name":"cert"},"tls":{"ca_secret":"cert","cert_required":true}}`)
 	w.settled(h, "client certificates", func(i hub.Inside) bool { return i.Fleet.Target.Revision > plain.Revision })
 	p := w.plan(h, command.RollbackRequest{To: plain.Revision})
-	if len(p.Exposes) != 1 || p.Exposes[0].String() != "clients of shop.example.com need no certificate any more" {
+	if len(p.Exposes) != 3 || p.Exposes[2].String() != "clients of shop.example.com need no certificate any more" {
 		t.Errorf("exposed: %+v", p.Exposes)
 	}
 }

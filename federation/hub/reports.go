@@ -13,12 +13,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/chancery-dev/chancery/api/getambassador"
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/fleet"
 	"github.com/chancery-dev/chancery/federation/install"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
 // ReportsSender sends reports to the collector of a cluster.
@@ -399,17 +399,11 @@ func (r *reporting) reportObject(k ledger.ObjectKey, now time.Time) {
 			return // it is on its way
 		}
 	}
-	if s.Delivery == projector.Delivered && !rep.SaysSomething() && !hasStatus(k) {
+	if s.Delivery == projector.Delivered && !rep.SaysSomething() && !kinds.All.Of(k).Status {
 		r.reporter.drop(k, rep.State) // it is well, and has no field to say so
 		return
 	}
 	r.reporter.put(s.Bound())
-}
-
-// hasStatus reports whether objects of the kind say of themselves that they are
-// served: Mappings in words, Ingresses by the address where.
-func hasStatus(k ledger.ObjectKey) bool {
-	return k.Group == getambassador.Group && k.Kind == "Mapping" || k.Group == "networking.k8s.io" && k.Kind == "Ingress"
 }
 
 // deliver fills in how far an object's version has come.

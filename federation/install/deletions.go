@@ -7,6 +7,7 @@ import (
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
 // Deletions returns, in order of their objects, the pending deletions of what is served.
@@ -21,8 +22,12 @@ func (v View) displaced(k ledger.ObjectKey) bool {
 	if !ok || r.State != projector.Rejected || !r.Serving.IsZero() {
 		return ok && r.State == projector.Ignored
 	}
-	// These kinds may be rejected in part, and served in part.
-	return k.Kind != "Ingress" && k.Kind != "Service" && (k.Kind != "Host" || slices.ContainsFunc(r.Findings, func(f projector.Finding) bool { return f.Other != nil }))
+	if !kinds.All.Of(k).Partial {
+		return true
+	}
+	// An object with routes of its own may have lost only some of them to another.
+	lostToAnother := slices.ContainsFunc(r.Findings, func(f projector.Finding) bool { return f.Other != nil })
+	return lostToAnother && kinds.All.Routes(v.Objects.Served(k)) == 0
 }
 
 // WithDisplaced returns the objects and those that they displaced, whose deletions are pending as well.

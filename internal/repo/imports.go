@@ -11,7 +11,7 @@ var may = map[string][]string{
 	"ledger/replica":    {"internal/disk", "ledger", "ledger/boltstore", "ledger/natsstream"},
 	"ledger/ledgertest": {"ledger", "ledger/..."},
 
-	"collector":          {"internal/disk", "internal/safex509", "internal/spell", "ledger", "api/..."},
+	"collector":          {"internal/disk", "internal/safex509", "internal/spell", "ledger", "api/...", "projector", "projector/kinds"},
 	"collector/dir":      {"collector", "ledger", "api/..."},
 	"collector/kube":     {"collector", "ledger", "internal/fair", "internal/kube", "api/..."},
 	"collector/outbox":   {"collector", "internal/boltfile", "internal/disk", "ledger"},
@@ -28,6 +28,7 @@ var may = map[string][]string{
 	"projector/gateway":      {"ledger", "projector", "projector/ir", "projector/routing", "api/..."},
 	"projector/ingress":      {"ledger", "projector", "projector/ir", "projector/routing", "projector/emissary", "api/..."},
 	"projector/readers":      {"ledger", "projector", "projector/routing", "projector/emissary", "projector/gateway", "projector/ingress", "projector/multicluster"},
+	"projector/kinds":        {"projector", "projector/emissary", "projector/gateway", "projector/ingress", "projector/multicluster", "api/..."},
 	"projector/multicluster": {"ledger", "projector", "projector/routing", "api/..."},
 	"projector/envoy":        {"projector", "projector/ir"},
 	// The compiler knows no API: package readers has them.
@@ -36,14 +37,14 @@ var may = map[string][]string{
 	"projector/plan":      {"ledger", "projector", "projector/compile", "projector/readers", "projector/envoy", "projector/explain"},
 	"projector/snapshots": {"internal/boltfile", "internal/disk", "projector", "projector/ir", "ledger"},
 
-	"federation":                 {"federation/breakglass", "federation/rollout", "ledger", "projector", "projector/ir", "api/..."},
+	"federation":                 {"federation/breakglass", "federation/rollout", "ledger", "projector", "projector/ir", "api/...", "projector/kinds"},
 	"federation/breakglass":      {"ledger", "projector"},
-	"federation/fleet":           {"federation/breakglass", "federation/rollout", "federation", "ledger", "projector", "projector/compile", "projector/multicluster", "projector/readers", "projector/routing", "api/..."},
-	"federation/install":         {"federation", "federation/fleet", "ledger", "projector", "projector/compile", "projector/multicluster"},
-	"federation/command":         {"federation", "federation/fleet", "federation/history", "federation/install", "ledger", "projector", "projector/compile", "projector/explain"},
+	"federation/fleet":           {"federation/breakglass", "federation/rollout", "federation", "ledger", "projector", "projector/compile", "projector/multicluster", "projector/readers", "projector/routing", "api/...", "projector/kinds"},
+	"federation/install":         {"federation", "federation/fleet", "ledger", "projector", "projector/compile", "projector/multicluster", "projector/kinds"},
+	"federation/command":         {"federation", "federation/fleet", "federation/history", "federation/install", "ledger", "projector", "projector/compile", "projector/explain", "projector/kinds"},
 	"federation/hub":             {"federation/command", "federation/breakglass", "federation/rollout", "federation", "federation/fleet", "federation/install", "federation/history", "federation/history/archive", "ledger/...", "projector/...", "api/..."},
 	"federation/rollout":         {"projector"},
-	"federation/history":         {"federation", "federation/fleet", "ledger", "projector", "projector/compile", "projector/readers"},
+	"federation/history":         {"federation", "federation/fleet", "ledger", "projector", "projector/compile", "projector/readers", "projector/kinds"},
 	"federation/history/archive": {"federation/history", "ledger"},
 
 	"xds/live":        {"internal/safex509", "ledger", "projector", "projector/ir", "api/..."},

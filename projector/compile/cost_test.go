@@ -16,6 +16,7 @@ import (
 	"github.com/chancery-dev/chancery/collector"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/emissary"
+	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
 // What one object may cost the collector and the hub together. Allocation is the same on every machine. The
@@ -66,7 +67,7 @@ func spend(t *testing.T, name string, object any) expense {
 		in.put(o.Key, o.Data)
 		in.c.Compile()
 		e.report, _ = in.c.Report(o.Key)
-		if meaning, err := projector.MeaningOf(in.objects[o.Key], nil); err == nil {
+		if meaning, err := kinds.All.MeaningOf(in.objects[o.Key], nil); err == nil {
 			projector.ChangedFields(projector.Meaning{}, meaning, 64)
 		}
 	}

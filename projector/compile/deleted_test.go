@@ -9,13 +9,14 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/compile"
+	"github.com/chancery-dev/chancery/projector/kinds"
 	"github.com/chancery-dev/chancery/projector/readers"
 )
 
 // TestDeletedButServed shows what is compiled of objects whose deletion is pending, and to
 // what they yield.
 func TestDeletedButServed(t *testing.T) {
-	p, c := projector.NewState(), compile.New(readers.All, projector.DefaultSettings())
+	p, c := projector.NewState(kinds.All), compile.New(readers.All, projector.DefaultSettings())
 	var result projector.Result
 	step := func(e ledger.Event) {
 		t.Helper()

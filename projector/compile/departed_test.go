@@ -12,6 +12,7 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/compile"
+	"github.com/chancery-dev/chancery/projector/kinds"
 	"github.com/chancery-dev/chancery/projector/readers"
 )
 
@@ -72,7 +73,7 @@ type followed struct {
 func follow(t *testing.T, text string) *followed {
 	t.Helper()
 	f := &followed{
-		t: t, p: projector.NewState(), departures: compile.NewDepartures(readers.All), c: compile.New(readers.All, projector.DefaultSettings()),
+		t: t, p: projector.NewState(kinds.All), departures: compile.NewDepartures(readers.All), c: compile.New(readers.All, projector.DefaultSettings()),
 		good: map[ledger.ObjectKey]*projector.Object{},
 	}
 	f.put(text)
@@ -263,7 +264,7 @@ func TestADeletedSecretEnds(t *testing.T) {
 func TestADeletedSecretWithItsHost(t *testing.T) {
 	f := follow(t, tlsWorld)
 	changes := []projector.Change{{Key: certKey, Before: f.p.Get(certKey)}}
-	without := projector.NewState()
+	without := projector.NewState(kinds.All)
 	if keys := compile.NewDepartures(readers.All).Apply(without, noon, changes); len(keys) > 0 {
 		t.Errorf("nothing refers to it, and %v is kept", keys)
 	}

@@ -1,0 +1,118 @@
+package emissary
+
+import (
+	"encoding/json"
+	"strings"
+
+	"github.com/chancery-dev/chancery/api/getambassador"
+	"github.com/chancery-dev/chancery/projector"
+)
+
+// Kinds returns the entries of Emissary's kinds for the table of kinds.
+func Kinds() projector.Kinds {
+	t := projector.Kinds{}
+	for name, kind := range map[string]projector.Kind{
+		"Mapping": {
+			Routing: true, Status: true, OneRoute: true, Weight: "spec.weight", Backend: "spec.service",
+			Read: readFacts, Access: readAccess,
+		},
+		"TCPMapping": {Routing: true, OneRoute: true, Access: readAccess},
+		"Host": {
+			Routing: true, Partial: true, Essential: projector.LastIsEssential,
+			Annotation: func(key string) bool { return key == projector.GivenAnnotation },
+			Read:       readFacts, Access: readAccess,
+		},
+		"Listener":         {Routing: true, Base: true, Essential: projector.AlwaysEssential, Read: readFacts, Access: readAccess},
+		"Module":           {Base: true, Read: readFacts, Access: readAccess},
+		"TLSContext":       {Read: readFacts, Access: readAccess},
+		"AuthService":      {Access: readAccess},
+		"RateLimitService": {Access: readAccess},
+		"LogService":       {Access: projector.NoAccess},
+		"TracingService":   {Access: projector.NoAccess},
+		"DevPortal":        {Access: projector.NoAccess},
+		ConsulResolver:     {Access: projector.NoAccess},
+		EndpointResolver:   {Access: projector.NoAccess},
+		ServiceResolver:    {Access: projector.NoAccess},
+	} {
+		t[projector.GroupKind{Group: getambassador.Group, Kind: name}] = kind
+	}
+	return t
+}
+
+func readFacts(o *projector.Object) (projector.Facts, error) {
+	r, err := getambassador.DecodeLegible(o.Raw)
+	if r == nil {
+		return projector.Facts{Labels: []string{projector.AllLabels}}, err
+	}
+	var f projector.Facts
+	// How a dot in a name is read is up to the Module, so both readings count.
+	for _, namespacing := range []bool{true, false} {
+		for _, s := range (getambassador.SecretNaming{Namespacing: namespacing}).Refs(r) {
+			f.Refs = append(f.Refs, projector.Ref{Kind: "Secret", Namespace: s.Namespace, Name: s.Name})
+		}
+	}
+	var selectors []*getambassador.LabelSelector
+	switch r := r.(type) {
+	case *getambassador.Mapping:
+		s := &r.Spec
+		f.Routes, f.Needs, f.Hostname = 1, true, s.Hostname
+		if s.Hostname == "" {
+			f.Hostname = s.Host
+		}
+		f.Challenge = strings.HasPrefix(s.Prefix, projector.ChallengePrefix) && !isSet(s.PrefixRegex)
+		f.Weighted = s.Weight != nil
+		if original, ok := canaryOf(r.Name); ok {
+			f.CanaryOf = original
+		}
+	case *getambassador.Host:
+		f.Serves, f.Hostname = true, r.Spec.Hostname
+		selectors = append(selectors, r.Spec.MappingSelector, r.Spec.Selector)
+	case *getambassador.Listener:
+		selectors = append(selectors, r.Spec.HostBinding.Selector)
+	}
+	for _, s := range selectors {
+		f.Labels = append(f.Labels, selectedLabels(s, err != nil)...)
+	}
+	return f, err
+}
+
+// canaryOf returns the name of the Mapping of which Argo Rollouts makes a copy with this name.
+func canaryOf(name string) (string, bool) { return strings.CutSuffix(name, "-canary") }
+
+// selectedLabels returns the keys that a selector compares. In an invalid object, an empty selector may be the
+// part that could not be read.
+func selectedLabels(s *getambassador.LabelSelector, invalid bool) (keys []string) {
+	if s == nil {
+		return nil
+	}
+	for key := range s.MatchLabels {
+		keys = append(keys, key)
+	}
+	for _, e := range s.MatchExpressions {
+		keys = append(keys, e.Key)
+	}
+	if invalid && len(keys) == 0 {
+		return []string{projector.AllLabels}
+	}
+	return keys
+}
+
+func isSet(b *bool) bool { return b != nil && *b }
+
+// AnnotationFacts returns the routes and references of the resources in an object's annotation.
+func AnnotationFacts(o *projector.Object) (all projector.Facts, err error) {
+	var carrier struct {
+		Metadata struct{ Annotations map[string]string }
+	}
+	if err := json.Unmarshal(o.Raw, &carrier); err != nil {
+		return all, err
+	}
+	parent := getambassador.Parent{Kind: o.Key.Kind, Namespace: o.Key.Namespace, Name: o.Key.Name}
+	raws, _ := getambassador.FromAnnotations(parent, carrier.Metadata.Annotations[getambassador.AnnotationKey])
+	for _, raw := range raws {
+		f, _ := readFacts(&projector.Object{Raw: raw.JSON})
+		all.Routes += f.Routes
+		all.Refs = append(all.Refs, f.Refs...)
+	}
+	return all, nil
+}

@@ -1,0 +1,67 @@
+// Package kinds joins the readers' entries into the one table of kinds. Holds, the fast lane, pending
+// deletions, the check for exposure, the collector, status and wait ask this table, and name no kind.
+// The package is pure.
+package kinds
+
+import (
+	"fmt"
+
+	"github.com/chancery-dev/chancery/api/chancery/v1alpha1"
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/emissary"
+	"github.com/chancery-dev/chancery/projector/ingress"
+	"github.com/chancery-dev/chancery/projector/multicluster"
+)
+
+// All has an entry for every kind that is collected. It must not be modified.
+var All = join(
+	core(), emissary.Kinds(), ingress.Kinds(), gateway(),
+	// These take effect as decisions and settings, or describe clusters.
+	current(v1alpha1.GroupVersion.Group, v1alpha1.HoldKind, v1alpha1.FleetKind, v1alpha1.HostClaimKind),
+	current(multicluster.Group, "ClusterProfile", "ServiceExport", "ServiceImport"),
+)
+
+func core() projector.Kinds {
+	t := current("", "Namespace", "Secret")
+	t[projector.GroupKind{Kind: "Service"}] = projector.Kind{Current: true, Partial: true, Read: emissary.AnnotationFacts}
+	return t
+}
+
+// gateway returns the entries of Gateway API. Only ReferenceGrant has an effect.
+func gateway() projector.Kinds {
+	const group = "gateway.networking.k8s.io"
+	t := projector.Kinds{{Group: group, Kind: "ReferenceGrant"}: {Current: true, Access: grantAccess}}
+	for _, kind := range []string{
+		"BackendTLSPolicy", "GRPCRoute", "Gateway", "GatewayClass", "HTTPRoute", "ListenerSet", "TCPRoute", "TLSRoute", "UDPRoute",
+	} {
+		t[projector.GroupKind{Group: group, Kind: kind}] = projector.Kind{Access: projector.NoAccess}
+	}
+	return t
+}
+
+// grantAccess returns what a ReferenceGrant opens. No hold brings back a grant that was withdrawn, but a pin does.
+func grantAccess(o *projector.Object) (projector.Access, error) {
+	m, err := projector.Kinds{}.MeaningOf(&projector.Object{Key: o.Key, Raw: o.Raw}, nil)
+	return projector.Access{Openings: []projector.Opening{{Effect: "what it granted is granted again", Value: string(m.At("spec"))}}}, err
+}
+
+func current(group string, kinds ...string) projector.Kinds {
+	t := projector.Kinds{}
+	for _, kind := range kinds {
+		t[projector.GroupKind{Group: group, Kind: kind}] = projector.Kind{Current: true}
+	}
+	return t
+}
+
+func join(parts ...projector.Kinds) projector.Kinds {
+	all := projector.Kinds{}
+	for _, part := range parts {
+		for gk, kind := range part {
+			if _, twice := all[gk]; twice {
+				panic(fmt.Sprintf("two readers have an entry for %v", gk))
+			}
+			all[gk] = kind
+		}
+	}
+	return all
+}
