@@ -32,6 +32,8 @@ const (
 	CodeBudget           Code = "CHY0020"
 	CodeAllowance        Code = "CHY0021"
 	CodeThrottled        Code = "CHY0023"
+	CodeNotInForce       Code = "CHY0031"
+	CodeFailOpen         Code = "CHY0032"
 	CodeNoService        Code = "CHY1001"
 	CodeServiceName      Code = "CHY1002"
 	CodeNoSecret         Code = "CHY1003"
@@ -82,7 +84,7 @@ var Codes = []CodeInfo{
 	{CodeRefused, "Envoy refused this version of the object", "correct the problem in Envoy's message"},
 	{CodeTooLarge, "the object is too large to be recorded", "split the object"},
 	{CodeInternal, "the compiler failed on this object", "report it with the object; the others are served"},
-	{CodeNoEffect, "a field has no effect", "remove the field; Emissary ignores it as well"},
+	{CodeNoEffect, "a field has no effect", "use the setting that the message names, or remove the field"},
 	{CodeNotServed, "this version does not support this yet", "see the documentation for what is served"},
 	{CodeLastGood, "the last good version is served in its place", "correct the object; the new version is served as soon as it is valid"},
 	{CodeHeld, "a hold serves another version", "chancery hold release ends the hold"},
@@ -98,6 +100,8 @@ var Codes = []CodeInfo{
 	{CodeBudget, "the namespace's endpoints cost more than its budget", "use fewer health checks or upstreams, or have the operator raise --namespace-budget"},
 	{CodeAllowance, "the namespace's requests in flight are limited by its budget", "have the operator raise --namespace-budget"},
 	{CodeThrottled, "the namespace changes more than its share allows", "find what rewrites its objects, or have the operator raise --namespace-share"},
+	{CodeNotInForce, "a protection is not in force", "correct or remove it; until then its last good version serves, or its requests are refused"},
+	{CodeFailOpen, "requests are served without a protection", "correct or remove it, then start without --fail-open"},
 	{CodeNoService, "no such Service", "create the Service or correct the name"},
 	{CodeServiceName, "a service name cannot be read", "write [scheme://]host[:port]"},
 	{CodeNoSecret, "no such Secret", "create the Secret or correct the reference"},

@@ -71,6 +71,8 @@ type Settings struct {
 	// AllowFiles allows resources to name certificate files. An edge reads them only if its own
 	// settings allow it too.
 	AllowFiles bool `json:"allowFiles,omitempty"`
+	// FailOpen serves Emissary's resources without the protections that are not in force, as Emissary does.
+	FailOpen bool `json:"failOpen,omitempty"`
 	// SharedSecretsFrom lists the namespaces whose Secrets every namespace may use.
 	SharedSecretsFrom []string `json:"sharedSecretsFrom,omitempty"`
 	// ClusterDomain is the suffix of the DNS names of Services, such as "cluster.local".

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"math"
 	"reflect"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -34,13 +35,12 @@ func Decode(raw []byte) (Object, []FieldProblem, error) {
 
 // DecodeLegible is like [Decode], but with [ErrInvalid] it also returns the object with those fields that
 // could be read. Such an object must not be served.
-func DecodeLegible(raw []byte) (Object, error) {
+func DecodeLegible(raw []byte) (Object, []FieldProblem, error) {
 	value, err := parse(raw)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	obj, _, err := decodeLegible(value)
-	return obj, err
+	return decodeLegible(value)
 }
 
 func parse(raw []byte) (map[string]any, error) {
@@ -141,7 +141,7 @@ func (d *decoder) report(severity Severity, path fieldPath, format string, args 
 		}
 		return
 	}
-	d.problems = append(d.problems, FieldProblem{path.String(), fmt.Sprintf(format, args...), severity})
+	d.problems = append(d.problems, FieldProblem{Path: path.String(), Message: fmt.Sprintf(format, args...), Severity: severity})
 }
 
 func (d *decoder) errorf(path fieldPath, format string, args ...any) {
@@ -194,7 +194,7 @@ func others(m map[string]any, known map[string]bool) (out []string) {
 // top decodes metadata and spec. Status is not configuration and is skipped.
 func (d *decoder) top(obj Object, value map[string]any) {
 	for _, key := range others(value, topLevel) {
-		d.unknown(fieldPath{}, key)
+		d.unknown(fieldPath{}, key, value[key])
 	}
 	d.metadata(obj.Meta(), value["metadata"])
 	spec := value["spec"]
@@ -227,8 +227,12 @@ func (d *decoder) metadata(meta *ObjectMeta, raw any) {
 	}
 }
 
-func (d *decoder) unknown(path fieldPath, key string) {
+func (d *decoder) unknown(path fieldPath, key string, value any) {
+	n := len(d.problems)
 	d.warnf(path.field(key), "is not a field of %s: it has no effect", d.versionName)
+	if len(d.problems) > n {
+		d.problems[n].Unknown, _ = new(decoder).untyped(fieldPath{}, value, 0)
+	}
 }
 
 // value decodes raw into dst. A null is as good as absent; after an error dst
@@ -351,7 +355,7 @@ func (d *decoder) object(path fieldPath, raw any, dst reflect.Value) {
 		known = schema.legacy
 	}
 	for _, key := range others(m, known) {
-		d.unknown(path, key)
+		d.unknown(path, key, m[key])
 	}
 	set := 0
 	for i := range schema.fields {
@@ -424,9 +428,17 @@ func fieldNames(s *structSchema) string {
 	return strings.Join(names, ", ")
 }
 
+// variable matches what Emissary replaces with a value from its environment.
+var variable = regexp.MustCompile(`\$\{[A-Z_][A-Z0-9_]*\}`)
+
 func (d *decoder) checkString(path fieldPath, s string, c *checks) {
 	if c.enum != nil && !slices.Contains(c.enum, s) {
 		d.errorf(path, "wants one of %s, has %q", quoted(c.enum), shorten(s))
+	}
+	if strings.Contains(s, "${") && !c.variables {
+		if name := variable.FindString(s); name != "" {
+			d.warnf(path, "the environment variable %s is not expanded: write its value", shorten(name))
+		}
 	}
 	if c.duration {
 		if _, err := time.ParseDuration(s); err != nil {

@@ -145,7 +145,7 @@ func (l *LabelSpecifier) fromV2Map(d *decoder, path fieldPath, m map[string]any)
 		d.value(at.field("omit_if_not_present"), header["omit_if_not_present"], addressable(&out.OmitIfNotPresent), &noChecks)
 		for _, other := range slices.Sorted(maps.Keys(header)) {
 			if other != "header" && other != "omit_if_not_present" {
-				d.unknown(at, other)
+				d.unknown(at, other, header[other])
 			}
 		}
 		if out.HeaderName == "" {

@@ -45,6 +45,8 @@ type FieldProblem struct {
 	// Message says what is wrong, and holds at most a short part of the value.
 	Message  string
 	Severity Severity
+	// Unknown is the value of a field that the schema does not have. It is nil for other problems.
+	Unknown any `json:"-"`
 }
 
 // String returns "path: message".

@@ -13,7 +13,7 @@ func (o *ConsulResolver) AmbassadorIDs() []string { return o.Spec.AmbassadorID }
 // ConsulResolverSpec says which Consul server and datacenter to ask.
 type ConsulResolverSpec struct {
 	AmbassadorID AmbassadorID `json:"ambassador_id,omitzero"`
-	Address      string       `json:"address,omitzero"`
+	Address      string       `json:"address,omitzero" check:"variables"`
 	Datacenter   string       `json:"datacenter,omitzero"`
 }
 

@@ -32,6 +32,7 @@ type checks struct {
 	min, max              int64
 	items                 int
 	duration, scheme      bool
+	variables             bool // the reader of the field handles environment variables
 }
 
 var noChecks = checks{min: math.MinInt64, max: math.MaxInt64}
@@ -122,6 +123,8 @@ func parseField(sf reflect.StructField, index int) fieldSchema {
 			f.checks.items = int(mustInt(value))
 		case "duration":
 			f.checks.duration = true
+		case "variables":
+			f.checks.variables = true
 		case "scheme":
 			f.checks.scheme = true
 		default:

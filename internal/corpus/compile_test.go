@@ -157,6 +157,7 @@ func (s cluster) settings(c *corpus.Case) projector.Settings {
 		settings.SharedSecretsFrom = s.secretNamespaces()
 	}
 	settings.AllowUpstreams = []string{"127.0.0.0/8", "::1/128"} // the stage's backends
+	settings.FailOpen = failOpen[c.Name] != ""
 	settings.AlwaysShard = os.Getenv(shardsVariable) != ""
 	return settings
 }
@@ -316,6 +317,35 @@ var differs = map[string]string{
 	"kat-host-crd-client-cert-crl-empty-list":          "its revocation list expired on 2026-12-23, so Envoy refuses the client; see tls-revocation-list",
 	"prefix-regex-case-insensitive":                    "case_sensitive: false holds for regex prefixes too",
 	"mapping-error-overrides":                          "error_response_overrides are served; recorded was a Mapping without any route",
+}
+
+// failOpen lists the cases in which Emissary serves requests without a protection that is not in force.
+// They are played with --fail-open.
+var failOpen = map[string]string{
+	"invalid-tls-context-name":                        "the TLSContext of a Mapping is missing",
+	"kat-tcp-mapping-test":                            "the TLSContext of a TCPMapping is missing",
+	"kat-authentication-http-buffered-test":           "the TLSContext of the AuthService is missing",
+	"kat-authentication-http-failure-mode-allow-test": "the TLSContext of the AuthService is missing",
+	"kat-authentication-http-partial-buffer-test":     "the TLSContext of the AuthService is missing",
+}
+
+// TestFailOpen: the flag changes only the cases that are played with it, and those that show what it opens.
+func TestFailOpen(t *testing.T) {
+	for _, c := range cases(t) {
+		s, err := readCluster(c.ResourcesFile())
+		if err != nil {
+			t.Fatal(err)
+		}
+		settings := s.settings(c)
+		played, _ := compile.Full(readers.All, settings, slices.Values(s.objects), projector.Overlay{})
+		settings.FailOpen = !settings.FailOpen
+		other, _ := compile.Full(readers.All, settings, slices.Values(s.objects), projector.Overlay{})
+		notes, _ := os.ReadFile(filepath.Join(c.Dir, "notes.md")) // without notes it is no such case
+		want := failOpen[c.Name] != "" || bytes.HasPrefix(notes, []byte("closed:"))
+		if got := played.Snapshot.Fingerprint() != other.Snapshot.Fingerprint(); got != want {
+			t.Errorf("%s: --fail-open changes it: %t, want %t", c.Name, got, want)
+		}
+	}
 }
 
 func why(name string) string {

@@ -23,7 +23,7 @@ var may = map[string][]string{
 	"collector/collectortest": {"collector", "ledger"},
 
 	"projector":              {"ledger", "projector/ir"},
-	"projector/emissary":     {"ledger", "projector", "projector/ir", "projector/routing", "api/..."},
+	"projector/emissary":     {"internal/spell", "ledger", "projector", "projector/ir", "projector/routing", "api/..."},
 	"projector/routing":      {"ledger", "projector", "projector/ir"},
 	"projector/gateway":      {"ledger", "projector", "projector/ir", "projector/routing", "api/..."},
 	"projector/ingress":      {"ledger", "projector", "projector/ir", "projector/routing", "projector/emissary", "api/..."},

@@ -16,7 +16,7 @@ import (
 
 // readAccess returns what a resource protects and opens.
 func readAccess(o *projector.Object) (projector.Access, error) {
-	r, err := getambassador.DecodeLegible(o.Raw)
+	r, _, err := getambassador.DecodeLegible(o.Raw)
 	// An invalid Mapping is only left out. Other resources may refuse requests because they are invalid.
 	if _, isMapping := r.(*getambassador.Mapping); err != nil && !isMapping {
 		return projector.Access{}, err
@@ -44,7 +44,7 @@ func readAccess(o *projector.Object) (projector.Access, error) {
 		a = moduleAccess(r.Spec.Config)
 	case *getambassador.AuthService:
 		a.Protections = []projector.Protection{{Loss: "authentication is gone"}}
-		if isSet(r.Spec.FailureModeAllow) {
+		if isTrue(r.Spec.FailureModeAllow) {
 			a.Openings = []projector.Opening{{Effect: "requests pass while the AuthService fails"}}
 		}
 		a.Settings = projector.FieldsOf("spec.", r.Spec,
@@ -63,7 +63,7 @@ func mappingAccess(s *getambassador.MappingSpec) (a projector.Access) {
 		s.Prefix, s.PrefixRegex, s.PrefixExact, s.CaseSensitive, s.Hostname, s.Host, s.HostRegex, s.Method, s.MethodRegex, s.Headers,
 		s.RegexHeaders, s.QueryParameters, s.RegexQueryParameters, s.V2BoolHeaders, s.V2BoolQueryParameters, s.Precedence,
 	})
-	if isSet(s.BypassAuth) {
+	if isTrue(s.BypassAuth) {
 		// Another rewrite lets the same requests reach other paths of the service.
 		value := match + encoded([]any{s.Rewrite, s.RegexRewrite})
 		a.Openings = []projector.Opening{{Effect: "requests pass without authentication (spec.bypass_auth)", Value: value}}

@@ -34,11 +34,18 @@ func readAuth(w World, units []routing.Unit, try tryPolicy) routing.Policy {
 	ok := true
 	for i, u := range units {
 		f := &findings{}
-		x, n, good := readAuthService(w, f, u.Resource.(resource).Object.(*getambassador.AuthService))
+		r := u.Resource.(resource)
+		x, n, good := readAuthService(w, f, r.Object.(*getambassador.AuthService))
+		good = r.checkFaults(w, f) && good
 		a.Findings[u.Key] = append(a.Findings[u.Key], f.list...)
 		why := "the AuthService cannot be used"
 		if good && i > 0 && ok {
 			good = mergeAuth(a.Findings, units[i-1].Key, u.Key, filter, needed, x, n)
+			if good && x.FailOpen && !filter.FailOpen && !w.Settings().FailOpen {
+				x.FailOpen = false
+				a.Findings.Add(u.Key, projector.Warning, projector.CodeNotInForce, "spec.failure_mode_allow",
+					"has no effect unless all AuthServices set it: requests are refused if the service fails"+unlessFailOpen, nil)
+			}
 			why = fmt.Sprintf("it and %s differ in more than auth_service, so requests cannot be divided between them", units[i-1].Key)
 		}
 		if !good {
@@ -146,6 +153,7 @@ func readAuthService(w World, f *findings, o *getambassador.AuthService) (*ir.Ex
 	} else if s.AllowRequestBody != nil && *s.AllowRequestBody {
 		x.BodyBytes, x.PartialBody = 4096, true
 	}
+	noEffectInAuthService(f, s)
 	if !x.GRPC {
 		x.AllowedRequest = union(authRequestHeaders, s.AllowedRequestHeaders)
 		x.AllowedUpstream = union(authResponseHeaders, s.AllowedAuthorizationHeaders)

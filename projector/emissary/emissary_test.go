@@ -80,12 +80,14 @@ func (w world) Class(string) bool            { return false }
 
 func (w world) Resolver(string, string) (kind string, ok, near bool) { return "", false, false }
 func (w world) Consul(string, string) (ir.Consul, bool)              { return ir.Consul{}, false }
-func (w world) TLS(string, string) (*routing.TLS, bool)              { return nil, false }
-func (w world) Granted(routing.Referrer, string, string) bool        { return false }
-func (w world) Service(string, string) (*routing.Service, bool)      { return nil, false }
-func (w world) Secret(string, string) (*routing.Secret, bool)        { return nil, false }
-func (w world) Import(_, _ string) (*routing.Service, bool)          { return nil, false }
-func (w world) RateLimitDomain() string                              { return "" }
+func (w world) TLS(ns, name string) (*routing.TLS, bool) {
+	return &routing.TLS{Namespace: ns, Name: name}, true
+}
+func (w world) Granted(routing.Referrer, string, string) bool   { return false }
+func (w world) Service(string, string) (*routing.Service, bool) { return nil, false }
+func (w world) Secret(string, string) (*routing.Secret, bool)   { return nil, false }
+func (w world) Import(_, _ string) (*routing.Service, bool)     { return nil, false }
+func (w world) RateLimitDomain() string                         { return "" }
 func (w world) GRPCBefore(string, routing.UnitKey) (routing.UnitKey, bool) {
 	return routing.UnitKey{}, false
 }

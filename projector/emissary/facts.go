@@ -40,7 +40,7 @@ func Kinds() projector.Kinds {
 }
 
 func readFacts(o *projector.Object) (projector.Facts, error) {
-	r, err := getambassador.DecodeLegible(o.Raw)
+	r, _, err := getambassador.DecodeLegible(o.Raw)
 	if r == nil {
 		return projector.Facts{Labels: []string{projector.AllLabels}}, err
 	}
@@ -59,7 +59,7 @@ func readFacts(o *projector.Object) (projector.Facts, error) {
 		if s.Hostname == "" {
 			f.Hostname = s.Host
 		}
-		f.Challenge = strings.HasPrefix(s.Prefix, projector.ChallengePrefix) && !isSet(s.PrefixRegex)
+		f.Challenge = strings.HasPrefix(s.Prefix, projector.ChallengePrefix) && !isTrue(s.PrefixRegex)
 		f.Weighted = s.Weight != nil
 		if original, ok := canaryOf(r.Name); ok {
 			f.CanaryOf = original
@@ -96,8 +96,6 @@ func selectedLabels(s *getambassador.LabelSelector, invalid bool) (keys []string
 	}
 	return keys
 }
-
-func isSet(b *bool) bool { return b != nil && *b }
 
 // AnnotationFacts returns the routes and references of the resources in an object's annotation.
 func AnnotationFacts(o *projector.Object) (all projector.Facts, err error) {

@@ -48,13 +48,8 @@ func readHost(w World, u routing.Unit, o *getambassador.Host) (*routing.Host, []
 	}
 	if s.RequestPolicy != nil && s.RequestPolicy.Insecure != nil {
 		h.Action = cmp.Or(s.RequestPolicy.Insecure.Action, routing.ActionRedirect)
-		if s.RequestPolicy.Insecure.AdditionalPort != nil {
-			f.noEffect("spec.requestPolicy.insecure.additionalPort", "has no effect in Emissary and is ignored; use a Listener")
-		}
 	}
-	if s.PreviewURL != nil {
-		f.noEffect("spec.previewUrl", "has no effect in Emissary and is ignored")
-	}
+	noEffectInHost(f, s)
 	if inner := strings.Trim(h.Hostname, "*"); h.Hostname != "*" && (strings.Contains(inner, "*") || inner == "" || strings.HasPrefix(h.Hostname, "*") && strings.HasSuffix(h.Hostname, "*")) {
 		f.errorf(projector.CodeHostname, "spec.hostname", fmt.Sprintf("%q cannot be served: only one * is allowed, at the start or at the end", h.Hostname))
 		return nil, f.list, false
@@ -145,6 +140,9 @@ func readHostTLS(w World, f *findings, o *getambassador.Host, h *routing.Host) b
 	}
 	switch {
 	case secret == "":
+		if verifiesClients(w, o) {
+			return f.notInForce(w.Settings(), "spec.tlsSecret", "is not set, so TLS is not terminated and no client is asked for a certificate; name the certificate's Secret")
+		}
 		if named || s.TLS != nil {
 			f.warnf(projector.CodeHostTLS, "spec.tlsSecret", "is not set, so TLS is not terminated; name the certificate's Secret")
 		}
@@ -175,11 +173,15 @@ func readHostTLS(w World, f *findings, o *getambassador.Host, h *routing.Host) b
 			return false
 		}
 	case s.TLS != nil:
-		if !inlineTLS(w, f, o, h, own != nil) {
+		if !inlineTLS(w, f, o, h, own) {
 			return false
 		}
 	default:
 		switch ctx, ok := w.TLS(o.Namespace, implicit); {
+		case !ok && ctx != nil && ctx.Namespace == o.Namespace:
+			if !f.notInForce(w.Settings(), "spec.tlsContext", fmt.Sprintf("TLSContext %q, which has the name of one for this Host, cannot be used; correct it", implicit)) {
+				return false
+			}
 		case !ok:
 		case ctx.Namespace != o.Namespace:
 			f.warnf(projector.CodeHostTLS, "spec.tlsContext", fmt.Sprintf("TLSContext %s/%s has the name of one for this Host, but belongs to another namespace and is not used: to use it, name it in tlsContext", ctx.Namespace, ctx.Name))
@@ -218,7 +220,8 @@ func applyContext(w World, f *findings, c *routing.TLS, h *routing.Host, ns, sec
 	return true
 }
 
-func inlineTLS(w World, f *findings, o *getambassador.Host, h *routing.Host, anchored bool) bool {
+// inlineTLS reads spec.tls. own has the trust anchors in the Secret of the certificate, if there are any.
+func inlineTLS(w World, f *findings, o *getambassador.Host, h *routing.Host, own *ir.SecretRef) bool {
 	t := o.Spec.TLS
 	if !validTLSVersion(t.MinTLSVersion) || !validTLSVersion(t.MaxTLSVersion) {
 		f.errorf(projector.CodeHostTLS, "spec.tls", "min_tls_version and max_tls_version are v1.0, v1.1, v1.2 or v1.3")
@@ -250,6 +253,8 @@ func inlineTLS(w World, f *findings, o *getambassador.Host, h *routing.Host, anc
 		h.TLS.ClientCA = need.Name
 		h.Secrets = append(h.Secrets, need)
 	}
-	unasked(f, "spec.tls.", h.TLS.RequireCert, anchored || h.TLS.ClientCA != "")
-	return true
+	if len(h.Secrets) > 0 {
+		own = &h.Secrets[0]
+	}
+	return checkAnchors(w, f, "spec.tls.", h.TLS.RequireCert, t.CRLSecret, own)
 }

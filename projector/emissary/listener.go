@@ -42,6 +42,12 @@ func readListener(w World, u routing.Unit, o *getambassador.Listener) (*routing.
 	case proxy < 0:
 	case tls >= 0 && tls < proxy:
 		l.Proxy = ir.AfterTLS
+		path := "spec.protocol"
+		if len(s.ProtocolStack) > 0 {
+			path = "spec.protocolStack"
+		}
+		f.warnf(projector.CodeQuirk, path, "as in Emissary, TLS is looked for before the PROXY header is read, so handshakes behind "+
+			"a load balancer that sends one fail; write protocolStack: [PROXY, TLS, HTTP, TCP] and no protocol")
 	default:
 		l.Proxy = ir.BeforeTLS
 	}

@@ -20,7 +20,7 @@ func readMapping(w World, u routing.Unit, m *getambassador.Mapping) (*routing.Ru
 	f := &findings{}
 	s := &m.Spec
 	out := &routing.Rule{Key: u.Key, FirstPosition: u.FirstPosition, Labels: m.Labels, Weight: s.Weight, Digest: u.Digest, Agree: agreed(s)}
-	ignored(f, s)
+	noEffectInMapping(f, s)
 	ok := readMatch(w, f, s, out)
 	ok = readAction(w, f, m, out) && ok
 	readPolicies(w, f, s, out)
@@ -41,17 +41,6 @@ func Forward(w World, r *routing.Rule, service string) ([]projector.Finding, boo
 	ok := readAction(w, f, m, r)
 	readPolicies(w, f, &m.Spec, r)
 	return f.list, ok
-}
-
-// ignored reports the fields that Emissary accepts without effect.
-func ignored(f *findings, s *getambassador.MappingSpec) {
-	dead := func(path string, set bool) {
-		if set {
-			f.noEffect(path, "has no effect in Emissary and is ignored")
-		}
-	}
-	dead("spec.envoy_override", s.EnvoyOverride != nil)
-	dead("spec.modules", s.Modules != nil)
 }
 
 func readMatch(w World, f *findings, s *getambassador.MappingSpec, out *routing.Rule) bool {

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -60,11 +59,22 @@ func (Reader) Defaults() *routing.Defaults {
 	}
 }
 
-// deadModule lists the fields of a Module that have no effect in Emissary.
-var deadModule = []string{
-	"service_port", "use_proxy_proto", "x_forwarded_proto_redirect", "xff_num_trusted_hops", "auth_enabled", "debug_mode",
-	"prune_unreachable_routes", "regex_type", "diag_port", "statsd",
+// deadModule lists the fields of a Module that have no effect in Emissary, with what to do instead.
+var deadModule = map[string]string{
+	"service_port":               "set the port of a Listener",
+	"use_proxy_proto":            "give the Listener the protocolStack [PROXY, HTTP, TCP] or [PROXY, TLS, HTTP, TCP]; until then requests with a PROXY header fail",
+	"x_forwarded_proto_redirect": "give the Listener securityModel XFP and an l7Depth, and the Host requestPolicy.insecure.action Redirect",
+	"xff_num_trusted_hops":       "set the l7Depth of the Listener; until then ip_allow and ip_deny see the address of the proxy in front",
+	"auth_enabled":               "authentication is on if there is an AuthService, and bypass_auth turns it off for a Mapping",
+	"debug_mode":                 "use chancery explain to see what happens to a request",
+	"prune_unreachable_routes":   "each Host gets only the routes for its hostname anyway; remove the field",
+	"regex_type":                 "all expressions have the syntax of RE2; remove the field",
+	"diag_port":                  "use chancery status, get findings and describe",
+	"statsd":                     "scrape the metrics of the edges with Prometheus",
 }
+
+// changesRequests lists those of deadModule without which requests are not served as their author expects.
+var changesRequests = []string{"service_port", "use_proxy_proto", "x_forwarded_proto_redirect", "xff_num_trusted_hops"}
 
 // needless lists those whose purpose is met in another way.
 var needless = map[string]string{
@@ -91,6 +101,10 @@ var knownModule = []string{
 	"preserve_external_request_id", "proper_case", "header_case_overrides", "server_name", "suppress_envoy_headers",
 	"use_remote_address", "listener_idle_timeout_ms", "ip_allow", "ip_deny", "lua_scripts",
 	"error_response_overrides", "use_ambassador_namespace_for_service_resolution", "default_labels", "default_label_domain",
+}
+
+func isModuleField(key string) bool {
+	return slices.Contains(knownModule, key) || deadModule[key] != "" || needless[key] != "" || unservedModule[key] != ""
 }
 
 // config reads a Module's untyped settings and says what it could not read.
@@ -155,6 +169,12 @@ func number(v any) (int, bool) {
 	return 0, false
 }
 
+// isOff reports whether an untyped value is null, false or zero.
+func isOff(v any) bool {
+	n, isNumber := number(v)
+	return v == nil || v == false || isNumber && n == 0
+}
+
 func (c *config) number(key string) *int {
 	v, ok := c.m[key]
 	if !ok || v == nil {
@@ -209,27 +229,56 @@ func (c *config) strings(key string) []string {
 	return nil
 }
 
-// readModule reads the Module "ambassador". Invalid fields keep their defaults.
+// readModule reads the Module "ambassador". Invalid fields keep their defaults, unless these protect less.
 func readModule(u routing.Unit, o *getambassador.Module, settings projector.Settings) (*routing.Defaults, []projector.Finding) {
 	c := &config{m: o.Spec.Config}
 	mod := Reader{}.Defaults()
 	for _, key := range slices.Sorted(maps.Keys(c.m)) {
 		switch {
-		case slices.Contains(deadModule, key):
-			c.noEffect("spec.config."+key, "has no effect in Emissary and is ignored")
+		case slices.Contains(changesRequests, key) && !isOff(c.m[key]):
+			c.warnf(projector.CodeNoEffect, "spec.config."+key, "has no effect, as in Emissary: "+deadModule[key])
+		case deadModule[key] != "":
+			c.noEffect("spec.config."+key, "has no effect, as in Emissary: "+deadModule[key])
 		case needless[key] != "":
 			c.noEffect("spec.config."+key, "has no effect: "+needless[key])
 		case unservedModule[key] != "":
 			c.warnf(projector.CodeNotServed, "spec.config."+key, "is not served: "+unservedModule[key])
-		case !slices.Contains(knownModule, key):
+		case !isModuleField(key):
 			c.warnf(projector.CodeField, "spec.config."+key, "is not a field of the Module ambassador; it has no effect")
 		}
 	}
 	readMappingDefaults(c, mod, o)
 	readHTTP(c, mod, settings)
-	readFilters(c, mod, slices.Contains(settings.LuaNamespaces, u.Key.Object.Namespace))
+	readFilters(c, mod, settings, u.Key.Object.Namespace)
 	mod.Probes = readProbes(c)
+	mod.Protected = !slices.ContainsFunc(c.list, leavesUnprotected)
+	readAddressLists(c, mod, settings)
 	return mod, c.list
+}
+
+// withoutSafeDefault lists the protections of a Module that nothing can stand in for if they are invalid.
+var withoutSafeDefault = []string{
+	"lua_scripts", "buffer", "max_request_headers_kb", "default_labels", "default_label_domain", "defaults.remove_request_headers",
+}
+
+// leavesUnprotected reports whether a finding on a Module is an error in one of withoutSafeDefault.
+func leavesUnprotected(f projector.Finding) bool {
+	field := strings.TrimPrefix(f.Path, "spec.config.")
+	within := func(name string) bool {
+		return field == name || strings.HasPrefix(field, name+".") || strings.HasPrefix(field, name+"[")
+	}
+	return isError(f) && slices.ContainsFunc(withoutSafeDefault, within)
+}
+
+// strictly reads a boolean that protects requests if it is true. An invalid value counts as true.
+func (c *config) strictly(key string, settings projector.Settings) (value bool) {
+	before := len(c.list)
+	c.truth(key, &value)
+	if len(c.list) == before || settings.FailOpen {
+		return value
+	}
+	c.list[before].Message = fmt.Sprintf("wants a boolean, has %v; true applies", c.m[key])
+	return true
 }
 
 func readMappingDefaults(c *config, mod *routing.Defaults, o *getambassador.Module) {
@@ -245,6 +294,7 @@ func readMappingDefaults(c *config, mod *routing.Defaults, o *getambassador.Modu
 
 	spec := c.asMapping("", c.m, "circuit_breakers", "load_balancer", "keepalive", "cors", "retry_policy")
 	d.Breakers, d.LoadBalancer, d.KeepAlive, d.CORS, d.Retry = spec.CircuitBreakers, spec.LoadBalancer, spec.KeepAlive, spec.CORS, spec.RetryPolicy
+	noEffectInPolicies(&c.findings, "spec.config.", spec.CORS, spec.RetryPolicy)
 	c.text("default_label_domain", &d.LabelDomain)
 	readDefaultLabels(c, d)
 	replies := c.asMapping("", c.m, "error_response_overrides").ErrorResponseOverrides
@@ -429,7 +479,7 @@ func readHTTP(c *config, mod *routing.Defaults, settings projector.Settings) {
 	c.boolean("use_remote_address", &h.UseRemoteAddress)
 	c.text("server_name", &h.ServerName)
 	c.truth("strip_matching_host_port", &h.StripMatchingPort)
-	c.truth("merge_slashes", &h.MergeSlashes)
+	h.MergeSlashes = c.strictly("merge_slashes", settings)
 	c.boolean("preserve_external_request_id", &h.PreserveRequestID)
 	c.boolean("enable_http10", &h.AcceptHTTP10)
 	c.boolean("allow_chunked_length", &h.AllowChunkedLength)
@@ -437,24 +487,26 @@ func readHTTP(c *config, mod *routing.Defaults, settings projector.Settings) {
 	c.boolean("suppress_envoy_headers", &h.SuppressEnvoyHeaders)
 	if !h.ProperCase {
 		h.HeaderCases = c.strings("header_case_overrides")
+	} else if c.m["header_case_overrides"] != nil {
+		c.noEffect("spec.config.header_case_overrides", "proper_case is set as well and takes precedence; use one of them")
 	}
-	var reject bool
-	c.truth("reject_requests_with_escaped_slashes", &reject)
-	if reject {
+	if c.strictly("reject_requests_with_escaped_slashes", settings) {
 		h.EscapedSlashes = "reject"
 	}
-	var underscores string
-	c.text("headers_with_underscores_action", &underscores)
-	switch underscores {
-	case "":
-	case "ALLOW":
+	const underscores, actions = "headers_with_underscores_action", "ALLOW, REJECT_REQUEST or DROP_HEADER"
+	switch action := c.m[underscores]; {
+	case action == nil, action == "":
+	case action == "ALLOW":
 		h.Underscores = "allow"
-	case "REJECT_REQUEST":
+	case action == "REJECT_REQUEST":
 		h.Underscores = "reject"
-	case "DROP_HEADER":
+	case action == "DROP_HEADER":
 		h.Underscores = "drop"
+	case settings.FailOpen:
+		c.wrong(underscores, actions, action)
 	default:
-		c.wrong("headers_with_underscores_action", "ALLOW, REJECT_REQUEST or DROP_HEADER", underscores)
+		c.errorf(projector.CodeInvalid, "spec.config."+underscores, fmt.Sprintf("wants %s, has %v; REJECT_REQUEST applies", actions, action))
+		h.Underscores = "reject"
 	}
 	if n := c.number("max_request_headers_kb"); n != nil {
 		h.MaxRequestHeadersKiB = uint32(*n)
@@ -563,7 +615,7 @@ func defaultJSONLog() map[string]any {
 	}
 }
 
-func readFilters(c *config, mod *routing.Defaults, allowLua bool) {
+func readFilters(c *config, mod *routing.Defaults, settings projector.Settings, namespace string) {
 	add := func(f ir.Filter) { mod.Before = append(mod.Before, f) }
 	if _, ok := c.m["enable_grpc_http11_bridge"]; ok { // that it is there is what counts
 		add(ir.Filter{Name: "grpc-http1-bridge"})
@@ -590,12 +642,15 @@ func readFilters(c *config, mod *routing.Defaults, allowLua bool) {
 	}
 	var lua string
 	c.text("lua_scripts", &lua)
-	if lua != "" {
-		if allowLua {
-			add(ir.Filter{Name: "lua", Lua: lua})
-		} else {
-			c.warnf(projector.CodeNotServed, "spec.config.lua_scripts", "Lua does not run unless the operator allows it for the namespace; start with --allow-lua NAMESPACE")
-		}
+	const notAllowed = "Lua does not run unless the operator allows it for the namespace; start with --allow-lua "
+	switch {
+	case lua == "":
+	case slices.Contains(settings.LuaNamespaces, namespace):
+		add(ir.Filter{Name: "lua", Lua: lua})
+	case strings.Contains(lua, "envoy_on_request"):
+		c.notInForce(settings, "spec.config.lua_scripts", "the script may refuse or change requests, and "+notAllowed+namespace)
+	default:
+		c.warnf(projector.CodeNotServed, "spec.config.lua_scripts", notAllowed+namespace)
 	}
 	if gz := c.object("gzip"); gz != nil {
 		add(ir.Filter{Name: "gzip", Gzip: readGzip(gz)})
@@ -607,16 +662,6 @@ func readFilters(c *config, mod *routing.Defaults, allowLua bool) {
 		} else {
 			c.errorf(projector.CodeInvalid, "spec.config.buffer.max_request_bytes", "is required; requests are not buffered")
 		}
-	}
-	allow, deny := c.cidrs("ip_allow"), c.cidrs("ip_deny")
-	switch {
-	case allow != nil && deny != nil:
-		c.errorf(projector.CodeInvalid, "spec.config.ip_deny", "ip_allow is set as well; ip_deny is ignored, use one of them")
-		add(ir.Filter{Name: "ip-allow", IP: allow})
-	case allow != nil:
-		add(ir.Filter{Name: "ip-allow", IP: allow})
-	case deny != nil:
-		add(ir.Filter{Name: "ip-deny", IP: deny})
 	}
 }
 
@@ -635,43 +680,6 @@ func readGzip(c *config) *ir.Gzip {
 	c.boolean("disable_on_etag_header", &g.DisableOnETag)
 	c.boolean("remove_accept_encoding_header", &g.RemoveAcceptEncoding)
 	return g
-}
-
-// cidrs returns nil if the key is absent.
-func (c *config) cidrs(key string) []ir.CIDR {
-	v, ok := c.m[key]
-	if !ok || v == nil {
-		return nil
-	}
-	list, ok := v.([]any)
-	if !ok {
-		c.wrong(key, "a list", v)
-		return nil
-	}
-	out := []ir.CIDR{}
-	for i, it := range list {
-		path := fmt.Sprintf("spec.config.%s[%d]", key, i)
-		m, _ := it.(map[string]any)
-		if len(m) != 1 {
-			c.errorf(projector.CodeInvalid, path, "wants exactly one of peer and remote; the entry is skipped")
-			continue
-		}
-		for kind, r := range m {
-			text, _ := r.(string)
-			prefix, err := netip.ParsePrefix(text)
-			if err != nil {
-				if a, aerr := netip.ParseAddr(text); aerr == nil {
-					prefix, err = netip.PrefixFrom(a, a.BitLen()), nil
-				}
-			}
-			if err != nil || kind != "peer" && kind != "remote" {
-				c.errorf(projector.CodeInvalid, path, fmt.Sprintf("%s %v is not an address range; the entry is skipped", kind, r))
-				continue
-			}
-			out = append(out, ir.CIDR{Range: prefix.String(), Remote: kind == "remote"})
-		}
-	}
-	return out
 }
 
 // maxMs bounds a time in milliseconds: a hundred years. Envoy refuses times

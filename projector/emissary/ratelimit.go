@@ -13,8 +13,8 @@ import (
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
-// readRateLimit reads the RateLimitServices of a cluster. Only one is allowed. As in Emissary, nothing
-// is limited without a valid one.
+// readRateLimit reads the RateLimitServices of a cluster. Only one is allowed. Nothing is limited
+// without a valid one; see resource.Guards for those with failure_mode_deny.
 func readRateLimit(w World, units []routing.Unit, try tryPolicy) routing.Policy {
 	r := routing.Policy{Findings: routing.Findings{}, Rejected: keysOf(units)}
 	if !alone(units, r.Findings, "so none is used and nothing is limited") {
@@ -25,6 +25,9 @@ func readRateLimit(w World, units []routing.Unit, try tryPolicy) routing.Policy 
 	s := &o.Spec
 	f := &findings{}
 	defer func() { r.Findings[u.Key] = append(r.Findings[u.Key], f.list...) }()
+	if !u.Resource.(resource).checkFaults(w, f) {
+		return r
+	}
 	if s.ProtocolVersion != "v3" {
 		f.errorf(projector.CodeInvalid, "spec.protocol_version", "must be v3; the default v2 is no longer supported, so nothing is limited")
 		return r

@@ -3,6 +3,7 @@ package emissary
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strconv"
 
 	"github.com/chancery-dev/chancery/api/getambassador"
@@ -25,11 +26,11 @@ var kinds = map[string]routing.Role{
 }
 
 // unitOf returns the unit for a resource in an object.
-func unitOf(o *projector.Object, key routing.UnitKey, r getambassador.Object, ambassadorID string) routing.Unit {
+func unitOf(o *projector.Object, key routing.UnitKey, r getambassador.Object, problems []getambassador.FieldProblem, ambassadorID string) routing.Unit {
 	delete(r.Meta().Labels, getambassador.IngressLabel)
 	u := routing.Unit{
 		Key: key, Group: getambassador.Group, Role: kinds[key.Kind], FirstPosition: o.FirstPosition, Digest: o.Digest,
-		Resource: resource{r}, Ours: getambassador.ServedBy(r.AmbassadorIDs(), ambassadorID),
+		Resource: resource{r, faultsIn(problems)}, Ours: getambassador.ServedBy(r.AmbassadorIDs(), ambassadorID),
 	}
 	u.ForEverybody = u.Role >= routing.RoleListener
 	// How a dot in a name is read is up to the Module, so both readings count.
@@ -44,6 +45,7 @@ func unitOf(o *projector.Object, key routing.UnitKey, r getambassador.Object, am
 			u.GRPC = commonCluster(o)
 		}
 	case *getambassador.Module:
+		u.Resource = resource{r, append(faultsIn(problems), moduleFaults(o)...)}
 		if o.Name != "ambassador" {
 			u.Role = routing.RoleTemplate
 		}
@@ -52,10 +54,30 @@ func unitOf(o *projector.Object, key routing.UnitKey, r getambassador.Object, am
 }
 
 // resource is one of Emissary's resources.
-type resource struct{ getambassador.Object }
+type resource struct {
+	getambassador.Object
+	faults []fault // protections that it asks for in fields that are not read
+}
 
 // Read returns what the resource is in the model.
 func (r resource) Read(w World, u routing.Unit) (any, []projector.Finding, bool) {
+	f := &findings{}
+	intact := r.checkFaults(w, f)
+	part, found, ok := r.read(w, u)
+	if intact {
+		return part, append(found, f.list...), ok
+	}
+	switch p := part.(type) {
+	case *routing.Defaults:
+		p.Protected = false
+	case []routing.Unit, routing.Ignored:
+	default:
+		part = nil
+	}
+	return part, append(found, f.list...), false
+}
+
+func (r resource) read(w World, u routing.Unit) (any, []projector.Finding, bool) {
 	switch o := r.Object.(type) {
 	case *getambassador.Mapping:
 		return readMapping(w, u, o)
@@ -73,10 +95,10 @@ func (r resource) Read(w World, u routing.Unit) (any, []projector.Finding, bool)
 		switch o.Name {
 		case "ambassador":
 			m, found := readModule(u, o, w.Settings())
-			return m, found, true
+			return m, found, !slices.ContainsFunc(found, isError)
 		case "tls":
 			units, found := legacyContexts(u, o)
-			return units, found, true
+			return units, found, !slices.ContainsFunc(found, isError)
 		}
 		why := "only a Module named ambassador has an effect"
 		return routing.Ignored(why), []projector.Finding{{Code: projector.CodeNoEffect, Severity: projector.Warning, Path: "metadata.name", Message: why}}, true
@@ -190,6 +212,8 @@ type findings struct {
 func (f *findings) add(severity projector.Severity, code projector.Code, path, message string) {
 	f.list = append(f.list, projector.Finding{Code: code, Severity: severity, Path: path, Message: message})
 }
+
+func isError(f projector.Finding) bool { return f.Severity == projector.Error }
 
 func (f *findings) errorf(code projector.Code, path, message string) {
 	f.add(projector.Error, code, path, message)

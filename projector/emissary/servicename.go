@@ -17,6 +17,10 @@ type ServiceName struct {
 // ParseService parses [scheme://]host[:port]. complaint says what is wrong with it, and is "" if
 // nothing is. The name can be used if its host is not empty.
 func ParseService(s string) (name ServiceName, complaint string) {
+	if strings.Contains(s, "$") {
+		return ServiceName{}, fmt.Sprintf("service %q: environment variables are not expanded; write the name of a Service, "+
+			"which leads to the agent on the same node if it has internalTrafficPolicy: Local", s)
+	}
 	rest := s
 	if i := strings.Index(s, "://"); i >= 0 {
 		scheme := strings.ToLower(s[:i])

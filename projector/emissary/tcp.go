@@ -44,10 +44,10 @@ func readTCPMapping(w World, u routing.Unit, o *getambassador.TCPMapping) (*rout
 		ok = false
 	}
 	if s.IdleTimeoutMs != "" {
-		f.noEffect("spec.idle_timeout_ms", "has no effect in Emissary and is ignored")
+		f.noEffect("spec.idle_timeout_ms", "has no effect, as in Emissary: idle connections end after an hour; use keepalives in the client to keep them")
 	}
 	if s.StatsName != "" {
-		f.noEffect("spec.stats_name", "has no effect in Emissary and is ignored")
+		f.noEffect("spec.stats_name", "has no effect, as in Emissary: statistics are named after the service; use statsPrefix of a Listener on the port")
 	}
 	policy := ir.Upstream{Connect: 3 * time.Second, DNS: &ir.DNS{V4: true}}
 	if s.EnableIPv4 != nil {

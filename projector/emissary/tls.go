@@ -49,7 +49,7 @@ func readContext(w World, key routing.UnitKey, o *getambassador.TLSContext) (*ro
 		switch {
 		case usableCertificate(w, f, by, "spec.secret", c.SecretNamespace, c.Secret):
 			c.CA = ownCA(w, c.SecretNamespace, c.Secret)
-		case !there && s.CASecret == "" && s.CRLSecret == "" && (s.ALPNProtocols != "" || s.RedirectCleartextFrom != nil):
+		case !there && w.Settings().FailOpen && s.CASecret == "" && s.CRLSecret == "" && (s.ALPNProtocols != "" || s.RedirectCleartextFrom != nil):
 			// Upstreams are spoken to by TLS without the certificate, as in Emissary.
 			c.SecretNamespace, c.Secret = "", ""
 		default:
@@ -76,16 +76,10 @@ func readContext(w World, key routing.UnitKey, o *getambassador.TLSContext) (*ro
 		}
 		c.CA = &need
 	}
-	unasked(f, "spec.", c.RequireCert, c.CA != nil)
-	return c, f.list, true
-}
-
-// unasked says that a proxy does not ask clients for certificates that it could
-// verify by nothing.
-func unasked(f *findings, path string, required, anchored bool) {
-	if required && !anchored {
-		f.warnf(projector.CodeHostTLS, path+"cert_required", "as in Emissary, clients are not asked for a certificate without trust anchors: name them in ca_secret")
+	if !checkAnchors(w, f, "spec.", c.RequireCert, s.CRLSecret, c.CA) {
+		return nil, f.list, false
 	}
+	return c, f.list, true
 }
 
 // caNeed looks up the Secrets with trust anchors and a revocation list.
@@ -226,7 +220,8 @@ func legacyContexts(u routing.Unit, module *getambassador.Module) ([]routing.Uni
 		}
 		key := routing.UnitKey{Object: u.Key.Object, Kind: "TLSContext", Namespace: u.Key.Namespace, Name: name}
 		out = append(out, routing.Unit{
-			Key: key, Group: u.Group, Role: routing.RoleTLS, FirstPosition: u.FirstPosition, Digest: u.Digest, Resource: resource{o}, Ours: true, Path: path,
+			Key: key, Group: u.Group, Role: routing.RoleTLS, FirstPosition: u.FirstPosition, Digest: u.Digest, Resource: resource{o, faultsIn(problems)},
+			Ours: true, Path: path,
 		})
 	}
 	return out, f.list

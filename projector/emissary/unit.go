@@ -79,7 +79,7 @@ func decodeResource(o *projector.Object, ambassadorID string, t *tally) routing.
 	if f := t.addResource(r); f != nil {
 		return bad(f.Code, f.Path, f.Message)
 	}
-	d.Units = []routing.Unit{unitOf(o, routing.UnitKey{Object: o.Key, Kind: o.Key.Kind, Namespace: o.Key.Namespace, Name: o.Key.Name}, r, ambassadorID)}
+	d.Units = []routing.Unit{unitOf(o, routing.UnitKey{Object: o.Key, Kind: o.Key.Kind, Namespace: o.Key.Namespace, Name: o.Key.Name}, r, problems, ambassadorID)}
 	return d
 }
 
@@ -214,7 +214,7 @@ func decodeAnnotation(d *routing.Decoded, o *projector.Object, ambassadorID, tex
 			d.Units = slices.DeleteFunc(d.Units, func(u routing.Unit) bool { return u.Key == key })
 		}
 		seen[key] = true
-		d.Units = append(d.Units, unitOf(o, key, r, ambassadorID))
+		d.Units = append(d.Units, unitOf(o, key, r, fields, ambassadorID))
 	}
 }
 

@@ -89,8 +89,8 @@ func upstream(w World, f *findings, t target) (routing.Backend, ServiceName, boo
 			if ctx.Namespace != t.by.Namespace && !grantedAll(w, f, t.by, "spec.tls", n.Secrets) {
 				return routing.Backend{}, name, false
 			}
-		} else {
-			f.errorf(projector.CodeNoContext, "spec.tls", fmt.Sprintf("TLSContext %q is not defined; the upstream is reached without it", t.tls))
+		} else if !f.withoutContext(w, t.by.Namespace, t.tls) {
+			return routing.Backend{}, name, false
 		}
 	}
 	if name.Port == 0 {

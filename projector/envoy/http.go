@@ -14,6 +14,7 @@ import (
 	headermutationv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/header_mutation/v3"
 	routerv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/router/v3"
 	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
+	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/types/known/anypb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
@@ -163,6 +164,10 @@ func clientCertificate(m *hcmv3.HttpConnectionManager, h *ir.HTTP) error {
 	return nil
 }
 
+// tlsUpgrade begins the offer to continue a cleartext connection with TLS (RFC 2817). Apache HttpClient
+// makes it by default, and Envoy would answer 403.
+const tlsUpgrade = "tls/"
+
 // protocols writes the options of HTTP/1, 2 and 3.
 func protocols(m *hcmv3.HttpConnectionManager, h *ir.HTTP) error {
 	action, ok := underscores[h.Underscores]
@@ -174,23 +179,25 @@ func protocols(m *hcmv3.HttpConnectionManager, h *ir.HTTP) error {
 			IdleTimeout: duration(h.ConnectionIdle), HeadersWithUnderscoresAction: action,
 		}
 	}
-	if h.AcceptHTTP10 || h.AllowChunkedLength || h.ProperCase || len(h.HeaderCases) > 0 {
-		o := &corev3.Http1ProtocolOptions{AcceptHttp_10: h.AcceptHTTP10, AllowChunkedLength: h.AllowChunkedLength}
-		switch {
-		case h.ProperCase:
-			o.HeaderKeyFormat = &corev3.Http1ProtocolOptions_HeaderKeyFormat{
-				HeaderFormat: &corev3.Http1ProtocolOptions_HeaderKeyFormat_ProperCaseWords_{
-					ProperCaseWords: &corev3.Http1ProtocolOptions_HeaderKeyFormat_ProperCaseWords{},
-				},
-			}
-		case len(h.HeaderCases) > 0: // Envoy restores no names of ours; it can leave all names as they came
-			format, err := preservedCase()
-			if err != nil {
-				return err
-			}
-			o.HeaderKeyFormat = format
+	m.HttpProtocolOptions = &corev3.Http1ProtocolOptions{
+		AcceptHttp_10: h.AcceptHTTP10, AllowChunkedLength: h.AllowChunkedLength,
+		IgnoreHttp_11Upgrade: []*matcherv3.StringMatcher{{
+			MatchPattern: &matcherv3.StringMatcher_Prefix{Prefix: tlsUpgrade}, IgnoreCase: true,
+		}},
+	}
+	switch {
+	case h.ProperCase:
+		m.HttpProtocolOptions.HeaderKeyFormat = &corev3.Http1ProtocolOptions_HeaderKeyFormat{
+			HeaderFormat: &corev3.Http1ProtocolOptions_HeaderKeyFormat_ProperCaseWords_{
+				ProperCaseWords: &corev3.Http1ProtocolOptions_HeaderKeyFormat_ProperCaseWords{},
+			},
 		}
-		m.HttpProtocolOptions = o
+	case len(h.HeaderCases) > 0: // Envoy restores no names of ours; it can leave all names as they came
+		format, err := preservedCase()
+		if err != nil {
+			return err
+		}
+		m.HttpProtocolOptions.HeaderKeyFormat = format
 	}
 	if h.MaxConcurrentStreams != 0 {
 		m.Http2ProtocolOptions = &corev3.Http2ProtocolOptions{MaxConcurrentStreams: wrapperspb.UInt32(h.MaxConcurrentStreams)}
@@ -244,6 +251,7 @@ func filters(m *hcmv3.HttpConnectionManager, h *ir.HTTP) error {
 	if err := add(namedFilter(customResponseFilter, replies)); err != nil {
 		return err
 	}
+	m.HttpFilters = append(m.HttpFilters, keepFilter(len(h.LocalReplies) > 0))
 	if err := add(loopFilter()); err != nil {
 		return err
 	}

@@ -5,17 +5,66 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"sync"
 
 	xdscorev3 "github.com/cncf/xds/go/xds/core/v3"
 	xdsmatcherv3 "github.com/cncf/xds/go/xds/type/matcher/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	customresponsev3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/custom_response/v3"
+	headertometadatav3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/header_to_metadata/v3"
+	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
 	localresponsev3 "github.com/envoyproxy/go-control-plane/envoy/extensions/http/custom_response/local_response_policy/v3"
 	typematcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
+	"google.golang.org/protobuf/types/known/anypb"
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/chancery-dev/chancery/projector/ir"
 )
+
+// Envoy drops all headers of a response whose body it replaces. So a filter that sees the response
+// first copies those that clients need into the request's metadata, and the new response takes them
+// from there.
+
+// KeepFilter is the name of that filter and of its metadata. It is short because it is in every chain.
+const KeepFilter = "keep"
+
+// keptAlways are the headers that are kept for every status.
+var keptAlways = []string{
+	"access-control-allow-credentials", "access-control-allow-origin", "access-control-expose-headers",
+	"cache-control", "retry-after", "strict-transport-security", "vary", "www-authenticate",
+}
+
+// keptByStatus has the header that RFC 9110 asks of a status.
+var keptByStatus = map[uint32]string{405: "allow", 407: "proxy-authenticate", 416: "content-range"}
+
+// keptHeaders returns the headers that a replaced response with the status keeps.
+func keptHeaders(status uint32) []string {
+	if name, ok := keptByStatus[status]; ok {
+		return append(slices.Clip(keptAlways), name)
+	}
+	return keptAlways
+}
+
+// keepRules copies the headers that are kept for any status.
+var keepRules = sync.OnceValue(func() *anypb.Any {
+	config := &headertometadatav3.Config{}
+	for _, name := range slices.Concat(keptAlways, slices.Sorted(maps.Values(keptByStatus))) {
+		config.ResponseRules = append(config.ResponseRules, &headertometadatav3.Config_Rule{
+			Header: name, OnHeaderPresent: &headertometadatav3.Config_KeyValuePair{MetadataNamespace: KeepFilter, Key: name},
+		})
+	}
+	return packOwn(config)
+})
+
+// keepFilter returns the filter for a chain. Unless it is needed for all routes, it is empty and off,
+// and the routes that replace responses turn it on with rules of their own.
+func keepFilter(forAll bool) *hcmv3.HttpFilter {
+	config := keepRules()
+	if !forAll {
+		config = packOwn(&headertometadatav3.Config{})
+	}
+	return &hcmv3.HttpFilter{Name: KeepFilter, Disabled: !forAll, ConfigType: &hcmv3.HttpFilter_TypedConfig{TypedConfig: config}}
+}
 
 // replyMatcher replaces replies on one route, or on the routes of a chain that have none of
 // their own. Envoy has no such thing for its own replies alone: replies of the
@@ -32,11 +81,14 @@ func replyMatcher(rs []ir.LocalReply) (*customresponsev3.CustomResponse, error) 
 		if kind == "" && r.JSON != nil {
 			kind = "application/json"
 		}
-		reply := &localresponsev3.LocalResponsePolicy{BodyFormat: format}
+		var headers []ir.HeaderValue
 		if kind != "" {
-			reply.ResponseHeadersToAdd = addHeaders([]ir.HeaderValue{{Name: "content-type", Value: kind}})
+			headers = append(headers, ir.HeaderValue{Name: "content-type", Value: kind})
 		}
-		policy, err := packAny(reply)
+		for _, name := range keptHeaders(r.Status) { // Envoy leaves out those without a value
+			headers = append(headers, ir.HeaderValue{Name: name, Value: "%DYNAMIC_METADATA(" + KeepFilter + ":" + name + ")%"})
+		}
+		policy, err := packAny(&localresponsev3.LocalResponsePolicy{BodyFormat: format, ResponseHeadersToAdd: addHeaders(headers)})
 		if err != nil {
 			return nil, err
 		}

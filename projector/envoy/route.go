@@ -162,6 +162,7 @@ func routeFilters(r *ir.Route) (map[string]*anypb.Any, error) {
 		if err := set(customResponseFilter, m); err != nil {
 			return nil, err
 		}
+		out[KeepFilter] = keepRules()
 	}
 	for _, name := range slices.Sorted(maps.Keys(r.FilterSettings)) {
 		to, m, err := routeFilter(name, r.FilterSettings[name])

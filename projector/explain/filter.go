@@ -34,6 +34,9 @@ func (x *explainer) filters(l *listenerv3.Listener, v *routev3.VirtualHost, r *r
 		if strings.HasPrefix(f.Name, envoy.ShardHeader) { // part of finding the route
 			continue
 		}
+		if f.Name == envoy.KeepFilter { // part of custom_response
+			continue
+		}
 		one := Filter{Name: f.Name[strings.LastIndexByte(f.Name, '.')+1:], On: true}
 		own := r.TypedPerFilterConfig[f.Name]
 		if own == nil {

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
+	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 )
 
 // headers are the values of a request's headers, by lower-case name.
@@ -207,8 +208,10 @@ func (x *explainer) dropHopByHop() (done bool) {
 			delete(x.headers, name)
 		}
 	}
-	protocol, named := x.headers.get("upgrade")
-	if !named || !slices.Contains(options, "upgrade") || strings.EqualFold(protocol, "h2c") {
+	protocol, _ := x.headers.get("upgrade")
+	offers := x.upgradeOffers(protocol)
+	x.headers["upgrade"] = []string{strings.Join(offers, ",")}
+	if len(offers) == 0 || !slices.Contains(options, "upgrade") || strings.EqualFold(protocol, "h2c") {
 		delete(x.headers, "upgrade")
 		delete(x.headers, "connection")
 	}
@@ -216,6 +219,18 @@ func (x *explainer) dropHopByHop() (done bool) {
 		delete(x.headers, name)
 	}
 	return false
+}
+
+// upgradeOffers returns the protocols in an Upgrade header, without those that the chain ignores.
+func (x *explainer) upgradeOffers(header string) (offers []string) {
+	for offer := range strings.SplitSeq(header, ",") {
+		offer = strings.Trim(offer, " \t")
+		ignores := func(m *matcherv3.StringMatcher) bool { return strings.HasPrefix(lowerASCII(offer), m.GetPrefix()) }
+		if offer != "" && !slices.ContainsFunc(x.hcm.GetHttpProtocolOptions().GetIgnoreHttp_11Upgrade(), ignores) {
+			offers = append(offers, offer)
+		}
+	}
+	return offers
 }
 
 // setByEnvoy reports whether routes see a value of the header that Envoy makes up, or that it

@@ -15,6 +15,9 @@ type Defaults struct {
 	Before      []ir.Filter
 	BufferLimit uint32
 	Probes      []Probe
+	// Protected means that all protections that the resource asks for are in force, even if other
+	// settings of it are invalid.
+	Protected bool
 	// Rules is what the reader keeps for reading rules. It is opaque to all other code.
 	Rules any
 }

@@ -191,7 +191,8 @@ type World interface {
 	// Consul returns the settings of the ConsulResolver with the given name, as seen from a
 	// namespace. ok is false if there is none or it cannot be used.
 	Consul(namespace, name string) (ir.Consul, bool)
-	// TLS returns the TLS settings with the given name, as seen from a namespace.
+	// TLS returns the TLS settings with the given name, as seen from a namespace. If they exist but cannot
+	// be used, ok is false and the result has only their name and namespace.
 	TLS(namespace, name string) (*TLS, bool)
 	// Class reports whether Ingresses of the class with the given name are for this installation.
 	Class(name string) bool
