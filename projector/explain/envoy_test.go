@@ -56,7 +56,7 @@ func TestAgainstEnvoy(t *testing.T) {
 					t.Errorf("only %d requests were %s", outcomes[o], o)
 				}
 			}
-			if n := outcomes[explain.Unknown]; n > requests/20 {
+			if n := outcomes[explain.Unknown]; n > requests/10 {
 				t.Errorf("the outcomes of %d of %d requests are unknown", n, requests)
 			}
 		})

@@ -195,7 +195,8 @@ func (g generator) request(s *site) explain.Request {
 	switch g.IntN(60) {
 	case 0, 1, 2:
 		r.HTTP2 = false
-		add("upgrade", pick(g, "websocket", "websocket", "WebSocket", "h2c", "TLS/1.2", "other", "websocket, other", "h2c, websocket", ""))
+		add("upgrade", pick(g, "websocket", "websocket", "WebSocket", "h2c", "TLS/1.2", "other", "websocket, other", "h2c, websocket", "",
+			"TLS/1.2, websocket", "tls/1.0,h2c", "TLS", ",websocket"))
 		add("connection", pick(g, "upgrade", "Upgrade", "keep-alive, Upgrade", "keep-alive", "upgrade, x-a"))
 	case 3:
 		r.HTTP2 = false
@@ -242,7 +243,7 @@ func (g generator) path(m ir.Match) string {
 			return pick(g, "!", `"`, string(rune('$'+g.IntN('~'-'$'+1))), string(rune('$'+g.IntN('~'-'$'+1))))
 		}
 		return pick(g, "/", "/", "/", "/", "//", ".", "..", "/.", "/..", "/../", "/./", ";", ";p", "/..;", "/.;x/", `\`, "a", "b", "A", "admin", "pub",
-			"%2e", "%2E", "%2f", "%2F", "%5c", "%3b", "%61", "%", "%2", "%25", "%32", "%65", "e", "%C3%A9", "%c3%a9")
+			"%2e", "%2E", "%2f", "%2F", "%5c", "%3b", "%61", "%", "%2", "%25", "%00", "%32", "%65", "e", "%C3%A9", "%c3%a9")
 	}
 	path := m.Path
 	if m.PathKind == ir.PathRegex || path == "/é" && !g.oneIn(10) {

@@ -35,7 +35,7 @@ func headersOf(r Request) headers {
 			h[name] = append(h[name], value)
 		case h[name][0] == "":
 			h[name][0] = value
-		case value != "":
+		case value != "" || name == "cookie":
 			h[name][0] += separator + value
 		}
 	}
@@ -192,9 +192,18 @@ func (x *explainer) checkSize() {
 const maxConnectionOptions = 9
 
 // dropHopByHop removes the headers that concern only the client's connection, as Envoy does before
-// it looks for a route. An upgrade keeps its own. done means that the request ends here.
+// it looks for a route. An upgrade keeps most of them. done means that the request ends here.
 func (x *explainer) dropHopByHop() (done bool) {
+	for _, name := range []string{"keep-alive", "proxy-connection", "transfer-encoding"} {
+		delete(x.headers, name)
+	}
 	options := x.headers.tokens("connection")
+	if protocols, ok := x.upgradeOffers(); ok && slices.Contains(options, "upgrade") {
+		x.headers["upgrade"] = []string{protocols}
+		return false
+	}
+	delete(x.headers, "upgrade")
+	delete(x.headers, "connection")
 	if len(options) > maxConnectionOptions {
 		x.end(Refused, 400, "answered 400: the Connection header has more than %d elements", maxConnectionOptions)
 		return true
@@ -204,33 +213,39 @@ func (x *explainer) dropHopByHop() (done bool) {
 		case name[0] == ':' || slices.Contains([]string{"host", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto"}, name):
 			x.end(Refused, 400, "answered 400: the Connection header may not name %s", name)
 			return true
-		case !slices.Contains([]string{"close", "upgrade", "http2-settings", "te"}, name):
+		case !slices.Contains([]string{"close", "http2-settings", "te"}, name):
 			delete(x.headers, name)
 		}
-	}
-	protocol, _ := x.headers.get("upgrade")
-	offers := x.upgradeOffers(protocol)
-	x.headers["upgrade"] = []string{strings.Join(offers, ",")}
-	if len(offers) == 0 || !slices.Contains(options, "upgrade") || strings.EqualFold(protocol, "h2c") {
-		delete(x.headers, "upgrade")
-		delete(x.headers, "connection")
-	}
-	for _, name := range []string{"keep-alive", "proxy-connection", "transfer-encoding"} {
-		delete(x.headers, name)
 	}
 	return false
 }
 
-// upgradeOffers returns the protocols in an Upgrade header, without those that the chain ignores.
-func (x *explainer) upgradeOffers(header string) (offers []string) {
+// upgradeOffers returns the Upgrade header without the protocols that the chain ignores. ok is false
+// if there is no such header, or if Envoy ignores all of it.
+func (x *explainer) upgradeOffers() (protocols string, ok bool) {
+	header, sent := x.headers.get("upgrade")
+	ignored := x.hcm.GetHttpProtocolOptions().GetIgnoreHttp_11Upgrade()
+	switch {
+	case !sent || strings.EqualFold(header, "h2c"):
+		return "", false
+	case len(ignored) == 0:
+		return header, true
+	}
+	var offers []string
 	for offer := range strings.SplitSeq(header, ",") {
 		offer = strings.Trim(offer, " \t")
-		ignores := func(m *matcherv3.StringMatcher) bool { return strings.HasPrefix(lowerASCII(offer), m.GetPrefix()) }
-		if offer != "" && !slices.ContainsFunc(x.hcm.GetHttpProtocolOptions().GetIgnoreHttp_11Upgrade(), ignores) {
+		ignores := func(m *matcherv3.StringMatcher) bool {
+			ok, err := stringMatches(m, offer)
+			if err != nil {
+				x.unknown("the chain may ignore an upgrade to %s: %v", offer, err)
+			}
+			return ok
+		}
+		if offer != "" && !slices.ContainsFunc(ignored, ignores) {
 			offers = append(offers, offer)
 		}
 	}
-	return offers
+	return strings.Join(offers, ","), len(offers) > 0
 }
 
 // setByEnvoy reports whether routes see a value of the header that Envoy makes up, or that it

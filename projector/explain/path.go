@@ -23,14 +23,15 @@ type PathOptions struct {
 // /admin.
 func NormalisePath(sent string, o PathOptions) (normal string, ok bool) {
 	path, query := splitQuery(sent)
-	if strings.Contains(path, "%00") {
-		return "", false
-	}
 	if o.UnescapeSlashes {
 		path = slashUnescaper.Replace(path)
 	}
 	// Envoy looks for parameters before it unescapes, so /%2e%2e;x/ is no dot segment.
-	path = resolveDots(canonicalEscapes(dropDotParameters(path)))
+	path = dropDotParameters(path)
+	if strings.Contains(path, "%00") {
+		return "", false
+	}
+	path = resolveDots(canonicalEscapes(path))
 	if o.MergeSlashes {
 		path = mergeSlashes(path)
 	}

@@ -29,6 +29,7 @@ func TestNormalisePath(t *testing.T) {
 		{sent: `/pub\%2E./%61dmin`, want: "/admin"},
 		{sent: "/%%32e/é|", want: "/%252e/%C3%A9%7C"},
 		{sent: "/a%00"},
+		{sent: "/a/..;%00", want: "/"},
 		{sent: "/a?%00", want: "/a?%00"},
 		{sent: "/pub%2F..%2fadmin", want: "/pub%2F..%2fadmin"},
 		{sent: "/pub%2F..%2fadmin", options: unescape, want: "/admin"},
