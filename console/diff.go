@@ -52,7 +52,8 @@ type ObjectDiff struct {
 	Skipped     int64     `json:"skipped,omitempty" doc:"versions in between that were not recorded"`
 	// Hold is the newest decision in between about a hold on the object, or about its deletion.
 	Hold *Event `json:"hold,omitempty"`
-	// Parts lists the differing parts of the configuration.
+	// Parts lists the differing parts of the configuration that come from the object. Its change may
+	// also be the cause of the parts of others.
 	Parts []explain.Difference `json:"parts,omitempty"`
 	More  int                  `json:"more,omitempty" doc:"number of parts that are not listed"`
 }
@@ -99,13 +100,13 @@ func (s *server) compare(ctx context.Context, fleet string, from, to uint64) (*b
 	if err != nil {
 		return nil, s.ledgerProblem(ctx, err)
 	}
-	parts, err := s.revisionParts(ctx, fleet, &d, a, b)
-	if err != nil {
-		return nil, err
-	}
 	d.Objects = append(d.Objects, changes...)
 	if err := s.holdsBetween(ctx, &d, a.Position, b.Position); err != nil {
 		return nil, s.ledgerProblem(ctx, err)
+	}
+	parts, err := s.revisionParts(ctx, fleet, &d, a, b)
+	if err != nil {
+		return nil, err
 	}
 	for _, o := range parts {
 		x := d.object(o.Object)
@@ -181,6 +182,17 @@ func (d *Diff) object(key string) *ObjectDiff {
 	return &d.Objects[i]
 }
 
+// keys returns the keys of the objects that are listed so far.
+func (d *Diff) keys() []ledger.ObjectKey {
+	var keys []ledger.ObjectKey
+	for _, o := range d.Objects {
+		if k, err := ledger.ParseObjectKey(o.Object); err == nil {
+			keys = append(keys, k)
+		}
+	}
+	return keys
+}
+
 // holdsBetween adds what was decided about holds and deletions between two prefixes of the ledger,
 // in whichever order they come.
 func (s *server) holdsBetween(ctx context.Context, d *Diff, a, b ledger.Position) error {
@@ -239,16 +251,19 @@ func (s *server) revisionParts(ctx context.Context, fleet string, d *Diff, from,
 	return s.compareSnapshots(ctx, fleet, d, snapshots, to, from)
 }
 
-// compareSnapshots compares two snapshots. What is not compiled now comes from the
-// objects that a revision was made of.
+// compareSnapshots compares two snapshots; d lists the objects that changed. What is not
+// compiled now comes from the objects that a revision was made of.
 func (s *server) compareSnapshots(ctx context.Context, fleet string, d *Diff, snapshots [2]*projector.Snapshot, revisions ...federation.RevisionState) ([]explain.ObjectDifference, error) {
 	var failed error
 	var then []*moment // of the revisions, once they are needed
+	edited := d.keys()
 	parts, err := explain.Compare(snapshots[0], snapshots[1], func(t projector.ResourceType, name string) (out []ledger.ObjectKey) {
 		if failed == nil {
 			out, failed = s.sourcesOf(ctx, fleet, t, name)
 		}
-		if len(out) > 0 || failed != nil {
+		// A listener may differ because of an object that has been deleted, or that is now part of another.
+		unexplained := t == projector.Listeners && !slices.ContainsFunc(out, func(k ledger.ObjectKey) bool { return slices.Contains(edited, k) })
+		if len(out) > 0 && !unexplained || failed != nil {
 			return out
 		}
 		for ; len(revisions) > 0; revisions = revisions[1:] {
@@ -260,12 +275,13 @@ func (s *server) compareSnapshots(ctx context.Context, fleet string, d *Diff, sn
 			then = append(then, m)
 		}
 		for _, m := range then {
-			if failed = m.inspect("", func(in hub.Inside) { out = in.Compiler.Sources(t, name) }); len(out) > 0 || failed != nil {
+			failed = m.inspect("", func(in hub.Inside) { out = slices.Concat(out, in.Compiler.Sources(t, name)) })
+			if failed != nil {
 				break
 			}
 		}
 		return out
-	})
+	}, edited...)
 	switch {
 	case failed != nil:
 		return nil, failed

@@ -353,6 +353,9 @@ func (s *server) preview(ctx context.Context, p command.RollbackPlan) (out Rollb
 		out.Problems = append(out.Problems, findingOf(f.Finding, &f.Object))
 	}
 	d := Diff{Same: p.Before == p.After}
+	for _, o := range p.Objects {
+		d.Objects = append(d.Objects, ObjectDiff{Object: o.Object.String()})
+	}
 	if len(p.Objects) > 0 || p.Pin {
 		if out.Effect, err = s.parts(ctx, string(p.Fleet), &d, p.Before, p.After); err != nil {
 			return out, err

@@ -31,35 +31,33 @@ var signs = map[explain.Change]string{explain.Added: "+", explain.Removed: "-", 
 
 func diffText(b *strings.Builder, d console.Diff, o Options) {
 	head := fmt.Sprintf("%s (%s) and %s (%s)", revision(d.From), short(d.FromFingerprint), revision(d.To), short(d.ToFingerprint))
-	if d.Same {
+	var total partCounts
+	for _, x := range d.Objects {
+		total.add(x.Parts, x.More)
+	}
+	unlisted := noEffect // what is said of an object without parts
+	switch {
+	case d.Same:
 		b.WriteString(head + " are the same.\n")
-	} else {
-		counts := map[explain.Kind]int{}
-		for _, x := range d.Objects {
-			for _, p := range x.Parts {
-				counts[p.Kind]++
-			}
-		}
-		b.WriteString(head + " differ")
-		sep := ": "
-		for _, k := range []explain.Kind{explain.ListenerPart, explain.HostPart, explain.RoutePart, explain.UpstreamPart, explain.NeedPart} {
-			if counts[k] > 0 {
-				b.WriteString(sep + count(counts[k], string(k)))
-				sep = ", "
-			}
-		}
-		b.WriteString(".\n")
+	case !d.Compared:
+		b.WriteString(head + " differ.\n")
+		unlisted = ""
+	case total.none():
+		b.WriteString(head + " differ: " + onlyArranged + ".\n")
+	default:
+		b.WriteString(head + " differ: " + total.byKind() + ".\n")
+		unlisted = mayBeACause
 	}
 	for _, h := range d.Holds {
 		fmt.Fprintf(b, "\n%s\n", decided(h))
 	}
 	for _, x := range d.Objects {
 		b.WriteByte('\n')
-		diffObject(b, x, d.Compared, o)
+		diffObject(b, x, unlisted, o)
 	}
 }
 
-func diffObject(b *strings.Builder, x console.ObjectDiff, compared bool, o Options) {
+func diffObject(b *strings.Builder, x console.ObjectDiff, unlisted string, o Options) {
 	name, sign := x.Object, "~"
 	switch {
 	case name == "":
@@ -89,8 +87,8 @@ func diffObject(b *strings.Builder, x console.ObjectDiff, compared bool, o Optio
 	if x.Hold != nil {
 		b.WriteString("    " + decided(*x.Hold) + "\n")
 	}
-	if len(x.Parts) == 0 && compared {
-		b.WriteString("    no effect on what is served\n")
+	if len(x.Parts) == 0 && unlisted != "" {
+		b.WriteString("    " + unlisted + "\n")
 	}
 	partsText(b, x.Parts, x.More, o)
 }

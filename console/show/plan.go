@@ -1,12 +1,12 @@
 package show
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"strings"
 
 	"github.com/chancery-dev/chancery/console"
-	"github.com/chancery-dev/chancery/projector/explain"
 	"github.com/chancery-dev/chancery/projector/plan"
 )
 
@@ -72,8 +72,8 @@ func planObject(b *strings.Builder, x plan.Effect, place string, o Options) {
 		b.WriteString(": " + Clean(x.Why))
 	}
 	b.WriteByte('\n')
-	if len(x.Parts) == 0 && x.Key != "" {
-		b.WriteString("    no effect on what is served\n")
+	if len(x.Parts) == 0 && x.What != plan.Unchanged {
+		b.WriteString("    " + indirectEffects[x.Indirect] + "\n")
 	}
 	partsText(b, x.Parts, x.More, o)
 	for _, f := range x.Findings {
@@ -86,6 +86,8 @@ func planObject(b *strings.Builder, x plan.Effect, place string, o Options) {
 		planFinding(b, f, "no longer: ")
 	}
 }
+
+var indirectEffects = map[plan.Indirect]string{plan.NoEffect: noEffect, plan.Causes: isACause, plan.MayBeACause: mayBeACause}
 
 func planFinding(b *strings.Builder, f plan.Remark, prefix string) {
 	b.WriteString("    " + prefix + string(f.Code))
@@ -113,24 +115,9 @@ func planSummary(b *strings.Builder, p FilePlan) {
 		b.WriteString("What is served would stay as it is.\n")
 		return
 	}
-	parts := map[explain.Kind]map[explain.Change]int{}
+	var total partCounts
 	for _, x := range p.Objects {
-		for _, d := range x.Parts {
-			if parts[d.Kind] == nil {
-				parts[d.Kind] = map[explain.Change]int{}
-			}
-			parts[d.Kind][d.Change]++
-		}
+		total.add(x.Parts, x.More)
 	}
-	b.WriteString("Effect: ")
-	sep := ""
-	for _, k := range []explain.Kind{explain.ListenerPart, explain.HostPart, explain.RoutePart, explain.UpstreamPart, explain.NeedPart} {
-		for _, c := range []explain.Change{explain.Added, explain.Removed, explain.Changed} {
-			if n := parts[k][c]; n > 0 {
-				fmt.Fprintf(b, "%s%s %s", sep, count(n, string(k)), c)
-				sep = ", "
-			}
-		}
-	}
-	fmt.Fprintf(b, "; %d → %s.\n", p.RoutesBefore, count(p.Routes, "route"))
+	fmt.Fprintf(b, "Effect: %s; %d → %s.\n", cmp.Or(total.byChange(), onlyArranged), p.RoutesBefore, count(p.Routes, "route"))
 }

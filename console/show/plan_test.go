@@ -29,6 +29,8 @@ func TestPlanOfFiles(t *testing.T) {
 					Parts: []explain.Difference{{Kind: explain.RoutePart, Change: explain.Added, Name: "prefix /x", On: "* of table"}},
 					Fixed: []plan.Remark{{Code: "CHY0002", Severity: "error", Message: "was wrong"}},
 				},
+				{Key: "east:Module/default/ambassador", What: plan.Changed, Indirect: plan.Causes},
+				{Key: "east:Service/default/web", What: plan.Changed, Indirect: plan.MayBeACause},
 				{Key: "east:Mapping/default/touched", Before: "accepted", State: "accepted", Findings: []plan.Remark{{Code: "CHY3004", Severity: "warning", Message: "cannot be reached"}}},
 			}},
 		},
@@ -36,6 +38,9 @@ func TestPlanOfFiles(t *testing.T) {
 		Unread: []show.LintFinding{{File: "bad.yaml", Line: 4, Code: "CHY0001", Severity: "error", Message: "is not YAML", Remedy: "correct the document"}},
 	}
 	for name, p := range map[string]show.FilePlan{
+		"plan-files-arranged": {FilePlan: console.FilePlan{Cluster: "east", Against: "live", Plan: plan.Plan{
+			Routes: 302, RoutesBefore: 302, Objects: []plan.Effect{{Key: "east:Mapping/default/web", What: plan.Changed}},
+		}}},
 		"plan-files": p, "plan-files-same": {FilePlan: console.FilePlan{Cluster: "east", Against: "r4", Plan: plan.Plan{Same: true, Routes: 4, RoutesBefore: 4}}},
 	} {
 		var all bytes.Buffer

@@ -184,9 +184,12 @@ func rollbackEffect(b *strings.Builder, p console.RollbackPreview, o Options) {
 	case p.Before == p.After:
 		b.WriteString("\nWhat is served does not change.\n")
 		return
+	case len(p.Counts) == 0:
+		fmt.Fprintf(b, "\nIt is sent to %s: %s.\n", on, onlyArranged)
+		return
 	}
 	var parts []string
-	for _, k := range []explain.Kind{explain.ListenerPart, explain.HostPart, explain.RoutePart, explain.UpstreamPart, explain.NeedPart} {
+	for _, k := range explain.Kinds {
 		if n := p.Counts[string(k)]; n > 0 {
 			parts = append(parts, count(n, string(k)))
 		}

@@ -17,6 +17,9 @@ func describeAction(r *routev3.Route) string {
 	case *routev3.Route_Route:
 		var names []string
 		for _, w := range weighted(a.Route) {
+			if w.share < 100 {
+				w.name += fmt.Sprintf(" (%.4g %%)", w.share)
+			}
 			names = append(names, w.name)
 		}
 		return "to " + strings.Join(names, " or ")

@@ -101,7 +101,24 @@ func TestCompare(t *testing.T) {
 				p[0] = table(host("a", forward("y", "/y", 100), forward("x", "/x", 100)), host("b", forward("x", "/x", 100)))
 				return p
 			},
-			[]string{"Host/a: host changed a on table: the order of its routes"},
+			nil, // no request matches both
+		},
+		"a route changes, and its place": {
+			func(p []any) []any {
+				p[0] = table(host("a", forward("y", "/", 100), forward("x", "/x", 100)), host("b", forward("x", "/x", 100)))
+				return p
+			},
+			[]string{"Mapping/y: route changed prefix / to y on a of table: prefix /y → prefix /; now tried before prefix /x to x"},
+		},
+		"weights": {
+			func(p []any) []any {
+				y := changedRoute(func(r *ir.Route) {
+					r.Action.Forward = []ir.Weighted{{Upstream: "x", Weight: 1}, {Upstream: "y", Weight: 3}}
+				})
+				p[0] = table(host("a", forward("x", "/x", 100), y), host("b", forward("x", "/x", 100)))
+				return p
+			},
+			[]string{"Mapping/y: route changed prefix /y to x (25 %) or y (75 %) on a of table: to y → to x (25 %) or y (75 %)"},
 		},
 		"a host's own settings": {
 			func(p []any) []any {
@@ -143,7 +160,7 @@ func TestCompare(t *testing.T) {
 					{Cluster: "east", Group: "getambassador.io", Kind: "Listener", Namespace: "default", Name: name},
 				}
 			}
-			got, err := explain.Compare(snapshot(t, base()...), snapshot(t, c.change(base())...), sources)
+			got, err := explain.Compare(snapshot(t, base()...), snapshot(t, c.change(base())...), sources, sources(projector.Listeners, "l")[1])
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -154,8 +171,8 @@ func TestCompare(t *testing.T) {
 	}
 }
 
-// TestCompareAll: snapshots are said to differ exactly where they do, and what
-// is added one way is removed the other.
+// TestCompareAll: snapshots are said to differ if they answer a request differently, and not if they
+// are the same. What is added one way is removed the other.
 func TestCompareAll(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		draw := func(label string) *projector.Snapshot {
@@ -174,7 +191,11 @@ func TestCompareAll(t *testing.T) {
 				}
 				hosts = append(hosts, v)
 			}
-			r, err := envoy.Routes(table(hosts...))
+			r, err := envoy.Listener(ir.Listener{
+				Name: "l", Address: "0.0.0.0", Port: 8080, Chains: []ir.Chain{chain("c", ir.Chain{HTTP: &ir.HTTP{Routes: "table"}})},
+			})
+			put(projector.Listeners, r, err)
+			r, err = envoy.Routes(table(hosts...))
 			put(projector.Routes, r, err)
 			for _, name := range rapid.SliceOfDistinct(rapid.SampledFrom([]string{"x", "y", "u"}), rapid.ID).Draw(t, label+" upstreams") {
 				r, err := envoy.Upstream(upstream(name, time.Duration(rapid.IntRange(1, 2).Draw(t, label+" connect"))*time.Second))
@@ -191,8 +212,18 @@ func TestCompareAll(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if same := a.Fingerprint() == b.Fingerprint(); same != (len(forth) == 0) {
-			t.Fatalf("same %v, and %d objects differ: %q", same, len(forth), lines(forth))
+		if a.Fingerprint() == b.Fingerprint() && len(forth) > 0 {
+			t.Fatalf("the same snapshots differ: %q", lines(forth))
+		}
+		for _, host := range []string{"a", "b", "c"} {
+			for _, path := range []string{"/", "/a", "/b"} {
+				r := explain.Request{Method: "GET", Scheme: "http", Authority: host, Path: path}
+				x, errX := explain.Explain(explain.Question{Request: r, Snapshot: a})
+				y, errY := explain.Explain(explain.Question{Request: r, Snapshot: b})
+				if errX != nil || errY != nil || len(forth) == 0 && predicted(x) != predicted(y) {
+					t.Fatalf("nothing differs, and %s%s is %s, %v; then %s, %v", host, path, x.Sentence, errX, y.Sentence, errY)
+				}
+			}
 		}
 		count := func(ds []explain.ObjectDifference) map[explain.Change]int {
 			out := map[explain.Change]int{}
@@ -204,7 +235,7 @@ func TestCompareAll(t *testing.T) {
 			return out
 		}
 		f, g := count(forth), count(back)
-		if f[explain.Added] != g[explain.Removed] || f[explain.Removed] != g[explain.Added] || f[explain.Changed] != g[explain.Changed] {
+		if f[explain.Added] != g[explain.Removed] || f[explain.Removed] != g[explain.Added] {
 			t.Fatalf("forth %v, back %v", lines(forth), lines(back))
 		}
 	})
@@ -213,8 +244,8 @@ func TestCompareAll(t *testing.T) {
 // TestCompareLimit: an object that makes a thousand routes does not fill a screen.
 func TestCompareLimit(t *testing.T) {
 	var routes []ir.Route
-	for range 1000 {
-		routes = append(routes, forward("x", "/", 100))
+	for i := range 1000 {
+		routes = append(routes, forward("x", fmt.Sprint("/", i), 100))
 	}
 	got, err := explain.Compare(projector.EmptySnapshot(), snapshot(t, table(host("a", routes...))), nil)
 	if err != nil {

@@ -35,6 +35,16 @@ const (
 	Unchanged What = "" // not changed itself
 )
 
+// Indirect says whether the change of an object without Parts causes those of other objects.
+type Indirect string
+
+// The values of Indirect.
+const (
+	NoEffect    Indirect = ""
+	Causes      Indirect = "yes"
+	MayBeACause Indirect = "maybe" // it is one of several changes that do so together
+)
+
 // Plan is the predicted effect of a change.
 type Plan struct {
 	// Same means that the configuration would stay the same, byte for byte.
@@ -43,7 +53,7 @@ type Plan struct {
 	RoutesBefore int    `json:"routesBefore"`
 	Routes       int    `json:"routes"`
 	// Objects has, sorted by key, the objects that would change, that would be served differently,
-	// or that would have other findings.
+	// that would have other findings, or that are put unchanged and have errors.
 	Objects []Effect `json:"objects"`
 }
 
@@ -59,7 +69,10 @@ type Effect struct {
 	Why    string                `json:"why,omitempty" doc:"why it is ignored, if it is"`
 	Parts  []explain.Difference  `json:"parts,omitempty"`
 	More   int                   `json:"more,omitempty" doc:"parts that are not listed"`
-	// Findings has all findings of an object that changes, and the new findings of any other.
+	// Indirect is set if the object has no Parts, and its change still has an effect, as that of a default has.
+	Indirect Indirect `json:"indirect,omitempty" enum:"yes,maybe"`
+	// Findings has all findings of an object that changes, the errors of one that is put unchanged, and
+	// the new findings of any other.
 	Findings []Remark `json:"findings,omitempty"`
 	// Fixed has the current findings that would disappear.
 	Fixed []Remark `json:"fixed,omitempty"`
@@ -93,6 +106,11 @@ func (p Plan) Errors() int {
 // The cost is that of a full compile of the base.
 func Make(base compile.Inputs, change Change) (Plan, error) {
 	changes, what := change.of(base.Objects)
+	for _, o := range change.Put {
+		if _, changed := what[o.Key]; !changed {
+			what[o.Key] = Unchanged
+		}
+	}
 	return of(base, changes, what, compile.Planned(readers.All, base, changes))
 }
 
@@ -130,12 +148,13 @@ func of(base compile.Inputs, changes []projector.Change, what map[ledger.ObjectK
 		Fingerprint: after.Snapshot.Fingerprint().String(), RoutesBefore: before.Routes, Routes: after.Routes,
 		Objects: []Effect{},
 	}
+	var edited []ledger.ObjectKey
+	for _, c := range changes {
+		edited = append(edited, c.Key)
+	}
 	parts, err := explain.Compare(before.Snapshot, after.Snapshot, func(t projector.ResourceType, name string) []ledger.ObjectKey {
-		if keys := compiler.Sources(t, name); len(keys) > 0 {
-			return keys
-		}
-		return sources[ref{t, name}]
-	})
+		return slices.Concat(sources[ref{t, name}], compiler.Sources(t, name))
+	}, edited...)
 	if err != nil {
 		return out, err
 	}
@@ -146,8 +165,8 @@ func of(base compile.Inputs, changes []projector.Change, what map[ledger.ObjectK
 		}
 		return objects[key]
 	}
-	for k, w := range what {
-		at(k.String()).What = w
+	for _, k := range edited {
+		at(k.String()).What = what[k]
 	}
 	for _, d := range parts {
 		o := at(d.Object)
@@ -172,6 +191,12 @@ func of(base compile.Inputs, changes []projector.Change, what map[ledger.ObjectK
 		o.Findings = append(o.Findings, remarkOf(projector.Finding{Code: projector.CodeInternal, Severity: projector.Error, Message: p.String()}))
 	}
 	states(objects, old, compiler)
+	if len(parts) > 0 {
+		unlisted := slices.DeleteFunc(slices.Clone(changes), func(c projector.Change) bool { return len(at(c.Key.String()).Parts) > 0 })
+		for k, effect := range indirectEffects(compiler, base.Objects, unlisted) {
+			at(k.String()).Indirect = effect
+		}
+	}
 	for _, key := range slices.Sorted(maps.Keys(objects)) {
 		out.Objects = append(out.Objects, *objects[key])
 	}
@@ -188,9 +213,9 @@ func addFindings(now, old map[ledger.ObjectKey]projector.ObjectReport, what map[
 	}
 	for _, k := range keys {
 		was, is := old[k].Findings, now[k].Findings
-		_, changes := what[k]
+		change, named := what[k]
 		for _, f := range is {
-			if changes || !contains(was, f) {
+			if change != Unchanged || named && f.Severity == projector.Error || !contains(was, f) {
 				o := at(k.String())
 				o.Findings = append(o.Findings, remarkOf(f))
 			}
@@ -243,12 +268,11 @@ type ref struct {
 	name string
 }
 
-// sourcesOf notes what the needs of a snapshot come from: of one that goes
-// nobody knows afterwards. Routes name their objects themselves, and upstreams
-// are found by their routes.
+// sourcesOf notes the objects that the resources of a snapshot come from, before the compiler forgets
+// those that a change removes. Routes name their objects themselves.
 func sourcesOf(c compile.Compiler, s *projector.Snapshot) map[ref][]ledger.ObjectKey {
 	out := map[ref][]ledger.ObjectKey{}
-	for _, t := range []projector.ResourceType{projector.Listeners, projector.EndpointNeeds, projector.SecretNeeds} {
+	for _, t := range []projector.ResourceType{projector.Listeners, projector.Upstreams, projector.EndpointNeeds, projector.SecretNeeds} {
 		for r := range s.All(t) {
 			out[ref{t, r.Name}] = c.Sources(t, r.Name)
 		}

@@ -92,6 +92,12 @@ func TestMake(t *testing.T) {
 			[]string{"Mapping/wrong new: →rejected", "  says error CHY0002"},
 			1,
 		},
+		"one that is wrong already": {
+			base(wrong),
+			plan.Change{Put: []*projector.Object{wrong}},
+			[]string{"Mapping/wrong : rejected→rejected", "  says error CHY0002"},
+			1,
+		},
 		"one that was wrong": {
 			base(wrong),
 			plan.Change{Put: []*projector.Object{mapping("wrong", "/right/", "web")}},
@@ -207,7 +213,7 @@ func TestPlanIsWhatHappens(t *testing.T) {
 		}
 		in.Objects = list
 		again, err := plan.Make(in, change)
-		if err != nil || !again.Same || len(again.Objects) > 0 {
+		if err != nil || !again.Same || len(again.Objects) > again.Errors() {
 			b, _ := json.Marshal(again)
 			t.Fatalf("the second time: %s, %v", b, err)
 		}
