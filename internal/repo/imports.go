@@ -33,7 +33,7 @@ var may = map[string][]string{
 	"projector/envoy":        {"projector", "projector/ir"},
 	// The compiler knows no API: package readers has them.
 	"projector/compile":   {"ledger", "projector", "projector/envoy", "projector/ir", "projector/routing"},
-	"projector/explain":   {"ledger", "projector", "projector/ir", "projector/envoy"},
+	"projector/explain":   {"ledger", "projector", "projector/ir", "projector/envoy", "projector/kinds"},
 	"projector/plan":      {"ledger", "projector", "projector/compile", "projector/readers", "projector/envoy", "projector/explain"},
 	"projector/snapshots": {"internal/boltfile", "internal/disk", "projector", "projector/ir", "ledger"},
 

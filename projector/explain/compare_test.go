@@ -14,6 +14,7 @@ import (
 	"github.com/chancery-dev/chancery/projector/envoy"
 	"github.com/chancery-dev/chancery/projector/explain"
 	"github.com/chancery-dev/chancery/projector/ir"
+	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
 func table(hosts ...ir.VirtualHost) ir.RouteTable {
@@ -272,5 +273,16 @@ func BenchmarkExplain(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		ask(b, s, "http://h/p9999/", nil)
+	}
+}
+
+// TestKindsHaveOneGroup: the source of a route names a kind without its group, which explain looks up.
+func TestKindsHaveOneGroup(t *testing.T) {
+	groups := map[string]string{}
+	for k := range kinds.All {
+		if other, twice := groups[k.Kind]; twice {
+			t.Errorf("%s is a kind of %q and of %q: ir.Source needs the group", k.Kind, k.Group, other)
+		}
+		groups[k.Kind] = k.Group
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/envoy"
+	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
 // table returns the route configuration of the chain, nil if it has none.
@@ -157,8 +158,14 @@ type resourceName struct{ cluster, kind, namespace, name string }
 // sourceMetadata is the key under which projector/envoy names the source.
 const sourceMetadata = "chancery"
 
-// groups are those of the kinds that configuration comes from.
-var groups = map[string]string{"Ingress": "networking.k8s.io", "Service": "", "Secret": ""}
+// groups has the API group of each kind, which the metadata leaves out. No two kinds have the same name.
+var groups = func() map[string]string {
+	out := map[string]string{}
+	for k := range kinds.All {
+		out[k.Kind] = k.Group
+	}
+	return out
+}()
 
 func sourceOf(m *corev3.Metadata) (k ledger.ObjectKey, resource string, ok bool) {
 	s := m.GetFilterMetadata()[sourceMetadata]
@@ -167,10 +174,6 @@ func sourceOf(m *corev3.Metadata) (k ledger.ObjectKey, resource string, ok bool)
 	}
 	text := func(name string) string { return s.Fields[name].GetStringValue() }
 	k = ledger.ObjectKey{Cluster: ledger.ClusterName(text("cluster")), Kind: text("kind"), Namespace: text("namespace"), Name: text("name")}
-	group, known := groups[k.Kind]
-	if !known {
-		group = "getambassador.io"
-	}
-	k.Group = group
+	k.Group = groups[k.Kind]
 	return k, fmt.Sprintf("%s %s/%s of %s", k.Kind, k.Namespace, k.Name, k.Cluster), true
 }
