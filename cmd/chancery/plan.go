@@ -46,7 +46,8 @@ With --prune, other objects of the same kinds in the same namespaces are deleted
 except Secrets. Secret values are not compared. Envoy validates the change only
 when it is applied.
 
-Exit code 0: nothing would change. 2: something would change. 3: there are errors.`,
+Exit code 0: nothing would change. 2: something would change. 3: there are errors,
+also in objects that the files leave as they are.`,
 		Args: cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			g, err := globalsOf(cmd)

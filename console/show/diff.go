@@ -88,7 +88,7 @@ func diffObject(b *strings.Builder, x console.ObjectDiff, unlisted string, o Opt
 		b.WriteString("    " + decided(*x.Hold) + "\n")
 	}
 	if len(x.Parts) == 0 && unlisted != "" {
-		b.WriteString("    " + unlisted + "\n")
+		b.WriteString("    " + unlistedText(x.Object, unlisted) + "\n")
 	}
 	partsText(b, x.Parts, x.More, o)
 }

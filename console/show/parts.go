@@ -14,6 +14,19 @@ const (
 	mayBeACause = "may cause differences that are listed under other objects"
 )
 
+// isLive is said of a Secret in place of noEffect.
+const isLive = "no effect on the configuration; a certificate in it that is in use is replaced at once"
+
+// unlistedText returns what to say of an object, given what holds for its effect on the configuration.
+func unlistedText(key, text string) string {
+	if text == noEffect && isSecret(key) {
+		return isLive
+	}
+	return text
+}
+
+func isSecret(key string) bool { return strings.Contains(key, ":Secret/") }
+
 // onlyArranged is said of configurations whose bytes differ, and no part.
 const onlyArranged = "the routes are arranged differently, and answer every request as before"
 

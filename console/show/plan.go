@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/chancery-dev/chancery/console"
@@ -73,7 +74,7 @@ func planObject(b *strings.Builder, x plan.Effect, place string, o Options) {
 	}
 	b.WriteByte('\n')
 	if len(x.Parts) == 0 && x.What != plan.Unchanged {
-		b.WriteString("    " + indirectEffects[x.Indirect] + "\n")
+		b.WriteString("    " + unlistedText(x.Key, indirectEffects[x.Indirect]) + "\n")
 	}
 	partsText(b, x.Parts, x.More, o)
 	for _, f := range x.Findings {
@@ -111,6 +112,10 @@ func planSummary(b *strings.Builder, p FilePlan) {
 	}
 	fmt.Fprintf(b, "Against %s of cluster %s: %s, %d changed, %d deleted.\n", Clean(p.Against), Clean(p.Cluster),
 		count(changes[plan.New], "new object"), changes[plan.Changed], changes[plan.Deleted])
+	if p.Same && slices.ContainsFunc(p.Objects, func(x plan.Effect) bool { return x.What != plan.Unchanged && isSecret(x.Key) }) {
+		b.WriteString("The configuration would stay as it is.\n")
+		return
+	}
 	if p.Same {
 		b.WriteString("What is served would stay as it is.\n")
 		return

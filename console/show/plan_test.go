@@ -38,6 +38,9 @@ func TestPlanOfFiles(t *testing.T) {
 		Unread: []show.LintFinding{{File: "bad.yaml", Line: 4, Code: "CHY0001", Severity: "error", Message: "is not YAML", Remedy: "correct the document"}},
 	}
 	for name, p := range map[string]show.FilePlan{
+		"plan-files-secret": {FilePlan: console.FilePlan{Cluster: "east", Against: "live", Plan: plan.Plan{
+			Same: true, Objects: []plan.Effect{{Key: "east:Secret/default/certificate", What: plan.Changed}},
+		}}},
 		"plan-files-arranged": {FilePlan: console.FilePlan{Cluster: "east", Against: "live", Plan: plan.Plan{
 			Routes: 302, RoutesBefore: 302, Objects: []plan.Effect{{Key: "east:Mapping/default/web", What: plan.Changed}},
 		}}},
