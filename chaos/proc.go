@@ -505,7 +505,7 @@ func (p *proc) unsettled() string {
 	if !p.up || p.disk.Size() != p.w.truth.Size() || p.lost {
 		return fmt.Sprintf("%s has %d records, %d are acknowledged", p.name, p.disk.Size(), p.w.truth.Size())
 	}
-	if p.hub.core.Fleet(fleetName).Followed() < uint64(len(p.w.truth.state.Fleet(fleetName).Revisions)) {
+	if p.hub.core.Fleet(fleetName).Followed() < p.w.truth.state.Fleet(fleetName).Revisions.Len() {
 		return p.name + " has not compiled every revision"
 	}
 	return ""

@@ -1,7 +1,6 @@
 package console
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -451,39 +450,47 @@ func (c change) outcome(in hub.Inside) string {
 	if o := in.Objects.Get(c.key); o != nil && uint64(o.Position) == c.Position && r.Digest == o.Digest && r.State != projector.Accepted {
 		return string(r.State)
 	}
-	all := in.Fleet.Revisions
-	i, _ := slices.BinarySearchFunc(all, c.served, func(r *federation.RevisionState, at uint64) int { return cmp.Compare(uint64(r.Position), at) })
-	if i == len(all) {
+	revision := in.Fleet.Revision(in.Fleet.Revisions.Search(ledger.Position(c.served)))
+	if revision == nil {
 		return ""
 	}
 	has := func(r *federation.RevisionState) bool { return c.next == 0 || uint64(r.Position) < c.next }
-	fate := func() string { return in.Fleet.Fate(all[i]) }
+	fate := func() string { return in.Fleet.Fate(revision) }
 	digest, _ := ledger.ParseDigest(c.Digest)
 	refusal := in.Fleet.Refused[c.key]
 	blamed := !digest.IsZero() && refusal.Of(digest) != nil
 	// A revision may have been refused for what others changed. Then a later one has the change, and some in between
 	// may serve the last good version.
 	passed := func() bool {
-		_, kept := all[i].Kept[c.key]
-		later := slices.ContainsFunc(all[i+1:min(i+maxRetried, len(all))], func(r *federation.RevisionState) bool {
-			_, held := r.Held[c.key]
-			return has(r) && !held && r.Targeted
-		})
-		return fate() == "replaced" || !all[i].Has(c.key, ledger.Position(c.served)) || fate() == "halted" && later || !blamed && (kept || all[i].Refused())
+		_, kept := revision.Kept[c.key]
+		later := false
+		for n := revision.Revision + 1; n < revision.Revision+maxRetried && in.Fleet.Revision(n) != nil; n++ {
+			retry := in.Fleet.Revision(n)
+			_, held := retry.Held[c.key]
+			later = later || has(retry) && !held && retry.Targeted
+		}
+		lacks := fate() == "replaced" || !revision.Has(c.key, ledger.Position(c.served))
+		retried := fate() == "halted" && later
+		refusedForOthers := !blamed && (kept || revision.Refused())
+		return lacks || retried || refusedForOthers
 	}
-	for i+1 < len(all) && has(all[i+1]) && passed() {
-		i++
+	for {
+		next := in.Fleet.Revision(revision.Revision + 1)
+		if next == nil || !has(next) || !passed() {
+			break
+		}
+		revision = next
 	}
-	name := fmt.Sprintf("r%d", all[i].Revision)
+	name := fmt.Sprintf("r%d", revision.Revision)
 	if len(in.Views) > 1 {
 		name += " of " + string(in.Fleet.Name)
 	}
-	_, kept := all[i].Kept[c.key]
-	_, held := all[i].Held[c.key]
+	_, kept := revision.Kept[c.key]
+	_, held := revision.Held[c.key]
 	switch {
-	case !has(all[i]):
+	case !has(revision):
 		return "replaced"
-	case !all[i].Has(c.key, ledger.Position(c.served)):
+	case !revision.Has(c.key, ledger.Position(c.served)):
 		return "waiting"
 	case (kept || held) && c.Type == "delete":
 		return name + " still serves it"

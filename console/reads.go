@@ -111,8 +111,8 @@ func (s *server) registerReads(api huma.API) {
 		) (*body[List[Revision]], error) {
 			all := 0
 			out, err := listAll(ctx, s, p.Fleet, func(in hub.Inside) (revisions []Revision) {
-				all += len(in.Fleet.Revisions)
-				for _, r := range slices.Backward(in.Fleet.Revisions) {
+				all += int(in.Fleet.Revisions.Len())
+				for r := range in.Fleet.Revisions.Backward() {
 					if len(revisions) == p.Limit {
 						break
 					}

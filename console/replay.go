@@ -39,7 +39,7 @@ func (s *server) registerReplay(api huma.API) {
 		if p.Body.Fleet, err = s.fleetOf(ctx, p.Body.Fleet, p.Body.Cluster); err != nil {
 			return nil, err
 		}
-		if err := s.inspect(ctx, p.Body.Fleet, func(in hub.Inside) { q.Fleet, newest = in.Fleet.Name, uint64(len(in.Fleet.Revisions)) }); err != nil {
+		if err := s.inspect(ctx, p.Body.Fleet, func(in hub.Inside) { q.Fleet, newest = in.Fleet.Name, in.Fleet.Revisions.Len() }); err != nil {
 			return nil, err
 		}
 		if most := max(q.From, q.To); most > newest || newest == 0 {

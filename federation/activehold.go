@@ -67,12 +67,19 @@ func (f *FleetState) undo(h Hold) {
 	if h.Kind == Freeze {
 		return
 	}
-	for n := h.From; n > h.Revision; n-- {
-		r := f.Revision(n)
+	back := h.From // the newest revision that is not undone
+	for ; back > h.Revision; back-- {
+		r := f.Revision(back)
 		if r == nil || h.Revision == 0 && r.Position <= h.Position {
-			return
+			break
 		}
-		r.Undone = true
+	}
+	if back == h.From {
+		return
+	}
+	f.Revisions.unshare(back+1, h.From)
+	for n := back + 1; n <= h.From; n++ {
+		f.Revision(n).Undone = true
 	}
 }
 

@@ -46,7 +46,7 @@ func (s *State) FleetNames() []ledger.FleetName {
 func (s *State) Revisions() []*RevisionState {
 	var out []*RevisionState
 	for _, f := range s.Fleets {
-		out = append(out, f.Revisions...)
+		out = slices.AppendSeq(out, f.Revisions.All())
 	}
 	slices.SortFunc(out, func(a, b *RevisionState) int { return cmp.Compare(a.Event, b.Event) })
 	return out

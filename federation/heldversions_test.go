@@ -477,7 +477,7 @@ func TestHolding(t *testing.T) {
 			case "refuse": // CLUSTER NAME: an Envoy refuses the source
 				k := mappingKey(arg(0), arg(1))
 				f := b.fleet()
-				n := uint64(len(f.Revisions)) + 1
+				n := f.Revisions.Len() + 1
 				b.tell(federation.RevisionDecision, federation.RevisionData{Fleet: f.Name, Revision: n, Position: b.state.Position, Fingerprint: fingerprint(fmt.Sprint(n))})
 				b.tell(federation.ValidationDecision, federation.Validation{
 					Fleet: f.Name, Revision: n, Fingerprint: fingerprint(fmt.Sprint(n)),

@@ -1,7 +1,6 @@
 package federation
 
 import (
-	"slices"
 	"time"
 
 	"github.com/chancery-dev/chancery/ledger"
@@ -141,7 +140,7 @@ func Next(s *State, f *FleetState, in Inputs) []Decision {
 // nil if there are more of those: call Revise again when they are recorded.
 func (s *State) Revise(f *FleetState, c Compiled, build string) (first []Decision, _ *RevisionData) {
 	next := &RevisionData{
-		Fleet: f.Name, Revision: uint64(len(f.Revisions)) + 1, Position: c.Position, Build: build,
+		Fleet: f.Name, Revision: f.Revisions.Len() + 1, Position: c.Position, Build: build,
 		Fingerprint: c.Fingerprint, Routes: c.Routes, Listeners: c.Listeners, Kept: c.Kept,
 	}
 	if keptBytes(c.Kept) > maxKeptBytes {
@@ -171,7 +170,7 @@ func (f *FleetState) Follows() bool { return f.TargetPosition > 0 && f.Pinned() 
 // Envoy served, unless somebody rolled back from it. That may be the target itself if it is promoted.
 // If there is none, it returns the stable revision of the rollout under way, or nil.
 func (f *FleetState) fallback() *RevisionState {
-	for _, r := range slices.Backward(f.Revisions) {
+	for r := range f.Revisions.Backward() {
 		refused := r.Nacked != nil || r.Fingerprint == f.Target.Fingerprint && !r.Promoted
 		if r.Served && !refused && !r.Undone {
 			return r
@@ -200,7 +199,7 @@ func (f *FleetState) desired(newest *RevisionState, validated *Validation, in In
 		}
 	case newest.Fingerprint == f.Target.Fingerprint && f.Target.Wave.Rollout == 0, f.Arriving(in.Answers, in.Now):
 		return nil
-	case f.TargetPosition == 0 && in.Untried > 0 && in.Now.Sub(f.Revisions[0].At) < maxFirstTrials:
+	case f.TargetPosition == 0 && in.Untried > 0 && in.Now.Sub(f.Revision(1).At) < maxFirstTrials:
 		return nil
 	}
 	why := "rollout"

@@ -32,13 +32,14 @@ func TestRecordOrder(t *testing.T) {
 		{"a lift", func() { pinned(0); o.Action, f.Orders.Hold = breakglass.Lift, "h0" }, "release break-glass"},
 		{"a lift and a pin at the hub", func() { pinned(0); o.Action = breakglass.Lift }, "break-glass"},
 		{"approvals", func() { s.Settings.Approvals.Actions = []federation.Action{federation.ActPin} }, "break-glass a pin needs approval"},
-		{"a restored ledger", func() { f.Revisions[0].Fingerprint[0]++ }, "break-glass the ledger has lost that revision"},
-		{"refused", func() { f.Revisions[0].Nacked = &federation.RingResult{} }, "break-glass that revision was refused"},
+		{"a restored ledger", func() { f.Revision(1).Fingerprint[0]++ }, "break-glass the ledger has lost that revision"},
+		{"refused", func() { f.Revision(1).Nacked = &federation.RingResult{} }, "break-glass that revision was refused"},
 	} {
 		s, o = federation.NewState(), breakglass.Order{Terms: breakglass.Terms{Serial: 5, Action: breakglass.Pin}}
 		s.Settings, f = &federation.Settings{}, s.Fleet("east")
 		o.Target.Target = projector.Target{Revision: 1, Fingerprint: projector.Fingerprint{1}}
-		f.Revisions = []*federation.RevisionState{{RevisionData: federation.RevisionData{Revision: 1, Fingerprint: projector.Fingerprint{1}}}}
+		f.Revisions = withRevisions(1).state.Fleet(federation.DefaultFleet).Revisions
+		f.Revision(1).Fingerprint = projector.Fingerprint{1}
 		tt.change()
 		var words []string
 		for _, d := range federation.RecordOrder(s, f, breakglass.State{Orders: []breakglass.Order{o}}) {

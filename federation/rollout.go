@@ -183,8 +183,8 @@ func (f *FleetState) step(rec recorded, s RolloutStep) {
 	if f.Paused != nil && f.Paused.ID == r.ID && (s.Step == Resume || s.Step == Abort) {
 		f.Paused = nil
 	}
-	if revision := f.Revision(r.Revision); revision != nil && s.Step == Halt {
-		revision.Halted = true
+	if s.Step == Halt && f.Revision(r.Revision) != nil {
+		f.Revisions.edit(r.Revision).Halted = true
 	}
 }
 

@@ -46,19 +46,19 @@ func (s *State) Save() ([]byte, error) {
 
 // keptOnce returns revisions without the last good versions that are kept apart and equal those of the
 // revision before: there may be thousands for each.
-func keptOnce(revisions []*RevisionState) []*RevisionState {
-	out := slices.Clone(revisions)
+func keptOnce(revisions RevisionList) (out RevisionList) {
 	var before map[ledger.ObjectKey]ledger.Digest
-	for i, r := range revisions {
+	for r := range revisions.All() {
 		switch {
 		case !r.KeptApart:
 		case maps.Equal(r.Kept, before):
 			same := *r
 			same.Kept = nil
-			out[i] = &same
+			r = &same
 		default:
 			before = r.Kept
 		}
+		out.add(r)
 	}
 	return out
 }
@@ -82,8 +82,8 @@ func LoadState(b []byte) (*State, error) {
 		}
 		f.holds = saved.Made
 		var before map[ledger.ObjectKey]ledger.Digest
-		for i, r := range f.Revisions {
-			shareMaps(&r.RevisionData, f.Revision(uint64(i)))
+		for r := range f.Revisions.All() {
+			shareMaps(&r.RevisionData, f.Revision(r.Revision-1))
 			if r.KeptApart && r.Kept == nil {
 				r.Kept = before
 			} else if r.KeptApart {

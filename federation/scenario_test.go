@@ -191,7 +191,7 @@ func TestScenarios(t *testing.T) {
 				}
 				return fmt.Sprintf("%d times", strings.Count(string(b), "/some-mapping-00000"))
 			case "status":
-				return fmt.Sprintf("target g%d r%d, newest r%d, last good r%d, holds %d", f.Target.Generation, f.Target.Revision, len(f.Revisions), f.LastGood, len(f.Holds))
+				return fmt.Sprintf("target g%d r%d, newest r%d, last good r%d, holds %d", f.Target.Generation, f.Target.Revision, f.Revisions.Len(), f.LastGood, len(f.Holds))
 			default:
 				t.Fatalf("unknown command %s", d.Cmd)
 			}

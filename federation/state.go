@@ -59,7 +59,7 @@ func (r *RevisionState) Fate(newest bool) string {
 // FleetState is the fold of one fleet's decisions.
 type FleetState struct {
 	Name           ledger.FleetName
-	Revisions      []*RevisionState // by number, from r1
+	Revisions      RevisionList
 	Target         projector.Target
 	TargetPosition ledger.Position // 0 if there is none yet
 	TargetAt       time.Time
@@ -108,16 +108,11 @@ type FleetState struct {
 }
 
 // Newest returns the newest revision, or nil if there is none.
-func (f *FleetState) Newest() *RevisionState {
-	if len(f.Revisions) == 0 {
-		return nil
-	}
-	return f.Revisions[len(f.Revisions)-1]
-}
+func (f *FleetState) Newest() *RevisionState { return f.Revision(f.Revisions.Len()) }
 
 // NewestFull returns the newest revision that is not partial, or nil if there is none.
 func (f *FleetState) NewestFull() *RevisionState {
-	for _, r := range slices.Backward(f.Revisions) {
+	for r := range f.Revisions.Backward() {
 		if !r.Partial {
 			return r
 		}
@@ -136,12 +131,7 @@ func (f *FleetState) Fate(r *RevisionState) string {
 }
 
 // Revision returns the revision rN, or nil if there is none.
-func (f *FleetState) Revision(n uint64) *RevisionState {
-	if n == 0 || n > uint64(len(f.Revisions)) {
-		return nil
-	}
-	return f.Revisions[n-1]
-}
+func (f *FleetState) Revision(n uint64) *RevisionState { return f.Revisions.get(n) }
 
 // Pinned returns the active pin, or nil if there is none. If there are several, the newest counts.
 func (f *FleetState) Pinned() *ActiveHold {
@@ -158,7 +148,7 @@ func (f *FleetState) NextHold() string { return fmt.Sprintf("h%d", f.holds+1) }
 
 // Accepted returns the newest revision that no Envoy refused, or nil if there is none.
 func (f *FleetState) Accepted() *RevisionState {
-	for _, r := range slices.Backward(f.Revisions) {
+	for r := range f.Revisions.Backward() {
 		if !r.Refused() {
 			return r
 		}
@@ -226,12 +216,7 @@ func NewState() *State {
 // clone copies what later decisions change in place.
 func (f *FleetState) clone() *FleetState {
 	c := *f
-	revisions := make([]RevisionState, len(f.Revisions))
-	c.Revisions = slices.Clone(f.Revisions)
-	for i, r := range f.Revisions {
-		revisions[i] = *r
-		c.Revisions[i] = &revisions[i]
-	}
+	c.Revisions = f.Revisions.clone()
 	c.Holds = slices.Clone(f.Holds)
 	for i, h := range f.Holds {
 		hold := *h
@@ -423,7 +408,7 @@ func Actions() []Action {
 }
 
 func (f *FleetState) revision(pos ledger.Position, at time.Time, c RevisionData) {
-	if c.Revision != uint64(len(f.Revisions))+1 {
+	if c.Revision != f.Revisions.Len()+1 {
 		return // revisions have no holes
 	}
 	if c.KeptApart {
@@ -436,7 +421,7 @@ func (f *FleetState) revision(pos ledger.Position, at time.Time, c RevisionData)
 		}
 	}
 	shareMaps(&c, f.Newest())
-	f.Revisions = append(f.Revisions, &RevisionState{RevisionData: c, At: at, Event: pos})
+	f.Revisions.add(&RevisionState{RevisionData: c, At: at, Event: pos})
 }
 
 // shareMaps makes a revision use the maps of the one before, if they are equal. All revisions stay in
@@ -463,7 +448,8 @@ func (f *FleetState) consent() {
 
 func (f *FleetState) validation(pos ledger.Position, t Validation) {
 	if r := f.Revision(t.Revision); r != nil && r.Fingerprint == t.Fingerprint {
-		if r.Validation = &t; !t.OK {
+		f.Revisions.edit(t.Revision).Validation = &t
+		if !t.OK {
 			f.Refusal = max(f.Refusal, t.Revision)
 		}
 		if len(t.Refused) > 0 { // nothing is left to be found
@@ -484,8 +470,8 @@ func (f *FleetState) target(pos ledger.Position, at time.Time, h projector.Targe
 	if f.Lost != nil {
 		f.Lost.Open = false
 	}
-	if r := f.Revision(h.Revision); r != nil {
-		r.Targeted = true
+	if r := f.Revision(h.Revision); r != nil && !r.Targeted {
+		f.Revisions.edit(h.Revision).Targeted = true
 	}
 }
 
@@ -494,6 +480,7 @@ func (f *FleetState) result(v RingResult) {
 	if r == nil || r.Fingerprint != v.Fingerprint {
 		return
 	}
+	r = f.Revisions.edit(v.Revision)
 	switch v.Result {
 	case ResultNacked:
 		r.Nacked, f.Refusal = &v, max(f.Refusal, v.Revision)

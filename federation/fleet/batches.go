@@ -114,14 +114,21 @@ func (c *Core) noteOrders(e ledger.Event, changed []ledger.ObjectKey, gated map[
 // wasServed reports whether all edges have served a version that counted at a restore point. A team's rollback
 // to any other has to pass all gates.
 func wasServed(f *federation.FleetState, o *projector.Object, point ledger.Position) bool {
-	return o == nil || slices.ContainsFunc(f.Revisions, func(r *federation.RevisionState) bool {
-		if !r.Served || r.Position < o.Position || r.Position > point {
-			return false
+	if o == nil {
+		return true
+	}
+	for r := range f.Revisions.Since(o.Position) {
+		if r.Position > point {
+			break
 		}
 		held, isHeld := r.Held[o.Key]
 		kept, isKept := r.Kept[o.Key]
-		return (!isHeld || held == o.Digest) && (!isKept || kept == o.Digest)
-	})
+		replaced := isHeld && held != o.Digest || isKept && kept != o.Digest
+		if r.Served && !replaced {
+			return true
+		}
+	}
+	return false
 }
 
 // heldByGates returns the objects that gates hold, if the event is a release by a person.

@@ -181,7 +181,7 @@ func (c *Core) Restart(decisions *federation.State, from *Start) {
 		}
 	}
 	c.dirty = true
-	c.followed = uint64(len(f.Revisions))
+	c.followed = f.Revisions.Len()
 }
 
 // served returns the versions that were served.
@@ -258,7 +258,7 @@ func (c *Core) Step(in Input, now time.Time) (Effects, error) {
 // Lead makes a following core lead. It returns false until the core has processed everything that
 // is recorded.
 func (c *Core) Lead() (bool, error) {
-	if c.compiling != nil || c.again != nil || c.followed < uint64(len(c.decided().Revisions)) {
+	if c.compiling != nil || c.again != nil || c.followed < c.decided().Revisions.Len() {
 		return false, nil
 	}
 	if err := c.advance(c.state.Position); err != nil {

@@ -55,7 +55,7 @@ func (c *Core) markStable() {
 	w.stable = f.Revision(n)
 	w.marks = slices.DeleteFunc(w.marks, func(m mark) bool { return c.now.Sub(m.last) > crashWatch+federation.CrashGap })
 	switch last := len(w.marks) - 1; {
-	case was == nil || was == w.stable || c.now.Before(w.calmAt):
+	case was == nil || was.Revision == n || c.now.Before(w.calmAt):
 	case last >= 0 && c.now.Sub(w.marks[last].first) < markPeriod:
 		w.marks[last].last = c.now
 	default:

@@ -163,7 +163,7 @@ func (c *Core) suspectsOf(f *federation.FleetState, r *federation.RevisionState,
 // proven returns the position of the newest revision that was good: one that the validator accepted or, if
 // an edge's Envoy refused r, one that all of them served. later means that it is newer than r.
 func proven(f *federation.FleetState, r *federation.RevisionState) (pos ledger.Position, later bool) {
-	for _, b := range slices.Backward(f.Revisions) {
+	for b := range f.Revisions.Backward() {
 		if !b.Refused() && len(b.Deferred) == 0 && b.Validation != nil && (r.Nacked == nil || b.Served) {
 			return b.Position, b.Revision > r.Revision
 		}

@@ -336,9 +336,12 @@ func (c *Core) dueOffer(f *federation.FleetState) (out []federation.Decision) {
 // refusedLately reports whether a snapshot is that of one of the last partial revisions, and an Envoy refused it.
 func refusedLately(f *federation.FleetState, fp projector.Fingerprint) bool {
 	const lately = 32
-	return slices.ContainsFunc(f.Revisions[max(0, len(f.Revisions)-lately):], func(r *federation.RevisionState) bool {
-		return r.Partial && r.Nacked != nil && r.Fingerprint == fp
-	})
+	for r := range f.Revisions.Last(lately) {
+		if r.Partial && r.Nacked != nil && r.Fingerprint == fp {
+			return true
+		}
+	}
+	return false
 }
 
 // begin makes a target the first wave of a rollout, and returns the decisions that precede it. ok is false

@@ -105,7 +105,7 @@ func (c *Core) Needed() map[projector.Fingerprint]bool {
 			keep[compiled.Fingerprint] = true
 		}
 	}
-	for _, r := range f.Revisions[max(0, len(f.Revisions)-keptRevisions):] {
+	for r := range f.Revisions.Last(keptRevisions) {
 		keep[r.Fingerprint] = true
 	}
 	if r := f.Revision(f.LastGood); r != nil {

@@ -89,7 +89,7 @@ func TestACheckpointChangesNothing(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, r := range whole.Fleet.Revisions {
+	for r := range whole.Fleet.Revisions.All() {
 		points = append(points, history.Point{Position: r.Event, Revision: r.Revision})
 	}
 	for _, p := range points {
@@ -107,7 +107,7 @@ func TestACheckpointChangesNothing(t *testing.T) {
 		if p.Revision > 0 && got.Result.Snapshot.Fingerprint() != got.Newest.Fingerprint {
 			t.Errorf("r%d is not what was recorded", p.Revision)
 		}
-		if diff := cmp.Diff(want.State, got.State, cmp.AllowUnexported(federation.State{}, federation.FleetState{}), cmpopts.EquateEmpty()); diff != "" {
+		if diff := cmp.Diff(want.State, got.State, cmp.AllowUnexported(federation.State{}, federation.FleetState{}, federation.RevisionList{}), cmpopts.EquateEmpty()); diff != "" {
 			t.Errorf("%+v: decisions: %s", p, diff)
 		}
 		if diff := cmp.Diff(want.Edges, got.Edges); diff != "" {

@@ -93,7 +93,7 @@ func (r Ref) Find(l Ledger, fleet *federation.FleetState) (Point, error) {
 	case r.Revision > 0:
 		rev := fleet.Revision(r.Revision)
 		if rev == nil {
-			return Point{}, &NoRevisionError{fleet.Name, r.Revision, uint64(len(fleet.Revisions))}
+			return Point{}, &NoRevisionError{fleet.Name, r.Revision, fleet.Revisions.Len()}
 		}
 		return Point{Position: rev.Event, Revision: r.Revision}, nil
 	case r.Position > 0:

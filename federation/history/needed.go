@@ -114,7 +114,7 @@ func (n *needs) fleet(f *federation.FleetState, before ledger.Position, base Bas
 			}
 		}
 	}
-	for _, r := range f.Revisions {
+	for r := range f.Revisions.All() {
 		if r.Event >= before {
 			n.named(&r.RevisionData)
 		}

@@ -88,7 +88,7 @@ func TestALabelledRevisionThatWasRecordedLate(t *testing.T) {
 	w.settle()
 	var sale federation.RevisionState
 	w.wait("the revision", func(i hub.Inside) bool {
-		for _, r := range i.Fleet.Revisions {
+		for r := range i.Fleet.Revisions.All() {
 			if r.Event == r.Position+2 {
 				sale = *r
 			}
@@ -146,7 +146,7 @@ func TestAHubStartsWithoutOldPayloads(t *testing.T) {
 		}
 		need, dropped := w.retain(before)
 		points := []history.Point{{Position: size}}
-		for _, r := range state.Fleet(federation.DefaultFleet).Revisions {
+		for r := range state.Fleet(federation.DefaultFleet).Revisions.All() {
 			if r.Position+1 >= need.Before || r.Revision == labelled {
 				points = append(points, history.Point{Position: r.Event, Revision: r.Revision})
 			}

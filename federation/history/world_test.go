@@ -228,7 +228,7 @@ func (w *world) wait(what string, done func(hub.Inside) bool) {
 		var target projector.Target
 		if err := w.hub.Inspect(ctx, func(i hub.Inside) {
 			ok, target = done(i), i.Fleet.Target
-			seen = fmt.Sprintf("target r%d g%d, newest r%d, last good r%d", i.Fleet.Target.Revision, i.Fleet.Target.Generation, len(i.Fleet.Revisions), i.Fleet.LastGood)
+			seen = fmt.Sprintf("target r%d g%d, newest r%d, last good r%d", i.Fleet.Target.Revision, i.Fleet.Target.Generation, i.Fleet.Revisions.Len(), i.Fleet.LastGood)
 		}); err != nil {
 			w.t.Fatalf("wait for %s: %v; %s", what, err, seen)
 		}
@@ -249,7 +249,7 @@ func (w *world) wait(what string, done func(hub.Inside) bool) {
 
 // revisions returns how many the fleet has.
 func (w *world) revisions() (n uint64) {
-	w.wait("an answer", func(i hub.Inside) bool { n = uint64(len(i.Fleet.Revisions)); return true })
+	w.wait("an answer", func(i hub.Inside) bool { n = i.Fleet.Revisions.Len(); return true })
 	return n
 }
 

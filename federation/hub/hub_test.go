@@ -187,7 +187,7 @@ func (w *world) wait(h *hub.Hub, what string, done func(hub.Inside) bool) {
 			testbed.Immutable(w.t, i.View)
 			return
 		}
-		seen := fmt.Sprintf("target r%d g%d, newest r%d, last good r%d, term %d", i.Fleet.Target.Revision, i.Fleet.Target.Generation, len(i.Fleet.Revisions), i.Fleet.LastGood, i.State.Term)
+		seen := fmt.Sprintf("target r%d g%d, newest r%d, last good r%d, term %d", i.Fleet.Target.Revision, i.Fleet.Target.Generation, i.Fleet.Revisions.Len(), i.Fleet.LastGood, i.State.Term)
 		select {
 		case <-updated:
 		case <-time.After(20 * time.Millisecond):
@@ -481,7 +481,7 @@ func TestAPinIsServedAlsoFromALostSnapshots(t *testing.T) {
 	h, stop = w.start("b", nil)
 	defer stop()
 	w.mapping("web", "/newer/")
-	w.wait(h, "r3", func(i hub.Inside) bool { return len(i.Fleet.Revisions) == 3 && i.Fleet.Newest().Validation != nil })
+	w.wait(h, "r3", func(i hub.Inside) bool { return i.Fleet.Revisions.Len() == 3 && i.Fleet.Newest().Validation != nil })
 	w.wait(h, "the pin to stay", func(i hub.Inside) bool { return i.Fleet.Target.Fingerprint == first })
 	if _, err := h.Do(t.Context(), command.Request{Release: &command.ReleaseRequest{ID: "h7"}}); !errors.Is(err, command.ErrRefused) {
 		t.Errorf("the release of a hold that is not there: %v", err)
@@ -562,7 +562,7 @@ func TestALedgerThatIsRebuiltIsDecidedOn(t *testing.T) {
 	again.mapping("web", "/rebuilt/")
 	again.wait(h, "what is new to be served", func(i hub.Inside) bool {
 		n := i.Fleet.Newest()
-		return i.State.Term == 3 && i.Deciding && len(i.Fleet.Revisions) == 2 && n.Promoted
+		return i.State.Term == 3 && i.Deciding && i.Fleet.Revisions.Len() == 2 && n.Promoted
 	})
 }
 
@@ -638,7 +638,7 @@ func TestWhatWasRefusedIsNotMissed(t *testing.T) {
 	listener := `{"port":%d,"protocol":"HTTP","securityModel":"XFP","hostBinding":{"namespace":{"from":"ALL"}}}`
 	w.put("Listener", "second", fmt.Sprintf(listener, 9999))
 	w.wait(h, "r2 to be refused", func(i hub.Inside) bool {
-		return len(i.Fleet.Revisions) == 2 && i.Fleet.Newest().Nacked != nil && i.Fleet.Target.Revision == 1
+		return i.Fleet.Revisions.Len() == 2 && i.Fleet.Newest().Nacked != nil && i.Fleet.Target.Revision == 1
 	})
 	w.remove(key("Listener", "second"))
 	w.mapping("other", "/other/")

@@ -182,7 +182,7 @@ func TestNobodyWaitsForASearch(t *testing.T) {
 	k.Namespace = "careless"
 	w.wait(h, "the refused object to be found, and the others to be served", func(i hub.Inside) bool {
 		refused = 0
-		for _, r := range i.Fleet.Revisions {
+		for r := range i.Fleet.Revisions.All() {
 			if r.Refused() {
 				refused++
 			}
@@ -211,7 +211,7 @@ func TestAChangeThatIsRefusedWithManyOthers(t *testing.T) {
 	w.wait(h, "the other tenant's change to be served", w.serves("/other/"))
 	refused := 0
 	w.wait(h, "the revisions", func(i hub.Inside) bool {
-		for _, r := range i.Fleet.Revisions {
+		for r := range i.Fleet.Revisions.All() {
 			if r.Refused() {
 				refused++
 			} else if r.Routes > i.Fleet.Revision(1).Routes {

@@ -306,8 +306,8 @@ func TestThreeHubs(t *testing.T) {
 			t.Errorf("%s has root %s at %d, want %s: %v", m.name, got.Short(), size, want.Short(), err)
 		}
 		if err := m.Inspect(t.Context(), func(i hub.Inside) {
-			if i.State.Ignored != 0 || len(i.Fleet.Revisions) != int(i.Fleet.Newest().Revision) {
-				t.Errorf("%s: %d decisions passed over, %d revisions", m.name, i.State.Ignored, len(i.Fleet.Revisions))
+			if i.State.Ignored != 0 || i.Fleet.Revisions.Len() != i.Fleet.Newest().Revision {
+				t.Errorf("%s: %d decisions passed over, %d revisions", m.name, i.State.Ignored, i.Fleet.Revisions.Len())
 			}
 		}); err != nil {
 			t.Fatal(err)

@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
-	"sort"
 	"strings"
 	"sync"
 	"time"
@@ -530,8 +529,7 @@ func fieldNames(fields []federation.HeldField) string {
 // firstServed returns the first revision with an event that was proved to be
 // served, nil when there is none.
 func firstServed(f *federation.FleetState, k ledger.ObjectKey, pos ledger.Position) *federation.RevisionState {
-	i := sort.Search(len(f.Revisions), func(i int) bool { return f.Revisions[i].Position >= pos })
-	for _, r := range f.Revisions[i:] {
+	for r := range f.Revisions.Since(pos) {
 		if r.Served && r.Has(k, pos) {
 			return r
 		}

@@ -282,8 +282,8 @@ func TestAHarmlessChangeBesideARefusedOne(t *testing.T) {
 		w.step(install.Input{})
 	}
 	f := w.core.State().Fleet(federation.DefaultFleet)
-	if _, found := f.Refused[key("Mapping", "poison")]; !found || len(f.Revisions) > 10 {
-		t.Errorf("%d revisions, refused are %v", len(f.Revisions), f.Refused)
+	if _, found := f.Refused[key("Mapping", "poison")]; !found || f.Revisions.Len() > 10 {
+		t.Errorf("%d revisions, refused are %v", f.Revisions.Len(), f.Refused)
 	}
 }
 
@@ -299,8 +299,8 @@ func TestARefusedObjectThatIsRejectedInPart(t *testing.T) {
 		w.step(install.Input{})
 	}
 	f := w.core.State().Fleet(federation.DefaultFleet)
-	if _, found := f.Refused[key("Host", "poison")]; !found || len(f.Refused) > 1 || len(f.Revisions) > 10 {
-		t.Errorf("%d revisions, refused are %v", len(f.Revisions), f.Refused)
+	if _, found := f.Refused[key("Host", "poison")]; !found || len(f.Refused) > 1 || f.Revisions.Len() > 10 {
+		t.Errorf("%d revisions, refused are %v", f.Revisions.Len(), f.Refused)
 	}
 }
 
@@ -319,8 +319,8 @@ func TestAHoldOvertakesACompile(t *testing.T) {
 		ID: "h1", Kind: federation.ObjectHold, Fleet: federation.DefaultFleet, Position: good.Position, Objects: []federation.HeldObject{bad},
 	}))
 	w.compiled()
-	if f := w.core.Views()[0].Fleet; len(f.Revisions) != 1 || len(f.Holds) != 1 {
-		t.Errorf("%d revisions with %d holds", len(f.Revisions), len(f.Holds))
+	if f := w.core.Views()[0].Fleet; f.Revisions.Len() != 1 || len(f.Holds) != 1 {
+		t.Errorf("%d revisions with %d holds", f.Revisions.Len(), len(f.Holds))
 	}
 	w.put("Mapping", "other", `{"hostname":"*","prefix":"/other/","service":"10.0.0.1:9000"}`)
 	w.busy = false

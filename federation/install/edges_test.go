@@ -52,7 +52,7 @@ func TestAnEdgeSpeaksForItself(t *testing.T) {
 			}
 			f := w.core.Views()[0].Fleet
 			if !strings.Contains(w.routes(), "/4/") || f.Promoted != f.Target.Generation || f.Newest().Refused() {
-				t.Errorf("the target is r%d of %d, generation %d with %d promoted, %+v", f.Target.Revision, len(f.Revisions), f.Target.Generation, f.Promoted, w.core.Views()[0].Answers)
+				t.Errorf("the target is r%d of %d, generation %d with %d promoted, %+v", f.Target.Revision, f.Revisions.Len(), f.Target.Generation, f.Promoted, w.core.Views()[0].Answers)
 			}
 		})
 	}
@@ -75,7 +75,7 @@ func TestEveryEdgeRefuses(t *testing.T) {
 		t.Fatalf("the target is r%d while an edge is away", f.Target.Revision)
 	}
 	w.says("east", projector.Nacked)
-	if f := w.core.Views()[0].Fleet; !f.Revisions[1].Refused() || f.Target.Revision == 2 {
+	if f := w.core.Views()[0].Fleet; !f.Revision(2).Refused() || f.Target.Revision == 2 {
 		t.Errorf("the target is r%d", f.Target.Revision)
 	}
 }

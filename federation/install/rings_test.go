@@ -241,7 +241,7 @@ func (r *rings) steer(s federation.Step) {
 
 // replay checks that history, and another replica, compile each revision to the same.
 func (r *rings) replay() {
-	for _, want := range r.fleet().Revisions {
+	for want := range r.fleet().Revisions.All() {
 		if !want.Partial && want != r.fleet().Newest() {
 			continue
 		}
@@ -268,7 +268,7 @@ func (r *rings) replay() {
 			inbox = append(inbox, install.Input{})
 		}
 	}
-	if n := len(r.fleet().Revisions); equal != n {
+	if n := int(r.fleet().Revisions.Len()); equal != n {
 		r.t.Errorf("another replica compiles %d of %d revisions to the same", equal, n)
 	}
 }

@@ -83,7 +83,7 @@ func (c *Core) view(f *runningFleet) View {
 }
 
 // Copies is like Views, but its result never changes, and any goroutine may read it. The folds are copied once for
-// each position, when somebody asks. That takes a few milliseconds for 10,000 objects, or as many revisions.
+// each position, when somebody asks. That takes a few milliseconds for 10,000 objects.
 func (c *Core) Copies() []View {
 	views := c.Views()
 	if c.copied == nil {

@@ -124,7 +124,7 @@ func (h *longHistory) write(events ledger.Position) {
 // revision records a revision that is served and promoted.
 func (h *longHistory) revision() {
 	f := h.state.Fleet(federation.DefaultFleet)
-	n := uint64(len(f.Revisions)) + 1
+	n := f.Revisions.Len() + 1
 	c := federation.RevisionData{
 		Fleet: f.Name, Revision: n, Position: h.state.Position, Build: "v1", Settings: federation.DefaultSettings().Digest(), Base: f.Target.Fingerprint,
 		Fingerprint: projector.Fingerprint(ledger.DigestOf(fmt.Appendf(nil, "r%d", n))), Routes: liveMappings, Listeners: 1,

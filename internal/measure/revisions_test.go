@@ -377,7 +377,7 @@ func (l *life) wait(what string, done func(hub.Inside) bool) {
 		var target projector.Target
 		if err := l.hub.Inspect(ctx, func(i hub.Inside) {
 			ok, target = done(i), i.Fleet.Target
-			seen = fmt.Sprintf("target r%d g%d, newest r%d, promoted g%d, position %d, lost %v", target.Revision, target.Generation, len(i.Fleet.Revisions), i.Fleet.Promoted, i.State.Position, i.Lost != nil)
+			seen = fmt.Sprintf("target r%d g%d, newest r%d, promoted g%d, position %d, lost %v", target.Revision, target.Generation, i.Fleet.Revisions.Len(), i.Fleet.Promoted, i.State.Position, i.Lost != nil)
 		}); err != nil {
 			l.tb.Fatalf("wait for %s: %v", what, err)
 		}
