@@ -7,7 +7,7 @@ import (
 	"github.com/chancery-dev/chancery/projector/compile"
 	"github.com/chancery-dev/chancery/projector/kinds"
 	"github.com/chancery-dev/chancery/projector/readers"
-	"github.com/chancery-dev/chancery/projector/routing"
+	"github.com/chancery-dev/chancery/projector/tenancy"
 )
 
 // Fold is everything that follows from a prefix of the ledger for one fleet. It ignores the events of
@@ -19,7 +19,7 @@ type Fold struct {
 	Objects      *projector.State
 	HeldVersions *federation.HeldVersions
 	Departures   *compile.Departures
-	Claims       *routing.Claims
+	Claims       *tenancy.Claims
 }
 
 // NewFold returns the fold of an empty ledger. load reads the versions that holds restore.

@@ -12,7 +12,9 @@ import (
 var pure = []string{
 	"ledger",
 	"projector",
-	"projector/ir", "projector/emissary", "projector/gateway", "projector/ingress", "projector/kinds", "projector/multicluster", "projector/readers", "projector/routing", "projector/envoy", "projector/compile", "projector/explain", "projector/plan",
+	"projector/ir", "projector/emissary", "projector/gateway", "projector/ingress", "projector/kinds", "projector/multicluster", "projector/readers", "projector/routing", "projector/envoy",
+	"projector/internal/incr", "projector/internal/report", "projector/tenancy", "projector/attach",
+	"projector/compile", "projector/compile/objects", "projector/compile/bound", "projector/explain", "projector/plan",
 	"federation", "federation/breakglass", "federation/rollout", "federation/fleet", "federation/install", "federation/command", "federation/history",
 }
 

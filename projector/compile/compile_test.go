@@ -1,12 +1,9 @@
 package compile_test
 
 import (
-	"runtime"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
-	"unique"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -290,11 +287,9 @@ func TestHeld(t *testing.T) {
 // panicking rule had written is taken back.
 func TestPanic(t *testing.T) {
 	f := newFixture(t)
-	compile.SetFault(f.c, func(o *projector.Object) {
-		if o.Key == f.m.Key && o.Digest != f.m.Digest {
-			panic("planted")
-		}
-	})
+	reader := &faulty{Reader: readers.All, panics: func(o *projector.Object) bool { return o.Key == f.m.Key && o.Digest != f.m.Digest }}
+	in := f.c.Inputs()
+	_, f.c = compile.Full(reader, in.Settings, slices.Values(in.Objects), in.Overlay)
 	r := f.put(f.version(`hostname: "*", prefix: /new/, service: web`))
 	if diff := cmp.Diff([]string{"/other/"}, f.prefixes(r)); diff != "" {
 		t.Error(diff)
@@ -307,11 +302,24 @@ func TestPanic(t *testing.T) {
 	if diff := cmp.Diff([]string{"/other/", "/good/"}, f.prefixes(f.c.Compile())); diff != "" {
 		t.Errorf("with a last good version:\n%s", diff)
 	}
-	compile.SetFault(f.c, nil)
+	reader.panics = func(*projector.Object) bool { return false }
 	r = f.put(f.version(`hostname: "*", prefix: /again/, service: web`))
 	if diff := cmp.Diff([]string{"/other/", "/again/"}, f.prefixes(r)); diff != "" {
 		t.Errorf("afterwards:\n%s", diff)
 	}
+}
+
+// faulty is a reader that panics on some objects.
+type faulty struct {
+	compile.Reader
+	panics func(*projector.Object) bool
+}
+
+func (r *faulty) Decode(o *projector.Object, ambassadorID string) routing.Decoded {
+	if r.panics(o) {
+		panic("planted")
+	}
+	return r.Reader.Decode(o, ambassadorID)
 }
 
 // TestCostOfAChange counts rules: what a change costs does not depend on what
@@ -394,26 +402,6 @@ func TestSources(t *testing.T) {
 			t.Errorf("%s %s:\n%s", tt.typ, tt.name, diff)
 		}
 	}
-}
-
-// TestHashesOfKeysStay makes keys again when nobody has what was made unique in
-// them any more, and others have its place.
-func TestHashesOfKeysStay(t *testing.T) {
-	before := compile.HashesOfKeys()
-	var kept []unique.Handle[routing.Bound]
-	var units []unique.Handle[routing.UnitKey]
-	for range 5 {
-		runtime.GC()
-		for i := range 1000 {
-			kept = append(kept, unique.Make(routing.Bound{Port: uint32(len(kept)) + 1e6}))
-			units = append(units, unique.Make(routing.UnitKey{Name: strconv.Itoa(i + len(units))}))
-		}
-	}
-	if diff := cmp.Diff(before, compile.HashesOfKeys()); diff != "" {
-		t.Errorf("hashes of keys change:\n%s", diff)
-	}
-	runtime.KeepAlive(kept)
-	runtime.KeepAlive(units)
 }
 
 // TestOrderOfArrival gives the same snapshot whatever came first.

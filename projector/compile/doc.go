@@ -1,19 +1,36 @@
-// Package compile turns a state into a snapshot, incrementally.
+// Package compile turns the objects of a fleet into a snapshot, incrementally.
 //
-// A Compiler keeps intermediate results in tables: objects, decoded resources, groups, virtual
-// hosts, Envoy resources. A rule creates rows in later tables from one row of an earlier table, or
-// from one bucket of an index. Large rows that only pass from one rule to the next are released at
-// the end of an update and created again when needed.
+// A compile is a graph of tables and rules (projector/internal/incr), in three stages:
 //
-// The compiler records everything that a rule looks up, including rows that do not exist. A change
-// therefore runs exactly those rules again that saw what changed, and propagation stops where the
-// result is the same. The cost of a change is proportional to what it touches, not to the whole
-// configuration.
+//	   sources, holds, last good versions             settings, claims
+//	                   │                                     │
+//	┌──────────────────▼──────────────────┐        ┌─────────▼─────────┐
+//	│ compile/objects                     │◀───────┤ tenancy           │
+//	│ slots ─▶ the version that counts    │        │ settings, claims  │
+//	│       ─▶ services, secrets, grants  │        │ charges ─▶ excess │
+//	└──────────────────┬──────────────────┘        └─────────┬─────────┘
+//	                   │ resources                           │
+//	┌──────────────────▼──────────────────┐                  │
+//	│ a Binder, which knows the APIs      │◀─────────────────┘
+//	│ (projector/attach)                  │
+//	└──┬────────┬────────────┬─────────┬──┘
+//	═══╪════════╪════════════╪═════════╪═══ the seam
+//	┌──▼────────▼────────────▼─────────▼──┐
+//	│ sockets  chains  virtual hosts  uses│        Each stage tells projector/internal/report
+//	│    └──┬───┘│           │         │  │        what it has found about an object.
+//	│       │    └─▶ secrets ◀─────────┤  │
+//	│       ▼                ▼         ▼  │
+//	│  listeners   tables, shards  upstreams ─▶ endpoints
+//	│ compile/bound                       │
+//	└──────────────────┬──────────────────┘
+//	                   ▼
+//	                snapshot
+//
+// A change runs exactly those rules again that read what changed, so its cost is proportional to what it touches.
 //
 // The result depends only on the objects, the overlay and the settings, never on their order. An
 // incremental compile equals a full one byte for byte. An object that is invalid, or that makes the
 // compiler panic, affects no other object's configuration.
 //
-// The compiler knows no API. Objects are read by a Reader into the model of package
-// projector/routing, and package projector/envoy defines how Envoy's resources are written.
+// This package and those below it know no API. Package projector/envoy defines how Envoy's resources are written.
 package compile

@@ -19,6 +19,7 @@ import (
 	"github.com/chancery-dev/chancery/projector/ir"
 	"github.com/chancery-dev/chancery/projector/readers"
 	"github.com/chancery-dev/chancery/projector/routing"
+	"github.com/chancery-dev/chancery/projector/tenancy"
 )
 
 // resource returns a document. name is "Kind namespace/name".
@@ -324,8 +325,8 @@ func TestTheSameServicesInTwoClusters(t *testing.T) {
 
 // TestManyLapsedClaims: a tenant that gives up more claims than are kept does not end those of others.
 func TestManyLapsedClaims(t *testing.T) {
-	claims := routing.NewClaims(func(o *projector.Object, _ string) routing.Made {
-		return routing.Made{Whole: true, Claims: []string{routing.HostClaim(o.Key.Name)}}
+	claims := tenancy.NewClaims(func(o *projector.Object, _ string) tenancy.Made {
+		return tenancy.Made{Whole: true, Claims: []string{routing.HostClaim(o.Key.Name)}}
 	})
 	claims.Begin("east", 1)
 	var made []projector.Claim
@@ -368,7 +369,7 @@ func TestALastGoodVersionOutlivesItsClaim(t *testing.T) {
 	k := in.apply("Mapping rogue/a", "hostname: '*', prefix: /news/, precedence: 9, service: 10.9.9.9")
 	in.c.SetOverlay(compile.OverlayChange{LastGood: map[ledger.ObjectKey]*projector.Object{k: in.objects[k]}})
 	in.expectState(in.apply("Mapping rogue/a", "hostname: '*', prefix: /other/, resolver: none, service: 10.9.9.9"), projector.Rejected)
-	in.now = in.now.Add(routing.KeepClaim)
+	in.now = in.now.Add(tenancy.KeepClaim)
 	in.event("east", ledger.SyncEnd)
 	if got := in.answers(asked); !slices.Equal(got, want) {
 		t.Errorf("others are answered\n%v, were answered\n%v", got, want)
@@ -388,7 +389,7 @@ func TestAGroupMatchesNoMoreThanItClaims(t *testing.T) {
 }
 
 func TestAnOwnerThatReturns(t *testing.T) {
-	for away, want := range map[time.Duration]string{routing.KeepClaim - time.Hour: "10.0.1.1", routing.KeepClaim + time.Hour: "10.0.2.1"} {
+	for away, want := range map[time.Duration]string{tenancy.KeepClaim - time.Hour: "10.0.1.1", tenancy.KeepClaim + time.Hour: "10.0.2.1"} {
 		in := newPlatform(t, projector.DefaultSettings())
 		const cart = "hostname: '*', prefix: /cart/, service: "
 		in.put(in.apply("Mapping shop/cart", cart+"10.0.1.1"), nil)

@@ -22,6 +22,7 @@ import (
 	"github.com/chancery-dev/chancery/projector/explain"
 	"github.com/chancery-dev/chancery/projector/readers"
 	"github.com/chancery-dev/chancery/projector/routing"
+	"github.com/chancery-dev/chancery/projector/tenancy"
 )
 
 // founders are there when the cluster is first read; platform is in default.
@@ -172,7 +173,7 @@ spec: {clusterIP: 10.0.4.2, ports: [{port: 80}]}
 type install struct {
 	t       testing.TB
 	c       compile.Compiler
-	claims  *routing.Claims
+	claims  *tenancy.Claims
 	objects map[ledger.ObjectKey]*projector.Object
 	at      ledger.Position
 	now     time.Time
@@ -782,7 +783,7 @@ func interfere(t *testing.T, r *rogue, asked []explain.Request, times int) {
 				do(undo, asked)
 			}
 		}
-		in.now = in.now.Add(routing.KeepClaim) // claims end, which changes nothing either
+		in.now = in.now.Add(tenancy.KeepClaim) // claims end, which changes nothing either
 		in.event(r.cluster, ledger.SyncEnd)
 		if got, want := in.answers(asked), calm.answers(asked); !slices.Equal(got, want) {
 			t.Fatalf("a day later others are answered\n%v, want\n%v", got, want)

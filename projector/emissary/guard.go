@@ -108,7 +108,7 @@ func mappingGuards(s *getambassador.MappingSpec, protection string) []routing.Gu
 	switch {
 	case isTrue(s.PrefixRegex):
 		rule.Route.Match.PathKind = ir.PathRegex
-		guard.Path = rule.Ordered().Path
+		guard.Path = rule.Literal()
 	case isTrue(s.PrefixExact):
 		guard.Kind = ir.PathExact
 	}

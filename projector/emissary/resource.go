@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"github.com/chancery-dev/chancery/api/getambassador"
+	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/ir"
 	"github.com/chancery-dev/chancery/projector/routing"
@@ -23,6 +24,12 @@ var kinds = map[string]routing.Role{
 	ServiceResolver: routing.RoleResolver, EndpointResolver: routing.RoleResolver, ConsulResolver: routing.RoleConsul,
 	"AuthService": routing.RoleAuthentication, "RateLimitService": routing.RoleRateLimit,
 	"TracingService": routing.RoleTracing, "LogService": routing.RoleLogging,
+}
+
+// Role returns the role of an object of one of Emissary's kinds.
+func (Reader) Role(k ledger.ObjectKey) (routing.Role, bool) {
+	role, ok := kinds[k.Kind]
+	return role, ok && k.Group == getambassador.Group
 }
 
 // unitOf returns the unit for a resource in an object.
@@ -128,7 +135,7 @@ func (r resource) Claims(u routing.Unit) (claims []string, ok bool) {
 		m.Target.Claim = backendClaim(m, o.Spec.Service)
 		return m.Claims(), true
 	case *getambassador.Listener:
-		return []string{routing.KindClaim(u.Key.Kind), routing.ListenerClaim(uint32(o.Spec.Port))}, true
+		return []string{routing.KindClaim(u.Key.Kind), routing.OperatorClaim(u.Key.Own()), routing.ListenerClaim(uint32(o.Spec.Port))}, true
 	case *getambassador.TCPMapping:
 		return []string{tcpPort(&o.Spec), tcpBackendClaim(&o.Spec)}, true
 	case *getambassador.TLSContext, *getambassador.ConsulResolver, *getambassador.KubernetesEndpointResolver, *getambassador.KubernetesServiceResolver:
@@ -136,6 +143,9 @@ func (r resource) Claims(u routing.Unit) (claims []string, ok bool) {
 	}
 	if u.ForEverybody {
 		claims = []string{routing.KindClaim(u.Key.Kind)}
+	}
+	if u.ForEverybody && u.Key.Kind == "Module" {
+		claims = append(claims, routing.OperatorClaim(u.Key.Own()))
 	}
 	return claims, true
 }

@@ -218,10 +218,10 @@ func legacyContexts(u routing.Unit, module *getambassador.Module) ([]routing.Uni
 		if err != nil {
 			continue
 		}
-		key := routing.UnitKey{Object: u.Key.Object, Kind: "TLSContext", Namespace: u.Key.Namespace, Name: name}
+		key := routing.UnitKey{Object: u.Key.Object, Kind: "TLSContext", Namespace: u.Key.Namespace, Name: name, Field: path}
 		out = append(out, routing.Unit{
 			Key: key, Group: u.Group, Role: routing.RoleTLS, FirstPosition: u.FirstPosition, Digest: u.Digest, Resource: resource{o, faultsIn(problems)},
-			Ours: true, Path: path,
+			Ours: true,
 		})
 	}
 	return out, f.list

@@ -171,7 +171,7 @@ func (r *reader) errorf(code projector.Code, path, message string) {
 func (r *reader) add(kind, suffix, path string, role routing.Role, resource routing.Resource) {
 	u := r.unit
 	u.Key.Kind, u.Key.Name = kind, r.Metadata.Name+"-"+suffix
-	u.Group, u.Role, u.Resource, u.Path = getambassador.Group, role, resource, path
+	u.Group, u.Role, u.Resource, u.Key.Field = getambassador.Group, role, resource, path
 	u.Digest = ledger.DigestOf(fmt.Appendf(nil, "%s %+v", u.Digest, resource)) // which has the ports that were looked up
 	r.out = append(r.out, u)
 }

@@ -7,6 +7,8 @@ import (
 
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/attach"
+	"github.com/chancery-dev/chancery/projector/compile"
 	"github.com/chancery-dev/chancery/projector/emissary"
 	"github.com/chancery-dev/chancery/projector/ingress"
 	"github.com/chancery-dev/chancery/projector/multicluster"
@@ -18,6 +20,9 @@ import (
 var All reader
 
 type reader struct{ emissary.Reader }
+
+// Bind returns the binder of all APIs.
+func (r reader) Bind(c compile.Stages) compile.Binder { return attach.New(c, r) }
 
 // Decode decodes one version of an object.
 func (r reader) Decode(o *projector.Object, ambassadorID string) routing.Decoded {

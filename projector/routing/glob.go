@@ -56,3 +56,14 @@ func Within(name, pattern string) bool {
 	}
 	return (name[0] == '*') == (pattern[0] == '*') && len(name) >= len(pattern)
 }
+
+// Above returns a hostname and the wildcards that cover it.
+func Above(hostname string) []string {
+	out := []string{hostname}
+	for i := range len(hostname) + 1 {
+		if pattern := "*" + hostname[i:]; pattern != hostname && (i == len(hostname) || hostname[i] == '.') {
+			out = append(out, pattern)
+		}
+	}
+	return out
+}

@@ -1,6 +1,9 @@
 package routing
 
-import "github.com/chancery-dev/chancery/projector/ir"
+import (
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/ir"
+)
 
 // Guard describes the requests that a protection is meant for. While the protection is not in force,
 // the guard is closed, and these requests are refused whichever rule matches them.
@@ -9,6 +12,9 @@ type Guard struct {
 	Hostname string
 	// Subdomains extends a guard with a wildcard to the rules that name a more specific hostname.
 	Subdomains bool
+	// Fallback limits the guard to the Hosts that would get its requests by default: those with the same or a
+	// wider hostname.
+	Fallback bool
 	// Path limits the guard to some paths, in any case and spelling. Rules with a longer path for the
 	// same hostname stay open. "" means all paths. Kind must not be ir.PathRegex.
 	Path string
@@ -25,4 +31,36 @@ type Guard struct {
 type Guarding interface {
 	// Guards returns the guards that close if no version of the resource can be served.
 	Guards(w World, u Unit) []Guard
+}
+
+// Guards is the Resource of a unit with RoleGuard whose guards are known when it is decoded.
+type Guards []Guard
+
+// Read returns the guards as a []Guard.
+func (g Guards) Read(World, Unit) (any, []projector.Finding, bool) { return []Guard(g), nil, true }
+
+// Claims returns the GuardClaim of each guard.
+func (g Guards) Claims(Unit) (claims []string, ok bool) {
+	for _, guard := range g {
+		claims = append(claims, GuardClaim(guard.Hostname))
+	}
+	return claims, true
+}
+
+// Closing returns the unit with RoleGuard that takes the place of a resource that is not served. ok is
+// false if the resource is not Guarding.
+func (u *Unit) Closing() (closed Unit, ok bool) {
+	if _, ok := u.Resource.(Guarding); !ok || u.Role == RoleGuard {
+		return closed, false
+	}
+	closed = *u
+	closed.Role, closed.Resource = RoleGuard, unserved{u.Resource}
+	return closed, true
+}
+
+// unserved is a Guarding resource that is not served.
+type unserved struct{ Resource }
+
+func (r unserved) Read(w World, u Unit) (any, []projector.Finding, bool) {
+	return r.Resource.(Guarding).Guards(w, u), nil, true
 }

@@ -44,6 +44,8 @@ func (h *Host) Takes(g *Group) bool {
 	hasHost := g.HostRegex || g.Host != ""
 	hostMatch := g.HostRegex || g.Host != "" && GlobsOverlap(h.Hostname, g.Host)
 	switch {
+	case h.Inline && !g.Inline:
+		return g.ACME && g.Host == h.Hostname
 	case h.Selector != nil && hasHost:
 		// Whoever asks for a certificate of the hostname has no labels of its Host.
 		return hostMatch && (Selects(h.Selector, g.Labels) || g.ACME && g.Host == h.Hostname)
@@ -51,6 +53,18 @@ func (h *Host) Takes(g *Group) bool {
 		return Selects(h.Selector, g.Labels)
 	}
 	return hostMatch
+}
+
+// ActionFor returns what happens to the insecure requests of a group.
+func (h *Host) ActionFor(g *Group) string {
+	redirects := g.Cleartext == CleartextRedirect || g.Cleartext == CleartextRedirectWithTLS && h.TLS != nil
+	switch {
+	case g.ACME:
+		return ActionRoute
+	case redirects && h.Action == ActionRoute:
+		return ActionRedirect
+	}
+	return h.Action
 }
 
 // Covers reports whether all requests that the Host gets are for the group's host, so that routes need not compare it.

@@ -117,38 +117,18 @@ type Attachment struct {
 	Unauthenticated bool
 }
 
-// VirtualHost returns the virtual host of the attachment. The groups must be in order.
-func (a Attachment) VirtualHost(groups []*Group) ir.VirtualHost {
-	h := a.Host
-	v := ir.VirtualHost{
-		Name:    string(h.Key.Object.Cluster) + "/" + h.Hostname,
-		Domains: Spellings(h.Hostname), Metadata: h.Key.Source(),
+// Routes returns routes as secure and insecure requests see them. action is for insecure requests.
+func (a Attachment) Routes(routes []ir.Route, action string) []ir.Route {
+	out := make([]ir.Route, 0, len(routes))
+	for i := range routes {
+		out = a.variants(out, &routes[i], action)
 	}
-	n := 0
-	for _, g := range groups {
-		n += len(g.Routes)
-	}
-	v.Routes = slices.Grow(v.Routes, n)
-	for _, g := range groups {
-		first := len(v.Routes)
-		for i := range g.Routes {
-			v.Routes = a.variants(v.Routes, &g.Routes[i], g.ACME)
-		}
-		if !h.Covers(g) {
-			continue
-		}
-		for i := range v.Routes[first:] {
-			if m := &v.Routes[first+i].Match; m.Host == g.Host {
-				m.Host = ""
-			}
-		}
-	}
-	return v
+	return out
 }
 
 // variants appends a route as secure and insecure requests see it. Where the
 // transport says whether a request is secure, only that one is written.
-func (a Attachment) variants(routes []ir.Route, r *ir.Route, acme bool) []ir.Route {
+func (a Attachment) variants(routes []ir.Route, r *ir.Route, action string) []ir.Route {
 	if a.Unauthenticated {
 		without := *r
 		without.DisableAuth = true
@@ -178,10 +158,6 @@ func (a Attachment) variants(routes []ir.Route, r *ir.Route, acme bool) []ir.Rou
 			i.Match.Headers = others
 		}
 	}
-	action := a.Host.Action
-	if acme {
-		action = ActionRoute
-	}
 	switch action {
 	case ActionRoute:
 		routes = append(routes, i)
@@ -195,15 +171,14 @@ func (a Attachment) variants(routes []ir.Route, r *ir.Route, acme bool) []ir.Rou
 	return routes
 }
 
-// Probing returns the routes of the attachment that answer probes. They come before all others and
-// need no authentication.
-func (a Attachment) Probing(probes []Probe) []ir.Route {
-	var out []ir.Route
-	for _, p := range probes {
-		out = a.variants(out, &ir.Route{
+// ProbeRoutes returns the routes that answer probes. They need no authentication.
+func ProbeRoutes(probes []Probe) []ir.Route {
+	out := make([]ir.Route, len(probes))
+	for i, p := range probes {
+		out[i] = ir.Route{
 			Name: "probe/" + p.Name, Match: ir.Match{Path: p.Prefix}, DisableAuth: true,
 			Action: ir.Action{Direct: &ir.Direct{Status: 200, Body: p.Body}},
-		}, false)
+		}
 	}
 	return out
 }

@@ -71,7 +71,7 @@ func (r *Rule) Bypasses() bool { return r.DisableAuth != nil && *r.DisableAuth }
 func (r *Rule) Answers() bool { return r.Backend.Upstream.Name == "" }
 
 // PathClaim is the claim of the paths that the rule is about.
-func (r *Rule) PathClaim() string { return PathClaim(r.claimedHost(), r.literal()) }
+func (r *Rule) PathClaim() string { return PathClaim(r.ClaimedHost(), r.Literal()) }
 
 // LabelClaims are the claims of the rule's paths by labels that a Host selects. Only a rule without a hostname has
 // any: its labels say where it is served.
@@ -82,7 +82,7 @@ func (r *Rule) LabelClaims(selected map[string]string) (claims []string) {
 	if len(selected) == 0 {
 		return nil
 	}
-	path := r.literal()
+	path := r.Literal()
 	for k, v := range selected {
 		claims = append(claims, LabelClaim(k, v, path))
 	}
@@ -95,36 +95,22 @@ func (r *Rule) Claims() []string {
 	if r.Target.Claim != "" {
 		claims = append(claims, r.Target.Claim)
 	}
-	if host := r.claimedHost(); host != "" && !r.ACME { // whoever gets a certificate for others is not the owner
+	if host := r.ClaimedHost(); host != "" && !r.ACME { // whoever gets a certificate for others is not the owner
 		claims = append(claims, HostnameClaim(host))
 	}
 	return claims
 }
 
-// Ordered returns what the order of routes between tenants depends on, except for the tenant and its
-// standing.
-func (r *Rule) Ordered() Route {
-	m := &r.Route.Match
-	out := Route{Host: strings.ToLower(r.claimedHost()), Path: r.literal(), Kind: m.PathKind}
-	switch {
-	case m.PathKind == ir.PathRegex && isPrefix(m.Path, out.Path):
-		out.Kind = ir.PathPrefix
-	case m.PathKind == ir.PathRegex, m.IgnoreCase:
-		out.Whole = m.Path
-	}
-	return out
-}
-
-// claimedHost returns the hosts that the rule is about: an expression can be about all.
-func (r *Rule) claimedHost() string {
+// ClaimedHost returns the hosts that the rule is about: an expression can be about all.
+func (r *Rule) ClaimedHost() string {
 	if r.HostRegex || r.Host == "*" {
 		return ""
 	}
 	return r.Host
 }
 
-// literal returns what all paths that the rule matches begin with.
-func (r *Rule) literal() string {
+// Literal returns what all paths that the rule matches begin with.
+func (r *Rule) Literal() string {
 	m := &r.Route.Match
 	path := m.Path
 	switch m.PathKind {

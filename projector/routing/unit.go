@@ -105,14 +105,12 @@ type Unit struct {
 	Secrets []NamespacedName
 	// Class is an IngressClass that must be for this installation for the resource to exist, or "".
 	Class string
-	// Path is the field of the original object, if the resource was derived from another one.
-	// Findings about the resource's own fields use this path.
-	Path string
 }
 
 // OwnKey returns the key that the resource would have as an object of its own.
 func (u *Unit) OwnKey() UnitKey {
 	k := u.Key
+	k.Field = ""
 	k.Object = ledger.ObjectKey{Cluster: k.Object.Cluster, Group: u.Group, Kind: k.Kind, Namespace: k.Namespace, Name: k.Name}
 	return k
 }
@@ -211,4 +209,9 @@ type World interface {
 	// GRPCBefore returns the first resource with this value of Unit.GRPC. ok is false if it is not
 	// loaded before k.
 	GRPCBefore(key string, k UnitKey) (first UnitKey, ok bool)
+}
+
+// KeyOf returns the key of the resource that is a whole object.
+func KeyOf(o ledger.ObjectKey) UnitKey {
+	return UnitKey{Object: o, Kind: o.Kind, Namespace: o.Namespace, Name: o.Name}
 }

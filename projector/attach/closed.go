@@ -1,0 +1,398 @@
+package attach
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/internal/incr"
+	"github.com/chancery-dev/chancery/projector/ir"
+	"github.com/chancery-dev/chancery/projector/routing"
+)
+
+// A protection that is broken, unknown or not in force refuses the requests that it was meant for. This file is the one
+// place that decides so. Readers only say what a protection guards, by a routing.Guard.
+//
+// A closed guard adds no route of its own accord. Each group that it concerns gets, directly before its routes, routes
+// with the same match and a condition more, which refuse the request. So no other route and no order can lead past a
+// guard, and it takes nothing from the groups that it does not concern.
+
+// guards has the guards that are closed.
+type guards struct {
+	*env
+	groups *groups
+
+	closed      *incr.Table[guardKey, []*guard]
+	closedIn    *incr.Index[ledger.ClusterName, guardKey, []*guard]
+	closedNamed *incr.Index[named, guardKey, []*guard] // by hostname; "" has those with a wildcard
+}
+
+// guardKey identifies a unit with RoleGuard. Different rules may put one for the same resource.
+type guardKey struct {
+	unit routing.UnitKey
+	node incr.NodeID
+	n    int
+}
+
+// guard is a closed guard, with the rights of its tenant.
+type guard struct {
+	routing.Guard
+	by       routing.UnitKey
+	tenant   string
+	platform bool
+	founder  bool // the tenant has protected the hostname since the cluster was first read
+}
+
+func newGuards(e *env, units *units, groups *groups) *guards {
+	gd := &guards{env: e, groups: groups, closed: incr.NewTable[guardKey](e.g, "closed guards", incr.DeepEqual[[]*guard])}
+	byKey := func(a, b *incr.Entry[guardKey, []*guard]) int { // guards.on sorts by what results may depend on
+		return cmp.Or(a.Key.unit.Compare(b.Key.unit), cmp.Compare(a.Key.node, b.Key.node), a.Key.n-b.Key.n)
+	}
+	gd.closedIn = incr.IndexBy(gd.closed, func(k guardKey, _ []*guard) ledger.ClusterName { return k.unit.Object.Cluster }, byKey)
+	gd.closedNamed = incr.NewIndex(gd.closed, func(into []named, k guardKey, guards []*guard) []named {
+		for _, g := range guards {
+			if n := (named{k.unit.Object.Cluster, exactOnly(g.Hostname)}); !slices.Contains(into, n) {
+				into = append(into, n)
+			}
+		}
+		return into
+	}, byKey)
+
+	incr.Each(units.guardUnits, "guard", gd.readGuards).Recover(func(k guardKey, recovered any) { e.reports.Panicked(k.unit, recovered) })
+	return gd
+}
+
+// exactOnly returns an exact hostname, and "" for a pattern.
+func exactOnly(hostname string) string {
+	if routing.IsGlob(hostname) {
+		return ""
+	}
+	return hostname
+}
+
+// close closes the guards of a resource that is not served.
+func (us *units) close(u routing.Unit) {
+	if closed, ok := u.Closing(); ok {
+		us.putGuard(closed)
+	}
+}
+
+func (us *units) putGuard(u routing.Unit) {
+	k := guardKey{unit: u.Key, node: us.g.Node()}
+	for us.guardUnits.Written(k) {
+		k.n++
+	}
+	us.guardUnits.Put(k, u)
+}
+
+// readGuards reads a unit with RoleGuard, and says which requests are refused.
+func (gd *guards) readGuards(k guardKey, u routing.Unit) {
+	o := u.Key.Object
+	w := gd.tenants.In(o.Cluster)
+	read, found, _ := part[[]routing.Guard](gd.world(o.Cluster), u, nil)
+	gd.reports.Add(u.Key, found...)
+	if len(read) == 0 {
+		return
+	}
+	claims, _ := u.Resource.Claims(u)
+	closed := make([]*guard, len(read))
+	for i, r := range read {
+		g := &guard{Guard: r, by: u.Key, tenant: w.Tenant(o.Namespace), platform: w.Platform(o.Namespace)}
+		for _, claim := range []string{routing.HostClaim(r.Hostname), routing.GuardClaim(r.Hostname)} {
+			g.founder = g.founder || slices.Contains(claims, claim) && w.Standing(o, claim).Founder()
+		}
+		closed[i] = g
+		gd.reports.Reject(u.Key, projector.Finding{Code: projector.CodeClosed, Severity: projector.Error, Message: g.describe()})
+	}
+	gd.closed.Put(k, closed)
+}
+
+// describe says which requests a guard refuses.
+func (g *guard) describe() string {
+	where := fmt.Sprintf("%q", g.Hostname+g.Path)
+	if g.Hostname == "*" {
+		where = "every hostname"
+		if g.Path != "" {
+			where = fmt.Sprintf("%q of every hostname", g.Path)
+		}
+	}
+	switch {
+	case g.Insecure:
+		return fmt.Sprintf("a protection is not in force (%s), so insecure requests for %s are redirected to HTTPS", g.Protection, where)
+	case g.Path != "":
+		return fmt.Sprintf("a protection is not in force (%s), so requests for %s, and for paths that could be another spelling of it, answer 503", g.Protection, where)
+	}
+	return fmt.Sprintf("a protection is not in force (%s), so requests for %s answer 503", g.Protection, where)
+}
+
+// on returns the closed guards of a cluster that concern a Host: those with an exact hostname by that, and the others by "".
+func (gd *guards) on(cluster ledger.ClusterName, h *routing.Host) (byHostname map[string][]*guard) {
+	var es []*incr.Entry[guardKey, []*guard]
+	if routing.IsGlob(h.Hostname) {
+		es = gd.closedIn.Bucket(cluster)
+	} else {
+		es = slices.Concat(gd.closedNamed.Bucket(named{cluster, h.Hostname}), gd.closedNamed.Bucket(named{cluster: cluster}))
+	}
+	var all []*guard
+	for _, e := range es {
+		for _, g := range e.Value {
+			if routing.GlobsOverlap(g.Hostname, h.Hostname) && (!g.Fallback || routing.Within(g.Hostname, h.Hostname)) {
+				all = append(all, g)
+			}
+		}
+	}
+	if len(all) == 0 {
+		return nil
+	}
+	slices.SortStableFunc(all, func(a, b *guard) int {
+		return cmp.Or(a.by.Compare(b.by), cmp.Compare(a.Hostname, b.Hostname), cmp.Compare(a.Path, b.Path), cmp.Compare(a.Protection, b.Protection))
+	})
+	byHostname = map[string][]*guard{}
+	for _, g := range slices.CompactFunc(all, incr.DeepEqual[*guard]) {
+		byHostname[exactOnly(g.Hostname)] = append(byHostname[exactOnly(g.Hostname)], g)
+	}
+	return byHostname
+}
+
+// mayClose reports whether a guard's tenant has the right to refuse the requests of a group. It has for its own groups,
+// and as a founder for those of other founders. The platform has for all.
+func (g *guard) mayClose(of *group) bool {
+	return g.tenant == of.Route.Tenant || g.platform || g.founder && of.Route.Founder
+}
+
+// meets reports whether a group can get requests for the hostnames of a guard.
+func (g *guard) meets(of *group) bool {
+	hostname := cmp.Or(of.Route.Host, "*")
+	narrower := hostname != g.Hostname && routing.Within(hostname, g.Hostname)
+	return routing.GlobsOverlap(hostname, g.Hostname) && (g.Subdomains || !narrower) && (of.Inline || !g.Inline)
+}
+
+// meetsPath reports whether a group can get requests for the path of a guard, and is not exempt for having a longer one.
+func (g *guard) meetsPath(of *group) bool {
+	guarded, path := strings.ToLower(g.Path), strings.ToLower(of.Route.Path)
+	wider := !routing.Within(cmp.Or(of.Route.Host, "*"), g.Hostname)
+	return strings.HasPrefix(guarded, path) || wider && strings.HasPrefix(path, strings.TrimSuffix(guarded, "/"))
+}
+
+// maxNarrowed is how many groups of a virtual host lose only the requests of one guard. Further ones lose all, so that the
+// number of routes is not the product of guards and groups.
+const maxNarrowed = 16
+
+// refuseGuarded puts routes that refuse the requests of closed guards before the groups that would forward them.
+func (vh *vhosts) refuseGuarded(h *routing.Host, r *routed) {
+	c := closing{guards: vh.guards, host: h}
+	out := make([]*group, 0, len(r.groups))
+	for _, g := range r.groups {
+		for _, refusing := range c.before(g) {
+			out = append(out, r.like(refusing, g))
+		}
+		out = append(out, g)
+	}
+	r.groups = out
+}
+
+// closing is the work of refuseGuarded on one virtual host.
+type closing struct {
+	*guards
+	host *routing.Host
+
+	cluster    ledger.ClusterName // of the last group
+	byHostname map[string][]*guard
+	narrowed   map[*guard]int
+}
+
+// candidates returns the guards that may concern a group.
+func (c *closing) candidates(g *group) []*guard {
+	if g.Cluster != c.cluster {
+		c.cluster, c.byHostname = g.Cluster, c.on(g.Cluster, c.host)
+	}
+	if c.byHostname == nil {
+		return nil
+	}
+	if g.named() {
+		return slices.Concat(c.byHostname[""], c.byHostname[g.Host])
+	}
+	var all []*guard
+	for _, hostname := range slices.Sorted(maps.Keys(c.byHostname)) {
+		all = append(all, c.byHostname[hostname]...)
+	}
+	return all
+}
+
+// concerning returns the guards that concern a group, by the hostname to which they limit it; "" is for no limit.
+func (c *closing) concerning(g *group) (byHostname map[string][]*guard) {
+	for _, candidate := range c.candidates(g) {
+		if !candidate.meets(g) || !candidate.mayClose(g) && !c.tenants.Settings().Open {
+			continue
+		}
+		if byHostname == nil {
+			byHostname = map[string][]*guard{}
+		}
+		hostname := c.narrowTo(g, candidate.Hostname)
+		closed := candidate
+		if hostname != "" || candidate.Path != "" && candidate.meetsPath(g) {
+			closed, hostname = c.spend(candidate, g, hostname)
+		}
+		byHostname[hostname] = append(byHostname[hostname], closed)
+	}
+	return byHostname
+}
+
+// spend counts a group against a guard's maxNarrowed. Beyond that, it returns a guard for all paths. If the group is
+// the tenant's own and counts against its quota, that is for all hostnames too.
+func (c *closing) spend(closed *guard, g *group, hostname string) (*guard, string) {
+	if c.narrowed == nil {
+		c.narrowed = map[*guard]int{}
+	}
+	c.narrowed[closed]++
+	if c.narrowed[closed] <= maxNarrowed {
+		return closed, hostname
+	}
+	wider := *closed
+	wider.Path = ""
+	if closed.tenant == g.Route.Tenant && !g.Route.Founder {
+		wider.Hostname, hostname = cmp.Or(g.Route.Host, "*"), ""
+	}
+	return &wider, hostname
+}
+
+// before returns the groups that keep the requests of closed guards from a group.
+func (c *closing) before(g *group) []*group {
+	if g.ACME || !g.forwards {
+		return nil
+	}
+	byHostname := c.concerning(g)
+	if byHostname == nil {
+		return nil
+	}
+	var refusing, redirecting []*group
+	for _, hostname := range slices.Sorted(maps.Keys(byHostname)) {
+		var paths []ir.StringMatch
+		allPaths, insecure, elements := false, false, -1
+		for _, closed := range byHostname[hostname] {
+			switch {
+			case closed.Insecure:
+				insecure = true
+			case closed.Path == "":
+				allPaths = true
+			default:
+				elements = max(elements, strings.Count(strings.TrimSuffix(closed.Path, "/"), "/"))
+				if !closed.meetsPath(g) {
+					continue
+				}
+				paths = append(paths, pathConditions(closed.Path, closed.Kind)...)
+			}
+			c.report(g, closed)
+		}
+		switch {
+		case allPaths:
+			refusing = append(refusing, c.refusing(g, hostname, nil))
+		case elements >= 0:
+			refusing = append(refusing, c.refusing(g, hostname, append(paths, oddSpellings(elements)...)))
+		}
+		if insecure && !allPaths {
+			secure := c.narrow(g, hostname)
+			secure.Cleartext = routing.CleartextRedirect
+			redirecting = append(redirecting, secure)
+		}
+	}
+	return append(refusing, redirecting...) // these forward secure requests
+}
+
+// narrowTo returns the hostname to which the routes of a group must be limited to match only those of a guard. It returns
+// "" if they need not be, or cannot.
+func (c *closing) narrowTo(g *group, hostname string) string {
+	own := cmp.Or(g.Route.Host, "*")
+	if routing.Within(c.host.Hostname, hostname) || routing.Within(own, hostname) || !routing.Within(hostname, own) {
+		return ""
+	}
+	return hostname
+}
+
+// narrow returns a copy of a group, which matches only the hostname unless that is "".
+func (c *closing) narrow(g *group, hostname string) *group {
+	out := c.groups.derive(g, "closed")
+	if hostname != "" {
+		out.Host, out.HostRegex = hostname, false
+		for i := range out.Routes {
+			out.Routes[i].Match.Host = hostname
+		}
+	}
+	return out
+}
+
+// refusing returns a group that refuses the requests of g for a hostname whose :path meets any of the conditions. Without
+// conditions it refuses all.
+func (c *closing) refusing(g *group, hostname string, conditions []ir.StringMatch) *group {
+	out := c.narrow(g, hostname)
+	routes := out.Routes
+	out.Routes = nil
+	for i, route := range routes {
+		route.Match.Fraction, routes[i].Match.Fraction = nil, nil
+		if i > 0 && incr.DeepEqual(route.Match, routes[i-1].Match) {
+			continue
+		}
+		refusal := ir.Route{
+			Name: route.Name + "/closed", Match: route.Match, Metadata: route.Metadata, DisableAuth: true,
+			Action: ir.Action{Direct: &ir.Direct{Status: 503, Body: "a protection of this route is not in force\n"}},
+		}
+		if len(conditions) == 0 {
+			out.Routes = append(out.Routes, refusal)
+		}
+		for _, condition := range conditions {
+			refusal.Match.Headers = append(slices.Clip(route.Match.Headers), ir.HeaderMatch{Name: ":path", Value: condition})
+			out.Routes = append(out.Routes, refusal)
+		}
+	}
+	out.routes = len(out.Routes)
+	return out
+}
+
+// report tells the members of a group that a guard of another object refuses some of their requests.
+func (c *closing) report(g *group, closed *guard) {
+	for _, m := range g.Members {
+		if m.Object != closed.by.Object {
+			c.reports.Add(m, projector.Finding{
+				Code: projector.CodeClosed, Severity: projector.Warning, Other: &closed.by.Object,
+				Message: fmt.Sprintf("%s; see the findings of %s", closed.describe(), closed.by),
+			})
+		}
+	}
+}
+
+// pathConditions returns the values of :path, which has the query, that are for a path in any case.
+func pathConditions(path string, kind ir.PathKind) []ir.StringMatch {
+	if kind == ir.PathPrefix {
+		return []ir.StringMatch{{Prefix: path, IgnoreCase: true}}
+	}
+	path = strings.TrimSuffix(path, "/")
+	conditions := []ir.StringMatch{{Prefix: path + "?", IgnoreCase: true}, {Prefix: path + "/", IgnoreCase: true}}
+	if kind == ir.PathExact { // many backends ignore a slash at the end
+		conditions = []ir.StringMatch{conditions[0], {Exact: path + "/", IgnoreCase: true}, {Prefix: path + "/?", IgnoreCase: true}}
+	}
+	if path != "" {
+		conditions = append(conditions, ir.StringMatch{Exact: path, IgnoreCase: true})
+	}
+	return conditions
+}
+
+// oddSpellings returns the values of :path that a backend could take for another path of up to n elements: those with
+// an escape, a parameter or an empty element among their first n elements, and those that may lead upwards.
+func oddSpellings(n int) []ir.StringMatch {
+	const (
+		element     = `(?:/[!$&-.0-:=@-Z_a-z~]+)`
+		maxElements = 3 // that fit into a regular expression of Envoy
+	)
+	plain := element + `*/?(?:\?.*)?`
+	if n <= maxElements {
+		plain = fmt.Sprintf(`%s{0,%d}/?(?:\?.*)?|%[1]s{%[2]d}/.*`, element, n)
+	}
+	return []ir.StringMatch{
+		{Regex: plain, Invert: true}, // it also matches what is not UTF-8
+		{Regex: `[^?]*(?:/|\\|%2[fF]|%5[cC])(?:\.|%2[eE]|%252[eE]){2}.*`},
+	}
+}

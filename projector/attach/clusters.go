@@ -1,0 +1,207 @@
+package attach
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/compile/bound"
+	"github.com/chancery-dev/chancery/projector/ir"
+	"github.com/chancery-dev/chancery/projector/routing"
+)
+
+// The clusters of a fleet share its Envoys, and so its hostnames and ports.
+
+// ownerOf lets a Host that someone wrote win over one that
+// is only implied, and one with a HostClaim over both.
+func (vh *vhosts) ownerOf(es []*attachment) ledger.ClusterName {
+	own := slices.DeleteFunc(slices.Clone(es), func(e *attachment) bool { return e.Value.Host.Implied })
+	if entitled := slices.DeleteFunc(slices.Clone(own), func(e *attachment) bool { return !vh.tenants.Entitled(e.Value.Host) }); len(entitled) > 0 {
+		own = entitled
+	}
+	if len(own) > 0 {
+		return vh.firstCluster(own)
+	}
+	return vh.firstCluster(es)
+}
+
+// firstCluster returns the cluster that had a hostname first.
+func (vh *vhosts) firstCluster(es []*attachment) ledger.ClusterName {
+	best := es[0].Value.Host
+	if !slices.ContainsFunc(es, func(e *attachment) bool {
+		return e.Value.Host.Key.Object.Cluster != best.Key.Object.Cluster
+	}) {
+		return best.Key.Object.Cluster
+	}
+	for _, e := range es[1:] {
+		if vh.tenants.HostAge(e.Value.Host).Before(vh.tenants.HostAge(best)) {
+			best = e.Value.Host
+		}
+	}
+	return best.Key.Object.Cluster
+}
+
+// hostTaken rejects a Host whose hostname another cluster had first.
+func (vh *vhosts) hostTaken(h *routing.Host, winner routing.UnitKey) {
+	vh.reports.Reject(h.Key, projector.Finding{
+		Code: projector.CodeHostTaken, Severity: projector.Error, Path: "spec.hostname", Other: &winner.Object,
+		Message: fmt.Sprintf("%q belongs to %s of cluster %s, which had it first; use another hostname, or create a HostClaim", h.Hostname, winner, winner.Object.Cluster),
+	})
+}
+
+// loseHost reports a Host that another cluster's keeps from being served. For a default Host it reports the rules.
+func (vh *vhosts) loseHost(h, winner *routing.Host) {
+	if !h.Implied {
+		vh.hostTaken(h, winner.Key)
+		return
+	}
+	for _, g := range vh.groups.groupsOf(h) {
+		vh.groupTaken(g, winner.Key)
+	}
+}
+
+func (vh *vhosts) groupTaken(g *group, winner routing.UnitKey) {
+	for _, m := range g.Members {
+		vh.reports.Reject(m, projector.Finding{
+			Code: projector.CodeHostTaken, Severity: projector.Error, Path: "spec.hostname", Other: &winner.Object,
+			Message: fmt.Sprintf("hostname %q belongs to %s of cluster %s, which had it first; use another hostname, or create a HostClaim", g.Host, winner, winner.Object.Cluster),
+		})
+	}
+}
+
+func (vh *vhosts) unprotected(u routing.UnitKey, k bound.HostKey) {
+	vh.reports.Reject(u, projector.Finding{
+		Code: projector.CodeProtection, Severity: projector.Error,
+		Message: fmt.Sprintf("port %d is shared with another cluster, whose AuthService, RateLimitService or address lists differ from this one's: %q is not served there; give the clusters ports of their own, or the same settings with a service at one address or in a --shared-namespace", k.Chain.Socket.Value().Port, k.Hostname),
+	})
+}
+
+// bindImplied merges the Mappings of clusters that have no Hosts: a hostname
+// belongs to the cluster whose Mapping gave it first.
+func (vh *vhosts) bindImplied(k bound.HostKey, es []*attachment) {
+	owner := map[string]*group{}
+	var all []*group
+	for _, e := range es {
+		for _, g := range vh.bindable(k, e.Value.Host, vh.groups.implied(e.Value.Host, vh.groups.groupsOf(e.Value.Host))) {
+			all = append(all, g)
+			name := claimOf(g)
+			if o := owner[name]; o == nil || vh.tenants.GroupAge(&g.Claimant).Before(vh.tenants.GroupAge(&o.Claimant)) {
+				owner[name] = g
+			}
+		}
+	}
+	var r routed
+	var shared []*group // with the owner
+	for _, g := range all {
+		o := owner[claimOf(g)]
+		if ok, without := vh.platform.protected(k.Chain, g.Cluster); !ok || without {
+			// The implied Host is one for all: it cannot tell their routes apart.
+			for _, m := range g.Members {
+				vh.unprotected(m, k)
+			}
+			continue
+		}
+		if o.Cluster == g.Cluster {
+			r.groups = append(r.groups, g)
+			continue
+		}
+		if vh.tenants.Together(g.First, o.First) || vh.tenants.ClaimFor(&g.Claimant) != nil {
+			shared = append(shared, g)
+			continue
+		}
+		vh.groupTaken(g, o.First)
+	}
+	vh.join(&r, shared)
+	for _, e := range es {
+		if ok, without := vh.platform.protected(k.Chain, e.Value.Host.Key.Object.Cluster); ok && !without {
+			vh.addMerged(k, e.Value.Host, &r)
+		}
+	}
+	vh.arrange(es[0].Value.Host, &r)
+	a := es[0].Value
+	host := *a.Host
+	host.Key.Object.Cluster = ledger.ClusterName("all")
+	a.Host = &host
+	var units []unitID
+	for _, e := range es {
+		units = append(units, e.Key.unit)
+	}
+	vh.putHost(k, a, r, units)
+}
+
+func claimOf(g *group) string {
+	if g.HostRegex {
+		return "~" + g.Host
+	}
+	return g.Host
+}
+
+// joinFrom adds to what a Host serves what the tenants of shared namespaces and the owners of HostClaims have for the Host of another cluster. It does
+// so only if the filters of the chain protect that as those of its own cluster do.
+func (vh *vhosts) joinFrom(k bound.HostKey, a routing.Attachment, r *routed, other *routing.Host) {
+	shared := slices.DeleteFunc(slices.Clone(vh.groups.groupsOf(other)), func(g *group) bool {
+		return !vh.tenants.Together(g.First, g.First) && vh.tenants.ClaimFor(&g.Claimant) == nil
+	})
+	if len(shared) == 0 {
+		return
+	}
+	ok, without := vh.platform.protects(vh.platform.filtering(k.Chain, a.Host.Key.Object.Cluster), other.Key.Object.Cluster)
+	if ok && without == a.Unauthenticated {
+		vh.join(r, shared)
+		return
+	}
+	for _, g := range shared {
+		for _, m := range g.Members {
+			vh.unprotected(m, k)
+		}
+	}
+}
+
+// join adds the groups of another cluster. What is the same object in both has one route to both backends.
+func (vh *vhosts) join(r *routed, others []*group) {
+	for _, o := range others {
+		i := slices.IndexFunc(r.groups, func(g *group) bool { return vh.tenants.Together(g.First, o.First) && sameMatch(g, o) })
+		if i < 0 {
+			r.groups = append(r.groups, o)
+			continue
+		}
+		g := r.groups[i]
+		r.groups[i] = r.like(vh.merge(g, o), g)
+	}
+	slices.SortStableFunc(r.groups, (*group).compare)
+}
+
+// sameMatch reports whether two groups match the same requests: the ID of one may name its tenant, see groups.apart.
+func sameMatch(a, b *group) bool {
+	match, _, _ := strings.Cut(a.ID, "@")
+	other, _, _ := strings.Cut(b.ID, "@")
+	return match == other
+}
+
+// merge returns a group whose routes go to the backends of both clusters in equal shares. In all else the first counts.
+func (vh *vhosts) merge(g, o *group) *group {
+	both := *g
+	both.runs = nil
+	both.Routes = slices.Clone(vh.groups.whole(g).Routes)
+	for i := range both.Routes {
+		r := &both.Routes[i]
+		for _, other := range vh.groups.whole(o).Routes {
+			same := other.Metadata
+			same.Cluster = r.Metadata.Cluster
+			if same == r.Metadata && len(r.Action.Forward) > 0 {
+				r.Action.Forward = equally(r.Action.Forward, other.Action.Forward)
+			}
+		}
+	}
+	return &both
+}
+
+func equally(a, b []ir.Weighted) []ir.Weighted {
+	out := slices.Concat(a, b)
+	for i := range out {
+		out[i].Weight = 1
+	}
+	return out
+}

@@ -1,0 +1,107 @@
+package attach
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/ir"
+	"github.com/chancery-dev/chancery/projector/routing"
+)
+
+// A team may bring a Host for a hostname that a wider Host has served. Those who were served there before keep their
+// requests, and their certificate.
+
+// former returns the wider Host of others that had a hostname when a tenant came to it by a claim, or nil.
+func (rv *rivals) former(h *routing.Host, wider []*routing.Host, claim string, tls bool) (wide *routing.Host) {
+	w := rv.tenants.In(h.Key.Object.Cluster)
+	tenant, mine := w.Tenant(h.Key.Object.Namespace), w.Had(h.Key, claim, wider)
+	var oldest projector.Standing // of those with the same wildcard, the others are not served
+	for _, o := range wider {
+		owner, since := w.Owner(o), w.Standing(o.Key.Object, routing.HostClaim(o.Hostname))
+		if owner == tenant || tls && o.TLS == nil || !o.Implied && since.Compare(mine) >= 0 {
+			continue
+		}
+		if owner != "" && claim == routing.HostClaim(h.Hostname) && since.Compare(w.Had(h.Key, routing.HostnameClaim(h.Hostname), wider)) > 0 {
+			continue // the tenant had the hostname before this team had the wildcard
+		}
+		if wide == nil || cmp.Or(len(o.Hostname)-len(wide.Hostname), oldest.Compare(since)) > 0 {
+			wide, oldest = o, since
+		}
+	}
+	return wide
+}
+
+// settled returns the groups of other tenants that a wider Host serves at a hostname to which a tenant comes by a claim, and
+// that Host: with or without TLS, which need not be the same. These are the groups that were there before, and all of
+// tenants that had their hostnames before. What the platform serves by default is not among them, nor is what gets no
+// requests because of that.
+func (rv *rivals) settled(h *routing.Host, wider []*routing.Host, claim string, tls bool) (wide *routing.Host, groups []*group) {
+	w := rv.tenants.In(h.Key.Object.Cluster)
+	tenant, mine := w.Tenant(h.Key.Object.Namespace), w.Had(h.Key, claim, wider)
+	if wide = rv.former(h, wider, claim, tls); wide == nil {
+		return nil, nil
+	}
+	all := *h
+	all.Selector, all.Inline = nil, false // whoever it selects, it takes the hostname from all
+	groups = slices.Clone(rv.groups.groupsOf(&all))
+	if wide.Selector != nil {
+		for _, e := range rv.groups.groupsLabel.Bucket(firstLabel(w.Cluster, wide.Selector)) {
+			if e.Value.Host == "" {
+				groups = append(groups, e.Value)
+			}
+		}
+		slices.SortStableFunc(groups, (*group).compare)
+	}
+	named := w.Had(h.Key, routing.HostnameClaim(h.Hostname), wider)
+	defaults := slices.DeleteFunc(slices.Clone(groups), func(g *group) bool {
+		return !g.Route.Default() || g.Route.Covers == "" || !wide.Takes(&g.Group)
+	})
+	idle := func(g *group) bool {
+		return slices.ContainsFunc(defaults, func(d *group) bool {
+			return routing.Within(g.Route.Host, d.Route.Host) && !g.Route.Refines(d.Route) && d.Route.Standing.Compare(g.Route.Standing) < 0
+		})
+	}
+	return wide, slices.DeleteFunc(rv.groups.implied(wide, groups), func(g *group) bool {
+		return !wide.Takes(&g.Group) || routing.Deleted(g.FirstPosition) || g.Route.Tenant == tenant || g.Route.Default() || !w.Precedes(&g.Claimant, h.Hostname, mine, named) || idle(g)
+	})
+}
+
+// certifier returns the wider Host with whose valid certificate, or check of clients, others were served
+// at the hostname of a team's Host before the team came, and one of their groups. Both are nil if there
+// is none.
+func (rv *rivals) certifier(h *routing.Host, wider []*routing.Host) (*routing.Host, *group) {
+	w := rv.tenants.In(h.Key.Object.Cluster)
+	claim := routing.HostClaim(h.Hostname)
+	if h.TLS == nil || w.Owner(h) == "" || w.Given(h) || rv.tenants.Entitled(h) || w.Standing(h.Key.Object, claim).Founder() {
+		return nil, nil
+	}
+	if wide := rv.former(h, wider, claim, true); wide == nil || !verifies(wide) && !rv.certified(wide, h.Hostname) {
+		return nil, nil
+	}
+	named := w.Had(h.Key, routing.HostnameClaim(h.Hostname), wider)
+	wide, groups := rv.settled(h, wider, claim, true)
+	for _, g := range groups {
+		if g.Route.Host != "" && routing.Within(g.Route.Host, h.Hostname) || g.Route.Standing.Compare(named) <= 0 {
+			return wide, g
+		}
+	}
+	return nil, nil
+}
+
+// certified reports whether a Host's certificate is valid for a hostname, as far as is known.
+func (rv *rivals) certified(h *routing.Host, hostname string) bool {
+	w := rv.objects.In(h.Key.Object.Cluster)
+	for _, ref := range h.Secrets {
+		if ref.Use != ir.UseCertificate {
+			continue
+		}
+		s, ok := w.Secret(ref.Namespace, ref.Secret)
+		return !ok || s.Names == nil || slices.ContainsFunc(s.Names, func(name string) bool {
+			// A wildcard in a certificate stands for one label.
+			return routing.GlobsOverlap(strings.ToLower(name), hostname) && (routing.IsGlob(hostname) || strings.Count(name, ".") == strings.Count(hostname, "."))
+		})
+	}
+	return true
+}

@@ -1,0 +1,101 @@
+package bound
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/ir"
+	"github.com/chancery-dev/chancery/projector/routing"
+)
+
+// tunnelAge is how long a connection through a gateway is used for new requests. A gateway that
+// stops cannot ask Envoys to close their connections, so it waits for this.
+const tunnelAge = 10 * time.Second
+
+// federate returns the upstream of a cluster's backend, and the endpoints that it needs, for all
+// edges of the cluster's fleet. They share one snapshot, but the address of a Service means
+// something only in its own cluster: so each edge supplies the addresses.
+func (c *Config) federate(cluster ledger.ClusterName, n *routing.Backend, u ir.Upstream) (ir.Upstream, *ir.EndpointSet) {
+	settings := c.tenants.Settings()
+	fleet := settings.Federation(cluster)
+	var set ir.EndpointSet
+	switch {
+	case fleet == nil:
+		return u, n.Endpoints
+	case n.Endpoints != nil && n.Endpoints.Consul == ir.Consul{}:
+		set = *n.Endpoints
+	case n.Service != routing.NamespacedName{} && len(u.Hosts) > 0:
+		set = ir.EndpointSet{Cluster: string(cluster), Namespace: n.Service.Namespace, Service: n.Service.Name, Port: u.Hosts[0].Port, Addresses: u.Addresses}
+		if !settings.Shares(cluster, set.Namespace) {
+			set.ClusterIP = u.Hosts[0].Host
+		}
+	default:
+		return u, n.Endpoints
+	}
+	set.Name, set.SlowStart = u.Name, fleet.SlowStart
+	for _, m := range fleet.Members {
+		l, ok := c.locality(cluster, m, n.Imported, &set)
+		if !ok {
+			continue
+		}
+		if slices.ContainsFunc(fleet.Members, func(o projector.Member) bool { return o.Network != m.Network }) {
+			l.Gateway, u.MaxAge = m.Gateway, cmp.Or(u.MaxAge, new(tunnelAge))
+			for _, o := range fleet.Members {
+				if o.Network == m.Network {
+					l.Network = append(l.Network, string(o.Cluster))
+				}
+			}
+		}
+		set.Localities = append(set.Localities, l)
+	}
+	if len(set.Localities) == 0 {
+		c.warnUsers(u.Name, projector.CodeNoService, fmt.Sprintf("no cluster of the fleet exports port %d of Service %s/%s; create a ServiceExport beside it", set.Port, set.Namespace, set.Service))
+		u.Discovery, u.Hosts, u.Endpoints = ir.DiscoverStatic, nil, ""
+		return u, nil
+	}
+	u.Discovery, u.Hosts, u.Endpoints, u.Failover = ir.DiscoverEndpoints, nil, set.Name, len(set.Localities) > 1
+	u.Tunnel = true // also without gateways: endpoints do not change together with their upstream
+	return u, &set
+}
+
+// locality returns what a member of the fleet contributes to the endpoints of a cluster's upstream.
+func (c *Config) locality(cluster ledger.ClusterName, m projector.Member, imported bool, set *ir.EndpointSet) (l ir.Locality, ok bool) {
+	w := c.objects.In(m.Cluster)
+	own := m.Cluster == cluster
+	if imported {
+		ok = c.objects.Exported(m.Cluster, routing.NamespacedName{Namespace: set.Namespace, Name: set.Service})
+	} else {
+		ok = own || w.Settings().Shares(cluster, set.Namespace)
+	}
+	if !ok {
+		return l, false
+	}
+	l = ir.Locality{Cluster: string(m.Cluster), Weight: m.Weight}
+	service, ok := w.Service(set.Namespace, set.Service)
+	if !ok {
+		return l, own
+	}
+	port, _ := service.Port(set.Port)
+	l.PortName = port.Name
+	return l, own || service.Has(set.Port) && c.mayReach(cluster, m.Cluster, set)
+}
+
+// mayReach reports whether an upstream of one cluster may have endpoints in another. Requests must
+// have passed the protections of the cluster that answers them, and a cluster's own services for
+// authentication and the like are replaced only by those of a cluster with the same protections.
+func (c *Config) mayReach(from, to ledger.ClusterName, set *ir.EndpointSet) bool {
+	ok := c.binder.Protects(from, to)
+	if ok && c.usedByPolicy(set.Name) {
+		ok = c.binder.Protects(to, from)
+	}
+	if !ok {
+		c.warnUsers(set.Name, projector.CodeProtection, fmt.Sprintf(
+			"Service %s/%s of cluster %s gets none of these requests, because that cluster has other authentication, rate limits or address lists; give both clusters the same",
+			set.Namespace, set.Service, to))
+	}
+	return ok
+}

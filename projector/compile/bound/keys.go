@@ -1,0 +1,59 @@
+package bound
+
+import (
+	"strings"
+
+	"github.com/chancery-dev/chancery/projector/internal/incr"
+	"github.com/chancery-dev/chancery/projector/routing"
+)
+
+// ChainKey is a way into a socket: a server name, or cleartext.
+type ChainKey struct {
+	Socket     incr.Handle[routing.Bound]
+	TLS        bool
+	ServerName string // exact, "*.suffix" or "*"; "" without TLS
+}
+
+// Cleartext returns the way into a socket without TLS.
+func Cleartext(b routing.Bound) ChainKey { return ChainKey{Socket: incr.Intern(b)} }
+
+// Table returns the name of the chain and of its route table.
+func (k ChainKey) Table() string { return routing.TableName(k.Socket.Value(), k.ServerName, k.TLS) }
+
+// Host returns the key of a hostname on the chain.
+func (k ChainKey) Host(hostname string) HostKey { return HostKey{k, hostname} }
+
+// Compare orders the chains of one socket: those with TLS come first.
+func (k ChainKey) Compare(o ChainKey) int {
+	switch {
+	case k.TLS == o.TLS:
+		return strings.Compare(k.ServerName, o.ServerName)
+	case k.TLS:
+		return -1
+	}
+	return 1
+}
+
+// Hash hashes the key by value.
+func (k ChainKey) Hash() uint64 {
+	return incr.Hash(struct {
+		socket routing.Bound
+		tls    bool
+		name   string
+	}{k.Socket.Value(), k.TLS, k.ServerName})
+}
+
+// Hasher implements incr.Hashed.
+func (ChainKey) Hasher() func(ChainKey) uint64 { return ChainKey.Hash }
+
+// HostKey is a hostname on a chain.
+type HostKey struct {
+	Chain    ChainKey
+	Hostname string // in lower case; it may have a wildcard
+}
+
+// Hash hashes the key by value.
+func (k HostKey) Hash() uint64 { return incr.Mix(k.Chain.Hash(), k.Hostname) }
+
+// Hasher implements incr.Hashed.
+func (HostKey) Hasher() func(HostKey) uint64 { return HostKey.Hash }

@@ -1,0 +1,177 @@
+package bound
+
+import (
+	"slices"
+
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/envoy"
+	"github.com/chancery-dev/chancery/projector/internal/incr"
+	"github.com/chancery-dev/chancery/projector/routing"
+)
+
+// The cleartext hosts of a listener are in one route table or, if they are many, in
+// shards, so that a change of one host costs as much as its shard. A host with a wildcard
+// is in every shard, with only those of its routes that concern the shard.
+
+const (
+	// A listener has shards if its cleartext hosts with a name of their own are as many and have
+	// as many bytes, which is what about 256 small ones have. Fewer are rebuilt quickly enough.
+	manyHosts, manyBytes = 16, 128 << 10
+	// maxCopies is how many times the size of one table all shards may have together, because of
+	// wildcards.
+	maxCopies = 3
+)
+
+// size is the size of the virtual hosts of a cleartext chain.
+type size struct {
+	hosts     int // with a name of their own
+	bytes     int // of these
+	wildcards int // bytes of the others
+}
+
+func (s *size) add(k HostKey, v hostRow, sign int) {
+	if n := sign * v.pieces.Len(); routing.IsGlob(k.Hostname) {
+		s.hosts += sign * v.names
+		s.bytes += sign * v.named
+		s.wildcards += n - sign*v.named
+	} else {
+		s.hosts += sign
+		s.bytes += n
+	}
+}
+
+// many reports whether a change of one host is worth shards.
+func (s size) many() bool { return s.hosts >= manyHosts && s.bytes >= manyBytes }
+
+// worthDividing reports whether the hosts are many, and their wildcards small enough to be in every
+// shard.
+func (s size) worthDividing() bool {
+	one, all := s.bytes+s.wildcards, s.bytes+envoy.Shards*s.wildcards
+	return s.many() && all <= maxCopies*one
+}
+
+// shardKey is a shard of a cleartext chain. The hosts with wildcards are in the shard with the
+// number everywhere.
+type shardKey struct {
+	chain  ChainKey
+	number int16
+}
+
+func (shardKey) Hasher() func(shardKey) uint64 {
+	return func(k shardKey) uint64 { return incr.Mix(k.chain.Hash(), k.number) }
+}
+
+const everywhere = -1
+
+// shardOf returns the shard that a cleartext host is in.
+func shardOf(k HostKey) shardKey {
+	if routing.IsGlob(k.Hostname) {
+		return shardKey{k.Chain, everywhere}
+	}
+	return shardKey{k.Chain, int16(envoy.ShardOf(k.Hostname))}
+}
+
+// partKey is what a shard has of a virtual host; without a shard it is the whole.
+type partKey struct {
+	host   HostKey
+	shard  bool
+	number int16
+}
+
+func (partKey) Hasher() func(partKey) uint64 {
+	return func(k partKey) uint64 { return incr.Mix(k.host.Hash(), k.number) }
+}
+
+// divide decides whether the cleartext hosts of a chain are divided into shards.
+func (c *Config) divide(k ChainKey) bool {
+	divided := c.sizes[k].worthDividing() || c.tenants.Settings().AlwaysShard
+	c.divided.Put(k, divided)
+	if !divided && c.sizes[k].many() {
+		socket, _ := c.sockets.Get(k.Socket.Value())
+		for _, o := range socket.Owners {
+			c.reports.Add(o.Value(), projector.Finding{
+				Code: projector.CodeCostly, Severity: projector.Info,
+				Message: "its cleartext hosts share one route table, which Envoys rebuild for each change: " +
+					"the hosts with wildcards, and routes without an exact hostname, are too large to be in each of many tables",
+			})
+		}
+	}
+	return divided
+}
+
+// writeScopes writes the scopes of a cleartext chain, and makes its shards if it is divided.
+func (c *Config) writeScopes(k ChainKey, divided bool) {
+	for _, scope := range envoy.Scopes(k.Table(), divided) {
+		c.putResource(projector.Scopes, scope)
+	}
+	if !divided {
+		return
+	}
+	for n := range int16(envoy.Shards) {
+		c.shards.Put(shardKey{k, n}, struct{}{})
+	}
+	for _, e := range c.shardHosts.Bucket(shardKey{k, everywhere}) {
+		for _, o := range e.Value.owners {
+			if _, written := c.objects.Source(o.Value().Object); written {
+				c.reports.Add(o.Value(), projector.Finding{
+					Code: projector.CodeCostly, Severity: projector.Info, Path: "spec.hostname",
+					Message: "a hostname with a wildcard is in each of the route tables that the cleartext hosts of its port are divided into, " +
+						"and Envoys rebuild all of them when the host or its routes change",
+				})
+			}
+		}
+	}
+}
+
+// hostnames counts the hostnames that have runs of their own.
+func hostnames(runs []*Run) int {
+	all := map[string]struct{}{}
+	for _, run := range runs {
+		if run.hostname != "" {
+			all[run.hostname] = struct{}{}
+		}
+	}
+	return len(all)
+}
+
+// writeParts writes what each shard has of a cleartext host with a wildcard: the runs for the shard's own
+// hostnames, and those for several.
+func (c *Config) writeParts(k HostKey, v VirtualHost) {
+	if divided, _ := c.divided.Get(k.Chain); !divided {
+		return
+	}
+	var parts [envoy.Shards][]*Run
+	for _, run := range v.Runs {
+		if run.hostname != "" {
+			n := envoy.ShardOf(run.hostname)
+			parts[n] = append(parts[n], run)
+			continue
+		}
+		for n := range parts {
+			parts[n] = append(parts[n], run)
+		}
+	}
+	for n, runs := range parts {
+		part := partKey{host: k, shard: true, number: int16(n)}
+		v.Runs = runs
+		if row, err := c.assemble(part, v); err == nil { // PutHost has reported errors
+			c.parts.Put(part, row)
+		}
+	}
+}
+
+// writeShard writes the route table of a shard.
+func (c *Config) writeShard(k shardKey, _ struct{}) {
+	sentinel, _ := c.sentinel(k.chain)
+	c.putTable(envoy.Shard{Table: k.chain.Table(), Number: int(k.number)}.String(), c.hostsOfShard(k), sentinel)
+}
+
+// hostsOfShard returns the virtual hosts of a shard, in the order of their names.
+func (c *Config) hostsOfShard(k shardKey) []*incr.Entry[HostKey, hostRow] {
+	es := slices.Concat(c.shardHosts.Bucket(shardKey{k.chain, everywhere}), c.shardHosts.Bucket(k))
+	for _, part := range c.shardParts.Bucket(k) {
+		es = append(es, &incr.Entry[HostKey, hostRow]{Key: part.Key.host, Value: part.Value})
+	}
+	slices.SortFunc(es, byName)
+	return es
+}

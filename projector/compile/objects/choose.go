@@ -1,0 +1,57 @@
+package objects
+
+import (
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/internal/report"
+	"github.com/chancery-dev/chancery/projector/routing"
+)
+
+// Outcome is the result of reading a resource.
+type Outcome[T any] struct {
+	Value T
+	OK    bool // Value can be served
+	Found []projector.Finding
+	State report.State
+}
+
+// ReadFunc reads one version of a resource. ok is false if it cannot be served.
+type ReadFunc[T any] func(v View, u routing.Unit) (value T, found []projector.Finding, ok bool)
+
+// Choose reads a resource. If it cannot be served, Choose reads the same resource in the last good version of
+// its object, which unitsOf returns the resources of. A panic is a fault of the version that is read.
+func Choose[T any](st *Store, u routing.Unit, read ReadFunc[T], unitsOf func(*projector.Object) []routing.Unit) (out Outcome[T]) {
+	out.State.State = projector.Accepted
+	out.Value, out.Found, out.OK = read.safely(st.For(&u), u)
+	if out.OK {
+		return out
+	}
+	out.State.State = projector.Rejected
+	if old, good, ok := ReadLastGood(st, u, read, unitsOf); ok {
+		out.Value, out.OK, out.State.Serving = old, true, good.Digest
+		out.Found = append(out.Found, ServedInstead(good))
+	}
+	return out
+}
+
+// ReadLastGood reads a resource in the last good version of its object. ok is false if there is no such
+// version other than u's, or if it cannot be served.
+func ReadLastGood[T any](st *Store, u routing.Unit, read ReadFunc[T], unitsOf func(*projector.Object) []routing.Unit) (value T, good *projector.Object, ok bool) {
+	good, has := st.LastGood(u.Key.Object)
+	if !has || good.Digest == u.Digest {
+		return value, nil, false
+	}
+	for _, old := range unitsOf(good) {
+		if old.Key == u.Key && old.Role == u.Role && old.Ours {
+			value, _, ok = read.safely(st.ForLastGood(good), old)
+			return value, good, ok
+		}
+	}
+	return value, nil, false
+}
+
+func (read ReadFunc[T]) safely(v View, u routing.Unit) (value T, found []projector.Finding, ok bool) {
+	if fault := Attempt(func() { value, found, ok = read(v, u) }); fault != nil {
+		return value, []projector.Finding{*fault}, false
+	}
+	return value, found, ok
+}

@@ -1,0 +1,240 @@
+package objects
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/internal/incr"
+	"github.com/chancery-dev/chancery/projector/internal/report"
+	"github.com/chancery-dev/chancery/projector/routing"
+)
+
+// decode reads the version of an object that counts, and passes on what is in it.
+func (st *Store) decode(k ledger.ObjectKey, s slot) {
+	st.readGrant(k, s)
+	d, state := st.choose(s)
+	fed := st.fed(k)
+	configures := len(d.Units) > 0 || d.Bad && k.Group != ""
+	if !fed && !d.Setting && configures {
+		state = report.State{State: projector.Accepted}
+		d.Units, d.Findings, d.Ignored = nil, nil, "its namespace is not among the namespaces of the Fleet"
+	}
+	absent := s.source == nil && !s.isHeld || s.isHeld && s.held == nil
+	if role, ok := st.reader.Role(k); ok && fed && !absent && !slices.ContainsFunc(d.Units, isResource) {
+		st.Sink.Unreadable(k, role)
+	}
+	st.keep(k, &d)
+	if units := slices.DeleteFunc(d.Units, func(u routing.Unit) bool { return !u.Ours }); len(units) > 0 {
+		st.Sink.Take(k, units)
+	}
+	if state.State == projector.Accepted && d.Ignored != "" {
+		state = report.Ignored(d.Ignored)
+	}
+	st.reports.Set(k, state)
+	st.reports.Add(routing.KeyOf(k), d.Findings...)
+}
+
+func isResource(u routing.Unit) bool { return u.Role != routing.RoleGuard }
+
+// fed reports whether the fleet serves the resources of an object's namespace.
+func (st *Store) fed(k ledger.ObjectKey) bool {
+	namespaces := st.tenants.Settings().Namespaces
+	all := len(namespaces) == 0 || k.Namespace == ""
+	return all || slices.Contains(namespaces, k.Namespace) || st.tenants.In(k.Cluster).Platform(k.Namespace)
+}
+
+// choose decodes the held version of an object, or else its source. If that cannot be used, it falls back to the
+// last good version.
+func (st *Store) choose(s slot) (d routing.Decoded, state report.State) {
+	o := s.source
+	state.State = projector.Accepted
+	var notes []projector.Finding
+	if s.isHeld {
+		o, state.State = s.held, projector.Held
+		message := "a hold serves the object as if it were deleted"
+		if o != nil {
+			state.Serving = o.Digest
+			message = "a hold serves version " + o.Digest.Short()
+		}
+		notes = append(notes, projector.Finding{Code: projector.CodeHeld, Severity: projector.Info, Message: message + "; chancery hold release ends it"})
+	}
+	if o == nil {
+		return routing.Decoded{Findings: notes}, state
+	}
+	d = st.Decode(o)
+	if routing.Deleted(o.FirstPosition) {
+		notes = append(notes, deletedButServed(o, &d))
+	}
+	refusal, apart := s.refused.Of(o.Digest), s.apart && !s.isHeld
+	var withheld []routing.Unit
+	if refusal != nil || apart {
+		// Its resources are left out. The facts about a Service or a Secret remain true, and closed guards stay closed.
+		withheld = d.Units
+		d.Bad, d.Class, d.Findings = true, false, []projector.Finding{quarantined}
+		d.Units = slices.DeleteFunc(slices.Clone(d.Units), isResource)
+	}
+	if refusal != nil {
+		d.Findings = []projector.Finding{{Code: projector.CodeRefused, Severity: projector.Error, Message: "Envoy refused this version: " + refusal.Message}}
+	}
+	if d.Bad {
+		state = report.State{State: projector.Rejected}
+		if good := s.lastGood(); good != nil && (good.Digest != o.Digest || apart) {
+			if old := st.Decode(good); !old.Bad {
+				state.Serving = good.Digest
+				notes = append(notes, ServedInstead(good))
+				d = withLastGood(d, old)
+			}
+		}
+		if state.Serving.IsZero() {
+			d.Units = append(d.Units, closedGuards(o, d.Guards, withheld)...)
+		}
+	}
+	if good := s.good; good != nil && d.Secret != nil && good.Digest != o.Digest {
+		if old := st.Decode(good).Secret; old != nil && d.Secret.Worse(old) {
+			state = report.State{State: projector.Rejected, Serving: good.Digest}
+			notes = append(notes, damagedSecret, ServedInstead(good))
+			d.Secret = old
+		}
+	}
+	d.Findings = append(d.Findings, notes...)
+	return d, state
+}
+
+// closedGuards returns the units that close what an object was meant to protect, when no version of it is served.
+func closedGuards(o *projector.Object, guards []routing.Guard, withheld []routing.Unit) (out []routing.Unit) {
+	if len(guards) > 0 {
+		out = append(out, routing.Unit{
+			Key: routing.KeyOf(o.Key), Role: routing.RoleGuard, FirstPosition: o.FirstPosition, Digest: o.Digest,
+			Resource: routing.Guards(guards), Ours: true,
+		})
+	}
+	for _, u := range withheld {
+		if closed, ok := u.Closing(); ok {
+			out = append(out, closed)
+		}
+	}
+	return out
+}
+
+// keep keeps what other objects may refer to.
+func (st *Store) keep(k ledger.ObjectKey, d *routing.Decoded) {
+	at := placed{k.Cluster, k.Namespace, k.Name}
+	switch {
+	case d.Service != nil:
+		st.services.Put(at, d.Service)
+		if d.Address != "" {
+			st.addresses.Put(at, d.Address)
+		}
+	case d.Secret != nil:
+		st.secrets.Put(at, d.Secret)
+	case d.Class:
+		st.classes.Put(placed{cluster: k.Cluster, name: k.Name}, struct{}{})
+	case d.Import != nil:
+		st.imports.Put(at, d.Import)
+	case d.Export:
+		st.exports.Put(at, struct{}{})
+	case d.Setting:
+		st.checkSetting(k, d)
+	}
+}
+
+// Decode decodes one version of an object. A panic is a fault of that version.
+func (st *Store) Decode(o *projector.Object) (d routing.Decoded) {
+	ambassadorID := st.tenants.Settings().AmbassadorID
+	if fault := Attempt(func() { d = st.reader.Decode(o, ambassadorID) }); fault != nil {
+		return routing.Decoded{Bad: true, Findings: []projector.Finding{*fault}}
+	}
+	return d
+}
+
+// Attempt runs what reads one version of an object. If it panics, the version
+// is at fault, and the finding says so.
+func Attempt(f func()) (fault *projector.Finding) {
+	defer func() {
+		if p := recover(); p != nil {
+			if _, ok := p.(incr.Bug); ok {
+				panic(p)
+			}
+			found := report.Panic(p)
+			fault = &found
+		}
+	}()
+	f()
+	return nil
+}
+
+// withLastGood adds to a bad version what an older one has beyond it.
+func withLastGood(d, old routing.Decoded) routing.Decoded {
+	for _, u := range old.Units {
+		if !slices.ContainsFunc(d.Units, func(v routing.Unit) bool { return v.Key == u.Key && v.Role == u.Role }) {
+			d.Units = append(d.Units, u)
+		}
+	}
+	if d.Service == nil {
+		d.Service, d.Address = old.Service, old.Address
+	}
+	if d.Secret == nil {
+		d.Secret = old.Secret
+	}
+	d.Class = d.Class || old.Class
+	d.Import = cmp.Or(d.Import, old.Import)
+	return d
+}
+
+// deletedButServed returns the finding on an object whose deletion is pending. It removes the
+// address of a Service: Kubernetes gives the address of a deleted Service to another.
+func deletedButServed(o *projector.Object, d *routing.Decoded) projector.Finding {
+	if o.UID != "" {
+		d.Service, d.Address = nil, ""
+	}
+	return projector.Finding{
+		Code: projector.CodeDeleted, Severity: projector.Warning,
+		Message: fmt.Sprintf("cluster %s deleted it; it is served until chancery approve %s", o.Key.Cluster, o.Key),
+	}
+}
+
+// checkSetting reports what of a Fleet or a HostClaim has no effect.
+func (st *Store) checkSetting(k ledger.ObjectKey, d *routing.Decoded) {
+	s := st.tenants.Settings()
+	switch s.Home {
+	case projector.Place{}:
+		d.Ignored = fmt.Sprintf("a %s has an effect only in the hub's home namespace, and there is none; start the hub with --home CLUSTER/NAMESPACE", k.Kind)
+	case projector.PlaceOf(k):
+		for _, f := range s.Fleets {
+			if f.Name == d.Fleet && len(f.Members)+len(f.Elsewhere) == 0 {
+				d.Findings = append(d.Findings, projector.Finding{
+					Code: projector.CodeInvalid, Severity: projector.Warning, Path: "spec.clusters",
+					Message: fmt.Sprintf("the fleet has no cluster; list some, or give it the name of a cluster's own fleet, such as %s", k.Cluster),
+				})
+			}
+			if f.Name == d.Fleet && len(f.Elsewhere) > 0 {
+				d.Findings = append(d.Findings, projector.Finding{
+					Code: projector.CodeInvalid, Severity: projector.Error, Path: "spec.clusters",
+					Message: fmt.Sprintf("the clusters %v are left out, because they belong to other fleets; a cluster keeps the fleet that it joined, and docs/failover.md says how to replace it", f.Elsewhere),
+				})
+			}
+		}
+	default:
+		st.reports.Reject(routing.KeyOf(k))
+		d.Findings = append(d.Findings, projector.Finding{
+			Code: projector.CodePlatform, Severity: projector.Error, Message: fmt.Sprintf("a %s applies to all clusters: create it in %s", k.Kind, s.Home),
+		})
+	}
+}
+
+// ServedInstead returns the finding on an object whose last good version is served.
+func ServedInstead(good *projector.Object) projector.Finding {
+	return projector.Finding{Code: projector.CodeLastGood, Severity: projector.Info, Message: "version " + good.Digest.Short() + ", the last good one, is served in its place"}
+}
+
+// quarantined is the finding on an object in quarantine.
+var quarantined = projector.Finding{
+	Code: projector.CodeQuarantine, Severity: projector.Warning,
+	Message: "Envoy refused changes of this namespace; this one is served as soon as it has been tried separately",
+}
+var damagedSecret = projector.Finding{
+	Code: projector.CodeBadSecret, Severity: projector.Error, Message: "no longer has a certificate with its key, or has a damaged one",
+}

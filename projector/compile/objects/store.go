@@ -1,0 +1,122 @@
+package objects
+
+import (
+	"slices"
+
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/internal/incr"
+	"github.com/chancery-dev/chancery/projector/internal/report"
+	"github.com/chancery-dev/chancery/projector/routing"
+	"github.com/chancery-dev/chancery/projector/tenancy"
+)
+
+// Reader decodes the objects of all APIs.
+type Reader interface {
+	// Decode decodes one version of an object.
+	Decode(o *projector.Object, ambassadorID string) routing.Decoded
+	// Role returns the role that an object has if it is a single resource, without decoding it.
+	Role(k ledger.ObjectKey) (role routing.Role, ok bool)
+}
+
+// Sink takes the resources of objects. Its methods are called within a rule, and may write rows.
+type Sink interface {
+	// Take takes the resources of an object that are for this install.
+	Take(k ledger.ObjectKey, units []routing.Unit)
+	// Unreadable notes an object with a role of which no version can be decoded.
+	Unreadable(k ledger.ObjectKey, role routing.Role)
+}
+
+// Store has the objects of a compile.
+type Store struct {
+	// Sink must be set before the graph is updated.
+	Sink Sink
+
+	g       *incr.Graph
+	reader  Reader
+	tenants *tenancy.Rules
+	reports *report.Reports
+
+	// The inputs.
+	slots *incr.Table[ledger.ObjectKey, slot]
+	gone  *incr.Table[ledger.ObjectKey, projector.Departed] // deleted Secrets
+
+	services  *incr.Table[placed, *routing.Service]
+	addresses *incr.Table[placed, string] // apart from services, so that a new address changes only upstreams
+	imports   *incr.Table[placed, *routing.Service]
+	exports   *incr.Table[placed, struct{}]
+	secrets   *incr.Table[placed, *routing.Secret]
+	classes   *incr.Table[placed, struct{}]
+	grants    *incr.Table[ledger.ObjectKey, []*grant]
+	grantsIn  *incr.Index[projector.Place, ledger.ObjectKey, []*grant]
+
+	departed     *incr.Table[placed, departedRow]
+	departedUses *incr.Table[departedUse, ledger.Digest]
+}
+
+// placed identifies an object of a known kind.
+type placed struct {
+	cluster         ledger.ClusterName
+	namespace, name string
+}
+
+// New returns a Store without objects, and adds its rules to the graph.
+func New(g *incr.Graph, reader Reader, tenants *tenancy.Rules, reports *report.Reports) *Store {
+	st := &Store{
+		g: g, reader: reader, tenants: tenants, reports: reports,
+
+		slots:        incr.NewTable[ledger.ObjectKey](g, "slots", sameSlot),
+		gone:         incr.NewTable[ledger.ObjectKey](g, "deleted secrets", sameDeparted),
+		services:     incr.NewTable[placed](g, "services", incr.DeepEqual[*routing.Service]),
+		addresses:    incr.NewTable[placed](g, "addresses", incr.Equal[string]),
+		imports:      incr.NewTable[placed](g, "service imports", incr.DeepEqual[*routing.Service]),
+		exports:      incr.NewTable[placed](g, "service exports", incr.Equal[struct{}]),
+		secrets:      incr.NewTable[placed](g, "secrets", incr.DeepEqual[*routing.Secret]),
+		classes:      incr.NewTable[placed](g, "classes", incr.Equal[struct{}]),
+		grants:       incr.NewTable[ledger.ObjectKey](g, "reference grants", incr.DeepEqual[[]*grant]),
+		departed:     incr.NewTable[placed](g, "read deleted secrets", incr.DeepEqual[departedRow]),
+		departedUses: incr.NewTable[departedUse](g, "deleted secret uses", incr.Equal[ledger.Digest]),
+	}
+	st.grantsIn = incr.IndexBy(st.grants,
+		func(k ledger.ObjectKey, _ []*grant) projector.Place { return projector.PlaceOf(k) },
+		func(a, b *incr.Entry[ledger.ObjectKey, []*grant]) int { return a.Key.Compare(b.Key) })
+	st.slots.Watch(func(k ledger.ObjectKey, _, _ *incr.Entry[ledger.ObjectKey, slot]) { reports.Touch(k) })
+
+	incr.Each(st.slots, "decode", st.decode).Recover(func(k ledger.ObjectKey, recovered any) {
+		reports.Panicked(routing.KeyOf(k), recovered)
+	})
+	incr.Each(st.gone, "deleted secret", st.readDeparted)
+	return st
+}
+
+// Keys returns the keys of all objects, in order.
+func (st *Store) Keys() []ledger.ObjectKey {
+	keys := make([]ledger.ObjectKey, 0, st.slots.Len())
+	for k := range st.slots.All() {
+		keys = append(keys, k)
+	}
+	slices.SortFunc(keys, ledger.ObjectKey.Compare)
+	return keys
+}
+
+// Source returns the digest of an object's source, which is zero for a deleted object that is held. ok
+// is false for an unknown object.
+func (st *Store) Source(k ledger.ObjectKey) (digest ledger.Digest, ok bool) {
+	s, _ := st.slots.Get(k)
+	if s.source != nil {
+		digest = s.source.Digest
+	}
+	return digest, s.known()
+}
+
+// Exported reports whether a cluster exports a Service.
+func (st *Store) Exported(cluster ledger.ClusterName, service routing.NamespacedName) bool {
+	_, ok := st.exports.Get(placed{cluster, service.Namespace, service.Name})
+	return ok
+}
+
+// Address returns the address of a Service, or "" if it has none.
+func (st *Store) Address(cluster ledger.ClusterName, service routing.NamespacedName) string {
+	address, _ := st.addresses.Get(placed{cluster, service.Namespace, service.Name})
+	return address
+}

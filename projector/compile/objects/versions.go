@@ -1,0 +1,151 @@
+package objects
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/routing"
+)
+
+// slot is what is known of one object: its source and what the overlay says.
+type slot struct {
+	source  *projector.Object
+	held    *projector.Object
+	good    *projector.Object // the last good version, nil for none
+	refused *projector.Refusal
+	isHeld  bool // held counts, nil removes the object
+	apart   bool // the source is in quarantine
+}
+
+// known reports whether more is known than a last good version.
+func (s slot) known() bool { return s.source != nil || s.isHeld || s.refused != nil }
+
+// lastGood returns the last good version, nil for none or if an Envoy refused it
+// since.
+func (s slot) lastGood() *projector.Object {
+	if s.good == nil || s.refused.Of(s.good.Digest) != nil {
+		return nil
+	}
+	return s.good
+}
+
+func (s slot) empty() bool { return !s.known() && s.good == nil && !s.apart }
+
+func sameObject(a, b *projector.Object) bool {
+	if a == nil || b == nil {
+		return a == b
+	}
+	return a.Digest == b.Digest && a.FirstPosition == b.FirstPosition && a.TooLarge == b.TooLarge
+}
+
+func sameSlot(a, b slot) bool {
+	return sameObject(a.source, b.source) && sameObject(a.held, b.held) && sameObject(a.good, b.good) && a.isHeld == b.isHeld && a.apart == b.apart &&
+		(a.refused == b.refused || a.refused != nil && b.refused != nil && *a.refused == *b.refused)
+}
+
+// SetSource sets the version of an object that its cluster has. o is nil for none.
+func (st *Store) SetSource(k ledger.ObjectKey, o *projector.Object) {
+	st.change(k, func(s *slot) { s.source = o })
+}
+
+// SetHeld says whether a hold serves another version of an object. A nil version serves none.
+func (st *Store) SetHeld(k ledger.ObjectKey, held bool, version *projector.Object) {
+	st.change(k, func(s *slot) { s.isHeld, s.held = held, version })
+}
+
+// SetLastGood sets the last good version of an object. o is nil for none.
+func (st *Store) SetLastGood(k ledger.ObjectKey, o *projector.Object) {
+	st.change(k, func(s *slot) { s.good = o })
+}
+
+// SetRefused sets the versions of an object that Envoy refused. A Refusal without a digest stands for none.
+func (st *Store) SetRefused(k ledger.ObjectKey, r projector.Refusal) {
+	st.change(k, func(s *slot) {
+		s.refused = nil
+		if !r.Digest.IsZero() {
+			s.refused = &r
+		}
+	})
+}
+
+// SetQuarantined says whether the source of an object is in quarantine.
+func (st *Store) SetQuarantined(k ledger.ObjectKey, is bool) {
+	st.change(k, func(s *slot) { s.apart = is })
+}
+
+func (st *Store) change(k ledger.ObjectKey, f func(*slot)) {
+	s, _ := st.slots.Get(k)
+	f(&s)
+	if s.empty() {
+		st.slots.Remove(k)
+	} else {
+		st.slots.Set(k, s)
+	}
+}
+
+// SetDeparted sets the entry of a deleted Secret. An entry without an Object removes it.
+func (st *Store) SetDeparted(k ledger.ObjectKey, d projector.Departed) {
+	if d.Object == nil {
+		st.gone.Remove(k)
+	} else {
+		st.gone.Set(k, d)
+	}
+}
+
+// Inputs returns the sources, sorted by key, and all else that was set.
+func (st *Store) Inputs() (sources []*projector.Object, overlay projector.Overlay) {
+	overlay = projector.Overlay{
+		Held:        map[ledger.ObjectKey]*projector.Object{},
+		LastGood:    map[ledger.ObjectKey]*projector.Object{},
+		Refused:     map[ledger.ObjectKey]projector.Refusal{},
+		Quarantined: map[ledger.ObjectKey]bool{},
+		Departed:    maps.Collect(st.gone.All()),
+	}
+	for k, s := range st.slots.All() {
+		if s.source != nil {
+			sources = append(sources, s.source)
+		}
+		if s.isHeld {
+			overlay.Held[k] = s.held
+		}
+		if s.refused != nil {
+			overlay.Refused[k] = *s.refused
+		}
+		if s.apart {
+			overlay.Quarantined[k] = true
+		}
+		if s.good != nil {
+			overlay.LastGood[k] = s.good
+		}
+	}
+	slices.SortFunc(sources, func(a, b *projector.Object) int { return a.Key.Compare(b.Key) })
+	return sources, overlay
+}
+
+// LastGood returns the last good version of an object. ok is false if there is none, or if an Envoy has refused it since.
+func (st *Store) LastGood(k ledger.ObjectKey) (good *projector.Object, ok bool) {
+	s, _ := st.slots.Get(k)
+	good = s.lastGood()
+	return good, good != nil
+}
+
+// DecodeAgain returns the unit of an object that is a single resource, in a version that Sink.Take has had. It
+// records no read.
+func (st *Store) DecodeAgain(k ledger.ObjectKey, version ledger.Digest) routing.Unit {
+	s, _ := st.slots.Peek(k)
+	for _, o := range []*projector.Object{s.source, s.held, s.good} {
+		if o == nil || o.Digest != version {
+			continue
+		}
+		for _, u := range st.reader.Decode(o, "").Units {
+			if u.Key.Own() {
+				u.Ours = true
+				return u
+			}
+		}
+	}
+	panic(fmt.Sprintf("version %s of %s is gone, but a unit still refers to it", version.Short(), k))
+}

@@ -1,0 +1,98 @@
+package objects
+
+import (
+	"slices"
+
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/routing"
+)
+
+// View is what resources look up in their cluster. Each lookup is recorded as a read of the running node.
+type View struct {
+	store   *Store
+	cluster ledger.ClusterName
+
+	// The version of the object that is being read. by is nil for none.
+	by      *ledger.ObjectKey
+	version ledger.Digest
+	kept    bool // the version is served in place of one that cannot be
+}
+
+// In returns the view of a cluster.
+func (st *Store) In(cluster ledger.ClusterName) View { return View{store: st, cluster: cluster} }
+
+// For returns the view that a unit has.
+func (st *Store) For(u *routing.Unit) View {
+	return View{store: st, cluster: u.Key.Object.Cluster, by: new(u.Key.Object), version: u.Digest}
+}
+
+// ForLastGood returns the view that the last good version of an object has.
+func (st *Store) ForLastGood(good *projector.Object) View {
+	return View{store: st, cluster: good.Key.Cluster, by: &good.Key, version: good.Digest, kept: true}
+}
+
+// Settings returns the settings of the install.
+func (v View) Settings() projector.Settings { return v.store.tenants.Settings() }
+
+// Cluster returns the name of the cluster.
+func (v View) Cluster() string { return string(v.cluster) }
+
+// Namespace returns the namespace of the object that has the view, or "" for the view of a cluster.
+func (v View) Namespace() string {
+	if v.by == nil {
+		return ""
+	}
+	return v.by.Namespace
+}
+
+// Class reports whether the class with a name is for this install.
+func (v View) Class(name string) bool {
+	_, ok := v.store.classes.Get(placed{cluster: v.cluster, name: name})
+	return ok
+}
+
+// Service returns a Service.
+func (v View) Service(namespace, name string) (*routing.Service, bool) {
+	return v.store.services.Get(placed{v.cluster, namespace, name})
+}
+
+// Import returns a ServiceImport.
+func (v View) Import(namespace, name string) (*routing.Service, bool) {
+	return v.store.imports.Get(placed{v.cluster, namespace, name})
+}
+
+// Secret returns a Secret. If it was deleted, objects that referred to it before get its last good
+// version. Objects that referred to it only later, or only in versions that were never good, do
+// not.
+func (v View) Secret(namespace, name string) (*routing.Secret, bool) {
+	st, at := v.store, placed{v.cluster, namespace, name}
+	if s, ok := st.secrets.Get(at); ok || v.by == nil {
+		return s, ok
+	}
+	row, ok := st.departed.Get(at)
+	if !ok {
+		return nil, false
+	}
+	if _, referred := slices.BinarySearchFunc(row.by, *v.by, ledger.ObjectKey.Compare); !referred && !v.kept && !v.inPlace() {
+		return nil, false
+	}
+	if use := (departedUse{row.object, st.g.Node()}); use.node != 0 && !st.departedUses.Written(use) {
+		st.departedUses.Put(use, row.digest)
+	}
+	return row.secret, true
+}
+
+// inPlace reports whether the version is served in place of the source: it is held, or it is the last
+// good one of a source that cannot be decoded. A held version is judged by the hold alone, so that the
+// record of a revision is complete.
+func (v View) inPlace() bool {
+	s, _ := v.store.slots.Get(*v.by)
+	if s.source != nil && s.source.Digest == v.version {
+		return false
+	}
+	if s.isHeld && s.held != nil && s.held.Digest == v.version {
+		return true
+	}
+	return s.good != nil && s.good.Digest == v.version && s.source != nil
+}

@@ -1,0 +1,106 @@
+package tenancy
+
+import (
+	"slices"
+	"time"
+
+	"github.com/chancery-dev/chancery/projector/envoy"
+	"github.com/chancery-dev/chancery/projector/ir"
+)
+
+// What things cost an Envoy, in plain routes. A TCP route may need a port, which is a socket for each
+// worker.
+const upstreamCost, hostCost, tcpCost = 2, 5, 25
+
+// trustKiB is how many KiB of trust anchors and revocation lists cost as much as a plain route.
+const trustKiB = 8
+
+// trustCost returns what large trust anchors and revocation lists cost. Envoy keeps a copy of them for each
+// filter chain and upstream.
+func trustCost(secrets []ir.SecretRef) int {
+	cost := 0
+	for _, s := range secrets {
+		cost += s.SizeClass / trustKiB
+	}
+	return cost
+}
+
+const (
+	// So many bytes, and so many instructions of a regular expression, cost an Envoy as much time and memory as another
+	// plain route.
+	costlyBytes, costlyProgram = 1 << 10, 64
+)
+
+// CostOf returns what routes of so many bytes cost an Envoy on one Host, in plain routes.
+func CostOf(routes []ir.Route, bytes int) int {
+	cost := len(routes) + bytes/costlyBytes
+	var patterns []string
+	for i := range routes {
+		r := &routes[i]
+		if r.Match.PathKind == ir.PathRegex {
+			patterns = append(patterns, r.Match.Path)
+		}
+		for _, m := range slices.Concat(r.Match.Headers, r.Match.Query) {
+			patterns = append(patterns, m.Value.Regex)
+		}
+		if r.CORS != nil {
+			for _, o := range r.CORS.Origins {
+				patterns = append(patterns, o.Regex)
+			}
+		}
+		if r.Rewrite.Regex != nil {
+			patterns = append(patterns, r.Rewrite.Regex.Pattern)
+		}
+		if to := r.Action.Redirect; to != nil && to.Regex != nil {
+			patterns = append(patterns, to.Regex.Pattern)
+		}
+	}
+	for _, p := range patterns {
+		if p == "" {
+			continue
+		}
+		if re, err := ir.ParseRegex(p); err == nil {
+			cost += 1 + ir.RegexSize(re)/costlyProgram
+		}
+	}
+	return cost
+}
+
+// What one comparison costs, in plain routes, if it is made for requests with any path: that of a short text such as the
+// path or the hostname, and an expression for a header or a query parameter, which may have kilobytes.
+const passingShortCost, passingLongCost = 10, 100
+
+// passingCost returns what a match costs the requests of others that pass it. It is 0 if the path has a literal
+// beginning beyond "/", which the tenant has claimed, because Envoy compares that first.
+func passingCost(m *ir.Match) int {
+	everyPath := m.PathKind != ir.PathExact && len(m.Path) <= 1
+	if m.PathKind == ir.PathRegex {
+		everyPath = m.IgnoreCase || len(envoy.PathPrefix([]ir.Route{{Match: *m}})) <= 1
+	}
+	if !everyPath {
+		return 0
+	}
+	cost := 0
+	if m.PathKind == ir.PathRegex || len(m.Query) > 0 { // Envoy parses the query anew for each route
+		cost = passingShortCost
+	}
+	for _, h := range slices.Concat(m.Headers, m.Query) {
+		switch {
+		case h.Value.Regex == "":
+		case h.Short():
+			cost += passingShortCost
+		default:
+			cost += passingLongCost
+		}
+	}
+	return cost
+}
+
+// backendCost returns what an upstream costs an Envoy. Each health check per second counts as a route.
+func backendCost(u *ir.Upstream) int {
+	cost := upstreamCost
+	for _, h := range u.Health {
+		cost += 1 + int(time.Second/h.Interval)
+	}
+	return cost
+}

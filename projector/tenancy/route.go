@@ -1,0 +1,27 @@
+package tenancy
+
+import (
+	"strings"
+
+	"github.com/chancery-dev/chancery/projector/ir"
+	"github.com/chancery-dev/chancery/projector/routing"
+)
+
+// Claimant is a group of routes with its place between tenants.
+type Claimant struct {
+	routing.Group
+	Route Route
+}
+
+// RouteOf returns what the order of a rule between tenants depends on, except for the tenant and its standing.
+func RouteOf(r *routing.Rule) Route {
+	m := &r.Route.Match
+	out := Route{Host: strings.ToLower(r.ClaimedHost()), Path: r.Literal(), Kind: m.PathKind}
+	switch {
+	case m.PathKind == ir.PathRegex && isPrefix(m.Path, out.Path):
+		out.Kind = ir.PathPrefix
+	case m.PathKind == ir.PathRegex, m.IgnoreCase:
+		out.Whole = m.Path
+	}
+	return out
+}
