@@ -89,7 +89,7 @@ func narrowPath(r *ir.Route, literal string, other ir.Match) bool {
 	case other.PathKind == ir.PathElement && strings.HasPrefix(literal, strings.TrimSuffix(other.Path, "/")+"/"):
 	case other.PathKind == ir.PathPrefix:
 		begins(other)
-	case m.PathKind != ir.PathPrefix, m.IgnoreCase, m.Path == "", len(m.Path) > maxQuoted, strings.Contains(m.Path, "?"), r.Action.Redirect != nil:
+	case !isPlainPrefix(m) || r.Action.Redirect != nil:
 		return false
 	default: // the other's way to compare becomes the route's, and Envoy no longer knows which prefix to rewrite
 		begins(*m)
@@ -100,4 +100,10 @@ func narrowPath(r *ir.Route, literal string, other ir.Match) bool {
 		m.Path, m.PathKind, m.IgnoreCase = other.Path, other.PathKind, other.IgnoreCase
 	}
 	return true
+}
+
+// isPlainPrefix reports whether the path of a match is a prefix that can be quoted in a regular expression.
+func isPlainPrefix(m *ir.Match) bool {
+	fits := m.Path != "" && len(m.Path) <= maxQuoted && !strings.Contains(m.Path, "?")
+	return fits && m.PathKind == ir.PathPrefix && !m.IgnoreCase
 }

@@ -144,7 +144,10 @@ func (at *attachments) own(k unitID, h *routing.Host) {
 	wider := at.rivals.wider(h)
 	if tenant := w.Owner(h); tenant != "" && len(wider) > 0 {
 		since := w.Had(h.Key, routing.HostClaim(h.Hostname), wider)
-		at.owned.Put(k, ownedRow{h.Hostname, tenant, w.Given(h) || at.tenants.Entitled(h) || since.Founder(), since, w.Had(h.Key, routing.HostnameClaim(h.Hostname), wider)})
+		at.owned.Put(k, ownedRow{
+			hostname: h.Hostname, tenant: tenant, whole: w.Given(h) || at.tenants.Entitled(h) || since.Founder(),
+			since: since, named: w.Had(h.Key, routing.HostnameClaim(h.Hostname), wider),
+		})
 	}
 }
 

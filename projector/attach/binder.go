@@ -60,7 +60,10 @@ func New(c compile.Stages, reader Reader) *Binder {
 	attachments := newAttachments(e, b.platform, b.hosts, spreads, rivals)
 	tcp := newTCP(e, b.units, b.platform, b.hosts, rivals, attachments)
 	guards := newGuards(e, b.units, b.groups)
-	newVhosts(vhosts{env: e, platform: b.platform, hosts: b.hosts, groups: b.groups, spreads: spreads, rivals: rivals, attachments: attachments, tcp: tcp, guards: guards})
+	newVhosts(vhosts{
+		env: e, platform: b.platform, hosts: b.hosts, groups: b.groups,
+		spreads: spreads, rivals: rivals, attachments: attachments, tcp: tcp, guards: guards,
+	})
 	newSockets(e, b.platform, tcp)
 	return b
 }

@@ -19,7 +19,8 @@ import (
 func (vh *vhosts) barChallenges(h *routing.Host, r *routed) {
 	var ownerOf func(*group) string
 	for _, g := range r.groups {
-		if g.Route.Founder || !strings.HasPrefix(projector.ChallengePrefix, g.Route.Path) && !strings.HasPrefix(g.Route.Path, projector.ChallengePrefix) {
+		mayMatch := strings.HasPrefix(projector.ChallengePrefix, g.Route.Path) || strings.HasPrefix(g.Route.Path, projector.ChallengePrefix)
+		if g.Route.Founder || !mayMatch {
 			continue
 		}
 		w := vh.tenants.In(g.Cluster)
@@ -95,6 +96,7 @@ func (vh *vhosts) namedSince(g *group) projector.Standing {
 func withoutChallenges(routes []ir.Route) {
 	for i := range routes {
 		m := &routes[i].Match
-		m.Headers = append(slices.Clip(m.Headers), ir.HeaderMatch{Name: ":path", Value: ir.StringMatch{Prefix: projector.ChallengePrefix, Invert: true}})
+		noChallenge := ir.StringMatch{Prefix: projector.ChallengePrefix, Invert: true}
+		m.Headers = append(slices.Clip(m.Headers), ir.HeaderMatch{Name: ":path", Value: noChallenge})
 	}
 }

@@ -14,15 +14,23 @@ import (
 
 // The clusters of a fleet share its Envoys, and so its hostnames and ports.
 
-// ownerOf lets a Host that someone wrote win over one that
-// is only implied, and one with a HostClaim over both.
+// ownerOf returns the cluster that has a hostname. A Host with a HostClaim wins over others, and a Host that somebody wrote
+// over a default Host. Among equals the oldest wins.
 func (vh *vhosts) ownerOf(es []*attachment) ledger.ClusterName {
-	own := slices.DeleteFunc(slices.Clone(es), func(e *attachment) bool { return e.Value.Host.Implied })
-	if entitled := slices.DeleteFunc(slices.Clone(own), func(e *attachment) bool { return !vh.tenants.Entitled(e.Value.Host) }); len(entitled) > 0 {
-		own = entitled
+	var written, entitled []*attachment
+	for _, e := range es {
+		if h := e.Value.Host; !h.Implied {
+			written = append(written, e)
+			if vh.tenants.Entitled(h) {
+				entitled = append(entitled, e)
+			}
+		}
 	}
-	if len(own) > 0 {
-		return vh.firstCluster(own)
+	switch {
+	case len(entitled) > 0:
+		return vh.firstCluster(entitled)
+	case len(written) > 0:
+		return vh.firstCluster(written)
 	}
 	return vh.firstCluster(es)
 }
@@ -138,8 +146,8 @@ func claimOf(g *group) string {
 	return g.Host
 }
 
-// joinFrom adds to what a Host serves what the tenants of shared namespaces and the owners of HostClaims have for the Host of another cluster. It does
-// so only if the filters of the chain protect that as those of its own cluster do.
+// joinFrom adds the groups of another cluster's Host that belong to shared namespaces or to the owners of HostClaims.
+// It does so only if the filters of the chain protect them as those of their own cluster do.
 func (vh *vhosts) joinFrom(k bound.HostKey, a routing.Attachment, r *routed, other *routing.Host) {
 	shared := slices.DeleteFunc(slices.Clone(vh.groups.groupsOf(other)), func(g *group) bool {
 		return !vh.tenants.Together(g.First, g.First) && vh.tenants.ClaimFor(&g.Claimant) == nil

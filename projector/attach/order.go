@@ -69,7 +69,10 @@ func shared(groups []*group) bool {
 // behindOf returns the finding on a Mapping that comes after another one, which format names.
 func behindOf(other *group, format string) projector.Finding {
 	name := fmt.Sprintf("%s (%s)", other.First, tenancy.SinceWhen(other.Route.Standing))
-	return projector.Finding{Code: projector.CodeHostTaken, Severity: projector.Warning, Path: "spec.prefix", Other: &other.First.Object, Message: fmt.Sprintf(format, name)}
+	return projector.Finding{
+		Code: projector.CodeHostTaken, Severity: projector.Warning, Path: "spec.prefix", Other: &other.First.Object,
+		Message: fmt.Sprintf(format, name),
+	}
 }
 
 // ownersFirst moves the groups to which HostClaims give their requests before the wider ones of

@@ -147,7 +147,8 @@ func (pl *platform) moduleOf(cluster ledger.ClusterName) *routing.Defaults {
 func (pl *platform) bind(b routing.Bound) {
 	var row boundRow
 	seen := map[ledger.ClusterName]routing.UnitKey{}
-	there, gone := partition(pl.listenersAt.Bucket(b), func(e *incr.Entry[routing.UnitKey, *routing.Listener]) ledger.Position { return e.Value.FirstPosition })
+	since := func(e *incr.Entry[routing.UnitKey, *routing.Listener]) ledger.Position { return e.Value.FirstPosition }
+	there, gone := partition(pl.listenersAt.Bucket(b), since)
 	for _, e := range slices.Concat(there, gone) {
 		if first, ok := seen[e.Key.Object.Cluster]; ok {
 			other := first.Object

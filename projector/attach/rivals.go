@@ -65,7 +65,7 @@ func (rv *rivals) rival(h *routing.Host) (by routing.UnitKey, why string) {
 		return o.Key, w.Belongs(h, cmp.Or(w.Owner(o), o.Key.Namespace), o.Key, o.Hostname)
 	}
 	owner := w.Owner(h)
-	if owner == "" || rv.tenants.Entitled(h) || w.Standing(h.Key.Object, routing.HostClaim(h.Hostname)).Founder() {
+	if w.Undisputed(h) {
 		return by, ""
 	}
 	for _, o := range wider { // a wildcard of a team's own has all names below it
@@ -136,7 +136,8 @@ func (rv *rivals) abroad(k routing.UnitKey, hostname string, since tenancy.Age) 
 	for _, pattern := range routing.Above(hostname)[1:] {
 		for _, e := range rv.hosts.hostsBelow.Bucket(pattern) {
 			o := e.Value
-			if o.Key.Object.Cluster == k.Object.Cluster || routing.Deleted(o.FirstPosition) || rv.tenants.Together(o.Key, k) || !rv.tenants.HostAge(o).Before(since) {
+			foreign := o.Key.Object.Cluster != k.Object.Cluster && !rv.tenants.Together(o.Key, k)
+			if !foreign || routing.Deleted(o.FirstPosition) || !rv.tenants.HostAge(o).Before(since) {
 				continue
 			}
 			all := *o
@@ -160,8 +161,11 @@ func (rv *rivals) abroad(k routing.UnitKey, hostname string, since tenancy.Age) 
 // overrides reports whether a Host is served although another cluster has an older wildcard above it. The
 // owner of a prefix must not get the whole hostname, so the owner of that needs a Host there.
 func (rv *rivals) overrides(h, wide *routing.Host) bool {
-	return rv.tenants.Entitled(h) || rv.tenants.OwnsPrefix(h) && slices.ContainsFunc(rv.hosts.hostsNamed.Bucket(named{wide.Key.Object.Cluster, h.Hostname}),
-		func(e *incr.Entry[unitID, *routing.Host]) bool { return rv.tenants.Entitled(e.Value) })
+	if rv.tenants.Entitled(h) {
+		return true
+	}
+	entitled := func(e *incr.Entry[unitID, *routing.Host]) bool { return rv.tenants.Entitled(e.Value) }
+	return rv.tenants.OwnsPrefix(h) && slices.ContainsFunc(rv.hosts.hostsNamed.Bucket(named{wide.Key.Object.Cluster, h.Hostname}), entitled)
 }
 
 // checkWildcard notes that a Host with a wildcard is not served, because others had the hostname first. So it has none of
@@ -173,7 +177,7 @@ func (rv *rivals) checkWildcard(k unitID) {
 		return
 	}
 	refused := rv.first(h, w.Standing(h.Key.Object, routing.HostnameClaim(h.Hostname))) != nil
-	if owner := w.Owner(h); !refused && owner != "" && !rv.tenants.Entitled(h) && !w.Standing(h.Key.Object, routing.HostClaim(h.Hostname)).Founder() {
+	if owner := w.Owner(h); !refused && !w.Undisputed(h) {
 		_, why := rv.occupant(h, rv.wildcards(h, func(_ unitID, o *routing.Host) bool { return w.Owner(o) != owner }))
 		refused = why != ""
 	}
@@ -193,7 +197,8 @@ func (rv *rivals) wider(h *routing.Host) []*routing.Host {
 func (rv *rivals) wildcards(h *routing.Host, which func(unitID, *routing.Host) bool) (out []*routing.Host) {
 	for _, e := range rv.hosts.hostsGlob.Bucket(h.Key.Object.Cluster) {
 		o := e.Value
-		if (o.Hostname != h.Hostname || o.Implied) && !routing.Deleted(o.FirstPosition) && routing.Within(h.Hostname, o.Hostname) && which(e.Key, o) {
+		above := (o.Hostname != h.Hostname || o.Implied) && routing.Within(h.Hostname, o.Hostname)
+		if above && !routing.Deleted(o.FirstPosition) && which(e.Key, o) {
 			out = append(out, o)
 		}
 	}

@@ -33,39 +33,52 @@ func (rv *rivals) former(h *routing.Host, wider []*routing.Host, claim string, t
 	return wide
 }
 
-// settled returns the groups of other tenants that a wider Host serves at a hostname to which a tenant comes by a claim, and
-// that Host: with or without TLS, which need not be the same. These are the groups that were there before, and all of
-// tenants that had their hostnames before. What the platform serves by default is not among them, nor is what gets no
-// requests because of that.
+// settled returns the wider Host that served a hostname before a tenant made a claim to it, and the groups of other tenants
+// that stay there. These are the groups that were there before, and all groups of tenants that had their hostnames before.
+// The platform's default routes are not among them, nor are groups that get no requests because of those. The wider
+// Host may differ with and without TLS.
 func (rv *rivals) settled(h *routing.Host, wider []*routing.Host, claim string, tls bool) (wide *routing.Host, groups []*group) {
-	w := rv.tenants.In(h.Key.Object.Cluster)
-	tenant, mine := w.Tenant(h.Key.Object.Namespace), w.Had(h.Key, claim, wider)
-	if wide = rv.former(h, wider, claim, tls); wide == nil {
+	wide = rv.former(h, wider, claim, tls)
+	if wide == nil {
 		return nil, nil
 	}
+	w := rv.tenants.In(h.Key.Object.Cluster)
+	tenant := w.Tenant(h.Key.Object.Namespace)
+	hostSince, namedSince := w.Had(h.Key, claim, wider), w.Had(h.Key, routing.HostnameClaim(h.Hostname), wider)
+	groups = rv.servedAt(h, wide)
+	var defaults []*group
+	for _, g := range groups {
+		if g.Route.Default() && g.Route.Covers != "" {
+			defaults = append(defaults, g)
+		}
+	}
+	stays := func(g *group) bool {
+		if routing.Deleted(g.FirstPosition) || g.Route.Tenant == tenant || g.Route.Default() {
+			return false
+		}
+		takesAll := func(d *group) bool {
+			older := d.Route.Standing.Compare(g.Route.Standing) < 0
+			return older && routing.Within(g.Route.Host, d.Route.Host) && !g.Route.Refines(d.Route)
+		}
+		return w.Precedes(&g.Claimant, h.Hostname, hostSince, namedSince) && !slices.ContainsFunc(defaults, takesAll)
+	}
+	return wide, slices.DeleteFunc(rv.groups.implied(wide, groups), func(g *group) bool { return !stays(g) })
+}
+
+// servedAt returns, in order, the groups that a wider Host takes and that can match the hostname of h.
+func (rv *rivals) servedAt(h, wide *routing.Host) []*group {
 	all := *h
-	all.Selector, all.Inline = nil, false // whoever it selects, it takes the hostname from all
-	groups = slices.Clone(rv.groups.groupsOf(&all))
+	all.Selector, all.Inline = nil, false // whichever groups it takes, it takes the hostname from all
+	groups := rv.groups.groupsOf(&all)
 	if wide.Selector != nil {
-		for _, e := range rv.groups.groupsLabel.Bucket(firstLabel(w.Cluster, wide.Selector)) {
+		for _, e := range rv.groups.groupsLabel.Bucket(firstLabel(h.Key.Object.Cluster, wide.Selector)) {
 			if e.Value.Host == "" {
 				groups = append(groups, e.Value)
 			}
 		}
 		slices.SortStableFunc(groups, (*group).compare)
 	}
-	named := w.Had(h.Key, routing.HostnameClaim(h.Hostname), wider)
-	defaults := slices.DeleteFunc(slices.Clone(groups), func(g *group) bool {
-		return !g.Route.Default() || g.Route.Covers == "" || !wide.Takes(&g.Group)
-	})
-	idle := func(g *group) bool {
-		return slices.ContainsFunc(defaults, func(d *group) bool {
-			return routing.Within(g.Route.Host, d.Route.Host) && !g.Route.Refines(d.Route) && d.Route.Standing.Compare(g.Route.Standing) < 0
-		})
-	}
-	return wide, slices.DeleteFunc(rv.groups.implied(wide, groups), func(g *group) bool {
-		return !wide.Takes(&g.Group) || routing.Deleted(g.FirstPosition) || g.Route.Tenant == tenant || g.Route.Default() || !w.Precedes(&g.Claimant, h.Hostname, mine, named) || idle(g)
-	})
+	return slices.DeleteFunc(groups, func(g *group) bool { return !wide.Takes(&g.Group) })
 }
 
 // certifier returns the wider Host with whose valid certificate, or check of clients, others were served
@@ -74,7 +87,7 @@ func (rv *rivals) settled(h *routing.Host, wider []*routing.Host, claim string, 
 func (rv *rivals) certifier(h *routing.Host, wider []*routing.Host) (*routing.Host, *group) {
 	w := rv.tenants.In(h.Key.Object.Cluster)
 	claim := routing.HostClaim(h.Hostname)
-	if h.TLS == nil || w.Owner(h) == "" || w.Given(h) || rv.tenants.Entitled(h) || w.Standing(h.Key.Object, claim).Founder() {
+	if h.TLS == nil || w.Undisputed(h) {
 		return nil, nil
 	}
 	if wide := rv.former(h, wider, claim, true); wide == nil || !verifies(wide) && !rv.certified(wide, h.Hostname) {
@@ -100,7 +113,8 @@ func (rv *rivals) certified(h *routing.Host, hostname string) bool {
 		s, ok := w.Secret(ref.Namespace, ref.Secret)
 		return !ok || s.Names == nil || slices.ContainsFunc(s.Names, func(name string) bool {
 			// A wildcard in a certificate stands for one label.
-			return routing.GlobsOverlap(strings.ToLower(name), hostname) && (routing.IsGlob(hostname) || strings.Count(name, ".") == strings.Count(hostname, "."))
+			sameDepth := routing.IsGlob(hostname) || strings.Count(name, ".") == strings.Count(hostname, ".")
+			return sameDepth && routing.GlobsOverlap(strings.ToLower(name), hostname)
 		})
 	}
 	return true

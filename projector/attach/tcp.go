@@ -112,7 +112,8 @@ func (tc *tcp) buildTCPGroup(k tcpKey) {
 		}
 	}
 	mappings = yield(mappings, func(m *routing.TCPRule) ledger.Position { return m.FirstPosition })
-	if mappings = tc.claimTCP(k, mappings); len(mappings) == 0 {
+	mappings = tc.claimTCP(k, mappings)
+	if len(mappings) == 0 {
 		return
 	}
 	g, found := tc.terminated(k, mappings)

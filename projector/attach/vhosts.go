@@ -160,11 +160,11 @@ func (vh *vhosts) arrange(h *routing.Host, r *routed) {
 func (vh *vhosts) routedBy(k bound.HostKey, h *routing.Host) routed {
 	r := routed{groups: vh.bindable(k, h, vh.groups.implied(h, vh.spreads.groupsOn(h)))}
 	w := vh.tenants.In(h.Key.Object.Cluster)
-	mine := w.Standing(h.Key.Object, routing.HostClaim(h.Hostname))
-	if w.Owner(h) == "" || w.Given(h) || vh.tenants.Entitled(h) || mine.Founder() || vh.spreads.crowd(h) != nil {
+	if w.Undisputed(h) || vh.spreads.crowd(h) != nil {
 		return r
 	}
-	if wide, settled := vh.rivals.settled(h, vh.rivals.wider(h), routing.HostClaim(h.Hostname), k.Chain.TLS); len(settled) > 0 && vh.attachments.beside(k.Chain, wide) {
+	wide, settled := vh.rivals.settled(h, vh.rivals.wider(h), routing.HostClaim(h.Hostname), k.Chain.TLS)
+	if len(settled) > 0 && vh.attachments.beside(k.Chain, wide) {
 		message := "%s had requests for %q first, by %s: it is served as before"
 		if w.Settings().Open {
 			message = tenancy.GuardedWould + "%s would keep the requests for %q that it had first, by %s"

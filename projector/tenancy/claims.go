@@ -98,7 +98,11 @@ type Reader func(o *projector.Object, ambassadorID string) Made
 
 // NewClaims returns the fold of an empty ledger.
 func NewClaims(read Reader) *Claims {
-	return &Claims{read: read, install: projector.DefaultSettings().AmbassadorID, objects: map[ledger.ObjectKey][]string{}, claims: map[projector.Claim]*claim{}, clusters: map[ledger.ClusterName]*clock{}, unserved: map[ledger.ObjectKey]unserved{}}
+	return &Claims{
+		read: read, install: projector.DefaultSettings().AmbassadorID,
+		objects: map[ledger.ObjectKey][]string{}, claims: map[projector.Claim]*claim{},
+		clusters: map[ledger.ClusterName]*clock{}, unserved: map[ledger.ObjectKey]unserved{},
+	}
 }
 
 // Apply applies the changes of one event, and returns the claims whose standing may have changed.
@@ -190,7 +194,8 @@ func (c *Claims) change(at *clock, pos ledger.Position, ch projector.Change, cha
 	delete(c.unserved, ch.Key)
 	if ch.After != nil {
 		made, _ := ledger.Memoize(ch.After.Memo, c.install, func() (Made, error) { return c.read(ch.After, c.install), nil })
-		if is = slices.Clone(made.Claims); !made.Whole {
+		is = slices.Clone(made.Claims)
+		if !made.Whole {
 			is = append(is, was...)
 		}
 		switch {
@@ -468,7 +473,8 @@ func (c *Claims) SetTenants(t routing.Tenants) []projector.Claim {
 // become founders, as in a new install. SetInstall returns the claims whose standing may have
 // changed.
 func (c *Claims) SetInstall(ambassadorID string, objects iter.Seq[*projector.Object]) []projector.Claim {
-	if ambassadorID = cmp.Or(ambassadorID, projector.DefaultSettings().AmbassadorID); ambassadorID == c.install {
+	ambassadorID = cmp.Or(ambassadorID, projector.DefaultSettings().AmbassadorID)
+	if ambassadorID == c.install {
 		return nil
 	}
 	again := NewClaims(c.read)

@@ -44,7 +44,10 @@ func (t *Rules) judge(o ledger.ObjectKey, hostname, path string, warn bool) (v r
 // owns reports whether a namespace is an owner of a claim, or the platform's in the cluster of one.
 func (w View) owns(claim *projector.HostClaim, namespace string) bool {
 	return slices.ContainsFunc(claim.Owners, func(p projector.Place) bool {
-		return (p.Cluster == "" || p.Cluster == w.Cluster) && (p.Namespace == "" || w.Tenant(p.Namespace) == w.Tenant(namespace) || w.Platform(namespace))
+		if p.Cluster != "" && p.Cluster != w.Cluster {
+			return false
+		}
+		return p.Namespace == "" || w.Tenant(p.Namespace) == w.Tenant(namespace) || w.Platform(namespace)
 	})
 }
 
@@ -94,7 +97,8 @@ func (t *Rules) Entitled(h *routing.Host) bool {
 func (t *Rules) OwnsPrefix(h *routing.Host) bool {
 	w := t.In(h.Key.Object.Cluster)
 	return slices.ContainsFunc(w.Settings().HostClaims, func(claim projector.HostClaim) bool {
-		return !claim.Warn && claim.Prefix != "" && routing.Within(h.Hostname, claim.Hostname) && t.judge(h.Key.Object, h.Hostname, claim.Prefix, false).owner
+		applies := !claim.Warn && claim.Prefix != "" && routing.Within(h.Hostname, claim.Hostname)
+		return applies && t.judge(h.Key.Object, h.Hostname, claim.Prefix, false).owner
 	})
 }
 

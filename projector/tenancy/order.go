@@ -234,7 +234,8 @@ func (o *order) put(younger []int) {
 		alike := n > 0 && o.routes[i].alike(&o.routes[younger[n-1]]) && o.passed[younger[n-1]] == nil
 		if alike {
 			last := younger[n-1]
-			if after = o.at[last]; o.idle[last] || o.routes[last].covers(&o.routes[i]) {
+			after = o.at[last]
+			if o.idle[last] || o.routes[last].covers(&o.routes[i]) {
 				end = after
 			}
 		} else {
@@ -366,7 +367,8 @@ func (o *order) overlapping(i int, near, own []int) (_, _ []int, end place) {
 			if o.at[j] == nil || o.idle[j] || !overlap(r.Host, o.routes[j].Host) {
 				continue
 			}
-			if near = append(near, j); o.routes[j].covers(r) && (end == nil || o.at[j].compare(end) < 0) {
+			near = append(near, j)
+			if o.routes[j].covers(r) && (end == nil || o.at[j].compare(end) < 0) {
 				end = o.at[j]
 			}
 		}
@@ -377,7 +379,8 @@ func (o *order) overlapping(i int, near, own []int) (_, _ []int, end place) {
 		o.named[host].related(r.Path, look)
 		o.named[""].related(r.Path, look)
 	}
-	if o.beyond = o.beyond[:0]; end != nil {
+	o.beyond = o.beyond[:0]
+	if end != nil {
 		near = slices.DeleteFunc(near, func(j int) bool {
 			later := o.at[j].compare(end) > 0
 			if later && o.passed[j] != nil {

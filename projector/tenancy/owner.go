@@ -35,9 +35,19 @@ func (w View) Given(h *routing.Host) bool {
 	return h.GivenTo != "" && w.Platform(h.Key.Object.Namespace)
 }
 
+// Undisputed reports whether the older routes of other tenants have no rights at the hostname of a Host. That is so for
+// the Hosts of the platform and of founders, and for those with a HostClaim.
+func (w View) Undisputed(h *routing.Host) bool {
+	if w.Owner(h) == "" || w.Given(h) || w.rules.Entitled(h) {
+		return true
+	}
+	return w.Standing(h.Key.Object, routing.HostClaim(h.Hostname)).Founder()
+}
+
 // Belongs says that a tenant has the hostname of a Host, by a resource for the hostname named.
 func (w View) Belongs(h *routing.Host, tenant string, by routing.UnitKey, named string) string {
-	return fmt.Sprintf("%q belongs to namespace %s, which had it first by %s (%s)", h.Hostname, tenant, by, SinceWhen(w.Standing(by.Object, routing.HostnameClaim(named))))
+	since := SinceWhen(w.Standing(by.Object, routing.HostnameClaim(named)))
+	return fmt.Sprintf("%q belongs to namespace %s, which had it first by %s (%s)", h.Hostname, tenant, by, since)
 }
 
 // Had returns since when the tenant of an object has had a hostname: by a claim of it, or by a Host with a wildcard above it.

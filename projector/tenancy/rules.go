@@ -92,7 +92,8 @@ const ended = math.MaxInt64 - 1
 func (w View) Standing(o ledger.ObjectKey, what string) projector.Standing {
 	s, ok := w.rules.claims.Get(projector.Claim{Cluster: w.Cluster, Tenant: w.Tenant(o.Namespace), What: what})
 	if !ok && o.Namespace != "" && routing.Served(what) {
-		if _, expired := w.rules.claims.Get(projector.Claim{Cluster: w.Cluster, What: routing.ExpiredClaim()}); expired && !w.Platform(o.Namespace) {
+		_, expired := w.rules.claims.Get(projector.Claim{Cluster: w.Cluster, What: routing.ExpiredClaim()})
+		if expired && !w.Platform(o.Namespace) {
 			s.Since = ended
 		}
 	}
@@ -136,11 +137,11 @@ func (t *Rules) Together(a, b routing.UnitKey) bool {
 	return a.Object.Namespace == b.Object.Namespace && t.Settings().Shares(a.Object.Cluster, a.Object.Namespace)
 }
 
-// GuardedWould begins the findings that say, with Settings.Open, what would be without.
+// GuardedWould begins the findings that say, with Settings.Open, what would happen without it.
 const GuardedWould = "with --tenancy guarded "
 
-// Guarded returns a finding about what is not served to a tenant. With Settings.Open it is, and the finding says what
-// would be.
+// Guarded returns the finding on a resource that the rules between tenants refuse. With Settings.Open the resource is
+// served, and the finding becomes a note on what would happen otherwise.
 func (w View) Guarded(f projector.Finding) projector.Finding {
 	if w.Settings().Open {
 		f.Severity, f.Message = projector.Info, GuardedWould+"it would not be served: "+f.Message
@@ -148,8 +149,8 @@ func (w View) Guarded(f projector.Finding) projector.Finding {
 	return f
 }
 
-// Refuse says that an object is not served, because it would take something from other
-// tenants. With Settings.Open it is served all the same, and refuse returns false.
+// Refuse rejects a resource that would take something from other tenants, and returns
+// true. With Settings.Open it is served all the same, and Refuse returns false.
 func (t *Rules) Refuse(u routing.UnitKey, f projector.Finding) bool {
 	w := t.In(u.Object.Cluster)
 	f.Severity = projector.Error

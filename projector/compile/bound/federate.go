@@ -29,7 +29,10 @@ func (c *Config) federate(cluster ledger.ClusterName, n *routing.Backend, u ir.U
 	case n.Endpoints != nil && n.Endpoints.Consul == ir.Consul{}:
 		set = *n.Endpoints
 	case n.Service != routing.NamespacedName{} && len(u.Hosts) > 0:
-		set = ir.EndpointSet{Cluster: string(cluster), Namespace: n.Service.Namespace, Service: n.Service.Name, Port: u.Hosts[0].Port, Addresses: u.Addresses}
+		set = ir.EndpointSet{
+			Cluster: string(cluster), Namespace: n.Service.Namespace, Service: n.Service.Name,
+			Port: u.Hosts[0].Port, Addresses: u.Addresses,
+		}
 		if !settings.Shares(cluster, set.Namespace) {
 			set.ClusterIP = u.Hosts[0].Host
 		}

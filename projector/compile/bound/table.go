@@ -136,7 +136,8 @@ func (r *routes) assemble(k partKey, v VirtualHost) (row hostRow, err error) {
 	}
 	listed := total > envoy.TreeRoutes
 	encoded := make([][]byte, 1, len(v.Runs)+3) // with room for the frame
-	if encoded[0] = v.Builtin.encode(listed); v.Builtin.err != nil {
+	encoded[0] = v.Builtin.encode(listed)
+	if v.Builtin.err != nil {
 		return row, v.Builtin.err
 	}
 	row = hostRow{name: f.name, owners: v.Owners}

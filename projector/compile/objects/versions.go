@@ -42,8 +42,9 @@ func sameObject(a, b *projector.Object) bool {
 }
 
 func sameSlot(a, b slot) bool {
-	return sameObject(a.source, b.source) && sameObject(a.held, b.held) && sameObject(a.good, b.good) && a.isHeld == b.isHeld && a.apart == b.apart &&
-		(a.refused == b.refused || a.refused != nil && b.refused != nil && *a.refused == *b.refused)
+	sameVersions := sameObject(a.source, b.source) && sameObject(a.held, b.held) && sameObject(a.good, b.good)
+	sameRefusal := a.refused == b.refused || a.refused != nil && b.refused != nil && *a.refused == *b.refused
+	return sameVersions && sameRefusal && a.isHeld == b.isHeld && a.apart == b.apart
 }
 
 // SetSource sets the version of an object that its cluster has. o is nil for none.
