@@ -3,6 +3,7 @@ package explain
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -169,7 +170,7 @@ func (x *explainer) location(m *routev3.RouteMatch, r *routev3.RedirectAction) s
 		host = x.host
 		// Envoy asks x-forwarded-proto, which can be neither, and not the scheme.
 		bare, port := cutPortForRedirect(host)
-		usual := x.proto == "http" && port == ":80" || x.proto == "https" && port == ":443"
+		usual := slices.Contains([]string{"http:80", "https:443"}, lowerASCII(x.proto)+port)
 		if r.PortRedirect != 0 || usual && scheme != x.proto {
 			host = bare
 		}

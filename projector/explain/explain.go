@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
 
 	"github.com/chancery-dev/chancery/ledger"
@@ -21,7 +22,7 @@ const (
 	Redirected Outcome = "redirected" // with Status, to Location
 	Answered   Outcome = "answered"   // by the proxy itself, with Status and Body
 	NotFound   Outcome = "not-found"  // no virtual host or route matches: 404
-	Refused    Outcome = "refused"    // by the proxy before routing, with Status
+	Refused    Outcome = "refused"    // by the proxy, whatever the route says, with Status
 	Closed     Outcome = "closed"     // the connection, or its TLS handshake, fails
 	Raw        Outcome = "tcp"        // the bytes of the connection go to Destinations
 	Unknown    Outcome = "unknown"    // it cannot be predicted; Sentence says why
@@ -216,8 +217,7 @@ func Explain(q Question) (Explanation, error) {
 		return Explanation{}, err
 	}
 	if x.doubt != "" {
-		x.e.Destinations, x.e.Location, x.e.Body = nil, "", ""
-		x.end(Unknown, 0, "unknown: %s", x.doubt)
+		x.overrule(Unknown, 0, "unknown: %s", x.doubt)
 	}
 	if x.e.Status != 0 && x.isGRPC() {
 		x.e.GRPCStatus = grpcStatus(x.e.Status)
@@ -229,15 +229,17 @@ func Explain(q Question) (Explanation, error) {
 // explainer is one question being answered.
 type explainer struct {
 	Question
-	e       *Explanation
-	headers headers
-	hcm     *hcmv3.HttpConnectionManager
-	port    uint32 // of the listener
-	secure  bool   // the connection has TLS
-	proto   string // X-Forwarded-Proto as routes see it
-	path    string // as routes see it, with the query
-	host    string // as routes see it
-	doubt   string // why the outcome is unknown, "" if it is known
+	e        *Explanation
+	headers  headers
+	hcm      *hcmv3.HttpConnectionManager
+	port     uint32 // of the listener
+	proxied  bool   // the connection begins with the PROXY protocol
+	secure   bool   // the connection has TLS
+	proto    string // X-Forwarded-Proto as routes see it
+	path     string // as routes see it, with the query
+	host     string // as routes see it
+	filtered bool   // a filter is certain to answer
+	doubt    string // why the outcome is unknown, "" if it is known
 
 	// byName finds objects of the route configuration, nil until it is needed.
 	byName map[resourceName]ledger.ObjectKey
@@ -263,14 +265,18 @@ func (x *explainer) run() error {
 	if field := unknownField(table, tableFields); field != "" {
 		x.unknown("route configuration %s has the setting %s", table.Name, field)
 	}
-	if v := x.virtualHost(table); v != nil {
-		err = x.route(l, v)
+	var route *routev3.Route
+	v := x.virtualHost(table)
+	if v != nil {
+		if route, err = x.route(v); err != nil {
+			return err
+		}
 	}
-	// The filter that counts passes runs when the route has been chosen.
-	if x.e.Outcome != Refused && x.loops() {
-		x.e.Destinations, x.e.Location, x.e.Body = nil, "", ""
+	// The filters run when the route has been chosen, also if there is none. The first counts passes.
+	if x.e.Outcome == Refused || x.loops() {
+		return nil
 	}
-	return err
+	return x.filters(l, v, route)
 }
 
 // grpcStatus is what Envoy makes of the status of an answer of its own.
@@ -298,6 +304,12 @@ func (x *explainer) note(format string, args ...any) {
 
 func (x *explainer) end(o Outcome, status uint32, format string, args ...any) {
 	x.e.Outcome, x.e.Status, x.e.Sentence = o, status, fmt.Sprintf(format, args...)
+}
+
+// overrule replaces the outcome that the route has.
+func (x *explainer) overrule(o Outcome, status uint32, format string, args ...any) {
+	x.e.Destinations, x.e.Location, x.e.Body = nil, "", ""
+	x.end(o, status, format, args...)
 }
 
 // unknown makes the outcome Unknown, whatever is found later. The first reason is kept.

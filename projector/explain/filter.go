@@ -3,9 +3,15 @@ package explain
 import (
 	"cmp"
 	"fmt"
+	"maps"
+	"net/netip"
+	"regexp"
+	"slices"
+	"strconv"
 	"strings"
 
 	listenerv3 "github.com/envoyproxy/go-control-plane/envoy/config/listener/v3"
+	rbacconfigv3 "github.com/envoyproxy/go-control-plane/envoy/config/rbac/v3"
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	bufferv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/buffer/v3"
 	cdnloopv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/cdn_loop/v3"
@@ -21,7 +27,8 @@ import (
 	"github.com/chancery-dev/chancery/projector/envoy"
 )
 
-// filters lists the filters on the way of a request to a route.
+// filters lists the filters on the way of a request to a route, and applies those whose answer is
+// certain. If r is nil, they are listed only if one does answer.
 func (x *explainer) filters(l *listenerv3.Listener, v *routev3.VirtualHost, r *routev3.Route) error {
 	for _, f := range x.hcm.HttpFilters {
 		config := f.GetTypedConfig()
@@ -38,15 +45,15 @@ func (x *explainer) filters(l *listenerv3.Listener, v *routev3.VirtualHost, r *r
 			continue
 		}
 		one := Filter{Name: f.Name[strings.LastIndexByte(f.Name, '.')+1:], On: true}
-		own := r.TypedPerFilterConfig[f.Name]
+		own := r.GetTypedPerFilterConfig()[f.Name]
 		if own == nil {
-			own = v.TypedPerFilterConfig[f.Name]
+			own = v.GetTypedPerFilterConfig()[f.Name]
 		}
 		if one.Name == "custom_response" && len(config.GetValue()) == 0 && own == nil { // every chain has it
 			continue
 		}
 		if off, err := disabled(own); err != nil {
-			return fmt.Errorf("route %s, filter %s: %w", r.Name, f.Name, err)
+			return fmt.Errorf("route %s, filter %s: %w", r.GetName(), f.Name, err)
 		} else if off {
 			one.On = false
 		}
@@ -60,7 +67,86 @@ func (x *explainer) filters(l *listenerv3.Listener, v *routev3.VirtualHost, r *r
 		}
 		x.e.Filters = append(x.e.Filters, one)
 	}
+	if r == nil && !x.filtered {
+		x.e.Filters = nil
+	}
 	return nil
+}
+
+// answer makes the answer of a filter the outcome, unless the filter is off or an earlier one has answered.
+func (x *explainer) answer(f *Filter, status uint32, why string) {
+	if f.On && !x.filtered {
+		x.filtered = true
+		x.overrule(Refused, status, "answered %d by filter %s: %s", status, f.Name, why)
+	}
+}
+
+// unless adds to the sentence that a filter may keep the request from its upstream.
+func (x *explainer) unless(f *Filter, condition string) {
+	if f.On && x.e.Outcome == Forwarded {
+		x.e.Sentence += ", unless " + condition
+	}
+}
+
+// fixedStatus finds the status in the script that projector/envoy writes for a filter that answers every request.
+var fixedStatus = regexp.MustCompile(`respond\(\{\[":status"\] = "(\d{3})"`)
+
+// clientIn reports whether the client's address is in one of the ranges. known is false if that
+// depends on an address that was not given, or on what a proxy in front says.
+func (x *explainer) clientIn(ranges []*rbacconfigv3.Principal) (in, known bool) {
+	client, err := netip.ParseAddr(x.Request.Source)
+	if err != nil {
+		return false, false
+	}
+	_, forwarded := x.headers["x-forwarded-for"]
+	trusted := !x.hcm.GetUseRemoteAddress().GetValue() || x.hcm.GetXffNumTrustedHops() > 0
+	known = true
+	for _, id := range ranges {
+		r, isClient := id.GetDirectRemoteIp(), !x.proxied
+		if r == nil {
+			r, isClient = id.GetRemoteIp(), !forwarded || !trusted
+		}
+		prefix, err := netip.ParsePrefix(fmt.Sprintf("%s/%d", r.GetAddressPrefix(), r.GetPrefixLen().GetValue()))
+		switch {
+		case err != nil || !isClient:
+			known = false
+		case prefix.Contains(client.Unmap()):
+			return true, true
+		}
+	}
+	return false, known
+}
+
+// describeAddresses says what a filter with a list of address ranges does.
+func (x *explainer) describeAddresses(one *Filter, c *rbacv3.RBAC) {
+	var principals []*rbacconfigv3.Principal
+	for _, name := range slices.Sorted(maps.Keys(c.GetRules().GetPolicies())) {
+		principals = append(principals, c.Rules.Policies[name].Principals...)
+	}
+	var ranges []string
+	for _, id := range principals {
+		r, which := id.GetDirectRemoteIp(), "peer"
+		if r == nil {
+			r, which = id.GetRemoteIp(), "remote"
+		}
+		ranges = append(ranges, fmt.Sprintf("%s %s/%d", which, r.GetAddressPrefix(), r.GetPrefixLen().GetValue()))
+	}
+	one.What, one.MayAnswer = "answers 403 unless the client is in "+strings.Join(ranges, ", "), true
+	deny := c.GetRules().GetAction() == rbacconfigv3.RBAC_DENY
+	if deny {
+		one.What = "answers 403 if the client is in " + strings.Join(ranges, ", ")
+	}
+	switch in, known := x.clientIn(principals); {
+	case !known:
+		x.unless(one, "the client's address is refused (403)")
+	case in == deny:
+		x.answer(one, 403, "the address "+x.Request.Source+" is refused")
+	}
+}
+
+// isPreflight reports whether the request is a CORS preflight.
+func (x *explainer) isPreflight() bool {
+	return x.Request.Method == "OPTIONS" && x.headers["origin"] != nil && x.headers["access-control-request-method"] != nil
 }
 
 // disabled reports whether a route turns a filter off.
@@ -104,9 +190,7 @@ func (x *explainer) describeFilter(one *Filter, f *hcmv3.HttpFilter, own *anypb.
 			one.What = fmt.Sprintf("asks %s, whose refusal is the answer; when it cannot be reached the answer is %d", one.Upstream, status)
 			unless += fmt.Sprintf(" or cannot be reached (%d)", status)
 		}
-		if one.On && x.e.Outcome == Forwarded {
-			x.e.Sentence += ", unless " + unless
-		}
+		x.unless(one, unless)
 		return "AuthService", nil
 	case config.MessageIs(&ratelimitv3.RateLimit{}):
 		var c ratelimitv3.RateLimit
@@ -125,32 +209,25 @@ func (x *explainer) describeFilter(one *Filter, f *hcmv3.HttpFilter, own *anypb.
 			return "", err
 		}
 		one.What, one.MayAnswer = "runs Lua of the Module", true
-		if one.Name != "lua" {
-			one.What = "answers every request itself: the service that belongs here cannot be used"
-			if one.On {
-				x.note("every request of this chain is answered by filter %s", one.Name)
-			}
-			return "AuthService", nil
+		if one.Name == "lua" {
+			x.unless(one, "Lua answers or changes it")
+			break
 		}
+		one.What = "answers every request itself: the service that belongs here cannot be used"
+		found := fixedStatus.FindStringSubmatch(c.GetDefaultSourceCode().GetInlineString())
+		if found == nil {
+			x.unknown("filter %s runs a script", one.Name)
+			break
+		}
+		status, _ := strconv.ParseUint(found[1], 10, 32) // three digits
+		x.answer(one, uint32(status), "the service that belongs here cannot be used")
+		return "AuthService", nil
 	case config.MessageIs(&rbacv3.RBAC{}):
 		var c rbacv3.RBAC
 		if err := config.UnmarshalTo(&c); err != nil {
 			return "", err
 		}
-		var ranges []string
-		for _, p := range c.GetRules().GetPolicies() {
-			for _, id := range p.Principals {
-				r, which := id.GetDirectRemoteIp(), "peer"
-				if r == nil {
-					r, which = id.GetRemoteIp(), "remote"
-				}
-				ranges = append(ranges, fmt.Sprintf("%s %s/%d", which, r.GetAddressPrefix(), r.GetPrefixLen().GetValue()))
-			}
-		}
-		one.What, one.MayAnswer = "answers 403 unless the client is in "+strings.Join(ranges, ", "), true
-		if c.GetRules().GetAction().String() == "DENY" {
-			one.What = "answers 403 if the client is in " + strings.Join(ranges, ", ")
-		}
+		x.describeAddresses(one, &c)
 	case config.MessageIs(&bufferv3.Buffer{}):
 		var c bufferv3.Buffer
 		if err := config.UnmarshalTo(&c); err != nil {
@@ -161,6 +238,9 @@ func (x *explainer) describeFilter(one *Filter, f *hcmv3.HttpFilter, own *anypb.
 		one.What, one.MayAnswer = plainFilters[one.Name].what, plainFilters[one.Name].answers
 		if one.Name == "cors" && own == nil {
 			one.On, one.What = false, "answers preflight requests of origins that a route allows"
+		}
+		if one.Name == "cors" && x.isPreflight() {
+			x.unless(one, "the proxy answers this preflight itself")
 		}
 	}
 	return "Module", nil

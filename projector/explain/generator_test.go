@@ -71,6 +71,13 @@ func (g generator) sites(t *testing.T) []*site {
 			UseRemoteAddress: g.oneIn(2), TrustedHops: pick[uint32](g, 0, 0, 1), MaxRequestHeadersKiB: pick[uint32](g, 0, 4),
 			Upgrades: pick(g, nil, []string{"websocket"}),
 		}}
+		switch i {
+		case 1:
+			s.http.Filters = []ir.Filter{{Name: "ext-authz", Direct: &ir.Direct{Status: 500}}}
+		case 2:
+			ranges := []ir.CIDR{{Range: pick(g, "127.0.0.0/8", "10.0.0.0/8", "::/0"), Remote: g.oneIn(2)}}
+			s.http.Filters = []ir.Filter{{Name: pick(g, "ip-allow", "ip-deny"), IP: ranges}}
+		}
 		s.one.address, s.two.address = fmt.Sprint("127.0.0.1:", port), fmt.Sprint("127.0.0.1:", port)
 		t.Cleanup(s.one.close)
 		t.Cleanup(s.two.close)
@@ -138,7 +145,7 @@ func (g generator) stringMatch() ir.StringMatch {
 }
 
 func (g generator) route(m ir.Match) ir.Route {
-	r := ir.Route{Match: m}
+	r := ir.Route{Match: m, DisableAuth: g.oneIn(2)}
 	prefix := pick(g, "", "/", "/new", "/new/")
 	regex := pick(g,
 		&ir.RegexRewrite{Pattern: `^/([^/]*)/(.*)$`, Substitution: `/\2/\1`}, &ir.RegexRewrite{Pattern: `a`, Substitution: `$1\0\\`},
@@ -173,7 +180,7 @@ func (g generator) request(s *site) explain.Request {
 	v := pick(g, s.hosts...)
 	m := pick(g, v.Routes...).Match
 	r := explain.Request{Method: "GET", Scheme: "http", Listener: s.port, Authority: g.authority(v.Name, s.port), Path: g.path(m) + g.query(m)}
-	r.HTTP2 = g.oneIn(2)
+	r.HTTP2, r.Source = g.oneIn(2), "127.0.0.1"
 	if g.oneIn(10) {
 		r.Method = pick(g, methods...)
 	}

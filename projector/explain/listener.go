@@ -178,6 +178,7 @@ func (x *explainer) chain(l *listenerv3.Listener) (*listenerv3.FilterChain, erro
 	tls := chosen.TransportSocket != nil
 	for _, f := range l.ListenerFilters {
 		if f.GetTypedConfig().MessageIs(&proxyprotocolv3.ProxyProtocol{}) {
+			x.proxied = true
 			x.note("the listener expects the PROXY protocol; a connection without it is closed")
 		}
 	}

@@ -21,7 +21,7 @@ func (x *explainer) loops() bool {
 	for rest := strings.TrimLeft(header, separators); rest != ""; {
 		entry := loopEntry.FindStringSubmatch(rest)
 		if entry == nil {
-			x.end(Refused, 400, "answered 400: the CDN-Loop header is malformed")
+			x.overrule(Refused, 400, "answered 400: the CDN-Loop header is malformed")
 			return true
 		}
 		if entry[1] == ir.LoopName {
@@ -30,7 +30,7 @@ func (x *explainer) loops() bool {
 		rest = strings.TrimLeft(rest[len(entry[0]):], separators)
 	}
 	if passes >= ir.MaxPasses {
-		x.end(Refused, 502, "answered 502: the CDN-Loop header says that the request has passed the gateway %d times", passes)
+		x.overrule(Refused, 502, "answered 502: the CDN-Loop header says that the request has passed the gateway %d times", passes)
 	}
 	return passes >= ir.MaxPasses
 }

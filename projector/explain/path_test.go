@@ -111,3 +111,33 @@ func TestMixedOutcomes(t *testing.T) {
 		t.Errorf("%q, want %q", e.Sentence, want)
 	}
 }
+
+// TestFilters: a filter that is certain to answer decides the outcome, and one that may is in the sentence.
+func TestFilters(t *testing.T) {
+	open := forward("open", "/open", 100)
+	open.DisableAuth = true
+	with := func(f ir.Filter) *projector.Snapshot {
+		c := chain("clear", ir.Chain{})
+		c.HTTP.Filters = []ir.Filter{f}
+		return snapshot(t, ir.Listener{Name: "l", Address: "0.0.0.0", Port: 8080, Chains: []ir.Chain{c}}, ir.RouteTable{
+			Name: "table-clear", Hosts: []ir.VirtualHost{{Name: "v", Domains: []string{"*"}, Routes: []ir.Route{open, forward("a", "/a", 100)}}},
+		})
+	}
+	broken := with(ir.Filter{Name: "ext-authz", Direct: &ir.Direct{Status: 500}})
+	allow := with(ir.Filter{Name: "ip-allow", IP: []ir.CIDR{{Range: "10.0.0.0/8"}}})
+	for _, c := range []struct {
+		snapshot           *projector.Snapshot
+		path, source, want string
+	}{
+		{broken, "/a", "", "answered 500 by filter ext_authz: the service that belongs here cannot be used"},
+		{broken, "/open", "", "forwarded to open, as route 1 says"},
+		{allow, "/a", "10.0.0.1", "forwarded to a, as route 2 says"},
+		{allow, "/none", "192.0.2.1", "answered 403 by filter rbac: the address 192.0.2.1 is refused"},
+		{allow, "/a", "", "forwarded to a, as route 2 says, unless the client's address is refused (403)"},
+	} {
+		e := ask(t, c.snapshot, "http://h"+c.path, func(q *explain.Question) { q.Request.Source = c.source })
+		if e.Sentence != c.want {
+			t.Errorf("%s from %q: %q, want %q", c.path, c.source, e.Sentence, c.want)
+		}
+	}
+}

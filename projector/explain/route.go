@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"strings"
 
-	listenerv3 "github.com/envoyproxy/go-control-plane/envoy/config/listener/v3"
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	typev3 "github.com/envoyproxy/go-control-plane/envoy/type/v3"
 
@@ -13,8 +12,8 @@ import (
 
 // route tries the routes of a virtual host in order, and says what the ones
 // that win do. Those of a large host are those of the list that its tree has for
-// the path: no other route could take the request.
-func (x *explainer) route(l *listenerv3.Listener, v *routev3.VirtualHost) error {
+// the path: no other route could take the request. It returns the first that wins, or nil.
+func (x *explainer) route(v *routev3.VirtualHost) (*routev3.Route, error) {
 	type winner struct {
 		index int
 		route *routev3.Route
@@ -24,7 +23,7 @@ func (x *explainer) route(l *listenerv3.Listener, v *routev3.VirtualHost) error 
 	taken := 0.0 // percentage of the requests like this one that earlier routes take
 	routes, err := envoy.RoutesFor(v, x.path)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	x.e.Tried = len(routes)
 	for i, r := range routes {
@@ -66,17 +65,16 @@ func (x *explainer) route(l *listenerv3.Listener, v *routev3.VirtualHost) error 
 	}
 	if len(winners) == 0 {
 		x.end(NotFound, 404, "answered 404: none of the %d routes of virtual host %s takes it", len(routes), v.Name)
-		return nil
+		return nil, nil
 	}
 	if taken < 100 {
 		x.note("%g %% of such requests are answered 404: no route takes them", 100-taken)
 	}
 	for _, w := range winners {
 		if err := x.act(w.index, w.route, w.share); err != nil {
-			return err
+			return nil, err
 		}
 	}
-	first := winners[0].route
 	if len(winners) > 1 && x.e.Outcome == Forwarded {
 		var parts []string
 		for _, t := range x.e.Destinations {
@@ -89,7 +87,7 @@ func (x *explainer) route(l *listenerv3.Listener, v *routev3.VirtualHost) error 
 			x.e.Sentence += fmt.Sprintf("; route %d takes %g %%: %s", w.index, w.share, describeAction(w.route))
 		}
 	}
-	return x.filters(l, v, first)
+	return winners[0].route, nil
 }
 
 func percent(f *typev3.FractionalPercent) float64 {
