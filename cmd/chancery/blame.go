@@ -96,7 +96,7 @@ func behind(ctx context.Context, g globals, c *console.Client, where string) ([]
 		}
 		var names []string
 		add := func(o *explain.Origin) {
-			if o != nil && o.Key != "" && !slices.Contains(names, o.Key) {
+			if o != nil && !slices.Contains(names, o.Key) {
 				names = append(names, o.Key)
 			}
 		}

@@ -55,9 +55,6 @@ func origin(o *explain.Origin) string {
 	if o == nil {
 		return ""
 	}
-	if o.Key == "" {
-		return o.Resource + ", in an annotation"
-	}
 	s := o.Key
 	var known []string
 	if o.Where != "" {

@@ -20,7 +20,7 @@ func explanation() explain.Explanation {
 		Listener: &explain.Listener{Name: "https", Port: 8443, From: []explain.Origin{{Key: "east:Listener/default/https", Where: "a.yaml:3:1"}}},
 		Chain:    &explain.Chain{Name: "tls", TLS: true, Table: "https/shop"},
 		Hosts:    []explain.Choice{{Name: "shop", Match: "shop.example.com", Won: true, Why: "its domain matches best"}, {Name: "all", Match: "*", Why: "shop.example.com fits better"}},
-		Host:     &explain.Host{Name: "shop", Domain: "shop.example.com", From: &explain.Origin{Resource: "Host default/shop of east"}},
+		Host:     &explain.Host{Name: "shop", Domain: "shop.example.com", From: &explain.Origin{Key: "east:Service/default/shop"}},
 		Routes: []explain.Route{
 			{Index: 2, Name: "a", Match: "prefix /cart, x-b = 1", Action: "to other", Why: "wants x-b = 1, and x-b is not there"},
 			{Index: 3, Name: "b", Match: "prefix /cart, up to 90 %", Action: "to cart", Share: 90, Why: "everything matches; its share is 90 %", From: &mapping},

@@ -196,9 +196,9 @@ func (vh *vhosts) merge(g, o *group) *group {
 	for i := range both.Routes {
 		r := &both.Routes[i]
 		for _, other := range vh.groups.whole(o).Routes {
-			same := other.Metadata
-			same.Cluster = r.Metadata.Cluster
-			if same == r.Metadata && len(r.Action.Forward) > 0 {
+			_, name, _ := strings.Cut(r.Name, "/") // without the cluster
+			_, otherName, _ := strings.Cut(other.Name, "/")
+			if name == otherName && len(r.Action.Forward) > 0 {
 				r.Action.Forward = equally(r.Action.Forward, other.Action.Forward)
 			}
 		}

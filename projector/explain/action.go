@@ -111,7 +111,7 @@ func (x *explainer) act(index int, r *routev3.Route, share float64) error {
 // hostName names the Host of the request.
 func (x *explainer) hostName() string {
 	switch h := x.e.Host; {
-	case h == nil || h.From == nil || h.From.Key == "":
+	case h == nil || h.From == nil:
 		return "its Host"
 	case strings.Contains(h.From.Key, ":Host."):
 		return h.From.Key + " (spec.requestPolicy.insecure)"

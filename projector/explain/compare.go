@@ -179,7 +179,7 @@ func (c *comparison) onlyEdited(objects []string) []string {
 func objectsOf(metadata ...*corev3.Metadata) []string {
 	var out []string
 	for _, m := range metadata {
-		if k, _, ok := sourceOf(m); ok {
+		if k, ok := sourceOf(m); ok {
 			out = append(out, k.String())
 		}
 	}

@@ -64,8 +64,6 @@ type Snapshot struct {
 // Origin is an object that a part of the configuration comes from.
 type Origin struct {
 	Key string `json:"key"`
-	// Resource names the resource in an annotation of the object. It is "" for the object itself.
-	Resource string `json:"resource,omitempty"`
 	// The last change of the version that is served, if a ledger is available.
 	Position uint64     `json:"position,omitempty"`
 	At       *time.Time `json:"at,omitempty"`
@@ -153,7 +151,7 @@ type Destination struct {
 // EachObject calls f for every object in the explanation.
 func (e *Explanation) EachObject(f func(ledger.ObjectKey, *Origin)) {
 	one := func(o *Origin) {
-		if o != nil && o.Key != "" {
+		if o != nil {
 			f(o.key, o)
 		}
 	}
@@ -240,9 +238,6 @@ type explainer struct {
 	host     string // as routes see it
 	filtered bool   // a filter is certain to answer
 	doubt    string // why the outcome is unknown, "" if it is known
-
-	// byName finds objects of the route configuration, nil until it is needed.
-	byName map[resourceName]ledger.ObjectKey
 }
 
 func (x *explainer) run() error {

@@ -102,13 +102,13 @@ func (x *explainer) virtualHost(t *routev3.RouteConfiguration) *routev3.VirtualH
 		if i > 0 {
 			c.Why = fmt.Sprintf("%s matches better, and only one virtual host is searched", fits[0].domain)
 		}
-		if o := x.from(f.host.Metadata, t.Name); o != nil {
+		if o := originOf(f.host.Metadata); o != nil {
 			c.From = []Origin{*o}
 		}
 		x.e.Hosts = append(x.e.Hosts, c)
 	}
 	chosen := fits[0]
-	x.e.Host = &Host{Name: chosen.host.Name, Domain: chosen.domain, From: x.from(chosen.host.Metadata, t.Name)}
+	x.e.Host = &Host{Name: chosen.host.Name, Domain: chosen.domain, From: originOf(chosen.host.Metadata)}
 	if _, shard := envoy.ParseShard(t.Name); shard && strings.Contains(chosen.domain, "*") {
 		x.note("%s is in each of these tables, so changing it makes Envoy rebuild all of them", chosen.domain)
 	}
@@ -128,32 +128,14 @@ func (x *explainer) virtualHost(t *routev3.RouteConfiguration) *routev3.VirtualH
 	return chosen.host
 }
 
-// from returns the object that a piece of configuration says it comes from.
-func (x *explainer) from(m *corev3.Metadata, table string) *Origin {
-	k, resource, ok := sourceOf(m)
+// originOf returns the object that a piece of configuration names as its source, or nil.
+func originOf(m *corev3.Metadata) *Origin {
+	k, ok := sourceOf(m)
 	if !ok {
 		return nil
 	}
-	if x.Sources != nil {
-		if x.byName == nil {
-			x.byName = map[resourceName]ledger.ObjectKey{}
-			for _, o := range x.Sources(projector.Routes, table) {
-				x.byName[resourceName{string(o.Cluster), o.Kind, o.Namespace, o.Name}] = o
-			}
-		}
-		if found, ok := x.byName[resourceName{string(k.Cluster), k.Kind, k.Namespace, k.Name}]; ok {
-			return &Origin{Key: found.String(), key: found}
-		}
-	}
-	o := &Origin{Key: k.String(), key: k}
-	if x.Sources != nil {
-		// A resource in an annotation: which object's the metadata does not say.
-		*o = Origin{Key: "", Resource: resource}
-	}
-	return o
+	return &Origin{Key: k.String(), key: k}
 }
-
-type resourceName struct{ cluster, kind, namespace, name string }
 
 // sourceMetadata is the key under which projector/envoy names the source.
 const sourceMetadata = "chancery"
@@ -167,13 +149,13 @@ var groups = func() map[string]string {
 	return out
 }()
 
-func sourceOf(m *corev3.Metadata) (k ledger.ObjectKey, resource string, ok bool) {
+func sourceOf(m *corev3.Metadata) (k ledger.ObjectKey, ok bool) {
 	s := m.GetFilterMetadata()[sourceMetadata]
 	if s == nil {
-		return k, "", false
+		return k, false
 	}
 	text := func(name string) string { return s.Fields[name].GetStringValue() }
 	k = ledger.ObjectKey{Cluster: ledger.ClusterName(text("cluster")), Kind: text("kind"), Namespace: text("namespace"), Name: text("name")}
 	k.Group = groups[k.Kind]
-	return k, fmt.Sprintf("%s %s/%s of %s", k.Kind, k.Namespace, k.Name, k.Cluster), true
+	return k, true
 }

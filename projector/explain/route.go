@@ -60,7 +60,7 @@ func (x *explainer) route(v *routev3.VirtualHost) (*routev3.Route, error) {
 		}
 		x.e.Routes = append(x.e.Routes, Route{
 			Index: i + 1, Name: r.Name, Match: describeMatch(r.Match), Share: share, Action: describeAction(r), Why: why,
-			From: x.from(r.Metadata, x.e.Chain.Table),
+			From: originOf(r.Metadata),
 		})
 	}
 	if len(winners) == 0 {

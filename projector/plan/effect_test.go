@@ -16,6 +16,7 @@ import (
 	"github.com/chancery-dev/chancery/projector/compile"
 	"github.com/chancery-dev/chancery/projector/envoy"
 	"github.com/chancery-dev/chancery/projector/explain"
+	"github.com/chancery-dev/chancery/projector/ingress"
 	"github.com/chancery-dev/chancery/projector/plan"
 	"github.com/chancery-dev/chancery/projector/readers"
 )
@@ -101,6 +102,35 @@ func TestIndirect(t *testing.T) {
 	}
 	if got := effectOf(t, p, idle.Key); got.Indirect != plan.NoEffect || len(got.Parts) > 0 {
 		t.Errorf("the Service: %+v", got)
+	}
+}
+
+// TestCreditsWhatWasWritten: a route is the effect of the object that somebody wrote, and of no other.
+func TestCreditsWhatWasWritten(t *testing.T) {
+	written := func(group, kind, name, text string) *projector.Object {
+		k := ledger.ObjectKey{Cluster: "east", Group: group, Kind: kind, Namespace: "default", Name: name}
+		return compile.Objects([]ledger.ObjectKey{k}, [][]byte{[]byte(text)})[0]
+	}
+	class := compile.Objects([]ledger.ObjectKey{{Cluster: "east", Group: "networking.k8s.io", Kind: "IngressClass", Name: "chancery"}}, [][]byte{
+		fmt.Appendf(nil, `{"apiVersion":"networking.k8s.io/v1","kind":"IngressClass","metadata":{"name":"chancery"},"spec":{"controller":%q}}`,
+			ingress.Controller),
+	})[0]
+	for _, o := range []*projector.Object{
+		written("networking.k8s.io", "Ingress", "blog", `{"apiVersion":"networking.k8s.io/v1","kind":"Ingress",
+			"metadata":{"name":"blog","namespace":"default"},"spec":{"ingressClassName":"chancery","rules":[{"host":"blog.test","http":{"paths":[
+			{"path":"/blog","pathType":"Prefix","backend":{"service":{"name":"web","port":{"number":80}}}}]}}]}}`),
+		written("", "Service", "blog", `{"apiVersion":"v1","kind":"Service","metadata":{"name":"blog","namespace":"default","annotations":{
+			"getambassador.io/config":"{apiVersion: getambassador.io/v3alpha1, kind: Mapping, name: m, hostname: '*', prefix: /blog, service: web}"
+			}},"spec":{"ports":[{"port":80}]}}`),
+	} {
+		p := planOf(t, base(class), plan.Change{Put: []*projector.Object{o}})
+		added := slices.ContainsFunc(effectOf(t, p, o.Key).Parts, func(d explain.Difference) bool {
+			return d.Kind == explain.RoutePart && d.Change == explain.Added && strings.Contains(d.Name, "/blog")
+		})
+		invented := slices.ContainsFunc(p.Objects, func(e plan.Effect) bool { return e.Key != "" && e.Before == "" && e.State == "" })
+		if !added || invented {
+			t.Errorf("%s:\n%s", o.Key, strings.Join(lines(p), "\n"))
+		}
 	}
 }
 

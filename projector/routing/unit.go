@@ -54,9 +54,9 @@ func (k *UnitKey) compareRkey(o *UnitKey) int {
 // String returns "Kind namespace/name".
 func (k UnitKey) String() string { return k.Kind + " " + k.Namespace + "/" + k.Name }
 
-// Source returns the unit as a source for the ir.
+// Source returns the object that has the unit, as a source for the ir. That is what somebody wrote.
 func (k UnitKey) Source() ir.Source {
-	return ir.Source{Cluster: string(k.Object.Cluster), Kind: k.Kind, Namespace: k.Namespace, Name: k.Name}
+	return ir.Source{Cluster: string(k.Object.Cluster), Kind: k.Object.Kind, Namespace: k.Object.Namespace, Name: k.Object.Name}
 }
 
 // Own reports whether the resource is an object of its own.
