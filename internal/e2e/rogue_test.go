@@ -28,10 +28,10 @@ const (
 	// 100,000 endpoints of 2 KB, 4,000 connections in flight of 48 KB, 1,000 certificate chains of 64 KiB,
 	// and 40 MiB of trust anchors each for Hosts and for upstreams.
 	rogueEnvoyMiB = 200 + 190 + 64 + 2*40
-	// The hub and the edge are both in serve. It holds 100,000 endpoints, the objects of a full quota, and
-	// copies of the 34 MiB that a flood writes, for which eight is an allowance and no budget. Go's collector
-	// lets the heap grow to twice that.
-	rogueServeMiB = 2 * (30 + 50 + 8*34)
+	// All parts are in serve. It holds 100,000 endpoints and the objects of a full quota. Of the 34 MiB that
+	// a flood writes, the collector and the cache of NATS have one copy each, and the hub up to two versions.
+	// The last term is for what is being parsed or sent. Go's collector lets the heap grow to twice the sum.
+	rogueServeMiB = 2 * (60 + 50 + 4*34 + 50)
 )
 
 // rogueEnvoyFiles returns how many files a rogue tenant may add to an Envoy: 12,500 if the limit is 20,000.
