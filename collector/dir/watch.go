@@ -1,11 +1,13 @@
 package dir
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -161,22 +163,48 @@ func (w *watcher) run(ctx context.Context) error {
 		case <-rescan.C:
 			w.lookAround()
 		case <-wake.C:
-		}
-		now := time.Now()
-		for name, d := range w.writes {
-			if !now.Before(d.at) {
-				delete(w.writes, name)
-				if !w.readFile(name) {
-					w.removal = extend(w.removal, now, w.Removal, w.Ceiling)
-				}
+			if len(w.notify.Events) > 0 { // a small file may have changed behind the large ones
+				w.onEvents(<-w.notify.Events)
 			}
 		}
+		now := time.Now()
+		w.readDue(now)
 		believe := w.removal != nil && !now.Before(w.removal.at)
 		if believe {
 			w.removal = nil
 			w.lookAround()
 		}
 		w.flush(believe)
+	}
+}
+
+// maxRoundBytes is how much is read before the changes are emitted and new events are looked at.
+const maxRoundBytes = 1 << 20
+
+// readDue reads the files that are no longer being written, the smallest first, so that large ones do not
+// delay others. Those that do not fit into the round stay due; the next rescan reads them at the latest.
+func (w *watcher) readDue(now time.Time) {
+	sizes := map[string]int64{}
+	for name, d := range w.writes {
+		if now.Before(d.at) {
+			continue
+		}
+		sizes[name] = 0
+		if info, err := os.Stat(filepath.Join(w.base, filepath.FromSlash(name))); err == nil {
+			sizes[name] = info.Size()
+		}
+	}
+	bySize := func(a, b string) int { return cmp.Or(cmp.Compare(sizes[a], sizes[b]), strings.Compare(a, b)) }
+	var total int64
+	for i, name := range slices.SortedFunc(maps.Keys(sizes), bySize) {
+		total += sizes[name]
+		if i > 0 && total > maxRoundBytes {
+			return
+		}
+		delete(w.writes, name)
+		if !w.readFile(name) {
+			w.removal = extend(w.removal, now, w.Removal, w.Ceiling)
+		}
 	}
 }
 
@@ -235,8 +263,8 @@ func (w *watcher) follow() (added bool) {
 	return added
 }
 
-// onEvents takes an event and those that wait behind it, for a limited time. It reads a file once, however often
-// that was replaced meanwhile: otherwise a file that changes faster than it can be read delays all others ever more.
+// onEvents takes an event and those that wait behind it, for a limited time. A file is then read once, however often
+// it was replaced meanwhile: otherwise a file that changes faster than it can be read delays all others ever more.
 func (w *watcher) onEvents(e fsnotify.Event) {
 	rescan, whole := false, map[string]bool{}
 	for began := time.Now(); ; {
@@ -255,10 +283,9 @@ func (w *watcher) onEvents(e fsnotify.Event) {
 		}
 		break
 	}
-	for _, name := range slices.Sorted(maps.Keys(whole)) {
-		if w.readFile(name) {
-			delete(w.writes, name)
-		}
+	now := time.Now()
+	for name := range whole {
+		w.writes[name] = &deadline{at: now, last: now}
 	}
 	if rescan {
 		w.lookAround()

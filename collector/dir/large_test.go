@@ -3,10 +3,12 @@ package dir_test
 import (
 	"context"
 	"fmt"
+	"os"
 	"path/filepath"
 	"runtime"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/chancery-dev/chancery/collector"
 	"github.com/chancery-dev/chancery/collector/dir"
@@ -68,5 +70,46 @@ func TestCopiesOfObjects(t *testing.T) {
 				t.Error(err)
 			}
 		})
+	}
+}
+
+// TestLargeFilesDelayNoOthers replaces large files, and then a small one, while the receiver is busy.
+func TestLargeFilesDelayNoOthers(t *testing.T) {
+	const large = 12
+	root := t.TempDir()
+	write := func(name string, size int) {
+		text := fmt.Sprintf("{apiVersion: v1, kind: Service, metadata: {name: %s}, spec: {note: %s}}", name, strings.Repeat("x", size))
+		put(t, filepath.Join(root, ".new"), text)
+		if err := os.Rename(filepath.Join(root, ".new"), filepath.Join(root, name+".yaml")); err != nil {
+			t.Fatal(err)
+		}
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	busy, names, ended := make(chan struct{}), make(chan string, 2*large), make(chan error, 1)
+	go func() {
+		ended <- dir.Watch(ctx, root, dir.Timing{Rescan: time.Hour}, anyKind, func(c dir.Change) {
+			if c.Full {
+				busy <- struct{}{}
+				<-busy
+			}
+			for _, o := range c.Put {
+				names <- o.ID.Name
+			}
+		})
+	}()
+	<-busy
+	for i := range large {
+		write(fmt.Sprint("large-", i), 600<<10)
+	}
+	write("small", 1)
+	busy <- struct{}{}
+	for i := range large + 1 {
+		if name := <-names; name == "small" && i > large/2 {
+			t.Errorf("the small file waited for %d large ones", i)
+		}
+	}
+	cancel()
+	if err := <-ended; err != nil {
+		t.Error(err)
 	}
 }
