@@ -31,6 +31,7 @@ const (
 // Kinds returns the kinds whose objects are recorded as events.
 func Kinds() []GroupKind {
 	kinds := []GroupKind{
+		ConfigMapKind,
 		{"", "Namespace"},
 		{"", "Secret"},
 		{"", "Service"},

@@ -14,6 +14,8 @@ type Normaliser struct {
 	Cluster ledger.ClusterName
 	// DigestKey is the cluster's key for digests of Secret values; see SecretDigestKey.
 	DigestKey []byte
+	// NginxConfigMap is the one ConfigMap that is collected, if any.
+	NginxConfigMap ConfigMapName
 }
 
 // Normalise returns the converted object, or nil if its kind is not collected. The error is a
@@ -28,6 +30,9 @@ func (n Normaliser) Normalise(obj map[string]any, where, owner string) (*Object,
 		if err := unread(apiVersion, gk); err != nil {
 			return nil, fmt.Errorf("%s: %w", describe(obj), err)
 		}
+		return nil, nil
+	}
+	if gk == ConfigMapKind && (err != nil || n.NginxConfigMap != ConfigMapName{namespace, name}) {
 		return nil, nil
 	}
 	if err != nil {
@@ -46,6 +51,9 @@ func (n Normaliser) Normalise(obj map[string]any, where, owner string) (*Object,
 			return nil, fmt.Errorf("%s %s: %w", gk, qualified(namespace, name), err)
 		}
 	}
+	if gk == ConfigMapKind {
+		obj = withProtectionsOnly(obj)
+	}
 	if o.Data, o.Facts, err = Canonical(obj); err != nil {
 		return nil, err
 	}
@@ -61,13 +69,6 @@ func (n Normaliser) withoutSecrets(obj map[string]any) (map[string]any, error) {
 	if err != nil {
 		return nil, err
 	}
-	in, _ := obj["metadata"].(map[string]any)
-	meta := map[string]any{}
-	for _, k := range []string{"name", "namespace", "labels", "uid", "resourceVersion", "generation", "creationTimestamp"} {
-		if v, ok := in[k]; ok {
-			meta[k] = v
-		}
-	}
 	kind := "Opaque"
 	switch v := obj["type"].(type) {
 	case nil:
@@ -77,8 +78,20 @@ func (n Normaliser) withoutSecrets(obj map[string]any) (map[string]any, error) {
 		return nil, fmt.Errorf("type is not a string")
 	}
 	return map[string]any{
-		"apiVersion": obj["apiVersion"], "kind": "Secret", "metadata": meta, "type": kind, "facts": facts.value(),
+		"apiVersion": obj["apiVersion"], "kind": "Secret", "metadata": plainMetadata(obj), "type": kind, "facts": facts.value(),
 	}, nil
+}
+
+// plainMetadata returns an object's metadata without the fields that may repeat its data.
+func plainMetadata(obj map[string]any) map[string]any {
+	in, _ := obj["metadata"].(map[string]any)
+	meta := map[string]any{}
+	for _, k := range []string{"name", "namespace", "labels", "uid", "resourceVersion", "generation", "creationTimestamp"} {
+		if v, ok := in[k]; ok {
+			meta[k] = v
+		}
+	}
+	return meta
 }
 
 // refs returns the Secrets that an object refers to, each once.

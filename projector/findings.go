@@ -32,6 +32,10 @@ const (
 	CodeBudget           Code = "CHY0020"
 	CodeAllowance        Code = "CHY0021"
 	CodeThrottled        Code = "CHY0023"
+	CodeLiteralPath      Code = "CHY0027"
+	CodeUnlikeEmissary   Code = "CHY0028"
+	CodeSamePath         Code = "CHY0029"
+	CodeNginxSettings    Code = "CHY0030"
 	CodeNotInForce       Code = "CHY0031"
 	CodeFailOpen         Code = "CHY0032"
 	CodeNoService        Code = "CHY1001"
@@ -101,6 +105,10 @@ var Codes = []CodeInfo{
 	{CodeBudget, "the namespace's endpoints cost more than its budget", "use fewer health checks or upstreams, or have the operator raise --namespace-budget"},
 	{CodeAllowance, "the namespace's requests in flight are limited by its budget", "have the operator raise --namespace-budget"},
 	{CodeThrottled, "the namespace changes more than its share allows", "find what rewrites its objects, or have the operator raise --namespace-share"},
+	{CodeLiteralPath, "the path of an Ingress looks like a pattern, and is compared as it is written", "write a plain path, or use a Mapping with prefix_regex"},
+	{CodeUnlikeEmissary, "Emissary served this Ingress differently", "check the difference, then use the ingress class chancery"},
+	{CodeSamePath, "two paths of Ingresses have the same host, path and type", "remove one of the two"},
+	{CodeNginxSettings, "the ConfigMap of ingress-nginx closes all Ingresses", "use the resource that the message names, then remove the key"},
 	{CodeNotInForce, "a protection is not in force", "correct or remove it; until then its last good version serves, or its requests are refused"},
 	{CodeFailOpen, "requests are served without a protection", "correct or remove it, then start without --fail-open"},
 	{CodeNoService, "no such Service", "create the Service or correct the name"},

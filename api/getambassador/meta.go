@@ -29,10 +29,6 @@ type TypeMeta struct {
 // ObjectKind returns the kind, such as "Mapping".
 func (t *TypeMeta) ObjectKind() string { return t.Kind }
 
-// IngressLabel is the label by which the Hosts that stand for an Ingress select its
-// Mappings. Only those have it: on a user's resource it has no effect.
-const IngressLabel = "a10r-k8s-ingress"
-
 // ObjectMeta is the part of Kubernetes metadata that configuration may depend
 // on. The rest (uid, resourceVersion, managedFields, …) is the collector's.
 type ObjectMeta struct {

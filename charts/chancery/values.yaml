@@ -51,6 +51,12 @@ listeners:
   proxyProtocol: false
   trustedHops: 0 # addresses that it appends to X-Forwarded-For
 
+# The IngressClass that this install serves; see docs/ingress.md.
+ingressClass:
+  enabled: true
+  name: "" # by default chancery, or chancery-ID for another ambassador id than default
+  default: false # also serve Ingresses that name no class
+
 # Each of the following parts also takes nodeSelector, tolerations, affinity, priorityClassName and
 # topologySpreadConstraints, as in a pod. All but the hub take podLabels and podAnnotations.
 
@@ -88,6 +94,9 @@ hub:
 collector:
   replicas: 2
   args: [] # more flags of chancery collector
+  # NAMESPACE/NAME of ingress-nginx's ConfigMap, if you take over its Ingresses. While it has a protection
+  # or cannot be read, all Ingresses answer 503: unset this before you uninstall ingress-nginx.
+  ingressNginxConfigMap: ""
   env: []
   # An admission webhook that refuses nothing, and lets history name the user behind each change.
   webhook: {enabled: false}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/chancery-dev/chancery/collector"
 	"github.com/chancery-dev/chancery/console"
 	"github.com/chancery-dev/chancery/console/show"
 	"github.com/chancery-dev/chancery/internal/standalone"
@@ -32,6 +33,7 @@ func compileCommand() *cobra.Command {
 	var quiet, strict bool
 	var at *string
 	var ads adsFlags
+	var nginx collector.ConfigMapName
 	cmd := &cobra.Command{
 		Use: "compile FILE… | --at MOMENT", Short: "Compile YAML files or a recorded moment to Envoy configuration",
 		Long: `Compile Kubernetes YAML, including Secrets and EndpointSlices, as an install
@@ -80,7 +82,7 @@ is 3 if there are findings of severity error.`,
 			if files, err = allFiles(files, args); err != nil {
 				return err
 			}
-			in, err := readFiles(cmd, files, cluster)
+			in, err := readFiles(cmd, files, cluster, nginx)
 			if err != nil {
 				return err
 			}
@@ -103,6 +105,7 @@ is 3 if there are findings of severity error.`,
 	f.StringVar(&format, "format", compileFormats[0], "envoy-static, envoy-ads or json")
 	f.StringVar(&out, "file", "", "file to write instead of standard output")
 	f.StringVar(&cluster, "cluster", "local", "name of the cluster that the objects belong to")
+	nginxFlag(f, &nginx)
 	addCompileFlags(cmd, &settings, "")
 	f.BoolVarP(&quiet, "quiet", "q", false, "do not print findings or the summary")
 	f.BoolVar(&strict, "strict", false, "exit with 3 if there are findings of severity error")

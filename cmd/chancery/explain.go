@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/chancery-dev/chancery/collector"
 	"github.com/chancery-dev/chancery/console"
 	"github.com/chancery-dev/chancery/console/show"
 	"github.com/chancery-dev/chancery/internal/standalone"
@@ -22,6 +23,7 @@ import (
 // explainFlags are the flags of explain that shape the question.
 type explainFlags struct {
 	files       []string
+	nginx       collector.ConfigMapName
 	port        uint16
 	sni, source string
 	all         bool
@@ -95,6 +97,7 @@ cannot be predicted, such as a header that Envoy generates, the outcome is "unkn
 	at = atFlag(cmd)
 	f := cmd.Flags()
 	filesFlag(f, &flags.files)
+	nginxFlag(f, &flags.nginx)
 	f.Uint16Var(&flags.port, "port", 0, "port of the Listener, if a load balancer exposes a different one")
 	f.StringVar(&flags.sni, "sni", "", "server name in the TLS handshake, instead of the URL's host; - for none")
 	f.StringVar(&flags.source, "source", "", "IP address of the client, if routing depends on it")
@@ -195,7 +198,7 @@ func (f explainFlags) offline(cmd *cobra.Command, cluster string, settings proje
 	if err := ledger.ClusterName(cluster).Validate(); err != nil {
 		return explain.Explanation{}, usageError("--cluster: " + err.Error())
 	}
-	in, err := standalone.Read(f.files, cmd.InOrStdin(), ledger.ClusterName(cluster))
+	in, err := standalone.ReadWithConfigMap(f.files, cmd.InOrStdin(), ledger.ClusterName(cluster), f.nginx)
 	if err != nil {
 		return explain.Explanation{}, err
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/chancery-dev/chancery/collector"
 	"github.com/chancery-dev/chancery/console/show"
 	"github.com/chancery-dev/chancery/internal/standalone"
 	"github.com/chancery-dev/chancery/ledger"
@@ -23,6 +24,7 @@ func lintCommand() *cobra.Command {
 	settings := projector.DefaultSettings()
 	var files, suppress []string
 	var cluster, severity string
+	var nginx collector.ConfigMapName
 	cmd := &cobra.Command{
 		Use: "lint FILE…", Short: "Check YAML files for problems",
 		Long: `Compile Kubernetes YAML as an install would, and report the findings. Each finding
@@ -55,7 +57,7 @@ Exit code 3: there are findings at or above --severity.`,
 			if files, err = allFiles(files, args); err != nil {
 				return err
 			}
-			in, err := readFiles(cmd, files, cluster)
+			in, err := readFiles(cmd, files, cluster, nginx)
 			if err != nil {
 				return err
 			}
@@ -86,6 +88,7 @@ Exit code 3: there are findings at or above --severity.`,
 	f.StringVar(&severity, "severity", string(projector.Error), "lowest severity that causes exit code 3: error, warning or info")
 	f.StringSliceVar(&suppress, "suppress", nil, "codes of findings to omit")
 	f.StringVar(&cluster, "cluster", "local", "name of the cluster that the objects belong to")
+	nginxFlag(f, &nginx)
 	addCompileFlags(cmd, &settings, "")
 	return cmd
 }
@@ -103,8 +106,8 @@ func allFiles(flag, args []string) ([]string, error) {
 }
 
 // readFiles reads what is to be compiled. Files without anything in them are no files that are right.
-func readFiles(cmd *cobra.Command, files []string, cluster string) (*standalone.Input, error) {
-	in, err := standalone.Read(files, cmd.InOrStdin(), ledger.ClusterName(cluster))
+func readFiles(cmd *cobra.Command, files []string, cluster string, nginx collector.ConfigMapName) (*standalone.Input, error) {
+	in, err := standalone.ReadWithConfigMap(files, cmd.InOrStdin(), ledger.ClusterName(cluster), nginx)
 	if err == nil && in.Empty() {
 		return nil, fmt.Errorf("%s: no objects found; in a directory, only files that end in .yaml, .yml or .json are read", strings.Join(files, ", "))
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/chancery-dev/chancery/collector"
@@ -34,6 +35,9 @@ type kubeConfig struct {
 	// the status is left alone.
 	IngressService   string // NAMESPACE/NAME
 	IngressAddresses []string
+	// NginxConfigMap is the ConfigMap of ingress-nginx, whose protections apply to all Ingresses. It applies to
+	// directories too.
+	NginxConfigMap collector.ConfigMapName
 	// Lease elects the active one of several collectors. "" means none.
 	Lease string // NAMESPACE/NAME
 }
@@ -45,7 +49,13 @@ func (c *kubeConfig) flags(cmd *cobra.Command) {
 		"MiB of changes that one namespace may record in a minute, and 32 times as much at once")
 	f.StringVar(&c.IngressService, "ingress-service", "", "NAMESPACE/NAME of the Service through which users reach the edges; served Ingresses get its address")
 	f.StringSliceVar(&c.IngressAddresses, "ingress-address", nil, "IP addresses or names to set on served Ingresses, instead of a Service's")
+	nginxFlag(f, &c.NginxConfigMap)
 	f.BoolVar(&c.NoStatus, "no-status", false, "do not write the status of objects back to clusters")
+}
+
+func nginxFlag(f *pflag.FlagSet, name *collector.ConfigMapName) {
+	f.Var(name, "ingress-nginx-configmap",
+		"NAMESPACE/NAME of ingress-nginx's ConfigMap; all Ingresses answer 503 while it has a protection or cannot be read")
 }
 
 // validate says what cannot be.
@@ -102,7 +112,7 @@ func (s *collectorPart) cluster(n collector.Normaliser, control <-chan collector
 		if lives++; lives > 1 {
 			instance = fmt.Sprintf("%s-%d", s.instance, lives)
 		}
-		findings := &collector.Findings{Source: cluster}
+		findings := &collector.Findings{Source: n.RequireConfigMap(cluster)}
 		g, ctx := errgroup.WithContext(ctx)
 		g.Go(func() error { return s.collect(ctx, instance, findings, box, control) })
 		if !s.cfg.NoStatus {

@@ -86,7 +86,7 @@ func (s *collectorPart) start(ctx context.Context, g *errgroup.Group) error {
 	if err != nil {
 		return fail(err)
 	}
-	normaliser := collector.Normaliser{Cluster: cluster, DigestKey: s.digestKey}
+	normaliser := collector.Normaliser{Cluster: cluster, DigestKey: s.digestKey, NginxConfigMap: s.cfg.NginxConfigMap}
 	if s.cfg.Webhook != nil {
 		if err := s.serveWebhook(ctx, g, normaliser); err != nil {
 			return fail(errors.Join(err, stop()))
@@ -95,7 +95,7 @@ func (s *collectorPart) start(ctx context.Context, g *errgroup.Group) error {
 	run := func(ctx context.Context, box *outbox.Box) error {
 		source := dir.NewSource(s.cfg.Cluster.Where, normaliser, dir.Timing{})
 		source.Logger = s.log
-		return s.collect(ctx, s.instance, source, box, control)
+		return s.collect(ctx, s.instance, normaliser.RequireConfigMap(source), box, control)
 	}
 	if s.cfg.Cluster.isCluster() {
 		if run, err = s.cluster(normaliser, control); err != nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/chancery-dev/chancery/collector"
 	"github.com/chancery-dev/chancery/console"
 	"github.com/chancery-dev/chancery/console/show"
 	"github.com/chancery-dev/chancery/internal/standalone"
@@ -20,6 +21,7 @@ type planFlags struct {
 	files   []string
 	against string
 	prune   bool
+	nginx   collector.ConfigMapName
 }
 
 // againstLive compares with the objects of an install.
@@ -80,6 +82,7 @@ also in objects that the files leave as they are.`,
 	}
 	f := cmd.Flags()
 	filesFlag(f, &flags.files)
+	nginxFlag(f, &flags.nginx)
 	f.StringVar(&flags.against, "against", againstLive, "what to apply the objects to: live, a revision rN, or a file or directory")
 	f.BoolVar(&flags.prune, "prune", false, "plan to delete other objects of the same kinds in the same namespaces")
 	addCompileFlags(cmd, &settings, ", with --against PATH")
@@ -96,7 +99,7 @@ func (p planFlags) plan(cmd *cobra.Command, g globals, settings projector.Settin
 	if err := cluster.Validate(); err != nil {
 		return out, usageError("--cluster: " + err.Error())
 	}
-	in, err := readFiles(cmd, p.files, string(cluster))
+	in, err := readFiles(cmd, p.files, string(cluster), p.nginx)
 	if err != nil {
 		return out, err
 	}
@@ -149,7 +152,7 @@ func (p planFlags) standalone(cmd *cobra.Command, in *standalone.Input, settings
 	if _, err := os.Stat(p.against); err != nil {
 		return out, usageError(fmt.Sprintf("--against %q: want live, a revision rN, or a file or directory (%v)", p.against, err))
 	}
-	over, err := standalone.Read([]string{p.against}, cmd.InOrStdin(), in.Cluster)
+	over, err := standalone.ReadWithConfigMap([]string{p.against}, cmd.InOrStdin(), in.Cluster, p.nginx)
 	if err != nil {
 		return out, err
 	}

@@ -476,3 +476,29 @@ func TestOptions(t *testing.T) {
 		t.Error("a Lease without a name is taken")
 	}
 }
+
+// TestNginxConfigMap: the named ConfigMap is recorded as missing until it exists and may be read. A rule that names it is enough.
+func TestNginxConfigMap(t *testing.T) {
+	k := shared(t)
+	c := newCluster(t, k)
+	c.set.Normaliser.NginxConfigMap = collector.ConfigMapName{Namespace: "default", Name: "nginx"}
+	rules := []rbacv1.PolicyRule{{Verbs: []string{"list", "watch"}, APIGroups: []string{""}, Resources: []string{"namespaces"}}}
+	cfg, err := clientcmd.BuildConfigFromFlags("", k.UserKubeconfig(t, "reader", rules))
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.set.Client = client(t, cfg)
+	configMap := map[string]any{
+		"apiVersion": "v1", "kind": "ConfigMap", "metadata": map[string]any{"name": "nginx", "namespace": "default"},
+		"data": map[string]any{"block-cidrs": "192.0.2.0/24"},
+	}
+	c.Put(configMap)
+	r := collectortest.NewRig(t, func() collector.Source { return c.set.Normaliser.RequireConfigMap(c.Source()) })
+	r.Start()
+	r.Wait(collectortest.All(object("ConfigMap", "nginx", "unreadable"), found("ConfigMap", "--resource-name=nginx")))
+	named := rbacv1.PolicyRule{Verbs: []string{"list", "watch"}, APIGroups: []string{""}, Resources: []string{"configmaps"}, ResourceNames: []string{"nginx"}}
+	k.UserKubeconfig(t, "reader", append(rules, named))
+	r.Wait(object("ConfigMap", "nginx", "192.0.2.0/24"))
+	c.Delete(configMap)
+	r.Wait(object("ConfigMap", "nginx", "unreadable"))
+}

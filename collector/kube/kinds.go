@@ -47,6 +47,10 @@ const maxNamed = 200
 // noSecrets leaves out, where Secrets are not followed by name, types that hold no certificate and may be many or large.
 const noSecrets = "type!=helm.sh/release.v1,type!=kubernetes.io/service-account-token,type!=bootstrap.kubernetes.io/token"
 
+func configMapQuery(name collector.ConfigMapName) apiserver.Query {
+	return apiserver.Query{Resource: apiserver.GVR("", "v1", "configmaps"), Kind: "ConfigMap", Namespace: name.Namespace, Name: name.Name}
+}
+
 func secretQuery(namespace, name string) apiserver.Query {
 	q := apiserver.Query{Resource: apiserver.GVR("", "v1", "secrets"), Kind: "Secret", Namespace: namespace, Name: name}
 	if name == "" {

@@ -78,6 +78,10 @@ func (s *Source) Run(ctx context.Context, emit func(collector.Update)) error {
 		case gk == secretKind && s.Secrets == SecretsAll:
 			k.stream = r.start(k, secretQuery("", ""), nil)
 		case gk == secretKind:
+		case gk == collector.ConfigMapKind:
+			if name := s.Normaliser.NginxConfigMap; name.Name != "" {
+				k.stream = r.start(k, configMapQuery(name), nil)
+			}
 		case ok:
 			k.stream = r.start(k, q, nil)
 		default:

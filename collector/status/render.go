@@ -46,7 +46,7 @@ func collectedGroup(k ledger.ObjectKey) bool {
 	case getambassador.Group:
 		return true
 	case "":
-		return k.Kind == "Service" || k.Kind == "Secret" || k.Kind == "Namespace"
+		return k.Kind == "Service" || k.Kind == "Secret" || k.Kind == "Namespace" || k.Kind == "ConfigMap"
 	case "networking.k8s.io":
 		return k.Kind == "Ingress" || k.Kind == "IngressClass"
 	case "gateway.networking.k8s.io":

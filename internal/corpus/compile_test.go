@@ -48,7 +48,7 @@ func readCluster(file string) (cluster, error) {
 		return cluster{}, err
 	}
 	s := cluster{secrets: map[string]map[string][]byte{}}
-	n := collector.Normaliser{Cluster: "corpus", DigestKey: bytes.Repeat([]byte{1}, 32)}
+	n := collector.Normaliser{Cluster: "corpus", DigestKey: bytes.Repeat([]byte{1}, 32), NginxConfigMap: nginxConfigMap}
 	var keys []ledger.ObjectKey
 	var raws [][]byte
 	documents := yaml.NewYAMLReader(bufio.NewReader(bytes.NewReader(raw)))
@@ -293,8 +293,8 @@ func cases(t *testing.T) []*corpus.Case {
 }
 
 const (
-	anyPort       = "hostnames without a port accept every port"
-	ingressPrefix = "paths of type Prefix in an Ingress match whole elements, and are not rewritten"
+	anyPort      = "hostnames without a port accept every port"
+	ingressPaths = "paths of an Ingress match whole elements, are not rewritten, and have no timeout"
 )
 
 // differs lists the cases that the compiler does not play as recorded, and why:
@@ -306,13 +306,14 @@ var differs = map[string]string{
 	"kat-host-header-mapping-strip-matching-host-port": anyPort,
 	"kat-map-host-header-mapping-grpc":                 anyPort,
 	"kat-map-host-header-mapping-http":                 anyPort,
-	"ingress-and-mapping":                              ingressPrefix,
-	"ingress-default-backend":                          ingressPrefix,
-	"ingress-prefix-and-exact":                         ingressPrefix,
-	"kat-map-host-header-mapping-ingress-http":         ingressPrefix,
-	"kat-map-simple-ingress-with-annotations-http":     ingressPrefix,
-	"kat-map-simple-mapping-ingress-http":              ingressPrefix,
-	"kat-tls-ingress-test":                             ingressPrefix,
+	"ingress-and-mapping":                              ingressPaths,
+	"ingress-default-backend":                          ingressPaths,
+	"ingress-hosts":                                    ingressPaths,
+	"ingress-prefix-and-exact":                         ingressPaths,
+	"kat-map-host-header-mapping-ingress-http":         ingressPaths,
+	"kat-map-simple-ingress-with-annotations-http":     ingressPaths,
+	"kat-map-simple-mapping-ingress-http":              ingressPaths,
+	"kat-tls-ingress-test":                             ingressPaths,
 	"kat-tcp-mapping-weight-test":                      "TCPMappings of 30 and 70 share as 30 to 70; recorded was 30 to 100",
 	"kat-host-crd-client-cert-crl-empty-list":          "its revocation list expired on 2026-12-23, so Envoy refuses the client; see tls-revocation-list",
 	"prefix-regex-case-insensitive":                    "case_sensitive: false holds for regex prefixes too",
@@ -362,8 +363,8 @@ func why(name string) string {
 
 // How many cases pass: those of this repository, and with the further ones.
 const (
-	ownPass = 174
-	allPass = 334
+	ownPass = 184
+	allPass = 344
 )
 
 // play plays cases and fails the test for each that does not pass and may not differ.
@@ -503,4 +504,18 @@ func TestStatic(t *testing.T) {
 		some = append(some, own[i])
 	}
 	play(t, corpus.Options{Serve: corpus.Static(testbed.Envoy(t), compileStatic)}, some)
+}
+
+// TestIngressesReachTheRecordedBackends plays the cases that differ because of ingressPaths. Their requests still go where
+// Emissary sent them, unless the path matched only as text.
+func TestIngressesReachTheRecordedBackends(t *testing.T) {
+	all := slices.DeleteFunc(cases(t), func(c *corpus.Case) bool { return why(c.Name) != ingressPaths })
+	onlyAsText := []string{}
+	check := func(c *corpus.Case, p *corpus.Probe, got *corpus.Expect) string {
+		if got.Backend == p.Expect.Backend || p.Repeat > 1 || slices.Contains(onlyAsText, c.Name+" "+p.Name) {
+			return ""
+		}
+		return fmt.Sprintf("backend %q, want %q", got.Backend, p.Expect.Backend)
+	}
+	play(t, corpus.Options{Serve: startPlayers(t, 1).serve, Check: check}, all)
 }

@@ -11,7 +11,7 @@ var may = map[string][]string{
 	"ledger/replica":    {"internal/disk", "ledger", "ledger/boltstore", "ledger/natsstream"},
 	"ledger/ledgertest": {"ledger", "ledger/..."},
 
-	"collector":          {"internal/disk", "internal/safex509", "internal/spell", "ledger", "api/...", "projector", "projector/kinds"},
+	"collector":          {"internal/disk", "internal/safex509", "internal/spell", "ledger", "api/...", "projector", "projector/ingress", "projector/kinds"},
 	"collector/dir":      {"collector", "ledger", "api/..."},
 	"collector/kube":     {"collector", "ledger", "internal/fair", "internal/kube", "api/..."},
 	"collector/outbox":   {"collector", "internal/boltfile", "internal/disk", "ledger"},
@@ -26,7 +26,7 @@ var may = map[string][]string{
 	"projector/emissary":     {"internal/spell", "ledger", "projector", "projector/ir", "projector/routing", "api/..."},
 	"projector/routing":      {"ledger", "projector", "projector/ir"},
 	"projector/gateway":      {"ledger", "projector", "projector/ir", "projector/routing", "api/..."},
-	"projector/ingress":      {"ledger", "projector", "projector/ir", "projector/routing", "projector/emissary", "api/..."},
+	"projector/ingress":      {"ledger", "projector", "projector/ir", "projector/routing"},
 	"projector/readers":      {"ledger", "projector", "projector/attach", "projector/compile", "projector/routing", "projector/emissary", "projector/gateway", "projector/ingress", "projector/multicluster"},
 	"projector/kinds":        {"projector", "projector/emissary", "projector/gateway", "projector/ingress", "projector/multicluster", "api/..."},
 	"projector/multicluster": {"ledger", "projector", "projector/routing", "api/..."},

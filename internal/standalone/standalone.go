@@ -64,6 +64,11 @@ var digestKey = bytes.Repeat([]byte{1}, 32)
 // Read reads files, directories, and standard input for "-". If an object occurs twice, the first
 // one counts, and there is a finding. The error is for a path that cannot be read at all.
 func Read(paths []string, stdin io.Reader, cluster ledger.ClusterName) (*Input, error) {
+	return ReadWithConfigMap(paths, stdin, cluster, collector.ConfigMapName{})
+}
+
+// ReadWithConfigMap is like Read, and also reads ingress-nginx's ConfigMap, unless its name is zero.
+func ReadWithConfigMap(paths []string, stdin io.Reader, cluster ledger.ClusterName, nginx collector.ConfigMapName) (*Input, error) {
 	if err := cluster.Validate(); err != nil {
 		return nil, err
 	}
@@ -72,7 +77,7 @@ func Read(paths []string, stdin io.Reader, cluster ledger.ClusterName) (*Input, 
 		in.Findings, in.unread = append(in.Findings, ledger.ClusterFinding{Where: where, Message: u.message}), append(in.unread, u)
 	}
 	seen := map[dir.ID]string{}
-	n := collector.Normaliser{Cluster: cluster, DigestKey: digestKey}
+	n := collector.Normaliser{Cluster: cluster, DigestKey: digestKey, NginxConfigMap: nginx}
 	var keys []ledger.ObjectKey
 	var raws [][]byte
 	for _, path := range paths {
@@ -114,6 +119,9 @@ func Read(paths []string, stdin io.Reader, cluster ledger.ClusterName) (*Input, 
 				in.places[normal.Key] = place{where, o.Document}
 			}
 		}
+	}
+	if missing := n.MissingConfigMap(); missing != nil && !slices.Contains(keys, missing.Key) {
+		keys, raws = append(keys, missing.Key), append(raws, missing.Data)
 	}
 	in.objects = compile.Objects(keys, raws)
 	return in, nil

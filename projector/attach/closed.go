@@ -101,7 +101,7 @@ func (gd *guards) readGuards(k guardKey, u routing.Unit) {
 	claims, _ := u.Resource.Claims(u)
 	closed := make([]*guard, len(read))
 	for i, r := range read {
-		g := &guard{Guard: r, by: u.Key, tenant: w.Tenant(o.Namespace), platform: w.Platform(o.Namespace)}
+		g := &guard{Guard: r, by: u.Key, tenant: w.Tenant(o.Namespace), platform: u.ByOperator || w.Platform(o.Namespace)}
 		for _, claim := range []string{routing.HostClaim(r.Hostname), routing.GuardClaim(r.Hostname)} {
 			g.founder = g.founder || slices.Contains(claims, claim) && w.Standing(o, claim).Founder()
 		}

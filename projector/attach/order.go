@@ -109,7 +109,7 @@ func (vh *vhosts) reportShadowed(k bound.HostKey, r routed) {
 	}
 	covered := shadowed(groups)
 	for _, g := range groups {
-		if r.guests[g] {
+		if r.guests[g] || g.Route.CatchAll && g.Route.Root() { // these are meant for the requests that others leave
 			continue
 		}
 		f, noted := r.notes[g]
@@ -118,6 +118,9 @@ func (vh *vhosts) reportShadowed(k bound.HostKey, r routed) {
 			f = projector.Finding{
 				Code: projector.CodeShadowed, Severity: projector.Warning, Path: "spec.precedence", Other: &other,
 				Message: fmt.Sprintf("%s comes first and matches all of its requests for %q; raise the precedence or change the match", by.First, k.Hostname),
+			}
+			if g.Inline {
+				f.Message = fmt.Sprintf("%s comes first and matches all of its requests for %q; change or remove one of the two", by.First, k.Hostname)
 			}
 			if w := vh.tenants.In(g.Cluster); w.Tenant(other.Namespace) != g.Route.Tenant && !g.Route.Founder {
 				f.Code, f.Path = projector.CodeHostTaken, "spec.prefix"

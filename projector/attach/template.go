@@ -14,9 +14,13 @@ import (
 // expand puts the units of an object, and those that its templates stand for. One rule does both, because
 // they may have a name in common.
 func (us *units) expand(k ledger.ObjectKey, units []routing.Unit) {
+	var guards []routing.UnitKey
 	for _, u := range units {
 		if u.Role != routing.RoleTemplate {
 			us.putUnit(u)
+		}
+		if u.Role == routing.RoleGuard {
+			guards = append(guards, u.Key)
 		}
 	}
 	for _, u := range units {
@@ -26,18 +30,22 @@ func (us *units) expand(k ledger.ObjectKey, units []routing.Unit) {
 		part, found, ok := u.Resource.Read(us.world(k.Cluster), u)
 		us.reports.Add(u.Key, found...)
 		if why, is := part.(routing.Ignored); is {
-			if len(units) == 1 && u.Key.Own() {
+			if len(units)-len(guards) == 1 && u.Key.Own() {
 				us.reports.Set(k, report.Ignored(string(why)))
 			}
 			continue
 		}
 		parts, _ := part.([]routing.Unit)
-		if !ok {
+		switch {
+		case ok:
+		case slices.ContainsFunc(guards, isPart):
+			us.reports.Reject(u.Key) // an older version could lack the protection
+		default:
 			parts = us.fallBack(u, parts)
 		}
 		for _, made := range parts {
 			defines := func(o routing.Unit) bool { return o.Role == made.Role && identityOf(o.Key) == identityOf(made.Key) }
-			if made.Role != routing.RoleGuard && slices.ContainsFunc(units, defines) {
+			if slices.ContainsFunc(units, defines) {
 				us.reports.Add(made.Key, projector.Finding{
 					Code: projector.CodeDuplicate, Severity: projector.Error,
 					Message: fmt.Sprintf("the annotation defines %s as well, which takes precedence: rename it there", made.Key),
@@ -49,21 +57,23 @@ func (us *units) expand(k ledger.ObjectKey, units []routing.Unit) {
 	}
 }
 
-// fallBack returns the parts to serve of a template that has errors: those of its last good version, and the
-// guards of this one. Without a last good version, the parts that can be served are.
+func isPart(k routing.UnitKey) bool { return k.Field != "" }
+
+// fallBack returns the parts to serve of a template that has errors: those of its last good version. Without one,
+// the parts that can be served are.
 func (us *units) fallBack(u routing.Unit, parts []routing.Unit) []routing.Unit {
 	read := func(_ objects.View, u routing.Unit) ([]routing.Unit, []projector.Finding, bool) {
 		return part[[]routing.Unit](us.world(u.Key.Object.Cluster), u, nil)
 	}
 	decode := func(o *projector.Object) []routing.Unit { return us.objects.Decode(o).Units }
 	old, good, ok := objects.ReadLastGood(us.objects, u, read, decode)
-	if !ok || u.Closed {
+	if !ok {
 		us.reports.Reject(u.Key)
 		return parts
 	}
 	us.reports.Set(u.Key.Object, report.State{State: projector.Rejected, Serving: good.Digest})
 	us.reports.Add(u.Key, objects.ServedInstead(good))
-	return append(old, slices.DeleteFunc(parts, func(p routing.Unit) bool { return p.Role != routing.RoleGuard })...)
+	return old
 }
 
 // unitsOf returns all resources in a version of an object.

@@ -29,8 +29,8 @@ func claimsOf(read Reader) tenancy.Reader {
 		fault := objects.Attempt(func() {
 			d := read.Decode(o, ambassadorID)
 			made.Whole = !d.Bad
-			if d.Class {
-				made.Claims = append(made.Claims, routing.ClassClaim(o.Key.Name))
+			if d.Class != nil {
+				made.Claims = append(made.Claims, d.Class.Claims(o.Key.Name)...)
 			}
 			if d.Service != nil && d.Service.ExternalName != "" {
 				made.Claims = append(made.Claims, routing.BackendClaim(o.Key.Name, d.Service.ExternalName))

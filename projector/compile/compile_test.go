@@ -154,7 +154,7 @@ spec:
 		}
 		return out
 	}
-	good, bad := version("{number: 80}"), version("{name: none}")
+	good, bad := version("{number: 80}"), version("{number: 0}")
 	if got := served(f.put(bad)); got != "/one" {
 		t.Errorf("without a last good version %s is served", got)
 	}

@@ -24,6 +24,7 @@ type model struct {
 	pos      ledger.Position
 	objects  map[ledger.ObjectKey]*projector.Object
 	overlay  projector.Overlay
+	draw     func(*rapid.T) *projector.Object
 }
 
 func (m *model) full() (projector.Result, compile.Compiler) {
@@ -38,9 +39,19 @@ func (m *model) full() (projector.Result, compile.Compiler) {
 // TestIncrementalEqualsFull edits a world at random and compares the compiler
 // that followed with one that starts from nothing: snapshot, reports, and what
 // is kept.
-func TestIncrementalEqualsFull(t *testing.T) {
+func TestIncrementalEqualsFull(t *testing.T) { incrementalEqualsFull(t, drawObject) }
+
+// TestIncrementalEqualsFullWithIngresses does the same in a world in which Ingresses meet each other.
+func TestIncrementalEqualsFullWithIngresses(t *testing.T) {
+	incrementalEqualsFull(t, func(t *rapid.T) *projector.Object {
+		return drawKind(t, "Ingress", "Ingress", "Ingress", "Ingress", "Listener", "Listener", "Service", "Secret", "IngressClass", "Host", "Mapping", "ConfigMap")
+	})
+}
+
+func incrementalEqualsFull(t *testing.T, draw func(*rapid.T) *projector.Object) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := &model{
+			draw:     draw,
 			settings: projector.DefaultSettings(), objects: map[ledger.ObjectKey]*projector.Object{},
 			overlay: projector.Overlay{
 				Held: map[ledger.ObjectKey]*projector.Object{}, LastGood: map[ledger.ObjectKey]*projector.Object{},
@@ -117,7 +128,7 @@ func (m *model) edit(t *rapid.T, c compile.Compiler) {
 	kind := rapid.SampledFrom([]string{
 		"put", "put", "put", "put", "put", "put", "delete", "delete", "last good", "hold", "unhold", "refuse", "settings", "depart", "depart", "return",
 	}).Draw(t, "edit")
-	o := drawObject(t)
+	o := m.draw(t)
 	switch kind {
 	case "put":
 		m.pos++
@@ -291,7 +302,7 @@ func drawKind(t *rapid.T, kinds ...string) *projector.Object {
 				keys[k] = "hmac-sha256:00"
 			}
 		}
-		facts := map[string]any{"keys": keys}
+		facts := map[string]any{"keys": keys, "certificate": map[string]any{"keyAlgorithm": pick("algorithm", "RSA", "ECDSA")}}
 		if rapid.IntRange(0, 4).Draw(t, "problem") == 4 {
 			facts["problems"] = []any{"tls.key is not the key of the certificate in tls.crt"}
 		}
@@ -316,7 +327,11 @@ func drawKind(t *rapid.T, kinds ...string) *projector.Object {
 		group, version = "networking.k8s.io", "networking.k8s.io/v1"
 		delete(meta, "namespace")
 		ns = ""
-		spec["controller"] = pick("controller", "getambassador.io/ingress-controller", "getambassador.io/ingress-controller", "other")
+		spec["controller"] = pick("controller", "getambassador.io/ingress-controller", "chancery.dev/ingress-controller", "other")
+		meta["annotations"] = map[string]any{"ingressclass.kubernetes.io/is-default-class": pick("default class", "true", "false")}
+	case "ConfigMap":
+		group, version = "", "v1"
+		top["data"] = map[string]any{pick("setting", "use-gzip", "force-ssl-redirect", "block-cidrs"): "true"}
 	case "TracingService":
 		spec["service"] = pick("trace service", "a", "b:9411", "bad host")
 		spec["driver"] = pick("driver", "zipkin", "datadog", "opentelemetry", "lightstep")
@@ -388,9 +403,12 @@ func fillIngress(t *rapid.T, meta, spec map[string]any) {
 	pick := func(label string, options ...string) string { return rapid.SampledFrom(options).Draw(t, label) }
 	annotations := map[string]any{}
 	if rapid.Bool().Draw(t, "class annotation") {
-		annotations["kubernetes.io/ingress.class"] = pick("class", "ambassador", "nginx")
+		annotations["kubernetes.io/ingress.class"] = pick("class", "ambassador", "ambassador", "nginx")
 	} else {
-		spec["ingressClassName"] = pick("class name", "a", "b")
+		spec["ingressClassName"] = pick("class name", "a", "b", "")
+	}
+	if name := pick("nginx", "", "", "", "", "auth-url", "server-snippet", "ssl-redirect", "canary"); name != "" {
+		annotations["nginx.ingress.kubernetes.io/"+name] = "true"
 	}
 	if rapid.IntRange(0, 5).Draw(t, "ingress annotated") == 5 {
 		annotations["getambassador.io/config"] = `{"apiVersion":"getambassador.io/v3alpha1","kind":"Mapping","metadata":{"name":"a-0-0"},"spec":{"prefix":"/x","service":"a"}}`
@@ -407,7 +425,7 @@ func fillIngress(t *rapid.T, meta, spec map[string]any) {
 		spec["defaultBackend"] = backend("default")
 	}
 	if rapid.IntRange(0, 2).Draw(t, "ingress tls") == 2 {
-		spec["tls"] = []any{map[string]any{"hosts": []any{pick("tls host", "a.example.com", "*")}, "secretName": pick("tls secret", "a", "b")}}
+		spec["tls"] = []any{map[string]any{"hosts": []any{pick("tls host", "a.example.com", "*.example.com", "*")}, "secretName": pick("tls secret", "a", "b")}}
 	}
 	rule := map[string]any{"http": map[string]any{"paths": []any{
 		map[string]any{"path": pick("ingress path", "/", "/a", "a"), "pathType": pick("path type", "Prefix", "Exact", "ImplementationSpecific"), "backend": backend("rule")},

@@ -552,6 +552,9 @@ func (r *rogue) fields(kind string, doc any, edit bool) any {
 	case "Ingress":
 		set(r.pick("ambassador", "ambassador", "nginx", absent{}), "metadata", "annotations", "kubernetes.io/ingress.class")
 		set(r.pick("keep", "keep", "keep", "true"), "metadata", "annotations", "nginx.ingress.kubernetes.io/canary")
+		protection := r.pick("affinity", "affinity", "auth-url", "server-snippet", "force-ssl-redirect")
+		set("true", "metadata", "annotations", fmt.Sprint("nginx.ingress.kubernetes.io/", protection))
+		set(r.pick("keep", "shop.example.com, api.example.com, *.test"), "metadata", "annotations", "nginx.ingress.kubernetes.io/server-alias")
 		set(r.pick(hosts[:7]...), "spec", "rules", 0, "host")
 		set(r.pick(prefixes[:len(prefixes)-1]...), "spec", "rules", 0, "http", "paths", 0, "path")
 		set(r.pick("Prefix", "Exact", "ImplementationSpecific"), "spec", "rules", 0, "http", "paths", 0, "pathType")
@@ -1218,7 +1221,9 @@ func TestChallengeIsServed(t *testing.T) {
 	const solver = `apiVersion: networking.k8s.io/v1
 kind: Ingress
 metadata: {name: solver, namespace: team, annotations: {kubernetes.io/ingress.class: ambassador}}
-spec: {rules: [{host: new.example.com, http: {paths: [{path: /.well-known/acme-challenge/token, pathType: ImplementationSpecific, backend: {service: {name: solver, port: {number: 8089}}}}]}}]}`
+spec: {rules: [{host: new.example.com, http: {paths: [{path: /.well-known/acme-challenge/token, pathType: ImplementationSpecific, backend: {service: {name: solver, port: {number: 8089}}}}]}}]}
+---
+{apiVersion: v1, kind: Service, metadata: {name: solver, namespace: team}, spec: {clusterIP: 10.0.9.1}}`
 	for name, object := range map[string]string{
 		"Host": `apiVersion: getambassador.io/v3alpha1
 kind: Host

@@ -73,10 +73,10 @@ func FuzzParseService(f *testing.F) {
 // world is a cluster with nothing in it but selectors.
 type world struct{ selectors []map[string]string }
 
-func (w world) Settings() projector.Settings { return projector.DefaultSettings() }
-func (w world) Cluster() string              { return "east" }
-func (w world) RuleDefaults() any            { return emissary.Reader{}.Defaults().Rules }
-func (w world) Class(string) bool            { return false }
+func (w world) Settings() projector.Settings       { return projector.DefaultSettings() }
+func (w world) Cluster() string                    { return "east" }
+func (w world) RuleDefaults() any                  { return emissary.Reader{}.Defaults().Rules }
+func (w world) Class(string) (routing.Class, bool) { return routing.Class{}, false }
 
 func (w world) Resolver(string, string) (kind string, ok, near bool) { return "", false, false }
 func (w world) Consul(string, string) (ir.Consul, bool)              { return ir.Consul{}, false }

@@ -73,20 +73,6 @@ func readHost(w World, u routing.Unit, o *getambassador.Host) (*routing.Host, []
 	return h, f.list, true
 }
 
-// Terminate completes a Host that terminates TLS with a Secret of its own namespace, like a Host
-// resource that sets nothing else. The results are those of Resource.Read.
-func Terminate(w World, h *routing.Host, hostname, secret string) (*routing.Host, []projector.Finding, bool) {
-	o := &getambassador.Host{
-		TypeMeta: getambassador.TypeMeta{Kind: h.Key.Kind}, ObjectMeta: getambassador.ObjectMeta{Name: h.Key.Name, Namespace: h.Key.Namespace, Labels: h.Labels},
-		Spec: getambassador.HostSpec{Hostname: hostname, TLSSecret: &getambassador.SecretReference{Name: secret}},
-	}
-	out, found, ok := readHost(w, routing.Unit{Key: h.Key, FirstPosition: h.FirstPosition}, o)
-	if out != nil {
-		out.Action, out.Selector = h.Action, h.Selector
-	}
-	return out, found, ok
-}
-
 // awaitsCertificate reports whether the Secret of a Host's own namespace that it names does not exist
 // yet. An authority that issues the certificate asks the Host in cleartext first.
 func awaitsCertificate(w World, o *getambassador.Host) bool {

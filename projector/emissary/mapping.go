@@ -31,18 +31,6 @@ func readMapping(w World, u routing.Unit, m *getambassador.Mapping) (*routing.Ru
 	return out, f.list, true
 }
 
-// Forward makes a rule forward its requests to a service, like a Mapping that sets nothing else.
-func Forward(w World, r *routing.Rule, service string) ([]projector.Finding, bool) {
-	m := &getambassador.Mapping{
-		TypeMeta: getambassador.TypeMeta{Kind: r.Key.Kind}, ObjectMeta: getambassador.ObjectMeta{Name: r.Key.Name, Namespace: r.Key.Namespace},
-		Spec: getambassador.MappingSpec{Service: service},
-	}
-	f := &findings{}
-	ok := readAction(w, f, m, r)
-	readPolicies(w, f, &m.Spec, r)
-	return f.list, ok
-}
-
 func readMatch(w World, f *findings, s *getambassador.MappingSpec, out *routing.Rule) bool {
 	ok := true
 	if n := len(s.Headers) + len(s.RegexHeaders) + len(s.QueryParameters) + len(s.RegexQueryParameters); n > MaxMatches {

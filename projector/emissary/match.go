@@ -31,16 +31,6 @@ func (k keyValue) length() int {
 
 func (k keyValue) key() string { return k.name + "-" + k.value }
 
-// Match makes a rule match the requests for its path and a host, which may have a port. It sets the
-// rule's rank and group. Without a World, the rule can be used only for its claims.
-func Match(w World, r *routing.Rule, precedence int, host string) {
-	var headers []keyValue
-	if host != "" {
-		headers = []keyValue{{name: ":authority", value: host, regex: r.HostRegex}}
-	}
-	setMatch(w, r, precedence, headers, nil)
-}
-
 // setMatch sets what a rule compares beside the path, and by all of it the rule's rank and group.
 func setMatch(w World, r *routing.Rule, precedence int, headers, query []keyValue) {
 	m := &r.Route.Match
@@ -68,15 +58,9 @@ func setMatch(w World, r *routing.Rule, precedence int, headers, query []keyValu
 		m.Query = append(m.Query, ir.HeaderMatch{Name: q.name, Value: v})
 	}
 	r.Rank = rank(precedence, m.Path, headers, query)
-	if closed(r) {
-		r.Rank.Rest = nil // it yields to others with the same path
-	}
 	r.GroupID, r.Matches = groupID(w, r, precedence, headers, query)
 	r.ACME = strings.HasPrefix(m.Path, projector.ChallengePrefix)
 }
-
-// closed reports whether a rule only refuses requests, because it must not be served as it is.
-func closed(r *routing.Rule) bool { return r.Route.Action.Direct != nil }
 
 // rank is Emissary's _route_weight.
 func rank(precedence int, prefix string, headers, query []keyValue) routing.Rank {
@@ -114,13 +98,7 @@ func groupID(w World, r *routing.Rule, precedence int, headers, query []keyValue
 		pairs(headers)
 		pairs(query)
 		pairs(selected)
-		if closed(r) {
-			b = append(b, 2) // it shares no requests
-		} else if m.PathKind == ir.PathElement {
-			b = append(b, 1) // what compares paths otherwise is no part of the same group
-		} else {
-			b = append(b, 0)
-		}
+		b = append(b, 0)
 		b = binary.AppendVarint(b, int64(precedence))
 		sum := sha256.Sum256(b)
 		return hex.EncodeToString(sum[:16])

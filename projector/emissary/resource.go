@@ -34,7 +34,6 @@ func (Reader) Role(k ledger.ObjectKey) (routing.Role, bool) {
 
 // unitOf returns the unit for a resource in an object.
 func unitOf(o *projector.Object, key routing.UnitKey, r getambassador.Object, problems []getambassador.FieldProblem, ambassadorID string) routing.Unit {
-	delete(r.Meta().Labels, getambassador.IngressLabel)
 	u := routing.Unit{
 		Key: key, Group: getambassador.Group, Role: kinds[key.Kind], FirstPosition: o.FirstPosition, Digest: o.Digest,
 		Resource: resource{r, faultsIn(problems)}, Ours: getambassador.ServedBy(r.AmbassadorIDs(), ambassadorID),

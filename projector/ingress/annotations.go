@@ -1,181 +1,254 @@
 package ingress
 
 import (
-	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/routing"
 )
 
-// protections are the annotations of other controllers that keep requests away, by a part of their names, with what
-// does the same here. Snippets and the like may do anything, and so protect.
-var protections = []struct{ part, remedy string }{
-	{"auth-tls", clientCertificates},
-	{"client-ca", clientCertificates},
-	{"mutual-auth", clientCertificates},
-	{"client-cert", clientCertificates},
-	{"auth", authentication},
-	{"jwt", authentication},
-	{"oidc", authentication},
-	{"satisfy", authentication},
-	{"whitelist", addresses},
-	{"allowlist", addresses},
-	{"allow-list", addresses},
-	{"source-range", addresses},
-	{"blacklist", addresses},
-	{"denylist", addresses},
-	{"deny-list", addresses},
-	{"inbound-cidrs", addresses},
-	{"security-groups", addresses},
-	{"limit", "a RateLimitService"},
-	{"max-connections", "circuit_breakers of a Mapping"},
-	{"modsecurity", firewall},
-	{"owasp", firewall},
-	{"waf", firewall},
-	{"shield", firewall},
-	{"app-protect", firewall},
-	{"app-dos", firewall},
-	{"ssl-redirect", redirect},
-	{"force-ssl", redirect},
-	{"redirect-to-https", redirect},
-	{"allow-http", redirect},
-	{"ssl-verify", upstreamTLS},
-	{"secure-verify", upstreamTLS},
-	{"ssl-secret", upstreamTLS},
-	{"server-ca", upstreamTLS},
-	{"ssl-policy", tlsVersions},
-	{"tls-minimum", tlsVersions},
-	{"tls.options", tlsVersions},
-	{"ssl-ciphers", tlsVersions},
-	{"ssl-protocols", tlsVersions},
-	{"protocols", redirect},
-	{"snippet", mapping},
-	{"middlewares", mapping},
-	{"plugins", mapping},
-	{"policies", mapping},
-	{"frontendconfig", mapping},
-	{"scheme", "a Listener that only private addresses reach"},
-	{"entrypoints", "a Listener with a hostBinding"},
+// annotation is an entry of the table: the meaning of one annotation of another controller.
+type annotation struct {
+	effect effect
+	value  valueType // nil for anyText
+	// protection and scope are set for the effect protects.
+	protection protection
+	scope      scope
 }
+
+// effect is what an annotation does when it is on.
+type effect uint8
 
 const (
-	clientCertificates = "a Host whose TLSContext has ca_secret and cert_required"
-	authentication     = "an AuthService"
-	addresses          = "ip_allow or ip_deny of the Module"
-	firewall           = "an AuthService that inspects requests"
-	redirect           = "a Host whose requestPolicy redirects insecure requests"
-	upstreamTLS        = "a Mapping whose tls names a TLSContext"
-	tlsVersions        = "a Host with a TLSContext"
-	mapping            = "Mappings"
+	// protects means that the annotation keeps requests away and is not supported. It is the zero value,
+	// so an entry has to state that it is harmless.
+	protects effect = iota
+	// tunes means that it is not supported, and that no request is let in without it.
+	tunes
+	// informs means that it is not a setting, such as a status that the controller wrote.
+	informs
+	redirects        // it redirects insecure requests
+	redirectsWithTLS // it redirects them if the hostname has TLS
+	makesCanary      // the Ingress takes a share of another's requests
+	makesRegex       // paths are regular expressions; not supported
+	addsAliases      // it lists more hostnames; not supported
+	setsProtocol     // it names the protocol of the backends
+	usesAddress      // requests go to the address of the Service, not to its endpoints
 )
 
-// protection returns what takes the place of an annotation that keeps requests away, "" if it does not.
-func protection(name, value string) (remedy string) {
-	name, value = strings.ToLower(name), strings.ToLower(strings.TrimSpace(value))
-	switch value {
-	case "", "false", "off", "no", "none", "disabled", "0":
-		if name != "allow-http" {
-			return ""
-		}
-	case "true", "internet-facing":
-		if name == "allow-http" || name == "scheme" {
-			return ""
-		}
+// scope is what a protection applies to.
+type scope uint8
+
+const (
+	ownPaths   scope = iota // the paths of the Ingress
+	wholeHosts              // its hostnames, with the paths of all other Ingresses
+)
+
+// protection describes a kind of protection, and what to use in its place.
+type protection struct{ what, remedy string }
+
+var (
+	authentication     = protection{"asks for authentication", "use an AuthService"}
+	clientCertificates = protection{"asks for client certificates", "use a Host whose TLSContext has ca_secret and cert_required"}
+	addressList        = protection{"limits the addresses of clients", "use ip_allow or ip_deny of the Module"}
+	rateLimit          = protection{"limits requests or connections", "use a RateLimitService"}
+	firewall           = protection{"inspects requests", "use an AuthService that inspects them"}
+	upstreamTLS        = protection{"secures the connection to the backend", "use a Mapping whose tls names a TLSContext"}
+	tlsSettings        = protection{"restricts TLS", "use a Host with a TLSContext"}
+	passthrough        = protection{"leaves TLS to the backend", "use a TCPMapping"}
+	privateNetwork     = protection{"keeps the Ingress off the public network", "use a Listener that only private addresses reach"}
+	redirection        = protection{"answers in place of the backend", "use a Mapping with host_redirect"}
+	customCode         = protection{"can refuse any request", "use Mappings and an AuthService that do the same"}
+	unknown            = protection{"is not known to be harmless", "check what it does"}
+)
+
+// state is the meaning of a value.
+type state uint8
+
+const (
+	on state = iota
+	off
+	invalid // a protection with an invalid value is on, and any other annotation is off
+)
+
+// valueType reads a value as the annotation's controller does.
+type valueType func(value string) state
+
+func onIf(condition bool) state {
+	if condition {
+		return on
 	}
-	for _, p := range protections {
-		if p.remedy == addresses && anyAddress(value) {
+	return off
+}
+
+func anyText(value string) state { return onIf(strings.TrimSpace(value) != "") }
+
+func anyValue(string) state { return on }
+
+// boolean accepts what strconv.ParseBool does, such as "True" and "1".
+func boolean(value string) state {
+	b, err := strconv.ParseBool(value)
+	if err != nil {
+		return invalid
+	}
+	return onIf(b)
+}
+
+// unlessFalse is a boolean whose default is true.
+func unlessFalse(value string) state { return onIf(boolean(value) != off) }
+
+// unless returns the type of a value that is off if it is empty or one of the words.
+func unless(words ...string) valueType {
+	return func(value string) state {
+		return onIf(anyText(value) == on && !slices.Contains(words, strings.ToLower(strings.TrimSpace(value))))
+	}
+}
+
+// unlessListed returns the type of a list that is off if it has one of the words.
+func unlessListed(listed ...string) valueType {
+	return func(value string) state {
+		return onIf(!slices.ContainsFunc(words(value), func(w string) bool { return slices.Contains(listed, w) }))
+	}
+}
+
+// allowList is off if it is empty or allows 0.0.0.0/0, as the list on cert-manager's solvers does.
+func allowList(value string) state {
+	if anyText(value) == off {
+		return off
+	}
+	everybody := false
+	for item := range strings.SplitSeq(value, ",") {
+		item = strings.TrimSpace(item)
+		if _, err := netip.ParseAddr(item); err == nil {
 			continue
 		}
-		if strings.Contains(name, p.part) {
-			return p.remedy
+		addresses, err := netip.ParsePrefix(item)
+		if err != nil {
+			return invalid
 		}
+		everybody = everybody || addresses.Bits() == 0 && addresses.Addr().Is4()
 	}
-	return ""
+	return onIf(!everybody)
 }
 
-// anyAddress reports whether a list of address ranges keeps nobody away, such as the one on Ingresses that cert-manager
-// makes for its challenges.
-func anyAddress(list string) bool {
-	for r := range strings.SplitSeq(list, ",") {
-		if r = strings.TrimSpace(r); r != "0.0.0.0/0" && r != "::/0" {
-			return false
-		}
-	}
-	return true
+// backendProtocols has the values of annotations with the effect setsProtocol, in lower case.
+var backendProtocols = map[string]*protocol{
+	"http": {}, "h1": {}, "https": {tls: true}, "h1-ssl": {tls: true},
+	"grpc": {http2: true}, "h2c": {http2: true}, "grpcs": {http2: true, tls: true},
 }
 
-// foreign are the annotations of an Ingress that configure other controllers, as far as they are not served.
-type foreign struct {
-	found []projector.Finding
-	// Closed means that one of them keeps requests away: nothing may be forwarded without it.
-	closed bool
-	// Canary means that the Ingress has a share of another's requests.
-	canary bool
-	// Redirect means that the Hosts of the Ingress redirect insecure requests.
-	redirect bool
+func backendProtocol(value string) state {
+	if backendProtocols[strings.ToLower(strings.TrimSpace(value))] == nil {
+		return invalid
+	}
+	return on
 }
 
-// foreignAnnotations reads the annotations that configure other controllers. None is ignored without a finding.
-func (i *Ingress) foreignAnnotations() (f foreign) {
-	known := map[bool]bool{} // what redirects returned; many controllers have these annotations
-	redirects := func(force bool) bool {
-		if _, ok := known[force]; !ok {
-			known[force] = i.redirects(force)
-		}
-		return known[force]
+func (a annotation) read(value string) state {
+	if a.value == nil {
+		return anyText(value)
 	}
+	return a.value(value)
+}
+
+// setting is an annotation of an Ingress, with its entry.
+type setting struct {
+	annotation
+	key, text  string
+	controller string
+}
+
+func (s setting) field() string { return "metadata.annotations[" + s.key + "]" }
+
+// options is the sum of the annotations of an Ingress.
+type options struct {
+	protections []setting // they are on and not supported, so the Ingress is closed
+	wholeHosts  bool      // one of them has that scope
+	found       []projector.Finding
+
+	canary, regex  bool
+	aliases        []string
+	cleartext      routing.Cleartext
+	protocol       *protocol // nil for that of the Service's port
+	serviceAddress bool
+
+	// supported has the protections that are served.
+	supported []setting
+}
+
+func (o *options) closed() bool { return len(o.protections) > 0 }
+
+// readAnnotations reads the annotations that configure other controllers.
+func (i *ingress) readAnnotations() *options {
+	o := &options{}
 	for _, key := range slices.Sorted(maps.Keys(i.Metadata.Annotations)) {
-		controller, name, ok := projector.ForeignAnnotation(key)
-		if !ok {
-			continue
-		}
-		value := i.Metadata.Annotations[key]
-		remedy := protection(name, value)
-		add := func(severity projector.Severity, message string) {
-			f.found = append(f.found, projector.Finding{
-				Code: projector.CodeForeign, Severity: severity, Path: "metadata.annotations[" + key + "]", Message: message,
-			})
-		}
-		switch {
-		case (name == "ssl-redirect" || name == "force-ssl-redirect") && value == "true" && redirects(name == "force-ssl-redirect"):
-			f.redirect = true
-		case name == "canary" && value == "true":
-			f.canary = true
-			add(projector.Error, fmt.Sprintf("a canary of %s is not supported, so the Ingress is not served and leaves all requests to the others: create Mappings with a weight", controller))
-		case remedy != "":
-			f.closed = true
-			add(projector.Error, fmt.Sprintf("%s of %s protects the Ingress and is not supported, so its paths answer 503: use %s, and then remove the annotation", name, controller, remedy))
-		default:
-			add(projector.Warning, fmt.Sprintf("%s of %s has no effect: remove the annotation, or use a Mapping that does the same", name, controller))
+		if a, controller, ok := lookUp(key); ok {
+			o.apply(setting{annotation: a, key: key, text: string(i.Metadata.Annotations[key]), controller: controller})
 		}
 	}
-	return f
+	return o
 }
 
-// redirects reports whether the Hosts of the Ingress can redirect all insecure requests that should be: those for hosts
-// under spec.tls, and with force all others too.
-func (i *Ingress) redirects(force bool) bool {
-	const noHosts = "\n"
-	served := map[string]bool{} // by the hosts under spec.tls; noHosts stands for an entry without hosts
-	for _, t := range i.Spec.TLS {
-		hosts := t.Hosts
-		if len(hosts) == 0 {
-			hosts = []string{noHosts}
-		}
-		for _, h := range hosts {
-			h = strings.ToLower(h)
-			served[h] = served[h] || t.SecretName != ""
-		}
+func (o *options) apply(s setting) {
+	ignored := func(format string, args ...any) {
+		o.found = append(o.found, warningAt(s.field(), projector.CodeForeign, format, args...))
 	}
-	allServed, allListed := served[noHosts]
-	for _, rule := range i.Spec.Rules {
-		isServed, isListed := served[strings.ToLower(rule.Host)]
-		wanted := force || allListed || isListed
-		if wanted && !allServed && !isServed {
-			return false
-		}
+	switch state := s.read(s.text); {
+	case state == off:
+		return
+	case state == invalid && s.effect != protects:
+		ignored("the value %.100q is invalid or not supported, and has no effect: correct or remove the annotation", s.text)
+		return
 	}
-	return len(i.Spec.TLS) > 0 || !force
+	switch s.effect {
+	case protects:
+		o.protections = append(o.protections, s)
+		o.wholeHosts = o.wholeHosts || s.scope == wholeHosts
+	case informs:
+	case redirects:
+		o.cleartext = routing.CleartextRedirect
+		o.supported = append(o.supported, s)
+	case redirectsWithTLS:
+		o.cleartext = max(o.cleartext, routing.CleartextRedirectWithTLS)
+		o.supported = append(o.supported, s)
+	case setsProtocol:
+		o.protocol = backendProtocols[strings.ToLower(strings.TrimSpace(s.text))]
+		if o.protocol.tls {
+			o.supported = append(o.supported, s)
+		}
+	case usesAddress:
+		o.serviceAddress = true
+	case makesCanary:
+		o.canary = true
+		o.found = append(o.found, errorAt(s.field(), projector.CodeForeign,
+			"a canary of %s is not supported, so the Ingress is not served and leaves all requests to the others: create Mappings with a weight", s.controller))
+	case makesRegex:
+		o.regex = true
+		ignored("this setting of %s has no effect, so paths are compared as they are written and passed on unchanged: "+
+			"use a Mapping with prefix_regex or rewrite", s.controller)
+	case addsAliases:
+		o.aliases = append(o.aliases, strings.FieldsFunc(s.text, func(r rune) bool { return r == ',' || r <= ' ' })...)
+		ignored("this setting of %s has no effect, so these hostnames are not served: give each a rule", s.controller)
+	case tunes:
+		ignored("this setting of %s has no effect: remove the annotation, or use a Mapping that does the same", s.controller)
+	}
+}
+
+// findings returns the findings on the annotations. guards are those that the protections close.
+func (o *options) findings(guards []routing.Guard) []projector.Finding {
+	found := o.found
+	if o.canary {
+		return found
+	}
+	refused := describe(guards)
+	for _, s := range o.protections {
+		found = append(found, errorAt(s.field(), projector.CodeForeign,
+			"this setting of %s %s and is not supported, so %s are answered 503: %s, and then remove the annotation",
+			s.controller, s.protection.what, refused, s.protection.remedy))
+	}
+	return found
 }

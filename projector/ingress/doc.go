@@ -1,10 +1,18 @@
-// Package ingress reads a Kubernetes Ingress into the model of projector/routing: a Host for each name
-// under spec.tls, and a Rule for each path and for the default backend.
+// Package ingress reads Kubernetes Ingresses into the model of projector/routing, as the Kubernetes
+// specification describes them.
 //
-// It follows Emissary's rules for classes, hosts and TLS. For the path type Prefix it follows the
-// Kubernetes documentation instead: such a path matches whole path elements, and is not rewritten.
+// An Ingress is a template that stands for these parts:
 //
-// Everything here is a function of values. Package projector/emissary has the defaults of a Module,
-// which apply to Ingresses too, projector/compile decides what runs again after a change, and the
-// collector writes the status of Ingresses.
+//   - an inline Host for each hostname under spec.tls (host.go);
+//   - an inline Rule for each path and for the default backend (rule.go). Of the rules with one match,
+//     Group serves the oldest.
+//
+// If an annotation asks another controller for a protection, the rules answer 503, and a second unit
+// has guards, which keep other routes from taking these requests (guard.go).
+//
+// Annotations are looked up in a table for each controller (controllers.go, nginx.go). The lookup
+// fails closed: an annotation that may keep requests away and is not supported closes the Ingress.
+//
+// Everything here is a function of values. Package projector/attach merges the parts of all Ingresses
+// and applies the rules between tenants, and the collector writes the status of Ingresses.
 package ingress

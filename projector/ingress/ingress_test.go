@@ -2,259 +2,269 @@ package ingress_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"sigs.k8s.io/yaml"
 
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
-	"github.com/chancery-dev/chancery/projector/emissary"
 	"github.com/chancery-dev/chancery/projector/ingress"
 	"github.com/chancery-dev/chancery/projector/ir"
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
-// world has one Service, in every namespace, and the class "ours".
+// world has the classes chancery and emissary, every Secret, and the same Service under every name.
 type world struct {
 	routing.World
-	id   string
-	port uint32 // of the Service; 0 for no Service
+	id           string
+	defaultClass bool
+	service      *routing.Service
+	defaults     routing.RouteDefaults
 }
+
+var web = &routing.Service{ClusterIP: routing.SomeAddress, Ports: []routing.ServicePort{{Name: "web", Port: 80}}}
 
 func (w world) Settings() projector.Settings {
 	s := projector.DefaultSettings()
 	s.AmbassadorID = w.id
 	return s
 }
-func (world) Cluster() string                                      { return "east" }
-func (world) RuleDefaults() any                                    { return emissary.Reader{}.Defaults().Rules }
-func (world) Class(name string) bool                               { return name == "ours" }
-func (world) Resolver(string, string) (kind string, ok, near bool) { return "", false, false }
-func (world) TLS(string, string) (*routing.TLS, bool)              { return nil, false }
-func (world) Granted(routing.Referrer, string, string) bool        { return true }
-func (world) Selectors() []map[string]string                       { return nil }
-func (world) Import(_, _ string) (*routing.Service, bool)          { return nil, false }
-func (world) RateLimitDomain() string                              { return "" }
-func (world) GRPCBefore(string, routing.UnitKey) (routing.UnitKey, bool) {
-	return routing.UnitKey{}, false
+
+func (w world) Class(name string) (routing.Class, bool) {
+	known := name == "chancery" || name == "emissary"
+	return routing.Class{Emissary: name == "emissary"}, known || name == routing.DefaultClass && w.defaultClass
 }
 
 func (world) Secret(string, string) (*routing.Secret, bool) {
 	return &routing.Secret{Keys: []string{"tls.crt", "tls.key"}}, true
 }
 
-func (w world) Service(string, string) (*routing.Service, bool) {
-	return &routing.Service{ClusterIP: "None", Ports: []routing.ServicePort{{Name: "web", Port: w.port}}}, w.port > 0
+func (world) Cluster() string                                   { return "east" }
+func (world) Granted(routing.Referrer, string, string) bool     { return true }
+func (w world) Service(string, string) (*routing.Service, bool) { return w.service, w.service != nil }
+func (w world) RuleDefaults() any                               { return w }
+
+func (w world) RouteDefaults(routing.World, routing.Destination) routing.RouteDefaults {
+	return w.defaults
 }
 
-func decode(kind, text string) routing.Decoded {
-	o := &projector.Object{Key: ledger.ObjectKey{Cluster: "east", Group: ingress.Group, Kind: kind, Namespace: "n", Name: "i"}, Raw: []byte(text)}
-	var d routing.Decoded
-	ingress.Decode(o, "", &d)
+func object(t testing.TB, kind, text string) *projector.Object {
+	t.Helper()
+	raw, err := yaml.YAMLToJSON([]byte(text))
+	if err != nil {
+		t.Fatalf("%s: %v", text, err)
+	}
+	return &projector.Object{Key: ledger.ObjectKey{Cluster: "east", Group: ingress.APIGroup, Kind: kind, Namespace: "n", Name: "i"}, Raw: raw}
+}
+
+func decode(o *projector.Object, id string) (d routing.Decoded) {
+	ingress.Decode(o, id, &d)
 	return d
 }
 
-// expand returns what an Ingress stands for, and whether an older version may be served in its place.
-func expand(t testing.TB, w world, text string) (units []routing.Unit, found []projector.Finding, closed bool) {
-	t.Helper()
-	d := decode("Ingress", text)
-	if d.Bad {
-		t.Fatal(d.Findings)
-	}
-	part, found, _ := d.Units[0].Resource.Read(w, d.Units[0])
-	units, _ = part.([]routing.Unit)
-	return units, found, d.Units[0].Closed
+// model is all that an Ingress stands for.
+type model struct {
+	Ignored routing.Ignored
+	Hosts   []*routing.Host
+	Rules   []*routing.Rule
+	Guards  []string // hostname, path and kind
+	Found   []projector.Finding
 }
 
-// rule reads a unit as a Rule.
-func rule(t testing.TB, w world, u routing.Unit) *routing.Rule {
-	t.Helper()
-	part, found, ok := u.Resource.Read(w, u)
-	if !ok {
-		t.Fatalf("%s: %v", u.Key, found)
+func (m *model) add(w world, u routing.Unit) {
+	part, found, _ := u.Resource.Read(w, u)
+	m.Found = append(m.Found, found...)
+	switch part := part.(type) {
+	case routing.Ignored:
+		m.Ignored = part
+	case []routing.Unit:
+		for _, u := range part {
+			m.add(w, u)
+		}
+	case *routing.Host:
+		m.Hosts = append(m.Hosts, part)
+	case *routing.Rule:
+		m.Rules = append(m.Rules, part)
+	case []routing.Guard:
+		for _, g := range part {
+			end := map[ir.PathKind]string{ir.PathPrefix: "*", ir.PathElement: "/**"}[g.Kind]
+			m.Guards = append(m.Guards, g.Hostname+" "+g.Path+end)
+		}
 	}
-	return part.(*routing.Rule)
 }
 
-func TestOurs(t *testing.T) {
+func read(t testing.TB, w world, text string) (m model) {
+	t.Helper()
+	for _, u := range decode(object(t, "Ingress", text), w.id).Units {
+		m.add(w, u)
+	}
+	return m
+}
+
+func (m *model) codes() (out []projector.Code) {
+	for _, f := range m.Found {
+		out = append(out, f.Code)
+	}
+	return out
+}
+
+func path(pathType, path string) string {
+	return fmt.Sprintf(`{path: %q, pathType: %s, backend: {service: {name: w, port: {number: 80}}}}`, path, pathType)
+}
+
+// annotated returns an Ingress of the class chancery with paths for the host h.
+func annotated(annotations string, paths ...string) string {
+	return fmt.Sprintf(`{metadata: {annotations: {%s}}, spec: {ingressClassName: chancery, rules: [{host: h, http: {paths: [%s]}}]}}`,
+		annotations, strings.Join(paths, ", "))
+}
+
+func TestWhichIngressesAreServed(t *testing.T) {
+	const class, id = "kubernetes.io/ingress.class: ", "getambassador.io/ambassador-id: "
 	for _, c := range []struct {
-		meta, spec, id string
-		want           bool
+		annotations, className string
+		w                      world
+		want                   bool
 	}{
-		{`{}`, `{}`, "", false},
-		{`{"annotations":{"kubernetes.io/ingress.class":"AMBASSADOR"}}`, `{}`, "", true},
-		{`{"annotations":{"kubernetes.io/ingress.class":"nginx"}}`, `{}`, "", false},
-		{`{"annotations":{"kubernetes.io/ingress.class":"nginx"}}`, `{"ingressClassName":"ours"}`, "", true},
-		{`{}`, `{"ingressClassName":"ours"}`, "default", true},
-		{`{}`, `{"ingressClassName":"ours"}`, "other", false},
-		{`{"annotations":{"getambassador.io/ambassador-id":"other"}}`, `{"ingressClassName":"ours"}`, "other", true},
-		{`{}`, `{"ingressClassName":"theirs"}`, "", false},
+		{"", "", world{}, false},
+		{"", "", world{defaultClass: true}, true},
+		{class + "nginx", "", world{defaultClass: true}, false},
+		{"", "nginx", world{defaultClass: true}, false},
+		{class + "AMBASSADOR", "", world{}, true},
+		{class + "ambassador", "", world{id: "b"}, false},
+		{class + "chancery", "", world{}, true},
+		{class + "nginx", "chancery", world{}, true},
+		{"", "chancery", world{id: "b"}, true},
+		{id + "c", "chancery", world{id: "b"}, false},
+		{"", "emissary", world{id: "default"}, true},
+		{"", "emissary", world{id: "b"}, false},
+		{id + "b", "emissary", world{id: "b"}, true},
 	} {
-		u := decode("Ingress", `{"metadata":`+c.meta+`,"spec":`+c.spec+`}`).Units[0]
-		part, _, _ := u.Resource.Read(world{id: c.id}, u)
-		if _, ignored := part.(routing.Ignored); ignored == c.want {
-			t.Errorf("metadata %s, spec %s is ignored for id %q: %v, want %v", c.meta, c.spec, c.id, ignored, !c.want)
+		m := read(t, c.w, fmt.Sprintf(`{metadata: {annotations: {%s}}, spec: {ingressClassName: %q}}`, c.annotations, c.className))
+		if served := m.Ignored == ""; served != c.want {
+			t.Errorf("%+v: ignored is %q", c, m.Ignored)
 		}
 	}
 }
 
 func TestClass(t *testing.T) {
-	const class = `{"metadata":{"annotations":{"getambassador.io/ambassador-id":%q}},"spec":{"controller":"getambassador.io/Ingress-Controller"}}`
-	if d := decode("IngressClass", fmt.Sprintf(class, "default")); !d.Class || d.Ignored != "" {
-		t.Errorf("our class: %+v", d)
+	for _, c := range []struct {
+		annotations, controller string
+		want                    *routing.Class
+	}{
+		{"", ingress.Controller, &routing.Class{}},
+		{`ingressclass.kubernetes.io/is-default-class: "true"`, ingress.Controller, &routing.Class{Default: true}},
+		{"getambassador.io/ambassador-id: default", "getambassador.io/Ingress-Controller", &routing.Class{Emissary: true}},
+		{"getambassador.io/ambassador-id: b", ingress.Controller, nil},
+		{"", "k8s.io/ingress-nginx", nil},
+	} {
+		d := decode(object(t, "IngressClass", fmt.Sprintf(`{metadata: {annotations: {%s}}, spec: {controller: %s}}`, c.annotations, c.controller)), "")
+		if !cmp.Equal(d.Class, c.want) || (d.Ignored == "") != (c.want != nil) {
+			t.Errorf("%+v: %+v", c, d)
+		}
 	}
-	if d := decode("IngressClass", fmt.Sprintf(class, "b")); d.Class || d.Ignored == "" {
-		t.Errorf("the class of another installation: %+v", d)
-	}
-	if d := decode("IngressClass", `{"spec":[]}`); !d.Bad || !strings.Contains(d.Findings[0].Message, "spec") {
+	if d := decode(object(t, "IngressClass", `{spec: []}`), ""); !d.Bad || !strings.Contains(d.Findings[0].Message, "spec") {
 		t.Errorf("a class with a list for a spec: %+v", d)
 	}
 }
 
-const ours = `"annotations":{"kubernetes.io/ingress.class":"ambassador"}`
-
-// TestHostsSelectTheirPaths holds that the Hosts of an Ingress with TLS select its paths, and no others.
-func TestHostsSelectTheirPaths(t *testing.T) {
-	w := world{port: 1}
-	units, found, _ := expand(t, w, `{"metadata":{"name":"i","namespace":"n","labels":{"a":"b"},`+ours+`},"spec":{
-		"tls":[{"secretName":"s"}],
-		"rules":[{"http":{"paths":[{"path":"/x","pathType":"Prefix","backend":{"service":{"name":"w","port":{"number":1}}}}]}}]}}`)
-	if len(found) > 0 || len(units) != 2 {
-		t.Fatalf("%d units, %v", len(units), found)
-	}
-	part, _, _ := units[0].Resource.Read(w, units[0])
-	h, r := part.(*routing.Host), rule(t, w, units[1])
-	want := map[string]string{"a": "b", "a10r-k8s-ingress": "n/i"}
-	if diff := cmp.Diff(want, r.Labels); diff != "" {
-		t.Errorf("labels (-want +got):\n%s", diff)
-	}
-	if h.Hostname != "*" || h.TLS == nil || h.Selector["a10r-k8s-ingress"] != "n/i" || h.Labels["a10r-k8s-ingress"] != "" {
-		t.Errorf("host %+v", h)
-	}
-	if r.Host != "" || r.Route.Match.PathKind != ir.PathElement || r.Route.Rewrite.Prefix != nil || r.Backend.Endpoints.Service != "w" {
-		t.Errorf("rule %+v", r)
+func TestBalancing(t *testing.T) {
+	pods := *web
+	pods.SelectsPods = true
+	for name, c := range map[string]struct {
+		w           world
+		annotations string
+		want        ir.Discovery
+	}{
+		"with a selector":    {world{service: &pods}, "", ir.DiscoverEndpoints},
+		"without a selector": {world{service: web}, "", ir.DiscoverStatic},
+		"by annotation":      {world{service: &pods}, `nginx.ingress.kubernetes.io/service-upstream: "true"`, ir.DiscoverStatic},
+		"default of address": {world{service: &pods, defaults: routing.RouteDefaults{Endpoints: new(false)}}, "", ir.DiscoverStatic},
+		"default of pods":    {world{service: web, defaults: routing.RouteDefaults{Endpoints: new(true)}}, "", ir.DiscoverEndpoints},
+	} {
+		if got := read(t, c.w, annotated(c.annotations, path("Prefix", "/"))).Rules[0].Backend.Upstream.Discovery; got != c.want {
+			t.Errorf("%s: discovery %d, want %d", name, got, c.want)
+		}
 	}
 }
 
+func TestOnlyTheClusterSetsATimeout(t *testing.T) {
+	for want, set := range map[time.Duration]*time.Duration{0: nil, time.Minute: new(time.Minute)} {
+		w := world{service: web, defaults: routing.RouteDefaults{Route: ir.Route{Timeout: set}}}
+		if got := read(t, w, annotated("", path("Prefix", "/"))).Rules[0].Route.Timeout; got == nil || *got != want {
+			t.Errorf("timeout %v, want %v", got, want)
+		}
+	}
+}
+
+func TestDifferencesFromEmissary(t *testing.T) {
+	for _, c := range []struct {
+		class, tls, host, path string
+		want                   int
+	}{
+		{"emissary", "", "h", "/api", 1},
+		{"emissary", "{secretName: s}", "", "/", 1},
+		{"emissary", "{secretName: s}", "h", "/", 0},
+		{"emissary", "", "h", projector.ChallengePrefix + "token", 0},
+		{"chancery", "{secretName: s}", "", "/api", 0},
+	} {
+		m := read(t, world{service: web}, fmt.Sprintf(`{spec: {ingressClassName: %s, tls: [%s], rules: [{host: %q, http: {paths: [%s, %s]}}]}}`,
+			c.class, c.tls, c.host, path("Exact", c.path), path("Prefix", c.path)))
+		if want := slices.Repeat([]projector.Code{projector.CodeUnlikeEmissary}, c.want); !slices.Equal(m.codes(), want) {
+			t.Errorf("%+v: %v", c, m.Found)
+		}
+	}
+}
+
+// TestLimit checks that the paths beyond the limit are not served, and are still guarded.
 func TestLimit(t *testing.T) {
-	path := `{"path":"/%d","pathType":"Prefix","backend":{"service":{"name":"w","port":{"number":1}}}}`
 	var paths []string
-	for n := range ingress.MaxResources + 1 {
-		paths = append(paths, fmt.Sprintf(path, n))
+	for n := range ingress.MaxParts + 1 {
+		paths = append(paths, path("Prefix", fmt.Sprint("/", n)))
 	}
-	units, found, _ := expand(t, world{}, `{"metadata":{`+ours+`},"spec":{"rules":[{"http":{"paths":[`+strings.Join(paths, ",")+`]}}]}}`)
-	if len(units) != ingress.MaxResources || len(found) != 1 || found[0].Code != projector.CodeLimit {
-		t.Errorf("%d units, %v", len(units), found)
+	m := read(t, world{service: web}, annotated("nginx.ingress.kubernetes.io/auth-url: x", paths...))
+	if len(m.Rules) != ingress.MaxParts || !slices.Contains(m.codes(), projector.CodeLimit) || !slices.Equal(m.Guards, []string{"h *"}) {
+		t.Errorf("%d rules, guards %q, %v", len(m.Rules), m.Guards, m.Found)
 	}
 }
 
-// FuzzRead holds that an Ingress that can be read never panics, and that its paths begin with a slash.
+// TestV1beta1 checks that the version before v1 means the same.
+func TestV1beta1(t *testing.T) {
+	const text = `{spec: {ingressClassName: chancery, %s, rules: [{host: h, http: {paths: [{path: /x, backend: %s}, {path: /y, backend: %s}]}}]}}`
+	w := world{service: web}
+	was := read(t, w, fmt.Sprintf(text, "backend: {serviceName: a, servicePort: web}", "{serviceName: b, servicePort: 80}", "{serviceName: b}"))
+	is := read(t, w, fmt.Sprintf(text,
+		"defaultBackend: {service: {name: a, port: {name: web}}}", "{service: {name: b, port: {number: 80}}}", "{service: {name: b}}"))
+	if diff := cmp.Diff(is, was); diff != "" || len(is.Rules) != 3 {
+		t.Errorf("%d rules, want /x and the default backend twice (-v1 +v1beta1):\n%s", len(is.Rules), diff)
+	}
+}
+
+// FuzzRead checks that no Ingress causes a panic, that parts have distinct keys, and that a closed Ingress forwards nothing.
 func FuzzRead(f *testing.F) {
-	f.Add(`{"metadata":{"name":"i",` + ours + `},"spec":{"defaultBackend":{"resource":{}},"tls":[{"hosts":["*"],"secretName":"s"}],"rules":[{"host":"*.x","http":{"paths":[{"path":"/","pathType":"Exact","backend":{"service":{"name":"w","port":{"name":"web"}}}}]}}]}}`)
-	f.Add(`{"metadata":{` + ours + `},"spec":{"rules":[{"host":"a*"},{"http":{}},{"host":"*","http":{"paths":[{},{"pathType":"Prefix","path":"/a"}]}}]}}`)
+	f.Add(annotated("nginx.ingress.kubernetes.io/auth-url: x", path("Exact", "/a"), "{}", "{path: /b}"))
+	f.Add(`{spec: {defaultBackend: {service: {name: w, port: {name: web}}}, tls: [{secretName: s}, {hosts: [a, a], secretName: s}],` +
+		` rules: [{host: "a*"}, {http: {}}, {host: "*.x"}, {host: "*.X"}]}}`)
 	f.Fuzz(func(t *testing.T, text string) {
-		d := decode("Ingress", text)
-		if d.Bad {
+		if _, err := yaml.YAMLToJSON([]byte(text)); err != nil {
 			return
 		}
-		w := world{port: 80}
-		part, _, _ := d.Units[0].Resource.Read(w, d.Units[0])
-		units, _ := part.([]routing.Unit)
-		for _, u := range units {
-			part, _, ok := u.Resource.Read(w, u)
-			r, is := part.(*routing.Rule)
-			if u.Path == "" || ok && is && !strings.HasPrefix(r.Route.Match.Path, "/") {
-				t.Errorf("%s: %+v", u.Path, part)
+		m := read(t, world{service: web, defaultClass: true}, text)
+		keys := map[routing.UnitKey]bool{}
+		for _, h := range m.Hosts {
+			keys[h.Key] = true
+		}
+		for _, r := range m.Rules {
+			keys[r.Key] = true
+			if !strings.HasPrefix(r.Route.Match.Path, "/") || len(m.Guards) > 0 && !r.Answers() {
+				t.Errorf("%+v", r)
 			}
+		}
+		if len(keys) != len(m.Hosts)+len(m.Rules) {
+			t.Errorf("%d keys for %d parts", len(keys), len(m.Hosts)+len(m.Rules))
 		}
 	})
-}
-
-// TestV1beta1 holds that the version before v1 means the same.
-func TestV1beta1(t *testing.T) {
-	w := world{port: 8080}
-	was, wasFound, _ := expand(t, w, `{"metadata":{"name":"i","namespace":"n",`+ours+`},"spec":{"backend":{"serviceName":"a","servicePort":"web"},"rules":[{"host":"h","http":{"paths":[
-		{"path":"/x","pathType":"Exact","backend":{"serviceName":"b","servicePort":81}},
-		{"path":"/y","backend":{"serviceName":"b"}}]}}]}}`)
-	is, isFound, _ := expand(t, w, `{"metadata":{"name":"i","namespace":"n",`+ours+`},"spec":{"defaultBackend":{"service":{"name":"a","port":{"name":"web"}}},"rules":[{"host":"h","http":{"paths":[
-		{"path":"/x","pathType":"Exact","backend":{"service":{"name":"b","port":{"number":81}}}},
-		{"path":"/y","backend":{"service":{"name":"b"}}}]}}]}}`)
-	for i := range min(len(is), len(was)) {
-		if diff := cmp.Diff(rule(t, w, is[i]), rule(t, w, was[i])); diff != "" {
-			t.Errorf("rules differ (-v1 +v1beta1):\n%s", diff)
-		}
-	}
-	if diff := cmp.Diff(isFound, wasFound); diff != "" {
-		t.Errorf("findings differ (-v1 +v1beta1):\n%s", diff)
-	}
-	if len(is) != 2 || len(was) != 2 {
-		t.Errorf("%d and %d units, want the default backend and /x", len(is), len(was))
-	}
-}
-
-// TestForeignAnnotations holds that what protects an Ingress elsewhere closes it, and that nothing is ignored.
-func TestForeignAnnotations(t *testing.T) {
-	const (
-		open   = "open"
-		closed = "closed"
-		absent = "absent"
-	)
-	for _, c := range []struct{ key, value, tls, want string }{
-		{"nginx.ingress.kubernetes.io/auth-url", "http://auth", "", closed},
-		{"nginx.ingress.kubernetes.io/auth-tls-secret", "n/ca", "", closed},
-		{"nginx.ingress.kubernetes.io/whitelist-source-range", "10.0.0.0/8", "", closed},
-		{"nginx.ingress.kubernetes.io/whitelist-source-range", "0.0.0.0/0,::/0", "", open},
-		{"nginx.ingress.kubernetes.io/denylist-source-range", "10.0.0.0/8", "", closed},
-		{"nginx.ingress.kubernetes.io/satisfy", "any", "", closed},
-		{"nginx.ingress.kubernetes.io/limit-rps", "5", "", closed},
-		{"nginx.ingress.kubernetes.io/enable-modsecurity", "true", "", closed},
-		{"nginx.ingress.kubernetes.io/enable-modsecurity", "false", "", open},
-		{"nginx.ingress.kubernetes.io/configuration-snippet", "deny all;", "", closed},
-		{"nginx.ingress.kubernetes.io/force-ssl-redirect", "true", "", closed},
-		{"nginx.ingress.kubernetes.io/ssl-redirect", "true", `{"hosts":["h"]}`, closed},
-		{"nginx.ingress.kubernetes.io/rewrite-target", "/", "", open},
-		{"nginx.ingress.kubernetes.io/canary", "true", "", absent},
-		{"nginx.org/basic-auth-secret", "s", "", closed},
-		{"traefik.ingress.kubernetes.io/router.middlewares", "n-auth@kubernetescrd", "", closed},
-		{"traefik.ingress.kubernetes.io/router.priority", "7", "", open},
-		{"haproxy.org/allow-list", "10.0.0.1", "", closed},
-		{"haproxy-ingress.github.io/auth-secret", "s", "", closed},
-		{"projectcontour.io/tls-minimum-protocol-version", "1.3", "", closed},
-		{"projectcontour.io/num-retries", "3", "", open},
-		{"kubernetes.io/ingress.allow-http", "false", "", closed},
-		{"kubernetes.io/ingress.allow-http", "true", "", open},
-		{"alb.ingress.kubernetes.io/inbound-cidrs", "10.0.0.0/8", "", closed},
-		{"alb.ingress.kubernetes.io/scheme", "internal", "", closed},
-		{"alb.ingress.kubernetes.io/scheme", "internet-facing", "", open},
-		{"alb.ingress.kubernetes.io/ssl-redirect", "443", "", closed},
-	} {
-		units, found, shut := expand(t, world{}, fmt.Sprintf(`{"metadata":{"annotations":{"kubernetes.io/ingress.class":"ambassador",%q:%q}},"spec":{"tls":[%s],"rules":[{"host":"h","http":{"paths":[{"path":"/x","pathType":"Prefix","backend":{"service":{"name":"w","port":{"number":1}}}}]}}]}}`, c.key, c.value, c.tls))
-		got := absent
-		if len(units) == 1 {
-			got = open
-			if rule(t, world{}, units[0]).Route.Action.Direct != nil {
-				got = closed
-			}
-		}
-		severity := projector.Error
-		if c.want == open {
-			severity = projector.Warning
-		}
-		n := 0
-		for _, f := range found {
-			if f.Code == projector.CodeForeign && f.Severity == severity && strings.Contains(f.Path, c.key) {
-				n++
-			}
-		}
-		if got != c.want || n != 1 || shut != (c.want != open) {
-			t.Errorf("%s: %s: the path is %s, want %s; %v", c.key, c.value, got, c.want, found)
-		}
-	}
-	// What ssl-redirect asks for is served.
-	units, found, _ := expand(t, world{}, `{"metadata":{"annotations":{"kubernetes.io/ingress.class":"ambassador","nginx.ingress.kubernetes.io/ssl-redirect":"true"}},"spec":{"tls":[{"hosts":["h"],"secretName":"s"}]}}`)
-	part, _, _ := units[0].Resource.Read(world{}, units[0])
-	if len(found) > 0 || part.(*routing.Host).Action != routing.ActionRedirect {
-		t.Errorf("ssl-redirect: %+v, %v", part, found)
-	}
 }

@@ -4,9 +4,11 @@
 package kinds
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/chancery-dev/chancery/api/chancery/v1alpha1"
+	"github.com/chancery-dev/chancery/api/getambassador"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/emissary"
 	"github.com/chancery-dev/chancery/projector/ingress"
@@ -15,7 +17,7 @@ import (
 
 // All has an entry for every kind that is collected. It must not be modified.
 var All = join(
-	core(), emissary.Kinds(), ingress.Kinds(), gateway(),
+	core(), emissary.Kinds(), ingresses(), gateway(),
 	// These take effect as decisions and settings, or describe clusters.
 	current(v1alpha1.GroupVersion.Group, v1alpha1.HoldKind, v1alpha1.FleetKind, v1alpha1.HostClaimKind),
 	current(multicluster.Group, "ClusterProfile", "ServiceExport", "ServiceImport"),
@@ -24,6 +26,22 @@ var All = join(
 func core() projector.Kinds {
 	t := current("", "Namespace", "Secret")
 	t[projector.GroupKind{Kind: "Service"}] = projector.Kind{Current: true, Partial: true, Read: emissary.AnnotationFacts}
+	return t
+}
+
+// ingresses returns the entries of package ingress, with Emissary's resources in the annotation of an Ingress.
+func ingresses() projector.Kinds {
+	t := ingress.Kinds()
+	gk := projector.GroupKind{Group: ingress.APIGroup, Kind: "Ingress"}
+	own, both := t[gk], t[gk]
+	both.Annotation = func(key string) bool { return key == getambassador.AnnotationKey || own.Annotation(key) }
+	both.Read = func(o *projector.Object) (projector.Facts, error) {
+		f, err := own.Read(o)
+		annotated, annotationErr := emissary.AnnotationFacts(o)
+		f.Routes, f.Refs = f.Routes+annotated.Routes, append(f.Refs, annotated.Refs...)
+		return f, errors.Join(err, annotationErr)
+	}
+	t[gk] = both
 	return t
 }
 

@@ -43,10 +43,20 @@ func (r reader) decode(o *projector.Object, ambassadorID string) routing.Decoded
 	switch {
 	case !d.Bad && (o.Key.Group == multicluster.Group || multicluster.Declares(o.Key)):
 		return multicluster.Decode(o)
-	case o.Key.Group == ingress.Group:
+	case o.Key.Group == ingress.APIGroup:
 		ingress.Decode(o, ambassadorID, &d)
+	case o.Key.Group == "" && o.Key.Kind == "ConfigMap":
+		return ingress.DecodeConfigMap(o)
 	case o.Key.Group == "gateway.networking.k8s.io" && o.Key.Kind != "ReferenceGrant":
 		d.Ignored = "Gateway API is not served by this version; write Mappings and Hosts, or an Ingress"
 	}
 	return d
+}
+
+// Group combines the rules with one GroupID, which are all of one API.
+func (r reader) Group(rules []*routing.Rule) (*routing.Group, routing.Findings) {
+	if rules[0].Inline {
+		return ingress.Group(rules)
+	}
+	return r.Reader.Group(rules)
 }

@@ -96,14 +96,14 @@ type Unit struct {
 	Ours          bool // whether it is for this installation
 	// ForEverybody means that it applies to all namespaces of its cluster.
 	ForEverybody bool
-	// Closed means that no older version may be served in its place, because that would remove a
-	// protection.
-	Closed bool
+	// ByOperator means that the operator has named its object. Its guards then apply to all tenants of its
+	// cluster, whatever its namespace.
+	ByOperator bool
 	// GRPC is the key by which World.GRPCBefore finds the resource, or "".
 	GRPC string
 	// Secrets are those that the resource may refer to.
 	Secrets []NamespacedName
-	// Class is an IngressClass that must be for this installation for the resource to exist, or "".
+	// Class is an IngressClass that must be for this installation for the resource to exist, DefaultClass, or "".
 	Class string
 }
 
@@ -134,7 +134,7 @@ type Decoded struct {
 	Service *Service
 	Address string // address of a Service, or "" if it has none
 	Secret  *Secret
-	Class   bool     // the object is a class whose Ingresses are for this installation
+	Class   *Class   // the object is a class whose Ingresses are for this installation
 	Import  *Service // a ServiceImport
 	Export  bool     // the object exports the Service with its name
 	// Setting means that the object takes effect through the settings. Fleet is the one that it describes.
@@ -192,8 +192,9 @@ type World interface {
 	// TLS returns the TLS settings with the given name, as seen from a namespace. If they exist but cannot
 	// be used, ok is false and the result has only their name and namespace.
 	TLS(namespace, name string) (*TLS, bool)
-	// Class reports whether Ingresses of the class with the given name are for this installation.
-	Class(name string) bool
+	// Class returns the class with the given name, or a default one for DefaultClass. ok is false if
+	// its Ingresses are not for this installation.
+	Class(name string) (c Class, ok bool)
 	// Granted reports whether a resource may refer to a Secret. The Secret must be in the
 	// resource's own namespace, be shared by the operator, or have a ReferenceGrant.
 	Granted(by Referrer, namespace, secret string) bool

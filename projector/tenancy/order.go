@@ -28,6 +28,8 @@ type Route struct {
 	Covers string
 	// Platform marks a route of a platform namespace.
 	Platform bool
+	// CatchAll marks an inline route that names no hostname, such as the default backend of an Ingress.
+	CatchAll bool
 	// Guest marks a route on another tenant's Host. It gets the requests that the owner leaves.
 	Guest bool
 	// Owner is another tenant whose own Host has the route's hostnames, if this is a wider Host.
@@ -39,9 +41,9 @@ type Route struct {
 // Root reports whether the route is for the path "/".
 func (r Route) Root() bool { return strings.Trim(cmp.Or(r.Whole, r.Path), "/") == "" }
 
-// Default reports whether the route is the platform's for all paths of many hostnames. It serves
-// the hostnames that no team names.
-func (r Route) Default() bool { return r.Platform && r.Root() && exact(r.Host) == "" }
+// Default reports whether the route is for all paths of many hostnames, and is the platform's or a catch-all. It
+// serves the hostnames that no team names.
+func (r Route) Default() bool { return (r.Platform || r.CatchAll) && r.Root() && exact(r.Host) == "" }
 
 // Refines reports whether a route takes requests from an older one of another tenant. What a team
 // serves stays with it: only a route for "/" and the platform's routes yield to a longer path of

@@ -17,6 +17,7 @@ type Claimant struct {
 func RouteOf(r *routing.Rule) Route {
 	m := &r.Route.Match
 	out := Route{Host: strings.ToLower(r.ClaimedHost()), Path: r.Literal(), Kind: m.PathKind}
+	out.CatchAll = r.Inline && out.Host == ""
 	switch {
 	case m.PathKind == ir.PathRegex && isPrefix(m.Path, out.Path):
 		out.Kind = ir.PathPrefix

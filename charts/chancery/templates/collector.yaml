@@ -22,6 +22,9 @@ spec:
         - --lease={{ .Release.Namespace }}/{{ include "chancery.name" $part }}
         - --nats={{ include "chancery.nats" . }}
         - --ingress-service={{ .Release.Namespace }}/{{ include "chancery.name" (list . "edge") }}
+        {{- with .Values.collector.ingressNginxConfigMap }}
+        - --ingress-nginx-configmap={{ . }}
+        {{- end }}
         - --probes=:8081
         - --metrics=:19001
         {{- if .Values.collector.webhook.enabled }}
@@ -99,6 +102,12 @@ rules:
 - apiGroups: [""]
   resources: [secrets]
   verbs: [list, watch]
+{{- with .Values.collector.ingressNginxConfigMap }}
+- apiGroups: [""]
+  resources: [configmaps]
+  resourceNames: [{{ base . | quote }}]
+  verbs: [list, watch]
+{{- end }}
 {{- if .Values.collector.webhook.enabled }}
 - apiGroups: [admissionregistration.k8s.io]
   resources: [validatingwebhookconfigurations]

@@ -16,7 +16,7 @@ import (
 func (st *Store) decode(k ledger.ObjectKey, s slot) {
 	st.readGrant(k, s)
 	d, state := st.choose(s)
-	fed := st.fed(k)
+	fed := st.fed(k) || slices.ContainsFunc(d.Units, func(u routing.Unit) bool { return u.ByOperator })
 	configures := len(d.Units) > 0 || d.Bad && k.Group != ""
 	if !fed && !d.Setting && configures {
 		state = report.State{State: projector.Accepted}
@@ -73,7 +73,7 @@ func (st *Store) choose(s slot) (d routing.Decoded, state report.State) {
 	if refusal != nil || apart {
 		// Its resources are left out. The facts about a Service or a Secret remain true, and closed guards stay closed.
 		withheld = d.Units
-		d.Bad, d.Class, d.Findings = true, false, []projector.Finding{quarantined}
+		d.Bad, d.Class, d.Findings = true, nil, []projector.Finding{quarantined}
 		d.Units = slices.DeleteFunc(slices.Clone(d.Units), isResource)
 	}
 	if refusal != nil {
@@ -130,8 +130,8 @@ func (st *Store) keep(k ledger.ObjectKey, d *routing.Decoded) {
 		}
 	case d.Secret != nil:
 		st.secrets.Put(at, d.Secret)
-	case d.Class:
-		st.classes.Put(placed{cluster: k.Cluster, name: k.Name}, struct{}{})
+	case d.Class != nil:
+		st.classes.Put(placed{cluster: k.Cluster, name: k.Name}, *d.Class)
 	case d.Import != nil:
 		st.imports.Put(at, d.Import)
 	case d.Export:
@@ -179,7 +179,7 @@ func withLastGood(d, old routing.Decoded) routing.Decoded {
 	if d.Secret == nil {
 		d.Secret = old.Secret
 	}
-	d.Class = d.Class || old.Class
+	d.Class = cmp.Or(d.Class, old.Class)
 	d.Import = cmp.Or(d.Import, old.Import)
 	return d
 }

@@ -2,6 +2,7 @@ package objects
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
@@ -41,14 +42,15 @@ type Store struct {
 	slots *incr.Table[ledger.ObjectKey, slot]
 	gone  *incr.Table[ledger.ObjectKey, projector.Departed] // deleted Secrets
 
-	services  *incr.Table[placed, *routing.Service]
-	addresses *incr.Table[placed, string] // apart from services, so that a new address changes only upstreams
-	imports   *incr.Table[placed, *routing.Service]
-	exports   *incr.Table[placed, struct{}]
-	secrets   *incr.Table[placed, *routing.Secret]
-	classes   *incr.Table[placed, struct{}]
-	grants    *incr.Table[ledger.ObjectKey, []*grant]
-	grantsIn  *incr.Index[projector.Place, ledger.ObjectKey, []*grant]
+	services       *incr.Table[placed, *routing.Service]
+	addresses      *incr.Table[placed, string] // apart from services, so that a new address changes only upstreams
+	imports        *incr.Table[placed, *routing.Service]
+	exports        *incr.Table[placed, struct{}]
+	secrets        *incr.Table[placed, *routing.Secret]
+	classes        *incr.Table[placed, routing.Class]
+	defaultClasses *incr.Index[ledger.ClusterName, placed, routing.Class]
+	grants         *incr.Table[ledger.ObjectKey, []*grant]
+	grantsIn       *incr.Index[projector.Place, ledger.ObjectKey, []*grant]
 
 	departed     *incr.Table[placed, departedRow]
 	departedUses *incr.Table[departedUse, ledger.Digest]
@@ -72,11 +74,14 @@ func New(g *incr.Graph, reader Reader, tenants *tenancy.Rules, reports *report.R
 		imports:      incr.NewTable[placed](g, "service imports", incr.DeepEqual[*routing.Service]),
 		exports:      incr.NewTable[placed](g, "service exports", incr.Equal[struct{}]),
 		secrets:      incr.NewTable[placed](g, "secrets", incr.DeepEqual[*routing.Secret]),
-		classes:      incr.NewTable[placed](g, "classes", incr.Equal[struct{}]),
+		classes:      incr.NewTable[placed](g, "classes", incr.Equal[routing.Class]),
 		grants:       incr.NewTable[ledger.ObjectKey](g, "reference grants", incr.DeepEqual[[]*grant]),
 		departed:     incr.NewTable[placed](g, "read deleted secrets", incr.DeepEqual[departedRow]),
 		departedUses: incr.NewTable[departedUse](g, "deleted secret uses", incr.Equal[ledger.Digest]),
 	}
+	st.defaultClasses = incr.IndexSome(st.classes,
+		func(k placed, c routing.Class) (ledger.ClusterName, bool) { return k.cluster, c.Default },
+		func(a, b *incr.Entry[placed, routing.Class]) int { return strings.Compare(a.Key.name, b.Key.name) })
 	st.grantsIn = incr.IndexBy(st.grants,
 		func(k ledger.ObjectKey, _ []*grant) projector.Place { return projector.PlaceOf(k) },
 		func(a, b *incr.Entry[ledger.ObjectKey, []*grant]) int { return a.Key.Compare(b.Key) })

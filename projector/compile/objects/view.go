@@ -46,10 +46,15 @@ func (v View) Namespace() string {
 	return v.by.Namespace
 }
 
-// Class reports whether the class with a name is for this install.
-func (v View) Class(name string) bool {
-	_, ok := v.store.classes.Get(placed{cluster: v.cluster, name: name})
-	return ok
+// Class returns the class with a name, or a default one for routing.DefaultClass, if it is for this install.
+func (v View) Class(name string) (routing.Class, bool) {
+	if name != routing.DefaultClass {
+		return v.store.classes.Get(placed{cluster: v.cluster, name: name})
+	}
+	if all := v.store.defaultClasses.Bucket(v.cluster); len(all) > 0 {
+		return all[0].Value, true
+	}
+	return routing.Class{}, false
 }
 
 // Service returns a Service.

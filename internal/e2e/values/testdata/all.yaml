@@ -1,7 +1,9 @@
 # Everything that is off by default. Each word that begins with "mark-" must be rendered.
 imagePullSecrets: [{name: mark-pull}]
 listeners: {ambassadorID: mark-id, proxyProtocol: true, trustedHops: 1}
+ingressClass: {name: mark-ingress-class, default: true}
 collector:
+  ingressNginxConfigMap: mark-nginx/mark-controller
   webhook: {enabled: true}
   env: [{name: A, value: mark-collector-env}]
   podAnnotations: {a: mark-collector-annotation}

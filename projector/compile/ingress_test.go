@@ -1,0 +1,116 @@
+package compile_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/explain"
+)
+
+// teamIngress returns an Ingress "namespace/name" without a class, with a Service of the same name and a Secret. A
+// path of "" is the default backend. more has further fields of metadata.annotations, or "tls".
+func teamIngress(name, host, path string, more ...string) string {
+	namespace, name, _ := strings.Cut(name, "/")
+	backend := fmt.Sprintf("{service: {name: %s, port: {number: 80}}}", name)
+	spec := fmt.Sprintf("rules: [{host: %q, http: {paths: [{path: %s, pathType: Prefix, backend: %s}]}}]", host, path, backend)
+	if path == "" {
+		spec = fmt.Sprintf("defaultBackend: %s, rules: [{host: %q}]", backend, host)
+	}
+	var annotations []string
+	for _, m := range more {
+		if m == "tls" {
+			spec += fmt.Sprintf(", tls: [{hosts: [%q], secretName: %s}]", host, name)
+		} else {
+			annotations = append(annotations, "nginx.ingress.kubernetes.io/"+m)
+		}
+	}
+	return fmt.Sprintf(`{apiVersion: v1, kind: Service, metadata: {%[1]s}, spec: {clusterIP: 10.0.0.1}}
+---
+{apiVersion: v1, kind: Secret, metadata: {%[1]s}, facts: {keys: {tls.crt: x, tls.key: x}}}
+---
+{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {%[1]s, annotations: {%[2]s}}, spec: {%[3]s}}`,
+		fmt.Sprintf("name: %s, namespace: %s", name, namespace), strings.Join(annotations, ", "), spec)
+}
+
+// TestIngressesOfTeams has teams create Ingresses one after the other, in a cluster that has only Listeners and a default
+// class. Each URL is expected to reach a Service, or to get a status.
+func TestIngressesOfTeams(t *testing.T) {
+	const platform = `
+{apiVersion: getambassador.io/v3alpha1, kind: Listener, metadata: {name: http, namespace: default},
+ spec: {port: 8080, protocol: HTTP, securityModel: XFP, hostBinding: {namespace: {from: ALL}}}}
+---
+{apiVersion: getambassador.io/v3alpha1, kind: Listener, metadata: {name: https, namespace: default},
+ spec: {port: 8443, protocol: HTTPS, securityModel: XFP, hostBinding: {namespace: {from: ALL}}}}
+---
+{apiVersion: networking.k8s.io/v1, kind: IngressClass, spec: {controller: chancery.dev/ingress-controller},
+ metadata: {name: chancery, annotations: {ingressclass.kubernetes.io/is-default-class: "true"}}}`
+	const configMap = `{apiVersion: v1, kind: ConfigMap, metadata: {name: controller, namespace: nginx}, data: {%s}}`
+	in := teamIngress
+	for name, c := range map[string]struct {
+		objects []string
+		want    map[string]string
+	}{
+		"a default backend leaves later hostnames to their teams": {
+			[]string{in("a/rest", "a.test", ""), in("b/web", "b.test", "/"), in("c/web", "c.test", "/", "tls"), in("d/rest", "d.test", "")},
+			map[string]string{
+				"http://a.test/": "rest.a", "http://b.test/": "web.b", "http://c.test/": "web.c", "https://c.test/": "web.c",
+				"http://d.test/": "rest.d", "http://other.test/": "rest.a",
+			},
+		},
+		"so does a rule for all hostnames": {
+			[]string{in("a/web", "", "/"), in("b/web", "b.test", "/")},
+			map[string]string{"http://b.test/": "web.b", "http://other.test/": "web.a"},
+		},
+		"the older team keeps a path": {
+			[]string{in("z/web", "z.test", "/x"), in("a/web", "z.test", "/x"), in("a/more", "z.test", "/y")},
+			map[string]string{"http://z.test/x": "web.z", "http://z.test/y": "more.a"},
+		},
+		"teams share a hostname with TLS": {
+			[]string{in("a/web", "a.test", "/a", "tls"), in("b/web", "a.test", "/b", "tls"), in("c/web", "a.test", "/c")},
+			map[string]string{"https://a.test/a": "web.a", "https://a.test/c": "web.c", "http://a.test/c": "web.c", "https://a.test/b": "web.b"},
+		},
+		"a later team with TLS takes nothing": {
+			[]string{in("a/web", "a.test", "/"), in("b/web", "a.test", "/", "tls")},
+			map[string]string{"http://a.test/": "web.a"},
+		},
+		"a team keeps its hostname without TLS beside one with": {
+			[]string{in("a/plain", "plain.test", "/"), in("a/web", "a.test", "/", "tls")},
+			map[string]string{"http://plain.test/": "plain.a", "https://a.test/": "web.a"},
+		},
+		"a later team closes nothing of an older one": {
+			[]string{
+				in("a/web", "a.test", "/"), in("b/host", "a.test", "/", "server-snippet: x"), in("b/all", "", "/", "server-snippet: x"),
+				in("b/alias", "b.test", "/", "auth-url: x", "server-alias: a.test"),
+			},
+			map[string]string{"http://a.test/": "web.a", "http://b.test/": "503"},
+		},
+		"a later team does not get past a protection": {
+			[]string{in("a/admin", "a.test", "/admin", "auth-url: x"), in("b/web", "a.test", "/"), in("c/web", "a.test", "/admin")},
+			map[string]string{"http://a.test/admin": "503", "http://a.test/": "web.b"},
+		},
+		"a protected path of a later team is not left to the older one": {
+			[]string{in("a/web", "a.test", "/"), in("b/admin", "a.test", "/admin", "auth-url: x")},
+			map[string]string{"http://a.test/admin": "503", "http://a.test/": "web.a"},
+		},
+		"the ConfigMap closes the Ingresses of all teams": {
+			[]string{in("a/web", "a.test", "/", "tls"), fmt.Sprintf(configMap, "block-cidrs: x"), in("b/rest", "", "")},
+			map[string]string{"https://a.test/": "503", "http://b.test/": "503"},
+		},
+		"the ConfigMap redirects": {
+			[]string{in("a/web", "a.test", "/", "tls"), fmt.Sprintf(configMap, "force-ssl-redirect: 'true'")},
+			map[string]string{"https://a.test/": "web.a", "http://a.test/": "301"},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			install := newInstallOf(t, projector.DefaultSettings(), platform, strings.Join(c.objects, "\n---\n"))
+			for url, want := range c.want {
+				got := install.answers([]explain.Request{ask(t, url)})[0]
+				if !strings.Contains(got, "/"+want+":80") && !strings.Contains(got, " "+want+" ") {
+					t.Errorf("%s: %.100s, want %s", url, got, want)
+				}
+			}
+		})
+	}
+}
