@@ -286,3 +286,20 @@ func TestKindsHaveOneGroup(t *testing.T) {
 		groups[k.Kind] = k.Group
 	}
 }
+
+// TestCompareMoves: a change of order is listed under the object that was edited.
+func TestCompareMoves(t *testing.T) {
+	x, y, all := forward("x", "/x", 100), forward("y", "/y", 100), forward("all", "/", 100)
+	last, first := snapshot(t, table(host("a", x, y, all))), snapshot(t, table(host("a", all, x, y)))
+	key := ledger.ObjectKey{Cluster: "east", Group: "getambassador.io", Kind: "Mapping", Namespace: "default", Name: "all"}
+	for word, snapshots := range map[string][2]*projector.Snapshot{"before": {last, first}, "after": {first, last}} {
+		got, err := explain.Compare(snapshots[0], snapshots[1], nil, key)
+		if err != nil {
+			t.Fatal(err)
+		}
+		want := []string{"Mapping/all: route changed prefix / to all on a of table: now tried " + word + " prefix /x to x, and other routes"}
+		if d := cmp.Diff(want, lines(got)); d != "" {
+			t.Errorf("(-want +got):\n%s", d)
+		}
+	}
+}

@@ -120,15 +120,13 @@ func (c *comparison) host(table string, before, after hostVersion) error {
 		return err
 	}
 	for _, p := range routes.all {
-		if p.same && p.move == "" {
+		moves := slices.Concat(p.overtook.describe("now tried before"), p.overtakenBy.describe("now tried after"))
+		if p.same && len(moves) == 0 {
 			continue
 		}
 		r := Difference{Kind: RoutePart, Change: changeOf(p.before != nil, p.after != nil), Name: p.name(), On: name + " of " + table}
 		if r.Change == Changed {
-			r.Details = routeDetails(p.before, p.after)
-		}
-		if p.move != "" {
-			r.Details = append(r.Details, p.move)
+			r.Details = append(routeDetails(p.before, p.after), moves...)
 		}
 		c.add(p.objects(), r)
 	}
@@ -138,8 +136,9 @@ func (c *comparison) host(table string, before, after hostVersion) error {
 // routePair is a route before and after. Either may be nil.
 type routePair struct {
 	before, after *routev3.Route
-	same          bool   // both are equal
-	move          string // how its place among the other routes has changed, if it has
+	same          bool // both are equal
+	// These are routes that may match the same requests, and have changed places with it.
+	overtook, overtakenBy passed
 }
 
 func (p *routePair) name() string {

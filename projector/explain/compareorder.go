@@ -1,6 +1,7 @@
 package explain
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -116,14 +117,36 @@ func (c *comparison) compareOrder(before, after places) {
 			if first.was < second.was || !first.reach.overlaps(second.reach) {
 				continue
 			}
-			if first.move == "" && (first.edited || !second.edited) {
-				first.move = "now tried before " + second.name()
+			if first.edited || !second.edited {
+				first.overtook.add(second.routePair)
 			}
-			if second.move == "" && second.edited {
-				second.move = "now tried after " + first.name()
+			if second.edited {
+				second.overtakenBy.add(first.routePair)
 			}
 		}
 	}
+}
+
+// passed stands for the routes that one has changed places with.
+type passed struct {
+	example *routePair // nil if there are none
+	more    bool
+}
+
+func (p *passed) add(route *routePair) {
+	p.example = cmp.Or(p.example, route)
+	p.more = p.more || route != p.example
+}
+
+// describe returns a line that begins with the words, or none.
+func (p *passed) describe(words string) []string {
+	switch {
+	case p.example == nil:
+		return nil
+	case p.more:
+		return []string{words + " " + p.example.name() + ", and other routes"}
+	}
+	return []string{words + " " + p.example.name()}
 }
 
 // reach has what the path and the host of every request that a route matches begin with, in lower case.

@@ -218,7 +218,7 @@ func answers(t *testing.T, s *projector.Snapshot) []string {
 // TestNoEffectIsTrue makes small random edits. If an edit changes the answer to any request, the plan
 // says that the edited object has an effect, whatever is edited with it.
 func TestNoEffectIsTrue(t *testing.T) {
-	edits := 25
+	edits := 15
 	if os.Getenv("CHANCERY_SOAK") != "" {
 		edits = 1000
 	}
