@@ -18,7 +18,8 @@ type verdict struct {
 	doubt string // why it is not known whether it does; a miss settles that
 }
 
-func missf(format string, args ...any) verdict  { return verdict{miss: fmt.Sprintf(format, args...)} }
+func missf(format string, args ...any) verdict { return verdict{miss: fmt.Sprintf(format, args...)} }
+
 func doubtf(format string, args ...any) verdict { return verdict{doubt: fmt.Sprintf(format, args...)} }
 
 // and returns the verdict on two conditions that must both be met.
