@@ -42,6 +42,12 @@ linters:
               desc: use sigs.k8s.io/yaml
             - pkg: math/rand$
               desc: use math/rand/v2 with an explicit seed
+        no-flags:
+          list-mode: lax
+          files: ["**/internal/node/*.go", "**/internal/datadir/*.go"]
+          deny:
+            - pkg: github.com/spf13/
+              desc: commands and flags belong in internal/cli
     errcheck:
       exclude-functions: [fmt.Fprint, fmt.Fprintf, fmt.Fprintln]
     exhaustive:

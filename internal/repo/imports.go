@@ -3,7 +3,7 @@ package repo
 import "strings"
 
 // may lists for each package the packages of ours that it may import. A package that is not listed may import
-// none. Test files are free. Nothing lists chaos, and so only cmd, by its "...", and tests reach it.
+// none. Test files are free. Nothing lists chaos, and so only internal/cli, by its "...", and tests reach it.
 var may = map[string][]string{
 	"ledger/boltstore":  {"ledger", "internal/boltfile", "internal/disk"},
 	"ledger/backup":     {"ledger", "ledger/boltstore"},
@@ -68,9 +68,19 @@ var may = map[string][]string{
 	"console":      {"federation/rollout", "collector", "internal/spell", "ledger", "ledger/backup", "ledger/boltstore", "ledger/replica", "projector", "projector/envoy", "projector/compile", "projector/explain", "projector/plan", "projector/snapshots", "federation", "federation/command", "federation/hub", "federation/install", "federation/history", "internal/pki", "internal/standalone", "xds", "api/..."},
 	"console/show": {"console", "internal/standalone", "federation", "federation/command", "federation/history", "projector", "projector/explain", "projector/plan"},
 
-	"chaos":        {"..."},
-	"chaos/...":    {"..."},
-	"cmd/chancery": {"..."},
+	"chaos":     {"..."},
+	"chaos/...": {"..."},
+
+	"cmd/chancery": {"internal/cli"},
+	"internal/cli": {"..."},
+	"internal/node": {
+		"collector/...", "console", "federation/...", "ledger/...", "projector", "projector/envoy", "projector/snapshots", "xds/...",
+		"internal/datadir", "internal/disk", "internal/kube", "internal/pki/...",
+	},
+	"internal/datadir": {
+		"console", "federation/history/...", "federation/hub", "ledger", "ledger/backup", "ledger/boltstore", "ledger/replica",
+		"projector", "projector/snapshots", "internal/disk", "internal/pki",
+	},
 
 	// A module of its own, which does not require the main one.
 	"cmd/chancery-install/...": {"charts", "cmd/chancery-install/..."},

@@ -51,10 +51,11 @@ func TestPlanted(t *testing.T) {
 		{"unlisted imports ours", "imports", "misc/x.go", "package misc\nimport _ " + ours + `ledger"`, "misc may not import ledger;"},
 		{"unlisted imports others", "imports", "misc/x.go", "package misc\nimport _ \"fmt\"", ""},
 		{"hub imports chaos", "imports", "federation/hub/x.go", "package hub\nimport _ " + ours + `chaos"`, "may not import chaos;"},
-		{"cmd imports chaos", "imports", "cmd/chancery/x.go", "package main\nimport _ " + ours + `chaos"`, ""},
+		{"cli imports chaos", "imports", "internal/cli/x.go", "package cli\nimport _ " + ours + `chaos"`, ""},
+		{"main imports a part", "imports", "cmd/chancery/x.go", "package main\nimport _ " + ours + `xds"`, "may not import xds;"},
 		{"below chaos", "imports", "chaos/fault/x.go", "package fault\nimport _ " + ours + `ledger"`, ""},
 		{"a test imports chaos", "imports", "ledger/x_test.go", "package ledger_test\nimport _ " + ours + `chaos"`, ""},
-		{"cmd imports a test package", "imports", "cmd/chancery/x.go", "package main\nimport _ " + ours + `internal/testbed"`, "internal/testbed is for tests"},
+		{"cli imports a test package", "imports", "internal/cli/x.go", "package cli\nimport _ " + ours + `internal/testbed"`, "internal/testbed is for tests"},
 		{"no Go at all", "imports", "ledger/x.go", "packet ledger", "expected 'package'"},
 
 		{"clock", "purity", "ledger/x.go", "package ledger\nimport \"time\"\nvar x = time.Now()", "ledger/x.go:3: ledger is pure and may not use time.Now;"},

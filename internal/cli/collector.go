@@ -1,0 +1,109 @@
+package cli
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/chancery-dev/chancery/collector"
+	kubesource "github.com/chancery-dev/chancery/collector/kube"
+	"github.com/chancery-dev/chancery/collector/status"
+	"github.com/chancery-dev/chancery/internal/node"
+	"github.com/chancery-dev/chancery/internal/pki"
+)
+
+// collectorCommand runs the collector of one cluster.
+func collectorCommand() *cobra.Command {
+	var a partFlags
+	var c node.KubeConfig
+	var where, kubeconfig, lease, webhook, register string
+	cmd := &cobra.Command{
+		Use:   "collector --data DIR --credentials DIR --nats URL --cluster NAME=in-cluster",
+		Short: "Run the collector, which records a cluster's changes as events",
+		Long: `Run the collector of one cluster on a NATS JetStream cluster. The cluster's name
+comes from the credentials, and the collector can publish only for that cluster.
+
+Several collectors may run for one cluster, each with its own --data directory. A
+Lease ensures that only one collects at a time.
+
+With --webhook, the API server reports to all of them which user requested a change,
+so that the history names people; see docs/kubernetes.md. The webhook never rejects
+a request.`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			clusters, err := parseClusters([]string{where})
+			if err != nil {
+				return usageError(err.Error())
+			}
+			if err := checkContexts(clusters, kubeconfig); err != nil {
+				return err
+			}
+			c.Lease = lease
+			if lease == "" && clusters[0].Kind == node.ClusterInPod && node.OwnNamespace() != "" {
+				c.Lease = node.OwnNamespace() + "/" + leaseName
+			}
+			if lease == "none" {
+				c.Lease = ""
+			}
+			if err := checkKube(&c); err != nil {
+				return usageError(err.Error())
+			}
+			part, err := a.config(cmd, pki.Collector)
+			if err != nil {
+				return err
+			}
+			return node.RunCollector(cmd.Context(), part, node.CollectorConfig{
+				Cluster: clusters[0], Kubeconfig: kubeconfig, Webhook: webhook, WebhookRegister: register, KubeConfig: c,
+			})
+		},
+	}
+	a.flags(cmd)
+	kubeFlags(cmd, &c)
+	f := cmd.Flags()
+	f.StringVar(&lease, "lease", "", "NAMESPACE/NAME of the Lease that elects the active collector, or none; in a pod: "+leaseName+" in its namespace")
+	f.StringVar(&where, "cluster", "", "what to collect: "+clusterForms)
+	f.StringVar(&webhook, "webhook", "", "address of the admission webhook that records who requests changes, 0.0.0.0:9443; empty for none")
+	f.StringVar(&register, "webhook-register", "", "with --webhook, the webhook's name, SERVICE.NAMESPACE.svc; the collector creates its own certificate and token, and writes them to the ValidatingWebhookConfiguration of this name")
+	f.StringVar(&kubeconfig, "kubeconfig", "", "file with the contexts of kube: clusters; default: KUBECONFIG, then ~/.kube/config")
+	return cmd
+}
+
+// leaseName is the Lease of collectors in a cluster.
+const leaseName = "chancery-collector"
+
+func kubeFlags(cmd *cobra.Command, c *node.KubeConfig) {
+	f := cmd.Flags()
+	f.StringVar(&c.Secrets, "secrets", string(kubesource.SecretsByName), "how to watch the Secrets of clusters: by-name, by-namespace or all")
+	f.Int64Var(&c.ShareMiB, "namespace-share", collector.DefaultShare().PerMinute>>20,
+		"MiB of changes that one namespace may record in a minute, and 32 times as much at once")
+	f.StringVar(&c.IngressService, "ingress-service", "", "NAMESPACE/NAME of the Service through which users reach the edges; served Ingresses get its address")
+	f.StringSliceVar(&c.IngressAddresses, "ingress-address", nil, "IP addresses or names to set on served Ingresses, instead of a Service's")
+	nginxFlag(f, &c.NginxConfigMap)
+	f.BoolVar(&c.NoStatus, "no-status", false, "do not write the status of objects back to clusters")
+}
+
+func nginxFlag(f *pflag.FlagSet, name *collector.ConfigMapName) {
+	f.Var(name, "ingress-nginx-configmap",
+		"NAMESPACE/NAME of ingress-nginx's ConfigMap; all Ingresses answer 503 while it has a protection or cannot be read")
+}
+
+// checkKube returns an error that names the flag with a wrong value.
+func checkKube(c *node.KubeConfig) error {
+	ways := []string{string(kubesource.SecretsByName), string(kubesource.SecretsByNamespace), string(kubesource.SecretsAll)}
+	if !slices.Contains(ways, c.Secrets) {
+		return fmt.Errorf("--secrets %q: want one of %s", c.Secrets, strings.Join(ways, ", "))
+	}
+	if c.ShareMiB < 1 || c.ShareMiB > 1<<20 {
+		return fmt.Errorf("--namespace-share %d: want MiB a minute, from 1 to %d", c.ShareMiB, 1<<20)
+	}
+	if err := (status.IngressAddress{Service: c.IngressService, Addresses: c.IngressAddresses}).Validate(); err != nil {
+		return fmt.Errorf("--ingress-service, --ingress-address: %w", err)
+	}
+	if namespace, name, ok := strings.Cut(c.Lease, "/"); c.Lease != "" && (!ok || namespace == "" || name == "") {
+		return fmt.Errorf("--lease %q: want NAMESPACE/NAME", c.Lease)
+	}
+	return nil
+}

@@ -1,0 +1,120 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/chancery-dev/chancery/console"
+	"github.com/chancery-dev/chancery/console/show"
+)
+
+// The bounds of what describe shows.
+const (
+	describedChanges   = 5
+	describedResources = 20
+)
+
+// describeCommand tells all that is known of an object.
+func describeCommand() *cobra.Command {
+	var at *string
+	cmd := &cobra.Command{
+		Use: "describe KIND NAME | OBJECT", Short: "Show everything known about an object",
+		Long: `Show the state of an object: its report, its canonical form, its latest changes,
+the active holds that may serve another version of it, the Envoy resources that it
+contributes to, and the edges that serve them.
+
+  chancery describe mapping cart -n shop
+  chancery describe mapping/shop/cart --at 14:03     as it was at that time`,
+		Args: cobra.RangeArgs(1, 2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			name, err := objectName(args)
+			switch {
+			case err != nil:
+				return err
+			case console.IsKind(name):
+				return console.WhichOne(name)
+			}
+			return askAt(cmd, *at, func(ctx context.Context, g globals, c *console.Client, then string) error {
+				d, err := describe(ctx, g, c, name, then)
+				if err != nil {
+					return err
+				}
+				return show.Describe(cmd.OutOrStdout(), d, g.show)
+			})
+		},
+	}
+	at = atFlag(cmd)
+	scopeFlags(cmd)
+	return cmd
+}
+
+// describe asks for what describe shows.
+func describe(ctx context.Context, g globals, c *console.Client, name, at string) (show.Described, error) {
+	var d show.Described
+	q := query("fleet", g.fleet, "at", at, "cluster", g.cluster, "namespace", g.namespace, "object", name)
+	var objects console.List[console.Object]
+	if err := c.Get(ctx, "/v1/objects", q, &objects); err != nil {
+		return d, err
+	}
+	switch len(objects.Items) {
+	case 0:
+		return d, console.NoObject(name)
+	case 1:
+	default:
+		return d, ambiguous(name, objects.Items)
+	}
+	d.Now = objects.Now
+	var err error
+	if d.Object, err = objectOf(ctx, g, c, objects.Items[0], at); err != nil {
+		return d, err
+	}
+	history := query("object", d.Object.Key)
+	history.Set("limit", fmt.Sprint(describedChanges))
+	if at != "" {
+		history.Set("until", d.Object.At.UTC().Format(time.RFC3339Nano))
+	}
+	changes, err := c.History(ctx, history)
+	if err != nil {
+		return d, err
+	}
+	d.Changes = changes.Items
+	q = query("fleet", g.fleet, "at", at)
+	if err := fetch(ctx, c, "/v1/holds", q, func(l console.List[console.Hold]) error {
+		for _, h := range l.Items {
+			held := d.Object.Hold != nil && d.Object.Hold.ID == h.ID
+			within := h.Kind != "object" && (h.Cluster == "" || h.Cluster == d.Object.Cluster) && (h.Namespace == "" || h.Namespace == d.Object.Namespace)
+			if held || within {
+				d.Holds = append(d.Holds, h)
+			}
+		}
+		return nil
+	}); err != nil {
+		return d, err
+	}
+	err = fetch(ctx, c, "/v1/resources", q, func(l console.List[console.Resource]) error {
+		for _, r := range l.Items {
+			switch {
+			case !slices.Contains(r.Sources, d.Object.Key):
+			case len(d.Resources) == describedResources:
+				d.More++
+			default:
+				d.Resources = append(d.Resources, r)
+			}
+		}
+		return nil
+	})
+	switch {
+	case ctx.Err() != nil:
+		return d, err
+	case err != nil: // such as a revision that another build made and nobody keeps
+		d.Notes = append(d.Notes, "cannot determine which resources it contributes to: "+err.Error())
+	}
+	return d, fetch(ctx, c, "/v1/edges", q, func(l console.List[console.Edge]) error {
+		d.Edges = l.Items
+		return nil
+	})
+}

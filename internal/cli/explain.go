@@ -1,0 +1,213 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/chancery-dev/chancery/collector"
+	"github.com/chancery-dev/chancery/console"
+	"github.com/chancery-dev/chancery/console/show"
+	"github.com/chancery-dev/chancery/internal/standalone"
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/explain"
+)
+
+// explainFlags are the flags of explain that shape the question.
+type explainFlags struct {
+	files       []string
+	nginx       collector.ConfigMapName
+	port        uint16
+	sni, source string
+	all         bool
+	limit       int
+
+	// As curl's.
+	method, user        string
+	headers, data, json []string
+	get, head           bool
+	http2, http3        bool
+}
+
+// explainCommand says what becomes of a request.
+func explainCommand() *cobra.Command {
+	settings := projector.DefaultSettings()
+	var flags explainFlags
+	var at *string
+	cmd := &cobra.Command{
+		Use: "explain URL", Short: "Explain how a request is routed",
+		Long: `Show how a request is handled, and why: the listener, the filter chain, the virtual
+host, every candidate route with the reason it matched or not, the filters, the
+upstream and the endpoints. Each is shown with its source object and last change.
+
+  chancery explain https://shop.example.com/cart
+  chancery explain -X POST -H 'x-canary: yes' https://shop.example.com/cart
+  chancery explain curl -k -H 'x-canary: yes' https://shop.example.com/cart
+
+Flags that shape the request have the same names as curl's, so you can paste a curl
+command after "explain". Curl flags that do not change the request are ignored.
+
+The request is evaluated against what the install serves now or, with -f, against
+what the YAML compiles to. No request is sent, so the responses of filters are
+unknown. Endpoints are known only with -f. If the route depends on something that
+cannot be predicted, such as a header that Envoy generates, the outcome is "unknown".`,
+		Args: cobra.MinimumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := exclusive(cmd, "at", "filename"); err != nil {
+				return err
+			}
+			g, err := globalsOf(cmd)
+			if err != nil {
+				return err
+			}
+			request, err := flags.request(args)
+			if err != nil {
+				return usageError(err.Error())
+			}
+			then, err := parseAt(*at, time.Now())
+			if err != nil {
+				return err
+			}
+			if len(flags.files) == 0 && cmd.Flags().Changed("cluster") {
+				return usageError("--cluster is for objects in files; to choose a cluster's fleet, use --fleet")
+			}
+			var e explain.Explanation
+			if len(flags.files) > 0 {
+				e, err = flags.offline(cmd, g.cluster, settings, request)
+			} else {
+				err = g.ask(cmd.Context(), func(ctx context.Context, c *console.Client) error {
+					var err error
+					e, err = c.Explain(ctx, console.ExplainCommand{Fleet: g.fleet, Request: request, At: then, Limit: flags.limit, All: flags.all})
+					return err
+				})
+			}
+			if err != nil {
+				return err
+			}
+			return show.Explanation(cmd.OutOrStdout(), e, g.show)
+		},
+	}
+	at = atFlag(cmd)
+	f := cmd.Flags()
+	filesFlag(f, &flags.files)
+	nginxFlag(f, &flags.nginx)
+	f.Uint16Var(&flags.port, "port", 0, "port of the Listener, if a load balancer exposes a different one")
+	f.StringVar(&flags.sni, "sni", "", "server name in the TLS handshake, instead of the URL's host; - for none")
+	f.StringVar(&flags.source, "source", "", "IP address of the client, if routing depends on it")
+	f.BoolVar(&flags.all, "all", false, "show everything; also list routes whose path does not match")
+	f.IntVar(&flags.limit, "limit", explain.DefaultLimit, "maximum number of results, 1 to 1000; applies to routes")
+	f.StringVarP(&flags.method, "request", "X", "", "method; by default GET, or POST with data")
+	f.StringArrayVarP(&flags.headers, "header", "H", nil, "header, as 'NAME: VALUE'; can be repeated")
+	f.StringArrayVarP(&flags.data, "data-raw", "d", nil, "body of a form; can be repeated")
+	f.StringArrayVar(&flags.json, "json", nil, "body in JSON")
+	f.BoolVarP(&flags.get, "get", "G", false, "send the data in the query")
+	f.BoolVarP(&flags.head, "head", "I", false, "method HEAD")
+	f.StringVarP(&flags.user, "user", "u", "", "NAME:PASSWORD")
+	f.BoolVar(&flags.http2, "http2", false, "use HTTP/2 instead of HTTP/1.1")
+	f.BoolVar(&flags.http3, "http3", false, "use HTTP/3")
+	ignoreCurlFlags(f)
+	addCompileFlags(cmd, &settings, ", with -f")
+	cmd.Flags().String("cluster", "", "name of the cluster that the objects in files belong to")
+	return cmd
+}
+
+// ignoreCurlFlags accepts the flags of curl that people paste and that do not change the request.
+func ignoreCurlFlags(f *pflag.FlagSet) {
+	for name, short := range map[string]string{
+		"insecure": "k", "silent": "s", "show-error": "S", "include": "i", "verbose": "v", "location": "L", "compressed": "", "http1.1": "",
+	} {
+		f.BoolP(name, short, false, "")
+		f.Lookup(name).Hidden = true
+	}
+	for name, short := range map[string]string{"resolve": "", "connect-to": "", "max-time": "m", "cacert": "", "cert": "E", "key": ""} {
+		f.StringArrayP(name, short, nil, "")
+		f.Lookup(name).Hidden = true
+	}
+}
+
+// request returns the request that is asked about.
+func (f explainFlags) request(args []string) (explain.Request, error) {
+	if f.limit < 1 || f.limit > 1000 {
+		return explain.Request{}, fmt.Errorf("--limit %d: want 1 to 1000", f.limit)
+	}
+	if args[0] == "curl" {
+		args = args[1:]
+	}
+	if kind, _, _ := strings.Cut(args[0], "/"); console.IsKind(kind) {
+		return explain.Request{}, fmt.Errorf("want the URL of a request; for an object, use chancery describe %s", strings.Join(args, " "))
+	}
+	if len(args) != 1 {
+		return explain.Request{}, fmt.Errorf("want one URL, not %d", len(args))
+	}
+	point, method := args[0], f.method
+	var headers []explain.Header
+	for _, line := range f.headers {
+		name, value, ok := strings.Cut(line, ":")
+		if !ok {
+			return explain.Request{}, fmt.Errorf("--header %q: want NAME: VALUE", line)
+		}
+		headers = append(headers, explain.Header{Name: strings.TrimSpace(name), Value: strings.TrimSpace(value)})
+	}
+	if f.user != "" {
+		headers = append(headers, explain.BasicAuth(f.user))
+	}
+	switch {
+	case f.get && len(f.data) > 0:
+		sep := "?"
+		if strings.Contains(point, "?") {
+			sep = "&"
+		}
+		point += sep + strings.Join(f.data, "&")
+	case len(f.json) > 0:
+		method = cmp.Or(method, "POST")
+		headers = append(headers, explain.Header{Name: "content-type", Value: "application/json"}, explain.Header{Name: "accept", Value: "application/json"})
+	case len(f.data) > 0:
+		method = cmp.Or(method, "POST")
+		headers = append(headers, explain.Header{Name: "content-type", Value: "application/x-www-form-urlencoded"})
+	case f.head:
+		method = cmp.Or(method, "HEAD")
+	}
+	r, err := explain.NewRequest(method, point, headers)
+	if err != nil {
+		return r, err
+	}
+	r.Listener, r.Source, r.HTTP2, r.HTTP3 = uint32(f.port), f.source, f.http2, f.http3
+	switch {
+	case f.sni != "" && r.Scheme != "https":
+		return r, errors.New("--sni: the request is cleartext")
+	case f.sni == "-":
+		r.SNI = ""
+	case f.sni != "":
+		r.SNI = f.sni
+	}
+	return r, r.Validate()
+}
+
+// offline asks what files compile to.
+func (f explainFlags) offline(cmd *cobra.Command, cluster string, settings projector.Settings, r explain.Request) (explain.Explanation, error) {
+	if cluster == "" {
+		cluster = "local"
+	}
+	if err := ledger.ClusterName(cluster).Validate(); err != nil {
+		return explain.Explanation{}, usageError("--cluster: " + err.Error())
+	}
+	in, err := standalone.ReadWithConfigMap(f.files, cmd.InOrStdin(), ledger.ClusterName(cluster), f.nginx)
+	if err != nil {
+		return explain.Explanation{}, err
+	}
+	compiled, err := standalone.Compile(in, settings, time.Now())
+	if err != nil {
+		return explain.Explanation{}, err
+	}
+	if n := compiled.Errors(in); n > 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "The files have %s; see chancery lint.\n", console.Count(n, "error"))
+	}
+	return compiled.Explain(in, r, f.limit, f.all)
+}

@@ -1,0 +1,150 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/chancery-dev/chancery/console"
+	"github.com/chancery-dev/chancery/console/show"
+)
+
+// historyCommand lists what was recorded.
+func historyCommand() *cobra.Command {
+	var since, before, kind, host, path, actor string
+	var limit int
+	var watch, export, all bool
+	cmd := &cobra.Command{
+		Use: "history [KIND | KIND NAME | OBJECT | HOST/PATH | /PATH]", Short: "Show who changed what, when and why",
+		Long: `List changes to objects and decisions of operators, newest first, with the outcome of
+each. For one object, the list includes decisions about holds on it. --all lists
+everything in the ledger: revisions, validations, targets, results and syncs.
+
+  chancery history mapping cart            or [cluster:]kind/namespace/name, kind/name, a name, a kind
+  chancery history shop.example.com/cart   objects that ever applied to this host and path
+  chancery history -n shop --since 14:03   changes in a namespace
+
+The author of a change is shown with the source of that information: (file) is the owner
+of a file, (managed-fields) is a tool, and (operator) is the name in a certificate.`,
+		Args: cobra.MaximumNArgs(2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			g, err := globalsOf(cmd)
+			if err != nil {
+				return err
+			}
+			object := ""
+			switch {
+			case len(args) == 0:
+			case len(args) == 1 && (isHost(args[0]) || strings.HasPrefix(args[0], "/")):
+				if host+path != "" {
+					return usageError("specify the host and the path only once: as HOST/PATH, or with --host and --path")
+				}
+				host, path = hostAndPath(args[0])
+			default:
+				if object, err = objectName(args); err != nil {
+					return err
+				}
+			}
+			q := query("cluster", g.cluster, "namespace", g.namespace, "object", object, "type", kind, "host", host, "path", path, "actor", actor)
+			for _, p := range []struct{ flag, param, value string }{{"since", "since", since}, {"before", "until", before}} {
+				if p.value == "" {
+					continue
+				}
+				t, err := parseTime(p.value, time.Now())
+				if err != nil {
+					return usageError("--" + p.flag + " " + err.Error())
+				}
+				q.Set(p.param, t.UTC().Format(time.RFC3339Nano))
+			}
+			if err := console.CheckEventType(kind); err != nil {
+				return usageError("--type: " + err.Error())
+			}
+			if !all && !export && kind == "" {
+				q.Set("changes", "true")
+			}
+			if limit < 1 || limit > 1000 {
+				return usageError(fmt.Sprintf("--limit %d: want 1 to 1000", limit))
+			}
+			q.Set("limit", strconv.Itoa(limit))
+			if err := exclusive(cmd, "watch", "export"); err != nil {
+				return err
+			}
+			switch {
+			case export && cmd.Flags().Changed("limit"):
+				return usageError("--export writes all matching events: narrow it with --since and --before, not with --limit")
+			case watch:
+				return watchHistory(cmd, g, q)
+			case export:
+				return exportHistory(cmd, g, q)
+			}
+			return g.ask(cmd.Context(), func(ctx context.Context, c *console.Client) error {
+				l, err := c.History(ctx, q)
+				if err != nil {
+					return err
+				}
+				if err := show.History(cmd.OutOrStdout(), l, g.show); err != nil {
+					return err
+				}
+				switch {
+				case !l.Back.IsZero():
+					fmt.Fprintf(cmd.ErrOrStderr(), "There may be more: continue with --before %s\n", l.Back.UTC().Format(time.RFC3339Nano))
+				case l.More:
+					fmt.Fprintln(cmd.ErrOrStderr(), "There is more: raise --limit, or narrow with --since and --before.")
+				}
+				return nil
+			})
+		},
+	}
+	f := cmd.Flags()
+	f.StringVar(&since, "since", "", "not older than this: a time (RFC 3339), a time of day (14:03, UTC) or an age (90s, 2h, 7d)")
+	f.StringVar(&before, "before", "", "not newer than this: a time, a time of day or an age")
+	f.StringVar(&host, "host", "", "only objects that apply to this host")
+	f.StringVar(&path, "path", "", "only objects with a route that matches this path")
+	f.StringVar(&actor, "actor", "", "only actors whose name contains this text")
+	f.StringVar(&kind, "type", "", "only events of this type: put, delete, target, hold, …")
+	f.IntVar(&limit, "limit", 50, "maximum number of results, 1 to 1000")
+	f.BoolVarP(&watch, "watch", "w", false, "keep watching until interrupted; oldest first")
+	f.BoolVar(&all, "all", false, "show everything; list all events")
+	f.BoolVar(&export, "export", false, "write all matching events as recorded: CloudEvents, one JSON document per line, oldest first")
+	scopeFlags(cmd)
+	return cmd
+}
+
+// hostAndPath reads HOST/PATH or a URL, or a path that begins with a slash.
+func hostAndPath(s string) (host, path string) {
+	if _, rest, ok := strings.Cut(s, "://"); ok {
+		s = rest
+	}
+	host, path, ok := strings.Cut(s, "/")
+	if ok && path != "" {
+		path = "/" + path
+	}
+	return host, path
+}
+
+func watchHistory(cmd *cobra.Command, g globals, q url.Values) (err error) {
+	client, done, err := g.connect()
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, done()) }()
+	return client.FollowHistory(cmd.Context(), q, func(e console.Event) error { return show.EventLine(cmd.OutOrStdout(), e, g.show) })
+}
+
+// exportHistory writes the events that a query selects to standard output, as
+// they were recorded.
+func exportHistory(cmd *cobra.Command, g globals, q url.Values) (err error) {
+	client, done, err := g.connect()
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, done()) }()
+	q.Del("limit")
+	return client.Export(cmd.Context(), q, cmd.OutOrStdout())
+}

@@ -1,0 +1,172 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/chancery-dev/chancery/console"
+	"github.com/chancery-dev/chancery/console/show"
+)
+
+// rollback is what the flags of chancery rollback say.
+type rollback struct {
+	to, until, reason                           string
+	pin, yes, dryRun, force, consent, emergency bool
+}
+
+// rollbackCommand goes back without writing to anybody's objects.
+func rollbackCommand() *cobra.Command {
+	var r rollback
+	cmd := &cobra.Command{
+		Use: "rollback [KIND NAME... | OBJECT...] [--to TIME|rN|LABEL|position:N]", Short: "Serve changed objects as they were before",
+		Long: `Serve the objects that changed since a restore point as they were at that point, until
+they are fixed. Your objects are never written, so nothing fights the source, which may
+keep the bad change. The rollback is recorded as a hold. The hold ends by itself once the
+source has none of the bad values and that version is served. Changes to labels,
+annotations and other fields do not release it. Endpoints and certificates are never
+rolled back.
+
+  chancery rollback                      to the previous good revision
+  chancery rollback --to 10m             what changed in the last 10 minutes
+  chancery rollback --to 10m -n shop     the same, only in the namespace shop
+  chancery rollback --to r41             what changed since r41
+  chancery rollback mapping cart         one object only
+  chancery rollback --pin [--to rN]      serve an entire older revision, and nothing
+                                         newer until the hold is released
+
+OBJECT is [cluster:]kind/namespace/name, kind/name or a name. The command shows a plan
+and asks for confirmation on a terminal. Scripts must pass --yes and --reason.
+
+Exit code 5: refused. The restore point may need something that no longer exists (--force),
+or the rollback may expose more than is exposed now (--consent).`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := exclusive(cmd, "pin", "cluster", "namespace"); err != nil {
+				return fmt.Errorf("%w: a pin is for the whole fleet", err)
+			}
+			g, err := globalsOf(cmd)
+			if err != nil {
+				return err
+			}
+			to, err := parseMoment(r.to, time.Now())
+			if err != nil {
+				return usageError("--to " + err.Error())
+			}
+			var until time.Time
+			if r.until != "" {
+				if until, err = parseUntil(r.until, time.Now()); err != nil {
+					return err
+				}
+			}
+			if !r.dryRun && !r.yes && !isTerminal(os.Stdin) {
+				return usageError("cannot ask for confirmation without a terminal: review the plan with --dry-run, then pass --yes and --reason")
+			}
+			if r.yes && r.reason == "" && !r.dryRun {
+				return usageError("a reason is required for the history; pass it with --reason")
+			}
+			switch {
+			case r.pin && r.emergency:
+				return usageError("a pin reaches all edges at once; omit --emergency")
+			case r.pin && len(args) > 0:
+				return usageError("--pin is for a whole fleet; omit it to roll back single objects")
+			case r.pin && r.to != "" && to.revision == 0 && to.label == "":
+				return usageError(fmt.Sprintf("--to %q: a pin needs rN or a label, as chancery get revisions lists them", r.to))
+			}
+			return r.run(cmd, g, console.RollbackCommand{
+				Fleet: g.fleet, Cluster: g.cluster, Namespace: g.namespace, Objects: objectNames(args), Pin: r.pin,
+				To: to.revision, Label: to.label, Position: to.pos, At: to.at, Until: until, Force: r.force, Consent: r.consent, Emergency: r.emergency,
+			})
+		},
+	}
+	f := cmd.Flags()
+	f.StringVar(&r.to, "to", "", "restore point: rN, a label, a time (RFC 3339), an age (90s, 2h, 7d) or position:N; default: the previous good revision, or for objects the moment before their last change")
+	f.BoolVar(&r.pin, "pin", false, "pin the whole fleet to the older revision")
+	f.StringVar(&r.until, "until", "", "when the hold expires: a duration from now (90m, 2h, 7d) or a time (RFC 3339)")
+	f.StringVar(&r.reason, "reason", "", "reason to record in the history; prompted for on a terminal")
+	f.BoolVar(&r.yes, "yes", false, "do not ask for confirmation")
+	f.BoolVar(&r.dryRun, "dry-run", false, "only show the plan")
+	f.BoolVar(&r.force, "force", false, "roll back even if the restore point needs something that no longer exists")
+	f.BoolVar(&r.emergency, "emergency", false, "roll out to all edges as soon as the first ring serves it, without a soak")
+	f.BoolVar(&r.consent, "consent", false, "roll back even if that exposes more than is exposed now")
+	scopeFlags(cmd)
+	return cmd
+}
+
+// run shows the plan, asks, and goes back.
+func (r rollback) run(cmd *cobra.Command, g globals, ask console.RollbackCommand) (err error) {
+	client, done, err := g.connect()
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, done()) }()
+	// The plan compiles; the time to read it is the operator's own.
+	limited, cancel := context.WithTimeout(cmd.Context(), g.timeout)
+	plan, err := client.PlanRollback(limited, ask)
+	cancel()
+	if err != nil {
+		return err
+	}
+	ask.Fleet = string(plan.Fleet)
+	if r.dryRun {
+		return show.RollbackPlan(cmd.OutOrStdout(), plan, g.show)
+	}
+	talk := g.show
+	talk.Format = show.Tables
+	if err := show.RollbackPlan(cmd.ErrOrStderr(), plan, talk); err != nil {
+		return err
+	}
+	if len(plan.Objects) == 0 && !plan.Pin {
+		return &exitError{code: exitRefused, err: errors.New("there is nothing to roll back; to find another restore point, see chancery get revisions or chancery history")}
+	}
+	q := asker{cmd: cmd}
+	if !r.yes {
+		// What is refused without a flag is asked for instead, where somebody is there.
+		for _, objection := range []struct {
+			given    *bool
+			there    bool
+			question string
+		}{
+			{&ask.Force, len(plan.Missing) > 0, "The restore point needs something that no longer exists. Roll back anyway?"},
+			{&ask.Consent, len(plan.Exposes) > 0 || plan.Loses != "", "This exposes more, or removes much of what is served. Do you consent?"},
+		} {
+			if objection.there && !*objection.given {
+				if err := q.agreed(objection.question); err != nil {
+					return err
+				}
+				*objection.given = true
+			}
+		}
+	}
+	if ask.Reason, err = q.reason(r.reason); err != nil {
+		return err
+	}
+	if !r.yes {
+		if err := q.agreed("Proceed?"); err != nil {
+			return err
+		}
+	}
+	ask.Expect = plan.Digest
+	limited, cancel = context.WithTimeout(cmd.Context(), g.timeout)
+	defer cancel()
+	a, err := client.Rollback(limited, ask)
+	if err != nil {
+		return err
+	}
+	if done, err := answered(cmd, g, a); err != nil || !done {
+		return err
+	}
+	g = g.about(string(a.Fleet))
+	err = awaitServed(limited, cmd, client, g, func(s console.Status) bool {
+		return !plan.Pin && s.Target.CompiledPosition >= uint64(a.Position) || s.Target.Fingerprint == plan.After.String()
+	})
+	next := "fix the source, and the hold ends by itself; or end it: chancery hold release %[1]s"
+	if plan.Pin {
+		next = "fix the source, and then: chancery hold release %[1]s"
+	}
+	fmt.Fprintf(cmd.ErrOrStderr(), "next: "+next+"%[2]s\n", show.Clean(a.Hold), g.show.Flags)
+	return err
+}

@@ -1,0 +1,63 @@
+// Package datadir knows where a data directory keeps the ledger and what belongs to it, locks the directory, and
+// does the maintenance that needs no running process: offline reads, verify, compact, backup and restore.
+//
+// Parameters called data are the path of a data directory. Files that only one running part uses, such as a
+// collector's outbox, are named in package node. Errors are written for operators and name the flags that help.
+package datadir
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"github.com/chancery-dev/chancery/internal/disk"
+)
+
+// LedgerPath returns the file of the ledger.
+func LedgerPath(data string) string { return filepath.Join(data, "ledger.db") }
+
+// checkpointsPath returns the directory of the ledger's state checkpoints.
+func checkpointsPath(data string) string { return filepath.Join(data, "checkpoints") }
+
+// SnapshotsPath returns the file of the hub's snapshot store.
+func SnapshotsPath(data string) string { return filepath.Join(data, "snapshots.db") }
+
+// PKIPath returns the directory of the install's authority.
+func PKIPath(data string) string { return filepath.Join(data, "pki") }
+
+// publicKeyPath returns the file with the public key of decisions, which a copy for reading has instead of the authority.
+func publicKeyPath(data string) string { return filepath.Join(data, "decision.pub") }
+
+// ClientPath returns the client file, with which the command line reaches a running chancery serve.
+func ClientPath(data string) string { return filepath.Join(data, "client.yaml") }
+
+// dataFormat is the version of the data directory's layout. A directory of a
+// newer version is refused.
+const dataFormat = 1
+
+// CheckFormat refuses a data directory of a newer version, and writes the version into a new one.
+func CheckFormat(data string) error {
+	path := filepath.Join(data, "format")
+	b, err := os.ReadFile(path)
+	have := 0
+	if err == nil {
+		have, err = strconv.Atoi(strings.TrimSpace(string(b)))
+	}
+	if err != nil { // new, or damaged: what is in the directory has versions of its own
+		if err = disk.Replace(path, []byte(strconv.Itoa(dataFormat)+"\n")); err != nil {
+			err = fmt.Errorf("data directory: %w", err)
+		}
+		return err
+	}
+	if have > dataFormat {
+		return fmt.Errorf("data directory %s has format %d, this chancery knows %d: use the newer chancery that wrote it, or another --data", data, have, dataFormat)
+	}
+	return nil
+}
+
+func exists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
+}

@@ -1,0 +1,60 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"net/http"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/chancery-dev/chancery/console"
+	"github.com/chancery-dev/chancery/internal/pki"
+	"github.com/chancery-dev/chancery/ledger/replica"
+)
+
+// serveAPI opens the API of a hub. Clusters can join if it has the authority.
+func (h *hubPart) serveAPI(ctx context.Context, g *errgroup.Group, address string, keeper *pki.Keeper, authority *pki.Authority) (net.Listener, error) {
+	l, err := listen("API", "--api", address)
+	if err != nil {
+		return nil, err
+	}
+	cfg := console.Config{
+		Hub: h.Hub, Authority: authority, URL: h.cfg.URL, NATS: h.cfg.NATS, Ledger: h.store, Snapshots: h.snapshots,
+		Replicas: h.replica.Status, Handover: h.replica.Handover, Stream: h.streamProblem, Problem: func() string { return cmp.Or(h.diskFull(), h.overdue()) },
+		Base: h.history.Base, Index: h.history.Finder(), Beside: h.history.Belonging, Build: h.build, Logger: h.log,
+	}
+	mux := http.NewServeMux()
+	mux.Handle("/", console.New(cfg))
+	mux.Handle(replica.RecordsPath, hubsOnly(replica.Handler(h.store, h.cfg.Key, h.log)))
+	handler := console.Front{API: mux, Joins: console.Joins(cfg), Peers: h.cfg.Peers, Transport: h.toPeers}
+	g.Go(func() error { return serveTLS(ctx, l, keeper, handler) })
+	return l, nil
+}
+
+// streamProblem says why the hub is not connected to NATS, "" while it is.
+func (h *hubPart) streamProblem() string {
+	switch err := h.conn.LastError(); {
+	case h.conn.IsConnected():
+		return ""
+	case err == nil:
+		return "no server answers"
+	default:
+		return err.Error()
+	}
+}
+
+// hubsOnly lets other replicas of the hub in.
+func hubsOnly(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.TLS == nil {
+			http.Error(w, "only replicas of the hub may call this, over mutual TLS", http.StatusUnauthorized)
+			return
+		}
+		if id, err := pki.PeerOf(*r.TLS); err != nil || id.Role != pki.Hub {
+			http.Error(w, "only replicas of the hub may call this", http.StatusForbidden)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
+}

@@ -1,0 +1,116 @@
+package node
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"syscall"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/chancery-dev/chancery/console"
+	"github.com/chancery-dev/chancery/internal/pki"
+)
+
+// serveProbes opens the probes and the metrics, each where it has an address.
+func (p *process) serveProbes(ctx context.Context, g *errgroup.Group, checks func() []console.Check) error {
+	mux := http.NewServeMux()
+	mux.Handle("/", console.Probes(checks))
+	if p.drained != nil {
+		// For a preStop hook of the container that Envoy runs in. It waits, and starts nothing.
+		mux.HandleFunc("GET /drained", func(_ http.ResponseWriter, r *http.Request) {
+			select {
+			case <-p.drained:
+			case <-r.Context().Done():
+			}
+		})
+	}
+	statistics := http.NewServeMux()
+	statistics.Handle("/", promhttp.HandlerFor(p.registry, promhttp.HandlerOpts{}))
+	if p.envoyStats != nil {
+		statistics.HandleFunc("GET /envoy", func(w http.ResponseWriter, r *http.Request) {
+			b, err := p.envoyStats(r.Context())
+			if err != nil {
+				http.Error(w, err.Error(), http.StatusServiceUnavailable)
+				return
+			}
+			w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
+			_, _ = w.Write(b) // the client is gone
+		})
+	}
+	for _, s := range []struct {
+		what, flag, address string
+		handler             http.Handler
+	}{
+		{"probes", "--probes", p.probes, mux},
+		{"metrics", "--metrics", p.metrics, statistics},
+	} {
+		if s.address == "" {
+			continue
+		}
+		l, err := listen(s.what, s.flag, s.address)
+		if err != nil {
+			return err
+		}
+		g.Go(func() error { return serveHTTP(ctx, l, s.handler) })
+	}
+	return nil
+}
+
+// listen opens a TCP listener; what it is for is in the error.
+func listen(what, flag, address string) (net.Listener, error) {
+	l, err := net.Listen("tcp", address)
+	if errors.Is(err, syscall.EADDRINUSE) {
+		return nil, fmt.Errorf("%s: %s is in use by another process; stop it or choose another address with %s", what, address, flag)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w; choose another address with %s", what, err, flag)
+	}
+	return l, nil
+}
+
+// serveHTTP serves until ctx ends, then lets requests finish for a while.
+func serveHTTP(ctx context.Context, l net.Listener, h http.Handler) error {
+	srv := &http.Server{
+		Handler: h, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: console.IdleTimeout, MaxHeaderBytes: 64 << 10,
+		BaseContext: func(net.Listener) context.Context { return ctx },
+	}
+	done := make(chan error, 1)
+	go func() { done <- srv.Serve(l) }()
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+	}
+	limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Second)
+	defer cancel()
+	if err := srv.Shutdown(limited); err != nil {
+		_ = srv.Close()
+	}
+	if err := <-done; !errors.Is(err, http.ErrServerClosed) {
+		return err
+	}
+	return nil
+}
+
+// serveTLS is serveHTTP with mutual TLS: operators, edges and hubs may connect, and clusters that join.
+func serveTLS(ctx context.Context, l net.Listener, k *pki.Keeper, h http.Handler) error {
+	return serveHTTP(ctx, tls.NewListener(l, k.HubTLS(pki.Operator, pki.Holder, pki.Viewer, pki.Edge, pki.Hub)), h)
+}
+
+// Idle answers probes at an address and does nothing else, until ctx ends or a signal arrives. It keeps a pod
+// ready in which the installer runs other commands.
+func Idle(ctx context.Context, probes string) error {
+	l, err := listen("probes", "PROBES", probes)
+	if err != nil {
+		return err
+	}
+	ctx, stop := untilSignal(ctx)
+	defer stop()
+	return serveHTTP(ctx, l, console.Probes(func() []console.Check { return nil }))
+}

@@ -1,0 +1,329 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"crypto/ed25519"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net"
+	"net/http"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/chancery-dev/chancery/console"
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/breakglass"
+	"github.com/chancery-dev/chancery/federation/history/archive"
+	"github.com/chancery-dev/chancery/federation/hub"
+	"github.com/chancery-dev/chancery/internal/datadir"
+	"github.com/chancery-dev/chancery/internal/pki"
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/ledger/boltstore"
+	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/replica"
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/snapshots"
+)
+
+// HubConfig says how a replica of the hub runs.
+type HubConfig struct {
+	// Name is the name of this replica. The default is the name in its credentials.
+	Name string
+	// API is the address that the API listens on.
+	API string
+	// URL is where joining clusters reach the API. The default is this replica's entry in Peers.
+	URL string
+	// Peers has the URL of each replica's API, by name. It may include this replica.
+	Peers map[string]string
+	// Authority renews the certificates of parts and lets clusters join. It may be nil.
+	Authority *pki.Authority
+	// Expire lists the identities, ROLE/NAME, whose certificates are not renewed.
+	Expire []string
+	// Clusters lists the clusters whose events are accepted.
+	Clusters []ledger.ClusterAddedData
+	// Fleets is that of hub.Config.
+	Fleets   map[ledger.ClusterName]ledger.FleetName
+	Settings federation.Settings
+	Envoy    string // to validate with, "" for none
+	// EnvoyAdmin is the admin socket of a validating Envoy that another process runs.
+	EnvoyAdmin string
+	// KeepHistory is how long payloads of replaced versions are kept; 0 means forever.
+	KeepHistory time.Duration
+	Stream      natsstream.StreamOptions
+}
+
+// RunHub runs a replica of the hub.
+func RunHub(ctx context.Context, part PartConfig, cfg HubConfig) error {
+	j, err := join(part, pki.Hub)
+	if err != nil {
+		return err
+	}
+	cfg.Name = cmp.Or(cfg.Name, j.keeper.Identity().Name)
+	cfg.URL = cmp.Or(cfg.URL, cfg.Peers[cfg.Name])
+	cfg.Peers = maps.Clone(cfg.Peers)
+	delete(cfg.Peers, cfg.Name)
+	key, err := pki.LoadDecisionKey(part.Credentials)
+	if err != nil {
+		return err
+	}
+	h, err := openHub(ctx, j.process, hubOptions{
+		HubConfig: cfg, NATS: part.remoteNATS(), Keeper: j.keeper, Verify: j.keeper.VerifyOrder,
+		Key: key, Install: j.keeper.Identity().Install, Dial: j.dial,
+	})
+	if err != nil {
+		return err
+	}
+	starts := []func(context.Context, *errgroup.Group) error{h.start, func(ctx context.Context, g *errgroup.Group) error {
+		_, err := h.serveAPI(ctx, g, cfg.API, j.keeper, cfg.Authority)
+		return err
+	}}
+	if cfg.Authority != nil {
+		starts = append(starts, h.renewals(cfg.Authority, slices.Concat(cfg.Expire, part.Revoked)))
+	}
+	return j.run(ctx, func() []console.Check { return []console.Check{h.check()} }, h.closeAll, starts...)
+}
+
+// hubOptions adds to a HubConfig what RunHub and Serve provide. Its Peers has only the other replicas.
+type hubOptions struct {
+	HubConfig
+	// NATS and Keeper are set if NATS is a separate server. They are its address for clusters that join
+	// (see console.Config), and the credentials for calling the other replicas.
+	NATS   string
+	Keeper *pki.Keeper
+	Verify breakglass.Verifier
+	// Key signs decisions.
+	Key     ed25519.PrivateKey
+	Install string // its id
+	// Fleet is that of hub.Config.
+	Fleet ledger.FleetName
+	// Seen is what the edge in this process has seen of the ledger, zero for nothing.
+	Seen federation.EdgeStatus
+	Dial dial
+}
+
+// hubPart is the hub with what it stands on.
+type hubPart struct {
+	*process
+	*hub.Hub
+	cfg       hubOptions
+	store     *boltstore.Store
+	verified  bool // the whole of store, at the start
+	history   *archive.Archive
+	conn      *natsstream.Conn
+	snapshots *snapshots.Store
+	lease     *replica.Lease    // nil for a hub that is alone
+	toPeers   http.RoundTripper // likewise
+	replica   *replica.Replica
+	// collectors is what the hub tells them by.
+	collectors *hub.Collectors
+}
+
+// openHub opens what the hub has on disk.
+func openHub(ctx context.Context, p *process, cfg hubOptions) (*hubPart, error) {
+	h := &hubPart{process: p, cfg: cfg}
+	child, err := datadir.Child()
+	if err != nil {
+		return nil, err
+	}
+	if len(cfg.Peers) > 0 {
+		if err := replica.MarkNew(datadir.LedgerPath(p.data)); err != nil {
+			return nil, err
+		}
+	}
+	if h.store, err = boltstore.Open(datadir.LedgerPath(p.data), boltstore.Options{
+		Hub: h.key(), Key: cfg.Key, Install: cfg.Install, Logger: p.log, Child: child,
+	}); err != nil {
+		return nil, err
+	}
+	if h.verified, err = verifyFirst(ctx, h.store); err != nil {
+		return nil, errors.Join(err, h.store.Close())
+	}
+	if h.history, err = datadir.OpenArchive(p.data, h.store, cfg.Key, p.log); err != nil {
+		return nil, errors.Join(err, h.store.Close())
+	}
+	if h.snapshots, err = snapshots.Open(datadir.SnapshotsPath(p.data)); err != nil {
+		return nil, errors.Join(err, h.store.Close())
+	}
+	if aside := h.snapshots.SetAside(); aside != "" {
+		p.log.WarnContext(ctx, "the snapshot store was damaged and set aside; compiling snapshots again", slog.String("moved_to", aside))
+	}
+	return h, nil
+}
+
+// key is what decisions are verified with.
+func (h *hubPart) key() ed25519.PublicKey { return h.cfg.Key.Public().(ed25519.PublicKey) }
+
+// close closes all but the ledger, which an embedded server may still be
+// written from.
+func (h *hubPart) close() error {
+	if h.conn != nil {
+		h.conn.Close()
+	}
+	return h.snapshots.Close()
+}
+
+// closeAll closes the hub and the ledger.
+func (h *hubPart) closeAll() error { return errors.Join(h.close(), h.store.Close()) }
+
+// start opens the stream, follows it into the ledger, and decides.
+func (h *hubPart) start(ctx context.Context, g *errgroup.Group) error {
+	var err error
+	if h.conn, err = h.cfg.Dial(natsstream.Identity{Hub: true}); err != nil {
+		return err
+	}
+	h.collectors = &hub.Collectors{
+		Ledger: h.store, Clusters: h.cfg.Clusters, Logger: h.log,
+		Send: func(c ledger.ClusterName, m natsstream.Control) error {
+			return natsstream.SendControl(h.conn.Conn, c, m)
+		},
+	}
+	publisher := natsstream.NewPublisher(h.conn, publishLimit)
+	if err := h.openReplica(publisher); err != nil {
+		return err
+	}
+	edges := &hub.Edges{Conn: h.conn, Ledger: h.store, Verify: h.cfg.Verify, Logger: h.log}
+	sender := natsstream.NewReportsSender(h.conn.Conn, h.instance)
+	cfg := hub.Config{
+		Seen: h.cfg.Seen, Listen: h.listen(), Quorum: h.replica, Incarnation: h.replica.Incarnation,
+		Instance: h.instance, Build: h.build, Key: h.cfg.Key, Fleet: h.cfg.Fleet, Fleets: h.cfg.Fleets,
+		Settings: h.cfg.Settings, Clusters: h.cfg.Clusters, Ledger: h.store, Base: h.history.Base, Publisher: hub.StreamPublisher{Publisher: publisher}, Snapshots: h.snapshots,
+		Announce: edges.Announce, Reporter: hub.NewReporter(sender, h.log), Logger: h.log, Metrics: hub.NewMetrics(h.registry),
+	}
+	if h.shared() {
+		cfg.Leadership = h.replica
+	}
+	if h.lease != nil {
+		if cfg.Fetch, err = h.fetcher(); err != nil {
+			return err
+		}
+	}
+	if h.cfg.Envoy+h.cfg.EnvoyAdmin != "" {
+		if cfg.Validator, err = h.startValidator(ctx, g); err != nil {
+			return err
+		}
+	}
+	h.Hub = hub.New(cfg)
+	h.registry.MustRegister(h.Collector())
+	if datadir.IsRestored(h.data) {
+		h.log.InfoContext(ctx, "the ledger was restored from a backup; waiting for edges to report what they have seen before making decisions", slog.Duration("for", cfg.Listen))
+		g.Go(func() error {
+			if h.Settled(ctx) != nil {
+				return nil //nolint:nilerr // ctx ended
+			}
+			return datadir.UnmarkRestored(h.data)
+		})
+	}
+	asks, err := natsstream.SubscribeReportsAsks(h.conn.Conn, cfg.Reporter.Asked)
+	if err != nil {
+		return err
+	}
+	g.Go(func() error {
+		cfg.Reporter.Run(ctx)
+		_ = asks.Unsubscribe() // the connection ends with the process
+		return nil
+	})
+	if h.lease != nil {
+		g.Go(func() error { return ended(ctx, h.lease.Run(ctx)) })
+	}
+	g.Go(func() error { return h.replica.Run(ctx) })
+	checkpoints := &hub.Checkpoints{Ledger: h.store, Quorum: h.replica, Key: h.cfg.Key, Logger: h.log, Signed: func() {
+		if h.replica.Leading() {
+			h.CheckpointSigned()
+		}
+	}}
+	retention := &hub.Retention{Ledger: h.store, Archive: h.history, Keep: h.cfg.KeepHistory, Logger: h.log}
+	g.Go(func() error { h.collectors.Report(ctx, h.replica); return nil })
+	g.Go(func() error { h.collectors.Reconcile(ctx, h.Hub); return nil })
+	g.Go(func() error { return edges.KeepLive(ctx, h.Hub, h.cfg.Stream.Replicas) })
+	g.Go(func() error { return h.Listen(ctx, h.conn) })
+	g.Go(func() error { h.SendLeft(ctx, h.conn); return nil })
+	g.Go(func() error { h.SendProfiles(ctx, h.conn); return nil })
+	g.Go(func() error { return checkpoints.Run(ctx) })
+	g.Go(func() error { return h.history.Run(ctx) })
+	g.Go(func() error { retention.Run(ctx, h.Hub); return nil })
+	g.Go(func() error { return h.Run(ctx) })
+	h.verifyBehind(ctx, g)
+	stop, err := edges.Subscribe(ctx, h.Hub)
+	if err != nil {
+		return err
+	}
+	g.Go(func() error {
+		<-ctx.Done()
+		return stop()
+	})
+	return nil
+}
+
+// listen returns how long edges are heard first: one asks for the target every
+// federation.AskPeriod, and says what it has seen when nobody answers. One that comes later keeps
+// what it serves, too; but then others may have gone back.
+func (h *hubPart) listen() time.Duration {
+	if !datadir.IsRestored(h.data) || h.cfg.Seen.Ahead != nil && !h.shared() {
+		return 0
+	}
+	return 2 * federation.AskPeriod
+}
+
+// openReplica prepares what keeps the ledger in step with the stream, and with
+// the other replicas where there are any.
+func (h *hubPart) openReplica(publisher *natsstream.Publisher) error {
+	name := h.cfg.Name
+	if name == "" {
+		name = soleReplica
+	}
+	cfg := replica.Config{
+		Name: name, Members: append(slices.Sorted(maps.Keys(h.cfg.Peers)), name), Instance: h.instance,
+		Conn: h.conn, Publisher: publisher, Store: h.store, Hub: h.key(), Stream: h.cfg.Stream,
+		SignStream: func(d ledger.StreamBegunData) (ledger.Record, error) {
+			return hub.SignStream(d, h.store, h.instance, h.cfg.Key)
+		},
+		Peers: h.cfg.Peers, Shared: h.shared(),
+		Follow: natsstream.FollowerOptions{OnGap: h.collectors.Resend, Logger: h.log}, Logger: h.log, Metrics: replica.NewMetrics(h.registry),
+	}
+	if len(h.cfg.Peers) > 0 {
+		h.lease = replica.NewLease(h.conn.Conn, replica.LeaseOptions{
+			Holder: replica.Holder{Replica: name, Instance: h.instance},
+			Key:    h.cfg.Key, Replicas: h.cfg.Stream.Replicas, Logger: h.log,
+		})
+		cfg.Lease = h.lease
+		h.toPeers = &http.Transport{
+			TLSClientConfig: h.cfg.Keeper.ClientTLS(pki.Hub), ForceAttemptHTTP2: true,
+			DialContext:         (&net.Dialer{Timeout: 5 * time.Second}).DialContext,
+			TLSHandshakeTimeout: 5 * time.Second, ResponseHeaderTimeout: 30 * time.Second, IdleConnTimeout: time.Minute,
+			HTTP2: &http.HTTP2Config{SendPingTimeout: 2 * time.Second, PingTimeout: 5 * time.Second},
+		}
+		cfg.Client = &http.Client{Transport: h.toPeers}
+	}
+	var err error
+	h.replica, err = replica.New(cfg)
+	return err
+}
+
+// soleReplica is the name of a hub that is alone.
+const soleReplica = "hub"
+
+// shared reports whether NATS is a server of its own, which others can be on.
+func (h *hubPart) shared() bool { return h.cfg.Keeper != nil }
+
+// fetcher returns what gets a snapshot from another replica's snapshots.
+func (h *hubPart) fetcher() (func(context.Context, projector.Fingerprint) (*projector.Snapshot, error), error) {
+	content, err := console.NewContent(slices.Collect(maps.Values(h.cfg.Peers)), h.cfg.Keeper.ClientTLS(pki.Hub))
+	if err != nil {
+		return nil, err
+	}
+	return content.Snapshot, nil
+}
+
+// check says what a hub's readiness rests on.
+func (h *hubPart) check() console.Check {
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+	defer cancel()
+	var pos uint64
+	err := h.Inspect(ctx, func(i hub.Inside) { pos = uint64(i.State.Position) })
+	return console.Check{Name: "hub", Err: cmp.Or(err, h.replica.Ready()), Detail: fmt.Sprintf("folded up to position %d of %d", pos, h.store.Size())}
+}

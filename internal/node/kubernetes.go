@@ -1,0 +1,128 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"os"
+	"strings"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/chancery-dev/chancery/collector"
+	kubesource "github.com/chancery-dev/chancery/collector/kube"
+	"github.com/chancery-dev/chancery/collector/outbox"
+	"github.com/chancery-dev/chancery/collector/profiles"
+	"github.com/chancery-dev/chancery/collector/status"
+	"github.com/chancery-dev/chancery/internal/kube"
+	"github.com/chancery-dev/chancery/internal/pki/secrets"
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/ledger/natsstream"
+)
+
+// KubeConfig says how the collector of a Kubernetes cluster runs.
+type KubeConfig struct {
+	// Secrets says how Secrets are followed.
+	Secrets string
+	// ShareMiB is the share of each namespace, in MiB a minute. It applies to directories too.
+	ShareMiB int64
+	// NoStatus disables writing the status of objects to the cluster.
+	NoStatus bool
+	// IngressService and IngressAddresses set the address in the status of Ingresses. Without either,
+	// the status is left alone.
+	IngressService   string // NAMESPACE/NAME
+	IngressAddresses []string
+	// NginxConfigMap is the ConfigMap of ingress-nginx, whose protections apply to all Ingresses. It applies to
+	// directories too.
+	NginxConfigMap collector.ConfigMapName
+	// Lease elects the active one of several collectors. "" means none.
+	Lease string // NAMESPACE/NAME
+}
+
+// cluster returns what collects a cluster, and writes into it what became of its
+// objects, until its context ends.
+func (s *collectorPart) cluster(n collector.Normaliser, control <-chan collector.Control) (func(context.Context, *outbox.Box) error, error) {
+	client, err := s.kube(s.cfg.Cluster, s.cfg.Kubeconfig, "collector")
+	if err != nil {
+		return nil, err
+	}
+	options := kubesource.Options{Client: client, Normaliser: n, Secrets: kubesource.SecretAccess(s.cfg.Secrets), Logger: s.log}
+	if s.auditor != nil {
+		options.Auditor = s.auditor
+	}
+	cluster, err := kubesource.NewSource(options)
+	if err != nil {
+		return nil, fmt.Errorf("cluster %s: %w", s.cfg.Cluster.Name, err)
+	}
+	lives := 0
+	lead := func(ctx context.Context, box *outbox.Box) error {
+		if err := s.ownCluster(ctx, client); err != nil {
+			return err
+		}
+		instance := s.instance
+		if lives++; lives > 1 {
+			instance = fmt.Sprintf("%s-%d", s.instance, lives)
+		}
+		findings := &collector.Findings{Source: n.RequireConfigMap(cluster)}
+		g, ctx := errgroup.WithContext(ctx)
+		g.Go(func() error { return s.collect(ctx, instance, findings, box, control) })
+		if !s.cfg.NoStatus {
+			g.Go(func() error { return s.writeStatus(ctx, client, instance, findings.Set) })
+			g.Go(func() error { return profiles.Run(ctx, s.conn, s.cfg.Cluster.Name, client.Dynamic(), s.log) })
+		}
+		return ended(ctx, g.Wait())
+	}
+	if s.cfg.Lease == "" {
+		return lead, nil
+	}
+	namespace, name, _ := strings.Cut(s.cfg.Lease, "/")
+	host, err := os.Hostname()
+	if err != nil {
+		return nil, err
+	}
+	lease := kubesource.Lease{Namespace: namespace, Name: name, Identity: host + "_" + s.instance}
+	return func(ctx context.Context, box *outbox.Box) error {
+		return kubesource.Lead(ctx, client, lease, s.log, func(ctx context.Context) error { return lead(ctx, box) })
+	}, nil
+}
+
+// ownCluster refuses a cluster that the credentials were not issued for: a copy would replace the objects of the
+// original.
+func (s *collectorPart) ownCluster(ctx context.Context, client *kube.Client) error {
+	if s.cfg.UID == "" {
+		return nil
+	}
+	uid, err := secrets.UIDOf(ctx, client.Dynamic())
+	if err == nil && uid != s.cfg.UID {
+		err = fmt.Errorf("the credentials belong to another cluster, %s: its namespace kube-system has the UID %s, and here it is %s. Delete the Secrets that were copied from there, and join with another name",
+			s.cfg.Cluster.Name, s.cfg.UID, uid)
+	}
+	return err
+}
+
+// writeStatus writes into the cluster what the hub says of its objects.
+func (s *collectorPart) writeStatus(ctx context.Context, client *kube.Client, instance string, findings func([]ledger.ClusterFinding)) error {
+	cluster := s.cfg.Cluster.Name
+	w, err := status.New(status.Config{
+		Cluster: cluster, Client: client.Config(), Namespace: OwnNamespace(), Instance: instance,
+		Ingress:    status.IngressAddress{Service: s.cfg.IngressService, Addresses: s.cfg.IngressAddresses, Client: client},
+		OnFindings: findings, Logger: s.log, Metrics: s.written(),
+	})
+	if err != nil {
+		return err
+	}
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error { return w.Run(ctx) })
+	g.Go(func() error {
+		return natsstream.FollowReports(ctx, s.conn.Conn, cluster, func(set natsstream.ReportSet) {
+			statuses, err := status.Decode(set.Items)
+			if err != nil {
+				s.log.WarnContext(ctx, "cannot decode some of the hub's object statuses", slog.String("cluster", string(cluster)), slog.Any("err", err))
+			}
+			w.Handle(set.Full, statuses)
+		}, func(err error) {
+			s.log.WarnContext(ctx, "cannot decode a report from the hub", slog.String("cluster", string(cluster)), slog.Any("err", err))
+		})
+	})
+	return ended(ctx, g.Wait())
+}
