@@ -77,13 +77,6 @@ func TestCopiesOfObjects(t *testing.T) {
 func TestLargeFilesDelayNoOthers(t *testing.T) {
 	const large = 12
 	root := t.TempDir()
-	write := func(name string, size int) {
-		text := fmt.Sprintf("{apiVersion: v1, kind: Service, metadata: {name: %s}, spec: {note: %s}}", name, strings.Repeat("x", size))
-		put(t, filepath.Join(root, ".new"), text)
-		if err := os.Rename(filepath.Join(root, ".new"), filepath.Join(root, name+".yaml")); err != nil {
-			t.Fatal(err)
-		}
-	}
 	ctx, cancel := context.WithCancel(t.Context())
 	busy, names, ended := make(chan struct{}), make(chan string, 2*large), make(chan error, 1)
 	go func() {
@@ -99,9 +92,9 @@ func TestLargeFilesDelayNoOthers(t *testing.T) {
 	}()
 	<-busy
 	for i := range large {
-		write(fmt.Sprint("large-", i), 600<<10)
+		replace(t, root, fmt.Sprint("large-", i), 600<<10)
 	}
-	write("small", 1)
+	replace(t, root, "small", 1)
 	busy <- struct{}{}
 	for i := range large + 1 {
 		if name := <-names; name == "small" && i > large/2 {
@@ -111,5 +104,46 @@ func TestLargeFilesDelayNoOthers(t *testing.T) {
 	cancel()
 	if err := <-ended; err != nil {
 		t.Error(err)
+	}
+}
+
+// TestARescanLeavesLargeFilesTheirTurn rescans all the time while large files wait to be read.
+func TestARescanLeavesLargeFilesTheirTurn(t *testing.T) {
+	const large = 12
+	root := t.TempDir()
+	ctx, cancel := context.WithCancel(t.Context())
+	changes, ended := make(chan dir.Change), make(chan error, 1)
+	proceed := make(chan struct{})
+	go func() {
+		ended <- dir.Watch(ctx, root, dir.Timing{Rescan: time.Millisecond}, anyKind, func(c dir.Change) {
+			changes <- c
+			<-proceed
+		})
+	}()
+	<-changes
+	for i := range large {
+		replace(t, root, fmt.Sprint("large-", i), 600<<10)
+	}
+	close(proceed)
+	for read := 0; read < large; {
+		c := <-changes
+		read += len(c.Put)
+		if len(c.Put) > large/2 {
+			t.Errorf("%d large files were read at once", len(c.Put))
+		}
+	}
+	cancel()
+	if err := <-ended; err != nil {
+		t.Error(err)
+	}
+}
+
+// replace renames a file with a Service of about the size, in bytes, into place.
+func replace(t *testing.T, root, name string, size int) {
+	t.Helper()
+	text := fmt.Sprintf("{apiVersion: v1, kind: Service, metadata: {name: %s}, spec: {note: %s}}", name, strings.Repeat("x", size))
+	put(t, filepath.Join(root, ".new"), text)
+	if err := os.Rename(filepath.Join(root, ".new"), filepath.Join(root, name+".yaml")); err != nil {
+		t.Fatal(err)
 	}
 }

@@ -58,8 +58,8 @@ func newScanner(root string, keep filter) *scanner {
 	}
 }
 
-// rescan looks at the whole directory. It reads files whose stamp has changed.
-func (s *scanner) rescan() {
+// rescan looks at the whole directory. It reads files whose stamp has changed, except those to skip.
+func (s *scanner) rescan(skip func(name string) bool) {
 	s.stale = true
 	base, err := filepath.EvalSymlinks(s.root)
 	if err == nil {
@@ -92,6 +92,9 @@ func (s *scanner) rescan() {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(l.files)) {
+		if skip(name) {
+			continue
+		}
 		if f := s.files[name]; f == nil || f.unread != "" || f.stamp != l.files[name] || f.stamp == (stamp{}) {
 			s.readFile(name)
 		}

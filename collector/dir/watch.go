@@ -61,7 +61,7 @@ type Contents struct {
 // the path cannot be read at all.
 func Read(root string) (Contents, error) {
 	s := newScanner(root, everything)
-	s.rescan()
+	s.rescan(func(string) bool { return false })
 	if s.badRoot != "" {
 		return Contents{}, fmt.Errorf("directory %s %s", root, strings.TrimSuffix(s.badRoot, "; what was there stays as it was"))
 	}
@@ -144,7 +144,7 @@ func (w *watcher) run(ctx context.Context) error {
 	defer rescan.Stop()
 	wake := time.NewTimer(time.Hour)
 	defer wake.Stop()
-	w.lookAround()
+	w.lookAround(nil)
 	w.flush(false)
 	for {
 		wake.Reset(w.untilNext())
@@ -158,31 +158,37 @@ func (w *watcher) run(ctx context.Context) error {
 			w.onEvents(e)
 		case err, ok := <-w.notify.Errors:
 			if ok && err != nil {
-				w.lookAround() // events were lost
+				w.lookAround(nil) // events were lost
 			}
 		case <-rescan.C:
-			w.lookAround()
+			w.catchUp()
+			w.lookAround(w.writes)
 		case <-wake.C:
-			if len(w.notify.Events) > 0 { // a small file may have changed behind the large ones
-				w.onEvents(<-w.notify.Events)
-			}
+			w.catchUp() // a small file may have changed behind the large ones
 		}
 		now := time.Now()
 		w.readDue(now)
 		believe := w.removal != nil && !now.Before(w.removal.at)
 		if believe {
 			w.removal = nil
-			w.lookAround()
+			w.lookAround(nil)
 		}
 		w.flush(believe)
 	}
 }
 
-// maxRoundBytes is how much is read before the changes are emitted and new events are looked at.
-const maxRoundBytes = 1 << 20
+// catchUp takes the events that are waiting, if there are any.
+func (w *watcher) catchUp() {
+	if len(w.notify.Events) > 0 {
+		w.onEvents(<-w.notify.Events)
+	}
+}
 
-// readDue reads the files that are no longer being written, the smallest first, so that large ones do not
-// delay others. Those that do not fit into the round stay due; the next rescan reads them at the latest.
+// maxRoundBytes is how much of small files is read before the changes are emitted and new events are looked at.
+const maxRoundBytes = 512 << 10
+
+// readDue reads some of the files that are no longer being written: the smallest, so that large ones do not
+// delay them, and the one that has waited longest, so that each is read in the end. The others stay due.
 func (w *watcher) readDue(now time.Time) {
 	sizes := map[string]int64{}
 	for name, d := range w.writes {
@@ -194,12 +200,17 @@ func (w *watcher) readDue(now time.Time) {
 			sizes[name] = info.Size()
 		}
 	}
+	if len(sizes) == 0 {
+		return
+	}
 	bySize := func(a, b string) int { return cmp.Or(cmp.Compare(sizes[a], sizes[b]), strings.Compare(a, b)) }
+	due := slices.SortedFunc(maps.Keys(sizes), bySize)
+	oldest := slices.MinFunc(due, func(a, b string) int { return w.writes[a].at.Compare(w.writes[b].at) })
 	var total int64
-	for i, name := range slices.SortedFunc(maps.Keys(sizes), bySize) {
+	for _, name := range due {
 		total += sizes[name]
-		if i > 0 && total > maxRoundBytes {
-			return
+		if total > maxRoundBytes && name != oldest {
+			continue
 		}
 		delete(w.writes, name)
 		if !w.readFile(name) {
@@ -220,10 +231,10 @@ func (w *watcher) untilNext() time.Duration {
 }
 
 // lookAround rescans, and watches the directories that there now are. A directory is listed after its watch began,
-// so that nothing in it is missed.
-func (w *watcher) lookAround() {
+// so that nothing in it is missed. The files in queued are left to readDue.
+func (w *watcher) lookAround(queued map[string]*deadline) {
 	for range 8 { // while directories come
-		w.rescan()
+		w.rescan(func(name string) bool { return queued[name] != nil })
 		added := w.follow()
 		if !added {
 			return
@@ -285,10 +296,12 @@ func (w *watcher) onEvents(e fsnotify.Event) {
 	}
 	now := time.Now()
 	for name := range whole {
-		w.writes[name] = &deadline{at: now, last: now}
+		if d := w.writes[name]; d == nil || d.at.After(now) {
+			w.writes[name] = &deadline{at: now, last: now}
+		}
 	}
 	if rescan {
-		w.lookAround()
+		w.lookAround(nil)
 	}
 }
 
@@ -327,6 +340,9 @@ func (w *watcher) onEvent(e fsnotify.Event, whole map[string]bool) (rescan bool)
 		whole[name] = true
 	default:
 		delete(whole, name)
+	}
+	if whole[name] && w.writes[name] != nil {
+		return false // it keeps its turn
 	}
 	w.writes[name] = extend(w.writes[name], now, w.Write, w.Ceiling)
 	return false
