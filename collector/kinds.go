@@ -47,6 +47,11 @@ func Kinds() []GroupKind {
 	for _, k := range getambassador.Kinds() {
 		kinds = append(kinds, GroupKind{ambassadorGroup, k})
 	}
+	for _, group := range []string{ambassadorGroup, getambassador.GatewayGroup} {
+		for _, k := range getambassador.PolicyKinds(group) {
+			kinds = append(kinds, GroupKind{group, k})
+		}
+	}
 	for _, k := range []string{
 		"BackendTLSPolicy", "GRPCRoute", "Gateway", "GatewayClass", "HTTPRoute", "ListenerSet", "ReferenceGrant",
 		"TCPRoute", "TLSRoute", "UDPRoute",

@@ -16,15 +16,13 @@ func (e KindError) Error() string { return string(e) }
 
 // edgeStack has Ambassador Edge Stack's own kinds, with what to use in their place.
 var edgeStack = map[string]string{
-	"Filter":                       "requests pass without it: use an AuthService with a service that does the same",
-	"FilterPolicy":                 "requests pass without its filters: use an AuthService, and bypass_auth in the Mappings that need none",
-	"RateLimit":                    "nothing is limited by it: use a RateLimitService, and labels in the Mappings",
-	"WebApplicationFirewall":       "requests pass without it: use an AuthService with a service that does the same",
-	"WebApplicationFirewallPolicy": "requests pass without it: use an AuthService with a service that does the same",
-	"Project":                      "use a Mapping to the project's Service",
-	"ProjectController":            "use Mappings to the projects' Services",
-	"ProjectRevision":              "use a Mapping to the revision's Service",
-	"AmbassadorInstallation":       "it is for Ambassador's operator: start chancery serve, or see examples/kubernetes",
+	"Filter":                 "the requests that a FilterPolicy gives it are refused: use an AuthService with a service that does the same",
+	"RateLimit":              "nothing is limited by it: use a RateLimitService, and labels in the Mappings",
+	"WebApplicationFirewall": "the requests that a policy gives it are refused: use an AuthService with a service that does the same",
+	"Project":                "use a Mapping to the project's Service",
+	"ProjectController":      "use Mappings to the projects' Services",
+	"ProjectRevision":        "use a Mapping to the revision's Service",
+	"AmbassadorInstallation": "it is for Ambassador's operator: start chancery serve, or see examples/kubernetes",
 }
 
 // unread returns a KindError for an object of a kind that is not collected and looks like one that is:

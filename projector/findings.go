@@ -65,6 +65,7 @@ const (
 	CodePlatform         Code = "CHY2013"
 	CodeCostly           Code = "CHY2014"
 	CodeUnproved         Code = "CHY2015"
+	CodeUnusedContext    Code = "CHY2016"
 	CodeClosed           Code = "CHY2019"
 	CodeGroup            Code = "CHY3001"
 	CodeWeights          Code = "CHY3002"
@@ -138,6 +139,7 @@ var Codes = []CodeInfo{
 	{CodePlatform, "a resource applies to all namespaces and is not in a platform namespace", "create it in a platform namespace, or name its namespace with --platform-namespace"},
 	{CodeCostly, "hostnames with wildcards make changes expensive for Envoys", "prefer exact hostnames for what changes often"},
 	{CodeUnproved, "Envoy accepted a hostname, but does not answer for it", "make the TLS versions, cipher suites and curves fit the certificate"},
+	{CodeUnusedContext, "a TLSContext requires client certificates, but the Host of its hostname does not", "name the TLSContext in the Host's tlsContext"},
 	{CodeClosed, "requests are refused, because a protection is not in force", "mend the protection, or remove it"},
 	{CodeGroup, "the Mapping conflicts with its group", "make the Mappings of one match agree, or give them different matches"},
 	{CodeWeights, "the weights of a group do not add up", "keep the sum of the weights at 100 or below"},

@@ -16,7 +16,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: {name: chancery-collector}
 rules:
-- apiGroups: [getambassador.io]
+- apiGroups: [getambassador.io, gateway.getambassador.io]
   resources: ["*"]
   verbs: [list, watch]
 - apiGroups: [gateway.networking.k8s.io]

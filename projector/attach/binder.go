@@ -59,7 +59,7 @@ func New(c compile.Stages, reader Reader) *Binder {
 	rivals := newRivals(e, b.hosts, b.groups)
 	attachments := newAttachments(e, b.platform, b.hosts, spreads, rivals)
 	tcp := newTCP(e, b.units, b.platform, b.hosts, rivals, attachments)
-	guards := newGuards(e, b.units, b.groups)
+	guards := newGuards(e, b.units, b.platform, b.hosts, b.groups, tcp)
 	newVhosts(vhosts{
 		env: e, platform: b.platform, hosts: b.hosts, groups: b.groups,
 		spreads: spreads, rivals: rivals, attachments: attachments, tcp: tcp, guards: guards,

@@ -7,20 +7,20 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/compile/bound"
 	"github.com/chancery-dev/chancery/projector/internal/incr"
-	"github.com/chancery-dev/chancery/projector/ir"
 	"github.com/chancery-dev/chancery/projector/routing"
 	"github.com/chancery-dev/chancery/projector/tenancy"
 )
 
-// bindChain decides whose certificate a server name has, and puts its chain. It returns the Hosts that may be served on it.
-func (vh *vhosts) bindChain(k bound.ChainKey, es []*attachment) (served []*attachment) {
+// bindChain decides whose certificate a server name has, and puts its chain. It returns the Hosts that may be served on it,
+// and the guards of those whose client certificates it does not ask for.
+func (vh *vhosts) bindChain(k bound.ChainKey, es []*attachment) (served []*attachment, overridden []*guard) {
 	if tcp, ok := vh.tcp.tcpChains.Get(k); ok {
 		for _, e := range es {
 			if !e.Value.Host.Implied {
 				vh.tcpTakes(k, e.Value.Host, tcp)
 			}
 		}
-		return nil
+		return nil, nil
 	}
 	cluster := vh.ownerOf(es)
 	var winner *routing.Host
@@ -45,8 +45,31 @@ func (vh *vhosts) bindChain(k bound.ChainKey, es []*attachment) (served []*attac
 		}
 	}
 	h := vh.presented(k, vh.withInlineCertificates(winner, served))
-	vh.out.PutChain(k, bound.Chain{TLS: h.TLS, Manager: string(cluster), Owners: []unitID{incr.Intern(h.Key)}}, h.Secrets)
-	return served
+	chain := bound.Chain{TLS: h.TLS, Manager: string(cluster), Owners: []unitID{incr.Intern(h.Key)}}
+	if routing.IsGlob(h.Hostname) && bound.Multiplexes(k, h.TLS) {
+		chain.Elsewhere = vh.servedElsewhere(k, h)
+	}
+	vh.out.PutChain(k, chain, h.Secrets)
+	return served, vh.guards.overriddenBy(h, es)
+}
+
+// servedElsewhere returns the hostnames below a wildcard that have chains of their own, with routes that the Host with the
+// wildcard may lack.
+func (vh *vhosts) servedElsewhere(k bound.ChainKey, wide *routing.Host) (hostnames []string) {
+	w := vh.tenants.In(wide.Key.Object.Cluster)
+	owner := w.Owner(wide)
+	for _, e := range vh.hosts.hostsAll.Bucket(w.Cluster) {
+		h := e.Value
+		if h.TLS == nil || h.Hostname == wide.Hostname || !routing.Within(h.Hostname, wide.Hostname) {
+			continue
+		}
+		selects := wide.Selector != nil || h.Selector != nil || wide.Inline && !h.Inline
+		if (selects || owner != "" && owner != w.Owner(h)) && vh.attachments.beside(k, h) {
+			hostnames = append(hostnames, h.Hostname)
+		}
+	}
+	slices.Sort(hostnames)
+	return slices.Compact(hostnames)
 }
 
 // presented returns a Host with the TLS settings of its chain. They stay as they are where others are served
@@ -85,48 +108,4 @@ func (vh *vhosts) tcpTakes(k bound.ChainKey, h *routing.Host, g *routing.TCPGrou
 		Code: projector.CodePortShared, Severity: projector.Warning, Path: "spec.hostname", Other: &g.First.Object,
 		Message: fmt.Sprintf("%s takes the TLS connections for %q on port %d: the %s is not served to them", g.First, k.ServerName, g.Bound.Port, h.Key.Kind),
 	})
-}
-
-// misdirected is the status that makes a client open another connection (RFC 9110, 15.5.20).
-const misdirected = 421
-
-// refuseUnverified has a Host with a wildcard refuse the requests for which somebody else's Host requires
-// a client certificate. Clients choose the server name, so they could avoid the check otherwise. It does
-// not matter whether that Host is served: who keeps it out must not switch its protection off.
-func (vh *vhosts) refuseUnverified(k bound.HostKey, wide *routing.Host, r *routed) {
-	w := vh.tenants.In(wide.Key.Object.Cluster)
-	if !routing.IsGlob(wide.Hostname) || w.Settings().Open {
-		return
-	}
-	founder := func(h *routing.Host) bool { return w.Standing(h.Key.Object, routing.HostClaim(h.Hostname)).Founder() }
-	guards := map[string][]*routing.Host{} // by hostname
-	for _, e := range vh.hosts.hostsRequiring.Bucket(w.Cluster) {
-		switch h := e.Value; {
-		case routing.Within(wide.Hostname, h.Hostname): // see presented
-		case w.Owner(h) == w.Owner(wide), founder(h) && founder(wide): // Emissary's rules apply
-		case k.Chain.TLS || h.Action != routing.ActionRoute:
-			guards[h.Hostname] = append(guards[h.Hostname], h)
-		}
-	}
-	if len(guards) == 0 {
-		return
-	}
-	for i, g := range r.groups {
-		protects := func(h *routing.Host) bool {
-			owner := w.Owner(h)
-			return (owner == g.Route.Tenant || owner == "" && g.Route.Tenant != w.Owner(wide)) && h.Takes(&g.Group)
-		}
-		guarded := func(name string) bool { return slices.ContainsFunc(guards[name], protects) }
-		if g.ACME || g.Route.Host == "" || !slices.ContainsFunc(routing.Above(g.Route.Host), guarded) {
-			continue
-		}
-		refused := vh.groups.derive(g, "unverified")
-		for i, route := range refused.Routes {
-			refused.Routes[i] = ir.Route{
-				Name: route.Name, Match: route.Match, Metadata: route.Metadata, DisableAuth: true,
-				Action: ir.Action{Direct: &ir.Direct{Status: misdirected, Body: "this host requires a client certificate\n"}},
-			}
-		}
-		r.groups[i] = r.like(refused, g)
-	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/compile/bound"
 	"github.com/chancery-dev/chancery/projector/internal/incr"
 	"github.com/chancery-dev/chancery/projector/ir"
 	"github.com/chancery-dev/chancery/projector/routing"
@@ -24,11 +25,14 @@ import (
 // guards has the guards that are closed.
 type guards struct {
 	*env
+	hosts  *hosts
 	groups *groups
+	tcp    *tcp
 
 	closed      *incr.Table[guardKey, []*guard]
 	closedIn    *incr.Index[ledger.ClusterName, guardKey, []*guard]
-	closedNamed *incr.Index[named, guardKey, []*guard] // by hostname; "" has those with a wildcard
+	closedNamed *incr.Index[named, guardKey, []*guard]        // by hostname; "" has those with a wildcard
+	verifiedTCP *incr.Index[named, tcpKey, *routing.TCPGroup] // that require a client certificate, by hostname
 }
 
 // guardKey identifies a unit with RoleGuard. Different rules may put one for the same resource.
@@ -47,12 +51,22 @@ type guard struct {
 	founder  bool // the tenant has protected the hostname since the cluster was first read
 }
 
-func newGuards(e *env, units *units, groups *groups) *guards {
-	gd := &guards{env: e, groups: groups, closed: incr.NewTable[guardKey](e.g, "closed guards", incr.DeepEqual[[]*guard])}
-	byKey := func(a, b *incr.Entry[guardKey, []*guard]) int { // guards.on sorts by what results may depend on
-		return cmp.Or(a.Key.unit.Compare(b.Key.unit), cmp.Compare(a.Key.node, b.Key.node), a.Key.n-b.Key.n)
+// byGuardKey orders rows. Results must not depend on the order of nodes, so guards.on sorts again.
+func byGuardKey[V any](a, b *incr.Entry[guardKey, V]) int {
+	return cmp.Or(a.Key.unit.Compare(b.Key.unit), cmp.Compare(a.Key.node, b.Key.node), a.Key.n-b.Key.n)
+}
+
+func newGuards(e *env, units *units, platform *platform, hosts *hosts, groups *groups, tcp *tcp) *guards {
+	gd := &guards{
+		env: e, hosts: hosts, groups: groups, tcp: tcp,
+		closed: incr.NewTable[guardKey](e.g, "closed guards", incr.DeepEqual[[]*guard]),
 	}
-	gd.closedIn = incr.IndexBy(gd.closed, func(k guardKey, _ []*guard) ledger.ClusterName { return k.unit.Object.Cluster }, byKey)
+	gd.verifiedTCP = incr.IndexSome(tcp.tcpGroups,
+		func(k tcpKey, g *routing.TCPGroup) (named, bool) {
+			return named{k.cluster, g.Host}, requiresCertificate(g.TLS)
+		},
+		func(a, b *incr.Entry[tcpKey, *routing.TCPGroup]) int { return a.Key.chain.Compare(b.Key.chain) })
+	gd.closedIn = incr.IndexBy(gd.closed, func(k guardKey, _ []*guard) ledger.ClusterName { return k.unit.Object.Cluster }, byGuardKey)
 	gd.closedNamed = incr.NewIndex(gd.closed, func(into []named, k guardKey, guards []*guard) []named {
 		for _, g := range guards {
 			if n := (named{k.unit.Object.Cluster, exactOnly(g.Hostname)}); !slices.Contains(into, n) {
@@ -60,9 +74,15 @@ func newGuards(e *env, units *units, groups *groups) *guards {
 			}
 		}
 		return into
-	}, byKey)
+	}, byGuardKey)
 
 	incr.Each(units.guardUnits, "guard", gd.readGuards).Recover(func(k guardKey, recovered any) { e.reports.Panicked(k.unit, recovered) })
+	incr.Each(platform.contexts, "unused context", gd.closeUnused)
+	incr.Each(tcp.tcpChains, "bind tcp chain", func(k bound.ChainKey, g *routing.TCPGroup) {
+		if !gd.refusesTCP(g) {
+			tcp.bindTCP(k, g)
+		}
+	})
 	return gd
 }
 
@@ -87,28 +107,46 @@ func (us *units) putGuard(u routing.Unit) {
 		k.n++
 	}
 	us.guardUnits.Put(k, u)
+	if u.Replaces(routing.RoleTLS) {
+		us.unusableTLS.Put(k, struct{}{})
+	}
 }
 
-// readGuards reads a unit with RoleGuard, and says which requests are refused.
+// readGuards reads a unit with RoleGuard.
 func (gd *guards) readGuards(k guardKey, u routing.Unit) {
+	read, found, _ := part[[]routing.Guard](gd.world(u.Key.Object.Cluster), u, nil)
+	gd.reports.Add(u.Key, found...)
+	if slices.ContainsFunc(read, isInsecure) {
+		if _, awaiting := gd.hosts.admitted.Get(incr.Intern(u.Key)); awaiting { // it is served in cleartext, by its own rules
+			read = slices.DeleteFunc(slices.Clone(read), isInsecure)
+		}
+	}
+	if len(read) > 0 {
+		claims, _ := u.Resource.Claims(u)
+		gd.closed.Put(k, gd.withRights(u, claims, read...))
+	}
+}
+
+func isInsecure(g routing.Guard) bool { return g.Insecure }
+
+// withRights gives the guards of a unit the rights of its tenant and its claims, and says which requests they refuse.
+func (gd *guards) withRights(u routing.Unit, claims []string, guards ...routing.Guard) []*guard {
 	o := u.Key.Object
 	w := gd.tenants.In(o.Cluster)
-	read, found, _ := part[[]routing.Guard](gd.world(o.Cluster), u, nil)
-	gd.reports.Add(u.Key, found...)
-	if len(read) == 0 {
-		return
-	}
-	claims, _ := u.Resource.Claims(u)
-	closed := make([]*guard, len(read))
-	for i, r := range read {
-		g := &guard{Guard: r, by: u.Key, tenant: w.Tenant(o.Namespace), platform: u.ByOperator || w.Platform(o.Namespace)}
+	closed := make([]*guard, len(guards))
+	for i, r := range guards {
+		g := &guard{Guard: r, by: u.Key, tenant: w.Tenant(o.Namespace), platform: u.ByOperator || w.SpeaksForAll(u)}
 		for _, claim := range []string{routing.HostClaim(r.Hostname), routing.GuardClaim(r.Hostname)} {
 			g.founder = g.founder || slices.Contains(claims, claim) && w.Standing(o, claim).Founder()
 		}
 		closed[i] = g
-		gd.reports.Reject(u.Key, projector.Finding{Code: projector.CodeClosed, Severity: projector.Error, Message: g.describe()})
+		message := g.describe()
+		if !g.platform && !g.founder && !w.Settings().Open {
+			message += " on the routes of namespace " + g.tenant
+		}
+		gd.reports.Reject(u.Key, projector.Finding{Code: projector.CodeClosed, Severity: projector.Error, Message: message + g.Remedy})
 	}
-	gd.closed.Put(k, closed)
+	return closed
 }
 
 // describe says which requests a guard refuses.
@@ -120,31 +158,44 @@ func (g *guard) describe() string {
 			where = fmt.Sprintf("%q of every hostname", g.Path)
 		}
 	}
+	if g.Unverified {
+		where += " on Hosts that require no client certificate"
+	}
 	switch {
 	case g.Insecure:
 		return fmt.Sprintf("a protection is not in force (%s), so insecure requests for %s are redirected to HTTPS", g.Protection, where)
+	case g.TLS:
+		return fmt.Sprintf("a protection is not in force (%s), so requests over TLS for %s answer 503", g.Protection, where)
 	case g.Path != "":
 		return fmt.Sprintf("a protection is not in force (%s), so requests for %s, and for paths that could be another spelling of it, answer 503", g.Protection, where)
 	}
 	return fmt.Sprintf("a protection is not in force (%s), so requests for %s answer 503", g.Protection, where)
 }
 
-// on returns the closed guards of a cluster that concern a Host: those with an exact hostname by that, and the others by "".
-func (gd *guards) on(cluster ledger.ClusterName, h *routing.Host) (byHostname map[string][]*guard) {
+// overlapping returns the closed guards of a cluster whose hostnames overlap with one, in no particular order.
+func (gd *guards) overlapping(cluster ledger.ClusterName, hostname string) (all []*guard) {
 	var es []*incr.Entry[guardKey, []*guard]
-	if routing.IsGlob(h.Hostname) {
+	if routing.IsGlob(hostname) {
 		es = gd.closedIn.Bucket(cluster)
 	} else {
-		es = slices.Concat(gd.closedNamed.Bucket(named{cluster, h.Hostname}), gd.closedNamed.Bucket(named{cluster: cluster}))
+		es = slices.Concat(gd.closedNamed.Bucket(named{cluster, hostname}), gd.closedNamed.Bucket(named{cluster: cluster}))
 	}
-	var all []*guard
 	for _, e := range es {
 		for _, g := range e.Value {
-			if routing.GlobsOverlap(g.Hostname, h.Hostname) && (!g.Fallback || routing.Within(g.Hostname, h.Hostname)) {
+			if routing.GlobsOverlap(g.Hostname, hostname) {
 				all = append(all, g)
 			}
 		}
 	}
+	return all
+}
+
+// on returns the closed guards of a cluster that concern the Host: those with an exact hostname by that, and the others by "".
+func (c *closing) on(cluster ledger.ClusterName) (byHostname map[string][]*guard) {
+	all := slices.DeleteFunc(c.overlapping(cluster, c.host.Hostname), func(g *guard) bool {
+		return g.Fallback && !routing.Within(g.Hostname, c.host.Hostname) || g.TLS && !c.tls || g.Unverified && requiresCertificate(c.host.TLS)
+	})
+	all = append(all, c.overridden...)
 	if len(all) == 0 {
 		return nil
 	}
@@ -158,10 +209,10 @@ func (gd *guards) on(cluster ledger.ClusterName, h *routing.Host) (byHostname ma
 	return byHostname
 }
 
-// mayClose reports whether a guard's tenant has the right to refuse the requests of a group. It has for its own groups,
+// mayClose reports whether a guard's tenant has the right to refuse the requests of a tenant's route. It has for its own routes,
 // and as a founder for those of other founders. The platform has for all.
-func (g *guard) mayClose(of *group) bool {
-	return g.tenant == of.Route.Tenant || g.platform || g.founder && of.Route.Founder
+func (g *guard) mayClose(tenant string, founder bool) bool {
+	return g.tenant == tenant || g.platform || g.founder && founder
 }
 
 // meets reports whether a group can get requests for the hostnames of a guard.
@@ -175,7 +226,7 @@ func (g *guard) meets(of *group) bool {
 func (g *guard) meetsPath(of *group) bool {
 	guarded, path := strings.ToLower(g.Path), strings.ToLower(of.Route.Path)
 	wider := !routing.Within(cmp.Or(of.Route.Host, "*"), g.Hostname)
-	return strings.HasPrefix(guarded, path) || wider && strings.HasPrefix(path, strings.TrimSuffix(guarded, "/"))
+	return strings.HasPrefix(guarded, path) || (wider || g.Subpaths) && strings.HasPrefix(path, strings.TrimSuffix(guarded, "/"))
 }
 
 // maxNarrowed is how many groups of a virtual host lose only the requests of one guard. Further ones lose all, so that the
@@ -183,8 +234,8 @@ func (g *guard) meetsPath(of *group) bool {
 const maxNarrowed = 16
 
 // refuseGuarded puts routes that refuse the requests of closed guards before the groups that would forward them.
-func (vh *vhosts) refuseGuarded(h *routing.Host, r *routed) {
-	c := closing{guards: vh.guards, host: h}
+func (vh *vhosts) refuseGuarded(a routing.Attachment, r *routed) {
+	c := closing{guards: vh.guards, host: a.Host, tls: a.TLS, overridden: r.overridden}
 	out := make([]*group, 0, len(r.groups))
 	for _, g := range r.groups {
 		for _, refusing := range c.before(g) {
@@ -198,7 +249,9 @@ func (vh *vhosts) refuseGuarded(h *routing.Host, r *routed) {
 // closing is the work of refuseGuarded on one virtual host.
 type closing struct {
 	*guards
-	host *routing.Host
+	host       *routing.Host
+	tls        bool
+	overridden []*guard // see routed
 
 	cluster    ledger.ClusterName // of the last group
 	byHostname map[string][]*guard
@@ -208,7 +261,7 @@ type closing struct {
 // candidates returns the guards that may concern a group.
 func (c *closing) candidates(g *group) []*guard {
 	if g.Cluster != c.cluster {
-		c.cluster, c.byHostname = g.Cluster, c.on(g.Cluster, c.host)
+		c.cluster, c.byHostname = g.Cluster, c.on(g.Cluster)
 	}
 	if c.byHostname == nil {
 		return nil
@@ -226,7 +279,7 @@ func (c *closing) candidates(g *group) []*guard {
 // concerning returns the guards that concern a group, by the hostname to which they limit it; "" is for no limit.
 func (c *closing) concerning(g *group) (byHostname map[string][]*guard) {
 	for _, candidate := range c.candidates(g) {
-		if !candidate.meets(g) || !candidate.mayClose(g) && !c.tenants.Settings().Open {
+		if !candidate.meets(g) || !candidate.mayClose(g.Route.Tenant, g.Route.Founder) && !c.tenants.Settings().Open {
 			continue
 		}
 		if byHostname == nil {

@@ -125,9 +125,13 @@ func (gs *groups) release() {
 }
 
 func (gs *groups) putRule(k routing.UnitKey, row unitRow) {
-	o := gs.chooseRule(gs.units.unit(k, row))
+	u := gs.units.unit(k, row)
+	o := gs.chooseRule(u)
 	gs.reports.Add(k, o.Found...)
 	gs.reports.Set(k.Object, o.State)
+	if !o.OK {
+		gs.units.close(u)
+	}
 	if o.OK && !gs.tenants.RuleTrespasses(o.Value) {
 		rule := &transient[routing.Rule]{o.Value}
 		gs.transientRules = append(gs.transientRules, rule)

@@ -97,38 +97,31 @@ func newPlatform(e *env, units *units) *platform {
 
 // readDefaults reads the one resource that sets the defaults of a cluster.
 func (pl *platform) readDefaults(cluster ledger.ClusterName) {
-	var first *routing.UnitKey
-	for _, e := range pl.units.modulesOf.Bucket(cluster) {
-		if first != nil {
-			other := first.Object
-			pl.reports.Reject(e.Key, projector.Finding{
-				Code: projector.CodeDuplicate, Severity: projector.Error, Other: &other,
-				Message: fmt.Sprintf("%s is the Module of this cluster; this one is ignored: remove one of the two", first),
-			})
-			continue
-		}
-		key := e.Key
-		first = &key
-		// A Module with faults is replaced by its last good version; without
-		// one, what can be read of it counts.
-		var partly *routing.Defaults
-		mod, ok := read(pl.units, e.Value, func(w world, u routing.Unit) (*routing.Defaults, []projector.Finding, bool) {
-			m, found, _ := part[*routing.Defaults](w, u, nil)
-			if err := bound.TryHTTP(m.HTTP, m.Before...); err != nil {
-				found = append(found, bound.Unwritable(err))
-				m.HTTP, m.Before = pl.builtin.HTTP, nil
-			}
-			if partly == nil {
-				partly = m
-			}
-			return m, found, !slices.ContainsFunc(found, func(f projector.Finding) bool { return f.Severity == projector.Error })
+	es := pl.units.modulesOf.Bucket(cluster)
+	first := es[0].Value
+	for _, e := range es[1:] {
+		pl.reports.Reject(e.Key, projector.Finding{
+			Code: projector.CodeDuplicate, Severity: projector.Error, Other: &first.Key.Object,
+			Message: fmt.Sprintf("%s is the Module of this cluster; this one is ignored: remove one of the two", first.Key),
 		})
-		if !ok {
-			mod = partly
+		pl.units.close(e.Value)
+	}
+	// A Module with faults is replaced by its last good version. Without one, what can be read of it counts.
+	o := choose(pl.units, first, func(w world, u routing.Unit) (*routing.Defaults, []projector.Finding, bool) {
+		m, found, ok := part[*routing.Defaults](w, u, nil)
+		if err := bound.TryHTTP(m.HTTP, m.Before...); err != nil {
+			m.HTTP, m.Before, m.Protected = pl.builtin.HTTP, nil, false
+			return m, append(found, bound.Unwritable(err)), false
 		}
-		if mod == nil {
-			continue
-		}
+		return m, found, ok
+	})
+	pl.reports.Add(first.Key, o.Found...)
+	pl.reports.Set(first.Key.Object, o.State)
+	mod := o.Value
+	if mod == nil || !mod.Protected {
+		pl.units.close(first)
+	}
+	if mod != nil {
 		pl.ruleDefaults.Put(cluster, mod.Rules)
 		pl.module.Put(cluster, mod)
 		pl.remoteAddress.Put(cluster, mod.HTTP.UseRemoteAddress)

@@ -43,8 +43,11 @@ func (pl *platform) readPolicy(k policyKey) {
 	for _, u := range slices.SortedFunc(maps.Keys(p.Findings), routing.UnitKey.Compare) {
 		pl.reports.Add(u, p.Findings[u]...)
 	}
-	for _, u := range p.Rejected {
-		pl.reports.Reject(u)
+	for _, u := range units {
+		if slices.Contains(p.Rejected, u.Key) {
+			pl.reports.Reject(u.Key)
+			pl.units.close(u)
+		}
 	}
 	for i := range p.Backends {
 		n, by := &p.Backends[i], p.By[i]

@@ -73,7 +73,6 @@ func newTCP(e *env, units *units, platform *platform, hosts *hosts, rivals *riva
 	e.tenants.AddQuota(routing.RoleTCP)
 	incr.EachBucket(tc.tcpMappingsAt, "tcp group", tc.buildTCPGroup)
 	incr.EachBucket(tc.tcpGroupsAt, "tcp chain", tc.chooseTCPChain)
-	incr.Each(tc.tcpChains, "bind tcp chain", tc.bindTCP)
 	return tc
 }
 

@@ -24,12 +24,16 @@ func (us *units) expand(k ledger.ObjectKey, units []routing.Unit) {
 		}
 	}
 	for _, u := range units {
-		if u.Role != routing.RoleTemplate || us.tenants.Oversteps(u) {
+		if u.Role != routing.RoleTemplate {
+			continue
+		}
+		if us.tenants.Oversteps(u) {
+			us.close(u)
 			continue
 		}
 		part, found, ok := u.Resource.Read(us.world(k.Cluster), u)
 		us.reports.Add(u.Key, found...)
-		if why, is := part.(routing.Ignored); is {
+		if why, is := part.(routing.Ignored); is && ok {
 			if len(units)-len(guards) == 1 && u.Key.Own() {
 				us.reports.Set(k, report.Ignored(string(why)))
 			}
@@ -69,6 +73,7 @@ func (us *units) fallBack(u routing.Unit, parts []routing.Unit) []routing.Unit {
 	old, good, ok := objects.ReadLastGood(us.objects, u, read, decode)
 	if !ok {
 		us.reports.Reject(u.Key)
+		us.close(u)
 		return parts
 	}
 	us.reports.Set(u.Key.Object, report.State{State: projector.Rejected, Serving: good.Digest})

@@ -36,6 +36,8 @@ type units struct {
 	tcpUnits       *unitTable
 	policyUnits    *unitTable
 	guardUnits     *incr.Table[guardKey, routing.Unit]
+	unusableTLS    *incr.Table[guardKey, struct{}] // TLSContexts of which no version is served
+	unusableNamed  *incr.Index[named, guardKey, struct{}]
 	modulesOf      *incr.Index[ledger.ClusterName, routing.UnitKey, routing.Unit]
 	resolversNamed *incr.Index[named, routing.UnitKey, routing.Unit]
 	policiesOf     *incr.Index[policyKey, routing.UnitKey, routing.Unit]
@@ -99,7 +101,9 @@ func newUnits(e *env) *units {
 		tcpUnits:      few("tcp mappings"),
 		policyUnits:   few("policies"),
 		guardUnits:    incr.NewTable[guardKey](e.g, "guards", sameUnit),
+		unusableTLS:   incr.NewTable[guardKey](e.g, "unusable tls contexts", incr.Equal[struct{}]),
 	}
+	us.unusableNamed = incr.IndexBy(us.unusableTLS, func(k guardKey, v struct{}) named { return nameOf(k.unit, v) }, byGuardKey)
 	us.madeNamed = incr.IndexBy(us.made, func(k routing.UnitKey, _ struct{}) identity { return identityOf(k) }, byUnit)
 	us.hostsIn = incr.IndexBy(us.hostUnits, func(k unitID, _ unitRow) named { return namespaceOf(k.Value().Object) }, byHost)
 	us.explicitIn = incr.IndexBy(us.explicit, clusterOf, byUnit)
@@ -127,7 +131,8 @@ func (us *units) take(k ledger.ObjectKey, units []routing.Unit) {
 }
 
 func (us *units) putUnit(u routing.Unit) {
-	if us.tenants.Oversteps(u) {
+	if u.Role != routing.RoleGuard && us.tenants.Oversteps(u) {
+		us.close(u)
 		return
 	}
 	if u.Key.Kind != u.Key.Object.Kind && u.Role != routing.RoleGuard {

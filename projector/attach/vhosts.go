@@ -46,6 +46,8 @@ type routed struct {
 	notes  map[*group]projector.Finding
 	// barred has the groups whose routes must not match the challenges of certificate authorities.
 	barred map[*group]bool
+	// overridden has the guards of Hosts whose client certificates the chain does not ask for.
+	overridden []*guard
 }
 
 // like has a derived group treated like the one that it comes from, and returns it.
@@ -88,8 +90,9 @@ func (vh *vhosts) around(cluster ledger.ClusterName) around {
 func (vh *vhosts) bindHost(k bound.HostKey) {
 	attached := yield(vh.attachments.attachedAt.Bucket(k), hostSince)
 	es := attached
+	var overridden []*guard
 	if k.Chain.TLS {
-		es = vh.bindChain(k.Chain, attached)
+		es, overridden = vh.bindChain(k.Chain, attached)
 	}
 	if len(es) == 0 {
 		return
@@ -108,6 +111,7 @@ func (vh *vhosts) bindHost(k bound.HostKey) {
 	}
 	a.Unauthenticated = without
 	r := vh.routedBy(k, a.Host)
+	r.overridden = overridden
 	vh.addInline(a.Host, attached, &r)
 	for _, e := range attached {
 		if e.Value.Host.Key.Object.Cluster != cluster {
@@ -242,7 +246,7 @@ func (vh *vhosts) putHost(k bound.HostKey, a routing.Attachment, r routed, owner
 		return // it must not open a port
 	}
 	vh.reportShadowed(k, r)
-	vh.refuseGuarded(a.Host, &r)
+	vh.refuseGuarded(a, &r)
 	cluster := owners[0].Value().Object.Cluster
 	way := variantOf(a)
 	way.auth = vh.around(vh.platform.filtering(k.Chain, cluster)).auth

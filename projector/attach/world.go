@@ -46,8 +46,13 @@ func (w world) Consul(namespace, name string) (ir.Consul, bool) {
 }
 
 func (w world) TLS(namespace, name string) (*routing.TLS, bool) {
-	ctx, ok, _ := nearest(w.tenants(), namespace, w.b.platform.contextsNamed.Bucket(named{w.cluster, name}))
-	return ctx, ok
+	usable := w.b.platform.contextsNamed.Bucket(named{w.cluster, name})
+	all := slices.Clip(usable)
+	for _, e := range w.b.units.unusableNamed.Bucket(named{w.cluster, name}) { // no other may stand in for these
+		all = append(all, &incr.Entry[routing.UnitKey, *routing.TLS]{Key: e.Key.unit, Value: &routing.TLS{Namespace: e.Key.unit.Namespace, Name: name}})
+	}
+	ctx, _, _ := nearest(w.tenants(), namespace, all)
+	return ctx, slices.ContainsFunc(usable, func(e *incr.Entry[routing.UnitKey, *routing.TLS]) bool { return e.Value == ctx })
 }
 
 // nearest returns which of the resources of one name is meant in a namespace: its

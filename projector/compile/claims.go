@@ -35,7 +35,7 @@ func claimsOf(read Reader) tenancy.Reader {
 			if d.Service != nil && d.Service.ExternalName != "" {
 				made.Claims = append(made.Claims, routing.BackendClaim(o.Key.Name, d.Service.ExternalName))
 			}
-			for _, u := range d.Units {
+			for _, u := range slices.Concat(d.Units, d.Unusable) {
 				if !u.Ours {
 					continue
 				}

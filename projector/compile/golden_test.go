@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -355,7 +356,8 @@ func actionText(t *testing.T, r *routev3.Route) string {
 	for _, h := range r.RequestHeadersToRemove {
 		parts = append(parts, "-"+h)
 	}
-	for name, a := range r.TypedPerFilterConfig {
+	for _, name := range slices.Sorted(maps.Keys(r.TypedPerFilterConfig)) {
+		a := r.TypedPerFilterConfig[name]
 		switch {
 		case strings.Contains(name, "ext_authz"):
 			parts = append(parts, "noauth")

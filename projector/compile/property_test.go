@@ -177,6 +177,7 @@ func (m *model) edit(t *rapid.T, c compile.Compiler) {
 		}
 	case "settings":
 		m.settings.AmbassadorID = rapid.SampledFrom([]string{"default", "default", "other"}).Draw(t, "ambassador id")
+		m.settings.FailOpen = rapid.IntRange(0, 3).Draw(t, "fail open") == 3
 		m.settings.AlwaysShard = rapid.IntRange(0, 3).Draw(t, "shards") == 3
 		c.SetSettings(m.settings)
 	}
@@ -202,7 +203,8 @@ func (m *model) depart(t *rapid.T, c compile.Compiler) {
 // drawObject draws from a small world, so that everything meets everything.
 func drawObject(t *rapid.T) *projector.Object {
 	return drawKind(t, "Mapping", "Mapping", "Mapping", "Host", "Host", "Listener", "TLSContext", "Module", "Service", "Service", "Secret",
-		"KubernetesEndpointResolver", "AuthService", "RateLimitService", "Annotated", "TCPMapping", "TCPMapping", "Ingress", "Ingress", "IngressClass", "TracingService", "LogService", "ConsulResolver")
+		"KubernetesEndpointResolver", "AuthService", "RateLimitService", "Annotated", "TCPMapping", "TCPMapping", "Ingress", "Ingress", "IngressClass", "TracingService", "LogService", "ConsulResolver",
+		"FilterPolicy")
 }
 
 // drawKind draws an object of one of the kinds.
@@ -235,7 +237,8 @@ func drawKind(t *rapid.T, kinds ...string) *projector.Object {
 		maybe("mappingSelector", selector, map[string]any{"matchExpressions": []any{map[string]any{"key": "a", "operator": "Exists"}}})
 		maybe("tlsSecret", map[string]any{"name": "a"}, map[string]any{"name": "b", "namespace": "default"})
 		maybe("tlsContext", map[string]any{"name": "a"})
-		maybe("tls", map[string]any{"min_tls_version": "v1.2", "ca_secret": "c"})
+		maybe("tls", map[string]any{"min_tls_version": "v1.2", "ca_secret": "c"},
+			map[string]any{"cert_required": true, "ca_secret": "a"}, map[string]any{"alpn_protocols": "h2"}, map[string]any{"cert_required": "yes"})
 		maybe("requestPolicy", map[string]any{"insecure": map[string]any{"action": "Route"}}, map[string]any{"insecure": map[string]any{"action": "Reject"}})
 	case "Listener":
 		spec["port"] = rapid.SampledFrom([]any{8080, 8443}).Draw(t, "port")
@@ -244,13 +247,16 @@ func drawKind(t *rapid.T, kinds ...string) *projector.Object {
 		spec["hostBinding"] = map[string]any{"namespace": map[string]any{"from": pick("from", "ALL", "ALL", "SELF", "SELECTOR")}}
 		maybe("l7Depth", 1)
 		maybe("protocolStack", []any{"TLS", "HTTP", "UDP"}, []any{"PROXY", "TLS", "HTTP", "TCP"})
+	case "FilterPolicy":
+		spec["rules"] = []any{map[string]any{"host": pick("guarded host", "*", "a.example.com"), "path": pick("guarded path", "*", "/a/*"), "filters": []any{"f"}}}
 	case "ConsulResolver":
 		spec["datacenter"] = pick("datacenter", "dc1", "dc2", "")
 		maybe("address", "${HOST_IP}:8500", "https://c", "a/b")
 	case "TLSContext":
 		maybe("secret", "a", "b.default")
-		maybe("ca_secret", "c")
-		maybe("hosts", []any{"a.example.com"})
+		maybe("ca_secret", "c", "a")
+		maybe("cert_required", true, true, "yes")
+		maybe("hosts", []any{"a.example.com"}, []any{"*"})
 		maybe("alpn_protocols", "h2,http/1.1")
 	case "Module":
 		meta["name"] = pick("module", "ambassador", "ambassador", "tls")
@@ -319,6 +325,7 @@ func drawKind(t *rapid.T, kinds ...string) *projector.Object {
 	case "RateLimitService":
 		spec["service"] = pick("rate limit service", "a", "b:8080")
 		maybe("domain", "other")
+		maybe("failure_mode_deny", true)
 		spec["protocol_version"] = pick("rate limit version", "v3", "v3", "v2")
 	case "Ingress":
 		group, version = "networking.k8s.io", "networking.k8s.io/v1"

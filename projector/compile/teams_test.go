@@ -133,7 +133,7 @@ func TestNoOtherHostAvoidsAClientCertificate(t *testing.T) {
 		want     int
 	}{{"www.shop.test", false, 421}, {"'*.shop.test'", false, 421}, {"www.shop.test", true, 200}} {
 		settings := projector.DefaultSettings()
-		settings.AllowUpstreams, settings.Open = []string{"127.0.0.0/8"}, tt.open
+		settings.AllowUpstreams, settings.Open, settings.FailOpen = []string{"127.0.0.0/8"}, tt.open, tt.open
 		s.install = newPlatform(t, settings)
 		s.apply("Mapping shop/web", "hostname: www.shop.test, prefix: /, service: 10.0.1.1")
 		s.apply("Host shop/web", requiresCertificate+"hostname: "+tt.hostname)

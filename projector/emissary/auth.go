@@ -44,7 +44,7 @@ func readAuth(w World, units []routing.Unit, try tryPolicy) routing.Policy {
 			if good && x.FailOpen && !filter.FailOpen && !w.Settings().FailOpen {
 				x.FailOpen = false
 				a.Findings.Add(u.Key, projector.Warning, projector.CodeNotInForce, "spec.failure_mode_allow",
-					"has no effect unless all AuthServices set it: requests are refused if the service fails"+unlessFailOpen, nil)
+					"has no effect unless all AuthServices set it: requests are refused if the service fails"+routing.UnlessFailOpen, nil)
 			}
 			why = fmt.Sprintf("it and %s differ in more than auth_service, so requests cannot be divided between them", units[i-1].Key)
 		}

@@ -36,6 +36,11 @@ func Kinds() projector.Kinds {
 	} {
 		t[projector.GroupKind{Group: getambassador.Group, Kind: name}] = kind
 	}
+	for _, group := range []string{getambassador.Group, getambassador.GatewayGroup} {
+		for _, name := range getambassador.PolicyKinds(group) {
+			t[projector.GroupKind{Group: group, Kind: name}] = projector.Kind{}
+		}
+	}
 	return t
 }
 

@@ -6,18 +6,71 @@ import (
 	"strings"
 
 	"github.com/chancery-dev/chancery/api/getambassador"
+	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/ir"
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
-const clientCertificate = "client certificates"
+// unusable returns the unit for what is legible of a resource that cannot be decoded. ok is false if the object is none.
+func unusable(o *projector.Object, ambassadorID string) (u routing.Unit, ok bool) {
+	if _, ok := kinds[o.Key.Kind]; !ok || o.Key.Group != getambassador.Group {
+		return u, false
+	}
+	key := routing.KeyOf(o.Key)
+	r, problems, _ := getambassador.DecodeLegible(o.Raw)
+	if r == nil {
+		return routing.Unit{
+			Key: key, Group: o.Key.Group, Role: kinds[key.Kind], FirstPosition: o.FirstPosition, Digest: o.Digest,
+			Resource: partial{}, Ours: true, ForEverybody: kinds[key.Kind] >= routing.RoleListener,
+		}, true
+	}
+	key.Name = cmp.Or(r.Meta().Name, key.Name)
+	u = unitOf(o, key, r, problems, ambassadorID)
+	u.Resource = partial{u.Resource.(resource)}
+	u.Ours = u.Ours || slices.ContainsFunc(problems, func(p getambassador.FieldProblem) bool {
+		return p.Severity == getambassador.Error && strings.HasPrefix(p.Path, "spec.ambassador_id")
+	})
+	return u, true
+}
+
+// partial is what is legible of a resource, which may be nothing. It is never read.
+type partial struct{ resource }
+
+// Guards returns those of the resource. If nothing is legible, the kinds that can protect all requests do.
+func (p partial) Guards(w World, u routing.Unit) []routing.Guard {
+	if p.Object != nil {
+		return p.resource.Guards(w, u)
+	}
+	if u.ForEverybody && slices.Contains([]string{"Module", "AuthService", "RateLimitService"}, u.Key.Kind) {
+		return unlessFailOpen(w, everything("the "+u.Key.Kind+" cannot be read"))
+	}
+	return nil
+}
+
+// Claims returns only the claim to the kind: the hostnames and paths may not be those that were meant.
+func (partial) Claims(u routing.Unit) (claims []string, ok bool) {
+	if u.ForEverybody {
+		claims = append(claims, routing.KindClaim(u.Key.Kind))
+	}
+	return claims, false
+}
 
 // Guards returns the requests that the resource protects. They are refused while it cannot be served.
-// The resource may be invalid.
 func (r resource) Guards(w World, _ routing.Unit) []routing.Guard {
+	return unlessFailOpen(w, r.guards(w))
+}
+
+func unlessFailOpen(w World, guards []routing.Guard) []routing.Guard {
 	if w.Settings().FailOpen {
 		return nil
 	}
+	for i := range guards {
+		guards[i].Remedy = routing.UnlessFailOpen
+	}
+	return guards
+}
+
+func (r resource) guards(w World) []routing.Guard {
 	faulty := ""
 	if len(r.faults) > 0 {
 		faulty = r.faults[0].protection
@@ -30,11 +83,18 @@ func (r resource) Guards(w World, _ routing.Unit) []routing.Guard {
 	case *getambassador.TLSContext:
 		s := &o.Spec
 		if s.CASecret != "" || s.CACertChainFile != "" || isTrue(s.CertRequired) {
-			faulty = clientCertificate
+			faulty = routing.ClientCertificates
 		}
-		return hostnameGuards(s.Hosts, faulty)
+		if slices.ContainsFunc(r.faults, func(f fault) bool { return f.protection == "hosts" }) {
+			return unlessVerified(everything(faulty))
+		}
+		return unlessVerified(hostnameGuards(s.Hosts, faulty))
 	case *getambassador.Module:
-		return everything(cmp.Or(moduleProtection(o), faulty))
+		guards := everything(cmp.Or(moduleProtection(o), faulty))
+		if o.Name == "tls" {
+			return unlessVerified(guards)
+		}
+		return guards
 	case *getambassador.AuthService:
 		return everything("authentication")
 	case *getambassador.RateLimitService:
@@ -43,6 +103,14 @@ func (r resource) Guards(w World, _ routing.Unit) []routing.Guard {
 		}
 	}
 	return nil
+}
+
+// unlessVerified limits guards to the Hosts that require no client certificate.
+func unlessVerified(guards []routing.Guard) []routing.Guard {
+	for i := range guards {
+		guards[i].Unverified = true
+	}
+	return guards
 }
 
 // everything returns the guard of a protection for all requests, or none if protection is "".
@@ -76,7 +144,7 @@ func moduleProtection(o *getambassador.Module) string {
 	config := o.Spec.Config
 	if o.Name == "tls" {
 		if client, ok := config["client"].(map[string]any); config["client"] != nil && (!ok || client["enabled"] != false) {
-			return clientCertificate
+			return routing.ClientCertificates
 		}
 		return protectionIn("", config)
 	}
@@ -94,14 +162,20 @@ func moduleProtection(o *getambassador.Module) string {
 	return ""
 }
 
-// mappingGuards returns the guard for the paths of a Mapping with a protection that is not read.
+// mappingGuards returns the guard for the paths of a Mapping with a protection that is not read, or with a TLSContext. In
+// the second case it has none if other Mappings are meant to serve the same paths.
 func mappingGuards(s *getambassador.MappingSpec, protection string) []routing.Guard {
+	conditions := len(s.Headers) + len(s.RegexHeaders) + len(s.QueryParameters) + len(s.RegexQueryParameters) + len(s.Method)
+	if protection == "" && s.TLS != "" && s.Weight == nil && conditions == 0 {
+		protection = "TLS to the service"
+	}
 	if protection == "" || isTrue(s.Shadow) {
 		return nil
 	}
 	rule := &routing.Rule{}
 	rule.Route.Match.Path = s.Prefix
-	guard := routing.Guard{Hostname: guardedName(cmp.Or(s.Hostname, s.Host, s.Headers[":authority"])), Path: s.Prefix, Protection: protection}
+	hostname := guardedName(cmp.Or(s.Hostname, s.Host, s.Headers[":authority"]))
+	guard := routing.Guard{Hostname: hostname, Subdomains: true, Path: s.Prefix, Protection: protection}
 	if s.Hostname == "" && isTrue(s.HostRegex) {
 		guard.Hostname = "*"
 	}
@@ -116,23 +190,29 @@ func mappingGuards(s *getambassador.MappingSpec, protection string) []routing.Gu
 }
 
 // hostGuards returns what a Host protects. Without the Host, one with a wildcard would serve its hostname.
-func hostGuards(w World, o *getambassador.Host, faulty string) []routing.Guard {
+func hostGuards(w World, o *getambassador.Host, faulty string) (guards []routing.Guard) {
 	s := &o.Spec
-	guard := routing.Guard{Hostname: guardedName(s.Hostname), Subdomains: true, Protection: faulty}
+	guard := routing.Guard{Hostname: guardedName(s.Hostname), Subdomains: true, Fallback: true}
+	if faulty != "" {
+		guard.Protection = faulty
+		return []routing.Guard{guard}
+	}
+	handshake, insecure := guard, guard
+	handshake.TLS = true
 	switch {
 	case verifiesClients(w, o):
-		guard.Protection = clientCertificate
-	case faulty != "":
+		handshake.Protection = routing.ClientCertificates
+		guards = append(guards, handshake)
 	case restrictsTLS(w, o):
-		guard.Protection = "TLS versions and cipher suites"
-	case s.RequestPolicy != nil && s.RequestPolicy.Insecure != nil && s.RequestPolicy.Insecure.Action == routing.ActionRoute:
-		return nil
-	case guard.Hostname == "*" && cmp.Or(s.Hostname, "*") != "*":
-		return nil // no request has such a hostname
-	default:
-		guard.Insecure, guard.Protection = true, "the redirect to HTTPS"
+		handshake.Protection = "TLS versions and cipher suites"
+		guards = append(guards, handshake)
 	}
-	return []routing.Guard{guard}
+	routes := s.RequestPolicy != nil && s.RequestPolicy.Insecure != nil && s.RequestPolicy.Insecure.Action == routing.ActionRoute
+	if !routes && guard.Hostname == routing.ComparableName(cmp.Or(s.Hostname, "*")) { // otherwise no request has that hostname
+		insecure.Insecure, insecure.Protection = true, "the redirect to HTTPS"
+		guards = append(guards, insecure)
+	}
+	return guards
 }
 
 // contextOf returns the TLSContext of a Host, or nil. unknown means that the Host has one that is missing or broken.

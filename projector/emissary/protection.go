@@ -1,6 +1,7 @@
 package emissary
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -10,13 +11,11 @@ import (
 	"github.com/chancery-dev/chancery/internal/spell"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/ir"
+	"github.com/chancery-dev/chancery/projector/routing"
 )
 
 // A resource that asks for a protection which is not in force cannot be served. Its last good version
 // is served instead, and if there is none, its guards close; see guard.go and ADR 27.
-
-// unlessFailOpen ends the findings on protections that Emissary would leave out.
-const unlessFailOpen = " (--fail-open serves without it, as Emissary does)"
 
 // notInForce reports a protection that is not in force. It returns whether the resource may be served
 // without it.
@@ -26,7 +25,7 @@ func (f *findings) notInForce(settings projector.Settings, path, problem string)
 		f.warnf(projector.CodeFailOpen, path, problem+"; requests are served without this protection, because of --fail-open")
 		return true
 	}
-	f.errorf(projector.CodeNotInForce, path, problem+unlessFailOpen)
+	f.errorf(projector.CodeNotInForce, path, problem+routing.UnlessFailOpen)
 	return false
 }
 
@@ -114,7 +113,7 @@ type fault struct {
 // faultsIn returns the problems of a resource that concern protections.
 func faultsIn(problems []getambassador.FieldProblem) (faults []fault) {
 	for _, p := range problems {
-		names := strings.FieldsFunc(p.Path, func(r rune) bool { return r == '.' || r == '[' })
+		names := fieldNames(p.Path)
 		if len(names) == 0 {
 			continue
 		}
@@ -124,6 +123,35 @@ func faultsIn(problems []getambassador.FieldProblem) (faults []fault) {
 		}
 		if protection != "" {
 			faults = append(faults, fault{p.Path, protection})
+		}
+	}
+	return faults
+}
+
+func fieldNames(path string) []string {
+	return strings.FieldsFunc(path, func(r rune) bool { return r == '.' || r == '[' })
+}
+
+// linkFaults returns the problems that may be the lost name of a Host's TLSContext.
+func linkFaults(s *getambassador.HostSpec, problems []getambassador.FieldProblem) (faults []fault) {
+	if s.TLSContext == nil || s.TLSContext.Name != "" {
+		return nil
+	}
+	for _, p := range problems {
+		if p.Unknown != nil && (p.Path == "spec.name" || strings.HasPrefix(p.Path, "spec.tlsContext.")) {
+			faults = append(faults, fault{p.Path, "tlsContext"})
+		}
+	}
+	return faults
+}
+
+// hostsFaults returns the problems that hide for which hostnames a TLSContext requires client certificates.
+func hostsFaults(s *getambassador.TLSContextSpec, problems []getambassador.FieldProblem) (faults []fault) {
+	isHosts := func(name string) bool { return spell.Nearest(name, []string{"hosts", "hostnames"}) != "" }
+	for _, p := range problems {
+		unread := p.Unknown != nil || p.Severity == getambassador.Error
+		if isTrue(s.CertRequired) && unread && slices.ContainsFunc(fieldNames(p.Path), isHosts) {
+			faults = append(faults, fault{p.Path, "hosts"})
 		}
 	}
 	return faults
@@ -164,7 +192,7 @@ func (r resource) checkFaults(w World, f *findings) (served bool) {
 	served = true
 	for _, fault := range r.faults {
 		problem := fmt.Sprintf("looks like the protection %s, which has an effect only in %s; write it there, or remove the field",
-			fault.protection, protections[fault.protection])
+			fault.protection, cmp.Or(protections[fault.protection], "spec"))
 		served = f.notInForce(w.Settings(), fault.path, problem)
 	}
 	return served

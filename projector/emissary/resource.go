@@ -50,6 +50,10 @@ func unitOf(o *projector.Object, key routing.UnitKey, r getambassador.Object, pr
 		if o.Spec.GRPC != nil && *o.Spec.GRPC {
 			u.GRPC = commonCluster(o)
 		}
+	case *getambassador.Host:
+		u.Resource = resource{r, append(faultsIn(problems), linkFaults(&o.Spec, problems)...)}
+	case *getambassador.TLSContext:
+		u.Resource = resource{r, append(faultsIn(problems), hostsFaults(&o.Spec, problems)...)}
 	case *getambassador.Module:
 		u.Resource = resource{r, append(faultsIn(problems), moduleFaults(o)...)}
 		if o.Name != "ambassador" {

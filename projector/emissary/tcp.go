@@ -157,6 +157,9 @@ func terminate(g *routing.TCPGroup, w World, mappings []*routing.TCPRule, hosts 
 	}
 	ordered := slices.Clone(hosts)
 	slices.SortStableFunc(ordered, func(a, b *routing.Host) int { return strings.Compare(a.Hostname, b.Hostname) })
+	if closest := closestHost(hosts, g.Host); closest != nil && closest.TLS.RequireCert && !w.Settings().FailOpen {
+		ordered, contexts = []*routing.Host{closest}, nil // a wider Host would let in clients without a certificate
+	}
 	for _, h := range ordered {
 		if h.TLS != nil && routing.GlobsOverlap(h.Hostname, g.Host) {
 			if members := take(h.Key.Namespace, h.TLS, h.Secrets); members != nil {
@@ -176,6 +179,16 @@ func terminate(g *routing.TCPGroup, w World, mappings []*routing.TCPRule, hosts 
 		if len(found[m.Key]) == 0 {
 			found.Add(m.Key, projector.Error, projector.CodeNoCertificate, "spec.host",
 				fmt.Sprintf("nothing terminates TLS for %q: create a Host with a tlsSecret that covers it, or a TLSContext that lists it in hosts; a TCPMapping without host takes connections as they come", g.Host), nil)
+		}
+	}
+	return nil
+}
+
+// closestHost returns the Host with TLS that covers a hostname most closely, or nil.
+func closestHost(hosts []*routing.Host, hostname string) *routing.Host {
+	for _, pattern := range routing.Above(hostname) {
+		if i := slices.IndexFunc(hosts, func(h *routing.Host) bool { return h.TLS != nil && h.Hostname == pattern }); i >= 0 {
+			return hosts[i]
 		}
 	}
 	return nil

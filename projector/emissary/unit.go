@@ -24,12 +24,24 @@ const (
 // Decode decodes one version of an object. Resources that are only for other installations are
 // Ignored.
 func (Reader) Decode(o *projector.Object, ambassadorID string) routing.Decoded {
+	if slices.Contains(getambassador.PolicyKinds(o.Key.Group), o.Key.Kind) {
+		return decodeFilterPolicy(o, ambassadorID)
+	}
 	d := decode(o, ambassadorID)
+	if d.Bad {
+		if u, ok := unusable(o, ambassadorID); ok {
+			d.Unusable = []routing.Unit{u}
+		}
+	}
 	if len(d.Units) > 0 && !slices.ContainsFunc(d.Units, func(u routing.Unit) bool { return u.Ours }) {
 		ids := d.Units[0].Resource.(resource).AmbassadorIDs()
-		d.Ignored, d.Findings = fmt.Sprintf("for the ambassador_id %s only", cmp.Or(strings.Join(ids, ", "), "default")), nil
+		d.Ignored, d.Findings = forOthers(ids), nil
 	}
 	return d
+}
+
+func forOthers(ambassadorIDs []string) string {
+	return fmt.Sprintf("for the ambassador_id %s only", cmp.Or(strings.Join(ambassadorIDs, ", "), "default"))
 }
 
 func decode(o *projector.Object, ambassadorID string) routing.Decoded {

@@ -151,6 +151,9 @@ func must(b []byte, err error) []byte {
 // SentinelName is the name of the sentinel's virtual host.
 const SentinelName = "chancery-sentinel"
 
+// MisdirectedName is the name of the virtual host that answers 421 for the hostnames of other connections.
+const MisdirectedName = "misdirected"
+
 // sentinelDomain ends the host names of sentinels. RFC 6761 keeps ".invalid"
 // out of DNS, so no user's host can be one.
 const sentinelDomain = ".sentinel.chancery.invalid"

@@ -143,8 +143,8 @@ type Decoded struct {
 	// Ignored says why nothing of the object has an effect, or is "".
 	Ignored  string
 	Findings []projector.Finding
-	// Guards close if the object is Bad and has no last good version.
-	Guards []Guard
+	// Unusable has what is legible of the resource in a Bad object. If there is no last good version, its guards close.
+	Unusable []Unit
 	// Bad means that at least a part of the object cannot be used.
 	Bad bool
 }

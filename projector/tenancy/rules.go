@@ -162,6 +162,14 @@ func (t *Rules) Refuse(u routing.UnitKey, f projector.Finding) bool {
 	return true
 }
 
+// SpeaksForAll reports whether a unit may apply to all tenants: it is the platform's, or a founder's of a kind that does.
+func (w View) SpeaksForAll(u routing.Unit) bool {
+	if w.Platform(u.Key.Object.Namespace) {
+		return true
+	}
+	return u.ForEverybody && len(w.Settings().PlatformNamespaces) == 0 && w.Standing(u.Key.Object, routing.KindClaim(u.Key.Kind)).Founder()
+}
+
 // Oversteps reports whether a unit holds for everybody and is not the platform's, nor
 // a founder's.
 func (t *Rules) Oversteps(unit routing.Unit) bool {
@@ -171,7 +179,7 @@ func (t *Rules) Oversteps(unit routing.Unit) bool {
 	u := unit.Key
 	w := t.In(u.Object.Cluster)
 	ns := u.Object.Namespace
-	if w.Platform(ns) || len(w.Settings().PlatformNamespaces) == 0 && w.Standing(u.Object, routing.KindClaim(u.Kind)).Founder() {
+	if w.SpeaksForAll(unit) {
 		return false
 	}
 	return t.Refuse(u, projector.Finding{

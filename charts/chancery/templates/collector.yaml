@@ -62,7 +62,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: {{- include "chancery.clusterMetadata" $part | nindent 2 }}
 rules:
-- apiGroups: [getambassador.io]
+- apiGroups: [getambassador.io, gateway.getambassador.io]
   resources: ["*"]
   verbs: [list, watch]
 - apiGroups: [gateway.networking.k8s.io]

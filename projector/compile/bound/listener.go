@@ -29,6 +29,8 @@ type Chain struct {
 	// Manager names one of Socket.Managers, for a chain that terminates HTTP. The chain is left out if the socket
 	// has no such manager, or if the chain has no virtual host.
 	Manager string
+	// Elsewhere lists hostnames below the server name whose requests belong on another connection; see Multiplexes.
+	Elsewhere []string
 	// TCP is set for a chain that proxies bytes.
 	TCP    *ir.TCP
 	Owners []Owner

@@ -196,9 +196,15 @@ func (r *routes) frameOf(hostname string, source ir.Source) (frame, error) {
 // writeTable writes the route table of a chain, unless its hosts are divided into shards.
 func (c *Config) writeTable(k ChainKey) {
 	sentinel, served := c.sentinel(k)
-	if served && (k.TLS || !c.divide(k)) {
-		c.putTable(k.Table(), c.hostsOfChain.Bucket(k), sentinel)
+	if !served || !k.TLS && c.divide(k) {
+		return
 	}
+	own := c.hostsOfChain.Bucket(k)
+	chain, _ := c.chains.Get(chainID{key: k})
+	if other := misdirectedHost(k, chain, own); other != nil {
+		own = append(slices.Clip(own), &incr.Entry[HostKey, hostRow]{Value: hostRow{pieces: other}})
+	}
+	c.putTable(k.Table(), own, sentinel)
 }
 
 func (c *Config) putTable(name string, es []*incr.Entry[HostKey, hostRow], sentinel *envoy.Sentinel) {

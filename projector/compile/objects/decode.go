@@ -69,10 +69,10 @@ func (st *Store) choose(s slot) (d routing.Decoded, state report.State) {
 		notes = append(notes, deletedButServed(o, &d))
 	}
 	refusal, apart := s.refused.Of(o.Digest), s.apart && !s.isHeld
-	var withheld []routing.Unit
+	withheld := d.Unusable
 	if refusal != nil || apart {
 		// Its resources are left out. The facts about a Service or a Secret remain true, and closed guards stay closed.
-		withheld = d.Units
+		withheld = slices.Concat(withheld, d.Units)
 		d.Bad, d.Class, d.Findings = true, nil, []projector.Finding{quarantined}
 		d.Units = slices.DeleteFunc(slices.Clone(d.Units), isResource)
 	}
@@ -89,7 +89,7 @@ func (st *Store) choose(s slot) (d routing.Decoded, state report.State) {
 			}
 		}
 		if state.Serving.IsZero() {
-			d.Units = append(d.Units, closedGuards(o, d.Guards, withheld)...)
+			d.Units = append(d.Units, closedGuards(withheld)...)
 		}
 	}
 	if good := s.good; good != nil && d.Secret != nil && good.Digest != o.Digest {
@@ -104,13 +104,7 @@ func (st *Store) choose(s slot) (d routing.Decoded, state report.State) {
 }
 
 // closedGuards returns the units that close what an object was meant to protect, when no version of it is served.
-func closedGuards(o *projector.Object, guards []routing.Guard, withheld []routing.Unit) (out []routing.Unit) {
-	if len(guards) > 0 {
-		out = append(out, routing.Unit{
-			Key: routing.KeyOf(o.Key), Role: routing.RoleGuard, FirstPosition: o.FirstPosition, Digest: o.Digest,
-			Resource: routing.Guards(guards), Ours: true,
-		})
-	}
+func closedGuards(withheld []routing.Unit) (out []routing.Unit) {
 	for _, u := range withheld {
 		if closed, ok := u.Closing(); ok {
 			out = append(out, closed)
