@@ -98,6 +98,11 @@ func (f *FleetState) reach(pos ledger.Position, r Reach) {
 	slices.SortFunc(h.Objects, func(a, b HeldObject) int { return a.Object.Compare(b.Object) })
 }
 
+// Keeps reports whether an object is one of an object hold, or in the scope of a freeze.
+func (h *ActiveHold) Keeps(k ledger.ObjectKey) bool {
+	return h.Kind == Freeze && h.Scope.Has(k) || h.has(k)
+}
+
 func (h *ActiveHold) has(k ledger.ObjectKey) bool {
 	return slices.ContainsFunc(h.Objects, func(o HeldObject) bool { return o.Object == k })
 }

@@ -58,9 +58,15 @@ func (a attempt) mayRollBack(f *federation.FleetState, w federation.Within, hold
 	if (len(w) > 0 || f.Blocking() != nil) && a.core.Fleet(f.Name).SettingsWait() {
 		return fmt.Errorf("a rollback would take along the new settings of rollout %d, which not all edges have; an operator can undo them, promote them, or roll back with --pin: %w", f.LastRollout().ID, ErrRefused)
 	}
-	for _, freeze := range f.Holds {
-		if freeze.Kind == federation.Freeze && !w.Speaks(freeze.Hold) && slices.ContainsFunc(hold.Objects, func(o federation.HeldObject) bool { return freeze.Scope.Has(o.Object) }) {
-			return fmt.Errorf("%s has frozen %s (%s), so only an operator can roll back: %w", freeze.By.Name, freeze.Scope, freeze.ID, ErrForbidden)
+	// The newest hold on an object counts, so nobody may put one over a hold that they could not release.
+	for _, other := range f.Holds {
+		if w.Speaks(other.Hold) {
+			continue
+		}
+		for _, o := range hold.Objects {
+			if other.Keeps(o.Object) {
+				return fmt.Errorf("%s holds %s (%s, %s), so only an operator can roll back: %w", other.By.Name, o.Object, other.Kind, other.ID, ErrForbidden)
+			}
 		}
 	}
 	return nil
