@@ -304,10 +304,20 @@ func (t *truth) unsettled() string {
 	case !n.Refused() && leader.core.Fleet(fleetName).Untried() > 0:
 		return "changes are in quarantine"
 	case f.Blocking() != nil && t.refused(f.Blocking().ID):
-	case n.Validation.OK && n.Nacked == nil && f.Target.Fingerprint != n.Fingerprint:
+	case n.Validation.OK && !nacked(f, n) && f.Target.Fingerprint != n.Fingerprint:
 		return fmt.Sprintf("the newest revision %s is good and not the target", n.Fingerprint.Short())
 	}
 	return ""
+}
+
+// nacked reports whether Envoys refused the snapshot of a revision. A rollout may have offered it under a later number.
+func nacked(f *federation.FleetState, r *federation.RevisionState) bool {
+	for n := r.Revision; f.Revision(n) != nil; n++ {
+		if later := f.Revision(n); later.Nacked != nil && later.Fingerprint == r.Fingerprint {
+			return true
+		}
+	}
+	return false
 }
 
 // final checks what must hold of the ledgers in the end.

@@ -159,7 +159,8 @@ func (c *Core) forgetOrders() {
 			c.stage.done[forRollout] = occasion{}
 			return true
 		}
-		return c.UpToDate() && !same(f.version, c.version(k))
+		// What failed is the version that was compiled. For an object in quarantine, that is not the source.
+		return c.UpToDate() && !same(f.version, c.versions.current[k])
 	})
 }
 

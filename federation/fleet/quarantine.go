@@ -161,10 +161,19 @@ func (c *Core) suspectsOf(f *federation.FleetState, r *federation.RevisionState,
 }
 
 // proven returns the position of the newest revision that was good: one that the validator accepted or, if
-// an edge's Envoy refused r, one that all of them served. later means that it is newer than r.
+// an edge's Envoy refused r, one whose snapshot all of them served. later means that it is newer than r.
 func proven(f *federation.FleetState, r *federation.RevisionState) (pos ledger.Position, later bool) {
+	// A revision that repeats the served snapshot never becomes a target, but its changes are cleared too.
+	var served projector.Fingerprint
 	for b := range f.Revisions.Backward() {
-		if !b.Refused() && len(b.Deferred) == 0 && b.Validation != nil && (r.Nacked == nil || b.Served) {
+		if b.Served && !b.Refused() {
+			served = b.Fingerprint
+			break
+		}
+	}
+	for b := range f.Revisions.Backward() {
+		accepted := !b.Refused() && len(b.Deferred) == 0 && b.Validation != nil
+		if accepted && (r.Nacked == nil || b.Served || b.Fingerprint == served) {
 			return b.Position, b.Revision > r.Revision
 		}
 	}

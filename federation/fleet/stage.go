@@ -377,11 +377,22 @@ func (c *Core) repeats(f *federation.FleetState, halted *federation.RevisionStat
 
 // triedOut reports whether edges have got all of the newest revision that they will get.
 func (c *Core) triedOut(f *federation.FleetState) bool {
-	if !c.waves.staged {
+	byEdges := f.Revision(f.Refusal).Nacked != nil
+	switch {
+	case byEdges && c.answerDue(f):
+		return false
+	case !c.waves.staged:
 		return f.Target.Fingerprint == f.NewestFull().Fingerprint && !f.Arriving(c.answers, c.now)
-	}
-	if f.Revision(f.Refusal).Nacked == nil {
+	case !byEdges:
 		return true // the validator refused it, so edges have nothing to add
 	}
 	return f.Rollout() == nil && c.stage.offer == nil && c.stage.done[forRollout] == c.occasion(f) && !f.Arriving(c.answers, c.now)
+}
+
+// answerDue reports whether Envoys may still refuse the target. A search that went on without their answer would
+// never narrow its suspects.
+func (c *Core) answerDue(f *federation.FleetState) bool {
+	a := c.answers
+	proven := a.Generation == f.Target.Generation && a.Proven()
+	return a.Envoys > 0 && !proven && c.now.Sub(f.TargetAt) < federation.EdgePatience
 }
