@@ -157,6 +157,9 @@ type Core struct {
 	fenced    bool              // another has claimed a newer term
 	fencedAt  time.Time
 	grownAt   time.Time // when something new was read last
+	// formerTerm is the highest term that the ledger had before a Restart. It is not claimed again, even if its
+	// records were removed: decisions of it may still be on their way, and would pass for those of the new term.
+	formerTerm uint64
 
 	settled    basis              // with which the recorded settings were last found right
 	author     *federation.Author // nil: no term is claimed
@@ -180,6 +183,9 @@ func New(cfg Config) *Core { return &Core{cfg: cfg, seen: map[ledger.FleetName]s
 // Restart folds the ledger again, at the start and after records were removed from it. decisions is
 // the fold of all recorded decisions. See fleet.Core.Restart for from, which has a moment of each fleet.
 func (c *Core) Restart(decisions *federation.State, from map[ledger.FleetName]*fleet.Start) error {
+	if c.state != nil {
+		c.formerTerm = max(c.formerTerm, c.state.Term)
+	}
 	c.state, c.copied, c.following = decisions, nil, true
 	c.beginAnew()
 	for i := range c.asked {
@@ -417,7 +423,7 @@ func (c *Core) decide() error {
 // claim begins a term.
 func (c *Core) claim() error {
 	c.ours = false
-	last := c.state.Term
+	last := max(c.state.Term, c.formerTerm)
 	for _, s := range c.seen {
 		last = max(last, s.Target.Term)
 	}
