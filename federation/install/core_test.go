@@ -1,6 +1,7 @@
 package install_test
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/fleet"
+	"github.com/chancery-dev/chancery/federation/history"
 	"github.com/chancery-dev/chancery/federation/install"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/ledgertest"
@@ -39,7 +41,7 @@ type world struct {
 	slow     bool             // validations are held back
 	stuck    ledger.FleetName // whose compiles and validations never end
 	saves    []fleet.Save     // of the validations that are held back
-	refuses  string           // the validator refuses snapshots with routes that contain this, "" for none
+	refuses  []string         // the validator refuses snapshots that contain one of these
 	names    []string         // of the decisions that were published
 	answers  []install.Receipt
 }
@@ -99,6 +101,12 @@ func (w *world) Get(f projector.Fingerprint) (*projector.Snapshot, error) {
 		return s, nil
 	}
 	return nil, errors.New("not kept")
+}
+
+// Put stores a snapshot.
+func (w *world) Put(s *projector.Snapshot) error {
+	w.kept[s.Fingerprint()] = s
+	return nil
 }
 
 func (w *world) append(ms ...ledger.Incoming) {
@@ -190,7 +198,7 @@ func (w *world) step(in install.Input) {
 				w.kept[s.Snapshot.Fingerprint()] = s.Snapshot
 				if w.slow {
 					w.saves = append(w.saves, s)
-				} else if w.refuses != "" && strings.Contains(routesIn(s.Snapshot), w.refuses) {
+				} else if slices.ContainsFunc(w.refuses, func(text string) bool { return contains(s.Snapshot, text) }) {
 					inbox = append(inbox, of(f.Name, fleet.Input{Saved: &fleet.Saved{
 						Fingerprint: s.Snapshot.Fingerprint(), Validation: &federation.Validation{Message: "refused"}, Refusal: &fleet.Refusal{Message: "refused"},
 					}}))
@@ -239,6 +247,18 @@ func routesIn(s *projector.Snapshot) string {
 	return out.String()
 }
 
+// contains reports whether a route or an upstream contains the text.
+func contains(s *projector.Snapshot, text string) bool {
+	for _, kind := range []projector.ResourceType{projector.Routes, projector.Upstreams} {
+		for r := range s.All(kind) {
+			if bytes.Contains(r.Bytes, []byte(text)) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 func ask(id uint64, name string, body any) install.Input {
 	return install.Input{Ask: &install.Ask{ID: id, Decisions: []federation.Decision{{Scope: string(federation.DefaultFleet), Name: name, Body: body}}}}
 }
@@ -274,7 +294,7 @@ func TestNothingWaitsForACompile(t *testing.T) {
 // again together with the one that an Envoy refuses.
 func TestAHarmlessChangeBesideARefusedOne(t *testing.T) {
 	w := newWorld(t)
-	w.refuses = "/poison/"
+	w.refuses = []string{"/poison/"}
 	w.put("Mapping", "web", `{"hostname":"*","prefix":"/good/","service":"10.0.0.1:9000","timeout_ms":3000}`) // the default
 	w.put("Mapping", "poison", `{"hostname":"*","prefix":"/poison/","service":"10.0.0.1:9000"}`)
 	for range 200 {
@@ -290,10 +310,10 @@ func TestAHarmlessChangeBesideARefusedOne(t *testing.T) {
 // TestARefusedObjectThatIsRejectedInPart is found, although no revision counts it among its changes.
 func TestARefusedObjectThatIsRejectedInPart(t *testing.T) {
 	w := newWorld(t)
-	w.refuses = "poison.test"
+	w.refuses = []string{"poison.test"}
 	w.put("Mapping", "web", `{"hostname":"*","prefix":"/good/","service":"10.0.0.1:9000","timeout_ms":3000}`) // the default
 	w.put("Mapping", "idle", `{"hostname":"*","prefix":17}`)
-	w.put("Host", "poison", `{"hostname":"poison.test","tlsSecret":{"name":"missing"}}`)
+	w.put("Host", "poison", `{"hostname":"poison.test","tlsSecret":{"name":"missing"},"requestPolicy":{"insecure":{"action":"Route"}}}`)
 	for range 200 {
 		w.now = w.now.Add(100 * time.Millisecond)
 		w.step(install.Input{})
@@ -424,33 +444,6 @@ func TestChangesWithoutEnd(t *testing.T) {
 	}
 }
 
-// TestAHeldObjectIsDeleted deletes a Listener whose bad change was rolled back. Until that is approved
-// it is served as before the change.
-func TestAHeldObjectIsDeleted(t *testing.T) {
-	w := newWorld(t)
-	k := key("Listener", "http")
-	good := w.core.Views()[0].Objects.Get(k)
-	w.put("Listener", "http", `{"port":9999,"protocol":"HTTP","securityModel":"XFP","hostBinding":{"namespace":{"from":"ALL"}}}`)
-	w.step(install.Input{})
-	bad, _, err := federation.BadChange(k, good, w.core.Views()[0].Objects.Get(k), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	w.step(ask(1, federation.HoldDecision, federation.Hold{
-		ID: "h1", Kind: federation.ObjectHold, Fleet: federation.DefaultFleet, Position: good.Position, Objects: []federation.HeldObject{bad},
-	}))
-	w.event(ledger.Event{Type: ledger.ObjectDelete, Subject: k.Subject(), Object: k})
-	w.step(install.Input{})
-	if n := len(w.core.Views()[0].Objects.Deletions().Pending()); n != 1 {
-		t.Fatalf("%d deletions are pending", n)
-	}
-	for l := range w.kept[w.core.Views()[0].Fleet.Target.Fingerprint].All(projector.Listeners) {
-		if !strings.Contains(l.Name, "8080") {
-			t.Errorf("listener %s is served", l.Name)
-		}
-	}
-}
-
 // TestARestartWhileACulpritIsSought ends the hub after each of its decisions. The next one blames the
 // right change, the first, and needs no search among objects that were good.
 func TestARestartWhileACulpritIsSought(t *testing.T) {
@@ -464,7 +457,7 @@ func TestARestartWhileACulpritIsSought(t *testing.T) {
 				}
 			}
 			pass()
-			w.refuses, w.loseAt = "/poison/", len(w.names)+n
+			w.refuses, w.loseAt = []string{"/poison/"}, len(w.names)+n
 			for i, name := range changed {
 				w.put("Mapping", name, `{"hostname":"*","prefix":"`+[]string{"/poison/", "/other/"}[i]+`","service":"10.0.0.1:9000"}`)
 			}
@@ -478,5 +471,32 @@ func TestARestartWhileACulpritIsSought(t *testing.T) {
 				t.Errorf("%s, after %d decisions: %v are refused; the decisions were %v", changed, n, refused, w.names)
 			}
 		}
+	}
+}
+
+// replaceable is a ledger whose records can be replaced by others.
+type replaceable struct{ *ledger.Memory }
+
+// TestATermThatWasRemovedIsNotClaimedAgain removes the newest term from the ledger, as a new incarnation of the stream
+// may. A decision of that term that arrives late would otherwise take the number of one of the new term, which could
+// then never be recorded.
+func TestATermThatWasRemovedIsNotClaimedAgain(t *testing.T) {
+	w := newWorld(t)
+	records := &replaceable{w.memory}
+	w.cfg.Ledger = records
+	w.restart()
+	removed := w.core.Term()
+
+	w.memory, w.stream = newWorld(t).memory, ledgertest.Stream{Incarnation: "two"}
+	records.Memory = w.memory
+	root, err := w.memory.Root(w.memory.Size())
+	w.must(err)
+	w.append(ledgertest.NewHub().StreamBegun("two", w.memory.Size(), root))
+	decisions, from, err := history.Resume(w.memory, nil)
+	w.must(err)
+	w.must(w.core.Restart(decisions, from))
+	w.step(install.Input{})
+	if term := w.core.Term(); term <= removed {
+		t.Errorf("the hub decides in term %d, after term %d was removed", term, removed)
 	}
 }

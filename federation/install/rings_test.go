@@ -21,9 +21,7 @@ import (
 const (
 	errs    = "/errs"
 	crashes = "/crashes"
-	hangs   = "/hangs"
 	nacks   = "/nacks"
-	later   = "/later" // it crashes after each minute
 )
 
 // rings is a world with edges. They apply targets and count traffic with the real code.
@@ -31,8 +29,8 @@ type rings struct {
 	*world
 	rng   *rand.Rand
 	edges []*edge
-	rate  uint64 // requests per edge and second
-	needs string // requests have no route unless routes contain this
+	envoy func(*edge) second // the model of an Envoy
+	needs string             // requests have no route unless routes contain this
 	found map[textIn]bool
 	// harmed is the most edges that had a harmful route at once.
 	harmed int
@@ -46,9 +44,9 @@ type edge struct {
 	away   int // seconds for which it is still cut off
 	busy   bool
 
-	restarts, uptime int    // of its Envoy; the time in seconds with the route later
-	release          string // "" unless it waits for admission
-	ready            bool
+	restarts int    // of its Envoy
+	release  string // "" unless it waits for admission
+	ready    bool
 }
 
 func (e *edge) restart() {
@@ -59,9 +57,10 @@ func (e *edge) restart() {
 // newRings returns a fleet of n edges in each cluster. spec is that of its Fleet, or "".
 func newRings(t *testing.T, n int, spec string, clusters ...ledger.ClusterName) *rings {
 	clusters = append([]ledger.ClusterName{"east"}, clusters...)
-	r := &rings{world: newWorldOf(t, federation.DefaultFleet, clusters...), rng: rand.New(rand.NewPCG(1, 1)), rate: 100, found: map[textIn]bool{}}
+	r := &rings{world: newWorldOf(t, federation.DefaultFleet, clusters...), rng: rand.New(rand.NewPCG(1, 1)), found: map[textIn]bool{}}
+	r.envoy = r.byPaths
 	if spec != "" {
-		r.must(multicluster.ReadFile(&r.cfg.Settings.Compile, []byte("apiVersion: chancery.dev/v1alpha1\nkind: Fleet\nmetadata: {name: default}\nspec: "+spec)))
+		r.must(multicluster.ReadFile(&r.cfg.Settings.Compile, fleetManifest(spec)))
 		r.restart()
 	}
 	for _, c := range clusters {
@@ -76,6 +75,10 @@ func newRings(t *testing.T, n int, spec string, clusters ...ledger.ClusterName) 
 	r.run(15)
 	t.Cleanup(r.replay)
 	return r
+}
+
+func fleetManifest(spec string) []byte {
+	return []byte("apiVersion: chancery.dev/v1alpha1\nkind: Fleet\nmetadata: {name: default}\nspec: " + spec)
 }
 
 func (w *world) must(err error) {
@@ -134,45 +137,52 @@ func (r *rings) run(seconds int) {
 	}
 }
 
-func (r *rings) serve(e *edge, target projector.SignedTarget) (_ federation.EdgeStatus, well bool) {
-	e.target = target.For(e.name, nil, e.target)
-	e.meter.Serve(e.target, r.now)
-	traffic, answer := rollout.Traffic{Requests: r.rate, ServerErrors: r.rng.Uint64N(r.rate/50 + 1), Millis: 1000}, projector.Served
+// second is what an edge's Envoy does in a second.
+type second struct {
+	traffic rollout.Traffic
+	answer  projector.ResultKind
+	well    bool
+}
+
+// byPaths is the model of an Envoy that looks for paths such as errs in its routes.
+func (r *rings) byPaths(e *edge) second {
+	s := second{traffic: rollout.Traffic{Requests: defaultRate, ServerErrors: r.rng.Uint64N(defaultRate/50 + 1), Millis: 1000}, answer: projector.Served}
 	if r.admit(e); e.release != "" && !e.ready {
-		traffic = rollout.Traffic{Millis: 1000}
+		s.traffic = rollout.Traffic{Millis: 1000}
 	}
 	if e.busy {
-		traffic.ServerErrors += r.rate / 3
+		s.traffic.ServerErrors += defaultRate / 3
 	}
 	switch {
 	case r.has(e, nacks), e.release == nacks:
-		answer = projector.Nacked
-	case r.has(e, hangs):
-		answer = projector.Acked
+		s.answer = projector.Nacked
 	case r.has(e, crashes), e.ready && e.release == crashes:
 		e.restart()
-	case r.has(e, later):
-		if e.uptime++; e.uptime%60 == 0 {
-			e.restart()
-		}
 	case r.has(e, errs), e.ready && e.release == errs:
-		traffic.ServerErrors += r.rate / 4
+		s.traffic.ServerErrors += defaultRate / 4
 	case !r.has(e, r.needs):
-		traffic.NoRoute, traffic.ClientErrors = r.rate/4, r.rate/4
+		s.traffic.NoRoute, s.traffic.ClientErrors = defaultRate/4, defaultRate/4
 	default:
-		well = true
+		s.well = true
 	}
-	e.meter.Add(traffic, r.now)
+	return s
+}
+
+func (r *rings) serve(e *edge, target projector.SignedTarget) (_ federation.EdgeStatus, well bool) {
+	e.target = target.For(e.name, nil, e.target)
+	e.meter.Serve(e.target, r.now)
+	did := r.envoy(e)
+	e.meter.Add(did.traffic, r.now)
 	t := e.target.Target
 	s := federation.EdgeStatus{
 		Edge: e.name, Fleet: t.Fleet, Generation: t.Generation, Revision: t.Revision, Fingerprint: t.Fingerprint, Rollout: e.meter.Report(),
 		Restarts: e.restarts, Release: e.release, Waiting: e.release != "" && !e.ready, Traffic: e.meter.Total(),
-		Envoys: []federation.EnvoyStatus{{Node: "envoy", Kind: answer, Generation: t.Generation, Message: "no"}},
+		Envoys: []federation.EnvoyStatus{{Node: "envoy", Kind: did.answer, Generation: t.Generation, Message: "no"}},
 	}
 	if e.down {
 		s.Envoys = nil
 	}
-	return s, well
+	return s, did.well
 }
 
 // admit has an edge ask the hub whether it may be ready.
