@@ -144,6 +144,24 @@ func TestDefinitions(t *testing.T) {
 	k.Apply(t, v2("old", "/old"))
 	r.Wait(collectortest.All(object("Mapping", "old", `"apiVersion":"getambassador.io/v2"`), object("Mapping", "old", "/old")))
 
+	// Edge Stack's policies are collected where they are defined, so that their requests can be refused.
+	k.Apply(t, `apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: filterpolicies.getambassador.io}
+spec:
+  group: getambassador.io
+  scope: Namespaced
+  names: {kind: FilterPolicy, plural: filterpolicies}
+  versions:
+  - {name: v2, served: true, storage: true, schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}
+---
+apiVersion: getambassador.io/v2
+kind: FilterPolicy
+metadata: {name: login, namespace: default}
+spec: {rules: [{host: "*", path: /admin/*, filters: [{name: login}]}]}
+`)
+	r.Wait(object("FilterPolicy", "login", "/admin/*"))
+
 	k.ApplyFiles(t, testbed.GatewayAPI(t, "standard"))
 	k.Apply(t, `apiVersion: gateway.networking.k8s.io/v1
 kind: GatewayClass

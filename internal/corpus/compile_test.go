@@ -370,8 +370,8 @@ func why(name string) string {
 
 // How many cases pass: those of this repository, and with the further ones.
 const (
-	ownPass = 195
-	allPass = 355
+	ownPass = 196
+	allPass = 356
 )
 
 // play plays cases and fails the test for each that does not pass and may not differ.

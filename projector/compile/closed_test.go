@@ -54,17 +54,23 @@ func TestProtectionsOfAllCloseAll(t *testing.T) {
 	module := func(config string) string {
 		return emissaryYAML("Module", "default", "ambassador", "{config: {"+config+"}}")
 	}
+	annotated := func(document string) string {
+		const service = "\n---\n{apiVersion: v1, kind: Service, metadata: {name: s, namespace: default, annotations: {getambassador.io/config: %q}}}\n"
+		return fmt.Sprintf(service, document)
+	}
 	gateway := founders[:strings.Index(founders, "---\napiVersion: getambassador.io/v3alpha1\nkind: Module")]
 	asked := []explain.Request{ask(t, "http://api.example.com/")}
 	for object, want := range map[string]string{
-		emissaryYAML("AuthService", "security", "auth", `{auth_service: 7}`): "answered 503", // not a platform namespace
-		module(`lua_scripts: "function envoy_on_request(r) end"`):            "answered 503",
-		module(`lua_scripts: "function envoy_on_response(r) end"`):           "forwarded",
-		module(`ipAllow: [{peer: 192.0.2.0/24}]`):                            "answered 503",
-		module(`defaults: {ip_whitelist: [192.0.2.0/24]}`):                   "answered 503",
-		module(`buffer: {max_request_bytes: few}`):                           "answered 503",
-		module(`ip_deny: [{peer: 192.0.2.0/24}], server_name: 7`):            "forwarded",
-		module(`ip_deny: [], sever_name: edge`):                              "forwarded",
+		emissaryYAML("AuthService", "security", "auth", `{auth_service: 7}`):                              "answered 503", // not a platform namespace
+		annotated("{apiVersion: getambassador.io/v3alpha1, kind: AuthService, name: a, auth_service: [a"): "answered 503",
+		annotated("{apiVersion: getambassador.io/v3alpha1, kind: Mapping, name: a, prefix: [a"):           "forwarded",
+		module(`lua_scripts: "function envoy_on_request(r) end"`):                                         "answered 503",
+		module(`lua_scripts: "function envoy_on_response(r) end"`):                                        "forwarded",
+		module(`ipAllow: [{peer: 192.0.2.0/24}]`):                                                         "answered 503",
+		module(`defaults: {ip_whitelist: [192.0.2.0/24]}`):                                                "answered 503",
+		module(`buffer: {max_request_bytes: few}`):                                                        "answered 503",
+		module(`ip_deny: [{peer: 192.0.2.0/24}], server_name: 7`):                                         "forwarded",
+		module(`ip_deny: [], sever_name: edge`):                                                           "forwarded",
 	} {
 		if got := newInstallOf(t, projector.DefaultSettings(), gateway+object, later).answers(asked)[0]; !strings.HasPrefix(got, want) {
 			t.Errorf("%s: %s, want %s", object, got, want)

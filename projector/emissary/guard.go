@@ -1,7 +1,9 @@
 package emissary
 
 import (
+	"bytes"
 	"cmp"
+	"encoding/json"
 	"slices"
 	"strings"
 
@@ -11,40 +13,75 @@ import (
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
-// unusable returns the unit for what is legible of a resource that cannot be decoded. ok is false if the object is none.
+// unusable returns the unit for what is legible of a resource that cannot be decoded. ok is false if there is no such resource.
 func unusable(o *projector.Object, ambassadorID string) (u routing.Unit, ok bool) {
-	if _, ok := kinds[o.Key.Kind]; !ok || o.Key.Group != getambassador.Group {
-		return u, false
-	}
 	key := routing.KeyOf(o.Key)
+	if _, ok := kinds[o.Key.Kind]; !ok || o.Key.Group != getambassador.Group {
+		lost := lostInAnnotation(o)
+		return routing.Unit{Key: key, FirstPosition: o.FirstPosition, Digest: o.Digest, Resource: partial{lost: lost}, Ours: true}, lost != ""
+	}
 	r, problems, _ := getambassador.DecodeLegible(o.Raw)
 	if r == nil {
+		p := partial{}
+		if slices.Contains([]string{"Module", "AuthService", "RateLimitService"}, key.Kind) {
+			p.lost = "the " + key.Kind
+		}
 		return routing.Unit{
 			Key: key, Group: o.Key.Group, Role: kinds[key.Kind], FirstPosition: o.FirstPosition, Digest: o.Digest,
-			Resource: partial{}, Ours: true, ForEverybody: kinds[key.Kind] >= routing.RoleListener,
+			Resource: p, Ours: true, ForEverybody: kinds[key.Kind] >= routing.RoleListener,
 		}, true
 	}
 	key.Name = cmp.Or(r.Meta().Name, key.Name)
 	u = unitOf(o, key, r, problems, ambassadorID)
-	u.Resource = partial{u.Resource.(resource)}
+	u.Resource = partial{resource: u.Resource.(resource)}
 	u.Ours = u.Ours || slices.ContainsFunc(problems, func(p getambassador.FieldProblem) bool {
 		return p.Severity == getambassador.Error && strings.HasPrefix(p.Path, "spec.ambassador_id")
 	})
 	return u, true
 }
 
-// partial is what is legible of a resource, which may be nothing. It is never read.
-type partial struct{ resource }
+// lostInAnnotation returns a protection that an object's annotation names only in documents that cannot be read, or "".
+func lostInAnnotation(o *projector.Object) string {
+	var carrier struct {
+		Metadata struct{ Annotations map[string]string }
+	}
+	if json.Unmarshal(o.Raw, &carrier) != nil {
+		return ""
+	}
+	text := carrier.Metadata.Annotations[getambassador.AnnotationKey]
+	named := slices.DeleteFunc([]string{"auth_service", "ip_allow", "ip_deny", "cert_required", "failure_mode_deny"},
+		func(field string) bool { return !strings.Contains(text, field) })
+	if len(named) == 0 {
+		return ""
+	}
+	read, _ := getambassador.FromAnnotations(getambassador.Parent{Kind: o.Key.Kind, Namespace: o.Key.Namespace, Name: o.Key.Name}, text)
+	for _, field := range named {
+		has := func(r getambassador.Raw) bool {
+			if !bytes.Contains(r.JSON, []byte(field)) {
+				return false
+			}
+			_, _, err := getambassador.Decode(r.JSON)
+			return err == nil
+		}
+		if !slices.ContainsFunc(read, has) {
+			return field + " in the annotation"
+		}
+	}
+	return ""
+}
 
-// Guards returns those of the resource. If nothing is legible, the kinds that can protect all requests do.
+// partial is what is legible of a resource. It is never read.
+type partial struct {
+	resource        // zero if nothing is legible
+	lost     string // then, the protection for all requests that it may be, or ""
+}
+
+// Guards returns the requests that the resource may protect.
 func (p partial) Guards(w World, u routing.Unit) []routing.Guard {
-	if p.Object != nil {
-		return p.resource.Guards(w, u)
+	if p.Object == nil {
+		return unlessFailOpen(w, everything(p.lost))
 	}
-	if u.ForEverybody && slices.Contains([]string{"Module", "AuthService", "RateLimitService"}, u.Key.Kind) {
-		return unlessFailOpen(w, everything("the "+u.Key.Kind+" cannot be read"))
-	}
-	return nil
+	return p.resource.Guards(w, u)
 }
 
 // Claims returns only the claim to the kind: the hostnames and paths may not be those that were meant.
