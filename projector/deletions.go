@@ -116,7 +116,8 @@ type deletions struct {
 	pruned time.Time
 
 	// What follows from the state and from gone: the routes of what is there, and those
-	// that went with what is gone.
+	// that went with what is gone. Counting may decode every object, so routes and young are nil
+	// unless many routes were deleted lately.
 	routes     map[string]int                // by namespace, without those of young objects
 	young      map[ledger.ObjectKey]struct{} // that were younger than DeletionWindow when last pruned
 	lost, kept map[string]int                // by namespace: served no longer, and pending
@@ -158,8 +159,8 @@ func (d *Deletions) save() ([]byte, error) {
 	return json.Marshal(out)
 }
 
-// loadDeletions reads what save wrote; p has all else.
-func loadDeletions(b []byte, p *State) (*Deletions, error) {
+// loadDeletions reads what save wrote.
+func loadDeletions(kinds Kinds, b []byte) (*Deletions, error) {
 	var in savedDeletions
 	if err := json.Unmarshal(b, &in); err != nil {
 		return nil, err
@@ -171,15 +172,12 @@ func loadDeletions(b []byte, p *State) (*Deletions, error) {
 	case len(objects) != len(in.Gone):
 		return nil, fmt.Errorf("%d objects of %d are deleted", len(objects), len(in.Gone))
 	}
-	d := newDeletions(p.kinds)
+	d := newDeletions(kinds)
 	for name, at := range in.Pruned {
 		d.of(name).pruned = at
 	}
 	for i, g := range in.Gone {
 		d.of(objects[i].Key.Cluster).note(Deletion{objects[i], g.Position, g.At, g.Pending, g.Routes})
-	}
-	for o := range p.All() {
-		d.of(o.Key.Cluster).count(o, 1)
 	}
 	return d, nil
 }
@@ -202,7 +200,7 @@ func (d *Deletions) of(name ledger.ClusterName) *deletions {
 	c := d.clusters[name]
 	if c == nil {
 		c = &deletions{
-			gone: map[ledger.ObjectKey]Deletion{}, routes: map[string]int{}, young: map[ledger.ObjectKey]struct{}{}, lost: map[string]int{}, kept: map[string]int{},
+			gone: map[ledger.ObjectKey]Deletion{}, lost: map[string]int{}, kept: map[string]int{},
 			hosts: map[string]ledger.ObjectKey{}, kinds: d.kinds,
 		}
 		d.clusters[name] = c
@@ -273,7 +271,7 @@ func (d *Deletions) apply(p *State, e ledger.Event, changes []Change) {
 			d.changed[o.Key] = o
 		}
 	}
-	for _, namespace := range c.lostMuch() {
+	for _, namespace := range c.lostMuch(p, e.ID.Cluster) {
 		c.keep(namespace, p.Position(), changes, d.changed)
 	}
 }
@@ -285,7 +283,7 @@ func (o *Object) youngerThan(age time.Duration, now time.Time) bool {
 // count adds the routes of an object to those of the cluster, or takes them away.
 func (c *deletions) count(o *Object, sign int) {
 	switch {
-	case o == nil:
+	case o == nil || c.routes == nil:
 	case !o.youngerThan(DeletionWindow, c.pruned):
 		c.routes[o.Key.Namespace] += sign * c.kinds.Routes(o)
 	case sign > 0:
@@ -298,18 +296,31 @@ func (c *deletions) count(o *Object, sign int) {
 // lostMuch returns, in order, the namespaces whose deletions look like a part of a mistake: the
 // namespace lost more of its routes than it may, and so did the cluster, whichever other namespace is
 // left out.
-func (c *deletions) lostMuch() []string {
+func (c *deletions) lostMuch(p *State, name ledger.ClusterName) []string {
 	if len(c.lost) == 0 {
+		if len(c.kept) == 0 {
+			c.routes, c.young = nil, nil
+		}
 		return nil
 	}
 	deleted := maps.Clone(c.lost) // by namespace
 	for namespace, n := range c.kept {
 		deleted[namespace] += n
 	}
-	without, before := withoutAnother(deleted), -c.hidden
+	without, before := withoutAnother(deleted), 0
 	for _, n := range deleted {
 		before += n
 	}
+	if before < minLostRoutes {
+		return nil
+	}
+	if c.routes == nil {
+		c.routes, c.young = map[string]int{}, map[ledger.ObjectKey]struct{}{}
+		for k := range p.clusters[name].keys {
+			c.count(p.objects[k], 1)
+		}
+	}
+	before -= c.hidden
 	for _, n := range c.routes {
 		before += n
 	}

@@ -102,7 +102,7 @@ func LoadState(kinds Kinds, b []byte) (*State, error) {
 		}
 		p.clusters[one.Cluster] = &cluster{ClusterState: one.ClusterState, keys: keys, seen: one.Seen, scope: one.Scope}
 	}
-	if p.deletions, err = loadDeletions(deletions, p); err != nil {
+	if p.deletions, err = loadDeletions(kinds, deletions); err != nil {
 		return nil, fmt.Errorf("load state: deletions: %w", err)
 	}
 	return p, nil

@@ -121,6 +121,9 @@ func TestAVersionIsDecodedOnce(t *testing.T) {
 		Read: func(*projector.Object) (projector.Facts, error) { reads++; return projector.Facts{Routes: 1}, nil },
 	}})
 	apply(t, p, ledger.ObjectPut, o)
+	if reads > 0 {
+		t.Error("it is decoded although nothing was deleted, which slows down a replay")
+	}
 	projector.SelectedLabels(p, p.Clone())
 	apply(t, p, ledger.ObjectDelete, o)
 	if reads != 1 {
