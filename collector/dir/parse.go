@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/chancery-dev/chancery/api/manifest"
@@ -106,11 +107,8 @@ func parse(where, owner string, content []byte, keep filter) (objects []*Object,
 
 // ours reports whether a malformed object of the group is worth a finding.
 func ours(group string) bool {
-	switch group {
-	case "", "networking.k8s.io", "gateway.networking.k8s.io", "discovery.k8s.io":
-		return true
-	}
-	return strings.Contains(group, "ambassador")
+	collected := slices.ContainsFunc(collector.Kinds(), func(gk collector.GroupKind) bool { return gk.Group == group })
+	return collected || group == "discovery.k8s.io" || strings.Contains(group, "ambassador")
 }
 
 // eachObject calls add for an object, or for each one of a List.

@@ -10,6 +10,7 @@ import (
 
 var checks = map[string]func([]repo.File) []repo.Problem{
 	"imports":  repo.Imports,
+	"kinds":    repo.Kinds,
 	"purity":   repo.Purity,
 	"docs":     repo.Docs,
 	"replaces": repo.Replaces,
@@ -57,6 +58,15 @@ func TestPlanted(t *testing.T) {
 		{"a test imports chaos", "imports", "ledger/x_test.go", "package ledger_test\nimport _ " + ours + `chaos"`, ""},
 		{"cli imports a test package", "imports", "internal/cli/x.go", "package cli\nimport _ " + ours + `internal/testbed"`, "internal/testbed is for tests"},
 		{"no Go at all", "imports", "ledger/x.go", "packet ledger", "expected 'package'"},
+
+		{"a kind in a comparison", "kinds", "console/x.go", "package console\nvar x = k == \"Host\"", `console/x.go:2: console may not name "Host";`},
+		{"a group", "kinds", "projector/x.go", "package projector\nconst x = \"getambassador.io/config\"", "may not name"},
+		{"a reader", "kinds", "federation/hub/x.go", "package hub\nimport _ " + ours + `projector/ingress"`, "may not name projector/ingress;"},
+		{"a kind in a name", "kinds", "projector/compile/incr/x.go", "package incr\nvar mappingsOf int", "may not name mappingsOf;"},
+		{"a kind in a message", "kinds", "federation/x.go", "package federation\nconst x = \"two Ingresses\"", "may not name"},
+		{"a kind in a help text", "kinds", "cmd/chancery/x.go", "package main\nconst x = \"list Mappings\"", ""},
+		{"a writer of status", "kinds", "collector/status/x.go", "package status\nconst x = \"Mapping\"", ""},
+		{"a word of the model", "kinds", "projector/compile/x.go", "package compile\nvar listenersOf Host", ""},
 
 		{"clock", "purity", "ledger/x.go", "package ledger\nimport \"time\"\nvar x = time.Now()", "ledger/x.go:3: ledger is pure and may not use time.Now;"},
 		{"clock by value", "purity", "ledger/x.go", "package ledger\nimport \"time\"\nvar now = time.Now", "time.Now"},
