@@ -350,8 +350,12 @@ type Object struct {
 	// Where is the place of the object in the cluster: the path of its file relative to the
 	// directory, or "group/Kind" in a Kubernetes cluster.
 	Where string
-	// SecretRefs lists the Secrets that the object's TLS settings refer to.
+	// SecretRefs lists the Secrets that the object refers to, or one that is embedded in it.
 	SecretRefs []ledger.ObjectKey
+	// Embedded has the objects that it carries; see projector.Kinds.Split. Incomplete means that it
+	// carries more, which cannot be read.
+	Embedded   []*Object
+	Incomplete bool
 }
 
 func (o *Object) isSecret() bool { return isSecretKey(o.Key) }

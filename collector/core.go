@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
 // Limits for the output of one Step.
@@ -139,7 +141,7 @@ func (u Unknown) covers(k ledger.ObjectKey, where string) bool {
 	if u.Secrets && !isSecretKey(k) {
 		return false
 	}
-	return u.Name == "" || u.Name == k.Name && u.Namespace == k.Namespace
+	return u.Name == "" || u.Name == kinds.All.Carrier(k).Name && u.Namespace == k.Namespace
 }
 
 // Report lists what could not be read in a cluster. It replaces the previous report.
@@ -247,6 +249,8 @@ type Core struct {
 	report   Report
 	tooLarge map[ledger.ObjectKey]int
 	gone     map[ledger.ObjectKey]ledger.Actor // who deleted each object in the inventory, until the delete is reported
+	// uncounted has the carriers that were incomplete when they were first seen; see mended.
+	uncounted map[ledger.ObjectKey]struct{}
 
 	// What waits to be reported.
 	shares   shares
@@ -297,7 +301,7 @@ type syncing struct {
 }
 
 func (s *syncing) covers(k ledger.ObjectKey) bool {
-	return len(s.scope) == 0 || slices.Contains(s.scope, GroupKind{k.Group, k.Kind})
+	return len(s.scope) == 0 || slices.Contains(s.scope, storedKind(k))
 }
 
 // NewCore returns a core that continues from the state of an outbox. It takes ownership of the
@@ -306,7 +310,8 @@ func NewCore(set Settings, state State) *Core {
 	c := &Core{
 		set: set, instance: set.Instance,
 		want: map[ledger.ObjectKey]*Object{}, refs: map[ledger.ObjectKey]int{}, tooLarge: map[ledger.ObjectKey]int{},
-		shares: shares{Share: set.Share, accounts: map[string]*account{}},
+		uncounted: map[ledger.ObjectKey]struct{}{},
+		shares:    shares{Share: set.Share, accounts: map[string]*account{}},
 	}
 	c.Restart(state)
 	return c
@@ -497,9 +502,17 @@ func (c *Core) onUpdate(u Update) {
 		c.put(o)
 	}
 	for _, k := range u.Delete {
+		old := c.want[k]
 		c.drop(k)
-		if by, ok := u.DeletedBy[k]; ok {
-			c.deletedBy(k, by)
+		by, known := u.DeletedBy[k]
+		if !known {
+			continue
+		}
+		c.deletedBy(k, by)
+		if old != nil {
+			for _, e := range old.Embedded {
+				c.deletedBy(e.Key, by)
+			}
 		}
 	}
 	if u.Report != nil {
@@ -527,6 +540,9 @@ func (c *Core) replace(u Update) {
 		has[o.Key] = struct{}{}
 	}
 	for k := range c.want {
+		if projector.Embedded(k) {
+			continue // it goes with its carrier
+		}
 		if _, ok := has[k]; !ok && (len(u.Scope) == 0 || slices.Contains(u.Scope, GroupKind{k.Group, k.Kind})) {
 			c.drop(k)
 		}
@@ -535,10 +551,10 @@ func (c *Core) replace(u Update) {
 
 func (c *Core) put(o *Object) {
 	delete(c.gone, o.Key)
-	c.update(o.Key, o)
+	c.updateCarrier(o.Key, o)
 }
 
-func (c *Core) drop(k ledger.ObjectKey) { c.update(k, nil) }
+func (c *Core) drop(k ledger.ObjectKey) { c.updateCarrier(k, nil) }
 
 // update sets the version of an object in the cluster, or removes the object if o is nil.
 func (c *Core) update(k ledger.ObjectKey, o *Object) {
@@ -652,7 +668,7 @@ func (c *Core) present(k ledger.ObjectKey) (o *Object, keep bool) {
 		return o, false
 	}
 	t, ok := c.inventory[k]
-	return nil, ok && covered(c.report.Unknown, k, t.Where)
+	return nil, ok && (covered(c.report.Unknown, k, t.Where) || c.inIncomplete(k))
 }
 
 // isGone reports whether the ledger should not have an object.
@@ -695,6 +711,9 @@ func (c *Core) flush() {
 			c.beginSyncWithin(nil)
 		}
 		c.flushWaiting()
+		if c.sync == nil && c.mended() {
+			c.beginSyncWithin(nil)
+		}
 		if c.sync != nil {
 			c.flushSync()
 		}

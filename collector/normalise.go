@@ -2,6 +2,7 @@ package collector
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
@@ -38,6 +39,9 @@ func (n Normaliser) Normalise(obj map[string]any, where, owner string) (*Object,
 	if err != nil {
 		return nil, err
 	}
+	if strings.Contains(name, projector.EmbeddedMark) {
+		return nil, fmt.Errorf("%s: metadata.name %q contains a character that is not allowed in a name", gk, name)
+	}
 	o := &Object{
 		Key:   ledger.ObjectKey{Cluster: n.Cluster, Group: gk.Group, Kind: gk.Kind, Namespace: namespace, Name: name},
 		Actor: actorOf(obj),
@@ -58,6 +62,13 @@ func (n Normaliser) Normalise(obj map[string]any, where, owner string) (*Object,
 		return nil, err
 	}
 	o.Digest = ledger.DigestOf(o.Data)
+	embedded, whole := kinds.All.Split(&projector.Object{Key: o.Key, Raw: o.Data})
+	o.Incomplete = !whole
+	for _, e := range embedded {
+		part := &Object{Key: e.Key, Data: e.Raw, Digest: e.Digest, Facts: o.Facts, Actor: o.Actor, Where: where}
+		part.SecretRefs = refs(part)
+		o.Embedded = append(o.Embedded, part)
+	}
 	o.SecretRefs = refs(o)
 	return o, nil
 }
@@ -98,7 +109,11 @@ func plainMetadata(obj map[string]any) map[string]any {
 func refs(o *Object) []ledger.ObjectKey {
 	var keys []ledger.ObjectKey
 	seen := map[ledger.ObjectKey]bool{}
-	for _, k := range kinds.All.Refs(&projector.Object{Key: o.Key, Raw: o.Data}) {
+	all := kinds.All.Refs(&projector.Object{Key: o.Key, Raw: o.Data})
+	for _, e := range o.Embedded {
+		all = append(all, e.SecretRefs...)
+	}
+	for _, k := range all {
 		valid := k.Namespace != "" && k.Name != "" && checkName("", k.Name) == nil && checkName("", k.Namespace) == nil
 		if valid && !seen[k] {
 			seen[k] = true

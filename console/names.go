@@ -16,6 +16,7 @@ import (
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/internal/spell"
 	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
 )
 
 // objectMatch is a person's way to name objects; what is empty matches all.
@@ -62,8 +63,23 @@ func (m objectMatch) match(k ledger.ObjectKey) bool {
 	if ns == "" && m.namespace == "_" {
 		ns = "_"
 	}
-	return (m.name == "" || m.name == k.Name) && (m.cluster == "" || m.cluster == string(k.Cluster)) &&
+	return (m.name == "" || m.name == k.Name || m.abbreviates(k)) && (m.cluster == "" || m.cluster == string(k.Cluster)) &&
 		(m.kind == "" || kindMatches(m.kind, collector.GroupKind{Group: k.Group, Kind: k.Kind})) && (m.namespace == "" || m.namespace == ns)
+}
+
+// abbreviates reports whether the name is that of an embedded object without its carrier. A kind with its group is
+// part of a full key, and asks for the exact name.
+func (m objectMatch) abbreviates(k ledger.ObjectKey) bool {
+	name, _, embedded := strings.Cut(k.Name, projector.EmbeddedMark)
+	return embedded && name == m.name && !strings.Contains(m.kind, ".")
+}
+
+// preferExact drops the objects whose name is only abbreviated, if others have exactly that name.
+func (m objectMatch) preferExact(keys []ledger.ObjectKey) []ledger.ObjectKey {
+	if !slices.ContainsFunc(keys, func(k ledger.ObjectKey) bool { return k.Name == m.name }) {
+		return keys
+	}
+	return slices.DeleteFunc(keys, m.abbreviates)
 }
 
 // shortKinds are kubectl's short names of kinds that are recorded.
@@ -189,7 +205,7 @@ func (s *server) resolve(ctx context.Context, fleet, word string, fits func(ledg
 		return nil, statusError(NoObject(word))
 	}
 	slices.SortFunc(found, ledger.ObjectKey.Compare)
-	return found, nil
+	return m.preferExact(found), nil
 }
 
 // ScopeParam restricts the objects that a word may name. Empty fields mean no restriction.

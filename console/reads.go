@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -225,8 +226,10 @@ func (s *server) objects(ctx context.Context, p objectsParams) (*body[List[Objec
 	if err != nil {
 		return nil, err
 	}
+	named, _ := parseMatch(p.Object) // p.match has checked it
+	named.name = cmp.Or(named.name, p.Name)
 	return listAll(ctx, s, p.Fleet, func(in hub.Inside) (items []Object) {
-		for _, k := range knownKeys(in, selected) {
+		for _, k := range named.preferExact(knownKeys(in, selected)) {
 			o := objectOf(in, k)
 			if e, ok := predicted[o.Key]; ok {
 				o.State, o.Why, o.Findings = string(e.State), e.Why, remarksOf(e)
@@ -245,7 +248,8 @@ func (s *server) object(ctx context.Context, p objectsParams) (*body[Object], er
 	var raw json.RawMessage
 	err := s.inspectAll(ctx, p.Fleet, func(in hub.Inside) {
 		before := len(found)
-		found = append(found, knownKeys(in, objectMatch{p.Cluster, p.Kind, p.Namespace, p.Name}.match)...)
+		m := objectMatch{p.Cluster, p.Kind, p.Namespace, p.Name}
+		found = append(found, m.preferExact(knownKeys(in, m.match))...)
 		if len(found) == 1 && before == 0 {
 			out.Body = objectOf(in, found[0])
 			if o := in.Objects.Get(found[0]); o != nil {

@@ -1,7 +1,6 @@
 package projector
 
 import (
-	"bytes"
 	"cmp"
 	"slices"
 
@@ -19,8 +18,8 @@ import (
 //     from its served original only in its backend.
 func (t Kinds) FastLane(k ledger.ObjectKey, before, after *Object, served func(ledger.ObjectKey) *Object) bool {
 	kind := t.Of(k)
-	if kind.Current || Configures(before) || Configures(after) {
-		return kind.Current && bytes.Equal(annotatedConfig(before), annotatedConfig(after))
+	if kind.Current {
+		return true
 	}
 	was, is := t.Facts(before), t.Facts(after)
 	switch {
@@ -33,18 +32,6 @@ func (t Kinds) FastLane(k ledger.ObjectKey, before, after *Object, served func(l
 	}
 	k.Name = cmp.Or(was.CanaryOf, is.CanaryOf)
 	return k.Name != "" && served(k) != nil && t.differOnlyIn(served(k), cmp.Or(before, after), nil, kind.weightPath(), kind.Backend)
-}
-
-// Configures reports whether an object has configuration in an annotation.
-func Configures(o *Object) bool { return annotatedConfig(o) != nil }
-
-func annotatedConfig(o *Object) []byte {
-	const name = "getambassador.io/config"
-	if o == nil || !bytes.Contains(o.Raw, []byte(name)) {
-		return nil
-	}
-	m, _ := Kinds{}.MeaningOf(&Object{Key: o.Key, Raw: o.Raw}, nil) // an object that cannot be read has no fields
-	return m.At("metadata.annotations[" + name + "]")
 }
 
 func (t Kinds) differOnlyIn(a, b *Object, labels []string, paths ...string) bool {

@@ -55,6 +55,9 @@ type Kind struct {
 	// Access decodes an object and returns what it protects and opens. If it is nil, any change may
 	// expose something, unless the kind is Current. See NoAccess.
 	Access func(*Object) (Access, error)
+	// Split returns the resources that an object carries, each name of a kind once; see Kinds.Split. With an
+	// error, it returns those that can be read. Nil means that objects carry none.
+	Split func(*Object) ([]Part, error)
 }
 
 // Essential says whether other objects depend on those of a kind.

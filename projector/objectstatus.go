@@ -31,7 +31,7 @@ type ObjectStatus struct {
 	// then, and State unless the object itself was deleted.
 	Gone bool `json:"gone,omitempty"`
 
-	APIVersion string    `json:"apiVersion,omitempty"` // as stored
+	APIVersion string    `json:"apiVersion,omitempty"` // as stored; like UID, that of its carrier if it is embedded
 	UID        string    `json:"uid,omitempty"`
 	Generation int64     `json:"generation,omitempty"`
 	At         time.Time `json:"at,omitzero"`    // time of the event that recorded the version

@@ -365,16 +365,29 @@ func (p *State) endSync(s *cluster, pos ledger.Position, e ledger.Event) ([]Chan
 	s.Synced = pos
 	var gone []ledger.ObjectKey
 	of, had, lost := 0, map[string]int{}, map[string]int{} // by namespace
+	incomplete := map[ledger.ObjectKey]bool{}              // by carrier
 	for k := range s.keys {
-		if scope != nil && !scope[k.Group+"/"+k.Kind] {
+		stored := p.kinds.Carrier(k)
+		if scope != nil && !scope[stored.Group+"/"+stored.Kind] {
 			continue
 		}
 		of++
 		had[k.Namespace]++
-		if _, ok := seen[k]; !ok {
-			gone = append(gone, k)
-			lost[k.Namespace]++
+		if _, ok := seen[k]; ok {
+			continue
 		}
+		// A collector that has lost its state cannot name what was in the unreadable part of a carrier.
+		if _, listed := seen[stored]; listed {
+			if _, known := incomplete[stored]; !known {
+				_, whole := p.kinds.Split(p.objects[stored])
+				incomplete[stored] = !whole
+			}
+			if incomplete[stored] {
+				continue
+			}
+		}
+		gone = append(gone, k)
+		lost[k.Namespace]++
 	}
 	slices.SortFunc(gone, ledger.ObjectKey.Compare)
 	without, all := withoutAnother(lost), len(s.keys)

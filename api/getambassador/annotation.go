@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"slices"
 
 	"github.com/chancery-dev/chancery/api/manifest"
 )
@@ -26,6 +27,8 @@ const maxIndicators = 80 * MaxDocuments
 type Parent struct {
 	Kind, Namespace, Name string
 	Labels                map[string]string
+	// Created is its creationTimestamp, or "". Its resources have the same, whatever they say.
+	Created string
 }
 
 // origin returns "Kind namespace/name", for messages to people.
@@ -119,6 +122,9 @@ func expand(parent Parent, document any) (Raw, error) {
 	if newObject(kind) == nil {
 		return Raw{}, fmt.Errorf("kind %q: %w", shorten(kind), ErrNotOurs)
 	}
+	if nestsDeeper(value, maxDocumentDepth) {
+		return Raw{}, fmt.Errorf("nests deeper than %d levels", maxDocumentDepth)
+	}
 	object, err := standardForm(value)
 	if err != nil {
 		return Raw{}, err
@@ -139,6 +145,10 @@ func expand(parent Parent, document any) (Raw, error) {
 		raw.Claimed = claimed
 	}
 	metadata["namespace"] = parent.Namespace
+	delete(metadata, "creationTimestamp")
+	if parent.Created != "" {
+		metadata["creationTimestamp"] = parent.Created
+	}
 	if raw.Name == "" {
 		return Raw{}, fmt.Errorf("kind %s: name: is required", kind)
 	}
@@ -147,6 +157,22 @@ func expand(parent Parent, document any) (Raw, error) {
 		return Raw{}, fmt.Errorf("%s %s: %w", kind, shorten(raw.Name), err)
 	}
 	return raw, nil
+}
+
+// maxDocumentDepth bounds how deep the lists and objects of a document nest.
+const maxDocumentDepth = 90
+
+func nestsDeeper(v any, levels int) bool {
+	var children []any
+	switch v := v.(type) {
+	case []any:
+		children = v
+	case map[string]any:
+		children = slices.Collect(maps.Values(v))
+	default:
+		return false
+	}
+	return levels == 0 || slices.ContainsFunc(children, func(child any) bool { return nestsDeeper(child, levels-1) })
 }
 
 // text returns a string field, empty if it is absent.

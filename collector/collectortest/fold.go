@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
 // Fold is the state of one cluster in the ledger, as a model for tests. Use NewFold to create one.
@@ -105,7 +106,7 @@ func (f *Fold) endSync(d ledger.SyncEndData) {
 	var gone []ledger.ObjectKey
 	of := 0
 	for k := range f.Objects {
-		if len(f.scope) > 0 && !slices.Contains(f.scope, k.Group+"/"+k.Kind) {
+		if stored := kinds.All.Carrier(k); len(f.scope) > 0 && !slices.Contains(f.scope, stored.Group+"/"+stored.Kind) {
 			continue
 		}
 		of++

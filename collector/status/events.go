@@ -15,6 +15,7 @@ import (
 
 	"github.com/chancery-dev/chancery/api/chancery/v1alpha1"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
 // The reasons of Events.
@@ -75,7 +76,10 @@ func Transition(before, after *v1alpha1.ObjectReportStatus, s projector.ObjectSt
 	if uid == "" && before != nil {
 		uid = before.Object.UID
 	}
-	version := s.APIVersion
+	version, stored := s.APIVersion, kinds.All.Carrier(k)
+	if stored != k {
+		note = k.Kind + " " + k.Name + ": " + note
+	}
 	sum := sha256.Sum256(fmt.Append(nil, k, uid, s.Digest, s.Generation, reason, note))
 	return &eventsv1.Event{
 		TypeMeta: metav1.TypeMeta{APIVersion: eventsv1.SchemeGroupVersion.String(), Kind: "Event"},
@@ -91,7 +95,7 @@ func Transition(before, after *v1alpha1.ObjectReportStatus, s projector.ObjectSt
 		Type:                kind,
 		Note:                cut(note, 1024),
 		Regarding: corev1.ObjectReference{
-			APIVersion: version, Kind: k.Kind, Namespace: k.Namespace, Name: k.Name, UID: types.UID(uid),
+			APIVersion: version, Kind: stored.Kind, Namespace: k.Namespace, Name: stored.Name, UID: types.UID(uid),
 		},
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/chancery-dev/chancery/api/getambassador"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
 // The labels of an ObjectReport.
@@ -88,7 +89,8 @@ func Render(s projector.ObjectStatus, home string, before *v1alpha1.ObjectReport
 		},
 	}
 	if s.UID != "" && s.APIVersion != "" {
-		r.OwnerReferences = []metav1.OwnerReference{{APIVersion: s.APIVersion, Kind: k.Kind, Name: k.Name, UID: types.UID(s.UID)}}
+		owner := kinds.All.Carrier(k)
+		r.OwnerReferences = []metav1.OwnerReference{{APIVersion: s.APIVersion, Kind: owner.Kind, Name: owner.Name, UID: types.UID(s.UID)}}
 	}
 	r.Status = v1alpha1.ObjectReportStatus{
 		Object: v1alpha1.ReportedObject{

@@ -558,7 +558,7 @@ func gone(err error) bool {
 
 // doMapping writes state and reason of a Mapping.
 func (w *Writer) doMapping(ctx context.Context, k ledger.ObjectKey, s projector.ObjectStatus, wanted bool) error {
-	if k.Group != getambassador.Group || k.Kind != "Mapping" {
+	if k.Group != getambassador.Group || k.Kind != "Mapping" || projector.Embedded(k) {
 		return nil
 	}
 	h := w.state

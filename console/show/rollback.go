@@ -245,12 +245,6 @@ func rollbackObjections(b *strings.Builder, p console.RollbackPreview) {
 	if p.More > 0 {
 		fmt.Fprintf(b, "\nand %s more of these\n", count(p.More, "line"))
 	}
-	if len(p.Stays) > 0 {
-		b.WriteString("\nAlso changed, but always served as it is:\n")
-		for _, k := range p.Stays {
-			b.WriteString("  " + Clean(k.String()) + "\n")
-		}
-	}
 	for _, x := range p.Objects {
 		if x.What == "deleted" {
 			b.WriteString("\nDeleted objects are served again, but still missing for others who read the source, such as external-dns.\n")

@@ -105,7 +105,7 @@ func rollbackPlan() console.RollbackPreview {
 		},
 		Missing: []string{"Secret default/tls of east, which Host default/gone needs"},
 		Exposes: []command.Exposure{{Object: ledger.ObjectKey{Cluster: "east", Kind: "Host", Namespace: "default", Name: "gone"}, What: "is served again"}},
-		Stays:   []ledger.ObjectKey{key("Service", hostile)}, Loses: "there would be 2 routes instead of 20", More: 3,
+		Loses:   "there would be 2 routes instead of 20", More: 3,
 		Notes: []string{"a note of " + hostile},
 	}
 	p.Effect = []explain.ObjectDifference{

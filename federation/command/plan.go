@@ -56,7 +56,7 @@ type RollbackRequest struct {
 // Limits for the texts of a plan. Omitted lines are counted.
 const (
 	MaxPlannedFields = 32 // for one object
-	MaxPlannedLines  = 64 // for each of Held, Stays, Missing, Exposes and Findings
+	MaxPlannedLines  = 64 // for each of Held, Missing, Exposes and Findings
 )
 
 // RollbackPlan is the predicted effect of a rollback. If Objects is empty there is nothing to do.
@@ -85,12 +85,9 @@ type RollbackPlan struct {
 	// Either the hold already serves them as requested and they were named, or it considers their
 	// version at the restore point bad.
 	Held []HeldBack `json:"held,omitempty"`
-	// Stays lists objects that changed since the restore point but are always served as they are,
-	// such as Services whose annotations have configuration.
-	Stays []ledger.ObjectKey `json:"stays,omitempty"`
 	// Findings lists the findings of After that Before does not have. The API adds their remedies.
 	Findings []PlannedFinding `json:"-"`
-	More     int              `json:"more,omitempty" doc:"number of lines omitted from missing, exposes, held, stays and problems"`
+	More     int              `json:"more,omitempty" doc:"number of lines omitted from missing, exposes, held and problems"`
 	Notes    []string         `json:"notes,omitempty"`
 }
 
@@ -488,34 +485,6 @@ func (p *Planner) moment(ctx context.Context, b planBasis, point ledger.Position
 	return out, nil
 }
 
-// stays returns the objects that contain configuration and have changed since the moment, but are
-// always served as they are.
-func (m restorePoint) stays(now *projector.State) []ledger.ObjectKey {
-	var out []ledger.ObjectKey
-	note := func(k ledger.ObjectKey) {
-		if kinds.All.Holdable(k) {
-			return
-		}
-		before, after := m.Basis.Objects.Get(k), now.Get(k)
-		if before != nil && after != nil && before.Digest == after.Digest {
-			return
-		}
-		if projector.Configures(before) || projector.Configures(after) {
-			out = append(out, k)
-		}
-	}
-	for _, k := range m.Basis.Objects.Keys() {
-		note(k)
-	}
-	for _, k := range now.Keys() {
-		if m.Basis.Objects.Get(k) == nil {
-			note(k)
-		}
-	}
-	slices.SortFunc(out, ledger.ObjectKey.Compare)
-	return out
-}
-
 // lastTurn returns the newest change of an object's meaning.
 func (p *Planner) lastTurn(ctx context.Context, b planBasis, k ledger.ObjectKey, labels []string) (history.Turn, error) {
 	t, err := history.LastTurn(ctx, p.Ledger, k, b.now.Position(), b.now.Served(k), labels)
@@ -548,6 +517,9 @@ func (p *Planner) compare(ctx context.Context, b planBasis, r RollbackRequest, t
 		switch {
 		case !r.Within.Has(k):
 			return beyond(r.Within, "a rollback of "+k.String())
+		case !kinds.All.Holdable(k) && kinds.All.Of(k).Split != nil:
+			return fmt.Errorf("%s is always served as it is; name what refers to it, or the resources in it, whose names end in %s: %w",
+				k, projector.EmbeddedName("", k), ErrRefused)
 		case !kinds.All.Holdable(k):
 			return fmt.Errorf("%s is not configuration and is always served as it is; name what refers to it: %w", k, ErrRefused)
 		case then.objects[k] == nil && b.now.Served(k) == nil:
@@ -565,13 +537,9 @@ func (p *Planner) compare(ctx context.Context, b planBasis, r RollbackRequest, t
 			}
 		}
 		keys = slices.DeleteFunc(slices.Collect(maps.Keys(all)), func(k ledger.ObjectKey) bool { return !r.Within.Has(k) })
-		out.Stays = then.stays(b.now)
 	}
 	slices.SortFunc(keys, ledger.ObjectKey.Compare)
 	out.labels = then.labels
-	if r.Pin {
-		out.Stays = nil
-	}
 	type identified struct {
 		What      federation.What
 		Object    ledger.ObjectKey
@@ -822,7 +790,6 @@ func (p *planned) bound() {
 		return min(n, MaxPlannedLines)
 	}
 	p.Held = p.Held[:cut(len(p.Held))]
-	p.Stays = p.Stays[:cut(len(p.Stays))]
 	p.Missing = p.Missing[:cut(len(p.Missing))]
 	p.Exposes = p.Exposes[:cut(len(p.Exposes))]
 	p.Findings = p.Findings[:cut(len(p.Findings))]

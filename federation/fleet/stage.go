@@ -210,7 +210,7 @@ func (c *Core) prepare(f *federation.FleetState, o *offer) {
 	}
 	c.updateVersions()
 	for k, version := range c.versions.of[c.compiled.Fingerprint].except { // they are not validated yet
-		if _, ok := o.deferred[k]; !ok && (kinds.All.Holdable(k) || projector.Configures(version) || projector.Configures(c.version(k))) {
+		if _, ok := o.deferred[k]; !ok && kinds.All.Holdable(k) {
 			o.deferred[k] = version
 		}
 	}

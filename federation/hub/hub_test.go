@@ -432,19 +432,11 @@ func TestAnObjectRejectedInPartAndRefused(t *testing.T) {
 	w.sync(h)
 	w.wait(h, "r1 to be good", good(1))
 	stop() // so that both changes come in one revision
-	k := ledger.ObjectKey{Cluster: "east", Kind: "Service", Namespace: "default", Name: "annotated"}
-	annotation := `---
-{apiVersion: getambassador.io/v3alpha1, kind: Mapping, name: refused, hostname: "*", prefix: /poison/, service: "10.0.0.1:9000"}
----
-{apiVersion: getambassador.io/v3alpha1, kind: Mapping, name: rejected, hostname: "*", prefix: "/x(", prefix_regex: true, service: "10.0.0.1:9000"}
-`
-	data, err := json.Marshal(map[string]any{
-		"apiVersion": "v1", "kind": k.Kind, "spec": map[string]any{"ports": []any{map[string]any{"port": 80}}},
-		"metadata": map[string]any{"name": k.Name, "namespace": k.Namespace, "annotations": map[string]string{"getambassador.io/config": annotation}},
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	k := ledger.ObjectKey{Cluster: "east", Group: "networking.k8s.io", Kind: "Ingress", Namespace: "default", Name: "parts"}
+	data := []byte(`{"apiVersion":"networking.k8s.io/v1","kind":"Ingress",` +
+		`"metadata":{"name":"parts","namespace":"default","annotations":{"kubernetes.io/ingress.class":"ambassador"}},` +
+		`"spec":{"rules":[{"http":{"paths":[{"path":"/rejected/","pathType":"Prefix","backend":{"resource":{"kind":"Bucket","name":"b"}}},` +
+		`{"path":"/poison/x","pathType":"Exact","backend":{"service":{"name":"web","port":{"number":80}}}}]}}]}}`)
 	w.event(ledger.Event{Type: ledger.ObjectPut, Subject: k.Subject(), Object: k, ObjectDigest: ledger.DigestOf(data), Data: data})
 	w.mapping("second", "/second/")
 	h, stop = w.start("b", validator{hates: "/poison/"})

@@ -382,7 +382,10 @@ func (r *reporting) reportObject(k ledger.ObjectKey, now time.Time) {
 		r.reporter.drop(k, rep.State)
 		return
 	}
-	s := projector.ObjectStatus{ObjectReport: rep, APIVersion: apiVersionOf(o.Raw), UID: o.UID, Generation: o.Generation, At: o.Time}
+	s := projector.ObjectStatus{ObjectReport: rep, UID: o.UID, Generation: o.Generation, At: o.Time}
+	if stored := r.core.Objects.Get(kinds.All.Carrier(k)); stored != nil {
+		s.APIVersion, s.UID = apiVersionOf(stored.Raw), stored.UID
+	}
 	if rep.State != projector.Rejected || !rep.Serving.IsZero() {
 		r.deliver(o, &s)
 	}
@@ -398,7 +401,8 @@ func (r *reporting) reportObject(k ledger.ObjectKey, now time.Time) {
 			return // it is on its way
 		}
 	}
-	if s.Delivery == projector.Delivered && !rep.SaysSomething() && !kinds.All.Of(k).Status {
+	hasStatus := kinds.All.Of(k).Status && !projector.Embedded(k)
+	if s.Delivery == projector.Delivered && !rep.SaysSomething() && !hasStatus {
 		r.reporter.drop(k, rep.State) // it is well, and has no field to say so
 		return
 	}

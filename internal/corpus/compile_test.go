@@ -99,6 +99,9 @@ func readCluster(file string) (cluster, error) {
 		}
 		if o != nil {
 			keys, raws = append(keys, o.Key), append(raws, o.Data)
+			for _, e := range o.Embedded {
+				keys, raws = append(keys, e.Key), append(raws, e.Data)
+			}
 		}
 	}
 	s.objects = compile.Objects(keys, raws)

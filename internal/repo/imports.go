@@ -15,12 +15,12 @@ var may = map[string][]string{
 	"collector/dir":      {"collector", "ledger", "api/..."},
 	"collector/kube":     {"collector", "ledger", "internal/fair", "internal/kube", "api/..."},
 	"collector/outbox":   {"collector", "internal/boltfile", "internal/disk", "ledger"},
-	"collector/status":   {"collector", "internal/fair", "internal/kube", "ledger", "projector", "api/..."},
+	"collector/status":   {"collector", "internal/fair", "internal/kube", "ledger", "projector", "projector/kinds", "api/..."},
 	"collector/profiles": {"ledger", "ledger/natsstream"},
 	"collector/stream":   {"collector", "ledger", "ledger/natsstream"},
 	"collector/audit":    {"collector", "internal/fair", "ledger", "ledger/natsstream"},
 
-	"collector/collectortest": {"collector", "ledger"},
+	"collector/collectortest": {"collector", "ledger", "projector/kinds"},
 
 	"projector":              {"ledger", "projector/ir"},
 	"projector/emissary":     {"internal/spell", "ledger", "projector", "projector/ir", "projector/routing", "api/..."},
@@ -40,7 +40,7 @@ var may = map[string][]string{
 
 	"projector/attach":    {"ledger", "projector", "projector/compile", "projector/compile/...", "projector/internal/...", "projector/ir", "projector/routing", "projector/tenancy"},
 	"projector/explain":   {"ledger", "projector", "projector/ir", "projector/envoy", "projector/kinds"},
-	"projector/plan":      {"ledger", "projector", "projector/compile", "projector/readers", "projector/envoy", "projector/explain"},
+	"projector/plan":      {"ledger", "projector", "projector/compile", "projector/kinds", "projector/readers", "projector/envoy", "projector/explain"},
 	"projector/snapshots": {"internal/boltfile", "internal/disk", "projector", "projector/ir", "ledger"},
 
 	"federation":                 {"federation/breakglass", "federation/rollout", "ledger", "projector", "projector/ir", "api/...", "projector/kinds"},
@@ -94,7 +94,7 @@ var may = map[string][]string{
 	"internal/pki/secrets": {"internal/pki"},
 	"internal/demo":        {"examples", "internal/loopback"},
 	"internal/standalone": {
-		"api/manifest", "collector", "collector/dir", "xds/live", "ledger", "projector", "projector/compile", "projector/envoy", "projector/explain", "projector/ir", "projector/plan", "projector/readers",
+		"api/getambassador", "api/manifest", "projector/kinds", "collector", "collector/dir", "xds/live", "ledger", "projector", "projector/compile", "projector/envoy", "projector/explain", "projector/ir", "projector/plan", "projector/readers",
 	},
 }
 

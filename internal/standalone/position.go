@@ -14,9 +14,12 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/chancery-dev/chancery/api/getambassador"
 	"github.com/chancery-dev/chancery/api/manifest"
 	"github.com/chancery-dev/chancery/collector/dir"
 	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
 // Location is a place in a file, as far as it is known.
@@ -64,24 +67,16 @@ func (l *locator) find(k ledger.ObjectKey, path string) Location {
 	if !ok || t.root == nil {
 		return p
 	}
-	object := objectNode(t.root, k, 0)
+	object := objectNode(t.root, kinds.All.Carrier(k), 0)
 	if object == nil {
 		return p
 	}
-	node, whole := descend(object, path)
-	if !whole {
-		// A field of a resource in an annotation is not one of the object.
-		if annotation, ok := descend(object, "metadata.annotations["+annotationKey+"]"); ok && (node == object || k.Group != ambassadorGroup) {
-			node = annotation
-		}
+	if projector.Embedded(k) {
+		path = "metadata.annotations[" + getambassador.AnnotationKey + "]"
 	}
+	node := descend(object, path)
 	return Location{File: at.file, Line: t.line + node.Line - 1, Column: node.Column}
 }
-
-const (
-	ambassadorGroup = "getambassador.io"
-	annotationKey   = ambassadorGroup + "/config"
-)
 
 // document returns where a document begins.
 func (l *locator) document(at place) Location {
@@ -271,29 +266,29 @@ func child(n *yaml.Node, name string) (key, value *yaml.Node) {
 }
 
 // descend follows a path such as spec.labels[domain][0] and returns the last
-// key of it that there is, or the object; whole says that it is the path's.
-func descend(object *yaml.Node, path string) (at *yaml.Node, whole bool) {
+// key of it that there is, or the object.
+func descend(object *yaml.Node, path string) *yaml.Node {
 	at, value := object, object
 	for _, step := range steps(path) {
 		switch value.Kind {
 		case yaml.MappingNode:
 			key, v := child(value, step)
 			if key == nil {
-				return at, false
+				return at
 			}
 			at, value = key, v
 		case yaml.SequenceNode:
 			i, err := strconv.Atoi(step)
 			if err != nil || i < 0 || i >= len(value.Content) {
-				return at, false
+				return at
 			}
 			at = value.Content[i]
 			value = resolve(at)
 		default:
-			return at, false
+			return at
 		}
 	}
-	return at, true
+	return at
 }
 
 // steps cuts a path at its dots and brackets; a key in brackets may have dots.

@@ -117,6 +117,10 @@ func ReadWithConfigMap(paths []string, stdin io.Reader, cluster ledger.ClusterNa
 			default:
 				keys, raws = append(keys, normal.Key), append(raws, normal.Data)
 				in.places[normal.Key] = place{where, o.Document}
+				for _, e := range normal.Embedded {
+					keys, raws = append(keys, e.Key), append(raws, e.Data)
+					in.places[e.Key] = place{where, o.Document}
+				}
 			}
 		}
 	}

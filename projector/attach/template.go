@@ -1,7 +1,6 @@
 package attach
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/chancery-dev/chancery/ledger"
@@ -11,8 +10,7 @@ import (
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
-// expand puts the units of an object, and those that its templates stand for. One rule does both, because
-// they may have a name in common.
+// expand puts the units of an object, and those that its templates stand for.
 func (us *units) expand(k ledger.ObjectKey, units []routing.Unit) {
 	var guards []routing.UnitKey
 	for _, u := range units {
@@ -34,7 +32,7 @@ func (us *units) expand(k ledger.ObjectKey, units []routing.Unit) {
 		part, found, ok := u.Resource.Read(us.world(k.Cluster), u)
 		us.reports.Add(u.Key, found...)
 		if why, is := part.(routing.Ignored); is && ok {
-			if len(units)-len(guards) == 1 && u.Key.Own() {
+			if u.Key.Own() {
 				us.reports.Set(k, report.Ignored(string(why)))
 			}
 			continue
@@ -48,14 +46,6 @@ func (us *units) expand(k ledger.ObjectKey, units []routing.Unit) {
 			parts = us.fallBack(u, parts)
 		}
 		for _, made := range parts {
-			defines := func(o routing.Unit) bool { return o.Role == made.Role && identityOf(o.Key) == identityOf(made.Key) }
-			if slices.ContainsFunc(units, defines) {
-				us.reports.Add(made.Key, projector.Finding{
-					Code: projector.CodeDuplicate, Severity: projector.Error,
-					Message: fmt.Sprintf("the annotation defines %s as well, which takes precedence: rename it there", made.Key),
-				})
-				continue
-			}
 			us.putUnit(made)
 		}
 	}

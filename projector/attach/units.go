@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/internal/incr"
 	"github.com/chancery-dev/chancery/projector/routing"
 )
@@ -135,7 +136,8 @@ func (us *units) putUnit(u routing.Unit) {
 		us.close(u)
 		return
 	}
-	if u.Key.Kind != u.Key.Object.Kind && u.Role != routing.RoleGuard {
+	// An object may have the same kind and name as a part of another one, or as an embedded one.
+	if (u.Key.Kind != u.Key.Object.Kind || projector.Embedded(u.Key.Object)) && u.Role != routing.RoleGuard {
 		us.made.Put(u.Key, struct{}{})
 	}
 	switch u.Role { //nolint:exhaustive // of the others there are few

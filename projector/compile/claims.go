@@ -23,8 +23,8 @@ func LoadClaims(read Reader, b []byte) (*tenancy.Claims, error) {
 // claimsOf returns the tenancy.Reader of all objects.
 func claimsOf(read Reader) tenancy.Reader {
 	return func(o *projector.Object, ambassadorID string) (made tenancy.Made) {
-		if o.Key.Group == "" && !bytes.Contains(o.Raw, []byte(`"annotations"`)) && !bytes.Contains(o.Raw, []byte(`"externalName"`)) {
-			return tenancy.Made{Whole: true} // it has no resources, and leads nowhere
+		if o.Key.Group == "" && !bytes.Contains(o.Raw, []byte(`"externalName"`)) {
+			return tenancy.Made{Whole: true} // it leads nowhere
 		}
 		fault := objects.Attempt(func() {
 			d := read.Decode(o, ambassadorID)

@@ -67,6 +67,12 @@ func spend(t *testing.T, name string, object any) expense {
 		in.put(o.Key, o.Data)
 		in.c.Compile()
 		e.report, _ = in.c.Report(o.Key)
+		for _, embedded := range o.Embedded {
+			e.bytes += len(embedded.Data)
+			if r, _ := in.c.Report(embedded.Key); e.report.State == projector.Accepted && r.State != projector.Accepted {
+				e.report = r
+			}
+		}
 		if meaning, err := kinds.All.MeaningOf(in.objects[o.Key], nil); err == nil {
 			projector.ChangedFields(projector.Meaning{}, meaning, 64)
 		}
@@ -244,12 +250,12 @@ func TestCostlyObjects(t *testing.T) {
 		{"a range that a field folds", mapping(`prefix: '/[B-\x{1e942}]', prefix_regex: true, case_sensitive: false`), "ranges that ignore case"},
 		{"Unicode classes", mapping(`prefix: /, regex_headers: {x: '[` + strings.Repeat(`\pL`, 300) + `]'}`), "classes such as"},
 		{"repeats", mapping("prefix: /, regex_headers: {x: '" + strings.Repeat("a{999}", 150) + "'}"), "too large"},
-		{"many expressions", mappings(100, "prefix: /#/\nregex_headers: {"+repeated(100, "x#: a+, ")+"}"), "regular expressions of the object"},
+		{"many expressions", mappings(100, "prefix: /#/\nregex_headers: {"+repeated(100, "x#: a+, ")+"}"), ""},
 		{"most expressions", mappings(380, "prefix: '^/#.{190}'\nprefix_regex: true"), ""},
 		{"slowest expressions", mappings(30, `prefix: '(?i)^/#[\pL\PL\p{Lu}]'`+"\nprefix_regex: true"), ""},
 		{"open arguments", mapping("prefix: /, add_request_headers: {x: {value: '" + strings.Repeat("%%%A(", 90_000) + "'}}"), "not a command operator"},
 		{"long header values", mappings(10, "prefix: /\nadd_request_headers: {x#: {value: '"+strings.Repeat("%%", 8000)+"'}}"), ""},
-		{"a large group", mappings(500, "prefix: /"), "have one match"},
+		{"a large group", mappings(500, "prefix: /"), ""},
 		{"groups with many headers", annotated(repeated(4, strings.ReplaceAll(group, "%", "#"))), ""},
 		{"aliases of a long text", annotated("a: &a " + large + "\nb: [" + strings.Repeat("*a,", 39_000) + "]"), "aliases that expand"},
 		{"aliases in many documents", annotated(repeated(400, "a: &a [1,1,1,1,1,1,1,1,1]\nb: &b [*a,*a,*a,*a,*a,*a,*a,*a]\nc: &c [*b,*b,*b,*b,*b,*b,*b,*b]\nd: [*c,*c,*c,*c]\n---\n")), "aliases that expand"},

@@ -30,6 +30,7 @@ import (
 	"github.com/chancery-dev/chancery/projector/compile"
 	"github.com/chancery-dev/chancery/projector/envoy"
 	"github.com/chancery-dev/chancery/projector/ir"
+	"github.com/chancery-dev/chancery/projector/kinds"
 	"github.com/chancery-dev/chancery/projector/readers"
 )
 
@@ -118,6 +119,10 @@ func readYAML(t testing.TB, cluster ledger.ClusterName, text []byte, from int) [
 		}
 		keys = append(keys, ledger.ObjectKey{Cluster: cluster, Group: group, Kind: head.Kind, Namespace: ns, Name: head.Metadata.Name})
 		raws = append(raws, raw)
+		embedded, _ := kinds.All.Split(&projector.Object{Key: keys[len(keys)-1], Raw: raw})
+		for _, e := range embedded {
+			keys, raws = append(keys, e.Key), append(raws, e.Raw)
+		}
 	}
 	objects := compile.Objects(keys, raws)
 	for _, o := range objects {

@@ -15,6 +15,7 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/compile"
 	"github.com/chancery-dev/chancery/projector/envoy"
+	"github.com/chancery-dev/chancery/projector/kinds"
 	"github.com/chancery-dev/chancery/projector/readers"
 )
 
@@ -208,7 +209,7 @@ func drawObject(t *rapid.T) *projector.Object {
 }
 
 // drawKind draws an object of one of the kinds.
-func drawKind(t *rapid.T, kinds ...string) *projector.Object {
+func drawKind(t *rapid.T, choices ...string) *projector.Object {
 	pick := func(label string, options ...string) string { return rapid.SampledFrom(options).Draw(t, label) }
 	cluster := ledger.ClusterName(pick("cluster", "east", "east", "east", "west"))
 	ns := pick("namespace", "default", "default", "apps")
@@ -226,7 +227,7 @@ func drawKind(t *rapid.T, kinds ...string) *projector.Object {
 	}
 	selector := map[string]any{"matchLabels": map[string]any{"team": "red"}}
 	hostnames := []any{"*", "a.example.com", "b.example.com", "*.example.com", "a.*", "*le.com", "x.y.example.com", "a.example.com:8080"}
-	kind := pick("kind", kinds...)
+	kind := pick("kind", choices...)
 	group, version := "getambassador.io", "getambassador.io/v3alpha1"
 	top := map[string]any{}
 	switch kind {
@@ -364,10 +365,14 @@ func drawKind(t *rapid.T, kinds ...string) *projector.Object {
 	if rapid.IntRange(0, 30).Draw(t, "garbage") == 30 {
 		raw = []byte(pick("garbage text", "{", "null", `{"kind":1}`, `{"apiVersion":"getambassador.io/v3alpha1","kind":"Mapping"}`))
 	}
-	return &projector.Object{
+	o := &projector.Object{
 		Key: ledger.ObjectKey{Cluster: cluster, Group: group, Kind: kind, Namespace: ns, Name: meta["name"].(string)},
 		Raw: raw, Digest: ledger.DigestOf(raw),
 	}
+	if embedded, _ := kinds.All.Split(o); len(embedded) > 0 && rapid.IntRange(0, 3).Draw(t, "embedded") > 0 {
+		return embedded[0]
+	}
+	return o
 }
 
 func fillMapping(t *rapid.T, spec map[string]any, hostnames []any) {

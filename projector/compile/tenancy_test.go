@@ -20,6 +20,7 @@ import (
 	"github.com/chancery-dev/chancery/projector/compile"
 	"github.com/chancery-dev/chancery/projector/envoy"
 	"github.com/chancery-dev/chancery/projector/explain"
+	"github.com/chancery-dev/chancery/projector/kinds"
 	"github.com/chancery-dev/chancery/projector/readers"
 	"github.com/chancery-dev/chancery/projector/routing"
 	"github.com/chancery-dev/chancery/projector/tenancy"
@@ -216,8 +217,25 @@ func (in *install) event(cluster ledger.ClusterName, typ ledger.Type, changes ..
 	in.c.SetOverlay(change)
 }
 
-// put sets the content of an object; nil deletes it.
+// put sets the content of an object and of those embedded in it, as a collector does; nil deletes them.
 func (in *install) put(k ledger.ObjectKey, raw []byte) {
+	var before []*projector.Object
+	if old := in.objects[k]; old != nil {
+		before, _ = kinds.All.Split(old)
+	}
+	after, whole := kinds.All.Split(&projector.Object{Key: k, Raw: raw})
+	in.putOne(k, raw)
+	for _, e := range after {
+		in.putOne(e.Key, e.Raw)
+	}
+	for _, e := range before {
+		if whole && !slices.ContainsFunc(after, func(o *projector.Object) bool { return o.Key == e.Key }) {
+			in.putOne(e.Key, nil)
+		}
+	}
+}
+
+func (in *install) putOne(k ledger.ObjectKey, raw []byte) {
 	change := projector.Change{Key: k, Before: in.objects[k]}
 	delete(in.objects, k)
 	if raw != nil {

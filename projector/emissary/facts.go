@@ -1,7 +1,6 @@
 package emissary
 
 import (
-	"encoding/json"
 	"strings"
 
 	"github.com/chancery-dev/chancery/api/getambassador"
@@ -66,7 +65,7 @@ func readFacts(o *projector.Object) (projector.Facts, error) {
 		}
 		f.Challenge = strings.HasPrefix(s.Prefix, projector.ChallengePrefix) && !isTrue(s.PrefixRegex)
 		f.Weighted = s.Weight != nil
-		if original, ok := canaryOf(r.Name); ok {
+		if original, ok := canaryOf(o.Key.Name); ok {
 			f.CanaryOf = original
 		}
 	case *getambassador.Host:
@@ -100,22 +99,4 @@ func selectedLabels(s *getambassador.LabelSelector, invalid bool) (keys []string
 		return []string{projector.AllLabels}
 	}
 	return keys
-}
-
-// AnnotationFacts returns the routes and references of the resources in an object's annotation.
-func AnnotationFacts(o *projector.Object) (all projector.Facts, err error) {
-	var carrier struct {
-		Metadata struct{ Annotations map[string]string }
-	}
-	if err := json.Unmarshal(o.Raw, &carrier); err != nil {
-		return all, err
-	}
-	parent := getambassador.Parent{Kind: o.Key.Kind, Namespace: o.Key.Namespace, Name: o.Key.Name}
-	raws, _ := getambassador.FromAnnotations(parent, carrier.Metadata.Annotations[getambassador.AnnotationKey])
-	for _, raw := range raws {
-		f, _ := readFacts(&projector.Object{Raw: raw.JSON})
-		all.Routes += f.Routes
-		all.Refs = append(all.Refs, f.Refs...)
-	}
-	return all, nil
 }

@@ -9,10 +9,9 @@ import (
 	"github.com/chancery-dev/chancery/api/getambassador"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/ir"
-	"github.com/chancery-dev/chancery/projector/routing"
 )
 
-// Limits for one object, with all resources in its annotation. They are checked when it is decoded, before any
+// Limits for one object. They are checked when it is decoded, before any
 // field is interpreted, so the code that reads fields may take lists and texts to be short. They are counts,
 // never times.
 const (
@@ -23,8 +22,6 @@ const (
 	MaxLabels = 64
 	// MaxRegexBytes bounds the sum of ir.RegexLength, and regexOverhead, over its expressions.
 	MaxRegexBytes = 16 << 10
-	// MaxSameMatch bounds the Mappings with one match in an annotation. The route of each has the fields of all.
-	MaxSameMatch = 10
 )
 
 // regexOverhead is what the shortest expression costs, in bytes of a long one.
@@ -36,7 +33,6 @@ var longTexts = append([]string{"add_request_headers", "add_response_headers"}, 
 // tally counts what one object has used of its limits.
 type tally struct {
 	values, regexBytes int
-	groups             map[string]int // the number of Mappings, by match
 }
 
 // exceeded returns the finding on an object that exceeds a limit.
@@ -103,26 +99,6 @@ func (t *tally) addResource(r getambassador.Object) *projector.Finding {
 			MaxRegexBytes, regexOverhead)
 	}
 	return checkLabels(r.Meta().Labels)
-}
-
-// addDocument is addResource for one of the resources of an annotation.
-func (t *tally) addDocument(r getambassador.Object) *projector.Finding {
-	if f := t.addResource(r); f != nil {
-		return f
-	}
-	m, isMapping := r.(*getambassador.Mapping)
-	rule := &routing.Rule{}
-	if !isMapping || !readMatch(nil, &findings{}, &m.Spec, rule) {
-		return nil
-	}
-	if t.groups == nil {
-		t.groups = map[string]int{}
-	}
-	t.groups[rule.GroupID]++
-	if t.groups[rule.GroupID] > MaxSameMatch {
-		return exceeded("spec.prefix", "more than %d Mappings of the annotation have one match; create them as objects", MaxSameMatch)
-	}
-	return nil
 }
 
 // expressions returns the regular expressions of a Mapping.

@@ -379,7 +379,7 @@ func (c *config) asMapping(path string, m map[string]any, keys ...string) getamb
 	o, problems, err := getambassador.DecodeValue(map[string]any{
 		"apiVersion": getambassador.APIVersion, "kind": "Mapping", "metadata": map[string]any{"name": "module"}, "spec": spec,
 	})
-	for _, f := range fieldFindings("", problems) {
+	for _, f := range fieldFindings(problems) {
 		f.Path = "spec.config." + path + trimSpec(f.Path)
 		c.list = append(c.list, f)
 	}

@@ -122,7 +122,7 @@ func (r resource) read(w World, u routing.Unit) (any, []projector.Finding, bool)
 
 // Claims returns what the resource claims for the tenant of its namespace.
 func (r resource) Claims(u routing.Unit) (claims []string, ok bool) {
-	name := routing.NameClaim(u.Key.Kind, u.Key.Name)
+	name, stored := routing.NameClaim(u.Key.Kind, u.Key.Name), !projector.Embedded(u.Key.Object)
 	switch o := r.Object.(type) {
 	case *getambassador.Host:
 		hostname := routing.ComparableName(cmp.Or(o.Spec.Hostname, "*"))
@@ -138,7 +138,7 @@ func (r resource) Claims(u routing.Unit) (claims []string, ok bool) {
 		m.Target.Claim = backendClaim(m, o.Spec.Service)
 		return m.Claims(), true
 	case *getambassador.Listener:
-		return []string{routing.KindClaim(u.Key.Kind), routing.OperatorClaim(u.Key.Own()), routing.ListenerClaim(uint32(o.Spec.Port))}, true
+		return []string{routing.KindClaim(u.Key.Kind), routing.OperatorClaim(stored), routing.ListenerClaim(uint32(o.Spec.Port))}, true
 	case *getambassador.TCPMapping:
 		return []string{tcpPort(&o.Spec), tcpBackendClaim(&o.Spec)}, true
 	case *getambassador.TLSContext, *getambassador.ConsulResolver, *getambassador.KubernetesEndpointResolver, *getambassador.KubernetesServiceResolver:
@@ -148,7 +148,7 @@ func (r resource) Claims(u routing.Unit) (claims []string, ok bool) {
 		claims = []string{routing.KindClaim(u.Key.Kind)}
 	}
 	if u.ForEverybody && u.Key.Kind == "Module" {
-		claims = append(claims, routing.OperatorClaim(u.Key.Own()))
+		claims = append(claims, routing.OperatorClaim(stored))
 	}
 	return claims, true
 }

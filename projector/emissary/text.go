@@ -18,7 +18,7 @@ var severalLines = []string{"annotations", "envoy_log_format", "json_format", "l
 // controlCharacters finds text in an object that is more than one plain line. Nearly all of
 // it becomes a header, a name or a part of a log, where a line more would be
 // somebody else's.
-func controlCharacters(object []byte, where string) []projector.Finding {
+func controlCharacters(object []byte) []projector.Finding {
 	if bytes.IndexByte(object, '\\') < 0 {
 		return nil // JSON escapes them
 	}
@@ -27,12 +27,12 @@ func controlCharacters(object []byte, where string) []projector.Finding {
 		return nil // who decodes the object says so
 	}
 	f := &findings{}
-	f.oneLine("metadata", where, o.Metadata)
-	f.oneLine("spec", where, o.Spec)
+	f.oneLine("metadata", o.Metadata)
+	f.oneLine("spec", o.Spec)
 	return f.list
 }
 
-func (f *findings) oneLine(path, where string, v any) {
+func (f *findings) oneLine(path string, v any) {
 	if len(f.list) >= projector.MaxFindings {
 		return
 	}
@@ -42,18 +42,18 @@ func (f *findings) oneLine(path, where string, v any) {
 	switch v := v.(type) {
 	case string:
 		if i := strings.IndexFunc(v, isControl); i >= 0 {
-			f.errorf(projector.CodeInvalid, path, fmt.Sprintf("%shas the control character %q; write it in one line", where, v[i]))
+			f.errorf(projector.CodeInvalid, path, fmt.Sprintf("has the control character %q; write it in one line", v[i]))
 		}
 	case []any:
 		for i, item := range v {
-			f.oneLine(fmt.Sprintf("%s[%d]", path, i), where, item)
+			f.oneLine(fmt.Sprintf("%s[%d]", path, i), item)
 		}
 	case map[string]any:
 		for _, k := range slices.Sorted(maps.Keys(v)) {
 			if strings.ContainsFunc(k, isControl) {
-				f.errorf(projector.CodeInvalid, path, fmt.Sprintf("%shas a control character in the key %.80q; write it in one line", where, k))
+				f.errorf(projector.CodeInvalid, path, fmt.Sprintf("has a control character in the key %.80q; write it in one line", k))
 			} else if !slices.Contains(severalLines, k) {
-				f.oneLine(path+"."+k, where, v[k])
+				f.oneLine(path+"."+k, v[k])
 			}
 		}
 	}

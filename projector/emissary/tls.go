@@ -211,7 +211,7 @@ func legacyContexts(u routing.Unit, module *getambassador.Module) ([]routing.Uni
 			"apiVersion": getambassador.APIVersion, "kind": "TLSContext",
 			"metadata": map[string]any{"name": name, "namespace": module.Namespace}, "spec": spec,
 		})
-		for _, p := range fieldFindings("", problems) {
+		for _, p := range fieldFindings(problems) {
 			p.Path = path + "." + trimSpec(p.Path)
 			f.list = append(f.list, p)
 		}

@@ -33,7 +33,7 @@ func (Reader) Decode(o *projector.Object, ambassadorID string) routing.Decoded {
 			d.Unusable = []routing.Unit{u}
 		}
 	}
-	if len(d.Units) > 0 && !slices.ContainsFunc(d.Units, func(u routing.Unit) bool { return u.Ours }) {
+	if len(d.Units) > 0 && !d.Units[0].Ours {
 		ids := d.Units[0].Resource.(resource).AmbassadorIDs()
 		d.Ignored, d.Findings = forOthers(ids), nil
 	}
@@ -58,18 +58,19 @@ func decode(o *projector.Object, ambassadorID string) routing.Decoded {
 			return bad(f.Code, f.Path, f.Message)
 		}
 	}
-	if found := controlCharacters(o.Raw, ""); found != nil {
+	if found := controlCharacters(o.Raw); found != nil {
 		return routing.Decoded{Bad: true, Findings: found}
 	}
 	switch {
 	case o.Key.Group == getambassador.Group:
 		return decodeResource(o, ambassadorID, t)
 	case o.Key.Group == "" && o.Key.Kind == "Service":
-		return decodeService(o, ambassadorID, t)
+		return decodeService(o)
 	case o.Key.Group == "" && o.Key.Kind == "Secret":
 		return decodeSecret(o)
 	case o.Key.Group == "networking.k8s.io" && o.Key.Kind == "Ingress":
-		return decodeIngress(o, ambassadorID, t)
+		_, d := readAnnotation(o) // projector/ingress reads the Ingress itself
+		return d
 	}
 	return routing.Decoded{}
 }
@@ -80,7 +81,7 @@ func bad(code projector.Code, path, message string) routing.Decoded {
 
 func decodeResource(o *projector.Object, ambassadorID string, t *tally) routing.Decoded {
 	r, problems, err := getambassador.Decode(o.Raw)
-	d := routing.Decoded{Findings: fieldFindings("", problems)}
+	d := routing.Decoded{Findings: fieldFindings(problems)}
 	if err != nil {
 		d.Bad = true
 		if len(d.Findings) == 0 || !errors.Is(err, getambassador.ErrInvalid) {
@@ -91,14 +92,18 @@ func decodeResource(o *projector.Object, ambassadorID string, t *tally) routing.
 	if f := t.addResource(r); f != nil {
 		return bad(f.Code, f.Path, f.Message)
 	}
-	d.Units = []routing.Unit{unitOf(o, routing.UnitKey{Object: o.Key, Kind: o.Key.Kind, Namespace: o.Key.Namespace, Name: o.Key.Name}, r, problems, ambassadorID)}
+	key := routing.UnitKey{Object: o.Key, Kind: o.Key.Kind, Namespace: o.Key.Namespace, Name: o.Key.Name}
+	if projector.Embedded(o.Key) {
+		key.Name = r.Meta().Name // by which other resources refer to it
+	}
+	d.Units = []routing.Unit{unitOf(o, key, r, problems, ambassadorID)}
 	return d
 }
 
-func fieldFindings(prefix string, problems []getambassador.FieldProblem) []projector.Finding {
+func fieldFindings(problems []getambassador.FieldProblem) []projector.Finding {
 	var out []projector.Finding
 	for _, p := range problems {
-		f := projector.Finding{Code: projector.CodeField, Severity: projector.Warning, Path: p.Path, Message: prefix + p.Message}
+		f := projector.Finding{Code: projector.CodeField, Severity: projector.Warning, Path: p.Path, Message: p.Message}
 		if p.Severity == getambassador.Error {
 			f.Code, f.Severity = projector.CodeInvalid, projector.Error
 		}
@@ -108,10 +113,6 @@ func fieldFindings(prefix string, problems []getambassador.FieldProblem) []proje
 }
 
 type serviceObject struct {
-	Metadata struct {
-		Labels      map[string]string `json:"labels"`
-		Annotations map[string]string `json:"annotations"`
-	} `json:"metadata"`
 	Spec struct {
 		Type         string             `json:"type"`
 		ClusterIP    string             `json:"clusterIP"`
@@ -125,109 +126,22 @@ type serviceObject struct {
 	} `json:"spec"`
 }
 
-func decodeService(o *projector.Object, ambassadorID string, t *tally) routing.Decoded {
+func decodeService(o *projector.Object) routing.Decoded {
 	var s serviceObject
 	if err := json.Unmarshal(o.Raw, &s); err != nil {
 		return bad(projector.CodeMalformed, "", "the Service cannot be read: "+err.Error())
 	}
-	d := routing.Decoded{Service: &routing.Service{
+	_, d := readAnnotation(o)
+	d.Service = &routing.Service{
 		Type: s.Spec.Type, ClusterIP: s.Spec.ClusterIP, ExternalName: s.Spec.ExternalName, SelectsPods: len(s.Spec.Selector) > 0,
-	}}
+	}
 	if routing.IsIP(s.Spec.ClusterIP) {
 		d.Service.ClusterIP, d.Address = routing.SomeAddress, s.Spec.ClusterIP
 	}
 	for _, p := range s.Spec.Ports {
 		d.Service.Ports = append(d.Service.Ports, routing.ServicePort{Name: p.Name, Port: p.Port, AppProtocol: p.AppProtocol})
 	}
-	decodeAnnotation(&d, o, ambassadorID, s.Metadata.Annotations[getambassador.AnnotationKey], s.Metadata.Labels, t)
 	return d
-}
-
-// decodeIngress reads an Ingress's annotation. What the Ingress itself says is
-// read by projector/ingress.
-func decodeIngress(o *projector.Object, ambassadorID string, t *tally) routing.Decoded {
-	var i struct {
-		Metadata struct {
-			Labels      map[string]string `json:"labels"`
-			Annotations map[string]string `json:"annotations"`
-		} `json:"metadata"`
-	}
-	if err := json.Unmarshal(o.Raw, &i); err != nil {
-		return bad(projector.CodeMalformed, "", "the Ingress cannot be read: "+err.Error())
-	}
-	if f := checkLabels(i.Metadata.Labels); f != nil {
-		return bad(f.Code, f.Path, f.Message)
-	}
-	var d routing.Decoded
-	decodeAnnotation(&d, o, ambassadorID, i.Metadata.Annotations[getambassador.AnnotationKey], i.Metadata.Labels, t)
-	return d
-}
-
-func decodeAnnotation(d *routing.Decoded, o *projector.Object, ambassadorID, text string, labels map[string]string, t *tally) {
-	if text == "" {
-		return
-	}
-	// within reports whether there is no finding on a limit. After one, nothing more is read.
-	within := func(where string, f *projector.Finding) bool {
-		if f != nil {
-			f.Message = where + f.Message
-			d.Bad, d.Findings = true, append(d.Findings, *f)
-		}
-		return f == nil
-	}
-	if !within("", checkLabels(labels)) {
-		return
-	}
-	parent := getambassador.Parent{Kind: o.Key.Kind, Namespace: o.Key.Namespace, Name: o.Key.Name, Labels: labels}
-	raws, problems := getambassador.FromAnnotations(parent, text)
-	for _, p := range problems {
-		d.Bad = true
-		d.Findings = append(d.Findings, projector.Finding{
-			Code: projector.CodeAnnotation, Severity: projector.Error,
-			Path: "metadata.annotations[" + getambassador.AnnotationKey + "]", Message: p.String(),
-		})
-	}
-	seen := map[routing.UnitKey]bool{}
-	for _, raw := range raws {
-		key := routing.UnitKey{Object: o.Key, Kind: raw.Kind, Namespace: raw.Namespace, Name: raw.Name}
-		where := fmt.Sprintf("annotation document %d, %.400s: ", raw.Document, key)
-		if !within(where, t.addJSON(raw.JSON)) {
-			return
-		}
-		if found := controlCharacters(raw.JSON, where); found != nil {
-			d.Bad = true
-			d.Findings = append(d.Findings, found...)
-			continue
-		}
-		if raw.Claimed != "" {
-			d.Findings = append(d.Findings, projector.Finding{
-				Code: projector.CodeAnnotation, Severity: projector.Warning, Path: "metadata.annotations[" + getambassador.AnnotationKey + "]",
-				Message: where + fmt.Sprintf("namespace %s is ignored, because the resource belongs to the namespace of the %s: remove the field and write services of %s as name.%s, or create the resource there",
-					raw.Claimed, o.Key.Kind, raw.Claimed, raw.Claimed),
-			})
-		}
-		r, fields, err := getambassador.Decode(raw.JSON)
-		d.Findings = append(d.Findings, fieldFindings(where, fields)...)
-		if err != nil {
-			d.Bad = true
-			if len(fields) == 0 {
-				d.Findings = append(d.Findings, projector.Finding{Code: projector.CodeAnnotation, Severity: projector.Error, Message: where + err.Error()})
-			}
-			continue
-		}
-		if !within(where, t.addDocument(r)) {
-			return
-		}
-		if seen[key] {
-			d.Findings = append(d.Findings, projector.Finding{
-				Code: projector.CodeDuplicate, Severity: projector.Error,
-				Message: where + "the annotation already has a resource of this name; the later one is used",
-			})
-			d.Units = slices.DeleteFunc(d.Units, func(u routing.Unit) bool { return u.Key == key })
-		}
-		seen[key] = true
-		d.Units = append(d.Units, unitOf(o, key, r, fields, ambassadorID))
-	}
 }
 
 type secretObject struct {

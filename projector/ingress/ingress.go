@@ -136,7 +136,7 @@ func decodeIngress(o *projector.Object, ambassadorID string, d *routing.Decoded)
 	}
 	if u.Ours {
 		d.Ignored = ""
-	} else if len(d.Units) == 0 {
+	} else {
 		d.Ignored = i.Metadata.otherInstallation()
 	}
 	for _, t := range i.Spec.TLS {

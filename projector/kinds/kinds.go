@@ -4,11 +4,9 @@
 package kinds
 
 import (
-	"errors"
 	"fmt"
 
 	"github.com/chancery-dev/chancery/api/chancery/v1alpha1"
-	"github.com/chancery-dev/chancery/api/getambassador"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/emissary"
 	"github.com/chancery-dev/chancery/projector/ingress"
@@ -25,7 +23,7 @@ var All = join(
 
 func core() projector.Kinds {
 	t := current("", "Namespace", "Secret")
-	t[projector.GroupKind{Kind: "Service"}] = projector.Kind{Current: true, Partial: true, Read: emissary.AnnotationFacts}
+	t[projector.GroupKind{Kind: "Service"}] = projector.Kind{Current: true, Partial: true, Split: emissary.Split}
 	return t
 }
 
@@ -33,15 +31,9 @@ func core() projector.Kinds {
 func ingresses() projector.Kinds {
 	t := ingress.Kinds()
 	gk := projector.GroupKind{Group: ingress.APIGroup, Kind: "Ingress"}
-	own, both := t[gk], t[gk]
-	both.Annotation = func(key string) bool { return key == getambassador.AnnotationKey || own.Annotation(key) }
-	both.Read = func(o *projector.Object) (projector.Facts, error) {
-		f, err := own.Read(o)
-		annotated, annotationErr := emissary.AnnotationFacts(o)
-		f.Routes, f.Refs = f.Routes+annotated.Routes, append(f.Refs, annotated.Refs...)
-		return f, errors.Join(err, annotationErr)
-	}
-	t[gk] = both
+	kind := t[gk]
+	kind.Split = emissary.Split
+	t[gk] = kind
 	return t
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/chancery-dev/chancery/projector/envoy"
 	"github.com/chancery-dev/chancery/projector/explain"
 	"github.com/chancery-dev/chancery/projector/ingress"
+	"github.com/chancery-dev/chancery/projector/kinds"
 	"github.com/chancery-dev/chancery/projector/plan"
 	"github.com/chancery-dev/chancery/projector/readers"
 )
@@ -123,8 +124,10 @@ func TestCreditsWhatWasWritten(t *testing.T) {
 			"getambassador.io/config":"{apiVersion: getambassador.io/v3alpha1, kind: Mapping, name: m, hostname: '*', prefix: /blog, service: web}"
 			}},"spec":{"ports":[{"port":80}]}}`),
 	} {
-		p := planOf(t, base(class), plan.Change{Put: []*projector.Object{o}})
-		added := slices.ContainsFunc(effectOf(t, p, o.Key).Parts, func(d explain.Difference) bool {
+		embedded, _ := kinds.All.Split(o)
+		put := append([]*projector.Object{o}, embedded...)
+		p := planOf(t, base(class), plan.Change{Put: put})
+		added := slices.ContainsFunc(effectOf(t, p, put[len(put)-1].Key).Parts, func(d explain.Difference) bool {
 			return d.Kind == explain.RoutePart && d.Change == explain.Added && strings.Contains(d.Name, "/blog")
 		})
 		invented := slices.ContainsFunc(p.Objects, func(e plan.Effect) bool { return e.Key != "" && e.Before == "" && e.State == "" })

@@ -10,6 +10,7 @@ import (
 	"github.com/chancery-dev/chancery/projector/compile"
 	"github.com/chancery-dev/chancery/projector/envoy"
 	"github.com/chancery-dev/chancery/projector/explain"
+	"github.com/chancery-dev/chancery/projector/kinds"
 	"github.com/chancery-dev/chancery/projector/readers"
 )
 
@@ -295,7 +296,10 @@ func (c Change) of(objects []*projector.Object) ([]projector.Change, map[ledger.
 	placeOf := func(k ledger.ObjectKey) place { return place{k.Cluster, k.Group, k.Kind, k.Namespace} }
 	put, places := map[ledger.ObjectKey]*projector.Object{}, map[place]bool{}
 	for _, o := range c.Put {
-		put[o.Key], places[placeOf(o.Key)] = o, true
+		put[o.Key] = o
+		if !projector.Embedded(o.Key) {
+			places[placeOf(o.Key)] = true
+		}
 	}
 	what := map[ledger.ObjectKey]What{}
 	var out []projector.Change
@@ -313,12 +317,18 @@ func (c Change) of(objects []*projector.Object) ([]projector.Change, map[ledger.
 		}
 		out = append(out, projector.Change{Key: k, Before: was, After: &o})
 	}
-	if c.Prune {
-		for _, o := range objects {
-			if put[o.Key] == nil && places[placeOf(o.Key)] && (o.Key.Group != "" || o.Key.Kind != "Secret") {
-				what[o.Key] = Deleted
-				out = append(out, projector.Change{Key: o.Key, Before: o})
-			}
+	pruned := func(k ledger.ObjectKey) bool {
+		return c.Prune && put[k] == nil && places[placeOf(k)] && (k.Group != "" || k.Kind != "Secret")
+	}
+	whole := map[ledger.ObjectKey]bool{} // carriers that are put, and have no other resources than those that are put too
+	for k, o := range put {
+		_, whole[k] = kinds.All.Split(o)
+	}
+	for _, o := range objects {
+		stored := kinds.All.Carrier(o.Key)
+		if put[o.Key] == nil && (pruned(stored) || whole[stored]) {
+			what[o.Key] = Deleted
+			out = append(out, projector.Change{Key: o.Key, Before: o})
 		}
 	}
 	slices.SortFunc(out, func(a, b projector.Change) int { return a.Key.Compare(b.Key) })

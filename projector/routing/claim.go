@@ -63,9 +63,9 @@ func NameClaim(kind, name string) string { return nameClaim + kind + " " + name 
 func KindClaim(kind string) string { return kindClaim + kind }
 
 // OperatorClaim is the claim of a resource that sets up the gateway itself, such as a Listener. It can make its
-// namespace the platform's. own is false for a resource in an annotation.
-func OperatorClaim(own bool) string {
-	if own {
+// namespace the platform's. stored is false for a resource in an annotation.
+func OperatorClaim(stored bool) string {
+	if stored {
 		return kindClaim + "(operator)"
 	}
 	return kindClaim + "(operator, in an annotation)"

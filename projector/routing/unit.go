@@ -10,7 +10,7 @@ import (
 )
 
 // UnitKey identifies a resource. It is an object of its own, or a part of another object, such as a
-// document in its annotation.
+// path of an Ingress. Name is the name by which others refer to it, also if the object is embedded.
 type UnitKey struct {
 	Object                ledger.ObjectKey
 	Kind, Namespace, Name string
@@ -32,6 +32,12 @@ func (k UnitKey) Compare(o UnitKey) int {
 	}
 	if c := strings.Compare(k.Kind, o.Kind); c != 0 {
 		return c
+	}
+	if embedded := projector.Embedded(k.Object); embedded != projector.Embedded(o.Object) {
+		if embedded {
+			return -1 // the last of a name counts, and that is the one which is stored by itself
+		}
+		return 1
 	}
 	if c := k.Object.Compare(o.Object); c != 0 {
 		return c
@@ -61,7 +67,8 @@ func (k UnitKey) Source() ir.Source {
 
 // Own reports whether the resource is an object of its own.
 func (k *UnitKey) Own() bool {
-	return k.Kind == k.Object.Kind && k.Name == k.Object.Name && k.Namespace == k.Object.Namespace && k.Field == ""
+	named := k.Name == k.Object.Name || projector.Embedded(k.Object)
+	return named && k.Kind == k.Object.Kind && k.Namespace == k.Object.Namespace && k.Field == ""
 }
 
 // Role is what a resource is in the model. It says what Resource.Read returns.
