@@ -9,6 +9,7 @@ import (
 
 	"github.com/chancery-dev/chancery/api/getambassador"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/routing"
 )
 
 // The functions in this file list the fields that are harmless. Every other field, also one that is added
@@ -16,8 +17,8 @@ import (
 
 // readAccess returns what a resource protects and opens.
 func readAccess(o *projector.Object) (projector.Access, error) {
-	r, _, err := getambassador.DecodeLegible(o.Raw)
-	// An invalid Mapping is only left out. Other resources may refuse requests because they are invalid.
+	r, problems, err := getambassador.DecodeLegible(o.Raw)
+	// An invalid Mapping refuses requests only for its faults and its TLS, which are legible.
 	if _, isMapping := r.(*getambassador.Mapping); err != nil && !isMapping {
 		return projector.Access{}, err
 	}
@@ -53,6 +54,10 @@ func readAccess(o *projector.Object) (projector.Access, error) {
 		a.Protections = []projector.Protection{{Loss: "rate limits are gone"}}
 		a.Settings = projector.FieldsOf("spec.", r.Spec, "ambassador_id", "timeout_ms", "grpc", "stats_name")
 	}
+	// A protection that is misspelt or invalid refuses the requests that it was meant for.
+	for _, f := range unitOf(o, routing.KeyOf(o.Key), r, problems, "").Resource.(resource).faults {
+		a.Protections = append(a.Protections, projector.Protection{Field: f.path, Loss: "requests that it refuses may pass (" + f.path + ")"})
+	}
 	ids := slices.Sorted(slices.Values(r.AmbassadorIDs()))
 	a.For = cmp.Or(strings.Join(ids, " "), getambassador.DefaultAmbassadorID)
 	return a, nil
@@ -74,6 +79,9 @@ func mappingAccess(s *getambassador.MappingSpec) (a projector.Access) {
 				Field: "spec.labels", Value: match + domain + encoded(g), Loss: "a rate limit is removed or changed (spec.labels)",
 			})
 		}
+	}
+	if s.TLS != "" { // without the TLSContext its requests are refused; without the Mapping another one gets them
+		a.Protections = append(a.Protections, projector.Protection{Field: "spec.tls", Value: s.TLS})
 	}
 	a.Settings = upstreamTLS(s.Service, s.TLS)
 	a.Settings["spec.auth_context_extensions"] = json.RawMessage(encoded(s.AuthContextExtensions))
