@@ -107,7 +107,8 @@ func (gd *guards) refusesTCP(g *routing.TCPGroup) (refused bool) {
 		for _, m := range g.Members {
 			gd.reports.Reject(m, projector.Finding{
 				Code: projector.CodeClosed, Severity: projector.Error, Other: &closed.by.Object,
-				Message: fmt.Sprintf("a protection is not in force (%s), so connections for %q are refused; see the findings of %s", closed.Protection, g.Host, closed.by),
+				Message: fmt.Sprintf("a protection is not in force (%s), so connections for %q are refused; see the findings of %s",
+					closed.Protection, g.Host, closed.by),
 			})
 		}
 	}
@@ -144,7 +145,7 @@ func (vh *vhosts) refuseUnverified(k bound.HostKey, wide *routing.Host, r *route
 		together := w.Settings().Open || w.Owner(h) == w.Owner(wide) || founder(h) && founder(wide)
 		switch {
 		case routing.Within(wide.Hostname, h.Hostname): // see presented
-		case together && (w.Settings().FailOpen || !vh.attachments.beside(k.Chain, h)): // a port for others may be open on purpose
+		case together && (w.Settings().FailOpen || vh.onOtherPort(k.Chain, h)): // this one may be open on purpose
 		case together && k.Chain.TLS && sameClients(wide.TLS, h.TLS):
 		case k.Chain.TLS || h.Action != routing.ActionRoute:
 			guards[h.Hostname] = append(guards[h.Hostname], h)
@@ -171,4 +172,10 @@ func (vh *vhosts) refuseUnverified(k bound.HostKey, wide *routing.Host, r *route
 		}
 		r.groups[i] = r.like(refused, g)
 	}
+}
+
+// onOtherPort reports whether a Host is served by TLS, but not on the socket of a chain.
+func (vh *vhosts) onOtherPort(k bound.ChainKey, h *routing.Host) bool {
+	binds := func(e *incr.Entry[routing.UnitKey, *routing.Listener]) bool { return e.Value.TLS && e.Value.Binds(h) }
+	return !vh.attachments.beside(k, h) && slices.ContainsFunc(vh.platform.listenersOf.Bucket(h.Key.Object.Cluster), binds)
 }

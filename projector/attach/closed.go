@@ -167,7 +167,8 @@ func (g *guard) describe() string {
 	case g.TLS:
 		return fmt.Sprintf("a protection is not in force (%s), so requests over TLS for %s answer 503", g.Protection, where)
 	case g.Path != "":
-		return fmt.Sprintf("a protection is not in force (%s), so requests for %s, and for paths that could be another spelling of it, answer 503", g.Protection, where)
+		return fmt.Sprintf("a protection is not in force (%s), so requests for %s, and for paths that could be another spelling of it, answer 503",
+			g.Protection, where)
 	}
 	return fmt.Sprintf("a protection is not in force (%s), so requests for %s answer 503", g.Protection, where)
 }

@@ -78,6 +78,16 @@ func TestProtectionsOfAllCloseAll(t *testing.T) {
 	}
 }
 
+// TestUnboundHostKeepsItsClients: no Listener binds a Host with client certificates, and a wider Host does not serve in its place.
+func TestUnboundHostKeepsItsClients(t *testing.T) {
+	objects := strings.ReplaceAll(founders, "from: ALL", "from: SELF")
+	objects = strings.Replace(objects, "tls: {min_tls_version: v1.2}", "tls: {ca_secret: cert, cert_required: true}", 1)
+	got := newInstallOf(t, projector.DefaultSettings(), objects, later).answers([]explain.Request{ask(t, "https://shop.example.com/")})[0]
+	if !strings.HasPrefix(got, "answered 421") {
+		t.Errorf("got %s, want 421", got)
+	}
+}
+
 // TestMisdirectedCostsOneTable: a new Host changes the route table of no other server name, although they all answer 421 for it.
 func TestMisdirectedCostsOneTable(t *testing.T) {
 	host := func(name string) string {

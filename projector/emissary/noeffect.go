@@ -71,7 +71,8 @@ func noEffectInPolicies(f *findings, path string, cors *getambassador.CORS, retr
 		}
 	}
 	if retry != nil && retry.RetryOn == "retriable-status-codes" {
-		f.warnf(projector.CodeQuirk, path+"retry_policy.retry_on", "as in Emissary, no field lists the status codes; use 5xx, gateway-error or retriable-4xx")
+		f.warnf(projector.CodeQuirk, path+"retry_policy.retry_on",
+			"as in Emissary, no field lists the status codes; use 5xx, gateway-error or retriable-4xx")
 	}
 }
 
