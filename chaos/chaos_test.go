@@ -32,7 +32,7 @@ func explain(t *testing.T, r chaos.Result) {
 func TestHolds(t *testing.T) {
 	var sum chaos.Stats
 	sum.Ended, sum.Commanded = map[string]int{}, map[string]int{}
-	seed := uint64(0)
+	seed, unserved := uint64(0), uint64(0)
 	for missing := []string{""}; len(missing) > 0; seed++ {
 		if seed == 200 {
 			t.Fatalf("no %s in %d seeds", strings.Join(missing, ", no "), seed)
@@ -42,8 +42,11 @@ func TestHolds(t *testing.T) {
 			explain(t, r)
 		}
 		s := r.Stats
-		if s.Events < 50 || s.Revisions == 0 || s.Targets == 0 || s.Served == 0 || s.Compiles == 0 || s.Full == 0 {
+		if s.Events < 50 || s.Revisions == 0 || s.Compiles == 0 || s.Full == 0 {
 			t.Errorf("seed %d: too little happened: %+v", seed, s)
+		}
+		if s.Targets == 0 || s.Served == 0 { // by chance, the validator may refuse all that a run comes to
+			unserved++
 		}
 		sum.Terms += s.Terms - 1 // beyond the first
 		sum.Crashes += s.Crashes
@@ -76,6 +79,9 @@ func TestHolds(t *testing.T) {
 				missing = append(missing, what)
 			}
 		}
+	}
+	if unserved > 1+seed/10 {
+		t.Errorf("nothing was served with %d of %d seeds", unserved, seed)
 	}
 	t.Logf("%d seeds", seed)
 }
