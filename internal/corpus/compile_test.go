@@ -520,9 +520,9 @@ func TestStatic(t *testing.T) {
 // Emissary sent them, unless the path matched only as text.
 func TestIngressesReachTheRecordedBackends(t *testing.T) {
 	all := slices.DeleteFunc(cases(t), func(c *corpus.Case) bool { return why(c.Name) != ingressPaths })
-	onlyAsText := []string{}
+	const onlyAsText = "ingress-prefix-and-exact 02 GET /px"
 	check := func(c *corpus.Case, p *corpus.Probe, got *corpus.Expect) string {
-		if got.Backend == p.Expect.Backend || p.Repeat > 1 || slices.Contains(onlyAsText, c.Name+" "+p.Name) {
+		if got.Backend == p.Expect.Backend || p.Repeat > 1 || c.Name+" "+p.Name == onlyAsText {
 			return ""
 		}
 		return fmt.Sprintf("backend %q, want %q", got.Backend, p.Expect.Backend)

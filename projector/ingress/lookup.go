@@ -114,8 +114,9 @@ func guess(key string) (annotation, bool) {
 	}
 	all := words(key)
 	forProxy := hasAny(words(domain), proxyWords)
+	suggestive := hasAny(all, protectionWords) || forProxy && hasAny(all, vagueWords)
 	switch {
-	case !hasAny(all, protectionWords) && !(forProxy && hasAny(all, vagueWords)):
+	case !suggestive:
 		return annotation{effect: tunes}, forProxy
 	case hasAny(all, negatingWords):
 		return suspect(name, anyValue), true
@@ -131,24 +132,32 @@ var (
 		stakater.com gethomepage.dev hajimari.io checkov.io kube-linter.io polaris.fairwinds.com`)
 
 	// protectionWords suggest a protection wherever they are.
-	protectionWords = strings.Fields(`
+	protectionWords = setOf(`
 		auth authn authz authenticate authenticated authentication authorize authorise authorization authorisation
 		basicauth forwardauth htpasswd oauth oauth2 oidc openid jwt saml sso ldap login apikey mtls clientcert clientca
 		allowlist whitelist denylist blacklist blocklist allowed allowip allowips deny denied acl sourcerange sourceranges cidr cidrs ipfilter
 		iprestriction accesscontrol ratelimit waf firewall modsecurity`)
 
 	// proxyWords in a domain suggest an ingress controller. There, vagueWords suggest a protection too.
-	proxyWords = strings.Fields(`ingress gateway proxy router route lb elb alb slb loadbalancer nginx haproxy envoy traefik caddy`)
-	vagueWords = strings.Fields(`
+	proxyWords = setOf(`ingress gateway proxy router route lb elb alb slb loadbalancer nginx haproxy envoy traefik caddy`)
+	vagueWords = setOf(`
 		access allow block restrict restriction restricted policy policies filter filters middleware middlewares plugin plugins
 		snippet snippets rule rules limit secure security verify internal private public passthrough ip ips`)
 
 	// negatingWords suggest that false turns the protection on.
-	negatingWords = strings.Fields(`allow disable disabled skip bypass no public anonymous unauthenticated insecure`)
+	negatingWords = setOf(`allow disable disabled skip bypass no public anonymous unauthenticated insecure`)
 
 	// hostWords suggest that a protection applies to whole hostnames.
-	hostWords = strings.Fields(`tls mtls ssl cert certificate certificates clientcert clientca server host sni passthrough frontend`)
+	hostWords = setOf(`tls mtls ssl cert certificate certificates clientcert clientca server host sni passthrough frontend`)
 )
+
+func setOf(words string) map[string]bool {
+	set := map[string]bool{}
+	for w := range strings.FieldsSeq(words) {
+		set[w] = true
+	}
+	return set
+}
 
 // words splits text at punctuation and where a capital follows a small letter, and returns the words in
 // lower case.
@@ -166,9 +175,9 @@ func words(s string) []string {
 }
 
 // hasAny reports whether one of the wanted words is in a list, as one word or as two, like "allow", "list".
-func hasAny(list, wanted []string) bool {
+func hasAny(list []string, wanted map[string]bool) bool {
 	for n, w := range list {
-		if slices.Contains(wanted, w) || n > 0 && slices.Contains(wanted, list[n-1]+w) {
+		if wanted[w] || n > 0 && wanted[list[n-1]+w] {
 			return true
 		}
 	}

@@ -62,4 +62,5 @@ var nginxSettings = newTable(
 	onHosts(customCode, anyText, "main-snippet http-snippet server-snippet location-snippet plugins"),
 	onHosts(privateNetwork, unless("0.0.0.0"), "bind-address"),
 	onHosts(tlsSettings, unlessListed("2"), "ssl-protocols"), // without TLSv1.2
+	onHosts(tlsSettings, anyText, "ssl-ciphers"),
 )

@@ -105,7 +105,7 @@ func (s *gateway) empty() {
 	}
 	until(s, "nothing is left", func() error {
 		left := s.kubectl("get", "all,pvc,secrets,configmaps,leases,roles,rolebindings,networkpolicies,poddisruptionbudgets", "-o", "name") +
-			s.kubectl("get", "clusterroles,clusterrolebindings,validatingwebhookconfigurations", "--selector", "app.kubernetes.io/instance=chancery", "-o", "name")
+			s.kubectl("get", "clusterroles,clusterrolebindings,ingressclasses,validatingwebhookconfigurations", "--selector", "app.kubernetes.io/instance=chancery", "-o", "name")
 		if left != "configmap/kube-root-ca.crt\n" {
 			return errors.New(left)
 		}

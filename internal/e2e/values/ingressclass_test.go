@@ -33,7 +33,7 @@ spec: {controller: chancery.dev/ingress-controller}
 		"ingressClass.name=nginx":                           "error",
 	} {
 		text, err := s.try("", s.helm, "template", "chancery", chart, "--namespace=chancery", "--dry-run=server",
-			"--set=crds.enabled=false,hub.storage.className=standard,"+values)
+			"--set=crds.enabled=false,hub.storage.className=-,"+values)
 		got := ""
 		if err != nil && strings.Contains(err.Error(), "set ingressClass.name") {
 			got = "error"
