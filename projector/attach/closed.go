@@ -161,6 +161,9 @@ func (g *guard) describe() string {
 	if g.Unverified {
 		where += " on Hosts that require no client certificate"
 	}
+	if g.Certified {
+		where += " that has a certificate"
+	}
 	switch {
 	case g.Insecure:
 		return fmt.Sprintf("a protection is not in force (%s), so insecure requests for %s are redirected to HTTPS", g.Protection, where)
@@ -194,7 +197,9 @@ func (gd *guards) overlapping(cluster ledger.ClusterName, hostname string) (all 
 // on returns the closed guards of a cluster that concern the Host: those with an exact hostname by that, and the others by "".
 func (c *closing) on(cluster ledger.ClusterName) (byHostname map[string][]*guard) {
 	all := slices.DeleteFunc(c.overlapping(cluster, c.host.Hostname), func(g *guard) bool {
-		return g.Fallback && !routing.Within(g.Hostname, c.host.Hostname) || g.TLS && !c.tls || g.Unverified && requiresCertificate(c.host.TLS)
+		otherName := g.Fallback && !routing.Within(g.Hostname, c.host.Hostname)
+		otherHost := g.Unverified && requiresCertificate(c.host.TLS) || g.Certified && c.host.TLS == nil
+		return otherName || otherHost || g.TLS && !c.tls
 	})
 	all = append(all, c.overridden...)
 	if len(all) == 0 {

@@ -98,6 +98,10 @@ func TestIngressesOfTeams(t *testing.T) {
 			[]string{in("a/web", "a.test", "/", "tls"), fmt.Sprintf(configMap, "block-cidrs: x"), in("b/rest", "", "")},
 			map[string]string{"https://a.test/": "503", "http://b.test/": "503"},
 		},
+		"the ConfigMap redirects hosts with TLS": {
+			[]string{in("a/web", "a.test", "/", "tls"), in("b/web", "b.test", "/"), fmt.Sprintf(configMap, "ssl-redirect: 'true'")},
+			map[string]string{"https://a.test/": "web.a", "http://a.test/": "301", "http://b.test/": "web.b"},
+		},
 		"the ConfigMap redirects": {
 			[]string{in("a/web", "a.test", "/", "tls"), fmt.Sprintf(configMap, "force-ssl-redirect: 'true'")},
 			map[string]string{"https://a.test/": "web.a", "http://a.test/": "301"},

@@ -129,7 +129,8 @@ func TestConfigMap(t *testing.T) {
 		for _, g := range part.([]routing.Guard) {
 			got += map[bool]string{true: "insecure", false: "all"}[g.Insecure]
 		}
-		if got != want || (len(found) > 0) != (want == "all") {
+		isError := func(f projector.Finding) bool { return f.Severity == projector.Error }
+		if got != want || slices.ContainsFunc(found, isError) != (want == "all") {
 			t.Errorf("%s closes %q, want %q; %v", text, got, want, found)
 		}
 	}

@@ -57,6 +57,11 @@ func (c *configMap) guards(name string) (guards []routing.Guard, found []project
 		return []routing.Guard{all}, []projector.Finding{errorAt("", projector.CodeNginxSettings,
 			"the ConfigMap may hold protections and cannot be read, so %s: %.300s; make it readable, or remove --ingress-nginx-configmap", refused, c.Unreadable)}
 	}
+	if _, isSet := c.Data["ssl-redirect"]; !isSet {
+		found = append(found, warningAt("data", projector.CodeForeign,
+			"ingress-nginx redirects hosts with TLS to HTTPS by default, but here they are served in cleartext too: "+
+				"annotate their Ingresses with ssl-redirect, or set ssl-redirect in this ConfigMap"))
+	}
 	for _, key := range slices.Sorted(maps.Keys(c.Data)) {
 		a, known := nginxSettings[key]
 		state := a.read(string(c.Data[key]))
@@ -69,7 +74,7 @@ func (c *configMap) guards(name string) (guards []routing.Guard, found []project
 			found = append(found, errorAt("data["+key+"]", projector.CodeNginxSettings,
 				"this setting of ingress-nginx %s and is not supported, so %s: %s, and then remove the key", a.protection.what, refused, a.protection.remedy))
 		case state == on:
-			g.Insecure = true
+			g.Insecure, g.Certified = true, a.effect == redirectsWithTLS
 			guards = append(guards, g)
 		}
 	}

@@ -89,7 +89,7 @@ func readAccess(o *projector.Object) (projector.Access, error) {
 
 // guardValue identifies the requests of a guard.
 func guardValue(g routing.Guard) string {
-	return fmt.Sprintf("%s %q %d %t", g.Hostname, g.Path, g.Kind, g.Insecure)
+	return fmt.Sprintf("%s %q %d %t %t", g.Hostname, g.Path, g.Kind, g.Insecure, g.Certified)
 }
 
 func classAccess(o *projector.Object) (projector.Access, error) {

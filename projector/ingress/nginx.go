@@ -54,6 +54,7 @@ var nginxRows = []row{
 // controller is no longer developed and ignores keys that it does not know, so the list is complete.
 var nginxSettings = newTable(
 	is(redirects, boolean, "force-ssl-redirect"),
+	is(redirectsWithTLS, unlessFalse, "ssl-redirect"),
 	onHosts(authentication, anyText, "global-auth-url global-auth-snippet"),
 	onHosts(addressList, allowList, "whitelist-source-range allowlist-source-range"),
 	onHosts(addressList, anyText, "denylist-source-range block-cidrs"),

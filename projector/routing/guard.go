@@ -27,6 +27,8 @@ type Guard struct {
 	Subpaths bool
 	// Insecure limits the guard to insecure requests, which are redirected to HTTPS.
 	Insecure bool
+	// Certified limits the guard to the Hosts that have a certificate.
+	Certified bool
 	// Inline limits the guard to inline rules.
 	Inline bool
 	// Protection names the protection in findings, such as "client certificates".

@@ -250,7 +250,7 @@ func (o *operator) read(name, section string, least int, own map[string]string) 
 // nothingLeft checks that a cluster has nothing of an install but what its controllers are removing.
 func (o *operator) nothingLeft(cluster string) {
 	o.Helper()
-	kinds := "deployments,statefulsets,pods,services,secrets,pvc,leases,serviceaccounts,roles,rolebindings,clusterroles,clusterrolebindings,networkpolicies,pdb"
+	kinds := "deployments,statefulsets,pods,services,secrets,pvc,leases,serviceaccounts,roles,rolebindings,clusterroles,clusterrolebindings,ingressclasses,networkpolicies,pdb"
 	names := `{{range .items}}{{if not .metadata.deletionTimestamp}}{{println .kind .metadata.name}}{{end}}{{end}}`
 	if left := o.run(0, "kubectl --context "+cluster+" get "+kinds+" -o go-template='"+names+"' | sed -n /chancery/p"); left != "" {
 		o.Fatalf("left in %s:\n%s", cluster, left)

@@ -17,7 +17,10 @@ func TestIngressClass(t *testing.T) {
 ---
 apiVersion: networking.k8s.io/v1
 kind: IngressClass
-metadata: {name: own, annotations: {meta.helm.sh/release-name: chancery, meta.helm.sh/release-namespace: chancery}}
+metadata:
+  name: own
+  labels: {app.kubernetes.io/managed-by: Helm}
+  annotations: {meta.helm.sh/release-name: chancery, meta.helm.sh/release-namespace: chancery}
 spec: {controller: chancery.dev/ingress-controller}
 `
 	k.Apply(t, existing)
