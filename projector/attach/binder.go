@@ -34,6 +34,7 @@ type Binder struct {
 	platform *platform
 	hosts    *hosts
 	groups   *groups
+	guards   *guards
 }
 
 // env is what all stages work with.
@@ -59,10 +60,10 @@ func New(c compile.Stages, reader Reader) *Binder {
 	rivals := newRivals(e, b.hosts, b.groups)
 	attachments := newAttachments(e, b.platform, b.hosts, spreads, rivals)
 	tcp := newTCP(e, b.units, b.platform, b.hosts, rivals, attachments)
-	guards := newGuards(e, b.units, b.platform, b.hosts, b.groups, tcp)
+	b.guards = newGuards(e, b.units, b.platform, b.hosts, b.groups, tcp)
 	newVhosts(vhosts{
 		env: e, platform: b.platform, hosts: b.hosts, groups: b.groups,
-		spreads: spreads, rivals: rivals, attachments: attachments, tcp: tcp, guards: guards,
+		spreads: spreads, rivals: rivals, attachments: attachments, tcp: tcp, guards: b.guards,
 	})
 	newSockets(e, b.platform, tcp)
 	return b
@@ -84,7 +85,7 @@ func (b *Binder) Release() { b.groups.release() }
 // Protects reports whether the filters of one cluster protect the backends of another as its own do.
 func (b *Binder) Protects(filtering, cluster ledger.ClusterName) bool {
 	ok, _ := b.platform.protects(filtering, cluster)
-	return ok
+	return ok && !b.guards.closesCluster(cluster)
 }
 
 // Contributors returns the objects with the rules that a Host takes. For the owner of a port, it returns those with the

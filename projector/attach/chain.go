@@ -25,7 +25,7 @@ func (vh *vhosts) bindChain(k bound.ChainKey, es []*attachment) (served []*attac
 	cluster := vh.ownerOf(es)
 	var winner *routing.Host
 	for _, e := range es {
-		if h := e.Value.Host; h.Key.Object.Cluster == cluster && (winner == nil || yields(winner, h)) {
+		if h := e.Value.Host; h.Key.Object.Cluster == cluster && (winner == nil || givesWay(winner, h)) {
 			winner = h
 		}
 	}

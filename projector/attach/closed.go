@@ -15,8 +15,9 @@ import (
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
-// A protection that is broken, unknown or not in force refuses the requests that it was meant for. This file is the one
-// place that decides so. Readers only say what a protection guards, by a routing.Guard.
+// A protection that is broken, unknown or not in force refuses the requests that it was meant for. Readers say what a
+// protection guards, by a routing.Guard. This file decides which routes that closes, and clientcert.go adds the guards of
+// client certificates that nothing asks for.
 //
 // A closed guard adds no route of its own accord. Each group that it concerns gets, directly before its routes, routes
 // with the same match and a condition more, which refuse the request. So no other route and no order can lead past a
@@ -69,11 +70,10 @@ func newGuards(e *env, units *units, platform *platform, hosts *hosts, groups *g
 	gd.closedIn = incr.IndexBy(gd.closed, func(k guardKey, _ []*guard) ledger.ClusterName { return k.unit.Object.Cluster }, byGuardKey)
 	gd.closedNamed = incr.NewIndex(gd.closed, func(into []named, k guardKey, guards []*guard) []named {
 		for _, g := range guards {
-			if n := (named{k.unit.Object.Cluster, exactOnly(g.Hostname)}); !slices.Contains(into, n) {
-				into = append(into, n)
-			}
+			into = append(into, named{k.unit.Object.Cluster, exactOnly(g.Hostname)})
 		}
-		return into
+		slices.SortFunc(into, compareNamed)
+		return slices.Compact(into)
 	}, byGuardKey)
 
 	incr.Each(units.guardUnits, "guard", gd.readGuards).Recover(func(k guardKey, recovered any) { e.reports.Panicked(k.unit, recovered) })
@@ -197,9 +197,8 @@ func (gd *guards) overlapping(cluster ledger.ClusterName, hostname string) (all 
 // on returns the closed guards of a cluster that concern the Host: those with an exact hostname by that, and the others by "".
 func (c *closing) on(cluster ledger.ClusterName) (byHostname map[string][]*guard) {
 	all := slices.DeleteFunc(c.overlapping(cluster, c.host.Hostname), func(g *guard) bool {
-		otherName := g.Fallback && !routing.Within(g.Hostname, c.host.Hostname)
 		otherHost := g.Unverified && requiresCertificate(c.host.TLS) || g.Certified && c.host.TLS == nil
-		return otherName || otherHost || g.TLS && !c.tls
+		return otherHost || g.TLS && !c.tls
 	})
 	all = append(all, c.overridden...)
 	if len(all) == 0 {
@@ -235,9 +234,13 @@ func (g *guard) meetsPath(of *group) bool {
 	return strings.HasPrefix(guarded, path) || (wider || g.Subpaths) && strings.HasPrefix(path, strings.TrimSuffix(guarded, "/"))
 }
 
-// maxNarrowed is how many groups of a virtual host lose only the requests of one guard. Further ones lose all, so that the
-// number of routes is not the product of guards and groups.
-const maxNarrowed = 16
+// The number of refusing routes must not be the product of guards and groups. So a group gets freeRefusals, and further ones
+// count against its tenant's allowance on the virtual host. Beyond that, the group is closed for all paths.
+const (
+	freeRefusals = 4
+	// The allowances: on a shared Host with a wildcard, on other Hosts, and for founders.
+	sharedRefusals, ownRefusals, foundersRefusals = 1024, 128, 16384
+)
 
 // refuseGuarded puts routes that refuse the requests of closed guards before the groups that would forward them.
 func (vh *vhosts) refuseGuarded(a routing.Attachment, r *routed) {
@@ -261,13 +264,14 @@ type closing struct {
 
 	cluster    ledger.ClusterName // of the last group
 	byHostname map[string][]*guard
-	narrowed   map[*guard]int
+	all        []*guard       // of byHostname, in order
+	spent      map[string]int // refusing routes, by tenant
 }
 
 // candidates returns the guards that may concern a group.
 func (c *closing) candidates(g *group) []*guard {
 	if g.Cluster != c.cluster {
-		c.cluster, c.byHostname = g.Cluster, c.on(g.Cluster)
+		c.cluster, c.byHostname, c.all = g.Cluster, c.on(g.Cluster), nil
 	}
 	if c.byHostname == nil {
 		return nil
@@ -275,48 +279,61 @@ func (c *closing) candidates(g *group) []*guard {
 	if g.named() {
 		return slices.Concat(c.byHostname[""], c.byHostname[g.Host])
 	}
-	var all []*guard
-	for _, hostname := range slices.Sorted(maps.Keys(c.byHostname)) {
-		all = append(all, c.byHostname[hostname]...)
+	if c.all == nil {
+		for _, hostname := range slices.Sorted(maps.Keys(c.byHostname)) {
+			c.all = append(c.all, c.byHostname[hostname]...)
+		}
 	}
-	return all
+	return c.all
 }
 
 // concerning returns the guards that concern a group, by the hostname to which they limit it; "" is for no limit.
 func (c *closing) concerning(g *group) (byHostname map[string][]*guard) {
 	for _, candidate := range c.candidates(g) {
-		if !candidate.meets(g) || !candidate.mayClose(g.Route.Tenant, g.Route.Founder) && !c.tenants.Settings().Open {
+		allowed := candidate.mayClose(g.Route.Tenant, g.Route.Founder) || c.tenants.Settings().Open
+		if !allowed || !candidate.meets(g) || c.passes(candidate, g) {
 			continue
 		}
 		if byHostname == nil {
 			byHostname = map[string][]*guard{}
 		}
 		hostname := c.narrowTo(g, candidate.Hostname)
-		closed := candidate
-		if hostname != "" || candidate.Path != "" && candidate.meetsPath(g) {
-			closed, hostname = c.spend(candidate, g, hostname)
-		}
-		byHostname[hostname] = append(byHostname[hostname], closed)
+		byHostname[hostname] = append(byHostname[hostname], candidate)
 	}
 	return byHostname
 }
 
-// spend counts a group against a guard's maxNarrowed. Beyond that, it returns a guard for all paths. If the group is
-// the tenant's own and counts against its quota, that is for all hostnames too.
-func (c *closing) spend(closed *guard, g *group, hostname string) (*guard, string) {
-	if c.narrowed == nil {
-		c.narrowed = map[*guard]int{}
+// afford charges n refusing routes to the tenant of a group, and reports whether they are within its allowance.
+func (c *closing) afford(g *group, n int) bool {
+	w := c.tenants.In(c.host.Key.Object.Cluster)
+	allowance := ownRefusals
+	switch {
+	case g.Route.Founder || g.Route.Platform:
+		allowance = foundersRefusals
+	case routing.IsGlob(c.host.Hostname) && (c.host.Implied || w.Common(c.host.Key)):
+		allowance = sharedRefusals
+	case g.spreads() && w.Owner(c.host) != g.Route.Tenant:
+		allowance = 0 // there may be any number of such Hosts
 	}
-	c.narrowed[closed]++
-	if c.narrowed[closed] <= maxNarrowed {
-		return closed, hostname
+	cost := max(0, n-freeRefusals)
+	if c.spent[g.Route.Tenant]+cost > allowance && cost > 0 {
+		return false
 	}
-	wider := *closed
-	wider.Path = ""
-	if closed.tenant == g.Route.Tenant && !g.Route.Founder {
-		wider.Hostname, hostname = cmp.Or(g.Route.Host, "*"), ""
+	if c.spent == nil {
+		c.spent = map[string]int{}
 	}
-	return &wider, hostname
+	c.spent[g.Route.Tenant] += cost
+	return true
+}
+
+// passes reports whether a guard leaves a group alone because a more specific Host than its own serves it. The Host of
+// another team does not count: that team must not open what is closed.
+func (c *closing) passes(closed *guard, g *group) bool {
+	if !closed.Fallback || routing.Within(closed.Hostname, c.host.Hostname) {
+		return false
+	}
+	w := c.tenants.In(c.host.Key.Object.Cluster)
+	return w.Undisputed(c.host) || w.Owner(c.host) == g.Route.Tenant
 }
 
 // before returns the groups that keep the requests of closed guards from a group.
@@ -328,38 +345,97 @@ func (c *closing) before(g *group) []*group {
 	if byHostname == nil {
 		return nil
 	}
+	hostnames := slices.Sorted(maps.Keys(byHostname))
+	refusals, routes := make([]refusal, len(hostnames)), 0
+	for i, hostname := range hostnames {
+		refusals[i] = refusalOf(g, byHostname[hostname])
+		routes += max(1, len(refusals[i].conditions))
+	}
+	if !c.afford(g, routes) {
+		return c.beyondAllowance(g, byHostname, hostnames)
+	}
 	var refusing, redirecting []*group
-	for _, hostname := range slices.Sorted(maps.Keys(byHostname)) {
-		var paths []ir.StringMatch
-		allPaths, insecure, elements := false, false, -1
-		for _, closed := range byHostname[hostname] {
-			switch {
-			case closed.Insecure:
-				insecure = true
-			case closed.Path == "":
-				allPaths = true
-			default:
-				elements = max(elements, strings.Count(strings.TrimSuffix(closed.Path, "/"), "/"))
-				if !closed.meetsPath(g) {
-					continue
-				}
-				paths = append(paths, pathConditions(closed.Path, closed.Kind)...)
-			}
+	for i, r := range refusals {
+		for _, closed := range r.by {
 			c.report(g, closed)
 		}
-		switch {
-		case allPaths:
-			refusing = append(refusing, c.refusing(g, hostname, nil))
-		case elements >= 0:
-			refusing = append(refusing, c.refusing(g, hostname, append(paths, oddSpellings(elements)...)))
+		if r.all || len(r.conditions) > 0 {
+			refusing = append(refusing, c.refusing(g, hostnames[i], r.conditions))
 		}
-		if insecure && !allPaths {
-			secure := c.narrow(g, hostname)
+		if r.insecure && !r.all {
+			secure := c.narrow(g, hostnames[i])
 			secure.Cleartext = routing.CleartextRedirect
 			redirecting = append(redirecting, secure)
 		}
 	}
 	return append(refusing, redirecting...) // these forward secure requests
+}
+
+// refusal is what guards keep from a group at one hostname.
+type refusal struct {
+	all        bool             // paths
+	conditions []ir.StringMatch // on :path, unless all is set
+	insecure   bool             // requests are redirected
+	by         []*guard         // without those that only refuse odd spellings
+}
+
+func refusalOf(g *group, guards []*guard) (r refusal) {
+	var paths []string
+	for _, closed := range guards {
+		switch {
+		case closed.Insecure:
+			r.insecure = true
+		case closed.Path == "":
+			r.all = true
+		default:
+			paths = append(paths, closed.Path)
+			if !closed.meetsPath(g) {
+				continue
+			}
+			r.conditions = append(r.conditions, pathConditions(closed.Path, closed.Kind)...)
+		}
+		r.by = append(r.by, closed)
+	}
+	switch {
+	case r.all:
+		r.conditions = nil
+	case len(paths) > 0:
+		r.conditions = append(r.conditions, oddSpellings(paths)...)
+	}
+	return r
+}
+
+// beyondAllowance returns the groups that close a group for all paths of the guarded hostnames. If even these are too many, a
+// group that is not a founder's is closed for all hostnames.
+func (c *closing) beyondAllowance(g *group, byHostname map[string][]*guard, hostnames []string) (out []*group) {
+	first := byHostname[hostnames[0]][0]
+	for _, m := range g.Members {
+		c.reports.Add(m, projector.Finding{
+			Code: projector.CodeClosed, Severity: projector.Warning, Other: &first.by.Object,
+			Message: fmt.Sprintf("too many protections that are not in force overlap with this route, so all its paths answer 503; "+
+				"see the findings of %s", first.by),
+		})
+	}
+	if !g.Route.Founder && !c.afford(g, len(hostnames)) {
+		hostnames = []string{""}
+	}
+	for _, hostname := range hostnames {
+		out = append(out, c.refusing(g, hostname, nil))
+	}
+	return out
+}
+
+// closesCluster reports whether a guard of the platform refuses all requests of a cluster.
+func (gd *guards) closesCluster(cluster ledger.ClusterName) bool {
+	for _, e := range gd.closedNamed.Bucket(named{cluster: cluster}) {
+		for _, g := range e.Value {
+			partial := g.Path != "" || g.Fallback || g.Insecure
+			if g.platform && g.Hostname == "*" && !partial {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // narrowTo returns the hostname to which the routes of a group must be limited to match only those of a guard. It returns
@@ -439,19 +515,29 @@ func pathConditions(path string, kind ir.PathKind) []ir.StringMatch {
 	return conditions
 }
 
-// oddSpellings returns the values of :path that a backend could take for another path of up to n elements: those with
-// an escape, a parameter or an empty element among their first n elements, and those that may lead upwards.
-func oddSpellings(n int) []ir.StringMatch {
+// oddSpellings returns the values of :path that a backend could take for one of the guarded paths. These are the paths that
+// may lead upwards, and those that may begin alike and have an escape, a parameter or an empty element early on.
+func oddSpellings(guarded []string) []ir.StringMatch {
 	const (
 		element     = `(?:/[!$&-.0-:=@-Z_a-z~]+)`
 		maxElements = 3 // that fit into a regular expression of Envoy
 	)
+	elements, initials := 0, "abcdefghijklmnopqrstuvwxyz0123456789"
+	for _, path := range guarded {
+		elements = max(elements, strings.Count(strings.TrimSuffix(path, "/"), "/"))
+		if rest := strings.ToLower(strings.TrimLeft(path, "/")); rest != "" {
+			initials = strings.ReplaceAll(initials, rest[:1], "")
+		}
+	}
 	plain := element + `*/?(?:\?.*)?`
-	if n <= maxElements {
-		plain = fmt.Sprintf(`%s{0,%d}/?(?:\?.*)?|%[1]s{%[2]d}/.*`, element, n)
+	if elements <= maxElements {
+		plain = fmt.Sprintf(`%s{0,%d}/?(?:\?.*)?|%[1]s{%[2]d}/.*`, element, elements)
+	}
+	if initials != "" {
+		plain += "|/(?i:[" + initials + "]).*"
 	}
 	return []ir.StringMatch{
 		{Regex: plain, Invert: true}, // it also matches what is not UTF-8
-		{Regex: `[^?]*(?:/|\\|%2[fF]|%5[cC])(?:\.|%2[eE]|%252[eE]){2}.*`},
+		{Regex: `[^?]*(?:/|\\|%2[fF]|%5[cC])(?:\.|%2[eE]|%252[eE]){2}(?:[^a-zA-Z0-9].*)?`},
 	}
 }

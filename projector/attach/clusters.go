@@ -121,7 +121,7 @@ func (vh *vhosts) bindImplied(k bound.HostKey, es []*attachment) {
 		}
 		vh.groupTaken(g, o.First)
 	}
-	vh.join(&r, shared)
+	vh.join(es[0].Value, &r, shared)
 	for _, e := range es {
 		if ok, without := vh.platform.protected(k.Chain, e.Value.Host.Key.Object.Cluster); ok && !without {
 			vh.addMerged(k, e.Value.Host, &r)
@@ -157,7 +157,7 @@ func (vh *vhosts) joinFrom(k bound.HostKey, a routing.Attachment, r *routed, oth
 	}
 	ok, without := vh.platform.protects(vh.platform.filtering(k.Chain, a.Host.Key.Object.Cluster), other.Key.Object.Cluster)
 	if ok && without == a.Unauthenticated {
-		vh.join(r, shared)
+		vh.join(a, r, shared)
 		return
 	}
 	for _, g := range shared {
@@ -168,11 +168,15 @@ func (vh *vhosts) joinFrom(k bound.HostKey, a routing.Attachment, r *routed, oth
 }
 
 // join adds the groups of another cluster. What is the same object in both has one route to both backends.
-func (vh *vhosts) join(r *routed, others []*group) {
+func (vh *vhosts) join(a routing.Attachment, r *routed, others []*group) {
 	for _, o := range others {
 		i := slices.IndexFunc(r.groups, func(g *group) bool { return vh.tenants.Together(g.First, o.First) && sameMatch(g, o) })
 		if i < 0 {
 			r.groups = append(r.groups, o)
+			continue
+		}
+		// The merged route would have only the guards of the first cluster.
+		if closed := (&closing{guards: vh.guards, host: a.Host, tls: a.TLS}).before(o); len(closed) > 0 {
 			continue
 		}
 		g := r.groups[i]

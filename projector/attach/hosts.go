@@ -126,8 +126,8 @@ func (hs *hosts) implyHost(cluster ledger.ClusterName) {
 	h := hs.reader.ImpliedHost(hs.world(cluster))
 	if ended {
 		h = &routing.Host{Key: h.Key, Hostname: h.Hostname, Action: routing.ActionRoute, Implied: true, Inline: true}
-		h.Key.Field = "(inline)" // somebody may have written a Host with its name
 	}
+	h.Key.Field = "(default)" // somebody may have written a Host with its name
 	hs.admitted.Put(incr.Intern(h.Key), h)
 }
 

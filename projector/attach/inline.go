@@ -75,19 +75,19 @@ func bindsInline(l *routing.Listener, g *group) bool {
 	return l.Binds(&routing.Host{Key: g.First, Labels: g.Labels})
 }
 
-// bindable returns those groups of a Host that the Listener of a chain serves. The default Host is on all Listeners, but
-// where it exists only for inline rules, these keep to the hostBinding.
+// bindable returns those groups of a Host that the Listener of a chain serves. Nobody has chosen an inline Host for a
+// rule, so the rule itself must fit the hostBinding.
 func (vh *vhosts) bindable(k bound.HostKey, h *routing.Host, groups []*group) []*group {
-	if !h.Implied || !h.Inline {
+	if !h.Inline {
 		return groups
 	}
 	row, _ := vh.platform.bounds.Get(k.Chain.Socket.Value())
 	l := row.of(h.Key.Object.Cluster)
-	return slices.DeleteFunc(groups, func(g *group) bool { return l == nil || !bindsInline(l, g) })
+	return slices.DeleteFunc(groups, func(g *group) bool { return !g.ACME && (l == nil || !bindsInline(l, g)) })
 }
 
-// yields reports whether h gives way to another Host of its cluster with the same hostname, because it is inline.
-func yields(h, other *routing.Host) bool {
+// givesWay reports whether h gives way to another Host of its cluster with the same hostname, because it is inline.
+func givesWay(h, other *routing.Host) bool {
 	switch {
 	case !h.Inline:
 		return false
@@ -107,21 +107,32 @@ func compareInline(a, b *routing.Host) int {
 	return cmp.Or(cmp.Compare(a.FirstPosition, b.FirstPosition), a.Key.Compare(b.Key))
 }
 
-// addInline adds the groups of the inline Hosts that have yielded to a Host resource, which may not select them.
-func (vh *vhosts) addInline(h *routing.Host, attached []*attachment, r *routed) {
-	if h.Selector == nil {
+// addDisplaced adds the groups of an inline Host, and of the default Host, whose hostname h has and which h does not take.
+// A team's Host for "*" must not end the default Host for others.
+func (vh *vhosts) addDisplaced(k bound.HostKey, h *routing.Host, attached []*attachment, r *routed) {
+	if len(attached) == 1 || h.Selector == nil && !h.Inline && !h.Implied {
 		return
 	}
-	i := slices.IndexFunc(attached, func(e *attachment) bool {
+	has := map[*group]bool{}
+	for _, g := range r.groups {
+		has[g] = true
+	}
+	merged := h.Inline && !h.Implied // all inline Hosts of a hostname take the same groups
+	for _, e := range attached {
 		o := e.Value.Host
-		return o.Inline && !o.Implied && o.Key.Object.Cluster == h.Key.Object.Cluster
-	})
-	if i < 0 {
-		return
-	}
-	for _, g := range vh.spreads.groupsOn(attached[i].Value.Host) {
-		if !h.Takes(&g.Group) && r.as[g] == nil {
-			r.groups = append(r.groups, g)
+		wanted := o.Implied || o.Inline && !merged
+		if o == h || !wanted || o.Key.Object.Cluster != h.Key.Object.Cluster {
+			continue
+		}
+		merged = merged || !o.Implied
+		for _, g := range vh.bindable(k, o, vh.groups.implied(o, vh.spreads.groupsOn(o))) {
+			if has[g] {
+				continue
+			}
+			r.groups, has[g] = append(r.groups, g), true
+			if o.Implied {
+				r.treatAs(g, o)
+			}
 		}
 	}
 	slices.SortStableFunc(r.groups, (*group).compare)

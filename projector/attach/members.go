@@ -24,7 +24,7 @@ func widest(mappings []*routing.Rule, g *routing.Group) *routing.Rule {
 			return m
 		}
 	}
-	return mappings[0]
+	return mappings[slices.IndexFunc(mappings, func(m *routing.Rule) bool { return m.Key == g.First })]
 }
 
 // route returns what the order of a group's routes between tenants depends on.

@@ -58,6 +58,9 @@ func (gs *groups) place(k named, g *group) {
 	if g.Host == "" {
 		why = "it has no hostname, and no Host selects its labels"
 	}
+	if hosts := gs.units.explicitIn.Bucket(g.Cluster); len(hosts) > 0 && !slices.ContainsFunc(hosts, isResource) {
+		why += fmt.Sprintf(" (%s has TLS, which ends the default Host and serves only the paths of Ingresses)", hosts[0].Key)
+	}
 	for _, m := range g.Members {
 		gs.reports.Add(m, projector.Finding{
 			Code: projector.CodeNoHost, Severity: projector.Warning, Path: "spec.hostname",
@@ -65,6 +68,8 @@ func (gs *groups) place(k named, g *group) {
 		})
 	}
 }
+
+func isResource(host *incr.Entry[routing.UnitKey, struct{}]) bool { return host.Key.Field == "" }
 
 func (gs *groups) taken(g *group) bool {
 	takes := func(es []*incr.Entry[unitID, *routing.Host]) bool {

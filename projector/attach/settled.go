@@ -53,7 +53,9 @@ func (rv *rivals) settled(h *routing.Host, wider []*routing.Host, claim string, 
 		}
 	}
 	stays := func(g *group) bool {
-		if routing.Deleted(g.FirstPosition) || g.Route.Tenant == tenant || g.Route.Default() {
+		// A team's default backend leaves a hostname to the team that names it, but not all hostnames to a wildcard.
+		leaves := g.Route.Default() && (g.Route.Platform || !routing.IsGlob(h.Hostname))
+		if routing.Deleted(g.FirstPosition) || g.Route.Tenant == tenant || leaves {
 			return false
 		}
 		takesAll := func(d *group) bool {

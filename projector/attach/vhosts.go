@@ -50,6 +50,14 @@ type routed struct {
 	overridden []*guard
 }
 
+// treatAs has the insecure requests of a group treated as another Host does.
+func (r *routed) treatAs(g *group, h *routing.Host) {
+	if r.as == nil {
+		r.as = map[*group]*routing.Host{}
+	}
+	r.as[g] = h
+}
+
 // like has a derived group treated like the one that it comes from, and returns it.
 func (r *routed) like(derived, g *group) *group {
 	if as := r.as[g]; as != nil {
@@ -112,7 +120,7 @@ func (vh *vhosts) bindHost(k bound.HostKey) {
 	a.Unauthenticated = without
 	r := vh.routedBy(k, a.Host)
 	r.overridden = overridden
-	vh.addInline(a.Host, attached, &r)
+	vh.addDisplaced(k, a.Host, attached, &r)
 	for _, e := range attached {
 		if e.Value.Host.Key.Object.Cluster != cluster {
 			vh.joinFrom(k, a, &r, e.Value.Host)
@@ -130,7 +138,7 @@ func (vh *vhosts) bindHost(k bound.HostKey) {
 func (vh *vhosts) chooseHost(k bound.HostKey, es []*attachment) (winner *attachment) {
 	cluster := vh.ownerOf(es)
 	for _, e := range es {
-		if h := e.Value.Host; h.Key.Object.Cluster == cluster && (winner == nil || !yields(h, winner.Value.Host)) {
+		if h := e.Value.Host; h.Key.Object.Cluster == cluster && (winner == nil || !givesWay(h, winner.Value.Host)) {
 			winner = e
 		}
 	}

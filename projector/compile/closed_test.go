@@ -106,3 +106,52 @@ func TestMisdirectedCostsOneTable(t *testing.T) {
 		t.Errorf("got %s, want 421", got)
 	}
 }
+
+// openCluster has Listeners for all namespaces, a default IngressClass, and no Host.
+var openCluster = emissaryYAML("Listener", "default", "http", "{port: 8080, protocol: HTTP, securityModel: XFP, hostBinding: {namespace: {from: ALL}}}") +
+	emissaryYAML("Listener", "default", "https", "{port: 8443, protocol: HTTPS, securityModel: XFP, hostBinding: {namespace: {from: ALL}}}") + `---
+{apiVersion: networking.k8s.io/v1, kind: IngressClass, spec: {controller: chancery.dev/ingress-controller},
+ metadata: {name: chancery, annotations: {ingressclass.kubernetes.io/is-default-class: "true"}}}
+---
+`
+
+// TestNoOtherHostOpensABrokenOne: neither a later team's more specific Host nor a mistake in the hostname leads past it.
+func TestNoOtherHostOpensABrokenOne(t *testing.T) {
+	const verifying = `{hostname: %q, tlsSecret: {name: web}, tls: {cert_required: true, ca_secret: %s}}`
+	const open = `{hostname: %q, tlsSecret: {name: web}, requestPolicy: {insecure: {action: Route}}}`
+	base := teamIngress("v/web", "v.test", "/") + "\n---\n" + teamIngress("e/web", "e.test", "/") +
+		emissaryYAML("Mapping", "v", "secret", `{hostname: "*.x.test", prefix: /s/, service: web}`)
+	for _, c := range []struct{ objects, url string }{
+		{emissaryYAML("Host", "v", "h", fmt.Sprintf(verifying, "*.x.test", "none")) + emissaryYAML("Host", "e", "h", fmt.Sprintf(open, "a.x.test")), "https://a.x.test/s/"},
+		{emissaryYAML("Host", "v", "h", fmt.Sprintf(verifying, "*.x.test", "none")) + emissaryYAML("Host", "e", "h", fmt.Sprintf(open, "a.x.test")), "http://a.x.test/s/"},
+		{emissaryYAML("Host", "v", "w", fmt.Sprintf(open, "*.x.test")) + emissaryYAML("Host", "v", "h", fmt.Sprintf(verifying, "https://a.x.test", "web")), "https://a.x.test/s/"},
+	} {
+		got := newInstallOf(t, projector.DefaultSettings(), openCluster, base+c.objects).answers([]explain.Request{ask(t, c.url)})[0]
+		if strings.HasPrefix(got, string(explain.Forwarded)) {
+			t.Errorf("%s: %.100s, with%s", c.url, got, c.objects)
+		}
+	}
+}
+
+// TestGuardsDoNotMultiplyRoutes: the routes grow with the sum of a team's guards and rules, and rules beside a guard stay open.
+func TestGuardsDoNotMultiplyRoutes(t *testing.T) {
+	const paths, rules = 40, 30
+	var objects strings.Builder
+	for i := range paths {
+		objects.WriteString("\n---\n" + teamIngress(fmt.Sprint("a/p", i), "a.test", fmt.Sprint("/p", i), "auth-url: x"))
+	}
+	for i := range rules {
+		objects.WriteString(emissaryYAML("Mapping", "a", fmt.Sprint("h", i), fmt.Sprintf(`{hostname: a.test, prefix: /, headers: {x: "%d"}, service: p0}`, i)))
+		objects.WriteString(emissaryYAML("Mapping", "a", fmt.Sprint("s", i), fmt.Sprintf(`{hostname: "*", prefix: /s%d/, service: p0}`, i)))
+	}
+	install := newInstallOf(t, projector.DefaultSettings(), openCluster, objects.String())
+	if routes := install.c.Compile().Routes; routes > 3000 { // the product is 7,200 on two Listeners
+		t.Errorf("%d routes", routes)
+	}
+	for i := range rules {
+		url := fmt.Sprintf("http://a.test/s%d/", i)
+		if got := install.answers([]explain.Request{ask(t, url)})[0]; !strings.HasPrefix(got, string(explain.Forwarded)) {
+			t.Errorf("%s: %.100s", url, got)
+		}
+	}
+}

@@ -94,6 +94,35 @@ func TestIngressesOfTeams(t *testing.T) {
 			[]string{in("a/web", "a.test", "/"), in("b/admin", "a.test", "/admin", "auth-url: x")},
 			map[string]string{"http://a.test/admin": "503", "http://a.test/": "web.a"},
 		},
+		"a wildcard of a later team leaves the default backend alone": {
+			[]string{in("a/rest", "a.test", ""), in("z/web", "*", "/z", "tls")},
+			map[string]string{"http://other.test/": "rest.a"},
+		},
+		"a Host for all hostnames does not end the default Host of others": {
+			[]string{
+				in("z/web", "*", "/z", "tls"), in("a/web", "a.test", "/a"),
+				emissaryYAML("Mapping", "a", "m", "{hostname: m.test, prefix: /, service: web}"),
+			},
+			map[string]string{"http://m.test/": "web.a", "http://a.test/a": "web.a", "http://other.test/z": "web.z"},
+		},
+		"a guard leaves paths alone that cannot be spellings of its own": {
+			[]string{in("a/web", "a.test", "/"), in("a/admin", "a.test", "/admin", "auth-url: x")},
+			map[string]string{
+				"http://a.test/caf%C3%A9": "web.a", "http://a.test/index.html;id=1": "web.a", "http://a.test/x/..y": "web.a",
+				"http://a.test/ad%256din": "503", "http://a.test/admin;x": "503", "http://a.test/x/..;/admin": "503", "http://a.test//admin": "503",
+			},
+		},
+		"an Ingress keeps to the hostBinding beside one with TLS": {
+			[]string{
+				emissaryYAML("Listener", "default", "https", "{port: 8443, protocol: HTTPS, securityModel: XFP, hostBinding: {namespace: {from: SELF}}}"),
+				in("default/web", "a.test", "/web", "tls"), in("a/internal", "a.test", "/internal"),
+			},
+			map[string]string{"https://a.test/web": "web.default", "https://a.test/internal": "404", "http://a.test/internal": "internal.a"},
+		},
+		"a Host may have the name of the default Host": {
+			[]string{in("a/web", "a.test", "/"), emissaryYAML("Host", "default", "default-host", `{hostname: "*"}`)},
+			map[string]string{"http://a.test/": "301"},
+		},
 		"the ConfigMap closes the Ingresses of all teams": {
 			[]string{in("a/web", "a.test", "/", "tls"), fmt.Sprintf(configMap, "block-cidrs: x"), in("b/rest", "", "")},
 			map[string]string{"https://a.test/": "503", "http://b.test/": "503"},
@@ -111,7 +140,7 @@ func TestIngressesOfTeams(t *testing.T) {
 			install := newInstallOf(t, projector.DefaultSettings(), platform, strings.Join(c.objects, "\n---\n"))
 			for url, want := range c.want {
 				got := install.answers([]explain.Request{ask(t, url)})[0]
-				if !strings.Contains(got, "/"+want+":80") && !strings.Contains(got, " "+want+" ") {
+				if !strings.Contains(got, "/"+want+":80") && !strings.Contains(" "+got, " "+want+" ") {
 					t.Errorf("%s: %.100s, want %s", url, got, want)
 				}
 			}

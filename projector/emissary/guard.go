@@ -229,7 +229,9 @@ func mappingGuards(s *getambassador.MappingSpec, protection string) []routing.Gu
 // hostGuards returns what a Host protects. Without the Host, one with a wildcard would serve its hostname.
 func hostGuards(w World, o *getambassador.Host, faulty string) (guards []routing.Guard) {
 	s := &o.Spec
-	guard := routing.Guard{Hostname: guardedName(s.Hostname), Subdomains: true, Fallback: true}
+	guard := routing.Guard{Hostname: guardedName(s.Hostname), Subdomains: true}
+	readable := guard.Hostname == routing.ComparableName(cmp.Or(s.Hostname, "*"))
+	guard.Fallback = readable // otherwise any Host may serve what it was meant for
 	if faulty != "" {
 		guard.Protection = faulty
 		return []routing.Guard{guard}
@@ -245,7 +247,7 @@ func hostGuards(w World, o *getambassador.Host, faulty string) (guards []routing
 		guards = append(guards, handshake)
 	}
 	routes := s.RequestPolicy != nil && s.RequestPolicy.Insecure != nil && s.RequestPolicy.Insecure.Action == routing.ActionRoute
-	if !routes && guard.Hostname == routing.ComparableName(cmp.Or(s.Hostname, "*")) { // otherwise no request has that hostname
+	if !routes && readable { // otherwise no request has that hostname
 		insecure.Insecure, insecure.Protection = true, "the redirect to HTTPS"
 		guards = append(guards, insecure)
 	}

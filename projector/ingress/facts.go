@@ -72,6 +72,19 @@ func readAccess(o *projector.Object) (projector.Access, error) {
 	for _, g := range i.guards(options) {
 		a.Protections = append(a.Protections, projector.Protection{Field: "spec.rules", Value: guardValue(g), Loss: leftToOthers})
 	}
+	for _, entry := range i.Spec.TLS {
+		hosts := entry.Hosts
+		if len(hosts) == 0 {
+			hosts = append(i.hostnames(), anyHost)
+		}
+		for _, host := range hosts {
+			// Its own chain replaces that of a wider Host, which may ask for client certificates.
+			a.Openings = append(a.Openings, projector.Opening{Effect: "host " + host + " is served again with TLS settings of its own"})
+			if options.cleartext == routing.CleartextRedirectWithTLS {
+				a.Protections = append(a.Protections, projector.Protection{Field: "spec.tls", Value: host, Loss: "host " + host + " may be served in cleartext"})
+			}
+		}
+	}
 	serves := func(host string) {
 		a.Openings = append(a.Openings, projector.Opening{Effect: "host " + cmp.Or(host, anyHost) + " is served again"})
 	}

@@ -79,9 +79,9 @@ func (i *ingress) split(u routing.Unit) *parts {
 // full reports whether there are too many parts, so that the rest need not be read.
 func (p *parts) full() bool { return len(p.units) > MaxParts }
 
-func (p *parts) add(field string, role routing.Role, resource routing.Resource) {
+func (p *parts) add(field, identity string, role routing.Role, resource routing.Resource) {
 	u := p.whole
-	u.Key.Field, u.Role, u.Resource = field, role, resource
+	u.Key.Field, u.Part, u.Role, u.Resource = field, identity, role, resource
 	p.units = append(p.units, u)
 }
 
@@ -105,7 +105,7 @@ func (p *parts) addHosts(field string, entry tlsEntry) {
 	add := func(at, hostname string) {
 		p.secured[hostname] = true
 		if entry.SecretName != "" && !p.full() {
-			p.add(at, routing.RoleHost, &host{of: &p.Metadata, hostname: hostname, secret: entry.SecretName})
+			p.add(at, hostname, routing.RoleHost, &host{of: &p.Metadata, hostname: hostname, secret: entry.SecretName})
 		}
 	}
 	for n, written := range entry.Hosts {
@@ -239,7 +239,7 @@ func (p *parts) addRule(field string, m match, to *service) {
 	if r.cleartext == routing.CleartextRedirectWithTLS && p.listsTLS(m.hostname) {
 		r.cleartext = routing.CleartextRedirect // also while the certificate is missing
 	}
-	p.add(field, routing.RoleRule, r)
+	p.add(field, fmt.Sprint(m), routing.RoleRule, r)
 }
 
 // listsTLS reports whether spec.tls covers a hostname.

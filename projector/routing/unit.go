@@ -110,6 +110,8 @@ type Unit struct {
 	GRPC string
 	// Secrets are those that the resource may refer to.
 	Secrets []NamespacedName
+	// Part identifies a part across the versions of its object, in which its field may differ. It is "" if the key does.
+	Part string
 	// Class is an IngressClass that must be for this installation for the resource to exist, DefaultClass, or "".
 	Class string
 }

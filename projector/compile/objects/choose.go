@@ -41,7 +41,10 @@ func ReadLastGood[T any](st *Store, u routing.Unit, read ReadFunc[T], unitsOf fu
 		return value, nil, false
 	}
 	for _, old := range unitsOf(good) {
-		if old.Key == u.Key && old.Role == u.Role && old.Ours {
+		if old.Part != "" && old.Part == u.Part {
+			old.Key = u.Key
+		}
+		if old.Key == u.Key && old.Part == u.Part && old.Role == u.Role && old.Ours {
 			value, _, ok = read.safely(st.ForLastGood(good), old)
 			return value, good, ok
 		}
