@@ -48,6 +48,9 @@ type Kind struct {
 	Weight string
 	// Backend is the field in which a canary differs from its original, besides Weight.
 	Backend string
+	// Lists has the keys of lists of objects, by the path of the list as in Weight: "spec.rules.*.http.paths".
+	// Holds and blame identify elements by these keys. Any other list is a single field.
+	Lists map[string][]ListKey
 
 	// Read decodes an object and returns its facts. With an error, it returns the references that are
 	// still legible. Nil means that the facts of every object are zero.

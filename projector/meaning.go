@@ -19,7 +19,7 @@ const GivenAnnotation = "chancery.dev/given-to"
 // kind, status and metadata, and those labels and annotations that have an effect. A null field
 // counts as absent. The zero Meaning is that of an absent object.
 type Meaning struct {
-	fields map[string]any // values of encoding/json, with json.Number
+	fields map[string]any // values of encoding/json, with json.Number and keyedList
 	digest ledger.Digest
 }
 
@@ -67,7 +67,7 @@ func meaningOf(kind Kind, o *Object, labels []string) (Meaning, error) {
 		fields[listedWeights] = extract(fields, strings.Split(kind.Weight, "."))
 	}
 	dropNulls(fields)
-	return meaning(fields), nil
+	return meaning(kind.withKeyedLists("", fields)), nil
 }
 
 // keep returns the entries of a map that count. A nil function keeps none.
@@ -77,7 +77,7 @@ func keep(v any, counts func(key string) bool) map[string]any {
 	return m
 }
 
-// listedWeights is the field of a Meaning that has the weights from within lists. Lists are compared whole, so
+// listedWeights is the field of a Meaning that has the weights from within lists. Lists may be compared whole, so
 // a change of weights could not be told from other changes if they stayed there.
 const listedWeights = "weights"
 
@@ -145,11 +145,15 @@ func (m Meaning) At(path string) json.RawMessage {
 	}
 	var v any = m.fields
 	for _, k := range keys {
-		fields, isMap := v.(map[string]any)
-		if !isMap {
+		switch parent := v.(type) {
+		case map[string]any:
+			v = parent[k]
+		case keyedList:
+			v = asMap(parent.elements[k])
+		default:
 			return nil
 		}
-		if v, ok = fields[k]; !ok {
+		if v == nil {
 			return nil
 		}
 	}
@@ -165,9 +169,9 @@ type Field struct {
 }
 
 // ChangedFields returns the fields that differ between two meanings, sorted by path. It descends
-// into objects but not into arrays. If more than limit fields differ, it treats objects below some
-// depth as single values. The result then has at most limit fields, or one for each top-level field
-// of the object.
+// into objects, and into the lists of Kind.Lists. If only the keys of an element differ, the path has
+// its name in bad. If more than limit fields differ, it treats objects below some depth as single
+// values. The result then has at most limit fields, or one for each top-level field of the object.
 func ChangedFields(good, bad Meaning, limit int) []Field {
 	for _, depth := range []int{maxDepth, 2, 1} {
 		var out []Field
@@ -211,6 +215,17 @@ func changed(out *[]Field, path string, good, bad any, depth int) {
 		}
 		return
 	}
+	goodList, isGoodList := good.(keyedList)
+	badList, isBadList := bad.(keyedList)
+	lists := (isGoodList || good == nil) && (isBadList || bad == nil)
+	if lists && depth > 0 && len(path) <= MaxPathBytes {
+		n := len(*out)
+		changedElements(out, path, goodList, badList, depth-1)
+		if len(*out) > n {
+			return
+		}
+		// The order of the elements may still differ.
+	}
 	f := Field{Path: path}
 	if good != nil {
 		f.Good = encode(good)
@@ -230,7 +245,7 @@ func joinPath(path, key string) string {
 		}
 		return path + "." + key
 	}
-	return path + "[" + keyEscaper.Replace(key) + "]"
+	return ElementPath(path, key)
 }
 
 var keyEscaper = strings.NewReplacer(`\`, `\\`, "]", `\]`)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
 // Line is a field of an object with its current value and the last change of it.
@@ -40,8 +41,8 @@ type Version struct {
 }
 
 // Blame returns the last change of each field of an object. versions has its events, oldest first.
-// A list counts as one field. A change that was reverted counts too. The result is empty for a
-// deleted object.
+// A list without keys (see projector.Kind.Lists) counts as one field. A change that was reverted counts
+// too. The result is empty for a deleted object.
 func Blame(versions []Version) ([]Line, error) {
 	fields := map[string]Line{}
 	uid, unknown := "", false // the fields of the version before are not kept
@@ -60,7 +61,7 @@ func Blame(versions []Version) ([]Line, error) {
 			unknown = true
 			continue
 		}
-		leaves, err := flatten(e.Data)
+		leaves, err := flatten(kinds.All.Of(e.Object), e.Data)
 		if err != nil {
 			return nil, fmt.Errorf("event %d: %w", v.Position, err)
 		}
@@ -92,7 +93,7 @@ func Blame(versions []Version) ([]Line, error) {
 const maxDepth = 16
 
 // flatten returns the fields of an object without its kind and name.
-func flatten(raw []byte) (map[string]json.RawMessage, error) {
+func flatten(kind projector.Kind, raw []byte) (map[string]json.RawMessage, error) {
 	out := map[string]json.RawMessage{}
 	var top map[string]json.RawMessage
 	if err := json.Unmarshal(raw, &top); err != nil {
@@ -111,21 +112,53 @@ func flatten(raw []byte) (map[string]json.RawMessage, error) {
 		}
 	}
 	for name, value := range top {
-		leaves(out, join("", name), value, 0)
+		leaves(out, kind, join("", name), name, value, 0)
 	}
 	return out, nil
 }
 
-func leaves(out map[string]json.RawMessage, path string, value json.RawMessage, depth int) {
+// leaves adds the fields of a value to out. pattern is its path as in projector.Kind.Lists.
+func leaves(out map[string]json.RawMessage, kind projector.Kind, path, pattern string, value json.RawMessage, depth int) {
 	var fields map[string]json.RawMessage
 	shallow := depth < maxDepth && len(path) <= projector.MaxPathBytes
 	if shallow && bytes.HasPrefix(value, []byte("{")) && json.Unmarshal(value, &fields) == nil {
 		for name, v := range fields {
-			leaves(out, join(path, name), v, depth+1)
+			leaves(out, kind, join(path, name), pattern+"."+name, v, depth+1)
+		}
+		return
+	}
+	if elements := elementsOf(kind, pattern, value); shallow && len(elements) > 0 {
+		for name, v := range elements {
+			leaves(out, kind, projector.ElementPath(path, name), pattern+".*", v, depth+1)
 		}
 		return
 	}
 	out[path] = value
+}
+
+// elementsOf returns the elements of a list with keys by name, and none for any other value.
+func elementsOf(kind projector.Kind, pattern string, value json.RawMessage) map[string]json.RawMessage {
+	if kind.Lists[pattern] == nil {
+		return nil
+	}
+	var list []any
+	d := json.NewDecoder(bytes.NewReader(value))
+	d.UseNumber()
+	if d.Decode(&list) != nil {
+		return nil
+	}
+	elements, _ := kind.Elements(pattern, list)
+	out := make(map[string]json.RawMessage, len(elements))
+	for name, element := range elements {
+		var b bytes.Buffer
+		e := json.NewEncoder(&b)
+		e.SetEscapeHTML(false)
+		if e.Encode(element) != nil {
+			return nil
+		}
+		out[name] = b.Bytes()
+	}
+	return out
 }
 
 func join(path, name string) string {

@@ -140,3 +140,25 @@ func TestAppliable(t *testing.T) {
 		t.Error("nothing can be applied")
 	}
 }
+
+func TestBlameInListsWithKeys(t *testing.T) {
+	const root = `{"path":"/","pathType":"Prefix","backend":{"service":{"name":"web"}}}`
+	var versions []history.Version
+	for i, paths := range []string{root, `{"path":"/docs"},` + root} {
+		versions = append(versions, history.Version{Position: ledger.Position(i + 1), Event: ledger.Event{
+			Type: ledger.ObjectPut, Object: ledger.ObjectKey{Group: "networking.k8s.io", Kind: "Ingress"},
+			Data: []byte(`{"spec":{"rules":[{"host":"r.test","http":{"paths":[` + paths + `]}}]}}`),
+		}})
+	}
+	lines, err := history.Blame(versions)
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := map[string]ledger.Position{}
+	for _, l := range lines {
+		got[l.Path+" "+string(l.Value)] = l.Position
+	}
+	if got[`spec.rules[r.test].http.paths[/].backend.service.name "web"`] != 1 || got[`spec.rules[r.test].http.paths[/docs].path "/docs"`] != 2 {
+		t.Errorf("blamed %v", got)
+	}
+}

@@ -17,6 +17,11 @@ func Kinds() projector.Kinds {
 	return projector.Kinds{
 		{Group: APIGroup, Kind: "Ingress"}: {
 			Routing: true, Status: true, Partial: true, Annotation: hasEffect, Read: readFacts, Access: readAccess,
+			Lists: map[string][]projector.ListKey{
+				"spec.rules":              {{Field: "host"}},
+				"spec.rules.*.http.paths": {{Field: "path"}, {Field: "pathType", Usual: "Prefix"}},
+				"spec.tls":                {{Field: "secretName"}},
+			},
 		},
 		{Group: APIGroup, Kind: "IngressClass"}: {Essential: projector.AlwaysEssential, Annotation: hasEffect, Access: classAccess},
 		{Kind: "ConfigMap"}:                     {Access: configMapAccess},
