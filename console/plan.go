@@ -127,7 +127,7 @@ func (s *server) planFiles(ctx context.Context, p PlanFilesCommand) (*body[FileP
 		}
 		keys, raws = append(keys, k), append(raws, o.Object)
 	}
-	if out.Plan, err = plan.Make(base, plan.Change{Put: compile.Objects(keys, raws), Prune: p.Prune}); err != nil {
+	if out.Plan, err = plan.MakeForInstall(base, plan.Change{Put: compile.Objects(keys, raws), Prune: p.Prune}); err != nil {
 		return nil, huma.Error500InternalServerError(fmt.Sprintf("%v; run chancery verify", err))
 	}
 	return &body[FilePlan]{out}, nil

@@ -46,7 +46,8 @@ is changed.
 The objects in the files are added to the existing ones, as with kubectl apply.
 With --prune, other objects of the same kinds in the same namespaces are deleted,
 except Secrets. Secret values are not compared. Envoy validates the change only
-when it is applied.
+when it is applied. An install knows only the Secrets that are in use: the plan
+assumes that any other Secret exists, and warns of that.
 
 Exit code 0: nothing would change. 2: something would change. 3: there are errors,
 also in objects that the files leave as they are.`,

@@ -219,3 +219,44 @@ func TestPlanIsWhatHappens(t *testing.T) {
 		}
 	})
 }
+
+func TestUnknownSecrets(t *testing.T) {
+	host := func(name, more string) *projector.Object {
+		return object("Host", name, `{"hostname":"`+name+`.test","tlsSecret":{"name":"em-tls"}`+more+`}`)
+	}
+	ingress := compile.Objects(
+		[]ledger.ObjectKey{{Cluster: "east", Group: "networking.k8s.io", Kind: "Ingress", Namespace: "default", Name: "em"}},
+		[][]byte{[]byte(`{"apiVersion":"networking.k8s.io/v1","kind":"Ingress","metadata":{"name":"em","namespace":"default",
+			"annotations":{"kubernetes.io/ingress.class":"ambassador"}},"spec":{"tls":[{"hosts":["em.test"],"secretName":"em-tls"}],
+			"rules":[{"host":"em.test","http":{"paths":[{"path":"/","pathType":"Prefix",
+			"backend":{"service":{"name":"web","port":{"number":80}}}}]}}]}}`)})[0]
+	for name, c := range map[string]struct {
+		base     compile.Inputs
+		put      *projector.Object
+		warnings int // 0 if the Secret is known to be missing
+	}{
+		"an Ingress":           {base(), ingress, 1},
+		"a Host":               {base(), host("new", ""), 1},
+		"a CA and a CRL":       {base(), host("new", `,"tls":{"ca_secret":"ca","crl_secret":"crl"}`), 3},
+		"a Secret that is due": {base(host("old", "")), host("new", ""), 0},
+	} {
+		p, err := plan.MakeForInstall(c.base, plan.Change{Put: []*projector.Object{c.put}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		warnings := 0
+		for _, o := range p.Objects {
+			for _, f := range o.Findings {
+				if strings.Contains(f.Message, "cannot know") {
+					warnings++
+				}
+			}
+			if strings.Contains(o.Key, "Secret") {
+				t.Errorf("%s: the plan lists %s", name, o.Key)
+			}
+		}
+		if warnings != c.warnings || (p.Errors() > 0) != (c.warnings == 0) {
+			t.Errorf("%s: %d warnings, %d errors:\n%s", name, warnings, p.Errors(), strings.Join(lines(p), "\n"))
+		}
+	}
+}
