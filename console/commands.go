@@ -72,7 +72,7 @@ func (s *server) registerCommands(api huma.API) {
 			if p.Body.All == (len(p.Body.Objects) > 0) {
 				return nil, huma.Error422UnprocessableEntity("name the deletions to approve in objects, or set all, but not both")
 			}
-			objects, err := s.named(ctx, p.Body.Fleet, federation.Scope{Cluster: ledger.ClusterName(p.Body.Cluster)}, p.Body.Objects)
+			objects, err := s.named(ctx, p.Body.Fleet, objectMatch{cluster: p.Body.Cluster}.match, p.Body.Objects)
 			if err != nil {
 				return nil, err
 			}

@@ -175,7 +175,7 @@ func TestStory(t *testing.T) {
 		empty := &cluster{cluster: "east", n: in.east.n}
 		in.tell(empty.sign(ledger.Event{Type: ledger.SyncBegin, Subject: ledger.SyncSubject("east"), Data: json.RawMessage(`{}`)}), empty.end())
 		s := in.waitStatus(func(s console.Status) bool { return len(s.PendingDeletions) == 1 })
-		served := before.Clusters[0].Objects - 1 // but for one that was rejected
+		served := before.Clusters[0].Objects - 2 // but for one that was rejected, and a Secret that nothing refers to
 		if w := s.PendingDeletions[0]; w.Cluster != "east" || w.Count != served || !strings.Contains(w.Message, "chancery approve --cluster east") {
 			t.Errorf("pending: %+v", w)
 		}

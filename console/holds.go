@@ -223,7 +223,7 @@ func (s *server) rollbackFleet(ctx context.Context, c *RollbackCommand) error {
 	r := command.RollbackRequest{Only: federation.Scope{Cluster: ledger.ClusterName(c.Cluster), Namespace: c.Namespace}}
 	var err error
 	if c.Fleet == "" && len(c.Objects) > 0 {
-		if r.Objects, err = s.named(ctx, "", r.Only, c.Objects); err != nil {
+		if r.Objects, err = s.named(ctx, "", r.Only.Has, c.Objects); err != nil {
 			return err
 		}
 	}
@@ -266,7 +266,7 @@ func (s *server) rollbackRequest(ctx context.Context, c *RollbackCommand) (comma
 	if len(c.Objects) == 0 {
 		return r, nil
 	}
-	if r.Objects, err = s.named(ctx, c.Fleet, r.Only, c.Objects); err != nil {
+	if r.Objects, err = s.named(ctx, c.Fleet, r.Only.Has, c.Objects); err != nil {
 		return r, err
 	}
 	if r.To == 0 && r.At.IsZero() && r.Position == 0 {
@@ -279,11 +279,11 @@ func noLabel(name string) error {
 	return huma.Error404NotFound(fmt.Sprintf("no revision has the label %q; see chancery get revisions", name))
 }
 
-// named returns the objects of a scope that words name. One word may name the same object of several clusters.
-func (s *server) named(ctx context.Context, fleet string, only federation.Scope, words []string) ([]ledger.ObjectKey, error) {
+// named returns the objects that fit and that words name. One word may name the same object of several clusters.
+func (s *server) named(ctx context.Context, fleet string, fits func(ledger.ObjectKey) bool, words []string) ([]ledger.ObjectKey, error) {
 	var out []ledger.ObjectKey
 	for _, word := range words {
-		found, err := s.resolve(ctx, fleet, word, only.Has)
+		found, err := s.resolve(ctx, fleet, word, fits)
 		if err != nil {
 			if ref, wrong := history.ParseRef(word); wrong == nil && ref.Label == "" {
 				err = huma.Error422UnprocessableEntity(fmt.Sprintf("there is no object %q; to roll back to that moment, use --to %[1]s", word))

@@ -102,7 +102,8 @@ func (p *State) ServedChanges(changes []Change) []Change {
 //
 // An object younger than DeletionWindow does not count and can be deleted freely, unless it was in
 // the first list of its cluster. So no namespace alone makes deletions of another one pending.
-// A pending deletion does not affect other objects.
+// A pending deletion does not affect other objects. That of a Secret (see Kind.OnDemand) ends when no
+// served object refers to it.
 // Deletions belongs to a State, which updates it.
 type Deletions struct {
 	kinds    Kinds
@@ -123,6 +124,7 @@ type deletions struct {
 	lost, kept map[string]int                // by namespace: served no longer, and pending
 	hosts      map[string]ledger.ObjectKey   // deleted objects that served routes of others, by their hostname
 	hidden     int                           // the number of those routes, whose objects still exist
+	onDemand   int                           // the number of pending deletions of kinds that are OnDemand
 }
 
 type savedDeletion struct {
@@ -274,6 +276,70 @@ func (d *Deletions) apply(p *State, e ledger.Event, changes []Change) {
 	for _, namespace := range c.lostMuch(p, e.ID.Cluster) {
 		c.keep(namespace, p.Position(), changes, d.changed)
 	}
+	d.dropUnused(p, e.ID.Cluster, changes)
+}
+
+// dropUnused ends the pending deletions of on-demand objects to which no served object refers. It looks only at those
+// that the newest event may have left unused.
+func (d *Deletions) dropUnused(p *State, name ledger.ClusterName, changes []Change) {
+	c := d.of(name)
+	if c.onDemand == 0 {
+		return
+	}
+	unused := map[ledger.ObjectKey]bool{}
+	consider := func(keys ...ledger.ObjectKey) {
+		for _, k := range keys {
+			if c.gone[k].Pending && c.kinds.Of(k).OnDemand {
+				unused[k] = true
+			}
+		}
+	}
+	for k, before := range d.changed {
+		consider(k)
+		if before != nil {
+			consider(c.kinds.Refs(before)...)
+		}
+	}
+	for _, change := range changes {
+		if change.Before != nil {
+			consider(c.kinds.Refs(change.Before)...)
+		}
+	}
+	for o := range c.served(p, name) {
+		if len(unused) == 0 {
+			return
+		}
+		for _, k := range c.kinds.Refs(o) {
+			delete(unused, k)
+		}
+	}
+	for k := range unused {
+		g := c.forget(k)
+		g.Pending = false
+		c.note(g)
+		switch before, changed := d.changed[k]; {
+		case !changed:
+			d.changed[k] = g.Object
+		case before == nil: // it was not served before this event either
+			delete(d.changed, k)
+		}
+	}
+}
+
+// served yields a cluster's objects: first those whose deletion is pending, then those that exist.
+func (c *deletions) served(p *State, name ledger.ClusterName) iter.Seq[*Object] {
+	return func(yield func(*Object) bool) {
+		for _, g := range c.gone {
+			if g.Pending && !yield(g.Object) {
+				return
+			}
+		}
+		for k := range p.clusters[name].keys {
+			if !yield(p.objects[k]) {
+				return
+			}
+		}
+	}
 }
 
 func (o *Object) youngerThan(age time.Duration, now time.Time) bool {
@@ -388,6 +454,9 @@ func (c *deletions) forget(k ledger.ObjectKey) Deletion {
 }
 
 func (c *deletions) add(g Deletion, sign int) {
+	if g.Pending && c.kinds.Of(g.Object.Key).OnDemand {
+		c.onDemand += sign
+	}
 	if g.Routes == 0 {
 		return
 	}

@@ -280,3 +280,39 @@ func TestDeletions(t *testing.T) {
 		c.pending(slices.Concat(mappings("b", 0, 20), mappings("c", 0, 20))...)
 	})
 }
+
+func TestASecretGoesWithWhatRefersToIt(t *testing.T) {
+	secret := ledger.ObjectKey{Cluster: "east", Kind: "Secret", Namespace: "a", Name: "late"}
+	host := func(c *cluster, name, secretName string) {
+		e := event(ledger.ObjectPut, "east", map[string]any{
+			"apiVersion": "getambassador.io/v3alpha1", "kind": "Host", "metadata": map[string]any{"name": name, "namespace": "a"},
+			"spec": map[string]any{"hostname": name + ".test", "tlsSecret": map[string]any{"name": secretName}},
+		})
+		e.Object, e.ObjectDigest = named("Host a/"+name), ledger.DigestOf(e.Data)
+		c.event(e)
+	}
+	fill := func() *cluster {
+		c := newCluster(t)
+		host(c, "one", "late")
+		host(c, "two", "late")
+		e := event(ledger.ObjectPut, "east", map[string]any{"apiVersion": "v1", "kind": "Secret"})
+		e.Object, e.ObjectDigest = secret, ledger.DigestOf(e.Data)
+		c.event(e)
+		c.listed()
+		c.list(func(ledger.ObjectKey) bool { return false })
+		c.pending("Secret a/late", "Host a/one", "Host a/two")
+		return c
+	}
+	c := fill()
+	c.approve(named("Host a/one"))
+	c.pending("Secret a/late", "Host a/two")
+	c.approve(named("Host a/two"))
+	c.pending()
+
+	c = fill()
+	host(c, "one", "other")
+	host(c, "two", "late") // the Secret is really missing
+	c.pending("Secret a/late")
+	host(c, "two", "other")
+	c.pending()
+}

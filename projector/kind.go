@@ -26,6 +26,9 @@ type Kind struct {
 	// Current means that the newest version is always served: holds, freezes and rollouts do not apply.
 	// That is for facts about a cluster, such as Services, and for what must take effect at once.
 	Current bool
+	// OnDemand means that an object is recorded only as long as another one has it in Facts.Refs. Its
+	// deletion is pending no longer than such an object is served.
+	OnDemand bool
 	// Routing means that an object exists only to be served, so that it is a mistake if it is ignored.
 	Routing bool
 	// Status means that an object reports in its own status that it is served.

@@ -204,6 +204,7 @@ func (p *State) decide(e ledger.Event) error {
 		return fmt.Errorf("approve deletions: %w", err)
 	}
 	p.deletions.approve(a)
+	p.deletions.dropUnused(p, a.Cluster, nil)
 	return nil
 }
 

@@ -22,7 +22,8 @@ var All = join(
 )
 
 func core() projector.Kinds {
-	t := current("", "Namespace", "Secret")
+	t := current("", "Namespace")
+	t[projector.GroupKind{Kind: "Secret"}] = projector.Kind{Current: true, OnDemand: true}
 	t[projector.GroupKind{Kind: "Service"}] = projector.Kind{Current: true, Partial: true, Split: emissary.Split}
 	return t
 }
