@@ -17,10 +17,17 @@ func exposures(now *fleet.Scratch, versions map[ledger.ObjectKey]*projector.Obje
 	for _, k := range slices.SortedFunc(maps.Keys(versions), ledger.ObjectKey.Compare) {
 		served, next := now.Served(k), versions[k]
 		report, _ := now.Compiler().Report(k)
-		if served == nil && next == nil || notOfPlatform(report) {
+		if served == nil && next == nil {
 			continue
 		}
-		for _, what := range kinds.All.Exposed(served, next, report.State == projector.Ignored, labels) {
+		var exposed []string
+		if !notOfPlatform(report) {
+			exposed = kinds.All.Exposed(served, next, report.State == projector.Ignored, labels)
+		}
+		if len(exposed) == 0 && hasError(report, projector.CodeClosed) {
+			exposed = []string{"requests that its protection refuses now may be served"}
+		}
+		for _, what := range exposed {
 			out = append(out, Exposure{k, what})
 		}
 	}
@@ -29,9 +36,11 @@ func exposures(now *fleet.Scratch, versions map[ledger.ObjectKey]*projector.Obje
 
 // notOfPlatform reports whether an object has no effect in any version, because only the platform may have it.
 func notOfPlatform(r projector.ObjectReport) bool {
-	return r.State == projector.Rejected && r.Serving.IsZero() && slices.ContainsFunc(r.Findings, func(f projector.Finding) bool {
-		return f.Code == projector.CodePlatform && f.Severity == projector.Error
-	})
+	return r.State == projector.Rejected && r.Serving.IsZero() && hasError(r, projector.CodePlatform)
+}
+
+func hasError(r projector.ObjectReport, code projector.Code) bool {
+	return slices.ContainsFunc(r.Findings, func(f projector.Finding) bool { return f.Code == code && f.Severity == projector.Error })
 }
 
 // pinnedExposures returns what a pin exposes beyond that. It also serves the old versions of objects that no other

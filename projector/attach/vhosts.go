@@ -175,8 +175,7 @@ func (vh *vhosts) routedBy(k bound.HostKey, h *routing.Host) routed {
 	if w.Undisputed(h) || vh.spreads.crowd(h) != nil {
 		return r
 	}
-	wide, settled := vh.rivals.settled(h, vh.rivals.wider(h), routing.HostClaim(h.Hostname), k.Chain.TLS)
-	if len(settled) > 0 && vh.attachments.beside(k.Chain, wide) {
+	if wide, settled := vh.settledOn(k, h); len(settled) > 0 {
 		message := "%s had requests for %q first, by %s: it is served as before"
 		if w.Settings().Open {
 			message = tenancy.GuardedWould + "%s would keep the requests for %q that it had first, by %s"
@@ -198,6 +197,24 @@ func (vh *vhosts) routedBy(k bound.HostKey, h *routing.Host) routed {
 		})
 	}
 	return r
+}
+
+// settledOn returns the groups of others that stay on the Host of a team, and the wider Host that served them on this port.
+// A wildcard that brings TLS to hostnames that had only cleartext leaves their requests to them too.
+func (vh *vhosts) settledOn(k bound.HostKey, h *routing.Host) (*routing.Host, []*group) {
+	wider, claim, chain := vh.rivals.wider(h), routing.HostClaim(h.Hostname), k.Chain
+	wide, settled := vh.rivals.settled(h, wider, claim, chain.TLS)
+	if wide == nil && chain.TLS && routing.IsGlob(h.Hostname) {
+		chain = bound.ChainKey{Socket: chain.Socket}
+		wide, settled = vh.rivals.settled(h, wider, claim, false)
+		if wide != nil && wide.Action != routing.ActionRoute {
+			return nil, nil // nobody was served
+		}
+	}
+	if len(settled) == 0 || !vh.attachments.beside(chain, wide) {
+		return nil, nil
+	}
+	return wide, vh.bindable(k, wide, settled)
 }
 
 // addMerged adds to what a Host with a wildcard serves what the Hosts that are merged into it have of their

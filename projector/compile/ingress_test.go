@@ -94,6 +94,10 @@ func TestIngressesOfTeams(t *testing.T) {
 			[]string{in("a/web", "a.test", "/"), in("b/admin", "a.test", "/admin", "auth-url: x")},
 			map[string]string{"http://a.test/admin": "503", "http://a.test/": "web.a"},
 		},
+		"a wildcard with TLS takes no hostname that had none": {
+			[]string{in("a/web", "x.a.test", "/"), in("z/web", "*.a.test", "/", "tls")},
+			map[string]string{"https://x.a.test/": "web.a", "http://x.a.test/": "web.a", "https://y.a.test/": "web.z"},
+		},
 		"a wildcard of a later team leaves the default backend alone": {
 			[]string{in("a/rest", "a.test", ""), in("z/web", "*", "/z", "tls")},
 			map[string]string{"http://other.test/": "rest.a"},

@@ -54,7 +54,7 @@ type protection struct{ what, remedy string }
 var (
 	authentication     = protection{"asks for authentication", "use an AuthService"}
 	clientCertificates = protection{"asks for client certificates", "use a Host whose TLSContext has ca_secret and cert_required"}
-	addressList        = protection{"limits the addresses of clients", "use ip_allow or ip_deny of the Module"}
+	addressList        = protection{"limits the addresses of clients", "use an AuthService, or the Module's ip_allow or ip_deny, which apply to every hostname"}
 	rateLimit          = protection{"limits requests or connections", "use a RateLimitService"}
 	firewall           = protection{"inspects requests", "use an AuthService that inspects them"}
 	upstreamTLS        = protection{"secures the connection to the backend", "use a Mapping whose tls names a TLSContext"}
@@ -225,7 +225,8 @@ func (o *options) apply(s setting) {
 	case makesCanary:
 		o.canary = true
 		o.found = append(o.found, errorAt(s.field(), projector.CodeForeign,
-			"a canary of %s is not supported, so the Ingress is not served and leaves all requests to the others: create Mappings with a weight", s.controller))
+			"a canary of %s is not supported, so the Ingress is not served and leaves all requests to the others: "+
+				"replace both it and the main Ingress by a Host and two Mappings, one with a weight", s.controller))
 	case makesRegex:
 		o.regex = true
 		ignored("this setting of %s has no effect, so paths are compared as they are written and passed on unchanged: "+

@@ -50,10 +50,14 @@ func (i *ingress) guards(o *options) []routing.Guard {
 		paths += len(entry.HTTP.Paths)
 	}
 
+	protection := "the annotation " + o.protections[0].key
+	if more := len(o.protections) - 1; more > 0 {
+		protection += fmt.Sprintf(" and %d more", more)
+	}
 	var guards []routing.Guard
 	seen := map[routing.Guard]bool{}
 	add := func(g routing.Guard) {
-		g.Protection = "the annotation " + o.protections[0].key
+		g.Protection = protection
 		if !seen[g] && len(guards) < maxGuards {
 			seen[g] = true
 			guards = append(guards, g)

@@ -23,6 +23,9 @@ func (h *host) Read(w routing.World, u routing.Unit) (any, []projector.Finding, 
 	by := routing.Referrer{Group: APIGroup, Kind: u.Key.Kind, Namespace: namespace}
 	var found []projector.Finding
 	if f := routing.CheckCertificate(w, by, u.Key.Field, namespace, h.secret); f != nil {
+		if f.Code == projector.CodeNoSecret {
+			f.Message += "; until then " + h.hostname + " keeps its last good certificate, or has none, and its paths are served"
+		}
 		found = append(found, *f)
 		switch {
 		case f.Code == projector.CodeNoSecret:
