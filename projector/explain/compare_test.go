@@ -279,7 +279,10 @@ func BenchmarkExplain(b *testing.B) {
 // TestKindsHaveOneGroup: the source of a route names a kind without its group, which explain looks up.
 func TestKindsHaveOneGroup(t *testing.T) {
 	groups := map[string]string{}
-	for k := range kinds.All {
+	for k, kind := range kinds.All {
+		if kind.Read == nil {
+			continue // it makes no routes
+		}
 		if other, twice := groups[k.Kind]; twice {
 			t.Errorf("%s is a kind of %q and of %q: ir.Source needs the group", k.Kind, k.Group, other)
 		}

@@ -140,11 +140,13 @@ func originOf(m *corev3.Metadata) *Origin {
 // sourceMetadata is the key under which projector/envoy names the source.
 const sourceMetadata = "chancery"
 
-// groups has the API group of each kind, which the metadata leaves out. No two kinds have the same name.
+// groups has the API group of each kind, which the metadata leaves out. No two kinds that can make routes have the same name.
 var groups = func() map[string]string {
 	out := map[string]string{}
-	for k := range kinds.All {
-		out[k.Kind] = k.Group
+	for k, kind := range kinds.All {
+		if kind.Read != nil {
+			out[k.Kind] = k.Group
+		}
 	}
 	return out
 }()
