@@ -253,3 +253,48 @@ func BenchmarkHostsTimesMappings(b *testing.B) {
 	b.ReportMetric(float64(int64(heap()-before))/float64(hosts)/1024, "heap-KiB/host")
 	runtime.KeepAlive(in)
 }
+
+// BenchmarkIngresses compiles 10,000 Ingresses, each with a hostname and a Service, from nothing, and changes one.
+func BenchmarkIngresses(b *testing.B) {
+	const n = 10_000
+	for _, s := range []shape{{name: "cleartext", per: 1}, {name: "tls", per: 1, tls: true}} {
+		ingress := func(pos, i, path int) *projector.Object {
+			tls := ""
+			if s.tls {
+				tls = fmt.Sprintf(`"tls":[{"hosts":["h%05d.example.com"],"secretName":"c%05[1]d"}],`, i)
+			}
+			return object(pos, key("networking.k8s.io", "Ingress", fmt.Sprintf("i%05d", i)), fmt.Sprintf(
+				`{"metadata":{"name":"i%05d","namespace":"default","annotations":{"kubernetes.io/ingress.class":"ambassador"}},"spec":{%s"rules":[{"host":"h%05[1]d.example.com",`+
+					`"http":{"paths":[{"path":"/p%[3]d","pathType":"Prefix","backend":{"service":{"name":"s%05[1]d","port":{"number":8080}}}}]}}]}}`, i, tls, path))
+		}
+		world := func() []*projector.Object {
+			out := slices.DeleteFunc(s.world(n), func(o *projector.Object) bool { return o.Key.Kind == "Host" || o.Key.Kind == "Mapping" })
+			for i := range n {
+				out = append(out, ingress(4*n+i+3, i, 0))
+			}
+			return out
+		}
+		b.Run("full/"+s.name, func(b *testing.B) {
+			objects := world()
+			before := heap()
+			var last compile.Compiler
+			loop(b, func(int) {
+				_, last = compile.Full(readers.All, projector.DefaultSettings(), slices.Values(objects), projector.Overlay{})
+			})
+			b.ReportMetric(float64(int64(heap()-before))/n/1024, "heap-KiB/ingress")
+			runtime.KeepAlive(objects)
+			runtime.KeepAlive(last)
+		})
+		b.Run("one/"+s.name, func(b *testing.B) {
+			result, c := compile.Full(readers.All, projector.DefaultSettings(), slices.Values(world()), projector.Overlay{})
+			if result.Routes < n {
+				b.Fatalf("%d routes", result.Routes)
+			}
+			loop(b, func(i int) {
+				o := ingress(4*n+n/2+3, n/2, i)
+				c.Apply([]projector.Change{{Key: o.Key, After: o}})
+				c.Compile()
+			})
+		})
+	}
+}
