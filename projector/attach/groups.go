@@ -83,6 +83,7 @@ func (g *group) named() bool { return !g.HostRegex && g.Host != "" && !routing.I
 func byRoute(a, b *incr.Entry[named, *group]) int {
 	return cmp.Or(a.Value.compare(b.Value), compareNamed(a.Key, b.Key))
 }
+
 func newGroups(e *env, units *units, platform *platform, hosts *hosts) *groups {
 	gs := &groups{
 		env: e, units: units, platform: platform, hosts: hosts,

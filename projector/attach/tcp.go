@@ -90,6 +90,7 @@ func (tc *tcp) readTCP(k routing.UnitKey, u routing.Unit) {
 		tc.tcpMappings.Put(k, m)
 	}
 }
+
 func (tc *tcp) chargeTCP(k routing.UnitKey, m *routing.TCPRule) {
 	tc.tenants.ChargeTCP(m, func() []ir.SecretRef {
 		if m.Host == "" {

@@ -73,6 +73,7 @@ func nearest[V any](w tenancy.View, namespace string, es []*incr.Entry[routing.U
 	oldest := slices.MinFunc(es, func(a, b *incr.Entry[routing.UnitKey, V]) int { return since(a.Key).Compare(since(b.Key)) })
 	return oldest.Value, true, false
 }
+
 func (w world) Selectors() []map[string]string {
 	return w.b.hosts.selectorsFor(w.cluster, w.Namespace())
 }

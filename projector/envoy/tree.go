@@ -55,14 +55,20 @@ var (
 )
 
 // Listed converts encoded routes from the form in a virtual host to the form for Layout.Matcher.
-func Listed(routes []byte) []byte {
+func Listed(routes []byte) []byte { return retagged(routes, RoutesField, listRoutesField) }
+
+// Unlisted is the inverse of Listed.
+func Unlisted(routes []byte) []byte { return retagged(routes, listRoutesField, RoutesField) }
+
+// retagged returns a copy of a repeated field with another number. Both numbers are below 16.
+func retagged(routes []byte, from, to protowire.Number) []byte {
 	b := slices.Clone(routes)
 	for at := 0; at < len(b); {
-		n := protowire.ConsumeFieldValue(RoutesField, protowire.BytesType, b[at+1:])
-		if n < 0 || b[at] != RoutesField<<3|byte(protowire.BytesType) {
+		n := protowire.ConsumeFieldValue(from, protowire.BytesType, b[at+1:])
+		if n < 0 || b[at] != byte(protowire.EncodeTag(from, protowire.BytesType)) {
 			panic("routes that were just written cannot be read")
 		}
-		b[at] = listRoutesField<<3 | byte(protowire.BytesType)
+		b[at] = byte(protowire.EncodeTag(to, protowire.BytesType))
 		at += 1 + n
 	}
 	return b

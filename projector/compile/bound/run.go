@@ -43,6 +43,10 @@ func (r *Run) encode(listed bool) []byte {
 	if *encoded != nil || r.err != nil {
 		return *encoded
 	}
+	if r.listed != nil { // a shard has a part of a large host
+		r.plain = envoy.Unlisted(r.listed)
+		return r.plain
+	}
 	routes := r.routes()
 	b, err := envoy.VirtualHost(ir.VirtualHost{Name: "run", Domains: []string{"run"}, Routes: routes})
 	if err != nil {

@@ -229,6 +229,7 @@ var quarantined = projector.Finding{
 	Code: projector.CodeQuarantine, Severity: projector.Warning,
 	Message: "Envoy refused changes of this namespace; this one is served as soon as it has been tried separately",
 }
+
 var damagedSecret = projector.Finding{
 	Code: projector.CodeBadSecret, Severity: projector.Error, Message: "no longer has a certificate with its key, or has a damaged one",
 }
