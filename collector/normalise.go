@@ -33,7 +33,8 @@ func (n Normaliser) Normalise(obj map[string]any, where, owner string) (*Object,
 		}
 		return nil, nil
 	}
-	if gk == ConfigMapKind && (err != nil || n.NginxConfigMap != ConfigMapName{namespace, name}) {
+	wanted := name != "" && n.NginxConfigMap == ConfigMapName{namespace, name}
+	if gk == ConfigMapKind && !wanted {
 		return nil, nil
 	}
 	if err != nil {

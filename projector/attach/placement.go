@@ -74,7 +74,7 @@ func isResource(host *incr.Entry[routing.UnitKey, struct{}]) bool { return host.
 func (gs *groups) taken(g *group) bool {
 	takes := func(es []*incr.Entry[unitID, *routing.Host]) bool {
 		return slices.ContainsFunc(es, func(e *incr.Entry[unitID, *routing.Host]) bool {
-			return !(e.Value.Implied && e.Value.Inline) && e.Value.Takes(&g.Group)
+			return !e.Value.IsInlineDefault() && e.Value.Takes(&g.Group)
 		})
 	}
 	switch {
@@ -114,7 +114,7 @@ func (gs *groups) groupsOf(h *routing.Host) []*group {
 		}
 	}
 	switch {
-	case h.Implied && h.Inline:
+	case h.IsInlineDefault():
 		take(gs.uncoveredIn.Bucket(cluster))
 		return out
 	case h.Selector != nil:

@@ -140,7 +140,7 @@ func (us *units) putUnit(u routing.Unit) {
 	if (u.Key.Kind != u.Key.Object.Kind || projector.Embedded(u.Key.Object)) && u.Role != routing.RoleGuard {
 		us.made.Put(u.Key, struct{}{})
 	}
-	switch u.Role { //nolint:exhaustive // of the others there are few
+	switch u.Role {
 	case routing.RoleHost:
 		us.hostUnits.Put(incr.Intern(u.Key), rowOf(u))
 		us.endImplied(u.Key)
@@ -217,7 +217,7 @@ func (us *units) counting(u routing.Unit) routing.UnitKey {
 }
 
 func (us *units) has(k routing.UnitKey, r routing.Role) (has bool) {
-	switch r { //nolint:exhaustive // of the others there are few
+	switch r {
 	case routing.RoleHost:
 		_, has = us.hostUnits.Get(incr.Intern(k))
 	case routing.RoleRule:

@@ -267,7 +267,7 @@ func (vh *vhosts) addMerged(k bound.HostKey, wide *routing.Host, r *routed) {
 
 // putHost puts a virtual host, after closing what must be closed.
 func (vh *vhosts) putHost(k bound.HostKey, a routing.Attachment, r routed, owners []unitID) {
-	if a.Host.Implied && a.Host.Inline && len(r.groups) == 0 {
+	if a.Host.IsInlineDefault() && len(r.groups) == 0 {
 		return // it must not open a port
 	}
 	vh.reportShadowed(k, r)

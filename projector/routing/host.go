@@ -39,6 +39,10 @@ type Host struct {
 	Inline bool
 }
 
+// IsInlineDefault reports whether the Host is the default Host of a cluster with other Hosts. It serves only the inline
+// rules that these do not cover.
+func (h *Host) IsInlineDefault() bool { return h.Implied && h.Inline }
+
 // Takes reports whether the Host serves the routes of a group, like Emissary's matches_httpgroup.
 func (h *Host) Takes(g *Group) bool {
 	hasHost := g.HostRegex || g.Host != ""

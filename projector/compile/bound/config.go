@@ -76,7 +76,7 @@ func (c *Config) AddRules(b Binder) {
 
 // Snapshot returns the snapshot after an update of the graph, and the number of routes in it.
 func (c *Config) Snapshot() (snapshot *projector.Snapshot, routes int) {
-	c.upstreams.release()
+	c.release()
 	slices.SortStableFunc(c.changed, func(a, b projector.Update) int {
 		return cmp.Or(cmp.Compare(a.Type, b.Type), strings.Compare(a.Name, b.Name))
 	})

@@ -94,7 +94,7 @@ func TestBugs(t *testing.T) {
 	s.orders.Set("a/tea", 1)
 	wantBug(t, "not after it", s.Update)
 
-	type key struct{ name incr.Handle[string] }
+	type key struct{ Name incr.Handle[string] }
 	wantBug(t, "no Hasher", func() { incr.NewTable[key](incr.NewGraph(), "keys", incr.Equal[int]) })
 }
 
