@@ -23,8 +23,7 @@ type units struct {
 	explicitIn *incr.Index[ledger.ClusterName, routing.UnitKey, struct{}]
 
 	ruleUnits *incr.Table[routing.UnitKey, unitRow]
-	inline    *incr.Table[ledger.ObjectKey, struct{}] // objects with inline rules
-	inlineIn  *incr.Index[ledger.ClusterName, ledger.ObjectKey, struct{}]
+	inlineIn  *incr.Index[ledger.ClusterName, routing.UnitKey, unitRow] // rules that are parts of an object
 	grpc      *incr.Table[routing.UnitKey, grpcRow]
 	grpcNamed *incr.Index[named, routing.UnitKey, grpcRow]
 
@@ -91,7 +90,6 @@ func newUnits(e *env) *units {
 		hostUnits: incr.NewTable[unitID](e.g, "hosts", unitRow.equal),
 		explicit:  incr.NewTable[routing.UnitKey](e.g, "explicit hosts", incr.Equal[struct{}]),
 		ruleUnits: incr.NewTable[routing.UnitKey](e.g, "rules", unitRow.equal),
-		inline:    incr.NewTable[ledger.ObjectKey](e.g, "inline", incr.Equal[struct{}]),
 		grpc:      incr.NewTable[routing.UnitKey](e.g, "grpc rules", incr.Equal[grpcRow]),
 
 		modules:       few("modules"),
@@ -108,9 +106,9 @@ func newUnits(e *env) *units {
 	us.madeNamed = incr.IndexBy(us.made, func(k routing.UnitKey, _ struct{}) identity { return identityOf(k) }, byUnit)
 	us.hostsIn = incr.IndexBy(us.hostUnits, func(k unitID, _ unitRow) named { return namespaceOf(k.Value().Object) }, byHost)
 	us.explicitIn = incr.IndexBy(us.explicit, clusterOf, byUnit)
-	us.inlineIn = incr.IndexBy(us.inline,
-		func(k ledger.ObjectKey, _ struct{}) ledger.ClusterName { return k.Cluster },
-		func(a, b *incr.Entry[ledger.ObjectKey, struct{}]) int { return a.Key.Compare(b.Key) })
+	us.inlineIn = incr.IndexSome(us.ruleUnits, func(k routing.UnitKey, _ unitRow) (ledger.ClusterName, bool) {
+		return k.Object.Cluster, k.Field != ""
+	}, byUnit)
 	us.grpcNamed = incr.IndexBy(us.grpc, func(k routing.UnitKey, r grpcRow) named { return named{k.Object.Cluster, r.cluster} }, byUnit)
 	us.modulesOf = incr.IndexBy(us.modules, clusterOf, byUnit)
 	us.resolversNamed = incr.IndexBy(us.resolvers, nameOf, byUnit)
@@ -148,9 +146,6 @@ func (us *units) putUnit(u routing.Unit) {
 		us.ruleUnits.Put(u.Key, rowOf(u))
 		if u.GRPC != "" {
 			us.grpc.Put(u.Key, grpcRow{u.GRPC, us.tenants.In(u.Key.Object.Cluster).Founded(u)})
-		}
-		if u.Key.Field != "" && !us.inline.Written(u.Key.Object) {
-			us.inline.Put(u.Key.Object, struct{}{})
 		}
 	case routing.RoleGuard:
 		us.putGuard(u)
