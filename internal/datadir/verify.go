@@ -17,7 +17,9 @@ import (
 // Verify verifies the ledger of a data directory, in a child process. It does not fold the ledger, so it also works for
 // one that cannot be folded. Damage is reported in the result, not as an error. evidence is called once, when
 // the directory is locked. The error is ErrInUse if another process has the lock.
-func Verify(ctx context.Context, data string, evidence func() (boltstore.Evidence, error), progress func(console.Progress)) (out console.Verified, err error) {
+func Verify(
+	ctx context.Context, data string, evidence func() (boltstore.Evidence, error), progress func(console.Progress),
+) (out console.Verified, err error) {
 	path := LedgerPath(data)
 	if !exists(path) {
 		return out, fmt.Errorf("there is no ledger in %s; name the data directory of a chancery serve with --data", data)
@@ -51,7 +53,8 @@ func Verify(ctx context.Context, data string, evidence func() (boltstore.Evidenc
 		return out, err
 	}
 	out = console.Verified{
-		OK: true, Position: uint64(v.Size), Size: uint64(v.Size), Root: v.Root.String(), Install: v.Install, Checkpoint: uint64(v.Checkpoint), Dropped: v.Dropped,
+		OK: true, Position: uint64(v.Size), Size: uint64(v.Size), Root: v.Root.String(),
+		Install: v.Install, Checkpoint: uint64(v.Checkpoint), Dropped: v.Dropped,
 	}
 	out.Cover(by)
 	if v.Dropped > 0 {

@@ -14,15 +14,18 @@ import (
 )
 
 // serveAPI opens the API of a hub. Clusters can join if it has the authority.
-func (h *hubPart) serveAPI(ctx context.Context, g *errgroup.Group, address string, keeper *pki.Keeper, authority *pki.Authority) (net.Listener, error) {
+func (h *hubPart) serveAPI(
+	ctx context.Context, g *errgroup.Group, address string, keeper *pki.Keeper, authority *pki.Authority,
+) (net.Listener, error) {
 	l, err := listen("API", "--api", address)
 	if err != nil {
 		return nil, err
 	}
 	cfg := console.Config{
 		Hub: h.Hub, Authority: authority, URL: h.cfg.URL, NATS: h.cfg.NATS, Ledger: h.store, Snapshots: h.snapshots,
-		Replicas: h.replica.Status, Handover: h.replica.Handover, Stream: h.streamProblem, Problem: func() string { return cmp.Or(h.diskFull(), h.overdue()) },
-		Base: h.history.Base, Index: h.history.Finder(), Beside: h.history.Belonging, Build: h.build, Logger: h.log,
+		Replicas: h.replica.Status, Handover: h.replica.Handover, Stream: h.streamProblem,
+		Problem: func() string { return cmp.Or(h.diskFull(), h.overdue()) },
+		Base:    h.history.Base, Index: h.history.Finder(), Beside: h.history.Belonging, Build: h.build, Logger: h.log,
 	}
 	mux := http.NewServeMux()
 	mux.Handle("/", console.New(cfg))

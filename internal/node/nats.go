@@ -37,7 +37,12 @@ func RunNATS(ctx context.Context, part PartConfig, cfg NATSConfig) error {
 	}
 	var cluster *natsstream.ClusterOptions
 	if len(cfg.Routes) > 0 {
-		cluster = &natsstream.ClusterOptions{Name: cmp.Or(cfg.Name, j.keeper.Identity().Name), Listen: cfg.RouteListen, Routes: cfg.Routes, TLS: j.keeper.PeerTLS(pki.NATS)}
+		cluster = &natsstream.ClusterOptions{
+			Name:   cmp.Or(cfg.Name, j.keeper.Identity().Name),
+			Listen: cfg.RouteListen,
+			Routes: cfg.Routes,
+			TLS:    j.keeper.PeerTLS(pki.NATS),
+		}
 	}
 	server, err := j.startNATS(ctx, cfg.Listen, j.keeper, cluster)
 	if err != nil {
@@ -56,7 +61,9 @@ func RunNATS(ctx context.Context, part PartConfig, cfg NATSConfig) error {
 }
 
 // startNATS starts a server on the data directory. Other processes may connect where there is an address.
-func (p *process) startNATS(ctx context.Context, address string, keeper *pki.Keeper, cluster *natsstream.ClusterOptions) (*natsstream.Server, error) {
+func (p *process) startNATS(
+	ctx context.Context, address string, keeper *pki.Keeper, cluster *natsstream.ClusterOptions,
+) (*natsstream.Server, error) {
 	o := natsstream.ServerOptions{StoreDir: filepath.Join(p.data, "nats"), Cluster: cluster, Logger: p.log}
 	if address != "" {
 		o.Listen, o.TLS, o.Authorize = address, keeper.ServerTLS(pki.Hub, pki.Collector, pki.Edge), natsIdentity

@@ -100,7 +100,9 @@ const credentialsPeriod = 15 * time.Second
 
 // run runs the starts, in their order, until a signal or an error ends them,
 // and then closes what is open. Probes and metrics are served to the end.
-func (j *joined) run(ctx context.Context, checks func() []console.Check, closing func() error, starts ...func(context.Context, *errgroup.Group) error) error {
+func (j *joined) run(
+	ctx context.Context, checks func() []console.Check, closing func() error, starts ...func(context.Context, *errgroup.Group) error,
+) error {
 	ctx, stop := untilSignal(ctx)
 	defer stop()
 	last, end := context.WithCancel(context.WithoutCancel(ctx))

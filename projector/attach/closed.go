@@ -70,7 +70,7 @@ func newGuards(e *env, units *units, platform *platform, hosts *hosts, groups *g
 	gd.closedIn = incr.IndexBy(gd.closed, func(k guardKey, _ []*guard) ledger.ClusterName { return k.unit.Object.Cluster }, byGuardKey)
 	gd.closedNamed = incr.NewIndex(gd.closed, func(into []named, k guardKey, guards []*guard) []named {
 		for _, g := range guards {
-			into = append(into, named{k.unit.Object.Cluster, exactOnly(g.Hostname)})
+			into = append(into, named{k.unit.Object.Cluster, routing.ExactOnly(g.Hostname)})
 		}
 		slices.SortFunc(into, compareNamed)
 		return slices.Compact(into)
@@ -84,14 +84,6 @@ func newGuards(e *env, units *units, platform *platform, hosts *hosts, groups *g
 		}
 	})
 	return gd
-}
-
-// exactOnly returns an exact hostname, and "" for a pattern.
-func exactOnly(hostname string) string {
-	if routing.IsGlob(hostname) {
-		return ""
-	}
-	return hostname
 }
 
 // close closes the guards of a resource that is not served.
@@ -209,7 +201,7 @@ func (c *closing) on(cluster ledger.ClusterName) (byHostname map[string][]*guard
 	})
 	byHostname = map[string][]*guard{}
 	for _, g := range slices.CompactFunc(all, incr.DeepEqual[*guard]) {
-		byHostname[exactOnly(g.Hostname)] = append(byHostname[exactOnly(g.Hostname)], g)
+		byHostname[routing.ExactOnly(g.Hostname)] = append(byHostname[routing.ExactOnly(g.Hostname)], g)
 	}
 	return byHostname
 }

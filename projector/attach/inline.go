@@ -129,7 +129,8 @@ func (vh *vhosts) addDisplaced(k bound.HostKey, h *routing.Host, attached []*att
 			if has[g] {
 				continue
 			}
-			r.groups, has[g] = append(r.groups, g), true
+			r.groups = append(r.groups, g)
+			has[g] = true
 			if o.Implied {
 				r.treatAs(g, o)
 			}

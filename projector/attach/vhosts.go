@@ -232,9 +232,6 @@ func (vh *vhosts) addMerged(k bound.HostKey, wide *routing.Host, r *routed) {
 	for _, g := range r.groups {
 		has[g] = true
 	}
-	if r.as == nil {
-		r.as = map[*group]*routing.Host{}
-	}
 	for _, e := range merged { // the most specific last
 		h := e.Value
 		if !routing.Within(h.Hostname, wide.Hostname) {
@@ -256,7 +253,7 @@ func (vh *vhosts) addMerged(k bound.HostKey, wide *routing.Host, r *routed) {
 					g.Routes[i].Match.Host = h.Hostname
 				}
 			}
-			r.as[g] = &as
+			r.treatAs(g, &as)
 			if !has[g] {
 				has[g], r.groups = true, append(r.groups, g)
 			}

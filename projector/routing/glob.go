@@ -67,3 +67,11 @@ func Above(hostname string) []string {
 	}
 	return out
 }
+
+// ExactOnly returns an exact hostname as it is, and "" for a pattern.
+func ExactOnly(hostname string) string {
+	if IsGlob(hostname) {
+		return ""
+	}
+	return hostname
+}

@@ -43,7 +43,9 @@ func (r Route) Root() bool { return strings.Trim(cmp.Or(r.Whole, r.Path), "/") =
 
 // Default reports whether the route is for all paths of many hostnames, and is the platform's or a catch-all. It
 // serves the hostnames that no team names.
-func (r Route) Default() bool { return (r.Platform || r.CatchAll) && r.Root() && exact(r.Host) == "" }
+func (r Route) Default() bool {
+	return (r.Platform || r.CatchAll) && r.Root() && routing.ExactOnly(r.Host) == ""
+}
 
 // Refines reports whether a route takes requests from an older one of another tenant. What a team
 // serves stays with it: only a route for "/" and the platform's routes yield to a longer path of
@@ -206,7 +208,7 @@ func (o *order) index() {
 	name, several := "", false
 	for _, r := range byPath {
 		o.all.add(r.path, r.i)
-		if host := exact(o.routes[r.i].Host); host != "" {
+		if host := routing.ExactOnly(o.routes[r.i].Host); host != "" {
 			several = several || name != "" && host != name
 			name = host
 		}
@@ -216,7 +218,7 @@ func (o *order) index() {
 	}
 	o.named = map[string]*paths{"": {}}
 	for _, r := range byPath {
-		host := exact(o.routes[r.i].Host)
+		host := routing.ExactOnly(o.routes[r.i].Host)
 		if o.named[host] == nil {
 			o.named[host] = &paths{}
 		}
@@ -375,7 +377,7 @@ func (o *order) overlapping(i int, near, own []int) (_, _ []int, end place) {
 			}
 		}
 	}
-	if host := exact(r.Host); host == "" || o.named == nil {
+	if host := routing.ExactOnly(r.Host); host == "" || o.named == nil {
 		o.all.related(r.Path, look)
 	} else {
 		o.named[host].related(r.Path, look)
@@ -416,14 +418,6 @@ func (o *order) first(i, j int) bool {
 		return b.Owner == a.Tenant
 	}
 	return !b.Refines(*a)
-}
-
-// exact returns a host, "" for a pattern: routes of two exact hosts never overlap.
-func exact(host string) string {
-	if routing.IsGlob(host) {
-		return ""
-	}
-	return host
 }
 
 // overlap reports whether two hosts of routes can match one hostname.

@@ -35,7 +35,9 @@ func Choose[T any](st *Store, u routing.Unit, read ReadFunc[T], unitsOf func(*pr
 
 // ReadLastGood reads a resource in the last good version of its object. ok is false if there is no such
 // version other than u's, or if it cannot be served.
-func ReadLastGood[T any](st *Store, u routing.Unit, read ReadFunc[T], unitsOf func(*projector.Object) []routing.Unit) (value T, good *projector.Object, ok bool) {
+func ReadLastGood[T any](
+	st *Store, u routing.Unit, read ReadFunc[T], unitsOf func(*projector.Object) []routing.Unit,
+) (value T, good *projector.Object, ok bool) {
 	good, has := st.LastGood(u.Key.Object)
 	if !has || good.Digest == u.Digest {
 		return value, nil, false
