@@ -55,7 +55,7 @@ linters:
     forbidigo:
       analyze-types: true
       forbid:
-        # The same rule as internal/repo, where an editor shows it.
+        # The same rule as internal/test/repo, where an editor shows it.
         - pattern: ^time\.(Now|Since|Until|Sleep|After|AfterFunc|Tick|NewTimer|NewTicker)$
           msg: this package is pure; take the time as an argument
     nolintlint:
@@ -79,7 +79,7 @@ linters:
   exclusions:
     generated: strict
     rules:
-      # The pure packages of DESIGN: the same list as in internal/repo.
+      # The pure packages of DESIGN: the same list as in internal/test/repo.
       - path-except: ^(ledger|projector|projector/(ir|emissary|gateway|ingress|kinds|multicluster|readers|routing|envoy|tenancy|attach|internal/(incr|report)|compile|compile/(objects|bound)|explain|plan)|federation|federation/(breakglass|command|fleet|install|history|rollout))/[^/]+\.go$
         linters: [forbidigo]
       - path: _test\.go$

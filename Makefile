@@ -56,7 +56,7 @@ test-kubernetes: installer envoy nats kubernetes helm previous ## the tests on r
 
 .PHONY: test-skaffold
 test-skaffold: build envoy kubernetes helm skaffold ## deploy both profiles of skaffold.yaml with the real skaffold
-	go test -vet=off -count=1 -tags soak,grpcnotrace -timeout 1h ./internal/e2e/skaffold
+	go test -vet=off -count=1 -tags soak,grpcnotrace -timeout 1h ./internal/test/e2e/skaffold
 
 .PHONY: race
 race: envoy nats ## the tests of packages with goroutines, under the race detector
@@ -94,7 +94,7 @@ bench: envoy nats kubernetes ## run BENCH COUNT times and print medians; the raw
 
 .PHONY: drill
 drill: build envoy $(if $(CLUSTERS),nats kubernetes) ## break real processes under load and print what it cost; CLUSTERS=1 adds whole clusters
-	@go run ./internal/e2e/drill $(if $(CLUSTERS),-clusters)
+	@go run ./internal/test/e2e/drill $(if $(CLUSTERS),-clusters)
 
 .PHONY: chaos
 chaos: ## run the simulator with one SEED, the way to see a printed failure again
@@ -108,7 +108,7 @@ sim: build ## run the simulator on fresh seeds for SIMTIME seconds
 
 .PHONY: rogues
 rogues: build envoy ## play a rogue tenant against the program and Envoy, on fresh seeds or from SEED on, for ROGUETIME
-	CHANCERY_SEED=$(SEED) CHANCERY_ROGUE_TIME=$(ROGUETIME) go test -vet=off -count 1 -timeout 0 -v -run 'TestRogueTenant$$' ./internal/e2e
+	CHANCERY_SEED=$(SEED) CHANCERY_ROGUE_TIME=$(ROGUETIME) go test -vet=off -count 1 -timeout 0 -v -run 'TestRogueTenant$$' ./internal/test/e2e
 
 .PHONY: flaky
 flaky: installer envoy nats prometheus kubernetes helm previous ## run the tests of PACKAGES, COUNT times, under load, and count failures; it can be interrupted

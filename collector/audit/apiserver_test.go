@@ -34,7 +34,7 @@ import (
 	"github.com/chancery-dev/chancery/collector/kube"
 	apiserver "github.com/chancery-dev/chancery/internal/kube"
 	"github.com/chancery-dev/chancery/internal/pki"
-	"github.com/chancery-dev/chancery/internal/testbed"
+	"github.com/chancery-dev/chancery/internal/test/testbed"
 	"github.com/chancery-dev/chancery/ledger"
 )
 

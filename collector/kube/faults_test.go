@@ -18,7 +18,7 @@ import (
 	"github.com/chancery-dev/chancery/collector/collectortest"
 	"github.com/chancery-dev/chancery/collector/kube"
 	"github.com/chancery-dev/chancery/internal/kube/kubetest"
-	"github.com/chancery-dev/chancery/internal/testbed"
+	"github.com/chancery-dev/chancery/internal/test/testbed"
 	"github.com/chancery-dev/chancery/ledger"
 )
 

@@ -20,7 +20,7 @@ import (
 	"github.com/chancery-dev/chancery/collector/kube"
 	apiserver "github.com/chancery-dev/chancery/internal/kube"
 	"github.com/chancery-dev/chancery/internal/kube/kubetest"
-	"github.com/chancery-dev/chancery/internal/testbed"
+	"github.com/chancery-dev/chancery/internal/test/testbed"
 )
 
 // quick is a timing under which faults show within seconds.

@@ -13,7 +13,7 @@ import (
 	"github.com/chancery-dev/chancery/collector/kube"
 	"github.com/chancery-dev/chancery/collector/status"
 	apiserver "github.com/chancery-dev/chancery/internal/kube"
-	"github.com/chancery-dev/chancery/internal/testbed"
+	"github.com/chancery-dev/chancery/internal/test/testbed"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 )

@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chancery-dev/chancery/internal/testbed"
+	"github.com/chancery-dev/chancery/internal/test/testbed"
 )
 
 // TestEnvoyByMutualTLS runs serve without an Envoy of its own, and one that

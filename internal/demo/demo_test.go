@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/chancery-dev/chancery/internal/testbed"
+	"github.com/chancery-dev/chancery/internal/test/testbed"
 )
 
 // TestDemo runs the demo as make demo SCRIPT=1 does, and checks README's example against its output.

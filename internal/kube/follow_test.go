@@ -19,7 +19,7 @@ import (
 
 	"github.com/chancery-dev/chancery/internal/kube"
 	"github.com/chancery-dev/chancery/internal/kube/kubetest"
-	"github.com/chancery-dev/chancery/internal/testbed"
+	"github.com/chancery-dev/chancery/internal/test/testbed"
 )
 
 var configMaps = kube.GVR("", "v1", "configmaps")

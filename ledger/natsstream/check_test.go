@@ -18,7 +18,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/chancery-dev/chancery/internal/testbed"
+	"github.com/chancery-dev/chancery/internal/test/testbed"
 	"github.com/chancery-dev/chancery/ledger/ledgertest"
 	"github.com/chancery-dev/chancery/ledger/natsstream"
 )

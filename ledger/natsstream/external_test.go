@@ -25,7 +25,7 @@ import (
 
 	"github.com/chancery-dev/chancery/collector/stream"
 	"github.com/chancery-dev/chancery/internal/pki"
-	"github.com/chancery-dev/chancery/internal/testbed"
+	"github.com/chancery-dev/chancery/internal/test/testbed"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/ledgertest"
 	"github.com/chancery-dev/chancery/ledger/natsstream"

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chancery-dev/chancery/internal/testbed"
+	"github.com/chancery-dev/chancery/internal/test/testbed"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/boltstore"
 	"github.com/chancery-dev/chancery/ledger/ledgertest"

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chancery-dev/chancery/internal/corpus"
+	"github.com/chancery-dev/chancery/internal/test/corpus"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/explain"
 	"github.com/chancery-dev/chancery/projector/ir"

@@ -4,7 +4,7 @@
 // the object that it comes from. NewRequest builds a request from a URL, as curl does.
 //
 // The package follows Envoy's rules for everything that projector/envoy writes. A differential
-// fuzzer and internal/corpus check it against real Envoys. If the outcome depends on a random choice,
+// fuzzer and internal/test/corpus check it against real Envoys. If the outcome depends on a random choice,
 // a filter's answer or the client's address, the explanation says so. If it depends on a setting or a
 // header that is not modelled here, the outcome is Unknown.
 //

@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chancery-dev/chancery/internal/e2e/load"
-	"github.com/chancery-dev/chancery/internal/testbed"
+	"github.com/chancery-dev/chancery/internal/test/e2e/load"
+	"github.com/chancery-dev/chancery/internal/test/testbed"
 	"github.com/chancery-dev/chancery/projector/envoy"
 	"github.com/chancery-dev/chancery/xds/process"
 )

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chancery-dev/chancery/internal/e2e/load"
+	"github.com/chancery-dev/chancery/internal/test/e2e/load"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector/ir"
 	"github.com/chancery-dev/chancery/xds/live"

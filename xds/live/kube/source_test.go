@@ -29,7 +29,7 @@ import (
 
 	kubeapi "github.com/chancery-dev/chancery/internal/kube"
 	"github.com/chancery-dev/chancery/internal/kube/kubetest"
-	"github.com/chancery-dev/chancery/internal/testbed"
+	"github.com/chancery-dev/chancery/internal/test/testbed"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector/ir"
 	"github.com/chancery-dev/chancery/xds/live"

@@ -1,0 +1,139 @@
+package repo
+
+import "strings"
+
+// may lists for each package the packages of ours that it may import. A package that is not listed may import
+// none. Test files are free. Nothing lists chaos, and so only internal/cli, by its "...", and tests reach it.
+var may = map[string][]string{
+	"ledger/boltstore":  {"ledger", "internal/boltfile", "internal/disk"},
+	"ledger/backup":     {"ledger", "ledger/boltstore"},
+	"ledger/natsstream": {"internal/disk", "ledger"},
+	"ledger/replica":    {"internal/disk", "ledger", "ledger/boltstore", "ledger/natsstream"},
+	"ledger/ledgertest": {"ledger", "ledger/..."},
+
+	"collector":          {"internal/disk", "internal/safex509", "internal/spell", "ledger", "api/...", "projector", "projector/ingress", "projector/kinds"},
+	"collector/dir":      {"collector", "ledger", "api/..."},
+	"collector/kube":     {"collector", "ledger", "internal/fair", "internal/kube", "api/..."},
+	"collector/outbox":   {"collector", "internal/boltfile", "internal/disk", "ledger"},
+	"collector/status":   {"collector", "internal/fair", "internal/kube", "ledger", "projector", "projector/kinds", "api/..."},
+	"collector/profiles": {"ledger", "ledger/natsstream"},
+	"collector/stream":   {"collector", "ledger", "ledger/natsstream"},
+	"collector/audit":    {"collector", "internal/fair", "ledger", "ledger/natsstream"},
+
+	"collector/collectortest": {"collector", "ledger", "projector/kinds"},
+
+	"projector":              {"ledger", "projector/ir"},
+	"projector/emissary":     {"internal/spell", "ledger", "projector", "projector/ir", "projector/routing", "api/..."},
+	"projector/routing":      {"ledger", "projector", "projector/ir"},
+	"projector/gateway":      {"ledger", "projector", "projector/ir", "projector/routing", "api/..."},
+	"projector/ingress":      {"ledger", "projector", "projector/ir", "projector/routing"},
+	"projector/readers":      {"ledger", "projector", "projector/attach", "projector/compile", "projector/routing", "projector/emissary", "projector/gateway", "projector/ingress", "projector/multicluster"},
+	"projector/kinds":        {"projector", "projector/emissary", "projector/gateway", "projector/ingress", "projector/multicluster", "api/..."},
+	"projector/multicluster": {"ledger", "projector", "projector/routing", "api/..."},
+	"projector/envoy":        {"projector", "projector/ir"},
+	// The compiler knows no API: package readers has them.
+	"projector/compile":         {"ledger", "projector", "projector/compile/...", "projector/internal/...", "projector/routing", "projector/tenancy"},
+	"projector/compile/objects": {"ledger", "projector", "projector/internal/...", "projector/routing", "projector/tenancy"},
+	"projector/compile/bound":   {"ledger", "projector", "projector/compile/objects", "projector/envoy", "projector/internal/...", "projector/ir", "projector/routing", "projector/tenancy"},
+	"projector/internal/report": {"ledger", "projector", "projector/internal/incr", "projector/routing"},
+	"projector/tenancy":         {"ledger", "projector", "projector/envoy", "projector/internal/...", "projector/ir", "projector/routing"},
+
+	"projector/attach":    {"ledger", "projector", "projector/compile", "projector/compile/...", "projector/internal/...", "projector/ir", "projector/routing", "projector/tenancy"},
+	"projector/explain":   {"ledger", "projector", "projector/ir", "projector/envoy", "projector/kinds"},
+	"projector/plan":      {"ledger", "projector", "projector/compile", "projector/kinds", "projector/readers", "projector/envoy", "projector/explain"},
+	"projector/snapshots": {"internal/boltfile", "internal/disk", "projector", "projector/ir", "ledger"},
+
+	"federation":                 {"federation/breakglass", "federation/rollout", "ledger", "projector", "projector/ir", "api/...", "projector/kinds"},
+	"federation/breakglass":      {"ledger", "projector"},
+	"federation/fleet":           {"federation/breakglass", "federation/rollout", "federation", "ledger", "projector", "projector/compile", "projector/multicluster", "projector/readers", "projector/tenancy", "api/...", "projector/kinds"},
+	"federation/install":         {"federation", "federation/fleet", "ledger", "projector", "projector/compile", "projector/multicluster", "projector/kinds"},
+	"federation/command":         {"federation", "federation/fleet", "federation/history", "federation/install", "ledger", "projector", "projector/compile", "projector/explain", "projector/kinds"},
+	"federation/hub":             {"federation/command", "federation/breakglass", "federation/rollout", "federation", "federation/fleet", "federation/install", "federation/history", "federation/history/archive", "ledger/...", "projector/...", "api/..."},
+	"federation/rollout":         {"projector"},
+	"federation/history":         {"federation", "federation/fleet", "ledger", "projector", "projector/compile", "projector/readers", "projector/kinds"},
+	"federation/history/archive": {"federation/history", "ledger"},
+
+	"xds/live":        {"internal/safex509", "ledger", "projector", "projector/ir", "api/..."},
+	"xds/live/files":  {"xds/live", "projector/ir"},
+	"xds/live/consul": {"xds/live", "projector/ir"},
+	"xds/live/kube":   {"xds/live", "internal/kube"},
+
+	"xds":          {"federation/breakglass", "xds/cache", "internal/disk", "ledger", "projector", "projector/ir", "projector/envoy", "projector/snapshots"},
+	"xds/cache":    {"ledger", "projector", "projector/envoy", "projector/ir"},
+	"xds/edge":     {"federation/breakglass", "federation/rollout", "federation", "xds/live", "internal/pki", "internal/disk", "ledger", "ledger/natsstream", "projector", "projector/envoy", "projector/ir", "xds", "xds/cache", "xds/gossip", "xds/process", "xds/tunnel"},
+	"xds/process":  {"internal/disk"},
+	"xds/validate": {"xds", "xds/cache", "xds/process", "ledger", "projector", "projector/ir", "projector/envoy"},
+	"xds/gossip":   {"federation/breakglass", "internal/pki", "ledger", "projector", "xds"},
+
+	"console":      {"federation/rollout", "collector", "internal/spell", "ledger", "ledger/backup", "ledger/boltstore", "ledger/replica", "projector", "projector/envoy", "projector/compile", "projector/explain", "projector/plan", "projector/snapshots", "federation", "federation/command", "federation/hub", "federation/install", "federation/history", "internal/pki", "internal/standalone", "xds", "api/..."},
+	"console/show": {"console", "internal/standalone", "federation", "federation/command", "federation/history", "projector", "projector/explain", "projector/plan"},
+
+	"chaos":     {"..."},
+	"chaos/...": {"..."},
+
+	"cmd/chancery": {"internal/cli"},
+	"internal/cli": {"..."},
+	"internal/node": {
+		"collector/...", "console", "federation/...", "ledger/...", "projector", "projector/envoy", "projector/snapshots", "xds/...",
+		"internal/datadir", "internal/disk", "internal/kube", "internal/pki/...",
+	},
+	"internal/datadir": {
+		"console", "federation/history/...", "federation/hub", "ledger", "ledger/backup", "ledger/boltstore", "ledger/replica",
+		"projector", "projector/snapshots", "internal/disk", "internal/pki",
+	},
+
+	// A module of its own, which does not require the main one.
+	"cmd/chancery-install/...": {"charts", "cmd/chancery-install/..."},
+
+	"api/...":      {"api/..."},
+	"internal/...": {"internal/..."},
+	"internal/test/corpus": {
+		"federation", "internal/loopback", "internal/test/testbed", "ledger", "projector", "projector/envoy", "projector/ir", "xds",
+	},
+	"internal/pki":         {"internal/disk"},
+	"internal/pki/secrets": {"internal/pki"},
+	"internal/demo":        {"examples", "internal/loopback"},
+	"internal/standalone": {
+		"api/getambassador", "api/manifest", "projector/kinds", "collector", "collector/dir", "xds/live", "ledger", "projector", "projector/compile", "projector/envoy", "projector/explain", "projector/ir", "projector/plan", "projector/readers",
+	},
+}
+
+// testOnly lists the packages that the product may not import, whatever the map says: the rigs in internal/test,
+// and the fakes and test suites that live beside the package that they serve.
+var testOnly = []string{
+	"internal/test/...", "xds/live/consul/consultest", "ledger/ledgertest", "collector/collectortest", "internal/kube/kubetest",
+}
+
+// Imports returns a problem for each import of ours that the map does not allow.
+func Imports(files []File) []Problem {
+	parsed, problems := parse(files)
+	for _, f := range parsed {
+		if f.isTest() {
+			continue
+		}
+		for _, spec := range f.ast.Imports {
+			ours, ok := strings.CutPrefix(importPath(spec), Module+"/")
+			switch {
+			case !ok:
+			case matches(testOnly, ours) && !matches(testOnly, f.pkg()):
+				problems = append(problems, f.problem(spec, "%s is for tests and may not be imported by %s", ours, f.pkg()))
+			case !allowed(f.pkg(), ours):
+				problems = append(problems, f.problem(spec, "%s may not import %s; the map is in internal/test/repo", f.pkg(), ours))
+			}
+		}
+	}
+	return problems
+}
+
+// allowed looks the package up by its own name, and by the tree that it is in where its own name is not listed.
+func allowed(pkg, imported string) bool {
+	if list, ok := may[pkg]; ok {
+		return matches(list, imported)
+	}
+	for pattern, list := range may {
+		if strings.HasSuffix(pattern, "/...") && matches([]string{pattern}, pkg) && matches(list, imported) {
+			return true
+		}
+	}
+	return false
+}
