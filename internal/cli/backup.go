@@ -12,7 +12,7 @@ import (
 	"filippo.io/age"
 	"github.com/spf13/cobra"
 
-	"github.com/chancery-dev/chancery/console/show"
+	"github.com/chancery-dev/chancery/httpapi/show"
 	"github.com/chancery-dev/chancery/ledger/backup"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/chancery-dev/chancery/console"
-	"github.com/chancery-dev/chancery/console/show"
+	"github.com/chancery-dev/chancery/httpapi"
+	"github.com/chancery-dev/chancery/httpapi/show"
 	"github.com/chancery-dev/chancery/projector/explain"
 )
 
@@ -36,7 +36,7 @@ scheme, or with a dot in its first part, is treated as a host.`,
 			if err != nil {
 				return err
 			}
-			return g.ask(cmd.Context(), func(ctx context.Context, c *console.Client) error {
+			return g.ask(cmd.Context(), func(ctx context.Context, c *httpapi.Client) error {
 				names := []string{object}
 				if len(args) == 1 && isHost(args[0]) {
 					if names, err = behind(ctx, g, c, args[0]); err != nil {
@@ -44,7 +44,7 @@ scheme, or with a dot in its first part, is treated as a host.`,
 					}
 				}
 				for i, name := range names {
-					b, err := c.Blame(ctx, name, console.ScopeParam{Cluster: g.cluster, Namespace: g.namespace})
+					b, err := c.Blame(ctx, name, httpapi.ScopeParam{Cluster: g.cluster, Namespace: g.namespace})
 					if err != nil {
 						return err
 					}
@@ -76,11 +76,11 @@ func isHost(s string) bool {
 
 // isKind reports whether a word is a kind with its group, Mapping.getambassador.io.
 func isKind(kind, word string) bool {
-	return kind != "" && kind[0] >= 'A' && kind[0] <= 'Z' || console.IsKind(word)
+	return kind != "" && kind[0] >= 'A' && kind[0] <= 'Z' || httpapi.IsKind(word)
 }
 
 // behind returns the objects that decide about a request.
-func behind(ctx context.Context, g globals, c *console.Client, where string) ([]string, error) {
+func behind(ctx context.Context, g globals, c *httpapi.Client, where string) ([]string, error) {
 	schemes := []string{""}
 	if !strings.Contains(where, "://") {
 		schemes = []string{"https://", "http://"}
@@ -90,7 +90,7 @@ func behind(ctx context.Context, g globals, c *console.Client, where string) ([]
 		if err != nil {
 			return nil, usageError(err.Error())
 		}
-		e, err := c.Explain(ctx, console.ExplainCommand{Fleet: g.fleet, Request: r})
+		e, err := c.Explain(ctx, httpapi.ExplainCommand{Fleet: g.fleet, Request: r})
 		if err != nil {
 			return nil, err
 		}

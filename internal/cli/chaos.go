@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/chancery-dev/chancery/chaos"
-	"github.com/chancery-dev/chancery/console/show"
+	"github.com/chancery-dev/chancery/httpapi/show"
 )
 
 // simulated is the outcome of all seeds.

@@ -7,9 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/chancery-dev/chancery/console"
-	"github.com/chancery-dev/chancery/console/show"
 	"github.com/chancery-dev/chancery/federation/command"
+	"github.com/chancery-dev/chancery/httpapi"
+	"github.com/chancery-dev/chancery/httpapi/show"
 )
 
 // clustersCommand manages the clusters of an install.
@@ -18,7 +18,7 @@ func clustersCommand() *cobra.Command {
 	list := &cobra.Command{
 		Use: "ls", Aliases: []string{"list"}, Short: "List the clusters", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return askAt(cmd, "", func(ctx context.Context, g globals, c *console.Client, _ string) error {
+			return askAt(cmd, "", func(ctx context.Context, g globals, c *httpapi.Client, _ string) error {
 				return get(ctx, cmd, g, c, []string{"clusters"}, "", "", 0)
 			})
 		},
@@ -26,7 +26,7 @@ func clustersCommand() *cobra.Command {
 	one := &cobra.Command{
 		Use: "show NAME", Short: "Show a cluster and the state of its objects", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return askAt(cmd, "", func(ctx context.Context, g globals, c *console.Client, _ string) error {
+			return askAt(cmd, "", func(ctx context.Context, g globals, c *httpapi.Client, _ string) error {
 				return get(ctx, cmd, g, c, []string{"clusters", args[0]}, "", "", 0)
 			})
 		},
@@ -37,16 +37,16 @@ func clustersCommand() *cobra.Command {
 their current configuration. If its objects are served, --routes decides what happens to
 them: "keep" serves them as they are, "drain" serves them for --grace, and "remove" stops
 serving them immediately. To undo this, join the cluster again.`,
-		func() console.ClusterCommand {
-			return console.ClusterCommand{Objects: objects, Seconds: int(grace.Seconds())}
+		func() httpapi.ClusterCommand {
+			return httpapi.ClusterCommand{Objects: objects, Seconds: int(grace.Seconds())}
 		})
 	leave.Flags().StringVar(&objects, "routes", "", "what to do with its objects if they are served: keep, drain or remove")
 	leave.Flags().DurationVar(&grace, "grace", defaultDrain, "how long to keep serving its objects")
 	out := clusterAction("drain", "Stop serving the objects of a cluster", `Stop serving the objects of a cluster after a grace period, which lets its users move
 elsewhere. The cluster stays a member in shadow mode. To undo this: chancery clusters activate.`,
-		func() console.ClusterCommand { return console.ClusterCommand{Seconds: int(drain.Seconds())} })
+		func() httpapi.ClusterCommand { return httpapi.ClusterCommand{Seconds: int(drain.Seconds())} })
 	out.Flags().DurationVar(&drain, "grace", defaultDrain, "how long to keep serving its objects")
-	none := func() console.ClusterCommand { return console.ClusterCommand{} }
+	none := func() httpapi.ClusterCommand { return httpapi.ClusterCommand{} }
 	cmd.AddCommand(list, one,
 		clusterAction("approve", "Approve a cluster that asked to join", `Issue certificates to a cluster whose token was created with --approve. Its objects are
 then recorded, but not served yet.`, none),
@@ -60,7 +60,7 @@ then recorded, but not served yet.`, none),
 const defaultDrain = 10 * time.Minute
 
 // clusterAction returns a command that changes how a cluster stands. Before, it shows what that changes for users.
-func clusterAction(name, short, long string, body func() console.ClusterCommand) *cobra.Command {
+func clusterAction(name, short, long string, body func() httpapi.ClusterCommand) *cobra.Command {
 	var reason string
 	var yes bool
 	cmd := &cobra.Command{
@@ -73,7 +73,7 @@ func clusterAction(name, short, long string, body func() console.ClusterCommand)
 			p := body()
 			p.Action = name
 			if name != "approve" && p.Objects != "keep" {
-				if err := g.ask(cmd.Context(), func(ctx context.Context, c *console.Client) error {
+				if err := g.ask(cmd.Context(), func(ctx context.Context, c *httpapi.Client) error {
 					return showClusterPlan(ctx, cmd, g, c, args[0], name)
 				}); err != nil {
 					return err
@@ -82,7 +82,7 @@ func clusterAction(name, short, long string, body func() console.ClusterCommand)
 			if p.Reason, err = (&asker{cmd: cmd}).confirmed(reason, yes); err != nil {
 				return err
 			}
-			return g.command(cmd, func(ctx context.Context, c *console.Client) (command.Answer, error) {
+			return g.command(cmd, func(ctx context.Context, c *httpapi.Client) (command.Answer, error) {
 				return c.Cluster(ctx, args[0], p)
 			})
 		},
@@ -93,7 +93,7 @@ func clusterAction(name, short, long string, body func() console.ClusterCommand)
 }
 
 // showClusterPlan shows what an action changes of what is served, if it does.
-func showClusterPlan(ctx context.Context, cmd *cobra.Command, g globals, c *console.Client, cluster, action string) error {
+func showClusterPlan(ctx context.Context, cmd *cobra.Command, g globals, c *httpapi.Client, cluster, action string) error {
 	p, err := c.PlanCluster(ctx, cluster)
 	if err != nil || p.Activates != (action == "activate") {
 		return err // it is refused, or nothing of the cluster is served
@@ -117,7 +117,7 @@ func tokenCommand() *cobra.Command {
 			if reason, err = (&asker{cmd: cmd}).reason(reason); err != nil {
 				return err
 			}
-			return g.command(cmd, func(ctx context.Context, c *console.Client) (command.Answer, error) {
+			return g.command(cmd, func(ctx context.Context, c *httpapi.Client) (command.Answer, error) {
 				return c.RevokeToken(ctx, args[0], reason)
 			})
 		},
@@ -126,8 +126,8 @@ func tokenCommand() *cobra.Command {
 	list := &cobra.Command{
 		Use: "ls", Aliases: []string{"list"}, Short: "List the tokens, without their secrets", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return askAt(cmd, "", func(ctx context.Context, g globals, c *console.Client, _ string) error {
-				return fetch(ctx, c, "/v1/tokens", query("fleet", g.fleet), func(l console.List[console.Token]) error {
+			return askAt(cmd, "", func(ctx context.Context, g globals, c *httpapi.Client, _ string) error {
+				return fetch(ctx, c, "/v1/tokens", query("fleet", g.fleet), func(l httpapi.List[httpapi.Token]) error {
 					return show.TokenList(cmd.OutOrStdout(), l, g.show)
 				})
 			})
@@ -139,7 +139,7 @@ func tokenCommand() *cobra.Command {
 
 // createTokenCommand makes a token, and prints how to use it.
 func createTokenCommand() *cobra.Command {
-	var p console.TokenCommand
+	var p httpapi.TokenCommand
 	var ttl time.Duration
 	cmd := &cobra.Command{
 		Use: "create --cluster NAME", Short: "Create a token and print the command to join with it",
@@ -160,7 +160,7 @@ token is stored, so it cannot be shown again.`,
 				return usageError(fmt.Sprintf("--ttl %s: want 1m to 168h", ttl))
 			}
 			p.Cluster, p.Seconds = g.cluster, int(ttl.Seconds())
-			return g.ask(cmd.Context(), func(ctx context.Context, c *console.Client) error {
+			return g.ask(cmd.Context(), func(ctx context.Context, c *httpapi.Client) error {
 				t, err := c.CreateToken(ctx, p)
 				if err != nil {
 					return err

@@ -14,8 +14,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/chancery-dev/chancery/collector"
-	"github.com/chancery-dev/chancery/console"
-	"github.com/chancery-dev/chancery/console/show"
+	"github.com/chancery-dev/chancery/httpapi"
+	"github.com/chancery-dev/chancery/httpapi/show"
 	"github.com/chancery-dev/chancery/internal/standalone"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
@@ -141,7 +141,7 @@ func compileAt(cmd *cobra.Command, at string, flags compileFlagsAt) error {
 		return usageError("--at requires --format json: endpoints and certificates are not recorded")
 	}
 	var d standalone.Document
-	if err := g.unbounded(cmd.Context(), func(ctx context.Context, c *console.Client) (err error) {
+	if err := g.unbounded(cmd.Context(), func(ctx context.Context, c *httpapi.Client) (err error) {
 		d, err = c.CompileAt(ctx, g.fleet, moment)
 		return err
 	}); err != nil {
@@ -195,7 +195,7 @@ func reportObjects(w io.Writer, in *standalone.Input, reports []projector.Object
 }
 
 func reportCounts(w io.Writer, t standalone.Tally, routes int, fingerprint projector.Fingerprint) {
-	fmt.Fprintf(w, "%s; %s, %s\n", show.TallyText(t), console.Count(routes, "route"), fingerprint.Short())
+	fmt.Fprintf(w, "%s; %s, %s\n", show.TallyText(t), httpapi.Count(routes, "route"), fingerprint.Short())
 }
 
 func writeCompiled(cmd *cobra.Command, out, format string, in *standalone.Input, c *standalone.Compiled, ads envoy.ADSOptions) error {

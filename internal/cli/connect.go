@@ -13,10 +13,10 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
-	"github.com/chancery-dev/chancery/console"
-	"github.com/chancery-dev/chancery/console/show"
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/command"
+	"github.com/chancery-dev/chancery/httpapi"
+	"github.com/chancery-dev/chancery/httpapi/show"
 	"github.com/chancery-dev/chancery/internal/datadir"
 	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/ledger"
@@ -124,7 +124,7 @@ func isTerminal(f *os.File) bool {
 
 // connect returns a client of the install that the flags name, and what ends
 // its use.
-func (g globals) connect() (*console.Client, func() error, error) {
+func (g globals) connect() (*httpapi.Client, func() error, error) {
 	if g.offline {
 		return g.connectOffline()
 	}
@@ -135,7 +135,7 @@ func (g globals) connect() (*console.Client, func() error, error) {
 	if g.server != "" {
 		c.Server = g.server
 	}
-	client, err := console.NewClient(c)
+	client, err := httpapi.NewClient(c)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -163,7 +163,7 @@ func (g globals) clientConfig() (pki.ClientConfig, error) {
 }
 
 // ask connects, asks within the time limit, and ends.
-func (g globals) ask(ctx context.Context, question func(context.Context, *console.Client) error) (err error) {
+func (g globals) ask(ctx context.Context, question func(context.Context, *httpapi.Client) error) (err error) {
 	client, done, err := g.connect()
 	if err != nil {
 		return err
@@ -193,8 +193,8 @@ func (g globals) needData(what string) (string, error) {
 }
 
 // command sends a command and writes what it did.
-func (g globals) command(cmd *cobra.Command, send func(context.Context, *console.Client) (command.Answer, error)) error {
-	return g.ask(cmd.Context(), func(ctx context.Context, c *console.Client) error {
+func (g globals) command(cmd *cobra.Command, send func(context.Context, *httpapi.Client) (command.Answer, error)) error {
+	return g.ask(cmd.Context(), func(ctx context.Context, c *httpapi.Client) error {
 		a, err := send(ctx, c)
 		if err != nil {
 			return err

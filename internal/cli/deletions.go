@@ -8,9 +8,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/chancery-dev/chancery/console"
-	"github.com/chancery-dev/chancery/console/show"
 	"github.com/chancery-dev/chancery/federation/command"
+	"github.com/chancery-dev/chancery/httpapi"
+	"github.com/chancery-dev/chancery/httpapi/show"
 )
 
 // approveDeletionsCommand approves pending deletions.
@@ -50,7 +50,7 @@ object, create it again.
 			}
 			listPending(cmd.ErrOrStderr(), pending.Items)
 			// What is deleted after the list's position was not shown, and stays pending.
-			ask := console.ApproveDeletionsCommand{
+			ask := httpapi.ApproveDeletionsCommand{
 				Fleet: g.fleet, Cluster: pending.Items[0].Cluster, Position: pending.Position, All: len(args) == 0 && g.namespace == "",
 			}
 			if !ask.All {
@@ -61,7 +61,7 @@ object, create it again.
 			if ask.Reason, err = q.confirmed(reason, yes); err != nil {
 				return err
 			}
-			return g.command(cmd, func(ctx context.Context, c *console.Client) (command.Answer, error) {
+			return g.command(cmd, func(ctx context.Context, c *httpapi.Client) (command.Answer, error) {
 				return c.ApproveDeletions(ctx, ask)
 			})
 		},
@@ -75,13 +75,13 @@ object, create it again.
 
 // pendingDeletions returns the pending deletions that words name, or all. They are of one cluster, and there is at
 // least one.
-func pendingDeletions(ctx context.Context, g globals, words []string) (pending console.List[console.Object], err error) {
+func pendingDeletions(ctx context.Context, g globals, words []string) (pending httpapi.List[httpapi.Object], err error) {
 	if len(words) == 0 {
 		words = []string{""}
 	}
-	err = g.ask(ctx, func(ctx context.Context, c *console.Client) error {
+	err = g.ask(ctx, func(ctx context.Context, c *httpapi.Client) error {
 		for _, word := range words {
-			var l console.List[console.Object]
+			var l httpapi.List[httpapi.Object]
 			q := query("fleet", g.fleet, "cluster", g.cluster, "namespace", g.namespace, "state", "deleted", "object", word)
 			switch err := c.Get(ctx, "/v1/objects", q, &l); {
 			case err != nil:
@@ -90,7 +90,7 @@ func pendingDeletions(ctx context.Context, g globals, words []string) (pending c
 				return &exitError{code: exitRefused, err: fmt.Errorf("no deletion of %q is pending; chancery get --state deleted lists those that are, and chancery hold approve is for proposals", word)}
 			case len(l.Items) == 0:
 				return &exitError{code: exitRefused, err: fmt.Errorf("no deletion is pending%s; see chancery status", g.scope(" in "))}
-			case len(l.Items) > 1 && word != "" && !console.IsKind(word):
+			case len(l.Items) > 1 && word != "" && !httpapi.IsKind(word):
 				return ambiguous(word, l.Items)
 			}
 			pending.Position, pending.Items = l.Position, append(pending.Items, l.Items...)
@@ -108,7 +108,7 @@ func pendingDeletions(ctx context.Context, g globals, words []string) (pending c
 // maxPending is how many pending deletions are listed before they are approved.
 const maxPending = 100
 
-func listPending(w io.Writer, pending []console.Object) {
+func listPending(w io.Writer, pending []httpapi.Object) {
 	fmt.Fprintln(w, "These objects were deleted and will no longer be served:")
 	for _, o := range pending[:min(len(pending), maxPending)] {
 		fmt.Fprintf(w, "  %s\n", show.Clean(o.Key))

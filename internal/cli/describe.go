@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/chancery-dev/chancery/console"
-	"github.com/chancery-dev/chancery/console/show"
+	"github.com/chancery-dev/chancery/httpapi"
+	"github.com/chancery-dev/chancery/httpapi/show"
 )
 
 // The bounds of what describe shows.
@@ -35,10 +35,10 @@ contributes to, and the edges that serve them.
 			switch {
 			case err != nil:
 				return err
-			case console.IsKind(name):
-				return console.WhichOne(name)
+			case httpapi.IsKind(name):
+				return httpapi.WhichOne(name)
 			}
-			return askAt(cmd, *at, func(ctx context.Context, g globals, c *console.Client, then string) error {
+			return askAt(cmd, *at, func(ctx context.Context, g globals, c *httpapi.Client, then string) error {
 				d, err := describe(ctx, g, c, name, then)
 				if err != nil {
 					return err
@@ -53,16 +53,16 @@ contributes to, and the edges that serve them.
 }
 
 // describe asks for what describe shows.
-func describe(ctx context.Context, g globals, c *console.Client, name, at string) (show.Described, error) {
+func describe(ctx context.Context, g globals, c *httpapi.Client, name, at string) (show.Described, error) {
 	var d show.Described
 	q := query("fleet", g.fleet, "at", at, "cluster", g.cluster, "namespace", g.namespace, "object", name)
-	var objects console.List[console.Object]
+	var objects httpapi.List[httpapi.Object]
 	if err := c.Get(ctx, "/v1/objects", q, &objects); err != nil {
 		return d, err
 	}
 	switch len(objects.Items) {
 	case 0:
-		return d, console.NoObject(name)
+		return d, httpapi.NoObject(name)
 	case 1:
 	default:
 		return d, ambiguous(name, objects.Items)
@@ -83,7 +83,7 @@ func describe(ctx context.Context, g globals, c *console.Client, name, at string
 	}
 	d.Changes = changes.Items
 	q = query("fleet", g.fleet, "at", at)
-	if err := fetch(ctx, c, "/v1/holds", q, func(l console.List[console.Hold]) error {
+	if err := fetch(ctx, c, "/v1/holds", q, func(l httpapi.List[httpapi.Hold]) error {
 		for _, h := range l.Items {
 			held := d.Object.Hold != nil && d.Object.Hold.ID == h.ID
 			within := h.Kind != "object" && (h.Cluster == "" || h.Cluster == d.Object.Cluster) && (h.Namespace == "" || h.Namespace == d.Object.Namespace)
@@ -95,7 +95,7 @@ func describe(ctx context.Context, g globals, c *console.Client, name, at string
 	}); err != nil {
 		return d, err
 	}
-	err = fetch(ctx, c, "/v1/resources", q, func(l console.List[console.Resource]) error {
+	err = fetch(ctx, c, "/v1/resources", q, func(l httpapi.List[httpapi.Resource]) error {
 		for _, r := range l.Items {
 			switch {
 			case !slices.Contains(r.Sources, d.Object.Key):
@@ -113,7 +113,7 @@ func describe(ctx context.Context, g globals, c *console.Client, name, at string
 	case err != nil: // such as a revision that another build made and nobody keeps
 		d.Notes = append(d.Notes, "cannot determine which resources it contributes to: "+err.Error())
 	}
-	return d, fetch(ctx, c, "/v1/edges", q, func(l console.List[console.Edge]) error {
+	return d, fetch(ctx, c, "/v1/edges", q, func(l httpapi.List[httpapi.Edge]) error {
 		d.Edges = l.Items
 		return nil
 	})

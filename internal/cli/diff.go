@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/chancery-dev/chancery/console"
-	"github.com/chancery-dev/chancery/console/show"
+	"github.com/chancery-dev/chancery/httpapi"
+	"github.com/chancery-dev/chancery/httpapi/show"
 )
 
 // diffCommand compares revisions.
@@ -34,8 +34,8 @@ Exit code 2: the revisions differ.`,
 					return err
 				}
 			}
-			var d console.Diff
-			if err := g.ask(cmd.Context(), func(ctx context.Context, c *console.Client) (err error) {
+			var d httpapi.Diff
+			if err := g.ask(cmd.Context(), func(ctx context.Context, c *httpapi.Client) (err error) {
 				from, err := revisionOf(ctx, g, c, args[0])
 				if err != nil {
 					return err
@@ -66,7 +66,7 @@ Exit code 2: the revisions differ.`,
 }
 
 // targetOf returns the revision that is to be served.
-func targetOf(ctx context.Context, g globals, c *console.Client) (uint64, error) {
+func targetOf(ctx context.Context, g globals, c *httpapi.Client) (uint64, error) {
 	s, err := c.Status(ctx, g.fleet)
 	switch {
 	case err != nil:

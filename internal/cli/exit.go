@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/chancery-dev/chancery/console"
+	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/internal/node"
 )
 
@@ -44,11 +44,11 @@ func exitCode(err error) int {
 	switch {
 	case errors.As(err, &e):
 		return e.code
-	case errors.Is(err, console.ErrRefused):
+	case errors.Is(err, httpapi.ErrRefused):
 		return exitRefused
-	case errors.Is(err, console.ErrTimeout), errors.Is(err, context.DeadlineExceeded):
+	case errors.Is(err, httpapi.ErrTimeout), errors.Is(err, context.DeadlineExceeded):
 		return exitTimeout
-	case errors.Is(err, console.ErrInvalid), errors.As(err, new(node.ConfigError)):
+	case errors.Is(err, httpapi.ErrInvalid), errors.As(err, new(node.ConfigError)):
 		return exitUsage
 	}
 	return exitFailure

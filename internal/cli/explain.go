@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/chancery-dev/chancery/collector"
-	"github.com/chancery-dev/chancery/console"
-	"github.com/chancery-dev/chancery/console/show"
+	"github.com/chancery-dev/chancery/httpapi"
+	"github.com/chancery-dev/chancery/httpapi/show"
 	"github.com/chancery-dev/chancery/internal/standalone"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
@@ -82,9 +82,9 @@ cannot be predicted, such as a header that Envoy generates, the outcome is "unkn
 			if len(flags.files) > 0 {
 				e, err = flags.offline(cmd, g.cluster, settings, request)
 			} else {
-				err = g.ask(cmd.Context(), func(ctx context.Context, c *console.Client) error {
+				err = g.ask(cmd.Context(), func(ctx context.Context, c *httpapi.Client) error {
 					var err error
-					e, err = c.Explain(ctx, console.ExplainCommand{Fleet: g.fleet, Request: request, At: then, Limit: flags.limit, All: flags.all})
+					e, err = c.Explain(ctx, httpapi.ExplainCommand{Fleet: g.fleet, Request: request, At: then, Limit: flags.limit, All: flags.all})
 					return err
 				})
 			}
@@ -140,7 +140,7 @@ func (f explainFlags) request(args []string) (explain.Request, error) {
 	if args[0] == "curl" {
 		args = args[1:]
 	}
-	if kind, _, _ := strings.Cut(args[0], "/"); console.IsKind(kind) {
+	if kind, _, _ := strings.Cut(args[0], "/"); httpapi.IsKind(kind) {
 		return explain.Request{}, fmt.Errorf("want the URL of a request; for an object, use chancery describe %s", strings.Join(args, " "))
 	}
 	if len(args) != 1 {
@@ -207,7 +207,7 @@ func (f explainFlags) offline(cmd *cobra.Command, cluster string, settings proje
 		return explain.Explanation{}, err
 	}
 	if n := compiled.Errors(in); n > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "The files have %s; see chancery lint.\n", console.Count(n, "error"))
+		fmt.Fprintf(cmd.ErrOrStderr(), "The files have %s; see chancery lint.\n", httpapi.Count(n, "error"))
 	}
 	return compiled.Explain(in, r, f.limit, f.all)
 }

@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/chancery-dev/chancery/console"
-	"github.com/chancery-dev/chancery/console/show"
+	"github.com/chancery-dev/chancery/httpapi"
+	"github.com/chancery-dev/chancery/httpapi/show"
 )
 
 // freezeCommand lets nothing new be served.
@@ -41,8 +41,8 @@ The freeze ends with chancery unfreeze, or at --until.`,
 			if reason, err = (&asker{cmd: cmd}).reason(reason); err != nil {
 				return err
 			}
-			return g.ask(cmd.Context(), func(ctx context.Context, c *console.Client) error {
-				a, err := c.Freeze(ctx, console.FreezeCommand{Fleet: g.fleet, Cluster: g.cluster, Namespace: g.namespace, Until: end, Reason: reason})
+			return g.ask(cmd.Context(), func(ctx context.Context, c *httpapi.Client) error {
+				a, err := c.Freeze(ctx, httpapi.FreezeCommand{Fleet: g.fleet, Cluster: g.cluster, Namespace: g.namespace, Until: end, Reason: reason})
 				if err != nil {
 					return err
 				}
@@ -69,10 +69,10 @@ func unfreezeCommand() *cobra.Command {
 
 // findFreeze returns the id of a freeze: the one that is named, or the only one. If there is --cluster or
 // --namespace, the freeze must be limited to that.
-func findFreeze(ctx context.Context, c *console.Client, g globals, id string) (string, error) {
+func findFreeze(ctx context.Context, c *httpapi.Client, g globals, id string) (string, error) {
 	of := g.scope(" of ")
 	var ids []string
-	err := fetch(ctx, c, "/v1/holds", query("fleet", g.fleet), func(l console.List[console.Hold]) error {
+	err := fetch(ctx, c, "/v1/holds", query("fleet", g.fleet), func(l httpapi.List[httpapi.Hold]) error {
 		for _, h := range l.Items {
 			if h.Kind == "freeze" && (g.cluster == "" || g.cluster == h.Cluster) && (g.namespace == "" || g.namespace == h.Namespace) {
 				ids = append(ids, h.ID)

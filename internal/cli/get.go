@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/chancery-dev/chancery/console"
-	"github.com/chancery-dev/chancery/console/show"
+	"github.com/chancery-dev/chancery/httpapi"
+	"github.com/chancery-dev/chancery/httpapi/show"
 )
 
 // getCommand lists things.
@@ -34,7 +34,7 @@ func getCommand() *cobra.Command {
   chancery get edges | clusters | holds`,
 		Args: cobra.MaximumNArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return askAt(cmd, *at, func(ctx context.Context, g globals, c *console.Client, then string) error {
+			return askAt(cmd, *at, func(ctx context.Context, g globals, c *httpapi.Client, then string) error {
 				return get(ctx, cmd, g, c, args, state, then, limit)
 			})
 		},
@@ -46,7 +46,7 @@ func getCommand() *cobra.Command {
 	return cmd
 }
 
-func get(ctx context.Context, cmd *cobra.Command, g globals, c *console.Client, args []string, state, at string, limit int) error {
+func get(ctx context.Context, cmd *cobra.Command, g globals, c *httpapi.Client, args []string, state, at string, limit int) error {
 	kind, name := "objects", ""
 	if len(args) > 0 {
 		kind, name = kindAndName(args)
@@ -62,7 +62,7 @@ func get(ctx context.Context, cmd *cobra.Command, g globals, c *console.Client, 
 	// found refuses what was named and is not there: empty is an answer to a list only.
 	found := func(n int, err error) error {
 		if err == nil && n == 0 && name != "" {
-			return console.NoObject(kind + "/" + name)
+			return httpapi.NoObject(kind + "/" + name)
 		}
 		return err
 	}
@@ -73,27 +73,27 @@ func get(ctx context.Context, cmd *cobra.Command, g globals, c *console.Client, 
 			if err != nil {
 				return err
 			}
-			var r console.Revision
+			var r httpapi.Revision
 			if err := c.Get(ctx, "/v1/revisions/"+strconv.FormatUint(n, 10), q, &r); err != nil {
 				return err
 			}
 			return show.Revision(w, r, g.show)
 		}
 		q.Set("limit", strconv.Itoa(limit))
-		return fetch(ctx, c, "/v1/revisions", q, func(l console.List[console.Revision]) error { return show.Revisions(w, l, g.show) })
+		return fetch(ctx, c, "/v1/revisions", q, func(l httpapi.List[httpapi.Revision]) error { return show.Revisions(w, l, g.show) })
 	case "edges", "edge":
-		return fetch(ctx, c, "/v1/edges", q, func(l console.List[console.Edge]) error {
-			l.Items = named(l.Items, name, func(e console.Edge) string { return e.Name })
+		return fetch(ctx, c, "/v1/edges", q, func(l httpapi.List[httpapi.Edge]) error {
+			l.Items = named(l.Items, name, func(e httpapi.Edge) string { return e.Name })
 			return found(len(l.Items), show.Edges(w, l, g.show))
 		})
 	case "clusters", "cluster":
-		return fetch(ctx, c, "/v1/clusters", q, func(l console.List[console.Cluster]) error {
-			l.Items = named(l.Items, name, func(s console.Cluster) string { return s.Cluster })
+		return fetch(ctx, c, "/v1/clusters", q, func(l httpapi.List[httpapi.Cluster]) error {
+			l.Items = named(l.Items, name, func(s httpapi.Cluster) string { return s.Cluster })
 			return found(len(l.Items), show.Clusters(w, l, g.show))
 		})
 	case "holds", "hold":
-		return fetch(ctx, c, "/v1/holds", q, func(l console.List[console.Hold]) error {
-			l.Items = named(l.Items, name, func(h console.Hold) string { return h.ID })
+		return fetch(ctx, c, "/v1/holds", q, func(l httpapi.List[httpapi.Hold]) error {
+			l.Items = named(l.Items, name, func(h httpapi.Hold) string { return h.ID })
 			return found(len(l.Items), show.Holds(w, l, g.show))
 		})
 	case "resources", "resource":
@@ -104,7 +104,7 @@ func get(ctx context.Context, cmd *cobra.Command, g globals, c *console.Client, 
 		if name != "" {
 			q.Set("name", name)
 		}
-		return fetch(ctx, c, "/v1/resources", q, func(l console.List[console.Resource]) error {
+		return fetch(ctx, c, "/v1/resources", q, func(l httpapi.List[httpapi.Resource]) error {
 			return found(len(l.Items), show.Resources(w, l, g.show))
 		})
 	}
@@ -121,14 +121,14 @@ func get(ctx context.Context, cmd *cobra.Command, g globals, c *console.Client, 
 		}
 	}
 	if kind == "findings" || kind == "finding" {
-		return fetch(ctx, c, "/v1/findings", q, func(l console.List[console.Finding]) error { return show.Findings(w, l, g.show) })
+		return fetch(ctx, c, "/v1/findings", q, func(l httpapi.List[httpapi.Finding]) error { return show.Findings(w, l, g.show) })
 	}
-	return fetch(ctx, c, "/v1/objects", q, func(l console.List[console.Object]) error {
-		switch named := object != "" && !console.IsKind(object); {
+	return fetch(ctx, c, "/v1/objects", q, func(l httpapi.List[httpapi.Object]) error {
+		switch named := object != "" && !httpapi.IsKind(object); {
 		case named && len(l.Items) == 0 && object == kind:
-			return console.UnknownKind(kind) // nor is it an object's name
+			return httpapi.UnknownKind(kind) // nor is it an object's name
 		case named && len(l.Items) == 0:
-			return console.NoObject(object)
+			return httpapi.NoObject(object)
 		case named && len(l.Items) == 1:
 			one, err := objectOf(ctx, g, c, l.Items[0], at)
 			if err != nil {
@@ -151,7 +151,7 @@ func kindAndName(args []string) (kind, name string) {
 }
 
 // objectOf asks for all of an object of a list.
-func objectOf(ctx context.Context, g globals, c *console.Client, o console.Object, at string) (console.Object, error) {
+func objectOf(ctx context.Context, g globals, c *httpapi.Client, o httpapi.Object, at string) (httpapi.Object, error) {
 	ns := o.Namespace
 	if ns == "" {
 		ns = "_"
@@ -164,13 +164,13 @@ func objectOf(ctx context.Context, g globals, c *console.Client, o console.Objec
 	for _, part := range []string{o.Cluster, group, ns, o.Name} {
 		path += "/" + url.PathEscape(part)
 	}
-	var one console.Object
+	var one httpapi.Object
 	return one, c.Get(ctx, path, query("fleet", g.fleet, "at", at), &one)
 }
 
 // fetch asks for a list and hands it on.
-func fetch[T any](ctx context.Context, c *console.Client, path string, q url.Values, use func(console.List[T]) error) error {
-	var l console.List[T]
+func fetch[T any](ctx context.Context, c *httpapi.Client, path string, q url.Values, use func(httpapi.List[T]) error) error {
+	var l httpapi.List[T]
 	if err := c.Get(ctx, path, q, &l); err != nil {
 		return err
 	}

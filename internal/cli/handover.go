@@ -5,8 +5,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/chancery-dev/chancery/console"
 	"github.com/chancery-dev/chancery/federation/command"
+	"github.com/chancery-dev/chancery/httpapi"
 )
 
 // handoverCommand prepares the removal of replicas.
@@ -26,7 +26,7 @@ The chart runs this command when hub.replicas goes from 3 to 1.`,
 			if err != nil {
 				return err
 			}
-			return g.command(cmd, func(ctx context.Context, c *console.Client) (command.Answer, error) {
+			return g.command(cmd, func(ctx context.Context, c *httpapi.Client) (command.Answer, error) {
 				return c.Handover(ctx, args[0])
 			})
 		},

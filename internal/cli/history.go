@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/chancery-dev/chancery/console"
-	"github.com/chancery-dev/chancery/console/show"
+	"github.com/chancery-dev/chancery/httpapi"
+	"github.com/chancery-dev/chancery/httpapi/show"
 )
 
 // historyCommand lists what was recorded.
@@ -62,7 +62,7 @@ of a file, (managed-fields) is a tool, and (operator) is the name in a certifica
 				}
 				q.Set(p.param, t.UTC().Format(time.RFC3339Nano))
 			}
-			if err := console.CheckEventType(kind); err != nil {
+			if err := httpapi.CheckEventType(kind); err != nil {
 				return usageError("--type: " + err.Error())
 			}
 			if !all && !export && kind == "" {
@@ -83,7 +83,7 @@ of a file, (managed-fields) is a tool, and (operator) is the name in a certifica
 			case export:
 				return exportHistory(cmd, g, q)
 			}
-			return g.ask(cmd.Context(), func(ctx context.Context, c *console.Client) error {
+			return g.ask(cmd.Context(), func(ctx context.Context, c *httpapi.Client) error {
 				l, err := c.History(ctx, q)
 				if err != nil {
 					return err
@@ -134,7 +134,7 @@ func watchHistory(cmd *cobra.Command, g globals, q url.Values) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, done()) }()
-	return client.FollowHistory(cmd.Context(), q, func(e console.Event) error { return show.EventLine(cmd.OutOrStdout(), e, g.show) })
+	return client.FollowHistory(cmd.Context(), q, func(e httpapi.Event) error { return show.EventLine(cmd.OutOrStdout(), e, g.show) })
 }
 
 // exportHistory writes the events that a query selects to standard output, as

@@ -9,9 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/chancery-dev/chancery/console"
-	"github.com/chancery-dev/chancery/console/show"
 	"github.com/chancery-dev/chancery/federation/command"
+	"github.com/chancery-dev/chancery/httpapi"
+	"github.com/chancery-dev/chancery/httpapi/show"
 )
 
 // holdCommand manages holds.
@@ -31,14 +31,14 @@ func holdsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "ls", Aliases: []string{"list"}, Short: "List active holds", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return askAt(cmd, *at, func(ctx context.Context, g globals, c *console.Client, then string) error {
+			return askAt(cmd, *at, func(ctx context.Context, g globals, c *httpapi.Client, then string) error {
 				q := query("fleet", g.fleet, "at", then)
-				if err := fetch(ctx, c, "/v1/holds", q, func(l console.List[console.Hold]) error {
+				if err := fetch(ctx, c, "/v1/holds", q, func(l httpapi.List[httpapi.Hold]) error {
 					return show.Holds(cmd.OutOrStdout(), l, g.show)
 				}); err != nil || g.show.Format != show.Tables && g.show.Format != show.Wide {
 					return err
 				}
-				return fetch(ctx, c, "/v1/proposals", q, func(l console.List[console.Proposal]) error {
+				return fetch(ctx, c, "/v1/proposals", q, func(l httpapi.List[httpapi.Proposal]) error {
 					if len(l.Items) == 0 {
 						return nil
 					}
@@ -58,7 +58,7 @@ func oneHoldCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "show ID", Short: "Show what a hold covers and how it ends, or what a proposal would do", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return askAt(cmd, *at, func(ctx context.Context, g globals, c *console.Client, then string) error {
+			return askAt(cmd, *at, func(ctx context.Context, g globals, c *httpapi.Client, then string) error {
 				if strings.HasPrefix(args[0], "p") {
 					if then != "" {
 						return usageError("a proposal has a plan only now; omit --at, or list those of that moment with chancery hold ls --at")
@@ -69,7 +69,7 @@ func oneHoldCommand() *cobra.Command {
 					}
 					return show.Review(cmd.OutOrStdout(), r, g.show)
 				}
-				var h console.Hold
+				var h httpapi.Hold
 				if err := c.Get(ctx, "/v1/holds/"+url.PathEscape(args[0]), query("fleet", g.fleet, "at", then), &h); err != nil {
 					return err
 				}
@@ -94,7 +94,7 @@ func releaseCommand(use, short string, args cobra.PositionalArgs, unfreeze bool)
 			if reason, err = (&asker{cmd: cmd}).reason(reason); err != nil {
 				return err
 			}
-			return g.ask(cmd.Context(), func(ctx context.Context, c *console.Client) error {
+			return g.ask(cmd.Context(), func(ctx context.Context, c *httpapi.Client) error {
 				id := ""
 				if len(args) == 1 {
 					id = args[0]
@@ -104,14 +104,14 @@ func releaseCommand(use, short string, args cobra.PositionalArgs, unfreeze bool)
 						return err
 					}
 				}
-				a, err := c.Release(ctx, id, console.ReleaseCommand{Fleet: g.fleet, Reason: reason})
+				a, err := c.Release(ctx, id, httpapi.ReleaseCommand{Fleet: g.fleet, Reason: reason})
 				if err != nil {
 					return err
 				}
 				if done, err := answered(cmd, g, a); err != nil || !done {
 					return err
 				}
-				return awaitServed(ctx, cmd, c, g.about(string(a.Fleet)), func(s console.Status) bool {
+				return awaitServed(ctx, cmd, c, g.about(string(a.Fleet)), func(s httpapi.Status) bool {
 					return s.Target.Position > uint64(a.Position) || s.Position >= uint64(a.Position) && s.Compiled == s.Target.Fingerprint // nothing was held
 				})
 			})
@@ -140,8 +140,8 @@ func extendCommand() *cobra.Command {
 			if reason, err = (&asker{cmd: cmd}).reason(reason); err != nil {
 				return err
 			}
-			return g.command(cmd, func(ctx context.Context, c *console.Client) (command.Answer, error) {
-				return c.Extend(ctx, args[0], console.ExtendCommand{Fleet: g.fleet, Until: end, Reason: reason})
+			return g.command(cmd, func(ctx context.Context, c *httpapi.Client) (command.Answer, error) {
+				return c.Extend(ctx, args[0], httpapi.ExtendCommand{Fleet: g.fleet, Until: end, Reason: reason})
 			})
 		},
 	}

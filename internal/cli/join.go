@@ -15,8 +15,8 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
-	"github.com/chancery-dev/chancery/console"
-	"github.com/chancery-dev/chancery/console/show"
+	"github.com/chancery-dev/chancery/httpapi"
+	"github.com/chancery-dev/chancery/httpapi/show"
 	"github.com/chancery-dev/chancery/internal/kube"
 	"github.com/chancery-dev/chancery/internal/node"
 	"github.com/chancery-dev/chancery/internal/pki"
@@ -98,7 +98,7 @@ type joining struct {
 // Knows reports whether the hub knows the cluster.
 func (j joining) Knows(ctx context.Context, ca pki.Pin, uid string) (bool, error) {
 	server, _, _ := strings.Cut(j.server, ",")
-	hub, err := console.NewJoinClient(server, ca, time.Now)
+	hub, err := httpapi.NewJoinClient(server, ca, time.Now)
 	if err != nil {
 		return false, err
 	}
@@ -111,15 +111,15 @@ func (j joining) Join(ctx context.Context, r secrets.Request) (collector, edge p
 	if err != nil {
 		return collector, edge, err
 	}
-	command := console.JoinCommand{Cluster: j.cluster, UID: r.UID, Collector: r.Collector, Edge: r.Edge}
+	command := httpapi.JoinCommand{Cluster: j.cluster, UID: r.UID, Collector: r.Collector, Edge: r.Edge}
 	command.Sign(r.Key)
-	var joined console.Joined
-	err = fmt.Errorf("%w: there is no token; create one where you operate the hub: chancery token create --cluster %s", console.ErrNotJoined, j.cluster)
+	var joined httpapi.Joined
+	err = fmt.Errorf("%w: there is no token; create one where you operate the hub: chancery token create --cluster %s", httpapi.ErrNotJoined, j.cluster)
 	if r.Cert != nil && (j.keep || token == nil) {
 		command.Cert = r.Cert
 		joined, err = j.ask(ctx, r.CA, command, j.say)
 	}
-	if token != nil && errors.Is(err, console.ErrNotJoined) { // it is no member, or none any more
+	if token != nil && errors.Is(err, httpapi.ErrNotJoined) { // it is no member, or none any more
 		command.Cert, command.Secret = nil, token.Secret[:]
 		joined, err = j.ask(ctx, token.Pin, command, j.say)
 	}
@@ -129,7 +129,7 @@ func (j joining) Join(ctx context.Context, r secrets.Request) (collector, edge p
 }
 
 // ask asks the replicas of the hub, one after the other, until one answers.
-func (o *joinOptions) ask(ctx context.Context, pin pki.Pin, command console.JoinCommand, say func(format string, args ...any)) (joined console.Joined, err error) {
+func (o *joinOptions) ask(ctx context.Context, pin pki.Pin, command httpapi.JoinCommand, say func(format string, args ...any)) (joined httpapi.Joined, err error) {
 	for server := range strings.SplitSeq(o.server, ",") {
 		if joined, err = o.askOne(ctx, server, pin, command, say); err == nil || hopeless(err) {
 			break
@@ -138,8 +138,8 @@ func (o *joinOptions) ask(ctx context.Context, pin pki.Pin, command console.Join
 	return joined, err
 }
 
-func (o *joinOptions) askOne(ctx context.Context, server string, pin pki.Pin, command console.JoinCommand, say func(format string, args ...any)) (joined console.Joined, err error) {
-	hub, err := console.NewJoinClient(server, pin, time.Now)
+func (o *joinOptions) askOne(ctx context.Context, server string, pin pki.Pin, command httpapi.JoinCommand, say func(format string, args ...any)) (joined httpapi.Joined, err error) {
+	hub, err := httpapi.NewJoinClient(server, pin, time.Now)
 	if err != nil {
 		return joined, err
 	}
@@ -170,14 +170,14 @@ func (o *joinOptions) readToken() (*pki.JoinToken, error) {
 	}
 	token, err := pki.ParseJoinToken(text)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", console.ErrNotJoined, err)
+		return nil, fmt.Errorf("%w: %w", httpapi.ErrNotJoined, err)
 	}
 	return &token, nil
 }
 
 // hopeless reports whether an error stays until somebody does something in the cluster.
 func hopeless(err error) bool {
-	return errors.Is(err, console.ErrNotJoined) || errors.Is(err, console.ErrClock) || apierrors.IsForbidden(err)
+	return errors.Is(err, httpapi.ErrNotJoined) || errors.Is(err, httpapi.ErrClock) || apierrors.IsForbidden(err)
 }
 
 // once joins, and says what to do next.

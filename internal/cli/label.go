@@ -5,9 +5,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/chancery-dev/chancery/console"
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/command"
+	"github.com/chancery-dev/chancery/httpapi"
 )
 
 // labelCommand gives a revision a name.
@@ -24,7 +24,7 @@ can use the name with --at and --to, and with show, diff, replay and get revisio
 			if err != nil {
 				return err
 			}
-			p := console.LabelCommand{Fleet: g.fleet, Name: args[len(args)-1]}
+			p := httpapi.LabelCommand{Fleet: g.fleet, Name: args[len(args)-1]}
 			switch {
 			case remove && len(args) == 2:
 				return usageError("--remove takes only the NAME")
@@ -43,7 +43,7 @@ can use the name with --at and --to, and with show, diff, replay and get revisio
 			if p.Reason, err = (&asker{cmd: cmd}).reason(reason); err != nil {
 				return err
 			}
-			return g.command(cmd, func(ctx context.Context, c *console.Client) (command.Answer, error) { return c.Label(ctx, p) })
+			return g.command(cmd, func(ctx context.Context, c *httpapi.Client) (command.Answer, error) { return c.Label(ctx, p) })
 		},
 	}
 	cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the history; prompted for on a terminal")

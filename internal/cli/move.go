@@ -3,7 +3,7 @@ package cli
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/chancery-dev/chancery/console"
+	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/internal/datadir"
 	"github.com/chancery-dev/chancery/internal/node"
 )
@@ -35,7 +35,7 @@ func redirectCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "redirect DATA --hub URL --nats URL", Short: "Send the hub's new address to a running edge", Hidden: true, Args: cobra.ExactArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
-			if _, err := console.NewContent(to.Hub, nil); err != nil || len(to.NATS) == 0 {
+			if _, err := httpapi.NewContent(to.Hub, nil); err != nil || len(to.NATS) == 0 {
 				return usageError("redirect needs --hub https://host:7443 and --nats tls://host:4222")
 			}
 			return to.Write(args[0])

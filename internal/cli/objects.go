@@ -3,12 +3,12 @@ package cli
 import (
 	"strings"
 
-	"github.com/chancery-dev/chancery/console"
+	"github.com/chancery-dev/chancery/httpapi"
 )
 
 // objectNames returns the objects that arguments name, KIND NAME… or OBJECT…, as the API takes them.
 func objectNames(args []string) []string {
-	if len(args) < 2 || strings.Contains(args[0], "/") || !console.IsKind(args[0][strings.IndexByte(args[0], ':')+1:]) {
+	if len(args) < 2 || strings.Contains(args[0], "/") || !httpapi.IsKind(args[0][strings.IndexByte(args[0], ':')+1:]) {
 		return args
 	}
 	names := make([]string, len(args)-1)
@@ -22,16 +22,16 @@ func objectNames(args []string) []string {
 func objectName(args []string) (string, error) {
 	names := objectNames(args)
 	if len(names) > 1 {
-		return "", console.UnknownKind(args[0])
+		return "", httpapi.UnknownKind(args[0])
 	}
 	return names[0], nil
 }
 
 // ambiguous says which objects have a name.
-func ambiguous(name string, found []console.Object) error {
+func ambiguous(name string, found []httpapi.Object) error {
 	var keys []string
 	for _, o := range found {
 		keys = append(keys, o.Key)
 	}
-	return console.Ambiguous(name, keys)
+	return httpapi.Ambiguous(name, keys)
 }

@@ -6,7 +6,7 @@ import (
 	"os"
 	"runtime/debug"
 
-	"github.com/chancery-dev/chancery/console"
+	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/internal/datadir"
 )
 
@@ -17,7 +17,7 @@ const offlineGC = 400
 
 // connectOffline returns a client of an API of this process, on a data
 // directory that nobody holds.
-func (g globals) connectOffline() (*console.Client, func() error, error) {
+func (g globals) connectOffline() (*httpapi.Client, func() error, error) {
 	data, err := g.needData("--offline")
 	if err != nil {
 		return nil, nil, err

@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/chancery-dev/chancery/collector"
-	"github.com/chancery-dev/chancery/console"
-	"github.com/chancery-dev/chancery/console/show"
+	"github.com/chancery-dev/chancery/httpapi"
+	"github.com/chancery-dev/chancery/httpapi/show"
 	"github.com/chancery-dev/chancery/internal/standalone"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
@@ -59,7 +59,7 @@ also in objects that the files leave as they are.`,
 			}
 			var out show.FilePlan
 			if len(flags.files)+len(args) == 0 && g.cluster != "" {
-				err = g.ask(cmd.Context(), func(ctx context.Context, c *console.Client) (err error) {
+				err = g.ask(cmd.Context(), func(ctx context.Context, c *httpapi.Client) (err error) {
 					out.FilePlan, err = c.PlanCluster(ctx, g.cluster)
 					return err
 				})
@@ -104,7 +104,7 @@ func (p planFlags) plan(cmd *cobra.Command, g globals, settings projector.Settin
 	if err != nil {
 		return out, err
 	}
-	command := console.PlanFilesCommand{Fleet: g.fleet, Cluster: g.cluster, Prune: p.prune, Objects: []console.PlanObject{}}
+	command := httpapi.PlanFilesCommand{Fleet: g.fleet, Cluster: g.cluster, Prune: p.prune, Objects: []httpapi.PlanObject{}}
 	ask := true
 	switch {
 	case p.against == againstLive:
@@ -117,9 +117,9 @@ func (p planFlags) plan(cmd *cobra.Command, g globals, settings projector.Settin
 	}
 	if ask {
 		for _, o := range in.Objects() {
-			command.Objects = append(command.Objects, console.PlanObject{Group: o.Key.Group, Kind: o.Key.Kind, Namespace: o.Key.Namespace, Name: o.Key.Name, Object: o.Raw})
+			command.Objects = append(command.Objects, httpapi.PlanObject{Group: o.Key.Group, Kind: o.Key.Kind, Namespace: o.Key.Namespace, Name: o.Key.Name, Object: o.Raw})
 		}
-		err = g.ask(cmd.Context(), func(ctx context.Context, c *console.Client) (err error) {
+		err = g.ask(cmd.Context(), func(ctx context.Context, c *httpapi.Client) (err error) {
 			out.FilePlan, err = c.PlanFiles(ctx, command)
 			return err
 		})
@@ -148,8 +148,8 @@ func (p planFlags) plan(cmd *cobra.Command, g globals, settings projector.Settin
 }
 
 // standalone compares with other files.
-func (p planFlags) standalone(cmd *cobra.Command, in *standalone.Input, settings projector.Settings) (console.FilePlan, error) {
-	out := console.FilePlan{Cluster: string(in.Cluster), Against: p.against}
+func (p planFlags) standalone(cmd *cobra.Command, in *standalone.Input, settings projector.Settings) (httpapi.FilePlan, error) {
+	out := httpapi.FilePlan{Cluster: string(in.Cluster), Against: p.against}
 	if _, err := os.Stat(p.against); err != nil {
 		return out, usageError(fmt.Sprintf("--against %q: want live, a revision rN, or a file or directory (%v)", p.against, err))
 	}

@@ -7,9 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/chancery-dev/chancery/console"
-	"github.com/chancery-dev/chancery/console/show"
 	"github.com/chancery-dev/chancery/federation/command"
+	"github.com/chancery-dev/chancery/httpapi"
+	"github.com/chancery-dev/chancery/httpapi/show"
 )
 
 // proposalsCommand lists what waits for an approval.
@@ -21,7 +21,7 @@ func proposalsCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return g.ask(cmd.Context(), func(ctx context.Context, c *console.Client) error {
+			return g.ask(cmd.Context(), func(ctx context.Context, c *httpapi.Client) error {
 				l, err := c.Proposals(ctx, g.fleet)
 				if err != nil {
 					return err
@@ -46,13 +46,13 @@ different effect, it is refused. You cannot approve your own proposal.`,
 			if err != nil {
 				return err
 			}
-			var r console.Review
-			err = g.ask(cmd.Context(), func(ctx context.Context, c *console.Client) (err error) {
+			var r httpapi.Review
+			err = g.ask(cmd.Context(), func(ctx context.Context, c *httpapi.Client) (err error) {
 				r, err = c.Review(ctx, g.fleet, args[0])
 				return err
 			})
 			switch {
-			case errors.Is(err, console.ErrNotFound):
+			case errors.Is(err, httpapi.ErrNotFound):
 				return &exitError{code: exitRefused, err: err}
 			case err != nil:
 				return err
@@ -74,8 +74,8 @@ different effect, it is refused. You cannot approve your own proposal.`,
 					return err
 				}
 			}
-			return g.command(cmd, func(ctx context.Context, c *console.Client) (command.Answer, error) {
-				return c.Approve(ctx, r.ID, console.ApproveCommand{Fleet: r.Fleet, Expect: r.Digest, Reason: reason})
+			return g.command(cmd, func(ctx context.Context, c *httpapi.Client) (command.Answer, error) {
+				return c.Approve(ctx, r.ID, httpapi.ApproveCommand{Fleet: r.Fleet, Expect: r.Digest, Reason: reason})
 			})
 		},
 	}
@@ -97,8 +97,8 @@ func rejectCommand() *cobra.Command {
 			if reason, err = (&asker{cmd: cmd}).reason(reason); err != nil {
 				return err
 			}
-			return g.ask(cmd.Context(), func(ctx context.Context, c *console.Client) error {
-				a, err := c.Reject(ctx, args[0], console.RejectCommand{Fleet: g.fleet, Reason: reason})
+			return g.ask(cmd.Context(), func(ctx context.Context, c *httpapi.Client) error {
+				a, err := c.Reject(ctx, args[0], httpapi.RejectCommand{Fleet: g.fleet, Reason: reason})
 				if err != nil {
 					return err
 				}

@@ -10,9 +10,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/chancery-dev/chancery/console"
-	"github.com/chancery-dev/chancery/console/show"
 	"github.com/chancery-dev/chancery/federation/history"
+	"github.com/chancery-dev/chancery/httpapi"
+	"github.com/chancery-dev/chancery/httpapi/show"
 )
 
 // replayFlags are the flags of replay.
@@ -49,7 +49,7 @@ Exit code 2: a revision differs. Exit code 3, with --validate: Envoy refuses a r
 			if err != nil {
 				return err
 			}
-			c := console.ReplayCommand{Fleet: g.fleet, ScopeParam: console.ScopeParam{Cluster: g.cluster, Namespace: g.namespace}}
+			c := httpapi.ReplayCommand{Fleet: g.fleet, ScopeParam: httpapi.ScopeParam{Cluster: g.cluster, Namespace: g.namespace}}
 			if len(args) == 1 {
 				if args[0], err = g.revisionsIn(cmd.Context(), args[0]); err != nil {
 					return err
@@ -74,7 +74,7 @@ Exit code 2: a revision differs. Exit code 3, with --validate: Envoy refuses a r
 				return replayThrough(cmd, g, flags, c)
 			}
 			var out history.Replayed
-			if err := g.unbounded(cmd.Context(), func(ctx context.Context, client *console.Client) (err error) {
+			if err := g.unbounded(cmd.Context(), func(ctx context.Context, client *httpapi.Client) (err error) {
 				out, err = client.Replay(ctx, c, replayProgress(cmd))
 				return err
 			}); err != nil {
@@ -99,7 +99,7 @@ Exit code 2: a revision differs. Exit code 3, with --validate: Envoy refuses a r
 }
 
 // unbounded asks without the limit on how long an answer may take.
-func (g globals) unbounded(ctx context.Context, use func(context.Context, *console.Client) error) error {
+func (g globals) unbounded(ctx context.Context, use func(context.Context, *httpapi.Client) error) error {
 	client, done, err := g.connect()
 	if err != nil {
 		return err
@@ -107,8 +107,8 @@ func (g globals) unbounded(ctx context.Context, use func(context.Context, *conso
 	return errors.Join(use(ctx, client), done())
 }
 
-func replayProgress(cmd *cobra.Command) func(console.Progress) {
-	return func(p console.Progress) {
+func replayProgress(cmd *cobra.Command) func(httpapi.Progress) {
+	return func(p httpapi.Progress) {
 		if isTerminal(os.Stderr) {
 			fmt.Fprintf(cmd.ErrOrStderr(), "\r%d of %d revisions rebuilt", p.Position, p.Size)
 			if p.Position == p.Size {
@@ -128,7 +128,7 @@ func (g globals) revisionsIn(ctx context.Context, s string) (string, error) {
 		if err := checkMoment(name); err != nil {
 			return "", err
 		}
-		if err := g.ask(ctx, func(ctx context.Context, c *console.Client) error {
+		if err := g.ask(ctx, func(ctx context.Context, c *httpapi.Client) error {
 			n, err := revisionOf(ctx, g, c, name)
 			parts[i] = fmt.Sprintf("r%d", n)
 			return err
@@ -178,7 +178,7 @@ func parseAt(s string, now time.Time) (string, error) {
 }
 
 // askAt asks the API as of what --at says, which use gets as the API takes it.
-func askAt(cmd *cobra.Command, at string, use func(ctx context.Context, g globals, c *console.Client, then string) error) error {
+func askAt(cmd *cobra.Command, at string, use func(ctx context.Context, g globals, c *httpapi.Client, then string) error) error {
 	g, err := globalsOf(cmd)
 	if err != nil {
 		return err
@@ -187,7 +187,7 @@ func askAt(cmd *cobra.Command, at string, use func(ctx context.Context, g global
 	if err != nil {
 		return err
 	}
-	return g.ask(cmd.Context(), func(ctx context.Context, c *console.Client) error { return use(ctx, g, c, then) })
+	return g.ask(cmd.Context(), func(ctx context.Context, c *httpapi.Client) error { return use(ctx, g, c, then) })
 }
 
 // atFlag adds --at to a command that reads.

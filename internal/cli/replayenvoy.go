@@ -11,10 +11,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/chancery-dev/chancery/console"
-	"github.com/chancery-dev/chancery/console/show"
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/history"
+	"github.com/chancery-dev/chancery/httpapi"
+	"github.com/chancery-dev/chancery/httpapi/show"
 	"github.com/chancery-dev/chancery/internal/datadir"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
@@ -25,7 +25,7 @@ import (
 const maxPause = time.Minute
 
 // replayThrough gives every revision of a range to a scratch Envoy.
-func replayThrough(cmd *cobra.Command, g globals, flags replayFlags, c console.ReplayCommand) (err error) {
+func replayThrough(cmd *cobra.Command, g globals, flags replayFlags, c httpapi.ReplayCommand) (err error) {
 	data, err := g.needData("--offline")
 	if err != nil {
 		return err
@@ -67,7 +67,7 @@ func replayThrough(cmd *cobra.Command, g globals, flags replayFlags, c console.R
 	drive := &drive{ctx: ctx, validator: validator, speed: flags.speed, out: show.Driven{Revisions: []show.DrivenRevision{}}}
 	q.Each = drive.each
 	progress := replayProgress(cmd)
-	if drive.out.Replayed, err = console.Replay(ctx, s.Store, q, func(p console.Progress) error { progress(p); return nil }); err != nil {
+	if drive.out.Replayed, err = httpapi.Replay(ctx, s.Store, q, func(p httpapi.Progress) error { progress(p); return nil }); err != nil {
 		return err
 	}
 	drive.out.Envoy = validator.Version()
@@ -120,7 +120,7 @@ func (d *drive) each(r history.Rebuilt, s *projector.Snapshot, _ int) error {
 }
 
 // withoutStored reads which change is to be taken out.
-func withoutStored(s *datadir.Ledger, c console.ReplayCommand) (*history.Without, error) {
+func withoutStored(s *datadir.Ledger, c httpapi.ReplayCommand) (*history.Without, error) {
 	var out history.Without
 	if err := out.Object.UnmarshalText([]byte(c.Without)); err != nil {
 		return nil, usageError("--without with --envoy needs the object as chancery history prints it: " + err.Error())

@@ -8,9 +8,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/chancery-dev/chancery/console"
-	"github.com/chancery-dev/chancery/console/show"
 	"github.com/chancery-dev/chancery/federation/command"
+	"github.com/chancery-dev/chancery/httpapi"
+	"github.com/chancery-dev/chancery/httpapi/show"
 )
 
 // resumeCommand serves what is compiled although the ledger lost records.
@@ -37,8 +37,8 @@ first: chancery rollback --consent.`,
 					return err
 				}
 			}
-			if err := g.ask(cmd.Context(), func(ctx context.Context, c *console.Client) error {
-				plan, err := c.Resume(ctx, console.ResumeCommand{Fleet: g.fleet, Plan: true})
+			if err := g.ask(cmd.Context(), func(ctx context.Context, c *httpapi.Client) error {
+				plan, err := c.Resume(ctx, httpapi.ResumeCommand{Fleet: g.fleet, Plan: true})
 				for line := range strings.Lines(plan.Message) {
 					fmt.Fprintln(cmd.ErrOrStderr(), show.Clean(strings.TrimSuffix(line, "\n")))
 				}
@@ -49,8 +49,8 @@ first: chancery rollback --consent.`,
 			if reason, err = q.confirmed(reason, yes); err != nil {
 				return err
 			}
-			return g.command(cmd, func(ctx context.Context, c *console.Client) (command.Answer, error) {
-				return c.Resume(ctx, console.ResumeCommand{Fleet: g.fleet, Reason: reason})
+			return g.command(cmd, func(ctx context.Context, c *httpapi.Client) (command.Answer, error) {
+				return c.Resume(ctx, httpapi.ResumeCommand{Fleet: g.fleet, Reason: reason})
 			})
 		},
 	}

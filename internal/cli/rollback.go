@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/chancery-dev/chancery/console"
-	"github.com/chancery-dev/chancery/console/show"
+	"github.com/chancery-dev/chancery/httpapi"
+	"github.com/chancery-dev/chancery/httpapi/show"
 )
 
 // rollback is what the flags of chancery rollback say.
@@ -76,7 +76,7 @@ or the rollback may expose more than is exposed now (--consent).`,
 			case r.pin && r.to != "" && to.revision == 0 && to.label == "":
 				return usageError(fmt.Sprintf("--to %q: a pin needs rN or a label, as chancery get revisions lists them", r.to))
 			}
-			return r.run(cmd, g, console.RollbackCommand{
+			return r.run(cmd, g, httpapi.RollbackCommand{
 				Fleet: g.fleet, Cluster: g.cluster, Namespace: g.namespace, Objects: objectNames(args), Pin: r.pin,
 				To: to.revision, Label: to.label, Position: to.pos, At: to.at, Until: until, Force: r.force, Consent: r.consent, Emergency: r.emergency,
 			})
@@ -97,7 +97,7 @@ or the rollback may expose more than is exposed now (--consent).`,
 }
 
 // run shows the plan, asks, and goes back.
-func (r rollback) run(cmd *cobra.Command, g globals, ask console.RollbackCommand) (err error) {
+func (r rollback) run(cmd *cobra.Command, g globals, ask httpapi.RollbackCommand) (err error) {
 	client, done, err := g.connect()
 	if err != nil {
 		return err
@@ -160,7 +160,7 @@ func (r rollback) run(cmd *cobra.Command, g globals, ask console.RollbackCommand
 		return err
 	}
 	g = g.about(string(a.Fleet))
-	err = awaitServed(limited, cmd, client, g, func(s console.Status) bool {
+	err = awaitServed(limited, cmd, client, g, func(s httpapi.Status) bool {
 		return !plan.Pin && s.Target.CompiledPosition >= uint64(a.Position) || s.Target.Fingerprint == plan.After.String()
 	})
 	next := "fix the source, and the hold ends by itself; or end it: chancery hold release %[1]s"

@@ -11,10 +11,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/chancery-dev/chancery/console"
-	"github.com/chancery-dev/chancery/console/show"
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/command"
+	"github.com/chancery-dev/chancery/httpapi"
+	"github.com/chancery-dev/chancery/httpapi/show"
 )
 
 // rolloutCommand shows and steers rollouts in waves.
@@ -41,8 +41,8 @@ func rolloutListCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return g.ask(cmd.Context(), func(ctx context.Context, c *console.Client) error {
-				return fetch(ctx, c, "/v1/rollouts", query("fleet", g.fleet), func(l console.List[console.Rollout]) error {
+			return g.ask(cmd.Context(), func(ctx context.Context, c *httpapi.Client) error {
+				return fetch(ctx, c, "/v1/rollouts", query("fleet", g.fleet), func(l httpapi.List[httpapi.Rollout]) error {
 					defer sayUpgrades(ctx, cmd, c, g)
 					return show.Rollouts(cmd.OutOrStdout(), l, g.show)
 				})
@@ -52,7 +52,7 @@ func rolloutListCommand() *cobra.Command {
 }
 
 // sayUpgrades describes the upgrades under way, which are steered like rollouts.
-func sayUpgrades(ctx context.Context, cmd *cobra.Command, c *console.Client, g globals) {
+func sayUpgrades(ctx context.Context, cmd *cobra.Command, c *httpapi.Client, g globals) {
 	s, _ := c.Status(ctx, g.fleet) // it is only a note
 	for _, u := range s.Upgrades {
 		fmt.Fprintln(cmd.ErrOrStderr(), "note:", show.Clean(u.String()))
@@ -103,12 +103,12 @@ func rolloutShowCommand() *cobra.Command {
 }
 
 // findRollout returns a rollout, or the newest for 0.
-func findRollout(ctx context.Context, g globals, id uint64) (console.Rollout, error) {
-	var l console.List[console.Rollout]
-	err := g.ask(ctx, func(ctx context.Context, c *console.Client) error {
+func findRollout(ctx context.Context, g globals, id uint64) (httpapi.Rollout, error) {
+	var l httpapi.List[httpapi.Rollout]
+	err := g.ask(ctx, func(ctx context.Context, c *httpapi.Client) error {
 		return c.Get(ctx, "/v1/rollouts", query("fleet", g.fleet), &l)
 	})
-	found := slices.DeleteFunc(l.Items, func(r console.Rollout) bool { return id != 0 && r.ID != id })
+	found := slices.DeleteFunc(l.Items, func(r httpapi.Rollout) bool { return id != 0 && r.ID != id })
 	switch {
 	case err != nil:
 	case len(found) == 0 && id == 0:
@@ -120,7 +120,7 @@ func findRollout(ctx context.Context, g globals, id uint64) (console.Rollout, er
 	default:
 		return found[0], nil
 	}
-	return console.Rollout{}, err
+	return httpapi.Rollout{}, err
 }
 
 func steerCommand(step federation.Step, short string) *cobra.Command {
@@ -138,14 +138,14 @@ func steerCommand(step federation.Step, short string) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			p := console.RolloutCommand{Fleet: g.fleet, Step: string(step), ID: id, Upgrade: upgrade, Pool: pool}
+			p := httpapi.RolloutCommand{Fleet: g.fleet, Step: string(step), ID: id, Upgrade: upgrade, Pool: pool}
 			if full {
 				p.Step = string(federation.PromoteFull)
 			}
 			if p.Reason, err = (&asker{cmd: cmd}).reason(reason); err != nil {
 				return err
 			}
-			return g.command(cmd, func(ctx context.Context, c *console.Client) (command.Answer, error) { return c.SteerRollout(ctx, p) })
+			return g.command(cmd, func(ctx context.Context, c *httpapi.Client) (command.Answer, error) { return c.SteerRollout(ctx, p) })
 		},
 	}
 	cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the history; prompted for on a terminal")

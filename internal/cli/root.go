@@ -1,6 +1,6 @@
 // Package cli is the command line of chancery: its commands, their flags and their help.
 //
-// A command checks its flags and calls another package: console to ask a running install, node to run a part,
+// A command checks its flags and calls another package: httpapi to ask a running install, node to run a part,
 // datadir to work on a data directory that is not in use. The commands of the installer are passed on to
 // the program chancery-install.
 //
@@ -20,7 +20,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/chancery-dev/chancery/console/show"
+	"github.com/chancery-dev/chancery/httpapi/show"
 )
 
 // Run carries out a command line, given without the name of the program, and returns the exit code.

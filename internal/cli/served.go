@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/chancery-dev/chancery/console"
-	"github.com/chancery-dev/chancery/console/show"
+	"github.com/chancery-dev/chancery/httpapi"
+	"github.com/chancery-dev/chancery/httpapi/show"
 )
 
 // settleAfter is how long a decision may take to lead to a new target, where none
@@ -23,9 +23,9 @@ const servedPoll = 20 * time.Millisecond
 // awaitServed waits until every connected Envoy that is not behind was proved to serve a target that
 // is wanted, or one that is there after settleAfter. The decision is recorded
 // whatever becomes of the wait.
-func awaitServed(ctx context.Context, cmd *cobra.Command, c *console.Client, g globals, wanted func(console.Status) bool) error {
+func awaitServed(ctx context.Context, cmd *cobra.Command, c *httpapi.Client, g globals, wanted func(httpapi.Status) bool) error {
 	started := time.Now()
-	var own *console.Rollout // the one that is waited for
+	var own *httpapi.Rollout // the one that is waited for
 	for {
 		s, err := c.Status(ctx, g.fleet)
 		switch {
@@ -41,7 +41,7 @@ func awaitServed(ctx context.Context, cmd *cobra.Command, c *console.Client, g g
 			}
 		case err == nil && own != nil && s.Target.Why == "halt":
 			return &exitError{code: exitRefused, err: fmt.Errorf("recorded, but its rollout was halted; see chancery rollout show %d", own.ID)}
-		case err == nil && s.Target != nil && s.Served+s.Behind == s.Envoys && (wanted(s) || time.Since(started) > settleAfter && (s.Target.Why != "halt" || s.State != console.Applying)):
+		case err == nil && s.Target != nil && s.Served+s.Behind == s.Envoys && (wanted(s) || time.Since(started) > settleAfter && (s.Target.Why != "halt" || s.State != httpapi.Applying)):
 			if why := waits(s); why != "" && !wanted(s) {
 				return &exitError{code: exitTimeout, err: fmt.Errorf("recorded, but not served yet: %s", why)}
 			}
@@ -58,7 +58,7 @@ func awaitServed(ctx context.Context, cmd *cobra.Command, c *console.Client, g g
 	}
 }
 
-func sayServed(cmd *cobra.Command, s console.Status, started time.Time) {
+func sayServed(cmd *cobra.Command, s httpapi.Status, started time.Time) {
 	revision := "" // several fleets have none in common
 	if s.Rollout != nil {
 		revision = fmt.Sprintf(" r%d,", s.Rollout.Stable)
@@ -69,7 +69,7 @@ func sayServed(cmd *cobra.Command, s console.Status, started time.Time) {
 }
 
 // waits says what keeps a fleet from serving anything newer, "" for nothing.
-func waits(s console.Status) string {
+func waits(s httpapi.Status) string {
 	for _, h := range slices.Backward(s.Holds) {
 		if h.Kind == "pin" {
 			return fmt.Sprintf("the fleet is pinned to r%d; to end the pin, run chancery hold release %s", h.Revision, show.Clean(h.ID))

@@ -10,9 +10,9 @@ import (
 	"github.com/spf13/cobra"
 	"sigs.k8s.io/yaml"
 
-	"github.com/chancery-dev/chancery/console"
-	"github.com/chancery-dev/chancery/console/show"
 	"github.com/chancery-dev/chancery/federation/history"
+	"github.com/chancery-dev/chancery/httpapi"
+	"github.com/chancery-dev/chancery/httpapi/show"
 )
 
 // showCommand tells the story of a revision, or prints its objects.
@@ -47,7 +47,7 @@ last good versions. Secrets are omitted, because the ledger has none of their da
 			if err := checkMoment(args[0]); err != nil {
 				return err
 			}
-			return g.ask(cmd.Context(), func(ctx context.Context, c *console.Client) error {
+			return g.ask(cmd.Context(), func(ctx context.Context, c *httpapi.Client) error {
 				n, err := revisionOf(ctx, g, c, args[0])
 				if err != nil {
 					return err
@@ -86,7 +86,7 @@ func checkMoment(name string) error {
 
 // revisionOf finds the revision that a person named: rN, or what was to be
 // served at a moment.
-func revisionOf(ctx context.Context, g globals, c *console.Client, name string) (uint64, error) {
+func revisionOf(ctx context.Context, g globals, c *httpapi.Client, name string) (uint64, error) {
 	if n, err := parseRevision(name); err == nil {
 		return n, nil
 	}
@@ -94,7 +94,7 @@ func revisionOf(ctx context.Context, g globals, c *console.Client, name string) 
 	if err != nil {
 		return 0, err
 	}
-	var s console.Status
+	var s httpapi.Status
 	if err := c.Get(ctx, "/v1/status", query("fleet", g.fleet, "at", at), &s); err != nil {
 		return 0, err
 	}
@@ -119,7 +119,7 @@ func showObjects(cmd *cobra.Command, g globals, name string, served bool) error 
 	if served {
 		q.Set("served", "true")
 	}
-	return g.ask(cmd.Context(), func(ctx context.Context, c *console.Client) error {
+	return g.ask(cmd.Context(), func(ctx context.Context, c *httpapi.Client) error {
 		m, err := c.ManifestAt(ctx, q)
 		if err != nil {
 			return err
@@ -137,7 +137,7 @@ func showObjects(cmd *cobra.Command, g globals, name string, served bool) error 
 
 // writeManifest writes objects one after the other, as kubectl apply takes them:
 // documents of YAML, or a List.
-func writeManifest(w io.Writer, m console.Manifest, f show.Format) error {
+func writeManifest(w io.Writer, m httpapi.Manifest, f show.Format) error {
 	if f == show.JSON {
 		list := struct {
 			APIVersion string            `json:"apiVersion"`

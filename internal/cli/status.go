@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/chancery-dev/chancery/console"
-	"github.com/chancery-dev/chancery/console/show"
+	"github.com/chancery-dev/chancery/httpapi"
+	"github.com/chancery-dev/chancery/httpapi/show"
 )
 
 // statusCommand says how an install is.
@@ -46,8 +46,8 @@ Exit code 4, with --wait: the install was not in sync within --timeout.`,
 			case wait:
 				return awaitSync(cmd, g)
 			}
-			return g.ask(cmd.Context(), func(ctx context.Context, c *console.Client) error {
-				var s console.Status
+			return g.ask(cmd.Context(), func(ctx context.Context, c *httpapi.Client) error {
+				var s httpapi.Status
 				if err := c.Get(ctx, "/v1/status", query("fleet", g.fleet, "at", then), &s); err != nil {
 					return err
 				}
@@ -70,8 +70,8 @@ func awaitSync(cmd *cobra.Command, g globals) error {
 	ctx, cancel := context.WithTimeout(cmd.Context(), g.timeout)
 	defer cancel()
 	for missing := ""; ; {
-		var s console.Status
-		err := g.ask(ctx, func(ctx context.Context, c *console.Client) (err error) {
+		var s httpapi.Status
+		err := g.ask(ctx, func(ctx context.Context, c *httpapi.Client) (err error) {
 			s, err = c.Status(ctx, g.fleet)
 			return err
 		})

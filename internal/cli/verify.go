@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/chancery-dev/chancery/console"
-	"github.com/chancery-dev/chancery/console/show"
+	"github.com/chancery-dev/chancery/httpapi"
+	"github.com/chancery-dev/chancery/httpapi/show"
 	"github.com/chancery-dev/chancery/internal/datadir"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/boltstore"
@@ -62,7 +62,7 @@ The message says where, and what to do.`,
 					return err
 				}
 			}
-			v, err := verify(cmd, g, console.VerifyCommand{Covered: covered}, since, against)
+			v, err := verify(cmd, g, httpapi.VerifyCommand{Covered: covered}, since, against)
 			if err != nil {
 				return err
 			}
@@ -87,8 +87,8 @@ The message says where, and what to do.`,
 	return cmd
 }
 
-func verify(cmd *cobra.Command, g globals, with console.VerifyCommand, since, against string) (console.Verified, error) {
-	progress := func(p console.Progress) {
+func verify(cmd *cobra.Command, g globals, with httpapi.VerifyCommand, since, against string) (httpapi.Verified, error) {
+	progress := func(p httpapi.Progress) {
 		if isTerminal(os.Stderr) {
 			fmt.Fprintf(cmd.ErrOrStderr(), "\r%d of %d events verified", p.Position, p.Size)
 			if p.Position == p.Size {
@@ -105,35 +105,35 @@ func verify(cmd *cobra.Command, g globals, with console.VerifyCommand, since, ag
 		}
 		signed, err := readCheckpoint(f.file)
 		if err != nil {
-			return console.Verified{}, fmt.Errorf("--%s: %w", f.flag, err)
+			return httpapi.Verified{}, fmt.Errorf("--%s: %w", f.flag, err)
 		}
 		*f.into = signed
 	}
 	edge, ofEdge := strings.CutPrefix(against, edgePrefix)
 	switch {
 	case strings.Contains(since, "://") || strings.HasPrefix(since, edgePrefix):
-		return console.Verified{}, usageError("--covered-by accepts only a file; --checkpoint also accepts a URL or edge:NAME")
+		return httpapi.Verified{}, usageError("--covered-by accepts only a file; --checkpoint also accepts a URL or edge:NAME")
 	case ofEdge && g.offline:
-		return console.Verified{}, usageError("--checkpoint edge:NAME needs a running install; with --offline, name the file edge/checkpoint of the edge's data directory")
+		return httpapi.Verified{}, usageError("--checkpoint edge:NAME needs a running install; with --offline, name the file edge/checkpoint of the edge's data directory")
 	}
 	if g.offline {
 		return verifyOffline(cmd.Context(), g, with, against, progress)
 	}
 	client, _, err := g.connect() // nothing to end where there is a network
 	if err != nil {
-		return console.Verified{}, err
+		return httpapi.Verified{}, err
 	}
 	switch {
 	case ofEdge:
 		if with.Against, err = edgeCheckpoint(cmd.Context(), client, edge); err != nil {
-			return console.Verified{}, err
+			return httpapi.Verified{}, err
 		}
 	case with.Against == "" && against != "":
 		if err := askOther(cmd.Context(), g, against, &with, func(ctx context.Context) (ledger.Position, error) {
 			own, err := client.Checkpoint(ctx)
 			return ledger.CheckpointSize(own), err
 		}); err != nil {
-			return console.Verified{}, err
+			return httpapi.Verified{}, err
 		}
 	}
 	return client.Verify(cmd.Context(), with, progress)
@@ -143,8 +143,8 @@ func verify(cmd *cobra.Command, g globals, with console.VerifyCommand, since, ag
 const edgePrefix = "edge:"
 
 // edgeCheckpoint returns the checkpoint that an edge says it has.
-func edgeCheckpoint(ctx context.Context, c *console.Client, name string) (string, error) {
-	var edges console.List[console.Edge]
+func edgeCheckpoint(ctx context.Context, c *httpapi.Client, name string) (string, error) {
+	var edges httpapi.List[httpapi.Edge]
 	if err := c.Get(ctx, "/v1/edges", nil, &edges); err != nil {
 		return "", err
 	}
@@ -199,7 +199,7 @@ func readCheckpoint(path string) (string, error) {
 // askOther gets the newest checkpoint of another API and, where that is of a
 // longer ledger, the proof that it begins with what this one was at the size
 // that own returns.
-func askOther(ctx context.Context, g globals, address string, with *console.VerifyCommand, own func(context.Context) (ledger.Position, error)) error {
+func askOther(ctx context.Context, g globals, address string, with *httpapi.VerifyCommand, own func(context.Context) (ledger.Position, error)) error {
 	ctx, cancel := context.WithTimeout(ctx, g.timeout)
 	defer cancel()
 	g.server, g.offline = address, false
@@ -225,10 +225,10 @@ func askOther(ctx context.Context, g globals, address string, with *console.Veri
 }
 
 // verifyOffline verifies a data directory that is not in use.
-func verifyOffline(ctx context.Context, g globals, with console.VerifyCommand, against string, progress func(console.Progress)) (console.Verified, error) {
+func verifyOffline(ctx context.Context, g globals, with httpapi.VerifyCommand, against string, progress func(httpapi.Progress)) (httpapi.Verified, error) {
 	data, err := g.needData("verify --offline")
 	if err != nil {
-		return console.Verified{}, err
+		return httpapi.Verified{}, err
 	}
 	evidence := func() (boltstore.Evidence, error) {
 		if with.Against == "" && against != "" {

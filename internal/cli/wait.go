@@ -12,9 +12,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/chancery-dev/chancery/console"
-	"github.com/chancery-dev/chancery/console/show"
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/httpapi"
+	"github.com/chancery-dev/chancery/httpapi/show"
 	"github.com/chancery-dev/chancery/internal/standalone"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
@@ -65,8 +65,8 @@ another version; without objects, only the hold of a failed change counts.`,
 				switch {
 				case err != nil:
 					return err
-				case console.IsKind(name):
-					return console.WhichOne(name)
+				case httpapi.IsKind(name):
+					return httpapi.WhichOne(name)
 				}
 				w.objects = []awaited{{name: name}}
 			}
@@ -105,7 +105,7 @@ type waiter struct {
 	objects  []awaited // none: everything
 	promoted bool
 
-	client *console.Client // nil before there is one
+	client *httpapi.Client // nil before there is one
 	// position is that of the newest event when everything to wait for was recorded, or 0. What
 	// others change afterwards is not waited for.
 	position uint64
@@ -118,7 +118,7 @@ type awaited struct {
 	same map[string]bool   // whether a version is like that, by its digest
 	// clusters are those that have the object as it is wanted, compiled.
 	clusters  []string
-	rolledOut bool // in all of them; see console.Object
+	rolledOut bool // in all of them; see httpapi.Object
 }
 
 func (w *waiter) run(cmd *cobra.Command) error {
@@ -133,7 +133,7 @@ func (w *waiter) run(cmd *cobra.Command) error {
 		var final *exitError
 		switch {
 		case ctx.Err() != nil:
-		case errors.As(err, &final), errors.Is(err, console.ErrInvalid), errors.Is(err, console.ErrRefused):
+		case errors.As(err, &final), errors.Is(err, httpapi.ErrInvalid), errors.Is(err, httpapi.ErrRefused):
 			return err
 		case err != nil: // it may be starting, or be started again
 			w.client, missing = nil, err.Error()
@@ -161,7 +161,7 @@ func (w *waiter) run(cmd *cobra.Command) error {
 }
 
 // whole returns an error if something that the clusters have is not served.
-func (w *waiter) whole(ctx context.Context, s console.Status) error {
+func (w *waiter) whole(ctx context.Context, s httpapi.Status) error {
 	var wrong []string
 	for _, c := range s.Clusters {
 		if len(c.Findings) > 0 && (w.cluster == "" || w.cluster == c.Cluster) {
@@ -175,7 +175,7 @@ func (w *waiter) whole(ctx context.Context, s console.Status) error {
 			}
 		}
 	}
-	var rejected console.List[console.Object]
+	var rejected httpapi.List[httpapi.Object]
 	if err := w.client.Get(ctx, "/v1/objects", query("fleet", w.fleet, "cluster", w.cluster, "namespace", w.namespace, "state", string(projector.Rejected)), &rejected); err != nil {
 		return err
 	}
@@ -189,7 +189,7 @@ func (w *waiter) whole(ctx context.Context, s console.Status) error {
 	if len(wrong) > 0 {
 		return &exitError{code: exitFindings, err: errors.New(strings.Join(wrong, "\n"))}
 	}
-	var held console.List[console.Object]
+	var held httpapi.List[httpapi.Object]
 	if err := w.client.Get(ctx, "/v1/objects", query("fleet", w.fleet, "cluster", w.cluster, "namespace", w.namespace, "state", string(projector.Held)), &held); err != nil {
 		return err
 	}
@@ -202,7 +202,7 @@ func (w *waiter) whole(ctx context.Context, s console.Status) error {
 }
 
 // look says what is missing, "" for nothing.
-func (w *waiter) look(ctx context.Context) (s console.Status, missing string, err error) {
+func (w *waiter) look(ctx context.Context) (s httpapi.Status, missing string, err error) {
 	if w.client == nil {
 		if w.client, _, err = w.connect(); err != nil { // nothing to end where there is a network
 			return s, "", err
@@ -216,7 +216,7 @@ func (w *waiter) look(ctx context.Context) (s console.Status, missing string, er
 	if s, err = w.client.Status(ctx, w.fleet); err != nil {
 		return s, "", err
 	}
-	var fleets []console.Status
+	var fleets []httpapi.Status
 	for _, f := range s.Fleets {
 		if w.cluster != "" && !slices.Contains(f.Clusters, w.cluster) || len(w.objects) > 0 && !w.in(f.Clusters...) {
 			continue
@@ -247,7 +247,7 @@ func (w *waiter) in(clusters ...string) bool {
 }
 
 // served says what is missing until a fleet serves everything, "" for nothing.
-func (w *waiter) served(s console.Status) (_ console.Status, missing string, err error) {
+func (w *waiter) served(s httpapi.Status) (_ httpapi.Status, missing string, err error) {
 	for _, c := range s.Clusters {
 		if (c.Synced == 0 || c.Syncing) && (w.cluster == "" || w.cluster == c.Cluster) && (len(w.objects) == 0 || w.in(c.Cluster)) {
 			return s, "the objects of cluster " + c.Cluster + " are being read", nil
@@ -288,7 +288,7 @@ func (w *waiter) served(s console.Status) (_ console.Status, missing string, err
 
 // object says why an object is not compiled as it is wanted, "" if it is.
 func (w *waiter) object(ctx context.Context, a *awaited) (missing string, err error) {
-	var found console.List[console.Object]
+	var found httpapi.List[httpapi.Object]
 	if err := w.client.Get(ctx, "/v1/objects", query("fleet", w.fleet, "cluster", w.cluster, "namespace", w.namespace, "object", a.name), &found); err != nil {
 		return "", err
 	}
@@ -296,7 +296,7 @@ func (w *waiter) object(ctx context.Context, a *awaited) (missing string, err er
 		if a.want != nil && isSecret(a.want) {
 			return w.secret(ctx, a.want.Key)
 		}
-		return console.NoObject(a.name).Error(), nil
+		return httpapi.NoObject(a.name).Error(), nil
 	}
 	of := map[string]bool{}
 	for _, o := range found.Items {
@@ -329,7 +329,7 @@ func (w *waiter) object(ctx context.Context, a *awaited) (missing string, err er
 }
 
 // version says why a cluster's version of an object is not compiled as it is wanted, "" if it is.
-func (w *waiter) version(ctx context.Context, a *awaited, o console.Object) (missing string, err error) {
+func (w *waiter) version(ctx context.Context, a *awaited, o httpapi.Object) (missing string, err error) {
 	if _, compared := a.same[o.Digest]; a.want != nil && !compared {
 		if o, err = objectOf(ctx, w.globals, w.client, o, ""); err != nil {
 			return "", err
@@ -348,11 +348,11 @@ func (w *waiter) version(ctx context.Context, a *awaited, o console.Object) (mis
 		return o.Key + " was deleted", nil
 	case a.want != nil && !a.same[o.Digest]:
 		return o.Key + " is not recorded as the file has it", nil
-	case slices.ContainsFunc(o.Findings, func(f console.Finding) bool { return f.Code == string(projector.CodeQuarantine) }):
+	case slices.ContainsFunc(o.Findings, func(f httpapi.Finding) bool { return f.Code == string(projector.CodeQuarantine) }):
 		return o.Key + " is in quarantine until it has been tried separately", nil
 	case o.State == string(projector.Rejected):
 		why := "chancery get findings says why"
-		if i := slices.IndexFunc(o.Findings, func(f console.Finding) bool { return f.Severity == string(projector.Error) }); i >= 0 {
+		if i := slices.IndexFunc(o.Findings, func(f httpapi.Finding) bool { return f.Severity == string(projector.Error) }); i >= 0 {
 			why = strings.TrimSpace(o.Findings[i].Code+" "+o.Findings[i].Path) + ": " + o.Findings[i].Message
 		}
 		return "", &exitError{code: exitFindings, err: fmt.Errorf("%s is rejected: %s", o.Key, why)}
@@ -369,7 +369,7 @@ func (w *waiter) version(ctx context.Context, a *awaited, o console.Object) (mis
 // secret says why a Secret that is not recorded is waited for, "" if it is not: a cluster's Secrets are recorded
 // once something refers to them.
 func (w *waiter) secret(ctx context.Context, k ledger.ObjectKey) (missing string, err error) {
-	var l console.List[console.Finding]
+	var l httpapi.List[httpapi.Finding]
 	if err := w.client.Get(ctx, "/v1/findings", query("fleet", w.fleet, "cluster", w.cluster), &l); err != nil {
 		return "", err
 	}

@@ -3,8 +3,8 @@ package datadir
 import (
 	"errors"
 
-	"github.com/chancery-dev/chancery/console"
 	"github.com/chancery-dev/chancery/federation/history"
+	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/snapshots"
@@ -12,9 +12,9 @@ import (
 
 // Client returns a client of an API that runs in this process and answers from the ledger. build is the version of the
 // program. Client takes over the Ledger: it is closed by the returned function, or at once if there is an error.
-func (l *Ledger) Client(build string) (*console.Client, func() error, error) {
+func (l *Ledger) Client(build string) (*httpapi.Client, func() error, error) {
 	var base history.Base
-	var index console.Index // made anew where the data directory has no checkpoints
+	var index httpapi.Index // made anew where the data directory has no checkpoints
 	if exists(checkpointsPath(l.data)) {
 		checkpoints, err := l.archive()
 		if err != nil {
@@ -22,7 +22,7 @@ func (l *Ledger) Client(build string) (*console.Client, func() error, error) {
 		}
 		base, index = checkpoints.Base, checkpoints.Finder()
 	}
-	cfg := console.Config{Hub: console.NewStoredHub(l.Store, base), Ledger: l.Store, Snapshots: noSnapshots{}, Base: base, Index: index, Build: build}
+	cfg := httpapi.Config{Hub: httpapi.NewStoredHub(l.Store, base), Ledger: l.Store, Snapshots: noSnapshots{}, Base: base, Index: index, Build: build}
 	done := l.Close
 	if path := SnapshotsPath(l.data); exists(path) {
 		kept, err := snapshots.Open(path)
@@ -31,7 +31,7 @@ func (l *Ledger) Client(build string) (*console.Client, func() error, error) {
 		}
 		cfg.Snapshots, done = kept, func() error { return errors.Join(kept.Close(), l.Close()) }
 	}
-	return console.Local(cfg, "offline"), done, nil
+	return httpapi.Local(cfg, "offline"), done, nil
 }
 
 // noSnapshots is the snapshot store of a data directory that has none.

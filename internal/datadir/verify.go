@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/chancery-dev/chancery/console"
 	"github.com/chancery-dev/chancery/federation/history/archive"
+	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/boltstore"
@@ -18,8 +18,8 @@ import (
 // one that cannot be folded. Damage is reported in the result, not as an error. evidence is called once, when
 // the directory is locked. The error is ErrInUse if another process has the lock.
 func Verify(
-	ctx context.Context, data string, evidence func() (boltstore.Evidence, error), progress func(console.Progress),
-) (out console.Verified, err error) {
+	ctx context.Context, data string, evidence func() (boltstore.Evidence, error), progress func(httpapi.Progress),
+) (out httpapi.Verified, err error) {
 	path := LedgerPath(data)
 	if !exists(path) {
 		return out, fmt.Errorf("there is no ledger in %s; name the data directory of a chancery serve with --data", data)
@@ -44,7 +44,7 @@ func Verify(
 	v, err := boltstore.VerifyFile(ctx, path, boltstore.Options{Hub: authority.DecisionKey().Public().(ed25519.PublicKey), Child: child}, by,
 		func(at, size ledger.Position) {
 			out.Position, out.Size = uint64(at), uint64(size)
-			progress(console.Progress{Position: uint64(at), Size: uint64(size)})
+			progress(httpapi.Progress{Position: uint64(at), Size: uint64(size)})
 		})
 	switch {
 	case out.Found(err):
@@ -52,7 +52,7 @@ func Verify(
 	case err != nil:
 		return out, err
 	}
-	out = console.Verified{
+	out = httpapi.Verified{
 		OK: true, Position: uint64(v.Size), Size: uint64(v.Size), Root: v.Root.String(),
 		Install: v.Install, Checkpoint: uint64(v.Checkpoint), Dropped: v.Dropped,
 	}

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/chancery-dev/chancery/console"
+	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/ledger/replica"
 )
@@ -21,16 +21,16 @@ func (h *hubPart) serveAPI(
 	if err != nil {
 		return nil, err
 	}
-	cfg := console.Config{
+	cfg := httpapi.Config{
 		Hub: h.Hub, Authority: authority, URL: h.cfg.URL, NATS: h.cfg.NATS, Ledger: h.store, Snapshots: h.snapshots,
 		Replicas: h.replica.Status, Handover: h.replica.Handover, Stream: h.streamProblem,
 		Problem: func() string { return cmp.Or(h.diskFull(), h.overdue()) },
 		Base:    h.history.Base, Index: h.history.Finder(), Beside: h.history.Belonging, Build: h.build, Logger: h.log,
 	}
 	mux := http.NewServeMux()
-	mux.Handle("/", console.New(cfg))
+	mux.Handle("/", httpapi.New(cfg))
 	mux.Handle(replica.RecordsPath, hubsOnly(replica.Handler(h.store, h.cfg.Key, h.log)))
-	handler := console.Front{API: mux, Joins: console.Joins(cfg), Peers: h.cfg.Peers, Transport: h.toPeers}
+	handler := httpapi.Front{API: mux, Joins: httpapi.Joins(cfg), Peers: h.cfg.Peers, Transport: h.toPeers}
 	g.Go(func() error { return serveTLS(ctx, l, keeper, handler) })
 	return l, nil
 }

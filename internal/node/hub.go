@@ -15,11 +15,11 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/chancery-dev/chancery/console"
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/breakglass"
 	"github.com/chancery-dev/chancery/federation/history/archive"
 	"github.com/chancery-dev/chancery/federation/hub"
+	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/internal/datadir"
 	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/ledger"
@@ -85,14 +85,14 @@ func RunHub(ctx context.Context, part PartConfig, cfg HubConfig) error {
 	if cfg.Authority != nil {
 		starts = append(starts, h.renewals(cfg.Authority, slices.Concat(cfg.Expire, part.Revoked)))
 	}
-	return j.run(ctx, func() []console.Check { return []console.Check{h.check()} }, h.closeAll, starts...)
+	return j.run(ctx, func() []httpapi.Check { return []httpapi.Check{h.check()} }, h.closeAll, starts...)
 }
 
 // hubOptions adds to a HubConfig what RunHub and Serve provide. Its Peers has only the other replicas.
 type hubOptions struct {
 	HubConfig
 	// NATS and Keeper are set if NATS is a separate server. They are its address for clusters that join
-	// (see console.Config), and the credentials for calling the other replicas.
+	// (see httpapi.Config), and the credentials for calling the other replicas.
 	NATS   string
 	Keeper *pki.Keeper
 	Verify breakglass.Verifier
@@ -312,7 +312,7 @@ func (h *hubPart) shared() bool { return h.cfg.Keeper != nil }
 
 // fetcher returns what gets a snapshot from another replica's snapshots.
 func (h *hubPart) fetcher() (func(context.Context, projector.Fingerprint) (*projector.Snapshot, error), error) {
-	content, err := console.NewContent(slices.Collect(maps.Values(h.cfg.Peers)), h.cfg.Keeper.ClientTLS(pki.Hub))
+	content, err := httpapi.NewContent(slices.Collect(maps.Values(h.cfg.Peers)), h.cfg.Keeper.ClientTLS(pki.Hub))
 	if err != nil {
 		return nil, err
 	}
@@ -320,10 +320,10 @@ func (h *hubPart) fetcher() (func(context.Context, projector.Fingerprint) (*proj
 }
 
 // check says what a hub's readiness rests on.
-func (h *hubPart) check() console.Check {
+func (h *hubPart) check() httpapi.Check {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
 	var pos uint64
 	err := h.Inspect(ctx, func(i hub.Inside) { pos = uint64(i.State.Position) })
-	return console.Check{Name: "hub", Err: cmp.Or(err, h.replica.Ready()), Detail: fmt.Sprintf("folded up to position %d of %d", pos, h.store.Size())}
+	return httpapi.Check{Name: "hub", Err: cmp.Or(err, h.replica.Ready()), Detail: fmt.Sprintf("folded up to position %d of %d", pos, h.store.Size())}
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/chancery-dev/chancery/console"
+	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/ledger/natsstream"
 )
@@ -52,7 +52,7 @@ func RunNATS(ctx context.Context, part PartConfig, cfg NATSConfig) error {
 		server.Shutdown()
 		return errors.Join(err, j.close())
 	}
-	return j.run(ctx, func() []console.Check { return []console.Check{{Name: "nats", Err: server.Health()}} },
+	return j.run(ctx, func() []httpapi.Check { return []httpapi.Check{{Name: "nats", Err: server.Health()}} },
 		func() error { j.conn.Close(); server.Shutdown(); return nil },
 		func(ctx context.Context, g *errgroup.Group) error {
 			g.Go(func() error { return server.Watch(ctx, time.Minute) })

@@ -14,7 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/chancery-dev/chancery/console"
+	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/ledger/natsstream"
 )
@@ -101,7 +101,7 @@ const credentialsPeriod = 15 * time.Second
 // run runs the starts, in their order, until a signal or an error ends them,
 // and then closes what is open. Probes and metrics are served to the end.
 func (j *joined) run(
-	ctx context.Context, checks func() []console.Check, closing func() error, starts ...func(context.Context, *errgroup.Group) error,
+	ctx context.Context, checks func() []httpapi.Check, closing func() error, starts ...func(context.Context, *errgroup.Group) error,
 ) error {
 	ctx, stop := untilSignal(ctx)
 	defer stop()

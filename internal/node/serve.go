@@ -15,8 +15,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/chancery-dev/chancery/console"
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/internal/datadir"
 	"github.com/chancery-dev/chancery/internal/disk"
 	"github.com/chancery-dev/chancery/internal/pki"
@@ -113,8 +113,8 @@ func Serve(ctx context.Context, cfg ServeConfig) (err error) {
 			return stopped(g, err)
 		}
 		in.log.ErrorContext(ctx, "nothing new can be served; the edge keeps serving what it has on disk. Fix the error and restart chancery", slog.Any("err", err))
-		if err := in.serveProbes(ctx, g, func() []console.Check {
-			return []console.Check{{Name: "hub", Detail: "cannot start: " + err.Error()}, edgeCheck(in.edge)}
+		if err := in.serveProbes(ctx, g, func() []httpapi.Check {
+			return []httpapi.Check{{Name: "hub", Detail: "cannot start: " + err.Error()}, edgeCheck(in.edge)}
 		}); err != nil {
 			return stopped(g, err)
 		}
@@ -291,8 +291,8 @@ func (in *install) startServers(ctx context.Context, g *errgroup.Group) error {
 			return err
 		}
 	}
-	return in.serveProbes(ctx, g, func() []console.Check {
-		return []console.Check{in.hub.check(), edgeCheck(in.edge)}
+	return in.serveProbes(ctx, g, func() []httpapi.Check {
+		return []httpapi.Check{in.hub.check(), edgeCheck(in.edge)}
 	})
 }
 

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/chancery-dev/chancery/console"
+	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/boltstore"
@@ -17,7 +17,7 @@ import (
 
 // Client returns a client of the running serve's API, as DATA/client.yaml names
 // it.
-func (s *System) Client() (*console.Client, error) {
+func (s *System) Client() (*httpapi.Client, error) {
 	path := filepath.Join(s.Data, "client.yaml")
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -32,7 +32,7 @@ func (s *System) Client() (*console.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	if s.client, err = console.NewClient(cfg); err != nil {
+	if s.client, err = httpapi.NewClient(cfg); err != nil {
 		return nil, err
 	}
 	s.clientOf = string(text)
@@ -40,10 +40,10 @@ func (s *System) Client() (*console.Client, error) {
 }
 
 // Status returns what the API says of the install.
-func (s *System) Status() (console.Status, error) {
+func (s *System) Status() (httpapi.Status, error) {
 	c, err := s.Client()
 	if err != nil {
-		return console.Status{}, err
+		return httpapi.Status{}, err
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), Patience)
 	defer cancel()
@@ -51,7 +51,7 @@ func (s *System) Status() (console.Status, error) {
 }
 
 // MustStatus is Status, which must answer.
-func (s *System) MustStatus() console.Status {
+func (s *System) MustStatus() httpapi.Status {
 	s.TB.Helper()
 	st, err := s.Status()
 	must(s.TB, err)
@@ -60,9 +60,9 @@ func (s *System) MustStatus() console.Status {
 
 // InSync waits until every Envoy was proved to serve the target, and the newest
 // revision is the target.
-func (s *System) InSync() console.Status {
+func (s *System) InSync() httpapi.Status {
 	s.TB.Helper()
-	var st console.Status
+	var st httpapi.Status
 	s.Eventually("in sync", func() (err error) {
 		if st, err = s.Status(); err != nil {
 			return err
@@ -76,8 +76,8 @@ func (s *System) InSync() console.Status {
 }
 
 // Object returns an object with what the compiler made of it.
-func (s *System) Object(cluster, kind, name string) (console.Object, error) {
-	var o console.Object
+func (s *System) Object(cluster, kind, name string) (httpapi.Object, error) {
+	var o httpapi.Object
 	c, err := s.Client()
 	if err != nil {
 		return o, err
@@ -90,9 +90,9 @@ func (s *System) Object(cluster, kind, name string) (console.Object, error) {
 
 // Finding waits until the API shows a finding whose object, code, message and
 // remedy, joined by spaces, hold all of the texts, and which has a message.
-func (s *System) Finding(texts ...string) console.Finding {
+func (s *System) Finding(texts ...string) httpapi.Finding {
 	s.TB.Helper()
-	var found console.Finding
+	var found httpapi.Finding
 	s.Eventually(fmt.Sprintf("a finding with %q", texts), func() error {
 		c, err := s.Client()
 		if err != nil {
@@ -100,7 +100,7 @@ func (s *System) Finding(texts ...string) console.Finding {
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), Patience)
 		defer cancel()
-		var all console.List[console.Finding]
+		var all httpapi.List[httpapi.Finding]
 		if err := c.Get(ctx, "/v1/findings", nil, &all); err != nil {
 			return err
 		}

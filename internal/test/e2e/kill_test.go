@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chancery-dev/chancery/console"
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
@@ -24,7 +24,7 @@ import (
 // what it was told is recorded.
 type witness struct {
 	mu   sync.Mutex
-	seen map[uint64]console.Event // guarded by mu
+	seen map[uint64]httpapi.Event // guarded by mu
 }
 
 // follow follows the running serve until ctx ends or the API is gone.
@@ -34,7 +34,7 @@ func (w *witness) follow(ctx context.Context, s *System) {
 	for ctx.Err() == nil {
 		if c, err := s.Client(); err == nil {
 			// The error says that serve was killed, which is the point.
-			_ = c.FollowHistory(ctx, url.Values{}, func(e console.Event) error {
+			_ = c.FollowHistory(ctx, url.Values{}, func(e httpapi.Event) error {
 				w.mu.Lock()
 				defer w.mu.Unlock()
 				w.seen[e.Position] = e
@@ -101,7 +101,7 @@ func TestKillUnderLoad(t *testing.T) {
 	pid := c.EnvoyPID()
 	load := c.StartLoad(50, 2, c.steady...)
 	count := c.StartLoad(100, 1, c.counter)
-	w := &witness{seen: map[uint64]console.Event{}}
+	w := &witness{seen: map[uint64]httpapi.Event{}}
 	ctx, cancel := context.WithCancel(t.Context())
 	var following sync.WaitGroup
 	following.Go(func() { w.follow(ctx, c.System) })

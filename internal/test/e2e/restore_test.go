@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chancery-dev/chancery/console"
+	"github.com/chancery-dev/chancery/httpapi"
 )
 
 // loseHub takes from a system that does not run what the hub has on disk, with
@@ -55,9 +55,9 @@ func (s *restored) lose(stream bool) (before Record) {
 
 // pending waits until status says that changes wait because records were lost, which an edge
 // tells of.
-func (s *story) pending(edge string) console.PendingDeletion {
+func (s *story) pending(edge string) httpapi.PendingDeletion {
 	s.TB.Helper()
-	var out console.PendingDeletion
+	var out httpapi.PendingDeletion
 	s.Eventually("what was lost is said", func() error {
 		st, err := s.Status()
 		if err != nil {

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chancery-dev/chancery/console"
+	"github.com/chancery-dev/chancery/httpapi"
 )
 
 // committed returns the Mapping changed as a GitOps controller applies it: with
@@ -75,7 +75,7 @@ func (s *story) recordedWith(text string) {
 }
 
 // rollback rolls back and returns the hold.
-func (s *story) rollback(args ...string) console.Hold {
+func (s *story) rollback(args ...string) httpapi.Hold {
 	s.TB.Helper()
 	began := time.Now()
 	s.command(append([]string{"rollback", "--yes", "--reason", "5xx spike"}, args...)...)

@@ -20,7 +20,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chancery-dev/chancery/console"
+	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/internal/loopback"
 	"github.com/chancery-dev/chancery/internal/test/testbed"
 	"github.com/chancery-dev/chancery/xds/process"
@@ -57,7 +57,7 @@ type System struct {
 	doomed atomic.Bool
 
 	mu       sync.Mutex      // guards what follows
-	client   *console.Client // nil before the first use
+	client   *httpapi.Client // nil before the first use
 	clientOf string          // the client.yaml that it is of
 }
 

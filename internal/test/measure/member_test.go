@@ -15,7 +15,7 @@ import (
 	"github.com/chancery-dev/chancery/collector"
 	"github.com/chancery-dev/chancery/collector/outbox"
 	"github.com/chancery-dev/chancery/collector/stream"
-	"github.com/chancery-dev/chancery/console"
+	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/internal/test/testbed"
 	"github.com/chancery-dev/chancery/ledger"
@@ -34,7 +34,7 @@ func sure[T any](v T, err error) T {
 // home is what the chart runs in the hub's pod: NATS, the hub and its Envoy, each a process.
 type home struct {
 	testing.TB
-	operator     *console.Client
+	operator     *httpapi.Client
 	api, natsURL string
 	nats, hub    *program
 	hubArgs      []string
@@ -51,7 +51,7 @@ func startHome(tb testing.TB) *home {
 	}
 	api, nats := fmt.Sprintf("127.0.0.1:%d", freePort(tb)), fmt.Sprintf("127.0.0.1:%d", freePort(tb))
 	h := &home{TB: tb, api: "https://" + api, natsURL: "tls://" + nats}
-	h.operator = sure(console.NewClient(pki.ClientConfig{Server: h.api, Credentials: sure(authority.Issue(pki.Operator, "ops", nil, 24*time.Hour))}))
+	h.operator = sure(httpapi.NewClient(pki.ClientConfig{Server: h.api, Credentials: sure(authority.Issue(pki.Operator, "ops", nil, 24*time.Hour))}))
 	h.nats = startProgram(tb, "nats", append(part(pki.NATS), "--listen", nats)...)
 	h.hubArgs = append(part(pki.Hub), "--nats", h.natsURL, "--stream-replicas", "1", "--authority", dir, "--api", api, "--envoy", testbed.Envoy(tb))
 	h.startHub()
@@ -117,7 +117,7 @@ func (c updates) Run(ctx context.Context, emit func(collector.Update)) error {
 func (h *home) invite(n int) (members []*member) {
 	for i := range n {
 		name := fmt.Sprintf("c%03d", i)
-		t := sure(h.operator.CreateToken(h.Context(), console.TokenCommand{Cluster: name, Seconds: 3600}))
+		t := sure(h.operator.CreateToken(h.Context(), httpapi.TokenCommand{Cluster: name, Seconds: 3600}))
 		members = append(members, &member{
 			home: h, name: ledger.ClusterName(name), dir: shortDir(h), key: ledgertest.Key(name), token: sure(pki.ParseJoinToken(t.Token)),
 		})
@@ -144,7 +144,7 @@ func (h *home) atOnce(members []*member, do func(*member) error) {
 // join asks for certificates, once.
 func (m *member) join() error {
 	request := sure(pki.Request(m.dir))
-	joined, err := sure(console.NewJoinClient(m.api, m.token.Pin, time.Now)).Join(m.Context(), console.JoinCommand{
+	joined, err := sure(httpapi.NewJoinClient(m.api, m.token.Pin, time.Now)).Join(m.Context(), httpapi.JoinCommand{
 		Cluster: string(m.name), UID: "uid-" + string(m.name), Secret: m.token.Secret[:], Key: m.key.Public().(ed25519.PublicKey), Collector: request, Edge: request,
 	})
 	if err != nil {
@@ -154,7 +154,7 @@ func (m *member) join() error {
 }
 
 func (m *member) activate() error {
-	_, err := m.operator.Cluster(m.Context(), string(m.name), console.ClusterCommand{Action: "activate"})
+	_, err := m.operator.Cluster(m.Context(), string(m.name), httpapi.ClusterCommand{Action: "activate"})
 	return err
 }
 
@@ -239,10 +239,10 @@ func (m *member) listed(n int) {
 
 // targets waits until this version of an object is in the target of the cluster's fleet, and returns
 // the fleet's status.
-func (m *member) targets(o *collector.Object) (s console.Status) {
+func (m *member) targets(o *collector.Object) (s httpapi.Status) {
 	m.Helper()
 	m.until("a target with "+o.Key.String(), func() error {
-		var got console.Object
+		var got httpapi.Object
 		err := m.operator.Get(m.Context(), fmt.Sprintf("/v1/objects/%s/%s/default/%s", m.name, o.Key.Kind, o.Key.Name), nil, &got)
 		if err != nil {
 			return err

@@ -14,7 +14,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/chancery-dev/chancery/collector"
-	"github.com/chancery-dev/chancery/console"
+	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/ledgertest"
 	"github.com/chancery-dev/chancery/ledger/natsstream"
@@ -64,7 +64,7 @@ func TestMembers(t *testing.T) {
 		return err
 	})
 	request := explain.Request{Method: "GET", Scheme: "http", Authority: "h0.c001.example.com", Port: 8080, Path: "/3/0/"}
-	if e := sure(h.operator.Explain(t.Context(), console.ExplainCommand{Fleet: string(m.name), Request: request})); len(e.Destinations) == 0 {
+	if e := sure(h.operator.Explain(t.Context(), httpapi.ExplainCommand{Fleet: string(m.name), Request: request})); len(e.Destinations) == 0 {
 		t.Errorf("its routes are gone: %+v", e)
 	}
 	empty()
@@ -114,7 +114,7 @@ func TestMembers(t *testing.T) {
 	m = members[5]
 	conn := m.connect()
 	h.until("it is connected", conn.Flush)
-	sure(h.operator.Cluster(t.Context(), string(m.name), console.ClusterCommand{Action: "leave"}))
+	sure(h.operator.Cluster(t.Context(), string(m.name), httpapi.ClusterCommand{Action: "leave"}))
 	h.until("it is refused", func() error {
 		conn, err := nats.Connect(h.natsURL, nats.Secure(conn.Opts.TLSConfig))
 		if conn.Close(); errors.Is(err, nats.ErrAuthorization) {

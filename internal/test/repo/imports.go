@@ -65,8 +65,8 @@ var may = map[string][]string{
 	"xds/validate": {"xds", "xds/cache", "xds/process", "ledger", "projector", "projector/ir", "projector/envoy"},
 	"xds/gossip":   {"federation/breakglass", "internal/pki", "ledger", "projector", "xds"},
 
-	"console":      {"federation/rollout", "collector", "internal/spell", "ledger", "ledger/backup", "ledger/boltstore", "ledger/replica", "projector", "projector/envoy", "projector/compile", "projector/explain", "projector/plan", "projector/snapshots", "federation", "federation/command", "federation/hub", "federation/install", "federation/history", "internal/pki", "internal/standalone", "xds", "api/..."},
-	"console/show": {"console", "internal/standalone", "federation", "federation/command", "federation/history", "projector", "projector/explain", "projector/plan"},
+	"httpapi":      {"federation/rollout", "collector", "internal/spell", "ledger", "ledger/backup", "ledger/boltstore", "ledger/replica", "projector", "projector/envoy", "projector/compile", "projector/explain", "projector/plan", "projector/snapshots", "federation", "federation/command", "federation/hub", "federation/install", "federation/history", "internal/pki", "internal/standalone", "xds", "api/..."},
+	"httpapi/show": {"httpapi", "internal/standalone", "federation", "federation/command", "federation/history", "projector", "projector/explain", "projector/plan"},
 
 	"chaos":     {"..."},
 	"chaos/...": {"..."},
@@ -74,11 +74,11 @@ var may = map[string][]string{
 	"cmd/chancery": {"internal/cli"},
 	"internal/cli": {"..."},
 	"internal/node": {
-		"collector/...", "console", "federation/...", "ledger/...", "projector", "projector/envoy", "projector/snapshots", "xds/...",
+		"collector/...", "httpapi", "federation/...", "ledger/...", "projector", "projector/envoy", "projector/snapshots", "xds/...",
 		"internal/datadir", "internal/disk", "internal/kube", "internal/pki/...",
 	},
 	"internal/datadir": {
-		"console", "federation/history/...", "federation/hub", "ledger", "ledger/backup", "ledger/boltstore", "ledger/replica",
+		"httpapi", "federation/history/...", "federation/hub", "ledger", "ledger/backup", "ledger/boltstore", "ledger/replica",
 		"projector", "projector/snapshots", "internal/disk", "internal/pki",
 	},
 

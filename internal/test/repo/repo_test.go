@@ -61,7 +61,7 @@ func TestPlanted(t *testing.T) {
 		{"a rig imports a rig", "imports", "internal/test/e2e/x.go", "package e2e\nimport _ " + ours + `internal/test/testbed"`, ""},
 		{"no Go at all", "imports", "ledger/x.go", "packet ledger", "expected 'package'"},
 
-		{"a kind in a comparison", "kinds", "console/x.go", "package console\nvar x = k == \"Host\"", `console/x.go:2: console may not name "Host";`},
+		{"a kind in a comparison", "kinds", "httpapi/x.go", "package httpapi\nvar x = k == \"Host\"", `httpapi/x.go:2: httpapi may not name "Host";`},
 		{"a group", "kinds", "projector/x.go", "package projector\nconst x = \"getambassador.io/config\"", "may not name"},
 		{"a reader", "kinds", "federation/hub/x.go", "package hub\nimport _ " + ours + `projector/ingress"`, "may not name projector/ingress;"},
 		{"a kind in a name", "kinds", "projector/compile/incr/x.go", "package incr\nvar mappingsOf int", "may not name mappingsOf;"},

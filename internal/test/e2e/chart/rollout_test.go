@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chancery-dev/chancery/console"
+	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/internal/test/e2e/load"
 	"github.com/chancery-dev/chancery/internal/test/testbed"
 )
@@ -77,7 +77,7 @@ spec: {port: 7946, protocol: HTTP, securityModel: XFP, statsPrefix: round%d, hos
 
 	if soak { // the page has the counts of three edges
 		s.run(s.helm, "upgrade", "chancery", "charts/chancery", "--namespace", "chancery", "--reuse-values", "--set", "edge.replicas=3")
-		r.await("three edges are left", func(s console.Status) bool { return s.InSync && s.Served == 3 })
+		r.await("three edges are left", func(s httpapi.Status) bool { return s.InSync && s.Served == 3 })
 	}
 	r.setRings("canary", "{name: canary, share: 1, approval: true}", gates)
 	requests := s.send(trust, 20)
@@ -100,8 +100,8 @@ kind: Fleet
 metadata: {name: local, namespace: chancery}
 spec: {rollout: {rings: [%s], onNoData: wait, %s}}
 `, rings, gates))
-	r.await("the new rings apply", func(s console.Status) bool {
-		return slices.ContainsFunc(s.Edges, func(e console.Edge) bool { return e.Ring == first })
+	r.await("the new rings apply", func(s httpapi.Status) bool {
+		return slices.ContainsFunc(s.Edges, func(e httpapi.Edge) bool { return e.Ring == first })
 	})
 }
 
@@ -110,7 +110,7 @@ func (r *ringed) steer() {
 	command := func(args ...string) { r.chancery(append(args, "--reason", "test")...) }
 	waiting := func() {
 		r.route("web")
-		r.await("a rollout waits", func(s console.Status) bool {
+		r.await("a rollout waits", func(s httpapi.Status) bool {
 			return s.Rollout != nil && strings.Contains(s.Rollout.Message, "approval")
 		})
 	}
@@ -176,9 +176,9 @@ func (r *ringed) read(into any, args ...string) {
 	}
 }
 
-func (r *ringed) await(what string, holds func(console.Status) bool) (s console.Status) {
+func (r *ringed) await(what string, holds func(httpapi.Status) bool) (s httpapi.Status) {
 	until(r, what, func() error {
-		s = console.Status{}
+		s = httpapi.Status{}
 		if r.read(&s, "status"); !holds(s) {
 			return fmt.Errorf("%s %q", s.Sentence, s.Notes)
 		}
@@ -187,7 +187,7 @@ func (r *ringed) await(what string, holds func(console.Status) bool) (s console.
 	return s
 }
 
-func (r *ringed) newest() (newest console.Rollout) {
+func (r *ringed) newest() (newest httpapi.Rollout) {
 	r.read(&newest, "rollout", "show")
 	return newest
 }
@@ -212,7 +212,7 @@ func (r *ringed) rollOut(want string, change func()) {
 
 // raiseErrors makes a bad change, checks that it harms the first ring only, and returns for how long.
 func (r *ringed) raiseErrors(loads []*load.Load) (lasted time.Duration) {
-	settled := func(s console.Status) bool { return s.InSync && s.Served == len(r.pods) }
+	settled := func(s httpapi.Status) bool { return s.InSync && s.Served == len(r.pods) }
 	status := r.await("all edges are back", settled)
 	begin := time.Now()
 	r.rollOut("serverErrors", func() { r.route("wbe.invalid") })
@@ -252,7 +252,7 @@ func (r *ringed) divide(atLeast time.Duration) {
 			r.awaitMetric(p, "chancery_gossip_members", len(half))
 		}
 	}
-	r.await("the edges are missed", func(s console.Status) bool { return !s.InSync && s.Missing == len(far) })
+	r.await("the edges are missed", func(s httpapi.Status) bool { return !s.InSync && s.Missing == len(far) })
 	r.rollOut("completed", func() {
 		r.Apply(r, `apiVersion: getambassador.io/v3alpha1
 kind: Mapping
@@ -278,7 +278,7 @@ spec: {hostname: "*", prefix: /divided/, service: example.com, host_redirect: tr
 	for _, p := range r.pods {
 		r.awaitMetric(p, "chancery_gossip_members", len(r.pods))
 	}
-	r.await("peers relay the status", func(s console.Status) bool { return s.InSync && s.Served == len(r.pods) })
+	r.await("peers relay the status", func(s httpapi.Status) bool { return s.InSync && s.Served == len(r.pods) })
 	for _, heal := range toHub {
 		heal()
 	}
@@ -293,7 +293,7 @@ metadata: {name: broken, namespace: default}
 spec: {hostname: "*", prefix: /broken/, service: broken.invalid}
 `)
 	})
-	status := r.await("all edges have the route", func(s console.Status) bool { return s.InSync })
+	status := r.await("all edges have the route", func(s httpapi.Status) bool { return s.InSync })
 	first := ringed{r.gateway, slices.DeleteFunc(slices.Clone(r.pods), func(p testbed.Pod) bool { return !inFirstRing(status, p) })}
 	for _, l := range first.sendToEach("/broken/", 50) {
 		defer l.Halt()
@@ -301,6 +301,6 @@ spec: {hostname: "*", prefix: /broken/, service: broken.invalid}
 	r.rollOut("completed", func() { r.route("web") })
 }
 
-func inFirstRing(s console.Status, p testbed.Pod) bool {
-	return slices.ContainsFunc(s.Edges, func(e console.Edge) bool { return e.Ring == "first" && strings.HasSuffix(e.Name, p.Name) })
+func inFirstRing(s httpapi.Status, p testbed.Pod) bool {
+	return slices.ContainsFunc(s.Edges, func(e httpapi.Edge) bool { return e.Ring == "first" && strings.HasSuffix(e.Name, p.Name) })
 }

@@ -14,7 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
-	"github.com/chancery-dev/chancery/console"
+	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/internal/test/e2e/load"
 	"github.com/chancery-dev/chancery/internal/test/testbed"
 )
@@ -453,7 +453,7 @@ func cutOff(w *world) {
 	w.change(m, "v2")
 	w.eventually("status tells of the cluster and its Envoy", func() error {
 		s, err := w.status(0)
-		silent := func(c console.Cluster) bool { return c.Cluster == m.name && !c.Silent.IsZero() }
+		silent := func(c httpapi.Cluster) bool { return c.Cluster == m.name && !c.Silent.IsZero() }
 		if err == nil && (s.InSync || s.Missing == 0 || !slices.ContainsFunc(s.Clusters, silent)) {
 			err = fmt.Errorf("%s %+v", s.Sentence, s.Clusters)
 		}

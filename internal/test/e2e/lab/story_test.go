@@ -12,7 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"sigs.k8s.io/yaml"
 
-	"github.com/chancery-dev/chancery/console"
+	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/internal/test/e2e/load"
 )
 
@@ -50,9 +50,9 @@ func (w *world) operator(args ...string) string {
 }
 
 // holds returns the holds in force.
-func (w *world) holds() []console.Hold {
+func (w *world) holds() []httpapi.Hold {
 	w.Helper()
-	var l console.List[console.Hold]
+	var l httpapi.List[httpapi.Hold]
 	must(w, json.Unmarshal([]byte(w.operator("hold", "ls", "-o", "json")), &l))
 	return l.Items
 }

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chancery-dev/chancery/console"
+	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/internal/test/e2e/load"
 	"github.com/chancery-dev/chancery/internal/test/testbed"
 )
@@ -253,8 +253,8 @@ func (w *world) gone(m *member, r load.Route) time.Duration {
 }
 
 // status asks a replica how the install is.
-func (w *world) status(replica int) (console.Status, error) {
-	var out console.Status
+func (w *world) status(replica int) (httpapi.Status, error) {
+	var out httpapi.Status
 	text, err := command(w.program, "status", "-o", "json", "--timeout", "5s",
 		"--client", w.path("operator-lab", "client.yaml"), "--server", "https://"+replicas[replica].address+":7443")
 	if err == nil {

@@ -14,8 +14,8 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/yaml"
 
-	"github.com/chancery-dev/chancery/console"
-	"github.com/chancery-dev/chancery/console/show"
+	"github.com/chancery-dev/chancery/httpapi"
+	"github.com/chancery-dev/chancery/httpapi/show"
 	"github.com/chancery-dev/chancery/internal/test/testbed"
 )
 
@@ -145,7 +145,7 @@ func TestDryRun(t *testing.T) {
 
 // addGitOps adds the values of the manifests for Argo CD and Flux.
 func (s *shell) addGitOps(cases map[string][]string) {
-	var token console.NewToken
+	var token httpapi.NewToken
 	token.Cluster, token.Server, token.Token = "007", "https://hub.example.com:7443", "chy_a"
 	text := bytes.NewBufferString(s.read("docs/gitops.md"))
 	must(0, show.NewToken(text, token, show.Options{}))

@@ -1,0 +1,235 @@
+package httpapi
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/command"
+	"github.com/chancery-dev/chancery/federation/hub"
+	"github.com/chancery-dev/chancery/federation/install"
+	"github.com/chancery-dev/chancery/internal/pki"
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/plan"
+)
+
+// ClusterCommand changes the standing of a cluster.
+type ClusterCommand struct {
+	Action string `json:"action" enum:"approve,activate,drain,leave"`
+	// Objects says what becomes of the objects of a cluster that leaves.
+	Objects string `json:"objects,omitempty" enum:"keep,drain,remove"`
+	Seconds int    `json:"seconds,omitempty" minimum:"0" maximum:"2592000" doc:"how long a drained cluster's objects are still served"`
+	Reason  string `json:"reason,omitempty" maxLength:"1000"`
+}
+
+// TokenCommand lets a cluster join.
+type TokenCommand struct {
+	Cluster string `json:"cluster" maxLength:"63"`
+	Seconds int    `json:"seconds" minimum:"60" maximum:"604800" doc:"how long the token is valid"`
+	Approve bool   `json:"approve,omitempty" doc:"the cluster needs approval after it joins"`
+	Reason  string `json:"reason,omitempty" maxLength:"1000"`
+}
+
+// NewToken is a token with its secret, which is not shown again.
+type NewToken struct {
+	ID      string    `json:"id"`
+	Cluster string    `json:"cluster"`
+	Until   time.Time `json:"until"`
+	Token   string    `json:"token"`
+	Server  string    `json:"server,omitempty" doc:"URL of the hub for the cluster"`
+	NATS    string    `json:"nats,omitempty" doc:"NATS URLs, separated by commas; defaults to port 4222 of the hub"`
+}
+
+// Token is a token without its secret.
+type Token struct {
+	ID      string    `json:"id"`
+	Cluster string    `json:"cluster"`
+	At      time.Time `json:"at"`
+	By      string    `json:"by"`
+	Until   time.Time `json:"until"`
+	Used    time.Time `json:"used,omitzero"`
+	Approve bool      `json:"approve,omitempty"`
+}
+
+func (s *server) registerClusters(api huma.API) {
+	huma.Register(api, commandOperation(rightOperate, "cluster", "/v1/clusters/{cluster}", "Approve, activate or drain a cluster, or end its membership"),
+		func(ctx context.Context, p *struct {
+			Cluster string `path:"cluster" maxLength:"63"`
+			Body    ClusterCommand
+		},
+		) (*body[command.Answer], error) {
+			return s.do(ctx, "", command.Request{Reason: p.Body.Reason, Cluster: &command.ClusterRequest{
+				Cluster: ledger.ClusterName(p.Cluster), Action: command.ClusterAction(p.Body.Action), Objects: command.Objects(p.Body.Objects), For: time.Duration(p.Body.Seconds) * time.Second,
+			}})
+		})
+	huma.Register(api, operation(rightView, "plan-cluster", http.MethodGet, "/v1/clusters/{cluster}/plan", "The effect of activating a cluster that is not served, or of draining one that is"),
+		func(ctx context.Context, p *struct {
+			Cluster string `path:"cluster" maxLength:"63"`
+		},
+		) (*body[FilePlan], error) {
+			return s.planCluster(ctx, ledger.ClusterName(p.Cluster))
+		})
+	huma.Register(api, readOperation("tokens", "/v1/tokens", "Tokens for clusters that join"),
+		func(ctx context.Context, _ *FleetParam) (*body[List[Token]], error) {
+			var out body[List[Token]]
+			err := s.inspectInstall(ctx, func(in hub.Inside) { out.Body = listOf(in, tokensOf(in)) })
+			return &out, err
+		})
+	huma.Register(api, commandOperation(rightOperate, "create-token", "/v1/tokens", "Let a cluster join"),
+		func(ctx context.Context, p *struct{ Body TokenCommand }) (*body[NewToken], error) {
+			return s.createToken(ctx, p.Body)
+		})
+	huma.Register(api, commandOperation(rightOperate, "revoke-token", "/v1/tokens/{id}/revoke", "Revoke a token"),
+		func(ctx context.Context, p *struct {
+			ID   string `path:"id" maxLength:"63"`
+			Body struct {
+				Reason string `json:"reason,omitempty" maxLength:"1000"`
+			}
+		},
+		) (*body[command.Answer], error) {
+			var token federation.Token
+			if err := s.inspectInstall(ctx, func(in hub.Inside) { token = in.State.Tokens[p.ID].Token }); err != nil {
+				return nil, err
+			}
+			if token.Hash.IsZero() {
+				return nil, huma.Error404NotFound("there is no token " + p.ID + "; see chancery token ls")
+			}
+			token.Revoked = true
+			return s.do(ctx, "", command.Request{Reason: p.Body.Reason, Token: &token})
+		})
+}
+
+func tokensOf(in hub.Inside) []Token {
+	out := []Token{}
+	for _, id := range slices.Sorted(maps.Keys(in.State.Tokens)) {
+		t := in.State.Tokens[id]
+		out = append(out, Token{ID: id, Cluster: string(t.Cluster), At: t.At, By: t.By.Name, Until: t.Until, Used: t.Used, Approve: t.Approve})
+	}
+	slices.SortStableFunc(out, func(a, b Token) int { return b.At.Compare(a.At) })
+	return out
+}
+
+func (s *server) createToken(ctx context.Context, p TokenCommand) (*body[NewToken], error) {
+	name := ledger.ClusterName(p.Cluster)
+	if err := name.Validate(); err != nil {
+		return nil, huma.Error422UnprocessableEntity(err.Error())
+	}
+	if s.Authority == nil {
+		return nil, huma.Error409Conflict("this hub cannot issue certificates; start it with --authority DIR, the directory that chancery pki init created")
+	}
+	pin, err := pki.PinOf(s.Authority.CA())
+	if err != nil {
+		return nil, err
+	}
+	secret := pki.NewJoinToken(pin)
+	token := federation.Token{
+		Cluster: name, Hash: ledger.DigestOf(secret.Secret[:]), Until: s.Now().Add(time.Duration(p.Seconds) * time.Second).UTC().Truncate(time.Second), Approve: p.Approve,
+	}
+	if _, err := s.do(ctx, "", command.Request{Reason: p.Reason, Token: &token}); err != nil {
+		return nil, err
+	}
+	return &body[NewToken]{NewToken{ID: token.ID(), Cluster: p.Cluster, Until: token.Until, Token: secret.Text(), Server: s.URL, NATS: s.NATS}}, nil
+}
+
+// planCluster compiles the install with, or without, the objects of a cluster.
+func (s *server) planCluster(ctx context.Context, name ledger.ClusterName) (*body[FilePlan], error) {
+	var (
+		known     []ledger.ClusterName
+		settings  = projector.DefaultSettings()
+		compiler  install.Reports
+		changes   []projector.Change
+		standings func() map[projector.Claim]projector.Standing
+	)
+	out := FilePlan{Cluster: string(name), Against: "live"}
+	if err := s.inspectLive(ctx, func(in hub.Inside) {
+		if known = slices.Sorted(maps.Keys(in.State.Clusters)); in.State.Settings != nil {
+			settings = in.State.Settings.Compile.For(in.State.FleetOf(name))
+		}
+		in, _ = in.Of(in.State.FleetOf(name))
+		out.Fleet, out.Activates, compiler = string(in.Fleet.Name), in.Objects.Shadow(name), in.Compiler
+		changes, standings = in.Fold.Turn(name)
+	}); err != nil {
+		return nil, err
+	}
+	if _, err := clusterOf(string(name), known); err != nil {
+		return nil, err
+	}
+	base := compiler.Inputs() // it may wait for a compile, which does not hold up the hub
+	base.Settings = settings
+	var err error
+	if out.Plan, err = plan.OfRecorded(base, changes, standings()); err != nil {
+		return nil, huma.Error500InternalServerError(err.Error() + "; run chancery verify")
+	}
+	next := "drained"
+	if out.Activates {
+		next = "activated"
+	}
+	out.Notes = []string{fmt.Sprintf("this is what changes when %s is %s", name, next)}
+	return &body[FilePlan]{out}, nil
+}
+
+// predicted returns what would become of the objects of a cluster in shadow mode if it were activated, by their keys.
+// It returns nothing for other clusters, and for past moments.
+func (s *server) predicted(ctx context.Context, cluster string) (map[string]plan.Effect, error) {
+	shadow := false
+	if cluster == "" || momentOf(ctx) != nil {
+		return nil, nil
+	}
+	if err := s.inspectInstall(ctx, func(in hub.Inside) { shadow = in.State.Clusters[ledger.ClusterName(cluster)].Shadow }); err != nil || !shadow {
+		return nil, err
+	}
+	p, err := s.planCluster(ctx, ledger.ClusterName(cluster))
+	if err != nil {
+		return nil, err
+	}
+	out := map[string]plan.Effect{}
+	for _, e := range p.Body.Objects {
+		if e.What == plan.New {
+			out[e.Key] = e
+		}
+	}
+	return out, nil
+}
+
+func remarksOf(e plan.Effect) []Finding {
+	out := make([]Finding, len(e.Findings))
+	for i, f := range e.Findings {
+		out[i] = Finding{
+			Code: string(f.Code), Severity: string(f.Severity), Path: f.Path, Message: f.Message, Object: e.Key, Other: f.Other, Title: f.Title, Remedy: f.Remedy,
+		}
+	}
+	return out
+}
+
+// PlanCluster returns what changes if a cluster that is not served is activated, or one that is served is drained.
+func (c *Client) PlanCluster(ctx context.Context, cluster string) (out FilePlan, err error) {
+	return out, c.Get(ctx, "/v1/clusters/"+url.PathEscape(cluster)+"/plan", nil, &out)
+}
+
+// Cluster changes the standing of a cluster.
+func (c *Client) Cluster(ctx context.Context, cluster string, p ClusterCommand) (out command.Answer, err error) {
+	return out, c.Post(ctx, "/v1/clusters/"+url.PathEscape(cluster), p, &out)
+}
+
+// CreateToken lets a cluster join.
+func (c *Client) CreateToken(ctx context.Context, p TokenCommand) (out NewToken, err error) {
+	err = c.Post(ctx, "/v1/tokens", p, &out)
+	if out.Server == "" {
+		out.Server = strings.TrimSuffix(c.base, "/")
+	}
+	return out, err
+}
+
+// RevokeToken revokes a token.
+func (c *Client) RevokeToken(ctx context.Context, id, reason string) (out command.Answer, err error) {
+	return out, c.Post(ctx, "/v1/tokens/"+url.PathEscape(id)+"/revoke", map[string]string{"reason": reason}, &out)
+}

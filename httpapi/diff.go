@@ -1,0 +1,302 @@
+package httpapi
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/history"
+	"github.com/chancery-dev/chancery/federation/hub"
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/explain"
+)
+
+// Diff has the differences between two revisions, grouped by the objects that cause them.
+type Diff struct {
+	Fleet           string `json:"fleet"`
+	From            uint64 `json:"from"`
+	FromFingerprint string `json:"fromFingerprint"`
+	To              uint64 `json:"to"`
+	ToFingerprint   string `json:"toFingerprint"`
+	// Same means that both have the same configuration, byte for byte.
+	Same bool `json:"same"`
+	// Compared is false if one of the snapshots is no longer stored. Objects then lists the objects
+	// that changed, without the effects on the configuration.
+	Compared bool         `json:"compared"`
+	Objects  []ObjectDiff `json:"objects"`
+	// Holds lists the decisions in between about holds without named objects: pins and freezes.
+	Holds []Event  `json:"holds,omitempty"`
+	Notes []string `json:"notes,omitempty"`
+}
+
+// ObjectDiff describes how an object changed between two revisions, and the effects of that.
+type ObjectDiff struct {
+	// Object is the object's key, or "" for parts that do not come from a single object.
+	Object string `json:"object"`
+	// What says what happened to the object itself: put, deleted, or "" if it did not change.
+	What        string    `json:"what,omitempty"`
+	Position    uint64    `json:"position,omitempty"`
+	At          time.Time `json:"at,omitzero"`
+	By          string    `json:"by,omitempty"`
+	BySource    string    `json:"bySource,omitempty"`
+	GitRevision string    `json:"gitRevision,omitempty" doc:"Git revision that the object names"`
+	Skipped     int64     `json:"skipped,omitempty" doc:"versions in between that were not recorded"`
+	// Hold is the newest decision in between about a hold on the object, or about its deletion.
+	Hold *Event `json:"hold,omitempty"`
+	// Parts lists the differing parts of the configuration that come from the object. Its change may
+	// also be the cause of the parts of others.
+	Parts []explain.Difference `json:"parts,omitempty"`
+	More  int                  `json:"more,omitempty" doc:"number of parts that are not listed"`
+}
+
+func (s *server) registerDiff(api huma.API) {
+	op := operation(rightView, "diff", http.MethodGet, "/v1/diff", "How two revisions differ")
+	op.Errors = append(op.Errors, http.StatusNotFound)
+	huma.Register(api, op, func(ctx context.Context, p *struct {
+		FleetParam
+		From uint64 `query:"from" minimum:"1" required:"true" doc:"revision"`
+		To   uint64 `query:"to" minimum:"1" required:"true" doc:"revision"`
+	},
+	) (*body[Diff], error) {
+		return s.compare(ctx, p.Fleet, p.From, p.To)
+	})
+}
+
+func (s *server) compare(ctx context.Context, fleet string, from, to uint64) (*body[Diff], error) {
+	var a, b federation.RevisionState
+	missing := uint64(0)
+	err := s.inspect(ctx, fleet, func(in hub.Inside) {
+		for _, one := range []struct {
+			n   uint64
+			out *federation.RevisionState
+		}{{from, &a}, {to, &b}} {
+			if r := in.Fleet.Revision(one.n); r != nil {
+				*one.out = *r
+			} else {
+				missing = one.n
+			}
+		}
+	})
+	switch {
+	case err != nil:
+		return nil, err
+	case missing > 0:
+		return nil, huma.Error404NotFound(fmt.Sprintf("there is no revision r%d; see chancery get revisions", missing))
+	}
+	d := Diff{
+		Fleet: string(b.Fleet), From: from, FromFingerprint: a.Fingerprint.String(), To: to, ToFingerprint: b.Fingerprint.String(),
+		Same: a.Fingerprint == b.Fingerprint, Objects: []ObjectDiff{},
+	}
+	changes, err := s.changesBetween(ctx, &d, a.Position, b.Position)
+	if err != nil {
+		return nil, s.ledgerProblem(ctx, err)
+	}
+	d.Objects = append(d.Objects, changes...)
+	if err := s.holdsBetween(ctx, &d, a.Position, b.Position); err != nil {
+		return nil, s.ledgerProblem(ctx, err)
+	}
+	parts, err := s.revisionParts(ctx, fleet, &d, a, b)
+	if err != nil {
+		return nil, err
+	}
+	for _, o := range parts {
+		x := d.object(o.Object)
+		x.Parts, x.More = o.Parts, o.More
+	}
+	if from > to && len(changes) > 0 {
+		d.Notes = append(d.Notes, "comparing a newer revision with an older one: objects are shown as they changed from the older to the newer")
+	}
+	slices.SortStableFunc(d.Objects, func(x, y ObjectDiff) int { return strings.Compare(x.Object, y.Object) })
+	return &body[Diff]{d}, nil
+}
+
+// maxDiffEvents bounds how many events a comparison looks at.
+const maxDiffEvents = 50_000
+
+// changesBetween returns the newest change of each object between two prefixes
+// of the ledger, in whichever order they come.
+func (s *server) changesBetween(ctx context.Context, d *Diff, a, b ledger.Position) ([]ObjectDiff, error) {
+	from, to := min(a, b)+1, max(a, b)
+	if to >= from && to-from >= maxDiffEvents {
+		d.Notes = append(d.Notes, fmt.Sprintf("only the newest %d events in between were examined", maxDiffEvents))
+		from = to - maxDiffEvents + 1
+	}
+	newest := map[ledger.ObjectKey]ObjectDiff{}
+	for from <= to {
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
+		end := min(from+historyChunk-1, to)
+		entries, err := s.read(from, end)
+		if err != nil {
+			return nil, err
+		}
+		if err := s.look(ctx, selector{}, func(x *history.Index) error {
+			for _, entry := range entries {
+				e, err := entry.Header()
+				if err != nil {
+					return fmt.Errorf("event %d: %w", entry.Position, err)
+				}
+				for _, e := range withDeletions(x, entry.Position, e) {
+					what := "put"
+					switch e.Type {
+					case ledger.ObjectPut, ledger.ObjectTooLarge:
+					case ledger.ObjectDelete:
+						what = "deleted"
+					default:
+						continue
+					}
+					newest[e.Object] = ObjectDiff{
+						Object: e.Object.String(), What: what, Position: uint64(entry.Position), At: e.Time,
+						By: e.Actor.Name, BySource: e.Actor.Source, GitRevision: history.GitRevision(e.Data),
+						Skipped: newest[e.Object].Skipped + e.Skipped,
+					}
+				}
+			}
+			return nil
+		}); err != nil {
+			return nil, err
+		}
+		from = end + 1
+	}
+	return slices.SortedFunc(maps.Values(newest), func(a, b ObjectDiff) int { return strings.Compare(a.Object, b.Object) }), nil
+}
+
+// object returns the part about an object, which is made where there is none. It is
+// valid until the next is made.
+func (d *Diff) object(key string) *ObjectDiff {
+	i := slices.IndexFunc(d.Objects, func(x ObjectDiff) bool { return x.Object == key })
+	if i < 0 {
+		i = len(d.Objects)
+		d.Objects = append(d.Objects, ObjectDiff{Object: key})
+	}
+	return &d.Objects[i]
+}
+
+// keys returns the keys of the objects that are listed so far.
+func (d *Diff) keys() []ledger.ObjectKey {
+	var keys []ledger.ObjectKey
+	for _, o := range d.Objects {
+		if k, err := ledger.ParseObjectKey(o.Object); err == nil {
+			keys = append(keys, k)
+		}
+	}
+	return keys
+}
+
+// holdsBetween adds what was decided about holds and deletions between two prefixes of the ledger,
+// in whichever order they come.
+func (s *server) holdsBetween(ctx context.Context, d *Diff, a, b ledger.Position) error {
+	return s.Index.Look(ctx, func(x *history.Index) error {
+		for _, pos := range x.Decisions(min(a, b)+1, max(a, b)) {
+			e, err := ledger.EventAt(s.Ledger, pos)
+			if err != nil {
+				return err
+			}
+			view, about := eventOf(pos, e), x.About(pos, e)
+			if view.Type == projector.DeletionApprovalDecision && len(about) > 0 {
+				view.Summary = "its deletion"
+			}
+			for _, k := range about {
+				d.object(k.String()).Hold = &view
+			}
+			if len(about) == 0 {
+				d.Holds = append(d.Holds, view)
+			}
+		}
+		return nil
+	})
+}
+
+// parts compares the snapshots, where both are kept.
+func (s *server) parts(ctx context.Context, fleet string, d *Diff, from, to projector.Fingerprint) ([]explain.ObjectDifference, error) {
+	if d.Same {
+		d.Compared = true
+		return nil, nil
+	}
+	var snapshots [2]*projector.Snapshot
+	for i, fp := range []projector.Fingerprint{from, to} {
+		var err error
+		if snapshots[i], err = s.Snapshots.Get(fp); err != nil {
+			d.Notes = append(d.Notes, fmt.Sprintf("the configurations cannot be compared: snapshot %s: %v", fp.Short(), err))
+			return nil, nil
+		}
+	}
+	return s.compareSnapshots(ctx, fleet, d, snapshots)
+}
+
+// revisionParts compares two revisions, compiled again where they are not kept.
+func (s *server) revisionParts(ctx context.Context, fleet string, d *Diff, from, to federation.RevisionState) ([]explain.ObjectDifference, error) {
+	if d.Same {
+		d.Compared = true
+		return nil, nil
+	}
+	var snapshots [2]*projector.Snapshot
+	for i, r := range []federation.RevisionState{from, to} {
+		var err error
+		if snapshots[i], err = s.snapshot(ctx, r); err != nil {
+			d.Notes = append(d.Notes, fmt.Sprintf("the configurations cannot be compared: %v", err))
+			return nil, nil
+		}
+	}
+	return s.compareSnapshots(ctx, fleet, d, snapshots, to, from)
+}
+
+// compareSnapshots compares two snapshots; d lists the objects that changed. What is not
+// compiled now comes from the objects that a revision was made of.
+func (s *server) compareSnapshots(ctx context.Context, fleet string, d *Diff, snapshots [2]*projector.Snapshot, revisions ...federation.RevisionState) ([]explain.ObjectDifference, error) {
+	var failed error
+	var then []*moment // of the revisions, once they are needed
+	edited := d.keys()
+	parts, err := explain.Compare(snapshots[0], snapshots[1], func(t projector.ResourceType, name string) (out []ledger.ObjectKey) {
+		if failed == nil {
+			out, failed = s.sourcesOf(ctx, fleet, t, name)
+		}
+		// A listener may differ because of an object that has been deleted, or that is now part of another.
+		unexplained := t == projector.Listeners && !slices.ContainsFunc(out, func(k ledger.ObjectKey) bool { return slices.Contains(edited, k) })
+		if len(out) > 0 && !unexplained || failed != nil {
+			return out
+		}
+		for ; len(revisions) > 0; revisions = revisions[1:] {
+			m, err := s.open(ctx, revisions[0].Fleet, history.Point{Position: revisions[0].Event, Revision: revisions[0].Revision})
+			if err != nil {
+				d.Notes = append(d.Notes, fmt.Sprintf("the inputs of r%d are not known: %v", revisions[0].Revision, err))
+				continue
+			}
+			then = append(then, m)
+		}
+		for _, m := range then {
+			failed = m.inspect("", func(in hub.Inside) { out = slices.Concat(out, in.Compiler.Sources(t, name)) })
+			if failed != nil {
+				break
+			}
+		}
+		return out
+	}, edited...)
+	switch {
+	case failed != nil:
+		return nil, failed
+	case err != nil:
+		return nil, huma.Error500InternalServerError(fmt.Sprintf("%v; run chancery verify", err))
+	}
+	d.Compared = true
+	return parts, nil
+}
+
+// Diff returns the differences between two revisions.
+func (c *Client) Diff(ctx context.Context, fleet string, from, to uint64) (Diff, error) {
+	q := values("fleet", fleet)
+	q.Set("from", strconv.FormatUint(from, 10))
+	q.Set("to", strconv.FormatUint(to, 10))
+	var out Diff
+	return out, c.Get(ctx, "/v1/diff", q, &out)
+}

@@ -1,0 +1,138 @@
+package httpapi
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/hub"
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/explain"
+)
+
+// ExplainCommand asks what happens to a request. It changes nothing.
+type ExplainCommand struct {
+	Fleet   string          `json:"fleet,omitempty" maxLength:"63"`
+	Request explain.Request `json:"request"`
+	At      string          `json:"at,omitempty" maxLength:"100" doc:"explain the target as of this time (RFC 3339), rN, position:N or label"`
+	Limit   int             `json:"limit,omitempty" minimum:"0" maximum:"1000" doc:"maximum number of routes to list; defaults to 50"`
+	All     bool            `json:"all,omitempty" doc:"also list routes whose path does not match"`
+}
+
+func (s *server) registerExplain(api huma.API) {
+	op := operation(rightView, "explain", http.MethodPost, "/v1/explain", "How a request is handled, and why")
+	op.Errors = append(op.Errors, http.StatusNotFound)
+	huma.Register(api, op, func(ctx context.Context, p *struct{ Body ExplainCommand }) (*body[explain.Explanation], error) {
+		return s.explain(ctx, p.Body)
+	})
+}
+
+func (s *server) explain(ctx context.Context, p ExplainCommand) (*body[explain.Explanation], error) {
+	if err := p.Request.Validate(); err != nil {
+		return nil, huma.Error422UnprocessableEntity(err.Error())
+	}
+	var target *federation.RevisionState
+	var notes []string
+	newer := false
+	if p.At != "" {
+		m, err := s.servedAt(ctx, p.Fleet, p.At)
+		if err != nil {
+			return nil, err
+		}
+		target = m.Newest
+		ctx = context.WithValue(ctx, momentKey{}, m)
+	} else if err := s.inspect(ctx, p.Fleet, func(in hub.Inside) {
+		if r := in.Fleet.Revision(in.Fleet.Target.Revision); in.Fleet.TargetPosition > 0 && r != nil {
+			one := *r
+			target = &one
+		}
+		newest := in.Fleet.Newest()
+		newer = newest != nil && newest.Fingerprint != in.Fleet.Target.Fingerprint
+	}); err != nil {
+		return nil, err
+	} else if asOf, by, err := s.pinned(ctx, p.Fleet); by != nil {
+		ctx, newer = asOf, err != nil
+		notes = append(notes, fmt.Sprintf("the fleet is pinned to r%d by %s", target.Revision, heldBy(*by)))
+	} else if err != nil {
+		return nil, err
+	}
+	if target == nil {
+		return nil, huma.Error404NotFound("the fleet serves nothing yet; see chancery status")
+	}
+	snapshot, err := s.snapshot(ctx, *target)
+	if err != nil {
+		return nil, huma.Error404NotFound(err.Error())
+	}
+	// The hub is asked for what it is needed for, and not held up meanwhile.
+	var failed error
+	sources := func(t projector.ResourceType, name string) (out []ledger.ObjectKey) {
+		if failed == nil {
+			out, failed = s.sourcesOf(ctx, p.Fleet, t, name)
+		}
+		return out
+	}
+	e, err := explain.Explain(explain.Question{Request: p.Request, Snapshot: snapshot, Sources: sources, Limit: p.Limit, All: p.All})
+	switch {
+	case failed != nil:
+		return nil, failed
+	case err != nil:
+		return nil, huma.Error500InternalServerError(fmt.Sprintf("%v; run chancery verify", err))
+	}
+	e.Of = &explain.Snapshot{Revision: target.Revision, Fingerprint: target.Fingerprint.String()}
+	e.Notes = append(e.Notes, notes...)
+	if p.At != "" {
+		e.Notes = append(e.Notes, fmt.Sprintf("%s; endpoints and certificates are the current ones", momentOf(ctx).explained(p.At)))
+	}
+	if newer {
+		e.Notes = append(e.Notes, "a newer revision is not served yet: objects and their changes are those of the newest")
+	}
+	var keys []ledger.ObjectKey
+	e.EachObject(func(k ledger.ObjectKey, _ *explain.Origin) { keys = append(keys, k) })
+	served, err := s.servedVersions(ctx, p.Fleet, keys)
+	if err != nil {
+		return nil, err
+	}
+	e.EachObject(func(k ledger.ObjectKey, o *explain.Origin) {
+		v := served[k]
+		if v.Object != nil {
+			at := v.Time
+			o.Position, o.At, o.By, o.BySource = uint64(v.Position), &at, v.Actor.Name, v.Actor.Source
+		}
+		if v.hold != nil {
+			o.Hold = heldBy(*v.hold)
+		}
+	})
+	return &body[explain.Explanation]{e}, nil
+}
+
+// heldBy names a hold with who made it, and why.
+func heldBy(h ObjectHold) string {
+	s := h.ID + " of " + h.By
+	if h.BySource != "" {
+		s += " (" + h.BySource + ")"
+	}
+	if h.Reason != "" {
+		s += ": " + h.Reason
+	}
+	return s
+}
+
+// Explain returns what happens to a request, and why.
+func (c *Client) Explain(ctx context.Context, p ExplainCommand) (explain.Explanation, error) {
+	var out explain.Explanation
+	texts := []string{p.Request.Authority, p.Request.Path}
+	for _, h := range p.Request.Headers {
+		texts = append(texts, h.Value)
+	}
+	if !utf8.ValidString(strings.Join(texts, " ")) { // JSON would replace them, and another request would be explained
+		return out, errors.New("the request has bytes that are not UTF-8; explain it with -f, against files")
+	}
+	return out, c.Post(ctx, "/v1/explain", p, &out)
+}

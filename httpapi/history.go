@@ -1,0 +1,634 @@
+package httpapi
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/history"
+	"github.com/chancery-dev/chancery/federation/hub"
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+)
+
+// Limits for one search of the ledger.
+const (
+	historyChunk   = 500
+	maxHistoryScan = 200_000 // events looked at for one answer
+	heartbeat      = 15 * time.Second
+)
+
+// EventsParam has the parameters for selecting events that history and export share. Empty fields
+// select everything. It is exported so that the OpenAPI document includes it.
+type EventsParam struct {
+	Object    string    `query:"object" maxLength:"1000" doc:"[cluster:]kind[.group][/namespace]/name, or a name; includes decisions about holds on the object"`
+	Host      string    `query:"host" maxLength:"253" doc:"only objects that ever had this host"`
+	Path      string    `query:"path" maxLength:"2000" doc:"only objects that ever had a route matching this path"`
+	Actor     string    `query:"actor" maxLength:"253" doc:"only actors whose name contains this text"`
+	Cluster   string    `query:"cluster" maxLength:"63"`
+	Namespace string    `query:"namespace" maxLength:"253" doc:"only objects in this namespace, and holds on them"`
+	Type      string    `query:"type" maxLength:"63" doc:"put, delete, sync-begin, …, or a decision's name"`
+	Changes   bool      `query:"changes" doc:"only object changes and operators' decisions"`
+	Since     time.Time `query:"since" doc:"RFC 3339"`
+	Until     time.Time `query:"until" doc:"RFC 3339"`
+}
+
+// historyParams select events to be told of.
+type historyParams struct {
+	EventsParam
+	Limit int  `query:"limit" minimum:"1" maximum:"1000" default:"50"`
+	Watch bool `query:"watch" doc:"stream server-sent events, oldest first"`
+}
+
+// selector is EventsParam ready for use.
+type selector struct {
+	EventsParam
+	object objectMatch
+}
+
+func (p EventsParam) selector() (selector, error) {
+	s := selector{EventsParam: p}
+	err := CheckEventType(p.Type)
+	if err == nil && p.Object != "" {
+		s.object, err = parseMatch(p.Object)
+	}
+	if err != nil {
+		return s, statusError(err)
+	}
+	return s, nil
+}
+
+// ofObjects reports whether only events about some objects are asked for.
+func (s selector) ofObjects() bool { return s.Object+s.Host+s.Path+s.Namespace != "" }
+
+// indexed reports whether what is asked for is found by the index: the newest events
+// are found without.
+func (s selector) indexed() bool {
+	return s.ofObjects() || s.Cluster != "" || !s.Since.IsZero() || !s.Until.IsZero()
+}
+
+// objects says which objects are asked for.
+func (s selector) objects(x *history.Index) func(ledger.ObjectKey) bool {
+	within := objectMatch{cluster: s.Cluster, namespace: s.Namespace}
+	return func(k ledger.ObjectKey) bool {
+		return within.match(k) && s.object.match(k) && x.Concerns(k, s.Host, s.Path)
+	}
+}
+
+// frozen says which freezes are asked for: those of the namespace, where that is all
+// that is asked for.
+func (s selector) frozen(f federation.Scope) bool {
+	return s.Object+s.Host+s.Path == "" && s.Namespace != "" && f.Namespace == s.Namespace && (s.Cluster == "" || f.Cluster == "" || string(f.Cluster) == s.Cluster)
+}
+
+// match reports whether an event is asked for. x is nil for what is not indexed.
+func (s selector) match(x *history.Index, pos ledger.Position, e ledger.Event) bool {
+	switch {
+	case s.Type != "" && s.Type != typeWord(e.Type),
+		s.Changes && slices.Contains(machinery, typeWord(e.Type)),
+		!s.Since.IsZero() && e.Time.Before(s.Since), !s.Until.IsZero() && e.Time.After(s.Until),
+		s.Actor != "" && !strings.Contains(strings.ToLower(e.Actor.Name), strings.ToLower(s.Actor)):
+		return false
+	case !s.ofObjects() && (s.Cluster == "" || s.Cluster == string(e.ID.Cluster)):
+		return true
+	}
+	freeze, ok := x.Scope(pos)
+	return ok && s.frozen(freeze) || slices.ContainsFunc(x.About(pos, e), s.objects(x))
+}
+
+func (s *server) registerHistory(api huma.API) {
+	op := operation(rightView, "history", http.MethodGet, "/v1/history", "What was recorded, newest first")
+	schema := api.OpenAPI().Components.Schemas.Schema(reflect.TypeFor[List[Event]](), true, "Events")
+	event := api.OpenAPI().Components.Schemas.Schema(reflect.TypeFor[Event](), true, "Event")
+	op.Responses = map[string]*huma.Response{"200": {
+		Description: "Events; with watch a stream in which the data of each message is one Event",
+		Content:     map[string]*huma.MediaType{"application/json": {Schema: schema}, "text/event-stream": {Schema: event}},
+	}}
+	huma.Register(api, op, func(ctx context.Context, p *historyParams) (*huma.StreamResponse, error) {
+		sel, err := p.selector()
+		if err != nil {
+			return nil, err
+		}
+		pos := s.Ledger.Size()
+		list, err := s.backward(ctx, sel, pos, p.Limit)
+		if err != nil {
+			return nil, s.ledgerProblem(ctx, err)
+		}
+		if len(list.Items) == 0 && sel.object.name != "" && !p.Watch {
+			if _, err := s.resolve(ctx, "", p.Object, objectMatch{}.match); err != nil {
+				return nil, err
+			}
+		}
+		if p.Watch {
+			return stream(func(ctx context.Context, send sender) error { return s.follow(ctx, sel, pos, list.Items, send) }), nil
+		}
+		if err := s.outcomes(ctx, list.Items); err != nil {
+			return nil, err
+		}
+		return &huma.StreamResponse{Body: func(c huma.Context) {
+			c.SetHeader("Content-Type", "application/json")
+			_ = json.NewEncoder(c.BodyWriter()).Encode(list) // the client is gone
+		}}, nil
+	})
+}
+
+func (s *server) ledgerProblem(ctx context.Context, err error) error {
+	switch {
+	case errors.Is(err, ledger.ErrDropped):
+		return huma.Error409Conflict(err.Error())
+	case errors.Is(err, history.ErrIndexing):
+		return huma.Error503ServiceUnavailable(err.Error() + "; try again in a few seconds")
+	}
+	s.Logger.ErrorContext(ctx, "the ledger cannot be read for the API", slog.Any("err", err))
+	return huma.Error500InternalServerError(fmt.Sprintf("%v; run chancery verify", err))
+}
+
+// indexPatience is how long the newest events wait for an index that is still being made.
+const indexPatience = time.Second
+
+// look lends the index. It is nil if it is still being made and the newest events are asked for, which
+// are found without.
+func (s *server) look(ctx context.Context, sel selector, use func(*history.Index) error) error {
+	if sel.indexed() {
+		return s.Index.Look(ctx, use)
+	}
+	soon, cancel := context.WithTimeout(ctx, indexPatience)
+	defer cancel()
+	if err := s.Index.Look(soon, use); !errors.Is(err, history.ErrIndexing) || ctx.Err() != nil {
+		return err
+	}
+	return use(nil)
+}
+
+// withDeletions returns an event and the deletions that follow from it: those of objects that a full list no
+// longer had. x may be nil.
+func withDeletions(x *history.Index, pos ledger.Position, e ledger.Event) []ledger.Event {
+	out := []ledger.Event{e}
+	if x == nil || e.Type != ledger.SyncEnd {
+		return out
+	}
+	for _, k := range x.Gone(pos) {
+		deleted := e
+		deleted.Type, deleted.Object, deleted.Data = ledger.ObjectDelete, k, nil
+		out = append(out, deleted)
+	}
+	return out
+}
+
+// backward returns the newest events up to position that match, newest first.
+func (s *server) backward(ctx context.Context, sel selector, pos ledger.Position, limit int) (List[Event], error) {
+	out := List[Event]{Items: []Event{}, Position: uint64(pos), Now: s.Now()}
+	look := lookback{server: s, selector: sel, batch: min(limit+1, historyChunk)}
+	if sel.ofObjects() {
+		if err := s.Index.Look(ctx, func(x *history.Index) error {
+			look.keys, look.others = x.Select(sel.objects(x), sel.frozen)
+			return nil
+		}); err != nil {
+			return out, err
+		}
+	}
+	for to, read := pos, 0; to > 0; {
+		entries, next, err := look.back(ctx, to)
+		if err != nil {
+			return out, err
+		}
+		err = s.look(ctx, sel, func(x *history.Index) error {
+			for _, entry := range slices.Backward(entries) {
+				e, err := entry.Header()
+				if err != nil {
+					return fmt.Errorf("event %d: %w", entry.Position, err)
+				}
+				out.Back = e.Time
+				for _, e := range slices.Backward(withDeletions(x, entry.Position, e)) {
+					if !sel.match(x, entry.Position, e) {
+						continue
+					}
+					if out.More = len(out.Items) == limit; out.More {
+						return nil
+					}
+					out.Items = append(out.Items, eventOf(entry.Position, e))
+				}
+			}
+			return nil
+		})
+		if err != nil || out.More {
+			out.Back = time.Time{}
+			return out, err
+		}
+		to = next
+		if read += len(entries); read >= maxHistoryScan && to > 0 {
+			out.More = true
+			return out, nil
+		}
+	}
+	out.Back = time.Time{}
+	return out, nil
+}
+
+// lookback reads events backwards, without those that cannot match.
+type lookback struct {
+	*server
+	selector
+	batch  int
+	keys   []ledger.ObjectKey // of which events are asked for; others are more events about them
+	others []ledger.Position
+}
+
+// back returns some entries up to a position in order, and the position before the
+// first that was looked at.
+func (l lookback) back(ctx context.Context, to ledger.Position) (out []ledger.Entry, next ledger.Position, err error) {
+	if !l.ofObjects() {
+		from, last := ledger.Position(1), to
+		if err := l.look(ctx, l.selector, func(x *history.Index) error {
+			if x != nil {
+				from, last = x.Before(to, l.Cluster, l.Since, l.Until)
+			}
+			return ctx.Err()
+		}); err != nil || last == 0 {
+			return nil, 0, err
+		}
+		if last >= from+historyChunk {
+			from = last - historyChunk + 1
+		}
+		out, err = l.read(from, last)
+		return out, from - 1, err
+	}
+	if err := ctx.Err(); err != nil {
+		return nil, 0, err
+	}
+	at, err := l.Ledger.Newest(l.keys, to, l.batch)
+	if err != nil {
+		return nil, 0, err
+	}
+	if len(at) == l.batch {
+		next = at[len(at)-1] - 1
+	}
+	for _, pos := range l.others {
+		if pos > next && pos <= to {
+			at = append(at, pos)
+		}
+	}
+	slices.Sort(at)
+	for _, pos := range slices.Compact(at) {
+		entries, err := l.read(pos, pos)
+		if err != nil {
+			return nil, 0, err
+		}
+		out = append(out, entries...)
+	}
+	return out, next, nil
+}
+
+// read returns the entries from..to; one read may end early when they are large.
+func (s *server) read(from, to ledger.Position) ([]ledger.Entry, error) {
+	var out []ledger.Entry
+	for from <= to {
+		entries, err := s.Ledger.Read(from, int(to-from+1))
+		if err != nil {
+			return nil, err
+		}
+		if len(entries) == 0 {
+			return nil, fmt.Errorf("event %d cannot be read", from)
+		}
+		out = append(out, entries...)
+		from += ledger.Position(len(entries))
+	}
+	return out, nil
+}
+
+// follow sends what is there, oldest first, and then what comes.
+func (s *server) follow(ctx context.Context, sel selector, pos ledger.Position, first []Event, send sender) error {
+	for _, e := range slices.Backward(first) {
+		if err := send("event", strconv.FormatUint(e.Position, 10), e); err != nil {
+			return err
+		}
+	}
+	beat := time.NewTicker(heartbeat)
+	defer beat.Stop()
+	for {
+		updated := s.Ledger.Updated()
+		for size := s.Ledger.Size(); pos < size; {
+			entries, err := s.Ledger.Read(pos+1, historyChunk)
+			if err != nil {
+				return err
+			}
+			if len(entries) == 0 {
+				break
+			}
+			var found []Event
+			if err := s.look(ctx, sel, func(x *history.Index) error {
+				for _, entry := range entries {
+					e, err := entry.Header()
+					if err != nil {
+						return fmt.Errorf("event %d: %w", entry.Position, err)
+					}
+					pos = entry.Position
+					for _, e := range withDeletions(x, pos, e) {
+						if sel.match(x, pos, e) {
+							found = append(found, eventOf(pos, e))
+						}
+					}
+				}
+				return nil
+			}); err != nil {
+				return err
+			}
+			for _, e := range found {
+				if err := send("event", strconv.FormatUint(e.Position, 10), e); err != nil {
+					return err
+				}
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-updated:
+		case <-beat.C:
+			if err := send("", "", nil); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// EventTypes lists the names of event types in the API. The name of a type that this build does not
+// know has a dot in it.
+var EventTypes = append([]string{"put", "delete", "too-large", "sync-begin", "sync-page", "sync-end", "findings"}, federation.DecisionNames()...)
+
+// machinery are the types of events that follow from others, or from the start of a part.
+var machinery = []string{
+	"sync-begin", "sync-page", "sync-end", "stream-begin", "term", federation.RevisionDecision, federation.ValidationDecision,
+	projector.TargetDecision, federation.ResultDecision, federation.EdgeLogDecision, federation.KeptDecision,
+	federation.QuarantineDecision,
+}
+
+// outcomes adds to events, newest first, what became of them, which is not known of a ledger that
+// nobody serves.
+func (s *server) outcomes(ctx context.Context, events []Event) error {
+	if _, stored := s.Hub.(*StoredHub); stored {
+		return nil
+	}
+	changes, newer := make([]change, len(events)), map[string]uint64{}
+	if err := s.look(ctx, selector{}, func(x *history.Index) error {
+		for i, e := range events {
+			c := change{Event: e, served: e.Position, next: newer[e.Object]}
+			if e.Object != "" {
+				newer[e.Object] = e.Position
+				if err := c.key.UnmarshalText([]byte(e.Object)); err != nil {
+					return err
+				}
+				c.cluster = c.key.Cluster
+			}
+			if x != nil && e.Type == projector.DeletionApprovalDecision {
+				if about := x.About(ledger.Position(e.Position), ledger.Event{}); len(about) > 0 {
+					c.cluster = about[0].Cluster
+				}
+			}
+			if x != nil && e.Type == "delete" {
+				if at := uint64(x.Approved(c.key, ledger.Position(e.Position))); at > 0 && (c.next == 0 || at < c.next) {
+					c.served = at
+				}
+			}
+			changes[i] = c
+		}
+		return nil
+	}); err != nil {
+		return s.ledgerProblem(ctx, err)
+	}
+	return s.inspectAll(ctx, "", func(in hub.Inside) {
+		for i, c := range changes {
+			if c.fleet(in.State) == in.Fleet.Name {
+				events[i].Outcome = c.outcome(in)
+			}
+		}
+	})
+}
+
+// change is an event whose outcome is asked for.
+type change struct {
+	Event
+	key     ledger.ObjectKey
+	cluster ledger.ClusterName // of the objects that it is about; "" if it is about a fleet
+	// served is the position from which on a revision has the change: that of the event, or of the
+	// approval of a deletion.
+	served uint64
+	next   uint64 // position of the next change of the object, 0 if none is known
+}
+
+// fleet returns the fleet that the change is about.
+func (c change) fleet(s *federation.State) ledger.FleetName {
+	if c.cluster == "" && c.Scope != ledger.InstallScope {
+		return ledger.FleetName(c.Scope)
+	}
+	return s.FleetOf(c.cluster)
+}
+
+// outcome returns what became of a change: the state of the object if that is its newest version and was not
+// accepted; otherwise the first revision with the change that was served, and what became of that. It
+// returns "" for an event that changes nothing that is served, or nothing yet. The hub ends a hold because of what
+// is served, so that is no change either.
+func (c change) outcome(in hub.Inside) string {
+	if !slices.Contains([]string{"put", "delete", federation.HoldDecision, federation.ReleaseDecision, projector.DeletionApprovalDecision}, c.Type) ||
+		c.Type == federation.ReleaseDecision && c.BySource == federation.HubActor.Source {
+		return ""
+	}
+	if _, pending := in.Objects.Deletions().Get(c.key); pending && c.Type == "delete" && c.next == 0 {
+		return "served until approved"
+	}
+	r, _ := in.Compiler.Report(c.key)
+	if o := in.Objects.Get(c.key); o != nil && uint64(o.Position) == c.Position && r.Digest == o.Digest && r.State != projector.Accepted {
+		return string(r.State)
+	}
+	revision := in.Fleet.Revision(in.Fleet.Revisions.Search(ledger.Position(c.served)))
+	if revision == nil {
+		return ""
+	}
+	has := func(r *federation.RevisionState) bool { return c.next == 0 || uint64(r.Position) < c.next }
+	fate := func() string { return in.Fleet.Fate(revision) }
+	digest, _ := ledger.ParseDigest(c.Digest)
+	refusal := in.Fleet.Refused[c.key]
+	blamed := !digest.IsZero() && refusal.Of(digest) != nil
+	// A revision may have been refused for what others changed. Then a later one has the change, and some in between
+	// may serve the last good version.
+	passed := func() bool {
+		_, kept := revision.Kept[c.key]
+		later := false
+		for n := revision.Revision + 1; n < revision.Revision+maxRetried && in.Fleet.Revision(n) != nil; n++ {
+			retry := in.Fleet.Revision(n)
+			_, held := retry.Held[c.key]
+			later = later || has(retry) && !held && retry.Targeted
+		}
+		lacks := fate() == "replaced" || !revision.Has(c.key, ledger.Position(c.served))
+		retried := fate() == "halted" && later
+		refusedForOthers := !blamed && (kept || revision.Refused())
+		return lacks || retried || refusedForOthers
+	}
+	for {
+		next := in.Fleet.Revision(revision.Revision + 1)
+		if next == nil || !has(next) || !passed() {
+			break
+		}
+		revision = next
+	}
+	name := fmt.Sprintf("r%d", revision.Revision)
+	if len(in.Views) > 1 {
+		name += " of " + string(in.Fleet.Name)
+	}
+	_, kept := revision.Kept[c.key]
+	_, held := revision.Held[c.key]
+	switch {
+	case !has(revision):
+		return "replaced"
+	case !revision.Has(c.key, ledger.Position(c.served)):
+		return "waiting"
+	case (kept || held) && c.Type == "delete":
+		return name + " still serves it"
+	case kept:
+		return string(projector.Rejected)
+	case held:
+		return string(projector.Held)
+	}
+	return name + " " + fate()
+}
+
+// maxRetried is how many revisions after a halted one are searched for another try of its changes.
+const maxRetried = 64
+
+// CheckEventType returns an error if an event type is invalid. "" is valid and means all types.
+func CheckEventType(t string) error {
+	if t == "" || strings.Contains(t, ".") || slices.Contains(EventTypes, t) {
+		return nil
+	}
+	switch t {
+	case "freeze", "rollback", "pin":
+		return fmt.Errorf("a %s is recorded as a hold; use --type hold", t)
+	case "unfreeze":
+		return errors.New("the end of a freeze is recorded as a release; use --type release")
+	}
+	return fmt.Errorf("there are no events of type %q; there are %s", t, strings.Join(EventTypes, ", "))
+}
+
+// typeWord is the short name of an event's type.
+func typeWord(t ledger.Type) string {
+	if name := t.Decision(); slices.Contains(EventTypes, name) {
+		return name
+	}
+	switch t {
+	case ledger.ObjectPut:
+		return "put"
+	case ledger.ObjectDelete:
+		return "delete"
+	case ledger.ObjectTooLarge:
+		return "too-large"
+	case ledger.SyncBegin:
+		return "sync-begin"
+	case ledger.SyncPage:
+		return "sync-page"
+	case ledger.SyncEnd:
+		return "sync-end"
+	case ledger.ClusterFindings:
+		return "findings"
+	default:
+		return string(t)
+	}
+}
+
+func eventOf(pos ledger.Position, e ledger.Event) Event {
+	v := Event{
+		Position: uint64(pos), Time: e.Time, Cluster: string(e.ID.Cluster), Type: typeWord(e.Type), By: e.Actor.Name, BySource: e.Actor.Source, ID: e.ID.String(),
+	}
+	if e.Object != (ledger.ObjectKey{}) {
+		v.Object, v.Digest, v.GitRevision = e.Object.String(), e.ObjectDigest.String(), history.GitRevision(e.Data)
+	}
+	if e.Type.IsDecision() {
+		v.Scope = e.Subject[strings.LastIndexByte(e.Subject, '.')+1:]
+		d, err := ledger.DecodeDecision(e.Data)
+		if err != nil {
+			v.Summary = "unreadable: " + err.Error()
+			return v
+		}
+		v.Reason = d.Reason
+		switch v.Summary, err = federation.Describe(e.Type.Decision(), d.Body); {
+		case err != nil:
+			v.Summary = "unreadable: " + err.Error()
+		case v.Summary == "":
+			v.Summary = ofNewer
+		}
+		return v
+	}
+	v.Summary, v.Skipped = clusterSummary(e), e.Skipped
+	if e.Skipped > 0 {
+		v.Summary = strings.TrimPrefix(v.Summary+"; "+Skipped(e.Skipped), "; ")
+	}
+	return v
+}
+
+// Skipped says that n versions before an event were not recorded.
+func Skipped(n int64) string { return Count(int(n), "earlier version") + " skipped" }
+
+// clusterSummary says in a few words what a collector told.
+func clusterSummary(e ledger.Event) string {
+	switch e.Type {
+	case ledger.ObjectPut:
+		what := "changed"
+		if e.PreviousDigest.IsZero() {
+			what = "new"
+		}
+		if e.Data == nil {
+			what += "; its content is no longer kept"
+		}
+		return what
+	case ledger.SyncBegin:
+		return fmt.Sprintf("epoch %d begins", e.ID.Epoch)
+	case ledger.SyncEnd:
+		var d ledger.SyncEndData
+		if json.Unmarshal(e.Data, &d) == nil {
+			return Count(d.Count, "object")
+		}
+	case ledger.SyncPage:
+		var d ledger.SyncPageData
+		if json.Unmarshal(e.Data, &d) == nil {
+			return Count(len(d.Unchanged), "object") + " unchanged"
+		}
+	case ledger.ClusterFindings:
+		var d ledger.FindingsData
+		if json.Unmarshal(e.Data, &d) == nil {
+			return findingsSummary(d)
+		}
+	case ledger.ObjectTooLarge:
+		var d ledger.TooLargeData
+		if json.Unmarshal(e.Data, &d) == nil {
+			return fmt.Sprintf("%d bytes, too large to record", d.Bytes)
+		}
+	default:
+		if !e.Type.IsKnown() {
+			return ofNewer
+		}
+	}
+	return ""
+}
+
+func findingsSummary(d ledger.FindingsData) string {
+	summary := "all can be read"
+	if len(d.Findings) > 0 {
+		summary = fmt.Sprintf("%s; %s: %s", Count(len(d.Findings), "finding"), d.Findings[0].Where, d.Findings[0].Message)
+	}
+	if n := len(d.Throttled); n > 0 {
+		summary = fmt.Sprintf("%s over the share, such as %q; %s", Count(n, "namespace"), d.Throttled[0], summary)
+	}
+	return summary
+}
+
+// ofNewer is said of an event of a type that this build does not know.
+const ofNewer = "made by a newer chancery, ignored by this one"

@@ -1,0 +1,371 @@
+package httpapi
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/command"
+	"github.com/chancery-dev/chancery/federation/history"
+	"github.com/chancery-dev/chancery/federation/hub"
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+)
+
+// maxHeldListed bounds the objects that are listed of one hold.
+const maxHeldListed = 1000
+
+func (s *server) registerHolds(api huma.API) {
+	plan := operation(rightView, "planRollback", http.MethodPost, "/v1/rollback/plan", "What a rollback would do")
+	plan.Errors = append(plan.Errors, http.StatusNotFound, http.StatusConflict, http.StatusGatewayTimeout)
+	huma.Register(api, plan, func(ctx context.Context, p *struct{ Body RollbackCommand }) (*body[RollbackPreview], error) {
+		return s.planRollback(ctx, p.Body)
+	})
+	huma.Register(api, commandOperation(rightHold, "rollback", "/v1/rollback", "Serve objects as they were at a restore point, until they are fixed"),
+		func(ctx context.Context, p *struct{ Body RollbackCommand }) (*body[command.Answer], error) {
+			r, err := s.rollbackRequest(ctx, &p.Body)
+			if err != nil {
+				return nil, err
+			}
+			return s.do(ctx, p.Body.Fleet, command.Request{Reason: p.Body.Reason, Rollback: &r})
+		})
+	huma.Register(api, commandOperation(rightHold, "freeze", "/v1/freezes", "Freeze a scope until its hold is released"),
+		func(ctx context.Context, p *struct{ Body FreezeCommand }) (*body[command.Answer], error) {
+			scope := federation.Scope{Cluster: ledger.ClusterName(p.Body.Cluster), Namespace: p.Body.Namespace}
+			return s.do(ctx, p.Body.Fleet, command.Request{Reason: p.Body.Reason, Freeze: &command.FreezeRequest{Scope: scope, Until: p.Body.Until}})
+		})
+	huma.Register(api, commandOperation(rightHold, "extend", "/v1/holds/{id}/extend", "Change when a hold expires"),
+		func(ctx context.Context, p *struct {
+			ID   string `path:"id" maxLength:"63"`
+			Body ExtendCommand
+		},
+		) (*body[command.Answer], error) {
+			return s.do(ctx, p.Body.Fleet, command.Request{Reason: p.Body.Reason, Extend: &command.ExtendRequest{ID: p.ID, Until: p.Body.Until}})
+		})
+	one := readOperation("hold", "/v1/holds/{id}", "One hold in force, with its objects")
+	one.Errors = append(one.Errors, http.StatusNotFound)
+	huma.Register(api, one, func(ctx context.Context, p *struct {
+		FleetParam
+		ID string `path:"id" maxLength:"63"`
+	},
+	) (*body[Hold], error) {
+		var out body[Hold]
+		var of []ledger.FleetName
+		err := s.inspectAll(ctx, p.Fleet, func(in hub.Inside) {
+			if h := in.Fleet.Hold(p.ID); h != nil {
+				of = append(of, in.Fleet.Name)
+				out.Body = holdOf(in, h)
+				heldOf(in, h, &out.Body)
+			}
+		})
+		switch {
+		case err != nil:
+		case len(of) > 1:
+			err = severalFleets(of)
+		case len(of) == 0:
+			err = huma.Error404NotFound(fmt.Sprintf("there is no hold %q in force; see chancery hold ls, and chancery history --type release for those that ended", p.ID))
+		}
+		return &out, err
+	})
+}
+
+func holdsOf(in hub.Inside) []Hold {
+	out := []Hold{}
+	for _, h := range in.Fleet.Holds {
+		out = append(out, holdOf(in, h))
+	}
+	return out
+}
+
+func holdOf(in hub.Inside, h *federation.ActiveHold) Hold {
+	v := Hold{
+		ID: h.ID, Kind: string(h.Kind), Fleet: string(h.Fleet), Revision: h.Revision, From: h.From, ToPosition: uint64(h.Hold.Position),
+		Cluster: string(h.Scope.Cluster), Namespace: h.Scope.Namespace, Position: uint64(h.Position), At: h.At, By: h.By.Name, BySource: h.By.Source,
+		Reason: h.Reason, Until: h.Until, Ends: endsOf(in, h), Count: len(h.Objects) + len(h.Released),
+	}
+	if !h.Fingerprint.IsZero() && h.Kind == federation.Pin {
+		v.Fingerprint = h.Fingerprint.String()
+	}
+	if h.Kind == federation.Freeze && v.ToPosition == 0 {
+		v.ToPosition = v.Position
+	}
+	if h.Declared != nil {
+		v.Declared = h.Declared.Object.String()
+	}
+	v.Held, v.Trial = in.HeldVersions.Count(h.ID)
+	return v
+}
+
+// endsOf says how a hold ends.
+func endsOf(in hub.Inside, h *federation.ActiveHold) string {
+	hand := "chancery hold release " + h.ID
+	self := ""
+	if h.Kind == federation.Freeze {
+		hand = "chancery unfreeze " + h.ID
+	}
+	if h.Declared != nil {
+		k := h.Declared.Object
+		source := "kubectl delete hold --namespace " + k.Namespace + " " + k.Name + " in " + string(k.Cluster)
+		if dir, ok := strings.CutPrefix(in.State.Clusters[k.Cluster].Source, "dir:"); ok {
+			source = "the Hold " + k.Namespace + "/" + k.Name + " taken out of the files in " + dir
+		}
+		hand = source + ", or: " + hand
+	}
+	if h.Kind == federation.ObjectHold {
+		self = "It ends by itself for each object whose source is fixed. "
+	}
+	if !h.Until.IsZero() {
+		return fmt.Sprintf("%sIt ends at %s UTC, or with: %s", self, h.Until.UTC().Format(time.DateTime), hand)
+	}
+	return self + "To end it now: " + hand
+}
+
+// heldOf lists the objects of a hold: of an object hold all, of a freeze those
+// whose newer versions wait.
+func heldOf(in hub.Inside, h *federation.ActiveHold, v *Hold) {
+	add := func(o HeldObject) {
+		if len(v.Objects) == maxHeldListed {
+			v.More++
+			return
+		}
+		v.Objects = append(v.Objects, o)
+	}
+	for _, o := range h.Objects {
+		x := HeldObject{Object: o.Object.String(), What: string(o.What), State: "same", ServingPosition: uint64(o.Good.Position)}
+		if !o.Good.Digest.IsZero() {
+			x.Serving = o.Good.Digest.String()
+		}
+		if in.HeldVersions.Trial(o.Object) != "" {
+			x.State = "trial"
+		}
+		if held, ok := in.HeldVersions.Held(o.Object); ok {
+			x.State, x.Refused = "held", held.Refused
+			if held.By != h.ID {
+				x.Instead = held.By
+			}
+		}
+		for _, f := range o.Fields {
+			c := FieldChange{Path: f.Path, Bad: f.Bad}
+			if !f.Digest.IsZero() {
+				c.BadDigest = f.Digest.String()
+			}
+			x.Fields = append(x.Fields, c)
+		}
+		add(x)
+	}
+	for _, k := range slices.SortedFunc(maps.Keys(h.Released), ledger.ObjectKey.Compare) {
+		add(HeldObject{Object: k.String(), State: "ended", Cause: string(h.Released[k])})
+	}
+	if h.Kind != federation.Freeze {
+		return
+	}
+	for _, k := range heldKeysOf(in) {
+		held, ok := in.HeldVersions.Held(k)
+		if !ok || held.By != h.ID {
+			continue
+		}
+		x := HeldObject{Object: k.String(), State: "held"}
+		if held.Object != nil {
+			x.Serving, x.ServingPosition = held.Object.Digest.String(), uint64(held.Object.Position)
+		}
+		add(x)
+	}
+}
+
+// heldKeysOf returns the objects of which another version is compiled, in order.
+func heldKeysOf(in hub.Inside) []ledger.ObjectKey {
+	var out []ledger.ObjectKey
+	for k := range in.HeldVersions.All() {
+		out = append(out, k)
+	}
+	slices.SortFunc(out, ledger.ObjectKey.Compare)
+	return out
+}
+
+// holdsAnything reports whether what is compiled or served differs from the
+// source by a hold.
+func holdsAnything(in hub.Inside) bool {
+	if in.Fleet.Pinned() != nil {
+		return true
+	}
+	for range in.HeldVersions.All() {
+		return true
+	}
+	return false
+}
+
+// objectHold says what a hold makes of an object, nil for nothing.
+func objectHold(in hub.Inside, k ledger.ObjectKey) *ObjectHold {
+	held, ok := in.HeldVersions.Held(k)
+	id := held.By
+	if !ok {
+		id = in.HeldVersions.Trial(k)
+	}
+	h := in.Fleet.Hold(id)
+	if h == nil {
+		return nil
+	}
+	return &ObjectHold{
+		ID: h.ID, Kind: string(h.Kind), By: h.By.Name, BySource: h.By.Source, At: h.At, Reason: h.Reason,
+		Trial: !ok, Refused: held.Refused, Ends: endsOf(in, h),
+	}
+}
+
+// rollbackFleet finds out which fleet a rollback is for, if the command does not say it.
+func (s *server) rollbackFleet(ctx context.Context, c *RollbackCommand) error {
+	r := command.RollbackRequest{Only: federation.Scope{Cluster: ledger.ClusterName(c.Cluster), Namespace: c.Namespace}}
+	var err error
+	if c.Fleet == "" && len(c.Objects) > 0 {
+		if r.Objects, err = s.named(ctx, "", r.Only.Has, c.Objects); err != nil {
+			return err
+		}
+	}
+	if c.Fleet != "" {
+		return nil
+	}
+	var unclear error
+	err = s.inspectInstall(ctx, func(in hub.Inside) {
+		var name ledger.FleetName
+		name, unclear = in.FleetFor(command.Request{Rollback: &r})
+		c.Fleet = string(name)
+	})
+	if unclear != nil {
+		return refusal(unclear)
+	}
+	return err
+}
+
+// rollbackRequest says a command as the hub takes it, and adds its fleet to the command.
+func (s *server) rollbackRequest(ctx context.Context, c *RollbackCommand) (command.RollbackRequest, error) {
+	if err := s.rollbackFleet(ctx, c); err != nil {
+		return command.RollbackRequest{}, err
+	}
+	r := command.RollbackRequest{
+		Fleet: ledger.FleetName(c.Fleet), To: c.To, At: c.At, Position: ledger.Position(c.Position), Until: c.Until, Force: c.Force, Consent: c.Consent, Emergency: c.Emergency, Expect: c.Expect, Pin: c.Pin,
+		Only: federation.Scope{Cluster: ledger.ClusterName(c.Cluster), Namespace: c.Namespace},
+	}
+	labelled := uint64(0)
+	err := s.inspect(ctx, c.Fleet, func(in hub.Inside) { labelled = in.Fleet.Labels[c.Label] })
+	switch {
+	case err != nil:
+		return r, err
+	case c.Label != "" && labelled == 0:
+		return r, noLabel(c.Label)
+	case c.Label != "" && c.To > 0:
+		return r, huma.Error422UnprocessableEntity("the restore point is a revision or a label, not both")
+	case c.Label != "":
+		r.To = labelled
+	}
+	if len(c.Objects) == 0 {
+		return r, nil
+	}
+	if r.Objects, err = s.named(ctx, c.Fleet, r.Only.Has, c.Objects); err != nil {
+		return r, err
+	}
+	if r.To == 0 && r.At.IsZero() && r.Position == 0 {
+		r.Position, err = s.beforeLastChange(ctx, c.Fleet, r.Objects)
+	}
+	return r, err
+}
+
+func noLabel(name string) error {
+	return huma.Error404NotFound(fmt.Sprintf("no revision has the label %q; see chancery get revisions", name))
+}
+
+// named returns the objects that fit and that words name. One word may name the same object of several clusters.
+func (s *server) named(ctx context.Context, fleet string, fits func(ledger.ObjectKey) bool, words []string) ([]ledger.ObjectKey, error) {
+	var out []ledger.ObjectKey
+	for _, word := range words {
+		found, err := s.resolve(ctx, fleet, word, fits)
+		if err != nil {
+			if ref, wrong := history.ParseRef(word); wrong == nil && ref.Label == "" {
+				err = huma.Error422UnprocessableEntity(fmt.Sprintf("there is no object %q; to roll back to that moment, use --to %[1]s", word))
+			}
+			return nil, err
+		}
+		for _, k := range found {
+			if k.Cluster = found[0].Cluster; k != found[0] {
+				return nil, ambiguous(word, found)
+			}
+		}
+		out = append(out, found...)
+	}
+	slices.SortFunc(out, ledger.ObjectKey.Compare)
+	return slices.Compact(out), nil
+}
+
+// beforeLastChange returns the newest position at which every one of the objects
+// meant something else than it does now. An object that is not there means
+// nothing.
+func (s *server) beforeLastChange(ctx context.Context, fleet string, objects []ledger.ObjectKey) (ledger.Position, error) {
+	current := make([]*projector.Object, len(objects))
+	var labels []string
+	var now ledger.Position
+	if err := s.inspect(ctx, fleet, func(in hub.Inside) {
+		now, labels = in.Objects.Position(), projector.SelectedLabels(in.Objects)
+		for i, k := range objects {
+			current[i] = in.Objects.Get(k)
+		}
+	}); err != nil {
+		return 0, err
+	}
+	point := ledger.Position(0)
+	for i, k := range objects {
+		turn, err := history.LastTurn(ctx, s.Ledger, k, now, current[i], labels)
+		if ctx.Err() != nil {
+			return 0, refusal(ctx.Err())
+		}
+		if err != nil {
+			return 0, s.ledgerProblem(ctx, err)
+		}
+		if point == 0 || turn.Before < point {
+			point = turn.Before
+		}
+	}
+	return point, nil
+}
+
+func (s *server) planRollback(ctx context.Context, c RollbackCommand) (*body[RollbackPreview], error) {
+	r, err := s.rollbackRequest(ctx, &c)
+	if err != nil {
+		return nil, err
+	}
+	r.Within = withinOf(peer(ctx))
+	p, err := s.Hub.Plan(ctx, r)
+	if err != nil {
+		return nil, refusal(err)
+	}
+	out, err := s.preview(ctx, p)
+	return &body[RollbackPreview]{out}, err
+}
+
+// preview adds to a plan its effect on what Envoys get.
+func (s *server) preview(ctx context.Context, p command.RollbackPlan) (out RollbackPreview, err error) {
+	out = RollbackPreview{RollbackPlan: p, Counts: map[string]int{}}
+	for _, f := range p.Findings {
+		out.Problems = append(out.Problems, findingOf(f.Finding, &f.Object))
+	}
+	d := Diff{Same: p.Before == p.After}
+	for _, o := range p.Objects {
+		d.Objects = append(d.Objects, ObjectDiff{Object: o.Object.String()})
+	}
+	if len(p.Objects) > 0 || p.Pin {
+		if out.Effect, err = s.parts(ctx, string(p.Fleet), &d, p.Before, p.After); err != nil {
+			return out, err
+		}
+	}
+	out.Compared, out.Notes = d.Compared, append(out.Notes, d.Notes...)
+	for _, o := range out.Effect {
+		for _, part := range o.Parts {
+			out.Counts[string(part.Kind)]++
+		}
+	}
+	return out, nil
+}

@@ -1,0 +1,301 @@
+package httpapi
+
+import (
+	"bytes"
+	"context"
+	"crypto/ed25519"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/hub"
+	"github.com/chancery-dev/chancery/internal/pki"
+	"github.com/chancery-dev/chancery/ledger"
+)
+
+// JoinCommand asks for certificates for the parts of a cluster. It is authorised by the secret of a token,
+// or by the collector's certificate if the cluster is a member.
+type JoinCommand struct {
+	Cluster string `json:"cluster"`
+	UID     string `json:"uid"` // of the namespace kube-system
+	Secret  []byte `json:"secret,omitempty"`
+	Cert    []byte `json:"cert,omitempty"`
+	Key     []byte `json:"key"` // public, that the collector signs events with
+	// Collector and Edge are requests for certificates, as pki.Request returns them.
+	Collector []byte `json:"collector"`
+	Edge      []byte `json:"edge"`
+	// Proof shows that the sender has the other half of Key; see Sign.
+	Proof []byte `json:"proof,omitempty"`
+}
+
+// Sign sets Key and Proof. A used token is valid only for the same key, which is public. Without the
+// proof, whoever found that token would get certificates.
+func (c *JoinCommand) Sign(key ed25519.PrivateKey) {
+	c.Key, c.Proof = key.Public().(ed25519.PublicKey), ed25519.Sign(key, c.signed())
+}
+
+func (c *JoinCommand) signed() []byte {
+	return fmt.Appendf(nil, "chancery join %q %q %x %x", c.Cluster, c.UID, c.Collector, c.Edge)
+}
+
+// Joined is the answer to a JoinCommand. Without certificates, the cluster waits for approval.
+type Joined struct {
+	Now       time.Time `json:"now"` // by the hub's clock
+	Standing  string    `json:"standing,omitempty"`
+	Collector []byte    `json:"collector,omitempty"`
+	Edge      []byte    `json:"edge,omitempty"`
+	CA        []byte    `json:"ca,omitempty"`
+	Decision  []byte    `json:"decision,omitempty"` // the hub's public key for decisions
+}
+
+const (
+	joinPath = "/v1/join"
+	// maxJoins is how many requests to join are answered at once.
+	maxJoins = 128
+	// memberLifetime is that of the certificates of clusters that joined.
+	memberLifetime = 90 * 24 * time.Hour
+)
+
+// Joins returns the handler for clusters that join. Its clients have no certificate: see pki.Keeper.HubTLS.
+func Joins(cfg Config) http.Handler {
+	s := newServer(cfg)
+	places := make(chan struct{}, maxJoins)
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET "+joinPath, func(w http.ResponseWriter, r *http.Request) {
+		out := Joined{Now: s.Now()}
+		if uid := r.FormValue("uid"); uid != "" { // only the cluster knows it
+			err := s.inspectLive(r.Context(), func(in hub.Inside) {
+				if c := in.State.Clusters[ledger.ClusterName(r.FormValue("cluster"))]; c.UID == uid {
+					out.Standing = federation.Standing(c)
+				}
+			})
+			if err != nil {
+				refuseJoin(w, err)
+				return
+			}
+		}
+		answer(w, out)
+	})
+	mux.HandleFunc("POST "+joinPath, func(w http.ResponseWriter, r *http.Request) {
+		// Anybody may send this, as slowly as they like: it takes no place until it is read.
+		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(2 * decideLimit)) // our servers support it
+		var c JoinCommand
+		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxBody)).Decode(&c); err != nil {
+			problem(w, http.StatusBadRequest, "the request cannot be read: "+err.Error())
+			return
+		}
+		select {
+		case places <- struct{}{}:
+			defer func() { <-places }()
+		default:
+			problem(w, http.StatusServiceUnavailable, "many clusters are joining; try again in a second")
+			return
+		}
+		ctx, cancel := context.WithTimeout(r.Context(), decideLimit)
+		defer cancel()
+		out, err := s.join(ctx, c)
+		if err != nil {
+			s.Logger.WarnContext(ctx, "a cluster failed to join", slog.String("cluster", c.Cluster), slog.String("from", r.RemoteAddr), slog.Any("err", err))
+			refuseJoin(w, err)
+			return
+		}
+		s.Logger.InfoContext(ctx, "certificates for a cluster", slog.String("cluster", c.Cluster), slog.String("from", r.RemoteAddr), slog.String("standing", out.Standing))
+		answer(w, out)
+	})
+	return mux
+}
+
+func answer(w http.ResponseWriter, v any) {
+	w.Header().Set("Content-Type", "application/json")
+	_ = json.NewEncoder(w).Encode(v) // the client is gone
+}
+
+// refuseJoin says who has to do something: the cluster, with 409, or another hub, with 421. Otherwise the cluster
+// tries again.
+func refuseJoin(w http.ResponseWriter, err error) {
+	var elsewhere *hub.NotDecidingError
+	switch {
+	case errors.As(err, &elsewhere) && elsewhere.Leader.Replica != "":
+		w.Header().Set(headerReplica, elsewhere.Leader.Replica)
+		problem(w, http.StatusMisdirectedRequest, err.Error())
+	case errors.Is(err, federation.ErrJoin), errors.Is(err, pki.ErrIdentity), errors.Is(err, pki.ErrDamaged):
+		problem(w, http.StatusConflict, err.Error())
+	default:
+		problem(w, http.StatusServiceUnavailable, err.Error())
+	}
+}
+
+func (s *server) join(ctx context.Context, c JoinCommand) (out Joined, err error) {
+	if s.Authority == nil {
+		return out, errors.New("this hub cannot issue certificates; start it with --authority")
+	}
+	j := federation.Joining{Cluster: ledger.ClusterName(c.Cluster), UID: c.UID, Key: c.Key}
+	switch {
+	case j.Cluster.Validate() != nil:
+		return out, fmt.Errorf("%w: %w", federation.ErrJoin, j.Cluster.Validate())
+	case j.UID == "" || len(j.UID) > 63 || len(j.Key) != ed25519.PublicKeySize:
+		return out, fmt.Errorf("%w: the request lacks the cluster's UID or key", federation.ErrJoin)
+	case len(c.Secret) > 0:
+		j.Token, j.Proved = ledger.DigestOf(c.Secret), ed25519.Verify(c.Key, c.signed(), c.Proof)
+	default:
+		id, err := s.Authority.Member(c.Cert, c.Collector)
+		if err != nil {
+			return out, err
+		}
+		if id.Role != pki.Collector || id.Name != c.Cluster {
+			return out, fmt.Errorf("%w: %s may not act for the cluster %s", pki.ErrIdentity, id, c.Cluster)
+		}
+	}
+	cluster, err := s.Hub.Join(ctx, j)
+	out.Now, out.Standing = s.Now(), federation.Standing(cluster)
+	if err != nil || cluster.Pending {
+		return out, err
+	}
+	if out.Collector, err = s.Authority.Certify(pki.Collector, c.Cluster, c.Collector, memberLifetime); err != nil {
+		return out, err
+	}
+	if out.Edge, err = s.Authority.Certify(pki.Edge, c.Cluster, c.Edge, memberLifetime); err != nil {
+		return out, err
+	}
+	out.CA, out.Decision = s.Authority.CA(), s.Authority.DecisionPublic()
+	return out, nil
+}
+
+// Errors of a JoinClient. All others mean that it is worth trying again.
+var (
+	// ErrNotJoined: the hub refuses the cluster.
+	ErrNotJoined = errors.New("the hub refuses")
+	// ErrClock: the clocks differ too much.
+	ErrClock = errors.New("the clocks differ")
+)
+
+// maxSkew is how much the clocks of a cluster and its hub may differ.
+const maxSkew = 5 * time.Minute
+
+// JoinClient asks a hub to admit a cluster. It uses the proxy that HTTPS_PROXY names.
+type JoinClient struct {
+	base string
+	http *http.Client
+	now  func() time.Time
+}
+
+// NewJoinClient returns a client for the hub with the given URL, which must belong to the install
+// with the pin.
+func NewJoinClient(server string, pin pki.Pin, now func() time.Time) (*JoinClient, error) {
+	u, err := url.Parse(server)
+	if err != nil || u.Scheme != "https" || u.Host == "" || u.User != nil {
+		return nil, fmt.Errorf("hub %q is not a URL https://host:port", server)
+	}
+	return &JoinClient{base: strings.TrimRight(server, "/"), now: now, http: &http.Client{
+		Timeout: decideLimit + 5*time.Second,
+		Transport: &http.Transport{
+			Proxy: http.ProxyFromEnvironment, TLSClientConfig: pki.JoinTLS(pin), DialContext: (&net.Dialer{Timeout: 10 * time.Second}).DialContext, TLSHandshakeTimeout: 10 * time.Second,
+		},
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}}, nil
+}
+
+// Knows reports whether the hub has a cluster with this name and UID. A hub that lost its ledger does
+// not.
+func (c *JoinClient) Knows(ctx context.Context, cluster, uid string) (bool, error) {
+	out, _, err := c.send(ctx, http.MethodGet, "?"+values("cluster", cluster, "uid", uid).Encode(), nil)
+	return out.Standing != "", err
+}
+
+// Hello reaches the hub and returns how far its clock is ahead.
+func (c *JoinClient) Hello(ctx context.Context) (time.Duration, error) {
+	begin := c.now()
+	out, cert, err := c.send(ctx, http.MethodGet, "", nil)
+	if err != nil {
+		return 0, err
+	}
+	now := c.now()
+	skew := out.Now.Sub(begin.Add(now.Sub(begin) / 2))
+	switch {
+	case skew > maxSkew:
+		return skew, fmt.Errorf("%w: the one here is %s behind that of %s; set the wrong one, for example with NTP", ErrClock, skew.Round(time.Second), c.base)
+	case skew < -maxSkew:
+		return skew, fmt.Errorf("%w: the one here is %s ahead of that of %s; set the wrong one, for example with NTP", ErrClock, -skew.Round(time.Second), c.base)
+	case cert != nil && (now.Before(cert.from) || now.After(cert.until)):
+		return skew, fmt.Errorf("the certificate of %s is valid from %s to %s; renew it where the hub runs", c.base, cert.from.UTC().Format(time.RFC3339), cert.until.UTC().Format(time.RFC3339))
+	}
+	return skew, nil
+}
+
+// Join sends a command to the hub.
+func (c *JoinClient) Join(ctx context.Context, command JoinCommand) (Joined, error) {
+	b, err := json.Marshal(command)
+	if err != nil {
+		return Joined{}, err
+	}
+	out, _, err := c.send(ctx, http.MethodPost, "", b)
+	return out, err
+}
+
+type validity struct{ from, until time.Time }
+
+func (c *JoinClient) send(ctx context.Context, method, query string, in []byte) (out Joined, cert *validity, err error) {
+	r, err := http.NewRequestWithContext(ctx, method, c.base+joinPath+query, bytes.NewReader(in))
+	if err != nil {
+		return out, nil, err
+	}
+	resp, err := c.http.Do(r)
+	if err != nil {
+		return out, nil, unreachable(c.base, err)
+	}
+	defer func() { _ = resp.Body.Close() }() // all was read, or is of no interest
+	if resp.TLS != nil {
+		leaf := resp.TLS.PeerCertificates[0]
+		cert = &validity{leaf.NotBefore, leaf.NotAfter}
+	}
+	b, err := io.ReadAll(io.LimitReader(resp.Body, maxBody))
+	switch {
+	case err != nil:
+		return out, nil, unreachable(c.base, err)
+	case resp.StatusCode == http.StatusOK:
+		return out, cert, json.Unmarshal(b, &out)
+	}
+	f := &failure{detail: fmt.Sprintf("%s answers: %s", c.base, problemOf(b))}
+	if resp.StatusCode == http.StatusConflict || resp.StatusCode == http.StatusBadRequest {
+		f.kind = ErrNotJoined
+	}
+	return out, nil, f
+}
+
+// unreachable says which side has to change what.
+func unreachable(base string, err error) error {
+	var dns *net.DNSError
+	var record tls.RecordHeaderError
+	hint := ""
+	switch {
+	case errors.As(err, &dns):
+		hint = "the name does not resolve; check the URL and this cluster's DNS"
+	case errors.Is(err, pki.ErrPin):
+		hint = "another server answers there, or a proxy intercepts TLS: exempt connections to the hub with NO_PROXY or an exception"
+	case errors.Is(err, syscall.ECONNREFUSED):
+		hint = "nothing is listening there; check the port, and that the hub is running"
+	case errors.As(err, &record), errors.Is(err, http.ErrSchemeMismatch):
+		hint = "the server there does not speak TLS; check the port"
+	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded):
+		hint = "nothing answers; a firewall may be in the way: this cluster must be able to connect to the hub's API and NATS ports"
+	}
+	var u *url.Error
+	if errors.As(err, &u) {
+		err = u.Err // the address is said below
+	}
+	if hint == "" {
+		return fmt.Errorf("reach the hub at %s: %w", base, err)
+	}
+	return fmt.Errorf("reach the hub at %s: %w: %s", base, err, hint)
+}

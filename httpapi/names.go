@@ -1,0 +1,253 @@
+package httpapi
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"github.com/chancery-dev/chancery/collector"
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/history"
+	"github.com/chancery-dev/chancery/federation/hub"
+	"github.com/chancery-dev/chancery/internal/spell"
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+)
+
+// objectMatch is a person's way to name objects; what is empty matches all.
+type objectMatch struct{ cluster, kind, namespace, name string }
+
+// maxWord bounds a person's way to name an object, in bytes.
+const maxWord = 1000
+
+// parseMatch reads [cluster:]kind[.group][/namespace]/name, a kind, or a name.
+func parseMatch(s string) (objectMatch, error) {
+	var m objectMatch
+	if len(s) > maxWord {
+		return m, fmt.Errorf("the name of an object has %d bytes, at most %d", len(s), maxWord)
+	}
+	rest := s
+	if c, r, ok := strings.Cut(s, ":"); ok {
+		m.cluster, rest = c, r
+	}
+	parts := strings.SplitN(rest, "/", 3)
+	switch {
+	case len(parts) == 1 && IsKind(rest):
+		m.kind = rest
+		return m, nil
+	case len(parts) == 1:
+		m.name = rest
+	case len(parts) == 2:
+		m.kind, m.name = parts[0], parts[1]
+	default:
+		m.kind, m.namespace, m.name = parts[0], parts[1], parts[2]
+	}
+	switch {
+	case m.name == "":
+		return m, fmt.Errorf("object %q: want [cluster:]kind/namespace/name, kind/name or a name", s)
+	case len(parts) == 2 && !IsKind(m.kind) && nearKind(m.kind) == "":
+		return m, &failure{kind: ErrInvalid, detail: fmt.Sprintf("there is no kind %.60q; if it is a namespace, write KIND/%.200s, or use -n", m.kind, rest)}
+	case m.kind != "" && !IsKind(m.kind):
+		return m, UnknownKind(m.kind)
+	}
+	return m, nil
+}
+
+func (m objectMatch) match(k ledger.ObjectKey) bool {
+	ns := k.Namespace
+	if ns == "" && m.namespace == "_" {
+		ns = "_"
+	}
+	return (m.name == "" || m.name == k.Name || m.abbreviates(k)) && (m.cluster == "" || m.cluster == string(k.Cluster)) &&
+		(m.kind == "" || kindMatches(m.kind, collector.GroupKind{Group: k.Group, Kind: k.Kind})) && (m.namespace == "" || m.namespace == ns)
+}
+
+// abbreviates reports whether the name is that of an embedded object without its carrier. A kind with its group is
+// part of a full key, and asks for the exact name.
+func (m objectMatch) abbreviates(k ledger.ObjectKey) bool {
+	name, _, embedded := strings.Cut(k.Name, projector.EmbeddedMark)
+	return embedded && name == m.name && !strings.Contains(m.kind, ".")
+}
+
+// preferExact drops the objects whose name is only abbreviated, if others have exactly that name.
+func (m objectMatch) preferExact(keys []ledger.ObjectKey) []ledger.ObjectKey {
+	if !slices.ContainsFunc(keys, func(k ledger.ObjectKey) bool { return k.Name == m.name }) {
+		return keys
+	}
+	return slices.DeleteFunc(keys, m.abbreviates)
+}
+
+// shortKinds are kubectl's short names of kinds that are recorded.
+var shortKinds = map[string]string{
+	"svc": "service", "ing": "ingress", "ns": "namespace",
+	"gtw": "gateway", "gc": "gatewayclass", "lset": "listenerset", "refgrant": "referencegrant", "btlspolicy": "backendtlspolicy",
+}
+
+// plural returns the plural of a kind, in lower case.
+func plural(kind string) string {
+	kind = strings.ToLower(kind)
+	if stem, ok := strings.CutSuffix(kind, "y"); ok {
+		return stem + "ies"
+	}
+	if strings.HasSuffix(kind, "s") {
+		return kind + "es"
+	}
+	return kind + "s"
+}
+
+// kindMatches reports whether a person's word names a kind.
+func kindMatches(word string, gk collector.GroupKind) bool {
+	kind, group, hasGroup := strings.Cut(strings.ToLower(word), ".")
+	if hasGroup && group != strings.ToLower(gk.Group) {
+		return false
+	}
+	if long := shortKinds[kind]; long != "" {
+		kind = long
+	}
+	return kind == strings.ToLower(gk.Kind) || kind == plural(gk.Kind)
+}
+
+// IsKind reports whether a word names a recorded kind of objects. It accepts the forms of kubectl:
+// mapping, Mappings, mappings.getambassador.io, svc.
+func IsKind(word string) bool {
+	return slices.ContainsFunc(collector.Kinds(), func(gk collector.GroupKind) bool { return kindMatches(word, gk) })
+}
+
+// UnknownKind returns the error for a word that names no kind. It suggests the kind that was
+// probably meant, and wraps ErrInvalid.
+func UnknownKind(word string) error {
+	hint := "chancery get lists all objects with their kinds"
+	if near := nearKind(word); near != "" {
+		hint = "did you mean " + near + "?"
+	}
+	return &failure{kind: ErrInvalid, detail: fmt.Sprintf("there is no kind %.60q; %s", word, hint)}
+}
+
+// NoObject returns the error for a word that names no object. It says where else to look, and wraps
+// ErrNotFound, or ErrInvalid if the word is a misspelt kind.
+func NoObject(word string) error {
+	kind, name, ofKind := strings.Cut(word[strings.IndexByte(word, ':')+1:], "/")
+	near := nearKind(word)
+	switch {
+	case ofKind && kindMatches(kind, collector.GroupKind{Kind: "Hold"}) && numbered(name, "h"):
+		return NoObject(name)
+	case ofKind:
+		return &failure{kind: ErrNotFound, detail: fmt.Sprintf("there is no %s %.200q; chancery get %[1]s lists all", kind, name)}
+	case numbered(word, "r"):
+		return &failure{kind: ErrNotFound, detail: fmt.Sprintf("there is no object %q; for a revision: chancery show %[1]s", word)}
+	case numbered(word, "h"):
+		return &failure{kind: ErrNotFound, detail: fmt.Sprintf("there is no object %q; for a hold: chancery hold show %[1]s, and for holds that ended: chancery history --type release", word)}
+	case near != "":
+		return &failure{kind: ErrInvalid, detail: fmt.Sprintf("there is no object and no kind %q; did you mean %s?", word, near)}
+	}
+	return &failure{kind: ErrNotFound, detail: fmt.Sprintf("there is no object %.200q; chancery get lists all", word)}
+}
+
+// numbered reports whether a word is a prefix with a number, such as r42.
+func numbered(word, prefix string) bool {
+	digits, ok := strings.CutPrefix(word, prefix)
+	_, err := strconv.ParseUint(digits, 10, 64)
+	return ok && err == nil
+}
+
+// statusError returns an error of this package as the API answers it.
+func statusError(err error) error {
+	if errors.Is(err, ErrNotFound) {
+		return huma.Error404NotFound(err.Error())
+	}
+	return huma.Error422UnprocessableEntity(err.Error())
+}
+
+// nearKind returns what a person who misspelt a kind probably meant, "" for nothing: a kind of object, or another list.
+func nearKind(word string) string {
+	words := []string{"revisions", "edges", "clusters", "holds", "resources", "findings"}
+	for _, gk := range collector.Kinds() {
+		words = append(words, strings.ToLower(gk.Kind), plural(gk.Kind))
+	}
+	return spell.Nearest(word, words)
+}
+
+// resolve returns the objects of a scope that a person's word names: those that are there, or else those that were. It
+// is an error if there are none.
+func (s *server) resolve(ctx context.Context, fleet, word string, fits func(ledger.ObjectKey) bool) ([]ledger.ObjectKey, error) {
+	m, err := parseMatch(word)
+	switch {
+	case err != nil:
+		return nil, statusError(err)
+	case m.name == "":
+		return nil, statusError(WhichOne(word))
+	}
+	wanted := func(k ledger.ObjectKey) bool { return fits(k) && m.match(k) }
+	var found []ledger.ObjectKey
+	if err := s.inspectAll(ctx, fleet, func(in hub.Inside) {
+		for o := range in.Objects.AllServed() {
+			if wanted(o.Key) {
+				found = append(found, o.Key)
+			}
+		}
+	}); err != nil {
+		return nil, err
+	}
+	if len(found) == 0 {
+		if err := s.Index.Look(ctx, func(x *history.Index) error {
+			found, _ = x.Select(wanted, func(federation.Scope) bool { return false })
+			return nil
+		}); err != nil {
+			return nil, s.ledgerProblem(ctx, err)
+		}
+	}
+	if len(found) == 0 {
+		return nil, statusError(NoObject(word))
+	}
+	slices.SortFunc(found, ledger.ObjectKey.Compare)
+	return m.preferExact(found), nil
+}
+
+// ScopeParam restricts the objects that a word may name. Empty fields mean no restriction.
+type ScopeParam struct {
+	Cluster   string `json:"cluster,omitempty" query:"cluster" maxLength:"63" doc:"look only in this cluster"`
+	Namespace string `json:"namespace,omitempty" query:"namespace" maxLength:"253" doc:"look only in this namespace"`
+}
+
+// resolveOne returns the one object that a person's word names.
+func (s *server) resolveOne(ctx context.Context, word string, in ScopeParam) (ledger.ObjectKey, error) {
+	found, err := s.resolve(ctx, "", word, objectMatch{cluster: in.Cluster, namespace: in.Namespace}.match)
+	switch {
+	case err != nil:
+		return ledger.ObjectKey{}, err
+	case len(found) > 1:
+		return ledger.ObjectKey{}, ambiguous(word, found)
+	}
+	return found[0], nil
+}
+
+func ambiguous(word string, found []ledger.ObjectKey) error {
+	names := make([]string, len(found))
+	for i, k := range found {
+		names[i] = k.String()
+	}
+	return statusError(Ambiguous(word, names))
+}
+
+// maxCandidates bounds the objects that are listed where a word names several.
+const maxCandidates = 10
+
+// WhichOne returns the error for a kind without the name of an object.
+func WhichOne(kind string) error {
+	return &failure{kind: ErrInvalid, detail: fmt.Sprintf("name one %s; chancery get %[1]s lists them", kind)}
+}
+
+// Ambiguous returns the error for a word that names several objects. It lists them, one per line,
+// ready to be copied.
+func Ambiguous(word string, found []string) error {
+	more := ""
+	if n := len(found) - maxCandidates; n > 0 {
+		found, more = found[:maxCandidates], fmt.Sprintf("\n  and %d more", n)
+	}
+	return &failure{kind: ErrInvalid, detail: fmt.Sprintf("%.200q matches several objects; use the full name, or -n and --cluster:\n  %s%s", word, strings.Join(found, "\n  "), more)}
+}

@@ -1,0 +1,167 @@
+package httpapi
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/history"
+	"github.com/chancery-dev/chancery/federation/hub"
+	"github.com/chancery-dev/chancery/federation/install"
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector/compile"
+	"github.com/chancery-dev/chancery/projector/plan"
+)
+
+// PlanFilesCommand asks what would happen if objects were put into a cluster. It changes nothing.
+type PlanFilesCommand struct {
+	Fleet   string `json:"fleet,omitempty" maxLength:"63"`
+	Cluster string `json:"cluster,omitempty" maxLength:"63" doc:"cluster of the objects; required if there are several"`
+	// Against is the revision to compare with, or 0 for the current state.
+	Against uint64       `json:"against,omitempty" doc:"revision to compare with; defaults to the current state"`
+	Objects []PlanObject `json:"objects" maxItems:"100000"`
+	// Prune deletes the cluster's other objects of the same kinds and namespaces.
+	Prune bool `json:"prune,omitempty" doc:"delete other objects of the same kinds in the same namespaces"`
+}
+
+// PlanObject is an object in its canonical form.
+type PlanObject struct {
+	Group     string          `json:"group,omitempty" maxLength:"253"`
+	Kind      string          `json:"kind" maxLength:"63"`
+	Namespace string          `json:"namespace,omitempty" maxLength:"253"`
+	Name      string          `json:"name" maxLength:"253"`
+	Object    json.RawMessage `json:"object" doc:"the object in canonical form"`
+}
+
+// FilePlan is the predicted effect of putting objects into a cluster.
+type FilePlan struct {
+	Fleet    string `json:"fleet,omitempty"`
+	Cluster  string `json:"cluster"`
+	Against  string `json:"against" doc:"rN, live, or the files that were compared with"`
+	Revision uint64 `json:"revision,omitempty"`
+	// Activates means that the plan is for serving a cluster that is not served.
+	Activates bool `json:"activates,omitempty"`
+	plan.Plan
+	Notes []string `json:"notes,omitempty"`
+}
+
+const (
+	// maxPlanBody bounds the objects of a plan.
+	maxPlanBody = 32 << 20
+	planPath    = "/v1/plan"
+)
+
+// plans reports whether a request brings objects.
+func plans(r *http.Request) bool { return r.Method == http.MethodPost && r.URL.Path == planPath }
+
+func (s *server) registerPlan(api huma.API) {
+	op := operation(rightView, "plan-files", http.MethodPost, planPath, "The effect of applying objects")
+	op.MaxBodyBytes = maxPlanBody
+	op.Errors = append(op.Errors, http.StatusNotFound)
+	huma.Register(api, op, func(ctx context.Context, p *struct{ Body PlanFilesCommand }) (*body[FilePlan], error) {
+		return s.planFiles(ctx, p.Body)
+	})
+}
+
+func (s *server) planFiles(ctx context.Context, p PlanFilesCommand) (*body[FilePlan], error) {
+	var base compile.Inputs
+	out := FilePlan{Against: "live"}
+	var against *federation.RevisionState
+	var clusters []ledger.ClusterName
+	missing := false
+	var newest install.Reports // where that is planned against
+	fleet, err := s.fleetOf(ctx, p.Fleet, p.Cluster)
+	if err != nil {
+		return nil, err
+	}
+	err = s.inspect(ctx, fleet, func(in hub.Inside) {
+		out.Fleet = string(in.Fleet.Name)
+		for _, cluster := range in.Objects.Clusters() {
+			clusters = append(clusters, cluster.Cluster)
+		}
+		if p.Against == 0 {
+			newest = in.Compiler
+			return
+		}
+		if r := in.Fleet.Revision(p.Against); r != nil {
+			copied := *r
+			against = &copied
+		} else {
+			missing = true
+		}
+	})
+	switch {
+	case err != nil:
+		return nil, err
+	case missing:
+		return nil, huma.Error404NotFound(fmt.Sprintf("there is no revision r%d; see chancery get revisions", p.Against))
+	}
+	if newest != nil {
+		base = newest.Inputs() // it may wait for a compile, which does not hold up the hub
+	}
+	cluster, err := clusterOf(p.Cluster, clusters)
+	if err != nil {
+		return nil, err
+	}
+	if against != nil {
+		m, err := s.open(ctx, against.Fleet, history.Point{Position: against.Event, Revision: against.Revision})
+		if err != nil {
+			return nil, err
+		}
+		if err := m.inspect("", func(in hub.Inside) { base = in.Compiler.Inputs() }); err != nil {
+			return nil, err
+		}
+		out.Against, out.Revision = fmt.Sprintf("r%d", against.Revision), against.Revision
+	}
+	out.Cluster = string(cluster)
+	var keys []ledger.ObjectKey
+	var raws [][]byte
+	for i, o := range p.Objects {
+		k := ledger.ObjectKey{Cluster: cluster, Group: o.Group, Kind: o.Kind, Namespace: o.Namespace, Name: o.Name}
+		if k.Kind == "" || k.Name == "" {
+			return nil, huma.Error422UnprocessableEntity(fmt.Sprintf("objects[%d] has no kind or no name", i))
+		}
+		keys, raws = append(keys, k), append(raws, o.Object)
+	}
+	if out.Plan, err = plan.MakeForInstall(base, plan.Change{Put: compile.Objects(keys, raws), Prune: p.Prune}); err != nil {
+		return nil, huma.Error500InternalServerError(fmt.Sprintf("%v; run chancery verify", err))
+	}
+	return &body[FilePlan]{out}, nil
+}
+
+// clusterOf returns the cluster that is meant.
+func clusterOf(named string, known []ledger.ClusterName) (ledger.ClusterName, error) {
+	if named == "" && len(known) == 1 {
+		return known[0], nil
+	}
+	if named == "" && len(known) > 1 {
+		return "", huma.Error422UnprocessableEntity(fmt.Sprintf("there are the clusters %s; name the objects' cluster with --cluster", namesOf(known)))
+	}
+	for _, k := range known {
+		if string(k) == named {
+			return k, nil
+		}
+	}
+	return "", huma.Error404NotFound(fmt.Sprintf("there is no cluster %q; known: %s", named, namesOf(known)))
+}
+
+func namesOf(clusters []ledger.ClusterName) string {
+	out := ""
+	for i, c := range clusters {
+		if i > 0 {
+			out += ", "
+		}
+		out += string(c)
+	}
+	return out
+}
+
+// PlanFiles returns the effect of putting objects into a cluster.
+func (c *Client) PlanFiles(ctx context.Context, p PlanFilesCommand) (FilePlan, error) {
+	var out FilePlan
+	return out, c.Post(ctx, planPath, p, &out)
+}

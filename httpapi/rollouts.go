@@ -1,0 +1,187 @@
+package httpapi
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/command"
+	"github.com/chancery-dev/chancery/federation/hub"
+	"github.com/chancery-dev/chancery/federation/rollout"
+)
+
+// Rollout is a rollout in waves.
+type Rollout struct {
+	ID       uint64    `json:"id"`
+	Fleet    string    `json:"fleet"`
+	Kind     string    `json:"kind" enum:"change,override,rollback,emergency"`
+	State    string    `json:"state" enum:"running,paused,completed,halted,aborted,replaced"`
+	Revision uint64    `json:"revision" doc:"revision that has the changes"`
+	Stable   uint64    `json:"stable" doc:"revision that the other edges serve"`
+	Changed  int       `json:"changed" doc:"number of objects; 0 for new settings, a new compiler, or the end of a pin"`
+	Changes  []string  `json:"changes,omitempty" doc:"the first changed objects"`
+	Ended    time.Time `json:"ended,omitzero"`
+	// Waves has those that have begun, at least one. The gates of the one under way are current.
+	Waves   []federation.RolloutWave `json:"waves"`
+	Ahead   []string                 `json:"ahead,omitempty" doc:"rings that are still to come"`
+	Message string                   `json:"message,omitempty" doc:"what it waits for, or why it ended"`
+	Next    string                   `json:"next,omitempty" doc:"what an operator can do"`
+}
+
+// Ring returns the last ring that the rollout has reached.
+func (r Rollout) Ring() string { return r.Waves[len(r.Waves)-1].Ring }
+
+// NeedsApproval reports whether the rollout waits for nothing but an operator.
+func (r Rollout) NeedsApproval() bool {
+	g := r.Waves[len(r.Waves)-1].Gates.First(rollout.Waiting)
+	return g != nil && g.Name == rollout.Approval
+}
+
+// RolloutCommand steers the rollout under way.
+type RolloutCommand struct {
+	Fleet   string `json:"fleet,omitempty" maxLength:"63"`
+	Step    string `json:"step" enum:"promote,promote-full,pause,resume,abort"`
+	ID      uint64 `json:"id,omitempty" doc:"refuse if another rollout is under way"`
+	Upgrade bool   `json:"upgrade,omitempty" doc:"steer the upgrade of edges instead"`
+	Pool    string `json:"pool,omitempty" maxLength:"253" doc:"pool being upgraded; required if there are several"`
+	Reason  string `json:"reason,omitempty" maxLength:"1000"`
+}
+
+func (s *server) registerRollouts(api huma.API) {
+	huma.Register(api, readOperation("rollouts", "/v1/rollouts", "Recent rollouts in waves, newest first"),
+		func(ctx context.Context, p *FleetParam) (*body[List[Rollout]], error) {
+			out, err := listAll(ctx, s, p.Fleet, func(in hub.Inside) (all []Rollout) {
+				for _, r := range slices.Backward(in.Fleet.Rollouts) {
+					all = append(all, rolloutOf(in, r))
+				}
+				return all
+			})
+			slices.SortStableFunc(out.Body.Items, func(a, b Rollout) int { return b.Waves[0].At.Compare(a.Waves[0].At) })
+			return out, err
+		})
+	huma.Register(api, commandOperation(rightOperate, "steer-rollout", "/v1/rollouts/steer", "Promote, pause, resume or abort a rollout"),
+		func(ctx context.Context, p *struct{ Body RolloutCommand }) (*body[command.Answer], error) {
+			return s.do(ctx, p.Body.Fleet, command.Request{Reason: p.Body.Reason, Rollout: &command.RolloutRequest{Step: federation.Step(p.Body.Step), ID: p.Body.ID, Upgrade: p.Body.Upgrade, Pool: p.Body.Pool}})
+		})
+}
+
+// SteerRollout promotes, pauses, resumes or aborts a rollout.
+func (c *Client) SteerRollout(ctx context.Context, p RolloutCommand) (out command.Answer, err error) {
+	return out, c.Post(ctx, "/v1/rollouts/steer", p, &out)
+}
+
+func rolloutOf(in hub.Inside, r federation.Rollout) Rollout {
+	f := in.Fleet
+	out := Rollout{
+		ID: r.ID, Fleet: string(f.Name), Kind: string(r.Kind), State: string(r.State), Revision: r.Revision, Stable: r.Stable,
+		Changed: r.Changed, Ended: r.Ended, Waves: slices.Clone(r.Waves),
+	}
+	for _, k := range r.Changes {
+		out.Changes = append(out.Changes, k.String())
+	}
+	wave := &out.Waves[len(out.Waves)-1]
+	if r.Ended.IsZero() && in.Progress.Gates != nil {
+		rings := in.Progress.Rings
+		wave.Gates, out.Ahead = in.Progress.Gates, rings[min(f.Target.Wave.Number, len(rings)):]
+	}
+	if !r.Ended.IsZero() { // nothing waits any more
+		wave.Gates = slices.DeleteFunc(slices.Clone(wave.Gates), func(g rollout.Gate) bool { return g.State == rollout.Waiting })
+	}
+	switch failed, waiting := wave.Gates.First(rollout.Failed), wave.Gates.First(rollout.Waiting); {
+	case r.State == federation.Paused:
+		out.Message, out.Next = fmt.Sprintf("paused by %s: %s", r.By.Name, r.Reason), "chancery rollout resume"
+	case r.State == federation.Aborted:
+		out.Message = fmt.Sprintf("aborted by %s: %s", r.By.Name, r.Reason)
+	case failed != nil:
+		out.Message = fmt.Sprintf("failed the gate %s (%s)", failed.Name, failed.Detail)
+	case waiting != nil:
+		out.Message = fmt.Sprintf("waits for the gate %s (%s)", waiting.Name, waiting.Detail)
+	}
+	for _, h := range f.Holds {
+		if h.Rollout == r.ID {
+			out.Next = "fix the source, and the hold ends by itself; or, if the change is intended: chancery hold release " + h.ID
+		}
+	}
+	if b := f.Blocking(); b != nil && b.ID == r.ID {
+		out.Next = "no object is known to be at fault: undo the change of the settings, the version or the source, or: chancery rollout promote --full"
+	}
+	return out
+}
+
+// Upgrade is the replacement of a pool's edges by others with another release.
+type Upgrade struct {
+	Fleet   string        `json:"fleet"`
+	Pool    string        `json:"pool" doc:"name in the certificate of the edges"`
+	From    string        `json:"from"`
+	To      string        `json:"to"`
+	State   string        `json:"state" enum:"running,halted,aborted"`
+	Ring    string        `json:"ring,omitempty" doc:"current ring, while the upgrade runs"`
+	Ready   int           `json:"ready" doc:"number of admitted edges with the new release"`
+	Waiting int           `json:"waiting" doc:"number of edges with the new release that await admission"`
+	Gates   rollout.Gates `json:"gates,omitempty"`
+}
+
+// String describes the upgrade, and what an operator can do.
+func (u Upgrade) String() string {
+	out := fmt.Sprintf("the upgrade of the edges %s to %s is %s (%d ready, %d waiting)", u.Pool, u.To, u.State, u.Ready, u.Waiting)
+	if failed := u.Gates.First(rollout.Failed); failed != nil && u.State != string(federation.Aborted) {
+		out += fmt.Sprintf(": it failed the gate %s (%s)", failed.Name, failed.Detail)
+	}
+	if u.State != string(federation.Running) {
+		return out + "; return to " + u.From + ", or try again: chancery rollout promote --upgrade " + u.Pool
+	}
+	if waiting := u.Gates.First(rollout.Waiting); waiting != nil {
+		out += fmt.Sprintf(": ring %s waits for the gate %s (%s)", u.Ring, waiting.Name, waiting.Detail)
+	}
+	return out
+}
+
+// upgradesOf returns the upgrades that have not completed.
+func upgradesOf(in hub.Inside) (out []Upgrade) {
+	pools := in.Pools
+	for _, name := range pools.Upgrading("") {
+		p := pools.ByIdentity[name]
+		u := Upgrade{string(in.Fleet.Name), name, p.Upgrade.From, p.Upgrade.To, string(p.Upgrade.State), p.Ring, p.Ready, p.Waiting, p.Gates}
+		if p.Gates == nil {
+			u.Gates = p.Upgrade.Gates
+		}
+		out = append(out, u)
+	}
+	return out
+}
+
+// ringsOf returns the ring of each edge that has one.
+func ringsOf(in hub.Inside) map[string]string {
+	out := map[string]string{}
+	for i, p := range in.Progress.Parts {
+		for _, edge := range p.Edges {
+			out[edge] = in.Progress.Rings[i]
+		}
+	}
+	return out
+}
+
+// emptyRings returns the rings without an edge, if the rest has some.
+func emptyRings(in hub.Inside) (out []string) {
+	names, parts := in.Progress.Rings, in.Progress.Parts
+	for i, p := range parts {
+		if len(p.Edges) == 0 && len(parts[len(parts)-1].Edges) > 0 {
+			out = append(out, names[i])
+		}
+	}
+	return out
+}
+
+// wholePosition returns the position up to which a revision has all changes.
+func wholePosition(f *federation.FleetState, revision uint64) uint64 {
+	for n := revision; f.Revision(n) != nil; n-- {
+		if r := f.Revision(n); len(r.Deferred) == 0 && (n == revision || r.Served) {
+			return uint64(r.Position)
+		}
+	}
+	return 0
+}

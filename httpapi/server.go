@@ -1,0 +1,323 @@
+package httpapi
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/danielgtaylor/huma/v2"
+	"github.com/danielgtaylor/huma/v2/adapters/humago"
+	"github.com/klauspost/compress/gzhttp"
+
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/command"
+	"github.com/chancery-dev/chancery/federation/history"
+	"github.com/chancery-dev/chancery/federation/hub"
+	"github.com/chancery-dev/chancery/internal/pki"
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/ledger/boltstore"
+	"github.com/chancery-dev/chancery/ledger/replica"
+	"github.com/chancery-dev/chancery/projector"
+)
+
+// Hub is the decision-maker behind the API. A ledger that nobody serves is a StoredHub.
+type Hub interface {
+	// View returns the hub's state, which must not be changed.
+	View(ctx context.Context) (hub.Inside, error)
+	// Inspect calls look with a state that has the fleets' cores and folds too. The hub waits meanwhile. look must
+	// keep only copies.
+	Inspect(ctx context.Context, look func(hub.Inside)) error
+	// Do carries out a command and returns when its decision is recorded. If the error wraps
+	// command.ErrRefused, it says why the command is not possible.
+	Do(ctx context.Context, r command.Request) (command.Answer, error)
+	// Plan returns the effect of a rollback, which may take seconds. Its errors are like those of
+	// Do.
+	Plan(ctx context.Context, r command.RollbackRequest) (command.RollbackPlan, error)
+	// Join admits a cluster, or a new key of a member.
+	Join(ctx context.Context, j federation.Joining) (ledger.ClusterAddedData, error)
+}
+
+// Snapshots provides stored snapshots by fingerprint.
+type Snapshots interface {
+	Get(fp projector.Fingerprint) (*projector.Snapshot, error)
+	Manifest(fp projector.Fingerprint) ([]byte, error)
+	Chunk(d ledger.Digest) ([]byte, error)
+}
+
+// Index provides an index of the ledger's events. history.Finder implements it.
+type Index interface {
+	Look(ctx context.Context, use func(*history.Index) error) error
+}
+
+// Config configures the API. Hub, Ledger and Snapshots are required.
+type Config struct {
+	Hub       Hub
+	Ledger    *boltstore.Store
+	Snapshots Snapshots
+	// Replicas returns the status of the hub's replicas. Nil means that it is unknown.
+	Replicas func() replica.Status
+	// Handover makes this replica the primary. It is required with Replicas.
+	Handover func(context.Context) error
+	// Stream returns the reason why the hub is not connected to the stream, or "" if it is. Nil
+	// means that this is unknown.
+	Stream func() string
+	// Problem says what is wrong with the hub's process, such as a full disk or a certificate that was
+	// not renewed. It returns "" if nothing is. Nil means that this is unknown.
+	Problem func() string
+	// Base returns the newest state checkpoint at or before a position, or nil if there is none.
+	// Moments are rebuilt from it. A nil Base means that they are rebuilt from the beginning.
+	Base history.Base
+	// Index is the index of Ledger. If it is nil, an index is made when it is first needed.
+	Index Index
+	// Beside returns the paths of the files that belong in a backup of the ledger. Nil means that
+	// there are none.
+	Beside func() ([]string, error)
+	// Authority issues the certificates of clusters that join. Nil means that none can.
+	Authority *pki.Authority
+	// URL is that of this API for clusters that join, or "" if it is unknown.
+	URL string
+	// NATS has the URLs of NATS for them, separated by commas, or "" if it runs beside the hub.
+	NATS   string
+	Build  string           // version for the OpenAPI document
+	Logger *slog.Logger     // nil means slog.Default
+	Now    func() time.Time // nil means time.Now
+}
+
+// The bounds on requests.
+const (
+	maxBody      = 64 << 10
+	maxRequests  = 128 // at once
+	maxStreams   = 32  // of them, that follow something
+	maxPlans     = 2   // of them, that bring objects
+	requestLimit = 30 * time.Second
+	// decideLimit bounds the wait for a decision to be recorded.
+	decideLimit = 25 * time.Second
+	// inspectLimit bounds the wait for the hub.
+	inspectLimit = 10 * time.Second
+	writeLimit   = 30 * time.Second // of one write to a stream
+)
+
+type server struct {
+	Config
+	requests  chan struct{} // a place for each request
+	streams   chan struct{} // a place for each stream
+	verifying chan struct{} // one verification or replay at a time
+	moments   *moments
+	planning  chan struct{} // a place for each plan of objects, which is large and compiled
+}
+
+// New returns the handler of the API. Its server must request client certificates (see
+// pki.Keeper.ServerTLS), because the client's role determines what it may do.
+func New(cfg Config) http.Handler {
+	s := newServer(cfg)
+	return s.bound(s.authorize(s.routes()))
+}
+
+// Local returns a client that calls the API within this process, without a network, as an operator
+// with the given name.
+func Local(cfg Config, name string) *Client {
+	s := newServer(cfg)
+	h := s.routes()
+	return &Client{base: "http://local", http: &http.Client{Transport: direct{http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		h.ServeHTTP(w, r.WithContext(withPeer(r.Context(), pki.Identity{Role: pki.Operator, Name: name})))
+	})}}}
+}
+
+func newServer(cfg Config) *server {
+	if cfg.Logger == nil {
+		cfg.Logger = slog.Default()
+	}
+	if cfg.Now == nil {
+		cfg.Now = time.Now
+	}
+	if cfg.Index == nil {
+		cfg.Index = history.NewFinder(cfg.Ledger, nil)
+	}
+	return &server{
+		Config: cfg, requests: make(chan struct{}, maxRequests), streams: make(chan struct{}, maxStreams), verifying: make(chan struct{}, 1),
+		planning: make(chan struct{}, maxPlans), moments: newMoments(),
+	}
+}
+
+func (s *server) routes() http.Handler {
+	mux := http.NewServeMux()
+	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
+		problem(w, http.StatusNotFound, fmt.Sprintf("there is no %s %.200q here; /openapi.json lists the endpoints", r.Method, r.URL.Path))
+	})
+	config := huma.DefaultConfig("Chancery", s.Build)
+	config.CreateHooks = nil // no $schema in answers
+	config.DocsPath, config.SchemasPath = "", ""
+	config.RejectUnknownQueryParameters = true
+	api := humago.New(mux, config)
+	api.UseMiddleware(s.allow(api), s.travel(api))
+	s.registerReads(api)
+	s.registerExplain(api)
+	s.registerDiff(api)
+	s.registerPlan(api)
+	s.registerHistory(api)
+	s.registerCommands(api)
+	s.registerRollouts(api)
+	s.registerClusters(api)
+	s.registerReplicas(api)
+	s.registerHolds(api)
+	s.registerProposals(api)
+	s.registerVerify(api)
+	s.registerReplay(api)
+	s.registerPast(api)
+	s.registerContent(api)
+	s.registerProof(api)
+	s.registerExport(api)
+	outer := http.NewServeMux()
+	outer.Handle("/", mux)
+	for _, content := range []string{"/v1/snapshots/", "/v1/chunks/"} {
+		outer.Handle(content, gzhttp.GzipHandler(mux)) // with zstd, if the client accepts it
+	}
+	return outer
+}
+
+// problem writes an RFC 9457 problem.
+func problem(w http.ResponseWriter, status int, detail string) {
+	w.Header().Set("Content-Type", "application/problem+json")
+	w.WriteHeader(status)
+	_ = json.NewEncoder(w).Encode(huma.ErrorModel{Title: http.StatusText(status), Status: status, Detail: detail}) // the client is gone
+}
+
+// bound limits the size, number and duration of requests.
+func (s *server) bound(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		select {
+		case s.requests <- struct{}{}:
+			defer func() { <-s.requests }()
+		default:
+			w.Header().Set("Retry-After", "1")
+			problem(w, http.StatusServiceUnavailable, fmt.Sprintf("%d requests are in progress; try again in a second", maxRequests))
+			return
+		}
+		limit := int64(maxBody)
+		if plans(r) {
+			limit = maxPlanBody
+			select {
+			case s.planning <- struct{}{}:
+				defer func() { <-s.planning }()
+			default:
+				w.Header().Set("Retry-After", "5")
+				problem(w, http.StatusServiceUnavailable, fmt.Sprintf("%d plans are in progress; try again in a few seconds", maxPlans))
+				return
+			}
+		}
+		r.Body = http.MaxBytesReader(w, r.Body, limit)
+		control := http.NewResponseController(w)
+		_ = control.SetReadDeadline(time.Now().Add(requestLimit)) // where the server can
+		if follows(r) {
+			select {
+			case s.streams <- struct{}{}:
+				defer func() { <-s.streams }()
+			default:
+				w.Header().Set("Retry-After", "5")
+				problem(w, http.StatusServiceUnavailable, fmt.Sprintf("%d clients are already watching; stop one (a history -w or verify), or poll", maxStreams))
+				return
+			}
+		} else {
+			_ = control.SetWriteDeadline(time.Now().Add(requestLimit + writeLimit)) // where the server can
+			ctx, cancel := context.WithTimeout(r.Context(), requestLimit)
+			defer cancel()
+			r = r.WithContext(ctx)
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+// follows reports whether a request has an answer without a foreseeable end.
+func follows(r *http.Request) bool {
+	return r.URL.Path == "/v1/verify" || r.URL.Path == "/v1/replay" || r.URL.Path == "/v1/backup" || r.URL.Path == "/v1/export" || r.URL.Path == "/v1/history" && r.URL.Query().Get("watch") == "true"
+}
+
+type body[T any] struct{ Body T }
+
+// FleetParam is the parameter for the fleet of a request. Most operations have it. It is exported
+// so that the OpenAPI document includes it.
+type FleetParam struct {
+	Fleet string `query:"fleet" maxLength:"63" doc:"name of the fleet; required if there are several"`
+	At    string `query:"at" maxLength:"100" doc:"read the state as of this time (RFC 3339), rN, position:N or label"`
+}
+
+// operation describes an operation and the right that it needs.
+func operation(need right, id, method, path, summary string) huma.Operation {
+	return huma.Operation{
+		OperationID: id, Method: method, Path: path, Summary: summary, MaxBodyBytes: maxBody, Metadata: map[string]any{policyKey: policy{right: need}},
+		Errors: []int{http.StatusUnauthorized, http.StatusForbidden, http.StatusUnprocessableEntity, http.StatusServiceUnavailable},
+	}
+}
+
+// readOperation describes an operation that reads, with server.inspect, what is there now or was there
+// at a moment.
+func readOperation(id, path, summary string) huma.Operation {
+	op := operation(rightView, id, http.MethodGet, path, summary)
+	op.Metadata[policyKey] = policy{right: rightView, past: true}
+	return op
+}
+
+// inspect calls look with what the hub knows of the fleet, or knew at the moment
+// that the request is about. Without a name, there must be only one fleet.
+func (s *server) inspect(ctx context.Context, fleet string, look func(hub.Inside)) error {
+	if m := momentOf(ctx); m != nil {
+		return m.inspect(fleet, look)
+	}
+	var wrong error
+	err := s.inspectInstall(ctx, func(in hub.Inside) {
+		if in, wrong = choose(in, fleet); wrong == nil {
+			look(in)
+		}
+	})
+	return cmp.Or(err, wrong)
+}
+
+// inspectInstall calls look with what the hub knows of the install, and of any of its fleets.
+func (s *server) inspectInstall(ctx context.Context, look func(hub.Inside)) error {
+	ctx, cancel := context.WithTimeout(ctx, inspectLimit)
+	defer cancel()
+	in, err := s.Hub.View(ctx)
+	if err == nil {
+		look(in)
+	}
+	return s.unanswered(ctx, err)
+}
+
+// inspectLive is like inspectInstall, but look sees the state itself, and the hub waits meanwhile. It is for a look
+// that needs cores or folds, and for a single lookup, which takes less time than a copy.
+func (s *server) inspectLive(ctx context.Context, look func(hub.Inside)) error {
+	ctx, cancel := context.WithTimeout(ctx, inspectLimit)
+	defer cancel()
+	return s.unanswered(ctx, s.Hub.Inspect(ctx, look))
+}
+
+// unanswered returns the problem of a hub that did not show its state, or nil if err is nil.
+func (s *server) unanswered(ctx context.Context, err error) error {
+	if err == nil {
+		return nil
+	}
+	s.Logger.WarnContext(ctx, "the hub did not answer the API", slog.Any("err", err))
+	return huma.Error503ServiceUnavailable(fmt.Sprintf("%v; it may be starting; try again, and check its log if this persists", err))
+}
+
+// refusal turns an error of a command into a problem.
+func refusal(err error) error {
+	var elsewhere *hub.NotDecidingError
+	switch {
+	case errors.As(err, &elsewhere) && elsewhere.Leader.Replica != "":
+		return misdirected(elsewhere.Leader.Replica, elsewhere.Error())
+	case errors.Is(err, command.ErrForbidden):
+		return huma.Error403Forbidden(strings.TrimSuffix(err.Error(), ": "+command.ErrForbidden.Error()))
+	case errors.Is(err, command.ErrRefused):
+		return huma.Error409Conflict(strings.TrimSuffix(err.Error(), ": "+command.ErrRefused.Error()))
+	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
+		return huma.Error504GatewayTimeout(err.Error())
+	}
+	return huma.Error503ServiceUnavailable(err.Error())
+}

@@ -1,0 +1,584 @@
+package show
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/chancery-dev/chancery/federation/command"
+	"github.com/chancery-dev/chancery/httpapi"
+)
+
+// short returns the first 12 digits of a digest.
+func short(digest string) string {
+	d := strings.TrimPrefix(digest, "sha256:")
+	return d[:min(len(d), 12)]
+}
+
+func revision(n uint64) string {
+	if n == 0 {
+		return ""
+	}
+	return "r" + strconv.FormatUint(n, 10)
+}
+
+func count(n int, one string) string { return httpapi.Count(n, one) }
+
+func clock(t time.Time) string {
+	if t.IsZero() {
+		return ""
+	}
+	return t.UTC().Format("2006-01-02 15:04:05")
+}
+
+func age(now, t time.Time) string {
+	if t.IsZero() {
+		return ""
+	}
+	return httpapi.Age(now.Sub(t))
+}
+
+// who names an actor, with how the name is known: a tool's name must not be
+// taken for a person's.
+func who(by, source string) string {
+	if by == "" {
+		return ""
+	}
+	if source == "" {
+		return by
+	}
+	return by + " (" + source + ")"
+}
+
+// Status writes the status of an install, beginning with a summary in one sentence.
+func Status(w io.Writer, s httpapi.Status, o Options) error {
+	return view{kind: "Status", data: s, names: []string{string(s.State)}, text: func(b *strings.Builder) { statusText(b, s, o) }}.write(w, o)
+}
+
+func statusText(b *strings.Builder, s httpapi.Status, o Options) {
+	b.WriteString(Clean(s.Sentence))
+	b.WriteByte('\n')
+	section := func(t Table) {
+		if len(t.Rows) > 0 {
+			b.WriteByte('\n')
+			t.write(b, o)
+		}
+	}
+	if section(fleetTable(s.Fleets)); len(s.Fleets) == 0 {
+		section(clusterTable(s.Clusters, s.Now))
+		section(edgeTable(s.Edges, s.Now))
+		section(holdTable(s.Holds, s.Now))
+	}
+	section(replicaTable(s.Replicas))
+	waiting := func(heading string, lost bool) {
+		for _, p := range s.PendingDeletions {
+			if p.Lost == lost {
+				b.WriteString(heading + "  " + Clean(p.Message) + "\n")
+				heading = ""
+			}
+		}
+	}
+	waiting("\nPENDING DELETIONS\n", false)
+	waiting("\nLOST RECORDS\n", true)
+	if s.Errors+s.Warnings > 0 {
+		fmt.Fprintf(b, "\nFINDINGS  %s, %s: chancery get findings%s\n", count(s.Errors, "error"), count(s.Warnings, "warning"), o.Flags)
+	}
+	if n := s.Objects["ignored"]; n > 0 {
+		fmt.Fprintf(b, "\nIGNORED  %s: chancery get --state ignored%s\n", count(n, "object"), o.Flags)
+		counted(b, s.Ignored)
+	}
+	if len(s.Notes) > 0 {
+		b.WriteByte('\n')
+	}
+	for _, n := range s.Notes {
+		b.WriteString("note: " + Clean(n) + "\n")
+	}
+	if next := nextCommand(s); next != "" {
+		b.WriteString("\nnext: " + Clean(next+o.Flags) + "\n")
+	}
+}
+
+// maxReasons is how many reasons to ignore objects are shown, those of most objects first.
+const maxReasons = 5
+
+// counted writes for how many objects each reason holds.
+func counted(b *strings.Builder, reasons map[string]int) {
+	why := slices.SortedFunc(maps.Keys(reasons), func(a, b string) int {
+		return cmp.Or(cmp.Compare(reasons[b], reasons[a]), strings.Compare(a, b))
+	})
+	for _, w := range why[:min(len(why), maxReasons)] {
+		fmt.Fprintf(b, "  %d: %s\n", reasons[w], Clean(w))
+	}
+	if more := len(why) - maxReasons; more > 0 {
+		fmt.Fprintf(b, "  and %s more\n", count(more, "reason"))
+	}
+}
+
+// nextCommand is the command that an operator most likely wants now.
+func nextCommand(s httpapi.Status) string {
+	if i := slices.IndexFunc(s.Fleets, func(f httpapi.FleetStatus) bool { return !f.InSync }); i >= 0 {
+		return "chancery status --fleet " + s.Fleets[i].Fleet
+	}
+	switch {
+	case s.State == httpapi.Rejected:
+		return "chancery get edges -o wide"
+	case len(s.PendingDeletions) > 0 && len(s.PendingDeletions[0].Namespaces) > 1:
+		return "chancery get --state deleted"
+	case len(s.PendingDeletions) > 0 && s.PendingDeletions[0].Cluster != "":
+		return s.PendingDeletions[0].Command()
+	case len(s.PendingDeletions) > 0:
+		return "chancery resume"
+	case s.Errors > 0 || s.Objects["rejected"] > 0:
+		return "chancery get findings"
+	case len(s.Holds) > 0:
+		return "chancery hold show " + cmp.Or(pinOf(s.Holds, s.Fleet), s.Holds[0].ID)
+	case s.Target == nil:
+		return "chancery history"
+	}
+	return ""
+}
+
+// fleetTable lists several fleets, each with its status in one sentence.
+func fleetTable(fleets []httpapi.FleetStatus) Table {
+	t := Table{Columns: columns("FLEET", "STATE", "STATUS", "|", "CLUSTERS")}
+	for _, f := range fleets {
+		t.Rows = append(t.Rows, []string{f.Fleet, string(f.State), f.Sentence, strings.Join(f.Clusters, " ")})
+	}
+	return t
+}
+
+// byFleet adds a column with the fleet of each row, if they are of several.
+func (t Table) byFleet(fleets []string) Table {
+	if len(fleets) != len(t.Rows) || len(slices.Compact(slices.Sorted(slices.Values(fleets)))) < 2 {
+		return t
+	}
+	if slices.Contains(t.Columns, Column{Name: "FLEET", Wide: true}) {
+		t.drop("FLEET")
+	}
+	t.Columns = slices.Insert(t.Columns, 0, Column{Name: "FLEET"})
+	for i, row := range t.Rows {
+		t.Rows[i] = slices.Insert(row, 0, fleets[i])
+	}
+	return t
+}
+
+// each returns a property of all items.
+func each[T any](items []T, of func(T) string) []string {
+	out := make([]string, len(items))
+	for i, it := range items {
+		out[i] = of(it)
+	}
+	return out
+}
+
+func clusterTable(clusters []httpapi.Cluster, now time.Time) Table {
+	t := Table{Columns: columns("CLUSTER", "OBJECTS", "LAST EVENT", "NOTE", "|", "EPOCH", "SYNCED", "SOURCE")}
+	for _, s := range clusters {
+		note := s.Problem
+		switch {
+		case note != "":
+		case s.Standing == "pending":
+			note = "waits for approval: chancery clusters approve " + s.Cluster
+		case strings.HasPrefix(s.Standing, "left"):
+			note = s.Standing
+		case len(s.Findings) > 0:
+			note = "not read: " + s.Findings[0].Where + ": " + s.Findings[0].Message
+			if more := len(s.Findings) - 1; more > 0 {
+				note += fmt.Sprintf(" (and %d more)", more)
+			}
+		case s.Syncing:
+			note = "reading everything"
+		case s.Synced == 0:
+			note = "no reports yet"
+		case s.Standing == "shadow":
+			note = "shadow mode, nothing is served: chancery plan --cluster " + s.Cluster
+		case s.Standing == "draining":
+			note = "served until " + clock(s.Until) + " UTC"
+		}
+		last := age(now, s.Last)
+		if last != "" {
+			last += " ago"
+		}
+		t.Rows = append(t.Rows, []string{
+			s.Cluster, strconv.Itoa(s.Objects), last, note, strconv.FormatUint(s.Epoch, 10), strconv.FormatUint(s.Synced, 10), s.Source,
+		})
+	}
+	return t
+}
+
+func edgeTable(edges []httpapi.Edge, now time.Time) Table {
+	t := Table{Columns: columns("EDGE", "RING", "STATE", "REVISION", "ENVOYS", "SEEN", "NOTE", "|", "GENERATION", "FINGERPRINT", "BUILD", "RELEASE")}
+	for _, e := range edges {
+		served := 0
+		for _, n := range e.Envoys {
+			if n.Answer == "served" && n.Generation == e.Generation {
+				served++
+			}
+		}
+		note := e.Note
+		if note == "" && len(e.Problems) > 0 {
+			note = e.Problems[0]
+			if len(e.Problems) > 1 {
+				note += fmt.Sprintf(" (and %d more)", len(e.Problems)-1)
+			}
+		}
+		seen := "-"
+		if !e.Seen.IsZero() {
+			seen = age(now, e.Seen) + " ago"
+		}
+		t.Rows = append(t.Rows, []string{
+			e.Name, e.Ring, string(e.State), revision(e.Revision), fmt.Sprintf("%d/%d", served, len(e.Envoys)), seen, note,
+			strconv.FormatUint(e.Generation, 10), short(e.Fingerprint), e.Build, e.Release,
+		})
+	}
+	return t
+}
+
+// list writes things of one kind as a table, with what to say when there are
+// none.
+func list[T any](w io.Writer, kind string, l httpapi.List[T], t Table, name func(T) string, none string, o Options) error {
+	return view{kind: kind, data: l, names: each(l.Items, name), text: func(b *strings.Builder) {
+		if len(t.Rows) > 0 {
+			t.write(b, o)
+			return
+		}
+		o.talk(none)
+	}}.write(w, o)
+}
+
+func (o Options) talk(s string) {
+	if o.Talk != nil {
+		_, _ = fmt.Fprintln(o.Talk, s) // there is nobody else to tell
+	}
+}
+
+// Objects writes objects with their states.
+func Objects(w io.Writer, l httpapi.List[httpapi.Object], o Options) error {
+	t := Table{Columns: columns("CLUSTER", "KIND", "NAMESPACE", "NAME", "STATE", "COMPILED", "AGE", "FINDINGS", "|", "GROUP", "POSITION", "DIGEST", "BY")}
+	for _, it := range l.Items {
+		t.Rows = append(t.Rows, []string{
+			it.Cluster, it.Kind, it.Namespace, it.Name, it.State, compiled(it), age(l.Now, it.At), strings.TrimSpace(findingsOf(it.Findings) + " " + it.Why),
+			it.Group, strconv.FormatUint(it.Position, 10), short(it.Digest), who(it.By, it.BySource),
+		})
+	}
+	return list(w, "ObjectList", l, t, func(it httpapi.Object) string { return it.Key }, "No objects match.", o)
+}
+
+// compiled says which version of an object is compiled.
+func compiled(o httpapi.Object) string {
+	switch {
+	case o.Hold != nil && !o.Hold.Trial && o.Serving == "":
+		return "no, by " + o.Hold.ID
+	case o.Hold != nil && !o.Hold.Trial:
+		return o.Hold.ID + " " + short(o.Serving)
+	case o.Serving != "":
+		return "last good " + short(o.Serving)
+	case o.State == "accepted" && o.Pin != "":
+		return "yes, not served: pin " + o.Pin
+	case o.State == "accepted", o.State == "deleted":
+		return "yes"
+	case o.State == "rejected", o.State == "ignored":
+		return "no"
+	}
+	return ""
+}
+
+// findingsOf names the codes of findings, errors first.
+func findingsOf(fs []httpapi.Finding) string {
+	var codes []string
+	for _, f := range errorsFirst(fs) {
+		if !slices.Contains(codes, f.Code) {
+			codes = append(codes, f.Code)
+		}
+	}
+	return strings.Join(codes, " ")
+}
+
+func errorsFirst(fs []httpapi.Finding) []httpapi.Finding {
+	fs = slices.Clone(fs)
+	slices.SortStableFunc(fs, func(a, b httpapi.Finding) int { return rank(a) - rank(b) })
+	return fs
+}
+
+func rank(f httpapi.Finding) int {
+	return slices.Index([]string{"error", "warning", "info"}, f.Severity)
+}
+
+// Object writes one object with its report and its canonical form.
+func Object(w io.Writer, it httpapi.Object, o Options) error {
+	document := struct {
+		httpapi.Object
+		Kind       *string `json:"kind,omitempty"` // hides the object's, in whose place the document's stands
+		ObjectKind string  `json:"objectKind"`
+	}{Object: it, ObjectKind: it.Kind}
+	return view{kind: "Object", data: document, names: []string{it.Key}, text: func(b *strings.Builder) {
+		objectText(b, it)
+	}}.write(w, o)
+}
+
+// objectText writes what is known of an object, and the object.
+func objectText(b *strings.Builder, it httpapi.Object) {
+	fields(b, "object", it.Key, "state", it.State, "why", it.Why, "compiled", compiled(it), "digest", it.Digest,
+		"recorded", recorded(it), "by", who(it.By, it.BySource))
+	if it.Hold != nil {
+		objectHold(b, *it.Hold)
+	}
+	for _, f := range errorsFirst(it.Findings) {
+		b.WriteString("\n")
+		findingText(b, f, "")
+	}
+	if it.TooLarge > 0 {
+		fmt.Fprintf(b, "\nThe object has %d bytes, too many to record.\n", it.TooLarge)
+	}
+	if len(it.Canonical) > 0 {
+		b.WriteString("\n")
+		b.WriteString(indented(it.Canonical))
+	}
+}
+
+// recorded says where the version of an object was recorded.
+func recorded(it httpapi.Object) string {
+	if it.Deleted {
+		return "deleted at its source"
+	}
+	return fmt.Sprintf("position %d, %s", it.Position, clock(it.At))
+}
+
+// indented returns JSON for people, with control characters escaped.
+func indented(raw json.RawMessage) string {
+	var out bytes.Buffer
+	if err := json.Indent(&out, escapeControls(raw), "", "  "); err != nil {
+		return Clean(string(raw)) + "\n"
+	}
+	return out.String() + "\n"
+}
+
+// fields writes name and value pairs, without those whose value is empty.
+func fields(b *strings.Builder, pairs ...string) {
+	width := 0
+	for i := 0; i < len(pairs); i += 2 {
+		width = max(width, len(pairs[i]))
+	}
+	for i := 0; i+1 < len(pairs); i += 2 {
+		if pairs[i+1] != "" {
+			fmt.Fprintf(b, "%-*s  %s\n", width+1, pairs[i]+":", Clean(pairs[i+1]))
+		}
+	}
+}
+
+// findingText writes a finding in lines of text.
+func findingText(b *strings.Builder, f httpapi.Finding, where string) {
+	head := f.Severity
+	if f.Code != "" {
+		head += " " + f.Code
+	}
+	if where != "" {
+		head += " " + where
+	}
+	if f.Path != "" {
+		head += " " + f.Path
+	}
+	b.WriteString(Clean(head) + "\n    " + Clean(f.Message) + "\n")
+	if f.Other != "" {
+		b.WriteString("    see " + Clean(f.Other) + "\n")
+	}
+	if f.Remedy != "" {
+		b.WriteString("    fix: " + Clean(f.Remedy) + "\n")
+	}
+}
+
+// Findings writes findings, each in several lines.
+func Findings(w io.Writer, l httpapi.List[httpapi.Finding], o Options) error {
+	names := make([]string, len(l.Items))
+	for i, f := range l.Items {
+		names[i] = strings.TrimSpace(f.Code + " " + f.Object)
+	}
+	return view{kind: "FindingList", data: l, names: names, text: func(b *strings.Builder) {
+		if len(l.Items) == 0 {
+			o.talk("No findings.")
+		}
+		for _, f := range l.Items {
+			findingText(b, f, f.Object)
+		}
+	}}.write(w, o)
+}
+
+// Edges writes edges, and in the wide format also their Envoys.
+func Edges(w io.Writer, l httpapi.List[httpapi.Edge], o Options) error {
+	t := edgeTable(l.Items, l.Now).byFleet(each(l.Items, func(e httpapi.Edge) string { return e.Fleet }))
+	if o.Format == Wide {
+		t = Table{Columns: columns("EDGE", "STATE", "REVISION", "GENERATION", "ENVOY", "ANSWER", "ABOUT", "MESSAGE")}
+		for _, e := range l.Items {
+			row := []string{e.Name, string(e.State), revision(e.Revision), strconv.FormatUint(e.Generation, 10)}
+			if len(e.Envoys) == 0 {
+				t.Rows = append(t.Rows, append(row, "", "", "", e.Note))
+			}
+			for _, n := range e.Envoys {
+				message := n.Message
+				if n.Type != "" {
+					message = n.Type + " " + strings.Join(n.Resources, ", ") + ": " + n.Message
+				}
+				t.Rows = append(t.Rows, append(slices.Clone(row), n.Node, n.Answer, strconv.FormatUint(n.Generation, 10), message))
+			}
+		}
+	}
+	return list(w, "EdgeList", l, t, func(e httpapi.Edge) string { return e.Name }, "No edge has connected.", o)
+}
+
+// replicaTable lists the replicas of the hub: equal ledgers have equal roots.
+func replicaTable(replicas []httpapi.Replica) Table {
+	t := Table{Columns: columns("HUB", "DECIDES", "RECORDS", "ROOT", "NOTE")}
+	for _, r := range replicas {
+		decides := ""
+		if r.Deciding {
+			decides = "yes"
+		}
+		t.Rows = append(t.Rows, []string{r.Name, decides, strconv.FormatUint(r.Size, 10), short(r.Root), r.Note})
+	}
+	return t
+}
+
+// Clusters writes clusters.
+func Clusters(w io.Writer, l httpapi.List[httpapi.Cluster], o Options) error {
+	return list(w, "ClusterList", l, clusterTable(l.Items, l.Now), func(s httpapi.Cluster) string { return s.Cluster }, "No cluster has been added.", o)
+}
+
+// Revisions writes revisions.
+func Revisions(w io.Writer, l httpapi.List[httpapi.Revision], o Options) error {
+	t := Table{Columns: columns("REVISION", "STATE", "TARGET", "ROUTES", "LISTENERS", "AGE", "FINGERPRINT", "LABELS", "MESSAGE", "|", "POSITION", "VALIDATOR", "BUILD")}
+	for _, r := range l.Items {
+		target := ""
+		if r.Target {
+			target = "*"
+		}
+		t.Rows = append(t.Rows, []string{
+			revision(r.Revision), r.State, target, strconv.Itoa(r.Routes), strconv.Itoa(r.Listeners), age(l.Now, r.At), short(r.Fingerprint), strings.Join(r.Labels, " "), r.Message,
+			strconv.FormatUint(r.Position, 10), r.Validator, r.Build,
+		})
+	}
+	t = t.byFleet(each(l.Items, func(r httpapi.Revision) string { return r.Fleet }))
+	return list(w, "RevisionList", l, t, func(r httpapi.Revision) string { return revision(r.Revision) }, "No revision has been made.", o)
+}
+
+// Revision writes one revision.
+func Revision(w io.Writer, r httpapi.Revision, o Options) error {
+	return view{kind: "Revision", data: r, names: []string{revision(r.Revision)}, text: func(b *strings.Builder) {
+		fields(b, "revision", revision(r.Revision), "fleet", r.Fleet, "state", r.State, "target", map[bool]string{true: "yes"}[r.Target],
+			"fingerprint", r.Fingerprint, "compiled", fmt.Sprintf("from position %d by %s", r.Position, r.Build), "recorded", fmt.Sprintf("position %d, %s", r.Event, clock(r.At)),
+			"routes", strconv.Itoa(r.Routes), "listeners", strconv.Itoa(r.Listeners), "validator", r.Validator, "labels", strings.Join(r.Labels, " "), "message", r.Message)
+		for _, k := range slices.Sorted(maps.Keys(r.Kept)) {
+			b.WriteString("kept: " + Clean(k) + " in its last good version " + Clean(short(r.Kept[k])) + "\n")
+		}
+	}}.write(w, o)
+}
+
+// Resources writes resources of a snapshot. A single resource with a body is written as its body.
+func Resources(w io.Writer, l httpapi.List[httpapi.Resource], o Options) error {
+	if len(l.Items) == 1 && len(l.Items[0].Body) > 0 && (o.Format == Tables || o.Format == Wide) {
+		_, err := io.WriteString(w, indented(l.Items[0].Body))
+		return err
+	}
+	t := Table{Columns: columns("TYPE", "NAME", "BYTES", "SOURCES", "|", "VERSION")}
+	for _, r := range l.Items {
+		t.Rows = append(t.Rows, []string{r.Type, r.Name, strconv.Itoa(r.Bytes), strings.Join(r.Sources, " "), short(r.Version)})
+	}
+	return list(w, "ResourceList", l, t, func(r httpapi.Resource) string { return r.Type + "/" + r.Name }, "Nothing is served yet, or nothing matches.", o)
+}
+
+// History writes events in the given order, newest first.
+func History(w io.Writer, l httpapi.List[httpapi.Event], o Options) error {
+	t := eventTable(l.Items)
+	return list(w, "EventList", l, t, func(e httpapi.Event) string { return strconv.FormatUint(e.Position, 10) }, "No events match.", o)
+}
+
+func eventTable(events []httpapi.Event) Table {
+	t := Table{Columns: columns("POSITION", "TIME (UTC)", "CLUSTER", "TYPE", "OBJECT", "BY", "WHAT", "OUTCOME", "|", "GIT", "DIGEST", "ID")}
+	for _, e := range events {
+		t.Rows = append(t.Rows, eventRow(e))
+	}
+	if !slices.ContainsFunc(events, func(e httpapi.Event) bool { return e.Outcome != "" }) {
+		t.drop("OUTCOME")
+	}
+	return t
+}
+
+func eventRow(e httpapi.Event) []string {
+	object := e.Object
+	if c, rest, ok := strings.Cut(object, ":"); ok && c == e.Cluster {
+		object = rest
+	}
+	if object == "" && e.Scope != "" && e.Scope != e.Cluster {
+		object = "fleet " + e.Scope
+	}
+	what := e.Summary
+	if e.Reason != "" {
+		what = strings.TrimSpace(what + " — " + strconv.Quote(e.Reason))
+	}
+	return []string{strconv.FormatUint(e.Position, 10), clock(e.Time), e.Cluster, e.Type, object, who(e.By, e.BySource), what, e.Outcome, gitShort(e.GitRevision), short(e.Digest), e.ID}
+}
+
+// EventLine writes one event of a stream. Its columns are not aligned with those of other events.
+func EventLine(w io.Writer, e httpapi.Event, o Options) error {
+	switch o.Format {
+	case JSON:
+		return Line(w, "Event", e)
+	case YAML:
+		if _, err := io.WriteString(w, "---\n"); err != nil {
+			return err
+		}
+		return Document(w, YAML, "Event", e)
+	case Names:
+		_, err := fmt.Fprintln(w, e.Position)
+		return err
+	default:
+		o.NoHeaders = true
+		var b strings.Builder
+		eventTable([]httpapi.Event{e}).write(&b, o)
+		_, err := io.WriteString(w, b.String())
+		return err
+	}
+}
+
+// Answer writes the result of a command.
+func Answer(w io.Writer, a command.Answer, o Options) error {
+	name := cmp.Or(a.Hold, a.Proposal)
+	if name == "" {
+		name = strconv.FormatUint(uint64(a.Position), 10)
+	}
+	return view{kind: "Answer", data: a, names: []string{name}, text: func(b *strings.Builder) {
+		fmt.Fprintf(b, "%s (position %d)\n", Clean(a.Message), a.Position)
+	}}.write(w, o)
+}
+
+// Verified writes the result of a verification.
+func Verified(w io.Writer, v httpapi.Verified, o Options) error {
+	return view{kind: "Verified", data: v, names: []string{v.Root}, text: func(b *strings.Builder) {
+		if !v.OK {
+			b.WriteString("The ledger is damaged.\n" + Clean(v.Message) + "\n")
+			return
+		}
+		if v.Covered > 0 {
+			fmt.Fprintf(b, "The ledger is intact: %d events, every hash and index verified, and every signature after %d, which a signed checkpoint covers.\n", v.Size, v.Covered)
+		} else {
+			fmt.Fprintf(b, "The ledger is intact: %d events, every signature, hash and index verified.\n", v.Size)
+		}
+		if v.Dropped > 0 {
+			fmt.Fprintf(b, "The payloads of %d events are no longer kept: their positions and hashes were verified.\n", v.Dropped)
+		}
+		if v.Unstartable != "" {
+			b.WriteString("No hub can start from it: " + Clean(v.Unstartable) + "\n")
+		}
+		checkpoint := "none yet"
+		if v.Checkpoint > 0 {
+			checkpoint = fmt.Sprintf("signed at %d", v.Checkpoint)
+		}
+		fields(b, "root", v.Root, "checkpoint", checkpoint, "install", v.Install)
+	}}.write(w, o)
+}

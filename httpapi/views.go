@@ -1,0 +1,389 @@
+package httpapi
+
+import (
+	"encoding/json"
+	"time"
+
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+)
+
+// Word is the state of an edge or a fleet, for display and metrics.
+type Word string
+
+// The states.
+const (
+	Serving  Word = "Serving"  // proved to serve its target
+	Applying Word = "Applying" // has its target, or is getting it, but has not proved it yet
+	Behind   Word = "Behind"   // should serve its target by now
+	Rejected Word = "Rejected" // an Envoy refused its target
+	Held     Word = "Held"     // proved to serve what a hold requires
+	Offline  Word = "Offline"  // has not been heard recently
+)
+
+// Patience is the age of a target from which an edge that does not serve it counts as behind.
+const Patience = 30 * time.Second
+
+// Status is the status of an install.
+type Status struct {
+	Fleet   string    `json:"fleet"`
+	Install string    `json:"install"`
+	Now     time.Time `json:"now"` // time by the hub's clock, for computing ages
+	// Sentence is a summary.
+	Sentence string `json:"sentence"`
+	State    Word   `json:"state"`
+	InSync   bool   `json:"inSync" doc:"every Envoy was proved to serve the target, none is missing, no change is on its way, and all clusters can be read"`
+	Position uint64 `json:"position" doc:"position of the newest folded event"`
+	Term     uint64 `json:"term"`
+	Deciding bool   `json:"deciding" doc:"this replica of the hub makes the decisions"`
+	Decider  string `json:"decider,omitempty" doc:"the deciding replica, if known"`
+
+	Recovering bool `json:"recovering,omitempty" doc:"the ledger may lack what edges serve, so changes wait"`
+	// Acknowledged is the number of records that a majority of the replicas has on disk.
+	Acknowledged uint64 `json:"acknowledged,omitempty"`
+	// Replicas lists the hub's replicas, if there are several.
+	Replicas []Replica `json:"replicas,omitempty"`
+	// Fleets lists the fleets, if there are several and none was requested. The fields below are then
+	// about all of them, and those about a revision are absent.
+	Fleets []FleetStatus `json:"fleets,omitempty"`
+
+	Target           *Target           `json:"target,omitempty"`
+	Rollout          *Rollout          `json:"rollout,omitempty" doc:"the running rollout; until it ends, only some edges serve the target's revision"`
+	Blocking         *Rollout          `json:"blocking,omitempty" doc:"a stopped rollout that makes all changes wait for an operator"`
+	Upgrades         []Upgrade         `json:"upgrades,omitempty" doc:"unfinished edge upgrades"`
+	Compiled         string            `json:"compiled,omitempty" doc:"fingerprint of the deciding replica's newest compile"`
+	Newest           uint64            `json:"newest,omitempty" doc:"newest revision"`
+	LastGood         uint64            `json:"lastGood,omitempty" doc:"newest revision that was served and soaked"`
+	GoodPosition     uint64            `json:"goodPosition,omitempty" doc:"position of the newest event in the last good revision"`
+	Envoys           int               `json:"envoys" doc:"number of connected Envoys"`
+	Served           int               `json:"served" doc:"number of Envoys that serve the target"`
+	Behind           int               `json:"behind" doc:"number of Envoys that refuse the target or take too long; nothing waits for them"`
+	BehindSince      time.Time         `json:"behindSince,omitzero" doc:"when the edge that has been behind for longest last served its target"`
+	Missing          int               `json:"missing,omitempty" doc:"number of Envoys that have stopped, or whose edges fell silent in the last 15 minutes and were not replaced"`
+	MissingSince     time.Time         `json:"missingSince,omitzero" doc:"when the first missing Envoy was last heard"`
+	Clusters         []Cluster         `json:"clusters"`
+	Edges            []Edge            `json:"edges"`
+	Holds            []Hold            `json:"holds"`
+	PendingDeletions []PendingDeletion `json:"pendingDeletions"`
+	Objects          map[string]int    `json:"objects" doc:"counts by state"`
+	Ignored          map[string]int    `json:"ignored,omitempty" doc:"counts of ignored objects by the reason"`
+	Errors           int               `json:"errors" doc:"number of error findings"`
+	Warnings         int               `json:"warnings" doc:"number of warning findings"`
+	Notes            []string          `json:"notes" doc:"what else an operator should know"`
+}
+
+// Replica is a replica of the hub, as seen by the one that answers.
+type Replica struct {
+	Name     string `json:"name"`
+	Own      bool   `json:"own,omitempty" doc:"this is the replica that answered"`
+	Deciding bool   `json:"deciding,omitempty"`
+	Heard    bool   `json:"heard" doc:"the replica was heard recently"`
+	Joining  bool   `json:"joining,omitempty" doc:"the replica's ledger is being refilled"`
+	Size     uint64 `json:"size" doc:"number of records in its ledger"`
+	Root     string `json:"root,omitempty" doc:"root hash of its ledger"`
+	Note     string `json:"note,omitempty"`
+}
+
+// Target is what a fleet should serve.
+type Target struct {
+	Ring        string    `json:"ring"`
+	Generation  uint64    `json:"generation"`
+	Revision    uint64    `json:"revision"`
+	Fingerprint string    `json:"fingerprint"`
+	Why         string    `json:"why"`
+	Position    uint64    `json:"position"`
+	At          time.Time `json:"at"`
+	// CompiledPosition is the position up to which all edges are to serve all changes.
+	CompiledPosition uint64 `json:"compiledPosition"`
+}
+
+// Cluster is a cluster with its state.
+type Cluster struct {
+	Cluster string    `json:"cluster"`
+	Source  string    `json:"source,omitempty" doc:"source of the cluster when it was added, such as dir:PATH"`
+	Objects int       `json:"objects"`
+	Epoch   uint64    `json:"epoch"`
+	Synced  uint64    `json:"synced,omitempty" doc:"position of the newest complete list"`
+	Syncing bool      `json:"syncing,omitempty"`
+	Last    time.Time `json:"last,omitzero" doc:"time of the newest event"`
+	Problem string    `json:"problem,omitempty"`
+	// Standing is the standing of the cluster. Only active, draining and "left, served" clusters are
+	// served.
+	Standing string    `json:"standing" doc:"active, shadow, pending, draining, left, or left, served"`
+	UID      string    `json:"uid,omitempty" doc:"UID of a joined cluster's kube-system namespace"`
+	Until    time.Time `json:"until,omitzero" doc:"when a draining cluster stops being served"`
+	CutOff   time.Time `json:"cutOff,omitzero" doc:"when its edges went silent"`
+	Silent   time.Time `json:"silent,omitzero" doc:"when its collectors went silent"`
+	// Findings lists what could not be read.
+	Findings  []ledger.ClusterFinding `json:"findings,omitempty"`
+	Throttled []string                `json:"throttled,omitempty" doc:"namespaces that are over their share, so that their changes wait"`
+}
+
+// Edge is an edge with its Envoys.
+type Edge struct {
+	Name        string `json:"name"`
+	Fleet       string `json:"fleet"`
+	Ring        string `json:"ring"`
+	State       Word   `json:"state"`
+	Revision    uint64 `json:"revision"`
+	Generation  uint64 `json:"generation"`
+	Fingerprint string `json:"fingerprint"`
+	Build       string `json:"build,omitempty"`
+	Release     string `json:"release,omitempty" doc:"versions of an edge that gossips, and of its Envoy"`
+	Waiting     bool   `json:"waiting,omitempty" doc:"it is not ready, because it has not been admitted"`
+	// Seen is when the edge last reported. It is absent for past moments, because it is not recorded.
+	Seen     time.Time `json:"seen,omitzero"`
+	Envoys   []Envoy   `json:"envoys,omitempty"`
+	Problems []string  `json:"problems,omitempty"`
+	Note     string    `json:"note,omitempty"`
+	// Checkpoint is the newest signed checkpoint that the edge has.
+	Checkpoint string `json:"checkpoint,omitempty"`
+}
+
+// Envoy is one connected Envoy.
+type Envoy struct {
+	Node       string   `json:"node"`
+	Answer     string   `json:"answer,omitempty" doc:"acked, nacked, served"`
+	Generation uint64   `json:"generation,omitempty" doc:"generation that the answer refers to"`
+	Type       string   `json:"type,omitempty" doc:"type of the refused resources"`
+	Resources  []string `json:"resources,omitempty"`
+	Message    string   `json:"message,omitempty"`
+}
+
+// Hold is an active hold.
+type Hold struct {
+	ID    string `json:"id"`
+	Kind  string `json:"kind" enum:"object,pin,freeze"`
+	Fleet string `json:"fleet"`
+	// Revision is the revision served by a pin, or the restore point of an object hold. It is 0 if
+	// the restore point is not a revision. Fingerprint is set for a pin.
+	Revision    uint64    `json:"revision,omitempty"`
+	ToPosition  uint64    `json:"toPosition,omitempty" doc:"position whose versions an object hold or a freeze serves"`
+	Fingerprint string    `json:"fingerprint,omitempty"`
+	From        uint64    `json:"from,omitempty" doc:"revision that was served when it was made"`
+	Declared    string    `json:"declared,omitempty" doc:"the Hold resource that asked for it; absent for a command"`
+	Cluster     string    `json:"cluster,omitempty" doc:"cluster of a freeze; absent means all"`
+	Namespace   string    `json:"namespace,omitempty" doc:"namespace of a freeze; absent means all"`
+	Position    uint64    `json:"position"`
+	At          time.Time `json:"at"`
+	By          string    `json:"by"`
+	BySource    string    `json:"bySource,omitempty"`
+	Reason      string    `json:"reason,omitempty"`
+	Until       time.Time `json:"until,omitzero" doc:"when the hold ends at the latest"`
+	Ends        string    `json:"ends" doc:"how it ends"`
+	// Count is the number of objects that the hold names. Held is the number of objects that are
+	// compiled in another version than the source's, or for a freeze the number of waiting changes.
+	// Trial is the number of objects whose source is compiled but not promoted yet.
+	Count int `json:"count,omitempty"`
+	Held  int `json:"held"`
+	Trial int `json:"trial,omitempty"`
+	// Objects is set only if a single hold was requested.
+	Objects []HeldObject `json:"objects,omitempty"`
+	More    int          `json:"more,omitempty" doc:"number of objects that are not listed"`
+}
+
+// HeldObject is an object of a hold.
+type HeldObject struct {
+	Object string `json:"object"`
+	What   string `json:"what,omitempty" enum:"changed,created,deleted" doc:"what has changed since the restore point"`
+	// State is the current effect of the hold: with held, another version is compiled; with trial,
+	// the source is; with same, the source means the same as that version; with ended, the hold no
+	// longer applies to the object.
+	State   string `json:"state" enum:"held,trial,same,ended"`
+	Cause   string `json:"cause,omitempty" enum:"hand,until,source,fixed" doc:"why it ended"`
+	Refused string `json:"refused,omitempty" doc:"an Envoy's message about its fixed version"`
+	Instead string `json:"instead,omitempty" doc:"a newer hold that applies to the object instead"`
+	// Serving is the digest of the version that is served instead, or "" for none. ServingPosition
+	// is where it was recorded.
+	Serving         string        `json:"serving,omitempty"`
+	ServingPosition uint64        `json:"servingPosition,omitempty"`
+	Fields          []FieldChange `json:"fields,omitempty"`
+}
+
+// PendingDeletion lists the objects that a cluster deleted and that are served until
+// `chancery approve`. Without a cluster it describes changes that wait because the ledger lost
+// records.
+type PendingDeletion struct {
+	Cluster    string   `json:"cluster,omitempty"`
+	Position   uint64   `json:"position,omitempty" doc:"position of the newest deletion"`
+	Count      int      `json:"count,omitempty" doc:"number of objects"`
+	Objects    []string `json:"objects,omitempty" doc:"the first 100 objects"`
+	Namespaces []string `json:"namespaces,omitempty" doc:"namespaces of the objects, at most 100"`
+	Lost       bool     `json:"lost,omitempty" doc:"nothing is removed: the ledger lost records, and edges serve what they have"`
+	Message    string   `json:"message"`
+}
+
+// Command returns the command that approves the deletions of one namespace, never those of several teams.
+func (d PendingDeletion) Command() string {
+	command := "chancery approve --cluster " + d.Cluster
+	switch {
+	case len(d.Namespaces) > 1:
+		command += " --namespace NAME"
+	case len(d.Namespaces) == 1 && d.Namespaces[0] != "":
+		command += " --namespace " + d.Namespaces[0]
+	}
+	return command
+}
+
+// Object is an object with the compiler's report.
+type Object struct {
+	Cluster   string    `json:"cluster"`
+	Group     string    `json:"group"`
+	Kind      string    `json:"kind"`
+	Namespace string    `json:"namespace"`
+	Name      string    `json:"name"`
+	Key       string    `json:"key"`
+	State     string    `json:"state" enum:"accepted,rejected,held,ignored,deleted,unknown"`
+	Why       string    `json:"why,omitempty" doc:"why the object is ignored"`
+	Digest    string    `json:"digest"`
+	Serving   string    `json:"serving,omitempty" doc:"digest of the compiled version, if it is not the newest"`
+	Position  uint64    `json:"position" doc:"position of the event that recorded this version"`
+	At        time.Time `json:"at"`
+	By        string    `json:"by,omitempty"`
+	BySource  string    `json:"bySource,omitempty"`
+	Findings  []Finding `json:"findings,omitempty"`
+	// Deleted means that the object was deleted at its source and is still served, because of a hold or
+	// until somebody approves the deletion.
+	Deleted bool `json:"deleted,omitempty"`
+	// RolledOut means that all rings are to serve this version. It is set only in a fleet with rings.
+	RolledOut bool `json:"rolledOut,omitempty"`
+	// Hold is the hold that serves another version, or whose end is on trial.
+	Hold *ObjectHold `json:"hold,omitempty"`
+	// Pin is the pin that keeps this version from being served, because it is newer.
+	Pin string `json:"pin,omitempty"`
+	// Canonical is the object itself. It is set only if a single object was requested. A Secret has
+	// public facts instead of data.
+	Canonical json.RawMessage `json:"canonical,omitempty"`
+	// TooLarge is the size in bytes of an object that did not fit into an event.
+	TooLarge int `json:"tooLarge,omitempty"`
+}
+
+// ObjectHold describes the effect of a hold on an object.
+type ObjectHold struct {
+	ID       string    `json:"id"`
+	Kind     string    `json:"kind" enum:"object,freeze"`
+	By       string    `json:"by"`
+	BySource string    `json:"bySource,omitempty"`
+	At       time.Time `json:"at"`
+	Reason   string    `json:"reason,omitempty"`
+	// Trial means that the source is compiled, and that the hold ends when it is promoted.
+	Trial   bool   `json:"trial,omitempty"`
+	Refused string `json:"refused,omitempty" doc:"an Envoy's message about its fixed version"`
+	Ends    string `json:"ends" doc:"how it ends"`
+}
+
+// Finding is a finding about an object.
+type Finding struct {
+	Code     string `json:"code"`
+	Severity string `json:"severity" enum:"error,warning,info"`
+	Object   string `json:"object,omitempty"`
+	Path     string `json:"path,omitempty"`
+	Message  string `json:"message"`
+	Other    string `json:"other,omitempty"`
+	Title    string `json:"title,omitempty" doc:"what this code is about"`
+	Remedy   string `json:"remedy,omitempty"`
+}
+
+// Event is one entry of the ledger, without its body.
+type Event struct {
+	Position uint64    `json:"position"`
+	Time     time.Time `json:"time"`
+	Cluster  string    `json:"cluster" doc:"_install for decisions"`
+	Type     string    `json:"type" doc:"put, delete, sync-begin, …, or a decision's name"`
+	Object   string    `json:"object,omitempty"`
+	Scope    string    `json:"scope,omitempty" doc:"fleet of a decision"`
+	By       string    `json:"by,omitempty"`
+	// BySource says how By is known.
+	BySource string `json:"bySource,omitempty"`
+	Digest   string `json:"digest,omitempty" doc:"digest of the object"`
+	// GitRevision is the Git revision named by this version of the object.
+	GitRevision string `json:"gitRevision,omitempty"`
+	Skipped     int64  `json:"skipped,omitempty" doc:"versions of the object before this event that were not recorded"`
+	Summary     string `json:"summary,omitempty"`
+	Reason      string `json:"reason,omitempty" doc:"the operator's reason"`
+	Outcome     string `json:"outcome,omitempty" doc:"what became of a change: the first revision with it and whether that is served, or that the object is rejected, ignored or held"`
+	ID          string `json:"id"`
+}
+
+// Revision is a recorded revision with what became of it.
+type Revision struct {
+	Revision    uint64            `json:"revision"`
+	Fleet       string            `json:"fleet"`
+	Position    uint64            `json:"position" doc:"position up to which the ledger was compiled"`
+	Event       uint64            `json:"event" doc:"position of the revision decision"`
+	At          time.Time         `json:"at"`
+	Fingerprint string            `json:"fingerprint"`
+	Build       string            `json:"build"`
+	Routes      int               `json:"routes"`
+	Listeners   int               `json:"listeners"`
+	State       string            `json:"state" enum:"validating,waiting,targeted,served,promoted,refused,replaced"`
+	Target      bool              `json:"target,omitempty" doc:"the revision is the current target"`
+	Labels      []string          `json:"labels,omitempty" doc:"labels of the revision; labelled revisions are kept forever"`
+	Validator   string            `json:"validator,omitempty"`
+	Message     string            `json:"message,omitempty" doc:"why it was refused"`
+	Kept        map[string]string `json:"kept,omitempty" doc:"last good versions served in place of rejected objects"`
+}
+
+// Resource is one resource of a snapshot.
+type Resource struct {
+	Type    string   `json:"type"`
+	Name    string   `json:"name"`
+	Version string   `json:"version"`
+	Bytes   int      `json:"bytes"`
+	Sources []string `json:"sources,omitempty" doc:"objects that the resource is compiled from"`
+	// Body is Envoy's JSON, or a need. It is set only if a single resource was requested.
+	Body json.RawMessage `json:"body,omitempty"`
+}
+
+// Verified is the result of verifying the ledger.
+type Verified struct {
+	OK       bool   `json:"ok"`
+	Position uint64 `json:"position" doc:"position up to which the ledger was verified"`
+	Size     uint64 `json:"size"`
+	Root     string `json:"root,omitempty"`
+	Install  string `json:"install,omitempty"`
+	// Checkpoint is the size of the newest signed checkpoint.
+	Checkpoint uint64 `json:"checkpoint,omitempty"`
+	// Dropped is the number of events whose payload was dropped.
+	Dropped uint64 `json:"dropped,omitempty" doc:"number of events whose payload was dropped; their hashes remain"`
+	// Unstartable says why no hub can start from the ledger. It is "" if one can.
+	Unstartable string `json:"unstartable,omitempty"`
+	Covered     uint64 `json:"covered,omitempty" doc:"position up to which a signed checkpoint replaced the check of signatures"`
+	BadPosition uint64 `json:"badPosition,omitempty" doc:"first damaged position, or 0 if the problem has no position"`
+	Message     string `json:"message,omitempty"`
+}
+
+// Progress is the progress of a long operation.
+type Progress struct {
+	Position uint64 `json:"position"`
+	Size     uint64 `json:"size"`
+}
+
+// List is the answer of every operation that returns a list.
+type List[T any] struct {
+	Items []T `json:"items"`
+	// Position is the position in the ledger that the answer is about.
+	Position uint64    `json:"position"`
+	Now      time.Time `json:"now"`
+	// More means that a limit omitted further items.
+	More bool `json:"more,omitempty"`
+	// Back is the time up to which history was searched, if it found less than requested and did
+	// not reach the beginning.
+	Back time.Time `json:"back,omitzero"`
+}
+
+func findingOf(f projector.Finding, object *ledger.ObjectKey) Finding {
+	out := Finding{Code: string(f.Code), Severity: string(f.Severity), Path: f.Path, Message: f.Message}
+	if object != nil {
+		out.Object = object.String()
+	}
+	if f.Other != nil {
+		out.Other = f.Other.String()
+	}
+	for _, info := range projector.Codes {
+		if info.Code == f.Code {
+			out.Title, out.Remedy = info.Title, info.Remedy
+		}
+	}
+	return out
+}
