@@ -40,6 +40,7 @@ var may = map[string][]string{
 
 	"projector/attach":    {"ledger", "projector", "projector/compile", "projector/compile/...", "projector/internal/...", "projector/ir", "projector/routing", "projector/tenancy"},
 	"projector/explain":   {"ledger", "projector", "projector/ir", "projector/envoy", "projector/kinds"},
+	"projector/effect":    {"ledger", "projector", "projector/ir", "projector/envoy", "projector/kinds"},
 	"projector/plan":      {"ledger", "projector", "projector/compile", "projector/kinds", "projector/readers", "projector/envoy", "projector/explain"},
 	"projector/snapshots": {"internal/boltfile", "internal/disk", "projector", "projector/ir", "ledger"},
 
@@ -50,6 +51,7 @@ var may = map[string][]string{
 	"federation/command":         {"federation", "federation/fleet", "federation/history", "federation/install", "ledger", "projector", "projector/compile", "projector/explain", "projector/kinds"},
 	"federation/hub":             {"federation/command", "federation/breakglass", "federation/rollout", "federation", "federation/fleet", "federation/install", "federation/history", "federation/history/archive", "ledger/...", "projector/...", "api/..."},
 	"federation/rollout":         {"projector"},
+	"federation/traffic":         {"ledger", "projector", "projector/effect"},
 	"federation/history":         {"federation", "federation/fleet", "ledger", "projector", "projector/compile", "projector/readers", "projector/kinds"},
 	"federation/history/archive": {"federation/history", "ledger"},
 

@@ -1,0 +1,218 @@
+// Package effect works out what a change does to requests, from the snapshots before and after it.
+//
+// Of names the routes whose requests may fare differently, so that a rollout can be judged by these alone. Gap finds
+// requests that would go unanswered between two snapshots that both answer them.
+//
+// Two routes overlap if their hostnames and paths do. A route is taken to answer all requests of another only if that
+// is certain. The package is pure, and decodes only the parts of the snapshots that differ.
+package effect
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/ir"
+	"github.com/chancery-dev/chancery/projector/kinds"
+)
+
+// Effect is what a change does to requests. Its JSON has at most about MaxBytes.
+type Effect struct {
+	// Routes has the routes that the change adds, alters or removes, and those that exchange requests with them, in
+	// the order of their counters. If they are too many, patterns stand for some of them.
+	Routes []Route `json:"routes,omitempty"`
+	// Additive means that the change only adds routes that take no request from another route, and alters nothing
+	// that other routes use. A change that does nothing is additive.
+	Additive bool `json:"additive,omitempty"`
+	// Handshakes means that the change alters how clients connect, so it may harm them before they reach a route.
+	Handshakes bool `json:"handshakes,omitempty"`
+}
+
+// Route is the effect of a change on one route.
+type Route struct {
+	// Counter is the name under which Envoy counts the route's answers: the name of the route, as package explain
+	// shows it, or envoy.TCPCounter. It may also be a pattern; see Matches.
+	Counter string `json:"counter"`
+	// Source is the object that the route comes from. It is zero for a pattern and for a TCP route.
+	Source ledger.ObjectKey `json:"source,omitzero"`
+	// From has the counters of the routes that answered its requests before the change. An altered route has its own.
+	// It is empty if the requests had no route, or if the change does not alter how they are answered.
+	From []string `json:"from,omitempty"`
+	// To has the counters of the routes that now get requests that this route no longer matches.
+	To []string `json:"to,omitempty"`
+	// Unrouted means that some requests that the route answered have no route any more.
+	Unrouted bool `json:"unrouted,omitempty"`
+	// Takes is set for a pattern if some of its routes take requests from others, and so may have no past of their own.
+	Takes bool `json:"takes,omitempty"`
+}
+
+// IsPattern reports whether a counter stands for many: "CLUSTER/NAMESPACE/*" for the routes of a namespace, and "*"
+// for all routes.
+func IsPattern(counter string) bool { return strings.HasSuffix(counter, "*") }
+
+// Matches reports whether a counter is the given one, or is among those of the given pattern.
+func Matches(pattern, counter string) bool {
+	if prefix, ok := strings.CutSuffix(pattern, "*"); ok {
+		return strings.HasPrefix(counter, prefix)
+	}
+	return pattern == counter
+}
+
+// Limits of an Effect.
+const (
+	MaxRoutes = 32
+	MaxBytes  = 8 << 10
+
+	maxPatterns = 4 // for namespaces; more become "*"
+	maxRelated  = 4 // in From and in To
+)
+
+// Of returns the effect of the change from one snapshot to another.
+func Of(before, after *projector.Snapshot) Effect {
+	c := compare(before, after)
+	c.findAlteredByUpstreams()
+	e := Effect{Additive: !c.altersShared && !c.handshakes, Handshakes: c.handshakes}
+	var changed []*Route
+	for _, counter := range slices.Sorted(maps.Keys(c.changed)) {
+		r := c.changed[counter]
+		changed = append(changed, r)
+		if !r.isNew() {
+			e.Additive = false
+		}
+	}
+	e.Routes = c.bounded(changed)
+	return e
+}
+
+// isNew reports whether a changed route only answers requests that had no route.
+func (r *Route) isNew() bool { return len(r.From) == 0 && len(r.To) == 0 && !r.Unrouted }
+
+// bounded returns the changed routes and those that they name, with patterns for those that do not fit.
+func (c *comparison) bounded(changed []*Route) []Route {
+	// A pattern compares each route with itself, so routes that exchange requests with others need their names most.
+	need := func(r *Route) int {
+		switch {
+		case r.isNew():
+			return 0
+		case len(r.To) == 0 && !r.Unrouted && slices.Equal(r.From, []string{r.Counter}):
+			return 1
+		}
+		return 2
+	}
+	slices.SortStableFunc(changed, func(a, b *Route) int { return cmp.Compare(need(b), need(a)) })
+
+	const patternBytes = 3 << 10
+	named, bytes := map[string]Route{}, 0
+	var unnamed []*Route
+	for _, r := range changed {
+		if len(named) < MaxRoutes-2*maxPatterns {
+			entries := c.withRelated(r)
+			if size := sizeOf(entries); len(named)+len(entries) <= MaxRoutes-2*maxPatterns && bytes+size <= MaxBytes-patternBytes {
+				bytes += size
+				addAll(named, entries)
+				continue
+			}
+		}
+		if !r.isNew() {
+			unnamed = append(unnamed, r)
+		}
+	}
+	all := patterns(unnamed, namespaceOf)
+	if len(all) > maxPatterns {
+		all = patterns(unnamed, func(string) string { return "*" })
+	}
+	maps.Copy(all, named)
+	return slices.SortedFunc(maps.Values(all), func(a, b Route) int { return strings.Compare(a.Counter, b.Counter) })
+}
+
+// withRelated returns a changed route, followed by the routes that it names.
+func (c *comparison) withRelated(r *Route) []Route {
+	out := []Route{*r}
+	for _, counter := range slices.Concat(r.From, r.To) {
+		if counter != r.Counter {
+			out = append(out, Route{Counter: counter})
+		}
+	}
+	for i := range out {
+		out[i].Source = keyOf(c.examples[out[i].Counter].source())
+	}
+	return out
+}
+
+// addAll adds the result of withRelated. An entry for a changed route replaces one that only names it.
+func addAll(routes map[string]Route, entries []Route) {
+	for i, e := range entries {
+		if _, has := routes[e.Counter]; !has || i == 0 {
+			routes[e.Counter] = e
+		}
+	}
+}
+
+// sizeOf returns about how many bytes routes have in JSON.
+func sizeOf(routes []Route) (bytes int) {
+	for _, r := range routes {
+		bytes += 64 + len(r.Counter) + len(r.Source.String())
+		for _, counter := range slices.Concat(r.From, r.To) {
+			bytes += 3 + len(counter)
+		}
+	}
+	return bytes
+}
+
+// patterns returns entries that stand for routes, and for those from which they take requests.
+func patterns(routes []*Route, patternOf func(counter string) string) map[string]Route {
+	out := map[string]Route{}
+	for _, r := range routes {
+		p := out[patternOf(r.Counter)]
+		p.Counter = patternOf(r.Counter)
+		p.Unrouted = p.Unrouted || r.Unrouted
+		if len(r.From) > 0 {
+			p.From = relate(p.From, p.Counter)
+		}
+		for _, counter := range r.From {
+			p.From = relate(p.From, patternOf(counter))
+			p.Takes = p.Takes || counter != r.Counter
+		}
+		for _, counter := range r.To {
+			p.To = relate(p.To, patternOf(counter))
+		}
+		out[p.Counter] = p
+		for _, related := range slices.Concat(p.From, p.To) {
+			if _, has := out[related]; !has {
+				out[related] = Route{Counter: related}
+			}
+		}
+	}
+	return out
+}
+
+// namespaceOf returns the pattern for the namespace of a counter.
+func namespaceOf(counter string) string {
+	parts := strings.SplitN(counter, "/", 3)
+	if len(parts) < 3 {
+		return parts[0] + "/*"
+	}
+	return parts[0] + "/" + parts[1] + "/*"
+}
+
+// relate adds a counter to a list, unless it has it or is full.
+func relate(counters []string, counter string) []string {
+	if len(counters) >= maxRelated || slices.Contains(counters, counter) {
+		return counters
+	}
+	return append(counters, counter)
+}
+
+// keyOf returns the key of a route's source, which lacks the group. No two kinds that make routes have the same name.
+func keyOf(s ir.Source) ledger.ObjectKey {
+	key := ledger.ObjectKey{Cluster: ledger.ClusterName(s.Cluster), Kind: s.Kind, Namespace: s.Namespace, Name: s.Name}
+	for k, kind := range kinds.All {
+		if k.Kind == s.Kind && kind.Read != nil {
+			key.Group = k.Group
+		}
+	}
+	return key
+}
