@@ -8,6 +8,7 @@ import (
 
 	"github.com/chancery-dev/chancery/federation/breakglass"
 	"github.com/chancery-dev/chancery/federation/rollout"
+	"github.com/chancery-dev/chancery/federation/traffic"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/ir"
@@ -30,6 +31,8 @@ type EdgeStatus struct {
 	Labels map[string]string `json:"labels,omitempty"`
 	// Rollout is set while its target is a wave.
 	Rollout rollout.Report `json:"rollout,omitzero"`
+	// Watched has the traffic that the watches of TargetAnswer ask for.
+	Watched traffic.Report `json:"watched,omitzero"`
 	// Stopping means that the edge or its Envoy is about to stop.
 	Stopping bool `json:"stopping,omitempty"`
 	// Restarts is how often its own Envoy has started again since the edge started.
@@ -87,6 +90,8 @@ type TargetAnswer struct {
 	Admission Admission     `json:"admission,omitempty"`
 	// UpgradeWave is the wave of the running upgrade of the edge's pool, or 0.
 	UpgradeWave int `json:"upgradeWave,omitempty"`
+	// Watches has one entry for each rollout of the fleet whose traffic is judged, within the limits of traffic.Fit.
+	Watches []traffic.Watch `json:"watches,omitempty"`
 }
 
 // Synthetic tells an edge what to request of its Envoy during rollouts.
@@ -143,7 +148,7 @@ func IdentityOf(edge string) string {
 // Bytes returns about how much memory the status takes.
 func (s EdgeStatus) Bytes() int {
 	const each = 16 // for the header of a string
-	n := 896 + len(s.Release) + len(s.Edge) + len(s.Ring) + len(s.Build) + len(s.Checkpoint)
+	n := 896 + len(s.Release) + len(s.Edge) + len(s.Ring) + len(s.Build) + len(s.Checkpoint) + s.Watched.Bytes()
 	for _, e := range s.Envoys {
 		n += 8*each + len(e.Node) + len(e.Kind) + len(e.Message)
 		for _, r := range e.Resources {

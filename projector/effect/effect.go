@@ -31,6 +31,9 @@ type Effect struct {
 	Handshakes bool `json:"handshakes,omitempty"`
 }
 
+// Bytes returns about how many bytes the effect has in JSON.
+func (e Effect) Bytes() int { return 64 + sizeOf(e.Routes) }
+
 // Route is the effect of a change on one route.
 type Route struct {
 	// Counter is the name under which Envoy counts the route's answers: the name of the route, as package explain

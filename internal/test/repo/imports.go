@@ -44,13 +44,14 @@ var may = map[string][]string{
 	"projector/plan":      {"ledger", "projector", "projector/compile", "projector/kinds", "projector/readers", "projector/envoy", "projector/explain"},
 	"projector/snapshots": {"internal/boltfile", "internal/disk", "projector", "projector/ir", "ledger"},
 
-	"federation":                 {"federation/breakglass", "federation/rollout", "ledger", "projector", "projector/ir", "api/...", "projector/kinds"},
+	"federation":                 {"federation/breakglass", "federation/rollout", "federation/traffic", "ledger", "projector", "projector/ir", "api/...", "projector/kinds"},
 	"federation/breakglass":      {"ledger", "projector"},
-	"federation/fleet":           {"federation/breakglass", "federation/rollout", "federation", "ledger", "projector", "projector/compile", "projector/multicluster", "projector/readers", "projector/tenancy", "api/...", "projector/kinds"},
+	"federation/fleet":           {"federation/breakglass", "federation/rollout", "federation/traffic", "federation", "ledger", "projector", "projector/compile", "projector/multicluster", "projector/readers", "projector/tenancy", "api/...", "projector/kinds"},
 	"federation/install":         {"federation", "federation/fleet", "ledger", "projector", "projector/compile", "projector/multicluster", "projector/kinds"},
 	"federation/command":         {"federation", "federation/fleet", "federation/history", "federation/install", "ledger", "projector", "projector/compile", "projector/explain", "projector/kinds"},
-	"federation/hub":             {"federation/command", "federation/breakglass", "federation/rollout", "federation", "federation/fleet", "federation/install", "federation/history", "federation/history/archive", "ledger/...", "projector/...", "api/..."},
+	"federation/hub":             {"federation/command", "federation/breakglass", "federation/rollout", "federation/traffic", "federation", "federation/fleet", "federation/install", "federation/history", "federation/history/archive", "ledger/...", "projector/...", "api/..."},
 	"federation/rollout":         {"projector"},
+	"federation/traffic":         {"ledger", "projector", "projector/effect"},
 	"federation/traffic":         {"ledger", "projector", "projector/effect"},
 	"federation/history":         {"federation", "federation/fleet", "ledger", "projector", "projector/compile", "projector/readers", "projector/kinds"},
 	"federation/history/archive": {"federation/history", "ledger"},
@@ -62,12 +63,12 @@ var may = map[string][]string{
 
 	"xds":          {"federation/breakglass", "xds/cache", "internal/disk", "ledger", "projector", "projector/ir", "projector/envoy", "projector/snapshots"},
 	"xds/cache":    {"ledger", "projector", "projector/envoy", "projector/ir"},
-	"xds/edge":     {"federation/breakglass", "federation/rollout", "federation", "xds/live", "internal/pki", "internal/disk", "ledger", "ledger/natsstream", "projector", "projector/envoy", "projector/ir", "xds", "xds/cache", "xds/gossip", "xds/process", "xds/tunnel"},
+	"xds/edge":     {"federation/breakglass", "federation/rollout", "federation/traffic", "federation", "xds/live", "internal/pki", "internal/disk", "ledger", "ledger/natsstream", "projector", "projector/envoy", "projector/ir", "xds", "xds/cache", "xds/gossip", "xds/process", "xds/tunnel"},
 	"xds/process":  {"internal/disk"},
 	"xds/validate": {"xds", "xds/cache", "xds/process", "ledger", "projector", "projector/ir", "projector/envoy"},
 	"xds/gossip":   {"federation/breakglass", "internal/pki", "ledger", "projector", "xds"},
 
-	"httpapi":      {"federation/rollout", "collector", "internal/spell", "ledger", "ledger/backup", "ledger/boltstore", "ledger/replica", "projector", "projector/envoy", "projector/compile", "projector/explain", "projector/plan", "projector/snapshots", "federation", "federation/command", "federation/hub", "federation/install", "federation/history", "internal/pki", "internal/standalone", "xds", "api/..."},
+	"httpapi":      {"federation/rollout", "federation/traffic", "collector", "internal/spell", "ledger", "ledger/backup", "ledger/boltstore", "ledger/replica", "projector", "projector/envoy", "projector/compile", "projector/explain", "projector/plan", "projector/snapshots", "federation", "federation/command", "federation/hub", "federation/install", "federation/history", "internal/pki", "internal/standalone", "xds", "api/..."},
 	"httpapi/show": {"httpapi", "internal/standalone", "federation", "federation/command", "federation/history", "projector", "projector/explain", "projector/plan"},
 
 	"chaos":     {"..."},

@@ -1,0 +1,234 @@
+package traffic
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/effect"
+)
+
+// Groups has the reports of a fleet's edges, by where they are in a rollout.
+type Groups struct {
+	Ring    []Report // the ring that the rollout is in
+	Earlier []Report // rings that it has passed
+	Others  []Report // rings that it has not reached: the control group
+}
+
+// Verdict is what the traffic says about a change.
+type Verdict struct {
+	// Harm describes what is worse with the change, beginning with the signal. It is "" if nothing is.
+	Harm string
+	// Objects has the sources of the harmed routes, as far as the effect names them.
+	Objects []ledger.ObjectKey
+	// Doubtful means that no control group confirms the harm, so an outage may be the cause.
+	Doubtful bool
+	// Enough means that there were enough requests to pass the change, or that it affects none.
+	Enough bool
+	// Pending means that evidence is on its way, so the change must soak longer. It ends after Patience.
+	Pending bool
+	// Detail says what was compared, or what is waited for.
+	Detail string
+}
+
+const (
+	// Patience is the longest time for which a verdict is pending.
+	Patience = 30 * time.Second
+	// quietPatience is how long a route that had traffic may get no requests. One with two requests a second gets
+	// some in that time, and they fail within it if the default timeout of 3 s ends them.
+	quietPatience = 8 * time.Second
+)
+
+// group is the sum of the reports of some edges on one watch.
+type group struct {
+	routes map[string]Windows[Answers]
+	whole  Windows[Counts]
+	// millis is the longest time that one of the edges has counted, and settled the same without Windows.Latest.
+	millis, settled uint64
+	// reported is the number of edges that have reported on the watch, and missing that of the others that count.
+	reported, missing int
+}
+
+// sum adds up reports. For edges that had the change before its present ring, Before is replaced by Start.
+func sum(w Watch, reports []Report, earlier bool) group {
+	g := group{routes: map[string]Windows[Answers]{}}
+	for _, report := range reports {
+		i := slices.IndexFunc(report.Watches, func(r Watched) bool { return r.Rollout == w.Rollout && r.Generation == w.Generation })
+		if i < 0 {
+			if report.Counting {
+				g.missing++
+			}
+			continue
+		}
+		r := report.Watches[i]
+		for counter, counts := range r.Routes {
+			if earlier {
+				counts.Before = counts.Start
+			}
+			g.routes[counter] = plus(g.routes[counter], counts)
+		}
+		if earlier {
+			r.Whole.Before = r.Whole.Start
+		}
+		g.whole = plus(g.whole, r.Whole)
+		g.millis, g.settled = max(g.millis, r.Whole.During.Millis), max(g.settled, less(r.Whole.During.Millis, r.Whole.Latest.Millis))
+		g.reported++
+	}
+	return g
+}
+
+// of returns the sum of some routes.
+func (g group) of(counters ...string) (total Windows[Answers]) {
+	for _, c := range counters {
+		total = plus(total, g.routes[c])
+	}
+	return total
+}
+
+// judge compares the edges that have a change with those that do not.
+type judge struct {
+	policy           projector.RolloutPolicy
+	watch            Watch
+	changed, control group
+	waited           time.Duration
+	verdict          Verdict
+}
+
+// Judge says whether a change harms the requests that it affects. waited is the time for which the ring has served
+// it. Edges of earlier rings can show harm too, but are not waited for.
+func Judge(p projector.RolloutPolicy, w Watch, g Groups, waited time.Duration) Verdict {
+	control := sum(w, g.Others, false)
+	ring := judge{policy: p, watch: w, changed: sum(w, g.Ring, false), control: control, waited: waited}
+	earlier := judge{policy: p, watch: w, changed: sum(w, g.Earlier, true), control: control, waited: waited}
+	for _, j := range []*judge{&ring, &earlier} {
+		j.run()
+		if v := j.verdict; v.Harm != "" {
+			return Verdict{Harm: v.Harm, Objects: v.Objects, Doubtful: v.Doubtful, Detail: v.Harm}
+		}
+	}
+	return ring.verdict
+}
+
+func (j *judge) run() {
+	affected := func(r effect.Route) bool { return len(r.From) > 0 || len(r.To) > 0 || r.Unrouted }
+	if !j.watch.Whole && !slices.ContainsFunc(j.watch.Effect.Routes, affected) {
+		j.verdict = Verdict{Enough: true, Detail: "it affects no request that had a route"}
+		return
+	}
+	j.awaitReports()
+	var altered []string // routes that answered some of their requests before
+	for _, r := range j.watch.Effect.Routes {
+		j.route(r)
+		if effect.IsPattern(r.Counter) {
+			j.pattern(r)
+		}
+		if slices.Contains(r.From, r.Counter) {
+			altered = append(altered, r.Counter)
+		}
+	}
+	if len(altered) > 1 { // many quiet routes may show together what none shows alone
+		with, without := j.changed.of(altered...), j.control.of(altered...)
+		j.failures(trial{name: "the altered routes", counts: with, past: with.Before, control: without, weight: 1}, altered...)
+	}
+	if j.watch.Whole {
+		j.wholeEnvoys()
+	}
+	j.countRequests()
+}
+
+func (j *judge) overdue() bool { return j.waited >= Patience }
+
+func (j *judge) looksAt(s projector.Signal) bool { return !slices.Contains(j.policy.Ignore, s) }
+
+// harm records harm to some routes. The first description is kept.
+func (j *judge) harm(signal projector.Signal, what string, doubtful bool, counters ...string) {
+	v := &j.verdict
+	v.Doubtful = doubtful && (v.Harm == "" || v.Doubtful)
+	if v.Harm != "" && len(counters) > 1 {
+		return // a sum says less than the single route that was found
+	}
+	v.Harm = cmp.Or(v.Harm, string(signal)+": "+what)
+	for _, r := range j.watch.Effect.Routes {
+		named := slices.Contains(counters, r.Counter) && r.Source != ledger.ObjectKey{}
+		if named && !slices.Contains(v.Objects, r.Source) {
+			v.Objects = append(v.Objects, r.Source)
+		}
+	}
+}
+
+// await makes the verdict pending, unless it has been for too long. The first reason is kept.
+func (j *judge) await(format string, args ...any) {
+	if !j.overdue() && !j.verdict.Pending {
+		j.verdict.Pending, j.verdict.Detail = true, fmt.Sprintf(format, args...)
+	}
+}
+
+func (j *judge) awaitReports() {
+	early := j.waited < quietPatience
+	if j.changed.missing > 0 && (early || j.changed.reported == 0) {
+		j.await("%d edges of the ring have not reported yet", j.changed.missing)
+	}
+	if j.control.missing > 0 && j.control.reported == 0 && early {
+		j.await("the other edges have not reported yet")
+	}
+}
+
+// pattern judges those routes of a pattern that edges have listed.
+func (j *judge) pattern(p effect.Route) {
+	for _, counter := range slices.Sorted(maps.Keys(j.changed.routes)) {
+		named := slices.ContainsFunc(j.watch.Effect.Routes, func(r effect.Route) bool { return r.Counter == counter })
+		if named || counter == unlisted(p.Counter) || !effect.Matches(p.Counter, counter) || len(p.From) == 0 {
+			continue
+		}
+		with := j.changed.routes[counter]
+		without, listed := j.control.routes[counter]
+		if !listed && j.control.of(p.From...).During.Requests > 0 {
+			// On the other edges, it either fails no more than before, or is among many that do.
+			without = cmp.Or(j.control.routes[unlisted(p.Counter)], Windows[Answers]{During: Answers{Requests: with.During.Requests}})
+		}
+		t := trial{name: counter, counts: with, past: with.Before, control: without, weight: 1}
+		switch {
+		case with.Before.Requests > 0 || listed:
+			j.awaitRequests(counter, with, counter)
+		case p.Takes:
+			t.past, t.control = j.changed.of(p.From...).Before, j.control.of(p.From...)
+		default:
+			continue // a new route
+		}
+		j.failures(t, p.Counter)
+	}
+}
+
+// countRequests decides whether there were enough requests. Routes that are only removed need none.
+func (j *judge) countRequests() {
+	var counters []string
+	for _, r := range j.watch.Effect.Routes {
+		if len(r.From) > 0 {
+			counters = append(append(counters, r.Counter), r.From...)
+		}
+	}
+	slices.Sort(counters)
+	counters = slices.Compact(counters)
+	changed, control := j.changed.of(counters...), j.control.of(counters...)
+	with, without := changed.During.Requests, max(changed.Before.Requests, control.During.Requests)
+	if j.watch.Whole {
+		with, without = trials(j.changed.whole.During), max(trials(j.changed.whole.Before), trials(j.control.whole.During))
+	}
+	enough, detail := enough(j.policy, with, without)
+	if len(counters) == 0 && !j.watch.Whole && j.changed.reported > 0 {
+		enough, detail = true, "it only removes routes"
+	}
+	j.verdict.Enough, j.verdict.Detail = enough, cmp.Or(j.verdict.Detail, detail)
+}
+
+func enough(p projector.RolloutPolicy, with, without uint64) (ok bool, detail string) {
+	detail = fmt.Sprintf("%d requests with the change, %d without", with, without)
+	if min(with, without) < p.MinRequests {
+		return false, fmt.Sprintf("%s; %d of each are needed", detail, p.MinRequests)
+	}
+	return true, detail
+}

@@ -1,0 +1,260 @@
+package traffic
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/chancery-dev/chancery/projector/effect"
+)
+
+// Watch asks edges to report the traffic that a rollout affects.
+type Watch struct {
+	Rollout uint64 `json:"rollout"`
+	// Generation is that of the target with which the rollout entered its present ring.
+	Generation uint64        `json:"generation"`
+	Effect     effect.Effect `json:"effect,omitzero"`
+	// Whole is set for a change of the platform or the settings. Signals of the whole Envoy then count too.
+	Whole bool `json:"whole,omitempty"`
+}
+
+// Limits of the watches of a fleet.
+const (
+	MaxWatches    = 256
+	maxWatchBytes = 512 << 10
+)
+
+// Fit returns the watches of the oldest rollouts, in order, as far as they fit into a message to an edge.
+func Fit(watches []Watch) []Watch {
+	watches = slices.SortedFunc(slices.Values(watches), func(a, b Watch) int { return cmp.Compare(a.Rollout, b.Rollout) })
+	bytes := 0
+	for i, w := range watches {
+		bytes += 64 + w.Effect.Bytes()
+		if i == MaxWatches || bytes > maxWatchBytes {
+			return watches[:i]
+		}
+	}
+	return watches
+}
+
+const (
+	// memory is the most traffic that a Meter remembers as the past. It has at least half as much.
+	memory = 2 * time.Minute
+	// watchDelay is how long after its generation was served a watch may arrive and lose nothing.
+	watchDelay = 10 * time.Second
+	// latestWindow selects the samples of Windows.Latest, by their end: three, if they are half a second long.
+	latestWindow = 1250 * time.Millisecond
+	// histogramLag is how old the durations that Envoy reports may be: it merges histograms when it flushes statistics.
+	histogramLag = 5 * time.Second
+)
+
+// Meter attributes the traffic of an edge to the rollouts that it is asked to watch. The zero value is ready to use.
+// It is not safe for concurrent use.
+type Meter struct {
+	serving uint64 // the newest generation that was proved
+	sampled uint64 // what serving was at the last Add
+	// recent has the samples of the last watchDelay, oldest first. Older ones are added to past.
+	recent  []period
+	past    Sample
+	pastEnd uint64 // the highest generation in past
+	total   Counts
+	watches []*watch // by rollout
+	report  Report
+}
+
+// period is a sample with the generations that were served at its start and at its end.
+type period struct {
+	Sample
+	first, last uint64
+	end         time.Time
+}
+
+// watch is a Watch with the counts of its routes.
+type watch struct {
+	Watch
+	named    map[string]bool
+	patterns []string
+	// before ends before the generation, and start before the rollout's first generation, if that was another.
+	before, start, during Sample
+	hasBefore             bool
+}
+
+func newWatch(w Watch) *watch {
+	out := &watch{Watch: w, named: map[string]bool{}}
+	for _, r := range w.Effect.Routes {
+		if effect.IsPattern(r.Counter) {
+			out.patterns = append(out.patterns, r.Counter)
+		} else {
+			out.named[r.Counter] = true
+		}
+	}
+	return out
+}
+
+func (w *watch) selects(counter string) bool {
+	return w.named[counter] || slices.ContainsFunc(w.patterns, func(p string) bool { return effect.Matches(p, counter) })
+}
+
+// addTo adds the watch's part of a sample to a sum.
+func (w *watch) addTo(sum *Sample, s Sample) {
+	if len(w.patterns) > 0 {
+		sum.add(s, w.selects)
+		return
+	}
+	sum.add(Sample{Whole: s.Whole}, nil)
+	for counter := range w.named {
+		if a, ok := s.Routes[counter]; ok {
+			sum.Routes[counter] = sum.Routes[counter].Plus(a)
+		}
+	}
+}
+
+// covers reports whether the watch's generation, or a later one, was served all through a period.
+func (w *watch) covers(p period) bool { return min(p.first, p.last) >= w.Generation }
+
+// count adds a period to the watch, if it covers it.
+func (w *watch) count(p period) {
+	if !w.covers(p) {
+		return
+	}
+	if w.during.Whole.Millis < uint64(histogramLag.Milliseconds()) {
+		p.Whole.Timed, p.Whole.Slower = 0, [len(SlowBounds)]uint64{}
+	}
+	w.addTo(&w.during, p.Sample)
+}
+
+// Serve notes that the edge's Envoy was proved to serve a generation. The sample that is being taken belongs to
+// neither this generation nor the one before.
+func (m *Meter) Serve(generation uint64, _ time.Time) { m.serving = generation }
+
+// Add counts what Envoy did from the last call until now. The Meter keeps s.Routes, and may change it. The first
+// call, which may have an empty sample, makes the Meter report that it counts.
+func (m *Meter) Add(s Sample, now time.Time) {
+	p := period{Sample: s, first: m.sampled, last: m.serving, end: now}
+	m.sampled = m.serving
+	m.total = m.total.then(s.Whole)
+	m.recent = append(m.recent, p)
+	for now.Sub(m.recent[0].end) > watchDelay {
+		m.past.add(m.recent[0].Sample, nil)
+		m.pastEnd = max(m.pastEnd, m.recent[0].first, m.recent[0].last)
+		m.recent = slices.Delete(m.recent, 0, 1)
+	}
+	for m.past.Whole.Millis > uint64(memory.Milliseconds()) {
+		m.past.halve()
+	}
+	for _, w := range m.watches {
+		w.count(p)
+	}
+	m.report.Counting = true
+	m.update()
+}
+
+// Watch replaces the watches. Those whose rollout and generation stay the same keep their counts.
+func (m *Meter) Watch(watches []Watch) {
+	watches = Fit(watches)
+	same := func(old *watch, w Watch) bool { return old.Rollout == w.Rollout && old.Generation == w.Generation }
+	if slices.EqualFunc(m.watches, watches, same) {
+		return
+	}
+	previous := map[uint64]*watch{}
+	for _, w := range m.watches {
+		previous[w.Rollout] = w
+	}
+	var next []*watch
+	for _, w := range watches {
+		old := previous[w.Rollout]
+		if old != nil && same(old, w) {
+			next = append(next, old)
+			continue
+		}
+		added := newWatch(w)
+		for _, p := range m.recent {
+			added.count(p)
+		}
+		if old != nil {
+			added.start = old.origin()
+		}
+		next = append(next, added)
+	}
+	for _, w := range m.watches {
+		m.forgetHarm(w)
+	}
+	m.watches = next
+	m.update()
+}
+
+// origin returns the traffic before the rollout began.
+func (w *watch) origin() Sample {
+	if w.start.Whole.Millis > 0 {
+		return w.start
+	}
+	return w.before
+}
+
+// forgetHarm takes the failures that a watched change seems to have caused out of the past. Otherwise a second bad
+// change of a route would be excused by the first.
+func (m *Meter) forgetHarm(w *watch) {
+	for counter, during := range w.during.Routes {
+		usual := w.origin().Routes[counter]
+		if during.failures().evidence(usual.failures(), 0) < lenient {
+			continue
+		}
+		reset := func(routes map[string]Answers) {
+			if a, ok := routes[counter]; ok {
+				a.ClientErrors = min(a.ClientErrors, a.Requests*usual.ClientErrors/usual.Requests)
+				a.ServerErrors = min(a.ServerErrors, a.Requests*usual.ServerErrors/usual.Requests)
+				routes[counter] = a
+			}
+		}
+		reset(m.past.Routes)
+		for _, p := range m.recent {
+			reset(p.Routes)
+		}
+	}
+}
+
+// findBefore gives a watch the traffic before its generation, as far as that can still be told apart.
+func (m *Meter) findBefore(w *watch) {
+	w.hasBefore = true
+	if m.pastEnd >= w.Generation {
+		return
+	}
+	w.addTo(&w.before, m.past)
+	for _, p := range m.recent {
+		if max(p.first, p.last) < w.Generation {
+			w.addTo(&w.before, p.Sample)
+		}
+	}
+}
+
+// update makes the report.
+func (m *Meter) update() {
+	m.report.Watches = nil
+	bytes := 0
+	for _, w := range m.watches {
+		if !w.hasBefore && m.serving >= w.Generation {
+			m.findBefore(w)
+		}
+		if w.during.Whole.Millis == 0 {
+			continue
+		}
+		var latest Sample
+		for _, p := range m.recent {
+			if w.covers(p) && m.recent[len(m.recent)-1].end.Sub(p.end) < latestWindow {
+				w.addTo(&latest, p.Sample)
+			}
+		}
+		watched := w.report(latest)
+		bytes += watched.bytes()
+		if bytes > MaxReportBytes {
+			return // the oldest rollouts go first, and make room when they end
+		}
+		m.report.Watches = append(m.report.Watches, watched)
+	}
+}
+
+// Report returns the counts for the watches whose generation has been served. The result is never changed.
+func (m *Meter) Report() Report { return m.report }
+
+// Total returns the counts of the whole Envoy since the start.
+func (m *Meter) Total() Counts { return m.total }
