@@ -51,6 +51,8 @@ type EdgeStatus struct {
 	Orders []breakglass.Order `json:"orders,omitempty"`
 	// Log is a summary of the edge's log. It is sent only now and then; nil means no change.
 	Log *EdgeLog `json:"log,omitempty"`
+	// Answers has the recent answers of its own Envoy by route. It is sent only now and then, like Log.
+	Answers *traffic.Summary `json:"answers,omitempty"`
 	// Problems lists problems of the edge, such as live data that it cannot read.
 	Problems []string `json:"problems,omitempty"`
 	// Findings are about objects, within the limits of BoundFindings.

@@ -33,6 +33,8 @@ const (
 var access = map[string]string{
 	"GET /v1/target": fetchers, "GET /v1/snapshots/{fingerprint}/manifest": fetchers, "GET /v1/chunks/{digest}": fetchers,
 
+	"GET /v1/traffic": viewers,
+
 	"GET /v1/rollouts": viewers, "POST /v1/rollouts/steer": operators,
 	"GET /v1/status": viewers, "GET /v1/objects": viewers, "GET /v1/objects/{cluster}/{kind}/{namespace}/{name}": viewers,
 	"GET /v1/findings": viewers, "GET /v1/edges": viewers, "GET /v1/clusters": viewers, "GET /v1/resources": viewers,

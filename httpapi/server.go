@@ -19,6 +19,7 @@ import (
 	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/federation/history"
 	"github.com/chancery-dev/chancery/federation/hub"
+	"github.com/chancery-dev/chancery/federation/traffic"
 	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/boltstore"
@@ -39,6 +40,8 @@ type Hub interface {
 	// Plan returns the effect of a rollback, which may take seconds. Its errors are like those of
 	// Do.
 	Plan(ctx context.Context, r command.RollbackRequest) (command.RollbackPlan, error)
+	// Answers returns the recent answers of a fleet's Envoys by route, and the number of edges that they come from.
+	Answers(fleet ledger.FleetName) (total traffic.Summary, edges int)
 	// Join admits a cluster, or a new key of a member.
 	Join(ctx context.Context, j federation.Joining) (ledger.ClusterAddedData, error)
 }
@@ -163,6 +166,7 @@ func (s *server) routes() http.Handler {
 	s.registerHistory(api)
 	s.registerCommands(api)
 	s.registerRollouts(api)
+	s.registerTraffic(api)
 	s.registerClusters(api)
 	s.registerReplicas(api)
 	s.registerHolds(api)

@@ -11,6 +11,7 @@ import (
 	"github.com/chancery-dev/chancery/federation/history"
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/federation/install"
+	"github.com/chancery-dev/chancery/federation/traffic"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/boltstore"
 )
@@ -77,6 +78,9 @@ func (h *StoredHub) View(context.Context) (hub.Inside, error) {
 func (*StoredHub) Do(context.Context, command.Request) (command.Answer, error) {
 	return command.Answer{}, fmt.Errorf("cannot make decisions with --offline; start chancery serve and omit the flag: %w", command.ErrRefused)
 }
+
+// Answers returns none.
+func (*StoredHub) Answers(ledger.FleetName) (traffic.Summary, int) { return traffic.Summary{}, 0 }
 
 // Join returns an error.
 func (*StoredHub) Join(context.Context, federation.Joining) (ledger.ClusterAddedData, error) {

@@ -28,7 +28,7 @@ import (
 
 // Bounds for what edges send.
 const (
-	maxEdgeStatus = 256 << 10 // bytes
+	maxEdgeStatus = 768 << 10 // bytes: findings, a traffic.Report and a traffic.Summary
 	maxEdgeName   = 200
 	maxQuestion   = 64 << 10 // bytes
 	// What is read of all edges with one identity: a second's worth of 1,000 small statuses. What is

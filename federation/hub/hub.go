@@ -151,6 +151,8 @@ type Hub struct {
 	spared       atomic.Pointer[sync.Map] // the fingerprints that the pruning under way keeps; nil if there is none
 	clustersTurn chan struct{}            // holds a token while a command changes how a cluster stands
 
+	summaries summaries
+
 	forEdges   atomic.Pointer[forEdges]   // nil before the first step
 	heartbeats atomic.Pointer[heartbeats] // nil before Listen
 	calls      chan call
@@ -181,6 +183,10 @@ func New(cfg Config) *Hub {
 // Status processes an edge's status. If the hub is far behind, it drops the status; the edge sends
 // it again.
 func (h *Hub) Status(s federation.EdgeStatus) {
+	if s.Answers != nil {
+		h.summaries.put(s, h.cfg.Now())
+		s.Answers = nil
+	}
 	select {
 	case h.statuses <- s:
 	default:

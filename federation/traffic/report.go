@@ -69,7 +69,7 @@ func (w *watch) report(latest Sample) Watched {
 		if w.Whole {
 			return s.Whole
 		}
-		return Counts{Requests: s.Whole.Requests, NoRoute: s.Whole.NoRoute, TLSFailures: s.Whole.TLSFailures, Millis: s.Whole.Millis}
+		return Counts{NoRoute: s.Whole.NoRoute, TLSFailures: s.Whole.TLSFailures, Millis: s.Whole.Millis}
 	}
 	out := Watched{
 		Rollout: w.Rollout, Generation: w.Generation, Routes: map[string]Windows[Answers]{},

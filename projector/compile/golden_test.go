@@ -225,6 +225,9 @@ func httpParts(t *testing.T, c *listenerv3.FilterChain) string {
 		}
 	}
 	for _, l := range m.AccessLog {
+		if strings.Contains(l.GetTypedConfig().GetTypeUrl(), ".stats.") {
+			continue // the counters of answers, in every chain
+		}
 		config, err := l.GetTypedConfig().UnmarshalNew()
 		if err != nil {
 			t.Fatal(err)

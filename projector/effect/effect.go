@@ -15,6 +15,7 @@ import (
 
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/envoy"
 	"github.com/chancery-dev/chancery/projector/ir"
 	"github.com/chancery-dev/chancery/projector/kinds"
 )
@@ -192,13 +193,23 @@ func patterns(routes []*Route, patternOf func(counter string) string) map[string
 	return out
 }
 
+// SplitCounter splits the counter of a route that somebody wrote. For others, such as that of a TCP route, name is
+// the whole counter.
+func SplitCounter(counter string) (cluster, namespace, name string) {
+	parts := strings.SplitN(counter, "/", 3)
+	if len(parts) < 3 || strings.HasPrefix(counter, envoy.TCPCounter("")) {
+		return "", "", counter
+	}
+	return parts[0], parts[1], parts[2]
+}
+
 // namespaceOf returns the pattern for the namespace of a counter.
 func namespaceOf(counter string) string {
-	parts := strings.SplitN(counter, "/", 3)
-	if len(parts) < 3 {
-		return parts[0] + "/*"
+	cluster, namespace, _ := SplitCounter(counter)
+	if cluster == "" {
+		return envoy.TCPCounter("*")
 	}
-	return parts[0] + "/" + parts[1] + "/*"
+	return cluster + "/" + namespace + "/*"
 }
 
 // relate adds a counter to a list, unless it has it or is full.

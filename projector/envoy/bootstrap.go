@@ -344,7 +344,8 @@ func base(a Admin) (*bootstrapv3.Bootstrap, error) {
 		LayeredRuntime: &bootstrapv3.LayeredRuntime{Layers: []*bootstrapv3.RuntimeLayer{{
 			Name: "static_layer", LayerSpecifier: &bootstrapv3.RuntimeLayer_StaticLayer{StaticLayer: layer},
 		}}},
-		StatsConfig: &metricsv3.StatsConfig{StatsMatcher: statsMatcher()},
+		StatsConfig:   &metricsv3.StatsConfig{StatsMatcher: statsMatcher()},
+		StatsEviction: &bootstrapv3.Bootstrap_StatsEvictionInterval{StatsEvictionInterval: durationpb.New(EvictionInterval)},
 	}, nil
 }
 

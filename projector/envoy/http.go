@@ -82,6 +82,7 @@ func connectionManager(h *ir.HTTP, bound netip.Addr) (*hcmv3.HttpConnectionManag
 		return nil, err
 	}
 	hideProbes(m, bound)
+	m.AccessLog = append(m.AccessLog, countRequests()...)
 	if m.Tracing, err = tracing(h.Tracing); err != nil {
 		return nil, fmt.Errorf("tracing: %w", err)
 	}

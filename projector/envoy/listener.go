@@ -189,7 +189,7 @@ func tcpProxy(t *ir.TCP) (*tcpproxyv3.TcpProxy, error) {
 	if logs, err = accessLogs(t.AccessLogs); err != nil {
 		return nil, err
 	}
-	m.AccessLog = logs
+	m.AccessLog = append(logs, countConnections())
 	w := &tcpproxyv3.TcpProxy_WeightedCluster{}
 	for _, target := range t.Targets {
 		if !plain(target) {

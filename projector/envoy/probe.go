@@ -47,10 +47,15 @@ func hideProbes(m *hcmv3.HttpConnectionManager, bound netip.Addr) {
 		{Name: probeFilter, Disabled: true, ConfigType: &hcmv3.HttpFilter_TypedConfig{TypedConfig: probe}},
 	}, m.HttpFilters...)
 	for _, l := range m.AccessLog {
-		l.Filter = &accesslogv3.AccessLogFilter{FilterSpecifier: &accesslogv3.AccessLogFilter_NotHealthCheckFilter{
-			NotHealthCheckFilter: &accesslogv3.NotHealthCheckFilter{},
-		}}
+		l.Filter = notProbes()
 	}
+}
+
+// notProbes returns the filter with which an access logger leaves out probes.
+func notProbes() *accesslogv3.AccessLogFilter {
+	return &accesslogv3.AccessLogFilter{FilterSpecifier: &accesslogv3.AccessLogFilter_NotHealthCheckFilter{
+		NotHealthCheckFilter: &accesslogv3.NotHealthCheckFilter{},
+	}}
 }
 
 // localSource returns the address from which a process on the same host connects to a listener.

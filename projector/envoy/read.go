@@ -265,6 +265,3 @@ func UpstreamNeeds(upstream projector.Resource) []Ref {
 	refs, _ := messageRefs(m)
 	return refs
 }
-
-// TCPCounter returns the name under which Envoy counts the connections of a TCP chain. No route has such a name.
-func TCPCounter(chain string) string { return "_tcp/" + chain }

@@ -27,6 +27,7 @@ import (
 
 // proxy is a running Envoy.
 type proxy struct {
+	pid   int
 	admin *http.Client
 	ports map[string]int // by listener
 }
@@ -38,7 +39,7 @@ func run(t *testing.T, c config) *proxy {
 }
 
 // start starts an Envoy and waits until it is live with so many listeners.
-func start(t *testing.T, listeners int, bootstrap func(envoy.Admin) []byte) *proxy {
+func start(t testing.TB, listeners int, bootstrap func(envoy.Admin) []byte) *proxy {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "envoy") //nolint:usetesting // t.TempDir is too long for the path of a socket
 	if err != nil {
@@ -49,8 +50,7 @@ func start(t *testing.T, listeners int, bootstrap func(envoy.Admin) []byte) *pro
 	if err := os.WriteFile(path, bootstrap(envoy.Admin{Socket: socket}), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	launch(t, path)
-	p := &proxy{ports: map[string]int{}, admin: &http.Client{
+	p := &proxy{pid: launch(t, path), ports: map[string]int{}, admin: &http.Client{
 		Timeout: 10 * time.Second,
 		Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			return (&net.Dialer{}).DialContext(ctx, "unix", socket)
@@ -70,7 +70,7 @@ func start(t *testing.T, listeners int, bootstrap func(envoy.Admin) []byte) *pro
 }
 
 // launch starts an Envoy, which ends with the test.
-func launch(t *testing.T, bootstrap string) {
+func launch(t testing.TB, bootstrap string) (pid int) {
 	t.Helper()
 	id := int(int64(os.Getpid()%100_000)*100 + baseID.Add(1))
 	cmd := exec.Command(testbed.Envoy(t), "-c", bootstrap, "--base-id", strconv.Itoa(id), "--log-level", "error", "--concurrency", "1", "--drain-time-s", "1", "--file-flush-interval-msec", "50")
@@ -93,6 +93,7 @@ func launch(t *testing.T, bootstrap string) {
 		<-said
 		_ = cmd.Wait()
 	})
+	return cmd.Process.Pid
 }
 
 // TestValidatorRuns: an Envoy with what is validated becomes live and binds nothing
@@ -189,7 +190,7 @@ func (p *proxy) ask(t *testing.T, listener, host, path string, header ...string)
 }
 
 // backend answers with the path, the host and a header as it saw them.
-func backend(t *testing.T) ir.HostPort {
+func backend(t testing.TB) ir.HostPort {
 	t.Helper()
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/missing" {

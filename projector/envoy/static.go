@@ -10,6 +10,7 @@ import (
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	listenerv3 "github.com/envoyproxy/go-control-plane/envoy/config/listener/v3"
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
+	statsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/access_loggers/stats/v3"
 	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
 	tlsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/tls/v3"
 	"google.golang.org/protobuf/proto"
@@ -89,6 +90,9 @@ func inlined(r projector.Resource, t projector.ResourceType, m proto.Message, s 
 		case *tlsv3.SdsSecretConfig:
 			m.Name, _ = SplitSecretName(m.Name)
 			m.SdsConfig = nil // then the name is that of a static secret
+			return true, nil
+		case *statsv3.Config:
+			m.StatsScope.SharingName = "" // with a shared scope, envoy --mode validate crashes when it exits
 			return true, nil
 		case *hcmv3.HttpConnectionManager:
 			table := m.GetRds().GetRouteConfigName()

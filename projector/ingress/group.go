@@ -16,7 +16,9 @@ func Group(rules []*routing.Rule) (*routing.Group, routing.Findings) {
 	first := slices.MinFunc(rules, func(a, b *routing.Rule) int { return cmp.Or(b.Rank.Compare(a.Rank), compareAge(a, b)) })
 	k := first.Key
 	route := first.Route
-	route.Name, route.Metadata = ir.Name(string(k.Object.Cluster), k.Namespace, k.Name, "ingress"), k.Source()
+	// Each rule has a name of its own, because answers are counted by name. The group's ID is a hash of the match.
+	const idBytes = len("ingress-") + 8
+	route.Name, route.Metadata = ir.Name(string(k.Object.Cluster), k.Namespace, k.Name, first.GroupID[:idBytes]), k.Source()
 	g := &routing.Group{
 		Cluster: k.Object.Cluster, ID: first.GroupID, Rank: first.Rank, First: k, FirstPosition: first.FirstPosition,
 		Host: first.Host, Labels: first.Labels, ACME: first.ACME, Inline: true, Cleartext: first.Cleartext,

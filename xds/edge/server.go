@@ -29,6 +29,7 @@ import (
 
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/rollout"
+	"github.com/chancery-dev/chancery/federation/traffic"
 	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/natsstream"
@@ -120,12 +121,13 @@ type Server struct {
 	envoy  *process.Process // nil unless the server runs it
 
 	requests requestCounters
+	answers  *answerCounts
 	budgets  *prometheus.GaugeVec
 
 	conn     atomic.Pointer[natsstream.Conn] // nil before Follow
 	pool     *gossip.Pool                    // nil without Config.Gossip
 	judged   chan struct{}                   // an Envoy answered, or an order came
-	resample chan struct{}                   // the Envoy started, or a wave of an upgrade began
+	resample chan struct{}                   // the Envoy started, or its traffic is now watched
 
 	needs          chan func(*live.Data)
 	members        atomic.Pointer[federation.Members]
@@ -141,7 +143,10 @@ type Server struct {
 	problems  []string                            // of live data; guarded by mu
 	findings  map[string][]federation.EdgeFinding // by reporter; guarded by mu
 	recorded  []int64                             // break-glass orders, as a hub said; guarded by mu
-	meter     rollout.Meter                       // guarded by mu
+	oldMeter  rollout.Meter                       // guarded by mu
+	meter     traffic.Meter                       // guarded by mu
+	watches   []traffic.Watch                     // as a hub said; guarded by mu
+	proved    uint64                              // the generation that its own Envoy was last proved to serve; guarded by mu
 	synthetic federation.Synthetic                // guarded by mu
 	admission admission                           // guarded by mu
 	restarts  int                                 // of its own Envoy; guarded by mu
@@ -158,7 +163,8 @@ func Open(cfg Config) (_ *Server, err error) {
 	s := &Server{
 		cfg: cfg, name: cfg.Name, results: map[string]federation.EnvoyStatus{}, judged: make(chan struct{}, 1), resample: make(chan struct{}, 1),
 		needs: make(chan func(*live.Data), 1), membersChanged: make(chan struct{}, 1), own: exports{changed: make(chan struct{}, 1)},
-		changed: make(chan struct{}, 1), drained: make(chan struct{}), targets: targets{ask: make(chan struct{}, 1), checkpoint: make(chan struct{}, 1)},
+		changed: make(chan struct{}, 1), drained: make(chan struct{}), answers: newAnswerCounts(),
+		targets: targets{ask: make(chan struct{}, 1), checkpoint: make(chan struct{}, 1), watches: make(chan struct{}, 1)},
 		inboxes: map[ledger.ClusterName]*inbox{}, budgets: newBudgetGauge(), findings: map[string][]federation.EdgeFinding{},
 	}
 	s.loadMembers()
@@ -214,6 +220,7 @@ func (s *Server) open() (err error) {
 		err = errors.Join(
 			s.gauge("chancery_edge_break_glass", "1 while a break-glass order holds the edge.", s.Held),
 			s.cfg.Metrics.Register(s.budgets),
+			s.cfg.Metrics.Register(s.answers.metric),
 		)
 	}
 	if err != nil || s.cfg.Envoy == "" {
@@ -253,7 +260,7 @@ func (s *Server) started(node string) {
 	if s.starts.Add(1) > 1 || ranBefore {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.meter.Restarted()
+		s.oldMeter.Restarted()
 		s.restarts++
 	}
 }
@@ -342,8 +349,9 @@ func (s *Server) Run(ctx context.Context) error {
 		g.Go(func() error { return s.pool.Run(ctx) })
 		g.Go(func() error { s.gossip(ctx); return nil })
 	}
-	g.Go(func() error { s.measure(ctx); return nil })
+	g.Go(func() error { s.feedOldMeter(ctx); return nil })
 	if s.admin != nil {
+		g.Go(func() error { s.measure(ctx); return nil })
 		g.Go(func() error { s.synthesize(ctx); return nil })
 		g.Go(func() error { s.keepAllowances(ctx); return nil })
 	}
@@ -389,6 +397,9 @@ func (s *Server) result(v projector.EnvoyResult) {
 		s.accepted.Store(true)
 	}
 	s.mu.Lock()
+	if v.Node == s.node() && v.Kind == projector.Served {
+		s.proved = v.Generation
+	}
 	last := s.results[v.Node]
 	// After a hub lost part of its ledger, the served generation may be a lower one.
 	served := s.Serving().Target.Generation

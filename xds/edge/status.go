@@ -20,6 +20,9 @@ const (
 	// often that includes the summary of its log.
 	statusPeriod = time.Second
 	logPeriod    = 10 * time.Second
+	// watchedRate bounds the bytes a second that an edge sends about watched traffic, so that many rollouts do not
+	// exhaust the hub's rate limit.
+	watchedRate = 1 << 20
 	// loopingEnds is how many ends of its Envoy within process.LoopWindow an edge reports as a
 	// problem.
 	loopingEnds = 3
@@ -55,9 +58,10 @@ func (s *Server) Status() federation.EdgeStatus {
 	}
 	maps.DeleteFunc(s.results, func(node string, _ federation.EnvoyStatus) bool { return !connected[node] })
 	slices.SortFunc(out.Envoys, func(a, b federation.EnvoyStatus) int { return cmp.Compare(a.Node, b.Node) })
-	out.Labels, out.Rollout, out.Stopping = s.cfg.Labels, s.meter.Report(), s.stopping.Load()
+	out.Labels, out.Watched, out.Stopping = s.cfg.Labels, s.meter.Report(), s.stopping.Load()
+	out.Rollout = s.oldMeter.Report()
 	if out.Restarts, out.Release = s.restarts, s.admission.release; out.Release != "" {
-		out.Waiting, out.Traffic = !s.admission.admitted, s.meter.Total()
+		out.Waiting, out.Traffic = !s.admission.admitted, s.oldMeter.Total()
 	}
 	out.Problems = slices.Clone(s.problems)
 	recorded, findings := s.recorded, slices.Concat(slices.Collect(maps.Values(s.findings))...)
@@ -101,13 +105,16 @@ func (s *Server) report(ctx context.Context) {
 	tick := time.NewTicker(statusPeriod)
 	defer tick.Stop()
 	var entries uint64 // of the log, when it was last included
-	var included time.Time
+	var included, summarised time.Time
 	failing := false
 	for {
 		status := s.Status()
 		if log := s.served.Summary(); log.Entries != entries || time.Since(included) >= logPeriod {
 			status.Log = &federation.EdgeLog{Entries: log.Entries, Digest: log.Digest, Newest: log.Newest}
 			entries, included = log.Entries, time.Now()
+		}
+		if s.admin != nil && time.Since(summarised) >= idleSamplePeriod {
+			status.Answers, summarised = s.answers.summary(), time.Now()
 		}
 		b, err := json.Marshal(status)
 		if err == nil && status.Fleet != "" {
@@ -117,6 +124,7 @@ func (s *Server) report(ctx context.Context) {
 			s.cfg.Log.WarnContext(ctx, "cannot send status to the hub; it will be repeated", slog.Any("err", err))
 		}
 		failing = err != nil
+		time.Sleep(time.Duration(status.Watched.Bytes()) * time.Second / watchedRate)
 		select {
 		case <-ctx.Done():
 			s.reportStop()

@@ -15,7 +15,7 @@ const (
 	syntheticPeriod = 50 * time.Millisecond
 	syntheticAtOnce = 16
 	syntheticLimit  = 30 * time.Second // for one request
-	// syntheticEnough is the number of requests in a wave from which none are added.
+	// syntheticEnough is the number of requests that are sent after a rollout or an upgrade has moved.
 	syntheticEnough = 1000
 )
 
@@ -34,16 +34,21 @@ func (s *Server) synthesize(ctx context.Context) {
 	requests.SetLimit(syntheticAtOnce)
 	defer func() { _ = requests.Wait() }() // see above
 	var wave int                           // of an upgrade
-	var sent uint64                        // in it
+	var generation uint64                  // of the newest watch
+	var sent uint64                        // since either changed
 	for n := 0; ; n++ {
 		s.mu.Lock()
-		report, synthetic := s.meter.Report(), s.synthetic
-		if s.admission.wave != wave {
-			wave, sent = s.admission.wave, 0
+		synthetic, newest := s.synthetic, uint64(0)
+		newest = s.oldMeter.Report().Rollout<<8 | uint64(s.oldMeter.Report().Wave)
+		for _, w := range s.watches {
+			newest = max(newest, w.Generation)
+		}
+		if s.admission.wave != wave || newest != generation {
+			wave, generation, sent = s.admission.wave, newest, 0
 		}
 		s.mu.Unlock()
 		pause, enough := statusPeriod, max(syntheticEnough, synthetic.Requests)
-		if urls := synthetic.URLs; len(urls) > 0 && (report.Rollout > 0 && report.During.Requests < enough || wave > 0 && sent < enough) {
+		if urls := synthetic.URLs; len(urls) > 0 && (generation > 0 || wave > 0) && sent < enough {
 			pause, sent = syntheticPeriod, sent+1
 			requests.TryGo(func() error { return fetch(ctx, transport, urls[n%len(urls)]) })
 		}

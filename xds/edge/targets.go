@@ -26,9 +26,11 @@ import (
 // served. For the same reason, the edge accepts announcements only from the hub process that made
 // its last target. When another one announces a target, the edge asks first.
 type targets struct {
-	unknown    atomic.Bool   // no hub answered the last question
-	ask        chan struct{} // an announced target waits for an answer
-	checkpoint chan struct{} // there is a newer checkpoint
+	unknown    atomic.Bool               // no hub answered the last question
+	ask        chan struct{}             // an announced target waits for an answer
+	checkpoint chan struct{}             // there is a newer checkpoint
+	watches    chan struct{}             // a rollout has moved, so the hub may have other watches
+	moved      atomic.Pointer[time.Time] // when that last happened
 
 	mu      sync.Mutex
 	fleet   ledger.FleetName        // as a hub said; guarded by mu
@@ -41,6 +43,9 @@ type targets struct {
 // askAgain is how soon an edge asks again if no hub answered, and the minimum time between questions
 // because of new checkpoints.
 const askAgain = time.Second
+
+// askWatchesAgain is the minimum time between questions because rollouts have moved.
+const askWatchesAgain = 300 * time.Millisecond
 
 // fleet returns the edge's fleet: that of its target or, if there is none, the one that a hub named. It is ""
 // before a hub has answered.
@@ -85,7 +90,9 @@ func (s *Server) Follow(ctx context.Context, conn *natsstream.Conn) error {
 		}
 		s.targets.answered(known, asked)
 		next := federation.AskPeriod
-		if a := s.admissionNow(); !known || a.wave > 0 || a.release != "" && !a.admitted {
+		a := s.admissionNow()
+		upgrading := a.wave > 0 || a.release != "" && !a.admitted
+		if !known || upgrading || s.watchesAreDue() {
 			next = askAgain - time.Since(asked)
 		}
 		if s.targets.unknown.Swap(!known) == known {
@@ -124,8 +131,15 @@ func (s *Server) CutOff() time.Time {
 
 // wait waits until it is time to ask. It returns false when ctx ends.
 func (t *targets) wait(ctx context.Context, asked time.Time, next time.Duration) bool {
+	due := time.Now().Add(next)
 	timer := time.NewTimer(next)
 	defer timer.Stop()
+	hasten := func(gap time.Duration) {
+		if at := asked.Add(gap); at.Before(due) {
+			due = at
+			timer.Reset(time.Until(due))
+		}
+	}
 	for {
 		select {
 		case <-ctx.Done():
@@ -133,7 +147,9 @@ func (t *targets) wait(ctx context.Context, asked time.Time, next time.Duration)
 		case <-t.ask:
 			return true
 		case <-t.checkpoint:
-			timer.Reset(max(0, time.Until(asked.Add(askAgain))))
+			hasten(askAgain)
+		case <-t.watches:
+			hasten(askWatchesAgain)
 		case <-timer.C:
 			return true
 		}
@@ -241,6 +257,7 @@ func (s *Server) askTarget(ctx context.Context) (known bool, err error) {
 	s.mu.Lock()
 	s.synthetic = answer.Synthetic
 	s.mu.Unlock()
+	s.watch(answer.Watches)
 	s.setMembers(ctx, answer.Members)
 	s.mu.Lock()
 	s.recorded = answer.Orders

@@ -2,16 +2,19 @@ package e2e_test
 
 import (
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"regexp"
 	"strconv"
 	"testing"
 	"time"
 
-	"github.com/chancery-dev/chancery/federation/rollout"
+	"github.com/chancery-dev/chancery/federation/traffic"
+	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/xds/edge"
 )
 
@@ -49,7 +52,7 @@ func TestGatesSeeEachKindOfHarm(t *testing.T) {
 	s, _, _, _ := startSecured(t)
 	backend := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/slow" {
-			time.Sleep(2 * time.Duration(rollout.SlowBounds[0]) * time.Millisecond)
+			time.Sleep(2 * time.Duration(traffic.SlowBounds[0]) * time.Millisecond)
 		}
 		w.WriteHeader(map[string]int{"/": http.StatusOK, "/slow": http.StatusOK, "/login": http.StatusUnauthorized}[r.URL.Path])
 	}))
@@ -62,29 +65,52 @@ func TestGatesSeeEachKindOfHarm(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		provoke func()
-		seen    func(rollout.Traffic) bool
+		seen    func(traffic.Counts) bool
 	}{
-		{"no route", get("/nowhere"), func(t rollout.Traffic) bool { return t.NoRoute > 0 && t.Requests > 0 }},
-		{"401", get("/up/login"), func(t rollout.Traffic) bool { return t.ClientErrors > t.NoRoute }},
-		{"a refused connection", get("/down/"), func(t rollout.Traffic) bool { return t.ServerErrors > 0 && t.ConnectFailures > 0 && t.Connects > 0 }},
-		{"a slow answer", get("/up/slow"), func(t rollout.Traffic) bool { return t.Slower[0] > 0 && t.Timed >= t.Slower[0] }},
-		{"endpoints", func() {}, func(t rollout.Traffic) bool { return t.Healthy >= 4 }},
+		{"no route", get("/nowhere"), func(t traffic.Counts) bool { return t.NoRoute > 0 && t.Requests > 0 }},
+		{"401", get("/up/login"), func(t traffic.Counts) bool { return t.ClientErrors > t.NoRoute }},
+		{"a refused connection", get("/down/"), func(t traffic.Counts) bool { return t.ServerErrors > 0 && t.ConnectFailures > 0 && t.Connects > 0 }},
+		{"a slow answer", get("/up/slow"), func(t traffic.Counts) bool { return t.Slower[0] > 0 && t.Timed >= t.Slower[0] }},
+		{"endpoints", func() {}, func(t traffic.Counts) bool { return t.Healthy >= 4 }},
 		{"a broken handshake", func() {
 			conn, err := tls.Dial("tcp", s.address(true), &tls.Config{ServerName: "a.example.com"}) // it does not trust the certificate
 			if err == nil {
 				t.Error("the handshake succeeded", conn.Close())
 			}
-		}, func(t rollout.Traffic) bool { return t.TLSFailures > 0 && t.Connections > 0 }},
+		}, func(t traffic.Counts) bool { return t.TLSFailures > 0 && t.Connections > 0 }},
 	} {
-		before, err := edge.TakeSample(t.Context(), s.Admin())
+		sampler := edge.NewSampler(s.Admin())
+		_, err := sampler.Next(t.Context())
 		must(t, err)
+		var total traffic.Counts
 		s.Eventually("the statistics show "+c.name, func() error {
 			c.provoke()
-			now, err := edge.TakeSample(t.Context(), s.Admin())
-			if err == nil && !c.seen(now.Since(before, nil)) {
-				err = fmt.Errorf("%+v", now.Since(before, nil))
+			sample, err := sampler.Next(t.Context())
+			total.Healthy = 0
+			total = total.Plus(sample.Whole)
+			if err == nil && !c.seen(total) {
+				err = fmt.Errorf("%+v", total)
 			}
 			return err
 		})
 	}
+	s.Eventually("the metrics and the API have the answers by namespace and by route", func() error {
+		get("/down/")()
+		resp, err := http.Get("http://" + s.IP(2) + ":19001/metrics")
+		must(t, err)
+		defer resp.Body.Close()
+		text, err := io.ReadAll(resp.Body)
+		must(t, err)
+		if !regexp.MustCompile(`chancery_edge_requests_total\{result="server_error",route_namespace="default"\} [1-9]`).Match(text) {
+			return errors.New("no metric has the server errors")
+		}
+		var page httpapi.Traffic
+		client, err := s.Client()
+		must(t, err)
+		must(t, client.Get(t.Context(), "/v1/traffic", url.Values{"from": {"east/default/down"}, "limit": {"1"}}, &page))
+		if len(page.Items) != 1 || page.Items[0].Route != "east/default/down" || page.Items[0].ServerErrors != page.Items[0].Requests {
+			return fmt.Errorf("%+v", page)
+		}
+		return nil
+	})
 }

@@ -52,7 +52,6 @@ var may = map[string][]string{
 	"federation/hub":             {"federation/command", "federation/breakglass", "federation/rollout", "federation/traffic", "federation", "federation/fleet", "federation/install", "federation/history", "federation/history/archive", "ledger/...", "projector/...", "api/..."},
 	"federation/rollout":         {"projector"},
 	"federation/traffic":         {"ledger", "projector", "projector/effect"},
-	"federation/traffic":         {"ledger", "projector", "projector/effect"},
 	"federation/history":         {"federation", "federation/fleet", "ledger", "projector", "projector/compile", "projector/readers", "projector/kinds"},
 	"federation/history/archive": {"federation/history", "ledger"},
 
@@ -63,12 +62,12 @@ var may = map[string][]string{
 
 	"xds":          {"federation/breakglass", "xds/cache", "internal/disk", "ledger", "projector", "projector/ir", "projector/envoy", "projector/snapshots"},
 	"xds/cache":    {"ledger", "projector", "projector/envoy", "projector/ir"},
-	"xds/edge":     {"federation/breakglass", "federation/rollout", "federation/traffic", "federation", "xds/live", "internal/pki", "internal/disk", "ledger", "ledger/natsstream", "projector", "projector/envoy", "projector/ir", "xds", "xds/cache", "xds/gossip", "xds/process", "xds/tunnel"},
+	"xds/edge":     {"projector/effect", "federation/breakglass", "federation/rollout", "federation/traffic", "federation", "xds/live", "internal/pki", "internal/disk", "ledger", "ledger/natsstream", "projector", "projector/envoy", "projector/ir", "xds", "xds/cache", "xds/gossip", "xds/process", "xds/tunnel"},
 	"xds/process":  {"internal/disk"},
 	"xds/validate": {"xds", "xds/cache", "xds/process", "ledger", "projector", "projector/ir", "projector/envoy"},
 	"xds/gossip":   {"federation/breakglass", "internal/pki", "ledger", "projector", "xds"},
 
-	"httpapi":      {"federation/rollout", "federation/traffic", "collector", "internal/spell", "ledger", "ledger/backup", "ledger/boltstore", "ledger/replica", "projector", "projector/envoy", "projector/compile", "projector/explain", "projector/plan", "projector/snapshots", "federation", "federation/command", "federation/hub", "federation/install", "federation/history", "internal/pki", "internal/standalone", "xds", "api/..."},
+	"httpapi":      {"projector/effect", "federation/rollout", "federation/traffic", "collector", "internal/spell", "ledger", "ledger/backup", "ledger/boltstore", "ledger/replica", "projector", "projector/envoy", "projector/compile", "projector/explain", "projector/plan", "projector/snapshots", "federation", "federation/command", "federation/hub", "federation/install", "federation/history", "internal/pki", "internal/standalone", "xds", "api/..."},
 	"httpapi/show": {"httpapi", "internal/standalone", "federation", "federation/command", "federation/history", "projector", "projector/explain", "projector/plan"},
 
 	"chaos":     {"..."},

@@ -1,0 +1,81 @@
+package hub
+
+import (
+	"sync"
+	"time"
+
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/traffic"
+	"github.com/chancery-dev/chancery/ledger"
+)
+
+const (
+	// summaryAge is how long an edge's summary counts. Edges send one every 10 s.
+	summaryAge = 25 * time.Second
+	// Bounds for the summaries of all edges with one identity.
+	maxSummaries      = 1000
+	maxSummarisedRows = 200_000
+)
+
+// summaries keeps the newest summary of each edge. No decision depends on them, so they bypass the core.
+type summaries struct {
+	mu         sync.Mutex
+	byIdentity map[string]map[string]summary // and by edge; guarded by mu
+}
+
+type summary struct {
+	traffic.Summary // never changed
+	fleet           ledger.FleetName
+	at              time.Time
+}
+
+// put keeps the summary in a status, unless its identity has too many.
+func (s *summaries) put(status federation.EdgeStatus, now time.Time) {
+	next := summary{status.Answers.Bounded(), status.Fleet, now}
+	identity := federation.IdentityOf(status.Edge)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.byIdentity == nil {
+		s.byIdentity = map[string]map[string]summary{}
+	}
+	if s.byIdentity[identity] == nil {
+		s.byIdentity[identity] = map[string]summary{}
+	}
+	edges, rows := s.byIdentity[identity], len(next.Routes)
+	for edge, old := range edges {
+		if edge == status.Edge || now.Sub(old.at) > summaryAge {
+			delete(edges, edge)
+		} else {
+			rows += len(old.Routes)
+		}
+	}
+	if rows > maxSummarisedRows {
+		next.Summary = traffic.Summary{Omitted: next.Omitted + len(next.Routes)}
+	}
+	if len(edges) < maxSummaries {
+		edges[status.Edge] = next
+	}
+}
+
+// Answers returns the recent answers of a fleet's Envoys by route, summed over edges, and the number of these edges.
+func (h *Hub) Answers(fleet ledger.FleetName) (total traffic.Summary, edges int) {
+	var current []summary
+	now := h.cfg.Now()
+	h.summaries.mu.Lock()
+	for _, byEdge := range h.summaries.byIdentity {
+		for _, s := range byEdge {
+			if s.fleet == fleet && now.Sub(s.at) <= summaryAge {
+				current = append(current, s)
+			}
+		}
+	}
+	h.summaries.mu.Unlock()
+	total.Routes = map[string]traffic.Answers{}
+	for _, s := range current {
+		total.Omitted += s.Omitted
+		for counter, a := range s.Routes {
+			total.Routes[counter] = total.Routes[counter].Plus(a)
+		}
+	}
+	return total, len(current)
+}

@@ -1,0 +1,50 @@
+package traffic
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/chancery-dev/chancery/projector/effect"
+)
+
+// Summary has an edge's answers of about the last SummaryWindow, for the hub's API.
+type Summary struct {
+	Routes map[string]Answers `json:"routes,omitempty"` // by counter; "" is for requests without a route
+	// Omitted is the number of routes that had requests, and are left out.
+	Omitted int `json:"omitted,omitempty"`
+}
+
+// Limits of a Summary.
+const (
+	SummaryWindow   = time.Minute
+	maxSummaryBytes = 192 << 10
+)
+
+// Bounded returns the summary with as many routes as fit into a status: about 2,000. Namespaces take turns, and each
+// names its routes with the most server errors first, and then the busiest.
+func (s Summary) Bounded() Summary {
+	counters := slices.SortedFunc(maps.Keys(s.Routes), func(a, b string) int {
+		x, y := s.Routes[a], s.Routes[b]
+		return cmp.Or(cmp.Compare(y.ServerErrors, x.ServerErrors), cmp.Compare(y.Requests, x.Requests), strings.Compare(a, b))
+	})
+	turn, turns := map[string]int{}, map[string]int{} // by counter, and by namespace
+	for _, counter := range counters {
+		_, namespace, _ := effect.SplitCounter(counter)
+		turn[counter] = turns[namespace]
+		turns[namespace]++
+	}
+	slices.SortStableFunc(counters, func(a, b string) int { return turn[a] - turn[b] })
+	out, bytes := Summary{Routes: map[string]Answers{}, Omitted: max(s.Omitted, 0)}, 0
+	for _, counter := range counters {
+		bytes += 56 + len(counter)
+		if bytes > maxSummaryBytes {
+			out.Omitted++
+			continue
+		}
+		out.Routes[counter] = s.Routes[counter]
+	}
+	return out
+}
