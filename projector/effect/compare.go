@@ -37,7 +37,7 @@ func compare(before, after *projector.Snapshot) *comparison {
 		before: newReader(before, d), after: newReader(after, d),
 		changed: map[string]*Route{}, examples: map[string]*route{}, upstreams: map[string]bool{},
 	}
-	chains, needs := map[string]bool{}, map[envoy.Ref]bool{}
+	chains := map[string]bool{}
 	for _, u := range projector.Diff(before, after) {
 		_, had := before.Get(u.Type, u.Name)
 		altered := had && u.Resource != nil
@@ -49,19 +49,14 @@ func compare(before, after *projector.Snapshot) *comparison {
 			chains[u.Name] = true
 		case projector.Listeners:
 			c.compareListener(u.Name, chains)
-		case projector.Upstreams:
+		case projector.Upstreams, projector.EndpointNeeds: // an upstream's endpoints have its name
 			if altered {
 				c.upstreams[u.Name] = true
 			}
-		case projector.EndpointNeeds, projector.SecretNeeds:
-			if altered {
-				needs[envoy.Ref{Type: u.Type, Name: u.Name}] = true
-			}
-		default: // scopes follow from the tables
+		default: // scopes follow from the tables, and the name of a secret says what it holds
 		}
 	}
-	c.altersShared = c.altersShared || len(c.upstreams)+len(needs) > 0
-	c.findUpstreamsWith(needs)
+	c.altersShared = c.altersShared || len(c.upstreams) > 0
 	for _, chain := range slices.Sorted(maps.Keys(chains)) {
 		c.compareChain(chain)
 	}
@@ -142,18 +137,6 @@ func shardsOf(chain string, snapshots ...*reader) int {
 		return envoy.Shards
 	}
 	return 1
-}
-
-// findUpstreamsWith counts the upstreams that use altered endpoints or secrets as altered.
-func (c *comparison) findUpstreamsWith(needs map[envoy.Ref]bool) {
-	if len(needs) == 0 {
-		return
-	}
-	for u := range c.before.All(projector.Upstreams) {
-		if slices.ContainsFunc(envoy.UpstreamNeeds(u), func(need envoy.Ref) bool { return needs[need] }) {
-			c.upstreams[u.Name] = true
-		}
-	}
 }
 
 // findAlteredByUpstreams notes the routes that use an altered upstream, themselves or by the filters of their chain.

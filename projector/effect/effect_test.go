@@ -114,6 +114,9 @@ func TestOf(t *testing.T) {
 	service := func(ip string) *projector.Object {
 		return object("Service", "web", `{"clusterIP":"`+ip+`","ports":[{"port":80}]}`)
 	}
+	headless := func(port string) *projector.Object {
+		return object("Service", "web", `{"clusterIP":"None","ports":[{"port":80,"name":"`+port+`"}]}`)
+	}
 	tcp := func(service string) *projector.Object {
 		return object("TCPMapping", "db", `{"port":5432,"service":"`+service+`"}`)
 	}
@@ -135,6 +138,7 @@ func TestOf(t *testing.T) {
 		"a precedence":        {objects{web, api}, objects{api, mapping("web", "a.test/x/", `,"precedence":1`)}, "api; web from api"},
 		"a weight":            {objects{web}, objects{web, mapping("new", "a.test/x/", `,"weight":10`)}, "new from web; web"},
 		"an altered upstream": {objects{web, api, service("10.0.0.1")}, objects{web, api, service("10.0.0.2")}, "web from web"},
+		"other endpoints":     {objects{web, api, headless("a")}, objects{web, api, headless("b")}, "web from web"},
 		"a Host of its own":   {objects{web}, objects{web, host("a", "a.test")}, "web from web"},
 		"a new TCP route":     {objects{web}, objects{web, tcp("db:1")}, "_tcp/tcp-0.0.0.0-5432; additive"},
 		"an altered TCP route": {
@@ -154,12 +158,14 @@ func TestOf(t *testing.T) {
 func TestOfHosts(t *testing.T) {
 	web, other := mapping("web", "a.x.test/", ""), mapping("other", "b.x.test/", "")
 	a, b, wild := tlsHost("a", "a.x.test", ""), tlsHost("b", "b.x.test", ""), tlsHost("wild", "*.x.test", "")
+	sharing := object("Host", "a", `{"hostname":"a.x.test","tlsSecret":{"name":"b"}}`)
 	strict := tlsHost("a", "a.x.test", `,"tls":{"min_tls_version":"v1.3"}`)
 	for name, c := range map[string]struct {
 		before, after objects
 		want          string
 	}{
 		"a new host":              {objects{b, other}, objects{b, other, a, web}, "web; additive"},
+		"with a Secret in use":    {objects{b, other}, objects{b, other, sharing, web}, "web; additive"},
 		"under a wildcard":        {objects{wild, other}, objects{wild, other, a, web}, "web; additive"},
 		"another certificate":     {objects{wild, other, web}, objects{wild, other, a, web}, "web from web; handshakes"},
 		"other settings for TLS":  {objects{a, b, web, other}, objects{strict, b, web, other}, "web from web; handshakes"},
@@ -311,10 +317,13 @@ func BenchmarkOf(b *testing.B) {
 		for i := range 10_000 {
 			all = append(all, mapping(fmt.Sprint("m", i), fmt.Sprintf(url, i), ""))
 		}
-		before := shape{}.compile(b, all...)
-		for what, edit := range map[string]string{"route": `,"timeout_ms":5`, "upstream": `,"connect_timeout_ms":5`} {
-			all[1] = mapping("m0", fmt.Sprintf(url, 0), edit)
-			after := shape{}.compile(b, all...)
+		service := func(ip string) *projector.Object {
+			return object("Service", "m0", `{"clusterIP":"`+ip+`","ports":[{"port":80}]}`)
+		}
+		before := shape{}.compile(b, append(all, service("10.0.0.1"))...)
+		for what, edit := range map[string][2]string{"route": {`,"timeout_ms":5`, "10.0.0.1"}, "upstream": {"", "10.0.0.2"}} {
+			all[1] = mapping("m0", fmt.Sprintf(url, 0), edit[0])
+			after := shape{}.compile(b, append(all, service(edit[1]))...)
 			b.Run(name+"/"+what, func(b *testing.B) {
 				b.ReportAllocs()
 				for b.Loop() {

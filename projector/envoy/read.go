@@ -255,13 +255,3 @@ func (c EncodedChain) Upstreams() (names []string) {
 	}
 	return names
 }
-
-// UpstreamNeeds returns the endpoints and secrets that an upstream refers to.
-func UpstreamNeeds(upstream projector.Resource) []Ref {
-	m, err := Message(upstream, projector.Upstreams)
-	if err != nil {
-		return nil
-	}
-	refs, _ := messageRefs(m)
-	return refs
-}
