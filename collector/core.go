@@ -256,6 +256,7 @@ type Core struct {
 	shares   shares
 	skipped  map[ledger.ObjectKey]int64 // versions that were replaced since an object's last event
 	deleting bool                       // a delete began to wait since massDelete last looked
+	withheld map[string]struct{}        // the namespaces that lists leave out; see withhold
 
 	// What was reported to the ledger.
 	inventory map[ledger.ObjectKey]InventoryItem
@@ -292,16 +293,20 @@ type Core struct {
 // syncing is a full list that is being reported.
 type syncing struct {
 	scope []GroupKind // empty for all
-	// first means that the list opens an epoch. It is then unknown what the ledger has, so objects
-	// are put regardless of shares.
+	// first means that the list opens an epoch. It is then unknown what the ledger has, so objects are put
+	// whatever their namespaces have recorded lately.
 	first bool
 	todo  []ledger.ObjectKey
 	seen  map[ledger.ObjectKey]struct{}
 	page  []ledger.SyncItem
 }
 
-func (s *syncing) covers(k ledger.ObjectKey) bool {
-	return len(s.scope) == 0 || slices.Contains(s.scope, storedKind(k))
+// covers reports whether the list in progress says if an object exists.
+func (c *Core) covers(k ledger.ObjectKey) bool {
+	if _, withheld := c.withheld[k.Namespace]; withheld {
+		return false
+	}
+	return len(c.sync.scope) == 0 || slices.Contains(c.sync.scope, storedKind(k))
 }
 
 // NewCore returns a core that continues from the state of an outbox. It takes ownership of the
@@ -310,8 +315,8 @@ func NewCore(set Settings, state State) *Core {
 	c := &Core{
 		set: set, instance: set.Instance,
 		want: map[ledger.ObjectKey]*Object{}, refs: map[ledger.ObjectKey]int{}, tooLarge: map[ledger.ObjectKey]int{},
-		uncounted: map[ledger.ObjectKey]struct{}{},
-		shares:    shares{Share: set.Share, accounts: map[string]*account{}},
+		uncounted: map[ledger.ObjectKey]struct{}{}, withheld: map[string]struct{}{},
+		shares: shares{Share: set.Share, accounts: map[string]*account{}, totals: map[string]int64{}},
 	}
 	c.Restart(state)
 	return c
@@ -564,6 +569,7 @@ func (c *Core) update(k ledger.ObjectKey, o *Object) {
 		c.skipped[k]++
 		c.out.Skipped++
 	}
+	c.shares.resize(k.Namespace, old, o)
 	if o != nil {
 		c.want[k] = o
 		c.refer(o, +1)
@@ -711,7 +717,7 @@ func (c *Core) flush() {
 			c.beginSyncWithin(nil)
 		}
 		c.flushWaiting()
-		if c.sync == nil && c.mended() {
+		if c.sync == nil && (c.mended() || c.caughtUp()) {
 			c.beginSyncWithin(nil)
 		}
 		if c.sync != nil {
@@ -746,11 +752,14 @@ func (c *Core) claim() {
 }
 
 func (c *Core) beginSync(scope []GroupKind, first bool) {
+	if first {
+		clear(c.withheld)
+	}
 	c.sync = &syncing{scope: scope, first: first, seen: map[ledger.ObjectKey]struct{}{}}
 	c.sync.todo = c.unlisted()
 	for _, a := range c.shares.accounts {
 		// Absence from the list implies the delete.
-		maps.DeleteFunc(a.waiting, func(k ledger.ObjectKey, _ struct{}) bool { return c.sync.covers(k) && c.isGone(k) })
+		maps.DeleteFunc(a.waiting, func(k ledger.ObjectKey, _ struct{}) bool { return c.covers(k) && c.isGone(k) })
 	}
 }
 
@@ -826,7 +835,7 @@ func (c *Core) flushSync() {
 // lacks reports whether the list still has to name an object. A new object that waits for its share
 // need not be named, unless the ledger may have an older version.
 func (c *Core) lacks(k ledger.ObjectKey) bool {
-	if _, seen := c.sync.seen[k]; seen || !c.sync.covers(k) {
+	if _, seen := c.sync.seen[k]; seen || !c.covers(k) {
 		return false
 	}
 	_, reported := c.inventory[k]
@@ -850,18 +859,24 @@ func (c *Core) unlisted() []ledger.ObjectKey {
 	return keys
 }
 
-// list names an object in the list, by the digest that was last reported. The first list of an epoch
-// puts the object instead if it has changed.
+// list names an object in the list, by the digest that was last reported. The first list of an epoch puts the
+// object instead if it has changed, unless its namespace is oversized. In epoch 1 the ledger has nothing to
+// serve meanwhile, not even the platform's protections, so that list is complete.
 func (c *Core) list(k ledger.ObjectKey) {
 	if !c.lacks(k) {
 		return
 	}
 	if o, _ := c.present(k); o != nil && c.sync.first {
-		if !c.recorded(o) {
+		switch {
+		case c.recorded(o):
+			c.moved(k, o)
+		case c.epoch > 1 && c.shares.oversized(k.Namespace):
+			c.withhold(k.Namespace)
+			return
+		default:
 			c.send(k)
 			return
 		}
-		c.moved(k, o)
 	}
 	c.sync.seen[k] = struct{}{}
 	c.sync.page = append(c.sync.page, ledger.SyncItem{Object: k, Digest: c.inventory[k].Digest})
@@ -882,12 +897,14 @@ func (c *Core) endSync() {
 	for k, t := range c.inventory {
 		if _, ok := c.sync.seen[k]; ok {
 			items = append(items, ledger.SyncItem{Object: k, Digest: t.Digest})
-		} else if c.sync.covers(k) {
+		} else if c.covers(k) {
 			c.forgetOne(k)
 		}
 	}
 	slices.SortFunc(items, func(a, b ledger.SyncItem) int { return a.Object.Compare(b.Object) })
-	c.append(ledger.SyncEnd, ledger.Event{}, ledger.SyncEndData{Count: len(items), Inventory: ledger.InventoryDigest(items)})
+	c.append(ledger.SyncEnd, ledger.Event{}, ledger.SyncEndData{
+		Count: len(items), Inventory: ledger.InventoryDigest(items), Except: slices.Sorted(maps.Keys(c.withheld)),
+	})
 	if len(c.sync.scope) == 0 && c.lost {
 		c.lost, c.out.Persist.Whole = false, true
 	}
@@ -902,7 +919,7 @@ func (c *Core) send(k ledger.ObjectKey) {
 		return
 	}
 	c.flushPage()
-	if c.sync != nil && c.sync.covers(k) {
+	if c.sync != nil {
 		c.sync.seen[k] = struct{}{}
 	}
 	e := ledger.Event{
@@ -935,7 +952,7 @@ func (c *Core) moved(k ledger.ObjectKey, o *Object) {
 // sendDelete deletes an object that is in the inventory.
 func (c *Core) sendDelete(k ledger.ObjectKey) {
 	if s := c.sync; s != nil {
-		if _, seen := s.seen[k]; s.covers(k) && !seen {
+		if _, seen := s.seen[k]; c.covers(k) && !seen {
 			return // its absence from the list implies the delete
 		}
 		c.flushPage()

@@ -267,7 +267,13 @@ func (r *runner) note(out Effects, used, limit int64) {
 	r.Metrics.skipped.WithLabelValues(string(r.Cluster)).Add(float64(out.Skipped))
 	throttled := r.core.Throttled()
 	for _, namespace := range throttled {
-		if !slices.Contains(r.throttled, namespace) {
+		switch {
+		case slices.Contains(r.throttled, namespace):
+		case r.core.shares.oversized(namespace):
+			r.Logger.Warn("a namespace has more objects than its share allows; its changes wait until some are deleted",
+				slog.String("cluster", string(r.Cluster)), slog.String("namespace", namespace),
+				slog.Int64("bytes", r.core.shares.totals[namespace]), slog.Int64("limit", r.Share.Total))
+		default:
 			r.Logger.Warn("a namespace is over its share; its changes wait, and only the newest versions are recorded",
 				slog.String("cluster", string(r.Cluster)), slog.String("namespace", namespace))
 		}

@@ -2,6 +2,7 @@ package collector
 
 import (
 	"cmp"
+	"iter"
 	"maps"
 	"slices"
 	"time"
@@ -20,14 +21,18 @@ type Share struct {
 	// InFlight is how many bytes of a namespace may be uncommitted. Events cannot overtake each
 	// other, so this is what the change of another namespace may have to wait for.
 	InFlight int64
+	// Total is the cost of all objects that a namespace may have, in bytes. It bounds the memory that
+	// they take in a hub. While a namespace has more, all its changes wait: recording only some of
+	// them could serve a route without its protection.
+	Total int64
 }
 
 // MinEventCost is the cost of a delete or of a small object, in bytes.
 const MinEventCost = 1 << 10
 
-// DefaultShare returns a share of 1 MiB a minute, of which 32 MiB can be used at once.
+// DefaultShare returns a share of 1 MiB a minute, of which 32 MiB can be used at once, and 32 MiB in total.
 func DefaultShare() Share {
-	return Share{PerMinute: 1 << 20, Burst: 32 * time.Minute, InFlight: 2 << 20}
+	return Share{PerMinute: 1 << 20, Burst: 32 * time.Minute, InFlight: 2 << 20, Total: 32 << 20}
 }
 
 const (
@@ -55,12 +60,14 @@ type shares struct {
 	accounts map[string]*account // by namespace; only those that are in use
 	findings account             // pays for the cluster's findings, which any namespace can change
 	at       time.Time           // when debts were last reduced
+	totals   map[string]int64    // by namespace, the cost of the objects in the cluster
 }
 
 // account is one namespace's use of its share, with the changes that wait for it.
 type account struct {
+	namespace string
 	debt      time.Duration // how long the share takes to pay for what was recorded
-	throttled bool          // changes have had to wait because of the debt
+	throttled bool          // changes have had to wait because of the debt or the total
 	inFlight  int64         // sum of the costs in flights
 	flights   []flight
 
@@ -100,7 +107,7 @@ func (c change) compare(o change) int {
 func (s *shares) add(namespace string, k ledger.ObjectKey) {
 	a := s.accounts[namespace]
 	if a == nil {
-		a = &account{waiting: map[ledger.ObjectKey]struct{}{}}
+		a = &account{namespace: namespace, waiting: map[ledger.ObjectKey]struct{}{}}
 		s.accounts[namespace] = a
 	}
 	a.waiting[k] = struct{}{}
@@ -167,6 +174,20 @@ func (s *shares) settle(now time.Time, committed Number) {
 // an object of any size gets through.
 func (s *shares) exhausted(a *account) bool { return s.PerMinute > 0 && a.debt >= s.Burst }
 
+// resize replaces one version of an object by another in the total of its namespace. Either may be nil.
+func (s *shares) resize(namespace string, old, now *Object) {
+	s.totals[namespace] += costOf(now) - costOf(old)
+	if s.totals[namespace] == 0 {
+		delete(s.totals, namespace)
+	}
+}
+
+// oversized reports whether a namespace has more objects than its share allows. Cluster-scoped objects
+// have no limit.
+func (s *shares) oversized(namespace string) bool {
+	return s.Total > 0 && namespace != "" && s.totals[namespace] > s.Total
+}
+
 // congested reports whether an account has to wait until the hub commits its events.
 func (s *shares) congested(a *account) bool { return s.InFlight > 0 && a.inFlight >= s.InFlight }
 
@@ -230,6 +251,10 @@ func (c *Core) flushWaiting() {
 
 // choose moves waiting changes of one account to the selection, and returns their cost.
 func (c *Core) choose(a *account, selected *selection) (total int64) {
+	if c.shares.oversized(a.namespace) {
+		a.throttled = true
+		return 0
+	}
 	for len(a.waiting) > 0 {
 		if len(a.round) == 0 {
 			c.beginRound(a)
@@ -306,5 +331,41 @@ func (c *Core) cost(k ledger.ObjectKey) int64 {
 	case c.recorded(o):
 		return 0 // it has only moved
 	}
+	return costOf(o)
+}
+
+// costOf returns the cost of a version in bytes, or 0 for nil.
+func costOf(o *Object) int64 {
+	if o == nil {
+		return 0
+	}
 	return max(int64(len(o.Data)), MinEventCost)
+}
+
+// withhold leaves an oversized namespace out of lists, and makes its objects wait. The inventory may
+// have been lost, so a list can neither name what the ledger has of the namespace nor delete it.
+func (c *Core) withhold(namespace string) {
+	c.withheld[namespace] = struct{}{}
+	for _, keys := range []iter.Seq[ledger.ObjectKey]{maps.Keys(c.want), maps.Keys(c.inventory)} {
+		for k := range keys {
+			if k.Namespace == namespace {
+				c.mark(namespace, k)
+			}
+		}
+	}
+}
+
+// caughtUp reports whether a withheld namespace is now recorded completely. The ledger may still have
+// objects of it that the core never saw. A full list removes them.
+func (c *Core) caughtUp() (found bool) {
+	if len(c.report.Unknown) > 0 {
+		return false // the list would also remove what cannot be read
+	}
+	for namespace := range c.withheld {
+		if a := c.shares.accounts[namespace]; a == nil || len(a.waiting) == 0 {
+			delete(c.withheld, namespace)
+			found = true
+		}
+	}
+	return found
 }

@@ -325,3 +325,112 @@ func TestSharesLoseNothing(t *testing.T) {
 		}
 	})
 }
+
+// smallTotal allows 20 small objects in a namespace.
+var smallTotal = collector.Share{Total: 20 * collector.MinEventCost}
+
+// many returns n objects in a namespace.
+func many(namespace, prefix string, n int) []*collector.Object {
+	objects := make([]*collector.Object, n)
+	for i := range objects {
+		objects[i] = in(namespace, object(fmt.Sprint(prefix, i), "/"))
+	}
+	return objects
+}
+
+// count returns how many objects of a namespace the ledger has.
+func (d *driver) count(namespace string) int {
+	d.t.Helper()
+	fold := d.hub.Fold()
+	if fold.Problem != "" || len(fold.PendingDeletions) > 0 {
+		d.t.Fatalf("the list has the problem %q, and %d deletions are pending", fold.Problem, len(fold.PendingDeletions))
+	}
+	n := 0
+	for k := range fold.Objects {
+		if k.Namespace == namespace {
+			n++
+		}
+	}
+	return n
+}
+
+func TestAnOversizedNamespaceWaits(t *testing.T) {
+	d := driveWith(t, smallTotal)
+	old, large := many("team", "old", 5), in("team", object("large", "/"+strings.Repeat("x", 20<<10)))
+	d.put(old...)
+	d.put(large)
+	replacement, other := in("team", object("new", "/")), in("shop", object("cart", "/"))
+	d.put(replacement, other)
+	d.delete(old[0])
+	if d.has(large) || d.has(replacement) || !d.has(old[0]) || !d.has(other) {
+		t.Errorf("recorded %q, want only the change of shop after the first five", d.since(0))
+	}
+	if diff := cmp.Diff([]string{"team"}, d.reportedThrottled()); diff != "" {
+		t.Errorf("throttled namespaces (-want +got):\n%s", diff)
+	}
+
+	d.delete(large)
+	d.catchUp()
+	if !d.has(replacement) || d.has(old[0]) || len(d.reportedThrottled()) > 0 {
+		t.Errorf("recorded %q, and %q are throttled", d.since(0), d.reportedThrottled())
+	}
+}
+
+// A new collector neither records an oversized namespace nor deletes what the ledger has of it.
+func TestAnOversizedNamespaceAfterARestart(t *testing.T) {
+	for _, lost := range []bool{false, true} {
+		t.Run(fmt.Sprint("outbox lost: ", lost), func(t *testing.T) {
+			d := driveWith(t, smallTotal)
+			old, surplus := many("team", "old", 5), many("team", "surplus", 30)
+			d.put(old...)
+			d.answers()
+			if lost {
+				d.box = collectortest.NewOutbox(nil, 1<<30)
+			}
+			d.start()
+			list, _ := full(19) // one of default's was deleted meanwhile, and one of team's
+			list.Put = slices.Concat(list.Put, old[1:], surplus)
+			d.step(collector.Input{Update: list})
+			d.step(collector.Input{Update: list}) // as after a broken watch
+			if team, others := d.count("team"), d.count("default"); team != 5 || others != 19 {
+				t.Errorf("the ledger has %d objects of team and %d of default, want 5 and 19", team, others)
+			}
+			if diff := cmp.Diff([]string{"team"}, d.reportedThrottled()); diff != "" {
+				t.Errorf("throttled namespaces (-want +got):\n%s", diff)
+			}
+
+			d.delete(surplus[2:]...)
+			d.catchUp()
+			if n := d.count("team"); n != 6 || d.has(old[0]) {
+				t.Errorf("the ledger has %d objects of team, want four old ones and two new ones", n)
+			}
+		})
+	}
+}
+
+func TestTheListOfTheFirstEpochIsComplete(t *testing.T) {
+	d := drive(t)
+	list := &collector.Update{Full: true}
+	large := object("large", "/"+strings.Repeat("x", 900<<10))
+	for i := range 40 {
+		o := *large
+		o.Key.Name = fmt.Sprint("large", i)
+		list.Put = append(list.Put, &o)
+	}
+	d.step(collector.Input{Update: list})
+	if n := d.count("default"); n != 40 {
+		t.Errorf("the ledger has %d objects, want 40", n)
+	}
+}
+
+// The ledger counts every put during a list, also one of a kind that the list is not about.
+func TestAPutDuringAListOfAnotherKind(t *testing.T) {
+	d := driveWith(t, collector.Share{})
+	d.full = true
+	d.put(in("shop", object("cart", "/")))
+	d.full = false
+	d.step(collector.Input{Update: &collector.Update{Full: true, Scope: []collector.GroupKind{{Kind: "Service"}}}})
+	if n := d.count("shop"); n != 1 {
+		t.Errorf("the ledger has %d objects of shop, want 1", n)
+	}
+}

@@ -275,6 +275,8 @@ type SyncItem struct {
 type SyncEndData struct {
 	Count     int    `json:"count"`
 	Inventory Digest `json:"inventory"`
+	// Except has the namespaces that the list is incomplete for. It removes none of their objects.
+	Except []string `json:"except,omitempty"`
 }
 
 // InventoryDigest returns the digest of an inventory. The items must be sorted by object.

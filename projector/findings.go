@@ -105,7 +105,7 @@ var Codes = []CodeInfo{
 	{CodeQuota, "the namespace has used up its quota", "delete other objects, or have the operator raise --namespace-quota"},
 	{CodeBudget, "the namespace's endpoints cost more than its budget", "use fewer health checks or upstreams, or have the operator raise --namespace-budget"},
 	{CodeAllowance, "the namespace's requests in flight are limited by its budget", "have the operator raise --namespace-budget"},
-	{CodeThrottled, "the namespace changes more than its share allows", "find what rewrites its objects, or have the operator raise --namespace-share"},
+	{CodeThrottled, "the namespace has or changes more objects than its share allows", "delete some, find what rewrites them, or have the operator raise --namespace-share"},
 	{CodeLiteralPath, "the path of an Ingress looks like a pattern, and is compared as it is written", "write a plain path, or use a Mapping with prefix_regex"},
 	{CodeUnlikeEmissary, "Emissary served this Ingress differently", "check the difference, then use the ingress class chancery"},
 	{CodeSamePath, "two paths of Ingresses have the same host, path and type", "remove one of the two"},

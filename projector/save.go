@@ -58,15 +58,11 @@ func (p *State) Save() ([]byte, error) {
 	for _, k := range p.Keys() {
 		objects = append(objects, p.objects[k])
 	}
-	body, err := SaveObjects(objects)
-	if err != nil {
-		return nil, fmt.Errorf("save state: %w", err)
-	}
 	deletions, err := p.deletions.save()
 	if err != nil {
 		return nil, fmt.Errorf("save state: %w", err)
 	}
-	return append(appendBlock(appendBlock(nil, head), deletions), body...), nil
+	return appendObjects(appendBlock(appendBlock(nil, head), deletions), objects)
 }
 
 // LoadState decodes the result of Save. It checks the content of every object against its digest.
@@ -109,9 +105,15 @@ func LoadState(kinds Kinds, b []byte) (*State, error) {
 }
 
 // SaveObjects encodes objects.
-func SaveObjects(objects []*Object) ([]byte, error) {
+func SaveObjects(objects []*Object) ([]byte, error) { return appendObjects(nil, objects) }
+
+// appendObjects appends the encoding of objects to out. It grows out only once, because the result is
+// as large as all objects together.
+func appendObjects(out []byte, objects []*Object) ([]byte, error) {
+	size := 0
 	list := make([]savedObject, len(objects))
 	for i, o := range objects {
+		size += binary.MaxVarintLen32 + len(o.Raw)
 		list[i] = savedObject{
 			Key: o.Key, Digest: o.Digest, UID: o.UID, Generation: o.Generation, ResourceVersion: o.ResourceVersion,
 			Position: o.Position, FirstPosition: o.FirstPosition, FirstTime: o.FirstTime, Actor: o.Actor, Time: o.Time, TooLarge: o.TooLarge, Absent: o.Raw == nil,
@@ -121,7 +123,7 @@ func SaveObjects(objects []*Object) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("save objects: %w", err)
 	}
-	out := appendBlock(nil, head)
+	out = appendBlock(slices.Grow(out, binary.MaxVarintLen64+len(head)+size), head)
 	for _, o := range objects {
 		out = appendBlock(out, o.Raw)
 	}
@@ -151,8 +153,11 @@ func LoadObjects(b []byte) ([]*Object, error) {
 			facts: newFactsCache(),
 		}
 		if !s.Absent {
-			if o.Raw = bytes.Clone(raw); ledger.DigestOf(raw) != s.Digest {
+			if ledger.DigestOf(raw) != s.Digest {
 				return nil, fmt.Errorf("%s: its content does not match its digest", s.Key)
+			}
+			if !o.share(raw) {
+				o.Raw = bytes.Clone(raw)
 			}
 		}
 		out[i] = o

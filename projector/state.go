@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unique"
+	"unsafe"
 
 	"github.com/chancery-dev/chancery/ledger"
 )
@@ -31,14 +33,31 @@ type Object struct {
 	TooLarge  int          // size of an object that did not fit into an event, in bytes; Raw is nil then
 	Memo      *ledger.Memo `json:"-"` // that of the event
 
-	facts factsCache // nil if the object was not read from an event or a checkpoint
+	facts  factsCache            // nil if the object was not read from an event or a checkpoint
+	shared unique.Handle[string] // keeps Raw available to other objects; see share
+}
+
+// minSharedBytes is the size from which the content of an object is worth sharing.
+const minSharedBytes = 4 << 10
+
+// share sets Raw to a copy of raw that all objects with that content have in common. A hub folds its
+// ledger again for each checkpoint and each look at the past, and these folds then take no second copy
+// of large objects. It reports false, and does nothing, if raw is small.
+func (o *Object) share(raw []byte) bool {
+	if len(raw) < minSharedBytes {
+		return false
+	}
+	// Neither conversion copies. They are safe because Make clones what it keeps, and Raw is never modified.
+	o.shared = unique.Make(unsafe.String(unsafe.SliceData(raw), len(raw)))
+	o.Raw = unsafe.Slice(unsafe.StringData(o.shared.Value()), len(raw))
+	return true
 }
 
 // Equal reports whether two objects are equal, apart from what was cached of them.
 func (o Object) Equal(p Object) bool {
 	sameTimes := o.Time.Equal(p.Time) && o.FirstTime.Equal(p.FirstTime)
 	o.Time, o.FirstTime, o.Memo, o.facts = p.Time, p.FirstTime, p.Memo, nil
-	p.facts = nil
+	o.shared, p.facts = p.shared, nil
 	return sameTimes && reflect.DeepEqual(o, p)
 }
 
@@ -292,6 +311,7 @@ func ObjectOf(pos ledger.Position, e ledger.Event) (*Object, error) {
 		}
 		o.Raw, o.TooLarge = nil, d.Bytes
 	}
+	o.share(o.Raw)
 	return o, nil
 }
 
@@ -318,7 +338,7 @@ func (p *State) put(s *cluster, after *Object) []Change {
 		s.seen[after.Key] = after.Digest
 	}
 	if before != nil && before.Digest == after.Digest && before.UID == after.UID {
-		// This version is told again; the event that put it is the one from before.
+		// This version is reported again. It still belongs to the event that first put it.
 		after.Position, after.Actor, after.Time = before.Position, before.Actor, before.Time
 		return nil
 	}
@@ -369,7 +389,8 @@ func (p *State) endSync(s *cluster, pos ledger.Position, e ledger.Event) ([]Chan
 	incomplete := map[ledger.ObjectKey]bool{}              // by carrier
 	for k := range s.keys {
 		stored := p.kinds.Carrier(k)
-		if scope != nil && !scope[stored.Group+"/"+stored.Kind] {
+		inScope := scope == nil || scope[stored.Group+"/"+stored.Kind]
+		if !inScope || slices.Contains(d.Except, k.Namespace) {
 			continue
 		}
 		of++

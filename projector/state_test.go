@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -307,4 +308,39 @@ func TestChangesAreTheProjection(t *testing.T) {
 			same("a clone", clone)
 		}
 	})
+}
+
+func TestAListRemovesNothingOfExceptedNamespaces(t *testing.T) {
+	l := newLog(t)
+	l.add(put("east", "a", "1", "x"))
+	l.add(event(ledger.SyncBegin, "east", ledger.SyncBeginData{}))
+	end := ledger.SyncEndData{Inventory: ledger.InventoryDigest(nil), Except: []string{objectKey("east", "a").Namespace}}
+	if changes := l.add(event(ledger.SyncEnd, "east", end)); len(changes) > 0 {
+		t.Errorf("the list changes %v", changes)
+	}
+	if l.p.Get(objectKey("east", "a")) == nil {
+		t.Error("the object is gone")
+	}
+}
+
+func TestLargeObjectsShareTheirContent(t *testing.T) {
+	body := strings.Repeat("x", 64<<10)
+	l, other := newLog(t), newLog(t)
+	first := l.add(put("east", "a", "1", body))[0].After
+	runtime.GC()
+	l.add(put("east", "a", "1", body))
+	other.add(put("east", "a", "1", body))
+	saved, err := l.p.Save()
+	if err != nil {
+		t.Fatal(err)
+	}
+	loaded, err := projector.LoadState(kinds.All, saved)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, p := range map[string]*projector.State{"put again": l.p, "folded again": other.p, "loaded": loaded} {
+		if &p.Get(first.Key).Raw[0] != &first.Raw[0] {
+			t.Errorf("an object that is %s has a second copy of its content", name)
+		}
+	}
 }

@@ -1,6 +1,7 @@
 package xds
 
 import (
+	"bufio"
 	"bytes"
 	"cmp"
 	"crypto/aes"
@@ -10,6 +11,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -423,7 +425,21 @@ func (s *Store) Chunk(d ledger.Digest) ([]byte, error) { return s.snapshots.Chun
 // PutLive stores the answers of the live data: a complete set in the form for cache.Cache.Answer, and
 // the result of cache.Cache.Fallbacks.
 func (s *Store) PutLive(answers, fallbacks []projector.Update) error {
-	l := live{Version: storeVersion}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	err := disk.ReplaceWith(filepath.Join(s.dir, "live.json"), func(w io.Writer) error { return s.encodeLive(w, answers, fallbacks) })
+	if err != nil {
+		return fmt.Errorf("edge store: %w", err)
+	}
+	return nil
+}
+
+// encodeLive writes the JSON of a live. It encodes one answer at a time: all at once would take several
+// times the memory of the live data.
+func (s *Store) encodeLive(w io.Writer, answers, fallbacks []projector.Update) error {
+	out := bufio.NewWriterSize(w, 64<<10) // it keeps the first error for Flush
+	_, _ = fmt.Fprintf(out, `{"version":%d,"answers":[`, storeVersion)
+	encoder, separator := json.NewEncoder(out), ""
 	for i, u := range slices.Concat(answers, fallbacks) {
 		if u.Resource == nil {
 			continue
@@ -432,19 +448,18 @@ func (s *Store) PutLive(answers, fallbacks []projector.Update) error {
 		if u.Type == projector.SecretNeeds {
 			nonce := make([]byte, s.seal.NonceSize(), s.seal.NonceSize()+len(a.Body)+s.seal.Overhead())
 			if _, err := rand.Read(nonce); err != nil {
-				return fmt.Errorf("edge store: %w", err)
+				return err
 			}
 			a.Body = s.seal.Seal(nonce, nonce, a.Body, a.bound())
 		}
-		l.Answers = append(l.Answers, a)
+		_, _ = out.WriteString(separator)
+		if err := encoder.Encode(a); err != nil {
+			return err
+		}
+		separator = ","
 	}
-	b, err := json.Marshal(l)
-	if err != nil {
-		return fmt.Errorf("edge store: %w", err)
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.write("live.json", b)
+	_, _ = out.WriteString("]}")
+	return out.Flush()
 }
 
 func (a liveAnswer) bound() []byte { return []byte(a.Type.String() + "\x00" + a.Name) }

@@ -110,7 +110,7 @@ func (f *Fold) endSync(d ledger.SyncEndData) {
 			continue
 		}
 		of++
-		if _, ok := f.seen[k]; !ok {
+		if _, ok := f.seen[k]; !ok && !slices.Contains(d.Except, k.Namespace) {
 			gone = append(gone, k)
 		}
 	}

@@ -14,8 +14,8 @@
 //     contain it has been read without finding it.
 //   - A file that is renamed into place is read at once. A file that is written in place is read
 //     when it has stopped changing. An object that seems to be deleted is checked again a moment
-//     later. Small files are read before large ones that wait, except that all are read before a
-//     deletion is accepted.
+//     later, and when the files that waited then have been read. Small files are read before large
+//     ones that wait.
 //
 // Each limit has a finding that names the file. Other packages interpret the objects.
 package dir

@@ -147,3 +147,68 @@ func replace(t *testing.T, root, name string, size int) {
 		t.Fatal(err)
 	}
 }
+
+// TestADeletionLeavesLargeFilesTheirTurn removes a file while large files wait to be read. One of its two
+// objects has moved to the last of them.
+func TestADeletionLeavesLargeFilesTheirTurn(t *testing.T) {
+	const large = 12
+	root := t.TempDir()
+	put(t, filepath.Join(root, "old.yaml"), mapping("deleted", "/")+"---\n{apiVersion: v1, kind: Service, metadata: {name: moved}}")
+	ctx, cancel := context.WithCancel(t.Context())
+	changes, ended := make(chan dir.Change, 100), make(chan error, 1)
+	proceed := make(chan struct{})
+	go func() {
+		ended <- dir.Watch(ctx, root, dir.Timing{Removal: 20 * time.Millisecond, Rescan: time.Hour}, anyKind, func(c dir.Change) {
+			changes <- c
+			<-proceed
+			time.Sleep(10 * time.Millisecond) // a slow receiver, so that the deletion is due before the files are read
+		})
+	}()
+	<-changes
+	for i := range large - 1 {
+		replace(t, root, fmt.Sprint("large-", i), 600<<10)
+	}
+	replace(t, root, "moved", 700<<10)
+	if err := os.Remove(filepath.Join(root, "old.yaml")); err != nil {
+		t.Fatal(err)
+	}
+	close(proceed)
+	for deleted := false; !deleted; {
+		c := <-changes
+		if len(c.Put) > large/2 {
+			t.Errorf("%d large files were read at once", len(c.Put))
+		}
+		deleted = len(c.Gone) > 0
+		if deleted && (len(c.Gone) > 1 || c.Gone[0].Name != "deleted") {
+			t.Errorf("%v are gone, want only the deleted object", c.Gone)
+		}
+	}
+	cancel()
+	if err := <-ended; err != nil {
+		t.Error(err)
+	}
+}
+
+// A watch does not parse large documents of other kinds, but finds a wanted kind however it is spelt.
+func TestLargeDocumentsOfOtherKindsAreSkipped(t *testing.T) {
+	root, padding := t.TempDir(), strings.Repeat("x", 100<<10)
+	for name, kind := range map[string]string{
+		"plain": "Secret", "escaped": `"\x53ecret"`, "tagged": "!!binary U2VjcmV0", "broken": "Mapping, [",
+	} {
+		put(t, filepath.Join(root, name+".yaml"), fmt.Sprintf("{apiVersion: v1, kind: %s, metadata: {name: %s}, note: %s}", kind, name, padding))
+	}
+	put(t, filepath.Join(root, "truncated.yaml"), "apiVersion: v1\ndata:\n  tls.crt: "+padding)
+	ctx, cancel := context.WithCancel(t.Context())
+	err := dir.Watch(ctx, root, dir.Timing{}, func(kind string) bool { return kind == "Secret" }, func(c dir.Change) {
+		cancel()
+		if len(c.Put) != 3 {
+			t.Errorf("found %d Secrets, want 3", len(c.Put))
+		}
+		if c.Report == nil || len(c.Report.Unknown) != 1 || c.Report.Unknown[0].Where != "truncated.yaml" {
+			t.Errorf("the report is %+v, want only truncated.yaml", c.Report)
+		}
+	})
+	if err != nil {
+		t.Error(err)
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/chancery-dev/chancery/api/manifest"
 	"github.com/chancery-dev/chancery/collector"
@@ -42,8 +43,38 @@ type problem struct {
 	namespace, name string
 }
 
-// filter says what to do with an object: whether it is wanted, or what is wrong with it. It may keep something in it.
-type filter func(*Object) (wanted bool, err error)
+// filter selects the objects of a directory.
+type filter struct {
+	// object reports whether an object is wanted, or what is wrong with it. It may change the object.
+	object func(*Object) (wanted bool, err error)
+	// kind, if not nil, reports whether any object of a kind can be wanted.
+	kind func(string) bool
+}
+
+// minSkipBytes is the size from which a document is searched for wanted kinds before it is parsed.
+const minSkipBytes = 64 << 10
+
+// skips reports whether a YAML document is large, and is an object of a kind that is not wanted. Parsing
+// it would allocate more than ten times its size.
+func (f filter) skips(text []byte) bool {
+	if f.kind == nil || len(text) < minSkipBytes {
+		return false
+	}
+	if bytes.ContainsAny(text, `\!`) {
+		return false // escapes and tags can spell a kind in other ways
+	}
+	hasKind := false // without one, it may be the truncated beginning of a wanted object
+	for word := range bytes.FieldsFuncSeq(text, func(r rune) bool { return !unicode.IsLetter(r) }) {
+		if len(word) > collector.MaxNameBytes {
+			continue
+		}
+		if f.kind(string(word)) {
+			return false
+		}
+		hasKind = hasKind || string(word) == "kind"
+	}
+	return hasKind && bytes.Contains(text, []byte("metadata"))
+}
 
 // parse reads a file's content. Problems are in document order.
 func parse(where, owner string, content []byte, keep filter) (objects []*Object, problems []problem) {
@@ -62,7 +93,7 @@ func parse(where, owner string, content []byte, keep filter) (objects []*Object,
 			return
 		}
 		o.ID = ID{gk.Group, gk.Kind, namespace, name}
-		wanted, err := keep(o)
+		wanted, err := keep.object(o)
 		switch first, twice := seen[o.ID]; {
 		case err != nil:
 			problems = append(problems, problem{document, err.Error(), namespace, name})
@@ -95,6 +126,9 @@ func parse(where, owner string, content []byte, keep filter) (objects []*Object,
 	}
 	for _, d := range manifest.Documents(content) {
 		document++
+		if keep.skips(d.Text) {
+			continue
+		}
 		value, err := d.Value()
 		if err != nil {
 			problems = append(problems, problem{document: document, text: err.Error()})

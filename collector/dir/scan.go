@@ -317,14 +317,14 @@ func (s *scanner) release(id ID, name string) {
 	s.holders[id] = h
 }
 
-// changes returns the objects that differ from what was last told, in order, and takes them for told. Those that are
-// gone are only taken for told where gone is wanted.
-func (s *scanner) changes(wantGone bool) (put []*Object, gone []ID, waiting bool) {
+// changes returns the objects that have changed since they were last reported, sorted, and notes them as
+// reported. An object that is gone waits until its deletion is confirmed.
+func (s *scanner) changes(confirmed func(ID) bool) (put []*Object, gone []ID, waiting bool) {
 	for _, id := range slices.SortedFunc(maps.Keys(s.touched), ID.compare) {
 		old := s.shown[id]
 		h := s.holders[id]
 		switch {
-		case len(h) == 0 && old != nil && !wantGone:
+		case len(h) == 0 && old != nil && !confirmed(id):
 			waiting = true
 			continue
 		case len(h) == 0 && old != nil:

@@ -25,7 +25,7 @@ func NewSource(root string, n collector.Normaliser, t Timing) *Source {
 
 // Run implements collector.Source. It watches the directory until ctx ends.
 func (s *Source) Run(ctx context.Context, emit func(collector.Update)) error {
-	return watch(ctx, s.root, s.timing, s.accept, func(c Change) {
+	return watch(ctx, s.root, s.timing, filter{object: s.accept}, func(c Change) {
 		if c.Report != nil && s.Logger != nil {
 			for _, f := range c.Report.Findings {
 				s.Logger.WarnContext(ctx, "cannot read a file; its objects stay as they were", slog.String("where", f.Where), slog.String("why", f.Message))

@@ -68,7 +68,7 @@ func Read(root string) (Contents, error) {
 	return Contents{Objects: s.all(), Report: s.report()}, nil
 }
 
-func everything(*Object) (bool, error) { return true, nil }
+var everything = filter{object: func(*Object) (bool, error) { return true, nil }}
 
 // Change is a change reported by Watch. It is applied as a whole.
 type Change struct {
@@ -92,7 +92,7 @@ func Watch(ctx context.Context, root string, t Timing, wanted func(kind string) 
 		o.Raw = nil
 		return true, err
 	}
-	return watch(ctx, root, t, keep, emit)
+	return watch(ctx, root, t, filter{object: keep, kind: wanted}, emit)
 }
 
 func watch(ctx context.Context, root string, t Timing, keep filter, emit func(Change)) error {
@@ -123,6 +123,14 @@ type watcher struct {
 	renamed bool                 // the event before was of a file's old name, so that this one's is whole
 	writes  map[string]*deadline // files that are being written
 	removal *deadline            // when what is gone is believed
+	check   *check               // nil unless deletions wait for files to be read
+}
+
+// check confirms that objects were deleted. They may have moved to files that wait to be read. These
+// files keep their turns, so that a deletion does not make small files wait for large ones.
+type check struct {
+	gone   map[ID]bool          // the objects that no file had when the check began
+	unread map[string]*deadline // the files that waited then, and have not been read since
 }
 
 // deadline is a moment that more of the same puts off, up to a ceiling.
@@ -145,7 +153,7 @@ func (w *watcher) run(ctx context.Context) error {
 	wake := time.NewTimer(time.Hour)
 	defer wake.Stop()
 	w.lookAround(nil)
-	w.flush(false)
+	w.flush(nil)
 	for {
 		wake.Reset(w.untilNext())
 		select {
@@ -168,13 +176,42 @@ func (w *watcher) run(ctx context.Context) error {
 		}
 		now := time.Now()
 		w.readDue(now)
-		believe := w.removal != nil && !now.Before(w.removal.at)
-		if believe {
-			w.removal = nil
-			w.lookAround(nil)
+		if w.check == nil && w.removal != nil && !now.Before(w.removal.at) {
+			w.beginCheck()
 		}
-		w.flush(believe)
+		w.flush(w.endCheck())
 	}
+}
+
+// beginCheck looks for the objects that seem to be deleted in all files but those that wait.
+func (w *watcher) beginCheck() {
+	w.removal = nil
+	w.catchUp()
+	w.lookAround(w.writes)
+	w.check = &check{gone: map[ID]bool{}, unread: maps.Clone(w.writes)}
+	for id := range w.touched {
+		if len(w.holders[id]) == 0 {
+			w.check.gone[id] = true
+		}
+	}
+}
+
+// endCheck returns the check if all its files have been read, and otherwise nil.
+func (w *watcher) endCheck() *check {
+	c := w.check
+	if c == nil {
+		return nil
+	}
+	for name := range c.unread {
+		if w.writes[name] != nil {
+			return nil
+		}
+	}
+	if len(c.unread) > 0 {
+		w.lookAround(nil) // they were removed, or have other names now
+	}
+	w.check = nil
+	return c
 }
 
 // catchUp takes the events that are waiting, if there are any.
@@ -213,8 +250,11 @@ func (w *watcher) readDue(now time.Time) {
 			continue
 		}
 		delete(w.writes, name)
-		if !w.readFile(name) {
+		switch {
+		case !w.readFile(name):
 			w.removal = extend(w.removal, now, w.Removal, w.Ceiling)
+		case w.check != nil:
+			delete(w.check.unread, name)
 		}
 	}
 }
@@ -224,7 +264,7 @@ func (w *watcher) untilNext() time.Duration {
 	for _, d := range w.writes {
 		next = min(next, time.Until(d.at))
 	}
-	if w.removal != nil {
+	if w.removal != nil && w.check == nil {
 		next = min(next, time.Until(w.removal.at))
 	}
 	return max(next, 0)
@@ -360,9 +400,11 @@ func (w *watcher) relative(full string) (string, bool) {
 	return filepath.ToSlash(rel), true
 }
 
-// flush emits the changes since the last call. Puts and resolved findings are reported at once; deletes
-// and new findings only if believe is set.
-func (w *watcher) flush(believe bool) {
+// flush emits the changes since the last call. Puts and resolved findings are reported at once; deletes and
+// new findings only with a check that has ended.
+func (w *watcher) flush(ended *check) {
+	believe := ended != nil
+	confirmed := func(id ID) bool { return ended != nil && ended.gone[id] }
 	if w.stale {
 		w.now = w.report()
 		if w.unseen != "" {
@@ -379,7 +421,7 @@ func (w *watcher) flush(believe bool) {
 			c.Put = w.all()
 		}
 	} else {
-		c.Put, c.Gone, waiting = w.changes(believe)
+		c.Put, c.Gone, waiting = w.changes(confirmed)
 	}
 	if !slices.Equal(report.Findings, w.reported.Findings) || !slices.Equal(report.Unknown, w.reported.Unknown) {
 		if believe || subset(report, w.reported) {

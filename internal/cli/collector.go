@@ -78,7 +78,7 @@ func kubeFlags(cmd *cobra.Command, c *node.KubeConfig) {
 	f := cmd.Flags()
 	f.StringVar(&c.Secrets, "secrets", string(kubesource.SecretsByName), "how to watch the Secrets of clusters: by-name, by-namespace or all")
 	f.Int64Var(&c.ShareMiB, "namespace-share", collector.DefaultShare().PerMinute>>20,
-		"MiB of changes that one namespace may record in a minute, and 32 times as much at once")
+		"MiB of changes that one namespace may record in a minute; it may have 32 times as much in total")
 	f.StringVar(&c.IngressService, "ingress-service", "", "NAMESPACE/NAME of the Service through which users reach the edges; served Ingresses get its address")
 	f.StringSliceVar(&c.IngressAddresses, "ingress-address", nil, "IP addresses or names to set on served Ingresses, instead of a Service's")
 	nginxFlag(f, &c.NginxConfigMap)

@@ -5,6 +5,7 @@ package disk
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -104,12 +105,20 @@ func Rename(from, to string) error {
 // new content. It sets a directory in the place of the file aside. Only one goroutine at a time may
 // write a file.
 func Replace(path string, b []byte) error {
+	return ReplaceWith(path, func(w io.Writer) error {
+		_, err := w.Write(b)
+		return err
+	})
+}
+
+// ReplaceWith is like Replace, for content that write produces in pieces. Its writes are not buffered.
+func ReplaceWith(path string, write func(io.Writer) error) error {
 	fresh := path + ".new"
 	f, err := os.OpenFile(fresh, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}
-	_, err = f.Write(b)
+	err = write(f)
 	if err == nil {
 		err = f.Sync()
 	}

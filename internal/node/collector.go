@@ -163,7 +163,8 @@ func (s *collectorPart) collect(ctx context.Context, instance string, source col
 	heartbeats.Go(func() { natsstream.SendHeartbeats(ctx, s.conn, s.cfg.Cluster.Name) })
 	share := collector.DefaultShare()
 	if s.cfg.ShareMiB > 0 {
-		share.PerMinute = s.cfg.ShareMiB << 20
+		share.PerMinute *= s.cfg.ShareMiB
+		share.Total *= s.cfg.ShareMiB
 	}
 	return collector.Run(ctx, collector.Config{
 		Cluster: s.cfg.Cluster.Name, Key: s.cfg.Key, Instance: instance, Source: source,

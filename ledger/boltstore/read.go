@@ -14,9 +14,11 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 )
 
-// maxReadBytes bounds what one Read or Object copies out of the file, the last
-// record excepted.
-const maxReadBytes = 16 << 20
+// Limits on the bytes that one call copies out of the file, not counting the last record.
+const (
+	maxReadBytes   = 4 << 20 // Read, whose callers continue where it ended
+	maxObjectBytes = 16 << 20
+)
 
 // maxCheckpoints is how many checkpoints are kept, the newest.
 const maxCheckpoints = 1024
@@ -95,7 +97,7 @@ func (s *Store) Object(k ledger.ObjectKey, limit int) ([]ledger.Entry, error) {
 				total += len(v)
 				out = append(out, e)
 			}
-			return len(out) < limit && total < maxReadBytes, nil
+			return len(out) < limit && total < maxObjectBytes, nil
 		})
 	})
 	if err != nil {

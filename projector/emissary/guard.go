@@ -33,7 +33,7 @@ func unusable(o *projector.Object, ambassadorID string) (u routing.Unit, ok bool
 	}
 	key.Name = cmp.Or(r.Meta().Name, key.Name)
 	u = unitOf(o, key, r, problems, ambassadorID)
-	u.Resource = partial{resource: u.Resource.(resource)}
+	u.Resource = partial{object: o}
 	u.Ours = u.Ours || slices.ContainsFunc(problems, func(p getambassador.FieldProblem) bool {
 		return p.Severity == getambassador.Error && strings.HasPrefix(p.Path, "spec.ambassador_id")
 	})
@@ -70,18 +70,23 @@ func lostInAnnotation(o *projector.Object) string {
 	return ""
 }
 
-// partial is what is legible of a resource. It is never read.
+// partial is what is legible of a resource. It keeps no decoded copy, because a rejected object may be
+// very large.
 type partial struct {
-	resource        // zero if nothing is legible
-	lost     string // then, the protection for all requests that it may be, or ""
+	object *projector.Object // nil if nothing is legible
+	lost   string            // then, the protection for all requests that it may be, or ""
 }
+
+// Read implements routing.Resource. A partial resource is never served.
+func (partial) Read(World, routing.Unit) (any, []projector.Finding, bool) { return nil, nil, false }
 
 // Guards returns the requests that the resource may protect.
 func (p partial) Guards(w World, u routing.Unit) []routing.Guard {
-	if p.Object == nil {
+	if p.object == nil {
 		return unlessFailOpen(w, everything(p.lost))
 	}
-	return p.resource.Guards(w, u)
+	r, problems, _ := getambassador.DecodeLegible(p.object.Raw)
+	return unitOf(p.object, u.Key, r, problems, "").Resource.(resource).Guards(w, u)
 }
 
 // Claims returns only the claim to the kind: the hostnames and paths may not be those that were meant.

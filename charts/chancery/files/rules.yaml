@@ -67,7 +67,7 @@ groups:
     expr: max by (cluster) (chancery_collector_throttled_namespaces) > 0
     for: 10m
     labels: {severity: warning}
-    annotations: {summary: "A namespace of cluster {{ $labels.cluster }} changes more than its share allows."}
+    annotations: {summary: "A namespace of cluster {{ $labels.cluster }} has or changes more objects than its share allows."}
   - alert: ChanceryClusterBlocked
     expr: max by (cluster) (chancery_nats_blocked) > 0
     labels: {severity: critical}
