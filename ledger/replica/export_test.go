@@ -17,7 +17,7 @@ type Situation struct {
 
 // Next returns the plan in words: "refill b c to 7".
 func (p Situation) Next() string {
-	do := position{members: p.Members, self: p.Self, reports: p.Reports, loss: p.Loss, leading: p.Leading}.next()
+	do := planInputs{members: p.Members, self: p.Self, reports: p.Reports, loss: p.Loss, leading: p.Leading}.next()
 	out := do.do.String()
 	for _, name := range do.peers {
 		out += " " + name

@@ -47,7 +47,8 @@ func (r *Replica) loadMembership() error {
 		err = json.Unmarshal(b, &last)
 	}
 	alone := len(r.cfg.Members) == 1
-	switch missing := errors.Is(err, fs.ErrNotExist); {
+	missing := errors.Is(err, fs.ErrNotExist)
+	switch {
 	case missing && alone && !r.cfg.Shared:
 		return nil
 	case err != nil && !missing:
@@ -75,8 +76,8 @@ func (r *Replica) saveMembership(p Primary) error {
 	return disk.Replace(r.membershipPath(), b)
 }
 
-// updatePrimary replaces the primary with what next returns, on disk before anybody is told. next
-// is called with mu held.
+// updatePrimary replaces the primary with the result of next. It writes the change to disk before any report
+// has it. next is called with mu held.
 func (r *Replica) updatePrimary(next func() Primary) error {
 	r.primaryMu.Lock()
 	defer r.primaryMu.Unlock()
@@ -157,31 +158,46 @@ func (r *Replica) handedOver(rep Report) bool {
 func (x *exchange) nextPrimary() Primary {
 	p := x.primary
 	if p.Name == x.cfg.Name {
-		switch filled := func(rep Report) bool { return rep.Begun == x.stream && !rep.Joining }; {
-		case !p.Complete:
-			p.Complete = len(x.without(x.handedOver)) == 0
-		case x.growing && x.begun && len(x.without(filled)) == 0:
-			return Primary{}
-		}
-		return p
+		return x.nextAsPrimary()
 	}
 	empty := x.joining || x.cfg.Store.Size() == 0
-	if h, ok := x.heard[p.Name]; ok { // the primary's own word counts
+	if h, ok := x.heard[p.Name]; ok { // the primary's own report decides
 		switch {
 		case h.Primary.Name != p.Name:
 			return Primary{}
 		case h.Primary.Complete && !empty:
-			return p // with another handover, it has lost the ledger that it was given
+			return p // if it reports another handover, it has lost the ledger that was handed to it
 		}
 		return h.Primary.accepted()
 	}
+	if p.Name != "" {
+		return p
+	}
 	for name, h := range x.heard {
-		_, speaks := x.heard[h.Primary.Name]
-		switch own := h.Primary.Name == name; {
-		case p.Name != "", h.Primary.Name == "", h.Primary.Name == x.cfg.Name:
-		case own && !h.Primary.Complete, empty && (own || !speaks):
+		if h.Primary.Name == "" || h.Primary.Name == x.cfg.Name {
+			continue
+		}
+		fromPrimary := h.Primary.Name == name
+		_, primaryReports := x.heard[h.Primary.Name]
+		asksForHandover := fromPrimary && !h.Primary.Complete
+		// A replica without records accepts any primary. It believes a third replica only while the primary is silent.
+		credible := fromPrimary || !primaryReports
+		if asksForHandover || empty && credible {
 			return h.Primary.accepted()
 		}
+	}
+	return p
+}
+
+// nextAsPrimary is nextPrimary for the replica that is the primary. The caller holds mu.
+func (x *exchange) nextAsPrimary() Primary {
+	p := x.primary
+	hasLedger := func(rep Report) bool { return rep.Begun == x.stream && !rep.Joining }
+	switch {
+	case !p.Complete:
+		p.Complete = len(x.without(x.handedOver)) == 0
+	case x.growing && x.begun && len(x.without(hasLedger)) == 0:
+		return Primary{}
 	}
 	return p
 }
@@ -194,8 +210,8 @@ func (r *Replica) voters() []string {
 	return r.cfg.Members
 }
 
-// dropStream deletes the stream before a primary with new members reads it. It may be from before
-// the primary ran alone, and nothing in it is acknowledged that the primary lacks. It waits for all
+// dropStream deletes the stream before a primary with new members reads it. The stream may date from before
+// the primary ran alone, and it has no acknowledged record that the primary lacks. dropStream waits for all
 // members, because any of them may have a ledger that the primary does not know of.
 func (r *Replica) dropStream(ctx context.Context) error {
 	for {

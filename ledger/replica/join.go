@@ -10,13 +10,13 @@ import (
 	"github.com/chancery-dev/chancery/internal/disk"
 )
 
-// joiningPath is the file beside a ledger that says that its replica is joining
-// (Report.Joining).
+// joiningPath returns the path of the marker file that exists while a ledger's replica is joining. See
+// Report.Joining.
 func joiningPath(ledgerPath string) string { return ledgerPath + ".joining" }
 
-// MarkNew must be called before a ledger is opened, or restored from a backup. If there is no
-// ledger at the path, it notes on disk that this replica does not know what it had before. The
-// other replicas then do not count on it until it has caught up with them.
+// MarkNew must be called before a ledger is opened, or restored from a backup. If there is no ledger at the
+// path, it marks the replica as joining, because it may have lost records. The other replicas then do not
+// count on it until it has caught up with them.
 func MarkNew(ledgerPath string) error {
 	switch _, err := os.Stat(ledgerPath); {
 	case errors.Is(err, fs.ErrNotExist):
@@ -27,7 +27,7 @@ func MarkNew(ledgerPath string) error {
 	return nil
 }
 
-// markJoining makes the mark, on disk when it returns.
+// markJoining creates the marker file, durably.
 func markJoining(ledgerPath string) error {
 	if err := os.MkdirAll(filepath.Dir(ledgerPath), 0o700); err != nil {
 		return fmt.Errorf("mark a joining replica: %w", err)
@@ -42,7 +42,7 @@ func markJoining(ledgerPath string) error {
 	return nil
 }
 
-// isJoining reports whether the mark is there.
+// isJoining reports whether the marker file exists.
 func isJoining(ledgerPath string) (bool, error) {
 	switch _, err := os.Stat(joiningPath(ledgerPath)); {
 	case errors.Is(err, fs.ErrNotExist):
@@ -53,7 +53,7 @@ func isJoining(ledgerPath string) (bool, error) {
 	return true, nil
 }
 
-// markJoined takes the mark away.
+// markJoined removes the marker file.
 func markJoined(ledgerPath string) error {
 	if err := os.Remove(joiningPath(ledgerPath)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("mark of a joining replica: %w", err)

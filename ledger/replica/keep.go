@@ -13,7 +13,7 @@ import (
 	"github.com/chancery-dev/chancery/ledger/natsstream"
 )
 
-// How long keep waits after a failure, and for other replicas' reports on the stream.
+// Delays after a failure, and time limits for opening an incarnation of the stream.
 const (
 	leastRetry = 100 * time.Millisecond
 	mostRetry  = 5 * time.Second
@@ -21,16 +21,15 @@ const (
 	beginLimit = 2 * time.Second
 )
 
-// askEvery is how often the collectors are asked for what is not recorded, as
-// far as nothing else asks them: a word of the hub may be lost.
+// askEvery is how often the collectors are asked for unrecorded events even without a known gap, because a
+// request may be lost.
 const askEvery = 30 * time.Second
 
-// errAgain says that a follower has to be started anew.
+// errAgain means that the follower has to be restarted.
 var errAgain = errors.New("inspect the stream again")
 
-// keep follows the stream into the ledger and mends what does not fit. The
-// follower is stopped while records are taken from a peer, so that there is one
-// writer at a time.
+// keep copies the stream into the ledger, and repairs the ledger if the two do not match. It stops the
+// follower while it fetches records from a peer, so that the ledger has one writer at a time.
 func (r *Replica) keep(ctx context.Context) error {
 	for {
 		p, err := r.follow(ctx)
@@ -40,9 +39,9 @@ func (r *Replica) keep(ctx context.Context) error {
 		if err != nil && !errors.Is(err, errAgain) {
 			return err
 		}
-		// A follower that has set a tail aside meanwhile left another ledger than was
-		// looked at.
-		if p.do.takes() && (p.do != rebuild || r.cfg.Store.Size() >= p.size) {
+		// If the follower has set records aside meanwhile, the plan to rebuild was made for another ledger.
+		outdated := p.do == rebuild && r.cfg.Store.Size() < p.size
+		if p.do.fetches() && !outdated {
 			if err := r.repair(ctx, p); err != nil {
 				r.log.WarnContext(ctx, "cannot fetch records from another replica; retrying", slog.Any("err", err))
 				if !sleep(ctx, r.cfg.Every) {
@@ -50,7 +49,7 @@ func (r *Replica) keep(ctx context.Context) error {
 				}
 			}
 		}
-		r.standAnew()
+		r.reset()
 	}
 }
 
@@ -65,15 +64,15 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// standAnew forgets what was known of stream and ledger, for a new follower.
-func (r *Replica) standAnew() {
+// reset forgets the state of the stream and the ledger before a new follower starts.
+func (r *Replica) reset() {
 	r.resetProgress()
 	r.change(func() { r.loss, r.begun, r.asked = nil, false, false })
 	r.wake()
 }
 
 func (r *Replica) resetProgress() {
-	// Admission first: what it says is within the size that is read after it.
+	// Read the admission first, so that the size covers all events that it counts.
 	admission := r.cfg.Store.Admission()
 	size := r.cfg.Store.Size()
 	r.progressMu.Lock()
@@ -81,8 +80,8 @@ func (r *Replica) resetProgress() {
 	r.progress.Reset(admission, size)
 }
 
-// follow runs a follower and does what needs no stop of it. It returns what
-// needs one, or errAgain.
+// follow runs a follower and carries out the plans that allow it to keep running. It returns the first plan
+// for which the follower must stop, or errAgain.
 func (r *Replica) follow(ctx context.Context) (plan, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan error, 1)
@@ -90,7 +89,7 @@ func (r *Replica) follow(ctx context.Context) (plan, error) {
 	go func() { done <- follower.Run(ctx) }()
 	defer func() {
 		cancel()
-		<-done //nolint:errcheck // that its context ended
+		<-done //nolint:errcheck // it only reports that its context ended
 	}()
 
 	k := &keeper{Replica: r, retry: leastRetry}
@@ -104,7 +103,8 @@ func (r *Replica) follow(ctx context.Context) (plan, error) {
 		case ctx.Err() != nil:
 			return plan{}, ctx.Err()
 		case err != nil:
-			if errors.Is(err, errAgain) || errors.Is(err, errStop) || errors.Is(err, natsstream.ErrStreamSettings) && len(r.cfg.Members) == 1 {
+			misconfigured := errors.Is(err, natsstream.ErrStreamSettings) && len(r.cfg.Members) == 1
+			if misconfigured || errors.Is(err, errAgain) || errors.Is(err, errStop) {
 				return plan{}, err
 			}
 			wait = k.retry
@@ -131,20 +131,20 @@ func (r *Replica) follow(ctx context.Context) (plan, error) {
 	}
 }
 
-// errStop says that only an operator can tell which ledger is right.
+// errStop means that an operator has to decide which ledger is right.
 var errStop = errors.New("the ledger does not match the stream")
 
-// keeper watches over one follower.
+// keeper supervises one follower.
 type keeper struct {
 	*Replica
-	led     bool          // was leading when it last looked
-	askedAt time.Time     // when the collectors were asked last
-	retry   time.Duration // after the next failure
-	plan    action        // that is due, and
-	due     time.Time     // from when on, when it is to stand for a while first
+	led     bool          // this replica was leading in the last step
+	askedAt time.Time     // when the collectors were last asked
+	retry   time.Duration // the delay after the next failure
+	plan    action        // the action of the last plan
+	due     time.Time     // when that action may be carried out; zero for at once
 }
 
-// step does what is due now; it returns what a follower has to be stopped for.
+// step makes a plan and carries it out. If the follower must stop for the plan, step returns it instead.
 func (k *keeper) step(ctx context.Context) (plan, error) {
 	leading := k.Leading()
 	if leading && !k.led {
@@ -155,27 +155,26 @@ func (k *keeper) step(ctx context.Context) (plan, error) {
 	k.led = leading
 	k.mu.Lock()
 	k.asked = k.asked && leading
-	due := leading && (!k.asked || time.Since(k.askedAt) >= askEvery) && k.knowsGaps()
+	askedLately := k.asked && time.Since(k.askedAt) < askEvery
+	due := leading && !askedLately && k.knowsGaps()
 	k.mu.Unlock()
 	if due && k.cfg.Follow.OnGap != nil {
 		k.ask()
 	}
 	k.mu.Lock()
-	at := position{members: k.cfg.Members, self: k.cfg.Name, reports: maps.Clone(k.reports), loss: k.loss, leading: leading}
+	at := planInputs{members: k.cfg.Members, self: k.cfg.Name, reports: maps.Clone(k.reports), loss: k.loss, leading: leading}
 	k.mu.Unlock()
 	if _, ok := at.reports[at.self]; !ok {
-		return plan{}, nil // the exchange has not looked yet
+		return plan{}, nil // the exchange has not made the first report yet
 	}
 	p := at.next()
-	if !k.stood(p) {
+	if !k.isDue(p) {
 		return plan{}, nil
 	}
 	switch p.do {
 	case nothing:
 		return plan{}, nil
-	case create:
-		return plan{}, k.open(ctx, natsstream.Opening{}, at.loss)
-	case open:
+	case create, open:
 		return plan{}, k.open(ctx, natsstream.Opening{}, at.loss)
 	case renew:
 		return plan{}, k.open(ctx, natsstream.Opening{Renew: true}, at.loss)
@@ -186,22 +185,21 @@ func (k *keeper) step(ctx context.Context) (plan, error) {
 	}
 }
 
-// stood reports whether the plan may be carried out. With other replicas it must
-// have been the plan for a moment: what they say and what the stream brings
-// often settles it.
-func (k *keeper) stood(p plan) bool {
+// isDue reports whether a plan may be carried out now. With other replicas, a plan to fetch records or to
+// renew the stream must first stay the same for Config.Every, because the next reports or messages often make
+// it unnecessary.
+func (k *keeper) isDue(p plan) bool {
 	now := time.Now()
 	if p.do != k.plan {
 		k.plan, k.due = p.do, time.Time{}
-		if len(k.cfg.Members) > 1 && (p.do.takes() || p.do == renew) {
+		if len(k.cfg.Members) > 1 && (p.do.fetches() || p.do == renew) {
 			k.due = now.Add(k.cfg.Every)
 		}
 	}
 	return !now.Before(k.due)
 }
 
-// lead looks whether the stream is what it has to be, when this replica begins
-// to lead.
+// lead checks the stream's settings when this replica begins to lead.
 func (k *keeper) lead(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, baseLimit)
 	defer cancel()
@@ -209,7 +207,8 @@ func (k *keeper) lead(ctx context.Context) error {
 	return err
 }
 
-// ask asks the collectors for what was not recorded while nobody did.
+// ask asks all collectors to resend their unrecorded events. Gaps may have appeared while no replica was
+// leading.
 func (k *keeper) ask() {
 	k.askedAt = time.Now()
 	k.change(func() { k.asked = true })
@@ -220,8 +219,8 @@ func (k *keeper) ask() {
 	}
 }
 
-// open makes the stream where it is missing, renews it where that is asked for,
-// and opens its incarnation on a base that no acknowledged record is beyond.
+// open creates the stream if it is missing, renews it if o says so, and begins its incarnation at a base that
+// includes all acknowledged records.
 func (k *keeper) open(ctx context.Context, o natsstream.Opening, loss *natsstream.Loss) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*baseLimit)
 	defer cancel()
@@ -237,7 +236,7 @@ func (k *keeper) open(ctx context.Context, o natsstream.Opening, loss *natsstrea
 		return err
 	}
 	if !o.Renew && k.cfg.Store.Admission().Incarnation() == incarnation {
-		return errAgain // it was begun meanwhile, or is the old one again
+		return errAgain // the incarnation has begun meanwhile, or the old stream is back
 	}
 	o.Base, o.Sign = k.base, k.cfg.SignStream
 	if incarnation, err = natsstream.Bootstrap(ctx, k.cfg.Conn, k.cfg.Publisher, o); err != nil {
@@ -247,14 +246,16 @@ func (k *keeper) open(ctx context.Context, o natsstream.Opening, loss *natsstrea
 	return k.begin(ctx, incarnation)
 }
 
-// begin waits until the incarnation has begun in this ledger, or does not fit.
+// begin waits until the incarnation has begun in this ledger, or the follower has found that the two do not
+// match.
 func (k *keeper) begin(ctx context.Context, incarnation string) error {
 	ctx, cancel := context.WithTimeout(ctx, beginLimit)
 	defer cancel()
 	for {
 		changed := k.Changed()
 		k.mu.Lock()
-		ready := k.stream == incarnation && (k.begun || k.loss != nil && k.loss.Kind != natsstream.NotBegun && k.loss.Kind != natsstream.StreamMissing && k.loss.Incarnation == incarnation)
+		mismatch := k.loss != nil && k.loss.Incarnation == incarnation && !awaitsBeginning(k.loss)
+		ready := k.stream == incarnation && (k.begun || mismatch)
 		k.mu.Unlock()
 		if ready {
 			return nil
@@ -267,13 +268,18 @@ func (k *keeper) begin(ctx context.Context, incarnation string) error {
 	}
 }
 
-// base waits until enough replicas have seen the incarnation, and returns what
-// it may begin on.
+// awaitsBeginning reports whether a loss ends as soon as an incarnation begins. loss may be nil.
+func awaitsBeginning(loss *natsstream.Loss) bool {
+	return loss != nil && (loss.Kind == natsstream.StreamMissing || loss.Kind == natsstream.NotBegun)
+}
+
+// base waits until enough replicas have seen the incarnation, and returns the size and the root at which it
+// may begin.
 func (k *keeper) base(ctx context.Context, incarnation string) (ledger.Position, ledger.Digest, error) {
 	ctx, cancel := context.WithTimeout(ctx, baseLimit)
 	defer cancel()
-	// Those that have not seen it make the base larger, so that the others have to
-	// take records from each other: it is worth a moment to have all.
+	// Each replica that has not seen the incarnation raises the base, and the others may then have to fetch
+	// records from each other. So wait a moment for all of them.
 	patience := time.Now().Add(3 * k.cfg.Every)
 	for {
 		changed := k.Changed()
@@ -281,7 +287,7 @@ func (k *keeper) base(ctx context.Context, incarnation string) (ledger.Position,
 		base, missing, ok := Base(k.voters(), k.reports, incarnation)
 		unsettled := !k.reports.settled()
 		k.mu.Unlock()
-		unheard := unsettled || slices.ContainsFunc(missing, func(name string) bool { return !k.joiningSaid(name) })
+		unheard := unsettled || slices.ContainsFunc(missing, func(name string) bool { return !k.isPeerJoining(name) })
 		if ok && (!unheard || time.Now().After(patience)) {
 			if !k.Leading() {
 				return 0, ledger.Digest{}, errors.New("another replica leads now")
@@ -306,25 +312,21 @@ func (k *keeper) base(ctx context.Context, incarnation string) (ledger.Position,
 	}
 }
 
-// joiningSaid reports whether a replica says that it is joining, so that there
-// is nothing to wait for.
-func (k *keeper) joiningSaid(name string) bool {
+// isPeerJoining reports whether a replica is joining. The base does not wait for such a replica.
+func (k *keeper) isPeerJoining(name string) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.reports[name].Joining
 }
 
-// repair takes records from peers, after moving the ledger aside where it is not
-// theirs.
+// repair fetches records from peers. If this ledger has diverged from theirs, repair moves it aside first.
 func (r *Replica) repair(ctx context.Context, p plan) error {
-	urls := func() (out []string) {
-		for _, name := range p.peers {
-			if u := r.cfg.Peers[name]; u != "" {
-				out = append(out, u)
-			}
+	var urls []string
+	for _, name := range p.peers {
+		if u := r.cfg.Peers[name]; u != "" {
+			urls = append(urls, u)
 		}
-		return out
-	}()
+	}
 	if len(urls) == 0 {
 		return fmt.Errorf("replicas %q have the records that are missing here, but none of their addresses is configured", p.peers)
 	}
@@ -336,7 +338,8 @@ func (r *Replica) repair(ctx context.Context, p plan) error {
 	before := r.cfg.Store.Size()
 	r.log.WarnContext(ctx, "fetching records from another replica", slog.Uint64("size", uint64(before)), slog.Any("replicas", p.peers))
 	err := Refill(ctx, r.cfg.Client, urls, r.cfg.Store, r.cfg.Hub, p.upTo)
-	if errors.Is(err, ErrDiverged) && before > 0 && p.do != extend { // it had what this one has, and this one may be acknowledged
+	// With extend, the peer had all of this ledger a moment ago. These records may be acknowledged, so they stay.
+	if errors.Is(err, ErrDiverged) && before > 0 && p.do != extend {
 		r.log.ErrorContext(ctx, "this replica's ledger differs from that of the others", slog.Any("err", err))
 		if err := r.moveAside(ctx); err != nil {
 			return err
@@ -350,8 +353,7 @@ func (r *Replica) repair(ctx context.Context, p plan) error {
 	return err
 }
 
-// moveAside empties the ledger and keeps its records in a file. From here on
-// this replica is one that does not know what it once held.
+// moveAside moves the ledger's records to a separate file. The replica is joining from then on.
 func (r *Replica) moveAside(ctx context.Context) error {
 	if err := markJoining(r.cfg.Store.Path()); err != nil {
 		return err
@@ -369,9 +371,9 @@ func (r *Replica) moveAside(ctx context.Context) error {
 	return nil
 }
 
-// knowsGaps reports whether this replica can tell what was not recorded: it has all
-// that can be acknowledged. One that catches up misses what is recorded long
-// since. The caller holds mu.
+// knowsGaps reports whether this replica has all records that may be acknowledged, and therefore knows which
+// events are missing. A replica that is catching up would ask for events that were recorded long ago. The
+// caller holds mu.
 func (r *Replica) knowsGaps() bool {
 	if r.joining || !r.begun || r.loss != nil {
 		return false
@@ -380,7 +382,7 @@ func (r *Replica) knowsGaps() bool {
 	return ok && r.cfg.Store.Size() >= most.Size
 }
 
-// followerOptions are the configured ones with this replica's ears.
+// followerOptions returns the configured options, with callbacks that also update this replica.
 func (r *Replica) followerOptions(ctx context.Context) natsstream.FollowerOptions {
 	o := r.cfg.Follow
 	if o.Logger == nil {
@@ -391,9 +393,9 @@ func (r *Replica) followerOptions(ctx context.Context) natsstream.FollowerOption
 		r.progress.Committed(results)
 		r.progressMu.Unlock()
 		r.mu.Lock()
-		over := r.loss != nil && r.begun
+		recovered := r.loss != nil && r.begun
 		r.mu.Unlock()
-		if over {
+		if recovered {
 			r.change(func() { r.loss = nil })
 		}
 		r.wake()
@@ -404,7 +406,7 @@ func (r *Replica) followerOptions(ctx context.Context) natsstream.FollowerOption
 	o.OnGap = func(c ledger.ClusterName, epoch, n uint64) {
 		r.mu.Lock()
 		knowsGaps := r.knowsGaps()
-		r.asked = r.asked && knowsGaps // else it asks once it can tell
+		r.asked = r.asked && knowsGaps // otherwise step asks when the gaps are known
 		r.mu.Unlock()
 		if knowsGaps && r.Leading() && r.cfg.Follow.OnGap != nil {
 			r.cfg.Follow.OnGap(c, epoch, n)
@@ -413,7 +415,7 @@ func (r *Replica) followerOptions(ctx context.Context) natsstream.FollowerOption
 	o.OnStream = func(incarnation string, begun bool) {
 		r.change(func() {
 			r.stream, r.begun = incarnation, begun
-			if begun && r.loss != nil && (r.loss.Kind == natsstream.StreamMissing || r.loss.Kind == natsstream.NotBegun) {
+			if begun && awaitsBeginning(r.loss) {
 				r.loss = nil
 			}
 		})

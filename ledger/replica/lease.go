@@ -44,32 +44,31 @@ type Holder struct {
 	Instance string `json:"instance"` // unique for each start of a process
 }
 
-// leaseHistory is how many revisions the bucket keeps, so that one of a hub is
-// found behind others. NATS keeps no more.
+// leaseHistory is how many revisions the bucket keeps, the most that NATS allows. It lets a hub's revision be
+// found behind those that other clients wrote.
 const leaseHistory = 64
 
-// leaseTries is how often a lease is asked for at once while what no hub wrote
-// comes between.
+// leaseTries is how often a write of the lease is tried in a row while other clients overwrite it.
 const leaseTries = 8
 
-// leaseValue is what a replica writes. Nobody compares its clocks: a lease is
-// over for an observer that saw no new revision of a hub for Expire.
+// leaseValue is the value that a replica writes. It has no time, so clocks need not agree: an observer
+// considers the lease expired when it has seen no new signed revision for Expire.
 type leaseValue struct {
 	Holder
 	Released bool `json:"released,omitempty"`
 }
 
-// signedLease is what the bucket holds: the JSON of a leaseValue, and its
-// signature behind leaseContext.
+// signedLease is the content of the bucket: the JSON of a leaseValue, and the signature of leaseContext
+// followed by that JSON.
 type signedLease struct {
 	Lease     []byte `json:"lease"`
 	Signature []byte `json:"signature"`
 }
 
-// leaseContext keeps a signed lease apart from all else that the key signs.
+// leaseContext distinguishes a lease from the other messages that the key signs.
 const leaseContext = "chancery lease v1\x00"
 
-// seal returns what the bucket is to hold.
+// seal signs and encodes a value for the bucket.
 func (l *Lease) seal(v leaseValue) ([]byte, error) {
 	b, err := json.Marshal(v)
 	if err != nil {
@@ -78,10 +77,14 @@ func (l *Lease) seal(v leaseValue) ([]byte, error) {
 	return json.Marshal(signedLease{Lease: b, Signature: ed25519.Sign(l.o.Key, append([]byte(leaseContext), b...))})
 }
 
-// open reads what seal wrote; not ok is what no hub wrote.
+// open decodes the result of seal. ok is false if no hub signed it.
 func (l *Lease) open(b []byte) (v leaseValue, ok bool) {
 	var s signedLease
-	if json.Unmarshal(b, &s) != nil || !ed25519.Verify(l.o.Key.Public().(ed25519.PublicKey), append([]byte(leaseContext), s.Lease...), s.Signature) {
+	if json.Unmarshal(b, &s) != nil {
+		return v, false
+	}
+	message := append([]byte(leaseContext), s.Lease...)
+	if !ed25519.Verify(l.o.Key.Public().(ed25519.PublicKey), message, s.Signature) {
 		return v, false
 	}
 	return v, json.Unmarshal(s.Lease, &v) == nil
@@ -102,17 +105,17 @@ type Lease struct {
 	log *slog.Logger
 
 	// Owned by the goroutine of Run.
-	kv       jetstream.KeyValue // nil: to be looked up
-	revision uint64             // newest that was seen, 0: the key is not there
-	signed   uint64             // newest that was seen of a hub; not revision while another's is newer
-	value    leaseValue         // of signed
-	seenAt   time.Time          // when signed was first seen
-	warned   time.Time          // when it was last said that another wrote
-	leading  bool               // as it was said last
+	kv       jetstream.KeyValue // nil if it has to be looked up
+	revision uint64             // the newest revision seen, or 0 if the key does not exist
+	signed   uint64             // the newest revision seen that a hub has signed
+	value    leaseValue         // the value of that revision
+	seenAt   time.Time          // when that revision was first seen
+	warned   time.Time          // when an unsigned revision was last logged
+	leading  bool               // as of the last notification
 
 	mu      sync.Mutex
 	until   time.Time     // guarded by mu; until when this process holds the lease
-	holder  Holder        // guarded by mu; who holds it, as far as is known
+	holder  Holder        // guarded by mu; the holder, if known
 	changed chan struct{} // guarded by mu; closed when holder or leadership changes
 }
 
@@ -159,7 +162,7 @@ func (l *Lease) Changed() <-chan struct{} {
 // Run requests and renews the lease, and releases it when ctx ends. Errors are logged and retried.
 func (l *Lease) Run(ctx context.Context) error {
 	if len(l.o.Key) != ed25519.PrivateKeySize {
-		return errors.New("lease: no key to sign it with")
+		return errors.New("lease: no signing key")
 	}
 	js, err := jetstream.New(l.nc)
 	if err != nil {
@@ -178,9 +181,9 @@ func (l *Lease) Run(ctx context.Context) error {
 			l.log.InfoContext(ctx, "the leader lease is readable again")
 		}
 		failing = err != nil
-		l.say()
+		l.notify()
 		wait := l.o.Renew - time.Since(begun)
-		if l.leading { // no later than the lease ends
+		if l.leading { // wake up no later than the lease expires
 			l.mu.Lock()
 			wait = min(wait, time.Until(l.until))
 			l.mu.Unlock()
@@ -195,13 +198,14 @@ func (l *Lease) Run(ctx context.Context) error {
 	}
 }
 
-// say notifies waiters of a change.
-func (l *Lease) say() {
+// notify wakes the waiters of Changed if the holder or the leadership has changed.
+func (l *Lease) notify() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	leading := time.Now().Before(l.until)
 	holder := l.value.Holder
-	if l.value.Released || l.revision == 0 || !leading && time.Since(l.seenAt) > l.o.Expire {
+	expired := !leading && time.Since(l.seenAt) > l.o.Expire
+	if l.value.Released || l.revision == 0 || expired {
 		holder = Holder{}
 	}
 	if leading == l.leading && holder == l.holder {
@@ -215,7 +219,7 @@ func (l *Lease) say() {
 	l.changed = make(chan struct{})
 }
 
-// step looks at the lease and takes or renews it where that is due.
+// step reads the lease, and acquires or renews it if it can.
 func (l *Lease) step(ctx context.Context, js jetstream.JetStream) error {
 	ctx, cancel := context.WithTimeout(ctx, max(l.o.Renew, l.o.Expire/2))
 	defer cancel()
@@ -231,7 +235,7 @@ func (l *Lease) renew(ctx context.Context, js jetstream.JetStream) error {
 		return err
 	}
 	if l.revision == 0 || !l.mine() {
-		if err := l.look(ctx, false); err != nil {
+		if err := l.read(ctx, false); err != nil {
 			return err
 		}
 	}
@@ -242,8 +246,8 @@ func (l *Lease) renew(ctx context.Context, js jetstream.JetStream) error {
 	}
 	for range leaseTries {
 		now := time.Now()
-		if l.revision > 0 && !l.mine() && !l.value.Released && now.Sub(l.seenAt) < l.o.Expire && l.value.Replica != l.o.Holder.Replica {
-			return nil // it is another's
+		if l.heldByAnother(now) {
+			return nil
 		}
 		var revision uint64
 		if l.revision == 0 {
@@ -253,60 +257,68 @@ func (l *Lease) renew(ctx context.Context, js jetstream.JetStream) error {
 		}
 		switch {
 		case err == nil:
-			l.saw(revision, v)
+			l.setSigned(revision, v)
 			l.mu.Lock()
 			l.until = now.Add(l.o.Expire)
 			l.mu.Unlock()
 			return nil
 		case !isWrongRevision(err):
-			return fmt.Errorf("lease: %w", errors.Join(err, l.lookAnew(ctx))) // it may be ours all the same
+			return fmt.Errorf("lease: %w", errors.Join(err, l.reread(ctx))) // the write may have succeeded
 		}
-		if err := l.lookAnew(ctx); err != nil {
+		if err := l.reread(ctx); err != nil {
 			return err
 		}
 		if l.signed == l.revision {
-			return nil // another was faster
+			return nil // another replica was faster
 		}
 	}
 	return errors.New("lease: clients other than hubs overwrite it faster than it is renewed; check who has credentials for nats")
 }
 
-// isWrongRevision reports whether a key was not changed because it has another
-// revision than was thought.
+// heldByAnother reports whether another replica has a lease that has not expired. An earlier process of
+// this replica does not count.
+func (l *Lease) heldByAnother(now time.Time) bool {
+	if l.revision == 0 || l.value.Released || l.mine() {
+		return false
+	}
+	return l.value.Replica != l.o.Holder.Replica && now.Sub(l.seenAt) < l.o.Expire
+}
+
+// isWrongRevision reports whether a write failed because the key does not have the expected revision.
 func isWrongRevision(err error) bool {
 	return errors.Is(err, jetstream.ErrKeyExists) || errors.Is(err, jetstream.ErrKeyRevisionMismatch)
 }
 
-// mine reports whether the newest revision that was seen is this process's.
+// mine reports whether this process wrote the newest signed revision, and has not released the lease.
 func (l *Lease) mine() bool { return !l.value.Released && l.value.Instance == l.o.Holder.Instance }
 
-// look reads who holds the lease. A server may answer with what was there a
-// moment ago: an older revision counts only where anew is set, for a key that
-// cannot have the one that is known.
-func (l *Lease) look(ctx context.Context, anew bool) error {
+// read reads the lease. A server may return a stale value, so a revision older than the known one is ignored,
+// unless afterFailure is set: a failed write suggests that the known revision is wrong.
+func (l *Lease) read(ctx context.Context, afterFailure bool) error {
 	e, err := l.kv.Get(ctx, leaseKey)
 	switch {
 	case errors.Is(err, jetstream.ErrKeyNotFound):
-		if anew || l.revision == 0 {
+		if afterFailure || l.revision == 0 {
 			l.revision, l.signed, l.value = 0, 0, leaseValue{}
 		}
 		return nil
 	case err != nil:
 		return fmt.Errorf("lease: %w", err)
 	}
-	if e.Revision() == l.revision || e.Revision() < l.revision && !anew {
+	stale := e.Revision() < l.revision && !afterFailure
+	if e.Revision() == l.revision || stale {
 		return nil
 	}
 	if v, ok := l.open(e.Value()); ok {
-		l.saw(e.Revision(), v)
+		l.setSigned(e.Revision(), v)
 		return nil
 	}
-	return l.passOver(ctx, e.Revision())
+	return l.skipUnsigned(ctx, e.Revision())
 }
 
-// passOver notes a revision that no hub wrote. Of such only the number counts,
-// for the next change: who holds the lease says the newest that a hub wrote.
-func (l *Lease) passOver(ctx context.Context, revision uint64) error {
+// skipUnsigned handles a revision that no hub has signed. Only its number is used, for the next write. The
+// newest signed revision in the key's history names the holder.
+func (l *Lease) skipUnsigned(ctx context.Context, revision uint64) error {
 	now := time.Now()
 	if now.Sub(l.warned) >= time.Minute {
 		l.warned = now
@@ -317,7 +329,7 @@ func (l *Lease) passOver(ctx context.Context, revision uint64) error {
 		return fmt.Errorf("lease: %w", err)
 	}
 	if l.revision == 0 || revision < l.revision {
-		// Nothing is known, or the bucket is another: who holds it gets the time to say so.
+		// The lease is unknown, or the bucket was replaced. Give a possible holder time to renew it.
 		l.signed, l.value, l.seenAt = 0, leaseValue{}, now
 	}
 	for _, e := range slices.Backward(history) {
@@ -334,26 +346,27 @@ func (l *Lease) passOver(ctx context.Context, revision uint64) error {
 	return nil
 }
 
-// lookAnew looks after a change that did not come about.
-func (l *Lease) lookAnew(ctx context.Context) error {
-	err := l.look(ctx, true)
+// reread reads the lease after a failed write.
+func (l *Lease) reread(ctx context.Context) error {
+	err := l.read(ctx, true)
 	if l.signed != l.revision && l.mine() && !l.Leading() {
-		// Another may have taken it meanwhile, and the history not reach so far.
+		// Another replica may have acquired the lease in a revision that is no longer in the history.
 		l.value, l.seenAt = leaseValue{}, time.Now()
 	}
 	return err
 }
 
-func (l *Lease) saw(revision uint64, v leaseValue) {
+func (l *Lease) setSigned(revision uint64, v leaseValue) {
 	l.revision, l.signed, l.value, l.seenAt = revision, revision, v, time.Now()
 }
 
-// bucket looks the bucket up and makes it where it is missing.
+// bucket looks up the bucket, and creates it if it is missing.
 func (l *Lease) bucket(ctx context.Context, js jetstream.JetStream) (err error) {
 	if l.kv != nil {
 		return nil
 	}
-	if l.kv, err = js.KeyValue(ctx, LeaseBucket); errors.Is(err, jetstream.ErrBucketNotFound) {
+	l.kv, err = js.KeyValue(ctx, LeaseBucket)
+	if errors.Is(err, jetstream.ErrBucketNotFound) {
 		l.kv, err = js.CreateKeyValue(ctx, jetstream.KeyValueConfig{
 			Bucket: LeaseBucket, Description: "Chancery: which hub should decide", Replicas: l.o.Replicas,
 			MaxBytes: 1 << 20, MaxValueSize: 4 << 10, History: leaseHistory,
@@ -373,8 +386,8 @@ func (l *Lease) bucket(ctx context.Context, js jetstream.JetStream) (err error) 
 	return nil
 }
 
-// replicate gives a bucket the copies that it has to have: NATS may have become
-// a cluster since it was made. Copies are not given up, as those of the stream.
+// replicate raises the bucket's number of replicas to the configured one, because NATS may have become a
+// cluster since the bucket was created. As for the stream, the number is never lowered.
 func (l *Lease) replicate(ctx context.Context, js jetstream.JetStream) error {
 	status, err := l.kv.Status(ctx)
 	if err != nil {
@@ -389,13 +402,13 @@ func (l *Lease) replicate(ctx context.Context, js jetstream.JetStream) error {
 	return err
 }
 
-// release gives the lease back, so that another need not wait for its end.
+// release releases the lease, so that another replica need not wait until it expires.
 func (l *Lease) release(js jetstream.JetStream) error {
 	held := l.Leading()
 	l.mu.Lock()
 	l.until = time.Time{}
 	l.mu.Unlock()
-	l.say()
+	l.notify()
 	if !held || l.nc.IsClosed() {
 		return nil
 	}
@@ -409,8 +422,8 @@ func (l *Lease) release(js jetstream.JetStream) error {
 		_, err = l.kv.Update(ctx, leaseKey, b, l.revision)
 	}
 	for n := 0; n < leaseTries && isWrongRevision(err); n++ {
-		// The last renewal was broken off and came about all the same, or no hub wrote.
-		if err = l.look(ctx, true); err == nil && l.mine() {
+		// The last renewal was cancelled but succeeded, or another client has written to the key.
+		if err = l.read(ctx, true); err == nil && l.mine() {
 			_, err = l.kv.Update(ctx, leaseKey, b, l.revision)
 		}
 	}

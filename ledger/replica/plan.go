@@ -8,48 +8,47 @@ import (
 	"github.com/chancery-dev/chancery/ledger/natsstream"
 )
 
-// action is what a replica does so that stream and ledger fit together.
+// action is what a replica does to make its ledger match the stream.
 type action int
 
 const (
 	nothing action = iota
-	create         // make the stream
+	create         // create the stream
 	open           // begin its incarnation
 	renew          // give it a new incarnation, and begin that
-	refill         // take the records that are missing from a peer
-	extend         // the same, of one that has all of this ledger, or leave it
-	rebuild        // move the ledger aside, and take all records from a peer
-	stop           // only an operator can tell what is right
+	refill         // fetch the missing records from a peer
+	extend         // like refill, but keep the ledger if the peer's has diverged
+	rebuild        // move the ledger aside, and fetch all records from a peer
+	stop           // an operator has to decide which ledger is right
 )
 
 func (a action) String() string {
 	return [...]string{"nothing", "create", "open", "renew", "refill", "extend", "rebuild", "stop"}[a]
 }
 
-// takes reports whether records are taken from a peer, for which the follower is
-// stopped.
-func (a action) takes() bool { return a == refill || a == extend || a == rebuild }
+// fetches reports whether the action fetches records from a peer. The follower must be stopped for that.
+func (a action) fetches() bool { return a == refill || a == extend || a == rebuild }
 
-// plan is an action with what it needs.
+// plan is an action with its parameters.
 type plan struct {
 	do    action
-	peers []string        // to take records from, best first
-	upTo  ledger.Position // of those records, 0: all
-	size  ledger.Position // of the ledger that is to be moved aside
+	peers []string        // the peers to fetch from, best first
+	upTo  ledger.Position // the last record to fetch, or 0 for all
+	size  ledger.Position // for rebuild, the size of the ledger when the plan was made
 }
 
-// position is all that a plan rests on.
-type position struct {
+// planInputs is the state that a plan is made from.
+type planInputs struct {
 	members []string
 	self    string
-	reports Reports          // those that are not old, its own among them
-	loss    *natsstream.Loss // that stands, nil: none
+	reports Reports          // the recent reports, including this replica's
+	loss    *natsstream.Loss // the follower's unresolved problem, or nil
 	leading bool
 }
 
-// next says what to do. Only the leading replica touches the stream; every
-// replica looks after its own ledger.
-func (p position) next() plan {
+// next returns the plan. Only the leading replica changes the stream, and each replica repairs its own
+// ledger.
+func (p planInputs) next() plan {
 	own := p.reports[p.self]
 	if majority := outvoted(p.members, p.self, p.reports); len(majority) > 0 && !own.Primary.Complete {
 		return plan{do: rebuild, peers: majority, size: own.Size}
@@ -64,7 +63,7 @@ func (p position) next() plan {
 		return plan{}
 	}
 	begun := p.peers(func(r Report) bool { return p.loss.Incarnation != "" && r.Begun == p.loss.Incarnation && !r.Lost })
-	heard := len(p.reports) >= Majority(len(p.members))
+	majorityReports := len(p.reports) >= Majority(len(p.members))
 	switch p.loss.Kind {
 	case natsstream.StreamMissing:
 		if longest := p.rejoin(own); len(longest) > 0 {
@@ -88,7 +87,7 @@ func (p position) next() plan {
 		switch {
 		case len(further) > 0:
 			return p.from(further, own)
-		case heard:
+		case majorityReports:
 			return p.lead(renew)
 		}
 	case natsstream.Behind:
@@ -98,7 +97,7 @@ func (p position) next() plan {
 			return p.from(begun, own)
 		case len(long) > 0:
 			return plan{do: refill, peers: long, upTo: p.loss.Base}
-		case heard:
+		case majorityReports:
 			return p.lead(renew)
 		}
 	case natsstream.Diverged:
@@ -108,49 +107,52 @@ func (p position) next() plan {
 		case len(begun) > 0:
 			return plan{do: rebuild, peers: begun, size: own.Size}
 		}
-	case natsstream.TailSetAside: // the follower has done what there was to do
+	case natsstream.TailSetAside: // the follower has already handled it
 	}
 	return plan{}
 }
 
-// lead is for what only the leading replica may do.
-func (p position) lead(a action) plan {
+// lead returns a plan with the action if this replica leads, and otherwise an empty plan.
+func (p planInputs) lead(a action) plan {
 	if !p.leading {
 		return plan{}
 	}
 	return plan{do: a}
 }
 
-// from takes records from peers that are further. A ledger that is longer than
-// theirs holds records that the stream began without.
-func (p position) from(peers []string, own Report) plan {
+// from returns a plan to fetch records from peers that have read more of the stream. If this ledger is longer
+// than theirs, the stream began without some of its records, and it is rebuilt.
+func (p planInputs) from(peers []string, own Report) plan {
 	if own.Size > p.reports[peers[0]].Size {
 		return plan{do: rebuild, peers: peers, size: own.Size}
 	}
 	return plan{do: refill, peers: peers}
 }
 
-// rejoin returns the peers from which a replica that lost its ledger gets all
-// that it can have acknowledged, while the stream cannot give it: the stream may
-// be waiting for just that before it begins.
-func (p position) rejoin(own Report) []string {
+// rejoin returns the peers from which a replica that lost its ledger can fetch all records that it may have
+// acknowledged. It cannot wait for the stream, because the stream may not begin until this replica has caught
+// up.
+func (p planInputs) rejoin(own Report) []string {
 	goal, ok := joinGoal(p.members, p.self, p.reports)
-	if !own.Joining || !ok || own.Size >= goal || parted(p.others()) {
-		return nil // of two that have parted, this one may have had what the other has
+	if !own.Joining || !ok || own.Size >= goal {
+		return nil
+	}
+	if anyDiverged(p.others()) {
+		return nil // it is unknown which of the diverged ledgers this replica had
 	}
 	return p.peers(func(r Report) bool { return r.Size >= goal })
 }
 
-// others returns what the other members say.
-func (p position) others() (out []Report) {
+// others returns the reports of the other members.
+func (p planInputs) others() (out []Report) {
 	for _, name := range p.peers(func(Report) bool { return true }) {
 		out = append(out, p.reports[name])
 	}
 	return out
 }
 
-// peers returns the other members that fit, the longest ledger first.
-func (p position) peers(fits func(Report) bool) []string {
+// peers returns the other members for whose reports fits is true, those with the longest ledgers first.
+func (p planInputs) peers(fits func(Report) bool) []string {
 	var out []string
 	for _, name := range p.members {
 		if r, ok := p.reports[name]; ok && name != p.self && fits(r) {
@@ -161,24 +163,25 @@ func (p position) peers(fits func(Report) bool) []string {
 	return out
 }
 
-// lostByOther reports whether another replica misses what it has consumed of the
-// stream that this one reads. A stream that was set back and filled again looks
-// whole to who was not that far.
-func (p position) lostByOther(own Report) bool {
+// lostByOther reports whether another replica has found that messages it consumed are gone from the stream
+// that this one reads. If the stream was set back and refilled, a replica that had not read that far cannot
+// notice.
+func (p planInputs) lostByOther(own Report) bool {
 	return len(p.peers(func(r Report) bool { return r.Lost && r.Stream == own.Stream })) > 0
 }
 
-// readMore returns the peers that recorded more than this replica of no more
-// messages of the same incarnation, and have all that it has. What they read more
-// is gone: the stream was set back and filled again before anybody looked. This
-// replica cannot ask for it, for only a ledger that lacks nothing of what the
-// others have can tell what collectors have to publish again.
-func (p position) readMore(own Report) []string {
+// readMore returns the peers whose ledgers extend this one although they have consumed no more messages of
+// the same incarnation. This happens when the stream was set back and refilled unnoticed, so that their
+// additional records are gone from it. This replica must fetch them from the peers: it cannot ask the
+// collectors to publish them again, because only a replica with all records knows the gaps.
+func (p planInputs) readMore(own Report) []string {
 	if own.Begun == "" || own.Begun != own.Stream {
 		return nil
 	}
 	return p.peers(func(r Report) bool {
 		root, ok := r.At(own.Size)
-		return r.Begun == own.Begun && !r.Lost && r.Consumed <= own.Consumed && r.Size > own.Size && ok && root == own.Root
+		extends := r.Size > own.Size && ok && root == own.Root
+		sameStream := r.Begun == own.Begun && !r.Lost
+		return extends && sameStream && r.Consumed <= own.Consumed
 	})
 }

@@ -7,20 +7,20 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 )
 
-// maxSteps bounds the steps that a Progress keeps. Beyond it those of one
-// cluster become one, which is said later and still true.
+// maxSteps bounds the steps that a Progress keeps. Beyond it only the last step of each cluster is kept, so
+// progress is reported later, but never too early.
 const maxSteps = 4096
 
 // Progress tracks how many events of each cluster are in the acknowledged part of a ledger. Only
 // these may be reported to collectors, because they forget events that are recorded. A Progress is
 // not safe for concurrent use.
 type Progress struct {
-	reported map[ledger.ClusterName]ledger.Progress // within acked
-	steps    []step                                 // beyond acked, in order
+	reported map[ledger.ClusterName]ledger.Progress // as of acked
+	steps    []step                                 // after acked, sorted by position
 	acked    ledger.Position
 }
 
-// step says that with the record at position a cluster's events are recorded so far.
+// step is the progress of a cluster as of the record at a position.
 type step struct {
 	pos     ledger.Position
 	cluster ledger.ClusterName
@@ -50,7 +50,8 @@ func (p *Progress) Committed(results []ledger.Result) {
 		if r.Outcome != ledger.Append || r.Event.Type.IsDecision() {
 			continue
 		}
-		p.steps = append(p.steps, step{pos: r.Position, cluster: id.Cluster, at: ledger.Progress{Epoch: id.Epoch, Instance: id.Instance, NextN: id.N + 1}})
+		at := ledger.Progress{Epoch: id.Epoch, Instance: id.Instance, NextN: id.N + 1}
+		p.steps = append(p.steps, step{pos: r.Position, cluster: id.Cluster, at: at})
 	}
 	if len(p.steps) <= maxSteps {
 		return

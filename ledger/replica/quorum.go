@@ -21,8 +21,8 @@ func Majority(n int) int { return n/2 + 1 }
 func Quorum(members []string, reports Reports) (best Mark, ok bool) {
 	counts := map[Mark]int{}
 	for _, name := range members {
-		r, said := reports[name]
-		if !said {
+		r, reported := reports[name]
+		if !reported {
 			continue
 		}
 		seen := map[Mark]bool{}
@@ -50,7 +50,7 @@ func Acknowledged(members []string, self string, reports Reports) ledger.Positio
 	for name, r := range reports {
 		kept := Report{Replica: name}
 		for _, m := range r.all() {
-			if root, ok := own.At(m.Size); ok && root == m.Root {
+			if own.has(m) {
 				kept.Marks = append(kept.Marks, m)
 			}
 		}
@@ -78,7 +78,7 @@ func (d Divergence) String() string {
 }
 
 // Diverged returns, for each pair of replicas that report different roots, the smallest size at
-// which they do. The result is ordered by name.
+// which they do. The result is sorted by name.
 func Diverged(reports Reports) []Divergence {
 	var out []Divergence
 	names := slices.Sorted(maps.Keys(reports))
@@ -103,13 +103,13 @@ func outvoted(members []string, self string, reports Reports) (majority []string
 	own := reports[self]
 	voters := map[Mark][]string{}
 	for _, name := range members {
-		r, said := reports[name]
-		if !said || name == self {
+		r, reported := reports[name]
+		if !reported || name == self {
 			continue
 		}
 		seen := map[Mark]bool{}
 		for _, m := range r.all() {
-			if root, ok := own.At(m.Size); ok && root != m.Root && !seen[m] {
+			if own.contradicts(m) && !seen[m] {
 				seen[m] = true
 				voters[m] = append(voters[m], name)
 			}
@@ -139,41 +139,41 @@ func outvoted(members []string, self string, reports Reports) (majority []string
 func Base(members []string, reports Reports, incarnation string) (base Mark, missing []string, ok bool) {
 	var known []Report
 	for _, name := range members {
-		r, said := reports[name]
-		if !said || r.Joining || r.Stream != incarnation {
+		r, reported := reports[name]
+		if !reported || r.Joining || r.Stream != incarnation {
 			missing = append(missing, name)
 			continue
 		}
 		known = append(known, r)
 	}
 	need := Majority(len(members)) - len(missing)
-	apart := parted(known)
-	if need < 1 || apart && len(missing) > 0 {
+	diverged := anyDiverged(known)
+	if need < 1 || diverged && len(missing) > 0 {
 		return Mark{}, missing, false
 	}
 	slices.SortFunc(known, func(a, b Report) int { return cmp.Compare(b.Size, a.Size) })
 	size := known[need-1].Size
-	going := map[ledger.Digest]int{}
+	votes := map[ledger.Digest]int{}
 	for _, r := range known {
 		if root, has := r.At(size); has {
-			going[root] = 0
+			votes[root] = 0
 		}
 	}
-	for root := range going {
+	for root := range votes {
 		for _, r := range known {
-			if slices.ContainsFunc(known, func(o Report) bool { return r.goesWith(o, Mark{Size: size, Root: root}) }) {
-				going[root]++
+			if slices.ContainsFunc(known, func(o Report) bool { return r.supports(o, Mark{Size: size, Root: root}) }) {
+				votes[root]++
 			}
 		}
 	}
-	most := slices.MaxFunc(slices.Collect(maps.Keys(going)), func(a, b ledger.Digest) int {
-		return cmp.Or(cmp.Compare(going[a], going[b]), bytes.Compare(a[:], b[:]))
+	most := slices.MaxFunc(slices.Collect(maps.Keys(votes)), func(a, b ledger.Digest) int {
+		return cmp.Or(cmp.Compare(votes[a], votes[b]), bytes.Compare(a[:], b[:]))
 	})
-	return Mark{Size: size, Root: most}, missing, !apart || going[most] >= Majority(len(members))
+	return Mark{Size: size, Root: most}, missing, !diverged || votes[most] >= Majority(len(members))
 }
 
-// settled reports whether each says what root it has where another ends: only then
-// is it seen that two have parted.
+// settled reports whether each report has its root at every smaller size at which another ledger ends. Only
+// then is every divergence visible.
 func (r Reports) settled() bool {
 	for _, a := range r {
 		for _, b := range r {
@@ -185,11 +185,11 @@ func (r Reports) settled() bool {
 	return true
 }
 
-// parted reports whether two of the replicas have other records.
-func parted(known []Report) bool {
+// anyDiverged reports whether two of the replicas have different roots at the same size.
+func anyDiverged(known []Report) bool {
 	for i, a := range known {
 		for _, b := range known[i+1:] {
-			if slices.ContainsFunc(a.all(), func(m Mark) bool { root, ok := b.At(m.Size); return ok && root != m.Root }) {
+			if slices.ContainsFunc(a.all(), b.contradicts) {
 				return true
 			}
 		}
@@ -197,26 +197,33 @@ func parted(known []Report) bool {
 	return false
 }
 
-// goesWith reports whether a ledger has the mark, or is the beginning of another
-// that has it.
-func (r Report) goesWith(other Report, m Mark) bool {
-	if r.Size >= m.Size {
-		root, ok := r.At(m.Size)
-		return ok && root == m.Root
-	}
-	root, ok := other.At(m.Size)
-	beginning, also := other.At(r.Size)
-	return ok && root == m.Root && also && beginning == r.Root
+// contradicts reports whether the report has another root at the mark's size.
+func (r Report) contradicts(m Mark) bool {
+	root, ok := r.At(m.Size)
+	return ok && root != m.Root
 }
 
-// joinGoal returns the size that a replica which lost its ledger, or never had
-// one, must reach before it can be said to hold all that it ever acknowledged:
-// the largest among so many others that every majority it was in has one of
-// them. Not ok while too few of them are known.
+// has reports whether the report has the mark's root at the mark's size.
+func (r Report) has(m Mark) bool {
+	root, ok := r.At(m.Size)
+	return ok && root == m.Root
+}
+
+// supports reports whether a ledger has the mark, or is a prefix of the other ledger, which has it.
+func (r Report) supports(other Report, m Mark) bool {
+	if r.Size >= m.Size {
+		return r.has(m)
+	}
+	return other.has(m) && other.has(r.Mark)
+}
+
+// joinGoal returns the size at which a replica with a new ledger is sure to have all records that it ever
+// acknowledged. That is the largest size among enough other members that every majority includes one of them.
+// ok is false while too few of them have reported.
 func joinGoal(members []string, self string, reports Reports) (goal ledger.Position, ok bool) {
 	heard := 0
 	for _, name := range members {
-		if r, said := reports[name]; said && name != self {
+		if r, reported := reports[name]; reported && name != self {
 			heard++
 			goal = max(goal, r.Size)
 		}

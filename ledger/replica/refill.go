@@ -21,8 +21,7 @@ import (
 // RecordsPath is the path of Handler in a hub's API. Only other replicas of the hub may use it.
 const RecordsPath = "/v1/ledger/records"
 
-// headerCheckpoint carries the signed checkpoint at the end of what is sent, in
-// standard base64.
+// headerCheckpoint carries the signed checkpoint of the last record that is sent, in standard base64.
 const headerCheckpoint = "Chancery-Checkpoint"
 
 // maxCheckpointBytes bounds a signed checkpoint.
@@ -60,7 +59,7 @@ func Handler(source Source, key ed25519.PrivateKey, log *slog.Logger) http.Handl
 			http.Error(w, "too many replicas are fetching records; try again", http.StatusServiceUnavailable)
 			return
 		}
-		from, to, root, err := readAsked(r.URL.Query())
+		from, to, root, err := parseQuery(r.URL.Query())
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusBadRequest)
 			return
@@ -71,7 +70,7 @@ func Handler(source Source, key ed25519.PrivateKey, log *slog.Logger) http.Handl
 			http.Error(w, err.Error(), http.StatusConflict)
 			return
 		case err != nil:
-			log.ErrorContext(r.Context(), "a replica asks for records", slog.Any("err", err))
+			log.ErrorContext(r.Context(), "cannot read the ledger for a replica that requests records", slog.Any("err", err))
 			http.Error(w, "the ledger cannot be read", http.StatusInternalServerError)
 			return
 		case have != root:
@@ -85,11 +84,10 @@ func Handler(source Source, key ed25519.PrivateKey, log *slog.Logger) http.Handl
 	})
 }
 
-// headerDiverged is set on an answer that the ledgers part before what was asked
-// for.
+// headerDiverged is set on a response if the two ledgers diverge before the requested records.
 const headerDiverged = "Chancery-Diverged"
 
-func readAsked(q url.Values) (from, to ledger.Position, root ledger.Digest, err error) {
+func parseQuery(q url.Values) (from, to ledger.Position, root ledger.Digest, err error) {
 	number := func(name string) ledger.Position {
 		s := q.Get(name)
 		if s == "" {
@@ -131,8 +129,8 @@ func send(w http.ResponseWriter, r *http.Request, source Source, key ed25519.Pri
 	return source.WriteTransfer(r.Context(), deadlined{w, http.NewResponseController(w)}, t)
 }
 
-// transferStall bounds how long a write to a replica may take, so that one that
-// hangs keeps no place.
+// transferStall is how long a transfer may make no progress. It keeps a replica that hangs from occupying one
+// of the maxTransfers slots.
 const transferStall = 30 * time.Second
 
 type deadlined struct {
@@ -141,7 +139,7 @@ type deadlined struct {
 }
 
 func (d deadlined) Write(b []byte) (int, error) {
-	_ = d.rc.SetWriteDeadline(time.Now().Add(transferStall)) // not every writer can; then the client's end ends it
+	_ = d.rc.SetWriteDeadline(time.Now().Add(transferStall)) // without support for deadlines, the client's timeout applies
 	return d.w.Write(b)
 }
 
@@ -205,7 +203,7 @@ func refillFrom(ctx context.Context, client *http.Client, peer string, sink Sink
 	if err != nil {
 		return err
 	}
-	defer func() { _ = resp.Body.Close() }() // what was read counts
+	defer func() { _ = resp.Body.Close() }() // only errors of reading matter
 	if resp.StatusCode != http.StatusOK {
 		why, _ := io.ReadAll(io.LimitReader(resp.Body, 1<<10))
 		if resp.Header.Get(headerDiverged) != "" {
@@ -221,7 +219,7 @@ func refillFrom(ctx context.Context, client *http.Client, peer string, sink Sink
 	if err != nil {
 		return err
 	}
-	// A peer that sends nothing for a while is given up.
+	// Give up on a peer that stops sending.
 	body := stalling{r: resp.Body, timer: time.AfterFunc(transferStall, cancel)}
 	defer body.timer.Stop()
 	return sink.Import(ctx, body, cp)

@@ -19,7 +19,7 @@ import (
 	"github.com/chancery-dev/chancery/ledger/natsstream"
 )
 
-// reportSubject is what a replica's name is appended to. Only hubs may publish
+// reportSubject is the prefix of the subjects for reports. The replica's name follows. Only hubs may publish
 // there.
 const reportSubject = "chancery.replica."
 
@@ -27,7 +27,7 @@ const reportSubject = "chancery.replica."
 type Store interface {
 	natsstream.Store
 	Sink
-	// Path returns the path of the ledger. The mark of MarkNew is beside it.
+	// Path returns the path of the ledger. The marker file of MarkNew is beside it.
 	Path() string
 }
 
@@ -105,21 +105,21 @@ type Replica struct {
 
 	primaryMu sync.Mutex // held while primary is replaced; taken before mu
 
-	mu       sync.Mutex
-	changed  chan struct{}    // guarded by mu; closed when one of the following changes
-	stream   string           // guarded by mu; incarnation that is read
-	begun    bool             // guarded by mu; whether it has begun in the ledger
-	loss     *natsstream.Loss // guarded by mu; that stands
-	joining  bool             // guarded by mu
-	acked    ledger.Position  // guarded by mu
-	asked    bool             // guarded by mu; the collectors, since this replica leads
-	reports  Reports          // guarded by mu; those that are not old
-	diverged []Divergence     // guarded by mu
-	strange  string           // guarded by mu; why it must not lead, of replicas that it was not told of
-	listened bool             // guarded by mu; for such
-	primary  Primary          // guarded by mu
-	growing  bool             // guarded by mu; it is the primary only until the others have its ledger
-	caughtUp bool             // guarded by mu; at some time since the start
+	mu          sync.Mutex
+	changed     chan struct{}    // guarded by mu; closed when one of the following changes
+	stream      string           // guarded by mu; the incarnation that is being read
+	begun       bool             // guarded by mu; whether it has begun in the ledger
+	loss        *natsstream.Loss // guarded by mu; the follower's unresolved problem, or nil
+	joining     bool             // guarded by mu
+	acked       ledger.Position  // guarded by mu
+	asked       bool             // guarded by mu; the collectors were asked to resend since this replica began to lead
+	reports     Reports          // guarded by mu; the recent ones
+	diverged    []Divergence     // guarded by mu
+	leadBlocked string           // guarded by mu; why a stranger keeps this replica from leading, or ""
+	listened    bool             // guarded by mu; it has listened long enough for strangers
+	primary     Primary          // guarded by mu
+	growing     bool             // guarded by mu; it is the primary only until the others have its ledger
+	caughtUp    bool             // guarded by mu; it has caught up once since the start
 }
 
 // New returns a replica. Run starts it.
@@ -247,7 +247,7 @@ type Status struct {
 	Leading      bool
 	// Primary is the name of the primary, or "" if there is none.
 	Primary string
-	// Replicas has all members, ordered by name.
+	// Replicas has all members, sorted by name.
 	Replicas []Member
 	Diverged []Divergence
 	// Waiting is the reason why the ledger does not grow, or "" if it does.
@@ -275,13 +275,13 @@ func (r *Replica) Status() Status {
 	if r.loss != nil {
 		s.Waiting = r.loss.Kind.String() + ": " + r.loss.Reason
 	}
-	if r.strange != "" {
-		s.Waiting = r.strange
+	if r.leadBlocked != "" {
+		s.Waiting = r.leadBlocked
 	}
 	return s
 }
 
-// change changes what mu guards, and tells who waits.
+// change calls f with mu held, and wakes the waiters of Changed.
 func (r *Replica) change(f func()) {
 	r.mu.Lock()
 	f()
@@ -290,7 +290,7 @@ func (r *Replica) change(f func()) {
 	r.mu.Unlock()
 }
 
-// wake has the exchange look anew.
+// wake makes the exchange refresh this replica's report.
 func (r *Replica) wake() {
 	select {
 	case r.kick <- struct{}{}:
@@ -298,25 +298,25 @@ func (r *Replica) wake() {
 	}
 }
 
-// heard is a report and when it came.
+// heard is a report with the time of its arrival.
 type heard struct {
 	Report
 	at time.Time
 }
 
-// exchange is the state of the goroutine that tells and hears.
+// exchange is the state of the goroutine that sends and receives reports.
 type exchange struct {
 	*Replica
-	heard      map[string]heard
-	sent       Report // newest that was published
-	unsaid     bool   // another's report is not answered by sent
-	goal       ledger.Position
-	goalSet    bool
-	strangers  strangers
-	complained string // of which pairs
+	heard       map[string]heard // by replica
+	sent        Report           // the last report that was published
+	replyDue    bool             // another replica needs a newer report than sent
+	goal        ledger.Position  // the size at which this replica has joined, if goalSet
+	goalSet     bool
+	strangers   strangers
+	loggedPairs string // the diverged replicas that were last logged
 }
 
-// exchange tells the other replicas how far this one is, and hears them.
+// exchange publishes this replica's reports and receives those of the others, until ctx ends.
 func (r *Replica) exchange(ctx context.Context) error {
 	x := &exchange{Replica: r, heard: map[string]heard{}, strangers: strangers{heard: map[string]stranger{}}}
 	sub, err := r.cfg.Conn.Subscribe(reportSubject+"*", func(m *nats.Msg) {
@@ -327,7 +327,7 @@ func (r *Replica) exchange(ctx context.Context) error {
 		}
 		select {
 		case r.incoming <- rep:
-		default: // it is repeated
+		default: // reports are repeated
 		}
 	})
 	if err != nil {
@@ -344,7 +344,7 @@ func (r *Replica) exchange(ctx context.Context) error {
 			lease = x.cfg.Lease.Changed()
 		}
 		now := time.Now()
-		if err := x.alone(now); err != nil {
+		if err := x.checkStrangers(now); err != nil {
 			return err
 		}
 		x.refresh(now, due)
@@ -372,11 +372,11 @@ func (r *Replica) exchange(ctx context.Context) error {
 	}
 }
 
-// take notes a report.
+// take records a received report.
 func (x *exchange) take(rep Report) {
 	switch {
 	case !x.isMember(rep):
-		x.note(rep)
+		x.noteStranger(rep)
 		return
 	case rep.Replica == x.cfg.Name:
 		return
@@ -384,12 +384,12 @@ func (x *exchange) take(rep Report) {
 	before, known := x.heard[rep.Replica]
 	x.heard[rep.Replica] = heard{Report: rep, at: time.Now()}
 	if !known || before.Instance != rep.Instance || !x.sent.answers(rep) {
-		x.unsaid = true
+		x.replyDue = true
 	}
 }
 
-// refresh looks where the replicas are, publishes this one's report when there
-// is something to say, and works out what is acknowledged.
+// refresh updates this replica's report, publishes it if it is due or has changed, and computes the
+// acknowledged size.
 func (x *exchange) refresh(now time.Time, due bool) {
 	if err := x.updatePrimary(x.nextPrimary); err != nil {
 		x.log.Error("cannot change the primary replica; retrying", slog.Any("err", err))
@@ -410,16 +410,17 @@ func (x *exchange) refresh(now time.Time, due bool) {
 		own.Joining = false
 		fresh[own.Replica], all[own.Replica] = own, own
 	}
-	if x.announces(now) && (!sameState(own, x.sent) || due || x.unsaid) {
+	needed := due || x.replyDue || !sameState(own, x.sent)
+	if needed && x.announces(now) {
 		x.publish(own)
 	}
-	// What a replica that is silent now said that it holds it still holds.
+	// Old reports count too: a replica that has gone silent still has the records that it reported.
 	acked := Acknowledged(x.cfg.Members, own.Replica, all)
 	if p := own.Primary.Name; p != "" && p != own.Replica {
 		acked = min(acked, Acknowledged([]string{own.Replica, p}, own.Replica, all))
 	}
 	diverged := Diverged(fresh)
-	x.complain(diverged)
+	x.logDiverged(diverged)
 
 	x.mu.Lock()
 	if own.Size < x.acked {
@@ -440,13 +441,15 @@ func (x *exchange) refresh(now time.Time, due bool) {
 
 func sameReport(a, b Report) bool { return sameState(a, b) && slices.Equal(a.Marks, b.Marks) }
 
-// sameState compares what two reports say about the replica itself.
+// sameState reports whether two reports are equal, apart from their Marks.
 func sameState(a, b Report) bool {
-	return a.Instance == b.Instance && a.Mark == b.Mark && a.Stream == b.Stream && a.Begun == b.Begun && a.Consumed == b.Consumed &&
-		a.Lost == b.Lost && a.Joining == b.Joining && a.Primary == b.Primary
+	sameLedger := a.Mark == b.Mark && a.Begun == b.Begun && a.Joining == b.Joining
+	sameStream := a.Stream == b.Stream && a.Consumed == b.Consumed && a.Lost == b.Lost
+	sameRole := a.Instance == b.Instance && a.Primary == b.Primary
+	return sameLedger && sameStream && sameRole
 }
 
-// report says where this replica is.
+// report returns this replica's current report.
 func (x *exchange) report() (Report, error) {
 	x.mu.Lock()
 	r := Report{
@@ -454,23 +457,25 @@ func (x *exchange) report() (Report, error) {
 		Lost: x.loss != nil && x.loss.Kind == natsstream.StreamRegressed,
 	}
 	x.mu.Unlock()
-	// The size must be that after the last message consumed (readMore); a commit
-	// between takes far longer than to read it again.
+	// readMore needs the size that belongs to the cursor, so read both until the cursor is stable. A few
+	// tries suffice, because a commit takes far longer than these reads.
 	at := x.cfg.Store.Cursor()
 	for range 3 {
 		r.Begun, r.Size = x.cfg.Store.Admission().Incarnation(), x.cfg.Store.Size()
 		before := at
-		if at = x.cfg.Store.Cursor(); at == before {
+		at = x.cfg.Store.Cursor()
+		if at == before {
 			break
 		}
 	}
 	if at.Incarnation == r.Begun {
 		r.Consumed = at.StreamSeq
 	}
-	var err error
-	if r.Root, err = x.cfg.Store.Root(r.Size); err != nil {
+	root, err := x.cfg.Store.Root(r.Size)
+	if err != nil {
 		return r, err
 	}
+	r.Root = root
 	for _, h := range x.heard {
 		if _, ok := r.At(h.Size); ok || h.Size > r.Size {
 			continue
@@ -493,10 +498,10 @@ func (x *exchange) publish(own Report) {
 		x.log.Debug("cannot send the report to the other replicas; it will be repeated", slog.Any("err", err))
 		return
 	}
-	x.sent, x.unsaid = own, false
+	x.sent, x.replyDue = own, false
 }
 
-// join reports whether a replica that was joining has reached the others.
+// join ends the joining state if this replica has caught up with the others, and reports whether it did.
 func (x *exchange) join(fresh Reports, own Report) bool {
 	if !own.Joining {
 		return false
@@ -510,7 +515,7 @@ func (x *exchange) join(fresh Reports, own Report) bool {
 		return false
 	}
 	if err := markJoined(x.cfg.Store.Path()); err != nil {
-		x.log.Error("cannot remove the mark of a joining replica", slog.Any("err", err))
+		x.log.Error("cannot remove the marker file of a joining replica", slog.Any("err", err))
 		return false
 	}
 	x.goalSet = false
@@ -521,16 +526,16 @@ func (x *exchange) join(fresh Reports, own Report) bool {
 	return true
 }
 
-// complain says loudly which ledgers part, once.
-func (x *exchange) complain(diverged []Divergence) {
+// logDiverged logs the replicas whose ledgers have diverged, whenever that set changes.
+func (x *exchange) logDiverged(diverged []Divergence) {
 	var pairs string
 	for _, d := range diverged {
 		pairs += d.A + " " + d.B + "\n"
 	}
-	if pairs == x.complained {
+	if pairs == x.loggedPairs {
 		return
 	}
-	x.complained = pairs
+	x.loggedPairs = pairs
 	for _, d := range diverged {
 		x.log.Error("two replicas have different ledgers", slog.Uint64("size", uint64(d.Size)),
 			slog.String("replica", d.A), slog.String("root", d.RootA.Short()), slog.String("other", d.B), slog.String("other_root", d.RootB.Short()))

@@ -89,8 +89,8 @@ func (r Report) At(size ledger.Position) (ledger.Digest, bool) {
 	return ledger.Digest{}, false
 }
 
-// answers reports whether the report says what root its ledger has where
-// another's ends, or that it does not reach there.
+// answers reports whether the report has its root at the size of the other ledger, or its own ledger is
+// shorter.
 func (r Report) answers(other Report) bool {
 	_, ok := r.At(other.Size)
 	return ok || r.Size < other.Size

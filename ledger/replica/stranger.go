@@ -16,28 +16,28 @@ const (
 	listenFor = 2.5
 )
 
-// strangerLimit is for how long, in Config.Every, strangers are heard until a
-// replica that cannot be right ends.
+// strangerLimit is how long, in units of Config.Every, a replica may hear strangers before it stops because
+// it is misconfigured.
 const strangerLimit = 10
 
-// maxStrangers bounds those that are remembered.
+// maxStrangers bounds the number of strangers that are remembered.
 const maxStrangers = 100
 
-// stranger is a process that reports and should not be there.
+// stranger is a process that sends reports but is not a member, or that uses this replica's name.
 type stranger struct {
 	Report
-	at time.Time // of the newest report
+	at time.Time // when its newest report arrived
 }
 
-// strangers are those that were heard lately, with what follows from it.
+// strangers tracks the strangers that have reported recently.
 type strangers struct {
 	heard  map[string]stranger // by instance
-	since  time.Time           // from when on there was always one
-	said   time.Time           // when it was logged
-	silent time.Time           // from when on nobody was heard, while connected
+	since  time.Time           // since when there has been a stranger without interruption
+	logged time.Time           // when a stranger was last logged
+	silent time.Time           // since when NATS has been connected and no stranger has reported
 }
 
-// whyUnexpected says why a stranger should not be there, and what to do.
+// whyUnexpected explains why a stranger should not be running, and what to do.
 func (x *exchange) whyUnexpected(s stranger) string {
 	switch members := x.cfg.Members; {
 	case s.Replica == x.cfg.Name:
@@ -49,8 +49,8 @@ func (x *exchange) whyUnexpected(s stranger) string {
 	}
 }
 
-// note remembers a report of a stranger.
-func (x *exchange) note(rep Report) {
+// noteStranger remembers the report of a stranger.
+func (x *exchange) noteStranger(rep Report) {
 	if len(x.cfg.Members) == 1 && rep.Replica != x.cfg.Name && rep.Primary.Name == x.cfg.Name {
 		delete(x.strangers.heard, rep.Instance) // it is about to be added or removed, and does not lead
 		return
@@ -60,9 +60,9 @@ func (x *exchange) note(rep Report) {
 	}
 }
 
-// alone looks whether this replica may lead, as far as strangers go. The error
-// says that it must not go on.
-func (x *exchange) alone(now time.Time) error {
+// checkStrangers keeps this replica from leading while there are strangers. It returns an error if the
+// replica must stop.
+func (x *exchange) checkStrangers(now time.Time) error {
 	s := &x.strangers
 	lately := max(5*x.cfg.Every, time.Second)
 	var found *stranger
@@ -75,10 +75,10 @@ func (x *exchange) alone(now time.Time) error {
 	}
 	if found == nil {
 		s.since = time.Time{}
-		x.quiet(now)
-		if x.stray() != "" {
+		x.countSilence(now)
+		if x.strangerProblem() != "" {
 			x.log.Info("no unknown replica is reporting any more")
-			x.change(func() { x.strange = "" })
+			x.change(func() { x.leadBlocked = "" })
 		}
 		return nil
 	}
@@ -87,22 +87,23 @@ func (x *exchange) alone(now time.Time) error {
 	}
 	s.silent = time.Time{}
 	why := x.whyUnexpected(*found)
-	if x.stray() != why {
-		x.change(func() { x.strange = why })
+	if x.strangerProblem() != why {
+		x.change(func() { x.leadBlocked = why })
 	}
-	if now.Sub(s.since) >= strangerLimit*x.cfg.Every && (found.Replica == x.cfg.Name || len(x.cfg.Members) == 1) {
+	misconfigured := found.Replica == x.cfg.Name || len(x.cfg.Members) == 1
+	if misconfigured && now.Sub(s.since) >= strangerLimit*x.cfg.Every {
 		return fmt.Errorf("replica %s is stopping: %s", x.cfg.Name, why)
 	}
-	if now.Sub(s.said) >= strangerLimit*x.cfg.Every {
-		s.said = now
+	if now.Sub(s.logged) >= strangerLimit*x.cfg.Every {
+		s.logged = now
 		x.log.Error("this replica does not lead while an unknown replica is reporting",
 			slog.String("replica", found.Replica), slog.String("instance", found.Instance), slog.String("reason", why))
 	}
 	return nil
 }
 
-// before orders strangers, so that always the same is named: those of another
-// name first, for who has this one's may be among the others.
+// before sorts strangers, so that messages always name the same one. Those with another name than this
+// replica come first, because a process with this replica's name may be one of their members.
 func (x *exchange) before(a, b stranger) bool {
 	if twin := a.Replica == x.cfg.Name; twin != (b.Replica == x.cfg.Name) {
 		return !twin
@@ -110,8 +111,8 @@ func (x *exchange) before(a, b stranger) bool {
 	return cmp.Or(cmp.Compare(a.Replica, b.Replica), cmp.Compare(a.Instance, b.Instance)) < 0
 }
 
-// quiet counts the time that nobody was heard, until this replica may lead.
-func (x *exchange) quiet(now time.Time) {
+// countSilence measures how long no stranger has reported. After listenFor, this replica may lead.
+func (x *exchange) countSilence(now time.Time) {
 	s := &x.strangers
 	switch {
 	case x.hasListened():
@@ -143,10 +144,10 @@ func periods(n float64, every time.Duration) time.Duration {
 	return time.Duration(n * float64(every))
 }
 
-func (r *Replica) stray() string {
+func (r *Replica) strangerProblem() string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.strange
+	return r.leadBlocked
 }
 
 func (r *Replica) hasListened() bool {
@@ -162,7 +163,7 @@ func (r *Replica) Leading() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch n := len(r.cfg.Members); {
-	case r.strange != "" || !r.listened:
+	case r.leadBlocked != "" || !r.listened:
 		return false
 	case r.primary.Name != "":
 		return r.primary.Name == r.cfg.Name && n-len(r.without(r.agrees)) >= Majority(n)
@@ -187,7 +188,7 @@ func (r *Replica) Leader() Holder {
 	return Holder{}
 }
 
-// isMember reports whether a report is one of the members'.
+// isMember reports whether a report comes from a member, and not from a stranger.
 func (x *exchange) isMember(rep Report) bool {
 	return slices.Contains(x.cfg.Members, rep.Replica) && (rep.Replica != x.cfg.Name || rep.Instance == x.cfg.Instance)
 }
