@@ -2,6 +2,7 @@ package xds
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -98,6 +99,7 @@ var ErrUnreachable = errors.New("cannot be probed from here")
 // of each route table answers with the table's hash.
 //
 // A chain that fails for reasons of its own does not fail the proof. It becomes one of Edge.Unproved.
+// If a namespace has more changed chains than can be asked in time, the rest are left to the watch.
 //
 // It returns the tables that cannot be checked from outside: those that have no sentinel, and those
 // that are reachable only with a client certificate, over QUIC, or from certain clients. For these
@@ -181,27 +183,31 @@ func (r *proving) round(ctx context.Context, open []question) (wrong []question)
 	refusals := r.prober.refusals(r.node)
 	brief, cancel := context.WithTimeout(ctx, grace)
 	defer cancel()
-	var wg sync.WaitGroup
-	for tcp, ctx := range map[bool]context.Context{false: ctx, true: brief} {
-		wg.Go(func() {
-			var group errgroup.Group
-			group.SetLimit(probesAtOnce)
-			for i := range open {
-				if q := &open[i]; q.tcp() == tcp {
-					group.Go(func() error {
-						q.try(ctx, r.host, certificatesOf(r.g, q.Front, refusals))
-						return nil
-					})
-				}
+	ask := func(ctx context.Context, wanted func(*question) bool) {
+		var group errgroup.Group
+		group.SetLimit(probesAtOnce)
+		for i := range open {
+			if q := &open[i]; wanted(q) {
+				group.Go(func() error {
+					q.try(ctx, r.host, certificatesOf(r.g, q.Front, refusals))
+					return nil
+				})
 			}
-			_ = group.Wait() // the errors are in the questions
-		})
+		}
+		_ = group.Wait() // the errors are in the questions
 	}
+	turns := newTurns(r.g, cmp.Or(r.doubted, time.Now()))
+	var wg sync.WaitGroup
+	wg.Go(func() { ask(brief, (*question).tcp) })
+	ask(ctx, func(q *question) bool { return !q.tcp() && turns.take(q) })
 	wg.Wait()
 	for _, q := range open {
-		if q.err == nil {
+		switch {
+		case turns.missed[q.chain()]:
+			r.failed[q.chain()] = failure{question: q, version: failureVersion(r.g, q.Front)}
+		case q.err == nil:
 			r.answered = append(r.answered, q.parts...)
-		} else {
+		default:
 			wrong = append(wrong, q)
 		}
 	}

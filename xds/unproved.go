@@ -24,11 +24,44 @@ const (
 	// waits for a proof before it sends the next target.
 	grace    = 250 * time.Millisecond
 	minTries = 3
-	// rechecksAtOnce is how many failed chains of a node are asked again in each watchPeriod.
+	// A handshake with a large key takes Envoy a tenth of a second, and a namespace may have a thousand
+	// chains. After proofPatience, a round asks only chainsPerNamespace of each.
+	proofPatience      = time.Second
+	chainsPerNamespace = 8
+	// In each watchPeriod, rechecksAtOnce failed TCP chains of a node are asked again. They may be silent,
+	// so they are asked together. The others take Envoy's time, and are asked one by one for recheckTime.
 	rechecksAtOnce = 32
+	recheckTime    = 200 * time.Millisecond
 )
 
-// failure is the question that a chain has failed.
+// turns decides which chains a round asks. It is not safe for concurrent use.
+type turns struct {
+	owners owners
+	until  time.Time      // all chains are asked until then
+	asked  map[string]int // by namespace
+	missed map[part]bool  // the chains that are left to the watch
+}
+
+// newTurns returns the turns of a round in a proof that has been under way since began.
+func newTurns(g *cache.Generation, began time.Time) *turns {
+	return &turns{owners: newOwners(g), until: began.Add(proofPatience), asked: map[string]int{}, missed: map[part]bool{}}
+}
+
+// take reports whether a question is asked in this round.
+func (t *turns) take(q *question) bool {
+	if !q.TLS {
+		return true
+	}
+	namespace := t.owners.namespaceOf(q.Front)
+	if t.asked[namespace] >= chainsPerNamespace && time.Now().After(t.until) {
+		t.missed[q.chain()] = true
+		return false
+	}
+	t.asked[namespace]++
+	return true
+}
+
+// failure is the question that a chain has failed, or that there was no time to ask.
 type failure struct {
 	question
 	version ledger.Digest // see failureVersion
@@ -189,14 +222,7 @@ func (p *Prober) recheck(ctx context.Context, node, host string, g *cache.Genera
 		return
 	}
 	slices.SortFunc(due, func(a, b failure) int { return a.asked.Compare(b.asked) })
-	due = due[:min(len(due), rechecksAtOnce)]
-	refusals := p.refusals(node)
-	var wg sync.WaitGroup
-	for i := range due {
-		f := &due[i]
-		wg.Go(func() { f.try(ctx, host, certificatesOf(g, f.Front, refusals)) })
-	}
-	wg.Wait()
+	due = askAgain(ctx, due, host, g, p.refusals(node))
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -204,18 +230,54 @@ func (p *Prober) recheck(ctx context.Context, node, host string, g *cache.Genera
 	if !ok {
 		return
 	}
-	proven.failed = maps.Clone(proven.failed)
+	proven.failed, proven.parts = maps.Clone(proven.failed), merged(proven.parts, nil)
 	for _, f := range due {
 		f.asked = time.Now()
 		switch {
 		case proven.failed[f.chain()].version != f.version: // a newer proof knows better
 		case f.err == nil:
 			delete(proven.failed, f.chain())
+			for _, x := range f.parts {
+				proven.parts[x] = versionOf(g, f.Front, x)
+			}
 		default:
 			proven.failed[f.chain()] = f
 		}
 	}
 	p.proven[node] = proven
+}
+
+// askAgain asks the first of the failed chains, as many as one watchPeriod allows, and returns these.
+func askAgain(ctx context.Context, due []failure, host string, g *cache.Generation, refusals map[string]projector.Resource) []failure {
+	var tcp, others []failure
+	for _, f := range due {
+		if f.tcp() {
+			tcp = append(tcp, f)
+		} else {
+			others = append(others, f)
+		}
+	}
+	ask := func(f *failure) { f.try(ctx, host, certificatesOf(g, f.Front, refusals)) }
+	tcp = tcp[:min(len(tcp), rechecksAtOnce)]
+	var wg sync.WaitGroup
+	for i := range tcp {
+		wg.Go(func() { ask(&tcp[i]) })
+	}
+	asked := 0
+	for began := time.Now(); asked < len(others) && time.Since(began) < recheckTime; asked++ {
+		ask(&others[asked])
+	}
+	wg.Wait()
+	return append(tcp, others[:asked]...)
+}
+
+// versionOf returns the version of a front's chain or of its route table, whichever x is.
+func versionOf(g *cache.Generation, f cache.Front, x part) ledger.Digest {
+	if x.listener != "" {
+		return chainVersion(g, f)
+	}
+	table, _ := g.Snapshot.Get(projector.Routes, x.name)
+	return table.Version
 }
 
 // Unproved is a filter chain that an Envoy accepted, and is not proved to serve.

@@ -1,7 +1,13 @@
 package e2e_test
 
 import (
+	"bytes"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
 	"fmt"
+	"math/big"
 	"strings"
 	"syscall"
 	"testing"
@@ -123,4 +129,40 @@ func TestAHostThatCannotBeProvedStaysWithItsTeam(t *testing.T) {
 		n.Served(team)
 		n.noEdgeFindings()
 	}
+}
+
+// Each handshake with this key takes Envoy about a tenth of a second.
+func TestManySlowHandshakesDelayNoPromotion(t *testing.T) {
+	n := startNeighbours(t)
+	public, key := oddKey(t, "RSA 8192")
+	authority, signer := newAuthority(t, time.Now().Add(time.Hour))
+	template := &x509.Certificate{SerialNumber: big.NewInt(1), DNSNames: []string{"*.team.example.com"}, NotAfter: authority.NotAfter}
+	der, err := x509.CreateCertificate(rand.Reader, template, authority, public, signer)
+	must(t, err)
+	documents := []string{TLSSecret("slow", pemBlock("CERTIFICATE", der), key), Service("web", n.Backend("team"))}
+	for i := range 600 {
+		name := fmt.Sprint("h", i)
+		documents = append(documents, Host(name, name+".team.example.com", "slow"))
+	}
+	n.Team("hosts.yaml", append(documents, Host("last", "last.example.com", ""), Mapping("web", "last.example.com", "/", "web:8080"))...)
+	n.Served(Route{Name: "the team", Host: "last.example.com", Path: "/", Expect: []string{"team"}})
+
+	began := time.Now()
+	n.Unharmed()
+	took := time.Since(began).Round(time.Second)
+	t.Logf("the change of shop was promoted after %s", took)
+	if took > stalled {
+		t.Error("that is too late")
+	}
+	n.Eventually("the slow key is in use", func() error {
+		conn, err := tls.Dial("tcp", n.address(true), &tls.Config{ServerName: "h0.team.example.com", InsecureSkipVerify: true}) //nolint:gosec // only the key matters
+		if err != nil {
+			return err
+		}
+		defer func() { _ = conn.Close() }() // nothing was sent
+		if !bytes.Equal(conn.ConnectionState().PeerCertificates[0].Raw, der) {
+			return errors.New("another certificate is shown")
+		}
+		return nil
+	})
 }

@@ -242,7 +242,10 @@ func oddKey(tb testing.TB, algorithm string) (crypto.PublicKey, []byte) {
 		"RSA 648": {521, 127}, "RSA 1128": {607, 521}, "RSA 4484": {2281, 2203}, "RSA 8676": {4423, 4253}, "RSA 19630": {9941, 9689},
 	}
 	if n, ok := exponents[algorithm]; ok {
-		return mersenneKey(tb, n[0], n[1])
+		return rsaKey(tb, prime(1, n[0], 1), prime(1, n[1], 1))
+	}
+	if algorithm == "RSA 8192" { // the largest that is served
+		return rsaKey(tb, prime(1, 4096, 2549), prime(3, 4094, 71))
 	}
 	var key crypto.Signer
 	var err error
@@ -258,13 +261,18 @@ func oddKey(tb testing.TB, algorithm string) (crypto.PublicKey, []byte) {
 	return key.Public(), pemBlock("PRIVATE KEY", der)
 }
 
-// mersenneKey returns the RSA key of the primes 2ᵃ−1 and 2ᵇ−1. It encodes PKCS #1 itself, because
-// package x509 may refuse such keys.
-func mersenneKey(tb testing.TB, a, b uint) (crypto.PublicKey, []byte) {
+// prime returns k·2ⁿ−less, which the caller knows to be a prime.
+func prime(k int64, n uint, less int64) *big.Int {
+	p := new(big.Int).Lsh(big.NewInt(k), n)
+	return p.Sub(p, big.NewInt(less))
+}
+
+// rsaKey returns the RSA key of two primes. It encodes PKCS #1 itself, because package x509 may refuse
+// such keys.
+func rsaKey(tb testing.TB, p, q *big.Int) (crypto.PublicKey, []byte) {
 	tb.Helper()
 	one, e := big.NewInt(1), big.NewInt(65537)
 	less := func(x *big.Int) *big.Int { return new(big.Int).Sub(x, one) }
-	p, q := less(new(big.Int).Lsh(one, a)), less(new(big.Int).Lsh(one, b))
 	n := new(big.Int).Mul(p, q)
 	d := new(big.Int).ModInverse(e, new(big.Int).Mul(less(p), less(q)))
 	dp, dq := new(big.Int).Mod(d, less(p)), new(big.Int).Mod(d, less(q))
