@@ -36,6 +36,7 @@ var access = map[string]string{
 	"GET /v1/traffic": viewers,
 
 	"GET /v1/rollouts": viewers, "POST /v1/rollouts/steer": operators,
+	"GET /v1/wait": viewers, "POST /v1/wait": viewers,
 	"GET /v1/status": viewers, "GET /v1/objects": viewers, "GET /v1/objects/{cluster}/{kind}/{namespace}/{name}": viewers,
 	"GET /v1/findings": viewers, "GET /v1/edges": viewers, "GET /v1/clusters": viewers, "GET /v1/resources": viewers,
 	"GET /v1/proposals": viewers, "POST /v1/proposals/{id}/plan": viewers, "GET /v1/holds": viewers, "GET /v1/holds/{id}": viewers, "GET /v1/revisions": viewers, "GET /v1/revisions/{revision}": viewers,

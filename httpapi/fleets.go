@@ -21,6 +21,7 @@ type FleetStatus struct {
 	Clusters []string `json:"clusters"`
 	State    Word     `json:"state"`
 	InSync   bool     `json:"inSync"`
+	Healthy  bool     `json:"healthy"`
 	Revision uint64   `json:"revision,omitempty" doc:"revision that should be served"`
 	Envoys   int      `json:"envoys" doc:"number of connected Envoys"`
 	Served   int      `json:"served" doc:"number of Envoys that serve the target"`
@@ -90,7 +91,7 @@ func statusOfAll(all []Status) Status {
 	if len(all) == 1 {
 		return out
 	}
-	out.Fleet, out.Target, out.Compiled, out.Newest, out.LastGood, out.GoodPosition = "", nil, "", 0, 0, 0
+	out.Fleet, out.Target, out.Compiled, out.Newest, out.LastGood = "", nil, "", 0, 0
 	out.Rollout, out.Upgrades, out.BehindSince, out.Missing, out.MissingSince = nil, nil, time.Time{}, 0, time.Time{}
 	out.Envoys, out.Served, out.Behind, out.Errors, out.Warnings = 0, 0, 0, 0, 0
 	out.Clusters, out.Edges, out.Holds, out.PendingDeletions = []Cluster{}, []Edge{}, []Hold{}, []PendingDeletion{}
@@ -98,6 +99,7 @@ func statusOfAll(all []Status) Status {
 	inSync, noted := 0, map[string]int{}
 	for _, s := range all {
 		one := FleetStatus{Fleet: s.Fleet, Clusters: []string{}, State: s.State, InSync: s.InSync, Envoys: s.Envoys, Served: s.Served, Sentence: s.Sentence}
+		one.Healthy, out.Healthy = s.Healthy, out.Healthy && s.Healthy
 		one.Recovering, out.Recovering = s.Recovering, out.Recovering || s.Recovering
 		if s.Target != nil {
 			one.Revision = s.Target.Revision

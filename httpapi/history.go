@@ -407,8 +407,14 @@ func (s *server) outcomes(ctx context.Context, events []Event) error {
 		return s.ledgerProblem(ctx, err)
 	}
 	return s.inspectAll(ctx, "", func(in hub.Inside) {
+		l := in.Locator()
 		for i, c := range changes {
-			if c.fleet(in.State) == in.Fleet.Name {
+			if c.fleet(in.State) != in.Fleet.Name {
+				continue
+			}
+			if o := in.Objects.Get(c.key); o != nil && uint64(o.Position) == c.Position {
+				events[i].Outcome = newestOutcome(l, c.key)
+			} else {
 				events[i].Outcome = c.outcome(in)
 			}
 		}
@@ -434,8 +440,30 @@ func (c change) fleet(s *federation.State) ledger.FleetName {
 	return s.FleetOf(c.cluster)
 }
 
-// outcome returns what became of a change: the state of the object if that is its newest version and was not
-// accepted; otherwise the first revision with the change that was served, and what became of that. It
+// newestOutcome returns where the newest version of an object is.
+func newestOutcome(l hub.Locator, k ledger.ObjectKey) string {
+	switch s := l.Where(k); {
+	case s.State == projector.Ignored:
+		return string(s.State)
+	case s.Delivery != projector.DeliveryServed:
+		return string(s.Delivery)
+	case l.Promoted(k):
+		return revisionName(l.Inside, s.Revision) + " promoted"
+	default:
+		return revisionName(l.Inside, s.Revision) + " served"
+	}
+}
+
+// revisionName names a revision, with its fleet if there are several.
+func revisionName(in hub.Inside, n uint64) string {
+	if len(in.Views) > 1 {
+		return fmt.Sprintf("r%d of %s", n, in.Fleet.Name)
+	}
+	return fmt.Sprintf("r%d", n)
+}
+
+// outcome returns what became of a deletion, a decision or an earlier version: the first revision with the change
+// that was served, and what became of that. It
 // returns "" for an event that changes nothing that is served, or nothing yet. The hub ends a hold because of what
 // is served, so that is no change either.
 func (c change) outcome(in hub.Inside) string {
@@ -445,10 +473,6 @@ func (c change) outcome(in hub.Inside) string {
 	}
 	if _, pending := in.Objects.Deletions().Get(c.key); pending && c.Type == "delete" && c.next == 0 {
 		return "served until approved"
-	}
-	r, _ := in.Compiler.Report(c.key)
-	if o := in.Objects.Get(c.key); o != nil && uint64(o.Position) == c.Position && r.Digest == o.Digest && r.State != projector.Accepted {
-		return string(r.State)
 	}
 	revision := in.Fleet.Revision(in.Fleet.Revisions.Search(ledger.Position(c.served)))
 	if revision == nil {
@@ -481,10 +505,7 @@ func (c change) outcome(in hub.Inside) string {
 		}
 		revision = next
 	}
-	name := fmt.Sprintf("r%d", revision.Revision)
-	if len(in.Views) > 1 {
-		name += " of " + string(in.Fleet.Name)
-	}
+	name := revisionName(in, revision.Revision)
 	_, kept := revision.Kept[c.key]
 	_, held := revision.Held[c.key]
 	switch {

@@ -111,7 +111,7 @@ func TestRollback(t *testing.T) {
 	if a.Hold != "h1" || a.Objects != 1 || a.Position == 0 {
 		t.Errorf("answer %+v", a)
 	}
-	s = in.waitStatus(func(s httpapi.Status) bool { return s.Target.CompiledPosition >= uint64(a.Position) && s.InSync })
+	s = in.waitStatus(func(s httpapi.Status) bool { return s.Position >= uint64(a.Position) && s.InSync })
 	if s.Target.Fingerprint != p.After.String() {
 		t.Errorf("served is %s, planned was %s", s.Target.Fingerprint, p.After)
 	}
@@ -193,7 +193,7 @@ func TestRollbackOfADeletion(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	in.waitStatus(func(s httpapi.Status) bool { return s.Target.CompiledPosition >= uint64(a.Position) && s.InSync })
+	in.waitStatus(func(s httpapi.Status) bool { return s.Position >= uint64(a.Position) && s.InSync })
 	one := get[httpapi.Object](t, c, "/v1/objects/east/Mapping/default/gone")
 	if !one.Deleted || one.State != "held" || one.Hold == nil || one.Serving != p.Objects[0].Serving.String() || !strings.Contains(string(one.Canonical), `"/gone/"`) {
 		t.Errorf("object %+v", one)

@@ -221,7 +221,7 @@ func (c *moments) put(m *moment) {
 // insideOf shows a moment as the hub shows what it knows now: the objects and
 // decisions as they were recorded, and of the edges what was proved.
 func insideOf(m *history.Moment) hub.Inside {
-	in := hub.Inside{Now: m.At, View: install.View{
+	in := hub.Inside{Now: m.At, Stored: true, View: install.View{
 		State: m.State, Fold: m.Basis, Fleet: m.Fleet, Objects: m.Basis.Objects, Compiler: m.Compiler, HeldVersions: m.Basis.HeldVersions,
 		Edges: map[string]federation.SeenEdge{}, Deciding: true, Acknowledged: m.State.Position, TargetPosition: m.Fleet.TargetPosition,
 		Compiled: m.Result.Snapshot.Fingerprint(),

@@ -154,11 +154,14 @@ func listOf[T any](in hub.Inside, items []T) List[T] {
 	return List[T]{Items: items, Position: uint64(in.State.Position), Now: in.Now}
 }
 
-func objectOf(in hub.Inside, k ledger.ObjectKey) Object {
+func objectOf(l hub.Locator, k ledger.ObjectKey) Object {
+	in := l.Inside
 	v := Object{
 		Cluster: string(k.Cluster), Group: k.Group, Kind: k.Kind, Namespace: k.Namespace, Name: k.Name, Key: k.String(),
-		State: string(unknownState), Hold: objectHold(in, k), RolledOut: in.Progress.RolledOut(k),
+		State: string(unknownState), Hold: objectHold(in, k),
 	}
+	s := l.Where(k)
+	v.Delivery, v.Reason, v.Revision = s.Delivery, s.Why, s.Revision
 	o := in.Objects.Get(k)
 	if _, held := in.HeldVersions.Held(k); o == nil && !held {
 		o = in.Objects.Served(k)
@@ -172,11 +175,6 @@ func objectOf(in hub.Inside, k ledger.ObjectKey) Object {
 		return v
 	}
 	v.Digest, v.Position, v.At, v.By, v.BySource, v.TooLarge = o.Digest.String(), uint64(o.Position), o.Time, o.Actor.Name, o.Actor.Source, o.TooLarge
-	if pin := in.Fleet.Pinned(); pin != nil {
-		if r := in.Fleet.Revision(pin.Revision); r != nil && o.Position > r.Position {
-			v.Pin = pin.ID
-		}
-	}
 	if r, ok := in.Report(k); ok {
 		v.State, v.Why = string(r.State), r.Why
 		if r.Serving != r.Digest && !r.Serving.IsZero() {
@@ -229,8 +227,9 @@ func (s *server) objects(ctx context.Context, p objectsParams) (*body[List[Objec
 	named, _ := parseMatch(p.Object) // p.match has checked it
 	named.name = cmp.Or(named.name, p.Name)
 	return listAll(ctx, s, p.Fleet, func(in hub.Inside) (items []Object) {
+		l := in.Locator()
 		for _, k := range named.preferExact(knownKeys(in, selected)) {
-			o := objectOf(in, k)
+			o := objectOf(l, k)
 			if e, ok := predicted[o.Key]; ok {
 				o.State, o.Why, o.Findings = string(e.State), e.Why, remarksOf(e)
 			}
@@ -251,7 +250,7 @@ func (s *server) object(ctx context.Context, p objectsParams) (*body[Object], er
 		m := objectMatch{p.Cluster, p.Kind, p.Namespace, p.Name}
 		found = append(found, m.preferExact(knownKeys(in, m.match))...)
 		if len(found) == 1 && before == 0 {
-			out.Body = objectOf(in, found[0])
+			out.Body = objectOf(in.Locator(), found[0])
 			if o := in.Objects.Get(found[0]); o != nil {
 				raw = o.Raw
 			} else if o := in.Objects.Served(found[0]); o != nil {
@@ -335,10 +334,7 @@ func (s *server) findings(ctx context.Context, p objectsParams) (*body[List[Find
 				items = append(items, Finding{Severity: string(projector.Error), Object: string(cluster.Cluster) + ":" + f.Where, Message: f.Message})
 			}
 		}
-		for _, k := range in.Objects.Keys() {
-			if !selected(k) {
-				continue
-			}
+		for _, k := range knownKeys(in, selected) {
 			there = true
 			if e, ok := predicted[k.String()]; ok && (p.State == "" || p.State == string(e.State)) {
 				items = append(items, remarksOf(e)...)

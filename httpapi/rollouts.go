@@ -175,13 +175,3 @@ func emptyRings(in hub.Inside) (out []string) {
 	}
 	return out
 }
-
-// wholePosition returns the position up to which a revision has all changes.
-func wholePosition(f *federation.FleetState, revision uint64) uint64 {
-	for n := revision; f.Revision(n) != nil; n-- {
-		if r := f.Revision(n); len(r.Deferred) == 0 && (n == revision || r.Served) {
-			return uint64(r.Position)
-		}
-	}
-	return 0
-}

@@ -31,6 +31,8 @@ import (
 type Hub interface {
 	// View returns the hub's state, which must not be changed.
 	View(ctx context.Context) (hub.Inside, error)
+	// Changed returns a channel that is closed when View may return something new.
+	Changed() <-chan struct{}
 	// Inspect calls look with a state that has the fleets' cores and folds too. The hub waits meanwhile. look must
 	// keep only copies.
 	Inspect(ctx context.Context, look func(hub.Inside)) error
@@ -111,6 +113,7 @@ type server struct {
 	requests  chan struct{} // a place for each request
 	streams   chan struct{} // a place for each stream
 	verifying chan struct{} // one verification or replay at a time
+	waiting   chan struct{} // a place for each request that waits
 	moments   *moments
 	planning  chan struct{} // a place for each plan of objects, which is large and compiled
 }
@@ -144,7 +147,7 @@ func newServer(cfg Config) *server {
 	}
 	return &server{
 		Config: cfg, requests: make(chan struct{}, maxRequests), streams: make(chan struct{}, maxStreams), verifying: make(chan struct{}, 1),
-		planning: make(chan struct{}, maxPlans), moments: newMoments(),
+		planning: make(chan struct{}, maxPlans), waiting: make(chan struct{}, maxWaits), moments: newMoments(),
 	}
 }
 
@@ -160,6 +163,7 @@ func (s *server) routes() http.Handler {
 	api := humago.New(mux, config)
 	api.UseMiddleware(s.allow(api), s.travel(api))
 	s.registerReads(api)
+	s.registerWait(api)
 	s.registerExplain(api)
 	s.registerDiff(api)
 	s.registerPlan(api)
@@ -204,6 +208,9 @@ func (s *server) bound(next http.Handler) http.Handler {
 			return
 		}
 		limit := int64(maxBody)
+		if r.URL.Path == waitPath {
+			limit = MaxWaitFiles
+		}
 		if plans(r) {
 			limit = maxPlanBody
 			select {

@@ -33,8 +33,6 @@ func statusOf(in hub.Inside, install string, replicas replica.Status) Status {
 			Ring: f.Target.Ring, Generation: f.Target.Generation, Revision: f.Target.Revision,
 			Fingerprint: f.Target.Fingerprint.String(), Why: f.Target.Why, Position: uint64(f.TargetPosition), At: f.TargetAt,
 		}
-		stable, _ := f.Target.Stable()
-		out.Target.CompiledPosition = wholePosition(f, stable)
 	}
 	if r := f.Rollout(); r != nil {
 		out.Rollout = new(rolloutOf(in, *r))
@@ -42,7 +40,6 @@ func statusOf(in hub.Inside, install string, replicas replica.Status) Status {
 	if r := f.Blocking(); r != nil && changesWait(in) {
 		out.Blocking = new(rolloutOf(in, *r))
 	}
-	out.GoodPosition = wholePosition(f, f.LastGood)
 	out.replicas(in, replicas)
 	newest := f.Newest()
 	if newest != nil {
@@ -85,6 +82,7 @@ func statusOf(in hub.Inside, install string, replicas replica.Status) Status {
 	out.Recovering = in.Listening || f.Lost != nil && f.Lost.Open
 	out.Missing, out.MissingSince = federation.MissingEnvoys(in.Edges, in.Now)
 	out.InSync = out.Target != nil && (out.State == Serving || out.State == Held) && !out.Degraded()
+	out.Healthy = out.InSync || out.healthy(in)
 	for _, e := range in.Edges {
 		if w, _ := edgeState(in, e); (w == Behind || w == Rejected) && (out.BehindSince.IsZero() || e.Current.Before(out.BehindSince)) {
 			out.BehindSince = e.Current
@@ -92,6 +90,14 @@ func statusOf(in hub.Inside, install string, replicas replica.Status) Status {
 	}
 	out.Sentence = out.sentence(newest)
 	return out
+}
+
+// healthy reports whether all Envoys keep up, and the settings and the compiler's version are rolled out. It does
+// not mind the changes of teams, of which some may always be on their way.
+func (s *Status) healthy(in hub.Inside) bool {
+	served, _ := keepingUp(in)
+	keepUp := served > 0 && served == s.Envoys && s.State == Applying
+	return keepUp && !s.Degraded() && in.Progress.Settings().Served
 }
 
 // unreadable says which served cluster cannot be read, or returns "".
@@ -397,7 +403,7 @@ const manyTakeovers = 6
 
 func clustersOf(in hub.Inside) []Cluster {
 	out := []Cluster{}
-	told := map[string]bool{}
+	told, l := map[string]bool{}, in.Locator()
 	for _, s := range in.Objects.Clusters() {
 		v := Cluster{
 			Cluster: string(s.Cluster), Source: in.State.Clusters[s.Cluster].Source, Objects: s.Objects, Epoch: s.Epoch,
@@ -419,7 +425,7 @@ func clustersOf(in hub.Inside) []Cluster {
 		s := in.State.Clusters[ledger.ClusterName(out[i].Cluster)]
 		out[i].Standing, out[i].UID, out[i].Until = federation.Standing(s), s.UID, s.Until
 		if !s.Left {
-			out[i].CutOff, out[i].Silent = cutOff(in, s.Cluster), in.Silent(s.Cluster)
+			out[i].CutOff, out[i].Silent = l.CutOff(s.Cluster), in.Silent(s.Cluster)
 		}
 	}
 	slices.SortFunc(out, func(a, b Cluster) int { return strings.Compare(a.Cluster, b.Cluster) })
@@ -491,18 +497,4 @@ func pendingDeletions(in hub.Inside) []PendingDeletion {
 			l.Extent(), l.Edge, l.Revision, l.At.UTC().Format(time.DateTime), l.Generation)})
 	}
 	return out
-}
-
-// cutOff returns when an edge of a cluster was heard last, if all of them are offline, or zero.
-func cutOff(in hub.Inside, cluster ledger.ClusterName) (since time.Time) {
-	for name, e := range in.Edges {
-		switch {
-		case projector.ClusterOfEdge(name) != cluster:
-		case e.Online(in.Now):
-			return time.Time{}
-		case e.At.After(since):
-			since = e.At
-		}
-	}
-	return since
 }

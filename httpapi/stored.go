@@ -74,6 +74,9 @@ func (h *StoredHub) View(context.Context) (hub.Inside, error) {
 	return *h.in, nil
 }
 
+// Changed returns nil: a stored ledger does not change.
+func (*StoredHub) Changed() <-chan struct{} { return nil }
+
 // Do returns an error.
 func (*StoredHub) Do(context.Context, command.Request) (command.Answer, error) {
 	return command.Answer{}, fmt.Errorf("cannot make decisions with --offline; start chancery serve and omit the flag: %w", command.ErrRefused)

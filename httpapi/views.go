@@ -33,6 +33,7 @@ type Status struct {
 	Sentence string `json:"sentence"`
 	State    Word   `json:"state"`
 	InSync   bool   `json:"inSync" doc:"every Envoy was proved to serve the target, none is missing, no change is on its way, and all clusters can be read"`
+	Healthy  bool   `json:"healthy" doc:"like inSync, but changes of objects may be on their way"`
 	Position uint64 `json:"position" doc:"position of the newest folded event"`
 	Term     uint64 `json:"term"`
 	Deciding bool   `json:"deciding" doc:"this replica of the hub makes the decisions"`
@@ -54,7 +55,6 @@ type Status struct {
 	Compiled         string            `json:"compiled,omitempty" doc:"fingerprint of the deciding replica's newest compile"`
 	Newest           uint64            `json:"newest,omitempty" doc:"newest revision"`
 	LastGood         uint64            `json:"lastGood,omitempty" doc:"newest revision that was served and soaked"`
-	GoodPosition     uint64            `json:"goodPosition,omitempty" doc:"position of the newest event in the last good revision"`
 	Envoys           int               `json:"envoys" doc:"number of connected Envoys"`
 	Served           int               `json:"served" doc:"number of Envoys that serve the target"`
 	Behind           int               `json:"behind" doc:"number of Envoys that refuse the target or take too long; nothing waits for them"`
@@ -93,8 +93,6 @@ type Target struct {
 	Why         string    `json:"why"`
 	Position    uint64    `json:"position"`
 	At          time.Time `json:"at"`
-	// CompiledPosition is the position up to which all edges are to serve all changes.
-	CompiledPosition uint64 `json:"compiledPosition"`
 }
 
 // Cluster is a cluster with its state.
@@ -245,12 +243,13 @@ type Object struct {
 	// Deleted means that the object was deleted at its source and is still served, because of a hold or
 	// until somebody approves the deletion.
 	Deleted bool `json:"deleted,omitempty"`
-	// RolledOut means that all rings are to serve this version. It is set only in a fleet with rings.
-	RolledOut bool `json:"rolledOut,omitempty"`
+	// Delivery says whether this version is served, and Reason why it is not. For a past moment, and without a
+	// running hub, both are absent unless it is known that the version is not served.
+	Delivery projector.Delivery `json:"delivery,omitempty" enum:"served,waiting,held,rejected,inactive"`
+	Reason   string             `json:"reason,omitempty"`
+	Revision uint64             `json:"revision,omitempty" doc:"first revision that served this version, or one that serves an older version"`
 	// Hold is the hold that serves another version, or whose end is on trial.
 	Hold *ObjectHold `json:"hold,omitempty"`
-	// Pin is the pin that keeps this version from being served, because it is newer.
-	Pin string `json:"pin,omitempty"`
 	// Canonical is the object itself. It is set only if a single object was requested. A Secret has
 	// public facts instead of data.
 	Canonical json.RawMessage `json:"canonical,omitempty"`

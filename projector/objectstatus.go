@@ -7,14 +7,16 @@ import (
 	"time"
 )
 
-// Delivery says how far the recorded version of an object has come.
+// Delivery is the answer to "where is this version?". Only DeliveryServed is green.
 type Delivery string
 
-// The deliveries.
+// The deliveries. With all but the first, ObjectStatus.Why has the reason, and an older version may be served.
 const (
-	Delivered Delivery = "served"  // Envoys were proved to serve it, as far as it is accepted
-	Waiting   Delivery = "waiting" // not yet served; Why says what it waits for
-	Pinned    Delivery = "pinned"  // a pin keeps the fleet at an older revision
+	DeliveryServed   Delivery = "served"   // every ring was proved to serve it as it is written
+	DeliveryWaiting  Delivery = "waiting"  // it is on its way, or its cluster is not heard
+	DeliveryHeld     Delivery = "held"     // a hold, a freeze, a pin or a gate keeps it back, or its deletion is pending
+	DeliveryRejected Delivery = "rejected" // the compiler or an Envoy found an error in it
+	DeliveryInactive Delivery = "inactive" // it is valid, but gets no requests, or not as it is written
 )
 
 // Limits of an ObjectStatus.
@@ -37,18 +39,16 @@ type ObjectStatus struct {
 	At         time.Time `json:"at,omitzero"`    // time of the event that recorded the version
 	More       int       `json:"more,omitempty"` // number of omitted findings
 
-	// Delivery is "" for a rejected version without a last good one.
 	Delivery Delivery `json:"delivery,omitempty"`
 	// Older means that an older version is served instead of this one.
 	Older bool `json:"older,omitempty"`
-	// Revision is the first revision that served the version. For Pinned it is the revision that is
-	// served instead, and for a held object the first revision with the hold. It is 0 if there is
-	// none. Fingerprint belongs to that revision, and Since is the time of its decision or of the
-	// hold.
+	// Revision is the first revision that served the version or, with Older, one that serves the older
+	// version. Otherwise it is 0. Fingerprint belongs to that revision, and Since is the time of its
+	// decision or of the hold.
 	Revision    uint64      `json:"revision,omitempty"`
 	Fingerprint Fingerprint `json:"fingerprint,omitzero"`
 	Since       time.Time   `json:"since,omitzero"`
-	// Why says what the version waits for, or who holds it and how the hold ends.
+	// Why says why the version is not served, and what ends that.
 	Why string `json:"why,omitempty"`
 	// Hold is the status of a Hold resource. It is nil for other objects.
 	Hold *HoldStatus `json:"hold,omitempty"`
@@ -99,6 +99,35 @@ func (s ObjectStatus) Bound() ObjectStatus {
 // information.
 func (r ObjectReport) SaysSomething() bool {
 	return r.State == Rejected || r.State == Held || slices.ContainsFunc(r.Findings, func(f Finding) bool { return f.Severity != Info })
+}
+
+// Worst returns the finding that matters most: the first error, or else the first warning. It is zero
+// if there is neither.
+func (r ObjectReport) Worst() Finding {
+	for _, severity := range []Severity{Error, Warning} {
+		for _, f := range r.Findings {
+			if f.Severity == severity && f.Code != CodeLastGood {
+				return f
+			}
+		}
+	}
+	return Finding{}
+}
+
+// String returns the finding in one line.
+func (f Finding) String() string {
+	if f.Code == "" {
+		return "see chancery get findings"
+	}
+	text := string(f.Code) + " "
+	if f.Path != "" {
+		text += f.Path + ": "
+	}
+	text += f.Message
+	if f.Other != nil && !strings.Contains(f.Message, f.Other.Name) {
+		text += " (" + f.Other.String() + ")"
+	}
+	return text
 }
 
 // rank orders severities, the gravest first.

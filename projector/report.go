@@ -41,6 +41,9 @@ type Finding struct {
 	Path     string            `json:"path,omitempty"` // "spec.prefix"
 	Message  string            `json:"message"`
 	Other    *ledger.ObjectKey `json:"other,omitempty"` // the other object, if there is one
+	// Inactive means that the object is valid, but gets no requests or not as it is written. It then does
+	// not count as served.
+	Inactive bool `json:"inactive,omitempty"`
 }
 
 // ObjectReport is the compiler's report on one object.

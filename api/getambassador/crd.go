@@ -204,7 +204,7 @@ func enumOf(values []string) []any {
 }
 
 // statusSchema returns the schema of the status of a kind that has one, else
-// nil. A Host's is written by Edge Stack's ACME client.
+// nil. Chancery writes only state and errorReason of a Host's.
 func statusSchema(kind string) map[string]any {
 	text := map[string]any{"type": "string"}
 	oneOf := func(values ...string) map[string]any { return map[string]any{"type": "string", "enum": enumOf(values)} }
@@ -226,8 +226,8 @@ func statusSchema(kind string) map[string]any {
 
 // The values of status.state of a Mapping.
 const (
-	MappingRunning  = "Running"  // a version of it is served
-	MappingInactive = "Inactive" // none is; status.reason says why
+	MappingRunning  = "Running"  // this version is served
+	MappingInactive = "Inactive" // it is not; status.reason says why
 )
 
 // printerColumns returns what kubectl get shows of a kind beside its name.

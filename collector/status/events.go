@@ -60,13 +60,13 @@ func Transition(before, after *v1alpha1.ObjectReportStatus, s projector.ObjectSt
 		reason, note = eventHeld, after.Message
 	case !owesServed(before) || owesServed(after):
 		return nil
-	case is == v1alpha1.StateWaiting: // another object of that name
+	case after != nil && s.Delivery != projector.DeliveryServed: // it is inactive, or another object of that name
 		return nil
 	case s.Gone && s.State == "": // the object is gone
 		return nil
 	default:
 		reason, note = eventServed, "the object is served as it is written"
-		if s.Revision > 0 && s.Delivery == projector.Delivered {
+		if s.Revision > 0 && s.Delivery == projector.DeliveryServed {
 			note = fmt.Sprintf("the object is served as it is written, from r%d on", s.Revision)
 		}
 	}

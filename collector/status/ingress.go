@@ -221,7 +221,7 @@ func (w *Writer) doIngress(ctx context.Context, k ledger.ObjectKey, s projector.
 	switch {
 	case !address.known:
 		return nil
-	case wanted && !nothing && (s.Delivery == projector.Delivered || s.Older):
+	case wanted && !nothing && (s.Delivery == projector.DeliveryServed || s.Delivery == projector.DeliveryInactive || s.Older):
 		want = address.points
 	case wanted && nothing, !wanted && s.State == projector.Ignored:
 		if want = "[]"; !have.ours && have.points != address.points {

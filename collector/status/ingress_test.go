@@ -42,7 +42,7 @@ func (c cluster) ingress(name string) projector.ObjectStatus {
 			Object: ledger.ObjectKey{Cluster: "east", Group: "networking.k8s.io", Kind: "Ingress", Namespace: c.namespace, Name: name},
 			State:  projector.Accepted, Digest: ledger.DigestOf([]byte(name)),
 		},
-		APIVersion: u.GetAPIVersion(), UID: string(u.GetUID()), Generation: u.GetGeneration(), Delivery: projector.Delivered, Revision: 1,
+		APIVersion: u.GetAPIVersion(), UID: string(u.GetUID()), Generation: u.GetGeneration(), Delivery: projector.DeliveryServed, Revision: 1,
 	}
 }
 
@@ -111,7 +111,7 @@ func TestIngressesGetTheAddressOfTheService(t *testing.T) {
 	}
 	w, count, end := c.run(follow)
 	waits := theirs
-	waits.Delivery, waits.Revision = projector.Waiting, 0
+	waits.Delivery, waits.Revision = projector.DeliveryWaiting, 0
 	w.Handle(true, []projector.ObjectStatus{web, other, waits})
 	awaitFinding("there is no Service " + c.namespace + "/edge")
 
@@ -139,7 +139,7 @@ func TestIngressesGetTheAddressOfTheService(t *testing.T) {
 	}
 	// One of which the last good version is served keeps its address; what another wrote is not taken away.
 	good := broken
-	good.Serving, good.Delivery, good.Older = other.Digest, projector.Delivered, true
+	good.Serving, good.Delivery, good.Older = other.Digest, projector.DeliveryServed, true
 	w.Handle(false, []projector.ObjectStatus{good, gone(waits, projector.Ignored)})
 	c.addressed("other", "lb.example.com 192.0.2.7")
 	w.Handle(false, []projector.ObjectStatus{web})
@@ -185,7 +185,7 @@ func TestIngressesGetGivenAddresses(t *testing.T) {
 	end()
 	// Without a setting their status is left alone, and nothing is asked for.
 	w, count, _ := c.run(nil)
-	web.State, web.Delivery = projector.Rejected, ""
+	web.State, web.Delivery = projector.Rejected, projector.DeliveryRejected
 	w.Handle(true, []projector.ObjectStatus{bad(web)})
 	c.says("ingress-web", "Rejected")
 	if n := count.take(); n["GET ingresses"]+n["PATCH ingresses/status"] > 0 || c.addresses("web") == "" {

@@ -70,7 +70,7 @@ func shorten(s string, n int) string { return s[:min(len(s), n)] }
 
 // saysSomething reports whether an object gets a report.
 func saysSomething(s projector.ObjectStatus) bool {
-	return s.SaysSomething() || s.Delivery == projector.Waiting || s.Delivery == projector.Pinned
+	return s.SaysSomething() || s.Delivery != projector.DeliveryServed
 }
 
 // Render returns the report for an object, or nil if there is nothing to report. A report on a
@@ -104,7 +104,7 @@ func Render(s projector.ObjectStatus, home string, before *v1alpha1.ObjectReport
 		r.Status.Findings = append(r.Status.Findings, findingOf(f))
 	}
 	conditions := conditionsOf(s)
-	if s.Delivery == projector.Waiting && sameObject(s, before) {
+	if s.Delivery == projector.DeliveryWaiting && sameObject(s, before) {
 		remember(conditions, before)
 	}
 	for i := range conditions {
@@ -180,15 +180,15 @@ func remedyOf(code projector.Code) string {
 
 // servedVersion returns what is served of an object, nil for nothing.
 func servedVersion(s projector.ObjectStatus) *v1alpha1.ServedVersion {
-	if s.Revision == 0 || s.Delivery != projector.Delivered && !s.Older {
+	if s.Revision == 0 {
 		return nil
 	}
 	v := &v1alpha1.ServedVersion{Revision: fmt.Sprintf("r%d", s.Revision), Fingerprint: s.Fingerprint.String(), Since: stamp(s.Since)}
-	if s.Delivery == projector.Delivered {
+	switch {
+	case s.Delivery == projector.DeliveryServed:
 		v.Digest = s.Digest.String()
-		if !s.Serving.IsZero() {
-			v.Digest = s.Serving.String()
-		}
+	case !s.Serving.IsZero():
+		v.Digest = s.Serving.String()
 	}
 	return v
 }
@@ -233,87 +233,53 @@ func conditionsOf(s projector.ObjectStatus) []metav1.Condition {
 	}
 	out := make([]metav1.Condition, 0, 4)
 
-	bad := worst(s)
-	rejected := s.State == projector.Rejected
-	pinned := s.Delivery == projector.Pinned
-	switch held := s.State == projector.Held; {
-	case rejected && s.Serving.IsZero():
-		out = append(out, condition(v1alpha1.Served, false, bad.code, "the object is not served: "+bad.text, recorded))
-	case rejected:
-		out = append(out, condition(v1alpha1.Served, false, reasonLastGood, "the last good version is served in its place: "+bad.text, recorded))
-	case pinned || held:
-		out = append(out, condition(v1alpha1.Served, false, reasonHeld, olderOr(s, "the object is not served")+": "+holder(s), decided))
-	case s.Delivery == projector.Waiting:
-		out = append(out, condition(v1alpha1.Served, false, reasonWaiting, olderOr(s, "the object is not served yet")+": "+s.Why, recorded))
+	bad := s.Worst()
+	if i := slices.IndexFunc(s.Findings, func(f projector.Finding) bool { return f.Inactive }); i >= 0 && s.Delivery == projector.DeliveryInactive {
+		bad = s.Findings[i]
+	}
+	code := cmp.Or(string(bad.Code), reasonNone)
+	switch {
+	case s.Delivery == projector.DeliveryServed:
+		proved := fmt.Sprintf("served from r%d on, as every connected Envoy has proved", s.Revision)
+		out = append(out, condition(v1alpha1.Served, true, reasonProved, proved, decided))
+	case s.Delivery == projector.DeliveryHeld:
+		out = append(out, condition(v1alpha1.Served, false, reasonHeld, whyNot(s), decided))
+	case s.Delivery == projector.DeliveryWaiting:
+		out = append(out, condition(v1alpha1.Served, false, reasonWaiting, whyNot(s), recorded))
+	case s.Delivery == projector.DeliveryRejected && s.Older:
+		out = append(out, condition(v1alpha1.Served, false, reasonLastGood, whyNot(s), recorded))
 	default:
-		out = append(out, condition(v1alpha1.Served, true, reasonProved, fmt.Sprintf("served from r%d on, as every connected Envoy has proved", s.Revision), decided))
+		out = append(out, condition(v1alpha1.Served, false, code, whyNot(s), recorded))
 	}
 
-	if rejected {
-		out = append(out, condition(v1alpha1.Rejected, true, bad.code, bad.text, recorded))
+	if s.Delivery == projector.DeliveryRejected {
+		out = append(out, condition(v1alpha1.Rejected, true, code, bad.String(), recorded))
 	} else {
 		out = append(out, condition(v1alpha1.Rejected, false, reasonAccepted, "", recorded))
 	}
 	if i := slices.IndexFunc(s.Findings, func(f projector.Finding) bool { return f.Code == projector.CodeShadowed }); i >= 0 {
-		out = append(out, condition(v1alpha1.Shadowed, true, string(projector.CodeShadowed), describe(s.Findings[i]), recorded))
+		out = append(out, condition(v1alpha1.Shadowed, true, string(projector.CodeShadowed), s.Findings[i].String(), recorded))
 	} else {
 		out = append(out, condition(v1alpha1.Shadowed, false, reasonNone, "", recorded))
 	}
-	if pinned || s.State == projector.Held {
-		out = append(out, condition(v1alpha1.Held, true, string(projector.CodeHeld), holder(s), decided))
+	if s.Delivery == projector.DeliveryHeld {
+		out = append(out, condition(v1alpha1.Held, true, string(projector.CodeHeld), s.Why, decided))
 	} else {
 		out = append(out, condition(v1alpha1.Held, false, reasonNone, "", recorded))
 	}
 	return out
 }
 
-// olderOr says that an older version is served, or what else is.
-func olderOr(s projector.ObjectStatus, otherwise string) string {
-	if s.Older {
-		return "an older version is served"
+// whyNot says why a version is not served, and whether an older one is.
+func whyNot(s projector.ObjectStatus) string {
+	why := cmp.Or(s.Why, s.Worst().String())
+	switch {
+	case s.Older && s.Delivery == projector.DeliveryRejected:
+		return "the last good version is served in its place: " + why
+	case s.Older && s.Delivery != projector.DeliveryInactive:
+		return "an older version is served: " + why
 	}
-	return otherwise
-}
-
-// holder says who holds an object and how that ends.
-func holder(s projector.ObjectStatus) string {
-	if s.Why != "" {
-		return s.Why
-	}
-	for _, f := range s.Findings {
-		if f.Code == projector.CodeHeld {
-			return describe(f)
-		}
-	}
-	return remedyOf(projector.CodeHeld)
-}
-
-type worstFinding struct{ code, text string }
-
-// worst returns the finding that matters most: the first error that is not about
-// what is served in its place, else the first warning.
-func worst(s projector.ObjectStatus) worstFinding {
-	for _, severity := range []projector.Severity{projector.Error, projector.Warning} {
-		for _, f := range s.Findings {
-			if f.Severity == severity && f.Code != projector.CodeLastGood {
-				return worstFinding{string(f.Code), describe(f)}
-			}
-		}
-	}
-	return worstFinding{reasonNone, "see chancery get objects"}
-}
-
-// describe returns a finding in one line.
-func describe(f projector.Finding) string {
-	text := string(f.Code) + " "
-	if f.Path != "" {
-		text += f.Path + ": "
-	}
-	text += f.Message
-	if f.Other != nil && !strings.Contains(f.Message, f.Other.Name) {
-		text += " (" + f.Other.String() + ")"
-	}
-	return text
+	return why
 }
 
 // summary returns the state in one word, why in one line, and since when.
@@ -328,11 +294,14 @@ func summary(s projector.ObjectStatus, conditions []metav1.Condition) (v1alpha1.
 	if c := of(v1alpha1.Shadowed); c.Status == metav1.ConditionTrue {
 		return v1alpha1.StateShadowed, c.Message, c.LastTransitionTime
 	}
-	if s.Delivery == projector.Waiting {
+	if s.Delivery == projector.DeliveryWaiting {
 		c := of(v1alpha1.Served)
 		return v1alpha1.StateWaiting, c.Message, c.LastTransitionTime
 	}
-	return v1alpha1.StateWarning, clip(worst(s).text), stamp(s.At)
+	if c := of(v1alpha1.Served); c.Status != metav1.ConditionTrue {
+		return v1alpha1.StateInactive, c.Message, c.LastTransitionTime
+	}
+	return v1alpha1.StateWarning, clip(s.Worst().String()), stamp(s.At)
 }
 
 // clip bounds a message, as projector bounds what it is made of.
@@ -343,26 +312,4 @@ func cut(s string, n int) string {
 		return s
 	}
 	return strings.ToValidUTF8(s[:n-len("…")], "") + "…"
-}
-
-// maxReasonBytes bounds the reason of a Mapping, which kubectl get shows.
-const maxReasonBytes = 300
-
-// MappingStatus returns the state and reason for the status of an Emissary Mapping: whether it is
-// served, and if not as written, why.
-func MappingStatus(s projector.ObjectStatus) (state, reason string) {
-	switch {
-	case s.State == projector.Rejected && s.Serving.IsZero():
-		return getambassador.MappingInactive, cut(worst(s).text, maxReasonBytes)
-	case s.State == projector.Rejected:
-		return getambassador.MappingRunning, cut("the last good version; this one is rejected: "+worst(s).text, maxReasonBytes)
-	case s.Delivery == projector.Pinned, s.Delivery == projector.Waiting:
-		if s.Older {
-			return getambassador.MappingRunning, cut("an older version; "+s.Why, maxReasonBytes)
-		}
-		return getambassador.MappingInactive, cut(s.Why, maxReasonBytes)
-	case s.SaysSomething():
-		return getambassador.MappingRunning, cut(worst(s).text, maxReasonBytes)
-	}
-	return getambassador.MappingRunning, ""
 }

@@ -64,7 +64,7 @@ func TestGolden(t *testing.T) {
 					}
 				}
 				if s.Object.Kind == "Mapping" && !s.Gone {
-					state, reason := status.MappingStatus(s.Bound())
+					state, reason, _ := status.StateOf(s.Bound())
 					add("mapping", map[string]string{"state": state, "reason": reason})
 				}
 				if e := status.Transition(before, after, s.Bound(), "collector-0", time.Date(2026, 11, 20, 10, 0, 0, 0, time.UTC)); e != nil {
@@ -137,7 +137,7 @@ func TestReportsAreBounded(t *testing.T) {
 				Object: ledger.ObjectKey{Cluster: "east", Group: "getambassador.io", Kind: "Mapping", Namespace: "n", Name: "x"},
 				State:  rapid.SampledFrom([]projector.ObjectState{projector.Accepted, projector.Rejected, projector.Held}).Draw(t, "state"),
 			},
-			Delivery: rapid.SampledFrom([]projector.Delivery{"", projector.Delivered, projector.Waiting, projector.Pinned}).Draw(t, "delivery"),
+			Delivery: rapid.SampledFrom([]projector.Delivery{"", projector.DeliveryServed, projector.DeliveryWaiting, projector.DeliveryHeld}).Draw(t, "delivery"),
 			Why:      text.Draw(t, "why"), Older: rapid.Bool().Draw(t, "older"), Revision: 3,
 		}
 		for range rapid.IntRange(0, 40).Draw(t, "findings") {
@@ -148,7 +148,7 @@ func TestReportsAreBounded(t *testing.T) {
 		}
 		all := len(s.Findings)
 		s = s.Bound()
-		_, reason := status.MappingStatus(s)
+		_, reason, _ := status.StateOf(s)
 		if len(reason) > 1024 {
 			t.Fatalf("a reason of %d bytes", len(reason))
 		}

@@ -19,7 +19,7 @@ import (
 	"k8s.io/client-go/dynamic"
 
 	"github.com/chancery-dev/chancery/api/chancery/v1alpha1"
-	"github.com/chancery-dev/chancery/api/getambassador"
+	"github.com/chancery-dev/chancery/ledger"
 )
 
 // FieldManager is the field manager of all writes.
@@ -52,33 +52,35 @@ func digestOf(r *v1alpha1.ObjectReport) [sha256.Size]byte {
 	return sha256.Sum256(b)
 }
 
-// storedMapping is the status of a Mapping as the API server has it.
-type storedMapping struct{ uid, state, reason string }
+// storedState is the state of an object as the API server has it.
+type storedState struct {
+	uid, state, reason string
+	generation         int64 // 0 if the kind has no observedGeneration
+}
 
-// server makes the requests of a writer. It keeps nothing but how Mappings are
-// written.
+// server makes the requests of a writer.
 type server struct {
 	client dynamic.Interface
 	m      meter
 }
 
-// mappings says how the status of Mappings is written.
-type mappings struct {
+// endpoint says where the state of a kind is written.
+type endpoint struct {
 	resource    schema.GroupVersionResource // at the stored version; zero when there is no state to write
 	subresource []string                    // "status" where the definition has it
 }
 
-// readMappings reads from Emissary's definition how the status of Mappings is
-// written. A cluster without it has none.
-func (s server) readMappings(ctx context.Context) (mappings, error) {
-	const name = "mappings." + getambassador.Group
+// readEndpoint reads from the definition of a kind where its state is written. A cluster without the
+// definition has no such objects.
+func (s server) readEndpoint(ctx context.Context, kind stateKind) (endpoint, error) {
+	name := kind.definition()
 	u, err := s.client.Resource(definitions).Get(ctx, name, metav1.GetOptions{})
 	s.m.request("get", definitions.Resource, err)
 	if apierrors.IsNotFound(err) {
-		return mappings{}, nil
+		return endpoint{}, nil
 	}
 	if err != nil {
-		return mappings{}, requestError{"get", definitions, name, err}
+		return endpoint{}, requestError{"get", definitions, name, err}
 	}
 	var crd struct {
 		Spec struct {
@@ -105,7 +107,7 @@ func (s server) readMappings(ctx context.Context) (mappings, error) {
 		err = json.Unmarshal(b, &crd)
 	}
 	if err != nil {
-		return mappings{}, requestError{"get", definitions, name, err}
+		return endpoint{}, requestError{"get", definitions, name, err}
 	}
 	for _, v := range crd.Spec.Versions {
 		root := v.Schema.OpenAPIV3Schema
@@ -113,13 +115,13 @@ func (s server) readMappings(ctx context.Context) (mappings, error) {
 		if !v.Storage || !has && !root.Preserve && !root.Properties.Status.Preserve {
 			continue
 		}
-		m := mappings{resource: schema.GroupVersionResource{Group: getambassador.Group, Version: v.Name, Resource: "mappings"}}
+		m := endpoint{resource: schema.GroupVersionResource{Group: kind.group, Version: v.Name, Resource: kind.resource}}
 		if v.Subresources.Status != nil {
 			m.subresource = []string{"status"}
 		}
 		return m, nil
 	}
-	return mappings{}, nil
+	return endpoint{}, nil
 }
 
 // each calls f with every object of a resource, a page at a time.
@@ -194,25 +196,31 @@ type operation struct {
 	Value any    `json:"value"`
 }
 
-// patchMapping writes state and reason of the Mapping with this uid, "" for any,
+// patchState writes state and reason of the object with this uid, "" for any,
 // which is for one whose uid is not known. With keep the rest of its status stays,
 // which it must have. errOther says that it is another object by now.
-func (s server) patchMapping(ctx context.Context, m mappings, namespace, name string, want storedMapping, keep bool) (storedMapping, error) {
+func (s server) patchState(ctx context.Context, kind stateKind, m endpoint, k ledger.ObjectKey, want storedState, keep bool) (storedState, error) {
 	var patch []operation
 	if want.uid != "" {
 		// A merge patch with the uid would not do: it is passed over in writes of status.
 		patch = append(patch, operation{"test", "/metadata/uid", want.uid})
 	}
+	fields := map[string]any{"state": want.state, kind.reasonField: want.reason}
+	if kind.hasGeneration {
+		fields["observedGeneration"] = want.generation
+	}
 	if keep {
-		patch = append(patch, operation{"add", "/status/state", want.state}, operation{"add", "/status/reason", want.reason})
+		for name, value := range fields {
+			patch = append(patch, operation{"add", "/status/" + name, value})
+		}
 	} else {
-		patch = append(patch, operation{"add", "/status", map[string]string{"state": want.state, "reason": want.reason}})
+		patch = append(patch, operation{"add", "/status", fields})
 	}
 	b, err := json.Marshal(patch)
 	if err != nil {
-		return storedMapping{}, err
+		return storedState{}, err
 	}
-	u, err := s.client.Resource(m.resource).Namespace(namespace).Patch(ctx, name, types.JSONPatchType, b, metav1.PatchOptions{FieldManager: FieldManager}, m.subresource...)
+	u, err := s.client.Resource(m.resource).Namespace(k.Namespace).Patch(ctx, k.Name, types.JSONPatchType, b, metav1.PatchOptions{FieldManager: FieldManager}, m.subresource...)
 	r := m.resource
 	if m.subresource != nil {
 		r.Resource += "/status"
@@ -220,13 +228,13 @@ func (s server) patchMapping(ctx context.Context, m mappings, namespace, name st
 	s.m.request("patch", r.Resource, err)
 	switch {
 	case unpatchable(err) && keep:
-		return s.patchMapping(ctx, m, namespace, name, want, false)
+		return s.patchState(ctx, kind, m, k, want, false)
 	case unpatchable(err):
-		return storedMapping{}, errOther
+		return storedState{}, errOther
 	case err != nil:
-		return storedMapping{}, requestError{"patch", r, namespace + "/" + name, err}
+		return storedState{}, requestError{"patch", r, k.Namespace + "/" + k.Name, err}
 	}
-	return readMapping(u), nil
+	return readState(kind, u), nil
 }
 
 // errOther says that the object is another than the one that was meant.
@@ -239,11 +247,14 @@ func unpatchable(err error) bool {
 	return apierrors.IsInvalid(err) && errors.As(err, &status) && (status.Status().Details == nil || len(status.Status().Details.Causes) == 0)
 }
 
-func readMapping(u *unstructured.Unstructured) storedMapping {
-	out := storedMapping{uid: string(u.GetUID())}
+func readState(kind stateKind, u *unstructured.Unstructured) storedState {
+	out := storedState{uid: string(u.GetUID())}
 	// What is no string there is not ours, and is written over.
 	out.state, _, _ = unstructured.NestedString(u.Object, "status", "state")
-	out.reason, _, _ = unstructured.NestedString(u.Object, "status", "reason")
+	out.reason, _, _ = unstructured.NestedString(u.Object, "status", kind.reasonField)
+	if kind.hasGeneration {
+		out.generation, _, _ = unstructured.NestedInt64(u.Object, "status", "observedGeneration")
+	}
 	return out
 }
 

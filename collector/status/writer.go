@@ -21,7 +21,6 @@ import (
 	"k8s.io/client-go/util/workqueue"
 
 	"github.com/chancery-dev/chancery/api/chancery/v1alpha1"
-	"github.com/chancery-dev/chancery/api/getambassador"
 	"github.com/chancery-dev/chancery/internal/fair"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
@@ -80,6 +79,7 @@ type Writer struct {
 	wanted  map[ledger.ObjectKey]projector.ObjectStatus // guarded by mu
 	fine    map[ledger.ObjectKey]projector.ObjectStatus // guarded by mu; no longer wanted, for the Event
 	changed map[ledger.ObjectKey]struct{}               // guarded by mu; not in the queue yet
+	local   map[ledger.ObjectKey]localVersion           // guarded by mu; of kinds with a status
 	address address                                     // guarded by mu; of Ingresses
 	wake    chan struct{}
 
@@ -92,10 +92,10 @@ type stored struct {
 	queue workqueue.TypedRateLimitingInterface[ledger.ObjectKey]
 
 	mu              sync.Mutex
-	mappings        mappings                           // guarded by mu, as all below
-	reports         map[reportID]storedReport          // of every object
-	states          map[ledger.ObjectKey]storedMapping // of Mappings
-	ours            map[ledger.ObjectKey]struct{}      // Mappings whose state this process wants or wanted
+	endpoints       map[string]endpoint              // by the resource of a stateKind; guarded by mu, as all below
+	reports         map[reportID]storedReport        // of every object
+	states          map[ledger.ObjectKey]storedState // of the stateKinds
+	ours            map[ledger.ObjectKey]struct{}    // objects whose state Chancery has written
 	ingresses       map[ledger.ObjectKey]storedIngress
 	ingressesListed bool
 	holds           map[ledger.ObjectKey]storedHold
@@ -143,7 +143,7 @@ func New(cfg Config) (*Writer, error) {
 		cfg: cfg, log: cfg.Logger, m: m, server: server{client: dyn, m: m},
 		events: fair.NewLimiter(eventRate, eventBurst), logs: rate.NewLimiter(rate.Every(logEvery), 1),
 		wanted: map[ledger.ObjectKey]projector.ObjectStatus{}, fine: map[ledger.ObjectKey]projector.ObjectStatus{},
-		changed: map[ledger.ObjectKey]struct{}{}, wake: make(chan struct{}, 1),
+		local: map[ledger.ObjectKey]localVersion{}, changed: map[ledger.ObjectKey]struct{}{}, wake: make(chan struct{}, 1),
 	}, nil
 }
 
@@ -177,7 +177,11 @@ func (w *Writer) Handle(full bool, statuses []projector.ObjectStatus) {
 			continue
 		}
 		w.change(k)
+		was := w.wanted[k]
 		if delete(w.wanted, k); s.Gone {
+			if s.State == "" && w.local[k].digest == was.Digest {
+				delete(w.local, k) // a list may have lacked it, without a deletion
+			}
 			if w.running {
 				w.fine[k] = s
 			}
@@ -186,6 +190,10 @@ func (w *Writer) Handle(full bool, statuses []projector.ObjectStatus) {
 			w.wanted[k] = s
 		}
 	}
+	w.nudge()
+}
+
+func (w *Writer) nudge() {
 	select {
 	case w.wake <- struct{}{}:
 	default:
@@ -204,8 +212,8 @@ func (w *Writer) change(k ledger.ObjectKey) {
 // until it has received a full set of reports.
 func (w *Writer) Run(ctx context.Context) error {
 	h := &stored{
-		queue:   newQueue(),
-		reports: map[reportID]storedReport{}, states: map[ledger.ObjectKey]storedMapping{}, ours: map[ledger.ObjectKey]struct{}{},
+		queue: newQueue(), endpoints: map[string]endpoint{},
+		reports: map[reportID]storedReport{}, states: map[ledger.ObjectKey]storedState{}, ours: map[ledger.ObjectKey]struct{}{},
 		ingresses: map[ledger.ObjectKey]storedIngress{}, holds: map[ledger.ObjectKey]storedHold{}, blocked: map[string]obstacle{}, parked: map[ledger.ObjectKey]struct{}{},
 	}
 	w.state = h
@@ -258,6 +266,11 @@ func (w *Writer) begin(running bool) {
 	for k := range w.wanted {
 		w.change(k)
 	}
+	for k, local := range w.local {
+		if local.edited {
+			w.change(k)
+		}
+	}
 }
 
 // open reads what the API server has, again and again until it is there. What
@@ -286,24 +299,20 @@ func (w *Writer) open(ctx context.Context) bool {
 
 // reads yields what is read at the start, in order.
 func (w *Writer) reads(yield func(string, func(context.Context) error) bool) {
-	_ = yield("definitions get", w.readMappings) && yield("reports list", w.readReports) && yield("mappings list", w.readStates) && yield("ingresses list", w.readIngresses) && yield("holds list", w.readHolds)
+	for _, kind := range stateKinds {
+		definition := func(ctx context.Context) error { return w.readDefinition(ctx, kind) }
+		states := func(ctx context.Context) error { return w.readStates(ctx, kind) }
+		if !yield(kind.resource+" definition", definition) || !yield(kind.listing(), states) {
+			return
+		}
+	}
+	_ = yield("reports list", w.readReports) && yield("ingresses list", w.readIngresses) && yield("holds list", w.readHolds)
 }
 
 func (w *Writer) logFailure(ctx context.Context, what string, err error) {
 	if w.logs.Allow() {
 		w.log.WarnContext(ctx, "the status of the cluster's objects is out of date; retrying", slog.String("cluster", string(w.cfg.Cluster)), slog.String("what", what), slog.Int("backlog", w.state.queue.Len()), slog.Any("err", err))
 	}
-}
-
-func (w *Writer) readMappings(ctx context.Context) error {
-	m, err := w.server.readMappings(ctx)
-	if err != nil {
-		return err
-	}
-	w.state.mu.Lock()
-	defer w.state.mu.Unlock()
-	w.state.mappings = m
-	return nil
 }
 
 func (w *Writer) readReports(ctx context.Context) error {
@@ -325,26 +334,6 @@ func (w *Writer) readReports(ctx context.Context) error {
 	w.state.mu.Lock()
 	defer w.state.mu.Unlock()
 	w.state.reports, w.state.listed = found, true
-	return nil
-}
-
-func (w *Writer) readStates(ctx context.Context) error {
-	w.state.mu.Lock()
-	m := w.state.mappings
-	w.state.mu.Unlock()
-	if m.resource.Empty() {
-		return nil
-	}
-	found := map[ledger.ObjectKey]storedMapping{}
-	if err := w.server.each(ctx, m.resource, func(u *unstructured.Unstructured) {
-		k := ledger.ObjectKey{Cluster: w.cfg.Cluster, Group: getambassador.Group, Kind: "Mapping", Namespace: u.GetNamespace(), Name: u.GetName()}
-		found[k] = readMapping(u)
-	}); err != nil {
-		return err
-	}
-	w.state.mu.Lock()
-	defer w.state.mu.Unlock()
-	maps.Copy(w.state.states, found)
 	return nil
 }
 
@@ -407,22 +396,23 @@ func (w *Writer) reportOf(k ledger.ObjectKey) reportID {
 	return reportID{namespace, ReportName(k)}
 }
 
-// retry tries again what could not succeed, and looks whether Mappings are
+// retry tries again what could not succeed, and looks whether states are
 // written otherwise by now.
 func (w *Writer) retry(ctx context.Context) {
 	h := w.state
 	h.mu.Lock()
-	parked, was := h.parked, h.mappings
+	parked, was := h.parked, maps.Clone(h.endpoints)
 	h.parked = map[ledger.ObjectKey]struct{}{}
 	skip := map[string]bool{"reports list": h.listed, "ingresses list": h.ingressesListed, "holds list": h.holdsListed}
 	h.mu.Unlock()
 	for what, step := range w.reads {
-		if what == "mappings list" {
+		if i := slices.IndexFunc(stateKinds, func(k stateKind) bool { return k.listing() == what }); i >= 0 {
+			kind := stateKinds[i]
 			h.mu.Lock()
-			skip[what] = h.mappings.resource == was.resource
+			skip[what] = h.endpoints[kind.resource].resource == was[kind.resource].resource
 			h.mu.Unlock()
 			if !skip[what] { // another version, or the first: all of them once more
-				w.clear(mappingsPatch)
+				w.clear(kind.patching())
 				w.mu.Lock()
 				for k := range w.wanted {
 					parked[k] = struct{}{}
@@ -489,18 +479,21 @@ func (w *Writer) do(ctx context.Context, k ledger.ObjectKey) []error {
 	w.mu.Lock()
 	s, wanted := w.wanted[k]
 	last, isFine := w.fine[k]
-	heard := w.heard
+	heard, local := w.heard, w.local[k]
 	delete(w.fine, k)
 	w.mu.Unlock()
 	if !heard {
-		return nil // nothing is known yet; a full set brings it here again
+		return []error{w.withdraw(ctx, k, local)} // a full set brings it here again
 	}
-	if !wanted {
+	if wanted {
+		s, _ = w.unconfirmed(s, local)
+	} else {
 		s = last
 		s.Object = k
-		w.clear(mappingsPatch+" "+k.String(), "reports patch "+k.String(), "ingresses patch "+k.String(), "holds patch "+k.String())
+		kind, _ := stateKindOf(k)
+		w.clear(kind.patching()+" "+k.String(), "reports patch "+k.String(), "ingresses patch "+k.String(), "holds patch "+k.String())
 	}
-	failed := []error{w.doMapping(ctx, k, s, wanted), w.doIngress(ctx, k, s, wanted), w.doHold(ctx, k, s, wanted)}
+	failed := []error{w.doState(ctx, k, s, wanted), w.doIngress(ctx, k, s, wanted), w.doHold(ctx, k, s, wanted)}
 	before, after, err := w.doReport(ctx, k, s, wanted)
 	if err == nil && (wanted || isFine) {
 		if e := Transition(before, after, s, w.cfg.Instance, time.Now()); e != nil {
@@ -555,62 +548,6 @@ func (w *Writer) doReport(ctx context.Context, k ledger.ObjectKey, s projector.O
 func gone(err error) bool {
 	return errors.Is(err, errOther) || apierrors.IsNotFound(err) && !unserved(err) || apierrors.IsConflict(err) || apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause)
 }
-
-// doMapping writes state and reason of a Mapping.
-func (w *Writer) doMapping(ctx context.Context, k ledger.ObjectKey, s projector.ObjectStatus, wanted bool) error {
-	if k.Group != getambassador.Group || k.Kind != "Mapping" || projector.Embedded(k) {
-		return nil
-	}
-	h := w.state
-	h.mu.Lock()
-	m, have := h.mappings, h.states[k]
-	_, ours := h.ours[k]
-	if wanted {
-		h.ours[k] = struct{}{}
-	} else {
-		delete(h.ours, k)
-	}
-	h.mu.Unlock()
-	want := storedMapping{uid: s.UID}
-	switch {
-	case wanted:
-		want.state, want.reason = MappingStatus(s)
-	case ours && s.State != "":
-		// It is another's now, who has a word of its own: take ours back.
-	default: // it is gone
-		h.mu.Lock()
-		delete(h.states, k)
-		h.mu.Unlock()
-		return nil
-	}
-	if want.uid == "" {
-		want.uid = have.uid
-	}
-	if m.resource.Empty() || have == want {
-		return nil
-	}
-	now := storedMapping{}
-	err := w.attempt(mappingsPatch, " "+k.String(), func() (err error) {
-		now, err = w.server.patchMapping(ctx, m, k.Namespace, k.Name, want, have.state != "")
-		return err
-	})
-	switch {
-	case err == nil && (now.state != want.state || now.reason != want.reason):
-		return fmt.Errorf("the API server accepted %s %q but stored %q", k, want.state, now.state)
-	case err == nil:
-	case gone(err):
-		now = storedMapping{} // an object of that name is told of on its own
-	default:
-		return err
-	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.states[k] = now
-	return nil
-}
-
-// mappingsPatch names the request in which a Mapping's status is written.
-const mappingsPatch = "mappings patch"
 
 // attempt makes a request unless it is known that it cannot succeed, and notes
 // when it turns out so, or no longer.

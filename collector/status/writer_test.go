@@ -90,14 +90,14 @@ func (c cluster) mapping(name string) projector.ObjectStatus {
 			State:  projector.Accepted, Digest: ledger.DigestOf([]byte(name)),
 		},
 		APIVersion: u.GetAPIVersion(), UID: string(u.GetUID()), Generation: u.GetGeneration(),
-		At: time.Date(2026, 11, 20, 9, 0, 0, 0, time.UTC), Delivery: projector.Delivered, Revision: 1,
+		At: time.Date(2026, 11, 20, 9, 0, 0, 0, time.UTC), Delivery: projector.DeliveryServed, Revision: 1,
 		Since: time.Date(2026, 11, 20, 9, 0, 1, 0, time.UTC),
 	}
 }
 
 // bad returns the status of an object that is rejected.
 func bad(s projector.ObjectStatus) projector.ObjectStatus {
-	s.State, s.Delivery, s.Revision, s.Since = projector.Rejected, "", 0, time.Time{}
+	s.State, s.Delivery, s.Revision, s.Since = projector.Rejected, projector.DeliveryRejected, 0, time.Time{}
 	s.Findings = []projector.Finding{{Code: projector.CodeInvalid, Severity: projector.Error, Path: "spec.prefix", Message: "must begin with a slash"}}
 	return s
 }
@@ -265,7 +265,7 @@ func TestWhatBecameOfObjectsIsWritten(t *testing.T) {
 			Object: ledger.ObjectKey{Cluster: "east", Group: "networking.k8s.io", Kind: "IngressClass", Name: "chancery"}, State: projector.Accepted,
 			Findings: []projector.Finding{{Code: projector.CodeNoEffect, Severity: projector.Warning, Message: "parameters have no effect"}},
 		},
-		At: web.At, Delivery: projector.Delivered, Revision: 1,
+		At: web.At, Delivery: projector.DeliveryServed, Revision: 1,
 	}
 	elsewhere := bad(other)
 	elsewhere.Object.Cluster, elsewhere.Object.Name = "west", "elsewhere"
@@ -352,7 +352,7 @@ func TestWhatBecameOfObjectsIsWritten(t *testing.T) {
 	c.state("web", "")
 	// A held one is said to be held.
 	held := other
-	held.Delivery, held.Older, held.Why = projector.Pinned, true, "fleet default is pinned to r1 by h1; chancery hold release h1 ends it"
+	held.Delivery, held.Older, held.Why = projector.DeliveryHeld, true, "fleet default is pinned to r1 by h1; chancery hold release h1 ends it"
 	w.Handle(false, []projector.ObjectStatus{held})
 	c.state("other", "Running an older version; "+held.Why)
 	c.says("mapping-other", v1alpha1.StateHeld)
@@ -403,7 +403,7 @@ func TestARestartWritesOnlyDifferences(t *testing.T) {
 	c.state("m01", "Inactive CHY0002 spec.prefix: must begin with a slash")
 	second.Handle(true, changed) // said again
 	last := changed[3]
-	last.Delivery, last.Why = projector.Waiting, "it is not rolled out yet"
+	last.Delivery, last.Why = projector.DeliveryWaiting, "it is not rolled out yet"
 	second.Handle(false, []projector.ObjectStatus{last})
 	c.says("mapping-m03", v1alpha1.StateWaiting)
 	c.state("m03", "Inactive it is not rolled out yet")
@@ -493,7 +493,7 @@ func TestDefinitionsMayComeLater(t *testing.T) {
 	// The API server is away for a while, and what is said meanwhile is said when it is back.
 	k.Kill(t, testbed.PartAPIServer)
 	mended := web
-	mended.State, mended.Findings, mended.Delivery, mended.Revision = projector.Accepted, nil, projector.Delivered, 2
+	mended.State, mended.Findings, mended.Delivery, mended.Revision = projector.Accepted, nil, projector.DeliveryServed, 2
 	w.Handle(false, []projector.ObjectStatus{mended})
 	k.Start(t, testbed.PartAPIServer)
 	c.state("web", "Running")

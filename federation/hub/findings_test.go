@@ -34,7 +34,7 @@ func TestAnEdgesFindingsReachTheirObjects(t *testing.T) {
 		federation.EdgeFinding{Type: projector.Upstreams, Resource: upstream, Code: projector.CodeEndpointsRefused, Severity: projector.Error},
 		federation.EdgeFinding{Object: all, Code: projector.CodeUnproved, Severity: projector.Warning},
 	)
-	w.until(h, c, web, "rejected  r0 older=false CHY1013")
+	w.until(h, c, web, "rejected rejected r0 older=false CHY1013")
 	w.wait(h, "the API's reports", func(i hub.Inside) bool {
 		mapping, _ := i.Report(web)
 		host, _ := i.Report(all)
@@ -42,8 +42,8 @@ func TestAnEdgesFindingsReachTheirObjects(t *testing.T) {
 	})
 
 	find()
-	w.until(h, c, web, fmt.Sprintf("accepted %s r1 older=false ", projector.Delivered))
-	w.until(h, c, all, "")
+	w.until(h, c, web, fmt.Sprintf("accepted %s r1 older=false ", projector.DeliveryServed))
+	w.until(h, c, all, "accepted served r1 older=false ")
 }
 
 func TestOneNamespaceDoesNotHideAnothersFindings(t *testing.T) {

@@ -160,7 +160,7 @@ func TestARollbackHoldsTheBadChange(t *testing.T) {
 	if r.Fingerprint != p.After || r.Held[web] != o.Serving {
 		t.Errorf("r%d is %s and holds %v; planned was %s", r.Revision, r.Fingerprint.Short(), r.Held, p.After.Short())
 	}
-	w.until(h, c, web, fmt.Sprintf("held served r%d older=true CHY0010", r.Revision))
+	w.until(h, c, web, fmt.Sprintf("held held r%d older=true CHY0010", r.Revision))
 	if s := c.get(web); !strings.HasPrefix(s.Why, "h1 of alice (5xx spike) serves its version of event ") || !strings.HasSuffix(s.Why, "; changing spec.timeout_ms, or chancery hold release h1 ends it") {
 		t.Errorf("told why: %s", s.Why)
 	}
@@ -681,7 +681,7 @@ func TestARollbackDuringARollout(t *testing.T) {
 		return n.Revision == good.Revision+2 && n.Fingerprint == good.Fingerprint && len(n.Held) == 1 && n.Validation != nil && i.Fleet.Target.Fingerprint == good.Fingerprint && i.Fleet.Served == i.Fleet.Target.Generation
 	})
 	w.wait(h, "no target of what was taken back", func(i hub.Inside) bool { return !i.Fleet.Revision(good.Revision + 1).Targeted })
-	w.until(h, c, key("Mapping", "web"), fmt.Sprintf("held served r%d older=true CHY0010", good.Revision))
+	w.until(h, c, key("Mapping", "web"), fmt.Sprintf("held held r%d older=true CHY0010", good.Revision))
 }
 
 // TestMoreIsHeldThanARevisionNames: a digest says it, and it is rebuilt from

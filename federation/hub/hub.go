@@ -143,6 +143,7 @@ type Hub struct {
 
 	findings    *edgeFindings
 	findingsDue bool // they have to be gathered again
+	changes     changes
 
 	background sync.WaitGroup // of effects, and of Hold resources
 	declined   declines
@@ -288,6 +289,7 @@ func (h *Hub) step(ctx context.Context, in install.Input) (more bool, err error)
 	h.cfg.Metrics.held(views, now)
 	h.showEdges(views)
 	h.wakeDeclarers(views)
+	h.changes.note(views)
 	return out.More, nil
 }
 

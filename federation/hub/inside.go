@@ -21,7 +21,7 @@ type Inside struct {
 	Declined []Declined     // refused Hold resources
 	Leader   replica.Holder // the replica that should decide, if known
 	Now      time.Time
-	Stored   bool // nobody decides: the ledger is read from a data directory that no process holds
+	Stored   bool // no hub runs: the state is read from the ledger, of a past moment or of a stopped install
 	// Listening means that the ledger was restored, and edges may still report what it lacks.
 	Listening bool
 

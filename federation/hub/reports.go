@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -30,8 +29,8 @@ type ReportsSender interface {
 }
 
 // Reporter reports to collectors what became of their objects. It sends only changes. A collector
-// that starts or has missed something requests a full set. For Mappings, the Reporter says whether
-// they are served, as Emissary does; for other objects it reports only problems. Its memory is
+// that starts or has missed something requests a full set. For kinds with a status, the Reporter says whether
+// objects are served; for others it reports only problems. Its memory is
 // limited by the number of objects with reports.
 //
 // Set it in Config.Reporter of a hub. It sends only while that hub decides.
@@ -248,37 +247,47 @@ func (r *Reporter) drop(k ledger.ObjectKey, state projector.ObjectState) {
 func sameStatus(a, b projector.ObjectStatus) bool {
 	return slices.EqualFunc(a.Findings, b.Findings, func(x, y projector.Finding) bool {
 		same := x.Other == y.Other || x.Other != nil && y.Other != nil && *x.Other == *y.Other
-		return same && x.Code == y.Code && x.Severity == y.Severity && x.Path == y.Path && x.Message == y.Message
+		return same && x.Code == y.Code && x.Severity == y.Severity && x.Path == y.Path && x.Message == y.Message && x.Inactive == y.Inactive
 	}) && a.State == b.State && a.Digest == b.Digest && a.Serving == b.Serving && a.APIVersion == b.APIVersion && a.UID == b.UID &&
 		a.Generation == b.Generation && a.At.Equal(b.At) && a.More == b.More && a.Delivery == b.Delivery && a.Older == b.Older &&
 		a.Revision == b.Revision && a.Fingerprint == b.Fingerprint && a.Since.Equal(b.Since) && a.Why == b.Why &&
 		(a.Hold == nil) == (b.Hold == nil) && (a.Hold == nil || *a.Hold == *b.Hold)
 }
 
-// reporting is how far the hub's goroutine, which owns it, has told the
-// reporter about a fleet.
+// reporting is how far the hub's goroutine, which owns it, has told the reporter about a fleet.
 type reporting struct {
 	reporter *Reporter
 	core     *fleet.Core
 	fleet    *federation.FleetState
-	compiled *fleet.Compiled                // that was told of
-	pending  map[ledger.ObjectKey]time.Time // not served yet, and since when
-	due      time.Time                      // when the first of pending is told to be waiting; zero for none
-	progress progress                       // that was told of
 	holds    reportedHolds
-	findings *edgeFindings // that were reported
+
+	// What was reported last.
+	compiled *fleet.Compiled
+	findings *edgeFindings
+	holdsAt  ledger.Position
+
+	// pending has the objects that wait or are held. Their status changes without a compile.
+	pending  map[ledger.ObjectKey]pendingObject
+	position ledger.Position // when pending was last looked at
+	looked   time.Time
 }
 
-// progress is what the delivery of all objects depends on.
-type progress struct {
-	generation, served, nacked uint64
-	pins                       string
-	lost                       bool // the newest compile waits for approval
+// pendingObject is an object that waits or is held.
+type pendingObject struct {
+	since    time.Time
+	digest   ledger.Digest
+	reported time.Time // when it was last reported to wait; zero if it was not
 }
 
-// waitPatience is how long a valid object may be on its way before its cluster
-// is told that it waits: most are served long before, and need no word of it.
-const waitPatience = 5 * time.Second
+const (
+	// waitPatience is how long a new object may be on its way before its cluster is told that it waits: most are
+	// served long before. For an edit it is editPatience, because the status of the previous version is still there.
+	waitPatience, editPatience = 5 * time.Second, time.Second
+	// whyEvery is how often the reason for waiting is updated. It may have counts that change all the time.
+	whyEvery = 10 * time.Second
+	// manyPending is the number of pending objects above which not every event leads to a look at them.
+	manyPending = 100
+)
 
 // report tells the reporter what there is to say since the last call.
 func (h *Hub) report(views []install.View, now time.Time) {
@@ -294,251 +303,105 @@ func (h *Hub) report(views []install.View, now time.Time) {
 	}
 	for _, v := range views {
 		f := h.fleets[v.Fleet.Name]
-		if h.reported == 0 || v.Following || f == nil || h.core.Fleet(v.Fleet.Name).Compiled() == nil {
+		if h.reported == 0 || v.Following || f == nil || v.Core.Compiled() == nil {
 			continue
 		}
 		if f.reporting == nil {
-			f.reporting = &reporting{reporter: h.cfg.Reporter, pending: map[ledger.ObjectKey]time.Time{}}
+			f.reporting = &reporting{reporter: h.cfg.Reporter, pending: map[ledger.ObjectKey]pendingObject{}}
 		}
-		f.reporting.core, f.reporting.fleet = h.core.Fleet(v.Fleet.Name), v.Fleet
-		f.reporting.report(v, h.findings, now)
-		f.reporting.reportHolds(&h.declined)
+		r := f.reporting
+		r.core, r.fleet = v.Core, v.Fleet
+		if keys := r.due(v, h.findings, now); len(keys) > 0 {
+			// It has no heartbeats: a collector that gets these reports is not silent.
+			l := Inside{View: v, Views: views, Now: now, findings: h.findings}.Locator()
+			for _, k := range keys {
+				r.reportObject(l, k)
+			}
+		}
+		r.reportHolds(&h.declined)
 	}
 }
 
-// report tells the reporter what there is to say of a fleet. Its cost is that of what
-// changed; all objects are looked at when this hub begins to decide and when a hold
-// begins or ends.
-func (r *reporting) report(v install.View, findings *edgeFindings, now time.Time) {
-	var found []ledger.ObjectKey // whose findings from edges may have changed
+// due returns the objects whose status may have changed since the last call. That is all of them when this hub
+// begins to decide, and when a hold begins or ends.
+func (r *reporting) due(v install.View, findings *edgeFindings, now time.Time) (keys []ledger.ObjectKey) {
 	if findings != r.findings {
-		found = slices.Concat(r.findings.objects(), findings.objects())
-		r.findings = findings
+		keys = slices.Concat(r.findings.objects(), findings.objects())
+		keys = slices.DeleteFunc(keys, func(k ledger.ObjectKey) bool { return v.State.FleetOf(k.Cluster) != v.Fleet.Name })
 	}
-	was, before, compiled, is := r.compiled, r.progress, r.core.Compiled(), progressOf(v)
-	r.compiled, r.progress = compiled, is
-	for _, k := range found {
-		if v.State.FleetOf(k.Cluster) == v.Fleet.Name && r.core.Objects.Get(k) != nil {
-			r.reportObject(k, now)
-		}
-	}
+	compiled := v.Core.Compiled()
 	switch {
-	case was == nil, before.pins != is.pins:
-		for _, k := range r.reporter.about(v.State.ClustersOf(v.Fleet.Name)) {
-			r.reportObject(k, now)
-		}
-		for o := range r.core.Objects.All() {
-			r.reportObject(o.Key, now)
-		}
-	case was != compiled:
-		for _, k := range compiled.Changed {
-			r.reportObject(k, now)
-		}
-		fallthrough
-	case before != is, !r.due.IsZero() && !now.Before(r.due):
-		for k := range r.pending {
-			r.reportObject(k, now)
-		}
-	case len(found) == 0:
-		return
+	case r.compiled == nil, r.holdsAt != v.Fleet.HoldsPosition:
+		keys = slices.Concat(r.reporter.about(v.State.ClustersOf(v.Fleet.Name)), v.Objects.Keys())
+	case r.compiled != compiled:
+		keys = append(keys, compiled.Changed...)
 	}
-	r.due = time.Time{}
-	for _, since := range r.pending {
-		if at := since.Add(waitPatience); at.After(now) && (r.due.IsZero() || at.Before(r.due)) {
-			r.due = at
-		}
+	moved, age := r.position != v.State.Position || r.compiled != compiled, now.Sub(r.looked)
+	if age >= time.Second || moved && (len(r.pending) <= manyPending || age >= reportsEvery) {
+		keys = slices.AppendSeq(keys, maps.Keys(r.pending))
+		r.position, r.looked = v.State.Position, now
 	}
-}
-
-func progressOf(v install.View) progress {
-	f := v.Fleet
-	is := progress{generation: f.Target.Generation, served: f.Served, lost: v.Lost != nil}
-	for _, hold := range f.Holds {
-		is.pins += fmt.Sprintf("%s %d ", hold.ID, hold.Until.Unix())
-	}
-	if n := f.NewestFull(); n != nil && n.Nacked != nil {
-		is.nacked = n.Revision
-	}
-	return is
+	r.compiled, r.findings, r.holdsAt = compiled, findings, v.Fleet.HoldsPosition
+	return keys
 }
 
 // reportObject reports the status of one object.
-func (r *reporting) reportObject(k ledger.ObjectKey, now time.Time) {
-	rep, known := r.compiled.Report(k)
-	rep = r.findings.addTo(rep)
-	o := r.core.Objects.Get(k)
-	switch {
-	case fleet.IsHold(k):
+func (r *reporting) reportObject(l Locator, k ledger.ObjectKey) {
+	if fleet.IsHold(k) {
 		return // see reportHolds
+	}
+	report, known := l.Report(k)
+	switch o := l.Objects.Get(k); {
 	case !known || o == nil:
 		delete(r.pending, k)
 		r.reporter.drop(k, "")
 		return
-	case rep.Digest != o.Digest:
-		return // it is told of once that version is compiled
-	case !rep.SaysSomething() && (rep.State == projector.Ignored || k.Group == ""):
-		// It is another's, or surroundings of what is configured, such as a Service.
+	case report.Digest != o.Digest:
+		return // it is reported once that version is compiled
+	case !report.SaysSomething() && (report.State == projector.Ignored || k.Group == ""):
+		// It is another gateway's, or belongs to the surroundings of what is configured, as a Service does.
 		delete(r.pending, k)
-		r.reporter.drop(k, rep.State)
+		r.reporter.drop(k, report.State)
 		return
 	}
-	s := projector.ObjectStatus{ObjectReport: rep, UID: o.UID, Generation: o.Generation, At: o.Time}
-	if stored := r.core.Objects.Get(kinds.All.Carrier(k)); stored != nil {
-		s.APIVersion, s.UID = apiVersionOf(stored.Raw), stored.UID
-	}
-	if rep.State != projector.Rejected || !rep.Serving.IsZero() {
-		r.deliver(o, &s)
-	}
-	if s.Delivery != projector.Waiting {
-		delete(r.pending, k)
-	} else {
-		since, waits := r.pending[k]
-		if !waits {
-			since = now
-			r.pending[k] = now
-		}
-		if rep.State == projector.Accepted && now.Sub(since) < waitPatience {
-			return // it is on its way
-		}
+	s := l.Where(k)
+	if r.tooEarly(s, l.Now) {
+		return
 	}
 	hasStatus := kinds.All.Of(k).Status && !projector.Embedded(k)
-	if s.Delivery == projector.Delivered && !rep.SaysSomething() && !hasStatus {
-		r.reporter.drop(k, rep.State) // it is well, and has no field to say so
+	if s.Delivery == projector.DeliveryServed && !report.SaysSomething() && !hasStatus {
+		r.reporter.drop(k, report.State) // it is well, and has no field to say so
 		return
+	}
+	if stored := l.Objects.Get(kinds.All.Carrier(k)); stored != nil {
+		s.APIVersion, s.UID = apiVersionOf(stored.Raw), stored.UID
 	}
 	r.reporter.put(s.Bound())
 }
 
-// deliver fills in how far an object's version has come.
-func (r *reporting) deliver(o *projector.Object, s *projector.ObjectStatus) {
-	f := r.fleet
-	by := func(r *federation.RevisionState) {
-		s.Revision, s.Fingerprint, s.Since = r.Revision, r.Fingerprint, r.At
-	}
-	if pin := f.Pinned(); pin != nil {
-		if r := f.Revision(pin.Revision); r != nil && o.Position > r.Position {
-			s.Delivery, s.Older = projector.Pinned, o.FirstPosition <= r.Position
-			by(r)
-			s.Why = fmt.Sprintf("fleet %s is pinned to r%d by %s", f.Name, r.Revision, holder(pin))
-			s.Why += fmt.Sprintf("; chancery hold release %s ends it", pin.ID) + orAt(pin)
-			return
+// tooEarly updates pending, and reports whether it is too early to say that an object waits, or to say it again.
+func (r *reporting) tooEarly(s projector.ObjectStatus, now time.Time) bool {
+	if s.Delivery != projector.DeliveryWaiting {
+		delete(r.pending, s.Object)
+		if s.Delivery == projector.DeliveryHeld {
+			r.pending[s.Object] = pendingObject{}
 		}
+		return false
 	}
-	if s.State == projector.Held {
-		r.deliverHeld(o, s)
-		return
+	p := r.pending[s.Object]
+	if p.since.IsZero() {
+		p.since = now
 	}
-	target := f.Revision(f.Target.Revision)
-	switch first := firstServed(f, o.Key, o.Position); {
-	case first != nil:
-		s.Delivery = projector.Delivered
-		by(first)
-		return
-	case target != nil && target.Served && r.compiled.Position >= o.Position && r.compiled.Fingerprint == target.Fingerprint:
-		// It makes no difference to what is served.
-		s.Delivery = projector.Delivered
-		by(target)
-		return
+	patience := waitPatience
+	if s.Older {
+		patience = editPatience
 	}
-	s.Delivery = projector.Waiting
-	if r := firstServed(f, o.Key, o.FirstPosition); r != nil {
-		s.Older = true
-		by(r)
+	early := now.Sub(p.since) < patience || p.digest == s.Digest && now.Sub(p.reported) < whyEvery
+	if !early {
+		p.digest, p.reported = s.Digest, now
 	}
-	n := f.NewestFull()
-	switch {
-	case r.progress.lost:
-		s.Why = "the snapshot that contains it is waiting for approval, because the ledger lost decisions; see chancery status"
-	case n != nil && n.Nacked != nil && n.Position >= o.Position:
-		s.Why = fmt.Sprintf("an Envoy refused r%d: %s; see chancery get edges", n.Revision, n.Nacked.Message)
-	case f.Rollout() != nil:
-		s.Why = fmt.Sprintf("rollout %d is in ring %s; see chancery rollout show", f.Rollout().ID, f.Rollout().Wave().Ring)
-	case n != nil && n.Targeted && n.Position >= o.Position:
-		s.Why = fmt.Sprintf("not every Envoy has proved that it serves r%d; see chancery get edges", n.Revision)
-	default:
-		s.Why = "it is not rolled out yet; see chancery status"
-	}
-}
-
-// deliverHeld says who holds an object and how that ends.
-func (r *reporting) deliverHeld(o *projector.Object, s *projector.ObjectStatus) {
-	f := r.fleet
-	held, _ := r.core.HeldVersions.Held(o.Key)
-	hold := f.Hold(held.By)
-	if hold == nil {
-		return // it is another compile's; what follows says more
-	}
-	s.Delivery, s.Older, s.Since = projector.Waiting, held.Object != nil, hold.At
-	by := firstServed(f, o.Key, hold.Position)
-	if target := f.Revision(f.Target.Revision); by == nil && target != nil && target.Served && r.compiled.Fingerprint == target.Fingerprint {
-		by = target // the hold makes no difference to what was served
-	}
-	if by != nil {
-		s.Delivery, s.Revision, s.Fingerprint = projector.Delivered, by.Revision, by.Fingerprint
-	}
-	what := "serves nothing of it"
-	if held.Object != nil {
-		what = fmt.Sprintf("serves its version of event %d", held.Object.Position)
-		if held.Object.Generation > 0 && o.Generation > 0 {
-			what = fmt.Sprintf("serves its generation %d (event %d) in place of generation %d", held.Object.Generation, held.Object.Position, o.Generation)
-		}
-	}
-	s.Why = fmt.Sprintf("%s %s since %s", holder(hold), what, hold.At.UTC().Format(time.RFC3339))
-	switch i, ok := slices.BinarySearchFunc(hold.Objects, o.Key, func(a federation.HeldObject, k ledger.ObjectKey) int { return a.Object.Compare(k) }); {
-	case held.Refused != "":
-		s.Why += ", because an Envoy refused the version that fixes it: " + held.Refused + "; another version, or"
-	case held.Kind == federation.Freeze:
-		s.Why += ", as nothing changes in " + hold.Scope.String() + ";"
-	case ok && hold.Objects[i].What == federation.WhatCreated:
-		s.Why += "; deleting it, or changing every value that it was created with, or"
-	case ok && len(hold.Objects[i].Fields) > 0:
-		s.Why += fmt.Sprintf("; changing %s, or", fieldNames(hold.Objects[i].Fields))
-	default:
-		s.Why += ";"
-	}
-	s.Why += fmt.Sprintf(" chancery hold release %s ends it", hold.ID) + orAt(hold)
-}
-
-// holder names a hold, who made it and why.
-func holder(hold *federation.ActiveHold) string {
-	out := hold.ID
-	if hold.By.Name != "" {
-		out += " of " + hold.By.Name
-	}
-	if hold.Reason != "" {
-		out += fmt.Sprintf(" (%s)", hold.Reason)
-	}
-	return out
-}
-
-func orAt(hold *federation.ActiveHold) string {
-	if hold.Until.IsZero() {
-		return ""
-	}
-	return ", or it ends at " + hold.Until.UTC().Format(time.RFC3339)
-}
-
-func fieldNames(fields []federation.HeldField) string {
-	const shown = 3
-	names := make([]string, 0, shown)
-	for _, f := range fields[:min(shown, len(fields))] {
-		names = append(names, f.Path)
-	}
-	if more := len(fields) - shown; more > 0 {
-		return fmt.Sprintf("%s and %d more", strings.Join(names, ", "), more)
-	}
-	return strings.Join(names, " and ")
-}
-
-// firstServed returns the first revision with an event that was proved to be
-// served, nil when there is none.
-func firstServed(f *federation.FleetState, k ledger.ObjectKey, pos ledger.Position) *federation.RevisionState {
-	for r := range f.Revisions.Since(pos) {
-		if r.Served && r.Has(k, pos) {
-			return r
-		}
-	}
-	return nil
+	r.pending[s.Object] = p
+	return early
 }
 
 // apiVersionOf reads the apiVersion of a canonical object: its first key.

@@ -133,8 +133,9 @@ func testACollectorIsToldWhatBecameOfItsObjects(t *testing.T) {
 	if s := c.get(web); s.APIVersion != "getambassador.io/v3alpha1" || s.Digest.IsZero() || s.At.IsZero() || s.Since.IsZero() || s.Fingerprint.IsZero() {
 		t.Errorf("told %+v", s)
 	}
-	if got := c.say(key("Host", "all")); got != "" {
-		t.Errorf("a Host with nothing to say: %q", got)
+	w.until(h, c, key("Host", "all"), "accepted served r1 older=false ")
+	if got := c.say(key("Listener", "http")); got != "" {
+		t.Errorf("a Listener with nothing to say: %q", got)
 	}
 
 	// One change is one item, whatever else there is.
@@ -155,7 +156,7 @@ func testACollectorIsToldWhatBecameOfItsObjects(t *testing.T) {
 	// A bad version is told at once, with what is served in its place; a mended one when it is served.
 	w.wait(h, "r2 to be good", good(2))
 	w.put("Mapping", "other", `{"hostname":"*","prefix":7,"service":"x"}`)
-	w.until(h, c, other, "rejected served r2 older=false CHY0002,CHY0009")
+	w.until(h, c, other, "rejected rejected r2 older=true CHY0002,CHY0009")
 	w.mapping("other", "/mended/")
 	w.until(h, c, other, "accepted served r3 older=false ")
 
@@ -165,7 +166,7 @@ func testACollectorIsToldWhatBecameOfItsObjects(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.until(h, c, other, "accepted pinned r2 older=true ")
+	w.until(h, c, other, "accepted held r2 older=true ")
 	if why := c.get(other).Why; !strings.Contains(why, a.Hold+" (5xx)") || !strings.Contains(why, "chancery hold release "+a.Hold) {
 		t.Errorf("why it is held: %q", why)
 	}

@@ -440,8 +440,8 @@ func (c *Core) claim() error {
 // first, then what is asked for, then the rollouts. Nothing else is decided together with a
 // decision that concerns it.
 func (c *Core) due() []federation.Decision {
-	if s := c.dueSettings(); s != nil {
-		return []federation.Decision{{Scope: ledger.InstallScope, Name: federation.SettingsDecision, Body: *s, Actor: federation.HubActor}}
+	if ds := c.dueSettings(); ds != nil {
+		return ds
 	}
 	var ds []federation.Decision
 	for _, cluster := range c.cfg.Clusters {

@@ -16,13 +16,14 @@ type basis struct {
 	declared ledger.Position // of the home cluster's fleet; 0 while its objects are not known
 }
 
-// dueSettings returns the settings to record, or nil if they are recorded: the operator's, with the
-// Fleets and HostClaims of the home namespace.
-func (c *Core) dueSettings() *federation.Settings {
+// dueSettings returns the decision with the settings to record, or nil if they are recorded: the operator's,
+// with the Fleets and HostClaims of the home namespace.
+func (c *Core) dueSettings() []federation.Decision {
 	want, now := c.cfg.Settings, basis{recorded: c.state.Settings, clusters: len(c.state.Clusters)}
 	var objects iter.Seq[*projector.Object]
 	if home := want.Compile.Home.Cluster; home != "" {
-		if f := c.fleet(c.state.FleetOf(home)); f != nil && f.Leads() {
+		// A home that is drained or has left has not deleted its Fleets.
+		if f := c.fleet(c.state.FleetOf(home)); f != nil && f.Leads() && !f.Objects.Shadow(home) && !c.state.Clusters[home].Left {
 			objects, now.declared = f.Objects.AllServed(), f.DeclaredPosition()+1
 		}
 	}
@@ -39,8 +40,29 @@ func (c *Core) dueSettings() *federation.Settings {
 	}
 	want.Compile = multicluster.Declare(want.Compile, recorded, objects, joined)
 	if now.recorded == nil || now.recorded.Digest() != want.Digest() {
-		return &want
+		d := federation.Decision{Scope: ledger.InstallScope, Name: federation.SettingsDecision, Body: want, Actor: federation.HubActor}
+		if c.settled.declared > 0 && now.declared > c.settled.declared {
+			c.attribute(&d, now.declared-1)
+		}
+		return []federation.Decision{d}
 	}
 	c.settled = now
 	return nil
+}
+
+// attribute gives a change of the settings the author of the event that caused it.
+func (c *Core) attribute(d *federation.Decision, cause ledger.Position) {
+	e, err := ledger.EventAt(c.cfg.Ledger, cause)
+	if err != nil || e.Actor.Name == "" {
+		return // the hub stays the author
+	}
+	d.Actor = e.Actor
+	switch {
+	case e.Type == ledger.ObjectDelete:
+		d.Reason = e.Object.String() + " was deleted"
+	case e.Type.Decision() == projector.DeletionApprovalDecision:
+		d.Reason = "a deletion was approved"
+	case e.Object != ledger.ObjectKey{}:
+		d.Reason = e.Object.String() + " changed"
+	}
 }

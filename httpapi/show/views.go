@@ -14,6 +14,7 @@ import (
 
 	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/httpapi"
+	"github.com/chancery-dev/chancery/projector"
 )
 
 // short returns the first 12 digits of a digest.
@@ -261,31 +262,32 @@ func (o Options) talk(s string) {
 
 // Objects writes objects with their states.
 func Objects(w io.Writer, l httpapi.List[httpapi.Object], o Options) error {
-	t := Table{Columns: columns("CLUSTER", "KIND", "NAMESPACE", "NAME", "STATE", "COMPILED", "AGE", "FINDINGS", "|", "GROUP", "POSITION", "DIGEST", "BY")}
+	t := Table{Columns: columns("CLUSTER", "KIND", "NAMESPACE", "NAME", "STATE", "SERVED", "AGE", "FINDINGS", "|", "GROUP", "POSITION", "DIGEST", "BY", "REASON")}
 	for _, it := range l.Items {
 		t.Rows = append(t.Rows, []string{
-			it.Cluster, it.Kind, it.Namespace, it.Name, it.State, compiled(it), age(l.Now, it.At), strings.TrimSpace(findingsOf(it.Findings) + " " + it.Why),
-			it.Group, strconv.FormatUint(it.Position, 10), short(it.Digest), who(it.By, it.BySource),
+			it.Cluster, it.Kind, it.Namespace, it.Name, it.State, served(it), age(l.Now, it.At), strings.TrimSpace(findingsOf(it.Findings) + " " + it.Why),
+			it.Group, strconv.FormatUint(it.Position, 10), short(it.Digest), who(it.By, it.BySource), it.Reason,
 		})
 	}
 	return list(w, "ObjectList", l, t, func(it httpapi.Object) string { return it.Key }, "No objects match.", o)
 }
 
-// compiled says which version of an object is compiled.
-func compiled(o httpapi.Object) string {
+// served says whether the newest version of an object is served. Of a past moment it is only known what was
+// compiled in its place.
+func served(o httpapi.Object) string {
 	switch {
-	case o.Hold != nil && !o.Hold.Trial && o.Serving == "":
-		return "no, by " + o.Hold.ID
-	case o.Hold != nil && !o.Hold.Trial:
-		return o.Hold.ID + " " + short(o.Serving)
-	case o.Serving != "":
-		return "last good " + short(o.Serving)
-	case o.State == "accepted" && o.Pin != "":
-		return "yes, not served: pin " + o.Pin
-	case o.State == "accepted", o.State == "deleted":
+	case o.Delivery == projector.DeliveryServed:
 		return "yes"
+	case o.Hold != nil && !o.Hold.Trial:
+		return "no, held by " + o.Hold.ID
+	case o.Serving != "":
+		return "no, last good " + short(o.Serving)
 	case o.State == "rejected", o.State == "ignored":
 		return "no"
+	case o.State == "deleted":
+		return "until approved"
+	case o.Delivery != "":
+		return "no, " + string(o.Delivery)
 	}
 	return ""
 }
@@ -325,7 +327,7 @@ func Object(w io.Writer, it httpapi.Object, o Options) error {
 
 // objectText writes what is known of an object, and the object.
 func objectText(b *strings.Builder, it httpapi.Object) {
-	fields(b, "object", it.Key, "state", it.State, "why", it.Why, "compiled", compiled(it), "digest", it.Digest,
+	fields(b, "object", it.Key, "state", it.State, "served", served(it), "why", cmp.Or(it.Reason, it.Why), "digest", it.Digest,
 		"recorded", recorded(it), "by", who(it.By, it.BySource))
 	if it.Hold != nil {
 		objectHold(b, *it.Hold)

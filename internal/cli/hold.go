@@ -111,9 +111,7 @@ func releaseCommand(use, short string, args cobra.PositionalArgs, unfreeze bool)
 				if done, err := answered(cmd, g, a); err != nil || !done {
 					return err
 				}
-				return awaitServed(ctx, cmd, c, g.about(string(a.Fleet)), func(s httpapi.Status) bool {
-					return s.Target.Position > uint64(a.Position) || s.Position >= uint64(a.Position) && s.Compiled == s.Target.Fingerprint // nothing was held
-				})
+				return awaitDecision(ctx, cmd, g, a)
 			})
 		},
 	}

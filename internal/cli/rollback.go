@@ -160,9 +160,7 @@ func (r rollback) run(cmd *cobra.Command, g globals, ask httpapi.RollbackCommand
 		return err
 	}
 	g = g.about(string(a.Fleet))
-	err = awaitServed(limited, cmd, client, g, func(s httpapi.Status) bool {
-		return !plan.Pin && s.Target.CompiledPosition >= uint64(a.Position) || s.Target.Fingerprint == plan.After.String()
-	})
+	err = awaitDecision(limited, cmd, g, a)
 	next := "fix the source, and the hold ends by itself; or end it: chancery hold release %[1]s"
 	if plan.Pin {
 		next = "fix the source, and then: chancery hold release %[1]s"

@@ -110,7 +110,7 @@ spec: {hostname: "*", prefix: %s, service: %q}
 	waits(exitUsage, "did you mean mapping?", "maping/web", "--timeout", "3m")
 	write(file, "7")
 	waits(exitFindings, "spec.prefix: wants a string", "-f", file, "--timeout", "3m")
-	waits(exitFindings, "home:Mapping.getambassador.io/default/web is rejected; chancery get findings says why", "--timeout", "3m")
+	waits(exitFindings, "home:Mapping.getambassador.io/default/web is rejected: CHY0002", "--timeout", "3m")
 
 	put := func(name, content string) string {
 		t.Helper()

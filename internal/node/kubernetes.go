@@ -65,11 +65,16 @@ func (s *collectorPart) cluster(n collector.Normaliser, control <-chan collector
 		}
 		findings := &collector.Findings{Source: n.RequireConfigMap(cluster)}
 		g, ctx := errgroup.WithContext(ctx)
-		g.Go(func() error { return s.collect(ctx, instance, findings, box, control) })
 		if !s.cfg.NoStatus {
-			g.Go(func() error { return s.writeStatus(ctx, client, instance, findings.Set) })
+			w, err := s.statusWriter(client, instance, findings.Set)
+			if err != nil {
+				return err
+			}
+			findings.Source = w.Watch(findings.Source)
+			g.Go(func() error { return s.writeStatus(ctx, w) })
 			g.Go(func() error { return profiles.Run(ctx, s.conn, s.cfg.Cluster.Name, client.Dynamic(), s.log) })
 		}
+		g.Go(func() error { return s.collect(ctx, instance, findings, box, control) })
 		return ended(ctx, g.Wait())
 	}
 	if s.cfg.Lease == "" {
@@ -100,17 +105,17 @@ func (s *collectorPart) ownCluster(ctx context.Context, client *kube.Client) err
 	return err
 }
 
-// writeStatus writes into the cluster what the hub says of its objects.
-func (s *collectorPart) writeStatus(ctx context.Context, client *kube.Client, instance string, findings func([]ledger.ClusterFinding)) error {
-	cluster := s.cfg.Cluster.Name
-	w, err := status.New(status.Config{
-		Cluster: cluster, Client: client.Config(), Namespace: OwnNamespace(), Instance: instance,
+func (s *collectorPart) statusWriter(client *kube.Client, instance string, findings func([]ledger.ClusterFinding)) (*status.Writer, error) {
+	return status.New(status.Config{
+		Cluster: s.cfg.Cluster.Name, Client: client.Config(), Namespace: OwnNamespace(), Instance: instance,
 		Ingress:    status.IngressAddress{Service: s.cfg.IngressService, Addresses: s.cfg.IngressAddresses, Client: client},
 		OnFindings: findings, Logger: s.log, Metrics: s.written(),
 	})
-	if err != nil {
-		return err
-	}
+}
+
+// writeStatus writes into the cluster what the hub says of its objects.
+func (s *collectorPart) writeStatus(ctx context.Context, w *status.Writer) error {
+	cluster := s.cfg.Cluster.Name
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return w.Run(ctx) })
 	g.Go(func() error {

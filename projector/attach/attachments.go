@@ -121,7 +121,7 @@ func (at *attachments) attach(k unitID, h *routing.Host) {
 	}
 	if !attached && !h.Implied {
 		at.reports.Add(h.Key, projector.Finding{
-			Code: projector.CodeNoListener, Severity: projector.Warning,
+			Code: projector.CodeNoListener, Severity: projector.Warning, Inactive: true,
 			Message: fmt.Sprintf("no Listener's hostBinding covers the %s; create one that does", h.Key.Kind),
 		})
 	}

@@ -403,7 +403,7 @@ func (c *closing) beyondAllowance(g *group, byHostname map[string][]*guard, host
 	first := byHostname[hostnames[0]][0]
 	for _, m := range g.Members {
 		c.reports.Add(m, projector.Finding{
-			Code: projector.CodeClosed, Severity: projector.Warning, Other: &first.by.Object,
+			Code: projector.CodeClosed, Severity: projector.Warning, Other: &first.by.Object, Inactive: true,
 			Message: fmt.Sprintf("too many protections that are not in force overlap with this route, so all its paths answer 503; "+
 				"see the findings of %s", first.by),
 		})

@@ -180,6 +180,7 @@ func (vh *vhosts) join(a routing.Attachment, r *routed, others []*group) {
 			continue
 		}
 		g := r.groups[i]
+		vh.overrule(o, g)
 		r.groups[i] = r.like(vh.merge(g, o), g)
 	}
 	slices.SortStableFunc(r.groups, (*group).compare)
@@ -200,9 +201,7 @@ func (vh *vhosts) merge(g, o *group) *group {
 	for i := range both.Routes {
 		r := &both.Routes[i]
 		for _, other := range vh.groups.whole(o).Routes {
-			_, name, _ := strings.Cut(r.Name, "/") // without the cluster
-			_, otherName, _ := strings.Cut(other.Name, "/")
-			if name == otherName && len(r.Action.Forward) > 0 {
+			if sameName(*r, other) && len(r.Action.Forward) > 0 {
 				r.Action.Forward = equally(r.Action.Forward, other.Action.Forward)
 			}
 		}

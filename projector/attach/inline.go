@@ -43,7 +43,7 @@ func (gs *groups) placeInline(k named, g *group) bool {
 	binds := func(e *incr.Entry[routing.UnitKey, *routing.Listener]) bool { return bindsInline(e.Value, g) }
 	if !gs.units.explicitIn.Empty(g.Cluster) && !slices.ContainsFunc(gs.platform.listenersOf.Bucket(g.Cluster), binds) {
 		gs.reports.Add(g.First, projector.Finding{
-			Code: projector.CodeNoListener, Severity: projector.Warning,
+			Code: projector.CodeNoListener, Severity: projector.Warning, Inactive: true,
 			Message: fmt.Sprintf("no Listener's hostBinding covers the %s; create one that does", g.First.Kind),
 		})
 	}

@@ -119,6 +119,7 @@ func (vh *vhosts) reportShadowed(k bound.HostKey, r routed) {
 				Code: projector.CodeShadowed, Severity: projector.Warning, Path: "spec.precedence", Other: &other,
 				Message: fmt.Sprintf("%s comes first and matches all of its requests for %q; raise the precedence or change the match", by.First, k.Hostname),
 			}
+			f.Inactive = g.named() && !g.Inline // otherwise it may have other hostnames or paths
 			if g.Inline {
 				f.Message = fmt.Sprintf("%s comes first and matches all of its requests for %q; change or remove one of the two", by.First, k.Hostname)
 			}

@@ -51,7 +51,16 @@ func (gs *groups) addIndexes() {
 
 // place finds out whether any Host takes a group, and says so if none does.
 func (gs *groups) place(k named, g *group) {
-	if g.Inline && gs.placeInline(k, g) || gs.taken(g) {
+	if g.Inline && gs.placeInline(k, g) || gs.taken(g, gs.listened) {
+		return
+	}
+	if gs.taken(g, func(*routing.Host) bool { return true }) {
+		for _, m := range g.Members {
+			gs.reports.Add(m, projector.Finding{
+				Code: projector.CodeNoListener, Severity: projector.Warning, Inactive: true,
+				Message: "no Listener's hostBinding covers a Host that serves it; create one that does",
+			})
+		}
 		return
 	}
 	why := fmt.Sprintf("no Host covers hostname %q", g.Host)
@@ -63,7 +72,7 @@ func (gs *groups) place(k named, g *group) {
 	}
 	for _, m := range g.Members {
 		gs.reports.Add(m, projector.Finding{
-			Code: projector.CodeNoHost, Severity: projector.Warning, Path: "spec.hostname",
+			Code: projector.CodeNoHost, Severity: projector.Warning, Path: "spec.hostname", Inactive: true,
 			Message: why + ": give it a hostname that a Host covers, or the labels of a Host's mappingSelector",
 		})
 	}
@@ -71,10 +80,17 @@ func (gs *groups) place(k named, g *group) {
 
 func isResource(host *incr.Entry[routing.UnitKey, struct{}]) bool { return host.Key.Field == "" }
 
-func (gs *groups) taken(g *group) bool {
+// listened reports whether a Listener binds a Host. For an inline Host that depends on each rule; see bindable.
+func (gs *groups) listened(h *routing.Host) bool {
+	binds := func(e *incr.Entry[routing.UnitKey, *routing.Listener]) bool { return e.Value.Binds(h) }
+	return h.Inline || slices.ContainsFunc(gs.platform.listenersOf.Bucket(h.Key.Object.Cluster), binds)
+}
+
+// taken reports whether one of the Hosts that count takes a group.
+func (gs *groups) taken(g *group, counts func(*routing.Host) bool) bool {
 	takes := func(es []*incr.Entry[unitID, *routing.Host]) bool {
 		return slices.ContainsFunc(es, func(e *incr.Entry[unitID, *routing.Host]) bool {
-			return !e.Value.IsInlineDefault() && e.Value.Takes(&g.Group)
+			return !e.Value.IsInlineDefault() && e.Value.Takes(&g.Group) && counts(e.Value)
 		})
 	}
 	switch {

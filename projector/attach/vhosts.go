@@ -149,10 +149,12 @@ func (vh *vhosts) chooseHost(k bound.HostKey, es []*attachment) (winner *attachm
 		case h.Key.Object.Cluster != cluster:
 			if !vh.tenants.Coexists(h, served) {
 				vh.loseHost(h, served)
+			} else if vh.tenants.Together(h.Key, served.Key) {
+				vh.overruleHost(h, served)
 			}
 		case !h.Inline:
 			vh.reports.Add(h.Key, projector.Finding{
-				Code: projector.CodeSameHost, Severity: projector.Warning, Path: "spec.hostname", Other: &served.Key.Object,
+				Code: projector.CodeSameHost, Severity: projector.Warning, Path: "spec.hostname", Other: &served.Key.Object, Inactive: true,
 				Message: fmt.Sprintf("%s has hostname %q as well and takes precedence; merge the two", served.Key, k.Hostname),
 			})
 		}

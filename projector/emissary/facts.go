@@ -17,7 +17,7 @@ func Kinds() projector.Kinds {
 		},
 		"TCPMapping": {Routing: true, OneRoute: true, Access: readAccess},
 		"Host": {
-			Routing: true, Partial: true, Essential: projector.LastIsEssential,
+			Routing: true, Status: true, Partial: true, Essential: projector.LastIsEssential,
 			Annotation: func(key string) bool { return key == projector.GivenAnnotation },
 			Read:       readFacts, Access: readAccess,
 		},

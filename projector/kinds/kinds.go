@@ -17,7 +17,7 @@ import (
 var All = join(
 	core(), emissary.Kinds(), ingresses(), gateway(),
 	// These take effect as decisions and settings, or describe clusters.
-	current(v1alpha1.GroupVersion.Group, v1alpha1.HoldKind, v1alpha1.FleetKind, v1alpha1.HostClaimKind),
+	current(v1alpha1.GroupVersion.Group, v1alpha1.HoldKind, v1alpha1.HostClaimKind), fleets(),
 	current(multicluster.Group, "ClusterProfile", "ServiceExport", "ServiceImport"),
 )
 
@@ -26,6 +26,12 @@ func core() projector.Kinds {
 	t[projector.GroupKind{Kind: "Secret"}] = projector.Kind{Current: true, OnDemand: true}
 	t[projector.GroupKind{Kind: "Service"}] = projector.Kind{Current: true, Partial: true, Split: emissary.Split}
 	return t
+}
+
+// fleets returns the entry of Fleet. Rings, gates and shared namespaces depend on one, so its deletion needs approval.
+func fleets() projector.Kinds {
+	gk := projector.GroupKind{Group: v1alpha1.GroupVersion.Group, Kind: v1alpha1.FleetKind}
+	return projector.Kinds{gk: {Current: true, Status: true, Essential: projector.AlwaysEssential}}
 }
 
 // ingresses returns the entries of package ingress, with Emissary's resources in the annotation of an Ingress.

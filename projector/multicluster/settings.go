@@ -83,15 +83,30 @@ func Declares(k ledger.ObjectKey) bool {
 // Declare returns the operator's settings with the Fleets and HostClaims of the home namespace.
 // objects is nil if those are unknown. joined has the fleet of each cluster that has joined.
 //
-// What is unknown or invalid stays as it is recorded. So does a Fleet that was deleted, because its
-// members stay in it.
+// What is unknown or invalid stays as it is recorded. A Fleet that was deleted gives way to the operator's
+// definition, or else to the defaults. Its members stay in it.
 func Declare(s, recorded projector.Settings, objects iter.Seq[*projector.Object], joined map[ledger.ClusterName]ledger.FleetName) projector.Settings {
+	var home []*projector.Object
+	if objects != nil {
+		home = declaredIn(s.Home, objects)
+	}
+	declared := func(name ledger.FleetName) bool {
+		return slices.ContainsFunc(home, func(o *projector.Object) bool {
+			return o.Key.Kind == v1alpha1.FleetKind && o.Key.Name == string(name)
+		})
+	}
 	fleets := map[ledger.FleetName]projector.Fleet{}
 	for _, f := range recorded.Fleets {
+		switch {
+		case s.Home != recorded.Home:
+			f.Declared = false // it was not deleted, although the new home may lack it
+		case f.Declared && objects != nil && !declared(f.Name):
+			f = NewFleet(f.Name)
+		}
 		fleets[f.Name] = f
 	}
 	for _, f := range s.Fleets {
-		if !fleets[f.Name].Declared || s.Home != recorded.Home {
+		if !fleets[f.Name].Declared {
 			fleets[f.Name] = f
 		}
 	}
@@ -103,11 +118,8 @@ func Declare(s, recorded projector.Settings, objects iter.Seq[*projector.Object]
 			}
 		}
 	}
-	var home []*projector.Object
 	if objects == nil {
 		keep("")
-	} else {
-		home = declaredIn(s.Home, objects)
 	}
 	for _, o := range home {
 		switch o.Key.Kind {
@@ -126,17 +138,57 @@ func Declare(s, recorded projector.Settings, objects iter.Seq[*projector.Object]
 			}
 		}
 	}
-	defined := s.Fleets
+	defined := s
 	s.Fleets = nil
 	for _, name := range slices.Sorted(maps.Keys(fleets)) {
 		f := fleets[name]
-		exists := objects == nil && f.Declared || slices.ContainsFunc(defined, func(o projector.Fleet) bool { return o.Name == name }) ||
-			slices.ContainsFunc(home, func(o *projector.Object) bool { return o.Key.Kind == v1alpha1.FleetKind && o.Key.Name == string(name) })
+		exists := objects == nil && f.Declared || declared(name) || defined.Fleet(name) != nil
 		if f = settle(f, exists, s, joined); exists || len(f.Members) > 1 {
 			s.Fleets = append(s.Fleets, f)
 		}
 	}
 	return s
+}
+
+// Concerns reports whether an object for which Declares is true can change the settings of a fleet.
+func Concerns(k ledger.ObjectKey, fleet ledger.FleetName) bool {
+	return k.Kind != v1alpha1.FleetKind || k.Name == string(fleet)
+}
+
+// InForce reports whether the settings have this version of a Fleet or a HostClaim. It is true for an
+// object that is invalid, or of another kind.
+func InForce(s projector.Settings, o *projector.Object) bool {
+	switch o.Key.Kind {
+	case v1alpha1.FleetKind:
+		want, _, err := readFleet(o.Key.Name, o.Raw)
+		have := s.Fleet(want.Name)
+		if err != nil || have == nil {
+			return err != nil
+		}
+		for _, m := range want.Members {
+			if !slices.Contains(have.Members, m) && !slices.Contains(have.Elsewhere, m.Cluster) {
+				return false
+			}
+		}
+		want.Members, want.Elsewhere, want.Declared = have.Members, have.Elsewhere, true
+		return sameJSON(want, have)
+	case v1alpha1.HostClaimKind:
+		want, err := readClaim(o.Key.Name, o.Raw)
+		i := slices.IndexFunc(s.HostClaims, func(c projector.HostClaim) bool { return c.Declared && c.Name == o.Key.Name })
+		if err != nil || want == nil {
+			return err != nil || i < 0
+		}
+		want.Declared = true
+		return i >= 0 && sameJSON(want, s.HostClaims[i])
+	}
+	return true
+}
+
+// sameJSON reports whether two values are recorded alike.
+func sameJSON(a, b any) bool {
+	x, errX := json.Marshal(a)
+	y, errY := json.Marshal(b)
+	return errX == nil && errY == nil && string(x) == string(y)
 }
 
 func declaredIn(home projector.Place, objects iter.Seq[*projector.Object]) (out []*projector.Object) {

@@ -75,5 +75,6 @@ func TestDeclare(t *testing.T) {
 	step("1 claims west=2 north=0 east=0 without [south]", "east home "+fleet, "east home "+claim,
 		"east home ClusterProfile north metadata: {labels: {env: prod}}", "east home ClusterProfile test metadata: {}", "east shop ClusterProfile rogue metadata: {labels: {env: prod}}")
 	step("1 claims west=2 north=0 east=0 without [south]", "east home Fleet all spec: {pause: x}", "east home HostClaim shop spec: {}")
-	step("0 claims west=2 east=0 without [south]", "east home "+strings.Replace(claim, "{", "{mode: 'Off', ", 1))
+	// The Fleet is deleted: its members stay together, with the defaults.
+	step("0 claims east=0 west=0 without []", "east home "+strings.Replace(claim, "{", "{mode: 'Off', ", 1))
 }

@@ -11,13 +11,45 @@ const FleetKind = "Fleet"
 // hub's home namespace.
 //
 // +kubebuilder:object:root=true
+// +kubebuilder:subresource:status
 // +kubebuilder:resource:categories=chancery
+// +kubebuilder:printcolumn:name="State",type=string,JSONPath=`.status.state`
+// +kubebuilder:printcolumn:name="Message",type=string,JSONPath=`.status.message`
+// +kubebuilder:printcolumn:name="Age",type=date,JSONPath=`.metadata.creationTimestamp`
 type Fleet struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitempty"`
 
 	// spec describes the fleet.
 	Spec FleetSpec `json:"spec"`
+	// status says whether the fleet's edges serve these settings.
+	//
+	// +optional
+	Status FleetStatus `json:"status,omitzero"`
+}
+
+// The values of a Fleet's status.state.
+const (
+	FleetReady   = "Ready"   // every ring was proved to serve its settings
+	FleetPending = "Pending" // they are on their way
+	FleetError   = "Error"   // it is not in force as it is written
+)
+
+// FleetStatus is the state of a Fleet.
+type FleetStatus struct {
+	// state is Ready when every ring serves the settings.
+	//
+	// +kubebuilder:validation:Enum=Ready;Pending;Error
+	// +optional
+	State string `json:"state,omitempty"`
+	// message says why the state is not Ready, or has a warning.
+	//
+	// +optional
+	Message string `json:"message,omitempty"`
+	// observedGeneration is the generation of the spec that the status describes.
+	//
+	// +optional
+	ObservedGeneration int64 `json:"observedGeneration,omitempty"`
 }
 
 // FleetSpec describes a fleet.

@@ -63,7 +63,7 @@ type ObjectReportStatus struct {
 	Object ReportedObject `json:"object"`
 	// state summarises the conditions in one word.
 	//
-	// +kubebuilder:validation:Enum=Rejected;Held;Shadowed;Waiting;Warning
+	// +kubebuilder:validation:Enum=Rejected;Held;Shadowed;Waiting;Inactive;Warning
 	State State `json:"state"`
 	// message has the most important finding in one line, with what to do about it.
 	//
@@ -108,6 +108,7 @@ const (
 	StateHeld     State = "Held"     // a hold serves another version
 	StateShadowed State = "Shadowed" // another object answers instead
 	StateWaiting  State = "Waiting"  // valid, and not served yet
+	StateInactive State = "Inactive" // valid, but it gets no requests, or not as it is written
 	StateWarning  State = "Warning"  // served, but probably not as meant
 )
 

@@ -16,7 +16,17 @@ spec:
     singular: fleet
   scope: Namespaced
   versions:
-  - name: v1alpha1
+  - additionalPrinterColumns:
+    - jsonPath: .status.state
+      name: State
+      type: string
+    - jsonPath: .status.message
+      name: Message
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1alpha1
     schema:
       openAPIV3Schema:
         description: |-
@@ -307,8 +317,29 @@ spec:
                   default is 30s.
                 type: string
             type: object
+          status:
+            description: status says whether the fleet's edges serve these settings.
+            properties:
+              message:
+                description: message says why the state is not Ready, or has a warning.
+                type: string
+              observedGeneration:
+                description: observedGeneration is the generation of the spec that
+                  the status describes.
+                format: int64
+                type: integer
+              state:
+                description: state is Ready when every ring serves the settings.
+                enum:
+                - Ready
+                - Pending
+                - Error
+                type: string
+            type: object
         required:
         - spec
         type: object
     served: true
     storage: true
+    subresources:
+      status: {}

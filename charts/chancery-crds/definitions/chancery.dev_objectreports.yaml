@@ -240,6 +240,7 @@ spec:
                 - Held
                 - Shadowed
                 - Waiting
+                - Inactive
                 - Warning
                 type: string
             required:

@@ -56,7 +56,7 @@ func Health(ctx context.Context, o Options) Report {
 		c.check(checkMember, fromHub(func() error { return s.member(c.name).health() }))
 		c.checkGateway(ctx)
 		if served {
-			c.check(checkEnvoys, fromHub(func() error { return s.inSync(c.name) }))
+			c.check(checkEnvoys, fromHub(func() error { return s.serving(c.name) }))
 			c.check(checkBuilds, fromHub(func() error {
 				if buildErr != nil {
 					return buildErr

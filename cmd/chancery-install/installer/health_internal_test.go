@@ -25,7 +25,7 @@ func TestStatuss(t *testing.T) {
 	if err := json.Unmarshal([]byte(`{
 		"errors": 1,
 		"replicas": [{"name": "a", "heard": true}, {"name": "b"}],
-		"fleets": [{"clusters": ["east", "north"], "inSync": true}, {"clusters": ["west"], "sentence": "1 behind"}],
+		"fleets": [{"clusters": ["east", "north"], "healthy": true}, {"clusters": ["west"], "sentence": "1 behind"}],
 		"clusters": [
 			{"cluster": "east", "standing": "active", "synced": 1, "findings": [{"where": "hosts", "message": "forbidden"}]},
 			{"cluster": "west", "standing": "shadow", "synced": 1},
@@ -45,9 +45,9 @@ func TestStatuss(t *testing.T) {
 		"rejected object":     {s.findings(), Warn},
 		"old edge has gone":   {s.sameBuild("east", "2"), OK},
 		"old edge":            {s.sameBuild("west", "2"), Warn},
-		"in sync":             {s.inSync("east"), OK},
-		"behind":              {s.inSync("west"), Fail},
-		"only others' edges":  {s.inSync("north"), Fail},
+		"a team's rollout":    {s.serving("east"), OK},
+		"behind":              {s.serving("west"), Fail},
+		"only others' edges":  {s.serving("north"), Fail},
 		"kind not read":       {s.member("east").health(), Fail},
 		"shadow":              {s.member("west").health(), Warn},
 		"left":                {s.member("north").health(), Fail},

@@ -104,6 +104,7 @@ type fleet struct {
 	Fleet, Sentence    string
 	Clusters           []string
 	InSync, Recovering bool
+	Healthy            bool   // like InSync, but changes of teams may be on their way
 	Revision           uint64 // that should be served
 }
 
@@ -147,10 +148,11 @@ func (s status) fleetOf(name string) fleet {
 	return s.fleet
 }
 
-// inSync returns an error unless a cluster has an edge, and its fleet serves what it should.
-func (s status) inSync(name string) error {
+// serving returns an error unless a cluster has an edge, and the Envoys of its fleet keep up. It does not mind
+// the rollouts of teams.
+func (s status) serving(name string) error {
 	switch own := s.fleetOf(name); {
-	case !own.InSync:
+	case !own.InSync && !own.Healthy:
 		return errors.New(own.Sentence)
 	case len(s.builds(name)) == 0:
 		return fmt.Errorf("no edge of %s is connected", name)

@@ -156,7 +156,7 @@ func (c *cluster) settle(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		return s.inSync(c.name)
+		return s.serving(c.name)
 	})
 	if err == nil {
 		c.checkGateway(ctx)

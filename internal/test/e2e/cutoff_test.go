@@ -1,7 +1,9 @@
 package e2e_test
 
 import (
+	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"os"
@@ -240,4 +242,61 @@ func TestRollbackWithAnEdgeCutOff(t *testing.T) {
 	neverBack(t, count, f.noise)
 	count.Stop()
 	f.command("verify")
+}
+
+// TestAClusterThatIsCutOff: without the hub, an edge serves, follows pods, renews a certificate and obeys a
+// break-glass pin. A change of a route waits, and is not reported as served.
+func TestAClusterThatIsCutOff(t *testing.T) {
+	t.Parallel()
+	f := startFar(t)
+	f.end(syscall.SIGTERM)
+	f.args = append(f.args, f.gossipFlags(1)...)
+	f.run()
+	one, two := f.Backend("one"), f.Backend("two")
+	pods := Route{Name: "pods", Host: "pods.example.com", Path: "/", TLS: true, Fresh: true, Expect: []string{"one"}}
+	f.certify("pods")
+	f.Write("east", "pods.yaml", withPods("pods", one))
+	f.Write("east", "secured.yaml", Documents(Host("pods", pods.Host, "pods-tls"), Mapping("pods", pods.Host, "/", "pods:8080", "resolver: endpoint")))
+	f.command("wait", "--for", "promoted", "--timeout", "3m", "-f", f.ClusterPath("east", "secured.yaml"))
+	f.Served(pods)
+	f.proved()
+	good := f.MustStatus()
+	f.Eventually("the edge keeps the revision as a good one", func() error {
+		var kept struct{ Good []struct{ Position uint64 } }
+		b, err := os.ReadFile(filepath.Join(f.Data, "far", "edge", "targets.json"))
+		if err = errors.Join(err, json.Unmarshal(b, &kept)); err != nil {
+			return err
+		}
+		for _, g := range kept.Good {
+			if g.Position == good.Target.Position {
+				return nil
+			}
+		}
+		return fmt.Errorf("it keeps %v", kept.Good)
+	})
+	f.Write("east", "changed.yaml", committed("c2", "v2"))
+	f.Served(expecting(f.changed, "v2"))
+	f.proved()
+
+	f.cutOff(true)
+	load := f.StartLoad(50, 2, f.steady, expecting(pods, "one", "two"))
+	f.Write("east", "pods.yaml", withPods("pods", one, two))
+	f.Served(expecting(pods, "two"))
+	renewed := f.certify("pods")
+	f.Eventually("the renewed certificate is shown", func() error {
+		got, err := f.Shown(pods.Host)
+		if err == nil && got != renewed {
+			err = fmt.Errorf("certificate %d is shown, want %d", got, renewed)
+		}
+		return err
+	})
+	f.Write("east", "late.yaml", Mapping("late", "steady.example.com", "/late/", "v1:8080"))
+	if _, talk, code := f.Run("wait", "--timeout", "1s", "-f", f.ClusterPath("east", "late.yaml")); code != 4 {
+		t.Errorf("a wait for a route that no edge hears of ended with %d, want 4: %s", code, talk)
+	}
+	f.command("break-glass", "--server", "https://"+f.IP(1)+":7948", "pin", fmt.Sprint("r", good.Newest), "--reason", "5xx spike")
+	must(t, f.Get(f.changed).Err) // the command waits for the proof
+	f.Served(expecting(pods, "two"))
+	load.More(20)
+	load.Stop()
 }

@@ -184,6 +184,13 @@ func deletedButServed(o *projector.Object, d *routing.Decoded) projector.Finding
 	if o.UID != "" {
 		d.Service, d.Address = nil, ""
 	}
+	if d.Fleet != "" {
+		return projector.Finding{
+			Code: projector.CodeFleetDeleted, Severity: projector.Warning,
+			Message: fmt.Sprintf("it was deleted, and stays in force until chancery approve %s; "+
+				"its clusters then stay together, with default rings and without shared namespaces", o.Key),
+		}
+	}
 	return projector.Finding{
 		Code: projector.CodeDeleted, Severity: projector.Warning,
 		Message: fmt.Sprintf("cluster %s deleted it; it is served until chancery approve %s", o.Key.Cluster, o.Key),
@@ -200,13 +207,13 @@ func (st *Store) checkSetting(k ledger.ObjectKey, d *routing.Decoded) {
 		for _, f := range s.Fleets {
 			if f.Name == d.Fleet && len(f.Members)+len(f.Elsewhere) == 0 {
 				d.Findings = append(d.Findings, projector.Finding{
-					Code: projector.CodeInvalid, Severity: projector.Warning, Path: "spec.clusters",
+					Code: projector.CodeInvalid, Severity: projector.Warning, Path: "spec.clusters", Inactive: true,
 					Message: fmt.Sprintf("the fleet has no cluster; list some, or give it the name of a cluster's own fleet, such as %s", k.Cluster),
 				})
 			}
 			if f.Name == d.Fleet && len(f.Elsewhere) > 0 {
 				d.Findings = append(d.Findings, projector.Finding{
-					Code: projector.CodeInvalid, Severity: projector.Error, Path: "spec.clusters",
+					Code: projector.CodeInvalid, Severity: projector.Error, Path: "spec.clusters", Inactive: true,
 					Message: fmt.Sprintf("the clusters %v are left out, because they belong to other fleets; a cluster keeps the fleet that it joined, and docs/failover.md says how to replace it", f.Elsewhere),
 				})
 			}

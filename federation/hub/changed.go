@@ -1,0 +1,54 @@
+package hub
+
+import (
+	"slices"
+	"sync"
+
+	"github.com/chancery-dev/chancery/federation/install"
+	"github.com/chancery-dev/chancery/ledger"
+)
+
+// changes wakes those who wait for the hub's state to change. The zero value is ready for use.
+type changes struct {
+	last []milestone // of each fleet; owned by the hub's goroutine
+
+	mu      sync.Mutex
+	changed chan struct{} // guarded by mu; nil while nobody waits
+}
+
+// milestone has what can end a wait in one fleet.
+type milestone struct {
+	folded   ledger.Position
+	compiled install.Reports
+	served   int // Envoys
+}
+
+// Changed returns a channel that is closed when the hub has folded an event or finished a compile, or
+// when the number of Envoys that serve their target changes. It is not closed when only time passes.
+func (h *Hub) Changed() <-chan struct{} {
+	c := &h.changes
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.changed == nil {
+		c.changed = make(chan struct{})
+	}
+	return c.changed
+}
+
+// note wakes the waiters if a fleet has moved on.
+func (c *changes) note(views []install.View) {
+	now := make([]milestone, len(views))
+	for i, v := range views {
+		now[i] = milestone{folded: v.Objects.Position(), compiled: v.Compiler, served: v.Answers.Served}
+	}
+	if slices.Equal(now, c.last) {
+		return
+	}
+	c.last = now
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.changed != nil {
+		close(c.changed)
+		c.changed = nil
+	}
+}

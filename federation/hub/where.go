@@ -1,0 +1,261 @@
+package hub
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/fleet"
+	"github.com/chancery-dev/chancery/federation/install"
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/multicluster"
+)
+
+// Locator answers "where is this version?" for the objects of one fleet. It is the only source of that
+// answer: wait, get, history, the status of an object and its ObjectReport all show what Where returns.
+// It is valid as long as its Inside.
+type Locator struct {
+	Inside
+	cutOff map[ledger.ClusterName]cutOff
+}
+
+// cutOff is the last that was heard of a cluster whose edges are all offline.
+type cutOff struct {
+	since    time.Time
+	revision uint64 // the newest that one of them had
+}
+
+// Locator returns the locator of the fleet. It looks at every edge, so use one for many objects.
+func (i Inside) Locator() Locator {
+	i.Progress = progressOf(i.View)
+	l := Locator{Inside: i, cutOff: map[ledger.ClusterName]cutOff{}}
+	online := map[ledger.ClusterName]bool{}
+	for name, e := range i.Edges {
+		cluster := projector.ClusterOfEdge(name)
+		online[cluster] = online[cluster] || e.Online(i.Now)
+		last := l.cutOff[cluster]
+		if e.At.After(last.since) {
+			last.since = e.At
+		}
+		last.revision = max(last.revision, e.Revision)
+		l.cutOff[cluster] = last
+	}
+	for cluster, is := range online {
+		if is {
+			delete(l.cutOff, cluster)
+		}
+	}
+	return l
+}
+
+// progressOf returns the progress of a view, which only a copy has in a field.
+func progressOf(v install.View) fleet.Progress {
+	if v.Core != nil {
+		return v.Core.Progress()
+	}
+	return v.Progress
+}
+
+// CutOff returns when an edge of a cluster was last heard, if all of them are offline. Otherwise it
+// returns zero.
+func (l Locator) CutOff(cluster ledger.ClusterName) time.Time { return l.cutOff[cluster].since }
+
+// Where returns the status of an object's newest version, or of its deletion. The first reason that applies
+// counts, so the answer names what somebody has to mend before what passes by itself.
+func (l Locator) Where(k ledger.ObjectKey) projector.ObjectStatus {
+	o, w := l.Objects.Get(k), l.whereabouts(k)
+	s := projector.ObjectStatus{ObjectReport: projector.ObjectReport{Object: k}, Older: !w.Served && w.Older != nil}
+	compiled := true
+	if o != nil {
+		report, known := l.Report(k)
+		if compiled = known && report.Digest == o.Digest; compiled {
+			s.ObjectReport = report
+		}
+		s.Digest, s.UID, s.Generation, s.At = o.Digest, o.UID, o.Generation, o.Time
+	}
+	l.servedBy(&s, w.Revision)
+	held, isHeld := l.HeldVersions.Held(k)
+	inactive := slices.IndexFunc(s.Findings, func(f projector.Finding) bool { return f.Inactive })
+
+	s.Delivery = projector.DeliveryWaiting
+	switch {
+	case l.Objects.Shadow(k.Cluster):
+		s.Delivery, s.Why = projector.DeliveryInactive, fmt.Sprintf("cluster %s is not served; see chancery get clusters", k.Cluster)
+	case isHeld:
+		l.describeHold(&s, o, held.Object, held.By, held.Refused)
+	case o == nil && l.Objects.Served(k) != nil:
+		s.Delivery, s.Older, s.Why = projector.DeliveryHeld, true, "it was deleted, and is served until: chancery approve "+k.String()
+	case !compiled, s.State == projector.Held: // the hold has just ended
+		s.Why = "it is not compiled yet"
+	case slices.ContainsFunc(s.Findings, func(f projector.Finding) bool { return f.Code == projector.CodeQuarantine }):
+		s.Why = "it is in quarantine until it has been tried separately"
+	case s.State == projector.Rejected:
+		s.Delivery, s.Older, s.Why = projector.DeliveryRejected, !s.Serving.IsZero(), s.Worst().String()
+	case s.State == projector.Ignored:
+		s.Delivery, s.Why = projector.DeliveryInactive, s.ObjectReport.Why
+	case l.pinnedOut(o, w):
+		l.describePin(&s, o)
+	case inactive >= 0:
+		s.Delivery, s.Why = projector.DeliveryInactive, s.Findings[inactive].String()
+	case l.Stored:
+		s.Delivery = "" // the progress of the rings is not known
+	case !w.Served && l.Lost != nil:
+		s.Why = "it waits for approval, because the ledger lost decisions; see chancery status"
+	case !w.Served:
+		s.Why = w.Why
+	default:
+		if s.Why = l.unheard(k.Cluster, w.Revision); s.Why == "" {
+			s.Delivery = projector.DeliveryServed
+		}
+	}
+	if s.Delivery != projector.DeliveryServed && !s.Older {
+		s.Revision, s.Fingerprint = 0, projector.Fingerprint{}
+	}
+	return s
+}
+
+// Promoted reports whether the version of an object that counts has been served for long enough to be good.
+func (l Locator) Promoted(k ledger.ObjectKey) bool { return l.whereabouts(k).Good }
+
+// whereabouts returns how far a version has come through the rings. A Fleet or a HostClaim takes effect as
+// settings, possibly in other fleets, so it has come only as far as those.
+func (l Locator) whereabouts(k ledger.ObjectKey) fleet.Whereabouts {
+	if l.Stored {
+		return fleet.Whereabouts{}
+	}
+	w, o := l.Progress.Where(k), l.Objects.Get(k)
+	if !w.Served || o == nil || !multicluster.Declares(k) || l.State.Settings == nil {
+		return w
+	}
+	if !multicluster.InForce(l.State.Settings.Compile, o) {
+		return fleet.Whereabouts{Why: "its settings are not recorded yet"}
+	}
+	for other := range l.Each() {
+		if !multicluster.Concerns(k, other.Fleet.Name) || other.Fleet.TargetPosition == 0 {
+			continue
+		}
+		settings := progressOf(other.View).Settings()
+		if !settings.Served {
+			settings.Why = fmt.Sprintf("fleet %s does not serve its settings yet: %s", other.Fleet.Name, settings.Why)
+			return settings
+		}
+		w.Good = w.Good && settings.Good
+	}
+	return w
+}
+
+// unheard says why a version that the other edges serve since a revision does not count as served in its own
+// cluster. It returns "" if it does.
+func (l Locator) unheard(cluster ledger.ClusterName, revision uint64) string {
+	if federation.Standing(l.State.Clusters[cluster]) != "active" {
+		return "" // nobody expects to hear from it
+	}
+	if last, is := l.cutOff[cluster]; is && last.revision < revision {
+		return fmt.Sprintf("cluster %s is cut off since %s, and its edges did not have this version then", cluster, stamp(last.since))
+	}
+	if since := l.Silent(cluster); !since.IsZero() {
+		return fmt.Sprintf("no collector of cluster %s has been heard since %s, so it may have a newer version", cluster, stamp(since))
+	}
+	return ""
+}
+
+func (l Locator) servedBy(s *projector.ObjectStatus, revision uint64) {
+	if r := l.Fleet.Revision(revision); r != nil {
+		s.Revision, s.Fingerprint, s.Since = r.Revision, r.Fingerprint, r.At
+	}
+}
+
+// pinnedOut reports whether a pin keeps a version from being served. o is nil for a deletion.
+func (l Locator) pinnedOut(o *projector.Object, w fleet.Whereabouts) bool {
+	pin := l.Fleet.Pinned()
+	if pin == nil {
+		return false
+	}
+	r := l.Fleet.Revision(pin.Revision)
+	newer := o != nil && r != nil && o.Position > r.Position
+	return newer || !w.Served && !l.Stored
+}
+
+func (l Locator) describePin(s *projector.ObjectStatus, o *projector.Object) {
+	pin := l.Fleet.Pinned()
+	r := l.Fleet.Revision(pin.Revision)
+	s.Delivery, s.Older = projector.DeliveryHeld, o == nil || r != nil && o.FirstPosition <= r.Position
+	l.servedBy(s, pin.Revision)
+	s.Why = fmt.Sprintf("fleet %s is pinned to r%d by %s; %s", l.Fleet.Name, pin.Revision, holder(pin), howItEnds(pin))
+}
+
+// describeHold says who holds an object and how that ends. source and instead may be nil. refused is an
+// Envoy's message about the version that fixes the object, or "".
+func (l Locator) describeHold(s *projector.ObjectStatus, source, instead *projector.Object, id, refused string) {
+	s.Delivery, s.State, s.Older = projector.DeliveryHeld, projector.Held, instead != nil
+	hold := l.Fleet.Hold(id)
+	if hold == nil { // a replica that follows has not folded the release yet
+		s.Delivery, s.Why = projector.DeliveryWaiting, "its hold has just ended"
+		return
+	}
+	what := "serves nothing of it"
+	if instead != nil {
+		s.Serving = instead.Digest
+		what = fmt.Sprintf("serves its version of event %d", instead.Position)
+		if instead.Generation > 0 && source != nil && source.Generation > 0 {
+			what = fmt.Sprintf("serves its generation %d (event %d) in place of generation %d",
+				instead.Generation, instead.Position, source.Generation)
+		}
+	}
+	var named federation.HeldObject
+	byKey := func(a federation.HeldObject, k ledger.ObjectKey) int { return a.Object.Compare(k) }
+	if i, ok := slices.BinarySearchFunc(hold.Objects, s.Object, byKey); ok {
+		named = hold.Objects[i]
+	}
+	remedy := ""
+	switch {
+	case refused != "":
+		remedy = ", because an Envoy refused the version that fixes it: " + refused + "; another version, or"
+	case hold.Kind == federation.Freeze:
+		remedy = ", as nothing changes in " + hold.Scope.String() + ";"
+	case named.What == federation.WhatCreated:
+		remedy = "; deleting it, or changing every value that it was created with, or"
+	case len(named.Fields) > 0:
+		remedy = fmt.Sprintf("; changing %s, or", fieldNames(named.Fields))
+	}
+	s.Since = hold.At
+	s.Why = fmt.Sprintf("%s %s since %s%s %s", holder(hold), what, stamp(hold.At), cmp.Or(remedy, ";"), howItEnds(hold))
+}
+
+// holder names a hold, who made it and why.
+func holder(hold *federation.ActiveHold) string {
+	out := hold.ID
+	if hold.By.Name != "" {
+		out += " of " + hold.By.Name
+	}
+	if hold.Reason != "" {
+		out += fmt.Sprintf(" (%s)", hold.Reason)
+	}
+	return out
+}
+
+func howItEnds(hold *federation.ActiveHold) string {
+	out := "chancery hold release " + hold.ID + " ends it"
+	if !hold.Until.IsZero() {
+		out += ", or it ends at " + stamp(hold.Until)
+	}
+	return out
+}
+
+func fieldNames(fields []federation.HeldField) string {
+	const shown = 3
+	names := make([]string, 0, shown)
+	for _, f := range fields[:min(shown, len(fields))] {
+		names = append(names, f.Path)
+	}
+	if more := len(fields) - shown; more > 0 {
+		return fmt.Sprintf("%s and %d more", strings.Join(names, ", "), more)
+	}
+	return strings.Join(names, " and ")
+}
+
+func stamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }
