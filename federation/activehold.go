@@ -57,8 +57,8 @@ func (f *FleetState) hold(h *ActiveHold) {
 		}
 		f.Declared[h.Declared.Object] = DeclaredHold{Declared: *h.Declared, Hold: h.ID, At: h.At}
 	}
-	if h.Consents {
-		f.consent()
+	if h.Resumes {
+		f.resume()
 	}
 }
 

@@ -2,7 +2,6 @@ package federation
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"time"
 
@@ -22,8 +21,8 @@ const (
 	ExtendDecision = "extend"
 	// ReachDecision records that a hold also applies to the same bad change in other clusters.
 	ReachDecision = "reach"
-	// ConsentDecision approves what is compiled after the ledger lost records.
-	ConsentDecision = "consent"
+	// ResumeDecision lets edges have what is compiled after the ledger lost records.
+	ResumeDecision = "resume"
 )
 
 // Settings is the body of a settings decision. It has all settings that affect a compile or a
@@ -55,55 +54,6 @@ func (s Settings) Digest() ledger.Digest {
 	return ledger.DigestOf(b)
 }
 
-// RevisionData records a revision: the fleet should serve this snapshot from now on.
-type RevisionData struct {
-	Fleet       ledger.FleetName      `json:"fleet"`
-	Revision    uint64                `json:"revision"`
-	Position    ledger.Position       `json:"position"` // position of the prefix that was compiled
-	Build       string                `json:"build"`
-	Settings    ledger.Digest         `json:"settings"`
-	Base        projector.Fingerprint `json:"base"` // fingerprint of the previous revision; zero for the first
-	Fingerprint projector.Fingerprint `json:"fingerprint"`
-	Routes      int                   `json:"routes"`
-	Listeners   int                   `json:"listeners"`
-	// Kept has the last good version that is served for each rejected object. If KeptApart is set,
-	// the event does not contain them: they are in the Kept decisions before it. A FleetState fills
-	// them in.
-	Kept      map[ledger.ObjectKey]ledger.Digest `json:"kept,omitempty"`
-	KeptApart bool                               `json:"keptApart,omitempty"`
-	// Held has, for each object that a hold serves in another version than the source, the digest
-	// of that version. The zero digest means that the hold serves none. If there are more than
-	// MaxHeldNamed such objects, Held is nil, and HeldDigest and HeldCount describe HeldVersions at
-	// Position.
-	Held       map[ledger.ObjectKey]ledger.Digest `json:"held,omitempty"`
-	HeldDigest ledger.Digest                      `json:"heldDigest,omitzero"`
-	HeldCount  int                                `json:"heldCount,omitempty"`
-	// Partial means that the revision was compiled for a rollout in waves. Deferred has the earlier
-	// versions of the objects whose changes it leaves out. A FleetState adds them to Held.
-	Partial  bool                         `json:"partial,omitempty"`
-	Deferred map[ledger.ObjectKey]Version `json:"deferred,omitempty"`
-}
-
-// Defer makes the revision a partial one. It fails if that does not fit into an event.
-func (r *RevisionData) Defer(versions map[ledger.ObjectKey]*projector.Object) error {
-	r.Partial, r.Deferred = true, map[ledger.ObjectKey]Version{}
-	for k, o := range versions {
-		r.Deferred[k] = VersionOf(o)
-	}
-	if b, err := json.Marshal(r); err != nil || len(b) > MaxHoldBytes {
-		return errors.New("too many objects are held")
-	}
-	return nil
-}
-
-// Has reports whether the revision was compiled from a version of an object or from a later one.
-func (r *RevisionData) Has(k ledger.ObjectKey, version ledger.Position) bool {
-	if v, ok := r.Deferred[k]; ok {
-		return v.Position >= version
-	}
-	return r.Position >= version
-}
-
 // Validation is the result of validating a revision with a resident Envoy.
 type Validation struct {
 	Fleet       ledger.FleetName      `json:"fleet"`
@@ -114,20 +64,17 @@ type Validation struct {
 	Validator string `json:"validator,omitempty"`
 	OK        bool   `json:"ok"`
 	Message   string `json:"message,omitempty"`
-	// Refused has the versions of objects that caused a refusal.
-	Refused map[ledger.ObjectKey]projector.Refusal `json:"refused,omitempty"`
 }
 
-// RingResult summarises the answers of a ring's edges to a target.
+// RingResult summarises the answers of the edges to a target. Revision and Fingerprint are those of the last ring.
 type RingResult struct {
 	Fleet       ledger.FleetName      `json:"fleet"`
-	Ring        string                `json:"ring"`
 	Generation  uint64                `json:"generation"`
 	Revision    uint64                `json:"revision"`
 	Fingerprint projector.Fingerprint `json:"fingerprint"`
 	Result      ResultKind            `json:"result"`
 	Envoys      int                   `json:"envoys"` // number of Envoys with this result
-	// Edges lists, in order, the edges whose Envoys all proved it. There are at most MaxProvers.
+	// Edges lists, in order, the edges of the last ring whose Envoys all proved it. There are at most MaxProvers.
 	Edges []string `json:"edges,omitempty"`
 	// Edge, Node, Type, Resources and Message describe the first refusal.
 	Edge      string                 `json:"edge,omitempty"`
@@ -150,9 +97,9 @@ const (
 	ResultNacked   ResultKind = "nacked"
 )
 
-// Consent approves a snapshot that differs from what edges serve because of a target that the ledger
-// lost. All later snapshots are approved with it.
-type Consent struct {
+// Resumption lets edges have a snapshot that differs from what they serve because of a target that the ledger
+// lost, and all later snapshots.
+type Resumption struct {
 	Fleet       ledger.FleetName      `json:"fleet"`
 	Fingerprint projector.Fingerprint `json:"fingerprint"`
 }

@@ -26,10 +26,14 @@ func describeStream(d ledger.StreamBegunData) string {
 func describeTerm(d ledger.TermBegunData) string { return fmt.Sprintf("term %d begins", d.Term) }
 
 func describeTarget(d projector.Target) string {
-	if w := d.Wave; w.Rollout > 0 {
-		return fmt.Sprintf("wave %d of rollout %d serves r%d, other edges r%d, generation %d", w.Number, w.Rollout, d.Revision, w.Stable, d.Generation)
+	if len(d.Rings) == 0 {
+		return fmt.Sprintf("all edges serve r%d (%s), generation %d", d.Revision, d.Why, d.Generation)
 	}
-	return fmt.Sprintf("ring %s serves r%d (%s), generation %d", d.Ring, d.Revision, d.Why, d.Generation)
+	var rings []string
+	for _, r := range d.Rings {
+		rings = append(rings, fmt.Sprintf("ring %s serves r%d", r.Name, r.Revision))
+	}
+	return fmt.Sprintf("%s, other edges r%d, generation %d", strings.Join(rings, ", "), d.Revision, d.Generation)
 }
 
 func describeDeletions(d projector.DeletionApproval) string {
@@ -42,18 +46,16 @@ func describeDeletions(d projector.DeletionApproval) string {
 func (s Settings) describe() string { return "settings " + s.Digest().Short() }
 
 func (r RevisionData) describe() string {
-	held := ""
-	if n := max(len(r.Held), r.HeldCount); n > 0 {
-		held = fmt.Sprintf(", %d held", n)
+	out := fmt.Sprintf("r%d is %s: %s, %s, from position %d",
+		r.Revision, r.Fingerprint.Short(), Count(r.Routes, "route"), Count(r.Listeners, "listener"), r.Position)
+	if r.Ring != "" {
+		out += ", for ring " + r.Ring
 	}
-	if n := len(r.Deferred); n > 0 {
-		held += ", without " + Count(n, "waiting change")
-	}
-	return fmt.Sprintf("r%d is %s: %s, %s, from position %d%s", r.Revision, r.Fingerprint.Short(), Count(r.Routes, "route"), Count(r.Listeners, "listener"), r.Position, held)
+	return out
 }
 
-func (k Kept) describe() string {
-	return "other last good versions of " + Count(len(k.Set), "object")
+func (c OverridesChunk) describe() string {
+	return Count(len(c.Overrides), "override") + " of the next revision"
 }
 
 func (v Validation) describe() string {
@@ -107,6 +109,8 @@ func (r Release) describe() string {
 		return of + " ended: the source is equivalent to the served version"
 	case ByGate:
 		return of + " ended: a newer version failed a gate too"
+	case ByAcquittal:
+		return of + " ended: Envoys went on crashing without its changes"
 	case ByUntil:
 		return of + " ended: it expired"
 	default:
@@ -122,7 +126,7 @@ func (e Extend) describe() string {
 }
 
 func (r Reach) describe() string {
-	return fmt.Sprintf("%s holds the same change elsewhere: %s", r.ID, SomeOf(heldKeys(r.Objects)))
+	return fmt.Sprintf("%s holds the same change in other objects: %s", r.ID, SomeOf(heldKeys(r.Objects)))
 }
 
 func (l EdgeLog) describe() string {
@@ -144,7 +148,7 @@ func (p Proposal) describe() string {
 
 func (s Settle) describe() string { return s.ID + " " + string(s.Outcome) }
 
-func (c Consent) describe() string {
+func (c Resumption) describe() string {
 	return "snapshot " + c.Fingerprint.Short() + " let through, despite the records that the ledger lost"
 }
 

@@ -1,11 +1,9 @@
-// Package federation decides which fleet serves which snapshot. It defines terms, revisions,
-// validations, targets, results and holds.
+// Package federation defines the decisions of an install, and their fold.
 //
-// Every decision is an event in the ledger, and State is the fold of all decisions, so a replay
-// shows each decision again. Next is a pure function. From the fold and what the caller has learned
-// since (a compile, a validation, the answers of edges, the time), it computes the decisions to
-// record. HeldVersions is the fold of what holds and freezes serve in place of the source.
+// Every decision is an event in the ledger, and State is the fold of all decisions, so a replay shows each decision again:
+// terms, settings, holds, rollouts, revisions with their overrides, targets and results. HeldVersions is the fold of what
+// holds and freezes serve in place of the source.
 //
-// Package federation/hub records decisions, compiles and validates. Package xds/live
-// provides endpoints and certificates, and package internal/pki identities.
+// Package selection says which version of each object a ring serves, and package fleet which decisions are due. Package
+// hub records them, compiles and validates.
 package federation

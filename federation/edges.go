@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/chancery-dev/chancery/federation/breakglass"
-	"github.com/chancery-dev/chancery/federation/rollout"
 	"github.com/chancery-dev/chancery/federation/traffic"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
@@ -19,7 +18,6 @@ import (
 type EdgeStatus struct {
 	Edge        string                `json:"edge"`
 	Fleet       ledger.FleetName      `json:"fleet"`
-	Ring        string                `json:"ring"`
 	Generation  uint64                `json:"generation"` // generation that it offers to its Envoys
 	Revision    uint64                `json:"revision"`
 	Fingerprint projector.Fingerprint `json:"fingerprint"`
@@ -29,8 +27,6 @@ type EdgeStatus struct {
 	Remote bool `json:"remote,omitempty"`
 	// Labels select its ring.
 	Labels map[string]string `json:"labels,omitempty"`
-	// Rollout is set while its target is a wave.
-	Rollout rollout.Report `json:"rollout,omitzero"`
 	// Watched has the traffic that the watches of TargetAnswer ask for.
 	Watched traffic.Report `json:"watched,omitzero"`
 	// Stopping means that the edge or its Envoy is about to stop.
@@ -39,9 +35,9 @@ type EdgeStatus struct {
 	Restarts int `json:"restarts,omitempty"`
 	// Release names the versions of the edge and of its own Envoy, if the edge waits for an Admission before
 	// it is ready. Waiting means that it has none. Traffic is all since the edge started.
-	Release string          `json:"release,omitempty"`
-	Waiting bool            `json:"waiting,omitempty"`
-	Traffic rollout.Traffic `json:"traffic,omitzero"`
+	Release string         `json:"release,omitempty"`
+	Waiting bool           `json:"waiting,omitempty"`
+	Traffic traffic.Counts `json:"traffic,omitzero"`
 	// Ahead is the target that the edge serves, if no hub has confirmed that it knows what the edge
 	// has seen (see Witness). The ledger may have lost it.
 	Ahead *projector.SignedTarget `json:"ahead,omitempty"`
@@ -150,7 +146,7 @@ func IdentityOf(edge string) string {
 // Bytes returns about how much memory the status takes.
 func (s EdgeStatus) Bytes() int {
 	const each = 16 // for the header of a string
-	n := 896 + len(s.Release) + len(s.Edge) + len(s.Ring) + len(s.Build) + len(s.Checkpoint) + s.Watched.Bytes()
+	n := 896 + len(s.Release) + len(s.Edge) + len(s.Build) + len(s.Checkpoint) + s.Watched.Bytes()
 	for _, e := range s.Envoys {
 		n += 8*each + len(e.Node) + len(e.Kind) + len(e.Message)
 		for _, r := range e.Resources {
@@ -187,26 +183,29 @@ type SeenEdge struct {
 	First, Current time.Time
 	Released       time.Time // when it was first seen with its release
 	Crashes        Crashes
+	// Proved is the newest generation that all its Envoys were proved to serve.
+	Proved uint64
 }
 
 // Crashes is the newest series of restarts of an edge's Envoy.
 type Crashes struct {
 	First, Last time.Time
 	Count       int
+	Generation  uint64 // that the edge had at the last restart
 }
 
 // CrashGap is the time without a restart that ends a series.
 const CrashGap = 10 * time.Minute
 
 // Add returns the series with n more restarts.
-func (c Crashes) Add(n int, now time.Time) Crashes {
-	switch {
-	case n <= 0:
+func (c Crashes) Add(n int, generation uint64, now time.Time) Crashes {
+	if n <= 0 {
 		return c
-	case now.Sub(c.Last) >= CrashGap:
-		return Crashes{now, now, n}
 	}
-	return Crashes{c.First, now, c.Count + n}
+	if now.Sub(c.Last) >= CrashGap {
+		c = Crashes{First: now}
+	}
+	return Crashes{First: c.First, Last: now, Count: c.Count + n, Generation: generation}
 }
 
 // EdgePatience is how long the others wait for an edge that does not serve the target.
@@ -275,8 +274,7 @@ func missingEdges(edges map[string]SeenEdge, now time.Time) []SeenEdge {
 	})
 }
 
-// Tally summarises the answers of the Envoys on a fleet's online edges to a target. The caller sets
-// Soak, which depends on earlier answers.
+// Tally summarises the answers of the Envoys on a fleet's online edges to a target.
 //
 // An Envoy speaks for itself only. If one refuses the target, or does not serve it for too long, it is
 // behind, and the others go on without it. The target is refused if there are no others.
@@ -315,7 +313,7 @@ func Tally(h projector.Target, edges map[string]SeenEdge, now time.Time) Answers
 			}
 		}
 		a.Envoys += len(e.Envoys)
-		if a.Served-served == len(e.Envoys) {
+		if a.Served-served == len(e.Envoys) && h.RingOf(e.Edge, e.Labels) == len(h.Rings) {
 			a.Edges = append(a.Edges, e.Edge)
 		}
 	}

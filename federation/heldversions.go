@@ -33,15 +33,15 @@ type HeldVersion struct {
 // the ledger, so replicas and replays agree. Use NewHeldVersions to create one. A nil *HeldVersions
 // holds nothing. It is not safe for concurrent use.
 //
-// If there are several holds on an object, the newest one that finds something bad in the source
-// counts. If none does, the source is served. A freeze holds every object whose meaning has changed
+// If there are several holds on an object, the one with the highest Authority that finds something bad in the
+// source counts, and among equals the newest. If none does, the source is served. A freeze holds every object whose meaning has changed
 // since, in the version that was served before the first change. If there is also an object hold on
-// the object, the version of that hold is used.
+// the object, the version of that hold is used. A rollout tool's copy of a held object is held too, if it has a bad
+// value.
 type HeldVersions struct {
 	load Loader
 	seen ledger.Position // FleetState.HoldsPosition that entries are of
-	// holds are the holds and freezes in force, oldest first, with what was
-	// read for them.
+	// holds are the holds and freezes in force, by precedence, the weakest first.
 	holds  []*holdIn
 	held   map[ledger.ObjectKey]HeldVersion
 	trials map[ledger.ObjectKey]string                // of held objects whose source is clean: by the newest hold
@@ -188,8 +188,13 @@ func (h *HeldVersions) rebuild(f *FleetState, p *projector.State, again map[ledg
 		if err := h.enter(in, p, again); err != nil {
 			return err
 		}
+		if before[hold.ID] == nil {
+			h.passFreezes(in)
+			in.markCopies(p, again)
+		}
 		h.holds = append(h.holds, in)
 	}
+	h.sort()
 	for id := range before {
 		if f.Hold(id) == nil {
 			delete(h.same, id)
@@ -203,6 +208,48 @@ func (h *HeldVersions) rebuild(f *FleetState, p *projector.State, again map[ledg
 		}
 	}
 	return nil
+}
+
+// sort orders the holds, which are in the order of their age, by precedence.
+func (h *HeldVersions) sort() {
+	slices.SortStableFunc(h.holds, func(a, b *holdIn) int { return a.hold.Authority.Compare(b.hold.Authority) })
+}
+
+// passFreezes makes older freezes keep the versions of a new hold, so that they do not bring back what it took away.
+func (h *HeldVersions) passFreezes(in *holdIn) {
+	for _, freeze := range h.holds {
+		for k, e := range in.objects {
+			if freeze.frozen[k] == nil {
+				continue
+			}
+			if v, err := readVersion(e.good.object, freeze.hold.Labels); err == nil { // it has been read before
+				freeze.frozen[k] = v
+			}
+		}
+	}
+}
+
+// markCopies marks the objects that a rollout tool has copied from those of the hold.
+func (in *holdIn) markCopies(p *projector.State, again map[ledger.ObjectKey]struct{}) {
+	places := map[projector.Place]bool{}
+	for k := range in.objects {
+		places[projector.PlaceOf(k)] = kinds.All.Of(k).Backend != "" || places[projector.PlaceOf(k)]
+	}
+	for o := range p.AllServed() {
+		if places[projector.PlaceOf(o.Key)] && in.original(o) != nil {
+			again[o.Key] = struct{}{}
+		}
+	}
+}
+
+// original returns the object of the hold that a rollout tool has copied o from, or nil.
+func (in *holdIn) original(o *projector.Object) *entryIn {
+	if o == nil || len(in.objects) == 0 {
+		return nil
+	}
+	k := o.Key
+	k.Name = kinds.All.Facts(o).CanaryOf
+	return in.objects[k]
 }
 
 // enter reads what a hold goes back to.
@@ -266,7 +313,11 @@ func ReadVersion(load Loader, k ledger.ObjectKey, v Version) (*projector.Object,
 	if err != nil {
 		return nil, fmt.Errorf("version of %s at event %d: %w", k, v.Position, err)
 	}
-	o, err := projector.ObjectOf(v.Position, e)
+	read := projector.ObjectOf
+	if k == SettingsKey {
+		read = readSettings
+	}
+	o, err := read(v.Position, e)
 	if err != nil {
 		return nil, fmt.Errorf("version of %s: %w", k, err)
 	}
@@ -339,7 +390,8 @@ func (h *HeldVersions) evaluate(f *FleetState, p *projector.State, k ledger.Obje
 		labels   []string // of m
 	)
 	for _, in := range slices.Backward(h.holds) {
-		if !in.about(k) {
+		if !in.about(k) && in.original(source) == nil {
+			delete(h.beyond[in.hold.ID], k)
 			continue
 		}
 		if m.Absent() || !slices.Equal(labels, in.hold.Labels) {
@@ -355,7 +407,7 @@ func (h *HeldVersions) evaluate(f *FleetState, p *projector.State, k ledger.Obje
 			}
 			continue
 		}
-		served, is, err := h.judge(in, k, m)
+		served, is, err := h.judge(in, k, source, m)
 		if err != nil {
 			return HeldVersion{}, false, err
 		}
@@ -399,7 +451,7 @@ func (in *holdIn) about(k ledger.ObjectKey) bool {
 
 // judge says what an object hold makes of an object with this meaning, and what it
 // serves in its place; nil: it is not about the object.
-func (h *HeldVersions) judge(in *holdIn, k ledger.ObjectKey, m projector.Meaning) (*versionIn, judgement, error) {
+func (h *HeldVersions) judge(in *holdIn, k ledger.ObjectKey, source *projector.Object, m projector.Meaning) (*versionIn, judgement, error) {
 	id := in.hold.ID
 	if e := in.objects[k]; e != nil {
 		is := e.judge(m, e.good.meaning)
@@ -409,8 +461,17 @@ func (h *HeldVersions) judge(in *holdIn, k ledger.ObjectKey, m projector.Meaning
 	}
 	delete(h.same[id], k)
 	delete(h.beyond[id], k)
+	if _, was := in.hold.Released[k]; was || !in.hold.Within.Has(k) {
+		return nil, clean, nil
+	}
+	if original := in.original(source); original != nil {
+		if held, ok := original.copied(k, m); ok {
+			h.reach(id, held)
+			return &versionIn{}, bad, nil
+		}
+	}
 	alike := in.alike[identityOf(k)]
-	if _, was := in.hold.Released[k]; alike == nil || was || alike.Object.Cluster == k.Cluster || !in.hold.Within.Has(k) {
+	if alike == nil || alike.Object.Cluster == k.Cluster {
 		return nil, clean, nil
 	}
 	v := in.there[k]
@@ -429,11 +490,16 @@ func (h *HeldVersions) judge(in *holdIn, k ledger.ObjectKey, m projector.Meaning
 	if !ok {
 		return nil, clean, nil
 	}
+	h.reach(id, there)
+	return v, bad, nil
+}
+
+// reach notes an object that a hold applies to, and does not name yet.
+func (h *HeldVersions) reach(id string, o HeldObject) {
 	if h.beyond[id] == nil {
 		h.beyond[id] = map[ledger.ObjectKey]HeldObject{}
 	}
-	h.beyond[id][k] = there
-	return v, bad, nil
+	h.beyond[id][o.Object] = o
 }
 
 func set(m map[string]map[ledger.ObjectKey]bool, id string, k ledger.ObjectKey, is bool) {
@@ -471,49 +537,6 @@ func (h *HeldVersions) Objects() map[ledger.ObjectKey]*projector.Object {
 	out := map[ledger.ObjectKey]*projector.Object{}
 	for k, held := range h.All() {
 		out[k] = held.Object
-	}
-	return out
-}
-
-// Served returns the versions that holds served in a revision that was compiled from the current
-// fold. These are the versions named in the revision or, if it names none, those of the fold.
-// version returns a version that the fold no longer has, or nil.
-func (h *HeldVersions) Served(r *RevisionState, version func(ledger.ObjectKey, ledger.Digest) *projector.Object) (map[ledger.ObjectKey]*projector.Object, error) {
-	out := map[ledger.ObjectKey]*projector.Object{}
-	if !r.HeldDigest.IsZero() {
-		digests := h.Digests()
-		if HeldDigest(digests) != r.HeldDigest {
-			return nil, fmt.Errorf("%d objects are held by this build, but its record lists %d; run the build %s", len(digests), r.HeldCount, r.Build)
-		}
-		out = h.Objects()
-	}
-	for k, digest := range r.Held {
-		if held, ok := h.Held(k); ok && held.Object != nil && held.Object.Digest == digest {
-			out[k] = held.Object
-			continue
-		}
-		if digest.IsZero() {
-			out[k] = nil
-			continue
-		}
-		if out[k] = version(k, digest); out[k] == nil {
-			return nil, fmt.Errorf("the version of %s that a hold served is not in the ledger; run chancery verify", k)
-		}
-	}
-	return out, nil
-}
-
-// Digests returns the digests of the held versions in the form used by revisions. It may be nil.
-func (h *HeldVersions) Digests() map[ledger.ObjectKey]ledger.Digest {
-	if h == nil || len(h.held) == 0 {
-		return nil
-	}
-	out := make(map[ledger.ObjectKey]ledger.Digest, len(h.held))
-	for k, held := range h.held {
-		out[k] = ledger.Digest{}
-		if held.Object != nil {
-			out[k] = held.Object.Digest
-		}
 	}
 	return out
 }
@@ -688,22 +711,4 @@ func (h *HeldVersions) Ended(f *FleetState, now time.Time, proved func(ledger.Ob
 		}
 	}
 	return out
-}
-
-// NamedHeld sets the fields of a revision that describe held versions.
-func NamedHeld(c *RevisionData, held map[ledger.ObjectKey]ledger.Digest) {
-	if len(held) <= MaxHeldNamed && keptBytes(held) <= maxKeptBytes {
-		c.Held = held
-		return
-	}
-	c.HeldCount, c.HeldDigest = len(held), HeldDigest(held)
-}
-
-// HeldDigest returns a digest of the held versions, for revisions that do not list them.
-func HeldDigest(held map[ledger.ObjectKey]ledger.Digest) ledger.Digest {
-	b, err := json.Marshal(held) // keys in order
-	if err != nil {
-		panic(fmt.Sprintf("what is held does not encode: %v", err)) // texts only
-	}
-	return ledger.DigestOf(b)
 }

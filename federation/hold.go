@@ -31,23 +31,44 @@ const (
 	Freeze HoldKind = "freeze"
 )
 
-// Limits of a hold, and of the versions named in a revision.
+// Limits of a hold.
 const (
 	MaxHeldObjects    = 10000
 	MaxHeldFields     = 256 // for one object
 	MaxHeldValueBytes = 256 // for a bad value; for longer ones only the digest is kept
 	// MaxHoldBytes is the maximum size of a hold's body, so that it fits into an event.
 	MaxHoldBytes = ledger.MaxEventBytes - 16<<10
-	MaxHolds     = 256  // active at the same time in one fleet
-	MaxHeldNamed = 1000 // named in one revision
-	maxEarlier   = 8    // bad meanings of earlier holds that are remembered of an object
+	MaxHolds     = 256 // active at the same time in one fleet
+	maxEarlier   = 8   // bad meanings of earlier holds that are remembered of an object
 )
+
+// Authority says in whose name a hold was made. Of several holds on an object, that with the highest authority counts, and
+// among equals the newest.
+type Authority string
+
+// The authorities. A break-glass order is above them all: edges follow it whatever the hub decides.
+const (
+	OfOperator Authority = "operator"
+	OfGate     Authority = "gate" // the hub, because a change failed
+	OfTeam     Authority = "team"
+)
+
+// precedence has the authorities, the lowest first.
+var precedence = []Authority{OfTeam, OfGate, OfOperator}
+
+// Compare returns a positive number if a is higher than b.
+func (a Authority) Compare(b Authority) int {
+	return slices.Index(precedence, a) - slices.Index(precedence, b)
+}
 
 // Hold records that another version than the source's is served.
 type Hold struct {
-	ID    string           `json:"id"` // "h1", unique within the fleet
-	Kind  HoldKind         `json:"kind"`
-	Fleet ledger.FleetName `json:"fleet"`
+	ID        string           `json:"id"` // "h1", unique within the fleet
+	Kind      HoldKind         `json:"kind"`
+	Fleet     ledger.FleetName `json:"fleet"`
+	Authority Authority        `json:"authority"`
+	// Gate is the name of the gate that the objects failed, or "".
+	Gate string `json:"gate,omitempty"`
 	// Revision is the revision served by a pin, or the restore point of an object hold. It is 0 if
 	// the restore point is not a revision.
 	Revision uint64 `json:"revision"`
@@ -69,8 +90,8 @@ type Hold struct {
 	// Rollout is the rollout whose end made the hold, or 0. Such a hold is on exact versions, and has no
 	// bad fields.
 	Rollout uint64 `json:"rollout,omitempty"`
-	// Consents means that the hold is a Consent as well.
-	Consents bool `json:"consents,omitempty"`
+	// Resumes means that the hold is a Resumption as well.
+	Resumes bool `json:"resumes,omitempty"`
 	// Declared is the Hold resource that requested the hold, or nil for a command.
 	Declared *Declared `json:"declared,omitempty"`
 	// Within limits the objects of other clusters that an object hold may reach: to those that its
@@ -149,11 +170,22 @@ func (w Within) Narrow(s Scope) (Within, bool) {
 	return out, len(out) > 0
 }
 
-// Speaks reports whether everything that a hold holds, or may come to hold, is in the scopes.
+// Authority returns the authority of somebody who may hold these scopes.
+func (w Within) Authority() Authority {
+	if len(w) == 0 {
+		return OfOperator
+	}
+	return OfTeam
+}
+
+// Speaks reports whether somebody who may hold these scopes may end a hold: it is not an operator's, and everything that
+// it holds, or may come to hold, is in the scopes.
 func (w Within) Speaks(h Hold) bool {
 	switch {
 	case len(w) == 0:
 		return true
+	case h.Authority == OfOperator:
+		return false
 	case h.Kind == Freeze:
 		return w.Covers(h.Scope)
 	case h.Kind != ObjectHold || len(h.Within) == 0:
@@ -205,6 +237,15 @@ func VersionOf(o *projector.Object) Version {
 	}
 	first, _ := projector.Deleted(o.FirstPosition)
 	return Version{Digest: o.Digest, Position: o.Position, First: first}
+}
+
+// ExactVersionOf is like VersionOf, but also names whether the object's deletion is pending. ReadVersion then returns an
+// object that compiles to the same.
+func ExactVersionOf(o *projector.Object) Version {
+	if o == nil {
+		return Version{}
+	}
+	return Version{Digest: o.Digest, Position: o.Position, First: o.FirstPosition}
 }
 
 // HeldObject is the bad change of one object, and the version that is served instead.
@@ -350,6 +391,17 @@ func (o HeldObject) elsewhere(k ledger.ObjectKey, source, good projector.Meaning
 	return there, len(there.Fields) > 0
 }
 
+// copied returns what holds a rollout tool's copy of the object, if the copy has any of the bad values.
+func (o HeldObject) copied(k ledger.ObjectKey, source projector.Meaning) (HeldObject, bool) {
+	held := HeldObject{Object: k, What: WhatCreated, Bad: source.Digest()}
+	for _, f := range o.Fields {
+		if f.Path != kinds.All.WeightPath(k) && f.in(source) {
+			held.Fields = append(held.Fields, f)
+		}
+	}
+	return held, len(held.Fields) > 0
+}
+
 // others returns the versions that clusters other than one had of the object at the
 // restore point, the hold's own among them; nil for none.
 func (o HeldObject) others(than ledger.ClusterName) map[ledger.ClusterName]Version {
@@ -370,11 +422,12 @@ type ReleaseCause string
 
 // The reasons.
 const (
-	ByHand   ReleaseCause = "hand"
-	ByUntil  ReleaseCause = "until"
-	BySource ReleaseCause = "source"   // the source means the same as the served version
-	ByGate   ReleaseCause = "replaced" // a newer version failed a gate too, and has a hold of its own
-	ByFix    ReleaseCause = "fixed"    // a revision was promoted whose source has none of the bad values
+	ByHand      ReleaseCause = "hand"
+	ByUntil     ReleaseCause = "until"
+	BySource    ReleaseCause = "source"   // the source means the same as the served version
+	ByGate      ReleaseCause = "replaced" // a newer version failed a gate too, and has a hold of its own
+	ByAcquittal ReleaseCause = "cleared"  // Envoys went on crashing without the objects of the hold
+	ByFix       ReleaseCause = "fixed"    // a revision was promoted whose source has none of the bad values
 )
 
 // Release ends a hold, completely or for some objects.

@@ -41,8 +41,8 @@ type FoundLost struct {
 	Lost
 	Event ledger.Position // position of the decision
 	Found time.Time       // time at which it was recorded
-	// Consented means that an operator has approved another snapshot since.
-	Consented bool
+	// Resumed means that edges may have another snapshot.
+	Resumed bool
 	// Open means that no target has been recorded since.
 	Open bool
 }
@@ -63,12 +63,32 @@ func (f *FleetState) lose(pos ledger.Position, at time.Time, l Lost) {
 	}
 }
 
-// open reports whether there is a loss that did not end.
-func (f *FleetState) open() bool { return f.Lost != nil && f.Lost.Open }
+// LossOpen reports whether a loss is recorded, and no target since. Edges then do not have the recorded target.
+func (f *FleetState) LossOpen() bool { return f.Lost != nil && f.Lost.Open }
 
-// lost returns the loss for which a compile waits for approval, nil for none.
-func (f *FleetState) lost(c Compiled) *Lost {
-	if !f.open() || f.Lost.Consented || c.Fingerprint == f.Lost.Fingerprint && c.Synced > f.Lost.After {
+func (f *FleetState) resume() {
+	if f.Lost != nil {
+		f.Lost.Resumed = true
+	}
+}
+
+// Compiled summarises a compile for a fleet.
+type Compiled struct {
+	Position ledger.Position
+	// Synced is the smallest position at which a cluster's last complete list ended.
+	Synced      ledger.Position
+	Fingerprint projector.Fingerprint
+	Routes      int
+	Listeners   int
+}
+
+// Waits returns the loss of records because of which a compile waits for an operator, or nil if it does not wait. c
+// may be nil.
+func (f *FleetState) Waits(c *Compiled) *Lost {
+	if c == nil || !f.LossOpen() || f.Lost.Resumed {
+		return nil
+	}
+	if c.Fingerprint == f.Lost.Fingerprint && c.Synced > f.Lost.After {
 		return nil
 	}
 	return &f.Lost.Lost

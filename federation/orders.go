@@ -83,7 +83,7 @@ func RecordOrder(s *State, f *FleetState, reported breakglass.State) (out []Deci
 		b.Declined = "the fleet has too many holds"
 	default:
 		b.Hold = f.NextHold()
-		add(HoldDecision, Hold{ID: b.Hold, Kind: Pin, Fleet: f.Name, Revision: r.Revision, Fingerprint: r.Fingerprint, From: f.Target.Revision})
+		add(HoldDecision, Hold{ID: b.Hold, Kind: Pin, Authority: OfOperator, Fleet: f.Name, Revision: r.Revision, Fingerprint: r.Fingerprint, From: f.Target.Revision})
 	}
 	if b.Declined == "" && f.Hold(f.Orders.Hold) != nil {
 		add(ReleaseDecision, Release{Fleet: f.Name, ID: f.Orders.Hold, Cause: ByHand})
@@ -101,7 +101,7 @@ func (f *FleetState) EndOrders(due []Decision) []Decision {
 		}
 		return f.Orders.Taken
 	}
-	if again := f.Target; len(due) == 0 && f.TargetPosition > 0 && !f.open() && order(again) > again.Order {
+	if again := f.Target; len(due) == 0 && f.TargetPosition > 0 && !f.LossOpen() && order(again) > again.Order {
 		again.Generation++
 		due = []Decision{{Scope: string(f.Name), Name: projector.TargetDecision, Body: again, Actor: HubActor}}
 	}

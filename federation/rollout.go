@@ -1,13 +1,17 @@
 package federation
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/chancery-dev/chancery/federation/rollout"
+	"github.com/chancery-dev/chancery/federation/traffic"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/effect"
 )
 
 const (
@@ -17,48 +21,75 @@ const (
 	ActPromote Action = "promote"
 )
 
+// SettingsTenant is the tenant of rollouts of new settings, or of what a new build compiles.
+const SettingsTenant = "settings"
+
 // Step is something that happens to a rollout.
 type Step string
 
-// The steps of the hub. Each is recorded together with a target.
+// The steps of the hub.
 const (
 	Begin    Step = "begin"
-	Pass     Step = "pass"     // the next wave follows
-	Complete Step = "complete" // all edges follow
-	Halt     Step = "halt"
+	Pass     Step = "pass"     // it enters another ring
+	Complete Step = "complete" // the last ring gets its changes
+	Halt     Step = "halt"     // it failed or was aborted, and leaves all rings
+	Replace  Step = "replace"  // newer versions take the place of some or all of its changes
 )
 
 // The steps of operators.
 const (
-	Promote     Step = "promote"      // the wave is approved, or else waits only until it is served
-	PromoteFull Step = "promote-full" // all waves wait only until they are served
+	Promote     Step = "promote"      // the ring is approved, or else waits only until it is served
+	PromoteFull Step = "promote-full" // all rings wait only until they are served
 	Pause       Step = "pause"
 	Resume      Step = "resume"
 	Abort       Step = "abort"
 )
 
-// RolloutStep records a step of a rollout in waves.
+// RolloutStep records a step of a rollout.
 type RolloutStep struct {
 	Fleet ledger.FleetName `json:"fleet"`
 	ID    uint64           `json:"id"` // from 1 in each fleet
 	Step  Step             `json:"step"`
-	// Kind, Changes and Changed are set for Begin. Changed is the number of changed objects, and Changes
-	// has the first of them.
-	Kind    rollout.Kind       `json:"kind,omitempty"`
-	Changes []ledger.ObjectKey `json:"changes,omitempty"`
-	Changed int                `json:"changed,omitempty"`
-	// Ring is the ring that is reached next, for Begin and Pass.
+	// Content is set for Begin.
+	Content *RolloutContent `json:"content,omitempty"`
+	// Ring is the ring that it enters, for Begin and Pass, or that an operator promotes.
 	Ring string `json:"ring,omitempty"`
-	// Gates are those of the wave that ends.
+	// Gates are those of the ring that it leaves.
 	Gates rollout.Gates `json:"gates,omitempty"`
-	// Wave is the wave that an operator promotes.
-	Wave int `json:"wave,omitempty"`
+	// Objects lists the changes that are replaced. Empty means all.
+	Objects []ledger.ObjectKey `json:"objects,omitempty"`
+}
+
+// RolloutContent is what a rollout brings to the rings.
+type RolloutContent struct {
+	// Tenant is a tenant's name, SettingsTenant, or the id of the hold whose versions these are.
+	Tenant  string                       `json:"tenant"`
+	Kind    rollout.Kind                 `json:"kind"`
+	Changes map[ledger.ObjectKey]Version `json:"changes"`
+	// Effect has the routes by whose requests it is judged. Whole means that the signals of whole Envoys count too.
+	Effect effect.Effect `json:"effect,omitzero"`
+	Whole  bool          `json:"whole,omitempty"`
+	// Restarts is the number of rollouts in a row that it and its predecessors replaced in the first ring.
+	Restarts int `json:"restarts,omitempty"`
+}
+
+// FitInRollout returns how many of the keys, from the first, a rollout can name in one event.
+func FitInRollout(keys []ledger.ObjectKey) int {
+	const versionBytes = 140
+	bytes := 0
+	for i, k := range keys {
+		bytes += keyBytes(k) + versionBytes
+		if bytes > MaxHoldBytes-32<<10 {
+			return i
+		}
+	}
+	return len(keys)
 }
 
 // RolloutState is the state of a rollout.
 type RolloutState string
 
-// The states. A rollout has ended unless it is running or paused.
+// The states.
 const (
 	Running   RolloutState = "running"
 	Paused    RolloutState = "paused"
@@ -68,162 +99,243 @@ const (
 	Replaced  RolloutState = "replaced"
 )
 
-// Rollout is the fold of a rollout's steps and targets.
+// Rollout is the fold of a rollout's steps. Copies share its maps and slices, which never change.
 type Rollout struct {
-	ID      uint64
-	Kind    rollout.Kind
-	State   RolloutState
-	Changes []ledger.ObjectKey // as in RolloutStep
+	ID uint64
+	// RolloutContent has no Changes and no Effect once the rollout has ended.
+	RolloutContent
+	State RolloutState
+	// Changed is the number of changes that it began with, and Objects has the first few of them.
 	Changed int
-	// Revision has the changes, and Stable is served where they have not arrived.
+	Objects []ledger.ObjectKey
+	// Revision is the newest revision of the ring that it is in, and Stable that of the last ring at the time.
 	Revision, Stable uint64
 	Waves            []RolloutWave // at least one
 	Ended            time.Time     `json:",omitzero"`
-	// Promoted is the newest wave that an operator let pass. Full means all.
-	Promoted int  `json:",omitempty"`
+	// Promoted means that an operator lets it leave its ring. Full means that of all rings.
+	Promoted bool `json:",omitempty"`
 	Full     bool `json:",omitempty"`
 	// By and Reason are those of the newest step of an operator.
 	By     ledger.Actor `json:",omitzero"`
 	Reason string       `json:",omitempty"`
 }
 
-// RolloutWave is a wave that has begun.
+// RolloutWave is the stay of a rollout in a ring.
 type RolloutWave struct {
-	Ring  string        `json:"ring"`
-	At    time.Time     `json:"at"`
-	Gates rollout.Gates `json:"gates,omitempty"` // when it ended
+	Ring string    `json:"ring"`
+	At   time.Time `json:"at"`
+	// Generation is that of the target which brought the changes to the ring's present edges. It is 0 until that
+	// is recorded.
+	Generation uint64        `json:"generation,omitempty"`
+	Gates      rollout.Gates `json:"gates,omitempty"` // when it ended
+}
+
+// Pausing says who paused a tenant's rollout. If that rollout ends early, the tenant's next one begins paused.
+type Pausing struct {
+	By     ledger.Actor
+	Reason string
 }
 
 // Wave returns the newest wave.
 func (r *Rollout) Wave() RolloutWave { return r.Waves[len(r.Waves)-1] }
 
-// How many rollouts a FleetState has, and how many waves of each. History has all.
+// Limits of a FleetState. History has everything.
 const (
-	keptRollouts = 32
-	keptWaves    = 128
+	// MaxRollouts is the number of rollouts that may be under way in a fleet. Further tenants wait.
+	MaxRollouts  = 256
+	keptRollouts = 32 // that have ended
+	keptWaves    = 32 // of one rollout
+	namedObjects = 16
 )
 
-// LastRollout returns the newest rollout, or nil if there is none.
-func (f *FleetState) LastRollout() *Rollout {
-	if len(f.Rollouts) == 0 {
+// Rollout returns a rollout, or nil if there is none with that id or it ended long ago.
+func (f *FleetState) Rollout(id uint64) *Rollout {
+	i, found := slices.BinarySearchFunc(f.Rollouts, id, func(r Rollout, id uint64) int { return cmp.Compare(r.ID, id) })
+	if !found {
 		return nil
 	}
-	return &f.Rollouts[len(f.Rollouts)-1]
+	return &f.Rollouts[i]
 }
 
-// Rollout returns the rollout of which the target is a wave, or nil.
-func (f *FleetState) Rollout() *Rollout {
-	if r := f.LastRollout(); r != nil && r.ID == f.Target.Wave.Rollout {
-		return r
+// UnderWay returns the rollouts that have not ended, oldest first.
+func (f *FleetState) UnderWay() []*Rollout {
+	var out []*Rollout
+	for i := range f.Rollouts {
+		if r := &f.Rollouts[i]; r.Ended.IsZero() {
+			out = append(out, r)
+		}
 	}
-	return nil
+	return out
 }
 
-// Blocking returns the newest rollout if it was halted or aborted and no object explains that, or nil. What
-// it tried, such as new settings, is tried again only if an operator promotes it.
-func (f *FleetState) Blocking() *Rollout {
-	if r := f.LastRollout(); r != nil && r.Changed == 0 && (r.State == Halted || r.State == Aborted) && f.Target.Why == "halt" {
-		return r
+// Watches returns the routes whose traffic edges are to report.
+func (f *FleetState) Watches() []traffic.Watch {
+	var out []traffic.Watch
+	for _, r := range f.UnderWay() {
+		if r.Kind == rollout.Change && r.Wave().Generation > 0 {
+			out = append(out, r.Watch())
+		}
 	}
-	return nil
+	return traffic.Fit(out)
 }
 
-// NextRollout returns the id of the next rollout.
-func (f *FleetState) NextRollout() uint64 {
-	if r := f.LastRollout(); r != nil {
-		return r.ID + 1
-	}
-	return 1
+// Watch returns the routes by whose traffic the rollout is judged in its ring.
+func (r *Rollout) Watch() traffic.Watch {
+	return traffic.Watch{Rollout: r.ID, Generation: r.Wave().Generation, Effect: r.Effect, Whole: r.Whole}
 }
 
 func (f *FleetState) step(rec recorded, s RolloutStep) {
-	r := f.LastRollout()
-	if s.Step == Begin && s.ID == f.NextRollout() {
-		r.end(Replaced, rec.at)
-		next := Rollout{ID: s.ID, Kind: s.Kind, State: Running, Changes: s.Changes, Changed: s.Changed, Waves: []RolloutWave{{Ring: s.Ring, At: rec.at}}}
-		if b := f.Blocking(); b != nil && s.Kind == rollout.Override && s.Changed == 0 {
-			next.Full = b.Full // it is the same rollout, tried again
-		}
-		if p := f.Paused; p != nil && s.Kind == rollout.Change && p.overlaps(next) {
-			next.State, next.By, next.Reason = Paused, p.By, p.Reason
-			f.Paused = new(next)
-		}
-		f.Rollouts = append(f.Rollouts[max(0, len(f.Rollouts)+1-keptRollouts):], next)
+	if s.Step == Begin {
+		f.begin(rec.at, s)
 		return
 	}
-	if r == nil || r.ID != s.ID || !r.Ended.IsZero() && s.Step != Halt && s.Step != PromoteFull {
+	if s.Step == PromoteFull && f.Stopped != nil && f.Stopped.Rollout == s.ID {
+		overruled := *f.Stopped
+		overruled.Overruled = true
+		f.Stopped = &overruled
+	}
+	r := f.Rollout(s.ID)
+	if r == nil || !r.Ended.IsZero() {
 		return
 	}
-	r.Waves = slices.Clone(r.Waves) // copies of the state share them
 	if s.Gates != nil {
-		r.Waves[len(r.Waves)-1].Gates = s.Gates
-	} else {
+		r.editWave().Gates = s.Gates
+	}
+	if rec.by != HubActor && r.State != Aborted {
 		r.By, r.Reason = rec.by, rec.reason
 	}
 	switch s.Step {
 	case Begin:
 	case Pass:
-		r.Waves, r.Promoted = append(r.Waves[max(0, len(r.Waves)+1-keptWaves):], RolloutWave{Ring: s.Ring, At: rec.at}), 0
+		r.Waves = append(slices.Clone(r.Waves[max(0, len(r.Waves)+1-keptWaves):]), RolloutWave{Ring: s.Ring, At: rec.at})
+		r.Promoted = false
 	case Complete:
+		delete(f.Paused, r.Tenant)
 		r.end(Completed, rec.at)
 	case Halt:
+		if f.Revision(r.Revision) != nil {
+			f.Revisions.edit(r.Revision).Halted = true
+		}
 		r.end(Halted, rec.at)
-		r.Full = false
-	case Abort:
-		r.end(Aborted, rec.at)
-	case Pause:
-		r.State, f.Paused = Paused, new(*r)
-	case Resume:
-		r.State = Running
+	case Replace:
+		f.replace(r, s.Objects, rec.at)
 	case Promote:
-		r.Promoted = s.Wave
+		r.Promoted = s.Ring == r.Wave().Ring
 	case PromoteFull:
 		r.Full = true
-	}
-	if f.Paused != nil && f.Paused.ID == r.ID && (s.Step == Resume || s.Step == Abort) {
-		f.Paused = nil
-	}
-	if s.Step == Halt && f.Revision(r.Revision) != nil {
-		f.Revisions.edit(r.Revision).Halted = true
+	case Pause, Resume, Abort:
+		f.steer(r, s.Step)
 	}
 }
 
-// overlaps reports whether two rollouts may have a change in common.
-func (r *Rollout) overlaps(o Rollout) bool {
-	unknown := func(r Rollout) bool { return r.Changed == 0 || r.Changed > len(r.Changes) }
-	return unknown(*r) || unknown(o) || slices.ContainsFunc(r.Changes, func(k ledger.ObjectKey) bool { return slices.Contains(o.Changes, k) })
-}
-
-// end ends a rollout, unless it is nil or has ended.
-func (r *Rollout) end(state RolloutState, at time.Time) {
-	if r != nil && r.Ended.IsZero() {
-		r.State, r.Ended = state, at
+func (f *FleetState) begin(at time.Time, s RolloutStep) {
+	if s.ID != f.Begun+1 || s.Content == nil {
+		return // it was recorded by something else than this hub
 	}
+	f.Begun++
+	keys := slices.SortedFunc(maps.Keys(s.Content.Changes), ledger.ObjectKey.Compare)
+	r := Rollout{
+		ID: s.ID, RolloutContent: *s.Content, State: Running, Changed: len(keys),
+		Objects: slices.Clone(keys[:min(len(keys), namedObjects)]), Waves: []RolloutWave{{Ring: s.Ring, At: at}},
+	}
+	if p, paused := f.Paused[r.Tenant]; paused {
+		r.State, r.By, r.Reason = Paused, p.By, p.Reason
+	}
+	if r.Tenant == SettingsTenant {
+		r.Full = f.Stopped != nil && f.Stopped.Overruled
+		f.Stopped = nil
+	}
+	excess := len(f.Rollouts) - len(f.UnderWay()) - keptRollouts
+	f.Rollouts = slices.DeleteFunc(f.Rollouts, func(old Rollout) bool {
+		if old.Ended.IsZero() {
+			return false
+		}
+		excess--
+		return excess >= 0
+	})
+	f.Rollouts = append(f.Rollouts, r)
 }
 
-// wave folds a target into the newest rollout.
-func (f *FleetState) wave(at time.Time, t projector.Target) {
-	if r := f.Rollout(); r != nil {
-		r.Revision, r.Stable = t.Revision, t.Wave.Stable
+// steer folds the steps by which an operator stops a rollout or lets it go on.
+func (f *FleetState) steer(r *Rollout, s Step) {
+	if r.State == Aborted {
 		return
 	}
-	f.LastRollout().end(Replaced, at)
-	if r := f.Revision(t.Revision); t.Why == "rollout" && r != nil && len(r.Deferred) == 0 {
-		f.Paused = nil // nothing waits any more
+	delete(f.Paused, r.Tenant)
+	r.State = Running
+	if s == Abort {
+		r.State = Aborted // the hub halts it
+	}
+	if s == Pause {
+		if f.Paused == nil {
+			f.Paused = map[string]Pausing{}
+		}
+		r.State, f.Paused[r.Tenant] = Paused, Pausing{By: r.By, Reason: r.Reason}
+	}
+}
+
+// replace takes changes out of a rollout, and ends it if none is left.
+func (f *FleetState) replace(r *Rollout, keys []ledger.ObjectKey, at time.Time) {
+	r.Changes = maps.Clone(r.Changes)
+	for _, k := range keys {
+		delete(r.Changes, k)
+	}
+	if len(keys) > 0 && len(r.Changes) > 0 {
+		return
+	}
+	if len(keys) > 0 {
+		delete(f.Paused, r.Tenant) // nothing waits any more
+	}
+	r.end(Replaced, at)
+}
+
+func (r *Rollout) end(state RolloutState, at time.Time) {
+	if r.State != Aborted {
+		r.State = state
+	}
+	r.Ended, r.Changes, r.Effect = at, nil, effect.Effect{}
+}
+
+// editWave returns the newest wave, so that the caller can change it.
+func (r *Rollout) editWave() *RolloutWave {
+	r.Waves = slices.Clone(r.Waves)
+	return &r.Waves[len(r.Waves)-1]
+}
+
+// enterRings folds a new target into the rollouts under way. A pin, or the first target after a loss, ends them.
+func (f *FleetState) enterRings(at time.Time, before projector.Target) {
+	t := f.Target
+	for _, r := range f.UnderWay() {
+		if t.Why == "pin" || t.Why == "restore" {
+			r.end(Replaced, at)
+			continue
+		}
+		i, was := t.RingNamed(r.Wave().Ring), before.RingNamed(r.Wave().Ring)
+		if i < 0 {
+			continue
+		}
+		r.Revision, r.Stable = t.Rings[i].Revision, t.Revision
+		if r.Wave().Generation == 0 || was < 0 || before.Rings[was].Selector != t.Rings[i].Selector {
+			r.editWave().Generation = t.Generation
+		}
 	}
 }
 
 func (s RolloutStep) describe() string {
 	what := string(s.Step)
 	switch failed := s.Gates.First(rollout.Failed); {
-	case s.Step == Begin && s.Changed > 0:
-		what = fmt.Sprintf("%s of %s begins in ring %s", s.Kind, Count(s.Changed, "object"), s.Ring)
-	case s.Step == Begin:
-		what = "begins in ring " + s.Ring
+	case s.Content != nil && s.Content.Tenant == SettingsTenant:
+		what = "change of the settings or the build begins in ring " + s.Ring
+	case s.Content != nil:
+		what = fmt.Sprintf("%s of %s by %s begins in ring %s", s.Content.Kind, Count(len(s.Content.Changes), "object"), s.Content.Tenant, s.Ring)
 	case s.Step == Pass:
 		what = "goes on to ring " + s.Ring
 	case s.Step == Complete:
 		what = "goes on to all edges"
+	case s.Step == Replace && len(s.Objects) > 0:
+		what = "goes on without " + SomeOf(s.Objects)
+	case s.Step == Replace:
+		what = "replaced by a newer one"
 	case failed != nil:
 		what = fmt.Sprintf("halted by the gate %s: %s", failed.Name, failed.Detail)
 	}

@@ -29,9 +29,7 @@ func (s *State) Save() ([]byte, error) {
 	state.Fleets = nil
 	out := savedState{State: &state, Fleets: map[ledger.FleetName]json.RawMessage{}}
 	for name, f := range s.Fleets {
-		fleet := *f
-		fleet.Revisions = keptOnce(f.Revisions)
-		b, err := json.Marshal(savedFleet{&fleet, f.holds})
+		b, err := json.Marshal(savedFleet{f, f.holds})
 		if err != nil {
 			return nil, fmt.Errorf("save decisions about fleet %s: %w", name, err)
 		}
@@ -42,25 +40,6 @@ func (s *State) Save() ([]byte, error) {
 		return nil, fmt.Errorf("save decisions: %w", err)
 	}
 	return b, nil
-}
-
-// keptOnce returns revisions without the last good versions that are kept apart and equal those of the
-// revision before: there may be thousands for each.
-func keptOnce(revisions RevisionList) (out RevisionList) {
-	var before map[ledger.ObjectKey]ledger.Digest
-	for r := range revisions.All() {
-		switch {
-		case !r.KeptApart:
-		case maps.Equal(r.Kept, before):
-			same := *r
-			same.Kept = nil
-			r = &same
-		default:
-			before = r.Kept
-		}
-		out.add(r)
-	}
-	return out
 }
 
 // LoadState decodes the result of Save.
@@ -81,15 +60,6 @@ func LoadState(b []byte) (*State, error) {
 			return nil, fmt.Errorf("load decisions: fleet %s is incomplete", name)
 		}
 		f.holds = saved.Made
-		var before map[ledger.ObjectKey]ledger.Digest
-		for r := range f.Revisions.All() {
-			shareMaps(&r.RevisionData, f.Revision(r.Revision-1))
-			if r.KeptApart && r.Kept == nil {
-				r.Kept = before
-			} else if r.KeptApart {
-				before = r.Kept
-			}
-		}
 		s.Fleets[name] = f
 	}
 	return s, nil
@@ -206,6 +176,7 @@ func (h *HeldVersions) restore(b []byte, f *FleetState, p *projector.State) erro
 		if len(in.objects) != len(good) || len(good)+len(in.lost) != len(hold.Objects) {
 			return fmt.Errorf("hold %s is on other objects", s.ID)
 		}
+		in.markCopies(p, about)
 		for _, versions := range []map[ledger.ObjectKey]*versionIn{good, in.there, in.frozen} {
 			for k := range versions {
 				about[k] = struct{}{}

@@ -12,50 +12,6 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 )
 
-// RevisionState is a revision with what became of it.
-type RevisionState struct {
-	RevisionData
-	At         time.Time
-	Event      ledger.Position // position of the revision decision
-	Validation *Validation
-	Targeted   bool
-	Served     bool
-	Promoted   bool
-	Nacked     *RingResult
-	// Undone means that an operator rolled back from it, or from a later revision to an earlier
-	// one.
-	Undone bool `json:",omitempty"`
-	// Halted means that its rollout failed a gate or was aborted.
-	Halted bool `json:",omitempty"`
-}
-
-// Refused reports whether an Envoy refused the revision.
-func (r *RevisionState) Refused() bool {
-	return r.Nacked != nil || r.Validation != nil && !r.Validation.OK
-}
-
-// Fate returns what became of a revision: refused, promoted, served, halted, or replaced by a newer one before
-// it was served. The newest may also be validating, waiting or targeted.
-func (r *RevisionState) Fate(newest bool) string {
-	switch {
-	case r.Refused():
-		return "refused"
-	case r.Promoted:
-		return "promoted"
-	case r.Served:
-		return "served"
-	case r.Halted:
-		return "halted"
-	case !newest:
-		return "replaced"
-	case r.Targeted:
-		return "targeted"
-	case r.Validation != nil:
-		return "waiting"
-	}
-	return "validating"
-}
-
 // FleetState is the fold of one fleet's decisions.
 type FleetState struct {
 	Name           ledger.FleetName
@@ -63,12 +19,14 @@ type FleetState struct {
 	Target         projector.Target
 	TargetPosition ledger.Position // 0 if there is none yet
 	TargetAt       time.Time
+	// Since is the generation from which the last ring has had its revision.
+	Since uint64
 	// Served and Promoted are the newest generations recorded as such.
 	Served, Promoted uint64
-	// LastGood is the newest promoted revision, or 0 if there is none.
-	LastGood uint64
-	Holds    []*ActiveHold
-	holds    int // ever made
+	// LastServed is the revision of the generation Served, and LastGood the newest promoted revision. Each may be 0.
+	LastServed, LastGood uint64
+	Holds                []*ActiveHold
+	holds                int // ever made
 	// HoldsPosition is the position of the newest event that changed a hold, or 0.
 	HoldsPosition ledger.Position
 	// Condemned has the bad meanings of the objects on which a hold ended by itself, newest last. They
@@ -78,13 +36,10 @@ type FleetState struct {
 	// ones, so that an ended hold is not made again. It may be nil.
 	Declared map[ledger.ObjectKey]DeclaredHold
 	Refused  map[ledger.ObjectKey]projector.Refusal
-	// Refusal is the newest revision that an Envoy refused, or 0.
-	Refusal    uint64     `json:",omitempty"`
-	Quarantine Quarantine `json:",omitzero"`
-	// FormerSettings are the previous settings, until a revision with new ones is promoted.
-	FormerSettings *projector.Settings `json:",omitempty"`
-	// Kept has the last good versions that the next revision with KeptApart serves.
-	Kept map[ledger.ObjectKey]ledger.Digest `json:",omitempty"`
+	// Stopped names the settings that the fleet does not use, or is nil.
+	Stopped *Stopped `json:",omitempty"`
+	// Ahead has the overrides that were recorded ahead of their revision, or is nil.
+	Ahead *OverridesChunk `json:",omitempty"`
 	// Labels maps labels to revisions. It may be nil.
 	Labels map[string]uint64
 	// Logs says how much of each edge's log is recorded, by name. It may be nil.
@@ -94,11 +49,11 @@ type FleetState struct {
 	Proposed  int                `json:",omitempty"`
 	// Orders says which break-glass orders are recorded.
 	Orders Orders `json:",omitzero"`
-	// Rollouts has the newest rollouts in waves, oldest first.
+	// Rollouts has those under way and the last few that ended, oldest first. Begun is the number of all.
 	Rollouts []Rollout `json:",omitempty"`
-	// Paused is a copy of the rollout that was paused and not resumed, or nil. If it ends, for example
-	// because of a rollback, the next rollout of its changes begins paused.
-	Paused *Rollout `json:",omitempty"`
+	Begun    uint64    `json:",omitempty"`
+	// Paused has the tenants whose rollout was paused and not resumed. It may be nil.
+	Paused map[string]Pausing `json:",omitempty"`
 	// Upgrades has the newest upgrade of each pool of edges. It may be nil.
 	Upgrades map[string]Upgrade `json:",omitempty"`
 	// Edges is how many edges proved the newest served target, up to MaxProvers.
@@ -109,26 +64,6 @@ type FleetState struct {
 
 // Newest returns the newest revision, or nil if there is none.
 func (f *FleetState) Newest() *RevisionState { return f.Revision(f.Revisions.Len()) }
-
-// NewestFull returns the newest revision that is not partial, or nil if there is none.
-func (f *FleetState) NewestFull() *RevisionState {
-	for r := range f.Revisions.Backward() {
-		if !r.Partial {
-			return r
-		}
-	}
-	return nil
-}
-
-// Fate returns what became of a revision, as RevisionState.Fate does. One that only returns to what the target
-// has shares its fate.
-func (f *FleetState) Fate(r *RevisionState) string {
-	w, full := f.Target.Wave, r == f.NewestFull()
-	if full && !r.Refused() && r.Fingerprint == f.Target.Fingerprint && f.Revision(f.Target.Revision) != nil {
-		r = f.Revision(f.Target.Revision)
-	}
-	return r.Fate(full || r.Revision == w.Stable || r.Revision == f.Target.Revision && (w.Rollout > 0 || r.Partial))
-}
 
 // Revision returns the revision rN, or nil if there is none.
 func (f *FleetState) Revision(n uint64) *RevisionState { return f.Revisions.get(n) }
@@ -183,6 +118,7 @@ type State struct {
 	Clusters    map[ledger.ClusterName]ledger.ClusterAddedData
 	Tokens      map[string]IssuedToken `json:",omitempty"` // by id
 	Settings    *Settings
+	SettingsAt  ledger.Position // of the decision with the Settings
 	Fleets      map[ledger.FleetName]*FleetState
 	Previous    map[string]ledger.Digest // digest of the newest accepted decision, by scope
 	Incarnation string
@@ -225,7 +161,7 @@ func (f *FleetState) clone() *FleetState {
 	}
 	c.Condemned, c.Declared, c.Refused = maps.Clone(f.Condemned), maps.Clone(f.Declared), maps.Clone(f.Refused)
 	c.Labels, c.Logs, c.Proposals = maps.Clone(f.Labels), maps.Clone(f.Logs), slices.Clone(f.Proposals)
-	c.Rollouts = slices.Clone(f.Rollouts)
+	c.Rollouts, c.Paused = slices.Clone(f.Rollouts), maps.Clone(f.Paused)
 	if f.Lost != nil {
 		lost := *f.Lost
 		c.Lost = &lost
@@ -331,11 +267,12 @@ var decisionKinds = []kind{
 	kindWith(TokenDecision, Token.describe, (*State).token),
 	kindWith(SettingsDecision, Settings.describe, (*State).settings),
 	kindWith(RevisionDecision, RevisionData.describe, func(s *State, r recorded, b RevisionData) { s.Fleet(b.Fleet).revision(r.position, r.at, b) }),
-	kindWith(KeptDecision, Kept.describe, func(s *State, _ recorded, b Kept) { s.Fleet(b.Fleet).kept(b) }),
-	kindWith(ValidationDecision, Validation.describe, func(s *State, r recorded, b Validation) { s.Fleet(b.Fleet).validation(r.position, b) }),
-	kindWith(QuarantineDecision, Quarantine.describe, func(s *State, r recorded, b Quarantine) { s.Fleet(b.Fleet).quarantine(r.position, b) }),
+	kindWith(OverridesDecision, OverridesChunk.describe, func(s *State, _ recorded, b OverridesChunk) { s.Fleet(b.Fleet).ahead(b) }),
+	kindWith(ValidationDecision, Validation.describe, func(s *State, _ recorded, b Validation) { s.Fleet(b.Fleet).validation(b) }),
+	kindWith(RefusalDecision, Refusals.describe, func(s *State, r recorded, b Refusals) { s.Fleet(b.Fleet).refuse(r.position, b) }),
+	kindWith(StopDecision, Stopped.describe, func(s *State, _ recorded, b Stopped) { s.Fleet(b.Fleet).Stopped = &b }),
 	kindWith(projector.TargetDecision, describeTarget, func(s *State, r recorded, b projector.Target) { s.Fleet(b.Fleet).target(r.position, r.at, b) }),
-	kindWith(ResultDecision, RingResult.describe, (*State).result),
+	kindWith(ResultDecision, RingResult.describe, func(s *State, _ recorded, b RingResult) { s.Fleet(b.Fleet).result(b) }),
 	kindWith(HoldDecision, Hold.describe, func(s *State, r recorded, b Hold) {
 		b.Objects = slices.Clone(b.Objects) // later decisions change them in place
 		s.Fleet(b.Fleet).hold(&ActiveHold{Hold: b, Position: r.position, At: r.at, By: r.by, Reason: r.reason})
@@ -343,7 +280,7 @@ var decisionKinds = []kind{
 	kindWith(ReleaseDecision, Release.describe, func(s *State, r recorded, b Release) { s.Fleet(b.Fleet).release(r.position, r.at, b) }, ActRelease),
 	kindWith(ExtendDecision, Extend.describe, func(s *State, r recorded, b Extend) { s.Fleet(b.Fleet).extend(r.position, b) }, ActExtend),
 	kindWith(ReachDecision, Reach.describe, func(s *State, r recorded, b Reach) { s.Fleet(b.Fleet).reach(r.position, b) }),
-	kindWith(ConsentDecision, Consent.describe, func(s *State, _ recorded, b Consent) { s.Fleet(b.Fleet).consent() }),
+	kindWith(ResumeDecision, Resumption.describe, func(s *State, _ recorded, b Resumption) { s.Fleet(b.Fleet).resume() }),
 	kindWith(projector.DeletionApprovalDecision, describeDeletions, nil, ActDeletion), // see projector.Deletions
 	kindWith(LabelDecision, Label.describe, func(s *State, _ recorded, b Label) { s.Fleet(b.Fleet).label(b) }, ActLabel),
 	kindWith(RolloutDecision, RolloutStep.describe, func(s *State, r recorded, b RolloutStep) { s.Fleet(b.Fleet).step(r, b) }, ActPromote),
@@ -405,91 +342,4 @@ func Actions() []Action {
 		out = append(out, k.actions...)
 	}
 	return out
-}
-
-func (f *FleetState) revision(pos ledger.Position, at time.Time, c RevisionData) {
-	if c.Revision != f.Revisions.Len()+1 {
-		return // revisions have no holes
-	}
-	if c.KeptApart {
-		c.Kept = f.Kept
-	}
-	if len(c.Deferred) > 0 {
-		c.Held = maps.Collect(maps.All(c.Held))
-		for k, v := range c.Deferred {
-			c.Held[k] = v.Digest
-		}
-	}
-	shareMaps(&c, f.Newest())
-	f.Revisions.add(&RevisionState{RevisionData: c, At: at, Event: pos})
-}
-
-// shareMaps makes a revision use the maps of the one before, if they are equal. All revisions stay in
-// memory, and their maps, which seldom change, would be most of it.
-func shareMaps(c *RevisionData, before *RevisionState) {
-	if before == nil {
-		return
-	}
-	c.Kept, c.Held = shared(c.Kept, before.Kept), shared(c.Held, before.Held)
-}
-
-func shared[K, V comparable](m, before map[K]V) map[K]V {
-	if len(m) > 0 && maps.Equal(m, before) {
-		return before
-	}
-	return m
-}
-
-func (f *FleetState) consent() {
-	if f.Lost != nil {
-		f.Lost.Consented = true
-	}
-}
-
-func (f *FleetState) validation(pos ledger.Position, t Validation) {
-	if r := f.Revision(t.Revision); r != nil && r.Fingerprint == t.Fingerprint {
-		f.Revisions.edit(t.Revision).Validation = &t
-		if !t.OK {
-			f.Refusal = max(f.Refusal, t.Revision)
-		}
-		if len(t.Refused) > 0 { // nothing is left to be found
-			f.Quarantine.Revision = max(f.Quarantine.Revision, t.Revision)
-		}
-		for k, refusal := range t.Refused {
-			f.Refused[k], f.HoldsPosition = f.Refused[k].And(refusal), pos
-		}
-	}
-}
-
-func (f *FleetState) target(pos ledger.Position, at time.Time, h projector.Target) {
-	if h.Generation <= f.Target.Generation {
-		return // targets only move forward
-	}
-	f.Target, f.TargetPosition, f.TargetAt = h, pos, at
-	f.wave(at, h)
-	if f.Lost != nil {
-		f.Lost.Open = false
-	}
-	if r := f.Revision(h.Revision); r != nil && !r.Targeted {
-		f.Revisions.edit(h.Revision).Targeted = true
-	}
-}
-
-func (f *FleetState) result(v RingResult) {
-	r := f.Revision(v.Revision)
-	if r == nil || r.Fingerprint != v.Fingerprint {
-		return
-	}
-	r = f.Revisions.edit(v.Revision)
-	switch v.Result {
-	case ResultNacked:
-		r.Nacked, f.Refusal = &v, max(f.Refusal, v.Revision)
-	case ResultServed:
-		r.Served, r.Nacked = true, nil // Envoys that accept it now no longer refuse it
-		f.Served, f.Edges = max(f.Served, v.Generation), len(v.Edges)
-	case ResultPromoted:
-		r.Served, r.Promoted = true, true
-		f.Served, f.Promoted = max(f.Served, v.Generation), max(f.Promoted, v.Generation)
-		f.LastGood = max(f.LastGood, v.Revision)
-	}
 }

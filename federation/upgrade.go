@@ -48,7 +48,7 @@ func (f *FleetState) upgrade(at time.Time, s UpgradeStep) {
 		u.Gates = s.Gates
 	}
 	switch s.Step {
-	case Pause, Resume:
+	case Pause, Resume, Replace:
 	case Begin:
 		if u.Earlier++; at.Sub(u.Began) > time.Hour {
 			u.Earlier = 0

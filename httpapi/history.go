@@ -369,8 +369,7 @@ var EventTypes = append([]string{"put", "delete", "too-large", "sync-begin", "sy
 // machinery are the types of events that follow from others, or from the start of a part.
 var machinery = []string{
 	"sync-begin", "sync-page", "sync-end", "stream-begin", "term", federation.RevisionDecision, federation.ValidationDecision,
-	projector.TargetDecision, federation.ResultDecision, federation.EdgeLogDecision, federation.KeptDecision,
-	federation.QuarantineDecision,
+	projector.TargetDecision, federation.ResultDecision, federation.EdgeLogDecision, federation.OverridesDecision,
 }
 
 // outcomes adds to events, newest first, what became of them, which is not known of a ledger that
@@ -479,6 +478,11 @@ func (c change) outcome(in hub.Inside) string {
 		return ""
 	}
 	has := func(r *federation.RevisionState) bool { return c.next == 0 || uint64(r.Position) < c.next }
+	revisions := in.Fleet.Revisions
+	kept := func(r *federation.RevisionState) bool {
+		return revisions.OverrideOf(r.Revision, c.key).Kept.Position > 0
+	}
+	held := func(r *federation.RevisionState) bool { return revisions.OverrideOf(r.Revision, c.key).By != "" }
 	fate := func() string { return in.Fleet.Fate(revision) }
 	digest, _ := ledger.ParseDigest(c.Digest)
 	refusal := in.Fleet.Refused[c.key]
@@ -486,16 +490,14 @@ func (c change) outcome(in hub.Inside) string {
 	// A revision may have been refused for what others changed. Then a later one has the change, and some in between
 	// may serve the last good version.
 	passed := func() bool {
-		_, kept := revision.Kept[c.key]
 		later := false
 		for n := revision.Revision + 1; n < revision.Revision+maxRetried && in.Fleet.Revision(n) != nil; n++ {
 			retry := in.Fleet.Revision(n)
-			_, held := retry.Held[c.key]
-			later = later || has(retry) && !held && retry.Targeted
+			later = later || has(retry) && !held(retry) && retry.Targeted
 		}
-		lacks := fate() == "replaced" || !revision.Has(c.key, ledger.Position(c.served))
+		lacks := fate() == "replaced" || !revisions.Has(revision, c.key, ledger.Position(c.served))
 		retried := fate() == "halted" && later
-		refusedForOthers := !blamed && (kept || revision.Refused())
+		refusedForOthers := !blamed && (kept(revision) || revision.Refused())
 		return lacks || retried || refusedForOthers
 	}
 	for {
@@ -506,18 +508,16 @@ func (c change) outcome(in hub.Inside) string {
 		revision = next
 	}
 	name := revisionName(in, revision.Revision)
-	_, kept := revision.Kept[c.key]
-	_, held := revision.Held[c.key]
 	switch {
 	case !has(revision):
 		return "replaced"
-	case !revision.Has(c.key, ledger.Position(c.served)):
+	case !revisions.Has(revision, c.key, ledger.Position(c.served)):
 		return "waiting"
-	case (kept || held) && c.Type == "delete":
+	case (kept(revision) || held(revision)) && c.Type == "delete":
 		return name + " still serves it"
-	case kept:
+	case kept(revision):
 		return string(projector.Rejected)
-	case held:
+	case held(revision):
 		return string(projector.Held)
 	}
 	return name + " " + fate()

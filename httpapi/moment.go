@@ -232,7 +232,7 @@ func insideOf(m *history.Moment) hub.Inside {
 			said = federation.EnvoyStatus{Node: p.Node, Kind: projector.Nacked, Generation: m.Fleet.Target.Generation, Message: p.Message}
 		}
 		e := federation.EdgeStatus{
-			Edge: name, Fleet: m.Fleet.Name, Ring: p.Ring, Generation: p.Generation, Revision: p.Revision, Fingerprint: p.Fingerprint,
+			Edge: name, Fleet: m.Fleet.Name, Generation: p.Generation, Revision: p.Revision, Fingerprint: p.Fingerprint,
 			Envoys: []federation.EnvoyStatus{said},
 		}
 		if p.Position > 0 {

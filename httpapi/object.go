@@ -110,7 +110,7 @@ func (s *server) registerPast(api huma.API) {
 			var failed error
 			err := m.inspect(p.Fleet, func(hub.Inside) {
 				var d standalone.Document
-				if d, failed = standalone.Of(m.Result, m.Compiler).Document(&standalone.Input{}); failed == nil {
+				if d, failed = standalone.Of(projector.Result{Snapshot: m.Result.Snapshot, Routes: m.Result.Routes}, m.Compiler).Document(&standalone.Input{}); failed == nil {
 					out.Body, failed = json.Marshal(d)
 				}
 			})

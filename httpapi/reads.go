@@ -370,10 +370,13 @@ func revisionOf(f *federation.FleetState, r *federation.RevisionState, whole boo
 	if r.Nacked != nil {
 		v.Message = fmt.Sprintf("by %s: %s", r.Nacked.Node, r.Nacked.Message)
 	}
-	if whole && len(r.Kept) > 0 {
-		v.Kept = map[string]string{}
-		for k, d := range r.Kept {
-			v.Kept[k.String()] = d.String()
+	if !whole {
+		return v
+	}
+	v.Kept = map[string]string{}
+	for k, o := range f.OverridesOf(r.Revision) {
+		if o.Kept.Position > 0 {
+			v.Kept[k.String()] = o.Kept.Digest.String()
 		}
 	}
 	return v

@@ -18,7 +18,7 @@ import (
 type Rollout struct {
 	ID       uint64    `json:"id"`
 	Fleet    string    `json:"fleet"`
-	Kind     string    `json:"kind" enum:"change,override,rollback,emergency"`
+	Kind     string    `json:"kind" enum:"change,overruled,rollback,emergency"`
 	State    string    `json:"state" enum:"running,paused,completed,halted,aborted,replaced"`
 	Revision uint64    `json:"revision" doc:"revision that has the changes"`
 	Stable   uint64    `json:"stable" doc:"revision that the other edges serve"`
@@ -80,13 +80,15 @@ func rolloutOf(in hub.Inside, r federation.Rollout) Rollout {
 		ID: r.ID, Fleet: string(f.Name), Kind: string(r.Kind), State: string(r.State), Revision: r.Revision, Stable: r.Stable,
 		Changed: r.Changed, Ended: r.Ended, Waves: slices.Clone(r.Waves),
 	}
-	for _, k := range r.Changes {
+	for _, k := range r.Objects {
 		out.Changes = append(out.Changes, k.String())
 	}
 	wave := &out.Waves[len(out.Waves)-1]
-	if r.Ended.IsZero() && in.Progress.Gates != nil {
-		rings := in.Progress.Rings
-		wave.Gates, out.Ahead = in.Progress.Gates, rings[min(f.Target.Wave.Number, len(rings)):]
+	if gates := in.Progress.Gates[r.ID]; r.Ended.IsZero() && gates != nil {
+		wave.Gates = gates
+		for _, ring := range in.Progress.Rings[min(f.Target.RingNamed(wave.Ring)+1, len(in.Progress.Rings)):] {
+			out.Ahead = append(out.Ahead, ring.Name)
+		}
 	}
 	if !r.Ended.IsZero() { // nothing waits any more
 		wave.Gates = slices.DeleteFunc(slices.Clone(wave.Gates), func(g rollout.Gate) bool { return g.State == rollout.Waiting })
@@ -106,7 +108,7 @@ func rolloutOf(in hub.Inside, r federation.Rollout) Rollout {
 			out.Next = "fix the source, and the hold ends by itself; or, if the change is intended: chancery hold release " + h.ID
 		}
 	}
-	if b := f.Blocking(); b != nil && b.ID == r.ID {
+	if stopped := in.Progress.Stopped; stopped != nil && stopped.Rollout == r.ID {
 		out.Next = "no object is known to be at fault: undo the change of the settings, the version or the source, or: chancery rollout promote --full"
 	}
 	return out
@@ -157,9 +159,9 @@ func upgradesOf(in hub.Inside) (out []Upgrade) {
 // ringsOf returns the ring of each edge that has one.
 func ringsOf(in hub.Inside) map[string]string {
 	out := map[string]string{}
-	for i, p := range in.Progress.Parts {
+	for _, p := range in.Progress.Rings {
 		for _, edge := range p.Edges {
-			out[edge] = in.Progress.Rings[i]
+			out[edge] = p.Name
 		}
 	}
 	return out
@@ -167,10 +169,10 @@ func ringsOf(in hub.Inside) map[string]string {
 
 // emptyRings returns the rings without an edge, if the rest has some.
 func emptyRings(in hub.Inside) (out []string) {
-	names, parts := in.Progress.Rings, in.Progress.Parts
-	for i, p := range parts {
+	parts := in.Progress.Rings
+	for _, p := range parts {
 		if len(p.Edges) == 0 && len(parts[len(parts)-1].Edges) > 0 {
-			out = append(out, names[i])
+			out = append(out, p.Name)
 		}
 	}
 	return out

@@ -503,7 +503,7 @@ func TestWords(t *testing.T) {
 	in := start(t)
 	in.tell(in.east.gateway()...)
 	s := in.served(1)
-	base := serves(projector.Target{Fleet: federation.DefaultFleet, Ring: "default", Generation: s.Target.Generation, Revision: 1})
+	base := serves(projector.Target{Fleet: federation.DefaultFleet, Generation: s.Target.Generation, Revision: 1})
 	nacked, applying, silent := base, base, base
 	nacked.Envoys = []federation.EnvoyStatus{{Node: "envoy-1", Kind: projector.Nacked, Generation: s.Target.Generation, Type: projector.Routes, Resources: []string{"x"}, Message: "no"}}
 	applying.Envoys = []federation.EnvoyStatus{{Node: "envoy-1"}}

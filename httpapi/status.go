@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -30,15 +31,12 @@ func statusOf(in hub.Inside, install string, replicas replica.Status) Status {
 	}
 	if f.TargetPosition > 0 {
 		out.Target = &Target{
-			Ring: f.Target.Ring, Generation: f.Target.Generation, Revision: f.Target.Revision,
+			Generation: f.Target.Generation, Revision: f.Target.Revision,
 			Fingerprint: f.Target.Fingerprint.String(), Why: f.Target.Why, Position: uint64(f.TargetPosition), At: f.TargetAt,
 		}
 	}
-	if r := f.Rollout(); r != nil {
+	for _, r := range f.UnderWay() {
 		out.Rollout = new(rolloutOf(in, *r))
-	}
-	if r := f.Blocking(); r != nil && changesWait(in) {
-		out.Blocking = new(rolloutOf(in, *r))
 	}
 	out.replicas(in, replicas)
 	newest := f.Newest()
@@ -123,14 +121,14 @@ func (s *Status) Degraded() bool {
 func changesWait(in hub.Inside) bool {
 	f := in.Fleet
 	switch {
-	case f.Rollout() != nil:
+	case len(f.UnderWay()) > 0:
 		return true
 	case !in.Deciding, f.Pinned() != nil, in.Lost != nil:
 		return false
 	case in.Compiled.IsZero():
 		return true
 	}
-	n := f.NewestFull()
+	n := f.Newest()
 	return in.Compiled != f.Target.Fingerprint && (n == nil || n.Fingerprint != in.Compiled || !n.Refused())
 }
 
@@ -180,14 +178,8 @@ func (s *Status) notes(in hub.Inside, newest *federation.RevisionState) {
 	if empty := emptyRings(in); len(empty) > 0 {
 		note("these rings have no edge, and so try no change: %s; compare their labels with those of the edges", strings.Join(empty, ", "))
 	}
-	if r := s.Blocking; r != nil {
-		note("changes wait after rollout %d: %s; %s", r.ID, r.Message, r.Next)
-	}
-	if r := in.Fleet.Quarantine.Settings; r != nil {
-		note("the hub's new settings are not in effect, because an Envoy refused them: %s; changes are served with those of before; correct the flags, or what the message names, and restart the hub", r.Message)
-	}
-	if n := len(in.Fleet.Quarantine.Objects(in.Objects.AllServed())); n > 0 {
-		note("%s in quarantine: an Envoy refused changes of the same namespaces. They are tried a few at a time; all others are served", Count(n, "change"))
+	if stopped := in.Progress.Stopped; stopped != nil {
+		note("the new settings are stopped, and changes are served with those of before: %s; correct the flags or the Fleet", stopped.Message)
 	}
 	if l := in.Fleet.Lost; l != nil && in.Now.Sub(l.Found) < lossShown {
 		note("%s is lost since %s UTC; make lost decisions, such as holds, again: chancery history --type lost", l.Extent(), l.Found.UTC().Format(time.DateTime))
@@ -435,10 +427,7 @@ func clustersOf(in hub.Inside) []Cluster {
 func edgesOf(in hub.Inside) []Edge {
 	out, rings := []Edge{}, ringsOf(in)
 	for _, name := range slices.Sorted(maps.Keys(in.Edges)) {
-		e, ring := in.Edges[name], rings[name]
-		if len(rings) == 0 {
-			ring = e.Ring
-		}
+		e, ring := in.Edges[name], cmp.Or(rings[name], "default")
 		v := Edge{
 			Name: e.Edge, Fleet: string(e.Fleet), Ring: ring, Revision: e.Revision, Generation: e.Generation,
 			Fingerprint: e.Fingerprint.String(), Build: e.Build, Release: e.Release, Waiting: e.Waiting, Seen: e.At, Problems: slices.Clone(e.Problems), Checkpoint: e.Checkpoint,

@@ -78,7 +78,7 @@ func (w *waiter) look(fleets []hub.Locator) (a Arrival, err error) {
 		}
 	}
 	if len(fleets) == 1 {
-		a.Revision, _ = fleets[0].Fleet.Target.Stable()
+		a.Revision = fleets[0].Fleet.Target.Revision
 	}
 	a.Position = w.Position
 	return a, err

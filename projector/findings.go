@@ -27,7 +27,6 @@ const (
 	CodeKind             Code = "CHY0015"
 	CodeForeign          Code = "CHY0016"
 	CodeDeleted          Code = "CHY0017"
-	CodeQuarantine       Code = "CHY0018"
 	CodeQuota            Code = "CHY0019"
 	CodeBudget           Code = "CHY0020"
 	CodeAllowance        Code = "CHY0021"
@@ -103,7 +102,6 @@ var Codes = []CodeInfo{
 	{CodeKind, "this kind or API group is not read", "use the replacement that the message names"},
 	{CodeForeign, "an annotation is for another ingress controller", "do what the message says, then remove the annotation"},
 	{CodeDeleted, "the object was deleted and is served until that is approved", "chancery approve ends it; create the object again to keep it"},
-	{CodeQuarantine, "the change is tried separately before it is served", "wait; if Envoy refuses it, a finding says why"},
 	{CodeQuota, "the namespace has used up its quota", "delete other objects, or have the operator raise --namespace-quota"},
 	{CodeBudget, "the namespace's endpoints cost more than its budget", "use fewer health checks or upstreams, or have the operator raise --namespace-budget"},
 	{CodeAllowance, "the namespace's requests in flight are limited by its budget", "have the operator raise --namespace-budget"},

@@ -44,6 +44,8 @@ type Finding struct {
 	// Inactive means that the object is valid, but gets no requests or not as it is written. It then does
 	// not count as served.
 	Inactive bool `json:"inactive,omitempty"`
+	// Waits means that an edit which brings this finding to a served object is not rolled out while the finding lasts.
+	Waits bool `json:"-"`
 }
 
 // ObjectReport is the compiler's report on one object.
@@ -153,8 +155,6 @@ type Overlay struct {
 	LastGood map[ledger.ObjectKey]*Object
 	// Refused has the versions that Envoys refused, with their messages.
 	Refused map[ledger.ObjectKey]Refusal
-	// Quarantined has the objects whose last good version is served until the newest one was tried.
-	Quarantined map[ledger.ObjectKey]bool
 	// Departed has the deleted Secrets whose last good version is still served.
 	Departed map[ledger.ObjectKey]Departed
 	// Claims has the claims that do not belong to founders.

@@ -3,6 +3,7 @@ package projector
 import (
 	"crypto/sha256"
 	"encoding/binary"
+	"slices"
 	"strings"
 	"time"
 )
@@ -27,7 +28,7 @@ type RolloutPolicy struct {
 // Ring is a part of a fleet that gets a change before the rest.
 type Ring struct {
 	Name     string        `json:"name"`
-	Labels   string        `json:"labels,omitempty"` // as in Wave
+	Labels   string        `json:"labels,omitempty"` // as in Selector
 	Share    int           `json:"share"`            // in percent
 	Soak     time.Duration `json:"soak"`
 	Approval bool          `json:"approval,omitempty"`
@@ -69,26 +70,56 @@ const (
 	ProceedAfter NoData = "proceedAfter"
 )
 
-// Wave is the part of a target that says which edges a rollout has reached. These are the edges that
-// it selects, and those that an earlier wave of the same rollout selected. The zero Wave reaches all.
-type Wave struct {
-	Rollout uint64 `json:"id"`
-	Number  int    `json:"wave"` // from 1
+// MaxRings is the number of rings that a fleet may have, including the last. Each ring that differs from the others
+// costs the hub a snapshot.
+const MaxRings = 8
+
+// Selector selects the edges of a ring.
+type Selector struct {
 	// Labels lists, with commas, the key=value pairs that an edge must have.
 	Labels string `json:"labels,omitempty"`
 	// MaxRank is the highest Rank that it may have.
 	MaxRank uint32 `json:"rank"`
-	// Stable and Fingerprint name the revision that all other edges serve.
-	Stable      uint64      `json:"stable"`
+}
+
+// RingTarget is the part of a target for one ring.
+type RingTarget struct {
+	Name string `json:"name"`
+	Selector
+	Revision    uint64      `json:"revision"`
 	Fingerprint Fingerprint `json:"fingerprint"`
 }
 
 // ClusterLabel is the label that every edge has, with the cluster of its certificate.
 const ClusterLabel = "cluster"
 
-// Selects reports whether the wave selects an edge.
-func (w Wave) Selects(edge string, labels map[string]string) bool {
-	return HasLabels(edge, labels, w.Labels) && Rank(edge) <= w.MaxRank
+// Selects reports whether an edge matches.
+func (s Selector) Selects(edge string, labels map[string]string) bool {
+	return HasLabels(edge, labels, s.Labels) && Rank(edge) <= s.MaxRank
+}
+
+// RingOf returns the index of the first of t.Rings that selects an edge, or len(t.Rings) if none does.
+func (t Target) RingOf(edge string, labels map[string]string) int {
+	for i, r := range t.Rings {
+		if r.Selects(edge, labels) {
+			return i
+		}
+	}
+	return len(t.Rings)
+}
+
+// RingNamed returns the index of a ring in t.Rings, or -1.
+func (t Target) RingNamed(name string) int {
+	return slices.IndexFunc(t.Rings, func(r RingTarget) bool { return r.Name == name })
+}
+
+// Revisions returns the revisions that the target names, the last ring's first. It may repeat some.
+func (t Target) Revisions() []uint64 {
+	out := []uint64{t.Revision}
+	for _, r := range t.Rings {
+		out = append(out, r.Revision)
+	}
+	return out
 }
 
 // HasLabels reports whether an edge has all key=value pairs of a list with commas.
@@ -113,22 +144,20 @@ func Rank(edge string) uint32 {
 	return binary.BigEndian.Uint32(sum[:])
 }
 
-// For returns a target as it applies to an edge whose previous one is given.
-func (h SignedTarget) For(edge string, labels map[string]string, previous SignedTarget) SignedTarget {
-	switch w := h.Target.Wave; {
-	case w.Rollout == previous.Target.Wave.Rollout && previous.Reached > 0:
-		return h.ReachedIn(previous.Reached)
-	case w.Selects(edge, labels):
-		return h.ReachedIn(w.Number)
-	}
-	return h.ReachedIn(0)
+// For returns the target as it applies to an edge. h must be as it was signed.
+func (h SignedTarget) For(edge string, labels map[string]string) SignedTarget {
+	return h.In(h.Target.RingOf(edge, labels) + 1)
 }
 
-// ReachedIn returns a target as it applies to an edge that its rollout reached in the given wave. For
-// 0, the result names the stable revision.
-func (h SignedTarget) ReachedIn(wave int) SignedTarget {
-	if h.Reached = wave; wave == 0 {
-		h.Target.Revision, h.Target.Fingerprint = h.Target.Stable()
+// In returns the target with the revision of a ring, numbered as in SignedTarget.Ring, in place of the last ring's.
+// h must be as it was signed.
+func (h SignedTarget) In(ring int) SignedTarget {
+	h.Ring = 0
+	if ring < 1 || ring > len(h.Target.Rings) {
+		return h
+	}
+	if r := h.Target.Rings[ring-1]; r.Fingerprint != h.Target.Fingerprint {
+		h.Ring, h.Target.Revision, h.Target.Fingerprint = ring, r.Revision, r.Fingerprint
 	}
 	return h
 }

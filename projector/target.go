@@ -13,30 +13,25 @@ import (
 // TargetDecision is the name of the decision with a Target body.
 const TargetDecision = "target"
 
-// Target says which snapshot a ring is to serve. Generations only rise: a rollback is a new
-// generation.
+// Target says which snapshots the edges of a fleet are to serve. Generations only rise: a rollback is a
+// new generation.
 type Target struct {
-	Fleet       ledger.FleetName `json:"fleet"`
-	Ring        string           `json:"ring"`
-	Generation  uint64           `json:"generation"`
-	Revision    uint64           `json:"revision"` // number N of the revision rN
-	Fingerprint Fingerprint      `json:"fingerprint"`
+	Fleet      ledger.FleetName `json:"fleet"`
+	Generation uint64           `json:"generation"`
+	// Revision and Fingerprint are those of the last ring: of all edges that none of Rings selects.
+	Revision    uint64      `json:"revision"`
+	Fingerprint Fingerprint `json:"fingerprint"`
 	// Why is "rollout", "halt", "pin", "release", "nack" or "restore".
 	Why string `json:"why"`
-	// Wave is set while a rollout has brought the revision to some edges only.
-	Wave Wave `json:"rollout,omitzero"`
+	// Rings has the earlier rings in order, as far as a rollout has reached them.
+	Rings []RingTarget `json:"rings,omitempty"`
 	// Order is the serial of the newest break-glass order that the hub has taken over, or 0. The target
 	// ends that order and all older ones.
 	Order int64 `json:"order,omitempty"`
 }
 
-// Stable returns the revision that edges serve unless a rollout has reached them.
-func (t Target) Stable() (uint64, Fingerprint) {
-	if t.Wave.Rollout == 0 {
-		return t.Revision, t.Fingerprint
-	}
-	return t.Wave.Stable, t.Wave.Fingerprint
-}
+// IsZero reports whether there is no target.
+func (t Target) IsZero() bool { return t.Fleet == "" && t.Generation == 0 }
 
 // ClusterOfEdge returns the cluster for which an edge's certificate was issued: "east" for the
 // edges "east", "east.zone-a" and "east/pod". There may be no such cluster.
@@ -53,9 +48,9 @@ type SignedTarget struct {
 	Term     uint64          `json:"-"`
 	Record   ledger.Record   `json:"record"`
 	Position ledger.Position `json:"position"` // position of the decision in the ledger
-	// Reached is the wave in which the rollout reached the edge that has this target, or 0. It is not
-	// signed: the edge sets it with For.
-	Reached int `json:"reached,omitempty"`
+	// Ring is the number, from 1, of the entry of Target.Rings whose revision the edge serves. It is 0 if the edge
+	// serves what the last ring does. It is not signed: the edge sets it with For.
+	Ring int `json:"ring,omitempty"`
 }
 
 // OpenTarget verifies a decision with the hub's key and decodes the target.

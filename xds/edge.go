@@ -31,11 +31,11 @@ type Source interface {
 	Chunk(ctx context.Context, d ledger.Digest) ([]byte, error)
 }
 
-// Applies reports whether an edge of the given fleet and ring that serves current must apply the
+// Applies reports whether an edge of the given fleet that serves current must apply the
 // offered target. Edges never go back: a rollback is a newer target that names an older snapshot.
 // The caller must have verified the target with projector.OpenTarget.
-func Applies(current, offered projector.SignedTarget, fleet ledger.FleetName, ring string) bool {
-	return offered.Target.Fleet == fleet && offered.Target.Ring == ring && offered.Newer(current)
+func Applies(current, offered projector.SignedTarget, fleet ledger.FleetName) bool {
+	return offered.Target.Fleet == fleet && offered.Newer(current)
 }
 
 // EdgeOptions configure an Edge.
@@ -44,8 +44,7 @@ type EdgeOptions struct {
 	Name string
 	// Fleet may be "". The edge then belongs to the fleet of its first target.
 	Fleet ledger.FleetName
-	Ring  string
-	// Labels decide, with Name, in which wave a rollout reaches the edge.
+	// Labels decide, with Name, which ring the edge belongs to.
 	Labels map[string]string
 	// Hub is the public key for targets.
 	Hub    ed25519.PublicKey
@@ -99,7 +98,7 @@ const renewalPatience = time.Second
 // promoteAgain is how long after a full disk a snapshot that proved good is noted again.
 const promoteAgain = 5 * time.Second
 
-// Edge serves one fleet and ring. Offer and Answer may be called from any goroutine. Everything
+// Edge serves one fleet. Offer and Answer may be called from any goroutine. Everything
 // else happens in Run.
 type Edge struct {
 	opts  EdgeOptions
@@ -217,9 +216,8 @@ func (e *Edge) begin() error {
 		return nil
 	case err != nil:
 		return err
-	case e.opts.Fleet != "" && h.Target.Fleet != e.opts.Fleet || h.Target.Ring != e.opts.Ring:
-		return fmt.Errorf("edge store: it belongs to fleet %s, ring %s, not to fleet %s, ring %s; use another directory",
-			h.Target.Fleet, h.Target.Ring, e.opts.Fleet, e.opts.Ring)
+	case e.opts.Fleet != "" && h.Target.Fleet != e.opts.Fleet:
+		return fmt.Errorf("edge store: it belongs to fleet %s, not %s; use another directory", h.Target.Fleet, e.opts.Fleet)
 	}
 	e.resume(h, snapshot)
 	return nil
@@ -298,7 +296,7 @@ func (e *Edge) applies(h projector.SignedTarget) bool {
 	if !e.opts.Store.Orders().Admits(h.Target) {
 		return false
 	}
-	return Applies(current, h, cmp.Or(e.opts.Fleet, current.Target.Fleet, h.Target.Fleet), e.opts.Ring)
+	return Applies(current, h, cmp.Or(e.opts.Fleet, current.Target.Fleet, h.Target.Fleet))
 }
 
 // Offer offers a target to the edge, from any source. It returns an error if the hub did not sign
@@ -409,7 +407,7 @@ func (e *Edge) apply(ctx context.Context) error {
 				return nil
 			}
 		}
-		err := e.one(ctx, h.For(e.opts.Name, e.opts.Labels, e.Target()))
+		err := e.one(ctx, h.For(e.opts.Name, e.opts.Labels))
 		e.landed()
 		if err != nil {
 			return err
@@ -644,7 +642,7 @@ func (e *Edge) judge(ctx context.Context) error {
 	// settle begins the soak of what is served now.
 	settle := func(v projector.EnvoyResult) {
 		h := e.Serving()
-		if isPinned(h) || h.Reached > 0 || h.Target.Generation != v.Generation || soaking.Target.Generation == v.Generation {
+		if isPinned(h) || h.Ring > 0 || h.Target.Generation != v.Generation || soaking.Target.Generation == v.Generation {
 			return
 		}
 		soaking = h

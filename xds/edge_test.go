@@ -122,7 +122,7 @@ func (h *hub) sign(tb testing.TB, target projector.Target) projector.SignedTarge
 
 func (h *hub) target(tb testing.TB, generation uint64, s *projector.Snapshot) projector.SignedTarget {
 	tb.Helper()
-	return h.sign(tb, projector.Target{Fleet: "default", Ring: "default", Generation: generation, Fingerprint: s.Fingerprint(), Why: "rollout"})
+	return h.sign(tb, projector.Target{Fleet: "default", Generation: generation, Fingerprint: s.Fingerprint(), Why: "rollout"})
 }
 
 // running is an edge that runs, with its store.
@@ -146,7 +146,7 @@ func runEdge(tb testing.TB, dir string, h *hub, change func(*xds.EdgeOptions)) *
 	tb.Helper()
 	r := &running{store: openStore(tb, dir, h), results: make(chan projector.EnvoyResult, 1000)}
 	opts := xds.EdgeOptions{
-		Name: "edge", Fleet: "default", Ring: "default", Hub: h.public(), Source: h, Store: r.store,
+		Name: "edge", Fleet: "default", Hub: h.public(), Source: h, Store: r.store,
 		OnResult: func(v projector.EnvoyResult) { r.results <- v }, Soak: time.Millisecond,
 	}
 	if change != nil {
@@ -212,20 +212,19 @@ func TestAppliesNeverGoesBack(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var current projector.SignedTarget
 		fleets := []ledger.FleetName{"a", "b"}
-		rings := []string{"x", "y"}
 		for range rapid.IntRange(1, 50).Draw(t, "offers") {
 			h := projector.SignedTarget{Term: rapid.Uint64Range(0, 4).Draw(t, "term"), Target: projector.Target{
-				Fleet: rapid.SampledFrom(fleets).Draw(t, "fleet"), Ring: rapid.SampledFrom(rings).Draw(t, "ring"),
+				Fleet:      rapid.SampledFrom(fleets).Draw(t, "fleet"),
 				Generation: rapid.Uint64Range(0, 10).Draw(t, "generation"),
 			}}
-			if !xds.Applies(current, h, "a", "x") {
-				if h.Target.Fleet == "a" && h.Target.Ring == "x" && (h.Term > current.Term || h.Term == current.Term && h.Target.Generation > current.Target.Generation) {
+			if !xds.Applies(current, h, "a") {
+				if h.Target.Fleet == "a" && (h.Term > current.Term || h.Term == current.Term && h.Target.Generation > current.Target.Generation) {
 					t.Fatalf("%+v does not follow %+v", h, current)
 				}
 				continue
 			}
-			if h.Target.Fleet != "a" || h.Target.Ring != "x" {
-				t.Fatalf("took a target of fleet %s, ring %s", h.Target.Fleet, h.Target.Ring)
+			if h.Target.Fleet != "a" {
+				t.Fatalf("took a target of fleet %s", h.Target.Fleet)
 			}
 			if h.Term < current.Term || h.Term == current.Term && h.Target.Generation <= current.Target.Generation {
 				t.Fatalf("went from term %d, generation %d to %d, %d", current.Term, current.Target.Generation, h.Term, h.Target.Generation)
@@ -277,8 +276,7 @@ func TestEdgeTakesOnlyNewerSignedTargets(t *testing.T) {
 	r.offer(t, h.target(t, 5, s))
 	r.reach(t, 5)
 	r.offer(t, h.target(t, 4, s))
-	r.offer(t, h.sign(t, projector.Target{Fleet: "other", Ring: "default", Generation: 9, Fingerprint: s.Fingerprint()}))
-	r.offer(t, h.sign(t, projector.Target{Fleet: "default", Ring: "canary", Generation: 9, Fingerprint: s.Fingerprint()}))
+	r.offer(t, h.sign(t, projector.Target{Fleet: "other", Generation: 9, Fingerprint: s.Fingerprint()}))
 	forger := newHub(t)
 	if err := r.Offer(forger.target(t, 9, s)); err == nil || !strings.Contains(err.Error(), "not signed") {
 		t.Errorf("a forged target: got %v", err)
@@ -687,24 +685,25 @@ func TestProbesAreHealthChecks(t *testing.T) {
 	}
 }
 
-func TestAnEdgeWaitsForItsWave(t *testing.T) {
+func TestAnEdgeServesTheRevisionOfItsRing(t *testing.T) {
 	h, dir, stable, next := newHub(t), t.TempDir(), projector.EmptySnapshot(), probed(t)
 	h.publish(stable)
 	h.publish(next)
 	before := projector.Fingerprint{}
 	for i, tt := range []struct {
-		rollout uint64
-		labels  string
-		want    *projector.Snapshot
-	}{{1, "cluster=east", stable}, {1, "cluster=west,zone=b", stable}, {1, "cluster=west,zone=a", next}, {1, "cluster=north", next}, {2, "cluster=east", stable}} {
+		labels string
+		want   *projector.Snapshot
+	}{{"cluster=east", stable}, {"cluster=west,zone=b", stable}, {"cluster=west,zone=a", next}, {"zone=a", next}, {"cluster=north", stable}} {
 		t.Run(tt.labels, func(t *testing.T) { // each time, the edge starts from disk
 			r := runEdge(t, dir, h, func(o *xds.EdgeOptions) { o.Name, o.Labels = "west.vm/1", map[string]string{"zone": "a"} })
 			if r.Target().Target.Fingerprint != before {
 				t.Error("it serves something else than before the restart")
 			}
 			r.offer(t, h.sign(t, projector.Target{
-				Fleet: "default", Ring: "default", Generation: uint64(i + 1), Fingerprint: next.Fingerprint(),
-				Wave: projector.Wave{Rollout: tt.rollout, Number: i + 1, Labels: tt.labels, MaxRank: 1<<32 - 1, Fingerprint: stable.Fingerprint()},
+				Fleet: "default", Generation: uint64(i + 1), Fingerprint: stable.Fingerprint(),
+				Rings: []projector.RingTarget{
+					{Name: "canary", Selector: projector.Selector{Labels: tt.labels, MaxRank: 1<<32 - 1}, Fingerprint: next.Fingerprint()},
+				},
 			}))
 			r.reach(t, uint64(i+1))
 			if before = r.Snapshot().Fingerprint(); before != tt.want.Fingerprint() {
@@ -769,7 +768,7 @@ func TestOrders(t *testing.T) {
 	serves("the second pin", good)
 
 	e.offer(t, h.target(t, 9, bad)) // it would keep the next from being applied
-	e.offer(t, h.sign(t, projector.Target{Fleet: "default", Ring: "default", Generation: 3, Fingerprint: bad.Fingerprint(), Order: 4}))
+	e.offer(t, h.sign(t, projector.Target{Fleet: "default", Generation: 3, Fingerprint: bad.Fingerprint(), Order: 4}))
 	e.reach(t, 3)
 	check(e.ForgetOrders([]int64{1, 2, 3, 4}))
 	serves("the target that ends the order", bad)

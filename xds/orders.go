@@ -125,7 +125,7 @@ func (e *Edge) resume(h projector.SignedTarget, snapshot *projector.Snapshot) {
 // offerPinned serves the snapshot of the pin in place of the hub's target.
 func (e *Edge) offerPinned(instead projector.SignedTarget, s *projector.Snapshot) {
 	own := projector.SignedTarget{Target: projector.Target{
-		Fleet: instead.Target.Fleet, Ring: instead.Target.Ring, Generation: firstPinned + e.pins,
+		Fleet: instead.Target.Fleet, Generation: firstPinned + e.pins,
 		Revision: e.opts.Store.Orders().Pinned.Target.Revision, Fingerprint: s.Fingerprint(),
 	}}
 	e.pins++

@@ -118,7 +118,7 @@ func (f *fixture) result(tb testing.TB) projector.EnvoyResult {
 // target returns a target of a generation. No cache looks at signatures.
 func target(generation uint64, s *projector.Snapshot) projector.SignedTarget {
 	return projector.SignedTarget{Term: 1, Target: projector.Target{
-		Fleet: "default", Ring: "default", Generation: generation, Fingerprint: s.Fingerprint(),
+		Fleet: "default", Generation: generation, Fingerprint: s.Fingerprint(),
 	}}
 }
 

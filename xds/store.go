@@ -228,7 +228,7 @@ func (s *Store) readTargets() error {
 		if err != nil {
 			return s.putAside("targets.json")
 		}
-		*p = opened.ReachedIn(p.Reached)
+		*p = opened.In(p.Ring)
 	}
 	for i, o := range h.BreakGlass.Orders {
 		if h.BreakGlass.Orders[i], err = o.Read(s.hub); err != nil {

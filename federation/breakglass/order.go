@@ -135,7 +135,7 @@ func (o Order) Read(hub ed25519.PublicKey) (_ Order, err error) {
 		err = fmt.Errorf("the reason has %d bytes, want 1 to %d", len(o.Reason), maxReasonBytes)
 	default:
 		o.Target, err = projector.OpenTarget(o.Target.Record, o.Target.Position, hub)
-		o.Target = o.Target.ReachedIn(0) // an order spreads nothing that a rollout is still trying
+		o.Target = o.Target.In(0) // an order spreads nothing that a rollout is still trying
 	}
 	if err != nil {
 		return Order{}, fmt.Errorf("order: %w", err)

@@ -84,7 +84,9 @@ func (a attempt) propose(f *federation.FleetState, c Prepared, o outcome) (outco
 			r.Rollout = &RolloutRequest{Step: seen.Step, Upgrade: true, Pool: seen.Pool, Release: u.To, Wave: u.Wave}
 		}
 	case r.Rollout != nil:
-		r.Rollout = &RolloutRequest{Step: r.Rollout.Step, ID: f.LastRollout().ID, Wave: f.Target.Wave.Number}
+		if seen, ok := o.decision.Body.(federation.RolloutStep); ok {
+			r.Rollout = &RolloutRequest{Step: seen.Step, ID: seen.ID, Ring: seen.Ring}
+		}
 	case r.ApproveDeletions != nil:
 		if seen, ok := o.decision.Body.(projector.DeletionApproval); ok {
 			r.ApproveDeletions = &ApproveDeletionsRequest{Cluster: seen.Cluster, Objects: seen.Objects, Position: seen.Position}

@@ -77,7 +77,7 @@ func has(v install.View, r Request) bool {
 	case r.Rollout != nil && r.Rollout.Upgrade:
 		return len(v.Pools.Upgrading(r.Rollout.Pool)) > 0
 	case r.Rollout != nil:
-		return v.Fleet.Rollout() != nil || v.Fleet.Blocking() != nil
+		return len(r.Rollout.candidates(v.Fleet)) > 0
 	case r.Resume != nil:
 		return v.Lost != nil
 	}

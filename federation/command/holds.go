@@ -55,10 +55,11 @@ func (a attempt) rollBack(f *federation.FleetState, r RollbackRequest, w federat
 
 // mayRollBack refuses a rollback that would take changes past an operator's decision.
 func (a attempt) mayRollBack(f *federation.FleetState, w federation.Within, hold federation.Hold) error {
-	if (len(w) > 0 || f.Blocking() != nil) && a.core.Fleet(f.Name).SettingsWait() {
-		return fmt.Errorf("a rollback would take along the new settings of rollout %d, which not all edges have; an operator can undo them, promote them, or roll back with --pin: %w", f.LastRollout().ID, ErrRefused)
+	if a.core.Fleet(f.Name).Outdated() {
+		return fmt.Errorf("what this version of Chancery compiles has not reached all edges, and a rollback would take it along; "+
+			"see chancery rollout ls, or roll back with --pin: %w", ErrRefused)
 	}
-	// The newest hold on an object counts, so nobody may put one over a hold that they could not release.
+	// Nobody may put a hold over one that they could not release.
 	for _, other := range f.Holds {
 		if w.Speaks(other.Hold) {
 			continue
@@ -118,7 +119,7 @@ func uninhabited(s federation.Scope) error {
 
 // addHold numbers a hold and checks that it can be recorded.
 func (a attempt) addHold(f *federation.FleetState, w federation.Within, hold federation.Hold, says func(federation.Hold) string) (outcome, error) {
-	hold.ID, hold.Fleet, hold.From = f.NextHold(), f.Name, f.Target.Revision
+	hold.ID, hold.Fleet, hold.From, hold.Authority = f.NextHold(), f.Name, f.Target.Revision, w.Authority()
 	for _, o := range a.pending {
 		if other, ok := o.decision.Body.(federation.Hold); ok && other.ID == hold.ID && other.Fleet == f.Name {
 			return outcome{}, fmt.Errorf("another hold of fleet %s is being recorded; check chancery status and try again: %w", f.Name, ErrRefused)

@@ -192,7 +192,7 @@ func (p planned) hold(r RollbackRequest) federation.Hold {
 	}
 	return federation.Hold{
 		Kind: federation.ObjectHold, Revision: p.To, Fingerprint: p.After, Position: p.Position,
-		Objects: p.objects, Labels: p.labels, Until: r.Until, Consents: p.loss.Lost, Declared: r.Declared, Within: r.Within, Emergency: r.Emergency,
+		Objects: p.objects, Labels: p.labels, Until: r.Until, Resumes: p.loss.Lost, Declared: r.Declared, Within: r.Within, Emergency: r.Emergency,
 	}
 }
 
@@ -471,7 +471,7 @@ func (p *Planner) moment(ctx context.Context, b planBasis, point ledger.Position
 			continue
 		}
 		out.objects[o.Key] = o
-		if good := then.Kept[o.Key]; good != nil && o.Position <= then.Newest.Position {
+		if good := then.Kept[o.Key]; good != nil && then.Fleet.Revisions.Has(then.Newest, o.Key, o.Position) {
 			out.objects[o.Key] = good
 		}
 	}

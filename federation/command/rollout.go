@@ -2,22 +2,35 @@ package command
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/fleet"
 )
 
-// RolloutRequest steers a rollout in waves.
+// RolloutRequest steers a rollout.
 type RolloutRequest struct {
 	Step federation.Step // one of those of operators
-	// ID and Wave are what the operator saw. 0 means the newest.
+	// ID names the rollout. It may be 0 if only one is under way. Ring is the ring that the operator saw it in, or "".
 	ID   uint64
-	Wave int
+	Ring string
 	// Upgrade steers an upgrade of edges instead. It has no ID, and cannot be paused. Pool may be "" if the fleet
-	// has one. Release is what the operator saw, or "".
+	// has one. Release and Wave are what the operator saw, or zero.
 	Upgrade       bool
 	Pool, Release string
+	Wave          int
+}
+
+// candidates returns the ids of the rollouts that the request may mean: those under way, and that of stopped settings.
+func (r RolloutRequest) candidates(f *federation.FleetState) (ids []uint64) {
+	for _, underWay := range f.UnderWay() {
+		ids = append(ids, underWay.ID)
+	}
+	if s := f.Stopped; s != nil && s.Rollout > 0 && !s.Overruled && r.Step == federation.PromoteFull {
+		ids = append(ids, s.Rollout)
+	}
+	return slices.DeleteFunc(ids, func(id uint64) bool { return r.ID != 0 && id != r.ID })
 }
 
 func steerUpgrade(f *federation.FleetState, pools fleet.Pools, asked RolloutRequest) (outcome, error) {
@@ -50,46 +63,56 @@ func steerUpgrade(f *federation.FleetState, pools fleet.Pools, asked RolloutRequ
 }
 
 func steerRollout(f *federation.FleetState, pools fleet.Pools, asked RolloutRequest) (outcome, error) {
-	r, promotes := f.Rollout(), asked.Step == federation.Promote || asked.Step == federation.PromoteFull
-	if r == nil && asked.Step == federation.PromoteFull {
-		r = f.Blocking()
-	}
 	refuse := func(format string, args ...any) (outcome, error) {
-		return outcome{}, fmt.Errorf("%s; see chancery rollout show: %w", fmt.Sprintf(format, args...), ErrRefused)
+		return outcome{}, fmt.Errorf("%s; see chancery rollout ls: %w", fmt.Sprintf(format, args...), ErrRefused)
 	}
+	ids := asked.candidates(f)
 	switch {
-	case r == nil && len(pools.Upgrading("")) > 0:
+	case len(ids) > 1:
+		return refuse("fleet %s has %d rollouts under way; name one", f.Name, len(ids))
+	case len(ids) == 1:
+	case f.Rollout(asked.ID) != nil:
+		return refuse("rollout %d has ended: it is %s", asked.ID, f.Rollout(asked.ID).State)
+	case asked.ID != 0:
+		return refuse("fleet %s has no rollout %d under way", f.Name, asked.ID)
+	case len(pools.Upgrading("")) > 0:
 		return refuse("fleet %s has no rollout under way; for its upgrade, add --upgrade", f.Name)
-	case r == nil:
+	default:
 		return refuse("fleet %s has no rollout under way", f.Name)
-	case asked.ID != 0 && asked.ID != r.ID:
-		return refuse("the newest rollout is %d, not %d", r.ID, asked.ID)
-	case asked.Wave != 0 && asked.Wave != f.Target.Wave.Number:
-		return refuse("rollout %d has moved on to ring %s", r.ID, r.Wave().Ring)
-	case promotes && r.State == federation.Paused:
-		return refuse("rollout %d is paused; resume it first", r.ID)
-	case asked.Step == federation.Pause && r.State != federation.Running, asked.Step == federation.Resume && r.State != federation.Paused:
-		return refuse("rollout %d is %s", r.ID, r.State)
 	}
-	effect, ok := map[federation.Step]string{
-		federation.Promote:     "may continue from ring " + r.Wave().Ring,
-		federation.PromoteFull: "continues to all edges, each ring as soon as the one before serves it",
-		federation.Pause:       "stays in ring " + r.Wave().Ring + " until: chancery rollout resume",
-		federation.Resume:      "goes on",
-		federation.Abort:       fmt.Sprintf("is aborted: all edges return to r%d, and its changes are held", r.Stable),
-	}[asked.Step]
-	switch {
-	case !ok:
-		return refuse("there is no step %q", asked.Step)
-	case f.Rollout() == nil:
-		effect = "is tried again, without judging its traffic"
-	case asked.Step == federation.Abort && r.Changed == 0:
-		effect = fmt.Sprintf("is aborted: all edges return to r%d. It has no object to hold, so later changes wait; see chancery status", r.Stable)
+	step := federation.RolloutStep{Fleet: f.Name, ID: ids[0], Step: asked.Step}
+	out := outcome{summary: fmt.Sprintf("%s of rollout %d", asked.Step, step.ID)}
+	effect := "is tried again, without judging its traffic"
+
+	if r := f.Rollout(step.ID); r != nil && r.Ended.IsZero() {
+		step.Ring = r.Wave().Ring
+		needs := federation.Running
+		switch asked.Step {
+		case federation.Promote:
+			effect = "may continue from ring " + step.Ring
+		case federation.PromoteFull:
+			effect = "continues to all edges, each ring as soon as the one before serves it"
+		case federation.Pause:
+			effect = fmt.Sprintf("stays in ring %s until: chancery rollout resume %d", step.Ring, r.ID)
+		case federation.Resume:
+			effect, needs = "goes on", federation.Paused
+		case federation.Abort:
+			effect, needs = "is aborted: it leaves all rings, and its changes are held", r.State
+		default:
+			return refuse("there is no step %q", asked.Step)
+		}
+		switch {
+		case asked.Ring != "" && asked.Ring != step.Ring:
+			return refuse("rollout %d has moved on to ring %s", r.ID, step.Ring)
+		case r.State == federation.Paused && needs != r.State && asked.Step != federation.Pause:
+			return refuse("rollout %d is paused; resume it first", r.ID)
+		case r.State != needs:
+			return refuse("rollout %d is %s", r.ID, r.State)
+		}
+		out.summary += " in ring " + step.Ring
+		out.answer.Revision = r.Revision
 	}
-	step := federation.RolloutStep{Fleet: f.Name, ID: r.ID, Step: asked.Step, Wave: f.Target.Wave.Number}
-	return outcome{
-		decision: federation.Decision{Scope: string(f.Name), Name: federation.RolloutDecision, Body: step},
-		summary:  fmt.Sprintf("%s of rollout %d in ring %s", asked.Step, r.ID, r.Wave().Ring),
-		answer:   Answer{Revision: r.Revision, Message: fmt.Sprintf("rollout %d of fleet %s %s", r.ID, f.Name, effect)},
-	}, nil
+	out.decision = federation.Decision{Scope: string(f.Name), Name: federation.RolloutDecision, Body: step}
+	out.answer.Message = fmt.Sprintf("rollout %d of fleet %s %s", step.ID, f.Name, effect)
+	return out, nil
 }

@@ -1,31 +1,200 @@
 package fleet
 
 import (
+	"encoding/json"
 	"iter"
 	"maps"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/selection"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/compile"
+	"github.com/chancery-dev/chancery/projector/readers"
 )
 
-// Compiler makes a compiler safe for concurrent use. Calls wait while it compiles.
-type Compiler struct {
-	mu sync.Mutex
-	c  compile.Compiler // guarded by mu
+// Basis is what all compiles at one position have in common, besides the source and the claims. It is immutable.
+type Basis struct {
+	fleet            ledger.FleetName
+	position, synced ledger.Position
+	settings         projector.Settings // the source's
+	settingsDigest   ledger.Digest
+	refused          map[ledger.ObjectKey]projector.Refusal
+	departed         map[ledger.ObjectKey]projector.Departed
+	// continues means that an object without a given last good version is unchanged, and was served so far.
+	continues bool
 }
 
-// NewCompiler takes ownership of a compiler.
-func NewCompiler(c compile.Compiler) *Compiler { return &Compiler{c: c} }
+// Basis returns the basis of compiles of the fold. settings are used if none are recorded.
+func (f *Fold) Basis(settings projector.Settings) *Basis {
+	b := &Basis{
+		fleet: f.Name, position: f.Position(), synced: f.Synced(f.Objects), settings: settings,
+		refused: maps.Clone(f.Fleet().Refused), departed: map[ledger.ObjectKey]projector.Departed{},
+	}
+	if version := f.Source(federation.SettingsKey); version != nil {
+		b.settings, b.settingsDigest = f.Decisions.Settings.Compile, version.Digest
+	}
+	for _, k := range f.Departures.Keys() {
+		b.departed[k], _ = f.Departures.Get(k)
+	}
+	return b
+}
 
-func (c *Compiler) tell(change func(compile.Compiler)) {
+// settingsOf returns the settings of a selection. Those by which claims are folded, and those that describe the running
+// install, are always the newest.
+func (b *Basis) settingsOf(s selection.Selection) projector.Settings {
+	version := s[federation.SettingsKey]
+	var older projector.Settings
+	if version == nil || json.Unmarshal(version.Raw, &older) != nil { // it was encoded from the same type
+		return b.settings.For(b.fleet)
+	}
+	older.Tenants, older.Directories, older.OwnPorts = b.settings.Tenants, b.settings.Directories, b.settings.OwnPorts
+	return older.For(b.fleet)
+}
+
+// Compiler compiles one selection after another, each at the cost of its difference from the one before. It is safe for
+// concurrent use. Calls wait while it compiles.
+type Compiler struct {
+	mu sync.Mutex // guards what follows
+	c  compile.Compiler
+	// The inputs of the last compile. settings has the digests of the source's version and of the selected one.
+	selected, good selection.Versions
+	refused        map[ledger.ObjectKey]projector.Refusal
+	departed       map[ledger.ObjectKey]projector.Departed
+	settings       *[2]ledger.Digest
+	// Its results.
+	reports  *reports
+	rejected map[ledger.ObjectKey]struct{}
+	changed  map[ledger.ObjectKey]struct{} // objects whose report may have changed since takeChanged
+}
+
+// NewCompiler returns a compiler with the source and the claims of a fold.
+func NewCompiler(f *Fold) *Compiler {
+	c := &Compiler{
+		c:        compile.New(readers.All, projector.DefaultSettings()),
+		rejected: map[ledger.ObjectKey]struct{}{}, changed: map[ledger.ObjectKey]struct{}{},
+	}
+	c.Feed(f.AllChanges(), f.Claims.All())
+	return c
+}
+
+// Feed applies changes of the source and of claims.
+func (c *Compiler) Feed(changes []projector.Change, claims map[projector.Claim]projector.Standing) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	change(c.c)
+	c.c.Apply(changes)
+	c.c.SetOverlay(compile.OverlayChange{Claims: claims})
+}
+
+// Compile compiles a selection of the source. good has last good versions. It may take seconds. The caller must not change
+// the maps afterwards.
+func (c *Compiler) Compile(b *Basis, s selection.Selection, good selection.Versions) *Compiled {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.compile(b, s, good)
+}
+
+func (c *Compiler) compile(b *Basis, s selection.Selection, good selection.Versions) *Compiled {
+	settings := [2]ledger.Digest{b.settingsDigest, b.settingsDigest}
+	if older := s[federation.SettingsKey]; older != nil {
+		settings[1] = older.Digest
+	}
+	if c.settings == nil || *c.settings != settings {
+		c.settings = &settings
+		c.c.SetSettings(b.settingsOf(s))
+	}
+	c.c.SetOverlay(c.switchTo(b, s, good))
+	result := c.c.Compile()
+	c.updateReports()
+
+	out := &Compiled{
+		Compiled: federation.Compiled{
+			Position: b.position, Synced: b.synced, Fingerprint: result.Snapshot.Fingerprint(),
+			Routes: result.Routes, Listeners: result.Snapshot.Len(projector.Listeners),
+		},
+		Snapshot: result.Snapshot, Selection: s, Kept: selection.Versions{},
+		settings: settings[1], compiler: c, reports: c.reports, good: selection.Versions{},
+	}
+	for k := range result.Kept {
+		out.Kept[k] = good[k]
+	}
+	for k := range c.rejected {
+		if o, given := good[k]; given || !b.continues {
+			out.good[k] = o
+		}
+	}
+	for k := range b.departed {
+		out.good[k] = good[k]
+	}
+	return out
+}
+
+// switchTo notes the inputs of the next compile, and returns how they differ from the last one's.
+func (c *Compiler) switchTo(b *Basis, s selection.Selection, good selection.Versions) compile.OverlayChange {
+	departed := map[ledger.ObjectKey]projector.Departed{}
+	for k, d := range b.departed {
+		d.Object = good[k]
+		departed[k] = d
+	}
+	change := compile.OverlayChange{
+		Hold: selection.Versions{}, LastGood: difference(c.good, good), Refused: difference(c.refused, b.refused), Departed: maps.Clone(departed),
+	}
+	for k := range c.departed {
+		change.Departed[k] = departed[k]
+	}
+	for k, o := range s {
+		if before, had := c.selected[k]; !had || before != o {
+			change.Hold[k] = o
+		}
+	}
+	for k := range c.selected {
+		if _, has := s[k]; !has && k != federation.SettingsKey {
+			change.Unhold = append(change.Unhold, k)
+		}
+	}
+	delete(change.Hold, federation.SettingsKey)
+	delete(change.LastGood, federation.SettingsKey)
+	c.selected, c.good, c.refused, c.departed = s, good, b.refused, departed
+	return change
+}
+
+// difference returns the entries of after that before lacks, and the zero value for keys that only before has.
+func difference[V comparable](before, after map[ledger.ObjectKey]V) map[ledger.ObjectKey]V {
+	out := map[ledger.ObjectKey]V{}
+	for k := range before {
+		if _, has := after[k]; !has {
+			var zero V
+			out[k] = zero
+		}
+	}
+	for k, v := range after {
+		if before[k] != v {
+			out[k] = v
+		}
+	}
+	return out
+}
+
+func (c *Compiler) updateReports() {
+	changed := c.c.Changed()
+	c.reports = c.reports.with(c.c, changed)
+	for _, k := range changed {
+		c.changed[k] = struct{}{}
+		if r, _ := c.reports.get(k); r.State == projector.Rejected {
+			c.rejected[k] = struct{}{}
+		} else {
+			delete(c.rejected, k)
+		}
+	}
+}
+
+// takeChanged returns, in order, the objects whose report may have changed since the last call. The caller holds mu.
+func (c *Compiler) takeChanged() []ledger.ObjectKey {
+	keys := slices.SortedFunc(maps.Keys(c.changed), ledger.ObjectKey.Compare)
+	c.changed = map[ledger.ObjectKey]struct{}{}
+	return keys
 }
 
 // Report returns the last compile's report on an object, like compile.Compiler.
@@ -42,18 +211,6 @@ func (c *Compiler) Reports() iter.Seq[projector.ObjectReport] {
 	return slices.Values(slices.Collect(c.c.Reports()))
 }
 
-// Each calls use with each report, in no particular order. It may be called from any goroutine.
-func (c *Compiled) Each(use func(projector.ObjectReport)) {
-	if c == nil || c.reports == nil {
-		return
-	}
-	for _, shard := range c.reports {
-		for _, r := range shard {
-			use(r)
-		}
-	}
-}
-
 // Sources returns, in order, the objects that a resource comes from.
 func (c *Compiler) Sources(t projector.ResourceType, name string) []ledger.ObjectKey {
 	c.mu.Lock()
@@ -68,68 +225,53 @@ func (c *Compiler) Inputs() compile.Inputs {
 	return c.c.Inputs()
 }
 
-// Compile is a compile that is due. The core begins no other until it has received the result of
-// Run.
+// Compile is work for the compiler that is due. The core begins no other until it has received the result of Run.
 type Compile struct {
 	compiler *Compiler
-	touched  map[ledger.ObjectKey]struct{}
-	versions map[ledger.ObjectKey]version
-	out      *Compiled
-	// A partial compile holds the deferred versions, and then restores the overlay.
-	deferred objects
-	restore  *compile.OverlayChange // nil for other compiles
-}
-
-// version is the version of an object that counts.
-type version struct {
-	object *projector.Object // nil for none
-	held   bool              // by a hold, in place of the source
-}
-
-// Compiled is the result of a Compile. It is immutable, so any goroutine may read and keep it.
-type Compiled struct {
-	federation.Compiled
-	Snapshot *projector.Snapshot
-	// Changed lists, in order, the objects whose report may have changed since the previous
-	// compile.
-	Changed []ledger.ObjectKey
-
-	compiler *Compiler
-	reports  *reports
-	served   map[ledger.ObjectKey]*projector.Object // of what changed since the newest revision: what is served, nil for nothing
-	observed time.Time                              // of the first change since the newest revision, zero for none
+	changes  []projector.Change
+	claims   map[projector.Claim]projector.Standing
+	run      func() *Compiled // called with the compiler's lock
 }
 
 // Run compiles. It may take seconds.
 func (c *Compile) Run() *Compiled {
+	c.compiler.Feed(c.changes, c.claims)
 	c.compiler.mu.Lock()
 	defer c.compiler.mu.Unlock()
-	compiler, out := c.compiler.c, c.out
-	if c.restore != nil {
-		compiler.SetOverlay(compile.OverlayChange{Hold: c.deferred})
+	out := c.run()
+	out.job = c
+	c.changes, c.claims, c.run = nil, nil, nil // the result outlives them
+	return out
+}
+
+// Compiled is a compiled selection. It is immutable, so any goroutine may read and keep it.
+type Compiled struct {
+	federation.Compiled
+	Snapshot *projector.Snapshot
+	// Selection is relative to the source at Position. Kept has the last good versions that are served.
+	Selection selection.Selection
+	Kept      selection.Versions
+	// Changed lists, in order, the objects whose report may differ from that of the core's previous compile.
+	Changed []ledger.ObjectKey
+
+	job      *Compile      // that returned it, or nil
+	settings ledger.Digest // of the selected version
+	compiler *Compiler
+	reports  *reports
+	// good has the last good version of objects that are rejected, and of deleted Secrets that may still be served.
+	good selection.Versions
+}
+
+// Each calls use with each report, in no particular order. It may be called from any goroutine.
+func (c *Compiled) Each(use func(projector.ObjectReport)) {
+	if c == nil || c.reports == nil {
+		return
 	}
-	result := compiler.Compile()
-	out.Snapshot, out.Fingerprint, out.Kept = result.Snapshot, result.Snapshot.Fingerprint(), result.Kept
-	out.Routes, out.Listeners = result.Routes, result.Snapshot.Len(projector.Listeners)
-	if c.restore != nil {
-		compiler.SetOverlay(*c.restore)
-		compiler.Compile() // others ask it for the sources of resources
-		return out
-	}
-	for _, k := range compiler.Changed() {
-		c.touched[k] = struct{}{}
-	}
-	out.Changed = slices.SortedFunc(maps.Keys(c.touched), ledger.ObjectKey.Compare)
-	out.reports = out.reports.with(compiler, c.touched)
-	for k, v := range c.versions {
-		switch r, known := out.Report(k); {
-		case v.object == nil && !v.held, known && r.State == projector.Ignored:
-			out.served[k] = nil
-		case known && (v.held && r.State == projector.Held || !v.held && r.State == projector.Accepted):
-			out.served[k] = v.object
+	for _, shard := range c.reports {
+		for _, r := range shard {
+			use(r)
 		}
 	}
-	return out
 }
 
 // Report returns the report on an object. ok is false if the compile did not know the object.
@@ -168,48 +310,3 @@ func (c *Compiled) Inputs() compile.Inputs {
 	}
 	return c.compiler.Inputs()
 }
-
-// compile begins a compile of what is folded.
-func (c *Core) compile() {
-	c.updateVersions()
-	next := &Compiled{
-		Compiled: federation.Compiled{Position: c.Position(), Synced: c.Synced(c.Objects), Held: c.HeldVersions.Digests()},
-		compiler: c.compiler, served: map[ledger.ObjectKey]*projector.Object{}, observed: c.observed,
-	}
-	if was := c.compiled; was != nil && was.compiler == c.compiler {
-		next.reports = was.reports
-	}
-	c.compiling = &Compile{compiler: c.compiler, touched: c.touched, versions: c.unsettled(), out: next}
-	c.touched, c.dirty, c.observed = map[ledger.ObjectKey]struct{}{}, false, time.Time{}
-	c.out.Compile = c.compiling
-}
-
-// takeCompiled takes the result of the compile under way.
-func (c *Core) takeCompiled(r *Compiled) {
-	job := c.compiling
-	if job == nil || job.out != r {
-		return // it was begun before the ledger was folded anew
-	}
-	for _, change := range c.told {
-		c.compiler.tell(change)
-	}
-	c.compiling, c.told = nil, nil
-	if job.restore != nil {
-		c.takePartial(r)
-		return
-	}
-	was := c.compiled
-	c.compiled = r
-	c.noteAccepted(was, r)
-	c.noteContents(r.Fingerprint, &contents{except: objects{}, stale: r.Position < c.settingsAt})
-	if was != nil && !was.observed.IsZero() {
-		r.observed = was.observed
-	}
-	if n := c.decided().NewestFull(); n != nil && n.Fingerprint == r.Fingerprint {
-		r.observed = time.Time{} // what changed makes no difference
-	}
-}
-
-// outdated reports whether a decision asks for another compile than the newest:
-// nothing of that may be rolled out any more.
-func (c *Core) outdated() bool { return c.compiled == nil || c.compiled.Position < c.ruled }

@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"cmp"
 	"log/slog"
 	"maps"
 	"slices"
@@ -8,10 +9,9 @@ import (
 
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/breakglass"
+	"github.com/chancery-dev/chancery/federation/selection"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
-	"github.com/chancery-dev/chancery/projector/compile"
-	"github.com/chancery-dev/chancery/projector/readers"
 )
 
 // Snapshots provides read access to the stored snapshots.
@@ -34,13 +34,15 @@ type Config struct {
 type Input struct {
 	Compiled *Compiled
 	Saved    *Saved
-	Searched *Searched
+	Bisected *Bisected
 	Compared *projector.Fingerprint
 	Again    *Again
 	Queried  *Queried
 	Statuses []federation.EdgeStatus // from edges, in the order in which they came
 	// Read means that everything recorded was read, and Quiet that this has been so for a while.
 	Read, Quiet bool
+	// Recorded means that no decision is on its way into the ledger.
+	Recorded bool
 }
 
 // Effects lists what the caller must do. Nothing has to be finished before the next Step.
@@ -49,7 +51,7 @@ type Effects struct {
 	Save    []Save
 	// StopValidation cancels the running validation. It must still be answered.
 	StopValidation bool
-	Search         *Search
+	Bisect         *Bisect
 	Compare        *Compare
 	Query          *Query
 	// Again requests that a revision is compiled again from its record, as package history does.
@@ -66,139 +68,126 @@ type Effects struct {
 	Log        []slog.Record
 }
 
-// Core keeps a fleet's configuration compiled as the ledger grows, and determines the due
-// decisions: revisions, validations, targets, results, and the ends of holds. It is a step machine
+// Core keeps a fleet's configuration compiled as the ledger grows, and determines the due decisions. It is a step machine
 // and not safe for concurrent use.
 //
-// The core compiles its Fold. A leading core folds every event at once. A following core folds
-// events only up to the position at which the newest revision was compiled, compiles too, and must
-// get the same result.
+// A leading core folds every event at once. A following core folds events only up to the position of the newest
+// revision, compiles that too, and must get the same result.
 type Core struct {
 	*Fold
 	cfg   Config
 	state *federation.State // all decisions that are recorded
 	leads bool
 
-	orders breakglass.State // that edges have reported
-
-	// What the compiler is to be told, and what it made.
+	// What is compiled.
 	compiler         *Compiler
-	told             []func(compile.Compiler)      // what it is to be told when the compile under way has ended
-	touched          map[ledger.ObjectKey]struct{} // whose report may change
-	dirty            bool                          // something changed since the newest compile began
-	ruled            ledger.Position               // a compile of before is outdated
-	compiling        *Compile                      // nil for none
-	compiled         *Compiled                     // the newest, nil for none
-	observed         time.Time                     // of the first change since the newest compile began
-	syncSince        time.Time                     // when the first compile began to wait for a list
-	good             lastGood
-	overridden       []ledger.ObjectKey                     // whose last good version is an object hold's
-	refused          map[ledger.ObjectKey]projector.Refusal // as the compiler was told
+	unfed            feed
+	job              *Compile                      // under way, or nil
+	compiled         *Compiled                     // the newest compile of the wanted selection, or nil
+	known            map[uint64]*known             // by revision
+	changes          map[uint64]selection.Versions // of the rollouts under way
+	dirty            bool                          // an input of compiles has changed since the newest one began
 	declaredPosition ledger.Position
-	settingsAt       ledger.Position // when the settings changed last
 
-	versions versions
-	waves    waves
-	batches  batches
-	stage    stage
-	crashes  crashes
-	upgrades upgrades
-
-	trial
-	trials
-	loss
-	edges
+	loop
 	following
+
+	edges     edges
+	gates     gatekeeper
+	promotion promotion
+	crashes   crashWatch
+	upgrades  upgrades
+	store     store
+	loss      loss
+	orders    breakglass.State // that edges have reported
 
 	out Effects // of the Step that runs
 	now time.Time
 }
 
+// loop is what a leading core remembers between passes. None of it is recorded, and a new leader begins without.
+type loop struct {
+	pass     *pass     // under way, or nil
+	replan   bool      // something has happened that may let a change move
+	planned  situation // of the last pass
+	underWay []uint64  // the rollouts that the last pass left
+	awaiting bool      // decisions that the next pass depends on are on their way
+	queued   []federation.Decision
+	failures
+	// waits says why the last pass did not move a change.
+	waits map[ledger.ObjectKey]string
+	// observed says when each change that is not in the last ring was observed, and observedOf when the first change of a
+	// revision was.
+	observed   map[ledger.ObjectKey]time.Time
+	observedOf map[uint64]time.Time
+	// overruled has the versions that somebody has released from the hold of a gate.
+	overruled selection.Versions
+	syncSince time.Time // when the first pass began to wait for a list
+	progress  *Progress // nil if it is out of date
+}
+
+func newLoop() loop {
+	return loop{
+		observed: map[ledger.ObjectKey]time.Time{}, observedOf: map[uint64]time.Time{}, overruled: selection.Versions{},
+		failures: failures{failed: selection.Versions{}},
+	}
+}
+
+// feed has the changes of the source and of claims that the compiler lacks.
+type feed struct {
+	objects selection.Versions
+	claims  map[projector.Claim]projector.Standing
+}
+
+func newFeed() feed {
+	return feed{objects: selection.Versions{}, claims: map[projector.Claim]projector.Standing{}}
+}
+
 // Start is a moment of the past from which a core can continue.
 type Start struct {
 	*Fold
+	// Compiler has the fold's source, and Compiled is its last result. Both may be nil.
 	Compiler *Compiler
-	Snapshot *projector.Snapshot
-	// Kept has the last good versions that were served. Held has the versions that holds served;
-	// nil means that a hold served none.
-	Kept, Held map[ledger.ObjectKey]*projector.Object
-	// Quarantined has the objects in quarantine.
-	Quarantined map[ledger.ObjectKey]bool
+	Compiled *Compiled
+	// Revision is the revision that was compiled, or 0.
+	Revision uint64
 }
 
 // Begin returns the moment at which a fleet begins, because its first cluster was added. The arguments are
 // those of NewFoldAt.
 func Begin(name ledger.FleetName, decisions *federation.State, load federation.Loader) *Start {
-	settings := projector.DefaultSettings()
-	if s := decisions.Settings; s != nil {
-		settings = s.Compile.For(name)
-	}
-	return &Start{Fold: NewFoldAt(name, decisions, load), Compiler: NewCompiler(compile.New(readers.All, settings))}
+	return &Start{Fold: NewFoldAt(name, decisions, load)}
 }
 
-// New returns a core for a fleet without any records.
+// New returns a core. Call Restart before anything else.
 func New(cfg Config) *Core {
-	return &Core{
-		cfg:      cfg,
-		upgrades: upgrades{waves: map[string]*upgradeWave{}},
-		trial:    trial{validations: map[projector.Fingerprint]federation.Validation{}},
-		edges:    edges{seen: map[string]federation.SeenEdge{}, logs: map[string]federation.EdgeLog{}, observedOf: map[uint64]time.Time{}},
-	}
+	return &Core{cfg: cfg, edges: newEdges(), store: store{snapshots: cfg.Snapshots}}
 }
 
 // Restart goes back to a moment: the last good revision or, without one, any moment. Nil means the
 // beginning. The caller must then Apply the events up to the position of decisions. Knowledge about
 // edges and validations is kept. The core follows until Lead succeeds.
 func (c *Core) Restart(decisions *federation.State, from *Start) {
-	c.out, c.state, c.leads = Effects{}, decisions, false
-	c.compiling, c.compiled, c.told, c.ruled = nil, nil, nil, 0
-	c.touched, c.good, c.refused, c.overridden = map[ledger.ObjectKey]struct{}{}, newLastGood(), map[ledger.ObjectKey]projector.Refusal{}, nil
-	c.crashes = crashes{}
-	c.stage, c.batches, c.settingsAt = stage{}, newBatches(), 0
-	c.validating, c.dropped = projector.Fingerprint{}, projector.Fingerprint{}
-	c.searching, c.trials, c.loss = false, trials{}, loss{}
-	c.extra, c.sent, c.following = nil, nil, following{stored: map[projector.Fingerprint]bool{}}
-	settings, f := c.settings(), c.decided()
-	var held map[ledger.ObjectKey]*projector.Object
 	if from == nil {
-		c.Fold = NewFold(c.cfg.Name, loader(c.cfg.Ledger))
-		c.compiler = NewCompiler(compile.New(readers.All, settings))
-	} else {
-		c.Fold, c.compiler, held, c.quarantined = from.Fold, from.Compiler, from.Held, from.Quarantined
-		if f.LastGood > 0 {
-			c.good.objects = from.served()
-		}
-		c.tell(func(to compile.Compiler) { to.SetSettings(settings) })
+		from = &Start{Fold: NewFold(c.cfg.Name, loader(c.cfg.Ledger))}
 	}
-	c.declaredPosition, c.lastRefused = c.Position(), c.Fleet().Refusal
-	c.setLastGood(slices.Collect(maps.Keys(c.good.objects)))
-	c.setRefused(f)
-	c.holdAnew(held)
-	c.resetVersions()
-	if r := f.Revision(f.LastGood); r != nil {
-		for k := range r.Deferred {
-			c.touch(k, time.Time{})
-		}
+	c.out, c.state, c.leads = Effects{}, decisions, false
+	c.Fold, c.compiler, c.unfed = from.Fold, from.Compiler, newFeed()
+	if c.compiler == nil {
+		c.compiler = NewCompiler(c.Fold)
 	}
-	c.dirty = true
-	c.followed = f.Revisions.Len()
-}
-
-// served returns the versions that were served.
-func (s *Start) served() map[ledger.ObjectKey]*projector.Object {
-	out := map[ledger.ObjectKey]*projector.Object{}
-	for o := range s.Objects.AllServed() {
-		if r, ok := s.Compiler.Report(o.Key); ok && r.State == projector.Accepted {
-			out[o.Key] = o
-		}
+	c.job, c.compiled, c.dirty, c.declaredPosition = nil, nil, true, c.Position()
+	c.loop, c.following = newLoop(), following{followed: c.decided().Revisions.Len()}
+	c.promotion, c.crashes, c.loss, c.gates.waves = promotion{}, crashWatch{}, loss{}, nil
+	c.store.restart()
+	c.known, c.changes = map[uint64]*known{}, nil
+	if from.Revision > 0 {
+		c.know(from.Revision, from.Compiled, nil)
 	}
-	for k, o := range s.Held {
-		if r, ok := s.Compiler.Report(k); ok && r.State == projector.Held && o != nil {
-			out[k] = o
-		}
+	for id, keys := range c.HeldVersions.Lost() {
+		c.log(slog.LevelError, "the ledger no longer has the versions of a hold; the source is served",
+			slog.String("hold", id), slog.Int("objects", len(keys)), slog.String("first", keys[0].String()))
 	}
-	maps.Copy(out, s.Kept)
-	return out
 }
 
 // advance takes the events up to and including position.
@@ -212,41 +201,11 @@ func (c *Core) decided() *federation.FleetState { return c.state.Fleet(c.cfg.Nam
 // Step processes an input and returns what to do. An error means that the ledger cannot be read.
 func (c *Core) Step(in Input, now time.Time) (Effects, error) {
 	c.now = now
-	c.takeOrders(in.Statuses)
-	c.takeStatuses(in.Statuses)
-	if in.Compiled != nil {
-		c.takeCompiled(in.Compiled)
-	}
-	switch s := in.Saved; {
-	case s == nil:
-	case s.Validation != nil && c.stage.awaits(s.Fingerprint):
-		c.takeOffered(*s)
-	case s.Validation != nil:
-		c.takeValidation(*s)
-	default:
-		c.takeSaved(*s)
-	}
-	if in.Searched != nil {
-		c.takeSearched(*in.Searched)
-	}
-	if in.Compared != nil {
-		c.takeCompared(*in.Compared)
-	}
-	if in.Again != nil {
-		c.takeAgain(*in.Again)
-	}
-	c.tally()
-	c.judge(in.Queried)
-	c.judgeUpgrades()
+	c.take(in)
+	c.observe()
 	var err error
 	if c.leads {
-		c.markStable()
-		c.expire()
-		c.stageNext()
-		c.compileNewest()
-		c.validate()
-		c.search()
-		c.compareListed()
+		err = c.lead()
 	} else {
 		err = c.follow(in)
 	}
@@ -255,10 +214,74 @@ func (c *Core) Step(in Input, now time.Time) (Effects, error) {
 	return out, err
 }
 
+// take processes the statuses of edges and the results of effects.
+func (c *Core) take(in Input) {
+	if in.Recorded && c.awaiting {
+		c.awaiting, c.replan = false, true
+		maps.DeleteFunc(c.known, func(n uint64, _ *known) bool { return n > c.decided().Revisions.Len() }) // they were lost on the way
+		c.forgetRevisions()
+	}
+	c.takeOrders(in.Statuses)
+	c.edges.take(in.Statuses, c.decided(), c.crashes.calmAt, c.now)
+	if in.Compiled != nil && in.Compiled.job == c.job && c.job != nil { // else it began before a Restart
+		c.job = nil
+		c.takeCompiled(in.Compiled)
+	}
+	if in.Saved != nil {
+		c.takeSaved(*in.Saved)
+	}
+	if in.Bisected != nil {
+		c.takeBisected(*in.Bisected)
+	}
+	if in.Compared != nil {
+		c.takeCompared(*in.Compared)
+	}
+	if in.Again != nil {
+		c.takeAgain(*in.Again)
+	}
+	if in.Queried != nil {
+		c.gates.takeQueried(*in.Queried)
+	}
+}
+
+// observe judges the target, the rollouts and the upgrades by what edges have reported.
+func (c *Core) observe() {
+	f := c.decided()
+	c.edges.tally(f, len(c.state.ClustersOf(c.cfg.Name)), c.now)
+	var described *projector.Fleet
+	if s := c.state.Settings; s != nil {
+		described = s.Compile.Fleet(c.cfg.Name)
+	}
+	c.gates.update(f, described, &c.edges, c.now)
+	c.upgrades.update(f, c.gates.upgradePolicy(), &c.edges, c.now)
+	c.promotion.update(f, c.edges.answers, c.state.Soak(), c.now)
+	if at, ok := c.observedOf[f.Target.Revision]; ok && f.Proven(c.edges.answers) {
+		c.out.Propagated = c.now.Sub(at)
+		maps.DeleteFunc(c.observedOf, func(n uint64, _ time.Time) bool { return n <= f.Target.Revision })
+	}
+}
+
+// lead does the work of a leading core that needs no decision.
+func (c *Core) lead() error {
+	c.expire()
+	if !c.bisectAfter.IsZero() && !c.now.Before(c.bisectAfter) {
+		c.bisectAfter, c.dirty = time.Time{}, true
+	}
+	c.out.Query = c.gates.query(c.decided(), c.now)
+	c.compareListed()
+	if c.pass != nil && c.pass.done {
+		c.validate()
+	}
+	if c.pass != nil || c.job != nil || c.awaiting || len(c.queued) > 0 {
+		return nil
+	}
+	return c.beginPass()
+}
+
 // Lead makes a following core lead. It returns false until the core has processed everything that
 // is recorded.
 func (c *Core) Lead() (bool, error) {
-	if c.compiling != nil || c.again != nil || c.followed < c.decided().Revisions.Len() {
+	if c.job != nil || c.again != nil || c.followed < c.decided().Revisions.Len() {
 		return false, nil
 	}
 	if err := c.advance(c.state.Position); err != nil {
@@ -273,122 +296,75 @@ func (c *Core) Leads() bool { return c.leads }
 
 // Follow makes the core follow, because another replica decides.
 func (c *Core) Follow() {
-	if c.leads {
-		c.leads, c.extra, c.stage, c.crashes = false, nil, stage{}, crashes{}
+	if !c.leads {
+		return
 	}
-}
-
-// firstSyncLimit is how long the very first compile waits for the first complete list of each cluster.
-const firstSyncLimit = 5 * time.Second
-
-// compileNewest compiles what changed.
-func (c *Core) compileNewest() {
-	if c.compiling == nil && c.dirty && !c.busy() && !c.firstSync() && !c.nothingYet() {
-		c.compile()
-	}
-}
-
-// maxBusy is how long an accepted compile may take to become the target before a newer one replaces it.
-const maxBusy = 2 * time.Second
-
-// busy reports whether the newest compile is being validated, or is about to become the target.
-// Changes that arrive meanwhile are compiled together afterwards. If they replaced it, changes that
-// arrive all the time would keep every one from being served.
-func (c *Core) busy() bool {
-	f := c.decided()
-	switch {
-	case c.stage.offer != nil:
-		return true
-	case c.compiled == nil, c.outdated(), f.Waits(c.Newest()) != nil:
-		return false
-	case f.Unanswered() != nil, c.unrecorded():
-		return true // until the quarantine is recorded
-	case f.Pinned() != nil:
-		return false
-	case !c.validating.IsZero():
-		return true
-	}
-	v, known := c.validations[c.compiled.Fingerprint]
-	staged := c.waves.staged && c.stage.done[forReached].compiled == c.compiled
-	return (v.OK || !known) && !staged && c.compiled.Fingerprint != f.Target.Fingerprint && c.now.Sub(c.accepted) < maxBusy
-}
-
-// unrecorded reports whether the validator refused the newest compile, and that is not recorded yet.
-func (c *Core) unrecorded() bool {
-	n := c.decided().NewestFull()
-	v, known := c.validations[c.compiled.Fingerprint]
-	return known && !v.OK && (n == nil || n.Fingerprint != c.compiled.Fingerprint || n.Validation == nil)
-}
-
-// nothingYet reports whether there is nothing to serve and never was: an empty
-// snapshot is not made.
-func (c *Core) nothingYet() bool {
-	if c.decided().Newest() != nil {
-		return false
-	}
-	if c.Objects.AllShadow() {
-		return true
-	}
-	for range c.Objects.AllServed() {
-		return false
-	}
-	return true
-}
-
-// firstSync reports whether the very first compile should wait because a cluster has not completed its
-// first list. Once something is served, no cluster waits for another.
-func (c *Core) firstSync() bool {
-	if c.decided().Newest() != nil {
-		return false
-	}
-	if c.Objects.AllShadow() || c.Synced(c.Objects) > 0 {
-		c.syncSince = time.Time{}
-		return false
-	}
-	if c.syncSince.IsZero() {
-		c.syncSince = c.now
-	}
-	return c.now.Sub(c.syncSince) < firstSyncLimit
+	overruled := c.overruled
+	c.leads, c.dirty, c.loop, c.crashes = false, true, newLoop(), crashWatch{}
+	c.overruled = overruled // it follows from the ledger
+	maps.DeleteFunc(c.known, func(n uint64, _ *known) bool { return n > c.followed })
 }
 
 // Due returns the decisions to record now, in order. Call it again when they are recorded.
 func (c *Core) Due() []federation.Decision {
-	if len(c.extra) > 0 {
-		ds := c.extra
-		c.extra = nil
-		return ds
-	}
 	f := c.decided()
-	if ds := federation.RecordOrder(c.state, f, c.orders); len(ds) > 0 {
-		return ds
-	}
-	if ds := c.dueRevert(f); len(ds) > 0 {
-		return ds
-	}
-	if c.waves.staged && c.answers.Nack == nil {
-		if ds := c.dueWave(f); len(ds) > 0 {
+	// The next pass must see what these decide, so each ends the pass under way.
+	for _, due := range []func(*federation.FleetState) []federation.Decision{
+		c.dueQueued, c.dueOrder, c.dueWatch, c.dueNack, c.dueHalt, c.dueHolds, c.duePin,
+	} {
+		if ds := due(f); len(ds) > 0 {
+			c.dropPass()
+			c.awaiting = true
 			return f.EndOrders(ds)
 		}
 	}
-	if ds := c.dueOffer(f); len(ds) > 0 {
-		return f.EndOrders(ds)
+	ds := slices.Concat(f.DueServed(c.edges.answers), c.promotion.due(f, c.edges.answers, c.state.Soak(), c.now), c.duePass(f))
+	if ds = f.EndOrders(ds); len(ds) > 0 {
+		return ds
 	}
-	in := federation.Inputs{
-		Build: c.cfg.Build, Compiled: c.Newest(), Outdated: c.outdated(), Validations: c.validations, Answers: c.answers, Staged: c.waves.staged, Now: c.now,
-		Ended: c.HeldVersions.Ended(f, c.now, c.proved), Reached: c.HeldVersions.Reached(f), Lapsing: f.Lapsing(c.now),
-		Quarantine: c.quarantine(), Untried: c.Untried(),
+	for _, s := range f.Lapsing(c.now) {
+		ds = append(ds, c.decide(federation.SettleDecision, s))
 	}
-	ds := f.EndOrders(federation.Next(c.state, f, in))
-	if len(ds) == 0 {
-		return append(c.dueUpgrades(), c.dueLogs(f)...)
-	}
-	if slices.ContainsFunc(ds, func(d federation.Decision) bool { return d.Name == federation.RevisionDecision }) {
-		c.sent = c.compiled
-	}
+	return slices.Concat(ds, c.upgrades.due(f.Name), c.edges.dueLogs(f, cmp.Or(c.cfg.LogEvery, federation.EdgeLogEvery), c.now))
+}
+
+func (c *Core) dueQueued(*federation.FleetState) []federation.Decision {
+	ds := c.queued
+	c.queued = nil
 	return ds
 }
 
-// Newest returns the newest compile, or nil if there is none.
+// takeOrders moves the break-glass orders out of statuses. One that was not opened has no fleet.
+func (c *Core) takeOrders(statuses []federation.EdgeStatus) {
+	for i, s := range statuses {
+		for _, o := range s.Orders {
+			if o.Fleet() == c.cfg.Name {
+				c.orders.Orders = c.orders.Unrecorded(c.decided().Orders.Recorded)
+				c.orders, _ = c.orders.Add(o)
+			}
+		}
+		statuses[i].Orders = nil
+	}
+}
+
+func (c *Core) dueOrder(f *federation.FleetState) []federation.Decision {
+	return federation.RecordOrder(c.state, f, c.orders)
+}
+
+// Wake returns the next time at which a Step is due although nothing happens, or zero.
+func (c *Core) Wake() (at time.Time) {
+	if !c.leads {
+		return at
+	}
+	for _, t := range append(c.gates.soakEnds(), c.promotion.next(c.state.Soak()), c.store.retryAt) {
+		if t.After(c.now) && (at.IsZero() || t.Before(at)) {
+			at = t
+		}
+	}
+	return at
+}
+
+// Newest summarises the newest compile of the wanted selection. It is nil if there is none.
 func (c *Core) Newest() *federation.Compiled {
 	if c.compiled == nil {
 		return nil
@@ -397,73 +373,27 @@ func (c *Core) Newest() *federation.Compiled {
 	return &newest
 }
 
-// Compiled returns the newest compile, or nil if there is none.
+// Compiled returns the newest compile of the wanted selection, or nil if there is none.
 func (c *Core) Compiled() *Compiled { return c.compiled }
 
 // UpToDate reports whether everything that was folded is compiled.
-func (c *Core) UpToDate() bool { return c.compiled != nil && c.compiling == nil && !c.dirty }
+func (c *Core) UpToDate() bool { return c.compiled != nil && c.job == nil && !c.dirty }
 
 // Edges returns the newest status of each edge, by name.
-func (c *Core) Edges() map[string]federation.SeenEdge { return c.seen }
+func (c *Core) Edges() map[string]federation.SeenEdge { return c.edges.seen }
 
 // Answers returns the answers of the Envoys to the target.
-func (c *Core) Answers() federation.Answers { return c.answers }
+func (c *Core) Answers() federation.Answers { return c.edges.answers }
 
-// Differs returns the newest revision of another replica that this one compiled to something else,
-// or nil if there is none.
-func (c *Core) Differs() *Difference { return c.differs }
+// Pools returns the pools as of the last Step.
+func (c *Core) Pools() Pools { return c.upgrades.pools }
 
 // DeclaredPosition returns the position of the newest event that changed a Hold resource or one that
 // becomes a setting, or the position from which the core continued.
 func (c *Core) DeclaredPosition() ledger.Position { return c.declaredPosition }
 
-// recorded takes a revision that was recorded, of this core or of another.
-func (c *Core) recorded(r *federation.RevisionState) {
-	if s := c.sent; s != nil && !r.Partial && s.Position == r.Position && s.Fingerprint == r.Fingerprint {
-		c.revision(r.Revision, s)
-	}
-	c.followed = r.Revision
-}
-
-// revision notes that a compile became a revision.
-func (c *Core) revision(revision uint64, from *Compiled) {
-	c.good.revision(revision, from)
-	if !from.observed.IsZero() {
-		c.observedOf[revision], from.observed = from.observed, time.Time{}
-	}
-	for r := range c.observedOf {
-		if r+maxWaiting < revision {
-			delete(c.observedOf, r)
-		}
-	}
-}
-
-// proved returns the revision with which the source of an object was promoted
-// that was on trial.
-func (c *Core) proved(k ledger.ObjectKey) (uint64, bool) {
-	if !c.UpToDate() {
-		return 0, false
-	}
-	if r, ok := c.compiled.Report(k); ok && (r.State == projector.Rejected || r.State == projector.Held) {
-		return 0, false
-	}
-	f := c.decided()
-	target := f.Revision(f.Target.Revision)
-	if target != nil && f.Promoted >= f.Target.Generation && target.Fingerprint == c.compiled.Fingerprint {
-		return target.Revision, true // what is compiled now is what was proved
-	}
-	last := c.HeldVersions.Since(k)
-	if o := c.Objects.Get(k); o != nil {
-		last = o.Position
-	}
-	r := f.Revision(f.LastGood)
-	if r == nil || last == 0 || r.Position < last || r.Position < f.LastObjectHold() || !r.HeldDigest.IsZero() {
-		return 0, false
-	}
-	_, held := r.Held[k]
-	_, kept := r.Kept[k]
-	_, deferred := r.Deferred[k]
-	return r.Revision, !held && !kept && !deferred
+func (c *Core) decide(name string, body any) federation.Decision {
+	return federation.Decide(c.cfg.Name, name, body)
 }
 
 func (c *Core) log(level slog.Level, message string, attrs ...slog.Attr) {

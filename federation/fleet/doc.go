@@ -1,10 +1,18 @@
 // Package fleet follows the ledger for one fleet and determines the due decisions.
 //
-// A Fold is everything that follows from a prefix of the ledger: the decisions, the objects, what
-// holds serve in place of the source, and the deleted Secrets that are still served. Package
-// history rebuilds moments with the same Fold. A Core adds last good versions, compiling, and the
-// results of Envoys.
+// A Fold is everything that follows from a prefix of the ledger. Package history rebuilds moments with the same Fold.
 //
-// The package is pure, except that it reads the ledger and snapshots that it is given. Compiling
-// and validating are effects that the caller carries out.
+// A Core brings the wanted selection (see package selection) to the rings, in one loop. Each turn of it is a pass:
+//
+//  1. plan.go finds the changes that no ring has yet, by tenant, and the rollouts whose gates are open (gates.go).
+//  2. pass.go compiles, beside the core. It decides which changes go to all rings at once, which begin a rollout, and which
+//     wait for another.
+//  3. store.go has the new snapshots stored and validated.
+//  4. record.go turns the result into decisions: revisions, the steps of rollouts, and a target.
+//
+// When a gate fails, failure.go takes the rollout out of the rings, and holds the change or searches for it. crashes.go
+// watches the fleet after the last ring. A core that does not lead compiles the recorded revisions instead (follow.go).
+//
+// The package is pure, except that it reads the ledger and snapshots that it is given. Compiling and validating are effects
+// that the caller carries out.
 package fleet

@@ -2,86 +2,109 @@ package fleet
 
 import (
 	"cmp"
+	"iter"
 	"maps"
 	"slices"
 	"time"
 
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/rollout"
+	"github.com/chancery-dev/chancery/projector"
 )
 
-// edges is what edges say of themselves.
+// edges has the newest status of each edge of a fleet.
 type edges struct {
-	seen       map[string]federation.SeenEdge
-	names      []string // the keys of seen in order, or nil
-	logs       map[string]federation.EdgeLog
-	answers    federation.Answers   // about the target, as of the newest Step
-	heard      time.Time            // when the first edge was
-	observedOf map[uint64]time.Time // by revision: when its first change was observed
+	seen    map[string]federation.SeenEdge
+	names   []string // the keys of seen in order, or nil
+	logs    map[string]federation.EdgeLog
+	answers federation.Answers // about the target, as of the last tally
+	started time.Time          // of the first tally
+	heard   time.Time          // when the first status came
+}
+
+func newEdges() edges {
+	return edges{seen: map[string]federation.SeenEdge{}, logs: map[string]federation.EdgeLog{}}
 }
 
 // forgetEdge is how long a silent edge is shown as offline.
 const forgetEdge = 24 * time.Hour
 
-// What is remembered of all edges with one identity. Whoever has its certificate can invent any number
-// of instances.
+// Limits for all edges with one identity. Whoever has its certificate can invent any number of instances.
 const (
 	maxInstances     = 1000
 	maxIdentityBytes = 16 << 20
 	maxIdentityLogs  = 64 // that are recorded in the time between two records of one edge
 )
 
-func (c *Core) takeStatuses(all []federation.EdgeStatus) {
+// take takes statuses. Series of crashes that began before calmAt end then.
+func (es *edges) take(all []federation.EdgeStatus, f *federation.FleetState, calmAt, now time.Time) {
+	if len(all) == 0 {
+		return
+	}
+	es.heard = cmp.Or(es.heard, now)
 	for _, s := range all {
-		c.takeStatus(s)
-	}
-	if len(all) > 0 {
-		c.forget()
-	}
-}
-
-// edgeNames returns the names of the edges, in order.
-func (c *Core) edgeNames() []string {
-	if c.names == nil {
-		c.names = slices.Sorted(maps.Keys(c.seen))
-	}
-	return c.names
-}
-
-func (c *Core) dropEdge(name string) {
-	delete(c.seen, name)
-	delete(c.logs, name)
-	c.names = nil
-}
-
-func (c *Core) takeStatus(s federation.EdgeStatus) {
-	if c.heard.IsZero() {
-		c.heard = c.now
-	}
-	if s.Log != nil && s.Fleet == c.cfg.Name {
-		c.logs[s.Edge] = s.Log.Bounded(s.Fleet)
-	}
-	s.Ahead, s.Log = nil, nil
-	e := federation.SeenEdge{EdgeStatus: s, At: c.now, First: c.now, Current: c.now, Released: c.now}
-	if was, known := c.seen[s.Edge]; known {
-		e.First, e.Crashes = was.First, c.crashes.count(was.Crashes, s.Restarts-was.Restarts, c.now)
-		if !s.Serves(c.decided().Target) {
-			e.Current = was.Current
+		if s.Log != nil && s.Fleet == f.Name {
+			es.logs[s.Edge] = s.Log.Bounded(s.Fleet)
 		}
-		if s.Release == was.Release {
-			e.Released = was.Released
+		s.Ahead, s.Log = nil, nil
+		was, known := es.seen[s.Edge]
+		if !known {
+			was, es.names = federation.SeenEdge{EdgeStatus: s, First: now, Current: now, Released: now}, nil
 		}
-	} else {
-		c.names = nil
+		if was.Crashes.First.Before(calmAt) && !now.Before(calmAt) {
+			was.Crashes = federation.Crashes{}
+		}
+		es.seen[s.Edge] = next(was, s, f.Target, now)
 	}
-	c.seen[s.Edge] = e
+	es.forget(now)
+}
+
+// next returns what is known of an edge after another status.
+func next(was federation.SeenEdge, s federation.EdgeStatus, target projector.Target, now time.Time) federation.SeenEdge {
+	e := was
+	e.EdgeStatus, e.At = s, now
+	e.Crashes = was.Crashes.Add(s.Restarts-was.Restarts, s.Generation, now)
+	if s.Release != was.Release {
+		e.Released = now
+	}
+	switch {
+	case s.Serves(projector.Target{Generation: s.Generation}):
+		e.Proved = s.Generation
+	case s.Generation <= was.Proved: // it has ceased to serve that
+		e.Proved = 0
+	}
+	if s.Serves(target) || e.Proved > was.Proved && was.Proved > 0 {
+		e.Current = now
+	}
+	return e
+}
+
+// all yields the edges in the order of their names.
+func (es *edges) all() iter.Seq[federation.SeenEdge] {
+	if es.names == nil {
+		es.names = slices.Sorted(maps.Keys(es.seen))
+	}
+	return func(yield func(federation.SeenEdge) bool) {
+		for _, name := range es.names {
+			if !yield(es.seen[name]) {
+				return
+			}
+		}
+	}
+}
+
+func (es *edges) drop(name string) {
+	delete(es.seen, name)
+	delete(es.logs, name)
+	es.names = nil
 }
 
 // forget forgets the edges that have been silent for long, and trims the identities of which there is too much.
-func (c *Core) forget() {
+func (es *edges) forget(now time.Time) {
 	instances, bytes := map[string]int{}, map[string]int{} // by identity
-	for name, e := range c.seen {
-		if identity := federation.IdentityOf(name); c.now.Sub(e.At) > forgetEdge {
-			c.dropEdge(name)
+	for name, e := range es.seen {
+		if identity := federation.IdentityOf(name); now.Sub(e.At) > forgetEdge {
+			es.drop(name)
 		} else {
 			instances[identity]++
 			bytes[identity] += e.Bytes()
@@ -89,68 +112,69 @@ func (c *Core) forget() {
 	}
 	for identity, n := range instances {
 		if n > maxInstances || bytes[identity] > maxIdentityBytes {
-			c.trim(identity, n, bytes[identity])
+			es.trim(identity, n, bytes[identity])
 		}
 	}
 }
 
 // trim forgets the edges of an identity that were heard longest ago.
-func (c *Core) trim(identity string, instances, bytes int) {
-	theirs := slices.DeleteFunc(slices.Collect(maps.Keys(c.seen)), func(name string) bool { return federation.IdentityOf(name) != identity })
-	slices.SortFunc(theirs, func(a, b string) int { return c.seen[a].At.Compare(c.seen[b].At) })
+func (es *edges) trim(identity string, instances, bytes int) {
+	theirs := slices.DeleteFunc(slices.Collect(maps.Keys(es.seen)), func(name string) bool { return federation.IdentityOf(name) != identity })
+	slices.SortFunc(theirs, func(a, b string) int { return es.seen[a].At.Compare(es.seen[b].At) })
 	// Some more than needed, because the next ones may come soon.
 	for _, name := range theirs {
 		if instances <= maxInstances*3/4 && bytes <= maxIdentityBytes*3/4 {
 			return
 		}
 		instances--
-		bytes -= c.seen[name].Bytes()
-		c.dropEdge(name)
+		bytes -= es.seen[name].Bytes()
+		es.drop(name)
 	}
 }
 
-// tally sums up what the edges say of the target.
-func (c *Core) tally() {
-	was, f := c.answers, c.decided()
-	a := federation.Tally(f.Target, c.seen, c.now)
-	if a.Nack != nil && len(c.state.ClustersOf(c.cfg.Name)) > 1 && c.now.Sub(c.heard) < federation.EdgeSilence {
-		a.Nack = nil // others may not have been heard yet
+// tally sums up the answers to the target of a fleet with some clusters.
+func (es *edges) tally(f *federation.FleetState, clusters int, now time.Time) {
+	es.started = cmp.Or(es.started, now)
+	es.answers = federation.Tally(f.Target, es.seen, now)
+	if clusters > 1 && now.Sub(es.heard) < federation.EdgeSilence {
+		es.answers.Nack = nil // others may not have been heard yet
 	}
-	if a.Soak = was.Soak; a.Proven() && (was.Generation != a.Generation || !was.Proven()) {
-		if at, ok := c.observedOf[f.Target.Revision]; ok && c.leads && f.Target.Wave.Rollout == 0 {
-			c.out.Propagated = c.now.Sub(at)
+}
+
+// overdue is the time after which the status of an edge is missed.
+const overdue = 3 * time.Second
+
+// member returns what gates need to know of an edge.
+func member(e federation.SeenEdge, now time.Time) rollout.Edge {
+	m := rollout.Edge{Name: e.Edge, Labels: e.Labels, Late: now.Sub(e.Current) >= federation.EdgePatience}
+	if now.Sub(e.At) <= overdue {
+		m.Proved = e.Proved
+	}
+	for _, n := range e.Envoys {
+		if n.Kind == projector.Nacked {
+			m.Refused, m.Refusal = n.Generation, cmp.Or(federation.BoundMessage(n.Message), "no reason given")
 		}
 	}
-	a.Soak = c.state.NextSoak(f, a, c.now)
-	c.answers = a
-}
-
-// SoakEnds returns the time at which the soak of the target ends, or zero if it does not.
-func (c *Core) SoakEnds() time.Time {
-	if !c.leads {
-		return time.Time{}
-	}
-	return c.decided().SoakDue(c.state, c.answers)
+	return m
 }
 
 // maxDueLogs bounds the edges whose logs are recorded at once.
 const maxDueLogs = 16
 
-// dueLogs returns what is to be recorded of edges' logs, when nothing else is.
-func (c *Core) dueLogs(f *federation.FleetState) []federation.Decision {
-	every := cmp.Or(c.cfg.LogEvery, federation.EdgeLogEvery)
+// dueLogs returns the decisions that record edges' logs.
+func (es *edges) dueLogs(f *federation.FleetState, every time.Duration, now time.Time) []federation.Decision {
 	recorded := map[string]int{} // by identity
 	for name, r := range f.Logs {
-		if c.now.Sub(r.At) < every {
+		if now.Sub(r.At) < every {
 			recorded[federation.IdentityOf(name)]++
 		}
 	}
 	var due []*federation.EdgeLog
-	for name, l := range c.logs {
+	for name, l := range es.logs {
 		if recorded[federation.IdentityOf(name)] >= maxIdentityLogs {
 			continue
 		}
-		if l := f.Unrecorded(name, l, c.now, every); l != nil {
+		if l := f.Unrecorded(name, l, now, every); l != nil {
 			due = append(due, l)
 		}
 	}
@@ -165,7 +189,7 @@ func (c *Core) dueLogs(f *federation.FleetState) []federation.Decision {
 			continue
 		}
 		recorded[identity]++
-		out = append(out, federation.Decision{Scope: string(f.Name), Name: federation.EdgeLogDecision, Body: *l, Actor: federation.HubActor})
+		out = append(out, federation.Decide(f.Name, federation.EdgeLogDecision, *l))
 		if len(out) == maxDueLogs {
 			break
 		}

@@ -20,6 +20,8 @@ type Fold struct {
 	HeldVersions *federation.HeldVersions
 	Departures   *compile.Departures
 	Claims       *tenancy.Claims
+
+	settings *projector.Object // the result of Decisions.SettingsVersion, once it was needed
 }
 
 // NewFold returns the fold of an empty ledger. load reads the versions that holds restore.
@@ -50,9 +52,8 @@ type Changes struct {
 	Objects []projector.Change // changes of the source, where no deletion is pending
 	// Held lists, in order, the objects for which the version served by holds has changed.
 	Held []ledger.ObjectKey
-	// Departed lists, in order, the deleted Secrets whose entry has changed. Over lists those of
-	// them that are no longer served, according to a revision.
-	Departed, Over []ledger.ObjectKey
+	// Departed lists the deleted Secrets whose entry has changed.
+	Departed []ledger.ObjectKey
 	// Claims are those whose standing may be another now.
 	Claims []projector.Claim
 }
@@ -78,7 +79,7 @@ func (f *Fold) Apply(pos ledger.Position, e ledger.Event, raw []byte) (c Changes
 	c.Objects = f.Objects.ServedChanges(source)
 	began := ledger.ClusterName("") // is served from now on
 	if e.Type == ledger.ClusterAdded {
-		for _, name := range f.Decisions.ClustersOf(f.Name) { // one at most stands otherwise now
+		for _, name := range f.Decisions.ClustersOf(f.Name) { // at most one has changed
 			shadow := f.Decisions.Clusters[name].Shadow
 			if f.Objects.Shadow(name) && !shadow {
 				began = name
@@ -90,11 +91,10 @@ func (f *Fold) Apply(pos ledger.Position, e ledger.Event, raw []byte) (c Changes
 		return c, err
 	}
 	c.Departed = f.Departures.Apply(f.Objects, e.Time, c.Objects)
-	if r := f.Fleet().Newest(); r != nil && r.Event == pos {
-		c.Over = f.Departures.Record(r.Position, r.Kept)
-		c.Departed = append(c.Departed, c.Over...)
+	if r := f.Fleet().Newest(); r != nil && r.Event == pos && r.Ring == "" {
+		c.Departed = append(c.Departed, f.endDepartures(r)...)
 	}
-	if !f.Objects.Shadow(e.ID.Cluster) { // who is not served claims nothing
+	if !f.Objects.Shadow(e.ID.Cluster) { // a cluster in shadow mode claims nothing
 		c.Claims = f.Claims.Apply(pos, e, c.Objects)
 	}
 	if began != "" {
@@ -105,6 +105,28 @@ func (f *Fold) Apply(pos ledger.Position, e ledger.Event, raw []byte) (c Changes
 		c.Claims = append(c.Claims, f.Claims.SetInstall(s.Compile.For(f.Name).AmbassadorID, f.Objects.AllServed())...)
 	}
 	return c, nil
+}
+
+// endDepartures ends the entries of the deleted Secrets that a revision of the last ring does without, and returns them.
+func (f *Fold) endDepartures(r *federation.RevisionState) []ledger.ObjectKey {
+	kept := map[ledger.ObjectKey]ledger.Digest{}
+	for _, k := range f.Departures.Keys() {
+		if o := f.Fleet().Revisions.OverrideOf(r.Revision, k); o != (federation.Override{}) {
+			kept[k] = o.Kept.Digest
+		}
+	}
+	return f.Departures.Record(r.Position, kept)
+}
+
+// Source returns the source's version of a key, or nil. It is a selection.Source.
+func (f *Fold) Source(k ledger.ObjectKey) *projector.Object {
+	if k != federation.SettingsKey {
+		return f.Objects.Served(k)
+	}
+	if f.settings == nil || f.settings.Position != f.Decisions.SettingsAt {
+		f.settings = f.Decisions.SettingsVersion()
+	}
+	return f.settings
 }
 
 // Turn returns what changes if a cluster in shadow mode is served, or one that is served no longer is. standings
@@ -121,17 +143,26 @@ func (f *Fold) Turn(name ledger.ClusterName) (changes []projector.Change, standi
 	}
 }
 
-// Standings returns the standing of claims, as a compiler is told it.
-func (f *Fold) Standings(claims []projector.Claim) compile.OverlayChange {
-	change := compile.OverlayChange{Claims: make(map[projector.Claim]projector.Standing, len(claims))}
+// Standings returns the standing of claims.
+func (f *Fold) Standings(claims []projector.Claim) map[projector.Claim]projector.Standing {
+	out := make(map[projector.Claim]projector.Standing, len(claims))
 	for _, k := range claims {
-		change.Claims[k] = f.Claims.Standing(k)
+		out[k] = f.Claims.Standing(k)
 	}
-	return change
+	return out
 }
 
-// Synced returns the smallest position at which the last complete list of one of the fleet's clusters
-// ended that are served. p has their objects. Without clusters everything counts as synced.
+// AllChanges returns the changes that give an empty compiler the objects of the source.
+func (f *Fold) AllChanges() []projector.Change {
+	changes := make([]projector.Change, 0, f.Objects.Len())
+	for o := range f.Objects.AllServed() {
+		changes = append(changes, projector.Change{Key: o.Key, After: o})
+	}
+	return changes
+}
+
+// Synced returns the smallest position at which the last complete list of one of the fleet's served clusters
+// ended. p has their objects. Without clusters everything counts as synced.
 func (f *Fold) Synced(p *projector.State) ledger.Position {
 	least := p.Position()
 	told := map[ledger.ClusterName]ledger.Position{}

@@ -34,24 +34,24 @@ func (c *Compare) Run() projector.Fingerprint {
 }
 
 // noteListed remembers the listed versions of what changes after its cluster's list.
-func (c *Core) noteListed(changes []projector.Change) {
-	l := c.Fleet().Lost
-	if l == nil || !l.Open {
-		c.listed = nil
+func (l *loss) noteListed(f *Fold, changes []projector.Change) {
+	lost := f.Fleet().Lost
+	if !f.Fleet().LossOpen() {
+		l.listed = nil
 		return
 	}
-	for _, s := range c.Objects.Clusters() {
-		if s.Synced <= l.After || s.Synced == c.Position() {
+	for _, s := range f.Objects.Clusters() {
+		if s.Synced <= lost.After || s.Synced == f.Position() {
 			continue
 		}
 		for _, change := range changes {
-			if _, ok := c.listed[change.Key]; ok || change.Key.Cluster != s.Cluster {
+			if _, ok := l.listed[change.Key]; ok || change.Key.Cluster != s.Cluster {
 				continue
 			}
-			if c.listed == nil {
-				c.listed = map[ledger.ObjectKey]*projector.Object{}
+			if l.listed == nil {
+				l.listed = map[ledger.ObjectKey]*projector.Object{}
 			}
-			c.listed[change.Key] = change.Before
+			l.listed[change.Key] = change.Before
 		}
 	}
 }
@@ -59,21 +59,22 @@ func (c *Core) noteListed(changes []projector.Change) {
 // compareListed has the listed versions compiled, once for each loss.
 func (c *Core) compareListed() {
 	f := c.decided()
-	if len(c.listed) == 0 || f.Waits(c.Newest()) == nil || f.Lost.Event == c.compared || c.outdated() || c.Synced(c.Objects) <= f.Lost.After {
+	if len(c.loss.listed) == 0 || f.Waits(c.Newest()) == nil || f.Lost.Event == c.loss.compared {
 		return
 	}
-	c.compared = f.Lost.Event
-	c.out.Compare = &Compare{Scratch: c.Scratch(), listed: c.listed}
-	c.listed = nil // it belongs to the compile now, and is not needed again
+	if c.compiled.Position < f.Lost.Event || c.Synced(c.Objects) <= f.Lost.After {
+		return
+	}
+	c.out.Compare = &Compare{Scratch: c.Scratch(), listed: c.loss.listed}
+	c.loss = loss{compared: f.Lost.Event} // the versions belong to the compile now
 }
 
 // takeCompared takes the result of a Compare.
 func (c *Core) takeCompared(fp projector.Fingerprint) {
 	f := c.decided()
 	if c.leads && f.Waits(c.Newest()) != nil && fp == f.Lost.Fingerprint {
-		c.extra = append(c.extra, federation.Decision{
-			Scope: string(f.Name), Name: federation.ConsentDecision, Actor: federation.HubActor, Reason: "the clusters listed what edges serve; it was edited since",
-			Body: federation.Consent{Fleet: f.Name, Fingerprint: c.compiled.Fingerprint},
-		})
+		d := c.decide(federation.ResumeDecision, federation.Resumption{Fleet: f.Name, Fingerprint: c.compiled.Fingerprint})
+		d.Reason = "the clusters listed what edges serve; it was edited since"
+		c.queued = append(c.queued, d)
 	}
 }

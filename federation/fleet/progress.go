@@ -1,33 +1,173 @@
 package fleet
 
 import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/rollout"
+	"github.com/chancery-dev/chancery/federation/selection"
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
 )
 
-// Progress says how far changes have come in a fleet. It is immutable. The zero value is that of a fleet whose
-// edges get all changes at once.
+// Progress says how far changes have come in a fleet. It is immutable. In the zero value nothing is served.
 type Progress struct {
-	// Rings has the names of the rings in order, and Parts the edges of each.
-	Rings []string
-	Parts []rollout.Part
-	Gates rollout.Gates // of the target's wave; nil if it is none
+	// Rings has the rings in order, with their edges. It is empty if all edges get changes at once.
+	Rings []rollout.Part
+	// Gates has the present gates of the rollouts under way, by id.
+	Gates map[uint64]rollout.Gates
+	// Stopped is the record that keeps the newest settings from the fleet, or nil.
+	Stopped *federation.Stopped
 
-	basis
+	pending map[ledger.ObjectKey]Whereabouts
+	others  Whereabouts
 }
 
-// Progress returns the progress as of the last Step.
-func (c *Core) Progress() Progress {
-	w := &c.waves
-	p := Progress{Gates: w.gates, basis: basis{state: c.state, fleet: c.decided(), objects: c.Objects, held: c.HeldVersions}}
-	if c.UpToDate() {
-		p.compiled = c.compiled.Fingerprint
+// Whereabouts says how far the wanted version of a key has come: the source's, or that of a hold.
+type Whereabouts struct {
+	// Served means that every ring has it, and that Envoys have proved that. Good means that it has soaked too.
+	Served, Good bool
+	// Revision is the newest revision that the last ring was proved to serve, or 0.
+	Revision uint64
+	// Rings lists the rings that have it, while it is not everywhere.
+	Rings []string
+	// Rollout is the rollout that has it or that it follows, or 0.
+	Rollout uint64
+	// Older is the version that Revision has in its place, or nil.
+	Older *projector.Object
+	// Why says what it waits for. It is "" if it is served.
+	Why string
+}
+
+// Where returns how far the wanted version of an object has come. The absence of an object is a version too.
+func (p Progress) Where(k ledger.ObjectKey) Whereabouts {
+	if w, ok := p.pending[k]; ok {
+		return w
 	}
-	if !w.staged {
+	return p.others
+}
+
+// Settings returns how far the newest settings have come, and what this build compiles from them.
+func (p Progress) Settings() Whereabouts { return p.Where(federation.SettingsKey) }
+
+// Pending returns, in order, the objects whose wanted version is not served or not good.
+func (p Progress) Pending() []ledger.ObjectKey {
+	keys := slices.SortedFunc(maps.Keys(p.pending), ledger.ObjectKey.Compare)
+	return slices.DeleteFunc(keys, func(k ledger.ObjectKey) bool { return k == federation.SettingsKey })
+}
+
+// Progress returns the progress as of the last Step. Its cost is proportional to the number of pending objects, if anything
+// has been recorded or compiled since the last call.
+func (c *Core) Progress() Progress {
+	if c.progress == nil || !c.leads {
+		c.progress = c.locateAll()
+	}
+	p := *c.progress
+	p.Stopped, p.Gates = c.Stopped(), map[uint64]rollout.Gates{}
+	if len(c.gates.rings()) > 0 {
+		p.Rings = c.gates.parts
+	}
+	for id, w := range c.gates.waves {
+		p.Gates[id] = w.gates
+	}
+	return p
+}
+
+func (c *Core) locateAll() *Progress {
+	f, wanted := c.decided(), c.wanted()
+	served, good, last := c.known[f.LastServed], c.known[f.LastGood], c.last()
+	p := &Progress{pending: map[ledger.ObjectKey]Whereabouts{}}
+	p.others = Whereabouts{Served: served != nil && last != nil, Revision: f.LastServed}
+	p.others.Good = p.others.Served && good != nil
+	if !p.others.Served {
+		p.others.Why = c.whyUnproved(f)
+	}
+	if !p.others.Good {
+		for o := range c.Objects.AllServed() {
+			p.pending[o.Key] = p.others
+		}
+	}
+	if last == nil {
 		return p
 	}
-	for _, r := range w.policy.Rings {
-		p.Rings = append(p.Rings, r.Name)
+	rings, _ := c.rings() // the next pass reports an error
+	keys := []ledger.ObjectKey{federation.SettingsKey}
+	for _, r := range []*known{served, good, last} {
+		if r != nil {
+			keys = append(keys, selection.Differences(wanted, r.selection, c.Source)...)
+		}
 	}
-	p.Rings, p.Parts = append(p.Rings, rollout.Rest), rollout.Assign(w.policy.Rings, w.members)
+	for _, r := range rings.Rollouts {
+		keys = slices.AppendSeq(keys, maps.Keys(r.Changes))
+	}
+	for _, k := range keys {
+		if w := c.locate(k, wanted.Of(k, c.Source), rings); !w.Good {
+			p.pending[k] = w
+		}
+	}
+	if stopped := c.Stopped(); stopped != nil {
+		p.pending[federation.SettingsKey] = Whereabouts{Revision: f.LastServed, Rollout: stopped.Rollout, Why: "they are stopped: " + stopped.Message}
+	}
 	return p
+}
+
+// locate returns the whereabouts of one version.
+func (c *Core) locate(k ledger.ObjectKey, version *projector.Object, rings selection.Rings) Whereabouts {
+	f := c.decided()
+	has := func(revision uint64) bool {
+		r := c.known[revision]
+		compiled := r != nil && (k != federation.SettingsKey || r.Fingerprint == f.Revision(revision).Fingerprint)
+		return compiled && selection.Same(r.selection.Of(k, c.Source), version)
+	}
+	carrier, inRollout := rings.Newest(k)
+	w := Whereabouts{Revision: f.LastServed, Rollout: carrier.ID}
+	if has(f.Target.Revision) && has(f.LastServed) && !inRollout {
+		w.Served, w.Good = true, has(f.LastGood)
+		return w
+	}
+	if served := c.known[f.LastServed]; served != nil && !has(f.LastServed) {
+		w.Older = served.selection.Of(k, c.Source)
+	}
+	if inRollout && selection.Same(carrier.Changes[k], version) {
+		for _, ring := range f.Target.Rings[:f.Target.RingNamed(f.Rollout(carrier.ID).Wave().Ring)+1] {
+			w.Rings = append(w.Rings, ring.Name)
+		}
+	} else if !has(f.Target.Revision) {
+		tenant, _ := c.classify(k)
+		for _, r := range f.UnderWay() {
+			if r.Tenant == tenant {
+				w.Rollout = r.ID
+			}
+		}
+	}
+
+	switch r := f.Rollout(w.Rollout); {
+	case c.waits[k] != "":
+		w.Why = c.waits[k]
+	case len(w.Rings) > 0:
+		w.Why = fmt.Sprintf("rollout %d is %s in ring %s; see chancery rollout show %[1]d", r.ID, r.State, r.Wave().Ring)
+	case has(f.Target.Revision):
+		w.Why = c.whyUnproved(f)
+	case r != nil:
+		w.Why = fmt.Sprintf("it follows rollout %d, which is %s in ring %s; see chancery rollout show %[1]d", r.ID, r.State, r.Wave().Ring)
+	case c.Outdated():
+		w.Why = "what this version of Chancery compiles has not reached all edges yet; see chancery rollout ls"
+	default:
+		w.Why = "it is not rolled out yet; see chancery status"
+	}
+	return w
+}
+
+// whyUnproved says why the last ring's revision does not count as served.
+func (c *Core) whyUnproved(f *federation.FleetState) string {
+	r := f.Revision(f.Target.Revision)
+	switch {
+	case r == nil:
+		return "it is not rolled out yet; see chancery status"
+	case r.Nacked != nil:
+		return fmt.Sprintf("an Envoy refused r%d: %s; see chancery get edges", r.Revision, r.Nacked.Message)
+	}
+	return fmt.Sprintf("not every Envoy has proved that it serves r%d; see chancery get edges", r.Revision)
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/chancery-dev/chancery/projector/compile"
 )
 
-// reports are what a compile made of each object. They never change: those of the
-// next compile share what is the same. nil is none.
+// reports has a compile's report on each object. It never changes, and shares unchanged shards with that of the next
+// compile. Nil is empty.
 type reports [shards]map[ledger.ObjectKey]projector.ObjectReport
 
 const shards = 256
@@ -27,15 +27,14 @@ func (r *reports) get(k ledger.ObjectKey) (projector.ObjectReport, bool) {
 	return report, ok
 }
 
-// with returns the reports that a compiler has now, which may be others than before
-// for the given objects only.
-func (r *reports) with(c compile.Compiler, changed map[ledger.ObjectKey]struct{}) *reports {
+// with returns the reports that a compiler has now. Only those on the changed objects differ from r.
+func (r *reports) with(c compile.Compiler, changed []ledger.ObjectKey) *reports {
 	next := &reports{}
 	if r != nil {
 		*next = *r
 	}
 	var own [shards]bool
-	for k := range changed {
+	for _, k := range changed {
 		i := shard(k)
 		if !own[i] {
 			own[i], next[i] = true, maps.Clone(next[i])

@@ -9,6 +9,8 @@ import (
 
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/rollout"
+	"github.com/chancery-dev/chancery/federation/traffic"
+	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 )
 
@@ -16,8 +18,6 @@ import (
 // Each wave admits more such edges, and has the gates of a rollout.
 
 const (
-	// upgradeSoak is the soak of a fleet without written rings. A load balancer must find the new edge first.
-	upgradeSoak = 15 * time.Second
 	// upgradePeriod is the minimum time between the beginnings of two upgrades of a pool. After manyUpgrades it
 	// is slowUpgradePeriod, so that invented releases cannot fill the ledger.
 	upgradePeriod     = 5 * time.Second
@@ -83,6 +83,12 @@ type upgrades struct {
 	pools Pools
 	waves map[string]*upgradeWave // by pool
 	heard map[string]time.Time    // since when each pool has been heard without a break
+
+	// The inputs of the last update.
+	policy projector.RolloutPolicy
+	target projector.Target
+	edges  *edges
+	now    time.Time
 }
 
 // upgradeWave is what a core has seen of a wave.
@@ -94,45 +100,35 @@ type upgradeWave struct {
 	first map[string]federation.EdgeStatus
 }
 
-// Pools returns the pools as of the last Step.
-func (c *Core) Pools() Pools { return c.upgrades.pools }
-
-// judgeUpgrades determines which edges may be ready, and the next step of each upgrade.
-func (c *Core) judgeUpgrades() {
-	f, byPool := c.decided(), map[string][]federation.SeenEdge{}
-	for name, e := range c.seen {
-		if e.Release != "" && e.Online(c.now) && !e.Stopping {
+// update determines which edges may be ready, and the next step of each upgrade.
+func (us *upgrades) update(f *federation.FleetState, policy projector.RolloutPolicy, es *edges, now time.Time) {
+	us.policy, us.target, us.edges, us.now = policy, f.Target, es, now
+	if us.waves == nil {
+		us.waves = map[string]*upgradeWave{}
+	}
+	byPool := map[string][]federation.SeenEdge{}
+	for name, e := range us.edges.seen {
+		if e.Release != "" && e.Online(us.now) && !e.Stopping {
 			byPool[federation.IdentityOf(name)] = append(byPool[federation.IdentityOf(name)], e)
 		}
 	}
-	pools := Pools{map[string]Pool{}, f.Edges > 0 && c.now.Sub(c.waves.started) < overdue, f.Upgrades}
-	heard := c.upgrades.heard
-	c.upgrades.heard = map[string]time.Time{}
+	pools := Pools{ByIdentity: map[string]Pool{}, listening: f.Edges > 0 && now.Sub(es.started) < overdue, recorded: f.Upgrades}
+	heard := us.heard
+	us.heard = map[string]time.Time{}
 	for name, edges := range byPool {
-		c.upgrades.heard[name] = cmp.Or(heard[name], c.now)
+		us.heard[name] = cmp.Or(heard[name], us.now)
 		slices.SortFunc(edges, func(a, b federation.SeenEdge) int { return strings.Compare(a.Edge, b.Edge) })
-		pools.ByIdentity[name] = c.judgePool(name, edges, f.Upgrades[name])
+		pools.ByIdentity[name] = us.judgePool(name, edges, f.Upgrades[name])
 	}
-	maps.DeleteFunc(c.upgrades.waves, func(name string, _ *upgradeWave) bool { return pools.ByIdentity[name].Gates == nil })
-	c.upgrades.pools = pools
+	maps.DeleteFunc(us.waves, func(name string, _ *upgradeWave) bool { return pools.ByIdentity[name].Gates == nil })
+	us.pools = pools
 }
 
-// upgradePolicy returns the rings and gates of upgrades.
-func (c *Core) upgradePolicy() projector.RolloutPolicy {
-	p := c.waves.policy
-	if !c.waves.written {
-		p = rollout.Canary()
-		p.Rings[0].Soak = upgradeSoak
-	}
-	p.Quorum, p.Queries = 100, nil
-	return p
-}
-
-func (c *Core) judgePool(name string, edges []federation.SeenEdge, u federation.Upgrade) Pool {
+func (us *upgrades) judgePool(name string, edges []federation.SeenEdge, u federation.Upgrade) Pool {
 	p := Pool{edges: edges}
 	ready, old := map[string]bool{}, 0 // releases, and the edges that u replaces
 	for _, e := range edges {
-		serves := !e.Waiting && e.Working(c.now)
+		serves := !e.Waiting && e.Working(us.now)
 		switch {
 		case e.Release == u.To && e.Waiting:
 			p.Waiting++
@@ -145,7 +141,7 @@ func (c *Core) judgePool(name string, edges []federation.SeenEdge, u federation.
 			ready[e.Release] = true
 		}
 	}
-	policy, open, heardFor := c.upgradePolicy(), u.Open(), c.now.Sub(c.upgrades.heard[name])
+	policy, open, heardFor := us.policy, u.Open(), us.now.Sub(us.heard[name])
 	p.admissions = map[string]federation.Admission{}
 	switch {
 	case len(policy.Rings) == 0:
@@ -161,7 +157,7 @@ func (c *Core) judgePool(name string, edges []federation.SeenEdge, u federation.
 		return p
 	case open && old > 0 && p.Ready+p.Waiting > 0:
 		p.Upgrade = &u
-	case open && heardFor >= upgradeSilence && c.replaced(name, u.To):
+	case open && heardFor >= upgradeSilence && us.replaced(name, u.To):
 		p.due = &federation.UpgradeStep{Step: federation.Complete}
 	}
 	period := upgradePeriod
@@ -176,21 +172,22 @@ func (c *Core) judgePool(name string, edges []federation.SeenEdge, u federation.
 			p.admissions[e.Edge] = federation.Await
 		case ready[e.Release], e.Release == u.From, e.Release == u.To:
 		default:
-			if p.admissions[e.Edge] = federation.Await; c.now.Sub(u.Began).Abs() >= period && newest(e, edges, u) {
+			p.admissions[e.Edge] = federation.Await
+			if us.now.Sub(u.Began).Abs() >= period && newest(e, edges, u) {
 				p.due = &federation.UpgradeStep{Step: federation.Begin, From: slices.Min(slices.Collect(maps.Keys(ready))), To: e.Release}
 			}
 		}
 	}
 	if p.Upgrade != nil && u.State == federation.Running {
-		c.judgeWave(name, &p, policy, old)
+		us.judgeWave(name, &p, policy, old)
 	}
 	return p
 }
 
 // replaced reports whether a pool has no edges left but those with a release.
-func (c *Core) replaced(pool, release string) bool {
-	for name, e := range c.seen {
-		if federation.IdentityOf(name) == pool && e.Release != release && !e.Stopping && c.now.Sub(e.At) < upgradeSilence {
+func (us *upgrades) replaced(pool, release string) bool {
+	for name, e := range us.edges.seen {
+		if federation.IdentityOf(name) == pool && e.Release != release && !e.Stopping && us.now.Sub(e.At) < upgradeSilence {
 			return false
 		}
 	}
@@ -204,27 +201,29 @@ func newest(e federation.SeenEdge, edges []federation.SeenEdge, u federation.Upg
 }
 
 // judgeWave admits the edges of an upgrade's wave, and judges its gates.
-func (c *Core) judgeWave(name string, p *Pool, policy projector.RolloutPolicy, old int) {
-	u, target := p.Upgrade, c.decided().Target
+func (us *upgrades) judgeWave(name string, p *Pool, policy projector.RolloutPolicy, old int) {
+	u, target := p.Upgrade, us.target
 	ring := policy.Rings[min(u.Wave, len(policy.Rings))-1]
 	size := u.Wave // labels cannot say which edges are replaced first
 	if ring.Share < 100 {
 		size = max(size, (old+p.Ready)*ring.Share/100)
 	}
-	w := c.upgrades.waves[name]
+	w := us.waves[name]
 	if w == nil || !w.began.Equal(u.Began) || w.number != u.Wave {
 		w = &upgradeWave{began: u.Began, number: u.Wave, first: map[string]federation.EdgeStatus{}}
-		c.upgrades.waves[name] = w
+		us.waves[name] = w
 	}
-	var members []rollout.Edge
+	wave := rollout.Wave{Policy: policy, Ring: ring, Kind: rollout.Upgrade, Generation: max(target.Generation, 1), Promoted: u.Promoted}
+	var changed, control traffic.Counts
 	room := size - p.Ready
 	// The oldest are admitted first, so a retry takes the edges that were withdrawn. Kubernetes may still count
 	// these as ready, and would remove an old edge for each other one.
 	byAge := func(a, b federation.SeenEdge) int { return a.Released.Compare(b.Released) }
 	for _, e := range slices.SortedStableFunc(slices.Values(p.edges), byAge) {
-		m := c.member(e, target)
+		m := member(e, us.now)
 		if e.Waiting {
-			if e.Release == u.To && room > 0 && m.Refusal == "" && !m.Late && len(e.Envoys) > 0 {
+			well := m.Refused < wave.Generation && !m.Late && len(e.Envoys) > 0
+			if e.Release == u.To && room > 0 && well {
 				p.admissions[e.Edge], room = federation.Admit, room-1
 			}
 			continue
@@ -233,22 +232,25 @@ func (c *Core) judgeWave(name string, p *Pool, policy projector.RolloutPolicy, o
 		if !known || first.Traffic.Millis > e.Traffic.Millis {
 			first, w.first[e.Edge] = e.EdgeStatus, e.EdgeStatus
 		}
-		m.Labels, m.Report = nil, rollout.Report{Rollout: 1, Wave: 1, During: e.Traffic.Since(first.Traffic)}
-		if e.Release == u.To {
-			m.Reached, m.Restarts = 1, e.Restarts-first.Restarts
+		if e.Release != u.To {
+			wave.Others, control = append(wave.Others, m), control.Plus(e.Traffic.Since(first.Traffic))
+			continue
 		}
-		members = append(members, m)
+		wave.Edges, changed = append(wave.Edges, m), changed.Plus(e.Traffic.Since(first.Traffic))
+		if e.Restarts > first.Restarts {
+			wave.Crash = "an Envoy of " + e.Edge + " restarted"
+		}
 	}
-	if p.Ring = ring.Name; p.Ready < size && !u.Promoted {
+	if p.Ready < size && !u.Promoted {
 		w.servedAt = time.Time{}
 	} else if w.servedAt.IsZero() {
-		w.servedAt = c.now
+		w.servedAt = us.now
 	}
-	wave := rollout.Wave{Wave: projector.Wave{Rollout: 1, Number: 1}, Policy: policy, Ring: ring, Kind: rollout.Upgrade, Promoted: u.Promoted}
 	if !w.servedAt.IsZero() {
-		wave.Soaked = c.now.Sub(w.servedAt)
+		wave.Soaked = us.now.Sub(w.servedAt)
 	}
-	p.Gates = wave.Judge(members)
+	wave.Traffic = traffic.JudgeEdges(policy, changed, control)
+	p.Ring, p.Gates = ring.Name, wave.Judge()
 	step := federation.UpgradeStep{Step: federation.Pass, Gates: p.Gates}
 	switch {
 	case p.Gates.First(rollout.Failed) != nil:
@@ -261,14 +263,14 @@ func (c *Core) judgeWave(name string, p *Pool, policy projector.RolloutPolicy, o
 	p.due = &step
 }
 
-// dueUpgrades returns the steps of upgrades to record.
-func (c *Core) dueUpgrades() (out []federation.Decision) {
-	ps := c.upgrades.pools
+// due returns the steps of upgrades to record.
+func (us *upgrades) due(fleet ledger.FleetName) (out []federation.Decision) {
+	ps := us.pools
 	for _, name := range slices.Sorted(maps.Keys(ps.ByIdentity)) {
 		if due := ps.ByIdentity[name].due; due != nil && !ps.listening {
 			step := *due
-			step.Fleet, step.Pool = c.cfg.Name, name
-			out = append(out, c.decide(federation.UpgradeDecision, step))
+			step.Fleet, step.Pool = fleet, name
+			out = append(out, federation.Decide(fleet, federation.UpgradeDecision, step))
 		}
 	}
 	return out

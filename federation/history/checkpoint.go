@@ -7,10 +7,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"iter"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/klauspost/compress/zstd"
 
@@ -40,13 +38,12 @@ type Checkpoint struct {
 // savedFold is the fold of a fleet, without its decisions.
 type savedFold struct {
 	objects, departures, heldVersions, claims []byte
-	kept                                      []byte // last good versions that the newest revision serves
 	proofs                                    map[string]Proof
 }
 
 // blocks returns the encoded parts.
 func (f *savedFold) blocks() []*[]byte {
-	return []*[]byte{&f.objects, &f.departures, &f.heldVersions, &f.claims, &f.kept}
+	return []*[]byte{&f.objects, &f.departures, &f.heldVersions, &f.claims}
 }
 
 // checkpointMagic opens a checkpoint; its number is the format's.
@@ -101,12 +98,12 @@ func MakeCheckpoint(l Ledger, pos ledger.Position, root ledger.Digest, base Base
 
 // saveFold folds a ledger for a fleet.
 func saveFold(l Ledger, name ledger.FleetName, pos ledger.Position, base Base) (out savedFold, err error) {
-	b, proofs, err := opening{ledger: l, fleet: name, base: base}.project(pos, base.at(pos), nil)
+	b, proofs, err := opening{ledger: l, fleet: name, base: base}.project(pos)
 	if err != nil {
 		return out, err
 	}
 	out.proofs = proofs.edges
-	for i, save := range []func() ([]byte, error){b.Objects.Save, b.Departures.Save, b.HeldVersions.Save, b.Claims.Save, b.saveKept} {
+	for i, save := range []func() ([]byte, error){b.Objects.Save, b.Departures.Save, b.HeldVersions.Save, b.Claims.Save} {
 		if *out.blocks()[i], err = save(); err != nil {
 			return out, err
 		}
@@ -196,10 +193,9 @@ func DecodeCheckpoint(b []byte, hub ed25519.PublicKey) (*Checkpoint, error) {
 	return c, broken
 }
 
-// begin returns a rebuilder and the proofs at a checkpoint, nil for the
-// beginning of the ledger.
+// begin returns a rebuilder and the proofs at a checkpoint or, if that is nil, at the beginning of the ledger.
 func begin(l Ledger, name ledger.FleetName, c *Checkpoint) (*rebuilder, *proofs, error) {
-	b, proofs := newRebuilder(l, name, nil), newProofs(name)
+	b, proofs := newRebuilder(l, name), newProofs(name)
 	if c == nil {
 		return b, proofs, nil
 	}
@@ -229,147 +225,4 @@ func begin(l Ledger, name ledger.FleetName, c *Checkpoint) (*rebuilder, *proofs,
 		proofs.edges[name] = p
 	}
 	return b, proofs, nil
-}
-
-// stock gives the compiler the objects that are there.
-func (b *rebuilder) stock() {
-	changes := make([]projector.Change, 0, b.Objects.Len())
-	for o := range b.Objects.AllServed() {
-		changes = append(changes, projector.Change{Key: o.Key, After: o})
-	}
-	b.compiler.Apply(changes)
-	b.compiler.SetOverlay(compile.OverlayChange{Claims: b.Claims.All()})
-}
-
-// offer takes a version that a revision names.
-func (b *rebuilder) offer(o *projector.Object) {
-	if o == nil {
-		return
-	}
-	v := version{o.Key, o.Digest}
-	if _, ok := b.wanted[v]; ok {
-		b.versions[v] = o
-	}
-}
-
-// saveKept encodes the last good versions that the newest revision serves, as far as the ledger has
-// them.
-func (b *rebuilder) saveKept() ([]byte, error) {
-	var kept []*projector.Object
-	if r := b.Fleet().Newest(); r != nil {
-		for _, k := range slices.SortedFunc(maps.Keys(r.Kept), ledger.ObjectKey.Compare) {
-			if o := b.versions[version{k, r.Kept[k]}]; o != nil {
-				kept = append(kept, o)
-			}
-		}
-	}
-	return projector.SaveObjects(kept)
-}
-
-// offerKept takes the last good versions of a checkpoint that a revision names.
-func (b *rebuilder) offerKept(from *Checkpoint) error {
-	if from == nil || from.fleets[b.Name].kept == nil {
-		return nil
-	}
-	kept, err := projector.LoadObjects(from.fleets[b.Name].kept)
-	for _, o := range kept {
-		b.offer(o)
-	}
-	return err
-}
-
-// offerDeparted takes the versions of deleted Secrets that a revision names.
-func (b *rebuilder) offerDeparted() {
-	for _, k := range b.Departures.Keys() {
-		if g, ok := b.Departures.Get(k); ok {
-			b.offer(g.Object)
-		}
-	}
-}
-
-// complete reports whether all versions that a revision names are at hand, once
-// those have been looked up that were not seen on the way. With lost, what came
-// before the checkpoint cannot be folded any more.
-func (b *rebuilder) complete(to ledger.Position, lost bool) bool {
-	all := true
-	for v := range b.missing() {
-		b.offer(b.Objects.Get(v.object))
-		if b.versions[v] == nil && !b.lookUp(v, to, lost) {
-			all = false
-		}
-	}
-	return all
-}
-
-// missing yields the versions that a revision names and that are not at hand.
-func (b *rebuilder) missing() iter.Seq[version] {
-	return func(yield func(version) bool) {
-		for v, kept := range b.wanted {
-			if held, ok := b.HeldVersions.Held(v.object); !kept && ok && held.Object != nil && held.Object.Digest == v.digest {
-				continue
-			}
-			if b.versions[v] == nil && !yield(v) {
-				return
-			}
-		}
-	}
-}
-
-// maxLookUp bounds how many events about an object are looked at for a version.
-const maxLookUp = 1000
-
-// lookUp finds a version of an object by the ledger's index: of one that has been
-// there ever since, for since when it was there is known of no other. With lost it
-// takes one of an object that was deleted since too, as if every deletion were an
-// event of its own, as all but those by a sync are.
-func (b *rebuilder) lookUp(v version, to ledger.Position, lost bool) bool {
-	index, ok := b.ledger.(ObjectIndex)
-	if !ok {
-		return false
-	}
-	entries, err := index.Object(v.object, maxLookUp)
-	if err != nil {
-		return false
-	}
-	now := b.Objects.Get(v.object)
-	var found *projector.Object
-	var before ledger.Event
-	first, began := ledger.Position(0), time.Time{}
-	for _, entry := range entries {
-		if entry.Position > to {
-			break
-		}
-		e, err := entry.Header()
-		again := found != nil && before.Type == e.Type && before.ObjectDigest == e.ObjectDigest && before.UID == e.UID &&
-			(now == nil || entry.Position != now.FirstPosition) // a sync deletes without an event
-		before = e
-		switch {
-		case err != nil:
-			return false
-		case again: // as in the fold, a version that is sent again keeps its first position
-			continue
-		case e.Type == ledger.ObjectDelete:
-			first = 0
-			continue
-		case first == 0:
-			first, began = entry.Position, e.Time
-		}
-		if e.Type != ledger.ObjectPut || e.ObjectDigest != v.digest || e.Data == nil {
-			continue
-		}
-		if found, err = projector.ObjectOf(entry.Position, e); err != nil {
-			return false
-		}
-		found.FirstPosition, found.FirstTime = first, began
-	}
-	switch {
-	case found == nil:
-		return false
-	case now != nil && found.Position >= now.FirstPosition && found.UID == now.UID:
-		found.FirstPosition, found.FirstTime = now.FirstPosition, now.FirstTime
-	case !lost:
-		return false
-	}
-	b.versions[v] = found
-	return true
 }

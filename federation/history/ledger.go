@@ -7,7 +7,6 @@ import (
 
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/ledger"
-	"github.com/chancery-dev/chancery/projector"
 )
 
 // Ledger is the ledger from which history is rebuilt. It may grow meanwhile. If it also implements
@@ -125,52 +124,4 @@ func (l *shared) Read(from ledger.Position, limit int) ([]ledger.Entry, error) {
 	}
 	l.reads[from] = entries
 	return entries, nil
-}
-
-// plan is what the decisions of a ledger say of a fleet's revisions.
-type plan struct {
-	state *federation.State
-	steps []step
-}
-
-// step is a revision and what its compile rests on beside the objects.
-type step struct {
-	*federation.RevisionState
-	settings   *federation.Settings                   // nil: the default
-	refused    map[ledger.ObjectKey]projector.Refusal // recorded since the step before
-	quarantine federation.Quarantine
-}
-
-// fold folds the decisions up to and including an event.
-func fold(l Ledger, fleet ledger.FleetName, to ledger.Position) (*plan, error) {
-	p := &plan{state: federation.NewStateOf(fleet)}
-	known := map[ledger.ObjectKey]projector.Refusal{}
-	err := each(l, 1, to, func(pos ledger.Position, e ledger.Event, raw []byte) error {
-		if err := p.state.Apply(pos, e, raw); err != nil {
-			return err
-		}
-		if e.Type.Decision() != federation.RevisionDecision {
-			return nil
-		}
-		f := p.state.Fleet(fleet)
-		r := f.Newest()
-		if r == nil || r.Event != pos {
-			return nil // another fleet's, or passed over
-		}
-		s := step{RevisionState: r, settings: p.state.SettingsOf(f), quarantine: f.Quarantine, refused: map[ledger.ObjectKey]projector.Refusal{}}
-		for k, refusal := range f.Refused {
-			if known[k] != refusal {
-				known[k], s.refused[k] = refusal, refusal
-			}
-		}
-		for k := range known {
-			if _, ok := f.Refused[k]; !ok {
-				delete(known, k)
-				s.refused[k] = projector.Refusal{}
-			}
-		}
-		p.steps = append(p.steps, s)
-		return nil
-	})
-	return p, err
 }

@@ -1,6 +1,7 @@
 package history
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -12,10 +13,9 @@ import (
 
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/fleet"
+	"github.com/chancery-dev/chancery/federation/selection"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
-	"github.com/chancery-dev/chancery/projector/compile"
-	"github.com/chancery-dev/chancery/projector/readers"
 )
 
 // Ref names a moment. Exactly one field is set.
@@ -120,31 +120,30 @@ type Moment struct {
 	// State is the fold of all decisions up to Position. Fleet is the state of the fleet in it.
 	State *federation.State
 	Fleet *federation.FleetState
-	// Newest is the newest revision as of Position, or nil if there was none. Exact means that the
-	// objects are exactly those that it was compiled from.
+	// Newest is the revision of the moment, if Exact is set. Otherwise it is the one that the last ring was to serve or,
+	// without a target, the newest. It is nil if there was none.
 	Newest *federation.RevisionState
 	Exact  bool
 	// Basis is the fold of the objects. For a revision it is as of the position that the revision
 	// was compiled from, which is before Position.
 	Basis *fleet.Fold
-	// Kept has the last good versions that were served. Held has the versions that
-	// holds serve; nil means that a hold serves none. If Exact is set, both are as recorded in that
-	// revision.
+	// Kept has the last good versions that were served. Held has the versions that were served in place of the
+	// source; nil means none. If Exact is set, both are as recorded in that revision. Otherwise Held has those of holds.
 	Kept, Held map[ledger.ObjectKey]*projector.Object
-	// Quarantined has the objects in quarantine.
-	Quarantined map[ledger.ObjectKey]bool
 	// Edges has what each edge had proved to serve, by name. It is nil if the moment was only
 	// folded.
 	Edges map[string]Proof
 	// Compiler has compiled the objects, with Kept and Held in their place, and Result is the
 	// result. Both are empty if the moment was only folded.
 	Compiler *fleet.Compiler
-	Result   projector.Result
+	Result   *fleet.Compiled
+
+	selection selection.Selection // Held, and the settings if they were not the newest
 }
 
 // Start returns the moment in the form from which a fleet's core can continue.
 func (m *Moment) Start() *fleet.Start {
-	return &fleet.Start{Fold: m.Basis, Compiler: m.Compiler, Snapshot: m.Result.Snapshot, Kept: m.Kept, Held: m.Held, Quarantined: m.Quarantined}
+	return &fleet.Start{Fold: m.Basis, Compiler: m.Compiler, Compiled: m.Result, Revision: m.Revision}
 }
 
 // Resume returns all decisions in a ledger, and for each fleet the moment from which its core
@@ -211,21 +210,15 @@ func Open(l Ledger, name ledger.FleetName, p Point, base Base) (*Moment, error) 
 	if err != nil {
 		return nil, err
 	}
-	b.compiler = compile.New(readers.All, federation.DefaultSettings().Compile)
-	b.stock()
-	if err := b.overlay(m.Newest, m.State.SettingsOf(m.Fleet), m.Fleet.Refused, &m.Fleet.Quarantine, m.Held); err != nil {
-		return nil, err
-	}
-	m.Quarantined = b.quarantined
-	m.Compiler, m.Result = fleet.NewCompiler(b.compiler), b.compiler.Compile()
+	m.Result = b.compile(m.selection, maps.Clone(m.Kept))
+	m.Compiler = b.compiler
 	if err := m.keepUnrecorded(b, base); err != nil {
 		return nil, err
 	}
 	return m, nil
 }
 
-// Reopen compiles a revision again, from the same prefix and with the same last good versions, refusals and
-// held versions.
+// Reopen compiles a revision again, from the same prefix and with the same overrides.
 func Reopen(l Ledger, r *federation.RevisionState, base Base) (*Moment, error) {
 	m, err := Open(l, r.Fleet, Point{Position: r.Event, Revision: r.Revision}, base)
 	if err != nil {
@@ -234,24 +227,26 @@ func Reopen(l Ledger, r *federation.RevisionState, base Base) (*Moment, error) {
 	return m, nil
 }
 
-// keepUnrecorded serves the last good versions of objects that broke after the newest revision was
+// keepUnrecorded serves the last good versions of objects that broke after the last ring's revision was
 // compiled. No revision names them, because a change that alters nothing makes none.
 func (m *Moment) keepUnrecorded(b *rebuilder, base Base) error {
-	r := m.Fleet.Revision(m.Fleet.LastGood)
+	r := m.Newest
 	if r == nil || m.Exact {
 		return nil
 	}
 	keys := b.Departures.Keys()
 	for o := range b.Objects.AllServed() {
-		if o.Position <= m.Newest.Position {
-			continue
-		}
 		// A Secret is rejected only if it is worse than its last good version.
-		if report, _ := b.compiler.Report(o.Key); report.State == projector.Rejected || o.Key.Kind == "Secret" {
+		report, _ := m.Result.Report(o.Key)
+		if report.State == projector.Rejected || o.Key.Kind == "Secret" {
 			keys = append(keys, o.Key)
 		}
 	}
-	if keys = slices.DeleteFunc(keys, func(k ledger.ObjectKey) bool { return m.Kept[k] != nil }); len(keys) == 0 {
+	keys = slices.DeleteFunc(keys, func(k ledger.ObjectKey) bool {
+		o := b.Objects.Served(k)
+		return m.Kept[k] != nil || o != nil && m.Fleet.Revisions.Has(r, k, o.Position)
+	})
+	if len(keys) == 0 {
 		return nil
 	}
 	then, err := Fold(b.ledger, b.Name, Point{Position: r.Event, Revision: r.Revision}, base)
@@ -260,25 +255,16 @@ func (m *Moment) keepUnrecorded(b *rebuilder, base Base) error {
 	} else if err != nil {
 		return err
 	}
-	change := compile.OverlayChange{LastGood: map[ledger.ObjectKey]*projector.Object{}, Departed: map[ledger.ObjectKey]projector.Departed{}}
+	good := maps.Clone(m.Kept)
 	for _, k := range keys {
-		good, held := b.HeldVersions.HeldTo(k)
+		version, held := b.HeldVersions.HeldTo(k)
 		if !held {
-			good = then.served(k)
+			version = then.served(k)
 		}
-		change.LastGood[k] = good
-		if g, ok := b.Departures.Get(k); ok {
-			g.Object = good
-			change.Departed[k] = g
-		}
+		good[k] = version
 	}
-	b.compiler.SetOverlay(change)
-	m.Result = b.compiler.Compile()
-	for k, good := range change.LastGood {
-		if _, kept := m.Result.Kept[k]; kept {
-			m.Kept[k] = good
-		}
-	}
+	m.Result = b.compile(m.selection, good)
+	maps.Copy(m.Kept, m.Result.Kept)
 	return nil
 }
 
@@ -313,7 +299,7 @@ func (o opening) fold() (*rebuilder, *Moment, error) {
 		}
 		to = of.Position
 	}
-	b, proofs, err := o.project(to, o.base.at(to), of)
+	b, proofs, err := o.project(to)
 	if err != nil {
 		return nil, nil, fmt.Errorf("rebuild position:%d: %w", to, err)
 	}
@@ -325,11 +311,13 @@ func (o opening) fold() (*rebuilder, *Moment, error) {
 		}
 	}
 	m.Fleet = m.State.Fleet(o.fleet)
-	m.Newest = m.Fleet.Newest()
-	if of != nil && (m.Newest == nil || m.Newest.Event != o.point.Position) {
+	m.Newest, m.Exact = m.Fleet.Newest(), of != nil
+	if m.Exact && (m.Newest == nil || m.Newest.Event != o.point.Position) {
 		return nil, nil, o.notRecorded()
 	}
-	m.Exact = m.Newest != nil && m.Newest.Position == to
+	if !m.Exact {
+		m.Newest = cmp.Or(m.Fleet.Revision(m.Fleet.Target.Revision), m.Newest)
+	}
 	if m.At, err = timeAt(o.ledger, o.point.Position); err != nil {
 		return nil, nil, err
 	}
@@ -343,16 +331,32 @@ func (o opening) fold() (*rebuilder, *Moment, error) {
 		}
 		m.Edges = proofs.edges
 	}
-	m.Held = b.HeldVersions.Objects()
-	if m.Exact {
-		if m.Held, err = b.heldBy(m.Newest); err != nil {
-			return nil, nil, fmt.Errorf("rebuild position:%d: %w", to, err)
+	if err := m.read(b); err != nil {
+		return nil, nil, fmt.Errorf("rebuild position:%d: %w", to, err)
+	}
+	return b, m, nil
+}
+
+// read reads the versions that were served in place of the source.
+func (m *Moment) read(b *rebuilder) (err error) {
+	overrides := federation.Overrides{}
+	if m.Newest != nil {
+		overrides = m.Fleet.OverridesOf(m.Newest.Revision)
+	}
+	if !m.Exact {
+		for k, o := range overrides {
+			overrides[k] = federation.Override{Kept: o.Kept}
 		}
 	}
-	if m.Newest != nil {
-		m.Kept, err = b.kept(m.Newest)
+	if m.selection, m.Kept, err = b.Selected(overrides, reader(b.ledger)); err != nil {
+		return err
 	}
-	return b, m, err
+	if !m.Exact {
+		m.selection = selection.Wanted(b.HeldVersions, nil, b.Source)
+	}
+	m.Held = maps.Clone(m.selection)
+	delete(m.Held, federation.SettingsKey)
+	return nil
 }
 
 // revision reads what a revision was compiled from.
@@ -375,17 +379,6 @@ func (o opening) revision() (*federation.RevisionData, error) {
 	if c.Fleet != o.fleet || c.Revision != o.point.Revision || c.Position >= o.point.Position {
 		return nil, o.notRecorded()
 	}
-	if c.KeptApart {
-		s, err := Decisions(o.ledger, o.fleet, o.point.Position, o.base)
-		if err != nil {
-			return nil, err
-		}
-		r := s.Fleet(o.fleet).Revision(c.Revision)
-		if r == nil || r.Event != o.point.Position {
-			return nil, o.notRecorded()
-		}
-		c.Kept = r.Kept
-	}
 	return &c, nil
 }
 
@@ -404,91 +397,12 @@ func (o opening) decide(state *federation.State, proofs *proofs) error {
 	})
 }
 
-// project folds up to a position, from a checkpoint, nil for the beginning, with
-// the versions that a revision names. Without of it is the newest's then.
-func (o opening) project(to ledger.Position, from *Checkpoint, of *federation.RevisionData) (*rebuilder, *proofs, error) {
-	b, proofs, err := begin(o.ledger, o.fleet, from)
+// project folds up to a position, from the newest checkpoint before it.
+func (o opening) project(to ledger.Position) (*rebuilder, *proofs, error) {
+	b, proofs, err := begin(o.ledger, o.fleet, o.base.at(to))
 	if err != nil {
 		return nil, nil, err
 	}
 	b.onEvent = proofs.apply
-	if of != nil {
-		b.want(of)
-	} else if r := b.Fleet().Newest(); r != nil {
-		b.want(&r.RevisionData) // what it keeps, the newest is likely to keep
-	}
-	if err := b.offerKept(from); err != nil {
-		return nil, nil, err
-	}
-	b.offerDeparted()
-	if err := b.project(to); err != nil {
-		return nil, nil, err
-	}
-	newest := of
-	if r := b.Fleet().Newest(); newest == nil && r != nil {
-		newest = &r.RevisionData
-		b.want(newest)
-	}
-	b.offerDeparted() // last, so that it does not matter which equal versions the fold has passed
-	switch {
-	case b.complete(to, false):
-		return b, proofs, nil
-	case of == nil:
-		return o.project(to, from, newest) // what is kept was replaced on the way
-	case from == nil, o.revisit(b, from.Position):
-		return b, proofs, nil
-	}
-	// What is kept is older than the checkpoint. Go back more than twice as far.
-	back := min(to, 2*(to-from.Position)+1)
-	longer, theirs, err := o.project(to, o.base.at(to-back), of)
-	if errors.Is(err, ledger.ErrDropped) && b.complete(to, true) {
-		return b, proofs, nil
-	}
-	return longer, theirs, err
-}
-
-// revisit finds the versions that b lacks, which were not served after a position. For each it folds only
-// the part of the ledger in which the version existed last. It reports whether it found all.
-func (o opening) revisit(b *rebuilder, before ledger.Position) bool {
-	for v := range b.missing() {
-		put, replaced := lifetime(o.ledger, v, before)
-		if put == 0 {
-			return false
-		}
-		then, _, err := begin(o.ledger, o.fleet, o.base.at(put-1))
-		if err != nil {
-			return false
-		}
-		then.wanted[v] = true
-		if then.project(replaced) != nil || then.versions[v] == nil {
-			return false
-		}
-		b.versions[v] = then.versions[v]
-	}
-	return true
-}
-
-// lifetime returns the position at which a version was put last, not after to, and that of the object's
-// next put, or to. The first is 0 if the ledger's index does not say.
-func lifetime(l Ledger, v version, to ledger.Position) (put, replaced ledger.Position) {
-	index, ok := l.(ObjectIndex)
-	if !ok {
-		return 0, 0
-	}
-	positions, err := index.Newest([]ledger.ObjectKey{v.object}, to, maxLookUp)
-	if err != nil {
-		return 0, 0
-	}
-	for _, pos := range positions {
-		switch e, err := ledger.EventAt(l, pos); {
-		case err != nil:
-			return 0, 0
-		case e.Type == ledger.ObjectDelete: // the version is served on if the deletion is pending
-		case e.ObjectDigest == v.digest:
-			return pos, to
-		default:
-			to = pos
-		}
-	}
-	return 0, 0
+	return b, proofs, b.project(to)
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/selection"
 	"github.com/chancery-dev/chancery/ledger"
 )
 
@@ -15,8 +16,9 @@ type Needed struct {
 	// Before is the position below which payloads may be dropped. It is the requested position, or
 	// a lower one from which a hub starts.
 	Before ledger.Position
-	// Payloads lists, in order, the positions below Before whose payloads stay: versions served by
-	// active holds, last good versions, and everything that labelled revisions were compiled from.
+	// Payloads lists, in order, the positions below Before whose payloads stay: the versions that the
+	// source had then, which a later change turns into overrides; those of holds, rollouts and later revisions; and everything
+	// that labelled revisions were compiled from.
 	Payloads []ledger.Position
 	// Checkpoints lists, in order, the positions at which state checkpoints must be made before
 	// payloads are dropped: the last one below Before, from which everything later is rebuilt, and
@@ -42,14 +44,11 @@ func NeededOf(l Ledger, before ledger.Position, base Base) (Needed, error) {
 	if out.Before <= 1 {
 		return Needed{Before: out.Before}, nil
 	}
-	n := needs{ledger: l, out: map[ledger.Position]struct{}{}, at: map[ledger.Position]struct{}{out.Before - 1: {}}, versions: map[version]struct{}{}}
+	n := needs{ledger: l, out: map[ledger.Position]struct{}{}, at: map[ledger.Position]struct{}{out.Before - 1: {}}}
 	for _, f := range state.Fleets {
 		if err := n.fleet(f, out.Before, base); err != nil {
 			return Needed{}, err
 		}
-	}
-	if err := n.find(); err != nil {
-		return Needed{}, err
 	}
 	for _, pos := range slices.Sorted(maps.Keys(n.out)) {
 		if pos < out.Before {
@@ -93,9 +92,8 @@ func Lacking(err error) error {
 
 // needs collects positions.
 type needs struct {
-	ledger   Ledger
-	out, at  map[ledger.Position]struct{} // of payloads, of checkpoints
-	versions map[version]struct{}         // whose positions are not known yet
+	ledger  Ledger
+	out, at map[ledger.Position]struct{} // of payloads, of checkpoints
 }
 
 func (n *needs) payload(v federation.Version) {
@@ -114,43 +112,49 @@ func (n *needs) fleet(f *federation.FleetState, before ledger.Position, base Bas
 			}
 		}
 	}
-	for r := range f.Revisions.All() {
-		if r.Event >= before {
-			n.named(&r.RevisionData)
+	for _, r := range f.UnderWay() {
+		for _, v := range r.Changes {
+			n.payload(v)
 		}
 	}
+	first := true
+	for r := range f.Revisions.All() {
+		if r.Event >= before && first {
+			n.overrides(f.OverridesOf(r.Revision))
+			first = false
+		} else if r.Event >= before {
+			n.overrides(r.Overrides)
+		}
+	}
+	if err := n.moment(f.Name, Point{Position: before - 1}, base); err != nil {
+		return err
+	}
 	for _, number := range slices.Sorted(maps.Values(f.Labels)) {
-		if err := n.revision(f.Name, f.Revision(number), base); err != nil {
-			return err
+		r := f.Revision(number)
+		if err := n.moment(f.Name, Point{Position: r.Event, Revision: r.Revision}, base); err != nil {
+			return fmt.Errorf("labelled r%d: %w", r.Revision, err)
 		}
 	}
 	return nil
 }
 
-// named notes the versions that a revision names.
-func (n *needs) named(c *federation.RevisionData) {
-	for _, named := range []map[ledger.ObjectKey]ledger.Digest{c.Kept, c.Held} {
-		for k, d := range named {
-			if !d.IsZero() {
-				n.versions[version{k, d}] = struct{}{}
-			}
-		}
+func (n *needs) overrides(all federation.Overrides) {
+	for _, o := range all {
+		n.payload(o.Version)
+		n.payload(o.Kept)
 	}
 }
 
-// revision notes all that a labelled revision was made of.
-func (n *needs) revision(fleet ledger.FleetName, r *federation.RevisionState, base Base) error {
-	if r == nil {
-		return nil
-	}
-	m, err := Fold(n.ledger, fleet, Point{Position: r.Event, Revision: r.Revision}, base)
+// moment notes all that a moment is made of, unless it lacks payloads already.
+func (n *needs) moment(fleet ledger.FleetName, p Point, base Base) error {
+	m, err := Fold(n.ledger, fleet, p, base)
 	if errors.Is(err, ledger.ErrDropped) {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("labelled r%d: %w", r.Revision, err)
+		return err
 	}
-	n.at[r.Position] = struct{}{}
+	n.at[m.Basis.Position()] = struct{}{}
 	for o := range m.Basis.Objects.AllServed() {
 		n.payload(federation.VersionOf(o))
 	}
@@ -158,52 +162,9 @@ func (n *needs) revision(fleet ledger.FleetName, r *federation.RevisionState, ba
 		g, _ := m.Basis.Departures.Get(k)
 		n.payload(federation.VersionOf(g.Object))
 	}
-	n.named(&r.RevisionData)
-	return nil
-}
-
-// find looks for versions by their objects, and where there is no index, or there
-// are too many versions of an object, in the whole ledger. All positions of a version
-// count.
-func (n *needs) find() error {
-	found := map[version]bool{}
-	if index, ok := n.ledger.(ObjectIndex); ok {
-		for v := range n.versions {
-			entries, err := index.Object(v.object, maxLookUp)
-			if err != nil {
-				return err
-			}
-			if err := n.match(entries, found); err != nil {
-				return err
-			}
-		}
-	}
-	for from := ledger.Position(1); len(found) < len(n.versions) && from <= n.ledger.Size(); {
-		entries, err := n.ledger.Read(from, maxLookUp)
-		if err != nil {
-			return err
-		}
-		if len(entries) == 0 {
-			return fmt.Errorf("record %d of the ledger cannot be read; run chancery verify", from)
-		}
-		if err := n.match(entries, found); err != nil {
-			return err
-		}
-		from += ledger.Position(len(entries))
-	}
-	return nil
-}
-
-// match notes the events that put a version which is needed.
-func (n *needs) match(entries []ledger.Entry, found map[version]bool) error {
-	for _, entry := range entries {
-		e, err := entry.Header()
-		if err != nil {
-			return fmt.Errorf("event %d: %w", entry.Position, err)
-		}
-		v := version{e.Object, e.ObjectDigest}
-		if _, ok := n.versions[v]; ok && e.Data != nil {
-			n.out[entry.Position], found[v] = struct{}{}, true
+	for _, versions := range []selection.Versions{m.Held, m.Kept} {
+		for _, o := range versions {
+			n.payload(federation.VersionOf(o))
 		}
 	}
 	return nil

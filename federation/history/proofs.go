@@ -14,7 +14,6 @@ import (
 // Proof is what an edge had last proved to serve, or refused, according to the ledger.
 type Proof struct {
 	Edge        string
-	Ring        string
 	Revision    uint64
 	Generation  uint64
 	Fingerprint projector.Fingerprint
@@ -67,13 +66,13 @@ func (p *proofs) applyBy(s *federation.State, pos ledger.Position, e ledger.Even
 			return
 		}
 		one := p.edges[v.Edge]
-		one.Edge, one.Ring, one.Refused, one.Node, one.Message = v.Edge, v.Ring, v.Revision, v.Node, v.Message
+		one.Edge, one.Refused, one.Node, one.Message = v.Edge, v.Revision, v.Node, v.Message
 		p.edges[v.Edge] = one
 		return
 	}
 	for _, name := range v.Edges {
 		p.edges[name] = Proof{
-			Edge: name, Ring: v.Ring, Revision: v.Revision, Generation: v.Generation, Fingerprint: v.Fingerprint,
+			Edge: name, Revision: v.Revision, Generation: v.Generation, Fingerprint: v.Fingerprint,
 			Result: v.Result, Position: pos, At: e.Time,
 		}
 	}
@@ -95,7 +94,7 @@ func (p *proofs) log(pos ledger.Position, body json.RawMessage, then time.Time) 
 		return // as a result says
 	}
 	one := Proof{
-		Edge: l.Edge, Ring: federation.DefaultRing, Revision: s.Revision, Generation: s.Generation, Fingerprint: s.Fingerprint,
+		Edge: l.Edge, Revision: s.Revision, Generation: s.Generation, Fingerprint: s.Fingerprint,
 		Result: federation.ResultServed, Position: pos, At: s.At, ByLog: true,
 	}
 	if was.Refused > s.Revision {

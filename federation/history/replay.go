@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/fleet"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 )
@@ -47,7 +48,7 @@ type Rebuilt struct {
 	// Same means that the result equals the recorded snapshot or, with Without, the result with the
 	// change.
 	Same bool `json:"same"`
-	// Fate is what became of the recorded revision; see federation.RevisionState.Fate.
+	// Fate is what became of the recorded revision; see federation.FleetState.Fate.
 	Fate string `json:"fate"`
 	// Problem says why the revision cannot be compiled. It is "" if it can.
 	Problem string `json:"problem,omitempty"`
@@ -111,11 +112,12 @@ func (e *NoRevisionError) Error() string {
 // Replay compiles a range of revisions again, each as its record describes, and compares the
 // results. It reads the ledger once. Each revision costs only what changed since the one before.
 func Replay(l Ledger, q Query) (Replayed, error) {
-	p, err := fold(l, q.Fleet, l.Size())
+	state, err := Decisions(l, q.Fleet, l.Size(), nil)
 	if err != nil {
 		return Replayed{}, err
 	}
-	newest := uint64(len(p.steps))
+	f := state.Fleet(q.Fleet)
+	newest := f.Revisions.Len()
 	from, to := max(q.From, 1), q.To
 	if to == 0 {
 		to = newest
@@ -127,10 +129,10 @@ func Replay(l Ledger, q Query) (Replayed, error) {
 		return Replayed{}, fmt.Errorf("r%d to r%d is not a range; name the older revision first", from, to)
 	}
 	run := &replay{
-		Query: q, ledger: l, plan: p, steps: p.steps[:to], seen: map[projector.Fingerprint]uint64{},
-		out: Replayed{Fleet: q.Fleet, From: from, To: to, Position: p.state.Position, Revisions: []Rebuilt{}},
+		Query: q, ledger: l, fleet: f, seen: map[projector.Fingerprint]uint64{},
+		out: Replayed{Fleet: q.Fleet, From: from, To: to, Position: state.Position, Revisions: []Rebuilt{}},
 	}
-	if err := run.all(from); err != nil {
+	if err := run.all(); err != nil {
 		return run.out, err
 	}
 	return run.out, nil
@@ -140,70 +142,47 @@ func Replay(l Ledger, q Query) (Replayed, error) {
 type replay struct {
 	Query
 	ledger Ledger
-	plan   *plan
-	steps  []step // up to the last of the range
+	fleet  *federation.FleetState
 	out    Replayed
 	seen   map[projector.Fingerprint]uint64
 	proofs int
 }
 
-func (r *replay) all(from uint64) error {
+func (r *replay) all() error {
 	b, plain := r.begin(), r.plain()
-	// What was refused before the range counts in it.
-	refused := map[ledger.ObjectKey]projector.Refusal{}
-	for _, s := range r.steps[:from-1] {
-		for k, v := range s.refused {
-			refused[k] = v
-		}
-	}
-	total := len(r.steps) - int(from) + 1
-	for i, s := range r.steps[from-1:] {
-		if i == 0 {
-			for k, v := range s.refused {
-				refused[k] = v
-			}
-			s.refused = refused
-		}
-		if s.Position < b.Position() {
-			// Compiled from a shorter prefix than the one before: begin anew.
+	for n := r.out.From; n <= r.out.To; n++ {
+		revision := r.fleet.Revision(n)
+		if revision.Position < b.Position() { // it was compiled from a shorter prefix than the one before
 			b, plain = r.begin(), r.plain()
-			s.refused = r.refusedAt(s)
 		}
-		snapshot, err := b.compile(s)
-		var was *projector.Snapshot // what it is to be compared with, where that is at hand
+		rebuilt := r.rebuiltOf(revision)
+		want := revision.Fingerprint
+		snapshot, err := b.recompile(r.fleet, revision)
+		var was *projector.Snapshot // with the change that is left out
 		if plain != nil && err == nil {
-			was, err = plain.compile(s)
-		}
-		rebuilt := r.rebuiltOf(s.RevisionState)
-		switch {
-		case err != nil:
-			rebuilt.Problem = err.Error()
-		default:
-			rebuilt.Rebuilt = snapshot.Fingerprint()
-			rebuilt.Same = rebuilt.Rebuilt == s.Fingerprint
-			if was != nil {
-				rebuilt.Same = rebuilt.Rebuilt == was.Fingerprint()
+			if was, err = plain.recompile(r.fleet, revision); err == nil {
+				want = was.Fingerprint()
 			}
 		}
-		if !rebuilt.Same && err == nil && r.Without == nil && r.proofs < maxProofs {
-			if snapshot, err = r.prove(s); err != nil {
+		if err == nil && snapshot.Fingerprint() != want && r.Without == nil && r.proofs < maxProofs {
+			if snapshot, err = r.prove(revision); err != nil {
 				return err
 			}
-			rebuilt.Rebuilt = snapshot.Fingerprint()
-			rebuilt.Same = rebuilt.Rebuilt == s.Fingerprint
-			if rebuilt.Same {
-				// Going on from the one before is not what compiling it from nothing is.
+			if snapshot.Fingerprint() == want { // the incremental compile was at fault
 				b = r.begin()
 			}
 		}
-		if snapshot != nil {
-			rebuilt.As = r.seen[rebuilt.Rebuilt]
-			r.seen[rebuilt.Rebuilt] = rebuilt.Revision
+		if err != nil {
+			rebuilt.Problem = err.Error()
+		} else {
+			rebuilt.Rebuilt = snapshot.Fingerprint()
+			rebuilt.Same, rebuilt.As = rebuilt.Rebuilt == want, r.seen[rebuilt.Rebuilt]
+			r.seen[rebuilt.Rebuilt] = n
 		}
 		r.compare(&rebuilt, was, snapshot)
 		r.note(rebuilt)
 		if r.Each != nil {
-			if err := r.Each(rebuilt, snapshot, total); err != nil {
+			if err := r.Each(rebuilt, snapshot, int(r.out.To-r.out.From)+1); err != nil {
 				return err
 			}
 		}
@@ -211,47 +190,34 @@ func (r *replay) all(from uint64) error {
 	return nil
 }
 
-// plain returns a rebuilder of what was, to compare with what is taken out, nil
-// where nothing is.
+// plain returns a rebuilder that leaves nothing out, or nil if the replay leaves nothing out either.
 func (r *replay) plain() *rebuilder {
 	if r.Without == nil {
 		return nil
 	}
-	return newRebuilder(r.ledger, r.Fleet, r.steps[r.out.From-1:])
+	return newRebuilder(r.ledger, r.Fleet)
 }
 
 // begin returns a rebuilder at the beginning.
 func (r *replay) begin() *rebuilder {
-	b := newRebuilder(r.ledger, r.Fleet, r.steps[r.out.From-1:])
+	b := newRebuilder(r.ledger, r.Fleet)
 	if r.Without != nil {
 		r.out.Taken = 0
-		first := r.steps[r.out.From-1].Position
+		b.compiler = fleet.NewCompiler(b.Fold) // it must not get what is left out
+		first := r.fleet.Revision(r.out.From).Position
 		b.change = (&takeOut{Without: *r.Without, after: first, taken: &r.out.Taken, objects: b.Objects}).apply
 	}
 	return b
 }
 
-// refusedAt returns all that was refused before a revision.
-func (r *replay) refusedAt(s step) map[ledger.ObjectKey]projector.Refusal {
-	out := map[ledger.ObjectKey]projector.Refusal{}
-	for _, before := range r.steps[:s.Revision] {
-		for k, v := range before.refused {
-			out[k] = v
-		}
-	}
-	return out
-}
-
 // prove compiles a revision from nothing.
-func (r *replay) prove(s step) (*projector.Snapshot, error) {
+func (r *replay) prove(revision *federation.RevisionState) (*projector.Snapshot, error) {
 	r.proofs++
-	s.refused = r.refusedAt(s)
-	return newRebuilder(r.ledger, r.Fleet, []step{s}).compile(s)
+	return newRebuilder(r.ledger, r.Fleet).recompile(r.fleet, revision)
 }
 
 func (r *replay) rebuiltOf(s *federation.RevisionState) Rebuilt {
-	newest := s.Revision == uint64(len(r.plan.steps))
-	return Rebuilt{Revision: s.Revision, Position: s.Position, At: s.At, Build: s.Build, Recorded: s.Fingerprint, Fate: s.Fate(newest)}
+	return Rebuilt{Revision: s.Revision, Position: s.Position, At: s.At, Build: s.Build, Recorded: s.Fingerprint, Fate: r.fleet.Fate(s)}
 }
 
 // compare says how a revision differs from what it was, as compiled now or as

@@ -13,13 +13,15 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/nats-io/nats.go"
 	"golang.org/x/time/rate"
+
+	"github.com/nats-io/nats.go"
 
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/breakglass"
 	"github.com/chancery-dev/chancery/federation/fleet"
 	"github.com/chancery-dev/chancery/federation/install"
+	"github.com/chancery-dev/chancery/federation/traffic"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/boltstore"
 	"github.com/chancery-dev/chancery/ledger/natsstream"
@@ -187,7 +189,7 @@ func (e *Edges) answer(h *Hub, edge string, question []byte) ([]byte, error) {
 	if federation.IdentityOf(seen.Edge) == edge {
 		answer.Admission, answer.UpgradeWave = now.fleets[fleet].pools.Admission(seen.Edge, seen.Release)
 	}
-	answer.Synthetic = now.clusters.SyntheticOf(fleet)
+	answer.Synthetic, answer.Watches = now.clusters.SyntheticOf(fleet), now.fleets[fleet].watches
 	notes, err := e.Ledger.Checkpoints(1)
 	if err != nil {
 		return nil, err
@@ -223,10 +225,11 @@ type forEdges struct {
 }
 
 type forFleet struct {
-	target ledger.Position // of the newest target that its edges may be told, 0 for none
-	lost   *federation.FoundLost
-	orders []int64
-	pools  fleet.Pools
+	target  ledger.Position // of the newest target that its edges may be told, 0 for none
+	lost    *federation.FoundLost
+	orders  []int64
+	pools   fleet.Pools
+	watches []traffic.Watch
 }
 
 // showEdges updates what edges' questions are answered from.
@@ -238,7 +241,7 @@ func (h *Hub) showEdges(views []install.View) {
 		now.listening = !follows && (!v.Begun || v.Unsent > 0)
 	}
 	for _, v := range views {
-		f := forFleet{target: v.TargetPosition, orders: v.Fleet.Orders.Recorded, pools: v.Pools}
+		f := forFleet{target: v.TargetPosition, orders: v.Fleet.Orders.Recorded, pools: v.Pools, watches: v.Fleet.Watches()}
 		if l := v.Fleet.Lost; l != nil {
 			f.lost = new(*l)
 		}

@@ -85,8 +85,8 @@ func (h *Hub) doFleet(ctx context.Context, e install.FleetEffects) {
 		}
 		aside(func() fleet.Input { return fleet.Input{Saved: h.save(validating, s)} })
 	}
-	if e.Search != nil {
-		aside(func() fleet.Input { return fleet.Input{Searched: h.search(ctx, e.Search)} })
+	if e.Bisect != nil {
+		aside(func() fleet.Input { return fleet.Input{Bisected: h.bisect(ctx, e.Bisect)} })
 	}
 	if e.Query != nil {
 		aside(func() fleet.Input { return fleet.Input{Queried: query(ctx, e.Query)} })
@@ -136,7 +136,7 @@ func (h *Hub) save(ctx context.Context, s fleet.Save) *fleet.Saved {
 			h.log.WarnContext(ctx, "cannot reach the validator; the first ring is the first to try the revision", slog.Any("err", err))
 			out.Validation.Validator, out.Validation.Message = "", "the validator could not be reached: "+err.Error()
 		case refusal != nil:
-			out.Validation.OK, out.Validation.Message, out.Refusal = false, refusal.Message, refusal
+			out.Validation.OK, out.Validation.Message = false, refusal.Message
 		}
 	}
 	out.Err = <-stored
@@ -169,9 +169,9 @@ func (h *Hub) spare(fp projector.Fingerprint) {
 	}
 }
 
-// search finds what an Envoy refuses. Newer revisions are validated in turns with it.
-func (h *Hub) search(ctx context.Context, s *fleet.Search) *fleet.Searched {
-	found := s.Run(func(n int, build func([]int) (*projector.Snapshot, error)) ([]int, error) {
+// bisect finds what an Envoy refuses. Newer revisions are validated in turns with it.
+func (h *Hub) bisect(ctx context.Context, b *fleet.Bisect) *fleet.Bisected {
+	found := b.Run(func(n int, build func([]int) (*projector.Snapshot, error)) ([]int, error) {
 		return h.cfg.Validator.Culprits(ctx, n, build)
 	})
 	return &found
@@ -199,7 +199,7 @@ func (h *Hub) storeSnapshots() {
 	}
 	for _, v := range h.core.Views() {
 		f, core := v.Fleet, h.core.Fleet(v.Fleet.Name)
-		for _, n := range []uint64{f.LastGood, f.Target.Wave.Stable, f.Target.Revision} {
+		for _, n := range append([]uint64{f.LastGood}, f.Target.Revisions()...) {
 			r := f.Revision(n)
 			if r == nil || core.Has(r.Fingerprint) {
 				continue

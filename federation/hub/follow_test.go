@@ -346,7 +346,7 @@ func TestADifferenceIsSaidAndTheSnapshotFetched(t *testing.T) {
 		revision = federation.RevisionData{Fleet: i.Fleet.Name, Revision: 2, Position: i.State.Position, Build: "other", Fingerprint: strange.Fingerprint(), Routes: 1, Listeners: 1}
 		return i.Following && i.State.Position == w.store.Size()
 	})
-	target := projector.Target{Fleet: revision.Fleet, Ring: federation.DefaultRing, Generation: 2, Revision: 2, Fingerprint: revision.Fingerprint, Why: "rollout"}
+	target := projector.Target{Fleet: revision.Fleet, Generation: 2, Revision: 2, Fingerprint: revision.Fingerprint, Why: "rollout"}
 	for _, d := range []federation.Decision{
 		{Scope: string(revision.Fleet), Name: federation.RevisionDecision, Body: revision},
 		{Scope: string(revision.Fleet), Name: projector.TargetDecision, Body: target},

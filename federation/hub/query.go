@@ -23,7 +23,7 @@ const queryLimit = 10 * time.Second
 func query(ctx context.Context, q *fleet.Query) *fleet.Queried {
 	ctx, cancel := context.WithTimeout(ctx, queryLimit)
 	defer cancel()
-	out := &fleet.Queried{Wave: q.Wave, Results: make(rollout.Gates, len(q.Queries))}
+	out := &fleet.Queried{Results: make(rollout.Gates, len(q.Queries))}
 	var all sync.WaitGroup
 	for i, one := range q.Queries {
 		all.Go(func() {

@@ -91,8 +91,6 @@ func (l Locator) Where(k ledger.ObjectKey) projector.ObjectStatus {
 		s.Delivery, s.Older, s.Why = projector.DeliveryHeld, true, "it was deleted, and is served until: chancery approve "+k.String()
 	case !compiled, s.State == projector.Held: // the hold has just ended
 		s.Why = "it is not compiled yet"
-	case slices.ContainsFunc(s.Findings, func(f projector.Finding) bool { return f.Code == projector.CodeQuarantine }):
-		s.Why = "it is in quarantine until it has been tried separately"
 	case s.State == projector.Rejected:
 		s.Delivery, s.Older, s.Why = projector.DeliveryRejected, !s.Serving.IsZero(), s.Worst().String()
 	case s.State == projector.Ignored:

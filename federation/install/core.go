@@ -263,6 +263,7 @@ func (c *Core) step() error {
 			in.Statuses = slices.DeleteFunc(slices.Clone(in.Statuses), foreign)
 		}
 		in.Read, in.Quiet = !c.out.More, !c.out.More && c.now.Sub(c.grownAt) >= quiet
+		in.Recorded = len(c.unrecorded) == 0
 		out, err := f.Step(in, c.now)
 		if err != nil {
 			return err
@@ -572,16 +573,11 @@ func (c *Core) Wake(now time.Time) time.Duration {
 	d := time.Second
 	quietAt := c.grownAt.Add(quiet)
 	for _, f := range c.fleets {
-		if due := f.SoakEnds(); !due.IsZero() {
+		if due := f.Wake(); !due.IsZero() {
 			d = min(d, due.Sub(now))
 		}
 		if c.following && f.Position() < c.state.Position && quietAt.After(now) {
 			d = min(d, quietAt.Sub(now))
-		}
-		for _, due := range [...]time.Time{f.TrialDue(), f.WaveDue()} {
-			if due.After(now) {
-				d = min(d, due.Sub(now))
-			}
 		}
 	}
 	if len(c.unrecorded) > 0 && !c.publishing {

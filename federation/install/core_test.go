@@ -194,13 +194,21 @@ func (w *world) step(in install.Input) {
 			} else if c != nil {
 				inbox = append(inbox, of(f.Name, fleet.Input{Compiled: c.Run()}))
 			}
+			if f.Bisect != nil {
+				inbox = append(inbox, of(f.Name, fleet.Input{Bisected: new(f.Bisect.Run(w.culprits))}))
+			}
+			if r := f.Again; r != nil {
+				m, err := history.Open(w.memory, f.Name, history.Point{Position: r.Event, Revision: r.Revision}, nil)
+				w.must(err)
+				inbox = append(inbox, of(f.Name, fleet.Input{Again: &fleet.Again{Start: *m.Start()}}))
+			}
 			for _, s := range f.Save {
 				w.kept[s.Snapshot.Fingerprint()] = s.Snapshot
 				if w.slow {
 					w.saves = append(w.saves, s)
-				} else if slices.ContainsFunc(w.refuses, func(text string) bool { return contains(s.Snapshot, text) }) {
+				} else if w.refused(s.Snapshot) {
 					inbox = append(inbox, of(f.Name, fleet.Input{Saved: &fleet.Saved{
-						Fingerprint: s.Snapshot.Fingerprint(), Validation: &federation.Validation{Message: "refused"}, Refusal: &fleet.Refusal{Message: "refused"},
+						Fingerprint: s.Snapshot.Fingerprint(), Validation: &federation.Validation{Message: "refused"},
 					}}))
 				} else {
 					inbox = append(inbox, accepted(f.Name, s))
@@ -211,6 +219,32 @@ func (w *world) step(in install.Input) {
 			inbox = append(inbox, install.Input{})
 		}
 	}
+}
+
+func (w *world) refused(s *projector.Snapshot) bool {
+	return slices.ContainsFunc(w.refuses, func(text string) bool { return contains(s, text) })
+}
+
+// culprits is a fleet.Culprits that adds one object after the other.
+func (w *world) culprits(n int, build func([]int) (*projector.Snapshot, error)) (found []int, _ error) {
+	var good []int
+	for i := -1; i < n; i++ {
+		tried := good
+		if i >= 0 {
+			tried = append(slices.Clone(good), i)
+		}
+		s, err := build(tried)
+		w.must(err)
+		switch {
+		case !w.refused(s):
+			good = tried
+		case i < 0:
+			return nil, errors.New("it is refused without any of them")
+		default:
+			found = append(found, i)
+		}
+	}
+	return found, nil
 }
 
 func of(name ledger.FleetName, in fleet.Input) install.Input {

@@ -60,7 +60,7 @@ func TestAnEdgeSpeaksForItself(t *testing.T) {
 
 // TestEveryEdgeRefuses: then the revision is refused, once nobody else may serve it.
 func TestEveryEdgeRefuses(t *testing.T) {
-	w := newWorld(t)
+	w := newRings(t, 0, "{rollout: {rings: []}}").world
 	for range 60 {
 		w.now = w.now.Add(time.Second)
 		w.says("east", projector.Served)

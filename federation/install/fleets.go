@@ -90,11 +90,16 @@ func (c *Core) takeTarget(entry ledger.Entry) {
 	f.unacked = append(f.unacked, target)
 }
 
+// hasAll reports whether the snapshots of all rings are stored.
+func (f *runningFleet) hasAll(t projector.Target) bool {
+	return f.Has(t.Fingerprint) && !slices.ContainsFunc(t.Rings, func(r projector.RingTarget) bool { return !f.Has(r.Fingerprint) })
+}
+
 // announce announces the targets of a fleet that a majority of the ledger's replicas has.
 func (c *Core) announce(f *runningFleet, acked ledger.Position) {
 	for len(f.unacked) > 0 && f.unacked[0].Position <= acked {
 		target := f.unacked[0]
-		if c.following && target.Target.Generation > f.announced && !f.Has(target.Target.Fingerprint) {
+		if c.following && target.Target.Generation > f.announced && !f.hasAll(target.Target) {
 			if len(f.unacked) == 1 || f.unacked[1].Position > acked {
 				break // until it is fetched
 			}

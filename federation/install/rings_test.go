@@ -7,11 +7,15 @@ import (
 	"testing"
 	"time"
 
+	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
+	"google.golang.org/protobuf/proto"
+
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/fleet"
 	"github.com/chancery-dev/chancery/federation/history"
 	"github.com/chancery-dev/chancery/federation/install"
 	"github.com/chancery-dev/chancery/federation/rollout"
+	"github.com/chancery-dev/chancery/federation/traffic"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/multicluster"
@@ -19,7 +23,7 @@ import (
 
 // The model of an Envoy does these things while it has a route with such a path.
 const (
-	errs    = "/errs"
+	errs    = "/good/errs" // it takes requests from a route that answers them
 	crashes = "/crashes"
 	nacks   = "/nacks"
 )
@@ -32,6 +36,7 @@ type rings struct {
 	envoy func(*edge) second // the model of an Envoy
 	needs string             // requests have no route unless routes contain this
 	found map[textIn]bool
+	named map[projector.Fingerprint]map[string]string // the prefix of each route, by its name
 	// harmed is the most edges that had a harmful route at once.
 	harmed int
 }
@@ -40,7 +45,7 @@ type edge struct {
 	down   bool // its Envoy does not run
 	name   string
 	target projector.SignedTarget
-	meter  rollout.Meter
+	meter  traffic.Meter
 	away   int // seconds for which it is still cut off
 	busy   bool
 
@@ -49,15 +54,13 @@ type edge struct {
 	ready    bool
 }
 
-func (e *edge) restart() {
-	e.restarts++
-	e.meter.Restarted()
-}
+func (e *edge) restart() { e.restarts++ }
 
 // newRings returns a fleet of n edges in each cluster. spec is that of its Fleet, or "".
 func newRings(t *testing.T, n int, spec string, clusters ...ledger.ClusterName) *rings {
 	clusters = append([]ledger.ClusterName{"east"}, clusters...)
 	r := &rings{world: newWorldOf(t, federation.DefaultFleet, clusters...), rng: rand.New(rand.NewPCG(1, 1)), found: map[textIn]bool{}}
+	r.named = map[projector.Fingerprint]map[string]string{}
 	r.envoy = r.byPaths
 	if spec != "" {
 		r.must(multicluster.ReadFile(&r.cfg.Settings.Compile, fleetManifest(spec)))
@@ -100,6 +103,8 @@ func (w *world) restart() {
 
 func (r *rings) fleet() *federation.FleetState { return r.core.Views()[0].Fleet }
 
+func (r *rings) progress() fleet.Progress { return r.core.Fleet(federation.DefaultFleet).Progress() }
+
 func (r *rings) has(e *edge, text string) bool {
 	k := textIn{e.target.Target.Fingerprint, text}
 	found, known := r.found[k]
@@ -120,13 +125,14 @@ func (r *rings) run(seconds int) {
 	for range seconds {
 		r.step(install.Input{})
 		r.now = r.now.Add(time.Second)
-		target, harmed := projector.SignedTarget{Target: r.fleet().Target}, 0
+		target, watches, harmed := projector.SignedTarget{Target: r.fleet().Target}, r.fleet().Watches(), 0
 		statuses := make([]federation.EdgeStatus, 0, len(r.edges))
 		for _, e := range r.edges {
 			if e.away > 0 {
 				e.away--
 				continue
 			}
+			e.meter.Watch(watches)
 			s, well := r.serve(e, target)
 			if statuses = append(statuses, s); !well {
 				harmed++
@@ -139,19 +145,26 @@ func (r *rings) run(seconds int) {
 
 // second is what an edge's Envoy does in a second.
 type second struct {
-	traffic rollout.Traffic
+	traffic traffic.Sample
 	answer  projector.ResultKind
 	well    bool
 }
 
-// byPaths is the model of an Envoy that looks for paths such as errs in its routes.
+// byPaths is the model of an Envoy that looks for paths such as errs in its routes. Each route gets the same traffic.
 func (r *rings) byPaths(e *edge) second {
-	s := second{traffic: rollout.Traffic{Requests: defaultRate, ServerErrors: r.rng.Uint64N(defaultRate/50 + 1), Millis: 1000}, answer: projector.Served}
-	if r.admit(e); e.release != "" && !e.ready {
-		s.traffic = rollout.Traffic{Millis: 1000}
-	}
-	if e.busy {
-		s.traffic.ServerErrors += defaultRate / 3
+	s := second{traffic: traffic.Sample{Whole: traffic.Counts{Millis: 1000}}, answer: projector.Served}
+	r.admit(e)
+	for name, prefix := range r.prefixes(e.target.Target.Fingerprint) {
+		a := traffic.Answers{Requests: defaultRate, ServerErrors: r.rng.Uint64N(defaultRate/50 + 1)}
+		if e.busy {
+			a.ServerErrors += defaultRate / 3
+		}
+		if strings.HasPrefix(prefix, errs) || e.release == errs {
+			a.ServerErrors += defaultRate / 2
+		}
+		if e.release == "" || e.ready {
+			count(&s.traffic, name, a)
+		}
 	}
 	switch {
 	case r.has(e, nacks), e.release == nacks:
@@ -159,23 +172,58 @@ func (r *rings) byPaths(e *edge) second {
 	case r.has(e, crashes), e.ready && e.release == crashes:
 		e.restart()
 	case r.has(e, errs), e.ready && e.release == errs:
-		s.traffic.ServerErrors += defaultRate / 4
 	case !r.has(e, r.needs):
-		s.traffic.NoRoute, s.traffic.ClientErrors = defaultRate/4, defaultRate/4
+		countNoRoute(&s.traffic, defaultRate)
 	default:
 		s.well = true
 	}
 	return s
 }
 
+func count(s *traffic.Sample, route string, a traffic.Answers) {
+	if s.Routes == nil {
+		s.Routes = map[string]traffic.Answers{}
+	}
+	s.Routes[route] = s.Routes[route].Plus(a)
+	s.Whole.Requests += a.Requests
+	s.Whole.ServerErrors += a.ServerErrors
+}
+
+func countNoRoute(s *traffic.Sample, requests uint64) {
+	s.Whole = s.Whole.Plus(traffic.Counts{Requests: requests, NoRoute: requests, ClientErrors: requests})
+}
+
+// prefixes returns the prefixes of the Mappings of a snapshot, by the names of their routes.
+func (r *rings) prefixes(fp projector.Fingerprint) map[string]string {
+	if r.named[fp] != nil || fp.IsZero() {
+		return r.named[fp]
+	}
+	r.named[fp] = map[string]string{}
+	for resource := range r.kept[fp].All(projector.Routes) {
+		var table routev3.RouteConfiguration
+		r.must(proto.Unmarshal(resource.Bytes, &table))
+		for _, host := range table.GetVirtualHosts() {
+			for _, route := range host.GetRoutes() {
+				if route.GetRoute() != nil {
+					r.named[fp][route.GetName()] = route.GetMatch().GetPrefix()
+				}
+			}
+		}
+	}
+	return r.named[fp]
+}
+
 func (r *rings) serve(e *edge, target projector.SignedTarget) (_ federation.EdgeStatus, well bool) {
-	e.target = target.For(e.name, nil, e.target)
-	e.meter.Serve(e.target, r.now)
+	e.target = target.For(e.name, nil)
 	did := r.envoy(e)
+	if did.answer == projector.Served {
+		e.meter.Serve(e.target.Target.Generation, r.now)
+		e.meter.Add(traffic.Sample{}, r.now) // Envoy takes no time
+	}
 	e.meter.Add(did.traffic, r.now)
 	t := e.target.Target
 	s := federation.EdgeStatus{
-		Edge: e.name, Fleet: t.Fleet, Generation: t.Generation, Revision: t.Revision, Fingerprint: t.Fingerprint, Rollout: e.meter.Report(),
+		Edge: e.name, Fleet: t.Fleet, Generation: t.Generation, Revision: t.Revision, Fingerprint: t.Fingerprint, Watched: e.meter.Report(),
 		Restarts: e.restarts, Release: e.release, Waiting: e.release != "" && !e.ready, Traffic: e.meter.Total(),
 		Envoys: []federation.EnvoyStatus{{Node: "envoy", Kind: did.answer, Generation: t.Generation, Message: "no"}},
 	}
@@ -227,36 +275,45 @@ func (r *rings) expect(seconds int, text string, want int) {
 }
 
 func (r *rings) String() string {
-	out := fmt.Sprintf("gates: %v\n", r.core.Fleet(federation.DefaultFleet).Progress().Gates)
+	out := fmt.Sprintf("gates: %v\n", r.progress().Gates)
 	for _, o := range r.fleet().Rollouts {
-		out += fmt.Sprintf("%d %s %s r%d over r%d %v %v\n", o.ID, o.Kind, o.State, o.Revision, o.Stable, o.Changes, o.Wave().Gates.First(rollout.Failed))
+		out += fmt.Sprintf("%d %s %s r%d over r%d %v %v\n", o.ID, o.Kind, o.State, o.Revision, o.Stable, o.Objects, o.Wave().Gates.First(rollout.Failed))
 	}
 	return out
 }
 
-// held returns the names of the objects that are held.
+// held returns the names of the objects that are held or refused.
 func (r *rings) held() (names []string) {
 	for _, h := range r.fleet().Holds {
 		for _, o := range h.Objects {
 			names = append(names, o.Object.Namespace+"/"+o.Object.Name)
 		}
 	}
+	for k, refusals := range r.fleet().Refused {
+		if o := r.core.Views()[0].Objects.Get(k); o != nil && refusals.Of(o.Digest) != nil {
+			names = append(names, k.Namespace+"/"+k.Name)
+		}
+	}
 	return names
 }
 
+// steer records a step of the newest rollout.
 func (r *rings) steer(s federation.Step) {
-	f := r.fleet()
-	r.step(ask(1, federation.RolloutDecision, federation.RolloutStep{Fleet: f.Name, ID: f.LastRollout().ID, Step: s, Wave: f.Target.Wave.Number}))
+	o := r.newest()
+	r.step(ask(1, federation.RolloutDecision, federation.RolloutStep{Fleet: r.fleet().Name, ID: o.ID, Step: s, Ring: o.Wave().Ring}))
 }
+
+// newest returns the rollout that began last, or nil.
+func (r *rings) newest() *federation.Rollout { return r.fleet().Rollout(r.fleet().Begun) }
 
 // replay checks that history, and another replica, compile each revision to the same.
 func (r *rings) replay() {
 	for want := range r.fleet().Revisions.All() {
-		if !want.Partial && want != r.fleet().Newest() {
+		if want.Ring == "" && want.Revision%4 != 0 && want != r.fleet().Newest() {
 			continue
 		}
 		m, err := history.Open(r.memory, want.Fleet, history.Point{Position: want.Event, Revision: want.Revision}, nil)
-		if r.must(err); m.Result.Snapshot.Fingerprint() != want.Fingerprint {
+		if r.must(err); m.Result.Fingerprint != want.Fingerprint {
 			r.t.Errorf("history compiles r%d to something else", want.Revision)
 		}
 	}

@@ -26,9 +26,9 @@ func TestWaves(t *testing.T) {
 	r := newRings(t, 6, twoRings)
 	r.route("shop/cart", "/one/")
 	r.expect(5, "/one/", 1)
-	r.route("blog/posts", "/waits/")
+	r.route("shop/pay", "/waits/") // it follows the rollout of its tenant
 	r.expect(1, "/waits/", 0)
-	r.route("blog/posts", "/two/")
+	r.route("shop/pay", "/two/")
 	r.edges = append(r.edges, &edge{name: "east/new"})
 	r.expect(1, "/one/", 1)
 	r.expect(0, "/good/", 7)
@@ -37,7 +37,7 @@ func TestWaves(t *testing.T) {
 	r.restart()
 	r.expect(5, "/one/", 2)
 	r.expect(10, "/one/", 6)
-	r.expect(0, "/two/", 1)
+	r.expect(0, "/two/", 2)
 	r.expect(30, "/two/", 6)
 	if f := r.fleet(); len(f.Rollouts) != 2 || f.Promoted != f.Target.Generation {
 		t.Errorf("generation %d of %d is promoted\n%s", f.Promoted, f.Target.Generation, r)
@@ -79,7 +79,7 @@ func TestTheFastLane(t *testing.T) {
 	r.run(5)
 	r.route("blog/posts", "/unapproved/")
 	r.run(5)
-	r.route("wiki/pages", "/waits/")
+	r.route("blog/pages", "/waits/")
 	r.run(1)
 	r.step(ask(1, federation.HoldDecision, federation.Hold{ID: "h1", Kind: federation.Freeze, Fleet: "default"}))
 	r.cfg.Build, r.cfg.Settings.Compile.Quota = "next", 4000 // neither makes a difference
@@ -95,7 +95,7 @@ func TestTheFastLane(t *testing.T) {
 		change()
 		r.expect(2, "/unapproved/", 1)
 		r.expect(0, "/waits/", 0)
-		if now := r.fleet().Target; now.Fingerprint == before.Fingerprint || now.Wave.Fingerprint == before.Wave.Fingerprint || now.Wave.Rollout != before.Wave.Rollout {
+		if now := r.fleet().Target; now.Fingerprint == before.Fingerprint || now.Rings[0].Fingerprint == before.Rings[0].Fingerprint {
 			t.Fatalf("change %d: %+v follows %+v", i, now, before)
 		}
 	}
@@ -105,10 +105,7 @@ func TestTheFastLane(t *testing.T) {
 	r.steer(federation.Resume)
 	r.step(ask(2, federation.ReleaseDecision, federation.Release{Fleet: "default", ID: "h1"}))
 	r.route("shop/cart-canary", "/impostor/", `,"weight":100`)
-	r.expect(5, "/impostor/", 0)
-	r.steer(federation.Promote)
-	r.expect(5, "/unapproved/", 6)
-	r.expect(0, "/impostor/", 1)
+	r.expect(30, "/impostor/", 1) // it is no copy of a route that is served
 }
 
 func TestARollbackGoesFirstAndAlone(t *testing.T) {
@@ -124,7 +121,10 @@ func TestARollbackGoesFirstAndAlone(t *testing.T) {
 		o, _, err := federation.BadChange(k, nil, r.core.Views()[0].Objects.Get(k), nil)
 		r.must(err)
 		r.needs = "/regretted/" // the operator knows
-		r.step(ask(1, federation.HoldDecision, federation.Hold{ID: "h1", Kind: federation.ObjectHold, Fleet: "default", Objects: []federation.HeldObject{o}, Emergency: emergency}))
+		r.step(ask(1, federation.HoldDecision, federation.Hold{
+			ID: "h1", Kind: federation.ObjectHold, Fleet: "default", Objects: []federation.HeldObject{o},
+			Authority: federation.OfOperator, Emergency: emergency,
+		}))
 		r.expect(1, "/regretted/", 5)
 		r.expect(1, "/regretted/", 6-want)
 		r.expect(100, "/regretted/", 0)
@@ -136,7 +136,7 @@ func TestAVersionThatNoGateSawIsNotTheLastGoodOne(t *testing.T) {
 	r := newRings(t, 6, twoRings)
 	r.route("shop/cart", "/cart/")
 	r.run(30)
-	r.route("blog/posts", "/posts/")
+	r.route("shop/pay", "/pay/")
 	for _, more := range []string{"", `,"timeout_ms":"invalid"`} {
 		r.run(2)
 		r.route("shop/cart", errs, more)
@@ -148,20 +148,21 @@ func TestAVersionThatNoGateSawIsNotTheLastGoodOne(t *testing.T) {
 	}
 }
 
-func TestNewSettingsAreTriedAlone(t *testing.T) {
+func TestStoppedSettingsKeepNobodyWaiting(t *testing.T) {
 	r := newRings(t, 6, twoRings)
-	r.route("shop/cart", "/cart/")
 	r.cfg.Settings.Compile.BindAddress = "127.0.0.1"
 	r.restart()
-	r.expect(3, "/cart/", 0)
-	r.canary().busy = true
 	r.run(3)
+	r.canary().busy = true
+	r.run(5)
 	r.canary().busy = false
-	if r.expect(60, "/cart/", 0); r.fleet().Blocking() == nil || len(r.held()) > 0 || !r.core.Fleet(federation.DefaultFleet).SettingsWait() {
+	stopped := r.newest().ID
+	r.route("shop/cart", "/cart/")
+	if r.expect(60, "/cart/", 6); r.progress().Stopped == nil || len(r.held()) > 0 {
 		t.Fatal(r)
 	}
-	r.steer(federation.PromoteFull)
-	if r.expect(60, "/cart/", 6); r.core.Fleet(federation.DefaultFleet).SettingsWait() {
+	r.step(ask(1, federation.RolloutDecision, federation.RolloutStep{Fleet: "default", ID: stopped, Step: federation.PromoteFull}))
+	if r.expect(60, "/cart/", 6); !r.progress().Settings().Served {
 		t.Error("the settings still wait")
 	}
 }
@@ -184,7 +185,7 @@ func TestATeamWithBadChangesHoldsUpNobody(t *testing.T) {
 func TestRolloutsUnderFaults(t *testing.T) {
 	sizes := []struct{ edges, rings, seeds, steps int }{{200, 4, 5, 30}}
 	if os.Getenv("CHANCERY_SOAK") != "" {
-		sizes = []struct{ edges, rings, seeds, steps int }{{200, 4, 1000, 30}, {10_000, 100, 20, 10}}
+		sizes = []struct{ edges, rings, seeds, steps int }{{200, 4, 1000, 30}, {10_000, projector.MaxRings, 20, 10}}
 	}
 	first := testbed.Seed(t)
 	for _, size := range sizes {
@@ -203,7 +204,7 @@ func TestRolloutsUnderFaults(t *testing.T) {
 }
 
 func (r *rings) underFaults(steps int) {
-	parts := r.core.Fleet(federation.DefaultFleet).Progress().Parts
+	parts := r.progress().Rings
 	source, good := map[string]string{}, []string{"/fine", "/fine", "/fine", "/.well-known/acme-challenge/"}
 	kinds := append([]string{errs, crashes, nacks}, good...)
 	for n := range steps {
@@ -223,7 +224,7 @@ func (r *rings) underFaults(steps int) {
 		r.run(r.rng.IntN(4))
 	}
 	for quiet, limit := 0, 5000; quiet < 35; quiet, limit = quiet+1, limit-1 {
-		if r.run(1); r.fleet().Rollout() != nil {
+		if r.run(1); len(r.fleet().UnderWay()) > 0 {
 			quiet = 0
 		}
 		if limit == 0 {
@@ -246,7 +247,7 @@ func TestSettingsThatAreTakenBackGoNoFurther(t *testing.T) {
 	r.cfg.Settings.Compile.BindAddress = "127.0.0.1"
 	r.restart()
 	r.run(10)
-	regretted := r.fleet().Rollout().ID
+	regretted := r.newest().ID
 	r.route("shop/cart", "/cart/")
 	r.cfg.Settings.Compile.BindAddress, r.cfg.Settings.Compile.Fleets[0].Rollout = "", nil
 	r.restart()
@@ -268,7 +269,8 @@ func TestATeamsRollbacksHoldUpNobody(t *testing.T) {
 		o, _, err := federation.BadChange(k, nil, r.core.Views()[0].Objects.Get(k), nil)
 		r.must(err)
 		r.step(ask(1, federation.HoldDecision, federation.Hold{
-			ID: r.fleet().NextHold(), Kind: federation.ObjectHold, Fleet: "default", Objects: []federation.HeldObject{o}, Within: federation.Within{{Namespace: "rogue"}},
+			ID: r.fleet().NextHold(), Kind: federation.ObjectHold, Fleet: "default", Objects: []federation.HeldObject{o},
+			Authority: federation.OfTeam, Within: federation.Within{{Namespace: "rogue"}},
 		}))
 		if r.run(8); i == 0 {
 			r.expect(0, "/rogue/0/", 5) // the first one goes first
@@ -293,7 +295,7 @@ func TestARolloutThatIsRecordedLateKnowsItsChanges(t *testing.T) {
 		t.Fatal("no rollout began")
 	}
 	r.lose, r.loseFrom = false, ""
-	if r.expect(90, "/posts/", 6); r.fleet().LastRollout().Changed != 1 {
+	if r.expect(90, "/posts/", 6); r.newest().Changed != 1 {
 		t.Error(r)
 	}
 }
@@ -336,7 +338,7 @@ func TestARouteThatChangesAllTheTimeIsRolledOut(t *testing.T) {
 func TestTheFastLaneAfterAHalt(t *testing.T) {
 	r := newRings(t, 6, twoRings)
 	r.route("shop/cart", errs)
-	for r.fleet().LastRollout() == nil || r.fleet().LastRollout().State != federation.Halted {
+	for r.newest() == nil || r.newest().State != federation.Halted {
 		if r.run(1); r.now.Sub(r.fleet().TargetAt) > time.Minute {
 			t.Fatal(r)
 		}
@@ -344,4 +346,15 @@ func TestTheFastLaneAfterAHalt(t *testing.T) {
 	r.route("shop/solver", "/.well-known/acme-challenge/x")
 	r.expect(2, "/acme-challenge/x", 6)
 	r.expect(0, errs, 0)
+}
+
+func TestARolloutGoesOnWhenItsNextVersionIsInvalid(t *testing.T) {
+	r := newRings(t, 6, twoRings)
+	r.route("shop/cart", "/cart/")
+	r.run(30)
+	r.route("shop/cart", "/moved/")
+	r.run(2)
+	r.route("shop/cart", "/invalid/", `,"timeout_ms":"invalid"`)
+	r.expect(60, "/moved/", 6)
+	r.expect(0, "/invalid/", 0)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/rollout"
+	"github.com/chancery-dev/chancery/federation/traffic"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/explain"
@@ -55,6 +56,7 @@ type question struct {
 // share is a part of the requests for a path. Without a backend, they get no answer from one.
 type share struct {
 	backend, version string
+	route            string
 	percent          float64
 }
 
@@ -73,19 +75,19 @@ func backendOf(k ledger.ObjectKey, version string) string {
 	return fmt.Sprintf("version--%s.%s.%s.example.com", version, k.Name, k.Namespace)
 }
 
-var backendPattern = regexp.MustCompile(`version--([^.]+)\.[^.]+\.[^.]+\.example\.com`)
+var backendPattern = regexp.MustCompile(`version--([^.]+)\.([^.]+)\.([^.]+)\.example\.com`)
 
 func newClients(r *rings) *clients {
 	c := &clients{r: r, envoys: map[*edge]*envoy{}, faults: map[string]string{}, answers: map[question][]share{}, seen: map[cell][]string{}}
-	rings := r.core.Fleet(federation.DefaultFleet).Progress()
-	for _, name := range rings.Rings {
-		c.columns = append(c.columns, column{name: name})
+	rings := r.core.Fleet(federation.DefaultFleet).Progress().Rings
+	for _, ring := range rings {
+		c.columns = append(c.columns, column{name: ring.Name})
 	}
 	for _, e := range r.edges {
 		c.envoys[e] = &envoy{serves: r.kept[e.target.Target.Fingerprint]}
 		name := string(projector.ClusterOfEdge(e.name))
-		if i := slices.IndexFunc(rings.Parts, func(p rollout.Part) bool { return slices.Contains(p.Edges, e.name) }); i >= 0 {
-			name = rings.Rings[i]
+		if i := slices.IndexFunc(rings, func(p rollout.Part) bool { return slices.Contains(p.Edges, e.name) }); i >= 0 {
+			name = rings[i].Name
 		}
 		i := slices.IndexFunc(c.columns, func(c column) bool { return c.name == name })
 		if i < 0 {
@@ -171,7 +173,13 @@ func (c *clients) ask(s *projector.Snapshot, p *path) []share {
 		if found == nil {
 			c.r.t.Fatalf("%s goes to an unknown backend: %+v", p.prefix, d)
 		}
-		shares = append(shares, share{backend: found[0], version: found[1], percent: d.Share})
+		s := share{backend: found[0], version: found[1], percent: d.Share}
+		for _, route := range x.Routes {
+			if route.Share > 0 && strings.HasSuffix(route.Name, "/"+found[3]+"/"+found[2]) {
+				s.route = route.Name
+			}
+		}
+		shares = append(shares, s)
 	}
 	switch {
 	case x.Outcome == explain.NotFound:
@@ -227,8 +235,8 @@ func (c *clients) second(e *edge) second {
 	return second{traffic: c.traffic(e), answer: answer}
 }
 
-func (c *clients) traffic(e *edge) rollout.Traffic {
-	v, t := c.envoys[e], rollout.Traffic{Millis: 1000}
+func (c *clients) traffic(e *edge) traffic.Sample {
+	v, t := c.envoys[e], traffic.Sample{Whole: traffic.Counts{Millis: 1000}}
 	for _, p := range c.paths {
 		rate, set := p.rate[e]
 		for _, s := range c.ask(v.serves, p) {
@@ -238,16 +246,15 @@ func (c *clients) traffic(e *edge) rollout.Traffic {
 			n := uint64(float64(rate) * s.percent / 100)
 			switch {
 			case s.version == noRoute:
-				t.NoRoute += n
-				t.ClientErrors += n
-			case s.backend == "":
-				continue // Envoy does not count what does not reach it
+				countNoRoute(&t, n)
+			case s.backend == "" || n == 0: // Envoy does not count what does not reach it
 			case c.faults[s.backend] == "errors":
-				t.ServerErrors += n
+				count(&t, s.route, traffic.Answers{Requests: n, ServerErrors: n})
 			case v.outage:
-				t.ServerErrors += n / 3
+				count(&t, s.route, traffic.Answers{Requests: n, ServerErrors: n / 3})
+			default:
+				count(&t, s.route, traffic.Answers{Requests: n})
 			}
-			t.Requests += n
 		}
 	}
 	return t

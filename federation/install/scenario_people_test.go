@@ -110,10 +110,7 @@ func (s *scenario) request(l *line) (r command.Request) {
 		if l.verb == "promote" && l.flag("full") {
 			r.Rollout.Step = federation.PromoteFull
 		}
-		name, running := l.word(), cmp.Or(s.fleet().Rollout(), s.fleet().Blocking())
-		if running != nil && !slices.Contains(changesOf(running), name) {
-			l.fail("the rollout is of %v", changesOf(running))
-		}
+		r.Rollout.ID = s.rolloutOf(l.word())
 	default:
 		l.fail("there is no such command")
 	}
@@ -163,11 +160,25 @@ func (s *scenario) proposal(l *line) string {
 	return ""
 }
 
+// rolloutOf returns the id of the oldest rollout under way with a change, or else of the newest that had it. It returns 0 if
+// there is none.
+func (s *scenario) rolloutOf(name string) (id uint64) {
+	for _, r := range s.fleet().Rollouts {
+		if !slices.Contains(changesOf(&r), name) {
+			continue
+		}
+		if id = r.ID; r.Ended.IsZero() {
+			break
+		}
+	}
+	return id
+}
+
 func changesOf(r *federation.Rollout) (names []string) {
-	if r.Changed == 0 {
+	if r.Tenant == federation.SettingsTenant {
 		return []string{"settings"}
 	}
-	for _, k := range r.Changes {
+	for _, k := range r.Objects {
 		names = append(names, nameOf(k))
 	}
 	return names
@@ -214,15 +225,17 @@ func (s *scenario) notices() string {
 	for _, p := range view.Fleet.Proposals {
 		note("proposed by "+p.By.Name, string(p.Action))
 	}
-	waiting := view.Core.Progress().Gates.First(rollout.Waiting)
-	switch r := view.Fleet.Rollout(); {
-	case r == nil && view.Fleet.Blocking() != nil:
+	progress := view.Core.Progress()
+	if progress.Stopped != nil {
 		note("stopped", "settings")
-	case r == nil:
-	case r.State == federation.Paused:
-		note("paused in "+r.Wave().Ring, changesOf(r)...)
-	case waiting != nil && waiting.Name == rollout.Approval:
-		note("awaits approval in "+r.Wave().Ring, changesOf(r)...)
+	}
+	for _, r := range view.Fleet.UnderWay() {
+		switch waiting := progress.Gates[r.ID].First(rollout.Waiting); {
+		case r.State == federation.Paused:
+			note("paused in "+r.Wave().Ring, changesOf(r)...)
+		case waiting != nil && waiting.Name == rollout.Approval:
+			note("awaits approval in "+r.Wave().Ring, changesOf(r)...)
+		}
 	}
 	var out strings.Builder
 	for _, state := range slices.Sorted(maps.Keys(about)) {
@@ -240,12 +253,10 @@ func stateOf(h *federation.ActiveHold) string {
 	switch {
 	case h.By != federation.HubActor:
 		return "held by " + h.By.Name
-	case h.Rollout == 0, strings.Contains(h.Reason, "gate running"):
+	case h.Gate == rollout.Watch, h.Gate == rollout.Running:
 		return "held for crashes"
-	case strings.Contains(h.Reason, "gate traffic"):
+	case h.Gate == rollout.Traffic:
 		return "held for failed requests"
-	case strings.Contains(h.Reason, "refuses it"):
-		return "refused by Envoy"
 	}
 	return "held because Envoy does not begin to serve it"
 }

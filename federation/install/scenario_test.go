@@ -29,27 +29,6 @@ func TestScenarios(t *testing.T) {
 	})
 }
 
-// TestWantedScenariosStillFail plays the files in testdata/wanted. Each shows a known fault: its last block has the
-// right answer, which Chancery does not give yet. With -v, the test prints the wrong one.
-func TestWantedScenariosStillFail(t *testing.T) {
-	datadriven.Walk(t, filepath.Join("testdata", "wanted"), func(t *testing.T, path string) {
-		s, wrong := &scenario{t: t}, ""
-		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
-			if wrong != "" {
-				t.Fatalf("only the last block may fail: %s", wrong)
-			}
-			if got := s.play(d); got != d.Expected {
-				wrong = fmt.Sprintf("%s: want\n%sgot\n%s", d.Pos, d.Expected, got)
-			}
-			return d.Expected
-		})
-		if wrong == "" {
-			t.Fatal("the fault is mended: move the file to testdata/scenarios")
-		}
-		t.Logf("known fault: %s", wrong)
-	})
-}
-
 // scenario is the state of a file that is being played.
 type scenario struct {
 	t *testing.T
@@ -201,8 +180,7 @@ func (s *scenario) do(l *line) {
 			s.observe()
 		}
 	case "mark":
-		revision, _ := s.fleet().Target.Stable()
-		s.marks[l.word()] = mark{s.memory.Size(), revision}
+		s.marks[l.word()] = mark{s.memory.Size(), s.fleet().Target.Revision}
 	case "apply":
 		keys, version := l.objects(), ""
 		if keys[0].Kind == "Mapping" {
@@ -291,8 +269,10 @@ func (s *scenario) given(l *line) {
 	for range settled {
 		s.run(1)
 		s.observe()
-		if r := s.fleet().Rollout(); r != nil && !r.Full {
-			s.steer(federation.PromoteFull)
+		for _, r := range s.fleet().UnderWay() {
+			if !r.Full {
+				s.step(ask(1, federation.RolloutDecision, federation.RolloutStep{Fleet: s.fleet().Name, ID: r.ID, Step: federation.PromoteFull}))
+			}
 		}
 	}
 	s.table("") // what was served on the way is of no interest

@@ -95,7 +95,7 @@ func (c *Core) Copies() []View {
 		}
 		v := &views[i]
 		v.State, v.Fleet, v.Objects, v.HeldVersions = c.copied, c.copied.Fleet(f.name), f.copied.objects, f.copied.held
-		v.Core, v.Fold, v.Progress, v.Edges = nil, nil, f.Progress().In(v.State, v.Fleet, v.Objects, v.HeldVersions), maps.Clone(v.Edges)
+		v.Core, v.Fold, v.Progress, v.Edges = nil, nil, f.Progress(), maps.Clone(v.Edges)
 		if v.Lost != nil {
 			v.Lost = new(*v.Lost)
 		}

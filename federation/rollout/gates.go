@@ -1,10 +1,13 @@
 package rollout
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
 
+	"github.com/chancery-dev/chancery/federation/traffic"
+	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 )
 
@@ -20,19 +23,33 @@ const (
 	Skipped State = "skipped"
 )
 
-// Gate is a condition for the next wave, with the evidence for its state.
+// Gate is a condition for leaving a ring, with the evidence for its state.
 type Gate struct {
 	Name   string `json:"name"`
 	State  State  `json:"state"`
 	Detail string `json:"detail,omitempty"`
-	// Doubtful marks a failure that often has other causes than the change, such as a crash.
+	// Doubtful marks a failure that may have another cause than the rollout, such as a crash.
 	Doubtful bool `json:"doubtful,omitempty"`
+	// Objects has the sources of the routes whose requests failed.
+	Objects []ledger.ObjectKey `json:"objects,omitempty"`
+	// Refusal is the message of an Envoy that refuses the changes.
+	Refusal string `json:"-"`
 }
 
-// Approval is the name of the gate that an operator opens. It is the last of its wave.
-const Approval = "approval"
+// The names of gates. A query has the name that its Fleet gives it.
+const (
+	Validator = "validator" // the hub's Envoy accepts the changes
+	Served    = "served"    // the ring's Envoys serve them
+	Running   = "running"   // and do not crash
+	Traffic   = "traffic"
+	Size      = "size" // new settings leave most routes and all listeners
+	Soak      = "soak"
+	Approval  = "approval"
+	// Watch follows the last ring: most Envoys must not begin to crash.
+	Watch = "watch"
+)
 
-// Gates are the gates of a wave.
+// Gates are the gates of a ring.
 type Gates []Gate
 
 // First returns the first gate in a state, or nil.
@@ -43,8 +60,22 @@ func (gs Gates) First(s State) *Gate {
 	return nil
 }
 
-// Open reports whether the next wave may begin.
+// Named returns the gate with a name, or zero if there is none.
+func (gs Gates) Named(name string) Gate {
+	if i := slices.IndexFunc(gs, func(g Gate) bool { return g.Name == name }); i >= 0 {
+		return gs[i]
+	}
+	return Gate{}
+}
+
+// Open reports whether the rollout may leave the ring.
 func (gs Gates) Open() bool { return gs.First(Failed) == nil && gs.First(Waiting) == nil }
+
+// Cleared reports whether the rollout needs nothing but an approval, if that.
+func (gs Gates) Cleared() bool {
+	waiting := gs.First(Waiting)
+	return len(gs) > 0 && gs.First(Failed) == nil && (waiting == nil || waiting.Name == Approval)
+}
 
 // Kind says why something is rolled out, and so which gates apply.
 type Kind string
@@ -53,84 +84,82 @@ type Kind string
 const (
 	// Change has all gates.
 	Change Kind = "change"
-	// Override is a change that failed a gate, and that somebody wants all the same. Its traffic is not
-	// judged.
-	Override Kind = "override"
+	// Overruled is a change that failed a gate, and that somebody wants all the same. Its traffic is not judged.
+	Overruled Kind = "overruled"
 	// Rollback needs no approval either.
 	Rollback Kind = "rollback"
 	// Emergency only has to be served by the first ring.
 	Emergency Kind = "emergency"
-	// Revert undoes changes with which most Envoys crash. It goes to all edges at once.
-	Revert Kind = "revert"
 	// Upgrade replaces edges instead of their configuration, and has all gates.
 	Upgrade Kind = "upgrade"
 )
 
+// Urgent reports whether the rollout undoes something, and so goes before others.
+func (k Kind) Urgent() bool { return k == Rollback || k == Emergency }
+
 // emergencyPatience is how long an emergency waits for edges that neither serve nor refuse it.
 const emergencyPatience = 3 * time.Second
 
-// Wave is a wave under way.
+// Wave is a rollout in a ring, with the evidence about it.
 type Wave struct {
-	projector.Wave
-	Policy projector.RolloutPolicy
-	Ring   projector.Ring
-	Kind   Kind
-	// Age is the time since it began, and Soaked the time since its ring first served it.
+	Rollout uint64
+	Kind    Kind
+	Policy  projector.RolloutPolicy
+	Ring    projector.Ring
+	// Generation is that of the target which brought the changes to the ring.
+	Generation uint64
+	// Age is the time since then, and Soaked the time since the ring first served them.
 	Age, Soaked time.Duration
-	// Promoted means that an operator has let it pass, and Full all waves.
+	// Promoted means that an operator has let it leave this ring, and Full all rings.
 	Promoted, Full bool
-	// Vanished lists the edges that went offline after it reached them.
-	Vanished []string
-	// Queries has the newest results of the policy's queries. Waiting means that there is no data.
+
+	// Edges are those of the ring. Earlier has those of the rings before it, and Others the rest.
+	Edges, Earlier, Others []Edge
+	// Crash says which Envoy has crashed or vanished with the changes, or is "".
+	Crash   string
+	Traffic traffic.Verdict
+	// Queries has the results of the policy's queries since the end of the soak. Waiting means that there is no data.
 	Queries Gates
 }
 
-// Has reports whether an edge belongs to the wave's ring.
-func (w Wave) Has(e Edge) bool {
-	if e.Rollout == w.Rollout && e.Reached > 0 {
-		return e.Reached == w.Number
-	}
-	return w.Selects(e.Name, e.Labels)
-}
-
-// Judge returns the gates of a wave. The first says whether the ring serves the change.
-func (w Wave) Judge(edges []Edge) Gates {
-	var ring, earlier, others []*Edge
-	for i := range edges {
-		switch e := &edges[i]; {
-		case w.Has(*e):
-			ring = append(ring, e)
-		case e.Rollout == w.Rollout && e.Reached > 0:
-			earlier = append(earlier, e)
-		default:
-			others = append(others, e)
-		}
-	}
-	gates := Gates{w.served(ring, earlier, others), w.running(ring, earlier)}
+// Judge returns the gates of the wave. The first says whether the ring serves the changes.
+func (w Wave) Judge() Gates {
+	gates := Gates{w.served(), w.running()}
 	if w.Kind == Change || w.Kind == Upgrade {
-		gates = append(gates, w.traffic(ring, earlier, others))
+		gates = append(gates, w.traffic())
 		for _, q := range w.Policy.Queries {
 			gates = append(gates, w.query(q.Name))
 		}
 	}
 	if w.Kind != Emergency {
-		gates = append(gates, until("soak", w.Soaked >= w.Ring.Soak, fmt.Sprintf("%s of %s", min(w.Soaked.Truncate(time.Second), w.Ring.Soak), w.Ring.Soak)))
+		soaked := min(w.Soaked.Truncate(time.Second), w.Ring.Soak)
+		gates = append(gates, until(Soak, w.Soaked >= w.Ring.Soak, fmt.Sprintf("%s of %s", soaked, w.Ring.Soak)))
 	}
 	switch {
-	case !w.Ring.Approval:
-	case w.Kind == Change || w.Kind == Override:
-		gates = append(gates, until(Approval, w.Promoted, fmt.Sprint("by chancery rollout promote ", w.Rollout)))
+	case !w.Ring.Approval || w.Kind.Urgent():
 	case w.Kind == Upgrade:
 		gates = append(gates, until(Approval, w.Promoted, "by chancery rollout promote --upgrade"))
+	default:
+		gates = append(gates, until(Approval, w.Promoted, fmt.Sprint("by chancery rollout promote ", w.Rollout)))
 	}
-	// An approval does not shorten the soak, in which the other gates get their data.
-	hurry := w.Full || w.Promoted && (!w.Ring.Approval || w.Soaked >= w.Ring.Soak && len(w.Queries) == len(w.Policy.Queries))
+	if !w.hurried() {
+		return gates
+	}
 	for i, g := range gates {
-		if hurry && g.State == Waiting && (i > 0 || len(ring) == 0) {
+		if g.State == Waiting && (g.Name != Served || len(w.Edges) == 0) {
 			gates[i].State = Skipped
 		}
 	}
 	return gates
+}
+
+// hurried reports whether an operator has ended the wait for gates. An approval does not shorten the soak, in which the
+// other gates get their data.
+func (w Wave) hurried() bool {
+	if w.Full || w.Promoted && !w.Ring.Approval {
+		return true
+	}
+	return w.Promoted && w.Soaked >= w.Ring.Soak && len(w.Queries) == len(w.Policy.Queries) && !w.Traffic.Pending
 }
 
 func until(name string, passed bool, detail string) Gate {
@@ -143,52 +172,46 @@ func until(name string, passed bool, detail string) Gate {
 // noData returns a gate that has had too little data for some time.
 func (w Wave) noData(name, detail string, waited time.Duration) Gate {
 	g := Gate{Name: name, State: Waiting, Detail: "no data: " + detail}
-	if w.Policy.OnNoData == projector.ProceedAfter && waited >= max(w.Policy.ProceedAfter, w.Ring.Soak) || w.Kind == Rollback || w.Kind == Emergency {
+	proceeds := w.Policy.OnNoData == projector.ProceedAfter && waited >= max(w.Policy.ProceedAfter, w.Ring.Soak)
+	if proceeds || w.Kind.Urgent() {
 		g.State = Skipped
 	}
 	return g
 }
 
-// served checks that a quorum of the ring has acknowledged the change, has nothing warming, and
-// answers for it.
-func (w Wave) served(ring, earlier, others []*Edge) Gate {
-	const name = "served"
-	if len(ring) == 0 {
-		return w.noData(name, "the ring has no edge", w.Age)
+func (w Wave) serves(e Edge) bool { return e.Proved >= w.Generation }
+
+// served checks that a quorum of the ring has acknowledged the changes, has nothing warming, and answers for them.
+func (w Wave) served() Gate {
+	if len(w.Edges) == 0 {
+		return w.noData(Served, "the ring has no edge", w.Age)
 	}
-	served, refused, late, why := 0, 0, 0, ""
-	for _, e := range ring {
+	served, refused, late := 0, 0, 0
+	why, refusal := "", ""
+	for _, e := range w.Edges {
 		switch {
-		case e.Refusal != "":
-			refused++
-			why = fmt.Sprintf("; %s refuses it: %.500s", e.Name, e.Refusal)
-		case e.Served:
+		case w.serves(e):
 			served++
+		case e.Refused >= w.Generation:
+			refused++
+			why, refusal = fmt.Sprintf("; %s refuses it: %.500s", e.Name, e.Refusal), e.Refusal
 		case e.Late:
-			if late++; refused == 0 {
-				why = "; " + e.Name + " does not answer for it"
-			}
+			late++
+			why = cmp.Or(why, "; "+e.Name+" does not answer for it")
 		}
 	}
-	need := (len(ring)*w.Policy.Quorum + 99) / 100
+	need := (len(w.Edges)*w.Policy.Quorum + 99) / 100
 	if w.Policy.Quorum == 0 {
-		need = len(ring) - refused
+		need = len(w.Edges) - refused
 	}
-	g := until(name, served >= need, fmt.Sprintf("by %d of %d edges%s", served, len(ring), why))
+	g := until(Served, served >= need, fmt.Sprintf("by %d of %d edges%s", served, len(w.Edges), why))
 	switch {
 	case need == 0:
 		g.State = Skipped
 	case g.State == Passed:
-	case len(ring)-refused-late < need:
-		serves := func(e *Edge) bool { return e.Served }
-		switch {
-		case len(others) == 0 || slices.ContainsFunc(others, serves):
-			g.State, g.Doubtful = Failed, refused == 0
-		case refused > 0 && slices.ContainsFunc(earlier, serves):
-			// Nobody serves the stable revision, so the change may not be the cause. But while earlier rings
-			// serve it, the target is not refused as a whole, and nothing else would end the wave. Edges that
-			// are only late may still recover.
-			g.State, g.Doubtful = Failed, true
+	case len(w.Edges)-refused-late < need:
+		if w.othersAreWell(refused > 0) {
+			g.State, g.Doubtful, g.Refusal = Failed, true, refusal
 		}
 	case w.Kind == Emergency && w.Age >= emergencyPatience:
 		g.State = Skipped
@@ -196,54 +219,41 @@ func (w Wave) served(ring, earlier, others []*Edge) Gate {
 	return g
 }
 
-// running checks that no Envoy has crashed with the change.
-func (w Wave) running(ring, earlier []*Edge) Gate {
-	if len(ring) == 0 && len(w.Vanished) > 0 {
-		return Gate{Name: "running", State: Failed, Doubtful: true, Detail: slices.Min(w.Vanished) + " fell silent"}
-	}
-	for _, e := range slices.Concat(ring, earlier) {
-		if e.Rollout == w.Rollout && e.Reached > 0 && e.Restarts > 0 {
-			return Gate{Name: "running", State: Failed, Doubtful: true, Detail: "an Envoy of " + e.Name + " restarted"}
-		}
-	}
-	return Gate{Name: "running", State: Passed, Detail: "no Envoy restarted"}
+// othersAreWell reports whether the trouble is the ring's alone. If no edge serves its target, the cause is something that
+// all of them have. But while earlier rings serve, the target is not refused as a whole, and only this gate can act on a
+// refusal.
+func (w Wave) othersAreWell(refused bool) bool {
+	return len(w.Others) == 0 || slices.ContainsFunc(w.Others, w.serves) || refused && slices.ContainsFunc(w.Earlier, w.serves)
 }
 
-// traffic compares the ring's statistics with those of the edges that do not have the change. Earlier
-// rings can still fail.
-func (w Wave) traffic(ring, earlier, others []*Edge) Gate {
-	const name = "traffic"
-	sum := func(edges []*Edge) (g group) {
-		for _, e := range edges {
-			if e.Rollout == w.Rollout && e.Wave == w.Number && e.During.Millis > 0 {
-				g.add(e.Report)
-			}
-		}
-		return g
+func (w Wave) running() Gate {
+	if w.Crash != "" {
+		return Gate{Name: Running, State: Failed, Doubtful: true, Detail: w.Crash}
 	}
-	c := comparison{w.Policy, sum(ring), sum(others)}
-	if c.control.during.Millis == 0 && slices.ContainsFunc(others, func(e *Edge) bool { return e.Before.Millis > 0 }) {
-		return w.noData(name, "the other edges have not reported yet", w.Soaked)
+	return Gate{Name: Running, State: Passed, Detail: "no Envoy restarted"}
+}
+
+func (w Wave) traffic() Gate {
+	switch v := w.Traffic; {
+	case v.Harm != "":
+		return Gate{Name: Traffic, State: Failed, Detail: v.Harm, Doubtful: v.Doubtful, Objects: v.Objects}
+	case v.Pending:
+		return Gate{Name: Traffic, State: Waiting, Detail: v.Detail}
+	case !v.Enough:
+		return w.noData(Traffic, v.Detail, w.Soaked)
+	default:
+		return Gate{Name: Traffic, State: Passed, Detail: v.Detail}
 	}
-	for _, c := range []comparison{c, {w.Policy, sum(earlier), c.control}} {
-		if harm := c.harm(); harm != "" {
-			return Gate{Name: name, State: Failed, Detail: harm, Doubtful: samples(c.control.during) < c.MinRequests}
-		}
-	}
-	detail := fmt.Sprintf("%d requests with the change, %d without", samples(c.changed.during), max(samples(c.control.during), samples(c.changed.before)))
-	if !c.enough() {
-		return w.noData(name, fmt.Sprintf("%s; %d of each are needed", detail, w.Policy.MinRequests), w.Soaked)
-	}
-	return Gate{Name: name, State: Passed, Detail: detail}
 }
 
 func (w Wave) query(name string) Gate {
-	i := slices.IndexFunc(w.Queries, func(g Gate) bool { return g.Name == name })
-	switch {
-	case i < 0:
+	g := w.Queries.Named(name)
+	switch g.State {
+	case "":
 		return Gate{Name: name, State: Waiting, Detail: "asked when the soak ends"}
-	case w.Queries[i].State == Waiting:
-		return w.noData(name, w.Queries[i].Detail, w.Soaked)
+	case Waiting:
+		return w.noData(name, g.Detail, w.Soaked)
+	default:
+		return g
 	}
-	return w.Queries[i]
 }

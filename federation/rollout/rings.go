@@ -1,10 +1,11 @@
-// Package rollout divides a fleet into rings, and judges the gates between the waves of a rollout.
+// Package rollout has the rules by which a change passes the rings of a fleet: which edges form a ring, the gates
+// between rings, and the search for the change that caused a failure.
 //
-// The package is pure. Edges count their traffic with a Meter, and report it. Package federation/fleet
-// decides what is rolled out, and acts on the gates; package federation records both.
+// The package is pure. Package federation/fleet applies it, and package federation records the results.
 package rollout
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"time"
@@ -12,72 +13,119 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 )
 
-// Rest is the name of the edges that no ring has. They get a change last.
+// Rest is the name of the last ring: the edges that no other ring has.
 const Rest = "rest"
 
 // Edge is what a rollout knows of an edge that is online.
 type Edge struct {
 	Name   string
 	Labels map[string]string
-	Report
-	// Served means that all its Envoys were proved to serve the newest target.
-	Served bool
-	// Refusal is an Envoy's message if it refused the target.
+	// Proved is the newest generation that all its Envoys were proved to serve, or 0.
+	Proved uint64
+	// Refused is the generation that one of them refuses, or 0. Refusal is its message.
+	Refused uint64
 	Refusal string
-	// Late means that it has not served its target for too long.
+	// Late means that it has not served a new target for too long.
 	Late bool
 }
 
-// Canary returns the policy of a fleet of one cluster for which none is written. It is quick, and
-// ignores the signals that intended changes raise too, such as the removal of a route.
+// Canary returns the policy of a fleet for which none is written. It is quick, and ignores the signals that
+// intended changes raise too, such as the removal of a route.
 func Canary() projector.RolloutPolicy {
 	return projector.RolloutPolicy{
-		Rings: []projector.Ring{{Name: "canary", Share: 10, Soak: 2 * time.Second}}, MinRequests: 20, Tolerance: 0.01, OnNoData: projector.ProceedAfter,
-		Ignore: slices.DeleteFunc(projector.Signals(), func(s projector.Signal) bool { return s == projector.ServerErrors }),
+		Rings:       []projector.Ring{{Name: "canary", Share: 10, Soak: 2 * time.Second}},
+		MinRequests: 20, Tolerance: 0.01, OnNoData: projector.ProceedAfter,
+		Ignore: slices.DeleteFunc(projector.Signals(), func(s projector.Signal) bool {
+			return s == projector.ServerErrors || s == projector.TLSFailures
+		}),
 	}
 }
 
-// ByCluster returns the policy of a fleet of several clusters for which none is written: each cluster
-// is a ring.
+// ByCluster returns the policy of a Fleet with several clusters for which none is written: a canary in the first cluster,
+// and then cluster by cluster.
 func ByCluster(f *projector.Fleet) projector.RolloutPolicy {
+	labels := func(m projector.Member) string { return projector.ClusterLabel + "=" + string(m.Cluster) }
 	p := Canary()
-	p.Rings, p.Quorum = nil, 1
+	p.Quorum, p.Rings[0].Labels, p.Rings[0].Soak = 1, labels(f.Members[0]), f.Pause
 	for _, m := range f.Members {
-		p.Rings = append(p.Rings, projector.Ring{Name: string(m.Cluster), Labels: projector.ClusterLabel + "=" + string(m.Cluster), Share: 100, Soak: f.Pause})
+		name := string(m.Cluster)
+		if len(p.Rings) < projector.MaxRings-1 && name != p.Rings[0].Name && name != Rest {
+			p.Rings = append(p.Rings, projector.Ring{Name: name, Labels: labels(m), Share: 100, Soak: f.Pause})
+		}
 	}
 	return p
 }
 
 // Part is a ring with its edges.
 type Part struct {
+	projector.Ring
+	MaxRank uint32
 	Edges   []string
-	MaxRank uint32 // as in projector.Wave
 }
 
-// Assign returns the edges of each ring, followed by the rest. An edge belongs to the first ring whose
-// labels it has and whose share includes its rank. That does not depend on other edges, with one
-// exception: a share is widened until the ring has an edge.
-func Assign(rings []projector.Ring, edges []Edge) []Part {
-	type ranked struct {
-		*Edge
-		rank uint32
+// Selector returns what selects the ring's edges.
+func (p Part) Selector() projector.Selector {
+	return projector.Selector{Labels: p.Labels, MaxRank: p.MaxRank}
+}
+
+// Assign returns each ring with its edges, followed by the rest. An edge belongs to the first ring whose labels it has and
+// whose share includes its rank. That does not depend on other edges, with one exception: a share is widened until the
+// ring has an edge. A ring keeps the edges that it has in the present target, so that none loses a change.
+//
+// With sparse set, Assign leaves out the rings that would be empty, or leave no edge for later ones.
+func Assign(rings []projector.Ring, edges []Edge, present projector.Target, sparse bool) []Part {
+	left := make([]rankedEdge, len(edges))
+	for i, e := range edges {
+		left[i] = rankedEdge{name: e.Name, labels: e.Labels, rank: projector.Rank(e.Name)}
 	}
-	left := make([]ranked, len(edges))
-	for i := range edges {
-		left[i] = ranked{&edges[i], projector.Rank(edges[i].Name)}
-	}
-	slices.SortFunc(left, func(a, b ranked) int { return int(int64(a.rank) - int64(b.rank)) })
+	slices.SortFunc(left, func(a, b rankedEdge) int { return cmp.Compare(a.rank, b.rank) })
+
 	var parts []Part
-	for _, ring := range append(slices.Clip(rings), projector.Ring{Share: 100}) {
-		p := Part{MaxRank: uint32(math.MaxUint32 * uint64(ring.Share) / 100)}
-		left = slices.DeleteFunc(left, func(e ranked) bool {
-			if len(p.Edges) > 0 && e.rank > p.MaxRank || !projector.HasLabels(e.Name, e.Labels, ring.Labels) {
-				return false
+	for _, ring := range rings {
+		part, others := take(ring, widen(ring, left), left)
+		if i := present.RingNamed(ring.Name); i >= 0 && present.Rings[i].Labels == ring.Labels {
+			kept, rest := take(ring, present.Rings[i].MaxRank, left)
+			emptied := len(kept.Edges) == 0 && len(part.Edges) > 0
+			takesAll := len(rest) == 0 && len(others) > 0
+			if !emptied && !takesAll {
+				part, others = kept, rest
 			}
-			p.Edges, p.MaxRank = append(p.Edges, e.Name), max(p.MaxRank, e.rank)
-			return true
-		})
-		parts = append(parts, p)
+		}
+		if sparse && (len(part.Edges) == 0 || len(others) == 0) {
+			continue
+		}
+		parts, left = append(parts, part), others
 	}
-	return parts
+	rest, _ := take(projector.Ring{Name: Rest, Share: 100}, math.MaxUint32, left)
+	return append(parts, rest)
+}
+
+type rankedEdge struct {
+	name   string
+	labels map[string]string
+	rank   uint32
+}
+
+// widen returns the highest rank of a ring's share, or that of the first edge with its labels if that is higher.
+func widen(ring projector.Ring, edges []rankedEdge) uint32 {
+	share := uint32(math.MaxUint32 * uint64(ring.Share) / 100)
+	for _, e := range edges {
+		if projector.HasLabels(e.name, e.labels, ring.Labels) {
+			return max(share, e.rank)
+		}
+	}
+	return share
+}
+
+// take divides edges into those of a ring and the others.
+func take(ring projector.Ring, maxRank uint32, edges []rankedEdge) (part Part, others []rankedEdge) {
+	part = Part{Ring: ring, MaxRank: maxRank}
+	for _, e := range edges {
+		if e.rank <= maxRank && projector.HasLabels(e.name, e.labels, ring.Labels) {
+			part.Edges = append(part.Edges, e.name)
+		} else {
+			others = append(others, e)
+		}
+	}
+	return part, others
 }

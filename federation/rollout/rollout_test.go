@@ -2,13 +2,12 @@ package rollout_test
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/chancery-dev/chancery/federation/rollout"
+	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 )
 
@@ -18,110 +17,13 @@ func TestAssignIsStable(t *testing.T) {
 	for i := range 2000 {
 		edges = append(edges, rollout.Edge{Name: fmt.Sprint("east/", i), Labels: map[string]string{"zone": fmt.Sprint(i % 20)}})
 	}
-	all, some := rollout.Assign(rings, edges), rollout.Assign(rings, edges[500:1000])
+	all, some := rollout.Assign(rings, edges, projector.Target{}, false), rollout.Assign(rings, edges[500:1000], projector.Target{}, false)
 	for i, want := range []int{100, 190, 760, 950} {
 		if n := len(all[i].Edges); n < want*8/10 || n > want*12/10 {
 			t.Errorf("ring %d has %d edges, want about %d", i, n, want)
 		}
 		if slices.ContainsFunc(some[i].Edges, func(name string) bool { return !slices.Contains(all[i].Edges, name) }) {
 			t.Errorf("an edge moved to ring %d because others left", i)
-		}
-	}
-}
-
-// judge returns the traffic gate for a canary and another edge that both had the same traffic before.
-func judge(before, canary, other rollout.Traffic, ignore ...projector.Signal) rollout.Gate {
-	return judgeApart(before, canary, before, other, ignore...)
-}
-
-func judgeApart(canaryBefore, canary, otherBefore, other rollout.Traffic, ignore ...projector.Signal) rollout.Gate {
-	w := rollout.Wave{
-		Wave: projector.Wave{Rollout: 1, Number: 1}, Kind: rollout.Change,
-		Policy: projector.RolloutPolicy{Quorum: 100, MinRequests: 100, Tolerance: 0.01, OnNoData: projector.Wait, Ignore: ignore},
-	}
-	return w.Judge([]rollout.Edge{
-		{Name: "canary", Served: true, Report: rollout.Report{Rollout: 1, Wave: 1, Reached: 1, Before: canaryBefore, During: canary}},
-		{Name: "other", Served: true, Report: rollout.Report{Rollout: 1, Wave: 1, Before: otherBefore, During: other}},
-	})[2]
-}
-
-func TestSignals(t *testing.T) {
-	usual := rollout.Traffic{Requests: 1000, ClientErrors: 100, NoRoute: 100, Connections: 200, Connects: 100, Timed: 1000, Healthy: 10, Millis: 10_000}
-	harms := map[projector.Signal]func(*rollout.Traffic){
-		projector.ServerErrors:    func(t *rollout.Traffic) { t.ServerErrors = 30 },
-		projector.NoRoute:         func(t *rollout.Traffic) { t.NoRoute, t.ClientErrors = 200, 200 },
-		projector.ClientErrors:    func(t *rollout.Traffic) { t.ClientErrors = 200 },
-		projector.TLSFailures:     func(t *rollout.Traffic) { t.TLSFailures = 50 },
-		projector.ConnectFailures: func(t *rollout.Traffic) { t.ConnectFailures = 50 },
-		projector.Latency:         func(t *rollout.Traffic) { t.Slower[0], t.Slower[1] = 300, 300 },
-		projector.Volume:          func(t *rollout.Traffic) { t.Millis *= 4 },
-		projector.Membership:      func(t *rollout.Traffic) { t.Healthy = 4 },
-	}
-	for _, s := range projector.Signals() {
-		harmed := usual
-		harms[s](&harmed)
-		if g := judge(usual, harmed, usual); g.State != rollout.Failed || !strings.HasPrefix(g.Detail, string(s)) {
-			t.Errorf("%s: %+v", s, g)
-		}
-		for why, g := range map[string]rollout.Gate{"ignored": judge(usual, harmed, usual, s), "everywhere": judge(usual, harmed, harmed), "as before": judgeApart(harmed, harmed, usual, usual)} {
-			if g.State != rollout.Passed {
-				t.Errorf("%s, %s: %+v", s, why, g)
-			}
-		}
-	}
-	outage := usual
-	outage.ServerErrors = 300
-	if g := judge(outage, outage, usual); g.State != rollout.Failed {
-		t.Errorf("all but the canary have recovered from an outage: %+v", g)
-	}
-	neighbour := usual
-	neighbour.ServerErrors, neighbour.Unrelated = 300, 300
-	if g := judge(usual, neighbour, usual); g.State != rollout.Passed {
-		t.Errorf("the errors are of another upstream: %+v", g)
-	}
-	unready := usual
-	unready.NoRoute, unready.ClientErrors, unready.ServerErrors, unready.ConnectFailures = 0, 0, 100, 100
-	if g := judge(usual, unready, usual); g.State != rollout.Passed {
-		t.Errorf("a 404 became a 503: %+v", g)
-	}
-}
-
-// TestChanceDoesNotFailAGate looks at each of 1,000 waves 30 times, with a small canary.
-func TestChanceDoesNotFailAGate(t *testing.T) {
-	rng := rand.New(rand.NewPCG(1, 1))
-	for wave := range 1000 {
-		canary, other := rollout.Traffic{Millis: 1}, rollout.Traffic{Millis: 1}
-		send := func(to *rollout.Traffic, n int) {
-			for range n {
-				if to.Requests++; rng.IntN(1000) <= wave/4 {
-					to.ServerErrors++
-				}
-			}
-		}
-		for range 30 {
-			send(&canary, 20)
-			send(&other, 180)
-			if g := judge(rollout.Traffic{}, canary, other); g.State == rollout.Failed {
-				t.Fatal(g.Detail)
-			}
-		}
-	}
-}
-
-func TestAHaltedChangeIsNoBaseline(t *testing.T) {
-	for stable, want := range map[byte]uint64{1: 0, 2: 50} {
-		var m rollout.Meter
-		serve := func(id uint64, stable, next byte) {
-			m.Serve(projector.SignedTarget{Reached: 1, Target: projector.Target{
-				Fingerprint: projector.Fingerprint{next}, Wave: projector.Wave{Rollout: id, Number: 1, Fingerprint: projector.Fingerprint{stable}},
-			}}, time.Time{})
-		}
-		serve(1, 1, 2)
-		m.Add(rollout.Traffic{Requests: 100, ServerErrors: 50, Millis: 1000}, time.Time{})
-		m.Restarted()
-		serve(2, stable, 3)
-		if r := m.Report(); r.Before.ServerErrors != want || r.During.Requests > 0 || r.Restarts > 0 {
-			t.Errorf("after %d became stable: %+v", stable, r)
 		}
 	}
 }
@@ -138,33 +40,73 @@ func TestQuorum(t *testing.T) {
 		{7, 3, 0, rollout.Failed},
 		{0, 1, 2, rollout.Failed},
 	} {
-		edges := []rollout.Edge{{Name: "other", Served: true, Report: rollout.Report{Rollout: 1, Wave: 1}}}
+		w := rollout.Wave{Generation: 2, Kind: rollout.Change, Policy: projector.RolloutPolicy{Quorum: 80}, Others: []rollout.Edge{{Proved: 2}}}
 		for i := range 10 {
-			e := rollout.Edge{Name: fmt.Sprint(i), Served: i < c.served, Late: i >= 10-c.late, Report: rollout.Report{Rollout: 1, Wave: 1, Reached: 1}}
-			if i >= c.served && i < c.served+c.refused {
-				e.Refusal = "no"
+			e := rollout.Edge{Name: fmt.Sprint(i), Proved: 1, Late: i >= 10-c.late}
+			if i < c.served {
+				e.Proved = 2
+			} else if i < c.served+c.refused {
+				e.Refused, e.Refusal = 2, "no"
 			}
-			edges = append(edges, e)
+			w.Edges = append(w.Edges, e)
 		}
-		w := rollout.Wave{Wave: projector.Wave{Rollout: 1, Number: 1}, Kind: rollout.Change, Policy: projector.RolloutPolicy{Quorum: 80}}
-		if got := w.Judge(edges)[0]; got.State != c.want {
+		if got := w.Judge()[0]; got.State != c.want {
 			t.Errorf("%+v: %+v", c, got)
 		}
 	}
 }
 
-// TestARefusalWhileNobodyServesTheStableRevision ends the wave only if an earlier ring serves the change. Otherwise
-// all Envoys refuse the target, and that is not the rollout's fault.
-func TestARefusalWhileNobodyServesTheStableRevision(t *testing.T) {
-	w := rollout.Wave{Wave: projector.Wave{Rollout: 1, Number: 2}, Kind: rollout.Change, Policy: projector.RolloutPolicy{Quorum: 80}}
-	for earlierServes, want := range map[bool]rollout.State{true: rollout.Failed, false: rollout.Waiting} {
-		g := w.Judge([]rollout.Edge{
-			{Name: "earlier", Served: earlierServes, Report: rollout.Report{Rollout: 1, Wave: 2, Reached: 1}},
-			{Name: "ring", Refusal: "no", Report: rollout.Report{Rollout: 1, Wave: 2, Reached: 2}},
-			{Name: "other", Refusal: "no", Report: rollout.Report{Rollout: 1, Wave: 2}},
-		})[0]
-		if g.State != want || g.Doubtful != earlierServes {
-			t.Errorf("an earlier ring serves it: %t: got %+v, want %s", earlierServes, g, want)
+// TestARefusalWhileTheLastRingRefusesToo ends the wave only if an earlier ring serves the change. Otherwise all Envoys refuse the
+// target, and that is not the rollout's fault.
+func TestARefusalWhileTheLastRingRefusesToo(t *testing.T) {
+	refusing := []rollout.Edge{{Refused: 2, Refusal: "no"}}
+	w := rollout.Wave{Generation: 2, Kind: rollout.Change, Policy: projector.RolloutPolicy{Quorum: 80}, Edges: refusing, Others: refusing}
+	for proved, want := range map[uint64]rollout.State{2: rollout.Failed, 1: rollout.Waiting} {
+		w.Earlier = []rollout.Edge{{Proved: proved}}
+		if g := w.Judge()[0]; g.State != want {
+			t.Errorf("an earlier ring serves generation %d: got %+v, want %s", proved, g, want)
 		}
 	}
+}
+
+// TestSearch has four tenants with some changes each, of which any one, or all of one tenant, make every trial fail.
+func TestSearch(t *testing.T) {
+	var all []rollout.Suspect
+	for i := range 32 {
+		all = append(all, rollout.Suspect{Key: ledger.ObjectKey{Name: fmt.Sprint(i)}, Tenant: fmt.Sprint(i / 8)})
+	}
+	for first := range all {
+		if trials := search(t, all, all[first:first+1]); trials > 11 {
+			t.Errorf("change %d is found in %d trials", first, trials)
+		}
+	}
+	search(t, all, all[:8])
+	search(t, all, nil) // the failure had another cause
+}
+
+// search checks that exactly the bad changes are found, and returns the number of trials.
+func search(t *testing.T, all, bad []rollout.Suspect) (trials int) {
+	var s rollout.Search
+	if _, found := s.Failed(all, rollout.Failure{}, 0); found {
+		t.Fatal("a change is blamed for the first failure")
+	}
+	cleared, blamed := map[ledger.ObjectKey]rollout.Exposure{}, 0
+	for ; ; trials++ {
+		s.Update(func(k ledger.ObjectKey, _ rollout.Failure) rollout.Exposure { return cleared[k] }, func(rollout.Failure) bool { return true }, time.Time{})
+		tried := slices.DeleteFunc(slices.Clone(all), func(c rollout.Suspect) bool { return !s.OnTrial(c.Key) })
+		if len(tried) == 0 {
+			break
+		}
+		if !slices.ContainsFunc(tried, func(c rollout.Suspect) bool { return slices.Contains(bad, c) }) {
+			for _, c := range tried {
+				cleared[c.Key] = rollout.Cleared
+			}
+		} else if k, found := s.Failed(tried, rollout.Failure{}, 0); found && len(tried) == 1 && k == tried[0].Key {
+			blamed++
+		}
+	}
+	if blamed != len(bad) || len(cleared)+blamed != len(all) {
+		t.Errorf("%d changes are blamed and %d cleared, but %d of %d are bad", blamed, len(cleared), len(bad), len(all))
+	}
+	return trials
 }

@@ -47,11 +47,11 @@ func status() httpapi.Status {
 			{Cluster: "north", Source: "dir:north"},
 		},
 		Edges: []httpapi.Edge{
-			{Name: "edge-1", Ring: "default", State: httpapi.Held, Revision: 4, Generation: 7, Fingerprint: digest, Seen: ago(time.Second), Envoys: []httpapi.Envoy{{Node: "a", Answer: "served", Generation: 7}}},
-			{Name: "edge-2", Ring: "default", State: httpapi.Rejected, Revision: 4, Generation: 7, Fingerprint: digest, Seen: ago(time.Second), Note: hostile, Envoys: []httpapi.Envoy{
+			{Name: "edge-1", State: httpapi.Held, Revision: 4, Generation: 7, Fingerprint: digest, Seen: ago(time.Second), Envoys: []httpapi.Envoy{{Node: "a", Answer: "served", Generation: 7}}},
+			{Name: "edge-2", State: httpapi.Rejected, Revision: 4, Generation: 7, Fingerprint: digest, Seen: ago(time.Second), Note: hostile, Envoys: []httpapi.Envoy{
 				{Node: "b", Answer: "nacked", Generation: 7, Type: "routes", Resources: []string{"x"}, Message: "bad regex"},
 			}},
-			{Name: "edge-3", Ring: "default", State: httpapi.Offline, Seen: ago(72 * time.Hour), Problems: []string{"no certificate", "other"}},
+			{Name: "edge-3", State: httpapi.Offline, Seen: ago(72 * time.Hour), Problems: []string{"no certificate", "other"}},
 		},
 		Holds:            []httpapi.Hold{hold()},
 		PendingDeletions: []httpapi.PendingDeletion{{Cluster: "east", Count: 1, Objects: []string{"east:Listener.getambassador.io/default/http"}, Message: "east deleted east:Listener.getambassador.io/default/http; still served until: chancery approve --cluster east"}},

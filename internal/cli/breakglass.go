@@ -109,8 +109,8 @@ func keptTarget(r edge.Report, fleet string, revision uint64) (t projector.Signe
 		return t, fmt.Errorf("edge %s serves nothing yet; try another", r.Edge)
 	case i < 0:
 		return t, fmt.Errorf("edge %s keeps %s, not r%d; try one that has run for longer", r.Edge, keptRevisions(r), revision)
-	case revision != 0 && r.Kept[i].Reached > 0:
-		return t, fmt.Errorf("r%d has not passed its rollout; the stable revision is r%d", revision, r.Kept[i].Target.Wave.Stable)
+	case revision != 0 && r.Kept[i].Ring > 0:
+		return t, fmt.Errorf("r%d has not passed its rollout; pin a revision that all rings have served", revision)
 	case fleet != "" && string(r.Kept[i].Target.Fleet) != fleet:
 		return t, fmt.Errorf("edge %s serves fleet %s, not %s", r.Edge, r.Kept[i].Target.Fleet, fleet)
 	default:

@@ -37,6 +37,8 @@ type Compiler interface {
 	Report(k ledger.ObjectKey) (projector.ObjectReport, bool)
 	// Reports yields the reports on all objects, in order.
 	Reports() iter.Seq[projector.ObjectReport]
+	// Platform reports whether an object is in a namespace of the platform.
+	Platform(k ledger.ObjectKey) bool
 	// Evaluations returns the number of rules run since the compiler was created. It measures the
 	// cost of changes.
 	Evaluations() int
@@ -59,8 +61,6 @@ type OverlayChange struct {
 	LastGood map[ledger.ObjectKey]*projector.Object
 	// Refused sets refusals. A Refusal without a digest removes one.
 	Refused map[ledger.ObjectKey]projector.Refusal
-	// Quarantined says whether objects are in quarantine.
-	Quarantined map[ledger.ObjectKey]bool
 	// Departed sets deleted Secrets. An entry without an Object removes one.
 	Departed map[ledger.ObjectKey]projector.Departed
 	// Claims sets the standing of claims; that of founders is the zero Standing.
@@ -119,7 +119,7 @@ func Full(read Reader, settings projector.Settings, sources iter.Seq[*projector.
 	}
 	c.SetOverlay(OverlayChange{
 		Hold: overlay.Held, LastGood: overlay.LastGood, Refused: overlay.Refused,
-		Quarantined: overlay.Quarantined, Departed: overlay.Departed, Claims: overlay.Claims,
+		Departed: overlay.Departed, Claims: overlay.Claims,
 	})
 	return c.Compile(), c
 }
@@ -149,9 +149,6 @@ func (c *compiler) SetOverlay(o OverlayChange) {
 	}
 	for k, refusal := range o.Refused {
 		store.SetRefused(k, refusal)
-	}
-	for k, is := range o.Quarantined {
-		store.SetQuarantined(k, is)
 	}
 	for k, good := range o.LastGood {
 		store.SetLastGood(k, good)
@@ -199,6 +196,10 @@ func (c *compiler) Reports() iter.Seq[projector.ObjectReport] {
 			}
 		}
 	}
+}
+
+func (c *compiler) Platform(k ledger.ObjectKey) bool {
+	return k.Namespace == "" || c.stages.Tenants.In(k.Cluster).Platform(k.Namespace)
 }
 
 func (c *compiler) Evaluations() int { return c.stages.Graph.Runs() }

@@ -28,12 +28,11 @@ func TestInputs(t *testing.T) {
 	good := *by["a"]
 	good.Key = by["b"].Key
 	overlay := projector.Overlay{
-		Held:        map[ledger.ObjectKey]*projector.Object{by["c"].Key: nil},
-		LastGood:    map[ledger.ObjectKey]*projector.Object{good.Key: &good},
-		Refused:     map[ledger.ObjectKey]projector.Refusal{by["a"].Key: {Digest: by["a"].Digest, Message: "no"}},
-		Quarantined: map[ledger.ObjectKey]bool{by["a"].Key: true},
-		Departed:    map[ledger.ObjectKey]projector.Departed{},
-		Claims:      map[projector.Claim]projector.Standing{{Cluster: "east", Tenant: "default", What: "kind Listener"}: {Since: 7}},
+		Held:     map[ledger.ObjectKey]*projector.Object{by["c"].Key: nil},
+		LastGood: map[ledger.ObjectKey]*projector.Object{good.Key: &good},
+		Refused:  map[ledger.ObjectKey]projector.Refusal{by["a"].Key: {Digest: by["a"].Digest, Message: "no"}},
+		Departed: map[ledger.ObjectKey]projector.Departed{},
+		Claims:   map[projector.Claim]projector.Standing{{Cluster: "east", Tenant: "default", What: "kind Listener"}: {Since: 7}},
 	}
 	settings := projector.DefaultSettings()
 	settings.LuaNamespaces = []string{"default"}

@@ -93,8 +93,10 @@ func (r *rule) servicePort(w routing.World, u routing.Unit, s *routing.Service) 
 		if name == "" && routing.Federated(w) && w.Settings().Shares(ledger.ClusterName(w.Cluster()), namespace) {
 			return routing.ServicePort{Port: number}, nil // other clusters may have it
 		}
-		return routing.ServicePort{}, new(warningAt(u.Key.Field, projector.CodeNoService,
-			"there is no Service %s/%s in cluster %s, so the path answers 503; create it or correct the name", namespace, r.to.Name, w.Cluster()))
+		missing := warningAt(u.Key.Field, projector.CodeNoService,
+			"there is no Service %s/%s in cluster %s, so the path answers 503; create it or correct the name", namespace, r.to.Name, w.Cluster())
+		missing.Waits = true
+		return routing.ServicePort{}, &missing
 	}
 	i := slices.IndexFunc(s.Ports, func(p routing.ServicePort) bool {
 		if name != "" {

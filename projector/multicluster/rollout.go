@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	maxRings = 100
-	maxGates = 16 // queries, and synthetic requests
+	maxRings = projector.MaxRings - 1 // the rest is a ring too
+	maxGates = 16                     // queries, and synthetic requests
 	maxText  = 2000
 	// maxRingLabels bounds the bytes of a ring's labels: targets have them, and must fit into a packet.
 	maxRingLabels = 80

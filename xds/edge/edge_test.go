@@ -145,7 +145,7 @@ func (h *hub) target(by *ledgertest.Hub, generation uint64) projector.SignedTarg
 func (h *hub) targetOf(fleet ledger.FleetName, by *ledgertest.Hub, generation uint64) projector.SignedTarget {
 	h.t.Helper()
 	m := by.Decide(ledger.DecisionType(projector.TargetDecision), projector.Target{
-		Fleet: fleet, Ring: federation.DefaultRing, Generation: generation, Revision: generation, Fingerprint: h.snapshot.Fingerprint(),
+		Fleet: fleet, Generation: generation, Revision: generation, Fingerprint: h.snapshot.Fingerprint(),
 	})
 	out, err := projector.OpenTarget(m.Record, ledger.Position(generation), ledgertest.Public("hub"))
 	if err != nil {

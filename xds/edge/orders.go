@@ -144,9 +144,9 @@ func (c Client) Order(ctx context.Context, o *breakglass.Order) (r Report, err e
 	}
 	err = json.Unmarshal(body, &r)
 	for i := 0; i < len(r.Kept) && err == nil; i++ {
-		reached := r.Kept[i].Reached
+		ring := r.Kept[i].Ring
 		r.Kept[i], err = projector.ReadTarget(r.Kept[i].Record, r.Kept[i].Position) // whoever gets an order verifies it
-		r.Kept[i] = r.Kept[i].ReachedIn(reached)
+		r.Kept[i] = r.Kept[i].In(ring)
 	}
 	return r, err
 }

@@ -28,7 +28,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/chancery-dev/chancery/federation"
-	"github.com/chancery-dev/chancery/federation/rollout"
 	"github.com/chancery-dev/chancery/federation/traffic"
 	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/ledger"
@@ -143,7 +142,6 @@ type Server struct {
 	problems  []string                            // of live data; guarded by mu
 	findings  map[string][]federation.EdgeFinding // by reporter; guarded by mu
 	recorded  []int64                             // break-glass orders, as a hub said; guarded by mu
-	oldMeter  rollout.Meter                       // guarded by mu
 	meter     traffic.Meter                       // guarded by mu
 	watches   []traffic.Watch                     // as a hub said; guarded by mu
 	proved    uint64                              // the generation that its own Envoy was last proved to serve; guarded by mu
@@ -212,7 +210,7 @@ func (s *Server) open() (err error) {
 		}
 	}
 	s.Edge, err = xds.NewEdge(xds.EdgeOptions{
-		Name: s.name, Labels: s.cfg.Labels, Ring: federation.DefaultRing, Hub: s.cfg.Hub,
+		Name: s.name, Labels: s.cfg.Labels, Hub: s.cfg.Hub,
 		Source: s.cfg.Source, Store: s.store, Served: s.served, Prober: prober, OnResult: s.result, OnStart: s.started,
 		Soak: cmp.Or(s.cfg.GoodAfter, DefaultGoodAfter), Bind: s.cfg.Bind, Metrics: s.cfg.Metrics, Log: s.cfg.Log,
 	})
@@ -260,7 +258,6 @@ func (s *Server) started(node string) {
 	if s.starts.Add(1) > 1 || ranBefore {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.oldMeter.Restarted()
 		s.restarts++
 	}
 }
@@ -349,7 +346,6 @@ func (s *Server) Run(ctx context.Context) error {
 		g.Go(func() error { return s.pool.Run(ctx) })
 		g.Go(func() error { s.gossip(ctx); return nil })
 	}
-	g.Go(func() error { s.feedOldMeter(ctx); return nil })
 	if s.admin != nil {
 		g.Go(func() error { s.measure(ctx); return nil })
 		g.Go(func() error { s.synthesize(ctx); return nil })

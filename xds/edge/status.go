@@ -32,7 +32,7 @@ const (
 func (s *Server) Status() federation.EdgeStatus {
 	target, serving := s.Target(), s.Serving().Target
 	out := federation.EdgeStatus{
-		Edge: s.name, Fleet: s.fleet(), Ring: federation.DefaultRing,
+		Edge: s.name, Fleet: s.fleet(),
 		Generation: serving.Generation, Revision: cmp.Or(serving.Revision, target.Target.Revision), Fingerprint: serving.Fingerprint, Build: s.cfg.Build,
 		Checkpoint: string(s.store.Checkpoint()), Remote: s.admin == nil,
 	}
@@ -59,9 +59,8 @@ func (s *Server) Status() federation.EdgeStatus {
 	maps.DeleteFunc(s.results, func(node string, _ federation.EnvoyStatus) bool { return !connected[node] })
 	slices.SortFunc(out.Envoys, func(a, b federation.EnvoyStatus) int { return cmp.Compare(a.Node, b.Node) })
 	out.Labels, out.Watched, out.Stopping = s.cfg.Labels, s.meter.Report(), s.stopping.Load()
-	out.Rollout = s.oldMeter.Report()
 	if out.Restarts, out.Release = s.restarts, s.admission.release; out.Release != "" {
-		out.Waiting, out.Traffic = !s.admission.admitted, s.oldMeter.Total()
+		out.Waiting, out.Traffic = !s.admission.admitted, s.meter.Total()
 	}
 	out.Problems = slices.Clone(s.problems)
 	recorded, findings := s.recorded, slices.Concat(slices.Collect(maps.Values(s.findings))...)

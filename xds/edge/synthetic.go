@@ -39,7 +39,6 @@ func (s *Server) synthesize(ctx context.Context) {
 	for n := 0; ; n++ {
 		s.mu.Lock()
 		synthetic, newest := s.synthetic, uint64(0)
-		newest = s.oldMeter.Report().Rollout<<8 | uint64(s.oldMeter.Report().Wave)
 		for _, w := range s.watches {
 			newest = max(newest, w.Generation)
 		}

@@ -19,7 +19,7 @@ const (
 const watchesDue = 3 * time.Second
 
 // hasRings reports whether a target is part of a rollout.
-func hasRings(t projector.Target) bool { return t.Wave.Rollout > 0 }
+func hasRings(t projector.Target) bool { return len(t.Rings) > 0 }
 
 // measure counts the traffic of the edge's own Envoy, for rollouts and metrics, until ctx ends.
 func (s *Server) measure(ctx context.Context) {

@@ -12,6 +12,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -128,6 +129,17 @@ func (p *Pool) others() []peer {
 // pushTo is how many peers get a target or a refusal at once.
 const pushTo = 3
 
+func (p *Pool) pushUrgent(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case b := <-p.urgent:
+			p.push(b)
+		}
+	}
+}
+
 // push sends a broadcast to a few peers. Each hop has waited for a fetch and for Envoy already, and would
 // wait up to 200 ms more for memberlist.
 //
@@ -137,12 +149,24 @@ func (p *Pool) push(b []byte) {
 	list, members := p.list.Load(), append(p.others(), peer{name: p.cfg.Name})
 	slices.SortFunc(members, func(a, b peer) int { return strings.Compare(a.name, b.name) })
 	self := slices.IndexFunc(members, func(m peer) bool { return m.name == p.cfg.Name })
+	if list == nil {
+		return
+	}
+	send := list.SendBestEffort
+	if len(b) > maxBroadcastBytes { // a target with many rings
+		send = list.SendReliable
+	}
+	var sending sync.WaitGroup
 	for i := range min(len(members), pushTo) {
 		to := members[(pushTo*self+i)%len(members)]
-		if list != nil && to.name != p.cfg.Name && list.SendBestEffort(&memberlist.Node{Name: to.name, Addr: to.address.Addr().AsSlice(), Port: to.address.Port()}, b) == nil {
-			p.sent.Add(float64(len(b)))
-		}
+		node := &memberlist.Node{Name: to.name, Addr: to.address.Addr().AsSlice(), Port: to.address.Port()}
+		sending.Go(func() {
+			if to.name != p.cfg.Name && send(node, b) == nil {
+				p.sent.Add(float64(len(b)))
+			}
+		})
 	}
+	sending.Wait()
 }
 
 // update changes what is known of a peer, if it is still a member.

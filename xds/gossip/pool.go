@@ -137,12 +137,11 @@ func (p *Pool) Run(ctx context.Context) error {
 	g.Go(func() error { return p.serve(ctx) })
 	g.Go(func() error { p.fetchOrders(ctx); return nil })
 	g.Go(func() error { return p.stayJoined(ctx) })
+	g.Go(func() error { p.pushUrgent(ctx); return nil })
 	for {
 		select {
 		case <-ctx.Done():
 			return g.Wait()
-		case b := <-p.urgent:
-			p.push(b)
 		case b := <-p.incoming:
 			if err := p.merge(b); err != nil {
 				p.invalid.Inc()
@@ -245,11 +244,9 @@ func (p *Pool) Problems() (problems []string) {
 func (p *Pool) broadcast(topic string, m message) {
 	m.From = p.cfg.Name
 	b := m.encode()
-	if len(b) > maxBroadcastBytes {
-		p.cfg.Log.Warn("a message is too large for a broadcast; peers get it with the next exchange of state", slog.Int("bytes", len(b)))
-		return
+	if len(b) <= maxBroadcastBytes { // otherwise it is only pushed
+		p.queue.QueueBroadcast(&broadcast{topic, b})
 	}
-	p.queue.QueueBroadcast(&broadcast{topic, b})
 	if m.Accepted.Position > 0 || m.Refused.Position > 0 {
 		select {
 		case p.urgent <- b:

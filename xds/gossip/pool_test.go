@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/netip"
 	"path/filepath"
+	"reflect"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -45,7 +46,7 @@ func (s *store) Chunk(d ledger.Digest) ([]byte, error) {
 
 // world is a hub with the edges of one network.
 type world struct {
-	wave projector.Wave // of new targets
+	rings []projector.RingTarget // of new targets
 	testing.TB
 	authority *pki.Authority
 	network   *loopback.Network
@@ -110,8 +111,8 @@ func (w *world) target(fleet string) projector.SignedTarget {
 	w.author.NextN++
 	n := w.author.NextN
 	_, b, err := w.author.Encode(federation.Decision{Scope: fleet, Name: projector.TargetDecision, Actor: federation.HubActor, Body: projector.Target{
-		Fleet: ledger.FleetName(fleet), Ring: federation.DefaultRing, Generation: n, Revision: n, Fingerprint: snapshot.Fingerprint(), Why: "rollout",
-		Order: time.Now().UnixMicro(), Wave: w.wave,
+		Fleet: ledger.FleetName(fleet), Generation: n, Revision: n, Fingerprint: snapshot.Fingerprint(), Why: "rollout",
+		Order: time.Now().UnixMicro(), Rings: w.rings,
 	}}, ledger.Position(n), time.Now().Add(w.skew))
 	w.must(err)
 	t, err := projector.OpenTarget(ledger.Sign(b, ledgertest.Key("hub")), ledger.Position(n), ledgertest.Public("hub"))
@@ -310,21 +311,28 @@ func TestBadMessages(t *testing.T) {
 			t.Errorf("%s: no error", name)
 		}
 	}
-	if got := m.Heard().Target; got != target.Target {
+	if got := m.Heard().Target; !reflect.DeepEqual(got, target.Target) {
 		t.Errorf("heard %+v, want %+v", got, target.Target)
 	}
 }
 
-func TestTheLargestTargetFitsIntoAPacket(t *testing.T) {
+func TestTargetsWithRings(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
+	edges := w.pool(4)
 	name := func() string { return strings.ToLower(rand.Text() + rand.Text() + rand.Text())[:63] }
-	fleet := name()
-	w.author.Term, w.author.NextN = 1<<32, 1<<50
-	w.wave = projector.Wave{Rollout: 1 << 30, Number: 100, Labels: (name() + "=" + name())[:80], MaxRank: 1 << 31, Stable: 1 << 49, Fingerprint: projector.Fingerprint(ledger.DigestOf(nil))}
-	w.target(fleet) // so that the next has a predecessor
-	if n := len(gossip.Accepted(name()+"/"+name(), w.target(fleet))); n > 1000 {
-		t.Errorf("it has %d bytes", n)
+	for n := range projector.MaxRings - 1 {
+		ring := projector.RingTarget{Name: fmt.Sprint("canary-", n), Revision: 1 << 20, Fingerprint: projector.Fingerprint(ledger.DigestOf([]byte(name())))}
+		if ring.MaxRank = 1 << 31; n >= 3 {
+			ring.Name, ring.Labels = name(), (name() + "=" + name())[:80]
+		}
+		w.rings = append(w.rings, ring)
+		target := w.target("east")
+		if bytes := len(gossip.Accepted("east/"+name(), target)); n < 3 && bytes > 1000 {
+			t.Errorf("a target with %d ordinary rings has %d bytes, and does not fit into a packet", n+1, bytes)
+		}
+		edges[0].Accept(target)
+		w.hears(edges[1], target)
 	}
 }
 

@@ -286,7 +286,7 @@ func (t *Validator) running(ctx context.Context) (pid int, changed <-chan struct
 func (t *Validator) offer(s *projector.Snapshot, live []projector.Update) {
 	t.generation++
 	t.cache.Offer(projector.SignedTarget{Target: projector.Target{
-		Fleet: "validator", Ring: "validator", Generation: t.generation, Fingerprint: s.Fingerprint(),
+		Fleet: "validator", Generation: t.generation, Fingerprint: s.Fingerprint(),
 	}}, s, live...)
 }
 

@@ -10,7 +10,7 @@ type Rollout struct {
 	// first ring that selects it. Without rings, all edges get changes at once.
 	//
 	// +listType=atomic
-	// +kubebuilder:validation:MaxItems=100
+	// +kubebuilder:validation:MaxItems=7
 	Rings []Ring `json:"rings"`
 	// soak is how long a ring serves a change before the next gets it. The default is 30s.
 	//

@@ -59,7 +59,7 @@ func StartPlayer(t testing.TB) *Player {
 	must(err)
 	ctx, end := context.WithCancel(context.WithoutCancel(t.Context()))
 	p.edge, err = xds.NewEdge(xds.EdgeOptions{
-		Name: "edge", Fleet: federation.DefaultFleet, Ring: federation.DefaultRing, Hub: public,
+		Name: "edge", Fleet: federation.DefaultFleet, Hub: public,
 		Source: p.source, Store: store, Prober: &xds.Prober{}, Log: slog.New(slog.DiscardHandler),
 		OnResult: func(v projector.EnvoyResult) {
 			select {
@@ -132,7 +132,7 @@ func (p *Player) offer(s *projector.Snapshot) error {
 	author := federation.Author{Term: 1, Instance: "corpus", NextN: p.target, Previous: map[string]ledger.Digest{}}
 	_, b, err := author.Encode(federation.Decision{
 		Scope: string(federation.DefaultFleet), Name: projector.TargetDecision,
-		Body: projector.Target{Fleet: federation.DefaultFleet, Ring: federation.DefaultRing, Generation: p.target, Revision: p.target, Fingerprint: s.Fingerprint(), Why: "rollout"},
+		Body: projector.Target{Fleet: federation.DefaultFleet, Generation: p.target, Revision: p.target, Fingerprint: s.Fingerprint(), Why: "rollout"},
 	}, ledger.Position(p.target), time.Unix(1_700_000_000, 0))
 	if err != nil {
 		return err

@@ -532,7 +532,7 @@ func TestEdgeFromItsOwnDisk(t *testing.T) {
 	// An edge with nothing else has what it served.
 	store, err := xds.OpenStore(filepath.Join(p.Data, "edge"), key)
 	must(t, err)
-	edge, err := xds.NewEdge(xds.EdgeOptions{Name: "cold", Fleet: federation.DefaultFleet, Ring: federation.DefaultRing, Hub: key, Source: nowhere{}, Store: store})
+	edge, err := xds.NewEdge(xds.EdgeOptions{Name: "cold", Fleet: federation.DefaultFleet, Hub: key, Source: nowhere{}, Store: store})
 	must(t, err)
 	gen, _ := edge.Cache().Current()
 	if gen == nil || gen.Target.Target.Generation != generation || gen.Snapshot.Len(projector.Listeners) == 0 {

@@ -183,7 +183,7 @@ func (f *floor) serve(tb testing.TB, base string) {
 
 func (f *floor) target(generation uint64) projector.SignedTarget {
 	return projector.SignedTarget{Target: projector.Target{
-		Fleet: federation.DefaultFleet, Ring: federation.DefaultRing, Generation: generation, Revision: generation,
+		Fleet: federation.DefaultFleet, Generation: generation, Revision: generation,
 		Fingerprint: f.snapshot.Fingerprint(), Why: "rollout",
 	}}
 }

@@ -129,10 +129,10 @@ func (h *longHistory) revision() {
 		Fleet: f.Name, Revision: n, Position: h.state.Position, Build: "v1", Settings: federation.DefaultSettings().Digest(), Base: f.Target.Fingerprint,
 		Fingerprint: projector.Fingerprint(ledger.DigestOf(fmt.Appendf(nil, "r%d", n))), Routes: liveMappings, Listeners: 1,
 	}
-	v := federation.RingResult{Fleet: f.Name, Ring: "default", Generation: n, Revision: n, Fingerprint: c.Fingerprint, Envoys: 2, Edges: []string{"edge-1", "edge-2"}}
+	v := federation.RingResult{Fleet: f.Name, Generation: n, Revision: n, Fingerprint: c.Fingerprint, Envoys: 2, Edges: []string{"edge-1", "edge-2"}}
 	h.decide(string(f.Name), federation.RevisionDecision, c)
 	h.decide(string(f.Name), federation.ValidationDecision, federation.Validation{Fleet: f.Name, Revision: n, Fingerprint: c.Fingerprint, Validator: "1.37.0", OK: true})
-	h.decide(string(f.Name), projector.TargetDecision, projector.Target{Fleet: f.Name, Ring: "default", Generation: n, Revision: n, Fingerprint: c.Fingerprint, Why: "rollout"})
+	h.decide(string(f.Name), projector.TargetDecision, projector.Target{Fleet: f.Name, Generation: n, Revision: n, Fingerprint: c.Fingerprint, Why: "rollout"})
 	for _, v.Result = range []federation.ResultKind{federation.ResultServed, federation.ResultPromoted} {
 		h.decide(string(f.Name), federation.ResultDecision, v)
 	}

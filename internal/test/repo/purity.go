@@ -15,7 +15,7 @@ var pure = []string{
 	"projector/ir", "projector/emissary", "projector/gateway", "projector/ingress", "projector/kinds", "projector/multicluster", "projector/readers", "projector/routing", "projector/envoy",
 	"projector/internal/incr", "projector/internal/report", "projector/tenancy", "projector/attach",
 	"projector/compile", "projector/compile/objects", "projector/compile/bound", "projector/explain", "projector/plan", "projector/effect",
-	"federation", "federation/breakglass", "federation/rollout", "federation/traffic", "federation/fleet", "federation/install", "federation/command", "federation/history",
+	"federation", "federation/breakglass", "federation/rollout", "federation/selection", "federation/traffic", "federation/fleet", "federation/install", "federation/command", "federation/history",
 }
 
 // impure lists what a pure package may not import: network, disk, processes, randomness and logs.

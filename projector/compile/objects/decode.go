@@ -68,20 +68,17 @@ func (st *Store) choose(s slot) (d routing.Decoded, state report.State) {
 	if routing.Deleted(o.FirstPosition) {
 		notes = append(notes, deletedButServed(o, &d))
 	}
-	refusal, apart := s.refused.Of(o.Digest), s.apart && !s.isHeld
 	withheld := d.Unusable
-	if refusal != nil || apart {
+	if refusal := s.refused.Of(o.Digest); refusal != nil {
 		// Its resources are left out. The facts about a Service or a Secret remain true, and closed guards stay closed.
 		withheld = slices.Concat(withheld, d.Units)
-		d.Bad, d.Class, d.Findings = true, nil, []projector.Finding{quarantined}
+		d.Bad, d.Class = true, nil
 		d.Units = slices.DeleteFunc(slices.Clone(d.Units), isResource)
-	}
-	if refusal != nil {
 		d.Findings = []projector.Finding{{Code: projector.CodeRefused, Severity: projector.Error, Message: "Envoy refused this version: " + refusal.Message}}
 	}
 	if d.Bad {
 		state = report.State{State: projector.Rejected}
-		if good := s.lastGood(); good != nil && (good.Digest != o.Digest || apart) {
+		if good := s.lastGood(); good != nil && good.Digest != o.Digest {
 			if old := st.Decode(good); !old.Bad {
 				state.Serving = good.Digest
 				notes = append(notes, ServedInstead(good))
@@ -229,12 +226,6 @@ func (st *Store) checkSetting(k ledger.ObjectKey, d *routing.Decoded) {
 // ServedInstead returns the finding on an object whose last good version is served.
 func ServedInstead(good *projector.Object) projector.Finding {
 	return projector.Finding{Code: projector.CodeLastGood, Severity: projector.Info, Message: "version " + good.Digest.Short() + ", the last good one, is served in its place"}
-}
-
-// quarantined is the finding on an object in quarantine.
-var quarantined = projector.Finding{
-	Code: projector.CodeQuarantine, Severity: projector.Warning,
-	Message: "Envoy refused changes of this namespace; this one is served as soon as it has been tried separately",
 }
 
 var damagedSecret = projector.Finding{

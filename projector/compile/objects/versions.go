@@ -17,7 +17,6 @@ type slot struct {
 	good    *projector.Object // the last good version, nil for none
 	refused *projector.Refusal
 	isHeld  bool // held counts, nil removes the object
-	apart   bool // the source is in quarantine
 }
 
 // known reports whether more is known than a last good version.
@@ -32,7 +31,7 @@ func (s slot) lastGood() *projector.Object {
 	return s.good
 }
 
-func (s slot) empty() bool { return !s.known() && s.good == nil && !s.apart }
+func (s slot) empty() bool { return !s.known() && s.good == nil }
 
 func sameObject(a, b *projector.Object) bool {
 	if a == nil || b == nil {
@@ -44,7 +43,7 @@ func sameObject(a, b *projector.Object) bool {
 func sameSlot(a, b slot) bool {
 	sameVersions := sameObject(a.source, b.source) && sameObject(a.held, b.held) && sameObject(a.good, b.good)
 	sameRefusal := a.refused == b.refused || a.refused != nil && b.refused != nil && *a.refused == *b.refused
-	return sameVersions && sameRefusal && a.isHeld == b.isHeld && a.apart == b.apart
+	return sameVersions && sameRefusal && a.isHeld == b.isHeld
 }
 
 // SetSource sets the version of an object that its cluster has. o is nil for none.
@@ -72,11 +71,6 @@ func (st *Store) SetRefused(k ledger.ObjectKey, r projector.Refusal) {
 	})
 }
 
-// SetQuarantined says whether the source of an object is in quarantine.
-func (st *Store) SetQuarantined(k ledger.ObjectKey, is bool) {
-	st.change(k, func(s *slot) { s.apart = is })
-}
-
 func (st *Store) change(k ledger.ObjectKey, f func(*slot)) {
 	s, _ := st.slots.Get(k)
 	f(&s)
@@ -99,11 +93,10 @@ func (st *Store) SetDeparted(k ledger.ObjectKey, d projector.Departed) {
 // Inputs returns the sources, sorted by key, and all else that was set.
 func (st *Store) Inputs() (sources []*projector.Object, overlay projector.Overlay) {
 	overlay = projector.Overlay{
-		Held:        map[ledger.ObjectKey]*projector.Object{},
-		LastGood:    map[ledger.ObjectKey]*projector.Object{},
-		Refused:     map[ledger.ObjectKey]projector.Refusal{},
-		Quarantined: map[ledger.ObjectKey]bool{},
-		Departed:    maps.Collect(st.gone.All()),
+		Held:     map[ledger.ObjectKey]*projector.Object{},
+		LastGood: map[ledger.ObjectKey]*projector.Object{},
+		Refused:  map[ledger.ObjectKey]projector.Refusal{},
+		Departed: maps.Collect(st.gone.All()),
 	}
 	for k, s := range st.slots.All() {
 		if s.source != nil {
@@ -114,9 +107,6 @@ func (st *Store) Inputs() (sources []*projector.Object, overlay projector.Overla
 		}
 		if s.refused != nil {
 			overlay.Refused[k] = *s.refused
-		}
-		if s.apart {
-			overlay.Quarantined[k] = true
 		}
 		if s.good != nil {
 			overlay.LastGood[k] = s.good

@@ -1,0 +1,181 @@
+package fleet
+
+import (
+	"encoding/json"
+	"log/slog"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/chancery-dev/chancery/api/chancery/v1alpha1"
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/selection"
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/multicluster"
+)
+
+// Apply folds the next event, and notes what has to be compiled.
+func (c *Core) Apply(entry ledger.Entry, e ledger.Event) error {
+	c.recall()
+	settings, gated := c.Source(federation.SettingsKey), c.releasedFromGate(e)
+	changes, err := c.Fold.Apply(entry.Position, e, entry.Record.Event)
+	if err != nil || !c.Decisions.Concerns(c.Name, e) {
+		return err
+	}
+	c.progress = nil
+	for _, change := range changes.Objects {
+		c.unfed.objects[change.Key] = change.After
+		c.keepSelections(change, e.Time)
+		if IsHold(change.Key) || multicluster.Declares(change.Key) {
+			c.declaredPosition = entry.Position
+		}
+	}
+	if now := c.Source(federation.SettingsKey); !selection.Same(settings, now) {
+		c.keepSelections(projector.Change{Key: federation.SettingsKey, Before: settings, After: now}, e.Time)
+	}
+	maps.Copy(c.unfed.claims, c.Standings(changes.Claims))
+	for _, k := range changes.Held {
+		c.noteObserved(k, e.Time)
+	}
+	for _, k := range gated {
+		c.overruled[k] = c.Source(k)
+	}
+	c.loss.noteListed(c.Fold, changes.Objects)
+	c.logDeparted(changes.Departed)
+
+	listed := e.Type == ledger.SyncEnd && c.Fleet().LossOpen() // the first target after a loss waits for that
+	if listed || len(changes.Objects)+len(changes.Held)+len(changes.Claims)+len(changes.Departed) > 0 {
+		c.dirty = true
+	}
+	c.applyDecision(entry.Position, e.Type.Decision())
+	return nil
+}
+
+// applyDecision does what follows from a decision that was just folded.
+func (c *Core) applyDecision(pos ledger.Position, name string) {
+	switch name {
+	case federation.SettingsDecision, federation.HoldDecision, federation.ReachDecision, federation.ReleaseDecision,
+		federation.RefusalDecision, federation.StopDecision, federation.LostDecision, federation.ResumeDecision, "term":
+		c.dropPass()
+		c.dirty = true
+	case federation.RolloutDecision, projector.TargetDecision:
+		c.dropPass()
+		c.replan = true
+	case federation.RevisionDecision:
+		r := c.Fleet().Newest()
+		if r == nil || r.Event != pos {
+			return
+		}
+		c.followed = max(c.followed, r.Revision)
+		if expected := c.known[r.Revision]; c.leads && expected != nil && expected.Position != r.Position {
+			delete(c.known, r.Revision) // another hub has taken the number
+		}
+	}
+}
+
+// keepSelections keeps all selections as they are while the source changes.
+func (c *Core) keepSelections(change projector.Change, at time.Time) {
+	for _, r := range c.known {
+		r.selection.Keep(change)
+	}
+	if c.pass != nil {
+		c.pass.drift.Keep(change)
+	}
+	c.crashes.keep(change)
+	c.noteObserved(change.Key, at)
+}
+
+func (c *Core) noteObserved(k ledger.ObjectKey, at time.Time) {
+	if _, ok := c.observed[k]; !ok && c.leads {
+		c.observed[k] = at
+	}
+}
+
+// releasedFromGate returns the objects of the gate's hold that an event ends, if a person does that.
+func (c *Core) releasedFromGate(e ledger.Event) []ledger.ObjectKey {
+	if e.Type.Decision() != federation.ReleaseDecision || e.Actor == federation.HubActor {
+		return nil
+	}
+	var release federation.Release
+	d, err := e.Decision()
+	if err != nil || json.Unmarshal(d.Body, &release) != nil || release.Fleet != c.Name {
+		return nil // the fold reports errors
+	}
+	hold := c.Fleet().Hold(release.ID)
+	if hold == nil || hold.Authority != federation.OfGate {
+		return nil
+	}
+	var keys []ledger.ObjectKey
+	for _, o := range hold.Objects {
+		if held, _ := c.HeldVersions.Held(o.Object); held.By == hold.ID {
+			keys = append(keys, o.Object)
+		}
+	}
+	return keys
+}
+
+// IsHold reports whether the object is a Hold resource.
+func IsHold(k ledger.ObjectKey) bool {
+	return k.Kind == v1alpha1.HoldKind && k.Group == v1alpha1.GroupVersion.Group
+}
+
+// A Secret that is deleted while something refers to it is served in its last good version for projector.KeepDeleted.
+// The fold knows which objects may use it. The leading core ends that by its clock, and the next revision, which does not
+// keep the Secret, tells the others.
+
+func (c *Core) logDeparted(keys []ledger.ObjectKey) {
+	for _, k := range keys {
+		if d, ok := c.Departures.Get(k); ok && c.leads {
+			c.log(slog.LevelWarn, "a Secret that is still referred to was deleted; its last good version continues to be served",
+				slog.String("secret", k.String()), slog.Time("until", d.Until()), slog.Int("referring", len(d.By)))
+		}
+	}
+}
+
+// expire ends the grace period of deleted Secrets, unless a held object or one whose deletion is pending needs them.
+func (c *Core) expire() {
+	outlives := func(k ledger.ObjectKey) bool {
+		_, pending := c.Objects.Deletions().Get(k)
+		_, held := c.HeldVersions.Held(k)
+		return pending || held
+	}
+	for _, k := range c.Departures.Expired(c.now) {
+		d, _ := c.Departures.Get(k)
+		if slices.ContainsFunc(d.By, outlives) {
+			continue
+		}
+		c.log(slog.LevelWarn, "grace period of a deleted Secret expired; objects that refer to it are no longer served",
+			slog.String("secret", k.String()), slog.Time("deleted", d.At))
+		c.Departures.End(k)
+		c.dirty = true
+	}
+}
+
+// compile has run called beside the core, once the compiler has the fold's source.
+func (c *Core) compile(run func() *Compiled) {
+	c.job = c.newJob(run)
+	c.out.Compile = c.job
+}
+
+func (c *Core) newJob(run func() *Compiled) *Compile {
+	job := &Compile{compiler: c.compiler, claims: c.unfed.claims, run: run}
+	for _, k := range slices.SortedFunc(maps.Keys(c.unfed.objects), ledger.ObjectKey.Compare) {
+		job.changes = append(job.changes, projector.Change{Key: k, After: c.unfed.objects[k]})
+	}
+	c.unfed = newFeed()
+	return job
+}
+
+// takeCompiled takes the result of the compile that was under way.
+func (c *Core) takeCompiled(result *Compiled) {
+	if r := c.recompiling; r != nil {
+		c.recompiling = nil
+		c.takeRecompiled(r, result)
+		return
+	}
+	c.compiled = result
+	if c.pass != nil {
+		c.finishPass()
+	}
+}

@@ -1,0 +1,172 @@
+package fleet
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/selection"
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/kinds"
+)
+
+// known is a revision whose selection the core keeps up with the source.
+type known struct {
+	*Compiled // by this build
+	selection selection.Selection
+	// absorbed means that the selection has changes of objects that the revision's record lacks. They made no difference
+	// to the snapshot.
+	absorbed bool
+}
+
+// lastGood returns the version of an object that the revision serves, or nil if it serves none in full.
+func (r *known) lastGood(k ledger.ObjectKey, source selection.Source) *projector.Object {
+	if o, rejected := r.good[k]; rejected && (o != nil || !kinds.All.Of(k).Partial) {
+		return o
+	}
+	if report, _ := r.Report(k); report.State == projector.Ignored {
+		return nil
+	}
+	return r.selection.Of(k, source)
+}
+
+// goodVersions returns the last good versions with which a selection is compiled: those of the last ring, which may be nil,
+// and held. The version of an object hold counts as the last good one, so that an invalid fix does not bring back the bad
+// change.
+func goodVersions(s selection.Selection, last *known, held selection.Versions, source selection.Source) selection.Versions {
+	good := selection.Versions{}
+	if last != nil {
+		for _, keys := range []selection.Versions{last.good, last.selection, s} {
+			for k := range keys {
+				good[k] = last.lastGood(k, source)
+			}
+		}
+	}
+	maps.Copy(good, held)
+	return good
+}
+
+// heldVersions returns the version of the strongest object hold on each object, whether or not it is served.
+func (f *Fold) heldVersions() selection.Versions {
+	held := selection.Versions{}
+	for k := range f.HeldVersions.OnHold() {
+		held[k], _ = f.HeldVersions.HeldTo(k)
+	}
+	return held
+}
+
+// Selected returns a revision's selection and the last good versions that it serves. The fold must be at the revision's
+// position. Versions that it does not have are read with load, unless one of the others has them.
+func (f *Fold) Selected(
+	overrides federation.Overrides, load federation.Loader, others ...selection.Versions,
+) (selection.Selection, selection.Versions, error) {
+	return selection.Read(overrides, func(k ledger.ObjectKey, v federation.Version) (*projector.Object, error) {
+		held, _ := f.HeldVersions.Held(k)
+		if federation.ExactVersionOf(held.Object) == v {
+			return held.Object, nil
+		}
+		for _, versions := range others {
+			if o := versions[k]; federation.ExactVersionOf(o) == v {
+				return o, nil
+			}
+		}
+		return federation.ReadVersion(load, k, v)
+	})
+}
+
+// rebase returns a revision that was compiled from another fold.
+func (f *Fold) rebase(from *Start) *known {
+	then := selection.Versions{federation.SettingsKey: from.Source(federation.SettingsKey)}
+	for o := range f.Objects.AllServed() {
+		then[o.Key] = nil
+	}
+	for o := range from.Objects.AllServed() {
+		then[o.Key] = o
+	}
+	maps.Copy(then, from.Compiled.Selection)
+	compiled := *from.Compiled
+	compiled.compiler = nil // it is not needed, and large
+	return &known{Compiled: &compiled, selection: selection.Selection{}.With(then, f.Source)}
+}
+
+// know notes a revision that was compiled when the source was as in drift.
+func (c *Core) know(revision uint64, compiled *Compiled, drift selection.Selection) *known {
+	r := &known{Compiled: compiled, selection: drift.With(compiled.Selection, c.Source)}
+	c.known[revision], c.progress = r, nil
+	return r
+}
+
+// last returns the revision of the last ring, or nil if there is none or it is not known.
+func (c *Core) last() *known { return c.known[c.decided().Target.Revision] }
+
+// forgetRevisions forgets the revisions that no ring has or may soon get.
+func (c *Core) forgetRevisions() {
+	f := c.decided()
+	needed := slices.Concat(f.Target.Revisions(), c.promotion.revisions(), []uint64{f.LastServed, f.LastGood, c.refusedTarget})
+	maps.DeleteFunc(c.known, func(n uint64, _ *known) bool {
+		recent := n > c.followed || !c.leads && n+projector.MaxRings > c.followed
+		return !recent && !slices.Contains(needed, n)
+	})
+}
+
+// wanted returns the selection that all rings should serve.
+func (c *Core) wanted() selection.Selection {
+	var stopped selection.Selection
+	if last := c.last(); last != nil && c.Stopped() != nil {
+		stopped = last.selection
+	}
+	return selection.Wanted(c.HeldVersions, stopped, c.Source)
+}
+
+// Stopped returns the record that keeps the newest settings from the fleet, or nil.
+func (c *Core) Stopped() *federation.Stopped { return c.state.StoppedIn(c.decided(), c.cfg.Build) }
+
+// Outdated reports whether the last ring serves what another build has compiled, and this one compiles to something else.
+// Any new revision would take that difference along. So it has a rollout of its own, and all other changes wait.
+func (c *Core) Outdated() bool {
+	f, last := c.decided(), c.last()
+	return last != nil && last.Fingerprint != f.Target.Fingerprint && c.gated()
+}
+
+// gated reports whether changes pass rings. They need not while nothing has been served.
+func (c *Core) gated() bool {
+	f := c.decided()
+	return len(c.gates.rings()) > 0 && f.Served > 0 && !f.LossOpen()
+}
+
+// rings returns what the rings serve. The last ring's revision must be known. An error means that the ledger cannot be read.
+func (c *Core) rings() (selection.Rings, error) {
+	out := selection.Rings{Last: c.last().selection}
+	changes := map[uint64]selection.Versions{}
+	for _, r := range c.decided().UnderWay() {
+		versions := c.changes[r.ID]
+		if len(versions) != len(r.Changes) { // a rollout can only lose changes
+			read := selection.Versions{}
+			for k, v := range r.Changes {
+				o, err := c.readVersion(k, v, versions[k])
+				if err != nil {
+					return out, fmt.Errorf("rollout %d: %w", r.ID, err)
+				}
+				read[k] = o
+			}
+			versions = read
+		}
+		changes[r.ID] = versions
+		out.Rollouts = append(out.Rollouts, selection.Rollout{ID: r.ID, Ring: c.gates.index(r.Wave().Ring), Changes: versions})
+	}
+	c.changes = changes
+	return out, nil
+}
+
+// readVersion returns a version, from memory if possible.
+func (c *Core) readVersion(k ledger.ObjectKey, v federation.Version, likely *projector.Object) (*projector.Object, error) {
+	held, _ := c.HeldVersions.Held(k)
+	for _, o := range []*projector.Object{likely, c.Source(k), held.Object} {
+		if federation.ExactVersionOf(o) == v {
+			return o, nil
+		}
+	}
+	return federation.ReadVersion(loader(c.cfg.Ledger), k, v)
+}

@@ -1,0 +1,485 @@
+package fleet
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/rollout"
+	"github.com/chancery-dev/chancery/federation/selection"
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/effect"
+	"github.com/chancery-dev/chancery/projector/kinds"
+)
+
+// pass is one turn of the loop. The core fills in the plan. run works out the result beside the core, which meanwhile touches
+// only drift.
+type pass struct {
+	compiler *Compiler
+	basis    *Basis
+	source   selection.Versions // of all keys that any selection may have
+	wanted   selection.Selection
+	holds    map[ledger.ObjectKey]federation.HeldVersion
+	held     selection.Versions // see Fold.heldVersions
+	last     *known             // the last ring before the pass; nil if it is not known
+	// drift has the versions at the start of the pass, where the source has changed since.
+	drift selection.Selection
+
+	// The plan.
+	reportsOnly bool                    // no ring may change
+	outdated    bool                    // see Core.Outdated
+	served      federation.RevisionData // of the last ring
+	written     bool                    // the rings are those of a Fleet
+	situation   situation
+	running     map[uint64]running
+	nextID      uint64
+	atOnce      selection.Versions // the fast lane, and changes that were taken back
+	begins      []*batch
+	advances    []advance
+	edits       map[ledger.ObjectKey]bool // changes of the source that nobody has overruled
+
+	// The result.
+	rings    selection.Rings
+	steps    []federation.RolloutStep
+	moved    []ledger.ObjectKey // the changes that no ring had before
+	advanced []advance
+	waits    map[ledger.ObjectKey]string
+	tooSmall *rollout.Gate // the reason why the new settings are stopped before they reach a ring, or nil
+	compiled []*Compiled   // of each ring that a rollout has reached, and then of the last; nil there if it stays as it is
+	// done means that the core has the result, and validated that an Envoy has accepted its snapshots.
+	done, validated bool
+	checked         map[projector.Fingerprint]bool // the snapshots that were validated for this pass
+
+	results []*Compiled // of all selections that were compiled, the wanted one first
+	goal    *Compiled   // what all rings will serve in the end
+	current *Compiled   // whose inputs the compiler has
+}
+
+// running describes a rollout under way.
+type running struct {
+	tenant   string
+	kind     rollout.Kind
+	restarts int
+}
+
+// batch has the changes of one tenant that no ring has yet.
+type batch struct {
+	tenant  string
+	kind    rollout.Kind
+	changes selection.Versions
+	gated   bool // there are rings to pass
+	suspect bool // it is on trial, so it passes the rings whatever it does
+	stuck   bool // it does not wait for other changes
+}
+
+// advance takes a rollout to the ring with an index. That of the last ring completes it.
+type advance struct {
+	id    uint64
+	to    int
+	gates rollout.Gates
+}
+
+// move is what the rings become by a batch or an advance.
+type move struct {
+	rings   selection.Rings
+	steps   []federation.RolloutStep
+	batch   *batch // one of these is set
+	advance *advance
+}
+
+// maxBegun bounds the batches that a pass takes one by one. Each costs up to four compiles. The next pass takes the rest.
+const maxBegun = 16
+
+// run carries out the plan. It returns the compile of the wanted selection, which the compiler has afterwards.
+func (p *pass) run() *Compiled {
+	wanted := p.compile(p.wanted)
+	if !p.reportsOnly {
+		p.holdBack(wanted)
+		p.moveAll()
+		p.compileRings()
+	}
+	if p.current != wanted {
+		p.compiler.compile(p.basis, p.wanted, goodVersions(p.wanted, p.last, p.held, p.sourceOf))
+	}
+	wanted.Changed = p.compiler.takeChanged()
+	p.results, p.goal, p.current = nil, nil, nil
+	return wanted
+}
+
+func (p *pass) sourceOf(k ledger.ObjectKey) *projector.Object { return p.source[k] }
+
+// compile compiles a selection, unless the pass has done so before.
+func (p *pass) compile(s selection.Selection) *Compiled {
+	for _, c := range p.results {
+		if c.Selection.Equal(s) {
+			return c
+		}
+	}
+	p.current = p.compiler.compile(p.basis, s, goodVersions(s, p.last, p.held, p.sourceOf))
+	p.results = append(p.results, p.current)
+	return p.current
+}
+
+// holdBack takes the changes out of their batches that must wait because of what the compiler says of them.
+func (p *pass) holdBack(wanted *Compiled) {
+	instead := selection.Versions{}
+	for _, b := range p.begins {
+		for k := range b.changes {
+			if why := p.whyWait(k, wanted); why != "" {
+				p.waits[k] = why
+				delete(b.changes, k)
+				if r, ok := p.rings.Newest(k); ok {
+					instead[k] = r.Changes[k]
+				}
+			}
+		}
+	}
+	p.goal = p.compile(p.wanted.With(instead, p.sourceOf))
+	p.begins = slices.DeleteFunc(p.begins, func(b *batch) bool { return len(b.changes) == 0 })
+}
+
+func (p *pass) whyWait(k ledger.ObjectKey, wanted *Compiled) string {
+	report, _ := wanted.Report(k)
+	if r, ok := p.rings.Newest(k); ok && report.State == projector.Rejected && !kinds.All.Of(k).Partial {
+		return fmt.Sprintf("it is rejected, and rollout %d has the version before it", r.ID)
+	}
+	i := slices.IndexFunc(report.Findings, func(f projector.Finding) bool { return f.Waits })
+	if i < 0 || !p.edits[k] || p.last.lastGood(k, p.sourceOf) == nil {
+		return ""
+	}
+	served, _ := p.last.Report(k)
+	if slices.ContainsFunc(served.Findings, func(f projector.Finding) bool { return f.Code == report.Findings[i].Code }) {
+		return "" // the version that is served is no better
+	}
+	return "the version before it is served, because " + report.Findings[i].Message
+}
+
+// moveAll makes the moves that leave no gap.
+func (p *pass) moveAll() {
+	if len(p.atOnce) > 0 {
+		m := p.everywhere(p.atOnce)
+		p.apply(m.rings, m.steps...)
+		p.moved = slices.AppendSeq(p.moved, maps.Keys(p.atOnce))
+	}
+	var blocked []func() (move, bool)
+	try := func(next func() (move, bool)) (moved bool) {
+		m, ok := next()
+		if !ok {
+			return false
+		}
+		if route := p.gap(p.rings, m.rings); route != "" && (m.batch == nil || !m.batch.stuck) {
+			p.wait(m, "without another change, which has not come as far, requests for "+route+" would have no route")
+			blocked = append(blocked, next)
+			return false
+		}
+		p.commit(m)
+		return true
+	}
+	// Rollbacks come first, and may take changes out of rollouts that would otherwise go on.
+	first := slices.IndexFunc(append(p.begins, &batch{}), func(b *batch) bool { return !b.kind.Urgent() })
+	for _, b := range p.begins[:first] {
+		try(func() (move, bool) { return p.begin(b) })
+	}
+	for _, a := range p.advances {
+		try(func() (move, bool) { return p.advance(a) })
+	}
+	begun := 0
+	for _, b := range p.takeTogether(p.begins[first:]) {
+		if begun < maxBegun && try(func() (move, bool) { return p.begin(b) }) {
+			begun++
+		}
+	}
+	p.moveTogether(blocked)
+}
+
+// takeTogether takes several batches to all rings at once, if that can be seen without compiling each. It returns the others.
+func (p *pass) takeTogether(batches []*batch) (others []*batch) {
+	all := &batch{kind: rollout.Change, changes: selection.Versions{}, gated: p.situation.gated}
+	for _, b := range batches {
+		if _, blocked := p.ahead(b); blocked || b.gated && b.suspect || b.tenant == federation.SettingsTenant {
+			others = append(others, b)
+		} else {
+			maps.Copy(all.changes, b.changes)
+		}
+	}
+	if len(batches)-len(others) < 2 {
+		return batches
+	}
+	if _, needsRings := p.assess(all, p.rings); needsRings {
+		return batches
+	}
+	m := p.everywhere(all.changes)
+	m.batch = all
+	if p.gap(p.rings, m.rings) != "" {
+		return batches
+	}
+	p.commit(m)
+	return others
+}
+
+// moveTogether makes moves that each leave a gap, if together they leave none. That happens when tenants swap paths.
+func (p *pass) moveTogether(blocked []func() (move, bool)) {
+	if len(blocked) < 2 {
+		return
+	}
+	rings, steps, moved, advanced, nextID := p.rings, p.steps, p.moved, p.advanced, p.nextID
+	waits := maps.Clone(p.waits)
+	for _, next := range blocked {
+		if m, ok := next(); ok {
+			p.commit(m)
+		}
+	}
+	if p.gap(rings, p.rings) != "" {
+		p.rings, p.steps, p.moved, p.advanced, p.nextID, p.waits = rings, steps, moved, advanced, nextID, waits
+	}
+}
+
+// gap names a route that a ring answers before a move and the wanted selection answers too, but the ring does not after it.
+func (p *pass) gap(before, after selection.Rings) string {
+	for i := range max(before.Reached(), after.Reached()) + 1 {
+		was, is := before.Ring(i, p.sourceOf), after.Ring(i, p.sourceOf)
+		if is.Equal(was) || is.Equal(p.wanted) {
+			continue
+		}
+		if route := effect.Gap(p.compile(was).Snapshot, p.compile(is).Snapshot, p.goal.Snapshot); route != "" {
+			return route
+		}
+	}
+	return ""
+}
+
+func (p *pass) apply(rings selection.Rings, steps ...federation.RolloutStep) {
+	p.rings, p.steps = rings, append(p.steps, steps...)
+}
+
+func (p *pass) commit(m move) {
+	p.apply(m.rings, m.steps...)
+	p.wait(m, "")
+	if m.advance != nil {
+		p.advanced = append(p.advanced, *m.advance)
+		return
+	}
+	p.moved = slices.AppendSeq(p.moved, maps.Keys(m.batch.changes))
+	if _, begun := p.rings.Find(p.nextID); begun {
+		p.running[p.nextID] = running{tenant: m.batch.tenant, kind: m.batch.kind}
+		p.nextID++
+	}
+}
+
+// wait notes why the changes of a move wait, or with "" that they do not.
+func (p *pass) wait(m move, why string) {
+	var changes selection.Versions
+	if m.batch != nil {
+		changes = m.batch.changes
+	} else if r, ok := p.rings.Find(m.advance.id); ok {
+		changes = r.Changes
+	}
+	for k := range changes {
+		if why == "" {
+			delete(p.waits, k)
+		} else {
+			p.waits[k] = why
+		}
+	}
+}
+
+// everywhere returns the move that takes changes to all rings at once.
+func (p *pass) everywhere(changes selection.Versions) move {
+	return move{rings: p.rings.Everywhere(changes, p.sourceOf), steps: p.supersede(changes)}
+}
+
+// supersede returns the steps that take the keys of changes out of rollouts.
+func (p *pass) supersede(changes selection.Versions) (steps []federation.RolloutStep) {
+	for _, r := range p.rings.Rollouts {
+		step := federation.RolloutStep{ID: r.ID, Step: federation.Replace}
+		for k := range r.Changes {
+			if _, ok := changes[k]; ok {
+				step.Objects = append(step.Objects, k)
+			}
+		}
+		if len(step.Objects) > 0 {
+			slices.SortFunc(step.Objects, ledger.ObjectKey.Compare)
+			steps = append(steps, step)
+		}
+	}
+	return steps
+}
+
+// follows reports whether changes of a tenant must stay behind an older rollout.
+func (p *pass) follows(tenant string, changes selection.Versions, older selection.Rollout) bool {
+	return p.running[older.ID].tenant == tenant || selection.Overlap(changes, older.Changes)
+}
+
+// advance returns the move of a rollout to its next ring. ok is false if an older one is still there.
+func (p *pass) advance(a advance) (_ move, ok bool) {
+	r, ok := p.rings.Find(a.id)
+	if !ok {
+		return move{}, false
+	}
+	for _, older := range p.rings.Rollouts {
+		if older.ID < r.ID && older.Ring <= a.to && p.follows(p.running[r.ID].tenant, r.Changes, older) {
+			return move{}, false
+		}
+	}
+	step := federation.RolloutStep{ID: r.ID, Step: federation.Complete, Gates: a.gates}
+	m := move{rings: p.rings.Complete(r, p.sourceOf), advance: &a}
+	if a.to < len(p.situation.rings) {
+		r.Ring = a.to
+		m.rings, step.Step, step.Ring = p.rings.With(r), federation.Pass, p.situation.rings[a.to].Name
+	}
+	m.steps = []federation.RolloutStep{step}
+	return m, true
+}
+
+// ahead returns the rollout in the first ring that a batch has to follow, if there is one.
+func (p *pass) ahead(b *batch) (_ selection.Rollout, ok bool) {
+	if b.kind.Urgent() || !b.gated {
+		return selection.Rollout{}, false
+	}
+	for _, r := range p.rings.Rollouts {
+		if r.Ring <= 0 && p.follows(b.tenant, b.changes, r) {
+			return r, true
+		}
+	}
+	return selection.Rollout{}, false
+}
+
+// replaces reports whether a batch takes the place of a rollout, because it has newer versions of all its changes.
+func (p *pass) replaces(b *batch, r selection.Rollout) bool {
+	for k := range r.Changes {
+		if _, ok := b.changes[k]; !ok {
+			return false
+		}
+	}
+	return slices.Contains(p.situation.replaceable, r.ID)
+}
+
+// begin returns the move of a batch: into the first ring, or to all rings at once if it needs no gates. ok is false if it waits.
+func (p *pass) begin(b *batch) (_ move, ok bool) {
+	m := move{rings: p.rings, batch: b}
+	content := &federation.RolloutContent{Tenant: b.tenant, Kind: b.kind, Changes: map[ledger.ObjectKey]federation.Version{}}
+	if ahead, ok := p.ahead(b); ok {
+		if !p.replaces(b, ahead) {
+			return m, false
+		}
+		m.rings, m.steps = p.rings.Without(ahead.ID), []federation.RolloutStep{{ID: ahead.ID, Step: federation.Replace}}
+		content.Restarts = p.running[ahead.ID].restarts + 1
+	}
+	if b.kind.Urgent() {
+		m.rings, m.steps = p.rings.Superseded(b.changes), p.supersede(b.changes)
+	}
+
+	var needsRings bool
+	content.Effect, needsRings = p.assess(b, m.rings)
+	if !needsRings {
+		m = p.everywhere(b.changes)
+		m.batch = b
+		return m, true
+	}
+	noRoom := p.situation.deaf || len(m.rings.Rollouts) >= federation.MaxRollouts
+	if !b.kind.Urgent() && (noRoom || p.repeats(b)) {
+		return m, false
+	}
+
+	if p.tooSmall = cmp.Or(p.tooSmall, p.shrinks(b)); b.tenant == federation.SettingsTenant && p.tooSmall != nil {
+		return m, false
+	}
+
+	keys := slices.SortedFunc(maps.Keys(b.changes), func(x, y ledger.ObjectKey) int { return compareChanges(x, y, b.changes) })
+	for _, k := range keys[federation.FitInRollout(keys):] {
+		delete(b.changes, k) // they follow in the tenant's next rollout
+	}
+	for k, o := range b.changes {
+		content.Changes[k] = federation.ExactVersionOf(o)
+		shared := kinds.All.Routes(cmp.Or(o, p.rings.Last.Of(k, p.sourceOf))) == 0 && p.compiler.c.Platform(k)
+		content.Whole = content.Whole || shared
+	}
+	m.rings = m.rings.With(selection.Rollout{ID: p.nextID, Changes: b.changes})
+	m.steps = append(m.steps, federation.RolloutStep{ID: p.nextID, Step: federation.Begin, Content: content, Ring: p.situation.rings[0].Name})
+	return m, true
+}
+
+// assess returns what a batch does to requests, in the first ring or else in the last. needsRings is false if it does nothing.
+// Without written rings, it is also false if the batch only adds routes that take no request from another.
+func (p *pass) assess(b *batch, rings selection.Rings) (e effect.Effect, needsRings bool) {
+	if !b.gated || p.outdated {
+		return e, b.gated
+	}
+	mayAdd := !p.written && !b.suspect && b.tenant != federation.SettingsTenant
+	first := rings.Ring(0, p.sourceOf)
+	for i, s := range []selection.Selection{first, rings.Last} {
+		if i > 0 && s.Equal(first) {
+			break
+		}
+		before, after := p.compile(s), p.compile(s.With(b.changes, p.sourceOf))
+		if before.Fingerprint == after.Fingerprint {
+			continue
+		}
+		if e = effect.Of(before.Snapshot, after.Snapshot); !mayAdd || !e.Additive {
+			return e, true
+		}
+	}
+	return e, false
+}
+
+// shrinks returns a failed gate if new settings or a new build take away a listener, or most routes. No traffic would show
+// that, because requests to a closed port are not counted. When objects are deleted instead, the deletion has waited for
+// approval.
+func (p *pass) shrinks(b *batch) *rollout.Gate {
+	if b.tenant != federation.SettingsTenant || b.kind != rollout.Change {
+		return nil
+	}
+	listeners, routes := p.served.Listeners, p.served.Routes
+	if !p.outdated { // the pass may have changed the last ring
+		was := p.compile(p.rings.Last)
+		listeners, routes = was.Listeners, was.Routes
+	}
+	is := p.compile(p.rings.Last.With(b.changes, p.sourceOf))
+	if is.Listeners >= listeners && 2*is.Routes >= routes {
+		return nil
+	}
+	detail := fmt.Sprintf("%s and %s are left of %d and %d",
+		federation.Count(is.Listeners, "listener"), federation.Count(is.Routes, "route"), listeners, routes)
+	return &rollout.Gate{Name: rollout.Size, State: rollout.Failed, Detail: detail}
+}
+
+// repeats reports whether a batch only says again what a rollout under way says, as when a tool updates an annotation. It
+// then waits for the end of that rollout, and restarts no soak.
+func (p *pass) repeats(b *batch) bool {
+	overlaps := slices.ContainsFunc(p.rings.Rollouts, func(r selection.Rollout) bool { return selection.Overlap(r.Changes, b.changes) })
+	if !overlaps {
+		return false
+	}
+	first := p.rings.Ring(0, p.sourceOf)
+	return p.compile(first).Fingerprint == p.compile(first.With(b.changes, p.sourceOf)).Fingerprint
+}
+
+// compareChanges orders changes so that each part of them makes sense without the later ones: first what routes are built
+// on, then routes, and deletions last, because a new object may replace them.
+func compareChanges(a, b ledger.ObjectKey, changes selection.Versions) int {
+	rank := func(o *projector.Object) int {
+		switch {
+		case o == nil:
+			return 2
+		case kinds.All.Routes(o) > 0:
+			return 1
+		}
+		return 0
+	}
+	return cmp.Or(rank(changes[a])-rank(changes[b]), a.Compare(b))
+}
+
+// compileRings compiles the selection of each ring.
+func (p *pass) compileRings() {
+	reached := p.rings.Reached()
+	for i := range reached + 1 {
+		p.compiled = append(p.compiled, p.compile(p.rings.Ring(i, p.sourceOf)))
+	}
+	completes := slices.ContainsFunc(p.steps, func(s federation.RolloutStep) bool { return s.Step == federation.Complete })
+	if p.outdated && !completes {
+		p.compiled[reached] = nil
+	}
+}

@@ -1,0 +1,378 @@
+package fleet
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/rollout"
+	"github.com/chancery-dev/chancery/federation/selection"
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/kinds"
+	"github.com/chancery-dev/chancery/projector/routing"
+)
+
+// situation is what a pass depends on, besides the ledger and the suspects. When it changes, another pass is due.
+type situation struct {
+	rings       []projector.RingTarget // without revisions
+	open        []uint64               // the rollouts whose gates are open
+	replaceable []uint64
+	deaf, gated bool
+}
+
+func (s situation) equal(o situation) bool {
+	sameRollouts := slices.Equal(s.open, o.open) && slices.Equal(s.replaceable, o.replaceable)
+	return sameRollouts && slices.Equal(s.rings, o.rings) && s.deaf == o.deaf && s.gated == o.gated
+}
+
+// maxRestarts is how often in a row newer versions may replace a rollout that is still soaking in the first ring. The next
+// ones follow behind it, so that a tenant that changes something all the time still gets somewhere.
+const maxRestarts = 3
+
+func (c *Core) situation() situation {
+	s := situation{deaf: c.gates.deaf, gated: c.gated()}
+	for _, ring := range c.gates.rings() {
+		s.rings = append(s.rings, projector.RingTarget{Name: ring.Name, Selector: ring.Selector()})
+	}
+	for _, r := range c.decided().UnderWay() {
+		if r.State != federation.Running {
+			continue
+		}
+		gates := c.gates.of(r.ID)
+		if len(gates) > 0 && gates.Open() {
+			s.open = append(s.open, r.ID)
+		} else if r.Restarts < maxRestarts || gates.Cleared() {
+			s.replaceable = append(s.replaceable, r.ID)
+		}
+	}
+	return s
+}
+
+// beginPass begins a pass, if one is due.
+func (c *Core) beginPass() error {
+	f := c.decided()
+	if c.nothingYet() || c.firstSync() || c.gates.failed(f) != nil {
+		return nil
+	}
+	moves := f.Pinned() == nil
+	if !c.requestRevision(f) {
+		if !c.dirty {
+			return nil
+		}
+		moves = false // its reports need not wait
+	}
+	p := &pass{
+		compiler: c.compiler, basis: c.Basis(c.cfg.Settings), wanted: c.wanted(), held: c.heldVersions(), reportsOnly: !moves,
+		source: selection.Versions{}, drift: selection.Selection{}, waits: map[ledger.ObjectKey]string{},
+		checked: map[projector.Fingerprint]bool{},
+	}
+	if moves && c.last() != nil && !f.LossOpen() {
+		rings, err := c.rings()
+		if err != nil {
+			return err
+		}
+		p.rings, p.situation = rings, c.situation()
+		c.crashes.mark(f, rings.Last, c.now)
+		searched := c.updateSearches(p)
+		if !c.dirty && !c.replan && !searched && p.situation.equal(c.planned) {
+			return nil
+		}
+		c.planned, c.replan = p.situation, false
+		if !c.plan(p) && !c.dirty {
+			c.noteWaits(p)
+			c.skipTrials()
+			return nil
+		}
+	} else {
+		if !c.dirty && (!moves || !c.replan) {
+			return nil
+		}
+		p.rings.Last, c.replan = p.wanted, false // there is nothing to begin from
+	}
+	c.copyInputs(p)
+	c.pass, c.dirty = p, false
+	c.compile(p.run)
+	return nil
+}
+
+// copyInputs gives a pass its own copy of all that the core goes on changing.
+func (c *Core) copyInputs(p *pass) {
+	p.rings.Last, p.holds = maps.Clone(p.rings.Last), maps.Collect(c.HeldVersions.All())
+	involved := []selection.Versions{p.wanted, p.rings.Last, p.held, {federation.SettingsKey: nil}}
+	if last := c.last(); last != nil {
+		p.last = &known{Compiled: last.Compiled, selection: maps.Clone(last.selection), absorbed: last.absorbed}
+		p.basis.continues = true
+		involved = append(involved, last.good, last.selection)
+	}
+	for _, r := range p.rings.Rollouts {
+		involved = append(involved, r.Changes)
+	}
+	for _, keys := range involved {
+		for k := range keys {
+			p.source[k] = c.Source(k)
+		}
+	}
+}
+
+// plan gives a pass its moves. It reports whether the pass has anything to do.
+func (c *Core) plan(p *pass) bool {
+	f := c.decided()
+	p.written, p.nextID, p.outdated = c.gates.written, f.Begun+1, c.Outdated()
+	p.served, p.running = f.Revision(f.Target.Revision).RevisionData, map[uint64]running{}
+	for _, r := range f.UnderWay() {
+		p.running[r.ID] = running{tenant: r.Tenant, kind: r.Kind, restarts: r.Restarts}
+	}
+	if p.outdated {
+		c.planBuild(p)
+	} else if c.doubt == nil {
+		c.planChanges(p)
+	}
+	if c.doubt == nil || len(c.doubt.rollouts) == 0 {
+		c.planAdvances(p)
+	}
+	moves := len(p.atOnce)+len(p.begins)+len(p.advances)+len(p.steps) > 0
+	return moves || c.doubt != nil || c.ringsDiffer(p) || !slices.Equal(c.underWay, rolloutIDs(p.rings))
+}
+
+func rolloutIDs(rings selection.Rings) (ids []uint64) {
+	for _, r := range rings.Rollouts {
+		ids = append(ids, r.ID)
+	}
+	return ids
+}
+
+// ringsDiffer reports whether the target lacks a ring that a rollout has reached, has another, or selects other edges.
+func (c *Core) ringsDiffer(p *pass) bool {
+	return !slices.EqualFunc(c.decided().Target.Rings, p.situation.rings[:p.rings.Reached()], func(a, b projector.RingTarget) bool {
+		return a.Name == b.Name && a.Selector == b.Selector
+	})
+}
+
+// planAdvances adds the rollouts that may go on. One whose ring has been removed begins again in the first.
+func (c *Core) planAdvances(p *pass) {
+	for _, r := range p.rings.Rollouts {
+		recorded := c.decided().Rollout(r.ID)
+		ready := slices.Contains(p.situation.open, r.ID) || r.Ring < 0 && recorded.State == federation.Running
+		if !ready || p.situation.deaf && !recorded.Kind.Urgent() {
+			continue
+		}
+		a := advance{id: r.ID, to: r.Ring + 1, gates: c.gates.of(r.ID)}
+		if recorded.Kind == rollout.Emergency {
+			a.to = len(p.situation.rings)
+		}
+		p.advances = append(p.advances, a)
+	}
+}
+
+// planBuild adds the rollout of what this build compiles. It replaces all others, which begin again afterwards.
+func (c *Core) planBuild(p *pass) {
+	f := c.decided()
+	for _, r := range f.UnderWay() {
+		if revision := f.Revision(r.Revision); r.Tenant != federation.SettingsTenant || revision == nil || revision.Build != c.cfg.Build {
+			p.apply(p.rings.Without(r.ID), federation.RolloutStep{ID: r.ID, Step: federation.Replace})
+		}
+	}
+	if len(p.rings.Rollouts) == 0 && c.Stopped() == nil && !p.situation.deaf {
+		settings := selection.Versions{federation.SettingsKey: c.Source(federation.SettingsKey)}
+		_, kind := c.classify(federation.SettingsKey)
+		p.begins = []*batch{{tenant: federation.SettingsTenant, kind: kind, changes: settings, gated: true}}
+	}
+}
+
+// planChanges adds the changes that no ring has yet.
+func (c *Core) planChanges(p *pass) {
+	maps.DeleteFunc(c.failed, func(k ledger.ObjectKey, o *projector.Object) bool {
+		return !selection.Same(o, p.wanted.Of(k, c.Source))
+	})
+	maps.DeleteFunc(c.overruled, func(k ledger.ObjectKey, o *projector.Object) bool {
+		return !selection.Same(o, c.Source(k)) || selection.Same(o, p.rings.Last.Of(k, c.Source))
+	})
+	p.atOnce, p.edits = selection.Versions{}, map[ledger.ObjectKey]bool{}
+	suspects, needed := c.suspects(), sync.OnceValue(func() map[ledger.ObjectKey]bool { return referredTo(p.rings) })
+	type lane struct {
+		tenant string
+		kind   rollout.Kind
+	}
+	lanes := map[lane]*batch{}
+
+	for _, k := range selection.Differences(p.wanted, p.rings.Ring(-1, c.Source), c.Source) {
+		version := p.wanted.Of(k, c.Source)
+		if selection.Same(version, p.rings.Last.Of(k, c.Source)) { // the change in its rollout was taken back
+			p.atOnce[k] = version
+			continue
+		}
+		tenant, kind := c.classify(k)
+		fast := c.fastLane(k, version)
+		if why := suspects.whyWait(k, tenant, fast || kind.Urgent()); why != "" {
+			p.waits[k] = why
+			continue
+		}
+		if _, departed := p.basis.departed[k]; version == nil && kinds.All.Of(k).OnDemand && !departed && needed()[k] {
+			p.waits[k] = "a version that some ring still serves refers to it"
+			continue
+		}
+		if fast {
+			p.atOnce[k] = version
+			continue
+		}
+		b := lanes[lane{tenant, kind}]
+		if b == nil {
+			b = &batch{tenant: tenant, kind: kind, changes: selection.Versions{}, gated: p.situation.gated}
+			lanes[lane{tenant, kind}], p.begins = b, append(p.begins, b)
+		}
+		b.changes[k] = version
+		b.suspect = b.suspect || suspects.onTrial(k)
+		b.stuck = b.stuck || suspects.stuck(k)
+		_, held := p.wanted[k]
+		p.edits[k] = !held && kind == rollout.Change
+	}
+	slices.SortStableFunc(p.begins, func(a, b *batch) int { return cmp.Compare(urgency(b.kind), urgency(a.kind)) })
+}
+
+func urgency(k rollout.Kind) int {
+	return slices.Index([]rollout.Kind{rollout.Change, rollout.Overruled, rollout.Rollback, rollout.Emergency}, k)
+}
+
+// referredTo returns the objects that are referred to by versions which rings serve in place of the source.
+func referredTo(rings selection.Rings) map[ledger.ObjectKey]bool {
+	out := map[ledger.ObjectKey]bool{}
+	all := []selection.Versions{rings.Last}
+	for _, r := range rings.Rollouts {
+		all = append(all, r.Changes)
+	}
+	for _, versions := range all {
+		for _, o := range versions {
+			if o == nil {
+				continue
+			}
+			for _, k := range kinds.All.Refs(o) {
+				out[k] = true
+			}
+		}
+	}
+	return out
+}
+
+// fastLane reports whether a change goes to all rings at once, whatever else its tenant is rolling out.
+func (c *Core) fastLane(k ledger.ObjectKey, version *projector.Object) bool {
+	if k == federation.SettingsKey {
+		return false
+	}
+	if hold := c.holdOn(k); hold != nil && hold.Gate == rollout.Watch {
+		return true
+	}
+	last := c.last()
+	return kinds.All.FastLane(k, last.selection.Of(k, c.Source), version, func(k ledger.ObjectKey) *projector.Object {
+		if o := last.selection.Of(k, c.Source); selection.Same(o, last.lastGood(k, c.Source)) {
+			return o
+		}
+		return nil // a rejected version has passed the gates without any effect
+	})
+}
+
+// holdOn returns the object hold whose version of an object is wanted, or nil.
+func (c *Core) holdOn(k ledger.ObjectKey) *federation.ActiveHold {
+	if held, ok := c.HeldVersions.Held(k); ok && held.Kind == federation.ObjectHold {
+		return c.Fleet().Hold(held.By)
+	}
+	return nil
+}
+
+// classify returns the tenant and the kind of the rollout that the wanted version of a key belongs in. The objects of a
+// rollback go together, whoever owns them.
+func (c *Core) classify(k ledger.ObjectKey) (tenant string, kind rollout.Kind) {
+	if k == federation.SettingsKey {
+		if stopped := c.decided().Stopped; stopped != nil && stopped.Overruled {
+			return federation.SettingsTenant, rollout.Overruled
+		}
+		return federation.SettingsTenant, rollout.Change
+	}
+	if hold := c.holdOn(k); hold != nil && c.isRollback(hold, k) {
+		if hold.Emergency || !c.gates.written { // only written rings delay a rollback
+			return hold.ID, rollout.Emergency
+		}
+		return hold.ID, rollout.Rollback
+	}
+	if o, ok := c.overruled[k]; ok && c.holdOn(k) == nil && selection.Same(o, c.Source(k)) {
+		return c.tenantOf(k), rollout.Overruled
+	}
+	return c.tenantOf(k), rollout.Change
+}
+
+// isRollback reports whether the version of a hold needs no gates: an operator asked for it, or a team did and all edges
+// have served it before.
+func (c *Core) isRollback(hold *federation.ActiveHold, k ledger.ObjectKey) bool {
+	if hold.Authority != federation.OfTeam {
+		return hold.Authority == federation.OfOperator && hold.Rollout == 0
+	}
+	held, _ := c.HeldVersions.Held(k)
+	if held.Object == nil {
+		return true
+	}
+	revisions := c.Fleet().Revisions
+	for r := range revisions.Since(held.Object.Position) {
+		if r.Position > hold.Hold.Position {
+			break
+		}
+		if !r.Served {
+			continue
+		}
+		o := revisions.OverrideOf(r.Revision, k)
+		served := cmp.Or(o.Kept.Digest, o.Version.Digest)
+		if o == (federation.Override{}) || served == held.Object.Digest {
+			return true
+		}
+	}
+	return false
+}
+
+// tenantOf returns the name of the tenant of an object. A namespace of each cluster is a tenant of its own, unless it is shared.
+func (c *Core) tenantOf(k ledger.ObjectKey) string {
+	settings := c.cfg.Settings
+	if s := c.state.Settings; s != nil {
+		settings = s.Compile
+	}
+	name := cmp.Or(routing.Tenants(settings.Tenants).Of(k.Namespace), "_")
+	if settings.Shares(k.Cluster, k.Namespace) {
+		return "*:" + name
+	}
+	return string(k.Cluster) + ":" + name
+}
+
+// firstSyncLimit is how long the very first compile waits for the first complete list of each cluster.
+const firstSyncLimit = 5 * time.Second
+
+// nothingYet reports whether there is nothing to serve and never was: an empty
+// snapshot is not made.
+func (c *Core) nothingYet() bool {
+	if c.decided().Newest() != nil {
+		return false
+	}
+	if c.Objects.AllShadow() {
+		return true
+	}
+	for range c.Objects.AllServed() {
+		return false
+	}
+	return true
+}
+
+// firstSync reports whether the very first compile should wait because a cluster has not completed its
+// first list. Once something is served, no cluster waits for another.
+func (c *Core) firstSync() bool {
+	if c.decided().Newest() != nil {
+		return false
+	}
+	if c.Objects.AllShadow() || c.Synced(c.Objects) > 0 {
+		c.syncSince = time.Time{}
+		return false
+	}
+	if c.syncSince.IsZero() {
+		c.syncSince = c.now
+	}
+	return c.now.Sub(c.syncSince) < firstSyncLimit
+}

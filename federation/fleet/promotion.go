@@ -1,0 +1,69 @@
+package fleet
+
+import (
+	"slices"
+	"time"
+
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/projector"
+)
+
+// promotion follows the revisions that the last ring has served until they have soaked. A newer revision restarts no soak.
+type promotion struct {
+	soaks []soak // oldest first
+}
+
+type soak struct {
+	target    projector.Target
+	first, at time.Time // when the first of the targets that it stands for was proved, and the last
+}
+
+// update notes that the target is served. Targets that follow each other quickly are promoted together.
+func (p *promotion) update(f *federation.FleetState, a federation.Answers, length time.Duration, now time.Time) {
+	p.soaks = slices.DeleteFunc(p.soaks, func(s soak) bool {
+		r := f.Revision(s.target.Revision)
+		undone := r == nil || r.Nacked != nil || r.Undone && r.Revision != f.Target.Revision
+		return undone || s.target.Generation <= f.Promoted
+	})
+	n := len(p.soaks)
+	switch {
+	case !f.Proven(a) || f.Promoted >= f.Since || n > 0 && p.soaks[n-1].target.Generation >= f.Since:
+	case n > 0 && now.Sub(p.soaks[n-1].first) < length/2:
+		p.soaks[n-1].target, p.soaks[n-1].at = f.Target, now
+	default:
+		p.soaks = append(p.soaks[max(0, n-maxSoaks):], soak{target: f.Target, first: now, at: now})
+	}
+}
+
+// maxSoaks bounds the soaks of a core that does not lead, and so ends none.
+const maxSoaks = 8
+
+// next returns when the oldest soak ends, or zero.
+func (p *promotion) next(length time.Duration) time.Time {
+	if len(p.soaks) == 0 {
+		return time.Time{}
+	}
+	return p.soaks[0].at.Add(length)
+}
+
+func (p *promotion) due(f *federation.FleetState, a federation.Answers, length time.Duration, now time.Time) []federation.Decision {
+	if len(p.soaks) == 0 || now.Before(p.next(length)) {
+		return nil
+	}
+	v := federation.ResultOf(p.soaks[0].target, federation.ResultPromoted)
+	v.Envoys = a.Envoys
+	if v.Generation == f.Target.Generation {
+		if !f.Proven(a) {
+			return nil
+		}
+		v.Edges = a.Edges
+	}
+	return []federation.Decision{federation.Decide(f.Name, federation.ResultDecision, v)}
+}
+
+func (p *promotion) revisions() (out []uint64) {
+	for _, s := range p.soaks {
+		out = append(out, s.target.Revision)
+	}
+	return out
+}

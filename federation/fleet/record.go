@@ -1,0 +1,292 @@
+package fleet
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/selection"
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/kinds"
+)
+
+// finishPass takes the result of the pass.
+func (c *Core) finishPass() {
+	f, p := c.decided(), c.pass
+	p.done = true
+	if p.reportsOnly || f.Waits(c.Newest()) != nil {
+		c.pass = nil
+		return
+	}
+	if p.tooSmall != nil {
+		c.stopSettings(p)
+		return
+	}
+	c.noteWaits(p)
+	idle := len(p.moved)+len(p.steps) == 0
+	if idle && c.doubt == nil && c.refusedLately(p) {
+		c.endPass() // no search could end what the Envoys would do again
+		return
+	}
+	if c.doubt == nil && !c.changesTarget(p) && c.store.has(f.Target.Fingerprint) {
+		c.absorb(p)
+		c.endPass()
+	}
+}
+
+func (c *Core) noteWaits(p *pass) { c.waits, c.progress = p.waits, nil }
+
+// endPass ends a pass that was carried out, or that has nothing to record.
+func (c *Core) endPass() {
+	p := c.pass
+	c.pass, c.underWay = nil, rolloutIDs(p.rings)
+	if len(p.moved)+len(p.steps) > 0 {
+		c.replan = true // other changes may have waited for these
+	} else {
+		c.skipTrials()
+	}
+}
+
+// dropPass forgets the pass under way, because it was planned without a decision that it must follow.
+func (c *Core) dropPass() {
+	if c.pass == nil {
+		return
+	}
+	c.pass, c.dirty = nil, true
+	c.out.StopValidation = c.store.abandon()
+}
+
+// refusedLately reports whether edges have refused the snapshot that a pass has for the last ring.
+func (c *Core) refusedLately(p *pass) bool {
+	const lately = 32
+	f, last := c.decided(), p.compiled[len(p.compiled)-1]
+	for r := range f.Revisions.Last(lately) {
+		if last != nil && r.Nacked != nil && r.Fingerprint == last.Fingerprint && r.Fingerprint != f.Target.Fingerprint {
+			return true
+		}
+	}
+	return false
+}
+
+// changesTarget reports whether a pass has anything to record.
+func (c *Core) changesTarget(p *pass) bool {
+	f := c.decided()
+	if len(p.steps) > 0 || f.LossOpen() || c.ringsDiffer(p) {
+		return true
+	}
+	for i, ring := range f.Target.Rings {
+		if p.compiled[i].Fingerprint != ring.Fingerprint {
+			return true
+		}
+	}
+	last := p.compiled[len(p.compiled)-1]
+	return last != nil && !c.keepsRevision(last)
+}
+
+// keepsRevision reports whether the last ring's revision can stand for a compile.
+func (c *Core) keepsRevision(last *Compiled) bool {
+	f := c.decided()
+	r := f.Revision(f.Target.Revision)
+	return r != nil && r.Fingerprint == last.Fingerprint && (r.Served || !r.Refused())
+}
+
+// absorb makes the last ring's revision stand for the selection of a pass, which compiles to the same.
+func (c *Core) absorb(p *pass) {
+	if last := p.compiled[len(p.compiled)-1]; last != nil {
+		c.know(c.decided().Target.Revision, last, p.drift).absorbed = p.absorbs()
+		c.takeObserved(c.last())
+	}
+}
+
+// absorbs reports whether the pass's selection for the last ring has changes that its record lacks, other than of kinds that
+// never wait.
+func (p *pass) absorbs() bool {
+	if p.last == nil {
+		return false
+	}
+	return p.last.absorbed || slices.ContainsFunc(selection.Differences(p.last.selection, p.rings.Last, p.sourceOf), kinds.All.Holdable)
+}
+
+// takeObserved forgets when the changes that have reached the last ring were observed, and returns the first of these times.
+func (c *Core) takeObserved(last *known) (first time.Time) {
+	wanted := c.wanted()
+	for k, at := range c.observed {
+		if !selection.Same(last.selection.Of(k, c.Source), wanted.Of(k, c.Source)) {
+			continue
+		}
+		delete(c.observed, k)
+		if first.IsZero() || at.Before(first) {
+			first = at
+		}
+	}
+	return first
+}
+
+// duePass returns the decisions that carry out the pass, once its snapshots are validated.
+func (c *Core) duePass(f *federation.FleetState) []federation.Decision {
+	p := c.pass
+	if p == nil || !p.validated || f.Arriving(c.edges.answers, c.now) {
+		return nil
+	}
+	w := c.newRevisions(p)
+	target := f.NextTarget(w.ofLastRing(), c.why(f, p))
+	for i, compiled := range p.compiled[:len(p.compiled)-1] {
+		ring := p.situation.rings[i]
+		ring.Revision, ring.Fingerprint = w.ofRing(ring.Name, compiled, target), compiled.Fingerprint
+		target.Rings = append(target.Rings, ring)
+	}
+	out := w.decisions
+	for _, step := range p.steps {
+		out = append(out, c.decideStep(step))
+	}
+	c.endPass()
+	c.awaiting = true
+	return append(out, c.decide(projector.TargetDecision, target))
+}
+
+// why returns the reason for the target of a pass.
+func (c *Core) why(f *federation.FleetState, p *pass) string {
+	switch {
+	case f.LossOpen():
+		return "restore"
+	case f.Target.Why == "pin":
+		return "release"
+	case len(p.moved)+len(p.steps) == 0 && len(p.rings.Rollouts) < len(c.underWay):
+		return "halt"
+	}
+	return "rollout"
+}
+
+// decideStep returns the decision for a step. It may only be recorded together with the next decision.
+func (c *Core) decideStep(s federation.RolloutStep) federation.Decision {
+	s.Fleet = c.cfg.Name
+	d := c.decide(federation.RolloutDecision, s)
+	d.WithNext = true
+	return d
+}
+
+// revisions collects the decisions that record the new revisions of a pass.
+type revisions struct {
+	*Core
+	pass      *pass
+	decisions []federation.Decision
+	// These are of the newest revision.
+	number    uint64
+	base      projector.Fingerprint
+	overrides federation.Overrides
+}
+
+func (c *Core) newRevisions(p *pass) *revisions {
+	f := c.decided()
+	w := &revisions{Core: c, pass: p, number: f.Revisions.Len(), overrides: f.OverridesOf(f.Revisions.Len())}
+	if r := f.Newest(); r != nil {
+		w.base = r.Fingerprint
+	}
+	return w
+}
+
+// ofLastRing returns the revision for the last ring. A new hub learns that ring's selection from its revision, so an existing
+// one must have the same selection, and not only the same snapshot. Only while no rollout is under way can the new hub work
+// out again what made no difference.
+func (w *revisions) ofLastRing() *federation.RevisionState {
+	f, p := w.decided(), w.pass
+	compiled := p.compiled[len(p.compiled)-1]
+	if compiled == nil {
+		return f.Revision(f.Target.Revision)
+	}
+	if w.keepsRevision(compiled) && (len(p.rings.Rollouts) == 0 || !p.absorbs()) {
+		w.absorb(p)
+		return f.Revision(f.Target.Revision)
+	}
+	selected, number := p.drift.With(compiled.Selection, w.Source), uint64(0)
+	for _, ring := range f.Target.Rings {
+		r := w.known[ring.Revision]
+		if r != nil && ring.Revision > f.Target.Revision && r.Fingerprint == compiled.Fingerprint && r.selection.Equal(selected) {
+			number = ring.Revision
+		}
+	}
+	if number == 0 {
+		number = w.add("", compiled, w.store.validations[compiled.Fingerprint])
+	}
+	if first := w.takeObserved(w.know(number, compiled, p.drift)); !first.IsZero() && compiled.Fingerprint != f.Target.Fingerprint {
+		w.observedOf[number] = first
+		maps.DeleteFunc(w.observedOf, func(n uint64, _ time.Time) bool { return n+keptRevisions < number })
+	}
+	return &federation.RevisionState{RevisionData: federation.RevisionData{Revision: number, Fingerprint: compiled.Fingerprint}}
+}
+
+// ofRing returns the number of the revision for an earlier ring. next is the target so far.
+func (w *revisions) ofRing(name string, compiled *Compiled, next projector.Target) uint64 {
+	if compiled.Fingerprint == next.Fingerprint {
+		return next.Revision
+	}
+	for _, ring := range slices.Concat(next.Rings, w.decided().Target.Rings) {
+		if ring.Fingerprint == compiled.Fingerprint {
+			return ring.Revision
+		}
+	}
+	number := w.add(name, compiled, w.store.validations[compiled.Fingerprint])
+	w.know(number, compiled, w.pass.drift)
+	return number
+}
+
+// add records a revision with its validation, and returns its number.
+func (w *revisions) add(ring string, compiled *Compiled, v federation.Validation) uint64 {
+	w.number++
+	overrides := compiled.Selection.Overrides(compiled.Kept, w.pass.holds)
+	w.decisions = append(w.decisions, federation.Revise(federation.RevisionData{
+		Fleet: w.cfg.Name, Revision: w.number, Ring: ring, Position: compiled.Position, Build: w.cfg.Build, Settings: compiled.settings,
+		Base: w.base, Fingerprint: compiled.Fingerprint, Routes: compiled.Routes, Listeners: compiled.Listeners,
+	}, overrides, w.overrides)...)
+	w.base, w.overrides = compiled.Fingerprint, overrides
+
+	v.Fleet, v.Revision, v.Fingerprint = w.cfg.Name, w.number, compiled.Fingerprint
+	w.decisions = append(w.decisions, w.decide(federation.ValidationDecision, v))
+	return w.number
+}
+
+// duePin returns the target that a pin asks for, unless all edges have it.
+func (c *Core) duePin(f *federation.FleetState) []federation.Decision {
+	pin := f.Pinned()
+	if pin == nil || f.Revision(pin.Revision) == nil {
+		return nil
+	}
+	r := f.Revision(pin.Revision)
+	if f.LossOpen() && !f.Lost.Resumed && r.Fingerprint != f.Lost.Fingerprint {
+		return nil
+	}
+	if !f.LossOpen() && r.Fingerprint == f.Target.Fingerprint && len(f.Target.Rings) == 0 {
+		return nil
+	}
+	return []federation.Decision{c.decide(projector.TargetDecision, f.NextTarget(r, "pin"))}
+}
+
+// dueHolds returns the ends of holds, and the further objects that they apply to.
+func (c *Core) dueHolds(f *federation.FleetState) (out []federation.Decision) {
+	for _, r := range c.HeldVersions.Ended(f, c.now, c.proved) {
+		out = append(out, c.decide(federation.ReleaseDecision, r))
+	}
+	for _, r := range c.HeldVersions.Reached(f) {
+		out = append(out, c.decide(federation.ReachDecision, r))
+	}
+	return out
+}
+
+// proved returns the promoted revision that serves the source's version of an object, if there is one.
+func (c *Core) proved(k ledger.ObjectKey) (revision uint64, ok bool) {
+	f := c.decided()
+	good, last := c.known[f.LastGood], c.last()
+	if good == nil || last == nil || f.Promoted < f.Since && good.Position < f.LastObjectHold() {
+		return 0, false
+	}
+	for _, r := range []*known{good, last} {
+		_, other := r.selection[k]
+		report, _ := r.Report(k)
+		if other || report.State == projector.Rejected {
+			return 0, false
+		}
+	}
+	return f.LastGood, true
+}
