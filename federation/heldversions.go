@@ -182,7 +182,10 @@ func (h *HeldVersions) rebuild(f *FleetState, p *projector.State, again map[ledg
 		}
 		in := before[hold.ID]
 		if in == nil {
-			in = &holdIn{frozen: map[ledger.ObjectKey]*versionIn{}, there: map[ledger.ObjectKey]*versionIn{}}
+			in = &holdIn{hold: hold, frozen: map[ledger.ObjectKey]*versionIn{}, there: map[ledger.ObjectKey]*versionIn{}}
+			for k, held := range h.held {
+				in.keep(k, held.Object)
+			}
 		}
 		in.hold = hold
 		if err := h.enter(in, p, again); err != nil {
@@ -219,13 +222,19 @@ func (h *HeldVersions) sort() {
 func (h *HeldVersions) passFreezes(in *holdIn) {
 	for _, freeze := range h.holds {
 		for k, e := range in.objects {
-			if freeze.frozen[k] == nil {
-				continue
-			}
-			if v, err := readVersion(e.good.object, freeze.hold.Labels); err == nil { // it has been read before
-				freeze.frozen[k] = v
-			}
+			freeze.keep(k, e.good.object)
 		}
+	}
+}
+
+// keep makes a freeze keep the version that another hold serves, even when that hold ends. It does nothing for other
+// kinds of hold, or outside the scope.
+func (in *holdIn) keep(k ledger.ObjectKey, o *projector.Object) {
+	if in.hold.Kind != Freeze || !in.hold.Scope.Has(k) {
+		return
+	}
+	if v, err := readVersion(o, in.hold.Labels); err == nil { // it has been read before
+		in.frozen[k] = v
 	}
 }
 
