@@ -35,18 +35,13 @@ type pass struct {
 	written     bool                    // the rings are those of a Fleet
 	situation   situation
 	running     map[uint64]running
-	nextID      uint64
 	atOnce      selection.Versions // the fast lane, and changes that were taken back
 	begins      []*batch
 	advances    []advance
 	edits       map[ledger.ObjectKey]bool // changes of the source that nobody has overruled
 
 	// The result.
-	rings    selection.Rings
-	steps    []federation.RolloutStep
-	moved    []ledger.ObjectKey // the changes that no ring had before
-	advanced []advance
-	waits    map[ledger.ObjectKey]string
+	result
 	tooSmall *rollout.Gate // the reason why the new settings are stopped before they reach a ring, or nil
 	compiled []*Compiled   // of each ring that a rollout has reached, and then of the last; nil there if it stays as it is
 	// done means that the core has the result, and validated that an Envoy has accepted its snapshots.
@@ -58,11 +53,22 @@ type pass struct {
 	current *Compiled   // whose inputs the compiler has
 }
 
+// result is what a pass has come to after some moves.
+type result struct {
+	rings    selection.Rings
+	steps    []federation.RolloutStep
+	moved    []ledger.ObjectKey // the changes that no ring had before
+	advanced []advance
+	waits    map[ledger.ObjectKey]string
+	nextID   uint64 // of the next rollout
+}
+
 // running describes a rollout under way.
 type running struct {
 	tenant   string
 	kind     rollout.Kind
 	restarts int
+	removes  bool // it may leave requests without a route
 }
 
 // batch has the changes of one tenant that no ring has yet.
@@ -168,6 +174,9 @@ func (p *pass) moveAll() {
 	try := func(next func() (move, bool)) (moved bool) {
 		m, ok := next()
 		if !ok {
+			if m.advance != nil { // it may be able to go with the rollout ahead of it
+				blocked = append(blocked, next)
+			}
 			return false
 		}
 		if route := p.gap(p.rings, m.rings); route != "" && (m.batch == nil || !m.batch.stuck) {
@@ -220,31 +229,54 @@ func (p *pass) takeTogether(batches []*batch) (others []*batch) {
 	return others
 }
 
-// moveTogether makes moves that each leave a gap, if together they leave none. That happens when tenants swap paths.
+// moveTogether makes moves that cannot be made alone, as far as they leave no gap together. That happens when tenants swap
+// paths, and when a tenant brings back a route that it has just removed.
 func (p *pass) moveTogether(blocked []func() (move, bool)) {
-	if len(blocked) < 2 {
-		return
+	for len(blocked) > 1 {
+		all := p.with(blocked)
+		if p.gap(p.rings, all.rings) == "" {
+			p.result = all
+			return
+		}
+		// Leave out the moves that would leave a gap even after all the others.
+		var needed []func() (move, bool)
+		for i, next := range blocked {
+			if p.gap(p.with(slices.Concat(blocked[:i], blocked[i+1:])).rings, all.rings) == "" {
+				needed = append(needed, next)
+			}
+		}
+		if len(needed) == len(blocked) {
+			return
+		}
+		blocked = needed
 	}
-	rings, steps, moved, advanced, nextID := p.rings, p.steps, p.moved, p.advanced, p.nextID
-	waits := maps.Clone(p.waits)
-	for _, next := range blocked {
+}
+
+// with returns what the pass would come to with more moves.
+func (p *pass) with(moves []func() (move, bool)) result {
+	before := p.result
+	p.steps, p.moved, p.advanced, p.waits = slices.Clip(p.steps), slices.Clip(p.moved), slices.Clip(p.advanced), maps.Clone(p.waits)
+	for _, next := range moves {
 		if m, ok := next(); ok {
 			p.commit(m)
 		}
 	}
-	if p.gap(rings, p.rings) != "" {
-		p.rings, p.steps, p.moved, p.advanced, p.nextID, p.waits = rings, steps, moved, advanced, nextID, waits
-	}
+	after := p.result
+	p.result = before
+	return after
 }
 
 // gap names a route that a ring answers before a move and the wanted selection answers too, but the ring does not after it.
+// A ring waits only for routes that the ring before it has. Others may be behind the rollout that would wait for them.
 func (p *pass) gap(before, after selection.Rings) string {
 	for i := range max(before.Reached(), after.Reached()) + 1 {
 		was, is := before.Ring(i, p.sourceOf), after.Ring(i, p.sourceOf)
 		if is.Equal(was) || is.Equal(p.wanted) {
 			continue
 		}
-		if route := effect.Gap(p.compile(was).Snapshot, p.compile(is).Snapshot, p.goal.Snapshot); route != "" {
+		from, to := p.compile(was).Snapshot, p.compile(is).Snapshot
+		route := effect.Gap(from, to, p.goal.Snapshot)
+		if route != "" && (i == 0 || effect.Gap(from, to, p.compile(after.Ring(i-1, p.sourceOf)).Snapshot) != "") {
 			return route
 		}
 	}
@@ -313,14 +345,45 @@ func (p *pass) follows(tenant string, changes selection.Versions, older selectio
 	return p.running[older.ID].tenant == tenant || selection.Overlap(changes, older.Changes)
 }
 
-// advance returns the move of a rollout to its next ring. ok is false if an older one is still there.
+// keepsBack reports whether an older rollout keeps changes of a tenant from entering a ring. They may join it there if
+// they mend it.
+func (p *pass) keepsBack(older selection.Rollout, tenant string, changes selection.Versions, ring int) bool {
+	if older.Ring > ring || !p.follows(tenant, changes, older) {
+		return false
+	}
+	return older.Ring < ring || !p.mends(changes, older)
+}
+
+// mayEnter reports whether no older rollout keeps a rollout from entering a ring.
+func (p *pass) mayEnter(r selection.Rollout, ring int) bool {
+	return !slices.ContainsFunc(p.rings.Rollouts, func(older selection.Rollout) bool {
+		return older.ID < r.ID && p.keepsBack(older, p.running[r.ID].tenant, r.Changes, ring)
+	})
+}
+
+// mends reports whether changes bring back a route that an older rollout removes.
+func (p *pass) mends(changes selection.Versions, older selection.Rollout) bool {
+	if !p.running[older.ID].removes {
+		return false
+	}
+	alone := p.rings.Last.With(older.Changes, p.sourceOf)
+	both := alone.With(changes, p.sourceOf)
+	return effect.Gap(p.compile(p.rings.Last).Snapshot, p.compile(alone).Snapshot, p.compile(both).Snapshot) != ""
+}
+
+// advance returns the move of a rollout to its next ring. ok is false if it waits for another of its tenant.
 func (p *pass) advance(a advance) (_ move, ok bool) {
 	r, ok := p.rings.Find(a.id)
 	if !ok {
 		return move{}, false
 	}
-	for _, older := range p.rings.Rollouts {
-		if older.ID < r.ID && older.Ring <= a.to && p.follows(p.running[r.ID].tenant, r.Changes, older) {
+	if !p.mayEnter(r, a.to) {
+		return move{advance: &a}, false
+	}
+	for _, later := range p.rings.Rollouts {
+		behind := later.ID > r.ID && later.Ring < r.Ring && p.follows(p.running[later.ID].tenant, later.Changes, r)
+		if behind && p.mayEnter(later, r.Ring) {
+			p.wait(move{advance: &a}, fmt.Sprintf("it removes a route that rollout %d brings back, so they go on together", later.ID))
 			return move{}, false
 		}
 	}
@@ -340,7 +403,7 @@ func (p *pass) ahead(b *batch) (_ selection.Rollout, ok bool) {
 		return selection.Rollout{}, false
 	}
 	for _, r := range p.rings.Rollouts {
-		if r.Ring <= 0 && p.follows(b.tenant, b.changes, r) {
+		if p.keepsBack(r, b.tenant, b.changes, 0) {
 			return r, true
 		}
 	}
@@ -418,11 +481,25 @@ func (p *pass) assess(b *batch, rings selection.Rings) (e effect.Effect, needsRi
 		if before.Fingerprint == after.Fingerprint {
 			continue
 		}
-		if e = effect.Of(before.Snapshot, after.Snapshot); !mayAdd || !e.Additive {
+		if i == 0 {
+			before = p.compile(p.unmended(b, rings).Ring(0, p.sourceOf))
+		}
+		e = effect.Of(before.Snapshot, after.Snapshot)
+		if !mayAdd || !e.Additive {
 			return e, true
 		}
 	}
 	return e, false
+}
+
+// unmended returns the rings without the rollouts that a batch mends. To later rings, a route that it brings back is not new.
+func (p *pass) unmended(b *batch, rings selection.Rings) selection.Rings {
+	for _, r := range rings.Rollouts {
+		if p.follows(b.tenant, b.changes, r) && p.mends(b.changes, r) {
+			rings = rings.Without(r.ID)
+		}
+	}
+	return rings
 }
 
 // shrinks returns a failed gate if new settings or a new build take away a listener, or most routes. No traffic would show

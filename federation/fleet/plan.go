@@ -67,7 +67,7 @@ func (c *Core) beginPass() error {
 	}
 	p := &pass{
 		compiler: c.compiler, basis: c.Basis(c.cfg.Settings), wanted: c.wanted(), held: c.heldVersions(), reportsOnly: !moves,
-		source: selection.Versions{}, drift: selection.Selection{}, waits: map[ledger.ObjectKey]string{},
+		source: selection.Versions{}, drift: selection.Selection{}, result: result{waits: map[ledger.ObjectKey]string{}},
 		checked: map[projector.Fingerprint]bool{},
 	}
 	if moves && c.last() != nil && !f.LossOpen() {
@@ -124,7 +124,7 @@ func (c *Core) plan(p *pass) bool {
 	p.written, p.nextID, p.outdated = c.gates.written, f.Begun+1, c.Outdated()
 	p.served, p.running = f.Revision(f.Target.Revision).RevisionData, map[uint64]running{}
 	for _, r := range f.UnderWay() {
-		p.running[r.ID] = running{tenant: r.Tenant, kind: r.Kind, restarts: r.Restarts}
+		p.running[r.ID] = running{tenant: r.Tenant, kind: r.Kind, restarts: r.Restarts, removes: r.Effect.MayRemove()}
 	}
 	if p.outdated {
 		c.planBuild(p)

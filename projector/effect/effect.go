@@ -35,6 +35,11 @@ type Effect struct {
 // Bytes returns about how many bytes the effect has in JSON.
 func (e Effect) Bytes() int { return 64 + sizeOf(e.Routes) }
 
+// MayRemove reports whether some requests may be left without a route.
+func (e Effect) MayRemove() bool {
+	return slices.ContainsFunc(e.Routes, func(r Route) bool { return r.Unrouted || IsPattern(r.Counter) })
+}
+
 // Route is the effect of a change on one route.
 type Route struct {
 	// Counter is the name under which Envoy counts the route's answers: the name of the route, as package explain
