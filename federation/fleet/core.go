@@ -129,7 +129,7 @@ type loop struct {
 func newLoop() loop {
 	return loop{
 		observed: map[ledger.ObjectKey]time.Time{}, observedOf: map[uint64]time.Time{}, overruled: selection.Versions{},
-		failures: failures{failed: selection.Versions{}},
+		failures: failures{failed: selection.Versions{}, uncovered: map[ledger.ObjectKey][]ledger.ObjectKey{}},
 	}
 }
 

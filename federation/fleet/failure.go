@@ -28,6 +28,8 @@ type failures struct {
 	refusedTarget uint64
 	// failed has versions that were found to be at fault. They are left out even if no hold could be made.
 	failed selection.Versions
+	// uncovered has, for suspects that were tried alone, the objects that had no route until then.
+	uncovered map[ledger.ObjectKey][]ledger.ObjectKey
 
 	bisecting   bool
 	bisectAfter time.Time
@@ -93,6 +95,7 @@ func (c *Core) updateSearches(p *pass) bool {
 		p.rings.Last = c.last().selection
 	}
 	if c.atValidator.Len()+c.atEdges.Len() == 0 {
+		clear(c.uncovered)
 		return changed
 	}
 	validator, edges := c.exposures(p.wanted, p.rings)
@@ -152,14 +155,33 @@ func (c *Core) exposures(
 
 // suspect gives changes to a search. It returns the culprit, if that is found.
 func (c *Core) suspect(search *rollout.Search, changes selection.Versions, f rollout.Failure, calm time.Duration) (ledger.ObjectKey, bool) {
+	c.replan, f.At = true, c.now
+	k, found := search.Failed(c.asSuspects(changes), f, calm)
+	if !found || len(c.uncovered[k]) == 0 {
+		return k, found
+	}
+
+	// A Host, say, has brought the routes of others into service, and no Envoy has seen these before. They leave the last
+	// ring, where they have no effect, and are tried after it.
+	last, dormant, none := c.last(), selection.Versions{}, selection.Versions{}
+	for _, other := range c.uncovered[k] {
+		dormant[other], none[other] = last.selection.Of(other, c.Source), nil
+	}
+	delete(c.uncovered, k)
+	last.selection, last.absorbed = last.selection.With(none, c.Source), true
+	search.Reopen(c.asSuspects(selection.Versions{k: changes[k]})[0], c.asSuspects(dormant), f)
+	return k, false
+}
+
+// asSuspects returns changes in the order in which they can be applied.
+func (c *Core) asSuspects(changes selection.Versions) []rollout.Suspect {
 	keys := slices.SortedFunc(maps.Keys(changes), func(a, b ledger.ObjectKey) int { return compareChanges(a, b, changes) })
 	all := make([]rollout.Suspect, len(keys))
 	for i, k := range keys {
 		tenant, _ := c.classify(k)
 		all[i] = rollout.Suspect{Key: k, Tenant: tenant}
 	}
-	c.replan, f.At = true, c.now
-	return search.Failed(all, f, calm)
+	return all
 }
 
 // takeRefusal takes the validator's refusal of a snapshot of the pass. The next pass leaves out the new changes or, if there

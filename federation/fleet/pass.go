@@ -38,12 +38,14 @@ type pass struct {
 	atOnce      selection.Versions // the fast lane, and changes that were taken back
 	begins      []*batch
 	advances    []advance
+	onTrial     selection.Versions        // the suspects among atOnce and begins
 	edits       map[ledger.ObjectKey]bool // changes of the source that nobody has overruled
 
 	// The result.
 	result
-	tooSmall *rollout.Gate // the reason why the new settings are stopped before they reach a ring, or nil
-	compiled []*Compiled   // of each ring that a rollout has reached, and then of the last; nil there if it stays as it is
+	uncovered []ledger.ObjectKey // objects without a route, which the only suspect on trial would give one
+	tooSmall  *rollout.Gate      // the reason why the new settings are stopped before they reach a ring, or nil
+	compiled  []*Compiled        // of each ring that a rollout has reached, and then of the last; nil there if it stays as it is
 	// done means that the core has the result, and validated that an Envoy has accepted its snapshots.
 	done, validated bool
 	checked         map[projector.Fingerprint]bool // the snapshots that were validated for this pass
@@ -104,6 +106,7 @@ func (p *pass) run() *Compiled {
 	wanted := p.compile(p.wanted)
 	if !p.reportsOnly {
 		p.holdBack(wanted)
+		p.findUncovered()
 		p.moveAll()
 		p.compileRings()
 	}
@@ -161,6 +164,20 @@ func (p *pass) whyWait(k ledger.ObjectKey, wanted *Compiled) string {
 		return "" // the version that is served is no better
 	}
 	return "the version before it is served, because " + report.Findings[i].Message
+}
+
+// findUncovered finds the objects that may be at fault if the only suspect on trial fails.
+func (p *pass) findUncovered() {
+	if len(p.onTrial) != 1 {
+		return
+	}
+	first := p.rings.Ring(0, p.sourceOf)
+	keys := effect.Uncovered(p.compile(first).Snapshot, p.compile(first.With(p.onTrial, p.sourceOf)).Snapshot)
+	p.uncovered = slices.DeleteFunc(keys, func(k ledger.ObjectKey) bool {
+		_, suspect := p.onTrial[k]
+		_, underWay := p.rings.Newest(k)
+		return suspect || underWay
+	})
 }
 
 // moveAll makes the moves that leave no gap.

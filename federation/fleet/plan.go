@@ -191,7 +191,7 @@ func (c *Core) planChanges(p *pass) {
 	maps.DeleteFunc(c.overruled, func(k ledger.ObjectKey, o *projector.Object) bool {
 		return !selection.Same(o, c.Source(k)) || selection.Same(o, p.rings.Last.Of(k, c.Source))
 	})
-	p.atOnce, p.edits = selection.Versions{}, map[ledger.ObjectKey]bool{}
+	p.atOnce, p.onTrial, p.edits = selection.Versions{}, selection.Versions{}, map[ledger.ObjectKey]bool{}
 	suspects, needed := c.suspects(), sync.OnceValue(func() map[ledger.ObjectKey]bool { return referredTo(p.rings) })
 	type lane struct {
 		tenant string
@@ -214,6 +214,9 @@ func (c *Core) planChanges(p *pass) {
 		if _, departed := p.basis.departed[k]; version == nil && kinds.All.Of(k).OnDemand && !departed && needed()[k] {
 			p.waits[k] = "a version that some ring still serves refers to it"
 			continue
+		}
+		if suspects.onTrial(k) {
+			p.onTrial[k] = version
 		}
 		if fast {
 			p.atOnce[k] = version

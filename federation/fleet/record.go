@@ -25,6 +25,9 @@ func (c *Core) finishPass() {
 		return
 	}
 	c.noteWaits(p)
+	for k := range p.onTrial {
+		c.uncovered[k] = p.uncovered
+	}
 	idle := len(p.moved)+len(p.steps) == 0
 	if idle && c.doubt == nil && c.refusedLately(p) {
 		c.endPass() // no search could end what the Envoys would do again

@@ -120,9 +120,14 @@ type Culprits func(n int, build func(included []int) (*projector.Snapshot, error
 // Run runs the search, first among the versions that the last ring does not serve.
 func (b *Bisect) Run(culprits Culprits) Bisected {
 	var doubtful, others []ledger.ObjectKey
-	keys := slices.AppendSeq(slices.Collect(maps.Keys(b.source)), maps.Keys(b.selection))
-	slices.SortFunc(keys, ledger.ObjectKey.Compare)
-	for _, k := range slices.Compact(keys) {
+	versions := selection.Versions{}
+	for _, keys := range []selection.Versions{b.source, b.selection} {
+		for k := range keys {
+			versions[k] = b.Served(k)
+		}
+	}
+	// Of objects that are refused only together, the search blames the last. That must be the route, and not its Host.
+	for _, k := range slices.SortedFunc(maps.Keys(versions), func(x, y ledger.ObjectKey) int { return compareChanges(x, y, versions) }) {
 		_, changed := b.good[k]
 		switch {
 		case k == federation.SettingsKey || b.Served(k) == nil:

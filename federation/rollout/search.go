@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
 )
 
 // Search finds the change that causes a failure without an owner, such as a refusal or a crash.
@@ -42,10 +43,11 @@ type Failure struct {
 type group struct {
 	suspects []Suspect
 	failure  Failure
-	halved   int       // how often it, or what it comes from, failed with changes of its tenant only
-	excused  bool      // it has failed beside changes that were not suspects, which may have been the cause
-	skipped  int       // how often it could not be rolled out
-	after    time.Time // no trial begins before
+	halved   int              // how often it, or what it comes from, failed with changes of its tenant only
+	excused  bool             // it has failed beside changes that were not suspects, which may have been the cause
+	skipped  int              // how often it could not be rolled out
+	after    time.Time        // no trial begins before
+	needs    ledger.ObjectKey // no trial begins while this is a suspect
 }
 
 // Failed takes the changes that were exposed to a failure, each tenant's in the order in which they can be applied. No
@@ -88,6 +90,15 @@ func (s *Search) Failed(changes []Suspect, f Failure, calm time.Duration) (culpr
 	}
 	s.insert(i, parts, halves(g.suspects)...)
 	return culprit, false
+}
+
+// Reopen takes back the verdict on a culprit, because it has brought other objects into service. It is tried again
+// without them, and they after it.
+func (s *Search) Reopen(culprit Suspect, others []Suspect, f Failure) {
+	others = slices.DeleteFunc(others, func(c Suspect) bool { return s.Suspects(c.Key) })
+	s.insert(0, group{failure: f, needs: culprit.Key}, halves(others)...)
+	f.Ring = projector.MaxRings // the others have an effect only where it is
+	s.insert(0, group{failure: f, skipped: stuckAfter}, []Suspect{culprit})
 }
 
 // insert adds a group like the given one for each part that is not empty.
@@ -175,7 +186,8 @@ func (s *Search) Update(exposure func(ledger.ObjectKey, Failure) Exposure, may f
 		return halved[g.suspects[0].Tenant]
 	}
 	for _, g := range s.groups {
-		if !now.Before(g.after) && may(g.failure) && (s.trial == nil || rank(g) < rank(s.trial)) {
+		ready := !now.Before(g.after) && may(g.failure) && !s.Suspects(g.needs)
+		if ready && (s.trial == nil || rank(g) < rank(s.trial)) {
 			s.trial = g
 		}
 	}
@@ -184,6 +196,9 @@ func (s *Search) Update(exposure func(ledger.ObjectKey, Failure) Exposure, may f
 
 // skipFor is how long a group that could not be rolled out leaves the trial to others.
 const skipFor = time.Second
+
+// stuckAfter is how often a trial is skipped before it no longer waits for the changes that it needs.
+const stuckAfter = 3
 
 // Skip ends the trial if none of its suspects is exposed, although they have had the chance.
 func (s *Search) Skip(exposure func(ledger.ObjectKey, Failure) Exposure, now time.Time) {
@@ -202,7 +217,7 @@ func (s *Search) Suspects(k ledger.ObjectKey) bool { return s.of[k] != nil }
 func (s *Search) OnTrial(k ledger.ObjectKey) bool { return s.trial != nil && s.of[k] == s.trial }
 
 // Stuck reports whether the trial has been skipped several times. It may need a change of another group.
-func (s *Search) Stuck() bool { return s.trial != nil && s.trial.skipped >= 3 }
+func (s *Search) Stuck() bool { return s.trial != nil && s.trial.skipped >= stuckAfter }
 
 // Tenants returns the tenants that have suspects.
 func (s *Search) Tenants() map[string]bool {

@@ -96,6 +96,31 @@ func Of(before, after *projector.Snapshot) Effect {
 	return e
 }
 
+// Uncovered returns, in order, the objects that have routes in after and none in before.
+func Uncovered(before, after *projector.Snapshot) []ledger.ObjectKey {
+	d := decoder{}
+	had := newReader(before, d).sources()
+	var keys []ledger.ObjectKey
+	for source := range newReader(after, d).sources() {
+		if !had[source] && source != (ir.Source{}) {
+			keys = append(keys, keyOf(source))
+		}
+	}
+	slices.SortFunc(keys, ledger.ObjectKey.Compare)
+	return keys
+}
+
+// sources returns the sources of all routes.
+func (s *reader) sources() map[ir.Source]bool {
+	out := map[ir.Source]bool{}
+	for l := range s.All(projector.Listeners) {
+		for chain := range s.listener(l.Name).chains {
+			s.eachRoute(chain, nil, func(r *route) { out[r.source()] = true })
+		}
+	}
+	return out
+}
+
 // isNew reports whether a changed route only answers requests that had no route.
 func (r *Route) isNew() bool { return len(r.From) == 0 && len(r.To) == 0 && !r.Unrouted }
 
