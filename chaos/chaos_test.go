@@ -10,7 +10,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/chancery-dev/chancery/chaos"
-	"github.com/chancery-dev/chancery/federation"
 )
 
 func run(t *testing.T, o chaos.Options) chaos.Result {
@@ -27,12 +26,10 @@ func explain(t *testing.T, r chaos.Result) {
 	t.Errorf("%s\n%s\n%s\n%+v", r.Options.Command(), r.Plan, strings.Join(r.Trace, "\n"), *r.Violation)
 }
 
-// TestHolds runs seeds under all faults, until everything that is to be survived did
-// happen.
+// TestHolds runs seeds under all faults, until everything that is to be survived has happened.
 func TestHolds(t *testing.T) {
-	var sum chaos.Stats
-	sum.Ended, sum.Commanded = map[string]int{}, map[string]int{}
-	seed, unserved := uint64(0), uint64(0)
+	seen := map[string]bool{}
+	seed := uint64(0)
 	for missing := []string{""}; len(missing) > 0; seed++ {
 		if seed == 200 {
 			t.Fatalf("no %s in %d seeds", strings.Join(missing, ", no "), seed)
@@ -41,49 +38,38 @@ func TestHolds(t *testing.T) {
 		if r.Violation != nil {
 			explain(t, r)
 		}
-		s := r.Stats
-		if s.Events < 50 || s.Revisions == 0 || s.Compiles == 0 || s.Full == 0 {
+		if s := r.Stats; s.Events < 50 || s.Served == 0 || s.Reports == 0 || s.Full == 0 {
 			t.Errorf("seed %d: too little happened: %+v", seed, s)
 		}
-		if s.Targets == 0 || s.Served == 0 { // by chance, the validator may refuse all that a run comes to
-			unserved++
-		}
-		sum.Terms += s.Terms - 1 // beyond the first
-		sum.Crashes += s.Crashes
-		sum.Wipes += s.Wipes
-		sum.Lost += s.Lost
-		sum.Late += s.Late
-		sum.Doubled += s.Doubled
-		sum.SetAside += s.SetAside
-		sum.Passed += s.Passed
-		sum.Holds += s.Holds
-		sum.Halts += s.Halts
-		sum.Held += s.Held
-		sum.Reached += s.Reached
-		for cause, n := range s.Ended {
-			sum.Ended[cause] += n
-		}
-		for kind, n := range s.Commanded {
-			sum.Commanded[kind] += n
-		}
 		missing = nil
-		for what, n := range map[string]int{
-			"second term": int(sum.Terms), "crash": sum.Crashes, "lost stream": sum.Wipes, "lost message": sum.Lost,
-			"late message": sum.Late, "doubled message": sum.Doubled, "record set aside": sum.SetAside,
-			"ledger taken over for what was gone from the stream": sum.Passed,
-			"rollback": sum.Commanded[string(federation.ObjectHold)], "pin": sum.Commanded[string(federation.Pin)], "freeze": sum.Commanded[string(federation.Freeze)],
-			"halted rollout": sum.Halts, "hold": sum.Holds, "held object": sum.Held, "hold on another cluster's object": sum.Reached, "hold ended by hand": sum.Ended["hand"],
-			"hold ended at its time": sum.Ended["until"], "hold ended by the source": sum.Ended["source"], "hold ended as fixed": sum.Ended["fixed"],
-		} {
-			if n <= 0 {
+		for what, n := range happenings(r.Stats) {
+			seen[what] = seen[what] || n > 0
+			if !seen[what] {
 				missing = append(missing, what)
 			}
 		}
 	}
-	if unserved > 1+seed/10 {
-		t.Errorf("nothing was served with %d of %d seeds", unserved, seed)
-	}
 	t.Logf("%d seeds", seed)
+}
+
+// happenings counts what some run of TestHolds must have.
+func happenings(s chaos.Stats) map[string]int {
+	return map[string]int{
+		"second term": int(s.Terms) - 1, "crash": s.Crashes, "lost stream": s.Wipes,
+		"lost message": s.Lost, "late message": s.Late, "doubled message": s.Doubled, "record set aside": s.SetAside,
+		"ledger taken over for what was gone from the stream": s.Passed,
+
+		"operator's rollback": s.Commanded["operator object"], "operator's freeze": s.Commanded["operator freeze"],
+		"pin": s.Commanded["operator pin"], "team's rollback": s.Commanded["team object"], "team's freeze": s.Commanded["team freeze"],
+		"team's release": s.Commanded["team release"], "forbidden command": s.Forbidden,
+
+		"held object": s.Held, "hold on another cluster's object": s.Reached,
+		"hold ended by hand": s.Ended["hand"], "hold ended at its time": s.Ended["until"],
+		"hold ended by the source": s.Ended["source"], "hold ended as fixed": s.Ended["fixed"],
+
+		"three rollouts side by side": s.SideBySide - 2, "halted rollout": s.Halts, "approval": s.Approvals,
+		"overtaken rollout": s.Overtaken, "path handed over": s.HandOvers, "refusal": s.Refusals, "crash of an Envoy": s.Restarts,
+	}
 }
 
 // TestTheStreamIsSetBack runs what was once found not to converge. The claim of a
@@ -156,6 +142,10 @@ func TestPlantedBugs(t *testing.T) {
 		{chaos.BugReplay, chaos.I9, 4000},
 		{chaos.BugWave, chaos.I10, 1000},
 		{chaos.BugErrors, chaos.I11, 4000},
+		{chaos.BugQueue, chaos.I12, 100}, // it is healing that finds it
+		{chaos.BugRestart, chaos.I13, 4000},
+		{chaos.BugGreen, chaos.I14, 1000},
+		{chaos.BugRights, chaos.I15, 4000},
 	} {
 		found := 0
 		for seed := uint64(1); seed <= 40 && found < 3; seed++ {

@@ -16,11 +16,12 @@ import (
 type cluster struct {
 	w       *world
 	cluster ledger.ClusterName
+	fleet   *fleetModel
 	norm    collector.Normaliser
 
 	// The directory. Files outlive every process.
-	files      map[string]*file // by slot
-	unreadable map[string]bool
+	files      map[slot]*file
+	unreadable map[slot]bool
 
 	disk *outbox
 
@@ -29,8 +30,8 @@ type cluster struct {
 	up       bool
 	instance string
 	core     *collector.Core
-	shown    map[string]ledger.Digest // what the watcher has told, by slot
-	keys     map[string]ledger.ObjectKey
+	shown    map[slot]ledger.Digest // what the watcher has reported
+	keys     map[slot]ledger.ObjectKey
 	report   collector.Report
 	broken   bool // the outbox is to be read back
 	cursor   collector.Number
@@ -45,73 +46,34 @@ type cluster struct {
 type file struct {
 	content map[string]any
 	object  *collector.Object // nil until it is read
+	before  map[string]any    // the previous content, or nil
 }
 
-func newCluster(w *world, name ledger.ClusterName) (*cluster, error) {
+// spec returns the object's spec, or nil if it has none.
+func (f *file) spec() map[string]any {
+	spec, _ := f.content["spec"].(map[string]any)
+	return spec
+}
+
+func newCluster(f *fleetModel, name ledger.ClusterName) (*cluster, error) {
+	w := f.w
 	digestKey, err := collector.SecretDigestKey(key(string(name)), name)
 	if err != nil {
 		return nil, fmt.Errorf("chaos: %w", err)
 	}
 	s := &cluster{
-		w: w, cluster: name, norm: collector.Normaliser{Cluster: name, DigestKey: digestKey},
-		files: map[string]*file{}, unreadable: map[string]bool{}, disk: newOutbox(w),
+		w: w, cluster: name, fleet: f, norm: collector.Normaliser{Cluster: name, DigestKey: digestKey},
+		files: map[slot]*file{}, unreadable: map[slot]bool{}, disk: newOutbox(w),
 	}
 	for _, slot := range slots {
-		if slot == "listener" || slot == "host" || w.rng.IntN(3) > 0 {
-			s.files[slot] = &file{content: w.object(name, slot)}
+		switch {
+		case slot.namespace == platform, slot.name == "service":
+			s.write(slot, true)
+		case w.rng.IntN(3) > 0:
+			s.write(slot, w.plan.warm)
 		}
 	}
 	return s, nil
-}
-
-func (s *cluster) begin() {
-	s.start()
-	s.w.after(s.w.between(0, time.Second), "edit "+string(s.cluster), s.edit)
-}
-
-// edit is people at work on the directory.
-func (s *cluster) edit() {
-	if s.w.calm {
-		return
-	}
-	r := s.w.rng
-	switch n := r.IntN(100); {
-	case n < 70:
-		slot := slots[r.IntN(len(slots))]
-		s.files[slot] = &file{content: s.w.object(s.cluster, slot)}
-	case n < 88:
-		delete(s.files, slots[r.IntN(len(slots))])
-	case n < 90: // most of it, or all
-		keep := r.IntN(3)
-		for _, slot := range slots {
-			if r.IntN(3) >= keep {
-				delete(s.files, slot)
-			}
-		}
-		s.w.note("%s loses most of its files", s.cluster)
-	default: // a restored checkout
-		for range 4 {
-			slot := slots[r.IntN(len(slots))]
-			s.files[slot] = &file{content: s.w.object(s.cluster, slot)}
-		}
-	}
-	clear(s.unreadable)
-	if s.w.hit(FaultUnreadable) {
-		s.unreadable[slots[r.IntN(len(slots))]] = true
-	}
-	s.look(false)
-	s.w.after(s.w.pace(s.w.between(20*time.Millisecond, 900*time.Millisecond)), "edit "+string(s.cluster), s.edit)
-}
-
-// mend makes everything readable and whole, at the end.
-func (s *cluster) mend() {
-	clear(s.unreadable)
-	for _, slot := range []string{"listener", "host"} {
-		if s.files[slot] == nil {
-			s.files[slot] = &file{content: s.w.object(s.cluster, slot)}
-		}
-	}
-	s.look(false)
 }
 
 // start starts the process on what its disk holds.
@@ -120,7 +82,7 @@ func (s *cluster) start() {
 	s.up, s.instance = true, fmt.Sprintf("%s.%d", s.cluster, s.life)
 	settings := collector.Settings{Cluster: s.cluster, Instance: s.instance, Key: s.w.signer(string(s.cluster)), Share: share}
 	s.core = collector.NewCore(settings, s.disk.load())
-	s.shown, s.keys, s.report, s.broken = map[string]ledger.Digest{}, map[string]ledger.ObjectKey{}, collector.Report{}, false
+	s.shown, s.keys, s.report, s.broken = map[slot]ledger.Digest{}, map[slot]ledger.ObjectKey{}, collector.Report{}, false
 	s.cursor, s.moved, s.rewinds, s.readBack, s.busy = collector.Number{}, 0, 0, 0, false
 	s.waking = false
 	s.w.note("%s starts, epoch %d, %d items", s.instance, s.disk.state.Epoch, len(s.disk.items))
@@ -189,12 +151,12 @@ func (s *cluster) rescan() {
 	})
 }
 
-func (s *cluster) path(slot string) string { return "config/" + slot + ".yaml" }
+func (s *cluster) path(of slot) string { return "config/" + of.String() + ".yaml" }
 
 // read returns what the watcher finds: every object that can be read, and what
 // cannot.
-func (s *cluster) read() (objects map[string]*collector.Object, report collector.Report) {
-	objects = map[string]*collector.Object{}
+func (s *cluster) read() (objects map[slot]*collector.Object, report collector.Report) {
+	objects = map[slot]*collector.Object{}
 	for _, slot := range slots {
 		file := s.files[slot]
 		switch {
@@ -224,7 +186,7 @@ func (s *cluster) tell(full bool) {
 	}
 	for _, slot := range slots {
 		o, shown := objects[slot], s.shown[slot]
-		if o != nil && (full && (len(u.Scope) == 0 || strings.HasPrefix(slot, "mapping")) || o.Digest != shown) {
+		if o != nil && (full && (len(u.Scope) == 0 || slot.isMapping()) || o.Digest != shown) {
 			u.Put = append(u.Put, o)
 			s.shown[slot], s.keys[slot] = o.Digest, o.Key
 		}
@@ -232,7 +194,7 @@ func (s *cluster) tell(full bool) {
 			if !full {
 				u.Delete = append(u.Delete, s.keys[slot])
 			}
-			if !full || len(u.Scope) == 0 || strings.HasPrefix(slot, "mapping") {
+			if !full || len(u.Scope) == 0 || slot.isMapping() {
 				delete(s.shown, slot)
 			}
 		}
@@ -426,9 +388,9 @@ func (s *cluster) unsettled() string {
 		return fmt.Sprintf("the collector of %s is not idle", s.cluster)
 	}
 	have := map[ledger.ObjectKey]ledger.Digest{}
-	for _, k := range s.w.truth.objects.Keys() {
+	for _, k := range s.fleet.objects.Keys() {
 		if k.Cluster == s.cluster {
-			have[k] = s.w.truth.objects.Get(k).Digest
+			have[k] = s.fleet.objects.Get(k).Digest
 		}
 	}
 	want := s.want()

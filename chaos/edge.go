@@ -3,11 +3,11 @@ package chaos
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/chancery-dev/chancery/federation"
-	"github.com/chancery-dev/chancery/federation/install"
-	"github.com/chancery-dev/chancery/federation/rollout"
+	"github.com/chancery-dev/chancery/federation/traffic"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/xds"
@@ -17,33 +17,46 @@ import (
 // edge is an edge server with one Envoy: the real rule for targets, and a model
 // of what xds.Edge does around it.
 type edge struct {
-	w    *world
-	name string
-	disk projector.SignedTarget // the last known good one; outlives the process
-	high projector.SignedTarget // what the checker saw it serve last
+	w         *world
+	fleet     *fleetModel
+	name      string
+	disk      projector.SignedTarget // the last known good one; outlives the process
+	high      projector.SignedTarget // what the checker saw it serve last
+	currentAt time.Duration          // when it last reported that it serves the newest target
+	envoy     proxy                  // outlives the process
 
 	member
 
-	life     int
-	up       bool
-	serving  projector.SignedTarget
-	pending  *projector.SignedTarget
-	fetching bool
-	meter    rollout.Meter
-	proved   projector.ResultKind // of what is served, "" while unknown
+	life      int
+	up        bool
+	serving   projector.SignedTarget
+	pending   *projector.SignedTarget
+	fetching  bool
+	meter     traffic.Meter
+	countedAt time.Duration
+	restarts  int                  // of the Envoy
+	proved    projector.ResultKind // of what is served, "" while unknown
+	refusal   string               // the Envoy's message, if it refused that
 }
 
-func newEdge(w *world, i int) *edge { return &edge{w: w, name: fmt.Sprintf("edge-%d", i)} }
+// proxy is the state of an Envoy.
+type proxy struct {
+	serves   projector.Fingerprint // the last snapshot that it accepted
+	accepted []acceptance          // oldest first
+}
 
-func (e *edge) begin() {
-	e.start()
+// acceptance is a snapshot that an Envoy accepted, and the position of its target.
+type acceptance struct {
+	fingerprint projector.Fingerprint
+	position    ledger.Position
 }
 
 func (e *edge) start() {
 	e.life++
 	e.up = true
 	e.serving, e.pending, e.fetching, e.proved = projector.SignedTarget{}, nil, false, ""
-	e.rumors, e.refused, e.meter = gossip.State{}, nil, rollout.Meter{}
+	e.rumors, e.refused, e.meter = gossip.State{}, nil, traffic.Meter{}
+	e.countedAt, e.restarts = e.w.now, 0
 	e.obey()
 	if e.disk.Target.Generation > 0 {
 		e.serve(e.disk)
@@ -96,7 +109,7 @@ func (e *edge) applies(current, offered projector.SignedTarget) bool {
 	case e.w.opt.Bug != BugOverrule && !e.orders.Admits(offered.Target):
 		return false
 	}
-	return xds.Applies(current, offered, fleetName, federation.DefaultRing)
+	return xds.Applies(current, offered, e.fleet.name)
 }
 
 // openTarget verifies a target, the same one only once.
@@ -172,30 +185,123 @@ func (e *edge) apply(h projector.SignedTarget) {
 	e.serve(h)
 }
 
+// forEdge returns a target as it applies to the edge.
+func (e *edge) forEdge(h projector.SignedTarget) projector.SignedTarget {
+	if e.w.opt.Bug == BugWave {
+		return h.In(1)
+	}
+	return h.For(e.name, nil)
+}
+
+// serve offers a target to the Envoy, or what an order pins in its place.
 func (e *edge) serve(h projector.SignedTarget) {
 	e.w.stats.Served++
 	e.w.note("%s serves generation %d of term %d, %s", e.name, h.Target.Generation, h.Term, h.Target.Fingerprint.Short())
-	e.w.truth.serve(e, e.high, h)
-	e.w.truth.reached(e, h)
+	e.movesOn(h)
+	e.keepsRing(h)
 	e.high, e.serving, e.proved = h, h, ""
-	e.meter.Serve(h, e.w.wall())
 	e.then(e.w.between(time.Millisecond, 100*time.Millisecond), "envoy", func() {
-		if e.serving.Target.Generation != h.Target.Generation || e.orders.Pinned != nil {
+		if e.serving.Target.Generation != h.Target.Generation {
 			return
 		}
-		e.proved = projector.Served
-		if e.w.refuses(h.Target.Fingerprint, 1) || e == e.w.edges[0] && e.w.refuses(h.Target.Fingerprint, 2) {
+		if pinned := e.orders.Pinned; pinned != nil {
+			e.configure(*pinned)
+			return
+		}
+		e.proved, e.refusal = projector.Served, e.configure(h)
+		if e.refusal != "" {
 			e.proved = projector.Nacked
+		} else {
+			e.meter.Serve(h.Target.Generation, e.w.wall())
 		}
 		e.judged(h)
 		e.status()
 	})
 }
 
-// talk says how it is going, and passes the target on to another edge, about once
-// a second.
+// configure gives the Envoy the snapshot of a target. It returns the message of a refusal, or "".
+func (e *edge) configure(h projector.SignedTarget) string {
+	flaws := []flaw{refused}
+	if e == e.fleet.edges[0] {
+		if e.w.opt.Bug == BugGreen && !e.envoy.serves.IsZero() {
+			return ""
+		}
+		flaws = append(flaws, exotic)
+	}
+	fp := h.Target.Fingerprint
+	if message := e.w.routesIn(fp).refusal(flaws...); message != "" {
+		e.w.stats.Refusals++
+		e.w.note("the Envoy of %s refuses %s: %s", e.name, fp.Short(), message)
+		return message
+	}
+	e.envoy.serves, e.envoy.accepted = fp, append(e.envoy.accepted, acceptance{fp, h.Position})
+	return ""
+}
+
+// movesOn checks I3 on what the edge puts into service.
+func (e *edge) movesOn(is projector.SignedTarget) {
+	was := e.high
+	h, ok := e.fleet.targets[is.Target.Generation]
+	switch {
+	case was.Target.Generation > 0 && (is.Term < was.Term || is.Target.Generation < was.Target.Generation):
+		e.w.violate(I3, "%s goes back from term %d generation %d to term %d generation %d",
+			e.name, was.Term, was.Target.Generation, is.Term, is.Target.Generation)
+	case !ok || h.term != is.Term || !same(h.record, is.Record): // admission has verified the recorded one
+		e.w.violate(I3, "%s serves generation %d of term %d, which is not recorded so", e.name, is.Target.Generation, is.Term)
+	}
+}
+
+// keepsRing checks I10 on what the edge puts into service.
+func (e *edge) keepsRing(is projector.SignedTarget) {
+	t := e.fleet.targets[is.Target.Generation].Target
+	want := t.Fingerprint
+	if i := slices.IndexFunc(t.Rings, func(r projector.RingTarget) bool { return r.Selects(e.name, nil) }); i >= 0 {
+		want = t.Rings[i].Fingerprint
+	}
+	if e.orders.Pinned == nil && e.held.Serial == 0 && is.Target.Fingerprint != want {
+		e.w.violate(I10, "%s serves r%d, which generation %d does not name for its ring", e.name, is.Target.Revision, t.Generation)
+	}
+	for _, r := range e.w.routesIn(is.Target.Fingerprint) {
+		if of := e.w.truth.state.FleetOf(r.key.Cluster); of != e.fleet.name {
+			e.w.violate(I10, "%s of fleet %s serves %s of fleet %s", e.name, e.fleet.name, r, of)
+		}
+	}
+}
+
+// requestRate is how many requests a second each path gets at each edge.
+const requestRate = 50
+
+// run lets the Envoy answer requests, or crash, for the time since the last call.
+func (e *edge) run() {
+	millis := uint64((e.w.now - e.countedAt).Milliseconds())
+	e.countedAt = e.w.now
+	rs := e.w.routesIn(e.envoy.serves)
+	if _, crashes := rs.flawed(crashing); crashes {
+		e.restarts++
+		e.w.stats.Restarts++
+	}
+	s := traffic.Sample{Routes: make(map[string]traffic.Answers, len(rs)), Whole: traffic.Counts{Millis: millis}}
+	for _, r := range rs {
+		if first, _ := rs.answering(r.key.Cluster, r.path); first != r {
+			continue
+		}
+		a := traffic.Answers{Requests: requestRate * millis / 1000}
+		if r.flaw == harmful && e.w.opt.Bug != BugErrors {
+			a.ServerErrors = a.Requests
+		}
+		s.Routes[string(r.key.Cluster)+"/"+r.key.Namespace+"/"+r.key.Name] = a
+		s.Whole.Requests += a.Requests
+		s.Whole.ServerErrors += a.ServerErrors
+	}
+	e.meter.Add(s, e.w.wall())
+}
+
+// talk sends a status, and passes the target on to another edge, about once a second.
 func (e *edge) talk() {
 	e.then(e.w.between(500*time.Millisecond, 1500*time.Millisecond), "talk", func() {
+		if e.w.now >= e.w.hubsBack {
+			e.run()
+		}
 		e.status()
 		e.gossip()
 		e.talk()
@@ -203,26 +309,30 @@ func (e *edge) talk() {
 }
 
 func (e *edge) status() {
-	if e.count(); !e.linked() || e.w.now < e.w.hubsBack {
+	if !e.linked() || e.w.now < e.w.hubsBack {
 		return
 	}
 	h := e.serving.Target
+	if e.proved == projector.Served && h.Generation == e.fleet.state().Target.Generation {
+		e.currentAt = e.w.now
+	}
 	s := federation.EdgeStatus{
-		Edge: e.name, Fleet: fleetName, Ring: federation.DefaultRing, Generation: h.Generation, Revision: h.Revision, Fingerprint: h.Fingerprint,
-		Envoys: []federation.EnvoyStatus{{Node: e.name + "-envoy", Kind: e.proved, Generation: h.Generation, Message: "model"}},
-		Orders: e.unrecorded(), Rollout: e.meter.Report(),
+		Edge: e.name, Fleet: e.fleet.name, Generation: h.Generation, Revision: h.Revision, Fingerprint: h.Fingerprint,
+		Envoys: []federation.EnvoyStatus{{Node: e.name + "-envoy", Kind: e.proved, Generation: h.Generation, Message: e.refusal}},
+		Orders: e.unrecorded(), Restarts: e.restarts, Watched: e.meter.Report(),
 	}
 	for _, p := range e.w.procs {
-		p.hear("status", func() {
-			p.hub.tell(install.Input{Statuses: []federation.EdgeStatus{s}})
-		})
+		p.hear("status", func() { p.hub.takeStatus(e, s) })
 	}
 }
 
 func (e *edge) unsettled() string {
-	f := e.w.truth.state.Fleet(fleetName)
-	if !e.up || e.serving.Target.Generation != f.Target.Generation || e.serving.Target.Fingerprint != f.Target.Fingerprint {
-		return fmt.Sprintf("%s serves generation %d, the target is %d", e.name, e.serving.Target.Generation, f.Target.Generation)
+	t := e.fleet.state().Target
+	if !e.up || e.serving.Target.Generation != t.Generation || e.serving.Target.Fingerprint != t.Fingerprint {
+		return fmt.Sprintf("%s serves generation %d, the target is %d", e.name, e.serving.Target.Generation, t.Generation)
+	}
+	if e.envoy.serves != t.Fingerprint {
+		return fmt.Sprintf("the Envoy of %s does not serve generation %d: %s", e.name, t.Generation, e.refusal)
 	}
 	return e.unsettledOrders()
 }

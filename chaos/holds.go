@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/chancery-dev/chancery/federation"
-	"github.com/chancery-dev/chancery/federation/history"
+	"github.com/chancery-dev/chancery/federation/selection"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/kinds"
@@ -40,11 +40,11 @@ func (w *world) means(o *projector.Object, labels []string) meaning {
 	return m
 }
 
-// holds is the oracle of I4 and I5: what is served in place of the source, and why
-// holds end, worked out again for every object with each event, from what
-// docs/history.md says.
+// holds is the independent model for I4 and I5. With each event, it works out from the rules in docs/history.md which
+// version of each object should be served, and checks why holds end.
 type holds struct {
 	w      *world
+	f      *fleetModel
 	real   *federation.HeldVersions
 	all    []*heldBy
 	served map[ledger.ObjectKey]*projector.Object // of all objects that a cluster ever had
@@ -53,13 +53,16 @@ type holds struct {
 // heldBy is a hold in force.
 type heldBy struct {
 	federation.Hold
+	by       ledger.Actor
+	pos      ledger.Position
+	unserved map[ledger.ObjectKey]ledger.Digest // the versions of the source that other holds kept back when it began
 	objects  map[ledger.ObjectKey]federation.HeldObject
 	released map[ledger.ObjectKey]bool
 	frozen   map[ledger.ObjectKey]*projector.Object // that changed since a freeze: what was served before
 }
 
-func newHolds(w *world) *holds {
-	return &holds{w: w, real: federation.NewHeldVersions(w.event), served: map[ledger.ObjectKey]*projector.Object{}}
+func newHolds(f *fleetModel) *holds {
+	return &holds{w: f.w, f: f, real: federation.NewHeldVersions(f.w.event), served: map[ledger.ObjectKey]*projector.Object{}}
 }
 
 // event reads an acknowledged event.
@@ -89,15 +92,15 @@ func (h *holds) version(k ledger.ObjectKey, v federation.Version) *projector.Obj
 	return o
 }
 
-// apply takes an acknowledged event into account, which state and objects have.
-func (h *holds) apply(t *truth, e ledger.Event, accepted bool, changes []projector.Change) {
-	f := t.state.Fleet(fleetName)
+// apply folds an acknowledged event, which the fleet's other folds have already. d is nil unless it is an accepted decision.
+func (h *holds) apply(e ledger.Event, d *ledger.Decision, changes []projector.Change) {
+	f := h.f.state()
 	told := changes
 	if h.w.opt.Bug == BugBlind {
 		told = nil
 	}
-	if _, err := h.real.Apply(f, t.objects, told); err != nil {
-		h.w.violate(Broken, "holds at %d: %v", t.Size(), err)
+	if _, err := h.real.Apply(f, h.f.objects, told); err != nil {
+		h.w.violate(Broken, "holds at %d: %v", h.w.truth.Size(), err)
 		return
 	}
 	for _, c := range changes {
@@ -107,33 +110,44 @@ func (h *holds) apply(t *truth, e ledger.Event, accepted bool, changes []project
 			}
 		}
 	}
-	if accepted {
-		h.decide(t, e)
+	if d != nil {
+		h.decide(e, *d)
 	}
 	// What is served of an object depends on that object and on decisions.
 	for _, c := range changes {
-		h.served[c.Key] = h.serves(t, c.Key)
+		h.served[c.Key] = h.serves(c.Key)
 	}
-	if accepted {
+	if d != nil {
 		for k := range h.served {
-			h.served[k] = h.serves(t, k)
+			h.served[k] = h.serves(k)
 		}
 	}
-	h.compare(t, f)
+	h.compare(f)
 }
 
 // decide takes a decision that the fold accepted.
-func (h *holds) decide(t *truth, e ledger.Event) {
-	d, err := e.Decision()
-	if err != nil {
-		panic(err)
-	}
+func (h *holds) decide(e ledger.Event, d ledger.Decision) {
 	switch e.Type.Decision() {
 	case federation.HoldDecision:
-		hold := &heldBy{objects: map[ledger.ObjectKey]federation.HeldObject{}, released: map[ledger.ObjectKey]bool{}, frozen: map[ledger.ObjectKey]*projector.Object{}}
+		hold := &heldBy{
+			by: e.Actor, pos: h.w.truth.Size(), unserved: map[ledger.ObjectKey]ledger.Digest{},
+			objects: map[ledger.ObjectKey]federation.HeldObject{}, released: map[ledger.ObjectKey]bool{},
+			frozen: map[ledger.ObjectKey]*projector.Object{},
+		}
 		decode(d.Body, &hold.Hold)
+		for k, o := range h.served {
+			source := h.f.objects.Served(k)
+			if hold.Kind == federation.Freeze && hold.Scope.Has(k) && !selection.Same(o, source) {
+				hold.frozen[k], hold.unserved[k] = o, federation.VersionOf(source).Digest
+			}
+		}
 		for _, o := range hold.Objects {
 			hold.objects[o.Object] = o
+			for _, older := range h.all {
+				if older.Kind == federation.Freeze && older.Scope.Has(o.Object) {
+					older.frozen[o.Object] = h.version(o.Object, o.Good)
+				}
+			}
 		}
 		h.all = append(h.all, hold)
 		h.w.stats.Holds++
@@ -158,7 +172,7 @@ func (h *holds) decide(t *truth, e ledger.Event) {
 		var r federation.Release
 		decode(d.Body, &r)
 		if hold := h.find(r.ID); hold != nil {
-			h.release(t, hold, r, e, d.Basis)
+			h.release(hold, r, e, d.Basis)
 		}
 	}
 }
@@ -172,8 +186,16 @@ func (h *holds) find(id string) *heldBy {
 	return nil
 }
 
-// release checks I5, by what was so when it was decided, and ends the hold.
-func (h *holds) release(t *truth, hold *heldBy, r federation.Release, e ledger.Event, basis ledger.Position) {
+// on reports whether an object hold names an object.
+func (h *holds) on(k ledger.ObjectKey) bool {
+	return slices.ContainsFunc(h.all, func(hold *heldBy) bool {
+		_, has := hold.objects[k]
+		return has
+	})
+}
+
+// release checks I5 against the state on which the decision was based, and ends the hold.
+func (h *holds) release(hold *heldBy, r federation.Release, e ledger.Event, basis ledger.Position) {
 	h.w.stats.Ended[string(r.Cause)]++
 	keys := r.Objects
 	if len(keys) == 0 {
@@ -185,12 +207,12 @@ func (h *holds) release(t *truth, hold *heldBy, r federation.Release, e ledger.E
 	if r.Cause == federation.ByUntil && (hold.Until.IsZero() || e.Time.Before(hold.Until)) {
 		h.w.violate(I5, "%s ends at its time, %s, at %s", hold.ID, hold.Until, e.Time)
 	}
-	if r.Cause == federation.ByHand && e.Actor.Source != "operator" {
+	if r.Cause == federation.ByHand && e.Actor == federation.HubActor {
 		h.w.violate(I5, "%s is released by hand, by %s", hold.ID, e.Actor.Name)
 	}
 	var then *projector.State
 	if r.Cause == federation.BySource || r.Cause == federation.ByFix {
-		then = t.objectsAt(basis)
+		then = h.f.objectsAt(basis)
 	}
 	for _, k := range keys {
 		o, has := hold.objects[k]
@@ -202,7 +224,7 @@ func (h *holds) release(t *truth, hold *heldBy, r federation.Release, e ledger.E
 			case r.Cause == federation.ByFix && is != mended:
 				h.w.violate(I5, "%s ends on %s as it is mended, and it is not", hold.ID, k)
 			case r.Cause == federation.ByFix:
-				h.proved(t, hold, k, r.Revision, then.Served(k), basis)
+				h.proved(hold, k, r.Revision, then.Served(k))
 			}
 		}
 		delete(hold.objects, k)
@@ -213,48 +235,29 @@ func (h *holds) release(t *truth, hold *heldBy, r federation.Release, e ledger.E
 	}
 }
 
-// proved checks that a revision was promoted with the source of an object, or with
-// the very bytes that come of it.
-func (h *holds) proved(t *truth, hold *heldBy, k ledger.ObjectKey, revision uint64, source *projector.Object, basis ledger.Position) {
-	r := t.state.Fleet(fleetName).Revision(revision)
+// proved checks that a revision was promoted and, for a Mapping, that its snapshot serves the source. source may be nil.
+func (h *holds) proved(hold *heldBy, k ledger.ObjectKey, revision uint64, source *projector.Object) {
+	r := h.f.state().Revision(revision)
 	if r == nil || !r.Promoted {
 		h.w.violate(I5, "%s ends on %s as r%d proved it, which was not promoted", hold.ID, k, revision)
 		return
 	}
-	_, held := r.Held[k]
-	_, deferred := r.Deferred[k]
-	other := deferred || source != nil && !sameBut(source, t.objectsAt(r.Position).Served(k))
-	switch {
-	case !held && !other, h.compiles(basis) == r.Fingerprint:
-	case len(t.state.Fleet(fleetName).Quarantine.Namespaces) > 0:
-		// Between two revisions, the ledger does not say what objects in quarantine fall back to.
-	case other:
-		h.w.violate(I5, "%s ends on %s as r%d proved it, which was compiled from another version", hold.ID, k, revision)
-	default:
-		h.w.violate(I5, "%s ends on %s as r%d proved it, which served what holds serve", hold.ID, k, revision)
+	rs := h.w.routesIn(r.Fingerprint)
+	got, has := rs.of(k)
+	want, valid := h.w.routeOf(source)
+	if valid && !rs.serve(want) || !valid && has {
+		h.w.violate(I5, "%s ends on %s as r%d proved it, which has version %d and not %d", hold.ID, k, revision, got.serial, want.serial)
 	}
 }
 
-// compiles returns what comes of a prefix.
-func (h *holds) compiles(to ledger.Position) projector.Fingerprint {
-	m, err := history.Open(h.w.truth, fleetName, history.Point{Position: to}, h.w.truth.checkpointAt)
-	if err != nil {
-		panic(err)
-	}
-	return m.Result.Snapshot.Fingerprint()
-}
-
-// sameBut reports whether two versions mean the same.
-func sameBut(a, b *projector.Object) bool { return a != nil && b != nil && a.Digest == b.Digest }
-
-// what a source is to an object hold.
+// How the source of an object compares with its hold.
 const (
 	hasBad = iota
 	mended
 	sameAsGood
 )
 
-// judge says what a source is to an object hold of its object.
+// judge compares the source of an object with its hold.
 func (h *holds) judge(hold *heldBy, o federation.HeldObject, source *projector.Object) int {
 	is, good := h.w.means(source, hold.Labels), h.w.means(h.version(o.Object, o.Good), hold.Labels)
 	if is.digest == good.digest && is.Absent() == good.Absent() {
@@ -285,7 +288,7 @@ func (h *holds) hasBad(f federation.HeldField, m meaning) bool {
 // reaches says whether an object hold holds the same bad change of another cluster's
 // object, and what it serves then.
 func (h *holds) reaches(hold *heldBy, k ledger.ObjectKey, source *projector.Object) (*projector.Object, bool) {
-	if hold.released[k] {
+	if hold.released[k] || !hold.Within.Has(k) {
 		return nil, false
 	}
 	var first *federation.HeldObject
@@ -317,18 +320,30 @@ func (h *holds) reaches(hold *heldBy, k ledger.ObjectKey, source *projector.Obje
 	return good, brought
 }
 
+// strongestFirst returns the holds of operators, then those of gates, then those of teams, each the newest first.
+func (h *holds) strongestFirst() (out []*heldBy) {
+	for _, authority := range []federation.Authority{federation.OfOperator, federation.OfGate, federation.OfTeam} {
+		for _, hold := range slices.Backward(h.all) {
+			if hold.Authority == authority {
+				out = append(out, hold)
+			}
+		}
+	}
+	return out
+}
+
 // serves works out what is served of an object.
-func (h *holds) serves(t *truth, k ledger.ObjectKey) *projector.Object {
-	source := t.objects.Served(k)
+func (h *holds) serves(k ledger.ObjectKey) *projector.Object {
+	source := h.f.objects.Served(k)
 	if !kinds.All.Holdable(k) {
 		return source
 	}
-	refusals := t.state.Fleet(fleetName).Refused[k]
+	refusals := h.f.state().Refused[k]
 	refused := source != nil && refusals.Of(source.Digest) != nil
 	var freeze *heldBy
 	var newest *projector.Object // what the newest hold has for it
 	on := false
-	for _, hold := range slices.Backward(h.all) {
+	for _, hold := range h.strongestFirst() {
 		switch hold.Kind {
 		case federation.Freeze:
 			was, seen := hold.frozen[k]
@@ -360,7 +375,7 @@ func (h *holds) serves(t *truth, k ledger.ObjectKey) *projector.Object {
 }
 
 // compare checks I4, and that holds are in force that should be.
-func (h *holds) compare(t *truth, f *federation.FleetState) {
+func (h *holds) compare(f *federation.FleetState) {
 	var want, got []string
 	for _, hold := range h.all {
 		want = append(want, hold.ID)
@@ -374,7 +389,7 @@ func (h *holds) compare(t *truth, f *federation.FleetState) {
 	}
 	var wrong []ledger.ObjectKey
 	for k, want := range h.served {
-		is := t.objects.Served(k)
+		is := h.f.objects.Served(k)
 		if held, ok := h.real.Held(k); ok {
 			is = held.Object
 			h.w.stats.Held++
@@ -385,30 +400,30 @@ func (h *holds) compare(t *truth, f *federation.FleetState) {
 	}
 	if len(wrong) > 0 {
 		k := slices.MinFunc(wrong, ledger.ObjectKey.Compare)
-		source := t.objects.Served(k)
+		source := h.f.objects.Served(k)
 		is := source
 		held, ok := h.real.Held(k)
 		if ok {
 			is = held.Object
 		}
-		h.w.violate(I4, "at %d hold %q serves %s of %s, want %s; the source is %s; %s", t.Size(), held.By, version(is), k, version(h.served[k]), version(source), h.about(t, k))
+		h.w.violate(I4, "at %d hold %q serves %s of %s, want %s; the source is %s; %s", h.w.truth.Size(), held.By, version(is), k, version(h.served[k]), version(source), h.about(k))
 	}
 }
 
-// about says what the holds on an object are.
-func (h *holds) about(t *truth, k ledger.ObjectKey) string {
+// about describes the holds on an object.
+func (h *holds) about(k ledger.ObjectKey) string {
 	var out []string
 	for _, hold := range h.all {
 		o, has := hold.objects[k]
 		was, seen := hold.frozen[k]
 		switch {
 		case has:
-			out = append(out, fmt.Sprintf("%s (%s, judged %d) serves %s", hold.ID, o.What, h.judge(hold, o, t.objects.Served(k)), version(h.version(k, o.Good))))
+			out = append(out, fmt.Sprintf("%s (%s, judged %d) serves %s", hold.ID, o.What, h.judge(hold, o, h.f.objects.Served(k)), version(h.version(k, o.Good))))
 		case seen:
 			out = append(out, fmt.Sprintf("%s froze %s", hold.ID, version(was)))
 		}
 		for other, o := range hold.objects {
-			if _, bad := h.reaches(hold, k, t.objects.Served(k)); bad && other.Name == k.Name {
+			if _, bad := h.reaches(hold, k, h.f.objects.Served(k)); bad && other.Name == k.Name {
 				out = append(out, fmt.Sprintf("%s reaches it from %s, %s there, released %v", hold.ID, other, o.What, hold.released))
 			}
 		}

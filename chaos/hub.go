@@ -2,10 +2,10 @@ package chaos
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/chancery-dev/chancery/collector"
@@ -14,11 +14,11 @@ import (
 	"github.com/chancery-dev/chancery/federation/fleet"
 	"github.com/chancery-dev/chancery/federation/history"
 	"github.com/chancery-dev/chancery/federation/install"
+	"github.com/chancery-dev/chancery/federation/traffic"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/xds/validate"
 )
-
-const fleetName = federation.DefaultFleet
 
 // hub is what a process of the hub decides with, or follows: the real core, and a model
 // of the shell around it.
@@ -27,10 +27,11 @@ type hub struct {
 	w        *world
 	instance string
 	core     *install.Core
-	cuts     uint64          // of the ledger, when it was folded
-	inbox    []install.Input // what happened since the last step
-	leads    bool            // it believes that it has the lease
-	until    time.Duration   // when it finds out that it has not, 0 for never
+	cuts     uint64                  // of the ledger, when it was folded
+	inbox    []install.Input         // what happened since the last step
+	statuses []federation.EdgeStatus // that came since then
+	leads    bool                    // it believes that it has the lease
+	until    time.Duration           // when it finds out that it has not, 0 for never
 
 	told     ledger.Position // how much of what is acknowledged the collectors were told of
 	progress map[ledger.ClusterName]ledger.Origin
@@ -41,6 +42,7 @@ type hub struct {
 	asked       bool // the collectors, at askedAt
 	askedAt     time.Duration
 	targetAgain time.Duration
+	heard       map[*edge]hearing
 
 	planner  command.Planner
 	queue    command.Queue
@@ -59,14 +61,17 @@ func newHub(p *proc) *hub {
 	w.truth.hubs++
 	h := &hub{
 		p: p, w: w, instance: fmt.Sprintf("%s.%d", p.name, w.truth.hubs), progress: map[ledger.ClusterName]ledger.Origin{},
-		said: map[ledger.ClusterName]word{}, openedAt: -time.Hour, renewedAt: -time.Hour,
+		said: map[ledger.ClusterName]word{}, heard: map[*edge]hearing{}, openedAt: -time.Hour, renewedAt: -time.Hour,
 	}
 	var clusters []ledger.ClusterAddedData
+	fleets := map[ledger.ClusterName]ledger.FleetName{}
 	for _, s := range w.clusters {
-		clusters = append(clusters, ledger.ClusterAddedData{Cluster: s.cluster, Key: public(w.signer(string(s.cluster))), Source: "dir:" + string(s.cluster)})
+		name := string(s.cluster)
+		clusters = append(clusters, ledger.ClusterAddedData{Cluster: s.cluster, Key: public(w.signer(name)), Source: "dir:" + name})
+		fleets[s.cluster] = s.fleet.name
 	}
 	h.core = install.New(install.Config{
-		Instance: h.instance, Build: "chaos", Key: w.signer("hub"), Fleet: fleetName, Settings: w.settings(), Clusters: clusters,
+		Instance: h.instance, Build: "chaos", Key: w.signer("hub"), Fleets: fleets, Settings: w.settings(), Clusters: clusters,
 		Ledger: p.disk, Snapshots: w.snapshots, Shared: len(w.procs) > 1,
 	})
 	h.planner = command.Planner{
@@ -116,8 +121,8 @@ func (h *hub) step() {
 	if h.until > 0 && h.w.now >= h.until {
 		h.leads, h.until = false, 0
 	}
-	inbox := append(h.inbox, install.Input{})
-	h.inbox = nil
+	inbox := append(h.inbox, install.Input{Statuses: h.statuses})
+	h.inbox, h.statuses = nil, nil
 	for more := true; more || len(inbox) > 0 || len(h.prepared) > 0; {
 		if h.cuts != h.p.disk.cuts {
 			h.fold()
@@ -152,11 +157,7 @@ func (h *hub) step() {
 // do does what the core asks for.
 func (h *hub) do(e install.Effects) {
 	w := h.w
-	for _, r := range append(e.Log, e.Fleets[0].Log...) {
-		if r.Level > slog.LevelInfo {
-			w.note("%s: %s", h.instance, r.Message)
-		}
-	}
+	h.log(e.Log)
 	if len(e.Publish) > 0 {
 		batch := make([]message, len(e.Publish))
 		for i, d := range e.Publish {
@@ -171,18 +172,37 @@ func (h *hub) do(e install.Effects) {
 		})
 	}
 	for _, target := range e.Announce {
-		h.announce(target.Record, target.Position)
+		h.announce(w.fleet(target.Target.Fleet), target.Record, target.Position)
 	}
 	for _, r := range e.Receipts {
 		h.queue.Finish(r)
 	}
-	h.doFleet(e.Fleets[0].Effects)
+	for _, of := range e.Fleets {
+		h.doFleet(w.fleet(of.Name), of.Effects)
+	}
+	if h.decides() && slices.ContainsFunc(e.Folded, func(e install.Folded) bool { return e.Type.IsDecision() }) {
+		for _, f := range w.fleets {
+			h.checkReports(f)
+		}
+	}
 }
 
-func (h *hub) doFleet(e fleet.Effects) {
+func (h *hub) log(records []slog.Record) {
+	for _, r := range records {
+		if r.Level > slog.LevelInfo {
+			h.w.note("%s: %s", h.instance, r.Message)
+		}
+	}
+}
+
+func (h *hub) doFleet(f *fleetModel, e fleet.Effects) {
 	w := h.w
+	fleetInput := func(in fleet.Input) install.Input {
+		return install.Input{Fleet: install.FleetInput{Name: f.name, Input: in}}
+	}
+	h.log(e.Log)
 	w.stats.Compiles += e.Equal + e.Different
-	if d := h.core.Fleet(fleetName).Differs(); e.Different > 0 && d != nil {
+	if d := h.core.Fleet(f.name).Differs(); e.Different > 0 && d != nil {
 		h.differs(*d)
 	}
 	if e.Compile != nil {
@@ -194,20 +214,16 @@ func (h *hub) doFleet(e fleet.Effects) {
 		w.snapshots.put(s.Snapshot)
 		out := &fleet.Saved{Fingerprint: s.Snapshot.Fingerprint()}
 		if s.Validate {
-			out.Validation = &federation.Validation{Validator: "model", OK: !w.refuses(out.Fingerprint, 0)}
-		}
-		if s.Validate && !out.Validation.OK {
-			out.Validation.Message = "the validator refuses it"
-			out.Refusal = &fleet.Refusal{Message: out.Validation.Message}
+			out.Validation = w.validate(s.Snapshot)
 		}
 		h.later(w.between(5*time.Millisecond, 200*time.Millisecond), "validation", func() install.Input {
 			return fleetInput(fleet.Input{Saved: out})
 		})
 	}
-	if e.Search != nil {
-		h.later(w.between(5*time.Millisecond, time.Second), "search", func() install.Input {
-			found := e.Search.Run(w.culprits)
-			return fleetInput(fleet.Input{Searched: &found})
+	if e.Bisect != nil {
+		h.later(w.between(5*time.Millisecond, time.Second), "bisected", func() install.Input {
+			found := e.Bisect.Run(w.culprits)
+			return fleetInput(fleet.Input{Bisected: &found})
 		})
 	}
 	if e.Compare != nil {
@@ -234,14 +250,10 @@ func (h *hub) doFleet(e fleet.Effects) {
 	}
 }
 
-func fleetInput(in fleet.Input) install.Input {
-	return install.Input{Fleet: install.FleetInput{Name: fleetName, Input: in}}
-}
-
 // differs checks I2 on a replica that compiled a revision to something else. One with
 // other records than the acknowledged ones may.
 func (h *hub) differs(d fleet.Difference) {
-	r := h.core.State().Fleet(fleetName).Revision(d.Revision)
+	r := h.core.State().Fleet(d.Fleet).Revision(d.Revision)
 	if t := h.w.truth; r.Event <= t.Size() && (h.p.diverged == 0 || h.p.diverged > r.Event) {
 		h.w.violate(I2, "r%d is %s compiled from position %d; %s compiles %s there", r.Revision, r.Fingerprint.Short(), r.Position, h.p.name, d.Ours.Short())
 	}
@@ -257,12 +269,21 @@ func (w *world) planted(c *fleet.Compiled) *fleet.Compiled {
 	return c
 }
 
-// culprits is a search that finds one change, or none, whatever is built.
-func (w *world) culprits(n int, _ func([]int) (*projector.Snapshot, error)) ([]int, error) {
-	if n == 0 || w.rng.IntN(2) == 0 {
-		return nil, errors.New("no single object explains it")
+// validate is the resident Envoy.
+func (w *world) validate(s *projector.Snapshot) *federation.Validation {
+	message := w.routesIn(s.Fingerprint()).refusal()
+	if message != "" {
+		w.stats.Refusals++
 	}
-	return []int{w.rng.IntN(n)}, nil
+	return &federation.Validation{Validator: "model", OK: message == "", Message: message}
+}
+
+// culprits is the real search, with the model of the validator.
+func (w *world) culprits(n int, build func([]int) (*projector.Snapshot, error)) ([]int, error) {
+	return validate.Bisect(n, func(included []int) (bool, error) {
+		s, err := build(included)
+		return err == nil && w.routesOf(s).refusal() != "", err
+	})
 }
 
 // askEvery is how often the collectors are asked for what is not recorded, as far
@@ -282,24 +303,39 @@ func (h *hub) ask() {
 	}
 }
 
-// announce tells the edges of a target.
-func (h *hub) announce(r ledger.Record, pos ledger.Position) {
-	for _, e := range h.w.edges {
+// announce sends a target to the edges of a fleet.
+func (h *hub) announce(f *fleetModel, r ledger.Record, pos ledger.Position) {
+	for _, e := range f.edges {
 		if e.linked() {
 			e.hear("target", func() { e.offer(r, pos) })
 		}
 	}
 }
 
-// announceAgain tells the target to those who may have missed it.
+// announceAgain sends the targets to edges that may have missed them.
 func (h *hub) announceAgain() {
-	if pos := h.core.Views()[0].TargetPosition; pos > 0 && pos <= h.w.truth.Size() && h.w.now >= h.targetAgain {
-		h.targetAgain = h.w.now + h.w.between(2*time.Second, 6*time.Second)
-		e, err := ledger.EntryAt(h.w.truth, pos)
-		if err != nil {
-			panic(err)
+	if h.w.now < h.targetAgain {
+		return
+	}
+	h.targetAgain = h.w.now + h.w.between(2*time.Second, 6*time.Second)
+	for _, v := range h.core.Views() {
+		if pos := v.TargetPosition; pos > 0 && pos <= h.w.truth.Size() {
+			e, err := ledger.EntryAt(h.w.truth, pos)
+			if err != nil {
+				panic(err)
+			}
+			h.announce(h.w.fleet(v.Fleet.Name), e.Record, pos)
 		}
-		h.announce(e.Record, pos)
+	}
+}
+
+// takeStatus takes the status of an edge. The hub that decides answers with the routes to watch.
+func (h *hub) takeStatus(e *edge, s federation.EdgeStatus) {
+	h.statuses = append(h.statuses, s)
+	h.heard[e] = h.heard[e].and(h.w.now, s)
+	if h.decides() {
+		watches := traffic.Fit(h.core.State().Fleet(s.Fleet).Watches())
+		e.hear("watches", func() { e.meter.Watch(watches) })
 	}
 }
 
@@ -366,22 +402,6 @@ func (w *world) base() (ledger.Position, ledger.Digest) {
 			}
 		}
 	}
-}
-
-// refuses says whether a validator (0), every Envoy (1) or the first (2) refuses a snapshot,
-// which depends on nothing else.
-func (w *world) refuses(fp projector.Fingerprint, who int) bool {
-	rate, ok := w.plan.rate[FaultRefuse]
-	return ok && float64(fp[who]) < rate*256
-}
-
-// settings are the default ones with a soak that ends between two changes.
-func (w *world) settings() federation.Settings {
-	s := federation.DefaultSettings()
-	if s.Rollout.Soak = 200 * time.Millisecond; w.plan.rings > 0 {
-		s.Compile.Fleets = []projector.Fleet{ringed(w.plan.rings)}
-	}
-	return s
 }
 
 // words tells collectors how far they are recorded.

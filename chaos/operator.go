@@ -4,98 +4,183 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/federation/install"
+	"github.com/chancery-dev/chancery/federation/rollout"
 	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
 var operator = ledger.Actor{Name: "operator", Source: "operator"}
 
-// maxHolds bounds the holds that the operator has in force.
-const maxHolds = 5
+// teamSource is the source of an actor who may hold only the namespace with the actor's name.
+const teamSource = "team"
 
-// operate is the operator, and whoever grants the lease.
-func (w *world) operate() {
-	var leader *hub
+// maxHolds is the number of holds in a fleet from which on people make no more.
+const maxHolds = 6
+
+// leader returns the hub that has the lease, or nil.
+func (w *world) leader() *hub {
 	for _, p := range w.procs {
 		if p.up && p.hub.leads && p.hub.until == 0 {
-			leader = p.hub
+			return p.hub
 		}
 	}
-	if leader == nil {
+	return nil
+}
+
+// operate lets people send commands, and grants the lease if no hub has it.
+func (w *world) operate() {
+	switch leader := w.leader(); {
+	case leader == nil:
 		if p := w.procs[w.rng.IntN(len(w.procs))]; p.up {
 			p.lead()
 		}
-	} else if leader.decides() && leader.cuts == leader.p.disk.cuts && leader.underWay+leader.queue.Len() == 0 {
-		for _, r := range w.commands(leader) {
-			leader.send(r)
-		}
-		if w.opt.Bug == BugEager {
-			leader.releaseTrials()
+	case leader.decides() && leader.cuts == leader.p.disk.cuts && leader.underWay+leader.queue.Len() == 0:
+		for _, f := range w.fleets {
+			if leader.core.Fleet(f.name) != nil {
+				f.command(leader)
+			}
 		}
 	}
 	w.disturb()
 	w.after(w.pace(w.between(300*time.Millisecond, 2*time.Second)), "operator", w.operate)
 }
 
-// commands returns what the operator asks of a hub now. Many commands are refused.
-func (w *world) commands(h *hub) (out []command.Request) {
-	f := w.truth.state.Fleet(fleetName)
+// command sends what operators and teams now ask of a fleet. Many commands are refused.
+func (f *fleetModel) command(h *hub) {
+	w := f.w
 	var pending []ledger.ClusterName
-	for _, d := range w.truth.objects.Deletions().Pending() {
+	for _, d := range f.objects.Deletions().Pending() {
 		pending = append(pending, d.Object.Key.Cluster)
 	}
 	slices.Sort(pending)
 	for _, cluster := range slices.Compact(pending) {
 		if w.calm || w.rng.IntN(3) == 0 {
-			out = append(out, command.Request{ApproveDeletions: &command.ApproveDeletionsRequest{Cluster: cluster}})
+			h.send(f, operator, command.Request{ApproveDeletions: &command.ApproveDeletionsRequest{Cluster: cluster}})
 		}
 	}
-	if h.core.Lost(fleetName) != nil && (w.calm || w.rng.IntN(3) == 0) {
-		out = append(out, command.Request{Resume: &command.ResumeRequest{}})
+	if h.core.Lost(f.name) != nil && (w.calm || w.rng.IntN(3) == 0) {
+		h.send(f, operator, command.Request{Resume: &command.ResumeRequest{}})
 	}
-	if step := w.steer(f, h.core.Fleet(fleetName).Progress().Gates); step != "" {
-		out = append(out, command.Request{Rollout: &command.RolloutRequest{Step: step, ID: f.LastRollout().ID, Wave: f.Target.Wave.Number}})
+	gates := h.core.Fleet(f.name).Progress().Gates
+	for _, r := range f.state().UnderWay() {
+		if step := f.steer(r, gates[r.ID]); step != "" {
+			h.send(f, operator, command.Request{Rollout: &command.RolloutRequest{Step: step, ID: r.ID, Ring: r.Wave().Ring}})
+		}
 	}
-	holds := f.Holds
 	if w.calm {
-		holds = w.truth.releasable(f)
+		for _, hold := range f.releasable() {
+			if w.rng.IntN(2) == 0 {
+				h.send(f, operator, command.Request{Release: &command.ReleaseRequest{ID: hold.ID}})
+			}
+		}
+		return
 	}
-	var r command.Request
+	for _, by := range []ledger.Actor{operator, {Name: teams[w.rng.IntN(len(teams))], Source: teamSource}} {
+		if r, ok := f.hold(by); ok {
+			h.send(f, by, r)
+		}
+	}
+	if w.opt.Bug == BugEager {
+		h.releaseTrials(f)
+	}
+	if w.opt.Bug == BugRestart {
+		h.restartRollouts(f)
+	}
+}
+
+// steer returns the operator's step for a rollout, or "".
+func (f *fleetModel) steer(r *federation.Rollout, gates rollout.Gates) federation.Step {
+	w := f.w
+	soon := w.calm || w.rng.IntN(2) == 0
+	unapproved := f.approval && r.Wave().Ring == firstRing && !r.Promoted && !r.Full
+	switch {
+	case w.neglects(r):
+		if r.State == federation.Running && !unapproved {
+			return federation.Pause
+		}
+	case r.State == federation.Paused && soon:
+		return federation.Resume
+	case unapproved && soon, w.calm && w.wall().Sub(r.Wave().At) > 3*time.Second && hasNoRequests(gates):
+		return federation.Promote
+	case !w.calm && w.rng.IntN(30) == 0:
+		return []federation.Step{federation.Pause, federation.Pause, federation.Abort, federation.PromoteFull}[w.rng.IntN(4)]
+	}
+	return ""
+}
+
+// hasNoRequests reports whether a rollout waits only because its routes get no requests, as when another team has their path.
+func hasNoRequests(gates rollout.Gates) bool {
+	g := gates.First(rollout.Waiting)
+	return g != nil && g.Name == rollout.Traffic && strings.HasPrefix(g.Detail, "no data")
+}
+
+// neglects reports whether a rollout has changes of the neglected team.
+func (w *world) neglects(r *federation.Rollout) bool {
+	for k := range r.Changes {
+		if projector.PlaceOf(k) == w.neglected && w.neglected.Cluster != "" {
+			return true
+		}
+	}
+	return false
+}
+
+// releasable returns the holds that an operator releases in the end: all that people made, and those of gates that
+// hold a version without a mistake.
+func (f *fleetModel) releasable() []*federation.ActiveHold {
+	innocent := func(o federation.HeldObject) bool {
+		r, ok := f.w.routeOf(f.objects.Served(o.Object))
+		return !ok || r.flaw == flawless
+	}
+	return slices.DeleteFunc(slices.Clone(f.state().Holds), func(h *federation.ActiveHold) bool {
+		return h.By == federation.HubActor && !slices.ContainsFunc(h.Objects, innocent)
+	})
+}
+
+// hold draws a command about holds. Teams also try what they may not do.
+func (f *fleetModel) hold(by ledger.Actor) (r command.Request, ok bool) {
+	w, holds := f.w, f.state().Holds
 	switch n := len(holds); {
-	case n > 0 && (w.rng.IntN(10) == 0 || w.calm && w.rng.IntN(4) == 0):
+	case n > 0 && w.rng.IntN(8) == 0:
 		r.Release = &command.ReleaseRequest{ID: holds[w.rng.IntN(n)].ID}
 	case n > 0 && w.rng.IntN(20) == 0:
 		r.Extend = &command.ExtendRequest{ID: holds[w.rng.IntN(n)].ID, Until: w.until()}
-	case w.calm || n >= maxHolds:
-		return out
-	case w.rng.IntN(8) == 0:
-		r.Rollback = w.rollback()
+	case n >= maxHolds:
+		return r, false
+	case w.rng.IntN(10) == 0:
+		r.Rollback = f.rollback(by)
 	case w.rng.IntN(20) == 0:
-		scope := federation.Scope{Namespace: "default"}
-		if w.rng.IntN(2) == 0 {
-			scope = federation.Scope{Cluster: w.clusters[w.rng.IntN(len(w.clusters))].cluster}
+		scope := federation.Scope{Namespace: teams[w.rng.IntN(len(teams))]}
+		if by == operator && w.rng.IntN(2) == 0 {
+			scope = federation.Scope{Cluster: f.members[w.rng.IntN(len(f.members))].cluster}
+		} else if by != operator && w.rng.IntN(4) > 0 {
+			scope.Namespace = by.Name
 		}
 		r.Freeze = &command.FreezeRequest{Scope: scope, Until: w.until()}
 	case n == 0 && w.rng.IntN(40) == 0:
 		r.Rollback = &command.RollbackRequest{Pin: true, Force: true, Consent: true}
 	default:
-		return out
+		return r, false
 	}
-	return append(out, r)
+	return r, true
 }
 
 // rollback draws a restore point, and up to three objects that have changed since. Without any, all are rolled back.
-func (w *world) rollback() *command.RollbackRequest {
+func (f *fleetModel) rollback(by ledger.Actor) *command.RollbackRequest {
+	w := f.w
 	point := w.rng.IntN(max(len(w.truth.events), 1))
 	r := &command.RollbackRequest{Position: ledger.Position(point + 1), Force: true, Consent: true, Until: w.until()}
 	later, most := w.truth.events[point:], 1+w.rng.IntN(3)
 	for range min(len(later), 30) {
-		if k := later[w.rng.IntN(len(later))].Object; k.Name != "" && kinds.All.Holdable(k) && len(r.Objects) < most {
+		k := later[w.rng.IntN(len(later))].Object
+		own := w.truth.state.FleetOf(k.Cluster) == f.name && (by == operator || k.Namespace == by.Name)
+		if k.Name != "" && own && kinds.All.Holdable(k) && len(r.Objects) < most {
 			r.Objects = append(r.Objects, k)
 		}
 	}
@@ -111,8 +196,11 @@ func (w *world) until() time.Time {
 }
 
 // send prepares a command. The core gets it a little later, and may have moved on by then.
-func (h *hub) send(r command.Request) {
-	r.Actor = operator
+func (h *hub) send(f *fleetModel, by ledger.Actor, r command.Request) {
+	r.Fleet, r.Actor = f.name, by
+	if by.Source == teamSource && h.w.opt.Bug != BugRights {
+		r.Within = federation.Within{{Namespace: by.Name}}
+	}
 	c, err := h.planner.Prepare(context.Background(), r)
 	if err != nil {
 		h.refused(err)
@@ -132,29 +220,50 @@ func (h *hub) take() *install.Ask {
 		h.refused(err)
 		return nil
 	}
-	if hold, ok := ask.Decisions[0].Body.(federation.Hold); ok {
-		h.w.stats.Commanded[string(hold.Kind)]++
+	d := ask.Decisions[0]
+	what := d.Name
+	if hold, ok := d.Body.(federation.Hold); ok {
+		what = string(hold.Kind)
 	}
+	h.w.stats.Commanded[d.Actor.Source+" "+what]++
 	return ask
 }
 
-// refused checks that a command failed for a reason that is meant for an operator.
+// refused checks that a command failed for a reason that is meant for people.
 func (h *hub) refused(err error) {
-	if !errors.Is(err, command.ErrRefused) && !errors.Is(err, install.ErrNotDeciding) {
+	switch {
+	case errors.Is(err, command.ErrForbidden):
+		h.w.stats.Forbidden++
+	case !errors.Is(err, command.ErrRefused) && !errors.Is(err, install.ErrNotDeciding):
 		h.w.violate(Broken, "%s: command: %v", h.instance, err)
 	}
 	h.w.note("%s refuses: %v", h.instance, err)
 }
 
 // releaseTrials is BugEager: holds end before the source has proved itself.
-func (h *hub) releaseTrials() {
-	f := h.w.truth.state.Fleet(fleetName)
-	for _, hold := range f.Holds {
+func (h *hub) releaseTrials(f *fleetModel) {
+	state := f.state()
+	for _, hold := range state.Holds {
 		for _, o := range hold.Objects {
-			if h.core.Fleet(fleetName).HeldVersions.Trial(o.Object) == hold.ID {
-				release := federation.Release{Fleet: fleetName, ID: hold.ID, Cause: federation.ByFix, Objects: []ledger.ObjectKey{o.Object}, Revision: f.Target.Revision}
-				h.tell(install.Input{Ask: &install.Ask{Decisions: []federation.Decision{{Scope: string(fleetName), Name: federation.ReleaseDecision, Body: release, Actor: operator}}}})
+			if h.core.Fleet(f.name).HeldVersions.Trial(o.Object) != hold.ID {
+				continue
 			}
+			release := federation.Release{
+				Fleet: f.name, ID: hold.ID, Cause: federation.ByFix, Objects: []ledger.ObjectKey{o.Object}, Revision: state.Target.Revision,
+			}
+			decisions := []federation.Decision{federation.Decide(f.name, federation.ReleaseDecision, release)}
+			h.tell(install.Input{Ask: &install.Ask{Decisions: decisions}})
+		}
+	}
+}
+
+// restartRollouts is BugRestart.
+func (h *hub) restartRollouts(f *fleetModel) {
+	for _, r := range f.state().UnderWay() {
+		if len(r.Waves) > 1 {
+			step := federation.RolloutStep{Fleet: f.name, ID: r.ID, Step: federation.Replace}
+			decisions := []federation.Decision{federation.Decide(f.name, federation.RolloutDecision, step)}
+			h.tell(install.Input{Ask: &install.Ask{Decisions: decisions}})
 		}
 	}
 }

@@ -35,14 +35,25 @@ const (
 	BugOverrule Bug = "overruled-order"
 	// BugReplay: an edge forgets which orders have ended (I9).
 	BugReplay Bug = "replayed-order"
-	// BugWave: an edge serves the revision of every wave (I10).
+	// BugWave: every edge serves the revision of the first ring (I10).
 	BugWave Bug = "edge-in-every-ring"
 	// BugErrors: edges do not count failed requests (I11).
 	BugErrors Bug = "uncounted-errors"
+	// BugQueue: the hub takes all teams for one tenant, so their changes share one queue (I12).
+	BugQueue Bug = "one-queue"
+	// BugRestart: a rollout that has passed a ring is replaced, and begins again in the first (I13).
+	BugRestart Bug = "restarted-rollout"
+	// BugGreen: an edge reports targets as served that its Envoy never got (I14).
+	BugGreen Bug = "served-unproved"
+	// BugRights: a team's commands are carried out with an operator's rights (I15).
+	BugRights Bug = "team-as-operator"
 )
 
 // Bugs lists the planted bugs.
-var Bugs = []Bug{BugTrim, BugClock, BugEdge, BugBlind, BugEager, BugDeaf, BugRefusal, BugOverrule, BugReplay, BugWave, BugErrors}
+var Bugs = []Bug{
+	BugTrim, BugClock, BugEdge, BugBlind, BugEager, BugDeaf, BugRefusal, BugOverrule, BugReplay, BugWave, BugErrors,
+	BugQueue, BugRestart, BugGreen, BugRights,
+}
 
 // Fault is a kind of fault that a run injects.
 type Fault string
@@ -59,7 +70,7 @@ const (
 	FaultWipe       Fault = "wipe"       // the stream is created again, empty
 	FaultRegress    Fault = "regress"    // the stream is set back to an older copy of itself
 	FaultLeaders    Fault = "leaders"    // a second decision-maker starts, or the first sleeps
-	FaultRefuse     Fault = "refuse"     // a validator or an Envoy refuses a snapshot
+	FaultRefuse     Fault = "refuse"     // a team writes a route that Envoys refuse, or crash on
 	FaultUnreadable Fault = "unreadable" // a file of a cluster cannot be read
 	// the hub's message to a collector arrives a minute late, when it is no longer true
 	FaultStale  Fault = "stale"
@@ -76,7 +87,7 @@ var Faults = []Fault{
 // Options configure a run. Equal options give equal runs.
 type Options struct {
 	Seed  uint64
-	Steps int // events with faults, at least 1; the convergence afterwards is not included
+	Steps int // events with faults, at least 1; the start and the convergence afterwards are not included
 	Bug   Bug
 	// Outage is how long all hubs are stopped after the steps, in virtual time.
 	Outage time.Duration
@@ -124,33 +135,48 @@ func (o Options) Command() string {
 
 // plan is what a seed expands to.
 type plan struct {
-	clusters, replicas, edges int
-	rings                     int               // besides the rest
-	rate                      map[Fault]float64 // probability for each occasion; absent: off
+	replicas int
+	fleets   []fleetPlan
+	warm     bool              // faults and changes begin when the edges serve
+	open     bool              // Emissary's rules apply between tenants
+	rate     map[Fault]float64 // probability for each occasion; absent: off
+}
+
+// fleetPlan is the shape of a fleet.
+type fleetPlan struct {
+	clusters, edges int
+	rings           int  // written rings besides the rest; with 0 the fleet has the default ones
+	approval        bool // the first ring needs one
 }
 
 // occasion is how likely each fault is at a rate of 1: for each message, each
 // write or each step, as it applies.
 var occasion = map[Fault]float64{
 	FaultLoss: 0.08, FaultDelay: 0.10, FaultDuplicate: 0.06, FaultUnknown: 0.08, FaultCrash: 0.0015, FaultDisk: 0.01,
-	FaultOutbox: 0.0001, FaultWipe: 0.0003, FaultRegress: 0.0003, FaultLeaders: 0.0006, FaultRefuse: 0.06,
+	FaultOutbox: 0.0001, FaultWipe: 0.0003, FaultRegress: 0.0003, FaultLeaders: 0.0006, FaultRefuse: 0.12,
 	FaultUnreadable: 0.06, FaultStale: 0.06, FaultCutOff: 0.08, FaultOrder: 0.07,
 }
 
 // expand draws a plan. Each fault is drawn whether it is left out or not, so
-// that leaving one out changes no other. A quarter of them is off in each seed:
-// what one fault hides another run shows.
+// that leaving one out changes no other. A quarter of them is off in each seed, because
+// one fault can hide the effects of another.
 func (o Options) expand() plan {
 	r := rand.New(rand.NewPCG(o.Seed, 0x706c616e))
-	p := plan{clusters: 2 + r.IntN(2), replicas: 1 + r.IntN(3), edges: 2 + r.IntN(3), rate: map[Fault]float64{}}
+	p := plan{replicas: 1 + r.IntN(3), warm: r.IntN(4) > 0, open: r.IntN(4) == 0, rate: map[Fault]float64{}}
 	for _, f := range Faults {
 		on, rate := r.IntN(4) > 0, occasion[f]*(0.3+1.5*r.Float64())
 		if on && !slices.Contains(o.Without, f) {
 			p.rate[f] = rate
 		}
 	}
-	if r.IntN(2) == 0 {
-		p.rings = min(p.edges-1, 2)
+	shapes := [][]int{{1}, {2}, {1, 1}, {2, 1}} // the number of clusters in each fleet
+	for _, clusters := range shapes[r.IntN(len(shapes))] {
+		f := fleetPlan{clusters: clusters, edges: []int{1, 2, 2, 3, 3, 4}[r.IntN(6)]}
+		if r.IntN(3) > 0 {
+			f.rings = min(f.edges-1, 2)
+			f.approval = f.rings > 0 && r.IntN(2) == 0
+		}
+		p.fleets = append(p.fleets, f)
 	}
 	return p
 }
@@ -158,7 +184,10 @@ func (o Options) expand() plan {
 // String returns the plan in one line.
 func (p plan) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%d clusters, %d replicas, %d edges, %d rings;", p.clusters, p.replicas, p.edges, 1+p.rings)
+	fmt.Fprintf(&b, "%d replicas; warm %v; open tenancy %v;", p.replicas, p.warm, p.open)
+	for _, f := range p.fleets {
+		fmt.Fprintf(&b, " fleet of %d clusters, %d edges, %d written rings, approval %v;", f.clusters, f.edges, f.rings, f.approval)
+	}
 	for _, f := range Faults {
 		if rate, ok := p.rate[f]; ok {
 			fmt.Fprintf(&b, " %s=%s", f, strconv.FormatFloat(rate, 'g', 3, 64))

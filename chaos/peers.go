@@ -24,7 +24,7 @@ type member struct {
 	kept   []projector.SignedTarget
 
 	// What the checker knows.
-	refused []uint64         // the last generations of which this process knows that
+	refused []uint64         // the last generations that this process knows to be refused
 	held    breakglass.Terms // the newest order that it has stored
 }
 
@@ -59,7 +59,7 @@ func (e *edge) notRefused(does string, h projector.SignedTarget) {
 
 // gossip tells another edge what this one knows.
 func (e *edge) gossip() {
-	o := e.w.edges[e.w.rng.IntN(len(e.w.edges))]
+	o := e.fleet.edges[e.w.rng.IntN(len(e.fleet.edges))]
 	if o == e {
 		return
 	}
@@ -67,7 +67,8 @@ func (e *edge) gossip() {
 	e.notRefused("passes on", r.Accepted)
 	o.hear("gossip", func() {
 		r := r
-		if o.knowRefused(r.Refused); e.w.opt.Bug == BugRefusal {
+		o.knowRefused(r.Refused)
+		if e.w.opt.Bug == BugRefusal {
 			r.Refused = projector.SignedTarget{}
 		}
 		if o.rumors.Merge(e.name, r).Order {
@@ -91,12 +92,12 @@ func (w *world) disturb() {
 		return
 	}
 	switch held := e.orders.InForce(); {
-	case w.calm && held != nil && w.truth.declined[held.Serial], held != nil && w.hit(FaultOrder):
+	case w.calm && held != nil && e.fleet.declined[held.Serial], held != nil && w.hit(FaultOrder):
 		w.give(e, breakglass.Lift, e.serving)
 	case w.hit(FaultOrder):
 		w.give(e, []breakglass.Action{breakglass.Pin, breakglass.Freeze, breakglass.Lift}[w.rng.IntN(3)], e.kept[w.rng.IntN(len(e.kept))])
-	case len(w.orders) > 0 && w.strikes(FaultOrder, 0.5):
-		e.order(w.orders[w.rng.IntN(len(w.orders))])
+	case len(e.fleet.orders) > 0 && w.strikes(FaultOrder, 0.5):
+		e.order(e.fleet.orders[w.rng.IntN(len(e.fleet.orders))])
 	}
 }
 
@@ -107,10 +108,10 @@ func (w *world) give(e *edge, action breakglass.Action, t projector.SignedTarget
 		panic(err)
 	}
 	o := breakglass.Order{Terms: breakglass.Terms{Serial: serial, Action: action, Target: t, By: "operator", Reason: "model"}}
-	w.orders = append(w.orders, o)
+	e.fleet.orders = append(e.fleet.orders, o)
 	w.stats.Orders++
 	if w.strikes(FaultOrder, 0.7) {
-		for _, e := range w.edges {
+		for _, e := range e.fleet.edges {
 			e.cutOff = w.now + w.between(2*time.Second, 8*time.Second)
 		}
 	}
@@ -124,7 +125,8 @@ func (e *edge) order(orders ...breakglass.Order) {
 		if e.w.opt.Bug == BugReplay {
 			e.orders.Ended = 0
 		}
-		if e.orders, _ = e.orders.Add(o); o.Serial > e.held.Serial {
+		e.orders, _ = e.orders.Add(o)
+		if o.Serial > e.held.Serial {
 			e.held = o.Terms
 		}
 	}
@@ -142,10 +144,12 @@ func (e *edge) obey() {
 	}
 	e.then(e.w.latency(), "obeyed", func() {
 		var due bool
-		if e.orders, due = e.orders.Obey(e.disk.Position == 0); !due {
+		e.orders, due = e.orders.Obey(e.disk.Position == 0)
+		if !due {
 			return
 		}
-		if e.rumors.Orders = e.orders; e.disk.Position == 0 {
+		e.rumors.Orders = e.orders
+		if e.disk.Position == 0 {
 			e.disk = *e.orders.Pinned
 		}
 		e.serve(e.disk)
@@ -158,7 +162,7 @@ func (e *edge) obey() {
 // keepsOrder checks I8 on a target that an edge applies: the ledger has taken over the edge's order,
 // or a newer one, before it.
 func (e *edge) keepsOrder(h projector.SignedTarget) {
-	known := slices.ContainsFunc(e.w.truth.taken, func(t takenOrder) bool { return t.serial >= e.held.Serial && t.pos < h.Position })
+	known := slices.ContainsFunc(e.fleet.taken, func(t takenOrder) bool { return t.serial >= e.held.Serial && t.pos < h.Position })
 	if e.held.Serial > 0 && e.held.Action != breakglass.Lift && !known {
 		e.w.violate(I8, "%s applies generation %d, which was decided without its order %d", e.name, h.Target.Generation, e.held.Serial)
 	}
@@ -171,28 +175,29 @@ type takenOrder struct {
 }
 
 // order takes an accepted break-glass decision, and checks I8 and I9.
-func (t *truth) order(pos ledger.Position, e ledger.Event) {
+func (f *fleetModel) order(pos ledger.Position, e ledger.Event) {
 	d, err := e.Decision()
 	if err != nil {
 		panic(err)
 	}
 	var b federation.BreakGlass
 	decode(d.Body, &b)
-	if _, again := t.declined[b.Serial]; again {
-		t.w.violate(I9, "order %d is recorded twice", b.Serial)
+	if _, again := f.declined[b.Serial]; again {
+		f.w.violate(I9, "order %d is recorded twice", b.Serial)
 	}
-	if t.declined[b.Serial] = b.Declined != ""; b.Declined != "" {
+	f.declined[b.Serial] = b.Declined != ""
+	if b.Declined != "" {
 		return
 	}
-	t.taken = append(t.taken, takenOrder{b.Serial, pos})
-	if b.Action != breakglass.Lift && t.state.Fleet(fleetName).Pinned() == nil {
-		t.w.violate(I8, "order %d is taken over, and the fleet is not pinned", b.Serial)
+	f.taken = append(f.taken, takenOrder{b.Serial, pos})
+	if b.Action != breakglass.Lift && f.state().Pinned() == nil {
+		f.w.violate(I8, "order %d is taken over, and the fleet is not pinned", b.Serial)
 	}
 }
 
 // unrecorded returns the orders that an edge reports. It forgets those that it no longer needs.
 func (e *edge) unrecorded() []breakglass.Order {
-	recorded := e.w.truth.state.Fleet(fleetName).Orders.Recorded
+	recorded := e.fleet.state().Orders.Recorded
 	e.orders, _ = e.orders.Forget(recorded)
 	return e.orders.Unrecorded(recorded)
 }
@@ -215,7 +220,8 @@ func (w *world) outage() {
 		p.stop()
 	}
 	for w.now < w.hubsBack && w.violation == nil && !w.ended() {
-		if w.step(); w.hit(FaultCrash) {
+		w.step()
+		if w.hit(FaultCrash) {
 			w.edges[w.rng.IntN(len(w.edges))].crash()
 		}
 	}

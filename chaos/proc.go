@@ -123,6 +123,9 @@ func (p *proc) hear(what string, do func()) {
 
 func (p *proc) tickSoon() {
 	d := p.w.between(5*time.Millisecond, 60*time.Millisecond)
+	if p.w.calm {
+		d *= 3 // most of a short run is spent waiting for gates
+	}
 	if p.asleep > p.w.now {
 		d += p.asleep - p.w.now
 	}
@@ -505,8 +508,10 @@ func (p *proc) unsettled() string {
 	if !p.up || p.disk.Size() != p.w.truth.Size() || p.lost {
 		return fmt.Sprintf("%s has %d records, %d are acknowledged", p.name, p.disk.Size(), p.w.truth.Size())
 	}
-	if p.hub.core.Fleet(fleetName).Followed() < p.w.truth.state.Fleet(fleetName).Revisions.Len() {
-		return p.name + " has not compiled every revision"
+	for _, f := range p.w.fleets {
+		if c := p.hub.core.Fleet(f.name); c == nil || c.Followed() < f.state().Revisions.Len() {
+			return p.name + " has not compiled every revision"
+		}
 	}
 	return ""
 }

@@ -3,15 +3,12 @@ package chaos
 import (
 	"bytes"
 	"cmp"
-	"fmt"
 	"slices"
 
 	"github.com/chancery-dev/chancery/collector"
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/history"
 	"github.com/chancery-dev/chancery/ledger"
-	"github.com/chancery-dev/chancery/projector"
-	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
 // truth is what the checker knows: the acknowledged prefix, which only grows,
@@ -24,18 +21,9 @@ type truth struct {
 	pending  map[ledger.Digest]collector.Item  // left their outbox and are not in the prefix
 	claims   map[claim]string                  // instance that the epoch is recorded as
 	state    *federation.State
-	objects  *projector.State
-	targets  map[uint64]target             // accepted, by generation
-	waves    map[uint64][]projector.Target // by rollout
-	promoted uint64                        // the rollout that an operator promoted last
-	harmAt   ledger.Position               // of the first harmful change
-	holds    *holds
-	declined map[int64]bool // of all recorded orders
-	taken    []takenOrder
 	hubs     int // that ever were
 
 	checkpoints []*history.Checkpoint // of the prefix, by position
-	copies      []*projector.State    // of objects, after every copyEvery events from 0 on
 }
 
 // claim is an epoch of a cluster.
@@ -44,17 +32,10 @@ type claim struct {
 	epoch   uint64
 }
 
-// target is an accepted target decision.
-type target struct {
-	pos    ledger.Position
-	term   uint64
-	record ledger.Record
-}
-
 func newTruth(w *world) *truth {
 	return &truth{
-		w: w, records: records{objects: map[ledger.ObjectKey][]ledger.Position{}}, holds: newHolds(w), recorded: map[ledger.Digest]ledger.Position{}, pending: map[ledger.Digest]collector.Item{}, claims: map[claim]string{},
-		state: federation.NewState(), objects: projector.NewState(kinds.All), targets: map[uint64]target{}, waves: map[uint64][]projector.Target{}, declined: map[int64]bool{},
+		w: w, records: records{objects: map[ledger.ObjectKey][]ledger.Position{}}, state: federation.NewState(),
+		recorded: map[ledger.Digest]ledger.Position{}, pending: map[ledger.Digest]collector.Item{}, claims: map[claim]string{},
 	}
 }
 
@@ -135,52 +116,18 @@ func (t *truth) add(pos ledger.Position, leaf []byte) error {
 		t.claims[claim{e.ID.Cluster, e.ID.Epoch}] = e.ID.Instance
 	}
 	t.w.stats.Events++
-	ignored, before := t.state.Ignored, t.state.Fleet(fleetName).Target
+	ignored := t.state.Ignored
 	if err := t.state.Apply(pos, e, r.Event); err != nil {
 		return err
 	}
-	if t.objects.Position()%copyEvery == 0 {
-		t.copies = append(t.copies, t.objects.Clone())
-	}
-	changes, err := t.objects.Apply(pos, e)
-	if err != nil {
-		return err
-	}
-	if t.harmAt == 0 && bytes.Contains(e.Data, []byte(harmfulPath)) {
-		t.harmAt = pos
-	}
-	t.holds.apply(t, e, e.Type.IsDecision() && t.state.Ignored == ignored, t.objects.ServedChanges(changes))
-	if e.Type.Decision() == federation.BreakGlassDecision && t.state.Ignored == ignored {
-		t.order(pos, e)
-	}
-	f := t.state.Fleet(federation.DefaultFleet)
-	if n := f.Newest(); n != nil && n.Event == pos {
-		t.w.stats.Revisions++
-		if t.w.rng.IntN(againEvery) == 0 {
-			t.again(n, t.checkpointAt)
-		}
-	}
-	if f.TargetPosition == pos {
-		t.targets[f.Target.Generation] = target{pos: pos, term: t.state.Term, record: r}
-		t.w.stats.Targets++
-		t.gated(f, before)
-	}
 	t.w.stats.Terms = t.state.Term
-	return nil
-}
-
-// copyEvery is how many events there are to a copy of the objects.
-const copyEvery = 64
-
-// objectsAt returns the objects as of an acknowledged position.
-func (t *truth) objectsAt(to ledger.Position) *projector.State {
-	p := t.copies[min(int(to/copyEvery), len(t.copies)-1)].Clone()
-	for pos := p.Position() + 1; pos <= to; pos++ {
-		if _, err := p.Apply(pos, t.events[pos-1]); err != nil {
-			panic(err)
+	for _, f := range t.w.fleets {
+		accepted := e.Type.IsDecision() && t.state.Ignored == ignored && t.state.Concerns(f.name, e)
+		if err := f.apply(pos, r, e, accepted); err != nil {
+			return err
 		}
 	}
-	return p
+	return nil
 }
 
 // compare checks I1 on a replica: what is acknowledged and what it has from
@@ -266,60 +213,6 @@ func (t *truth) sweep() {
 	t.w.violate(I1, "event %d of epoch %d on %s left its outbox and is neither in a ledger nor in the stream; %d such", lost[0].At.N, lost[0].At.Epoch, lost[0].Subject, len(lost))
 }
 
-// serve checks I3 on what an edge puts into service.
-func (t *truth) serve(e *edge, was, is projector.SignedTarget) {
-	h, ok := t.targets[is.Target.Generation]
-	switch {
-	case was.Target.Generation > 0 && (is.Term < was.Term || is.Target.Generation < was.Target.Generation):
-		t.w.violate(I3, "%s goes back from term %d generation %d to term %d generation %d", e.name, was.Term, was.Target.Generation, is.Term, is.Target.Generation)
-	case !ok || h.term != is.Term || !same(h.record, is.Record): // admission has verified the recorded one
-		t.w.violate(I3, "%s serves generation %d of term %d, which is not recorded so", e.name, is.Target.Generation, is.Term)
-	}
-}
-
-// unsettled says what was decided and is not in force.
-func (t *truth) unsettled() string {
-	f := t.state.Fleet(federation.DefaultFleet)
-	n := f.NewestFull()
-	if n == nil || n.Validation == nil {
-		return "the newest compile is no revision, or was not validated"
-	}
-	var leader *hub
-	for _, p := range t.w.procs {
-		if p.up && p.hub.decides() {
-			leader = p.hub
-		}
-	}
-	switch {
-	case leader == nil:
-		return "nobody leads"
-	case leader.core.State().Position != t.Size() || leader.core.Views()[0].Unsent > 0 || !leader.core.Fleet(fleetName).UpToDate():
-		return leader.instance + " has not folded everything"
-	case leader.core.Views()[0].Compiled != n.Fingerprint:
-		return fmt.Sprintf("%s compiles %s, the newest revision is %s", leader.instance, leader.core.Views()[0].Compiled.Short(), n.Fingerprint.Short())
-	case f.Rollout() != nil:
-		return fmt.Sprintf("rollout %d is %s: %v", f.Rollout().ID, f.Rollout().State, leader.core.Fleet(fleetName).Progress().Gates)
-	case len(t.releasable(f)) > 0:
-		return "a hold is in force"
-	case !n.Refused() && leader.core.Fleet(fleetName).Untried() > 0:
-		return "changes are in quarantine"
-	case f.Blocking() != nil && t.refused(f.Blocking().ID):
-	case n.Validation.OK && !nacked(f, n) && f.Target.Fingerprint != n.Fingerprint:
-		return fmt.Sprintf("the newest revision %s is good and not the target", n.Fingerprint.Short())
-	}
-	return ""
-}
-
-// nacked reports whether Envoys refused the snapshot of a revision. A rollout may have offered it under a later number.
-func nacked(f *federation.FleetState, r *federation.RevisionState) bool {
-	for n := r.Revision; f.Revision(n) != nil; n++ {
-		if later := f.Revision(n); later.Nacked != nil && later.Fingerprint == r.Fingerprint {
-			return true
-		}
-	}
-	return false
-}
-
 // final checks what must hold of the ledgers in the end.
 func (t *truth) final() {
 	t.sweep()
@@ -340,26 +233,10 @@ func (t *truth) final() {
 		roots[root] = true
 		t.w.note("%s: %d records, root %s", p.name, p.disk.Size(), root.Short())
 	}
-	t.again(t.state.Fleet(fleetName).Newest(), nil)
+	for _, f := range t.w.fleets {
+		f.again(f.state().Newest(), nil)
+	}
 	if len(roots) != 1 {
 		t.w.violate(I1, "the ledgers have the same size and %d roots", len(roots))
-	}
-}
-
-// againEvery is how many revisions there are to one that is compiled from nothing.
-const againEvery = 10
-
-// again checks I2 on a revision: compiled from nothing, as its record says, it is the
-// same.
-func (t *truth) again(n *federation.RevisionState, base history.Base) {
-	m, err := history.Open(t, fleetName, history.Point{Position: n.Event, Revision: n.Revision}, base)
-	if err != nil {
-		t.w.violate(Broken, "r%d: %v", n.Revision, err)
-		return
-	}
-	t.w.stats.Compiles++
-	t.w.stats.Full++
-	if got := m.Result.Snapshot.Fingerprint(); got != n.Fingerprint {
-		t.w.violate(I2, "r%d is %s compiled from position %d, and %s from nothing", n.Revision, n.Fingerprint.Short(), n.Position, got.Short())
 	}
 }

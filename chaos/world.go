@@ -13,7 +13,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/chancery-dev/chancery/federation/breakglass"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 )
@@ -21,7 +20,7 @@ import (
 // Invariant names an invariant.
 type Invariant string
 
-// The invariants. I6 is checked when the faults have ended.
+// The invariants. I6 and I12 are checked when the faults have ended.
 const (
 	I1  Invariant = "I1"  // no acknowledged event is lost
 	I2  Invariant = "I2"  // same prefix, same fingerprint
@@ -32,8 +31,12 @@ const (
 	I7  Invariant = "I7"  // what an Envoy refused is not passed on
 	I8  Invariant = "I8"  // an order holds until it is lifted or taken over
 	I9  Invariant = "I9"  // an order that has ended never counts again
-	I10 Invariant = "I10" // a rollout's change is served only by edges that its waves reached
-	I11 Invariant = "I11" // no harmful change passes the gates
+	I10 Invariant = "I10" // an edge serves the revision of its own fleet and ring
+	I11 Invariant = "I11" // no change passes a gate that should stop it
+	I12 Invariant = "I12" // no rollout waits for another tenant's, unless it needs that change
+	I13 Invariant = "I13" // no ring loses a route between two versions that have it
+	I14 Invariant = "I14" // what is reported as served is served
+	I15 Invariant = "I15" // a team's decision never serves what an operator keeps back
 	// Broken: a part panicked, or returned an error that it must not return.
 	Broken Invariant = "broken"
 )
@@ -63,17 +66,26 @@ type Stats struct {
 	Lost      int            `json:"lost"`  // lost messages
 	Late      int            `json:"late"`
 	Doubled   int            `json:"doubled"`
-	Orders    int            `json:"orders"` // of break-glass
-	Waves     int            `json:"waves"`  // targets of rollouts in waves
+	Orders    int            `json:"orders"`   // of break-glass
+	Rollouts  int            `json:"rollouts"` // that began
 	Halts     int            `json:"halts"`
 	Holds     int            `json:"holds"`
-	Commanded map[string]int `json:"commanded"` // holds that the operator's commands came to, by kind
+	Commanded map[string]int `json:"commanded"` // decisions that commands came to, as in "team freeze"
 	Held      int            `json:"held"`      // held objects, summed over all events
 	Reached   int            `json:"reached"`   // decisions that a hold also applies to other clusters' objects
 	Ended     map[string]int `json:"ended"`     // ended holds, by reason
 	SetAside  int            `json:"setAside"`  // tails and whole ledgers that replicas set aside
 	// those of them that were set aside because the stream no longer had what was needed
 	Passed int `json:"passed"`
+
+	SideBySide int `json:"sideBySide"` // the most rollouts that were under way in one fleet
+	Approvals  int `json:"approvals"`  // of rings
+	Overtaken  int `json:"overtaken"`  // 1 if other teams' changes were served while a neglected rollout waited
+	HandOvers  int `json:"handOvers"`  // times that a ring gave a path to another team
+	Refusals   int `json:"refusals"`   // of snapshots, by a validator or an Envoy
+	Restarts   int `json:"restarts"`   // of Envoys that crashed
+	Forbidden  int `json:"forbidden"`  // commands of teams that went beyond their rights
+	Reports    int `json:"reports"`    // versions that were reported as served
 }
 
 // Result is the result of a run.
@@ -119,12 +131,8 @@ func simulate(ctx context.Context, o Options, share bool) (Result, error) {
 	return r, nil
 }
 
-// The bounds of a run.
-const (
-	traceLines = 60
-	healSteps  = 400_000
-	healTime   = 6 * time.Minute // messages are late by up to two, and a collector tells all anew after one
-)
+// traceLines is how many lines of the trace a Result has.
+const traceLines = 60
 
 // start is the wall-clock time of virtual time 0.
 var start = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
@@ -166,7 +174,8 @@ type world struct {
 	ended     func() bool // asked now and then
 	queue     queue
 	scheduled uint64
-	calm      bool // no more faults and no more changes
+	calm      bool            // no more faults and no more changes
+	neglected projector.Place // the team whose rollouts operators leave waiting, or zero
 	violation *Violation
 	stats     Stats
 	digest    hash.Hash
@@ -176,27 +185,34 @@ type world struct {
 	signers   map[string]crypto.Signer // by name
 	certs     []certificate
 	stream    *stream
-	clusters  []*cluster
+	fleets    []*fleetModel
+	clusters  []*cluster // of all fleets
 	procs     []*proc
-	edges     []*edge
-	orders    []breakglass.Order // all that were given
-	hubsBack  time.Duration      // the end of the outage
+	edges     []*edge       // of all fleets
+	hubsBack  time.Duration // the end of the outage
 	truth     *truth
 	snapshots *snapshots
 	published int                    // decisions, for their ids
 	crashAt   int                    // step before which no process crashes
 	memos     map[*byte]*ledger.Memo // by the first byte of the leaf; nil for none
-	harmful   map[projector.Fingerprint]bool
+	serials   int                    // versions of Mappings that teams have written
+
+	// Caches.
 	meanings  map[meant]meaning
 	versions  map[versionKey]*projector.Object
 	opened    map[ledger.Position]projector.SignedTarget // by edges
+	described map[ledger.Digest]route                    // by the digest of a Mapping
+	tables    map[ledger.Digest]routes                   // by the version of a route configuration
+	served    map[projector.Fingerprint]routes
 }
 
 func newWorld(o Options) (*world, error) {
 	w := &world{
 		opt: o, plan: o.expand(), rng: rand.New(rand.NewPCG(o.Seed, 0x73696d)), digest: sha256.New(),
-		signers: map[string]crypto.Signer{}, snapshots: newSnapshots(), harmful: map[projector.Fingerprint]bool{},
-		meanings: map[meant]meaning{}, versions: map[versionKey]*projector.Object{}, opened: map[ledger.Position]projector.SignedTarget{}, stats: Stats{Ended: map[string]int{}, Commanded: map[string]int{}},
+		signers: map[string]crypto.Signer{}, snapshots: newSnapshots(),
+		stats:    Stats{Ended: map[string]int{}, Commanded: map[string]int{}},
+		meanings: map[meant]meaning{}, versions: map[versionKey]*projector.Object{}, opened: map[ledger.Position]projector.SignedTarget{},
+		described: map[ledger.Digest]route{}, tables: map[ledger.Digest]routes{}, served: map[projector.Fingerprint]routes{},
 	}
 	var err error
 	if w.certs, err = makeCertificates(); err != nil {
@@ -204,18 +220,13 @@ func newWorld(o Options) (*world, error) {
 	}
 	w.truth = newTruth(w)
 	w.stream = newStream(w)
-	for i := range w.plan.clusters {
-		s, err := newCluster(w, []ledger.ClusterName{"east", "west", "north"}[i])
-		if err != nil {
+	for _, p := range w.plan.fleets {
+		if err := w.addFleet(p); err != nil {
 			return nil, err
 		}
-		w.clusters = append(w.clusters, s)
 	}
 	for i := range w.plan.replicas {
 		w.procs = append(w.procs, newProc(w, i))
-	}
-	for i := range w.plan.edges {
-		w.edges = append(w.edges, newEdge(w, i))
 	}
 	return w, nil
 }
@@ -312,17 +323,23 @@ func (w *world) run() {
 		w.stats.Virtual = w.now
 	}()
 	for _, s := range w.clusters {
-		s.begin()
+		s.start()
 	}
 	for _, p := range w.procs {
 		p.begin()
 	}
 	for _, e := range w.edges {
-		e.begin()
+		e.start()
 	}
 	w.operate()
-	for w.violation == nil && w.stats.Steps < w.opt.Steps {
-		if w.stats.Steps%1024 == 0 && w.ended() {
+	if w.plan.warm {
+		w.warmUp()
+	}
+	for _, s := range w.clusters {
+		w.after(w.between(0, time.Second), "edit "+string(s.cluster), s.edit)
+	}
+	for i := 0; w.violation == nil && i < w.opt.Steps; i++ {
+		if i%1024 == 0 && w.ended() {
 			return
 		}
 		w.step()
@@ -330,6 +347,23 @@ func (w *world) run() {
 	}
 	w.outage()
 	w.heal()
+}
+
+// warmUp runs without faults until all edges serve something. Otherwise a short run would test little but the start.
+func (w *world) warmUp() {
+	w.calm = true
+	why := w.await(func() string {
+		for _, e := range w.edges {
+			if e.envoy.serves.IsZero() {
+				return e.name + " serves nothing"
+			}
+		}
+		return ""
+	})
+	if why != "" {
+		w.violate(I6, "%s, although there was no fault", why)
+	}
+	w.calm = false
 }
 
 func firstLines(s string, n int) string {
@@ -385,73 +419,4 @@ func (w *world) crash() {
 			w.procs[n-len(w.clusters)-len(w.edges)].crash()
 		}
 	}
-}
-
-// heal ends all faults and waits for everything to converge.
-func (w *world) heal() {
-	if w.violation != nil {
-		return
-	}
-	w.calm = true
-	w.note("the faults end")
-	for _, s := range w.clusters {
-		s.mend()
-	}
-	until, limit := w.now+healTime, w.stats.Steps+healSteps
-	why := ""
-	for w.violation == nil && !w.ended() {
-		for range 64 {
-			w.step()
-			if w.violation != nil {
-				return
-			}
-		}
-		if why = w.unsettled(); why == "" {
-			w.truth.final()
-			w.note("converged")
-			return
-		}
-		if w.now > until || w.stats.Steps > limit {
-			w.noteWhere()
-			w.violate(I6, "not converged %s after the faults ended: %s", healTime, why)
-		}
-	}
-}
-
-// noteWhere writes to the trace where everything that can wait for another is.
-func (w *world) noteWhere() {
-	w.note("stream %s has messages %d to %d", w.stream.incarnation, w.stream.first, w.stream.last())
-	for _, p := range w.procs {
-		at := p.disk.cursor
-		w.note("%s (up %v, lost %v): %d records, %d acknowledged, %q has begun, read to %d of %q", p.name, p.up, p.lost, p.disk.Size(), p.acked, p.disk.admission.Incarnation(), at.StreamSeq, at.Incarnation)
-	}
-	for _, s := range w.clusters {
-		if s.core != nil {
-			epoch, claimed := s.core.Epoch()
-			w.note("%s: epoch %d (its own %v), %d items, published before %d/%d, recorded to %d/%d", s.instance, epoch, claimed, len(s.disk.items), s.cursor.Epoch, s.cursor.N, s.disk.state.Trimmed.Epoch, s.disk.state.Trimmed.N)
-		}
-	}
-}
-
-// unsettled says what has not converged, "" if everything has.
-func (w *world) unsettled() string {
-	for _, p := range w.procs {
-		if why := p.unsettled(); why != "" {
-			return why
-		}
-	}
-	for _, s := range w.clusters {
-		if why := s.unsettled(); why != "" {
-			return why
-		}
-	}
-	if why := w.truth.unsettled(); why != "" {
-		return why
-	}
-	for _, e := range w.edges {
-		if why := e.unsettled(); why != "" {
-			return why
-		}
-	}
-	return ""
 }

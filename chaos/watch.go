@@ -1,0 +1,331 @@
+package chaos
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+)
+
+// watch checks I11, I13 and I15 on the targets of a fleet. It compares the routes in their snapshots with what teams
+// wrote and what people decided. It does not look at how the hub explains a revision.
+type watch struct {
+	f        *fleetModel
+	previous projector.Target
+
+	written map[route]*projector.Object // the first version of the source that had each route
+	// steady has the requests that are answered whatever becomes of teams' mistakes, and since when that is so.
+	steady map[request]ledger.Position
+	// dark is the newest position at which a ring lacked the anchor of a cluster, so that gates could see no traffic.
+	dark map[ledger.ClusterName]ledger.Position
+	// failing is when the last ring last had a harmful route of a Mapping.
+	failing map[ledger.ObjectKey]time.Duration
+	// unproved is the newest position at which no target had been served yet. Until then, changes need no gates.
+	unproved ledger.Position
+	halted   bool // whether a rollout was halted since the last target
+
+	// What people decided about versions.
+	approved map[route]bool // may leave the ring that needs an approval
+	ungated  map[route]bool // may pass all gates
+	restored map[route]bool // by an operator's rollback
+}
+
+// request is a path on the hostname of a cluster.
+type request struct {
+	cluster ledger.ClusterName
+	path    string
+}
+
+func newWatch(f *fleetModel) *watch {
+	return &watch{
+		f: f, written: map[route]*projector.Object{}, steady: map[request]ledger.Position{},
+		dark: map[ledger.ClusterName]ledger.Position{}, failing: map[ledger.ObjectKey]time.Duration{},
+		approved: map[route]bool{}, ungated: map[route]bool{}, restored: map[route]bool{},
+	}
+}
+
+// change notes changes of the source.
+func (c *watch) change(changes []projector.Change) {
+	for _, change := range changes {
+		if r, ok := c.f.w.routeOf(change.After); ok && c.written[r] == nil {
+			c.written[r] = change.After
+		}
+	}
+}
+
+// allow adds the route of a version to a set, if it has one.
+func (c *watch) allow(set map[route]bool, o *projector.Object) {
+	if r, ok := c.f.w.routeOf(o); ok {
+		set[r] = true
+	}
+}
+
+// decide notes an accepted decision. The model of holds does not have it yet.
+func (c *watch) decide(e ledger.Event, d ledger.Decision) {
+	holds := c.f.holds
+	switch e.Type.Decision() {
+	case federation.RolloutDecision:
+		var s federation.RolloutStep
+		decode(d.Body, &s)
+		c.step(s)
+	case federation.HoldDecision:
+		var h federation.Hold
+		decode(d.Body, &h)
+		c.staysWithin(e.Actor, h)
+		c.restore(e.Actor, h.Objects)
+	case federation.ReachDecision:
+		var r federation.Reach
+		decode(d.Body, &r)
+		if h := holds.find(r.ID); h != nil {
+			c.restore(h.by, r.Objects)
+		}
+	case federation.ExtendDecision:
+		var x federation.Extend
+		decode(d.Body, &x)
+		c.mayEnd(e.Actor, holds.find(x.ID))
+	case federation.ReleaseDecision:
+		var r federation.Release
+		decode(d.Body, &r)
+		h := holds.find(r.ID)
+		c.mayEnd(e.Actor, h)
+		if h != nil && h.by == federation.HubActor && e.Actor != federation.HubActor {
+			for k := range h.objects {
+				c.allow(c.ungated, c.f.objects.Served(k))
+			}
+		}
+	}
+}
+
+func (c *watch) step(s federation.RolloutStep) {
+	stats := &c.f.w.stats
+	set := c.ungated
+	switch {
+	case s.Step == federation.Begin:
+		stats.Rollouts++
+		stats.SideBySide = max(stats.SideBySide, len(c.f.state().UnderWay()))
+		return
+	case s.Step == federation.Halt:
+		stats.Halts++
+		c.halted = true
+		return
+	case s.Step == federation.Promote && c.f.approval && s.Ring == firstRing:
+		stats.Approvals++
+		set = c.approved
+	case s.Step != federation.Promote && s.Step != federation.PromoteFull:
+		return
+	}
+	if r := c.f.state().Rollout(s.ID); r != nil {
+		for k, v := range r.Changes {
+			if k != federation.SettingsKey {
+				c.allow(set, c.f.holds.version(k, v))
+			}
+		}
+	}
+}
+
+// restore notes the versions that a hold serves.
+func (c *watch) restore(by ledger.Actor, objects []federation.HeldObject) {
+	for _, o := range objects {
+		versions := map[ledger.ClusterName]federation.Version{o.Object.Cluster: o.Good}
+		maps.Copy(versions, o.Elsewhere)
+		for cluster, v := range versions {
+			k := o.Object
+			k.Cluster = cluster
+			good := c.f.holds.version(k, v)
+			c.allow(c.ungated, good)
+			if by == operator {
+				c.allow(c.restored, good)
+			}
+		}
+	}
+}
+
+// staysWithin checks I15: a team holds only its own objects.
+func (c *watch) staysWithin(by ledger.Actor, h federation.Hold) {
+	if by.Source != teamSource {
+		return
+	}
+	foreign := func(o federation.HeldObject) bool { return o.Object.Namespace != by.Name }
+	freezesOthers := h.Kind == federation.Freeze && h.Scope.Namespace != by.Name
+	if h.Kind == federation.Pin || freezesOthers || slices.ContainsFunc(h.Objects, foreign) {
+		c.f.w.violate(I15, "team %s holds objects of others with %s", by.Name, h.ID)
+	}
+}
+
+// mayEnd checks I15: a team neither ends an operator's hold, nor changes its end. h may be nil.
+func (c *watch) mayEnd(by ledger.Actor, h *heldBy) {
+	if h != nil && h.by == operator && by.Source == teamSource {
+		c.f.w.violate(I15, "team %s decides when %s ends, which an operator made", by.Name, h.ID)
+	}
+}
+
+// findSteady updates the steady requests after an event.
+func (c *watch) findSteady(pos ledger.Position) {
+	w, f := c.f.w, c.f.state()
+	if f.Served == 0 {
+		c.unproved = pos
+	}
+	if f.Pinned() != nil {
+		clear(c.steady)
+		return
+	}
+	last := w.routesIn(f.Target.Fingerprint)
+	steady := make(map[request]ledger.Position, len(c.steady))
+	for k, o := range c.f.holds.served {
+		if o == nil || k.Kind != "Mapping" {
+			continue
+		}
+		r, valid := w.routeOf(o)
+		if !valid || r.flaw != flawless { // the last good version may be served instead, or a hold's
+			good, has := last.of(k)
+			if !has || valid && r.path != good.path || c.f.holds.on(k) {
+				continue
+			}
+			r = good
+		}
+		q := request{k.Cluster, r.path}
+		since, was := c.steady[q]
+		if !was {
+			since = pos
+		}
+		steady[q] = since
+	}
+	c.steady = steady
+}
+
+// routesOfRing returns the routes that a target has for a ring. "" is the last ring.
+func (w *world) routesOfRing(t projector.Target, ring string) routes {
+	if i := t.RingNamed(ring); i >= 0 {
+		return w.routesIn(t.Rings[i].Fingerprint)
+	}
+	return w.routesIn(t.Fingerprint)
+}
+
+// ringsOf returns the names of the rings of two targets, beginning with "" for the last.
+func ringsOf(a, b projector.Target) []string {
+	names := []string{""}
+	for _, r := range slices.Concat(a.Rings, b.Rings) {
+		if !slices.Contains(names, r.Name) {
+			names = append(names, r.Name)
+		}
+	}
+	return names
+}
+
+// target checks a new target.
+func (c *watch) target(pos ledger.Position, t projector.Target) {
+	w, before := c.f.w, c.previous
+	c.previous = t
+	rings := ringsOf(before, t)
+	var had routes // by any ring
+	for _, ring := range rings {
+		was, is := w.routesOfRing(before, ring), w.routesOfRing(t, ring)
+		had = had.with(was...)
+		for _, s := range c.f.members {
+			if !was.anchored(s.cluster) || !is.anchored(s.cluster) {
+				c.dark[s.cluster] = pos
+			}
+		}
+	}
+	// A pin, and the return from a revision that all Envoys refuse, name a whole revision that was served before.
+	if c.f.state().Pinned() == nil && t.Why != "nack" {
+		for _, ring := range rings {
+			c.keepsRoutes(before, t, ring)
+			c.obeysOperators(t, ring, had)
+		}
+		c.passedGates(before, t)
+	}
+	for _, r := range slices.Concat(w.routesIn(before.Fingerprint), w.routesIn(t.Fingerprint)) {
+		if r.flaw == harmful {
+			c.failing[r.key] = w.now
+		}
+	}
+	c.halted = false
+}
+
+// keepsRoutes checks I13 on a ring: it goes on answering a request that all versions since its own answer.
+func (c *watch) keepsRoutes(before, t projector.Target, ring string) {
+	w := c.f.w
+	was, is := w.routesOfRing(before, ring), w.routesOfRing(t, ring)
+	for _, r := range was {
+		heir, answered := is.answering(r.key.Cluster, r.path)
+		if _, stays := is.of(r.key); answered && !stays && heir.key.Namespace != r.key.Namespace {
+			w.stats.HandOvers++
+		}
+		if answered || !was.anchored(r.key.Cluster) || !is.anchored(r.key.Cluster) {
+			continue
+		}
+		since, steady := c.steady[request{r.key.Cluster, r.path}]
+		if !steady || c.written[r].Position < since {
+			continue
+		}
+		// A route that only the first rings have goes with its rollout.
+		if _, everywhere := w.routesIn(before.Fingerprint).answering(r.key.Cluster, r.path); c.halted && !everywhere {
+			continue
+		}
+		w.violate(I13, "with generation %d of fleet %s, ring %q no longer answers %s; it had %s, and every version since position %d has that path",
+			t.Generation, t.Fleet, ring, r.path, r, since)
+	}
+}
+
+// obeysOperators checks I15 on a ring: it gets no version that an operator's hold keeps back. Versions that some
+// ring had already are on their way out, or were on their way in before a freeze.
+func (c *watch) obeysOperators(t projector.Target, ring string, had routes) {
+	revision := t.Revision
+	if i := t.RingNamed(ring); i >= 0 {
+		revision = t.Rings[i].Revision
+	}
+	compiledAt := c.f.state().Revision(revision).Position
+	for _, r := range c.f.w.routesOfRing(t, ring) {
+		if slices.Contains(had, r) || c.restored[r] || !had.anchored(r.key.Cluster) || c.dark[r.key.Cluster] == c.f.w.truth.Size() {
+			continue
+		}
+		for _, h := range c.f.holds.all {
+			if h.by == operator && h.pos <= compiledAt && c.keepsBack(h, r) {
+				c.f.w.violate(I15, "with generation %d of fleet %s, ring %q gets %s, which the operator's %s %s keeps back",
+					t.Generation, t.Fleet, ring, r, h.Kind, h.ID)
+			}
+		}
+	}
+}
+
+// keepsBack reports whether a hold is meant to keep a route from being served.
+func (c *watch) keepsBack(h *heldBy, r route) bool {
+	o := c.written[r]
+	if h.Kind == federation.Freeze {
+		return h.Scope.Has(r.key) && (o.Position > h.pos || h.unserved[r.key] == o.Digest)
+	}
+	held, has := h.objects[r.key]
+	return has && c.f.holds.judge(h, held, o) == hasBad
+}
+
+// gateMemory is how long gates remember that a route has failed.
+const gateMemory = 3 * time.Minute
+
+// passedGates checks I11 on the edits of served routes that reach the last ring. The default rings let changes pass
+// without data, so only written ones are checked.
+func (c *watch) passedGates(before, t projector.Target) {
+	if c.f.rings == 0 {
+		return
+	}
+	w := c.f.w
+	was := w.routesIn(before.Fingerprint)
+	for _, r := range w.routesIn(t.Fingerprint) {
+		old, ok := was.answering(r.key.Cluster, r.path)
+		edited := ok && old.key == r.key && old != r && r.path != movingPath
+		if !edited || c.ungated[r] || c.written[r].Position <= max(c.dark[r.key.Cluster], c.unproved+1) {
+			continue
+		}
+		if c.f.approval && !c.approved[r] {
+			w.violate(I11, "all edges of fleet %s are to serve %s, which nobody approved", t.Fleet, r)
+		}
+		at, failed := c.failing[r.key]
+		failedBefore := old.flaw == harmful || failed && w.now-at < gateMemory
+		if r.flaw == harmful && !failedBefore {
+			w.violate(I11, "all edges of fleet %s are to serve the harmful %s, and nobody asked for that", t.Fleet, r)
+		}
+	}
+}
