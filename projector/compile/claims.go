@@ -15,16 +15,16 @@ import (
 // NewClaims returns the fold of the claims of an empty ledger.
 func NewClaims(read Reader) *tenancy.Claims { return tenancy.NewClaims(claimsOf(read)) }
 
-// LoadClaims reads a fold that was saved.
+// LoadClaims decodes a saved fold of claims.
 func LoadClaims(read Reader, b []byte) (*tenancy.Claims, error) {
 	return tenancy.Load(b, claimsOf(read))
 }
 
-// claimsOf returns the tenancy.Reader of all objects.
+// claimsOf returns the function that finds the claims of an object of any kind.
 func claimsOf(read Reader) tenancy.Reader {
 	return func(o *projector.Object, ambassadorID string) (made tenancy.Made) {
 		if o.Key.Group == "" && !bytes.Contains(o.Raw, []byte(`"externalName"`)) {
-			return tenancy.Made{Whole: true} // it leads nowhere
+			return tenancy.Made{Whole: true} // of the core group, only ExternalName Services make claims
 		}
 		fault := objects.Attempt(func() {
 			d := read.Decode(o, ambassadorID)
@@ -67,7 +67,7 @@ func Planned(read Reader, in Inputs, changes []projector.Change) map[projector.C
 	owner := func(k ledger.ObjectKey, what string) projector.Claim {
 		return projector.Claim{Cluster: k.Cluster, Tenant: tenants.Of(k.Namespace), What: what}
 	}
-	changed := map[projector.Claim]bool{} // of no claim: who changes something
+	changed := map[projector.Claim]bool{} // the tenants that change something, as claims without a What
 	for _, c := range changes {
 		changed[owner(c.Key, "")] = true
 	}
@@ -107,8 +107,8 @@ func Planned(read Reader, in Inputs, changes []projector.Change) map[projector.C
 	return out
 }
 
-// Renewed returns the standings that the claims of objects would have if each were created today,
-// after those that it could take requests from.
+// Renewed returns the standings that the claims of objects would have if each object were created today,
+// after all objects that it could take requests from.
 func Renewed(read Reader, s projector.Settings, sources []*projector.Object) map[projector.Claim]projector.Standing {
 	claims := NewClaims(read)
 	claims.SetTenants(s.Tenants)

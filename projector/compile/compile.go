@@ -20,7 +20,7 @@ import (
 //
 // It is an interface so that importers do not compile the generic tables behind it again.
 type Compiler interface {
-	// SetSettings sets the settings for compiling all objects.
+	// SetSettings sets the settings that apply to all objects.
 	SetSettings(s projector.Settings)
 	// Apply applies changes of the state. They take effect with the next Compile.
 	Apply(changes []projector.Change)
@@ -29,23 +29,23 @@ type Compiler interface {
 	// Compile updates the snapshot and returns the result. Its cost is proportional to what changed
 	// since the last call.
 	Compile() projector.Result
-	// Changed returns, in order, the objects whose reports may have changed since the last call of
+	// Changed returns, sorted, the objects whose reports may have changed since the last call of
 	// Changed.
 	Changed() []ledger.ObjectKey
 	// Report returns the last Compile's report on an object. ok is false if the compiler does not
 	// know the object.
 	Report(k ledger.ObjectKey) (projector.ObjectReport, bool)
-	// Reports yields the reports on all objects, in order.
+	// Reports yields the reports on all objects, sorted by key.
 	Reports() iter.Seq[projector.ObjectReport]
 	// Platform reports whether an object is in a namespace of the platform.
 	Platform(k ledger.ObjectKey) bool
 	// Evaluations returns the number of rules run since the compiler was created. It measures the
 	// cost of changes.
 	Evaluations() int
-	// Inputs returns everything that the compiler was given, for a separate compile. The result
-	// shares no mutable state with the compiler.
+	// Inputs returns everything that the compiler was given, so that it can be compiled separately. The
+	// result shares no mutable state with the compiler.
 	Inputs() Inputs
-	// Sources returns, in order, the objects that a resource comes from. It is used to find the
+	// Sources returns, sorted, the objects that a resource comes from. It is used to find the
 	// object that makes Envoy refuse the resource. With projector.Listeners, name may also be that of
 	// a filter chain with TLS.
 	Sources(t projector.ResourceType, name string) []ledger.ObjectKey
@@ -67,14 +67,15 @@ type OverlayChange struct {
 	Claims map[projector.Claim]projector.Standing
 }
 
-// Reader knows the APIs. Package projector/readers has the one for all of them.
+// Reader decodes and binds the resources of some APIs. Package projector/readers has the Reader for all
+// supported APIs.
 type Reader interface {
 	objects.Reader
 	// Bind adds the rules that turn resources into bound configuration.
 	Bind(Stages) Binder
 }
 
-// Stages is what a Binder works with.
+// Stages has the parts of a compiler that a Binder reads from and writes to.
 type Stages struct {
 	Graph   *incr.Graph
 	Objects *objects.Store
@@ -83,11 +84,11 @@ type Stages struct {
 	Out     *bound.Config
 }
 
-// Binder is the stage of a compile between the objects and the seam.
+// Binder is the middle stage of a compile. It turns decoded resources into a bound.Config.
 type Binder interface {
 	objects.Sink
 	bound.Binder
-	// Release is called after each update. It may drop what can be made again.
+	// Release is called after each update. It may drop values that can be computed again.
 	Release()
 }
 
@@ -111,7 +112,7 @@ func New(read Reader, settings projector.Settings) Compiler {
 	return c
 }
 
-// Full compiles objects from nothing. The result equals that of an incremental compile.
+// Full compiles objects from scratch. The result equals that of an incremental compile.
 func Full(read Reader, settings projector.Settings, sources iter.Seq[*projector.Object], overlay projector.Overlay) (projector.Result, Compiler) {
 	c := New(read, settings).(*compiler)
 	for o := range sources {
@@ -227,8 +228,8 @@ func (c *compiler) Inputs() Inputs {
 	return in
 }
 
-// Objects returns projector objects for canonical documents, numbered in order, for compiling
-// without an install.
+// Objects wraps canonical documents as objects, for compiling without an install. Their positions are their
+// indexes plus one.
 func Objects(keys []ledger.ObjectKey, raws [][]byte) []*projector.Object {
 	out := make([]*projector.Object, len(keys))
 	for i, k := range keys {

@@ -38,14 +38,14 @@ func (d *Departures) Get(k ledger.ObjectKey) (projector.Departed, bool) {
 	return g, ok
 }
 
-// Keys returns the deleted Secrets, in order.
+// Keys returns the deleted Secrets, sorted.
 func (d *Departures) Keys() []ledger.ObjectKey {
 	return slices.SortedFunc(maps.Keys(d.gone), ledger.ObjectKey.Compare)
 }
 
 // Apply applies the changes made by one event at the time at. p is the state after the event. Apply
-// returns, in order, the Secrets whose entries changed. Changes that delete nothing are free.
-// Deleting a Secret costs a look at all objects that could refer to it.
+// returns, sorted, the Secrets whose entries changed. Changes that delete nothing are cheap.
+// Deleting a Secret scans all objects that could refer to it.
 func (d *Departures) Apply(p *projector.State, at time.Time, changes []projector.Change) []ledger.ObjectKey {
 	changed := map[ledger.ObjectKey]struct{}{}
 	deleted := map[ledger.ObjectKey]*projector.Object{}
@@ -59,8 +59,8 @@ func (d *Departures) Apply(p *projector.State, at time.Time, changes []projector
 				delete(d.gone, c.Key)
 				changed[c.Key] = struct{}{}
 			}
-		case c.After == nil, c.Before != nil && c.Before.UID != c.After.UID:
-			d.leave(c.Key, changed)
+		case c.After == nil, c.Before != nil && c.Before.UID != c.After.UID: // deleted, or replaced by another object
+			d.removeReferrer(c.Key, changed)
 		}
 	}
 	for k, by := range d.referring(p, deleted) {
@@ -71,8 +71,8 @@ func (d *Departures) Apply(p *projector.State, at time.Time, changes []projector
 	return slices.SortedFunc(maps.Keys(changed), ledger.ObjectKey.Compare)
 }
 
-// leave takes an object that was deleted out of those that refer.
-func (d *Departures) leave(o ledger.ObjectKey, changed map[ledger.ObjectKey]struct{}) {
+// removeReferrer removes a deleted object from the entries of the Secrets that it referred to.
+func (d *Departures) removeReferrer(o ledger.ObjectKey, changed map[ledger.ObjectKey]struct{}) {
 	for k, g := range d.gone {
 		i, ok := slices.BinarySearchFunc(g.By, o, ledger.ObjectKey.Compare)
 		if !ok {
@@ -90,7 +90,7 @@ func (d *Departures) leave(o ledger.ObjectKey, changed map[ledger.ObjectKey]stru
 
 // Record processes a revision that was compiled up to position pos. Entries of Secrets deleted up
 // to then end if the revision does not keep them, whatever becomes of the revision. Record returns
-// the ended Secrets, in order.
+// the ended Secrets, sorted.
 func (d *Departures) Record(pos ledger.Position, kept map[ledger.ObjectKey]ledger.Digest) []ledger.ObjectKey {
 	var ended []ledger.ObjectKey
 	for _, k := range d.Keys() {
@@ -102,7 +102,7 @@ func (d *Departures) Record(pos ledger.Position, kept map[ledger.ObjectKey]ledge
 	return ended
 }
 
-// Expired returns, in order, the Secrets that were deleted at least projector.KeepDeleted ago.
+// Expired returns, sorted, the Secrets that were deleted at least projector.KeepDeleted ago.
 func (d *Departures) Expired(now time.Time) []ledger.ObjectKey {
 	var out []ledger.ObjectKey
 	for _, k := range d.Keys() {
@@ -116,8 +116,8 @@ func (d *Departures) Expired(now time.Time) []ledger.ObjectKey {
 // End removes the entry of a Secret. Its last good version is not served any more.
 func (d *Departures) End(k ledger.ObjectKey) { delete(d.gone, k) }
 
-// referring returns which objects refer to each of the Secrets, for those to
-// which any does.
+// referring returns the objects that refer to each of the Secrets. Secrets that nothing refers to have no
+// entry.
 func (d *Departures) referring(p *projector.State, secrets map[ledger.ObjectKey]*projector.Object) map[ledger.ObjectKey][]ledger.ObjectKey {
 	out := map[ledger.ObjectKey][]ledger.ObjectKey{}
 	if len(secrets) == 0 {
@@ -136,8 +136,8 @@ func (d *Departures) referring(p *projector.State, secrets map[ledger.ObjectKey]
 	return out
 }
 
-// mayRefer is a quick look whether an object could refer to any of the Secrets. Only the defaults of a cluster refer
-// without a name.
+// mayRefer is a cheap test of whether an object could refer to one of the Secrets. Only a cluster's defaults
+// can refer to a Secret without containing its name.
 func (d *Departures) mayRefer(o *projector.Object, secrets map[ledger.ObjectKey]*projector.Object) bool {
 	switch role, ok := d.read.Role(o.Key); {
 	case ok && role == routing.RoleDefaults:
@@ -156,7 +156,7 @@ func (d *Departures) mayRefer(o *projector.Object, secrets map[ledger.ObjectKey]
 // secretRefs returns the Secrets that an object may refer to.
 func secretRefs(read Reader, o *projector.Object) map[ledger.ObjectKey]struct{} {
 	refs := map[ledger.ObjectKey]struct{}{}
-	// What panics here is rejected where it is compiled.
+	// An object that causes a panic here is rejected when it is compiled.
 	_ = objects.Attempt(func() {
 		for _, u := range read.Decode(o, "").Units {
 			for _, s := range u.Secrets {
@@ -206,7 +206,7 @@ func LoadDepartures(read Reader, b []byte) (*Departures, error) {
 	case err != nil:
 		return nil, fmt.Errorf("load departures: %w", err)
 	case len(secrets) != len(in.Gone):
-		return nil, fmt.Errorf("load departures: %d objects of %d", len(secrets), len(in.Gone))
+		return nil, fmt.Errorf("load departures: %d objects for %d entries", len(secrets), len(in.Gone))
 	}
 	d := NewDepartures(read)
 	for i, g := range in.Gone {

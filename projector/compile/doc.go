@@ -16,8 +16,8 @@
 //	└──┬────────┬────────────┬─────────┬──┘
 //	═══╪════════╪════════════╪═════════╪═══ the seam
 //	┌──▼────────▼────────────▼─────────▼──┐
-//	│ sockets  chains  virtual hosts  uses│        Each stage tells projector/internal/report
-//	│    └──┬───┘│           │         │  │        what it has found about an object.
+//	│ sockets  chains  virtual hosts  uses│        Each stage adds its findings about an object
+//	│    └──┬───┘│           │         │  │        to projector/internal/report.
 //	│       │    └─▶ secrets ◀─────────┤  │
 //	│       ▼                ▼         ▼  │
 //	│  listeners   tables, shards  upstreams ─▶ endpoints
@@ -26,11 +26,12 @@
 //	                   ▼
 //	                snapshot
 //
-// A change runs exactly those rules again that read what changed, so its cost is proportional to what it touches.
+// A change reruns only the rules that read the changed values, so its cost is proportional to what it
+// touches.
 //
-// The result depends only on the objects, the overlay and the settings, never on their order. An
+// The result depends only on the objects, the overlay and the settings, never on the order in which they were set. An
 // incremental compile equals a full one byte for byte. An object that is invalid, or that makes the
 // compiler panic, affects no other object's configuration.
 //
-// This package and those below it know no API. Package projector/envoy defines how Envoy's resources are written.
+// This package and its subpackages are independent of any API. Package projector/envoy defines how Envoy's resources are written.
 package compile

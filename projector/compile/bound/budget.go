@@ -11,38 +11,43 @@ import (
 	"github.com/chancery-dev/chancery/projector/ir"
 )
 
-// Each tenant has a budget in an Envoy. Edges keep it, because only they know the endpoints and the
-// traffic. The compiler tells them whose each upstream is, and bounds what an edge would see too late.
+// Each tenant has a budget in an Envoy. Edges enforce it, because only they know the endpoints and the
+// traffic. The compiler marks each upstream with its tenant, and limits the costs that an edge would notice
+// too late.
 
-// Connections is the part of a TCP route in its tenant's allowance.
+// Connections describes a TCP route's share of its tenant's allowance.
 //
-// The TCP routes of a namespace divide the allowance. TCP has no header to count passes in, so only
-// circuit breakers end a loop, and one connection fills those of all TCP routes on its way at once.
+// The TCP routes of a namespace divide the allowance among them. TCP has no header in which to count hops, so
+// only circuit breakers end a loop, and one looping connection fills the breakers of all routes in the loop.
 type Connections struct {
-	Routes  int  // of the namespace
-	Founder bool // it keeps at least Envoy's default
+	Routes  int  // the number of TCP routes in the namespace
+	Founder bool // the route is a founder, and keeps at least Envoy's default limit
 }
 
-// budgeted returns a tenant's upstream and its endpoints, which may be nil, with what edges need to keep
-// the tenant within its budget.
+// budgeted adds to a tenant's upstream and endpoints the data that edges need to enforce its budget.
+// endpoints may be nil.
 func (c *Config) budgeted(cluster ledger.ClusterName, tenant string, u ir.Upstream, endpoints *ir.EndpointSet) (ir.Upstream, *ir.EndpointSet) {
 	w := c.tenants.In(cluster)
 	if c.usedByPolicy(u.Name) {
-		tenant = "" // all requests depend on it
+		tenant = "" // all requests depend on the upstream, so no tenant pays for it
 	}
 	budget := cmp.Or(w.Settings().Budget, projector.DefaultBudget)
 	if endpoints != nil {
-		// With endpoints of its own, a new upstream gets none until an edge has charged for them.
+		// Give the upstream its own endpoint set, so that a new upstream has no endpoints until an edge has
+		// charged for them.
 		own := *endpoints
-		own.Name, own.Charge = u.Name, ir.ChargeOf(&u, tenant, budget)
-		u.Endpoints, endpoints = own.Name, &own
+		own.Name = u.Name
+		own.Charge = ir.ChargeOf(&u, tenant, budget)
+		u.Endpoints = own.Name
+		endpoints = &own
 	}
 	if tenant == "" || w.Settings().Open || w.Platform(tenant) {
 		return u, endpoints
 	}
 	u.Allowance = ir.Allowance{Tenant: ir.Name(string(w.Cluster), tenant), Requests: max(1, budget/ir.RequestCost)}
 	c.boundBreakers(tenant, &u)
-	if byName := u.Discovery == ir.DiscoverDNS || u.Discovery == ir.DiscoverLogicalDNS; byName && len(u.Health) > 0 {
+	byName := u.Discovery == ir.DiscoverDNS || u.Discovery == ir.DiscoverLogicalDNS
+	if byName && len(u.Health) > 0 {
 		u.Health = nil
 		c.warnUsers(u.Name, projector.CodeResolver,
 			"a name in DNS may have any number of addresses, so there are no health checks; route to a Service with endpoints, or use outlier_detection")
@@ -55,7 +60,8 @@ func (c *Config) boundBreakers(tenant string, u *ir.Upstream) {
 	limit, why := u.Allowance.Requests, "what the budget of namespace "+tenant+" allows"
 	if tcp := c.connections(u.Name); tcp != nil {
 		if tcp.Routes > 1 {
-			limit, why = max(1, limit/tcp.Routes), "the share of each TCP route in the budget of namespace "+tenant
+			limit = max(1, limit/tcp.Routes)
+			why = "the share of each TCP route in the budget of namespace " + tenant
 		}
 		if tcp.Founder {
 			limit = max(limit, min(envoy.DefaultBreaker, u.Allowance.Requests))
@@ -66,9 +72,14 @@ func (c *Config) boundBreakers(tenant string, u *ir.Upstream) {
 		breakers = append(breakers, ir.Breaker{})
 	}
 	lowered := false
-	lower := func(value **uint32, otherwise uint32) {
-		if int(*cmp.Or(*value, &otherwise)) > limit {
-			*value, lowered = new(uint32(limit)), true
+	lower := func(value **uint32, byDefault uint32) {
+		current := byDefault
+		if *value != nil {
+			current = **value
+		}
+		if int(current) > limit {
+			*value = new(uint32(limit))
+			lowered = true
 		}
 	}
 	for i := range breakers {
@@ -85,7 +96,7 @@ func (c *Config) boundBreakers(tenant string, u *ir.Upstream) {
 	}
 }
 
-// connections returns the part of the first TCP route that leads to an upstream, or nil.
+// connections returns the share of the first TCP route that leads to an upstream, or nil if none does.
 func (c *Config) connections(upstream string) *Connections {
 	for _, use := range c.usesOf.Bucket(upstream) {
 		if use.Value.Connections != nil {

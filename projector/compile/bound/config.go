@@ -14,11 +14,13 @@ import (
 	"github.com/chancery-dev/chancery/projector/tenancy"
 )
 
-// Binder is what a Config asks of those who fill it.
+// Binder is the stage that fills a Config. The Config calls it for facts that depend on the API.
 type Binder interface {
-	// Contributors returns the objects that contribute to what a resource owns, apart from its own object.
+	// Contributors returns the other objects that contribute to the socket, chain or virtual host of an
+	// owner.
 	Contributors(owner routing.UnitKey) []ledger.ObjectKey
-	// Protects reports whether the filters of one cluster protect the backends of another as its own do.
+	// Protects reports whether the filters of the cluster filtering protect the backends of cluster as well
+	// as its own filters do.
 	Protects(filtering, cluster ledger.ClusterName) bool
 }
 
@@ -36,7 +38,7 @@ type Config struct {
 	secretUses   *incr.Table[useKey, secretUse]
 	secretsNamed *incr.Index[string, useKey, secretUse]
 
-	resources *incr.Table[resourceKey, ledger.Digest] // versions; the snapshot has the resources
+	resources *incr.Table[resourceKey, ledger.Digest] // only their versions; the snapshot has their content
 	changed   []projector.Update                      // since the last Snapshot
 	snapshot  *projector.Snapshot
 }
@@ -61,7 +63,7 @@ func New(g *incr.Graph, store *objects.Store, tenants *tenancy.Rules, reports *r
 	return c
 }
 
-// AddRules adds the rules that make Envoy's resources of what a binder puts.
+// AddRules adds the rules that turn the binder's output into Envoy's resources.
 func (c *Config) AddRules(b Binder) {
 	c.binder = b
 	incr.EachBucket(c.hostsOfChain, "route table", c.writeTable)
@@ -80,15 +82,16 @@ func (c *Config) Snapshot() (snapshot *projector.Snapshot, routes int) {
 	slices.SortStableFunc(c.changed, func(a, b projector.Update) int {
 		return cmp.Or(cmp.Compare(a.Type, b.Type), strings.Compare(a.Name, b.Name))
 	})
-	c.snapshot, c.changed = c.snapshot.With(c.changed), nil
+	c.snapshot = c.snapshot.With(c.changed)
+	c.changed = nil
 	return c.snapshot, c.routeCount
 }
 
-// putResource puts what a rule has written into the next snapshot.
+// putResource adds a resource to the next snapshot.
 func (c *Config) putResource(t projector.ResourceType, r projector.Resource) {
 	before := len(c.changed)
 	c.resources.Put(resourceKey{t, r.Name}, r.Version)
-	if len(c.changed) > before { // by the watch of the table
+	if len(c.changed) > before { // the version is new, so the table's watch has appended an update
 		c.changed[before].Resource = &r
 	}
 }

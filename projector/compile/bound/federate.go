@@ -12,13 +12,13 @@ import (
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
-// tunnelAge is how long a connection through a gateway is used for new requests. A gateway that
-// stops cannot ask Envoys to close their connections, so it waits for this.
+// tunnelAge is how long a connection through a gateway is used for new requests. A gateway cannot ask Envoys
+// to close their connections, so it waits this long before it stops.
 const tunnelAge = 10 * time.Second
 
-// federate returns the upstream of a cluster's backend, and the endpoints that it needs, for all
-// edges of the cluster's fleet. They share one snapshot, but the address of a Service means
-// something only in its own cluster: so each edge supplies the addresses.
+// federate returns a backend's upstream and endpoint set in a form that suits all edges of the fleet. The
+// edges share one snapshot, but a Service's address is valid only in its own cluster, so each edge supplies
+// the addresses.
 func (c *Config) federate(cluster ledger.ClusterName, n *routing.Backend, u ir.Upstream) (ir.Upstream, *ir.EndpointSet) {
 	settings := c.tenants.Settings()
 	fleet := settings.Federation(cluster)
@@ -46,7 +46,8 @@ func (c *Config) federate(cluster ledger.ClusterName, n *routing.Backend, u ir.U
 			continue
 		}
 		if slices.ContainsFunc(fleet.Members, func(o projector.Member) bool { return o.Network != m.Network }) {
-			l.Gateway, u.MaxAge = m.Gateway, cmp.Or(u.MaxAge, new(tunnelAge))
+			l.Gateway = m.Gateway
+			u.MaxAge = cmp.Or(u.MaxAge, new(tunnelAge))
 			for _, o := range fleet.Members {
 				if o.Network == m.Network {
 					l.Network = append(l.Network, string(o.Cluster))
@@ -56,16 +57,20 @@ func (c *Config) federate(cluster ledger.ClusterName, n *routing.Backend, u ir.U
 		set.Localities = append(set.Localities, l)
 	}
 	if len(set.Localities) == 0 {
-		c.warnUsers(u.Name, projector.CodeNoService, fmt.Sprintf("no cluster of the fleet exports port %d of Service %s/%s; create a ServiceExport beside it", set.Port, set.Namespace, set.Service))
+		c.warnUsers(u.Name, projector.CodeNoService, fmt.Sprintf(
+			"no cluster of the fleet exports port %d of Service %s/%s; create a ServiceExport beside it",
+			set.Port, set.Namespace, set.Service))
 		u.Discovery, u.Hosts, u.Endpoints = ir.DiscoverStatic, nil, ""
 		return u, nil
 	}
-	u.Discovery, u.Hosts, u.Endpoints, u.Failover = ir.DiscoverEndpoints, nil, set.Name, len(set.Localities) > 1
-	u.Tunnel = true // also without gateways: endpoints do not change together with their upstream
+	u.Discovery, u.Hosts, u.Endpoints = ir.DiscoverEndpoints, nil, set.Name
+	u.Failover = len(set.Localities) > 1
+	u.Tunnel = true // even without gateways, because endpoints may arrive before or after a change of their upstream
 	return u, &set
 }
 
-// locality returns what a member of the fleet contributes to the endpoints of a cluster's upstream.
+// locality returns the locality that a member of the fleet adds to the endpoints of a cluster's upstream. ok
+// is false if it adds none.
 func (c *Config) locality(cluster ledger.ClusterName, m projector.Member, imported bool, set *ir.EndpointSet) (l ir.Locality, ok bool) {
 	w := c.objects.In(m.Cluster)
 	own := m.Cluster == cluster
@@ -87,9 +92,9 @@ func (c *Config) locality(cluster ledger.ClusterName, m projector.Member, import
 	return l, own || service.Has(set.Port) && c.mayReach(cluster, m.Cluster, set)
 }
 
-// mayReach reports whether an upstream of one cluster may have endpoints in another. Requests must
-// have passed the protections of the cluster that answers them, and a cluster's own services for
-// authentication and the like are replaced only by those of a cluster with the same protections.
+// mayReach reports whether an upstream of one cluster may have endpoints in another. Requests must have
+// passed the protections of the cluster that answers them. For a service that a policy uses, such as
+// authentication, both clusters must have the same protections.
 func (c *Config) mayReach(from, to ledger.ClusterName, set *ir.EndpointSet) bool {
 	ok := c.binder.Protects(from, to)
 	if ok && c.usedByPolicy(set.Name) {

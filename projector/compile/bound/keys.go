@@ -7,14 +7,14 @@ import (
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
-// ChainKey is a way into a socket: a server name, or cleartext.
+// ChainKey identifies a filter chain of a socket: the one for a server name, or the cleartext one.
 type ChainKey struct {
 	Socket     incr.Handle[routing.Bound]
 	TLS        bool
 	ServerName string // exact, "*.suffix" or "*"; "" without TLS
 }
 
-// Cleartext returns the way into a socket without TLS.
+// Cleartext returns the key of a socket's chain without TLS.
 func Cleartext(b routing.Bound) ChainKey { return ChainKey{Socket: incr.Intern(b)} }
 
 // Table returns the name of the chain and of its route table.
@@ -23,7 +23,7 @@ func (k ChainKey) Table() string { return routing.TableName(k.Socket.Value(), k.
 // Host returns the key of a hostname on the chain.
 func (k ChainKey) Host(hostname string) HostKey { return HostKey{k, hostname} }
 
-// Compare orders the chains of one socket: those with TLS come first.
+// Compare sorts the chains of one socket. Those with TLS come first.
 func (k ChainKey) Compare(o ChainKey) int {
 	switch {
 	case k.TLS == o.TLS:

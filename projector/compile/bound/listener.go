@@ -10,20 +10,22 @@ import (
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
-// Socket is an address to listen on. It is opened if it has a chain that leads somewhere.
+// Socket is an address to listen on. It is opened only if one of its chains has a virtual host or a TCP
+// route.
 type Socket struct {
 	DualStack   bool
 	Proxy       ir.Layer // where the PROXY protocol is read
-	InspectTLS  bool     // also while no chain has TLS
+	InspectTLS  bool     // inspect TLS even if no chain has it
 	BufferLimit uint32   // bytes for each connection; 0 means Envoy's default
-	// Managers has the settings and filters of HTTP that chains refer to by name. Their Routes are not used.
+	// Managers has the HTTP settings and filters that chains refer to by name. Their Routes fields are
+	// ignored.
 	Managers map[string]*ir.HTTP
 	Owners   []Owner
 	// Idle is the finding on the owners while the socket is not opened.
 	Idle projector.Finding
 }
 
-// Chain is what happens to the connections on one way into a socket.
+// Chain describes how a socket handles cleartext connections, or those for one server name.
 type Chain struct {
 	TLS *ir.ServerTLS
 	// Manager names one of Socket.Managers, for a chain that terminates HTTP. The chain is left out if the socket
@@ -39,7 +41,7 @@ type Chain struct {
 // listeners has the tables from which listeners are written.
 type listeners struct {
 	sockets   *incr.Table[routing.Bound, Socket]
-	sentinels *incr.Table[managerKey, *envoy.Sentinel] // of the route tables behind a manager's filters
+	sentinels *incr.Table[managerKey, *envoy.Sentinel] // for the route tables that each manager uses
 	chains    *incr.Table[chainID, Chain]
 	chainsOf  *incr.Index[routing.Bound, chainID, Chain] // HTTP first
 }
@@ -83,7 +85,7 @@ func (c *Config) PutSocket(b routing.Bound, s Socket) {
 	}
 }
 
-// PutChain puts a chain, and the secrets that its TLS refers to. A way in must not have chains for both HTTP and TCP.
+// PutChain puts a chain, and the secrets that its TLS refers to. A key must not have both an HTTP and a TCP chain.
 func (c *Config) PutChain(k ChainKey, chain Chain, secrets []ir.SecretRef) {
 	c.chains.Put(chainID{k, chain.TCP != nil}, chain)
 	user := "chain "
@@ -127,7 +129,8 @@ func (c *Config) writeListener(b routing.Bound, s Socket) {
 			continue
 		default:
 			chain.HTTP = new(*manager)
-			chain.HTTP.Routes, chain.HTTP.Scoped = chain.Name, !k.TLS
+			chain.HTTP.Routes = chain.Name
+			chain.HTTP.Scoped = !k.TLS
 		}
 		l.Chains = append(l.Chains, chain)
 	}

@@ -13,14 +13,16 @@ import (
 // Misdirected is the status that makes a client open another connection (RFC 9110, 15.5.20).
 const Misdirected = 421
 
-// Multiplexes reports whether a chain offers HTTP/2 or HTTP/3. Browsers use such a connection for every hostname that
-// its certificate covers. So its route table answers Misdirected for the hostnames that it does not serve. It does so
-// whether or not another chain serves them, so that it does not change when other Hosts do.
+// Multiplexes reports whether a chain offers HTTP/2 or HTTP/3. Browsers reuse such a connection for every
+// hostname that its certificate covers, so the chain's route table answers Misdirected for hostnames that it
+// does not serve. It does so even if no other chain serves them, so that changes of other Hosts do not affect
+// it.
 func Multiplexes(k ChainKey, t *ir.ServerTLS) bool {
 	return t != nil && (k.Socket.Value().UDP || slices.Contains(t.ALPN, "h2"))
 }
 
-// misdirectedHost returns the virtual host that a chain needs besides its own, or nil.
+// misdirectedHost returns the virtual host that answers Misdirected on a chain, or nil if the chain needs
+// none.
 func misdirectedHost(k ChainKey, chain Chain, own []*incr.Entry[HostKey, hostRow]) envoy.Pieces {
 	if !Multiplexes(k, chain.TLS) {
 		return nil
@@ -53,7 +55,7 @@ func misdirect(domains []string) envoy.Pieces {
 		Name: envoy.MisdirectedName, DisableAuth: true, KeepReplies: true, Action: ir.Action{Direct: &ir.Direct{Status: Misdirected}},
 	}}})
 	if err != nil {
-		panic(incr.Bug(err.Error())) // the hostnames are those of other virtual hosts
+		panic(incr.Bug(err.Error())) // other virtual hosts were written with the same hostnames
 	}
 	return envoy.Pieces{b}
 }

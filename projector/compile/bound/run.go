@@ -18,15 +18,16 @@ type Run struct {
 	routes   func() []ir.Route
 	size     int32
 
-	count  int32  // of the routes, once they are encoded
-	prefix string // of all their paths; known if listed is set
-	// The encodings in a virtual host, and in a list of a large one. They are nil until they are needed.
+	count  int32  // the number of routes; set when they are encoded
+	prefix string // the common prefix of their paths; set together with listed
+	// plain is the encoding for an ordinary virtual host, and listed that for a route list in a large one.
+	// Each is nil until it is needed.
 	plain, listed []byte
 	err           error
 }
 
 // NewRun returns a run of about size routes. routes is called whenever they are needed, and must always
-// return the same. hostname is the one hostname that they are for, or "" if they are for several.
+// return the same routes. hostname is the only hostname that they match, or "" if they match several.
 func NewRun(hostname string, size int, routes func() []ir.Route) *Run {
 	return &Run{hostname: hostname, routes: routes, size: int32(size)}
 }
@@ -43,7 +44,7 @@ func (r *Run) encode(listed bool) []byte {
 	if *encoded != nil || r.err != nil {
 		return *encoded
 	}
-	if r.listed != nil { // a shard has a part of a large host
+	if r.listed != nil { // the run is in a large host, and now in a shard's smaller part of it
 		r.plain = envoy.Unlisted(r.listed)
 		return r.plain
 	}
@@ -56,16 +57,17 @@ func (r *Run) encode(listed bool) []byte {
 	_, b, _ = split(b, envoy.RoutesField)
 	r.count = int32(len(routes))
 	if listed {
-		r.listed, r.prefix = envoy.Listed(b), envoy.PathPrefix(routes)
+		r.listed = envoy.Listed(b)
+		r.prefix = envoy.PathPrefix(routes)
 	} else {
 		r.plain = slices.Clip(slices.Clone(b))
 	}
 	return *encoded
 }
 
-// split cuts a marshalled VirtualHost, whose fields are in order, into what
-// stands before a field, the field and what stands after. They alias b.
-func split(b []byte, field protowire.Number) (before, is, after []byte) {
+// split cuts a marshalled VirtualHost into the bytes before a field, the field itself, and the bytes after
+// it. The fields in b must be sorted by number. The results alias b.
+func split(b []byte, field protowire.Number) (before, value, after []byte) {
 	first, end := 0, 0
 	for at := 0; at < len(b); {
 		num, typ, n := protowire.ConsumeTag(b[at:])

@@ -11,13 +11,13 @@ import (
 	"github.com/chancery-dev/chancery/projector/ir"
 )
 
-// secretUse is a need for a secret.
+// secretUse records that a chain or an upstream needs a secret.
 type secretUse struct {
 	ref *ir.SecretRef
-	by  Owner // of a chain; zero for an upstream's
+	by  Owner // the owner of the chain, or zero for an upstream
 }
 
-// writeSecret writes the need for a secret, with the hostnames of all who present it.
+// writeSecret writes the need for a secret, with the hostnames of all chains that present it.
 func (c *Config) writeSecret(name string) {
 	uses := c.secretsNamed.Bucket(name)
 	ref := *uses[0].Value.ref

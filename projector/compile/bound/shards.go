@@ -9,28 +9,29 @@ import (
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
-// The cleartext hosts of a listener are in one route table or, if they are many, in
-// shards, so that a change of one host costs as much as its shard. A host with a wildcard
-// is in every shard, with only those of its routes that concern the shard.
+// The cleartext hosts of a listener are in one route table. If there are many, they are divided into shards,
+// so that a change of one host rebuilds only its shard. A wildcard host is in every shard, but only with the
+// routes that can match that shard's hostnames.
 
 const (
-	// A listener has shards if its cleartext hosts with a name of their own are as many and have
-	// as many bytes, which is what about 256 small ones have. Fewer are rebuilt quickly enough.
+	// A listener has shards if it has at least manyHosts cleartext hosts with exact names, and these have
+	// manyBytes, as about 256 small hosts do. Envoy rebuilds a smaller table quickly enough.
 	manyHosts, manyBytes = 16, 128 << 10
-	// maxCopies is how many times the size of one table all shards may have together, because of
-	// wildcards.
+	// maxCopies bounds the total size of the shards, as a multiple of the size of a single table. Shards are
+	// larger because each has a copy of the wildcard hosts.
 	maxCopies = 3
 )
 
 // size is the size of the virtual hosts of a cleartext chain.
 type size struct {
-	hosts     int // with a name of their own
-	bytes     int // of these
-	wildcards int // bytes of the others
+	hosts     int // the number of exact hostnames
+	bytes     int // the bytes of their routes
+	wildcards int // the bytes that every shard would have
 }
 
 func (s *size) add(k HostKey, v hostRow, sign int) {
-	if n := sign * v.pieces.Len(); routing.IsGlob(k.Hostname) {
+	n := sign * v.pieces.Len()
+	if routing.IsGlob(k.Hostname) {
 		s.hosts += sign * v.names
 		s.bytes += sign * v.named
 		s.wildcards += n - sign*v.named
@@ -40,7 +41,7 @@ func (s *size) add(k HostKey, v hostRow, sign int) {
 	}
 }
 
-// many reports whether a change of one host is worth shards.
+// many reports whether the hosts are numerous and large enough for shards to pay off.
 func (s size) many() bool { return s.hosts >= manyHosts && s.bytes >= manyBytes }
 
 // worthDividing reports whether the hosts are many, and their wildcards small enough to be in every
@@ -50,8 +51,7 @@ func (s size) worthDividing() bool {
 	return s.many() && all <= maxCopies*one
 }
 
-// shardKey is a shard of a cleartext chain. The hosts with wildcards are in the shard with the
-// number everywhere.
+// shardKey identifies a shard of a cleartext chain. Wildcard hosts are indexed under the number everywhere.
 type shardKey struct {
 	chain  ChainKey
 	number int16
@@ -71,7 +71,7 @@ func shardOf(k HostKey) shardKey {
 	return shardKey{k.Chain, int16(envoy.ShardOf(k.Hostname))}
 }
 
-// partKey is what a shard has of a virtual host; without a shard it is the whole.
+// partKey identifies the part of a virtual host that is in one shard, or the whole host if shard is false.
 type partKey struct {
 	host   HostKey
 	shard  bool
@@ -134,8 +134,8 @@ func hostnames(runs []*Run) int {
 	return len(all)
 }
 
-// writeParts writes what each shard has of a cleartext host with a wildcard: the runs for the shard's own
-// hostnames, and those for several.
+// writeParts writes each shard's part of a cleartext wildcard host. A part has the runs for the shard's
+// hostnames, and the runs that match several hostnames.
 func (c *Config) writeParts(k HostKey, v VirtualHost) {
 	if divided, _ := c.divided.Get(k.Chain); !divided {
 		return
@@ -166,7 +166,7 @@ func (c *Config) writeShard(k shardKey, _ struct{}) {
 	c.putTable(envoy.Shard{Table: k.chain.Table(), Number: int(k.number)}.String(), c.hostsOfShard(k), sentinel)
 }
 
-// hostsOfShard returns the virtual hosts of a shard, in the order of their names.
+// hostsOfShard returns the virtual hosts of a shard, sorted by name.
 func (c *Config) hostsOfShard(k shardKey) []*incr.Entry[HostKey, hostRow] {
 	es := slices.Concat(c.shardHosts.Bucket(shardKey{k.chain, everywhere}), c.shardHosts.Bucket(k))
 	for _, part := range c.shardParts.Bucket(k) {

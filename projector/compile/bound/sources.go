@@ -7,7 +7,7 @@ import (
 	"github.com/chancery-dev/chancery/projector/internal/incr"
 )
 
-// Sources returns the objects that one of Envoy's resources comes from, in no order and with repetitions.
+// Sources returns the objects that one of Envoy's resources comes from, unsorted and with duplicates.
 // With projector.Listeners, name may also be that of a filter chain with TLS.
 func (c *Config) Sources(t projector.ResourceType, name string) (out []ledger.ObjectKey) {
 	switch t {
@@ -78,7 +78,8 @@ func (c *Config) listenerSources(name string) (out []ledger.ObjectKey) {
 
 func (c *Config) contributors(owners []Owner) (out []ledger.ObjectKey) {
 	for _, o := range owners {
-		out = append(append(out, o.Value().Object), c.binder.Contributors(o.Value())...)
+		out = append(out, o.Value().Object)
+		out = append(out, c.binder.Contributors(o.Value())...)
 	}
 	return out
 }

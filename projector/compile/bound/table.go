@@ -14,12 +14,12 @@ import (
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
-// VirtualHost is what a hostname on a chain serves.
+// VirtualHost has the routes of one hostname on a chain.
 type VirtualHost struct {
 	// Source is the resource that logs and explanations name. Its cluster is part of the virtual host's name.
 	Source ir.Source
 	Owners []Owner
-	// Builtin has the routes that nobody wrote, such as answers to probes. They come first, and are not counted.
+	// Builtin has Chancery's own routes, such as the answers to probes. They come first, and are not counted.
 	Builtin *Run
 	Runs    []*Run // in the order in which they are tried
 }
@@ -35,12 +35,12 @@ type routes struct {
 	divided    *incr.Table[ChainKey, bool]
 	shards     *incr.Table[shardKey, struct{}]
 	shardHosts *incr.Index[shardKey, HostKey, hostRow]
-	parted     *incr.Table[HostKey, VirtualHost] // hosts of which each shard has only a part
+	parted     *incr.Table[HostKey, VirtualHost] // the wildcard hosts that are split among shards
 	parts      *incr.Table[partKey, hostRow]
 	shardParts *incr.Index[shardKey, partKey, hostRow]
 
 	layouts map[partKey]*envoy.Layout // of large hosts, kept until their paths change
-	frame   frame                     // the last one; a host is usually put on several chains in a row
+	frame   frame                     // caches the last frame, because a host is usually put on several chains in a row
 }
 
 // hostRow is an encoded virtual host.
@@ -49,8 +49,8 @@ type hostRow struct {
 	pieces envoy.Pieces
 	routes int
 	owners []Owner
-	named  int // bytes of routes for one hostname only
-	names  int // of these hostnames, in a cleartext host with a wildcard
+	named  int // the bytes of the routes that match only one hostname
+	names  int // the number of such hostnames; set only for a cleartext wildcard host
 }
 
 func (v hostRow) equal(o hostRow) bool {
@@ -124,7 +124,7 @@ func (c *Config) PutHost(k HostKey, v VirtualHost) {
 	c.hosts.Put(k, row)
 }
 
-// assemble encodes a virtual host, or the part of it that a shard has.
+// assemble encodes a virtual host, or one shard's part of it.
 func (r *routes) assemble(k partKey, v VirtualHost) (row hostRow, err error) {
 	f, err := r.frameOf(k.host.Hostname, v.Source)
 	if err != nil {
@@ -151,7 +151,8 @@ func (r *routes) assemble(k partKey, v VirtualHost) (row hostRow, err error) {
 	}
 	field, middle := protowire.Number(envoy.RoutesField), envoy.Pieces(encoded)
 	if listed {
-		field, middle = envoy.MatcherField, r.layout(k, v).Matcher(encoded)
+		field = envoy.MatcherField
+		middle = r.layout(k, v).Matcher(encoded)
 	} else {
 		delete(r.layouts, k)
 	}
@@ -162,10 +163,11 @@ func (r *routes) assemble(k partKey, v VirtualHost) (row hostRow, err error) {
 
 // layout returns how the runs of a large host are arranged in lists. They must have been encoded for lists.
 func (r *routes) layout(k partKey, v VirtualHost) *envoy.Layout {
-	prefixes, sizes := make([]string, 1, len(v.Runs)+1), make([]int, 1, len(v.Runs)+1)
-	prefixes[0], sizes[0] = v.Builtin.prefix, int(v.Builtin.size)
+	prefixes := append(make([]string, 0, len(v.Runs)+1), v.Builtin.prefix)
+	sizes := append(make([]int, 0, len(v.Runs)+1), int(v.Builtin.size))
 	for _, run := range v.Runs {
-		prefixes, sizes = append(prefixes, run.prefix), append(sizes, int(run.size))
+		prefixes = append(prefixes, run.prefix)
+		sizes = append(sizes, int(run.size))
 	}
 	if !r.layouts[k].Fits(prefixes, sizes) {
 		r.layouts[k] = envoy.NewLayout(prefixes, sizes)
@@ -196,8 +198,11 @@ func (r *routes) frameOf(hostname string, source ir.Source) (frame, error) {
 // writeTable writes the route table of a chain, unless its hosts are divided into shards.
 func (c *Config) writeTable(k ChainKey) {
 	sentinel, served := c.sentinel(k)
-	if !served || !k.TLS && c.divide(k) {
+	if !served {
 		return
+	}
+	if !k.TLS && c.divide(k) {
+		return // writeShard writes its tables
 	}
 	own := c.hostsOfChain.Bucket(k)
 	chain, _ := c.chains.Get(chainID{key: k})

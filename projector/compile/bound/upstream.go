@@ -12,11 +12,11 @@ import (
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
-// Use says that routes or a policy lead to a backend.
+// Use records that routes or a policy lead to a backend.
 type Use struct {
 	Backend *routing.Backend
 	By      []routing.UnitKey // all of one cluster
-	// Origin makes the Backend again when it is needed after this update. If it is nil, the Backend is kept.
+	// Origin recreates the Backend if a later update needs it. If Origin is nil, the Backend stays in memory.
 	Origin Origin
 	// Policy means that all requests of the cluster depend on the backend.
 	Policy bool
@@ -24,9 +24,9 @@ type Use struct {
 	Connections *Connections
 }
 
-// Origin knows the backends of resources. Keeping all backends would take a tenth of a compiler's memory.
+// Origin recreates the backends of resources. Keeping all backends would take a tenth of a compiler's memory.
 type Origin interface {
-	// Backend returns the backend of one of the resources that has an upstream with the given name.
+	// Backend returns the backend with the given upstream name. One of the resources in by has it.
 	Backend(upstream string, by []routing.UnitKey) *routing.Backend
 }
 
@@ -39,7 +39,7 @@ type upstreams struct {
 	digester       incr.Digester
 
 	// These last until the end of an update.
-	transient []*Use                      // whose Backend is dropped then
+	transient []*Use                      // the uses whose Backend is dropped then
 	written   map[string]*writtenUpstream // by name
 }
 
@@ -69,8 +69,9 @@ func (u *upstreams) release() {
 	u.transient, u.written = nil, map[string]*writtenUpstream{}
 }
 
-// UseBackend has the upstream of a backend written. user is a name that no other node uses. Backends with the
-// same name of their upstream must be equal. Further uses of one upstream by the same user are ignored.
+// UseBackend adds the upstream of a backend to the snapshot. user must be unique to the calling rule.
+// Backends whose upstreams have the same name must be equal. Further uses of one upstream by the same user
+// are ignored.
 func (c *Config) UseBackend(user string, use Use) {
 	k := useKey{use.Backend.Upstream.Name, user}
 	if c.uses.Written(k) {
@@ -94,7 +95,7 @@ func (c *Config) writeUpstream(name string) {
 	u, forbidden := c.Addressed(cluster, n)
 	if forbidden != nil {
 		forbidden.Other = &ledger.ObjectKey{Cluster: cluster, Kind: "Service", Namespace: n.Service.Namespace, Name: n.Service.Name}
-		c.tellUsers(name, *forbidden)
+		c.reportToUsers(name, *forbidden)
 	}
 	u, endpoints := c.federate(cluster, n, u)
 	u, endpoints = c.budgeted(cluster, n.Tenant, u, endpoints)
@@ -114,8 +115,8 @@ func (c *Config) writeUpstream(name string) {
 	}
 }
 
-// Addressed returns the upstream of a backend with the address of its Service. If upstreams may not have that
-// address, it has none, and the finding says why.
+// Addressed returns the upstream of a backend with the address of its Service. If that address is forbidden,
+// the upstream has no address, and the finding says why.
 func (c *Config) Addressed(cluster ledger.ClusterName, n *routing.Backend) (ir.Upstream, *projector.Finding) {
 	if n.Service == (routing.NamespacedName{}) {
 		return n.Upstream, nil
@@ -123,7 +124,7 @@ func (c *Config) Addressed(cluster ledger.ClusterName, n *routing.Backend) (ir.U
 	return n.At(c.objects.Address(cluster, n.Service))
 }
 
-// writtenUpstream is what an upstream was written as in the update under way.
+// writtenUpstream caches the encoding of an upstream during one update.
 type writtenUpstream struct {
 	upstream ir.Upstream
 	resource projector.Resource
@@ -154,8 +155,8 @@ func (c *Config) usedByPolicy(upstream string) bool {
 	return slices.ContainsFunc(c.usesOf.Bucket(upstream), func(e *incr.Entry[useKey, useRow]) bool { return e.Value.Policy })
 }
 
-// tellUsers reports a finding on all resources that use an upstream.
-func (c *Config) tellUsers(upstream string, f projector.Finding) {
+// reportToUsers adds a finding to all resources that use an upstream.
+func (c *Config) reportToUsers(upstream string, f projector.Finding) {
 	for _, use := range c.usesOf.Bucket(upstream) {
 		for _, by := range use.Value.By {
 			c.reports.Add(by, f)
@@ -164,5 +165,5 @@ func (c *Config) tellUsers(upstream string, f projector.Finding) {
 }
 
 func (c *Config) warnUsers(upstream string, code projector.Code, message string) {
-	c.tellUsers(upstream, projector.Finding{Code: code, Severity: projector.Warning, Message: message})
+	c.reportToUsers(upstream, projector.Finding{Code: code, Severity: projector.Warning, Message: message})
 }

@@ -14,14 +14,14 @@ import (
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
-// A listener or a route table is made from many resources. So a binder tries each part by itself, where it
-// reads it. What Envoy's own rules refuse is then the fault of one object, whose last good version takes
-// its place, and never of the listener that it would have been a part of.
+// A listener or a route table is made from many resources, so a binder validates each part separately when it
+// reads it. A violation of Envoy's rules then rejects one object, whose last good version takes its place,
+// and not the whole listener.
 
 // TryBackend returns an error if the upstream of a backend cannot be written.
 func (c *Config) TryBackend(cluster ledger.ClusterName, n *routing.Backend) error {
 	if n.Upstream.Name == "" {
-		return nil // a redirect has none
+		return nil // a redirect has no upstream
 	}
 	var u ir.Upstream
 	c.g.Untracked(func() { u, _ = c.Addressed(cluster, n) }) // the result does not depend on the address
@@ -39,7 +39,8 @@ func TryHTTP(h ir.HTTP, filters ...ir.Filter) error {
 // copy of them, and a listener is written and sent whole.
 const maxTLSSettings = 2 << 10
 
-// TryTLS writes a chain that terminates TLS. Certificates are names of ours.
+// TryTLS returns an error if a chain with these TLS settings cannot be written. The names of certificates
+// need no check, because the compiler chooses them.
 func TryTLS(t *ir.ServerTLS) error {
 	if t == nil || reflect.DeepEqual(t, &ir.ServerTLS{Certificates: t.Certificates}) {
 		return nil
@@ -56,14 +57,14 @@ func TryClientTLS(t *ir.ClientTLS) error {
 	return err
 }
 
-// tryChain writes a chain by itself.
+// tryChain returns an error if a listener with only this chain cannot be written.
 func tryChain(chain ir.Chain) error {
 	chain.Name = "try"
 	if chain.HTTP == nil && chain.TCP == nil {
 		chain.TCP = &ir.TCP{Targets: []ir.Weighted{{Upstream: "try"}}}
 	}
 	_, err := envoy.Listener(ir.Listener{Name: "try", Address: "127.0.0.1", Port: 1, Chains: []ir.Chain{chain}})
-	for range 2 { // the names of listener and chain are nothing to anybody
+	for range 2 { // strip the made-up names of the listener and the chain
 		if inner := errors.Unwrap(err); inner != nil {
 			err = inner
 		}

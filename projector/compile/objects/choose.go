@@ -18,7 +18,7 @@ type Outcome[T any] struct {
 type ReadFunc[T any] func(v View, u routing.Unit) (value T, found []projector.Finding, ok bool)
 
 // Choose reads a resource. If it cannot be served, Choose reads the same resource in the last good version of
-// its object, which unitsOf returns the resources of. A panic is a fault of the version that is read.
+// its object. unitsOf returns the resources of that version. A panic rejects the version that was being read.
 func Choose[T any](st *Store, u routing.Unit, read ReadFunc[T], unitsOf func(*projector.Object) []routing.Unit) (out Outcome[T]) {
 	out.State.State = projector.Accepted
 	out.Value, out.Found, out.OK = read.safely(st.For(&u), u)
@@ -27,7 +27,8 @@ func Choose[T any](st *Store, u routing.Unit, read ReadFunc[T], unitsOf func(*pr
 	}
 	out.State.State = projector.Rejected
 	if old, good, ok := ReadLastGood(st, u, read, unitsOf); ok {
-		out.Value, out.OK, out.State.Serving = old, true, good.Digest
+		out.Value, out.OK = old, true
+		out.State.Serving = good.Digest
 		out.Found = append(out.Found, ServedInstead(good))
 	}
 	return out
@@ -46,7 +47,8 @@ func ReadLastGood[T any](
 		if old.Part != "" && old.Part == u.Part {
 			old.Key = u.Key
 		}
-		if old.Key == u.Key && old.Part == u.Part && old.Role == u.Role && old.Ours {
+		same := old.Key == u.Key && old.Part == u.Part && old.Role == u.Role
+		if same && old.Ours {
 			value, _, ok = read.safely(st.ForLastGood(good), old)
 			return value, good, ok
 		}

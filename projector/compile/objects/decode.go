@@ -12,18 +12,19 @@ import (
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
-// decode reads the version of an object that counts, and passes on what is in it.
+// decode decodes the selected version of an object, and passes its resources to the Sink.
 func (st *Store) decode(k ledger.ObjectKey, s slot) {
 	st.readGrant(k, s)
 	d, state := st.choose(s)
-	fed := st.fed(k) || slices.ContainsFunc(d.Units, func(u routing.Unit) bool { return u.ByOperator })
+	inFleet := st.inFleet(k) || slices.ContainsFunc(d.Units, func(u routing.Unit) bool { return u.ByOperator })
 	configures := len(d.Units) > 0 || d.Bad && k.Group != ""
-	if !fed && !d.Setting && configures {
+	if !inFleet && !d.Setting && configures {
 		state = report.State{State: projector.Accepted}
 		d.Units, d.Findings, d.Ignored = nil, nil, "its namespace is not among the namespaces of the Fleet"
 	}
-	absent := s.source == nil && !s.isHeld || s.isHeld && s.held == nil
-	if role, ok := st.reader.Role(k); ok && fed && !absent && !slices.ContainsFunc(d.Units, isResource) {
+	absent := s.selected() == nil
+	unreadable := !absent && !slices.ContainsFunc(d.Units, isResource)
+	if role, ok := st.reader.Role(k); ok && inFleet && unreadable {
 		st.Sink.Unreadable(k, role)
 	}
 	st.keep(k, &d)
@@ -39,8 +40,8 @@ func (st *Store) decode(k ledger.ObjectKey, s slot) {
 
 func isResource(u routing.Unit) bool { return u.Role != routing.RoleGuard }
 
-// fed reports whether the fleet serves the resources of an object's namespace.
-func (st *Store) fed(k ledger.ObjectKey) bool {
+// inFleet reports whether the fleet serves the resources of an object's namespace.
+func (st *Store) inFleet(k ledger.ObjectKey) bool {
 	namespaces := st.tenants.Settings().Namespaces
 	all := len(namespaces) == 0 || k.Namespace == ""
 	return all || slices.Contains(namespaces, k.Namespace) || st.tenants.In(k.Cluster).Platform(k.Namespace)
@@ -100,7 +101,8 @@ func (st *Store) choose(s slot) (d routing.Decoded, state report.State) {
 	return d, state
 }
 
-// closedGuards returns the units that close what an object was meant to protect, when no version of it is served.
+// closedGuards returns the units that refuse the requests which an object was meant to protect. They are used
+// when no version of the object is served.
 func closedGuards(withheld []routing.Unit) (out []routing.Unit) {
 	for _, u := range withheld {
 		if closed, ok := u.Closing(); ok {
@@ -110,7 +112,7 @@ func closedGuards(withheld []routing.Unit) (out []routing.Unit) {
 	return out
 }
 
-// keep keeps what other objects may refer to.
+// keep stores the parts of an object that other objects may refer to.
 func (st *Store) keep(k ledger.ObjectKey, d *routing.Decoded) {
 	at := placed{k.Cluster, k.Namespace, k.Name}
 	switch {
@@ -132,7 +134,7 @@ func (st *Store) keep(k ledger.ObjectKey, d *routing.Decoded) {
 	}
 }
 
-// Decode decodes one version of an object. A panic is a fault of that version.
+// Decode decodes one version of an object. A panic rejects that version.
 func (st *Store) Decode(o *projector.Object) (d routing.Decoded) {
 	ambassadorID := st.tenants.Settings().AmbassadorID
 	if fault := Attempt(func() { d = st.reader.Decode(o, ambassadorID) }); fault != nil {
@@ -141,8 +143,8 @@ func (st *Store) Decode(o *projector.Object) (d routing.Decoded) {
 	return d
 }
 
-// Attempt runs what reads one version of an object. If it panics, the version
-// is at fault, and the finding says so.
+// Attempt calls f, which reads one version of an object. If f panics, Attempt returns a finding that rejects
+// the version.
 func Attempt(f func()) (fault *projector.Finding) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -157,7 +159,7 @@ func Attempt(f func()) (fault *projector.Finding) {
 	return nil
 }
 
-// withLastGood adds to a bad version what an older one has beyond it.
+// withLastGood completes a bad version with the resources and facts that only the last good version has.
 func withLastGood(d, old routing.Decoded) routing.Decoded {
 	for _, u := range old.Units {
 		if !slices.ContainsFunc(d.Units, func(v routing.Unit) bool { return v.Key == u.Key && v.Role == u.Role }) {
@@ -194,7 +196,7 @@ func deletedButServed(o *projector.Object, d *routing.Decoded) projector.Finding
 	}
 }
 
-// checkSetting reports what of a Fleet or a HostClaim has no effect.
+// checkSetting adds findings for a Fleet or a HostClaim that has no effect, or only a partial one.
 func (st *Store) checkSetting(k ledger.ObjectKey, d *routing.Decoded) {
 	s := st.tenants.Settings()
 	switch s.Home {

@@ -14,7 +14,7 @@ func sameDeparted(a, b projector.Departed) bool {
 	return sameObject(a.Object, b.Object) && a.Position == b.Position && a.At.Equal(b.At) && slices.Equal(a.By, b.By)
 }
 
-// departedRow is a Secret that is gone, in its last good version.
+// departedRow is the last good version of a deleted Secret.
 type departedRow struct {
 	object ledger.ObjectKey
 	digest ledger.Digest
@@ -22,13 +22,13 @@ type departedRow struct {
 	secret *routing.Secret
 }
 
-// departedUse is one rule's use of a Secret that is gone.
+// departedUse is one rule's use of a deleted Secret.
 type departedUse struct {
 	object ledger.ObjectKey
 	node   incr.NodeID
 }
 
-// readDeparted reads the last good version of a Secret that is gone.
+// readDeparted decodes the last good version of a deleted Secret.
 func (st *Store) readDeparted(k ledger.ObjectKey, g projector.Departed) {
 	d := st.Decode(g.Object)
 	if d.Bad || d.Secret == nil {

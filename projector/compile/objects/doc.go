@@ -1,7 +1,8 @@
-// Package objects is the first stage of a compile. It decides which version of each object counts, decodes it,
-// and hands the resources in it to a Sink. It keeps what resources of all APIs refer to: Services, Secrets,
-// classes and ReferenceGrants, which they look up through a View.
+// Package objects is the first stage of a compile. It selects a version of each object, decodes it, and
+// passes its resources to a Sink. It also keeps the objects that resources of all APIs refer to: Services,
+// Secrets, classes and ReferenceGrants. Resources look these up through a View.
 //
-// The version that counts is the held one, else the source. If that cannot be decoded, or Envoy refused it,
-// the last good version counts. Choose falls back in the same way for a resource that cannot be read.
+// The selected version is the held one if there is a hold, and otherwise the source. If that version cannot
+// be decoded, or Envoy refused it, the last good version is used. Choose falls back in the same way for a
+// resource that cannot be read.
 package objects

@@ -12,8 +12,8 @@ import (
 // gatewayGroup is the API group of Gateway API.
 const gatewayGroup = "gateway.networking.k8s.io"
 
-// grant is what a ReferenceGrant allows: that resources of some kinds and
-// namespaces refer to objects of its own namespace.
+// grant is a decoded ReferenceGrant. It allows resources of certain kinds and namespaces to refer to objects
+// in its own namespace.
 type grant struct {
 	Spec struct {
 		From []struct{ Group, Kind, Namespace string } `json:"from"`
@@ -24,9 +24,8 @@ type grant struct {
 	} `json:"spec"`
 }
 
-// readGrant reads a ReferenceGrant. A last good version never counts, and a hold
-// gives nothing back that was withdrawn: what is served has to be allowed by the
-// source and by the version that is held.
+// readGrant decodes a ReferenceGrant. A withdrawn grant must stay withdrawn, so the last good version is
+// never used, and under a hold both the source and the held version must allow a reference.
 func (st *Store) readGrant(k ledger.ObjectKey, s slot) {
 	if k.Group != gatewayGroup || k.Kind != "ReferenceGrant" || s.source == nil {
 		return

@@ -20,11 +20,11 @@ type Reader interface {
 	Role(k ledger.ObjectKey) (role routing.Role, ok bool)
 }
 
-// Sink takes the resources of objects. Its methods are called within a rule, and may write rows.
+// Sink receives the resources of objects. Its methods are called within a rule, and may write rows.
 type Sink interface {
-	// Take takes the resources of an object that are for this install.
+	// Take receives those resources of an object that are meant for this install.
 	Take(k ledger.ObjectKey, units []routing.Unit)
-	// Unreadable notes an object with a role of which no version can be decoded.
+	// Unreadable is called for an object that has a role, but no version that can be decoded.
 	Unreadable(k ledger.ObjectKey, role routing.Role)
 }
 
@@ -43,7 +43,7 @@ type Store struct {
 	gone  *incr.Table[ledger.ObjectKey, projector.Departed] // deleted Secrets
 
 	services       *incr.Table[placed, *routing.Service]
-	addresses      *incr.Table[placed, string] // apart from services, so that a new address changes only upstreams
+	addresses      *incr.Table[placed, string] // separate, so that a new address reruns only the rules for upstreams
 	imports        *incr.Table[placed, *routing.Service]
 	exports        *incr.Table[placed, struct{}]
 	secrets        *incr.Table[placed, *routing.Secret]
@@ -94,7 +94,7 @@ func New(g *incr.Graph, reader Reader, tenants *tenancy.Rules, reports *report.R
 	return st
 }
 
-// Keys returns the keys of all objects, in order.
+// Keys returns the keys of all objects, sorted.
 func (st *Store) Keys() []ledger.ObjectKey {
 	keys := make([]ledger.ObjectKey, 0, st.slots.Len())
 	for k := range st.slots.All() {

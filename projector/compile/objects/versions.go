@@ -10,20 +10,27 @@ import (
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
-// slot is what is known of one object: its source and what the overlay says.
+// slot has the versions of one object: its source, and those in the overlay.
 type slot struct {
 	source  *projector.Object
 	held    *projector.Object
 	good    *projector.Object // the last good version, nil for none
 	refused *projector.Refusal
-	isHeld  bool // held counts, nil removes the object
+	isHeld  bool // held replaces the source; a nil held hides the object
 }
 
-// known reports whether more is known than a last good version.
+// selected returns the version that is tried first, or nil if the object is served as deleted.
+func (s slot) selected() *projector.Object {
+	if s.isHeld {
+		return s.held
+	}
+	return s.source
+}
+
+// known reports whether the object exists, is held, or was refused. A last good version alone does not count.
 func (s slot) known() bool { return s.source != nil || s.isHeld || s.refused != nil }
 
-// lastGood returns the last good version, nil for none or if an Envoy refused it
-// since.
+// lastGood returns the last good version, or nil if there is none or an Envoy has refused it since.
 func (s slot) lastGood() *projector.Object {
 	if s.good == nil || s.refused.Of(s.good.Digest) != nil {
 		return nil
@@ -42,7 +49,8 @@ func sameObject(a, b *projector.Object) bool {
 
 func sameSlot(a, b slot) bool {
 	sameVersions := sameObject(a.source, b.source) && sameObject(a.held, b.held) && sameObject(a.good, b.good)
-	sameRefusal := a.refused == b.refused || a.refused != nil && b.refused != nil && *a.refused == *b.refused
+	bothRefused := a.refused != nil && b.refused != nil
+	sameRefusal := a.refused == b.refused || bothRefused && *a.refused == *b.refused
 	return sameVersions && sameRefusal && a.isHeld == b.isHeld
 }
 
@@ -51,7 +59,7 @@ func (st *Store) SetSource(k ledger.ObjectKey, o *projector.Object) {
 	st.change(k, func(s *slot) { s.source = o })
 }
 
-// SetHeld says whether a hold serves another version of an object. A nil version serves none.
+// SetHeld sets or ends the hold of an object. A hold with a nil version serves the object as deleted.
 func (st *Store) SetHeld(k ledger.ObjectKey, held bool, version *projector.Object) {
 	st.change(k, func(s *slot) { s.isHeld, s.held = held, version })
 }
@@ -61,7 +69,7 @@ func (st *Store) SetLastGood(k ledger.ObjectKey, o *projector.Object) {
 	st.change(k, func(s *slot) { s.good = o })
 }
 
-// SetRefused sets the versions of an object that Envoy refused. A Refusal without a digest stands for none.
+// SetRefused sets the versions of an object that Envoy refused. A Refusal without a digest clears them.
 func (st *Store) SetRefused(k ledger.ObjectKey, r projector.Refusal) {
 	st.change(k, func(s *slot) {
 		s.refused = nil
@@ -90,7 +98,7 @@ func (st *Store) SetDeparted(k ledger.ObjectKey, d projector.Departed) {
 	}
 }
 
-// Inputs returns the sources, sorted by key, and all else that was set.
+// Inputs returns the sources, sorted by key, and the overlay.
 func (st *Store) Inputs() (sources []*projector.Object, overlay projector.Overlay) {
 	overlay = projector.Overlay{
 		Held:     map[ledger.ObjectKey]*projector.Object{},
@@ -123,8 +131,8 @@ func (st *Store) LastGood(k ledger.ObjectKey) (good *projector.Object, ok bool) 
 	return good, good != nil
 }
 
-// DecodeAgain returns the unit of an object that is a single resource, in a version that Sink.Take has had. It
-// records no read.
+// DecodeAgain returns the unit of an object that is a single resource, in a version that was passed to
+// Sink.Take. The running rule does not become dependent on the object.
 func (st *Store) DecodeAgain(k ledger.ObjectKey, version ledger.Digest) routing.Unit {
 	s, _ := st.slots.Peek(k)
 	for _, o := range []*projector.Object{s.source, s.held, s.good} {

@@ -8,7 +8,8 @@ import (
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
-// View is what resources look up in their cluster. Each lookup is recorded as a read of the running node.
+// View lets a resource look up objects in its cluster. The running rule depends on each object that it looks
+// up.
 type View struct {
 	store   *Store
 	cluster ledger.ClusterName
@@ -16,18 +17,18 @@ type View struct {
 	// The version of the object that is being read. by is nil for none.
 	by      *ledger.ObjectKey
 	version ledger.Digest
-	kept    bool // the version is served in place of one that cannot be
+	kept    bool // this is a last good version, served in place of a rejected one
 }
 
 // In returns the view of a cluster.
 func (st *Store) In(cluster ledger.ClusterName) View { return View{store: st, cluster: cluster} }
 
-// For returns the view that a unit has.
+// For returns the view for reading a unit.
 func (st *Store) For(u *routing.Unit) View {
 	return View{store: st, cluster: u.Key.Object.Cluster, by: new(u.Key.Object), version: u.Digest}
 }
 
-// ForLastGood returns the view that the last good version of an object has.
+// ForLastGood returns the view for reading the last good version of an object.
 func (st *Store) ForLastGood(good *projector.Object) View {
 	return View{store: st, cluster: good.Key.Cluster, by: &good.Key, version: good.Digest, kept: true}
 }
@@ -38,7 +39,7 @@ func (v View) Settings() projector.Settings { return v.store.tenants.Settings() 
 // Cluster returns the name of the cluster.
 func (v View) Cluster() string { return string(v.cluster) }
 
-// Namespace returns the namespace of the object that has the view, or "" for the view of a cluster.
+// Namespace returns the namespace of the object that is being read, or "" for the view of a cluster.
 func (v View) Namespace() string {
 	if v.by == nil {
 		return ""
@@ -46,7 +47,8 @@ func (v View) Namespace() string {
 	return v.by.Namespace
 }
 
-// Class returns the class with a name, or a default one for routing.DefaultClass, if it is for this install.
+// Class returns the class with a name, if it belongs to this install. For routing.DefaultClass it returns a
+// default class.
 func (v View) Class(name string) (routing.Class, bool) {
 	if name != routing.DefaultClass {
 		return v.store.classes.Get(placed{cluster: v.cluster, name: name})
@@ -79,18 +81,20 @@ func (v View) Secret(namespace, name string) (*routing.Secret, bool) {
 	if !ok {
 		return nil, false
 	}
-	if _, referred := slices.BinarySearchFunc(row.by, *v.by, ledger.ObjectKey.Compare); !referred && !v.kept && !v.inPlace() {
+	_, referred := slices.BinarySearchFunc(row.by, *v.by, ledger.ObjectKey.Compare)
+	if !referred && !v.kept && !v.inPlace() {
 		return nil, false
 	}
-	if use := (departedUse{row.object, st.g.Node()}); use.node != 0 && !st.departedUses.Written(use) {
+	use := departedUse{object: row.object, node: st.g.Node()}
+	if use.node != 0 && !st.departedUses.Written(use) {
 		st.departedUses.Put(use, row.digest)
 	}
 	return row.secret, true
 }
 
-// inPlace reports whether the version is served in place of the source: it is held, or it is the last
-// good one of a source that cannot be decoded. A held version is judged by the hold alone, so that the
-// record of a revision is complete.
+// inPlace reports whether the version is served in place of the source: it is held, or it is the last good
+// version of a source that cannot be decoded. For a held version only the hold matters, so that the result
+// follows from what a revision records.
 func (v View) inPlace() bool {
 	s, _ := v.store.slots.Get(*v.by)
 	if s.source != nil && s.source.Digest == v.version {
