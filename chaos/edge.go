@@ -106,7 +106,7 @@ func (e *edge) applies(current, offered projector.SignedTarget) bool {
 		return true
 	case e.w.opt.Bug == BugDeaf && e == e.w.edges[0]:
 		return false
-	case e.w.opt.Bug != BugOverrule && !e.orders.Admits(offered.Target):
+	case e.w.opt.Bug != BugOverrule && !e.orders.Allows(offered.Target):
 		return false
 	}
 	return xds.Applies(current, offered, e.fleet.name)

@@ -79,14 +79,14 @@ func (s *State) cluster(r recorded, c ledger.ClusterAddedData) {
 }
 
 func describeCluster(c ledger.ClusterAddedData) string {
-	if is := Standing(c); c.UID != "" || is != "active" {
+	if is := StateOfCluster(c); c.UID != "" || is != "active" {
 		return fmt.Sprintf("%s (%s): %s", c.Cluster, c.Source, is)
 	}
 	return fmt.Sprintf("%s (%s)", c.Cluster, c.Source)
 }
 
-// Standing describes the standing of a cluster in a word or two.
-func Standing(c ledger.ClusterAddedData) string {
+// StateOfCluster describes the state of a cluster in a word or two.
+func StateOfCluster(c ledger.ClusterAddedData) string {
 	switch {
 	case c.Pending:
 		return "pending"
@@ -116,7 +116,7 @@ type Joining struct {
 // ErrJoin means that a cluster may not join. The error says why, and who has to do what.
 var ErrJoin = errors.New("it may not join")
 
-// Join returns the standing of a cluster after a request to join. If it is unchanged, there is
+// Join returns the state of a cluster after a request to join. If it is unchanged, there is
 // nothing to record.
 func (s *State) Join(j Joining, now time.Time) (ledger.ClusterAddedData, error) {
 	have, known := s.Clusters[j.Cluster]
@@ -167,13 +167,13 @@ func (s *State) Join(j Joining, now time.Time) (ledger.ClusterAddedData, error) 
 	return next, nil
 }
 
-// SameStanding reports whether two records of a cluster are equal.
-func SameStanding(a, b ledger.ClusterAddedData) bool {
+// SameCluster reports whether two records of a cluster are equal.
+func SameCluster(a, b ledger.ClusterAddedData) bool {
 	return a.Key.Equal(b.Key) && a.Cluster == b.Cluster && a.Source == b.Source && a.UID == b.UID && a.Token == b.Token &&
 		a.Pending == b.Pending && a.Shadow == b.Shadow && a.Left == b.Left && a.Until.Equal(b.Until)
 }
 
-// Drained returns, in order, the clusters whose drain period is over, with their new standing.
+// Drained returns, in order, the clusters whose drain period is over, with their new state.
 func (s *State) Drained(now time.Time) []ledger.ClusterAddedData {
 	var out []ledger.ClusterAddedData
 	for _, c := range s.Clusters {

@@ -22,7 +22,7 @@ import (
 	"github.com/chancery-dev/chancery/projector/plan"
 )
 
-// ClusterCommand changes the standing of a cluster.
+// ClusterCommand changes the state of a cluster.
 type ClusterCommand struct {
 	Action string `json:"action" enum:"approve,activate,drain,leave"`
 	// Objects says what becomes of the objects of a cluster that leaves.
@@ -215,7 +215,7 @@ func (c *Client) PlanCluster(ctx context.Context, cluster string) (out FilePlan,
 	return out, c.Get(ctx, "/v1/clusters/"+url.PathEscape(cluster)+"/plan", nil, &out)
 }
 
-// Cluster changes the standing of a cluster.
+// Cluster changes the state of a cluster.
 func (c *Client) Cluster(ctx context.Context, cluster string, p ClusterCommand) (out command.Answer, err error) {
 	return out, c.Post(ctx, "/v1/clusters/"+url.PathEscape(cluster), p, &out)
 }

@@ -77,7 +77,7 @@ func Joins(cfg Config) http.Handler {
 		if uid := r.FormValue("uid"); uid != "" { // only the cluster knows it
 			err := s.inspectLive(r.Context(), func(in hub.Inside) {
 				if c := in.State.Clusters[ledger.ClusterName(r.FormValue("cluster"))]; c.UID == uid {
-					out.Standing = federation.Standing(c)
+					out.Standing = federation.StateOfCluster(c)
 				}
 			})
 			if err != nil {
@@ -158,7 +158,7 @@ func (s *server) join(ctx context.Context, c JoinCommand) (out Joined, err error
 		}
 	}
 	cluster, err := s.Hub.Join(ctx, j)
-	out.Now, out.Standing = s.Now(), federation.Standing(cluster)
+	out.Now, out.Standing = s.Now(), federation.StateOfCluster(cluster)
 	if err != nil || cluster.Pending {
 		return out, err
 	}

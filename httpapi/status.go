@@ -415,7 +415,7 @@ func clustersOf(in hub.Inside) []Cluster {
 	}
 	for i := range out {
 		s := in.State.Clusters[ledger.ClusterName(out[i].Cluster)]
-		out[i].Standing, out[i].UID, out[i].Until = federation.Standing(s), s.UID, s.Until
+		out[i].Standing, out[i].UID, out[i].Until = federation.StateOfCluster(s), s.UID, s.Until
 		if !s.Left {
 			out[i].CutOff, out[i].Silent = l.CutOff(s.Cluster), in.Silent(s.Cluster)
 		}

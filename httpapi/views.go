@@ -105,7 +105,7 @@ type Cluster struct {
 	Syncing bool      `json:"syncing,omitempty"`
 	Last    time.Time `json:"last,omitzero" doc:"time of the newest event"`
 	Problem string    `json:"problem,omitempty"`
-	// Standing is the standing of the cluster. Only active, draining and "left, served" clusters are
+	// Standing is the state of the cluster. Only active, draining and "left, served" clusters are
 	// served.
 	Standing string    `json:"standing" doc:"active, shadow, pending, draining, left, or left, served"`
 	UID      string    `json:"uid,omitempty" doc:"UID of a joined cluster's kube-system namespace"`

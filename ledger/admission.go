@@ -24,7 +24,7 @@ func DecodeStreamBegun(e Event) (StreamBegunData, error) {
 	return d, err
 }
 
-// ClusterAddedData admits a cluster, and sets its standing. From here on, events of the cluster that
+// ClusterAddedData admits a cluster, and sets its state. From here on, events of the cluster that
 // are signed by the key are recorded. It replaces the cluster's previous record.
 type ClusterAddedData struct {
 	Cluster ClusterName       `json:"cluster"`

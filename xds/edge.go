@@ -293,7 +293,7 @@ func (e *Edge) Snapshot() *projector.Snapshot {
 // applies reports whether the edge must apply a verified target.
 func (e *Edge) applies(h projector.SignedTarget) bool {
 	current := e.Target()
-	if !e.opts.Store.Orders().Admits(h.Target) {
+	if !e.opts.Store.Orders().Allows(h.Target) {
 		return false
 	}
 	return Applies(current, h, cmp.Or(e.opts.Fleet, current.Target.Fleet, h.Target.Fleet))

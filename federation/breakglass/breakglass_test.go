@@ -99,7 +99,7 @@ func TestTheNewestOrderCounts(t *testing.T) {
 			},
 			"target": func(t *rapid.T) {
 				target := projector.Target{Order: serial.Draw(t, "order") / 2}
-				if want := !held() || target.Order >= newest; s.Admits(target) != want {
+				if want := !held() || target.Order >= newest; s.Allows(target) != want {
 					t.Fatalf("Admits is %v", !want)
 				} else if want {
 					s, ended = s.Applied(target), max(ended, target.Order)

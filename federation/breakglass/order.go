@@ -3,9 +3,9 @@
 //
 // The package guarantees that:
 //
-//   - an order counts only with an operator's signature, and names only a target that the hub signed;
-//   - of a fleet's orders the newest counts, in whatever sequence they arrive;
-//   - an order that a target has ended never counts again.
+//   - an order is valid only with an operator's signature, and names only a target that the hub signed;
+//   - a fleet's newest order applies, in whatever sequence the orders arrive;
+//   - an order that a target has ended never applies again.
 //
 // It is pure. Package xds carries orders out, xds/gossip spreads them, and federation records them.
 package breakglass
@@ -27,7 +27,7 @@ type Action string
 // The actions.
 const (
 	Pin    Action = "pin"    // serve the order's target
-	Freeze Action = "freeze" // keep what is served; an edge that has nothing serves the order's target
+	Freeze Action = "freeze" // keep the current target; an edge that has none serves the order's target
 	Lift   Action = "lift"   // follow the hub again
 )
 
@@ -47,13 +47,14 @@ type Terms struct {
 	// Serial identifies the order and ranks it; see NextSerial.
 	Serial int64                  `json:"serial"`
 	Action Action                 `json:"action"`
-	Target projector.SignedTarget `json:"target"` // of a lift, only the fleet counts
+	Target projector.SignedTarget `json:"target"` // a lift uses only its fleet
 	By     string                 `json:"by"`     // the name in the operator's certificate
 	Reason string                 `json:"reason"`
 }
 
-// NextSerial returns the serial of an order that follows another: the time in microseconds since 1970,
-// or more if the clock is behind. Edges that cannot reach each other could not agree on a counter.
+// NextSerial returns the serial for the order after last. It is the time in microseconds since 1970, or
+// last+1 if the clock is behind. A counter would not work, because edges that cannot reach each other could
+// not agree on it.
 func NextSerial(last int64, now time.Time) (int64, error) {
 	if last >= now.Add(MaxSkew).UnixMicro() {
 		return 0, fmt.Errorf("the last order is dated %s; check this machine's clock", Terms{Serial: last}.date())
@@ -74,7 +75,7 @@ func (t Terms) String() string {
 	return fmt.Sprintf("%s by %s at %s: %q", t.Action.On(t.Target.Target.Revision), t.By, t.date(), t.Reason)
 }
 
-// On describes the action with the revision of its order.
+// On describes the action for an order with the given revision.
 func (a Action) On(revision uint64) string {
 	if a == Lift {
 		return "break-glass lift"
@@ -82,7 +83,8 @@ func (a Action) On(revision uint64) string {
 	return fmt.Sprintf("break-glass %s at r%d", a, revision)
 }
 
-// Order is signed terms. After it is decoded, Terms is zero until Open or Read.
+// Order has Terms and an operator's signature of them. In an Order that was decoded from JSON, Terms is zero
+// until Open or Read is called.
 type Order struct {
 	Terms       `json:"-"`
 	Body        []byte `json:"body"` // Terms as JSON
@@ -97,9 +99,11 @@ type Verifier func(body, signature, certificate []byte, at time.Time) (name stri
 // Sign returns an order with the terms. pki.Keeper.SignOrder is a suitable function.
 func Sign(t Terms, sign func(body []byte) (signature, certificate []byte, err error)) (o Order, err error) {
 	o.Terms = t
-	if o.Body, err = json.Marshal(t); err == nil {
-		o.Signature, o.Certificate, err = sign(o.Body)
+	o.Body, err = json.Marshal(t)
+	if err != nil {
+		return o, err
 	}
+	o.Signature, o.Certificate, err = sign(o.Body)
 	return o, err
 }
 
@@ -112,7 +116,8 @@ func (o Order) Open(hub ed25519.PublicKey, verify Verifier, now time.Time) (Orde
 	if o.At().After(now.Add(MaxSkew)) || o.At().Before(now.Add(-MaxAge)) {
 		return Order{}, fmt.Errorf("the order is dated %s, and it is %s UTC here; check the clocks and give it again", o.date(), now.UTC().Format(time.DateTime))
 	}
-	switch name, err := verify(o.Body, o.Signature, o.Certificate, o.At()); {
+	name, err := verify(o.Body, o.Signature, o.Certificate, o.At())
+	switch {
 	case err != nil:
 		return Order{}, fmt.Errorf("no operator signed the order: %w", err)
 	case name != o.By:
@@ -121,13 +126,15 @@ func (o Order) Open(hub ed25519.PublicKey, verify Verifier, now time.Time) (Orde
 	return o, nil
 }
 
-// Read decodes an order that was opened before it was stored.
+// Read decodes an order without verifying the operator's signature. Use it only for an order that Open
+// verified before it was stored.
 func (o Order) Read(hub ed25519.PublicKey) (_ Order, err error) {
 	if n := len(o.Body) + len(o.Signature) + len(o.Certificate); n > MaxBytes {
 		return Order{}, fmt.Errorf("the order has %d bytes, more than %d", n, MaxBytes)
 	}
 	o.Terms = Terms{}
-	switch err = json.Unmarshal(o.Body, &o.Terms); {
+	err = json.Unmarshal(o.Body, &o.Terms)
+	switch {
 	case err != nil:
 	case o.Action != Pin && o.Action != Freeze && o.Action != Lift:
 		err = errors.New("the action is not pin, freeze or lift")
@@ -135,7 +142,7 @@ func (o Order) Read(hub ed25519.PublicKey) (_ Order, err error) {
 		err = fmt.Errorf("the reason has %d bytes, want 1 to %d", len(o.Reason), maxReasonBytes)
 	default:
 		o.Target, err = projector.OpenTarget(o.Target.Record, o.Target.Position, hub)
-		o.Target = o.Target.In(0) // an order spreads nothing that a rollout is still trying
+		o.Target = o.Target.In(0) // an order must not spread a change that is still rolling out
 	}
 	if err != nil {
 		return Order{}, fmt.Errorf("order: %w", err)

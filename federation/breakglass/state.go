@@ -10,8 +10,8 @@ import (
 // MaxOrders is how many orders a State keeps. Older ones are dropped, recorded or not.
 const MaxOrders = 8
 
-// State is what an edge knows of orders. Its methods take opened orders of its fleet. They return a
-// new state and never change the old one.
+// State has the orders that an edge knows. Its methods take verified orders of the edge's fleet. They return
+// a new state and never change the old one.
 type State struct {
 	Orders []Order `json:"orders,omitempty"` // oldest first
 	// Ended is the highest projector.Target.Order of the targets that the edge has applied.
@@ -23,7 +23,8 @@ type State struct {
 // Add adds an order, and reports whether it is new.
 func (s State) Add(o Order) (State, bool) {
 	i, known := slices.BinarySearchFunc(s.Orders, o.Serial, func(o Order, serial int64) int { return cmp.Compare(o.Serial, serial) })
-	if known || o.Serial <= s.Ended || i == 0 && len(s.Orders) == MaxOrders {
+	tooOld := i == 0 && len(s.Orders) == MaxOrders
+	if known || tooOld || o.Serial <= s.Ended {
 		return s, false
 	}
 	s.Orders = slices.Insert(slices.Clone(s.Orders), i, o)
@@ -47,21 +48,22 @@ func (s State) InForce() *Order {
 	return nil
 }
 
-// Admits reports whether the edge may apply a target: one that was decided without knowledge of the
-// order in force would undo it.
-func (s State) Admits(t projector.Target) bool { return s.InForce() == nil || t.Order >= s.Last() }
+// Allows reports whether the edge may apply a target. It may not if the hub decided the target before it knew
+// of the order in force, because that would undo the order.
+func (s State) Allows(t projector.Target) bool { return s.InForce() == nil || t.Order >= s.Last() }
 
-// Applied notes that the edge serves a target that the state admits.
+// Applied returns the state after the edge has applied a target that the state allows.
 func (s State) Applied(t projector.Target) State {
-	s.Ended, s.Pinned = max(s.Ended, t.Order), nil
+	s.Ended = max(s.Ended, t.Order)
+	s.Pinned = nil
 	return s
 }
 
-// Obey returns the state in which Pinned is what the orders ask for, and reports whether that is a
-// change. empty means that the edge serves nothing yet.
+// Obey returns the state with Pinned set as the orders require, and reports whether that changes the served
+// snapshot. empty means that the edge serves nothing yet.
 func (s State) Obey(empty bool) (State, bool) {
 	was := s.Pinned
-	// A freeze keeps what the order before it asked for, even if both arrive together.
+	// A freeze keeps the target of an earlier pin, even if both arrive together.
 	for _, o := range s.Orders {
 		switch {
 		case o.Serial <= s.Ended:
@@ -74,7 +76,10 @@ func (s State) Obey(empty bool) (State, bool) {
 	if o := s.InForce(); o != nil && empty && s.Pinned == nil {
 		s.Pinned = &o.Target
 	}
-	return s, (was == nil) != (s.Pinned == nil) || was != nil && was.Target.Fingerprint != s.Pinned.Target.Fingerprint
+	if was == nil || s.Pinned == nil {
+		return s, was != s.Pinned
+	}
+	return s, was.Target.Fingerprint != s.Pinned.Target.Fingerprint
 }
 
 // Unrecorded returns the orders whose serials are not among those that the hub has recorded.
@@ -92,14 +97,15 @@ func (s State) Forget(recorded []int64) (State, bool) {
 // maxRecorded is how many serials the hub remembers. All older ones count as recorded.
 const maxRecorded = 32
 
-// Record returns a sorted list of recorded serials with one more.
+// Record adds a serial to a sorted list of recorded serials, and returns the newest maxRecorded of them.
 func Record(recorded []int64, serial int64) []int64 {
 	all := append(slices.Clone(recorded), serial)
 	slices.Sort(all)
 	return all[max(0, len(all)-maxRecorded):]
 }
 
-// IsRecorded reports whether a serial is covered by a result of Record.
+// IsRecorded reports whether a serial is in a list from Record, or older than all serials of a full list.
 func IsRecorded(recorded []int64, serial int64) bool {
-	return slices.Contains(recorded, serial) || len(recorded) == maxRecorded && serial < recorded[0]
+	forgotten := len(recorded) == maxRecorded && serial < recorded[0]
+	return forgotten || slices.Contains(recorded, serial)
 }

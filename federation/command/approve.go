@@ -26,9 +26,9 @@ type RejectRequest struct {
 	ID string
 }
 
-// proposes reports whether a command needs an approval. The hub's own commands need none, such as the
-// release of a hold whose Hold resource is gone. To shorten a hold is also to release it.
-func (a attempt) proposes(f *federation.FleetState, r Request) bool {
+// needsApproval reports whether a command needs an approval. The hub's own commands need none, such as the
+// release of a hold whose Hold resource is gone. Shortening a hold counts as releasing it.
+func (a attempt) needsApproval(f *federation.FleetState, r Request) bool {
 	settings := a.core.State().Settings
 	if r.Actor == federation.HubActor || settings == nil {
 		return false
@@ -41,7 +41,7 @@ func (a attempt) proposes(f *federation.FleetState, r Request) bool {
 	return settings.Approvals.Needs(r.action())
 }
 
-// propose turns a command that can be carried out into a proposal of it.
+// propose replaces the outcome of a valid command with a proposal for it.
 func (a attempt) propose(f *federation.FleetState, c Prepared, o outcome) (outcome, error) {
 	r := c.request
 	p := federation.Proposal{
@@ -62,20 +62,24 @@ func (a attempt) propose(f *federation.FleetState, c Prepared, o outcome) (outco
 	if err := proposalQuota.check(f.Name, len(f.Proposals), r.Within, own); err != nil {
 		return outcome{}, err
 	}
-	// What is carried out later is what was found now.
+	// Store the request with its references resolved, so that an approval carries out exactly what was
+	// proposed.
 	switch {
 	case r.Rollback != nil:
 		asked := *r.Rollback
-		asked.To, asked.At, asked.Position, asked.Expect, asked.Objects = c.planned.To, time.Time{}, 0, c.planned.Digest, nil
+		asked.To = c.planned.To
+		asked.Expect = c.planned.Digest
+		asked.At, asked.Position, asked.Objects = time.Time{}, 0, nil
 		if asked.To == 0 {
 			asked.Position = c.planned.Position
 		}
-		if !asked.Pin { // which is of all
+		if !asked.Pin { // a pin applies to all objects
 			for _, o := range c.planned.Objects {
 				asked.Objects = append(asked.Objects, o.Object)
 			}
 		}
-		r.Rollback, p.Declared = &asked, asked.Declared
+		r.Rollback = &asked
+		p.Declared = asked.Declared
 	case r.Freeze != nil:
 		p.Declared = r.Freeze.Declared
 	case r.Rollout != nil && r.Rollout.Upgrade:
@@ -93,10 +97,12 @@ func (a attempt) propose(f *federation.FleetState, c Prepared, o outcome) (outco
 		}
 	}
 	var err error
-	if p.Request, err = json.Marshal(r); err != nil {
-		return outcome{}, fmt.Errorf("the proposal does not encode: %w", err)
+	p.Request, err = json.Marshal(r)
+	if err != nil {
+		return outcome{}, fmt.Errorf("encode the proposal: %w", err)
 	}
-	if p.Digest = digestOf(p.Request); r.Rollback != nil {
+	p.Digest = digestOf(p.Request)
+	if r.Rollback != nil {
 		p.Digest = c.planned.Digest
 	}
 	if err := p.Validate(); err != nil {
@@ -109,7 +115,7 @@ func (a attempt) propose(f *federation.FleetState, c Prepared, o outcome) (outco
 	}, nil
 }
 
-// summaryOf says for people what a command would do.
+// summaryOf describes the effect of a command in a few words.
 func summaryOf(c Prepared, o outcome) string {
 	switch r := c.request; {
 	case r.Rollback != nil && r.Rollback.Pin:
@@ -130,7 +136,7 @@ func summaryOf(c Prepared, o outcome) string {
 	return o.summary
 }
 
-// prepareApproval reads what was proposed, and prepares it.
+// prepareApproval finds the proposal that a command approves, and prepares the proposed command.
 func (p *Planner) prepareApproval(ctx context.Context, c *Prepared) error {
 	var proposal federation.Proposal
 	r := *c.request.Approve
@@ -169,7 +175,7 @@ func Proposed(p federation.Proposal) (r Request, err error) {
 	return r, nil
 }
 
-// outdated adds the remedy to the refusal of what a proposal asks for.
+// outdated adds the remedy to an error that refuses a proposed command.
 func outdated(id string, err error) error {
 	if errors.Is(err, ErrRefused) {
 		return fmt.Errorf("%s cannot be carried out as proposed; end it with chancery hold reject %[1]s: %[2]w", id, err)
@@ -186,7 +192,8 @@ func pending(f *federation.FleetState, id string, now time.Time) (*federation.Pe
 	return p, nil
 }
 
-// approve carries out what was proposed, with the approval before it.
+// approve carries out a proposed command. The approval is recorded first, together with the command's
+// decision.
 func (a attempt) approve(f *federation.FleetState, c Prepared) (outcome, error) {
 	p, err := pending(f, c.request.Approve.ID, a.now)
 	if err != nil {
@@ -213,14 +220,14 @@ func (a attempt) approve(f *federation.FleetState, c Prepared) (outcome, error) 
 	return o, nil
 }
 
-// maySettle refuses a judgement by somebody who could not do the same.
+// maySettle returns an error if the approver is not permitted to run the proposed command.
 func maySettle(f *federation.FleetState, w federation.Within, r Request, d federation.Decision) error {
 	r.Within = w
 	if err := within(f, r); err != nil {
 		return err
 	}
 	if hold, ok := d.Body.(federation.Hold); ok && !w.Speaks(hold) {
-		return beyond(w, "what is proposed")
+		return beyond(w, "the proposal")
 	}
 	return nil
 }

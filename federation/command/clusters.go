@@ -10,35 +10,35 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 )
 
-// ClusterAction is what an operator does with a cluster.
+// ClusterAction is an operator's action on a cluster.
 type ClusterAction string
 
 // The actions.
 const (
 	ClusterApprove  ClusterAction = "approve"  // give it certificates
 	ClusterActivate ClusterAction = "activate" // serve its objects
-	ClusterDrain    ClusterAction = "drain"    // serve its objects no longer, after a while
+	ClusterDrain    ClusterAction = "drain"    // stop serving its objects after a delay
 	ClusterLeave    ClusterAction = "leave"    // end its membership
 )
 
-// Objects says what becomes of the objects of a cluster that leaves.
+// Objects selects what happens to the objects of a cluster that leaves.
 type Objects string
 
 // The choices for the objects.
 const (
 	ObjectsKeep   Objects = "keep"   // they are served as they were last recorded
-	ObjectsDrain  Objects = "drain"  // so they are, for a while
-	ObjectsRemove Objects = "remove" // they are served no longer
+	ObjectsDrain  Objects = "drain"  // like ObjectsKeep, for a limited time
+	ObjectsRemove Objects = "remove" // they are no longer served
 )
 
 // MaxDrain is how long a cluster may be drained.
 const MaxDrain = 30 * 24 * time.Hour
 
-// ClusterRequest changes the standing of a cluster.
+// ClusterRequest changes the state of a cluster.
 type ClusterRequest struct {
 	Cluster ledger.ClusterName
 	Action  ClusterAction
-	Objects Objects       // of a cluster that leaves
+	Objects Objects       // only for ClusterLeave
 	For     time.Duration // how long the objects of a cluster that is drained are still served
 }
 
@@ -50,10 +50,11 @@ func (a attempt) join(j federation.Joining) (outcome, error) {
 	if err != nil {
 		return outcome{}, err
 	}
-	return a.recordCluster(next, fmt.Sprintf("cluster %s joined: %s", next.Cluster, federation.Standing(next)))
+	return a.recordCluster(next, fmt.Sprintf("cluster %s joined: %s", next.Cluster, federation.StateOfCluster(next)))
 }
 
-// recordCluster records how a cluster stands. One at a time: each record is based on the one before.
+// recordCluster records the new state of a cluster. Each such record is based on the one before, so only one
+// may be under way.
 func (a attempt) recordCluster(next ledger.ClusterAddedData, message string) (outcome, error) {
 	for _, o := range a.pending {
 		if _, ok := o.decision.Body.(ledger.ClusterAddedData); ok {
@@ -74,7 +75,8 @@ func (a attempt) token(t federation.Token) (outcome, error) {
 	case t.Revoked && !known:
 		return outcome{}, fmt.Errorf("there is no token %s; see chancery token ls: %w", t.ID(), ErrRefused)
 	case t.Revoked:
-		t, message = have.Token, fmt.Sprintf("token %s for %s is revoked", t.ID(), have.Cluster)
+		message = fmt.Sprintf("token %s for %s is revoked", t.ID(), have.Cluster)
+		t = have.Token
 		t.Revoked = true
 	case len(s.Tokens) >= federation.MaxTokens:
 		return outcome{}, fmt.Errorf("there are %d tokens, which is the limit; revoke some, see chancery token ls: %w", len(s.Tokens), ErrRefused)
@@ -89,19 +91,19 @@ func (a attempt) token(t federation.Token) (outcome, error) {
 	}, nil
 }
 
-// shares reports whether a new cluster would share the fleet with its name with others.
+// shares reports whether a new cluster has the name of a fleet that already has other clusters.
 func shares(s *federation.State, name ledger.ClusterName) bool {
 	_, known := s.Clusters[name]
 	return !known && len(s.ClustersOf(ledger.FleetName(name))) > 0
 }
 
-// changeCluster carries out what an operator does with a cluster.
+// changeCluster carries out an operator's action on a cluster.
 func (a attempt) changeCluster(r ClusterRequest) (outcome, error) {
 	refuse := func(format string, args ...any) (outcome, error) {
 		return outcome{}, fmt.Errorf("%s: %w", fmt.Sprintf(format, args...), ErrRefused)
 	}
 	c, known := a.core.State().Clusters[r.Cluster]
-	is := federation.Standing(c)
+	state := federation.StateOfCluster(c)
 	if !known {
 		return refuse("there is no cluster %q; see chancery clusters ls", r.Cluster)
 	}
@@ -109,7 +111,7 @@ func (a attempt) changeCluster(r ClusterRequest) (outcome, error) {
 	switch r.Action {
 	case ClusterApprove:
 		if !c.Pending {
-			return refuse("%s is not waiting for approval: it is %s", r.Cluster, is)
+			return refuse("%s is not waiting for approval: it is %s", r.Cluster, state)
 		}
 		c.Pending = false
 		message = fmt.Sprintf("%s is approved and gets its certificates; next: chancery plan --cluster %[1]s", r.Cluster)
@@ -121,14 +123,14 @@ func (a attempt) changeCluster(r ClusterRequest) (outcome, error) {
 			return refuse("%s has left the install", r.Cluster)
 		case !c.Shadow && c.Until.IsZero():
 			return refuse("%s is active", r.Cluster)
-		case c.Shadow && !a.read(r.Cluster):
+		case c.Shadow && !a.synced(r.Cluster):
 			return refuse("%s has not reported all of its objects yet; see chancery clusters ls", r.Cluster)
 		}
 		c.Shadow, c.Until = false, time.Time{}
 		message = fmt.Sprintf("the objects of %s are served", r.Cluster)
 	case ClusterDrain:
 		if c.Shadow {
-			return refuse("the objects of %s are not served: it is %s", r.Cluster, is)
+			return refuse("the objects of %s are not served: it is %s", r.Cluster, state)
 		}
 		message = a.drainCluster(&c, r.For)
 	case ClusterLeave:
@@ -140,13 +142,15 @@ func (a attempt) changeCluster(r ClusterRequest) (outcome, error) {
 		case !c.Shadow && r.Objects == "":
 			return refuse("the objects of %s are served; choose what happens to them with --routes keep, drain or remove", r.Cluster)
 		}
-		key := ledger.DigestOf(c.Key) // a hash, so nobody has the private key
+		key := ledger.DigestOf(c.Key) // replace the key by one whose private key nobody has
 		c.Key = key[:]
-		c.Left, c.Pending, message = true, false, "its objects were not served"
+		c.Left, c.Pending = true, false
+		message = "its objects were not served"
 		switch {
 		case c.Shadow:
 		case r.Objects == ObjectsKeep:
-			c.Until, message = time.Time{}, "its objects are served as they are, until: chancery clusters drain "+string(r.Cluster)
+			c.Until = time.Time{}
+			message = "its objects are served as they are, until: chancery clusters drain " + string(r.Cluster)
 		case r.Objects == ObjectsDrain:
 			message = a.drainCluster(&c, r.For)
 		default:
@@ -159,7 +163,8 @@ func (a attempt) changeCluster(r ClusterRequest) (outcome, error) {
 	return a.recordCluster(c, message)
 }
 
-// drainCluster ends the serving of a cluster's objects after some time, and says so.
+// drainCluster sets the time at which a cluster's objects stop being served, and returns the message for the
+// operator.
 func (a attempt) drainCluster(c *ledger.ClusterAddedData, after time.Duration) string {
 	if after <= 0 {
 		c.Shadow, c.Until = true, time.Time{}
@@ -169,8 +174,8 @@ func (a attempt) drainCluster(c *ledger.ClusterAddedData, after time.Duration) s
 	return fmt.Sprintf("the objects of %s are served until %s", c.Cluster, untilOr(c.Until, ""))
 }
 
-// read reports whether a cluster has reported all of its objects.
-func (a attempt) read(name ledger.ClusterName) bool {
+// synced reports whether a cluster has reported all of its objects.
+func (a attempt) synced(name ledger.ClusterName) bool {
 	for _, c := range a.core.Fleet(a.core.State().FleetOf(name)).Objects.Clusters() {
 		if c.Cluster == name {
 			return c.Synced > 0

@@ -19,7 +19,7 @@ type ApproveDeletionsRequest struct {
 	Position ledger.Position
 }
 
-// maxNamedDeletions bounds the objects that an approval names. A larger one is of all deletions up to a
+// maxNamedDeletions bounds the objects that an approval names. A larger approval covers all deletions up to a
 // position.
 const maxNamedDeletions = 5000
 
@@ -32,7 +32,10 @@ func (a attempt) approveDeletions(f *federation.FleetState, r ApproveDeletionsRe
 	}
 	for _, d := range in.Deletions() {
 		k := d.Object.Key
-		if r.Position > 0 && d.Position > r.Position || len(asked) > 0 && !asked[k] || r.Cluster != "" && r.Cluster != k.Cluster {
+		unseen := r.Position > 0 && d.Position > r.Position
+		otherObject := len(asked) > 0 && !asked[k]
+		otherCluster := r.Cluster != "" && r.Cluster != k.Cluster
+		if unseen || otherObject || otherCluster {
 			continue
 		}
 		pending[k.Cluster] = append(pending[k.Cluster], k)
@@ -48,7 +51,7 @@ func (a attempt) approveDeletions(f *federation.FleetState, r ApproveDeletionsRe
 		switch all := in.WithDisplaced(approved); {
 		case len(all) <= maxNamedDeletions:
 			body.Objects, body.Position = all, in.Objects.Position()
-		case len(r.Objects) > 0: // without names it would be of every namespace
+		case len(r.Objects) > 0: // without names, the approval would cover every namespace
 			body.Objects = approved
 		}
 		n, names := len(approved), federation.SomeOf(approved)

@@ -1,6 +1,6 @@
 // Package command turns an operator's commands into decisions.
 //
-// A command passes two stages. A Planner prepares it beside the core, because the plan of a rollback
+// A command passes two stages. A Planner prepares it outside the core, because the plan of a rollback
 // takes seconds. A Queue then checks it against the core's current state, between two steps, and
 // returns the decisions that the core is to record. A command that cannot be carried out is refused
 // with the reason and the remedy, and nothing is recorded.

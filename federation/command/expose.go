@@ -10,8 +10,9 @@ import (
 	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
-// exposures returns what may become reachable if objects are served in the given versions; nil means none. The
-// compiler of now must have compiled what is served now. projector.Access has the rule.
+// exposures returns the requests that may lose their protection if objects are served in the given versions.
+// A nil version removes its object. The compiler of now must have compiled the currently served objects.
+// projector.Access has the rule.
 func exposures(now *fleet.Scratch, versions map[ledger.ObjectKey]*projector.Object, labels []string) []Exposure {
 	var out []Exposure
 	for _, k := range slices.SortedFunc(maps.Keys(versions), ledger.ObjectKey.Compare) {
@@ -43,8 +44,8 @@ func hasError(r projector.ObjectReport, code projector.Code) bool {
 	return slices.ContainsFunc(r.Findings, func(f projector.Finding) bool { return f.Code == code && f.Severity == projector.Error })
 }
 
-// pinnedExposures returns what a pin exposes beyond that. It also serves the old versions of objects that no other
-// hold applies to, such as a ReferenceGrant that was withdrawn since.
+// pinnedExposures returns the exposures that a pin has in addition. A pin also restores objects that no other
+// hold applies to, such as a ReferenceGrant that has been withdrawn since.
 func pinnedExposures(now, then *projector.State) []Exposure {
 	keys := append(now.Keys(), then.Keys()...)
 	keys = slices.DeleteFunc(keys, kinds.All.Holdable)

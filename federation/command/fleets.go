@@ -10,8 +10,8 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 )
 
-// FleetOf returns the fleet that a command is for: the one that it names, the one that has what it names,
-// or the only one.
+// FleetOf returns the fleet that a command is for. That is the fleet that it names, or the only fleet, or the
+// one with the clusters, hold or proposal that the command refers to.
 func FleetOf(views []install.View, r Request) (ledger.FleetName, error) {
 	var all []ledger.FleetName
 	for _, v := range views {
@@ -23,7 +23,8 @@ func FleetOf(views []install.View, r Request) (ledger.FleetName, error) {
 		}
 		return r.Fleet, nil
 	}
-	if len(all) < 2 || r.Token != nil || r.Join != nil || r.Cluster != nil { // these are about the install
+	aboutInstall := r.Token != nil || r.Join != nil || r.Cluster != nil
+	if len(all) < 2 || aboutInstall {
 		return all[0], nil
 	}
 	found := map[ledger.FleetName]struct{}{}
@@ -63,7 +64,8 @@ func (r Request) clusters() []ledger.ClusterName {
 	return slices.DeleteFunc(out, func(c ledger.ClusterName) bool { return c == "" })
 }
 
-// has reports whether a fleet has what a command names: a hold, a proposal, or pending deletions.
+// has reports whether a fleet has the subject of a command, such as its hold, its proposal, or pending
+// deletions.
 func has(v install.View, r Request) bool {
 	switch {
 	case r.HoldID() != "":

@@ -53,7 +53,7 @@ func (a attempt) rollBack(f *federation.FleetState, r RollbackRequest, w federat
 	})
 }
 
-// mayRollBack refuses a rollback that would take changes past an operator's decision.
+// mayRollBack returns an error if a rollback would override an operator's decision.
 func (a attempt) mayRollBack(f *federation.FleetState, w federation.Within, hold federation.Hold) error {
 	if a.core.Fleet(f.Name).Outdated() {
 		return fmt.Errorf("what this version of Chancery compiles has not reached all edges, and a rollback would take it along; "+
@@ -84,10 +84,11 @@ func (a attempt) freeze(f *federation.FleetState, r FreezeRequest, w federation.
 	if other := state.FleetOf(r.Scope.Cluster); r.Scope.Cluster != "" && other != f.Name {
 		return outcome{}, fmt.Errorf("cluster %s is served by fleet %s, not by %s: %w", r.Scope.Cluster, other, f.Name, ErrRefused)
 	}
-	if r.Scope.Namespace != "" && !inhabited(a.core.Fleet(f.Name).Objects, r.Scope) {
-		return outcome{}, uninhabited(r.Scope)
+	if r.Scope.Namespace != "" && !hasObjects(a.core.Fleet(f.Name).Objects, r.Scope) {
+		return outcome{}, emptyScope(r.Scope)
 	}
-	return a.addHold(f, w, federation.Hold{Kind: federation.Freeze, Scope: r.Scope, Labels: labels, Until: r.Until, Declared: r.Declared}, func(hold federation.Hold) string {
+	freeze := federation.Hold{Kind: federation.Freeze, Scope: r.Scope, Labels: labels, Until: r.Until, Declared: r.Declared}
+	return a.addHold(f, w, freeze, func(hold federation.Hold) string {
 		what := "fleet " + string(f.Name)
 		if hold.Scope != (federation.Scope{}) {
 			what = hold.Scope.String() + " of " + what
@@ -102,23 +103,26 @@ func (a attempt) freeze(f *federation.FleetState, r FreezeRequest, w federation.
 	})
 }
 
-// inhabited reports whether a scope has any object. That may be the namespace itself.
-func inhabited(objects *projector.State, s federation.Scope) bool {
+// hasObjects reports whether a scope has any object. The Namespace object itself counts.
+func hasObjects(objects *projector.State, s federation.Scope) bool {
 	for o := range objects.All() {
 		k := o.Key
-		if s.Has(k) || (s.Cluster == "" || s.Cluster == k.Cluster) && k.Group == "" && k.Kind == "Namespace" && k.Name == s.Namespace {
+		inCluster := s.Cluster == "" || s.Cluster == k.Cluster
+		isNamespace := k.Group == "" && k.Kind == "Namespace" && k.Name == s.Namespace
+		if s.Has(k) || inCluster && isNamespace {
 			return true
 		}
 	}
 	return false
 }
 
-func uninhabited(s federation.Scope) error {
+func emptyScope(s federation.Scope) error {
 	return fmt.Errorf("nothing is known about %s; see chancery get objects: %w", s, ErrRefused)
 }
 
-// addHold numbers a hold and checks that it can be recorded.
-func (a attempt) addHold(f *federation.FleetState, w federation.Within, hold federation.Hold, says func(federation.Hold) string) (outcome, error) {
+// addHold gives a hold its ID and checks that it can be recorded. describe returns the message for the
+// operator.
+func (a attempt) addHold(f *federation.FleetState, w federation.Within, hold federation.Hold, describe func(federation.Hold) string) (outcome, error) {
 	hold.ID, hold.Fleet, hold.From, hold.Authority = f.NextHold(), f.Name, f.Target.Revision, w.Authority()
 	for _, o := range a.pending {
 		if other, ok := o.decision.Body.(federation.Hold); ok && other.ID == hold.ID && other.Fleet == f.Name {
@@ -142,7 +146,7 @@ func (a attempt) addHold(f *federation.FleetState, w federation.Within, hold fed
 	}
 	return outcome{
 		decision: federation.Decision{Scope: string(f.Name), Name: federation.HoldDecision, Body: hold},
-		answer:   Answer{Hold: hold.ID, Revision: hold.Revision, From: hold.From, Objects: len(hold.Objects), Message: says(hold)},
+		answer:   Answer{Hold: hold.ID, Revision: hold.Revision, From: hold.From, Objects: len(hold.Objects), Message: describe(hold)},
 	}, nil
 }
 
@@ -177,7 +181,7 @@ func noHold(f *federation.FleetState, id string) error {
 	return fmt.Errorf("fleet %s has no hold %q; see chancery hold ls: %w", f.Name, id, ErrRefused)
 }
 
-// afterRelease says what a fleet does without the hold.
+// afterRelease describes what a fleet serves once a hold is released.
 func afterRelease(f *federation.FleetState, id string) string {
 	for _, hold := range slices.Backward(f.Holds) {
 		if hold.Kind == federation.Pin && hold.ID != id {

@@ -269,8 +269,8 @@ func (p *Planner) plan(ctx context.Context, r RollbackRequest) (planned, error) 
 	if err != nil {
 		return planned{}, notKept(err)
 	}
-	if r.Only != (federation.Scope{}) && !inhabited(b.now, r.Only) && !inhabited(then.Basis.Objects, r.Only) {
-		return planned{}, uninhabited(r.Only)
+	if r.Only != (federation.Scope{}) && !hasObjects(b.now, r.Only) && !hasObjects(then.Basis.Objects, r.Only) {
+		return planned{}, emptyScope(r.Only)
 	}
 	if err := p.compare(ctx, b, r, then, &out); err != nil {
 		return planned{}, err

@@ -28,7 +28,7 @@ type Snapshots interface {
 	Get(f projector.Fingerprint) (*projector.Snapshot, error)
 }
 
-// Planner does the part of a command that takes time. It is safe for concurrent use. All fields except Base are
+// Planner does the slow part of a command. It is safe for concurrent use. All fields except Base are
 // required.
 type Planner struct {
 	Ledger    Ledger
@@ -41,7 +41,7 @@ type Planner struct {
 	fleets sync.Map // *plans by ledger.FleetName
 }
 
-// plans is what a Planner keeps of a fleet.
+// plans caches the last plan of a fleet.
 type plans struct {
 	turn  chan struct{} // full while a plan is being made; guards the fields below
 	last  *planned
@@ -51,9 +51,9 @@ type plans struct {
 // Prepared is a command that is ready for Queue.Take.
 type Prepared struct {
 	request  Request
-	planned  planned  // of a rollback
-	labels   []string // of a freeze
-	proposed *Request // what an approval carries out
+	planned  planned  // only for a rollback
+	labels   []string // only for a freeze
+	proposed *Request // only for an approval: the proposed command
 }
 
 // Prepare finds the fleet of a command, and plans it if it is a rollback. Its errors are like those of Queue.Take.
@@ -68,7 +68,11 @@ func (p *Planner) Prepare(ctx context.Context, r Request) (Prepared, error) {
 		err = p.prepareRollback(ctx, &c)
 	case r.Freeze != nil:
 		var now *projector.State
-		if err = p.inspect(ctx, r.Fleet, func(v install.View) error { now = v.Objects.Clone(); return nil }); err == nil {
+		err = p.inspect(ctx, r.Fleet, func(v install.View) error {
+			now = v.Objects.Clone()
+			return nil
+		})
+		if err == nil {
 			c.labels = projector.SelectedLabels(now)
 		}
 	case r.Approve != nil:
@@ -84,11 +88,15 @@ func (p *Planner) prepareRollback(ctx context.Context, c *Prepared) (err error) 
 		return err
 	}
 	c.request.Rollback = &r
-	if c.planned, err = p.plan(ctx, r); err != nil {
+	c.planned, err = p.plan(ctx, r)
+	if err != nil {
 		return err
 	}
-	if err := c.planned.allowed(r); err != nil || !r.Pin {
+	if err := c.planned.allowed(r); err != nil {
 		return err
+	}
+	if !r.Pin {
+		return nil
 	}
 	if err := p.Restore(c.planned.point); err != nil {
 		return fmt.Errorf("%w: %w", err, ErrRefused)
@@ -112,7 +120,10 @@ func (p *Planner) Plan(ctx context.Context, r RollbackRequest) (RollbackPlan, er
 		return RollbackPlan{}, err
 	}
 	out := made.RollbackPlan
-	err = p.inspect(ctx, r.Fleet, func(v install.View) error { out.describe(v, r, p.Now()); return nil })
+	err = p.inspect(ctx, r.Fleet, func(v install.View) error {
+		out.describe(v, r, p.Now())
+		return nil
+	})
 	return out, err
 }
 

@@ -18,7 +18,7 @@ type Queue struct {
 	newest  uint64
 }
 
-// outcome is what a command comes to.
+// outcome has the decisions that a command results in, and its answer.
 type outcome struct {
 	first    *federation.Decision // recorded before the decision and together with it; nil if there is none
 	decision federation.Decision
@@ -54,7 +54,7 @@ func (q *Queue) Take(core *install.Core, c Prepared, now time.Time) (*install.As
 	ask := &install.Ask{ID: q.newest}
 	if o.first == nil {
 		o.decision.Actor, o.decision.Reason = c.request.Actor, c.request.Reason
-	} else { // the decision is the proposer's
+	} else { // an approved decision keeps the proposer as its actor
 		ask.Decisions = append(ask.Decisions, *o.first)
 	}
 	ask.Decisions = append(ask.Decisions, o.decision)
@@ -83,7 +83,7 @@ func (a attempt) decide(c Prepared) (outcome, error) {
 		return a.reject(f, r)
 	}
 	o, err := a.carryOut(f, c)
-	if err != nil || !a.proposes(f, r) {
+	if err != nil || !a.needsApproval(f, r) {
 		return o, err
 	}
 	return a.propose(f, c, o)

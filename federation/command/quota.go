@@ -7,8 +7,8 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 )
 
-// quota bounds the holds or the proposals of a fleet. Each team has a share, and all teams together leave a
-// quarter to operators and gates.
+// quota bounds the holds or the proposals of a fleet. Each team has a limit, and a quarter of the fleet's
+// limit is reserved for operators and gates.
 type quota struct {
 	fleet, team  int
 	what, remedy string
@@ -19,7 +19,8 @@ var (
 	proposalQuota = quota{fleet: federation.MaxProposals, team: 8, what: "pending proposals", remedy: "approve or reject some"}
 )
 
-// check refuses one more. The fleet has all, of which own are within what the actor may hold.
+// check returns an error if there is no room for one more. all is how many the fleet has, and own how many of
+// these are within the actor's scope w.
 func (q quota) check(fleet ledger.FleetName, all int, w federation.Within, own int) error {
 	var full string
 	switch {

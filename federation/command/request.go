@@ -68,7 +68,7 @@ type Answer struct {
 	Message  string           `json:"message"`
 }
 
-// carryOut returns the decision that a command comes to.
+// carryOut returns the outcome of a command, without regard to approvals.
 func (a attempt) carryOut(f *federation.FleetState, c Prepared) (outcome, error) {
 	r := c.request
 	if err := within(f, r); err != nil {
@@ -105,8 +105,7 @@ func (a attempt) carryOut(f *federation.FleetState, c Prepared) (outcome, error)
 	return outcome{}, fmt.Errorf("empty command: %w", ErrRefused)
 }
 
-// action returns what kind of command a request is, "" for one that nobody has to
-// approve.
+// action returns the kind of a command for the rules of approval, or "" if it never needs an approval.
 func (r Request) action() federation.Action {
 	switch {
 	case r.Rollback != nil && r.Rollback.Pin:
@@ -142,7 +141,7 @@ func within(f *federation.FleetState, r Request) error {
 		return nil
 	case r.Freeze != nil && r.Within.Covers(r.Freeze.Scope):
 		return nil
-	case r.Freeze != nil && len(r.Within) == 1 && r.Within.Covers(federation.Scope{Cluster: r.Within[0].Cluster, Namespace: r.Freeze.Scope.Namespace}) && r.Freeze.Scope.Cluster == "":
+	case r.Freeze != nil && lacksOnlyCluster(r.Freeze.Scope, r.Within):
 		return fmt.Errorf("you may hold only %s; add --cluster %s: %w", r.Within, r.Within[0].Cluster, ErrForbidden)
 	case r.Freeze != nil:
 		return beyond(r.Within, "a freeze of "+r.Freeze.Scope.String())
@@ -155,6 +154,14 @@ func within(f *federation.FleetState, r Request) error {
 	return nil
 }
 
+// lacksOnlyCluster reports whether a scope would be permitted if it named the actor's only cluster.
+func lacksOnlyCluster(s federation.Scope, w federation.Within) bool {
+	if len(w) != 1 || s.Cluster != "" {
+		return false
+	}
+	return w.Covers(federation.Scope{Cluster: w[0].Cluster, Namespace: s.Namespace})
+}
+
 func beyond(w federation.Within, what string) error {
 	return fmt.Errorf("%s reaches beyond %s, which is all that you may hold; ask an operator: %w", what, w, ErrForbidden)
 }
@@ -164,12 +171,14 @@ func label(f *federation.FleetState, r LabelRequest) (outcome, error) {
 		return outcome{}, fmt.Errorf("%w: %w", err, ErrRefused)
 	}
 	was, known := f.Labels[r.Name]
-	message, summary := fmt.Sprintf("r%d of fleet %s is labelled %s", r.Revision, f.Name, r.Name), fmt.Sprintf("the label %s of r%d", r.Name, r.Revision)
+	message := fmt.Sprintf("r%d of fleet %s is labelled %s", r.Revision, f.Name, r.Name)
+	summary := fmt.Sprintf("the label %s of r%d", r.Name, r.Revision)
 	switch {
 	case r.Revision == 0 && !known:
 		return outcome{}, fmt.Errorf("fleet %s has no label %q; see chancery get revisions: %w", f.Name, r.Name, ErrRefused)
 	case r.Revision == 0:
-		message, summary = fmt.Sprintf("r%d of fleet %s is no longer labelled %s", was, f.Name, r.Name), fmt.Sprintf("taking the label %s from r%d", r.Name, was)
+		message = fmt.Sprintf("r%d of fleet %s is no longer labelled %s", was, f.Name, r.Name)
+		summary = fmt.Sprintf("taking the label %s from r%d", r.Name, was)
 	case f.Revision(r.Revision) == nil:
 		return outcome{}, fmt.Errorf("fleet %s has no revision r%d; see chancery get revisions: %w", f.Name, r.Revision, ErrRefused)
 	case known && was == r.Revision:

@@ -13,20 +13,20 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 )
 
-// ResumeRequest approves what is compiled after the ledger lost records. Edges then serve it in place of
-// what they have from before the loss.
+// ResumeRequest resumes a fleet after the ledger lost records. Edges then serve the newest compiled snapshot
+// in place of the one from before the loss.
 type ResumeRequest struct {
 	// Plan only asks what would change.
 	Plan bool
 }
 
-// errNothingLost refuses a ResumeRequest that nothing waits for.
+// errNothingLost refuses a ResumeRequest for a fleet that is not waiting for one.
 var errNothingLost = fmt.Errorf("no changes are waiting because of lost records: %w", ErrRefused)
 
 // maxResumeLines bounds the resources that the plan of a ResumeRequest lists.
 const maxResumeLines = 30
 
-// planResume says what edges would serve in place of what they have.
+// planResume describes how the snapshot that edges serve would change.
 func (p *Planner) planResume(ctx context.Context, name ledger.FleetName) (Answer, error) {
 	var lost federation.Lost
 	var now *fleet.Compiled

@@ -46,7 +46,7 @@ func (c *Checkpoints) Run(ctx context.Context) error {
 			return
 		}
 		if err := c.sign(size); err != nil {
-			c.Logger.ErrorContext(ctx, "checkpoint", slog.Uint64("size", uint64(size)), slog.Any("err", err))
+			c.Logger.ErrorContext(ctx, "cannot sign a checkpoint", slog.Uint64("size", uint64(size)), slog.Any("err", err))
 			return
 		}
 		signed = size
@@ -63,7 +63,8 @@ func (c *Checkpoints) Run(ctx context.Context) error {
 		}
 		wanted = min(wanted, c.Ledger.Size()) // records can be set aside
 		if soon == nil && wanted > signed && c.Quorum.Acknowledged() >= wanted {
-			soon, wanted = time.After(decisionPause), 0
+			soon = time.After(decisionPause)
+			wanted = 0
 		}
 		select {
 		case <-ctx.Done():

@@ -14,8 +14,7 @@ import (
 )
 
 const (
-	// progressPeriod is how often collectors are told everything again, because control messages
-	// may be lost.
+	// progressPeriod is how often control messages are repeated, because they may be lost.
 	progressPeriod = 2 * time.Second
 	// A collector whose list does not agree with the ledger is asked to report everything after
 	// firstRetry, and then after twice as long each time, up to lastRetry.
@@ -29,15 +28,15 @@ const (
 // acknowledged, and which events to publish again.
 type Collectors struct {
 	Ledger *boltstore.Store
-	// Clusters are those that the hub has from its configuration. Others join.
+	// Clusters are the clusters in the hub's configuration. Others join later.
 	Clusters []ledger.ClusterAddedData
 	// Send sends a control message, which may be lost.
 	Send   func(ledger.ClusterName, natsstream.Control) error
 	Logger *slog.Logger
 }
 
-// Progress returns how far events are acknowledged, and whether this replica should say so.
-// replica.Replica implements it.
+// Progress returns how far events are acknowledged, and whether this replica should report that to the
+// collectors. replica.Replica implements it.
 type Progress interface {
 	Leading() bool
 	Trims() map[ledger.ClusterName]natsstream.Trim
@@ -73,7 +72,8 @@ func (c *Collectors) Admitted(ctx context.Context) error {
 	for {
 		updated := c.Ledger.Updated()
 		admission := c.Ledger.Admission()
-		if !slices.ContainsFunc(c.Clusters, func(s ledger.ClusterAddedData) bool { return !s.Key.Equal(admission.Key(s.Cluster)) }) {
+		unrecorded := func(s ledger.ClusterAddedData) bool { return !s.Key.Equal(admission.Key(s.Cluster)) }
+		if !slices.ContainsFunc(c.Clusters, unrecorded) {
 			return nil
 		}
 		select {
@@ -87,12 +87,12 @@ func (c *Collectors) Admitted(ctx context.Context) error {
 	}
 }
 
-// Report tells each collector how far its events are acknowledged, until ctx ends. It does so on
-// every change, and repeats it.
+// Report sends each collector the number of its last acknowledged event, until ctx ends. It does so on every
+// change, and again every progressPeriod.
 func (c *Collectors) Report(ctx context.Context, p Progress) {
 	tick := time.NewTicker(progressPeriod)
 	defer tick.Stop()
-	sent := map[ledger.ClusterName]natsstream.Trim{} // zero for a request to begin
+	sent := map[ledger.ClusterName]natsstream.Trim{} // zero if the collector was asked to claim its first epoch
 	send := func(cluster ledger.ClusterName, t natsstream.Trim, m natsstream.Control) {
 		if last, ok := sent[cluster]; ok && last == t {
 			return
@@ -126,10 +126,10 @@ func (c *Collectors) Report(ctx context.Context, p Progress) {
 	}
 }
 
-// Reconcile asks the collectors whose list does not agree with the ledger to begin a new epoch and
-// report all objects, until ctx ends. Collectors only report what changed since their last report,
-// and a ledger that was set back may have lost that. It also asks those whose list a fleet awaits after
-// a loss: a collector that lost no event does not notice one.
+// Reconcile asks collectors to begin a new epoch and report all their objects, until ctx ends. It asks those
+// whose list does not match the ledger: collectors report only changes, and a ledger that was set back may
+// have lost some. After a loss of records it also asks those whose list a fleet waits for, because a
+// collector that lost no event does not notice the loss.
 func (c *Collectors) Reconcile(ctx context.Context, h *Hub) {
 	type retry struct {
 		next time.Time
@@ -137,19 +137,20 @@ func (c *Collectors) Reconcile(ctx context.Context, h *Hub) {
 	}
 	asked := map[ledger.ClusterName]retry{}
 	for now := range ticks(ctx, time.Second) {
-		wrong := map[ledger.ClusterName]uint64{} // to the epoch of the list
+		wrong := map[ledger.ClusterName]uint64{} // the epoch of each cluster that has to list again
 		if err := h.Inspect(ctx, func(i Inside) {
 			for i := range i.Each() {
 				for _, s := range i.Objects.Clusters() {
 					lost := i.Fleet.Lost
 					awaited := lost != nil && lost.Open && s.Synced <= lost.After
-					if (s.Problem != "" || awaited) && !s.Syncing && i.Deciding {
+					needsList := s.Problem != "" || awaited
+					if needsList && !s.Syncing && i.Deciding {
 						wrong[s.Cluster] = s.Epoch
 					}
 				}
 			}
 		}); err != nil {
-			continue // ctx has ended, or the hub is asked again
+			continue // ctx has ended, or the next tick tries again
 		}
 		for cluster, epoch := range wrong {
 			r := asked[cluster]
@@ -159,7 +160,8 @@ func (c *Collectors) Reconcile(ctx context.Context, h *Hub) {
 			r.wait = min(max(2*r.wait, firstRetry), lastRetry)
 			r.next = now.Add(r.wait)
 			asked[cluster] = r
-			c.Logger.WarnContext(ctx, "a cluster's list does not match the ledger; asking its collector to send all objects", slog.String("cluster", string(cluster)), slog.Uint64("epoch", epoch))
+			c.Logger.WarnContext(ctx, "a cluster's list does not match the ledger; asking its collector to send all objects",
+				slog.String("cluster", string(cluster)), slog.Uint64("epoch", epoch))
 			c.send(cluster, natsstream.Control{Claim: &natsstream.Claim{Epoch: epoch + 1}})
 		}
 		for cluster, r := range asked {
@@ -174,13 +176,13 @@ func (c *Collectors) Reconcile(ctx context.Context, h *Hub) {
 // collector takes over within half of it.
 const collectorSilence = 35 * time.Second
 
-// heartbeats knows when the collector of each cluster was last heard.
+// heartbeats has the time of the last heartbeat from each cluster's collector.
 type heartbeats struct {
 	since time.Time
-	last  sync.Map // time.Time by ledger.ClusterName; NATS admits only clusters with a certificate
+	last  sync.Map // time.Time by ledger.ClusterName; NATS accepts only clusters with a certificate
 }
 
-// Listen notes the heartbeats of collectors until ctx ends.
+// Listen records the heartbeats of collectors until ctx ends.
 func (h *Hub) Listen(ctx context.Context, conn *natsstream.Conn) error {
 	b := &heartbeats{since: h.cfg.Now()}
 	sub, err := natsstream.SubscribeHeartbeats(conn, func(c ledger.ClusterName) { b.last.Store(c, h.cfg.Now()) })

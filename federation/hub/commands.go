@@ -60,7 +60,8 @@ func (h *Hub) Plan(ctx context.Context, r command.RollbackRequest) (command.Roll
 	return plan, h.nameLeader(err)
 }
 
-// take returns what the core is to record for a command, or nil if the command is refused.
+// take checks a command and returns the decisions that the core has to record, or nil if the command is
+// refused.
 func (h *Hub) take(c call) *install.Ask {
 	ask, err := h.queue.Take(h.core, c.Prepared, h.cfg.Now())
 	if err != nil {
@@ -71,7 +72,7 @@ func (h *Hub) take(c call) *install.Ask {
 	return ask
 }
 
-// answer tells the caller of Do what became of a command.
+// answer sends the result of a command to the caller of Do.
 func (h *Hub) answer(receipt install.Receipt) {
 	r := reply{answer: h.queue.Finish(receipt)}
 	switch {
@@ -84,19 +85,21 @@ func (h *Hub) answer(receipt install.Receipt) {
 	delete(h.replies, receipt.ID)
 }
 
-// Join admits a cluster, or a new key of a member, and returns the cluster's new standing. The error
+// Join adds a cluster, or records a new key of a member, and returns the cluster's new record. The error
 // wraps federation.ErrJoin if the cluster must change something.
 func (h *Hub) Join(ctx context.Context, j federation.Joining) (ledger.ClusterAddedData, error) {
 	var next ledger.ClusterAddedData
-	stands := false // nothing is to be recorded
-	if err := h.Inspect(ctx, func(i Inside) {
-		var err error // the replica that decides may know better
-		next, err = i.State.Join(j, i.Now)
-		stands = err == nil && federation.SameStanding(next, i.State.Clusters[j.Cluster]) && i.Acknowledged >= i.State.Position
-	}); err != nil || stands {
+	unchanged := false
+	err := h.Inspect(ctx, func(i Inside) {
+		var refused error // not final: the deciding replica may have newer state
+		next, refused = i.State.Join(j, i.Now)
+		acknowledged := i.Acknowledged >= i.State.Position
+		unchanged = refused == nil && acknowledged && federation.SameCluster(next, i.State.Clusters[j.Cluster])
+	})
+	if err != nil || unchanged {
 		return next, err
 	}
-	_, err := h.Do(ctx, command.Request{Actor: ledger.Actor{Name: string(j.Cluster), Source: "join"}, Join: &j})
+	_, err = h.Do(ctx, command.Request{Actor: ledger.Actor{Name: string(j.Cluster), Source: "join"}, Join: &j})
 	return next, err
 }
 

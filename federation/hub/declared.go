@@ -21,26 +21,26 @@ import (
 	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
-// The bounds on Hold resources.
+// Limits for Hold resources.
 const (
-	// maxDeclared bounds the Hold resources that count, and maxDeclaredEach those of one namespace.
+	// maxDeclared is how many Hold resources of a fleet are processed, and maxDeclaredEach how many of one
+	// namespace.
 	maxDeclared, maxDeclaredEach = 1000, 20
-	// declaredRetry is how long one that was refused waits until it is tried again.
+	// declaredRetry is the time after which a refused Hold resource is tried again.
 	declaredRetry = 30 * time.Second
-	// declaredPeriod is how often refused Hold resources are looked at while nothing changes.
+	// declaredPeriod is how often refused Hold resources are checked while nothing changes.
 	declaredPeriod = 5 * time.Second
 	declaredLimit  = time.Minute // for one plan
 	declaredPause  = 200 * time.Millisecond
 )
 
-// declarer makes holds of the Hold resources that clusters have, and ends those
-// whose resource is gone: the command line and the resource are two ways to the
-// same decisions. A Hold resource speaks for its own namespace in its own
-// cluster, and never consents or forces.
+// declarer creates holds for the Hold resources of a fleet, and releases those whose resource is gone. It
+// records the same decisions as the command line. A Hold resource applies only to its own namespace in its
+// own cluster, and has no equivalent of --consent or --force.
 type declarer struct {
 	hub     *Hub
 	fleet   ledger.FleetName
-	seen    ledger.Position // of what was looked at last, 0 for nothing
+	seen    ledger.Position // the declaredPosition at the last check, or 0
 	refused map[ledger.ObjectKey]refusedHold
 }
 
@@ -49,7 +49,7 @@ type refusedHold struct {
 	after    time.Time
 }
 
-// declaredWork is what is to be done about one Hold resource.
+// declaredWork is the command for one Hold resource, or the reason why it is invalid.
 type declaredWork struct {
 	request  command.Request
 	declared federation.Declared
@@ -60,7 +60,7 @@ type declaredWork struct {
 func (h *Hub) keepDeclared(ctx context.Context, name ledger.FleetName, wake <-chan struct{}) {
 	d := &declarer{hub: h, fleet: name, refused: map[ledger.ObjectKey]refusedHold{}}
 	for {
-		d.look(ctx)
+		d.reconcile(ctx)
 		var retry <-chan time.Time
 		if len(d.refused) > 0 {
 			retry = time.After(declaredPeriod)
@@ -72,7 +72,7 @@ func (h *Hub) keepDeclared(ctx context.Context, name ledger.FleetName, wake <-ch
 		case <-retry:
 			continue
 		}
-		select { // what is recorded in a row is looked at once
+		select { // check a burst of changes only once
 		case <-ctx.Done():
 			return
 		case <-time.After(declaredPause):
@@ -80,7 +80,7 @@ func (h *Hub) keepDeclared(ctx context.Context, name ledger.FleetName, wake <-ch
 	}
 }
 
-// wakeDeclarers wakes the declarers that may have work. Each of their looks costs a step of all fleets.
+// wakeDeclarers wakes the declarers that may have work. Each check costs a step of all fleets.
 func (h *Hub) wakeDeclarers(views []install.View) {
 	for _, v := range views {
 		var at ledger.Position
@@ -97,7 +97,7 @@ func (h *Hub) wakeDeclarers(views []install.View) {
 	}
 }
 
-// declaredPosition returns the position at which a Hold resource or a hold of a fleet changed last.
+// declaredPosition returns the position at which a Hold resource or a hold of a fleet last changed.
 func (h *Hub) declaredPosition(f *federation.FleetState) ledger.Position {
 	return max(h.core.Fleet(f.Name).DeclaredPosition(), f.HoldsPosition)
 }
@@ -108,7 +108,7 @@ type Declined struct {
 	Message string
 }
 
-// declines are the Hold resources that are refused, for everybody to see.
+// declines has the refused Hold resources. It is safe for concurrent use.
 type declines struct {
 	mu      sync.Mutex
 	why     map[ledger.ObjectKey]string // guarded by mu
@@ -133,7 +133,7 @@ func (d *declines) set(k ledger.ObjectKey, err error) {
 	d.changes++
 }
 
-// version changes with every change.
+// version returns a number that grows with every change.
 func (d *declines) version() uint64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -151,7 +151,8 @@ func (d *declines) list() []Declined {
 	return out
 }
 
-func (d *declarer) look(ctx context.Context) {
+// reconcile carries out the commands that make the holds match the Hold resources.
+func (d *declarer) reconcile(ctx context.Context) {
 	var work []declaredWork
 	now := d.hub.cfg.Now()
 	if err := d.hub.Inspect(ctx, func(in Inside) {
@@ -160,10 +161,10 @@ func (d *declarer) look(ctx context.Context) {
 			d.seen = 0
 			return
 		}
-		// All objects are gone through where a Hold or a hold changed, and to try
-		// again what was refused.
+		// Scan the objects only if a Hold resource or a hold has changed, or to retry a refused one.
 		if at := d.hub.declaredPosition(i.Fleet); at > d.seen || len(d.refused) > 0 {
-			work, d.seen = d.due(i, now), at
+			work = d.due(i, now)
+			d.seen = at
 		}
 	}); err != nil {
 		return // the hub is stopping
@@ -189,7 +190,7 @@ func (d *declarer) look(ctx context.Context) {
 	}
 }
 
-// due compares the Hold resources with the holds that they made.
+// due compares the Hold resources with their holds and proposals, and returns the commands that are needed.
 func (d *declarer) due(i Inside, now time.Time) []declaredWork {
 	keys := holdResources(i.Objects, i.Fleet)
 	for k := range d.refused {
@@ -199,41 +200,42 @@ func (d *declarer) due(i Inside, now time.Time) []declaredWork {
 		}
 	}
 	var out []declaredWork
-	stands := map[ledger.ObjectKey]federation.Declared{}
+	current := map[ledger.ObjectKey]federation.Declared{}
 	for _, k := range keys {
 		o := i.Objects.Get(k)
-		is, err := declaredOf(o)
+		version, err := declaredOf(o)
 		if err != nil {
-			continue // it is not JSON, which no collector records
+			continue // not JSON; no collector records such an object
 		}
-		stands[k] = is
-		if was, ok := i.Fleet.Declared[k]; ok && was.Declared == is {
+		current[k] = version
+		if was, ok := i.Fleet.Declared[k]; ok && was.Declared == version {
 			continue
 		}
-		if r, ok := d.refused[k]; ok && r.declared == is && now.Before(r.after) {
+		if r, ok := d.refused[k]; ok && r.declared == version && now.Before(r.after) {
 			continue
 		}
-		w := declaredWork{declared: is}
-		w.request, w.err = declaredRequest(o, is)
+		w := declaredWork{declared: version}
+		w.request, w.err = declaredRequest(o, version)
 		out = append(out, w)
 	}
 	for _, p := range i.Fleet.Proposals {
-		if p.Declared != nil && stands[p.Declared.Object] != *p.Declared {
+		if p.Declared != nil && current[p.Declared.Object] != *p.Declared {
+			reason := "the Hold " + p.Declared.Object.String() + " is gone or asks for something else"
 			out = append(out, declaredWork{
 				declared: *p.Declared,
-				request:  command.Request{Actor: federation.HubActor, Reason: "the Hold " + p.Declared.Object.String() + " is gone or asks for something else", Reject: &command.RejectRequest{ID: p.ID}},
+				request:  command.Request{Actor: federation.HubActor, Reason: reason, Reject: &command.RejectRequest{ID: p.ID}},
 			})
 		}
 	}
 	for _, hold := range i.Fleet.Holds {
-		if hold.Declared == nil || stands[hold.Declared.Object] == *hold.Declared {
+		if hold.Declared == nil || current[hold.Declared.Object] == *hold.Declared {
 			continue
 		}
 		reason := "the Hold " + hold.Declared.Object.String() + " is gone"
-		if _, ok := stands[hold.Declared.Object]; ok {
+		if _, ok := current[hold.Declared.Object]; ok {
 			reason = "the Hold " + hold.Declared.Object.String() + " asks for something else"
 		}
-		// The old one ends first, so that what the new one asks for is not held already.
+		// Release the old hold first, so that the objects are free for the new one.
 		out = slices.Insert(out, 0, declaredWork{
 			declared: *hold.Declared,
 			request:  command.Request{Actor: federation.HubActor, Reason: reason, Release: &command.ReleaseRequest{ID: hold.ID}},
@@ -242,8 +244,8 @@ func (d *declarer) due(i Inside, now time.Time) []declaredWork {
 	return out
 }
 
-// holdResources returns the Hold resources that count, in order: those with an active hold or an open proposal, and
-// then the most recently changed.
+// holdResources returns the Hold resources that are processed, sorted: all with an active hold or an open
+// proposal, and the most recently changed of the others.
 func holdResources(p *projector.State, f *federation.FleetState) []ledger.ObjectKey {
 	var all []*projector.Object
 	for o := range p.All() {
@@ -255,9 +257,12 @@ func holdResources(p *projector.State, f *federation.FleetState) []ledger.Object
 	var keys []ledger.ObjectKey
 	seen, others := map[federation.Scope]int{}, 0
 	for _, o := range all {
-		if d, made := f.Declared[o.Key]; !made || f.Hold(d.Hold) == nil && f.Proposal(d.Proposal) == nil {
+		d, made := f.Declared[o.Key]
+		active := made && (f.Hold(d.Hold) != nil || f.Proposal(d.Proposal) != nil)
+		if !active {
 			own := federation.Scope{Cluster: o.Key.Cluster, Namespace: o.Key.Namespace}
-			if seen[own]++; seen[own] > maxDeclaredEach || others == maxDeclared {
+			seen[own]++
+			if seen[own] > maxDeclaredEach || others == maxDeclared {
 				continue
 			}
 			others++
@@ -268,13 +273,13 @@ func holdResources(p *projector.State, f *federation.FleetState) []ledger.Object
 	return keys
 }
 
-// declaredOf names the version of a Hold resource.
+// declaredOf identifies the version of a Hold resource.
 func declaredOf(o *projector.Object) (federation.Declared, error) {
 	meaning, err := kinds.All.MeaningOf(o, nil)
 	return federation.Declared{Object: o.Key, First: o.FirstPosition, Digest: meaning.Digest()}, err
 }
 
-// declaredRequest reads what a Hold resource asks for.
+// declaredRequest returns the command that a Hold resource asks for.
 func declaredRequest(o *projector.Object, d federation.Declared) (command.Request, error) {
 	var hold v1alpha1.Hold
 	if err := json.Unmarshal(o.Raw, &hold); err != nil {

@@ -2,7 +2,7 @@
 // carries out its effects.
 //
 // The hub follows the ledger, compiles, stores snapshots for edges, validates them, publishes
-// decisions, announces targets, and reports to collectors what became of their objects. It passes
+// decisions, announces targets, and sends the status of objects to their collectors. It passes
 // operators' commands through package command. Slow work runs outside the goroutine that owns the
 // core, so no command and no reader waits for it. Other goroutines read an immutable copy of the
 // core's state, from View, or look something up with Inspect.

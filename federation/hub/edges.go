@@ -28,35 +28,36 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 )
 
-// Bounds for what edges send.
+// Limits for the messages of edges.
 const (
 	maxEdgeStatus = 768 << 10 // bytes: findings, a traffic.Report and a traffic.Summary
 	maxEdgeName   = 200
 	maxQuestion   = 64 << 10 // bytes
-	// What is read of all edges with one identity: a second's worth of 1,000 small statuses. What is
-	// dropped is sent again.
+	// The rate limit for all edges with one identity allows 1,000 small statuses a second. Edges send dropped
+	// statuses again.
 	statusRate  = 2 << 20 // bytes per second
 	statusBurst = 4 << 20
-	statusCost  = 1 << 10 // of each, besides its bytes
+	statusCost  = 1 << 10 // added to the size of each status
 	orderRate   = 4       // statuses per second
 	// warnPeriod is the minimum time between two warnings about an identity.
 	warnPeriod = time.Minute
 )
 
-// sender is an identity that statuses come from.
+// sender has the rate limits of one identity that sends statuses.
 type sender struct {
 	limit  *rate.Limiter
-	orders *rate.Limiter // of statuses whose orders are opened
+	orders *rate.Limiter // limits the statuses whose break-glass orders are verified
 	log    *slog.Logger
-	next   time.Time // when it may be warned of again
+	next   time.Time // the earliest time for the next warning
 }
 
-// read reads a status. ok is false if there is none that counts.
+// read decodes a status. ok is false if it is invalid or exceeds the rate limit.
 func (s *sender) read(ctx context.Context, m *nats.Msg) (status federation.EdgeStatus, ok bool) {
 	now := time.Now()
 	err := errors.New("its edges exceed the rate limit")
 	if s.limit.AllowN(now, min(len(m.Data)+statusCost, statusBurst)) {
-		if status, err = readStatus(m); err == nil {
+		status, err = readStatus(m)
+		if err == nil {
 			return status, true
 		}
 	}
@@ -83,7 +84,7 @@ type Edges struct {
 	Logger *slog.Logger
 }
 
-// Announce sends a target to the edges of its fleet. A target that has only a fleet says that there
+// Announce sends a target to the edges of its fleet. A target that has only a fleet means that there
 // is a newer checkpoint to request. Announcements may be lost; edges also ask.
 func (e *Edges) Announce(s projector.SignedTarget) {
 	b, err := json.Marshal(s)
@@ -95,7 +96,7 @@ func (e *Edges) Announce(s projector.SignedTarget) {
 	}
 }
 
-// Subscribe passes the edges' statuses to the hub and answers their questions for the newest target,
+// Subscribe passes the edges' statuses to the hub and answers their requests for the newest target,
 // until stop is called.
 func (e *Edges) Subscribe(ctx context.Context, h *Hub) (stop func() error, err error) {
 	senders := map[string]*sender{} // by identity, as in the subject
@@ -112,7 +113,8 @@ func (e *Edges) Subscribe(ctx context.Context, h *Hub) (stop func() error, err e
 		}
 		if len(s.Orders) > 0 && e.Verify != nil && from.orders.Allow() {
 			var err error
-			if s.Orders, err = h.openOrders(ctx, s, e.Verify); err != nil && from.mayWarn() {
+			s.Orders, err = h.openOrders(ctx, s, e.Verify)
+			if err != nil && from.mayWarn() {
 				e.Logger.WarnContext(ctx, "an edge reports a break-glass order with a problem", slog.String("edge", s.Edge), slog.Any("err", err))
 			}
 		}
@@ -121,12 +123,12 @@ func (e *Edges) Subscribe(ctx context.Context, h *Hub) (stop func() error, err e
 	if err != nil {
 		return nil, fmt.Errorf("subscribe to edges: %w", err)
 	}
-	var next atomic.Int64 // Unix time from which it may be warned again
+	var next atomic.Int64 // the earliest Unix time for the next warning
 	stopAnswers, err := natsstream.AnswerTargets(e.Conn, func(edge string, question []byte) []byte {
 		answer, err := e.answer(h, edge, question)
 		if now := time.Now(); err != nil && now.Unix() >= next.Load() {
 			next.Store(now.Add(warnPeriod).Unix())
-			e.Logger.WarnContext(ctx, "an edge asked for the target", slog.Any("err", err))
+			e.Logger.WarnContext(ctx, "cannot answer an edge's request for the target", slog.Any("err", err))
 		}
 		return answer
 	})
@@ -153,7 +155,9 @@ func readStatus(m *nats.Msg) (s federation.EdgeStatus, err error) {
 	if len(s.Release) > maxEdgeName {
 		return s, fmt.Errorf("its release has %d bytes; at most %d are read", len(s.Release), maxEdgeName)
 	}
-	if name := federation.IdentityOf(s.Edge); len(s.Edge) > maxEdgeName || name == "" || natsstream.EdgeSubject(s.Fleet, name) != m.Subject {
+	identity := federation.IdentityOf(s.Edge)
+	ownSubject := identity != "" && natsstream.EdgeSubject(s.Fleet, identity) == m.Subject
+	if !ownSubject || len(s.Edge) > maxEdgeName {
 		return s, fmt.Errorf("it is the status of another edge, %.*q", maxEdgeName, s.Edge)
 	}
 	s.Findings = slices.DeleteFunc(federation.BoundFindings(s.Findings), unknownFinding)
@@ -201,40 +205,44 @@ func (e *Edges) answer(h *Hub, edge string, question []byte) ([]byte, error) {
 	return json.Marshal(answer)
 }
 
-// prove returns proofs from older sizes of the ledger. There is none from a size in a recorded loss: that
-// fork is known.
+// prove returns consistency proofs from older sizes of the ledger. It skips sizes within a recorded loss,
+// because the ledger is known to have forked there.
 func (e *Edges) prove(older []ledger.Position, size ledger.Position, lost *federation.FoundLost) ledger.Proofs {
 	proofs := ledger.Proofs{}
 	for _, n := range older[:min(len(older), federation.MaxProofs)] {
 		if lost != nil && n > lost.After && n <= lost.Last() {
 			continue
 		}
-		if proof, err := e.Ledger.ConsistencyProof(size, n); err == nil { // else another replica is ahead
+		if proof, err := e.Ledger.ConsistencyProof(size, n); err == nil { // it fails if the edge saw a replica that is ahead
 			proofs[n] = proof
 		}
 	}
 	return proofs
 }
 
-// forEdges is what edges' questions are answered from, without the hub's goroutine: there may be many.
+// forEdges is the immutable state from which edges' requests are answered. There may be many requests, so
+// they do not go through the hub's goroutine.
 type forEdges struct {
-	clusters federation.State // has only them and the settings
+	clusters federation.State // only Clusters and Settings are set
 	fleets   map[ledger.FleetName]forFleet
-	// listening means that the ledger was restored, and edges may yet say what it lacks.
+	// listening means that the ledger was restored, and edges may still report records that it lacks.
 	listening bool
 }
 
 type forFleet struct {
-	target  ledger.Position // of the newest target that its edges may be told, 0 for none
+	target  ledger.Position // the position of the newest target that edges may be sent, or 0
 	lost    *federation.FoundLost
 	orders  []int64
 	pools   fleet.Pools
 	watches []traffic.Watch
 }
 
-// showEdges updates what edges' questions are answered from.
+// showEdges replaces the state from which edges' requests are answered.
 func (h *Hub) showEdges(views []install.View) {
-	now := &forEdges{clusters: federation.State{Clusters: maps.Clone(views[0].State.Clusters), Settings: views[0].State.Settings}, fleets: map[ledger.FleetName]forFleet{}}
+	now := &forEdges{
+		clusters: federation.State{Clusters: maps.Clone(views[0].State.Clusters), Settings: views[0].State.Settings},
+		fleets:   map[ledger.FleetName]forFleet{},
+	}
 	if was := h.forEdges.Load(); h.cfg.Listen > 0 && (was == nil || was.listening) {
 		v := views[0]
 		follows := v.Following && h.leader().Replica != "" && h.cfg.Now().Sub(h.started) > 2*h.cfg.Listen
@@ -256,7 +264,7 @@ func (h *Hub) showEdges(views []install.View) {
 func (h *Hub) fleetOfEdge(identity string, w federation.Witness) (ledger.FleetName, error) {
 	now := h.forEdges.Load()
 	if now == nil {
-		return "", nil // the hub starts
+		return "", nil // the hub is starting
 	}
 	if of, ok := now.clusters.FleetOfEdge(identity); ok {
 		return of, nil
@@ -282,14 +290,15 @@ func (h *Hub) fleetOfEdge(identity string, w federation.Witness) (ledger.FleetNa
 func (h *Hub) TargetFor(f ledger.FleetName, w federation.Witness) (target projector.SignedTarget, ok bool, err error) {
 	all := h.forEdges.Load()
 	if all == nil {
-		return target, false, nil // the hub starts
+		return target, false, nil // the hub is starting
 	}
 	now, ok := all.fleets[f]
 	if !ok {
 		return target, false, fmt.Errorf("there is no fleet %.*q", maxEdgeName, f)
 	}
 	pos, last := now.target, now.lost
-	if w.Target.Position == 0 && (all.listening || last != nil && last.Open) {
+	lossOpen := last != nil && last.Open
+	if w.Target.Position == 0 && (all.listening || lossOpen) {
 		return target, false, nil
 	}
 	settled := last != nil && !last.Open && !(&federation.FleetState{Lost: last}).Missing(w.Target)
@@ -310,12 +319,16 @@ func (h *Hub) TargetFor(f ledger.FleetName, w federation.Witness) (target projec
 	return target, err == nil, err
 }
 
-// Settled waits until a hub has begun a term on the ledger and has dealt with what edges have seen
-// beyond it. A ledger that was restored from a backup then needs no further care.
+// Settled waits until a hub has begun a term and has recorded the loss of any records that only edges have
+// seen. A ledger that was restored from a backup is then like any other.
 func (h *Hub) Settled(ctx context.Context) error {
 	for range ticks(ctx, federation.AskPeriod) {
 		settled := false
-		err := h.Inspect(ctx, func(i Inside) { settled = i.Begun && i.Unsent == 0 || i.Following && i.Leader.Replica != "" })
+		err := h.Inspect(ctx, func(i Inside) {
+			decides := i.Begun && i.Unsent == 0
+			follows := i.Following && i.Leader.Replica != ""
+			settled = decides || follows
+		})
 		if err == nil && settled {
 			return nil
 		}

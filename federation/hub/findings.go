@@ -20,15 +20,16 @@ type edgeFindings struct {
 }
 
 const (
-	// gatherEvery is how often findings are gathered although no edge has reported a change. Edges
-	// go offline, and resources get other owners.
+	// gatherEvery is how often findings are gathered even if no edge has reported a change, because edges go
+	// offline and resources change owners.
 	gatherEvery = 2 * time.Second
-	// maxFindingsOfObject bounds what edges that disagree can add to one report.
+	// maxFindingsOfObject bounds the findings that edges add to one report. Different edges may report
+	// different ones.
 	maxFindingsOfObject = 8
 )
 
-// addTo returns the report with the edges' findings. An object with an error is not served, whatever
-// the compiler made of it, so it counts as rejected.
+// addTo returns the report with the edges' findings. An object for which an edge reports an error is not
+// served even if the compiler accepted it, so it counts as rejected.
 func (e *edgeFindings) addTo(r projector.ObjectReport) projector.ObjectReport {
 	if e == nil {
 		return r
@@ -71,7 +72,7 @@ func (i Inside) Report(k ledger.ObjectKey) (projector.ObjectReport, bool) {
 	return i.findings.addTo(r), ok
 }
 
-// changesFindings reports whether the statuses change the findings. The core must not have taken them yet.
+// changesFindings reports whether the statuses change the findings. Call it before the core gets them.
 func (h *Hub) changesFindings(statuses []federation.EdgeStatus) bool {
 	return slices.ContainsFunc(statuses, func(s federation.EdgeStatus) bool {
 		core := h.core.Fleet(s.Fleet)
@@ -79,7 +80,10 @@ func (h *Hub) changesFindings(statuses []federation.EdgeStatus) bool {
 			return false
 		}
 		was := core.Edges()[s.Edge]
-		return !slices.Equal(was.Findings, s.Findings) || len(s.Findings) > 0 && was.Revision != s.Revision
+		if !slices.Equal(was.Findings, s.Findings) {
+			return true
+		}
+		return len(s.Findings) > 0 && was.Revision != s.Revision
 	})
 }
 
@@ -139,8 +143,11 @@ func (e *edgeFindings) gather(v install.View, now time.Time) bool {
 	return true
 }
 
-// changedSince reports whether an object has a newer version than a revision has. That may be the mend.
+// changedSince reports whether an object has changed since a revision. The new version may fix the problem.
 func changedSince(v install.View, compiled *fleet.Compiled, k ledger.ObjectKey, revision uint64) bool {
 	o, r := v.Objects.Get(k), v.Fleet.Revision(revision)
-	return o != nil && r != nil && o.Position > r.Position && r.Fingerprint != compiled.Fingerprint
+	if o == nil || r == nil {
+		return false
+	}
+	return o.Position > r.Position && r.Fingerprint != compiled.Fingerprint
 }

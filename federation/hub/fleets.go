@@ -6,15 +6,15 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 )
 
-// fleetTasks is the work that runs beside the core for a fleet.
+// fleetTasks has the background work of one fleet.
 type fleetTasks struct {
 	stopValidation context.CancelFunc
-	reporting      *reporting      // nil if the reporter was told nothing in this term
-	declared       ledger.Position // that its declarer was woken for last
+	reporting      *reporting      // nil if nothing was reported in this term
+	declared       ledger.Position // the position for which its declarer was last woken
 	wake           chan struct{}   // wakes its declarer
 }
 
-// tasks returns the tasks of a fleet. For a new one, it begins to follow Hold resources.
+// tasks returns the tasks of a fleet. For a new one, it starts the declarer.
 func (h *Hub) tasks(ctx context.Context, name ledger.FleetName) *fleetTasks {
 	f := h.fleets[name]
 	if f == nil {

@@ -11,14 +11,14 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 )
 
-// reportedHolds is how far what became of Hold resources was told.
+// reportedHolds is the state for which the status of Hold resources was last reported.
 type reportedHolds struct {
-	pos      ledger.Position // of the newest event that they or holds changed in
-	declined uint64          // version of what is declined
+	pos      ledger.Position // the last change of a Hold resource or a hold
+	declined uint64          // the version of the declines
 	keys     map[ledger.ObjectKey]struct{}
 }
 
-// reportHolds tells what became of Hold resources, where any of it changed.
+// reportHolds reports the status of all Hold resources, if any of them may have changed.
 func (r *reporting) reportHolds(declines *declines) {
 	outgoing := &r.holds
 	pos, declined := max(r.core.DeclaredPosition(), r.fleet.HoldsPosition), declines.version()
@@ -29,14 +29,14 @@ func (r *reporting) reportHolds(declines *declines) {
 	for _, d := range declines.list() {
 		why[d.Object] = d.Message
 	}
-	is := map[ledger.ObjectKey]struct{}{}
+	current := map[ledger.ObjectKey]struct{}{}
 	for _, k := range holdResources(r.core.Objects, r.fleet) {
 		o := r.core.Objects.Get(k)
 		d, err := declaredOf(o)
 		if err != nil {
-			continue // it is not JSON, which no collector records
+			continue // not JSON; no collector records such an object
 		}
-		is[k] = struct{}{}
+		current[k] = struct{}{}
 		status := holdStatus(r.fleet, d, why[k])
 		r.reporter.put(projector.ObjectStatus{
 			ObjectReport: projector.ObjectReport{Object: k, State: projector.Accepted, Digest: o.Digest},
@@ -44,15 +44,15 @@ func (r *reporting) reportHolds(declines *declines) {
 		}.Bound())
 	}
 	for k := range outgoing.keys {
-		if _, there := is[k]; !there {
+		if _, there := current[k]; !there {
 			r.reporter.drop(k, "")
 		}
 	}
-	*outgoing = reportedHolds{pos: pos, declined: declined, keys: is}
+	*outgoing = reportedHolds{pos: pos, declined: declined, keys: current}
 }
 
-// holdStatus says what became of a version of a Hold resource; declined is why it
-// is refused, "" if it is not.
+// holdStatus returns the status of a version of a Hold resource. declined is the reason why it was refused,
+// or "".
 func holdStatus(f *federation.FleetState, d federation.Declared, declined string) projector.HoldStatus {
 	if declined != "" {
 		return projector.HoldStatus{State: projector.HoldRefused, Reason: "Refused", Message: strings.TrimSuffix(declined, ": "+command.ErrRefused.Error())}
@@ -100,7 +100,7 @@ func holdStatus(f *federation.FleetState, d federation.Declared, declined string
 		out.Reason, out.Message = "Reverted", "the source is equivalent to the served version"
 	case federation.ByUntil:
 		out.Reason, out.Message = "UntilPassed", "it expired"
-	case federation.ByGate: // only the holds of gates end so
+	case federation.ByGate: // only holds that a gate made end this way
 	case federation.ByHand:
 		out.Reason, out.Message = "ByHand", "it was released by hand"
 	}

@@ -21,8 +21,8 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 )
 
-// Ledger is the ledger that the hub follows. boltstore.Store implements it. Plans are made faster
-// from one that is also a history.ObjectIndex and a history.TimeIndex.
+// Ledger is the ledger that the hub follows. boltstore.Store implements it. Planning is faster with
+// one that is also a history.ObjectIndex and a history.TimeIndex.
 type Ledger interface {
 	command.Ledger
 	// Updated returns a channel that is closed when the ledger grows.
@@ -39,13 +39,13 @@ type Publisher interface {
 type Validator interface {
 	// Version returns the Envoy's version.
 	Version() string
-	// Validate returns nil if the Envoy accepts the snapshot, and otherwise what it refused. An
-	// error means that there was no answer. The validator sets the time limit, because the wait behind
-	// other fleets must not count.
+	// Validate returns nil if the Envoy accepts the snapshot, and otherwise its refusal. An error means that
+	// there was no answer. The validator sets the time limit, so that time spent waiting for other fleets
+	// does not count.
 	Validate(ctx context.Context, s *projector.Snapshot) (*fleet.Refusal, error)
-	// Culprits returns those of n changes without which the others are accepted. It calls build for
-	// the snapshot with only the given changes. It returns none and an error if the snapshot is
-	// refused without any of them.
+	// Culprits returns the changes, out of n, that must be left out for the Envoy to accept the others. It
+	// calls build for a snapshot with only the given changes. It returns an error if the snapshot is refused
+	// even without any changes.
 	Culprits(ctx context.Context, n int, build func(included []int) (*projector.Snapshot, error)) ([]int, error)
 }
 
@@ -106,11 +106,10 @@ type Config struct {
 	// Announce is called, in order, with each acknowledged target that this hub can serve. It must
 	// not block.
 	Announce func(projector.SignedTarget)
-	// Reporter reports to collectors what became of their objects. Nil means that nobody does.
+	// Reporter sends the status of objects to their collectors. Nil means that no status is sent.
 	Reporter *Reporter
-	// Seen is what an edge is known to have seen, according to its status, or zero. If the ledger
-	// has lost that, the hub records the loss and begins a higher term, because edges would
-	// otherwise refuse its targets.
+	// Seen is a known status of an edge, or zero. If it shows that the ledger has lost records, the hub
+	// records the loss and begins a higher term, because edges would otherwise refuse its targets.
 	Seen federation.EdgeStatus
 	// Listen is how long the hub listens to edges before it claims its first term. It is set for a
 	// ledger that was restored from a backup.
@@ -135,22 +134,22 @@ type Hub struct {
 	// Owned by the goroutine of Run.
 	core     *install.Core
 	started  time.Time
-	cuts     uint64 // of the ledger, when it was folded from the start
+	cuts     uint64 // Ledger.Cuts when the fold was last started
 	queue    command.Queue
-	replies  map[uint64]chan reply // to the commands in the queue, by the ID of their install.Ask
+	replies  map[uint64]chan reply // for the commands in the queue, by the ID of their install.Ask
 	fleets   map[ledger.FleetName]*fleetTasks
-	reported uint64 // term in which the reporter was told; 0 if it was not
+	reported uint64 // the term in which statuses were last reported, or 0
 
 	findings    *edgeFindings
 	findingsDue bool // they have to be gathered again
 	changes     changes
 
-	background sync.WaitGroup // of effects, and of Hold resources
+	background sync.WaitGroup // the goroutines of effects and declarers
 	declined   declines
 	planner    *command.Planner
 
 	spared       atomic.Pointer[sync.Map] // the fingerprints that the pruning under way keeps; nil if there is none
-	clustersTurn chan struct{}            // holds a token while a command changes how a cluster stands
+	clustersTurn chan struct{}            // holds a token while a command changes the state of a cluster
 
 	summaries summaries
 
@@ -209,8 +208,10 @@ func (h *Hub) Run(ctx context.Context) error {
 	defer cancel()
 	h.started = h.cfg.Now()
 	h.core = install.New(install.Config{
-		Instance: h.cfg.Instance, Build: h.cfg.Build, Key: h.cfg.Key, Fleet: h.cfg.Fleet, Fleets: h.cfg.Fleets, Settings: h.cfg.Settings, Clusters: h.cfg.Clusters,
-		Ledger: h.cfg.Ledger, Snapshots: h.cfg.Snapshots, Shared: h.cfg.Leadership != nil, Listen: h.started.Add(h.cfg.Listen), LogEvery: h.cfg.EdgeLogEvery,
+		Instance: h.cfg.Instance, Build: h.cfg.Build, Key: h.cfg.Key, Fleet: h.cfg.Fleet, Fleets: h.cfg.Fleets,
+		Settings: h.cfg.Settings, Clusters: h.cfg.Clusters,
+		Ledger: h.cfg.Ledger, Snapshots: h.cfg.Snapshots, Shared: h.cfg.Leadership != nil,
+		Listen: h.started.Add(h.cfg.Listen), LogEvery: h.cfg.EdgeLogEvery,
 	})
 	h.core.See(h.cfg.Seen)
 	if err := h.reopen(ctx); err != nil {
@@ -257,8 +258,8 @@ func (h *Hub) Run(ctx context.Context) error {
 	}
 }
 
-// step has the core take what happened, and does what it asks for. It reports whether
-// there is more to fold.
+// step passes an input to the core and carries out its effects. It reports whether there are more records to
+// fold.
 func (h *Hub) step(ctx context.Context, in install.Input) (more bool, err error) {
 	if h.cut() {
 		h.log.WarnContext(ctx, "records were removed from the ledger; folding it again")
@@ -267,7 +268,8 @@ func (h *Hub) step(ctx context.Context, in install.Input) (more bool, err error)
 		}
 	}
 	in.Recorded, in.Stream, in.Leads = h.cfg.Ledger.Size(), h.cfg.Incarnation(), h.leading()
-	if in.Acknowledged = in.Recorded; h.cfg.Quorum != nil {
+	in.Acknowledged = in.Recorded
+	if h.cfg.Quorum != nil {
 		in.Acknowledged = h.cfg.Quorum.Acknowledged()
 	}
 	now := h.cfg.Now()
@@ -281,7 +283,7 @@ func (h *Hub) step(ctx context.Context, in install.Input) (more bool, err error)
 	h.do(ctx, out)
 	switch {
 	case err != nil && h.cut():
-		return true, nil // what could not be read is gone
+		return true, nil // the records were removed; the next step folds the ledger again
 	case err != nil:
 		return false, err
 	}
@@ -293,7 +295,7 @@ func (h *Hub) step(ctx context.Context, in install.Input) (more bool, err error)
 	return out.More, nil
 }
 
-// drain waits for what Run started.
+// drain waits for the goroutines that Run started, and fails the commands that are still under way.
 func (h *Hub) drain() {
 	done := make(chan struct{})
 	go func() {
@@ -316,8 +318,7 @@ func (h *Hub) drain() {
 	}
 }
 
-// reopen folds the ledger from the start, until none of it is taken out
-// meanwhile.
+// reopen folds the ledger anew. It starts over if records are removed meanwhile.
 func (h *Hub) reopen(ctx context.Context) error {
 	for {
 		h.cuts = h.cfg.Ledger.Cuts()
@@ -341,8 +342,7 @@ func (h *Hub) reopen(ctx context.Context) error {
 	}
 }
 
-// cut reports whether records that were folded may not be in the ledger any
-// more.
+// cut reports whether records were removed from the ledger since the fold began.
 func (h *Hub) cut() bool { return h.cfg.Ledger.Cuts() != h.cuts }
 
 // ticks yields the time once each period, until ctx ends.

@@ -16,13 +16,13 @@ import (
 // is valid only during a call of Inspect, except for the Compiler.
 type Inside struct {
 	install.View
-	// Views has the state of all fleets, in order of their names. It may be nil if there is one.
+	// Views has the state of all fleets, sorted by name. It may be nil if there is one.
 	Views    []install.View
 	Declined []Declined     // refused Hold resources
 	Leader   replica.Holder // the replica that should decide, if known
 	Now      time.Time
 	Stored   bool // no hub runs: the state is read from the ledger, of a past moment or of a stopped install
-	// Listening means that the ledger was restored, and edges may still report what it lacks.
+	// Listening means that the ledger was restored, and edges may still report records that it lacks.
 	Listening bool
 
 	heartbeats *heartbeats
@@ -72,7 +72,7 @@ func (i Inside) Of(name ledger.FleetName) (_ Inside, ok bool) {
 	return i, false
 }
 
-// Fleets returns the names of all fleets, in order.
+// Fleets returns the names of all fleets, sorted.
 func (i Inside) Fleets() []ledger.FleetName {
 	var names []ledger.FleetName
 	for i := range i.Each() {
@@ -81,7 +81,7 @@ func (i Inside) Fleets() []ledger.FleetName {
 	return names
 }
 
-// Each yields the state with that of each fleet, in order of their names.
+// Each yields the state with that of each fleet, sorted by name.
 func (i Inside) Each() iter.Seq[Inside] {
 	return func(yield func(Inside) bool) {
 		if len(i.Views) == 0 {
@@ -89,7 +89,8 @@ func (i Inside) Each() iter.Seq[Inside] {
 			return
 		}
 		for _, v := range i.Views {
-			if i.View = v; !yield(i) {
+			i.View = v
+			if !yield(i) {
 				return
 			}
 		}

@@ -31,7 +31,7 @@ func (h *Hub) nameLeader(err error) error {
 	switch {
 	case !errors.Is(err, install.ErrNotDeciding):
 		return err
-	case h.leading(): // and is about to decide
+	case h.leading(): // this replica is about to decide
 		return &NotDecidingError{}
 	}
 	return &NotDecidingError{Leader: h.leader()}
@@ -46,7 +46,7 @@ func (h *Hub) leader() replica.Holder {
 
 func (h *Hub) leading() bool { return h.cfg.Leadership == nil || h.cfg.Leadership.Leading() }
 
-// leadershipChanged returns a channel to wait on, nil when nothing changes.
+// leadershipChanged returns a channel to wait on, or nil for a single hub.
 func (h *Hub) leadershipChanged() <-chan struct{} {
 	if h.cfg.Leadership == nil {
 		return nil

@@ -17,8 +17,8 @@ import (
 // livePeriod is how often the hub checks that the stream for endpoints exists.
 const livePeriod = 10 * time.Second
 
-// KeepLive keeps the stream in which the clusters of fleets leave their endpoints, and answers edges
-// from it, until ctx ends. Without such a fleet there is no stream.
+// KeepLive maintains the stream in which clusters store their endpoints, and answers edges' requests from it,
+// until ctx ends. The stream exists only if a fleet has several clusters.
 func (e *Edges) KeepLive(ctx context.Context, h *Hub, replicas int) error {
 	stop, err := natsstream.AnswerLive(ctx, e.Conn)
 	if err != nil {
@@ -27,7 +27,8 @@ func (e *Edges) KeepLive(ctx context.Context, h *Hub, replicas int) error {
 	var due time.Time
 	for now := range ticks(ctx, time.Second/4) {
 		all := h.forEdges.Load()
-		if now.Before(due) || all == nil || all.clusters.Settings == nil || len(all.clusters.Settings.Compile.Fleets) == 0 {
+		needed := all != nil && all.clusters.Settings != nil && len(all.clusters.Settings.Compile.Fleets) > 0
+		if !needed || now.Before(due) {
 			continue
 		}
 		due = now.Add(livePeriod)
@@ -38,25 +39,27 @@ func (e *Edges) KeepLive(ctx context.Context, h *Hub, replicas int) error {
 	return stop()
 }
 
-// SendLeft tells the NATS servers which clusters have left, until ctx ends. Their certificates stay valid.
+// SendLeft sends the NATS servers the list of clusters that have left, until ctx ends. The servers need it
+// because the certificates of these clusters stay valid.
 func (h *Hub) SendLeft(ctx context.Context, conn *natsstream.Conn) {
 	for range ticks(ctx, progressPeriod) {
 		var left []ledger.ClusterName
 		var deciding bool
-		if h.Inspect(ctx, func(i Inside) {
+		err := h.Inspect(ctx, func(i Inside) {
 			deciding = i.Deciding
 			for name, c := range i.State.Clusters {
 				if c.Left {
 					left = append(left, name)
 				}
 			}
-		}) == nil && deciding {
+		})
+		if err == nil && deciding {
 			_ = natsstream.SendLeft(conn, left) // it is repeated
 		}
 	}
 }
 
-// SendProfiles sends the standing of all clusters to the collector of the home cluster, until ctx
+// SendProfiles sends the state of all clusters to the collector of the home cluster, until ctx
 // ends.
 func (h *Hub) SendProfiles(ctx context.Context, conn *natsstream.Conn) {
 	home := h.cfg.Settings.Compile.Home
@@ -65,7 +68,8 @@ func (h *Hub) SendProfiles(ctx context.Context, conn *natsstream.Conn) {
 	}
 	for now := range ticks(ctx, federation.AskPeriod) {
 		m := natsstream.Profiles{Namespace: home.Namespace}
-		if h.Inspect(ctx, func(i Inside) { m.Clusters = i.profiles(now) }) != nil || len(m.Clusters) == 0 {
+		err := h.Inspect(ctx, func(i Inside) { m.Clusters = i.profiles(now) })
+		if err != nil || len(m.Clusters) == 0 {
 			continue
 		}
 		if b, err := json.Marshal(m); err == nil {
@@ -89,7 +93,9 @@ func (i Inside) profiles(now time.Time) (out []natsstream.Profile) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(i.State.Clusters)) {
 		if c := i.State.Clusters[name]; !c.Left {
-			out = append(out, natsstream.Profile{Cluster: name, Fleet: i.State.FleetOf(name), Standing: federation.Standing(c), Joined: !c.Pending, Serving: serving[name]})
+			out = append(out, natsstream.Profile{
+				Cluster: name, Fleet: i.State.FleetOf(name), Standing: federation.StateOfCluster(c), Joined: !c.Pending, Serving: serving[name],
+			})
 		}
 	}
 	return out

@@ -65,7 +65,7 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 	return m
 }
 
-// event counts an event; unknown is set for one that this build passes over.
+// event counts an event. unknown means that this build does not know its type, and skips it.
 func (m *Metrics) event(e ledger.Event, unknown bool) {
 	if m == nil {
 		return
@@ -81,10 +81,12 @@ func (m *Metrics) event(e ledger.Event, unknown bool) {
 	m.result(e)
 }
 
-// result counts what became of a revision.
+// result counts a decision that is the result of a revision.
 func (m *Metrics) result(e ledger.Event) {
 	name := e.Type.Decision()
-	if name != federation.ResultDecision && name != federation.ValidationDecision && name != federation.RolloutDecision && name != federation.UpgradeDecision {
+	switch name {
+	case federation.ResultDecision, federation.ValidationDecision, federation.RolloutDecision, federation.UpgradeDecision:
+	default:
 		return
 	}
 	var body struct {

@@ -10,9 +10,9 @@ import (
 	"github.com/chancery-dev/chancery/federation/breakglass"
 )
 
-// openOrders returns the break-glass orders of a status that operators have signed and that are not
-// recorded, and what is wrong with others. It stores the snapshots that their pins will need.
-func (h *Hub) openOrders(ctx context.Context, s federation.EdgeStatus, verify breakglass.Verifier) (opened []breakglass.Order, wrong error) {
+// openOrders returns the break-glass orders in a status that have a valid signature and are not recorded yet.
+// The error describes the invalid ones. It also stores the snapshots that the orders pin.
+func (h *Hub) openOrders(ctx context.Context, s federation.EdgeStatus, verify breakglass.Verifier) (opened []breakglass.Order, problems error) {
 	for _, o := range s.Orders[:min(len(s.Orders), breakglass.MaxOrders)] {
 		o, err := o.Open(h.cfg.Key.Public().(ed25519.PublicKey), verify, h.cfg.Now())
 		if err == nil && o.Fleet() != s.Fleet {
@@ -32,9 +32,9 @@ func (h *Hub) openOrders(ctx context.Context, s federation.EdgeStatus, verify br
 			})
 		}
 		if pinned != nil {
-			err = h.planner.Restore(pinned) // otherwise only edges have it
+			err = h.planner.Restore(pinned) // otherwise only the edges would have the snapshot
 		}
-		wrong = errors.Join(wrong, err)
+		problems = errors.Join(problems, err)
 	}
-	return opened, wrong
+	return opened, problems
 }

@@ -35,7 +35,7 @@ func query(ctx context.Context, q *fleet.Query) *fleet.Queried {
 	return out
 }
 
-// evaluate returns the state of a gate, which waits if there is no data.
+// evaluate returns the state of a gate, and the reason. The gate waits if the query fails or has no data.
 func evaluate(ctx context.Context, server, expr string) (rollout.State, string) {
 	client, err := api.NewClient(api.Config{Address: server})
 	if err != nil {

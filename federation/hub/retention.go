@@ -32,7 +32,7 @@ func (r *Retention) Run(ctx context.Context, h *Hub) {
 		return
 	}
 	for now := range ticks(ctx, max(min(r.Keep/10, dropPeriod), time.Second)) {
-		begun := false // before that, the hub may still read what would go
+		begun := false // until then, the hub may still need old payloads
 		var revisions []*federation.RevisionState
 		err := h.Inspect(ctx, func(i Inside) {
 			begun, revisions = i.Begun || i.Following, i.State.Revisions()

@@ -32,10 +32,10 @@ var (
 	unsentDesc    = desc("unrecorded_decisions", "Decisions that the stream or the ledger has not accepted yet.")
 )
 
-// collector counts what the hub serves.
+// collector is a prometheus.Collector for the hub's current state.
 type collector struct{ hub *Hub }
 
-// Collector returns the metrics that are counted when they are read.
+// Collector returns the metrics that are computed on each scrape.
 func (h *Hub) Collector() prometheus.Collector { return collector{h} }
 
 // Describe sends all descriptions.
@@ -52,7 +52,7 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	gauge := func(d *prometheus.Desc, n int, labels ...string) {
 		out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(n), labels...)
 	}
-	var reports []func() // outside of the hub's goroutine: there may be many objects
+	var reports []func() // these run outside the hub's goroutine, because there may be many objects
 	if err := c.hub.Inspect(ctx, func(in Inside) {
 		gauge(unsentDesc, in.Unsent)
 		for i := range in.Each() {
@@ -66,7 +66,8 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 			}
 			for cluster, n := range pending {
 				gauge(deletionsDesc, n, name, string(cluster))
-				gauge(silentDesc, one(!i.Silent(cluster).IsZero() && federation.Standing(i.State.Clusters[cluster]) == "active"), name, string(cluster))
+				active := federation.StateOfCluster(i.State.Clusters[cluster]) == "active"
+				gauge(silentDesc, one(active && !i.Silent(cluster).IsZero()), name, string(cluster))
 			}
 			missing, _ := federation.MissingEnvoys(i.Edges, i.Now)
 			stopped := 0
@@ -92,8 +93,8 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 }
 
 // one returns 1 if a condition holds, and otherwise 0.
-func one(holds bool) int {
-	if holds {
+func one(condition bool) int {
+	if condition {
 		return 1
 	}
 	return 0
@@ -102,9 +103,9 @@ func one(holds bool) int {
 // countReports counts objects and findings.
 func countReports(gauge func(*prometheus.Desc, int, ...string), name string, clusters []ledger.ClusterName, compiled *fleet.Compiled, edges *edgeFindings) {
 	type finding struct {
-		cluster ledger.ClusterName
-		code    projector.Code
-		grade   projector.Severity
+		cluster  ledger.ClusterName
+		code     projector.Code
+		severity projector.Severity
 	}
 	states, findings := map[ledger.ClusterName]map[projector.ObjectState]int{}, map[finding]int{}
 	for _, c := range clusters {
@@ -125,6 +126,6 @@ func countReports(gauge func(*prometheus.Desc, int, ...string), name string, clu
 		}
 	}
 	for f, n := range findings {
-		gauge(findingsDesc, n, name, string(f.cluster), string(f.code), string(f.grade))
+		gauge(findingsDesc, n, name, string(f.cluster), string(f.code), string(f.severity))
 	}
 }

@@ -149,7 +149,7 @@ func (l Locator) whereabouts(k ledger.ObjectKey) fleet.Whereabouts {
 // unheard says why a version that the other edges serve since a revision does not count as served in its own
 // cluster. It returns "" if it does.
 func (l Locator) unheard(cluster ledger.ClusterName, revision uint64) string {
-	if federation.Standing(l.State.Clusters[cluster]) != "active" {
+	if federation.StateOfCluster(l.State.Clusters[cluster]) != "active" {
 		return "" // nobody expects to hear from it
 	}
 	if last, is := l.cutOff[cluster]; is && last.revision < revision {

@@ -9,7 +9,7 @@ type Profiles struct {
 	Clusters  []Profile `json:"clusters"`
 }
 
-// Profile describes the standing of a cluster.
+// Profile describes the state of a cluster.
 type Profile struct {
 	Cluster  ledger.ClusterName `json:"cluster"`
 	Fleet    ledger.FleetName   `json:"fleet"`
