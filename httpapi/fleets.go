@@ -92,7 +92,8 @@ func statusOfAll(all []Status) Status {
 		return out
 	}
 	out.Fleet, out.Target, out.Compiled, out.Newest, out.LastGood = "", nil, "", 0, 0
-	out.Rollout, out.Upgrades, out.BehindSince, out.Missing, out.MissingSince = nil, nil, time.Time{}, 0, time.Time{}
+	out.Rollouts, out.Stopped, out.Waiting = nil, nil, 0
+	out.Upgrades, out.BehindSince, out.Missing, out.MissingSince = nil, time.Time{}, 0, time.Time{}
 	out.Envoys, out.Served, out.Behind, out.Errors, out.Warnings = 0, 0, 0, 0, 0
 	out.Clusters, out.Edges, out.Holds, out.PendingDeletions = []Cluster{}, []Edge{}, []Hold{}, []PendingDeletion{}
 	out.Objects, out.Ignored, out.Notes = map[string]int{}, map[string]int{}, []string{}
@@ -115,6 +116,8 @@ func statusOfAll(all []Status) Status {
 		out.Served += s.Served
 		out.Behind += s.Behind
 		out.Missing += s.Missing
+		out.Waiting += s.Waiting
+		out.Rollouts = append(out.Rollouts, s.Rollouts...)
 		out.Upgrades = append(out.Upgrades, s.Upgrades...)
 		out.Errors += s.Errors
 		out.Warnings += s.Warnings

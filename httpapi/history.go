@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -389,9 +390,9 @@ func (s *server) outcomes(ctx context.Context, events []Event) error {
 				}
 				c.cluster = c.key.Cluster
 			}
-			if x != nil && e.Type == projector.DeletionApprovalDecision {
+			if x != nil && e.Object == "" {
 				if about := x.About(ledger.Position(e.Position), ledger.Event{}); len(about) > 0 {
-					c.cluster = about[0].Cluster
+					c.key, c.cluster = about[0], about[0].Cluster // the objects of a decision go out together
 				}
 			}
 			if x != nil && e.Type == "delete" {
@@ -411,7 +412,7 @@ func (s *server) outcomes(ctx context.Context, events []Event) error {
 			if c.fleet(in.State) != in.Fleet.Name {
 				continue
 			}
-			if o := in.Objects.Get(c.key); o != nil && uint64(o.Position) == c.Position {
+			if o := in.Objects.Get(c.key); o != nil && c.Object != "" && uint64(o.Position) == c.Position {
 				events[i].Outcome = newestOutcome(l, c.key)
 			} else {
 				events[i].Outcome = c.outcome(in)
@@ -462,69 +463,45 @@ func revisionName(in hub.Inside, n uint64) string {
 }
 
 // outcome returns what became of a deletion, a decision or an earlier version: the first revision with the change
-// that was served, and what became of that. It
-// returns "" for an event that changes nothing that is served, or nothing yet. The hub ends a hold because of what
-// is served, so that is no change either.
+// that all rings served, or else how far it came. It returns "" for an event that changes nothing that is served, or
+// nothing yet. The hub ends a hold because of what is served, so that is no change either.
 func (c change) outcome(in hub.Inside) string {
-	if !slices.Contains([]string{"put", "delete", federation.HoldDecision, federation.ReleaseDecision, projector.DeletionApprovalDecision}, c.Type) ||
-		c.Type == federation.ReleaseDecision && c.BySource == federation.HubActor.Source {
+	changes := []string{"put", "delete", federation.HoldDecision, federation.ReleaseDecision, projector.DeletionApprovalDecision}
+	if !slices.Contains(changes, c.Type) || c.Type == federation.ReleaseDecision && c.BySource == federation.HubActor.Source {
 		return ""
 	}
 	if _, pending := in.Objects.Deletions().Get(c.key); pending && c.Type == "delete" && c.next == 0 {
 		return "served until approved"
 	}
-	revision := in.Fleet.Revision(in.Fleet.Revisions.Search(ledger.Position(c.served)))
-	if revision == nil {
-		return ""
-	}
-	has := func(r *federation.RevisionState) bool { return c.next == 0 || uint64(r.Position) < c.next }
-	revisions := in.Fleet.Revisions
-	kept := func(r *federation.RevisionState) bool {
-		return revisions.OverrideOf(r.Revision, c.key).Kept.Position > 0
-	}
-	held := func(r *federation.RevisionState) bool { return revisions.OverrideOf(r.Revision, c.key).By != "" }
-	fate := func() string { return in.Fleet.Fate(revision) }
-	digest, _ := ledger.ParseDigest(c.Digest)
-	refusal := in.Fleet.Refused[c.key]
-	blamed := !digest.IsZero() && refusal.Of(digest) != nil
-	// A revision may have been refused for what others changed. Then a later one has the change, and some in between
-	// may serve the last good version.
-	passed := func() bool {
-		later := false
-		for n := revision.Revision + 1; n < revision.Revision+maxRetried && in.Fleet.Revision(n) != nil; n++ {
-			retry := in.Fleet.Revision(n)
-			later = later || has(retry) && !held(retry) && retry.Targeted
+	outcome, looked := "", 0
+	for r := range in.Fleet.Revisions.Since(ledger.Position(c.served)) {
+		o := in.Fleet.Revisions.OverrideOf(r.Revision, c.key)
+		replaced := c.next > 0 && uint64(r.Position) >= c.next
+		if looked++; looked > hub.MaxSearched || replaced && o.Reason != federation.Waiting {
+			return cmp.Or(outcome, "replaced")
 		}
-		lacks := fate() == "replaced" || !revisions.Has(revision, c.key, ledger.Position(c.served))
-		retried := fate() == "halted" && later
-		refusedForOthers := !blamed && (kept(revision) || revision.Refused())
-		return lacks || retried || refusedForOthers
-	}
-	for {
-		next := in.Fleet.Revision(revision.Revision + 1)
-		if next == nil || !has(next) || !passed() {
-			break
+		// A ring may have this version in place of a newer one.
+		lacks := o.Reason == federation.Waiting && (c.Type != "put" || uint64(o.Version.Position) != c.Position)
+		held := c.Object != "" && (o.Reason == federation.Held || o.Reason == federation.Frozen)
+		switch fate := in.Fleet.Fate(r); {
+		case lacks:
+		case c.Type == "delete" && (held || o.Kept.Position > 0):
+			outcome = revisionName(in, r.Revision) + " still serves it"
+		case c.Object != "" && o.Kept.Position > 0:
+			outcome = string(projector.DeliveryRejected)
+		case held:
+			outcome = cmp.Or(outcome, string(projector.DeliveryHeld))
+		case r.Served:
+			return revisionName(in, r.Revision) + " " + fate
+		case fate == "halted", fate == "refused":
+			outcome = revisionName(in, r.Revision) + " " + fate
 		}
-		revision = next
 	}
-	name := revisionName(in, revision.Revision)
-	switch {
-	case !has(revision):
-		return "replaced"
-	case !revisions.Has(revision, c.key, ledger.Position(c.served)):
-		return "waiting"
-	case (kept(revision) || held(revision)) && c.Type == "delete":
-		return name + " still serves it"
-	case kept(revision):
-		return string(projector.Rejected)
-	case held(revision):
-		return string(projector.Held)
+	if looked > 0 {
+		return cmp.Or(outcome, string(projector.DeliveryWaiting))
 	}
-	return name + " " + fate()
+	return ""
 }
-
-// maxRetried is how many revisions after a halted one are searched for another try of its changes.
-const maxRetried = 64
 
 // CheckEventType returns an error if an event type is invalid. "" is valid and means all types.
 func CheckEventType(t string) error {

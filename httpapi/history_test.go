@@ -37,7 +37,7 @@ func TestAChangeIsNotRefusedWithOthers(t *testing.T) {
 	in.tell(in.east.gateway()...)
 	in.served(1)
 	in.tell(
-		in.east.mapping("web", "other"),
+		in.east.mapping("web", "other.example.com"),
 		in.east.put(v3, "Mapping", "bad", map[string]any{
 			"metadata": map[string]any{"name": "bad", "namespace": "careless"},
 			"spec":     map[string]any{"hostname": "*", "prefix": "/bad/", "service": "web"},

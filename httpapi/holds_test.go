@@ -221,7 +221,7 @@ func TestFreeze(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	in.tell(in.east.mapping("web", "other"), in.east.mapping("new", "web"))
+	in.tell(in.east.mapping("web", "other.example.com"), in.east.mapping("new", "web"))
 	s = in.waitStatus(func(s httpapi.Status) bool { return len(s.Holds) == 1 && s.Holds[0].Held == 2 })
 	if h := s.Holds[0]; h.ID != a.Hold || h.Kind != "freeze" || h.Namespace != "default" || !strings.Contains(h.Ends, "chancery unfreeze "+a.Hold) {
 		t.Errorf("hold %+v", h)

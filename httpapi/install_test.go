@@ -51,15 +51,27 @@ type install struct {
 
 	mu     sync.Mutex // guards what follows
 	stream ledgertest.Stream
-	status federation.EdgeStatus // what the edge says, again and again
+	status federation.EdgeStatus   // what the edge says, again and again
+	others []federation.EdgeStatus // and further edges
 }
 
 // say makes the edge say something from now on.
-func (in *install) say(s federation.EdgeStatus) {
+func (in *install) say(s federation.EdgeStatus, others ...federation.EdgeStatus) {
 	in.mu.Lock()
-	in.status = s
+	in.status, in.others = s, others
 	in.mu.Unlock()
-	in.hub.Status(s)
+	in.repeat()
+}
+
+func (in *install) repeat() {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if in.status.Edge != "" {
+		in.hub.Status(in.status)
+	}
+	for _, s := range in.others {
+		in.hub.Status(s)
+	}
 }
 
 // append puts records into the stream and the ledger.
@@ -150,12 +162,7 @@ func start(t *testing.T, change ...func(*hub.Config)) *install {
 			case <-ctx.Done():
 				return
 			case <-tick.C:
-				in.mu.Lock()
-				s := in.status
-				in.mu.Unlock()
-				if s.Edge != "" {
-					in.hub.Status(s)
-				}
+				in.repeat()
 			}
 		}
 	})
@@ -176,7 +183,7 @@ func start(t *testing.T, change ...func(*hub.Config)) *install {
 // serves is what an edge says whose one Envoy serves a target.
 func serves(h projector.Target) federation.EdgeStatus {
 	return federation.EdgeStatus{
-		Edge: "edge-1", Fleet: h.Fleet, Ring: h.Ring, Generation: h.Generation, Revision: h.Revision, Fingerprint: h.Fingerprint,
+		Edge: "edge-1", Fleet: h.Fleet, Generation: h.Generation, Revision: h.Revision, Fingerprint: h.Fingerprint,
 		Envoys: []federation.EnvoyStatus{{Node: "envoy-1", Kind: projector.Served, Generation: h.Generation}},
 	}
 }

@@ -50,7 +50,7 @@ func startPast(t *testing.T) pastInstall {
 			return s.Newest > before && s.Target.Revision == s.Newest && s.LastGood == s.Newest
 		}).Newest
 	}
-	p.second = next(p.east.put(v3, "Mapping", "web", map[string]any{"spec": map[string]any{"hostname": "*", "prefix": "/web/", "service": "other", "timeout_ms": 500}}))
+	p.second = next(p.east.put(v3, "Mapping", "web", map[string]any{"spec": map[string]any{"hostname": "*", "prefix": "/web/", "service": "other.example.com", "timeout_ms": 500}}))
 	next(p.east.mapping("kept", "web"))
 	p.last = next(p.east.remove("Mapping", "web"))
 	return p
@@ -164,7 +164,7 @@ func TestWhatIsGoneFromTheSnapshots(t *testing.T) {
 func TestBlameShowAndLabel(t *testing.T) {
 	p := startPast(t)
 	ctx := t.Context()
-	p.tell(p.east.put(v3, "Mapping", "kept", map[string]any{"spec": map[string]any{"hostname": "*", "prefix": "/kept/", "service": "third"}}))
+	p.tell(p.east.put(v3, "Mapping", "kept", map[string]any{"spec": map[string]any{"hostname": "*", "prefix": "/kept/", "service": "third.example.com"}}))
 	b, err := p.c.Blame(ctx, "kept", httpapi.ScopeParam{})
 	if err != nil {
 		t.Fatal(err)

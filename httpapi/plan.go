@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -13,6 +14,7 @@ import (
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/federation/install"
 	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/compile"
 	"github.com/chancery-dev/chancery/projector/plan"
 )
@@ -74,6 +76,7 @@ func (s *server) planFiles(ctx context.Context, p PlanFilesCommand) (*body[FileP
 	var clusters []ledger.ClusterName
 	missing := false
 	var newest install.Reports // where that is planned against
+	var held map[ledger.ObjectKey]*projector.Object
 	fleet, err := s.fleetOf(ctx, p.Fleet, p.Cluster)
 	if err != nil {
 		return nil, err
@@ -84,7 +87,7 @@ func (s *server) planFiles(ctx context.Context, p PlanFilesCommand) (*body[FileP
 			clusters = append(clusters, cluster.Cluster)
 		}
 		if p.Against == 0 {
-			newest = in.Compiler
+			newest, held = in.Compiler, in.HeldVersions.Objects()
 			return
 		}
 		if r := in.Fleet.Revision(p.Against); r != nil {
@@ -101,7 +104,8 @@ func (s *server) planFiles(ctx context.Context, p PlanFilesCommand) (*body[FileP
 		return nil, huma.Error404NotFound(fmt.Sprintf("there is no revision r%d; see chancery get revisions", p.Against))
 	}
 	if newest != nil {
-		base = newest.Inputs() // it may wait for a compile, which does not hold up the hub
+		base = planBase(newest)  // it may wait for a compile, which does not hold up the hub
+		base.Overlay.Held = held // the last compile may have been that of a ring, which lacks some changes
 	}
 	cluster, err := clusterOf(p.Cluster, clusters)
 	if err != nil {
@@ -112,7 +116,7 @@ func (s *server) planFiles(ctx context.Context, p PlanFilesCommand) (*body[FileP
 		if err != nil {
 			return nil, err
 		}
-		if err := m.inspect("", func(in hub.Inside) { base = in.Compiler.Inputs() }); err != nil {
+		if err := m.inspect("", func(in hub.Inside) { base = planBase(in.Compiler) }); err != nil {
 			return nil, err
 		}
 		out.Against, out.Revision = fmt.Sprintf("r%d", against.Revision), against.Revision
@@ -131,6 +135,21 @@ func (s *server) planFiles(ctx context.Context, p PlanFilesCommand) (*body[FileP
 		return nil, huma.Error500InternalServerError(fmt.Sprintf("%v; run chancery verify", err))
 	}
 	return &body[FilePlan]{out}, nil
+}
+
+// planBase returns the inputs of a compiler for planning a change. The compiler has last good versions only for what has
+// changed. Any other object that it accepts would become its own.
+func planBase(compiler install.Reports) compile.Inputs {
+	base := compiler.Inputs()
+	good := map[ledger.ObjectKey]*projector.Object{}
+	for _, o := range base.Objects {
+		if report, _ := compiler.Report(o.Key); report.State == projector.Accepted && report.Digest == o.Digest {
+			good[o.Key] = o
+		}
+	}
+	maps.Copy(good, base.Overlay.LastGood)
+	base.Overlay.LastGood = good
+	return base
 }
 
 // clusterOf returns the cluster that is meant.

@@ -362,7 +362,12 @@ func revisionOf(f *federation.FleetState, r *federation.RevisionState, whole boo
 	v := Revision{
 		Revision: r.Revision, Fleet: string(r.Fleet), Position: uint64(r.Position), Event: uint64(r.Event), At: r.At,
 		Fingerprint: r.Fingerprint.String(), Build: r.Build, Routes: r.Routes, Listeners: r.Listeners, State: f.Fate(r),
-		Target: f.TargetPosition > 0 && f.Target.Revision == r.Revision, Labels: labelsOf(f, r.Revision),
+		Target: f.TargetPosition > 0 && f.Target.Revision == r.Revision, Ring: r.Ring, Labels: labelsOf(f, r.Revision),
+	}
+	for _, ring := range f.Target.Rings {
+		if ring.Revision == r.Revision {
+			v.Rings = append(v.Rings, ring.Name)
+		}
 	}
 	if r.Validation != nil {
 		v.Validator, v.Message = r.Validation.Validator, r.Validation.Message
@@ -373,12 +378,17 @@ func revisionOf(f *federation.FleetState, r *federation.RevisionState, whole boo
 	if !whole {
 		return v
 	}
-	v.Kept = map[string]string{}
 	for k, o := range f.OverridesOf(r.Revision) {
+		one, version := Override{Object: k.String(), Reason: string(o.Reason), By: o.By}, o.Version
 		if o.Kept.Position > 0 {
-			v.Kept[k.String()] = o.Kept.Digest.String()
+			one.Reason, version = string(projector.Rejected), o.Kept
 		}
+		if version.Position > 0 {
+			one.Position, one.Digest = uint64(version.Position), version.Digest.String()
+		}
+		v.Overrides = append(v.Overrides, one)
 	}
+	slices.SortFunc(v.Overrides, func(a, b Override) int { return strings.Compare(a.Object, b.Object) })
 	return v
 }
 

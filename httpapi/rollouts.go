@@ -3,6 +3,7 @@ package httpapi
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -12,17 +13,19 @@ import (
 	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/federation/rollout"
+	"github.com/chancery-dev/chancery/ledger"
 )
 
-// Rollout is a rollout in waves.
+// Rollout is the way of one tenant's changes through the rings.
 type Rollout struct {
 	ID       uint64    `json:"id"`
 	Fleet    string    `json:"fleet"`
+	Tenant   string    `json:"tenant" doc:"CLUSTER:TENANT, with * for a shared namespace; or settings, or the id of a hold"`
 	Kind     string    `json:"kind" enum:"change,overruled,rollback,emergency"`
 	State    string    `json:"state" enum:"running,paused,completed,halted,aborted,replaced"`
-	Revision uint64    `json:"revision" doc:"revision that has the changes"`
-	Stable   uint64    `json:"stable" doc:"revision that the other edges serve"`
-	Changed  int       `json:"changed" doc:"number of objects; 0 for new settings, a new compiler, or the end of a pin"`
+	Revision uint64    `json:"revision" doc:"newest revision of the ring that it is in"`
+	Stable   uint64    `json:"stable" doc:"revision of the last ring at that time"`
+	Changed  int       `json:"changed" doc:"number of objects"`
 	Changes  []string  `json:"changes,omitempty" doc:"the first changed objects"`
 	Ended    time.Time `json:"ended,omitzero"`
 	// Waves has those that have begun, at least one. The gates of the one under way are current.
@@ -35,37 +38,46 @@ type Rollout struct {
 // Ring returns the last ring that the rollout has reached.
 func (r Rollout) Ring() string { return r.Waves[len(r.Waves)-1].Ring }
 
-// NeedsApproval reports whether the rollout waits for nothing but an operator.
-func (r Rollout) NeedsApproval() bool {
-	g := r.Waves[len(r.Waves)-1].Gates.First(rollout.Waiting)
-	return g != nil && g.Name == rollout.Approval
-}
-
-// RolloutCommand steers the rollout under way.
+// RolloutCommand steers a rollout.
 type RolloutCommand struct {
 	Fleet   string `json:"fleet,omitempty" maxLength:"63"`
 	Step    string `json:"step" enum:"promote,promote-full,pause,resume,abort"`
-	ID      uint64 `json:"id,omitempty" doc:"refuse if another rollout is under way"`
+	ID      uint64 `json:"id,omitempty" doc:"required if several rollouts are under way"`
+	Ring    string `json:"ring,omitempty" maxLength:"63" doc:"refuse if the rollout is in another ring by now"`
 	Upgrade bool   `json:"upgrade,omitempty" doc:"steer the upgrade of edges instead"`
 	Pool    string `json:"pool,omitempty" maxLength:"253" doc:"pool being upgraded; required if there are several"`
 	Reason  string `json:"reason,omitempty" maxLength:"1000"`
 }
 
 func (s *server) registerRollouts(api huma.API) {
-	huma.Register(api, readOperation("rollouts", "/v1/rollouts", "Recent rollouts in waves, newest first"),
-		func(ctx context.Context, p *FleetParam) (*body[List[Rollout]], error) {
-			out, err := listAll(ctx, s, p.Fleet, func(in hub.Inside) (all []Rollout) {
+	huma.Register(api, readOperation("rollouts", "/v1/rollouts", "Rollouts under way and recent ones, newest first"),
+		func(ctx context.Context, p *struct {
+			FleetParam
+			ScopeParam
+			Object string `query:"object" maxLength:"1000" doc:"only rollouts that change this object"`
+		},
+		) (*body[List[Rollout]], error) {
+			selected, err := objectsParams{Cluster: p.Cluster, Namespace: p.Namespace, Object: p.Object}.match()
+			if err != nil {
+				return nil, err
+			}
+			all := p.Cluster+p.Namespace+p.Object == ""
+			out, err := listAll(ctx, s, p.Fleet, func(in hub.Inside) (found []Rollout) {
 				for _, r := range slices.Backward(in.Fleet.Rollouts) {
-					all = append(all, rolloutOf(in, r))
+					if all || slices.ContainsFunc(changesOf(r), selected) {
+						found = append(found, rolloutOf(in, r))
+					}
 				}
-				return all
+				return found
 			})
 			slices.SortStableFunc(out.Body.Items, func(a, b Rollout) int { return b.Waves[0].At.Compare(a.Waves[0].At) })
 			return out, err
 		})
 	huma.Register(api, commandOperation(rightOperate, "steer-rollout", "/v1/rollouts/steer", "Promote, pause, resume or abort a rollout"),
 		func(ctx context.Context, p *struct{ Body RolloutCommand }) (*body[command.Answer], error) {
-			return s.do(ctx, p.Body.Fleet, command.Request{Reason: p.Body.Reason, Rollout: &command.RolloutRequest{Step: federation.Step(p.Body.Step), ID: p.Body.ID, Upgrade: p.Body.Upgrade, Pool: p.Body.Pool}})
+			c := p.Body
+			steer := command.RolloutRequest{Step: federation.Step(c.Step), ID: c.ID, Ring: c.Ring, Upgrade: c.Upgrade, Pool: c.Pool}
+			return s.do(ctx, c.Fleet, command.Request{Reason: c.Reason, Rollout: &steer})
 		})
 }
 
@@ -74,14 +86,41 @@ func (c *Client) SteerRollout(ctx context.Context, p RolloutCommand) (out comman
 	return out, c.Post(ctx, "/v1/rollouts/steer", p, &out)
 }
 
+// changesOf returns the objects of a rollout in order. Of one that has ended, only the first few are known.
+func changesOf(r federation.Rollout) []ledger.ObjectKey {
+	if !r.Ended.IsZero() {
+		return r.Objects
+	}
+	return slices.SortedFunc(maps.Keys(r.Changes), ledger.ObjectKey.Compare)
+}
+
+// maxNamed bounds the objects that are listed for a rollout.
+const maxNamed = 16
+
+// afterStop says what an operator can do about stopped settings.
+func afterStop(s *federation.Stopped) string {
+	if s.Rollout == 0 {
+		return "correct the hub's flags or the Fleet"
+	}
+	return fmt.Sprintf("correct the hub's flags or the Fleet; or, if the change is intended: chancery rollout promote %d --full", s.Rollout)
+}
+
 func rolloutOf(in hub.Inside, r federation.Rollout) Rollout {
 	f := in.Fleet
 	out := Rollout{
-		ID: r.ID, Fleet: string(f.Name), Kind: string(r.Kind), State: string(r.State), Revision: r.Revision, Stable: r.Stable,
+		ID: r.ID, Fleet: string(f.Name), Tenant: r.Tenant, Kind: string(r.Kind), State: string(r.State), Revision: r.Revision, Stable: r.Stable,
 		Changed: r.Changed, Ended: r.Ended, Waves: slices.Clone(r.Waves),
 	}
-	for _, k := range r.Objects {
-		out.Changes = append(out.Changes, k.String())
+	keys := changesOf(r)
+	if r.Ended.IsZero() {
+		out.Changed = len(keys) // newer versions may have replaced some
+	}
+	for _, k := range keys[:min(len(keys), maxNamed)] {
+		if k == federation.SettingsKey {
+			out.Changes = append(out.Changes, "the settings, or what a new version of Chancery compiles")
+		} else {
+			out.Changes = append(out.Changes, k.String())
+		}
 	}
 	wave := &out.Waves[len(out.Waves)-1]
 	if gates := in.Progress.Gates[r.ID]; r.Ended.IsZero() && gates != nil {
@@ -95,13 +134,16 @@ func rolloutOf(in hub.Inside, r federation.Rollout) Rollout {
 	}
 	switch failed, waiting := wave.Gates.First(rollout.Failed), wave.Gates.First(rollout.Waiting); {
 	case r.State == federation.Paused:
-		out.Message, out.Next = fmt.Sprintf("paused by %s: %s", r.By.Name, r.Reason), "chancery rollout resume"
+		out.Message, out.Next = fmt.Sprintf("paused by %s: %s", r.By.Name, r.Reason), fmt.Sprintf("chancery rollout resume %d", r.ID)
 	case r.State == federation.Aborted:
 		out.Message = fmt.Sprintf("aborted by %s: %s", r.By.Name, r.Reason)
 	case failed != nil:
 		out.Message = fmt.Sprintf("failed the gate %s (%s)", failed.Name, failed.Detail)
 	case waiting != nil:
 		out.Message = fmt.Sprintf("waits for the gate %s (%s)", waiting.Name, waiting.Detail)
+		if waiting.Name == rollout.Approval {
+			out.Next = fmt.Sprintf("chancery rollout promote %d", r.ID)
+		}
 	}
 	for _, h := range f.Holds {
 		if h.Rollout == r.ID {
@@ -109,7 +151,7 @@ func rolloutOf(in hub.Inside, r federation.Rollout) Rollout {
 		}
 	}
 	if stopped := in.Progress.Stopped; stopped != nil && stopped.Rollout == r.ID {
-		out.Next = "no object is known to be at fault: undo the change of the settings, the version or the source, or: chancery rollout promote --full"
+		out.Next = afterStop(stopped)
 	}
 	return out
 }

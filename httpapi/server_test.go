@@ -99,7 +99,7 @@ func TestStory(t *testing.T) {
 	})
 
 	t.Run("rollback", func(t *testing.T) {
-		in.tell(in.east.mapping("web", "other"), in.east.mapping("api", "web"))
+		in.tell(in.east.mapping("web", "other.example.com"), in.east.mapping("api", "web"))
 		s := in.waitStatus(func(s httpapi.Status) bool {
 			return s.Newest >= 2 && s.Target.Revision == s.Newest && s.InSync && s.LastGood == s.Newest
 		})
@@ -135,7 +135,7 @@ func TestStory(t *testing.T) {
 		if _, err := c.Release(ctx, "h1", httpapi.ReleaseCommand{Reason: "fixed"}); err != nil {
 			t.Fatal(err)
 		}
-		if s = in.served(from); s.State != httpapi.Serving || len(s.Holds) != 0 {
+		if s = in.settled(from); s.State != httpapi.Serving || len(s.Holds) != 0 {
 			t.Errorf("released: %+v", s)
 		}
 		if _, err := c.PlanRollback(ctx, httpapi.RollbackCommand{Pin: true, To: 99}); !errors.Is(err, httpapi.ErrRefused) || !strings.Contains(err.Error(), "get revisions") {
@@ -202,7 +202,7 @@ func TestStory(t *testing.T) {
 		if diff := cmp.Diff([]string{"deletion-approval", "delete", "put", "put"}, types); diff != "" {
 			t.Errorf("history of an object (-want +got):\n%s", diff)
 		}
-		if diff := cmp.Diff([]string{"r3", "r3", "r2", "r1"}, outcomes); diff != "" {
+		if diff := cmp.Diff([]string{"r4", "r4", "r2", "r1"}, outcomes); diff != "" {
 			t.Errorf("what became of an object (-want +got):\n%s", diff)
 		}
 		if newest := l.Items[2]; newest.By != "alice" || newest.BySource != "file" || newest.Outcome != "r2 promoted" {

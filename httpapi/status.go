@@ -34,9 +34,20 @@ func statusOf(in hub.Inside, install string, replicas replica.Status) Status {
 			Generation: f.Target.Generation, Revision: f.Target.Revision,
 			Fingerprint: f.Target.Fingerprint.String(), Why: f.Target.Why, Position: uint64(f.TargetPosition), At: f.TargetAt,
 		}
+		for _, ring := range f.Target.Rings {
+			out.Target.Rings = append(out.Target.Rings, RingTarget{Name: ring.Name, Revision: ring.Revision})
+		}
 	}
 	for _, r := range f.UnderWay() {
-		out.Rollout = new(rolloutOf(in, *r))
+		out.Rollouts = append(out.Rollouts, rolloutOf(in, *r))
+	}
+	if stopped := in.Progress.Stopped; stopped != nil {
+		out.Stopped = &Stopped{Rollout: stopped.Rollout, Message: stopped.Message, Next: afterStop(stopped)}
+	}
+	for _, k := range in.Progress.Pending() {
+		if !in.Progress.Where(k).Served {
+			out.Waiting++
+		}
 	}
 	out.replicas(in, replicas)
 	newest := f.Newest()
@@ -74,13 +85,13 @@ func statusOf(in hub.Inside, install string, replicas replica.Status) Status {
 	out.notes(in, newest)
 	out.Notes = append(out.Notes, replicaNotes(in, replicas)...)
 	out.State = fleetState(in)
-	if (out.State == Serving || out.State == Held) && changesWait(in) {
+	if (out.State == Serving || out.State == Held) && out.changesWait(in) {
 		out.State = Applying
 	}
 	out.Recovering = in.Listening || f.Lost != nil && f.Lost.Open
 	out.Missing, out.MissingSince = federation.MissingEnvoys(in.Edges, in.Now)
 	out.InSync = out.Target != nil && (out.State == Serving || out.State == Held) && !out.Degraded()
-	out.Healthy = out.InSync || out.healthy(in)
+	out.Healthy = out.Stopped == nil && (out.InSync || out.healthy(in))
 	for _, e := range in.Edges {
 		if w, _ := edgeState(in, e); (w == Behind || w == Rejected) && (out.BehindSince.IsZero() || e.Current.Before(out.BehindSince)) {
 			out.BehindSince = e.Current
@@ -117,19 +128,15 @@ func (s *Status) Degraded() bool {
 	return s.unreadable() != "" || s.Missing > 0 || s.Served < s.Envoys && (s.State == Behind || s.State == Rejected)
 }
 
-// changesWait reports whether changes were recorded that are still on their way into the target.
-func changesWait(in hub.Inside) bool {
-	f := in.Fleet
+// changesWait reports whether changes were recorded that are still on their way to all rings.
+func (s *Status) changesWait(in hub.Inside) bool {
 	switch {
-	case len(f.UnderWay()) > 0:
+	case len(s.Rollouts) > 0:
 		return true
-	case !in.Deciding, f.Pinned() != nil, in.Lost != nil:
+	case !in.Deciding, in.Stored, in.Fleet.Pinned() != nil, in.Lost != nil:
 		return false
-	case in.Compiled.IsZero():
-		return true
 	}
-	n := f.Newest()
-	return in.Compiled != f.Target.Fingerprint && (n == nil || n.Fingerprint != in.Compiled || !n.Refused())
+	return in.Compiled.IsZero() || s.Waiting > 0 || s.Stopped == nil && !in.Progress.Settings().Served
 }
 
 // lossShown is how long a loss is told of after it was found.
@@ -169,17 +176,14 @@ func (s *Status) notes(in hub.Inside, newest *federation.RevisionState) {
 	if newest != nil && newest.Nacked != nil {
 		note("r%d was refused by %s: %s", newest.Revision, newest.Nacked.Node, newest.Nacked.Message)
 	}
-	if r := s.Rollout; r != nil && r.Message != "" {
-		note("rollout %d in ring %s: %s", r.ID, r.Ring(), r.Message)
-	}
 	for _, u := range s.Upgrades {
 		note("%s", u)
 	}
 	if empty := emptyRings(in); len(empty) > 0 {
 		note("these rings have no edge, and so try no change: %s; compare their labels with those of the edges", strings.Join(empty, ", "))
 	}
-	if stopped := in.Progress.Stopped; stopped != nil {
-		note("the new settings are stopped, and changes are served with those of before: %s; correct the flags or the Fleet", stopped.Message)
+	if s.Stopped != nil {
+		note("the new settings are stopped, and changes are served with the previous ones: %s; %s", s.Stopped.Message, s.Stopped.Next)
 	}
 	if l := in.Fleet.Lost; l != nil && in.Now.Sub(l.Found) < lossShown {
 		note("%s is lost since %s UTC; make lost decisions, such as holds, again: chancery history --type lost", l.Extent(), l.Found.UTC().Format(time.DateTime))
@@ -228,8 +232,12 @@ func (s *Status) sentence(newest *federation.RevisionState) string {
 		}
 		return "Nothing is served yet."
 	}
-	if r := s.Rollout; r != nil {
-		reached := 0
+	if len(s.Rollouts) > 1 {
+		return fmt.Sprintf("%d of %d Envoys serve the revision of their ring: %d rollouts are under way%s.",
+			s.Served, s.Envoys+s.Missing, len(s.Rollouts), s.also())
+	}
+	if len(s.Rollouts) == 1 {
+		r, reached := s.Rollouts[0], 0
 		for _, e := range s.Edges {
 			if e.Revision == r.Revision && (e.State == Serving || e.State == Held) {
 				reached += len(e.Envoys)
@@ -253,12 +261,12 @@ func (s *Status) sentence(newest *federation.RevisionState) string {
 		if !s.BehindSince.IsZero() {
 			b.WriteString(", the oldest for " + Age(s.Now.Sub(s.BehindSince)))
 		}
-	case s.Blocking != nil:
-		fmt.Fprintf(&b, ": changes wait, because rollout %d was %s", s.Blocking.ID, s.Blocking.State)
 	case s.unreadable() != "":
 		b.WriteString(": " + s.unreadable())
 	case s.Missing > 0:
 		fmt.Fprintf(&b, ": %d not heard, the first for %s", s.Missing, Age(s.Now.Sub(s.MissingSince)))
+	case s.Waiting > 0 && s.Served == s.Envoys:
+		b.WriteString(": " + Count(s.Waiting, "change") + " on the way")
 	default:
 		b.WriteString(": applying")
 	}
@@ -270,6 +278,9 @@ func (s *Status) sentence(newest *federation.RevisionState) string {
 func (s *Status) also() string {
 	lost, deletions := s.pending()
 	var b strings.Builder
+	if s.Stopped != nil {
+		b.WriteString(", new settings stopped")
+	}
 	for _, part := range []struct {
 		n              int
 		one, more, sep string

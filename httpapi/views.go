@@ -49,8 +49,9 @@ type Status struct {
 	Fleets []FleetStatus `json:"fleets,omitempty"`
 
 	Target           *Target           `json:"target,omitempty"`
-	Rollout          *Rollout          `json:"rollout,omitempty" doc:"the running rollout; until it ends, only some edges serve the target's revision"`
-	Blocking         *Rollout          `json:"blocking,omitempty" doc:"a stopped rollout that makes all changes wait for an operator"`
+	Rollouts         []Rollout         `json:"rollouts,omitempty" doc:"rollouts under way, oldest first"`
+	Stopped          *Stopped          `json:"stopped,omitempty" doc:"why the newest settings are not served"`
+	Waiting          int               `json:"waiting,omitempty" doc:"number of objects whose change has not reached all rings"`
 	Upgrades         []Upgrade         `json:"upgrades,omitempty" doc:"unfinished edge upgrades"`
 	Compiled         string            `json:"compiled,omitempty" doc:"fingerprint of the deciding replica's newest compile"`
 	Newest           uint64            `json:"newest,omitempty" doc:"newest revision"`
@@ -84,15 +85,28 @@ type Replica struct {
 	Note     string `json:"note,omitempty"`
 }
 
-// Target is what a fleet should serve.
+// Stopped says why a fleet keeps its previous settings. Other changes go on.
+type Stopped struct {
+	Rollout uint64 `json:"rollout,omitempty" doc:"the rollout that failed; absent if an Envoy refused the settings outside of one"`
+	Message string `json:"message"`
+	Next    string `json:"next" doc:"what an operator can do"`
+}
+
+// RingTarget is the revision of a ring that rollouts have reached.
+type RingTarget struct {
+	Name     string `json:"name"`
+	Revision uint64 `json:"revision"`
+}
+
+// Target is what a fleet should serve. Revision and Fingerprint are those of the last ring.
 type Target struct {
-	Ring        string    `json:"ring"`
-	Generation  uint64    `json:"generation"`
-	Revision    uint64    `json:"revision"`
-	Fingerprint string    `json:"fingerprint"`
-	Why         string    `json:"why"`
-	Position    uint64    `json:"position"`
-	At          time.Time `json:"at"`
+	Generation  uint64       `json:"generation"`
+	Revision    uint64       `json:"revision"`
+	Fingerprint string       `json:"fingerprint"`
+	Why         string       `json:"why"`
+	Position    uint64       `json:"position"`
+	At          time.Time    `json:"at"`
+	Rings       []RingTarget `json:"rings,omitempty" doc:"earlier rings, in order, as far as rollouts have reached them"`
 }
 
 // Cluster is a cluster with its state.
@@ -306,21 +320,33 @@ type Event struct {
 
 // Revision is a recorded revision with what became of it.
 type Revision struct {
-	Revision    uint64            `json:"revision"`
-	Fleet       string            `json:"fleet"`
-	Position    uint64            `json:"position" doc:"position up to which the ledger was compiled"`
-	Event       uint64            `json:"event" doc:"position of the revision decision"`
-	At          time.Time         `json:"at"`
-	Fingerprint string            `json:"fingerprint"`
-	Build       string            `json:"build"`
-	Routes      int               `json:"routes"`
-	Listeners   int               `json:"listeners"`
-	State       string            `json:"state" enum:"validating,waiting,targeted,served,promoted,refused,replaced"`
-	Target      bool              `json:"target,omitempty" doc:"the revision is the current target"`
-	Labels      []string          `json:"labels,omitempty" doc:"labels of the revision; labelled revisions are kept forever"`
-	Validator   string            `json:"validator,omitempty"`
-	Message     string            `json:"message,omitempty" doc:"why it was refused"`
-	Kept        map[string]string `json:"kept,omitempty" doc:"last good versions served in place of rejected objects"`
+	Revision    uint64    `json:"revision"`
+	Fleet       string    `json:"fleet"`
+	Position    uint64    `json:"position" doc:"position up to which the ledger was compiled"`
+	Event       uint64    `json:"event" doc:"position of the revision decision"`
+	At          time.Time `json:"at"`
+	Fingerprint string    `json:"fingerprint"`
+	Build       string    `json:"build"`
+	Routes      int       `json:"routes"`
+	Listeners   int       `json:"listeners"`
+	State       string    `json:"state" enum:"validating,waiting,targeted,served,promoted,refused,halted,replaced"`
+	Target      bool      `json:"target,omitempty" doc:"the last ring is to serve it now"`
+	Ring        string    `json:"ring,omitempty" doc:"ring that it was made for; absent for the last"`
+	Rings       []string  `json:"rings,omitempty" doc:"earlier rings that are to serve it now"`
+	Labels      []string  `json:"labels,omitempty" doc:"labels of the revision; labelled revisions are kept forever"`
+	Validator   string    `json:"validator,omitempty"`
+	Message     string    `json:"message,omitempty" doc:"why it was refused"`
+	// Overrides is set only if a single revision was requested.
+	Overrides []Override `json:"overrides,omitempty" doc:"where it departs from the source"`
+}
+
+// Override says why a revision has another version of an object than the source had.
+type Override struct {
+	Object   string `json:"object"`
+	Reason   string `json:"reason" enum:"held,frozen,waiting,rejected"`
+	By       string `json:"by,omitempty" doc:"id of the hold"`
+	Position uint64 `json:"position,omitempty" doc:"position of the version that it has; absent for none"`
+	Digest   string `json:"digest,omitempty"`
 }
 
 // Resource is one resource of a snapshot.

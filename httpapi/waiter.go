@@ -270,7 +270,11 @@ func (w *waiter) settled(l hub.Locator) Arrival {
 		return a
 	}
 	if settings := l.Progress.Settings(); !settings.Served && w.Namespace == "" {
-		return waits("the settings of fleet %s are not served yet: %s", l.Fleet.Name, settings.Why)
+		a := waits("the settings of fleet %s are not served: %s", l.Fleet.Name, settings.Why)
+		if l.Progress.Stopped != nil {
+			a.Delivery = projector.DeliveryHeld
+		}
+		return a
 	}
 	for _, k := range l.Progress.Pending() {
 		if !w.scope.match(k) {

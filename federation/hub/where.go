@@ -68,6 +68,10 @@ func (l Locator) CutOff(cluster ledger.ClusterName) time.Time { return l.cutOff[
 // counts, so the answer names what somebody has to mend before what passes by itself.
 func (l Locator) Where(k ledger.ObjectKey) projector.ObjectStatus {
 	o, w := l.Objects.Get(k), l.whereabouts(k)
+	held, isHeld := l.HeldVersions.Held(k)
+	if w.Served && o != nil && !isHeld {
+		w.Revision = l.firstServed(o, w.Revision)
+	}
 	s := projector.ObjectStatus{ObjectReport: projector.ObjectReport{Object: k}, Older: !w.Served && w.Older != nil}
 	compiled := true
 	if o != nil {
@@ -78,7 +82,6 @@ func (l Locator) Where(k ledger.ObjectKey) projector.ObjectStatus {
 		s.Digest, s.UID, s.Generation, s.At = o.Digest, o.UID, o.Generation, o.Time
 	}
 	l.servedBy(&s, w.Revision)
-	held, isHeld := l.HeldVersions.Held(k)
 	inactive := slices.IndexFunc(s.Findings, func(f projector.Finding) bool { return f.Inactive })
 
 	s.Delivery = projector.DeliveryWaiting
@@ -101,6 +104,8 @@ func (l Locator) Where(k ledger.ObjectKey) projector.ObjectStatus {
 		s.Delivery, s.Why = projector.DeliveryInactive, s.Findings[inactive].String()
 	case l.Stored:
 		s.Delivery = "" // the progress of the rings is not known
+	case !w.Served && l.stopped(k):
+		s.Delivery, s.Why = projector.DeliveryHeld, w.Why
 	case !w.Served && l.Lost != nil:
 		s.Why = "it waits for approval, because the ledger lost decisions; see chancery status"
 	case !w.Served:
@@ -145,6 +150,33 @@ func (l Locator) whereabouts(k ledger.ObjectKey) fleet.Whereabouts {
 	}
 	return w
 }
+
+// stopped reports whether an object declares settings that a gate or an Envoy has stopped.
+func (l Locator) stopped(k ledger.ObjectKey) bool {
+	for other := range l.Each() {
+		if multicluster.Declares(k) && multicluster.Concerns(k, other.Fleet.Name) && progressOf(other.View).Stopped != nil {
+			return true
+		}
+	}
+	return false
+}
+
+// firstServed returns the first revision with a version that the last ring served. newest is one that has it.
+func (l Locator) firstServed(o *projector.Object, newest uint64) uint64 {
+	looked := 0
+	for r := range l.Fleet.Revisions.Since(o.Position) {
+		if looked++; r.Revision >= newest || looked > MaxSearched {
+			break
+		}
+		if r.Served && l.Fleet.Revisions.OverrideOf(r.Revision, o.Key) == (federation.Override{}) {
+			return r.Revision
+		}
+	}
+	return newest
+}
+
+// MaxSearched is how many revisions after a change are searched for the first that served it.
+const MaxSearched = 1000
 
 // unheard says why a version that the other edges serve since a revision does not count as served in its own
 // cluster. It returns "" if it does.

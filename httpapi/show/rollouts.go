@@ -12,18 +12,22 @@ import (
 
 // Rollouts writes rollouts.
 func Rollouts(w io.Writer, l httpapi.List[httpapi.Rollout], o Options) error {
-	t := Table{Columns: columns("ROLLOUT", "KIND", "STATE", "REVISION", "RING", "CHANGES", "AGE", "MESSAGE", "|", "FLEET", "STABLE")}
-	for _, r := range l.Items {
+	return list(w, "RolloutList", l, rolloutTable(l.Items, l.Now), rolloutName, "No rollouts match. Changes that all edges get at once have none.", o)
+}
+
+func rolloutTable(rollouts []httpapi.Rollout, now time.Time) Table {
+	t := Table{Columns: columns("ROLLOUT", "TENANT", "KIND", "STATE", "RING", "CHANGES", "AGE", "MESSAGE", "|", "FLEET", "REVISION", "STABLE")}
+	for _, r := range rollouts {
 		ring := r.Ring()
 		if r.State == "completed" {
 			ring = "all"
 		}
 		t.Rows = append(t.Rows, []string{
-			rolloutName(r), r.Kind, r.State, revision(r.Revision), ring, strconv.Itoa(r.Changed), age(l.Now, r.Waves[0].At), r.Message, r.Fleet, revision(r.Stable),
+			rolloutName(r), r.Tenant, r.Kind, r.State, ring, strconv.Itoa(r.Changed), age(now, r.Waves[0].At), r.Message,
+			r.Fleet, revision(r.Revision), revision(r.Stable),
 		})
 	}
-	t = t.byFleet(each(l.Items, func(r httpapi.Rollout) string { return r.Fleet }))
-	return list(w, "RolloutList", l, t, rolloutName, "No rollouts in waves: all edges received each change at once.", o)
+	return t.byFleet(each(rollouts, func(r httpapi.Rollout) string { return r.Fleet }))
 }
 
 func rolloutName(r httpapi.Rollout) string { return strconv.FormatUint(r.ID, 10) }
@@ -31,7 +35,7 @@ func rolloutName(r httpapi.Rollout) string { return strconv.FormatUint(r.ID, 10)
 // Rollout writes a rollout with its waves and their gates.
 func Rollout(w io.Writer, r httpapi.Rollout, o Options) error {
 	return view{kind: "Rollout", data: r, names: []string{rolloutName(r)}, text: func(b *strings.Builder) {
-		fmt.Fprintf(b, "Rollout %d of fleet %s (%s, from r%d to r%d): %s.\n", r.ID, Clean(r.Fleet), Clean(r.Kind), r.Stable, r.Revision, Clean(r.State))
+		fmt.Fprintf(b, "Rollout %d of fleet %s (%s by %s): %s.\n", r.ID, Clean(r.Fleet), Clean(r.Kind), Clean(r.Tenant), Clean(r.State))
 		if r.Message != "" {
 			fmt.Fprintf(b, "Ring %s: %s\n", Clean(r.Ring()), Clean(r.Message))
 		}

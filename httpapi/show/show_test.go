@@ -47,11 +47,11 @@ func status() httpapi.Status {
 			{Cluster: "north", Source: "dir:north"},
 		},
 		Edges: []httpapi.Edge{
-			{Name: "edge-1", State: httpapi.Held, Revision: 4, Generation: 7, Fingerprint: digest, Seen: ago(time.Second), Envoys: []httpapi.Envoy{{Node: "a", Answer: "served", Generation: 7}}},
-			{Name: "edge-2", State: httpapi.Rejected, Revision: 4, Generation: 7, Fingerprint: digest, Seen: ago(time.Second), Note: hostile, Envoys: []httpapi.Envoy{
+			{Name: "edge-1", Ring: "default", State: httpapi.Held, Revision: 4, Generation: 7, Fingerprint: digest, Seen: ago(time.Second), Envoys: []httpapi.Envoy{{Node: "a", Answer: "served", Generation: 7}}},
+			{Name: "edge-2", Ring: "default", State: httpapi.Rejected, Revision: 4, Generation: 7, Fingerprint: digest, Seen: ago(time.Second), Note: hostile, Envoys: []httpapi.Envoy{
 				{Node: "b", Answer: "nacked", Generation: 7, Type: "routes", Resources: []string{"x"}, Message: "bad regex"},
 			}},
-			{Name: "edge-3", State: httpapi.Offline, Seen: ago(72 * time.Hour), Problems: []string{"no certificate", "other"}},
+			{Name: "edge-3", Ring: "default", State: httpapi.Offline, Seen: ago(72 * time.Hour), Problems: []string{"no certificate", "other"}},
 		},
 		Holds:            []httpapi.Hold{hold()},
 		PendingDeletions: []httpapi.PendingDeletion{{Cluster: "east", Count: 1, Objects: []string{"east:Listener.getambassador.io/default/http"}, Message: "east deleted east:Listener.getambassador.io/default/http; still served until: chancery approve --cluster east"}},
@@ -191,7 +191,9 @@ func TestGolden(t *testing.T) {
 				httpapi.Revision{Revision: 4, Position: 20, At: now.Add(-time.Hour), Fingerprint: digest, Build: "v1", Routes: 11, Listeners: 2, State: "promoted", Target: true, Validator: "1.37.2"}), o)
 		}},
 		{"revision", func(b *bytes.Buffer, o show.Options) error {
-			return show.Revision(b, httpapi.Revision{Revision: 4, Fleet: "default", Position: 20, Event: 21, At: now, Fingerprint: digest, Build: "v1", Routes: 11, Listeners: 2, State: "promoted", Target: true, Kept: map[string]string{object().Key: digest}}, o)
+			return show.Revision(b, httpapi.Revision{Revision: 4, Fleet: "default", Position: 20, Event: 21, At: now, Fingerprint: digest, Build: "v1", Routes: 11, Listeners: 2, State: "promoted", Target: true, Overrides: []httpapi.Override{
+				{Object: object().Key, Reason: "rejected", Position: 7, Digest: digest}, {Object: "east:Mapping/shop/new", Reason: "held", By: "h1"},
+			}}, o)
 		}},
 		{"resources", func(b *bytes.Buffer, o show.Options) error {
 			return show.Resources(b, listOf(httpapi.Resource{Type: "routes", Name: hostile, Version: digest, Bytes: 812, Sources: []string{"east:Mapping/default/web", "east:Host/default/all"}}), o)

@@ -77,6 +77,7 @@ func statusText(b *strings.Builder, s httpapi.Status, o Options) {
 		section(edgeTable(s.Edges, s.Now))
 		section(holdTable(s.Holds, s.Now))
 	}
+	section(rolloutTable(s.Rollouts, s.Now))
 	section(replicaTable(s.Replicas))
 	waiting := func(heading string, lost bool) {
 		for _, p := range s.PendingDeletions {
@@ -140,6 +141,10 @@ func nextCommand(s httpapi.Status) string {
 		return "chancery get findings"
 	case len(s.Holds) > 0:
 		return "chancery hold show " + cmp.Or(pinOf(s.Holds, s.Fleet), s.Holds[0].ID)
+	case len(s.Rollouts) > 0:
+		return "chancery rollout show " + rolloutName(s.Rollouts[0])
+	case s.Waiting > 0 && s.Served == s.Envoys:
+		return "chancery get -o wide"
 	case s.Target == nil:
 		return "chancery history"
 	}
@@ -454,29 +459,47 @@ func Clusters(w io.Writer, l httpapi.List[httpapi.Cluster], o Options) error {
 
 // Revisions writes revisions.
 func Revisions(w io.Writer, l httpapi.List[httpapi.Revision], o Options) error {
-	t := Table{Columns: columns("REVISION", "STATE", "TARGET", "ROUTES", "LISTENERS", "AGE", "FINGERPRINT", "LABELS", "MESSAGE", "|", "POSITION", "VALIDATOR", "BUILD")}
+	t := Table{Columns: columns("REVISION", "STATE", "TARGET", "ROUTES", "LISTENERS", "AGE", "FINGERPRINT", "LABELS", "MESSAGE", "|", "POSITION", "VALIDATOR", "BUILD", "MADE FOR")}
 	for _, r := range l.Items {
-		target := ""
-		if r.Target {
-			target = "*"
-		}
 		t.Rows = append(t.Rows, []string{
-			revision(r.Revision), r.State, target, strconv.Itoa(r.Routes), strconv.Itoa(r.Listeners), age(l.Now, r.At), short(r.Fingerprint), strings.Join(r.Labels, " "), r.Message,
-			strconv.FormatUint(r.Position, 10), r.Validator, r.Build,
+			revision(r.Revision), r.State, targetOf(r), strconv.Itoa(r.Routes), strconv.Itoa(r.Listeners), age(l.Now, r.At), short(r.Fingerprint), strings.Join(r.Labels, " "), r.Message,
+			strconv.FormatUint(r.Position, 10), r.Validator, r.Build, r.Ring,
 		})
 	}
 	t = t.byFleet(each(l.Items, func(r httpapi.Revision) string { return r.Fleet }))
 	return list(w, "RevisionList", l, t, func(r httpapi.Revision) string { return revision(r.Revision) }, "No revision has been made.", o)
 }
 
+// targetOf names the rings that are to serve a revision, with * for the last.
+func targetOf(r httpapi.Revision) string {
+	rings := slices.Clone(r.Rings)
+	if r.Target {
+		rings = append(rings, "*")
+	}
+	return strings.Join(rings, ",")
+}
+
+// overrideText says why a revision has another version of an object than the source.
+func overrideText(o httpapi.Override) string {
+	version := "absent"
+	if o.Position > 0 {
+		version = fmt.Sprintf("in its version %s of event %d", short(o.Digest), o.Position)
+	}
+	if o.By != "" {
+		version += ", by " + o.By
+	}
+	return Clean(o.Reason + ": " + o.Object + " " + version)
+}
+
 // Revision writes one revision.
 func Revision(w io.Writer, r httpapi.Revision, o Options) error {
 	return view{kind: "Revision", data: r, names: []string{revision(r.Revision)}, text: func(b *strings.Builder) {
 		fields(b, "revision", revision(r.Revision), "fleet", r.Fleet, "state", r.State, "target", map[bool]string{true: "yes"}[r.Target],
+			"rings", strings.Join(r.Rings, " "), "made for", r.Ring,
 			"fingerprint", r.Fingerprint, "compiled", fmt.Sprintf("from position %d by %s", r.Position, r.Build), "recorded", fmt.Sprintf("position %d, %s", r.Event, clock(r.At)),
 			"routes", strconv.Itoa(r.Routes), "listeners", strconv.Itoa(r.Listeners), "validator", r.Validator, "labels", strings.Join(r.Labels, " "), "message", r.Message)
-		for _, k := range slices.Sorted(maps.Keys(r.Kept)) {
-			b.WriteString("kept: " + Clean(k) + " in its last good version " + Clean(short(r.Kept[k])) + "\n")
+		for _, o := range r.Overrides {
+			b.WriteString(overrideText(o) + "\n")
 		}
 	}}.write(w, o)
 }

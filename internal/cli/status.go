@@ -135,6 +135,9 @@ func watchStatus(cmd *cobra.Command, g globals) (err error) {
 			target = s.Target.Generation
 		}
 		now := fmt.Sprint(s.State, s.Position, s.Envoys, s.Served, target, s.Objects, s.Notes)
+		for _, r := range s.Rollouts {
+			now += fmt.Sprint(r.ID, r.State, r.Ring())
+		}
 		for _, e := range s.Edges {
 			now += fmt.Sprint(e.Name, e.State, e.Generation, e.Note)
 		}

@@ -111,7 +111,7 @@ func (r *ringed) steer() {
 	waiting := func() {
 		r.route("web")
 		r.await("a rollout waits", func(s httpapi.Status) bool {
-			return s.Rollout != nil && strings.Contains(s.Rollout.Message, "approval")
+			return len(s.Rollouts) == 1 && strings.Contains(s.Rollouts[0].Message, "approval")
 		})
 	}
 	r.rollOut("aborted", func() {

@@ -1,0 +1,163 @@
+package httpapi_test
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/chancery-dev/chancery/federation/hub"
+	"github.com/chancery-dev/chancery/httpapi"
+	"github.com/chancery-dev/chancery/internal/pki"
+	"github.com/chancery-dev/chancery/internal/test/testbed"
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+)
+
+// ringed is an install with two edges. The canary needs approval, and has a PromQL gate.
+type ringed struct {
+	*install
+	failing  atomic.Bool // the gate
+	operator string      // client file
+}
+
+func startRinged(t *testing.T) *ringed {
+	t.Helper()
+	r := &ringed{operator: filepath.Join(t.TempDir(), "client.yaml")}
+	prometheus := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		value := 1
+		if r.failing.Load() {
+			value = 0
+		}
+		fmt.Fprintf(w, `{"status": "success", "data": {"resultType": "scalar", "result": [0, "%d"]}}`, value)
+	}))
+	t.Cleanup(prometheus.Close)
+	r.install = start(t, func(c *hub.Config) {
+		c.Settings.Compile.Home = projector.Place{Cluster: "east", Namespace: "default"}
+		c.Announce = func(s projector.SignedTarget) {
+			canary, rest := serves(s.Target), serves(s.Target)
+			canary.Edge, canary.Labels = "edge-0", map[string]string{"role": "canary"}
+			for _, ring := range s.Target.Rings {
+				canary.Revision, canary.Fingerprint = ring.Revision, ring.Fingerprint
+			}
+			r.say(rest, canary)
+		}
+	})
+	r.tell(r.fleet(prometheus.URL), r.route("shop", "10.0.1.1"), r.route("blog", "10.0.2.1"))
+	r.tell(r.east.gateway()...)
+	r.arrives(httpapi.Wait{Promoted: true}, projector.DeliveryServed, "")
+	if err := pki.WriteClientConfig(r.operator, pki.ClientConfig{Server: r.url, Credentials: r.issue(pki.Operator, "tester")}); err != nil {
+		t.Fatal(err)
+	}
+	return r
+}
+
+func (r *ringed) fleet(prometheus string) ledger.Incoming {
+	return r.east.put(ownAPI, "Fleet", "default", spec(`"clusters": [{"name": "east"}], "rollout": {
+		"rings": [{"name": "canary", "labels": {"role": "canary"}, "approval": true}], "soak": "0s", "proceedAfter": "0s",
+		"prometheus": "`+prometheus+`", "queries": [{"name": "budget", "expr": "1"}]}`))
+}
+
+func (r *ringed) route(team, service string) ledger.Incoming {
+	o := spec(fmt.Sprintf(`"hostname": "%s.test", "prefix": "/", "service": %q`, team, service))
+	o["metadata"] = map[string]any{"name": team, "namespace": team}
+	return r.east.put(v3, "Mapping", team, o)
+}
+
+// awaitApprovals waits until so many rollouts need nothing but an approval.
+func (r *ringed) awaitApprovals(n int) httpapi.Status {
+	r.t.Helper()
+	return r.waitStatus(func(s httpapi.Status) bool {
+		for _, one := range s.Rollouts {
+			if !strings.Contains(one.Message, "approval") {
+				return false
+			}
+		}
+		return len(s.Rollouts) == n && s.Served == 2
+	})
+}
+
+// run runs a command of the program, and checks its exit code and its output.
+func (r *ringed) run(command string, code int, pattern string) {
+	r.t.Helper()
+	cmd := exec.CommandContext(r.t.Context(), testbed.Chancery(r.t), append(strings.Fields(command), "--client", r.operator)...)
+	out, _ := cmd.CombinedOutput() // the exit code says more
+	if cmd.ProcessState.ExitCode() != code || !regexp.MustCompile(pattern).Match(out) {
+		r.t.Errorf("chancery %s: %s, want exit code %d and %q:\n%s", command, cmd.ProcessState, code, pattern, out)
+	}
+}
+
+func TestSeveralRollouts(t *testing.T) {
+	r := startRinged(t)
+	r.tell(r.route("shop", "10.0.1.2"), r.route("blog", "10.0.2.2"))
+	if s := r.awaitApprovals(2); s.InSync || !s.Healthy || s.Waiting != 2 || len(s.Target.Rings) != 1 {
+		t.Errorf("while two teams wait for approval: %+v", s)
+	}
+	r.is("mapping/shop", projector.DeliveryWaiting, "in ring canary")
+	r.arrives(httpapi.Wait{Namespace: "default"}, projector.DeliveryServed, "")
+
+	r.run("status", 0, `(?s)2 rollouts are under way.*edge-0 +canary.*east:shop +change +running +canary`)
+	r.run("get revisions", 0, `targeted +canary`)
+	r.run("get mapping -n shop", 0, `accepted +no, waiting`)
+	r.run("rollout ls -n blog --no-headers", 0, `^\d+ +east:blog[^\n]*\n$`)
+	r.run("rollout show", 64, `2 rollouts are under way`)
+	r.run("rollout promote --reason x", 5, `2 rollouts under way; name one`)
+	r.run("rollout pause -n other --reason x", 1, `no such rollout`)
+	r.run("rollout pause -n blog --reason x", 0, `stays in ring canary`)
+	r.run("rollout show mapping blog", 0, `(?s)by east:blog\): paused.*next: chancery rollout resume \d`)
+	r.run("rollout promote mapping/shop --reason x", 0, `may continue`)
+	r.run("wait mapping shop --timeout 3m", 0, `served by 2 of 2 Envoys`)
+	r.is("mapping/shop", projector.DeliveryServed, "")
+	r.is("mapping/blog", projector.DeliveryWaiting, "paused")
+
+	r.run("rollout resume --reason x", 0, `goes on`)
+	r.run("rollout abort --reason x", 0, `is aborted`)
+	r.is("mapping/blog", projector.DeliveryHeld, "chancery hold release")
+	r.arrives(httpapi.Wait{Namespace: "shop", Promoted: true}, projector.DeliveryServed, "")
+	s := r.waitStatus(func(s httpapi.Status) bool { return s.InSync })
+	r.run(fmt.Sprint("get revision ", s.Target.Revision), 0, `(held|waiting): east:Mapping.getambassador.io/blog/blog in its version`)
+}
+
+func TestAVersionThatAGateTookBackIsNotServed(t *testing.T) {
+	r := startRinged(t)
+	r.failing.Store(true)
+	r.tell(r.route("shop", "10.0.1.2"))
+	r.is("mapping/shop", projector.DeliveryHeld, "failed the gate budget")
+	r.arrives(httpapi.Wait{}, projector.DeliveryHeld, "its change failed, and is held")
+
+	// History says how far each version came.
+	r.failing.Store(false)
+	r.tell(r.route("shop", "10.0.1.3"))
+	r.awaitApprovals(1)
+	r.run("rollout promote --reason x", 0, "")
+	r.arrives(httpapi.Wait{Promoted: true}, projector.DeliveryServed, "")
+	l, err := r.client(pki.Viewer).History(t.Context(), url.Values{"object": {"mapping/shop"}, "type": {"put"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := fmt.Sprint(l.Items[0].Outcome, ", ", l.Items[1].Outcome, ", ", l.Items[2].Outcome)
+	if !regexp.MustCompile(`^r\d+ promoted, r\d+ halted, r1 promoted$`).MatchString(got) {
+		t.Errorf("outcomes, newest first: %s", got)
+	}
+}
+
+func TestAFleetIsServedWithItsSettings(t *testing.T) {
+	r := startRinged(t)
+	r.is("fleet/default", projector.DeliveryServed, "")
+	r.tell(r.east.put(ownAPI, "Fleet", "default", spec(`"namespaces": ["default", "shop"], "clusters": [{"name": "east"}], "rollout": {
+		"rings": [{"name": "canary", "labels": {"role": "canary"}, "approval": true}], "soak": "0s", "proceedAfter": "0s"}`)))
+	if s := r.awaitApprovals(1); s.Healthy {
+		t.Errorf("while the settings wait for approval: %+v", s)
+	}
+	r.is("fleet/default", projector.DeliveryWaiting, "in ring canary")
+	r.run("rollout abort --reason x", 0, `is aborted`)
+	r.is("fleet/default", projector.DeliveryHeld, "stopped")
+	r.arrives(httpapi.Wait{}, projector.DeliveryHeld, "the settings of fleet default")
+	r.run("status", 0, `(?s)new settings stopped.*chancery rollout promote \d --full`)
+}
