@@ -493,7 +493,7 @@ func (c change) outcome(in hub.Inside) string {
 			outcome = cmp.Or(outcome, string(projector.DeliveryHeld))
 		case r.Served:
 			return revisionName(in, r.Revision) + " " + fate
-		case fate == "halted", fate == "refused":
+		case fate == "halted", fate == "refused", fate == "targeted":
 			outcome = revisionName(in, r.Revision) + " " + fate
 		}
 	}

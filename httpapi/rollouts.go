@@ -38,6 +38,12 @@ type Rollout struct {
 // Ring returns the last ring that the rollout has reached.
 func (r Rollout) Ring() string { return r.Waves[len(r.Waves)-1].Ring }
 
+// NeedsApproval reports whether the rollout waits for nothing but an operator.
+func (r Rollout) NeedsApproval() bool {
+	g := r.Waves[len(r.Waves)-1].Gates.First(rollout.Waiting)
+	return g != nil && g.Name == rollout.Approval
+}
+
 // RolloutCommand steers a rollout.
 type RolloutCommand struct {
 	Fleet   string `json:"fleet,omitempty" maxLength:"63"`
@@ -141,7 +147,7 @@ func rolloutOf(in hub.Inside, r federation.Rollout) Rollout {
 		out.Message = fmt.Sprintf("failed the gate %s (%s)", failed.Name, failed.Detail)
 	case waiting != nil:
 		out.Message = fmt.Sprintf("waits for the gate %s (%s)", waiting.Name, waiting.Detail)
-		if waiting.Name == rollout.Approval {
+		if out.NeedsApproval() {
 			out.Next = fmt.Sprintf("chancery rollout promote %d", r.ID)
 		}
 	}

@@ -16,6 +16,7 @@ import (
 func TestAnEmbeddedObjectIsReportedAtItsCarrier(t *testing.T) {
 	k := ledger.ObjectKey{Cluster: "east", Group: "getambassador.io", Kind: "Mapping", Namespace: "shop", Name: "cart@service.web"}
 	s := projector.ObjectStatus{ObjectReport: projector.ObjectReport{Object: k, State: projector.Rejected}, APIVersion: "v1", UID: "u"}
+	s.Delivery = projector.DeliveryRejected
 	r := status.Render(s, "chancery", nil)
 	if problems := validation.IsDNS1123Subdomain(r.Name); len(problems) > 0 || r.Status.Object.Name != k.Name {
 		t.Errorf("the report %q is about %+v: %v", r.Name, r.Status.Object, problems)
