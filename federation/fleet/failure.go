@@ -30,6 +30,8 @@ type failures struct {
 	failed selection.Versions
 	// uncovered has, for suspects that were tried alone, the objects that had no route until then.
 	uncovered map[ledger.ObjectKey][]ledger.ObjectKey
+	// dormant has those that have become suspects, until the next pass takes them out of the last ring.
+	dormant []ledger.ObjectKey
 
 	bisecting   bool
 	bisectAfter time.Time
@@ -90,9 +92,14 @@ func (s suspects) stuck(k ledger.ObjectKey) bool {
 
 // updateSearches brings the searches up to date, and reports whether other changes may move now.
 func (c *Core) updateSearches(p *pass) bool {
-	changed := c.suspectRefusedTarget()
-	if changed {
-		p.rings.Last = c.last().selection
+	changed := c.suspectRefusedTarget() || len(c.dormant) > 0
+	if last := c.last(); changed {
+		none := selection.Versions{}
+		for _, k := range c.dormant {
+			none[k], last.absorbed = nil, true
+		}
+		last.selection, c.dormant = last.selection.With(none, c.Source), nil
+		p.rings.Last = last.selection
 	}
 	if c.atValidator.Len()+c.atEdges.Len() == 0 {
 		clear(c.uncovered)
@@ -163,12 +170,12 @@ func (c *Core) suspect(search *rollout.Search, changes selection.Versions, f rol
 
 	// A Host, say, has brought the routes of others into service, and no Envoy has seen these before. They leave the last
 	// ring, where they have no effect, and are tried after it.
-	last, dormant, none := c.last(), selection.Versions{}, selection.Versions{}
+	dormant := selection.Versions{}
 	for _, other := range c.uncovered[k] {
-		dormant[other], none[other] = last.selection.Of(other, c.Source), nil
+		dormant[other] = c.last().selection.Of(other, c.Source)
 	}
+	c.dormant = append(c.dormant, c.uncovered[k]...)
 	delete(c.uncovered, k)
-	last.selection, last.absorbed = last.selection.With(none, c.Source), true
 	search.Reopen(c.asSuspects(selection.Versions{k: changes[k]})[0], c.asSuspects(dormant), f)
 	return k, false
 }
