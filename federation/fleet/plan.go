@@ -198,11 +198,23 @@ func (c *Core) planChanges(p *pass) {
 		kind   rollout.Kind
 	}
 	lanes := map[lane]*batch{}
+	batchOf := func(l lane, gated bool) *batch {
+		if lanes[l] == nil {
+			lanes[l] = &batch{tenant: l.tenant, kind: l.kind, changes: selection.Versions{}, gated: gated}
+			p.begins = append(p.begins, lanes[l])
+		}
+		return lanes[l]
+	}
 
 	for _, k := range selection.Differences(p.wanted, p.rings.Ring(-1, c.Source), c.Source) {
 		version := p.wanted.Of(k, c.Source)
+		_, held := p.wanted[k]
 		if selection.Same(version, p.rings.Last.Of(k, c.Source)) { // the change in its rollout was taken back
-			p.atOnce[k] = version
+			if version == nil && !held { // another tenant may be about to take over its path
+				batchOf(lane{tenant: c.tenantOf(k), kind: rollout.Emergency}, false).changes[k] = nil
+			} else {
+				p.atOnce[k] = version
+			}
 			continue
 		}
 		tenant, kind := c.classify(k)
@@ -222,15 +234,10 @@ func (c *Core) planChanges(p *pass) {
 			p.atOnce[k] = version
 			continue
 		}
-		b := lanes[lane{tenant, kind}]
-		if b == nil {
-			b = &batch{tenant: tenant, kind: kind, changes: selection.Versions{}, gated: p.situation.gated}
-			lanes[lane{tenant, kind}], p.begins = b, append(p.begins, b)
-		}
+		b := batchOf(lane{tenant, kind}, p.situation.gated)
 		b.changes[k] = version
 		b.suspect = b.suspect || suspects.onTrial(k)
 		b.stuck = b.stuck || suspects.stuck(k)
-		_, held := p.wanted[k]
 		p.edits[k] = !held && kind == rollout.Change
 	}
 	slices.SortStableFunc(p.begins, func(a, b *batch) int { return cmp.Compare(urgency(b.kind), urgency(a.kind)) })

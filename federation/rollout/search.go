@@ -44,6 +44,7 @@ type group struct {
 	suspects []Suspect
 	failure  Failure
 	halved   int              // how often it, or what it comes from, failed with changes of its tenant only
+	reopened bool             // it is tried without the changes that it needs
 	excused  bool             // it has failed beside changes that were not suspects, which may have been the cause
 	skipped  int              // how often it could not be rolled out
 	after    time.Time        // no trial begins before
@@ -98,7 +99,7 @@ func (s *Search) Reopen(culprit Suspect, others []Suspect, f Failure) {
 	others = slices.DeleteFunc(others, func(c Suspect) bool { return s.Suspects(c.Key) })
 	s.insert(0, group{failure: f, needs: culprit.Key}, halves(others)...)
 	f.Ring = projector.MaxRings // the others have an effect only where it is
-	s.insert(0, group{failure: f, skipped: stuckAfter}, []Suspect{culprit})
+	s.insert(0, group{failure: f, reopened: true}, []Suspect{culprit})
 }
 
 // insert adds a group like the given one for each part that is not empty.
@@ -216,8 +217,11 @@ func (s *Search) Suspects(k ledger.ObjectKey) bool { return s.of[k] != nil }
 // OnTrial reports whether a change is a suspect that is to be rolled out now.
 func (s *Search) OnTrial(k ledger.ObjectKey) bool { return s.trial != nil && s.of[k] == s.trial }
 
-// Stuck reports whether the trial has been skipped several times. It may need a change of another group.
-func (s *Search) Stuck() bool { return s.trial != nil && s.trial.skipped >= stuckAfter }
+// Stuck reports whether the trial should go on without the changes that it needs, because these cannot be tried before it.
+func (s *Search) Stuck() bool {
+	mayMove := func(g *group) bool { return g.skipped < stuckAfter && !s.Suspects(g.needs) }
+	return s.trial != nil && (s.trial.reopened || !slices.ContainsFunc(s.groups, mayMove))
+}
 
 // Tenants returns the tenants that have suspects.
 func (s *Search) Tenants() map[string]bool {
