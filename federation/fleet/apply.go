@@ -61,6 +61,7 @@ func (c *Core) applyDecision(pos ledger.Position, name string) {
 		c.dirty = true
 	case federation.RolloutDecision, projector.TargetDecision:
 		c.dropPass()
+		c.noteWithdrawn()
 		c.replan = true
 	case federation.RevisionDecision:
 		r := c.Fleet().Newest()

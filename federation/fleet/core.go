@@ -122,6 +122,9 @@ type loop struct {
 	observedOf map[uint64]time.Time
 	// overruled has the versions that somebody has released from the hold of a gate.
 	overruled selection.Versions
+	// withdrawn has the keys whose change has left a rollout early, and the last generation that may have had it, until
+	// Envoys prove that they no longer serve it.
+	withdrawn map[ledger.ObjectKey]uint64
 	syncSince time.Time // when the first pass began to wait for a list
 	progress  *Progress // nil if it is out of date
 }
@@ -129,7 +132,8 @@ type loop struct {
 func newLoop() loop {
 	return loop{
 		observed: map[ledger.ObjectKey]time.Time{}, observedOf: map[uint64]time.Time{}, overruled: selection.Versions{},
-		failures: failures{failed: selection.Versions{}, uncovered: map[ledger.ObjectKey][]ledger.ObjectKey{}},
+		withdrawn: map[ledger.ObjectKey]uint64{},
+		failures:  failures{failed: selection.Versions{}, uncovered: map[ledger.ObjectKey][]ledger.ObjectKey{}},
 	}
 }
 
@@ -264,6 +268,7 @@ func (c *Core) observe() {
 // lead does the work of a leading core that needs no decision.
 func (c *Core) lead() error {
 	c.expire()
+	c.forgetWithdrawn()
 	if !c.bisectAfter.IsZero() && !c.now.Before(c.bisectAfter) {
 		c.bisectAfter, c.dirty = time.Time{}, true
 	}

@@ -102,7 +102,7 @@ func (c *Core) locateAll() *Progress {
 	for _, r := range rings.Rollouts {
 		keys = slices.AppendSeq(keys, maps.Keys(r.Changes))
 	}
-	for _, k := range keys {
+	for _, k := range slices.AppendSeq(keys, maps.Keys(c.withdrawn)) {
 		if w := c.locate(k, wanted.Of(k, c.Source), rings); !w.Good {
 			p.pending[k] = w
 		}
@@ -123,7 +123,8 @@ func (c *Core) locate(k ledger.ObjectKey, version *projector.Object, rings selec
 	}
 	carrier, inRollout := rings.Newest(k)
 	w := Whereabouts{Revision: f.LastServed, Rollout: carrier.ID}
-	if has(f.Target.Revision) && has(f.LastServed) && !inRollout {
+	_, withdrawn := c.withdrawn[k]
+	if has(f.Target.Revision) && has(f.LastServed) && !inRollout && !withdrawn {
 		w.Served, w.Good = true, has(f.LastGood)
 		return w
 	}
@@ -158,6 +159,37 @@ func (c *Core) locate(k ledger.ObjectKey, version *projector.Object, rings selec
 		w.Why = "it is not rolled out yet; see chancery status"
 	}
 	return w
+}
+
+// noteWithdrawn notes the changes that rollouts have just lost without completing.
+func (c *Core) noteWithdrawn() {
+	f := c.Fleet()
+	for id, changes := range c.changes {
+		r := f.Rollout(id)
+		if r == nil || r.State == federation.Completed || len(r.Changes) == len(changes) {
+			continue
+		}
+		for k := range changes {
+			if _, stays := r.Changes[k]; !stays {
+				c.withdrawn[k] = f.Target.Generation
+			}
+		}
+	}
+}
+
+// forgetWithdrawn forgets the withdrawn changes that no Envoy serves any more.
+func (c *Core) forgetWithdrawn() {
+	f := c.decided()
+	if len(c.withdrawn) == 0 || !f.Proven(c.edges.answers) {
+		return
+	}
+	settled := c.pass == nil && !c.awaiting && !c.replan // the target needed no change
+	for k, generation := range c.withdrawn {
+		if settled || generation < f.Target.Generation {
+			delete(c.withdrawn, k)
+			c.progress = nil
+		}
+	}
 }
 
 // whyUnproved says why the last ring's revision does not count as served.
