@@ -25,7 +25,7 @@ type watch struct {
 	failing map[ledger.ObjectKey]time.Duration
 	// unproved is the newest position at which no target had been served yet. Until then, changes need no gates.
 	unproved ledger.Position
-	halted   bool // whether a rollout was halted since the last target
+	halted   bool // whether a change was halted or refused since the last target
 
 	// What people decided about versions.
 	approved map[route]bool // may leave the ring that needs an approval
@@ -243,7 +243,7 @@ func (c *watch) target(pos ledger.Position, t projector.Target) {
 			c.failing[r.key] = w.now
 		}
 	}
-	c.halted = false
+	c.halted = t.Why == "nack"
 }
 
 // keepsRoutes checks I13 on a ring: it goes on answering a request that all versions since its own answer.
@@ -263,7 +263,11 @@ func (c *watch) keepsRoutes(before, t projector.Target, ring string) {
 			continue
 		}
 		// A route that only the first rings have goes with its rollout.
-		if _, everywhere := w.routesIn(before.Fingerprint).answering(r.key.Cluster, r.path); c.halted && !everywhere {
+		lacks := func(ring string) bool {
+			_, has := w.routesOfRing(before, ring).answering(r.key.Cluster, r.path)
+			return !has
+		}
+		if c.halted && slices.ContainsFunc(ringsOf(before, t), lacks) {
 			continue
 		}
 		w.violate(I13, "with generation %d of fleet %s, ring %q no longer answers %s; it had %s, and every version since position %d has that path",
