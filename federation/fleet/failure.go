@@ -281,7 +281,7 @@ func (c *Core) suspectRefusedTarget() bool {
 		changes[k] = had.Of(k, c.Source)
 	}
 	gate := rollout.Gate{Name: rollout.Served, State: rollout.Failed, Detail: r.Nacked.Message, Refusal: cmp.Or(r.Nacked.Message, "no reason given")}
-	if k, found := c.suspect(&c.atEdges, changes, rollout.Failure{Gate: gate}, 0); found {
+	if k, found := c.suspect(&c.atEdges, changes, rollout.Failure{Gate: gate, Ring: projector.MaxRings}, 0); found {
 		c.queued = append(c.queued, c.convict(selection.Versions{k: changes[k]}, gate, nil)...)
 	}
 	return true
