@@ -30,6 +30,8 @@ type failures struct {
 	failed selection.Versions
 	// uncovered has, for suspects that were tried alone, the objects that had no route until then.
 	uncovered map[ledger.ObjectKey][]ledger.ObjectKey
+	// withheld has the changes that the last pass kept back because of a finding. They cannot be tried, so they are no suspects.
+	withheld map[ledger.ObjectKey]bool
 	// dormant has those that have become suspects, until the next pass takes them out of the last ring.
 	dormant []ledger.ObjectKey
 
@@ -103,6 +105,7 @@ func (c *Core) updateSearches(p *pass) bool {
 	}
 	if c.atValidator.Len()+c.atEdges.Len() == 0 {
 		clear(c.uncovered)
+		c.withheld = nil
 		return changed
 	}
 	validator, edges := c.exposures(p.wanted, p.rings)
@@ -134,12 +137,15 @@ func (c *Core) exposures(
 		return selection.Same(s.Of(k, c.Source), wanted.Of(k, c.Source))
 	}
 	validator = func(k ledger.ObjectKey, failure rollout.Failure) rollout.Exposure {
-		if r, ok := rings.Newest(k); in(rings.Last, k) || ok && r.Ring >= failure.Ring && selection.Same(r.Changes[k], wanted.Of(k, c.Source)) {
+		if r, ok := rings.Newest(k); c.withheld[k] || in(rings.Last, k) || ok && r.Ring >= failure.Ring && selection.Same(r.Changes[k], wanted.Of(k, c.Source)) {
 			return rollout.Cleared
 		}
 		return rollout.Unexposed
 	}
 	edges = func(k ledger.ObjectKey, failure rollout.Failure) rollout.Exposure {
+		if c.withheld[k] {
+			return rollout.Cleared
+		}
 		r, ok := rings.Newest(k)
 		if !ok && in(rings.Last, k) {
 			if served := c.known[f.LastServed]; served != nil && in(served.selection, k) {

@@ -43,9 +43,10 @@ type pass struct {
 
 	// The result.
 	result
-	uncovered []ledger.ObjectKey // objects without a route, which the only suspect on trial would give one
-	tooSmall  *rollout.Gate      // the reason why the new settings are stopped before they reach a ring, or nil
-	compiled  []*Compiled        // of each ring that a rollout has reached, and then of the last; nil there if it stays as it is
+	withheld  map[ledger.ObjectKey]bool // see holdBack
+	uncovered []ledger.ObjectKey        // objects without a route, which the only suspect on trial would give one
+	tooSmall  *rollout.Gate             // the reason why the new settings are stopped before they reach a ring, or nil
+	compiled  []*Compiled               // of each ring that a rollout has reached, and then of the last; nil there if it stays as it is
 	// done means that the core has the result, and validated that an Envoy has accepted its snapshots.
 	done, validated bool
 	checked         map[projector.Fingerprint]bool // the snapshots that were validated for this pass
@@ -135,10 +136,11 @@ func (p *pass) compile(s selection.Selection) *Compiled {
 // holdBack takes the changes out of their batches that must wait because of what the compiler says of them.
 func (p *pass) holdBack(wanted *Compiled) {
 	instead := selection.Versions{}
+	p.withheld = map[ledger.ObjectKey]bool{}
 	for _, b := range p.begins {
 		for k := range b.changes {
 			if why := p.whyWait(k, wanted); why != "" {
-				p.waits[k] = why
+				p.waits[k], p.withheld[k] = why, true
 				delete(b.changes, k)
 				if r, ok := p.rings.Newest(k); ok {
 					instead[k] = r.Changes[k]

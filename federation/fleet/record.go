@@ -25,6 +25,7 @@ func (c *Core) finishPass() {
 		return
 	}
 	c.noteWaits(p)
+	c.withheld = p.withheld
 	for k := range p.onTrial {
 		c.uncovered[k] = p.uncovered
 	}
