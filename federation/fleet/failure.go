@@ -89,7 +89,7 @@ func (s suspects) onTrial(k ledger.ObjectKey) bool {
 }
 
 func (s suspects) stuck(k ledger.ObjectKey) bool {
-	return s.atValidator.OnTrial(k) && s.atValidator.Stuck() || s.atEdges.OnTrial(k) && s.atEdges.Stuck()
+	return s.onTrial(k) && s.atValidator.Stuck() && s.atEdges.Stuck()
 }
 
 // updateSearches brings the searches up to date, and reports whether other changes may move now.

@@ -39,6 +39,7 @@ type pass struct {
 	begins      []*batch
 	advances    []advance
 	onTrial     selection.Versions        // the suspects among atOnce and begins
+	suspended   []ledger.ObjectKey        // changes that wait for a search
 	edits       map[ledger.ObjectKey]bool // changes of the source that nobody has overruled
 
 	// The result.
@@ -81,7 +82,7 @@ type batch struct {
 	changes selection.Versions
 	gated   bool // there are rings to pass
 	suspect bool // it is on trial, so it passes the rings whatever it does
-	stuck   bool // it does not wait for other changes
+	stuck   bool // it does not wait for changes that wait for the search
 }
 
 // advance takes a rollout to the ring with an index. That of the last ring completes it.
@@ -198,7 +199,7 @@ func (p *pass) moveAll() {
 			}
 			return false
 		}
-		if route := p.gap(p.rings, m.rings); route != "" && (m.batch == nil || !m.batch.stuck) {
+		if route := p.gap(p.rings, m.rings, p.goalOf(m)); route != "" {
 			p.wait(m, "without another change, which has not come as far, requests for "+route+" would have no route")
 			blocked = append(blocked, next)
 			return false
@@ -241,7 +242,7 @@ func (p *pass) takeTogether(batches []*batch) (others []*batch) {
 	}
 	m := p.everywhere(all.changes)
 	m.batch = all
-	if p.gap(p.rings, m.rings) != "" {
+	if p.gap(p.rings, m.rings, p.goal) != "" {
 		return batches
 	}
 	p.commit(m)
@@ -253,14 +254,14 @@ func (p *pass) takeTogether(batches []*batch) (others []*batch) {
 func (p *pass) moveTogether(blocked []func() (move, bool)) {
 	for len(blocked) > 1 {
 		all := p.with(blocked)
-		if p.gap(p.rings, all.rings) == "" {
+		if p.gap(p.rings, all.rings, p.goal) == "" {
 			p.result = all
 			return
 		}
 		// Leave out the moves that would leave a gap even after all the others.
 		var needed []func() (move, bool)
 		for i, next := range blocked {
-			if p.gap(p.with(slices.Concat(blocked[:i], blocked[i+1:])).rings, all.rings) == "" {
+			if p.gap(p.with(slices.Concat(blocked[:i], blocked[i+1:])).rings, all.rings, p.goal) == "" {
 				needed = append(needed, next)
 			}
 		}
@@ -285,16 +286,28 @@ func (p *pass) with(moves []func() (move, bool)) result {
 	return after
 }
 
-// gap names a route that a ring answers before a move and the wanted selection answers too, but the ring does not after it.
+// goalOf returns the routes that a move must keep.
+func (p *pass) goalOf(m move) *Compiled {
+	if m.batch == nil || !m.batch.stuck {
+		return p.goal
+	}
+	first, present := p.rings.Ring(0, p.sourceOf), selection.Versions{}
+	for _, k := range p.suspended {
+		present[k] = first.Of(k, p.sourceOf)
+	}
+	return p.compile(p.goal.Selection.With(present, p.sourceOf))
+}
+
+// gap names a route that a ring answers before a move and the goal answers too, but the ring does not after it.
 // A ring waits only for routes that the ring before it has. Others may be behind the rollout that would wait for them.
-func (p *pass) gap(before, after selection.Rings) string {
+func (p *pass) gap(before, after selection.Rings, goal *Compiled) string {
 	for i := range max(before.Reached(), after.Reached()) + 1 {
 		was, is := before.Ring(i, p.sourceOf), after.Ring(i, p.sourceOf)
 		if is.Equal(was) || is.Equal(p.wanted) {
 			continue
 		}
 		from, to := p.compile(was).Snapshot, p.compile(is).Snapshot
-		route := effect.Gap(from, to, p.goal.Snapshot)
+		route := effect.Gap(from, to, goal.Snapshot)
 		if route != "" && (i == 0 || effect.Gap(from, to, p.compile(after.Ring(i-1, p.sourceOf)).Snapshot) != "") {
 			return route
 		}

@@ -221,6 +221,7 @@ func (c *Core) planChanges(p *pass) {
 		fast := c.fastLane(k, version)
 		if why := suspects.whyWait(k, tenant, fast || kind.Urgent()); why != "" {
 			p.waits[k] = why
+			p.suspended = append(p.suspended, k)
 			continue
 		}
 		if _, departed := p.basis.departed[k]; version == nil && kinds.All.Of(k).OnDemand && !departed && needed()[k] {

@@ -44,7 +44,6 @@ type group struct {
 	suspects []Suspect
 	failure  Failure
 	halved   int              // how often it, or what it comes from, failed with changes of its tenant only
-	reopened bool             // it is tried without the changes that it needs
 	excused  bool             // it has failed beside changes that were not suspects, which may have been the cause
 	skipped  int              // how often it could not be rolled out
 	after    time.Time        // no trial begins before
@@ -99,7 +98,7 @@ func (s *Search) Reopen(culprit Suspect, others []Suspect, f Failure) {
 	others = slices.DeleteFunc(others, func(c Suspect) bool { return s.Suspects(c.Key) })
 	s.insert(0, group{failure: f, needs: culprit.Key}, halves(others)...)
 	f.Ring = projector.MaxRings // the others have an effect only where it is
-	s.insert(0, group{failure: f, reopened: true}, []Suspect{culprit})
+	s.insert(0, group{failure: f, skipped: stuckAfter}, []Suspect{culprit})
 }
 
 // insert adds a group like the given one for each part that is not empty.
@@ -217,10 +216,9 @@ func (s *Search) Suspects(k ledger.ObjectKey) bool { return s.of[k] != nil }
 // OnTrial reports whether a change is a suspect that is to be rolled out now.
 func (s *Search) OnTrial(k ledger.ObjectKey) bool { return s.trial != nil && s.of[k] == s.trial }
 
-// Stuck reports whether the trial should go on without the changes that it needs, because these cannot be tried before it.
+// Stuck reports whether all groups have been skipped several times. They may need each other.
 func (s *Search) Stuck() bool {
-	mayMove := func(g *group) bool { return g.skipped < stuckAfter && !s.Suspects(g.needs) }
-	return s.trial != nil && (s.trial.reopened || !slices.ContainsFunc(s.groups, mayMove))
+	return !slices.ContainsFunc(s.groups, func(g *group) bool { return g.skipped < stuckAfter && !s.Suspects(g.needs) })
 }
 
 // Tenants returns the tenants that have suspects.
