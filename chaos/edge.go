@@ -45,7 +45,7 @@ type proxy struct {
 	accepted []acceptance          // oldest first
 }
 
-// acceptance is a snapshot that an Envoy accepted, and the position of its target.
+// acceptance is a snapshot that an Envoy accepted, and the size of the ledger at that time.
 type acceptance struct {
 	fingerprint projector.Fingerprint
 	position    ledger.Position
@@ -234,7 +234,7 @@ func (e *edge) configure(h projector.SignedTarget) string {
 		e.w.note("the Envoy of %s refuses %s: %s", e.name, fp.Short(), message)
 		return message
 	}
-	e.envoy.serves, e.envoy.accepted = fp, append(e.envoy.accepted, acceptance{fp, h.Position})
+	e.envoy.serves, e.envoy.accepted = fp, append(e.envoy.accepted, acceptance{fp, e.w.truth.Size()})
 	return ""
 }
 

@@ -94,15 +94,15 @@ func (w *world) settings() federation.Settings {
 	return s
 }
 
-// firstRing is the name of the first written ring.
-const firstRing = "canary"
+// The names of the rings before the last.
+const firstRing, secondRing = "canary", "early"
 
 // policy returns the written rings, which have one edge each.
 func (f *fleetModel) policy() *projector.RolloutPolicy {
 	p := rollout.Canary()
 	p.Rings, p.Quorum, p.OnNoData = nil, 80, projector.Wait
 	for i := range f.rings {
-		p.Rings = append(p.Rings, projector.Ring{Name: []string{firstRing, "early"}[i], Share: 1 + i, Soak: soak})
+		p.Rings = append(p.Rings, projector.Ring{Name: []string{firstRing, secondRing}[i], Share: 1 + i, Soak: soak})
 	}
 	p.Rings[0].Approval = f.approval
 	return &p

@@ -61,8 +61,9 @@ func (h *hub) checkServed(f *fleetModel, r route, o *projector.Object) {
 	}
 	for _, e := range f.edges {
 		heard, ok := h.heard[e]
-		counts := ok && heard.since < written && w.now-heard.last < longPause && w.now-e.currentAt < federation.EdgePatience/2
-		if counts && !e.hasServed(r, o.Position) {
+		counts := ok && heard.since < written && w.now-heard.last < longPause
+		counts = counts && w.now-e.currentAt < federation.EdgePatience/2
+		if counts && e.orders.Pinned == nil && !e.hasServed(r, o.Position) {
 			w.violate(I14, "%s reports %s as served, and the Envoy of %s has not served it", h.instance, r, e.name)
 		}
 	}

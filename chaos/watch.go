@@ -15,6 +15,7 @@ import (
 type watch struct {
 	f        *fleetModel
 	previous projector.Target
+	rings    []ringState // in the order of ringNames
 
 	written map[route]*projector.Object // the first version of the source that had each route
 	// steady has the requests that are answered whatever becomes of teams' mistakes, and since when that is so.
@@ -25,7 +26,6 @@ type watch struct {
 	failing map[ledger.ObjectKey]time.Duration
 	// unproved is the newest position at which no target had been served yet. Until then, changes need no gates.
 	unproved ledger.Position
-	halted   bool // whether a change was halted or refused since the last target
 
 	// What people decided about versions.
 	approved map[route]bool // may leave the ring that needs an approval
@@ -41,7 +41,7 @@ type request struct {
 
 func newWatch(f *fleetModel) *watch {
 	return &watch{
-		f: f, written: map[route]*projector.Object{}, steady: map[request]ledger.Position{},
+		f: f, rings: make([]ringState, len(ringNames)), written: map[route]*projector.Object{}, steady: map[request]ledger.Position{},
 		dark: map[ledger.ClusterName]ledger.Position{}, failing: map[ledger.ObjectKey]time.Duration{},
 		approved: map[route]bool{}, ungated: map[route]bool{}, restored: map[route]bool{},
 	}
@@ -109,7 +109,7 @@ func (c *watch) step(s federation.RolloutStep) {
 		return
 	case s.Step == federation.Halt:
 		stats.Halts++
-		c.halted = true
+		c.halt()
 		return
 	case s.Step == federation.Promote && c.f.approval && s.Ring == firstRing:
 		stats.Approvals++
@@ -204,24 +204,21 @@ func (w *world) routesOfRing(t projector.Target, ring string) routes {
 	return w.routesIn(t.Fingerprint)
 }
 
-// ringsOf returns the names of the rings of two targets, beginning with "" for the last.
-func ringsOf(a, b projector.Target) []string {
-	names := []string{""}
-	for _, r := range slices.Concat(a.Rings, b.Rings) {
-		if !slices.Contains(names, r.Name) {
-			names = append(names, r.Name)
-		}
-	}
-	return names
+// ringNames has the names of all rings that a fleet may have, beginning with "" for the last.
+var ringNames = []string{"", firstRing, secondRing}
+
+// ringState is the newest snapshot of a ring that Envoys accept.
+type ringState struct {
+	routes routes
+	halted bool // whether a change has been halted or refused since
 }
 
 // target checks a new target.
 func (c *watch) target(pos ledger.Position, t projector.Target) {
 	w, before := c.f.w, c.previous
 	c.previous = t
-	rings := ringsOf(before, t)
 	var had routes // by any ring
-	for _, ring := range rings {
+	for _, ring := range ringNames {
 		was, is := w.routesOfRing(before, ring), w.routesOfRing(t, ring)
 		had = had.with(was...)
 		for _, s := range c.f.members {
@@ -231,11 +228,22 @@ func (c *watch) target(pos ledger.Position, t projector.Target) {
 		}
 	}
 	// A pin, and the return from a revision that all Envoys refuse, name a whole revision that was served before.
-	if c.f.state().Pinned() == nil && t.Why != "nack" {
-		for _, ring := range rings {
-			c.keepsRoutes(before, t, ring)
+	returns := c.f.state().Pinned() != nil || t.Why == "nack"
+	next := slices.Clone(c.rings)
+	for i, ring := range ringNames {
+		if is := w.routesOfRing(t, ring); is.refusal(refused) == "" {
+			next[i] = ringState{routes: is}
+		}
+		if !returns {
+			c.keepsRoutes(t, i, next[i].routes)
 			c.obeysOperators(t, ring, had)
 		}
+	}
+	c.rings = next
+	if t.Why == "nack" {
+		c.halt()
+	}
+	if !returns {
 		c.passedGates(before, t)
 	}
 	for _, r := range slices.Concat(w.routesIn(before.Fingerprint), w.routesIn(t.Fingerprint)) {
@@ -243,19 +251,23 @@ func (c *watch) target(pos ledger.Position, t projector.Target) {
 			c.failing[r.key] = w.now
 		}
 	}
-	c.halted = t.Why == "nack"
 }
 
-// keepsRoutes checks I13 on a ring: it goes on answering a request that all versions since its own answer.
-func (c *watch) keepsRoutes(before, t projector.Target, ring string) {
-	w := c.f.w
-	was, is := w.routesOfRing(before, ring), w.routesOfRing(t, ring)
-	for _, r := range was {
+func (c *watch) halt() {
+	for i := range c.rings {
+		c.rings[i].halted = true
+	}
+}
+
+// keepsRoutes checks I13 on the new routes of a ring: it goes on answering a request that all versions since its own answer.
+func (c *watch) keepsRoutes(t projector.Target, ring int, is routes) {
+	w, was := c.f.w, c.rings[ring]
+	for _, r := range was.routes {
 		heir, answered := is.answering(r.key.Cluster, r.path)
 		if _, stays := is.of(r.key); answered && !stays && heir.key.Namespace != r.key.Namespace {
 			w.stats.HandOvers++
 		}
-		if answered || !was.anchored(r.key.Cluster) || !is.anchored(r.key.Cluster) {
+		if answered || !was.routes.anchored(r.key.Cluster) || !is.anchored(r.key.Cluster) {
 			continue
 		}
 		since, steady := c.steady[request{r.key.Cluster, r.path}]
@@ -263,15 +275,15 @@ func (c *watch) keepsRoutes(before, t projector.Target, ring string) {
 			continue
 		}
 		// A route that only the first rings have goes with its rollout.
-		lacks := func(ring string) bool {
-			_, has := w.routesOfRing(before, ring).answering(r.key.Cluster, r.path)
+		lacks := func(other ringState) bool {
+			_, has := other.routes.answering(r.key.Cluster, r.path)
 			return !has
 		}
-		if c.halted && slices.ContainsFunc(ringsOf(before, t), lacks) {
+		if was.halted && ring > 0 && slices.ContainsFunc(c.rings, lacks) {
 			continue
 		}
-		w.violate(I13, "with generation %d of fleet %s, ring %q no longer answers %s; it had %s, and every version since position %d has that path",
-			t.Generation, t.Fleet, ring, r.path, r, since)
+		w.violate(I13, "with generation %d of fleet %s, ring %q no longer answers %s; it had %s, and all versions since event %d have that path",
+			t.Generation, t.Fleet, ringNames[ring], r.path, r, since)
 	}
 }
 
