@@ -174,15 +174,24 @@ func (c *Core) suspect(search *rollout.Search, changes selection.Versions, f rol
 		return k, found
 	}
 
-	// A Host, say, has brought the routes of others into service, and no Envoy has seen these before. They leave the last
-	// ring, where they have no effect, and are tried after it.
-	dormant := selection.Versions{}
+	// A Host, say, has brought the routes of others into service, and no Envoy has seen these before. They leave their
+	// rollouts or else the last ring, where they have no effect, and are tried after it.
+	others := selection.Versions{}
 	for _, other := range c.uncovered[k] {
-		dormant[other] = c.last().selection.Of(other, c.Source)
+		others[other] = c.Source(other)
 	}
-	c.dormant = append(c.dormant, c.uncovered[k]...)
 	delete(c.uncovered, k)
-	search.Reopen(c.asSuspects(selection.Versions{k: changes[k]})[0], c.asSuspects(dormant), f)
+	dormant := maps.Clone(others)
+	for _, r := range c.decided().UnderWay() {
+		if selection.Overlap(c.changes[r.ID], others) {
+			c.queued = append(c.queued, c.decide(federation.RolloutDecision, c.haltStep(r.ID, rollout.Gates{f.Gate})))
+			for other := range r.Changes {
+				delete(dormant, other)
+			}
+		}
+	}
+	c.dormant = slices.AppendSeq(c.dormant, maps.Keys(dormant))
+	search.Reopen(c.asSuspects(selection.Versions{k: changes[k]})[0], c.asSuspects(others), f)
 	return k, false
 }
 

@@ -175,11 +175,13 @@ func (p *pass) findUncovered() {
 		return
 	}
 	first := p.rings.Ring(0, p.sourceOf)
-	keys := effect.Uncovered(p.compile(first).Snapshot, p.compile(first.With(p.onTrial, p.sourceOf)).Snapshot)
-	p.uncovered = slices.DeleteFunc(keys, func(k ledger.ObjectKey) bool {
+	with := p.compile(first.With(p.onTrial, p.sourceOf)).Snapshot
+	unserved := effect.Uncovered(p.compile(p.rings.Last).Snapshot, with)
+	p.uncovered = slices.DeleteFunc(effect.Uncovered(p.compile(first).Snapshot, with), func(k ledger.ObjectKey) bool {
 		_, suspect := p.onTrial[k]
 		_, underWay := p.rings.Newest(k)
-		return suspect || underWay
+		_, dormant := slices.BinarySearchFunc(unserved, k, ledger.ObjectKey.Compare)
+		return suspect || !underWay && !dormant
 	})
 }
 
