@@ -274,12 +274,9 @@ func (c *watch) keepsRoutes(t projector.Target, ring int, is routes) {
 		if !steady || c.written[r].Position < since {
 			continue
 		}
-		// A route that only the first rings have goes with its rollout.
-		lacks := func(other ringState) bool {
-			_, has := other.routes.answering(r.key.Cluster, r.path)
-			return !has
-		}
-		if was.halted && ring > 0 && slices.ContainsFunc(c.rings, lacks) {
+		// A route goes with its rollout if that has added it, or brought it back.
+		stable, has := c.rings[0].routes.answering(r.key.Cluster, r.path)
+		if was.halted && (!has || c.written[stable].Position < since) {
 			continue
 		}
 		w.violate(I13, "with generation %d of fleet %s, ring %q no longer answers %s; it had %s, and all versions since event %d have that path",
