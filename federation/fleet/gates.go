@@ -245,6 +245,18 @@ func (s survey) vanished(ring int, since, now time.Time) string {
 	return name
 }
 
+// overtaken returns the number of rings that have had later changes of a rollout's tenant. Their traffic says nothing about it.
+func overtaken(f *federation.FleetState, r *federation.Rollout) (rings int) {
+	for i := range f.Rollouts {
+		later := &f.Rollouts[i]
+		meanwhile := later.Ended.IsZero() || later.Ended.After(r.Wave().At)
+		if later.ID > r.ID && later.Tenant == r.Tenant && meanwhile {
+			rings = max(rings, f.Target.RingNamed(later.Wave().Ring)+1)
+		}
+	}
+	return rings
+}
+
 // judge returns the wave of a rollout with its gates, or nil if the target does not have its ring.
 func (g *gatekeeper) judge(f *federation.FleetState, r *federation.Rollout, s survey, crash string, now time.Time) *wave {
 	entered := r.Wave()
@@ -269,7 +281,8 @@ func (g *gatekeeper) judge(f *federation.FleetState, r *federation.Rollout, s su
 		is.Queries = q.results
 	}
 	if r.Kind == rollout.Change {
-		groups := traffic.Groups{Ring: s.reports[at], Earlier: slices.Concat(s.reports[:at]...), Others: slices.Concat(s.reports[at+1:]...)}
+		earlier := s.reports[min(overtaken(f, r), at):at]
+		groups := traffic.Groups{Ring: s.reports[at], Earlier: slices.Concat(earlier...), Others: slices.Concat(s.reports[at+1:]...)}
 		is.Traffic = traffic.Judge(g.policy, r.Watch(), groups, is.Soaked)
 	}
 	w.soak, w.gates = ring.Soak, is.Judge()
