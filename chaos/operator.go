@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/chancery-dev/chancery/federation"
@@ -118,7 +117,7 @@ func (f *fleetModel) steer(r *federation.Rollout, gates rollout.Gates) federatio
 // hasNoRequests reports whether a rollout waits only because its routes get no requests, as when another team has their path.
 func hasNoRequests(gates rollout.Gates) bool {
 	g := gates.First(rollout.Waiting)
-	return g != nil && g.Name == rollout.Traffic && strings.HasPrefix(g.Detail, "no data")
+	return g != nil && g.Name == rollout.Traffic && g.NoData
 }
 
 // neglects reports whether a rollout has changes of the neglected team.

@@ -34,6 +34,8 @@ type Gate struct {
 	Objects []ledger.ObjectKey `json:"objects,omitempty"`
 	// Refusal is the message of an Envoy that refuses the changes.
 	Refusal string `json:"-"`
+	// NoData means that the gate has too little evidence.
+	NoData bool `json:"-"`
 }
 
 // The names of gates. A query has the name that its Fleet gives it.
@@ -71,10 +73,13 @@ func (gs Gates) Named(name string) Gate {
 // Open reports whether the rollout may leave the ring.
 func (gs Gates) Open() bool { return gs.First(Failed) == nil && gs.First(Waiting) == nil }
 
-// Cleared reports whether the rollout needs nothing but an approval, if that.
+// Cleared reports whether the rollout needs nothing but an approval, or data that may never come.
 func (gs Gates) Cleared() bool {
-	waiting := gs.First(Waiting)
-	return len(gs) > 0 && gs.First(Failed) == nil && (waiting == nil || waiting.Name == Approval)
+	blocks := func(g Gate) bool {
+		open := g.Name == Approval || g.NoData && g.Name != Served
+		return g.State == Failed || g.State == Waiting && !open
+	}
+	return len(gs) > 0 && !slices.ContainsFunc(gs, blocks)
 }
 
 // Kind says why something is rolled out, and so which gates apply.
@@ -171,7 +176,7 @@ func until(name string, passed bool, detail string) Gate {
 
 // noData returns a gate that has had too little data for some time.
 func (w Wave) noData(name, detail string, waited time.Duration) Gate {
-	g := Gate{Name: name, State: Waiting, Detail: "no data: " + detail}
+	g := Gate{Name: name, State: Waiting, Detail: "no data: " + detail, NoData: true}
 	proceeds := w.Policy.OnNoData == projector.ProceedAfter && waited >= max(w.Policy.ProceedAfter, w.Ring.Soak)
 	if proceeds || w.Kind.Urgent() {
 		g.State = Skipped
