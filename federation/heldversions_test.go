@@ -209,7 +209,7 @@ func TestUnknownEvents(t *testing.T) {
 	if u, want := b.state.Unknown, (federation.Unknown{Events: 1, Position: ledger.Position(len(b.log)), Type: "dev.chancery.decision.weather.v1"}); u != want {
 		t.Errorf("after a decision: %+v, want %+v", u, want)
 	}
-	b.tell(federation.ConsentDecision, federation.Consent{Fleet: federation.DefaultFleet})
+	b.tell(federation.ResumeDecision, federation.Resumption{Fleet: federation.DefaultFleet})
 	b.objectEvent(ledger.Event{Type: "dev.chancery.object.put.v2", Object: mappingKey("east", "web")})
 	if u := b.state.Unknown; u.Events != 2 || u.Position != b.state.Position {
 		t.Errorf("after an event of a collector: %+v", u)
@@ -323,8 +323,13 @@ func (b *book) settle(proved bool) []string {
 		f := b.fleet()
 		ended := b.heldVersions.Ended(f, b.now, func(ledger.ObjectKey) (uint64, bool) { return 7, proved })
 		reached := b.heldVersions.Reached(f)
-		in := federation.Inputs{Ended: ended, Reached: reached, Now: b.now}
-		ds := federation.Next(b.state, f, in)
+		var ds []federation.Decision
+		for _, r := range ended {
+			ds = append(ds, federation.Decide(f.Name, federation.ReleaseDecision, r))
+		}
+		for _, r := range reached {
+			ds = append(ds, federation.Decide(f.Name, federation.ReachDecision, r))
+		}
 		if len(ds) == 0 {
 			return out
 		}
@@ -476,11 +481,8 @@ func TestHolding(t *testing.T) {
 				b.tell(federation.ExtendDecision, federation.Extend{Fleet: federation.DefaultFleet, ID: arg(0), Until: until})
 			case "refuse": // CLUSTER NAME: an Envoy refuses the source
 				k := mappingKey(arg(0), arg(1))
-				f := b.fleet()
-				n := f.Revisions.Len() + 1
-				b.tell(federation.RevisionDecision, federation.RevisionData{Fleet: f.Name, Revision: n, Position: b.state.Position, Fingerprint: fingerprint(fmt.Sprint(n))})
-				b.tell(federation.ValidationDecision, federation.Validation{
-					Fleet: f.Name, Revision: n, Fingerprint: fingerprint(fmt.Sprint(n)),
+				b.tell(federation.RefusalDecision, federation.Refusals{
+					Fleet:   federation.DefaultFleet,
 					Refused: map[ledger.ObjectKey]projector.Refusal{k: {Digest: b.objects.Get(k).Digest, Message: "bad regex"}},
 				})
 			case "wait":
@@ -675,26 +677,3 @@ func TestHoldsThatAreNotRecorded(t *testing.T) {
 	}
 }
 
-// TestBodiesOfBeforeAreReadAsTheyWere: what versions recorded that knew only pins
-// comes out as it went in.
-func TestBodiesOfBeforeAreReadAsTheyWere(t *testing.T) {
-	digest := ledger.DigestOf(nil).String()
-	for recorded, v := range map[string]any{
-		`{"id":"h1","kind":"pin","fleet":"default","revision":1,"fingerprint":"` + digest + `","from":2}`: &federation.Hold{},
-		`{"fleet":"default","id":"h1"}`: &federation.Release{},
-		`{"fleet":"default","revision":1,"position":9,"build":"b","settings":"` + digest + `","base":"","fingerprint":"` + digest + `","routes":3,"listeners":1,"kept":{"east:Mapping/_/a":"` + digest + `"}}`: &federation.RevisionData{},
-		`{"fleet":"default","ring":"default","generation":1,"revision":1,"fingerprint":"` + digest + `","result":"served","envoys":2}`:                                                                         &federation.RingResult{},
-	} {
-		if err := json.Unmarshal([]byte(recorded), v); err != nil {
-			t.Errorf("%s: %v", recorded, err)
-			continue
-		}
-		b, err := json.Marshal(v)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if d := cmp.Diff(recorded, string(b)); d != "" {
-			t.Error(d)
-		}
-	}
-}

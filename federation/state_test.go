@@ -52,7 +52,7 @@ func (w *world) record(d federation.Decision) {
 func TestADecisionOfAnOlderTermIsIgnored(t *testing.T) {
 	w := withRevisions(1)
 	w.author = &federation.Author{Term: 2, Instance: "b", Previous: w.author.Previous}
-	w.record(federation.Decision{Scope: ledger.InstallScope, Name: "term", Body: ledger.TermBegunData{Term: 2, Instance: "b"}})
+	w.record(federation.Decision{Scope: ledger.InstallScope, Name: "term", Body: ledger.TermBegunData{Term: 2, Instance: "b", Previous: w.state.TermDigest}})
 	w.author = &federation.Author{Term: 1, Instance: "a", NextN: 9, Previous: w.author.Previous}
 	w.decide(projector.TargetDecision, projector.Target{Fleet: aFleet, Generation: 99, Revision: 1})
 	if target := w.state.Fleet(aFleet).Target; w.state.Ignored != 1 || !target.IsZero() {

@@ -130,19 +130,29 @@ func (c *Checkpoint) Encode(key ed25519.PrivateKey) ([]byte, error) {
 		return nil, err
 	}
 	blocks[0] = &first
-	var body []byte
+	var parts [][]byte
 	for _, b := range blocks {
-		body = append(binary.AppendUvarint(body, uint64(len(*b))), *b...)
+		parts = append(parts, binary.AppendUvarint(nil, uint64(len(*b))), *b)
 	}
-	enc, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1))
+	return seal(checkpointMagic, key, parts...)
+}
+
+// seal returns magic, followed by the parts as one zstd frame and a signature of both.
+func seal(magic string, key ed25519.PrivateKey, parts ...[]byte) ([]byte, error) {
+	out := bytes.NewBufferString(magic)
+	enc, err := zstd.NewWriter(out, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(1<<20))
 	if err != nil {
 		return nil, err
 	}
-	out := enc.EncodeAll(body, []byte(checkpointMagic))
+	for _, part := range parts {
+		if _, err := enc.Write(part); err != nil {
+			return nil, err
+		}
+	}
 	if err := enc.Close(); err != nil {
 		return nil, err
 	}
-	return append(out, ed25519.Sign(key, out)...), nil
+	return append(out.Bytes(), ed25519.Sign(key, out.Bytes())...), nil
 }
 
 // DecodeCheckpoint decodes a checkpoint if it was signed by hub. The caller must compare the root

@@ -425,12 +425,7 @@ func (x *Index) Encode(key ed25519.PrivateKey) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	enc, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1))
-	if err != nil {
-		return nil, err
-	}
-	out := enc.EncodeAll(body, []byte(indexMagic))
-	return append(out, ed25519.Sign(key, out)...), enc.Close()
+	return seal(indexMagic, key, body)
 }
 
 // DecodeIndex decodes an index if it was signed by hub. A Finder checks whether it belongs to a

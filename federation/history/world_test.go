@@ -210,7 +210,7 @@ func (w *world) serve(h projector.Target) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.status = federation.EdgeStatus{
-		Edge: "edge", Fleet: h.Fleet, Ring: h.Ring, Generation: h.Generation, Revision: h.Revision, Fingerprint: h.Fingerprint,
+		Edge: "edge", Fleet: h.Fleet, Generation: h.Generation, Revision: h.Revision, Fingerprint: h.Fingerprint,
 		Envoys: []federation.EnvoyStatus{{Node: "envoy", Kind: projector.Served, Generation: h.Generation}},
 	}
 	w.hub.Status(w.status)

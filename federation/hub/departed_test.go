@@ -53,7 +53,7 @@ func newestGood(i hub.Inside) bool {
 }
 
 // change changes something else, and waits for it to be a revision.
-func (w *world) change(h *hub.Hub, prefix string, kept bool) {
+func (w *world) change(h *hub.Hub, prefix string, keeps bool) {
 	w.t.Helper()
 	w.mapping("web", prefix)
 	w.wait(h, "a revision with "+prefix, func(i hub.Inside) bool {
@@ -61,8 +61,8 @@ func (w *world) change(h *hub.Hub, prefix string, kept bool) {
 		return n.Targeted && n.Position >= o.Position && strings.Contains(string(o.Raw), `"`+prefix+`"`)
 	})
 	w.wait(h, "what it keeps", func(i hub.Inside) bool {
-		_, ok := i.Fleet.Newest().Kept[certKey]
-		return ok == kept
+		_, ok := kept(i, i.Fleet.Newest())[certKey]
+		return ok == keeps
 	})
 }
 
@@ -119,7 +119,7 @@ func TestADeletedSecretOutlivesRestarts(t *testing.T) {
 	c.to(projector.KeepDeleted)
 	w.wait(h, "the end", func(i hub.Inside) bool {
 		n := i.Fleet.Newest()
-		return len(n.Kept) == 0 && n.Targeted && !n.Promoted && i.Fleet.LastGood == n.Revision-1 && len(i.Fleet.Revision(n.Revision-1).Kept) == 1
+		return len(kept(i, n)) == 0 && n.Targeted && !n.Promoted && i.Fleet.LastGood == n.Revision-1 && len(kept(i, i.Fleet.Revision(n.Revision-1))) == 1
 	})
 	w.wait(h, "its finding", says("shop", projector.CodeNoSecret))
 	stop()
@@ -152,7 +152,7 @@ func TestADeletedSecretExpiresWhileNobodyDecides(t *testing.T) {
 	w.wait(h, "its end", says("shop", projector.CodeNoSecret))
 	w.wait(h, "a revision without it", func(i hub.Inside) bool {
 		n := i.Fleet.Newest()
-		return n.Revision == uint64(revisions)+1 && n.Promoted && len(n.Kept) == 0
+		return n.Revision == uint64(revisions)+1 && n.Promoted && len(kept(i, n)) == 0
 	})
 }
 
@@ -212,7 +212,7 @@ func TestAReplicaFollowsADeletedSecret(t *testing.T) {
 	w.change(first, "/three/", true)
 	equal("what is kept after a restart")
 	c.to(projector.KeepDeleted)
-	w.wait(first, "the end", func(i hub.Inside) bool { return len(i.Fleet.Newest().Kept) == 0 })
+	w.wait(first, "the end", func(i hub.Inside) bool { return len(kept(i, i.Fleet.Newest())) == 0 })
 	equal("the end")
 	w.change(first, "/four/", false)
 	equal("what comes after the end")

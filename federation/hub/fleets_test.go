@@ -88,7 +88,7 @@ func TestTroubleStaysInItsFleet(t *testing.T) {
 			defer w.mu.Unlock()
 			if f := s.Target.Fleet; f != "silent" || s.Target.Revision == 1 {
 				edges[f] = federation.EdgeStatus{
-					Edge: string(f), Fleet: f, Ring: s.Target.Ring, Generation: s.Target.Generation, Revision: s.Target.Revision, Fingerprint: s.Target.Fingerprint,
+					Edge: string(f), Fleet: f, Generation: s.Target.Generation, Revision: s.Target.Revision, Fingerprint: s.Target.Fingerprint,
 					Envoys: []federation.EnvoyStatus{{Node: "envoy", Kind: projector.Served, Generation: s.Target.Generation}},
 				}
 			}

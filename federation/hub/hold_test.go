@@ -157,8 +157,8 @@ func TestARollbackHoldsTheBadChange(t *testing.T) {
 		t.Errorf("answered %+v", a)
 	}
 	r := w.settled(h, "the rollback", served(4000))
-	if r.Fingerprint != p.After || r.Held[web] != o.Serving {
-		t.Errorf("r%d is %s and holds %v; planned was %s", r.Revision, r.Fingerprint.Short(), r.Held, p.After.Short())
+	if r.Fingerprint != p.After || r.Overrides[web].Version.Digest != o.Serving {
+		t.Errorf("r%d is %s and holds %v; planned was %s", r.Revision, r.Fingerprint.Short(), r.Overrides, p.After.Short())
 	}
 	w.until(h, c, web, fmt.Sprintf("held held r%d older=true CHY0010", r.Revision))
 	if s := c.get(web); !strings.HasPrefix(s.Why, "h1 of alice (5xx spike) serves its version of event ") || !strings.HasSuffix(s.Why, "; changing spec.timeout_ms, or chancery hold release h1 ends it") {
@@ -193,10 +193,10 @@ func TestARollbackHoldsTheBadChange(t *testing.T) {
 	w.wait(h, "its term", inTerm(3))
 	w.mapping("other", "/other/5/")
 	r = w.settled(h, "the held version to be kept", func(i hub.Inside) bool {
-		return i.Fleet.Newest().Position >= i.Objects.Get(key("Mapping", "other")).Position && i.Fleet.Newest().Kept[web] == o.Serving
+		return i.Fleet.Newest().Position >= i.Objects.Get(key("Mapping", "other")).Position && kept(i, i.Fleet.Newest())[web] == o.Serving
 	})
-	if len(r.Held) != 0 {
-		t.Errorf("held beside kept: %v", r.Held)
+	if r.Overrides[web].Reason != "" {
+		t.Errorf("held beside kept: %v", r.Overrides)
 	}
 
 	w.put("Mapping", "web", fmt.Sprintf(webSpec, 2000))
@@ -252,7 +252,7 @@ func TestAReplicaFollowsHolds(t *testing.T) {
 		w.targetIsOn(second, snapshotsB, r.Revision)
 		w.wait(second, what+" to be equal", func(i hub.Inside) bool {
 			n := i.Fleet.Revision(r.Revision)
-			return i.Following && i.Differs == nil && n != nil && cmp.Equal(n.Held, r.Held)
+			return i.Following && i.Differs == nil && n != nil && cmp.Equal(n.Overrides, r.Overrides)
 		})
 	}
 	w.broken(first)
@@ -273,10 +273,10 @@ func TestAReplicaFollowsHolds(t *testing.T) {
 	w.mapping("solver", "/.well-known/acme-challenge/x")
 	equal("a challenge in a freeze", func(i hub.Inside) bool {
 		n, _ := i.HeldVersions.Count(freeze.Hold)
-		return i.Fleet.Newest().Routes == 3 && n == 1 && len(i.Fleet.Newest().Held) == 1
+		return i.Fleet.Newest().Routes == 3 && n == 1 && len(withheld(i, i.Fleet.Newest())) == 1
 	})
 	w.do(first, command.Request{Release: &command.ReleaseRequest{ID: freeze.Hold}})
-	equal("the unfreeze", func(i hub.Inside) bool { return len(i.Fleet.Newest().Held) == 0 && holds(0)(i) })
+	equal("the unfreeze", func(i hub.Inside) bool { return len(withheld(i, i.Fleet.Newest())) == 0 && holds(0)(i) })
 	stopFirst()
 	stopFirst = func() {}
 	b.set(func() { b.leading = true })
@@ -301,7 +301,7 @@ func TestAFixThatAnEnvoyRefusesIsNotServed(t *testing.T) {
 	web := key("Mapping", "web")
 	w.wait(h, "the fix to be refused", func(i hub.Inside) bool {
 		held, ok := i.HeldVersions.Held(web)
-		return ok && held.Refused != "" && i.Fleet.Newest().Fingerprint == i.Fleet.Target.Fingerprint && served(4000)(i)
+		return ok && held.Refused != "" && i.Compiled == i.Fleet.Target.Fingerprint && served(4000)(i)
 	})
 	w.wait(h, "word of the refusal", func(hub.Inside) bool {
 		return strings.Contains(c.get(web).Why, "because an Envoy refused the version that fixes it: no /poison/")
@@ -674,26 +674,21 @@ func TestARollbackDuringARollout(t *testing.T) {
 	}
 	w.put("Mapping", "web", fmt.Sprintf(webSpec, 1))
 	<-s.begun
-	w.wait(h, "the rollout under way", func(i hub.Inside) bool { return i.Fleet.Newest().Revision > good.Revision })
 	w.do(h, command.Request{Rollback: &command.RollbackRequest{To: good.Revision}})
-	w.wait(h, "a revision without it", func(i hub.Inside) bool {
-		n := i.Fleet.Newest()
-		return n.Revision == good.Revision+2 && n.Fingerprint == good.Fingerprint && len(n.Held) == 1 && n.Validation != nil && i.Fleet.Target.Fingerprint == good.Fingerprint && i.Fleet.Served == i.Fleet.Target.Generation
+	w.wait(h, "no revision of what was taken back", func(i hub.Inside) bool {
+		return i.Compiled == good.Fingerprint && i.Fleet.Revisions.Len() == good.Revision
 	})
-	w.wait(h, "no target of what was taken back", func(i hub.Inside) bool { return !i.Fleet.Revision(good.Revision + 1).Targeted })
 	w.until(h, c, key("Mapping", "web"), fmt.Sprintf("held held r%d older=true CHY0010", good.Revision))
 }
 
-// TestMoreIsHeldThanARevisionNames: a digest says it, and it is rebuilt from
-// that.
-func TestMoreIsHeldThanARevisionNames(t *testing.T) {
+func TestMoreIsHeldThanAnEventCanName(t *testing.T) {
 	w := newWorld(t)
 	h, stop := w.start("a", nil)
 	defer func() { stop() }()
 	w.sync(h)
 	w.settled(h, "r1", func(hub.Inside) bool { return true })
 	f := w.do(h, command.Request{Freeze: &command.FreezeRequest{}})
-	const many = federation.MaxHeldNamed + 20
+	const many = 1200
 	var batch []ledger.Incoming
 	for i := range many {
 		k := key("Mapping", fmt.Sprintf("m%d", i))
@@ -715,8 +710,8 @@ func TestMoreIsHeldThanARevisionNames(t *testing.T) {
 	w.wait(h, "the queue", func(i hub.Inside) bool { n, _ := i.HeldVersions.Count(f.Hold); return n == many })
 	w.mapping("solver", "/.well-known/acme-challenge/x")
 	r := w.settled(h, "a revision in the freeze", func(i hub.Inside) bool { return i.Fleet.Newest().Routes == 2 })
-	if r.HeldCount != many || r.HeldDigest.IsZero() || r.Held != nil {
-		t.Errorf("it says that %d are held, %s, and names %d", r.HeldCount, r.HeldDigest.Short(), len(r.Held))
+	if len(r.Overrides) != many || r.Chunks == 0 {
+		t.Errorf("it has %d overrides, in %d more events", len(r.Overrides), r.Chunks)
 	}
 	w.replays(h)
 	stop()

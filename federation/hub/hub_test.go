@@ -1,6 +1,7 @@
 package hub_test
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -161,7 +162,7 @@ func (w *world) announced(s projector.SignedTarget) {
 	defer w.mu.Unlock()
 	w.targets = append(w.targets, s)
 	w.status = federation.EdgeStatus{
-		Edge: "edge", Fleet: s.Target.Fleet, Ring: s.Target.Ring, Generation: s.Target.Generation, Revision: s.Target.Revision, Fingerprint: s.Target.Fingerprint,
+		Edge: "edge", Fleet: s.Target.Fleet, Generation: s.Target.Generation, Revision: s.Target.Revision, Fingerprint: s.Target.Fingerprint,
 		Envoys: []federation.EnvoyStatus{{Node: "envoy", Kind: projector.Served, Generation: s.Target.Generation}},
 	}
 	for _, h := range w.running {
@@ -337,7 +338,7 @@ func TestARestartKeepsTheLastGoodVersion(t *testing.T) {
 	w.mapping("third", "/third/")
 	w.wait(h, "others to go on", func(i hub.Inside) bool {
 		n := i.Fleet.Newest()
-		return n.Targeted && n.Kept[key("Mapping", "web")] == served && n.Routes == 3
+		return n.Targeted && kept(i, n)[key("Mapping", "web")] == served && n.Routes == 3
 	})
 }
 
@@ -353,8 +354,7 @@ func TestARefusedRevisionIsTracedToItsObject(t *testing.T) {
 	w.wait(h, "the culprit to be named and the others served", func(i hub.Inside) bool {
 		bad, _ := i.Compiler.Report(key("Mapping", "bad"))
 		fine, _ := i.Compiler.Report(key("Mapping", "also-fine"))
-		n := i.Fleet.Newest()
-		return bad.State == projector.Rejected && fine.State == projector.Accepted && n.Targeted && n.Routes == 3 && n.Fingerprint == i.Fleet.Target.Fingerprint
+		return bad.State == projector.Rejected && fine.State == projector.Accepted && target(i).Routes == 3 && inSync(i)
 	})
 	// Its mending is an object like any other.
 	w.mapping("bad", "/cured/")
@@ -377,8 +377,8 @@ func TestARefusedVersionNeverBecomesTheLastGoodOne(t *testing.T) {
 	w.wait(h, "the object", func(i hub.Inside) bool { first = i.Objects.Get(key("Mapping", "web")).Digest; return true })
 	serves := func(routes int) func(hub.Inside) bool {
 		return func(i hub.Inside) bool {
-			n := i.Fleet.Newest()
-			return n.Routes == routes && n.Kept[key("Mapping", "web")] == first && n.Fingerprint == i.Fleet.Target.Fingerprint && i.Fleet.Promoted == i.Fleet.Target.Generation
+			r, _ := i.Compiler.Report(key("Mapping", "web"))
+			return target(i).Routes == routes && r.State == projector.Rejected && r.Serving == first && inSync(i)
 		}
 	}
 	w.mapping("web", "/poison/")
@@ -417,8 +417,7 @@ func TestALastGoodVersionThatAnotherEnvoyRefuses(t *testing.T) {
 			defer stop()
 			w.wait(h, "the others to be served", func(i hub.Inside) bool {
 				r, _ := i.Compiler.Report(key("Mapping", "web"))
-				n := i.Fleet.Newest()
-				return r.State == projector.Rejected && r.Serving.IsZero() && n.Routes == others && good(n.Revision)(i)
+				return r.State == projector.Rejected && r.Serving.IsZero() && target(i).Routes == others && inSync(i)
 			})
 		})
 	}
@@ -442,8 +441,7 @@ func TestAnObjectRejectedInPartAndRefused(t *testing.T) {
 	h, stop = w.start("b", validator{hates: "/poison/"})
 	defer stop()
 	w.wait(h, "the others to be served", func(i hub.Inside) bool {
-		n := i.Fleet.Newest()
-		return i.Fleet.Refused[k].Message != "" && n.Routes == 2 && good(n.Revision)(i)
+		return i.Fleet.Refused[k].Message != "" && target(i).Routes == 2 && inSync(i)
 	})
 }
 
@@ -473,7 +471,9 @@ func TestAPinIsServedAlsoFromALostSnapshots(t *testing.T) {
 	h, stop = w.start("b", nil)
 	defer stop()
 	w.mapping("web", "/newer/")
-	w.wait(h, "r3", func(i hub.Inside) bool { return i.Fleet.Revisions.Len() == 3 && i.Fleet.Newest().Validation != nil })
+	w.wait(h, "the change to be compiled", func(i hub.Inside) bool {
+		return !i.Compiled.IsZero() && i.Compiled != first && i.Compiled != i.Fleet.Revision(2).Fingerprint
+	})
 	w.wait(h, "the pin to stay", func(i hub.Inside) bool { return i.Fleet.Target.Fingerprint == first })
 	if _, err := h.Do(t.Context(), command.Request{Release: &command.ReleaseRequest{ID: "h7"}}); !errors.Is(err, command.ErrRefused) {
 		t.Errorf("the release of a hold that is not there: %v", err)
@@ -638,4 +638,36 @@ func TestWhatWasRefusedIsNotMissed(t *testing.T) {
 		n := i.Fleet.Newest()
 		return n.Routes == 2 && n.Promoted
 	})
+}
+
+// target returns the revision of the last ring, or zero.
+func target(i hub.Inside) *federation.RevisionState {
+	return cmp.Or(i.Fleet.Revision(i.Fleet.Target.Revision), &federation.RevisionState{})
+}
+
+// inSync reports whether the newest compile is the target, and is promoted.
+func inSync(i hub.Inside) bool {
+	return i.Compiled == i.Fleet.Target.Fingerprint && i.Fleet.Promoted >= i.Fleet.Since
+}
+
+// kept returns the last good versions that a revision serves.
+func kept(i hub.Inside, r *federation.RevisionState) map[ledger.ObjectKey]ledger.Digest {
+	out := map[ledger.ObjectKey]ledger.Digest{}
+	for k, o := range i.Fleet.OverridesOf(r.Revision) {
+		if o.Kept.Position > 0 {
+			out[k] = o.Kept.Digest
+		}
+	}
+	return out
+}
+
+// withheld returns the versions that a revision has because of holds.
+func withheld(i hub.Inside, r *federation.RevisionState) map[ledger.ObjectKey]ledger.Digest {
+	out := map[ledger.ObjectKey]ledger.Digest{}
+	for k, o := range i.Fleet.OverridesOf(r.Revision) {
+		if o.By != "" {
+			out[k] = o.Version.Digest
+		}
+	}
+	return out
 }

@@ -160,7 +160,7 @@ func TestAnEditAfterALoss(t *testing.T) {
 
 	w := newWorld(t)
 	h, stop = w.start("c", nil)
-	w.status = federation.EdgeStatus{Edge: "edge", Fleet: lost.Target.Fleet, Ring: lost.Target.Ring, Ahead: &lost}
+	w.status = federation.EdgeStatus{Edge: "edge", Fleet: lost.Target.Fleet, Ahead: &lost}
 	w.wait(h, "the loss to be recorded", func(i hub.Inside) bool { return i.Fleet.Lost != nil && len(i.State.Clusters) == 1 })
 	stop()
 	// The list and the edit are recorded while no hub runs.

@@ -158,7 +158,7 @@ func (in *cluster) announced(s projector.SignedTarget) {
 	}
 	in.targets = append(in.targets, s)
 	in.status = federation.EdgeStatus{
-		Edge: "edge", Fleet: s.Target.Fleet, Ring: s.Target.Ring, Generation: s.Target.Generation, Revision: s.Target.Revision, Fingerprint: s.Target.Fingerprint,
+		Edge: "edge", Fleet: s.Target.Fleet, Generation: s.Target.Generation, Revision: s.Target.Revision, Fingerprint: s.Target.Fingerprint,
 		Envoys: []federation.EnvoyStatus{{Node: "envoy", Kind: projector.Served, Generation: s.Target.Generation}},
 	}
 }

@@ -43,7 +43,7 @@ func BenchmarkGossip(b *testing.B) {
 				w.take(edges[0], target)
 				for _, m := range edges[1:] {
 					all.Go(func() {
-						for m.Heard().Target != target.Target {
+						for m.Heard().Position != target.Position {
 							<-m.Changed()
 						}
 						w.take(m, target)

@@ -229,7 +229,7 @@ func (w *world) take(m *member, t projector.SignedTarget) (size int) {
 
 func (w *world) hears(m *member, t projector.SignedTarget) {
 	w.Helper()
-	w.until(fmt.Sprint("an edge hears of generation ", t.Target.Generation), func() bool { return m.Heard().Target == t.Target })
+	w.until(fmt.Sprint("an edge hears of generation ", t.Target.Generation), func() bool { return reflect.DeepEqual(m.Heard().Target, t.Target) })
 }
 
 func TestWithoutTheHub(t *testing.T) {

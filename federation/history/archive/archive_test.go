@@ -210,14 +210,14 @@ func TestRunFollows(t *testing.T) {
 }
 
 // TestRetain: before payloads go there is a checkpoint right before what is kept,
-// and none is left from which nothing can be rebuilt then.
+// and none is left from which nothing can be rebuilt then. The versions that were current then stay.
 func TestRetain(t *testing.T) {
 	a, r, dir := kept(t)
 	need, err := a.Retain(50)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if need.Before != 50 || len(need.Payloads) != 0 || !slices.Equal(need.Checkpoints, []ledger.Position{49}) {
+	if need.Before != 50 || len(need.Payloads) == 0 || !slices.Equal(need.Checkpoints, []ledger.Position{49}) {
 		t.Errorf("%+v", need)
 	}
 	if c := a.Base(r.Size()); c == nil || c.Position != 49 || len(files(t, dir)) != 1 {

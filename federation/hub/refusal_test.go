@@ -188,7 +188,7 @@ func TestNobodyWaitsForASearch(t *testing.T) {
 			}
 		}
 		r, _ := i.Compiler.Report(k)
-		return r.State == projector.Rejected && i.Fleet.Refused[k].Message != "" && i.Fleet.Newest().Routes == 1+routes+1+1+changes-1 && i.Fleet.Target.Fingerprint == i.Fleet.Newest().Fingerprint
+		return r.State == projector.Rejected && i.Fleet.Refused[k].Message != "" && target(i).Routes == 1+routes+1+1+changes-1
 	})
 	t.Logf("%d routes: a change is served after %s, one beside %d of which one is refused after %s; that one is found after %s", routes, usual, changes, other, time.Since(begin))
 	if most := 2 + bits.Len(uint(changes)); refused > most {
@@ -293,7 +293,7 @@ func TestABrokenEnvoyHoldsUpNobody(t *testing.T) {
 			}
 			w.mu.Lock()
 			defer w.mu.Unlock()
-			w.status = federation.EdgeStatus{Edge: "edge", Fleet: s.Target.Fleet, Ring: s.Target.Ring, Generation: s.Target.Generation, Envoys: []federation.EnvoyStatus{first, second}}
+			w.status = federation.EdgeStatus{Edge: "edge", Fleet: s.Target.Fleet, Generation: s.Target.Generation, Envoys: []federation.EnvoyStatus{first, second}}
 			w.running[0].Status(w.status)
 		}
 	})
@@ -349,8 +349,8 @@ func TestRefusedSettingsHoldUpNobody(t *testing.T) {
 			w.mappings("wiki", after)
 			w.wait(h, "a later change, and a decision on the settings", func(i hub.Inside) bool {
 				f := i.Fleet
-				return w.serves(after)(i) && newestGood(i) && len(f.Refused) == 0 &&
-					(f.Quarantine.Settings != nil) == (refused == address) && (f.FormerSettings != nil) == (refused == address)
+				return w.serves(after)(i) && inSync(i) && len(f.Refused) == 0 &&
+					(i.Progress.Stopped != nil) == (refused == address) && i.Progress.Settings().Served == (refused != address)
 			})
 			w.replays(h)
 		}()
