@@ -42,13 +42,13 @@ func (s *State) FleetNames() []ledger.FleetName {
 	return slices.Sorted(maps.Keys(names))
 }
 
-// Revisions returns the revisions of all fleets in the order in which they were recorded.
-func (s *State) Revisions() []*RevisionState {
-	var out []*RevisionState
+// Revisions returns the marks of all fleets' revisions, in the order in which they were recorded.
+func (s *State) Revisions() []RevisionMark {
+	var out []RevisionMark
 	for _, f := range s.Fleets {
-		out = slices.AppendSeq(out, f.Revisions.All())
+		out = slices.AppendSeq(out, f.Revisions.Marks())
 	}
-	slices.SortFunc(out, func(a, b *RevisionState) int { return cmp.Compare(a.Event, b.Event) })
+	slices.SortFunc(out, func(a, b RevisionMark) int { return cmp.Compare(a.Event, b.Event) })
 	return out
 }
 

@@ -676,4 +676,3 @@ func TestHoldsThatAreNotRecorded(t *testing.T) {
 		t.Errorf("a long value is kept as %+v", long[0])
 	}
 }
-

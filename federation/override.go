@@ -38,10 +38,10 @@ func (o Overrides) with(others Overrides) Overrides {
 	return out
 }
 
-// OverridesOf returns all overrides of the revision rN.
+// OverridesOf returns all overrides of the revision rN, which must be 0 or one that Revision returns.
 func (f *FleetState) OverridesOf(n uint64) Overrides {
 	first := n
-	for first > 1 && !f.Revision(first).Whole {
+	for first > f.Revisions.First() && !f.Revision(first).Whole {
 		first--
 	}
 	all := Overrides{}

@@ -88,6 +88,7 @@ func (f *FleetState) revision(pos ledger.Position, at time.Time, r RevisionData)
 		r.Overrides = ahead.Overrides.with(r.Overrides)
 	}
 	f.Revisions.add(&RevisionState{RevisionData: r, At: at, Event: pos})
+	f.slideWindow()
 }
 
 func (f *FleetState) validation(v Validation) {

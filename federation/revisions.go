@@ -3,41 +3,111 @@ package federation
 import (
 	"encoding/json"
 	"iter"
+	"maps"
 	"slices"
 	"sort"
+	"time"
 
 	"github.com/chancery-dev/chancery/ledger"
 )
 
-// recentRevisions is how many of a fleet's newest revisions are changed in place.
-const recentRevisions = 64
+const (
+	// RevisionWindow is how many of a fleet's newest revisions stay in memory, at least. Package history finds older ones.
+	RevisionWindow = 16 * wholeEvery
+	// recentRevisions is how many of them are changed in place.
+	recentRevisions = 64
+)
 
-// RevisionList has a fleet's revisions, from r1 on. The zero value is empty. Callers must not change
-// the revisions that it returns.
+// RevisionList has a window of a fleet's newest revisions, and the older ones that the fleet still refers to. The zero value is
+// empty. Callers must not change the revisions that it returns.
 //
 // Decisions seldom concern an old revision. So copies of a list share the old ones, and making a copy
 // takes the same time however many there are. A pointer to an old revision does not show later decisions.
 type RevisionList struct {
 	old    []*RevisionState // shared with copies: appended to, and otherwise never changed
 	recent []*RevisionState
+	// These are about the revisions before the window. Copies share them, so they are replaced and never changed.
+	dropped  uint64
+	referred map[uint64]*RevisionState // with all their overrides
+	marks    []RevisionMark
+}
+
+// RevisionMark says when the last of some revisions that left the window together was compiled and recorded.
+type RevisionMark struct {
+	Revision        uint64
+	Position, Event ledger.Position
+	At              time.Time
+}
+
+// First returns the number of the oldest revision in the window.
+func (l RevisionList) First() uint64 { return l.dropped + 1 }
+
+// Marks yields a mark for every few hundred revisions before the window, and for each in it, oldest first.
+func (l RevisionList) Marks() iter.Seq[RevisionMark] {
+	return func(yield func(RevisionMark) bool) {
+		for _, m := range l.marks {
+			if !yield(m) {
+				return
+			}
+		}
+		for r := range l.All() {
+			if !yield(r.mark()) {
+				return
+			}
+		}
+	}
+}
+
+func (r *RevisionState) mark() RevisionMark {
+	return RevisionMark{Revision: r.Revision, Position: r.Position, Event: r.Event, At: r.At}
+}
+
+// Covers reports whether the window has all revisions that were compiled at a position or later.
+func (l RevisionList) Covers(pos ledger.Position) bool {
+	return len(l.marks) == 0 || l.marks[len(l.marks)-1].Position < pos
+}
+
+// slideWindow forgets old revisions, if the window has grown enough. It then begins with one that has all its overrides.
+func (f *FleetState) slideWindow() {
+	l := &f.Revisions
+	if l.Len() <= RevisionWindow || l.Len()%wholeEvery != 0 {
+		return
+	}
+	last := l.Len() - RevisionWindow - 1
+	numbers := slices.AppendSeq(append(f.Target.Revisions(), f.LastGood, f.LastServed), maps.Values(f.Labels))
+	for _, h := range f.Holds {
+		numbers = append(numbers, h.Revision)
+	}
+	referred := map[uint64]*RevisionState{}
+	for _, n := range numbers {
+		if r := l.get(n); r != nil && n <= last {
+			r = new(*r)
+			r.Overrides, r.Whole = f.OverridesOf(n), true
+			referred[n] = r
+		}
+	}
+	l.referred, l.marks = referred, append(slices.Clip(l.marks), l.get(last).mark())
+	l.old, l.dropped = slices.Clone(l.old[last-l.dropped:]), last
 }
 
 // Len returns the number of revisions, which is also the number of the newest.
-func (l RevisionList) Len() uint64 { return uint64(len(l.old) + len(l.recent)) }
+func (l RevisionList) Len() uint64 { return l.dropped + uint64(len(l.old)+len(l.recent)) }
 
-// get returns the revision rN, or nil if there is none.
+// get returns the revision rN, or nil if there is none or the list has forgotten it.
 func (l RevisionList) get(n uint64) *RevisionState {
-	switch old := uint64(len(l.old)); {
-	case n == 0 || n > l.Len():
+	switch old := l.dropped + uint64(len(l.old)); {
+	case n > l.Len():
 		return nil
+	case n < l.First():
+		return l.referred[n]
 	case n <= old:
-		return l.old[n-1]
+		return l.old[n-l.First()]
 	default:
 		return l.recent[n-1-old]
 	}
 }
 
-// All yields the revisions, oldest first.
+// All yields the revisions of the window, oldest first.
 func (l RevisionList) All() iter.Seq[*RevisionState] { return l.from(1) }
 
 // Last yields up to n of the newest revisions, oldest first.
@@ -50,16 +120,16 @@ func (l RevisionList) Since(pos ledger.Position) iter.Seq[*RevisionState] {
 	return l.from(l.Search(pos))
 }
 
-// Search returns the number of the first revision that was compiled at a position or later, or Len()+1
+// Search returns the number of the window's first revision that was compiled at a position or later, or Len()+1
 // if there is none.
 func (l RevisionList) Search(pos ledger.Position) uint64 {
-	before := sort.Search(int(l.Len()), func(i int) bool { return l.get(uint64(i)+1).Position >= pos })
-	return uint64(before) + 1
+	before := sort.Search(len(l.old)+len(l.recent), func(i int) bool { return l.get(l.First()+uint64(i)).Position >= pos })
+	return l.First() + uint64(before)
 }
 
 func (l RevisionList) from(first uint64) iter.Seq[*RevisionState] {
 	return func(yield func(*RevisionState) bool) {
-		for n := first; n <= l.Len(); n++ {
+		for n := max(first, l.First()); n <= l.Len(); n++ {
 			if !yield(l.get(n)) {
 				return
 			}
@@ -67,10 +137,10 @@ func (l RevisionList) from(first uint64) iter.Seq[*RevisionState] {
 	}
 }
 
-// Backward yields the revisions, newest first.
+// Backward yields the revisions of the window, newest first.
 func (l RevisionList) Backward() iter.Seq[*RevisionState] {
 	return func(yield func(*RevisionState) bool) {
-		for n := l.Len(); n > 0; n-- {
+		for n := l.Len(); n >= l.First(); n-- {
 			if !yield(l.get(n)) {
 				return
 			}
@@ -94,38 +164,50 @@ func (l *RevisionList) edit(n uint64) *RevisionState {
 
 // unshare makes the revisions from first to last, which must exist, safe to change. first is at least 1.
 func (l *RevisionList) unshare(first, last uint64) {
-	last = min(last, uint64(len(l.old)))
+	last = min(last, l.dropped+uint64(len(l.old)))
 	if first > last {
 		return
 	}
-	l.old = slices.Clone(l.old)
-	for i := first - 1; i < last; i++ {
-		l.old[i] = new(*l.old[i])
+	l.old, l.referred = slices.Clone(l.old), maps.Clone(l.referred)
+	for n := first; n <= last; n++ {
+		if copied := new(*l.get(n)); n < l.First() {
+			l.referred[n] = copied
+		} else {
+			l.old[n-l.First()] = copied
+		}
 	}
 }
 
 // clone returns an independent copy. It does not write to l, so several goroutines may call it at once.
 func (l RevisionList) clone() RevisionList {
-	c := RevisionList{old: slices.Clip(l.old), recent: slices.Clone(l.recent)}
+	c := l
+	c.old, c.recent = slices.Clip(l.old), slices.Clone(l.recent)
 	for i, r := range c.recent {
 		c.recent[i] = new(*r)
 	}
 	return c
 }
 
-// MarshalJSON encodes the list as an array, oldest first.
+type savedRevisions struct {
+	Window   []*RevisionState
+	Dropped  uint64                    `json:",omitempty"`
+	Referred map[uint64]*RevisionState `json:",omitempty"`
+	Marks    []RevisionMark            `json:",omitempty"`
+}
+
+// MarshalJSON encodes the list.
 func (l RevisionList) MarshalJSON() ([]byte, error) {
-	return json.Marshal(slices.Concat(l.old, l.recent))
+	return json.Marshal(savedRevisions{Window: slices.Concat(l.old, l.recent), Dropped: l.dropped, Referred: l.referred, Marks: l.marks})
 }
 
 // UnmarshalJSON decodes the result of MarshalJSON.
 func (l *RevisionList) UnmarshalJSON(b []byte) error {
-	var all []*RevisionState
-	if err := json.Unmarshal(b, &all); err != nil {
+	var saved savedRevisions
+	if err := json.Unmarshal(b, &saved); err != nil {
 		return err
 	}
-	*l = RevisionList{}
-	for _, r := range all {
+	*l = RevisionList{dropped: saved.Dropped, referred: saved.Referred, marks: saved.Marks}
+	for _, r := range saved.Window {
 		l.add(r)
 	}
 	return nil

@@ -126,3 +126,27 @@ func TestRevisionList(t *testing.T) {
 		}
 	}
 }
+
+func TestOldRevisionsAreForgotten(t *testing.T) {
+	w := withRevisions(300)
+	w.decide(federation.LabelDecision, federation.Label{Fleet: aFleet, Name: "launch", Revision: 5})
+	w.decide(projector.TargetDecision, projector.Target{Fleet: aFleet, Generation: 1, Revision: 290, Fingerprint: fingerprint("290")})
+	for range federation.RevisionWindow + 500 {
+		w.addRevision()
+	}
+	copied := w.state.Only("")
+	w.decide(federation.ResultDecision, federation.RingResult{
+		Fleet: aFleet, Generation: 1, Revision: 290, Fingerprint: fingerprint("290"), Result: federation.ResultServed,
+	})
+	f := w.state.Fleet(aFleet)
+	if n := len(slices.Collect(f.Revisions.All())); f.Revisions.First() != 768 || n != federation.RevisionWindow+33 || f.Revision(767) != nil {
+		t.Errorf("the window has %d revisions from r%d", n, f.Revisions.First())
+	}
+	if f.Revision(5) == nil || !f.Revision(290).Served || copied.Fleet(aFleet).Revision(290).Served {
+		t.Errorf("the labelled revision is %+v, and the target's %+v", f.Revision(5), f.Revision(290))
+	}
+	if f.Revisions.Covers(7670) || !f.Revisions.Covers(7671) || f.Revisions.Search(7671) != 768 || f.PreviousGood() != nil {
+		t.Error("the window does not begin after position 7670")
+	}
+	replay(t, w)
+}

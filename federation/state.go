@@ -65,7 +65,7 @@ type FleetState struct {
 // Newest returns the newest revision, or nil if there is none.
 func (f *FleetState) Newest() *RevisionState { return f.Revision(f.Revisions.Len()) }
 
-// Revision returns the revision rN, or nil if there is none.
+// Revision returns the revision rN. It returns nil if there is none, or if it has left the window and nothing refers to it.
 func (f *FleetState) Revision(n uint64) *RevisionState { return f.Revisions.get(n) }
 
 // Pinned returns the active pin, or nil if there is none. If there are several, the newest counts.
@@ -97,7 +97,7 @@ func (f *FleetState) Accepted() *RevisionState {
 // is none.
 func (f *FleetState) PreviousGood() *RevisionState {
 	var served *RevisionState
-	for n := f.Target.Revision; n > 1; n-- {
+	for n := f.Target.Revision; n > f.Revisions.First(); n-- {
 		switch r := f.Revision(n - 1); {
 		case !r.Served || r.Refused() || r.Undone || r.Fingerprint == f.Target.Fingerprint:
 		case r.Promoted:

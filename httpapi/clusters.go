@@ -150,6 +150,7 @@ func (s *server) planCluster(ctx context.Context, name ledger.ClusterName) (*bod
 		standings func() map[projector.Claim]projector.Standing
 	)
 	out := FilePlan{Cluster: string(name), Against: "live"}
+	var held map[ledger.ObjectKey]*projector.Object
 	if err := s.inspectLive(ctx, func(in hub.Inside) {
 		if known = slices.Sorted(maps.Keys(in.State.Clusters)); in.State.Settings != nil {
 			settings = in.State.Settings.Compile.For(in.State.FleetOf(name))
@@ -157,14 +158,15 @@ func (s *server) planCluster(ctx context.Context, name ledger.ClusterName) (*bod
 		in, _ = in.Of(in.State.FleetOf(name))
 		out.Fleet, out.Activates, compiler = string(in.Fleet.Name), in.Objects.Shadow(name), in.Compiler
 		changes, standings = in.Fold.Turn(name)
+		held = in.HeldVersions.Objects()
 	}); err != nil {
 		return nil, err
 	}
 	if _, err := clusterOf(string(name), known); err != nil {
 		return nil, err
 	}
-	base := compiler.Inputs() // it may wait for a compile, which does not hold up the hub
-	base.Settings = settings
+	base := planBase(compiler) // it may wait for a compile, which does not hold up the hub
+	base.Settings, base.Overlay.Held = settings, held
 	var err error
 	if out.Plan, err = plan.OfRecorded(base, changes, standings()); err != nil {
 		return nil, huma.Error500InternalServerError(err.Error() + "; run chancery verify")

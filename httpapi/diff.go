@@ -72,25 +72,13 @@ func (s *server) registerDiff(api huma.API) {
 }
 
 func (s *server) compare(ctx context.Context, fleet string, from, to uint64) (*body[Diff], error) {
-	var a, b federation.RevisionState
-	missing := uint64(0)
-	err := s.inspect(ctx, fleet, func(in hub.Inside) {
-		for _, one := range []struct {
-			n   uint64
-			out *federation.RevisionState
-		}{{from, &a}, {to, &b}} {
-			if r := in.Fleet.Revision(one.n); r != nil {
-				*one.out = *r
-			} else {
-				missing = one.n
-			}
-		}
-	})
-	switch {
-	case err != nil:
+	_, a, err := s.revision(ctx, fleet, from)
+	if err != nil {
 		return nil, err
-	case missing > 0:
-		return nil, huma.Error404NotFound(fmt.Sprintf("there is no revision r%d; see chancery get revisions", missing))
+	}
+	_, b, err := s.revision(ctx, fleet, to)
+	if err != nil {
+		return nil, err
 	}
 	d := Diff{
 		Fleet: string(b.Fleet), From: from, FromFingerprint: a.Fingerprint.String(), To: to, ToFingerprint: b.Fingerprint.String(),
@@ -104,7 +92,7 @@ func (s *server) compare(ctx context.Context, fleet string, from, to uint64) (*b
 	if err := s.holdsBetween(ctx, &d, a.Position, b.Position); err != nil {
 		return nil, s.ledgerProblem(ctx, err)
 	}
-	parts, err := s.revisionParts(ctx, fleet, &d, a, b)
+	parts, err := s.revisionParts(ctx, fleet, &d, *a, *b)
 	if err != nil {
 		return nil, err
 	}

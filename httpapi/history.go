@@ -473,6 +473,9 @@ func (c change) outcome(in hub.Inside) string {
 	if _, pending := in.Objects.Deletions().Get(c.key); pending && c.Type == "delete" && c.next == 0 {
 		return "served until approved"
 	}
+	if !in.Fleet.Revisions.Covers(ledger.Position(c.served)) {
+		return "" // too long ago
+	}
 	outcome, looked := "", 0
 	for r := range in.Fleet.Revisions.Since(ledger.Position(c.served)) {
 		o := in.Fleet.Revisions.OverrideOf(r.Revision, c.key)

@@ -138,19 +138,14 @@ func (s *server) find(ctx context.Context, fleet, at string) (name ledger.FleetN
 			return name, p, severalFleets(known)
 		}
 		name = cmp.Or(name, known[0])
-		p, wrong = ref.Find(s.Ledger, state.Fleet(name))
+		p, wrong = ref.Find(s.Ledger, state.Fleet(name), s.Base)
 	} else {
-		err = s.inspect(ctx, fleet, func(in hub.Inside) {
-			if name = in.Fleet.Name; ref.Time.IsZero() {
-				p, wrong = ref.Find(s.Ledger, in.Fleet)
-			}
-		})
-		if err != nil {
+		var f *federation.FleetState
+		if err := s.inspect(ctx, fleet, func(in hub.Inside) { f = in.Fleet }); err != nil {
 			return name, p, err
 		}
-		if !ref.Time.IsZero() {
-			p, wrong = ref.Find(s.Ledger, nil)
-		}
+		name = f.Name
+		p, wrong = ref.Find(s.Ledger, f, s.Base)
 	}
 	var none *history.NoRevisionError
 	switch {
@@ -170,6 +165,22 @@ func (s *server) moment(ctx context.Context, fleet, at string) (*moment, error) 
 		return nil, err
 	}
 	return s.open(ctx, name, p)
+}
+
+// revision returns the revision rN, and a state of the fleet that has it.
+func (s *server) revision(ctx context.Context, fleet string, n uint64) (*federation.FleetState, *federation.RevisionState, error) {
+	var f *federation.FleetState
+	if err := s.inspect(ctx, fleet, func(in hub.Inside) { f = in.Fleet }); err != nil {
+		return nil, nil, err
+	}
+	f, err := history.Having(history.Within(ctx, s.Ledger), f, n, s.Base)
+	if _, none := errors.AsType[*history.NoRevisionError](err); none {
+		return nil, nil, huma.Error404NotFound(fmt.Sprintf("there is no revision r%d; see chancery get revisions", n))
+	}
+	if err != nil {
+		return nil, nil, s.ledgerProblem(ctx, err)
+	}
+	return f, f.Revision(n), nil
 }
 
 func (s *server) open(ctx context.Context, fleet ledger.FleetName, p history.Point) (*moment, error) {

@@ -223,18 +223,11 @@ func digestBegins(d ledger.Digest, text string) bool {
 }
 
 func (s *server) story(ctx context.Context, fleet string, n uint64) (*body[Story], error) {
-	out := Story{Events: []Event{}}
-	err := s.inspect(ctx, fleet, func(in hub.Inside) {
-		if r := in.Fleet.Revision(n); r != nil {
-			out.Revision = revisionOf(in.Fleet, r, true)
-		}
-	})
-	switch {
-	case err != nil:
+	f, r, err := s.revision(ctx, fleet, n)
+	if err != nil {
 		return nil, err
-	case out.Revision.Revision == 0:
-		return nil, huma.Error404NotFound(fmt.Sprintf("there is no revision r%d; see chancery get revisions", n))
 	}
+	out := Story{Revision: revisionOf(f, r, true), Events: []Event{}}
 	mark := []byte(`"revision":` + strconv.FormatUint(n, 10))
 	to := s.Ledger.Size()
 	from := ledger.Position(out.Revision.Event)

@@ -9,7 +9,6 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
-	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/history"
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/federation/install"
@@ -72,9 +71,7 @@ func (s *server) registerPlan(api huma.API) {
 func (s *server) planFiles(ctx context.Context, p PlanFilesCommand) (*body[FilePlan], error) {
 	var base compile.Inputs
 	out := FilePlan{Against: "live"}
-	var against *federation.RevisionState
 	var clusters []ledger.ClusterName
-	missing := false
 	var newest install.Reports // where that is planned against
 	var held map[ledger.ObjectKey]*projector.Object
 	fleet, err := s.fleetOf(ctx, p.Fleet, p.Cluster)
@@ -88,20 +85,10 @@ func (s *server) planFiles(ctx context.Context, p PlanFilesCommand) (*body[FileP
 		}
 		if p.Against == 0 {
 			newest, held = in.Compiler, in.HeldVersions.Objects()
-			return
-		}
-		if r := in.Fleet.Revision(p.Against); r != nil {
-			copied := *r
-			against = &copied
-		} else {
-			missing = true
 		}
 	})
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, err
-	case missing:
-		return nil, huma.Error404NotFound(fmt.Sprintf("there is no revision r%d; see chancery get revisions", p.Against))
 	}
 	if newest != nil {
 		base = planBase(newest)  // it may wait for a compile, which does not hold up the hub
@@ -111,7 +98,11 @@ func (s *server) planFiles(ctx context.Context, p PlanFilesCommand) (*body[FileP
 	if err != nil {
 		return nil, err
 	}
-	if against != nil {
+	if p.Against > 0 {
+		_, against, err := s.revision(ctx, fleet, p.Against)
+		if err != nil {
+			return nil, err
+		}
 		m, err := s.open(ctx, against.Fleet, history.Point{Position: against.Event, Revision: against.Revision})
 		if err != nil {
 			return nil, err

@@ -131,18 +131,11 @@ func (s *server) registerReads(api huma.API) {
 			Revision uint64 `path:"revision" minimum:"1"`
 		},
 		) (*body[Revision], error) {
-			var out body[Revision]
-			missing := false
-			err := s.inspect(ctx, p.Fleet, func(in hub.Inside) {
-				r := in.Fleet.Revision(p.Revision)
-				if missing = r == nil; !missing {
-					out.Body = revisionOf(in.Fleet, r, true)
-				}
-			})
-			if err == nil && missing {
-				err = huma.Error404NotFound(fmt.Sprintf("there is no revision r%d; see chancery get revisions", p.Revision))
+			f, r, err := s.revision(ctx, p.Fleet, p.Revision)
+			if err != nil {
+				return nil, err
 			}
-			return &out, err
+			return &body[Revision]{Body: revisionOf(f, r, true)}, nil
 		})
 	huma.Register(api, readOperation("resources", "/v1/resources", "Resources of the snapshot that is served, or one resource with its body"),
 		func(ctx context.Context, p *resourcesParams) (*body[List[Resource]], error) {

@@ -240,7 +240,10 @@ func conditionsOf(s projector.ObjectStatus) []metav1.Condition {
 	code := cmp.Or(string(bad.Code), reasonNone)
 	switch {
 	case s.Delivery == projector.DeliveryServed:
-		proved := fmt.Sprintf("served from r%d on, as every connected Envoy has proved", s.Revision)
+		proved := "served, as every connected Envoy has proved"
+		if s.Revision > 0 {
+			proved = fmt.Sprintf("served from r%d on, as every connected Envoy has proved", s.Revision)
+		}
 		out = append(out, condition(v1alpha1.Served, true, reasonProved, proved, decided))
 	case s.Delivery == projector.DeliveryHeld:
 		out = append(out, condition(v1alpha1.Served, false, reasonHeld, whyNot(s), decided))

@@ -389,7 +389,7 @@ func planPoint(f *federation.FleetState, r RollbackRequest) (*federation.Revisio
 	case r.To > 0:
 		t := f.Revision(r.To)
 		if t == nil {
-			return nil, fmt.Errorf("fleet %s has no revision r%d; see chancery get revisions: %w", f.Name, r.To, ErrRefused)
+			return nil, noRevision(f, r.To)
 		}
 		if !r.Pin {
 			return t, nil
@@ -411,6 +411,15 @@ func planPoint(f *federation.FleetState, r RollbackRequest) (*federation.Revisio
 		return nil, fmt.Errorf("fleet %s has no earlier revision that was served, differs from r%d and was not rolled back; name a restore point with --to, see chancery get revisions: %w", f.Name, f.Target.Revision, ErrRefused)
 	}
 	return t, nil
+}
+
+// noRevision returns the error for a command that names a revision which a fleet does not have in memory.
+func noRevision(f *federation.FleetState, n uint64) error {
+	if n > f.Revisions.Len() {
+		return fmt.Errorf("fleet %s has no revision r%d; see chancery get revisions: %w", f.Name, n, ErrRefused)
+	}
+	return fmt.Errorf("a command can name only labelled revisions and those from r%d on; to return to r%d, "+
+		"roll back to the position that chancery get revision r%[2]d shows: %w", f.Revisions.First(), n, ErrRefused)
 }
 
 // planPosition returns the restore point's revision, or 0 if it has none, and its position.

@@ -180,7 +180,7 @@ func label(f *federation.FleetState, r LabelRequest) (outcome, error) {
 		message = fmt.Sprintf("r%d of fleet %s is no longer labelled %s", was, f.Name, r.Name)
 		summary = fmt.Sprintf("taking the label %s from r%d", r.Name, was)
 	case f.Revision(r.Revision) == nil:
-		return outcome{}, fmt.Errorf("fleet %s has no revision r%d; see chancery get revisions: %w", f.Name, r.Revision, ErrRefused)
+		return outcome{}, noRevision(f, r.Revision)
 	case known && was == r.Revision:
 		return outcome{}, fmt.Errorf("r%d is already labelled %s: %w", was, r.Name, ErrRefused)
 	case known:

@@ -48,6 +48,7 @@ func (c *Core) follow(in Input) error {
 	if c.job != nil || c.again != nil {
 		return nil
 	}
+	c.followed = max(c.followed, c.decided().Revisions.First()-1) // it cannot check those that have left the window
 	if r := c.decided().Revision(c.followed + 1); r != nil {
 		// A replica that missed records may have fewer than the revision was compiled from.
 		if err := c.advance(min(r.Position, c.state.Position)); err != nil {

@@ -78,7 +78,7 @@ var ErrNoMoment = errors.New("there is no such moment")
 
 // Find returns the place of the moment. fleet is the newest fold. Times are looked up in the
 // ledger.
-func (r Ref) Find(l Ledger, fleet *federation.FleetState) (Point, error) {
+func (r Ref) Find(l Ledger, fleet *federation.FleetState, base Base) (Point, error) {
 	switch {
 	case r.Label != "":
 		n, ok := fleet.Labels[r.Label]
@@ -89,13 +89,13 @@ func (r Ref) Find(l Ledger, fleet *federation.FleetState) (Point, error) {
 			}
 			return Point{}, fmt.Errorf("%w: no revision is labelled %q; %s", ErrNoMoment, r.Label, known)
 		}
-		return Ref{Revision: n}.Find(l, fleet)
+		return Ref{Revision: n}.Find(l, fleet, base)
 	case r.Revision > 0:
-		rev := fleet.Revision(r.Revision)
-		if rev == nil {
-			return Point{}, &NoRevisionError{fleet.Name, r.Revision, fleet.Revisions.Len()}
+		then, err := Having(l, fleet, r.Revision, base)
+		if err != nil {
+			return Point{}, err
 		}
-		return Point{Position: rev.Event, Revision: r.Revision}, nil
+		return Point{Position: then.Revision(r.Revision).Event, Revision: r.Revision}, nil
 	case r.Position > 0:
 		if size := l.Size(); r.Position > size {
 			return Point{}, fmt.Errorf("%w: the ledger ends at position:%d", ErrNoMoment, size)
@@ -110,6 +110,24 @@ func (r Ref) Find(l Ledger, fleet *federation.FleetState) (Point, error) {
 		return Point{}, fmt.Errorf("%w: nothing was recorded at or before %s", ErrNoMoment, r.Time.UTC().Format(time.RFC3339))
 	}
 	return Point{Position: pos, Time: r.Time}, nil
+}
+
+// Having returns a state of a fleet that has the revision rN: f itself, or else an earlier one in which that is well inside
+// the window, so that its fate is known. The error is a NoRevisionError if there never was such a revision.
+func Having(l Ledger, f *federation.FleetState, n uint64, base Base) (*federation.FleetState, error) {
+	if f.Revision(n) != nil {
+		return f, nil
+	}
+	for mark := range f.Revisions.Marks() {
+		if n > 0 && mark.Revision >= n+federation.RevisionWindow*3/4 {
+			state, err := Decisions(l, f.Name, mark.Event, base)
+			if err != nil {
+				return nil, fmt.Errorf("find r%d: %w", n, err)
+			}
+			return state.Fleet(f.Name), nil
+		}
+	}
+	return nil, &NoRevisionError{f.Name, n, f.Revisions.Len()}
 }
 
 // Moment is the state of an install at some point in the past.

@@ -62,7 +62,7 @@ func TestMoments(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		p, err := ref.Find(w, &fleet)
+		p, err := ref.Find(w, &fleet, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -103,7 +103,7 @@ func TestMoments(t *testing.T) {
 			t.Fatal(err)
 		}
 		var none *history.NoRevisionError
-		if _, err := ref.Find(w, &fleet); !errors.Is(err, history.ErrNoMoment) && !errors.As(err, &none) {
+		if _, err := ref.Find(w, &fleet, nil); !errors.Is(err, history.ErrNoMoment) && !errors.As(err, &none) {
 			t.Errorf("%s: %v", s, err)
 		}
 	}

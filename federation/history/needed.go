@@ -117,14 +117,8 @@ func (n *needs) fleet(f *federation.FleetState, before ledger.Position, base Bas
 			n.payload(v)
 		}
 	}
-	first := true
-	for r := range f.Revisions.All() {
-		if r.Event >= before && first {
-			n.overrides(f.OverridesOf(r.Revision))
-			first = false
-		} else if r.Event >= before {
-			n.overrides(r.Overrides)
-		}
+	if err := n.revisions(f, before, base); err != nil {
+		return err
 	}
 	if err := n.moment(f.Name, Point{Position: before - 1}, base); err != nil {
 		return err
@@ -133,6 +127,30 @@ func (n *needs) fleet(f *federation.FleetState, before ledger.Position, base Bas
 		r := f.Revision(number)
 		if err := n.moment(f.Name, Point{Position: r.Event, Revision: r.Revision}, base); err != nil {
 			return fmt.Errorf("labelled r%d: %w", r.Revision, err)
+		}
+	}
+	return nil
+}
+
+// revisions notes the overrides of the revisions that were recorded at a position or later.
+func (n *needs) revisions(f *federation.FleetState, from ledger.Position, base Base) (err error) {
+	number := uint64(1)
+	for mark := range f.Revisions.Marks() {
+		if mark.Event < from {
+			number = mark.Revision + 1
+		}
+	}
+	for then, first := f, true; number <= f.Revisions.Len(); number++ {
+		if then.Revision(number) == nil {
+			if then, err = Having(n.ledger, f, number, base); err != nil {
+				return err
+			}
+		}
+		if r := then.Revision(number); r.Event >= from && first {
+			n.overrides(then.OverridesOf(number))
+			first = false
+		} else if r.Event >= from {
+			n.overrides(r.Overrides)
 		}
 	}
 	return nil

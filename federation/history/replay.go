@@ -1,6 +1,7 @@
 package history
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -129,7 +130,7 @@ func Replay(l Ledger, q Query) (Replayed, error) {
 		return Replayed{}, fmt.Errorf("r%d to r%d is not a range; name the older revision first", from, to)
 	}
 	run := &replay{
-		Query: q, ledger: l, fleet: f, seen: map[projector.Fingerprint]uint64{},
+		Query: q, ledger: l, newest: f, fleet: f, seen: map[projector.Fingerprint]uint64{},
 		out: Replayed{Fleet: q.Fleet, From: from, To: to, Position: state.Position, Revisions: []Rebuilt{}},
 	}
 	if err := run.all(); err != nil {
@@ -142,17 +143,23 @@ func Replay(l Ledger, q Query) (Replayed, error) {
 type replay struct {
 	Query
 	ledger Ledger
-	fleet  *federation.FleetState
-	out    Replayed
-	seen   map[projector.Fingerprint]uint64
-	proofs int
+	// newest is the fleet at the end of the ledger. fleet has the revision that is replayed.
+	newest, fleet *federation.FleetState
+	first         ledger.Position // from which the first revision was compiled
+	out           Replayed
+	seen          map[projector.Fingerprint]uint64
+	proofs        int
 }
 
 func (r *replay) all() error {
-	b, plain := r.begin(), r.plain()
+	var b, plain *rebuilder
 	for n := r.out.From; n <= r.out.To; n++ {
-		revision := r.fleet.Revision(n)
-		if revision.Position < b.Position() { // it was compiled from a shorter prefix than the one before
+		revision, err := r.revision(n)
+		if err != nil {
+			return err
+		}
+		r.first = cmp.Or(r.first, revision.Position)
+		if b == nil || revision.Position < b.Position() { // it was compiled from a shorter prefix than the one before
 			b, plain = r.begin(), r.plain()
 		}
 		rebuilt := r.rebuiltOf(revision)
@@ -190,6 +197,17 @@ func (r *replay) all() error {
 	return nil
 }
 
+// revision returns the revision rN, and makes r.fleet a state that has it.
+func (r *replay) revision(n uint64) (_ *federation.RevisionState, err error) {
+	const unsettled = federation.RevisionWindow / 8 // the fate of so many of a state's newest revisions may still change
+	if n < r.fleet.Revisions.First() || n+unsettled > r.fleet.Revisions.Len() {
+		if r.fleet, err = Having(r.ledger, r.newest, n, nil); err != nil {
+			return nil, err
+		}
+	}
+	return r.fleet.Revision(n), nil
+}
+
 // plain returns a rebuilder that leaves nothing out, or nil if the replay leaves nothing out either.
 func (r *replay) plain() *rebuilder {
 	if r.Without == nil {
@@ -204,8 +222,7 @@ func (r *replay) begin() *rebuilder {
 	if r.Without != nil {
 		r.out.Taken = 0
 		b.compiler = fleet.NewCompiler(b.Fold) // it must not get what is left out
-		first := r.fleet.Revision(r.out.From).Position
-		b.change = (&takeOut{Without: *r.Without, after: first, taken: &r.out.Taken, objects: b.Objects}).apply
+		b.change = (&takeOut{Without: *r.Without, after: r.first, taken: &r.out.Taken, objects: b.Objects}).apply
 	}
 	return b
 }

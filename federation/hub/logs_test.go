@@ -103,7 +103,7 @@ func TestAnEdgesOwnLogIsRecorded(t *testing.T) {
 		t.Helper()
 		var fleet *federation.FleetState
 		w.wait(h, "", func(i hub.Inside) bool { fleet = i.Fleet; return true })
-		p, err := history.Ref{Time: then}.Find(w.store, fleet)
+		p, err := history.Ref{Time: then}.Find(w.store, fleet, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

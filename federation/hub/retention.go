@@ -33,7 +33,7 @@ func (r *Retention) Run(ctx context.Context, h *Hub) {
 	}
 	for now := range ticks(ctx, max(min(r.Keep/10, dropPeriod), time.Second)) {
 		begun := false // until then, the hub may still need old payloads
-		var revisions []*federation.RevisionState
+		var revisions []federation.RevisionMark
 		err := h.Inspect(ctx, func(i Inside) {
 			begun, revisions = i.Begun || i.Following, i.State.Revisions()
 			var clusters []projector.ClusterState
@@ -52,7 +52,7 @@ func (r *Retention) Run(ctx context.Context, h *Hub) {
 }
 
 // drop drops the payloads of versions that were replaced before the given time.
-func (r *Retention) drop(ctx context.Context, revisions []*federation.RevisionState, before time.Time) error {
+func (r *Retention) drop(ctx context.Context, revisions []federation.RevisionMark, before time.Time) error {
 	pos, err := RecordedBefore(r.Ledger, revisions, before)
 	if err != nil || pos == 0 {
 		return err
@@ -87,7 +87,7 @@ func confirmedTime(now time.Time, clusters []projector.ClusterState) time.Time {
 // RecordedBefore returns the position up to which everything was recorded before t, or 0. Two clocks
 // must agree on it, because one may be wrong: that of the hubs that made the revisions, and that of
 // whoever made the newest event before t.
-func RecordedBefore(store *boltstore.Store, revisions []*federation.RevisionState, t time.Time) (ledger.Position, error) {
+func RecordedBefore(store *boltstore.Store, revisions []federation.RevisionMark, t time.Time) (ledger.Position, error) {
 	pos, err := store.At(t)
 	decided := ledger.Position(0)
 	for _, r := range revisions {

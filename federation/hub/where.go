@@ -161,8 +161,12 @@ func (l Locator) stopped(k ledger.ObjectKey) bool {
 	return false
 }
 
-// firstServed returns the first revision with a version that the last ring served. newest is one that has it.
+// firstServed returns the first revision with a version that the last ring served. newest is one that has it. The result
+// is 0 for a version that is older than the revisions in memory.
 func (l Locator) firstServed(o *projector.Object, newest uint64) uint64 {
+	if !l.Fleet.Revisions.Covers(o.Position) {
+		return 0
+	}
 	looked := 0
 	for r := range l.Fleet.Revisions.Since(o.Position) {
 		if looked++; r.Revision >= newest || looked > MaxSearched {

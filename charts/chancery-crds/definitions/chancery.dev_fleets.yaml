@@ -279,7 +279,7 @@ spec:
                       required:
                       - name
                       type: object
-                    maxItems: 100
+                    maxItems: 7
                     type: array
                     x-kubernetes-list-type: atomic
                   soak:
