@@ -431,13 +431,13 @@ func (p *pass) advance(a advance) (_ move, ok bool) {
 	return m, true
 }
 
-// ahead returns the rollout in the first ring that a batch has to follow, if there is one.
+// ahead returns the rollout in the first ring that a batch replaces or has to follow, if there is one.
 func (p *pass) ahead(b *batch) (_ selection.Rollout, ok bool) {
 	if b.kind.Urgent() || !b.gated {
 		return selection.Rollout{}, false
 	}
 	for _, r := range p.rings.Rollouts {
-		if p.keepsBack(r, b.tenant, b.changes, 0) {
+		if r.Ring <= 0 && p.replaces(b, r) || p.keepsBack(r, b.tenant, b.changes, 0) {
 			return r, true
 		}
 	}
