@@ -191,16 +191,28 @@ func BenchmarkCounting(b *testing.B) {
 	dir := b.TempDir()
 	file, err := ir.NewLogFile(filepath.Join(dir, "access.log"), []string{dir})
 	check(err)
-	b.Run("default", func(b *testing.B) {
-		benchmarkCounting(b, []ir.AccessLog{{File: file, Text: emissary.DefaultAccessLog + "\n"}})
+	const routes = 10_000
+	b.Run("default", func(b *testing.B) { // as the compiler writes it: with the access log, and in shards
+		c := manyRoutes(b, routes)
+		chain := c.Listeners[0].Chains[0].HTTP
+		chain.Scoped, chain.AccessLogs = true, []ir.AccessLog{{File: file, Text: emissary.DefaultAccessLog + "\n"}}
+		shards := make([]ir.RouteTable, envoy.Shards)
+		for n, name := range envoy.ShardsOf("web") {
+			shards[n].Name = name
+		}
+		for _, host := range c.Tables[0].Hosts {
+			shard := &shards[envoy.ShardOf(host.Name)]
+			shard.Hosts = append(shard.Hosts, host)
+		}
+		c.Tables = shards
+		benchmarkCounting(b, c, routes)
 	})
-	b.Run("no access log", func(b *testing.B) { benchmarkCounting(b, nil) })
+	b.Run("bare", func(b *testing.B) { benchmarkCounting(b, manyRoutes(b, routes), routes) })
 }
 
-func benchmarkCounting(b *testing.B, logs []ir.AccessLog) {
-	const routes, connections, rounds, copies = 10_000, 8, 25, 2
-	c := manyRoutes(b, routes)
-	c.Listeners[0].Chains[0].HTTP.AccessLogs = logs
+func benchmarkCounting(b *testing.B, c config, routes int) {
+	const connections, rounds, copies = 50, 4, 2
+	logs := c.Listeners[0].Chains[0].HTTP.AccessLogs
 	type side struct {
 		*proxy
 		conns []*bufio.ReadWriter
@@ -275,5 +287,5 @@ func benchmarkCounting(b *testing.B, logs []ir.AccessLog) {
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(1e6*median(plain), "plain-µs/request")
 	b.ReportMetric(100*(median(ratios)-1), "%-more")
-	b.ReportMetric((allocated[0]-allocated[1])/routes, "B/counter")
+	b.ReportMetric((allocated[0]-allocated[1])/float64(routes), "B/counter")
 }

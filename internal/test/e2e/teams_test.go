@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -107,14 +108,18 @@ spec:
 func (g *gated) approveExcept(namespace string) {
 	var rollouts httpapi.List[httpapi.Rollout]
 	must(g.TB, g.client.Get(g.TB.Context(), "/v1/rollouts", nil, &rollouts))
+	var approvals sync.WaitGroup
+	defer approvals.Wait()
 	for _, r := range rollouts.Items {
 		excepted := slices.ContainsFunc(r.Changes, func(key string) bool { return strings.Contains(key, "/"+namespace+"/") })
 		if r.State != "running" || !r.NeedsApproval() || excepted {
 			continue
 		}
 		command := httpapi.RolloutCommand{Step: "promote", ID: r.ID, Reason: "test"}
-		if err := g.client.Post(g.TB.Context(), "/v1/rollouts/steer", command, new(any)); err != nil {
-			g.TB.Logf("rollout %d: %v", r.ID, err) // it may have moved on; if not, it is tried again
-		}
+		approvals.Go(func() {
+			if err := g.client.Post(g.TB.Context(), "/v1/rollouts/steer", command, new(any)); err != nil {
+				g.TB.Logf("rollout %d: %v", r.ID, err) // it may have moved on; if not, it is tried again
+			}
+		})
 	}
 }
