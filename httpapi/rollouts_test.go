@@ -161,3 +161,21 @@ func TestAFleetIsServedWithItsSettings(t *testing.T) {
 	r.arrives(httpapi.Wait{}, projector.DeliveryHeld, "the settings of fleet default")
 	r.run("status", 0, `(?s)new settings stopped.*chancery rollout promote \d --full`)
 }
+
+func TestAMappingIsNotServedBeforeItsHost(t *testing.T) {
+	r := startRinged(t)
+	o := spec(`"prefix": "/news/", "service": "10.0.3.1"`)
+	o["metadata"] = map[string]any{"name": "news", "namespace": "news", "labels": map[string]any{"site": "news"}}
+	r.tell(r.east.put(v3, "Mapping", "news", o))
+	r.is("mapping/news", projector.DeliveryInactive, "no Host selects its labels")
+	r.awaitApprovals(1)
+	r.run("rollout promote --reason x", 0, "")
+	r.waitStatus(func(s httpapi.Status) bool { return s.InSync })
+
+	r.tell(r.east.put(v3, "Host", "news", spec(`"hostname": "news.test", "mappingSelector": {"matchLabels": {"site": "news"}},
+		"requestPolicy": {"insecure": {"action": "Route"}}`)))
+	r.awaitApprovals(1)
+	r.is("mapping/news", projector.DeliveryWaiting, "it needs a change of another object")
+	r.run("rollout promote --reason x", 0, "")
+	r.is("mapping/news", projector.DeliveryServed, "")
+}

@@ -124,6 +124,7 @@ func TestAHoldIsToldWhatBecameOfIt(t *testing.T) {
 func TestAReportNamesTheHold(t *testing.T) {
 	c := server(t)
 	web := c.mapping("web")
+	web.Delivery = projector.DeliveryHeld
 	web.State, web.Older, web.Serving = projector.Held, true, ledger.DigestOf([]byte("before"))
 	web.Why = "h7 of alice (5xx) serves its generation 3 (event 41) in place of generation 4 since 2026-11-20T10:00:00Z; changing spec.timeout_ms, or chancery hold release h7 ends it"
 	w, _, _ := c.run(nil)

@@ -70,6 +70,9 @@ func shorten(s string, n int) string { return s[:min(len(s), n)] }
 
 // saysSomething reports whether an object gets a report.
 func saysSomething(s projector.ObjectStatus) bool {
+	if s.Hold != nil {
+		return false // its own status says everything
+	}
 	return s.SaysSomething() || s.Delivery != projector.DeliveryServed
 }
 

@@ -23,6 +23,7 @@ type Progress struct {
 
 	pending map[ledger.ObjectKey]Whereabouts
 	others  Whereabouts
+	served  *reports // of the revision that the last ring serves, while something is pending
 }
 
 // Whereabouts says how far the wanted version of a key has come: the source's, or that of a hold.
@@ -47,6 +48,12 @@ func (p Progress) Where(k ledger.ObjectKey) Whereabouts {
 		return w
 	}
 	return p.others
+}
+
+// ServedReport returns the report on an object in the revision that the last ring serves. ok is false if that revision lacks
+// the object, or if nothing is pending, so that the newest report holds.
+func (p Progress) ServedReport(k ledger.ObjectKey) (_ projector.ObjectReport, ok bool) {
+	return p.served.get(k)
 }
 
 // Settings returns how far the newest settings have come, and what this build compiles from them.
@@ -105,6 +112,9 @@ func (c *Core) locateAll() *Progress {
 	for _, k := range slices.AppendSeq(keys, maps.Keys(c.withdrawn)) {
 		if w := c.locate(k, wanted.Of(k, c.Source), rings); !w.Good {
 			p.pending[k] = w
+			if !w.Served && served != nil && served.Compiled != nil {
+				p.served = served.reports
+			}
 		}
 	}
 	if stopped := c.Stopped(); stopped != nil {

@@ -82,7 +82,7 @@ func (l Locator) Where(k ledger.ObjectKey) projector.ObjectStatus {
 		s.Digest, s.UID, s.Generation, s.At = o.Digest, o.UID, o.Generation, o.Time
 	}
 	l.servedBy(&s, w.Revision)
-	inactive := slices.IndexFunc(s.Findings, func(f projector.Finding) bool { return f.Inactive })
+	inactive := slices.IndexFunc(s.Findings, isInactive)
 
 	s.Delivery = projector.DeliveryWaiting
 	switch {
@@ -110,6 +110,8 @@ func (l Locator) Where(k ledger.ObjectKey) projector.ObjectStatus {
 		s.Why = "it waits for approval, because the ledger lost decisions; see chancery status"
 	case !w.Served:
 		s.Why = w.Why
+	case o != nil && l.needsAnother(o):
+		s.Why = "it needs a change of another object, which has not reached all rings; see chancery rollout ls"
 	default:
 		if s.Why = l.unheard(k.Cluster, w.Revision); s.Why == "" {
 			s.Delivery = projector.DeliveryServed
@@ -149,6 +151,15 @@ func (l Locator) whereabouts(k ledger.ObjectKey) fleet.Whereabouts {
 		w.Good = w.Good && settings.Good
 	}
 	return w
+}
+
+func isInactive(f projector.Finding) bool { return f.Inactive }
+
+// needsAnother reports whether the last ring has a version, but cannot serve it yet: a Mapping whose Host is still in the
+// canary, for example.
+func (l Locator) needsAnother(o *projector.Object) bool {
+	report, ok := l.Progress.ServedReport(o.Key)
+	return ok && report.Digest == o.Digest && (report.State == projector.Rejected || slices.ContainsFunc(report.Findings, isInactive))
 }
 
 // stopped reports whether an object declares settings that a gate or an Envoy has stopped.
