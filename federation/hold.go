@@ -259,6 +259,8 @@ type HeldObject struct {
 	Fields []HeldField `json:"fields,omitempty"`
 	// Good is the version that is served. Zero means that none is.
 	Good Version `json:"good,omitzero"`
+	// Superseded means that the source had another version than Good at the restore point.
+	Superseded bool `json:"superseded,omitempty"`
 	// Earlier has the digests of other bad meanings: those of earlier holds on the object that ended by
 	// themselves. The source does not end this hold by going back to one of them.
 	Earlier []ledger.Digest `json:"earlier,omitempty"`

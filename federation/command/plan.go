@@ -596,7 +596,7 @@ func (p *Planner) compare(ctx context.Context, b planBasis, r RollbackRequest, t
 		if err != nil {
 			return err
 		}
-		o.Earlier = b.condemned[k]
+		o.Earlier, o.Superseded = b.condemned[k], federation.VersionOf(then.Basis.Objects.Served(k)).Digest != o.Good.Digest
 		for _, s := range b.now.Clusters() {
 			there := k
 			if there.Cluster = s.Cluster; there.Cluster == k.Cluster || then.objects[there] == nil {

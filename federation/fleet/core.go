@@ -133,7 +133,7 @@ func newLoop() loop {
 	return loop{
 		observed: map[ledger.ObjectKey]time.Time{}, observedOf: map[uint64]time.Time{}, overruled: selection.Versions{},
 		withdrawn: map[ledger.ObjectKey]uint64{},
-		failures:  failures{failed: selection.Versions{}, uncovered: map[ledger.ObjectKey][]ledger.ObjectKey{}},
+		failures:  failures{failed: selection.Versions{}, suspected: selection.Versions{}, uncovered: map[ledger.ObjectKey][]ledger.ObjectKey{}},
 	}
 }
 
@@ -304,6 +304,7 @@ func (c *Core) Follow() {
 	if !c.leads {
 		return
 	}
+	c.dropPass()
 	overruled := c.overruled
 	c.leads, c.dirty, c.loop, c.crashes = false, true, newLoop(), crashWatch{}
 	c.overruled = overruled // it follows from the ledger

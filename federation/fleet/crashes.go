@@ -38,9 +38,10 @@ type crashWatch struct {
 	hold    string    // that hold, until it is known whether it has helped
 }
 
-// mark is a revision of the last ring, with the times at which the first and the last of some others followed it.
+// mark is a revision that the last ring had. It stands for the state before a series of changes, which were made between first
+// and last.
 type mark struct {
-	revision    uint64
+	revision    *federation.RevisionState
 	selection   selection.Selection
 	first, last time.Time
 }
@@ -58,13 +59,13 @@ func (w *crashWatch) keep(change projector.Change) {
 func (w *crashWatch) mark(f *federation.FleetState, last selection.Selection, now time.Time) {
 	w.marks = slices.DeleteFunc(w.marks, func(m mark) bool { return now.Sub(m.last) > crashWindow+federation.CrashGap })
 	was := w.current
-	if was.revision == f.Target.Revision {
+	if was.revision != nil && was.revision.Revision == f.Target.Revision {
 		return
 	}
-	w.current = mark{revision: f.Target.Revision, selection: selection.Selection{}}
+	w.current = mark{revision: f.Revision(f.Target.Revision), selection: selection.Selection{}}
 	maps.Copy(w.current.selection, last)
 	switch n := len(w.marks); {
-	case was.revision == 0 || now.Before(w.calmAt):
+	case was.revision == nil || now.Before(w.calmAt):
 	case n > 0 && now.Sub(w.marks[n-1].first) < markPeriod:
 		w.marks[n-1].last = now
 	default:
@@ -124,18 +125,18 @@ func (c *Core) dueWatch(f *federation.FleetState) []federation.Decision {
 	for _, k := range selection.Differences(good.selection, last, c.Source) {
 		before, after := good.selection.Of(k, c.Source), last.Of(k, c.Source)
 		if !kinds.All.FastLane(k, before, after, func(k ledger.ObjectKey) *projector.Object { return good.selection.Of(k, c.Source) }) {
-			bad[k] = after
+			bad[k] = c.Source(k) // a newer version would end the hold, although it has not reached the edges
 		}
 	}
-	body := c.holdOf(f.Revision(good.revision), bad, func(k ledger.ObjectKey) *projector.Object { return good.selection.Of(k, c.Source) })
+	body := c.holdOf(good.revision, bad, func(k ledger.ObjectKey) *projector.Object { return good.selection.Of(k, c.Source) })
 	body.Gate = rollout.Watch
 	if len(f.Holds) >= federation.MaxHolds || body.Validate() != nil {
 		return nil
 	}
 	w.calmAt, w.hold = c.now.Add(revertTime), body.ID
 	hold := c.decide(federation.HoldDecision, body)
-	hold.Reason = fmt.Sprintf("the Envoys of %s began to crash after the changes that followed r%d", federation.Count(edges, "edge"), good.revision)
-	c.log(slog.LevelError, "most Envoys crash; recent changes are held", slog.String("hold", body.ID), slog.Uint64("revision", good.revision))
+	hold.Reason = fmt.Sprintf("the Envoys of %s began to crash after the changes that followed r%d", federation.Count(edges, "edge"), body.Revision)
+	c.log(slog.LevelError, "most Envoys crash; recent changes are held", slog.String("hold", body.ID), slog.Uint64("revision", body.Revision))
 	return []federation.Decision{hold}
 }
 

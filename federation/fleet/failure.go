@@ -28,6 +28,8 @@ type failures struct {
 	refusedTarget uint64
 	// failed has versions that were found to be at fault. They are left out even if no hold could be made.
 	failed selection.Versions
+	// suspected has the version with which each suspect failed last.
+	suspected selection.Versions
 	// uncovered has, for suspects that were tried alone, the objects that had no route until then.
 	uncovered map[ledger.ObjectKey][]ledger.ObjectKey
 	// withheld has the changes that the last pass kept back because of a finding. They cannot be tried, so they are no suspects.
@@ -52,7 +54,7 @@ const (
 	canaryPatience = 10 * time.Minute
 	// maxGateHolds leaves room for the holds of teams, and operatorHolds for those of operators.
 	maxGateHolds, operatorHolds = federation.MaxHolds / 2, federation.MaxHolds / 8
-	// maxGateHeld is the number of objects in one hold of a gate.
+	// maxGateHeld is the number of objects in one hold of a gate, and so in one rollout.
 	maxGateHeld = 1000
 )
 
@@ -68,17 +70,21 @@ func (f *failures) suspects() suspects {
 	return suspects{failures: f, tenants: tenants}
 }
 
-// whyWait says why a change waits, or returns "". A tenant's other changes follow behind its suspects, unless they overtake.
-func (s suspects) whyWait(k ledger.ObjectKey, tenant string, overtakes bool) string {
+// whyWait says why a change waits, or returns "". A tenant's other changes follow behind its suspects, except for the fast lane
+// and for rollbacks.
+func (s suspects) whyWait(k ledger.ObjectKey, version *projector.Object, tenant string, kind rollout.Kind, fast bool) string {
 	if _, failed := s.failed[k]; failed {
 		return "it has failed a gate"
+	}
+	if suspected, is := s.suspected[k]; kind.Urgent() && !(is && selection.Same(suspected, version)) {
+		return ""
 	}
 	for _, search := range []*rollout.Search{&s.atValidator, &s.atEdges} {
 		if search.Suspects(k) && !search.OnTrial(k) {
 			return "it was rolled out when an Envoy refused something or failed, and is tried again apart from other changes"
 		}
 	}
-	if s.tenants[tenant] && !overtakes && !s.onTrial(k) {
+	if s.tenants[tenant] && !fast && !kind.Urgent() && !s.onTrial(k) {
 		return "earlier changes of its tenant are tried again, because an Envoy refused something or failed"
 	}
 	return ""
@@ -105,6 +111,7 @@ func (c *Core) updateSearches(p *pass) bool {
 	}
 	if c.atValidator.Len()+c.atEdges.Len() == 0 {
 		clear(c.uncovered)
+		clear(c.suspected)
 		c.withheld = nil
 		return changed
 	}
@@ -154,11 +161,11 @@ func (c *Core) exposures(
 			return rollout.Exposed
 		}
 		switch cleared := c.gates.of(r.ID).Cleared(); {
-		case !ok || r.Ring < 0:
+		case !ok || r.Ring < 0 || !selection.Same(r.Changes[k], wanted.Of(k, c.Source)):
 			return rollout.Unexposed
 		case r.Ring > failure.Ring || r.Ring == failure.Ring && cleared:
 			return rollout.Cleared
-		case cleared: // it waits for a person in an earlier ring
+		case cleared: // it may wait for long, so others have their turn
 			return rollout.Unexposed
 		}
 		return rollout.Exposed
@@ -169,6 +176,7 @@ func (c *Core) exposures(
 // suspect gives changes to a search. It returns the culprit, if that is found.
 func (c *Core) suspect(search *rollout.Search, changes selection.Versions, f rollout.Failure, calm time.Duration) (ledger.ObjectKey, bool) {
 	c.replan, f.At = true, c.now
+	maps.Copy(c.suspected, changes)
 	k, found := search.Failed(c.asSuspects(changes), f, calm)
 	if !found || len(c.uncovered[k]) == 0 {
 		return k, found
@@ -275,7 +283,7 @@ func (c *Core) dueNack(f *federation.FleetState) []federation.Decision {
 }
 
 // suspectRefusedTarget makes suspects of the changes that the last ring had when all Envoys refused it, and has no more.
-// If there was nothing to go back to, all objects are suspects. It reports whether there was such a refusal.
+// If nothing was ever served, all objects are suspects. It reports whether there was such a refusal.
 func (c *Core) suspectRefusedTarget() bool {
 	f := c.decided()
 	r, refused, last := f.Revision(c.refusedTarget), c.known[c.refusedTarget], c.last()
@@ -284,7 +292,7 @@ func (c *Core) suspectRefusedTarget() bool {
 		return false
 	}
 	had := refused.selection
-	if refused == last && !r.Served {
+	if refused == last && f.Served == 0 {
 		none := selection.Versions{}
 		for o := range c.Objects.AllServed() {
 			none[o.Key] = nil
@@ -385,6 +393,15 @@ func (c *Core) halt(rollouts []*federation.Rollout, of *federation.Rollout, guil
 			verdict = c.convict(guilty, *gate, r)
 		}
 		out = append(out, c.decideStep(c.haltStep(r.ID, gates)))
+	}
+	// A later version may have the same fault. It begins again, to be judged by all that it changes.
+	for _, later := range c.decided().UnderWay() {
+		buildsOn := func(r *federation.Rollout) bool {
+			return r.ID < later.ID && selection.Overlap(c.changes[r.ID], c.changes[later.ID])
+		}
+		if !slices.Contains(rollouts, later) && later.State != federation.Aborted && slices.ContainsFunc(rollouts, buildsOn) {
+			out = append(out, c.decideStep(federation.RolloutStep{ID: later.ID, Step: federation.Replace}))
+		}
 	}
 	out[len(out)-1].WithNext = len(verdict) > 0
 	return append(out, verdict...)

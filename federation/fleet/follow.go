@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"errors"
 	"log/slog"
 	"time"
 
@@ -18,7 +19,8 @@ type following struct {
 	followed    uint64                    // the newest revision that was followed, or made here
 	recompiling *federation.RevisionState // that the compile under way is of, or nil
 	again       *federation.RevisionState // that is compiled from another fold, or nil
-	unreadable  uint64                    // the revision for which that has failed last
+	unreadable  uint64                    // the revision for which that has failed last, because payloads were dropped
+	againAfter  time.Time                 // when it is tried again after another failure
 	differs     *Difference               // nil unless the last revision that was followed compiled to something else
 	want        projector.Fingerprint     // to be fetched from another replica, zero for none
 	fetching    bool
@@ -27,6 +29,9 @@ type following struct {
 
 // fetchRetry is how long a core waits before it asks again for a snapshot.
 const fetchRetry = time.Second
+
+// againRetry is how long it waits before it compiles a revision again, if the ledger could not be read.
+const againRetry = 5 * time.Second
 
 // Difference is a revision that two replicas compiled differently.
 type Difference struct {
@@ -131,7 +136,7 @@ func (c *Core) requestRevision(f *federation.FleetState) bool {
 	if r == nil || c.last() != nil || c.unreadable == r.Revision {
 		return true
 	}
-	if c.again == nil {
+	if c.again == nil && !c.now.Before(c.againAfter) {
 		c.again, c.out.Again = r, r
 	}
 	return false
@@ -146,7 +151,10 @@ func (c *Core) takeAgain(a Again) {
 	c.again, c.dirty, c.progress = nil, true, nil
 	var snapshot *projector.Snapshot
 	if a.Err != nil {
-		c.unreadable = r.Revision
+		c.againAfter = c.now.Add(againRetry)
+		if errors.Is(a.Err, ledger.ErrDropped) {
+			c.unreadable = r.Revision
+		}
 		c.log(slog.LevelError, "a revision cannot be compiled here", slog.Uint64("revision", r.Revision), slog.Any("err", a.Err))
 	} else {
 		c.known[r.Revision], snapshot = c.rebase(&a.Start), a.Compiled.Snapshot

@@ -82,8 +82,12 @@ func (g *gatekeeper) failed(f *federation.FleetState) (out []*federation.Rollout
 	return out
 }
 
-// explained notes that the crashes so far have had their consequences.
-func (g *gatekeeper) explained(now time.Time) { g.crashesAt = now }
+// explained notes that the crashes up to a time have had their consequences.
+func (g *gatekeeper) explained(until time.Time) {
+	if until.After(g.crashesAt) {
+		g.crashesAt = until
+	}
+}
 
 func (g *gatekeeper) soakEnds() (out []time.Time) {
 	for _, w := range g.waves {
@@ -118,6 +122,11 @@ func (g *gatekeeper) update(f *federation.FleetState, described *projector.Fleet
 		g.policy = rollout.ByCluster(described)
 	default:
 		g.policy = rollout.Canary()
+	}
+	for _, r := range f.Rollouts { // another replica may have halted them
+		if r.State == federation.Halted && r.Wave().Gates.Named(rollout.Running).State == rollout.Failed {
+			g.explained(r.Ended)
+		}
 	}
 	rollouts := f.UnderWay()
 	fleet := g.survey(f, rollouts, es, now)

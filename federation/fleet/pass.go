@@ -9,6 +9,7 @@ import (
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/rollout"
 	"github.com/chancery-dev/chancery/federation/selection"
+	"github.com/chancery-dev/chancery/federation/traffic"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/effect"
@@ -69,10 +70,12 @@ type result struct {
 
 // running describes a rollout under way.
 type running struct {
-	tenant   string
-	kind     rollout.Kind
-	restarts int
-	removes  bool // it may leave requests without a route
+	tenant     string
+	kind       rollout.Kind
+	restarts   int
+	paused     bool
+	watchBytes int
+	removes    bool // it may leave requests without a route
 }
 
 // batch has the changes of one tenant that no ring has yet.
@@ -94,10 +97,11 @@ type advance struct {
 
 // move is what the rings become by a batch or an advance.
 type move struct {
-	rings   selection.Rings
-	steps   []federation.RolloutStep
-	batch   *batch // one of these is set
-	advance *advance
+	rings      selection.Rings
+	steps      []federation.RolloutStep
+	batch      *batch // one of these is set
+	advance    *advance
+	watchBytes int // of the rollout that the batch begins
 }
 
 // maxBegun bounds the batches that a pass takes one by one. Each costs up to four compiles. The next pass takes the rest.
@@ -330,7 +334,7 @@ func (p *pass) commit(m move) {
 	}
 	p.moved = slices.AppendSeq(p.moved, maps.Keys(m.batch.changes))
 	if _, begun := p.rings.Find(p.nextID); begun {
-		p.running[p.nextID] = running{tenant: m.batch.tenant, kind: m.batch.kind}
+		p.running[p.nextID] = running{tenant: m.batch.tenant, kind: m.batch.kind, watchBytes: m.watchBytes}
 		p.nextID++
 	}
 }
@@ -476,8 +480,8 @@ func (p *pass) begin(b *batch) (_ move, ok bool) {
 		m.batch = b
 		return m, true
 	}
-	noRoom := p.situation.deaf || len(m.rings.Rollouts) >= federation.MaxRollouts
-	if !b.kind.Urgent() && (noRoom || p.repeats(b)) {
+	m.watchBytes = traffic.Watch{Effect: content.Effect}.Bytes()
+	if !b.kind.Urgent() && (!p.hasRoom(m) || p.repeats(b)) {
 		return m, false
 	}
 
@@ -486,7 +490,7 @@ func (p *pass) begin(b *batch) (_ move, ok bool) {
 	}
 
 	keys := slices.SortedFunc(maps.Keys(b.changes), func(x, y ledger.ObjectKey) int { return compareChanges(x, y, b.changes) })
-	for _, k := range keys[federation.FitInRollout(keys):] {
+	for _, k := range keys[min(federation.FitInRollout(keys), maxGateHeld):] {
 		delete(b.changes, k) // they follow in the tenant's next rollout
 	}
 	for k, o := range b.changes {
@@ -497,6 +501,19 @@ func (p *pass) begin(b *batch) (_ move, ok bool) {
 	m.rings = m.rings.With(selection.Rollout{ID: p.nextID, Changes: b.changes})
 	m.steps = append(m.steps, federation.RolloutStep{ID: p.nextID, Step: federation.Begin, Content: content, Ring: p.situation.rings[0].Name})
 	return m, true
+}
+
+// hasRoom reports whether the batch of a move may begin a rollout. Edges must be heard, and be able to watch its traffic.
+func (p *pass) hasRoom(m move) bool {
+	bytes := m.watchBytes
+	for _, r := range m.rings.Rollouts {
+		other := p.running[r.ID]
+		if other.paused && other.tenant == m.batch.tenant {
+			return false
+		}
+		bytes += other.watchBytes
+	}
+	return !p.situation.deaf && len(m.rings.Rollouts) < federation.MaxRollouts && bytes <= traffic.MaxWatchBytes
 }
 
 // assess returns what a batch does to requests, in the first ring or else in the last. needsRings is false if it does nothing.

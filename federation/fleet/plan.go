@@ -21,11 +21,12 @@ type situation struct {
 	rings       []projector.RingTarget // without revisions
 	open        []uint64               // the rollouts whose gates are open
 	replaceable []uint64
+	cleared     []uint64 // those that wait at most for a person or for data
 	deaf, gated bool
 }
 
 func (s situation) equal(o situation) bool {
-	sameRollouts := slices.Equal(s.open, o.open) && slices.Equal(s.replaceable, o.replaceable)
+	sameRollouts := slices.Equal(s.open, o.open) && slices.Equal(s.replaceable, o.replaceable) && slices.Equal(s.cleared, o.cleared)
 	return sameRollouts && slices.Equal(s.rings, o.rings) && s.deaf == o.deaf && s.gated == o.gated
 }
 
@@ -39,10 +40,13 @@ func (c *Core) situation() situation {
 		s.rings = append(s.rings, projector.RingTarget{Name: ring.Name, Selector: ring.Selector()})
 	}
 	for _, r := range c.decided().UnderWay() {
+		gates := c.gates.of(r.ID)
+		if gates.Cleared() {
+			s.cleared = append(s.cleared, r.ID)
+		}
 		if r.State != federation.Running {
 			continue
 		}
-		gates := c.gates.of(r.ID)
 		if len(gates) > 0 && gates.Open() {
 			s.open = append(s.open, r.ID)
 		} else if r.Restarts < maxRestarts || gates.Cleared() {
@@ -55,7 +59,7 @@ func (c *Core) situation() situation {
 // beginPass begins a pass, if one is due.
 func (c *Core) beginPass() error {
 	f := c.decided()
-	if c.nothingYet() || c.firstSync() || c.gates.failed(f) != nil {
+	if c.nothingYet() || c.firstSync() || c.last() != nil && c.gates.failed(f) != nil {
 		return nil
 	}
 	moves := f.Pinned() == nil
@@ -124,7 +128,10 @@ func (c *Core) plan(p *pass) bool {
 	p.written, p.nextID, p.outdated = c.gates.written, f.Begun+1, c.Outdated()
 	p.served, p.running = f.Revision(f.Target.Revision).RevisionData, map[uint64]running{}
 	for _, r := range f.UnderWay() {
-		p.running[r.ID] = running{tenant: r.Tenant, kind: r.Kind, restarts: r.Restarts, removes: r.Effect.MayRemove()}
+		p.running[r.ID] = running{
+			tenant: r.Tenant, kind: r.Kind, restarts: r.Restarts, removes: r.Effect.MayRemove(),
+			paused: r.State == federation.Paused, watchBytes: r.Watch().Bytes(),
+		}
 	}
 	if p.outdated {
 		c.planBuild(p)
@@ -206,7 +213,7 @@ func (c *Core) planChanges(p *pass) {
 		return lanes[l]
 	}
 
-	for _, k := range selection.Differences(p.wanted, p.rings.Ring(-1, c.Source), c.Source) {
+	for _, k := range selection.Differences(p.wanted, p.rings.Furthest(c.Source), c.Source) {
 		version := p.wanted.Of(k, c.Source)
 		_, held := p.wanted[k]
 		if selection.Same(version, p.rings.Last.Of(k, c.Source)) { // the change in its rollout was taken back
@@ -219,7 +226,7 @@ func (c *Core) planChanges(p *pass) {
 		}
 		tenant, kind := c.classify(k)
 		fast := c.fastLane(k, version)
-		if why := suspects.whyWait(k, tenant, fast || kind.Urgent()); why != "" {
+		if why := suspects.whyWait(k, version, tenant, kind, fast); why != "" {
 			p.waits[k] = why
 			p.suspended = append(p.suspended, k)
 			continue
@@ -324,9 +331,12 @@ func (c *Core) isRollback(hold *federation.ActiveHold, k ledger.ObjectKey) bool 
 	if held.Object == nil {
 		return true
 	}
-	revisions := c.Fleet().Revisions
+	// A revision without an override has the source's version. Up to the restore point that is the held one, unless the source
+	// had moved on.
+	superseded := slices.ContainsFunc(hold.Objects, func(o federation.HeldObject) bool { return o.Object == k && o.Superseded })
+	revisions, restorePoint := c.Fleet().Revisions, hold.Hold.Position
 	for r := range revisions.Since(held.Object.Position) {
-		if r.Position > hold.Hold.Position {
+		if r.Position > restorePoint {
 			break
 		}
 		if !r.Served {
@@ -334,7 +344,7 @@ func (c *Core) isRollback(hold *federation.ActiveHold, k ledger.ObjectKey) bool 
 		}
 		o := revisions.OverrideOf(r.Revision, k)
 		served := cmp.Or(o.Kept.Digest, o.Version.Digest)
-		if o == (federation.Override{}) || served == held.Object.Digest {
+		if o == (federation.Override{}) && !superseded || served == held.Object.Digest {
 			return true
 		}
 	}

@@ -192,8 +192,8 @@ func (c *Core) newRevisions(p *pass) *revisions {
 }
 
 // ofLastRing returns the revision for the last ring. A new hub learns that ring's selection from its revision, so an existing
-// one must have the same selection, and not only the same snapshot. Only while no rollout is under way can the new hub work
-// out again what made no difference.
+// one must have the same selection, and not only the same snapshot. While no rollout is under way, the record may lack
+// changes that did not alter the snapshot, because the new hub finds these again.
 func (w *revisions) ofLastRing() *federation.RevisionState {
 	f, p := w.decided(), w.pass
 	compiled := p.compiled[len(p.compiled)-1]

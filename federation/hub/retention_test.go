@@ -64,7 +64,7 @@ func TestRetention(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	revisions := []*federation.RevisionState{{At: middle.Time, Event: 34}, {At: middle.Time.Add(time.Second), Event: 35}}
+	revisions := []federation.RevisionMark{{At: middle.Time, Event: 34}, {At: middle.Time.Add(time.Second), Event: 35}}
 	if err := hub.Drop(r, t.Context(), revisions, middle.Time); err != nil {
 		t.Fatal(err)
 	}
@@ -135,9 +135,9 @@ func TestOneWrongClock(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			revisions := []*federation.RevisionState{{At: e.Time.Add(-keep - time.Hour), Event: old}}
+			revisions := []federation.RevisionMark{{At: e.Time.Add(-keep - time.Hour), Event: old}}
 			for pos := old + 3; pos <= store.Size(); pos += 3 {
-				revisions = append(revisions, &federation.RevisionState{At: e.Time.Add(wrong.hub), Event: pos})
+				revisions = append(revisions, federation.RevisionMark{At: e.Time.Add(wrong.hub), Event: pos})
 			}
 			if got, err := hub.RecordedBefore(store, revisions, e.Time.Add(-keep)); err != nil || got != old {
 				t.Errorf("up to %d it is old, %v; want %d", got, err, old)

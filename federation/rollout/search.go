@@ -44,11 +44,14 @@ type group struct {
 	suspects []Suspect
 	failure  Failure
 	halved   int              // how often it, or what it comes from, failed with changes of its tenant only
-	excused  bool             // it has failed beside changes that were not suspects, which may have been the cause
+	excused  int              // how often it has failed beside changes that were not suspects, which may have been the cause
 	skipped  int              // how often it could not be rolled out
 	after    time.Time        // no trial begins before
 	needs    ledger.ObjectKey // no trial begins while this is a suspect
 }
+
+// maxExcuses is how often a group may fail beside new changes. In a busy fleet it would otherwise never fail alone.
+const maxExcuses = 3
 
 // Failed takes the changes that were exposed to a failure, each tenant's in the order in which they can be applied. No
 // trial begins for the time calm. ok is true if the culprit is found.
@@ -73,8 +76,8 @@ func (s *Search) Failed(changes []Suspect, f Failure, calm time.Duration) (culpr
 	if len(involved) > 1 {
 		return culprit, false
 	}
-	if len(fresh) > 0 && !g.excused {
-		g.excused = true
+	if len(fresh) > 0 && g.excused < maxExcuses {
+		g.excused++
 		return culprit, false
 	}
 
@@ -97,7 +100,7 @@ func (s *Search) Failed(changes []Suspect, f Failure, calm time.Duration) (culpr
 func (s *Search) Reopen(culprit Suspect, others []Suspect, f Failure) {
 	others = slices.DeleteFunc(others, func(c Suspect) bool { return s.Suspects(c.Key) })
 	s.insert(0, group{failure: f, needs: culprit.Key}, halves(others)...)
-	f.Ring = projector.MaxRings // the others have an effect only where it is
+	f.Ring = projector.MaxRings // the others have routes only in rings that have the culprit
 	s.insert(0, group{failure: f, skipped: stuckAfter}, []Suspect{culprit})
 }
 

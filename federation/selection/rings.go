@@ -32,6 +32,9 @@ func (r Rings) Ring(i int, source Source) Selection {
 	return r.Last.With(reached, source)
 }
 
+// Furthest returns the selection that the last ring has when all rollouts are complete.
+func (r Rings) Furthest(source Source) Selection { return r.Ring(-1, source) }
+
 // Reached returns the number of rings that rollouts have reached. All later ones serve what the last does.
 func (r Rings) Reached() int {
 	n := 0

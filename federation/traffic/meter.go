@@ -21,16 +21,19 @@ type Watch struct {
 // Limits of the watches of a fleet.
 const (
 	MaxWatches    = 256
-	maxWatchBytes = 512 << 10
+	MaxWatchBytes = 512 << 10
 )
+
+// Bytes returns about how much room the watch takes in a message.
+func (w Watch) Bytes() int { return 64 + w.Effect.Bytes() }
 
 // Fit returns the watches of the oldest rollouts, in order, as far as they fit into a message to an edge.
 func Fit(watches []Watch) []Watch {
 	watches = slices.SortedFunc(slices.Values(watches), func(a, b Watch) int { return cmp.Compare(a.Rollout, b.Rollout) })
 	bytes := 0
 	for i, w := range watches {
-		bytes += 64 + w.Effect.Bytes()
-		if i == MaxWatches || bytes > maxWatchBytes {
+		bytes += w.Bytes()
+		if i == MaxWatches || bytes > MaxWatchBytes {
 			return watches[:i]
 		}
 	}
