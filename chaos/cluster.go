@@ -22,6 +22,7 @@ type cluster struct {
 	// The directory. Files outlive every process.
 	files      map[slot]*file
 	unreadable map[slot]bool
+	exotic     map[slot]bool // the files that ever had that flaw
 
 	disk *outbox
 
@@ -63,7 +64,7 @@ func newCluster(f *fleetModel, name ledger.ClusterName) (*cluster, error) {
 	}
 	s := &cluster{
 		w: w, cluster: name, fleet: f, norm: collector.Normaliser{Cluster: name, DigestKey: digestKey},
-		files: map[slot]*file{}, unreadable: map[slot]bool{}, disk: newOutbox(w),
+		files: map[slot]*file{}, unreadable: map[slot]bool{}, exotic: map[slot]bool{}, disk: newOutbox(w),
 	}
 	for _, slot := range slots {
 		switch {

@@ -138,7 +138,9 @@ func (s *cluster) unserved(of slot) string {
 		want = route{key: k, serial: serial, path: path, flaw: flawless}
 	}
 	for _, e := range s.fleet.edges {
-		if got, _ := s.w.routesIn(e.envoy.serves).of(k); got != want {
+		got, _ := s.w.routesIn(e.envoy.serves).of(k)
+		behind := e.proved == projector.Nacked && s.w.neglected.Cluster != "" // the neglected team may be the one to mend that
+		if got != want && !behind {
 			return fmt.Sprintf("the Envoy of %s serves version %d of %s, and the directory has %d", e.name, got.serial, k, want.serial)
 		}
 	}

@@ -120,10 +120,10 @@ func hasNoRequests(gates rollout.Gates) bool {
 	return g != nil && g.Name == rollout.Traffic && g.NoData
 }
 
-// neglects reports whether a rollout has changes of the neglected team.
+// neglects reports whether a rollout has changes of the neglected team. A rollback may have those of others too.
 func (w *world) neglects(r *federation.Rollout) bool {
 	for k := range r.Changes {
-		if projector.PlaceOf(k) == w.neglected && w.neglected.Cluster != "" {
+		if projector.PlaceOf(k) == w.neglected && w.neglected.Cluster != "" && !r.Kind.Urgent() {
 			return true
 		}
 	}

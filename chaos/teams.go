@@ -57,6 +57,7 @@ func (s *cluster) put(to slot, content map[string]any) {
 		f.before = old.content
 	}
 	s.files[to] = f
+	s.exotic[to] = s.exotic[to] || f.spec()["rewrite"] == string(exotic)
 }
 
 // revert brings back the previous version of a file.
@@ -110,8 +111,8 @@ func (s *cluster) restorePlatform() {
 	}
 }
 
-// mend provides all that Mappings need, when the faults end. The teams' mistakes stay, except for routes that only one
-// Envoy refuses: if the others serve such a route, that Envoy stays behind.
+// mend provides all that Mappings need, when the faults end. The teams' mistakes stay, except in Mappings that once
+// were exotic: while the other Envoys serve such a version, one Envoy stays behind.
 func (s *cluster) mend() {
 	clear(s.unreadable)
 	s.restorePlatform()
@@ -121,7 +122,7 @@ func (s *cluster) mend() {
 	s.write(slot{platform, "secret"}, true)
 	for _, team := range teams {
 		for _, slot := range slotsOf(team) {
-			if f := s.files[slot]; f == nil && slot.name == "service" || f != nil && f.spec()["rewrite"] == string(exotic) {
+			if s.files[slot] == nil && slot.name == "service" || s.exotic[slot] {
 				s.write(slot, true)
 			}
 		}
