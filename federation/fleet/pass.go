@@ -41,6 +41,7 @@ type pass struct {
 	advances    []advance
 	onTrial     selection.Versions        // the suspects among atOnce and begins
 	suspended   []ledger.ObjectKey        // changes that wait for a search
+	withdrawn   selection.Versions        // the wanted versions of changes that have just left the rings
 	edits       map[ledger.ObjectKey]bool // changes of the source that nobody has overruled
 
 	// The result.
@@ -75,7 +76,7 @@ type running struct {
 	restarts   int
 	paused     bool
 	watchBytes int
-	removes    bool // it may leave requests without a route
+	removes    bool // see effect.Effect.MayRemove
 }
 
 // batch has the changes of one tenant that no ring has yet.
@@ -191,6 +192,7 @@ func (p *pass) findUncovered() {
 
 // moveAll makes the moves that leave no gap.
 func (p *pass) moveAll() {
+	p.haltDependents()
 	if len(p.atOnce) > 0 {
 		m := p.everywhere(p.atOnce)
 		p.apply(m.rings, m.steps...)
@@ -228,6 +230,24 @@ func (p *pass) moveAll() {
 		}
 	}
 	p.moveTogether(blocked)
+}
+
+// haltDependents halts the rollouts that have handed a path over to a change that has left the rings.
+func (p *pass) haltDependents() {
+	if len(p.withdrawn) == 0 {
+		return
+	}
+	for _, r := range p.rings.Rollouts {
+		if is := p.running[r.ID]; !is.removes || is.kind.Urgent() || r.Ring < 0 {
+			continue
+		}
+		without, with := p.rings.Without(r.ID), p.rings.Ring(r.Ring, p.sourceOf)
+		whole := p.compile(with.With(p.withdrawn, p.sourceOf)).Snapshot
+		if route := effect.Gap(p.compile(without.Ring(r.Ring, p.sourceOf)).Snapshot, p.compile(with).Snapshot, whole); route != "" {
+			gate := rollout.Gate{Name: rollout.Served, State: rollout.Failed, Detail: "the change that takes over " + route + " was halted"}
+			p.apply(without, federation.RolloutStep{ID: r.ID, Step: federation.Halt, Gates: rollout.Gates{gate}})
+		}
+	}
 }
 
 // takeTogether takes several batches to all rings at once, if that can be seen without compiling each. It returns the others.

@@ -199,6 +199,7 @@ func (c *Core) planChanges(p *pass) {
 		return !selection.Same(o, c.Source(k)) || selection.Same(o, p.rings.Last.Of(k, c.Source))
 	})
 	p.atOnce, p.onTrial, p.edits = selection.Versions{}, selection.Versions{}, map[ledger.ObjectKey]bool{}
+	p.withdrawn = selection.Versions{}
 	suspects, needed := c.suspects(), sync.OnceValue(func() map[ledger.ObjectKey]bool { return referredTo(p.rings) })
 	type lane struct {
 		tenant string
@@ -223,6 +224,9 @@ func (c *Core) planChanges(p *pass) {
 				p.atOnce[k] = version
 			}
 			continue
+		}
+		if _, left := c.withdrawn[k]; left && version != nil {
+			p.withdrawn[k] = version
 		}
 		tenant, kind := c.classify(k)
 		fast := c.fastLane(k, version)

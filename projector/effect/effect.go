@@ -35,9 +35,9 @@ type Effect struct {
 // Bytes returns about how many bytes the effect has in JSON.
 func (e Effect) Bytes() int { return 64 + sizeOf(e.Routes) }
 
-// MayRemove reports whether some requests may be left without a route.
+// MayRemove reports whether a route may lose requests, which then have another route or none.
 func (e Effect) MayRemove() bool {
-	return slices.ContainsFunc(e.Routes, func(r Route) bool { return r.Unrouted || IsPattern(r.Counter) })
+	return slices.ContainsFunc(e.Routes, func(r Route) bool { return r.Unrouted || len(r.To) > 0 || IsPattern(r.Counter) })
 }
 
 // Route is the effect of a change on one route.
