@@ -12,7 +12,7 @@
 // steps on one heap of events, in virtual time, from one seed. The code that makes decisions is the
 // real code: collector.Normaliser and collector.Core, ledger.Take, replica.Base, install.Core with
 // everything below it, command.Planner and command.Queue, history.Resume and history.Open,
-// projector.OpenTarget, xds.Applies, rollout.Meter, gossip.State and breakglass.State. The shells
+// projector.OpenTarget, xds.Applies, traffic.Meter, validate.Bisect, gossip.State and breakglass.State. The shells
 // around it (goroutines, sockets, files) are modelled as their packages document them. Each model
 // defines what a crash leaves behind.
 //
@@ -26,11 +26,15 @@
 //     none.
 //   - The stream is wiped, or set back to an older copy of itself, even while a new stream begins.
 //   - Two decision-makers believe that they lead, or one sleeps through the end of its term.
-//   - Envoys refuse snapshots, files cannot be read, and people delete most of a cluster.
+//   - Envoys refuse routes or crash on them, files cannot be read, and people delete most of a cluster.
 //   - Edges reach only each other, and get break-glass orders, also old ones again.
 //
-// Half of the runs have rings, and changes that make requests fail. Meanwhile an operator holds, freezes,
-// pins, extends and releases, and pauses and aborts rollouts.
+// A run has one or two fleets, with written rings or the default ones. Each cluster has a platform and three teams, which
+// change at once, hand a path over to each other, and make mistakes. They roll back, freeze and release within their
+// namespaces, and try to go beyond. An operator does the same for all, pins, and approves, pauses and aborts rollouts.
+//
+// Each version of a Mapping has its own timeout, and a mistake is written as its rewrite. So the models of Envoy, and the
+// checks from I10 on, read from a snapshot's bytes which versions it serves.
 //
 // These invariants must hold at every step:
 //
@@ -49,20 +53,24 @@
 //     basis of the decision, the source means the same as the served version, or has nothing of the
 //     bad change and was promoted.
 //   - I6: When the faults end, everything converges. The ledgers are equal, they have what the
-//     directories have, and the edges serve the newest target.
+//     directories have, and all Envoys serve every Mapping that has no mistake.
 //   - I7: An edge neither passes on nor takes from a peer a target that it knows to be refused.
 //   - I8: An edge serves what its order pins, and applies no target that was decided before the hub took
 //     the order over. The fleet is pinned then.
 //   - I9: An order that has ended never holds an edge again, and none is recorded twice.
-//   - I10: Only edges that a wave of a rollout has reached serve its change.
-//   - I11: A change that makes requests fail reaches all edges only if an operator asks for that.
+//   - I10: An edge serves the revision of its own ring, and only routes of its own fleet.
+//   - I11: An edit that makes requests fail, or that lacks an approval, passes written rings only if somebody asks for that.
+//   - I12: No rollout waits for another tenant's, unless it needs that change or shares a failure without an owner.
+//   - I13: No ring loses a route between two versions that have it.
+//   - I14: What is reported as served is served.
+//   - I15: A team's decision never serves what an operator keeps back.
 //
 // The same Options give the same steps, the same trace digest and the same violation on every
 // machine. For each invariant a bug can be planted, to show that the check can fail.
 //
 // Not modelled are torn and damaged files (ledger/boltstore and the soak tests cover these on real
 // files), messages that expire from the stream before a replica has read them, a replica that is
-// lost for ever, more than one fleet, upgrades, the behaviour of Envoy, endpoints and private keys,
-// jumps of time, approvals, operators with limited rights, labels, and commands about clusters.
+// lost for ever, upgrades, changes of settings, shared namespaces, weights, endpoints and private keys,
+// jumps of time, approvals of commands by a second person, labels, and commands about clusters.
 // An opening of the stream always hears every replica first.
 package chaos
