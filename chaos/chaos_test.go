@@ -57,7 +57,6 @@ func happenings(s chaos.Stats) map[string]int {
 	return map[string]int{
 		"second term": int(s.Terms) - 1, "crash": s.Crashes, "lost stream": s.Wipes,
 		"lost message": s.Lost, "late message": s.Late, "doubled message": s.Doubled, "record set aside": s.SetAside,
-		"ledger taken over for what was gone from the stream": s.Passed,
 
 		"operator's rollback": s.Commanded["operator object"], "operator's freeze": s.Commanded["operator freeze"],
 		"pin": s.Commanded["operator pin"], "team's rollback": s.Commanded["team object"], "team's freeze": s.Commanded["team freeze"],
@@ -72,35 +71,25 @@ func happenings(s chaos.Stats) map[string]int {
 	}
 }
 
-// TestTheStreamIsSetBack runs what was once found not to converge. The claim of a
-// cluster is gone before anybody knows the cluster, so that only the question which is
-// repeated brings it again; and what begins the incarnation comes where replicas
-// have read before, so that they get it from each other only. Which runs meet the
-// second changes with the parts that run: others are tried until one does.
+// TestTheStreamIsSetBack runs what once did not converge. The stream is set back while it begins, so the event that
+// begins it comes where replicas have read before, and they get it only from each other. Which seeds meet that changes
+// with the code, so they are tried until one does.
 func TestTheStreamIsSetBack(t *testing.T) {
-	wipes, passed := 0, 0
-	try := func(o chaos.Options) {
+	for seed := uint64(1); seed < 3000; seed++ {
+		o := chaos.Options{Seed: seed, Steps: 250}
+		if plan := chaos.Plan(o); !strings.HasPrefix(plan, "3 replicas; warm false") || !strings.Contains(plan, "regress") {
+			continue
+		}
 		r := run(t, o)
 		if r.Violation != nil {
 			explain(t, r)
 		}
-		wipes, passed = wipes+r.Stats.Wipes, passed+r.Stats.Passed
+		if r.Stats.Passed > 0 {
+			t.Log(o.Command())
+			return
+		}
 	}
-	for _, o := range []chaos.Options{
-		{Seed: 44, Steps: 7, Without: []chaos.Fault{chaos.FaultCrash, chaos.FaultStale}},
-		{Seed: 85, Steps: 15, Without: []chaos.Fault{chaos.FaultRefuse, chaos.FaultStale}},
-		{Seed: 2, Steps: 500, Without: []chaos.Fault{chaos.FaultRefuse, chaos.FaultStale}},
-		{Seed: 33, Steps: 250},
-		{Seed: 26, Steps: 500},
-	} {
-		try(o)
-	}
-	for seed := uint64(100); passed == 0 && seed < 300; seed++ {
-		try(chaos.Options{Seed: seed, Steps: 250})
-	}
-	if wipes == 0 || passed == 0 {
-		t.Errorf("the stream was set back %d times, and %d ledgers taken over for what was gone from it", wipes, passed)
-	}
+	t.Error("no ledger was taken over for what was gone from the stream")
 }
 
 // TestSameSeedSameTrace also shows that it makes no difference that replicas share what they decode.
@@ -126,30 +115,36 @@ func TestSameSeedSameTrace(t *testing.T) {
 // TestPlantedBugs: each check is seen to fail, on a bug of its own, and on
 // nothing else. Which seeds meet the bug changes with the parts that run.
 func TestPlantedBugs(t *testing.T) {
+	needs := map[chaos.Bug]string{ // of the plan
+		chaos.BugErrors: "2 written rings", chaos.BugQueue: "approval true", chaos.BugRestart: "2 written rings",
+	}
 	for _, tc := range []struct {
 		bug   chaos.Bug
 		want  chaos.Invariant
 		steps int
 	}{
-		{chaos.BugTrim, chaos.I1, 4000},
-		{chaos.BugClock, chaos.I2, 4000},
-		{chaos.BugEdge, chaos.I3, 4000},
-		{chaos.BugBlind, chaos.I4, 4000},
-		{chaos.BugEager, chaos.I5, 4000},
+		{chaos.BugTrim, chaos.I1, 3000},
+		{chaos.BugClock, chaos.I2, 3000},
+		{chaos.BugEdge, chaos.I3, 3000},
+		{chaos.BugBlind, chaos.I4, 3000},
+		{chaos.BugEager, chaos.I5, 3000},
 		{chaos.BugDeaf, chaos.I6, 1000}, // it is healing that finds it
-		{chaos.BugRefusal, chaos.I7, 4000},
+		{chaos.BugRefusal, chaos.I7, 3000},
 		{chaos.BugOverrule, chaos.I8, 4000},
-		{chaos.BugReplay, chaos.I9, 4000},
+		{chaos.BugReplay, chaos.I9, 3000},
 		{chaos.BugWave, chaos.I10, 1000},
 		{chaos.BugErrors, chaos.I11, 4000},
 		{chaos.BugQueue, chaos.I12, 100}, // it is healing that finds it
-		{chaos.BugRestart, chaos.I13, 4000},
+		{chaos.BugRestart, chaos.I13, 3000},
 		{chaos.BugGreen, chaos.I14, 1000},
 		{chaos.BugRights, chaos.I15, 4000},
 	} {
 		t.Run(string(tc.bug), func(t *testing.T) {
-			for seed := uint64(1); seed <= 60; seed++ {
+			for seed := uint64(1); seed <= 200; seed++ {
 				o := chaos.Options{Seed: seed, Steps: tc.steps, Bug: tc.bug}
+				if !strings.Contains(chaos.Plan(o), needs[tc.bug]) {
+					continue
+				}
 				r := run(t, o)
 				if r.Violation == nil {
 					continue
@@ -171,7 +166,7 @@ func TestPlantedBugs(t *testing.T) {
 
 func TestADayWithoutHubs(t *testing.T) {
 	o := chaos.Options{Seed: 1, Steps: 2000}
-	for o.Seed < 50 && run(t, o).Stats.Orders == 0 {
+	for !strings.Contains(chaos.Plan(o), "order=") {
 		o.Seed++
 	}
 	o.Outage = 24 * time.Hour

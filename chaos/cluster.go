@@ -40,6 +40,7 @@ type cluster struct {
 	rewinds  int
 	readBack uint64
 	busy     bool // a publish or a question is under way
+	listed   bool // the watcher has listed all kinds once
 	waking   bool // a step is scheduled for changes that wait for their share
 }
 
@@ -85,7 +86,7 @@ func (s *cluster) start() {
 	s.core = collector.NewCore(settings, s.disk.load())
 	s.shown, s.keys, s.report, s.broken = map[slot]ledger.Digest{}, map[slot]ledger.ObjectKey{}, collector.Report{}, false
 	s.cursor, s.moved, s.rewinds, s.readBack, s.busy = collector.Number{}, 0, 0, 0, false
-	s.waking = false
+	s.waking, s.listed = false, false
 	s.w.note("%s starts, epoch %d, %d items", s.instance, s.disk.state.Epoch, len(s.disk.items))
 	s.then(time.Millisecond, "ask epoch", s.askEpoch)
 	s.look(true)
@@ -182,9 +183,10 @@ func (s *cluster) read() (objects map[slot]*collector.Object, report collector.R
 func (s *cluster) tell(full bool) {
 	objects, report := s.read()
 	u := collector.Update{Full: full}
-	if full && s.w.rng.IntN(3) == 0 && len(s.shown) > 0 {
+	if full && s.w.rng.IntN(3) == 0 && s.listed {
 		u.Scope = []collector.GroupKind{{Group: "getambassador.io", Kind: "Mapping"}}
 	}
+	s.listed = s.listed || full
 	for _, slot := range slots {
 		o, shown := objects[slot], s.shown[slot]
 		if o != nil && (full && (len(u.Scope) == 0 || slot.isMapping()) || o.Digest != shown) {

@@ -183,6 +183,9 @@ func (h *hub) do(e install.Effects) {
 	if h.decides() && slices.ContainsFunc(e.Folded, func(e install.Folded) bool { return e.Type.IsDecision() }) {
 		for _, f := range w.fleets {
 			h.checkReports(f)
+			if w.opt.Bug == BugRestart && !w.calm {
+				h.restartRollouts(f)
+			}
 		}
 	}
 }

@@ -89,9 +89,6 @@ func (f *fleetModel) command(h *hub) {
 	if w.opt.Bug == BugEager {
 		h.releaseTrials(f)
 	}
-	if w.opt.Bug == BugRestart {
-		h.restartRollouts(f)
-	}
 }
 
 // steer returns the operator's step for a rollout, or "".
