@@ -121,8 +121,8 @@ fuzz: ## fuzz every target for FUZZTIME
 .PHONY: soak
 soak: installer envoy nats prometheus kubernetes helm previous skaffold ## the full counts: hours
 	$(AS_GIVEN) CHANCERY_SOAK=1 go test -tags soak,grpcnotrace -shuffle=on -timeout 24h ./...
-	bin/chancery chaos sim --seeds 10000 --steps 1000
-	bin/chancery chaos sim --seeds 100 --steps 20000
+	bin/chancery chaos sim --seed $$(date +%s)00000 --seeds 10000 --steps 1000
+	bin/chancery chaos sim --seed $$(date +%s)00000 --seeds 100 --steps 20000
 	tools/fuzz.sh 1h
 
 ##@ Parts of check

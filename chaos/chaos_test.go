@@ -115,36 +115,31 @@ func TestSameSeedSameTrace(t *testing.T) {
 // TestPlantedBugs: each check is seen to fail, on a bug of its own, and on
 // nothing else. Which seeds meet the bug changes with the parts that run.
 func TestPlantedBugs(t *testing.T) {
-	needs := map[chaos.Bug]string{ // of the plan
-		chaos.BugErrors: "2 written rings", chaos.BugQueue: "approval true", chaos.BugRestart: "2 written rings",
-	}
 	for _, tc := range []struct {
 		bug   chaos.Bug
 		want  chaos.Invariant
 		steps int
+		first uint64 // the seed that found it last; later ones are tried if it no longer does
 	}{
-		{chaos.BugTrim, chaos.I1, 3000},
-		{chaos.BugClock, chaos.I2, 3000},
-		{chaos.BugEdge, chaos.I3, 3000},
-		{chaos.BugBlind, chaos.I4, 3000},
-		{chaos.BugEager, chaos.I5, 3000},
-		{chaos.BugDeaf, chaos.I6, 1000}, // it is healing that finds it
-		{chaos.BugRefusal, chaos.I7, 3000},
-		{chaos.BugOverrule, chaos.I8, 4000},
-		{chaos.BugReplay, chaos.I9, 3000},
-		{chaos.BugWave, chaos.I10, 1000},
-		{chaos.BugErrors, chaos.I11, 4000},
-		{chaos.BugQueue, chaos.I12, 100}, // it is healing that finds it
-		{chaos.BugRestart, chaos.I13, 3000},
-		{chaos.BugGreen, chaos.I14, 1000},
-		{chaos.BugRights, chaos.I15, 4000},
+		{chaos.BugTrim, chaos.I1, 3000, 1},
+		{chaos.BugClock, chaos.I2, 3000, 1},
+		{chaos.BugEdge, chaos.I3, 3000, 1},
+		{chaos.BugBlind, chaos.I4, 3000, 1},
+		{chaos.BugEager, chaos.I5, 3000, 1},
+		{chaos.BugDeaf, chaos.I6, 1000, 1}, // it is healing that finds it
+		{chaos.BugRefusal, chaos.I7, 3000, 1},
+		{chaos.BugOverrule, chaos.I8, 4000, 3},
+		{chaos.BugReplay, chaos.I9, 3000, 5},
+		{chaos.BugWave, chaos.I10, 1000, 1},
+		{chaos.BugErrors, chaos.I11, 4000, 4},
+		{chaos.BugQueue, chaos.I12, 100, 4}, // it is healing that finds it
+		{chaos.BugRestart, chaos.I13, 3000, 33},
+		{chaos.BugGreen, chaos.I14, 1000, 1},
+		{chaos.BugRights, chaos.I15, 4000, 1},
 	} {
 		t.Run(string(tc.bug), func(t *testing.T) {
-			for seed := uint64(1); seed <= 200; seed++ {
+			for seed := tc.first; seed < tc.first+200; seed++ {
 				o := chaos.Options{Seed: seed, Steps: tc.steps, Bug: tc.bug}
-				if !strings.Contains(chaos.Plan(o), needs[tc.bug]) {
-					continue
-				}
 				r := run(t, o)
 				if r.Violation == nil {
 					continue
