@@ -166,12 +166,14 @@ func (r *rings) byPaths(e *edge) second {
 			count(&s.traffic, name, a)
 		}
 	}
-	switch {
-	case r.has(e, nacks), e.release == nacks:
+	refuses := r.has(e, nacks) || e.release == nacks
+	if refuses {
 		s.answer = projector.Nacked
+	}
+	switch {
 	case r.has(e, crashes), e.ready && e.release == crashes:
 		e.restart()
-	case r.has(e, errs), e.ready && e.release == errs:
+	case refuses, r.has(e, errs), e.ready && e.release == errs:
 	case !r.has(e, r.needs):
 		countNoRoute(&s.traffic, defaultRate)
 	default:

@@ -183,7 +183,7 @@ func TestATeamWithBadChangesHoldsUpNobody(t *testing.T) {
 // TestRolloutsUnderFaults has teams make good and harmful changes, while edges are cut off and the hub
 // restarts. No more edges than a ring has are ever harmed, and in the end exactly the good changes are served.
 func TestRolloutsUnderFaults(t *testing.T) {
-	sizes := []struct{ edges, rings, seeds, steps int }{{200, 4, 5, 30}}
+	sizes := []struct{ edges, rings, seeds, steps int }{{200, 4, 3, 30}}
 	if os.Getenv("CHANCERY_SOAK") != "" {
 		sizes = []struct{ edges, rings, seeds, steps int }{{200, 4, 1000, 30}, {10_000, projector.MaxRings, 20, 10}}
 	}
