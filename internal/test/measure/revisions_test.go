@@ -343,7 +343,7 @@ func (l *life) PublishDecisions(_ context.Context, ds []install.Signed) error {
 func (l *life) serve(h projector.Target) {
 	for _, edge := range []string{"edge-1", "edge-2"} {
 		l.hub.Status(federation.EdgeStatus{
-			Edge: edge, Fleet: h.Fleet, Ring: h.Ring, Generation: h.Generation, Revision: h.Revision, Fingerprint: h.Fingerprint,
+			Edge: edge, Fleet: h.Fleet, Generation: h.Generation, Revision: h.Revision, Fingerprint: h.Fingerprint,
 			Envoys: []federation.EnvoyStatus{{Node: edge, Kind: projector.Served, Generation: h.Generation}},
 		})
 	}
