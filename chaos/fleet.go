@@ -119,7 +119,7 @@ func (f *fleetModel) apply(pos ledger.Position, r ledger.Record, e ledger.Event,
 	if err != nil || !accepted && len(changes) == 0 {
 		return err
 	}
-	f.watch.change(changes)
+	f.watch.change(pos, changes)
 	var d *ledger.Decision
 	if accepted {
 		decision, err := e.Decision()

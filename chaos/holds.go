@@ -354,13 +354,13 @@ func (h *holds) serves(k ledger.ObjectKey) *projector.Object {
 			if o, has := hold.objects[k]; has {
 				good := h.version(k, o.Good)
 				if is := h.judge(hold, o, source); is == hasBad || is == mended && refused {
-					return good
+					return h.allowed(k, hold, good)
 				}
 				if !on {
 					on, newest = true, good
 				}
 			} else if good, bad := h.reaches(hold, k, source); bad {
-				return good
+				return h.allowed(k, hold, good)
 			}
 		case federation.Pin: // of the whole fleet: what is compiled does not depend on it
 		}
@@ -372,6 +372,17 @@ func (h *holds) serves(k ledger.ObjectKey) *projector.Object {
 		return freeze.frozen[k]
 	}
 	return source
+}
+
+// allowed returns the version of a hold or, if a hold of a higher authority finds that bad, this one's.
+func (h *holds) allowed(k ledger.ObjectKey, of *heldBy, version *projector.Object) *projector.Object {
+	for _, hold := range h.strongestFirst() {
+		o, has := hold.objects[k]
+		if has && hold.Authority.Compare(of.Authority) > 0 && h.judge(hold, o, version) == hasBad {
+			return h.version(k, o.Good)
+		}
+	}
+	return version
 }
 
 // compare checks I4, and that holds are in force that should be.

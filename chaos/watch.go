@@ -22,6 +22,8 @@ type watch struct {
 	steady map[request]ledger.Position
 	// dark is the newest position at which a ring lacked the anchor of a cluster, so that gates could see no traffic.
 	dark map[ledger.ClusterName]ledger.Position
+	// rebuilt is the newest position at which the Host or the Listener of a cluster changed.
+	rebuilt map[ledger.ObjectKey]ledger.Position
 	// failing is when the last ring last had a harmful route of a Mapping.
 	failing map[ledger.ObjectKey]time.Duration
 	// unproved is the newest position at which no target had been served yet. Until then, changes need no gates.
@@ -43,13 +45,16 @@ func newWatch(f *fleetModel) *watch {
 	return &watch{
 		f: f, rings: make([]ringState, len(ringNames)), written: map[route]*projector.Object{}, steady: map[request]ledger.Position{},
 		dark: map[ledger.ClusterName]ledger.Position{}, failing: map[ledger.ObjectKey]time.Duration{},
-		approved: map[route]bool{}, ungated: map[route]bool{}, restored: map[route]bool{},
+		rebuilt: map[ledger.ObjectKey]ledger.Position{}, approved: map[route]bool{}, ungated: map[route]bool{}, restored: map[route]bool{},
 	}
 }
 
 // change notes changes of the source.
-func (c *watch) change(changes []projector.Change) {
+func (c *watch) change(pos ledger.Position, changes []projector.Change) {
 	for _, change := range changes {
+		if k := change.Key; k.Kind == "Host" || k.Kind == "Listener" {
+			c.rebuilt[k] = pos
+		}
 		if r, ok := c.f.w.routeOf(change.After); ok && c.written[r] == nil {
 			c.written[r] = change.After
 		}
@@ -235,7 +240,7 @@ func (c *watch) target(pos ledger.Position, t projector.Target) {
 			next[i] = ringState{routes: is}
 		}
 		if !returns {
-			c.keepsRoutes(t, i, next[i].routes)
+			c.keepsRoutes(before, t, i, next[i].routes)
 			c.obeysOperators(t, ring, had)
 		}
 	}
@@ -260,7 +265,7 @@ func (c *watch) halt() {
 }
 
 // keepsRoutes checks I13 on the new routes of a ring: it goes on answering a request that all versions since its own answer.
-func (c *watch) keepsRoutes(t projector.Target, ring int, is routes) {
+func (c *watch) keepsRoutes(before, t projector.Target, ring int, is routes) {
 	w, was := c.f.w, c.rings[ring]
 	for _, r := range was.routes {
 		heir, answered := is.answering(r.key.Cluster, r.path)
@@ -271,17 +276,35 @@ func (c *watch) keepsRoutes(t projector.Target, ring int, is routes) {
 			continue
 		}
 		since, steady := c.steady[request{r.key.Cluster, r.path}]
-		if !steady || c.written[r].Position < since {
+		if !steady || c.written[r].Position < since || c.f.holds.on(r.key) || c.rebuilding(r.key.Cluster, before, t) {
 			continue
 		}
-		// A route goes with its rollout if that has added it, or brought it back.
+		// A route goes with its rollout if that has added it, or brought it back. It also goes with its ring.
+		dissolved := ring > 0 && t.RingNamed(ringNames[ring]) < 0 && c.f.rings == 0
 		stable, has := c.rings[0].routes.answering(r.key.Cluster, r.path)
-		if was.halted && (!has || c.written[stable].Position < since) {
+		if (was.halted || dissolved) && (!has || c.written[stable].Position < since) {
 			continue
 		}
 		w.violate(I13, "with generation %d of fleet %s, ring %q no longer answers %s; it had %s, and all versions since event %d have that path",
 			t.Generation, t.Fleet, ringNames[ring], r.path, r, since)
 	}
+}
+
+// rebuilding reports whether a ring of the targets lacks the newest Host or Listener of a cluster. One version may then answer a path
+// only with TLS and another only without, so that no request is answered by both.
+func (c *watch) rebuilding(cluster ledger.ClusterName, targets ...projector.Target) bool {
+	revisions := c.f.state().Revisions
+	for k, at := range c.rebuilt {
+		for _, t := range targets {
+			for _, n := range t.Revisions() {
+				lacks := c.f.state().Revision(n).Position < at || revisions.OverrideOf(n, k) != federation.Override{}
+				if lacks && k.Cluster == cluster {
+					return true
+				}
+			}
+		}
+	}
+	return false
 }
 
 // obeysOperators checks I15 on a ring: it gets no version that an operator's hold keeps back. Versions that some

@@ -394,7 +394,8 @@ func (h *HeldVersions) evaluate(f *FleetState, p *projector.State, k ledger.Obje
 		newest   *holdIn      // the newest hold of it
 		newestIs judgement    // of the source, by newest
 		good     *versionIn
-		frozen   *holdIn // the newest freeze that holds it
+		stronger []*holdIn // the holds of it so far
+		frozen   *holdIn   // the newest freeze that holds it
 		m        projector.Meaning
 		labels   []string // of m
 	)
@@ -432,11 +433,12 @@ func (h *HeldVersions) evaluate(f *FleetState, p *projector.State, k ledger.Obje
 			refusal = all.Of(source.Digest)
 		}
 		if by == nil && (is == bad || refusal != nil) {
-			by = &HeldVersion{By: in.hold.ID, Kind: ObjectHold, Object: served.object}
+			by = allowedBy(stronger, k, in, served)
 			if refusal != nil {
 				by.Refused = cmp.Or(refusal.Message, "no reason given")
 			}
 		}
+		stronger = append(stronger, in)
 	}
 	switch {
 	case by != nil:
@@ -451,6 +453,19 @@ func (h *HeldVersions) evaluate(f *FleetState, p *projector.State, k ledger.Obje
 		h.trials[k] = newest.hold.ID
 	}
 	return HeldVersion{}, false, nil
+}
+
+// allowedBy returns the version of a hold, unless a hold of a higher authority keeps that back. Then it returns that one's.
+func allowedBy(stronger []*holdIn, k ledger.ObjectKey, in *holdIn, v *versionIn) *HeldVersion {
+	for _, other := range stronger {
+		e := other.objects[k]
+		higher := other.hold.Authority.Compare(in.hold.Authority) > 0
+		if higher && e != nil && e.judge(v.meaning, e.good.meaning) == bad {
+			in, v = other, e.good
+			break
+		}
+	}
+	return &HeldVersion{By: in.hold.ID, Kind: ObjectHold, Object: v.object}
 }
 
 // about reports whether a hold has something to say of an object.

@@ -1,6 +1,7 @@
 package federation
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/chancery-dev/chancery/ledger"
@@ -94,16 +95,21 @@ func (f *FleetState) DueNack(a Answers) []Decision {
 }
 
 // fallback returns the revision to serve when Envoys refuse the target: the newest one that every
-// Envoy served, unless somebody rolled back from it. That may be the target itself if it is promoted.
+// Envoy served and, if possible, that nobody rolled back from. That may be the target itself if it is promoted.
 // The result is nil if there is none.
 func (f *FleetState) fallback() *RevisionState {
+	var undone *RevisionState
 	for r := range f.Revisions.Backward() {
 		refused := r.Nacked != nil || r.Fingerprint == f.Target.Fingerprint && !r.Promoted
-		if r.Served && !refused && !r.Undone {
+		if !r.Served || refused {
+			continue
+		}
+		if !r.Undone {
 			return r
 		}
+		undone = cmp.Or(undone, r)
 	}
-	return nil
+	return undone
 }
 
 // ResultOf returns a result about the last ring's revision in a target.

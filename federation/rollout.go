@@ -283,9 +283,6 @@ func (f *FleetState) replace(r *Rollout, keys []ledger.ObjectKey, at time.Time) 
 	if len(keys) > 0 && len(r.Changes) > 0 {
 		return
 	}
-	if len(keys) > 0 {
-		delete(f.Paused, r.Tenant) // nothing waits any more
-	}
 	r.end(Replaced, at)
 }
 

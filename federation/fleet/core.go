@@ -116,6 +116,8 @@ type loop struct {
 	failures
 	// waits says why the last pass did not move a change.
 	waits map[ledger.ObjectKey]string
+	// gapped says since when changes have waited because they would leave a gap.
+	gapped map[ledger.ObjectKey]time.Time
 	// observed says when each change that is not in the last ring was observed, and observedOf when the first change of a
 	// revision was.
 	observed   map[ledger.ObjectKey]time.Time

@@ -12,7 +12,6 @@ import (
 	"github.com/chancery-dev/chancery/federation/selection"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
-	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
 // Gates see a crash only while a change is in a ring before the last. If most Envoys of a fleet begin to crash soon after
@@ -123,10 +122,7 @@ func (c *Core) dueWatch(f *federation.FleetState) []federation.Decision {
 	w.marks = nil
 	bad := selection.Versions{}
 	for _, k := range selection.Differences(good.selection, last, c.Source) {
-		before, after := good.selection.Of(k, c.Source), last.Of(k, c.Source)
-		if !kinds.All.FastLane(k, before, after, func(k ledger.ObjectKey) *projector.Object { return good.selection.Of(k, c.Source) }) {
-			bad[k] = c.Source(k) // a newer version would end the hold, although it has not reached the edges
-		}
+		bad[k] = c.Source(k) // a newer version would end the hold, although it has not reached the edges
 	}
 	body := c.holdOf(good.revision, bad, func(k ledger.ObjectKey) *projector.Object { return good.selection.Of(k, c.Source) })
 	body.Gate = rollout.Watch

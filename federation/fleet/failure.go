@@ -76,7 +76,9 @@ func (s suspects) whyWait(k ledger.ObjectKey, version *projector.Object, tenant 
 	if _, failed := s.failed[k]; failed {
 		return "it has failed a gate"
 	}
-	if suspected, is := s.suspected[k]; kind.Urgent() && !(is && selection.Same(suspected, version)) {
+	suspected, hasFailed := s.suspected[k]
+	hasFailed = hasFailed && selection.Same(suspected, version)
+	if kind.Urgent() && !hasFailed {
 		return ""
 	}
 	for _, search := range []*rollout.Search{&s.atValidator, &s.atEdges} {

@@ -21,10 +21,11 @@ type gatekeeper struct {
 	// gates wait.
 	deaf bool
 
-	waves     map[uint64]*wave   // by rollout
-	crashesAt time.Time          // earlier crashes are explained
-	querying  *queried           // the query under way, or nil
-	queried   map[string]queried // by ring
+	waves     map[uint64]*wave     // by rollout
+	unserved  map[string]time.Time // since when each ring has had changes that it does not serve
+	crashesAt time.Time            // earlier crashes are explained
+	querying  *queried             // the query under way, or nil
+	queried   map[string]queried   // by ring
 }
 
 // wave is what a core has seen of a rollout in its ring.
@@ -155,15 +156,27 @@ type survey struct {
 	online  int
 }
 
+// oldestUnserved returns since when some ring has had changes that it does not serve, or now. A rollout that replaces another
+// continues that time. Otherwise a version that hangs could be edited until its edges had left the ring, and others had moved up.
+func (g *gatekeeper) oldestUnserved(rollouts []*federation.Rollout, now time.Time) time.Time {
+	oldest, unserved := now, map[string]time.Time{}
+	for _, r := range rollouts {
+		ring := r.Wave().Ring
+		if w := g.waves[r.ID]; w == nil || w.servedAt.IsZero() {
+			unserved[ring] = cmp.Or(g.unserved[ring], now)
+			if unserved[ring].Before(oldest) {
+				oldest = unserved[ring]
+			}
+		}
+	}
+	g.unserved = unserved
+	return oldest
+}
+
 // survey sorts the edges. One that was behind before the changes came that its ring does not serve yet is no member: nobody
 // waits for it.
 func (g *gatekeeper) survey(f *federation.FleetState, rollouts []*federation.Rollout, es *edges, now time.Time) survey {
-	since := now
-	for _, r := range rollouts {
-		if w := g.waves[r.ID]; w != nil && w.servedAt.IsZero() && w.begun.Before(since) {
-			since = w.begun
-		}
-	}
+	since := g.oldestUnserved(rollouts, now)
 	n := len(f.Target.Rings) + 1
 	s := survey{members: make([][]rollout.Edge, n), reports: make([][]traffic.Report, n), seen: make([][]federation.SeenEdge, n)}
 	for e := range es.all() {

@@ -47,6 +47,7 @@ type pass struct {
 	// The result.
 	result
 	withheld  map[ledger.ObjectKey]bool // see holdBack
+	gapped    map[ledger.ObjectKey]bool // changes that would have left a gap alone
 	uncovered []ledger.ObjectKey        // objects without a route, which the only suspect on trial would give one
 	tooSmall  *rollout.Gate             // the reason why the new settings are stopped before they reach a ring, or nil
 	compiled  []*Compiled               // of each ring that a rollout has reached, and then of the last; nil there if it stays as it is
@@ -141,16 +142,14 @@ func (p *pass) compile(s selection.Selection) *Compiled {
 
 // holdBack takes the changes out of their batches that must wait because of what the compiler says of them.
 func (p *pass) holdBack(wanted *Compiled) {
-	instead := selection.Versions{}
+	instead, furthest := selection.Versions{}, p.rings.Furthest(p.sourceOf)
 	p.withheld = map[ledger.ObjectKey]bool{}
 	for _, b := range p.begins {
 		for k := range b.changes {
 			if why := p.whyWait(k, wanted); why != "" {
 				p.waits[k], p.withheld[k] = why, true
 				delete(b.changes, k)
-				if r, ok := p.rings.Newest(k); ok {
-					instead[k] = r.Changes[k]
-				}
+				instead[k] = furthest.Of(k, p.sourceOf)
 			}
 		}
 	}
@@ -193,6 +192,7 @@ func (p *pass) findUncovered() {
 // moveAll makes the moves that leave no gap.
 func (p *pass) moveAll() {
 	p.haltDependents()
+	p.gapped = map[ledger.ObjectKey]bool{}
 	if len(p.atOnce) > 0 {
 		m := p.everywhere(p.atOnce)
 		p.apply(m.rings, m.steps...)
@@ -207,8 +207,12 @@ func (p *pass) moveAll() {
 			}
 			return false
 		}
-		if route := p.gap(p.rings, m.rings, p.goalOf(m)); route != "" {
-			p.wait(m, "without another change, which has not come as far, requests for "+route+" would have no route")
+		if route := p.gapOf(m); route != "" {
+			p.wait(m, fmt.Sprintf("it would leave requests for %s without a route, so it waits up to %s for the change that takes them over",
+				route, p.situation.patience))
+			for k := range p.changesOf(m) {
+				p.gapped[k] = true
+			}
 			blocked = append(blocked, next)
 			return false
 		}
@@ -312,6 +316,21 @@ func (p *pass) with(moves []func() (move, bool)) result {
 	return after
 }
 
+// gapOf names a route for which a move has to wait, or returns "". A rollback waits for none, nor does a change that has
+// waited long enough. Otherwise whoever claims a path could keep its owner from ever giving it up.
+func (p *pass) gapOf(m move) string {
+	if m.batch != nil && m.batch.kind.Urgent() || m.advance != nil && p.running[m.advance.id].kind.Urgent() {
+		return ""
+	}
+	changes := p.changesOf(m)
+	for _, k := range p.situation.overdue {
+		if _, ok := changes[k]; ok {
+			return ""
+		}
+	}
+	return p.gap(p.rings, m.rings, p.goalOf(m))
+}
+
 // goalOf returns the routes that a move must keep.
 func (p *pass) goalOf(m move) *Compiled {
 	if m.batch == nil || !m.batch.stuck {
@@ -346,8 +365,8 @@ func (p *pass) apply(rings selection.Rings, steps ...federation.RolloutStep) {
 }
 
 func (p *pass) commit(m move) {
-	p.apply(m.rings, m.steps...)
 	p.wait(m, "")
+	p.apply(m.rings, m.steps...)
 	if m.advance != nil {
 		p.advanced = append(p.advanced, *m.advance)
 		return
@@ -359,15 +378,17 @@ func (p *pass) commit(m move) {
 	}
 }
 
+func (p *pass) changesOf(m move) selection.Versions {
+	if m.batch != nil {
+		return m.batch.changes
+	}
+	r, _ := p.rings.Find(m.advance.id)
+	return r.Changes
+}
+
 // wait notes why the changes of a move wait, or with "" that they do not.
 func (p *pass) wait(m move, why string) {
-	var changes selection.Versions
-	if m.batch != nil {
-		changes = m.batch.changes
-	} else if r, ok := p.rings.Find(m.advance.id); ok {
-		changes = r.Changes
-	}
-	for k := range changes {
+	for k := range p.changesOf(m) {
 		if why == "" {
 			delete(p.waits, k)
 		} else {

@@ -23,22 +23,36 @@ type situation struct {
 	replaceable []uint64
 	cleared     []uint64 // those that wait at most for a person or for data
 	deaf, gated bool
+	// patience is how long a change waits for another that takes over its requests. overdue has those that have waited so long.
+	patience time.Duration
+	overdue  []ledger.ObjectKey
 }
 
 func (s situation) equal(o situation) bool {
 	sameRollouts := slices.Equal(s.open, o.open) && slices.Equal(s.replaceable, o.replaceable) && slices.Equal(s.cleared, o.cleared)
-	return sameRollouts && slices.Equal(s.rings, o.rings) && s.deaf == o.deaf && s.gated == o.gated
+	sameRings := slices.Equal(s.rings, o.rings) && s.deaf == o.deaf && s.gated == o.gated
+	return sameRollouts && sameRings && slices.Equal(s.overdue, o.overdue)
 }
 
 // maxRestarts is how often in a row newer versions may replace a rollout that is still soaking in the first ring. The next
 // ones follow behind it, so that a tenant that changes something all the time still gets somewhere.
 const maxRestarts = 3
 
+// handOverPatience is how long a change waits for another that takes over its requests, besides the soaks of all rings.
+const handOverPatience = 10 * time.Minute
+
 func (c *Core) situation() situation {
-	s := situation{deaf: c.gates.deaf, gated: c.gated()}
+	s := situation{deaf: c.gates.deaf, gated: c.gated(), patience: handOverPatience}
 	for _, ring := range c.gates.rings() {
 		s.rings = append(s.rings, projector.RingTarget{Name: ring.Name, Selector: ring.Selector()})
+		s.patience += ring.Soak
 	}
+	for k, since := range c.gapped {
+		if c.now.Sub(since) >= s.patience {
+			s.overdue = append(s.overdue, k)
+		}
+	}
+	slices.SortFunc(s.overdue, ledger.ObjectKey.Compare)
 	for _, r := range c.decided().UnderWay() {
 		gates := c.gates.of(r.ID)
 		if gates.Cleared() {
@@ -204,11 +218,12 @@ func (c *Core) planChanges(p *pass) {
 	type lane struct {
 		tenant string
 		kind   rollout.Kind
+		gated  bool
 	}
 	lanes := map[lane]*batch{}
-	batchOf := func(l lane, gated bool) *batch {
+	batchOf := func(l lane) *batch {
 		if lanes[l] == nil {
-			lanes[l] = &batch{tenant: l.tenant, kind: l.kind, changes: selection.Versions{}, gated: gated}
+			lanes[l] = &batch{tenant: l.tenant, kind: l.kind, changes: selection.Versions{}, gated: l.gated}
 			p.begins = append(p.begins, lanes[l])
 		}
 		return lanes[l]
@@ -219,7 +234,7 @@ func (c *Core) planChanges(p *pass) {
 		_, held := p.wanted[k]
 		if selection.Same(version, p.rings.Last.Of(k, c.Source)) { // the change in its rollout was taken back
 			if version == nil && !held { // another tenant may be about to take over its path
-				batchOf(lane{tenant: c.tenantOf(k), kind: rollout.Emergency}, false).changes[k] = nil
+				batchOf(lane{tenant: c.tenantOf(k), kind: rollout.Change}).changes[k] = nil
 			} else {
 				p.atOnce[k] = version
 			}
@@ -246,7 +261,7 @@ func (c *Core) planChanges(p *pass) {
 			p.atOnce[k] = version
 			continue
 		}
-		b := batchOf(lane{tenant, kind}, p.situation.gated)
+		b := batchOf(lane{tenant, kind, p.situation.gated})
 		b.changes[k] = version
 		b.suspect = b.suspect || suspects.onTrial(k)
 		b.stuck = b.stuck || suspects.stuck(k)

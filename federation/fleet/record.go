@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -40,7 +41,15 @@ func (c *Core) finishPass() {
 	}
 }
 
-func (c *Core) noteWaits(p *pass) { c.waits, c.progress = p.waits, nil }
+func (c *Core) noteWaits(p *pass) {
+	gapped := map[ledger.ObjectKey]time.Time{}
+	for k := range p.gapped {
+		if p.waits[k] != "" { // else it has moved together with others
+			gapped[k] = cmp.Or(c.gapped[k], c.now)
+		}
+	}
+	c.waits, c.gapped, c.progress = p.waits, gapped, nil
+}
 
 // endPass ends a pass that was carried out, or that has nothing to record.
 func (c *Core) endPass() {

@@ -100,7 +100,7 @@ func holdStatus(f *federation.FleetState, d federation.Declared, declined string
 		out.Reason, out.Message = "Reverted", "the source is equivalent to the served version"
 	case federation.ByUntil:
 		out.Reason, out.Message = "UntilPassed", "it expired"
-	case federation.ByGate: // only holds that a gate made end this way
+	case federation.ByGate, federation.ByAcquittal: // only holds that a gate made end this way
 	case federation.ByHand:
 		out.Reason, out.Message = "ByHand", "it was released by hand"
 	}

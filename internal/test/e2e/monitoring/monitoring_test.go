@@ -247,9 +247,11 @@ spec:
     prometheus: http://`+api+`
     queries: [{name: low, expr: vector($ring) < bool 2}, {name: absent, expr: nothing}]
 `)
-	write("cluster/web.yaml", fmt.Sprintf(listener, "http", 8080))
-	start(testbed.Chancery(t), "serve", "--data", data, "--cluster", "home=dir:"+filepath.Join(dir, "cluster"), "--fleets", fleets, "--metrics", "", "--api", "127.0.0.1:0", "--xds", "", "--probes", "")
-	says(t, "serve r1", testbed.Chancery(t), "status", "--data", data)
-	write("cluster/web.yaml", fmt.Sprintf(listener, "http", 8090))
+	write("cluster/web.yaml", fmt.Sprintf(listener, "http", testbed.FreePort(t, "127.0.0.1")))
+	start(testbed.Chancery(t), "serve", "--data", data, "--cluster", "home=dir:"+filepath.Join(dir, "cluster"), "--fleets", fleets,
+		"--metrics", "", "--api", "127.0.0.1:0", "--xds", "", "--probes", "",
+		"--envoy", testbed.Envoy(t), "--concurrency", "1", "--stop-envoy", "--bind", "127.0.0.1")
+	says(t, "served", testbed.Chancery(t), "wait", "--data", data) // changes pass no gates until something is served
+	write("cluster/web.yaml", fmt.Sprintf(listener, "http", testbed.FreePort(t, "127.0.0.1")))
 	says(t, `halted.*low +passed.*absent +skipped +no data.*low +failed.*hold release h1`, testbed.Chancery(t), "rollout", "show", "--data", data)
 }
