@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/rollout"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 )
@@ -30,9 +31,10 @@ type watch struct {
 	unproved ledger.Position
 
 	// What people decided about versions.
-	approved map[route]bool // may leave the ring that needs an approval
-	ungated  map[route]bool // may pass all gates
-	restored map[route]bool // by an operator's rollback
+	approved map[route]bool                 // may leave the ring that needs an approval
+	ungated  map[route]bool                 // may pass all gates
+	promoted map[uint64][]*projector.Object // by rollout
+	restored map[route]bool                 // by an operator's rollback
 }
 
 // request is a path on the hostname of a cluster.
@@ -46,6 +48,7 @@ func newWatch(f *fleetModel) *watch {
 		f: f, rings: make([]ringState, len(ringNames)), written: map[route]*projector.Object{}, steady: map[request]ledger.Position{},
 		dark: map[ledger.ClusterName]ledger.Position{}, failing: map[ledger.ObjectKey]time.Duration{},
 		rebuilt: map[ledger.ObjectKey]ledger.Position{}, approved: map[route]bool{}, ungated: map[route]bool{}, restored: map[route]bool{},
+		promoted: map[uint64][]*projector.Object{},
 	}
 }
 
@@ -119,13 +122,20 @@ func (c *watch) step(s federation.RolloutStep) {
 	case s.Step == federation.Promote && c.f.approval && s.Ring == firstRing:
 		stats.Approvals++
 		set = c.approved
+	case s.Gates.Named(rollout.Traffic).State == rollout.Skipped: // an approval ends the wait for data too
+		for _, o := range c.promoted[s.ID] {
+			c.allow(c.ungated, o)
+		}
+		return
 	case s.Step != federation.Promote && s.Step != federation.PromoteFull:
 		return
 	}
 	if r := c.f.state().Rollout(s.ID); r != nil {
 		for k, v := range r.Changes {
 			if k != federation.SettingsKey {
-				c.allow(set, c.f.holds.version(k, v))
+				o := c.f.holds.version(k, v)
+				c.allow(set, o)
+				c.promoted[s.ID] = append(c.promoted[s.ID], o)
 			}
 		}
 	}
@@ -276,7 +286,11 @@ func (c *watch) keepsRoutes(before, t projector.Target, ring int, is routes) {
 			continue
 		}
 		since, steady := c.steady[request{r.key.Cluster, r.path}]
-		if !steady || c.written[r].Position < since || c.f.holds.on(r.key) || c.rebuilding(r.key.Cluster, before, t) {
+		if !steady || c.written[r].Position < since || c.rebuilding(r.key.Cluster, before, t) {
+			continue
+		}
+		// A rollback does not wait for the change that takes over a path.
+		if slices.ContainsFunc(was.routes, func(other route) bool { return other.path == r.path && c.f.holds.on(other.key) }) {
 			continue
 		}
 		// A route goes with its rollout if that has added it, or brought it back. It also goes with its ring.

@@ -118,11 +118,15 @@ func (c *Core) updateSearches(p *pass) bool {
 		return changed
 	}
 	validator, edges := c.exposures(p.wanted, p.rings)
-	may := func(f rollout.Failure) bool {
+	hasCanary := func(_ ledger.ObjectKey, f rollout.Failure) bool {
 		return !f.Canary || p.situation.gated || c.now.Sub(f.At) >= canaryPatience
 	}
-	changed = c.atValidator.Update(validator, may, c.now) || changed
-	return c.atEdges.Update(edges, may, c.now) || changed
+	// A suspect of both searches moves only when it is on trial in both, so the quick one follows the slow one.
+	free := func(k ledger.ObjectKey, _ rollout.Failure) bool {
+		return !c.atEdges.Suspects(k) || c.atEdges.OnTrial(k)
+	}
+	changed = c.atEdges.Update(edges, hasCanary, c.now) || changed
+	return c.atValidator.Update(validator, free, c.now) || changed
 }
 
 // skipTrials ends the trials that a pass could not begin.

@@ -92,7 +92,7 @@ func search(t *testing.T, all, bad []rollout.Suspect) (trials int) {
 	}
 	cleared, blamed := map[ledger.ObjectKey]rollout.Exposure{}, 0
 	for ; ; trials++ {
-		s.Update(func(k ledger.ObjectKey, _ rollout.Failure) rollout.Exposure { return cleared[k] }, func(rollout.Failure) bool { return true }, time.Time{})
+		s.Update(func(k ledger.ObjectKey, _ rollout.Failure) rollout.Exposure { return cleared[k] }, func(ledger.ObjectKey, rollout.Failure) bool { return true }, time.Time{})
 		tried := slices.DeleteFunc(slices.Clone(all), func(c rollout.Suspect) bool { return !s.OnTrial(c.Key) })
 		if len(tried) == 0 {
 			break

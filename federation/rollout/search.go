@@ -157,8 +157,13 @@ const (
 )
 
 // Update forgets the suspects that are cleared, and chooses the next trial. It reports whether a trial has begun or a
-// suspect was cleared. may says whether the suspects of a failure can be tried now.
-func (s *Search) Update(exposure func(ledger.ObjectKey, Failure) Exposure, may func(Failure) bool, now time.Time) (changed bool) {
+// suspect was cleared. mayTry says whether a suspect can be tried now.
+func (s *Search) Update(
+	exposure func(ledger.ObjectKey, Failure) Exposure, mayTry func(ledger.ObjectKey, Failure) bool, now time.Time,
+) (changed bool) {
+	may := func(g *group) bool {
+		return slices.ContainsFunc(g.suspects, func(c Suspect) bool { return mayTry(c.Key, g.failure) })
+	}
 	for _, g := range s.groups {
 		g.suspects = slices.DeleteFunc(g.suspects, func(c Suspect) bool {
 			if exposure(c.Key, g.failure) != Cleared {
@@ -170,7 +175,7 @@ func (s *Search) Update(exposure func(ledger.ObjectKey, Failure) Exposure, may f
 		})
 	}
 	s.groups = slices.DeleteFunc(s.groups, func(g *group) bool { return len(g.suspects) == 0 })
-	if s.trial != nil && len(s.trial.suspects) > 0 && may(s.trial.failure) {
+	if s.trial != nil && may(s.trial) {
 		return changed
 	}
 	s.trial = nil
@@ -189,7 +194,7 @@ func (s *Search) Update(exposure func(ledger.ObjectKey, Failure) Exposure, may f
 		return halved[g.suspects[0].Tenant]
 	}
 	for _, g := range s.groups {
-		ready := !now.Before(g.after) && may(g.failure) && !s.Suspects(g.needs)
+		ready := !now.Before(g.after) && may(g) && !s.Suspects(g.needs)
 		if ready && (s.trial == nil || rank(g) < rank(s.trial)) {
 			s.trial = g
 		}
@@ -224,10 +229,13 @@ func (s *Search) Stuck() bool {
 	return !slices.ContainsFunc(s.groups, func(g *group) bool { return g.skipped < stuckAfter && !s.Suspects(g.needs) })
 }
 
-// Tenants returns the tenants that have suspects.
+// Tenants returns the tenants that have suspects, other than those that could not be rolled out. These may need later changes.
 func (s *Search) Tenants() map[string]bool {
 	out := map[string]bool{}
 	for _, g := range s.groups {
+		if g.skipped >= stuckAfter {
+			continue
+		}
 		for _, c := range g.suspects {
 			out[c.Tenant] = true
 		}
