@@ -2,6 +2,7 @@ package e2e_test
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -63,15 +64,14 @@ func TestAFloodStaysWithItsTeam(t *testing.T) {
 		}
 		return nil
 	})
-	says("skipped", "history", "mapping/team/big-0")
-	says("skipped", "blame", "mapping/team/big-0")
-	out, _, _ := n.Run("history", "mapping/team/big-0", "--limit", "1")
-	for _, word := range strings.Fields(out) {
-		var revision int
-		if _, err := fmt.Sscanf(word, "r%d", &revision); err == nil {
-			says("skipped", "show", word)
-			return
-		}
+	// Versions were skipped before the last one or, if a large one had its turn just then, before that.
+	out, _, _ := n.Run("history", "mapping/team/big-0")
+	row := regexp.MustCompile(`(?m)^(\d+) .*skipped.*$`).FindStringSubmatch(out)
+	if row == nil {
+		t.Fatalf("history names no skipped versions:\n%s", out)
 	}
-	t.Errorf("history names no revision:\n%s", out)
+	if blamed, _, _ := n.Run("blame", "mapping/team/big-0"); strings.Contains(blamed, "\n"+row[1]+" ") {
+		says("skipped", "blame", "mapping/team/big-0")
+	}
+	says("skipped", "show", regexp.MustCompile(`\br\d+\b`).FindString(row[0]))
 }

@@ -121,6 +121,8 @@ func (l *life) live(revisions uint64, edit func()) uint64 {
 	l.tb.Helper()
 	settings := federation.DefaultSettings()
 	settings.Rollout.Soak = time.Millisecond // served, and then promoted
+	// Without a canary, which would take two seconds for each change.
+	settings.Compile.Fleets = []projector.Fleet{{Name: federation.DefaultFleet, Rollout: &projector.RolloutPolicy{}}}
 	l.hub = hub.New(hub.Config{
 		Instance: "a", Build: build, Key: ledgertest.Key("hub"), Fleet: federation.DefaultFleet, Settings: settings,
 		Clusters: []ledger.ClusterAddedData{{Cluster: "east", Key: ledgertest.Public("east"), Source: "dir:east"}},
