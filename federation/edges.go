@@ -33,7 +33,7 @@ type EdgeStatus struct {
 	Stopping bool `json:"stopping,omitempty"`
 	// Restarts is how often its own Envoy has started again since the edge started.
 	Restarts int `json:"restarts,omitempty"`
-	// Release names the versions of the edge and of its own Envoy, if the edge waits for an Admission before
+	// Release names the versions of the edge and of its own Envoy, if the edge waits for a Permit before
 	// it is ready. Waiting means that it has none. Traffic is all since the edge started.
 	Release string         `json:"release,omitempty"`
 	Waiting bool           `json:"waiting,omitempty"`
@@ -85,7 +85,7 @@ type TargetAnswer struct {
 	// Proofs lead from Witness.Unproven to Checkpoint.
 	Proofs    ledger.Proofs `json:"proofs,omitempty"`
 	Synthetic Synthetic     `json:"synthetic,omitzero"`
-	Admission Admission     `json:"admission,omitempty"`
+	Permit    Permit        `json:"permit,omitempty"`
 	// UpgradeWave is the wave of the running upgrade of the edge's pool, or 0.
 	UpgradeWave int `json:"upgradeWave,omitempty"`
 	// Watches has one entry for each rollout of the fleet whose traffic is judged, within the limits of traffic.Fit.

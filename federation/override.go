@@ -75,6 +75,21 @@ func (l RevisionList) Has(r *RevisionState, k ledger.ObjectKey, version ledger.P
 	return r.Position >= version
 }
 
+// ServedBefore returns the newest revision that the last ring served, and in which no object is newer than its position. It
+// returns 0 if the window has none.
+func (l RevisionList) ServedBefore(positions map[ledger.ObjectKey]ledger.Position) uint64 {
+	for r := range l.Backward() {
+		fits := r.Served
+		for k, pos := range positions {
+			fits = fits && !l.Has(r, k, pos+1)
+		}
+		if fits {
+			return r.Revision
+		}
+	}
+	return 0
+}
+
 // OverridesDecision is the name of the decision with an OverridesChunk body.
 const OverridesDecision = "overrides"
 

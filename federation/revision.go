@@ -22,6 +22,9 @@ type RevisionData struct {
 	Fingerprint projector.Fingerprint `json:"fingerprint"`
 	Routes      int                   `json:"routes"`
 	Listeners   int                   `json:"listeners"`
+	// Changed is the number of keys that differ from the revision that its ring had before. Changes has the first few, for people.
+	Changed int                `json:"changed,omitempty"`
+	Changes []ledger.ObjectKey `json:"changes,omitempty"`
 	// Overrides has those that differ from the previous revision's, and the zero Override for those that it had and
 	// this one has not. If Whole is set, it has all instead. In an event it lacks those of the OverridesChunk decisions
 	// before it. Use FleetState.OverridesOf.

@@ -335,6 +335,8 @@ func (s RolloutStep) describe() string {
 		what = "replaced by a newer one"
 	case failed != nil:
 		what = fmt.Sprintf("halted by the gate %s: %s", failed.Name, failed.Detail)
+	case s.Step == Halt:
+		what = "leaves the rings"
 	}
 	return fmt.Sprintf("rollout %d: %s", s.ID, what)
 }

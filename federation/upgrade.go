@@ -84,13 +84,13 @@ func (s UpgradeStep) describe() string {
 	return fmt.Sprintf("upgrade of the edges %s: %s", s.Pool, what)
 }
 
-// Admission tells an edge whether it may take traffic. Whatever replaces edges, such as a Deployment, goes
+// Permit tells an edge whether it may take traffic. Whatever replaces edges, such as a Deployment, goes
 // on only when the new ones are ready. So readiness paces an upgrade.
-type Admission string
+type Permit string
 
-// The admissions.
+// The permits.
 const (
-	Admit    Admission = ""         // be ready
-	Await    Admission = "wait"     // do not become ready
-	Withdraw Admission = "withdraw" // cease to be ready
+	Proceed  Permit = ""         // be ready
+	Await    Permit = "wait"     // do not become ready
+	Withdraw Permit = "withdraw" // cease to be ready
 )

@@ -487,7 +487,7 @@ func (c change) outcome(in hub.Inside) string {
 		lacks := o.Reason == federation.Waiting && (c.Type != "put" || uint64(o.Version.Position) != c.Position)
 		held := c.Object != "" && (o.Reason == federation.Held || o.Reason == federation.Frozen)
 		switch fate := in.Fleet.Fate(r); {
-		case lacks:
+		case lacks, c.Object == "" && !r.Served && r.Ring != "": // what becomes of a ring's revision is up to other changes
 		case c.Type == "delete" && (held || o.Kept.Position > 0):
 			outcome = revisionName(in, r.Revision) + " still serves it"
 		case c.Object != "" && o.Kept.Position > 0:

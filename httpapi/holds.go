@@ -270,7 +270,7 @@ func (s *server) rollbackRequest(ctx context.Context, c *RollbackCommand) (comma
 		return r, err
 	}
 	if r.To == 0 && r.At.IsZero() && r.Position == 0 {
-		r.Position, err = s.beforeLastChange(ctx, c.Fleet, r.Objects)
+		r.To, r.Position, err = s.beforeLastChange(ctx, c.Fleet, r.Objects)
 	}
 	return r, err
 }
@@ -301,10 +301,9 @@ func (s *server) named(ctx context.Context, fleet string, fits func(ledger.Objec
 	return slices.Compact(out), nil
 }
 
-// beforeLastChange returns the newest position at which every one of the objects
-// meant something else than it does now. An object that is not there means
-// nothing.
-func (s *server) beforeLastChange(ctx context.Context, fleet string, objects []ledger.ObjectKey) (ledger.Position, error) {
+// beforeLastChange returns the default restore point of some objects: the newest revision that all edges served, and that has
+// the last change of none of them. If there is no such revision, it returns the position before the first of these changes.
+func (s *server) beforeLastChange(ctx context.Context, fleet string, objects []ledger.ObjectKey) (uint64, ledger.Position, error) {
 	current := make([]*projector.Object, len(objects))
 	var labels []string
 	var now ledger.Position
@@ -314,22 +313,25 @@ func (s *server) beforeLastChange(ctx context.Context, fleet string, objects []l
 			current[i] = in.Objects.Get(k)
 		}
 	}); err != nil {
-		return 0, err
+		return 0, 0, err
 	}
-	point := ledger.Position(0)
+	before := map[ledger.ObjectKey]ledger.Position{}
 	for i, k := range objects {
 		turn, err := history.LastTurn(ctx, s.Ledger, k, now, current[i], labels)
 		if ctx.Err() != nil {
-			return 0, refusal(ctx.Err())
+			return 0, 0, refusal(ctx.Err())
 		}
 		if err != nil {
-			return 0, s.ledgerProblem(ctx, err)
+			return 0, 0, s.ledgerProblem(ctx, err)
 		}
-		if point == 0 || turn.Before < point {
-			point = turn.Before
-		}
+		before[k] = turn.Before
 	}
-	return point, nil
+	var revision uint64
+	err := s.inspect(ctx, fleet, func(in hub.Inside) { revision = in.Fleet.Revisions.ServedBefore(before) })
+	if err != nil || revision > 0 {
+		return revision, 0, err
+	}
+	return 0, slices.Min(slices.Collect(maps.Values(before))), nil
 }
 
 func (s *server) planRollback(ctx context.Context, c RollbackCommand) (*body[RollbackPreview], error) {

@@ -52,7 +52,7 @@ func (c *JoinCommand) signed() []byte {
 // Joined is the answer to a JoinCommand. Without certificates, the cluster waits for approval.
 type Joined struct {
 	Now       time.Time `json:"now"` // by the hub's clock
-	Standing  string    `json:"standing,omitempty"`
+	State     string    `json:"state,omitempty"`
 	Collector []byte    `json:"collector,omitempty"`
 	Edge      []byte    `json:"edge,omitempty"`
 	CA        []byte    `json:"ca,omitempty"`
@@ -77,7 +77,7 @@ func Joins(cfg Config) http.Handler {
 		if uid := r.FormValue("uid"); uid != "" { // only the cluster knows it
 			err := s.inspectLive(r.Context(), func(in hub.Inside) {
 				if c := in.State.Clusters[ledger.ClusterName(r.FormValue("cluster"))]; c.UID == uid {
-					out.Standing = federation.StateOfCluster(c)
+					out.State = federation.StateOfCluster(c)
 				}
 			})
 			if err != nil {
@@ -110,7 +110,7 @@ func Joins(cfg Config) http.Handler {
 			refuseJoin(w, err)
 			return
 		}
-		s.Logger.InfoContext(ctx, "certificates for a cluster", slog.String("cluster", c.Cluster), slog.String("from", r.RemoteAddr), slog.String("standing", out.Standing))
+		s.Logger.InfoContext(ctx, "certificates for a cluster", slog.String("cluster", c.Cluster), slog.String("from", r.RemoteAddr), slog.String("state", out.State))
 		answer(w, out)
 	})
 	return mux
@@ -158,7 +158,7 @@ func (s *server) join(ctx context.Context, c JoinCommand) (out Joined, err error
 		}
 	}
 	cluster, err := s.Hub.Join(ctx, j)
-	out.Now, out.Standing = s.Now(), federation.StateOfCluster(cluster)
+	out.Now, out.State = s.Now(), federation.StateOfCluster(cluster)
 	if err != nil || cluster.Pending {
 		return out, err
 	}
@@ -210,7 +210,7 @@ func NewJoinClient(server string, pin pki.Pin, now func() time.Time) (*JoinClien
 // not.
 func (c *JoinClient) Knows(ctx context.Context, cluster, uid string) (bool, error) {
 	out, _, err := c.send(ctx, http.MethodGet, "?"+values("cluster", cluster, "uid", uid).Encode(), nil)
-	return out.Standing != "", err
+	return out.State != "", err
 }
 
 // Hello reaches the hub and returns how far its clock is ahead.

@@ -83,12 +83,12 @@ func TestJoin(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, cert := range [][]byte{joined.Collector, joined.Edge} {
-		if len(cert) == 0 || joined.Standing != "shadow" {
+		if len(cert) == 0 || joined.State != "shadow" {
 			t.Fatalf("joined as %+v", joined)
 		}
 	}
 	again, err := m.join(token, nil) // whoever did not hear the answer asks again
-	if err != nil || again.Standing != "shadow" {
+	if err != nil || again.State != "shadow" {
 		t.Errorf("again: %+v, %v", again, err)
 	}
 
@@ -103,7 +103,7 @@ func TestJoin(t *testing.T) {
 	in.tell(west.put(v3, "Mapping", "west", map[string]any{"spec": map[string]any{"hostname": "west.example.com", "prefix": "/", "service": "web"}}))
 	in.tell(west.end())
 	s := in.waitStatus(func(s httpapi.Status) bool { return len(s.Clusters) == 2 && s.Clusters[1].Synced > 0 })
-	if s.Clusters[1].Standing != "shadow" || s.Clusters[1].UID != "uid-west" || s.Newest != before.Newest {
+	if s.Clusters[1].State != "shadow" || s.Clusters[1].UID != "uid-west" || s.Newest != before.Newest {
 		t.Errorf("in shadow mode: %+v, r%d", s.Clusters[1], s.Newest)
 	}
 	p, err := c.PlanCluster(ctx, "west")
@@ -128,7 +128,7 @@ func TestJoin(t *testing.T) {
 		t.Errorf("the plan was %s, served is %s", p.Fingerprint, s.Target.Fingerprint)
 	}
 	renewed, err := m.join(token, joined.Collector)
-	if err != nil || renewed.Standing != "active" || string(renewed.Collector) == string(joined.Collector) {
+	if err != nil || renewed.State != "active" || string(renewed.Collector) == string(joined.Collector) {
 		t.Errorf("renewed: %+v, %v", renewed, err)
 	}
 	if s = do("drain", httpapi.ClusterCommand{}); s.Target.Fingerprint != before.Target.Fingerprint {
@@ -202,7 +202,7 @@ func TestJoinRefused(t *testing.T) {
 		}
 		joined, err := c.member.join(c.token, nil)
 		if c.why == "" {
-			if err != nil || len(joined.Collector) > 0 || joined.Standing != "pending" {
+			if err != nil || len(joined.Collector) > 0 || joined.State != "pending" {
 				t.Errorf("%s: %+v, %v", name, joined, err)
 			}
 			continue

@@ -356,6 +356,10 @@ func revisionOf(f *federation.FleetState, r *federation.RevisionState, whole boo
 		Revision: r.Revision, Fleet: string(r.Fleet), Position: uint64(r.Position), Event: uint64(r.Event), At: r.At,
 		Fingerprint: r.Fingerprint.String(), Build: r.Build, Routes: r.Routes, Listeners: r.Listeners, State: f.Fate(r),
 		Target: f.TargetPosition > 0 && f.Target.Revision == r.Revision, Ring: r.Ring, Labels: labelsOf(f, r.Revision),
+		Changed: r.Changed,
+	}
+	for _, k := range r.Changes {
+		v.Changes = append(v.Changes, k.String())
 	}
 	for _, ring := range f.Target.Rings {
 		if ring.Revision == r.Revision {

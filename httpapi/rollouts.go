@@ -38,6 +38,14 @@ type Rollout struct {
 // Ring returns the last ring that the rollout has reached.
 func (r Rollout) Ring() string { return r.Waves[len(r.Waves)-1].Ring }
 
+// Owner names the tenant of a rollout, or its hold.
+func (r Rollout) Owner() string {
+	if rollout.Kind(r.Kind).Urgent() {
+		return "hold " + r.Tenant
+	}
+	return r.Tenant
+}
+
 // NeedsApproval reports whether the rollout waits for nothing but an operator.
 func (r Rollout) NeedsApproval() bool {
 	g := r.Waves[len(r.Waves)-1].Gates.First(rollout.Waiting)
@@ -170,8 +178,8 @@ type Upgrade struct {
 	To      string        `json:"to"`
 	State   string        `json:"state" enum:"running,halted,aborted"`
 	Ring    string        `json:"ring,omitempty" doc:"current ring, while the upgrade runs"`
-	Ready   int           `json:"ready" doc:"number of admitted edges with the new release"`
-	Waiting int           `json:"waiting" doc:"number of edges with the new release that await admission"`
+	Ready   int           `json:"ready" doc:"number of ready edges with the new release"`
+	Waiting int           `json:"waiting" doc:"number of edges with the new release that await their permit"`
 	Gates   rollout.Gates `json:"gates,omitempty"`
 }
 

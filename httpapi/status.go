@@ -84,7 +84,9 @@ func statusOf(in hub.Inside, install string, replicas replica.Status) Status {
 	}
 	out.notes(in, newest)
 	out.Notes = append(out.Notes, replicaNotes(in, replicas)...)
-	out.State = fleetState(in)
+	if out.State = fleetState(in); out.State == Serving && holdsAnything(in) {
+		out.State = Held
+	}
 	if (out.State == Serving || out.State == Held) && out.changesWait(in) {
 		out.State = Applying
 	}
@@ -113,7 +115,7 @@ func (s *Status) healthy(in hub.Inside) bool {
 func (s *Status) unreadable() string {
 	for _, c := range s.Clusters {
 		switch {
-		case c.Standing != "active":
+		case c.State != "active":
 		case len(c.Findings) > 0:
 			return "cluster " + c.Cluster + " cannot be read completely"
 		case !c.Silent.IsZero():
@@ -142,8 +144,8 @@ func (s *Status) changesWait(in hub.Inside) bool {
 // lossShown is how long a loss is told of after it was found.
 const lossShown = 24 * time.Hour
 
-// maxDeclinedNotes bounds the refused Hold resources that are told of one by one.
-const maxDeclinedNotes = 8
+// maxNotesOfAKind bounds the notes about single objects, such as refused Holds.
+const maxNotesOfAKind = 8
 
 // unknownState is the state of an object that has not been compiled yet.
 const unknownState projector.ObjectState = "unknown"
@@ -176,6 +178,14 @@ func (s *Status) notes(in hub.Inside, newest *federation.RevisionState) {
 	if newest != nil && newest.Nacked != nil {
 		note("r%d was refused by %s: %s", newest.Revision, newest.Nacked.Node, newest.Nacked.Message)
 	}
+	blocked := slices.DeleteFunc(in.Progress.Pending(), func(k ledger.ObjectKey) bool { return !in.Progress.Where(k).Blocked })
+	for i, k := range blocked {
+		if i == maxNotesOfAKind {
+			note("%d more changes wait; see chancery get", len(blocked)-i)
+			break
+		}
+		note("%s: %s", k, in.Progress.Where(k).Why)
+	}
 	for _, u := range s.Upgrades {
 		note("%s", u)
 	}
@@ -192,7 +202,7 @@ func (s *Status) notes(in hub.Inside, newest *federation.RevisionState) {
 		note("%s by %s needs approval by somebody else until %s UTC (chancery hold approve %[1]s): %[4]s", p.ID, p.By.Name, p.Until.UTC().Format(time.DateTime), p.Summary)
 	}
 	for i, d := range in.Declined {
-		if i == maxDeclinedNotes {
+		if i == maxNotesOfAKind {
 			note("%d more Holds are refused; see the log", len(in.Declined)-i)
 			break
 		}
@@ -232,18 +242,12 @@ func (s *Status) sentence(newest *federation.RevisionState) string {
 		}
 		return "Nothing is served yet."
 	}
-	if len(s.Rollouts) > 1 {
-		return fmt.Sprintf("%d of %d Envoys serve the revision of their ring: %d rollouts are under way%s.",
-			s.Served, s.Envoys+s.Missing, len(s.Rollouts), s.also())
-	}
-	if len(s.Rollouts) == 1 {
-		r, reached := s.Rollouts[0], 0
-		for _, e := range s.Edges {
-			if e.Revision == r.Revision && (e.State == Serving || e.State == Held) {
-				reached += len(e.Envoys)
-			}
+	if len(s.Rollouts) > 0 {
+		what := fmt.Sprintf("%d rollouts are under way", len(s.Rollouts))
+		if r := s.Rollouts[0]; len(s.Rollouts) == 1 {
+			what = fmt.Sprintf("rollout %d of %s is %s in ring %s", r.ID, r.Owner(), r.State, r.Ring())
 		}
-		return fmt.Sprintf("%d of %d Envoys serve r%d, in place of r%d: rollout %d is %s in ring %s%s.", reached, s.Envoys+s.Missing, r.Revision, r.Stable, r.ID, r.State, r.Ring(), s.also())
+		return fmt.Sprintf("%d of %d Envoys serve the revision of their ring: %s%s.", s.Served, s.Envoys+s.Missing, what, s.also())
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "%d of %d Envoys serve r%d (%s old)", s.Served, s.Envoys+s.Missing, s.Target.Revision, Age(s.Now.Sub(s.Target.At)))
@@ -380,7 +384,7 @@ func edgeState(in hub.Inside, e federation.SeenEdge) (Word, string) {
 		}
 	}
 	if in.Fleet.TargetPosition > 0 && e.Generation == target.Generation && served == len(e.Envoys) && served > 0 {
-		if holdsAnything(in) {
+		if in.Fleet.Pinned() != nil {
 			return Held, ""
 		}
 		return Serving, ""
@@ -426,7 +430,7 @@ func clustersOf(in hub.Inside) []Cluster {
 	}
 	for i := range out {
 		s := in.State.Clusters[ledger.ClusterName(out[i].Cluster)]
-		out[i].Standing, out[i].UID, out[i].Until = federation.StateOfCluster(s), s.UID, s.Until
+		out[i].State, out[i].UID, out[i].Until = federation.StateOfCluster(s), s.UID, s.Until
 		if !s.Left {
 			out[i].CutOff, out[i].Silent = l.CutOff(s.Cluster), in.Silent(s.Cluster)
 		}
@@ -444,7 +448,7 @@ func edgesOf(in hub.Inside) []Edge {
 			Fingerprint: e.Fingerprint.String(), Build: e.Build, Release: e.Release, Waiting: e.Waiting, Seen: e.At, Problems: slices.Clone(e.Problems), Checkpoint: e.Checkpoint,
 		}
 		if v.State, v.Note = edgeState(in, e); v.Note == "" && e.Waiting {
-			v.Note = "not ready until it is admitted"
+			v.Note = "not ready until the hub permits it"
 		}
 		for _, n := range e.Envoys {
 			envoy := Envoy{Node: n.Node, Answer: string(n.Kind), Generation: n.Generation, Message: n.Message, Resources: slices.Clone(n.Resources)}

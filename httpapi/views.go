@@ -17,7 +17,7 @@ const (
 	Applying Word = "Applying" // has its target, or is getting it, but has not proved it yet
 	Behind   Word = "Behind"   // should serve its target by now
 	Rejected Word = "Rejected" // an Envoy refused its target
-	Held     Word = "Held"     // proved to serve what a hold requires
+	Held     Word = "Held"     // proved to serve a pin or, for a fleet, what any hold requires
 	Offline  Word = "Offline"  // has not been heard recently
 )
 
@@ -119,13 +119,13 @@ type Cluster struct {
 	Syncing bool      `json:"syncing,omitempty"`
 	Last    time.Time `json:"last,omitzero" doc:"time of the newest event"`
 	Problem string    `json:"problem,omitempty"`
-	// Standing is the state of the cluster. Only active, draining and "left, served" clusters are
+	// State says whether the cluster is a member. Only active, draining and "left, served" clusters are
 	// served.
-	Standing string    `json:"standing" doc:"active, shadow, pending, draining, left, or left, served"`
-	UID      string    `json:"uid,omitempty" doc:"UID of a joined cluster's kube-system namespace"`
-	Until    time.Time `json:"until,omitzero" doc:"when a draining cluster stops being served"`
-	CutOff   time.Time `json:"cutOff,omitzero" doc:"when its edges went silent"`
-	Silent   time.Time `json:"silent,omitzero" doc:"when its collectors went silent"`
+	State  string    `json:"state" doc:"active, shadow, pending, draining, left, or left, served"`
+	UID    string    `json:"uid,omitempty" doc:"UID of a joined cluster's kube-system namespace"`
+	Until  time.Time `json:"until,omitzero" doc:"when a draining cluster stops being served"`
+	CutOff time.Time `json:"cutOff,omitzero" doc:"when its edges went silent"`
+	Silent time.Time `json:"silent,omitzero" doc:"when its collectors went silent"`
 	// Findings lists what could not be read.
 	Findings  []ledger.ClusterFinding `json:"findings,omitempty"`
 	Throttled []string                `json:"throttled,omitempty" doc:"namespaces that are over their share, so that their changes wait"`
@@ -142,7 +142,7 @@ type Edge struct {
 	Fingerprint string `json:"fingerprint"`
 	Build       string `json:"build,omitempty"`
 	Release     string `json:"release,omitempty" doc:"versions of an edge that gossips, and of its Envoy"`
-	Waiting     bool   `json:"waiting,omitempty" doc:"it is not ready, because it has not been admitted"`
+	Waiting     bool   `json:"waiting,omitempty" doc:"it is not ready, because the hub has not permitted that"`
 	// Seen is when the edge last reported. It is absent for past moments, because it is not recorded.
 	Seen     time.Time `json:"seen,omitzero"`
 	Envoys   []Envoy   `json:"envoys,omitempty"`
@@ -333,6 +333,8 @@ type Revision struct {
 	Target      bool      `json:"target,omitempty" doc:"the last ring is to serve it now"`
 	Ring        string    `json:"ring,omitempty" doc:"ring that it was made for; absent for the last"`
 	Rings       []string  `json:"rings,omitempty" doc:"earlier rings that are to serve it now"`
+	Changed     int       `json:"changed,omitempty" doc:"number of objects that differ from the revision that its ring had before"`
+	Changes     []string  `json:"changes,omitempty" doc:"the first of these objects"`
 	Labels      []string  `json:"labels,omitempty" doc:"labels of the revision; labelled revisions are kept forever"`
 	Validator   string    `json:"validator,omitempty"`
 	Message     string    `json:"message,omitempty" doc:"why it was refused"`

@@ -259,7 +259,7 @@ func (w *waiter) settled(l hub.Locator) Arrival {
 	}
 	for _, c := range clusters {
 		switch {
-		case w.Cluster != "" && w.Cluster != c.Cluster, c.Standing != "active":
+		case w.Cluster != "" && w.Cluster != c.Cluster, c.State != "active":
 		case c.Synced == 0 || c.Syncing:
 			return waits("the objects of cluster %s are being read", c.Cluster)
 		case !c.Silent.IsZero():

@@ -44,8 +44,9 @@ type Finding struct {
 	// Inactive means that the object is valid, but gets no requests or not as it is written. It then does
 	// not count as served.
 	Inactive bool `json:"inactive,omitempty"`
-	// Waits means that an edit which brings this finding to a served object is not rolled out while the finding lasts.
-	Waits bool `json:"-"`
+	// WaitsFor names something that does not exist, or is "". An edit that brings this finding to a served object is not rolled
+	// out until it does.
+	WaitsFor string `json:"-"`
 }
 
 // ObjectReport is the compiler's report on one object.

@@ -53,8 +53,8 @@ func (r *run) hold(o, reported *collector.Object) bool {
 	return true
 }
 
-// standing returns the version of an object that is to be told now, nil for none.
-func (r *run) standing(o *collector.Object) *collector.Object {
+// current returns the version of an object that is to be told now, nil for none.
+func (r *run) current(o *collector.Object) *collector.Object {
 	if h := r.deferred[o.Key]; h != nil {
 		return h.reported
 	}

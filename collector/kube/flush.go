@@ -109,7 +109,7 @@ func (r *run) fill(u *collector.Update) {
 		u.Scope = append(u.Scope, gk)
 		if k.stream != nil {
 			for _, o := range k.stream.objects {
-				if o = r.standing(o); o != nil {
+				if o = r.current(o); o != nil {
 					r.named(o, now, true)
 					u.Put = append(u.Put, o)
 				}

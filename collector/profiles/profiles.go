@@ -128,7 +128,7 @@ func write(ctx context.Context, api dynamic.ResourceInterface, p natsstream.Prof
 		}
 		return meta.SetStatusCondition(&patch.Status.Conditions, c)
 	}
-	if joined, serving := set("Joined", p.Joined, p.Standing), set("Serving", p.Serving, "see chancery get edges"); !joined && !serving {
+	if joined, serving := set("Joined", p.Joined, p.State), set("Serving", p.Serving, "see chancery get edges"); !joined && !serving {
 		return nil
 	}
 	b, err := json.Marshal(patch)

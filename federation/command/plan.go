@@ -72,8 +72,8 @@ type RollbackPlan struct {
 	ToAt     time.Time       `json:"toAt,omitzero"`
 	Until    time.Time       `json:"until,omitzero"`
 	Objects  []PlannedObject `json:"objects" doc:"objects that are served as they were at the restore point"`
-	// Before is the snapshot that is served now, and After the one that would be. Both are stored,
-	// except for a pin that needs to be compiled again.
+	// Before is the snapshot that all edges get without the rollback, and After the one that they get with it. Both
+	// are stored, except for a pin that needs to be compiled again.
 	Before  projector.Fingerprint `json:"before"`
 	After   projector.Fingerprint `json:"after"`
 	Edges   int                   `json:"edges" doc:"number of edge servers in the fleet"`
@@ -109,7 +109,7 @@ func (p *RollbackPlan) describe(v install.View, r RollbackRequest, now time.Time
 		return
 	}
 	for _, h := range slices.Backward(v.Fleet.Holds) {
-		if h.Kind != federation.Freeze {
+		if h.Kind != federation.Freeze && h.Rollout == 0 && p.To < h.From {
 			p.Notes = append(p.Notes, h.ID+" has already rolled back: this goes further back")
 			return
 		}
@@ -236,6 +236,7 @@ func short(digest string) string {
 type planBasis struct {
 	fleet     ledger.FleetName
 	target    projector.Target
+	follows   bool                      // see federation.FleetState.Follows
 	point     *federation.RevisionState // nil for a time or a position
 	condemned map[ledger.ObjectKey][]ledger.Digest
 	now       *projector.State
@@ -350,7 +351,7 @@ func basisOf(v install.View, r RollbackRequest) (planBasis, error) {
 		point = new(*point)
 	}
 	b := planBasis{
-		fleet: f.Name, target: f.Target, point: point, condemned: maps.Clone(f.Condemned),
+		fleet: f.Name, target: f.Target, follows: f.Follows(), point: point, condemned: maps.Clone(f.Condemned),
 		now: v.Objects.Clone(), held: map[ledger.ObjectKey]*projector.Object{}, scratch: v.Core.Scratch(),
 		heldBy: map[ledger.ObjectKey]string{}, on: map[ledger.ObjectKey]bool{},
 	}
@@ -694,8 +695,11 @@ func (p *Planner) compilePlan(ctx context.Context, b planBasis, then restorePoin
 		return err
 	}
 	if out.After = after.Snapshot.Fingerprint(); !out.Pin {
-		if err := p.Snapshots.Put(after.Snapshot); err != nil {
-			return fmt.Errorf("the plan's snapshot %s cannot be stored: %w", out.After.Short(), err)
+		if err := errors.Join(p.Snapshots.Put(before.Snapshot), p.Snapshots.Put(after.Snapshot)); err != nil {
+			return fmt.Errorf("the plan's snapshots cannot be stored: %w", err)
+		}
+		if b.follows { // changes that are on their way are no effect of the rollback
+			out.Before = before.Snapshot.Fingerprint()
 		}
 	}
 	for _, k := range c.Changed() {

@@ -162,7 +162,7 @@ func (p *pass) whyWait(k ledger.ObjectKey, wanted *Compiled) string {
 	if r, ok := p.rings.Newest(k); ok && report.State == projector.Rejected && !kinds.All.Of(k).Partial {
 		return fmt.Sprintf("it is rejected, and rollout %d has the version before it", r.ID)
 	}
-	i := slices.IndexFunc(report.Findings, func(f projector.Finding) bool { return f.Waits })
+	i := slices.IndexFunc(report.Findings, func(f projector.Finding) bool { return f.WaitsFor != "" })
 	if i < 0 || !p.edits[k] || p.last.lastGood(k, p.sourceOf) == nil {
 		return ""
 	}
@@ -170,7 +170,7 @@ func (p *pass) whyWait(k ledger.ObjectKey, wanted *Compiled) string {
 	if slices.ContainsFunc(served.Findings, func(f projector.Finding) bool { return f.Code == report.Findings[i].Code }) {
 		return "" // the version that is served is no better
 	}
-	return "the version before it is served, because " + report.Findings[i].Message
+	return report.Findings[i].WaitsFor + " does not exist, so the previous version is served; create it or correct the name"
 }
 
 // findUncovered finds the objects that may be at fault if the only suspect on trial fails.
@@ -425,12 +425,15 @@ func (p *pass) follows(tenant string, changes selection.Versions, older selectio
 }
 
 // keepsBack reports whether an older rollout keeps changes of a tenant from entering a ring. They may join it there if
-// they mend it.
+// they mend it, or one that it has to follow.
 func (p *pass) keepsBack(older selection.Rollout, tenant string, changes selection.Versions, ring int) bool {
 	if older.Ring > ring || !p.follows(tenant, changes, older) {
 		return false
 	}
-	return older.Ring < ring || !p.mends(changes, older)
+	mended := func(r selection.Rollout) bool {
+		return r.ID <= older.ID && p.follows(tenant, changes, r) && p.mends(changes, r)
+	}
+	return older.Ring < ring || !slices.ContainsFunc(p.rings.Rollouts, mended)
 }
 
 // mayEnter reports whether no older rollout keeps a rollout from entering a ring.

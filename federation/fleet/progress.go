@@ -40,6 +40,8 @@ type Whereabouts struct {
 	Older *projector.Object
 	// Why says what it waits for. It is "" if it is served.
 	Why string
+	// Blocked means that it waits for something else than its own rollout or that of its tenant.
+	Blocked bool
 }
 
 // Where returns how far the wanted version of an object has come. The absence of an object is a version too.
@@ -156,7 +158,7 @@ func (c *Core) locate(k ledger.ObjectKey, version *projector.Object, rings selec
 
 	switch r := f.Rollout(w.Rollout); {
 	case c.waits[k] != "":
-		w.Why = c.waits[k]
+		w.Why, w.Blocked = c.waits[k], true
 	case len(w.Rings) > 0:
 		w.Why = fmt.Sprintf("rollout %d is %s in ring %s; see chancery rollout show %[1]d", r.ID, r.State, r.Wave().Ring)
 	case has(f.Target.Revision):

@@ -249,15 +249,35 @@ func (w *revisions) ofRing(name string, compiled *Compiled, next projector.Targe
 func (w *revisions) add(ring string, compiled *Compiled, v federation.Validation) uint64 {
 	w.number++
 	overrides := compiled.Selection.Overrides(compiled.Kept, w.pass.holds)
+	changes := w.changesOf(ring, compiled)
 	w.decisions = append(w.decisions, federation.Revise(federation.RevisionData{
 		Fleet: w.cfg.Name, Revision: w.number, Ring: ring, Position: compiled.Position, Build: w.cfg.Build, Settings: compiled.settings,
 		Base: w.base, Fingerprint: compiled.Fingerprint, Routes: compiled.Routes, Listeners: compiled.Listeners,
+		Changed: len(changes), Changes: changes[:min(len(changes), namedChanges)],
 	}, overrides, w.overrides)...)
 	w.base, w.overrides = compiled.Fingerprint, overrides
 
 	v.Fleet, v.Revision, v.Fingerprint = w.cfg.Name, w.number, compiled.Fingerprint
 	w.decisions = append(w.decisions, w.decide(federation.ValidationDecision, v))
 	return w.number
+}
+
+// namedChanges is how many of its changes a revision names.
+const namedChanges = 3
+
+// changesOf returns the keys in which a compile differs from the revision that a ring has.
+func (w *revisions) changesOf(ring string, compiled *Compiled) []ledger.ObjectKey {
+	target := w.decided().Target
+	before := w.pass.last
+	selected, source := compiled.Selection, w.pass.sourceOf
+	if i := target.RingNamed(ring); i >= 0 && target.Rings[i].Revision != target.Revision {
+		before = w.known[target.Rings[i].Revision]
+		selected, source = w.pass.drift.With(selected, w.Source), w.Source
+	}
+	if before == nil {
+		return nil
+	}
+	return selection.Differences(before.selection, selected, source)
 }
 
 // duePin returns the target that a pin asks for, unless all edges have it.

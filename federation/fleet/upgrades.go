@@ -15,7 +15,7 @@ import (
 )
 
 // An upgrade begins when an edge waits to become ready with a release that no ready edge of its pool has.
-// Each wave admits more such edges, and has the gates of a rollout.
+// Each wave permits more such edges, and has the gates of a rollout.
 
 const (
 	// upgradePeriod is the minimum time between the beginnings of two upgrades of a pool. After manyUpgrades it
@@ -29,8 +29,8 @@ const (
 
 // Pool describes the online edges with one identity that report a release. It is immutable.
 type Pool struct {
-	edges      []federation.SeenEdge           // in order
-	admissions map[string]federation.Admission // by edge
+	edges   []federation.SeenEdge        // in order
+	permits map[string]federation.Permit // by edge
 	// Upgrade is the recorded one if edges with its release are replacing others, or nil.
 	Upgrade *federation.Upgrade
 	// Ring and Gates are those of its wave, while it runs.
@@ -56,8 +56,8 @@ func (ps Pools) Upgrading(only string) []string {
 	})
 }
 
-// Admission returns what an edge with a release is told, and the wave of its pool's running upgrade, or 0.
-func (ps Pools) Admission(edge, release string) (_ federation.Admission, wave int) {
+// Permit returns what an edge with a release is told, and the wave of its pool's running upgrade, or 0.
+func (ps Pools) Permit(edge, release string) (_ federation.Permit, wave int) {
 	p := ps.ByIdentity[federation.IdentityOf(edge)]
 	if p.Gates != nil {
 		wave = p.Upgrade.Wave
@@ -65,17 +65,17 @@ func (ps Pools) Admission(edge, release string) (_ federation.Admission, wave in
 	i, known := slices.BinarySearchFunc(p.edges, edge, func(e federation.SeenEdge, name string) int { return strings.Compare(e.Edge, name) })
 	switch {
 	case release == "":
-		return federation.Admit, wave
+		return federation.Proceed, wave
 	case ps.listening:
 		return federation.Await, wave
 	case len(p.edges) == 0 && ps.recorded[federation.IdentityOf(edge)].Open():
 		return federation.Await, wave // the pool has been cut off
 	case known && p.edges[i].Release == release:
-		return p.admissions[edge], wave
+		return p.permits[edge], wave
 	case slices.ContainsFunc(p.edges, func(e federation.SeenEdge) bool { return e.Release != release && e.Edge != edge }):
 		return federation.Await, wave // until its status has come
 	}
-	return federation.Admit, wave
+	return federation.Proceed, wave
 }
 
 // upgrades is the progress of the fleet's upgrades.
@@ -142,14 +142,14 @@ func (us *upgrades) judgePool(name string, edges []federation.SeenEdge, u federa
 		}
 	}
 	policy, open, heardFor := us.policy, u.Open(), us.now.Sub(us.heard[name])
-	p.admissions = map[string]federation.Admission{}
+	p.permits = map[string]federation.Permit{}
 	switch {
 	case len(policy.Rings) == 0:
 		return p
 	case open && old == 0 && heardFor < federation.EdgeSilence: // the old edges may not have been heard yet
 		for _, e := range edges {
 			if e.Release == u.To {
-				p.admissions[e.Edge] = federation.Await
+				p.permits[e.Edge] = federation.Await
 			}
 		}
 		return p
@@ -167,12 +167,12 @@ func (us *upgrades) judgePool(name string, edges []federation.SeenEdge, u federa
 	for _, e := range edges {
 		switch {
 		case e.Release == u.To && p.Upgrade != nil && u.State != federation.Running && old >= p.Ready:
-			p.admissions[e.Edge] = federation.Withdraw
+			p.permits[e.Edge] = federation.Withdraw
 		case e.Release == u.To && p.Upgrade != nil:
-			p.admissions[e.Edge] = federation.Await
+			p.permits[e.Edge] = federation.Await
 		case ready[e.Release], e.Release == u.From, e.Release == u.To:
 		default:
-			p.admissions[e.Edge] = federation.Await
+			p.permits[e.Edge] = federation.Await
 			if us.now.Sub(u.Began).Abs() >= period && newest(e, edges, u) {
 				p.due = &federation.UpgradeStep{Step: federation.Begin, From: slices.Min(slices.Collect(maps.Keys(ready))), To: e.Release}
 			}
@@ -200,7 +200,7 @@ func newest(e federation.SeenEdge, edges []federation.SeenEdge, u federation.Upg
 	return u.State == federation.Completed || !slices.ContainsFunc(edges, func(o federation.SeenEdge) bool { return o.Release == u.To && !o.Released.Before(e.Released) })
 }
 
-// judgeWave admits the edges of an upgrade's wave, and judges its gates.
+// judgeWave permits the edges of an upgrade's wave, and judges its gates.
 func (us *upgrades) judgeWave(name string, p *Pool, policy projector.RolloutPolicy, old int) {
 	u, target := p.Upgrade, us.target
 	ring := policy.Rings[min(u.Wave, len(policy.Rings))-1]
@@ -216,7 +216,7 @@ func (us *upgrades) judgeWave(name string, p *Pool, policy projector.RolloutPoli
 	wave := rollout.Wave{Policy: policy, Ring: ring, Kind: rollout.Upgrade, Generation: max(target.Generation, 1), Promoted: u.Promoted}
 	var changed, control traffic.Counts
 	room := size - p.Ready
-	// The oldest are admitted first, so a retry takes the edges that were withdrawn. Kubernetes may still count
+	// The oldest are permitted first, so a retry takes the edges that were withdrawn. Kubernetes may still count
 	// these as ready, and would remove an old edge for each other one.
 	byAge := func(a, b federation.SeenEdge) int { return a.Released.Compare(b.Released) }
 	for _, e := range slices.SortedStableFunc(slices.Values(p.edges), byAge) {
@@ -224,7 +224,7 @@ func (us *upgrades) judgeWave(name string, p *Pool, policy projector.RolloutPoli
 		if e.Waiting {
 			well := m.Refused < wave.Generation && !m.Late && len(e.Envoys) > 0
 			if e.Release == u.To && room > 0 && well {
-				p.admissions[e.Edge], room = federation.Admit, room-1
+				p.permits[e.Edge], room = federation.Proceed, room-1
 			}
 			continue
 		}

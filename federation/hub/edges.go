@@ -191,7 +191,7 @@ func (e *Edges) answer(h *Hub, edge string, question []byte) ([]byte, error) {
 	now := h.forEdges.Load()
 	answer := federation.TargetAnswer{Fleet: fleet, SignedTarget: target, Members: now.clusters.MembersOf(fleet, edge), Orders: now.fleets[fleet].orders}
 	if federation.IdentityOf(seen.Edge) == edge {
-		answer.Admission, answer.UpgradeWave = now.fleets[fleet].pools.Admission(seen.Edge, seen.Release)
+		answer.Permit, answer.UpgradeWave = now.fleets[fleet].pools.Permit(seen.Edge, seen.Release)
 	}
 	answer.Synthetic, answer.Watches = now.clusters.SyntheticOf(fleet), now.fleets[fleet].watches
 	notes, err := e.Ledger.Checkpoints(1)

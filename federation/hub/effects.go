@@ -23,7 +23,7 @@ func (h *Hub) do(ctx context.Context, e install.Effects) {
 	h.write(ctx, e.Log)
 	for _, f := range e.Folded {
 		if h.cfg.Metrics.event(f.Event, f.Unknown); f.Type.Decision() == federation.UpgradeDecision {
-			h.CheckpointSigned() // which makes edges ask, and so learn of their admission
+			h.CheckpointSigned() // which makes edges ask, and so learn of their permit
 		}
 	}
 	for _, target := range e.Announce {

@@ -161,7 +161,7 @@ func TestARollbackHoldsTheBadChange(t *testing.T) {
 		t.Errorf("r%d is %s and holds %v; planned was %s", r.Revision, r.Fingerprint.Short(), r.Overrides, p.After.Short())
 	}
 	w.until(h, c, web, fmt.Sprintf("held held r%d older=true CHY0010", r.Revision))
-	if s := c.get(web); !strings.HasPrefix(s.Why, "h1 of alice (5xx spike) serves its version of event ") || !strings.HasSuffix(s.Why, "; changing spec.timeout_ms, or chancery hold release h1 ends it") {
+	if s := c.get(web); !strings.HasPrefix(s.Why, "hold h1 of alice (5xx spike) has served its version of 20") || !strings.HasSuffix(s.Why, "; to end that, change spec.timeout_ms, or have an operator run chancery hold release h1") {
 		t.Errorf("told why: %s", s.Why)
 	}
 	if again := w.plan(h, command.RollbackRequest{To: p.To}); len(again.Objects) != 0 || again.Before != again.After {
@@ -304,7 +304,7 @@ func TestAFixThatAnEnvoyRefusesIsNotServed(t *testing.T) {
 		return ok && held.Refused != "" && i.Compiled == i.Fleet.Target.Fingerprint && served(4000)(i)
 	})
 	w.wait(h, "word of the refusal", func(hub.Inside) bool {
-		return strings.Contains(c.get(web).Why, "because an Envoy refused the version that fixes it: no /poison/")
+		return strings.Contains(c.get(web).Why, "correct what an Envoy refused in the new version (no /poison/)")
 	})
 	w.put("Mapping", "web", fmt.Sprintf(webSpec, 2000))
 	w.settled(h, "another fix", func(i hub.Inside) bool { return holds(0)(i) && served(2000)(i) })

@@ -94,7 +94,7 @@ func (i Inside) profiles(now time.Time) (out []natsstream.Profile) {
 	for _, name := range slices.Sorted(maps.Keys(i.State.Clusters)) {
 		if c := i.State.Clusters[name]; !c.Left {
 			out = append(out, natsstream.Profile{
-				Cluster: name, Fleet: i.State.FleetOf(name), Standing: federation.StateOfCluster(c), Joined: !c.Pending, Serving: serving[name],
+				Cluster: name, Fleet: i.State.FleetOf(name), State: federation.StateOfCluster(c), Joined: !c.Pending, Serving: serving[name],
 			})
 		}
 	}

@@ -1,7 +1,6 @@
 package hub
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -230,7 +229,7 @@ func (l Locator) describePin(s *projector.ObjectStatus, o *projector.Object) {
 	r := l.Fleet.Revision(pin.Revision)
 	s.Delivery, s.Older = projector.DeliveryHeld, o == nil || r != nil && o.FirstPosition <= r.Position
 	l.servedBy(s, pin.Revision)
-	s.Why = fmt.Sprintf("fleet %s is pinned to r%d by %s; %s", l.Fleet.Name, pin.Revision, holder(pin), howItEnds(pin))
+	s.Why = fmt.Sprintf("fleet %s is pinned to r%d by %s; to end that, %s", l.Fleet.Name, pin.Revision, holder(pin), howItEnds(pin))
 }
 
 // describeHold says who holds an object and how that ends. source and instead may be nil. refused is an
@@ -242,13 +241,12 @@ func (l Locator) describeHold(s *projector.ObjectStatus, source, instead *projec
 		s.Delivery, s.Why = projector.DeliveryWaiting, "its hold has just ended"
 		return
 	}
-	what := "serves nothing of it"
+	what := "has kept it from being served"
 	if instead != nil {
 		s.Serving = instead.Digest
-		what = fmt.Sprintf("serves its version of event %d", instead.Position)
+		what = "has served its version of " + stamp(instead.Time)
 		if instead.Generation > 0 && source != nil && source.Generation > 0 {
-			what = fmt.Sprintf("serves its generation %d (event %d) in place of generation %d",
-				instead.Generation, instead.Position, source.Generation)
+			what = fmt.Sprintf("has served generation %d in place of %d", instead.Generation, source.Generation)
 		}
 	}
 	var named federation.HeldObject
@@ -259,21 +257,25 @@ func (l Locator) describeHold(s *projector.ObjectStatus, source, instead *projec
 	remedy := ""
 	switch {
 	case refused != "":
-		remedy = ", because an Envoy refused the version that fixes it: " + refused + "; another version, or"
+		remedy = "correct what an Envoy refused in the new version (" + refused + "), or "
 	case hold.Kind == federation.Freeze:
-		remedy = ", as nothing changes in " + hold.Scope.String() + ";"
+		what = "freezes " + hold.Scope.String() + ", and " + what
+	case named.What == federation.WhatDeleted:
+		remedy = "create it again, or "
+	case len(named.Fields) == 0:
+		remedy = "correct it, or "
 	case named.What == federation.WhatCreated:
-		remedy = "; deleting it, or changing every value that it was created with, or"
-	case len(named.Fields) > 0:
-		remedy = fmt.Sprintf("; changing %s, or", fieldNames(named.Fields))
+		remedy = "delete it, change every value that it was created with, or "
+	default:
+		remedy = fmt.Sprintf("change %s, or ", fieldNames(named.Fields))
 	}
 	s.Since = hold.At
-	s.Why = fmt.Sprintf("%s %s since %s%s %s", holder(hold), what, stamp(hold.At), cmp.Or(remedy, ";"), howItEnds(hold))
+	s.Why = fmt.Sprintf("%s %s since %s; to end that, %s%s", holder(hold), what, stamp(hold.At), remedy, howItEnds(hold))
 }
 
 // holder names a hold, who made it and why.
 func holder(hold *federation.ActiveHold) string {
-	out := hold.ID
+	out := "hold " + hold.ID
 	if hold.By.Name != "" {
 		out += " of " + hold.By.Name
 	}
@@ -284,9 +286,12 @@ func holder(hold *federation.ActiveHold) string {
 }
 
 func howItEnds(hold *federation.ActiveHold) string {
-	out := "chancery hold release " + hold.ID + " ends it"
+	out := "run chancery hold release " + hold.ID
+	if hold.Authority == federation.OfOperator {
+		out = "have an operator " + out
+	}
 	if !hold.Until.IsZero() {
-		out += ", or it ends at " + stamp(hold.Until)
+		out += "; it expires at " + stamp(hold.Until)
 	}
 	return out
 }

@@ -50,7 +50,7 @@ type edge struct {
 	busy   bool
 
 	restarts int    // of its Envoy
-	release  string // "" unless it waits for admission
+	release  string // "" unless it waits for a permit
 	ready    bool
 }
 
@@ -153,7 +153,7 @@ type second struct {
 // byPaths is the model of an Envoy that looks for paths such as errs in its routes. Each route gets the same traffic.
 func (r *rings) byPaths(e *edge) second {
 	s := second{traffic: traffic.Sample{Whole: traffic.Counts{Millis: 1000}}, answer: projector.Served}
-	r.admit(e)
+	r.takePermit(e)
 	for name, prefix := range r.prefixes(e.target.Target.Fingerprint) {
 		a := traffic.Answers{Requests: defaultRate, ServerErrors: r.rng.Uint64N(defaultRate/50 + 1)}
 		if e.busy {
@@ -235,10 +235,10 @@ func (r *rings) serve(e *edge, target projector.SignedTarget) (_ federation.Edge
 	return s, did.well
 }
 
-// admit has an edge ask the hub whether it may be ready.
-func (r *rings) admit(e *edge) {
-	answer, _ := r.core.Fleet(federation.DefaultFleet).Pools().Admission(e.name, e.release)
-	e.ready = answer == federation.Admit || answer == federation.Await && e.ready
+// takePermit has an edge ask the hub whether it may be ready.
+func (r *rings) takePermit(e *edge) {
+	answer, _ := r.core.Fleet(federation.DefaultFleet).Pools().Permit(e.name, e.release)
+	e.ready = answer == federation.Proceed || answer == federation.Await && e.ready
 }
 
 // route writes a Mapping NAMESPACE/NAME. It deletes it if the prefix is "".

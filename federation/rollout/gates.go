@@ -176,7 +176,7 @@ func until(name string, passed bool, detail string) Gate {
 
 // noData returns a gate that has had too little data for some time.
 func (w Wave) noData(name, detail string, waited time.Duration) Gate {
-	g := Gate{Name: name, State: Waiting, Detail: "no data: " + detail, NoData: true}
+	g := Gate{Name: name, State: Waiting, Detail: "too little data: " + detail, NoData: true}
 	proceeds := w.Policy.OnNoData == projector.ProceedAfter && waited >= max(w.Policy.ProceedAfter, w.Ring.Soak)
 	if proceeds || w.Kind.Urgent() {
 		g.State = Skipped
@@ -209,7 +209,7 @@ func (w Wave) served() Gate {
 	if w.Policy.Quorum == 0 {
 		need = len(w.Edges) - refused
 	}
-	g := until(Served, served >= need, fmt.Sprintf("by %d of %d edges%s", served, len(w.Edges), why))
+	g := until(Served, served >= need, fmt.Sprintf("by %d/%d edges%s", served, len(w.Edges), why))
 	switch {
 	case need == 0:
 		g.State = Skipped

@@ -170,7 +170,7 @@ func (j *judge) await(format string, args ...any) {
 func (j *judge) awaitReports() {
 	early := j.waited < quietPatience
 	if j.changed.missing > 0 && (early || j.changed.reported == 0) {
-		j.await("%d edges of the ring have not reported yet", j.changed.missing)
+		j.await("no report yet from %d of the edges in the ring", j.changed.missing)
 	}
 	if j.control.missing > 0 && j.control.reported == 0 && early {
 		j.await("the other edges have not reported yet")

@@ -23,7 +23,7 @@ func rolloutTable(rollouts []httpapi.Rollout, now time.Time) Table {
 			ring = "all"
 		}
 		t.Rows = append(t.Rows, []string{
-			rolloutName(r), r.Tenant, r.Kind, r.State, ring, strconv.Itoa(r.Changed), age(now, r.Waves[0].At), r.Message,
+			rolloutName(r), r.Owner(), r.Kind, r.State, ring, strconv.Itoa(r.Changed), age(now, r.Waves[0].At), r.Message,
 			r.Fleet, revision(r.Revision), revision(r.Stable),
 		})
 	}
@@ -35,7 +35,7 @@ func rolloutName(r httpapi.Rollout) string { return strconv.FormatUint(r.ID, 10)
 // Rollout writes a rollout with its waves and their gates.
 func Rollout(w io.Writer, r httpapi.Rollout, o Options) error {
 	return view{kind: "Rollout", data: r, names: []string{rolloutName(r)}, text: func(b *strings.Builder) {
-		fmt.Fprintf(b, "Rollout %d of fleet %s (%s by %s): %s.\n", r.ID, Clean(r.Fleet), Clean(r.Kind), Clean(r.Tenant), Clean(r.State))
+		fmt.Fprintf(b, "Rollout %d of fleet %s (%s by %s): %s.\n", r.ID, Clean(r.Fleet), Clean(r.Kind), Clean(r.Owner()), Clean(r.State))
 		if r.Message != "" {
 			fmt.Fprintf(b, "Ring %s: %s\n", Clean(r.Ring()), Clean(r.Message))
 		}
@@ -44,6 +44,9 @@ func Rollout(w io.Writer, r httpapi.Rollout, o Options) error {
 		}
 		if more := r.Changed - len(r.Changes); more > 0 {
 			fmt.Fprintf(b, "  and %d more\n", more)
+		}
+		if r.Revision > 0 && r.Revision != r.Stable {
+			fmt.Fprintf(b, "What that ring gets: chancery diff r%d r%d%s\n", r.Stable, r.Revision, o.Flags)
 		}
 		t := Table{Columns: columns("RING", "GATE", "STATE", "DETAIL", "|", "BEGAN")}
 		for _, wave := range r.Waves {

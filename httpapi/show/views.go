@@ -190,10 +190,10 @@ func clusterTable(clusters []httpapi.Cluster, now time.Time) Table {
 		note := s.Problem
 		switch {
 		case note != "":
-		case s.Standing == "pending":
+		case s.State == "pending":
 			note = "waits for approval: chancery clusters approve " + s.Cluster
-		case strings.HasPrefix(s.Standing, "left"):
-			note = s.Standing
+		case strings.HasPrefix(s.State, "left"):
+			note = s.State
 		case len(s.Findings) > 0:
 			note = "not read: " + s.Findings[0].Where + ": " + s.Findings[0].Message
 			if more := len(s.Findings) - 1; more > 0 {
@@ -203,9 +203,9 @@ func clusterTable(clusters []httpapi.Cluster, now time.Time) Table {
 			note = "reading everything"
 		case s.Synced == 0:
 			note = "no reports yet"
-		case s.Standing == "shadow":
+		case s.State == "shadow":
 			note = "shadow mode, nothing is served: chancery plan --cluster " + s.Cluster
-		case s.Standing == "draining":
+		case s.State == "draining":
 			note = "served until " + clock(s.Until) + " UTC"
 		}
 		last := age(now, s.Last)
@@ -459,15 +459,27 @@ func Clusters(w io.Writer, l httpapi.List[httpapi.Cluster], o Options) error {
 
 // Revisions writes revisions.
 func Revisions(w io.Writer, l httpapi.List[httpapi.Revision], o Options) error {
-	t := Table{Columns: columns("REVISION", "STATE", "TARGET", "ROUTES", "LISTENERS", "AGE", "FINGERPRINT", "LABELS", "MESSAGE", "|", "POSITION", "VALIDATOR", "BUILD", "MADE FOR")}
+	t := Table{Columns: columns("REVISION", "STATE", "TARGET", "ROUTES", "LISTENERS", "AGE", "FINGERPRINT", "LABELS", "CHANGES", "MESSAGE", "|", "POSITION", "VALIDATOR", "BUILD", "MADE FOR")}
 	for _, r := range l.Items {
 		t.Rows = append(t.Rows, []string{
-			revision(r.Revision), r.State, targetOf(r), strconv.Itoa(r.Routes), strconv.Itoa(r.Listeners), age(l.Now, r.At), short(r.Fingerprint), strings.Join(r.Labels, " "), r.Message,
-			strconv.FormatUint(r.Position, 10), r.Validator, r.Build, r.Ring,
+			revision(r.Revision), r.State, targetOf(r), strconv.Itoa(r.Routes), strconv.Itoa(r.Listeners), age(l.Now, r.At), short(r.Fingerprint), strings.Join(r.Labels, " "),
+			changesOf(r), r.Message, strconv.FormatUint(r.Position, 10), r.Validator, r.Build, r.Ring,
 		})
 	}
 	t = t.byFleet(each(l.Items, func(r httpapi.Revision) string { return r.Fleet }))
 	return list(w, "RevisionList", l, t, func(r httpapi.Revision) string { return revision(r.Revision) }, "No revision has been made.", o)
+}
+
+// changesOf names the first object that a revision changes, without its kind, and counts the others.
+func changesOf(r httpapi.Revision) string {
+	if len(r.Changes) == 0 {
+		return ""
+	}
+	_, name, _ := strings.Cut(r.Changes[0], "/")
+	if r.Changed > 1 {
+		return fmt.Sprintf("%s and %d more", name, r.Changed-1)
+	}
+	return name
 }
 
 // targetOf names the rings that are to serve a revision, with * for the last.
@@ -497,7 +509,8 @@ func Revision(w io.Writer, r httpapi.Revision, o Options) error {
 		fields(b, "revision", revision(r.Revision), "fleet", r.Fleet, "state", r.State, "target", map[bool]string{true: "yes"}[r.Target],
 			"rings", strings.Join(r.Rings, " "), "made for", r.Ring,
 			"fingerprint", r.Fingerprint, "compiled", fmt.Sprintf("from position %d by %s", r.Position, r.Build), "recorded", fmt.Sprintf("position %d, %s", r.Event, clock(r.At)),
-			"routes", strconv.Itoa(r.Routes), "listeners", strconv.Itoa(r.Listeners), "validator", r.Validator, "labels", strings.Join(r.Labels, " "), "message", r.Message)
+			"routes", strconv.Itoa(r.Routes), "listeners", strconv.Itoa(r.Listeners), "validator", r.Validator, "labels", strings.Join(r.Labels, " "),
+			"changes", changesOf(r), "message", r.Message)
 		for _, o := range r.Overrides {
 			b.WriteString(overrideText(o) + "\n")
 		}

@@ -83,7 +83,7 @@ or the rollback may expose more than is exposed now (--consent).`,
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&r.to, "to", "", "restore point: rN, a label, a time (RFC 3339), an age (90s, 2h, 7d) or position:N; default: the previous good revision, or for objects the moment before their last change")
+	f.StringVar(&r.to, "to", "", "restore point: rN, a label, a time (RFC 3339), an age (90s, 2h, 7d) or position:N; default: the previous good revision, or for objects what was served before their last change")
 	f.BoolVar(&r.pin, "pin", false, "pin the whole fleet to the older revision")
 	f.StringVar(&r.until, "until", "", "when the hold expires: a duration from now (90m, 2h, 7d) or a time (RFC 3339)")
 	f.StringVar(&r.reason, "reason", "", "reason to record in the history; prompted for on a terminal")

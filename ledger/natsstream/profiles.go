@@ -11,11 +11,11 @@ type Profiles struct {
 
 // Profile describes the state of a cluster.
 type Profile struct {
-	Cluster  ledger.ClusterName `json:"cluster"`
-	Fleet    ledger.FleetName   `json:"fleet"`
-	Standing string             `json:"standing"` // as in chancery clusters ls
-	Joined   bool               `json:"joined"`
-	Serving  bool               `json:"serving"` // one of its edges is online and up to date
+	Cluster ledger.ClusterName `json:"cluster"`
+	Fleet   ledger.FleetName   `json:"fleet"`
+	State   string             `json:"state"` // as in chancery clusters ls
+	Joined  bool               `json:"joined"`
+	Serving bool               `json:"serving"` // one of its edges is online and up to date
 }
 
 // ProfilesSubject returns the subject for Profiles.

@@ -95,7 +95,7 @@ func (r *rule) servicePort(w routing.World, u routing.Unit, s *routing.Service) 
 		}
 		missing := warningAt(u.Key.Field, projector.CodeNoService,
 			"there is no Service %s/%s in cluster %s, so the path answers 503; create it or correct the name", namespace, r.to.Name, w.Cluster())
-		missing.Waits = true
+		missing.WaitsFor = "Service " + namespace + "/" + r.to.Name
 		return routing.ServicePort{}, &missing
 	}
 	i := slices.IndexFunc(s.Ports, func(p routing.ServicePort) bool {

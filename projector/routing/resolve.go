@@ -118,12 +118,16 @@ func (r *resolver) discover() bool {
 		mayBeDomain := namespace != r.From && strings.Count(strings.TrimSuffix(r.Host, "."), ".") == 1
 		if !r.Endpoints && (!fleet || mayBeDomain) {
 			r.warnf(projector.CodeNoService, "there is no Service %s/%s in cluster %s; the name %q is left to DNS", namespace, name, r.w.Cluster(), r.Host)
-			r.found[len(r.found)-1].Waits = !mayBeDomain && !strings.HasSuffix(r.Host, ".")
+			if !mayBeDomain && !strings.HasSuffix(r.Host, ".") {
+				r.found[len(r.found)-1].WaitsFor = "Service " + namespace + "/" + name
+			}
 			return r.useDNS(what, r.Host)
 		}
 		r.warnf(projector.CodeNoService, "there is no Service %s/%s in cluster %s, so there are no endpoints; create it or correct the name",
 			namespace, name, r.w.Cluster())
-		r.found[len(r.found)-1].Waits = !r.backend.Shared // other clusters may have it
+		if !r.backend.Shared { // else other clusters may have it
+			r.found[len(r.found)-1].WaitsFor = "Service " + namespace + "/" + name
+		}
 		r.useEndpoints(namespace, name, ServicePort{Port: r.Port})
 	case service.Type == "ExternalName":
 		what = fmt.Sprintf("%s, the externalName of Service %s/%s", service.ExternalName, namespace, name)

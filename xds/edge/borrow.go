@@ -35,7 +35,7 @@ func (s *Server) answerPeer(ctx context.Context, kind string, body []byte) ([]by
 		}
 		return json.Marshal(members)
 	case releaseMessage:
-		if a := s.admissionNow(); a.admitted {
+		if a := s.permitNow(); a.permitted {
 			return []byte(a.release), nil
 		}
 		return nil, errNotKnown

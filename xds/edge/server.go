@@ -146,7 +146,7 @@ type Server struct {
 	watches   []traffic.Watch                     // as a hub said; guarded by mu
 	proved    uint64                              // the generation that its own Envoy was last proved to serve; guarded by mu
 	synthetic federation.Synthetic                // guarded by mu
-	admission admission                           // guarded by mu
+	permit    permit                              // guarded by mu
 	restarts  int                                 // of its own Envoy; guarded by mu
 	changed   chan struct{}                       // there is something to report
 	starts    atomic.Int64                        // see started
@@ -311,7 +311,7 @@ func (s *Server) Ready() error {
 	if s.stopping.Load() {
 		return errors.New("the Envoy of this edge is about to stop")
 	}
-	return cmp.Or(s.admitted(), s.knowsMembers())
+	return cmp.Or(s.permitted(), s.knowsMembers())
 }
 
 // Run serves Envoys until ctx ends, and its own Envoy until that has drained and stopped.

@@ -42,8 +42,8 @@ func (s *Server) synthesize(ctx context.Context) {
 		for _, w := range s.watches {
 			newest = max(newest, w.Generation)
 		}
-		if s.admission.wave != wave || newest != generation {
-			wave, generation, sent = s.admission.wave, newest, 0
+		if s.permit.wave != wave || newest != generation {
+			wave, generation, sent = s.permit.wave, newest, 0
 		}
 		s.mu.Unlock()
 		pause, enough := statusPeriod, max(syntheticEnough, synthetic.Requests)

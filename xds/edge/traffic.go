@@ -75,7 +75,7 @@ func (s *Server) sample(ctx context.Context, sampler *Sampler) (answered bool) {
 	defer s.mu.Unlock()
 	s.meter.Serve(proved, now)
 	s.meter.Add(sample, now)
-	if len(s.watches) > 0 || s.admission.wave > 0 {
+	if len(s.watches) > 0 || s.permit.wave > 0 {
 		notify(s.changed)
 	}
 	return true
@@ -85,7 +85,7 @@ func (s *Server) sample(ctx context.Context, sampler *Sampler) (answered bool) {
 func (s *Server) watched() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.watches) > 0 || s.admission.wave > 0 || s.watchesAreDue()
+	return len(s.watches) > 0 || s.permit.wave > 0 || s.watchesAreDue()
 }
 
 // expectWatches makes the edge ask the hub which traffic to watch.

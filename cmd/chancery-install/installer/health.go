@@ -123,7 +123,7 @@ func (m member) health() error {
 	switch {
 	case !m.joined():
 		return errors.New("it is not a member; chancery install joins it")
-	case m.Standing == "pending":
+	case m.State == "pending":
 		return fmt.Errorf("it waits for: chancery clusters approve %s", m.Cluster)
 	case m.Synced == 0:
 		return errors.New("it has not reported its objects yet")
@@ -131,8 +131,8 @@ func (m member) health() error {
 		return errors.New(m.Problem)
 	case len(m.Findings) > 0:
 		return fmt.Errorf("%s: %s", m.Findings[0].Where, m.Findings[0].Message)
-	case m.Standing != "active":
-		return warn(fmt.Errorf("its standing is %q; to serve it: chancery clusters activate %s", m.Standing, m.Cluster))
+	case m.State != "active":
+		return warn(fmt.Errorf("its state is %q; to serve it: chancery clusters activate %s", m.State, m.Cluster))
 	}
 	return nil
 }

@@ -27,9 +27,9 @@ func TestStatuss(t *testing.T) {
 		"replicas": [{"name": "a", "heard": true}, {"name": "b"}],
 		"fleets": [{"clusters": ["east", "north"], "healthy": true}, {"clusters": ["west"], "sentence": "1 behind"}],
 		"clusters": [
-			{"cluster": "east", "standing": "active", "synced": 1, "findings": [{"where": "hosts", "message": "forbidden"}]},
-			{"cluster": "west", "standing": "shadow", "synced": 1},
-			{"cluster": "north", "standing": "left, served", "synced": 1}],
+			{"cluster": "east", "state": "active", "synced": 1, "findings": [{"where": "hosts", "message": "forbidden"}]},
+			{"cluster": "west", "state": "shadow", "synced": 1},
+			{"cluster": "north", "state": "left, served", "synced": 1}],
 		"edges": [{"name": "east/a", "build": "2"}, {"name": "east/b", "build": "1", "state": "Offline"}, {"name": "west/a", "build": "1"}]
 	}`), &s); err != nil {
 		t.Fatal(err)

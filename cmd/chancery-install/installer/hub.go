@@ -110,13 +110,13 @@ type fleet struct {
 
 // member is a cluster as the hub knows it.
 type member struct {
-	Cluster, Standing, UID, Problem string
-	Synced                          uint64
-	Findings                        []struct{ Where, Message string }
+	Cluster, State, UID, Problem string
+	Synced                       uint64
+	Findings                     []struct{ Where, Message string }
 }
 
-func (m member) joined() bool { return m.Standing != "" && !strings.HasPrefix(m.Standing, "left") }
-func (m member) served() bool { return m.Standing == "active" || m.Standing == "draining" }
+func (m member) joined() bool { return m.State != "" && !strings.HasPrefix(m.State, "left") }
+func (m member) served() bool { return m.State == "active" || m.State == "draining" }
 
 // status asks the hub. It is an error if no replica decides: edges that are in sync then say nothing
 // about what a new version compiles.

@@ -141,11 +141,11 @@ func (c *cluster) settle(ctx context.Context) error {
 	if err := c.wait(ctx, "the hub", func() error {
 		s, err := c.run.status(ctx)
 		m := s.member(c.name)
-		if c.report.Standing = m.Standing; err == nil && !m.joined() {
+		if c.report.State = m.State; err == nil && !m.joined() {
 			err = errors.New("the cluster is not a member; chancery install joins it")
 		}
 		return err
-	}); err != nil || !(member{Standing: c.report.Standing}).served() {
+	}); err != nil || !(member{State: c.report.State}).served() {
 		return err
 	}
 	err := c.wait(ctx, "the Envoys", func() error {

@@ -24,12 +24,12 @@ type ClusterReport struct {
 	Context string `json:"context"`
 	Role    string `json:"role"` // hub or member
 	// Result is "" if the cluster was only checked.
-	Result   Result    `json:"result,omitempty"`
-	Message  string    `json:"message,omitempty"`
-	Standing string    `json:"standing,omitempty"` // as in "chancery clusters ls"
-	Gateway  string    `json:"gateway,omitempty"`  // the host of the edges' load balancer
-	Changes  []string  `json:"changes,omitempty"`  // of values and objects, each after +, - or ~
-	Checks   []Finding `json:"checks"`             // by code
+	Result  Result    `json:"result,omitempty"`
+	Message string    `json:"message,omitempty"`
+	State   string    `json:"state,omitempty"`   // as in "chancery clusters ls"
+	Gateway string    `json:"gateway,omitempty"` // the host of the edges' load balancer
+	Changes []string  `json:"changes,omitempty"` // of values and objects, each after +, - or ~
+	Checks  []Finding `json:"checks"`            // by code
 }
 
 // Result says what became of a cluster.
@@ -122,10 +122,10 @@ func (r Report) WriteText(w io.Writer) error {
 
 func (r Report) writeResults(b *strings.Builder) {
 	table := tabwriter.NewWriter(b, 0, 0, 3, ' ', 0)
-	fmt.Fprintln(table, "\nCLUSTER\tROLE\tRESULT\tSTANDING\tGATEWAY")
+	fmt.Fprintln(table, "\nCLUSTER\tROLE\tRESULT\tSTATE\tGATEWAY")
 	for _, c := range r.Clusters {
 		if c.Result != "" {
-			fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", c.Name, c.Role, c.Result, cmp.Or(c.Standing, "-"), cmp.Or(c.Gateway, "-"))
+			fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", c.Name, c.Role, c.Result, cmp.Or(c.State, "-"), cmp.Or(c.Gateway, "-"))
 		}
 	}
 	_ = table.Flush() // into memory
