@@ -94,7 +94,7 @@ func joinFleet(t *testing.T) {
 		s.Apply(t, fmt.Sprintf(shopMapping, "only-east"))
 	}
 	answer("east", "east")
-	chancery("history --type target", "wave 1 of rollout")
+	chancery("history --type target", "ring canary serves")
 	chancery("rollback --yes --reason test --to "+good, ".")
 	answer("east", "west")
 	for _, l := range loads {

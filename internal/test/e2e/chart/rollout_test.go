@@ -217,7 +217,7 @@ func (r *ringed) raiseErrors(loads []*load.Load) (lasted time.Duration) {
 	begin := time.Now()
 	r.rollOut("serverErrors", func() { r.route("wbe.invalid") })
 	r.await("the change is undone", settled)
-	r.refused("its change failed, and is held", "wait", "--fleet", "local", "--timeout", "3m")
+	r.refused("its change failed, and is held", "wait", "mapping", "cart", "--timeout", "3m")
 	for i, l := range loads {
 		l.More(2)
 		failed := slices.DeleteFunc(l.Since("/cart/", begin), func(o load.Outcome) bool { return o.Err == nil })

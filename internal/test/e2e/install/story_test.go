@@ -95,7 +95,7 @@ func (o *operator) rollback() {
 		o.run(0, "sed 's/service: web/service: only-west/' shop.yaml | kubectl apply -f - --context "+c)
 	}
 	o.everywhere(route("shop", "web-west"))
-	o.run(0, "chancery history --type target", "…wave 2 of rollout…")
+	o.run(0, "chancery history --type target", "… ring east serves r…")
 	o.run(0, "chancery rollback --yes --reason test --to "+good)
 	o.served(east, route("shop", "web-east"))
 }
