@@ -46,7 +46,7 @@ func Rollout(w io.Writer, r httpapi.Rollout, o Options) error {
 			fmt.Fprintf(b, "  and %d more\n", more)
 		}
 		if r.Revision > 0 && r.Revision != r.Stable {
-			fmt.Fprintf(b, "What that ring gets: chancery diff r%d r%d%s\n", r.Stable, r.Revision, o.Flags)
+			fmt.Fprintf(b, "To see what differs: chancery diff r%d r%d%s\n", r.Stable, r.Revision, o.Flags)
 		}
 		t := Table{Columns: columns("RING", "GATE", "STATE", "DETAIL", "|", "BEGAN")}
 		for _, wave := range r.Waves {

@@ -23,11 +23,11 @@ type gated struct {
 }
 
 // startGated starts edges, which go to the clusters in turn. The first two have the label pair=0, and so on.
-func startGated(t *testing.T, edges int, clusters ...string) *gated {
+func startGated(t testing.TB, edges int, clusters ...string) *gated {
 	g := &gated{parts: newParts(t, clusters...)}
 	nats, api := g.IP(3)+":4222", g.IP(3)+":7443"
 	hub := []string{"--nats", "tls://" + nats, "--api", api, "--stream-replicas", "1", "--soak", "200ms", "--allow-upstream", "127.0.0.0/8"}
-	hub = append(hub, "--home", clusters[0]+"/platform")
+	hub = append(hub, "--home", clusters[0]+"/platform", "--metrics", g.IP(2)+":19001")
 	if len(clusters) > 1 {
 		hub = append(hub, "--fleet", "all="+strings.Join(clusters, ","))
 	}

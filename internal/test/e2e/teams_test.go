@@ -49,14 +49,7 @@ spec:
     rings: [{name: first, labels: {pair: "0"}, approval: true}, {name: second, labels: {pair: "1"}}]
     soak: %s
 `, soak))
-	g.Eventually("the rings apply", func() error {
-		var edges httpapi.List[httpapi.Edge]
-		must(t, g.client.Get(t.Context(), "/v1/edges", nil, &edges))
-		if !slices.ContainsFunc(edges.Items, func(e httpapi.Edge) bool { return e.Ring == "second" }) {
-			return errors.New("no edge is in the second ring")
-		}
-		return nil
-	})
+	g.awaitRing("second")
 
 	// change points the routes of teams at b, approves their rollouts, and returns the longest time until all edges serve one.
 	change := func(teams ...string) time.Duration {
@@ -122,4 +115,68 @@ func (g *gated) approveExcept(namespace string) {
 			}
 		})
 	}
+}
+
+// BenchmarkRings changes one of 10,000 routes of 100 teams, in a fleet of three edges. It reports the time until all serve
+// the change and the hub's memory, first without rings and then with three that have no soak.
+func BenchmarkRings(b *testing.B) {
+	const teams, routes, changes = 100, 100, 20
+	g := startGated(b, 3, "east")
+	service := g.Backend("web") + ":8080"
+	setRings := func(rings string) {
+		g.Write("east", "fleet.yaml", `apiVersion: chancery.dev/v1alpha1
+kind: Fleet
+metadata: {name: east, namespace: platform}
+spec: {rollout: {soak: 0s, rings: `+rings+"}}")
+	}
+	await := func(r Route, edges ...load.Target) {
+		for _, edge := range edges {
+			g.Eventually(r.Host+r.Path+" is served", func() error { return load.Get(edge, r).Err })
+		}
+	}
+	setRings("[]")
+	for i := range teams {
+		team := fmt.Sprint("team", i)
+		objects := []string{Host(team, team+".example.com", "")}
+		for j := range routes {
+			objects = append(objects, Mapping(fmt.Sprint("m", j), team+".example.com", fmt.Sprintf("/m%d/", j), service))
+		}
+		g.writeIn(team, team+".yaml", objects...)
+	}
+	for i := range teams {
+		await(Route{Host: fmt.Sprintf("team%d.example.com", i), Path: fmt.Sprintf("/m%d/", routes-1)}, g.edges...)
+	}
+
+	version := 0
+	measure := func(name string) {
+		var took []time.Duration
+		for range changes {
+			version++
+			r, began := Route{Host: "team0.example.com", Path: fmt.Sprintf("/v%d/", version)}, time.Now()
+			g.writeIn("team0", "changing.yaml", Mapping("changing", r.Host, r.Path, service))
+			await(r, g.edges...)
+			took = append(took, time.Since(began))
+		}
+		slices.Sort(took)
+		b.ReportMetric(float64(took[changes/2].Milliseconds()), name+"-p50-ms")
+		b.ReportMetric(g.gauge("process_resident_memory_bytes")/(1<<20), name+"-hub-rss-MiB")
+		b.ReportMetric(g.gauge("go_memstats_next_gc_bytes")/(1<<20), name+"-hub-heap-goal-MiB")
+	}
+	measure("one-ring")
+	setRings("[{name: first, share: 1}, {name: second, share: 2}]")
+	g.awaitRing("second")
+	measure("three-rings")
+	b.ReportMetric(0, "ns/op")
+}
+
+// awaitRing waits until a ring has an edge.
+func (g *gated) awaitRing(name string) {
+	g.Eventually("the rings apply", func() error {
+		var edges httpapi.List[httpapi.Edge]
+		must(g.TB, g.client.Get(g.TB.Context(), "/v1/edges", nil, &edges))
+		if !slices.ContainsFunc(edges.Items, func(e httpapi.Edge) bool { return e.Ring == name }) {
+			return errors.New("no edge is in the ring " + name)
+		}
+		return nil
+	})
 }

@@ -2,6 +2,7 @@ package measure_test
 
 import (
 	"fmt"
+	"os"
 	"slices"
 	"testing"
 	"time"
@@ -50,6 +51,39 @@ func BenchmarkPropagationKube(b *testing.B) {
 		f := startFloor(b, e, twin)
 		propagate(b, p, f)
 		b.ReportMetric(ms(c.took, 50), "api-write-ms")
+	})
+}
+
+// BenchmarkAgainst makes the change of BenchmarkPropagation with this program and with the one that CHANCERY_COMPARE names,
+// in turns. It reports the times and the memory of both, without their Envoys.
+func BenchmarkAgainst(b *testing.B) {
+	other := os.Getenv("CHANCERY_COMPARE")
+	if other == "" {
+		b.Skip("CHANCERY_COMPARE names no program")
+	}
+	sizes(b, func(b *testing.B, n int, tls bool) {
+		start := func(program string) *product {
+			b.Setenv(binaryVariable, program)
+			e, s, port := newEstate(b, n, tls), newDirSource(b), freePort(b)
+			e.write(b, s.path, port)
+			return startProduct(b, e, s, port)
+		}
+		names, products := []string{"this", "other"}, []*product{start(binary(b)), start(other)}
+		took, anonymous := make([][]time.Duration, 2), make([][]float64, 2)
+		for round := range warmUp + 5*rounds {
+			for turn := range products {
+				i := (turn + round) % 2
+				nap(quiet)
+				took[i] = append(took[i], products[i].next(b))
+				anonymous[i] = append(anonymous[i], memoryOf(b, products[i].cmd.Process.Pid).anonymous)
+			}
+		}
+		b.ReportMetric(0, "ns/op")
+		for i, name := range names {
+			slices.Sort(anonymous[i])
+			b.ReportMetric(ms(took[i][warmUp:], 50), name+"-p50-ms")
+			b.ReportMetric(anonymous[i][len(anonymous[i])/2]/(1<<20), name+"-anonymous-MiB")
+		}
 	})
 }
 
