@@ -25,7 +25,7 @@ type watch struct {
 	dark map[ledger.ClusterName]ledger.Position
 	// rebuilt is the newest position at which the Host or the Listener of a cluster changed.
 	rebuilt map[ledger.ObjectKey]ledger.Position
-	// failing is when the last ring last had a harmful route of a Mapping.
+	// failing is when a harmful route of a Mapping was last served where no gate watched it.
 	failing map[ledger.ObjectKey]time.Duration
 	// unproved is the newest position at which no target had been served yet. Until then, changes need no gates.
 	unproved ledger.Position
@@ -79,6 +79,11 @@ func (c *watch) decide(e ledger.Event, d ledger.Decision) {
 		var s federation.RolloutStep
 		decode(d.Body, &s)
 		c.step(s)
+	case "term":
+		// Edges that no hub has asked to watch a route take its failures for its past.
+		for _, ring := range ringNames {
+			c.noteFailing(c.f.w.routesOfRing(c.previous, ring))
+		}
 	case federation.HoldDecision:
 		var h federation.Hold
 		decode(d.Body, &h)
@@ -261,9 +266,13 @@ func (c *watch) target(pos ledger.Position, t projector.Target) {
 	if !returns {
 		c.passedGates(before, t)
 	}
-	for _, r := range slices.Concat(w.routesIn(before.Fingerprint), w.routesIn(t.Fingerprint)) {
+	c.noteFailing(slices.Concat(w.routesIn(before.Fingerprint), w.routesIn(t.Fingerprint)))
+}
+
+func (c *watch) noteFailing(rs routes) {
+	for _, r := range rs {
 		if r.flaw == harmful {
-			c.failing[r.key] = w.now
+			c.failing[r.key] = c.f.w.now
 		}
 	}
 }

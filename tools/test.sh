@@ -16,12 +16,15 @@ packages() { # of the Go files in which git grep finds something
 }
 on_kubernetes() { packages -e 'testbed\.((Shared)?APIServer\(t[,)]|InLab\()' -- '*_test.go'; }
 concurrent() { packages -e '\bgo func|\.Go\(|"sync(/atomic)?"$' -- "$@" ':!*_test.go'; }
+everything() { # the packages that take longest come first, so that none is left to run alone at the end
+	{ printf './%s\n' internal/test/e2e projector/compile ledger/natsstream; go list ./... | sed "s|^$(go list -m)|.|"; } | awk '!seen[$0]++'
+}
 # Many of these tests wait for timers, so one package more runs than there are processors.
 at_once=$(($(nproc) + 1))
 short=(-short -p "$at_once")
 case $1 in
-all) flags=("${short[@]}") packages=(./...) ;;
-others) flags=("${short[@]}") packages=($(go list ./... | sed "s|^$(go list -m)|.|" | grep -vxFf <(on_kubernetes))) ;;
+all) flags=("${short[@]}") packages=($(everything)) ;;
+others) flags=("${short[@]}") packages=($(everything | grep -vxFf <(on_kubernetes))) ;;
 # The stories on whole clusters take longest, so they begin first.
 kubernetes) flags=(-p "$at_once") packages=($(on_kubernetes | grep /e2e/) $(on_kubernetes | grep -v /e2e/)) ;;
 race) flags=(-short -race) packages=($(concurrent '*.go' ':!api' ':!cmd' ':!internal' ':!projector' ':!tools') $(concurrent 'internal/pki/*.go')) ;;

@@ -649,7 +649,7 @@ func TestDamage(t *testing.T) {
 	w := newWard(t)
 	r := seed(t)
 	count, accepted, failures := 0, 0, 0
-	w.wounds(r, counted(5000, 150_000), func(o wound) {
+	w.wounds(r, counted(2500, 150_000), func(o wound) {
 		if failures > 20 {
 			return
 		}

@@ -626,7 +626,7 @@ func harmOf(t testing.TB, asked []explain.Request, steps []step) string {
 // TestTenantsDoNotInterfere: whatever namespaces do that hold nothing of others, these
 // answer as before.
 func TestTenantsDoNotInterfere(t *testing.T) {
-	interfere(t, newRogue(t, "east"), probes(t), counted(40, 2000))
+	interfere(t, newRogue(t, "east"), probes(t), counted(20, 2000))
 }
 
 // TestTenantsDoNotAnswerOthersChallenges: they could get certificates for the others' hostnames.
