@@ -1,6 +1,7 @@
 package measure_test
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"slices"
@@ -55,12 +56,9 @@ func BenchmarkPropagationKube(b *testing.B) {
 }
 
 // BenchmarkAgainst makes the change of BenchmarkPropagation with this program and with the one that CHANCERY_COMPARE names,
-// in turns. It reports the times and the memory of both, without their Envoys.
+// in turns. It reports the times and the memory of both, without their Envoys. Against itself, it shows the noise.
 func BenchmarkAgainst(b *testing.B) {
-	other := os.Getenv("CHANCERY_COMPARE")
-	if other == "" {
-		b.Skip("CHANCERY_COMPARE names no program")
-	}
+	other := cmp.Or(os.Getenv("CHANCERY_COMPARE"), binary(b))
 	sizes(b, func(b *testing.B, n int, tls bool) {
 		start := func(program string) *product {
 			b.Setenv(binaryVariable, program)
