@@ -376,10 +376,10 @@ func (h *holds) serves(k ledger.ObjectKey) *projector.Object {
 
 // allowed returns the version of a hold or, if a hold of a higher authority finds that bad, this one's.
 func (h *holds) allowed(k ledger.ObjectKey, of *heldBy, version *projector.Object) *projector.Object {
-	for _, hold := range h.strongestFirst() {
+	for _, hold := range slices.Backward(h.strongestFirst()) {
 		o, has := hold.objects[k]
 		if has && hold.Authority.Compare(of.Authority) > 0 && h.judge(hold, o, version) == hasBad {
-			return h.version(k, o.Good)
+			of, version = hold, h.version(k, o.Good)
 		}
 	}
 	return version

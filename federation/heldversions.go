@@ -34,7 +34,8 @@ type HeldVersion struct {
 // holds nothing. It is not safe for concurrent use.
 //
 // If there are several holds on an object, the one with the highest Authority that finds something bad in the
-// source counts, and among equals the newest. If none does, the source is served. A freeze holds every object whose meaning has changed
+// source counts, and among equals the newest. Its version yields to that of a higher authority which finds it bad. If none
+// finds the source bad, the source is served. A freeze holds every object whose meaning has changed
 // since, in the version that was served before the first change. If there is also an object hold on
 // the object, the version of that hold is used. A rollout tool's copy of a held object is held too, if it has a bad
 // value.
@@ -457,12 +458,11 @@ func (h *HeldVersions) evaluate(f *FleetState, p *projector.State, k ledger.Obje
 
 // allowedBy returns the version of a hold, unless a hold of a higher authority keeps that back. Then it returns that one's.
 func allowedBy(stronger []*holdIn, k ledger.ObjectKey, in *holdIn, v *versionIn) *HeldVersion {
-	for _, other := range stronger {
+	for _, other := range slices.Backward(stronger) {
 		e := other.objects[k]
 		higher := other.hold.Authority.Compare(in.hold.Authority) > 0
 		if higher && e != nil && e.judge(v.meaning, e.good.meaning) == bad {
 			in, v = other, e.good
-			break
 		}
 	}
 	return &HeldVersion{By: in.hold.ID, Kind: ObjectHold, Object: v.object}

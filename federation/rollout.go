@@ -267,10 +267,13 @@ func (f *FleetState) steer(r *Rollout, s Step) {
 		r.State = Aborted // the hub halts it
 	}
 	if s == Pause {
+		r.State = Paused
+	}
+	if s == Pause && !r.Kind.Urgent() { // a hold has no next rollout
 		if f.Paused == nil {
 			f.Paused = map[string]Pausing{}
 		}
-		r.State, f.Paused[r.Tenant] = Paused, Pausing{By: r.By, Reason: r.Reason}
+		f.Paused[r.Tenant] = Pausing{By: r.By, Reason: r.Reason}
 	}
 }
 

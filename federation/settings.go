@@ -41,17 +41,6 @@ func readSettings(pos ledger.Position, e ledger.Event) (*projector.Object, error
 	return settingsVersion(pos, s), nil
 }
 
-// SettingsOf returns the newest settings as they apply to a fleet, or nil if none are recorded. Its rings may still have
-// older ones.
-func (s *State) SettingsOf(f *FleetState) *Settings {
-	if s.Settings == nil {
-		return nil
-	}
-	own := *s.Settings
-	own.Compile = own.Compile.For(f.Name)
-	return &own
-}
-
 func (s *State) settings(r recorded, next Settings) {
 	s.Settings, s.SettingsAt = &next, r.position
 	for _, f := range s.Fleets {

@@ -315,7 +315,7 @@ func (s *server) beforeLastChange(ctx context.Context, fleet string, objects []l
 	}); err != nil {
 		return 0, 0, err
 	}
-	before := map[ledger.ObjectKey]ledger.Position{}
+	before, dated := map[ledger.ObjectKey]ledger.Position{}, true
 	for i, k := range objects {
 		turn, err := history.LastTurn(ctx, s.Ledger, k, now, current[i], labels)
 		if ctx.Err() != nil {
@@ -325,10 +325,11 @@ func (s *server) beforeLastChange(ctx context.Context, fleet string, objects []l
 			return 0, 0, s.ledgerProblem(ctx, err)
 		}
 		before[k] = turn.Before
+		dated = dated && turn.Position > 0 // an object that was missing from a list has no event for its deletion
 	}
 	var revision uint64
 	err := s.inspect(ctx, fleet, func(in hub.Inside) { revision = in.Fleet.Revisions.ServedBefore(before) })
-	if err != nil || revision > 0 {
+	if err != nil || revision > 0 && dated {
 		return revision, 0, err
 	}
 	return 0, slices.Min(slices.Collect(maps.Values(before))), nil

@@ -186,6 +186,12 @@ func (s *Status) notes(in hub.Inside, newest *federation.RevisionState) {
 		}
 		note("%s: %s", k, in.Progress.Where(k).Why)
 	}
+	for _, tenant := range slices.Sorted(maps.Keys(in.Fleet.Paused)) {
+		if !slices.ContainsFunc(s.Rollouts, func(r Rollout) bool { return r.Tenant == tenant }) {
+			p := in.Fleet.Paused[tenant]
+			note("the next rollout of %s begins paused, because %s paused its last one: %s", tenant, p.By.Name, p.Reason)
+		}
+	}
 	for _, u := range s.Upgrades {
 		note("%s", u)
 	}

@@ -117,7 +117,7 @@ type loop struct {
 	// waits says why the last pass did not move a change.
 	waits map[ledger.ObjectKey]string
 	// gapped says since when changes have waited because they would leave a gap.
-	gapped map[ledger.ObjectKey]time.Time
+	gapped map[ledger.ObjectKey]gapWait
 	// observed says when each change that is not in the last ring was observed, and observedOf when the first change of a
 	// revision was.
 	observed   map[ledger.ObjectKey]time.Time
@@ -131,11 +131,16 @@ type loop struct {
 	progress  *Progress // nil if it is out of date
 }
 
+type gapWait struct {
+	version *projector.Object
+	since   time.Time
+}
+
 func newLoop() loop {
 	return loop{
 		observed: map[ledger.ObjectKey]time.Time{}, observedOf: map[uint64]time.Time{}, overruled: selection.Versions{},
-		withdrawn: map[ledger.ObjectKey]uint64{},
-		failures:  failures{failed: selection.Versions{}, suspected: selection.Versions{}, uncovered: map[ledger.ObjectKey][]ledger.ObjectKey{}},
+		withdrawn: map[ledger.ObjectKey]uint64{}, gapped: map[ledger.ObjectKey]gapWait{},
+		failures: failures{failed: selection.Versions{}, suspected: selection.Versions{}, uncovered: map[ledger.ObjectKey][]ledger.ObjectKey{}},
 	}
 }
 

@@ -51,7 +51,7 @@ const (
 	// maxCalm is how long the effects of a failed change may outlast it.
 	maxCalm = 5 * time.Second
 	// canaryPatience is how long suspects wait for a fleet to have a canary again. After that they are tried without.
-	canaryPatience = 10 * time.Minute
+	canaryPatience = 3 * time.Minute
 	// maxGateHolds leaves room for the holds of teams, and operatorHolds for those of operators.
 	maxGateHolds, operatorHolds = federation.MaxHolds / 2, federation.MaxHolds / 8
 	// maxGateHeld is the number of objects in one hold of a gate, and so in one rollout.

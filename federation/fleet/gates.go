@@ -162,7 +162,8 @@ func (g *gatekeeper) oldestUnserved(rollouts []*federation.Rollout, now time.Tim
 	oldest, unserved := now, map[string]time.Time{}
 	for _, r := range rollouts {
 		ring := r.Wave().Ring
-		if w := g.waves[r.ID]; w == nil || w.servedAt.IsZero() {
+		exists := slices.ContainsFunc(g.policy.Rings, func(other projector.Ring) bool { return other.Name == ring })
+		if w := g.waves[r.ID]; exists && (w == nil || w.servedAt.IsZero()) {
 			unserved[ring] = cmp.Or(g.unserved[ring], now)
 			if unserved[ring].Before(oldest) {
 				oldest = unserved[ring]

@@ -47,7 +47,7 @@ type pass struct {
 	// The result.
 	result
 	withheld  map[ledger.ObjectKey]bool // see holdBack
-	gapped    map[ledger.ObjectKey]bool // changes that would have left a gap alone
+	gapped    selection.Versions        // changes that would have left a gap alone
 	uncovered []ledger.ObjectKey        // objects without a route, which the only suspect on trial would give one
 	tooSmall  *rollout.Gate             // the reason why the new settings are stopped before they reach a ring, or nil
 	compiled  []*Compiled               // of each ring that a rollout has reached, and then of the last; nil there if it stays as it is
@@ -82,12 +82,13 @@ type running struct {
 
 // batch has the changes of one tenant that no ring has yet.
 type batch struct {
-	tenant  string
-	kind    rollout.Kind
-	changes selection.Versions
-	gated   bool // there are rings to pass
-	suspect bool // it is on trial, so it passes the rings whatever it does
-	stuck   bool // it does not wait for changes that wait for the search
+	tenant   string
+	kind     rollout.Kind
+	changes  selection.Versions
+	gated    bool // there are rings to pass
+	rollback bool // it has the versions of a hold
+	suspect  bool // it is on trial, so it passes the rings whatever it does
+	stuck    bool // it does not wait for changes that wait for the search
 }
 
 // advance takes a rollout to the ring with an index. That of the last ring completes it.
@@ -192,7 +193,7 @@ func (p *pass) findUncovered() {
 // moveAll makes the moves that leave no gap.
 func (p *pass) moveAll() {
 	p.haltDependents()
-	p.gapped = map[ledger.ObjectKey]bool{}
+	p.gapped = selection.Versions{}
 	if len(p.atOnce) > 0 {
 		m := p.everywhere(p.atOnce)
 		p.apply(m.rings, m.steps...)
@@ -210,9 +211,7 @@ func (p *pass) moveAll() {
 		if route := p.gapOf(m); route != "" {
 			p.wait(m, fmt.Sprintf("it would leave requests for %s without a route, so it waits up to %s for the change that takes them over",
 				route, p.situation.patience))
-			for k := range p.changesOf(m) {
-				p.gapped[k] = true
-			}
+			maps.Copy(p.gapped, p.changesOf(m))
 			blocked = append(blocked, next)
 			return false
 		}
@@ -319,12 +318,12 @@ func (p *pass) with(moves []func() (move, bool)) result {
 // gapOf names a route for which a move has to wait, or returns "". A rollback waits for none, nor does a change that has
 // waited long enough. Otherwise whoever claims a path could keep its owner from ever giving it up.
 func (p *pass) gapOf(m move) string {
-	if m.batch != nil && m.batch.kind.Urgent() || m.advance != nil && p.running[m.advance.id].kind.Urgent() {
+	if m.batch != nil && m.batch.rollback || m.advance != nil && p.running[m.advance.id].kind.Urgent() {
 		return ""
 	}
 	changes := p.changesOf(m)
-	for _, k := range p.situation.overdue {
-		if _, ok := changes[k]; ok {
+	for k, overdue := range p.situation.overdue {
+		if version, ok := changes[k]; ok && selection.Same(version, overdue) {
 			return ""
 		}
 	}
@@ -344,16 +343,13 @@ func (p *pass) goalOf(m move) *Compiled {
 }
 
 // gap names a route that a ring answers before a move and the goal answers too, but the ring does not after it.
-// A ring waits only for routes that the ring before it has. Others may be behind the rollout that would wait for them.
 func (p *pass) gap(before, after selection.Rings, goal *Compiled) string {
 	for i := range max(before.Reached(), after.Reached()) + 1 {
 		was, is := before.Ring(i, p.sourceOf), after.Ring(i, p.sourceOf)
 		if is.Equal(was) || is.Equal(p.wanted) {
 			continue
 		}
-		from, to := p.compile(was).Snapshot, p.compile(is).Snapshot
-		route := effect.Gap(from, to, goal.Snapshot)
-		if route != "" && (i == 0 || effect.Gap(from, to, p.compile(after.Ring(i-1, p.sourceOf)).Snapshot) != "") {
+		if route := effect.Gap(p.compile(was).Snapshot, p.compile(is).Snapshot, goal.Snapshot); route != "" {
 			return route
 		}
 	}
@@ -425,15 +421,18 @@ func (p *pass) follows(tenant string, changes selection.Versions, older selectio
 }
 
 // keepsBack reports whether an older rollout keeps changes of a tenant from entering a ring. They may join it there if
-// they mend it, or one that it has to follow.
+// they mend it, or if it waits behind a gap, which they or later changes may close.
 func (p *pass) keepsBack(older selection.Rollout, tenant string, changes selection.Versions, ring int) bool {
 	if older.Ring > ring || !p.follows(tenant, changes, older) {
 		return false
 	}
-	mended := func(r selection.Rollout) bool {
-		return r.ID <= older.ID && p.follows(tenant, changes, r) && p.mends(changes, r)
+	if older.Ring < ring {
+		return true
 	}
-	return older.Ring < ring || !slices.ContainsFunc(p.rings.Rollouts, mended)
+	leavesGap := func(r selection.Rollout) bool {
+		return r.ID <= older.ID && p.follows(tenant, changes, r) && selection.Overlap(r.Changes, p.gapped)
+	}
+	return !slices.ContainsFunc(p.rings.Rollouts, leavesGap) && !p.mends(changes, older)
 }
 
 // mayEnter reports whether no older rollout keeps a rollout from entering a ring.
@@ -461,13 +460,6 @@ func (p *pass) advance(a advance) (_ move, ok bool) {
 	}
 	if !p.mayEnter(r, a.to) {
 		return move{advance: &a}, false
-	}
-	for _, later := range p.rings.Rollouts {
-		behind := later.ID > r.ID && later.Ring < r.Ring && p.follows(p.running[later.ID].tenant, later.Changes, r)
-		if behind && p.mayEnter(later, r.Ring) {
-			p.wait(move{advance: &a}, fmt.Sprintf("it removes a route that rollout %d brings back, so they go on together", later.ID))
-			return move{}, false
-		}
 	}
 	step := federation.RolloutStep{ID: r.ID, Step: federation.Complete, Gates: a.gates}
 	m := move{rings: p.rings.Complete(r, p.sourceOf), advance: &a}

@@ -25,13 +25,13 @@ type situation struct {
 	deaf, gated bool
 	// patience is how long a change waits for another that takes over its requests. overdue has those that have waited so long.
 	patience time.Duration
-	overdue  []ledger.ObjectKey
+	overdue  selection.Versions
 }
 
 func (s situation) equal(o situation) bool {
 	sameRollouts := slices.Equal(s.open, o.open) && slices.Equal(s.replaceable, o.replaceable) && slices.Equal(s.cleared, o.cleared)
 	sameRings := slices.Equal(s.rings, o.rings) && s.deaf == o.deaf && s.gated == o.gated
-	return sameRollouts && sameRings && slices.Equal(s.overdue, o.overdue)
+	return sameRollouts && sameRings && maps.Equal(s.overdue, o.overdue)
 }
 
 // maxRestarts is how often in a row newer versions may replace a rollout that is still soaking in the first ring. The next
@@ -42,17 +42,16 @@ const maxRestarts = 3
 const handOverPatience = 10 * time.Minute
 
 func (c *Core) situation() situation {
-	s := situation{deaf: c.gates.deaf, gated: c.gated(), patience: handOverPatience}
+	s := situation{deaf: c.gates.deaf, gated: c.gated(), patience: handOverPatience, overdue: selection.Versions{}}
 	for _, ring := range c.gates.rings() {
 		s.rings = append(s.rings, projector.RingTarget{Name: ring.Name, Selector: ring.Selector()})
 		s.patience += ring.Soak
 	}
-	for k, since := range c.gapped {
-		if c.now.Sub(since) >= s.patience {
-			s.overdue = append(s.overdue, k)
+	for k, w := range c.gapped {
+		if c.now.Sub(w.since) >= s.patience {
+			s.overdue[k] = w.version
 		}
 	}
-	slices.SortFunc(s.overdue, ledger.ObjectKey.Compare)
 	for _, r := range c.decided().UnderWay() {
 		gates := c.gates.of(r.ID)
 		if gates.Cleared() {
@@ -234,7 +233,7 @@ func (c *Core) planChanges(p *pass) {
 		_, held := p.wanted[k]
 		if selection.Same(version, p.rings.Last.Of(k, c.Source)) { // the change in its rollout was taken back
 			if version == nil && !held { // another tenant may be about to take over its path
-				batchOf(lane{tenant: c.tenantOf(k), kind: rollout.Change}).changes[k] = nil
+				batchOf(lane{tenant: c.tenantOf(k), kind: rollout.Emergency}).changes[k] = nil
 			} else {
 				p.atOnce[k] = version
 			}
@@ -263,6 +262,7 @@ func (c *Core) planChanges(p *pass) {
 		}
 		b := batchOf(lane{tenant, kind, p.situation.gated})
 		b.changes[k] = version
+		b.rollback = kind.Urgent()
 		b.suspect = b.suspect || suspects.onTrial(k)
 		b.stuck = b.stuck || suspects.stuck(k)
 		p.edits[k] = !held && kind == rollout.Change

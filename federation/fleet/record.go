@@ -1,7 +1,6 @@
 package fleet
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -42,13 +41,25 @@ func (c *Core) finishPass() {
 }
 
 func (c *Core) noteWaits(p *pass) {
-	gapped := map[ledger.ObjectKey]time.Time{}
-	for k := range p.gapped {
-		if p.waits[k] != "" { // else it has moved together with others
-			gapped[k] = cmp.Or(c.gapped[k], c.now)
+	c.waits, c.progress = p.waits, nil
+	moved := slices.Clone(p.moved)
+	for _, a := range p.advanced {
+		moved = slices.AppendSeq(moved, maps.Keys(c.changes[a.id]))
+	}
+	for k, version := range p.gapped {
+		if w, ok := c.gapped[k]; !ok || !selection.Same(w.version, version) {
+			c.gapped[k] = gapWait{version: version, since: c.now}
 		}
 	}
-	c.waits, c.gapped, c.progress = p.waits, gapped, nil
+	for _, k := range moved {
+		if _, overdue := p.situation.overdue[k]; !overdue { // else it does not wait again at the next ring
+			delete(c.gapped, k)
+		}
+	}
+	maps.DeleteFunc(c.gapped, func(k ledger.ObjectKey, _ gapWait) bool {
+		_, underWay := p.rings.Newest(k)
+		return !underWay && selection.Same(p.rings.Last.Of(k, c.Source), p.wanted.Of(k, c.Source))
+	})
 }
 
 // endPass ends a pass that was carried out, or that has nothing to record.

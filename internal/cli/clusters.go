@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/httpapi/show"
@@ -156,7 +157,7 @@ token is stored, so it cannot be shown again.`,
 			if g.cluster == "" {
 				return usageError("token create needs --cluster NAME: the name that the cluster will have")
 			}
-			if ttl < time.Minute || ttl > 7*24*time.Hour {
+			if ttl < time.Minute || ttl > federation.MaxTokenTTL {
 				return usageError(fmt.Sprintf("--ttl %s: want 1m to 168h", ttl))
 			}
 			p.Cluster, p.Seconds = g.cluster, int(ttl.Seconds())

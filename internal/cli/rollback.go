@@ -150,6 +150,9 @@ func (r rollback) run(cmd *cobra.Command, g globals, ask httpapi.RollbackCommand
 		}
 	}
 	ask.Expect = plan.Digest
+	if len(ask.Objects) > 0 && ask.Label == "" && plan.To > 0 {
+		ask.To = plan.To // the default moves on with the changes of other teams
+	}
 	limited, cancel = context.WithTimeout(cmd.Context(), g.timeout)
 	defer cancel()
 	a, err := client.Rollback(limited, ask)

@@ -117,7 +117,7 @@ func (g *gated) approveExcept(namespace string) {
 	}
 }
 
-// BenchmarkRings changes one of 10,000 routes of 100 teams, in a fleet of three edges. It reports the time until all serve
+// BenchmarkRings adds a route to 10,000 routes of 100 teams, in a fleet of three edges. It reports the time until all serve
 // the change and the hub's memory, first without rings and then with three that have no soak.
 func BenchmarkRings(b *testing.B) {
 	const teams, routes, changes = 100, 100, 20
@@ -148,19 +148,20 @@ spec: {rollout: {soak: 0s, rings: `+rings+"}}")
 	}
 
 	version := 0
-	measure := func(name string) {
+	measure := func(phase string) {
 		var took []time.Duration
 		for range changes {
 			version++
 			r, began := Route{Host: "team0.example.com", Path: fmt.Sprintf("/v%d/", version)}, time.Now()
-			g.writeIn("team0", "changing.yaml", Mapping("changing", r.Host, r.Path, service))
+			name := fmt.Sprint("v", version)
+			g.writeIn("team0", name+".yaml", Mapping(name, r.Host, r.Path, service))
 			await(r, g.edges...)
 			took = append(took, time.Since(began))
 		}
 		slices.Sort(took)
-		b.ReportMetric(float64(took[changes/2].Milliseconds()), name+"-p50-ms")
-		b.ReportMetric(g.gauge("process_resident_memory_bytes")/(1<<20), name+"-hub-rss-MiB")
-		b.ReportMetric(g.gauge("go_memstats_next_gc_bytes")/(1<<20), name+"-hub-heap-goal-MiB")
+		b.ReportMetric(float64(took[changes/2].Milliseconds()), phase+"-p50-ms")
+		b.ReportMetric(g.gauge("process_resident_memory_bytes")/(1<<20), phase+"-hub-rss-MiB")
+		b.ReportMetric(g.gauge("go_memstats_next_gc_bytes")/(1<<20), phase+"-hub-heap-goal-MiB")
 	}
 	measure("one-ring")
 	setRings("[{name: first, share: 1}, {name: second, share: 2}]")
