@@ -18,7 +18,7 @@ const longPause = 4 * time.Second
 // and returns the hearing after another status.
 func (h hearing) and(now time.Duration, s federation.EdgeStatus) hearing {
 	complains := s.Envoys[0].Kind == projector.Nacked || len(s.Orders) > 0
-	if h.last == 0 || now-h.last > longPause || complains {
+	if h.last == 0 || s.Generation == 0 || now-h.last > longPause || complains {
 		h.since = now
 	}
 	h.last = now
@@ -34,6 +34,9 @@ func (h *hub) checkReports(f *fleetModel) {
 	}
 	progress := v.Core.Progress()
 	for _, s := range f.members {
+		if !w.routesIn(v.Fleet.Target.Fingerprint).anchored(s.cluster) {
+			continue // its Mappings are reported as inactive
+		}
 		for _, slot := range slots {
 			k := mappingKey(s.cluster, slot)
 			o := v.Objects.Served(k)

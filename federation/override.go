@@ -76,18 +76,27 @@ func (l RevisionList) Has(r *RevisionState, k ledger.ObjectKey, version ledger.P
 }
 
 // ServedBefore returns the newest revision that the last ring served, and in which no object is newer than its position. It
-// returns 0 if the window has none.
-func (l RevisionList) ServedBefore(positions map[ledger.ObjectKey]ledger.Position) uint64 {
+// returns nil if the window has none.
+func (l RevisionList) ServedBefore(positions map[ledger.ObjectKey]ledger.Position) *RevisionState {
 	for r := range l.Backward() {
 		fits := r.Served
 		for k, pos := range positions {
 			fits = fits && !l.Has(r, k, pos+1)
 		}
 		if fits {
-			return r.Revision
+			return r
 		}
 	}
-	return 0
+	return nil
+}
+
+// PositionOf returns a position at which the source had the version of an object that a revision selects. It is 0 if an
+// override leaves the object out.
+func (l RevisionList) PositionOf(r *RevisionState, k ledger.ObjectKey) ledger.Position {
+	if o := l.OverrideOf(r.Revision, k); o.Reason != "" {
+		return o.Version.Position
+	}
+	return r.Position
 }
 
 // OverridesDecision is the name of the decision with an OverridesChunk body.

@@ -22,7 +22,7 @@ type RevisionData struct {
 	Fingerprint projector.Fingerprint `json:"fingerprint"`
 	Routes      int                   `json:"routes"`
 	Listeners   int                   `json:"listeners"`
-	// Changed is the number of keys that differ from the revision that its ring had before. Changes has the first few, for people.
+	// Changed is the number of keys that differ from the revision that the last ring had then. Changes has the first few, for people.
 	Changed int                `json:"changed,omitempty"`
 	Changes []ledger.ObjectKey `json:"changes,omitempty"`
 	// Overrides has those that differ from the previous revision's, and the zero Override for those that it had and

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/chancery-dev/chancery/federation/rollout"
@@ -327,7 +328,8 @@ func (s RolloutStep) describe() string {
 	case s.Content != nil && s.Content.Tenant == SettingsTenant:
 		what = "change of the settings or the build begins in ring " + s.Ring
 	case s.Content != nil:
-		what = fmt.Sprintf("%s of %s by %s begins in ring %s", s.Content.Kind, Count(len(s.Content.Changes), "object"), s.Content.Tenant, s.Ring)
+		kind := strings.Replace(string(s.Content.Kind), string(rollout.Overruled), "released change", 1)
+		what = fmt.Sprintf("%s of %s by %s begins in ring %s", kind, Count(len(s.Content.Changes), "object"), s.Content.Tenant, s.Ring)
 	case s.Step == Pass:
 		what = "goes on to ring " + s.Ring
 	case s.Step == Complete:

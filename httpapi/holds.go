@@ -301,38 +301,58 @@ func (s *server) named(ctx context.Context, fleet string, fits func(ledger.Objec
 	return slices.Compact(out), nil
 }
 
-// beforeLastChange returns the default restore point of some objects: the newest revision that all edges served, and that has
-// the last change of none of them. If there is no such revision, it returns the position before the first of these changes.
+// maxReverts bounds the changes that beforeLastChange looks past, because they only returned to what was served.
+const maxReverts = 16
+
+// beforeLastChange returns the default restore point of some objects: the newest revision that all edges served, and in which
+// each of them means something else than now. If there is no such revision, it returns the position before their last change.
 func (s *server) beforeLastChange(ctx context.Context, fleet string, objects []ledger.ObjectKey) (uint64, ledger.Position, error) {
-	current := make([]*projector.Object, len(objects))
+	current, at := map[ledger.ObjectKey]*projector.Object{}, map[ledger.ObjectKey]ledger.Position{}
 	var labels []string
-	var now ledger.Position
 	if err := s.inspect(ctx, fleet, func(in hub.Inside) {
-		now, labels = in.Objects.Position(), projector.SelectedLabels(in.Objects)
-		for i, k := range objects {
-			current[i] = in.Objects.Get(k)
+		labels = projector.SelectedLabels(in.Objects)
+		for _, k := range objects {
+			current[k], at[k] = in.Objects.Get(k), in.Objects.Position()
 		}
 	}); err != nil {
 		return 0, 0, err
 	}
-	before, dated := map[ledger.ObjectKey]ledger.Position{}, true
-	for i, k := range objects {
-		turn, err := history.LastTurn(ctx, s.Ledger, k, now, current[i], labels)
-		if ctx.Err() != nil {
-			return 0, 0, refusal(ctx.Err())
-		}
-		if err != nil {
-			return 0, 0, s.ledgerProblem(ctx, err)
-		}
-		before[k] = turn.Before
-		dated = dated && turn.Position > 0 // an object that was missing from a list has no event for its deletion
-	}
 	var revision uint64
-	err := s.inspect(ctx, fleet, func(in hub.Inside) { revision = in.Fleet.Revisions.ServedBefore(before) })
-	if err != nil || revision > 0 && dated {
-		return revision, 0, err
+	before := map[ledger.ObjectKey]ledger.Position{}
+	for round := range maxReverts {
+		moved, dated := false, true
+		for k, pos := range at {
+			turn, err := history.LastTurn(ctx, s.Ledger, k, pos, current[k], labels)
+			if ctx.Err() != nil {
+				return 0, 0, refusal(ctx.Err())
+			}
+			if err != nil {
+				return 0, 0, s.ledgerProblem(ctx, err)
+			}
+			if round == 0 || turn.Position > 0 {
+				before[k], moved = turn.Before, true
+				dated = dated && turn.Position > 0 // an object that was missing from a list has no event for its deletion
+			}
+		}
+		if !moved {
+			break
+		}
+		revision = 0
+		if err := s.inspect(ctx, fleet, func(in hub.Inside) {
+			if r := in.Fleet.Revisions.ServedBefore(before); r != nil && dated {
+				revision = r.Revision
+				for k := range at {
+					at[k] = in.Fleet.Revisions.PositionOf(r, k)
+				}
+			}
+		}); err != nil {
+			return 0, 0, err
+		}
+		if revision == 0 {
+			return 0, slices.Min(slices.Collect(maps.Values(before))), nil
+		}
 	}
-	return 0, slices.Min(slices.Collect(maps.Values(before))), nil
+	return revision, 0, nil
 }
 
 func (s *server) planRollback(ctx context.Context, c RollbackCommand) (*body[RollbackPreview], error) {

@@ -333,7 +333,7 @@ type Revision struct {
 	Target      bool      `json:"target,omitempty" doc:"the last ring is to serve it now"`
 	Ring        string    `json:"ring,omitempty" doc:"ring that it was made for; absent for the last"`
 	Rings       []string  `json:"rings,omitempty" doc:"earlier rings that are to serve it now"`
-	Changed     int       `json:"changed,omitempty" doc:"number of objects that differ from the revision that its ring had before"`
+	Changed     int       `json:"changed,omitempty" doc:"number of objects that differ from the revision that the last ring had then"`
 	Changes     []string  `json:"changes,omitempty" doc:"the first of these objects"`
 	Labels      []string  `json:"labels,omitempty" doc:"labels of the revision; labelled revisions are kept forever"`
 	Validator   string    `json:"validator,omitempty"`

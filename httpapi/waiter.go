@@ -411,6 +411,11 @@ func (w *waiter) find(fleets []hub.Locator, want *wanted) (found []located, err 
 					keys = append(keys, o.Key)
 				}
 			}
+			for k := range l.HeldVersions.All() {
+				if want.match.match(k) && l.Objects.Get(k) == nil { // its deletion is held
+					keys = append(keys, k)
+				}
+			}
 			slices.SortFunc(keys, ledger.ObjectKey.Compare)
 		} else {
 			for _, cluster := range l.State.ClustersOf(l.Fleet.Name) {
@@ -421,7 +426,7 @@ func (w *waiter) find(fleets []hub.Locator, want *wanted) (found []located, err 
 		}
 		keys = slices.DeleteFunc(keys, func(k ledger.ObjectKey) bool {
 			outside := w.Cluster != "" && w.Cluster != string(k.Cluster) || want.fields == nil && !w.scope.match(k)
-			return outside || l.Objects.Get(k) == nil
+			return outside || want.fields != nil && l.Objects.Get(k) == nil
 		})
 		keys = want.match.preferExact(keys)
 		for i, k := range keys {

@@ -94,7 +94,7 @@ var Codes = []CodeInfo{
 	{CodeNoEffect, "a field has no effect", "use the setting that the message names, or remove the field"},
 	{CodeNotServed, "this version does not support this yet", "see the documentation for what is served"},
 	{CodeLastGood, "the last good version is served in its place", "correct the object; the new version is served as soon as it is valid"},
-	{CodeHeld, "a hold serves another version", "chancery hold release ends the hold"},
+	{CodeHeld, "a hold serves another version", "correct the object or, if the change is intended, run chancery hold release"},
 	{CodeLimit, "the object exceeds a limit", "split the object"},
 	{CodeDuplicate, "two resources have one name", "remove or rename one of the two"},
 	{CodeAnnotation, "an annotation's document is not a resource", "correct the document in the annotation"},

@@ -18,6 +18,7 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/compile"
+	"github.com/chancery-dev/chancery/projector/effect"
 	"github.com/chancery-dev/chancery/projector/explain"
 	"github.com/chancery-dev/chancery/projector/kinds"
 )
@@ -726,6 +727,11 @@ func (p *Planner) compilePlan(ctx context.Context, b planBasis, then restorePoin
 		return nil
 	}
 	out.loss = lossOf(before, after)
+	if b.point != nil {
+		if then, err := p.Snapshots.Get(b.point.Fingerprint); err == nil { // old ones are not kept
+			out.loss.Gap = effect.Gap(before.Snapshot, after.Snapshot, then)
+		}
+	}
 	return p.inspect(ctx, b.fleet, func(v install.View) error {
 		out.loss.Lost = v.Fleet.Waits(&federation.Compiled{Fingerprint: out.After, Synced: v.Fold.Synced(b.now)}) != nil
 		if out.loss.large() {
@@ -739,6 +745,8 @@ func (p *Planner) compilePlan(ctx context.Context, b planBasis, then restorePoin
 type loss struct {
 	Routes, RoutesBefore int
 	Listeners            []string
+	// Gap names requests that have a route now and had one at the restore point, but would have none.
+	Gap string
 	// Lost means that the ledger lost records and the rollback replaces what edges serve.
 	Lost bool
 }
@@ -758,13 +766,16 @@ func lossOf(before, after projector.Result) loss {
 func (l loss) large() bool {
 	const routes, percent = 10, 30
 	gone := l.RoutesBefore - l.Routes
-	return l.Lost || len(l.Listeners) > 0 || gone >= routes && gone*100 > percent*l.RoutesBefore
+	return l.Lost || l.Gap != "" || len(l.Listeners) > 0 || gone >= routes && gone*100 > percent*l.RoutesBefore
 }
 
 // String describes the loss for people.
 func (l loss) String() string {
 	if l.Lost {
 		return "it would replace what edges serve, whose target the ledger lost (see chancery status)"
+	}
+	if l.Gap != "" {
+		return "requests for " + l.Gap + " would have no route, because another object served them at the restore point"
 	}
 	var lost []string
 	if n := l.RoutesBefore - l.Routes; n > 0 {

@@ -26,7 +26,7 @@ type failures struct {
 	doubt *doubt
 	// refusedTarget is a revision that all Envoys refused, until its changes are suspects. It is 0 otherwise.
 	refusedTarget uint64
-	// failed has versions that were found to be at fault. They are left out even if no hold could be made.
+	// failed has versions that were found to be at fault, and for which no hold could be made. They are left out.
 	failed selection.Versions
 	// suspected has the version with which each suspect failed last.
 	suspected selection.Versions
@@ -350,8 +350,7 @@ func (c *Core) dueHalt(f *federation.FleetState) []federation.Decision {
 	return c.halt(failed, nil, nil)
 }
 
-// owned returns the changes of a failed rollout that are known to be at fault, or nil. The rollout's deletions are among them,
-// because a change that is at fault may have replaced them.
+// owned returns the changes of a failed rollout that are known to be at fault, or nil.
 func (c *Core) owned(f *federation.FleetState, r *federation.Rollout) selection.Versions {
 	changes := c.changes[r.ID]
 	if r.State == federation.Aborted {
@@ -365,11 +364,6 @@ func (c *Core) owned(f *federation.FleetState, r *federation.Rollout) selection.
 	for k, o := range changes {
 		if len(changes) == 1 || slices.Contains(gate.Objects, k) {
 			guilty[k] = o
-		}
-	}
-	for k, o := range changes {
-		if o == nil && len(guilty) > 0 {
-			guilty[k] = nil
 		}
 	}
 	return guilty
@@ -400,10 +394,11 @@ func (c *Core) halt(rollouts []*federation.Rollout, of *federation.Rollout, guil
 		}
 		out = append(out, c.decideStep(c.haltStep(r.ID, gates)))
 	}
-	// A later version may have the same fault. It begins again, to be judged by all that it changes.
+	// A later version may have the same fault, and a later deletion may have relied on the change. These begin again.
 	for _, later := range c.decided().UnderWay() {
 		buildsOn := func(r *federation.Rollout) bool {
-			return r.ID < later.ID && selection.Overlap(c.changes[r.ID], c.changes[later.ID])
+			relies := r.Tenant == later.Tenant && later.Effect.MayRemove()
+			return r.ID < later.ID && (relies || selection.Overlap(c.changes[r.ID], c.changes[later.ID]))
 		}
 		if !slices.Contains(rollouts, later) && later.State != federation.Aborted && slices.ContainsFunc(rollouts, buildsOn) {
 			out = append(out, c.decideStep(federation.RolloutStep{ID: later.ID, Step: federation.Replace}))
@@ -466,6 +461,9 @@ func (c *Core) convict(guilty selection.Versions, gate rollout.Gate, r *federati
 	}
 	if !hasRoom(f) || body.Validate() != nil {
 		return nil
+	}
+	for _, o := range body.Objects {
+		delete(c.failed, o.Object) // the hold keeps it back, and may be released
 	}
 	hold.Body, hold.Reason = body, reason
 	return append([]federation.Decision{hold}, c.replaceHolds(f, body)...)

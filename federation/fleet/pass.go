@@ -39,10 +39,11 @@ type pass struct {
 	atOnce      selection.Versions // the fast lane, and changes that were taken back
 	begins      []*batch
 	advances    []advance
-	onTrial     selection.Versions        // the suspects among atOnce and begins
-	suspended   []ledger.ObjectKey        // changes that wait for a search
-	withdrawn   selection.Versions        // the wanted versions of changes that have just left the rings
-	edits       map[ledger.ObjectKey]bool // changes of the source that nobody has overruled
+	onTrial     selection.Versions            // the suspects among atOnce and begins
+	suspended   []ledger.ObjectKey            // changes that wait for a search
+	withdrawn   selection.Versions            // the wanted versions of changes that have just left the rings
+	halted      map[string]selection.Versions // the source's versions that are held because their rollout was halted, by tenant
+	edits       map[ledger.ObjectKey]bool     // changes of the source that nobody has overruled
 
 	// The result.
 	result
@@ -146,8 +147,13 @@ func (p *pass) holdBack(wanted *Compiled) {
 	instead, furthest := selection.Versions{}, p.rings.Furthest(p.sourceOf)
 	p.withheld = map[ledger.ObjectKey]bool{}
 	for _, b := range p.begins {
-		for k := range b.changes {
-			if why := p.whyWait(k, wanted); why != "" {
+		replaced := p.replacedByFailure(b, furthest)
+		for k, version := range b.changes {
+			why := p.whyWait(k, wanted)
+			if version == nil && replaced != "" {
+				why = "the object that takes over " + replaced + " is held, so this one stays until that is corrected or deleted"
+			}
+			if why != "" {
 				p.waits[k], p.withheld[k] = why, true
 				delete(b.changes, k)
 				instead[k] = furthest.Of(k, p.sourceOf)
@@ -156,6 +162,19 @@ func (p *pass) holdBack(wanted *Compiled) {
 	}
 	p.goal = p.compile(p.wanted.With(instead, p.sourceOf))
 	p.begins = slices.DeleteFunc(p.begins, func(b *batch) bool { return len(b.changes) == 0 })
+}
+
+// replacedByFailure names a route that the deletions of a batch would take away, because the change of their tenant
+// that replaces it has failed. That happens when an object is renamed.
+func (p *pass) replacedByFailure(b *batch, rings selection.Selection) string {
+	deletions := maps.Clone(b.changes)
+	maps.DeleteFunc(deletions, func(_ ledger.ObjectKey, o *projector.Object) bool { return o != nil })
+	if len(deletions) == 0 || len(p.halted[b.tenant]) == 0 {
+		return ""
+	}
+	after := rings.With(b.changes, p.sourceOf)
+	meant := after.With(p.halted[b.tenant], p.sourceOf)
+	return effect.Gap(p.compile(rings).Snapshot, p.compile(after).Snapshot, p.compile(meant).Snapshot)
 }
 
 func (p *pass) whyWait(k ledger.ObjectKey, wanted *Compiled) string {

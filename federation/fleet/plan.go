@@ -212,7 +212,7 @@ func (c *Core) planChanges(p *pass) {
 		return !selection.Same(o, c.Source(k)) || selection.Same(o, p.rings.Last.Of(k, c.Source))
 	})
 	p.atOnce, p.onTrial, p.edits = selection.Versions{}, selection.Versions{}, map[ledger.ObjectKey]bool{}
-	p.withdrawn = selection.Versions{}
+	p.withdrawn, p.halted = selection.Versions{}, c.halted()
 	suspects, needed := c.suspects(), sync.OnceValue(func() map[ledger.ObjectKey]bool { return referredTo(p.rings) })
 	type lane struct {
 		tenant string
@@ -268,6 +268,22 @@ func (c *Core) planChanges(p *pass) {
 		p.edits[k] = !held && kind == rollout.Change
 	}
 	slices.SortStableFunc(p.begins, func(a, b *batch) int { return cmp.Compare(urgency(b.kind), urgency(a.kind)) })
+}
+
+// halted returns, by tenant, the source's versions that are held because their rollout was halted.
+func (c *Core) halted() map[string]selection.Versions {
+	out := map[string]selection.Versions{}
+	for k := range c.HeldVersions.All() {
+		if hold := c.holdOn(k); hold == nil || hold.Rollout == 0 {
+			continue
+		}
+		tenant := c.tenantOf(k)
+		if out[tenant] == nil {
+			out[tenant] = selection.Versions{}
+		}
+		out[tenant][k] = c.Source(k)
+	}
+	return out
 }
 
 func urgency(k rollout.Kind) int {

@@ -260,7 +260,10 @@ func (w *revisions) ofRing(name string, compiled *Compiled, next projector.Targe
 func (w *revisions) add(ring string, compiled *Compiled, v federation.Validation) uint64 {
 	w.number++
 	overrides := compiled.Selection.Overrides(compiled.Kept, w.pass.holds)
-	changes := w.changesOf(ring, compiled)
+	var changes []ledger.ObjectKey
+	if last := w.pass.last; last != nil {
+		changes = selection.Differences(last.selection, compiled.Selection, w.pass.sourceOf)
+	}
 	w.decisions = append(w.decisions, federation.Revise(federation.RevisionData{
 		Fleet: w.cfg.Name, Revision: w.number, Ring: ring, Position: compiled.Position, Build: w.cfg.Build, Settings: compiled.settings,
 		Base: w.base, Fingerprint: compiled.Fingerprint, Routes: compiled.Routes, Listeners: compiled.Listeners,
@@ -275,21 +278,6 @@ func (w *revisions) add(ring string, compiled *Compiled, v federation.Validation
 
 // namedChanges is how many of its changes a revision names.
 const namedChanges = 3
-
-// changesOf returns the keys in which a compile differs from the revision that a ring has.
-func (w *revisions) changesOf(ring string, compiled *Compiled) []ledger.ObjectKey {
-	target := w.decided().Target
-	before := w.pass.last
-	selected, source := compiled.Selection, w.pass.sourceOf
-	if i := target.RingNamed(ring); i >= 0 && target.Rings[i].Revision != target.Revision {
-		before = w.known[target.Rings[i].Revision]
-		selected, source = w.pass.drift.With(selected, w.Source), w.Source
-	}
-	if before == nil {
-		return nil
-	}
-	return selection.Differences(before.selection, selected, source)
-}
 
 // duePin returns the target that a pin asks for, unless all edges have it.
 func (c *Core) duePin(f *federation.FleetState) []federation.Decision {

@@ -3,6 +3,7 @@ package traffic
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/effect"
@@ -88,7 +89,7 @@ func (j *judge) heirs(r effect.Route) {
 	with, without := j.changed.of(all...), j.control.of(all...)
 	own := j.changed.of(r.Counter).Before.Plus(j.control.of(r.Counter).During)
 	weight := share{own.Requests, with.Before.Requests + without.During.Requests}.fraction()
-	name := r.Counter + " and the routes that replace it"
+	name := r.Counter + " and what replaces it (" + strings.Join(r.To[:min(len(r.To), 3)], ", ") + ")"
 	j.failures(trial{name: name, counts: with, past: with.Before, control: without, weight: weight}, r.Counter)
 	if _, expected := j.volume(r.Counter); j.early() && (expected < manyRequests || j.changed.settled == 0) {
 		j.await("few of the requests of %s have come so far", r.Counter)

@@ -45,7 +45,7 @@ func Rollout(w io.Writer, r httpapi.Rollout, o Options) error {
 		if more := r.Changed - len(r.Changes); more > 0 {
 			fmt.Fprintf(b, "  and %d more\n", more)
 		}
-		if r.Revision > 0 && r.Revision != r.Stable {
+		if r.Revision > r.Stable {
 			fmt.Fprintf(b, "To see what differs: chancery diff r%d r%d%s\n", r.Stable, r.Revision, o.Flags)
 		}
 		t := Table{Columns: columns("RING", "GATE", "STATE", "DETAIL", "|", "BEGAN")}
