@@ -18,7 +18,7 @@ const longPause = 4 * time.Second
 // and returns the hearing after another status.
 func (h hearing) and(now time.Duration, s federation.EdgeStatus) hearing {
 	complains := s.Envoys[0].Kind == projector.Nacked || len(s.Orders) > 0
-	if h.last == 0 || s.Generation == 0 || now-h.last > longPause || complains {
+	if h.last == 0 || now-h.last > longPause || complains {
 		h.since = now
 	}
 	h.last = now
@@ -66,6 +66,7 @@ func (h *hub) checkServed(f *fleetModel, r route, o *projector.Object) {
 		heard, ok := h.heard[e]
 		counts := ok && heard.since < written && w.now-heard.last < longPause
 		counts = counts && w.now-e.currentAt < federation.EdgePatience/2
+		counts = counts && len(e.envoy.accepted) > 0 // else it is not ready
 		if counts && e.orders.Pinned == nil && !e.hasServed(r, o.Position) {
 			w.violate(I14, "%s reports %s as served, and the Envoy of %s has not served it", h.instance, r, e.name)
 		}

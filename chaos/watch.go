@@ -252,7 +252,7 @@ func (c *watch) target(pos ledger.Position, t projector.Target) {
 	next := slices.Clone(c.rings)
 	for i, ring := range ringNames {
 		if is := w.routesOfRing(t, ring); is.refusal(refused) == "" {
-			next[i] = ringState{routes: is}
+			next[i] = ringState{routes: is, halted: next[i].halted && slices.Equal(is, next[i].routes)}
 		}
 		if !returns {
 			c.keepsRoutes(before, t, i, next[i].routes)

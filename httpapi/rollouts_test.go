@@ -124,6 +124,25 @@ func TestSeveralRollouts(t *testing.T) {
 	r.run(fmt.Sprint("get revision ", s.Target.Revision), 0, `(held|waiting): east:Mapping.getambassador.io/blog/blog in its version`)
 }
 
+func TestAnObjectIsRolledBackToWhatWasServed(t *testing.T) {
+	r := startRinged(t)
+	r.tell(r.route("shop", "10.0.1.2"))
+	r.awaitApprovals(1)
+	r.run("rollout promote --reason x", 0, `may continue`)
+	r.run("wait mapping shop --timeout 3m", 0, `served by 2 of 2 Envoys`)
+
+	// Neither of the next two versions leaves the canary. Another team's change waits beside them.
+	r.tell(r.route("shop", "10.0.1.3"), r.route("blog", "10.0.2.2"))
+	r.tell(r.route("shop", "10.0.1.4"))
+	r.awaitApprovals(2)
+	r.run("rollback mapping/shop --dry-run", 0, `"10.0.1.4" → "10.0.1.2"`)
+	r.run("get revisions", 0, `targeted +canary.* blog/blog and 1 more`)
+
+	r.tell(r.route("shop", "10.0.1.2"))
+	r.awaitApprovals(1)
+	r.run("rollback mapping/shop --dry-run", 0, `(?s)"10.0.1.2" → "10.0.1.1".*That changes 1 route,`)
+}
+
 func TestAVersionThatAGateTookBackIsNotServed(t *testing.T) {
 	r := startRinged(t)
 	r.failing.Store(true)

@@ -41,7 +41,7 @@ type pass struct {
 	advances    []advance
 	onTrial     selection.Versions            // the suspects among atOnce and begins
 	suspended   []ledger.ObjectKey            // changes that wait for a search
-	withdrawn   selection.Versions            // the wanted versions of changes that have just left the rings
+	withdrawn   bool                          // changes have just left the rings
 	halted      map[string]selection.Versions // the source's versions that are held because their rollout was halted, by tenant
 	edits       map[ledger.ObjectKey]bool     // changes of the source that nobody has overruled
 
@@ -254,20 +254,22 @@ func (p *pass) moveAll() {
 	p.moveTogether(blocked)
 }
 
-// haltDependents halts the rollouts that have handed a path over to a change that has left the rings.
+// haltDependents halts the rollouts that leave a gap, because the change that took over their path has left the rings.
 func (p *pass) haltDependents() {
-	if len(p.withdrawn) == 0 {
-		return
-	}
-	for _, r := range p.rings.Rollouts {
-		if is := p.running[r.ID]; !is.removes || is.kind.Urgent() || r.Ring < 0 {
-			continue
-		}
-		without, with := p.rings.Without(r.ID), p.rings.Ring(r.Ring, p.sourceOf)
-		whole := p.compile(with.With(p.withdrawn, p.sourceOf)).Snapshot
-		if route := effect.Gap(p.compile(without.Ring(r.Ring, p.sourceOf)).Snapshot, p.compile(with).Snapshot, whole); route != "" {
-			gate := rollout.Gate{Name: rollout.Served, State: rollout.Failed, Detail: "the change that takes over " + route + " was halted"}
-			p.apply(without, federation.RolloutStep{ID: r.ID, Step: federation.Halt, Gates: rollout.Gates{gate}})
+	for again := p.withdrawn; again; {
+		again = false
+		for _, r := range p.rings.Rollouts {
+			is := p.running[r.ID]
+			if !is.removes || is.kind.Urgent() || r.Ring < 0 || selection.Overlap(r.Changes, p.situation.overdue) {
+				continue
+			}
+			without := p.rings.Without(r.ID)
+			before, after := p.compile(without.Ring(r.Ring, p.sourceOf)), p.compile(p.rings.Ring(r.Ring, p.sourceOf))
+			if route := effect.Gap(before.Snapshot, after.Snapshot, p.goal.Snapshot); route != "" {
+				gate := rollout.Gate{Name: rollout.Served, State: rollout.Failed, Detail: "the change that takes over " + route + " was halted"}
+				p.apply(without, federation.RolloutStep{ID: r.ID, Step: federation.Halt, Gates: rollout.Gates{gate}})
+				again = true // others may have relied on this one
+			}
 		}
 	}
 }

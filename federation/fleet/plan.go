@@ -212,7 +212,7 @@ func (c *Core) planChanges(p *pass) {
 		return !selection.Same(o, c.Source(k)) || selection.Same(o, p.rings.Last.Of(k, c.Source))
 	})
 	p.atOnce, p.onTrial, p.edits = selection.Versions{}, selection.Versions{}, map[ledger.ObjectKey]bool{}
-	p.withdrawn, p.halted = selection.Versions{}, c.halted()
+	p.withdrawn, p.halted = len(c.withdrawn) > 0, c.halted()
 	suspects, needed := c.suspects(), sync.OnceValue(func() map[ledger.ObjectKey]bool { return referredTo(p.rings) })
 	type lane struct {
 		tenant string
@@ -238,9 +238,6 @@ func (c *Core) planChanges(p *pass) {
 				p.atOnce[k] = version
 			}
 			continue
-		}
-		if _, left := c.withdrawn[k]; left && version != nil {
-			p.withdrawn[k] = version
 		}
 		tenant, kind := c.classify(k)
 		fast := c.fastLane(k, version)

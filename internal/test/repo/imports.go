@@ -48,7 +48,7 @@ var may = map[string][]string{
 	"federation/breakglass":      {"ledger", "projector"},
 	"federation/fleet":           {"federation/breakglass", "federation/rollout", "federation/selection", "federation/traffic", "federation", "ledger", "projector", "projector/compile", "projector/effect", "projector/routing", "projector/multicluster", "projector/readers", "projector/tenancy", "api/...", "projector/kinds"},
 	"federation/install":         {"federation", "federation/fleet", "ledger", "projector", "projector/compile", "projector/multicluster", "projector/kinds"},
-	"federation/command":         {"federation", "federation/rollout", "federation/fleet", "federation/history", "federation/install", "ledger", "projector", "projector/compile", "projector/explain", "projector/kinds"},
+	"federation/command":         {"federation", "federation/rollout", "federation/fleet", "federation/history", "federation/install", "ledger", "projector", "projector/compile", "projector/effect", "projector/explain", "projector/kinds"},
 	"federation/hub":             {"federation/command", "federation/breakglass", "federation/rollout", "federation/traffic", "federation", "federation/fleet", "federation/install", "federation/history", "federation/history/archive", "ledger/...", "projector/...", "api/..."},
 	"federation/rollout":         {"federation/traffic", "ledger", "projector"},
 	"federation/selection":       {"federation", "ledger", "projector"},
