@@ -47,11 +47,11 @@ type pass struct {
 
 	// The result.
 	result
-	withheld  map[ledger.ObjectKey]bool // see holdBack
-	gapped    selection.Versions        // changes that would have left a gap alone
-	uncovered []ledger.ObjectKey        // objects without a route, which the only suspect on trial would give one
-	tooSmall  *rollout.Gate             // the reason why the new settings are stopped before they reach a ring, or nil
-	compiled  []*Compiled               // of each ring that a rollout has reached, and then of the last; nil there if it stays as it is
+	withheld  map[ledger.ObjectKey]bool               // see holdBack
+	gapped    selection.Versions                      // changes that would have left a gap alone
+	uncovered map[ledger.ObjectKey][]ledger.ObjectKey // by suspect, the objects to which it has given a route
+	tooSmall  *rollout.Gate                           // the reason why the new settings are stopped before they reach a ring, or nil
+	compiled  []*Compiled                             // of each ring that a rollout has reached, and then of the last; nil there if it stays as it is
 	// done means that the core has the result, and validated that an Envoy has accepted its snapshots.
 	done, validated bool
 	checked         map[projector.Fingerprint]bool // the snapshots that were validated for this pass
@@ -116,8 +116,9 @@ func (p *pass) run() *Compiled {
 	wanted := p.compile(p.wanted)
 	if !p.reportsOnly {
 		p.holdBack(wanted)
-		p.findUncovered()
+		before := p.rings
 		p.moveAll()
+		p.findUncovered(before)
 		p.compileRings()
 	}
 	if p.current != wanted {
@@ -193,21 +194,34 @@ func (p *pass) whyWait(k ledger.ObjectKey, wanted *Compiled) string {
 	return report.Findings[i].WaitsFor + " does not exist, so the previous version is served; create it or correct the name"
 }
 
-// findUncovered finds the objects that may be at fault if the only suspect on trial fails.
-func (p *pass) findUncovered() {
-	if len(p.onTrial) != 1 {
+// findUncovered finds the objects that may be at fault if a suspect fails that the pass has moved. before has the rings before the pass.
+func (p *pass) findUncovered(before selection.Rings) {
+	moved := slices.DeleteFunc(slices.Clone(p.moved), func(k ledger.ObjectKey) bool {
+		_, suspect := p.onTrial[k]
+		return !suspect
+	})
+	if len(moved) == 0 || len(moved) > maxUncovering {
 		return
 	}
 	first := p.rings.Ring(0, p.sourceOf)
-	with := p.compile(first.With(p.onTrial, p.sourceOf)).Snapshot
-	unserved := effect.Uncovered(p.compile(p.rings.Last).Snapshot, with)
-	p.uncovered = slices.DeleteFunc(effect.Uncovered(p.compile(first).Snapshot, with), func(k ledger.ObjectKey) bool {
-		_, suspect := p.onTrial[k]
-		_, underWay := p.rings.Newest(k)
-		_, dormant := slices.BinarySearchFunc(unserved, k, ledger.ObjectKey.Compare)
-		return suspect || !underWay && !dormant
-	})
+	with := p.compile(first).Snapshot
+	p.uncovered = map[ledger.ObjectKey][]ledger.ObjectKey{}
+	for _, suspect := range moved {
+		undone := func(now, then selection.Selection) *projector.Snapshot {
+			return p.compile(now.With(selection.Versions{suspect: then.Of(suspect, p.sourceOf)}, p.sourceOf)).Snapshot
+		}
+		dormant := effect.Uncovered(undone(p.rings.Last, before.Last), with)
+		uncovered := effect.Uncovered(undone(first, before.Ring(0, p.sourceOf)), with)
+		p.uncovered[suspect] = slices.DeleteFunc(uncovered, func(k ledger.ObjectKey) bool {
+			_, underWay := p.rings.Newest(k)
+			return k == suspect || !underWay && !slices.Contains(dormant, k)
+		})
+	}
 }
+
+// maxUncovering bounds the suspects for which findUncovered compiles. Only one that is tried alone can be found at fault, but
+// each search has a trial.
+const maxUncovering = 4
 
 // moveAll makes the moves that leave no gap.
 func (p *pass) moveAll() {

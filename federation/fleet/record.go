@@ -26,9 +26,7 @@ func (c *Core) finishPass() {
 	}
 	c.noteWaits(p)
 	c.withheld = p.withheld
-	for k := range p.onTrial {
-		c.uncovered[k] = p.uncovered
-	}
+	maps.Copy(c.uncovered, p.uncovered)
 	idle := len(p.moved)+len(p.steps) == 0
 	if idle && c.doubt == nil && c.refusedLately(p) {
 		c.endPass() // no search could end what the Envoys would do again
