@@ -120,7 +120,7 @@ func TestAReplicaThatFollowsCompilesTheSame(t *testing.T) {
 	}
 	newest := w.settled(first, "all to be good", func(i hub.Inside) bool {
 		n := i.Fleet.Newest()
-		return n.Routes == 3 && len(kept(i, n)) == 1
+		return n.Routes == 3 && len(kept(i, n)) == 1 && n.Fingerprint == i.Compiled
 	})
 	w.targetIsOn(second, snapshotsB, newest.Revision)
 	w.wait(second, "to follow without a difference", func(i hub.Inside) bool {
