@@ -181,7 +181,8 @@ func (s *State) Fleet(name ledger.FleetName) *FleetState {
 
 // Apply folds one event of the ledger. raw has its bytes. Events that are not decisions only
 // advance Position. Events of unknown types are counted. A decision is ignored if its term is old,
-// or if it does not follow the last decision in its scope.
+// or if it does not follow the last decision in its scope. A record of a cluster always counts, because the ledger
+// admits the cluster's events from then on.
 func (s *State) Apply(pos ledger.Position, e ledger.Event, raw []byte) error {
 	if pos != s.Position+1 {
 		return fmt.Errorf("apply event %d to a state at %d", pos, s.Position)
@@ -215,14 +216,17 @@ func (s *State) Apply(pos ledger.Position, e ledger.Event, raw []byte) error {
 		return nil
 	}
 	scope := scopeOf(e.Subject)
-	if e.Type != ledger.StreamBegun && (d.Term != s.Term || d.Previous != s.Previous[scope]) {
+	inOrder := e.Type == ledger.StreamBegun || d.Term == s.Term && d.Previous == s.Previous[scope]
+	if !inOrder && e.Type != ledger.ClusterAdded {
 		s.Ignored++
 		return nil
 	}
 	if err := s.decide(pos, e, d); err != nil {
 		return fmt.Errorf("event %d: %s: %w", pos, e.Type.Decision(), err)
 	}
-	s.Previous[scope] = digest
+	if inOrder {
+		s.Previous[scope] = digest
+	}
 	return nil
 }
 

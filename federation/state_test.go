@@ -61,6 +61,17 @@ func TestADecisionOfAnOlderTermIsIgnored(t *testing.T) {
 	replay(t, w)
 }
 
+// The ledger admits a cluster's events after any record of it, so they must not go to the default fleet.
+func TestAClusterThatIsAddedOutOfOrderHasItsFleet(t *testing.T) {
+	w := newWorld()
+	w.author.Previous[ledger.InstallScope] = ledger.Digest{1}
+	added := ledger.ClusterAddedData{Cluster: "west", Fleet: "second"}
+	w.record(federation.Decision{Scope: ledger.InstallScope, Name: ledger.ClusterAdded.Decision(), Body: added})
+	if got := w.state.FleetOf("west"); got != "second" {
+		t.Errorf("the fleet of west is %s", got)
+	}
+}
+
 // TestOverrides records revisions with more overrides than an event can have, and changes a few in each.
 func TestOverrides(t *testing.T) {
 	w, all := newWorld(), []federation.Overrides{{}}
