@@ -22,14 +22,18 @@ func (w *world) routesIn(fp projector.Fingerprint) routes {
 	}
 	rs, known := w.served[fp]
 	if !known {
-		s, err := w.snapshots.Get(fp)
-		if err != nil {
-			panic(err)
-		}
-		rs = w.routesOf(s)
+		rs = w.routesOf(w.snapshot(fp))
 		w.served[fp] = rs
 	}
 	return rs
+}
+
+func (w *world) snapshot(fp projector.Fingerprint) *projector.Snapshot {
+	s, err := w.snapshots.Get(fp)
+	if err != nil {
+		panic(err)
+	}
+	return s
 }
 
 func (w *world) routesOf(s *projector.Snapshot) routes {
@@ -45,13 +49,17 @@ func (w *world) routesOf(s *projector.Snapshot) routes {
 	return out
 }
 
-func readTable(table projector.Resource) routes {
+func virtualHosts(table projector.Resource) []*routev3.VirtualHost {
 	m, err := envoy.Message(table, projector.Routes)
 	if err != nil {
 		panic(err)
 	}
+	return m.(*routev3.RouteConfiguration).GetVirtualHosts()
+}
+
+func readTable(table projector.Resource) routes {
 	var out routes
-	for _, host := range m.(*routev3.RouteConfiguration).GetVirtualHosts() {
+	for _, host := range virtualHosts(table) {
 		for _, r := range host.GetRoutes() {
 			forward := r.GetRoute()
 			if forward == nil {
@@ -91,14 +99,30 @@ func (rs routes) answering(cluster ledger.ClusterName, path string) (route, bool
 	return rs.first(func(r route) bool { return r.path == path && r.key.Cluster == cluster })
 }
 
-// serve reports whether the routes are what a version of a Mapping comes to. It has no route where its Host is missing,
+// answers reports whether a snapshot has a route for a request. It may be another cluster's route for all hostnames.
+func (w *world) answers(fp projector.Fingerprint, q request) bool {
+	if _, ok := w.routesIn(fp).answering(q.cluster, q.path); ok || fp.IsZero() {
+		return ok
+	}
+	forwards := func(r *routev3.Route) bool { return r.GetRoute() != nil && r.GetMatch().GetPrefix() == q.path }
+	for table := range w.snapshot(fp).All(projector.Routes) {
+		for _, host := range virtualHosts(table) {
+			if slices.Contains(host.GetDomains(), hostname(q.cluster)) && slices.ContainsFunc(host.GetRoutes(), forwards) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// serves reports whether a snapshot is what a version of a Mapping comes to. It has no route where its Host is missing,
 // or where another team has its path.
-func (rs routes) serve(r route) bool {
+func (w *world) serves(fp projector.Fingerprint, r route) bool {
+	rs := w.routesIn(fp)
 	if got, has := rs.of(r.key); has {
 		return got == r
 	}
-	_, taken := rs.answering(r.key.Cluster, r.path)
-	return taken || !rs.anchored(r.key.Cluster)
+	return !rs.anchored(r.key.Cluster) || w.answers(fp, request{r.key.Cluster, r.path})
 }
 
 // flawed returns the first route with a flaw.

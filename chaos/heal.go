@@ -60,6 +60,8 @@ func (w *world) neglect() string {
 	if f.rings == 0 {
 		return ""
 	}
+	// A new Host can take over requests from a route for all hostnames, and then needs the routes of every team.
+	w.await(f.unanchored)
 	s := f.members[0]
 	w.neglected = projector.Place{Cluster: s.cluster, Namespace: teams[0]}
 	w.note("operators neglect %s", w.neglected)
@@ -78,6 +80,16 @@ func (w *world) neglect() string {
 	}
 	w.neglected = projector.Place{}
 	return why
+}
+
+// unanchored names a cluster whose Listener and Host do not work in the last ring, or returns "".
+func (f *fleetModel) unanchored() string {
+	for _, s := range f.members {
+		if !f.w.routesIn(f.state().Target.Fingerprint).anchored(s.cluster) {
+			return string(s.cluster)
+		}
+	}
+	return ""
 }
 
 // makeNoise lets the noisy team change for as long as a team is neglected.

@@ -245,7 +245,7 @@ func (h *holds) proved(hold *heldBy, k ledger.ObjectKey, revision uint64, source
 	rs := h.w.routesIn(r.Fingerprint)
 	got, has := rs.of(k)
 	want, valid := h.w.routeOf(source)
-	if valid && !rs.serve(want) || !valid && has {
+	if valid && !h.w.serves(r.Fingerprint, want) || !valid && has {
 		h.w.violate(I5, "%s ends on %s as r%d proved it, which has version %d and not %d", hold.ID, k, revision, got.serial, want.serial)
 	}
 }

@@ -76,7 +76,7 @@ func (h *hub) checkServed(f *fleetModel, r route, o *projector.Object) {
 // hasServed reports whether the Envoy has served a route that was written at a position.
 func (e *edge) hasServed(r route, written ledger.Position) bool {
 	for _, a := range slices.Backward(e.envoy.accepted) {
-		if e.w.routesIn(a.fingerprint).serve(r) {
+		if e.w.serves(a.fingerprint, r) {
 			return true
 		}
 		if a.position < written {

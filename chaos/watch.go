@@ -218,10 +218,14 @@ func (c *watch) findSteady(pos ledger.Position) {
 
 // routesOfRing returns the routes that a target has for a ring. "" is the last ring.
 func (w *world) routesOfRing(t projector.Target, ring string) routes {
+	return w.routesIn(fingerprintOf(t, ring))
+}
+
+func fingerprintOf(t projector.Target, ring string) projector.Fingerprint {
 	if i := t.RingNamed(ring); i >= 0 {
-		return w.routesIn(t.Rings[i].Fingerprint)
+		return t.Rings[i].Fingerprint
 	}
-	return w.routesIn(t.Fingerprint)
+	return t.Fingerprint
 }
 
 // ringNames has the names of all rings that a fleet may have, beginning with "" for the last.
@@ -294,8 +298,12 @@ func (c *watch) keepsRoutes(before, t projector.Target, ring int, is routes) {
 		if answered || !was.routes.anchored(r.key.Cluster) || !is.anchored(r.key.Cluster) {
 			continue
 		}
-		since, steady := c.steady[request{r.key.Cluster, r.path}]
+		q := request{r.key.Cluster, r.path}
+		since, steady := c.steady[q]
 		if !steady || c.written[r].Position < since || c.rebuilding(r.key.Cluster, before, t) {
+			continue
+		}
+		if w.answers(fingerprintOf(t, ringNames[ring]), q) {
 			continue
 		}
 		// A rollback does not wait for the change that takes over a path.

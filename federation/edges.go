@@ -185,6 +185,8 @@ type SeenEdge struct {
 	Crashes        Crashes
 	// Proved is the newest generation that all its Envoys were proved to serve.
 	Proved uint64
+	// Behind is the message with which its Envoy refused what the last ring serves, or "" if it has accepted that since.
+	Behind string
 }
 
 // Crashes is the newest series of restarts of an edge's Envoy.

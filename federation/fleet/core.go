@@ -140,7 +140,9 @@ func newLoop() loop {
 	return loop{
 		observed: map[ledger.ObjectKey]time.Time{}, observedOf: map[uint64]time.Time{}, overruled: selection.Versions{},
 		withdrawn: map[ledger.ObjectKey]uint64{}, gapped: map[ledger.ObjectKey]gapWait{},
-		failures: failures{failed: selection.Versions{}, suspected: selection.Versions{}, uncovered: map[ledger.ObjectKey][]ledger.ObjectKey{}},
+		failures: failures{
+			failed: selection.Versions{}, suspected: selection.Versions{}, uncovered: map[ledger.ObjectKey]map[ledger.ObjectKey]bool{},
+		},
 	}
 }
 

@@ -76,6 +76,14 @@ func next(was federation.SeenEdge, s federation.EdgeStatus, target projector.Tar
 	if s.Serves(target) || e.Proved > was.Proved && was.Proved > 0 {
 		e.Current = now
 	}
+	ring := target.RingOf(s.Edge, s.Labels)
+	if ring == len(target.Rings) || target.Rings[ring].Fingerprint == target.Fingerprint {
+		if m := member(e, now); m.Refused == target.Generation {
+			e.Behind = m.Refusal
+		} else if s.Serves(target) {
+			e.Behind = ""
+		}
+	}
 	return e
 }
 

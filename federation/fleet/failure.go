@@ -30,8 +30,9 @@ type failures struct {
 	failed selection.Versions
 	// suspected has the version with which each suspect failed last.
 	suspected selection.Versions
-	// uncovered has, for suspects that were tried alone, the objects that had no route until then.
-	uncovered map[ledger.ObjectKey][]ledger.ObjectKey
+	// uncovered has, for suspects that were tried alone, the objects to which they give a route in some ring, and whether
+	// each is without one in the last ring.
+	uncovered map[ledger.ObjectKey]map[ledger.ObjectKey]bool
 	// withheld has the changes that the last pass kept back because of a finding. They cannot be tried, so they are no suspects.
 	withheld map[ledger.ObjectKey]bool
 	// dormant has those that have become suspects, until the next pass takes them out of the last ring.
@@ -96,8 +97,9 @@ func (s suspects) onTrial(k ledger.ObjectKey) bool {
 	return s.atValidator.OnTrial(k) || s.atEdges.OnTrial(k)
 }
 
-func (s suspects) stuck(k ledger.ObjectKey) bool {
-	return s.onTrial(k) && s.atValidator.Stuck() && s.atEdges.Stuck()
+func (f *failures) stuck(k ledger.ObjectKey) bool {
+	suspect := f.atValidator.Suspects(k) || f.atEdges.Suspects(k)
+	return suspect && f.atValidator.Stuck() && f.atEdges.Stuck()
 }
 
 // updateSearches brings the searches up to date, and reports whether other changes may move now.
@@ -189,22 +191,20 @@ func (c *Core) suspect(search *rollout.Search, changes selection.Versions, f rol
 	}
 
 	// A Host, say, has brought the routes of others into service, and no Envoy has seen these before. They leave their
-	// rollouts or else the last ring, where they have no effect, and are tried after it.
+	// rollouts and the last ring, where they have no effect, and are tried after it.
 	others := selection.Versions{}
-	for _, other := range c.uncovered[k] {
+	for other, dormant := range c.uncovered[k] {
 		others[other] = c.Source(other)
+		if dormant {
+			c.dormant = append(c.dormant, other)
+		}
 	}
 	delete(c.uncovered, k)
-	dormant := maps.Clone(others)
 	for _, r := range c.decided().UnderWay() {
 		if selection.Overlap(c.changes[r.ID], others) {
 			c.queued = append(c.queued, c.decide(federation.RolloutDecision, c.haltStep(r.ID, rollout.Gates{f.Gate})))
-			for other := range r.Changes {
-				delete(dormant, other)
-			}
 		}
 	}
-	c.dormant = slices.AppendSeq(c.dormant, maps.Keys(dormant))
 	search.Reopen(c.asSuspects(selection.Versions{k: changes[k]})[0], c.asSuspects(others), f)
 	return k, false
 }

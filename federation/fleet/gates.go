@@ -194,10 +194,12 @@ func (g *gatekeeper) survey(f *federation.FleetState, rollouts []*federation.Rol
 		s.online++
 		idle := len(e.Envoys) == 0 && ring == n-1
 		pinned := e.Generation > f.Target.Generation
-		if idle || pinned || since.Sub(e.Current) >= federation.EdgeSilence {
+		m := member(e, now)
+		behind := since.Sub(e.Current) >= federation.EdgeSilence || e.Behind != "" && m.Refusal == e.Behind
+		if idle || pinned || behind {
 			continue
 		}
-		s.members[ring] = append(s.members[ring], member(e, now))
+		s.members[ring] = append(s.members[ring], m)
 		s.reports[ring] = append(s.reports[ring], e.Watched)
 	}
 	return s

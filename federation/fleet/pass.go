@@ -47,11 +47,11 @@ type pass struct {
 
 	// The result.
 	result
-	withheld  map[ledger.ObjectKey]bool               // see holdBack
-	gapped    selection.Versions                      // changes that would have left a gap alone
-	uncovered map[ledger.ObjectKey][]ledger.ObjectKey // by suspect, the objects to which it has given a route
-	tooSmall  *rollout.Gate                           // the reason why the new settings are stopped before they reach a ring, or nil
-	compiled  []*Compiled                             // of each ring that a rollout has reached, and then of the last; nil there if it stays as it is
+	withheld  map[ledger.ObjectKey]bool                      // see holdBack
+	gapped    selection.Versions                             // changes that would have left a gap alone
+	uncovered map[ledger.ObjectKey]map[ledger.ObjectKey]bool // see failures
+	tooSmall  *rollout.Gate                                  // the reason why the new settings are stopped before they reach a ring, or nil
+	compiled  []*Compiled                                    // of each ring that a rollout has reached, and then of the last; nil there if it stays as it is
 	// done means that the core has the result, and validated that an Envoy has accepted its snapshots.
 	done, validated bool
 	checked         map[projector.Fingerprint]bool // the snapshots that were validated for this pass
@@ -77,6 +77,8 @@ type running struct {
 	kind       rollout.Kind
 	restarts   int
 	paused     bool
+	rollback   bool // as in batch, while the hold lasts
+	stuck      bool // as in batch
 	watchBytes int
 	removes    bool // see effect.Effect.MayRemove
 }
@@ -150,7 +152,7 @@ func (p *pass) holdBack(wanted *Compiled) {
 	for _, b := range p.begins {
 		replaced := p.replacedByFailure(b, furthest)
 		for k, version := range b.changes {
-			why := p.whyWait(k, wanted)
+			why := p.whyWait(k, wanted, furthest)
 			if version == nil && replaced != "" {
 				why = "the object that takes over " + replaced + " is held, so this one stays until that is corrected or deleted"
 			}
@@ -178,14 +180,17 @@ func (p *pass) replacedByFailure(b *batch, rings selection.Selection) string {
 	return effect.Gap(p.compile(rings).Snapshot, p.compile(after).Snapshot, p.compile(meant).Snapshot)
 }
 
-func (p *pass) whyWait(k ledger.ObjectKey, wanted *Compiled) string {
+func (p *pass) whyWait(k ledger.ObjectKey, wanted *Compiled, furthest selection.Selection) string {
 	report, _ := wanted.Report(k)
 	if r, ok := p.rings.Newest(k); ok && report.State == projector.Rejected && !kinds.All.Of(k).Partial {
 		return fmt.Sprintf("it is rejected, and rollout %d has the version before it", r.ID)
 	}
 	i := slices.IndexFunc(report.Findings, func(f projector.Finding) bool { return f.WaitsFor != "" })
-	if i < 0 || !p.edits[k] || p.last.lastGood(k, p.sourceOf) == nil {
+	if i < 0 || !p.edits[k] {
 		return ""
+	}
+	if p.last.lastGood(k, p.sourceOf) == nil || furthest.Of(k, p.sourceOf) == nil {
+		return "" // there is no version to serve meanwhile
 	}
 	served, _ := p.last.Report(k)
 	if slices.ContainsFunc(served.Findings, func(f projector.Finding) bool { return f.Code == report.Findings[i].Code }) {
@@ -203,19 +208,22 @@ func (p *pass) findUncovered(before selection.Rings) {
 	if len(moved) == 0 || len(moved) > maxUncovering {
 		return
 	}
-	first := p.rings.Ring(0, p.sourceOf)
-	with := p.compile(first).Snapshot
-	p.uncovered = map[ledger.ObjectKey][]ledger.ObjectKey{}
+	inService := effect.Sources(p.compile(before.Last).Snapshot)
+	p.uncovered = map[ledger.ObjectKey]map[ledger.ObjectKey]bool{}
 	for _, suspect := range moved {
-		undone := func(now, then selection.Selection) *projector.Snapshot {
-			return p.compile(now.With(selection.Versions{suspect: then.Of(suspect, p.sourceOf)}, p.sourceOf)).Snapshot
+		p.uncovered[suspect] = map[ledger.ObjectKey]bool{}
+		for i := range p.rings.Reached() + 1 {
+			sourcesWith := func(version *projector.Object) map[ledger.ObjectKey]bool {
+				ring := p.rings.Ring(i, p.sourceOf).With(selection.Versions{suspect: version}, p.sourceOf)
+				return effect.Sources(p.compile(ring).Snapshot)
+			}
+			had := sourcesWith(before.Ring(i, p.sourceOf).Of(suspect, p.sourceOf))
+			for k := range sourcesWith(p.onTrial[suspect]) {
+				if _, underWay := p.rings.Newest(k); k != suspect && !had[k] && (underWay || !inService[k]) {
+					p.uncovered[suspect][k] = !inService[k]
+				}
+			}
 		}
-		dormant := effect.Uncovered(undone(p.rings.Last, before.Last), with)
-		uncovered := effect.Uncovered(undone(first, before.Ring(0, p.sourceOf)), with)
-		p.uncovered[suspect] = slices.DeleteFunc(uncovered, func(k ledger.ObjectKey) bool {
-			_, underWay := p.rings.Newest(k)
-			return k == suspect || !underWay && !slices.Contains(dormant, k)
-		})
 	}
 }
 
@@ -274,7 +282,7 @@ func (p *pass) haltDependents() {
 		again = false
 		for _, r := range p.rings.Rollouts {
 			is := p.running[r.ID]
-			if !is.removes || is.kind.Urgent() || r.Ring < 0 || selection.Overlap(r.Changes, p.situation.overdue) {
+			if !is.removes || is.rollback || r.Ring < 0 || selection.Overlap(r.Changes, p.situation.overdue) {
 				continue
 			}
 			without := p.rings.Without(r.ID)
@@ -353,7 +361,7 @@ func (p *pass) with(moves []func() (move, bool)) result {
 // gapOf names a route for which a move has to wait, or returns "". A rollback waits for none, nor does a change that has
 // waited long enough. Otherwise whoever claims a path could keep its owner from ever giving it up.
 func (p *pass) gapOf(m move) string {
-	if m.batch != nil && m.batch.rollback || m.advance != nil && p.running[m.advance.id].kind.Urgent() {
+	if p.describe(m).rollback {
 		return ""
 	}
 	changes := p.changesOf(m)
@@ -367,7 +375,7 @@ func (p *pass) gapOf(m move) string {
 
 // goalOf returns the routes that a move must keep.
 func (p *pass) goalOf(m move) *Compiled {
-	if m.batch == nil || !m.batch.stuck {
+	if !p.describe(m).stuck {
 		return p.goal
 	}
 	first, present := p.rings.Ring(0, p.sourceOf), selection.Versions{}
@@ -404,9 +412,17 @@ func (p *pass) commit(m move) {
 	}
 	p.moved = slices.AppendSeq(p.moved, maps.Keys(m.batch.changes))
 	if _, begun := p.rings.Find(p.nextID); begun {
-		p.running[p.nextID] = running{tenant: m.batch.tenant, kind: m.batch.kind, watchBytes: m.watchBytes}
+		p.running[p.nextID] = p.describe(m)
 		p.nextID++
 	}
+}
+
+// describe returns the rollout that a move begins or takes further.
+func (p *pass) describe(m move) running {
+	if b := m.batch; b != nil {
+		return running{tenant: b.tenant, kind: b.kind, rollback: b.rollback, stuck: b.stuck, watchBytes: m.watchBytes}
+	}
+	return p.running[m.advance.id]
 }
 
 func (p *pass) changesOf(m move) selection.Versions {

@@ -144,6 +144,7 @@ func (c *Core) plan(p *pass) bool {
 		p.running[r.ID] = running{
 			tenant: r.Tenant, kind: r.Kind, restarts: r.Restarts, removes: r.Effect.MayRemove(),
 			paused: r.State == federation.Paused, watchBytes: r.Watch().Bytes(),
+			rollback: r.Kind.Urgent() && f.Hold(r.Tenant) != nil, stuck: slices.ContainsFunc(slices.Collect(maps.Keys(r.Changes)), c.stuck),
 		}
 	}
 	if p.outdated {

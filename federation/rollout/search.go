@@ -50,7 +50,7 @@ type group struct {
 	needs    ledger.ObjectKey // no trial begins while this is a suspect
 }
 
-// maxExcuses is how often a group may fail beside new changes. In a busy fleet it would otherwise never fail alone.
+// maxExcuses is how often a single suspect may fail beside new changes. In a busy fleet it would otherwise never fail alone.
 const maxExcuses = 3
 
 // Failed takes the changes that were exposed to a failure, each tenant's in the order in which they can be applied. No
@@ -76,7 +76,7 @@ func (s *Search) Failed(changes []Suspect, f Failure, calm time.Duration) (culpr
 	if len(involved) > 1 {
 		return culprit, false
 	}
-	if len(fresh) > 0 && g.excused < maxExcuses {
+	if len(g.suspects) == 1 && len(fresh) > 0 && g.excused < maxExcuses {
 		g.excused++
 		return culprit, false
 	}

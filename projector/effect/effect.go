@@ -96,26 +96,16 @@ func Of(before, after *projector.Snapshot) Effect {
 	return e
 }
 
-// Uncovered returns, in order, the objects that have routes in after and none in before.
-func Uncovered(before, after *projector.Snapshot) []ledger.ObjectKey {
-	d := decoder{}
-	had := newReader(before, d).sources()
-	var keys []ledger.ObjectKey
-	for source := range newReader(after, d).sources() {
-		if !had[source] && source != (ir.Source{}) {
-			keys = append(keys, keyOf(source))
-		}
-	}
-	slices.SortFunc(keys, ledger.ObjectKey.Compare)
-	return keys
-}
-
-// sources returns the sources of all routes.
-func (s *reader) sources() map[ir.Source]bool {
-	out := map[ir.Source]bool{}
+// Sources returns the objects that have a route to an upstream in a snapshot. A redirect to HTTPS shows little of its object.
+func Sources(snapshot *projector.Snapshot) map[ledger.ObjectKey]bool {
+	s, out := newReader(snapshot, decoder{}), map[ledger.ObjectKey]bool{}
 	for l := range s.All(projector.Listeners) {
 		for chain := range s.listener(l.Name).chains {
-			s.eachRoute(chain, nil, func(r *route) { out[r.source()] = true })
+			s.eachRoute(chain, nil, func(r *route) {
+				if source := r.source(); source != (ir.Source{}) && r.encoded.Forwards() {
+					out[keyOf(source)] = true
+				}
+			})
 		}
 	}
 	return out

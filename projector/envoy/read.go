@@ -121,6 +121,12 @@ func (r EncodedRoute) HasSource() bool {
 	return field(r, metadataField) != nil
 }
 
+// Forwards reports whether the route sends requests to an upstream.
+func (r EncodedRoute) Forwards() bool {
+	const actionField = 2
+	return field(r, actionField) != nil
+}
+
 // ForwardsTo reports whether the route sends requests to one of the upstreams. Mirrors do not count.
 func (r EncodedRoute) ForwardsTo(upstreams map[string]bool) bool {
 	const actionField, clusterField, weightedField, clustersField, nameField = 2, 1, 3, 1, 1
