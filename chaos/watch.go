@@ -192,7 +192,7 @@ func (c *watch) findSteady(pos ledger.Position) {
 		clear(c.steady)
 		return
 	}
-	last := w.routesIn(f.Target.Fingerprint)
+	last, first := w.routesIn(f.Target.Fingerprint), w.routesOfRing(f.Target, firstRing)
 	steady := make(map[request]ledger.Position, len(c.steady))
 	for k, o := range c.f.holds.served {
 		if o == nil || k.Kind != "Mapping" {
@@ -201,7 +201,8 @@ func (c *watch) findSteady(pos ledger.Position) {
 		r, valid := w.routeOf(o)
 		if !valid || r.flaw != flawless { // the last good version may be served instead, or a hold's
 			good, has := last.of(k)
-			if !has || valid && r.path != good.path || c.f.holds.on(k) {
+			_, stays := first.of(k)
+			if !has || !stays || valid && r.path != good.path || c.f.holds.on(k) {
 				continue
 			}
 			r = good

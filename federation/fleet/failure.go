@@ -231,12 +231,20 @@ func (c *Core) takeRefusal(fp projector.Fingerprint, v federation.Validation) {
 	gate := rollout.Gate{Name: rollout.Validator, State: rollout.Failed, Detail: v.Message, Refusal: cmp.Or(v.Message, "no reason given")}
 	d := &doubt{changes: selection.Versions{}, failure: rollout.Failure{Gate: gate}}
 	for _, k := range p.moved {
-		d.changes[k] = p.wanted.Of(k, p.sourceOf)
+		if version := p.wanted.Of(k, p.sourceOf); !selection.Same(version, p.last.selection.Of(k, p.sourceOf)) {
+			d.changes[k] = version
+		}
 	}
-	if len(p.moved) == 0 {
+	if len(d.changes) == 0 {
 		for _, a := range p.advanced {
 			d.rollouts, d.failure.Ring = append(d.rollouts, a.id), max(d.failure.Ring, a.to)
-			maps.Copy(d.changes, c.changes[a.id])
+		}
+		if len(p.advanced) == 0 && len(p.moved) > 0 {
+			// A change that was taken back is in the last ring. It has hidden something that a rollout has.
+			d.rollouts = slices.Sorted(maps.Keys(c.changes))
+		}
+		for _, id := range d.rollouts {
+			maps.Copy(d.changes, c.changes[id])
 		}
 	}
 	if len(d.changes) > 0 && !p.outdated {

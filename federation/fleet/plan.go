@@ -149,10 +149,11 @@ func (c *Core) plan(p *pass) bool {
 	}
 	if p.outdated {
 		c.planBuild(p)
-	} else if c.doubt == nil {
-		c.planChanges(p)
 	}
 	if c.doubt == nil || len(c.doubt.rollouts) == 0 {
+		if !p.outdated {
+			c.planChanges(p)
+		}
 		c.planAdvances(p)
 	}
 	moves := len(p.atOnce)+len(p.begins)+len(p.advances)+len(p.steps) > 0
@@ -204,7 +205,7 @@ func (c *Core) planBuild(p *pass) {
 	}
 }
 
-// planChanges adds the changes that no ring has yet.
+// planChanges adds the changes that no ring has yet, unless they are in doubt, and those that were taken back.
 func (c *Core) planChanges(p *pass) {
 	maps.DeleteFunc(c.failed, func(k ledger.ObjectKey, o *projector.Object) bool {
 		return !selection.Same(o, p.wanted.Of(k, c.Source))
@@ -238,6 +239,9 @@ func (c *Core) planChanges(p *pass) {
 			} else {
 				p.atOnce[k] = version
 			}
+			continue
+		}
+		if c.doubt != nil {
 			continue
 		}
 		tenant, kind := c.classify(k)
