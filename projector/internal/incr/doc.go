@@ -7,7 +7,8 @@
 //
 // Rules run in the order in which they were created, so a rule may read only what earlier rules write.
 // A row has one owner, the node that wrote it, and disappears when that node no longer writes it. A
-// violation of either rule panics with a Bug.
+// violation of either rule panics with a Bug. Within one update, a row may pass from one rule to another,
+// but not between the nodes of one rule.
 //
 // Nothing here is safe for concurrent use.
 package incr

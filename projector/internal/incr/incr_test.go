@@ -98,6 +98,29 @@ func TestBugs(t *testing.T) {
 	wantBug(t, "no Hasher", func() { incr.NewTable[key](incr.NewGraph(), "keys", incr.Equal[int]) })
 }
 
+func TestARowPassesBetweenRules(t *testing.T) {
+	g := incr.NewGraph()
+	early, late := incr.NewTable[string](g, "early", incr.Equal[int]), incr.NewTable[string](g, "late", incr.Equal[int])
+	out := incr.NewTable[string](g, "out", incr.Equal[int])
+	incr.Each(early, "early", out.Put)
+	incr.Each(late, "late", out.Put)
+	from, to := early, late
+	for n := range 4 {
+		from.Remove("row")
+		to.Set("row", n)
+		g.Update()
+		if got, ok := out.Get("row"); !ok || got != n {
+			t.Fatalf("the row is %d, %t; want %d", got, ok, n)
+		}
+		from, to = to, from
+	}
+	early.Remove("row")
+	late.Set("row", 0)
+	g.Update()
+	early.Set("row", 0)
+	wantBug(t, "two owners", g.Update)
+}
+
 // TestAHandleIsHashedByValue looks a key up in vain, and writes it after the garbage collector has freed the handle.
 func TestAHandleIsHashedByValue(t *testing.T) {
 	g := incr.NewGraph()

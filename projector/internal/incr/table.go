@@ -101,11 +101,15 @@ func (t *Table[K, V]) Put(k K, v V) {
 		panic(Bug("put outside of a rule in table " + t.name))
 	}
 	r, h := t.find(k)
-	if r != nil && r.has && r.owner != n.id {
-		owner := t.g.node(r.owner).source
-		panic(Bug(fmt.Sprintf("table %s: row %v has two owners: %s %v and %s %v", t.name, k, owner.of().name, owner.about(), n.source.of().name, n.source.about())))
-	}
-	if r != nil && r.has && r.gen == n.gen {
+	switch {
+	case r == nil || !r.has:
+	case r.owner != n.id:
+		owner := t.g.node(r.owner)
+		if was, is := owner.source, n.source; was.of().order <= is.of().order {
+			panic(Bug(fmt.Sprintf("table %s: row %v has two owners: %s %v and %s %v", t.name, k, was.of().name, was.about(), is.of().name, is.about())))
+		}
+		t.g.mark(owner) // it has had no chance to give the row up; if it writes it again, it panics here
+	case r.gen == n.gen:
 		panic(Bug(fmt.Sprintf("table %s: row %v is written twice by %s %v", t.name, k, n.source.of().name, n.source.about())))
 	}
 	r = t.write(r, h, k, v)
