@@ -553,11 +553,11 @@ func TestProbes(t *testing.T) {
 // TestIgnored: an object of a kind that is recorded and not served says so.
 func TestIgnored(t *testing.T) {
 	in := start(t)
-	in.tell(in.east.put("gateway.networking.k8s.io/v1", "HTTPRoute", "web", map[string]any{"spec": map[string]any{}}))
+	in.tell(in.east.put("gateway.networking.k8s.io/v1", "GRPCRoute", "web", map[string]any{"spec": map[string]any{}}))
 	s := in.waitStatus(func(s httpapi.Status) bool { return s.Objects["ignored"] == 1 })
-	l := get[httpapi.List[httpapi.Object]](t, in.client(pki.Operator), "/v1/objects?kind=httproute")
+	l := get[httpapi.List[httpapi.Object]](t, in.client(pki.Operator), "/v1/objects?kind=grpcroute")
 	if len(l.Items) != 1 || l.Items[0].State != "ignored" || !strings.Contains(l.Items[0].Why, "not served") || s.Ignored[l.Items[0].Why] != 1 {
-		t.Errorf("of an HTTPRoute nothing is served: %+v, %v", l.Items, s.Ignored)
+		t.Errorf("of a GRPCRoute nothing is served: %+v, %v", l.Items, s.Ignored)
 	}
 }
 

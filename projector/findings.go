@@ -8,7 +8,8 @@ type CodeInfo struct {
 }
 
 // The codes of findings. CHY0 is about an object itself, CHY1 about what it refers to, CHY2 about
-// hosts and listeners, CHY3 about routes, and CHY4 about services that every request passes.
+// hosts and listeners, CHY3 about routes, and CHY4 about services that every request passes,
+// and about Gateway API.
 const (
 	CodeMalformed        Code = "CHY0001"
 	CodeInvalid          Code = "CHY0002"
@@ -81,6 +82,11 @@ const (
 	CodeLoop             Code = "CHY3011"
 	CodeFailClosed       Code = "CHY4001"
 	CodeProtection       Code = "CHY4002"
+	CodeNotAccepted      Code = "CHY4003"
+	CodeNotAttached      Code = "CHY4004"
+	CodeRuleClosed       Code = "CHY4005"
+	CodeBackendRef       Code = "CHY4006"
+	CodeUnprotected      Code = "CHY4007"
 )
 
 // Codes lists all codes, in order.
@@ -156,4 +162,9 @@ var Codes = []CodeInfo{
 	{CodeLoop, "the header that ends loops cannot be changed", "leave CDN-Loop as it is"},
 	{CodeFailClosed, "a broken service makes every request fail", "correct the service; requests are answered 500 until then"},
 	{CodeProtection, "a protection of the cluster cannot be kept on a shared port", "give the clusters ports of their own, or the same AuthService and address lists"},
+	{CodeNotAccepted, "a GatewayClass, a Gateway or one of its listeners is not accepted", "correct or remove the field named by the path"},
+	{CodeNotAttached, "no listener of the parent takes the route", "correct the parentRef or the hostnames, or have the Gateway's owner allow the route"},
+	{CodeRuleClosed, "a rule asks for something that is invalid or not supported, and answers 500", "correct or remove the field named by the path"},
+	{CodeBackendRef, "a backend cannot be used", "name a Service that takes HTTP in cleartext"},
+	{CodeUnprotected, "the protections of Emissary's Listeners do not apply to a Gateway", "use Mappings or Ingresses for the routes that need them"},
 }

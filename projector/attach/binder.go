@@ -34,6 +34,7 @@ type Binder struct {
 	platform *platform
 	hosts    *hosts
 	groups   *groups
+	tcp      *tcp
 	guards   *guards
 }
 
@@ -41,6 +42,7 @@ type Binder struct {
 type env struct {
 	g       *incr.Graph
 	reader  Reader
+	others  PortClaims
 	objects *objects.Store
 	tenants *tenancy.Rules
 	reports *report.Reports
@@ -48,10 +50,10 @@ type env struct {
 	binder  *Binder // for world
 }
 
-// New returns a Binder, and adds its rules to the graph of a compile.
-func New(c compile.Stages, reader Reader) *Binder {
+// New returns a Binder, and adds its rules to the graph of a compile. The rules behind others must be there already.
+func New(c compile.Stages, reader Reader, others PortClaims) *Binder {
 	b := &Binder{}
-	e := &env{g: c.Graph, reader: reader, objects: c.Objects, tenants: c.Tenants, reports: c.Reports, out: c.Out, binder: b}
+	e := &env{g: c.Graph, reader: reader, others: others, objects: c.Objects, tenants: c.Tenants, reports: c.Reports, out: c.Out, binder: b}
 	b.units = newUnits(e)
 	b.platform = newPlatform(e, b.units)
 	b.hosts = newHosts(e, b.units, b.platform)
@@ -60,6 +62,7 @@ func New(c compile.Stages, reader Reader) *Binder {
 	rivals := newRivals(e, b.hosts, b.groups)
 	attachments := newAttachments(e, b.platform, b.hosts, spreads, rivals)
 	tcp := newTCP(e, b.units, b.platform, b.hosts, rivals, attachments)
+	b.tcp = tcp
 	b.guards = newGuards(e, b.units, b.platform, b.hosts, b.groups, tcp)
 	newVhosts(vhosts{
 		env: e, platform: b.platform, hosts: b.hosts, groups: b.groups,

@@ -6,7 +6,7 @@
 //
 //	units        resources by role, with templates expanded                      units.go, template.go
 //	  │
-//	platform     defaults, resolvers, TLS settings, Listeners, policies          platform.go, policy.go
+//	platform     defaults, resolvers, TLS settings, Listeners, policies          platform.go, policy.go, ports.go
 //	  │
 //	hosts        the Hosts within their quota, and the default Host              hosts.go
 //	  │

@@ -89,7 +89,7 @@ func newPlatform(e *env, units *units) *platform {
 	incr.EachBucket(units.modulesOf, "defaults", pl.readDefaults)
 	readAll(units, "consul", units.consulUnits, pl.consuls, nil)
 	readAll(units, "context", units.tlsUnits, pl.contexts, tryContext)
-	readAll(units, "listener", units.listenerUnits, pl.listeners, tryListener)
+	pl.readListeners()
 	incr.EachBucket(pl.listenersAt, "bound address", pl.bind)
 	incr.EachBucket(units.policiesOf, "policy", pl.readPolicy)
 	return pl

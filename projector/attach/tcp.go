@@ -113,7 +113,7 @@ func (tc *tcp) buildTCPGroup(k tcpKey) {
 	}
 	mappings = yield(mappings, func(m *routing.TCPRule) ledger.Position { return m.FirstPosition })
 	mappings = tc.claimTCP(k, mappings)
-	if len(mappings) == 0 {
+	if len(mappings) == 0 || tc.losesPort(mappings) {
 		return
 	}
 	g, found := tc.terminated(k, mappings)

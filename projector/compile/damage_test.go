@@ -85,6 +85,21 @@ apiVersion: getambassador.io/v3alpha1
 kind: Listener
 metadata: {name: around}
 spec: {port: 8070, protocol: HTTPS, securityModel: XFP, hostBinding: {namespace: {from: ALL}}}
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: GatewayClass
+metadata: {name: chancery}
+spec: {controllerName: chancery.dev/gateway-controller}
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: Gateway
+metadata: {name: around}
+spec: {gatewayClassName: chancery, listeners: [{name: http, port: 8071, protocol: HTTP}]}
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: HTTPRoute
+metadata: {name: around}
+spec: {parentRefs: [{name: around}, {name: damaged}], rules: [{backendRefs: [{name: web, port: 80}]}]}
 `
 
 // samples are one good object of each kind, with what its fields may hold. The
@@ -266,6 +281,41 @@ apiVersion: networking.k8s.io/v1
 kind: IngressClass
 metadata: {name: ours}
 spec: {controller: getambassador.io/ingress-controller}
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: GatewayClass
+metadata: {name: chancery}
+spec: {controllerName: chancery.dev/gateway-controller}
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: Gateway
+metadata: {name: damaged}
+spec:
+  gatewayClassName: chancery
+  listeners:
+  - {name: http, port: 9200, protocol: HTTP, allowedRoutes: {kinds: [{kind: HTTPRoute}], namespaces: {from: Selector, selector: {matchLabels: {a: b}}}}}
+  - {name: https, port: 9243, protocol: HTTPS, hostname: "*.example.com", tls: {mode: Terminate, certificateRefs: [{kind: Secret, name: cert}]}}
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: HTTPRoute
+metadata: {name: damaged}
+spec:
+  parentRefs: [{name: around, sectionName: http, port: 8071}]
+  hostnames: [g.example.com]
+  rules:
+  - matches:
+    - {path: {type: PathPrefix, value: /g}, method: GET, headers: [{name: x-a, type: RegularExpression, value: a+}], queryParams: [{name: q, value: "1"}]}
+    timeouts: {request: 2s, backendRequest: 1s}
+    filters:
+    - {type: RequestHeaderModifier, requestHeaderModifier: {set: [{name: x-b, value: b}], remove: [x-c]}}
+    - {type: URLRewrite, urlRewrite: {hostname: h, path: {type: ReplacePrefixMatch, replacePrefixMatch: /h}}}
+    - {type: RequestMirror, requestMirror: {backendRef: {name: web, port: 80}, fraction: {numerator: 1, denominator: 3}}}
+    - {type: CORS, cors: {allowOrigins: ["https://*.example.com"], allowMethods: [GET], allowHeaders: [x-a], exposeHeaders: [x-b], maxAge: 9}}
+    backendRefs:
+    - {name: web, namespace: default, port: 80, weight: 2, filters: [{type: ResponseHeaderModifier, responseHeaderModifier: {add: [{name: x-d, value: d}]}}]}
+    - {name: web, port: 80}
+  - matches: [{path: {type: RegularExpression, value: /r.*}}]
+    filters: [{type: RequestRedirect, requestRedirect: {scheme: https, hostname: h, port: 1, statusCode: 301, path: {type: ReplaceFullPath, replaceFullPath: /f}}}]
 ---
 apiVersion: v1
 kind: Service

@@ -20,6 +20,7 @@ import (
 	customresponsev3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/custom_response/v3"
 	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
 	tcpproxyv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/tcp_proxy/v3"
+	typev3 "github.com/envoyproxy/go-control-plane/envoy/type/v3"
 	"github.com/google/go-cmp/cmp"
 	"golang.org/x/tools/txtar"
 	"google.golang.org/protobuf/types/known/anypb"
@@ -113,7 +114,7 @@ func readYAML(t testing.TB, cluster ledger.ClusterName, text []byte, from int) [
 			group = before
 		}
 		ns := head.Metadata.Namespace
-		if ns == "" && head.Kind != "IngressClass" {
+		if ns == "" && !slices.Contains([]string{"IngressClass", "GatewayClass", "Namespace"}, head.Kind) {
 			ns = "default"
 			raw = bytes.Replace(raw, []byte(`"metadata":{`), []byte(`"metadata":{"namespace":"default",`), 1)
 		}
@@ -313,7 +314,11 @@ func matchText(m *routev3.RouteMatch) string {
 		parts = append(parts, "?"+q.Name+"="+plain(q.GetStringMatch()))
 	}
 	if f := m.GetRuntimeFraction().GetDefaultValue(); f != nil {
-		parts = append(parts, fmt.Sprintf("%d%%", f.Numerator))
+		percent := float64(f.Numerator)
+		if f.Denominator == typev3.FractionalPercent_MILLION {
+			percent /= 10_000
+		}
+		parts = append(parts, fmt.Sprintf("%g%%", percent))
 	}
 	return strings.Join(parts, ", ")
 }

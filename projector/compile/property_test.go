@@ -49,7 +49,7 @@ func TestIncrementalEqualsFullWithIngresses(t *testing.T) {
 	})
 }
 
-func incrementalEqualsFull(t *testing.T, draw func(*rapid.T) *projector.Object) {
+func incrementalEqualsFull(t *testing.T, draw func(*rapid.T) *projector.Object, start ...*projector.Object) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := &model{
 			draw:     draw,
@@ -60,6 +60,10 @@ func incrementalEqualsFull(t *testing.T, draw func(*rapid.T) *projector.Object) 
 			},
 		}
 		c := compile.New(readers.All, m.settings)
+		for _, o := range start {
+			m.objects[o.Key] = o
+			c.Apply([]projector.Change{{Key: o.Key, After: o}})
+		}
 		for range rapid.IntRange(1, 8).Draw(t, "rounds") {
 			for range rapid.IntRange(1, 8).Draw(t, "edits") {
 				m.edit(t, c)

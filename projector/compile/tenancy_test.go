@@ -119,6 +119,11 @@ apiVersion: getambassador.io/v3alpha1
 kind: TCPMapping
 metadata: {name: db, namespace: news}
 spec: {port: 9000, service: "10.0.2.3:5432"}
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: GatewayClass
+metadata: {name: chancery}
+spec: {controllerName: chancery.dev/gateway-controller}
 `
 
 // later are of teams that come when the cluster is served.

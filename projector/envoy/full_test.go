@@ -83,7 +83,7 @@ func full() config {
 				{Name: "x-empty", Value: ir.StringMatch{Regex: "v?", MatchEmpty: true}},
 			},
 			Query:    []ir.HeaderMatch{{Name: "q", Value: ir.StringMatch{Present: true}}, {Name: "p", Value: ir.StringMatch{Prefix: "v"}}},
-			Fraction: &ir.Fraction{Percent: 50, RuntimeKey: "routing.traffic_shift.web"},
+			Fraction: &ir.Fraction{Percent: 50, PerMillion: true, RuntimeKey: "routing.traffic_shift.web"},
 		},
 		Action: ir.Action{Forward: []ir.Weighted{
 			{Upstream: "static", Weight: 1},

@@ -46,6 +46,9 @@ func routeMatch(m ir.Match) (*routev3.RouteMatch, error) {
 	}
 	if f := m.Fraction; f != nil {
 		out.RuntimeFraction = percentOf(f.Percent, f.RuntimeKey)
+		if f.PerMillion {
+			out.RuntimeFraction.DefaultValue.Denominator = typev3.FractionalPercent_MILLION
+		}
 	}
 	return out, nil
 }

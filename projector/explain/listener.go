@@ -24,6 +24,9 @@ const (
 	usualHTTPS = 8443
 )
 
+// portKinds are the kinds of the objects that open a port for HTTP.
+var portKinds = []string{"Listener", "Gateway"}
+
 // listener chooses the listener that takes the connection, nil if none does.
 func (x *explainer) listener() (*listenerv3.Listener, error) {
 	var all []*listenerv3.Listener
@@ -71,7 +74,7 @@ func (x *explainer) listener() (*listenerv3.Listener, error) {
 		}
 	}
 	for _, l := range all {
-		c := Choice{Name: l.Name, Match: fmt.Sprintf("port %d", portOf(l)), Won: l == chosen, Why: reason, From: x.sources(projector.Listeners, l.Name, "Listener")}
+		c := Choice{Name: l.Name, Match: fmt.Sprintf("port %d", portOf(l)), Won: l == chosen, Why: reason, From: x.sources(projector.Listeners, l.Name, portKinds...)}
 		switch {
 		case l == chosen:
 		case !fits(l) && x.Request.HTTP3:
@@ -97,7 +100,7 @@ func (x *explainer) listener() (*listenerv3.Listener, error) {
 	x.port = portOf(chosen)
 	x.e.Listener = &Listener{
 		Name: chosen.Name, Address: chosen.GetAddress().GetSocketAddress().GetAddress(), Port: x.port,
-		From: x.sources(projector.Listeners, chosen.Name, "Listener"),
+		From: x.sources(projector.Listeners, chosen.Name, portKinds...),
 	}
 	return chosen, nil
 }

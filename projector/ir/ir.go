@@ -195,6 +195,7 @@ type Match struct {
 // Fraction is a percentage, which the proxy can override at run time.
 type Fraction struct {
 	Percent    uint32
+	PerMillion bool   // Percent is in millionths
 	RuntimeKey string // "" for none
 }
 

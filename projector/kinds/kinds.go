@@ -9,13 +9,14 @@ import (
 	"github.com/chancery-dev/chancery/api/chancery/v1alpha1"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/emissary"
+	"github.com/chancery-dev/chancery/projector/gateway"
 	"github.com/chancery-dev/chancery/projector/ingress"
 	"github.com/chancery-dev/chancery/projector/multicluster"
 )
 
 // All has an entry for every kind that is collected. It must not be modified.
 var All = join(
-	core(), emissary.Kinds(), ingresses(), gateway(),
+	core(), emissary.Kinds(), ingresses(), gateway.Kinds(),
 	// These take effect as decisions and settings, or describe clusters.
 	current(v1alpha1.GroupVersion.Group, v1alpha1.HoldKind, v1alpha1.HostClaimKind), fleets(),
 	current(multicluster.Group, "ClusterProfile", "ServiceExport", "ServiceImport"),
@@ -42,24 +43,6 @@ func ingresses() projector.Kinds {
 	kind.Split = emissary.Split
 	t[gk] = kind
 	return t
-}
-
-// gateway returns the entries of Gateway API. Only ReferenceGrant has an effect.
-func gateway() projector.Kinds {
-	const group = "gateway.networking.k8s.io"
-	t := projector.Kinds{{Group: group, Kind: "ReferenceGrant"}: {Current: true, Access: grantAccess}}
-	for _, kind := range []string{
-		"BackendTLSPolicy", "GRPCRoute", "Gateway", "GatewayClass", "HTTPRoute", "ListenerSet", "TCPRoute", "TLSRoute", "UDPRoute",
-	} {
-		t[projector.GroupKind{Group: group, Kind: kind}] = projector.Kind{Access: projector.NoAccess}
-	}
-	return t
-}
-
-// grantAccess returns what a ReferenceGrant opens. No hold brings back a grant that was withdrawn, but a pin does.
-func grantAccess(o *projector.Object) (projector.Access, error) {
-	m, err := projector.Kinds{}.MeaningOf(&projector.Object{Key: o.Key, Raw: o.Raw}, nil)
-	return projector.Access{Openings: []projector.Opening{{Effect: "what it granted is granted again", Value: string(m.At("spec"))}}}, err
 }
 
 func current(group string, kinds ...string) projector.Kinds {

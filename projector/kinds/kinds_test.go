@@ -156,10 +156,16 @@ func TestFastLane(t *testing.T) {
 		solver = ` 'labels':{'acme.cert-manager.io/http01-solver':'true'}`
 		rule   = `{'http':{'paths':[{'path':'/.well-known/acme-challenge/x'}]}}`
 		web    = `Mapping {'prefix':'/','service':'web','weight':10}`
+		exact  = `{'matches':[{'path':{'type':'Exact','value':'/.well-known/acme-challenge/x'}}],'backendRefs':[{'name':'s','port':1}]}`
 	)
+	split := func(second string) string {
+		return `HTTPRoute {'rules':[{'backendRefs':[{'name':'a','port':1},{'port':1,` + second + `}]}]}`
+	}
 	served := func(k ledger.ObjectKey) *projector.Object {
-		if o := object(web); o.Key == k {
-			return o
+		for _, o := range []*projector.Object{object(web), object(split(`'name':'b'`))} {
+			if o.Key == k {
+				return o
+			}
 		}
 		return nil
 	}
@@ -184,6 +190,16 @@ func TestFastLane(t *testing.T) {
 		{``, `Ingress {'rules':[{'host':'more.test'},` + rule + `]}`, false},
 		{``, `Ingress {}` + solver, false},
 		{``, `Host {}` + solver, false},
+		{``, `HTTPRoute {'rules':[` + exact + `]}`, true},
+		{`HTTPRoute {'rules':[` + exact + `]}`, ``, true},
+		{``, `HTTPRoute {'rules':[` + exact + `,{}]}` + solver, false},
+		{``, `HTTPRoute {'rules':[{'matches':[{'path':{'type':'RegularExpression','value':'/.well-known/acme-challenge/x|/.*'}}]}]}`, false},
+		{``, `HTTPRoute {}` + solver, false},
+		{split(`'name':'b'`), split(`'name':'b','weight':9`), true},
+		{split(`'name':'b'`), split(`'name':'b','weight':-1`), false},
+		{split(`'name':'b'`), split(`'name':'c','weight':9`), false},
+		{split(`'name':'b'`), split(`'name':'b','weight':9,'namespace':'x'`), false},
+		{``, split(`'name':'b'`), false},
 		{web, `Mapping {'prefix':'/','service':'web','weight':20}`, true},
 		{web, `Mapping {'prefix':'/','service':'web','weight':'many'}`, false},
 		{web, `Mapping {'prefix':'/','service':'web'}`, false},
@@ -226,6 +242,8 @@ func TestExposed(t *testing.T) {
 		mapping = `Mapping {'prefix':'/a/','service':'web'`
 		service = `AuthService {'auth_service':'auth'`
 		module  = `Module/ambassador {'config':`
+		route   = `HTTPRoute {'parentRefs':[{'name':'edge'}],'rules':[{'backendRefs':[{'name':'web','port':80}],'filters':[`
+		gateway = `Gateway {'listeners':[{'name':'a','port':80,'protocol':'HTTP'`
 		listens = `Listener {'port':80,'hostBinding':{},'securityModel':`
 	)
 	for _, c := range []struct{ now, then, want string }{
@@ -277,6 +295,20 @@ func TestExposed(t *testing.T) {
 		{listens + `'XFP'}`, listens + `'SECURE'}`, "securityModel"},
 		{`TCPMapping {'port':1,'service':'s','address':'127.0.0.1'}`, `TCPMapping {'port':1,'service':'s'}`, "served again"},
 		{``, `ReferenceGrant {'to':[]}`, "granted again"},
+		{route + `]}]}`, route + `],'timeouts':{'request':'1s'}}]}`, ""},
+		{route + `]}]}`, ``, ""},
+		{``, route + `]}]}`, "host * is served again on Gateway default/edge"},
+		{route + `{'type':'ExtensionRef'}]}]}`, route + `]}]}`, "refuses may pass"},
+		{route + `{'type':'ExtensionRef'}]}]}`, ``, "refuses may pass"},
+		{route + `]}]}`, route + `{'type':'ExtensionRef'}]}]}`, ""},
+		{route + `{'type':'RequestHeaderModifier','requestHeaderModifier':{'remove':['x-user']}}]}]}`, route + `]}]}`, "spec.rules.filters"},
+		{`HTTPRoute {'rules':[{'filters':[{'type':'RequestRedirect','requestRedirect':{'scheme':'https'}}]}]}`, ``, "cleartext"},
+		{gateway + `}]}`, ``, ""},
+		{gateway + `}]}`, gateway + `,'allowedRoutes':{'namespaces':{'from':'All'}}}]}`, "for other routes"},
+		{gateway + `}],'addresses':[{'value':'10.0.0.1'}]}`, gateway + `}]}`, "served again"},
+		{gateway + `},{'name':'b','port':80,'protocol':'HTTP','hostname':'b.test'}]}`, gateway + `}]}`, "left to a wider listener"},
+		{``, `GatewayClass {}`, "served again"},
+		{`BackendTLSPolicy {'targetRefs':[{'name':'web'}]}`, ``, "cleartext"},
 		{`LogService {}`, ``, ""},
 		{`Service {}`, ``, ""},
 	} {

@@ -7,22 +7,18 @@ import (
 
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
-	"github.com/chancery-dev/chancery/projector/attach"
-	"github.com/chancery-dev/chancery/projector/compile"
 	"github.com/chancery-dev/chancery/projector/emissary"
+	"github.com/chancery-dev/chancery/projector/gateway"
 	"github.com/chancery-dev/chancery/projector/ingress"
 	"github.com/chancery-dev/chancery/projector/multicluster"
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
-// All reads Emissary's resources, Ingresses, and the Services and Secrets that they refer to. Defaults
-// and policies are Emissary's for all of them.
+// All reads Emissary's resources, Ingresses, Gateway API, and the Services and Secrets that they refer to.
+// Emissary's defaults and policies apply to Ingresses too, but not to Gateways.
 var All reader
 
 type reader struct{ emissary.Reader }
-
-// Bind returns the binder of all APIs.
-func (r reader) Bind(c compile.Stages) compile.Binder { return attach.New(c, r) }
 
 // Decode decodes one version of an object.
 func (r reader) Decode(o *projector.Object, ambassadorID string) routing.Decoded {
@@ -47,8 +43,10 @@ func (r reader) decode(o *projector.Object, ambassadorID string) routing.Decoded
 		ingress.Decode(o, ambassadorID, &d)
 	case o.Key.Group == "" && o.Key.Kind == "ConfigMap":
 		return ingress.DecodeConfigMap(o)
-	case o.Key.Group == "gateway.networking.k8s.io" && o.Key.Kind != "ReferenceGrant":
-		d.Ignored = "Gateway API is not served by this version; write Mappings and Hosts, or an Ingress"
+	case o.Key.Group == "" && o.Key.Kind == "Namespace" && !d.Bad:
+		d.Labels = gateway.NamespaceLabels(o)
+	case o.Key.Group == gateway.APIGroup:
+		gateway.Decode(o, ambassadorID, &d)
 	}
 	return d
 }

@@ -14,7 +14,7 @@ func errorAt(path string, code projector.Code, format string, args ...any) *proj
 
 // CheckGrant returns an error on the field at path if a resource may not use a Secret, and otherwise nil.
 // The error does not reveal whether the Secret exists.
-func CheckGrant(w World, by Referrer, path, namespace, name string) *projector.Finding {
+func CheckGrant(w Objects, by Referrer, path, namespace, name string) *projector.Finding {
 	if w.Granted(by, namespace, name) {
 		return nil
 	}
@@ -25,7 +25,7 @@ func CheckGrant(w World, by Referrer, path, namespace, name string) *projector.F
 }
 
 // LookUpSecret returns either the Secret that the field at path refers to, or an error.
-func LookUpSecret(w World, by Referrer, path, namespace, name string) (*Secret, *projector.Finding) {
+func LookUpSecret(w Objects, by Referrer, path, namespace, name string) (*Secret, *projector.Finding) {
 	if refused := CheckGrant(w, by, path, namespace, name); refused != nil {
 		return nil, refused
 	}
@@ -38,7 +38,7 @@ func LookUpSecret(w World, by Referrer, path, namespace, name string) (*Secret, 
 
 // CheckCertificate looks up the Secret of a certificate. It returns an error if the certificate cannot be
 // used, a warning if it is served although its Secret was deleted, and otherwise nil.
-func CheckCertificate(w World, by Referrer, path, namespace, name string) *projector.Finding {
+func CheckCertificate(w Objects, by Referrer, path, namespace, name string) *projector.Finding {
 	s, missing := LookUpSecret(w, by, path, namespace, name)
 	switch {
 	case missing != nil:

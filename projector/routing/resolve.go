@@ -31,7 +31,7 @@ type Destination struct {
 
 // Resolve completes a backend whose Upstream has only its policy: it decides how the addresses are
 // found, and names the upstream. ok is false if the destination has an address that upstreams may not have.
-func (n *Backend) Resolve(w World, d Destination) (found []projector.Finding, ok bool) {
+func (n *Backend) Resolve(w Objects, d Destination) (found []projector.Finding, ok bool) {
 	r := resolver{w: w, backend: n, Destination: d}
 	ok = r.discover()
 	n.name(w, d)
@@ -40,7 +40,7 @@ func (n *Backend) Resolve(w World, d Destination) (found []projector.Finding, ok
 }
 
 // AssignOwner makes the upstream for a Destination.Host that of a namespace's tenant.
-func (n *Backend) AssignOwner(w World, host, namespace string) {
+func (n *Backend) AssignOwner(w Objects, host, namespace string) {
 	s := w.Settings()
 	home, _, ok := kubernetesName(host, s.Namespace, s.ClusterDomain)
 	if !ok {
@@ -51,7 +51,7 @@ func (n *Backend) AssignOwner(w World, host, namespace string) {
 
 // CheckAddress returns an error if a host is known to have an address that upstreams may not have, and
 // otherwise nil. what names the host in the message.
-func CheckAddress(w World, path, what, host string, port uint32) *projector.Finding {
+func CheckAddress(w Objects, path, what, host string, port uint32) *projector.Finding {
 	ip, ok := knownAddress(host)
 	if !ok || addresses(w).Allows(ip, port) {
 		return nil
@@ -60,19 +60,19 @@ func CheckAddress(w World, path, what, host string, port uint32) *projector.Find
 }
 
 // addresses returns which addresses upstreams may have.
-func addresses(w World) ir.AddressPolicy {
+func addresses(w Objects) ir.AddressPolicy {
 	return w.Settings().Addresses(ledger.ClusterName(w.Cluster()))
 }
 
-// Federated reports whether the World's cluster shares traffic with others.
-func Federated(w World) bool {
+// Federated reports whether the cluster shares traffic with others.
+func Federated(w Objects) bool {
 	return w.Settings().Federation(ledger.ClusterName(w.Cluster())) != nil
 }
 
 // resolver is the work of Resolve.
 type resolver struct {
 	Destination
-	w       World
+	w       Objects
 	backend *Backend
 	found   []projector.Finding
 }

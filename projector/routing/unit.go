@@ -146,6 +146,8 @@ type Decoded struct {
 	Class   *Class   // the object is a class whose Ingresses are for this installation
 	Import  *Service // a ServiceImport
 	Export  bool     // the object exports the Service with its name
+	// Labels has the labels of a Namespace. It is nil for other objects.
+	Labels map[string]string
 	// Setting means that the object takes effect through the settings. Fleet is the one that it describes.
 	Setting bool
 	Fleet   ledger.FleetName
@@ -182,13 +184,25 @@ func (r Referrer) Grant(kind, namespace, name string) string {
 		name, namespace, r.Group, r.Kind, r.Namespace, kind, name)
 }
 
-// World provides what a resource may look up, limited to the resource's own cluster. An
-// implementation can record the lookups.
-type World interface {
+// Objects provides the Services and Secrets of one cluster, to which resources of all APIs refer.
+type Objects interface {
 	Settings() projector.Settings
 	// Cluster returns the name of the cluster, which is part of the names of upstreams, endpoints
 	// and secrets.
 	Cluster() string
+	// Granted reports whether a resource may refer to a Secret. The Secret must be in the
+	// resource's own namespace, be shared by the operator, or have a ReferenceGrant.
+	Granted(by Referrer, namespace, secret string) bool
+	Service(namespace, name string) (*Service, bool)
+	// Import returns a ServiceImport.
+	Import(namespace, name string) (*Service, bool)
+	Secret(namespace, name string) (*Secret, bool)
+}
+
+// World provides what a resource may look up, limited to the resource's own cluster. An
+// implementation can record the lookups.
+type World interface {
+	Objects
 	// RuleDefaults returns Rules of the cluster's Defaults.
 	RuleDefaults() any
 	// Resolver returns the kind of the resolver with the given name, as seen from a namespace.
@@ -204,13 +218,6 @@ type World interface {
 	// Class returns the class with the given name, or a default one for DefaultClass. ok is false if
 	// its Ingresses are not for this installation.
 	Class(name string) (c Class, ok bool)
-	// Granted reports whether a resource may refer to a Secret. The Secret must be in the
-	// resource's own namespace, be shared by the operator, or have a ReferenceGrant.
-	Granted(by Referrer, namespace, secret string) bool
-	Service(namespace, name string) (*Service, bool)
-	// Import returns a ServiceImport.
-	Import(namespace, name string) (*Service, bool)
-	Secret(namespace, name string) (*Secret, bool)
 	// Selectors returns the selectors of the cluster's Hosts, in the order of the Hosts.
 	Selectors() []map[string]string
 	// RateLimitDomain returns the domain of the cluster's rate limit service, or "" if there is no

@@ -18,7 +18,7 @@ const DefaultConnect = 3 * time.Second
 
 // name names the upstream by its meaning: cluster, service and policy. Equal upstreams get one name,
 // whichever API describes them.
-func (n *Backend) name(w World, d Destination) {
+func (n *Backend) name(w Objects, d Destination) {
 	u, settings := &n.Upstream, w.Settings()
 	u.Name, u.AltStat = "", ""
 	host, port := d.Host, strconv.FormatUint(uint64(d.Port), 10)

@@ -125,6 +125,34 @@ func (t *Rules) ChargeRule(m *routing.Rule) bool {
 	return true
 }
 
+// RouteCost returns what one route costs an Envoy, in plain routes.
+func (t *Rules) RouteCost(r *ir.Route) int {
+	cost := CostOf([]ir.Route{*r}, t.digester.Size(r)) + passingCost(&r.Match)
+	if r.Match.Host != "" {
+		cost++ // a virtual host with a wildcard compares it by a regular expression
+	}
+	return cost
+}
+
+// ChargeRoutes counts a resource with several routes against the quota that rules have. claim is its MatchClaim, and
+// cost the sum of RouteCost.
+func (t *Rules) ChargeRoutes(u routing.Unit, claim string, cost int, backends []*routing.Backend) {
+	if o := u.Key.Object; t.In(o.Cluster).free(o, claim) {
+		return
+	}
+	for _, n := range backends {
+		cost += backendCost(&n.Upstream)
+	}
+	t.charges.Put(u.Key, charge{role: routing.RoleRule, first: u.FirstPosition, cost: cost})
+}
+
+// ChargePorts counts a resource that opens ports for hostnames against its namespace's quota for routing.RoleListener.
+func (t *Rules) ChargePorts(u routing.Unit, ports, hostnames int) {
+	if w := t.In(u.Key.Object.Cluster); !w.Platform(u.Key.Object.Namespace) && !w.Founded(u) {
+		t.charges.Put(u.Key, charge{role: routing.RoleListener, first: u.FirstPosition, cost: ports*tcpCost + hostnames*hostCost})
+	}
+}
+
 // free reports whether an object's claim is not charged: the object is a founder, or the platform's.
 func (w View) free(o ledger.ObjectKey, claim string) bool {
 	return w.Standing(o, claim).Founder() && !w.joined(o, claim) || w.Platform(o.Namespace)

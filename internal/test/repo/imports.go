@@ -27,7 +27,7 @@ var may = map[string][]string{
 	"projector/routing":      {"ledger", "projector", "projector/ir"},
 	"projector/gateway":      {"ledger", "projector", "projector/ir", "projector/routing", "api/..."},
 	"projector/ingress":      {"ledger", "projector", "projector/ir", "projector/routing"},
-	"projector/readers":      {"ledger", "projector", "projector/attach", "projector/compile", "projector/routing", "projector/emissary", "projector/gateway", "projector/ingress", "projector/multicluster"},
+	"projector/readers":      {"ledger", "projector", "projector/attach", "projector/compile", "projector/routing", "projector/emissary", "projector/gateway/...", "projector/ingress", "projector/multicluster"},
 	"projector/kinds":        {"projector", "projector/emissary", "projector/gateway", "projector/ingress", "projector/multicluster", "api/..."},
 	"projector/multicluster": {"ledger", "projector", "projector/routing", "api/..."},
 	"projector/envoy":        {"projector", "projector/ir"},
@@ -37,6 +37,8 @@ var may = map[string][]string{
 	"projector/compile/bound":   {"ledger", "projector", "projector/compile/objects", "projector/envoy", "projector/internal/...", "projector/ir", "projector/routing", "projector/tenancy"},
 	"projector/internal/report": {"ledger", "projector", "projector/internal/incr", "projector/routing"},
 	"projector/tenancy":         {"ledger", "projector", "projector/envoy", "projector/internal/...", "projector/ir", "projector/routing"},
+
+	"projector/gateway/binder": {"ledger", "projector", "projector/compile/...", "projector/gateway", "projector/internal/...", "projector/ir", "projector/routing", "projector/tenancy"},
 
 	"projector/attach":    {"ledger", "projector", "projector/compile", "projector/compile/...", "projector/internal/...", "projector/ir", "projector/routing", "projector/tenancy"},
 	"projector/explain":   {"ledger", "projector", "projector/ir", "projector/envoy", "projector/kinds"},

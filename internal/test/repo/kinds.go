@@ -9,13 +9,13 @@ import (
 	"strings"
 )
 
-// neutral lists the packages that may not name a kind of Emissary or Ingress at all, not even in a message.
+// neutral lists the packages that may not name a kind of Emissary, Ingress or Gateway API at all, not even in a message.
 var neutral = []string{"projector/compile/...", "projector/tenancy/...", "federation/..."}
 
 // aboutAnAPI lists the packages and files that may depend on those kinds. All others may only mention them
 // in texts for people.
 var aboutAnAPI = []string{
-	"api/...", "projector/emissary/...", "projector/ingress/...", "projector/readers", "projector/kinds",
+	"api/...", "projector/emissary/...", "projector/gateway/...", "projector/ingress/...", "projector/readers", "projector/kinds",
 	// What is collected, from which resources, and what is said of kinds that only look alike.
 	"collector/configmap.go", "collector/kinds.go", "collector/kube/kinds.go", "collector/unread.go",
 	"collector/status",                // writes the status of Mappings and Ingresses
@@ -27,13 +27,13 @@ var aboutAnAPI = []string{
 }
 
 // apiPackages are the packages that have the kinds.
-var apiPackages = []string{"api/getambassador/...", "projector/emissary/...", "projector/ingress/..."}
+var apiPackages = []string{"api/getambassador/...", "projector/emissary/...", "projector/gateway/...", "projector/ingress/..."}
 
 // commonKinds are kinds whose names are also words of our own model, and of Envoy's.
 var commonKinds = []string{"Host", "Listener", "Module"}
 
 const distinctKinds = `(?:TCP)?Mapping|Ingress(?:Class)?|TLSContext|(?:Auth|RateLimit|Log|Tracing)Service|` +
-	`(?:Consul|KubernetesEndpoint|KubernetesService)Resolver|DevPortal|FilterPolicy`
+	`(?:Consul|KubernetesEndpoint|KubernetesService)Resolver|DevPortal|FilterPolicy|GatewayClass|HTTPRoute`
 
 var (
 	isKind       = regexp.MustCompile(`^(?:` + distinctKinds + `|\.?getambassador\.io(?:/.*)?|\.?networking\.k8s\.io(?:/.*)?)$`)
@@ -42,7 +42,7 @@ var (
 	kindInName = regexp.MustCompile(`(?:^mapping|^ingress|` + distinctKinds + `)(?:e?s)?(?:$|[A-Z0-9_])`)
 )
 
-// Kinds returns a problem for each place outside the readers that depends on a kind of Emissary or Ingress. Such
+// Kinds returns a problem for each place outside the readers that depends on a kind of Emissary, Ingress or Gateway API. Such
 // code asks the table in projector/kinds.
 func Kinds(files []File) []Problem {
 	parsed, problems := parse(files)

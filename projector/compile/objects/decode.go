@@ -125,6 +125,8 @@ func (st *Store) keep(k ledger.ObjectKey, d *routing.Decoded) {
 		st.secrets.Put(at, d.Secret)
 	case d.Class != nil:
 		st.classes.Put(placed{cluster: k.Cluster, name: k.Name}, *d.Class)
+	case d.Labels != nil:
+		st.namespaces.Put(projector.Place{Cluster: k.Cluster, Namespace: k.Name}, d.Labels)
 	case d.Import != nil:
 		st.imports.Put(at, d.Import)
 	case d.Export:

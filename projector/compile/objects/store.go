@@ -47,6 +47,7 @@ type Store struct {
 	imports        *incr.Table[placed, *routing.Service]
 	exports        *incr.Table[placed, struct{}]
 	secrets        *incr.Table[placed, *routing.Secret]
+	namespaces     *incr.Table[projector.Place, map[string]string] // their labels
 	classes        *incr.Table[placed, routing.Class]
 	defaultClasses *incr.Index[ledger.ClusterName, placed, routing.Class]
 	grants         *incr.Table[ledger.ObjectKey, []*grant]
@@ -74,6 +75,7 @@ func New(g *incr.Graph, reader Reader, tenants *tenancy.Rules, reports *report.R
 		imports:      incr.NewTable[placed](g, "service imports", incr.DeepEqual[*routing.Service]),
 		exports:      incr.NewTable[placed](g, "service exports", incr.Equal[struct{}]),
 		secrets:      incr.NewTable[placed](g, "secrets", incr.DeepEqual[*routing.Secret]),
+		namespaces:   incr.NewTable[projector.Place](g, "namespaces", incr.DeepEqual[map[string]string]),
 		classes:      incr.NewTable[placed](g, "classes", incr.Equal[routing.Class]),
 		grants:       incr.NewTable[ledger.ObjectKey](g, "reference grants", incr.DeepEqual[[]*grant]),
 		departed:     incr.NewTable[placed](g, "read deleted secrets", incr.DeepEqual[departedRow]),

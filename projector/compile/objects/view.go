@@ -59,6 +59,11 @@ func (v View) Class(name string) (routing.Class, bool) {
 	return routing.Class{}, false
 }
 
+// NamespaceLabels returns the labels of a Namespace. ok is false if they are unknown.
+func (v View) NamespaceLabels(name string) (labels map[string]string, ok bool) {
+	return v.store.namespaces.Get(projector.Place{Cluster: v.cluster, Namespace: name})
+}
+
 // Service returns a Service.
 func (v View) Service(namespace, name string) (*routing.Service, bool) {
 	return v.store.services.Get(placed{v.cluster, namespace, name})

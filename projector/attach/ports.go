@@ -1,0 +1,83 @@
+package attach
+
+import (
+	"slices"
+
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector/internal/incr"
+	"github.com/chancery-dev/chancery/projector/routing"
+	"github.com/chancery-dev/chancery/projector/tenancy"
+)
+
+// Binders share no TCP port. The one with the oldest claim gets it, on all addresses.
+
+// PortClaims has the claims of another binder to TCP ports.
+type PortClaims interface {
+	// OldestClaim returns the oldest claim to a port. ok is false if there is none.
+	OldestClaim(port uint32) (claim tenancy.PortClaim, ok bool)
+}
+
+// PortHolder returns a resource that has a TCP port. ok is false if the port is left to the other binder.
+func (b *Binder) PortHolder(port uint32) (holder routing.UnitKey, ok bool) { return b.tcp.holder(port) }
+
+// Restricts reports whether the Listeners of a cluster authenticate requests or restrict their addresses.
+func (b *Binder) Restricts(cluster ledger.ClusterName) bool {
+	_, authenticates := b.platform.policies.Get(policyKey{cluster, routing.RoleAuthentication})
+	return authenticates || len(addressLists(b.platform.moduleOf(cluster))) > 0
+}
+
+// readListeners adds the rules that read the Listeners, and leave out those whose port the other binder has.
+func (pl *platform) readListeners() {
+	all := incr.NewTable[routing.UnitKey](pl.g, "listeners that want a port", incr.DeepEqual[*routing.Listener])
+	byPort := incr.IndexBy(all, func(_ routing.UnitKey, l *routing.Listener) uint32 { return l.Bound.Port }, byUnit)
+	readAll(pl.units, "listener", pl.units.listenerUnits, all, tryListener)
+	incr.EachBucket(byPort, "port of listeners", func(port uint32) { pl.admitListeners(port, byPort.Bucket(port)) })
+}
+
+func (pl *platform) admitListeners(port uint32, listeners []*incr.Entry[routing.UnitKey, *routing.Listener]) {
+	other, contested := pl.others.OldestClaim(port)
+	isOlder := func(e *incr.Entry[routing.UnitKey, *routing.Listener]) bool {
+		return !e.Value.Bound.UDP && pl.tenants.PortClaim(e.Key, e.Value.FirstPosition, routing.ListenerClaim(port)).Compare(other) < 0
+	}
+	lost := contested && !slices.ContainsFunc(listeners, isOlder)
+	for _, e := range listeners {
+		if lost && !e.Value.Bound.UDP {
+			pl.reports.Reject(e.Key, tenancy.PortTaken("spec.port", port, other.By))
+			continue
+		}
+		pl.listeners.Put(e.Key, e.Value)
+	}
+}
+
+// holder returns a Listener or a TCPMapping that keeps a port from the other binder.
+func (tc *tcp) holder(port uint32) (routing.UnitKey, bool) {
+	for _, e := range tc.platform.listenersOn.Bucket(port) {
+		if !e.Value.Bound.UDP {
+			return e.Key, true
+		}
+	}
+	other, contested := tc.others.OldestClaim(port)
+	for _, e := range tc.tcpMappingsOn.Bucket(port) {
+		claim := tc.tenants.PortClaim(e.Key, e.Value.FirstPosition, e.Value.Claim)
+		if !tc.tenants.Exceeds(e.Key) && (!contested || claim.Compare(other) < 0) {
+			return e.Key, true
+		}
+	}
+	return routing.UnitKey{}, false
+}
+
+// losesPort reports whether the other binder has the port of some TCPMappings, and rejects them if so.
+func (tc *tcp) losesPort(mappings []*routing.TCPRule) bool {
+	port := mappings[0].Bound.Port
+	other, contested := tc.others.OldestClaim(port)
+	if !contested {
+		return false
+	}
+	if _, held := tc.holder(port); held {
+		return false
+	}
+	for _, m := range mappings {
+		tc.reports.Reject(m.Key, tenancy.PortTaken("spec.port", port, other.By))
+	}
+	return true
+}

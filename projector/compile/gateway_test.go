@@ -1,0 +1,305 @@
+package compile_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/compile"
+	"github.com/chancery-dev/chancery/projector/readers"
+)
+
+// gatewayObject returns a document of Gateway API. name is "Kind namespace/name".
+func gatewayObject(name, spec string) string {
+	return strings.Replace(resource(name, spec), "getambassador.io/v3alpha1", "gateway.networking.k8s.io/v1", 1)
+}
+
+func gatewayOn(name string, port int) string {
+	const spec = "gatewayClassName: chancery, listeners: [{name: http, port: %d, protocol: HTTP, allowedRoutes: {namespaces: {from: All}}}]"
+	return gatewayObject("Gateway "+name, fmt.Sprintf(spec, port))
+}
+
+// httpRoute returns a route on the Gateway infra/edge, with one rule.
+func httpRoute(name, hostnames, rule string) string {
+	return gatewayObject("HTTPRoute "+name, "parentRefs: [{name: edge, namespace: infra}], hostnames: ["+hostnames+"], rules: [{"+rule+"}]")
+}
+
+func service(namespace, name string) string {
+	return fmt.Sprintf("\n---\n{apiVersion: v1, kind: Service, metadata: {name: %s, namespace: %s}, spec: {clusterIP: 10.0.0.1, ports: [{port: 80}]}}", name, namespace)
+}
+
+const (
+	gatewayClass = "\n---\n{apiVersion: gateway.networking.k8s.io/v1, kind: GatewayClass, metadata: {name: chancery}, " +
+		"spec: {controllerName: chancery.dev/gateway-controller}}"
+	toWeb = "backendRefs: [{name: web, port: 80}]"
+)
+
+// newGateway returns an install with the Gateway infra/edge on port 8080, and the Service web in shop and in rogue.
+func newGateway(t *testing.T, settings projector.Settings) *install {
+	t.Helper()
+	return newInstallOf(t, settings, gatewayClass+gatewayOn("infra/edge", 8080)+service("shop", "web")+service("rogue", "web"), "")
+}
+
+// write creates or changes the object of a document, and compiles.
+func (in *install) write(document string) ledger.ObjectKey {
+	in.t.Helper()
+	o := readYAML(in.t, "east", []byte(document), 0)[0]
+	in.put(o.Key, o.Raw)
+	in.c.Compile()
+	return o.Key
+}
+
+func (in *install) remove(k ledger.ObjectKey) {
+	in.put(k, nil)
+	in.c.Compile()
+}
+
+// TestAPortGoesToTheOlderClaim edits an old object so that it wants the port of a younger one.
+func TestAPortGoesToTheOlderClaim(t *testing.T) {
+	documents := map[string]func(name string, port int) string{
+		"Gateway": gatewayOn,
+		"Listener": func(name string, port int) string {
+			return resource("Listener "+name, fmt.Sprintf("port: %d, protocol: HTTP, securityModel: XFP, hostBinding: {namespace: {from: ALL}}", port))
+		},
+		"TCPMapping": func(name string, port int) string {
+			return resource("TCPMapping "+name, fmt.Sprintf("port: %d, service: '10.0.0.1:1'", port))
+		},
+	}
+	settings := projector.DefaultSettings()
+	settings.PlatformNamespaces = []string{"one", "two"}
+	for _, pair := range [][2]string{
+		{"Gateway", "Gateway"}, {"Gateway", "Listener"}, {"Listener", "Gateway"}, {"Gateway", "TCPMapping"}, {"TCPMapping", "Gateway"},
+	} {
+		for _, namespace := range []string{"one", "two"} {
+			t.Run(fmt.Sprint(pair, " in ", namespace), func(t *testing.T) {
+				in := newInstallOf(t, settings, gatewayClass+documents[pair[1]](namespace+"/parked", 7000), "")
+				holder := in.write(documents[pair[0]]("one/holder", 9000))
+				before, _ := in.c.Compile().Snapshot.Get(projector.Listeners, "tcp-0.0.0.0-9000")
+
+				rival := in.write(documents[pair[1]](namespace+"/parked", 9000))
+				in.expectState(holder, projector.Accepted)
+				in.expectState(rival, projector.Rejected)
+				after, open := in.c.Compile().Snapshot.Get(projector.Listeners, "tcp-0.0.0.0-9000")
+				if !open || after.Version != before.Version || !in.finds(rival, projector.CodeHostTaken) {
+					t.Errorf("the port has changed or is closed, or the rival is not told why")
+				}
+				in.expectFull()
+
+				in.remove(holder)
+				in.expectState(rival, projector.Accepted)
+				in.expectFull()
+			})
+		}
+	}
+}
+
+func TestAGatewayOfAnotherControllerClaimsNoPort(t *testing.T) {
+	in := newGateway(t, projector.DefaultSettings())
+	in.write(strings.Replace(gatewayOn("rogue/early", 9000), "chancery", "other", 1))
+	holder := in.write(gatewayOn("shop/own", 9000))
+	rival := in.write(gatewayOn("rogue/early", 9000))
+	in.expectState(holder, projector.Accepted)
+	in.expectState(rival, projector.Rejected)
+}
+
+func TestHostClaimsApplyToHTTPRoutes(t *testing.T) {
+	settings := projector.DefaultSettings()
+	shop := []projector.Place{{Namespace: "shop"}}
+	settings.HostClaims = []projector.HostClaim{
+		{Name: "whole", Hostname: "shop.test", Owners: shop}, {Name: "part", Hostname: "www.test", Prefix: "/cart/", Owners: shop},
+	}
+	in := newGateway(t, settings)
+	path := func(match string) string { return "matches: [{path: {" + match + "}}], " + toWeb }
+	in.write(httpRoute("shop/all", "shop.test, www.test", path("value: /cart/")))
+	for _, match := range []string{
+		"value: /cart", "value: /cart/pay", "type: Exact, value: /cart/pay", "type: RegularExpression, value: '/cart/.*'",
+		"type: RegularExpression, value: '/cart.*'", "type: RegularExpression, value: '.*'", "type: RegularExpression, value: '^{2}/cart/pay'",
+	} {
+		for _, hostnames := range []string{"shop.test, www.test", "'*.test'", ""} {
+			in.write(httpRoute("rogue/all", hostnames, strings.Replace(path(match), "{path", "{method: GET, path", 1)))
+			in.expect("http://shop.test/cart/pay", "web.shop")
+			in.expect("http://www.test/cart/pay", "web.shop")
+		}
+	}
+	rogue := in.write(httpRoute("rogue/all", "shop.test, www.test", toWeb))
+	in.expect("http://www.test/", "web.rogue")
+	in.expect("http://shop.test/", " 404 ")
+	if !in.finds(rogue, projector.CodeHostTaken) {
+		t.Error("the route is not told of the HostClaim")
+	}
+	listener := "gatewayClassName: chancery, listeners: [{name: http, port: 81, protocol: HTTP, hostname: shop.test}]"
+	in.expectState(in.write(gatewayObject("Gateway rogue/own", listener)), projector.Rejected)
+	in.expectFull()
+}
+
+func TestQuotasApplyToGatewayAPI(t *testing.T) {
+	settings := projector.DefaultSettings()
+	settings.Quota = 40
+	in := newGateway(t, settings)
+	var hostnames []string
+	for i := range 16 {
+		hostnames = append(hostnames, fmt.Sprintf("h%d.test", i))
+	}
+	in.expectState(in.write(httpRoute("rogue/first", strings.Join(hostnames, ","), toWeb)), projector.Accepted)
+	for _, document := range []string{
+		httpRoute("rogue/second", "a.test, b.test, c.test", toWeb),
+		resource("Mapping rogue/second", "hostname: a.test, prefix: /, service: 10.0.0.1, query_parameters: {a: b}"),
+	} {
+		if k := in.write(document); !in.finds(k, projector.CodeQuota) {
+			t.Errorf("%s is within the quota", k)
+		}
+	}
+	in.expect("http://a.test/", " 404 ")
+	in.expectState(in.write(httpRoute("shop/first", "a.test", toWeb)), projector.Accepted)
+
+	in.expectState(in.write(gatewayOn("rogue/first", 81)), projector.Accepted)
+	second := in.write(gatewayOn("rogue/second", 82))
+	if _, open := in.c.Compile().Snapshot.Get(projector.Listeners, "tcp-0.0.0.0-82"); open || !in.finds(second, projector.CodeQuota) {
+		t.Error("the second port is within the quota")
+	}
+	in.expectFull()
+}
+
+func TestOneHTTPRouteHasALimit(t *testing.T) {
+	list := func(format string) string { return strings.TrimSuffix(repeated(32, format+","), ",") }
+	rule := "matches: [" + list("{path: {value: /p#}}") + "], backendRefs: [" + list("{name: web, port: 80}") + "]"
+	in := newGateway(t, projector.DefaultSettings())
+	k := in.write(httpRoute("default/large", list("h#.test"), rule))
+	if routes := in.c.Compile().Routes; routes > 0 || !in.finds(k, projector.CodeLimit) {
+		t.Errorf("it makes %d routes", routes)
+	}
+}
+
+// TestLastGoodHTTPRoute: an edit that cannot be read keeps the last good version, and all others take effect.
+func TestLastGoodHTTPRoute(t *testing.T) {
+	in := newGateway(t, projector.DefaultSettings())
+	grant := in.write(gatewayObject("ReferenceGrant shop/g",
+		"from: [{group: gateway.networking.k8s.io, kind: HTTPRoute, namespace: app}], to: [{group: '', kind: Service}]"))
+	const toShop = "backendRefs: [{name: web, namespace: shop, port: 80}]"
+	k := in.write(httpRoute("app/web", "a.test", toShop))
+	good := map[ledger.ObjectKey]*projector.Object{k: in.objects[k]}
+	in.c.SetOverlay(compile.OverlayChange{LastGood: good})
+	const broken = "matches: [{path: {type: RegularExpression, value: '('}}]"
+	for rule, want := range map[string]string{
+		broken:           "web.shop",
+		"backendRefs: 7": "web.shop",
+		toWeb:            " 500 ",
+		"filters: [{type: ExternalAuth}], " + toShop: " 500 ",
+	} {
+		in.write(httpRoute("app/web", "a.test", rule))
+		in.expect("http://a.test/", want)
+	}
+
+	// Neither the last good version nor a hold keeps a grant that was withdrawn.
+	in.write(httpRoute("app/web", "a.test", broken))
+	in.remove(grant)
+	in.expect("http://a.test/", " 500 ")
+	in.c.SetOverlay(compile.OverlayChange{Hold: good})
+	in.expect("http://a.test/", " 500 ")
+	in.expectFull()
+}
+
+func TestNamespaceLabelsAttachAndDetach(t *testing.T) {
+	in := newGateway(t, projector.DefaultSettings())
+	in.write(strings.Replace(gatewayOn("infra/edge", 8080), "from: All", "from: Selector, selector: {matchLabels: {public: 'yes'}}", 1))
+	in.write(httpRoute("shop/web", "a.test", toWeb))
+	for _, c := range [][2]string{{"yes", "web.shop"}, {"no", " 404 "}} {
+		in.write("{apiVersion: v1, kind: Namespace, metadata: {name: shop, labels: {public: '" + c[0] + "'}}}")
+		in.expect("http://a.test/", c[1])
+	}
+}
+
+// TestAChangeOfAnHTTPRouteRunsFewRules, however many routes its listener has.
+func TestAChangeOfAnHTTPRouteRunsFewRules(t *testing.T) {
+	documents := gatewayClass + gatewayOn("infra/edge", 8080) + service("shop", "web")
+	for i := range 1000 {
+		documents += httpRoute(fmt.Sprint("shop/r", i), fmt.Sprintf("h%d.test", i), toWeb)
+	}
+	in := newInstallOf(t, projector.DefaultSettings(), documents, "")
+	before := in.c.Compile().Snapshot
+	rules := in.c.Evaluations()
+	in.write(httpRoute("shop/r7", "h7.test", "timeouts: {request: 1s}, "+toWeb))
+	updates := projector.Diff(before, in.c.Compile().Snapshot)
+	if rules = in.c.Evaluations() - rules; rules > 15 || len(updates) != 1 {
+		t.Errorf("%d rules ran, and %d resources changed", rules, len(updates))
+	}
+	in.expect("http://h999.test/", "web.shop")
+	in.expectFull()
+}
+
+// TestIncrementalEqualsFullWithGateways has Gateways meet each other, Listeners and TCPMappings.
+func TestIncrementalEqualsFullWithGateways(t *testing.T) {
+	start := readYAML(t, "east", []byte(gatewayClass+gatewayOn("default/a", 8080)+service("default", "a")), 1000)
+	incrementalEqualsFull(t, func(r *rapid.T) *projector.Object {
+		if rapid.IntRange(0, 3).Draw(r, "other API") == 0 {
+			return drawKind(r, "Listener", "TCPMapping", "Service", "Secret", "Secret", "Mapping", "AuthService")
+		}
+		cluster := rapid.SampledFrom([]ledger.ClusterName{"east", "east", "east", "west"}).Draw(r, "cluster")
+		return readYAML(t, cluster, []byte(drawGatewayAPI(r)), 0)[0]
+	}, start...)
+}
+
+func drawGatewayAPI(t *rapid.T) string {
+	pick := func(options ...string) string { return rapid.SampledFrom(options).Draw(t, "text") }
+	some := func(draw func(i int) string) string {
+		list := make([]string, rapid.IntRange(1, 3).Draw(t, "entries"))
+		for i := range list {
+			list[i] = draw(i)
+		}
+		return "[" + strings.Join(list, ", ") + "]"
+	}
+	name := pick("default", "default", "apps") + "/" + pick("a", "b")
+	switch pick("HTTPRoute", "HTTPRoute", "HTTPRoute", "Gateway", "Gateway", "other") {
+	case "Gateway":
+		return gatewayObject("Gateway "+name, "gatewayClassName: chancery, listeners: "+some(func(i int) string {
+			return fmt.Sprintf("{name: l%d, %s%s, allowedRoutes: {namespaces: {%s}}}", i,
+				pick("port: 8080, protocol: HTTP", "port: 9000, protocol: HTTP", "port: 8443, protocol: HTTPS, tls: {certificateRefs: [{name: a}]}",
+					"port: 8080, protocol: HTTPS, tls: {certificateRefs: [{name: b, namespace: default}]}", "port: 8080, protocol: TCP"),
+				pick("", ", hostname: a.example.com", ", hostname: '*.example.com'"),
+				pick("from: All", "", "from: Selector, selector: {matchLabels: {team: red}}"))
+		}))
+	case "HTTPRoute":
+		parents := some(func(int) string {
+			return "{namespace: default, " + pick("name: a", "name: a", "name: b", "name: a, sectionName: l0", "name: a, port: 8443") + "}"
+		})
+		rules := some(func(int) string {
+			return "{matches: [" + pick("", "{path: {value: /a}}", "{path: {type: Exact, value: /a}}, {method: GET}", "{path: {value: a}}") + "], " + pick(
+				"backendRefs: [{name: a, port: 80}]", "backendRefs: [{name: a, namespace: default, port: 80}, {name: b, port: 8080, weight: 2}]",
+				"filters: [{type: RequestRedirect, requestRedirect: {scheme: https}}]", "filters: [{type: ExtensionRef}]",
+			) + "}"
+		})
+		return gatewayObject("HTTPRoute "+name, "parentRefs: "+parents+", rules: "+rules+", hostnames: ["+pick("", "a.example.com", "'*.com', b.example.com")+"]")
+	}
+	return pick(
+		gatewayClass, gatewayClass, strings.Replace(gatewayClass, "chancery.dev", "example.com", 1),
+		"{apiVersion: v1, kind: Namespace, metadata: {name: apps, labels: {team: red}}}", "{apiVersion: v1, kind: Namespace, metadata: {name: apps}}",
+		gatewayObject("BackendTLSPolicy "+name, "targetRefs: [{name: a}]"),
+		gatewayObject("ReferenceGrant default/g", "to: [{kind: Service}, {kind: Secret}], from: "+
+			"[{group: gateway.networking.k8s.io, kind: HTTPRoute, namespace: apps}, {group: gateway.networking.k8s.io, kind: Gateway, namespace: apps}]"),
+	)
+}
+
+// TestGatewaysLeaveEmissaryAlone: Gateway API adds resources, and changes none of the others.
+func TestGatewaysLeaveEmissaryAlone(t *testing.T) {
+	compiled := func(documents string) *projector.Snapshot {
+		r, _ := compile.Full(readers.All, projector.DefaultSettings(), slices.Values(readYAML(t, "east", []byte(documents), 0)), projector.Overlay{})
+		return r.Snapshot
+	}
+	emissary := founders + "---" + later
+	before := compiled(emissary)
+	rule := "backendRefs: [{name: docs, port: 80}]"
+	updates := projector.Diff(before, compiled(emissary+gatewayOn("infra/edge", 80)+httpRoute("wiki/docs", "docs.example.com, shop.example.com", rule)))
+	for _, u := range updates {
+		if _, existed := before.Get(u.Type, u.Name); existed {
+			t.Errorf("%s %s has changed", u.Type, u.Name)
+		}
+	}
+	if len(updates) == 0 {
+		t.Error("the Gateway is not served")
+	}
+}

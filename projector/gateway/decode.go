@@ -1,0 +1,224 @@
+package gateway
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	gatewayv1 "sigs.k8s.io/gateway-api/apis/v1"
+	strictjson "sigs.k8s.io/json"
+
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/routing"
+)
+
+// APIGroup is the API group of Gateway API.
+const APIGroup = gatewayv1.GroupName
+
+// maxItems bounds the lists whose lengths multiply. The resource definitions allow no more in any of them.
+const maxItems = 64
+
+// Decode adds the content of an object of APIGroup to d, which says whether the object is within the limits on its size.
+// An object has at most one unit, whose Resource is a *Class, a *Gateway, a *Route or a *TLSPolicy.
+func Decode(o *projector.Object, ambassadorID string, d *routing.Decoded) {
+	u := routing.Unit{Key: routing.KeyOf(o.Key), Group: APIGroup, FirstPosition: o.FirstPosition, Digest: o.Digest, Ours: true}
+	switch kind := o.Key.Kind; {
+	case kind == "BackendTLSPolicy":
+		u.Role, u.Resource = routing.RoleGuard, decodeTLSPolicy(o, d.Bad)
+		d.Units = append(d.Units, u)
+	case d.Bad, kind == "ReferenceGrant": // the store of objects reads grants
+	case kind == "GatewayClass":
+		c, err := decodeClass(o)
+		u.Role, u.Resource = routing.RoleListener, c
+		if d.Ignored = c.ignored(ambassadorID); err != nil || d.Ignored == "" {
+			addUnit(d, u, err)
+		}
+	case kind == "Gateway":
+		g, err := decodeGateway(o)
+		u.Role, u.Resource, u.Class, u.Secrets = routing.RoleListener, g, claimedClass(g.Class), g.secrets()
+		addUnit(d, u, err)
+	case kind == "HTTPRoute":
+		r, err := decodeRoute(o)
+		u.Role, u.Resource = routing.RoleRule, r
+		addUnit(d, u, err)
+	default:
+		d.Ignored = "a " + kind + " is not served by this version; of Gateway API, only Gateways with HTTPRoutes are"
+	}
+}
+
+// addUnit adds a unit, or marks the object as Bad if it could not be decoded.
+func addUnit(d *routing.Decoded, u routing.Unit, err error) {
+	if err != nil {
+		d.Bad = true
+		d.Findings = append(d.Findings, Errorf(projector.CodeMalformed, "", "the %s cannot be read: %v", u.Key.Kind, err))
+		return
+	}
+	d.Units = append(d.Units, u)
+}
+
+// NamespaceLabels returns the labels of a Namespace, by which listeners select routes, or nil if they cannot be read.
+func NamespaceLabels(o *projector.Object) map[string]string {
+	var namespace struct {
+		Metadata struct {
+			Labels map[string]string `json:"labels"`
+		} `json:"metadata"`
+	}
+	if json.Unmarshal(o.Raw, &namespace) != nil {
+		return nil
+	}
+	labels := namespace.Metadata.Labels
+	if labels == nil {
+		labels = map[string]string{}
+	}
+	labels[nameLabel] = o.Key.Name // as an API server does
+	return labels
+}
+
+// nameLabel is the label that every Namespace has.
+const nameLabel = "kubernetes.io/metadata.name"
+
+type metadata struct {
+	Created     string         `json:"creationTimestamp"`
+	Annotations map[string]any `json:"annotations"`
+}
+
+// maxUnknown is the number of unknown fields after which the decoder reports no more.
+const maxUnknown = 100
+
+// parse decodes the metadata and the spec of an object. With an error, spec has the fields that are legible.
+func parse(o *projector.Object, spec any) (metadata, unknownFields, error) {
+	var top struct {
+		Metadata metadata        `json:"metadata"`
+		Spec     json.RawMessage `json:"spec"`
+	}
+	if err := strictjson.UnmarshalCaseSensitivePreserveInts(o.Raw, &top); err != nil {
+		return top.Metadata, nil, plainError("", err)
+	}
+	if top.Spec == nil {
+		return top.Metadata, nil, errors.New("it has no spec")
+	}
+	problems, err := strictjson.UnmarshalStrict(top.Spec, spec, strictjson.DisallowUnknownFields)
+	if err != nil {
+		return top.Metadata, nil, plainError("spec.", err)
+	}
+	if len(problems) >= maxUnknown {
+		return top.Metadata, nil, fmt.Errorf("it has %d or more unknown fields", maxUnknown)
+	}
+	var unknown unknownFields
+	for _, p := range problems {
+		field, ok := errors.AsType[strictjson.FieldError](p)
+		if !ok {
+			return top.Metadata, nil, p
+		}
+		unknown = append(unknown, "spec."+field.FieldPath())
+	}
+	return top.Metadata, unknown, nil
+}
+
+// plainError returns an error of the decoder without the names of Go's types.
+func plainError(prefix string, err error) error {
+	wrong, ok := errors.AsType[*json.UnmarshalTypeError](err)
+	if !ok {
+		return err
+	}
+	field := embeddedType.ReplaceAllString(strings.TrimSuffix(prefix+wrong.Field, "."), "")
+	return fmt.Errorf("%s has a value of the wrong type: %.40s", cmp.Or(field, "it"), wrong.Value)
+}
+
+// embeddedType matches an element of a path that is the name of a Go type, not of a field.
+var embeddedType = regexp.MustCompile(`\.[A-Z]\w*`)
+
+// unknownFields has the paths of the fields that the types do not have.
+type unknownFields []string
+
+// take removes the unknown fields within a field, and returns a fault for the first of them, or nil.
+func (u *unknownFields) take(field string) *fault {
+	within := func(path string) bool { return strings.HasPrefix(path, field+".") }
+	i := slices.IndexFunc(*u, within)
+	if i < 0 {
+		return nil
+	}
+	first := faultf((*u)[i], "is not a field of Gateway API 1.6")
+	*u = slices.DeleteFunc(*u, within)
+	return first
+}
+
+// fault says what is wrong with a field.
+type fault struct{ field, why string }
+
+func faultf(field, format string, args ...any) *fault {
+	return &fault{field, fmt.Sprintf(format, args...)}
+}
+
+// tooMany returns a fault if a list is longer than maxItems, and otherwise nil.
+func tooMany[T any](field string, list []T) *fault {
+	if len(list) <= maxItems {
+		return nil
+	}
+	return faultf(field, "has %d entries, more than %d", len(list), maxItems)
+}
+
+// Errorf returns a finding on a part of an object that is not served.
+func Errorf(code projector.Code, path, format string, args ...any) projector.Finding {
+	return projector.Finding{Code: code, Severity: projector.Error, Path: path, Message: fmt.Sprintf(format, args...)}
+}
+
+// unsupported returns the warning on a field that is left out, and protects nothing.
+func unsupported(path, consequence string) projector.Finding {
+	return projector.Finding{
+		Code: projector.CodeNotServed, Severity: projector.Warning, Path: path, Message: "is not supported by this version; " + consequence,
+	}
+}
+
+// WithCondition returns a finding that ends with the condition that it stands for, such as "(Accepted=False, NoMatchingParent)".
+func WithCondition[T, R ~string](f projector.Finding, condition T, reason R) projector.Finding {
+	status := "False"
+	if string(condition) == string(gatewayv1.ListenerConditionConflicted) || string(condition) == string(gatewayv1.RouteConditionPartiallyInvalid) {
+		status = "True" // these two name the problem
+	}
+	f.Message += fmt.Sprintf(" (%s=%s, %s)", condition, status, reason)
+	return f
+}
+
+// Reference names another object of the same cluster. Its defaults are filled in.
+type Reference struct {
+	Field                        string `json:"-"` // where it is written; not a part of its meaning
+	Group, Kind, Namespace, Name string
+	Port                         uint32 // 0 if it names none
+}
+
+// valueOr returns the value of an optional field, or its default.
+func valueOr[T any](field *T, otherwise T) T { return *cmp.Or(field, &otherwise) }
+
+const labelPattern = `[a-z0-9](?:[-a-z0-9]*[a-z0-9])?`
+
+var (
+	dnsLabel = regexp.MustCompile(`^` + labelPattern + `$`)
+	dnsName  = regexp.MustCompile(`^` + labelPattern + `(?:\.` + labelPattern + `)*$`)
+)
+
+// AnyHostname is the hostname of a listener or a route that names none.
+const AnyHostname = "*"
+
+func isLabel(s string) bool { return len(s) <= 63 && dnsLabel.MatchString(s) }
+
+func isPreciseHostname(s string) bool { return len(s) <= 253 && dnsName.MatchString(s) }
+
+// checkHostname returns a fault unless a hostname is exact or begins with "*.".
+func checkHostname(field, hostname string) *fault {
+	if isPreciseHostname(strings.TrimPrefix(hostname, "*.")) {
+		return nil
+	}
+	return faultf(field, "%.100q is not a hostname in lower case, or *. followed by one", hostname)
+}
+
+func checkPort(field string, port int32) *fault {
+	if port >= 1 && port <= 65535 {
+		return nil
+	}
+	return faultf(field, "must be a port from 1 to 65535")
+}

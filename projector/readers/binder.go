@@ -1,0 +1,40 @@
+package readers
+
+import (
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector/attach"
+	"github.com/chancery-dev/chancery/projector/compile"
+	"github.com/chancery-dev/chancery/projector/gateway"
+	"github.com/chancery-dev/chancery/projector/gateway/binder"
+	"github.com/chancery-dev/chancery/projector/routing"
+)
+
+// Bind returns the binder of all APIs. Gateways claim their ports before Emissary's resources are bound, and
+// are bound after them, on the ports that are left. ADR 31 says why.
+func (r reader) Bind(c compile.Stages) compile.Binder {
+	gateways := binder.New(c, r.Defaults().HTTP)
+	attached := attach.New(c, r, gateways)
+	gateways.BindAfter(attached)
+	return binders{attached, gateways}
+}
+
+// binders passes each object to the binder of its API.
+type binders struct {
+	*attach.Binder
+	gateways *binder.Binder
+}
+
+func (b binders) Take(k ledger.ObjectKey, units []routing.Unit) {
+	if k.Group == gateway.APIGroup {
+		b.gateways.Take(units)
+		return
+	}
+	b.Binder.Take(k, units)
+}
+
+func (b binders) Contributors(owner routing.UnitKey) []ledger.ObjectKey {
+	if owner.Object.Group == gateway.APIGroup {
+		return b.gateways.Contributors(owner)
+	}
+	return b.Binder.Contributors(owner)
+}
