@@ -42,6 +42,11 @@ type ObjectStatus struct {
 	Delivery Delivery `json:"delivery,omitempty"`
 	// Older means that an older version is served instead of this one.
 	Older bool `json:"older,omitempty"`
+	// Proved is for objects with Outcomes. It means that every ring was proved to serve the parts of this version that
+	// are accepted, whatever is wrong with the others. Unproved lists the listeners of which that is not true yet,
+	// because they are accepted only after a change of another object.
+	Proved   bool     `json:"proved,omitempty"`
+	Unproved []string `json:"unproved,omitempty"`
 	// Revision is the first revision that served the version or, with Older, one that serves the older
 	// version. Otherwise it is 0. Fingerprint belongs to that revision, and Since is the time of its
 	// decision or of the hold.

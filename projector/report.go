@@ -57,6 +57,8 @@ type ObjectReport struct {
 	Digest   ledger.Digest    `json:"digest"`            // digest of the source version
 	Serving  ledger.Digest    `json:"serving,omitempty"` // digest of the compiled version, if it is another
 	Findings []Finding        `json:"findings,omitempty"`
+	// Outcomes has the conditions of the compiled version, if its API has any. See MergeOutcomes for their order.
+	Outcomes []Outcome `json:"outcomes,omitempty"`
 }
 
 // Settings are the operator's settings that affect a compile. They are recorded as a decision.

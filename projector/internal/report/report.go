@@ -44,9 +44,10 @@ type key struct {
 	n      uint32
 }
 
-// remark has findings or a state.
+// remark has findings, outcomes or a state.
 type remark struct {
 	findings []projector.Finding
+	outcomes []projector.Outcome
 	state    *State
 }
 
@@ -82,6 +83,14 @@ func (r *Reports) Add(u routing.UnitKey, found ...projector.Finding) {
 		}
 	}
 	r.put(u.Object, remark{findings: found})
+}
+
+// AddOutcomes adds outcomes to the report of an object. Several rules may add some for one part: they are merged by
+// projector.MergeOutcomes. The caller must not modify them afterwards.
+func (r *Reports) AddOutcomes(o ledger.ObjectKey, outcomes ...projector.Outcome) {
+	if len(outcomes) > 0 {
+		r.put(o, remark{outcomes: outcomes})
+	}
 }
 
 // Set notes what a rule made of an object. An object is accepted unless a rule says otherwise.
@@ -146,6 +155,7 @@ func (r *Reports) Of(o ledger.ObjectKey) projector.ObjectReport {
 	states := map[projector.ObjectState]State{}
 	for _, e := range r.byObject.Bucket(o) {
 		out.Findings = append(out.Findings, e.Value.findings...)
+		out.Outcomes = append(out.Outcomes, e.Value.outcomes...)
 		if s := e.Value.state; s != nil && states[s.State].Serving.IsZero() {
 			states[s.State] = *s
 		}
@@ -155,6 +165,7 @@ func (r *Reports) Of(o ledger.ObjectKey) projector.ObjectReport {
 			out.State, out.Why, out.Serving = state, s.Why, cmp.Or(s.Serving, out.Serving)
 		}
 	}
+	out.Outcomes = projector.MergeOutcomes(out.Outcomes)
 	slices.SortFunc(out.Findings, compareFindings)
 	out.Findings = projector.BoundFindings(slices.CompactFunc(out.Findings, incr.DeepEqual[projector.Finding]))
 	return out
