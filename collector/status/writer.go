@@ -83,6 +83,8 @@ type Writer struct {
 	address address                                     // guarded by mu; of Ingresses
 	wake    chan struct{}
 
+	addresses map[ledger.ObjectKey]GatewayAddress // guarded by mu
+
 	// The following are of one Run.
 	state *stored
 }
@@ -144,6 +146,7 @@ func New(cfg Config) (*Writer, error) {
 		events: fair.NewLimiter(eventRate, eventBurst), logs: rate.NewLimiter(rate.Every(logEvery), 1),
 		wanted: map[ledger.ObjectKey]projector.ObjectStatus{}, fine: map[ledger.ObjectKey]projector.ObjectStatus{},
 		local: map[ledger.ObjectKey]localVersion{}, changed: map[ledger.ObjectKey]struct{}{}, wake: make(chan struct{}, 1),
+		addresses: map[ledger.ObjectKey]GatewayAddress{},
 	}, nil
 }
 
