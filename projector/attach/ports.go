@@ -31,22 +31,22 @@ func (pl *platform) readListeners() {
 	all := incr.NewTable[routing.UnitKey](pl.g, "listeners that want a port", incr.DeepEqual[*routing.Listener])
 	byPort := incr.IndexBy(all, func(_ routing.UnitKey, l *routing.Listener) uint32 { return l.Bound.Port }, byUnit)
 	readAll(pl.units, "listener", pl.units.listenerUnits, all, tryListener)
-	incr.EachBucket(byPort, "port of listeners", func(port uint32) { pl.admitListeners(port, byPort.Bucket(port)) })
+	incr.Each(all, "port of listener", func(k routing.UnitKey, l *routing.Listener) {
+		if holder, lost := pl.lostTo(l.Bound, byPort); lost {
+			pl.reports.Reject(k, tenancy.PortTaken("spec.port", l.Bound.Port, holder))
+			return
+		}
+		pl.listeners.Put(k, l)
+	})
 }
 
-func (pl *platform) admitListeners(port uint32, listeners []*incr.Entry[routing.UnitKey, *routing.Listener]) {
-	other, contested := pl.others.OldestClaim(port)
+// lostTo returns the resource of the other binder whose claim to a TCP port is older than those of all Listeners.
+func (pl *platform) lostTo(b routing.Bound, byPort *incr.Index[uint32, routing.UnitKey, *routing.Listener]) (_ routing.UnitKey, lost bool) {
+	other, contested := pl.others.OldestClaim(b.Port)
 	isOlder := func(e *incr.Entry[routing.UnitKey, *routing.Listener]) bool {
-		return !e.Value.Bound.UDP && pl.tenants.PortClaim(e.Key, e.Value.FirstPosition, routing.ListenerClaim(port)).Compare(other) < 0
+		return !e.Value.Bound.UDP && pl.tenants.PortClaim(e.Key, e.Value.FirstPosition, routing.ListenerClaim(b.Port)).Compare(other) < 0
 	}
-	lost := contested && !slices.ContainsFunc(listeners, isOlder)
-	for _, e := range listeners {
-		if lost && !e.Value.Bound.UDP {
-			pl.reports.Reject(e.Key, tenancy.PortTaken("spec.port", port, other.By))
-			continue
-		}
-		pl.listeners.Put(e.Key, e.Value)
-	}
+	return other.By, contested && !b.UDP && !slices.ContainsFunc(byPort.Bucket(b.Port), isOlder)
 }
 
 // holder returns a Listener or a TCPMapping that keeps a port from the other binder.

@@ -164,7 +164,8 @@ func (s *search) text(f protoreflect.FieldDescriptor, v string, in text) {
 	if !in.lines && strings.ContainsFunc(v, control) {
 		s.say("%s has control characters: %q", f.FullName(), v)
 	}
-	if (in.format || f.Name() == "descriptor_value") && reader.MatchString(v) && !shardKey.MatchString(v) {
+	unescaped := strings.ReplaceAll(v, "%%", "") // Envoy reads two percent signs as one literal one
+	if (in.format || f.Name() == "descriptor_value") && reader.MatchString(unescaped) && !shardKey.MatchString(v) {
 		s.say("%s reads what is no request's: %q", f.FullName(), v)
 	}
 }
