@@ -27,6 +27,8 @@ COUNT        ?= 6
 PACKAGES     ?= ./...
 # TESTS=others leaves the packages that make test-kubernetes runs out of make test.
 TESTS        ?= all
+# The channels of Gateway API that make conformance tests.
+CHANNELS     ?= standard experimental
 # Seeds of the simulator: a SEED given by hand, else fresh ones for SIMTIME seconds.
 SEED    ?=
 SIMTIME ?= 60
@@ -53,6 +55,10 @@ test-kubernetes: installer envoy nats kubernetes helm previous ## the tests on r
 	$(RELEASE) go test -vet=off ./...
 	$(INSTALLER) go test -vet=off ./...
 	tools/test.sh kubernetes
+
+.PHONY: conformance
+conformance: build envoy kubernetes helm suite ## the conformance suite of Gateway API on the chart, for each of CHANNELS
+	for channel in $(CHANNELS); do $(AS_GIVEN) tools/conformance.sh run $$channel; done
 
 .PHONY: test-skaffold
 test-skaffold: build envoy kubernetes helm skaffold ## deploy both profiles of skaffold.yaml with the real skaffold
@@ -176,6 +182,10 @@ helm: ## build helm, of the version in tools/release/go.mod, under .cache
 .PHONY: skaffold
 skaffold: ## build skaffold, of the version in tools/skaffold/go.mod, under .cache
 	@tools/skaffold.sh
+
+.PHONY: suite
+suite: ## build the conformance suite, of the version in tools/conformance/go.mod, under .cache
+	@tools/conformance.sh build
 
 .PHONY: previous
 previous: ## set up the tests of upgrades under .cache; they start from PREVIOUS, else the last release, else the commit before

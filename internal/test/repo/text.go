@@ -65,12 +65,13 @@ func Replaces(files []File) []Problem {
 // cache then shares neither that module nor anything that imports it, which costs minutes for client-go.
 //
 // tools/skaffold is left out. CI does not build it, and its hundreds of dependencies must not choose our versions.
+// So is tools/conformance. Another version of Go builds it, so it shares nothing in the cache.
 func Versions(files []File) []Problem {
 	var problems []Problem
 	var mods []*modfile.File
 	newest := map[string]string{}
 	for _, f := range files {
-		if path.Base(f.Path) != "go.mod" || f.Path == "tools/skaffold/go.mod" {
+		if path.Base(f.Path) != "go.mod" || f.Path == "tools/skaffold/go.mod" || f.Path == "tools/conformance/go.mod" {
 			continue
 		}
 		mod, err := modfile.Parse(f.Path, f.Source, nil)

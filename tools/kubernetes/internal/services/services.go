@@ -4,6 +4,7 @@
 package services
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -234,19 +235,15 @@ func (p *proxy) endpoints(svc *corev1.Service, port string) []string {
 func (p *proxy) loadBalancer(ctx context.Context, svc *corev1.Service) (string, error) {
 	key := svc.Namespace + "/" + svc.Name
 	p.mu.Lock()
-	ip := p.given[key]
-	if ip == "" {
-		if ip = svc.Spec.LoadBalancerIP; ip == "" {
-			for _, in := range svc.Status.LoadBalancer.Ingress {
-				ip = in.IP
-			}
-		}
-		if ip == "" {
-			p.count++
-			ip = p.cfg.Plan.LoadBalancer(p.count)
-		}
-		p.given[key] = ip
+	ip := cmp.Or(svc.Spec.LoadBalancerIP, p.given[key])
+	if ip == "" && len(svc.Status.LoadBalancer.Ingress) > 0 {
+		ip = svc.Status.LoadBalancer.Ingress[0].IP
 	}
+	if ip == "" {
+		p.count++
+		ip = p.cfg.Plan.LoadBalancer(p.count)
+	}
+	p.given[key] = ip
 	p.mu.Unlock()
 	if len(svc.Status.LoadBalancer.Ingress) == 1 && svc.Status.LoadBalancer.Ingress[0].IP == ip {
 		return ip, nil

@@ -1,0 +1,87 @@
+#!/usr/bin/env bash
+# Runs the conformance suite of Gateway API against the chart, with its default values, in a lab with one cluster.
+# tools/conformance/README.md has more.
+#
+#	conformance.sh build                 build the suite and its backend
+#	conformance.sh run CHANNEL [FLAG...] start a lab, run the suite, and stop the lab
+#	conformance.sh up CHANNEL            start a lab and keep it until interrupted
+#	conformance.sh test [FLAG...]        run the suite in that lab, with the program and the chart as they are now
+#	conformance.sh exec COMMAND...       run a command in that lab, such as kubectl
+#
+# CHANNEL is standard or experimental. The flags go to the suite.
+set -euo pipefail
+
+root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
+self=$root/tools/conformance.sh
+cache=$root/.cache/conformance
+suite=${CHANCERY_CONFORMANCE:-$cache/bin}
+kubernetes=$(realpath -m "${CHANCERY_KUBERNETES:-$root/.cache/kubernetes/current}")
+program=${CHANCERY_BIN:-$root/bin/chancery}
+
+build() (
+	cd "$root/tools/conformance"
+	# The suite needs a newer Go than the product. The go command fetches it as a module.
+	GOTOOLCHAIN=$(awk '$1 == "toolchain" { print $2 }' go.mod)
+	export GOTOOLCHAIN
+	go test -vet=off -c -o "$suite/conformance.test" .
+	go build -o "$suite/" tool
+	rm -rf "$suite/crds"
+	cp -R --no-preserve=mode "$(go list -m -f '{{.Dir}}' sigs.k8s.io/gateway-api)/config/crd" "$suite/crds"
+	find "$suite/crds" -name kustomization.yaml -delete
+)
+
+# lab replaces this process by testbed run or testbed up ($1), with the definitions of the channel $2.
+lab() {
+	[[ -d $suite/crds/$2 ]] || { echo "conformance: no channel $2: name standard or experimental, after $0 build" >&2; exit 64; }
+	mkdir -p "$cache"
+	cp "$kubernetes/images.yaml" "$cache/images.yaml"
+	printf '  - {match: gateway-api/conformance/echo-basic, entrypoint: ["%s"]}\n' "$suite/echo-basic" >>"$cache/images.yaml"
+	# Pods run a copy of the program, which install replaces while the lab is up.
+	sed -i "s|\${CHANCERY_BIN}|$cache/chancery|" "$cache/images.yaml"
+	ENVOY=$("$root/tools/envoy.sh") exec "$kubernetes/testbed" "$1" -dir "$cache/lab" -images "$cache/images.yaml" -apply "$suite/crds/$2" "${@:3}"
+}
+
+# install installs or upgrades the chart, restarts its pods if the program has changed, and removes what a run has left.
+install() {
+	kubectl delete namespace --selector gateway-conformance --ignore-not-found >/dev/null
+	if ! cmp -s "$program" "$cache/chancery"; then
+		cp "$program" "$cache/chancery.new"
+		mv "$cache/chancery.new" "$cache/chancery"
+		kubectl --namespace chancery delete pod --all >/dev/null
+	fi
+	"$("$root/tools/helm.sh")" upgrade --install chancery "$root/charts/chancery" --namespace chancery --create-namespace --wait >/dev/null
+	kubectl wait gatewayclass chancery --for condition=Accepted --timeout 2m
+}
+
+# conform runs the suite. It reads the features to test from the status of the GatewayClass.
+conform() {
+	local channel project=https://github.com/chancery-dev/chancery
+	channel=$(kubectl get crd gateways.gateway.networking.k8s.io -o 'jsonpath={.metadata.annotations.gateway\.networking\.k8s\.io/channel}')
+	"$suite/conformance.test" -test.v -test.timeout 40m -test.parallel 8 -gateway-class chancery \
+		-conformance-profiles GATEWAY-HTTP,GATEWAY-GRPC,GATEWAY-TLS,GATEWAY-TCP,GATEWAY-UDP \
+		-usable-address 10.101.250.1 -unusable-address 203.0.113.9 \
+		-organization chancery-dev -project chancery -url "$project" -contact "$project/issues" \
+		-version "v$(awk '$1 == "appVersion:" { print $2 }' "$root/charts/chancery/Chart.yaml")" \
+		-report-output "$cache/$channel.yaml" "$@" >"$cache/$channel.log" 2>&1 || status=$?
+	grep -E '^ {0,4}--- FAIL|^panic:' "$cache/$channel.log" || true
+	count() { grep -c -E "^    --- $1" "$cache/$channel.log" || true; }
+	echo "conformance: $channel: $(count PASS) passed, $(count FAIL) failed, $(count SKIP) skipped; see .cache/conformance/$channel.{log,yaml}"
+	return "${status:-0}"
+}
+
+export PATH=$kubernetes:$PATH
+case ${1:-} in
+build) build ;;
+run) lab run "${2:-}" -- "$self" _test -cleanup-base-resources=false "${@:3}" ;;
+up) lab up "${2:-}" ;;
+test) "$self" exec "$self" _test "${@:2}" ;;
+exec) exec "$kubernetes/testbed" exec -dir "$cache/lab" -- "${@:2}" ;;
+_test)
+	install
+	conform "${@:2}"
+	;;
+*)
+	sed -n '2,/^set/s/^# \?//p' "$self" >&2
+	exit 64
+	;;
+esac
