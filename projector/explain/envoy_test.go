@@ -22,44 +22,54 @@ import (
 // real Envoy with them, and sends it drawn requests byte for byte, in HTTP/1.1 and in HTTP/2. Explain
 // must predict the route, the status, the location, and the path and host that the upstream gets.
 func TestAgainstEnvoy(t *testing.T) {
-	rounds, requests := 1, 8000
-	if os.Getenv("CHANCERY_SOAK") != "" {
-		rounds, requests = 20, 20_000
-	}
 	seed := testbed.Seed(t)
-	for round := range rounds {
+	for round := range counted(1, 20) {
 		t.Run(strconv.Itoa(round), func(t *testing.T) {
 			g := generator{rand.New(rand.NewPCG(seed, uint64(round)))}
 			sites := g.sites(t)
 			s := snapshotOf(t, sites, startBackend(t))
-			startEnvoy(t, s)
-			outcomes, cache, wrong := map[explain.Outcome]int{}, explain.Cache{}, 0
-			for range requests {
-				site := pick(g, sites...)
-				r := g.request(site)
-				e, err := explain.Explain(explain.Question{Request: r, Snapshot: s, Cache: cache})
-				if err != nil {
-					t.Fatalf("%+q: %v", r.Path, err)
-				}
-				outcomes[e.Outcome]++
-				if problem := site.check(r, e); problem != "" {
-					t.Errorf("%s %+q on %+q with %+q\n%s\n%s", r.Method, r.Path, r.Authority, r.Headers, problem, site.describe(r, e))
-					wrong++
-				}
-				if wrong == 25 {
-					t.FailNow()
-				}
-			}
-			t.Logf("outcomes: %v", outcomes)
-			for _, o := range []explain.Outcome{explain.Forwarded, explain.Redirected, explain.Answered, explain.NotFound, explain.Refused} {
-				if outcomes[o] < requests/100 {
-					t.Errorf("only %d requests were %s", outcomes[o], o)
-				}
-			}
-			if n := outcomes[explain.Unknown]; n > requests/10 {
-				t.Errorf("the outcomes of %d of %d requests are unknown", n, requests)
-			}
+			startEnvoy(t, s, nil, bytes.Clone)
+			g.compare(t, s, sites, counted(8000, 20_000), g.request)
 		})
+	}
+}
+
+// counted returns how often something is done: in CI, or in make soak.
+func counted(ci, soak int) int {
+	if os.Getenv("CHANCERY_SOAK") != "" {
+		return soak
+	}
+	return ci
+}
+
+// compare sends drawn requests to an Envoy that serves s, and compares the answers with their explanations.
+func (g generator) compare(t *testing.T, s *projector.Snapshot, sites []*site, requests int, draw func(*site) explain.Request) {
+	t.Helper()
+	outcomes, cache, wrong := map[explain.Outcome]int{}, explain.Cache{}, 0
+	for range requests {
+		site := pick(g, sites...)
+		r := draw(site)
+		e, err := explain.Explain(explain.Question{Request: r, Snapshot: s, Cache: cache})
+		if err != nil {
+			t.Fatalf("%+q: %v", r.Path, err)
+		}
+		outcomes[e.Outcome]++
+		if problem := site.check(r, e); problem != "" {
+			t.Errorf("%s %+q on %+q with %+q\n%s\n%s", r.Method, r.Path, r.Authority, r.Headers, problem, site.describe(r, e))
+			wrong++
+		}
+		if wrong == 25 {
+			t.FailNow()
+		}
+	}
+	t.Logf("outcomes: %v", outcomes)
+	for _, o := range []explain.Outcome{explain.Forwarded, explain.Redirected, explain.Answered, explain.NotFound, explain.Refused} {
+		if outcomes[o] < requests/100 {
+			t.Errorf("only %d requests were %s", outcomes[o], o)
+		}
+	}
+	if n := outcomes[explain.Unknown]; n > requests/10 {
+		t.Errorf("the outcomes of %d of %d requests are unknown", n, requests)
 	}
 }
 
@@ -70,6 +80,17 @@ type site struct {
 	hosts []ir.VirtualHost
 	one   http1Client
 	two   http2Client
+}
+
+// newSite returns a site on a free port.
+func newSite(t *testing.T) *site {
+	t.Helper()
+	s := &site{port: uint32(testbed.FreePort(t, "127.0.0.1"))}
+	s.one.address = fmt.Sprint("127.0.0.1:", s.port)
+	s.two.address = s.one.address
+	t.Cleanup(s.one.close)
+	t.Cleanup(s.two.close)
+	return s
 }
 
 // snapshotOf writes the sites. A site with scopes has its hosts in shards, and each route says in
@@ -103,15 +124,16 @@ func named(name string, r ir.Route) ir.Route {
 	return r
 }
 
-func startEnvoy(t *testing.T, s *projector.Snapshot) {
+// startEnvoy serves a snapshot. edit may change the bootstrap.
+func startEnvoy(t *testing.T, s *projector.Snapshot, endpoints map[string]ir.Endpoints, edit func([]byte) []byte) {
 	t.Helper()
 	port := testbed.FreePort(t, "127.0.0.1")
-	bootstrap, err := envoy.BootstrapStatic(s, nil, nil, envoy.StaticOptions{Admin: envoy.Admin{Address: "127.0.0.1", Port: uint32(port)}})
+	bootstrap, err := envoy.BootstrapStatic(s, endpoints, nil, envoy.StaticOptions{Admin: envoy.Admin{Address: "127.0.0.1", Port: uint32(port)}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	// Envoy would wait a second before it closes the connection of each malformed request.
-	bootstrap = bytes.ReplaceAll(bootstrap, []byte(`"normalize_path"`), []byte(`"delayed_close_timeout": "0s", "normalize_path"`))
+	bootstrap = bytes.ReplaceAll(edit(bootstrap), []byte(`"normalize_path"`), []byte(`"delayed_close_timeout": "0s", "normalize_path"`))
 	e, err := corpus.StartEnvoy(t.Context(), testbed.Envoy(t), bootstrap, net.JoinHostPort("127.0.0.1", strconv.Itoa(port)), t.TempDir())
 	if err != nil {
 		t.Fatal(err)

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/chancery-dev/chancery/internal/test/testbed"
 	"github.com/chancery-dev/chancery/projector/explain"
 	"github.com/chancery-dev/chancery/projector/ir"
 )
@@ -63,14 +62,14 @@ var (
 func (g generator) sites(t *testing.T) []*site {
 	var sites []*site
 	for i := range 10 {
-		port := uint32(testbed.FreePort(t, "127.0.0.1"))
-		s := &site{port: port, http: ir.HTTP{
+		s := newSite(t)
+		s.http = ir.HTTP{
 			Routes: fmt.Sprint("table", i), Scoped: i == 0, MergeSlashes: i%2 == 0, StripMatchingPort: g.oneIn(2),
 			EscapedSlashes:   []string{"", "keep", "reject", "unescape-redirect", "unescape-forward"}[i%5],
 			Underscores:      pick(g, "", "allow", "reject", "drop"),
 			UseRemoteAddress: g.oneIn(2), TrustedHops: pick[uint32](g, 0, 0, 1), MaxRequestHeadersKiB: pick[uint32](g, 0, 4),
 			Upgrades: pick(g, nil, []string{"websocket"}),
-		}}
+		}
 		switch i {
 		case 1:
 			s.http.Filters = []ir.Filter{{Name: "ext-authz", Direct: &ir.Direct{Status: 500}}}
@@ -78,9 +77,6 @@ func (g generator) sites(t *testing.T) []*site {
 			ranges := []ir.CIDR{{Range: pick(g, "127.0.0.0/8", "10.0.0.0/8", "::/0"), Remote: g.oneIn(2)}}
 			s.http.Filters = []ir.Filter{{Name: pick(g, "ip-allow", "ip-deny"), IP: ranges}}
 		}
-		s.one.address, s.two.address = fmt.Sprint("127.0.0.1:", port), fmt.Sprint("127.0.0.1:", port)
-		t.Cleanup(s.one.close)
-		t.Cleanup(s.two.close)
 		for n := range 20 {
 			s.hosts = append(s.hosts, g.host(fmt.Sprintf("h%d.test", n)))
 		}
