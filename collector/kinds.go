@@ -40,6 +40,7 @@ func Kinds() []GroupKind {
 		{v1alpha1.GroupVersion.Group, v1alpha1.HoldKind},
 		{v1alpha1.GroupVersion.Group, v1alpha1.FleetKind},
 		{v1alpha1.GroupVersion.Group, v1alpha1.HostClaimKind},
+		{v1alpha1.GroupVersion.Group, v1alpha1.TargetPortKind},
 		{multiclusterGroup, "ClusterProfile"},
 		{multiclusterGroup, "ServiceExport"},
 		{multiclusterGroup, "ServiceImport"},
@@ -70,7 +71,8 @@ func (gk GroupKind) Collected() bool { return slices.Contains(collected, gk) }
 // collected or used as live data, and returns true for all others.
 func (gk GroupKind) Namespaced() bool {
 	switch gk {
-	case GroupKind{"", "Namespace"}, GroupKind{ingressGroup, "IngressClass"}, GroupKind{gatewayGroup, "GatewayClass"}:
+	case GroupKind{"", "Namespace"}, GroupKind{ingressGroup, "IngressClass"}, GroupKind{gatewayGroup, "GatewayClass"},
+		GroupKind{v1alpha1.GroupVersion.Group, v1alpha1.TargetPortKind}:
 		return false
 	}
 	return true

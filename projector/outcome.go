@@ -2,6 +2,7 @@ package projector
 
 import (
 	"cmp"
+	"reflect"
 	"slices"
 )
 
@@ -17,6 +18,8 @@ type Outcome struct {
 	Kinds []string `json:"kinds,omitempty"`
 	// Attached counts the routes of a listener, or the ListenerSets of a Gateway.
 	Attached int `json:"attached,omitempty"`
+	// Service is the Service that a Gateway needs. Without it, the Gateway keeps the one that it has.
+	Service *GatewayService `json:"service,omitempty"`
 }
 
 // Parent refers to an object of the same API and cluster. Its defaults are filled in.
@@ -59,7 +62,7 @@ func (o Outcome) Compare(other Outcome) int {
 
 // Equal reports whether two outcomes say the same about the same part.
 func (o Outcome) Equal(other Outcome) bool {
-	return o.Compare(other) == 0 && o.Attached == other.Attached &&
+	return o.Compare(other) == 0 && o.Attached == other.Attached && reflect.DeepEqual(o.Service, other.Service) &&
 		slices.Equal(o.Conditions, other.Conditions) && slices.Equal(o.Kinds, other.Kinds)
 }
 
@@ -75,6 +78,7 @@ func MergeOutcomes(outcomes []Outcome) (merged []Outcome) {
 		m := &merged[len(merged)-1]
 		m.Conditions, m.Kinds = append(m.Conditions, o.Conditions...), append(m.Kinds, o.Kinds...)
 		m.Attached += o.Attached
+		m.Service = cmp.Or(m.Service, o.Service)
 	}
 	for i := range merged {
 		m := &merged[i]

@@ -90,6 +90,9 @@ type Settings struct {
 	// Directories lists the clusters that are directories on the machine of their Envoy. Their
 	// upstreams may have loopback addresses, except with OwnPorts.
 	Directories []ledger.ClusterName `json:"directories,omitempty"`
+	// GatewayServices gives each Gateway a Service and target ports, except in Directories. Without it, Envoys
+	// listen on the ports of its listeners.
+	GatewayServices bool `json:"gatewayServices,omitempty"`
 	// OwnPorts lists the ports on that machine that the install itself uses.
 	OwnPorts []uint16 `json:"ownPorts,omitempty"`
 	// Open applies Emissary's rules between tenants too, so each can take what others serve.

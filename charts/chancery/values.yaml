@@ -57,6 +57,17 @@ ingressClass:
   name: "" # by default chancery, or chancery-ID for another ambassador id than default
   default: false # also serve Ingresses that name no class
 
+# The GatewayClass that this install serves, if Gateway API is defined; see docs/gateway-api.md.
+gatewayClass:
+  enabled: true
+  name: "" # by default as for the IngressClass
+
+# Each Gateway gets a Service of its own, with the type and the policies of edge.service. The hub's value
+# counts for its members too. Without it, Envoys listen on the ports of the listeners.
+gatewayServices:
+  enabled: true
+  annotations: {} # of all these Services; a Gateway cannot override them
+
 # Each of the following parts also takes nodeSelector, tolerations, affinity, priorityClassName and
 # topologySpreadConstraints, as in a pod. All but the hub take podLabels and podAnnotations.
 
@@ -174,7 +185,8 @@ join:
 gossip:
   enabled: true
 
-# Lets connections reach only the ports that the parts serve: for Envoy, those of edge.service.ports.
+# Lets connections reach only the ports that the parts serve: for Envoy, those of edge.service.ports
+# and the target ports of Gateways.
 networkPolicy:
   enabled: true
 

@@ -29,7 +29,7 @@ rules:
   resources: [customresourcedefinitions]
   verbs: [get, list, watch]
 - apiGroups: [chancery.dev]
-  resources: [holds, fleets, hostclaims]
+  resources: [holds, fleets, hostclaims, targetports]
   verbs: [list, watch]
 - apiGroups: [multicluster.x-k8s.io]
   resources: [serviceimports, serviceexports, clusterprofiles]
@@ -99,7 +99,7 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: chancery
 subjects:
 - {kind: ServiceAccount, name: chancery-edge, namespace: chancery}
 ---
-# Both read the Secrets that TLS settings refer to, each by its name. This role allows
+# Both read the Secrets and ConfigMaps that TLS settings refer to, each by its name. This role allows
 # them to read any. If you know the names, leave it out, and bind a Role in each
 # namespace that lists them in resourceNames.
 apiVersion: rbac.authorization.k8s.io/v1
@@ -107,7 +107,7 @@ kind: ClusterRole
 metadata: {name: chancery-secrets}
 rules:
 - apiGroups: [""]
-  resources: [secrets]
+  resources: [secrets, configmaps]
   verbs: [list, watch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1

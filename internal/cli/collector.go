@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -20,6 +22,7 @@ func collectorCommand() *cobra.Command {
 	var a partFlags
 	var c node.KubeConfig
 	var where, kubeconfig, lease, webhook, register string
+	var gateways gatewayFlags
 	cmd := &cobra.Command{
 		Use:   "collector --data DIR --credentials DIR --nats URL --cluster NAME=in-cluster",
 		Short: "Run the collector, which records a cluster's changes as events",
@@ -48,7 +51,7 @@ a request.`,
 			if lease == "none" {
 				c.Lease = ""
 			}
-			if err := checkKube(&c); err != nil {
+			if err := cmp.Or(checkKube(&c), gateways.into(&c)); err != nil {
 				return usageError(err.Error())
 			}
 			part, err := a.config(cmd, pki.Collector)
@@ -63,12 +66,48 @@ a request.`,
 	a.flags(cmd)
 	kubeFlags(cmd, &c)
 	f := cmd.Flags()
+	gateways.flags(f)
 	f.StringVar(&lease, "lease", "", "NAMESPACE/NAME of the Lease that elects the active collector, or none; in a pod: "+leaseName+" in its namespace")
 	f.StringVar(&where, "cluster", "", "what to collect: "+clusterForms)
 	f.StringVar(&webhook, "webhook", "", "address of the admission webhook that records who requests changes, 0.0.0.0:9443; empty for none")
 	f.StringVar(&register, "webhook-register", "", "with --webhook, the webhook's name, SERVICE.NAMESPACE.svc; the collector creates its own certificate and token, and writes them to the ValidatingWebhookConfiguration of this name")
 	f.StringVar(&kubeconfig, "kubeconfig", "", "file with the contexts of kube: clusters; default: KUBECONFIG, then ~/.kube/config")
 	return cmd
+}
+
+// gatewayFlags say how a collector gives Gateways their addresses.
+type gatewayFlags struct {
+	edges, class string
+	annotations  []string
+}
+
+func (g *gatewayFlags) flags(f *pflag.FlagSet) {
+	f.StringVar(&g.edges, "edge-service", "", "NAMESPACE/NAME of the Service of the edge pods; each Gateway gets one like it, if the hub has --gateway-services")
+	f.StringArrayVar(&g.annotations, "gateway-service-annotation", nil, "KEY=VALUE to put on the Service of every Gateway; can be repeated")
+	f.StringVar(&g.class, "gateway-class", "", "NAME=AMBASSADOR_ID of a GatewayClass to create once Gateway API is defined")
+}
+
+// into adds the flags to a configuration. The error names the flag with a wrong value.
+func (g *gatewayFlags) into(c *node.KubeConfig) error {
+	namespace, name, _ := strings.Cut(g.edges, "/")
+	c.GatewayClass, c.ClassAmbassadorID, _ = strings.Cut(g.class, "=")
+	switch {
+	case g.edges == "" && (g.class != "" || len(g.annotations) > 0):
+		return errors.New("--gateway-class and --gateway-service-annotation need --edge-service")
+	case g.edges != "" && cmp.Or(checkNamespace(namespace), checkNamespace(name)) != nil:
+		return fmt.Errorf("--edge-service %q: want NAMESPACE/NAME", g.edges)
+	case g.class != "" && (!domain(c.GatewayClass) || c.ClassAmbassadorID == ""):
+		return fmt.Errorf("--gateway-class %q: want NAME=AMBASSADOR_ID, such as chancery=default", g.class)
+	}
+	c.EdgeService, c.ServiceAnnotations = g.edges, map[string]string{}
+	for _, annotation := range g.annotations {
+		key, value, ok := strings.Cut(annotation, "=")
+		if !ok || key == "" {
+			return fmt.Errorf("--gateway-service-annotation %q: want KEY=VALUE", annotation)
+		}
+		c.ServiceAnnotations[key] = value
+	}
+	return nil
 }
 
 // leaseName is the Lease of collectors in a cluster.

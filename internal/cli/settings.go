@@ -64,6 +64,7 @@ func allowFlags(f *pflag.FlagSet, s *projector.Settings) {
 	f.Var(&checkedList{&s.SharedSecretsFrom, "namespace", checkNamespace}, "shared-secrets-from", "let resources of all namespaces use the Secrets of this namespace without a ReferenceGrant; can be repeated")
 	f.BoolVar(&s.AllowFiles, "allow-certificate-files", s.AllowFiles, "allow resources to refer to certificate files, which edges read under their --certificate-files")
 	f.BoolVar(&s.FailOpen, "fail-open", s.FailOpen, "serve requests without the protections of Emissary's resources that are broken or not supported, as Emissary does; for migrations")
+	f.BoolVar(&s.GatewayServices, "gateway-services", s.GatewayServices, "give each Gateway a Service and target ports, which collectors with --edge-service make; otherwise Envoys listen on the ports of its listeners")
 	f.Var(&tenancy{&s.Open}, "tenancy", "guarded: a namespace cannot take what others serve; open: Emissary's rules apply between namespaces")
 	f.Var(&checkedList{&s.PlatformNamespaces, "namespace", checkNamespace}, "platform-namespace", "accept Modules, Listeners and the services for authentication, rate limits, logs and traces only from this namespace; can be repeated; default: the namespaces that had Listeners or a Module first")
 	f.IntVar(&s.MaxRoutes, "max-routes", projector.DefaultMaxRoutes, "maximum number of routes that a namespace's Mappings without an exact hostname may have across all Hosts, and that its Hosts may get from other namespaces")

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/chancery-dev/chancery/collector"
+	"github.com/chancery-dev/chancery/collector/address"
 	kubesource "github.com/chancery-dev/chancery/collector/kube"
 	"github.com/chancery-dev/chancery/collector/outbox"
 	"github.com/chancery-dev/chancery/collector/profiles"
@@ -18,6 +19,7 @@ import (
 	"github.com/chancery-dev/chancery/internal/pki/secrets"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/projector"
 )
 
 // KubeConfig says how the collector of a Kubernetes cluster runs.
@@ -32,6 +34,11 @@ type KubeConfig struct {
 	// the status is left alone.
 	IngressService   string // NAMESPACE/NAME
 	IngressAddresses []string
+	// EdgeService is the Service of the edge pods. With it, Gateways get Services that lead there, with ServiceAnnotations.
+	EdgeService        string // NAMESPACE/NAME
+	ServiceAnnotations map[string]string
+	// GatewayClass is the class to create for ClassAmbassadorID, or "". It needs EdgeService.
+	GatewayClass, ClassAmbassadorID string
 	// NginxConfigMap is the ConfigMap of ingress-nginx, whose protections apply to all Ingresses. It applies to
 	// directories too.
 	NginxConfigMap collector.ConfigMapName
@@ -71,7 +78,11 @@ func (s *collectorPart) cluster(n collector.Normaliser, control <-chan collector
 				return err
 			}
 			findings.Source = w.Watch(findings.Source)
-			g.Go(func() error { return s.writeStatus(ctx, w) })
+			handlers := []reportHandler{w.Handle}
+			if s.cfg.EdgeService != "" {
+				handlers = append(handlers, s.giveAddresses(ctx, g, client, w))
+			}
+			g.Go(func() error { return s.writeStatus(ctx, w, handlers) })
 			g.Go(func() error { return profiles.Run(ctx, s.conn, s.cfg.Cluster.Name, client.Dynamic(), s.log) })
 		}
 		g.Go(func() error { return s.collect(ctx, instance, findings, box, control) })
@@ -113,8 +124,31 @@ func (s *collectorPart) statusWriter(client *kube.Client, instance string, findi
 	})
 }
 
+// reportHandler takes the hub's reports on objects: all of them if full is set, otherwise changes.
+type reportHandler func(full bool, statuses []projector.ObjectStatus)
+
+// giveAddresses keeps the Services of Gateways until ctx ends.
+func (s *collectorPart) giveAddresses(ctx context.Context, g *errgroup.Group, client *kube.Client, w *status.Writer) reportHandler {
+	namespace, name, _ := strings.Cut(s.cfg.EdgeService, "/")
+	c := address.New(address.Config{
+		Cluster: s.cfg.Cluster.Name, Client: client, Edges: kube.ID{Namespace: namespace, Name: name},
+		Annotations: s.cfg.ServiceAnnotations, OnAddress: w.SetAddress, Logger: s.log,
+	})
+	g.Go(func() error {
+		c.Run(ctx)
+		return nil
+	})
+	if s.cfg.GatewayClass != "" {
+		g.Go(func() error {
+			c.CreateClass(ctx, s.cfg.GatewayClass, s.cfg.ClassAmbassadorID)
+			return nil
+		})
+	}
+	return c.Handle
+}
+
 // writeStatus writes into the cluster what the hub says of its objects.
-func (s *collectorPart) writeStatus(ctx context.Context, w *status.Writer) error {
+func (s *collectorPart) writeStatus(ctx context.Context, w *status.Writer, handlers []reportHandler) error {
 	cluster := s.cfg.Cluster.Name
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return w.Run(ctx) })
@@ -124,7 +158,9 @@ func (s *collectorPart) writeStatus(ctx context.Context, w *status.Writer) error
 			if err != nil {
 				s.log.WarnContext(ctx, "cannot decode some of the hub's object statuses", slog.String("cluster", string(cluster)), slog.Any("err", err))
 			}
-			w.Handle(set.Full, statuses)
+			for _, handle := range handlers {
+				handle(set.Full, statuses)
+			}
 		}, func(err error) {
 			s.log.WarnContext(ctx, "cannot decode a report from the hub", slog.String("cluster", string(cluster)), slog.Any("err", err))
 		})

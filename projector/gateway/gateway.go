@@ -16,8 +16,9 @@ import (
 
 // Gateway is a Gateway with its listeners. It is shared, and must not be modified.
 type Gateway struct {
-	Class     string
-	Listeners []Listener
+	Class          string
+	Listeners      []Listener
+	Infrastructure Infrastructure
 
 	refused bool
 	found   []projector.Finding
@@ -239,14 +240,13 @@ func (g *Gateway) readSettings(spec *gatewayv1.GatewaySpec, unknown *fault) {
 	if unknown != nil {
 		refuse(unknown, gatewayv1.GatewayReasonInvalid)
 	}
-	if len(spec.Addresses) > 0 {
-		refuse(faultf("spec.addresses", "this version gives a Gateway no address of its own"), gatewayv1.GatewayReasonUnsupportedAddress)
+	var address *fault
+	g.Infrastructure, address = readInfrastructure(spec)
+	if address != nil {
+		refuse(address, gatewayv1.GatewayReasonUnsupportedAddress)
 	}
 	if infrastructure.ParametersRef != nil {
 		refuse(faultf("spec.infrastructure.parametersRef", "this version takes no parameters"), gatewayv1.GatewayReasonInvalidParameters)
-	}
-	if len(infrastructure.Labels)+len(infrastructure.Annotations) > 0 {
-		g.found = append(g.found, unsupported("spec.infrastructure", "no Service is made for the Gateway"))
 	}
 	if spec.TLS != nil && spec.TLS.Backend != nil {
 		g.found = append(g.found, unsupported("spec.tls.backend", "no backend is called with TLS"))

@@ -16,7 +16,7 @@ import (
 
 // All has an entry for every kind that is collected. It must not be modified.
 var All = join(
-	core(), emissary.Kinds(), ingresses(), gateway.Kinds(),
+	core(), emissary.Kinds(), ingresses(), gateway.Kinds(), gateway.TargetPortKinds(),
 	// These take effect as decisions and settings, or describe clusters.
 	current(v1alpha1.GroupVersion.Group, v1alpha1.HoldKind, v1alpha1.HostClaimKind), fleets(),
 	current(multicluster.Group, "ClusterProfile", "ServiceExport", "ServiceImport"),

@@ -45,6 +45,8 @@ func (r reader) decode(o *projector.Object, ambassadorID string) routing.Decoded
 		return ingress.DecodeConfigMap(o)
 	case o.Key.Group == "" && o.Key.Kind == "Namespace" && !d.Bad:
 		d.Labels = gateway.NamespaceLabels(o)
+	case !d.Bad && gateway.IsTargetPort(o.Key):
+		gateway.DecodeTargetPort(o, ambassadorID, &d)
 	case o.Key.Group == gateway.APIGroup:
 		gateway.Decode(o, ambassadorID, &d)
 	}

@@ -14,10 +14,11 @@ import (
 type PortClaim struct {
 	By routing.UnitKey
 
-	deleted ledger.Position // not 0 while the deletion of the object is pending
-	age     Age
-	created string
-	joined  int // 0 if the object made its tenant's claim, otherwise its place among those that joined it
+	reserved bool            // see Reservation
+	deleted  ledger.Position // not 0 while the deletion of the object is pending
+	age      Age
+	created  string
+	joined   int // 0 if the object made its tenant's claim, otherwise its place among those that joined it
 }
 
 // PortClaim returns the claim of a resource to a port. first is the FirstPosition of its object, and what is the
@@ -29,8 +30,17 @@ func (t *Rules) PortClaim(by routing.UnitKey, first ledger.Position, what string
 	return PortClaim{By: by, deleted: first - before, age: w.Age(s, before), created: s.Created, joined: 1 + slices.Index(s.Later, by.Object)}
 }
 
+// Reservation returns a claim that comes before all that resources make.
+func Reservation(by routing.UnitKey) PortClaim { return PortClaim{By: by, reserved: true} }
+
 // Compare orders claims: the one that gets the port is less.
 func (c PortClaim) Compare(o PortClaim) int {
+	switch {
+	case c.reserved && !o.reserved:
+		return -1
+	case o.reserved && !c.reserved:
+		return 1
+	}
 	return cmp.Or(
 		cmp.Compare(c.deleted, o.deleted), cmp.Compare(c.age[0], o.age[0]), cmp.Compare(c.created, o.created),
 		cmp.Compare(c.joined, o.joined), c.age.Compare(o.age), c.By.Compare(o.By),

@@ -140,3 +140,18 @@ https://{{ include "chancery.name" (list . "hub") }}.{{ .Release.Namespace }}.sv
 - {name: NO_PROXY, value: {{ printf "$(KUBERNETES_SERVICE_HOST),.svc,.cluster.local,%s" .Values.noProxy | trimSuffix "," | quote }}}
 {{- end }}
 {{- end }}
+
+{{- define "chancery.ambassadorID" -}}
+{{- $id := .Values.listeners.ambassadorID }}
+{{- range .Values.hub.args }}
+{{- if hasPrefix "--ambassador-id=" . }}{{ $id = trimPrefix "--ambassador-id=" . }}{{ end }}
+{{- end }}
+{{- $id }}
+{{- end }}
+
+{{/* The name of the IngressClass or the GatewayClass: (list . "the name in the values"). */}}
+{{- define "chancery.className" -}}
+{{- $id := include "chancery.ambassadorID" (index . 0) }}
+{{- $ownName := printf "chancery-%s" (regexReplaceAll "[^a-z0-9]+" (lower $id) "-") | trimSuffix "-" }}
+{{- index . 1 | default (ternary "chancery" $ownName (eq $id "default")) }}
+{{- end }}

@@ -22,6 +22,15 @@ spec:
         - --lease={{ .Release.Namespace }}/{{ include "chancery.name" $part }}
         - --nats={{ include "chancery.nats" . }}
         - --ingress-service={{ .Release.Namespace }}/{{ include "chancery.name" (list . "edge") }}
+        {{- if .Values.gatewayServices.enabled }}
+        - --edge-service={{ .Release.Namespace }}/{{ include "chancery.name" (list . "edge") }}
+        {{- range $key, $value := .Values.gatewayServices.annotations }}
+        - {{ printf "--gateway-service-annotation=%s=%s" $key $value | quote }}
+        {{- end }}
+        {{- if .Values.gatewayClass.enabled }}
+        - {{ printf "--gateway-class=%s=%s" (include "chancery.className" (list . .Values.gatewayClass.name)) (include "chancery.ambassadorID" .) | quote }}
+        {{- end }}
+        {{- end }}
         {{- with .Values.collector.ingressNginxConfigMap }}
         - --ingress-nginx-configmap={{ . }}
         {{- end }}
@@ -75,7 +84,7 @@ rules:
   resources: [customresourcedefinitions]
   verbs: [get, list, watch]
 - apiGroups: [chancery.dev]
-  resources: [holds, fleets, hostclaims]
+  resources: [holds, fleets, hostclaims, targetports]
   verbs: [list, watch]
 - apiGroups: [multicluster.x-k8s.io]
   resources: [serviceimports, serviceexports, clusterprofiles]
@@ -100,13 +109,27 @@ rules:
   resources: [ingresses/status]
   verbs: [patch]
 - apiGroups: [""]
-  resources: [secrets]
+  resources: [secrets, configmaps]
   verbs: [list, watch]
-{{- with .Values.collector.ingressNginxConfigMap }}
+{{- if .Values.gatewayServices.enabled }}
+# Each Gateway gets a Service that leads to the edges.
+- apiGroups: [chancery.dev]
+  resources: [targetports]
+  verbs: [create, patch, delete]
 - apiGroups: [""]
-  resources: [configmaps]
-  resourceNames: [{{ base . | quote }}]
-  verbs: [list, watch]
+  resources: [services]
+  verbs: [get, create, patch, delete]
+- apiGroups: [discovery.k8s.io]
+  resources: [endpointslices]
+  verbs: [list, watch, create, patch]
+- apiGroups: [gateway.networking.k8s.io]
+  resources: [gateways]
+  verbs: [get]
+{{- if .Values.gatewayClass.enabled }}
+- apiGroups: [gateway.networking.k8s.io]
+  resources: [gatewayclasses]
+  verbs: [create]
+{{- end }}
 {{- end }}
 {{- if .Values.collector.webhook.enabled }}
 - apiGroups: [admissionregistration.k8s.io]

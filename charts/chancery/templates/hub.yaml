@@ -50,6 +50,9 @@ spec:
         - --revoke={{ . }}
         {{- end }}
         - --api=:7443
+        {{- if .Values.gatewayServices.enabled }}
+        - --gateway-services
+        {{- end }}
         {{- if .Values.ipv6 }}
         - "--bind=::"
         {{- end }}

@@ -1,11 +1,7 @@
 {{- if .Values.ingressClass.enabled }}
 {{- $controller := "chancery.dev/ingress-controller" }}
-{{- $id := .Values.listeners.ambassadorID }}
-{{- range .Values.hub.args }}
-{{- if hasPrefix "--ambassador-id=" . }}{{ $id = trimPrefix "--ambassador-id=" . }}{{ end }}
-{{- end }}
-{{- $ownName := printf "chancery-%s" (regexReplaceAll "[^a-z0-9]+" (lower $id) "-") | trimSuffix "-" }}
-{{- $name := .Values.ingressClass.name | default (ternary "chancery" $ownName (eq $id "default")) }}
+{{- $id := include "chancery.ambassadorID" . }}
+{{- $name := include "chancery.className" (list . .Values.ingressClass.name) }}
 {{- $existing := lookup "networking.k8s.io/v1" "IngressClass" "" $name }}
 {{- $annotations := dig "metadata" "annotations" dict $existing }}
 {{- $release := list (get $annotations "meta.helm.sh/release-namespace") (get $annotations "meta.helm.sh/release-name") }}

@@ -5,6 +5,11 @@
 {{- range .Values.edge.service.ports }}
 {{- $_ := set $open "edge" (append $open.edge (dict "port" .targetPort "protocol" (.protocol | default "TCP"))) }}
 {{- end }}
+{{- if .Values.gatewayServices.enabled }}
+{{- range list "TCP" "UDP" }}
+{{- $_ := set $open "edge" (append $open.edge (dict "port" 20000 "endPort" 32767 "protocol" .)) }}
+{{- end }}
+{{- end }}
 {{- if .Values.edge.gateway.enabled }}
 {{- $_ := set $open "edge" (append $open.edge (dict "port" 7444)) }}
 {{- end }}

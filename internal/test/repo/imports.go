@@ -16,6 +16,7 @@ var may = map[string][]string{
 	"collector/kube":     {"collector", "ledger", "internal/fair", "internal/kube", "api/..."},
 	"collector/outbox":   {"collector", "internal/boltfile", "internal/disk", "ledger"},
 	"collector/status":   {"collector", "internal/fair", "internal/kube", "ledger", "projector", "projector/kinds", "api/..."},
+	"collector/address":  {"collector/status", "internal/kube", "ledger", "projector", "projector/gateway", "api/..."},
 	"collector/profiles": {"ledger", "ledger/natsstream"},
 	"collector/stream":   {"collector", "ledger", "ledger/natsstream"},
 	"collector/audit":    {"collector", "internal/fair", "ledger", "ledger/natsstream"},
@@ -38,7 +39,7 @@ var may = map[string][]string{
 	"projector/internal/report": {"ledger", "projector", "projector/internal/incr", "projector/routing"},
 	"projector/tenancy":         {"ledger", "projector", "projector/envoy", "projector/internal/...", "projector/ir", "projector/routing"},
 
-	"projector/gateway/binder": {"ledger", "projector", "projector/compile/...", "projector/gateway", "projector/internal/...", "projector/ir", "projector/routing", "projector/tenancy"},
+	"projector/gateway/binder": {"api/chancery/...", "ledger", "projector", "projector/compile/...", "projector/gateway", "projector/internal/...", "projector/ir", "projector/routing", "projector/tenancy"},
 
 	"projector/attach":    {"ledger", "projector", "projector/compile", "projector/compile/...", "projector/internal/...", "projector/ir", "projector/routing", "projector/tenancy"},
 	"projector/explain":   {"ledger", "projector", "projector/ir", "projector/envoy", "projector/kinds"},

@@ -18,6 +18,7 @@ var aboutAnAPI = []string{
 	"api/...", "projector/emissary/...", "projector/gateway/...", "projector/ingress/...", "projector/readers", "projector/kinds",
 	// What is collected, from which resources, and what is said of kinds that only look alike.
 	"collector/configmap.go", "collector/kinds.go", "collector/kube/kinds.go", "collector/unread.go",
+	"collector/address",               // makes the Services of Gateways, and a GatewayClass
 	"collector/status",                // writes the status of Mappings and Ingresses
 	"internal/standalone/position.go", // finds the annotation in a file
 	"projector/explain",               // credits listeners and filters to the objects that configure them

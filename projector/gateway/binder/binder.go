@@ -47,6 +47,7 @@ type Binder struct {
 	stages    compile.Stages
 	http      ir.HTTP
 	neighbour Neighbour
+	targets   targets
 
 	classUnits, gatewayUnits, routeUnits, policyUnits *incr.Table[ledger.ObjectKey, routing.Unit]
 	policiesIn                                        *incr.Index[projector.Place, ledger.ObjectKey, routing.Unit]
@@ -74,7 +75,7 @@ func New(c compile.Stages, http ir.HTTP) *Binder {
 		return incr.NewTable[ledger.ObjectKey](g, name, sameUnit)
 	}
 	b := &Binder{
-		stages: c, http: http, noRoutes: bound.NewRun("", 0, func() []ir.Route { return nil }),
+		stages: c, http: http, targets: newTargets(g), noRoutes: bound.NewRun("", 0, func() []ir.Route { return nil }),
 
 		classUnits:   units("gateway classes"),
 		gatewayUnits: units("gateways"),
@@ -112,6 +113,8 @@ func New(c compile.Stages, http ir.HTTP) *Binder {
 func (b *Binder) BindAfter(n Neighbour) {
 	b.neighbour = n
 	incr.EachBucket(b.claimsTo, "port of gateways", b.bindPort)
+	each := incr.IndexBy(b.gateways, func(k ledger.ObjectKey, _ *resolvedGateway) ledger.ObjectKey { return k }, byKey) // a table has one rule
+	incr.EachBucket(each, "service of gateway", b.describeService)
 	incr.Each(b.routes, "serve http route", b.serveRoute).Recover(b.panicked)
 	incr.Each(b.hosts, "host of listener", b.bindHost)
 }
@@ -124,6 +127,8 @@ func (b *Binder) Take(units []routing.Unit) {
 			b.classUnits.Put(u.Key.Object, u)
 		case *gateway.Gateway:
 			b.gatewayUnits.Put(u.Key.Object, u)
+		case *gateway.TargetPort:
+			b.targets.units.Put(u.Key.Object, u)
 		case *gateway.Route:
 			b.routeUnits.Put(u.Key.Object, u)
 		case *gateway.TLSPolicy:

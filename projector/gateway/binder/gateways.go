@@ -24,9 +24,12 @@ type parent struct {
 
 // resolvedGateway is a Gateway of this installation with its references resolved.
 type resolvedGateway struct {
-	first     ledger.Position
-	ports     []uint32
-	listeners []listener
+	first          ledger.Position
+	class          string
+	accepted       bool
+	infrastructure gateway.Infrastructure
+	ports          []uint32
+	listeners      []listener
 }
 
 // listener is a listener with its references resolved.
@@ -38,7 +41,8 @@ type listener struct {
 
 // portKey is a port that a Gateway wants.
 type portKey struct {
-	port    uint32
+	port    uint32 // of the Envoys
+	public  uint32 // of its listeners
 	gateway ledger.ObjectKey
 }
 
@@ -64,10 +68,13 @@ func (b *Binder) readGateway(k ledger.ObjectKey, u routing.Unit) {
 		f.Other = &class
 		found = append(found, gateway.WithCondition(f, gatewayv1.GatewayConditionAccepted, gatewayv1.GatewayReasonInvalidParameters))
 	}
+	if f := b.checkAddresses(k, g.Infrastructure); f != nil {
+		found, ok = append(found, *f), false
+	}
 	b.report(k, found...)
 
 	// A Gateway that is refused keeps its ports, so that a mistake does not give its requests to somebody else.
-	out := &resolvedGateway{first: u.FirstPosition, ports: g.Ports()}
+	out := &resolvedGateway{first: u.FirstPosition, class: g.Class, accepted: ok && classAccepted, infrastructure: g.Infrastructure, ports: g.Ports()}
 	for _, in := range g.Listeners {
 		l := listener{Listener: in, ready: ok && classAccepted && in.Accepted}
 		if l.ready && b.stages.Tenants.Trespasses(partOf(k, l.Field), l.Hostname, "") {
@@ -136,12 +143,35 @@ func (b *Binder) claimPorts(k ledger.ObjectKey, g *resolvedGateway) {
 		return
 	}
 	for _, port := range g.ports {
-		b.claims.Put(portKey{port, k}, b.stages.Tenants.PortClaim(key, g.first, routing.ListenerClaim(port)))
+		target, ok := b.target(k, port, false)
+		if !ok {
+			continue
+		}
+		claim := b.stages.Tenants.PortClaim(key, g.first, routing.ListenerClaim(port))
+		if reserved, owner, _ := b.reservation(target); owner == k && b.hasServices(k.Cluster) {
+			claim = reserved
+		}
+		b.claims.Put(portKey{target, port, k}, claim)
 	}
+}
+
+func (b *Binder) describeService(k ledger.ObjectKey) {
+	g, _ := b.gateways.Get(k)
+	if !g.accepted || b.stages.Tenants.Exceeds(routing.KeyOf(k)) {
+		return
+	}
+	var ports []gateway.Port
+	for _, port := range g.ports {
+		ports = append(ports, gateway.Port{Number: port})
+	}
+	b.requestService(k, g.first, g.class, g.infrastructure, ports)
 }
 
 // OldestClaim returns the oldest claim of a Gateway to a port. ok is false if there is none.
 func (b *Binder) OldestClaim(port uint32) (claim tenancy.PortClaim, ok bool) {
+	if claim, _, ok = b.reservation(port); ok {
+		return claim, true
+	}
 	claims := b.claimsTo.Bucket(port)
 	if len(claims) == 0 {
 		return claim, false

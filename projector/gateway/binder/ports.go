@@ -30,12 +30,14 @@ type openKey struct {
 func (b *Binder) bindPort(port uint32) {
 	claims := b.claimsTo.Bucket(port)
 	holder, taken := b.neighbour.PortHolder(port)
-	if !taken {
-		holder, claims = claims[0].Value.By, claims[1:]
-		b.openPort(holder.Object, port)
+	if oldest, _ := b.OldestClaim(port); !taken && oldest != claims[0].Value {
+		holder = oldest.By // a TargetPort keeps it
+	} else if !taken {
+		b.openPort(claims[0].Key.gateway, claims[0].Key.public, port)
+		holder, claims = oldest.By, claims[1:]
 	}
 	for _, loser := range claims {
-		for _, l := range b.listenersOn(loser.Key.gateway, port) {
+		for _, l := range b.listenersOn(loser.Key.gateway, loser.Key.public) {
 			f := tenancy.PortTaken(l.Field+".port", port, holder)
 			b.report(loser.Key.gateway, gateway.WithCondition(f, gatewayv1.ListenerConditionAccepted, gatewayv1.ListenerReasonPortUnavailable))
 		}
@@ -49,14 +51,14 @@ func (b *Binder) listenersOn(k ledger.ObjectKey, port uint32) []listener {
 
 // openPort puts the socket and the chains of a Gateway's port. A listener that is not served keeps its hostname, so
 // that its requests do not go to the routes of a wider one.
-func (b *Binder) openPort(k ledger.ObjectKey, port uint32) {
+func (b *Binder) openPort(k ledger.ObjectKey, port, target uint32) {
 	listeners := b.listenersOn(k, port)
 	i := slices.IndexFunc(listeners, func(l listener) bool { return l.ready })
 	if i < 0 {
 		return
 	}
 	secure := listeners[i].TLS // listeners with different protocols conflict, and are not ready
-	socket := routing.Bound{Address: b.stages.Tenants.Settings().BindAddress, Port: port}
+	socket := routing.Bound{Address: b.stages.Tenants.Settings().BindAddress, Port: target}
 	owners := []bound.Owner{incr.Intern(routing.KeyOf(k))}
 	b.putSocket(socket, secure, owners)
 	if !secure {

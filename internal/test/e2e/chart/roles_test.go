@@ -37,7 +37,8 @@ func (s *gateway) checkRoles() {
 			own := access{user: role, namespace: "default", group: group, resource: resource}
 			for _, verb := range verbs {
 				own.verb = verb
-				expect(slices.Contains(reads, verb) || role != "view" && slices.Contains(writable, resource), own)
+				readable := slices.Contains(reads, verb) && resource != "targetports" // these have no namespace
+				expect(readable || role != "view" && slices.Contains(writable, resource), own)
 			}
 			expect(false, access{user: role, namespace: "default", verb: "patch", group: group, resource: resource, subresource: "status"})
 			expect(false, access{user: role, namespace: "chancery", verb: "list", group: group, resource: resource})
