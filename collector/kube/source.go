@@ -33,7 +33,17 @@ type Options struct {
 	// been read yet. 0 means 2 s.
 	DeferMax time.Duration
 	Auditor  Auditor      // nil means unknown
+	Observer Observer     // nil means none
 	Logger   *slog.Logger // nil means no logs
+}
+
+// Observer sees objects as the API server has them, also if only their status changes. Its methods are called from
+// several goroutines, and must not block.
+type Observer interface {
+	// Observe takes a version of an object, in its canonical form and as it was read. It must not keep or modify u.
+	Observe(o *collector.Object, u *unstructured.Unstructured)
+	// Forget notes that the object with this UID was deleted. Its successor may have been observed already.
+	Forget(k ledger.ObjectKey, uid string)
 }
 
 // Source makes a Kubernetes cluster the source of a collector.
@@ -188,6 +198,9 @@ func (r *run) start(k *kind, q apiserver.Query, before *stream) *stream {
 		var err error
 		if f.object, err = normal.Normalise(o.Object, at, ""); err != nil {
 			f.why = err.Error()
+		}
+		if f.object != nil && r.Observer != nil {
+			r.Observer.Observe(f.object, o)
 		}
 		return f
 	}
@@ -358,6 +371,9 @@ func (r *run) remove(s *stream, id apiserver.ID) {
 		return
 	}
 	delete(s.objects, id)
+	if r.Observer != nil {
+		r.Observer.Forget(old.Key, old.Facts.UID)
+	}
 	delete(r.names.missing, old.Key)
 	r.refer(old, -1)
 	reported := old

@@ -32,3 +32,17 @@ func (w *Writer) SetAddress(gateway ledger.ObjectKey, a GatewayAddress) {
 	w.change(gateway)
 	w.nudge()
 }
+
+// addressOf returns the address of a Gateway. known is false while it is not known for this generation. The caller holds mu.
+func (w *Writer) addressOf(gateway ledger.ObjectKey, generation int64) (_ GatewayAddress, known bool) {
+	switch {
+	case w.cfg.GatewayServices:
+		a, told := w.addresses[gateway]
+		return a, told && (a.Generation == 0 || a.Generation >= generation)
+	case !w.cfg.Ingress.Used():
+		return GatewayAddress{}, true // it is served wherever the edges are reached
+	case len(w.address.values) == 0:
+		return GatewayAddress{Reason: reasonAddressNotAssigned, Message: "Service " + w.cfg.Ingress.Service + " has no address"}, w.address.known
+	}
+	return GatewayAddress{Addresses: w.address.values}, true
+}

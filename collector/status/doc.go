@@ -1,7 +1,7 @@
 // Package status writes results back to a cluster. It creates ObjectReports for objects with
 // something to report, creates Events when that changes, and sets state and reason in the status of
 // Mappings, Hosts and Fleets. If configured, it also writes the address at which Ingresses are served
-// into their status.
+// into their status. Objects of Gateway API get their conditions; see Writer.Observe.
 //
 // The package writes nothing else, and never a user's spec, labels or annotations. It does not
 // write what the API server already has, not even after a restart. The number and the rate of

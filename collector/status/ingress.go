@@ -1,6 +1,7 @@
 package status
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -90,6 +91,7 @@ type address struct {
 	known  bool   // else nothing is written
 	points string // as JSON
 	lost   string // why it is not known, or none, for a finding
+	values []string
 }
 
 // setAddress takes the addresses that Ingresses have from now on, and has each
@@ -105,8 +107,12 @@ func (w *Writer) setAddress(points []networkingv1.IngressLoadBalancerIngress, pr
 		}
 		if !w.address.known || w.address.points != string(b) {
 			w.address.known, w.address.points = true, string(b)
+			w.address.values = nil
+			for _, p := range points {
+				w.address.values = append(w.address.values, cmp.Or(p.IP, p.Hostname))
+			}
 			for k := range w.wanted {
-				if isIngress(k) {
+				if isIngress(k) || k.Kind == kindGateway {
 					w.change(k)
 				}
 			}

@@ -83,6 +83,9 @@ func Render(s projector.ObjectStatus, home string, before *v1alpha1.ObjectReport
 	if !saysSomething(s) {
 		return nil
 	}
+	if len(s.Outcomes) > 0 && s.Delivery == projector.DeliveryWaiting && !s.SaysSomething() && before == nil {
+		return nil // its own conditions say that it waits
+	}
 	k := s.Object
 	r := &v1alpha1.ObjectReport{
 		TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.GroupVersion.String(), Kind: v1alpha1.ObjectReportKind},

@@ -1,9 +1,13 @@
 package status
 
 import (
+	"maps"
+	"slices"
+
 	rbacv1 "k8s.io/api/rbac/v1"
 
 	"github.com/chancery-dev/chancery/api/chancery/v1alpha1"
+	"github.com/chancery-dev/chancery/projector/gateway"
 )
 
 // Rules returns the permissions that a writer needs in a ClusterRole. If one is missing, there is a
@@ -14,6 +18,9 @@ func Rules() []rbacv1.PolicyRule {
 		{APIGroups: []string{v1alpha1.GroupVersion.Group}, Resources: []string{v1alpha1.Holds.Resource}, Verbs: []string{"list"}},
 		{APIGroups: []string{v1alpha1.GroupVersion.Group}, Resources: []string{v1alpha1.Holds.Resource + "/status"}, Verbs: []string{"patch"}},
 		{APIGroups: []string{events.Group}, Resources: []string{events.Resource}, Verbs: []string{"create"}},
+	}
+	for _, resource := range slices.Sorted(maps.Values(gatewayResources)) {
+		rules = append(rules, rbacv1.PolicyRule{APIGroups: []string{gateway.APIGroup}, Resources: []string{resource + "/status"}, Verbs: []string{"patch"}})
 	}
 	for _, kind := range stateKinds {
 		rules = append(rules,

@@ -20,6 +20,7 @@ import (
 
 	"github.com/chancery-dev/chancery/api/chancery/v1alpha1"
 	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector/gateway"
 )
 
 // FieldManager is the field manager of all writes.
@@ -318,6 +319,8 @@ func finding(err error) (text string, ok bool) {
 		return fmt.Sprintf("the API server does not serve %s; kubectl apply --server-side -f charts/chancery-crds/definitions/chancery.dev_%s.yaml, or helm install chancery-crds", resource, strings.TrimSuffix(e.resource.Resource, "/status")), true
 	case unserved(err):
 		return fmt.Sprintf("the API server does not serve %s in version %s", resource, e.resource.Version), true
+	case refusesOne(err) && e.resource.Group == gateway.APIGroup:
+		return fmt.Sprintf("the API server does not accept %s %s (%v); chancery check says whether the definitions of Gateway API are too old", resource, e.what, e.err), true
 	case refusesOne(err):
 		return fmt.Sprintf("the API server does not accept %s %s (%v); its definition may be older than this program: apply charts/chancery-crds/definitions again", resource, e.what, e.err), true
 	}

@@ -43,6 +43,8 @@ type Config struct {
 	Retry time.Duration
 	// Ingress configures the addresses in the status of Ingresses.
 	Ingress IngressAddress
+	// GatewayServices means that the addresses of Gateways come from SetAddress. Otherwise Gateways have those of Ingresses.
+	GatewayServices bool
 	// OnFindings receives all findings about writing status whenever they change. A collector
 	// reports them as findings of its cluster. It must not block, and may be nil.
 	OnFindings func([]ledger.ClusterFinding)
@@ -83,7 +85,10 @@ type Writer struct {
 	address address                                     // guarded by mu; of Ingresses
 	wake    chan struct{}
 
-	addresses map[ledger.ObjectKey]GatewayAddress // guarded by mu
+	// The following are for Gateway API, and guarded by mu.
+	objects   map[ledger.ObjectKey]*gatewayObject
+	classes   map[ledger.ObjectKey]bool // the GatewayClasses on which the hub reports
+	addresses map[ledger.ObjectKey]GatewayAddress
 
 	// The following are of one Run.
 	state *stored
@@ -146,7 +151,7 @@ func New(cfg Config) (*Writer, error) {
 		events: fair.NewLimiter(eventRate, eventBurst), logs: rate.NewLimiter(rate.Every(logEvery), 1),
 		wanted: map[ledger.ObjectKey]projector.ObjectStatus{}, fine: map[ledger.ObjectKey]projector.ObjectStatus{},
 		local: map[ledger.ObjectKey]localVersion{}, changed: map[ledger.ObjectKey]struct{}{}, wake: make(chan struct{}, 1),
-		addresses: map[ledger.ObjectKey]GatewayAddress{},
+		objects: map[ledger.ObjectKey]*gatewayObject{}, classes: map[ledger.ObjectKey]bool{}, addresses: map[ledger.ObjectKey]GatewayAddress{},
 	}, nil
 }
 
@@ -173,6 +178,7 @@ func (w *Writer) Handle(full bool, statuses []projector.ObjectStatus) {
 		w.heard = true
 		clear(w.wanted)
 		clear(w.fine)
+		clear(w.classes)
 	}
 	for _, s := range statuses {
 		k := s.Object
@@ -180,6 +186,7 @@ func (w *Writer) Handle(full bool, statuses []projector.ObjectStatus) {
 			continue
 		}
 		w.change(k)
+		w.noteReport(s)
 		was := w.wanted[k]
 		if delete(w.wanted, k); s.Gone {
 			if s.State == "" && w.local[k].digest == was.Digest {
@@ -269,6 +276,7 @@ func (w *Writer) begin(running bool) {
 	for k := range w.wanted {
 		w.change(k)
 	}
+	w.changeGatewayObjects()
 	for k, local := range w.local {
 		if local.edited {
 			w.change(k)
@@ -494,9 +502,10 @@ func (w *Writer) do(ctx context.Context, k ledger.ObjectKey) []error {
 		s = last
 		s.Object = k
 		kind, _ := stateKindOf(k)
-		w.clear(kind.patching()+" "+k.String(), "reports patch "+k.String(), "ingresses patch "+k.String(), "holds patch "+k.String())
+		w.clear(kind.patching()+" "+k.String(), "reports patch "+k.String(), "ingresses patch "+k.String(), "holds patch "+k.String(),
+			gatewayResources[k.Kind]+" patch "+k.String())
 	}
-	failed := []error{w.doState(ctx, k, s, wanted), w.doIngress(ctx, k, s, wanted), w.doHold(ctx, k, s, wanted)}
+	failed := []error{w.doState(ctx, k, s, wanted), w.doIngress(ctx, k, s, wanted), w.doHold(ctx, k, s, wanted), w.doGateway(ctx, k)}
 	before, after, err := w.doReport(ctx, k, s, wanted)
 	if err == nil && (wanted || isFine) {
 		if e := Transition(before, after, s, w.cfg.Instance, time.Now()); e != nil {

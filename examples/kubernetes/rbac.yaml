@@ -37,7 +37,8 @@ rules:
 - apiGroups: [""]
   resources: [services, namespaces]
   verbs: [list, watch]
-# Results are written into ObjectReports, Events, and the status of Mappings, Hosts, Ingresses, Fleets and Holds.
+# Results are written into ObjectReports, Events, and the status of Mappings, Hosts, Ingresses, Fleets, Holds
+# and the objects of Gateway API.
 - apiGroups: [chancery.dev]
   resources: [objectreports]
   verbs: [list, create, patch, delete]
@@ -52,6 +53,18 @@ rules:
   verbs: [patch]
 - apiGroups: [networking.k8s.io]
   resources: [ingresses/status]
+  verbs: [patch]
+- apiGroups: [gateway.networking.k8s.io]
+  resources:
+  - backendtlspolicies/status
+  - gatewayclasses/status
+  - gateways/status
+  - grpcroutes/status
+  - httproutes/status
+  - listenersets/status
+  - tcproutes/status
+  - tlsroutes/status
+  - udproutes/status
   verbs: [patch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1

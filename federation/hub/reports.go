@@ -251,6 +251,7 @@ func sameStatus(a, b projector.ObjectStatus) bool {
 	}) && a.State == b.State && a.Digest == b.Digest && a.Serving == b.Serving && a.APIVersion == b.APIVersion && a.UID == b.UID &&
 		a.Generation == b.Generation && a.At.Equal(b.At) && a.More == b.More && a.Delivery == b.Delivery && a.Older == b.Older &&
 		a.Revision == b.Revision && a.Fingerprint == b.Fingerprint && a.Since.Equal(b.Since) && a.Why == b.Why &&
+		a.Proved == b.Proved && slices.Equal(a.Unproved, b.Unproved) && slices.EqualFunc(a.Outcomes, b.Outcomes, projector.Outcome.Equal) &&
 		(a.Hold == nil) == (b.Hold == nil) && (a.Hold == nil || *a.Hold == *b.Hold)
 }
 
@@ -368,7 +369,7 @@ func (r *reporting) reportObject(l Locator, k ledger.ObjectKey) {
 	if r.tooEarly(s, l.Now) {
 		return
 	}
-	hasStatus := kinds.All.Of(k).Status && !projector.Embedded(k)
+	hasStatus := kinds.All.Of(k).Status && !projector.Embedded(k) || len(report.Outcomes) > 0
 	if s.Delivery == projector.DeliveryServed && !report.SaysSomething() && !hasStatus {
 		r.reporter.drop(k, report.State) // it is well, and has no field to say so
 		return
@@ -381,7 +382,8 @@ func (r *reporting) reportObject(l Locator, k ledger.ObjectKey) {
 
 // tooEarly updates pending, and reports whether it is too early to say that an object waits, or to say it again.
 func (r *reporting) tooEarly(s projector.ObjectStatus, now time.Time) bool {
-	if s.Delivery != projector.DeliveryWaiting {
+	partsWait := len(s.Outcomes) > 0 && hasOwnOutcomes(s) && (!s.Proved || len(s.Unproved) > 0)
+	if s.Delivery != projector.DeliveryWaiting && !partsWait {
 		delete(r.pending, s.Object)
 		if s.Delivery == projector.DeliveryHeld {
 			r.pending[s.Object] = pendingObject{}
@@ -397,6 +399,8 @@ func (r *reporting) tooEarly(s projector.ObjectStatus, now time.Time) bool {
 		patience = editPatience
 	}
 	early := now.Sub(p.since) < patience || p.digest == s.Digest && now.Sub(p.reported) < whyEvery
+	// The collector has work to do for an object that needs a Service, and it is not served before that is done.
+	early = early && !slices.ContainsFunc(s.Outcomes, func(o projector.Outcome) bool { return o.Service != nil })
 	if !early {
 		p.digest, p.reported = s.Digest, now
 	}

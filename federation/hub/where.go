@@ -110,17 +110,66 @@ func (l Locator) Where(k ledger.ObjectKey) projector.ObjectStatus {
 	case !w.Served:
 		s.Why = w.Why
 	case o != nil && l.needsAnother(o):
-		s.Why = "it needs a change of another object, which has not reached all rings; see chancery rollout ls"
+		s.Why = needsAnotherChange
 	default:
 		if s.Why = l.unheard(k.Cluster, w.Revision); s.Why == "" {
 			s.Delivery = projector.DeliveryServed
 		}
+	}
+	if len(s.Outcomes) > 0 && !l.Stored && hasOwnOutcomes(s) {
+		l.prove(&s, w)
 	}
 	if s.Delivery != projector.DeliveryServed && !s.Older {
 		s.Revision, s.Fingerprint = 0, projector.Fingerprint{}
 	}
 	return s
 }
+
+// hasOwnOutcomes reports whether the accepted parts of this version are served or on their way, and no other version
+// stands in for it.
+func hasOwnOutcomes(s projector.ObjectStatus) bool {
+	return s.Delivery != projector.DeliveryHeld && s.State != projector.Ignored && s.Serving.IsZero()
+}
+
+// prove sets Proved and Unproved. An error in one listener of a Gateway says nothing about the others, and the outcomes
+// of an object change with other objects. So it compares each outcome with that in the revision that is served.
+func (l Locator) prove(s *projector.ObjectStatus, w fleet.Whereabouts) {
+	why := w.Why
+	if w.Served {
+		why = l.unheard(s.Object.Cluster, w.Revision)
+	}
+	s.Proved = w.Served && why == ""
+	if served, ok := l.Progress.ServedReport(s.Object); ok && s.Proved {
+		for _, o := range s.Outcomes {
+			same := func(was projector.Outcome) bool { return was.Compare(o) == 0 && sameConditions(was, o) }
+			if slices.ContainsFunc(served.Outcomes, same) {
+				continue
+			}
+			why = needsAnotherChange
+			if o.Listener == "" {
+				s.Proved = false
+			} else {
+				s.Unproved = append(s.Unproved, o.Listener)
+			}
+		}
+	}
+	switch {
+	case why == "" || s.Delivery == projector.DeliveryWaiting:
+	case s.Delivery == projector.DeliveryServed:
+		s.Delivery, s.Why = projector.DeliveryWaiting, why
+	default:
+		s.Why += "; the rest waits: " + why
+	}
+}
+
+// sameConditions compares the conditions of two outcomes, apart from their messages.
+func sameConditions(a, b projector.Outcome) bool {
+	return slices.EqualFunc(a.Conditions, b.Conditions, func(x, y projector.Condition) bool {
+		return x.Type == y.Type && x.True == y.True && x.Reason == y.Reason
+	})
+}
+
+const needsAnotherChange = "it needs a change of another object, which has not reached all rings; see chancery rollout ls"
 
 // Promoted reports whether the version of an object that counts has been served for long enough to be good.
 func (l Locator) Promoted(k ledger.ObjectKey) bool { return l.whereabouts(k).Good }

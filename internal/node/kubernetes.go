@@ -70,14 +70,15 @@ func (s *collectorPart) cluster(n collector.Normaliser, control <-chan collector
 		if lives++; lives > 1 {
 			instance = fmt.Sprintf("%s-%d", s.instance, lives)
 		}
-		findings := &collector.Findings{Source: n.RequireConfigMap(cluster)}
+		source := *cluster
+		findings := &collector.Findings{Source: n.RequireConfigMap(&source)}
 		g, ctx := errgroup.WithContext(ctx)
 		if !s.cfg.NoStatus {
 			w, err := s.statusWriter(client, instance, findings.Set)
 			if err != nil {
 				return err
 			}
-			findings.Source = w.Watch(findings.Source)
+			source.Observer, findings.Source = w, w.Watch(findings.Source)
 			handlers := []reportHandler{w.Handle}
 			if s.cfg.EdgeService != "" {
 				handlers = append(handlers, s.giveAddresses(ctx, g, client, w))
@@ -120,7 +121,7 @@ func (s *collectorPart) statusWriter(client *kube.Client, instance string, findi
 	return status.New(status.Config{
 		Cluster: s.cfg.Cluster.Name, Client: client.Config(), Namespace: OwnNamespace(), Instance: instance,
 		Ingress:    status.IngressAddress{Service: s.cfg.IngressService, Addresses: s.cfg.IngressAddresses, Client: client},
-		OnFindings: findings, Logger: s.log, Metrics: s.written(),
+		OnFindings: findings, Logger: s.log, Metrics: s.written(), GatewayServices: s.cfg.EdgeService != "",
 	})
 }
 

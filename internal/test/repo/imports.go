@@ -15,7 +15,7 @@ var may = map[string][]string{
 	"collector/dir":      {"collector", "ledger", "api/..."},
 	"collector/kube":     {"collector", "ledger", "internal/fair", "internal/kube", "api/..."},
 	"collector/outbox":   {"collector", "internal/boltfile", "internal/disk", "ledger"},
-	"collector/status":   {"collector", "internal/fair", "internal/kube", "ledger", "projector", "projector/kinds", "api/..."},
+	"collector/status":   {"collector", "internal/fair", "internal/kube", "ledger", "projector", "projector/gateway", "projector/kinds", "api/..."},
 	"collector/address":  {"collector/status", "internal/kube", "ledger", "projector", "projector/gateway", "api/..."},
 	"collector/profiles": {"ledger", "ledger/natsstream"},
 	"collector/stream":   {"collector", "ledger", "ledger/natsstream"},
