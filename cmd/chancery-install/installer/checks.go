@@ -43,10 +43,11 @@ var (
 	checkHome     = Check{"CHY9307", "hub", "the new hub has the Fleets and HostClaims", "apply them in its cluster too; with --home in hub.args, add --skip CHY9307"}
 	checkFleets   = Check{"CHY9308", "hub", "the clusters can be in their fleets", "a cluster keeps the fleet that it joined; docs/failover.md says how to replace it"}
 
-	checkMember   = Check{"CHY9401", "gateway", "the cluster is active and reports its objects", "see chancery clusters show NAME"}
-	checkEnvoys   = Check{"CHY9402", "gateway", "all Envoys serve what they should", "chancery get edges shows the result of each"}
-	checkGateway  = Check{"CHY9403", "gateway", "the gateway has an address", "see kubectl describe service chancery-edge; without load balancers, set edge.service.type"}
-	checkFindings = Check{"CHY9404", "gateway", "no object has errors or waits for approval", "chancery get findings and chancery status list them"}
+	checkMember     = Check{"CHY9401", "gateway", "the cluster is active and reports its objects", "see chancery clusters show NAME"}
+	checkEnvoys     = Check{"CHY9402", "gateway", "all Envoys serve what they should", "chancery get edges shows the result of each"}
+	checkGateway    = Check{"CHY9403", "gateway", "the gateway has an address", "see kubectl describe service chancery-edge; without load balancers, set edge.service.type"}
+	checkFindings   = Check{"CHY9404", "gateway", "no object has errors or waits for approval", "chancery get findings and chancery status list them"}
+	checkGatewayAPI = Check{"CHY9405", "gateway", "the definitions of Gateway API are complete and recent", "apply standard-install.yaml of Gateway API; if you do not use it, add --skip CHY9405"}
 )
 
 // Checks lists all checks.
@@ -55,7 +56,7 @@ var Checks = []Check{
 	checkIdentity, checkValues, checkObjects, checkIdle, checkImages, checkOwner, checkDeployed,
 	checkPods, checkCertificates, checkBuilds,
 	checkAddress, checkHub, checkReplicas, checkOrphans, checkReplay, checkLedger, checkHome, checkFleets,
-	checkMember, checkEnvoys, checkGateway, checkFindings,
+	checkMember, checkEnvoys, checkGateway, checkFindings, checkGatewayAPI,
 }
 
 func (k Check) in(names []string) bool {

@@ -59,3 +59,23 @@ func TestStatuss(t *testing.T) {
 		}
 	}
 }
+
+func TestDefinitionsOfGatewayAPI(t *testing.T) {
+	releases := map[string]string{}
+	for _, resource := range gatewayResources {
+		releases[resource] = "v1.6.0"
+	}
+	releases["gateways"] = "v1.10.0-rc.1"
+	if err := compareGatewayAPI(releases); err != nil {
+		t.Errorf("complete and recent: %v", err)
+	}
+	delete(releases, "listenersets")
+	releases["httproutes"], releases["tcproutes"] = "v1.2.1", ""
+	const want = "missing: listenersets\nolder than v1.6, so they lack fields: httproutes (v1.2.1), tcproutes (unknown release)"
+	if err := compareGatewayAPI(releases); err == nil || err.Error() != want {
+		t.Errorf("got %v, want %s", err, want)
+	}
+	if compareGatewayAPI(nil) == nil {
+		t.Error("a cluster without definitions passes")
+	}
+}
