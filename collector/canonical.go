@@ -350,14 +350,19 @@ type Object struct {
 	// Where is the place of the object in the cluster: the path of its file relative to the
 	// directory, or "group/Kind" in a Kubernetes cluster.
 	Where string
-	// SecretRefs lists the Secrets that the object refers to, or one that is embedded in it.
+	// SecretRefs lists the Secrets and ConfigMaps that the object refers to, or one that is embedded in it.
 	SecretRefs []ledger.ObjectKey
+	// Required means that a ConfigMap is recorded even if nothing refers to it.
+	Required bool
 	// Embedded has the objects that it carries; see projector.Kinds.Split. Incomplete means that it
 	// carries more, which cannot be read.
 	Embedded   []*Object
 	Incomplete bool
 }
 
-func (o *Object) isSecret() bool { return isSecretKey(o.Key) }
+func (o *Object) isSecret() bool { return o.Key.Group == "" && o.Key.Kind == "Secret" }
 
-func isSecretKey(k ledger.ObjectKey) bool { return k.Group == "" && k.Kind == "Secret" }
+// onDemand reports whether objects of a kind are recorded only while another one refers to them.
+func onDemand(k ledger.ObjectKey) bool {
+	return k.Group == "" && (k.Kind == "Secret" || k.Kind == ConfigMapKind.Kind)
+}

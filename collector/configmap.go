@@ -2,17 +2,19 @@ package collector
 
 import (
 	"context"
+	"encoding/pem"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
+	"github.com/chancery-dev/chancery/internal/safex509"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector/ingress"
 )
 
-// ConfigMapKind is the kind of ingress-nginx's ConfigMap, which can protect all Ingresses. No other
-// ConfigMap is recorded.
+// ConfigMapKind is the kind of ingress-nginx's ConfigMap, which can protect all Ingresses. Of other ConfigMaps only the
+// trust anchors are recorded, and only while an object refers to them.
 var ConfigMapKind = GroupKind{Kind: "ConfigMap"}
 
 // ConfigMapName names ingress-nginx's ConfigMap. The zero value names none. It is a pflag.Value.
@@ -52,6 +54,25 @@ func withProtectionsOnly(obj map[string]any) map[string]any {
 	return out
 }
 
+// withAnchorsOnly returns a ConfigMap with the certificates of its key ca.crt as the field trustAnchors, and nothing
+// else of its data. The field is empty if there are none, or if one of them is damaged.
+func withAnchorsOnly(obj map[string]any) map[string]any {
+	data, _ := obj["data"].(map[string]any)
+	text, _ := data["ca.crt"].(string)
+	var anchors []byte
+	for block, rest := pem.Decode([]byte(text)); block != nil; block, rest = pem.Decode(rest) {
+		if block.Type != "CERTIFICATE" {
+			continue // it may be a private key
+		}
+		if _, err := safex509.ParseCertificate(block.Bytes); err != nil {
+			anchors = nil
+			break
+		}
+		anchors = append(anchors, pem.EncodeToMemory(&pem.Block{Type: block.Type, Bytes: block.Bytes})...)
+	}
+	return map[string]any{"apiVersion": obj["apiVersion"], "kind": obj["kind"], "metadata": plainMetadata(obj), "trustAnchors": string(anchors)}
+}
+
 // MissingConfigMap returns the placeholder that is recorded while NginxConfigMap is missing or unreadable.
 // The compiler closes all Ingresses for it. It returns nil if no ConfigMap is named.
 func (n Normaliser) MissingConfigMap() *Object {
@@ -68,7 +89,7 @@ func (n Normaliser) MissingConfigMap() *Object {
 	}
 	return &Object{
 		Key:  ledger.ObjectKey{Cluster: n.Cluster, Kind: ConfigMapKind.Kind, Namespace: name.Namespace, Name: name.Name},
-		Data: data, Facts: facts, Digest: ledger.DigestOf(data),
+		Data: data, Facts: facts, Digest: ledger.DigestOf(data), Required: true,
 	}
 }
 

@@ -26,8 +26,10 @@ func configMap(t *testing.T, n collector.Normaliser, name string) *collector.Obj
 }
 
 func TestOnlyTheProtectionsOfOneConfigMapAreRecorded(t *testing.T) {
-	if configMap(t, withNginx, "other") != nil || configMap(t, collector.Normaliser{Cluster: "east"}, "controller") != nil {
-		t.Error("a ConfigMap that is not named is recorded")
+	for _, o := range []*collector.Object{configMap(t, withNginx, "other"), configMap(t, collector.Normaliser{Cluster: "east"}, "controller")} {
+		if o.Required || strings.Contains(string(o.Data), "192.0.2.0/24") || strings.Contains(string(o.Data), "private") {
+			t.Errorf("of a ConfigMap that is not named, this is recorded: %s", o.Data)
+		}
 	}
 	if data := string(configMap(t, withNginx, "controller").Data); !strings.Contains(data, "192.0.2.0/24") || strings.Contains(data, "private") {
 		t.Errorf("recorded: %s", data)

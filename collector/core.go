@@ -130,7 +130,7 @@ type Unknown struct {
 	Where string
 	// Namespace and Name restrict it to certain objects. An empty Name means all.
 	Namespace, Name string
-	// Secrets restricts it to Secrets. These refer to no other objects.
+	// Secrets restricts it to Secrets and ConfigMaps. These refer to no other objects.
 	Secrets bool
 }
 
@@ -138,7 +138,7 @@ func (u Unknown) covers(k ledger.ObjectKey, where string) bool {
 	if u.Where != "" && where != u.Where && !strings.HasPrefix(where, u.Where+"/") {
 		return false
 	}
-	if u.Secrets && !isSecretKey(k) {
+	if u.Secrets && !onDemand(k) {
 		return false
 	}
 	return u.Name == "" || u.Name == kinds.All.Carrier(k).Name && u.Namespace == k.Namespace
@@ -582,9 +582,18 @@ func (c *Core) update(k ledger.ObjectKey, o *Object) {
 	if _, recorded := c.inventory[k]; o == nil && !recorded {
 		delete(c.skipped, k)
 	}
-	if !isSecretKey(k) || c.refs[k] > 0 { // otherwise the change makes no difference
+	if !c.unreferenced(k) || old != nil && old.Required { // otherwise the change makes no difference
 		c.mark(ownerOf(k), k)
 	}
+}
+
+// unreferenced reports whether an object is left out of the ledger because nothing refers to it.
+func (c *Core) unreferenced(k ledger.ObjectKey) bool {
+	if !onDemand(k) || c.refs[k] > 0 {
+		return false
+	}
+	o := c.want[k]
+	return o == nil || !o.Required
 }
 
 // digestOf returns the digest of a version, or zero for nil.
@@ -639,7 +648,7 @@ func (c *Core) setReport(r Report) {
 	c.report, c.recheck = r, true
 	all := mayRefer(before) != mayRefer(r.Unknown)
 	for k, t := range c.inventory {
-		if all && isSecretKey(k) && c.refs[k] == 0 {
+		if all && c.unreferenced(k) {
 			c.mark(ownerOf(k), k)
 			continue
 		}
@@ -666,7 +675,7 @@ func covered(unknown []Unknown, k ledger.ObjectKey, where string) bool {
 // present returns the version of an object that the ledger should have, or nil for none. keep is true
 // if the object cannot be read now and stays as it was last reported.
 func (c *Core) present(k ledger.ObjectKey) (o *Object, keep bool) {
-	if isSecretKey(k) && c.refs[k] == 0 {
+	if c.unreferenced(k) {
 		_, ok := c.inventory[k]
 		return nil, ok && mayRefer(c.report.Unknown)
 	}
@@ -783,7 +792,7 @@ func (c *Core) massDelete() bool {
 	gone, total := 0, 0
 	for _, a := range c.shares.accounts {
 		for k := range a.waiting {
-			if !isSecretKey(k) && c.isGone(k) {
+			if !onDemand(k) && c.isGone(k) {
 				gone++
 			}
 		}
@@ -792,7 +801,7 @@ func (c *Core) massDelete() bool {
 		return false
 	}
 	for k := range c.inventory {
-		if !isSecretKey(k) {
+		if !onDemand(k) {
 			total++
 		}
 	}

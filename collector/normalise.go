@@ -15,7 +15,7 @@ type Normaliser struct {
 	Cluster ledger.ClusterName
 	// DigestKey is the cluster's key for digests of Secret values; see SecretDigestKey.
 	DigestKey []byte
-	// NginxConfigMap is the one ConfigMap that is collected, if any.
+	// NginxConfigMap is the one ConfigMap that is recorded whether or not an object refers to it, if any.
 	NginxConfigMap ConfigMapName
 }
 
@@ -33,9 +33,9 @@ func (n Normaliser) Normalise(obj map[string]any, where, owner string) (*Object,
 		}
 		return nil, nil
 	}
-	wanted := name != "" && n.NginxConfigMap == ConfigMapName{namespace, name}
-	if gk == ConfigMapKind && !wanted {
-		return nil, nil
+	required := gk == ConfigMapKind && name != "" && n.NginxConfigMap == ConfigMapName{namespace, name}
+	if gk == ConfigMapKind && !required && (err != nil || strings.Contains(name, projector.EmbeddedMark)) {
+		return nil, nil // nothing can refer to it
 	}
 	if err != nil {
 		return nil, err
@@ -46,7 +46,7 @@ func (n Normaliser) Normalise(obj map[string]any, where, owner string) (*Object,
 	o := &Object{
 		Key:   ledger.ObjectKey{Cluster: n.Cluster, Group: gk.Group, Kind: gk.Kind, Namespace: namespace, Name: name},
 		Actor: actorOf(obj),
-		Where: where,
+		Where: where, Required: required,
 	}
 	if o.Actor.Name == "" && owner != "" {
 		o.Actor = ledger.Actor{Name: owner, Source: "file"}
@@ -56,8 +56,10 @@ func (n Normaliser) Normalise(obj map[string]any, where, owner string) (*Object,
 			return nil, fmt.Errorf("%s %s: %w", gk, qualified(namespace, name), err)
 		}
 	}
-	if gk == ConfigMapKind {
+	if required {
 		obj = withProtectionsOnly(obj)
+	} else if gk == ConfigMapKind {
+		obj = withAnchorsOnly(obj)
 	}
 	if o.Data, o.Facts, err = Canonical(obj); err != nil {
 		return nil, err
@@ -106,7 +108,7 @@ func plainMetadata(obj map[string]any) map[string]any {
 	return meta
 }
 
-// refs returns the Secrets that an object refers to, each once.
+// refs returns the Secrets and ConfigMaps that an object refers to, each once.
 func refs(o *Object) []ledger.ObjectKey {
 	var keys []ledger.ObjectKey
 	seen := map[ledger.ObjectKey]bool{}

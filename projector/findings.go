@@ -53,6 +53,7 @@ const (
 	CodeAddress          Code = "CHY1011"
 	CodeSecretRefused    Code = "CHY1012"
 	CodeEndpointsRefused Code = "CHY1013"
+	CodeAnchors          Code = "CHY1014"
 	CodeNoHost           Code = "CHY2001"
 	CodeNoListener       Code = "CHY2002"
 	CodeSameHost         Code = "CHY2003"
@@ -133,6 +134,7 @@ var Codes = []CodeInfo{
 	{CodeAddress, "an upstream's address is local to Envoy", "use another address, or have the operator allow it with --allow-upstream"},
 	{CodeSecretRefused, "an edge cannot use the Secret's content", "correct the Secret; it is served as soon as Envoy accepts it"},
 	{CodeEndpointsRefused, "Envoy refused the endpoints of a Service", "correct the problem in Envoy's message"},
+	{CodeAnchors, "a ConfigMap with certificate authorities is missing or has none", "put the certificates, in PEM, into its key ca.crt"},
 	{CodeNoHost, "no Host covers the Mapping", "give the Mapping a hostname that a Host covers, or the labels of a Host's mappingSelector"},
 	{CodeNoListener, "no Listener covers the object", "create a Listener whose hostBinding covers it"},
 	{CodeSameHost, "two Hosts have one hostname", "merge the two Hosts"},
@@ -162,9 +164,9 @@ var Codes = []CodeInfo{
 	{CodeLoop, "the header that ends loops cannot be changed", "leave CDN-Loop as it is"},
 	{CodeFailClosed, "a broken service makes every request fail", "correct the service; requests are answered 500 until then"},
 	{CodeProtection, "a protection of the cluster cannot be kept on a shared port", "give the clusters ports of their own, or the same AuthService and address lists"},
-	{CodeNotAccepted, "a GatewayClass, a Gateway or one of its listeners is not accepted", "correct or remove the field named by the path"},
-	{CodeNotAttached, "no listener of the parent takes the route", "correct the parentRef or the hostnames, or have the Gateway's owner allow the route"},
-	{CodeRuleClosed, "a rule asks for something that is invalid or not supported, and answers 500", "correct or remove the field named by the path"},
-	{CodeBackendRef, "a backend cannot be used", "name a Service that takes HTTP in cleartext"},
-	{CodeUnprotected, "the protections of Emissary's Listeners do not apply to a Gateway", "use Mappings or Ingresses for the routes that need them"},
+	{CodeNotAccepted, "a GatewayClass, a Gateway, a listener or a BackendTLSPolicy is not accepted", "correct or remove the field named by the path"},
+	{CodeNotAttached, "the parent does not take the route or the ListenerSet", "correct the parentRef or the hostnames, or have the Gateway's owner allow it"},
+	{CodeRuleClosed, "a rule asks for something that is invalid or not supported, and refuses its traffic", "correct or remove the field named by the path"},
+	{CodeBackendRef, "a backend cannot be used", "name a Service or a ServiceImport; one that takes TLS needs a valid BackendTLSPolicy"},
+	{CodeUnprotected, "requests to a Gateway do not pass a protection", "list it in the annotation chancery.dev/platform, or have the backends verify their clients"},
 }

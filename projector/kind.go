@@ -44,6 +44,9 @@ type Kind struct {
 	// The most numerous objects then need not be decoded to be counted.
 	OneRoute bool
 
+	// IgnoresLabels means that nothing selects an object by its labels, so a change of them has no effect.
+	IgnoresLabels bool
+
 	// Annotation reports whether an annotation has an effect. Nil means that none has.
 	Annotation func(key string) bool
 	// Weight is the field that progressive delivery changes in steps, such as "spec.weight", or "". A "*"
@@ -85,7 +88,7 @@ type Facts struct {
 	Hostname      string
 	Serves, Needs bool
 	// Refs lists the objects of its cluster that it refers to, and that are recorded only as long as
-	// something does: Secrets.
+	// something does: Secrets and ConfigMaps.
 	Refs []Ref
 	// Labels lists the keys of the labels by which it selects other objects, or AllLabels.
 	Labels []string

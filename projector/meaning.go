@@ -57,7 +57,7 @@ func meaningOf(kind Kind, o *Object, labels []string) (Meaning, error) {
 		kept["annotations"] = read
 	}
 	selected := func(key string) bool { return slices.Contains(labels, key) || slices.Contains(labels, AllLabels) }
-	if read := keep(metadata["labels"], selected); len(read) > 0 {
+	if read := keep(metadata["labels"], selected); len(read) > 0 && !kind.IgnoresLabels {
 		kept["labels"] = read
 	}
 	if len(kept) > 0 {

@@ -103,8 +103,8 @@ func (r *run) deferredUntil(h *deferred) time.Time {
 // secretOf returns the stream that follows a Secret, nil for none, and its name there.
 func (r *run) secretOf(k ledger.ObjectKey) (*stream, apiserver.ID) {
 	id := apiserver.ID{Namespace: k.Namespace, Name: k.Name}
-	if r.Secrets == SecretsAll {
-		return r.kinds[secretKind].stream, id
+	if r.inOwnStream(k) {
+		return r.kinds[collector.GroupKind{Kind: k.Kind}].stream, id
 	}
 	return r.secrets[r.secretStream(k)], id
 }

@@ -102,13 +102,13 @@ func (r *run) fill(u *collector.Update) {
 	now := time.Now()
 	for gk := range p.scope {
 		k := r.kinds[gk]
-		if gk == secretKind && k.stream == nil {
-			continue // they come from several streams, none of which has them all
-		}
 		u.Full = true
 		u.Scope = append(u.Scope, gk)
-		if k.stream != nil {
-			for _, o := range k.stream.objects {
+		for s := range r.streams {
+			if s.kind != k {
+				continue
+			}
+			for _, o := range s.objects {
 				if o = r.current(o); o != nil {
 					r.named(o, now, true)
 					u.Put = append(u.Put, o)
@@ -183,7 +183,7 @@ func (r *run) ready() bool {
 	for s := range r.streams {
 		known = known || s.known
 		settled := s.state.Health != apiserver.Syncing
-		if s.kind.gk == secretKind && s.kind.stream == nil {
+		if s.referenced {
 			secrets = secrets && settled
 		} else if !settled {
 			return false
@@ -220,7 +220,7 @@ func (r *run) newReport() collector.Report {
 	}
 	wrong("apiextensions.k8s.io/CustomResourceDefinition", r.defState)
 	for s := range r.streams {
-		secrets := s.kind.gk == secretKind
+		secrets := s.kind.gk == secretKind || s.referenced
 		if s.state.Health != apiserver.Synced {
 			wrong(s.where, s.state)
 			unknown(collector.Unknown{Where: s.where, Namespace: s.query.Namespace, Name: s.query.Name, Secrets: secrets})
@@ -238,7 +238,7 @@ func (r *run) newReport() collector.Report {
 		}
 	}
 	for _, k := range r.excess {
-		unknown(collector.Unknown{Where: secretsOf(k.Namespace), Namespace: k.Namespace, Name: k.Name, Secrets: true})
+		unknown(collector.Unknown{Where: within(k.Kind, k.Namespace), Namespace: k.Namespace, Name: k.Name, Secrets: true})
 	}
 	if n := len(r.excess); n > 0 {
 		what := fmt.Sprintf("%d Secrets are referenced, but at most %d can be watched by name; watch Secrets %s or %s",

@@ -26,7 +26,7 @@ var (
 )
 
 // SecretAccess is the way in which Secrets are read. In all cases only the facts of Secrets that
-// something refers to are recorded.
+// something refers to are recorded. ConfigMaps that something refers to are read in the same way, but never all at once.
 type SecretAccess string
 
 // The ways to read Secrets.
@@ -47,8 +47,8 @@ const maxNamed = 200
 // noSecrets leaves out, where Secrets are not followed by name, types that hold no certificate and may be many or large.
 const noSecrets = "type!=helm.sh/release.v1,type!=kubernetes.io/service-account-token,type!=bootstrap.kubernetes.io/token"
 
-func configMapQuery(name collector.ConfigMapName) apiserver.Query {
-	return apiserver.Query{Resource: apiserver.GVR("", "v1", "configmaps"), Kind: "ConfigMap", Namespace: name.Namespace, Name: name.Name}
+func configMapQuery(namespace, name string) apiserver.Query {
+	return apiserver.Query{Resource: apiserver.GVR("", "v1", "configmaps"), Kind: "ConfigMap", Namespace: namespace, Name: name}
 }
 
 func secretQuery(namespace, name string) apiserver.Query {

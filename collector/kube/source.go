@@ -73,7 +73,7 @@ func (s *Source) Run(ctx context.Context, emit func(collector.Update)) error {
 	ctx, cancel := context.WithCancel(ctx)
 	r := &run{
 		Options: s.Options, ctx: ctx, emit: emit, in: make(chan func()),
-		kinds: map[collector.GroupKind]*kind{}, secrets: map[apiserver.ID]*stream{}, defined: map[string]definition{},
+		kinds: map[collector.GroupKind]*kind{}, secrets: map[watch]*stream{}, defined: map[string]definition{},
 		refs: map[reference]int{}, deferred: map[ledger.ObjectKey]*deferred{}, deferTimer: time.NewTimer(time.Hour),
 		pending: newPending(), names: newNames(), wake: time.NewTimer(time.Hour),
 	}
@@ -90,7 +90,7 @@ func (s *Source) Run(ctx context.Context, emit func(collector.Update)) error {
 		case gk == secretKind:
 		case gk == collector.ConfigMapKind:
 			if name := s.Normaliser.NginxConfigMap; name.Name != "" {
-				k.stream = r.start(k, configMapQuery(name), nil)
+				k.stream = r.start(k, configMapQuery(name.Namespace, name.Name), nil)
 			}
 		case ok:
 			k.stream = r.start(k, q, nil)
@@ -113,8 +113,8 @@ type run struct {
 	followers sync.WaitGroup
 
 	kinds    map[collector.GroupKind]*kind
-	secrets  map[apiserver.ID]*stream // by namespace, and by name in SecretsByName
-	defined  map[string]definition    // by the definition's name
+	secrets  map[watch]*stream     // of Secrets and ConfigMaps that are referred to
+	defined  map[string]definition // by the definition's name
 	defState apiserver.State
 	defKnown bool // defined is complete, or was
 
@@ -134,6 +134,12 @@ type run struct {
 	report   collector.Report
 }
 
+// watch is the Secrets or ConfigMaps of a namespace, or with SecretsByName one of them.
+type watch struct {
+	kind collector.GroupKind
+	apiserver.ID
+}
+
 // kind is one kind that is collected.
 type kind struct {
 	gk     collector.GroupKind
@@ -144,15 +150,16 @@ type kind struct {
 
 // stream is what one follower has told.
 type stream struct {
-	kind   *kind
-	query  apiserver.Query
-	where  string
-	cancel context.CancelFunc
-	begun  time.Time
-	ended  bool // what it still says is not heard
-	state  apiserver.State
-	known  bool // objects are complete, or were
-	fresh  bool // objects were told to be complete
+	kind       *kind
+	referenced bool // it is one of run.secrets
+	query      apiserver.Query
+	where      string
+	cancel     context.CancelFunc
+	begun      time.Time
+	ended      bool // what it still says is not heard
+	state      apiserver.State
+	known      bool // objects are complete, or were
+	fresh      bool // objects were told to be complete
 	// objects are as they could be told last; unread says why some cannot be told as they are now.
 	objects map[apiserver.ID]*collector.Object
 	unread  map[apiserver.ID]string
@@ -185,15 +192,18 @@ func (r *run) start(k *kind, q apiserver.Query, before *stream) *stream {
 		s.objects, s.unread, s.known, s.fresh = before.objects, before.unread, before.known, before.fresh
 		before.end()
 	}
-	if k.gk == secretKind && q.Namespace != "" {
-		s.where = secretsOf(q.Namespace)
-	}
 	normal, where := r.Normaliser, k.where
+	onDemand := k.gk == secretKind || k.gk == collector.ConfigMapKind
+	s.referenced = onDemand && q.Namespace != "" && !r.isNginx(k.gk, apiserver.ID{Namespace: q.Namespace, Name: q.Name})
+	if s.referenced {
+		s.where = within(k.gk.Kind, q.Namespace)
+	}
+	byNamespace := s.referenced || k.gk == secretKind
 	read := func(o *unstructured.Unstructured) found {
 		f := found{id: apiserver.ID{Namespace: o.GetNamespace(), Name: o.GetName()}}
 		at := where
-		if k.gk == secretKind {
-			at = secretsOf(f.id.Namespace)
+		if byNamespace {
+			at = within(k.gk.Kind, f.id.Namespace)
 		}
 		var err error
 		if f.object, err = normal.Normalise(o.Object, at, ""); err != nil {
@@ -213,8 +223,13 @@ func (s *stream) end() {
 	s.cancel()
 }
 
-// secretsOf says where the Secrets of a namespace are.
-func secretsOf(namespace string) string { return "Secret/" + namespace }
+// within says where the Secrets or the ConfigMaps of a namespace are.
+func within(kind, namespace string) string { return kind + "/" + namespace }
+
+// isNginx reports whether an object is ingress-nginx's ConfigMap, which has a stream of its own.
+func (r *run) isNginx(gk collector.GroupKind, id apiserver.ID) bool {
+	return gk == collector.ConfigMapKind && r.Normaliser.NginxConfigMap == collector.ConfigMapName{Namespace: id.Namespace, Name: id.Name}
+}
 
 func (r *run) loop() {
 	for {
@@ -323,13 +338,16 @@ func (r *run) onObjects(s *stream, c apiserver.Change[found]) {
 	}
 	// A complete list that brings nothing but what single events can tell is not told as one, so that an API server
 	// that comes back does not make a list of everything in the ledger.
-	if !s.fresh || gone {
+	if (!s.fresh || gone) && !s.referenced {
 		r.pending.scope[s.kind.gk] = true
 	}
 	s.known, s.fresh = true, true
 }
 
 func (r *run) put(s *stream, f found) {
+	if s.referenced && r.isNginx(s.kind.gk, f.id) {
+		return
+	}
 	if f.object == nil {
 		s.unread[f.id] = f.why
 		return
@@ -362,6 +380,9 @@ func (r *run) put(s *stream, f found) {
 }
 
 func (r *run) remove(s *stream, id apiserver.ID) {
+	if s.referenced && r.isNginx(s.kind.gk, id) {
+		return
+	}
 	delete(s.unread, id)
 	old := s.objects[id]
 	if old == nil {
@@ -386,7 +407,7 @@ func (r *run) remove(s *stream, id apiserver.ID) {
 	r.pending.deleteOne(old.Key, gone{reported: reported, uid: old.Facts.UID})
 }
 
-// reference is a Secret with a namespace whose objects refer to it.
+// reference is a Secret or a ConfigMap with a namespace whose objects refer to it.
 type reference struct {
 	from   string
 	secret ledger.ObjectKey
@@ -394,6 +415,9 @@ type reference struct {
 
 func (r *run) refer(o *collector.Object, by int) {
 	for _, k := range o.SecretRefs {
+		if r.inOwnStream(k) {
+			continue
+		}
 		ref := reference{from: o.Key.Namespace, secret: k}
 		r.refs[ref] += by
 		if r.refs[ref] == 0 {
@@ -403,9 +427,9 @@ func (r *run) refer(o *collector.Object, by int) {
 	}
 }
 
-// followSecrets begins to follow Secrets that are referred to, and ends it where they are no longer.
+// followSecrets begins to follow Secrets and ConfigMaps that are referred to, and ends it where they are no longer.
 func (r *run) followSecrets() {
-	if !r.refsOld || r.Secrets == SecretsAll {
+	if !r.refsOld {
 		return
 	}
 	r.refsOld, r.excess = false, nil
@@ -413,12 +437,12 @@ func (r *run) followSecrets() {
 	if r.Secrets == SecretsByName && len(keys) > maxNamed {
 		keys, r.excess = keys[:maxNamed], keys[maxNamed:]
 	}
-	want := map[apiserver.ID]bool{}
+	want := map[watch]bool{}
 	for _, k := range keys {
 		id := r.secretStream(k)
 		want[id] = true
 		if r.secrets[id] == nil {
-			r.secrets[id] = r.start(r.kinds[secretKind], secretQuery(id.Namespace, id.Name), nil)
+			r.secrets[id] = r.start(r.kinds[id.kind], id.query(), nil)
 		}
 	}
 	for id, s := range r.secrets {
@@ -462,9 +486,23 @@ func (r *run) referenced() []ledger.ObjectKey {
 	return keys
 }
 
-func (r *run) secretStream(k ledger.ObjectKey) apiserver.ID {
-	if r.Secrets == SecretsByNamespace {
-		return apiserver.ID{Namespace: k.Namespace}
+func (r *run) secretStream(k ledger.ObjectKey) watch {
+	w := watch{collector.GroupKind{Kind: k.Kind}, apiserver.ID{Namespace: k.Namespace}}
+	if r.Secrets == SecretsByName {
+		w.Name = k.Name
 	}
-	return apiserver.ID{Namespace: k.Namespace, Name: k.Name}
+	return w
+}
+
+// inOwnStream reports whether an object that is referred to is followed anyway, by the stream of its kind.
+func (r *run) inOwnStream(k ledger.ObjectKey) bool {
+	gk := collector.GroupKind{Kind: k.Kind}
+	return gk == secretKind && r.Secrets == SecretsAll || r.isNginx(gk, apiserver.ID{Namespace: k.Namespace, Name: k.Name})
+}
+
+func (w watch) query() apiserver.Query {
+	if w.kind == secretKind {
+		return secretQuery(w.Namespace, w.Name)
+	}
+	return configMapQuery(w.Namespace, w.Name)
 }

@@ -80,6 +80,8 @@ func ReadWithConfigMap(paths []string, stdin io.Reader, cluster ledger.ClusterNa
 	n := collector.Normaliser{Cluster: cluster, DigestKey: digestKey, NginxConfigMap: nginx}
 	var keys []ledger.ObjectKey
 	var raws [][]byte
+	var configMaps []*collector.Object // that count only if something refers to them
+	referenced := map[ledger.ObjectKey]bool{}
 	for _, path := range paths {
 		contents, prefix, err := in.read(path, stdin)
 		if err != nil {
@@ -114,7 +116,13 @@ func ReadWithConfigMap(paths []string, stdin io.Reader, cluster ledger.ClusterNa
 			case normal == nil:
 				in.others = append(in.others, key)
 				in.places[key] = place{where, o.Document}
+			case key.Kind == collector.ConfigMapKind.Kind && !normal.Required:
+				configMaps = append(configMaps, normal)
+				in.places[key] = place{where, o.Document}
 			default:
+				for _, k := range normal.SecretRefs {
+					referenced[k] = true
+				}
 				keys, raws = append(keys, normal.Key), append(raws, normal.Data)
 				in.places[normal.Key] = place{where, o.Document}
 				for _, e := range normal.Embedded {
@@ -122,6 +130,14 @@ func ReadWithConfigMap(paths []string, stdin io.Reader, cluster ledger.ClusterNa
 					in.places[e.Key] = place{where, o.Document}
 				}
 			}
+		}
+	}
+	for _, o := range configMaps {
+		// One with certificates may be referred to from the cluster, to which plan compares these files.
+		if referenced[o.Key] || bytes.Contains(o.Data, []byte("BEGIN CERTIFICATE")) {
+			keys, raws = append(keys, o.Key), append(raws, o.Data)
+		} else {
+			in.others = append(in.others, o.Key)
 		}
 	}
 	if missing := n.MissingConfigMap(); missing != nil && !slices.Contains(keys, missing.Key) {

@@ -45,7 +45,7 @@ func (w world) ungranted(u routing.Unit, host string) (f *projector.Finding, old
 			return f, oldAliases
 		}
 		tenant := w.tenants().Tenant(key.Namespace)
-		if tenant != own && tenant != last && !w.HasGrant(by, key.Kind, key.Namespace, key.Name) {
+		if tenant != own && tenant != last && !w.HasGrant(by, "", key.Kind, key.Namespace, key.Name) {
 			f, oldAliases = grantMissing(by, key), oldSoFar
 		}
 		if service == nil || service.ExternalName == "" {

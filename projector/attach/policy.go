@@ -58,16 +58,6 @@ func (pl *platform) readPolicy(k policyKey) {
 	}
 }
 
-// policyFilters returns the filters of a cluster's services, in the order in which requests meet them.
-func (pl *platform) policyFilters(cluster ledger.ClusterName) (filters []ir.Filter) {
-	for _, role := range []routing.Role{routing.RoleAuthentication, routing.RoleRateLimit} {
-		if p, ok := pl.policies.Get(policyKey{cluster, role}); ok {
-			filters = append(filters, *p.Filter)
-		}
-	}
-	return filters
-}
-
 // protected reports whether a cluster's routes keep their protections on a
 // chain. Cleartext of several clusters shares one chain, with the filters of
 // the cluster that had the port first; without says that those do not include

@@ -5,6 +5,7 @@ import (
 
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector/internal/incr"
+	"github.com/chancery-dev/chancery/projector/ir"
 	"github.com/chancery-dev/chancery/projector/routing"
 	"github.com/chancery-dev/chancery/projector/tenancy"
 )
@@ -20,10 +21,41 @@ type PortClaims interface {
 // PortHolder returns a resource that has a TCP port. ok is false if the port is left to the other binder.
 func (b *Binder) PortHolder(port uint32) (holder routing.UnitKey, ok bool) { return b.tcp.holder(port) }
 
+// UDPHolder returns a Listener for HTTP/3 that has a UDP port. Only the platform makes those, so it comes before all claims.
+func (b *Binder) UDPHolder(port uint32) (holder routing.UnitKey, ok bool) {
+	for _, e := range b.platform.listenersOn.Bucket(port) {
+		if e.Value.Bound.UDP {
+			return e.Key, true
+		}
+	}
+	return holder, false
+}
+
 // Restricts reports whether the Listeners of a cluster authenticate requests or restrict their addresses.
 func (b *Binder) Restricts(cluster ledger.ClusterName) bool {
 	_, authenticates := b.platform.policies.Get(policyKey{cluster, routing.RoleAuthentication})
 	return authenticates || len(addressLists(b.platform.moduleOf(cluster))) > 0
+}
+
+// PlatformHTTP returns the HTTP settings that the resources of a cluster with some roles make together. roles may have
+// RoleDefaults and those of policies. missing lists those for which the cluster has nothing that can be applied.
+func (b *Binder) PlatformHTTP(cluster ledger.ClusterName, roles []routing.Role) (h ir.HTTP, missing []routing.Role) {
+	pl := b.platform
+	module := pl.builtin
+	policies := map[routing.Role]routing.Policy{}
+	for _, role := range roles {
+		var ok bool
+		if role == routing.RoleDefaults {
+			module = pl.moduleOf(cluster)
+			ok = module != pl.builtin && module.Protected
+		} else {
+			policies[role], ok = pl.policies.Get(policyKey{cluster, role})
+		}
+		if !ok {
+			missing = append(missing, role)
+		}
+	}
+	return managerOf(module, func(role routing.Role) routing.Policy { return policies[role] }), missing
 }
 
 // readListeners adds the rules that read the Listeners, and leave out those whose port the other binder has.

@@ -92,23 +92,34 @@ func (so *sockets) served(b routing.Bound) []*routing.Listener {
 	return nil
 }
 
-// manager returns the connection manager of a Listener's chains: the Module's of its cluster, with the filters in
-// Emissary's order. Tenants share the chains, so nothing in it may depend on their objects: Envoy ends the
-// connections of a chain that changes.
+// manager returns the connection manager of a Listener's chains. Tenants share the chains, so nothing in it may depend
+// on their objects: Envoy ends the connections of a chain that changes.
 func (so *sockets) manager(l *routing.Listener) *ir.HTTP {
 	cluster := l.Key.Object.Cluster
-	module := so.platform.moduleOf(cluster)
-	h := module.HTTP
+	h := managerOf(so.platform.moduleOf(cluster), func(role routing.Role) routing.Policy {
+		p, _ := so.platform.policies.Get(policyKey{cluster, role})
+		return p
+	})
 	h.StatsPrefix, h.TrustedHops, h.HTTP3, h.AltSvc = l.StatsPrefix(), l.Depth, l.Bound.UDP, so.altSvc(l.Bound)
-	h.Filters = slices.Concat(module.Before, []ir.Filter{{Name: "cors"}}, so.platform.policyFilters(cluster))
-	if p, ok := so.platform.policies.Get(policyKey{cluster, routing.RoleTracing}); ok {
-		h.Tracing = p.Tracing
-		h.AccessLogs = routing.TracedLogs(h.AccessLogs, p.Tracing.Driver)
-	}
-	if p, ok := so.platform.policies.Get(policyKey{cluster, routing.RoleLogging}); ok {
-		h.AccessLogs = slices.Concat(p.Logs, h.AccessLogs)
-	}
 	return &h
+}
+
+// managerOf returns the connection manager of a Module, with the filters in Emissary's order. policy returns the zero
+// Policy for a role that has none.
+func managerOf(module *routing.Defaults, policy func(routing.Role) routing.Policy) ir.HTTP {
+	h := module.HTTP
+	h.Filters = slices.Concat(module.Before, []ir.Filter{{Name: "cors"}})
+	for _, role := range []routing.Role{routing.RoleAuthentication, routing.RoleRateLimit} {
+		if f := policy(role).Filter; f != nil {
+			h.Filters = append(h.Filters, *f)
+		}
+	}
+	if t := policy(routing.RoleTracing).Tracing; t != nil {
+		h.Tracing = t
+		h.AccessLogs = routing.TracedLogs(h.AccessLogs, t.Driver)
+	}
+	h.AccessLogs = slices.Concat(policy(routing.RoleLogging).Logs, h.AccessLogs)
+	return h
 }
 
 // altSvc returns the header that advertises HTTP/3, if the port of a TCP socket has a Listener for it too.

@@ -232,9 +232,60 @@ func TestAChangeOfAnHTTPRouteRunsFewRules(t *testing.T) {
 	in.expectFull()
 }
 
+var allProtocols = gatewayObject("Gateway default/a", "gatewayClassName: chancery, allowedListeners: {namespaces: {from: All}}, listeners: ["+
+	"{name: l0, port: 8080, protocol: HTTP}, {name: l1, port: 8443, protocol: TLS, tls: {mode: Passthrough}}, "+
+	"{name: l2, port: 9000, protocol: TCP}, {name: l3, port: 9000, protocol: UDP}]")
+
+// TestOneGatewayInSeveralClusters: equal listeners in a shared namespace are one, and serve the routes of all clusters.
+func TestOneGatewayInSeveralClusters(t *testing.T) {
+	settings := projector.DefaultSettings()
+	settings.SharedNamespaces = []string{"infra", "shop"}
+	in := newGateway(t, settings)
+	inWest := func(documents string) (last ledger.ObjectKey) {
+		for _, o := range readYAML(t, "west", []byte(documents), 0) {
+			in.put(o.Key, o.Raw)
+			last = o.Key
+		}
+		in.c.Compile()
+		return last
+	}
+	in.write(httpRoute("shop/both", "a.test", toWeb))
+	both := inWest(gatewayClass + service("shop", "web") + httpRoute("shop/west", "b.test", toWeb) + httpRoute("shop/both", "a.test", toWeb))
+	twin := inWest(gatewayOn("infra/edge", 8080))
+	in.expectState(twin, projector.Accepted)
+	in.expect("http://a.test/", "east/web.shop")
+	in.expect("http://b.test/", "west/web.shop")
+	if in.finds(both, projector.CodeShadowed) {
+		t.Error("a route is shadowed by its own copy")
+	}
+	in.expectFull()
+
+	// East's owner has not allowed what west's has.
+	in.write(strings.Replace(gatewayOn("infra/edge", 8080), "from: All", "from: Same", 1))
+	in.expect("http://b.test/", " 404 ")
+	in.expectState(twin, projector.Rejected)
+	in.expectFull()
+}
+
+// TestAListenerSetTakesNothingFromOthers: neither a port, by the age of its Gateway, nor a hostname with a HostClaim.
+func TestAListenerSetTakesNothingFromOthers(t *testing.T) {
+	settings := projector.DefaultSettings()
+	settings.HostClaims = []projector.HostClaim{{Name: "shop", Hostname: "shop.test", Owners: []projector.Place{{Namespace: "shop"}}}}
+	open := strings.Replace(gatewayOn("infra/edge", 8080), "listeners:", "allowedListeners: {namespaces: {from: All}}, listeners:", 1)
+	in := newInstallOf(t, settings, gatewayClass+open+service("shop", "web"), "")
+	in.write(httpRoute("shop/web", "shop.test", toWeb))
+	holder := in.write(gatewayOn("shop/own", 9000))
+	set := in.write(gatewayObject("ListenerSet rogue/set", "parentRef: {name: edge, namespace: infra}, listeners: "+
+		"[{name: a, port: 9000, protocol: HTTP}, {name: b, port: 8080, protocol: HTTP, hostname: shop.test}]"))
+	in.expectState(holder, projector.Accepted)
+	in.expectState(set, projector.Rejected)
+	in.expect("http://shop.test/", "web.shop")
+	in.expectFull()
+}
+
 // TestIncrementalEqualsFullWithGateways has Gateways meet each other, Listeners and TCPMappings.
 func TestIncrementalEqualsFullWithGateways(t *testing.T) {
-	start := readYAML(t, "east", []byte(gatewayClass+gatewayOn("default/a", 8080)+service("default", "a")), 1000)
+	start := readYAML(t, "east", []byte(gatewayClass+allProtocols+service("default", "a")), 1000)
 	incrementalEqualsFull(t, func(r *rapid.T) *projector.Object {
 		if rapid.IntRange(0, 3).Draw(r, "other API") == 0 {
 			return drawKind(r, "Listener", "TCPMapping", "Service", "Secret", "Secret", "Mapping", "AuthService")
@@ -254,19 +305,34 @@ func drawGatewayAPI(t *rapid.T) string {
 		return "[" + strings.Join(list, ", ") + "]"
 	}
 	name := pick("default", "default", "apps") + "/" + pick("a", "b")
-	switch pick("HTTPRoute", "HTTPRoute", "HTTPRoute", "Gateway", "Gateway", "other") {
-	case "Gateway":
-		return gatewayObject("Gateway "+name, "gatewayClassName: chancery, listeners: "+some(func(i int) string {
+	listeners := func() string {
+		return "listeners: " + some(func(i int) string {
 			return fmt.Sprintf("{name: l%d, %s%s, allowedRoutes: {namespaces: {%s}}}", i,
 				pick("port: 8080, protocol: HTTP", "port: 9000, protocol: HTTP", "port: 8443, protocol: HTTPS, tls: {certificateRefs: [{name: a}]}",
-					"port: 8080, protocol: HTTPS, tls: {certificateRefs: [{name: b, namespace: default}]}", "port: 8080, protocol: TCP"),
-				pick("", ", hostname: a.example.com", ", hostname: '*.example.com'"),
+					"port: 8080, protocol: HTTPS, tls: {certificateRefs: [{name: b, namespace: default}]}", "port: 8080, protocol: TCP",
+					"port: 9000, protocol: UDP", "port: 8443, protocol: TLS, tls: {mode: Passthrough}", "port: 8443, protocol: TLS, tls: {certificateRefs: [{name: a}]}"),
+				pick("", "", ", hostname: a.example.com", ", hostname: '*.example.com'"),
 				pick("from: All", "", "from: Selector, selector: {matchLabels: {team: red}}"))
-		}))
-	case "HTTPRoute":
-		parents := some(func(int) string {
-			return "{namespace: default, " + pick("name: a", "name: a", "name: b", "name: a, sectionName: l0", "name: a, port: 8443") + "}"
 		})
+	}
+	parents := some(func(int) string {
+		return "{namespace: default, " + pick("name: a", "name: a", "name: b", "name: a, sectionName: l0", "name: a, port: 8443", "kind: ListenerSet, name: a") + "}"
+	})
+	const ca = "caCertificateRefs: [{group: '', kind: ConfigMap, name: a}]"
+	switch kind := pick("HTTPRoute", "HTTPRoute", "GRPCRoute", "TLSRoute", "TCPRoute", "UDPRoute", "Gateway", "Gateway", "ListenerSet", "other", "other"); kind {
+	case "Gateway":
+		more := pick("", "tls: {backend: {clientCertificateRef: {name: a}}}, ", "tls: {frontend: {default: {validation: {"+ca+"}}}}, ")
+		g := gatewayObject("Gateway "+name, "gatewayClassName: chancery, allowedListeners: {namespaces: {from: "+pick("All", "Same")+"}}, "+more+listeners())
+		return strings.Replace(g, "metadata: {", "metadata: {"+pick("", "", "annotations: {chancery.dev/platform: AuthService}, "), 1)
+	case "ListenerSet":
+		return gatewayObject("ListenerSet "+name, "parentRef: {namespace: default, name: "+pick("a", "a", "b")+"}, "+listeners())
+	case "GRPCRoute", "TLSRoute", "TCPRoute", "UDPRoute":
+		spec := "parentRefs: " + parents + ", rules: [{backendRefs: [{name: a, port: 80}" + pick("", ", {name: b, port: 8080}") + "]}]"
+		if kind == "TLSRoute" {
+			spec += ", hostnames: [" + pick("a.example.com", "'*.com', b.example.com") + "]"
+		}
+		return gatewayObject(kind+" "+name, spec)
+	case "HTTPRoute":
 		rules := some(func(int) string {
 			return "{matches: [" + pick("", "{path: {value: /a}}", "{path: {type: Exact, value: /a}}, {method: GET}", "{path: {value: a}}") + "], " + pick(
 				"backendRefs: [{name: a, port: 80}]", "backendRefs: [{name: a, namespace: default, port: 80}, {name: b, port: 8080, weight: 2}]",
@@ -279,6 +345,8 @@ func drawGatewayAPI(t *rapid.T) string {
 		gatewayClass, gatewayClass, strings.Replace(gatewayClass, "chancery.dev", "example.com", 1),
 		"{apiVersion: v1, kind: Namespace, metadata: {name: apps, labels: {team: red}}}", "{apiVersion: v1, kind: Namespace, metadata: {name: apps}}",
 		gatewayObject("BackendTLSPolicy "+name, "targetRefs: [{name: a}]"),
+		gatewayObject("BackendTLSPolicy "+name, "targetRefs: [{kind: Service, name: a}], validation: {hostname: a, "+ca+"}"),
+		"{apiVersion: v1, kind: ConfigMap, metadata: {name: a}, trustAnchors: '"+pick("", "one", "two")+"'}",
 		gatewayObject("ReferenceGrant default/g", "to: [{kind: Service}, {kind: Secret}], from: "+
 			"[{group: gateway.networking.k8s.io, kind: HTTPRoute, namespace: apps}, {group: gateway.networking.k8s.io, kind: Gateway, namespace: apps}]"),
 	)

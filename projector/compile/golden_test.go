@@ -157,6 +157,9 @@ func listeners(t *testing.T, s *projector.Snapshot) []byte {
 		for _, f := range l.ListenerFilters {
 			fmt.Fprintf(&b, " %s", strings.TrimPrefix(f.Name, "envoy.filters.listener."))
 		}
+		for _, to := range envoy.Datagrams(l) {
+			fmt.Fprintf(&b, " [%s %d]", to.Upstream, to.Weight)
+		}
 		b.WriteByte('\n')
 		for _, c := range l.FilterChains {
 			fmt.Fprintf(&b, "  chain %s", c.Name)
@@ -179,7 +182,7 @@ func tls(s *corev3.TransportSocket) string {
 	switch {
 	case s == nil:
 		return ""
-	case bytes.Contains(s.GetTypedConfig().GetValue(), []byte("/"+string(ir.UseCA))):
+	case bytes.Contains(s.GetTypedConfig().GetValue(), []byte("/"+string(ir.UseCA))), bytes.Contains(s.GetTypedConfig().GetValue(), []byte("PEM of ")):
 		return " tls verified"
 	}
 	return " tls"
@@ -313,6 +316,9 @@ func matchText(m *routev3.RouteMatch) string {
 	for _, q := range m.QueryParameters {
 		parts = append(parts, "?"+q.Name+"="+plain(q.GetStringMatch()))
 	}
+	if m.Grpc != nil {
+		parts = append(parts, "grpc")
+	}
 	if f := m.GetRuntimeFraction().GetDefaultValue(); f != nil {
 		percent := float64(f.Numerator)
 		if f.Denominator == typev3.FractionalPercent_MILLION {
@@ -355,6 +361,9 @@ func actionText(t *testing.T, r *routev3.Route) string {
 			}
 			parts = append(parts, "limit["+strings.Join(actions, " ")+"]")
 		}
+		if p := a.Route.RetryPolicy; len(p.GetRetriableStatusCodes()) > 0 {
+			parts = append(parts, fmt.Sprintf("retry=%v*%d each=%v", p.RetriableStatusCodes, p.NumRetries.GetValue(), p.PerTryTimeout.AsDuration()))
+		}
 		for _, u := range a.Route.UpgradeConfigs {
 			parts = append(parts, "upgrade="+u.UpgradeType)
 		}
@@ -362,6 +371,9 @@ func actionText(t *testing.T, r *routev3.Route) string {
 		parts = append(parts, "redirect "+plain(a.Redirect))
 	case *routev3.Route_DirectResponse:
 		parts = append(parts, fmt.Sprintf("answer %d", a.DirectResponse.Status))
+	}
+	if auth := envoy.RouteAuth(r); auth != nil {
+		parts = append(parts, "auth="+envoy.AuthUpstream(auth))
 	}
 	for _, h := range r.RequestHeadersToAdd {
 		parts = append(parts, "+"+h.Header.Key+"="+h.Header.Value)
@@ -426,6 +438,18 @@ func reports(c compile.Compiler) []byte {
 				line += " (" + f.Other.String() + ")"
 			}
 			lines = append(lines, line+"\n")
+		}
+		for _, o := range r.Outcomes {
+			line := ""
+			if o.Attached > 0 {
+				line = fmt.Sprint(" attached=", o.Attached)
+			}
+			for _, c := range o.Conditions {
+				line += fmt.Sprintf(" %s=%t(%s)", c.Type, c.True, c.Reason)
+			}
+			if line != "" || r.Object.Kind == "BackendTLSPolicy" && !o.Whole() {
+				lines = append(lines, fmt.Sprintf("%s: [%s%s]%s\n", r.Object, o.Listener, o.Parent.Name, line))
+			}
 		}
 	}
 	sort.SliceStable(lines, func(i, j int) bool {

@@ -121,6 +121,7 @@ type serviceObject struct {
 		Ports        []struct {
 			Name        string `json:"name"`
 			Port        uint32 `json:"port"`
+			Protocol    string `json:"protocol"`
 			AppProtocol string `json:"appProtocol"`
 		} `json:"ports"`
 	} `json:"spec"`
@@ -139,7 +140,7 @@ func decodeService(o *projector.Object) routing.Decoded {
 		d.Service.ClusterIP, d.Address = routing.SomeAddress, s.Spec.ClusterIP
 	}
 	for _, p := range s.Spec.Ports {
-		d.Service.Ports = append(d.Service.Ports, routing.ServicePort{Name: p.Name, Port: p.Port, AppProtocol: p.AppProtocol})
+		d.Service.Ports = append(d.Service.Ports, routing.ServicePort{Name: p.Name, Port: p.Port, UDP: p.Protocol == "UDP", AppProtocol: p.AppProtocol})
 	}
 	return d
 }

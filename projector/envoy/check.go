@@ -255,7 +255,7 @@ func readTable(r projector.Resource, before *facts) (*facts, error) {
 // chainProblems finds chains that Envoy could not tell apart, and a listener
 // without any.
 func chainProblems(l *listenerv3.Listener) []string {
-	if len(l.FilterChains) == 0 {
+	if len(l.FilterChains) == 0 && Datagrams(l) == nil {
 		return []string{"it has no chain, so it cannot handle connections"}
 	}
 	var out []string

@@ -11,6 +11,7 @@ import (
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	gzipv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/compression/gzip/compressor/v3"
 	bufferv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/buffer/v3"
+	compositev3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/composite/v3"
 	compressorv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/compressor/v3"
 	corsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/cors/v3"
 	extauthzv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/ext_authz/v3"
@@ -63,6 +64,10 @@ var filterNames = map[string]string{
 
 // httpFilter writes one filter of a chain that is scoped, or not.
 func httpFilter(f ir.Filter, scoped bool) (*hcmv3.HttpFilter, error) {
+	if f.Name == RouteAuthFilter {
+		config := &hcmv3.HttpFilter_TypedConfig{TypedConfig: packOwn(&compositev3.Composite{})}
+		return &hcmv3.HttpFilter{Name: RouteAuthFilter, Disabled: true, ConfigType: config}, nil
+	}
 	name, m, err := filterConfig(f)
 	if err != nil {
 		return nil, fmt.Errorf("filter %s: %w", f.Name, err)

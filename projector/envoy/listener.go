@@ -38,6 +38,9 @@ func listener(l ir.Listener) (*listenerv3.Listener, error) {
 		PerConnectionBufferLimitBytes: positive32(l.BufferLimit),
 	}
 	m.Address.GetSocketAddress().Ipv4Compat = l.DualStack
+	if len(l.Datagrams) > 0 {
+		return m, proxyDatagrams(m, l)
+	}
 	if l.UDP {
 		if l.ProxyProto != ir.Absent {
 			return nil, fmt.Errorf("the PROXY protocol is not supported over UDP")

@@ -12,6 +12,7 @@ import (
 	tracev3 "github.com/envoyproxy/go-control-plane/envoy/config/trace/v3"
 	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
 	tcpproxyv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/tcp_proxy/v3"
+	udpproxyv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/udp/udp_proxy/v3"
 	tlsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/tls/v3"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
@@ -63,6 +64,8 @@ func messageRefs(m proto.Message) ([]Ref, error) {
 			add(projector.Upstreams, m.GetCluster())
 		case *tcpproxyv3.TcpProxy_WeightedCluster_ClusterWeight:
 			add(projector.Upstreams, m.Name)
+		case *udpproxyv3.Route:
+			add(projector.Upstreams, m.Cluster)
 		case *hcmv3.Rds:
 			add(projector.Routes, m.RouteConfigName)
 		case *hcmv3.ScopedRoutes:
@@ -87,6 +90,9 @@ func messageRefs(m proto.Message) ([]Ref, error) {
 func routeRefs(routes []*routev3.Route) []Ref {
 	var refs []Ref
 	for _, r := range routes {
+		if auth := RouteAuth(r); auth != nil {
+			refs = append(refs, Ref{projector.Upstreams, AuthUpstream(auth)})
+		}
 		a := r.GetRoute()
 		if a == nil {
 			continue

@@ -115,7 +115,8 @@ func direct(d ir.Direct) *routev3.DirectResponseAction {
 // routeFilters writes what the route sets for filters of the chain. A setting
 // for a filter that the chain does not have is without effect.
 func routeFilters(r *ir.Route) (map[string]*anypb.Any, error) {
-	if !r.DisableAuth && !r.KeepReplies && r.CORS == nil && len(r.AuthContext)+len(r.LocalReplies)+len(r.FilterSettings) == 0 {
+	usualAuth := !r.DisableAuth && r.Auth == nil && len(r.AuthContext) == 0
+	if usualAuth && !r.KeepReplies && r.CORS == nil && len(r.LocalReplies)+len(r.FilterSettings) == 0 {
 		return nil, nil // as most have it
 	}
 	out := map[string]*anypb.Any{}
@@ -148,6 +149,13 @@ func routeFilters(r *ir.Route) (map[string]*anypb.Any, error) {
 		}}); err != nil {
 			return nil, err
 		}
+	}
+	if r.Auth != nil {
+		m, err := routeAuth(r.Auth)
+		if err != nil {
+			return nil, err
+		}
+		out[RouteAuthFilter] = packOwn(m)
 	}
 	if r.KeepReplies {
 		if err := set(customResponseFilter, &routev3.FilterConfig{Disabled: true}); err != nil {

@@ -6,6 +6,7 @@ import (
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	quicv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/quic/v3"
 	tlsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/tls/v3"
+	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
@@ -36,6 +37,12 @@ func serverTLS(t *ir.ServerTLS, quic bool) (*corev3.TransportSocket, error) {
 		common.TlsCertificateSdsSecretConfigs = append(common.TlsCertificateSdsSecretConfigs, sds(name))
 	}
 	switch {
+	case t.ClientAnchors != "":
+		v := &tlsv3.CertificateValidationContext{TrustedCa: inlineBytes([]byte(t.ClientAnchors))}
+		if t.AcceptUntrusted {
+			v.TrustChainVerification = tlsv3.CertificateValidationContext_ACCEPT_UNTRUSTED
+		}
+		common.ValidationContextType = &tlsv3.CommonTlsContext_ValidationContext{ValidationContext: v}
 	case t.ClientCA != "":
 		if err := validatePeer(common, t.ClientCA, t.ClientSANs); err != nil {
 			return nil, err
@@ -82,13 +89,19 @@ func clientTLS(t *ir.ClientTLS) (*corev3.TransportSocket, error) {
 		if err := validatePeer(common, t.CA, t.SANs); err != nil {
 			return nil, err
 		}
-	case t.SystemCA:
+	case t.SystemCA, t.Anchors != "":
 		sans, err := subjectAltNames(t.SANs)
 		if err != nil {
 			return nil, err
 		}
+		sans = append(sans, exactSANs(tlsv3.SubjectAltNameMatcher_DNS, t.Hostnames)...)
+		sans = append(sans, exactSANs(tlsv3.SubjectAltNameMatcher_URI, t.URIs)...)
+		anchors := file(SystemCAFile)
+		if t.Anchors != "" {
+			anchors = inlineBytes([]byte(t.Anchors))
+		}
 		common.ValidationContextType = &tlsv3.CommonTlsContext_ValidationContext{ValidationContext: &tlsv3.CertificateValidationContext{
-			TrustedCa:                 file(SystemCAFile),
+			TrustedCa:                 anchors,
 			MatchTypedSubjectAltNames: sans,
 		}}
 	case len(t.SANs) > 0:
@@ -150,6 +163,14 @@ func subjectAltNames(sans []ir.StringMatch) ([]*tlsv3.SubjectAltNameMatcher, err
 		}
 	}
 	return out, nil
+}
+
+func exactSANs(kind tlsv3.SubjectAltNameMatcher_SanType, names []string) (out []*tlsv3.SubjectAltNameMatcher) {
+	for _, name := range names {
+		exact := &matcherv3.StringMatcher{MatchPattern: &matcherv3.StringMatcher_Exact{Exact: name}}
+		out = append(out, &tlsv3.SubjectAltNameMatcher{SanType: kind, Matcher: exact})
+	}
+	return out
 }
 
 var tlsVersions = map[string]tlsv3.TlsParameters_TlsProtocol{

@@ -32,7 +32,12 @@ import (
 func (x *explainer) filters(l *listenerv3.Listener, v *routev3.VirtualHost, r *routev3.Route) error {
 	for _, f := range x.hcm.HttpFilters {
 		config := f.GetTypedConfig()
-		if config.MessageIs(&routerv3.Router{}) || f.Disabled { // only sentinels enable filters
+		if auth := envoy.RouteAuth(r); auth != nil && f.Name == envoy.RouteAuthFilter {
+			one := Filter{Name: f.Name, On: true}
+			x.describeAuth(&one, auth)
+			x.e.Filters = append(x.e.Filters, one)
+		}
+		if config.MessageIs(&routerv3.Router{}) || f.Disabled { // otherwise, only sentinels enable filters
 			continue
 		}
 		if config.MessageIs(&cdnloopv3.CdnLoopConfig{}) { // see loops
@@ -179,18 +184,7 @@ func (x *explainer) describeFilter(one *Filter, f *hcmv3.HttpFilter, own *anypb.
 		if err := config.UnmarshalTo(&c); err != nil {
 			return "", err
 		}
-		one.Upstream = c.GetHttpService().GetServerUri().GetCluster()
-		if g := c.GetGrpcService(); g != nil {
-			one.Upstream = g.GetEnvoyGrpc().GetClusterName()
-		}
-		one.What, one.MayAnswer = "asks "+one.Upstream+", whose refusal is the answer; when it cannot be reached the request passes", true
-		unless := one.Upstream + " refuses it"
-		if !c.FailureModeAllow {
-			status := cmp.Or(int(c.GetStatusOnError().GetCode()), 403)
-			one.What = fmt.Sprintf("asks %s, whose refusal is the answer; when it cannot be reached the answer is %d", one.Upstream, status)
-			unless += fmt.Sprintf(" or cannot be reached (%d)", status)
-		}
-		x.unless(one, unless)
+		x.describeAuth(one, &c)
 		return "AuthService", nil
 	case config.MessageIs(&ratelimitv3.RateLimit{}):
 		var c ratelimitv3.RateLimit
@@ -244,6 +238,18 @@ func (x *explainer) describeFilter(one *Filter, f *hcmv3.HttpFilter, own *anypb.
 		}
 	}
 	return "Module", nil
+}
+
+func (x *explainer) describeAuth(one *Filter, c *extauthzv3.ExtAuthz) {
+	one.Upstream = envoy.AuthUpstream(c)
+	one.What, one.MayAnswer = "asks "+one.Upstream+", whose refusal is the answer; when it cannot be reached the request passes", true
+	unless := one.Upstream + " refuses it"
+	if !c.FailureModeAllow {
+		status := cmp.Or(int(c.GetStatusOnError().GetCode()), 403)
+		one.What = fmt.Sprintf("asks %s, whose refusal is the answer; when it cannot be reached the answer is %d", one.Upstream, status)
+		unless += fmt.Sprintf(" or cannot be reached (%d)", status)
+	}
+	x.unless(one, unless)
 }
 
 var plainFilters = map[string]struct {

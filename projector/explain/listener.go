@@ -15,6 +15,7 @@ import (
 	tlsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/tls/v3"
 
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/envoy"
 )
 
 // The usual ports of Emissary's Listeners, behind a load balancer that uses the schemes' default
@@ -35,7 +36,9 @@ func (x *explainer) listener() (*listenerv3.Listener, error) {
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, m.(*listenerv3.Listener))
+		if l := m.(*listenerv3.Listener); envoy.Datagrams(l) == nil { // a UDP proxy takes no request
+			all = append(all, l)
+		}
 	}
 	slices.SortFunc(all, func(a, b *listenerv3.Listener) int {
 		return cmp.Or(cmp.Compare(portOf(a), portOf(b)), strings.Compare(a.Name, b.Name))
@@ -110,7 +113,8 @@ func portOf(l *listenerv3.Listener) uint32 { return l.GetAddress().GetSocketAddr
 // speaks reports whether a listener has a chain for the request's scheme.
 func (x *explainer) speaks(l *listenerv3.Listener) bool {
 	return slices.ContainsFunc(l.FilterChains, func(c *listenerv3.FilterChain) bool {
-		return (c.TransportSocket != nil) == (x.Request.Scheme == "https")
+		secure := c.TransportSocket != nil || c.GetFilterChainMatch().GetTransportProtocol() == "tls"
+		return secure == (x.Request.Scheme == "https")
 	})
 }
 

@@ -22,7 +22,9 @@ const (
 // Class is a GatewayClass.
 type Class struct {
 	controller, id string
-	found          []projector.Finding
+	// Platform lists the roles of the platform's resources that apply to all its Gateways.
+	Platform []routing.Role
+	Notes    Notes // it is accepted if they are empty
 }
 
 func decodeClass(o *projector.Object) (*Class, error) {
@@ -32,13 +34,15 @@ func decodeClass(o *projector.Object) (*Class, error) {
 	if id, ok := meta.Annotations[idAnnotation]; ok {
 		c.id = fmt.Sprint(id)
 	}
-	f := unknown.take("spec")
+	var f *fault
+	c.Platform, f = readPlatform(meta)
+	f = cmp.Or(f, unknown.take("spec"))
 	if spec.ParametersRef != nil {
 		f = faultf("spec.parametersRef", "this version takes no parameters")
 	}
 	if f != nil {
 		refusal := Errorf(projector.CodeNotAccepted, f.field, "%s, so no Gateway of the class is served; remove it", f.why)
-		c.found = append(c.found, WithCondition(refusal, gatewayv1.GatewayClassConditionStatusAccepted, gatewayv1.GatewayClassReasonInvalidParameters))
+		Fail(&c.Notes, refusal, gatewayv1.GatewayClassConditionStatusAccepted, gatewayv1.GatewayClassReasonInvalidParameters)
 	}
 	return c, err
 }
@@ -56,7 +60,7 @@ func (c *Class) ignored(ambassadorID string) string {
 
 // Read returns the Class itself. ok is false if it is not accepted.
 func (c *Class) Read(routing.World, routing.Unit) (any, []projector.Finding, bool) {
-	return c, c.found, len(c.found) == 0
+	return c, c.Notes.Findings, len(c.Notes.Findings) == 0
 }
 
 // Claims returns the claim without which the Gateways of the class claim nothing.

@@ -23,7 +23,7 @@ const APIGroup = gatewayv1.GroupName
 const maxItems = 64
 
 // Decode adds the content of an object of APIGroup to d, which says whether the object is within the limits on its size.
-// An object has at most one unit, whose Resource is a *Class, a *Gateway, a *Route or a *TLSPolicy.
+// An object has at most one unit, whose Resource is a *Class, a *Gateway, a *ListenerSet, a *Route or a *TLSPolicy.
 func Decode(o *projector.Object, ambassadorID string, d *routing.Decoded) {
 	u := routing.Unit{Key: routing.KeyOf(o.Key), Group: APIGroup, FirstPosition: o.FirstPosition, Digest: o.Digest, Ours: true}
 	switch kind := o.Key.Kind; {
@@ -39,15 +39,28 @@ func Decode(o *projector.Object, ambassadorID string, d *routing.Decoded) {
 		}
 	case kind == "Gateway":
 		g, err := decodeGateway(o)
-		u.Role, u.Resource, u.Class, u.Secrets = routing.RoleListener, g, claimedClass(g.Class), g.secrets()
+		u.Role, u.Resource, u.Class, u.Secrets = routing.RoleListener, g, claimedClass(g.Class), secretsAmong(g.references())
 		addUnit(d, u, err)
-	case kind == "HTTPRoute":
+	case kind == "ListenerSet":
+		s, err := decodeListenerSet(o)
+		u.Role, u.Resource, u.Secrets = routing.RoleListener, s, secretsAmong(certificatesOf(s.Listeners))
+		addUnit(d, u, err)
+	case strings.HasSuffix(kind, "Route"):
 		r, err := decodeRoute(o)
 		u.Role, u.Resource = routing.RoleRule, r
 		addUnit(d, u, err)
 	default:
-		d.Ignored = "a " + kind + " is not served by this version; of Gateway API, only Gateways with HTTPRoutes are"
+		d.Ignored = "a " + kind + " is not served by this version"
 	}
+}
+
+func secretsAmong(refs []Reference) (names []routing.NamespacedName) {
+	for _, ref := range refs {
+		if ref.Is("Secret") {
+			names = append(names, routing.NamespacedName{Namespace: ref.Namespace, Name: ref.Name})
+		}
+	}
+	return names
 }
 
 // addUnit adds a unit, or marks the object as Bad if it could not be decoded.
@@ -162,33 +175,19 @@ func tooMany[T any](field string, list []T) *fault {
 	return faultf(field, "has %d entries, more than %d", len(list), maxItems)
 }
 
-// Errorf returns a finding on a part of an object that is not served.
-func Errorf(code projector.Code, path, format string, args ...any) projector.Finding {
-	return projector.Finding{Code: code, Severity: projector.Error, Path: path, Message: fmt.Sprintf(format, args...)}
-}
-
-// unsupported returns the warning on a field that is left out, and protects nothing.
-func unsupported(path, consequence string) projector.Finding {
-	return projector.Finding{
-		Code: projector.CodeNotServed, Severity: projector.Warning, Path: path, Message: "is not supported by this version; " + consequence,
-	}
-}
-
-// WithCondition returns a finding that ends with the condition that it stands for, such as "(Accepted=False, NoMatchingParent)".
-func WithCondition[T, R ~string](f projector.Finding, condition T, reason R) projector.Finding {
-	status := "False"
-	if string(condition) == string(gatewayv1.ListenerConditionConflicted) || string(condition) == string(gatewayv1.RouteConditionPartiallyInvalid) {
-		status = "True" // these two name the problem
-	}
-	f.Message += fmt.Sprintf(" (%s=%s, %s)", condition, status, reason)
-	return f
-}
-
 // Reference names another object of the same cluster. Its defaults are filled in.
 type Reference struct {
 	Field                        string `json:"-"` // where it is written; not a part of its meaning
 	Group, Kind, Namespace, Name string
 	Port                         uint32 // 0 if it names none
+}
+
+// Is reports whether the reference names a kind of the core group.
+func (r Reference) Is(kind string) bool { return r.Group == "" && r.Kind == kind }
+
+// IsBackend reports whether the reference names a Service or a ServiceImport.
+func (r Reference) IsBackend() bool {
+	return r.Is("Service") || r.Group == "multicluster.x-k8s.io" && r.Kind == "ServiceImport"
 }
 
 // valueOr returns the value of an optional field, or its default.

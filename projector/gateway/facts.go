@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -12,31 +13,30 @@ import (
 
 // Kinds returns the entries of Gateway API for the table of kinds.
 func Kinds() projector.Kinds {
+	listeners := map[string][]projector.ListKey{"spec.listeners": {{Field: "name"}}}
+	route := projector.Kind{
+		Routing: true, Partial: true, IgnoresLabels: true, Weight: "spec.rules.*.backendRefs.*.weight", Read: routeFacts, Access: routeAccess,
+		Lists: map[string][]projector.ListKey{
+			"spec.rules":               {{Field: "name"}},
+			"spec.rules.*.backendRefs": {{Field: "name"}},
+			"spec.rules.*.filters":     {{Field: "type"}},
+		},
+	}
 	t := projector.Kinds{}
 	for name, kind := range map[string]projector.Kind{
 		"GatewayClass": {
-			Essential: projector.AlwaysEssential, Annotation: func(key string) bool { return key == idAnnotation }, Access: classAccess,
+			Essential: projector.AlwaysEssential, Access: classAccess,
+			Annotation: func(key string) bool { return key == idAnnotation || key == PlatformAnnotation },
 		},
 		"Gateway": {
-			Routing: true, Base: true, Essential: projector.AlwaysEssential, Read: gatewayFacts, Access: gatewayAccess,
-			Lists: map[string][]projector.ListKey{"spec.listeners": {{Field: "name"}}},
+			Routing: true, Base: true, Partial: true, Essential: projector.AlwaysEssential, Read: gatewayFacts, Access: gatewayAccess,
+			Lists: listeners, Annotation: func(key string) bool { return key == PlatformAnnotation },
 		},
-		"HTTPRoute": {
-			Routing: true, Partial: true, Weight: "spec.rules.*.backendRefs.*.weight", Read: routeFacts, Access: routeAccess,
-			Lists: map[string][]projector.ListKey{
-				"spec.rules":               {{Field: "name"}},
-				"spec.rules.*.backendRefs": {{Field: "name"}},
-				"spec.rules.*.filters":     {{Field: "type"}},
-			},
-		},
+		"ListenerSet":      {Routing: true, Partial: true, Read: listenerSetFacts, Access: listenerSetAccess, Lists: listeners},
 		"ReferenceGrant":   {Current: true, Access: grantAccess},
-		"BackendTLSPolicy": {Access: tlsPolicyAccess},
-		// These have no effect yet.
-		"GRPCRoute":   {Access: projector.NoAccess},
-		"ListenerSet": {Access: projector.NoAccess},
-		"TCPRoute":    {Access: projector.NoAccess},
-		"TLSRoute":    {Access: projector.NoAccess},
-		"UDPRoute":    {Access: projector.NoAccess},
+		"BackendTLSPolicy": {Partial: true, Read: tlsPolicyFacts, Access: tlsPolicyAccess},
+
+		"HTTPRoute": route, "GRPCRoute": route, "TLSRoute": route, "TCPRoute": route, "UDPRoute": route,
 	} {
 		t[projector.GroupKind{Group: APIGroup, Kind: name}] = kind
 	}
@@ -45,19 +45,35 @@ func Kinds() projector.Kinds {
 
 func gatewayFacts(o *projector.Object) (projector.Facts, error) {
 	g, err := decodeGateway(o)
-	var f projector.Facts
-	for _, s := range g.secrets() {
-		f.Refs = append(f.Refs, projector.Ref{Kind: "Secret", Namespace: s.Namespace, Name: s.Name})
-	}
-	for _, l := range g.Listeners {
-		f.Labels = append(f.Labels, l.Routes.labels()...)
-	}
+	f := factsOf(g.Listeners, g.references())
+	f.Labels = append(f.Labels, g.ListenerSets.labels()...)
 	return f, err
+}
+
+func listenerSetFacts(o *projector.Object) (projector.Facts, error) {
+	s, err := decodeListenerSet(o)
+	return factsOf(s.Listeners, certificatesOf(s.Listeners)), err
+}
+
+func tlsPolicyFacts(o *projector.Object) (projector.Facts, error) {
+	return factsOf(nil, decodeTLSPolicy(o, false).Anchors), nil
+}
+
+func factsOf(listeners []Listener, refs []Reference) (f projector.Facts) {
+	for _, ref := range refs {
+		if ref.Is("Secret") || ref.Is("ConfigMap") {
+			f.Refs = append(f.Refs, projector.Ref{Kind: ref.Kind, Namespace: ref.Namespace, Name: ref.Name})
+		}
+	}
+	for i := range listeners {
+		f.Labels = append(f.Labels, listeners[i].Namespaces.labels()...)
+	}
+	return f
 }
 
 func routeFacts(o *projector.Object) (projector.Facts, error) {
 	r, err := decodeRoute(o)
-	faultless := !slices.ContainsFunc(r.found, func(f projector.Finding) bool { return f.Severity == projector.Error })
+	faultless := !slices.ContainsFunc(r.Notes.Findings, func(f projector.Finding) bool { return f.Severity == projector.Error })
 	f := projector.Facts{Challenge: faultless, Weighted: faultless} // a backend without a weight has the weight 1
 	for _, rule := range r.Rules {
 		f.Routes += len(rule.Matches)
@@ -71,8 +87,8 @@ func routeFacts(o *projector.Object) (projector.Facts, error) {
 
 func classAccess(o *projector.Object) (projector.Access, error) {
 	c, err := decodeClass(o)
-	a := projector.Access{For: c.id + " " + c.controller}
-	if len(c.found) == 0 {
+	a := projector.Access{For: c.id + " " + c.controller, Protections: platformProtections(c.Platform)}
+	if len(c.Notes.Findings) == 0 {
 		a.Openings = []projector.Opening{{Effect: "its Gateways are served again"}}
 	}
 	return a, err
@@ -80,25 +96,65 @@ func classAccess(o *projector.Object) (projector.Access, error) {
 
 func gatewayAccess(o *projector.Object) (projector.Access, error) {
 	g, err := decodeGateway(o)
-	a := projector.Access{For: g.Class}
-	for _, l := range g.Listeners {
-		where := fmt.Sprintf("host %s on port %d", l.Hostname, l.Port)
-		if l.Accepted && !g.refused {
-			// The name counts, because routes attach by it.
-			value := fmt.Sprint(l.Name, " ", l.TLS, " ", l.Routes.selector)
-			a.Openings = append(a.Openings, projector.Opening{Effect: where + " is served again, or for other routes", Value: value})
+	a := listenerAccess(g.Listeners)
+	if !g.Accepted {
+		a.Openings = nil
+	}
+	a.For, a.Protections = g.Class, append(a.Protections, platformProtections(g.Platform)...)
+	a.Settings = map[string]json.RawMessage{"spec.tls.backend": encode(g.ClientCertificate)}
+	if s := g.ListenerSets.selector; s != nil {
+		a.Openings = append(a.Openings, projector.Opening{Effect: "other ListenerSets may add listeners", Value: s.String()})
+	}
+	for _, v := range g.Validations {
+		// A default covers the ports of ListenerSets too, and a port's own validation is an exception to it.
+		if len(v.Anchors) > 0 {
+			a.Protections = append(a.Protections, projector.Protection{
+				Field: "spec.tls.frontend", Value: digest(v), Loss: "clients are verified otherwise, or not at all (spec.tls.frontend)",
+			})
 		}
-		covers := func(o Listener) bool {
-			return o.Port == l.Port && o.Hostname != l.Hostname && routing.Within(l.Hostname, o.Hostname)
-		}
-		if slices.ContainsFunc(g.Listeners, covers) {
-			a.Protections = append(a.Protections, projector.Protection{Field: "spec.listeners", Value: where, Loss: where + " is left to a wider listener"})
+		if v.Port != 0 && g.ValidationOn(0) >= 0 {
+			a.Openings = append(a.Openings, projector.Opening{Effect: fmt.Sprintf("port %d is exempt from the default validation", v.Port), Value: digest(v)})
 		}
 	}
 	return a, err
 }
 
-// routeAccess counts as protections the matches that refuse requests or redirect them to HTTPS. Changes of request
+func listenerSetAccess(o *projector.Object) (projector.Access, error) {
+	s, err := decodeListenerSet(o)
+	a := listenerAccess(s.Listeners)
+	a.For = s.Parent.Namespace + "/" + s.Parent.Name
+	return a, err
+}
+
+func listenerAccess(listeners []Listener) (a projector.Access) {
+	for i := range listeners {
+		l := &listeners[i]
+		where := fmt.Sprintf("host %s on port %d", l.Hostname, l.Port.Number)
+		if l.Accepted {
+			// The name counts, because routes attach by it.
+			value := fmt.Sprintln(l.Name, l.Protocol, l.Terminates, l.Kinds, l.Namespaces)
+			a.Openings = append(a.Openings, projector.Opening{Effect: where + " is served again, or for other routes", Value: value})
+		}
+		covers := func(o Listener) bool {
+			return o.Port == l.Port && o.Hostname != l.Hostname && routing.Within(l.Hostname, o.Hostname)
+		}
+		if slices.ContainsFunc(listeners, covers) {
+			a.Protections = append(a.Protections, projector.Protection{Field: "spec.listeners", Value: where, Loss: where + " is left to a wider listener"})
+		}
+	}
+	return a
+}
+
+func platformProtections(roles []routing.Role) (protections []projector.Protection) {
+	for _, role := range roles {
+		if kind := PlatformKinds[role]; role != routing.RoleTracing && role != routing.RoleLogging {
+			protections = append(protections, projector.Protection{Field: PlatformField, Value: kind, Loss: "requests no longer pass the " + kind})
+		}
+	}
+	return protections
+}
+
+// routeAccess counts as protections the matches that refuse requests, authorise them or redirect them to HTTPS. Changes of request
 // headers, CORS and mirrors are settings. Backends, weights, rewrites, timeouts and response headers are harmless.
 func routeAccess(o *projector.Object) (projector.Access, error) {
 	r, err := decodeRoute(o)
@@ -106,7 +162,7 @@ func routeAccess(o *projector.Object) (projector.Access, error) {
 	for _, p := range r.Parents {
 		for _, hostname := range r.Hostnames {
 			a.Openings = append(a.Openings, projector.Opening{
-				Effect: fmt.Sprintf("host %s is served again on Gateway %s/%s", hostname, p.Namespace, p.Name), Value: fmt.Sprint(p.Section, " ", p.Port),
+				Effect: fmt.Sprintf("host %s is served again on %s %s/%s", hostname, p.Kind, p.Namespace, p.Name), Value: fmt.Sprint(p.Section, " ", p.Port),
 			})
 		}
 		a.For += p.Namespace + "/" + p.Name + " "
@@ -120,6 +176,11 @@ func routeAccess(o *projector.Object) (projector.Access, error) {
 				a.Protections = append(a.Protections, projector.Protection{Field: "spec.rules", Value: requests, Loss: "requests that it refuses may pass (spec.rules)"})
 			case t.Redirect != nil && t.Redirect.Scheme == "https":
 				a.Protections = append(a.Protections, projector.Protection{Field: "redirect", Value: requests, Loss: "requests may be served in cleartext (spec.rules)"})
+			}
+			if t.Auth != nil {
+				a.Protections = append(a.Protections, projector.Protection{
+					Field: "externalAuth", Value: digest(requests, t.Auth), Loss: "requests may pass without their ExternalAuth (spec.rules)",
+				})
 			}
 			if s := t.accessSettings(); len(s) > 0 {
 				settings = append(settings, digest(requests, s))
@@ -153,11 +214,11 @@ func grantAccess(o *projector.Object) (projector.Access, error) {
 
 func tlsPolicyAccess(o *projector.Object) (a projector.Access, err error) {
 	p := decodeTLSPolicy(o, false)
-	if p.illegible {
-		a.Protections = append(a.Protections, projector.Protection{Field: "spec.targetRefs"})
-	}
-	for _, service := range p.services {
-		a.Protections = append(a.Protections, projector.Protection{Field: "spec.targetRefs", Value: service, Loss: "Service " + service + " is called in cleartext"})
+	for _, t := range p.Targets {
+		a.Protections = append(a.Protections, projector.Protection{
+			Field: "spec.targetRefs", Value: digest(t, p.TLS, p.Anchors),
+			Loss: cmp.Or(t.Name, "a Service") + " is called in cleartext, or is verified otherwise",
+		})
 	}
 	return a, nil
 }

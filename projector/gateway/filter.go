@@ -21,6 +21,7 @@ type Filters struct {
 	Redirect *ir.Redirect
 	Mirrors  []Mirror
 	CORS     *ir.CORS
+	Auth     *Auth
 }
 
 // Headers are changes of headers. Those in Remove are removed before those in Add are added.
@@ -89,7 +90,11 @@ func (r *routeReader) readFilter(out *Filters, rule *Rule, field string, in *gat
 		if in.CORS != nil {
 			return out.readCORS(field+".cors", in.CORS)
 		}
-	case gatewayv1.HTTPRouteFilterExternalAuth, gatewayv1.HTTPRouteFilterExtensionRef:
+	case gatewayv1.HTTPRouteFilterExternalAuth:
+		if in.ExternalAuth != nil {
+			return r.readAuth(out, field+".externalAuth", in.ExternalAuth)
+		}
+	case gatewayv1.HTTPRouteFilterExtensionRef:
 		return faultf(field+".type", "the filter %s is not supported by this version", in.Type)
 	default:
 		return faultf(field+".type", "the filter %.100q is unknown", in.Type)

@@ -24,7 +24,7 @@ type Match struct {
 }
 
 // Precedence has, in this order: whether the path is exact, the length of its Literal, whether it is a regular
-// expression, whether the method is compared, and the numbers of headers and of query parameters. The specification
+// expression, whether the method is compared or gRPC is required, and the numbers of headers and of query parameters. The specification
 // leaves the place of regular expressions open. Here one takes no requests from a longer prefix.
 type Precedence [6]int
 
@@ -35,37 +35,42 @@ const (
 	regexOverhead = 32
 )
 
-// readMatches returns the matches of a rule that are valid.
-func (r *routeReader) readMatches(rule string, in []gatewayv1.HTTPRouteMatch) (matches []Match) {
+// readMatches returns the matches of a rule that are valid. read reads one of them.
+func readMatches[T any](r *routeReader, rule string, in []T, read func(field string, in *T) (Match, *fault)) (matches []Match) {
 	if f := tooMany(rule+".matches", in); f != nil {
 		r.invalid(projector.CodeLimit, f, "the rule is left out")
 		return nil
 	}
 	if len(in) == 0 {
-		in = make([]gatewayv1.HTTPRouteMatch, 1)
+		in = make([]T, 1)
 	}
 	for i := range in {
 		field := fmt.Sprintf("%s.matches[%d]", rule, i)
-		var m Match
-		f := cmp.Or(
-			r.unknown.take(field), r.readPath(&m, field+".path", valueOr(in[i].Path, gatewayv1.HTTPPathMatch{})),
-			r.readHeaders(&m, field+".headers", in[i].Headers), r.readQuery(&m, field+".queryParams", in[i].QueryParams),
-		)
-		headers, method := len(m.Headers), in[i].Method
-		if method != nil {
-			f = cmp.Or(f, checkMethod(field+".method", string(*method)))
-			m.Headers = append(m.Headers, ir.HeaderMatch{Name: ":method", Value: ir.StringMatch{Exact: string(*method)}})
-		}
-		if f != nil {
+		m, f := read(field, &in[i])
+		if f = cmp.Or(r.unknown.take(field), f); f != nil {
 			r.invalid(projector.CodeInvalid, f, "the match is left out")
 			continue
-		}
-		m.Precedence = Precedence{
-			oneIf(m.PathKind == ir.PathExact), len(m.Literal), oneIf(m.PathKind == ir.PathRegex), oneIf(method != nil), headers, len(m.Query),
 		}
 		matches = append(matches, m)
 	}
 	return matches
+}
+
+// readMatch reads a match of an HTTPRoute.
+func (r *routeReader) readMatch(field string, in *gatewayv1.HTTPRouteMatch) (m Match, f *fault) {
+	f = cmp.Or(
+		r.readPath(&m, field+".path", valueOr(in.Path, gatewayv1.HTTPPathMatch{})),
+		r.readHeaders(&m, field+".headers", in.Headers), r.readQuery(&m, field+".queryParams", in.QueryParams),
+	)
+	headers, method := len(m.Headers), in.Method
+	if method != nil {
+		f = cmp.Or(f, checkMethod(field+".method", string(*method)))
+		m.Headers = append(m.Headers, ir.HeaderMatch{Name: ":method", Value: ir.StringMatch{Exact: string(*method)}})
+	}
+	m.Precedence = Precedence{
+		oneIf(m.PathKind == ir.PathExact), len(m.Literal), oneIf(m.PathKind == ir.PathRegex), oneIf(method != nil), headers, len(m.Query),
+	}
+	return m, f
 }
 
 func oneIf(is bool) int {

@@ -6,16 +6,19 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	gatewayv1 "sigs.k8s.io/gateway-api/apis/v1"
 
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/ir"
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
-// Route is an HTTPRoute. It is shared, and must not be modified.
+// Route is a route of any kind. One for connections or datagrams has one rule, whose match has no meaning. It is shared,
+// and must not be modified.
 type Route struct {
 	Created   string // creationTimestamp in RFC 3339, or ""
 	Parents   []Parent
@@ -23,11 +26,10 @@ type Route struct {
 	Rules     []Rule
 	// Valid is false if it is not known which requests a part of the route is for. That part is left out.
 	Valid bool
-
-	found []projector.Finding
+	Notes Notes
 }
 
-// Parent is a reference to a Gateway.
+// Parent is a reference to a Gateway or a ListenerSet.
 type Parent struct {
 	Reference
 	Section string // the name of a listener, or ""
@@ -41,6 +43,7 @@ type Rule struct {
 	Matches []Match
 	Targets []Target      // at least one
 	Timeout time.Duration // for the whole request; 0 means none
+	Retry   *ir.Retry     // nil if the rule says nothing of retries
 }
 
 // Target is what happens to a share of a rule's requests. Without a Backend or a redirect, they are answered 500.
@@ -56,17 +59,16 @@ const maxWeight = 1_000_000
 // routeReader is the work of decodeRoute.
 type routeReader struct {
 	*Route
-	namespace  string
-	unknown    unknownFields
-	regexBytes int
-	dropped    []projector.Finding // on rules, or parts of them, that are not served as written
-	intact     int                 // the number of rules that are not closed
+	kind, namespace string
+	unknown         unknownFields
+	regexBytes      int
+	dropped         []projector.Finding // on rules, or parts of them, that are not served as written
+	intact          int                 // the number of rules that are not closed
 }
 
 func decodeRoute(o *projector.Object) (*Route, error) {
-	var spec gatewayv1.HTTPRouteSpec
-	meta, unknown, err := parse(o, &spec)
-	r := &routeReader{Route: &Route{Created: meta.Created, Valid: true}, namespace: o.Key.Namespace, unknown: unknown}
+	spec, meta, unknown, err := parseRoute(o)
+	r := &routeReader{Route: &Route{Created: meta.Created, Valid: true}, kind: o.Key.Kind, namespace: o.Key.Namespace, unknown: unknown}
 	if err != nil {
 		return r.Route, err
 	}
@@ -76,27 +78,42 @@ func decodeRoute(o *projector.Object) (*Route, error) {
 	}
 	r.readParents(spec.ParentRefs)
 	r.readHostnames(spec.Hostnames)
-	if len(spec.Rules) == 0 {
-		spec.Rules = make([]gatewayv1.HTTPRouteRule, 1)
-	}
 	for i := range spec.Rules {
-		r.addRule(fmt.Sprintf("spec.rules[%d]", i), &spec.Rules[i])
+		r.addRule(&spec, i)
+	}
+	if !RoutesRequests(r.kind) && len(r.Rules) > 1 {
+		r.Notes.Add(unsupported("spec.rules[1]", "only the first rule is served"))
+		r.Rules = r.Rules[:1]
 	}
 	if f := r.unknown.take("spec"); f != nil {
 		r.invalid(projector.CodeInvalid, f, "no rule is served")
 		r.Rules, r.intact = nil, 0
 	}
 	if spec.UseDefaultGateways == gatewayv1.GatewayDefaultScopeAll {
-		r.found = append(r.found, unsupported("spec.useDefaultGateways", "name the Gateway in parentRefs"))
+		r.Notes.Add(unsupported("spec.useDefaultGateways", "name the Gateway in parentRefs"))
 	}
 	condition := gatewayv1.RouteConditionPartiallyInvalid
 	if r.intact == 0 || len(r.Hostnames) == 0 {
 		condition = gatewayv1.RouteConditionAccepted
 	}
 	for _, f := range r.dropped {
-		r.found = append(r.found, WithCondition(f, condition, gatewayv1.RouteReasonUnsupportedValue))
+		Fail(&r.Notes, f, condition, gatewayv1.RouteReasonUnsupportedValue)
 	}
 	return r.Route, nil
+}
+
+// RoutesRequests reports whether routes of a kind are for requests, and not for connections or datagrams.
+func RoutesRequests(kind string) bool { return slices.Contains(routeKinds[HTTP], kind) }
+
+// Refusal says what happens to the traffic of a route of some kind that has no valid backend.
+func Refusal(kind string) string {
+	switch kind {
+	case "HTTPRoute":
+		return "answered 500"
+	case "GRPCRoute":
+		return "answered UNAVAILABLE"
+	}
+	return "dropped"
 }
 
 // invalid notes a field that says which requests the route is for, and cannot be read.
@@ -105,12 +122,12 @@ func (r *routeReader) invalid(code projector.Code, f *fault, consequence string)
 	r.dropped = append(r.dropped, Errorf(code, f.field, "%s; %s", f.why, consequence))
 }
 
-// closed notes a field because of which requests are answered 500.
+// closed notes a field because of which traffic is refused.
 func (r *routeReader) closed(f *fault, whose string) {
-	r.dropped = append(r.dropped, Errorf(projector.CodeRuleClosed, f.field, "%s; the requests of %s are answered 500", f.why, whose))
+	r.dropped = append(r.dropped, Errorf(projector.CodeRuleClosed, f.field, "%s; the traffic of %s is %s", f.why, whose, Refusal(r.kind)))
 }
 
-// readParents reads the parents that are Gateways. Others are for other controllers, such as a mesh.
+// readParents reads the parents that are Gateways or ListenerSets. Others are for other controllers, such as a mesh.
 func (r *routeReader) readParents(refs []gatewayv1.ParentReference) {
 	for i, ref := range refs {
 		p := Parent{Section: string(valueOr(ref.SectionName, "")), Reference: Reference{
@@ -125,7 +142,7 @@ func (r *routeReader) readParents(refs []gatewayv1.ParentReference) {
 			f = cmp.Or(f, faultf(p.Field+".sectionName", "is empty"))
 		}
 		switch {
-		case p.Group != APIGroup || p.Kind != "Gateway":
+		case p.Group != APIGroup || p.Kind != "Gateway" && p.Kind != "ListenerSet":
 		case f != nil:
 			r.invalid(projector.CodeInvalid, f, "the route does not attach to this parent")
 		default:
@@ -149,14 +166,18 @@ func (r *routeReader) readHostnames(hostnames []gatewayv1.Hostname) {
 	r.Hostnames = slices.Compact(r.Hostnames)
 }
 
-func (r *routeReader) addRule(field string, in *gatewayv1.HTTPRouteRule) {
-	rule := Rule{Field: field, Matches: r.readMatches(field, in.Matches)}
-	rule.ID = "httproute-" + digest(rule.Matches)[:8]
-	if in.Retry != nil {
-		r.found = append(r.found, unsupported(field+".retry", "requests are not repeated"))
+func (r *routeReader) addRule(spec *routeSpec, i int) {
+	field, in := fmt.Sprintf("spec.rules[%d]", i), &spec.Rules[i]
+	rule := Rule{Field: field}
+	if r.kind == "GRPCRoute" {
+		rule.Matches = readMatches(r, field, spec.calls[i], r.readCall)
+	} else {
+		rule.Matches = readMatches(r, field, in.Matches, r.readMatch)
 	}
+	rule.ID = strings.ToLower(r.kind) + "-" + digest(rule.Matches)[:8]
 	if in.SessionPersistence != nil {
-		r.found = append(r.found, unsupported(field+".sessionPersistence", "each request may go to another endpoint"))
+		r.unknown.take(field + ".sessionPersistence") // newer versions have other fields there
+		r.Notes.Add(unsupported(field+".sessionPersistence", "each request may go to another endpoint"))
 	}
 	f := r.readAction(&rule, in)
 	if f = cmp.Or(f, r.unknown.take(field)); f != nil {
@@ -168,10 +189,10 @@ func (r *routeReader) addRule(field string, in *gatewayv1.HTTPRouteRule) {
 	r.Rules = append(r.Rules, rule)
 }
 
-// readAction sets the targets and the timeout of a rule. It returns a fault that closes the whole rule, or nil.
+// readAction sets the targets, the retries and the timeout of a rule. It returns a fault that closes the whole rule, or nil.
 func (r *routeReader) readAction(rule *Rule, in *gatewayv1.HTTPRouteRule) *fault {
 	filters, f := r.readFilters(Filters{}, rule, rule.Field, in.Filters)
-	f = cmp.Or(f, readTimeouts(rule, in.Timeouts), tooMany(rule.Field+".backendRefs", in.BackendRefs))
+	f = cmp.Or(f, readRetry(rule, in.Retry), readTimeouts(rule, in.Timeouts), tooMany(rule.Field+".backendRefs", in.BackendRefs))
 	switch {
 	case f != nil:
 		return f
@@ -199,14 +220,14 @@ func (r *routeReader) readAction(rule *Rule, in *gatewayv1.HTTPRouteRule) *fault
 	return nil
 }
 
-// readBackend reads a reference to a backend. Kinds other than Service are left to the binder, which refuses them.
+// readBackend reads a reference to a backend. Other kinds than Service and ServiceImport are left to the binder, which refuses them.
 func (r *routeReader) readBackend(field string, in gatewayv1.BackendObjectReference) (Reference, *fault) {
 	ref := Reference{
 		Field: field, Group: string(valueOr(in.Group, "")), Kind: string(valueOr(in.Kind, "Service")),
 		Namespace: string(valueOr(in.Namespace, gatewayv1.Namespace(r.namespace))), Name: string(in.Name), Port: uint32(valueOr(in.Port, 0)),
 	}
 	switch {
-	case ref.Group != "" || ref.Kind != "Service":
+	case !ref.IsBackend():
 		return ref, nil
 	case !isLabel(ref.Name):
 		return ref, faultf(field+".name", "%.100q is not the name of a Service", ref.Name)
@@ -219,44 +240,83 @@ func (r *routeReader) readBackend(field string, in gatewayv1.BackendObjectRefere
 // duration is the format of GEP-2257.
 var duration = regexp.MustCompile(`^(?:[0-9]{1,5}(?:h|m|s|ms)){1,4}$`)
 
-// readTimeouts sets the timeout of a rule to the shorter of its two. They differ only for requests that are repeated.
+// readDuration returns 0 for a field that is not set.
+func readDuration(field string, text *gatewayv1.Duration) (time.Duration, *fault) {
+	if text == nil {
+		return 0, nil
+	}
+	d, err := time.ParseDuration(string(*text))
+	if err != nil || !duration.MatchString(string(*text)) {
+		return 0, faultf(field, "%.40q is not a duration such as 500ms or 1m30s", *text)
+	}
+	return d, nil
+}
+
+// readTimeouts sets the timeouts of a rule whose retries have been read. Without retries, the shorter one counts.
 func readTimeouts(rule *Rule, in *gatewayv1.HTTPRouteTimeouts) *fault {
 	if in == nil {
 		return nil
 	}
-	for _, text := range []*gatewayv1.Duration{in.Request, in.BackendRequest} {
-		if text == nil {
-			continue
-		}
-		d, err := time.ParseDuration(string(*text))
-		if err != nil || !duration.MatchString(string(*text)) {
-			return faultf(rule.Field+".timeouts", "%.40q is not a duration such as 500ms or 1m30s", *text)
-		}
-		if d > 0 && (rule.Timeout == 0 || d < rule.Timeout) {
-			rule.Timeout = d
-		}
+	request, badRequest := readDuration(rule.Field+".timeouts.request", in.Request)
+	each, badEach := readDuration(rule.Field+".timeouts.backendRequest", in.BackendRequest)
+	rule.Timeout = request
+	switch {
+	case each == 0:
+	case rule.Retry != nil:
+		rule.Retry.PerTry = &each
+	case request == 0 || each < request:
+		rule.Timeout = each
 	}
-	return nil
+	return cmp.Or(badRequest, badEach)
+}
+
+// maxRetries bounds how often one request is repeated. The resource definition has no limit.
+const maxRetries = 100
+
+// readRetry sets the retries of a rule. Connections that fail and attempts that time out are always retried.
+func readRetry(rule *Rule, in *gatewayv1.HTTPRouteRetry) *fault {
+	if in == nil {
+		return nil
+	}
+	field, attempts := rule.Field+".retry", valueOr(in.Attempts, 1)
+	if attempts < 0 {
+		return faultf(field+".attempts", "must not be negative")
+	}
+	rule.Retry = &ir.Retry{On: "connect-failure,refused-stream,reset", Count: new(uint32(min(attempts, maxRetries))), PreviousHosts: true}
+	for i, code := range in.Codes {
+		if code < 400 || code > 599 {
+			return faultf(fmt.Sprintf("%s.codes[%d]", field, i), "must be from 400 to 599")
+		}
+		rule.Retry.StatusCodes = append(rule.Retry.StatusCodes, uint32(code))
+	}
+	if len(in.Codes) > 0 {
+		rule.Retry.On += ",retriable-status-codes"
+	}
+	backoff, f := readDuration(field+".backoff", in.Backoff)
+	if backoff > 0 {
+		rule.Retry.BackoffBase = &backoff
+	}
+	return cmp.Or(f, tooMany(field+".codes", in.Codes))
 }
 
 // Read returns the Route itself. ok is false if it is not Valid.
 func (r *Route) Read(routing.World, routing.Unit) (any, []projector.Finding, bool) {
-	return r, r.found, r.Valid
+	return r, r.Notes.Findings, r.Valid
 }
 
 // Claim returns the claim to the requests that the route is for. It decides only whether the route counts against a
 // quota: the specification orders the routes of a Gateway.
-func (r *Route) Claim(name string) string {
-	parts := []any{name, r.Parents, r.Hostnames}
+func (r *Route) Claim(k ledger.ObjectKey) string {
+	parts := []any{k.Name, r.Parents, r.Hostnames}
 	for _, rule := range r.Rules {
 		parts = append(parts, rule.Matches)
 	}
-	return routing.MatchClaim("httproute-" + digest(parts...))
+	return routing.MatchClaim(strings.ToLower(k.Kind) + "-" + digest(parts...))
 }
 
 // Claims returns the Claim.
 func (r *Route) Claims(u routing.Unit) ([]string, bool) {
-	return []string{r.Claim(u.Key.Name)}, r.Valid
+	return []string{r.Claim(u.Key.Object)}, r.Valid
 }
 
 // digest identifies parts of the model.

@@ -9,7 +9,7 @@ import (
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
-// configMap is the ConfigMap of ingress-nginx. It is the only ConfigMap that a collector records.
+// configMap is the ConfigMap of ingress-nginx.
 type configMap struct {
 	Data map[string]text `json:"data"`
 	// Unreadable says why the collector could not read the ConfigMap. It records a placeholder then.

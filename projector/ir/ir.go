@@ -10,13 +10,15 @@ type Listener struct {
 	Address     string // IP to bind
 	DualStack   bool   // an IPv6 socket takes IPv4 connections too
 	Port        uint32
-	UDP         bool    // QUIC
+	UDP         bool    // QUIC, unless there are Datagrams
 	StatsPrefix string  // "" means the proxy's default
 	ProxyProto  Layer   // where the PROXY protocol is read, if at all
 	InspectTLS  bool    // read SNI and ALPN before choosing a chain
 	BufferLimit uint32  // bytes per connection; 0 means the proxy's default
 	Chains      []Chain // the most specific match wins, whatever the order
 	AccessLogs  []AccessLog
+	// Datagrams makes a UDP listener without chains a proxy for these upstreams. The client's port selects one.
+	Datagrams []Weighted
 }
 
 // Layer is the position of a protocol in the stack.
@@ -53,6 +55,10 @@ type ServerTLS struct {
 	ALPN         []string
 	// ClientSANs restricts client certificates. Empty means any certificate that the CA signed.
 	ClientSANs []StringMatch
+	// ClientAnchors has trust anchors in PEM, and takes the place of ClientCA.
+	ClientAnchors string
+	// AcceptUntrusted admits clients whose certificate ClientAnchors do not verify.
+	AcceptUntrusted bool
 }
 
 // HTTP terminates HTTP and uses the RouteTable named Routes.
@@ -156,7 +162,9 @@ type Route struct {
 	DelResponseHeaders []string
 	DisableAuth        bool
 	AuthContext        map[string]string
-	LocalReplies       []LocalReply
+	// Auth is a service that this route asks. The chain must have the filter "route-auth".
+	Auth         *ExtAuthz
+	LocalReplies []LocalReply
 	// KeepReplies passes responses unchanged, whatever the chain replaces.
 	KeepReplies bool
 	BufferLimit *uint32 // bytes of a request's body that are kept for retries; nil means the proxy's default
@@ -360,7 +368,7 @@ type LocalReply struct {
 
 // Filter is one HTTP filter of a chain. Exactly the field for its kind is set.
 type Filter struct {
-	Name      string // "grpc-http1-bridge", "grpc-web", "grpc-stats", "lua", "gzip", "buffer", "ip-allow", "ip-deny", "cors", "ext-authz", "rate-limit"
+	Name      string // "grpc-http1-bridge", "grpc-web", "grpc-stats", "lua", "gzip", "buffer", "ip-allow", "ip-deny", "cors", "ext-authz", "rate-limit", "route-auth"
 	GRPCStats *GRPCStats
 	Lua       string
 	Gzip      *Gzip
@@ -531,11 +539,15 @@ type ClientTLS struct {
 	CA          string // name of a SecretRef; "" means that the peer is not verified
 	SystemCA    bool
 	SANs        []StringMatch
-	MinVersion  string
-	MaxVersion  string
-	Ciphers     []string
-	Curves      []string
-	ALPN        []string
+	// Anchors has trust anchors in PEM, and takes the place of CA.
+	Anchors string `json:",omitempty"`
+	// Hostnames and URIs are like SANs, but each matches only names of its own type. They need Anchors or SystemCA.
+	Hostnames, URIs []string `json:",omitempty"`
+	MinVersion      string
+	MaxVersion      string
+	Ciphers         []string
+	Curves          []string
+	ALPN            []string
 }
 
 // LoadBalancer selects an endpoint.
@@ -590,7 +602,7 @@ type EndpointSet struct {
 	Cluster   string `json:"cluster"`
 	Namespace string `json:"namespace"`
 	Service   string `json:"service"`
-	// PortName is the name of the Service's port, as in EndpointSlices. "" means an unnamed port.
+	// PortName is the name of the Service's port, as in EndpointSlices. "" means an unnamed port. See also UDPPort.
 	PortName string `json:"portName,omitempty"`
 	// Port is the number of the Service's port. It is informational.
 	Port uint32 `json:"port"`
@@ -609,6 +621,9 @@ type EndpointSet struct {
 	// Charge says whose budget the endpoints count against.
 	Charge Charge `json:"charge,omitzero"`
 }
+
+// UDPPort returns the PortName of a UDP port with the given name. Other values of PortName mean TCP.
+func UDPPort(name string) string { return name + "/udp" }
 
 // Locality is one cluster's part of an EndpointSet.
 type Locality struct {

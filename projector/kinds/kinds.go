@@ -42,6 +42,16 @@ func ingresses() projector.Kinds {
 	kind := t[gk]
 	kind.Split = emissary.Split
 	t[gk] = kind
+
+	// A ConfigMap is that of ingress-nginx, or has trust anchors for Gateway API.
+	gk = projector.GroupKind{Kind: "ConfigMap"}
+	nginx := t[gk].Access
+	t[gk] = projector.Kind{OnDemand: true, Access: func(o *projector.Object) (projector.Access, error) {
+		if anchors, ok := gateway.Anchors(o); ok {
+			return gateway.AnchorsAccess(anchors), nil
+		}
+		return nginx(o)
+	}}
 	return t
 }
 

@@ -200,6 +200,7 @@ func TestFastLane(t *testing.T) {
 		{split(`'name':'b'`), split(`'name':'c','weight':9`), false},
 		{split(`'name':'b'`), split(`'name':'b','weight':9,'namespace':'x'`), false},
 		{``, split(`'name':'b'`), false},
+		{split(`'name':'b'`), split(`'name':'b','weight':9`) + ` 'labels':{'rollouts.argoproj.io/gatewayapi-canary':'in-progress'}`, true},
 		{web, `Mapping {'prefix':'/','service':'web','weight':20}`, true},
 		{web, `Mapping {'prefix':'/','service':'web','weight':'many'}`, false},
 		{web, `Mapping {'prefix':'/','service':'web'}`, false},
@@ -237,14 +238,16 @@ func TestWeightsInLists(t *testing.T) {
 
 func TestExposed(t *testing.T) {
 	const (
-		paths   = `Ingress {'rules':[{'host':'a.test','http':{'paths':[{'path':'/admin'}]}}]}`
-		auth    = ` 'annotations':{'nginx.ingress.kubernetes.io/auth-url':'http://login'}`
-		mapping = `Mapping {'prefix':'/a/','service':'web'`
-		service = `AuthService {'auth_service':'auth'`
-		module  = `Module/ambassador {'config':`
-		route   = `HTTPRoute {'parentRefs':[{'name':'edge'}],'rules':[{'backendRefs':[{'name':'web','port':80}],'filters':[`
-		gateway = `Gateway {'listeners':[{'name':'a','port':80,'protocol':'HTTP'`
-		listens = `Listener {'port':80,'hostBinding':{},'securityModel':`
+		paths    = `Ingress {'rules':[{'host':'a.test','http':{'paths':[{'path':'/admin'}]}}]}`
+		auth     = ` 'annotations':{'nginx.ingress.kubernetes.io/auth-url':'http://login'}`
+		mapping  = `Mapping {'prefix':'/a/','service':'web'`
+		service  = `AuthService {'auth_service':'auth'`
+		module   = `Module/ambassador {'config':`
+		route    = `HTTPRoute {'parentRefs':[{'name':'edge'}],'rules':[{'backendRefs':[{'name':'web','port':80}],'filters':[`
+		gateway  = `Gateway {'listeners':[{'name':'a','port':80,'protocol':'HTTP'`
+		auth     = `{'type':'ExternalAuth','externalAuth':{'protocol':'HTTP','backendRef':{'name':'auth','port':80}}}`
+		verified = `'default':{'validation':{'caCertificateRefs':[{'kind':'ConfigMap','name':'ca'}]}}`
+		listens  = `Listener {'port':80,'hostBinding':{},'securityModel':`
 	)
 	for _, c := range []struct{ now, then, want string }{
 		{paths + auth, paths, "auth-url"},
@@ -307,6 +310,15 @@ func TestExposed(t *testing.T) {
 		{gateway + `}]}`, gateway + `,'allowedRoutes':{'namespaces':{'from':'All'}}}]}`, "for other routes"},
 		{gateway + `}],'addresses':[{'value':'10.0.0.1'}]}`, gateway + `}]}`, "served again"},
 		{gateway + `},{'name':'b','port':80,'protocol':'HTTP','hostname':'b.test'}]}`, gateway + `}]}`, "left to a wider listener"},
+		{route + auth + `]}]}`, route + `]}]}`, "without their ExternalAuth"},
+		{route + `]}]}`, route + auth + `]}]}`, ""},
+		{gateway + `}],'tls':{'frontend':{` + verified + `}}}`, gateway + `}]}`, "clients are verified otherwise"},
+		{gateway + `}],'tls':{'frontend':{` + verified + `}}}`, gateway + `}],'tls':{'frontend':{` + verified + `,'perPort':[{'port':80}]}}}`, "exempt"},
+		{gateway + `}]} 'annotations':{'chancery.dev/platform':'AuthService'}`, gateway + `}]}`, "no longer pass the AuthService"},
+		{gateway + `}]} 'annotations':{'chancery.dev/platform':'LogService'}`, gateway + `}]}`, ""},
+		{gateway + `}]}`, gateway + `}],'allowedListeners':{'namespaces':{'from':'All'}}}`, "ListenerSets may add"},
+		{``, `ListenerSet {'listeners':[{'name':'a','port':80,'protocol':'TCP'}]}`, "served again"},
+		{``, `TCPRoute {'parentRefs':[{'name':'edge'}]}`, "served again"},
 		{``, `GatewayClass {}`, "served again"},
 		{`BackendTLSPolicy {'targetRefs':[{'name':'web'}]}`, ``, "cleartext"},
 		{`LogService {}`, ``, ""},

@@ -318,7 +318,7 @@ func (c Change) of(objects []*projector.Object) ([]projector.Change, map[ledger.
 		out = append(out, projector.Change{Key: k, Before: was, After: &o})
 	}
 	pruned := func(k ledger.ObjectKey) bool {
-		return c.Prune && put[k] == nil && places[placeOf(k)] && (k.Group != "" || k.Kind != "Secret")
+		return c.Prune && put[k] == nil && places[placeOf(k)] && !kinds.All.Of(k).OnDemand
 	}
 	whole := map[ledger.ObjectKey]bool{} // carriers that are put, and have no other resources than those that are put too
 	for k, o := range put {

@@ -12,7 +12,7 @@ import (
 // Bind returns the binder of all APIs. Gateways claim their ports before Emissary's resources are bound, and
 // are bound after them, on the ports that are left. ADR 31 says why.
 func (r reader) Bind(c compile.Stages) compile.Binder {
-	gateways := binder.New(c, r.Defaults().HTTP)
+	gateways := binder.New(c)
 	attached := attach.New(c, r, gateways)
 	gateways.BindAfter(attached)
 	return binders{attached, gateways}

@@ -42,6 +42,9 @@ func (r reader) decode(o *projector.Object, ambassadorID string) routing.Decoded
 	case o.Key.Group == ingress.APIGroup:
 		ingress.Decode(o, ambassadorID, &d)
 	case o.Key.Group == "" && o.Key.Kind == "ConfigMap":
+		if anchors, ok := gateway.Anchors(o); ok {
+			return routing.Decoded{Anchors: &anchors}
+		}
 		return ingress.DecodeConfigMap(o)
 	case o.Key.Group == "" && o.Key.Kind == "Namespace" && !d.Bad:
 		d.Labels = gateway.NamespaceLabels(o)

@@ -20,6 +20,8 @@ type Backend struct {
 	Imported bool
 	// Shared means that its Service is in a namespace that the clusters of a fleet share.
 	Shared bool
+	// UDP means that it gets datagrams, which cannot pass the gateways between networks.
+	UDP bool
 	// Tenant is the tenant whose budget the upstream counts against. It is "" for a Policy's.
 	Tenant string
 }

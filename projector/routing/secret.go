@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector/ir"
 )
 
 // Service is what the compiler reads from a Service. It does not include the address, so objects
@@ -27,17 +28,36 @@ func (s *Service) Has(port uint32) bool {
 	return len(s.Ports) == 0
 }
 
-// Port returns the port that a service name means: by number, or the only one.
+// Port returns the port that a service name means: by number, or the only one. TCP comes before UDP.
 func (s *Service) Port(number uint32) (ServicePort, bool) {
-	for _, p := range s.Ports {
-		if p.Port == number {
-			return p, true
+	for _, udp := range []bool{false, true} {
+		for _, p := range s.Ports {
+			if p.Port == number && p.UDP == udp {
+				return p, true
+			}
 		}
 	}
 	if len(s.Ports) == 1 {
 		return s.Ports[0], true
 	}
 	return ServicePort{Port: number}, false
+}
+
+// Only returns a copy of the Service with its ports for UDP, or with the others. ok is false if it has ports, but none
+// of these. The names of UDP ports are those of ir.UDPPort.
+func (s *Service) Only(udp bool) (_ *Service, ok bool) {
+	out := *s
+	out.Ports = nil
+	for _, p := range s.Ports {
+		if p.UDP != udp {
+			continue
+		}
+		if udp {
+			p.Name = ir.UDPPort(p.Name)
+		}
+		out.Ports = append(out.Ports, p)
+	}
+	return &out, len(out.Ports) > 0 || len(s.Ports) == 0
 }
 
 // SomeAddress is the ClusterIP of every Service that has an address.
@@ -47,6 +67,7 @@ const SomeAddress = "address"
 type ServicePort struct {
 	Name        string
 	Port        uint32
+	UDP         bool
 	AppProtocol string // such as "kubernetes.io/h2c", or ""
 }
 

@@ -148,6 +148,8 @@ type Decoded struct {
 	Export  bool     // the object exports the Service with its name
 	// Labels has the labels of a Namespace. It is nil for other objects.
 	Labels map[string]string
+	// Anchors has the trust anchors of a ConfigMap in PEM, or "" if it has none. It is nil for other objects.
+	Anchors *string
 	// Setting means that the object takes effect through the settings. Fleet is the one that it describes.
 	Setting bool
 	Fleet   ledger.FleetName
@@ -177,11 +179,16 @@ func (m Findings) Add(k UnitKey, severity projector.Severity, code projector.Cod
 // namespace. The namespace is always that of the stored object.
 type Referrer struct{ Group, Kind, Namespace string }
 
-// Grant returns, in YAML, the ReferenceGrant that lets the resources refer to a Secret or a Service.
+// Grant returns, in YAML, the ReferenceGrant that lets the resources refer to an object of the core group.
 func (r Referrer) Grant(kind, namespace, name string) string {
+	return r.GrantIn("", kind, namespace, name)
+}
+
+// GrantIn is Grant for an object of any API group.
+func (r Referrer) GrantIn(group, kind, namespace, name string) string {
 	return fmt.Sprintf(`{apiVersion: gateway.networking.k8s.io/v1beta1, kind: ReferenceGrant, metadata: {name: %q, namespace: %q}, `+
-		`spec: {from: [{group: %s, kind: %s, namespace: %q}], to: [{group: "", kind: %s, name: %q}]}}`,
-		name, namespace, r.Group, r.Kind, r.Namespace, kind, name)
+		`spec: {from: [{group: %s, kind: %s, namespace: %q}], to: [{group: %q, kind: %s, name: %q}]}}`,
+		name, namespace, r.Group, r.Kind, r.Namespace, group, kind, name)
 }
 
 // Objects provides the Services and Secrets of one cluster, to which resources of all APIs refer.

@@ -25,6 +25,12 @@ func trustCost(secrets []ir.SecretRef) int {
 	return cost
 }
 
+// anchorCost is trustCost for trust anchors that are part of the configuration.
+func anchorCost(bytes int) int { return bytes / (trustKiB << 10) }
+
+// ChainCost is what a filter chain for TCP costs on a port that is open already, in plain routes.
+const ChainCost = hostCost
+
 const (
 	// So many bytes, and so many instructions of a regular expression, cost an Envoy as much time and memory as another
 	// plain route.

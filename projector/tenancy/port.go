@@ -3,6 +3,7 @@ package tenancy
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/chancery-dev/chancery/ledger"
@@ -32,6 +33,11 @@ func (t *Rules) PortClaim(by routing.UnitKey, first ledger.Position, what string
 
 // Reservation returns a claim that comes before all that resources make.
 func Reservation(by routing.UnitKey) PortClaim { return PortClaim{By: by, reserved: true} }
+
+// LastClaim returns a claim that comes after all that PortClaim returns for objects that exist. first orders such claims.
+func LastClaim(by routing.UnitKey, first ledger.Position) PortClaim {
+	return PortClaim{By: by, age: Age{math.MaxInt64, first}}
+}
 
 // Compare orders claims: the one that gets the port is less.
 func (c PortClaim) Compare(o PortClaim) int {

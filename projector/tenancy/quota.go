@@ -142,14 +142,19 @@ func (t *Rules) ChargeRoutes(u routing.Unit, claim string, cost int, backends []
 	}
 	for _, n := range backends {
 		cost += backendCost(&n.Upstream)
+		if t := n.Upstream.TLS; t != nil {
+			cost += anchorCost(len(t.Anchors))
+		}
 	}
 	t.charges.Put(u.Key, charge{role: routing.RoleRule, first: u.FirstPosition, cost: cost})
 }
 
 // ChargePorts counts a resource that opens ports for hostnames against its namespace's quota for routing.RoleListener.
-func (t *Rules) ChargePorts(u routing.Unit, ports, hostnames int) {
+// anchorBytes is the sum, over its hostnames, of the trust anchors by which they verify clients.
+func (t *Rules) ChargePorts(u routing.Unit, ports, hostnames, anchorBytes int) {
 	if w := t.In(u.Key.Object.Cluster); !w.Platform(u.Key.Object.Namespace) && !w.Founded(u) {
-		t.charges.Put(u.Key, charge{role: routing.RoleListener, first: u.FirstPosition, cost: ports*tcpCost + hostnames*hostCost})
+		cost := ports*tcpCost + hostnames*hostCost + anchorCost(anchorBytes)
+		t.charges.Put(u.Key, charge{role: routing.RoleListener, first: u.FirstPosition, cost: cost})
 	}
 }
 

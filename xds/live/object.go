@@ -9,6 +9,7 @@ import (
 	"unique"
 
 	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector/ir"
 )
 
 // maxObjectBytes bounds an object that is read. Kubernetes allows 1.5 MiB.
@@ -73,9 +74,9 @@ type slice struct {
 	skipped   int // addresses that are no IP address
 }
 
-// port is a TCP port of a slice.
+// port is a port of a slice.
 type port struct {
-	name   string // "" for an unnamed one
+	name   string // as in ir.EndpointSet.PortName
 	number uint32
 }
 
@@ -124,8 +125,8 @@ func readSlice(raw []byte) ([]slice, error) {
 	out := slice{service: in.Metadata.Labels[labelService]}
 	for _, p := range in.Ports {
 		// A port without number stands for all ports, which no proxy can use.
-		if p.Port != nil && tcp(p.Protocol) {
-			out.ports = append(out.ports, port{p.Name, *p.Port})
+		if p.Port != nil {
+			out.addPort(p.Name, *p.Port, p.Protocol)
 		}
 	}
 	for _, e := range in.Endpoints {
@@ -166,9 +167,7 @@ func readEndpoints(raw []byte) ([]slice, error) {
 	for _, sub := range in.Subsets {
 		s := slice{service: in.Metadata.Name}
 		for _, p := range sub.Ports {
-			if tcp(p.Protocol) {
-				s.ports = append(s.ports, port{p.Name, p.Port})
-			}
+			s.addPort(p.Name, p.Port, p.Protocol)
 		}
 		for _, a := range sub.Addresses {
 			s.add(a.IP, member{zone: unique.Make(""), node: unique.Make(a.NodeName), ready: true})
@@ -178,7 +177,14 @@ func readEndpoints(raw []byte) ([]slice, error) {
 	return out, nil
 }
 
-func tcp(protocol string) bool { return protocol == "" || protocol == "TCP" }
+func (s *slice) addPort(name string, number uint32, protocol string) {
+	switch protocol {
+	case "", "TCP":
+		s.ports = append(s.ports, port{name, number})
+	case "UDP":
+		s.ports = append(s.ports, port{ir.UDPPort(name), number})
+	}
+}
 
 func (s *slice) add(address string, m member) {
 	ip, err := netip.ParseAddr(address)

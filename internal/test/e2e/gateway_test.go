@@ -127,7 +127,7 @@ func (s *System) answers(request, want string) {
 	})
 }
 
-// TestGatewayRouting checks on Envoy each feature that docs/gateway-api.md lists.
+// TestGatewayRouting checks the matches and filters of HTTPRoutes on Envoy.
 func TestGatewayRouting(t *testing.T) {
 	t.Parallel()
 	s := newSystem(t, "east")
@@ -309,9 +309,9 @@ func TestHTTPRoutesHaveHistory(t *testing.T) {
 	s.Served(routeTo("app", "v1"))
 	s.good()
 
-	s.Write("east", "app.yaml", app(ruleFor("/", "v1", "{type: ExternalAuth, externalAuth: {protocol: HTTP, backendRef: {name: v2, port: 8080}}}")))
+	s.Write("east", "app.yaml", app(ruleFor("/", "v1", "{type: ExtensionRef, extensionRef: {group: example.com, kind: Login, name: sso}}")))
 	s.answers("GET http://changed.example.com/app/", "status 500")
-	s.Finding("HTTPRoute", "CHY4005", "ExternalAuth")
+	s.Finding("HTTPRoute", "CHY4005", "ExtensionRef")
 	if out, talk, code := s.Run("rollback", "--yes", "--reason", "test", "httproute/default/app"); code != 5 || !strings.Contains(talk, "--consent") {
 		t.Fatalf("a rollback that removes the filter ended with %d:\n%s%s", code, out, talk)
 	}

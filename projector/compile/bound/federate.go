@@ -41,12 +41,14 @@ func (c *Config) federate(cluster ledger.ClusterName, n *routing.Backend, u ir.U
 	}
 	set.Name, set.SlowStart = u.Name, fleet.SlowStart
 	for _, m := range fleet.Members {
-		l, ok := c.locality(cluster, m, n.Imported, &set)
+		l, ok := c.locality(cluster, m, n, &set)
 		if !ok {
 			continue
 		}
 		if slices.ContainsFunc(fleet.Members, func(o projector.Member) bool { return o.Network != m.Network }) {
-			l.Gateway = m.Gateway
+			if !n.UDP {
+				l.Gateway = m.Gateway
+			}
 			u.MaxAge = cmp.Or(u.MaxAge, new(tunnelAge))
 			for _, o := range fleet.Members {
 				if o.Network == m.Network {
@@ -71,10 +73,10 @@ func (c *Config) federate(cluster ledger.ClusterName, n *routing.Backend, u ir.U
 
 // locality returns the locality that a member of the fleet adds to the endpoints of a cluster's upstream. ok
 // is false if it adds none.
-func (c *Config) locality(cluster ledger.ClusterName, m projector.Member, imported bool, set *ir.EndpointSet) (l ir.Locality, ok bool) {
+func (c *Config) locality(cluster ledger.ClusterName, m projector.Member, n *routing.Backend, set *ir.EndpointSet) (l ir.Locality, ok bool) {
 	w := c.objects.In(m.Cluster)
 	own := m.Cluster == cluster
-	if imported {
+	if n.Imported {
 		ok = c.objects.Exported(m.Cluster, routing.NamespacedName{Namespace: set.Namespace, Name: set.Service})
 	} else {
 		ok = own || w.Settings().Shares(cluster, set.Namespace)
@@ -84,6 +86,9 @@ func (c *Config) locality(cluster ledger.ClusterName, m projector.Member, import
 	}
 	l = ir.Locality{Cluster: string(m.Cluster), Weight: m.Weight}
 	service, ok := w.Service(set.Namespace, set.Service)
+	if ok && n.UDP {
+		service, ok = service.Only(true)
+	}
 	if !ok {
 		return l, own
 	}

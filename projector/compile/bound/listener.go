@@ -11,7 +11,7 @@ import (
 )
 
 // Socket is an address to listen on. It is opened only if one of its chains has a virtual host or a TCP
-// route.
+// route, or if it has Datagrams.
 type Socket struct {
 	DualStack   bool
 	Proxy       ir.Layer // where the PROXY protocol is read
@@ -20,7 +20,9 @@ type Socket struct {
 	// Managers has the HTTP settings and filters that chains refer to by name. Their Routes fields are
 	// ignored.
 	Managers map[string]*ir.HTTP
-	Owners   []Owner
+	// Datagrams has the upstreams of a UDP socket without chains.
+	Datagrams []ir.Weighted
+	Owners    []Owner
 	// Idle is the finding on the owners while the socket is not opened.
 	Idle projector.Finding
 }
@@ -33,7 +35,7 @@ type Chain struct {
 	Manager string
 	// Elsewhere lists hostnames below the server name whose requests belong on another connection; see Multiplexes.
 	Elsewhere []string
-	// TCP is set for a chain that proxies bytes.
+	// TCP is set for a chain that proxies bytes. If its key has TLS and the chain has none, TLS is passed through.
 	TCP    *ir.TCP
 	Owners []Owner
 }
@@ -112,12 +114,12 @@ func (c *Config) writeListener(b routing.Bound, s Socket) {
 	l := ir.Listener{
 		Name: b.Name(), Address: b.Address, Port: b.Port, UDP: b.UDP,
 		DualStack: s.DualStack, ProxyProto: s.Proxy, InspectTLS: s.InspectTLS, BufferLimit: s.BufferLimit,
-		Chains: make([]ir.Chain, 0, len(chains)),
+		Datagrams: s.Datagrams, Chains: make([]ir.Chain, 0, len(chains)),
 	}
 	owners := slices.Clone(s.Owners)
 	for _, e := range chains {
 		k := e.Key.key
-		chain := ir.Chain{Name: k.Table(), TLSOnly: e.Value.TLS != nil, TLS: e.Value.TLS, TCP: e.Value.TCP}
+		chain := ir.Chain{Name: k.Table(), TLSOnly: k.TLS || e.Value.TLS != nil, TLS: e.Value.TLS, TCP: e.Value.TCP}
 		if k.TLS && k.ServerName != "*" {
 			chain.ServerNames = routing.Spellings(k.ServerName)
 		}
@@ -134,7 +136,7 @@ func (c *Config) writeListener(b routing.Bound, s Socket) {
 		}
 		l.Chains = append(l.Chains, chain)
 	}
-	if len(l.Chains) == 0 {
+	if len(l.Chains)+len(l.Datagrams) == 0 {
 		for _, o := range s.Owners {
 			c.reports.Add(o.Value(), s.Idle)
 		}

@@ -127,6 +127,8 @@ func (st *Store) keep(k ledger.ObjectKey, d *routing.Decoded) {
 		st.classes.Put(placed{cluster: k.Cluster, name: k.Name}, *d.Class)
 	case d.Labels != nil:
 		st.namespaces.Put(projector.Place{Cluster: k.Cluster, Namespace: k.Name}, d.Labels)
+	case d.Anchors != nil:
+		st.anchors.Put(at, *d.Anchors)
 	case d.Import != nil:
 		st.imports.Put(at, d.Import)
 	case d.Export:
@@ -175,6 +177,7 @@ func withLastGood(d, old routing.Decoded) routing.Decoded {
 		d.Secret = old.Secret
 	}
 	d.Class = cmp.Or(d.Class, old.Class)
+	d.Anchors = cmp.Or(d.Anchors, old.Anchors)
 	d.Import = cmp.Or(d.Import, old.Import)
 	return d
 }

@@ -51,13 +51,13 @@ func (st *Store) readGrant(k ledger.ObjectKey, s slot) {
 	st.grants.Put(k, grants)
 }
 
-func (g *grant) allows(by routing.Referrer, kind, name string) bool {
+func (g *grant) allows(by routing.Referrer, group, kind, name string) bool {
 	for _, from := range g.Spec.From {
 		if from.Group != by.Group || from.Kind != by.Kind || from.Namespace != by.Namespace {
 			continue
 		}
 		for _, to := range g.Spec.To {
-			if to.Group == "" && to.Kind == kind && (to.Name == nil || *to.Name == name) {
+			if to.Group == group && to.Kind == kind && (to.Name == nil || *to.Name == name) {
 				return true
 			}
 		}
@@ -68,12 +68,12 @@ func (g *grant) allows(by routing.Referrer, kind, name string) bool {
 // Granted reports whether a resource may refer to a Secret.
 func (v View) Granted(by routing.Referrer, namespace, secret string) bool {
 	shared := slices.Contains(v.Settings().SharedSecretsFrom, namespace)
-	return by.Namespace == namespace || shared || v.HasGrant(by, "Secret", namespace, secret)
+	return by.Namespace == namespace || shared || v.HasGrant(by, "", "Secret", namespace, secret)
 }
 
-// HasGrant reports whether a ReferenceGrant lets a resource refer to an object of the core API group.
-func (v View) HasGrant(by routing.Referrer, kind, namespace, name string) bool {
-	refuses := func(g *grant) bool { return !g.allows(by, kind, name) }
+// HasGrant reports whether a ReferenceGrant lets a resource refer to an object. The core API group is "".
+func (v View) HasGrant(by routing.Referrer, group, kind, namespace, name string) bool {
+	refuses := func(g *grant) bool { return !g.allows(by, group, kind, name) }
 	for _, e := range v.store.grantsIn.Bucket(projector.Place{Cluster: v.cluster, Namespace: namespace}) {
 		if !slices.ContainsFunc(e.Value, refuses) {
 			return true

@@ -69,6 +69,11 @@ func (v View) Service(namespace, name string) (*routing.Service, bool) {
 	return v.store.services.Get(placed{v.cluster, namespace, name})
 }
 
+// Anchors returns the trust anchors of a ConfigMap in PEM, or "" if it has none. ok is false if it does not exist.
+func (v View) Anchors(namespace, name string) (anchors string, ok bool) {
+	return v.store.anchors.Get(placed{v.cluster, namespace, name})
+}
+
 // Import returns a ServiceImport.
 func (v View) Import(namespace, name string) (*routing.Service, bool) {
 	return v.store.imports.Get(placed{v.cluster, namespace, name})

@@ -11,25 +11,48 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/compile/objects"
 	"github.com/chancery-dev/chancery/projector/gateway"
-	"github.com/chancery-dev/chancery/projector/internal/report"
 	"github.com/chancery-dev/chancery/projector/ir"
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
-// backends resolves the backends of one version of a route.
-type backends struct {
-	binder   *Binder
-	view     objects.View
-	route    ledger.ObjectKey
-	resolved map[gateway.Reference]*routing.Backend // nil for one that cannot be used
-	used     []*routing.Backend                     // each upstream once
-	found    []projector.Finding
+// dialling is what a listener decides about the way in which the backends of its routes are called.
+type dialling struct {
+	identity    identity
+	passthrough bool // the client's TLS reaches the backend, so no BackendTLSPolicy applies
 }
 
-// shares returns a route for each target of a rule that gets requests. Envoy draws one random number for a request,
+// backends resolves the backends of one version of a route.
+type backends struct {
+	binder *Binder
+	view   objects.View
+	route  ledger.ObjectKey
+	notes  *gateway.Notes
+
+	dialling dialling           // of the variant that is being resolved
+	used     []*routing.Backend // each upstream once
+	policies []ledger.ObjectKey // that name one of the backends
+}
+
+// share is the part of a rule's traffic that one target gets.
+type share struct {
+	// route is for requests, and has no match but for the fraction.
+	route *ir.Route
+	// weight and backend are for connections and datagrams. backend is nil if the target is invalid.
+	weight  uint32
+	backend *routing.Backend
+}
+
+// call says what a backend is asked for.
+type call struct {
+	grpc    bool
+	retried bool
+	mirror  bool
+}
+
+// shares returns a share for each target of a rule that gets traffic. Envoy draws one random number for a request,
 // so the fractions are cumulative, and the last route takes the rest. Unlike weighted upstreams, this lets
 // a share answer 500 and have filters of its own.
-func (bs *backends) shares(r *gateway.Rule) (routes []ir.Route) {
+func (bs *backends) shares(r *gateway.Rule) (shares []share) {
 	const million = 1_000_000
 	var total, sum uint64
 	for _, t := range r.Targets {
@@ -37,164 +60,238 @@ func (bs *backends) shares(r *gateway.Rule) (routes []ir.Route) {
 	}
 	for i := range r.Targets {
 		t := &r.Targets[i]
-		share := bs.share(t, r) // also without a weight: it has findings, and its upstream is ready for a later one
+		s := bs.share(t, r) // also without a weight: it has findings, and its upstream is ready for a later one
 		if t.Weight == 0 {
 			continue
 		}
 		sum += uint64(t.Weight)
-		if sum < total {
-			share.Match.Fraction = &ir.Fraction{Percent: uint32(sum * million / total), PerMillion: true}
+		if sum < total && s.route != nil {
+			s.route.Match.Fraction = &ir.Fraction{Percent: uint32(sum * million / total), PerMillion: true}
 		}
-		routes = append(routes, share)
+		shares = append(shares, s)
 	}
 	if total == 0 {
-		routes = append(routes, bs.share(&gateway.Target{}, r))
+		shares = append(shares, bs.share(&gateway.Target{Weight: 1}, r))
 	}
-	return routes
+	return shares
 }
 
-// share returns the route of a target, without a match.
-func (bs *backends) share(t *gateway.Target, r *gateway.Rule) ir.Route {
-	k := bs.route
-	out := ir.Route{
+func (bs *backends) share(t *gateway.Target, r *gateway.Rule) share {
+	var backend *routing.Backend
+	if t.Backend != nil {
+		backend = bs.resolve(*t.Backend, call{grpc: bs.route.Kind == "GRPCRoute", retried: r.Retry != nil})
+	}
+	if !gateway.RoutesRequests(bs.route.Kind) {
+		return share{weight: t.Weight, backend: backend}
+	}
+	return share{route: bs.routeTo(backend, t, r)}
+}
+
+// routeTo returns the route of a target, without a match. backend is nil if the target has no valid one.
+func (bs *backends) routeTo(backend *routing.Backend, t *gateway.Target, r *gateway.Rule) *ir.Route {
+	k, grpc := bs.route, bs.route.Kind == "GRPCRoute"
+	out := &ir.Route{
 		Name: ir.Name(string(k.Cluster), k.Namespace, k.Name, r.ID), Metadata: routing.KeyOf(k).Source(), // answers are counted by name
 		AddResponseHeaders: t.Response.Add, DelResponseHeaders: t.Response.Remove, CORS: t.CORS,
 	}
-	var backend *routing.Backend
-	if t.Backend != nil {
-		backend = bs.resolve(*t.Backend)
+	valid := backend != nil || t.Redirect != nil
+	if t.Auth != nil {
+		if service := bs.resolve(t.Auth.Backend, call{grpc: t.Auth.Config.GRPC}); service == nil {
+			valid = false
+		} else {
+			out.Auth = new(t.Auth.Config)
+			out.Auth.Upstream = service.Upstream.Name
+		}
 	}
 	switch {
+	case !valid && grpc:
+		out.Action.Direct = &ir.Direct{Status: 503} // Envoy makes it UNAVAILABLE
+		return out
+	case !valid:
+		out.Action.Direct = &ir.Direct{Status: 500}
+		return out
 	case t.Redirect != nil:
 		out.Action.Redirect = t.Redirect
-		return out
-	case backend == nil:
-		out.Action.Direct = &ir.Direct{Status: 500}
 		return out
 	}
 	out.Action.Forward = []ir.Weighted{{Upstream: backend.Upstream.Name}}
 	out.AddRequestHeaders, out.DelRequestHeaders = t.Request.Add, t.Request.Remove
-	out.Rewrite, out.Timeout, out.Retry = t.Rewrite, new(r.Timeout), backend.Retry()
+	out.Rewrite, out.Timeout, out.Retry = t.Rewrite, new(r.Timeout), r.Retry
+	if r.Retry == nil {
+		out.Retry = backend.Retry()
+	}
 	if !backend.Upstream.HTTP2 {
 		out.Upgrades = []ir.Upgrade{{Protocol: "websocket"}}
 	}
 	for _, m := range t.Mirrors {
-		if to := bs.resolve(m.Backend); to != nil {
+		if to := bs.resolve(m.Backend, call{grpc: grpc, mirror: true}); to != nil {
 			out.Mirrors = append(out.Mirrors, ir.Mirror{Upstream: to.Upstream.Name, Percent: m.Numerator, Denominator: m.Denominator})
 		}
 	}
 	return out
 }
 
-// resolve returns the backend that a reference names, or nil if it cannot be used.
-func (bs *backends) resolve(ref gateway.Reference) *routing.Backend {
-	backend, known := bs.resolved[ref]
-	if known {
-		return backend
+// refusal says why a backend cannot be used.
+type refusal struct {
+	code   projector.Code
+	reason gatewayv1.RouteConditionReason
+	why    string
+}
+
+func refusalf(code projector.Code, reason gatewayv1.RouteConditionReason, format string, args ...any) *refusal {
+	return &refusal{code, reason, fmt.Sprintf(format, args...)}
+}
+
+// resolve returns the backend that a reference names. If it cannot be used, resolve notes why and returns nil.
+func (bs *backends) resolve(ref gateway.Reference, c call) *routing.Backend {
+	backend, refused := bs.backend(ref, c)
+	if refused != nil {
+		consequence := "its share of the traffic is " + gateway.Refusal(bs.route.Kind)
+		if c.mirror {
+			consequence = "no requests are mirrored to it"
+		}
+		f := gateway.Errorf(refused.code, ref.Field, "%s: %s", consequence, refused.why)
+		if refused.reason == gatewayv1.RouteReasonBackendNotFound { // it may be about to be created
+			f.Severity = projector.Warning
+		}
+		gateway.Fail(bs.notes, f, gatewayv1.RouteConditionResolvedRefs, refused.reason)
 	}
-	service, refusal := bs.service(ref)
-	if refusal == nil {
-		backend = bs.upstream(ref, service)
-	} else {
-		bs.found = append(bs.found, *refusal)
+	if backend == nil {
+		return nil
 	}
-	bs.resolved[ref] = backend
-	if backend != nil && !slices.ContainsFunc(bs.used, func(n *routing.Backend) bool { return n.Upstream.Name == backend.Upstream.Name }) {
-		bs.used = append(bs.used, backend)
+	if i := slices.IndexFunc(bs.used, func(n *routing.Backend) bool { return n.Upstream.Name == backend.Upstream.Name }); i >= 0 {
+		return bs.used[i]
 	}
+	bs.used = append(bs.used, backend)
 	return backend
 }
 
 // The values of appProtocol that are not HTTP/1.1 in cleartext.
 var (
-	http2Protocols = []string{"kubernetes.io/h2c", "h2c", "http2", "grpc"}
+	http2Protocols = []string{"kubernetes.io/h2c", "h2c", "http2", "grpc", "grpcs"}
 	tlsProtocols   = []string{"kubernetes.io/wss", "wss", "https", "grpcs"}
 )
 
-// service returns the Service of a reference, or the finding that says why it cannot be used. The Service is nil if
-// only other clusters may have it.
-func (bs *backends) service(ref gateway.Reference) (*routing.Service, *projector.Finding) {
-	refuse := func(severity projector.Severity, code projector.Code, reason gatewayv1.RouteConditionReason, why string) *projector.Finding {
-		consequence := "its share of the requests is answered 500"
-		if strings.HasSuffix(ref.Field, ".requestMirror.backendRef") {
-			consequence = "no requests are mirrored to it"
-		}
-		f := projector.Finding{Code: code, Severity: severity, Path: ref.Field, Message: consequence + ": " + why}
-		return new(gateway.WithCondition(f, gatewayv1.RouteConditionResolvedRefs, reason))
-	}
-	if ref.Group != "" || ref.Kind != "Service" {
-		return nil, refuse(projector.Error, projector.CodeBackendRef, gatewayv1.RouteReasonInvalidKind, "this version supports only Services as backends")
-	}
-	v, name := bs.view, "Service "+ref.Namespace+"/"+ref.Name
-	by := routing.Referrer{Group: gateway.APIGroup, Kind: bs.route.Kind, Namespace: bs.route.Namespace}
-	if ref.Namespace != by.Namespace && !v.HasGrant(by, ref.Kind, ref.Namespace, ref.Name) {
-		why := fmt.Sprintf("%s belongs to another namespace, which can allow its use by applying: %s", name, by.Grant(ref.Kind, ref.Namespace, ref.Name))
-		return nil, refuse(projector.Error, projector.CodeNotGranted, gatewayv1.RouteReasonRefNotPermitted, why)
-	}
-	if bs.binder.wantsTLS(bs.route.Cluster, ref) {
-		why := name + " has a BackendTLSPolicy, and this version cannot call backends with TLS"
-		return nil, refuse(projector.Error, projector.CodeBackendRef, gatewayv1.RouteReasonUnsupportedProtocol, why)
-	}
+// concurrentRetries is how many requests to a backend may be retried at a time. Envoy's default is 3.
+const concurrentRetries = 128
 
-	s, exists := v.Service(ref.Namespace, ref.Name)
+// backend returns the backend for a reference, or why it cannot be used. It returns neither if upstreams may not have
+// the backend's address, which has a finding of its own.
+func (bs *backends) backend(ref gateway.Reference, c call) (*routing.Backend, *refusal) {
+	s, refused := bs.service(ref)
+	if refused != nil {
+		return nil, refused
+	}
+	var port *routing.ServicePort
+	var appProtocol string
+	if s != nil {
+		p, _ := s.Port(ref.Port)
+		port, appProtocol = &p, strings.ToLower(p.AppProtocol)
+	}
+	to := routing.Destination{Host: ref.Name + "." + ref.Namespace, Port: ref.Port, From: bs.route.Namespace, Path: ref.Field, Text: ref.Name}
+	// At the address of a Service, all requests on one connection would go to one pod.
+	to.Endpoints = s == nil || s.SelectsPods && s.ClusterIP != ""
+	n := &routing.Backend{Upstream: ir.Upstream{Connect: routing.DefaultConnect, DNS: &ir.DNS{V4: true}}, UDP: bs.route.Kind == "UDPRoute"}
+	requests := gateway.RoutesRequests(bs.route.Kind)
+	n.Upstream.HTTP2 = requests && (c.grpc || slices.Contains(http2Protocols, appProtocol))
+	if c.retried {
+		n.Upstream.Breakers = []ir.Breaker{{Retries: new(uint32(concurrentRetries))}}
+	}
+	if !n.UDP && !bs.dialling.passthrough {
+		if refused := bs.secure(n, ref, port); refused != nil {
+			return nil, refused
+		}
+	}
+	if requests && n.Upstream.TLS == nil && slices.Contains(tlsProtocols, appProtocol) {
+		return nil, refusalf(projector.CodeBackendRef, gatewayv1.RouteReasonUnsupportedProtocol,
+			"port %d of %s %s/%s has the appProtocol %s; give it a BackendTLSPolicy", ref.Port, ref.Kind, ref.Namespace, ref.Name, appProtocol)
+	}
+	if !requests || n.Upstream.TLS != nil { // the name of the upstream then covers all its settings
+		to.Tag = strings.ToLower(bs.route.Kind)
+	}
+	if ref.Kind == "ServiceImport" {
+		to.Host += ".svc.clusterset.local"
+	}
+	found, ok := n.Resolve(withService{bs.view, s}, to)
+	bs.notes.Add(found...)
+	if !ok {
+		return nil, nil
+	}
+	n.AssignOwner(bs.view, to.Host, bs.route.Namespace)
+	return n, nil
+}
+
+// withService answers with a Service that has only the ports of one protocol.
+type withService struct {
+	objects.View
+	service *routing.Service
+}
+
+func (w withService) Service(string, string) (*routing.Service, bool) {
+	return w.service, w.service != nil
+}
+
+// service returns the Service or the ServiceImport of a reference, with the ports for the route's protocol. It is nil if
+// only other clusters may have it.
+func (bs *backends) service(ref gateway.Reference) (*routing.Service, *refusal) {
+	v, udp := bs.view, bs.route.Kind == "UDPRoute"
+	if !ref.IsBackend() || udp && !ref.Is("Service") {
+		return nil, refusalf(projector.CodeBackendRef, gatewayv1.RouteReasonInvalidKind, "a backend must be a Service, or without UDP a ServiceImport")
+	}
+	if why := checkGrant(v, bs.route.Kind, ref); why != "" {
+		return nil, &refusal{projector.CodeNotGranted, gatewayv1.RouteReasonRefNotPermitted, why}
+	}
+	lookUp, name := v.Service, ref.Kind+" "+ref.Namespace+"/"+ref.Name
+	if !ref.Is("Service") {
+		lookUp = v.Import
+	}
+	s, exists := lookUp(ref.Namespace, ref.Name)
+	shared := ref.Is("Service") && routing.Federated(v) && v.Settings().Shares(bs.route.Cluster, ref.Namespace)
 	switch {
-	case !exists && routing.Federated(v) && v.Settings().Shares(bs.route.Cluster, ref.Namespace):
+	case !exists && shared && !udp:
 		return nil, nil
 	case !exists:
-		why := fmt.Sprintf("there is no %s in cluster %s; create it or correct the name", name, v.Cluster())
-		return nil, refuse(projector.Warning, projector.CodeNoService, gatewayv1.RouteReasonBackendNotFound, why)
+		return nil, refusalf(projector.CodeNoService, gatewayv1.RouteReasonBackendNotFound,
+			"there is no %s in cluster %s; create it or correct the name", name, v.Cluster())
 	case s.Type == "ExternalName":
-		why := name + " has the type ExternalName, which could lead to another namespace without its grant"
-		return nil, refuse(projector.Error, projector.CodeBackendRef, gatewayv1.RouteReasonInvalidKind, why)
-	case !s.Has(ref.Port):
-		return nil, refuse(projector.Warning, projector.CodeNoPort, gatewayv1.RouteReasonBackendNotFound, fmt.Sprintf("%s has no port %d", name, ref.Port))
-	case slices.Contains(tlsProtocols, appProtocol(s, ref.Port)):
-		why := fmt.Sprintf("port %d of %s has the appProtocol %s, and this version cannot call backends with TLS", ref.Port, name, appProtocol(s, ref.Port))
-		return nil, refuse(projector.Error, projector.CodeBackendRef, gatewayv1.RouteReasonUnsupportedProtocol, why)
+		return nil, refusalf(projector.CodeBackendRef, gatewayv1.RouteReasonInvalidKind,
+			"%s has the type ExternalName, which could lead to another namespace without its grant", name)
+	}
+	s, ok := s.Only(udp)
+	if !ok || !s.Has(ref.Port) {
+		protocol := gateway.TCP
+		if udp {
+			protocol = gateway.UDP
+		}
+		return nil, refusalf(projector.CodeNoPort, gatewayv1.RouteReasonBackendNotFound, "%s has no %s port %d", name, protocol, ref.Port)
 	}
 	return s, nil
 }
 
-func appProtocol(s *routing.Service, number uint32) string {
-	port, _ := s.Port(number)
-	return strings.ToLower(port.AppProtocol)
-}
-
-// upstream returns the backend for a port of a Service, or nil if upstreams may not have its address.
-func (bs *backends) upstream(ref gateway.Reference, s *routing.Service) *routing.Backend {
-	to := routing.Destination{Host: ref.Name + "." + ref.Namespace, Port: ref.Port, From: bs.route.Namespace, Path: ref.Field, Text: ref.Name}
-	// At the address of a Service, all requests on one connection would go to one pod.
-	to.Endpoints = s == nil || s.SelectsPods && s.ClusterIP != ""
-	n := &routing.Backend{Upstream: ir.Upstream{Connect: routing.DefaultConnect, DNS: &ir.DNS{V4: true}}}
-	n.Upstream.HTTP2 = s != nil && slices.Contains(http2Protocols, appProtocol(s, ref.Port))
-	found, ok := n.Resolve(bs.view, to)
-	bs.found = append(bs.found, found...)
-	if !ok {
+// secure applies to a backend its BackendTLSPolicy, if it has one. port is nil if it is unknown.
+func (bs *backends) secure(n *routing.Backend, ref gateway.Reference, port *routing.ServicePort) *refusal {
+	target := targetKey{projector.Place{Cluster: bs.route.Cluster, Namespace: ref.Namespace}, ref.Kind, ref.Name}
+	policy, all := bs.binder.policyFor(target, port)
+	bs.policies = append(bs.policies, all...)
+	id := bs.dialling.identity
+	switch {
+	case policy == nil:
 		return nil
+	case policy.Value.tls == nil:
+		return refusalf(projector.CodeBackendRef, gatewayv1.RouteReasonUnsupportedProtocol,
+			"its BackendTLSPolicy %s/%s cannot be applied; see the findings of the policy", ref.Namespace, policy.Key.Name)
+	case id.unusable:
+		return refusalf(projector.CodeBackendRef, gatewayv1.RouteReasonUnsupportedProtocol,
+			"it is called with TLS, and the client certificate of the Gateway cannot be used; see the findings of the Gateway")
 	}
-	n.AssignOwner(bs.view, to.Host, bs.route.Namespace)
-	return n
-}
-
-// wantsTLS reports whether a BackendTLSPolicy may be meant for a Service.
-func (b *Binder) wantsTLS(cluster ledger.ClusterName, service gateway.Reference) bool {
-	for _, e := range b.policiesIn.Bucket(projector.Place{Cluster: cluster, Namespace: service.Namespace}) {
-		if e.Value.Resource.(*gateway.TLSPolicy).Covers(service.Name) {
-			return true
-		}
+	tls := *policy.Value.tls
+	if n.Upstream.HTTP2 {
+		tls.ALPN = []string{"h2"}
 	}
-	return false
-}
-
-// reportPolicy reports a BackendTLSPolicy. In a cluster that may have Gateways of this installation it is not
-// ignored, because it closes backends.
-func (b *Binder) reportPolicy(k ledger.ObjectKey, _ routing.Unit) {
-	if b.classesIn.Empty(k.Cluster) {
-		b.stages.Reports.Set(k, report.Ignored("its cluster has no GatewayClass of this installation"))
-		return
+	if id != (identity{}) {
+		need := routing.SecretNeed(bs.view.Cluster(), id.secret.Namespace, id.secret.Name, ir.UseCertificate)
+		tls.Certificate, n.Secrets = need.Name, []ir.SecretRef{need}
 	}
-	b.report(k, projector.Finding{
-		Code: projector.CodeNotServed, Severity: projector.Warning,
-		Message: "this version cannot call backends with TLS, so HTTPRoutes on its Gateways answer 500 for the Services that the policy names",
-	})
+	n.Upstream.TLS = &tls
+	return nil
 }

@@ -13,102 +13,177 @@ import (
 	"github.com/chancery-dev/chancery/projector/internal/report"
 	"github.com/chancery-dev/chancery/projector/ir"
 	"github.com/chancery-dev/chancery/projector/routing"
-	"github.com/chancery-dev/chancery/projector/tenancy"
 )
 
-// parent is what routes know of a Gateway. It does not change with Secrets or with the owner of a port.
-type parent struct {
-	ours      bool
-	listeners []gateway.Listener
+// class is a GatewayClass of this installation.
+type class struct {
+	accepted bool
+	platform []routing.Role
 }
 
 // resolvedGateway is a Gateway of this installation with its references resolved.
 type resolvedGateway struct {
-	first          ledger.Position
-	class          string
-	accepted       bool
-	infrastructure gateway.Infrastructure
-	ports          []uint32
-	listeners      []listener
+	key      ledger.ObjectKey
+	spec     *gateway.Gateway
+	first    ledger.Position
+	accepted bool
+	platform []routing.Role // its own and those of its class
+	clients  []clientCheck  // for each of spec.Validations
+	identity identity
+	// listeners has its own, and after mergeListeners also those of its ListenerSets.
+	listeners []listener
+}
+
+// clientCheck is a gateway.Validation with its references resolved.
+type clientCheck struct {
+	anchors    string // in PEM; "" if no reference is valid
+	optional   bool
+	conditions []projector.Condition // of the listeners that use it
+}
+
+// identity is the certificate that a Gateway presents to backends. The zero value is none.
+type identity struct {
+	secret   routing.NamespacedName
+	unusable bool
 }
 
 // listener is a listener with its references resolved.
 type listener struct {
-	gateway.Listener
-	ready   bool // it is served if its Gateway gets the port
+	*gateway.Listener
+	id      listenerID
+	owner   ledger.ObjectKey // a Gateway or a ListenerSet
+	ready   bool             // it is served if its Gateway gets the port
 	secrets []ir.SecretRef
 }
 
-// portKey is a port that a Gateway wants.
-type portKey struct {
-	port    uint32 // of the Envoys
-	public  uint32 // of its listeners
-	gateway ledger.ObjectKey
+func (l *listener) key() routing.UnitKey { return partOf(l.owner, l.Field) }
+
+// parent is what routes know of a Gateway or a ListenerSet. It does not change with the certificates of listeners, or
+// with the owner of a port.
+type parent struct {
+	ours      bool
+	gateway   ledger.ObjectKey
+	identity  identity
+	platform  []routing.Role
+	listeners []listener // without certificates and notes
+}
+
+// parentOf returns the parent that a Gateway or one of its ListenerSets is.
+func (b *Binder) parentOf(owner ledger.ObjectKey, g *resolvedGateway, listeners []gateway.Listener) parent {
+	p := parent{ours: true, gateway: g.key, identity: g.identity, platform: g.platform}
+	for _, l := range listeners {
+		l.Certificates, l.Notes = nil, gateway.Notes{}
+		p.listeners = append(p.listeners, listener{Listener: &l, id: b.idOf(owner, g, &l), owner: owner})
+	}
+	return p
 }
 
 func (b *Binder) readClass(k ledger.ObjectKey, u routing.Unit) {
-	found, ok := findingsOf(u)
-	b.report(k, found...)
-	b.classes.Put(k, ok)
+	c := u.Resource.(*gateway.Class)
+	b.note(k, projector.Outcome{}, c.Notes)
+	b.classes.Put(k, class{accepted: len(c.Notes.Findings) == 0, platform: c.Platform})
 }
 
 func (b *Binder) readGateway(k ledger.ObjectKey, u routing.Unit) {
-	g := u.Resource.(*gateway.Gateway)
-	class := keyIn(k.Cluster, "GatewayClass", "", g.Class)
-	classAccepted, ours := b.classes.Get(class)
+	spec := u.Resource.(*gateway.Gateway)
+	classKey := keyIn(k.Cluster, "GatewayClass", "", spec.Class)
+	class, ours := b.classes.Get(classKey)
 	if !ours {
 		b.parents.Put(k, parent{})
-		b.stages.Reports.Set(k, report.Ignored(fmt.Sprintf("the gateway class %.100s is another controller's, or has no GatewayClass", g.Class)))
+		b.stages.Reports.Set(k, report.Ignored(fmt.Sprintf("the gateway class %.100s is another controller's, or has no GatewayClass", spec.Class)))
 		return
 	}
-	b.parents.Put(k, parent{ours: true, listeners: g.Listeners})
-	found, ok := findingsOf(u)
-	if !classAccepted {
-		f := gateway.Errorf(projector.CodeNotAccepted, "spec.gatewayClassName", "GatewayClass %s is not accepted, so the Gateway is not served", g.Class)
-		f.Other = &class
-		found = append(found, gateway.WithCondition(f, gatewayv1.GatewayConditionAccepted, gatewayv1.GatewayReasonInvalidParameters))
+	notes := spec.Notes.Clone()
+	if !class.accepted {
+		f := gateway.Errorf(projector.CodeNotAccepted, "spec.gatewayClassName", "GatewayClass %s is not accepted, so the Gateway is not served", spec.Class)
+		f.Other = &classKey
+		gateway.Fail(&notes, f, gatewayv1.GatewayConditionAccepted, gatewayv1.GatewayReasonInvalidParameters)
 	}
-	if f := b.checkAddresses(k, g.Infrastructure); f != nil {
-		found, ok = append(found, *f), false
+	addressable := b.checkAddresses(k, spec.Infrastructure, &notes)
+	g := &resolvedGateway{key: k, spec: spec, first: u.FirstPosition, accepted: spec.Accepted && class.accepted && addressable}
+	g.platform = slices.Compact(slices.Sorted(slices.Values(slices.Concat(spec.Platform, class.platform))))
+
+	v := b.stages.Objects.For(&u)
+	g.identity = identityOf(v, spec.ClientCertificate, &notes)
+	for _, validation := range spec.Validations {
+		var problems gateway.Notes
+		anchors := trustAnchors(v, "Gateway", validation.Anchors, &problems)
+		notes.Add(problems.Findings...)
+		g.clients = append(g.clients, clientCheck{anchors: anchors, optional: validation.Optional, conditions: problems.Conditions})
 	}
-	b.report(k, found...)
+	b.note(k, projector.Outcome{}, notes)
 
 	// A Gateway that is refused keeps its ports, so that a mistake does not give its requests to somebody else.
-	out := &resolvedGateway{first: u.FirstPosition, class: g.Class, accepted: ok && classAccepted, infrastructure: g.Infrastructure, ports: g.Ports()}
-	for _, in := range g.Listeners {
-		l := listener{Listener: in, ready: ok && classAccepted && in.Accepted}
-		if l.ready && b.stages.Tenants.Trespasses(partOf(k, l.Field), l.Hostname, "") {
-			l.ready = false
-		}
-		if l.ready && l.TLS {
-			var problems []projector.Finding
-			l.secrets, problems = certificates(b.stages.Objects.For(&u), &in)
-			l.ready = len(l.secrets) > 0
-			b.report(k, problems...)
-		}
-		out.listeners = append(out.listeners, l)
-	}
-	b.stages.Tenants.ChargePorts(u, len(out.ports), len(out.listeners))
-	b.gateways.Put(k, out)
+	g.listeners = b.resolveListeners(u, g, spec.Listeners)
+	b.parents.Put(k, b.parentOf(k, g, spec.Listeners))
+	b.own.Put(k, g)
 }
 
-// certificates returns the usable certificates of a listener: the first for each type of key.
-func certificates(v objects.View, l *gateway.Listener) (secrets []ir.SecretRef, found []projector.Finding) {
-	by := routing.Referrer{Group: gateway.APIGroup, Kind: "Gateway", Namespace: v.Namespace()}
+// clientsOf returns how a listener verifies clients, or nil if it does not.
+func (g *resolvedGateway) clientsOf(l *gateway.Listener) *clientCheck {
+	if i := g.spec.ValidationOn(l.Port.Number); i >= 0 && l.Protocol == gateway.HTTPS {
+		return &g.clients[i]
+	}
+	return nil
+}
+
+// resolveListeners resolves, reports and charges the listeners of a Gateway or a ListenerSet. It leaves out those that
+// may not keep their hostname from others.
+func (b *Binder) resolveListeners(u routing.Unit, g *resolvedGateway, listeners []gateway.Listener) (out []listener) {
+	k, anchorBytes := u.Key.Object, 0
+	for i := range listeners {
+		l := listener{Listener: &listeners[i], id: b.idOf(k, g, &listeners[i]), owner: k, ready: g.accepted && listeners[i].Accepted}
+		notes := l.Notes.Clone()
+		named := l.Protocol.IsHTTP() || l.Protocol.Secure()
+		trespasses := named && b.stages.Tenants.Trespasses(l.key(), l.Hostname, "")
+		if trespasses {
+			notes.Conditions = append(notes.Conditions, unmet(gatewayv1.ListenerConditionAccepted, reasonClaimed, "a HostClaim gives its hostname to others"))
+		}
+		if l.Terminates {
+			l.secrets = certificates(b.stages.Objects.For(&u), k.Kind, l.Listener, &notes)
+			l.ready = l.ready && len(l.secrets) > 0
+		}
+		if c := g.clientsOf(l.Listener); c != nil {
+			notes.Conditions = append(notes.Conditions, c.conditions...)
+			l.ready = l.ready && c.anchors != ""
+			anchorBytes += len(c.anchors)
+		}
+		if l.ready && !trespasses && slices.ContainsFunc(notes.Conditions, isUnresolved) { // other references are valid
+			served := projector.Condition{Type: string(gatewayv1.ListenerConditionProgrammed), True: true, Reason: string(gatewayv1.ListenerReasonProgrammed)}
+			notes.Conditions = append(notes.Conditions, served)
+		}
+		b.note(k, projector.Outcome{Listener: l.Name, Kinds: l.Kinds}, notes)
+		if l.Protocol != "" && !trespasses {
+			out = append(out, l)
+		}
+	}
+	ports := gateway.Ports(listeners)
+	if k.Kind == "ListenerSet" { // it pays only for the ports that it adds
+		shared := gateway.Ports(g.spec.Listeners)
+		ports = slices.DeleteFunc(ports, func(p gateway.Port) bool { return slices.Contains(shared, p) })
+	}
+	b.stages.Tenants.ChargePorts(u, len(ports), len(listeners), anchorBytes)
+	return out
+}
+
+// reasonClaimed is the reason of conditions that a HostClaim makes false.
+const reasonClaimed = "HostnameClaimed"
+
+func isUnresolved(c projector.Condition) bool {
+	return c.Type == string(gatewayv1.ListenerConditionResolvedRefs)
+}
+
+// certificates returns the usable certificates of a listener of some kind of object: the first for each type of key.
+func certificates(v objects.View, kind string, l *gateway.Listener, notes *gateway.Notes) (secrets []ir.SecretRef) {
 	var algorithms []string
 	for _, ref := range l.Certificates {
-		if f := checkCertificate(v, by, ref); f != nil {
-			found = append(found, *f)
-			if f.Severity == projector.Error {
-				continue
-			}
+		if !checkCertificate(v, kind, ref, string(gatewayv1.ListenerReasonInvalidCertificateRef), notes) {
+			continue
 		}
 		secret, _ := v.Secret(ref.Namespace, ref.Name)
 		if slices.Contains(algorithms, secret.KeyAlgorithm) {
-			found = append(found, projector.Finding{
-				Code: projector.CodeHostTLS, Severity: projector.Warning, Path: ref.Field,
-				Message: "is not used, because an earlier certificate has the same type of key; give its hostnames a listener of their own",
-			})
+			notes.Add(gateway.Warningf(projector.CodeHostTLS, ref.Field,
+				"is not used, because an earlier certificate has the same type of key; give its hostnames a listener of their own"))
 			continue
 		}
 		algorithms = append(algorithms, secret.KeyAlgorithm)
@@ -118,63 +193,90 @@ func certificates(v objects.View, l *gateway.Listener) (secrets []ir.SecretRef, 
 		}
 		secrets = append(secrets, need)
 	}
-	return secrets, found
+	return secrets
 }
 
-// checkCertificate is routing.CheckCertificate with the conditions of a listener.
-func checkCertificate(v objects.View, by routing.Referrer, ref gateway.Reference) *projector.Finding {
+func identityOf(v objects.View, ref *gateway.Reference, notes *gateway.Notes) identity {
+	switch {
+	case ref == nil:
+		return identity{}
+	case !checkCertificate(v, "Gateway", *ref, string(gatewayv1.GatewayReasonInvalidClientCertificateRef), notes):
+		return identity{unusable: true}
+	}
+	return identity{secret: routing.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}}
+}
+
+// checkCertificate reports whether an object of some kind can use a certificate. If not, it notes that ResolvedRefs is
+// false, for a missing grant or else with the given reason.
+func checkCertificate(v objects.View, kind string, ref gateway.Reference, reason string, notes *gateway.Notes) bool {
 	f := new(gateway.Errorf(projector.CodeBadSecret, ref.Field, "a certificate must be in a Secret of the core group"))
-	if ref.Group == "" && ref.Kind == "Secret" {
-		f = routing.CheckCertificate(v, by, ref.Field, ref.Namespace, ref.Name)
+	if ref.Is("Secret") {
+		f = routing.CheckCertificate(v, referrer(v, kind), ref.Field, ref.Namespace, ref.Name)
 	}
-	if f == nil || f.Severity != projector.Error {
-		return f
+	switch {
+	case f == nil:
+		return true
+	case f.Severity != projector.Error:
+		notes.Add(*f)
+		return true
+	case f.Code == projector.CodeNotGranted:
+		reason = string(gatewayv1.ListenerReasonRefNotPermitted)
 	}
-	reason := gatewayv1.ListenerReasonInvalidCertificateRef
-	if f.Code == projector.CodeNotGranted {
-		reason = gatewayv1.ListenerReasonRefNotPermitted
-	}
-	return new(gateway.WithCondition(*f, gatewayv1.ListenerConditionResolvedRefs, reason))
+	gateway.Fail(notes, *f, gatewayv1.ListenerConditionResolvedRefs, reason)
+	return false
 }
 
-func (b *Binder) claimPorts(k ledger.ObjectKey, g *resolvedGateway) {
-	key := routing.KeyOf(k)
-	if b.stages.Tenants.Exceeds(key) {
-		return
+func referrer(v objects.View, kind string) routing.Referrer {
+	return routing.Referrer{Group: gateway.APIGroup, Kind: kind, Namespace: v.Namespace()}
+}
+
+// checkGrant says why an object of some kind may not refer to another, or returns "".
+func checkGrant(v objects.View, kind string, ref gateway.Reference) string {
+	by := referrer(v, kind)
+	if ref.Namespace == by.Namespace || v.HasGrant(by, ref.Group, ref.Kind, ref.Namespace, ref.Name) {
+		return ""
 	}
-	for _, port := range g.ports {
-		target, ok := b.target(k, port, false)
-		if !ok {
+	return fmt.Sprintf("%s %s/%s belongs to another namespace, which can allow its use by applying: %s",
+		ref.Kind, ref.Namespace, ref.Name, by.GrantIn(ref.Group, ref.Kind, ref.Namespace, ref.Name))
+}
+
+// maxAnchorBytes bounds the trust anchors of one validation. Each filter chain and upstream has a copy of them.
+const maxAnchorBytes = 512 << 10
+
+// trustAnchors returns, in PEM, the anchors of those references that are valid. The others get a note. kind is Gateway
+// or BackendTLSPolicy, whose conditions have the same names but for one.
+func trustAnchors(v objects.View, kind string, refs []gateway.Reference, notes *gateway.Notes) (anchors string) {
+	for _, ref := range refs {
+		fail := func(code projector.Code, reason gatewayv1.ListenerConditionReason, format string, args ...any) {
+			gateway.Fail(notes, gateway.Errorf(code, ref.Field, format, args...), gatewayv1.ListenerConditionResolvedRefs, reason)
+		}
+		const invalid = gatewayv1.ListenerReasonInvalidCACertificateRef
+		if !ref.Is("ConfigMap") {
+			reason := gatewayv1.ListenerReasonInvalidCACertificateKind
+			if kind == "BackendTLSPolicy" {
+				reason = gatewayv1.ListenerConditionReason(gatewayv1.BackendTLSPolicyReasonInvalidKind)
+			}
+			fail(projector.CodeAnchors, reason, "certificate authorities must be in a ConfigMap of the core group")
 			continue
 		}
-		claim := b.stages.Tenants.PortClaim(key, g.first, routing.ListenerClaim(port))
-		if reserved, owner, _ := b.reservation(target); owner == k && b.hasServices(k.Cluster) {
-			claim = reserved
+		if why := checkGrant(v, kind, ref); why != "" {
+			fail(projector.CodeNotGranted, gatewayv1.ListenerReasonRefNotPermitted, "%s", why)
+			continue
 		}
-		b.claims.Put(portKey{target, port, k}, claim)
+		switch more, exists := v.Anchors(ref.Namespace, ref.Name); {
+		case !exists:
+			fail(projector.CodeAnchors, invalid, "ConfigMap %.100s/%.100s does not exist; create it or correct the reference", ref.Namespace, ref.Name)
+		case more == "":
+			fail(projector.CodeAnchors, invalid, "ConfigMap %s/%s needs the key ca.crt, with valid certificates in PEM", ref.Namespace, ref.Name)
+		case len(anchors)+len(more) > maxAnchorBytes:
+			fail(projector.CodeAnchors, invalid, "the certificates are more than %d KiB together; use fewer", maxAnchorBytes>>10)
+		default:
+			anchors += more
+		}
 	}
-}
-
-func (b *Binder) describeService(k ledger.ObjectKey) {
-	g, _ := b.gateways.Get(k)
-	if !g.accepted || b.stages.Tenants.Exceeds(routing.KeyOf(k)) {
-		return
+	if anchors == "" && len(refs) > 0 {
+		const why = "none of its caCertificateRefs is valid"
+		notes.Conditions = append(notes.Conditions, unmet(gatewayv1.ListenerConditionAccepted, gatewayv1.ListenerReasonNoValidCACertificate, why))
 	}
-	var ports []gateway.Port
-	for _, port := range g.ports {
-		ports = append(ports, gateway.Port{Number: port})
-	}
-	b.requestService(k, g.first, g.class, g.infrastructure, ports)
-}
-
-// OldestClaim returns the oldest claim of a Gateway to a port. ok is false if there is none.
-func (b *Binder) OldestClaim(port uint32) (claim tenancy.PortClaim, ok bool) {
-	if claim, _, ok = b.reservation(port); ok {
-		return claim, true
-	}
-	claims := b.claimsTo.Bucket(port)
-	if len(claims) == 0 {
-		return claim, false
-	}
-	return claims[0].Value, true
+	return anchors
 }

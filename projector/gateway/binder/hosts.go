@@ -26,8 +26,7 @@ type entry struct {
 	rule       string // its field
 	hostname   string // as the route has it
 	precedence gateway.Precedence
-	created    string
-	first      ledger.Position
+	age        age
 	requests   ledger.Digest // is equal for entries that match the same requests in the same way
 	run        *bound.Run
 }
@@ -35,13 +34,18 @@ type entry struct {
 // compareEntries orders the matches of a listener as the specification does.
 func compareEntries(x, y *incr.Entry[entryKey, entry]) int {
 	a, b := &x.Value, &y.Value
-	if c := cmp.Or(compareHostnames(a.hostname, b.hostname), slices.Compare(b.precedence[:], a.precedence[:]), compareAge(a, b)); c != 0 {
+	if c := cmp.Or(compareHostnames(a.hostname, b.hostname), slices.Compare(b.precedence[:], a.precedence[:]), a.age.compare(b.age)); c != 0 {
 		return c
 	}
-	if p, q := x.Key.route, y.Key.route; p != q {
-		return strings.Compare(p.Namespace+"/"+p.Name, q.Namespace+"/"+q.Name)
+	return cmp.Or(compareNames(x.Key.route, y.Key.route), cmp.Compare(x.Key.n, y.Key.n))
+}
+
+// compareNames breaks ties as the specification does, by "namespace/name".
+func compareNames(p, q ledger.ObjectKey) int {
+	if p == q {
+		return 0
 	}
-	return cmp.Compare(x.Key.n, y.Key.n)
+	return cmp.Or(strings.Compare(p.Namespace+"/"+p.Name, q.Namespace+"/"+q.Name), p.Compare(q))
 }
 
 // compareHostnames puts exact hostnames first, and then wildcards from the longest to the shortest. Exact hostnames
@@ -53,9 +57,15 @@ func compareHostnames(a, b string) int {
 	return cmp.Compare(len(b), len(a))
 }
 
-// compareAge puts the older route first, and one whose deletion is pending last. Files have no creationTimestamp,
+// age says when an object was created.
+type age struct {
+	created string // creationTimestamp in RFC 3339, or ""
+	first   ledger.Position
+}
+
+// compare puts the older object first, and one whose deletion is pending last. Files have no creationTimestamp,
 // so the order in which they were first recorded takes its place.
-func compareAge(a, b *entry) int {
+func (a age) compare(b age) int {
 	c := cmp.Or(falseFirst(routing.Deleted(a.first), routing.Deleted(b.first)), falseFirst(a.created == "", b.created == ""))
 	if a.created == "" {
 		return cmp.Or(c, cmp.Compare(a.first, b.first))
@@ -86,6 +96,9 @@ func (b *Binder) bindHost(k bound.HostKey, listener routing.UnitKey) {
 
 func (b *Binder) reportShadowed(e, winner *incr.Entry[entryKey, entry]) {
 	other := winner.Key.route
+	if b.sameRoute(e.Key.route, other) {
+		return
+	}
 	b.stages.Reports.Add(partOf(e.Key.route, e.Value.rule), projector.Finding{
 		Code: projector.CodeShadowed, Severity: projector.Warning, Other: &other,
 		Message: fmt.Sprintf("%s of %s has the same match and takes precedence on %s; change or remove one of the two",

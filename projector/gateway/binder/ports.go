@@ -20,100 +20,246 @@ import (
 // manager is the name of a socket's only connection manager.
 const manager = "gateway"
 
-// openKey is a listener that is served. It includes the port, because each port has a node of its own.
+// portKey is a port that a Gateway wants.
+type portKey struct {
+	target  gateway.Port // of the Envoys
+	public  gateway.Port // of its listeners
+	gateway ledger.ObjectKey
+}
+
+// openKey is a listener that is served. It includes the socket, because each port has a node of its own.
 type openKey struct {
-	port     uint32
+	socket   routing.Bound
 	listener routing.UnitKey
 }
 
-// bindPort gives a port to the Gateway with the oldest claim, unless the other binder has it.
-func (b *Binder) bindPort(port uint32) {
-	claims := b.claimsTo.Bucket(port)
-	holder, taken := b.neighbour.PortHolder(port)
-	if oldest, _ := b.OldestClaim(port); !taken && oldest != claims[0].Value {
-		holder = oldest.By // a TargetPort keeps it
-	} else if !taken {
-		b.openPort(claims[0].Key.gateway, claims[0].Key.public, port)
-		holder, claims = oldest.By, claims[1:]
-	}
-	for _, loser := range claims {
-		for _, l := range b.listenersOn(loser.Key.gateway, loser.Key.public) {
-			f := tenancy.PortTaken(l.Field+".port", port, holder)
-			b.report(loser.Key.gateway, gateway.WithCondition(f, gatewayv1.ListenerConditionAccepted, gatewayv1.ListenerReasonPortUnavailable))
-		}
-	}
+// openListener is a listener that is served.
+type openListener struct {
+	id listenerID
+	// The others are for TLSRoutes.
+	secrets  []ir.SecretRef
+	narrower []string // the hostnames of the listeners on its port that take connections from it
 }
 
-func (b *Binder) listenersOn(k ledger.ObjectKey, port uint32) []listener {
-	g, _ := b.gateways.Get(k)
+// ports returns the ports of a Gateway's listeners, in order.
+func (g *resolvedGateway) ports() (ports []gateway.Port) {
+	for i := range g.listeners {
+		ports = append(ports, g.listeners[i].Port)
+	}
+	slices.SortFunc(ports, gateway.Port.Compare)
+	return slices.Compact(ports)
+}
+
+func (g *resolvedGateway) listenersOn(port gateway.Port) []listener {
 	return slices.DeleteFunc(slices.Clone(g.listeners), func(l listener) bool { return l.Port != port })
 }
 
-// openPort puts the socket and the chains of a Gateway's port. A listener that is not served keeps its hostname, so
-// that its requests do not go to the routes of a wider one.
-func (b *Binder) openPort(k ledger.ObjectKey, port, target uint32) {
-	listeners := b.listenersOn(k, port)
-	i := slices.IndexFunc(listeners, func(l listener) bool { return l.ready })
-	if i < 0 {
-		return
+func (b *Binder) claimPorts(k ledger.ObjectKey, g *resolvedGateway) {
+	own := gateway.Ports(g.spec.Listeners)
+	for _, port := range g.ports() {
+		target, ok := b.target(k, port.Number, port.UDP)
+		if !ok {
+			for _, l := range g.listenersOn(port) {
+				pending := unmet(gatewayv1.ListenerConditionProgrammed, gatewayv1.ListenerReasonPending, "it waits for its target port")
+				b.stages.Reports.AddOutcomes(l.owner, projector.Outcome{Listener: l.Name, Conditions: []projector.Condition{pending}})
+			}
+			continue
+		}
+		claim := b.stages.Tenants.PortClaim(routing.KeyOf(k), g.first, routing.ListenerClaim(port.Number))
+		if !slices.Contains(own, port) { // the age of the Gateway must not win a port for a ListenerSet
+			claim = tenancy.LastClaim(routing.KeyOf(k), g.first)
+		}
+		if reserved, owner, _ := b.reservation(target); owner == k && b.hasServices(k.Cluster) {
+			claim = reserved
+		}
+		b.claims.Put(portKey{gateway.Port{Number: target, UDP: port.UDP}, port, k}, claim)
 	}
-	secure := listeners[i].TLS // listeners with different protocols conflict, and are not ready
-	socket := routing.Bound{Address: b.stages.Tenants.Settings().BindAddress, Port: target}
-	owners := []bound.Owner{incr.Intern(routing.KeyOf(k))}
-	b.putSocket(socket, secure, owners)
-	if !secure {
+}
+
+func (b *Binder) describeService(k ledger.ObjectKey) {
+	if g, _ := b.gateways.Get(k); g.accepted {
+		b.requestService(k, g.first, g.spec.Class, g.spec.Infrastructure, g.ports())
+	}
+}
+
+// OldestClaim returns the oldest claim of a Gateway to a TCP port. ok is false if there is none.
+func (b *Binder) OldestClaim(port uint32) (claim tenancy.PortClaim, ok bool) {
+	return b.oldestClaim(gateway.Port{Number: port})
+}
+
+func (b *Binder) oldestClaim(port gateway.Port) (claim tenancy.PortClaim, ok bool) {
+	if claim, _, ok = b.reservation(port.Number); ok {
+		return claim, true
+	}
+	claims := b.claimsTo.Bucket(port)
+	if len(claims) == 0 {
+		return claim, false
+	}
+	return claims[0].Value, true
+}
+
+// neighbourOn returns the resource of the other binder that has a port. ok is false if there is none.
+func (b *Binder) neighbourOn(port gateway.Port) (holder routing.UnitKey, ok bool) {
+	if port.UDP {
+		return b.neighbour.UDPHolder(port.Number)
+	}
+	return b.neighbour.PortHolder(port.Number)
+}
+
+// bindPort gives a port of the Envoys to the Gateway with the oldest claim, unless the other binder or a TargetPort has it.
+func (b *Binder) bindPort(port gateway.Port) {
+	claims := b.claimsTo.Bucket(port)
+	holder, taken := b.neighbourOn(port)
+	var served []listener
+	if !taken {
+		oldest, _ := b.oldestClaim(port)
+		holder = oldest.By
+		if oldest == claims[0].Value {
+			served = b.openPort(claims[0].Key)
+			claims = claims[1:]
+		}
+	}
+	for _, loser := range claims {
+		g, _ := b.gateways.Get(loser.Key.gateway)
+		for _, l := range g.listenersOn(loser.Key.public) {
+			if slices.ContainsFunc(served, func(o listener) bool { return o.id == l.id }) {
+				continue // another cluster has the same listener
+			}
+			var notes gateway.Notes
+			f := tenancy.PortTaken(l.Field+".port", port.Number, holder)
+			gateway.Fail(&notes, f, gatewayv1.ListenerConditionAccepted, gatewayv1.ListenerReasonPortUnavailable)
+			b.note(l.owner, projector.Outcome{Listener: l.Name}, notes)
+		}
+	}
+}
+
+// openPort puts the socket of a Gateway's port, and what its listeners have without routes. A listener that is not
+// served keeps its hostname, so that its traffic does not go to the routes of a wider one. It returns those that are served.
+func (b *Binder) openPort(port portKey) (served []listener) {
+	g, _ := b.gateways.Get(port.gateway)
+	listeners := g.listenersOn(port.public)
+	http, ok := b.managerOf(port.gateway, g, listeners)
+	first := slices.IndexFunc(listeners, func(l listener) bool { return l.ready })
+	if first < 0 || !ok {
+		return nil
+	}
+	protocol := listeners[first].Protocol // those that cannot share its port conflict, and are not ready
+	socket := routing.Bound{Address: b.stages.Tenants.Settings().BindAddress, Port: port.target.Number, UDP: port.target.UDP}
+	owners := []bound.Owner{incr.Intern(routing.KeyOf(port.gateway))}
+	if !socket.UDP { // that of a UDP port has the upstreams of its route
+		s := newSocket(socket, owners)
+		s.InspectTLS = protocol.Secure()
+		if http != nil {
+			s.Managers = map[string]*ir.HTTP{manager: http}
+		}
+		b.stages.Out.PutSocket(socket, s)
+	}
+	if protocol == gateway.HTTP {
 		b.stages.Out.PutChain(bound.Cleartext(socket), bound.Chain{Manager: manager, Owners: owners}, nil)
 	}
 
+	narrower, seen := narrowerHostnames(listeners), map[string]bool{}
 	for _, l := range listeners {
-		if !l.ready {
+		if seen[l.Hostname] { // then neither is ready
 			continue
 		}
-		chain := bound.Cleartext(socket)
-		if secure {
-			chain = bound.ChainKey{Socket: chain.Socket, TLS: true, ServerName: l.Hostname}
-			b.stages.Out.PutChain(chain, secureChain(&l, listeners, owners), l.secrets)
+		seen[l.Hostname] = true
+		open := openListener{id: l.id}
+		switch {
+		case protocol == gateway.HTTP:
+			b.hosts.Put(bound.Cleartext(socket).Host(l.Hostname), l.key())
+		case l.ready && l.Protocol == gateway.HTTPS:
+			key := bound.ChainKey{Socket: incr.Intern(socket), TLS: true, ServerName: l.Hostname}
+			b.stages.Out.PutChain(key, secureChain(&l, g.clientsOf(l.Listener), narrower[l.Hostname]), l.secrets)
+			b.hosts.Put(key.Host(l.Hostname), l.key())
+		default:
+			open.secrets, open.narrower = l.secrets, narrower[l.Hostname]
+			b.streams.Put(streamKey{inlet: inletOf(socket, protocol, l.Hostname)}, stream{listener: l.key()})
 		}
-		b.open.Put(openKey{port, partOf(k, l.Field)}, struct{}{})
-		b.hosts.Put(chain.Host(l.Hostname), partOf(k, l.Field))
-	}
-	for _, l := range listeners {
-		if host := bound.Cleartext(socket).Host(l.Hostname); !secure && !b.hosts.Written(host) {
-			b.hosts.Put(host, partOf(k, l.Field))
+		if l.ready {
+			b.open.Put(openKey{socket, l.key()}, open)
+			served = append(served, l)
 		}
 	}
-	if b.neighbour.Restricts(k.Cluster) {
-		b.report(k, projector.Finding{
-			Code: projector.CodeUnprotected, Severity: projector.Warning, Path: "spec.listeners",
-			Message: fmt.Sprintf("the cluster has an AuthService or address lists in its Module, and requests to port %d do not pass them", port),
-		})
+	return served
+}
+
+// newSocket returns the settings that all sockets of Gateways have.
+func newSocket(socket routing.Bound, owners []bound.Owner) bound.Socket {
+	address, _ := netip.ParseAddr(socket.Address) // an invalid one cannot be written
+	return bound.Socket{
+		DualStack: address == netip.IPv6Unspecified(), Owners: owners,
+		Idle: gateway.Errorf(projector.CodeInternal, "spec.listeners", "no listener of port %d could be written; please report it with the object", socket.Port),
 	}
 }
 
-// putSocket puts a socket. Its settings depend on no object, because Envoy ends the connections of a chain that changes.
-func (b *Binder) putSocket(socket routing.Bound, secure bool, owners []bound.Owner) {
-	http := b.http
-	http.StatsPrefix = (&routing.Listener{HTTP: true, TLS: secure}).StatsPrefix()
-	http.Filters = []ir.Filter{{Name: "cors"}}
-	address, _ := netip.ParseAddr(socket.Address) // an invalid one cannot be written
-	b.stages.Out.PutSocket(socket, bound.Socket{
-		DualStack: address == netip.IPv6Unspecified(), InspectTLS: secure, Managers: map[string]*ir.HTTP{manager: &http}, Owners: owners,
-		Idle: gateway.Errorf(projector.CodeInternal, "spec.listeners", "no listener of port %d could be written; please report it with the object", socket.Port),
-	})
+// managerOf returns the connection manager for the listeners of one port, or nil if none of them needs it. No route has a
+// say in it, because Envoy ends the connections of a chain that changes. ok is false if the port must stay closed,
+// because the cluster lacks a protection that the Gateway asks for.
+func (b *Binder) managerOf(k ledger.ObjectKey, g *resolvedGateway, listeners []listener) (_ *ir.HTTP, ok bool) {
+	i := slices.IndexFunc(listeners, func(l listener) bool { return l.ready && l.Protocol.IsHTTP() })
+	if i < 0 {
+		return nil, true
+	}
+	first := listeners[i]
+	http, missing := b.neighbour.PlatformHTTP(k.Cluster, g.platform)
+	ok = true
+	for _, role := range missing {
+		f := gateway.Warningf(projector.CodeFailClosed, gateway.PlatformField, "cluster %s has no valid %s", k.Cluster, gateway.PlatformKinds[role])
+		if role != routing.RoleTracing && role != routing.RoleLogging {
+			ok, f.Severity = false, projector.Error
+			f.Message += fmt.Sprintf(", so port %d stays closed; create it, or remove it from the annotation", first.Port.Number)
+			for _, l := range listeners {
+				closed := unmet(gatewayv1.ListenerConditionProgrammed, gatewayv1.ListenerReasonInvalid, f.Message)
+				b.stages.Reports.AddOutcomes(l.owner, projector.Outcome{Listener: l.Name, Conditions: []projector.Condition{closed}})
+			}
+		}
+		b.report(k, f)
+	}
+	if len(g.platform) == 0 && b.neighbour.Restricts(k.Cluster) {
+		b.report(k, gateway.Warningf(projector.CodeUnprotected, "spec.listeners",
+			"the cluster has an AuthService or address lists in its Module, and requests to port %d do not pass them; list them in the annotation %s",
+			first.Port.Number, gateway.PlatformAnnotation))
+	}
+	http.StatsPrefix = (&routing.Listener{HTTP: true, TLS: first.Terminates}).StatsPrefix()
+	http.Filters = append(http.Filters, ir.Filter{Name: "route-auth"})
+	if g.clientsOf(first.Listener) != nil {
+		http.ForwardClientCert, http.SetClientCert = "sanitize_set", &ir.ClientCertDetails{Subject: true, Cert: true, DNS: true, URI: true}
+	}
+	return &http, ok
+}
+
+// narrowerHostnames returns, for each hostname of some listeners, those of the others that it covers, in order.
+func narrowerHostnames(listeners []listener) map[string][]string {
+	narrower := map[string][]string{}
+	for _, l := range listeners {
+		for _, wider := range routing.Above(l.Hostname)[1:] {
+			if routing.Within(l.Hostname, wider) && wider != l.Hostname {
+				narrower[wider] = append(narrower[wider], l.Hostname)
+			}
+		}
+	}
+	for wider, hostnames := range narrower {
+		slices.Sort(hostnames)
+		narrower[wider] = slices.Compact(hostnames)
+	}
+	return narrower
 }
 
 // secureChain returns the chain of an HTTPS listener. It answers 421 for the hostnames of narrower listeners on its port.
-func secureChain(l *listener, onPort []listener, owners []bound.Owner) bound.Chain {
-	chain := bound.Chain{TLS: &ir.ServerTLS{ALPN: []string{"h2", "http/1.1"}}, Manager: manager, Owners: owners}
-	for _, s := range l.secrets {
-		chain.TLS.Certificates = append(chain.TLS.Certificates, s.Name)
+func secureChain(l *listener, clients *clientCheck, narrower []string) bound.Chain {
+	tls := serverTLS(l.secrets)
+	tls.ALPN = []string{"h2", "http/1.1"}
+	if clients != nil {
+		tls.ClientAnchors, tls.RequireCert, tls.AcceptUntrusted = clients.anchors, !clients.optional, clients.optional
 	}
-	for _, other := range onPort {
-		if other.Hostname != l.Hostname && routing.Within(other.Hostname, l.Hostname) {
-			chain.Elsewhere = append(chain.Elsewhere, other.Hostname)
-		}
+	return bound.Chain{TLS: tls, Manager: manager, Elsewhere: narrower, Owners: []bound.Owner{incr.Intern(routing.KeyOf(l.owner))}}
+}
+
+func serverTLS(secrets []ir.SecretRef) *ir.ServerTLS {
+	tls := &ir.ServerTLS{}
+	for _, s := range secrets {
+		tls.Certificates = append(tls.Certificates, s.Name)
 	}
-	slices.Sort(chain.Elsewhere)
-	chain.Elsewhere = slices.Compact(chain.Elsewhere)
-	return chain
+	return tls
 }

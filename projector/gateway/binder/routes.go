@@ -13,43 +13,63 @@ import (
 	"github.com/chancery-dev/chancery/projector/internal/report"
 	"github.com/chancery-dev/chancery/projector/ir"
 	"github.com/chancery-dev/chancery/projector/routing"
+	"github.com/chancery-dev/chancery/projector/tenancy"
 )
 
-// maxCost is what one HTTPRoute may cost an Envoy, in plain routes. Its listeners, hostnames, matches and backends
+// maxCost is what one route may cost an Envoy, in plain routes. Its listeners, hostnames, matches and backends
 // multiply, and founders have no quota.
 const maxCost = 10_000
 
 var tooCostly = gateway.Errorf(projector.CodeLimit, "spec",
 	"its listeners, hostnames, matches and backends multiply to more than %d plain routes; split it, or attach it to fewer listeners", maxCost)
 
-// route is an HTTPRoute with its references resolved.
+// route is a route of any kind with its references resolved.
 type route struct {
-	created  string
-	first    ledger.Position
+	age      age
 	places   []place
-	rules    []rule
+	variants []variant // usually one
 	backends []*routing.Backend
+	policies []ledger.ObjectKey // the BackendTLSPolicies that name its backends
 	claim    string
 	cost     int
 }
 
+// variant has the rules of a route for the places that call backends in one way.
+type variant struct {
+	dialling dialling
+	rules    []rule
+}
+
 // place is one hostname of a route on a listener that it is attached to.
 type place struct {
-	parent   string // the field of the parentRef
-	listener routing.UnitKey
-	port     uint32
-	tls      bool
+	parent   *gateway.Parent
+	gateway  ledger.ObjectKey
+	listener *listener
+	platform []routing.Role // whose resources its requests pass
+	variant  int
 	// written is the hostname as the route has it, which decides about precedence. hostname is its intersection
 	// with that of the listener, and narrower says that the listener has others too.
 	written, hostname string
 	narrower          bool
 }
 
-// rule has a route without a match for each share of its requests, in order.
+// rule divides the traffic of its matches into shares.
 type rule struct {
 	field   string
 	matches []gateway.Match
-	shares  []ir.Route
+	shares  []share
+}
+
+// listenerName identifies a listener as its status does.
+type listenerName struct {
+	owner ledger.ObjectKey
+	name  string
+}
+
+// attachment says that a route is attached to a listener.
+type attachment struct {
+	listener listenerName
+	route    ledger.ObjectKey
 }
 
 func (b *Binder) readRoute(k ledger.ObjectKey, u routing.Unit) {
@@ -59,22 +79,39 @@ func (b *Binder) readRoute(k ledger.ObjectKey, u routing.Unit) {
 	if !ours && (source.Valid || len(source.Parents) > 0) {
 		b.stages.Reports.Set(k, report.Ignored("none of its parents is a Gateway of this installation"))
 		if len(missing) > 0 { // it may be meant for this one
-			found, _ := findingsOf(u)
-			b.stages.Reports.Add(u.Key, slices.Concat(missing, found)...)
+			b.stages.Reports.Add(u.Key, slices.Concat(missing, source.Notes.Findings)...)
 		}
 		return
 	}
 
-	unitsOf := func(o *projector.Object) []routing.Unit { return b.stages.Objects.Decode(o).Units }
-	chosen := objects.Choose(b.stages.Objects, u, b.resolveRoute, unitsOf)
+	read := func(v objects.View, version routing.Unit) (*route, []projector.Finding, bool) {
+		r, found, outcomes, ok := b.resolveRoute(v, version)
+		if version.Digest == u.Digest { // conditions are about the newest version, even if the last good one is served
+			b.stages.Reports.AddOutcomes(k, outcomes...)
+		}
+		return r, found, ok
+	}
+	chosen := objects.Choose(b.stages.Objects, u, read, func(o *projector.Object) []routing.Unit { return b.stages.Objects.Decode(o).Units })
 	b.stages.Reports.Set(k, chosen.State)
 	b.report(k, slices.Concat(missing, chosen.Found)...)
 	// Without a last good version, the parts of an invalid route that can be read are served.
-	if r := chosen.Value; r != nil && r.cost > 0 {
-		r.first = u.FirstPosition
-		b.stages.Tenants.ChargeRoutes(u, r.claim, r.cost, r.backends)
-		b.routes.Put(k, r)
+	r := chosen.Value
+	if r == nil || r.cost == 0 {
+		return
 	}
+	r.age.first = u.FirstPosition
+	b.stages.Tenants.ChargeRoutes(u, r.claim, r.cost, r.backends)
+	b.routes.Put(k, r)
+	for _, p := range r.places {
+		putOnce(b.attachments, attachment{listenerName{p.listener.owner, p.listener.Name}, k})
+		for _, policy := range r.policies {
+			putOnce(b.ancestries, ancestry{policy, p.gateway, k})
+		}
+	}
+}
+
+func (b *Binder) countRoutes(l listenerName) {
+	b.stages.Reports.AddOutcomes(l.owner, projector.Outcome{Listener: l.name, Attached: len(b.attachedTo.Bucket(l))})
 }
 
 // parentsOf reports whether a route has a parent of this installation, and returns a warning for each that does not exist.
@@ -83,89 +120,136 @@ func (b *Binder) parentsOf(k ledger.ObjectKey, r *gateway.Route) (ours bool, mis
 		p, exists := b.parents.Get(keyIn(k.Cluster, ref.Kind, ref.Namespace, ref.Name))
 		ours = ours || p.ours
 		if !exists {
-			missing = append(missing, projector.Finding{
-				Code: projector.CodeNotAttached, Severity: projector.Warning, Path: ref.Field,
-				Message: fmt.Sprintf("there is no Gateway %.100s/%.100s in cluster %s; create it or correct the reference", ref.Namespace, ref.Name, k.Cluster),
-			})
+			missing = append(missing, gateway.Warningf(projector.CodeNotAttached, ref.Field,
+				"there is no %s %.100s/%.100s in cluster %s; create it or correct the reference", ref.Kind, ref.Namespace, ref.Name, k.Cluster))
 		}
 	}
 	return ours, missing
 }
 
-// resolveRoute reads one version of a route. ok is false if its last good version should be served instead.
-func (b *Binder) resolveRoute(v objects.View, u routing.Unit) (out *route, found []projector.Finding, ok bool) {
-	in, k := u.Resource.(*gateway.Route), u.Key.Object
-	found, ok = findingsOf(u)
-	out = &route{created: in.Created, claim: in.Claim(k.Name)}
-	attached := map[routing.UnitKey]bool{}
-	for _, ref := range in.Parents {
-		if f := b.attach(v, k, ref, in.Hostnames, attached, &out.places); f != nil {
-			found = append(found, *f)
-		}
-		if len(out.places) > maxCost {
-			return nil, append(found, tooCostly), false
-		}
-	}
-
-	backends := &backends{binder: b, view: v, route: k, resolved: map[gateway.Reference]*routing.Backend{}}
-	for i := range in.Rules {
-		r := rule{field: in.Rules[i].Field, matches: in.Rules[i].Matches, shares: backends.shares(&in.Rules[i])}
-		out.rules = append(out.rules, r)
-		out.cost += b.costOf(&r, out.places, maxCost-out.cost)
-		if out.cost > maxCost {
-			return nil, append(found, tooCostly), false
-		}
-	}
-	out.backends = backends.used
-	return out, append(found, backends.found...), ok
+func parentName(ref *gateway.Parent) projector.Parent {
+	return projector.Parent{Kind: ref.Kind, Namespace: ref.Namespace, Name: ref.Name, Section: ref.Section, Port: ref.Port}
 }
 
-// attach appends the places that a route gets by one parentRef, apart from those on listeners to which it is attached
-// already. It returns a finding if the parent is a Gateway of this installation and does not take the route.
-func (b *Binder) attach(
-	v objects.View, k ledger.ObjectKey, ref gateway.Parent, hostnames []string, attached map[routing.UnitKey]bool, places *[]place,
-) *projector.Finding {
-	key := keyIn(k.Cluster, ref.Kind, ref.Namespace, ref.Name)
-	p, _ := b.parents.Get(key)
-	if !p.ours {
-		return nil
+// resolveRoute reads one version of a route. ok is false if its last good version should be served instead.
+func (b *Binder) resolveRoute(v objects.View, u routing.Unit) (out *route, found []projector.Finding, outcomes []projector.Outcome, ok bool) {
+	in, k := u.Resource.(*gateway.Route), u.Key.Object
+	out, ok = &route{age: age{created: in.Created}, claim: in.Claim(k)}, in.Valid
+	whole := in.Notes.Clone()
+	for i := range in.Parents {
+		ref := &in.Parents[i]
+		if p, _ := b.parents.Get(keyIn(k.Cluster, ref.Kind, ref.Namespace, ref.Name)); p.ours {
+			refused := out.attach(v, k, in.Hostnames, ref, &p)
+			whole.Add(refused.Findings...)
+			outcomes = append(outcomes, projector.Outcome{Parent: parentName(ref), Conditions: refused.Conditions})
+		}
 	}
+	if len(out.variants) == 0 { // its backends have findings all the same
+		out.variants = []variant{{dialling: dialling{passthrough: k.Kind == "TLSRoute"}}}
+	}
+	if !b.resolveRules(out, in.Rules, &backends{binder: b, view: v, route: k, notes: &whole}) {
+		gateway.Fail(&whole, tooCostly, gatewayv1.RouteConditionAccepted, gatewayv1.RouteReasonUnsupportedValue)
+		out, ok = nil, false
+	}
+	for _, f := range whole.Findings { // backends are resolved once for each use
+		if !slices.ContainsFunc(found, func(o projector.Finding) bool { return o.Path == f.Path && o.Message == f.Message }) {
+			found = append(found, f)
+		}
+	}
+	return out, found, append(outcomes, projector.Outcome{Conditions: whole.Conditions}), ok
+}
+
+// resolveRules completes a route that has its places. It returns false if the route costs too much.
+func (b *Binder) resolveRules(r *route, rules []gateway.Rule, bs *backends) bool {
+	for i := range r.variants {
+		v := &r.variants[i]
+		bs.dialling = v.dialling
+		places := slices.DeleteFunc(slices.Clone(r.places), func(p place) bool { return p.variant != i })
+		for j := range rules {
+			v.rules = append(v.rules, rule{field: rules[j].Field, matches: rules[j].Matches, shares: bs.shares(&rules[j])})
+			r.cost += b.costOf(&v.rules[j], places, maxCost-r.cost)
+			if r.cost > maxCost {
+				return false
+			}
+		}
+	}
+	slices.SortFunc(bs.policies, ledger.ObjectKey.Compare)
+	r.backends, r.policies = bs.used, slices.Compact(bs.policies)
+	return len(r.places) <= maxCost
+}
+
+// attach adds the places that a route gets by one parentRef, apart from those on listeners to which it is attached
+// already. It returns notes if the parent does not take the route.
+func (r *route) attach(v objects.View, k ledger.ObjectKey, hostnames []string, ref *gateway.Parent, p *parent) (refused gateway.Notes) {
+	key := keyIn(k.Cluster, ref.Kind, ref.Namespace, ref.Name)
 	var named, allowed, matched bool
 	for i := range p.listeners {
 		l := &p.listeners[i]
-		otherName, otherPort := ref.Section != "" && ref.Section != l.Name, ref.Port != 0 && ref.Port != l.Port
+		otherName, otherPort := ref.Section != "" && ref.Section != l.Name, ref.Port != 0 && ref.Port != l.Port.Number
 		if otherName || otherPort {
 			continue
 		}
 		named = true
-		if !l.Routes.Allows(k.Namespace, v.NamespaceLabels) {
+		if !slices.Contains(l.Kinds, k.Kind) || !l.Namespaces.Has(k.Namespace, v.NamespaceLabels) {
 			continue
 		}
 		allowed = true
-		at := place{parent: ref.Field, listener: partOf(key, l.Field), port: l.Port, tls: l.TLS}
-		if !attached[at.listener] {
-			more := intersect(at, l.Hostname, hostnames)
-			*places = append(*places, more...)
-			attached[at.listener] = len(more) > 0
+		at := place{parent: ref, gateway: p.gateway, listener: l, platform: p.platform}
+		if len(r.places) > maxCost || slices.ContainsFunc(r.places, func(o place) bool { return o.listener.id == l.id }) {
+			matched = true
+			continue
 		}
-		matched = matched || attached[at.listener]
+		for _, more := range intersect(at, l.Hostname, hostnames) {
+			more.variant = r.variantFor(dialling{identity: p.identity, passthrough: l.Protocol == gateway.TLS && !l.Terminates})
+			r.places, matched = append(r.places, more), true
+		}
 	}
 
-	var why string
-	var reason gatewayv1.RouteConditionReason
+	why, reason := "has no listener with this sectionName and port", gatewayv1.RouteReasonNoMatchingParent
 	switch {
 	case matched:
-		return nil
+		return refused
 	case allowed:
 		why, reason = "has no listener for the route whose hostname matches one of the route's", gatewayv1.RouteReasonNoMatchingListenerHostname
 	case named:
-		why, reason = "does not allow HTTPRoutes of namespace "+k.Namespace+" there; ask its owner to change allowedRoutes", gatewayv1.RouteReasonNotAllowedByListeners
-	default:
-		why, reason = "has no listener with this sectionName and port", gatewayv1.RouteReasonNoMatchingParent
+		why = fmt.Sprintf("does not allow %ss of namespace %s there; ask its owner to change allowedRoutes", k.Kind, k.Namespace)
+		reason = gatewayv1.RouteReasonNotAllowedByListeners
+	case len(p.listeners) == 0:
+		why = "is not allowed by its Gateway"
 	}
-	f := gateway.Errorf(projector.CodeNotAttached, ref.Field, "Gateway %s/%s %s", ref.Namespace, ref.Name, why)
+	f := gateway.Errorf(projector.CodeNotAttached, ref.Field, "%s %s", routing.KeyOf(key), why)
 	f.Other = &key
-	return new(gateway.WithCondition(f, gatewayv1.RouteConditionAccepted, reason))
+	gateway.Fail(&refused, f, gatewayv1.RouteConditionAccepted, reason)
+	return refused
+}
+
+// variantFor returns the index of a variant, and adds it if it is new.
+func (r *route) variantFor(d dialling) int {
+	if i := slices.IndexFunc(r.variants, func(v variant) bool { return v.dialling == d }); i >= 0 {
+		return i
+	}
+	r.variants = append(r.variants, variant{dialling: d})
+	return len(r.variants) - 1
+}
+
+// costOf returns what a rule costs in some places. It stops counting beyond limit.
+func (b *Binder) costOf(r *rule, places []place, limit int) (cost int) {
+	if len(places) == 0 {
+		return 0
+	}
+	if !places[0].listener.Protocol.IsHTTP() {
+		return len(places) * (tenancy.ChainCost + len(r.shares))
+	}
+	dearest := places[max(0, slices.IndexFunc(places, func(p place) bool { return p.narrower }))]
+	for i := range r.matches {
+		for _, s := range r.shares {
+			cost += len(places) * b.stages.Tenants.RouteCost(new(dearest.route(*s.route, &r.matches[i])))
+			if cost > limit {
+				return cost
+			}
+		}
+	}
+	return cost
 }
 
 // intersect returns a copy of a place for each hostname that a route has in common with a listener. Of the hostnames
@@ -190,25 +274,8 @@ func intersect(at place, listener string, hostnames []string) (places []place) {
 	return places
 }
 
-// costOf returns what a rule costs in all places of its route. It stops counting beyond limit.
-func (b *Binder) costOf(r *rule, places []place, limit int) (cost int) {
-	if len(places) == 0 {
-		return 0
-	}
-	dearest := places[max(0, slices.IndexFunc(places, func(p place) bool { return p.narrower }))]
-	for i := range r.matches {
-		for _, share := range r.shares {
-			cost += len(places) * b.stages.Tenants.RouteCost(new(dearest.route(share, &r.matches[i])))
-			if cost > limit {
-				return cost
-			}
-		}
-	}
-	return cost
-}
-
 // route returns the route for one share of a match in this place.
-func (p place) route(share ir.Route, m *gateway.Match) ir.Route {
+func (p *place) route(share ir.Route, m *gateway.Match) ir.Route {
 	fraction := share.Match.Fraction
 	share.Match = m.Match
 	share.Match.Fraction = fraction
@@ -218,16 +285,29 @@ func (p place) route(share ir.Route, m *gateway.Match) ir.Route {
 	if share.Action.Redirect != nil {
 		share.Action.Redirect = new(p.redirect(*share.Action.Redirect))
 	}
+	if slices.Contains(p.platform, routing.RoleRateLimit) && len(share.Action.Forward) > 0 {
+		share.RateLimits = p.descriptors(share.Metadata)
+	}
 	return share
 }
 
+// descriptors returns what the RateLimitService is told of the requests of a route: the Gateway and the route, with and
+// without the client's address.
+func (p *place) descriptors(route ir.Source) []ir.RateLimit {
+	names := []ir.RateLimitAction{
+		{GenericKey: &ir.KeyValue{Key: "gateway", Value: p.gateway.Namespace + "/" + p.gateway.Name}},
+		{GenericKey: &ir.KeyValue{Key: "route", Value: route.Namespace + "/" + route.Name}},
+	}
+	return []ir.RateLimit{{Actions: names}, {Actions: append(slices.Clip(names), ir.RateLimitAction{RemoteAddress: true})}}
+}
+
 // redirect completes the port of a redirect: the usual one of a new scheme, or else that of the listener.
-func (p place) redirect(to ir.Redirect) ir.Redirect {
+func (p *place) redirect(to ir.Redirect) ir.Redirect {
 	own := "http"
-	if p.tls {
+	if p.listener.Protocol == gateway.HTTPS {
 		own = "https"
 	}
-	scheme, port := own, p.port
+	scheme, port := own, p.listener.Port.Number
 	if to.Scheme != "" {
 		scheme, port = to.Scheme, gateway.UsualPort(to.Scheme)
 	}
@@ -241,7 +321,7 @@ func (p place) redirect(to ir.Redirect) ir.Redirect {
 	if to.Host == "" {
 		to.Host = routing.ExactOnly(p.hostname)
 	}
-	if to.Host != "" || p.port == gateway.UsualPort(own) {
+	if to.Host != "" || p.listener.Port.Number == gateway.UsualPort(own) {
 		to.Port = 0
 	}
 	return to

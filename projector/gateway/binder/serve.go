@@ -3,6 +3,8 @@ package binder
 import (
 	"slices"
 
+	gatewayv1 "sigs.k8s.io/gateway-api/apis/v1"
+
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/compile/bound"
@@ -12,22 +14,37 @@ import (
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
-// serveRoute puts the matches of a route on those of its listeners that are served, and uses its backends.
+// openPlace is a place whose listener is served.
+type openPlace struct {
+	*place
+	at   openKey // the listener may be that of another cluster
+	open openListener
+}
+
+// serveRoute serves a route on those of its listeners that are served.
 func (b *Binder) serveRoute(k ledger.ObjectKey, r *route) {
-	key := routing.KeyOf(k)
-	if b.stages.Tenants.Exceeds(key) {
-		return
+	switch {
+	case b.stages.Tenants.Exceeds(routing.KeyOf(k)):
+	case gateway.RoutesRequests(k.Kind):
+		b.serveRequests(k, r, b.openPlaces(k, r.places))
+	default:
+		b.serveStream(k, r, b.openPlaces(k, r.places))
 	}
+}
+
+// serveRequests puts the matches of a route in its places, and uses its backends.
+func (b *Binder) serveRequests(k ledger.ObjectKey, r *route, places []openPlace) {
 	var digester incr.Digester
 	trespasses := map[[2]string]bool{} // by hostname and path
 	n := 0
-	for _, p := range b.openPlaces(k, r.places) {
-		listener, sharded := incr.Intern(p.listener), ""
+	for _, served := range places {
+		p := served.place
+		listener, sharded := incr.Intern(served.at.listener), ""
 		if p.narrower {
 			sharded = routing.ExactOnly(p.hostname)
 		}
-		for i := range r.rules {
-			rule := &r.rules[i]
+		for i := range r.variants[p.variant].rules {
+			rule := &r.variants[p.variant].rules[i]
 			for j := range rule.matches {
 				m := &rule.matches[j]
 				at := [2]string{p.hostname, m.Literal}
@@ -40,8 +57,7 @@ func (b *Binder) serveRoute(k ledger.ObjectKey, r *route) {
 				run := bound.NewRun(sharded, len(rule.shares), func() []ir.Route { return p.routes(rule, m) })
 				requests, _ := digester.Digest([]any{p.hostname, &m.Match})
 				b.entries.Put(entryKey{k, n}, entry{
-					listener: listener, rule: rule.field, hostname: p.written, precedence: m.Precedence,
-					created: r.created, first: r.first, requests: requests, run: run,
+					listener: listener, rule: rule.field, hostname: p.written, precedence: m.Precedence, age: r.age, requests: requests, run: run,
 				})
 				n++
 			}
@@ -51,35 +67,44 @@ func (b *Binder) serveRoute(k ledger.ObjectKey, r *route) {
 		return
 	}
 	for _, backend := range r.backends {
-		b.stages.Out.UseBackend("httproute "+k.String(), bound.Use{Backend: backend, By: []routing.UnitKey{key}})
+		b.stages.Out.UseBackend("route "+k.String(), bound.Use{Backend: backend, By: []routing.UnitKey{routing.KeyOf(k)}})
 	}
 }
 
-// openPlaces returns the places whose listeners are served. It reports each Gateway that has none of them.
-func (b *Binder) openPlaces(k ledger.ObjectKey, places []place) (open []place) {
-	served := map[ledger.ObjectKey]bool{} // by Gateway
-	for _, p := range places {
-		if _, ok := b.open.Get(openKey{p.port, p.listener}); ok {
-			open = append(open, p)
-			served[p.listener.Object] = true
+// openPlaces returns the places whose listeners are served. It reports each parent that has none of them.
+func (b *Binder) openPlaces(k ledger.ObjectKey, places []place) (open []openPlace) {
+	served := map[ledger.ObjectKey]bool{} // by parent
+	for i := range places {
+		p := &places[i]
+		for _, e := range b.openOf.Bucket(p.listener.id) {
+			if at := e.Key.listener.Object.Cluster; at == k.Cluster || len(p.platform) == 0 || b.neighbour.Protects(at, k.Cluster) {
+				open = append(open, openPlace{place: p, at: e.Key, open: e.Value})
+				served[p.listener.owner] = true
+			}
 		}
 	}
 	for _, p := range slices.CompactFunc(slices.Clone(places), func(x, y place) bool { return x.parent == y.parent }) {
-		if parent := p.listener.Object; !served[parent] {
-			f := gateway.Errorf(projector.CodeNotAttached, p.parent,
-				"the route is attached only to listeners of Gateway %s/%s that are not served; see the findings of the Gateway", parent.Namespace, parent.Name)
-			f.Other = &parent
+		parent := p.listener.owner
+		if served[parent] {
+			continue
+		}
+		f := gateway.Errorf(projector.CodeNotAttached, p.parent.Field,
+			"the route is attached only to listeners of %s that are not served; see its findings", routing.KeyOf(parent))
+		f.Other = &parent
+		if _, recorded := b.target(p.gateway, p.listener.Port.Number, p.listener.Port.UDP); recorded { // otherwise that is a matter of moments
 			b.report(k, f)
 		}
+		waits := unmet(gatewayv1.GatewayConditionProgrammed, "ParentNotProgrammed", f.Message)
+		b.stages.Reports.AddOutcomes(k, projector.Outcome{Parent: parentName(p.parent), Conditions: []projector.Condition{waits}})
 	}
 	return open
 }
 
 // routes returns the routes of one match in this place.
-func (p place) routes(r *rule, m *gateway.Match) []ir.Route {
+func (p *place) routes(r *rule, m *gateway.Match) []ir.Route {
 	routes := make([]ir.Route, len(r.shares))
-	for i, share := range r.shares {
-		routes[i] = p.route(share, m)
+	for i, s := range r.shares {
+		routes[i] = p.route(*s.route, m)
 	}
 	return routes
 }

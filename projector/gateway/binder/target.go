@@ -91,14 +91,15 @@ func (b *Binder) reservation(number uint32) (claim tenancy.PortClaim, owner ledg
 	return tenancy.Reservation(routing.KeyOf(owner)), owner, true
 }
 
-// checkAddresses returns the refusal of a Gateway that asks for addresses and gets no Service, or nil.
-func (b *Binder) checkAddresses(k ledger.ObjectKey, in gateway.Infrastructure) *projector.Finding {
+// checkAddresses refuses a Gateway that asks for addresses and gets no Service, and then returns false.
+func (b *Binder) checkAddresses(k ledger.ObjectKey, in gateway.Infrastructure, notes *gateway.Notes) bool {
 	if len(in.Addresses) == 0 || b.hasServices(k.Cluster) {
-		return nil
+		return true
 	}
 	f := gateway.Errorf(projector.CodeNotAccepted, "spec.addresses",
 		"only a Service could give it an address, so the Gateway is not served; remove it, or use --gateway-services")
-	return new(gateway.WithCondition(f, gatewayv1.GatewayConditionAccepted, gatewayv1.GatewayReasonUnsupportedAddress))
+	gateway.Fail(notes, f, gatewayv1.GatewayConditionAccepted, gatewayv1.GatewayReasonUnsupportedAddress)
+	return false
 }
 
 // requestService adds the Service that a Gateway needs to its outcome. Its rule must run after the other binder's. It is
@@ -138,6 +139,8 @@ func (b *Binder) freePort(seed string) uint32 {
 
 // portInUse reports whether a resource of any API listens on a port of the Envoys.
 func (b *Binder) portInUse(number uint32) bool {
-	_, taken := b.neighbour.PortHolder(number)
-	return taken || !b.claimsTo.Empty(number)
+	return slices.ContainsFunc([]gateway.Port{{Number: number}, {Number: number, UDP: true}}, func(p gateway.Port) bool {
+		_, taken := b.neighbourOn(p)
+		return taken || !b.claimsTo.Empty(p)
+	})
 }

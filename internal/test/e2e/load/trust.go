@@ -50,6 +50,11 @@ func (t *Trust) Pool() *x509.CertPool {
 	return p
 }
 
+// PEM returns the authority's certificate.
+func (t *Trust) PEM() []byte {
+	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: t.cert.Raw})
+}
+
 // Issue returns a new certificate and key for the host as PEM, valid for the
 // given time from now, and the certificate's serial number.
 func (t *Trust) Issue(tb testing.TB, host string, valid time.Duration) (cert, key []byte, serial int64) {
@@ -62,7 +67,7 @@ func (t *Trust) Issue(tb testing.TB, host string, valid time.Duration) (cert, ke
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(t.next), Subject: pkix.Name{CommonName: host}, DNSNames: []string{host},
 		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(valid),
-		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
+		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, t.cert, private.Public(), t.key)
 	if err != nil {

@@ -1,0 +1,52 @@
+package gateway
+
+import (
+	"cmp"
+	"fmt"
+
+	gatewayv1 "sigs.k8s.io/gateway-api/apis/v1"
+
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/routing"
+)
+
+// ListenerSet adds listeners to a Gateway. It is shared, and must not be modified.
+type ListenerSet struct {
+	Created   string // creationTimestamp in RFC 3339, or ""
+	Parent    Reference
+	Listeners []Listener // conflicts between them are not yet refused
+}
+
+// decodeListenerSet returns an error for what an API server would refuse. The ListenerSet then has what is legible.
+func decodeListenerSet(o *projector.Object) (*ListenerSet, error) {
+	var spec struct {
+		ParentRef gatewayv1.ParentGatewayReference `json:"parentRef"`
+		Listeners []gatewayv1.Listener             `json:"listeners"`
+	}
+	meta, unknown, err := parse(o, &spec)
+	ref := spec.ParentRef
+	s := &ListenerSet{Created: meta.Created, Parent: Reference{
+		Field: "spec.parentRef", Group: string(valueOr(ref.Group, APIGroup)), Kind: string(valueOr(ref.Kind, "Gateway")),
+		Namespace: string(valueOr(ref.Namespace, gatewayv1.Namespace(o.Key.Namespace))), Name: string(ref.Name),
+	}}
+	var malformed *fault
+	s.Listeners, malformed = readListeners(o.Key.Namespace, spec.Listeners, &unknown)
+	if f := cmp.Or(malformed, unknown.take("spec")); err == nil && f != nil {
+		err = fmt.Errorf("%s: %s", f.field, f.why)
+	}
+	return s, err
+}
+
+// Read returns the ListenerSet itself.
+func (s *ListenerSet) Read(routing.World, routing.Unit) (any, []projector.Finding, bool) {
+	return s, nil, true
+}
+
+// Claims returns a claim that decides only whether it counts against a quota. Its ports are claimed by its Gateway.
+func (s *ListenerSet) Claims(u routing.Unit) ([]string, bool) {
+	parts := []any{u.Key.Name, s.Parent}
+	for i := range s.Listeners {
+		parts = append(parts, s.Listeners[i].Port, s.Listeners[i].Hostname)
+	}
+	return []string{routing.MatchClaim("listenerset-" + digest(parts...))}, true
+}
