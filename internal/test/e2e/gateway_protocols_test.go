@@ -21,7 +21,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
-	"github.com/chancery-dev/chancery/internal/test/load"
+	"github.com/chancery-dev/chancery/internal/test/e2e/load"
 )
 
 // gatewayObject returns an object of Gateway API in the namespace default.
