@@ -289,7 +289,7 @@ func TestGatewayServices(t *testing.T) {
 	guarded := gatewayObject("Gateway", "guarded", "gatewayClassName: chancery, listeners: [{name: http, port: 9000, protocol: HTTP}]")
 	s.Write("east", "base.yaml", join(
 		gatewayClass, gatewayWith(httpListener), Service("grpc", s.IP(5)), Service("auth", auth), Service("flaky", flaky), Service("echo", echo),
-		Service("down", s.IP(9)), Service("ws", s.echoUpgrades()), httpRoute("ws", "", ruleFor("/ws", "ws")),
+		Service("down", s.IP(4)), Service("ws", s.echoUpgrades()), httpRoute("ws", "", ruleFor("/ws", "ws")),
 		fmt.Sprintf(platform, "AuthService", "proto: grpc, auth_service"), fmt.Sprintf(platform, "RateLimitService", "service"),
 		strings.Replace(guarded, "metadata: {", "metadata: {annotations: {chancery.dev/platform: 'AuthService, RateLimitService'}, ", 1),
 		gatewayObject("HTTPRoute", "open", "parentRefs: [{name: guarded}, {name: edge}], rules: [{"+ruleFor("/", "echo")+"}]"),

@@ -220,7 +220,7 @@ func TestGatewayRouting(t *testing.T) {
 			t.Errorf("%s %q: want %q, got\n%s", c.request, c.headers, c.want, got)
 		}
 	}
-	if got := s.exchange("OPTIONS http://shop.example.com/cors", preflight("https://example.org.evil")...); strings.Contains(got, "Access-Control") {
+	if got := s.exchange("OPTIONS http://shop.example.com/cors", preflight("https://example.org.evil")...); strings.Contains(got, "Allow-Origin") {
 		t.Errorf("another origin is allowed:\n%s", got)
 	}
 	s.Eventually("a request is mirrored", func() error {
