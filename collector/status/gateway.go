@@ -136,7 +136,7 @@ func (w *Writer) beginDraft(k ledger.ObjectKey) *draft {
 	s, reported := w.wanted[k]
 	reported = reported && s.State != projector.Ignored
 	// Otherwise the cluster may be in shadow mode, and what is in the status is another install's.
-	active := reported || len(w.classes) > 0 || o != nil && o.released
+	active := reported || len(w.classes) > 0 || o != nil && o.released && o.current
 	if o == nil || o.replaced || !active {
 		w.mu.Unlock()
 		return nil

@@ -288,6 +288,9 @@ const (
 	whyEvery = 10 * time.Second
 	// manyPending is the number of pending objects above which not every event leads to a look at them.
 	manyPending = 100
+	// maxOutcomes allows one for the object and one for each of 64 listeners. A policy may have any number of
+	// ancestors, but its status has room for 16.
+	maxOutcomes = 65
 )
 
 // report tells the reporter what there is to say since the last call.
@@ -377,6 +380,7 @@ func (r *reporting) reportObject(l Locator, k ledger.ObjectKey) {
 	if stored := l.Objects.Get(kinds.All.Carrier(k)); stored != nil {
 		s.APIVersion, s.UID = apiVersionOf(stored.Raw), stored.UID
 	}
+	s.Outcomes = s.Outcomes[:min(len(s.Outcomes), maxOutcomes)]
 	r.reporter.put(s.Bound())
 }
 
