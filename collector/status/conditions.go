@@ -172,8 +172,8 @@ type listenerVerdict struct {
 	pending    string // what the compile waits for before it serves it, or ""
 }
 
-// listener returns the verdict on the listener at an index of spec.listeners.
-func (v verdict) listener(index int, spec listenerSpec) listenerVerdict {
+// listener returns the verdict on the listener at an index of spec.listeners. edgeError is zero if edges report none.
+func (v verdict) listener(index int, spec listenerSpec, edgeError projector.Finding) listenerVerdict {
 	part, known := v.outcome(projector.Outcome{Listener: spec.name})
 	accepted := holds(typeAccepted, "")
 	if conflict, ok := part.Condition(typeConflicted); ok && conflict.True {
@@ -185,25 +185,11 @@ func (v verdict) listener(index int, spec listenerSpec) listenerVerdict {
 	}
 	resolved := conditionOf(holds(typeResolvedRefs, ""), part)
 
-	// programmed is true so far unless the listener itself has a problem.
-	programmed := holds(typeProgrammed, "")
-	field := fmt.Sprintf("spec.listeners[%d]", index)
-	unexplained, failed := v.firstError(func(f projector.Finding) bool { return strings.HasPrefix(f.Path, field) })
-	switch conflict, _ := part.Condition(typeConflicted); {
-	case conflict.True:
-		programmed = fails(typeProgrammed, conflict.Reason, conflict.Message)
-	case isFalse(accepted):
-		programmed = fails(typeProgrammed, reasonInvalid, accepted.Message)
-	case isFalse(resolved) && resolved.Reason != "InvalidRouteKinds":
-		programmed = fails(typeProgrammed, reasonInvalid, resolved.Message)
-	case failed && len(part.Conditions) == 0:
-		programmed = fails(typeProgrammed, reasonInvalid, unexplained.String())
-	}
-	programmed = conditionOf(programmed, part)
-	if f, ok := v.firstError(spec.concerns); ok && isTrue(programmed) {
-		programmed = fails(typeProgrammed, reasonInvalid, f.String())
-		if f.Code == projector.CodeSecretRefused {
-			resolved = fails(typeResolvedRefs, "InvalidCertificateRef", f.String())
+	programmed := v.servable(index, part, accepted, resolved)
+	if edgeError.Code != "" && isTrue(programmed) {
+		programmed = fails(typeProgrammed, reasonInvalid, edgeError.String())
+		if edgeError.Code == projector.CodeSecretRefused {
+			resolved = fails(typeResolvedRefs, "InvalidCertificateRef", edgeError.String())
 		}
 	}
 
@@ -225,14 +211,77 @@ func (v verdict) listener(index int, spec listenerSpec) listenerVerdict {
 	return out
 }
 
-// concerns reports whether a finding of an edge may be about this listener. Edges know Secrets and filter chains, but
-// not listeners.
-func (l listenerSpec) concerns(f projector.Finding) bool {
-	if f.Code == projector.CodeUnproved {
-		return len(l.secrets) > 0
+// servable returns the condition Programmed of a listener as far as the compile of the listener itself goes.
+func (v verdict) servable(index int, part projector.Outcome, accepted, resolved metav1.Condition) metav1.Condition {
+	conflict, _ := part.Condition(typeConflicted)
+	stated, isStated := part.Condition(typeProgrammed)
+	field := fmt.Sprintf("spec.listeners[%d]", index)
+	f, hasError := v.firstError(func(f projector.Finding) bool { return strings.HasPrefix(f.Path, field) })
+	switch {
+	case conflict.True:
+		return fails(typeProgrammed, conflict.Reason, conflict.Message)
+	case isFalse(accepted):
+		return fails(typeProgrammed, reasonInvalid, accepted.Message)
+	case isStated:
+		return convert(stated)
+	case isFalse(resolved) && resolved.Reason != "InvalidRouteKinds":
+		return fails(typeProgrammed, reasonInvalid, resolved.Message)
+	case hasError && len(part.Conditions) == 0:
+		return fails(typeProgrammed, reasonInvalid, f.String())
 	}
-	named := strings.FieldsFunc(f.Message, func(r rune) bool { return strings.ContainsRune(" :;,()", r) })
-	return f.Code == projector.CodeSecretRefused && slices.ContainsFunc(l.secrets, func(s string) bool { return slices.Contains(named, s) })
+	return holds(typeProgrammed, "")
+}
+
+// edgeErrors returns the errors that edges report, by the name of each listener that they may be about. Edges know
+// Secrets and ports, but not listeners. An error that names neither counts for all.
+func (v verdict) edgeErrors(listeners []listenerSpec) map[string]projector.Finding {
+	found := map[string]projector.Finding{}
+	for _, f := range v.Findings {
+		if f.Severity != projector.Error || f.Code != projector.CodeSecretRefused && f.Code != projector.CodeUnproved {
+			continue
+		}
+		affected := filter(listeners, func(l listenerSpec) bool { return namesSecret(f.Message, l.secrets) })
+		if len(affected) == 0 {
+			affected = filter(listeners, func(l listenerSpec) bool {
+				return strings.Contains(f.Message, fmt.Sprintf("on port %d,", v.envoyPort(l.port)))
+			})
+		}
+		if len(affected) == 0 {
+			affected = listeners
+		}
+		for _, l := range affected {
+			if found[l.name].Code != projector.CodeSecretRefused {
+				found[l.name] = f
+			}
+		}
+	}
+	return found
+}
+
+func filter[T any](list []T, keep func(T) bool) []T {
+	return slices.DeleteFunc(slices.Clone(list), func(e T) bool { return !keep(e) })
+}
+
+// namesSecret reports whether a message has one of the Secrets as a word, or within the name of one of Envoy's resources.
+func namesSecret(message string, secrets []string) bool {
+	for word := range strings.FieldsFuncSeq(message, func(r rune) bool { return strings.ContainsRune(" :;,", r) }) {
+		if slices.ContainsFunc(secrets, func(s string) bool { return strings.Contains("/"+word+"/", "/"+s+"/") }) {
+			return true
+		}
+	}
+	return false
+}
+
+// envoyPort returns the port on which Envoys serve a TCP port of a Gateway.
+func (v verdict) envoyPort(port uint32) uint32 {
+	if service := v.whole().Service; service != nil {
+		for _, p := range service.Ports {
+			if p.Port == port && !p.UDP {
+				return p.Target
+			}
+		}
+	}
+	return port
 }
 
 // ownerConditions returns the conditions of a Gateway or a ListenerSet. address is the condition Programmed as far as

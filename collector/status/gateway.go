@@ -237,8 +237,9 @@ func (d *draft) fillClass() {
 func (d *draft) fillOwner() {
 	var verdicts []listenerVerdict
 	var listeners []listenerStatus
+	edgeErrors := d.verdict.edgeErrors(d.object.listeners)
 	for i, spec := range d.object.listeners {
-		v := d.verdict.listener(i, spec)
+		v := d.verdict.listener(i, spec, edgeErrors[spec.name])
 		l := listenerStatus{Name: spec.name, SupportedKinds: []gatewayv1.RouteGroupKind{}, AttachedRoutes: v.Attached}
 		for _, kind := range v.Kinds {
 			l.SupportedKinds = append(l.SupportedKinds, gatewayv1.RouteGroupKind{Group: new(gatewayv1.Group(gateway.APIGroup)), Kind: gatewayv1.Kind(kind)})

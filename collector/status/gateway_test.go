@@ -223,6 +223,9 @@ func (g *gateways) listeners() {
 	g.report(rejected(s, projector.CodeSecretRefused, "Envoy refused Secret default/cert: bad key"))
 	g.shows(s, "Accepted@1=ListenersNotValid Programmed@1 ResolvedRefs@1 [lb.example.com]", a,
 		"[b 1 Accepted@1 !Programmed@1=Invalid !ResolvedRefs@1=InvalidCertificateRef [HTTPRoute]]")
+	g.report(rejected(s, projector.CodeUnproved, "it is not proved to be served: on port 80, connections get no answer"))
+	g.shows(s, "Accepted@1=ListenersNotValid Programmed@1 ResolvedRefs@1 [lb.example.com]",
+		"[a Accepted@1 !Programmed@1=Invalid ResolvedRefs@1 [HTTPRoute]] [b 1 Accepted@1 Programmed@1 ResolvedRefs@1 [HTTPRoute]]")
 
 	g.interfere("Gateway", "two", `[{"op": "add", "path": "/status/conditions/-", "value": `+foreignOne+`},
 		{"op": "add", "path": "/status/listeners/0/conditions/0", "value": `+foreignOne+`}]`)

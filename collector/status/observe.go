@@ -59,6 +59,7 @@ type gatewayObject struct {
 // listenerSpec is what the status of a listener needs of its spec.
 type listenerSpec struct {
 	name    string
+	port    uint32
 	secrets []string // as "namespace/name"
 }
 
@@ -112,6 +113,7 @@ func readGatewayObject(o *collector.Object, u *unstructured.Unstructured) *gatew
 			ParentRefs []gatewayv1.ParentReference
 			Listeners  []struct {
 				Name string
+				Port uint32
 				TLS  struct {
 					CertificateRefs []struct{ Namespace, Name string }
 				}
@@ -128,7 +130,7 @@ func readGatewayObject(o *collector.Object, u *unstructured.Unstructured) *gatew
 		out.owner = keyOf(k.Cluster, parentOf(spec.ParentRef, k.Namespace))
 	}
 	for _, l := range spec.Listeners {
-		listener := listenerSpec{name: l.Name}
+		listener := listenerSpec{name: l.Name, port: l.Port}
 		for _, ref := range l.TLS.CertificateRefs {
 			listener.secrets = append(listener.secrets, cmp.Or(ref.Namespace, k.Namespace)+"/"+ref.Name)
 		}
