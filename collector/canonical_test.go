@@ -131,7 +131,7 @@ func TestNormalise(t *testing.T) {
 		"ingress class":  {obj: object("networking.k8s.io/v1", "IngressClass", map[string]any{"namespace": "ignored"}), key: "east:IngressClass.networking.k8s.io/_/x", actor: "file:me"},
 		"unknown kind":   {obj: object("getambassador.io/v2", "Mappping", nil), err: `getambassador.io has no kind "Mappping"`},
 		"other group":    {obj: object("apps/v1", "Deployment", nil)},
-		"config map":     {obj: object("v1", "ConfigMap", nil)},
+		"config map":     {obj: object("v1", "ConfigMap", nil), key: "east:ConfigMap/default/x", actor: "file:me"},
 		"endpoint slice": {obj: object("discovery.k8s.io/v1", "EndpointSlice", nil)},
 		"argo": {obj: object("v1", "Service", map[string]any{"annotations": map[string]any{
 			"argocd.argoproj.io/tracking-id": "shop:/Service:default/x",

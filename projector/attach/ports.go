@@ -73,12 +73,16 @@ func (pl *platform) readListeners() {
 }
 
 // lostTo returns the resource of the other binder whose claim to a TCP port is older than those of all Listeners.
+// A UDP port is lost only to a reservation.
 func (pl *platform) lostTo(b routing.Bound, byPort *incr.Index[uint32, routing.UnitKey, *routing.Listener]) (_ routing.UnitKey, lost bool) {
 	other, contested := pl.others.OldestClaim(b.Port)
+	if b.UDP {
+		return other.By, contested && other == tenancy.Reservation(other.By)
+	}
 	isOlder := func(e *incr.Entry[routing.UnitKey, *routing.Listener]) bool {
 		return !e.Value.Bound.UDP && pl.tenants.PortClaim(e.Key, e.Value.FirstPosition, routing.ListenerClaim(b.Port)).Compare(other) < 0
 	}
-	return other.By, contested && !b.UDP && !slices.ContainsFunc(byPort.Bucket(b.Port), isOlder)
+	return other.By, contested && !slices.ContainsFunc(byPort.Bucket(b.Port), isOlder)
 }
 
 // holder returns a Listener or a TCPMapping that keeps a port from the other binder.

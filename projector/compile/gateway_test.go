@@ -267,6 +267,27 @@ func TestOneGatewayInSeveralClusters(t *testing.T) {
 	in.expectFull()
 }
 
+func TestAServiceImportLeadsToTheClustersThatExport(t *testing.T) {
+	settings := projector.DefaultSettings()
+	settings.Fleets = []projector.Fleet{{Name: "prod", Members: []projector.Member{{Cluster: "east"}, {Cluster: "west"}}}}
+	in := newGateway(t, settings)
+	const multicluster = "\n---\n{apiVersion: multicluster.x-k8s.io/v1alpha1, kind: %s, metadata: {name: web, namespace: shop}, spec: {ports: [{port: 80}]}}"
+	for _, o := range readYAML(t, "west", []byte(service("shop", "web")+fmt.Sprintf(multicluster, "ServiceExport")), 0) {
+		in.put(o.Key, o.Raw)
+	}
+	in.write(fmt.Sprintf(multicluster, "ServiceImport"))
+	in.write(httpRoute("rogue/web", "a.test", "backendRefs: [{group: multicluster.x-k8s.io, kind: ServiceImport, name: web, namespace: shop, port: 80}]"))
+	const from = "from: [{group: gateway.networking.k8s.io, kind: HTTPRoute, namespace: rogue}], "
+	in.write(gatewayObject("ReferenceGrant shop/g", from+"to: [{group: '', kind: Service}]"))
+	in.expect("http://a.test/", " 500 ")
+	in.write(gatewayObject("ReferenceGrant shop/g", from+"to: [{group: multicluster.x-k8s.io, kind: ServiceImport}]"))
+	needs := slices.Collect(in.c.Compile().Snapshot.All(projector.EndpointNeeds))
+	if len(needs) != 1 || !strings.Contains(string(needs[0].Bytes), `"localities":[{"cluster":"west"}]`) {
+		t.Errorf("the endpoints are not those of west: %d needs", len(needs))
+	}
+	in.expectFull()
+}
+
 // TestAListenerSetTakesNothingFromOthers: neither a port, by the age of its Gateway, nor a hostname with a HostClaim.
 func TestAListenerSetTakesNothingFromOthers(t *testing.T) {
 	settings := projector.DefaultSettings()

@@ -76,6 +76,23 @@ func TestGatewaysShareAPublicPort(t *testing.T) {
 	in.expectFull()
 }
 
+func TestExplainFindsTheGatewayOfARequest(t *testing.T) {
+	in := newInstallOf(t, withServices(), gatewayClass, "")
+	for _, team := range []string{"shop", "blog"} {
+		in.gatewayOn80(team)
+		in.write(gatewayObject("HTTPRoute "+team+"/web", "parentRefs: [{name: edge}], hostnames: ["+team+".test], rules: [{"+toWeb+"}]"))
+	}
+	for url, want := range map[string]string{
+		"http://shop.test/": "web.shop", "http://blog.test/": "web.blog", "http://other.test/": " 404 ", "http://shop.test:81/": "closed",
+	} {
+		r := ask(t, url)
+		r.Listener = 0
+		if got := in.answers([]explain.Request{r})[0]; !strings.Contains(got, want) {
+			t.Errorf("%s: %s, want %s", url, got, want)
+		}
+	}
+}
+
 func TestNobodyTakesATargetPort(t *testing.T) {
 	in := newInstallOf(t, withServices(), gatewayClass, "")
 	const number = 20001

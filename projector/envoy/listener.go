@@ -6,11 +6,13 @@ import (
 	"slices"
 
 	accesslogv3 "github.com/envoyproxy/go-control-plane/envoy/config/accesslog/v3"
+	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	listenerv3 "github.com/envoyproxy/go-control-plane/envoy/config/listener/v3"
 	proxyprotocolv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/listener/proxy_protocol/v3"
 	tlsinspectorv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/listener/tls_inspector/v3"
 	tcpproxyv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/tcp_proxy/v3"
 	"google.golang.org/protobuf/types/known/anypb"
+	"google.golang.org/protobuf/types/known/structpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/chancery-dev/chancery/projector"
@@ -38,6 +40,10 @@ func listener(l ir.Listener) (*listenerv3.Listener, error) {
 		PerConnectionBufferLimitBytes: positive32(l.BufferLimit),
 	}
 	m.Address.GetSocketAddress().Ipv4Compat = l.DualStack
+	if l.PublicPort != 0 {
+		fields := map[string]*structpb.Value{publicPortField: structpb.NewNumberValue(float64(l.PublicPort))}
+		m.Metadata = &corev3.Metadata{FilterMetadata: map[string]*structpb.Struct{sourceMetadata: {Fields: fields}}}
+	}
 	if len(l.Datagrams) > 0 {
 		return m, proxyDatagrams(m, l)
 	}
@@ -61,6 +67,13 @@ func listener(l ir.Listener) (*listenerv3.Listener, error) {
 		m.FilterChains = append(m.FilterChains, chains...)
 	}
 	return m, nil
+}
+
+const publicPortField = "publicPort"
+
+// PublicPort returns ir.Listener.PublicPort.
+func PublicPort(l *listenerv3.Listener) uint32 {
+	return uint32(l.GetMetadata().GetFilterMetadata()[sourceMetadata].GetFields()[publicPortField].GetNumberValue())
 }
 
 func listenerFilters(m *listenerv3.Listener, l ir.Listener) error {

@@ -3,6 +3,7 @@ package explain
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/envoy"
 	"github.com/chancery-dev/chancery/projector/ir"
 )
 
@@ -203,14 +205,54 @@ const DefaultLimit = 50
 
 // Explain answers a question. It returns an error if the request is invalid or a resource cannot be
 // read.
+//
+// Gateways with Services of their own share ports such as 80, and a request does not say to which address it is sent.
+// Unless it names a port of Envoy, it is explained for the first listener that has a route for it.
 func Explain(q Question) (Explanation, error) {
+	e, err := explainOn(q, 0)
+	if err != nil || q.Request.Listener > 0 || q.Request.HTTP3 {
+		return e, err
+	}
+	all, err := q.listeners()
+	if err != nil {
+		return e, err
+	}
+	var others []string
+	for _, l := range all {
+		if envoy.PublicPort(l) != q.Request.publicPort() {
+			continue
+		}
+		next, err := explainOn(q, portOf(l))
+		switch {
+		case err != nil:
+			return next, err
+		case next.routed() && e.routed():
+			others = append(others, fmt.Sprint(portOf(l)))
+		case next.routed(), e.Listener == nil:
+			e = next
+		}
+	}
+	if len(others) > 0 {
+		e.Notes = append(e.Notes, "at other addresses, Gateways have a route for it too; --port selects one of "+strings.Join(others, ", "))
+	}
+	return e, nil
+}
+
+// routed reports whether the request came as far as a route.
+func (e *Explanation) routed() bool {
+	const misdirected = 421
+	return e.Outcome != Closed && e.Outcome != NotFound && e.Status != misdirected
+}
+
+// explainOn answers a question for the listener on a target port, or with 0 for that which the request leads to.
+func explainOn(q Question, target uint32) (Explanation, error) {
 	if err := q.Request.Validate(); err != nil {
 		return Explanation{}, err
 	}
 	if q.Limit <= 0 {
 		q.Limit = DefaultLimit
 	}
-	x := &explainer{Question: q, e: &Explanation{Request: q.Request}, headers: headersOf(q.Request)}
+	x := &explainer{Question: q, target: target, e: &Explanation{Request: q.Request}, headers: headersOf(q.Request)}
 	if err := x.run(); err != nil {
 		return Explanation{}, err
 	}
@@ -227,6 +269,7 @@ func Explain(q Question) (Explanation, error) {
 // explainer is one question being answered.
 type explainer struct {
 	Question
+	target   uint32 // the port that a Gateway's Service leads to, or 0
 	e        *Explanation
 	headers  headers
 	hcm      *hcmv3.HttpConnectionManager

@@ -28,11 +28,10 @@ const (
 // portKinds are the kinds of the objects that open a port for HTTP.
 var portKinds = []string{"Listener", "Gateway"}
 
-// listener chooses the listener that takes the connection, nil if none does.
-func (x *explainer) listener() (*listenerv3.Listener, error) {
-	var all []*listenerv3.Listener
-	for r := range x.Snapshot.All(projector.Listeners) {
-		m, err := x.Cache.message(r, projector.Listeners)
+// listeners returns the listeners that take connections, by port.
+func (q *Question) listeners() (all []*listenerv3.Listener, _ error) {
+	for r := range q.Snapshot.All(projector.Listeners) {
+		m, err := q.Cache.message(r, projector.Listeners)
 		if err != nil {
 			return nil, err
 		}
@@ -43,13 +42,28 @@ func (x *explainer) listener() (*listenerv3.Listener, error) {
 	slices.SortFunc(all, func(a, b *listenerv3.Listener) int {
 		return cmp.Or(cmp.Compare(portOf(a), portOf(b)), strings.Compare(a.Name, b.Name))
 	})
-	want, given := x.Request.Listener, x.Request.Listener > 0
+	return all, nil
+}
+
+// publicPort returns the port that the client connects to.
+func (r Request) publicPort() uint32 {
+	return cmp.Or(r.Port, map[string]uint32{"http": 80, "https": 443}[r.Scheme])
+}
+
+// listener chooses the listener that takes the connection, nil if none does.
+func (x *explainer) listener() (*listenerv3.Listener, error) {
+	all, err := x.listeners()
+	if err != nil {
+		return nil, err
+	}
+	want := cmp.Or(x.target, x.Request.Listener)
+	given := want > 0
 	usual := uint32(usualHTTP)
 	if x.Request.Scheme == "https" {
 		usual = usualHTTPS
 	}
 	if !given {
-		want = cmp.Or(x.Request.Port, map[string]uint32{"http": 80, "https": 443}[x.Request.Scheme])
+		want = x.Request.publicPort()
 	}
 	fits := func(l *listenerv3.Listener) bool { return (l.UdpListenerConfig != nil) == x.Request.HTTP3 }
 	find := func(port uint32) *listenerv3.Listener {
@@ -61,11 +75,14 @@ func (x *explainer) listener() (*listenerv3.Listener, error) {
 	}
 	chosen := find(want)
 	reason := "it is on the port"
+	if x.target > 0 {
+		reason = fmt.Sprintf("port %d of its Gateway's Service leads here", x.Request.publicPort())
+	}
 	if chosen == nil && !given {
 		if chosen = find(usual); chosen == nil || !x.speaks(chosen) {
 			chosen = nil
 			for _, l := range all {
-				if fits(l) && x.speaks(l) {
+				if fits(l) && x.speaks(l) && envoy.PublicPort(l) == 0 {
 					chosen = l
 					break
 				}

@@ -101,7 +101,11 @@ func gatewayAccess(o *projector.Object) (projector.Access, error) {
 		a.Openings = nil
 	}
 	a.For, a.Protections = g.Class, append(a.Protections, platformProtections(g.Platform)...)
-	a.Settings = map[string]json.RawMessage{"spec.tls.backend": encode(g.ClientCertificate)}
+	a.Settings = map[string]json.RawMessage{
+		"spec.tls.backend": encode(g.ClientCertificate), "spec.addresses": encode(g.Infrastructure.Addresses),
+		// These tell a cloud whether the load balancer is internal.
+		"spec.infrastructure": encode([]any{g.Infrastructure.Labels, g.Infrastructure.Annotations}),
+	}
 	if s := g.ListenerSets.selector; s != nil {
 		a.Openings = append(a.Openings, projector.Opening{Effect: "other ListenerSets may add listeners", Value: s.String()})
 	}

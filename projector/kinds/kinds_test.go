@@ -245,7 +245,7 @@ func TestExposed(t *testing.T) {
 		module   = `Module/ambassador {'config':`
 		route    = `HTTPRoute {'parentRefs':[{'name':'edge'}],'rules':[{'backendRefs':[{'name':'web','port':80}],'filters':[`
 		gateway  = `Gateway {'listeners':[{'name':'a','port':80,'protocol':'HTTP'`
-		auth     = `{'type':'ExternalAuth','externalAuth':{'protocol':'HTTP','backendRef':{'name':'auth','port':80}}}`
+		login    = `{'type':'ExternalAuth','externalAuth':{'protocol':'HTTP','backendRef':{'name':'auth','port':80}}}`
 		verified = `'default':{'validation':{'caCertificateRefs':[{'kind':'ConfigMap','name':'ca'}]}}`
 		listens  = `Listener {'port':80,'hostBinding':{},'securityModel':`
 	)
@@ -308,10 +308,11 @@ func TestExposed(t *testing.T) {
 		{`HTTPRoute {'rules':[{'filters':[{'type':'RequestRedirect','requestRedirect':{'scheme':'https'}}]}]}`, ``, "cleartext"},
 		{gateway + `}]}`, ``, ""},
 		{gateway + `}]}`, gateway + `,'allowedRoutes':{'namespaces':{'from':'All'}}}]}`, "for other routes"},
-		{gateway + `}],'addresses':[{'value':'10.0.0.1'}]}`, gateway + `}]}`, "served again"},
+		{gateway + `}],'addresses':[{'value':'10.0.0.1'}]}`, gateway + `}]}`, "spec.addresses"},
+		{gateway + `}],'infrastructure':{'annotations':{'internal':'true'}}}`, gateway + `}]}`, "spec.infrastructure"},
 		{gateway + `},{'name':'b','port':80,'protocol':'HTTP','hostname':'b.test'}]}`, gateway + `}]}`, "left to a wider listener"},
-		{route + auth + `]}]}`, route + `]}]}`, "without their ExternalAuth"},
-		{route + `]}]}`, route + auth + `]}]}`, ""},
+		{route + login + `]}]}`, route + `]}]}`, "without their ExternalAuth"},
+		{route + `]}]}`, route + login + `]}]}`, ""},
 		{gateway + `}],'tls':{'frontend':{` + verified + `}}}`, gateway + `}]}`, "clients are verified otherwise"},
 		{gateway + `}],'tls':{'frontend':{` + verified + `}}}`, gateway + `}],'tls':{'frontend':{` + verified + `,'perPort':[{'port':80}]}}}`, "exempt"},
 		{gateway + `}]} 'annotations':{'chancery.dev/platform':'AuthService'}`, gateway + `}]}`, "no longer pass the AuthService"},

@@ -17,6 +17,7 @@ type Socket struct {
 	Proxy       ir.Layer // where the PROXY protocol is read
 	InspectTLS  bool     // inspect TLS even if no chain has it
 	BufferLimit uint32   // bytes for each connection; 0 means Envoy's default
+	PublicPort  uint32   // see ir.Listener
 	// Managers has the HTTP settings and filters that chains refer to by name. Their Routes fields are
 	// ignored.
 	Managers map[string]*ir.HTTP
@@ -112,7 +113,7 @@ func (c *Config) sentinel(k ChainKey) (sentinel *envoy.Sentinel, ok bool) {
 func (c *Config) writeListener(b routing.Bound, s Socket) {
 	chains := c.chainsOf.Bucket(b)
 	l := ir.Listener{
-		Name: b.Name(), Address: b.Address, Port: b.Port, UDP: b.UDP,
+		Name: b.Name(), Address: b.Address, Port: b.Port, UDP: b.UDP, PublicPort: s.PublicPort,
 		DualStack: s.DualStack, ProxyProto: s.Proxy, InspectTLS: s.InspectTLS, BufferLimit: s.BufferLimit,
 		Datagrams: s.Datagrams, Chains: make([]ir.Chain, 0, len(chains)),
 	}

@@ -149,6 +149,9 @@ func (b *Binder) openPort(port portKey) (served []listener) {
 	if !socket.UDP { // that of a UDP port has the upstreams of its route
 		s := newSocket(socket, owners)
 		s.InspectTLS = protocol.Secure()
+		if port.public != port.target {
+			s.PublicPort = port.public.Number
+		}
 		if http != nil {
 			s.Managers = map[string]*ir.HTTP{manager: http}
 		}
@@ -158,7 +161,10 @@ func (b *Binder) openPort(port portKey) (served []listener) {
 		b.stages.Out.PutChain(bound.Cleartext(socket), bound.Chain{Manager: manager, Owners: owners}, nil)
 	}
 
-	narrower, seen := narrowerHostnames(listeners), map[string]bool{}
+	narrower, named, seen := narrowerHostnames(listeners), map[string]bool{}, map[string]bool{}
+	for _, l := range listeners {
+		named[l.Hostname] = true
+	}
 	for _, l := range listeners {
 		if seen[l.Hostname] { // then neither is ready
 			continue
@@ -172,6 +178,9 @@ func (b *Binder) openPort(port portKey) (served []listener) {
 			key := bound.ChainKey{Socket: incr.Intern(socket), TLS: true, ServerName: l.Hostname}
 			b.stages.Out.PutChain(key, secureChain(&l, g.clientsOf(l.Listener), narrower[l.Hostname]), l.secrets)
 			b.hosts.Put(key.Host(l.Hostname), l.key())
+			if len(narrower[l.Hostname]) > 0 || slices.ContainsFunc(routing.Above(l.Hostname)[1:], func(wider string) bool { return named[wider] }) {
+				b.stages.Reports.AddOutcomes(l.owner, projector.Outcome{Listener: l.Name, Conditions: []projector.Condition{overlapping}})
+			}
 		default:
 			open.secrets, open.narrower = l.secrets, narrower[l.Hostname]
 			b.streams.Put(streamKey{inlet: inletOf(socket, protocol, l.Hostname)}, stream{listener: l.key()})
@@ -182,6 +191,11 @@ func (b *Binder) openPort(port portKey) (served []listener) {
 		}
 	}
 	return served
+}
+
+var overlapping = projector.Condition{
+	Type: string(gatewayv1.ListenerConditionOverlappingTLSConfig), True: true, Reason: string(gatewayv1.ListenerReasonOverlappingHostnames),
+	Message: "its hostname overlaps that of another listener on its port; a request on the other one's connection is answered 421",
 }
 
 // newSocket returns the settings that all sockets of Gateways have.
