@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -68,6 +69,8 @@ func serve(t *testing.T, k *testbed.Kube) (ip, data string) {
 	cmd := exec.CommandContext(t.Context(), testbed.Chancery(t), "serve", "--data", data,
 		"--cluster", "east=kube:"+k.Context, "--kubeconfig", k.Kubeconfig, "--envoy", testbed.Envoy(t), "--stop-envoy", "--concurrency", "1",
 		"--bind", ip, "--api", "127.0.0.1:0", "--xds", "", "--probes", network.IP(2)+":8081", "--metrics", network.IP(2)+":19001")
+	// The program would take the variable for its flag --soak.
+	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "CHANCERY_SOAK=") })
 	var log strings.Builder
 	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = &log, &log, patience
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
