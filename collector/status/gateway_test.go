@@ -31,14 +31,16 @@ type gateways struct {
 	writer   *status.Writer
 	requests *counter
 	stop     func()
+	shared   []string // the addresses of all Gateways, if they have no Services
 }
 
-// start starts a writer with the permissions of status.Rules, and the source that it observes.
+// start starts a writer with only the permissions that it asks for, and the source that it observes.
 func (g *gateways) start() {
 	g.t.Helper()
 	var endWriter func()
 	g.writer, g.requests, endWriter = g.run(func(cfg *status.Config) {
-		cfg.Client, cfg.GatewayServices = userConfig(g.cluster, "writer", status.Rules()), true
+		cfg.Client = userConfig(g.cluster, "writer", slices.Concat(status.Rules(), status.IngressRules()))
+		cfg.GatewayServices, cfg.Ingress.Addresses = g.shared == nil, g.shared
 	})
 	client, err := apiserver.NewClient(g.Config(), apiserver.Options{Part: "collector", Cluster: "east"})
 	if err != nil {
@@ -203,6 +205,12 @@ func TestGatewayAPI(t *testing.T) {
 	g.sharing()
 	g.ancestors()
 	g.restarts(class, edge)
+
+	g.stop()
+	g.shared = []string{"edges.example.com"}
+	g.start()
+	g.writer.Handle(true, []projector.ObjectStatus{class, edge})
+	g.shows(edge, "Accepted@1 Programmed@1 ResolvedRefs@1 [edges.example.com] [http 2 Accepted@1 Programmed@1 ResolvedRefs@1 [HTTPRoute]]")
 }
 
 func (g *gateways) listeners() {

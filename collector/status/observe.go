@@ -75,7 +75,7 @@ func (w *Writer) Observe(o *collector.Object, u *unstructured.Unstructured) {
 	defer w.mu.Unlock()
 	was := w.objects[o.Key]
 	if was != nil && was.uid == next.uid {
-		if was.resourceVersion == next.resourceVersion {
+		if was.resourceVersion == next.resourceVersion && was.version == next.version {
 			return
 		}
 		if was.generation == next.generation {
