@@ -47,7 +47,7 @@ var (
 	checkEnvoys     = Check{"CHY9402", "gateway", "all Envoys serve what they should", "chancery get edges shows the result of each"}
 	checkGateway    = Check{"CHY9403", "gateway", "the gateway has an address", "see kubectl describe service chancery-edge; without load balancers, set edge.service.type"}
 	checkFindings   = Check{"CHY9404", "gateway", "no object has errors or waits for approval", "chancery get findings and chancery status list them"}
-	checkGatewayAPI = Check{"CHY9405", "gateway", "the definitions of Gateway API are complete and recent", "apply standard-install.yaml of Gateway API; if you do not use it, add --skip CHY9405"}
+	checkGatewayAPI = Check{"CHY9405", "gateway", "the definitions of Gateway API, if any, are complete and recent", "apply standard-install.yaml of a recent release of Gateway API"}
 )
 
 // Checks lists all checks.

@@ -41,7 +41,7 @@ func (c *cluster) gatewayAPI(ctx context.Context) error {
 // compareGatewayAPI takes the release of each definition that exists, by resource.
 func compareGatewayAPI(releases map[string]string) error {
 	if len(releases) == 0 {
-		return errors.New("the cluster has none of them, so it can have no Gateways")
+		return nil // the cluster does not use Gateway API
 	}
 	var missing, old []string
 	for _, resource := range gatewayResources {

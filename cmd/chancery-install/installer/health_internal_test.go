@@ -75,7 +75,7 @@ func TestDefinitionsOfGatewayAPI(t *testing.T) {
 	if err := compareGatewayAPI(releases); err == nil || err.Error() != want {
 		t.Errorf("got %v, want %s", err, want)
 	}
-	if compareGatewayAPI(nil) == nil {
-		t.Error("a cluster without definitions passes")
+	if err := compareGatewayAPI(nil); err != nil {
+		t.Errorf("a cluster that does not use Gateway API: %v", err)
 	}
 }
