@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/ledger"
@@ -62,4 +63,13 @@ func testOutcomesAreProvedOneByOne(t *testing.T) {
 	if why := c.get(edge).Why; !strings.Contains(why, "the rest waits") {
 		t.Errorf("why the Gateway is not served: %q", why)
 	}
+
+	// A new route is not Accepted while a default rollout may still have it, because tools would send it requests.
+	added := w.gatewayAPI("HTTPRoute", "default", "added", route)
+	w.wait(h, "the route is recorded", func(hub.Inside) bool { return true })
+	time.Sleep(16 * time.Second)
+	if s := c.get(added); len(s.Outcomes) > 0 {
+		t.Errorf("after 16 s, a new route is reported as %s", s.Delivery)
+	}
+	until(added, "waiting proved=false")
 }

@@ -284,6 +284,9 @@ const (
 	// waitPatience is how long a new object may be on its way before its cluster is told that it waits: most are
 	// served long before. For an edit it is editPatience, because the status of the previous version is still there.
 	waitPatience, editPatience = 5 * time.Second, time.Second
+	// conditionPatience replaces waitPatience for an object with conditions, because tools send requests as soon as it is
+	// Accepted. It allows for the default rollout, which waits up to 8 s for requests and may follow another.
+	conditionPatience = 25 * time.Second
 	// whyEvery is how often the reason for waiting is updated. It may have counts that change all the time.
 	whyEvery = 10 * time.Second
 	// manyPending is the number of pending objects above which not every event leads to a look at them.
@@ -399,8 +402,11 @@ func (r *reporting) tooEarly(s projector.ObjectStatus, now time.Time) bool {
 		p.since = now
 	}
 	patience := waitPatience
-	if s.Older {
+	switch {
+	case s.Older:
 		patience = editPatience
+	case len(s.Outcomes) > 0:
+		patience = conditionPatience
 	}
 	early := now.Sub(p.since) < patience || p.digest == s.Digest && now.Sub(p.reported) < whyEvery
 	// The collector has work to do for an object that needs a Service, and it is not served before that is done.
