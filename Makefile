@@ -58,7 +58,7 @@ test-kubernetes: installer envoy nats kubernetes helm previous ## the tests on r
 
 .PHONY: conformance
 conformance: build envoy kubernetes helm suite ## the conformance suite of Gateway API on the chart, for each of CHANNELS
-	for channel in $(CHANNELS); do $(AS_GIVEN) tools/conformance.sh run $$channel; done
+	printf '%s\n' $(CHANNELS) | $(AS_GIVEN) xargs -n 1 -P 2 tools/conformance.sh run
 
 .PHONY: test-skaffold
 test-skaffold: build envoy kubernetes helm skaffold ## deploy both profiles of skaffold.yaml with the real skaffold

@@ -30,23 +30,22 @@ build() (
 	find "$suite/crds" -name kustomization.yaml -delete
 )
 
-# lab replaces this process by testbed run or testbed up ($1), with the definitions of the channel $2.
+# lab replaces this process by testbed run or testbed up ($1), in the directory $2, with the definitions of the channel $3.
 lab() {
-	[[ -d $suite/crds/$2 ]] || { echo "conformance: no channel $2: name standard or experimental, after $0 build" >&2; exit 64; }
+	[[ -d $suite/crds/$3 ]] || { echo "conformance: no channel $3: name standard or experimental, after make suite" >&2; exit 64; }
 	mkdir -p "$cache"
-	cp "$kubernetes/images.yaml" "$cache/images.yaml"
-	printf '  - {match: gateway-api/conformance/echo-basic, entrypoint: ["%s"]}\n' "$suite/echo-basic" >>"$cache/images.yaml"
 	# Pods run a copy of the program, which install replaces while the lab is up.
-	sed -i "s|\${CHANCERY_BIN}|$cache/chancery|" "$cache/images.yaml"
-	ENVOY=$("$root/tools/envoy.sh") exec "$kubernetes/testbed" "$1" -dir "$cache/lab" -images "$cache/images.yaml" -apply "$suite/crds/$2" "${@:3}"
+	sed "s|\${CHANCERY_BIN}|$2/chancery|" "$kubernetes/images.yaml" >"$2.images"
+	printf '  - {match: gateway-api/conformance/echo-basic, entrypoint: ["%s"]}\n' "$suite/echo-basic" >>"$2.images"
+	ENVOY=$("$root/tools/envoy.sh") exec "$kubernetes/testbed" "$1" -dir "$2" -images "$2.images" -apply "$suite/crds/$3" "${@:4}"
 }
 
 # install installs or upgrades the chart, restarts its pods if the program has changed, and removes what a run has left.
 install() {
 	kubectl delete namespace --selector gateway-conformance --ignore-not-found >/dev/null
-	if ! cmp -s "$program" "$cache/chancery"; then
-		cp "$program" "$cache/chancery.new"
-		mv "$cache/chancery.new" "$cache/chancery"
+	if ! cmp -s "$program" "$TESTBED_DIR/chancery"; then
+		cp "$program" "$TESTBED_DIR/chancery.new"
+		mv "$TESTBED_DIR/chancery.new" "$TESTBED_DIR/chancery"
 		kubectl --namespace chancery delete pod --all >/dev/null
 	fi
 	"$("$root/tools/helm.sh")" upgrade --install chancery "$root/charts/chancery" --namespace chancery --create-namespace --wait >/dev/null
@@ -55,25 +54,24 @@ install() {
 
 # conform runs the suite. It reads the features to test from the status of the GatewayClass.
 conform() {
-	local channel project=https://github.com/chancery-dev/chancery
-	channel=$(kubectl get crd gateways.gateway.networking.k8s.io -o 'jsonpath={.metadata.annotations.gateway\.networking\.k8s\.io/channel}')
+	local status=0 project=https://github.com/chancery-dev/chancery
 	"$suite/conformance.test" -test.v -test.timeout 40m -test.parallel 8 -gateway-class chancery \
 		-conformance-profiles GATEWAY-HTTP,GATEWAY-GRPC,GATEWAY-TLS,GATEWAY-TCP,GATEWAY-UDP \
 		-usable-address 10.101.250.1 -unusable-address 203.0.113.9 \
 		-organization chancery-dev -project chancery -url "$project" -contact "$project/issues" \
 		-version "v$(awk '$1 == "appVersion:" { print $2 }' "$root/charts/chancery/Chart.yaml")" \
-		-report-output "$cache/$channel.yaml" "$@" >"$cache/$channel.log" 2>&1 || status=$?
-	grep -E '^ {0,4}--- FAIL|^panic:' "$cache/$channel.log" || true
-	count() { grep -c -E "^    --- $1" "$cache/$channel.log" || true; }
-	echo "conformance: $channel: $(count PASS) passed, $(count FAIL) failed, $(count SKIP) skipped; see .cache/conformance/$channel.{log,yaml}"
-	return "${status:-0}"
+		-report-output "$TESTBED_DIR.yaml" "$@" >"$TESTBED_DIR.log" 2>&1 || status=$?
+	grep -E '^ {0,4}--- FAIL|^panic:' "$TESTBED_DIR.log" || true
+	count() { grep -c -E "^    --- $1" "$TESTBED_DIR.log" || true; }
+	echo "conformance: $(count PASS) passed, $(count FAIL) failed, $(count SKIP) skipped; see ${TESTBED_DIR#"$root/"}.{log,yaml}"
+	return "$status"
 }
 
 export PATH=$kubernetes:$PATH
 case ${1:-} in
 build) build ;;
-run) lab run "${2:-}" -- "$self" _test -cleanup-base-resources=false "${@:3}" ;;
-up) lab up "${2:-}" ;;
+run) lab run "$cache/${2:-}" "${2:-}" -- "$self" _test -cleanup-base-resources=false "${@:3}" ;;
+up) lab up "$cache/lab" "${2:-}" ;;
 test) "$self" exec "$self" _test "${@:2}" ;;
 exec) exec "$kubernetes/testbed" exec -dir "$cache/lab" -- "${@:2}" ;;
 _test)
