@@ -3,6 +3,7 @@ kind: Fleet
 metadata: {name: demo}
 spec:
   clusters: [{name: east}, {name: west}]
+  sharedNamespaces: [platform]  # so both clusters have the same Gateway
   rollout:
     rings:            # the edges that no ring selects come last
     - {name: canary, labels: {canary: "yes"}}

@@ -39,8 +39,8 @@ func (d *demo) begin(ctx context.Context) error {
     east-2  %s  second ring
     west-1  %s  the rest
 
-  Every Envoy serves two teams. The demo changes shop.example.com/cart/, which is in east.
-  It never touches blog.example.com, which is in west.
+  Every Envoy serves one Gateway, with an HTTPRoute of each of two teams. The demo changes
+  shop.example.com/cart/, which is in east. It never touches blog.example.com, which is in west.
 `, d.envoyOf(firstEdges[0]), d.envoyOf(firstEdges[1]), d.envoyOf(firstEdges[2]))
 	if d.Keyboard != nil {
 		d.say("  To look for yourself, or to repeat any command, use another terminal:\n")
@@ -64,8 +64,8 @@ func (d *demo) begin(ctx context.Context) error {
 		}
 	}
 	// With both clusters recorded first, the edges begin with both, and not with a rollout.
-	for _, mapping := range []string{"cart", "blog"} {
-		if err := d.await(ctx, "chancery get mappings", mapping); err != nil {
+	for _, name := range []string{"cart", "blog"} {
+		if err := d.await(ctx, "chancery get httproutes", name); err != nil {
 			return err
 		}
 	}
@@ -95,7 +95,7 @@ func (d *demo) curl(e edge) string {
 
 // edit returns a command that sends the cart to another backend, as a commit in Git would.
 func edit(backend, commit string) string {
-	return fmt.Sprintf("sed -i 's/service: .*/service: %s:%d/; s/commit: .*/commit: %s/' east/cart.yaml", backend, backendPort, commit)
+	return fmt.Sprintf("sed -i 's/name: cart-.*/name: %s/; s/commit: .*/commit: %s/' east/cart.yaml", backend, commit)
 }
 
 // settle waits until the cart is served as its file has it, and no rollout is under way.
@@ -178,17 +178,17 @@ func (d *demo) blame(ctx context.Context) error {
 		return err
 	}
 	d.incident = time.Now()
-	return d.show(ctx, "chancery blame mapping/shop/cart")
+	return d.show(ctx, "chancery blame httproute/shop/cart")
 }
 
 func (d *demo) rollback(ctx context.Context) error {
-	if err := d.show(ctx, "chancery rollback mapping/shop/cart --yes --reason 'customers see staging'"); err != nil {
+	if err := d.show(ctx, "chancery rollback httproute/shop/cart --yes --reason 'customers see staging'"); err != nil {
 		return err
 	}
 	if err := d.answers(ctx, "cart-v2", firstEdges...); err != nil {
 		return err
 	}
-	if err := d.show(ctx, "grep 'service: cart-staging' east/cart.yaml"); err != nil {
+	if err := d.show(ctx, "grep 'name: cart-staging' east/cart.yaml"); err != nil {
 		return err
 	}
 	d.observed("All three Envoys answer from cart-v2, although the source still has the mistake.")
@@ -309,7 +309,7 @@ func (d *demo) suggest() {
 			d.say("    %s", d.styled(cyan, command))
 		}
 	}
-	try(". "+d.dir+"/env", "chancery history mapping/shop/cart", "chancery --help")
+	try(". "+d.dir+"/env", "chancery history httproute/shop/cart", "chancery --help")
 	d.say("\n  Make a mistake. It is reported, and the last good version keeps serving:\n")
-	try("echo '  timeout_ms: soon' >>east/cart.yaml", "chancery get findings", d.curl(newEdge))
+	try("sed -i 's,value: /cart,value: cart,' east/cart.yaml", "chancery get findings", d.curl(newEdge))
 }

@@ -1,13 +1,17 @@
 # The route that the demo changes, with the annotations that a deployment from Git would give it.
-apiVersion: getambassador.io/v3alpha1
-kind: Mapping
+apiVersion: gateway.networking.k8s.io/v1
+kind: HTTPRoute
 metadata:
   name: cart
   namespace: shop
   annotations:
-    argocd.argoproj.io/tracking-id: shop:getambassador.io/Mapping:shop/cart
+    argocd.argoproj.io/tracking-id: shop:gateway.networking.k8s.io/HTTPRoute:shop/cart
     git-commit: 1a7e0c4
 spec:
-  hostname: shop.example.com
-  prefix: /cart/
-  service: cart-v1:18081
+  parentRefs: [{name: edge, namespace: platform}]
+  hostnames: [shop.example.com]
+  rules:
+  - matches: [{path: {value: /cart}}]
+    backendRefs:
+    - name: cart-v1
+      port: 18081

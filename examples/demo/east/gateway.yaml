@@ -1,9 +1,13 @@
-# The platform team's Listener.
-apiVersion: getambassador.io/v3alpha1
-kind: Listener
-metadata: {name: http, namespace: platform}
+# The platform team's Gateway. Both clusters have it, so their routes share it.
+apiVersion: gateway.networking.k8s.io/v1
+kind: GatewayClass
+metadata: {name: chancery}
+spec: {controllerName: chancery.dev/gateway-controller}
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: Gateway
+metadata: {name: edge, namespace: platform}
 spec:
-  port: 18080
-  protocol: HTTP
-  securityModel: XFP
-  hostBinding: {namespace: {from: ALL}}
+  gatewayClassName: chancery
+  listeners:
+  - {name: http, port: 18080, protocol: HTTP, allowedRoutes: {namespaces: {from: All}}}

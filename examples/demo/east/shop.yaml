@@ -1,11 +1,4 @@
-# The shop team's hostname and backends.
-apiVersion: getambassador.io/v3alpha1
-kind: Host
-metadata: {name: shop, namespace: shop}
-spec:
-  hostname: shop.example.com
-  requestPolicy: {insecure: {action: Route}}
----
+# The shop team's backends.
 apiVersion: v1
 kind: Service
 metadata: {name: cart-v1, namespace: shop}

@@ -1,15 +1,11 @@
 # Another team, in another cluster. The demo never changes its route.
-apiVersion: getambassador.io/v3alpha1
-kind: Host
+apiVersion: gateway.networking.k8s.io/v1
+kind: HTTPRoute
 metadata: {name: blog, namespace: blog}
 spec:
-  hostname: blog.example.com
-  requestPolicy: {insecure: {action: Route}}
----
-apiVersion: getambassador.io/v3alpha1
-kind: Mapping
-metadata: {name: blog, namespace: blog}
-spec: {hostname: blog.example.com, prefix: /, service: blog:18081, timeout_ms: 30000}
+  parentRefs: [{name: edge, namespace: platform}]
+  hostnames: [blog.example.com]
+  rules: [{backendRefs: [{name: blog, port: 18081}]}]
 ---
 apiVersion: v1
 kind: Service
