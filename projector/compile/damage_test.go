@@ -94,12 +94,33 @@ spec: {controllerName: chancery.dev/gateway-controller}
 apiVersion: gateway.networking.k8s.io/v1
 kind: Gateway
 metadata: {name: around}
-spec: {gatewayClassName: chancery, listeners: [{name: http, port: 8071, protocol: HTTP}]}
+spec:
+  gatewayClassName: chancery
+  allowedListeners: {namespaces: {from: Same}}
+  listeners:
+  - {name: http, port: 8071, protocol: HTTP}
+  - {name: tls, port: 8072, protocol: TLS, tls: {mode: Passthrough}}
+  - {name: tcp, port: 8073, protocol: TCP}
+  - {name: udp, port: 8073, protocol: UDP}
 ---
 apiVersion: gateway.networking.k8s.io/v1
 kind: HTTPRoute
 metadata: {name: around}
-spec: {parentRefs: [{name: around}, {name: damaged}], rules: [{backendRefs: [{name: web, port: 80}]}]}
+spec:
+  parentRefs: [{name: around}, {name: damaged}, {kind: ListenerSet, name: damaged}]
+  rules:
+  - backendRefs: [{name: web, port: 80}]
+  - {matches: [{path: {value: /granted}}], backendRefs: [{name: web, namespace: granting, port: 80}]}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: web, namespace: granting}
+spec: {clusterIP: 10.0.0.2, ports: [{port: 80}]}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: dns}
+spec: {clusterIP: 10.0.0.3, ports: [{port: 53, protocol: UDP}]}
 `
 
 // samples are one good object of each kind, with what its fields may hold. The
@@ -292,7 +313,15 @@ kind: Gateway
 metadata: {name: damaged}
 spec:
   gatewayClassName: chancery
+  allowedListeners: {namespaces: {from: Selector, selector: {matchLabels: {a: b}}}}
+  infrastructure: {labels: {a: b}, annotations: {c: d}}
+  tls:
+    backend: {clientCertificateRef: {name: cert}}
+    frontend:
+      default: {validation: {mode: AllowValidOnly, caCertificateRefs: [{group: "", kind: Secret, name: cas}]}}
+      perPort: [{port: 9244, tls: {validation: {mode: AllowInsecureFallback, caCertificateRefs: [{group: "", kind: ConfigMap, name: cas}]}}}]
   listeners:
+  - {name: tls, port: 9245, protocol: TLS, hostname: t.example.com, tls: {mode: Terminate, certificateRefs: [{name: cert}]}}
   - {name: http, port: 9200, protocol: HTTP, allowedRoutes: {kinds: [{kind: HTTPRoute}], namespaces: {from: Selector, selector: {matchLabels: {a: b}}}}}
   - {name: https, port: 9243, protocol: HTTPS, hostname: "*.example.com", tls: {mode: Terminate, certificateRefs: [{kind: Secret, name: cert}]}}
 ---
@@ -305,7 +334,9 @@ spec:
   rules:
   - matches:
     - {path: {type: PathPrefix, value: /g}, method: GET, headers: [{name: x-a, type: RegularExpression, value: a+}], queryParams: [{name: q, value: "1"}]}
+    name: first
     timeouts: {request: 2s, backendRequest: 1s}
+    retry: {codes: [503], attempts: 2, backoff: 10ms}
     filters:
     - {type: RequestHeaderModifier, requestHeaderModifier: {set: [{name: x-b, value: b}], remove: [x-c]}}
     - {type: URLRewrite, urlRewrite: {hostname: h, path: {type: ReplacePrefixMatch, replacePrefixMatch: /h}}}
@@ -316,6 +347,63 @@ spec:
     - {name: web, port: 80}
   - matches: [{path: {type: RegularExpression, value: /r.*}}]
     filters: [{type: RequestRedirect, requestRedirect: {scheme: https, hostname: h, port: 1, statusCode: 301, path: {type: ReplaceFullPath, replaceFullPath: /f}}}]
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: ListenerSet
+metadata: {name: damaged}
+spec:
+  parentRef: {group: gateway.networking.k8s.io, kind: Gateway, namespace: default, name: around}
+  listeners:
+  - {name: http, port: 8071, protocol: HTTP, hostname: s.example.com, allowedRoutes: {namespaces: {from: All}}}
+  - {name: https, port: 8072, protocol: HTTPS, hostname: s.example.com, tls: {certificateRefs: [{name: cert}]}}
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: GRPCRoute
+metadata: {name: damaged}
+spec:
+  parentRefs: [{name: around}]
+  hostnames: [grpc.example.com]
+  rules:
+  - matches: [{method: {type: Exact, service: a.B, method: C}, headers: [{name: x-a, value: a}]}, {method: {type: RegularExpression, service: a.*}}]
+    filters:
+    - {type: RequestHeaderModifier, requestHeaderModifier: {add: [{name: x-b, value: b}]}}
+    - {type: RequestMirror, requestMirror: {backendRef: {name: web, port: 80}, percent: 5}}
+    backendRefs: [{name: web, port: 80, weight: 2}]
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: TLSRoute
+metadata: {name: damaged}
+spec:
+  parentRefs: [{name: around, sectionName: tls}]
+  hostnames: [t.example.com, "*.t.example.com"]
+  rules: [{backendRefs: [{name: web, port: 80, weight: 2}, {name: missing, port: 80}]}]
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: TCPRoute
+metadata: {name: damaged}
+spec: {parentRefs: [{name: around, port: 8073}], rules: [{name: all, backendRefs: [{name: web, port: 80, weight: 2}, {name: missing, port: 80}]}]}
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: UDPRoute
+metadata: {name: damaged}
+spec: {parentRefs: [{name: around, sectionName: udp}], rules: [{backendRefs: [{name: dns, port: 53, weight: 2}, {name: missing, port: 53}]}]}
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: BackendTLSPolicy
+metadata: {name: damaged}
+spec:
+  targetRefs: [{group: "", kind: Service, name: web, sectionName: http}]
+  validation:
+    hostname: web.example.com
+    caCertificateRefs: [{group: "", kind: Secret, name: cas}]
+    subjectAltNames: [{type: Hostname, hostname: "*.example.com"}, {type: URI, uri: "spiffe://example.com/web"}]
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: ReferenceGrant
+metadata: {name: damaged, namespace: granting}
+spec:
+  from: [{group: gateway.networking.k8s.io, kind: HTTPRoute, namespace: default}]
+  to: [{group: "", kind: Service, name: web}]
 ---
 apiVersion: v1
 kind: Service
