@@ -38,6 +38,9 @@ func (c *cluster) mayApply(ctx context.Context) error {
 // mayRemove returns an error that lists the missing permissions for an uninstall.
 func (c *cluster) mayRemove(ctx context.Context, purge bool) error {
 	needs := []need{{c.namespace, "", "secrets", "deletecollection"}, {c.namespace, "batch", "jobs", "deletecollection"}}
+	for _, r := range madeForGateways {
+		needs = append(needs, need{"", r.Group, r.Resource, "list delete"})
+	}
 	if purge && c.isHub() {
 		needs = append(needs, need{c.namespace, "", "persistentvolumeclaims", "deletecollection"})
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 )
 
 // Uninstall removes the members and then, if all of them are gone, the hub. The ledger and the
@@ -113,10 +114,38 @@ func (c *cluster) leave(ctx context.Context) error {
 	return err
 }
 
+// madeForGateways lists the resources of which the collector makes objects for Gateways.
+var madeForGateways = []schema.GroupVersionResource{
+	{Version: "v1", Resource: "services"}, // their EndpointSlices go with them
+	{Group: "chancery.dev", Version: "v1alpha1", Resource: "targetports"},
+	{Group: "gateway.networking.k8s.io", Version: "v1", Resource: "gatewayclasses"},
+}
+
+// sweepGateways deletes what the collector has made for Gateways. Their load balancers would lead nowhere.
+func (c *cluster) sweepGateways(ctx context.Context) error {
+	ours := metav1.ListOptions{LabelSelector: "chancery.dev/edge-namespace=" + c.namespace}
+	for _, r := range madeForGateways {
+		list, err := optional(c.dynamic.Resource(r).List(ctx, ours))
+		if err != nil {
+			return err
+		}
+		if list == nil {
+			continue // the kind is not defined
+		}
+		for _, o := range list.Items {
+			if err := c.dynamic.Resource(r).Namespace(o.GetNamespace()).Delete(ctx, o.GetName(), metav1.DeleteOptions{}); ignoreNotFound(err) != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
 // sweep deletes what Helm does not know of.
 func (c *cluster) sweep(ctx context.Context, purge bool) error {
 	var now metav1.DeleteOptions
 	err := ignoreNotFound(c.CoordinationV1().Leases(c.namespace).Delete(ctx, collectorName, now))
+	err = errors.Join(err, c.sweepGateways(ctx))
 	if c.isHub() {
 		err = errors.Join(err, ignoreNotFound(c.CoreV1().Services(c.namespace).Delete(ctx, hubName, now))) // see expose
 		if !purge {

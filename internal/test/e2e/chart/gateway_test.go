@@ -1,0 +1,101 @@
+package chart_test
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/chancery-dev/chancery/internal/test/e2e/load"
+	"github.com/chancery-dev/chancery/internal/test/testbed"
+)
+
+// team is a namespace with a Gateway on port 80, whose only route leads to a pod that answers with the namespace's name.
+const team = `apiVersion: v1
+kind: Namespace
+metadata: {name: %[1]s}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: web, namespace: %[1]s, labels: {app: web}}
+spec: {containers: [{name: web, image: chancery-testbed/echo, env: [{name: VERSION, value: %[1]s}]}]}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: web, namespace: %[1]s}
+spec: {selector: {app: web}, ports: [{port: 80, targetPort: 8080}]}
+`
+
+// webGateway returns the Gateway web of a namespace, with a route to one of its Services.
+func webGateway(namespace, class, service string) string {
+	return fmt.Sprintf(`apiVersion: gateway.networking.k8s.io/v1
+kind: Gateway
+metadata: {name: web, namespace: %[1]s}
+spec: {gatewayClassName: %[2]s, listeners: [{name: http, port: 80, protocol: HTTP}]}
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: HTTPRoute
+metadata: {name: web, namespace: %[1]s}
+spec: {parentRefs: [{name: web}], rules: [{backendRefs: [{name: %[3]s, port: 80}]}]}
+`, namespace, class, service)
+}
+
+// reach waits until the Gateway web of a namespace is programmed and a backend answers at its address.
+func (s *gateway) reach(namespace, backend string) load.Target {
+	s.Helper()
+	s.kubectl("wait", "gateway/web", "--namespace", namespace, "--for=condition=Programmed", "--timeout", Patience.String())
+	address := s.kubectl("get", "gateway/web", "--namespace", namespace, "-o", "jsonpath={.status.addresses[0].value}") + ":80"
+	target := load.Target{Address: func(bool) string { return address }, Dialer: s.Dialer()}
+	until(s, backend+" answers at "+address, func() error {
+		return load.Get(target, load.Route{Host: "web.example.com", Path: "/", Expect: []string{backend}}).Err
+	})
+	return target
+}
+
+// awaitNone waits until kubectl get finds nothing.
+func (s *gateway) awaitNone(args ...string) {
+	s.Helper()
+	until(s, "there are no "+strings.Join(args, " "), func() error {
+		if left := s.kubectl(append([]string{"get", "-o", "name"}, args...)...); left != "" {
+			return errors.New(left)
+		}
+		return nil
+	})
+}
+
+// TestGateways gives two teams a Gateway on port 80 each, and replaces the edge under load.
+func TestGateways(t *testing.T) {
+	s := newGateway(t, testbed.OpenLab(t).Cluster(1))
+	s.run(s.helm, "install", "chancery", "charts/chancery", "--namespace", "chancery",
+		"--set", "collector.replicas=1,edge.replicas=1,edge.drain.minSeconds=10")
+	s.WaitPods(t, "chancery", "app.kubernetes.io/component=collector", 1)
+	s.ApplyFiles(t, testbed.GatewayAPI(t, "standard")) // the chart could not create the class
+	var loads []*load.Load
+	for _, name := range []string{"red", "blue"} {
+		s.Apply(t, fmt.Sprintf(team, name), webGateway(name, "chancery", "web"))
+	}
+	for _, name := range []string{"red", "blue"} {
+		route := load.Route{Name: name, Host: "web.example.com", Path: "/", Fresh: true, Expect: []string{name}}
+		loads = append(loads, load.Start(t, s.reach(name, name), 10, 2, route))
+	}
+	s.kubectl("rollout", "restart", "deployment/chancery-edge")
+	s.kubectl("rollout", "status", "deployment/chancery-edge", "--timeout", Patience.String())
+	for _, l := range loads {
+		l.More(10)
+		l.Stop()
+	}
+
+	ports := s.kubectl("get", "targetports", "-o", "name")
+	s.Delete(t, webGateway("red", "chancery", "web"))
+	s.awaitNone("services,endpointslices", "--namespace=red", "--selector=chancery.dev/edge-service")
+	s.Apply(t, webGateway("red", "chancery", "web"))
+	s.reach("red", "red")
+	if now := s.kubectl("get", "targetports", "-o", "name"); now != ports {
+		t.Errorf("the target ports were\n%sand are\n%s", ports, now)
+	}
+
+	s.uninstall()
+	s.awaitNone("services,endpointslices,targetports", "--all-namespaces", "--selector=chancery.dev/edge-service")
+	s.kubectl("delete", "gatewayclass", "chancery", "--ignore-not-found")
+	s.kubectl("delete", "namespace", "red", "blue")
+}
