@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
 )
 
 // TokenDecision is the name of the decision with a Token body.
@@ -159,7 +160,10 @@ func (s *State) Join(j Joining, now time.Time) (ledger.ClusterAddedData, error) 
 			j.Cluster, have.UID, j.UID, j.Cluster)
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.Clusters)) {
-		if c := s.Clusters[name]; name != j.Cluster && c.UID == j.UID && !c.Left {
+		// One cluster has a name for each fleet that it feeds.
+		other, _ := projector.SplitCluster(name)
+		own, _ := projector.SplitCluster(j.Cluster)
+		if c := s.Clusters[name]; other != own && c.UID == j.UID && !c.Left {
 			return refuse("this cluster is a member as %s, or it is a copy of %[1]s: its namespace kube-system has the same UID, %s. A copy needs a new control plane; to give %[1]s another name, run first: chancery clusters leave %[1]s",
 				name, j.UID)
 		}

@@ -147,6 +147,17 @@ func TestJoin(t *testing.T) {
 	}
 }
 
+func TestAClusterJoinsForEachOfItsFleets(t *testing.T) {
+	in := start(t)
+	for _, name := range []string{"west", "west--internal"} {
+		if _, err := in.member(name, "uid-west").join(in.token(name, false), nil); err != nil {
+			t.Fatal(err)
+		}
+	}
+	_, err := in.member("north--internal", "uid-west").join(in.token("north--internal", false), nil)
+	refused(t, err, "this cluster is a member as west")
+}
+
 func refused(t *testing.T, err error, why string) {
 	t.Helper()
 	if err == nil || !strings.Contains(err.Error(), why) {

@@ -3,6 +3,7 @@ package projector
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/chancery-dev/chancery/ledger"
@@ -47,11 +48,36 @@ func (f *Fleet) Overrides() bool {
 
 // For returns the settings with which a fleet is compiled.
 func (s Settings) For(name ledger.FleetName) Settings {
-	if f := s.Fleet(name); f.Overrides() {
+	f := s.Fleet(name)
+	s.AmbassadorID = cmp.Or(idInNames(name, f), s.AmbassadorID)
+	if f.Overrides() {
 		s.Namespaces, s.AmbassadorID = f.Namespaces, cmp.Or(f.AmbassadorID, s.AmbassadorID)
 		s.MaxRoutes, s.Quota = cmp.Or(f.MaxRoutes, s.MaxRoutes), cmp.Or(f.Quota, s.Quota)
 	}
 	return s
+}
+
+// SplitCluster splits the name CLUSTER--ID, under which a cluster feeds a further fleet. id is the ambassador id of
+// that fleet, or "" for any other name. ADR 35 has the design.
+func SplitCluster(name ledger.ClusterName) (cluster ledger.ClusterName, id string) {
+	before, id, _ := strings.Cut(string(name), "--")
+	return ledger.ClusterName(before), id
+}
+
+// idInNames returns the ambassador id that the names of all clusters of a fleet have, or "". A fleet without members,
+// or without a description f, has the name of its only cluster.
+func idInNames(name ledger.FleetName, f *Fleet) string {
+	if f == nil || len(f.Members) == 0 {
+		_, id := SplitCluster(ledger.ClusterName(name))
+		return id
+	}
+	_, id := SplitCluster(f.Members[0].Cluster)
+	for _, m := range f.Members[1:] {
+		if _, other := SplitCluster(m.Cluster); other != id {
+			return ""
+		}
+	}
+	return id
 }
 
 // Fleet returns the Fleet with a name, or nil.

@@ -165,6 +165,12 @@ edge:
     - {name: http, port: 80, targetPort: 8080}
     - {name: https, port: 443, targetPort: 8443}
 
+# Further fleets of this cluster, by their ambassador ids, such as {internal: {edge: {service: {type: ClusterIP}}}}.
+# Each has a collector, edges and classes of its own; see docs/kubernetes.md. It has the values of the first, and may
+# override collector, edge, listeners, createDefaultListeners, gatewayClass, gatewayServices.annotations and
+# ingressClass. In a member, it needs a token or a tokenSecret of its own.
+extraFleets: {}
+
 authority:
   lifetime: 2160h # of certificates; they are renewed when a third of it is left
   resources: {requests: {cpu: 10m, memory: 32Mi}}

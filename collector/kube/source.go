@@ -11,6 +11,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
+	"github.com/chancery-dev/chancery/api/chancery/v1alpha1"
 	"github.com/chancery-dev/chancery/collector"
 	"github.com/chancery-dev/chancery/internal/fair"
 	apiserver "github.com/chancery-dev/chancery/internal/kube"
@@ -28,6 +29,8 @@ type Options struct {
 	Client     *apiserver.Client
 	Normaliser collector.Normaliser
 	Secrets    SecretAccess // "" means SecretsByName
+	// ExtraFleet is the ambassador id of the further fleet that this source feeds, or "" for the cluster's first.
+	ExtraFleet string
 	Timing     apiserver.Timing
 	// DeferMax is how long an object waits at most for Secrets that it refers to and that have not
 	// been read yet. 0 means 2 s.
@@ -213,6 +216,9 @@ func (r *run) start(k *kind, q apiserver.Query, before *stream) *stream {
 			r.Observer.Observe(f.object, o)
 		}
 		return f
+	}
+	if k.gk.Group == v1alpha1.GroupVersion.Group && k.gk.Namespaced() { // a Hold, a Fleet or a HostClaim is for one fleet
+		q.Labels = v1alpha1.SelectorFor(r.ExtraFleet)
 	}
 	follow(r, ctx, q, read, func(c apiserver.Change[found]) { r.onObjects(s, c) })
 	return s

@@ -29,16 +29,20 @@ const (
 
 // ReportName returns the name of the ObjectReport for an object. It consists of the object's kind
 // and name if that is a valid name. Otherwise a digest replaces what is too long or invalid. Names
-// are unique within a namespace.
+// are unique within a namespace. Those of a further fleet begin with its ambassador id and a dot.
 func ReportName(k ledger.ObjectKey) string {
+	prefix := ""
+	if _, id := projector.SplitCluster(k.Cluster); id != "" {
+		prefix = id + "."
+	}
 	kind := strings.ToLower(k.Kind)
-	plain := kind + "-" + k.Name
+	plain := prefix + kind + "-" + k.Name
 	if collectedGroup(k) && len(validation.IsDNS1123Subdomain(plain)) == 0 {
 		return plain
 	}
 	sum := sha256.Sum256([]byte(k.Group + "/" + k.Kind + "/" + k.Name))
 	// A kind has no dot: no plain name begins so.
-	return shorten(onlyLetters(kind), 63) + "." + hex.EncodeToString(sum[:16])
+	return prefix + shorten(onlyLetters(kind), 63) + "." + hex.EncodeToString(sum[:16])
 }
 
 // collectedGroup reports whether the kind's name alone tells its group.
@@ -93,6 +97,9 @@ func Render(s projector.ObjectStatus, home string, before *v1alpha1.ObjectReport
 			Name: ReportName(k), Namespace: cmp.Or(k.Namespace, home),
 			Labels: map[string]string{labelManagedBy: managedBy, labelKind: shorten(k.Kind, 63)},
 		},
+	}
+	if _, id := projector.SplitCluster(k.Cluster); id != "" {
+		r.Labels[v1alpha1.AmbassadorIDLabel] = id
 	}
 	if s.UID != "" && s.APIVersion != "" {
 		owner := kinds.All.Carrier(k)

@@ -63,7 +63,13 @@ type storedState struct {
 type server struct {
 	client dynamic.Interface
 	m      meter
+	// extraFleet is the ambassador id of the further fleet that the cluster's name stands for, or "". Each fleet has a
+	// writer, which leaves the reports and the states of the others alone.
+	extraFleet string
 }
+
+// stateManager returns the field manager of the states that this writer writes.
+func (s server) stateManager() string { return strings.TrimSuffix(FieldManager+"-"+s.extraFleet, "-") }
 
 // endpoint says where the state of a kind is written.
 type endpoint struct {
@@ -128,6 +134,9 @@ func (s server) readEndpoint(ctx context.Context, kind stateKind) (endpoint, err
 // each calls f with every object of a resource, a page at a time.
 func (s server) each(ctx context.Context, r schema.GroupVersionResource, f func(*unstructured.Unstructured)) error {
 	o := metav1.ListOptions{Limit: pageSize}
+	if r == v1alpha1.ObjectReports {
+		o.LabelSelector = v1alpha1.SelectorFor(s.extraFleet)
+	}
 	for {
 		list, err := s.client.Resource(r).List(ctx, o)
 		s.m.request("list", r.Resource, err)
@@ -221,7 +230,7 @@ func (s server) patchState(ctx context.Context, kind stateKind, m endpoint, k le
 	if err != nil {
 		return storedState{}, err
 	}
-	u, err := s.client.Resource(m.resource).Namespace(k.Namespace).Patch(ctx, k.Name, types.JSONPatchType, b, metav1.PatchOptions{FieldManager: FieldManager}, m.subresource...)
+	u, err := s.client.Resource(m.resource).Namespace(k.Namespace).Patch(ctx, k.Name, types.JSONPatchType, b, metav1.PatchOptions{FieldManager: s.stateManager()}, m.subresource...)
 	r := m.resource
 	if m.subresource != nil {
 		r.Resource += "/status"

@@ -99,7 +99,7 @@ func (w *Writer) readStates(ctx context.Context, kind stateKind) error {
 		k := ledger.ObjectKey{Cluster: w.cfg.Cluster, Group: kind.group, Kind: kind.kind, Namespace: u.GetNamespace(), Name: u.GetName()}
 		found[k] = readState(kind, u)
 		for _, entry := range u.GetManagedFields() {
-			if entry.Manager == FieldManager && found[k].state == kind.served {
+			if entry.Manager == w.server.stateManager() && found[k].state == kind.served {
 				ours[k] = struct{}{}
 			}
 		}

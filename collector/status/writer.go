@@ -146,8 +146,9 @@ func New(cfg Config) (*Writer, error) {
 		return nil, fmt.Errorf("status of cluster %s: %w", cfg.Cluster, err)
 	}
 	m := newMeter(cfg.Metrics, cfg.Cluster)
+	_, extraFleet := projector.SplitCluster(cfg.Cluster)
 	return &Writer{
-		cfg: cfg, log: cfg.Logger, m: m, server: server{client: dyn, m: m},
+		cfg: cfg, log: cfg.Logger, m: m, server: server{client: dyn, m: m, extraFleet: extraFleet},
 		events: fair.NewLimiter(eventRate, eventBurst), logs: rate.NewLimiter(rate.Every(logEvery), 1),
 		wanted: map[ledger.ObjectKey]projector.ObjectStatus{}, fine: map[ledger.ObjectKey]projector.ObjectStatus{},
 		local: map[ledger.ObjectKey]localVersion{}, changed: map[ledger.ObjectKey]struct{}{}, wake: make(chan struct{}, 1),

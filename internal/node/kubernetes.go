@@ -54,6 +54,7 @@ func (s *collectorPart) cluster(n collector.Normaliser, control <-chan collector
 		return nil, err
 	}
 	options := kubesource.Options{Client: client, Normaliser: n, Secrets: kubesource.SecretAccess(s.cfg.Secrets), Logger: s.log}
+	_, options.ExtraFleet = projector.SplitCluster(s.cfg.Cluster.Name)
 	if s.auditor != nil {
 		options.Auditor = s.auditor
 	}

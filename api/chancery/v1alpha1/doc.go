@@ -15,6 +15,18 @@ import "k8s.io/apimachinery/pkg/runtime/schema"
 // GroupVersion is the group and version of every kind in this package.
 var GroupVersion = schema.GroupVersion{Group: "chancery.dev", Version: "v1alpha1"}
 
+// AmbassadorIDLabel gives a Hold or an ObjectReport to a further fleet of its cluster. Objects without it belong to the first.
+const AmbassadorIDLabel = "chancery.dev/ambassador-id"
+
+// SelectorFor returns the label selector for the objects of the further fleet with an ambassador id, or with "" for
+// those of the first fleet.
+func SelectorFor(id string) string {
+	if id == "" {
+		return "!" + AmbassadorIDLabel
+	}
+	return AmbassadorIDLabel + "=" + id
+}
+
 // The resources of [ObjectReport] and [Hold].
 var (
 	ObjectReports = GroupVersion.WithResource("objectreports")

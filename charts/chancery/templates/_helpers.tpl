@@ -2,13 +2,19 @@
 {{- define "chancery.name" -}}
 {{- $top := index . 0 -}}
 {{- $base := ternary $top.Release.Name (printf "%s-chancery" $top.Release.Name) (contains "chancery" $top.Release.Name) -}}
-{{ $base | trunc 40 | trimSuffix "-" }}-{{ index . 1 }}
+{{ $base | trunc 40 | trimSuffix "-" }}-{{ include "chancery.component" . }}
+{{- end }}
+
+{{/* A part, with the ambassador id of its further fleet: see extrafleets.yaml. All fleets have the same hub. */}}
+{{- define "chancery.component" -}}
+{{- $id := (index . 0).Values.extraFleet -}}
+{{ if and $id (ne (index . 1) "hub") }}{{ $id }}-{{ end }}{{ index . 1 }}
 {{- end }}
 
 {{- define "chancery.selector" -}}
 app.kubernetes.io/name: chancery
 app.kubernetes.io/instance: {{ (index . 0).Release.Name }}
-app.kubernetes.io/component: {{ index . 1 }}
+app.kubernetes.io/component: {{ include "chancery.component" . }}
 {{- end }}
 
 {{- define "chancery.metadata" -}}

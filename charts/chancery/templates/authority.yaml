@@ -25,6 +25,11 @@ spec:
         - --issue=nats/nats={{ include "chancery.name" (list . "nats") }}
         - --issue=collector/{{ .Values.cluster }}={{ include "chancery.name" (list . "collector") }}
         - --issue=edge/{{ .Values.cluster }}={{ include "chancery.name" (list . "edge") }}
+        {{- range $id, $_ := .Values.extraFleets }}
+        {{- range list "collector" "edge" }}
+        - --issue={{ . }}/{{ $.Values.cluster }}--{{ $id }}={{ include "chancery.name" (list $ (print $id "-" .)) }}
+        {{- end }}
+        {{- end }}
         - --issue=operator/admin={{ include "chancery.name" (list . "operator") }}
         - --server=https://{{ include "chancery.name" (list . "hub") }}.{{ .Release.Namespace }}.svc:7443
         {{- if .Values.authority.certManager.issuerRef }}
@@ -53,6 +58,10 @@ rules:
   resourceNames:
   {{- range list "authority" "hub" "nats" "collector" "edge" "operator" }}
   - {{ include "chancery.name" (list $ .) }}
+  {{- end }}
+  {{- range $id, $_ := .Values.extraFleets }}
+  - {{ include "chancery.name" (list $ (print $id "-collector")) }}
+  - {{ include "chancery.name" (list $ (print $id "-edge")) }}
   {{- end }}
   verbs: [get, update]
 - apiGroups: [""] # a name cannot restrict create

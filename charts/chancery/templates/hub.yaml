@@ -40,6 +40,9 @@ spec:
         - --nats={{ .Values.nats.url | default "tls://127.0.0.1:4222" }}
         - --stream-replicas={{ if .Values.nats.url }}{{ .Values.nats.streamReplicas }}{{ else }}{{ $replicas }}{{ end }}
         - --collector={{ .Values.cluster }}=$(COLLECTOR_KEY)
+        {{- range $id, $_ := .Values.extraFleets }}
+        - --collector={{ $.Values.cluster }}--{{ $id }}=$(COLLECTOR_KEY_{{ replace "-" "_" $id | upper }})
+        {{- end }}
         - --home={{ .Values.cluster }}/{{ .Release.Namespace }}
         {{- range $name, $clusters := .Values.hub.fleets }}
         - --fleet={{ $name }}={{ join "," $clusters }}
@@ -66,6 +69,10 @@ spec:
         - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
         - name: COLLECTOR_KEY
           valueFrom: {secretKeyRef: {name: {{ include "chancery.name" (list . "collector") }}, key: signing.pub}}
+        {{- range $id, $_ := .Values.extraFleets }}
+        - name: COLLECTOR_KEY_{{ replace "-" "_" $id | upper }}
+          valueFrom: {secretKeyRef: {name: {{ include "chancery.name" (list $ (print $id "-collector")) }}, key: signing.pub}}
+        {{- end }}
         # For kubectl exec … -- chancery status.
         - {name: CHANCERY_CLIENT, value: /operator/client.yaml}
         - {name: CHANCERY_SERVER, value: "https://127.0.0.1:7443"}

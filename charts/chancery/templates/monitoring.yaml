@@ -17,7 +17,10 @@ kind: PodMonitor
 metadata: {{- include "chancery.metadata" (list . "envoy") | nindent 2 }}
     {{- include "chancery.fields" $monitoring.labels | indent 4 }}
 spec:
-  selector: {matchLabels: {{ include "chancery.selector" (list . "edge") | fromYaml | toJson }}}
+  selector:
+    matchLabels: {app.kubernetes.io/name: chancery, app.kubernetes.io/instance: {{ .Release.Name }}}
+    matchExpressions:
+    - {key: app.kubernetes.io/component, operator: In, values: [edge{{ range $id, $_ := .Values.extraFleets }}, {{ $id }}-edge{{ end }}]}
   podMetricsEndpoints:
   - {port: metrics, path: /envoy}
 {{- end }}
@@ -47,7 +50,7 @@ spec:
   - port: metrics
     path: /envoy
     relabelings:
-    - {action: keep, sourceLabels: [__meta_kubernetes_pod_label_app_kubernetes_io_component], regex: edge}
+    - {action: keep, sourceLabels: [__meta_kubernetes_pod_label_app_kubernetes_io_component], regex: "(.+-)?edge"}
     - {action: replace, targetLabel: job, replacement: {{ include "chancery.name" (list . "envoy") }}}
 {{- end }}
 {{- if $monitoring.rules.enabled }}

@@ -2,6 +2,7 @@
 {{- if .Values.networkPolicy.enabled }}
 {{- $metrics := list (dict "port" "metrics") }}
 {{- $open := dict "edge" $metrics "collector" $metrics (ternary "authority" "join" (eq .Values.mode "hub")) $metrics }}
+{{- if .Values.extraFleet }}{{ $_ := unset $open "authority" }}{{ end }}
 {{- range .Values.edge.service.ports }}
 {{- $_ := set $open "edge" (append $open.edge (dict "port" .targetPort "protocol" (.protocol | default "TCP"))) }}
 {{- end }}

@@ -10,6 +10,7 @@ import (
 	"reflect"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	chartutil "helm.sh/helm/v4/pkg/chart/v2/util"
@@ -167,7 +168,7 @@ func (c *cluster) checkIdentity(s *status) {
 			case !m.joined():
 			case m.Cluster == c.name && m.UID != c.uid:
 				return fmt.Errorf("another cluster is a member as %s; if it is gone, run: chancery clusters leave %[1]s", c.name)
-			case m.Cluster != c.name && m.UID == c.uid:
+			case m.Cluster != c.name && m.UID == c.uid && !strings.HasPrefix(m.Cluster, c.name+"--"): // not its name in a further fleet
 				return fmt.Errorf("the hub knows it as %s", m.Cluster)
 			}
 		}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -108,7 +109,8 @@ func (c *cluster) leave(ctx context.Context) error {
 	s, err := c.run.status(ctx)
 	for _, m := range s.Clusters {
 		if m.joined() && m.UID == c.uid {
-			_, err = ask[struct{}](ctx, c.run.hub, "clusters", "leave", m.Cluster, "--routes=remove", "--yes", "--reason=chancery uninstall")
+			_, failed := ask[struct{}](ctx, c.run.hub, "clusters", "leave", m.Cluster, "--routes=remove", "--yes", "--reason=chancery uninstall")
+			err = errors.Join(err, failed) // it has a name for each fleet that it feeds
 		}
 	}
 	return err
@@ -145,6 +147,11 @@ func (c *cluster) sweepGateways(ctx context.Context) error {
 func (c *cluster) sweep(ctx context.Context, purge bool) error {
 	var now metav1.DeleteOptions
 	err := ignoreNotFound(c.CoordinationV1().Leases(c.namespace).Delete(ctx, collectorName, now))
+	for _, o := range c.released {
+		if o.GetKind() == "Deployment" && strings.HasSuffix(o.GetLabels()[labelComponent], "-collector") { // of a further fleet
+			err = errors.Join(err, ignoreNotFound(c.CoordinationV1().Leases(c.namespace).Delete(ctx, o.GetName(), now)))
+		}
+	}
 	err = errors.Join(err, c.sweepGateways(ctx))
 	if c.isHub() {
 		err = errors.Join(err, ignoreNotFound(c.CoreV1().Services(c.namespace).Delete(ctx, hubName, now))) // see expose

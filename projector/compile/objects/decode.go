@@ -31,6 +31,10 @@ func (st *Store) decode(k ledger.ObjectKey, s slot) {
 	if units := slices.DeleteFunc(d.Units, func(u routing.Unit) bool { return !u.Ours }); len(units) > 0 {
 		st.Sink.Take(k, units)
 	}
+	if state.State == projector.Held && d.Ignored != "" && s.source != nil && st.Decode(s.source).Ignored != "" {
+		// Neither version is for this fleet. The object's status is left to the fleet that serves it.
+		state, d.Findings = report.State{State: projector.Accepted}, nil
+	}
 	if state.State == projector.Accepted && d.Ignored != "" {
 		state = report.Ignored(d.Ignored)
 	}

@@ -19,6 +19,9 @@ func joinFleet(t *testing.T) {
 	lab := testbed.OpenLab(t)
 	east, west := newGateway(t, lab.Cluster(1)), newGateway(t, lab.Cluster(2))
 	gateways := map[string]*gateway{"east": east, "west": west}
+	for _, s := range gateways {
+		s.ApplyFiles(t, testbed.GatewayAPI(t, "standard"))
+	}
 	const small = " --set collector.replicas=1,edge.replicas=1,edge.gateway.enabled=true"
 	east.run("bash", "-c", `helm install chancery charts/chancery -n chancery --set cluster=east,hub.service.type=LoadBalancer --set-json 'hub.args=["--fleet=all=east"]'`+small)
 	url := "https://" + east.LoadBalancerIP(t, "chancery", "chancery-hub") + ":7443"
@@ -46,18 +49,28 @@ func joinFleet(t *testing.T) {
 	fleet("{name: east}, {name: west}") // only this says where west belongs
 	chancery("history", "Fleet")
 	token := chancery("token create --cluster west -o name", `chy_\S+`)
-	west.run("bash", "-c", "helm install chancery charts/chancery -n chancery --set mode=member,cluster=west,hub.url="+url+",token="+token+small)
+	internal := chancery("token create --cluster west--internal -o name", `chy_\S+`)
+	west.run("bash", "-c", "helm install chancery charts/chancery -n chancery --set mode=member,cluster=west,hub.url="+url+",token="+token+small+
+		",extraFleets.internal.token="+internal)
 	fleet(fmt.Sprintf("{name: east, network: a, gateway: '%s:7444'}, {name: west, network: b, gateway: '%s:7444'}",
 		east.LoadBalancerIP(t, "chancery", "chancery-gateway"), west.LoadBalancerIP(t, "chancery", "chancery-gateway")))
 	for name, s := range gateways {
-		s.Apply(t, fmt.Sprintf(shop, name), fmt.Sprintf(shopMapping, "shop"))
+		s.Apply(t, fmt.Sprintf(shop, name), fmt.Sprintf(shopMapping, "shop"), webGateway("default", "chancery", "shop"))
 	}
 	chancery("clusters show west", "shadow mode, nothing is served")
+	west.Apply(t, fmt.Sprintf(team, "blue"), webGateway("blue", "chancery-internal", "web"))
+	chancery("clusters show west--internal", "shadow mode, nothing is served")
+	chancery("get objects --cluster west--internal --namespace blue", "HTTPRoute")
+	if made := west.kubectl("get", "services,targetports", "-A", "--selector=chancery.dev/edge-service", "-o", "name"); made != "" {
+		t.Errorf("in shadow mode, the collector made %s", made)
+	}
 	chancery("clusters activate west --reason test", ".")
+	chancery("clusters activate west--internal --reason test", ".")
+	west.reach("blue", "blue")
 
 	route := load.Route{Name: "shop", Host: "shop.example.com", Path: "/"}
 	loads := map[string]*load.Load{}
-	chancery("wait --for promoted --timeout 20s", "2 of 2 Envoys")
+	chancery("wait --fleet all --for promoted --timeout 20s", "2 of 2 Envoys")
 	for name, s := range gateways {
 		address := s.LoadBalancerIP(t, "chancery", "chancery-edge") + ":80"
 		edge := load.Target{Address: func(bool) string { return address }, Dialer: s.Dialer()}
@@ -84,8 +97,11 @@ func joinFleet(t *testing.T) {
 		}
 	}
 	answer("east", "west")
+	east.reach("default", "east")
+	west.reach("default", "west")
 	east.kubectl("label", "-n", "default", "pod", "shop", "app-")
 	answer("west", "west")
+	east.reach("default", "west")
 	east.kubectl("label", "-n", "default", "pod", "shop", "app=shop")
 	answer("east", "west")
 
@@ -94,15 +110,16 @@ func joinFleet(t *testing.T) {
 		s.Apply(t, fmt.Sprintf(shopMapping, "only-east"))
 	}
 	answer("east", "east")
-	chancery("history --type target", "ring canary serves")
-	chancery("rollback --yes --reason test --to "+good, ".")
+	chancery("history --fleet all --type target", "ring canary serves")
+	chancery("rollback --fleet all --yes --reason test --to "+good, ".")
 	answer("east", "west")
 	for _, l := range loads {
 		l.Stop()
 	}
 	for name, s := range gateways {
-		s.Delete(t, fmt.Sprintf(shop, name))
+		s.Delete(t, fmt.Sprintf(shop, name), webGateway("default", "chancery", "shop"))
 	}
+	west.kubectl("delete", "namespace", "blue")
 	west.uninstall()
 	east.uninstall()
 }

@@ -3,6 +3,7 @@ package chart_test
 import (
 	"errors"
 	"fmt"
+	"net/http"
 	"strings"
 	"testing"
 
@@ -94,8 +95,50 @@ func TestGateways(t *testing.T) {
 		t.Errorf("the target ports were\n%sand are\n%s", ports, now)
 	}
 
+	s.addFleet()
+
 	s.uninstall()
 	s.awaitNone("services,endpointslices,targetports", "--all-namespaces", "--selector=chancery.dev/edge-service")
 	s.kubectl("delete", "gatewayclass", "chancery", "--ignore-not-found")
 	s.kubectl("delete", "namespace", "red", "blue")
+}
+
+// addFleet follows the documentation to a second fleet, and moves the Gateway of blue there.
+func (s *gateway) addFleet() {
+	s.Helper()
+	s.open("docs/kubernetes.md", nil).follow("Several fleets in one cluster")
+	const mapping = "{apiVersion: getambassador.io/v3alpha1, kind: Mapping, metadata: {name: %[1]s, namespace: %[1]s}, " +
+		"spec: {ambassador_id: [%s], hostname: '*', prefix: /%[1]s/, service: web}}"
+	const host = "{apiVersion: getambassador.io/v3alpha1, kind: Host, metadata: {name: web, namespace: chancery}, " +
+		"spec: {ambassador_id: [default, internal], hostname: web.example.com, requestPolicy: {insecure: {action: Route}}}}"
+	s.Apply(s, webGateway("blue", "chancery-internal", "web"), host, fmt.Sprintf(mapping, "red", "default"), fmt.Sprintf(mapping, "blue", "internal"))
+
+	for namespace, component := range map[string]string{"red": "edge", "blue": "internal-edge"} {
+		edge := s.WaitPods(s, "chancery", "app.kubernetes.io/component="+component, 1)[0]
+		until(s, "the Gateway of "+namespace+" leads to "+edge.Name, func() error {
+			if got := s.kubectl("get", "endpointslices", "--namespace", namespace, "--selector=chancery.dev/edge-service",
+				"-o", "jsonpath={..addresses[0]}"); got != edge.IP {
+				return fmt.Errorf("it leads to %q", got)
+			}
+			return nil
+		})
+		s.reach(namespace, namespace)
+		until(s, edge.Name+" serves its Mapping", func() error { return s.getFrom(edge, "/"+namespace+"/", http.StatusOK) })
+		s.kubectl("wait", "mapping/"+namespace, "--namespace", namespace, "--for=jsonpath={.status.state}=Running", "--timeout", Patience.String())
+		other := map[string]string{"red": "/blue/", "blue": "/red/"}[namespace]
+		if err := s.getFrom(edge, other, http.StatusNotFound); err != nil {
+			s.Errorf("the Mapping of the other fleet: %v", err)
+		}
+	}
+
+	const hold = "{apiVersion: chancery.dev/v1alpha1, kind: Hold, spec: {kind: Freeze, reason: test}, " +
+		"metadata: {name: sale, namespace: blue, labels: {chancery.dev/ambassador-id: internal}}}"
+	s.Apply(s, hold)
+	s.kubectl("wait", "hold/sale", "--namespace=blue", "--for=condition=Active", "--timeout", Patience.String())
+	holds := func(fleet string) string {
+		return s.kubectl("exec", "chancery-hub-0", "-c", "hub", "--", "chancery", "hold", "list", "--fleet", fleet)
+	}
+	if own, other := holds("local--internal"), holds("local"); !strings.Contains(own, "blue") || strings.Contains(other, "blue") {
+		s.Errorf("the holds of its fleet are\n%s\nand those of the other\n%s", own, other)
+	}
 }

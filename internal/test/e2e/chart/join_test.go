@@ -100,7 +100,7 @@ func (s *gateway) empty() {
 	for _, path := range slices.Compact(strings.Fields(strings.ToLower(found))) {
 		s.kubectl("delete", "--raw", path)
 	}
-	for _, p := range s.Pods(s, "chancery", "app.kubernetes.io/component=edge") { // they would drain for half a minute
+	for _, p := range s.Pods(s, "chancery", "app.kubernetes.io/component in (edge,internal-edge)") { // they would drain for half a minute
 		s.kubectl("delete", "pod", p.Name, "--force", "--ignore-not-found")
 	}
 	until(s, "nothing is left", func() error {
