@@ -269,6 +269,9 @@ func (h *Hub) fleetOfEdge(identity string, w federation.Witness) (ledger.FleetNa
 	if of, ok := now.clusters.FleetOfEdge(identity); ok {
 		return of, nil
 	}
+	if _, id := projector.SplitCluster(projector.ClusterOfEdge(identity)); id != "" {
+		return "", nil // its fleet is about to be added, and it must not serve another meanwhile
+	}
 	clusters := len(now.clusters.Clusters)
 	if clusters > 0 && len(now.fleets) == 1 {
 		return now.clusters.FleetNames()[0], nil

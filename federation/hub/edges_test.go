@@ -69,3 +69,25 @@ func TestAFloodOfStatuses(t *testing.T) {
 		t.Logf("heard and answered after %s", time.Since(begin).Round(time.Millisecond))
 	}
 }
+
+// TestAnEdgeWaitsForItsFleet: the edges of a further fleet may start before the hub is restarted with that fleet.
+func TestAnEdgeWaitsForItsFleet(t *testing.T) {
+	w := newWorld(t)
+	h, stop := w.start("a", nil)
+	defer stop()
+	w.sync(h)
+	w.wait(h, "r1", good(1))
+	_, connect := connectEdges(t, w, h)
+	answered := func(edge string) bool {
+		conn := connect(natsstream.ConnectOptions{Name: edge, Edge: edge})
+		return conn.AskTarget(t.Context(), federation.DefaultFleet, []byte("{}"), time.Second) != nil
+	}
+	for deadline := time.Now().Add(time.Minute); !answered("other"); {
+		if time.Now().After(deadline) {
+			t.Fatal("an edge without a cluster gets no target of the only fleet")
+		}
+	}
+	if answered("east--internal") {
+		t.Error("an edge of a further fleet got the target of the first")
+	}
+}
