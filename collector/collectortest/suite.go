@@ -458,44 +458,6 @@ func TestSecrets(t *testing.T, source func(t *testing.T) Fixture) {
 			}
 		}
 	})
-	t.Run("only the trust anchors of a ConfigMap are recorded, while something refers to it", func(t *testing.T) {
-		configMap := func(name string) map[string]any {
-			key := "-----BEGIN PRIVATE KEY-----\nc2VjcmV0\n-----END PRIVATE KEY-----\n"
-			return map[string]any{
-				"apiVersion": "v1", "kind": "ConfigMap", "metadata": map[string]any{"name": name, "namespace": "default"},
-				"data": map[string]any{"ca.crt": key, "password": "c2VjcmV0"},
-			}
-		}
-		policy := func(name string) map[string]any {
-			return map[string]any{
-				"apiVersion": "gateway.networking.k8s.io/v1", "kind": "BackendTLSPolicy", "metadata": map[string]any{"name": "p", "namespace": "default"},
-				"spec": map[string]any{
-					"targetRefs": []any{map[string]any{"group": "", "kind": "Service", "name": "web"}},
-					"validation": map[string]any{"hostname": "web", "caCertificateRefs": []any{map[string]any{"group": "", "kind": "ConfigMap", "name": name}}},
-				},
-			}
-		}
-		only := func(name string) func(*Fold) error {
-			return func(f *Fold) error {
-				var names []string
-				for k, v := range f.Objects {
-					if k.Kind == "ConfigMap" && (strings.Contains(string(v.Data), "c2VjcmV0") || !strings.Contains(string(v.Data), "trustAnchors")) {
-						return fmt.Errorf("%s is recorded as %s", k, v.Data)
-					} else if k.Kind == "ConfigMap" {
-						names = append(names, k.Name)
-					}
-				}
-				if !slices.Equal(names, []string{name}) {
-					return fmt.Errorf("the ConfigMaps %v are recorded, want %s", names, name)
-				}
-				return nil
-			}
-		}
-		r, s := start(t, source, configMap("first"), configMap("second"), policy("first"))
-		r.Wait(only("first"))
-		s.Put(policy("second"))
-		r.Wait(only("second"))
-	})
 	t.Run("a secret that nothing refers to goes when all can be read", func(t *testing.T) {
 		secret := map[string]any{
 			"apiVersion": "v1", "kind": "Secret", "type": "Opaque",
@@ -534,6 +496,49 @@ func TestSecrets(t *testing.T, source func(t *testing.T) Fixture) {
 		s.Restore(objects[1])
 		r.Wait(All(Findings(0, ""), has("Secret", "used", false)))
 	})
+}
+
+// TestAnchors checks that only the trust anchors of a ConfigMap are recorded, and only while something refers to it. The
+// source must know BackendTLSPolicies. It returns the rig, which still runs.
+func TestAnchors(t *testing.T, source func(t *testing.T) Fixture) *Rig {
+	configMap := func(name string) map[string]any {
+		key := "-----BEGIN PRIVATE KEY-----\nc2VjcmV0\n-----END PRIVATE KEY-----\n"
+		return map[string]any{
+			"apiVersion": "v1", "kind": "ConfigMap", "metadata": map[string]any{"name": name, "namespace": "default"},
+			"data": map[string]any{"ca.crt": key, "password": "c2VjcmV0"},
+		}
+	}
+	policy := func(name string) map[string]any {
+		return map[string]any{
+			"apiVersion": "gateway.networking.k8s.io/v1", "kind": "BackendTLSPolicy", "metadata": map[string]any{"name": "p", "namespace": "default"},
+			"spec": map[string]any{
+				"targetRefs": []any{map[string]any{"group": "", "kind": "Service", "name": "web"}},
+				"validation": map[string]any{"hostname": "web", "caCertificateRefs": []any{map[string]any{"group": "", "kind": "ConfigMap", "name": name}}},
+			},
+		}
+	}
+	only := func(name string) func(*Fold) error {
+		return func(f *Fold) error {
+			var names []string
+			for k, v := range f.Objects {
+				if strings.Contains(string(v.Data), "c2VjcmV0") {
+					return fmt.Errorf("%s is recorded as %s", k, v.Data)
+				}
+				if strings.Contains(string(v.Data), "trustAnchors") {
+					names = append(names, k.Name)
+				}
+			}
+			if !slices.Equal(names, []string{name}) {
+				return fmt.Errorf("the ConfigMaps %v are recorded, want %s", names, name)
+			}
+			return nil
+		}
+	}
+	r, s := start(t, source, configMap("first"), configMap("second"), policy("first"))
+	r.Wait(only("first"))
+	s.Put(policy("second"))
+	r.Wait(only("second"))
+	return r
 }
 
 // lastAbout returns the newest event about a Mapping: others may come after it, about what the source has besides.

@@ -87,6 +87,7 @@ func (d directory) Restore(o map[string]any) { d.Put(o) }
 
 func TestSource(t *testing.T) {
 	collectortest.TestSource(t, func(t *testing.T) collectortest.Fixture { return newDirectory(t) })
+	collectortest.TestAnchors(t, func(t *testing.T) collectortest.Fixture { return newDirectory(t) })
 }
 
 // fileOutbox returns an outbox on disk.

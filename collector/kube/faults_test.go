@@ -520,3 +520,19 @@ func TestNginxConfigMap(t *testing.T) {
 	c.Delete(configMap)
 	r.Wait(object("ConfigMap", "nginx", "unreadable"))
 }
+
+// TestAnchors: the ConfigMaps that are referred to come and go, and that of ingress-nginx stays beside them.
+func TestAnchors(t *testing.T) {
+	k := testbed.APIServer(t)
+	k.ApplyFiles(t, filepath.Join(testbed.GatewayAPI(t, "standard"), "gateway.networking.k8s.io_backendtlspolicies.yaml"))
+	k.Apply(t, "{apiVersion: v1, kind: ConfigMap, metadata: {name: nginx, namespace: default}, data: {block-cidrs: 192.0.2.0/24}}")
+	for _, access := range []kube.SecretAccess{kube.SecretsByName, kube.SecretsAll} {
+		t.Run(string(access), func(t *testing.T) {
+			c := newCluster(t, k)
+			c.set.Secrets, c.set.Normaliser.NginxConfigMap = access, collector.ConfigMapName{Namespace: "default", Name: "nginx"}
+			r := collectortest.TestAnchors(t, func(*testing.T) collectortest.Fixture { return c })
+			k.Delete(t, "{apiVersion: gateway.networking.k8s.io/v1, kind: BackendTLSPolicy, metadata: {name: p, namespace: default}}")
+			r.Wait(collectortest.All(object("ConfigMap", "second", ""), object("ConfigMap", "nginx", "192.0.2.0/24")))
+		})
+	}
+}

@@ -290,9 +290,9 @@ func TestHTTPRoutesHaveHistory(t *testing.T) {
 	}
 	s.rollback("httproute/default/app")
 	s.Served(routeTo("app", "v1"))
-	s.Write("east", "app.yaml", split(1, 0))
+	s.Write("east", "app.yaml", app(ruleFor("/", "v1")))
 	s.released()
-	s.command("wait", "-f", s.ClusterPath("east", "app.yaml"))
+	s.serveFile("app.yaml", split(1, 0))
 
 	// Weights and solvers pass a freeze, and other changes do not.
 	s.command("freeze", "--reason", "sale")
