@@ -352,6 +352,12 @@ func testForeign(t *testing.T, k *testbed.Kube) {
 	r.record(r.gateway("web", "chancery", tcp(80, 20701)))
 	r.expectAddress("web", "is somebody else's")
 	r.expect(services, "web-chancery", "{.spec.ports[*].port}", "1")
+
+	k.Apply(t, fmt.Sprintf("{apiVersion: v1, kind: Service, spec: {ports: [{port: 1}]}, metadata: {name: a-chancery, namespace: %s, "+
+		"annotations: {chancery.dev/gateway: a}, labels: {%s: %s, %s: edge}}}", r.tenant, address.NamespaceLabel, r.own, address.ServiceLabel))
+	r.record(r.gateway("b", "chancery", tcp(80, 20702)))
+	r.expect(endpointSlices, "b-chancery-ipv4", "{.ports[*].port}", "20702")
+	r.expect(endpointSlices, "a-chancery-ipv4", "", absent) // its labels are copied
 }
 
 func TestServiceName(t *testing.T) {

@@ -66,6 +66,7 @@ type Controller struct {
 
 	mu         sync.Mutex          // guards all below
 	heard      bool                // the hub has sent all its reports
+	swept      map[string]bool     // the namespaces that have had a turn since it last did
 	requests   map[kube.ID]request // by Gateway
 	edges      cache[corev1.Service]
 	edgeSlices cache[discoveryv1.EndpointSlice]
@@ -98,7 +99,8 @@ func (c *Controller) Handle(full bool, statuses []projector.ObjectStatus) {
 	defer c.mu.Unlock()
 	before := map[kube.ID]request{}
 	if full {
-		before, c.requests, c.heard = c.requests, before, true
+		before, c.requests = c.requests, before
+		c.heard, c.swept = true, map[string]bool{}
 	}
 	for _, s := range statuses {
 		id := kube.ID{Namespace: s.Object.Namespace, Name: s.Object.Name}
@@ -213,6 +215,7 @@ type namespace struct {
 	*Controller
 	name      string
 	heard     bool
+	sweep     bool            // this is its first turn since the hub sent all its reports
 	edges     *corev1.Service // nil if there is none
 	endpoints map[discoveryv1.AddressType][]discoveryv1.Endpoint
 	requests  map[string]request                    // by the name of the Gateway
@@ -235,11 +238,6 @@ func (c *Controller) look(name string) (n *namespace, ok bool) {
 			n.requests[id.Name] = r
 		}
 	}
-	for id, s := range c.services.objects {
-		if gateway := s.Annotations[gatewayAnnotation]; id.Namespace == name && id.Name == ServiceName(gateway) {
-			n.services[gateway] = s
-		}
-	}
 	for id, s := range c.slices.objects {
 		if id.Namespace == name {
 			n.slices[id.Name] = s
@@ -250,6 +248,7 @@ func (c *Controller) look(name string) (n *namespace, ok bool) {
 			n.ports[id.Name] = p
 		}
 	}
+	n.findServices(c.services.objects)
 
 	all := []listing{c.edges.listing, c.edgeSlices.listing, c.services.listing, c.slices.listing, c.ports.listing}
 	for _, l := range all {
@@ -260,7 +259,31 @@ func (c *Controller) look(name string) (n *namespace, ok bool) {
 			c.cfg.OnAddress(c.key(kube.ID{Namespace: name, Name: gateway}), notAssigned(l.problem))
 		}
 	}
-	return n, !slices.ContainsFunc(all, func(l listing) bool { return !l.listed })
+	ok = !slices.ContainsFunc(all, func(l listing) bool { return !l.listed })
+	if ok && c.heard && !c.swept[name] {
+		n.sweep, c.swept[name] = true, true
+	}
+	return n, ok
+}
+
+// findServices sets n.services. A tenant can put our labels on any Service, so a Service counts only if something
+// that the tenant cannot write refers to it.
+func (n *namespace) findServices(all map[kube.ID]*corev1.Service) {
+	names := map[string]bool{}
+	for gateway := range n.requests {
+		names[ServiceName(gateway)] = true
+	}
+	for _, p := range n.ports {
+		names[ServiceName(p.Spec.Gateway)] = true
+	}
+	for _, s := range n.slices {
+		names[s.Labels[discoveryv1.LabelServiceName]] = true
+	}
+	for name := range names {
+		if s := all[kube.ID{Namespace: n.name, Name: name}]; s != nil && name == ServiceName(s.Annotations[gatewayAnnotation]) {
+			n.services[s.Annotations[gatewayAnnotation]] = s
+		}
+	}
 }
 
 // reconcile brings the objects of a namespace up to date. The failure of one Gateway does not stop the others.

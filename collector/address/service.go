@@ -188,7 +188,7 @@ func (n *namespace) mayOwn(ctx context.Context, gateway, uid string) (bool, erro
 // class changed while no collector ran.
 func (n *namespace) abandoned(ctx context.Context, gateway string) bool {
 	r, requested := n.requests[gateway]
-	if requested || !n.heard {
+	if requested || !n.sweep {
 		return r.ignored
 	}
 	g, err := n.api(gateways).Get(ctx, gateway, metav1.GetOptions{})

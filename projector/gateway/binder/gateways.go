@@ -132,6 +132,9 @@ func (g *resolvedGateway) clientsOf(l *gateway.Listener) *clientCheck {
 func (b *Binder) resolveListeners(u routing.Unit, g *resolvedGateway, listeners []gateway.Listener) (out []listener) {
 	k, anchorBytes := u.Key.Object, 0
 	for i := range listeners {
+		if !b.checkPort(k, g, &listeners[i]) {
+			continue
+		}
 		l := listener{Listener: &listeners[i], id: b.idOf(k, g, &listeners[i]), owner: k, ready: g.accepted && listeners[i].Accepted}
 		notes := l.Notes.Clone()
 		named := l.Protocol.IsHTTP() || l.Protocol.Secure()

@@ -102,6 +102,24 @@ func (b *Binder) checkAddresses(k ledger.ObjectKey, in gateway.Infrastructure, n
 	return false
 }
 
+// checkPort refuses a listener of another namespace that would add a port to a Gateway's Service, and then returns false.
+// The port would count against the limits of the Gateway's namespace, and could break its load balancer.
+func (b *Binder) checkPort(owner ledger.ObjectKey, g *resolvedGateway, l *gateway.Listener) bool {
+	isItsPort := func(own gateway.Listener) bool { return own.Protocol != "" && own.Port == l.Port }
+	if owner.Namespace == g.key.Namespace || !b.hasServices(owner.Cluster) {
+		return true
+	}
+	if l.Protocol == "" || slices.ContainsFunc(g.spec.Listeners, isItsPort) { // one without a protocol is refused already
+		return true
+	}
+	var notes gateway.Notes
+	f := gateway.Errorf(projector.CodeNotAccepted, l.Field+".port",
+		"only namespace %s can add a port to the Service of its Gateway; use one of the Gateway's ports, or ask for a listener there", g.key.Namespace)
+	gateway.Fail(&notes, f, gatewayv1.ListenerConditionAccepted, gatewayv1.ListenerReasonPortUnavailable)
+	b.note(owner, projector.Outcome{Listener: l.Name, Kinds: l.Kinds}, notes)
+	return false
+}
+
 // requestService adds the Service that a Gateway needs to its outcome. Its rule must run after the other binder's. It is
 // not called for a Gateway that is refused, whose Service stays as it is.
 func (b *Binder) requestService(k ledger.ObjectKey, first ledger.Position, class string, in gateway.Infrastructure, ports []gateway.Port) {
