@@ -27,6 +27,7 @@ func (r *rogue) moves() []func() {
 		r.oddSecret, r.oddSecret, r.oddTLS, r.oddClientTLS, r.largeAuthority,
 		r.scale, r.upstreams, r.slowObject, r.flood, r.churn, r.loop, r.tcpLoop,
 		r.errorPages, r.growHosts, r.expressions, r.removeFile, r.restartEnvoy,
+		r.gatewayRoutes, r.gatewayListeners, r.gatewayBackendTLS, r.gatewayLoop,
 	}
 }
 
@@ -376,6 +377,7 @@ func (r *rogue) restartEnvoy() {
 	r.changeShop() // the moves before it have arrived
 	r.checkConnections()
 	r.load.Halt()
+	r.gatewayLoad.Halt()
 	r.did("Envoy is restarted")
 	old := r.envoy
 	must(r.TB, syscall.Kill(old, syscall.SIGKILL))
@@ -389,6 +391,8 @@ func (r *rogue) restartEnvoy() {
 		r.Served(r.shop)
 		r.Served(r.shopTLS)
 		r.Served(r.shared)
+		r.servedAt(r.gateway(), r.shop)
+		r.servedAt(r.gateway(), r.shopTLS)
 	})
 	r.connect()
 }

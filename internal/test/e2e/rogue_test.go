@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chancery-dev/chancery/internal/test/e2e/load"
 	"github.com/chancery-dev/chancery/internal/test/testbed"
 )
 
@@ -79,6 +80,8 @@ type rogue struct {
 	slowStep int
 	shared   Route // of shop, on a Host that the tenant uses too
 
+	gatewayLoad *load.Load // on shop's HTTPRoute
+
 	sockets  []net.Conn // shop's WebSockets
 	pods     [2]string  // the addresses between which a Service of shop moves
 	checks   int
@@ -93,15 +96,19 @@ const (
 	sharedHost = "shared.example.com"
 )
 
-func startRogue(t *testing.T, seed uint64) *rogue {
+// hastyEnvoy returns the path of an Envoy that shows at once that a filter chain was replaced, not after ten minutes.
+func hastyEnvoy(t *testing.T) string {
 	t.Helper()
-	// This Envoy shows at once that a filter chain was replaced, not after ten minutes.
 	envoy := filepath.Join(t.TempDir(), "envoy")
 	script := fmt.Sprintf("#!/bin/sh\nexec %q \"$@\" --drain-time-s 1 --drain-strategy immediate\n", testbed.Envoy(t))
 	must(t, os.WriteFile(envoy, []byte(script), 0o700)) //nolint:gosec // it is a program
+	return envoy
+}
 
+func startRogue(t *testing.T, seed uint64) *rogue {
+	t.Helper()
 	r := &rogue{
-		neighbours: startNeighbours(t, "--envoy", envoy),
+		neighbours: startNeighbours(t, "--envoy", hastyEnvoy(t)),
 		rng:        rand.New(rand.NewPCG(seed, 0)),
 		shared:     Route{Name: "shop on the shared Host", Host: sharedHost, Path: "/shop/", Expect: []string{"shop"}},
 		farm:       startFarm(t),
@@ -116,6 +123,7 @@ func startRogue(t *testing.T, seed uint64) *rogue {
 	))
 	r.movePods()
 	r.Served(r.shared)
+	r.shareGateway()
 	r.settleIn()
 	r.changeShop()
 	r.load.Halt()
@@ -136,7 +144,10 @@ func (r *rogue) connect() {
 	r.TB.Helper()
 	r.envoy = r.EnvoyPID()
 	r.load = r.StartLoad(10, 1, r.shop, r.shopTLS, freshly(r.shopTLS), r.shared)
-	r.sockets = []net.Conn{r.openSocket(false), r.openSocket(true)}
+	r.gatewayLoad = load.Start(r.TB, r.gateway(), 10, 1, r.shop, r.shopTLS, freshly(r.shopTLS))
+	r.sockets = []net.Conn{
+		r.openSocket(r.target(), false), r.openSocket(r.target(), true), r.openSocket(r.gateway(), false), r.openSocket(r.gateway(), true),
+	}
 }
 
 // play makes every kind of move in each round, in a random order, one to three in a step.
@@ -196,11 +207,13 @@ func (r *rogue) stopOnFailure() {
 
 func (r *rogue) checkConnections() {
 	r.TB.Helper()
-	if failed := r.load.Failed(); len(failed) > 0 {
-		r.TB.Errorf("shop lost %d of %d requests; the first: %s: %s", len(failed), r.load.Sent(), failed[0].Route, failed[0].Answer())
-	}
-	if n := r.load.Drains(); n > 0 {
-		r.TB.Errorf("%d connections of shop were drained", n)
+	for kind, requests := range map[string]*load.Load{"Mappings": r.load, "HTTPRoute": r.gatewayLoad} {
+		if failed := requests.Failed(); len(failed) > 0 {
+			r.TB.Errorf("shop's %s lost %d of %d requests; the first: %s: %s", kind, len(failed), requests.Sent(), failed[0].Route, failed[0].Answer())
+		}
+		if n := requests.Drains(); n > 0 {
+			r.TB.Errorf("%d connections to shop's %s were drained", n, kind)
+		}
 	}
 	if pid := r.EnvoyPID(); pid != r.envoy {
 		r.TB.Errorf("Envoy %d was replaced by %d", r.envoy, pid)
@@ -243,9 +256,9 @@ func (r *rogue) movePods() {
 }
 
 // openSocket returns an upgraded connection to a backend of shop that echoes.
-func (r *rogue) openSocket(secure bool) net.Conn {
+func (r *rogue) openSocket(to load.Target, secure bool) net.Conn {
 	r.TB.Helper()
-	conn, err := net.Dial("tcp", r.address(secure))
+	conn, err := net.Dial("tcp", to.Address(secure))
 	must(r.TB, err)
 	if secure {
 		conn = tls.Client(conn, &tls.Config{ServerName: r.shop.Host, RootCAs: r.roots.Pool(), MinVersion: tls.VersionTLS12})
