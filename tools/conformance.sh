@@ -53,9 +53,10 @@ install() {
 }
 
 # conform runs the suite. It reads the features to test from the status of the GatewayClass.
+# The tests run one at a time, because some create ReferenceGrants that others expect to be missing.
 conform() {
 	local status=0 project=https://github.com/chancery-dev/chancery
-	"$suite/conformance.test" -test.v -test.timeout 40m -test.parallel 8 -gateway-class chancery \
+	"$suite/conformance.test" -test.v -test.timeout 40m -disable-parallel-tests -gateway-class chancery \
 		-conformance-profiles GATEWAY-HTTP,GATEWAY-GRPC,GATEWAY-TLS,GATEWAY-TCP,GATEWAY-UDP \
 		-usable-address 10.101.250.1 -unusable-address 203.0.113.9 \
 		-organization chancery-dev -project chancery -url "$project" -contact "$project/issues" \
