@@ -244,8 +244,8 @@ type Core struct {
 
 	// The contents of the cluster.
 	want     map[ledger.ObjectKey]*Object
-	refs     map[ledger.ObjectKey]int // how many objects refer to a Secret
-	complete bool                     // the cluster was read completely at least once
+	refs     map[ledger.ObjectKey]map[string]int // how many objects refer to a Secret, by the namespace that pays for them
+	complete bool                                // the cluster was read completely at least once
 	report   Report
 	tooLarge map[ledger.ObjectKey]int
 	gone     map[ledger.ObjectKey]ledger.Actor // who deleted each object in the inventory, until the delete is reported
@@ -314,7 +314,7 @@ func (c *Core) covers(k ledger.ObjectKey) bool {
 func NewCore(set Settings, state State) *Core {
 	c := &Core{
 		set: set, instance: set.Instance,
-		want: map[ledger.ObjectKey]*Object{}, refs: map[ledger.ObjectKey]int{}, tooLarge: map[ledger.ObjectKey]int{},
+		want: map[ledger.ObjectKey]*Object{}, refs: map[ledger.ObjectKey]map[string]int{}, tooLarge: map[ledger.ObjectKey]int{},
 		uncounted: map[ledger.ObjectKey]struct{}{}, withheld: map[string]struct{}{},
 		shares: shares{Share: set.Share, accounts: map[string]*account{}, totals: map[string]int64{}},
 	}
@@ -579,17 +579,24 @@ func (c *Core) update(k ledger.ObjectKey, o *Object) {
 	if old != nil {
 		c.refer(old, -1)
 	}
-	if _, recorded := c.inventory[k]; o == nil && !recorded {
+	_, recorded := c.inventory[k]
+	if o == nil && !recorded {
 		delete(c.skipped, k)
 	}
-	if !c.unreferenced(k) || old != nil && old.Required { // otherwise the change makes no difference
+	switch required := o != nil && o.Required || old != nil && old.Required; {
+	case onDemand(k) && !recorded && !required:
+		// It enters the ledger because of the references, even if it is read after them.
+		for namespace := range c.refs[k] {
+			c.mark(namespace, k)
+		}
+	case !c.unreferenced(k) || required: // otherwise the change makes no difference
 		c.mark(ownerOf(k), k)
 	}
 }
 
 // unreferenced reports whether an object is left out of the ledger because nothing refers to it.
 func (c *Core) unreferenced(k ledger.ObjectKey) bool {
-	if !onDemand(k) || c.refs[k] > 0 {
+	if !onDemand(k) || len(c.refs[k]) > 0 {
 		return false
 	}
 	o := c.want[k]
@@ -614,10 +621,18 @@ func (c *Core) deletedBy(k ledger.ObjectKey, by ledger.Actor) {
 // or leaves the ledger because of this, so that it cannot spend the share of the Secret's namespace.
 func (c *Core) refer(o *Object, by int) {
 	for _, k := range o.SecretRefs {
-		if c.refs[k] += by; c.refs[k] == 0 {
+		from := ownerOf(o.Key)
+		if c.refs[k] == nil {
+			c.refs[k] = map[string]int{}
+		}
+		c.refs[k][from] += by
+		if c.refs[k][from] == 0 {
+			delete(c.refs[k], from)
+		}
+		if len(c.refs[k]) == 0 {
 			delete(c.refs, k)
 		}
-		c.mark(ownerOf(o.Key), k)
+		c.mark(from, k)
 	}
 }
 

@@ -224,6 +224,13 @@ func TestReferencesDoNotSpendAnothersShare(t *testing.T) {
 		d.put(in("team", hostOf(t, "none")))
 		d.delete(secret)
 	}
+	for range 10 {
+		// Its watch may be slower than the reference.
+		d.put(in("team", hostOf(t, "s")))
+		d.put(secret)
+		d.put(in("team", hostOf(t, "none")))
+		d.delete(secret)
+	}
 	for i := range 4 {
 		o := object("m0", fmt.Sprint("/", i))
 		if d.put(o); !d.has(o) {

@@ -272,6 +272,19 @@ func TestNoDefinitions(t *testing.T) {
 	r.Wait(collectortest.All(collectortest.Mappings(want), collectortest.Findings(0, "")))
 }
 
+// TestTooManyNamespaces: references to namespaces that do not exist open only so many watches.
+func TestTooManyNamespaces(t *testing.T) {
+	c := newCluster(t, shared(t))
+	c.set.Secrets, c.set.MaxWatches = kube.SecretsByNamespace, 2
+	for i, namespace := range []string{"a", "a", "b", "c", "d"} {
+		c.k.Apply(t, fmt.Sprintf(`{apiVersion: getambassador.io/v3alpha1, kind: Host, metadata: {name: h%d, namespace: default},
+			spec: {hostname: h.example, tlsSecret: {name: s%[1]d, namespace: %s}}}`, i, namespace))
+	}
+	r := collectortest.NewRig(t, c.Source)
+	r.Start()
+	r.Wait(collectortest.All(collectortest.Syncs(1), found("Secret", "2 referenced Secrets", "at most 2 namespaces")))
+}
+
 // TestTooManySecrets: more Secrets than are followed by name are a finding that names the other ways.
 func TestTooManySecrets(t *testing.T) {
 	c := newCluster(t, shared(t))

@@ -242,7 +242,11 @@ func (r *run) newReport() collector.Report {
 	}
 	if n := len(r.excess); n > 0 {
 		what := fmt.Sprintf("%d Secrets are referenced, but at most %d can be watched by name; watch Secrets %s or %s",
-			maxNamed+n, maxNamed, SecretsByNamespace, SecretsAll)
+			r.MaxWatches+n, r.MaxWatches, SecretsByNamespace, SecretsAll)
+		if r.Secrets != SecretsByName {
+			what = fmt.Sprintf("%d referenced Secrets and ConfigMaps are not read, such as %s/%s, because at most %d namespaces can be watched; remove the references",
+				n, r.excess[0].Namespace, r.excess[0].Name, r.MaxWatches)
+		}
 		problems[what] = []string{"Secret"}
 	}
 	for _, what := range slices.Sorted(maps.Keys(problems)) {

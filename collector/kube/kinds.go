@@ -41,8 +41,8 @@ const (
 	SecretsAll SecretAccess = "all"
 )
 
-// maxNamed bounds the watches of SecretsByName.
-const maxNamed = 200
+// The defaults of Options.MaxWatches: for SecretsByName, and for the modes that watch whole namespaces.
+const maxNamed, maxNamespaces = 200, 2000
 
 // noSecrets leaves out, where Secrets are not followed by name, types that hold no certificate and may be many or large.
 const noSecrets = "type!=helm.sh/release.v1,type!=kubernetes.io/service-account-token,type!=bootstrap.kubernetes.io/token"

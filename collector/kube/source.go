@@ -31,6 +31,9 @@ type Options struct {
 	Secrets    SecretAccess // "" means SecretsByName
 	// ExtraFleet is the ambassador id of the further fleet that this source feeds, or "" for the cluster's first.
 	ExtraFleet string
+	// MaxWatches bounds the watches of Secrets and ConfigMaps that are referred to. 0 means 200 for SecretsByName, and
+	// otherwise 2,000.
+	MaxWatches int
 	Timing     apiserver.Timing
 	// DeferMax is how long an object waits at most for Secrets that it refers to and that have not
 	// been read yet. 0 means 2 s.
@@ -55,6 +58,10 @@ type Source struct{ Options }
 // NewSource returns a source for a cluster. The error names an invalid option.
 func NewSource(o Options) (*Source, error) {
 	o.Secrets, o.DeferMax = cmp.Or(o.Secrets, SecretsByName), cmp.Or(o.DeferMax, deferMax)
+	if o.Secrets == SecretsByName {
+		o.MaxWatches = cmp.Or(o.MaxWatches, maxNamed)
+	}
+	o.MaxWatches = cmp.Or(o.MaxWatches, maxNamespaces)
 	switch {
 	case o.Client == nil:
 		return nil, fmt.Errorf("cluster of %s: Client is required", o.Normaliser.Cluster)
@@ -439,13 +446,13 @@ func (r *run) followSecrets() {
 		return
 	}
 	r.refsOld, r.excess = false, nil
-	keys := r.referenced()
-	if r.Secrets == SecretsByName && len(keys) > maxNamed {
-		keys, r.excess = keys[:maxNamed], keys[maxNamed:]
-	}
 	want := map[watch]bool{}
-	for _, k := range keys {
+	for _, k := range r.referenced() {
 		id := r.secretStream(k)
+		if !want[id] && len(want) >= r.MaxWatches {
+			r.excess = append(r.excess, k)
+			continue
+		}
 		want[id] = true
 		if r.secrets[id] == nil {
 			r.secrets[id] = r.start(r.kinds[id.kind], id.query(), nil)

@@ -1,6 +1,7 @@
 package hub_test
 
 import (
+	"encoding/json"
 	"fmt"
 	"strings"
 	"sync/atomic"
@@ -72,4 +73,29 @@ func testOutcomesAreProvedOneByOne(t *testing.T) {
 		t.Errorf("after 16 s, a new route is reported as %s", s.Delivery)
 	}
 	until(added, "waiting proved=false")
+}
+
+func TestAReportIsNotMuchLargerThanItsObject(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		c := w.report()
+		h, stop := w.start("a", nil)
+		defer stop()
+		w.sync(h)
+		var listeners []string
+		for i := range 64 {
+			listeners = append(listeners, fmt.Sprintf(
+				`{"name":"l%d","hostname":"h%[1]d.example","port":9443,"protocol":"HTTPS","tls":{"certificateRefs":[{"name":"s"}]}}`, i))
+		}
+		anchors := `{"group":"","kind":"ConfigMap","namespace":"other","name":"` + strings.Repeat("<", 253) + `"}`
+		spec := `{"gatewayClassName":"chancery","tls":{"frontend":{"default":{"validation":{"caCertificateRefs":[` + anchors + `]}}}},` +
+			`"listeners":[` + strings.Join(listeners, ",") + `]}`
+		w.gatewayAPI("GatewayClass", "", "chancery", `{"controllerName":"chancery.dev/gateway-controller"}`)
+		edge := w.gatewayAPI("Gateway", "default", "edge", spec)
+		w.outgoing(h, edge, "65 outcomes", func() string { return fmt.Sprint(len(c.get(edge).Outcomes), " outcomes") })
+		encoded, err := json.Marshal(c.get(edge))
+		if err != nil || len(encoded) > 6*len(spec) {
+			t.Errorf("a report of %d bytes on a spec of %d: %v", len(encoded), len(spec), err)
+		}
+	})
 }

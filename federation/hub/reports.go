@@ -161,13 +161,17 @@ func (r *Reporter) flush() error {
 
 func (r *Reporter) send(term uint64, c ledger.ClusterName, full bool, statuses []projector.ObjectStatus) error {
 	slices.SortFunc(statuses, func(a, b projector.ObjectStatus) int { return a.Object.Compare(b.Object) })
-	items := make([]json.RawMessage, len(statuses))
-	for i, s := range statuses {
+	items := make([]json.RawMessage, 0, len(statuses))
+	for _, s := range statuses {
 		b, err := json.Marshal(s)
 		if err != nil {
 			return fmt.Errorf("report on %s: %w", s.Object, err)
 		}
-		items[i] = b
+		if len(b) > maxItemBytes { // it would keep all other reports from being sent
+			r.log.Warn("a report is too large to be sent", slog.String("object", s.Object.String()), slog.Int("bytes", len(b)))
+			continue
+		}
+		items = append(items, b)
 	}
 	return r.sender.Send(term, c, full, items)
 }
@@ -291,9 +295,6 @@ const (
 	whyEvery = 10 * time.Second
 	// manyPending is the number of pending objects above which not every event leads to a look at them.
 	manyPending = 100
-	// maxOutcomes allows one for the object and one for each of 64 listeners. A policy may have any number of
-	// ancestors, but its status has room for 16.
-	maxOutcomes = 65
 )
 
 // report tells the reporter what there is to say since the last call.
@@ -383,8 +384,7 @@ func (r *reporting) reportObject(l Locator, k ledger.ObjectKey) {
 	if stored := l.Objects.Get(kinds.All.Carrier(k)); stored != nil {
 		s.APIVersion, s.UID = apiVersionOf(stored.Raw), stored.UID
 	}
-	s.Outcomes = s.Outcomes[:min(len(s.Outcomes), maxOutcomes)]
-	r.reporter.put(s.Bound())
+	r.reporter.put(boundOutcomes(s.Bound(), len(l.Objects.Get(k).Raw)))
 }
 
 // tooEarly updates pending, and reports whether it is too early to say that an object waits, or to say it again.

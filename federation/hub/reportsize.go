@@ -1,0 +1,55 @@
+package hub
+
+import (
+	"encoding/json"
+	"slices"
+
+	"github.com/chancery-dev/chancery/projector"
+)
+
+const (
+	// maxItemBytes bounds one encoded report. A message of reports has room for it.
+	maxItemBytes = 512 << 10
+	// maxOutcomes allows one for the object and one for each of 64 listeners. A policy may have any number of
+	// ancestors, but its status has room for 16.
+	maxOutcomes = 65
+	// minTextBytes is the least room that the conditions of an object have for their messages, and so have its findings.
+	minTextBytes = 2 << 10
+)
+
+// boundOutcomes bounds a status that has outcomes. One mistake may be quoted for each of 64 listeners, so the encoded
+// messages of its conditions may together take only as many bytes as the object, and so may its findings. The share of a
+// namespace then bounds its reports too. Texts that do not fit become "…". It modifies the findings of s.
+func boundOutcomes(s projector.ObjectStatus, objectBytes int) projector.ObjectStatus {
+	if len(s.Outcomes) == 0 {
+		return s
+	}
+	room := max(objectBytes, minTextBytes)
+	fit := func(text *string) {
+		if *text == "" {
+			return
+		}
+		encoded, _ := json.Marshal(*text) // a string always encodes
+		if len(encoded) > room {
+			*text = "…"
+			return
+		}
+		room -= len(encoded)
+	}
+	s.Outcomes = slices.Clone(s.Outcomes[:min(len(s.Outcomes), maxOutcomes)])
+	for i := range s.Outcomes {
+		o := &s.Outcomes[i]
+		o.Conditions = slices.Clone(o.Conditions)
+		for j := range o.Conditions {
+			fit(&o.Conditions[j].Message)
+		}
+	}
+	room = max(objectBytes, minTextBytes)
+	for i := range s.Findings {
+		fit(&s.Findings[i].Path)
+	}
+	for i := range s.Findings {
+		fit(&s.Findings[i].Message)
+	}
+	return s
+}
