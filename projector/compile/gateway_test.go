@@ -2,6 +2,7 @@ package compile_test
 
 import (
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -175,6 +176,43 @@ func TestOneHTTPRouteHasALimit(t *testing.T) {
 	}
 }
 
+// TestSmallObjectsDoNotMultiplyLargeOnes: what names a large ConfigMap many times keeps no copies of it.
+func TestSmallObjectsDoNotMultiplyLargeOnes(t *testing.T) {
+	settings := projector.DefaultSettings()
+	settings.Quota = 40
+	in := newGateway(t, settings)
+	in.write("{apiVersion: v1, kind: ConfigMap, metadata: {name: ca, namespace: rogue}, trustAnchors: " + strings.Repeat("x", 250<<10) + "}")
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	var policy ledger.ObjectKey
+	for i := range 100 {
+		policy = in.write(gatewayObject(fmt.Sprint("BackendTLSPolicy rogue/p", i), fmt.Sprintf("targetRefs: [{kind: Service, name: web, sectionName: p%d}, {kind: Service, name: web}], ", i)+
+			"validation: {hostname: a, caCertificateRefs: [{kind: ConfigMap, name: ca}, {kind: ConfigMap, name: ca}]}"))
+	}
+	route := in.write(httpRoute("rogue/web", "a.test", "backendRefs: ["+strings.Repeat("{name: web, port: 80}, ", 63)+"{name: web, port: 80}]"))
+	runtime.ReadMemStats(&after)
+	if allocated := (after.TotalAlloc - before.TotalAlloc) >> 20; allocated > 45 {
+		t.Errorf("%d MiB were allocated", allocated)
+	}
+	if !in.finds(policy, projector.CodeLimit) || !in.finds(route, projector.CodeQuota) {
+		t.Error("the last policy or the route is within its limit")
+	}
+	in.expectFull()
+}
+
+func TestTheBackendsOfStreamsDivideTheAllowance(t *testing.T) {
+	in := newInstallOf(t, projector.DefaultSettings(), gatewayClass+strings.Replace(gatewayOn("infra/edge", 9000), "HTTP", "TCP", 1), "")
+	var backends []string
+	for i := range 16 {
+		in.write(service("rogue", fmt.Sprint("s", i)))
+		backends = append(backends, fmt.Sprintf("{name: s%d, port: 80}", i))
+	}
+	spec := "parentRefs: [{name: edge, namespace: infra}], rules: [{backendRefs: [" + strings.Join(backends, ", ") + "]}]"
+	if k := in.write(gatewayObject("TCPRoute rogue/loop", spec)); !in.finds(k, projector.CodeAllowance) {
+		t.Error("each of 16 backends has Envoy's default limit of connections")
+	}
+}
+
 // TestLastGoodHTTPRoute: an edit that cannot be read keeps the last good version, and all others take effect.
 func TestLastGoodHTTPRoute(t *testing.T) {
 	in := newGateway(t, projector.DefaultSettings())
@@ -292,12 +330,15 @@ func TestAServiceImportLeadsToTheClustersThatExport(t *testing.T) {
 func TestAListenerSetTakesNothingFromOthers(t *testing.T) {
 	settings := projector.DefaultSettings()
 	settings.HostClaims = []projector.HostClaim{{Name: "shop", Hostname: "shop.test", Owners: []projector.Place{{Namespace: "shop"}}}}
+	settings.HostClaims = append(settings.HostClaims, projector.HostClaim{Name: "cart", Hostname: "www.org", Prefix: "/cart/", Owners: settings.HostClaims[0].Owners})
 	open := strings.Replace(gatewayOn("infra/edge", 8080), "listeners:", "allowedListeners: {namespaces: {from: All}}, listeners:", 1)
 	in := newInstallOf(t, settings, gatewayClass+open+service("shop", "web"), "")
-	in.write(httpRoute("shop/web", "shop.test", toWeb))
+	in.write(httpRoute("shop/web", "shop.test, www.org", toWeb))
 	holder := in.write(gatewayOn("shop/own", 9000))
 	set := in.write(gatewayObject("ListenerSet rogue/set", "parentRef: {name: edge, namespace: infra}, listeners: "+
-		"[{name: a, port: 9000, protocol: HTTP}, {name: b, port: 8080, protocol: HTTP, hostname: shop.test}]"))
+		"[{name: a, port: 9000, protocol: HTTP}, {name: b, port: 8080, protocol: HTTP, hostname: shop.test}, "+
+		"{name: c, port: 8080, protocol: HTTP, hostname: '*.test'}, {name: d, port: 8080, protocol: HTTP, hostname: www.org}]"))
+	in.expect("http://www.org/cart/", "web.shop")
 	in.expectState(holder, projector.Accepted)
 	in.expectState(set, projector.Rejected)
 	in.expect("http://shop.test/", "web.shop")

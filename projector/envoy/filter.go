@@ -65,8 +65,7 @@ var filterNames = map[string]string{
 // httpFilter writes one filter of a chain that is scoped, or not.
 func httpFilter(f ir.Filter, scoped bool) (*hcmv3.HttpFilter, error) {
 	if f.Name == RouteAuthFilter {
-		config := &hcmv3.HttpFilter_TypedConfig{TypedConfig: packOwn(&compositev3.Composite{})}
-		return &hcmv3.HttpFilter{Name: RouteAuthFilter, Disabled: true, ConfigType: config}, nil
+		return namedFilter(RouteAuthFilter, &compositev3.Composite{})
 	}
 	name, m, err := filterConfig(f)
 	if err != nil {

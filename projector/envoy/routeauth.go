@@ -4,16 +4,25 @@ import (
 	"fmt"
 
 	xdsmatcherv3 "github.com/cncf/xds/go/xds/type/matcher/v3"
+	mutationrulesv3 "github.com/envoyproxy/go-control-plane/envoy/config/common/mutation_rules/v3"
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	compositev3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/composite/v3"
 	extauthzv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/ext_authz/v3"
+	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
+	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/chancery-dev/chancery/projector/ir"
 )
 
-// RouteAuthFilter is a composite filter that only routes with ir.Route.Auth enable. They carry the whole configuration
-// of their authorisation, so the chain stays the same, and keeps its connections, when such a route comes or goes.
+// RouteAuthFilter is a composite filter that does nothing, unless a route has ir.Route.Auth. Such a route carries the
+// whole configuration of its authorisation, so the chain stays the same, and keeps its connections, when it comes or goes.
+//
+// The filter must not be disabled by default. Envoy decides that by the first route of a request, and an earlier filter
+// may select another.
 const RouteAuthFilter = "route-auth"
+
+// protectedHeaders matches the headers that end loops, and those that control a connection.
+const protectedHeaders = "cdn-loop|connection|content-length|expect|host|http2-settings|keep-alive|proxy-.*|te|trailer|transfer-encoding|upgrade"
 
 // routeAuth returns what a route sets for RouteAuthFilter.
 func routeAuth(a *ir.ExtAuthz) (*compositev3.CompositePerRoute, error) {
@@ -22,6 +31,12 @@ func routeAuth(a *ir.ExtAuthz) (*compositev3.CompositePerRoute, error) {
 		return nil, fmt.Errorf("authorisation: %w", err)
 	}
 	config.DisallowedHeaders = exactNames([]string{ShardHeader})
+	// The service is a tenant's, and one that speaks gRPC may ask for any change of headers.
+	config.ValidateMutations = true
+	config.DecoderHeaderMutationRules = &mutationrulesv3.HeaderMutationRules{
+		DisallowSystem:     wrapperspb.Bool(true),
+		DisallowExpression: &matcherv3.RegexMatcher{Regex: protectedHeaders},
+	}
 	filter, err := extension(RouteAuthFilter, config)
 	if err != nil {
 		return nil, err

@@ -2,6 +2,7 @@ package envoy
 
 import (
 	"fmt"
+	"strings"
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	quicv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/quic/v3"
@@ -37,8 +38,8 @@ func serverTLS(t *ir.ServerTLS, quic bool) (*corev3.TransportSocket, error) {
 		common.TlsCertificateSdsSecretConfigs = append(common.TlsCertificateSdsSecretConfigs, sds(name))
 	}
 	switch {
-	case t.ClientAnchors != "":
-		v := &tlsv3.CertificateValidationContext{TrustedCa: inlineBytes([]byte(t.ClientAnchors))}
+	case len(t.ClientAnchors) > 0:
+		v := &tlsv3.CertificateValidationContext{TrustedCa: inlineBytes([]byte(strings.Join(t.ClientAnchors, "")))}
 		if t.AcceptUntrusted {
 			v.TrustChainVerification = tlsv3.CertificateValidationContext_ACCEPT_UNTRUSTED
 		}
@@ -89,7 +90,7 @@ func clientTLS(t *ir.ClientTLS) (*corev3.TransportSocket, error) {
 		if err := validatePeer(common, t.CA, t.SANs); err != nil {
 			return nil, err
 		}
-	case t.SystemCA, t.Anchors != "":
+	case t.SystemCA, len(t.Anchors) > 0:
 		sans, err := subjectAltNames(t.SANs)
 		if err != nil {
 			return nil, err
@@ -97,8 +98,8 @@ func clientTLS(t *ir.ClientTLS) (*corev3.TransportSocket, error) {
 		sans = append(sans, exactSANs(tlsv3.SubjectAltNameMatcher_DNS, t.Hostnames)...)
 		sans = append(sans, exactSANs(tlsv3.SubjectAltNameMatcher_URI, t.URIs)...)
 		anchors := file(SystemCAFile)
-		if t.Anchors != "" {
-			anchors = inlineBytes([]byte(t.Anchors))
+		if len(t.Anchors) > 0 {
+			anchors = inlineBytes([]byte(strings.Join(t.Anchors, "")))
 		}
 		common.ValidationContextType = &tlsv3.CommonTlsContext_ValidationContext{ValidationContext: &tlsv3.CertificateValidationContext{
 			TrustedCa:                 anchors,

@@ -32,12 +32,15 @@ import (
 func (x *explainer) filters(l *listenerv3.Listener, v *routev3.VirtualHost, r *routev3.Route) error {
 	for _, f := range x.hcm.HttpFilters {
 		config := f.GetTypedConfig()
-		if auth := envoy.RouteAuth(r); auth != nil && f.Name == envoy.RouteAuthFilter {
-			one := Filter{Name: f.Name, On: true}
-			x.describeAuth(&one, auth)
-			x.e.Filters = append(x.e.Filters, one)
+		if f.Name == envoy.RouteAuthFilter {
+			if auth := envoy.RouteAuth(r); auth != nil {
+				one := Filter{Name: f.Name, On: true}
+				x.describeAuth(&one, auth)
+				x.e.Filters = append(x.e.Filters, one)
+			}
+			continue
 		}
-		if config.MessageIs(&routerv3.Router{}) || f.Disabled { // otherwise, only sentinels enable filters
+		if config.MessageIs(&routerv3.Router{}) || f.Disabled { // only sentinels enable filters
 			continue
 		}
 		if config.MessageIs(&cdnloopv3.CdnLoopConfig{}) { // see loops

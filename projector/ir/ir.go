@@ -58,7 +58,7 @@ type ServerTLS struct {
 	// ClientSANs restricts client certificates. Empty means any certificate that the CA signed.
 	ClientSANs []StringMatch
 	// ClientAnchors has trust anchors in PEM, and takes the place of ClientCA.
-	ClientAnchors string
+	ClientAnchors []string
 	// AcceptUntrusted admits clients whose certificate ClientAnchors do not verify.
 	AcceptUntrusted bool
 }
@@ -541,8 +541,8 @@ type ClientTLS struct {
 	CA          string // name of a SecretRef; "" means that the peer is not verified
 	SystemCA    bool
 	SANs        []StringMatch
-	// Anchors has trust anchors in PEM, and takes the place of CA.
-	Anchors string `json:",omitempty"`
+	// Anchors has trust anchors in PEM, and takes the place of CA. They may be large, so they are not part of the name.
+	Anchors []string `json:"-"`
 	// Hostnames and URIs are like SANs, but each matches only names of its own type. They need Anchors or SystemCA.
 	Hostnames, URIs []string `json:",omitempty"`
 	MinVersion      string

@@ -43,7 +43,7 @@ func (r reader) decode(o *projector.Object, ambassadorID string) routing.Decoded
 		ingress.Decode(o, ambassadorID, &d)
 	case o.Key.Group == "" && o.Key.Kind == "ConfigMap":
 		if anchors, ok := gateway.Anchors(o); ok {
-			return routing.Decoded{Anchors: &anchors}
+			return routing.Decoded{Anchors: &routing.Anchors{PEM: anchors, Digest: ledger.DigestOf([]byte(anchors))}}
 		}
 		return ingress.DecodeConfigMap(o)
 	case o.Key.Group == "" && o.Key.Kind == "Namespace" && !d.Bad:

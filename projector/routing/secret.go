@@ -108,3 +108,9 @@ func (s *Secret) hasPair() bool {
 // Worse reports whether the old version of the Secret has a usable certificate and this one does
 // not.
 func (s *Secret) Worse(old *Secret) bool { return old.certificate() && !s.certificate() }
+
+// Anchors are the trust anchors of a ConfigMap.
+type Anchors struct {
+	PEM    string        // "" if it has none
+	Digest ledger.Digest // of PEM
+}

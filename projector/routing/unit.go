@@ -148,8 +148,8 @@ type Decoded struct {
 	Export  bool     // the object exports the Service with its name
 	// Labels has the labels of a Namespace. It is nil for other objects.
 	Labels map[string]string
-	// Anchors has the trust anchors of a ConfigMap in PEM, or "" if it has none. It is nil for other objects.
-	Anchors *string
+	// Anchors is set for a ConfigMap that is referred to for its certificates.
+	Anchors *Anchors
 	// Setting means that the object takes effect through the settings. Fleet is the one that it describes.
 	Setting bool
 	Fleet   ledger.FleetName

@@ -25,8 +25,8 @@ func trustCost(secrets []ir.SecretRef) int {
 	return cost
 }
 
-// anchorCost is trustCost for trust anchors that are part of the configuration.
-func anchorCost(bytes int) int { return bytes / (trustKiB << 10) }
+// AnchorCost returns what one copy of trust anchors in the configuration costs, in plain routes.
+func AnchorCost(bytes int) int { return bytes / (trustKiB << 10) }
 
 // ChainCost is what a filter chain for TCP costs on a port that is open already, in plain routes.
 const ChainCost = hostCost

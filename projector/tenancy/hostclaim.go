@@ -78,6 +78,23 @@ func (t *Rules) Trespasses(u routing.UnitKey, hostname, path string) bool {
 	return !v.claim.Warn
 }
 
+// Foreign returns the hostnames within a hostname, which may be a wildcard, of which HostClaims give at least one path
+// to others than an object's namespace.
+func (t *Rules) Foreign(o ledger.ObjectKey, hostname string) (foreign []string) {
+	for _, claim := range t.Settings().HostClaims {
+		common := claim.Hostname
+		if routing.Within(hostname, claim.Hostname) {
+			common = hostname
+		} else if !routing.Within(claim.Hostname, hostname) {
+			continue
+		}
+		if v := t.judge(o, common, claim.Prefix, false); v.claim != nil && !v.owner {
+			foreign = append(foreign, common)
+		}
+	}
+	return foreign
+}
+
 // RuleTrespasses is Trespasses for the hostname and the path of a rule.
 func (t *Rules) RuleTrespasses(m *routing.Rule) bool {
 	if len(t.Settings().HostClaims) == 0 {

@@ -142,9 +142,6 @@ func (t *Rules) ChargeRoutes(u routing.Unit, claim string, cost int, backends []
 	}
 	for _, n := range backends {
 		cost += backendCost(&n.Upstream)
-		if t := n.Upstream.TLS; t != nil {
-			cost += anchorCost(len(t.Anchors))
-		}
 	}
 	t.charges.Put(u.Key, charge{role: routing.RoleRule, first: u.FirstPosition, cost: cost})
 }
@@ -153,7 +150,7 @@ func (t *Rules) ChargeRoutes(u routing.Unit, claim string, cost int, backends []
 // anchorBytes is the sum, over its hostnames, of the trust anchors by which they verify clients.
 func (t *Rules) ChargePorts(u routing.Unit, ports, hostnames, anchorBytes int) {
 	if w := t.In(u.Key.Object.Cluster); !w.Platform(u.Key.Object.Namespace) && !w.Founded(u) {
-		cost := ports*tcpCost + hostnames*hostCost + anchorCost(anchorBytes)
+		cost := ports*tcpCost + hostnames*hostCost + AnchorCost(anchorBytes)
 		t.charges.Put(u.Key, charge{role: routing.RoleListener, first: u.FirstPosition, cost: cost})
 	}
 }

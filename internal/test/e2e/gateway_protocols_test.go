@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	authv3 "github.com/envoyproxy/go-control-plane/envoy/service/auth/v3"
 	ratelimitv3 "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
 	rpcstatus "google.golang.org/genproto/googleapis/rpc/status"
@@ -245,7 +246,13 @@ func (gatekeeper) Check(_ context.Context, r *authv3.CheckRequest) (*authv3.Chec
 	if r.GetAttributes().GetRequest().GetHttp().GetHeaders()["x-key"] == "" {
 		return &authv3.CheckResponse{Status: &rpcstatus.Status{Code: int32(codes.PermissionDenied)}}, nil
 	}
-	return &authv3.CheckResponse{Status: &rpcstatus.Status{}}, nil
+	ok := &authv3.OkHttpResponse{}
+	for name, value := range map[string]string{"x-set": "checked", "transfer-encoding": "chunked", ":path": "/rewritten"} {
+		if request := r.GetAttributes().GetRequest().GetHttp(); name == "x-set" || request.GetPath() == "/grpc/hostile" {
+			ok.Headers = append(ok.Headers, &corev3.HeaderValueOption{Header: &corev3.HeaderValue{Key: name, Value: value}})
+		}
+	}
+	return &authv3.CheckResponse{Status: &rpcstatus.Status{}, HttpResponse: &authv3.CheckResponse_OkResponse{OkResponse: ok}}, nil
 }
 
 func (gatekeeper) ShouldRateLimit(_ context.Context, r *ratelimitv3.RateLimitRequest) (*ratelimitv3.RateLimitResponse, error) {
@@ -294,6 +301,9 @@ func TestGatewayServices(t *testing.T) {
 		strings.Replace(guarded, "metadata: {", "metadata: {annotations: {chancery.dev/platform: 'AuthService, RateLimitService'}, ", 1),
 		gatewayObject("HTTPRoute", "open", "parentRefs: [{name: guarded}, {name: edge}], rules: [{"+ruleFor("/", "echo")+"}]"),
 		gatewayObject("HTTPRoute", "limited", "parentRefs: [{name: guarded}, {name: edge}], rules: [{"+ruleFor("/limited", "echo")+"}]"),
+		// Only the header that the platform's AuthService sets leads to this rule.
+		gatewayObject("HTTPRoute", "second", "parentRefs: [{name: guarded}], rules: [{backendRefs: [{name: echo, port: 8080}], "+
+			"matches: [{path: {value: /second}, headers: [{name: x-set, value: checked}]}], filters: ["+external("down", overHTTP)+"]}]"),
 		gatewayObject("GRPCRoute", "calls", "parentRefs: [{name: edge}], rules: [{backendRefs: [{name: missing, port: 8080}]}, "+
 			"{matches: [{method: {method: Check}}], backendRefs: [{name: grpc, port: 8080}]}]"),
 	))
@@ -322,6 +332,7 @@ func TestGatewayServices(t *testing.T) {
 		{request: "GET http://a.test/http/x", headers: key, want: "set=[/check/http/x,,] add=[]"},
 		{request: "GET http://a.test/grpc", want: "status 403"},
 		{request: "GET http://a.test/grpc", headers: key, want: "status 200"},
+		{request: "GET http://a.test/grpc/hostile", headers: key, want: "a.test/grpc/hostile set=[checked]"},
 		{request: "GET http://a.test/down", headers: key, want: "status 500"},
 		{request: "GET http://a.test/ws/guarded", headers: []string{"Connection: Upgrade", "Upgrade: websocket"}, want: "status 401"},
 		{request: "GET http://a.test/retry", want: "status 200"},
@@ -349,6 +360,7 @@ func TestGatewayServices(t *testing.T) {
 	for want, got := range map[string]string{
 		"set=[/check/http,,body]": post(":8080/http", "1", "body"), "status 413": post(":8080/http", "1", "a longer body"),
 		"status 403": post(":9000/", "", ""), "status 200": post(":9000/", "1", ""), "status 429": post(":9000/limited", "1", ""),
+		"status 500": post(":9000/second", "1", ""),
 	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("want %q, got %s", want, got)

@@ -47,7 +47,7 @@ type Store struct {
 	imports        *incr.Table[placed, *routing.Service]
 	exports        *incr.Table[placed, struct{}]
 	secrets        *incr.Table[placed, *routing.Secret]
-	anchors        *incr.Table[placed, string]                     // of ConfigMaps
+	anchors        *incr.Table[placed, routing.Anchors]            // of ConfigMaps
 	namespaces     *incr.Table[projector.Place, map[string]string] // their labels
 	classes        *incr.Table[placed, routing.Class]
 	defaultClasses *incr.Index[ledger.ClusterName, placed, routing.Class]
@@ -76,7 +76,7 @@ func New(g *incr.Graph, reader Reader, tenants *tenancy.Rules, reports *report.R
 		imports:      incr.NewTable[placed](g, "service imports", incr.DeepEqual[*routing.Service]),
 		exports:      incr.NewTable[placed](g, "service exports", incr.Equal[struct{}]),
 		secrets:      incr.NewTable[placed](g, "secrets", incr.DeepEqual[*routing.Secret]),
-		anchors:      incr.NewTable[placed](g, "trust anchors", incr.Equal[string]),
+		anchors:      incr.NewTable[placed](g, "trust anchors", incr.Equal[routing.Anchors]),
 		namespaces:   incr.NewTable[projector.Place](g, "namespaces", incr.DeepEqual[map[string]string]),
 		classes:      incr.NewTable[placed](g, "classes", incr.Equal[routing.Class]),
 		grants:       incr.NewTable[ledger.ObjectKey](g, "reference grants", incr.DeepEqual[[]*grant]),

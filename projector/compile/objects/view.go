@@ -69,8 +69,8 @@ func (v View) Service(namespace, name string) (*routing.Service, bool) {
 	return v.store.services.Get(placed{v.cluster, namespace, name})
 }
 
-// Anchors returns the trust anchors of a ConfigMap in PEM, or "" if it has none. ok is false if it does not exist.
-func (v View) Anchors(namespace, name string) (anchors string, ok bool) {
+// Anchors returns the trust anchors of a ConfigMap. ok is false if it does not exist.
+func (v View) Anchors(namespace, name string) (anchors routing.Anchors, ok bool) {
 	return v.store.anchors.Get(placed{v.cluster, namespace, name})
 }
 

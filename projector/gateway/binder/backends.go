@@ -28,9 +28,19 @@ type backends struct {
 	route  ledger.ObjectKey
 	notes  *gateway.Notes
 
-	dialling dialling           // of the variant that is being resolved
-	used     []*routing.Backend // each upstream once
-	policies []ledger.ObjectKey // that name one of the backends
+	dialling dialling                  // of the variant that is being resolved
+	used     []*routing.Backend        // each upstream once
+	policies map[ledger.ObjectKey]bool // that name one of the backends
+	resolved map[use]*routing.Backend  // nil for one that cannot be used
+	// lookups counts the calls of resolve, and anchorBytes the trust anchors in used. Both count against maxCost.
+	lookups, anchorBytes int
+}
+
+// use is all that a backend depends on.
+type use struct {
+	ref      gateway.Reference
+	call     call
+	dialling dialling
 }
 
 // share is the part of a rule's traffic that one target gets.
@@ -144,6 +154,11 @@ func refusalf(code projector.Code, reason gatewayv1.RouteConditionReason, format
 
 // resolve returns the backend that a reference names. If it cannot be used, resolve notes why and returns nil.
 func (bs *backends) resolve(ref gateway.Reference, c call) *routing.Backend {
+	bs.lookups++
+	key := use{ref, c, bs.dialling}
+	if backend, known := bs.resolved[key]; known {
+		return backend
+	}
 	backend, refused := bs.backend(ref, c)
 	if refused != nil {
 		consequence := "its share of the traffic is " + gateway.Refusal(bs.route.Kind)
@@ -156,14 +171,25 @@ func (bs *backends) resolve(ref gateway.Reference, c call) *routing.Backend {
 		}
 		gateway.Fail(bs.notes, f, gatewayv1.RouteConditionResolvedRefs, refused.reason)
 	}
-	if backend == nil {
-		return nil
+	if backend != nil {
+		backend = bs.intern(backend)
 	}
-	if i := slices.IndexFunc(bs.used, func(n *routing.Backend) bool { return n.Upstream.Name == backend.Upstream.Name }); i >= 0 {
+	bs.resolved[key] = backend
+	return backend
+}
+
+// intern returns the one backend of the route that has the upstream of n.
+func (bs *backends) intern(n *routing.Backend) *routing.Backend {
+	if i := slices.IndexFunc(bs.used, func(o *routing.Backend) bool { return o.Upstream.Name == n.Upstream.Name }); i >= 0 {
 		return bs.used[i]
 	}
-	bs.used = append(bs.used, backend)
-	return backend
+	bs.used = append(bs.used, n)
+	if tls := n.Upstream.TLS; tls != nil {
+		for _, pem := range tls.Anchors {
+			bs.anchorBytes += len(pem)
+		}
+	}
+	return n
 }
 
 // The values of appProtocol that are not HTTP/1.1 in cleartext.
@@ -198,7 +224,7 @@ func (bs *backends) backend(ref gateway.Reference, c call) (*routing.Backend, *r
 		n.Upstream.Breakers = []ir.Breaker{{Retries: new(uint32(concurrentRetries))}}
 	}
 	if !n.UDP && !bs.dialling.passthrough {
-		if refused := bs.secure(n, ref, port); refused != nil {
+		if refused := bs.secure(n, &to, ref, port); refused != nil {
 			return nil, refused
 		}
 	}
@@ -206,8 +232,8 @@ func (bs *backends) backend(ref gateway.Reference, c call) (*routing.Backend, *r
 		return nil, refusalf(projector.CodeBackendRef, gatewayv1.RouteReasonUnsupportedProtocol,
 			"port %d of %s %s/%s has the appProtocol %s; give it a BackendTLSPolicy", ref.Port, ref.Kind, ref.Namespace, ref.Name, appProtocol)
 	}
-	if !requests || n.Upstream.TLS != nil { // the name of the upstream then covers all its settings
-		to.Tag = strings.ToLower(bs.route.Kind)
+	if !requests { // its circuit breakers are lower than those of an upstream for requests
+		to.Tag += bs.route.Kind
 	}
 	if ref.Kind == "ServiceImport" {
 		to.Host += ".svc.clusterset.local"
@@ -269,10 +295,12 @@ func (bs *backends) service(ref gateway.Reference) (*routing.Service, *refusal) 
 }
 
 // secure applies to a backend its BackendTLSPolicy, if it has one. port is nil if it is unknown.
-func (bs *backends) secure(n *routing.Backend, ref gateway.Reference, port *routing.ServicePort) *refusal {
+func (bs *backends) secure(n *routing.Backend, to *routing.Destination, ref gateway.Reference, port *routing.ServicePort) *refusal {
 	target := targetKey{projector.Place{Cluster: bs.route.Cluster, Namespace: ref.Namespace}, ref.Kind, ref.Name}
 	policy, all := bs.binder.policyFor(target, port)
-	bs.policies = append(bs.policies, all...)
+	for _, k := range all {
+		bs.policies[k] = true
+	}
 	id := bs.dialling.identity
 	switch {
 	case policy == nil:
@@ -292,6 +320,7 @@ func (bs *backends) secure(n *routing.Backend, ref gateway.Reference, port *rout
 		need := routing.SecretNeed(bs.view.Cluster(), id.secret.Namespace, id.secret.Name, ir.UseCertificate)
 		tls.Certificate, n.Secrets = need.Name, []ir.SecretRef{need}
 	}
-	n.Upstream.TLS = &tls
+	// Only with a tag does the name of the upstream cover all its settings. The digest is empty for the system's anchors.
+	n.Upstream.TLS, to.Tag = &tls, "anchors "+policy.Value.anchors.digest.String()
 	return nil
 }

@@ -77,7 +77,8 @@ type Binder struct {
 	ancestries  *incr.Table[ancestry, struct{}]
 	ancestorsOf *incr.Index[ledger.ObjectKey, ancestry, struct{}] // by policy, in the order of Gateways
 
-	routes         *incr.Table[ledger.ObjectKey, *route]
+	charged        *incr.Table[ledger.ObjectKey, *route]                  // nil beyond maxKeptCost
+	routes         *incr.Table[ledger.ObjectKey, *route]                  // within their quota
 	streamRoutesIn *incr.Index[projector.Place, ledger.ObjectKey, *route] // those for connections and datagrams
 	attachments    *incr.Table[attachment, struct{}]
 	attachedTo     *incr.Index[listenerName, attachment, struct{}]
@@ -115,6 +116,7 @@ func New(c compile.Stages) *Binder {
 		policies:     incr.NewTable[ledger.ObjectKey](g, "read backend tls policies", incr.DeepEqual[*tlsPolicy]),
 		ancestries:   incr.NewTable[ancestry](g, "ancestors of policies", incr.Equal[struct{}]),
 		routes:       incr.NewTable[ledger.ObjectKey](g, "attached routes", incr.DeepEqual[*route]),
+		charged:      incr.NewTable[ledger.ObjectKey](g, "charged routes", incr.DeepEqual[*route]),
 		attachments:  incr.NewTable[attachment](g, "routes on listeners", incr.Equal[struct{}]),
 		open:         incr.NewTable[openKey](g, "open listeners", incr.DeepEqual[openListener]),
 		hosts:        incr.NewTable[bound.HostKey](g, "hosts of listeners", incr.Equal[routing.UnitKey]),
@@ -131,8 +133,6 @@ func New(c compile.Stages) *Binder {
 	incr.Each(b.gateways, "claim ports", b.claimPorts)
 	incr.Each(b.policyUnits, "backend tls policy", b.readPolicy)
 	incr.Each(b.routeUnits, "route of gateway", b.readRoute).Recover(b.panicked)
-	incr.Each(b.policies, "report backend tls policy", b.reportPolicy)
-	incr.EachBucket(b.attachedTo, "count routes", b.countRoutes)
 	return b
 }
 
@@ -167,6 +167,9 @@ func (b *Binder) addIndexes() {
 // rules, including the quota for routing.RoleRule.
 func (b *Binder) BindAfter(n Neighbour) {
 	b.neighbour = n
+	incr.Each(b.charged, "admit route", b.admitRoute).Recover(b.panicked)
+	incr.Each(b.policies, "report backend tls policy", b.reportPolicy)
+	incr.EachBucket(b.attachedTo, "count routes", b.countRoutes)
 	incr.EachBucket(b.claimsTo, "port of gateways", b.bindPort)
 	each := incr.IndexBy(b.gateways, func(k ledger.ObjectKey, _ *resolvedGateway) ledger.ObjectKey { return k }, byKey) // a table has one rule
 	incr.EachBucket(each, "service of gateway", b.describeService)

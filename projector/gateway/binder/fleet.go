@@ -23,7 +23,7 @@ func (b *Binder) idOf(owner ledger.ObjectKey, g *resolvedGateway, l *gateway.Lis
 	}
 	settings := fmt.Appendln(nil, g.key.Namespace, g.key.Name, g.platform, l.Protocol, l.Port, l.Hostname, l.Terminates, l.Kinds, l.Namespaces)
 	if c := g.clientsOf(l); c != nil {
-		settings = fmt.Appendln(settings, c.optional, c.anchors)
+		settings = fmt.Appendln(settings, c.optional, c.anchors.digest)
 	}
 	id.owner.Cluster, id.settings = "", ledger.DigestOf(settings)
 	return id

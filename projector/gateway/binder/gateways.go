@@ -36,7 +36,7 @@ type resolvedGateway struct {
 
 // clientCheck is a gateway.Validation with its references resolved.
 type clientCheck struct {
-	anchors    string // in PEM; "" if no reference is valid
+	anchors    anchors // empty if no reference is valid
 	optional   bool
 	conditions []projector.Condition // of the listeners that use it
 }
@@ -107,9 +107,9 @@ func (b *Binder) readGateway(k ledger.ObjectKey, u routing.Unit) {
 	g.identity = identityOf(v, spec.ClientCertificate, &notes)
 	for _, validation := range spec.Validations {
 		var problems gateway.Notes
-		anchors := trustAnchors(v, "Gateway", validation.Anchors, &problems)
+		trusted := trustAnchors(v, "Gateway", validation.Anchors, &problems)
 		notes.Add(problems.Findings...)
-		g.clients = append(g.clients, clientCheck{anchors: anchors, optional: validation.Optional, conditions: problems.Conditions})
+		g.clients = append(g.clients, clientCheck{anchors: trusted, optional: validation.Optional, conditions: problems.Conditions})
 	}
 	b.note(k, projector.Outcome{}, notes)
 
@@ -148,8 +148,8 @@ func (b *Binder) resolveListeners(u routing.Unit, g *resolvedGateway, listeners 
 		}
 		if c := g.clientsOf(l.Listener); c != nil {
 			notes.Conditions = append(notes.Conditions, c.conditions...)
-			l.ready = l.ready && c.anchors != ""
-			anchorBytes += len(c.anchors)
+			l.ready = l.ready && c.anchors.bytes > 0
+			anchorBytes += c.anchors.bytes
 		}
 		if l.ready && !trespasses && slices.ContainsFunc(notes.Conditions, isUnresolved) { // other references are valid
 			served := projector.Condition{Type: string(gatewayv1.ListenerConditionProgrammed), True: true, Reason: string(gatewayv1.ListenerReasonProgrammed)}
@@ -246,9 +246,17 @@ func checkGrant(v objects.View, kind string, ref gateway.Reference) string {
 // maxAnchorBytes bounds the trust anchors of one validation. Each filter chain and upstream has a copy of them.
 const maxAnchorBytes = 512 << 10
 
-// trustAnchors returns, in PEM, the anchors of those references that are valid. The others get a note. kind is Gateway
+// anchors are the trust anchors of some ConfigMaps. Many objects may name one large ConfigMap, so its text is shared, and
+// is neither copied nor hashed until something that is served is written.
+type anchors struct {
+	pems   []string
+	bytes  int
+	digest ledger.Digest
+}
+
+// trustAnchors returns the anchors of those references that are valid. The others get a note. kind is Gateway
 // or BackendTLSPolicy, whose conditions have the same names but for one.
-func trustAnchors(v objects.View, kind string, refs []gateway.Reference, notes *gateway.Notes) (anchors string) {
+func trustAnchors(v objects.View, kind string, refs []gateway.Reference, notes *gateway.Notes) (out anchors) {
 	for _, ref := range refs {
 		fail := func(code projector.Code, reason gatewayv1.ListenerConditionReason, format string, args ...any) {
 			gateway.Fail(notes, gateway.Errorf(code, ref.Field, format, args...), gatewayv1.ListenerConditionResolvedRefs, reason)
@@ -269,17 +277,18 @@ func trustAnchors(v objects.View, kind string, refs []gateway.Reference, notes *
 		switch more, exists := v.Anchors(ref.Namespace, ref.Name); {
 		case !exists:
 			fail(projector.CodeAnchors, invalid, "ConfigMap %.100s/%.100s does not exist; create it or correct the reference", ref.Namespace, ref.Name)
-		case more == "":
+		case more.PEM == "":
 			fail(projector.CodeAnchors, invalid, "ConfigMap %s/%s needs the key ca.crt, with valid certificates in PEM", ref.Namespace, ref.Name)
-		case len(anchors)+len(more) > maxAnchorBytes:
+		case out.bytes+len(more.PEM) > maxAnchorBytes:
 			fail(projector.CodeAnchors, invalid, "the certificates are more than %d KiB together; use fewer", maxAnchorBytes>>10)
 		default:
-			anchors += more
+			out.pems, out.bytes = append(out.pems, more.PEM), out.bytes+len(more.PEM)
+			out.digest = ledger.DigestOf(slices.Concat(out.digest[:], more.Digest[:]))
 		}
 	}
-	if anchors == "" && len(refs) > 0 {
+	if out.bytes == 0 && len(refs) > 0 {
 		const why = "none of its caCertificateRefs is valid"
 		notes.Conditions = append(notes.Conditions, unmet(gatewayv1.ListenerConditionAccepted, gatewayv1.ListenerReasonNoValidCACertificate, why))
 	}
-	return anchors
+	return out
 }

@@ -85,7 +85,12 @@ func (b *Binder) mergeListeners(k ledger.ObjectKey, own *resolvedGateway) {
 			continue
 		}
 		winners := slices.DeleteFunc(slices.Clone(e.Value.listeners), func(l listener) bool {
-			return b.conflicts(l, taken[portAndName{port: l.Port}]) || b.conflicts(l, taken[portAndName{l.Port, l.Hostname}])
+			if b.conflicts(l, taken[portAndName{port: l.Port}]) || b.conflicts(l, taken[portAndName{l.Port, l.Hostname}]) {
+				return true
+			}
+			return l.owner.Namespace != k.Namespace && b.takesClaimed(l, func(hostname string) bool {
+				return taken[portAndName{l.Port, hostname}].Listener != nil
+			})
 		})
 		for i, l := range winners { // of those that are left and conflict with each other, none wins
 			if slices.ContainsFunc(winners, func(other listener) bool { return other.Name != l.Name && b.conflicts(l, other) }) {
@@ -97,6 +102,28 @@ func (b *Binder) mergeListeners(k ledger.ObjectKey, own *resolvedGateway) {
 	}
 	b.stages.Reports.AddOutcomes(k, projector.Outcome{Attached: attached})
 	b.gateways.Put(k, &g)
+}
+
+// takesClaimed reports whether the listener of a ListenerSet would get traffic that a HostClaim gives to others, and
+// refuses it if so. Listeners are isolated, so it would take that traffic from a wider listener even without a route
+// for it. hasListener reports whether an earlier listener on its port has exactly some hostname.
+func (b *Binder) takesClaimed(l listener, hasListener func(hostname string) bool) bool {
+	if !l.Protocol.IsHTTP() && !l.Protocol.Secure() {
+		return false
+	}
+	isNarrower := func(hostname string) bool { return routing.Within(hostname, l.Hostname) && hasListener(hostname) }
+	for _, claimed := range b.stages.Tenants.Foreign(l.owner, l.Hostname) {
+		if slices.ContainsFunc(routing.Above(claimed), isNarrower) {
+			continue
+		}
+		var notes gateway.Notes
+		f := gateway.Errorf(projector.CodeHostTaken, l.Field+".hostname",
+			"a HostClaim gives %s, or a part of it, to others; use a narrower hostname, or attach routes to the Gateway", claimed)
+		gateway.Fail(&notes, f, gatewayv1.ListenerConditionAccepted, reasonClaimed)
+		b.note(l.owner, projector.Outcome{Listener: l.Name}, notes)
+		return true
+	}
+	return false
 }
 
 // conflicts reports whether a listener conflicts with another, which may be zero, and refuses it if so.

@@ -265,7 +265,7 @@ func secureChain(l *listener, clients *clientCheck, narrower []string) bound.Cha
 	tls := serverTLS(l.secrets)
 	tls.ALPN = []string{"h2", "http/1.1"}
 	if clients != nil {
-		tls.ClientAnchors, tls.RequireCert, tls.AcceptUntrusted = clients.anchors, !clients.optional, clients.optional
+		tls.ClientAnchors, tls.RequireCert, tls.AcceptUntrusted = clients.anchors.pems, !clients.optional, clients.optional
 	}
 	return bound.Chain{TLS: tls, Manager: manager, Elsewhere: narrower, Owners: []bound.Owner{incr.Intern(routing.KeyOf(l.owner))}}
 }

@@ -2,6 +2,7 @@ package binder
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	gatewayv1 "sigs.k8s.io/gateway-api/apis/v1"
@@ -84,30 +85,71 @@ func (b *Binder) readRoute(k ledger.ObjectKey, u routing.Unit) {
 		return
 	}
 
-	read := func(v objects.View, version routing.Unit) (*route, []projector.Finding, bool) {
-		r, found, outcomes, ok := b.resolveRoute(v, version)
-		if version.Digest == u.Digest { // conditions are about the newest version, even if the last good one is served
-			b.stages.Reports.AddOutcomes(k, outcomes...)
-		}
-		return r, found, ok
-	}
-	chosen := objects.Choose(b.stages.Objects, u, read, func(o *projector.Object) []routing.Unit { return b.stages.Objects.Decode(o).Units })
+	chosen, outcomes := b.chooseRoute(u)
+	b.stages.Reports.AddOutcomes(k, outcomes...)
 	b.stages.Reports.Set(k, chosen.State)
 	b.report(k, slices.Concat(missing, chosen.Found)...)
 	// Without a last good version, the parts of an invalid route that can be read are served.
 	r := chosen.Value
-	if r == nil || r.cost == 0 {
+	if r == nil || len(r.places) == 0 || r.cost == 0 {
 		return
 	}
-	r.age.first = u.FirstPosition
 	b.stages.Tenants.ChargeRoutes(u, r.claim, r.cost, r.backends)
+	if r.cost > maxKeptCost {
+		r = nil
+	}
+	b.charged.Put(k, r)
+}
+
+// maxKeptCost is the cost up to which a route stays in memory even beyond its quota. A small object can have thousands of
+// places, so a dearer one is resolved again once it is known to be within the quota.
+const maxKeptCost = 32
+
+// chooseRoute resolves a route, or its last good version. The outcomes are always those of the newest version.
+func (b *Binder) chooseRoute(u routing.Unit) (chosen objects.Outcome[*route], outcomes []projector.Outcome) {
+	read := func(v objects.View, version routing.Unit) (*route, []projector.Finding, bool) {
+		r, found, own, ok := b.resolveRoute(v, version)
+		if version.Digest == u.Digest {
+			outcomes = own
+		}
+		if r != nil {
+			r.age.first = u.FirstPosition
+		}
+		return r, found, ok
+	}
+	chosen = objects.Choose(b.stages.Objects, u, read, func(o *projector.Object) []routing.Unit { return b.stages.Objects.Decode(o).Units })
+	return chosen, outcomes
+}
+
+// admitRoute attaches a route that is within its quota. r is nil if it was not kept.
+func (b *Binder) admitRoute(k ledger.ObjectKey, r *route) {
+	if b.stages.Tenants.Exceeds(routing.KeyOf(k)) {
+		return
+	}
+	if r == nil {
+		u, _ := b.routeUnits.Get(k)
+		chosen, _ := b.chooseRoute(u)
+		r = chosen.Value
+	}
 	b.routes.Put(k, r)
 	for _, p := range r.places {
 		putOnce(b.attachments, attachment{listenerName{p.listener.owner, p.listener.Name}, k})
+	}
+	for _, g := range r.gateways() {
 		for _, policy := range r.policies {
-			putOnce(b.ancestries, ancestry{policy, p.gateway, k})
+			b.ancestries.Put(ancestry{policy, g, k}, struct{}{})
 		}
 	}
+}
+
+// gateways returns the Gateways that have the places of a route.
+func (r *route) gateways() (keys []ledger.ObjectKey) {
+	for i := range r.places {
+		if g := r.places[i].gateway; !slices.Contains(keys, g) {
+			keys = append(keys, g)
+		}
+	}
+	return keys
 }
 
 func (b *Binder) countRoutes(l listenerName) {
@@ -147,16 +189,18 @@ func (b *Binder) resolveRoute(v objects.View, u routing.Unit) (out *route, found
 	if len(out.variants) == 0 { // its backends have findings all the same
 		out.variants = []variant{{dialling: dialling{passthrough: k.Kind == "TLSRoute"}}}
 	}
-	if !b.resolveRules(out, in.Rules, &backends{binder: b, view: v, route: k, notes: &whole}) {
+	bs := &backends{binder: b, view: v, route: k, notes: &whole, policies: map[ledger.ObjectKey]bool{}, resolved: map[use]*routing.Backend{}}
+	if !b.resolveRules(out, in.Rules, bs) {
 		gateway.Fail(&whole, tooCostly, gatewayv1.RouteConditionAccepted, gatewayv1.RouteReasonUnsupportedValue)
 		out, ok = nil, false
 	}
-	for _, f := range whole.Findings { // backends are resolved once for each use
-		if !slices.ContainsFunc(found, func(o projector.Finding) bool { return o.Path == f.Path && o.Message == f.Message }) {
-			found = append(found, f)
+	seen := map[[2]string]bool{} // backends are resolved once for each variant
+	for _, f := range whole.Findings {
+		if key := [2]string{f.Path, f.Message}; !seen[key] {
+			seen[key], found = true, append(found, f)
 		}
 	}
-	return out, found, append(outcomes, projector.Outcome{Conditions: whole.Conditions}), ok
+	return out, found, append(outcomes, projector.MergeOutcomes([]projector.Outcome{{Conditions: whole.Conditions}})...), ok
 }
 
 // resolveRules completes a route that has its places. It returns false if the route costs too much.
@@ -168,14 +212,14 @@ func (b *Binder) resolveRules(r *route, rules []gateway.Rule, bs *backends) bool
 		for j := range rules {
 			v.rules = append(v.rules, rule{field: rules[j].Field, matches: rules[j].Matches, shares: bs.shares(&rules[j])})
 			r.cost += b.costOf(&v.rules[j], places, maxCost-r.cost)
-			if r.cost > maxCost {
+			if r.cost > maxCost || bs.lookups > maxCost {
 				return false
 			}
 		}
 	}
-	slices.SortFunc(bs.policies, ledger.ObjectKey.Compare)
-	r.backends, r.policies = bs.used, slices.Compact(bs.policies)
-	return len(r.places) <= maxCost
+	r.backends, r.policies = bs.used, slices.SortedFunc(maps.Keys(bs.policies), ledger.ObjectKey.Compare)
+	r.cost += tenancy.AnchorCost(bs.anchorBytes) + len(r.policies)*len(r.gateways())
+	return r.cost <= maxCost && len(r.places) <= maxCost
 }
 
 // attach adds the places that a route gets by one parentRef, apart from those on listeners to which it is attached

@@ -23,11 +23,9 @@ type openPlace struct {
 
 // serveRoute serves a route on those of its listeners that are served.
 func (b *Binder) serveRoute(k ledger.ObjectKey, r *route) {
-	switch {
-	case b.stages.Tenants.Exceeds(routing.KeyOf(k)):
-	case gateway.RoutesRequests(k.Kind):
+	if gateway.RoutesRequests(k.Kind) {
 		b.serveRequests(k, r, b.openPlaces(k, r.places))
-	default:
+	} else {
 		b.serveStream(k, r, b.openPlaces(k, r.places))
 	}
 }

@@ -107,13 +107,17 @@ func (b *Binder) bindInlet(in inlet) {
 // an upstream without addresses. served is false if that is all.
 func (b *Binder) useTargets(in inlet, route ledger.ObjectKey, s *stream) (targets []ir.Weighted, served bool) {
 	user := "stream " + in.socket.Name() + " " + in.serverName
+	// Each upstream has circuit breakers of its own, so all that a namespace has for streams divide its allowance.
+	connections := &bound.Connections{}
+	for _, e := range b.streamRoutesIn.Bucket(projector.PlaceOf(route)) {
+		connections.Routes += len(e.Value.backends)
+	}
 	var refused uint32
 	for _, share := range s.shares {
 		if share.backend == nil {
 			refused += share.weight
 			continue
 		}
-		connections := &bound.Connections{Routes: len(b.streamRoutesIn.Bucket(projector.PlaceOf(route)))}
 		b.stages.Out.UseBackend(user, bound.Use{Backend: share.backend, By: []routing.UnitKey{routing.KeyOf(route)}, Connections: connections})
 		targets = append(targets, ir.Weighted{Upstream: share.backend.Upstream.Name, Weight: share.weight})
 	}

@@ -20,6 +20,7 @@ type tlsPolicy struct {
 	age     age
 	targets []gateway.PolicyTarget
 	tls     *ir.ClientTLS // nil if it cannot be applied
+	anchors anchors
 	notes   gateway.Notes
 }
 
@@ -58,12 +59,16 @@ func (b *Binder) readPolicy(k ledger.ObjectKey, u routing.Unit) {
 	spec := u.Resource.(*gateway.TLSPolicy)
 	p := &tlsPolicy{age: age{spec.Created, u.FirstPosition}, targets: spec.Targets, notes: spec.Notes.Clone()}
 	tls := spec.TLS
-	tls.Anchors = trustAnchors(b.stages.Objects.For(&u), k.Kind, spec.Anchors, &p.notes)
-	if spec.Valid && (tls.SystemCA || tls.Anchors != "") {
+	p.anchors = trustAnchors(b.stages.Objects.For(&u), k.Kind, spec.Anchors, &p.notes)
+	tls.Anchors = p.anchors.pems
+	if spec.Valid && (tls.SystemCA || p.anchors.bytes > 0) {
 		p.tls = &tls
 	}
 	b.policies.Put(k, p)
 }
+
+// maxPolicies is how many policies count for one backend. Each route that leads there is an ancestry of each.
+const maxPolicies = 16
 
 // policyFor returns the policy for a port of a backend, or nil, and the keys of all that name the backend. One for the
 // port comes before one for the whole backend, and then the oldest wins. port is nil if its name is unknown.
@@ -71,7 +76,8 @@ func (b *Binder) policyFor(target targetKey, port *routing.ServicePort) (winner 
 	if unreadable := b.policiesOf.Bucket(targetKey{place: target.place}); len(unreadable) > 0 {
 		return unreadable[0], []ledger.ObjectKey{unreadable[0].Key}
 	}
-	policies := b.policiesOf.Bucket(target)
+	bucket := b.policiesOf.Bucket(target)
+	policies := bucket[:min(len(bucket), maxPolicies)]
 	for _, e := range policies {
 		all = append(all, e.Key)
 	}
@@ -89,6 +95,9 @@ func (b *Binder) policyFor(target targetKey, port *routing.ServicePort) (winner 
 	if port == nil && len(policies) > 0 { // it may be for this port
 		return policies[0], all
 	}
+	if len(bucket) > maxPolicies { // one of the others may be for this port
+		return &incr.Entry[ledger.ObjectKey, *tlsPolicy]{Key: bucket[maxPolicies].Key, Value: &tlsPolicy{}}, all
+	}
 	return nil, all
 }
 
@@ -96,19 +105,8 @@ func (b *Binder) policyFor(target targetKey, port *routing.ServicePort) (winner 
 func (b *Binder) reportPolicy(k ledger.ObjectKey, p *tlsPolicy) {
 	notes := p.notes.Clone()
 	for _, t := range p.targets {
-		target := targetKey{projector.PlaceOf(k), t.Kind, t.Name}
-		rivals := b.policiesOf.Bucket(target)
-		first := slices.IndexFunc(rivals, func(e *incr.Entry[ledger.ObjectKey, *tlsPolicy]) bool { return e.Value.covers(target, t.Section) })
-		if other := rivals[first].Key; other != k && t.Name != "" {
-			f := gateway.Errorf(projector.CodeDuplicate, "spec.targetRefs", "the older policy %s applies to %s %s; remove one of the two", other.Name, t.Kind, t.Name)
-			f.Other = &other
-			gateway.Fail(&notes, f, gatewayv1.PolicyConditionAccepted, gatewayv1.PolicyReasonConflicted)
-		}
-		s, exists := b.stages.Objects.In(k.Cluster).Service(k.Namespace, t.Name)
-		isSection := func(port routing.ServicePort) bool { return port.Name == t.Section }
-		if t.Kind == "Service" && t.Section != "" && exists && !slices.ContainsFunc(s.Ports, isSection) {
-			f := gateway.Errorf(projector.CodeNoPort, "spec.targetRefs", "Service %s has no port named %.100q, so the policy does not apply", t.Name, t.Section)
-			gateway.Fail(&notes, f, gatewayv1.PolicyConditionAccepted, gatewayv1.PolicyReasonTargetNotFound)
+		if t.Name != "" {
+			b.checkTarget(k, t, &notes)
 		}
 	}
 	b.note(k, projector.Outcome{}, notes)
@@ -118,5 +116,30 @@ func (b *Binder) reportPolicy(k ledger.ObjectKey, p *tlsPolicy) {
 			b.stages.Reports.AddOutcomes(k, projector.Outcome{Parent: projector.Parent{Kind: g.Kind, Namespace: g.Namespace, Name: g.Name}})
 			last = g
 		}
+	}
+}
+
+// checkTarget notes why a policy does not apply to one of its targets, if it does not.
+func (b *Binder) checkTarget(k ledger.ObjectKey, t gateway.PolicyTarget, notes *gateway.Notes) {
+	const field = "spec.targetRefs"
+	target := targetKey{projector.PlaceOf(k), t.Kind, t.Name}
+	rivals := b.policiesOf.Bucket(target)
+	rivals = rivals[:min(len(rivals), maxPolicies)]
+	first := slices.IndexFunc(rivals, func(e *incr.Entry[ledger.ObjectKey, *tlsPolicy]) bool { return e.Value.covers(target, t.Section) })
+	switch {
+	case first < 0:
+		f := gateway.Errorf(projector.CodeLimit, field, "%d older policies name %s %s, and no more count; remove some", maxPolicies, t.Kind, t.Name)
+		gateway.Fail(notes, f, gatewayv1.PolicyConditionAccepted, gatewayv1.PolicyReasonConflicted)
+	case rivals[first].Key != k:
+		other := rivals[first].Key
+		f := gateway.Errorf(projector.CodeDuplicate, field, "the older policy %s applies to %s %s; remove one of the two", other.Name, t.Kind, t.Name)
+		f.Other = &other
+		gateway.Fail(notes, f, gatewayv1.PolicyConditionAccepted, gatewayv1.PolicyReasonConflicted)
+	}
+	s, exists := b.stages.Objects.In(k.Cluster).Service(k.Namespace, t.Name)
+	isSection := func(port routing.ServicePort) bool { return port.Name == t.Section }
+	if t.Kind == "Service" && t.Section != "" && exists && !slices.ContainsFunc(s.Ports, isSection) {
+		f := gateway.Errorf(projector.CodeNoPort, field, "Service %s has no port named %.100q, so the policy does not apply", t.Name, t.Section)
+		gateway.Fail(notes, f, gatewayv1.PolicyConditionAccepted, gatewayv1.PolicyReasonTargetNotFound)
 	}
 }
