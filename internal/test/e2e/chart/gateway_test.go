@@ -99,8 +99,8 @@ func TestGateways(t *testing.T) {
 
 	s.uninstall()
 	s.awaitNone("services,endpointslices,targetports", "--all-namespaces", "--selector=chancery.dev/edge-service")
-	s.kubectl("delete", "gatewayclass", "chancery", "--ignore-not-found")
 	s.kubectl("delete", "namespace", "red", "blue")
+	s.run(testbed.Kubectl(t), "delete", "--filename", testbed.GatewayAPI(t, "standard")) // and so the class
 }
 
 // addFleet follows the documentation to a second fleet, and moves the Gateway of blue there.

@@ -99,8 +99,10 @@ func TestDryRun(t *testing.T) {
 	k.Apply(t, "apiVersion: v1\nkind: Namespace\nmetadata: {name: chancery, labels: {pod-security.kubernetes.io/warn: restricted}}\n")
 	cases := map[string][]string{
 		"hub": nil, "member": {member}, "all, hub": {"-f", all}, "all, member": {"-f", all, member},
-		"dual stack":   {"--set=ipv6=true,edge.envoy.resources.limits.memory=1Gi"},
-		"on each node": {"--set=edge.daemonSet=true,edge.service.type=ClusterIP,createDefaultListeners=false,monitoring.podMonitor.enabled=true"},
+		"two fleets":         {"--set=extraFleets.in-house.edge.replicas=1,collector.webhook.enabled=true"},
+		"two fleets, member": {member, "--set=extraFleets.in-house.token=chy_b"},
+		"dual stack":         {"--set=ipv6=true,edge.envoy.resources.limits.memory=1Gi"},
+		"on each node":       {"--set=edge.daemonSet=true,edge.service.type=ClusterIP,createDefaultListeners=false,monitoring.podMonitor.enabled=true"},
 	}
 	s.addGitOps(cases)
 	s.addSkaffold(cases)
@@ -202,6 +204,9 @@ func TestWrongValues(t *testing.T) {
 		"mode=member,hub.url=http://hub": "/hub/url",
 		"token=secret":                   "/token",
 		"cluster=East":                   "/cluster",
+		"cluster=east--a":                "/cluster",
+		"extraFleets.default.token=":     "the first fleet has that ambassador id",
+		"extraFleets.a.hub.replicas=3":   "/extraFleets/a",
 		"envoy.digest=latest":            "/envoy/digest",
 		"edge.replicas=0":                "/edge/replicas",
 		"edge.autoscaling.enable=true":   "/edge/autoscaling",
