@@ -87,7 +87,7 @@ func TestAReportIsNotMuchLargerThanItsObject(t *testing.T) {
 			listeners = append(listeners, fmt.Sprintf(
 				`{"name":"l%d","hostname":"h%[1]d.example","port":9443,"protocol":"HTTPS","tls":{"certificateRefs":[{"name":"s"}]}}`, i))
 		}
-		anchors := `{"group":"","kind":"ConfigMap","namespace":"other","name":"` + strings.Repeat("<", 253) + `"}`
+		anchors := `{"group":"","kind":"ConfigMap","name":"` + strings.Repeat("<", 253) + `"}`
 		spec := `{"gatewayClassName":"chancery","tls":{"frontend":{"default":{"validation":{"caCertificateRefs":[` + anchors + `]}}}},` +
 			`"listeners":[` + strings.Join(listeners, ",") + `]}`
 		w.gatewayAPI("GatewayClass", "", "chancery", `{"controllerName":"chancery.dev/gateway-controller"}`)
