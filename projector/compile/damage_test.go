@@ -118,6 +118,21 @@ metadata: {name: web, namespace: granting}
 spec: {clusterIP: 10.0.0.2, ports: [{port: 80}]}
 ---
 apiVersion: v1
+kind: ConfigMap
+metadata: {name: cas}
+trustAnchors: |
+  -----BEGIN CERTIFICATE-----
+  MIIBdTCCARugAwIBAgIUQQmUbknfq135y6gBEOrvmpxQt8YwCgYIKoZIzj0EAwIw
+  DzENMAsGA1UEAwwEdGVzdDAgFw0yNjEyMjcwNjA0MDhaGA8yMTI2MTIwMzA2MDQw
+  OFowDzENMAsGA1UEAwwEdGVzdDBZMBMGByqGSM49AgEGCCqGSM49AwEHA0IABJHR
+  whjtDzzkHtavcUVIPZM2jtrLwsRwySPAvMP/ifE1Olsjq96Xk63Kt37waomxgWHo
+  2W9N2JQucOL5GVqcUHCjUzBRMB0GA1UdDgQWBBQOjhPlDMB+4Jec8qSnLrW+Q/De
+  +zAfBgNVHSMEGDAWgBQOjhPlDMB+4Jec8qSnLrW+Q/De+zAPBgNVHRMBAf8EBTAD
+  AQH/MAoGCCqGSM49BAMCA0gAMEUCID8Sf0f+xlvJUERQ6atjX23DyLfObBlWIHjL
+  P49e3OC7AiEAliUksvZolRFocbEGKBBU7uVEA1Bd1+uL1JTEtdzLosY=
+  -----END CERTIFICATE-----
+---
+apiVersion: v1
 kind: Service
 metadata: {name: dns}
 spec: {clusterIP: 10.0.0.3, ports: [{port: 53, protocol: UDP}]}
@@ -318,7 +333,7 @@ spec:
   tls:
     backend: {clientCertificateRef: {name: cert}}
     frontend:
-      default: {validation: {mode: AllowValidOnly, caCertificateRefs: [{group: "", kind: Secret, name: cas}]}}
+      default: {validation: {mode: AllowValidOnly, caCertificateRefs: [{group: "", kind: ConfigMap, name: cas}]}}
       perPort: [{port: 9244, tls: {validation: {mode: AllowInsecureFallback, caCertificateRefs: [{group: "", kind: ConfigMap, name: cas}]}}}]
   listeners:
   - {name: tls, port: 9245, protocol: TLS, hostname: t.example.com, tls: {mode: Terminate, certificateRefs: [{name: cert}]}}
@@ -395,7 +410,7 @@ spec:
   targetRefs: [{group: "", kind: Service, name: web, sectionName: http}]
   validation:
     hostname: web.example.com
-    caCertificateRefs: [{group: "", kind: Secret, name: cas}]
+    caCertificateRefs: [{group: "", kind: ConfigMap, name: cas}]
     subjectAltNames: [{type: Hostname, hostname: "*.example.com"}, {type: URI, uri: "spiffe://example.com/web"}]
 ---
 apiVersion: gateway.networking.k8s.io/v1
