@@ -57,6 +57,8 @@ type ObjectReport struct {
 	Digest   ledger.Digest    `json:"digest"`            // digest of the source version
 	Serving  ledger.Digest    `json:"serving,omitempty"` // digest of the compiled version, if it is another
 	Findings []Finding        `json:"findings,omitempty"`
+	// Outcomes has the conditions of the compiled version, if its API has any. See MergeOutcomes for their order.
+	Outcomes []Outcome `json:"outcomes,omitempty"`
 }
 
 // Settings are the operator's settings that affect a compile. They are recorded as a decision.
@@ -88,6 +90,9 @@ type Settings struct {
 	// Directories lists the clusters that are directories on the machine of their Envoy. Their
 	// upstreams may have loopback addresses, except with OwnPorts.
 	Directories []ledger.ClusterName `json:"directories,omitempty"`
+	// GatewayServices gives each Gateway a Service and target ports, except in Directories. Without it, Envoys
+	// listen on the ports of its listeners.
+	GatewayServices bool `json:"gatewayServices,omitempty"`
 	// OwnPorts lists the ports on that machine that the install itself uses.
 	OwnPorts []uint16 `json:"ownPorts,omitempty"`
 	// Open applies Emissary's rules between tenants too, so each can take what others serve.

@@ -212,7 +212,7 @@ func TestRoles(t *testing.T) {
 	rules := []rbacv1.PolicyRule{
 		{Verbs: read, APIGroups: []string{"apiextensions.k8s.io"}, Resources: []string{"customresourcedefinitions"}},
 		{Verbs: read, APIGroups: []string{"getambassador.io"}, Resources: []string{"*"}},
-		{Verbs: read, APIGroups: []string{"chancery.dev"}, Resources: []string{"holds", "fleets", "hostclaims"}},
+		{Verbs: read, APIGroups: []string{"chancery.dev"}, Resources: []string{"holds", "fleets", "hostclaims", "targetports"}},
 		{Verbs: read, APIGroups: []string{"networking.k8s.io"}, Resources: []string{"ingresses", "ingressclasses"}},
 		{Verbs: read, APIGroups: []string{""}, Resources: []string{"namespaces"}},
 	}
@@ -270,6 +270,19 @@ func TestNoDefinitions(t *testing.T) {
 	c.proxy.Set("customresourcedefinitions", nil)
 	delete(want, "m0")
 	r.Wait(collectortest.All(collectortest.Mappings(want), collectortest.Findings(0, "")))
+}
+
+// TestTooManyNamespaces: references to namespaces that do not exist open only so many watches.
+func TestTooManyNamespaces(t *testing.T) {
+	c := newCluster(t, shared(t))
+	c.set.Secrets, c.set.MaxWatches = kube.SecretsByNamespace, 2
+	for i, namespace := range []string{"a", "a", "b", "c", "d"} {
+		c.k.Apply(t, fmt.Sprintf(`{apiVersion: getambassador.io/v3alpha1, kind: Host, metadata: {name: h%d, namespace: default},
+			spec: {hostname: h.example, tlsSecret: {name: s%[1]d, namespace: %s}}}`, i, namespace))
+	}
+	r := collectortest.NewRig(t, c.Source)
+	r.Start()
+	r.Wait(collectortest.All(collectortest.Syncs(1), found("Secret", "2 referenced Secrets", "at most 2 namespaces")))
 }
 
 // TestTooManySecrets: more Secrets than are followed by name are a finding that names the other ways.
@@ -519,4 +532,20 @@ func TestNginxConfigMap(t *testing.T) {
 	r.Wait(object("ConfigMap", "nginx", "192.0.2.0/24"))
 	c.Delete(configMap)
 	r.Wait(object("ConfigMap", "nginx", "unreadable"))
+}
+
+// TestAnchors: the ConfigMaps that are referred to come and go, and that of ingress-nginx stays beside them.
+func TestAnchors(t *testing.T) {
+	k := testbed.APIServer(t)
+	k.ApplyFiles(t, filepath.Join(testbed.GatewayAPI(t, "standard"), "gateway.networking.k8s.io_backendtlspolicies.yaml"))
+	k.Apply(t, "{apiVersion: v1, kind: ConfigMap, metadata: {name: nginx, namespace: default}, data: {block-cidrs: 192.0.2.0/24}}")
+	for _, access := range []kube.SecretAccess{kube.SecretsByName, kube.SecretsAll} {
+		t.Run(string(access), func(t *testing.T) {
+			c := newCluster(t, k)
+			c.set.Secrets, c.set.Normaliser.NginxConfigMap = access, collector.ConfigMapName{Namespace: "default", Name: "nginx"}
+			r := collectortest.TestAnchors(t, func(*testing.T) collectortest.Fixture { return c })
+			k.Delete(t, "{apiVersion: gateway.networking.k8s.io/v1, kind: BackendTLSPolicy, metadata: {name: p, namespace: default}}")
+			r.Wait(collectortest.All(object("ConfigMap", "second", ""), object("ConfigMap", "nginx", "192.0.2.0/24")))
+		})
+	}
 }

@@ -161,13 +161,17 @@ func (r *Reporter) flush() error {
 
 func (r *Reporter) send(term uint64, c ledger.ClusterName, full bool, statuses []projector.ObjectStatus) error {
 	slices.SortFunc(statuses, func(a, b projector.ObjectStatus) int { return a.Object.Compare(b.Object) })
-	items := make([]json.RawMessage, len(statuses))
-	for i, s := range statuses {
+	items := make([]json.RawMessage, 0, len(statuses))
+	for _, s := range statuses {
 		b, err := json.Marshal(s)
 		if err != nil {
 			return fmt.Errorf("report on %s: %w", s.Object, err)
 		}
-		items[i] = b
+		if len(b) > maxItemBytes { // it would keep all other reports from being sent
+			r.log.Warn("a report is too large to be sent", slog.String("object", s.Object.String()), slog.Int("bytes", len(b)))
+			continue
+		}
+		items = append(items, b)
 	}
 	return r.sender.Send(term, c, full, items)
 }
@@ -251,6 +255,7 @@ func sameStatus(a, b projector.ObjectStatus) bool {
 	}) && a.State == b.State && a.Digest == b.Digest && a.Serving == b.Serving && a.APIVersion == b.APIVersion && a.UID == b.UID &&
 		a.Generation == b.Generation && a.At.Equal(b.At) && a.More == b.More && a.Delivery == b.Delivery && a.Older == b.Older &&
 		a.Revision == b.Revision && a.Fingerprint == b.Fingerprint && a.Since.Equal(b.Since) && a.Why == b.Why &&
+		a.Proved == b.Proved && slices.Equal(a.Unproved, b.Unproved) && slices.EqualFunc(a.Outcomes, b.Outcomes, projector.Outcome.Equal) &&
 		(a.Hold == nil) == (b.Hold == nil) && (a.Hold == nil || *a.Hold == *b.Hold)
 }
 
@@ -283,6 +288,9 @@ const (
 	// waitPatience is how long a new object may be on its way before its cluster is told that it waits: most are
 	// served long before. For an edit it is editPatience, because the status of the previous version is still there.
 	waitPatience, editPatience = 5 * time.Second, time.Second
+	// conditionPatience replaces waitPatience for an object with conditions, because tools send requests as soon as it is
+	// Accepted. It allows for the default rollout, which waits up to 8 s for requests and may follow another.
+	conditionPatience = 25 * time.Second
 	// whyEvery is how often the reason for waiting is updated. It may have counts that change all the time.
 	whyEvery = 10 * time.Second
 	// manyPending is the number of pending objects above which not every event leads to a look at them.
@@ -368,7 +376,7 @@ func (r *reporting) reportObject(l Locator, k ledger.ObjectKey) {
 	if r.tooEarly(s, l.Now) {
 		return
 	}
-	hasStatus := kinds.All.Of(k).Status && !projector.Embedded(k)
+	hasStatus := kinds.All.Of(k).Status && !projector.Embedded(k) || len(report.Outcomes) > 0
 	if s.Delivery == projector.DeliveryServed && !report.SaysSomething() && !hasStatus {
 		r.reporter.drop(k, report.State) // it is well, and has no field to say so
 		return
@@ -376,12 +384,13 @@ func (r *reporting) reportObject(l Locator, k ledger.ObjectKey) {
 	if stored := l.Objects.Get(kinds.All.Carrier(k)); stored != nil {
 		s.APIVersion, s.UID = apiVersionOf(stored.Raw), stored.UID
 	}
-	r.reporter.put(s.Bound())
+	r.reporter.put(boundOutcomes(s.Bound(), len(l.Objects.Get(k).Raw)))
 }
 
 // tooEarly updates pending, and reports whether it is too early to say that an object waits, or to say it again.
 func (r *reporting) tooEarly(s projector.ObjectStatus, now time.Time) bool {
-	if s.Delivery != projector.DeliveryWaiting {
+	partsWait := len(s.Outcomes) > 0 && hasOwnOutcomes(s) && (!s.Proved || len(s.Unproved) > 0)
+	if s.Delivery != projector.DeliveryWaiting && !partsWait {
 		delete(r.pending, s.Object)
 		if s.Delivery == projector.DeliveryHeld {
 			r.pending[s.Object] = pendingObject{}
@@ -393,10 +402,15 @@ func (r *reporting) tooEarly(s projector.ObjectStatus, now time.Time) bool {
 		p.since = now
 	}
 	patience := waitPatience
-	if s.Older {
+	switch {
+	case s.Older:
 		patience = editPatience
+	case len(s.Outcomes) > 0:
+		patience = conditionPatience
 	}
 	early := now.Sub(p.since) < patience || p.digest == s.Digest && now.Sub(p.reported) < whyEvery
+	// The collector has work to do for an object that needs a Service, and it is not served before that is done.
+	early = early && !slices.ContainsFunc(s.Outcomes, func(o projector.Outcome) bool { return o.Service != nil })
 	if !early {
 		p.digest, p.reported = s.Digest, now
 	}

@@ -15,6 +15,7 @@ import (
 	tlsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/tls/v3"
 
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/envoy"
 )
 
 // The usual ports of Emissary's Listeners, behind a load balancer that uses the schemes' default
@@ -24,26 +25,45 @@ const (
 	usualHTTPS = 8443
 )
 
-// listener chooses the listener that takes the connection, nil if none does.
-func (x *explainer) listener() (*listenerv3.Listener, error) {
-	var all []*listenerv3.Listener
-	for r := range x.Snapshot.All(projector.Listeners) {
-		m, err := x.Cache.message(r, projector.Listeners)
+// portKinds are the kinds of the objects that open a port for HTTP.
+var portKinds = []string{"Listener", "Gateway"}
+
+// listeners returns the listeners that take connections, by port.
+func (q *Question) listeners() (all []*listenerv3.Listener, _ error) {
+	for r := range q.Snapshot.All(projector.Listeners) {
+		m, err := q.Cache.message(r, projector.Listeners)
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, m.(*listenerv3.Listener))
+		if l := m.(*listenerv3.Listener); envoy.Datagrams(l) == nil { // a UDP proxy takes no request
+			all = append(all, l)
+		}
 	}
 	slices.SortFunc(all, func(a, b *listenerv3.Listener) int {
 		return cmp.Or(cmp.Compare(portOf(a), portOf(b)), strings.Compare(a.Name, b.Name))
 	})
-	want, given := x.Request.Listener, x.Request.Listener > 0
+	return all, nil
+}
+
+// publicPort returns the port that the client connects to.
+func (r Request) publicPort() uint32 {
+	return cmp.Or(r.Port, map[string]uint32{"http": 80, "https": 443}[r.Scheme])
+}
+
+// listener chooses the listener that takes the connection, nil if none does.
+func (x *explainer) listener() (*listenerv3.Listener, error) {
+	all, err := x.listeners()
+	if err != nil {
+		return nil, err
+	}
+	want := cmp.Or(x.target, x.Request.Listener)
+	given := want > 0
 	usual := uint32(usualHTTP)
 	if x.Request.Scheme == "https" {
 		usual = usualHTTPS
 	}
 	if !given {
-		want = cmp.Or(x.Request.Port, map[string]uint32{"http": 80, "https": 443}[x.Request.Scheme])
+		want = x.Request.publicPort()
 	}
 	fits := func(l *listenerv3.Listener) bool { return (l.UdpListenerConfig != nil) == x.Request.HTTP3 }
 	find := func(port uint32) *listenerv3.Listener {
@@ -55,11 +75,14 @@ func (x *explainer) listener() (*listenerv3.Listener, error) {
 	}
 	chosen := find(want)
 	reason := "it is on the port"
+	if x.target > 0 {
+		reason = fmt.Sprintf("port %d of its Gateway's Service leads here", x.Request.publicPort())
+	}
 	if chosen == nil && !given {
 		if chosen = find(usual); chosen == nil || !x.speaks(chosen) {
 			chosen = nil
 			for _, l := range all {
-				if fits(l) && x.speaks(l) {
+				if fits(l) && x.speaks(l) && envoy.PublicPort(l) == 0 {
 					chosen = l
 					break
 				}
@@ -71,7 +94,7 @@ func (x *explainer) listener() (*listenerv3.Listener, error) {
 		}
 	}
 	for _, l := range all {
-		c := Choice{Name: l.Name, Match: fmt.Sprintf("port %d", portOf(l)), Won: l == chosen, Why: reason, From: x.sources(projector.Listeners, l.Name, "Listener")}
+		c := Choice{Name: l.Name, Match: fmt.Sprintf("port %d", portOf(l)), Won: l == chosen, Why: reason, From: x.sources(projector.Listeners, l.Name, portKinds...)}
 		switch {
 		case l == chosen:
 		case !fits(l) && x.Request.HTTP3:
@@ -97,7 +120,7 @@ func (x *explainer) listener() (*listenerv3.Listener, error) {
 	x.port = portOf(chosen)
 	x.e.Listener = &Listener{
 		Name: chosen.Name, Address: chosen.GetAddress().GetSocketAddress().GetAddress(), Port: x.port,
-		From: x.sources(projector.Listeners, chosen.Name, "Listener"),
+		From: x.sources(projector.Listeners, chosen.Name, portKinds...),
 	}
 	return chosen, nil
 }
@@ -107,7 +130,8 @@ func portOf(l *listenerv3.Listener) uint32 { return l.GetAddress().GetSocketAddr
 // speaks reports whether a listener has a chain for the request's scheme.
 func (x *explainer) speaks(l *listenerv3.Listener) bool {
 	return slices.ContainsFunc(l.FilterChains, func(c *listenerv3.FilterChain) bool {
-		return (c.TransportSocket != nil) == (x.Request.Scheme == "https")
+		secure := c.TransportSocket != nil || c.GetFilterChainMatch().GetTransportProtocol() == "tls"
+		return secure == (x.Request.Scheme == "https")
 	})
 }
 

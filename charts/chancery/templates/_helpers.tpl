@@ -2,13 +2,19 @@
 {{- define "chancery.name" -}}
 {{- $top := index . 0 -}}
 {{- $base := ternary $top.Release.Name (printf "%s-chancery" $top.Release.Name) (contains "chancery" $top.Release.Name) -}}
-{{ $base | trunc 40 | trimSuffix "-" }}-{{ index . 1 }}
+{{ $base | trunc 40 | trimSuffix "-" }}-{{ include "chancery.component" . }}
+{{- end }}
+
+{{/* A part, with the ambassador id of its further fleet: see extrafleets.yaml. All fleets have the same hub. */}}
+{{- define "chancery.component" -}}
+{{- $id := (index . 0).Values.extraFleet -}}
+{{ if and $id (ne (index . 1) "hub") }}{{ $id }}-{{ end }}{{ index . 1 }}
 {{- end }}
 
 {{- define "chancery.selector" -}}
 app.kubernetes.io/name: chancery
 app.kubernetes.io/instance: {{ (index . 0).Release.Name }}
-app.kubernetes.io/component: {{ index . 1 }}
+app.kubernetes.io/component: {{ include "chancery.component" . }}
 {{- end }}
 
 {{- define "chancery.metadata" -}}
@@ -139,4 +145,19 @@ https://{{ include "chancery.name" (list . "hub") }}.{{ .Release.Namespace }}.sv
 - {name: HTTPS_PROXY, value: {{ quote .Values.httpsProxy }}}
 - {name: NO_PROXY, value: {{ printf "$(KUBERNETES_SERVICE_HOST),.svc,.cluster.local,%s" .Values.noProxy | trimSuffix "," | quote }}}
 {{- end }}
+{{- end }}
+
+{{- define "chancery.ambassadorID" -}}
+{{- $id := .Values.listeners.ambassadorID }}
+{{- range .Values.hub.args }}
+{{- if hasPrefix "--ambassador-id=" . }}{{ $id = trimPrefix "--ambassador-id=" . }}{{ end }}
+{{- end }}
+{{- $id }}
+{{- end }}
+
+{{/* The name of the IngressClass or the GatewayClass: (list . "the name in the values"). */}}
+{{- define "chancery.className" -}}
+{{- $id := include "chancery.ambassadorID" (index . 0) }}
+{{- $ownName := printf "chancery-%s" (regexReplaceAll "[^a-z0-9]+" (lower $id) "-") | trimSuffix "-" }}
+{{- index . 1 | default (ternary "chancery" $ownName (eq $id "default")) }}
 {{- end }}

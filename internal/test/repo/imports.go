@@ -15,7 +15,8 @@ var may = map[string][]string{
 	"collector/dir":      {"collector", "ledger", "api/..."},
 	"collector/kube":     {"collector", "ledger", "internal/fair", "internal/kube", "api/..."},
 	"collector/outbox":   {"collector", "internal/boltfile", "internal/disk", "ledger"},
-	"collector/status":   {"collector", "internal/fair", "internal/kube", "ledger", "projector", "projector/kinds", "api/..."},
+	"collector/status":   {"collector", "internal/fair", "internal/kube", "ledger", "projector", "projector/gateway", "projector/kinds", "api/..."},
+	"collector/address":  {"collector/status", "internal/kube", "ledger", "projector", "projector/gateway", "api/..."},
 	"collector/profiles": {"ledger", "ledger/natsstream"},
 	"collector/stream":   {"collector", "ledger", "ledger/natsstream"},
 	"collector/audit":    {"collector", "internal/fair", "ledger", "ledger/natsstream"},
@@ -27,7 +28,7 @@ var may = map[string][]string{
 	"projector/routing":      {"ledger", "projector", "projector/ir"},
 	"projector/gateway":      {"ledger", "projector", "projector/ir", "projector/routing", "api/..."},
 	"projector/ingress":      {"ledger", "projector", "projector/ir", "projector/routing"},
-	"projector/readers":      {"ledger", "projector", "projector/attach", "projector/compile", "projector/routing", "projector/emissary", "projector/gateway", "projector/ingress", "projector/multicluster"},
+	"projector/readers":      {"ledger", "projector", "projector/attach", "projector/compile", "projector/routing", "projector/emissary", "projector/gateway/...", "projector/ingress", "projector/multicluster"},
 	"projector/kinds":        {"projector", "projector/emissary", "projector/gateway", "projector/ingress", "projector/multicluster", "api/..."},
 	"projector/multicluster": {"ledger", "projector", "projector/routing", "api/..."},
 	"projector/envoy":        {"projector", "projector/ir"},
@@ -37,6 +38,8 @@ var may = map[string][]string{
 	"projector/compile/bound":   {"ledger", "projector", "projector/compile/objects", "projector/envoy", "projector/internal/...", "projector/ir", "projector/routing", "projector/tenancy"},
 	"projector/internal/report": {"ledger", "projector", "projector/internal/incr", "projector/routing"},
 	"projector/tenancy":         {"ledger", "projector", "projector/envoy", "projector/internal/...", "projector/ir", "projector/routing"},
+
+	"projector/gateway/binder": {"api/chancery/...", "ledger", "projector", "projector/compile/...", "projector/gateway", "projector/internal/...", "projector/ir", "projector/routing", "projector/tenancy"},
 
 	"projector/attach":    {"ledger", "projector", "projector/compile", "projector/compile/...", "projector/internal/...", "projector/ir", "projector/routing", "projector/tenancy"},
 	"projector/explain":   {"ledger", "projector", "projector/ir", "projector/envoy", "projector/kinds"},

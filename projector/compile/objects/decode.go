@@ -31,6 +31,10 @@ func (st *Store) decode(k ledger.ObjectKey, s slot) {
 	if units := slices.DeleteFunc(d.Units, func(u routing.Unit) bool { return !u.Ours }); len(units) > 0 {
 		st.Sink.Take(k, units)
 	}
+	if state.State == projector.Held && d.Ignored != "" && s.source != nil && st.Decode(s.source).Ignored != "" {
+		// Neither version is for this fleet. The object's status is left to the fleet that serves it.
+		state, d.Findings = report.State{State: projector.Accepted}, nil
+	}
 	if state.State == projector.Accepted && d.Ignored != "" {
 		state = report.Ignored(d.Ignored)
 	}
@@ -125,6 +129,10 @@ func (st *Store) keep(k ledger.ObjectKey, d *routing.Decoded) {
 		st.secrets.Put(at, d.Secret)
 	case d.Class != nil:
 		st.classes.Put(placed{cluster: k.Cluster, name: k.Name}, *d.Class)
+	case d.Labels != nil:
+		st.namespaces.Put(projector.Place{Cluster: k.Cluster, Namespace: k.Name}, d.Labels)
+	case d.Anchors != nil:
+		st.anchors.Put(at, *d.Anchors)
 	case d.Import != nil:
 		st.imports.Put(at, d.Import)
 	case d.Export:
@@ -173,6 +181,7 @@ func withLastGood(d, old routing.Decoded) routing.Decoded {
 		d.Secret = old.Secret
 	}
 	d.Class = cmp.Or(d.Class, old.Class)
+	d.Anchors = cmp.Or(d.Anchors, old.Anchors)
 	d.Import = cmp.Or(d.Import, old.Import)
 	return d
 }

@@ -1,0 +1,372 @@
+package binder
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	gatewayv1 "sigs.k8s.io/gateway-api/apis/v1"
+
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/compile/objects"
+	"github.com/chancery-dev/chancery/projector/gateway"
+	"github.com/chancery-dev/chancery/projector/internal/report"
+	"github.com/chancery-dev/chancery/projector/ir"
+	"github.com/chancery-dev/chancery/projector/routing"
+	"github.com/chancery-dev/chancery/projector/tenancy"
+)
+
+// maxCost is what one route may cost an Envoy, in plain routes. Its listeners, hostnames, matches and backends
+// multiply, and founders have no quota.
+const maxCost = 10_000
+
+var tooCostly = gateway.Errorf(projector.CodeLimit, "spec",
+	"its listeners, hostnames, matches and backends multiply to more than %d plain routes; split it, or attach it to fewer listeners", maxCost)
+
+// route is a route of any kind with its references resolved.
+type route struct {
+	age      age
+	places   []place
+	variants []variant // usually one
+	backends []*routing.Backend
+	policies []ledger.ObjectKey // the BackendTLSPolicies that name its backends
+	claim    string
+	cost     int
+}
+
+// variant has the rules of a route for the places that call backends in one way.
+type variant struct {
+	dialling dialling
+	rules    []rule
+}
+
+// place is one hostname of a route on a listener that it is attached to.
+type place struct {
+	parent   *gateway.Parent
+	gateway  ledger.ObjectKey
+	listener *listener
+	platform []routing.Role // whose resources its requests pass
+	variant  int
+	// written is the hostname as the route has it, which decides about precedence. hostname is its intersection
+	// with that of the listener, and narrower says that the listener has others too.
+	written, hostname string
+	narrower          bool
+}
+
+// rule divides the traffic of its matches into shares.
+type rule struct {
+	field   string
+	matches []gateway.Match
+	shares  []share
+}
+
+// listenerName identifies a listener as its status does.
+type listenerName struct {
+	owner ledger.ObjectKey
+	name  string
+}
+
+// attachment says that a route is attached to a listener.
+type attachment struct {
+	listener listenerName
+	route    ledger.ObjectKey
+}
+
+func (b *Binder) readRoute(k ledger.ObjectKey, u routing.Unit) {
+	source := u.Resource.(*gateway.Route)
+	ours, missing := b.parentsOf(k, source)
+	// An invalid route without parents may have had one in the field that cannot be read.
+	if !ours && (source.Valid || len(source.Parents) > 0) {
+		b.stages.Reports.Set(k, report.Ignored("none of its parents is a Gateway of this installation"))
+		if len(missing) > 0 { // it may be meant for this one
+			b.stages.Reports.Add(u.Key, slices.Concat(missing, source.Notes.Findings)...)
+		}
+		return
+	}
+
+	chosen, outcomes := b.chooseRoute(u)
+	b.stages.Reports.AddOutcomes(k, outcomes...)
+	b.stages.Reports.Set(k, chosen.State)
+	b.report(k, slices.Concat(missing, chosen.Found)...)
+	// Without a last good version, the parts of an invalid route that can be read are served.
+	r := chosen.Value
+	if r == nil || len(r.places) == 0 || r.cost == 0 {
+		return
+	}
+	b.stages.Tenants.ChargeRoutes(u, r.claim, r.cost, r.backends)
+	if r.cost > maxKeptCost {
+		r = nil
+	}
+	b.charged.Put(k, r)
+}
+
+// maxKeptCost is the cost up to which a route stays in memory even beyond its quota. A small object can have thousands of
+// places, so a dearer one is resolved again once it is known to be within the quota.
+const maxKeptCost = 32
+
+// chooseRoute resolves a route, or its last good version. The outcomes are always those of the newest version.
+func (b *Binder) chooseRoute(u routing.Unit) (chosen objects.Outcome[*route], outcomes []projector.Outcome) {
+	read := func(v objects.View, version routing.Unit) (*route, []projector.Finding, bool) {
+		r, found, own, ok := b.resolveRoute(v, version)
+		if version.Digest == u.Digest {
+			outcomes = own
+		}
+		if r != nil {
+			r.age.first = u.FirstPosition
+		}
+		return r, found, ok
+	}
+	chosen = objects.Choose(b.stages.Objects, u, read, func(o *projector.Object) []routing.Unit { return b.stages.Objects.Decode(o).Units })
+	return chosen, outcomes
+}
+
+// admitRoute attaches a route that is within its quota. r is nil if it was not kept.
+func (b *Binder) admitRoute(k ledger.ObjectKey, r *route) {
+	if b.stages.Tenants.Exceeds(routing.KeyOf(k)) {
+		return
+	}
+	if r == nil {
+		u, _ := b.routeUnits.Get(k)
+		chosen, _ := b.chooseRoute(u)
+		r = chosen.Value
+	}
+	b.routes.Put(k, r)
+	for _, p := range r.places {
+		putOnce(b.attachments, attachment{listenerName{p.listener.owner, p.listener.Name}, k})
+	}
+	for _, g := range r.gateways() {
+		for _, policy := range r.policies {
+			b.ancestries.Put(ancestry{policy, g, k}, struct{}{})
+		}
+	}
+}
+
+// gateways returns the Gateways that have the places of a route.
+func (r *route) gateways() (keys []ledger.ObjectKey) {
+	for i := range r.places {
+		if g := r.places[i].gateway; !slices.Contains(keys, g) {
+			keys = append(keys, g)
+		}
+	}
+	return keys
+}
+
+func (b *Binder) countRoutes(l listenerName) {
+	b.stages.Reports.AddOutcomes(l.owner, projector.Outcome{Listener: l.name, Attached: len(b.attachedTo.Bucket(l))})
+}
+
+// parentsOf reports whether a route has a parent of this installation, and returns a warning for each that does not exist.
+func (b *Binder) parentsOf(k ledger.ObjectKey, r *gateway.Route) (ours bool, missing []projector.Finding) {
+	for _, ref := range r.Parents {
+		p, exists := b.parents.Get(keyIn(k.Cluster, ref.Kind, ref.Namespace, ref.Name))
+		ours = ours || p.ours
+		if !exists {
+			missing = append(missing, gateway.Warningf(projector.CodeNotAttached, ref.Field,
+				"there is no %s %.100s/%.100s in cluster %s; create it or correct the reference", ref.Kind, ref.Namespace, ref.Name, k.Cluster))
+		}
+	}
+	return ours, missing
+}
+
+func parentName(ref *gateway.Parent) projector.Parent {
+	return projector.Parent{Kind: ref.Kind, Namespace: ref.Namespace, Name: ref.Name, Section: ref.Section, Port: ref.Port}
+}
+
+// resolveRoute reads one version of a route. ok is false if its last good version should be served instead.
+func (b *Binder) resolveRoute(v objects.View, u routing.Unit) (out *route, found []projector.Finding, outcomes []projector.Outcome, ok bool) {
+	in, k := u.Resource.(*gateway.Route), u.Key.Object
+	out, ok = &route{age: age{created: in.Created}, claim: in.Claim(k)}, in.Valid
+	whole := in.Notes.Clone()
+	for i := range in.Parents {
+		ref := &in.Parents[i]
+		if p, _ := b.parents.Get(keyIn(k.Cluster, ref.Kind, ref.Namespace, ref.Name)); p.ours {
+			refused := out.attach(v, k, in.Hostnames, ref, &p)
+			whole.Add(refused.Findings...)
+			outcomes = append(outcomes, projector.Outcome{Parent: parentName(ref), Conditions: refused.Conditions})
+		}
+	}
+	if len(out.variants) == 0 { // its backends have findings all the same
+		out.variants = []variant{{dialling: dialling{passthrough: k.Kind == "TLSRoute"}}}
+	}
+	bs := &backends{binder: b, view: v, route: k, notes: &whole, policies: map[ledger.ObjectKey]bool{}, resolved: map[use]*routing.Backend{}}
+	if !b.resolveRules(out, in.Rules, bs) {
+		gateway.Fail(&whole, tooCostly, gatewayv1.RouteConditionAccepted, gatewayv1.RouteReasonUnsupportedValue)
+		out, ok = nil, false
+	}
+	seen := map[[2]string]bool{} // backends are resolved once for each variant
+	for _, f := range whole.Findings {
+		if key := [2]string{f.Path, f.Message}; !seen[key] {
+			seen[key], found = true, append(found, f)
+		}
+	}
+	return out, found, append(outcomes, projector.MergeOutcomes([]projector.Outcome{{Conditions: whole.Conditions}})...), ok
+}
+
+// resolveRules completes a route that has its places. It returns false if the route costs too much.
+func (b *Binder) resolveRules(r *route, rules []gateway.Rule, bs *backends) bool {
+	for i := range r.variants {
+		v := &r.variants[i]
+		bs.dialling = v.dialling
+		places := slices.DeleteFunc(slices.Clone(r.places), func(p place) bool { return p.variant != i })
+		for j := range rules {
+			v.rules = append(v.rules, rule{field: rules[j].Field, matches: rules[j].Matches, shares: bs.shares(&rules[j])})
+			r.cost += b.costOf(&v.rules[j], places, maxCost-r.cost)
+			if r.cost > maxCost || bs.lookups > maxCost {
+				return false
+			}
+		}
+	}
+	r.backends, r.policies = bs.used, slices.SortedFunc(maps.Keys(bs.policies), ledger.ObjectKey.Compare)
+	r.cost += tenancy.AnchorCost(bs.anchorBytes) + len(r.policies)*len(r.gateways())
+	return r.cost <= maxCost && len(r.places) <= maxCost
+}
+
+// attach adds the places that a route gets by one parentRef, apart from those on listeners to which it is attached
+// already. It returns notes if the parent does not take the route.
+func (r *route) attach(v objects.View, k ledger.ObjectKey, hostnames []string, ref *gateway.Parent, p *parent) (refused gateway.Notes) {
+	key := keyIn(k.Cluster, ref.Kind, ref.Namespace, ref.Name)
+	var named, allowed, matched bool
+	for i := range p.listeners {
+		l := &p.listeners[i]
+		otherName, otherPort := ref.Section != "" && ref.Section != l.Name, ref.Port != 0 && ref.Port != l.Port.Number
+		if otherName || otherPort {
+			continue
+		}
+		named = true
+		if !slices.Contains(l.Kinds, k.Kind) || !l.Namespaces.Has(k.Namespace, v.NamespaceLabels) {
+			continue
+		}
+		allowed = true
+		at := place{parent: ref, gateway: p.gateway, listener: l, platform: p.platform}
+		if len(r.places) > maxCost || slices.ContainsFunc(r.places, func(o place) bool { return o.listener.id == l.id }) {
+			matched = true
+			continue
+		}
+		for _, more := range intersect(at, l.Hostname, hostnames) {
+			more.variant = r.variantFor(dialling{identity: p.identity, passthrough: l.Protocol == gateway.TLS && !l.Terminates})
+			r.places, matched = append(r.places, more), true
+		}
+	}
+
+	why, reason := "has no listener with this sectionName and port", gatewayv1.RouteReasonNoMatchingParent
+	switch {
+	case matched:
+		return refused
+	case allowed:
+		why, reason = "has no listener for the route whose hostname matches one of the route's", gatewayv1.RouteReasonNoMatchingListenerHostname
+	case named:
+		why = fmt.Sprintf("does not allow %ss of namespace %s there; ask its owner to change allowedRoutes", k.Kind, k.Namespace)
+		reason = gatewayv1.RouteReasonNotAllowedByListeners
+	case len(p.listeners) == 0:
+		why = "is not allowed by its Gateway"
+	}
+	f := gateway.Errorf(projector.CodeNotAttached, ref.Field, "%s %s", routing.KeyOf(key), why)
+	f.Other = &key
+	gateway.Fail(&refused, f, gatewayv1.RouteConditionAccepted, reason)
+	return refused
+}
+
+// variantFor returns the index of a variant, and adds it if it is new.
+func (r *route) variantFor(d dialling) int {
+	if i := slices.IndexFunc(r.variants, func(v variant) bool { return v.dialling == d }); i >= 0 {
+		return i
+	}
+	r.variants = append(r.variants, variant{dialling: d})
+	return len(r.variants) - 1
+}
+
+// costOf returns what a rule costs in some places. It stops counting beyond limit.
+func (b *Binder) costOf(r *rule, places []place, limit int) (cost int) {
+	if len(places) == 0 {
+		return 0
+	}
+	if !places[0].listener.Protocol.IsHTTP() {
+		return len(places) * (tenancy.ChainCost + len(r.shares))
+	}
+	dearest := places[max(0, slices.IndexFunc(places, func(p place) bool { return p.narrower }))]
+	for i := range r.matches {
+		for _, s := range r.shares {
+			cost += len(places) * b.stages.Tenants.RouteCost(new(dearest.route(*s.route, &r.matches[i])))
+			if cost > limit {
+				return cost
+			}
+		}
+	}
+	return cost
+}
+
+// intersect returns a copy of a place for each hostname that a route has in common with a listener. Of the hostnames
+// that cover the whole listener, only the most specific counts.
+func intersect(at place, listener string, hostnames []string) (places []place) {
+	covering := ""
+	for _, hostname := range hostnames {
+		switch {
+		case routing.Within(listener, hostname):
+			if covering == "" || compareHostnames(hostname, covering) < 0 {
+				covering = hostname
+			}
+		case routing.Within(hostname, listener):
+			at.written, at.hostname, at.narrower = hostname, hostname, true
+			places = append(places, at)
+		}
+	}
+	if covering != "" {
+		at.written, at.hostname, at.narrower = covering, listener, false
+		places = append(places, at)
+	}
+	return places
+}
+
+// route returns the route for one share of a match in this place.
+func (p *place) route(share ir.Route, m *gateway.Match) ir.Route {
+	fraction := share.Match.Fraction
+	share.Match = m.Match
+	share.Match.Fraction = fraction
+	if p.narrower {
+		share.Match.Host = p.hostname
+	}
+	if share.Action.Redirect != nil {
+		share.Action.Redirect = new(p.redirect(*share.Action.Redirect))
+	}
+	if slices.Contains(p.platform, routing.RoleRateLimit) && len(share.Action.Forward) > 0 {
+		share.RateLimits = p.descriptors(share.Metadata)
+	}
+	return share
+}
+
+// descriptors returns what the RateLimitService is told of the requests of a route: the Gateway and the route, with and
+// without the client's address.
+func (p *place) descriptors(route ir.Source) []ir.RateLimit {
+	names := []ir.RateLimitAction{
+		{GenericKey: &ir.KeyValue{Key: "gateway", Value: p.gateway.Namespace + "/" + p.gateway.Name}},
+		{GenericKey: &ir.KeyValue{Key: "route", Value: route.Namespace + "/" + route.Name}},
+	}
+	return []ir.RateLimit{{Actions: names}, {Actions: append(slices.Clip(names), ir.RateLimitAction{RemoteAddress: true})}}
+}
+
+// redirect completes the port of a redirect: the usual one of a new scheme, or else that of the listener.
+func (p *place) redirect(to ir.Redirect) ir.Redirect {
+	own := "http"
+	if p.listener.Protocol == gateway.HTTPS {
+		own = "https"
+	}
+	scheme, port := own, p.listener.Port.Number
+	if to.Scheme != "" {
+		scheme, port = to.Scheme, gateway.UsualPort(to.Scheme)
+	}
+	if to.Port == 0 {
+		to.Port = port
+	}
+	if to.Port != gateway.UsualPort(scheme) {
+		return to
+	}
+	// The usual port should be left out. But Envoy keeps an unusual port of the request unless it is given a host or a port.
+	if to.Host == "" {
+		to.Host = routing.ExactOnly(p.hostname)
+	}
+	if to.Host != "" || p.listener.Port.Number == gateway.UsualPort(own) {
+		to.Port = 0
+	}
+	return to
+}
