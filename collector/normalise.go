@@ -34,7 +34,8 @@ func (n Normaliser) Normalise(obj map[string]any, where, owner string) (*Object,
 		return nil, nil
 	}
 	required := gk == ConfigMapKind && name != "" && n.NginxConfigMap == ConfigMapName{namespace, name}
-	if gk == ConfigMapKind && !required && (err != nil || strings.Contains(name, projector.EmbeddedMark)) {
+	validName := err == nil && !strings.Contains(name, projector.EmbeddedMark)
+	if gk == ConfigMapKind && !required && !validName {
 		return nil, nil // nothing can refer to it
 	}
 	if err != nil {

@@ -151,10 +151,10 @@ func (r *rig) format(o *unstructured.Unstructured, template string) string {
 	return strings.TrimSpace(out.String())
 }
 
-func (r *rig) patch(name, patch string, subresources ...string) {
+func (r *rig) patch(patch string, subresources ...string) {
 	r.Helper()
 	api := r.client.Dynamic().Resource(services).Namespace(r.tenant)
-	if _, err := api.Patch(r.Context(), name, types.MergePatchType, []byte(patch), metav1.PatchOptions{}, subresources...); err != nil {
+	if _, err := api.Patch(r.Context(), "web-chancery", types.MergePatchType, []byte(patch), metav1.PatchOptions{}, subresources...); err != nil {
 		r.Fatal(err)
 	}
 }
@@ -236,7 +236,7 @@ func testService(t *testing.T, k *testbed.Kube) {
 	r.expect(services, "web-chancery", "{.spec.type} {.spec.externalTrafficPolicy} {.spec.loadBalancerSourceRanges[0]}", "LoadBalancer Local 10.0.0.0/8")
 	r.expectSlice("20101 20102 10.1.0.1")
 	r.expectAddress("web", "[] AddressNotAssigned: Service web-chancery has no load balancer")
-	r.patch("web-chancery", `{"status":{"loadBalancer":{"ingress":[{"hostname":"lb.example.com"}]}}}`, "status")
+	r.patch(`{"status":{"loadBalancer":{"ingress":[{"hostname":"lb.example.com"}]}}}`, "status")
 	r.expectAddress("web", "[lb.example.com] : ")
 
 	r.tell(changed(s, func(s *projector.GatewayService) { s.Annotations = nil }))
@@ -259,13 +259,13 @@ func testEdits(t *testing.T, k *testbed.Kube) {
 	s := r.record(r.gateway("web", "chancery", tcp(80, 20201)))
 	r.expectSlice("20201 10.1.0.1")
 	const steal = `{"spec":{"ports":[{"name":"tcp-80","port":80,"targetPort":20202}]}}`
-	r.patch("web-chancery", steal)
+	r.patch(steal)
 	r.expect(services, "web-chancery", "{.spec.ports[*].targetPort}", "20201")
-	r.patch("web-chancery", `{"metadata":{"labels":null}}`)
+	r.patch(`{"metadata":{"labels":null}}`)
 	r.expect(services, "web-chancery", `{.metadata.labels.chancery\.dev/edge-service}`, "edge")
 
 	r.restart() // without the hub, nothing mends the Service
-	r.patch("web-chancery", steal)
+	r.patch(steal)
 	r.expectSlice("")
 	r.tell(s)
 	r.expectSlice("20201 10.1.0.1")
@@ -307,9 +307,9 @@ func testStatic(t *testing.T, k *testbed.Kube) {
 	r.expectAddress("web", "AddressNotUsable: 127.0.0.1")
 	ask("192.0.2.1")
 	r.expect(services, "web-chancery", "{.spec.loadBalancerIP} {.spec.externalIPs}", "192.0.2.1")
-	r.patch("web-chancery", `{"status":{"loadBalancer":{"ingress":[{"ip":"192.0.2.9"}]}}}`, "status")
+	r.patch(`{"status":{"loadBalancer":{"ingress":[{"ip":"192.0.2.9"}]}}}`, "status")
 	r.expectAddress("web", "[192.0.2.9] AddressNotUsable")
-	r.patch("web-chancery", `{"status":{"loadBalancer":{"ingress":[{"ip":"192.0.2.1"}]}}}`, "status")
+	r.patch(`{"status":{"loadBalancer":{"ingress":[{"ip":"192.0.2.1"}]}}}`, "status")
 	r.expectAddress("web", "[192.0.2.1] : ")
 }
 

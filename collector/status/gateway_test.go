@@ -153,8 +153,8 @@ func (g *gateways) shows(s projector.ObjectStatus, want ...string) {
 	})
 }
 
-func on(name string, conditions ...projector.Condition) projector.Outcome {
-	return projector.Outcome{Parent: projector.Parent{Kind: "Gateway", Namespace: "default", Name: name}, Conditions: conditions}
+func on(name string) projector.Outcome {
+	return projector.Outcome{Parent: projector.Parent{Kind: "Gateway", Namespace: "default", Name: name}}
 }
 
 func listener(name string, routes int, conditions ...projector.Condition) projector.Outcome {
@@ -253,7 +253,7 @@ func (g *gateways) listenerSets() {
 	s.Outcomes = []projector.Outcome{{}, listener("http", 0)}
 	g.report(s)
 	g.shows(s, "Accepted@1 Programmed@1 [http Accepted@1 Programmed@1 ResolvedRefs@1 [HTTPRoute]]")
-	g.report(gone(s, projector.Ignored))
+	g.report(gone(s))
 	g.shows(s, "?Accepted@1=Pending ?Programmed@1=Pending")
 }
 
@@ -313,7 +313,7 @@ func (g *gateways) sharing() {
 		entryOf("parentRef", "second", gateway.Controller), entryOf("parentRef", "alien", "example.com/alien")))
 	g.shows(s, others, "[edge "+well+"]") // without a new report
 	g.put("GRPCRoute", "shared", "{parentRefs: [{name: second}, {name: alien}]}")
-	g.report(gone(s, projector.Ignored))
+	g.report(gone(s))
 	g.shows(s, others)
 	g.shows(alien, "?Accepted@0=Pending ?Programmed@0=Pending")
 }

@@ -129,7 +129,7 @@ func TestIngressesGetTheAddressOfTheService(t *testing.T) {
 	c.addressed("other", "lb.example.com 192.0.2.7")
 
 	// One waits, and keeps what it has; one has become another's; of one nothing is served any more.
-	taken := gone(web, projector.Ignored)
+	taken := gone(web)
 	broken := bad(other)
 	w.Handle(false, []projector.ObjectStatus{taken, broken})
 	c.addressed("web", "")
@@ -140,7 +140,7 @@ func TestIngressesGetTheAddressOfTheService(t *testing.T) {
 	// One of which the last good version is served keeps its address; what another wrote is not taken away.
 	good := broken
 	good.Serving, good.Delivery, good.Older = other.Digest, projector.DeliveryServed, true
-	w.Handle(false, []projector.ObjectStatus{good, gone(waits, projector.Ignored)})
+	w.Handle(false, []projector.ObjectStatus{good, gone(waits)})
 	c.addressed("other", "lb.example.com 192.0.2.7")
 	w.Handle(false, []projector.ObjectStatus{web})
 	c.addressed("web", "lb.example.com 192.0.2.7")

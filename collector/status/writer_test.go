@@ -102,8 +102,8 @@ func bad(s projector.ObjectStatus) projector.ObjectStatus {
 	return s
 }
 
-func gone(s projector.ObjectStatus, state projector.ObjectState) projector.ObjectStatus {
-	return projector.ObjectStatus{ObjectReport: projector.ObjectReport{Object: s.Object, State: state}, Gone: true}
+func gone(s projector.ObjectStatus) projector.ObjectStatus {
+	return projector.ObjectStatus{ObjectReport: projector.ObjectReport{Object: s.Object, State: projector.Ignored}, Gone: true}
 }
 
 // counter counts requests by verb and resource.
@@ -348,7 +348,7 @@ func TestWhatBecameOfObjectsIsWritten(t *testing.T) {
 	c.says("mapping-web", "")
 
 	// Another's now: it is not said to be served here.
-	w.Handle(false, []projector.ObjectStatus{gone(again, projector.Ignored)})
+	w.Handle(false, []projector.ObjectStatus{gone(again)})
 	c.state("web", "")
 	// A held one is said to be held.
 	held := other

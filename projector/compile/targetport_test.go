@@ -16,9 +16,9 @@ func withServices() projector.Settings {
 	return s
 }
 
-func targetPort(number uint32, g ledger.ObjectKey, port int) string {
+func targetPort(number uint32, g ledger.ObjectKey) string {
 	return fmt.Sprintf("\n---\n{apiVersion: chancery.dev/v1alpha1, kind: TargetPort, metadata: {name: '%d'}, "+
-		"spec: {ambassadorID: default, namespace: %s, gateway: %s, port: %d, protocol: TCP}}", number, g.Namespace, g.Name, port)
+		"spec: {ambassadorID: default, namespace: %s, gateway: %s, port: 80, protocol: TCP}}", number, g.Namespace, g.Name)
 }
 
 // servicePort returns the first port of the Service that a Gateway asks for.
@@ -49,7 +49,7 @@ func (in *install) gatewayOn80(namespace string) (g ledger.ObjectKey, target uin
 	in.write(gatewayObject("HTTPRoute "+namespace+"/web", "parentRefs: [{name: edge, port: 80}], rules: [{"+toWeb+"}]"))
 	proposed := in.servicePort(g)
 	in.expectClosed(proposed.Target)
-	in.write(targetPort(proposed.Target, g, 80))
+	in.write(targetPort(proposed.Target, g))
 	if got := in.servicePort(g); proposed.Recorded || got != (projector.GatewayPort{Port: 80, Target: proposed.Target, Recorded: true}) {
 		in.t.Fatalf("proposed %+v, then %+v", proposed, got)
 	}
@@ -98,7 +98,7 @@ func TestNobodyTakesATargetPort(t *testing.T) {
 	const number = 20001
 	older := in.write(resource("TCPMapping rogue/early", fmt.Sprintf("port: %d, service: '10.0.0.1:1'", number)))
 	g := in.write(gatewayOn("shop/edge", 80))
-	in.write(targetPort(number, g, 80))
+	in.write(targetPort(number, g))
 	in.expectState(older, projector.Rejected)
 
 	rogue := in.write(gatewayOn("rogue/edge", number))
@@ -122,7 +122,7 @@ func TestAPortInUseIsNotProposed(t *testing.T) {
 	first := in.servicePort(g).Target
 	in.write(resource("TCPMapping blog/db", fmt.Sprintf("port: %d, service: '10.0.0.1:1'", first)))
 	second := in.servicePort(g).Target
-	in.write(strings.Replace(targetPort(second, g, 80), "default", "other", 1))
+	in.write(strings.Replace(targetPort(second, g), "default", "other", 1))
 	if third := in.servicePort(g); second == first || third.Target == second || third.Recorded {
 		t.Errorf("proposed %d, %d and %+v", first, second, third)
 	}
@@ -134,7 +134,7 @@ func TestTwoClustersRecordOneTargetPort(t *testing.T) {
 	east, number := in.gatewayOn80("shop")
 	west := east
 	west.Cluster = "west"
-	for _, o := range readYAML(t, "west", []byte(gatewayClass+gatewayOn("shop/edge", 80)+targetPort(number, west, 80)), 0) {
+	for _, o := range readYAML(t, "west", []byte(gatewayClass+gatewayOn("shop/edge", 80)+targetPort(number, west)), 0) {
 		in.put(o.Key, o.Raw)
 	}
 	if got := in.servicePort(west); got.Recorded || got.Target == number {
