@@ -556,8 +556,8 @@ func TestIgnored(t *testing.T) {
 	in.tell(in.east.put("gateway.networking.k8s.io/v1", "GRPCRoute", "web", map[string]any{"spec": map[string]any{}}))
 	s := in.waitStatus(func(s httpapi.Status) bool { return s.Objects["ignored"] == 1 })
 	l := get[httpapi.List[httpapi.Object]](t, in.client(pki.Operator), "/v1/objects?kind=grpcroute")
-	if len(l.Items) != 1 || l.Items[0].State != "ignored" || !strings.Contains(l.Items[0].Why, "not served") || s.Ignored[l.Items[0].Why] != 1 {
-		t.Errorf("of a GRPCRoute nothing is served: %+v, %v", l.Items, s.Ignored)
+	if len(l.Items) != 1 || l.Items[0].State != "ignored" || !strings.Contains(l.Items[0].Why, "none of its parents") || s.Ignored[l.Items[0].Why] != 1 {
+		t.Errorf("a GRPCRoute without a parent: %+v, %v", l.Items, s.Ignored)
 	}
 }
 
