@@ -19,6 +19,18 @@ type config struct {
 
 var devNull, _ = ir.NewLogFile("/dev/null", nil)
 
+// anchor is the certificate of an authority whose key was thrown away.
+const anchor = `-----BEGIN CERTIFICATE-----
+MIIBNDCB56ADAgECAhQrmqFXB6kaIdarEafc+zWdflFo0jAFBgMrZXAwDzENMAsG
+A1UEAwwEdGVzdDAgFw0yNjEyMjcwNjI1MjhaGA8yMTI2MTIwMzA2MjUyOFowDzEN
+MAsGA1UEAwwEdGVzdDAqMAUGAytlcAMhABhq6DnRDCmhsIaKx2MLYiVB6b/iL2um
+jBYM8zUi9mMHo1MwUTAdBgNVHQ4EFgQUdnzjl3KIRWLBOusec39UoA1q8SMwHwYD
+VR0jBBgwFoAUdnzjl3KIRWLBOusec39UoA1q8SMwDwYDVR0TAQH/BAUwAwEB/zAF
+BgMrZXADQQAWyh69RwMKFehoULJz7dgmqzJjnPUua+ZYmmWOE7/gwtiy2XQRNTlq
+55+sVsxJ7vGvbtwkkMkpTmHNxuSH9hoN
+-----END CERTIFICATE-----
+`
+
 // full uses every field of the ir: TestFullIsFull says so.
 func full() config {
 	second := ptr(time.Second)
@@ -53,6 +65,7 @@ func full() config {
 			AddAuthHeaders: []ir.HeaderValue{{Name: "x-asks", Value: "chancery"}},
 			BodyBytes:      4096, PartialBody: true, FailOpen: true, ErrorStatus: 503, ClearRouteCache: true, HostHeader: "auth.example",
 		}},
+		{Name: "route-auth"},
 		{Name: "rate-limit", RateLimit: &ir.RateLimitService{Upstream: "limits", Domain: "shop", Timeout: time.Second, FailClosed: true, ResourceExhaustedCode: true}},
 	}
 	replies := []ir.LocalReply{
@@ -132,6 +145,7 @@ func full() config {
 		{Match: ir.Match{Path: "/r3"}, Action: ir.Action{Redirect: &ir.Redirect{Code: 307, Regex: &ir.RegexRewrite{Pattern: "^/r3(.*)", Substitution: `\1`}}}},
 		{Match: ir.Match{Path: "/r4"}, Action: ir.Action{Redirect: &ir.Redirect{Code: 303, PrefixIsSet: true}}},
 		{Match: ir.Match{Path: "/keep"}, Action: forward("static"), KeepReplies: true},
+		{Match: ir.Match{Path: "/login"}, Action: forward("verified"), Auth: &ir.ExtAuthz{Upstream: "auth", GRPC: true, Timeout: time.Second}},
 		{Match: ir.Match{Path: "/direct"}, Action: ir.Action{Direct: &ir.Direct{Status: 418, Body: "short and stout"}}},
 	}
 	grpcAuth := []ir.Filter{
@@ -146,6 +160,7 @@ func full() config {
 		ALPN: []string{"h2", "http/1.1"}, ClientSANs: sans,
 	}
 	plainTLS := &ir.ServerTLS{Certificates: []string{"east/shop/web/certificate"}}
+	anchoredTLS := &ir.ServerTLS{Certificates: plainTLS.Certificates, ClientAnchors: []string{anchor}, AcceptUntrusted: true}
 
 	return config{
 		Listeners: []ir.Listener{
@@ -181,7 +196,7 @@ func full() config {
 						Routes: "plain", Filters: grpcAuth, LocalReplies: replies, HeaderCases: []string{"X-Case"}, EscapedSlashes: "unescape-forward",
 						Tracing: &ir.Tracing{Upstream: "traces", Driver: "datadog", ServiceName: "shop", Client: 100, Random: 100, Overall: 100},
 					}},
-					{Name: "otel", ServerNames: []string{"o.example"}, TLSOnly: true, TLS: plainTLS, HTTP: &ir.HTTP{
+					{Name: "otel", ServerNames: []string{"o.example"}, TLSOnly: true, TLS: anchoredTLS, HTTP: &ir.HTTP{
 						Routes: "plain", Filters: brokenAuth,
 						Tracing: &ir.Tracing{Upstream: "traces", Driver: "opentelemetry", ServiceName: "shop", Client: 100, Random: 100, Overall: 100},
 					}},
@@ -201,6 +216,10 @@ func full() config {
 			{Name: "tcp-9001", Address: "127.0.0.1", Port: 19001, Chains: []ir.Chain{
 				{Name: "one", HTTP: &ir.HTTP{Routes: "scoped", Scoped: true, Filters: brokenAuth}},
 			}},
+			{
+				Name: "udp-9002", Address: "127.0.0.1", Port: 19002, PublicPort: 53, UDP: true,
+				Datagrams: []ir.Weighted{{Upstream: "static", Weight: 1}, {Upstream: "dns", Weight: 3}},
+			},
 		},
 		Tables: []ir.RouteTable{
 			{
@@ -245,6 +264,9 @@ func full() config {
 			{Name: "dns", Discovery: ir.DiscoverDNS, Hosts: []ir.HostPort{{Host: "localhost", Port: 9}}, Addresses: "127.0.0.0/8", DNS: &ir.DNS{V4: true, V6: true, RespectTTL: true}, LB: ir.LoadBalancer{Policy: "least_request"}},
 			{Name: "logical", Discovery: ir.DiscoverLogicalDNS, Hosts: []ir.HostPort{{Host: "localhost", Port: 9}}, DNS: &ir.DNS{V6: true}, TLS: &ir.ClientTLS{SystemCA: true, SANs: []ir.StringMatch{{Exact: "localhost"}}}},
 			{Name: "downstream", Discovery: ir.DiscoverStatic, Downstream: true, HeaderCase: true, Hosts: []ir.HostPort{{Host: "127.0.0.1", Port: 9}}},
+			{Name: "verified", Hosts: []ir.HostPort{{Host: "127.0.0.1", Port: 9}}, TLS: &ir.ClientTLS{
+				Anchors: []string{anchor}, Hostnames: []string{"inside.example"}, URIs: []string{"spiffe://example/shop"},
+			}},
 			{Name: "auth", Hosts: []ir.HostPort{{Host: "127.0.0.1", Port: 9}}, HTTP2: true},
 			{Name: "limits", Hosts: []ir.HostPort{{Host: "127.0.0.1", Port: 9}}, HTTP2: true, LB: ir.LoadBalancer{Policy: "random"}},
 			{Name: "logs", Hosts: []ir.HostPort{{Host: "127.0.0.1", Port: 9}}, HTTP2: true},

@@ -41,8 +41,11 @@ func routeAuth(a *ir.ExtAuthz) (*compositev3.CompositePerRoute, error) {
 	if err != nil {
 		return nil, err
 	}
-	always := &xdsmatcherv3.Matcher{OnNoMatch: matcherAction("execute", &compositev3.ExecuteFilterAction{TypedConfig: filter})}
-	return &compositev3.CompositePerRoute{Matcher: always}, nil
+	always, err := matcherAction("execute", &compositev3.ExecuteFilterAction{TypedConfig: filter})
+	if err != nil {
+		return nil, err
+	}
+	return &compositev3.CompositePerRoute{Matcher: &xdsmatcherv3.Matcher{OnNoMatch: always}}, nil
 }
 
 // RouteAuth returns the authorisation that a route asks for by itself, or nil.

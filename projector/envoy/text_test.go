@@ -11,6 +11,7 @@ import (
 // are written as JSON.
 var severalLines = []string{
 	"AccessLog.JSON", "AccessLog.Text", "Direct.Body", "Filter.Lua", "LocalReply.Body", "LocalReply.JSON",
+	"ServerTLS.ClientAnchors", "ClientTLS.Anchors",
 	"EndpointSet.", "Locality.", "Charge.", "SecretRef.", "Consul.",
 	"RouteTable.Name",    // its listener's HTTP.Routes is refused
 	"HTTP.HeaderCases",   // Envoy gets none of them

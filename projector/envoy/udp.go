@@ -32,7 +32,10 @@ func proxyDatagrams(m *listenerv3.Listener, l ir.Listener) error {
 	matcher, list := &xdsmatcherv3.Matcher{}, &xdsmatcherv3.Matcher_MatcherList{}
 	rest := total
 	for _, to := range l.Datagrams {
-		action := matcherAction("route", &udpproxyv3.Route{Cluster: to.Upstream})
+		action, err := matcherAction("route", &udpproxyv3.Route{Cluster: to.Upstream})
+		if err != nil {
+			return err
+		}
 		rest -= to.Weight
 		if rest == 0 {
 			matcher.OnNoMatch = action
@@ -63,9 +66,13 @@ func portHashes(threshold, modulo uint32) *xdsmatcherv3.Matcher_MatcherList_Pred
 	}}
 }
 
-func matcherAction(name string, m message) *xdsmatcherv3.Matcher_OnMatch {
-	action := &xdscorev3.TypedExtensionConfig{Name: name, TypedConfig: packOwn(m)}
-	return &xdsmatcherv3.Matcher_OnMatch{OnMatch: &xdsmatcherv3.Matcher_OnMatch_Action{Action: action}}
+func matcherAction(name string, m message) (*xdsmatcherv3.Matcher_OnMatch, error) {
+	config, err := packAny(m)
+	if err != nil {
+		return nil, err
+	}
+	action := &xdscorev3.TypedExtensionConfig{Name: name, TypedConfig: config}
+	return &xdsmatcherv3.Matcher_OnMatch{OnMatch: &xdsmatcherv3.Matcher_OnMatch_Action{Action: action}}, nil
 }
 
 // Datagrams returns the upstreams of a UDP proxy with their weights, or nil for another listener.
