@@ -500,13 +500,16 @@ func hasRoom(f *federation.FleetState) bool {
 // maxForgotten bounds the objects whose refusals one decision forgets.
 const maxForgotten = 100
 
-// refuse returns the decision that records refusals. It also forgets those of objects that no longer exist.
+// refuse returns the decision that records refusals. It also forgets those of objects that no longer exist,
+// unless a hold keeps them.
 func (c *Core) refuse(refused map[ledger.ObjectKey]projector.Refusal) federation.Decision {
 	for _, k := range slices.SortedFunc(maps.Keys(refused), ledger.ObjectKey.Compare) {
 		c.log(slog.LevelWarn, "an Envoy refuses an object", slog.String("object", k.String()), slog.String("message", refused[k].Message))
 	}
+	wanted := c.wanted()
 	for _, k := range slices.SortedFunc(maps.Keys(c.decided().Refused), ledger.ObjectKey.Compare) {
-		if _, again := refused[k]; !again && c.Source(k) == nil && len(refused) < maxForgotten {
+		gone := c.Source(k) == nil && wanted[k] == nil
+		if _, again := refused[k]; !again && gone && len(refused) < maxForgotten {
 			refused[k] = projector.Refusal{}
 		}
 	}
