@@ -202,7 +202,8 @@ func (c *watch) findSteady(pos ledger.Position) {
 		if !valid || r.flaw != flawless { // the last good version may be served instead, or a hold's
 			good, has := last.of(k)
 			_, stays := first.of(k)
-			if !has || !stays || valid && r.path != good.path || c.f.holds.on(k) {
+			kept, moved := has && stays, valid && r.path != good.path
+			if !kept || moved || c.f.holds.on(k) {
 				continue
 			}
 			r = good

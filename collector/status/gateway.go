@@ -135,8 +135,9 @@ func (w *Writer) beginDraft(k ledger.ObjectKey) *draft {
 	o := w.objects[k]
 	s, reported := w.wanted[k]
 	reported = reported && s.State != projector.Ignored
+	released := o != nil && o.released && o.current
 	// Otherwise the cluster may be in shadow mode, and what is in the status is another install's.
-	active := reported || len(w.classes) > 0 || o != nil && o.released && o.current
+	active := reported || released || len(w.classes) > 0
 	if o == nil || o.replaced || !active {
 		w.mu.Unlock()
 		return nil

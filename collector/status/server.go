@@ -230,7 +230,8 @@ func (s server) patchState(ctx context.Context, kind stateKind, m endpoint, k le
 	if err != nil {
 		return storedState{}, err
 	}
-	u, err := s.client.Resource(m.resource).Namespace(k.Namespace).Patch(ctx, k.Name, types.JSONPatchType, b, metav1.PatchOptions{FieldManager: s.stateManager()}, m.subresource...)
+	options := metav1.PatchOptions{FieldManager: s.stateManager()}
+	u, err := s.client.Resource(m.resource).Namespace(k.Namespace).Patch(ctx, k.Name, types.JSONPatchType, b, options, m.subresource...)
 	r := m.resource
 	if m.subresource != nil {
 		r.Resource += "/status"

@@ -51,7 +51,8 @@ type pass struct {
 	gapped    selection.Versions                             // changes that would have left a gap alone
 	uncovered map[ledger.ObjectKey]map[ledger.ObjectKey]bool // see failures
 	tooSmall  *rollout.Gate                                  // the reason why the new settings are stopped before they reach a ring, or nil
-	compiled  []*Compiled                                    // of each ring that a rollout has reached, and then of the last; nil there if it stays as it is
+	// compiled has each ring that a rollout has reached, and then the last, which is nil if it stays as it is.
+	compiled []*Compiled
 	// done means that the core has the result, and validated that an Envoy has accepted its snapshots.
 	done, validated bool
 	checked         map[projector.Fingerprint]bool // the snapshots that were validated for this pass
@@ -74,7 +75,6 @@ type result struct {
 // running describes a rollout under way.
 type running struct {
 	tenant     string
-	kind       rollout.Kind
 	restarts   int
 	paused     bool
 	rollback   bool // as in batch, while the hold lasts
@@ -219,7 +219,9 @@ func (p *pass) findUncovered(before selection.Rings) {
 			}
 			had := sourcesWith(before.Ring(i, p.sourceOf).Of(suspect, p.sourceOf))
 			for k := range sourcesWith(p.onTrial[suspect]) {
-				if _, underWay := p.rings.Newest(k); k != suspect && !had[k] && (underWay || !inService[k]) {
+				_, underWay := p.rings.Newest(k)
+				untried := underWay || !inService[k]
+				if k != suspect && !had[k] && untried {
 					p.uncovered[suspect][k] = !inService[k]
 				}
 			}
@@ -420,7 +422,7 @@ func (p *pass) commit(m move) {
 // describe returns the rollout that a move begins or takes further.
 func (p *pass) describe(m move) running {
 	if b := m.batch; b != nil {
-		return running{tenant: b.tenant, kind: b.kind, rollback: b.rollback, stuck: b.stuck, watchBytes: m.watchBytes}
+		return running{tenant: b.tenant, rollback: b.rollback, stuck: b.stuck, watchBytes: m.watchBytes}
 	}
 	return p.running[m.advance.id]
 }

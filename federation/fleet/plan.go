@@ -142,9 +142,10 @@ func (c *Core) plan(p *pass) bool {
 	p.served, p.running = f.Revision(f.Target.Revision).RevisionData, map[uint64]running{}
 	for _, r := range f.UnderWay() {
 		p.running[r.ID] = running{
-			tenant: r.Tenant, kind: r.Kind, restarts: r.Restarts, removes: r.Effect.MayRemove(),
+			tenant: r.Tenant, restarts: r.Restarts, removes: r.Effect.MayRemove(),
 			paused: r.State == federation.Paused, watchBytes: r.Watch().Bytes(),
-			rollback: r.Kind.Urgent() && f.Hold(r.Tenant) != nil, stuck: slices.ContainsFunc(slices.Collect(maps.Keys(r.Changes)), c.stuck),
+			rollback: r.Kind.Urgent() && f.Hold(r.Tenant) != nil,
+			stuck:    slices.ContainsFunc(slices.Collect(maps.Keys(r.Changes)), c.stuck),
 		}
 	}
 	if p.outdated {
