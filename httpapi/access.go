@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -9,43 +10,25 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
-	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/internal/pki"
-	"github.com/chancery-dev/chancery/ledger"
 )
 
-// right is what an operation needs, and a role gives.
-type right string
+// An Authenticator finds out who makes a request, in one way of signing in. It returns
+// ErrNoCredentials if the request does not try that way. Any other error refuses the request, and is shown to the client.
+type Authenticator func(r *http.Request) (Caller, error)
 
-// The rights.
-const (
-	rightFetch   right = "fetch"   // what is named by its content
-	rightView    right = "view"    // everything that there is to see
-	rightHold    right = "hold"    // holds in namespaces; which, the hub asks command.Request.Within
-	rightOperate right = "operate" // everything else
-)
-
-// rights are what each role gives. Other roles have no business here.
-var rights = map[pki.Role][]right{
-	pki.Operator: {rightFetch, rightView, rightHold, rightOperate},
-	pki.Holder:   {rightFetch, rightView, rightHold},
-	pki.Viewer:   {rightFetch, rightView},
-	pki.Edge:     {rightFetch},
-	pki.Hub:      {rightFetch},
-}
-
-// may reports whether somebody has a right.
-func may(id pki.Identity, r right) bool { return slices.Contains(rights[id.Role], r) }
-
-// forbidden says to somebody what is missing, and how to get it.
-func forbidden(id pki.Identity, r right) string {
-	out := fmt.Sprintf("role %s of %s lacks the right to %s", id.Role, id.Name, r)
+// forbidden tells a caller which right is missing, and how to get it.
+func forbidden(c Caller, r Right) string {
+	if !slices.Contains(pki.Roles, pki.Role(c.Source)) {
+		return fmt.Sprintf("%s lacks the right to %s; chancery whoami shows what you may do; ask an operator", c.Name, r)
+	}
+	out := fmt.Sprintf("role %s of %s lacks the right to %s", c.Source, c.Name, r)
 	switch r {
 	case rightHold:
 		return out + "; ask an operator, or get a certificate from: chancery pki issue --role holder --namespaces CLUSTER/NAMESPACE"
-	case rightView:
+	case rightView, rightFetch:
 		return out + "; ask an operator for a certificate from: chancery pki issue --role viewer"
-	case rightFetch, rightOperate:
+	case rightOperate:
 	}
 	return out + "; ask an operator, or get a certificate from: chancery pki issue --role operator"
 }
@@ -65,51 +48,69 @@ func identify(r *http.Request) (pki.Identity, error) {
 
 const issueAny = "chancery pki issue --role operator|holder|viewer"
 
-type peerKey struct{}
-
-func withPeer(ctx context.Context, id pki.Identity) context.Context {
-	return context.WithValue(ctx, peerKey{}, id)
-}
-
-func peer(ctx context.Context) pki.Identity {
-	id, _ := ctx.Value(peerKey{}).(pki.Identity)
-	return id
-}
-
-// actorOf names somebody as decisions do.
-func actorOf(id pki.Identity) ledger.Actor {
-	return ledger.Actor{Name: id.Name, Source: string(id.Role)}
-}
-
-// withinOf returns the parts that somebody speaks for.
-func withinOf(id pki.Identity) federation.Within {
-	var out federation.Within
-	for _, n := range id.Namespaces.All() {
-		out = append(out, federation.Scope{Cluster: ledger.ClusterName(n.Cluster), Namespace: n.Name})
-	}
-	return out
-}
-
-// authorize finds out who asks. What is no operation, such as the OpenAPI
-// document, is for those who may view.
-func (s *server) authorize(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		id, err := identify(r)
-		switch {
-		case err != nil:
-			problem(w, http.StatusUnauthorized, err.Error())
-		case !may(id, rightView) && (!may(id, rightFetch) || !content(r.URL.Path)):
-			problem(w, http.StatusForbidden, forbidden(id, rightView))
-		default:
-			next.ServeHTTP(w, r.WithContext(withPeer(r.Context(), id)))
+// Authenticate returns who makes a request. It tries Config.Authenticators, and then the client's
+// certificate.
+func (a *API) Authenticate(r *http.Request) (Caller, error) {
+	for _, authenticate := range a.server.Authenticators {
+		if c, err := authenticate(r); !errors.Is(err, ErrNoCredentials) {
+			return c, err
 		}
-	})
+	}
+	id, err := identify(r)
+	if err != nil {
+		return Caller{}, err
+	}
+	c := callerOf(id)
+	c.Until = r.TLS.PeerCertificates[0].NotAfter
+	return c, nil
+}
+
+// ServeHTTP implements http.Handler.
+func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	c, err := a.Authenticate(r)
+	if err != nil {
+		problem(w, http.StatusUnauthorized, err.Error())
+		return
+	}
+	a.serve(w, r, c)
+}
+
+// As returns a client that calls the API within this process as the given caller, with the caller's
+// rights and limits.
+func (a *API) As(c Caller) *Client {
+	return inProcess(func(w http.ResponseWriter, r *http.Request) { a.serve(w, r, c) })
+}
+
+// serve answers a caller's request. What is not an operation, such as the OpenAPI document, is for
+// those who may view anything.
+func (a *API) serve(w http.ResponseWriter, r *http.Request, c Caller) {
+	fetches := c.May(rightFetch) && content(r.URL.Path)
+	if !c.May(rightView) && !fetches && r.URL.Path != whoAmIPath {
+		problem(w, http.StatusForbidden, forbidden(c, rightView))
+		return
+	}
+	ctx := withCaller(r.Context(), c)
+	if !c.Until.IsZero() {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, c.Until)
+		defer cancel()
+	}
+	a.handler.ServeHTTP(w, r.WithContext(ctx))
+}
+
+const whoAmIPath = "/v1/whoami"
+
+func (s *server) registerWhoAmI(api huma.API) {
+	huma.Register(api, operation("", "whoami", http.MethodGet, whoAmIPath, "Show who you are and what you may do"),
+		func(ctx context.Context, _ *struct{}) (*body[Caller], error) {
+			return &body[Caller]{caller(ctx)}, nil
+		})
 }
 
 // policy says who may use an operation and what it answers about.
 type policy struct {
-	right right
-	past  bool // it can answer as of a moment
+	right Right // "" if signing in is enough
+	past  bool  // it can answer as of a moment
 }
 
 const policyKey = "policy" // in huma.Operation.Metadata
@@ -126,9 +127,9 @@ func policyOf(op *huma.Operation) policy {
 func (s *server) allow(api huma.API) func(huma.Context, func(huma.Context)) {
 	return func(ctx huma.Context, next func(huma.Context)) {
 		need := policyOf(ctx.Operation()).right
-		id := peer(ctx.Context())
-		if !may(id, need) {
-			_ = huma.WriteErr(api, ctx, http.StatusForbidden, forbidden(id, need)) // the client is gone
+		who := caller(ctx.Context())
+		if need != "" && !who.May(need) {
+			_ = huma.WriteErr(api, ctx, http.StatusForbidden, forbidden(who, need)) // the client is gone
 			return
 		}
 		next(ctx)

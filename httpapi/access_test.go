@@ -23,7 +23,8 @@ import (
 
 // Who may use an operation.
 const (
-	fetchers  = "edge holder hub operator viewer"
+	anybody   = "collector edge envoy holder hub nats operator viewer"
+	fetchers  = "edge hub operator viewer"
 	viewers   = "holder operator viewer"
 	holders   = "holder operator"
 	operators = "operator"
@@ -32,6 +33,8 @@ const (
 // access is who may use each operation of the API. There is none that is not here.
 var access = map[string]string{
 	"GET /v1/target": fetchers, "GET /v1/snapshots/{fingerprint}/manifest": fetchers, "GET /v1/chunks/{digest}": fetchers,
+
+	"GET /v1/whoami": anybody,
 
 	"GET /v1/traffic": viewers,
 

@@ -52,7 +52,7 @@ type LabelCommand struct {
 }
 
 // commandOperation describes an operation that records a decision.
-func commandOperation(need right, id, path, summary string) huma.Operation {
+func commandOperation(need Right, id, path, summary string) huma.Operation {
 	op := operation(need, id, http.MethodPost, path, summary)
 	op.Errors = append(op.Errors, http.StatusNotFound, http.StatusConflict, http.StatusGatewayTimeout)
 	return op
@@ -118,8 +118,8 @@ func (s *server) do(ctx context.Context, fleet string, r command.Request) (*body
 	if unclear != nil {
 		return nil, refusal(unclear)
 	}
-	who := peer(ctx)
-	r.Actor, r.Within = actorOf(who), withinOf(who)
+	who := caller(ctx)
+	r.Actor, r.Within = who.actor(), who.within(rightHold)
 	ctx, cancel := context.WithTimeout(ctx, decideLimit)
 	defer cancel()
 	a, err := s.Hub.Do(ctx, r)

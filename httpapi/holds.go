@@ -360,7 +360,12 @@ func (s *server) planRollback(ctx context.Context, c RollbackCommand) (*body[Rol
 	if err != nil {
 		return nil, err
 	}
-	r.Within = withinOf(peer(ctx))
+	// Those who may not hold see the plan for the objects that they may view.
+	who := caller(ctx)
+	r.Within = who.within(rightView)
+	if who.May(rightHold) {
+		r.Within = who.within(rightHold)
+	}
 	p, err := s.Hub.Plan(ctx, r)
 	if err != nil {
 		return nil, refusal(err)

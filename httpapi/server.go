@@ -85,6 +85,8 @@ type Config struct {
 	Beside func() ([]string, error)
 	// Authority issues the certificates of clusters that join. Nil means that none can.
 	Authority *pki.Authority
+	// Authenticators are the ways of signing in besides a certificate, in the order in which they are tried.
+	Authenticators []Authenticator
 	// URL is that of this API for clusters that join, or "" if it is unknown.
 	URL string
 	// NATS has the URLs of NATS for them, separated by commas, or "" if it runs beside the hub.
@@ -118,21 +120,31 @@ type server struct {
 	planning  chan struct{} // a place for each plan of objects, which is large and compiled
 }
 
-// New returns the handler of the API. Its server must request client certificates (see
-// pki.Keeper.ServerTLS), because the client's role determines what it may do.
-func New(cfg Config) http.Handler {
-	s := newServer(cfg)
-	return s.bound(s.authorize(s.routes()))
+// API is the handler of the API.
+type API struct {
+	server  *server
+	handler http.Handler // expects the caller in the request's context
 }
 
-// Local returns a client that calls the API within this process, without a network, as an operator
-// with the given name.
-func Local(cfg Config, name string) *Client {
+// New returns the API. Its server must request client certificates (see pki.Keeper.ServerTLS).
+func New(cfg Config) *API {
 	s := newServer(cfg)
-	h := s.routes()
-	return &Client{base: "http://local", http: &http.Client{Transport: direct{http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		h.ServeHTTP(w, r.WithContext(withPeer(r.Context(), pki.Identity{Role: pki.Operator, Name: name})))
-	})}}}
+	return &API{server: s, handler: s.bound(s.routes())}
+}
+
+// Local returns a client that calls the API within this process, without a network and without
+// limits, as an operator with the given name.
+func Local(cfg Config, name string) *Client {
+	h := newServer(cfg).routes()
+	operator := callerOf(pki.Identity{Role: pki.Operator, Name: name})
+	return inProcess(func(w http.ResponseWriter, r *http.Request) {
+		h.ServeHTTP(w, r.WithContext(withCaller(r.Context(), operator)))
+	})
+}
+
+// inProcess returns a client whose requests are answered by a handler.
+func inProcess(h http.HandlerFunc) *Client {
+	return &Client{base: "http://local", http: &http.Client{Transport: direct{h}}}
 }
 
 func newServer(cfg Config) *server {
@@ -162,6 +174,7 @@ func (s *server) routes() http.Handler {
 	config.RejectUnknownQueryParameters = true
 	api := humago.New(mux, config)
 	api.UseMiddleware(s.allow(api), s.travel(api))
+	s.registerWhoAmI(api)
 	s.registerReads(api)
 	s.registerWait(api)
 	s.registerExplain(api)
@@ -259,7 +272,7 @@ type FleetParam struct {
 }
 
 // operation describes an operation and the right that it needs.
-func operation(need right, id, method, path, summary string) huma.Operation {
+func operation(need Right, id, method, path, summary string) huma.Operation {
 	return huma.Operation{
 		OperationID: id, Method: method, Path: path, Summary: summary, MaxBodyBytes: maxBody, Metadata: map[string]any{policyKey: policy{right: need}},
 		Errors: []int{http.StatusUnauthorized, http.StatusForbidden, http.StatusUnprocessableEntity, http.StatusServiceUnavailable},
