@@ -15,6 +15,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/chancery-dev/chancery/internal/spell"
 )
 
 // maxDepth bounds how deep untyped values (a Module's config, say) may nest.
@@ -194,7 +196,7 @@ func others(m map[string]any, known map[string]bool) (out []string) {
 // top decodes metadata and spec. Status is not configuration and is skipped.
 func (d *decoder) top(obj Object, value map[string]any) {
 	for _, key := range others(value, topLevel) {
-		d.unknown(fieldPath{}, key, value[key])
+		d.unknown(fieldPath{}, key, value[key], topLevel)
 	}
 	d.metadata(obj.Meta(), value["metadata"])
 	spec := value["spec"]
@@ -227,9 +229,13 @@ func (d *decoder) metadata(meta *ObjectMeta, raw any) {
 	}
 }
 
-func (d *decoder) unknown(path fieldPath, key string, value any) {
-	n := len(d.problems)
-	d.warnf(path.field(key), "is not a field of %s: it has no effect", d.versionName)
+// unknown reports a field that is none of the known ones.
+func (d *decoder) unknown(path fieldPath, key string, value any, known map[string]bool) {
+	n, meant := len(d.problems), ""
+	if n < maxProblems {
+		meant = spell.Aside(key, slices.Sorted(maps.Keys(known)))
+	}
+	d.warnf(path.field(key), "is not a field of %s%s: it has no effect", d.versionName, meant)
 	if len(d.problems) > n {
 		d.problems[n].Unknown, _ = new(decoder).untyped(fieldPath{}, value, 0)
 	}
@@ -355,7 +361,7 @@ func (d *decoder) object(path fieldPath, raw any, dst reflect.Value) {
 		known = schema.legacy
 	}
 	for _, key := range others(m, known) {
-		d.unknown(path, key, m[key])
+		d.unknown(path, key, m[key], known)
 	}
 	set := 0
 	for i := range schema.fields {

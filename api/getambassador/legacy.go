@@ -143,10 +143,9 @@ func (l *LabelSpecifier) fromV2Map(d *decoder, path fieldPath, m map[string]any)
 		out := &LabelRequestHeaders{Key: key}
 		d.value(at.field("header"), name, addressable(&out.HeaderName), &noChecks)
 		d.value(at.field("omit_if_not_present"), header["omit_if_not_present"], addressable(&out.OmitIfNotPresent), &noChecks)
-		for _, other := range slices.Sorted(maps.Keys(header)) {
-			if other != "header" && other != "omit_if_not_present" {
-				d.unknown(at, other, header[other])
-			}
+		known := map[string]bool{"header": true, "omit_if_not_present": true}
+		for _, other := range others(header, known) {
+			d.unknown(at, other, header[other], known)
 		}
 		if out.HeaderName == "" {
 			d.errorf(at.field("header"), "must not be empty")

@@ -57,7 +57,7 @@ func (a attempt) rollBack(f *federation.FleetState, r RollbackRequest, w federat
 func (a attempt) mayRollBack(f *federation.FleetState, w federation.Within, hold federation.Hold) error {
 	if a.core.Fleet(f.Name).Outdated() {
 		return fmt.Errorf("what this version of Chancery compiles has not reached all edges, and a rollback would take it along; "+
-			"see chancery rollout ls, or roll back with --pin: %w", ErrRefused)
+			"see chancery get rollouts, or roll back with --pin: %w", ErrRefused)
 	}
 	// Nobody may put a hold over one that they could not release.
 	for _, other := range f.Holds {

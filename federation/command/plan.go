@@ -39,7 +39,7 @@ type RollbackRequest struct {
 	// Only limits which objects are rolled back, and which the hold applies to later.
 	Only  federation.Scope
 	Until time.Time // when the hold ends by itself; zero means never
-	// Force allows a rollback although the restore point needs something that no longer exists.
+	// Force allows a rollback although the restore point refers to something that no longer exists.
 	// Consent allows it although more becomes exposed or much is lost.
 	Force, Consent bool
 	// Emergency rolls it out to one ring, and then to all.
@@ -79,7 +79,7 @@ type RollbackPlan struct {
 	After   projector.Fingerprint `json:"after"`
 	Edges   int                   `json:"edges" doc:"number of edge servers in the fleet"`
 	Envoys  int                   `json:"envoys" doc:"number of connected Envoys"`
-	Missing []string              `json:"missing,omitempty" doc:"things that the restore point needs and that are gone; refused without force"`
+	Missing []string              `json:"missing,omitempty" doc:"things that the restore point refers to and that are gone; refused without force"`
 	Exposes []Exposure            `json:"exposes,omitempty" doc:"what the rollback would newly expose; refused without consent"`
 	Loses   string                `json:"loses,omitempty" doc:"what the rollback would remove, if that is a lot; refused without consent"`
 	// Held lists objects that changed since the restore point but stay as a hold serves them.
@@ -207,7 +207,7 @@ func (p planned) allowed(r RollbackRequest) error {
 	case r.Expect != "" && r.Expect != p.Digest:
 		return fmt.Errorf("the plan has changed since it was shown (%s, not %s); review it again with --dry-run: %w", short(p.Digest), short(r.Expect), ErrRefused)
 	case len(p.Missing) > 0 && !r.Force:
-		return fmt.Errorf("the restore point needs something that no longer exists: %s; name the objects to roll back, or use --force: %w", summed(p.Missing), ErrRefused)
+		return fmt.Errorf("the restore point refers to something that no longer exists: %s; name the objects to roll back, or use --force: %w", summed(p.Missing), ErrRefused)
 	case len(p.Exposes) > 0 && !r.Consent:
 		lines := make([]string, len(p.Exposes))
 		for i, e := range p.Exposes {

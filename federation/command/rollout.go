@@ -64,7 +64,7 @@ func steerUpgrade(f *federation.FleetState, pools fleet.Pools, asked RolloutRequ
 
 func steerRollout(f *federation.FleetState, pools fleet.Pools, asked RolloutRequest) (outcome, error) {
 	refuse := func(format string, args ...any) (outcome, error) {
-		return outcome{}, fmt.Errorf("%s; see chancery rollout ls: %w", fmt.Sprintf(format, args...), ErrRefused)
+		return outcome{}, fmt.Errorf("%s; see chancery get rollouts: %w", fmt.Sprintf(format, args...), ErrRefused)
 	}
 	ids := asked.candidates(f)
 	switch {

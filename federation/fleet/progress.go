@@ -160,13 +160,13 @@ func (c *Core) locate(k ledger.ObjectKey, version *projector.Object, rings selec
 	case c.waits[k] != "":
 		w.Why, w.Blocked = c.waits[k], true
 	case len(w.Rings) > 0:
-		w.Why = fmt.Sprintf("rollout %d is %s in ring %s; see chancery rollout show %[1]d", r.ID, r.State, r.Wave().Ring)
+		w.Why = fmt.Sprintf("rollout %d is %s in ring %s; see chancery rollout status %[1]d", r.ID, r.State, r.Wave().Ring)
 	case has(f.Target.Revision):
 		w.Why = c.whyUnproved(f)
 	case r != nil:
-		w.Why = fmt.Sprintf("it follows rollout %d, which is %s in ring %s; see chancery rollout show %[1]d", r.ID, r.State, r.Wave().Ring)
+		w.Why = fmt.Sprintf("it follows rollout %d, which is %s in ring %s; see chancery rollout status %[1]d", r.ID, r.State, r.Wave().Ring)
 	case c.Outdated():
-		w.Why = "what this version of Chancery compiles has not reached all edges yet; see chancery rollout ls"
+		w.Why = "what this version of Chancery compiles has not reached all edges yet; see chancery get rollouts"
 	default:
 		w.Why = "it is not rolled out yet; see chancery status"
 	}

@@ -425,7 +425,7 @@ func TestWhatAPlanRefuses(t *testing.T) {
 	refuse("another plan than was seen", "the plan has changed", command.RollbackRequest{To: newest, Expect: "sha256:" + strings.Repeat("0", 64), Consent: true})
 	w.remove(certKey)
 	w.wait(h, "the Secret to be gone", func(i hub.Inside) bool { return i.Objects.Get(certKey) == nil })
-	refuse("with a Secret that is gone", "the restore point needs something that no longer exists: east:Host.getambassador.io/default/shop:", command.RollbackRequest{To: newest, Consent: true})
+	refuse("with a Secret that is gone", "the restore point refers to something that no longer exists: east:Host.getambassador.io/default/shop:", command.RollbackRequest{To: newest, Consent: true})
 	a := w.do(h, command.Request{Rollback: &command.RollbackRequest{To: newest, Consent: true, Force: true}})
 	w.wait(h, "the hold", func(i hub.Inside) bool { n, _ := i.HeldVersions.Count(a.Hold); return n == 1 })
 	if p := w.plan(h, command.RollbackRequest{At: time.Now()}); len(p.Objects) != 0 || p.Position == 0 || p.To != 0 {
@@ -817,7 +817,7 @@ func TestAPinIsPlannedLikeARollback(t *testing.T) {
 	w.remove(certKey)
 	w.wait(h, "the Secret to be gone", func(i hub.Inside) bool { return i.Objects.Get(certKey) == nil })
 	pin.Consent = true
-	if _, err := h.Do(t.Context(), command.Request{Rollback: &pin}); !errors.Is(err, command.ErrRefused) || !strings.Contains(err.Error(), "the restore point needs something that no longer exists") {
+	if _, err := h.Do(t.Context(), command.Request{Rollback: &pin}); !errors.Is(err, command.ErrRefused) || !strings.Contains(err.Error(), "the restore point refers to something that no longer exists") {
 		t.Errorf("with a Secret that is gone: %v", err)
 	}
 	pin.Force = true

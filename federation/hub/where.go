@@ -169,7 +169,7 @@ func sameConditions(a, b projector.Outcome) bool {
 	})
 }
 
-const needsAnotherChange = "it needs a change of another object, which has not reached all rings; see chancery rollout ls"
+const needsAnotherChange = "it needs a change of another object, which has not reached all rings; see chancery get rollouts"
 
 // Promoted reports whether the version of an object that counts has been served for long enough to be good.
 func (l Locator) Promoted(k ledger.ObjectKey) bool { return l.whereabouts(k).Good }

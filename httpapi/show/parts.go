@@ -33,7 +33,7 @@ const onlyArranged = "the routes are arranged differently, and answer every requ
 // partCounts counts the parts of a configuration that differ.
 type partCounts struct {
 	listed   map[explain.Kind]map[explain.Change]int
-	seen     map[string]bool // listeners, upstreams and needs, which are listed under each of their objects
+	seen     map[string]bool // listeners, upstreams, services and secrets, which are listed under each of their objects
 	unlisted int
 }
 

@@ -1,6 +1,7 @@
 package spell_test
 
 import (
+	"reflect"
 	"testing"
 
 	"github.com/chancery-dev/chancery/internal/spell"
@@ -18,5 +19,25 @@ func TestNearest(t *testing.T) {
 	}
 	if got := spell.Nearest("web", nil); got != "" {
 		t.Errorf("of no words, %q is nearest", got)
+	}
+}
+
+func TestFieldAside(t *testing.T) {
+	type common struct {
+		Parents []string `json:"parentRefs,omitempty"`
+	}
+	type spec struct {
+		common `json:",inline"`
+		Rules  []*struct {
+			Filters []string `json:"filters"`
+		} `json:"rules"`
+	}
+	for path, want := range map[string]string{
+		"parentRef": " (did you mean parentRefs?)", "rules[2].filtres": " (did you mean filters?)",
+		"filtres": "", "rules[0].colour": "", "parentRefs[0].x": "", "": "",
+	} {
+		if got := spell.FieldAside(reflect.TypeFor[*spec](), path); got != want {
+			t.Errorf("FieldAside(%q) = %q, want %q", path, got, want)
+		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/chancery-dev/chancery/api/getambassador"
+	"github.com/chancery-dev/chancery/internal/spell"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/ir"
 	"github.com/chancery-dev/chancery/projector/routing"
@@ -244,7 +245,8 @@ func readModule(u routing.Unit, o *getambassador.Module, settings projector.Sett
 		case unservedModule[key] != "":
 			c.warnf(projector.CodeNotServed, "spec.config."+key, "is not served: "+unservedModule[key])
 		case !isModuleField(key):
-			c.warnf(projector.CodeField, "spec.config."+key, "is not a field of the Module ambassador; it has no effect")
+			c.warnf(projector.CodeField, "spec.config."+key, "is not a field of the Module ambassador"+
+				spell.Aside(key, knownModule)+"; it has no effect")
 		}
 	}
 	readMappingDefaults(c, mod, o)

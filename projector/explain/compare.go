@@ -28,11 +28,12 @@ const (
 	HostPart     Kind = "host"
 	RoutePart    Kind = "route"
 	UpstreamPart Kind = "upstream"
-	NeedPart     Kind = "need" // a need for endpoints or a certificate
+	ServicePart  Kind = "service" // whose endpoints are used
+	SecretPart   Kind = "secret"  // whose certificates are used
 )
 
 // Kinds lists the kinds of parts, in the order of display.
-var Kinds = []Kind{ListenerPart, HostPart, RoutePart, UpstreamPart, NeedPart}
+var Kinds = []Kind{ListenerPart, HostPart, RoutePart, UpstreamPart, ServicePart, SecretPart}
 
 // Change says how a part changed.
 type Change string
@@ -46,7 +47,7 @@ const (
 
 // Difference is one part of the configuration that differs.
 type Difference struct {
-	Kind   Kind   `json:"kind" enum:"listener,host,route,upstream,need"`
+	Kind   Kind   `json:"kind" enum:"listener,host,route,upstream,service,secret"`
 	Change Change `json:"change" enum:"added,removed,changed"`
 	Name   string `json:"name"`
 	// On is the virtual host or route configuration that the part belongs to.
@@ -100,7 +101,10 @@ func Compare(
 			err = c.listener(u.Name)
 		default:
 			_, had := from.Get(u.Type, u.Name)
-			need := Difference{Kind: NeedPart, Change: changeOf(had, u.Resource != nil), Name: u.Type.String() + " " + u.Name}
+			need := Difference{Kind: ServicePart, Change: changeOf(had, u.Resource != nil), Name: u.Name}
+			if u.Type == projector.SecretNeeds {
+				need.Kind = SecretPart
+			}
 			c.add(c.sourced(u.Type, u.Name), need)
 		}
 		if err != nil {

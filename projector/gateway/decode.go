@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	gatewayv1 "sigs.k8s.io/gateway-api/apis/v1"
 	strictjson "sigs.k8s.io/json"
 
+	"github.com/chancery-dev/chancery/internal/spell"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/routing"
 )
@@ -127,7 +129,8 @@ func parse(o *projector.Object, spec any) (metadata, unknownFields, error) {
 		if !ok {
 			return top.Metadata, nil, p
 		}
-		unknown = append(unknown, "spec."+field.FieldPath())
+		meant := spell.FieldAside(reflect.TypeOf(spec), field.FieldPath())
+		unknown = append(unknown, faultf("spec."+field.FieldPath(), "is not a field of Gateway API 1.6%s", meant))
 	}
 	return top.Metadata, unknown, nil
 }
@@ -145,17 +148,17 @@ func plainError(prefix string, err error) error {
 // embeddedType matches an element of a path that is the name of a Go type, not of a field.
 var embeddedType = regexp.MustCompile(`\.[A-Z]\w*`)
 
-// unknownFields has the paths of the fields that the types do not have.
-type unknownFields []string
+// unknownFields has a fault for each field that the types do not have.
+type unknownFields []*fault
 
 // take removes the unknown fields within a field, and returns a fault for the first of them, or nil.
 func (u *unknownFields) take(field string) *fault {
-	within := func(path string) bool { return strings.HasPrefix(path, field+".") }
+	within := func(f *fault) bool { return strings.HasPrefix(f.field, field+".") }
 	i := slices.IndexFunc(*u, within)
 	if i < 0 {
 		return nil
 	}
-	first := faultf((*u)[i], "is not a field of Gateway API 1.6")
+	first := (*u)[i]
 	*u = slices.DeleteFunc(*u, within)
 	return first
 }

@@ -12,6 +12,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,8 +21,10 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/validation"
+	strictjson "sigs.k8s.io/json"
 
 	"github.com/chancery-dev/chancery/api/chancery/v1alpha1"
+	"github.com/chancery-dev/chancery/internal/spell"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/routing"
@@ -70,9 +73,20 @@ func readSpec[T any](raw []byte) (spec T, err error) {
 	d := json.NewDecoder(bytes.NewReader(object.Spec))
 	d.DisallowUnknownFields()
 	if err := d.Decode(&spec); err != nil {
-		return spec, fmt.Errorf("spec: %w", err)
+		return spec, fmt.Errorf("spec: %w%s", err, misspelt[T](object.Spec))
 	}
 	return spec, nil
+}
+
+// misspelt suggests the field that was meant by the first unknown one of a spec, or returns "".
+func misspelt[T any](spec []byte) string {
+	problems, _ := strictjson.UnmarshalStrict(spec, new(T), strictjson.DisallowUnknownFields) // the caller reports other errors
+	for _, p := range problems {
+		if field, ok := errors.AsType[strictjson.FieldError](p); ok {
+			return spell.FieldAside(reflect.TypeFor[T](), field.FieldPath())
+		}
+	}
+	return ""
 }
 
 // NewFleet returns a fleet with the default settings and no members.

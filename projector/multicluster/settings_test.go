@@ -21,7 +21,7 @@ func TestReadFile(t *testing.T) {
 		"Fleet, spec: {clusters: [{name: a, weight: -1}]}":                         "want 0 to 1000",
 		"Fleet, spec: {clusters: [{name: a}, {name: b, network: x}]}":              "other networks reach a",
 		"Fleet, spec: {pause: 2h}":                                                 "spec.pause",
-		"Fleet, spec: {cluster: []}":                                               "unknown field",
+		"Fleet, spec: {cluster: []}":                                               `unknown field "cluster" (did you mean clusters?)`,
 		"Fleet, spec: {clusterSelector: {}}":                                       "list the clusters",
 		"HostClaim, spec: {hostname: 'a.*', owners: [{cluster: a}]}":               "spec.hostname",
 		"HostClaim, spec: {hostname: a.test, owners: [{}]}":                        "spec.owners[0]",

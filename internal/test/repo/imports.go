@@ -26,11 +26,11 @@ var may = map[string][]string{
 	"projector":              {"ledger", "projector/ir"},
 	"projector/emissary":     {"internal/spell", "ledger", "projector", "projector/ir", "projector/routing", "api/..."},
 	"projector/routing":      {"ledger", "projector", "projector/ir"},
-	"projector/gateway":      {"ledger", "projector", "projector/ir", "projector/routing", "api/..."},
+	"projector/gateway":      {"internal/spell", "ledger", "projector", "projector/ir", "projector/routing", "api/..."},
 	"projector/ingress":      {"ledger", "projector", "projector/ir", "projector/routing"},
 	"projector/readers":      {"ledger", "projector", "projector/attach", "projector/compile", "projector/routing", "projector/emissary", "projector/gateway/...", "projector/ingress", "projector/multicluster"},
 	"projector/kinds":        {"projector", "projector/emissary", "projector/gateway", "projector/ingress", "projector/multicluster", "api/..."},
-	"projector/multicluster": {"ledger", "projector", "projector/routing", "api/..."},
+	"projector/multicluster": {"internal/spell", "ledger", "projector", "projector/routing", "api/..."},
 	"projector/envoy":        {"projector", "projector/ir"},
 	// The compiler knows no API: package readers has them.
 	"projector/compile":         {"ledger", "projector", "projector/compile/...", "projector/internal/...", "projector/routing", "projector/tenancy"},
@@ -91,7 +91,7 @@ var may = map[string][]string{
 	// A module of its own, which does not require the main one.
 	"cmd/chancery-install/...": {"charts", "cmd/chancery-install/..."},
 
-	"api/...":      {"api/..."},
+	"api/...":      {"internal/spell", "api/..."},
 	"internal/...": {"internal/..."},
 	"internal/test/corpus": {
 		"federation", "internal/loopback", "internal/test/testbed", "ledger", "projector", "projector/envoy", "projector/ir", "xds",
