@@ -118,6 +118,20 @@ func (h *HeldVersions) Copy() *HeldVersions {
 	return c
 }
 
+// Only is like Copy, but the copy has only the objects for which keep returns true.
+func (h *HeldVersions) Only(keep func(ledger.ObjectKey) bool) *HeldVersions {
+	if h == nil {
+		return nil
+	}
+	c := h.Copy()
+	maps.DeleteFunc(c.held, func(k ledger.ObjectKey, _ HeldVersion) bool { return !keep(k) })
+	maps.DeleteFunc(c.trials, func(k ledger.ObjectKey, _ string) bool { return !keep(k) })
+	for _, in := range c.holds {
+		maps.DeleteFunc(in.objects, func(k ledger.ObjectKey, _ *entryIn) bool { return !keep(k) })
+	}
+	return c
+}
+
 // Apply applies one event's changes to the served objects (see projector.State.ServedChanges). f and p
 // are the states after it. Apply returns, in
 // order, the objects for which the held version has changed. Without holds an event costs nothing.

@@ -205,7 +205,7 @@ func (in *install) client(role pki.Role) *httpapi.Client {
 // default of east.
 func (in *install) issue(role pki.Role, name string) pki.Credentials {
 	in.t.Helper()
-	credentials, err := in.authority.IssueHolder(name, "east/default", time.Hour)
+	credentials, err := in.authority.IssuePerson(pki.Holder, name, "east/default", time.Hour)
 	if role != pki.Holder {
 		credentials, err = in.authority.Issue(role, name, nil, time.Hour)
 	}

@@ -156,6 +156,42 @@ func (p *State) Clone() *State {
 	return c
 }
 
+// Only returns a copy to be read that has only the objects for which keep returns true. For a namespace, keep
+// gets a key without kind and name. What could not be read of a cluster may be anybody's, so the copy says only that
+// there is some. Apply must not be called on it.
+func (p *State) Only(keep func(ledger.ObjectKey) bool) *State {
+	c := NewStateAt(p.kinds, p.pos)
+	for name, s := range p.clusters {
+		part := &cluster{ClusterState: s.ClusterState, keys: map[ledger.ObjectKey]struct{}{}}
+		part.Objects = 0
+		part.Throttled = slices.DeleteFunc(slices.Clone(s.Throttled), func(namespace string) bool {
+			return !keep(ledger.ObjectKey{Cluster: name, Namespace: namespace})
+		})
+		if len(s.Findings) > 0 {
+			part.Findings = []ledger.ClusterFinding{{Where: "some objects", Message: "they cannot be read; an operator can see which"}}
+		}
+		c.clusters[name] = part
+	}
+	for k, o := range p.objects {
+		if !keep(k) {
+			continue
+		}
+		c.objects[k] = o
+		if part := c.clusters[k.Cluster]; part != nil {
+			part.keys[k] = struct{}{}
+			part.Objects++
+		}
+	}
+	for name, d := range p.deletions.clusters {
+		for k, gone := range d.gone {
+			if keep(k) {
+				c.deletions.of(name).gone[k] = gone
+			}
+		}
+	}
+	return c
+}
+
 // Position returns the position of the last applied event.
 func (p *State) Position() ledger.Position { return p.pos }
 

@@ -27,7 +27,7 @@ func TestOnlyOperatorsGiveOrders(t *testing.T) {
 	ours, theirs := must(pki.Init(filepath.Join(t.TempDir(), "a"))), must(pki.Init(filepath.Join(t.TempDir(), "b")))
 	keeper := func(a *pki.Authority, role pki.Role) *pki.Keeper {
 		if role == pki.Holder {
-			return must(pki.Hold(must(a.IssueHolder("ops", "east/*", 24*time.Hour)), time.Now))
+			return must(pki.Hold(must(a.IssuePerson(pki.Holder, "ops", "east/*", 24*time.Hour)), time.Now))
 		}
 		return must(pki.Hold(must(a.Issue(role, "ops", nil, 24*time.Hour)), time.Now))
 	}

@@ -67,6 +67,13 @@ func (p Progress) Pending() []ledger.ObjectKey {
 	return slices.DeleteFunc(keys, func(k ledger.ObjectKey) bool { return k == federation.SettingsKey })
 }
 
+// Only returns the progress of the settings, and of the objects for which keep returns true.
+func (p Progress) Only(keep func(ledger.ObjectKey) bool) Progress {
+	p.pending = maps.Clone(p.pending)
+	maps.DeleteFunc(p.pending, func(k ledger.ObjectKey, _ Whereabouts) bool { return k != federation.SettingsKey && !keep(k) })
+	return p
+}
+
 // Progress returns the progress as of the last Step. Its cost is proportional to the number of pending objects, if anything
 // has been recorded or compiled since the last call.
 func (c *Core) Progress() Progress {

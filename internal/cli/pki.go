@@ -136,8 +136,8 @@ To refuse a certificate before it expires, start the parts with --revoke.`,
 }
 
 func issueFor(a *pki.Authority, role pki.Role, name string, names []string, owned pki.Namespaces, lifetime time.Duration) (pki.Credentials, error) {
-	if role == pki.Holder {
-		return a.IssueHolder(name, owned, lifetime)
+	if owned != "" {
+		return a.IssuePerson(role, name, owned, lifetime)
 	}
 	return a.Issue(role, name, names, lifetime)
 }

@@ -229,9 +229,9 @@ func (a *Authority) Issue(role Role, name string, sans []string, lifetime time.D
 	return a.issueTo(Identity{Install: a.install, Role: role, Name: name}, sans, lifetime)
 }
 
-// IssueHolder is like Issue, for a person who may hold objects of the given namespaces.
-func (a *Authority) IssueHolder(name string, namespaces Namespaces, lifetime time.Duration) (Credentials, error) {
-	return a.issueTo(Identity{Install: a.install, Role: Holder, Name: name, Namespaces: namespaces}, nil, lifetime)
+// IssuePerson is like Issue, for a person who may be limited to some namespaces.
+func (a *Authority) IssuePerson(role Role, name string, namespaces Namespaces, lifetime time.Duration) (Credentials, error) {
+	return a.issueTo(Identity{Install: a.install, Role: role, Name: name, Namespaces: namespaces}, nil, lifetime)
 }
 
 func (a *Authority) issueTo(id Identity, sans []string, lifetime time.Duration) (Credentials, error) {

@@ -1,6 +1,8 @@
 package pki
 
 import (
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -16,6 +18,42 @@ import (
 type ClientConfig struct {
 	Server      string // URL, such as https://host:port
 	Credentials Credentials
+	// TokenFile has a bearer token, or TokenCommand prints one. With either, Credentials has at most the CA.
+	TokenFile    string
+	TokenCommand []string
+}
+
+// HasToken reports whether the client signs in with a token.
+func (c ClientConfig) HasToken() bool { return c.TokenFile != "" || len(c.TokenCommand) > 0 }
+
+// TLS returns the configuration for connecting to the hub. A client with a token and without a CA trusts the
+// system's authorities, as it must if a proxy is in front of the hub.
+func (c ClientConfig) TLS() (*tls.Config, error) {
+	if !c.HasToken() {
+		keeper, err := Hold(c.Credentials, time.Now)
+		if err != nil {
+			return nil, err
+		}
+		return keeper.ClientTLS(Hub), nil
+	}
+	config := &tls.Config{MinVersion: tls.VersionTLS13}
+	if len(c.Credentials.CA) == 0 {
+		return config, nil
+	}
+	ca, err := decodeCertificate(c.Credentials.CA)
+	if err != nil {
+		return nil, fmt.Errorf("ca: %w", err)
+	}
+	config.ServerName, config.RootCAs = Hub.serverName(), x509.NewCertPool()
+	config.RootCAs.AddCert(ca)
+	config.VerifyConnection = func(s tls.ConnectionState) error {
+		id, err := PeerOf(s)
+		if err == nil && id.Role != Hub {
+			err = fmt.Errorf("%w: %s is not a hub", ErrIdentity, id)
+		}
+		return err
+	}
+	return config, nil
 }
 
 // clientFile is the file's form. Of each pair one is set; paths are relative
@@ -28,6 +66,9 @@ type clientFile struct {
 	CertFile string `json:"certFile,omitempty"`
 	Key      string `json:"key,omitempty"`
 	KeyFile  string `json:"keyFile,omitempty"`
+
+	TokenFile    string   `json:"tokenFile,omitempty"`
+	TokenCommand []string `json:"tokenCommand,omitempty"`
 }
 
 // WriteClientConfig writes the file, including the key, with mode 0600.
@@ -63,9 +104,16 @@ func ReadClientConfig(path string) (ClientConfig, error) {
 	var f clientFile
 	if yaml.UnmarshalStrict(b, &f) != nil {
 		// What the parser says may quote the key.
-		return ClientConfig{}, fail(fmt.Errorf("%w: not YAML with only server, ca, cert, key, or caFile, certFile, keyFile", ErrDamaged))
+		return ClientConfig{}, fail(fmt.Errorf("%w: not YAML with only server, ca, cert, key, or caFile, certFile, keyFile, tokenFile, tokenCommand", ErrDamaged))
 	}
-	c := ClientConfig{Server: f.Server}
+	c := ClientConfig{Server: f.Server, TokenFile: f.TokenFile, TokenCommand: f.TokenCommand}
+	if c.TokenFile != "" && !filepath.IsAbs(c.TokenFile) {
+		c.TokenFile = filepath.Join(filepath.Dir(path), c.TokenFile)
+	}
+	hasCertificate := f.Cert+f.CertFile+f.Key+f.KeyFile != ""
+	if c.HasToken() && hasCertificate || c.TokenFile != "" && len(c.TokenCommand) > 0 {
+		return ClientConfig{}, fail(errors.New("it needs exactly one of a certificate, tokenFile and tokenCommand"))
+	}
 	if err := checkServer(c.Server); err != nil {
 		return ClientConfig{}, fail(err)
 	}
@@ -79,6 +127,7 @@ func ReadClientConfig(path string) (ClientConfig, error) {
 		{"key", f.Key, f.KeyFile, (*[]byte)(&c.Credentials.Key), func(p string) ([]byte, error) { return readPrivate(p, othersAndGroupWrite) }},
 	} {
 		switch {
+		case c.HasToken() && part.inline+part.file == "":
 		case (part.inline == "") == (part.file == ""):
 			return ClientConfig{}, fail(fmt.Errorf("it needs exactly one of %s and %sFile", part.name, part.name))
 		case part.inline != "":
@@ -91,6 +140,9 @@ func ReadClientConfig(path string) (ClientConfig, error) {
 				return ClientConfig{}, fail(err)
 			}
 		}
+	}
+	if c.HasToken() {
+		return c, nil
 	}
 	if _, err := c.Credentials.parse(); err != nil {
 		return ClientConfig{}, fail(err)

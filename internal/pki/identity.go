@@ -21,12 +21,15 @@ const (
 	Envoy     Role = "envoy"
 	NATS      Role = "nats"     // a server of the NATS cluster
 	Operator  Role = "operator" // a person or a pipeline with all permissions
-	Holder    Role = "holder"   // may read, and hold objects of some namespaces
-	Viewer    Role = "viewer"   // may read
+	Holder    Role = "holder"   // may read and hold the objects of some namespaces
+	Viewer    Role = "viewer"   // may read everything, or the objects of some namespaces
 )
 
 // Roles lists the roles.
 var Roles = []Role{Hub, Collector, Edge, Envoy, NATS, Operator, Holder, Viewer}
+
+// OfPerson reports whether the role is one for people and pipelines, not for a part of the install.
+func (r Role) OfPerson() bool { return r == Operator || r == Holder || r == Viewer }
 
 // serves reports whether others connect to the role.
 func (r Role) serves() bool { return r == Hub || r == Edge || r == NATS }
@@ -40,7 +43,8 @@ type Identity struct {
 	Install string // the install's id
 	Role    Role
 	Name    string // unique within the install and role
-	// Namespaces are the namespaces that a holder may hold. It is "" for all other roles.
+	// Namespaces are those to which a holder or a viewer is limited. It is "" for all other roles, and for a
+	// viewer of everything.
 	Namespaces Namespaces
 }
 
@@ -72,8 +76,8 @@ func (i Identity) validate() error {
 		return fmt.Errorf("name %q is not 1 to 253 of a-z, 0-9, '-', '_' and '.', with a letter or digit at both ends", i.Name)
 	case i.Role == Holder && i.Namespaces == "":
 		return errors.New("a holder needs namespaces: name them as CLUSTER/NAMESPACE")
-	case i.Role != Holder && i.Namespaces != "":
-		return fmt.Errorf("role %s has no namespaces; only a holder has", i.Role)
+	case i.Role != Holder && i.Role != Viewer && i.Namespaces != "":
+		return fmt.Errorf("role %s has no namespaces; only a holder or a viewer has", i.Role)
 	case i.Namespaces != "":
 		n, err := ParseNamespaces(string(i.Namespaces))
 		if err == nil && n != i.Namespaces {

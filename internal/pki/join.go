@@ -120,6 +120,28 @@ func (k *Keeper) HubTLS(allowed ...Role) *tls.Config {
 	return c
 }
 
+// CertificateOptional makes a configuration from HubTLS accept clients without a certificate too, who have to
+// sign in otherwise. A certificate that a client does present is checked as before.
+func CertificateOptional(c *tls.Config) *tls.Config {
+	forClient := c.GetConfigForClient
+	c.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		one, err := forClient(hello)
+		if err != nil || one.ClientAuth == tls.NoClientCert {
+			return one, err
+		}
+		admit := one.VerifyConnection
+		one.ClientAuth = tls.VerifyClientCertIfGiven
+		one.VerifyConnection = func(s tls.ConnectionState) error {
+			if len(s.PeerCertificates) == 0 {
+				return nil
+			}
+			return admit(s)
+		}
+		return one, nil
+	}
+	return c
+}
+
 // Joins reports whether a connection to a server with HubTLS is that of a cluster that wants to join.
 func Joins(s *tls.ConnectionState) bool { return s != nil && s.ServerName == joinName }
 
@@ -146,6 +168,23 @@ func Request(dir string) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("key for a certificate: %w", err)
 	}
+	return requestFor(key)
+}
+
+// NewRequest returns a new key and a request for its certificate, both as PEM.
+func NewRequest() (request []byte, key PrivatePEM, err error) {
+	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		return nil, nil, err
+	}
+	if key, err = encodePrivate(private); err != nil {
+		return nil, nil, err
+	}
+	request, err = requestFor(private)
+	return request, key, err
+}
+
+func requestFor(key *ecdsa.PrivateKey) ([]byte, error) {
 	der, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, key)
 	if err != nil {
 		return nil, fmt.Errorf("request a certificate: %w", err)
@@ -155,7 +194,18 @@ func Request(dir string) ([]byte, error) {
 
 // Certify returns a certificate for the key of a request. It takes nothing else from the request.
 func (a *Authority) Certify(role Role, name string, request []byte, lifetime time.Duration) ([]byte, error) {
-	id := Identity{Install: a.install, Role: role, Name: name}
+	return a.certifyRequest(Identity{Install: a.install, Role: role, Name: name}, request, lifetime)
+}
+
+// CertifyPerson is like Certify, but only for the roles of people, who may be limited to some namespaces.
+func (a *Authority) CertifyPerson(role Role, name string, namespaces Namespaces, request []byte, lifetime time.Duration) ([]byte, error) {
+	if !role.OfPerson() {
+		return nil, fmt.Errorf("%.60q is not the role of a person", role)
+	}
+	return a.certifyRequest(Identity{Install: a.install, Role: role, Name: name, Namespaces: namespaces}, request, lifetime)
+}
+
+func (a *Authority) certifyRequest(id Identity, request []byte, lifetime time.Duration) ([]byte, error) {
 	r, err := decodeRequest(request)
 	if err == nil {
 		err = id.validate()

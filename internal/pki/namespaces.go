@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// Namespaces lists the namespaces of a holder as CLUSTER/NAMESPACE, sorted and separated by commas,
+// Namespaces lists the namespaces of a holder or viewer as CLUSTER/NAMESPACE, sorted and separated by commas,
 // so that equal lists are equal strings. Either part may be "*", for every cluster or every
 // namespace of a cluster.
 type Namespaces string

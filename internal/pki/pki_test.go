@@ -236,7 +236,7 @@ func TestIssueHolder(t *testing.T) {
 		if d := cmp.Diff(c.all, namespaces.All()); d != "" || namespaces != c.want {
 			t.Errorf("%q is %q (-want +got):\n%s", c.given, namespaces, d)
 		}
-		credentials, err := a.IssueHolder("alice", namespaces, time.Hour)
+		credentials, err := a.IssuePerson(pki.Holder, "alice", namespaces, time.Hour)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -304,7 +304,7 @@ func TestRolesAreSeparate(t *testing.T) {
 	stranger, _ := authority(t)
 	server := hold(t, issue(t, a, pki.Hub, "hub"), time.Now).ServerTLS(pki.Operator, pki.Edge)
 	for _, role := range pki.Roles {
-		credentials, err := a.IssueHolder("me", "east/shop", time.Hour)
+		credentials, err := a.IssuePerson(pki.Holder, "me", "east/shop", time.Hour)
 		if role != pki.Holder {
 			credentials, err = a.Issue(role, "me", nil, time.Hour)
 		}
