@@ -36,7 +36,8 @@ var access = map[string]string{
 
 	"GET /v1/whoami": anybody,
 
-	"GET /v1/traffic": viewers,
+	"GET /v1/traffic": viewers, "GET /v1/traffic/series": viewers, "GET /v1/routes": viewers, "GET /v1/changes": viewers,
+	"GET /v1/certificates": viewers, "GET /v1/ledger": viewers, "GET /v1/names": viewers,
 
 	"GET /v1/rollouts": viewers, "POST /v1/rollouts/steer": operators,
 	"GET /v1/wait": viewers, "POST /v1/wait": viewers,
@@ -96,7 +97,11 @@ func TestAccess(t *testing.T) {
 			if err != nil {
 				t.Fatalf("%s as %s: %v", operation, role, err)
 			}
-			b, err := io.ReadAll(io.LimitReader(resp.Body, 1<<20))
+			limit := int64(1 << 20)
+			if path == "/v1/changes" && resp.StatusCode == http.StatusOK {
+				limit = 1 // it has no end
+			}
+			b, err := io.ReadAll(io.LimitReader(resp.Body, limit))
 			if err = errors.Join(err, resp.Body.Close()); err != nil {
 				t.Fatal(err)
 			}

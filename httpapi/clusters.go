@@ -79,10 +79,12 @@ func (s *server) registerClusters(api huma.API) {
 			return s.planCluster(ctx, ledger.ClusterName(p.Cluster))
 		})
 	huma.Register(api, readOperation("tokens", "/v1/tokens", "Tokens for clusters that join"),
-		func(ctx context.Context, _ *FleetParam) (*body[List[Token]], error) {
-			var out body[List[Token]]
-			err := s.inspectInstall(ctx, func(in hub.Inside) { out.Body = listOf(in, tokensOf(in)) })
-			return &out, err
+		func(ctx context.Context, p *fleetListParams) (*body[List[Token]], error) {
+			var all List[Token]
+			if err := s.inspectInstall(ctx, func(in hub.Inside) { all = listOf(in, tokensOf(in)) }); err != nil {
+				return nil, err
+			}
+			return paged(p.PageParam, all)
 		})
 	huma.Register(api, commandOperation(rightOperate, "create-token", "/v1/tokens", "Let a cluster join"),
 		func(ctx context.Context, p *struct{ Body TokenCommand }) (*body[NewToken], error) {
@@ -114,7 +116,6 @@ func tokensOf(in hub.Inside) []Token {
 		t := in.State.Tokens[id]
 		out = append(out, Token{ID: id, Cluster: string(t.Cluster), At: t.At, By: t.By.Name, Until: t.Until, Used: t.Used, Approve: t.Approve})
 	}
-	slices.SortStableFunc(out, func(a, b Token) int { return b.At.Compare(a.At) })
 	return out
 }
 

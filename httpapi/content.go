@@ -163,6 +163,9 @@ func (s *server) registerVerify(api huma.API) {
 					result.Unstartable = err.Error()
 				}
 			}
+			if len(by.Against)+len(by.Since) == 0 || result.OK { // a checkpoint from elsewhere may be what is wrong
+				s.upkeep.verified.Store(&Upkeep{At: s.Now(), Position: result.Position, OK: result.OK, By: caller(ctx).Name, Message: result.Message})
+			}
 			return send("result", "", result)
 		}), nil
 	})

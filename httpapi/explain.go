@@ -41,6 +41,7 @@ func (s *server) explain(ctx context.Context, p ExplainCommand) (*body[explain.E
 	var target *federation.RevisionState
 	var notes []string
 	newer := false
+	live := ctx // a pin is explained as of its revision
 	if p.At != "" {
 		m, err := s.servedAt(ctx, p.Fleet, p.At)
 		if err != nil {
@@ -92,6 +93,11 @@ func (s *server) explain(ctx context.Context, p ExplainCommand) (*body[explain.E
 	}
 	if newer {
 		e.Notes = append(e.Notes, "a newer revision is not served yet: objects and their changes are those of the newest")
+	}
+	if p.At == "" {
+		if err := s.addHealth(live, p.Fleet, &e); err != nil {
+			return nil, err
+		}
 	}
 	var keys []ledger.ObjectKey
 	e.EachObject(func(k ledger.ObjectKey, _ *explain.Origin) { keys = append(keys, k) })

@@ -34,7 +34,13 @@ func (s *server) registerExport(api huma.API) {
 		"application/octet-stream", "a backup of the ledger, not sealed; docs/format/ledger.md"),
 		func(context.Context, *struct{}) (*huma.StreamResponse, error) {
 			return s.download("application/octet-stream", "backup", func(ctx context.Context, w io.Writer) error {
+				size := uint64(s.Ledger.Size())
 				_, err := backup.Write(ctx, w, s.Ledger, s.Beside, s.Now())
+				done := &Upkeep{At: s.Now(), Position: size, OK: err == nil, By: caller(ctx).Name}
+				if err != nil {
+					done.Message = err.Error()
+				}
+				s.upkeep.backup.Store(done)
 				return err
 			}), nil
 		})

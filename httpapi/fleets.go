@@ -67,9 +67,19 @@ func (s *server) inspectAll(ctx context.Context, fleet string, look func(hub.Ins
 }
 
 // listAll lists things of the named fleet or, without a name, of all.
-func listAll[T any](ctx context.Context, s *server, fleet string, items func(hub.Inside) []T) (*body[List[T]], error) {
-	out := body[List[T]]{List[T]{Items: []T{}}}
-	return &out, s.inspectAll(ctx, fleet, func(in hub.Inside) { out.Body = listOf(in, append(out.Body.Items, items(in)...)) })
+func listAll[T any](ctx context.Context, s *server, fleet string, items func(hub.Inside) []T) (List[T], error) {
+	out := List[T]{Items: []T{}}
+	err := s.inspectAll(ctx, fleet, func(in hub.Inside) { out = listOf(in, append(out.Items, items(in)...)) })
+	return out, err
+}
+
+// pageOfAll returns a page of what listAll lists.
+func pageOfAll[T item](ctx context.Context, s *server, p *fleetListParams, items func(hub.Inside) []T) (*body[List[T]], error) {
+	all, err := listAll(ctx, s, p.Fleet, items)
+	if err != nil {
+		return nil, err
+	}
+	return paged(p.PageParam, all)
 }
 
 // fleetOf returns the name of the fleet that a request is about: the one that it names or, if it names a
@@ -154,10 +164,4 @@ func statusOfAll(all []Status) Status {
 // severityOf orders states, the worst first.
 func severityOf(w Word) int {
 	return slices.Index([]Word{Rejected, Behind, Offline, Applying, Held, Serving}, w)
-}
-
-// newestOf returns the newest items of all fleets, at most limit.
-func newestOf(revisions []Revision, limit int) []Revision {
-	slices.SortFunc(revisions, func(a, b Revision) int { return cmp.Compare(b.Event, a.Event) })
-	return revisions[:min(len(revisions), limit)]
 }

@@ -48,14 +48,17 @@ type EventsParam struct {
 // historyParams select events to be told of.
 type historyParams struct {
 	EventsParam
-	Limit int  `query:"limit" minimum:"1" maximum:"1000" default:"50"`
-	Watch bool `query:"watch" doc:"stream server-sent events, oldest first"`
+	PageParam
+	Before uint64 `query:"before" doc:"only events before this position"`
+	Fields bool   `query:"fields" doc:"add the changed fields to each put"`
+	Watch  bool   `query:"watch" doc:"stream server-sent events, oldest first"`
 }
 
 // selector is EventsParam ready for use.
 type selector struct {
 	EventsParam
 	object objectMatch
+	search search // applies to history only
 }
 
 func (p EventsParam) selector() (selector, error) {
@@ -101,6 +104,8 @@ func (s selector) match(x *history.Index, pos ledger.Position, e ledger.Event) b
 		!s.Since.IsZero() && e.Time.Before(s.Since), !s.Until.IsZero() && e.Time.After(s.Until),
 		s.Actor != "" && !strings.Contains(strings.ToLower(e.Actor.Name), strings.ToLower(s.Actor)):
 		return false
+	case len(s.search) > 0 && !s.search.finds(eventOf(pos, e)):
+		return false
 	case !s.ofObjects() && (s.Cluster == "" || s.Cluster == string(e.ID.Cluster)):
 		return true
 	}
@@ -121,8 +126,17 @@ func (s *server) registerHistory(api huma.API) {
 		if err != nil {
 			return nil, err
 		}
+		sel.search = p.search()
 		pos := s.Ledger.Size()
-		list, err := s.backward(ctx, sel, pos, p.Limit)
+		from, skip, err := p.start(pos)
+		if err != nil {
+			return nil, err
+		}
+		list, err := s.backward(ctx, sel, from, skip, cmp.Or(p.Limit, newestPage))
+		list.Position = uint64(pos)
+		if err == nil && p.Fields {
+			err = s.addFields(list.Items)
+		}
 		if err != nil {
 			return nil, s.ledgerProblem(ctx, err)
 		}
@@ -142,6 +156,30 @@ func (s *server) registerHistory(api huma.API) {
 			_ = json.NewEncoder(c.BodyWriter()).Encode(list) // the client is gone
 		}}, nil
 	})
+}
+
+// start returns the position at which the page begins, and how many of the events there were on earlier pages.
+func (p historyParams) start(newest ledger.Position) (from ledger.Position, skip int, err error) {
+	if p.Watch && (p.Continue != "" || p.Before > 0) {
+		return 0, 0, huma.Error422UnprocessableEntity("watch begins with the newest events: it takes neither continue nor before")
+	}
+	if p.Continue == "" && p.Before > 0 {
+		return min(newest, ledger.Position(p.Before-1)), 0, nil
+	}
+	if p.Continue == "" {
+		return newest, 0, nil
+	}
+	c, err := p.cursor()
+	pos, wrong := strconv.ParseUint(string(c.Place), 10, 64)
+	if err != nil || wrong != nil {
+		return 0, 0, errContinue
+	}
+	return min(newest, ledger.Position(pos)), c.Skip, nil
+}
+
+// continueAt returns the token for a page of history that begins at a position, after some of the events there.
+func continueAt(pos ledger.Position, skip int) string {
+	return cursor{Place: strconv.AppendUint(nil, uint64(pos), 10), Skip: skip}.token()
 }
 
 func (s *server) ledgerProblem(ctx context.Context, err error) error {
@@ -187,8 +225,8 @@ func withDeletions(x *history.Index, pos ledger.Position, e ledger.Event) []ledg
 	return out
 }
 
-// backward returns the newest events up to position that match, newest first.
-func (s *server) backward(ctx context.Context, sel selector, pos ledger.Position, limit int) (List[Event], error) {
+// backward returns the newest events up to a position that match, newest first. It leaves out skip of those at the position.
+func (s *server) backward(ctx context.Context, sel selector, pos ledger.Position, skip, limit int) (List[Event], error) {
 	out := List[Event]{Items: []Event{}, Position: uint64(pos), Now: s.Now()}
 	look := lookback{server: s, selector: sel, batch: min(limit+1, historyChunk)}
 	if sel.ofObjects() {
@@ -211,14 +249,19 @@ func (s *server) backward(ctx context.Context, sel selector, pos ledger.Position
 					return fmt.Errorf("event %d: %w", entry.Position, err)
 				}
 				out.Back = e.Time
+				passed := 0 // matching events at this position
 				for _, e := range slices.Backward(withDeletions(x, entry.Position, e)) {
 					if !sel.match(x, entry.Position, e) {
 						continue
 					}
-					if out.More = len(out.Items) == limit; out.More {
+					if len(out.Items) == limit {
+						out.More, out.Continue = true, continueAt(entry.Position, passed)
 						return nil
 					}
-					out.Items = append(out.Items, eventOf(entry.Position, e))
+					passed++
+					if entry.Position != pos || passed > skip {
+						out.Items = append(out.Items, eventOf(entry.Position, e))
+					}
 				}
 			}
 			return nil
@@ -229,7 +272,7 @@ func (s *server) backward(ctx context.Context, sel selector, pos ledger.Position
 		}
 		to = next
 		if read += len(entries); read >= maxHistoryScan && to > 0 {
-			out.More = true
+			out.More, out.Continue = true, continueAt(to, 0)
 			return out, nil
 		}
 	}

@@ -41,7 +41,7 @@ const patience = 3 * time.Minute
 type install struct {
 	follows atomic.Bool // the hub plans as a replica that does not decide
 
-	t         *testing.T
+	t         testing.TB
 	authority *pki.Authority
 	store     *boltstore.Store
 	snapshots *snapshots.Store
@@ -99,7 +99,7 @@ func (in *install) PublishDecisions(_ context.Context, ds []core.Signed) error {
 	return in.append(ms...)
 }
 
-func start(t *testing.T, change ...func(*hub.Config)) *install {
+func start(t testing.TB, change ...func(*hub.Config)) *install {
 	t.Helper()
 	dir := t.TempDir()
 	in := &install{t: t, east: &cluster{cluster: "east"}, stream: ledgertest.Stream{Incarnation: "one"}}

@@ -66,8 +66,8 @@ type RejectCommand struct {
 
 func (s *server) registerProposals(api huma.API) {
 	huma.Register(api, readOperation("proposals", "/v1/proposals", "Proposals that are waiting for approval"),
-		func(ctx context.Context, p *FleetParam) (*body[List[Proposal]], error) {
-			return listAll(ctx, s, p.Fleet, proposalsOf)
+		func(ctx context.Context, p *fleetListParams) (*body[List[Proposal]], error) {
+			return pageOfAll(ctx, s, p, proposalsOf)
 		})
 	huma.Register(api, commandOperation(rightView, "review", "/v1/proposals/{id}/plan", "What a proposal would do"),
 		func(ctx context.Context, p *struct {
@@ -178,8 +178,7 @@ func (c *Client) Review(ctx context.Context, fleet, id string) (out Review, err 
 
 // Proposals returns the open proposals.
 func (c *Client) Proposals(ctx context.Context, fleet string) (List[Proposal], error) {
-	var out List[Proposal]
-	return out, c.Get(ctx, "/v1/proposals", values("fleet", fleet), &out)
+	return All[Proposal](ctx, c, "/v1/proposals", values("fleet", fleet))
 }
 
 // Approve approves and carries out somebody else's proposal.

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/danielgtaylor/huma/v2"
+	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/hub"
@@ -22,8 +23,10 @@ import (
 // objectsParams select objects; an empty field selects all.
 type objectsParams struct {
 	FleetParam
+	PageParam
+	Labels    string `query:"labels" maxLength:"1000" doc:"a label selector as in Kubernetes: team=shop,tier!=test"`
 	Cluster   string `query:"cluster" maxLength:"63"`
-	Kind      string `query:"kind" maxLength:"300" doc:"as in Kubernetes, with or without the group: Mapping, mappings, Mapping.getambassador.io"`
+	Kind      string `query:"kind" maxLength:"300" doc:"as in Kubernetes, with or without the group, separated by commas: Mapping, mappings,hosts, Mapping.getambassador.io"`
 	Namespace string `query:"namespace" maxLength:"253"`
 	Name      string `query:"name" maxLength:"253"`
 	Object    string `query:"object" maxLength:"1000" doc:"[cluster:]kind[.group][/namespace]/name, or a name"`
@@ -32,18 +35,56 @@ type objectsParams struct {
 
 // match returns what says which objects are selected.
 func (p objectsParams) match() (func(ledger.ObjectKey) bool, error) {
-	all := objectMatch{cluster: p.Cluster, kind: p.Kind, namespace: p.Namespace, name: p.Name}
-	if p.Kind != "" && !IsKind(p.Kind) {
-		return nil, statusError(UnknownKind(p.Kind))
+	var alternatives []objectMatch
+	for kind := range strings.SplitSeq(p.Kind, ",") {
+		if p.Kind != "" && !IsKind(kind) {
+			return nil, statusError(UnknownKind(kind))
+		}
+		alternatives = append(alternatives, objectMatch{cluster: p.Cluster, kind: kind, namespace: p.Namespace, name: p.Name})
+	}
+	fits := func(k ledger.ObjectKey) bool {
+		return slices.ContainsFunc(alternatives, func(m objectMatch) bool { return m.match(k) })
 	}
 	if p.Object == "" {
-		return all.match, nil
+		return fits, nil
 	}
 	named, err := parseMatch(p.Object)
 	if err != nil {
 		return nil, statusError(err)
 	}
-	return func(k ledger.ObjectKey) bool { return all.match(k) && named.match(k) }, nil
+	return func(k ledger.ObjectKey) bool { return fits(k) && named.match(k) }, nil
+}
+
+// keys returns a function that lists the selected objects of a fleet, in order.
+func (p objectsParams) keys() (func(hub.Inside) []ledger.ObjectKey, error) {
+	selected, err := p.match()
+	if err != nil {
+		return nil, err
+	}
+	selector, err := labels.Parse(p.Labels)
+	if err != nil {
+		return nil, huma.Error422UnprocessableEntity(fmt.Sprintf("label selector %.200q: %v", p.Labels, err))
+	}
+	return func(in hub.Inside) []ledger.ObjectKey {
+		keys := knownKeys(in, selected)
+		if selector.Empty() {
+			return keys
+		}
+		return slices.DeleteFunc(keys, func(k ledger.ObjectKey) bool {
+			var o Object
+			o.summarise(rawOf(in, k))
+			return !selector.Matches(labels.Set(o.Labels))
+		})
+	}, nil
+}
+
+// rawOf returns the canonical form of an object's newest version or, if it was deleted, of the one that is served.
+func rawOf(in hub.Inside, k ledger.ObjectKey) json.RawMessage {
+	held, _ := in.HeldVersions.Held(k)
+	if o := cmp.Or(in.Objects.Get(k), in.Objects.Served(k), held.Object); o != nil {
+		return o.Raw
+	}
+	return nil
 }
 
 func (s *server) registerReads(api huma.API) {
@@ -89,41 +130,30 @@ func (s *server) registerReads(api huma.API) {
 	huma.Register(api, readOperation("findings", "/v1/findings", "Findings about objects and clusters, errors first"),
 		func(ctx context.Context, p *objectsParams) (*body[List[Finding]], error) { return s.findings(ctx, *p) })
 	huma.Register(api, readOperation("edges", "/v1/edges", "Edge servers and their Envoys"),
-		func(ctx context.Context, p *FleetParam) (*body[List[Edge]], error) {
-			out, err := listAll(ctx, s, p.Fleet, edgesOf)
-			if momentOf(ctx) != nil {
+		func(ctx context.Context, p *fleetListParams) (*body[List[Edge]], error) {
+			out, err := pageOfAll(ctx, s, p, edgesOf)
+			if err == nil && momentOf(ctx) != nil {
 				unseen(out.Body.Items)
 			}
 			return out, err
 		})
 	huma.Register(api, readOperation("clusters", "/v1/clusters", "Sources of objects"),
-		func(ctx context.Context, p *FleetParam) (*body[List[Cluster]], error) {
-			return listAll(ctx, s, p.Fleet, clustersOf)
+		func(ctx context.Context, p *fleetListParams) (*body[List[Cluster]], error) {
+			return pageOfAll(ctx, s, p, clustersOf)
 		})
 	huma.Register(api, readOperation("holds", "/v1/holds", "Holds in force"),
-		func(ctx context.Context, p *FleetParam) (*body[List[Hold]], error) {
-			return listAll(ctx, s, p.Fleet, holdsOf)
+		func(ctx context.Context, p *fleetListParams) (*body[List[Hold]], error) {
+			return pageOfAll(ctx, s, p, holdsOf)
 		})
 	huma.Register(api, readOperation("revisions", "/v1/revisions", "Revisions, newest first"),
-		func(ctx context.Context, p *struct {
-			FleetParam
-			Limit int `query:"limit" minimum:"1" maximum:"1000" default:"50"`
-		},
-		) (*body[List[Revision]], error) {
-			all := 0
-			out, err := listAll(ctx, s, p.Fleet, func(in hub.Inside) (revisions []Revision) {
-				all += int(in.Fleet.Revisions.Len())
+		func(ctx context.Context, p *fleetListParams) (*body[List[Revision]], error) {
+			p.Limit = cmp.Or(p.Limit, newestPage)
+			return pageOfAll(ctx, s, p, func(in hub.Inside) (revisions []Revision) {
 				for r := range in.Fleet.Revisions.Backward() {
-					if len(revisions) == p.Limit {
-						break
-					}
 					revisions = append(revisions, revisionOf(in.Fleet, r, false))
 				}
 				return revisions
 			})
-			out.Body.Items = newestOf(out.Body.Items, p.Limit)
-			out.Body.More = len(out.Body.Items) < all
-			return out, err
 		})
 	huma.Register(api, readOperation("revision", "/v1/revisions/{revision}", "One revision"),
 		func(ctx context.Context, p *struct {
@@ -150,7 +180,7 @@ func listOf[T any](in hub.Inside, items []T) List[T] {
 func objectOf(l hub.Locator, k ledger.ObjectKey) Object {
 	in := l.Inside
 	v := Object{
-		Cluster: string(k.Cluster), Group: k.Group, Kind: k.Kind, Namespace: k.Namespace, Name: k.Name, Key: k.String(),
+		Fleet: string(in.Fleet.Name), Cluster: string(k.Cluster), Group: k.Group, Kind: k.Kind, Namespace: k.Namespace, Name: k.Name, Key: k.String(),
 		State: string(unknownState), Hold: objectHold(in, k),
 	}
 	s := l.Where(k)
@@ -209,7 +239,7 @@ func knownKeys(in hub.Inside, selected func(ledger.ObjectKey) bool) (keys []ledg
 }
 
 func (s *server) objects(ctx context.Context, p objectsParams) (*body[List[Object]], error) {
-	selected, err := p.match()
+	keys, err := p.keys()
 	if err != nil {
 		return nil, err
 	}
@@ -219,19 +249,39 @@ func (s *server) objects(ctx context.Context, p objectsParams) (*body[List[Objec
 	}
 	named, _ := parseMatch(p.Object) // p.match has checked it
 	named.name = cmp.Or(named.name, p.Name)
-	return listAll(ctx, s, p.Fleet, func(in hub.Inside) (items []Object) {
+	unread := map[string]json.RawMessage{} // decoding is left for the page, unless a search needs it
+	all, err := listAll(ctx, s, p.Fleet, func(in hub.Inside) (items []Object) {
 		l := in.Locator()
-		for _, k := range named.preferExact(knownKeys(in, selected)) {
+		for _, k := range named.preferExact(keys(in)) {
 			o := objectOf(l, k)
 			if e, ok := predicted[o.Key]; ok {
 				o.State, o.Why, o.Findings = string(e.State), e.Why, remarksOf(e)
 			}
-			if p.State == "" || o.State == p.State {
-				items = append(items, o)
+			if p.State != "" && o.State != p.State {
+				continue
 			}
+			if p.Search == "" {
+				unread[o.Key] = rawOf(in, k)
+			} else {
+				o.summarise(rawOf(in, k))
+			}
+			items = append(items, o)
 		}
 		return items
 	})
+	if err != nil {
+		return nil, err
+	}
+	out, err := paged(p.PageParam, all)
+	if err != nil {
+		return nil, err
+	}
+	for i, o := range out.Body.Items {
+		if raw := unread[o.Key]; raw != nil {
+			out.Body.Items[i].summarise(raw)
+		}
+	}
+	return out, nil
 }
 
 func (s *server) object(ctx context.Context, p objectsParams) (*body[Object], error) {
@@ -243,14 +293,8 @@ func (s *server) object(ctx context.Context, p objectsParams) (*body[Object], er
 		m := objectMatch{p.Cluster, p.Kind, p.Namespace, p.Name}
 		found = append(found, m.preferExact(knownKeys(in, m.match))...)
 		if len(found) == 1 && before == 0 {
-			out.Body = objectOf(in.Locator(), found[0])
-			if o := in.Objects.Get(found[0]); o != nil {
-				raw = o.Raw
-			} else if o := in.Objects.Served(found[0]); o != nil {
-				raw = o.Raw
-			} else if held, ok := in.HeldVersions.Held(found[0]); ok && held.Object != nil {
-				raw = held.Object.Raw
-			}
+			out.Body, raw = objectOf(in.Locator(), found[0]), rawOf(in, found[0])
+			out.Body.summarise(raw)
 		}
 	})
 	switch {
@@ -301,7 +345,7 @@ func throttledFinding(cluster ledger.ClusterName, namespace string) Finding {
 }
 
 func (s *server) findings(ctx context.Context, p objectsParams) (*body[List[Finding]], error) {
-	selected, err := p.match()
+	keys, err := p.keys()
 	if err != nil {
 		return nil, err
 	}
@@ -310,9 +354,9 @@ func (s *server) findings(ctx context.Context, p objectsParams) (*body[List[Find
 		return nil, err
 	}
 	there := p.Object == "" || IsKind(p.Object)
-	out, err := listAll(ctx, s, p.Fleet, func(in hub.Inside) (items []Finding) {
+	all, err := listAll(ctx, s, p.Fleet, func(in hub.Inside) (items []Finding) {
 		for _, cluster := range in.Objects.Clusters() {
-			if p.Cluster != "" && p.Cluster != string(cluster.Cluster) || p.Kind+p.Name+p.Object != "" {
+			if p.Cluster != "" && p.Cluster != string(cluster.Cluster) || p.Kind+p.Name+p.Object+p.Labels != "" {
 				continue
 			}
 			for _, namespace := range cluster.Throttled {
@@ -327,7 +371,7 @@ func (s *server) findings(ctx context.Context, p objectsParams) (*body[List[Find
 				items = append(items, Finding{Severity: string(projector.Error), Object: string(cluster.Cluster) + ":" + f.Where, Message: f.Message})
 			}
 		}
-		for _, k := range knownKeys(in, selected) {
+		for _, k := range keys(in) {
 			there = true
 			if e, ok := predicted[k.String()]; ok && (p.State == "" || p.State == string(e.State)) {
 				items = append(items, remarksOf(e)...)
@@ -340,11 +384,13 @@ func (s *server) findings(ctx context.Context, p objectsParams) (*body[List[Find
 		}
 		return items
 	})
-	slices.SortStableFunc(out.Body.Items, func(a, b Finding) int { return severity(a) - severity(b) })
-	if err == nil && !there {
-		err = statusError(NoObject(p.Object))
+	switch {
+	case err != nil:
+		return nil, err
+	case !there:
+		return nil, statusError(NoObject(p.Object))
 	}
-	return out, err
+	return paged(p.PageParam, all)
 }
 
 func severity(f Finding) int {
@@ -392,6 +438,7 @@ func revisionOf(f *federation.FleetState, r *federation.RevisionState, whole boo
 // resourcesParams select resources of the target's snapshot.
 type resourcesParams struct {
 	FleetParam
+	PageParam
 	Type string `query:"type" enum:"upstreams,listeners,routes,endpoints,secrets"`
 	Name string `query:"name" maxLength:"2000" doc:"exact name; the response then includes the body"`
 }
@@ -430,13 +477,11 @@ func (s *server) resources(ctx context.Context, p resourcesParams) (*body[List[R
 			out.Body.Items = append(out.Body.Items, v)
 		}
 	}
-	slices.SortStableFunc(out.Body.Items, func(a, b Resource) int {
-		if a.Type != b.Type {
-			return 0
-		}
-		return strings.Compare(a.Name, b.Name)
-	})
-	return &out, s.sources(ctx, p.Fleet, out.Body.Items)
+	page, err := paged(p.PageParam, out.Body)
+	if err != nil {
+		return nil, err
+	}
+	return page, s.sources(ctx, p.Fleet, page.Body.Items)
 }
 
 // sources adds what the newest compile says of where resources come from. What

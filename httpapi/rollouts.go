@@ -67,6 +67,7 @@ func (s *server) registerRollouts(api huma.API) {
 	huma.Register(api, readOperation("rollouts", "/v1/rollouts", "Rollouts under way and recent ones, newest first"),
 		func(ctx context.Context, p *struct {
 			FleetParam
+			PageParam
 			ScopeParam
 			Object string `query:"object" maxLength:"1000" doc:"only rollouts that change this object"`
 		},
@@ -76,7 +77,7 @@ func (s *server) registerRollouts(api huma.API) {
 				return nil, err
 			}
 			all := p.Cluster+p.Namespace+p.Object == ""
-			out, err := listAll(ctx, s, p.Fleet, func(in hub.Inside) (found []Rollout) {
+			return pageOfAll(ctx, s, &fleetListParams{p.FleetParam, p.PageParam}, func(in hub.Inside) (found []Rollout) {
 				for _, r := range slices.Backward(in.Fleet.Rollouts) {
 					if all || slices.ContainsFunc(changesOf(r), selected) {
 						found = append(found, rolloutOf(in, r))
@@ -84,8 +85,6 @@ func (s *server) registerRollouts(api huma.API) {
 				}
 				return found
 			})
-			slices.SortStableFunc(out.Body.Items, func(a, b Rollout) int { return b.Waves[0].At.Compare(a.Waves[0].At) })
-			return out, err
 		})
 	huma.Register(api, commandOperation(rightOperate, "steer-rollout", "/v1/rollouts/steer", "Promote, pause, resume or abort a rollout"),
 		func(ctx context.Context, p *struct{ Body RolloutCommand }) (*body[command.Answer], error) {

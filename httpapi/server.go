@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"reflect"
 	"strings"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/command"
+	"github.com/chancery-dev/chancery/federation/health"
 	"github.com/chancery-dev/chancery/federation/history"
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/federation/traffic"
@@ -25,6 +27,7 @@ import (
 	"github.com/chancery-dev/chancery/ledger/boltstore"
 	"github.com/chancery-dev/chancery/ledger/replica"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/explain"
 )
 
 // Hub is the decision-maker behind the API. A ledger that nobody serves is a StoredHub.
@@ -44,6 +47,10 @@ type Hub interface {
 	Plan(ctx context.Context, r command.RollbackRequest) (command.RollbackPlan, error)
 	// Answers returns the recent answers of a fleet's Envoys by route, and the number of edges that they come from.
 	Answers(fleet ledger.FleetName) (total traffic.Summary, edges int)
+	// Series returns the answers of a fleet in the last hour, summed over the selected namespaces.
+	Series(fleet ledger.FleetName, selected func(federation.Scope) bool) []hub.Point
+	// Health asks edges of a fleet about the endpoints of upstreams, and returns the reports that come in time.
+	Health(ctx context.Context, fleet ledger.FleetName, q health.Question) ([]health.Report, error)
 	// Join admits a cluster, or a new key of a member.
 	Join(ctx context.Context, j federation.Joining) (ledger.ClusterAddedData, error)
 }
@@ -83,6 +90,8 @@ type Config struct {
 	// Beside returns the paths of the files that belong in a backup of the ledger. Nil means that
 	// there are none.
 	Beside func() ([]string, error)
+	// VerifiedAtStart returns the verification of Ledger at the hub's start, or nil until that has ended. It may be nil.
+	VerifiedAtStart func() *Upkeep
 	// Authority issues the certificates of clusters that join. Nil means that none can.
 	Authority *pki.Authority
 	// Authenticators are the ways of signing in besides a certificate, in the order in which they are tried.
@@ -112,12 +121,14 @@ const (
 
 type server struct {
 	Config
-	requests  chan struct{} // a place for each request
-	streams   chan struct{} // a place for each stream
-	verifying chan struct{} // one verification or replay at a time
-	waiting   chan struct{} // a place for each request that waits
-	moments   *moments
-	planning  chan struct{} // a place for each plan of objects, which is large and compiled
+	requests   chan struct{} // a place for each request
+	streams    chan struct{} // a place for each stream
+	verifying  chan struct{} // one verification or replay at a time
+	waiting    chan struct{} // a place for each request that waits
+	moments    *moments
+	routeLists *routeLists
+	upkeep     upkeep
+	planning   chan struct{} // a place for each plan of objects, which is large and compiled
 }
 
 // API is the handler of the API.
@@ -159,7 +170,7 @@ func newServer(cfg Config) *server {
 	}
 	return &server{
 		Config: cfg, requests: make(chan struct{}, maxRequests), streams: make(chan struct{}, maxStreams), verifying: make(chan struct{}, 1),
-		planning: make(chan struct{}, maxPlans), waiting: make(chan struct{}, maxWaits), moments: newMoments(),
+		planning: make(chan struct{}, maxPlans), waiting: make(chan struct{}, maxWaits), moments: newMoments(), routeLists: newRouteLists(),
 	}
 }
 
@@ -171,11 +182,17 @@ func (s *server) routes() http.Handler {
 	config := huma.DefaultConfig("Chancery", s.Build)
 	config.CreateHooks = nil // no $schema in answers
 	config.DocsPath, config.SchemasPath = "", ""
+	config.Components.Schemas = huma.NewMapRegistry("#/components/schemas/", schemaName)
 	config.RejectUnknownQueryParameters = true
 	api := humago.New(mux, config)
 	api.UseMiddleware(s.allow(api), s.travel(api))
 	s.registerWhoAmI(api)
 	s.registerReads(api)
+	s.registerRoutes(api)
+	s.registerCertificates(api)
+	s.registerNames(api)
+	s.registerLedger(api)
+	s.registerChanges(api)
 	s.registerWait(api)
 	s.registerExplain(api)
 	s.registerDiff(api)
@@ -200,6 +217,14 @@ func (s *server) routes() http.Handler {
 		outer.Handle(content, gzhttp.GzipHandler(mux)) // with zstd, if the client accepts it
 	}
 	return outer
+}
+
+// schemaName names a type in the OpenAPI document, where two types cannot have the same name.
+func schemaName(t reflect.Type, hint string) string {
+	if t == reflect.TypeFor[explain.Route]() {
+		return "TriedRoute"
+	}
+	return huma.DefaultSchemaNamer(t, hint)
 }
 
 // problem writes an RFC 9457 problem.
@@ -259,7 +284,7 @@ func (s *server) bound(next http.Handler) http.Handler {
 
 // follows reports whether a request has an answer without a foreseeable end.
 func follows(r *http.Request) bool {
-	return r.URL.Path == "/v1/verify" || r.URL.Path == "/v1/replay" || r.URL.Path == "/v1/backup" || r.URL.Path == "/v1/export" || r.URL.Path == "/v1/history" && r.URL.Query().Get("watch") == "true"
+	return r.URL.Path == changesPath || r.URL.Path == "/v1/verify" || r.URL.Path == "/v1/replay" || r.URL.Path == "/v1/backup" || r.URL.Path == "/v1/export" || r.URL.Path == "/v1/history" && r.URL.Query().Get("watch") == "true"
 }
 
 type body[T any] struct{ Body T }

@@ -31,15 +31,15 @@ func TestTraffic(t *testing.T) {
 	var got []httpapi.RouteTraffic
 	for from, pages := "", 0; pages == 0 || from != ""; pages++ {
 		var page httpapi.Traffic
-		err := in.client(pki.Viewer).Get(t.Context(), "/v1/traffic", url.Values{"namespace": {"shop"}, "limit": {"1"}, "from": {from}}, &page)
+		err := in.client(pki.Viewer).Get(t.Context(), "/v1/traffic", url.Values{"namespace": {"shop"}, "limit": {"1"}, "continue": {from}}, &page)
 		if err != nil || page.Edges != 2 || !page.Incomplete || len(page.Items) != 1 {
 			t.Fatalf("%+v, %v", page, err)
 		}
-		got, from = append(got, page.Items...), page.Next
+		got, from = append(got, page.Items...), page.Continue
 	}
 	want := []httpapi.RouteTraffic{
-		{Route: "east/shop/cart", Cluster: "east", Namespace: "shop", Requests: 2},
-		{Route: "east/shop/web", Cluster: "east", Namespace: "shop", Requests: 10, ServerErrors: 4},
+		{Route: "east/shop/cart", Cluster: "east", Namespace: "shop", Counts: httpapi.Counts{Requests: 2}},
+		{Route: "east/shop/web", Cluster: "east", Namespace: "shop", Counts: httpapi.Counts{Requests: 10, ServerErrors: 4}},
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)

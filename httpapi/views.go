@@ -239,6 +239,7 @@ func (d PendingDeletion) Command() string {
 
 // Object is an object with the compiler's report.
 type Object struct {
+	Fleet     string    `json:"fleet"`
 	Cluster   string    `json:"cluster"`
 	Group     string    `json:"group"`
 	Kind      string    `json:"kind"`
@@ -254,6 +255,11 @@ type Object struct {
 	By        string    `json:"by,omitempty"`
 	BySource  string    `json:"bySource,omitempty"`
 	Findings  []Finding `json:"findings,omitempty"`
+	// Labels, Hostnames, Paths and Services are as the object has them, whether or not it is served. Each list has at most 100.
+	Labels    map[string]string `json:"labels,omitempty"`
+	Hostnames []string          `json:"hostnames,omitempty"`
+	Paths     []string          `json:"paths,omitempty"`
+	Services  []string          `json:"services,omitempty"`
 	// Deleted means that the object was deleted at its source and is still served, because of a hold or
 	// until somebody approves the deletion.
 	Deleted bool `json:"deleted,omitempty"`
@@ -316,6 +322,9 @@ type Event struct {
 	Reason      string `json:"reason,omitempty" doc:"the operator's reason"`
 	Outcome     string `json:"outcome,omitempty" doc:"what became of a change: the first revision with it and whether that is served, or that the object is rejected, ignored or held"`
 	ID          string `json:"id"`
+	// Fields is set for a put, if the parameter fields asks for it.
+	Fields     []FieldDiff `json:"fields,omitempty" doc:"the fields that differ from the previous version"`
+	MoreFields int         `json:"moreFields,omitempty" doc:"number of changed fields that are not listed"`
 }
 
 // Revision is a recorded revision with what became of it.
@@ -384,19 +393,6 @@ type Verified struct {
 type Progress struct {
 	Position uint64 `json:"position"`
 	Size     uint64 `json:"size"`
-}
-
-// List is the answer of every operation that returns a list.
-type List[T any] struct {
-	Items []T `json:"items"`
-	// Position is the position in the ledger that the answer is about.
-	Position uint64    `json:"position"`
-	Now      time.Time `json:"now"`
-	// More means that a limit omitted further items.
-	More bool `json:"more,omitempty"`
-	// Back is the time up to which history was searched, if it found less than requested and did
-	// not reach the beginning.
-	Back time.Time `json:"back,omitzero"`
 }
 
 func findingOf(f projector.Finding, object *ledger.ObjectKey) Finding {

@@ -79,3 +79,18 @@ func (h *Hub) Answers(fleet ledger.FleetName) (total traffic.Summary, edges int)
 	}
 	return total, len(current)
 }
+
+// sample adds a point to the series of a fleet, if one is due. An edge may name any fleet, so only known ones have a series.
+func (h *Hub) sample(fleet ledger.FleetName) {
+	known := h.forEdges.Load()
+	if known == nil {
+		return
+	}
+	if _, ok := known.fleets[fleet]; !ok {
+		return
+	}
+	h.series.sample(fleet, h.cfg.Now(), func() traffic.Summary {
+		total, _ := h.Answers(fleet)
+		return total
+	})
+}

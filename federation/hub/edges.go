@@ -20,6 +20,7 @@ import (
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/breakglass"
 	"github.com/chancery-dev/chancery/federation/fleet"
+	"github.com/chancery-dev/chancery/federation/health"
 	"github.com/chancery-dev/chancery/federation/install"
 	"github.com/chancery-dev/chancery/federation/traffic"
 	"github.com/chancery-dev/chancery/ledger"
@@ -53,9 +54,8 @@ type sender struct {
 
 // read decodes a status. ok is false if it is invalid or exceeds the rate limit.
 func (s *sender) read(ctx context.Context, m *nats.Msg) (status federation.EdgeStatus, ok bool) {
-	now := time.Now()
 	err := errors.New("its edges exceed the rate limit")
-	if s.limit.AllowN(now, min(len(m.Data)+statusCost, statusBurst)) {
+	if s.allows(m) {
 		status, err = readStatus(m)
 		if err == nil {
 			return status, true
@@ -65,6 +65,11 @@ func (s *sender) read(ctx context.Context, m *nats.Msg) (status federation.EdgeS
 		s.log.WarnContext(ctx, "an edge's status was ignored", slog.String("subject", m.Subject), slog.Any("err", err))
 	}
 	return status, false
+}
+
+// allows reports whether a message is within the rate limit.
+func (s *sender) allows(m *nats.Msg) bool {
+	return s.limit.AllowN(time.Now(), min(len(m.Data)+statusCost, statusBurst))
 }
 
 func (s *sender) mayWarn() bool {
@@ -99,6 +104,7 @@ func (e *Edges) Announce(s projector.SignedTarget) {
 // Subscribe passes the edges' statuses to the hub and answers their requests for the newest target,
 // until stop is called.
 func (e *Edges) Subscribe(ctx context.Context, h *Hub) (stop func() error, err error) {
+	h.questions.connect(e.Conn)
 	senders := map[string]*sender{} // by identity, as in the subject
 	statuses, err := e.Conn.Subscribe(natsstream.EdgeSubjects, func(m *nats.Msg) {
 		identity := m.Subject[strings.LastIndexByte(m.Subject, '.')+1:]
@@ -106,6 +112,12 @@ func (e *Edges) Subscribe(ctx context.Context, h *Hub) (stop func() error, err e
 		if from == nil {
 			from = &sender{limit: rate.NewLimiter(statusRate, statusBurst), orders: rate.NewLimiter(orderRate, orderRate), log: e.Logger}
 			senders[identity] = from
+		}
+		if id := m.Header.Get(health.Header); id != "" {
+			if from.allows(m) {
+				h.questions.take(id, m)
+			}
+			return
 		}
 		s, ok := from.read(ctx, m)
 		if !ok {

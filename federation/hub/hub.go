@@ -152,6 +152,8 @@ type Hub struct {
 	clustersTurn chan struct{}            // holds a token while a command changes the state of a cluster
 
 	summaries summaries
+	series    series
+	questions questions
 
 	forEdges   atomic.Pointer[forEdges]   // nil before the first step
 	heartbeats atomic.Pointer[heartbeats] // nil before Listen
@@ -185,6 +187,7 @@ func New(cfg Config) *Hub {
 func (h *Hub) Status(s federation.EdgeStatus) {
 	if s.Answers != nil {
 		h.summaries.put(s, h.cfg.Now())
+		h.sample(s.Fleet)
 		s.Answers = nil
 	}
 	select {

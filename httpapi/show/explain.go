@@ -186,10 +186,38 @@ func (p steps) targets(e explain.Explanation) {
 		switch {
 		case !t.EndpointsKnown:
 			p.line("endpoints", t.EndpointsFrom, "unknown here: the edges watch them, and they are always current")
+		case len(t.Health) > 0:
+			p.health(t)
+		case len(t.Endpoints) == 0 && t.Asked > 0:
+			p.line("endpoints", "none", "no Pod of "+t.Service+" is ready")
 		case len(t.Endpoints) == 0:
 			p.line("endpoints", "none")
 		default:
 			p.line("endpoints", strings.Join(t.Endpoints, ", "), t.EndpointsFrom)
 		}
+	}
+}
+
+// health lists the endpoints of a destination as the edges see them, the worst first.
+func (p steps) health(t explain.Destination) {
+	const few = 10
+	p.line("endpoints", t.Service, "as seen by "+count(t.Asked, "edge"))
+	listed := t.Health
+	if !p.wide {
+		listed = listed[:min(len(listed), few)]
+	}
+	for _, e := range listed {
+		state := e.Health
+		if e.Edges < t.Asked {
+			state += " at " + count(e.Edges, "edge")
+		}
+		failures := ""
+		if e.Errors+e.ConnectFailures > 0 {
+			failures = fmt.Sprintf("%d of %d requests failed; %s failed", e.Errors, e.Requests, count(int(e.ConnectFailures), "connection"))
+		}
+		p.line("", e.Address, state, strings.TrimSpace(e.Cluster+" "+e.Zone), failures)
+	}
+	if more := len(t.Health) - len(listed) + t.More; more > 0 {
+		p.line("", fmt.Sprintf("and %d more", more))
 	}
 }

@@ -81,9 +81,9 @@ func pendingDeletions(ctx context.Context, g globals, words []string) (pending h
 	}
 	err = g.ask(ctx, func(ctx context.Context, c *httpapi.Client) error {
 		for _, word := range words {
-			var l httpapi.List[httpapi.Object]
 			q := query("fleet", g.fleet, "cluster", g.cluster, "namespace", g.namespace, "state", "deleted", "object", word)
-			switch err := c.Get(ctx, "/v1/objects", q, &l); {
+			l, err := httpapi.All[httpapi.Object](ctx, c, "/v1/objects", q)
+			switch {
 			case err != nil:
 				return err
 			case len(l.Items) == 0 && word != "":

@@ -56,8 +56,8 @@ contributes to, and the edges that serve them.
 func describe(ctx context.Context, g globals, c *httpapi.Client, name, at string) (show.Described, error) {
 	var d show.Described
 	q := query("fleet", g.fleet, "at", at, "cluster", g.cluster, "namespace", g.namespace, "object", name)
-	var objects httpapi.List[httpapi.Object]
-	if err := c.Get(ctx, "/v1/objects", q, &objects); err != nil {
+	objects, err := httpapi.All[httpapi.Object](ctx, c, "/v1/objects", q)
+	if err != nil {
 		return d, err
 	}
 	switch len(objects.Items) {
@@ -68,7 +68,6 @@ func describe(ctx context.Context, g globals, c *httpapi.Client, name, at string
 		return d, ambiguous(name, objects.Items)
 	}
 	d.Now = objects.Now
-	var err error
 	if d.Object, err = objectOf(ctx, g, c, objects.Items[0], at); err != nil {
 		return d, err
 	}

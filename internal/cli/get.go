@@ -170,8 +170,8 @@ func objectOf(ctx context.Context, g globals, c *httpapi.Client, o httpapi.Objec
 
 // fetch asks for a list and hands it on.
 func fetch[T any](ctx context.Context, c *httpapi.Client, path string, q url.Values, use func(httpapi.List[T]) error) error {
-	var l httpapi.List[T]
-	if err := c.Get(ctx, path, q, &l); err != nil {
+	l, err := httpapi.All[T](ctx, c, path, q)
+	if err != nil {
 		return err
 	}
 	return use(l)

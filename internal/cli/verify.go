@@ -144,8 +144,8 @@ const edgePrefix = "edge:"
 
 // edgeCheckpoint returns the checkpoint that an edge says it has.
 func edgeCheckpoint(ctx context.Context, c *httpapi.Client, name string) (string, error) {
-	var edges httpapi.List[httpapi.Edge]
-	if err := c.Get(ctx, "/v1/edges", nil, &edges); err != nil {
+	edges, err := httpapi.All[httpapi.Edge](ctx, c, "/v1/edges", nil)
+	if err != nil {
 		return "", err
 	}
 	var names []string

@@ -24,8 +24,9 @@ func (h *hubPart) serveAPI(
 	cfg := httpapi.Config{
 		Hub: h.Hub, Authority: authority, URL: h.cfg.URL, NATS: h.cfg.NATS, Ledger: h.store, Snapshots: h.snapshots,
 		Replicas: h.replica.Status, Handover: h.replica.Handover, Stream: h.streamProblem,
-		Problem: func() string { return cmp.Or(h.diskFull(), h.overdue()) },
-		Base:    h.history.Base, Index: h.history.Finder(), Beside: h.history.Belonging, Build: h.build, Logger: h.log,
+		Problem:         func() string { return cmp.Or(h.diskFull(), h.overdue()) },
+		VerifiedAtStart: h.verification.Load,
+		Base:            h.history.Base, Index: h.history.Finder(), Beside: h.history.Belonging, Build: h.build, Logger: h.log,
 	}
 	mux := http.NewServeMux()
 	mux.Handle("/", httpapi.New(cfg))

@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/http"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -110,15 +111,16 @@ type hubOptions struct {
 type hubPart struct {
 	*process
 	*hub.Hub
-	cfg       hubOptions
-	store     *boltstore.Store
-	verified  bool // the whole of store, at the start
-	history   *archive.Archive
-	conn      *natsstream.Conn
-	snapshots *snapshots.Store
-	lease     *replica.Lease    // nil for a hub that is alone
-	toPeers   http.RoundTripper // likewise
-	replica   *replica.Replica
+	cfg          hubOptions
+	store        *boltstore.Store
+	verified     bool                           // the whole of store, at the start
+	verification atomic.Pointer[httpapi.Upkeep] // of store, once it has ended
+	history      *archive.Archive
+	conn         *natsstream.Conn
+	snapshots    *snapshots.Store
+	lease        *replica.Lease    // nil for a hub that is alone
+	toPeers      http.RoundTripper // likewise
+	replica      *replica.Replica
 	// collectors is what the hub tells them by.
 	collectors *hub.Collectors
 }

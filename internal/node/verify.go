@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/ledger/boltstore"
 )
 
@@ -31,7 +32,10 @@ func verifyFirst(ctx context.Context, store *boltstore.Store) (done bool, err er
 // verifyBehind verifies the ledger while it is in use; damage ends serve with
 // the remedy, and the Envoys go on.
 func (h *hubPart) verifyBehind(ctx context.Context, g *errgroup.Group) {
+	size := uint64(h.store.Size())
+	done := func() { h.verification.Store(&httpapi.Upkeep{At: time.Now(), Position: size, OK: true}) }
 	if h.verified {
+		done()
 		return
 	}
 	g.Go(func() error {
@@ -39,6 +43,7 @@ func (h *hubPart) verifyBehind(ctx context.Context, g *errgroup.Group) {
 		if err := h.store.VerifyBy(ctx, boltstore.Evidence{}, nil); err != nil {
 			return ended(ctx, err)
 		}
+		done()
 		h.log.InfoContext(ctx, "ledger verified", slog.Duration("took", time.Since(begin)))
 		return nil
 	})

@@ -53,16 +53,9 @@ func certified(r projector.Resource) (map[string]bool, error) {
 		if c.TransportSocket == nil {
 			continue
 		}
-		socket, err := c.TransportSocket.GetTypedConfig().UnmarshalNew()
+		needed, err := needsCertificate(c)
 		if err != nil {
 			return nil, fmt.Errorf("chain %s of listener %s: %w", c.Name, r.Name, err)
-		}
-		var tls *tlsv3.DownstreamTlsContext
-		switch s := socket.(type) {
-		case *tlsv3.DownstreamTlsContext:
-			tls = s
-		case *quicv3.QuicDownstreamTransport:
-			tls = s.DownstreamTlsContext
 		}
 		names := c.GetFilterChainMatch().GetServerNames()
 		if len(names) == 0 {
@@ -71,8 +64,27 @@ func certified(r projector.Resource) (map[string]bool, error) {
 		for _, name := range names {
 			name = strings.ToLower(strings.TrimSuffix(name, "."))
 			required, seen := out[name]
-			out[name] = tls.GetRequireClientCertificate().GetValue() && (!seen || required)
+			out[name] = needed && (!seen || required)
 		}
 	}
 	return out, nil
+}
+
+// needsCertificate reports whether the clients of a chain need a certificate.
+func needsCertificate(c *listenerv3.FilterChain) (bool, error) {
+	if c.TransportSocket == nil {
+		return false, nil
+	}
+	socket, err := c.TransportSocket.GetTypedConfig().UnmarshalNew()
+	if err != nil {
+		return false, err
+	}
+	var tls *tlsv3.DownstreamTlsContext
+	switch s := socket.(type) {
+	case *tlsv3.DownstreamTlsContext:
+		tls = s
+	case *quicv3.QuicDownstreamTransport:
+		tls = s.DownstreamTlsContext
+	}
+	return tls.GetRequireClientCertificate().GetValue(), nil
 }

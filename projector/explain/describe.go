@@ -28,7 +28,11 @@ func describeMatch(m *routev3.RouteMatch) string {
 	if m.GetCaseSensitive() != nil && !m.GetCaseSensitive().GetValue() {
 		parts[len(parts)-1] += ", ignoring case"
 	}
-	headers := envoy.Conditions(m)
+	return strings.Join(append(parts, describeConditions(m, envoy.Conditions(m))...), ", ")
+}
+
+// describeConditions writes some conditions on headers, and those of a match on anything but the path and headers.
+func describeConditions(m *routev3.RouteMatch, headers []*routev3.HeaderMatcher) (parts []string) {
 	for i := 0; i < len(headers); i++ {
 		if name := comparedName(headers[i:]); name != "" {
 			parts = append(parts, headers[i].Name+" = "+name)
@@ -50,7 +54,7 @@ func describeMatch(m *routev3.RouteMatch) string {
 	if f := m.GetRuntimeFraction(); f != nil {
 		parts = append(parts, fmt.Sprintf("up to %g %%", percent(f.GetDefaultValue())))
 	}
-	return strings.Join(parts, ", ")
+	return parts
 }
 
 // comparedName returns the hostname that the first two matchers compare together, as projector/envoy writes it: one its

@@ -7,6 +7,7 @@ import (
 	clusterv3 "github.com/envoyproxy/go-control-plane/envoy/config/cluster/v3"
 
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/envoy"
 )
 
 // destination describes an upstream with its endpoints.
@@ -33,6 +34,9 @@ func (x *explainer) destination(name string, share float64) (Destination, error)
 		if t.EndpointsFrom == "" {
 			t.EndpointsFrom = name
 		}
+		if t.Service, err = serviceOf(x.Snapshot, t.EndpointsFrom); err != nil {
+			return t, err
+		}
 		if x.Endpoints == nil {
 			return t, nil
 		}
@@ -58,7 +62,24 @@ func (x *explainer) destination(name string, share float64) (Destination, error)
 			t.Endpoints = append(t.Endpoints, fmt.Sprintf("%s:%d", bracketed(a.GetAddress()), a.GetPortValue()))
 		}
 	}
+	t.Service = strings.Join(t.Endpoints, ",")
+	if parts := strings.Split(name, "/"); len(parts) > 1 && c.GetType() == clusterv3.Cluster_STATIC {
+		t.Service = parts[1] // the address may be a Service's, which only the upstream's name has
+	}
 	return t, nil
+}
+
+// serviceOf names the Service whose endpoints an upstream has.
+func serviceOf(s *projector.Snapshot, endpoints string) (string, error) {
+	r, ok := s.Get(projector.EndpointNeeds, endpoints)
+	if !ok {
+		return "", nil
+	}
+	set, err := envoy.ReadEndpointNeed(r)
+	if set.Consul.Address != "" {
+		return set.Service + " in Consul", err
+	}
+	return fmt.Sprintf("%s.%s:%d", set.Service, set.Namespace, set.Port), err
 }
 
 func bracketed(ip string) string {

@@ -135,6 +135,7 @@ type Filter struct {
 // Destination is an upstream that the request goes to.
 type Destination struct {
 	Upstream string  `json:"upstream"`
+	Service  string  `json:"service,omitempty" doc:"NAME.NAMESPACE:PORT of a Service, or else the upstream's addresses"`
 	Share    float64 `json:"share" doc:"percentage of requests like this one"`
 	// Route is the position of the route that leads here, or 0 for TCP.
 	Route     int      `json:"route,omitempty"`
@@ -148,6 +149,24 @@ type Destination struct {
 	EndpointsKnown bool     `json:"endpointsKnown"`
 	EndpointsFrom  string   `json:"endpointsFrom,omitempty"`
 	From           []Origin `json:"from,omitempty"`
+	// Health has the endpoints as the Envoys of a live install see them, the worst first. Asked is the number of edges
+	// that answered; without any, the health is unknown.
+	Health []Endpoint `json:"health,omitempty"`
+	Asked  int        `json:"asked,omitempty" doc:"number of edges whose Envoys reported on the upstream"`
+	More   int        `json:"more,omitempty" doc:"number of endpoints that are not listed"`
+}
+
+// Endpoint is an address of an upstream in one state. An address on which edges disagree is listed once for each state.
+type Endpoint struct {
+	Address string `json:"address"`
+	Cluster string `json:"cluster,omitempty"`
+	Zone    string `json:"zone,omitempty"`
+	Health  string `json:"health" enum:"healthy,draining,unreachable,failed-check,ejected,unhealthy" doc:"unreachable: every connection to it has failed"`
+	Edges   int    `json:"edges" doc:"number of edges that see it in this state"`
+	// The counts are sums over these edges, since their Envoys learnt the address.
+	Requests        uint64 `json:"requests"`
+	Errors          uint64 `json:"errors"`
+	ConnectFailures uint64 `json:"connectFailures"`
 }
 
 // EachObject calls f for every object in the explanation.

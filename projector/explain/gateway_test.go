@@ -61,6 +61,12 @@ func (c *cluster) add(kind, name, spec string) {
 	switch kind {
 	case "Service":
 		key.Group, version = "", "v1"
+	case "Listener", "Host", "Mapping", "TCPMapping", "AuthService", "RateLimitService", "Module":
+		key.Group, version = "getambassador.io", "getambassador.io/v3alpha1"
+	case "Ingress":
+		key.Group, version = "networking.k8s.io", "networking.k8s.io/v1"
+	case "IngressClass":
+		key.Group, version, key.Namespace = "networking.k8s.io", "networking.k8s.io/v1", ""
 	case "GatewayClass":
 		key.Namespace = ""
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/health"
 	"github.com/chancery-dev/chancery/internal/disk"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/natsstream"
@@ -66,6 +67,8 @@ func (s *Server) Follow(ctx context.Context, conn *natsstream.Conn) error {
 	defer reports.Wait()
 	reports.Go(func() { s.report(ctx) })
 	reports.Go(func() { s.exchange(ctx, conn) })
+	questions := make(chan *nats.Msg, maxQuestions)
+	reports.Go(func() { s.answerQuestions(ctx, conn, questions) })
 	var sub *nats.Subscription // to the targets of fleet; it also ends with the connection
 	var fleet ledger.FleetName
 	for {
@@ -75,6 +78,13 @@ func (s *Server) Follow(ctx context.Context, conn *natsstream.Conn) error {
 			}
 			var err error
 			if sub, err = conn.Subscribe(natsstream.TargetSubject(own), func(m *nats.Msg) {
+				if m.Header.Get(health.Header) != "" {
+					select {
+					case questions <- m:
+					default:
+					}
+					return
+				}
 				if err := s.announced(m.Data); err != nil {
 					s.cfg.Log.WarnContext(ctx, "a target was refused", slog.Any("err", err))
 				}

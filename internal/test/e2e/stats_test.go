@@ -10,11 +10,13 @@ import (
 	"net/url"
 	"regexp"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/chancery-dev/chancery/federation/traffic"
 	"github.com/chancery-dev/chancery/httpapi"
+	"github.com/chancery-dev/chancery/projector/explain"
 	"github.com/chancery-dev/chancery/xds/edge"
 )
 
@@ -94,6 +96,24 @@ func TestGatesSeeEachKindOfHarm(t *testing.T) {
 			return err
 		})
 	}
+	s.Eventually("explain has the endpoints of an upstream, and says why they fail", func() error {
+		get("/down/")()
+		client, err := s.Client()
+		must(t, err)
+		for path, want := range map[string]string{"/up/": "healthy", "/down/": "unreachable"} {
+			request, err := explain.NewRequest("", host+path, nil)
+			must(t, err)
+			e, err := client.Explain(t.Context(), httpapi.ExplainCommand{Request: request})
+			must(t, err)
+			if len(e.Destinations) != 1 || len(e.Destinations[0].Health) != 1 || e.Destinations[0].Health[0].Health != want {
+				return fmt.Errorf("%s: %+v", path, e)
+			}
+			if strings.Contains(e.Sentence, "503") != (want == "unreachable") {
+				return errors.New(e.Sentence)
+			}
+		}
+		return nil
+	})
 	s.Eventually("the metrics and the API have the answers by namespace and by route", func() error {
 		get("/down/")()
 		resp, err := http.Get("http://" + s.IP(2) + ":19001/metrics")
@@ -107,7 +127,7 @@ func TestGatesSeeEachKindOfHarm(t *testing.T) {
 		var page httpapi.Traffic
 		client, err := s.Client()
 		must(t, err)
-		must(t, client.Get(t.Context(), "/v1/traffic", url.Values{"from": {"east/default/down"}, "limit": {"1"}}, &page))
+		must(t, client.Get(t.Context(), "/v1/traffic", url.Values{"q": {"east/default/down"}, "limit": {"1"}}, &page))
 		if len(page.Items) != 1 || page.Items[0].Route != "east/default/down" || page.Items[0].ServerErrors != page.Items[0].Requests {
 			return fmt.Errorf("%+v", page)
 		}

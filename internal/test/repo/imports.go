@@ -52,7 +52,8 @@ var may = map[string][]string{
 	"federation/fleet":           {"federation/breakglass", "federation/rollout", "federation/selection", "federation/traffic", "federation", "ledger", "projector", "projector/compile", "projector/effect", "projector/routing", "projector/multicluster", "projector/readers", "projector/tenancy", "api/...", "projector/kinds"},
 	"federation/install":         {"federation", "federation/fleet", "ledger", "projector", "projector/compile", "projector/multicluster", "projector/kinds"},
 	"federation/command":         {"federation", "federation/rollout", "federation/fleet", "federation/history", "federation/install", "ledger", "projector", "projector/compile", "projector/effect", "projector/explain", "projector/kinds"},
-	"federation/hub":             {"federation/command", "federation/breakglass", "federation/rollout", "federation/traffic", "federation", "federation/fleet", "federation/install", "federation/history", "federation/history/archive", "ledger/...", "projector/...", "api/..."},
+	"federation/hub":             {"federation/health", "federation/command", "federation/breakglass", "federation/rollout", "federation/traffic", "federation", "federation/fleet", "federation/install", "federation/history", "federation/history/archive", "ledger/...", "projector/...", "api/..."},
+	"federation/health":          {},
 	"federation/rollout":         {"federation/traffic", "ledger", "projector"},
 	"federation/selection":       {"federation", "ledger", "projector"},
 	"federation/traffic":         {"ledger", "projector", "projector/effect"},
@@ -66,12 +67,12 @@ var may = map[string][]string{
 
 	"xds":          {"federation/breakglass", "xds/cache", "internal/disk", "ledger", "projector", "projector/ir", "projector/envoy", "projector/snapshots"},
 	"xds/cache":    {"ledger", "projector", "projector/envoy", "projector/ir"},
-	"xds/edge":     {"projector/effect", "federation/breakglass", "federation/traffic", "federation", "xds/live", "internal/pki", "internal/disk", "ledger", "ledger/natsstream", "projector", "projector/envoy", "projector/ir", "xds", "xds/cache", "xds/gossip", "xds/process", "xds/tunnel"},
+	"xds/edge":     {"federation/health", "projector/effect", "federation/breakglass", "federation/traffic", "federation", "xds/live", "internal/pki", "internal/disk", "ledger", "ledger/natsstream", "projector", "projector/envoy", "projector/ir", "xds", "xds/cache", "xds/gossip", "xds/process", "xds/tunnel"},
 	"xds/process":  {"internal/disk"},
 	"xds/validate": {"xds", "xds/cache", "xds/process", "ledger", "projector", "projector/ir", "projector/envoy"},
 	"xds/gossip":   {"federation/breakglass", "internal/pki", "ledger", "projector", "xds"},
 
-	"httpapi":      {"projector/effect", "projector/kinds", "federation/fleet", "federation/rollout", "federation/traffic", "collector", "internal/spell", "ledger", "ledger/backup", "ledger/boltstore", "ledger/replica", "projector", "projector/envoy", "projector/compile", "projector/explain", "projector/plan", "projector/snapshots", "federation", "federation/command", "federation/hub", "federation/install", "federation/history", "internal/pki", "internal/standalone", "xds", "api/..."},
+	"httpapi":      {"federation/health", "projector/effect", "projector/kinds", "federation/fleet", "federation/rollout", "federation/traffic", "collector", "internal/spell", "ledger", "ledger/backup", "ledger/boltstore", "ledger/replica", "projector", "projector/envoy", "projector/compile", "projector/explain", "projector/plan", "projector/snapshots", "federation", "federation/command", "federation/hub", "federation/install", "federation/history", "internal/pki", "internal/standalone", "xds", "api/..."},
 	"httpapi/show": {"httpapi", "internal/standalone", "federation", "federation/command", "federation/history", "projector", "projector/explain", "projector/plan"},
 
 	"chaos":     {"..."},

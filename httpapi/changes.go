@@ -1,0 +1,82 @@
+package httpapi
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"reflect"
+	"strconv"
+	"time"
+
+	"github.com/danielgtaylor/huma/v2"
+)
+
+// Change says that answers of the API may have changed. It does not say which.
+type Change struct {
+	// Position is the same as in the previous Change if only what Envoys serve has changed.
+	Position uint64 `json:"position" doc:"position of the newest event; it repeats if only what is served has changed"`
+}
+
+const (
+	changesPath = "/v1/changes"
+	// changeGap is the least time between two changes that one client is sent. Those in between are coalesced.
+	changeGap = 500 * time.Millisecond
+)
+
+func (s *server) registerChanges(api huma.API) {
+	op := operation(rightView, "changes", http.MethodGet, changesPath, "A stream that says when to read again")
+	op.Responses = map[string]*huma.Response{"200": {
+		Description: "server-sent events without end, named changed, whose data is a Change; the first comes at once",
+		Content: map[string]*huma.MediaType{
+			"text/event-stream": {Schema: api.OpenAPI().Components.Schemas.Schema(reflect.TypeFor[Change](), true, "Change")},
+		},
+	}}
+	huma.Register(api, op, func(context.Context, *struct{}) (*huma.StreamResponse, error) { return stream(s.sendChanges), nil })
+}
+
+// sendChanges sends a change at once, and another whenever the hub's state changes. It asks the hub nothing, so
+// that clients do not delay decisions.
+func (s *server) sendChanges(ctx context.Context, send sender) error {
+	for {
+		changed := s.Hub.Changed()
+		position := uint64(s.Ledger.Size())
+		if err := send("changed", strconv.FormatUint(position, 10), Change{Position: position}); err != nil {
+			return err
+		}
+		gap := time.After(changeGap)
+		for due := false; !due || gap != nil; {
+			select {
+			case <-ctx.Done():
+				return nil
+			case <-changed:
+				changed, due = nil, true
+			case <-gap:
+				gap = nil
+			case <-time.After(heartbeat):
+				if err := send("", "", nil); err != nil {
+					return err
+				}
+			}
+		}
+	}
+}
+
+// FollowChanges calls each at once, and then whenever answers may have changed, at most twice a second, until ctx
+// ends or each returns an error. It returns nil if ctx ended.
+func (c *Client) FollowChanges(ctx context.Context, each func(Change) error) error {
+	err := c.follow(ctx, http.MethodGet, changesPath, nil, func(_ string, data []byte) error {
+		var change Change
+		if err := json.Unmarshal(data, &change); err != nil {
+			return fmt.Errorf("change cannot be read: %w", err)
+		}
+		return each(change)
+	})
+	switch {
+	case ctx.Err() != nil:
+		return nil //nolint:nilerr // it ended as asked
+	case err == nil:
+		return errStreamEnded
+	}
+	return err
+}
