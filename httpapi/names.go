@@ -88,8 +88,8 @@ var shortKinds = map[string]string{
 	"gtw": "gateway", "gc": "gatewayclass", "lset": "listenerset", "refgrant": "referencegrant", "btlspolicy": "backendtlspolicy",
 }
 
-// plural returns the plural of a kind, in lower case.
-func plural(kind string) string {
+// Plural returns the plural of a kind, in lower case.
+func Plural(kind string) string {
 	kind = strings.ToLower(kind)
 	if stem, ok := strings.CutSuffix(kind, "y"); ok {
 		return stem + "ies"
@@ -109,7 +109,7 @@ func kindMatches(word string, gk collector.GroupKind) bool {
 	if long := shortKinds[kind]; long != "" {
 		kind = long
 	}
-	return kind == strings.ToLower(gk.Kind) || kind == plural(gk.Kind)
+	return kind == strings.ToLower(gk.Kind) || kind == Plural(gk.Kind)
 }
 
 // IsKind reports whether a word names a recorded kind of objects. It accepts the forms of kubectl:
@@ -165,9 +165,9 @@ func statusError(err error) error {
 
 // nearKind returns what a person who misspelt a kind probably meant, "" for nothing: a kind of object, or another list.
 func nearKind(word string) string {
-	words := []string{"revisions", "edges", "clusters", "holds", "resources", "findings"}
+	words := []string{"routes", "rollouts", "revisions", "edges", "clusters", "holds", "resources", "findings"}
 	for _, gk := range collector.Kinds() {
-		words = append(words, strings.ToLower(gk.Kind), plural(gk.Kind))
+		words = append(words, strings.ToLower(gk.Kind), Plural(gk.Kind))
 	}
 	return spell.Nearest(word, words)
 }

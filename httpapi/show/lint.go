@@ -124,7 +124,7 @@ func Lint(w io.Writer, r LintReport, build string, o Options) error {
 		}
 		IgnoredText(b, r.NotServed)
 	}}.write(w, o)
-	if err == nil && o.Talk != nil && (o.Format == Tables || o.Format == Wide) {
+	if err == nil && o.Talk != nil && o.Format.ForPeople() {
 		_, err = fmt.Fprintf(o.Talk, "%s; %s, %s, %s\n", TallyText(r.Tally), count(r.Errors, "error"), count(r.Warnings, "warning"), count(r.Infos, "note"))
 	}
 	return err

@@ -222,7 +222,7 @@ func rollbackEffect(b *strings.Builder, p httpapi.RollbackPreview, o Options) {
 // rollbackObjections says what speaks against it.
 func rollbackObjections(b *strings.Builder, p httpapi.RollbackPreview) {
 	if len(p.Missing) > 0 {
-		b.WriteString("\nMISSING: the restore point needs what no longer exists. Refused without --force; or name only the objects that do not need it.\n")
+		b.WriteString("\nMISSING: the old versions refer to something that no longer exists. Refused without --force; or name only the other objects.\n")
 		for _, m := range p.Missing {
 			b.WriteString("  " + Clean(m) + "\n")
 		}

@@ -46,7 +46,7 @@ func Rollout(w io.Writer, r httpapi.Rollout, o Options) error {
 			fmt.Fprintf(b, "  and %d more\n", more)
 		}
 		if r.Revision > r.Stable {
-			fmt.Fprintf(b, "To see what differs: chancery diff r%d r%d%s\n", r.Stable, r.Revision, o.Flags)
+			fmt.Fprintf(b, "To see what differs: chancery diff r%d r%d\n", r.Stable, r.Revision)
 		}
 		t := Table{Columns: columns("RING", "GATE", "STATE", "DETAIL", "|", "BEGAN")}
 		for _, wave := range r.Waves {
@@ -64,7 +64,7 @@ func Rollout(w io.Writer, r httpapi.Rollout, o Options) error {
 		b.WriteString("\n")
 		t.write(b, o)
 		if r.Next != "" {
-			b.WriteString("\nnext: " + Clean(r.Next) + o.Flags + "\n")
+			b.WriteString("\nnext: " + Clean(r.Next) + "\n")
 		}
 	}}.write(w, o)
 }

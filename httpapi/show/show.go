@@ -31,12 +31,23 @@ const (
 // Formats lists the formats.
 var Formats = []Format{Tables, Wide, JSON, YAML, Names}
 
-// ParseFormat parses the name of a format.
+// Structured reports whether the format is JSON or YAML, or picks fields from it.
+func (f Format) Structured() bool { return f == JSON || f == YAML || f.Templated() }
+
+// ForPeople reports whether the format is text and tables.
+func (f Format) ForPeople() bool { return f == Tables || f == Wide }
+
+// ParseFormat parses the name of a format, jsonpath=TEMPLATE or custom-columns=HEADER:FIELD,….
 func ParseFormat(s string) (Format, error) {
-	if f := Format(s); slices.Contains(Formats, f) {
+	f := Format(s)
+	switch {
+	case slices.Contains(Formats, f):
 		return f, nil
+	case f.Templated():
+		_, err := parseTemplate(f)
+		return f, err
 	}
-	return "", fmt.Errorf("output format %q: want table, wide, json, yaml or name", s)
+	return "", fmt.Errorf("output format %q: want table, wide, json, yaml, name, jsonpath=TEMPLATE or custom-columns=HEADER:FIELD", s)
 }
 
 // Options control the output.
@@ -44,10 +55,35 @@ type Options struct {
 	Format    Format
 	Colour    bool // for terminals
 	NoHeaders bool // of tables
-	// Flags are appended to suggested commands, such as " --data DIR", so that they ask the same install.
-	Flags string
+	// Hints completes the commands that a text suggests, so that they can be pasted. Its second argument is the
+	// fleet that they are about, or "". It must leave alone what it has completed before. It may be nil.
+	Hints func(text, fleet string) string
+	// Fleet is the fleet that the output is about, if there are several.
+	Fleet string
+	// Watch, if set, limits a list to what has changed since it was last written.
+	Watch *Watch
 	// Talk receives a message if there is nothing to write. It may be nil.
 	Talk io.Writer
+}
+
+// WithHints returns a text with the commands that it suggests completed.
+func (o Options) WithHints(text string) string {
+	if o.Hints == nil {
+		return text
+	}
+	return o.Hints(text, o.Fleet)
+}
+
+// Document writes data in a Structured format.
+func (o Options) Document(w io.Writer, kind string, data any) error {
+	if !o.Format.Templated() {
+		return Document(w, o.Format, kind, data)
+	}
+	b, err := document(kind, data)
+	if err != nil {
+		return err
+	}
+	return writeTemplate(w, b, o)
 }
 
 // Document writes data as JSON or YAML with its version and kind.
@@ -128,10 +164,10 @@ type view struct {
 }
 
 func (v view) write(w io.Writer, o Options) error {
-	switch o.Format {
-	case JSON, YAML:
-		return Document(w, o.Format, v.kind, v.data)
-	case Names:
+	switch {
+	case o.Format.Structured():
+		return o.Document(w, v.kind, v.data)
+	case o.Format == Names:
 		for _, n := range v.names {
 			if _, err := fmt.Fprintln(w, Clean(n)); err != nil {
 				return err
@@ -141,7 +177,7 @@ func (v view) write(w io.Writer, o Options) error {
 	default:
 		var b strings.Builder
 		v.text(&b)
-		_, err := io.WriteString(w, b.String())
+		_, err := io.WriteString(w, o.WithHints(b.String()))
 		return err
 	}
 }

@@ -47,6 +47,8 @@ func clean(s string) bool {
 type Table struct {
 	Columns []Column
 	Rows    [][]string // one cell for each column, including wide ones
+
+	fleets []string // of the rows, if they are of several
 }
 
 // Column is a column of a table.
@@ -78,6 +80,18 @@ func (t *Table) drop(name string) {
 	}
 }
 
+// only returns the table with some of its rows.
+func (t Table) only(indexes []int) Table {
+	out := Table{Columns: t.Columns}
+	for _, i := range indexes {
+		out.Rows = append(out.Rows, t.Rows[i])
+		if t.fleets != nil {
+			out.fleets = append(out.fleets, t.fleets[i])
+		}
+	}
+	return out
+}
+
 // maxCell bounds a cell of a table that is not wide, in columns of a terminal, but for the last column.
 const maxCell = 96
 
@@ -96,8 +110,9 @@ func (t Table) write(b *strings.Builder, o Options) {
 			if c.Wide && o.Format != Wide {
 				continue
 			}
-			cell := Clean(cells[i])
-			if o.Format != Wide && i != last && columnsOf(cell) > maxCell {
+			cell := o.WithHints(Clean(cells[i]))
+			whole := o.Format == Wide || i == last || strings.Contains(cell, "chancery ")
+			if !whole && columnsOf(cell) > maxCell {
 				cell = cut(cell, maxCell-1) + "…"
 			}
 			if cell == "" {
@@ -107,7 +122,12 @@ func (t Table) write(b *strings.Builder, o Options) {
 		}
 		lines = append(lines, line)
 	}
-	if !o.NoHeaders {
+	var widths []int
+	if o.Watch != nil {
+		widths = o.Watch.widths
+		defer func() { o.Watch.widths = widths }()
+	}
+	if !o.NoHeaders && widths == nil {
 		names := make([]string, len(t.Columns))
 		for i, c := range t.Columns {
 			names[i] = c.Name
@@ -115,10 +135,12 @@ func (t Table) write(b *strings.Builder, o Options) {
 		row(names)
 		head = 1
 	}
-	for _, r := range t.Rows {
+	for i, r := range t.Rows {
+		if t.fleets != nil {
+			o.Fleet = t.fleets[i]
+		}
 		row(r)
 	}
-	var widths []int
 	for _, line := range lines {
 		for i, cell := range line {
 			if i == len(widths) {

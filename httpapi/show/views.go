@@ -90,10 +90,10 @@ func statusText(b *strings.Builder, s httpapi.Status, o Options) {
 	waiting("\nPENDING DELETIONS\n", false)
 	waiting("\nLOST RECORDS\n", true)
 	if s.Errors+s.Warnings > 0 {
-		fmt.Fprintf(b, "\nFINDINGS  %s, %s: chancery get findings%s\n", count(s.Errors, "error"), count(s.Warnings, "warning"), o.Flags)
+		fmt.Fprintf(b, "\nFINDINGS  %s, %s: chancery get findings\n", count(s.Errors, "error"), count(s.Warnings, "warning"))
 	}
 	if n := s.Objects["ignored"]; n > 0 {
-		fmt.Fprintf(b, "\nIGNORED  %s: chancery get --state ignored%s\n", count(n, "object"), o.Flags)
+		fmt.Fprintf(b, "\nIGNORED  %s: chancery get --state ignored\n", count(n, "object"))
 		counted(b, s.Ignored)
 	}
 	if len(s.Notes) > 0 {
@@ -103,7 +103,7 @@ func statusText(b *strings.Builder, s httpapi.Status, o Options) {
 		b.WriteString("note: " + Clean(n) + "\n")
 	}
 	if next := nextCommand(s); next != "" {
-		b.WriteString("\nnext: " + Clean(next+o.Flags) + "\n")
+		b.WriteString("\nnext: " + Clean(next) + "\n")
 	}
 }
 
@@ -128,6 +128,12 @@ func nextCommand(s httpapi.Status) string {
 	if i := slices.IndexFunc(s.Fleets, func(f httpapi.FleetStatus) bool { return !f.InSync }); i >= 0 {
 		return "chancery status --fleet " + s.Fleets[i].Fleet
 	}
+	inFleet := func(fleet string) string { // each fleet numbers its own holds and rollouts
+		if len(s.Fleets) == 0 {
+			return ""
+		}
+		return " --fleet " + fleet
+	}
 	switch {
 	case s.State == httpapi.Rejected:
 		return "chancery get edges -o wide"
@@ -140,9 +146,9 @@ func nextCommand(s httpapi.Status) string {
 	case s.Errors > 0 || s.Objects["rejected"] > 0:
 		return "chancery get findings"
 	case len(s.Holds) > 0:
-		return "chancery hold show " + cmp.Or(pinOf(s.Holds, s.Fleet), s.Holds[0].ID)
+		return "chancery hold show " + cmp.Or(pinOf(s.Holds, s.Fleet), s.Holds[0].ID) + inFleet(s.Holds[0].Fleet)
 	case len(s.Rollouts) > 0:
-		return "chancery rollout show " + rolloutName(s.Rollouts[0])
+		return "chancery rollout status " + rolloutName(s.Rollouts[0]) + inFleet(s.Rollouts[0].Fleet)
 	case s.Waiting > 0 && s.Served == s.Envoys:
 		return "chancery get -o wide"
 	case s.Target == nil:
@@ -168,7 +174,7 @@ func (t Table) byFleet(fleets []string) Table {
 	if slices.Contains(t.Columns, Column{Name: "FLEET", Wide: true}) {
 		t.drop("FLEET")
 	}
-	t.Columns = slices.Insert(t.Columns, 0, Column{Name: "FLEET"})
+	t.Columns, t.fleets = slices.Insert(t.Columns, 0, Column{Name: "FLEET"}), fleets
 	for i, row := range t.Rows {
 		t.Rows[i] = slices.Insert(row, 0, fleets[i])
 	}
@@ -250,6 +256,12 @@ func edgeTable(edges []httpapi.Edge, now time.Time) Table {
 // list writes things of one kind as a table, with what to say when there are
 // none.
 func list[T any](w io.Writer, kind string, l httpapi.List[T], t Table, name func(T) string, none string, o Options) error {
+	if o.Watch != nil {
+		if o.Watch.rows == nil && len(t.Rows) == 0 && o.Format.ForPeople() {
+			o.talk(none)
+		}
+		return writeChanges(w, l.Items, each(l.Items, name), t, func(b *strings.Builder, rows []int) { t.only(rows).write(b, o) }, o)
+	}
 	return view{kind: kind, data: l, names: each(l.Items, name), text: func(b *strings.Builder) {
 		if len(t.Rows) > 0 {
 			t.write(b, o)
@@ -261,7 +273,7 @@ func list[T any](w io.Writer, kind string, l httpapi.List[T], t Table, name func
 
 func (o Options) talk(s string) {
 	if o.Talk != nil {
-		_, _ = fmt.Fprintln(o.Talk, s) // there is nobody else to tell
+		_, _ = fmt.Fprintln(o.Talk, o.WithHints(s)) // there is nobody else to tell
 	}
 }
 
@@ -283,14 +295,16 @@ func served(o httpapi.Object) string {
 	switch {
 	case o.Delivery == projector.DeliveryServed:
 		return "yes"
+	case o.Deleted && o.Hold != nil && !o.Hold.Trial:
+		return "yes, kept by " + o.Hold.ID
+	case o.State == "deleted":
+		return "until approved"
 	case o.Hold != nil && !o.Hold.Trial:
 		return "no, held by " + o.Hold.ID
 	case o.Serving != "":
 		return "no, last good " + short(o.Serving)
 	case o.State == "rejected", o.State == "ignored":
 		return "no"
-	case o.State == "deleted":
-		return "until approved"
 	case o.Delivery != "":
 		return "no, " + string(o.Delivery)
 	}
@@ -407,6 +421,19 @@ func Findings(w io.Writer, l httpapi.List[httpapi.Finding], o Options) error {
 	for i, f := range l.Items {
 		names[i] = strings.TrimSpace(f.Code + " " + f.Object)
 	}
+	if o.Watch != nil {
+		t := Table{Columns: columns("OBJECT", "CODE", "PATH", "MESSAGE")}
+		for _, f := range l.Items {
+			t.Rows = append(t.Rows, []string{f.Object, f.Code, f.Path, f.Message})
+		}
+		return writeChanges(w, l.Items, names, t, func(b *strings.Builder, changed []int) {
+			for _, i := range changed {
+				var one strings.Builder
+				findingText(&one, l.Items[i], l.Items[i].Object)
+				b.WriteString(o.WithHints(one.String()))
+			}
+		}, o)
+	}
 	return view{kind: "FindingList", data: l, names: names, text: func(b *strings.Builder) {
 		if len(l.Items) == 0 {
 			o.talk("No findings.")
@@ -519,7 +546,7 @@ func Revision(w io.Writer, r httpapi.Revision, o Options) error {
 
 // Resources writes resources of a snapshot. A single resource with a body is written as its body.
 func Resources(w io.Writer, l httpapi.List[httpapi.Resource], o Options) error {
-	if len(l.Items) == 1 && len(l.Items[0].Body) > 0 && (o.Format == Tables || o.Format == Wide) {
+	if len(l.Items) == 1 && len(l.Items[0].Body) > 0 && o.Format.ForPeople() && o.Watch == nil {
 		_, err := io.WriteString(w, indented(l.Items[0].Body))
 		return err
 	}
@@ -555,24 +582,27 @@ func eventRow(e httpapi.Event) []string {
 	if object == "" && e.Scope != "" && e.Scope != e.Cluster {
 		object = "fleet " + e.Scope
 	}
-	what := e.Summary
-	if e.Reason != "" {
-		what = strings.TrimSpace(what + " — " + strconv.Quote(e.Reason))
+	return []string{strconv.FormatUint(e.Position, 10), clock(e.Time), e.Cluster, e.Type, object, who(e.By, e.BySource), whatOf(e), e.Outcome, gitShort(e.GitRevision), short(e.Digest), e.ID}
+}
+
+// whatOf says what an event did, and why.
+func whatOf(e httpapi.Event) string {
+	if e.Reason == "" {
+		return e.Summary
 	}
-	return []string{strconv.FormatUint(e.Position, 10), clock(e.Time), e.Cluster, e.Type, object, who(e.By, e.BySource), what, e.Outcome, gitShort(e.GitRevision), short(e.Digest), e.ID}
+	return strings.TrimSpace(e.Summary + " — " + strconv.Quote(e.Reason))
 }
 
 // EventLine writes one event of a stream. Its columns are not aligned with those of other events.
 func EventLine(w io.Writer, e httpapi.Event, o Options) error {
-	switch o.Format {
-	case JSON:
-		return Line(w, "Event", e)
-	case YAML:
-		if _, err := io.WriteString(w, "---\n"); err != nil {
+	switch {
+	case o.Format.Structured():
+		b, err := document("Event", e)
+		if err != nil {
 			return err
 		}
-		return Document(w, YAML, "Event", e)
-	case Names:
+		return o.streamed(w, b)
+	case o.Format == Names:
 		_, err := fmt.Fprintln(w, e.Position)
 		return err
 	default:
@@ -590,8 +620,9 @@ func Answer(w io.Writer, a command.Answer, o Options) error {
 	if name == "" {
 		name = strconv.FormatUint(uint64(a.Position), 10)
 	}
+	o.Fleet = cmp.Or(o.Fleet, string(a.Fleet))
 	return view{kind: "Answer", data: a, names: []string{name}, text: func(b *strings.Builder) {
-		fmt.Fprintf(b, "%s (position %d)\n", Clean(a.Message), a.Position)
+		b.WriteString(Clean(a.Message) + "\n")
 	}}.write(w, o)
 }
 

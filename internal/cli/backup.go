@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -156,10 +155,8 @@ func withFile(path string, use func(io.Reader) error) error {
 
 // showBackup says what was backed up or restored.
 func showBackup(w io.Writer, g globals, done, where string, i backup.Info, keys int) error {
-	if g.show.Format == show.JSON {
-		e := json.NewEncoder(w)
-		e.SetIndent("", "  ")
-		return e.Encode(struct {
+	if g.show.Format.Structured() {
+		return g.show.Document(w, "Backup", struct {
 			Place string `json:"place"`
 			backup.Info
 		}{where, i})

@@ -48,7 +48,7 @@ scheme, or with a dot in its first part, is treated as a host.`,
 					if err != nil {
 						return err
 					}
-					if i > 0 && g.show.Format != show.JSON && g.show.Format != show.YAML {
+					if i > 0 && !g.show.Format.Structured() {
 						fmt.Fprintln(cmd.OutOrStdout())
 					}
 					if err := show.Blame(cmd.OutOrStdout(), b, g.show); err != nil {
@@ -113,5 +113,5 @@ func behind(ctx context.Context, g globals, c *httpapi.Client, where string) ([]
 		}
 		return names, nil
 	}
-	return nil, errors.New("no route matches " + where + "; chancery explain shows why")
+	return nil, errors.New("no route matches " + where + "; to see why: chancery explain " + shellWord(schemes[0]+where))
 }

@@ -80,7 +80,7 @@ func orderCommand(use, short string, action breakglass.Action) *cobra.Command {
 					return err
 				}
 			}
-			return showReport(cmd.OutOrStdout(), g.show.Format, r)
+			return showReport(cmd.OutOrStdout(), g.show, r)
 		},
 	}
 	if action != "" {
@@ -151,9 +151,9 @@ func giveOrder(ctx context.Context, to edge.Client, operator *pki.Keeper, t brea
 	return r, nil
 }
 
-func showReport(w io.Writer, f show.Format, r edge.Report) error {
-	if f == show.JSON || f == show.YAML {
-		return show.Document(w, f, "BreakGlass", r)
+func showReport(w io.Writer, o show.Options, r edge.Report) error {
+	if o.Format.Structured() {
+		return o.Document(w, "BreakGlass", r)
 	}
 	serves := "serves"
 	if !r.Served {

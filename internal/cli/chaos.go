@@ -170,10 +170,10 @@ const shrinkLimit = time.Minute
 const maxShownBroken = 3
 
 func showSimulated(w io.Writer, g globals, s simulated) error {
-	switch g.show.Format {
-	case show.JSON, show.YAML:
-		return show.Document(w, g.show.Format, "Simulation", s)
-	case show.Names:
+	switch {
+	case g.show.Format.Structured():
+		return g.show.Document(w, "Simulation", s)
+	case g.show.Format == show.Names:
 		for _, c := range s.Commands {
 			fmt.Fprintln(w, c)
 		}

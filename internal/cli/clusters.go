@@ -19,17 +19,13 @@ func clustersCommand() *cobra.Command {
 	list := &cobra.Command{
 		Use: "ls", Aliases: []string{"list"}, Short: "List the clusters", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return askAt(cmd, "", func(ctx context.Context, g globals, c *httpapi.Client, _ string) error {
-				return get(ctx, cmd, g, c, []string{"clusters"}, "", "", 0)
-			})
+			return new(getter).run(cmd, []string{"clusters"})
 		},
 	}
 	one := &cobra.Command{
 		Use: "show NAME", Short: "Show a cluster and the state of its objects", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return askAt(cmd, "", func(ctx context.Context, g globals, c *httpapi.Client, _ string) error {
-				return get(ctx, cmd, g, c, []string{"clusters", args[0]}, "", "", 0)
-			})
+			return new(getter).run(cmd, []string{"clusters", args[0]})
 		},
 	}
 	var objects string

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -10,7 +9,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/chancery-dev/chancery/httpapi/show"
 	"github.com/chancery-dev/chancery/internal/datadir"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/boltstore"
@@ -97,10 +95,8 @@ and chancery verify can distinguish a dropped payload from a modified one.`,
 			if err != nil {
 				return err
 			}
-			if g.show.Format == show.JSON {
-				e := json.NewEncoder(cmd.OutOrStdout())
-				e.SetIndent("", "  ")
-				return e.Encode(done)
+			if g.show.Format.Structured() {
+				return g.show.Document(cmd.OutOrStdout(), "Compacted", done)
 			}
 			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Compacted %d events: %d bytes, before %d; payloads dropped: %d\nroot: %s\n",
 				done.Size, done.BytesAfter, done.BytesBefore, done.Dropped, done.Root)

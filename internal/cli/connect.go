@@ -89,11 +89,7 @@ func globalsOf(cmd *cobra.Command) (globals, error) {
 	if g.show.Format, err = show.ParseFormat(text("output")); err != nil {
 		return g, usageError("--output: " + err.Error())
 	}
-	for _, name := range []string{"data", "server", "client", "fleet"} {
-		if f.Changed(name) {
-			g.show.Flags += " --" + name + " " + text(name)
-		}
-	}
+	g.show.Hints = func(text, fleet string) string { return withHints(cmd, text, fleet) }
 	g.show.Talk = cmd.ErrOrStderr()
 	g.show.Colour = os.Getenv("NO_COLOR") == "" && os.Getenv("TERM") != "dumb" && isTerminal(os.Stdout)
 	return g, nil
@@ -102,10 +98,14 @@ func globalsOf(cmd *cobra.Command) (globals, error) {
 // about returns the flags for a fleet that a command turned out to be about; "" is the only one.
 func (g globals) about(fleet string) globals {
 	if fleet != "" && g.fleet == "" {
-		g.fleet = fleet
-		g.show.Flags += " --fleet " + fleet
+		g.fleet, g.show.Fleet = fleet, fleet
 	}
 	return g
+}
+
+// say writes a line to standard error.
+func (g globals) say(format string, args ...any) {
+	fmt.Fprintln(g.show.Talk, g.show.WithHints(show.Clean(fmt.Sprintf(format, args...))))
 }
 
 // scope describes --cluster and --namespace after a preposition. It returns "" if neither is set.
@@ -210,10 +210,6 @@ func answered(cmd *cobra.Command, g globals, a command.Answer) (bool, error) {
 	if err := show.Answer(cmd.OutOrStdout(), a, g.show); err != nil || a.Proposal == "" {
 		return a.Proposal == "", err
 	}
-	flags := "" // the proposer's credentials would not do
-	if fleet := g.about(string(a.Fleet)).fleet; fleet != "" {
-		flags = " --fleet " + fleet
-	}
-	fmt.Fprintf(cmd.ErrOrStderr(), "next, someone else runs: chancery hold approve %s\n", show.Clean(a.Proposal+flags))
+	g.about(string(a.Fleet)).say("next, someone else runs: chancery hold approve %s", a.Proposal)
 	return false, nil
 }

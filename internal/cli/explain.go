@@ -42,7 +42,7 @@ func explainCommand() *cobra.Command {
 	var flags explainFlags
 	var at *string
 	cmd := &cobra.Command{
-		Use: "explain URL", Short: "Explain how a request is routed",
+		Use: "explain URL | CODE", Short: "Explain how a request is routed, or what a finding means",
 		Long: `Show how a request is handled, and why: the listener, the filter chain, the virtual
 host, every candidate route with the reason it matched or not, the filters, the
 upstream and the endpoints. Each is shown with its source object and last change.
@@ -50,6 +50,7 @@ upstream and the endpoints. Each is shown with its source object and last change
   chancery explain https://shop.example.com/cart
   chancery explain -X POST -H 'x-canary: yes' https://shop.example.com/cart
   chancery explain curl -k -H 'x-canary: yes' https://shop.example.com/cart
+  chancery explain CHY3008      what the code of a finding means, and which objects have it
 
 Flags that shape the request have the same names as curl's, so you can paste a curl
 command after "explain". Curl flags that do not change the request are ignored.
@@ -66,6 +67,9 @@ cannot be predicted, such as a header that Envoy generates, the outcome is "unkn
 			g, err := globalsOf(cmd)
 			if err != nil {
 				return err
+			}
+			if len(args) == 1 && codePattern.MatchString(args[0]) {
+				return explainCode(cmd, g, args[0])
 			}
 			request, err := flags.request(args)
 			if err != nil {

@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/chancery-dev/chancery/httpapi"
-	"github.com/chancery-dev/chancery/httpapi/show"
 )
 
 // freezeCommand lets nothing new be served.
@@ -49,7 +48,7 @@ The freeze ends with chancery unfreeze, or at --until.`,
 				if done, err := answered(cmd, g, a); err != nil || !done {
 					return err
 				}
-				fmt.Fprintf(cmd.ErrOrStderr(), "next: chancery hold show %[1]s%[2]s, and to end it: chancery unfreeze %[1]s%[2]s\n", show.Clean(a.Hold), g.about(string(a.Fleet)).show.Flags)
+				g.about(string(a.Fleet)).say("next: chancery hold show %[1]s, and to end it: chancery unfreeze %[1]s", a.Hold)
 				return nil
 			})
 		},

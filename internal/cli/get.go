@@ -3,10 +3,12 @@ package cli
 import (
 	"context"
 	"fmt"
+	"io"
 	"net/url"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -14,140 +16,188 @@ import (
 	"github.com/chancery-dev/chancery/httpapi/show"
 )
 
+// getter has the flags of chancery get.
+type getter struct {
+	state, selector, at string
+	limit               int
+	watch               bool
+}
+
 // getCommand lists things.
 func getCommand() *cobra.Command {
-	var state string
-	var limit int
+	var flags getter
 	var at *string
 	cmd := &cobra.Command{
-		Use: "get [KIND [NAME]]", Short: "List objects, revisions, edges, clusters, holds, findings or resources",
-		Long: `List all objects, or those of one Kubernetes kind, with their state:
+		Use: "get [KIND[,KIND…] [NAME…] | OBJECT…]", Short: "List objects, routes, findings, rollouts, revisions, holds, edges or clusters",
+		Long: `List objects with their state, or other things that the install knows. Without -n, the
+list covers all namespaces that you may see.
 
-  chancery get                     all objects
-  chancery get mappings -n shop    objects of one kind in a namespace
-  chancery get mapping web         one object, its report and its canonical form
-  chancery get mapping/shop/web    the same, named as in tables and history
-  chancery get web                 any object with this name
-  chancery get findings            findings about objects, errors first
-  chancery get revisions [rN]      compiled revisions and their results
-  chancery get resources [TYPE/NAME]   resources of the snapshot that is served
-  chancery get edges | clusters | holds`,
-		Args: cobra.MaximumNArgs(2),
+  chancery get                         all objects
+  chancery get mappings -n shop        objects of one kind in a namespace
+  chancery get mappings,hosts -l app=cart -w
+  chancery get mapping web             one object, its report and its canonical form
+  chancery get mapping/shop/web        the same, named as in tables and history
+  chancery get routes [HOST/PATH]      what is served, and which object owns it
+  chancery get findings [OBJECT]       findings about objects, errors first
+  chancery get rollouts [N | OBJECT]   rollouts under way, and recent ones
+  chancery get revisions [rN]          compiled revisions and their results
+  chancery get resources [TYPE/NAME]   Envoy's resources as they are served
+  chancery get holds | edges | clusters
+
+Templates see what -o json shows. Objects also have .metadata and .spec, as in kubectl:
+
+  chancery get mappings -o custom-columns=NAME:.metadata.name,PREFIX:.spec.prefix,STATE:.state
+  chancery get holds -o jsonpath='{.items[*].id}'`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return askAt(cmd, *at, func(ctx context.Context, g globals, c *httpapi.Client, then string) error {
-				return get(ctx, cmd, g, c, args, state, then, limit)
-			})
+			if err := exclusive(cmd, "at", "watch"); err != nil {
+				return err
+			}
+			flags.at = *at
+			return flags.run(cmd, args)
 		},
 	}
-	cmd.Flags().StringVar(&state, "state", "", "only objects in this state: accepted, rejected, held, ignored, deleted (but served until the deletion is approved) or unknown")
-	cmd.Flags().IntVar(&limit, "limit", 50, "maximum number of results, 1 to 1000; applies to revisions")
+	f := cmd.Flags()
+	f.StringVar(&flags.state, "state", "", "only objects in this state: accepted, rejected, held, ignored, deleted (but served until the deletion is approved) or unknown")
+	f.StringVarP(&flags.selector, "selector", "l", "", "only objects with these labels, such as app=cart,tier!=test or 'env in (a,b)'")
+	f.IntVar(&flags.limit, "limit", 50, "maximum number of results, 1 to 1000; applies to revisions")
+	f.BoolVarP(&flags.watch, "watch", "w", false, "keep watching until interrupted; print each item again when it changes")
 	at = atFlag(cmd)
 	scopeFlags(cmd)
 	return cmd
 }
 
-func get(ctx context.Context, cmd *cobra.Command, g globals, c *httpapi.Client, args []string, state, at string, limit int) error {
-	kind, name := "objects", ""
-	if len(args) > 0 {
-		kind, name = kindAndName(args)
-	}
-	if list := strings.TrimSuffix(kind, "s"); slices.Contains([]string{"revision", "rev", "edge", "cluster", "hold", "resource"}, list) {
-		for _, flag := range []string{"cluster", "namespace", "state"} {
-			if cmd.Flags().Changed(flag) {
-				return usageError(fmt.Sprintf("--%s is for objects and findings, not for %s", flag, kind))
-			}
-		}
-	}
-	w, q := cmd.OutOrStdout(), query("fleet", g.fleet, "at", at)
-	// found refuses what was named and is not there: empty is an answer to a list only.
-	found := func(n int, err error) error {
-		if err == nil && n == 0 && name != "" {
-			return httpapi.NoObject(kind + "/" + name)
-		}
+// listing is one list that get prints.
+type listing struct {
+	globals
+	*list
+	flags getter
+	then  string   // the moment, as the API takes it
+	kinds []string // of objects; none means all
+	names []string // none means all
+	out   io.Writer
+}
+
+func (flags *getter) run(cmd *cobra.Command, args []string) error {
+	g, err := globalsOf(cmd)
+	if err != nil {
 		return err
 	}
-	switch kind {
-	case "revisions", "revision", "rev":
-		if name != "" {
-			n, err := revisionOf(ctx, g, c, name)
-			if err != nil {
-				return err
-			}
-			var r httpapi.Revision
-			if err := c.Get(ctx, "/v1/revisions/"+strconv.FormatUint(n, 10), q, &r); err != nil {
-				return err
-			}
-			return show.Revision(w, r, g.show)
-		}
-		q.Set("limit", strconv.Itoa(limit))
-		return fetch(ctx, c, "/v1/revisions", q, func(l httpapi.List[httpapi.Revision]) error { return show.Revisions(w, l, g.show) })
-	case "edges", "edge":
-		return fetch(ctx, c, "/v1/edges", q, func(l httpapi.List[httpapi.Edge]) error {
-			l.Items = named(l.Items, name, func(e httpapi.Edge) string { return e.Name })
-			return found(len(l.Items), show.Edges(w, l, g.show))
-		})
-	case "clusters", "cluster":
-		return fetch(ctx, c, "/v1/clusters", q, func(l httpapi.List[httpapi.Cluster]) error {
-			l.Items = named(l.Items, name, func(s httpapi.Cluster) string { return s.Cluster })
-			return found(len(l.Items), show.Clusters(w, l, g.show))
-		})
-	case "holds", "hold":
-		return fetch(ctx, c, "/v1/holds", q, func(l httpapi.List[httpapi.Hold]) error {
-			l.Items = named(l.Items, name, func(h httpapi.Hold) string { return h.ID })
-			return found(len(l.Items), show.Holds(w, l, g.show))
-		})
-	case "resources", "resource":
-		if t, n, ok := strings.Cut(name, "/"); ok {
-			q.Set("type", t)
-			name = n
-		}
-		if name != "" {
-			q.Set("name", name)
-		}
-		return fetch(ctx, c, "/v1/resources", q, func(l httpapi.List[httpapi.Resource]) error {
-			return found(len(l.Items), show.Resources(w, l, g.show))
-		})
+	if flags.watch && g.offline {
+		return usageError("--offline has nothing to watch: no process serves the data directory")
 	}
-	object := name
-	if !slices.Contains([]string{"findings", "finding", "objects", "object", "all"}, kind) {
-		var err error
-		if object, err = objectName(args); err != nil {
+	then, err := parseAt(flags.at, time.Now())
+	if err != nil {
+		return err
+	}
+	listings, err := listingsOf(args)
+	if err != nil {
+		return err
+	}
+	for _, l := range listings {
+		l.globals, l.flags, l.then, l.out = g, *flags, then, cmd.OutOrStdout()
+		if flags.watch {
+			l.show.Watch = &show.Watch{}
+		}
+		if err := l.checkFilters(cmd); err != nil {
 			return err
 		}
 	}
-	for k, v := range map[string]string{"cluster": g.cluster, "namespace": g.namespace, "object": object, "state": state} {
-		if v != "" {
-			q.Set(k, v)
-		}
-	}
-	if kind == "findings" || kind == "finding" {
-		return fetch(ctx, c, "/v1/findings", q, func(l httpapi.List[httpapi.Finding]) error { return show.Findings(w, l, g.show) })
-	}
-	return fetch(ctx, c, "/v1/objects", q, func(l httpapi.List[httpapi.Object]) error {
-		switch named := object != "" && !httpapi.IsKind(object); {
-		case named && len(l.Items) == 0 && object == kind:
-			return httpapi.UnknownKind(kind) // nor is it an object's name
-		case named && len(l.Items) == 0:
-			return httpapi.NoObject(object)
-		case named && len(l.Items) == 1:
-			one, err := objectOf(ctx, g, c, l.Items[0], at)
-			if err != nil {
-				return err
+	writeAll := func(ctx context.Context, c *httpapi.Client) (done bool, err error) {
+		for i, l := range listings {
+			if i > 0 && !flags.watch && g.show.Format.ForPeople() {
+				fmt.Fprintln(l.out)
 			}
-			return show.Object(w, one, g.show)
+			if err := l.write(l, ctx, c); err != nil {
+				return true, err
+			}
 		}
-		return show.Objects(w, l, g.show)
-	})
+		return !flags.watch, nil
+	}
+	return g.follow(cmd.Context(), writeAll)
 }
 
-// kindAndName reads KIND, KIND NAME or KIND/NAME; NAME may have a namespace before it,
-// and KIND a cluster.
-func kindAndName(args []string) (kind, name string) {
-	if len(args) == 2 {
-		return args[0], args[1]
+// listingsOf reads the arguments of get. All kinds of objects share one listing.
+func listingsOf(args []string) ([]*listing, error) {
+	objects := &listing{list: listNamed("objects")}
+	if len(args) == 0 {
+		return []*listing{objects}, nil
 	}
-	kind, name, _ = strings.Cut(args[0], "/")
-	return kind, name
+	first, name, hasName := strings.Cut(args[0], "/")
+	switch l := listNamed(first); {
+	case l != nil && hasName:
+		return []*listing{{list: l, names: append([]string{name}, args[1:]...)}}, nil
+	case l != nil:
+		return []*listing{{list: l, names: args[1:]}}, nil
+	case !strings.Contains(first, ","):
+		objects.names = objectNames(args)
+		if len(args) > 1 && !hasName && len(objects.names) == len(args) {
+			return nil, httpapi.UnknownKind(first)
+		}
+		if len(args) == 1 && httpapi.IsKind(first) && !hasName {
+			objects.kinds, objects.names = args, nil
+		}
+		return []*listing{objects}, nil
+	}
+	var all []*listing
+	for word := range strings.SplitSeq(args[0], ",") {
+		switch l := listNamed(word); {
+		case l != nil:
+			all = append(all, &listing{list: l, names: args[1:]})
+		case !httpapi.IsKind(word):
+			return nil, httpapi.UnknownKind(word)
+		case objects.kinds == nil:
+			objects.kinds, objects.names, all = []string{word}, args[1:], append(all, objects)
+		default:
+			objects.kinds = append(objects.kinds, word)
+		}
+	}
+	return all, nil
+}
+
+// checkFilters refuses the flags that do not apply to a list.
+func (l *listing) checkFilters(cmd *cobra.Command) error {
+	for _, flag := range []string{"cluster", "namespace", "state", "selector"} {
+		if cmd.Flags().Changed(flag) && !slices.Contains(l.filters, flag) {
+			return usageError(fmt.Sprintf("--%s is for objects and findings, not for %s", flag, l.name))
+		}
+	}
+	if len(l.names) > 1 && !l.takesSeveral {
+		return usageError(fmt.Sprintf("get %s takes one name, not %d", l.name, len(l.names)))
+	}
+	return nil
+}
+
+// query returns the parameters of the listing, and further ones.
+func (l *listing) query(pairs ...string) url.Values {
+	values := map[string]string{"cluster": l.cluster, "namespace": l.namespace, "state": l.flags.state, "selector": l.flags.selector}
+	for _, flag := range l.filters {
+		pairs = append(pairs, strings.Replace(flag, "selector", "labels", 1), values[flag])
+	}
+	return query(append(pairs, "fleet", l.fleet, "at", l.then)...)
+}
+
+// only returns the name of a listing that takes at most one, or "".
+func (l *listing) only() string { return strings.Join(l.names, "") }
+
+// missing returns the error for a name that matched nothing. A watch waits for it to appear instead.
+func (l *listing) missing(name string) error {
+	if l.flags.watch {
+		return nil
+	}
+	return httpapi.NoObject(name)
+}
+
+// fetch asks for all pages of a list and hands it on.
+func fetch[T any](ctx context.Context, c *httpapi.Client, path string, q url.Values, use func(httpapi.List[T]) error) error {
+	l, err := allPages[T](ctx, c, path, q)
+	if err != nil {
+		return err
+	}
+	return use(l)
+}
+
+func allPages[T any](ctx context.Context, c *httpapi.Client, path string, q url.Values) (l httpapi.List[T], err error) {
+	return l, c.Get(ctx, path, q, &l)
 }
 
 // objectOf asks for all of an object of a list.
@@ -166,26 +216,6 @@ func objectOf(ctx context.Context, g globals, c *httpapi.Client, o httpapi.Objec
 	}
 	var one httpapi.Object
 	return one, c.Get(ctx, path, query("fleet", g.fleet, "at", at), &one)
-}
-
-// fetch asks for a list and hands it on.
-func fetch[T any](ctx context.Context, c *httpapi.Client, path string, q url.Values, use func(httpapi.List[T]) error) error {
-	l, err := httpapi.All[T](ctx, c, path, q)
-	if err != nil {
-		return err
-	}
-	return use(l)
-}
-
-// named keeps the things with a name, all where it is empty.
-func named[T any](all []T, name string, nameOf func(T) string) []T {
-	out := []T{}
-	for _, it := range all {
-		if name == "" || nameOf(it) == name {
-			out = append(out, it)
-		}
-	}
-	return out
 }
 
 func query(pairs ...string) url.Values {

@@ -134,6 +134,9 @@ func watchHistory(cmd *cobra.Command, g globals, q url.Values) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, done()) }()
+	if g.show.Format.Templated() {
+		g.show.Watch = &show.Watch{} // columns get one header
+	}
 	return client.FollowHistory(cmd.Context(), q, func(e httpapi.Event) error { return show.EventLine(cmd.OutOrStdout(), e, g.show) })
 }
 

@@ -35,7 +35,7 @@ func holdsCommand() *cobra.Command {
 				q := query("fleet", g.fleet, "at", then)
 				if err := fetch(ctx, c, "/v1/holds", q, func(l httpapi.List[httpapi.Hold]) error {
 					return show.Holds(cmd.OutOrStdout(), l, g.show)
-				}); err != nil || g.show.Format != show.Tables && g.show.Format != show.Wide {
+				}); err != nil || !g.show.Format.ForPeople() {
 					return err
 				}
 				return fetch(ctx, c, "/v1/proposals", q, func(l httpapi.List[httpapi.Proposal]) error {
@@ -67,13 +67,13 @@ func oneHoldCommand() *cobra.Command {
 					if err != nil {
 						return err
 					}
-					return show.Review(cmd.OutOrStdout(), r, g.show)
+					return show.Review(cmd.OutOrStdout(), r, g.among(ctx, c, r.Fleet).show)
 				}
 				var h httpapi.Hold
 				if err := c.Get(ctx, "/v1/holds/"+url.PathEscape(args[0]), query("fleet", g.fleet, "at", then), &h); err != nil {
 					return err
 				}
-				return show.Hold(cmd.OutOrStdout(), h, g.show)
+				return show.Hold(cmd.OutOrStdout(), h, g.among(ctx, c, h.Fleet).show)
 			})
 		},
 	}

@@ -248,10 +248,10 @@ func showIssued(cmd *cobra.Command, g globals, c pki.Credentials, dir, collector
 		v.Files = append(v.Files, e.Name())
 	}
 	w := cmd.OutOrStdout()
-	switch g.show.Format {
-	case show.JSON, show.YAML:
-		return show.Document(w, g.show.Format, "Issued", v)
-	case show.Names:
+	switch {
+	case g.show.Format.Structured():
+		return g.show.Document(w, "Issued", v)
+	case g.show.Format == show.Names:
 		fmt.Fprintln(w, v.Identity)
 	default:
 		fmt.Fprintf(w, "%s\n%s in %s, until %s\n", show.Clean(v.Identity), strings.Join(v.Files, " "), show.Clean(dir), v.NotAfter.Format(time.DateOnly))

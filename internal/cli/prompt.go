@@ -54,6 +54,7 @@ func (a *asker) reason(given string) (string, error) {
 	}
 	if isTerminal(os.Stdin) {
 		if answer, err := a.line("Reason:"); err != nil || answer != "" {
+			_ = a.cmd.Flags().Set("reason", answer) // a command that starts again does not ask again
 			return answer, err
 		}
 	}

@@ -42,62 +42,100 @@ rolled back.
 OBJECT is [cluster:]kind/namespace/name, kind/name or a name. The command shows a plan
 and asks for confirmation on a terminal. Scripts must pass --yes and --reason.
 
-Exit code 5: refused. The restore point may need something that no longer exists (--force),
+Exit code 5: refused. The restore point may refer to something that no longer exists (--force),
 or the rollback may expose more than is exposed now (--consent).`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := exclusive(cmd, "pin", "cluster", "namespace"); err != nil {
 				return fmt.Errorf("%w: a pin is for the whole fleet", err)
 			}
-			g, err := globalsOf(cmd)
-			if err != nil {
-				return err
-			}
-			to, err := parseMoment(r.to, time.Now())
-			if err != nil {
-				return usageError("--to " + err.Error())
-			}
-			var until time.Time
-			if r.until != "" {
-				if until, err = parseUntil(r.until, time.Now()); err != nil {
-					return err
-				}
-			}
-			if !r.dryRun && !r.yes && !isTerminal(os.Stdin) {
-				return usageError("cannot ask for confirmation without a terminal: review the plan with --dry-run, then pass --yes and --reason")
-			}
-			if r.yes && r.reason == "" && !r.dryRun {
-				return usageError("a reason is required for the history; pass it with --reason")
-			}
-			switch {
-			case r.pin && r.emergency:
-				return usageError("a pin reaches all edges at once; omit --emergency")
-			case r.pin && len(args) > 0:
-				return usageError("--pin is for a whole fleet; omit it to roll back single objects")
-			case r.pin && r.to != "" && to.revision == 0 && to.label == "":
-				return usageError(fmt.Sprintf("--to %q: a pin needs rN or a label, as chancery get revisions lists them", r.to))
-			}
-			return r.run(cmd, g, httpapi.RollbackCommand{
-				Fleet: g.fleet, Cluster: g.cluster, Namespace: g.namespace, Objects: objectNames(args), Pin: r.pin,
-				To: to.revision, Label: to.label, Position: to.pos, At: to.at, Until: until, Force: r.force, Consent: r.consent, Emergency: r.emergency,
-			})
+			return r.start(cmd, args)
 		},
 	}
 	f := cmd.Flags()
 	f.StringVar(&r.to, "to", "", "restore point: rN, a label, a time (RFC 3339), an age (90s, 2h, 7d) or position:N; default: the previous good revision, or for objects what was served before their last change")
 	f.BoolVar(&r.pin, "pin", false, "pin the whole fleet to the older revision")
+	r.addFlags(cmd)
+	return cmd
+}
+
+// undoCommand is rollback for one object, as kubectl spells it.
+func undoCommand() *cobra.Command {
+	var r rollback
+	var revision string
+	cmd := &cobra.Command{
+		Use: "undo KIND NAME | OBJECT", Short: "Serve an object as it was before its last change", Args: cobra.RangeArgs(1, 2),
+		Long: `Serve an object as it was before its last change, or in a revision that
+chancery rollout history lists. This is chancery rollback for one object.
+
+Unlike kubectl, it does not write the object: a hold serves the older version, and
+ends by itself once the object is fixed.`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if revision != "" && revision != "0" { // to kubectl, 0 is the previous one
+				n, err := parseRevision(revision)
+				if err != nil {
+					return err
+				}
+				r.to = fmt.Sprint("r", n)
+			}
+			return r.start(cmd, args)
+		},
+	}
+	cmd.Flags().StringVar(&revision, "to-revision", "", "revision to go back to, N or rN; default: the one before the last change")
+	r.addFlags(cmd)
+	return cmd
+}
+
+// addFlags adds the flags that rollback and rollout undo share.
+func (r *rollback) addFlags(cmd *cobra.Command) {
+	f := cmd.Flags()
 	f.StringVar(&r.until, "until", "", "when the hold expires: a duration from now (90m, 2h, 7d) or a time (RFC 3339)")
 	f.StringVar(&r.reason, "reason", "", "reason to record in the history; prompted for on a terminal")
 	f.BoolVar(&r.yes, "yes", false, "do not ask for confirmation")
 	f.BoolVar(&r.dryRun, "dry-run", false, "only show the plan")
-	f.BoolVar(&r.force, "force", false, "roll back even if the restore point needs something that no longer exists")
+	f.BoolVar(&r.force, "force", false, "roll back even if the restore point refers to something that no longer exists")
 	f.BoolVar(&r.emergency, "emergency", false, "roll out to all edges as soon as the first ring serves it, without a soak")
 	f.BoolVar(&r.consent, "consent", false, "roll back even if that exposes more than is exposed now")
 	scopeFlags(cmd)
-	return cmd
+}
+
+// start checks the command line, and runs the rollback.
+func (r *rollback) start(cmd *cobra.Command, args []string) error {
+	g, err := globalsOf(cmd)
+	if err != nil {
+		return err
+	}
+	to, err := parseMoment(r.to, time.Now())
+	if err != nil {
+		return usageError("--to " + err.Error())
+	}
+	var until time.Time
+	if r.until != "" {
+		if until, err = parseUntil(r.until, time.Now()); err != nil {
+			return err
+		}
+	}
+	if !r.dryRun && !r.yes && !isTerminal(os.Stdin) {
+		return usageError("cannot ask for confirmation without a terminal: review the plan with --dry-run, then pass --yes and --reason")
+	}
+	if r.yes && r.reason == "" && !r.dryRun {
+		return usageError("a reason is required for the history; pass it with --reason")
+	}
+	switch {
+	case r.pin && r.emergency:
+		return usageError("a pin reaches all edges at once; omit --emergency")
+	case r.pin && len(args) > 0:
+		return usageError("--pin is for a whole fleet; omit it to roll back single objects")
+	case r.pin && r.to != "" && to.revision == 0 && to.label == "":
+		return usageError(fmt.Sprintf("--to %q: a pin needs rN or a label, as chancery get revisions lists them", r.to))
+	}
+	return r.run(cmd, g, httpapi.RollbackCommand{
+		Fleet: g.fleet, Cluster: g.cluster, Namespace: g.namespace, Objects: objectNames(args), Pin: r.pin,
+		To: to.revision, Label: to.label, Position: to.pos, At: to.at, Until: until, Force: r.force, Consent: r.consent, Emergency: r.emergency,
+	})
 }
 
 // run shows the plan, asks, and goes back.
-func (r rollback) run(cmd *cobra.Command, g globals, ask httpapi.RollbackCommand) (err error) {
+func (r *rollback) run(cmd *cobra.Command, g globals, ask httpapi.RollbackCommand) (err error) {
 	client, done, err := g.connect()
 	if err != nil {
 		return err
@@ -130,7 +168,7 @@ func (r rollback) run(cmd *cobra.Command, g globals, ask httpapi.RollbackCommand
 			there    bool
 			question string
 		}{
-			{&ask.Force, len(plan.Missing) > 0, "The restore point needs something that no longer exists. Roll back anyway?"},
+			{&ask.Force, len(plan.Missing) > 0, "The restore point refers to something that no longer exists. Roll back anyway?"},
 			{&ask.Consent, len(plan.Exposes) > 0 || plan.Loses != "", "This exposes more, or removes much of what is served. Do you consent?"},
 		} {
 			if objection.there && !*objection.given {
@@ -164,10 +202,10 @@ func (r rollback) run(cmd *cobra.Command, g globals, ask httpapi.RollbackCommand
 	}
 	g = g.about(string(a.Fleet))
 	err = awaitDecision(limited, cmd, g, a)
-	next := "fix the source, and the hold ends by itself; or end it: chancery hold release %[1]s"
+	next := "fix the source, and the hold ends by itself; or end it: chancery hold release"
 	if plan.Pin {
-		next = "fix the source, and then: chancery hold release %[1]s"
+		next = "fix the source, and then: chancery hold release"
 	}
-	fmt.Fprintf(cmd.ErrOrStderr(), "next: "+next+"%[2]s\n", show.Clean(a.Hold), g.show.Flags)
+	g.say("next: %s %s", next, a.Hold)
 	return err
 }

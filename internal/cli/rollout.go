@@ -1,14 +1,12 @@
 package cli
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -28,96 +26,19 @@ If only one is under way, it needs no name.`
 // rolloutCommand shows and steers rollouts.
 func rolloutCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "rollout", Short: "Show and control rollouts",
+		Use: "rollout", Short: "Follow, undo and steer the rollout of a change",
 		Long: `A change reaches the rings of a fleet one after the other, and passes gates between
 them. Each tenant has a rollout of its own, and all run side by side. If a gate fails,
 the rollout leaves all rings and the object at fault is held. A Fleet's spec.rollout
-sets rings and gates.
+sets rings and gates. To list rollouts: chancery get rollouts
 
 ` + choosing,
 	}
-	cmd.AddCommand(rolloutListCommand(), rolloutShowCommand(),
+	cmd.AddCommand(rolloutStatusCommand(), rolloutHistoryCommand(), undoCommand(),
 		steerCommand(federation.Promote, "Approve the current ring or, if it needs no approval, stop waiting for its gates"),
 		steerCommand(federation.Pause, "Keep the rollout in its current ring; gates can still halt it"),
 		steerCommand(federation.Resume, "Resume a paused rollout"),
 		steerCommand(federation.Abort, "Take the rollout out of all rings, and hold its changes"))
-	return cmd
-}
-
-func rolloutListCommand() *cobra.Command {
-	cmd := &cobra.Command{
-		Use: "ls" + chosen, Aliases: []string{"list"}, Short: "List recent rollouts, and upgrades under way", Args: cobra.MaximumNArgs(2),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			choice, err := chooseRollout(cmd, args)
-			if err != nil {
-				return err
-			}
-			return choice.ask(cmd.Context(), func(ctx context.Context, c *httpapi.Client) error {
-				l, err := choice.list(ctx, c)
-				if err != nil {
-					return err
-				}
-				defer sayUpgrades(ctx, cmd, c, choice.globals)
-				return show.Rollouts(cmd.OutOrStdout(), l, choice.show)
-			})
-		},
-	}
-	scopeFlags(cmd)
-	return cmd
-}
-
-// sayUpgrades describes the upgrades under way, which are steered like rollouts.
-func sayUpgrades(ctx context.Context, cmd *cobra.Command, c *httpapi.Client, g globals) {
-	s, _ := c.Status(ctx, g.fleet) // it is only a note
-	for _, u := range s.Upgrades {
-		fmt.Fprintln(cmd.ErrOrStderr(), "note:", show.Clean(u.String()))
-	}
-}
-
-func rolloutShowCommand() *cobra.Command {
-	var watch bool
-	cmd := &cobra.Command{
-		Use: "show" + chosen, Short: "Show the rings and gates of a rollout", Args: cobra.MaximumNArgs(2),
-		Long: "Show the rings and gates of a rollout.\n\n" + choosing + " If none is, the newest is shown.",
-		RunE: func(cmd *cobra.Command, args []string) error {
-			choice, err := chooseRollout(cmd, args)
-			if err != nil {
-				return err
-			}
-			g := choice.globals
-			for shown := ""; ; {
-				r, err := choice.find(cmd.Context())
-				if err != nil {
-					return err
-				}
-				choice.fleet, choice.id = r.Fleet, r.ID
-				var out bytes.Buffer
-				if watch && g.show.Colour {
-					out.WriteString(clearScreen)
-				}
-				if err := show.Rollout(&out, r, g.show); err != nil {
-					return err
-				}
-				if out.String() != shown {
-					shown = out.String()
-					fmt.Fprint(cmd.OutOrStdout(), shown)
-				}
-				switch {
-				case !watch, r.State == string(federation.Completed):
-					return nil
-				case !r.Ended.IsZero():
-					return &exitError{code: exitRefused}
-				}
-				select {
-				case <-cmd.Context().Done():
-					return nil
-				case <-time.After(refreshPeriod / 2):
-				}
-			}
-		},
-	}
-	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "keep watching until interrupted; exits when the rollout ends, with exit code 5 unless it completed")
-	scopeFlags(cmd)
 	return cmd
 }
 
@@ -142,11 +63,13 @@ func steerCommand(step federation.Step, short string) *cobra.Command {
 			case byObjects && upgrade:
 				return usageError("an upgrade changes no objects; name its edges, as chancery status lists them")
 			case byObjects:
-				r, err := choice.find(cmd.Context())
-				if err != nil {
+				if err := g.ask(cmd.Context(), func(ctx context.Context, c *httpapi.Client) error {
+					r, err := choice.find(ctx, c)
+					p.Fleet, p.ID = r.Fleet, r.ID
+					return err
+				}); err != nil {
 					return err
 				}
-				p.Fleet, p.ID = r.Fleet, r.ID
 			}
 			if full {
 				p.Step = string(federation.PromoteFull)
@@ -173,16 +96,26 @@ type rolloutChoice struct {
 	globals
 	id     uint64
 	object string
+	at     string
 }
 
-func chooseRollout(cmd *cobra.Command, args []string) (c rolloutChoice, err error) {
-	if c.globals, err = globalsOf(cmd); err != nil || len(args) == 0 {
-		return c, err
+func chooseRollout(cmd *cobra.Command, args []string) (rolloutChoice, error) {
+	g, err := globalsOf(cmd)
+	if err != nil {
+		return rolloutChoice{}, err
+	}
+	return g.rolloutsNamed(args)
+}
+
+func (g globals) rolloutsNamed(args []string) (rolloutChoice, error) {
+	c := rolloutChoice{globals: g}
+	if len(args) == 0 {
+		return c, nil
 	}
 	id, err := strconv.ParseUint(args[0], 10, 64)
 	switch {
 	case args[0] == "", err == nil && (id == 0 || len(args) > 1):
-		return c, usageError(fmt.Sprintf("rollout %q: want an object, or a number as chancery rollout ls lists them", strings.Join(args, " ")))
+		return c, usageError(fmt.Sprintf("rollout %q: want an object, or a number as chancery get rollouts lists them", strings.Join(args, " ")))
 	case err == nil:
 		c.id = id
 		return c, nil
@@ -193,23 +126,24 @@ func chooseRollout(cmd *cobra.Command, args []string) (c rolloutChoice, err erro
 
 // list returns the chosen rollouts, newest first.
 func (c rolloutChoice) list(ctx context.Context, client *httpapi.Client) (l httpapi.List[httpapi.Rollout], err error) {
-	err = client.Get(ctx, "/v1/rollouts", query("fleet", c.fleet, "cluster", c.cluster, "namespace", c.namespace, "object", c.object), &l)
+	q := query("fleet", c.fleet, "at", c.at, "cluster", c.cluster, "namespace", c.namespace, "object", c.object)
+	l, err = allPages[httpapi.Rollout](ctx, client, "/v1/rollouts", q)
 	l.Items = slices.DeleteFunc(l.Items, func(r httpapi.Rollout) bool { return c.id != 0 && r.ID != c.id })
 	return l, err
 }
 
+var errNoRollout = errors.New("there is no such rollout; see chancery get rollouts, and chancery history --type rollout for older ones")
+
 // find returns the one chosen rollout that is under way or, if none is, the newest.
-func (c rolloutChoice) find(ctx context.Context) (httpapi.Rollout, error) {
-	var l httpapi.List[httpapi.Rollout]
-	err := c.ask(ctx, func(ctx context.Context, client *httpapi.Client) (err error) {
-		l, err = c.list(ctx, client)
-		return err
-	})
+func (c rolloutChoice) find(ctx context.Context, client *httpapi.Client) (httpapi.Rollout, error) {
+	l, err := c.list(ctx, client)
 	underWay := slices.DeleteFunc(slices.Clone(l.Items), func(r httpapi.Rollout) bool { return !r.Ended.IsZero() })
 	switch {
 	case err != nil:
 	case len(l.Items) == 0:
-		err = errors.New("there is no such rollout; see chancery rollout ls, and chancery history --type rollout for older ones")
+		err = errNoRollout
+	case len(underWay) == 1:
+		return underWay[0], nil
 	case len(l.Items) > 1 && c.id != 0:
 		err = usageError(fmt.Sprintf("several fleets have a rollout %d; name one with --fleet", c.id))
 	case len(underWay) > 1:
@@ -219,8 +153,6 @@ func (c rolloutChoice) find(ctx context.Context) (httpapi.Rollout, error) {
 		}
 		err = usageError(fmt.Sprintf("%d rollouts are under way, such as %s; name one by its number, by an object or with -n",
 			len(underWay), strings.Join(names, ", ")))
-	case len(underWay) == 1:
-		return underWay[0], nil
 	default:
 		return l.Items[0], nil
 	}

@@ -39,7 +39,7 @@ func Run(args []string) int {
 	var e *exitError
 	if !errors.As(err, &e) || e.err != nil {
 		for line := range strings.SplitSeq(err.Error(), "\n") {
-			fmt.Fprintln(os.Stderr, "chancery: "+show.Clean(line))
+			fmt.Fprintln(os.Stderr, "chancery: "+withHints(cmd, show.Clean(line), ""))
 		}
 	}
 	if code == exitUsage {
@@ -52,7 +52,8 @@ func Run(args []string) int {
 func addCommands(root *cobra.Command) {
 	cobra.EnableCommandSorting = false
 	addGroup(root, "Every day",
-		statusCommand(), getCommand(), describeCommand(), explainCommand(), historyCommand(), blameCommand(), rollbackCommand())
+		statusCommand(), getCommand(), describeCommand(), explainCommand(), historyCommand(), blameCommand(), rollbackCommand(),
+		whoamiCommand())
 	addGroup(root, "Check and follow a change",
 		lintCommand(), planCommand(), compileCommand(), waitCommand(), rolloutCommand())
 	addGroup(root, "Control what is served",
@@ -85,10 +86,15 @@ Exit codes: 0 done, 1 error, 2 differences, 3 findings, 4 timed out, 5 refused,
 64 wrong usage. Every flag can be set with an environment variable: --data as
 CHANCERY_DATA, --no-headers as CHANCERY_NO_HEADERS.`,
 		SilenceErrors: true, SilenceUsage: true,
-		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error { return fromEnvironment(cmd.Flags()) },
+		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
+			if _, isClient := clientCommands[topName(cmd)]; isClient {
+				cmd.SetErr(hintWriter{running: cmd, to: cmd.ErrOrStderr()})
+			}
+			return fromEnvironment(cmd.Flags())
+		},
 	}
 	f := root.PersistentFlags()
-	f.StringP("output", "o", string(show.Tables), "output format: table, wide, json, yaml or name")
+	f.StringP("output", "o", string(show.Tables), "output format: table, wide, json, yaml, name, jsonpath=TEMPLATE or custom-columns=HEADER:FIELD,…")
 	f.Bool("no-headers", false, "omit table headers")
 	f.String("server", "", "URL of the API, https://host:port; default: from the client file")
 	f.String("data", "", "data directory of a chancery serve; its client.yaml is used to reach the API")
@@ -109,6 +115,8 @@ CHANCERY_DATA, --no-headers as CHANCERY_NO_HEADERS.`,
 		return help(cmd, args)
 	}
 	strict(root)
+	inferFleets(root)
+	addCompletion(root)
 	return root
 }
 

@@ -86,6 +86,10 @@ func exits(ts *testscript.TestScript, _ bool, args []string) {
 	case err != nil:
 		ts.Fatalf("%v", err)
 	}
+	said, _, _ := strings.Cut(ts.ReadFile("stderr"), "usage: ")
+	if _, err := cli.CheckHints(said); err != nil {
+		ts.Fatalf("a hint cannot be pasted: %v", err)
+	}
 	if got != want {
 		ts.Fatalf("exit code %d, want %d", got, want)
 	}

@@ -108,7 +108,7 @@ func revisionOf(ctx context.Context, g globals, c *httpapi.Client, name string) 
 }
 
 func showObjects(cmd *cobra.Command, g globals, name string, served bool) error {
-	if g.show.Format != show.YAML && g.show.Format != show.JSON {
+	if !g.show.Format.Structured() {
 		return usageError("--objects prints -o yaml or -o json")
 	}
 	at, err := parseAt(name, time.Now())
@@ -124,7 +124,7 @@ func showObjects(cmd *cobra.Command, g globals, name string, served bool) error 
 		if err != nil {
 			return err
 		}
-		if err := writeManifest(cmd.OutOrStdout(), m, g.show.Format); err != nil {
+		if err := writeManifest(cmd.OutOrStdout(), m, g.show); err != nil {
 			return err
 		}
 		fmt.Fprintf(cmd.ErrOrStderr(), "%d objects as of %s.\n", len(m.Objects), show.Clean(m.At))
@@ -137,8 +137,11 @@ func showObjects(cmd *cobra.Command, g globals, name string, served bool) error 
 
 // writeManifest writes objects one after the other, as kubectl apply takes them:
 // documents of YAML, or a List.
-func writeManifest(w io.Writer, m httpapi.Manifest, f show.Format) error {
-	if f == show.JSON {
+func writeManifest(w io.Writer, m httpapi.Manifest, o show.Options) error {
+	if o.Format.Templated() {
+		return o.Document(w, "List", map[string]any{"items": m.Objects})
+	}
+	if o.Format == show.JSON {
 		list := struct {
 			APIVersion string            `json:"apiVersion"`
 			Kind       string            `json:"kind"`

@@ -52,7 +52,7 @@ Exit code 4, with --wait: the install was not in sync within --timeout.`,
 					return err
 				}
 				err := show.Status(cmd.OutOrStdout(), s, g.show)
-				if document := g.show.Format == show.JSON || g.show.Format == show.YAML; err == nil && !document && !g.offline && then == "" && s.Degraded() {
+				if live := !g.offline && then == ""; err == nil && live && !g.show.Format.Structured() && s.Degraded() {
 					return &exitError{code: exitFindings}
 				}
 				return err
@@ -142,7 +142,7 @@ func watchStatus(cmd *cobra.Command, g globals) (err error) {
 			now += fmt.Sprint(e.Name, e.State, e.Generation, e.Note)
 		}
 		switch {
-		case g.show.Colour:
+		case g.show.Colour && g.show.Format.ForPeople():
 			out = *bytes.NewBuffer(append([]byte(clearScreen), out.Bytes()...))
 		case now == last:
 			out.Reset()

@@ -91,10 +91,10 @@ func showVersion(cmd *cobra.Command) error {
 		return err
 	}
 	b, w := buildInfo(), cmd.OutOrStdout()
-	switch g.show.Format {
-	case show.JSON, show.YAML:
-		return show.Document(w, g.show.Format, "Version", b)
-	case show.Names:
+	switch {
+	case g.show.Format.Structured():
+		return g.show.Document(w, "Version", b)
+	case g.show.Format == show.Names:
 		fmt.Fprintln(w, buildVersion())
 	default:
 		fmt.Fprintf(w, "chancery %s\n%s %s\n", buildVersion(), b.Go, b.Platform)

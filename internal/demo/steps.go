@@ -135,7 +135,7 @@ func (d *demo) waves(ctx context.Context) error {
 	if err := d.settle(ctx); err != nil {
 		return err
 	}
-	return d.show(ctx, "chancery rollout show")
+	return d.show(ctx, "chancery rollout status")
 }
 
 func (d *demo) gate(ctx context.Context) error {
@@ -148,7 +148,7 @@ func (d *demo) gate(ctx context.Context) error {
 	if err := d.answers(ctx, "cart-v2", firstEdges...); err != nil {
 		return err
 	}
-	if err := d.show(ctx, "chancery rollout show"); err != nil {
+	if err := d.show(ctx, "chancery rollout status --watch=false"); err != nil {
 		return err
 	}
 	failed := d.traffic.tally(canary, cart).broken

@@ -123,10 +123,10 @@ func (r *ringed) steer() {
 		command("rollout", "resume")
 		command("rollout", "abort")
 	})
-	if listed := r.chancery("rollout", "ls"); !strings.Contains(listed, "aborted") {
+	if listed := r.chancery("get", "rollouts"); !strings.Contains(listed, "aborted") {
 		r.Errorf("the aborted rollout is not listed:\n%s", listed)
 	}
-	if shown := r.chancery("rollout", "show"); strings.Contains(shown, "waiting") {
+	if shown := r.chancery("rollout", "status", "--watch=false"); strings.Contains(shown, "waiting") {
 		r.Errorf("an aborted rollout waits:\n%s", shown)
 	}
 	r.rollOut("completed", func() {
@@ -188,7 +188,7 @@ func (r *ringed) await(what string, holds func(httpapi.Status) bool) (s httpapi.
 }
 
 func (r *ringed) newest() (newest httpapi.Rollout) {
-	r.read(&newest, "rollout", "show")
+	r.read(&newest, "rollout", "status")
 	return newest
 }
 
@@ -199,14 +199,14 @@ func (r *ringed) rollOut(want string, change func()) {
 	before := got.ID
 	change()
 	until(r, "a rollout ends", func() error {
-		r.run("sh", "-c", `timeout 1m "$0" --namespace chancery exec chancery-hub-0 -c hub -- chancery rollout show --watch || true`, testbed.Kubectl(r))
+		r.run("sh", "-c", `timeout 1m "$0" --namespace chancery exec chancery-hub-0 -c hub -- chancery rollout status || true`, testbed.Kubectl(r))
 		if got = r.newest(); got.ID == before || got.Ended.IsZero() {
 			return fmt.Errorf("%+v", got)
 		}
 		return nil
 	})
 	if !strings.Contains(got.State+got.Message, want) {
-		r.Fatalf("want %q:\n%s%s", want, r.chancery("rollout", "ls"), r.chancery("rollout", "show"))
+		r.Fatalf("want %q:\n%s%s", want, r.chancery("get", "rollouts"), r.chancery("rollout", "status", "--watch=false"))
 	}
 }
 

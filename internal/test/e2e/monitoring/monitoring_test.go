@@ -253,5 +253,5 @@ spec:
 		"--envoy", testbed.Envoy(t), "--concurrency", "1", "--stop-envoy", "--bind", "127.0.0.1")
 	says(t, "served", testbed.Chancery(t), "wait", "--data", data) // changes pass no gates until something is served
 	write("cluster/web.yaml", fmt.Sprintf(listener, "http", testbed.FreePort(t, "127.0.0.1")))
-	says(t, `halted.*low +passed.*absent +skipped +too little data.*low +failed.*hold release h1`, testbed.Chancery(t), "rollout", "show", "--data", data)
+	says(t, `halted.*low +passed.*absent +skipped +too little data.*low +failed.*hold release h1`, testbed.Chancery(t), "rollout", "status", "--watch=false", "--data", data)
 }

@@ -1,0 +1,32 @@
+package show
+
+import (
+	"io"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/chancery-dev/chancery/httpapi"
+)
+
+// outcomeRevision matches the revision with which an outcome may begin: "r12 served", "r12 of east promoted".
+var outcomeRevision = regexp.MustCompile(`^(r\d+)(?: of \S+)? `)
+
+// Versions writes the history of one object, given newest first, with the oldest first.
+func Versions(w io.Writer, l httpapi.List[httpapi.Event], o Options) error {
+	l.Items = slices.Clone(l.Items)
+	slices.Reverse(l.Items)
+	t := Table{Columns: columns("REVISION", "STATE", "TIME (UTC)", "BY", "CHANGE", "|", "POSITION", "GIT", "DIGEST")}
+	for _, e := range l.Items {
+		name, state := "", e.Outcome
+		if m := outcomeRevision.FindStringSubmatch(e.Outcome); m != nil {
+			name, state = m[1], strings.TrimPrefix(e.Outcome, m[0])
+		}
+		t.Rows = append(t.Rows, []string{
+			name, state, clock(e.Time), who(e.By, e.BySource), whatOf(e),
+			strconv.FormatUint(e.Position, 10), gitShort(e.GitRevision), short(e.Digest),
+		})
+	}
+	return list(w, "EventList", l, t, func(e httpapi.Event) string { return strconv.FormatUint(e.Position, 10) }, "No events match.", o)
+}

@@ -1,0 +1,51 @@
+package cli
+
+import (
+	"context"
+	_ "embed" // for codeDetails
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/chancery-dev/chancery/httpapi"
+	"github.com/chancery-dev/chancery/httpapi/show"
+	"github.com/chancery-dev/chancery/projector"
+)
+
+// codeDetails has a line for each of projector.Codes: the code, a space, and an explanation.
+//
+//go:embed codes.txt
+var codeDetails string
+
+// codePattern matches what is meant as the code of a finding.
+var codePattern = regexp.MustCompile(`^(?i)CHY\d+$`)
+
+// explainCode explains a code. If an install answers at once, it also lists the findings with that code.
+func explainCode(cmd *cobra.Command, g globals, code string) error {
+	code = strings.ToUpper(code)
+	i := slices.IndexFunc(projector.Codes, func(info projector.CodeInfo) bool { return string(info.Code) == code })
+	if i < 0 {
+		return usageError(fmt.Sprintf("this version has no finding with the code %s; see chancery get findings", code))
+	}
+	out := show.Code{Code: code, Title: projector.Codes[i].Title, Detail: detailOf(code), Remedy: projector.Codes[i].Remedy}
+	g.timeout = min(g.timeout, completionLimit)
+	_ = g.ask(cmd.Context(), func(ctx context.Context, c *httpapi.Client) error { // the explanation needs no install
+		return fetch(ctx, c, "/v1/findings", query("fleet", g.fleet, "q", code), func(l httpapi.List[httpapi.Finding]) error {
+			out.Findings = slices.DeleteFunc(l.Items, func(f httpapi.Finding) bool { return f.Code != code })
+			return nil
+		})
+	})
+	return show.ExplainedCode(cmd.OutOrStdout(), out, g.show)
+}
+
+func detailOf(code string) string {
+	for line := range strings.Lines(codeDetails) {
+		if detail, ok := strings.CutPrefix(line, code+" "); ok {
+			return strings.TrimSpace(detail)
+		}
+	}
+	return ""
+}

@@ -1,0 +1,191 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/chancery-dev/chancery/httpapi"
+	"github.com/chancery-dev/chancery/httpapi/show"
+)
+
+// list is something that chancery get can list.
+type list struct {
+	name         string   // in the plural; the singular is accepted too
+	alias        string   // another name, or ""
+	filters      []string // the flags that apply
+	takesSeveral bool     // names
+	write        func(*listing, context.Context, *httpapi.Client) error
+}
+
+func lists() []list {
+	scoped, all := []string{"cluster", "namespace"}, []string{"cluster", "namespace", "state", "selector"}
+	return []list{
+		{name: "objects", alias: "all", filters: all, takesSeveral: true, write: (*listing).objects},
+		{name: "findings", filters: all, takesSeveral: true, write: (*listing).findings},
+		{name: "rollouts", filters: scoped, takesSeveral: true, write: (*listing).rollouts},
+		{name: "revisions", alias: "rev", write: (*listing).revisions},
+		{name: "resources", write: (*listing).resources},
+		{name: "holds", filters: scoped, takesSeveral: true, write: (*listing).holds},
+		{name: "edges", takesSeveral: true, write: (*listing).edges},
+		{name: "clusters", takesSeveral: true, write: (*listing).clusters},
+	}
+}
+
+// listNamed returns the list that a word names, or nil.
+func listNamed(word string) *list {
+	word = strings.ToLower(word)
+	for _, l := range lists() {
+		if word != "" && (word == l.name || word+"s" == l.name || word == l.alias) {
+			return &l
+		}
+	}
+	return nil
+}
+
+func (l *listing) objects(ctx context.Context, c *httpapi.Client) error {
+	names := l.names
+	if len(names) == 0 {
+		names = []string{""}
+	}
+	var all httpapi.List[httpapi.Object]
+	items, byName := []httpapi.Object{}, false
+	for _, name := range names {
+		q := l.query("kind", strings.Join(l.kinds, ","), "object", name)
+		found, err := allPages[httpapi.Object](ctx, c, "/v1/objects", q)
+		byName = name != "" && !httpapi.IsKind(name)
+		if err == nil && byName && len(found.Items) == 0 {
+			err = l.missing(name)
+			if len(l.kinds) == 0 && !strings.Contains(name, "/") {
+				err = httpapi.UnknownKind(name) // nor is it an object's name
+			}
+		}
+		if err != nil {
+			return err
+		}
+		all, items = found, append(items, found.Items...)
+	}
+	all.Items = items
+	if byName && len(names) == 1 && len(items) == 1 && !l.flags.watch {
+		one, err := objectOf(ctx, l.globals, c, items[0], l.then)
+		if err != nil {
+			return err
+		}
+		return show.Object(l.out, one, l.show)
+	}
+	return show.Objects(l.out, all, l.show)
+}
+
+func (l *listing) findings(ctx context.Context, c *httpapi.Client) (err error) {
+	object := ""
+	if len(l.names) > 0 {
+		if object, err = objectName(l.names); err != nil {
+			return err
+		}
+	}
+	return fetch(ctx, c, "/v1/findings", l.query("object", object), func(found httpapi.List[httpapi.Finding]) error {
+		return show.Findings(l.out, found, l.show)
+	})
+}
+
+func (l *listing) rollouts(ctx context.Context, c *httpapi.Client) error {
+	choice, err := l.rolloutsNamed(l.names)
+	if err != nil {
+		return err
+	}
+	choice.at = l.then
+	found, err := choice.list(ctx, c)
+	switch {
+	case err != nil:
+		return err
+	case l.flags.watch:
+	case choice.id != 0 && len(found.Items) == 0:
+		return errNoRollout
+	case choice.id != 0 && len(found.Items) == 1:
+		return show.Rollout(l.out, found.Items[0], l.among(ctx, c, found.Items[0].Fleet).show)
+	case l.then == "" && l.show.Format.ForPeople():
+		s, _ := c.Status(ctx, l.fleet) // upgrades are steered like rollouts, and get a note
+		defer func() {
+			for _, u := range s.Upgrades {
+				l.say("note: %s", u)
+			}
+		}()
+	}
+	return show.Rollouts(l.out, found, l.show)
+}
+
+func (l *listing) revisions(ctx context.Context, c *httpapi.Client) error {
+	if l.only() == "" {
+		var page httpapi.List[httpapi.Revision]
+		if err := c.Get(ctx, "/v1/revisions", l.query("limit", strconv.Itoa(l.flags.limit)), &page); err != nil {
+			return err
+		}
+		return show.Revisions(l.out, page, l.show)
+	}
+	n, err := revisionOf(ctx, l.globals, c, l.only())
+	if err != nil {
+		return err
+	}
+	var r httpapi.Revision
+	if err := c.Get(ctx, fmt.Sprint("/v1/revisions/", n), l.query(), &r); err != nil {
+		return err
+	}
+	if l.flags.watch {
+		return show.Revisions(l.out, httpapi.List[httpapi.Revision]{Items: []httpapi.Revision{r}, Now: time.Now()}, l.show)
+	}
+	return show.Revision(l.out, r, l.show)
+}
+
+func (l *listing) resources(ctx context.Context, c *httpapi.Client) error {
+	typ, name, ok := strings.Cut(l.only(), "/")
+	if !ok {
+		typ, name = "", l.only()
+	}
+	return fetch(ctx, c, "/v1/resources", l.query("type", typ, "name", name), func(found httpapi.List[httpapi.Resource]) error {
+		if len(found.Items) == 0 && name != "" && !l.flags.watch {
+			return httpapi.NoObject("resources/" + name)
+		}
+		return show.Resources(l.out, found, l.show)
+	})
+}
+
+// holds lists the holds, without those that are limited to another cluster or namespace.
+func (l *listing) holds(ctx context.Context, c *httpapi.Client) error {
+	differ := func(a, b string) bool { return a != "" && b != "" && a != b }
+	return writeNamed(ctx, c, l, func(h httpapi.Hold) string { return h.ID },
+		func(w io.Writer, found httpapi.List[httpapi.Hold], o show.Options) error {
+			found.Items = slices.DeleteFunc(found.Items, func(h httpapi.Hold) bool {
+				return differ(h.Cluster, l.cluster) || differ(h.Namespace, l.namespace)
+			})
+			return show.Holds(w, found, o)
+		})
+}
+
+func (l *listing) edges(ctx context.Context, c *httpapi.Client) error {
+	return writeNamed(ctx, c, l, func(e httpapi.Edge) string { return e.Name }, show.Edges)
+}
+
+func (l *listing) clusters(ctx context.Context, c *httpapi.Client) error {
+	return writeNamed(ctx, c, l, func(s httpapi.Cluster) string { return s.Cluster }, show.Clusters)
+}
+
+// writeNamed writes the items of a list that the listing names, or all.
+func writeNamed[T any](
+	ctx context.Context, c *httpapi.Client, l *listing, nameOf func(T) string, write func(io.Writer, httpapi.List[T], show.Options) error,
+) error {
+	found, err := allPages[T](ctx, c, "/v1/"+l.name, query("fleet", l.fleet, "at", l.then))
+	if err != nil {
+		return err
+	}
+	for _, name := range l.names {
+		if !l.flags.watch && !slices.ContainsFunc(found.Items, func(it T) bool { return nameOf(it) == name }) {
+			return httpapi.NoObject(strings.TrimSuffix(l.name, "s") + "/" + name)
+		}
+	}
+	found.Items = slices.DeleteFunc(found.Items, func(it T) bool { return len(l.names) > 0 && !slices.Contains(l.names, nameOf(it)) })
+	return write(l.out, found, l.show)
+}
