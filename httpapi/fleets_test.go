@@ -2,6 +2,7 @@ package httpapi_test
 
 import (
 	"errors"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -133,6 +134,23 @@ func TestSeveralFleets(t *testing.T) {
 	if err != nil || len(h.Items) != 1 || !strings.Contains(h.Items[0].Outcome, " of east ") {
 		t.Errorf("history: %+v, %v", h.Items, err)
 	}
+
+	// The command line infers the fleet from a hostname, a namespace or an object, and its hints name it.
+	cli := &ringed{install: in, operator: filepath.Join(t.TempDir(), "client.yaml")}
+	if err := pki.WriteClientConfig(cli.operator, pki.ClientConfig{Server: in.url, Credentials: in.issue(pki.Operator, "tester")}); err != nil {
+		t.Fatal(err)
+	}
+	in.tell(cli.route("shop", "10.0.1.1"))
+	in.waitStatus(func(s httpapi.Status) bool {
+		routes, _ := c.Routes(ctx, map[string][]string{"namespace": {"shop"}})
+		return inSync(s) && len(routes.Items) > 0
+	})
+	cli.run("explain http://shop.test/", 0, `east:Mapping.getambassador.io/shop/shop`)
+	cli.run("rollback -n shop --to r1 --dry-run", 0, `- east:Mapping.getambassador.io/shop/shop`)
+	cli.run("rollback shop.test/ --dry-run", 0, `- east:Mapping.getambassador.io/shop/shop`)
+	cli.run("get mapping shop --at 0s", 0, `state: +accepted`)
+	cli.run("get mapping new --at 0s", 64, `name one with --fleet`)
+	cli.run("hold show h2", 0, `chancery hold release h2 --client \S+ --fleet south`)
 
 	// Every fleet is compiled again from the ledger, and shown without a hub.
 	for _, name := range names {

@@ -31,6 +31,7 @@ type objectsParams struct {
 	Name      string `query:"name" maxLength:"253"`
 	Object    string `query:"object" maxLength:"1000" doc:"[cluster:]kind[.group][/namespace]/name, or a name"`
 	State     string `query:"state" enum:"accepted,rejected,held,ignored,deleted,unknown"`
+	Canonical bool   `query:"canonical" doc:"include each object itself; a page then has at most 500. Findings ignore it"`
 }
 
 // match returns what says which objects are selected.
@@ -249,6 +250,9 @@ func (s *server) objects(ctx context.Context, p objectsParams) (*body[List[Objec
 	}
 	named, _ := parseMatch(p.Object) // p.match has checked it
 	named.name = cmp.Or(named.name, p.Name)
+	if p.Canonical {
+		p.Limit = min(p.Limit, defaultPage)
+	}
 	unread := map[string]json.RawMessage{} // decoding is left for the page, unless a search needs it
 	all, err := listAll(ctx, s, p.Fleet, func(in hub.Inside) (items []Object) {
 		l := in.Locator()
@@ -264,6 +268,9 @@ func (s *server) objects(ctx context.Context, p objectsParams) (*body[List[Objec
 				unread[o.Key] = rawOf(in, k)
 			} else {
 				o.summarise(rawOf(in, k))
+			}
+			if p.Canonical {
+				o.Canonical, _ = shown(k, rawOf(in, k)) // a Secret that is not JSON is left out
 			}
 			items = append(items, o)
 		}

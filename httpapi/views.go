@@ -270,7 +270,7 @@ type Object struct {
 	Revision uint64             `json:"revision,omitempty" doc:"first revision that served this version, or one that serves an older version"`
 	// Hold is the hold that serves another version, or whose end is on trial.
 	Hold *ObjectHold `json:"hold,omitempty"`
-	// Canonical is the object itself. It is set only if a single object was requested. A Secret has
+	// Canonical is the object itself. In a list it is set only on request. A Secret has
 	// public facts instead of data.
 	Canonical json.RawMessage `json:"canonical,omitempty"`
 	// TooLarge is the size in bytes of an object that did not fit into an event.

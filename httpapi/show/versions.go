@@ -24,9 +24,29 @@ func Versions(w io.Writer, l httpapi.List[httpapi.Event], o Options) error {
 			name, state = m[1], strings.TrimPrefix(e.Outcome, m[0])
 		}
 		t.Rows = append(t.Rows, []string{
-			name, state, clock(e.Time), who(e.By, e.BySource), whatOf(e),
+			name, state, clock(e.Time), who(e.By, e.BySource), changeOf(e),
 			strconv.FormatUint(e.Position, 10), gitShort(e.GitRevision), short(e.Digest),
 		})
 	}
 	return list(w, "EventList", l, t, func(e httpapi.Event) string { return strconv.FormatUint(e.Position, 10) }, "No events match.", o)
+}
+
+// changeOf says what an event changed, with the values of the first fields.
+func changeOf(e httpapi.Event) string {
+	const shown = 2
+	var changes []string
+	for _, f := range e.Fields[:min(len(e.Fields), shown)] {
+		if f.Long {
+			changes = append(changes, f.Path)
+		} else {
+			changes = append(changes, f.Path+": "+value(f.Old)+" → "+value(f.New))
+		}
+	}
+	if more := len(e.Fields) + e.MoreFields - len(changes); more > 0 {
+		changes = append(changes, "and "+count(more, "more field"))
+	}
+	if len(e.Fields) == 0 || strings.HasPrefix(e.Summary, "created") {
+		return whatOf(e)
+	}
+	return strings.Join(changes, ", ")
 }

@@ -200,6 +200,10 @@ func clusterTable(clusters []httpapi.Cluster, now time.Time) Table {
 			note = "waits for approval: chancery clusters approve " + s.Cluster
 		case strings.HasPrefix(s.State, "left"):
 			note = s.State
+		case !s.CutOff.IsZero():
+			note = "cut off for " + age(now, s.CutOff) + ": none of its edges is heard"
+		case !s.Silent.IsZero():
+			note = "no collector heard for " + age(now, s.Silent) + ": its changes wait"
 		case len(s.Findings) > 0:
 			note = "not read: " + s.Findings[0].Where + ": " + s.Findings[0].Message
 			if more := len(s.Findings) - 1; more > 0 {
@@ -277,16 +281,50 @@ func (o Options) talk(s string) {
 	}
 }
 
-// Objects writes objects with their states.
+// Objects writes objects of any kinds with their states. Hostnames, paths and services are wide columns.
 func Objects(w io.Writer, l httpapi.List[httpapi.Object], o Options) error {
-	t := Table{Columns: columns("CLUSTER", "KIND", "NAMESPACE", "NAME", "STATE", "SERVED", "AGE", "FINDINGS", "|", "GROUP", "POSITION", "DIGEST", "BY", "REASON")}
+	return objects(w, l, false, o)
+}
+
+// ObjectsOfKinds is like Objects, but always shows the hostnames, paths and services that the objects have.
+func ObjectsOfKinds(w io.Writer, l httpapi.List[httpapi.Object], o Options) error {
+	return objects(w, l, true, o)
+}
+
+func objects(w io.Writer, l httpapi.List[httpapi.Object], routing bool, o Options) error {
+	routingColumns := []string{"HOSTNAMES", "PATHS", "SERVICES"}
+	if !slices.ContainsFunc(l.Items, func(it httpapi.Object) bool { return it.Kind != "Mapping" }) {
+		routingColumns = []string{"HOSTNAME", "PREFIX", "SERVICE"}
+	}
+	t := Table{Columns: columns(slices.Concat(
+		[]string{"CLUSTER", "KIND", "NAMESPACE", "NAME", "STATE", "SERVED"}, routingColumns,
+		[]string{"AGE", "FINDINGS", "|", "GROUP", "POSITION", "DIGEST", "BY", "REASON"},
+	)...)}
 	for _, it := range l.Items {
 		t.Rows = append(t.Rows, []string{
-			it.Cluster, it.Kind, it.Namespace, it.Name, it.State, served(it), age(l.Now, it.At), strings.TrimSpace(findingsOf(it.Findings) + " " + it.Why),
+			it.Cluster, it.Kind, it.Namespace, it.Name, it.State, served(it), few(it.Hostnames, o), few(it.Paths, o), few(it.Services, o),
+			age(l.Now, it.At), strings.TrimSpace(findingsOf(it.Findings) + " " + it.Why),
 			it.Group, strconv.FormatUint(it.Position, 10), short(it.Digest), who(it.By, it.BySource), it.Reason,
 		})
 	}
+	for _, name := range routingColumns {
+		i := slices.Index(t.Columns, Column{Name: name})
+		t.Columns[i].Wide = !routing
+		// The rows that a watch prints later must fit the header.
+		if o.Watch == nil && !slices.ContainsFunc(t.Rows, func(row []string) bool { return row[i] != "" }) {
+			t.drop(name)
+		}
+	}
 	return list(w, "ObjectList", l, t, func(it httpapi.Object) string { return it.Key }, "No objects match.", o)
+}
+
+// few joins values for a cell: the first three, or all in the wide format.
+func few(values []string, o Options) string {
+	const shown = 3
+	if len(values) <= shown || o.Format == Wide {
+		return strings.Join(values, ",")
+	}
+	return fmt.Sprintf("%s + %d more", strings.Join(values[:shown], ","), len(values)-shown)
 }
 
 // served says whether the newest version of an object is served. Of a past moment it is only known what was

@@ -27,6 +27,9 @@ var codePattern = regexp.MustCompile(`^(?i)CHY\d+$`)
 func explainCode(cmd *cobra.Command, g globals, code string) error {
 	code = strings.ToUpper(code)
 	i := slices.IndexFunc(projector.Codes, func(info projector.CodeInfo) bool { return string(info.Code) == code })
+	if i < 0 && strings.HasPrefix(code, "CHY9") {
+		return usageError("codes that begin with CHY9 belong to the checks of an install, which chancery check prints with their remedies")
+	}
 	if i < 0 {
 		return usageError(fmt.Sprintf("this version has no finding with the code %s; see chancery get findings", code))
 	}

@@ -37,7 +37,7 @@ func addCompletion(cmd *cobra.Command) {
 	flags := map[string]completer{"output": oneOf("table", "wide", "json", "yaml", "name", "jsonpath=", "custom-columns="), "fleet": completion.fleets}
 	if _, isClient := clientCommands[topName(cmd)]; isClient {
 		flags = map[string]completer{
-			"namespace": completion.namespaces, "cluster": completion.clusters,
+			"namespace": completion.namespaces, "host": completion.hosts, "cluster": completion.clusters,
 			"at": completion.revisions, "to": completion.revisions, "to-revision": completion.revisions, "revision": completion.revisions,
 			"state": oneOf("accepted", "rejected", "held", "ignored", "deleted", "unknown"), "type": oneOf(httpapi.EventTypes...),
 		}
@@ -158,14 +158,20 @@ func (c completion) objects() []string {
 
 // names returns the names of the objects of a kind, each after a text.
 func (c completion) names(kind, before string) []string {
-	return listed(c, "/v1/objects", func(g globals) url.Values {
-		return query("fleet", g.fleet, "cluster", g.cluster, "namespace", g.namespace, "kind", kind)
-	}, func(o httpapi.Object) []string { return []string{before + o.Name} })
+	return listed(c, "/v1/names", func(g globals) url.Values {
+		prefix := strings.TrimPrefix(c.prefix, before)
+		return query("of", "objects", "prefix", prefix, "fleet", g.fleet, "cluster", g.cluster, "namespace", g.namespace, "kind", kind)
+	}, func(n httpapi.Name) []string { return []string{before + n.Name} })
 }
 
-func (c completion) namespaces() []string {
-	return listed(c, "/v1/objects", func(g globals) url.Values { return query("fleet", g.fleet, "cluster", g.cluster) },
-		func(o httpapi.Object) []string { return []string{o.Namespace} })
+func (c completion) namespaces() []string { return c.namesOf("namespaces") }
+
+func (c completion) hosts() []string { return c.namesOf("hosts") }
+
+func (c completion) namesOf(what string) []string {
+	return listed(c, "/v1/names", func(g globals) url.Values {
+		return query("of", what, "prefix", c.prefix, "fleet", g.fleet, "cluster", g.cluster)
+	}, func(n httpapi.Name) []string { return []string{n.Name} })
 }
 
 // toGet completes the arguments of get.
@@ -193,6 +199,8 @@ func (c completion) toGet() (out []string) {
 		return listed(c, "/v1/rollouts", inFleet, func(r httpapi.Rollout) []string {
 			return []string{fmt.Sprintf("%d\t%s, %s", r.ID, r.Owner(), r.State)}
 		})
+	case "routes":
+		return c.hosts()
 	case "resources":
 		return nil
 	}

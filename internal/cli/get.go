@@ -37,7 +37,7 @@ list covers all namespaces that you may see.
   chancery get mappings,hosts -l app=cart -w
   chancery get mapping web             one object, its report and its canonical form
   chancery get mapping/shop/web        the same, named as in tables and history
-  chancery get routes [HOST/PATH]      what is served, and which object owns it
+  chancery get routes [HOST[/PATH]]    what is served, and which object owns it
   chancery get findings [OBJECT]       findings about objects, errors first
   chancery get rollouts [N | OBJECT]   rollouts under way, and recent ones
   chancery get revisions [rN]          compiled revisions and their results
@@ -189,15 +189,11 @@ func (l *listing) missing(name string) error {
 
 // fetch asks for all pages of a list and hands it on.
 func fetch[T any](ctx context.Context, c *httpapi.Client, path string, q url.Values, use func(httpapi.List[T]) error) error {
-	l, err := allPages[T](ctx, c, path, q)
+	l, err := httpapi.All[T](ctx, c, path, q)
 	if err != nil {
 		return err
 	}
 	return use(l)
-}
-
-func allPages[T any](ctx context.Context, c *httpapi.Client, path string, q url.Values) (l httpapi.List[T], err error) {
-	return l, c.Get(ctx, path, q, &l)
 }
 
 // objectOf asks for all of an object of a list.

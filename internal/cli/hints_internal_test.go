@@ -1,17 +1,20 @@
 package cli
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/spf13/cobra"
@@ -69,14 +72,22 @@ func TestWithHints(t *testing.T) {
 	}
 }
 
+// commandTree is shared by the checks of hints, which hold treeLock: cobra fills caches when it is read.
+var (
+	commandTree = sync.OnceValue(rootCommand)
+	treeLock    sync.Mutex
+)
+
 // CheckHints parses each hint in a text with the real command tree. A command may be named without the arguments that
 // it needs, but what is there must be right.
 func CheckHints(text string) (n int, err error) {
+	treeLock.Lock()
+	defer treeLock.Unlock()
 	for line := range strings.Lines(text) {
 		if !strings.Contains(line, "chancery ") {
 			continue
 		}
-		for _, h := range hintsIn(rootCommand(), line) {
+		for _, h := range hintsIn(commandTree(), line) {
 			n++
 			if wrong := checkHint(h); wrong != nil {
 				err = errors.Join(err, fmt.Errorf("%q: %w", line[h.start:h.end], wrong))
@@ -90,9 +101,15 @@ func checkHint(h hint) error {
 	if h.cmd.DisableFlagParsing || h.cmd.Name() == "help" {
 		return nil // the installer's
 	}
-	cmd, err := parsed(h.words)
+	cmd, _, err := commandTree().Find(h.words)
+	for _, word := range h.words {
+		name, _, _ := strings.Cut(word, "=")
+		if len(name) > 1 && name[0] == '-' && name != "--help" && flagOf(cmd, name) == nil {
+			return errors.New("unknown flag " + name)
+		}
+	}
 	switch {
-	case err != nil && strings.Contains(err.Error(), "unknown"):
+	case err != nil:
 		return err
 	case len(h.args) == 0:
 		return nil
@@ -112,7 +129,10 @@ const placeholder = "1"
 // TestEveryHintParses checks the hints in all messages of the product, including those that no test provokes.
 func TestEveryHintParses(t *testing.T) {
 	verb := regexp.MustCompile(`%[-+#.\d\[\]]*[a-z]`)
-	total, checked := 0, map[string]bool{}
+	// These are parts of what is signed or hashed, not messages.
+	total, checked := 0, map[string]bool{
+		"chancery chaos key of ": true, "chancery join %q %q %x %x": true, "chancery break-glass order v1\x00": true,
+	}
 	check := func(where, text string) {
 		if checked[text] {
 			return
@@ -134,7 +154,11 @@ func TestEveryHintParses(t *testing.T) {
 		case !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go"):
 			return nil
 		}
-		file, err := parser.ParseFile(files, path, nil, parser.SkipObjectResolution)
+		source, err := os.ReadFile(path)
+		if err != nil || !bytes.Contains(source, []byte("chancery ")) {
+			return err
+		}
+		file, err := parser.ParseFile(files, path, source, parser.SkipObjectResolution)
 		if err != nil {
 			return err
 		}

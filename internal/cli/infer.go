@@ -63,12 +63,15 @@ func (g globals) fleetsMeant(ctx context.Context, c *httpapi.Client, cmd *cobra.
 	if cmd.Name() == "get" && len(args) > 0 && listNamed(args[0]) != nil {
 		args = args[1:]
 	}
+	if i := slices.IndexFunc(args, isHost); i >= 0 && g.cluster == "" {
+		return fleetsServing(ctx, c, args[i])
+	}
 	if takesObject(cmd) && len(args) > 0 {
 		object = objectNames(args)[0]
 	}
 	clusters := []string{g.cluster}
 	if g.cluster == "" && object+g.namespace != "" {
-		found, err := allPages[httpapi.Object](ctx, c, "/v1/objects", query("namespace", g.namespace, "object", object))
+		found, err := httpapi.All[httpapi.Object](ctx, c, "/v1/objects", query("namespace", g.namespace, "object", object))
 		if err != nil {
 			return nil, err
 		}
@@ -83,6 +86,25 @@ func (g globals) fleetsMeant(ctx context.Context, c *httpapi.Client, cmd *cobra.
 		}
 	}
 	return fleets, nil
+}
+
+// fleetsServing returns the fleets with routes for the host of a HOST/PATH or URL. As in Envoy, an exact
+// hostname wins over a wildcard, and a longer wildcard over a shorter one.
+func fleetsServing(ctx context.Context, c *httpapi.Client, where string) (fleets []string, err error) {
+	authority, _ := hostAndPath(where)
+	host, _, _ := strings.Cut(authority, ":")
+	routes, err := httpapi.All[httpapi.Route](ctx, c, "/v1/routes", query("host", host))
+	best := -1
+	for _, r := range routes.Items {
+		literal := len(strings.ReplaceAll(r.Host, "*", ""))
+		if literal > best {
+			best, fleets = literal, nil
+		}
+		if literal == best && !slices.Contains(fleets, r.Fleet) {
+			fleets = append(fleets, r.Fleet)
+		}
+	}
+	return fleets, err
 }
 
 // among is like about, for the fleet of something that the install returned: hints name it only if there are several.

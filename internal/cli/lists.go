@@ -26,6 +26,7 @@ func lists() []list {
 	scoped, all := []string{"cluster", "namespace"}, []string{"cluster", "namespace", "state", "selector"}
 	return []list{
 		{name: "objects", alias: "all", filters: all, takesSeveral: true, write: (*listing).objects},
+		{name: "routes", filters: scoped, takesSeveral: true, write: (*listing).routes},
 		{name: "findings", filters: all, takesSeveral: true, write: (*listing).findings},
 		{name: "rollouts", filters: scoped, takesSeveral: true, write: (*listing).rollouts},
 		{name: "revisions", alias: "rev", write: (*listing).revisions},
@@ -56,11 +57,14 @@ func (l *listing) objects(ctx context.Context, c *httpapi.Client) error {
 	items, byName := []httpapi.Object{}, false
 	for _, name := range names {
 		q := l.query("kind", strings.Join(l.kinds, ","), "object", name)
-		found, err := allPages[httpapi.Object](ctx, c, "/v1/objects", q)
+		if l.show.Format.Templated() {
+			q.Set("canonical", "true")
+		}
+		found, err := httpapi.All[httpapi.Object](ctx, c, "/v1/objects", q)
 		byName = name != "" && !httpapi.IsKind(name)
 		if err == nil && byName && len(found.Items) == 0 {
 			err = l.missing(name)
-			if len(l.kinds) == 0 && !strings.Contains(name, "/") {
+			if len(l.kinds) == 0 && !strings.ContainsAny(name, "/:") {
 				err = httpapi.UnknownKind(name) // nor is it an object's name
 			}
 		}
@@ -77,7 +81,31 @@ func (l *listing) objects(ctx context.Context, c *httpapi.Client) error {
 		}
 		return show.Object(l.out, one, l.show)
 	}
+	if len(l.kinds) > 0 || len(l.names) > 0 {
+		return show.ObjectsOfKinds(l.out, all, l.show)
+	}
 	return show.Objects(l.out, all, l.show)
+}
+
+// routes lists all routes, or those of a HOST, a /PATH, a HOST/PATH or an object.
+func (l *listing) routes(ctx context.Context, c *httpapi.Client) error {
+	q := l.query()
+	switch where := l.only(); {
+	case where == "":
+	case len(l.names) == 1 && strings.HasPrefix(where, "/"):
+		q.Set("path", where)
+	case len(l.names) == 1 && isHost(where) && strings.Contains(where, "/"):
+		q.Set("url", where)
+	case len(l.names) == 1 && isHost(where):
+		q.Set("host", where)
+	default:
+		object, err := objectName(l.names)
+		if err != nil {
+			return err
+		}
+		q.Set("object", object)
+	}
+	return fetch(ctx, c, "/v1/routes", q, func(found httpapi.List[httpapi.Route]) error { return show.Routes(l.out, found, l.show) })
 }
 
 func (l *listing) findings(ctx context.Context, c *httpapi.Client) (err error) {
@@ -177,7 +205,7 @@ func (l *listing) clusters(ctx context.Context, c *httpapi.Client) error {
 func writeNamed[T any](
 	ctx context.Context, c *httpapi.Client, l *listing, nameOf func(T) string, write func(io.Writer, httpapi.List[T], show.Options) error,
 ) error {
-	found, err := allPages[T](ctx, c, "/v1/"+l.name, query("fleet", l.fleet, "at", l.then))
+	found, err := httpapi.All[T](ctx, c, "/v1/"+l.name, query("fleet", l.fleet, "at", l.then))
 	if err != nil {
 		return err
 	}

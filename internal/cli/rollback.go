@@ -23,7 +23,7 @@ type rollback struct {
 func rollbackCommand() *cobra.Command {
 	var r rollback
 	cmd := &cobra.Command{
-		Use: "rollback [KIND NAME... | OBJECT...] [--to TIME|rN|LABEL|position:N]", Short: "Serve changed objects as they were before",
+		Use: "rollback [KIND NAME... | OBJECT... | HOST/PATH] [--to TIME|rN|LABEL|position:N]", Short: "Serve changed objects as they were before",
 		Long: `Serve the objects that changed since a restore point as they were at that point, until
 they are fixed. Your objects are never written, so nothing fights the source, which may
 keep the bad change. The rollback is recorded as a hold. The hold ends by itself once the
@@ -36,6 +36,7 @@ rolled back.
   chancery rollback --to 10m -n shop     the same, only in the namespace shop
   chancery rollback --to r41             what changed since r41
   chancery rollback mapping cart         one object only
+  chancery rollback shop.example.com/cart   the object whose change last affected this path
   chancery rollback --pin [--to rN]      serve an entire older revision, and nothing
                                          newer until the hold is released
 
@@ -128,8 +129,17 @@ func (r *rollback) start(cmd *cobra.Command, args []string) error {
 	case r.pin && r.to != "" && to.revision == 0 && to.label == "":
 		return usageError(fmt.Sprintf("--to %q: a pin needs rN or a label, as chancery get revisions lists them", r.to))
 	}
+	objects := objectNames(args)
+	if len(args) == 1 && isHost(args[0]) {
+		if err := askAt(cmd, r.to, func(ctx context.Context, g globals, c *httpapi.Client, then string) (err error) {
+			objects, err = g.objectsBehind(ctx, c, args[0], then)
+			return err
+		}); err != nil {
+			return err
+		}
+	}
 	return r.run(cmd, g, httpapi.RollbackCommand{
-		Fleet: g.fleet, Cluster: g.cluster, Namespace: g.namespace, Objects: objectNames(args), Pin: r.pin,
+		Fleet: g.fleet, Cluster: g.cluster, Namespace: g.namespace, Objects: objects, Pin: r.pin,
 		To: to.revision, Label: to.label, Position: to.pos, At: to.at, Until: until, Force: r.force, Consent: r.consent, Emergency: r.emergency,
 	})
 }

@@ -127,7 +127,7 @@ func (g globals) rolloutsNamed(args []string) (rolloutChoice, error) {
 // list returns the chosen rollouts, newest first.
 func (c rolloutChoice) list(ctx context.Context, client *httpapi.Client) (l httpapi.List[httpapi.Rollout], err error) {
 	q := query("fleet", c.fleet, "at", c.at, "cluster", c.cluster, "namespace", c.namespace, "object", c.object)
-	l, err = allPages[httpapi.Rollout](ctx, client, "/v1/rollouts", q)
+	l, err = httpapi.All[httpapi.Rollout](ctx, client, "/v1/rollouts", q)
 	l.Items = slices.DeleteFunc(l.Items, func(r httpapi.Rollout) bool { return c.id != 0 && r.ID != c.id })
 	return l, err
 }

@@ -148,7 +148,7 @@ func (f *rolloutFollower) look(ctx context.Context, c *httpapi.Client) (done boo
 
 // lookAtObject checks that an object without a rollout exists. If nothing is awaited, it prints whether the object is served.
 func (f *rolloutFollower) lookAtObject(ctx context.Context, c *httpapi.Client) error {
-	l, err := allPages[httpapi.Object](ctx, c, "/v1/objects", query("fleet", f.fleet, "cluster", f.cluster, "namespace", f.namespace, "object", f.object))
+	l, err := httpapi.All[httpapi.Object](ctx, c, "/v1/objects", query("fleet", f.fleet, "cluster", f.cluster, "namespace", f.namespace, "object", f.object))
 	switch {
 	case err != nil:
 		return err

@@ -137,7 +137,7 @@ func (s *State) witness(c ledger.Checkpoint, from string, now time.Time) bool {
 	for _, seen := range s.checkpoints {
 		if seen.Size == c.Size && seen.Root != c.Root {
 			s.forkAt = now
-			s.fork = fmt.Sprintf("the hub signed two ledgers of %d records: %s has root %s, and another edge had %s; unless a backup was restored, history was rewritten: run chancery verify --against edge:%[2]s",
+			s.fork = fmt.Sprintf("the hub signed two ledgers of %d records: %s has root %s, and another edge had %s; unless a backup was restored, history was rewritten: run chancery verify --checkpoint edge:%[2]s",
 				c.Size, from, c.Root.Short(), seen.Root.Short())
 		}
 	}
