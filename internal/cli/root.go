@@ -53,7 +53,7 @@ func addCommands(root *cobra.Command) {
 	cobra.EnableCommandSorting = false
 	addGroup(root, "Every day",
 		statusCommand(), getCommand(), describeCommand(), explainCommand(), historyCommand(), blameCommand(), rollbackCommand(),
-		whoamiCommand())
+		openCommand(), whoamiCommand())
 	addGroup(root, "Check and follow a change",
 		lintCommand(), planCommand(), compileCommand(), waitCommand(), rolloutCommand())
 	addGroup(root, "Control what is served",

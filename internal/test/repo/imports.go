@@ -74,6 +74,7 @@ var may = map[string][]string{
 
 	"httpapi":      {"federation/health", "projector/effect", "projector/kinds", "federation/fleet", "federation/rollout", "federation/traffic", "collector", "internal/spell", "ledger", "ledger/backup", "ledger/boltstore", "ledger/replica", "projector", "projector/envoy", "projector/compile", "projector/explain", "projector/plan", "projector/snapshots", "federation", "federation/command", "federation/hub", "federation/install", "federation/history", "internal/pki", "internal/standalone", "xds", "api/..."},
 	"httpapi/show": {"httpapi", "internal/standalone", "federation", "federation/command", "federation/history", "projector", "projector/explain", "projector/plan"},
+	"console":      {"httpapi", "federation", "federation/history", "ledger", "projector/explain"},
 
 	"chaos":     {"..."},
 	"chaos/...": {"..."},

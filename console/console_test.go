@@ -1,0 +1,155 @@
+package console_test
+
+import (
+	"html"
+	"net/http"
+	"net/url"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/chancery-dev/chancery/console"
+	"github.com/chancery-dev/chancery/httpapi"
+)
+
+const cart = "east:Mapping.getambassador.io/shop/cart"
+
+var (
+	link   = regexp.MustCompile(`href="(/[^"#]*)`)
+	unsafe = regexp.MustCompile(`(?i)<img src=x|<script>|<style|\s(style|on[a-z]+)="|ZgotmplZ|&lt;no value&gt;|\x{202e}</`)
+)
+
+// crawl reads every page that links lead to, without following those into the past, and returns them by address.
+func (b browser) crawl(first ...string) map[string]string {
+	b.Helper()
+	pages := map[string]string{}
+	for queue := first; len(queue) > 0; queue = queue[1:] {
+		path := queue[0]
+		if pages[path] != "" || strings.HasPrefix(path, "/static/") {
+			continue
+		}
+		pages[path] = b.read(path)
+		if found := unsafe.FindString(pages[path]); found != "" {
+			b.Errorf("%s has %q", path, found)
+		}
+		for _, l := range link.FindAllStringSubmatch(pages[path], -1) {
+			if !strings.Contains(path, "at=") {
+				queue = append(queue, html.UnescapeString(l[1]))
+			}
+		}
+	}
+	return pages
+}
+
+// Every link leads to a page, and no name, reason or annotation becomes markup.
+func TestEveryPage(t *testing.T) {
+	const hostile = `<img src=x onerror='alert(1)'>"><script>alert(2)</script>`
+	r := start(t)
+	r.author = hostile
+	r.tell(r.put("Mapping", "shop", "cart", `{"hostname":"shop.example.com","prefix":"/cart/","service":"cart-staging"}`, map[string]string{"note": hostile}))
+	r.tell(r.put("Mapping", "shop", "wrong", `{"hostname":"*","prefix":"/<script>/","service":"a b<script>"}`, nil))
+	b := r.browser(person(hostile, httpapi.RightOperate, httpapi.Everywhere))
+	b.submit(b.read("/rollback?object="+cart), "/rollback", "reason", hostile, "force", "on")
+	r.tell()
+
+	pages := b.crawl("/", "/timeline?q="+url.QueryEscape(hostile), "/explain?url=shop.example.com/nothing")
+	for path, text := range map[string]string{
+		"/":                                     "Envoys serve",
+		"/timeline":                             "<del>cart-v1</del> → <ins>cart-staging</ins>",
+		"/routes":                               "shop.example.com",
+		"/objects?state=rejected":               "shop/wrong",
+		"/findings":                             "Remedy:",
+		"/object?key=" + cart:                   "Who set each field",
+		"/hold?id=h1":                           "&lt;script&gt;",
+		"/rollouts":                             "No rollout is under way",
+		"/install":                              "edge-1",
+		"/explain?url=shop.example.com/nothing": "404, not found",
+		"/explain?url=http://shop.example.com/cart/": "cart-v1",
+	} {
+		if _, main, _ := strings.Cut(pages[path], "<main"); !strings.Contains(main, text) {
+			t.Errorf("%s lacks %q:\n%s", path, text, main)
+		}
+	}
+	policy := b.send(http.MethodGet, "/", nil).Header().Get("Content-Security-Policy")
+	if !strings.Contains(policy, "default-src 'none'") || strings.Contains(policy, "unsafe") {
+		t.Errorf("content policy %q", policy)
+	}
+	b.read(strings.TrimSuffix(b.submit(pages["/install"], "/install/verify"), "#ledger"), ">verified<")
+}
+
+func TestRollback(t *testing.T) {
+	r := start(t)
+	r.tell(r.mapping("shop", "cart", "cart-staging"))
+	b := r.browser(operator)
+	plan := b.read("/rollback?object="+cart, "<del>cart-staging</del> → <ins>cart-v1</ins>", `name="force" required`)
+	form := b.formOf(plan, "/rollback", "reason", "customers see staging")
+	// The cluster has no Services, so the restore point lacks one.
+	b.want(b.send(http.MethodPost, "/rollback", form), "without force", http.StatusConflict, "no longer exists")
+	form.Set("force", "on")
+
+	guest := r.browser(viewer)
+	guest.read("/rollback?object="+cart, "You may not roll this back")
+	guest.want(guest.send(http.MethodPost, "/rollback", form), "without the right", http.StatusConflict, "lacks the right to hold")
+	b.want(b.send(http.MethodPost, "/rollback", form, "Sec-Fetch-Site", "cross-site"), "from another site", http.StatusForbidden)
+
+	r.tell(r.mapping("shop", "cart", "cart-test"))
+	b.want(b.send(http.MethodPost, "/rollback", form), "an outdated plan", http.StatusConflict)
+	b.read("/holds", "Nothing is held")
+
+	next := b.submit(b.read("/rollback?to=r1&object="+cart), "/rollback", "reason", "customers see a test", "for", "8h", "force", "on")
+	r.tell()
+	b.read(next, "Recorded.", "customers see a test", "in 7h")
+	b.read("/routes", "cart-v1")
+
+	b.submit(b.read("/hold?id=h1"), "/holds/release", "reason", "it was meant")
+	r.tell()
+	b.read("/routes", "cart-test")
+}
+
+func TestPast(t *testing.T) {
+	r := start(t)
+	r.tell(r.mapping("shop", "cart", "cart-v2"))
+	b := r.browser(viewer)
+	for _, path := range []string{"/", "/timeline", "/routes", "/object", "/explain", "/install", "/rollouts", "/holds"} {
+		page := b.read(path+"?at=r1&key=cart&url=shop.example.com/cart/", "This is the past", "not in the ledger")
+		if _, main, _ := strings.Cut(page, "<main"); strings.Contains(main, "cart-v2") || !strings.Contains(page, `href="/routes?at=r1"`) {
+			t.Errorf("%s shows the present, or its links leave the moment:\n%s", path, page)
+		}
+	}
+	b.want(b.send(http.MethodGet, "/?at=r99", nil), "no such moment", http.StatusNotFound, "r99")
+
+	later := time.Now().UTC().Add(time.Hour).Truncate(time.Minute)
+	for query, want := range map[string]string{
+		"page=/routes%3Fq%3Dcart&moments=r1+r2+&stop=1": "/routes?at=r2&q=cart",
+		"page=/routes%3Fat%3Dr1&moments=r1+r2+&stop=2":  "/routes",
+		"page=/&at=" + later.Format("15:04"):            "/?at=" + later.AddDate(0, 0, -1).Format(time.RFC3339),
+		"page=https://example.com//example.org":         "/example.org",
+		`page=/%5Cexample.org`:                          "/%5Cexample.org",
+	} {
+		if got := b.send(http.MethodGet, "/slide?"+query, nil).Header().Get("Location"); got != want {
+			t.Errorf("%s leads to %q, want %q", query, got, want)
+		}
+	}
+}
+
+func TestLocal(t *testing.T) {
+	local := console.NewLocal(start(t).api.As(operator), console.PathOf("cart"))
+	b := browser{t, local}
+	for _, path := range []string{"/", "/changes", "/nowhere"} {
+		b.want(b.send(http.MethodGet, path, nil), path, http.StatusUnauthorized, "chancery open")
+	}
+	b.want(b.send(http.MethodPost, "/holds/freeze", url.Values{"reason": {"none"}}), "a decision", http.StatusUnauthorized)
+	if got := b.send(http.MethodGet, "/auth/open?ticket=guess", nil).Header().Get("Set-Cookie"); got != "" {
+		t.Fatalf("a wrong ticket gets %q", got)
+	}
+	first := b.send(http.MethodGet, local.Ticket(), nil).Header()
+	cookie, _, _ := strings.Cut(first.Get("Set-Cookie"), ";")
+	b.want(b.send(http.MethodGet, first.Get("Location"), nil, "Cookie", cookie), "signed in", http.StatusOK, "shop/cart")
+	if got := b.send(http.MethodGet, local.Ticket(), nil).Header().Get("Set-Cookie"); got != "" {
+		t.Errorf("the ticket works twice: %q", got)
+	}
+	b.send(http.MethodPost, "/auth/logout", nil, "Cookie", cookie)
+	<-local.Done()
+	b.want(b.send(http.MethodGet, "/", nil, "Cookie", cookie), "signed out", http.StatusUnauthorized)
+}

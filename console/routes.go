@@ -1,0 +1,174 @@
+package console
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/chancery-dev/chancery/httpapi"
+	"github.com/chancery-dev/chancery/projector/explain"
+)
+
+func routes(v *visit) (page, error) {
+	filters := v.params("q", "host", "namespace", "cluster", "object", "continue")
+	list, err := get[httpapi.List[httpapi.Route]](v, "/v1/routes", append(filters, "limit", pageSize)...)
+	return page{template: "routes", Section: "/routes", Title: "Routes", data: list}, err
+}
+
+// exampleURL returns a URL that a route takes, or "" if none is obvious.
+func exampleURL(r httpapi.Route) string {
+	if !slices.Contains([]string{"prefix", "exact", "element"}, r.PathType) {
+		return ""
+	}
+	scheme := "http://"
+	if slices.ContainsFunc(r.Protections, func(p httpapi.Protection) bool { return p.Type == "tls" && !p.Off }) {
+		scheme = "https://"
+	}
+	return scheme + strings.Replace(r.Host, "*", "example", 1) + r.Path
+}
+
+type explainPage struct {
+	explain.Explanation
+	Way []stage
+}
+
+// A stage is a choice on the way of a request, with the candidates that won and lost.
+type stage struct {
+	Name       string
+	Candidates []candidate
+	// Tone is bad where the request ends without an answer from a route.
+	Tone string
+	Last bool
+}
+
+type candidate struct {
+	Title, Why string
+	Lost       bool
+	From       []explain.Origin
+	Endpoints  []explain.Endpoint
+}
+
+func explanation(v *visit) (page, error) {
+	p := page{template: "explain", Section: "/explain", Title: "Explain", Still: true}
+	if !v.Filtered("url") {
+		return p, nil
+	}
+	var headers []explain.Header
+	for line := range strings.Lines(v.Param("headers")) {
+		if name, value, _ := strings.Cut(line, ":"); strings.TrimSpace(line) != "" {
+			headers = append(headers, explain.Header{Name: strings.TrimSpace(name), Value: strings.TrimSpace(value)})
+		}
+	}
+	request, err := explain.NewRequest(v.Param("method"), v.Param("url"), headers)
+	if err != nil {
+		return p, inputError(err.Error())
+	}
+	v.oneFleet()
+	// Routes whose path does not match are the answer to "why 404?", and noise otherwise.
+	ask := httpapi.ExplainCommand{Fleet: v.Fleet, At: v.At, Request: request, All: v.Filtered("all")}
+	e, err := v.api.Explain(v.r.Context(), ask)
+	if err == nil && e.Outcome == explain.NotFound && e.Unlisted > 0 && !ask.All {
+		ask.All = true
+		e, err = v.api.Explain(v.r.Context(), ask)
+	}
+	p.data = explainPage{Explanation: e, Way: wayOf(e)}
+	return p, err
+}
+
+// wayOf returns the stages that a request goes through, from the client to its outcome.
+func wayOf(e explain.Explanation) []stage {
+	var way []stage
+	add := func(name string, candidates ...candidate) {
+		if len(candidates) > 0 {
+			way = append(way, stage{Name: name, Candidates: candidates, Tone: "busy"})
+		}
+	}
+	r := e.Request
+	add("Request", candidate{Title: r.Method + " " + r.Scheme + "://" + r.Authority + r.Path})
+	var listeners, chains, hosts, routes, filters, upstreams []candidate
+	if l := e.Listener; l != nil {
+		listeners = []candidate{{Title: fmt.Sprintf("port %d", l.Port), Why: l.Name, From: l.From}}
+	}
+	if c := e.Chain; c != nil && c.TLS {
+		chains = []candidate{{Title: "TLS", Why: c.Name}}
+	} else if c != nil {
+		chains = []candidate{{Title: "cleartext"}}
+	}
+	if h := e.Host; h != nil {
+		hosts = []candidate{{Title: h.Domain, From: origins(h.From)}}
+	}
+	for _, route := range e.Routes {
+		routes = append(routes, candidate{
+			Title: route.Match, Why: route.Action + ": " + route.Why, Lost: route.Share == 0, From: origins(route.From),
+		})
+	}
+	for _, f := range e.Filters {
+		filters = append(filters, candidate{Title: f.Name, Why: f.What, Lost: !f.On, From: f.From})
+	}
+	for _, d := range e.Destinations {
+		upstreams = append(upstreams, upstream(d))
+	}
+	add("Listener", withLosers(listeners, e.Listeners)...)
+	add("Connection", withLosers(chains, e.Chains)...)
+	add("Host", withLosers(hosts, e.Hosts)...)
+	add("Route", routes...)
+	add("Filters", filters...)
+	add("Upstream", upstreams...)
+	if len(upstreams) == 0 {
+		answer := strings.ReplaceAll(string(e.Outcome), "-", " ")
+		if e.Status > 0 {
+			answer = fmt.Sprintf("%d, %s", e.Status, answer)
+		}
+		add("Answer", candidate{Title: answer, Why: cmp.Or(e.Location, e.Body)})
+	}
+	last := &way[len(way)-1]
+	last.Last, last.Tone = true, tone(e.Outcome)
+	return way
+}
+
+func upstream(d explain.Destination) candidate {
+	var facts []string
+	if d.Path != "" {
+		facts = append(facts, "gets "+d.Host+d.Path)
+	}
+	facts = append(facts, d.Policy...)
+	switch {
+	case len(d.Health) > 0:
+	case !d.EndpointsKnown:
+		facts = append(facts, "its endpoints are not known here")
+	case len(d.Endpoints) == 0:
+		facts = append(facts, "it has no endpoints, so the answer is 503")
+	default:
+		facts = append(facts, "endpoints "+strings.Join(d.Endpoints, ", "))
+	}
+	return candidate{Title: cmp.Or(d.Service, d.Upstream) + share(d.Share), Why: strings.Join(facts, "; "), From: d.From, Endpoints: d.Health}
+}
+
+// withLosers adds the choices that lost to the one that won. Of many, only the first few are named.
+func withLosers(out []candidate, choices []explain.Choice) []candidate {
+	const few = 8
+	lost := slices.DeleteFunc(slices.Clone(choices), func(c explain.Choice) bool { return c.Won })
+	for _, c := range lost[:min(len(lost), few)] {
+		out = append(out, candidate{Title: c.Match, Why: c.Why, Lost: true, From: c.From})
+	}
+	if len(lost) > few {
+		out = append(out, candidate{Title: fmt.Sprintf("%d more", len(lost)-few), Why: "chancery explain -o wide lists them", Lost: true})
+	}
+	return out
+}
+
+func origins(o *explain.Origin) []explain.Origin {
+	if o == nil {
+		return nil
+	}
+	return []explain.Origin{*o}
+}
+
+// share formats a percentage for the end of a title. It is "" for all and for none.
+func share(percentage float64) string {
+	if percentage == 0 || percentage == 100 {
+		return ""
+	}
+	return fmt.Sprintf(" (%g%%)", percentage)
+}
