@@ -16,7 +16,7 @@ func demoCommand() *cobra.Command {
 	var cfg demo.Config
 	var script bool
 	cmd := &cobra.Command{
-		Use:   "demo --envoy PATH [--script]",
+		Use:   "demo --envoy PATH [--script | --console]",
 		Short: "See Chancery at work on this machine, without Kubernetes",
 		Long: `Run a hub, two clusters (directories of YAML) and three edges with an Envoy each,
 on loopback addresses and under steady requests. The demo rolls a change out in
@@ -25,11 +25,17 @@ starts a new edge while the hub is down. It prints each command that it runs.
 
 On a terminal, each step waits for Enter, and everything keeps running until Ctrl-C.
 Otherwise, and with --script, the demo runs through and ends. Its exit code is 0 only
-if each step was observed through Envoy and no request to an untouched route failed.`,
+if each step was observed through Envoy and no request to an untouched route failed.
+
+It prints an address at which you can watch the steps in the console. With --console,
+it leaves some trouble instead, for you to find and mend in the browser.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			if cfg.Envoy == "" {
 				return usageError("demo needs --envoy PATH; make demo installs an Envoy and runs the demo")
+			}
+			if err := exclusive(cmd, "script", "console"); err != nil {
+				return err
 			}
 			if err := checkEnvoy(cfg.Envoy); err != nil {
 				return usageError(err.Error())
@@ -52,5 +58,6 @@ if each step was observed through Envoy and no request to an untouched route fai
 	f := cmd.Flags()
 	f.StringVar(&cfg.Envoy, "envoy", "", "path of the Envoy")
 	f.BoolVar(&script, "script", false, "run all steps without waiting for Enter, then exit")
+	f.BoolVar(&cfg.Console, "console", false, "take the tour in the browser, and run until Ctrl-C")
 	return cmd
 }

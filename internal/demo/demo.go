@@ -4,8 +4,8 @@
 // counts only when requests through the Envoys show its effect. The demo needs no privileges: all
 // parts listen on a range of loopback addresses that it has to itself.
 //
-// steps.go has the story, install.go starts and stops the parts, and traffic.go has the backends and
-// the requests.
+// steps.go has the story, console.go the tour in the browser, install.go starts and stops the parts, and
+// traffic.go has the backends and the requests.
 package demo
 
 import (
@@ -32,6 +32,8 @@ type Config struct {
 	// Keyboard makes each step wait for a line, and the install run on until the context ends. If it
 	// is nil, the demo runs through and ends.
 	Keyboard io.Reader
+	// Console replaces the steps with a tour in the browser. The install then runs until the context ends.
+	Console bool
 }
 
 // patience limits the wait for one effect. It is generous, for busy machines.
@@ -45,6 +47,8 @@ type demo struct {
 	abort context.CancelCauseFunc
 	// incident is a time at which all Envoys sent the cart's requests to the staging backend.
 	incident time.Time
+	// console is the address that signs a browser in.
+	console string
 }
 
 // Run runs the demo. It returns an error if a step was not observed, if a request failed that should
@@ -71,7 +75,7 @@ func Run(ctx context.Context, cfg Config) error {
 	d.traffic.stop()
 	d.stopAll()
 	switch {
-	case err == nil, ctx.Err() != nil && cfg.Keyboard != nil: // Ctrl-C is the usual end on a terminal
+	case err == nil, ctx.Err() != nil && (cfg.Keyboard != nil || cfg.Console): // Ctrl-C is the usual end on a terminal
 		d.say("\nAll processes of the demo have ended.")
 		return os.RemoveAll(dir)
 	case ctx.Err() != nil, errors.Is(err, errNoReader):
@@ -84,6 +88,18 @@ func (d *demo) play(ctx context.Context) error {
 	if err := d.begin(ctx); err != nil {
 		return err
 	}
+	if err := d.openConsole(ctx); err != nil {
+		return err
+	}
+	if d.Console {
+		if err := d.leaveTrouble(ctx); err != nil {
+			return err
+		}
+		d.tour()
+		<-ctx.Done()
+		return ctx.Err()
+	}
+	d.say("\n  Watch the steps in the console. This address signs one browser in:\n\n    %s", d.styled(cyan, d.console))
 	enter := d.enterKey()
 	steps := d.steps()
 	for i, s := range steps {

@@ -39,7 +39,7 @@ func (d *demo) begin(ctx context.Context) error {
     east-2  %s  second ring
     west-1  %s  the rest
 
-  Every Envoy serves one Gateway, with an HTTPRoute of each of two teams. The demo changes
+  Every Envoy serves one Gateway, with the HTTPRoutes of four teams. The demo changes
   shop.example.com/cart/, which is in east. It never touches blog.example.com, which is in west.
 `, d.envoyOf(firstEdges[0]), d.envoyOf(firstEdges[1]), d.envoyOf(firstEdges[2]))
 	if d.Keyboard != nil {
@@ -64,7 +64,7 @@ func (d *demo) begin(ctx context.Context) error {
 		}
 	}
 	// With both clusters recorded first, the edges begin with both, and not with a rollout.
-	for _, name := range []string{"cart", "blog"} {
+	for _, name := range []string{"cart", "blog", "refunds", "search"} {
 		if err := d.await(ctx, "chancery get httproutes", name); err != nil {
 			return err
 		}
@@ -82,7 +82,11 @@ func (d *demo) begin(ctx context.Context) error {
 	if err := d.settle(ctx); err != nil {
 		return err
 	}
-	d.observed("All three Envoys answer. From now on each gets %d requests a second, which are counted.", 2*time.Second/requestPeriod)
+	rate := 0
+	for _, r := range routes {
+		rate += r.rate
+	}
+	d.observed("All three Envoys answer. From now on each gets %d requests a second, which are counted.", rate)
 	return nil
 }
 
@@ -242,7 +246,7 @@ func (d *demo) gossip(ctx context.Context) error {
 	if err := d.answers(ctx, "cart-v3", newEdge); err != nil {
 		return err
 	}
-	d.observed("east-3 started with an empty disk, and serves both teams after %.1f s.", time.Since(begin).Seconds())
+	d.observed("east-3 started with an empty disk, and serves all teams after %.1f s.", time.Since(begin).Seconds())
 	return nil
 }
 

@@ -11,22 +11,26 @@ import (
 	"time"
 )
 
-// A route is a URL of examples/demo.
-type route struct{ host, path string }
+// A route is a URL of examples/demo, with the number of requests that each edge gets for it in a second.
+type route struct {
+	host, path string
+	rate       int
+}
 
 var (
-	cart = route{"shop.example.com", "/cart/"}
-	blog = route{"blog.example.com", "/"} // no step touches it
+	cart   = route{"shop.example.com", "/cart/", 25}
+	blog   = route{"blog.example.com", "/", 25} // no step touches it
+	routes = []route{cart, blog, {"pay.example.com", "/charges", 4}, {"search.example.com", "/query", 6}}
 )
 
 // backends has the Services of examples/demo, by the last byte of their addresses. Each answers with its name.
-var backends = map[int]string{101: "cart-v1", 102: "cart-v2", 103: brokenBackend, 104: "cart-staging", 105: "blog", 106: "cart-v3"}
+var backends = map[int]string{
+	101: "cart-v1", 102: "cart-v2", 103: brokenBackend, 104: "cart-staging", 105: "blog", 106: "cart-v3",
+	107: "ledger", 108: "ledger-next", 109: "index",
+}
 
 // brokenBackend answers with status 500.
 const brokenBackend = "cart-broken"
-
-// requestPeriod is how often each edge gets a request for each route.
-const requestPeriod = 40 * time.Millisecond
 
 // traffic runs the backends, sends steady requests through the Envoys, and counts the answers.
 type traffic struct {
@@ -100,9 +104,9 @@ func (t *traffic) get(ctx context.Context, envoy string, r route) (string, error
 	return body, err
 }
 
-// add waits until an edge answers for both routes, and from then on sends it requests until stop.
+// add waits until an edge answers for all routes, and from then on sends it requests until stop.
 func (t *traffic) add(ctx context.Context, edge, envoy string) error {
-	for _, r := range []route{cart, blog} {
+	for _, r := range routes {
 		if err := until(ctx, func() error {
 			_, err := t.get(ctx, envoy, r)
 			return err
@@ -115,7 +119,7 @@ func (t *traffic) add(ctx context.Context, edge, envoy string) error {
 }
 
 func (t *traffic) send(ctx context.Context, s stream, envoy string) {
-	tick := time.NewTicker(requestPeriod)
+	tick := time.NewTicker(time.Second / time.Duration(s.route.rate))
 	defer tick.Stop()
 	for {
 		backend, err := t.get(ctx, envoy, s.route)
