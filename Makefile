@@ -6,7 +6,7 @@ SHELL := bash
 
 # Set once, for every go command below: two sets of flags would compile everything twice.
 # With -trimpath, all checkouts share Go's build cache. For a debugger, run go build yourself.
-# gRPC's trace pages execute templates, and then the linker keeps every exported method: 12 MB.
+# The tag leaves out gRPC's trace pages.
 export GOFLAGS ?= -buildvcs=false -trimpath -tags=grpcnotrace -gcflags=all=-dwarf=false -ldflags=-s
 export CGO_ENABLED ?= 0
 # For builds, linters and tests: the compiler takes a quarter less processor time with it. What is measured runs with AS_GIVEN.
@@ -46,7 +46,7 @@ installer: build ## build bin/chancery-install too, for chancery install, upgrad
 	$(INSTALLER) go build -o ../../bin/ .
 
 .PHONY: test
-test: build envoy nats prometheus ## every test that needs no Kubernetes API server
+test: build envoy nats prometheus browser ## every test that needs no Kubernetes API server
 	tools/test.sh $(TESTS)
 
 .PHONY: test-kubernetes
@@ -73,8 +73,12 @@ check: TESTS = others
 check: static test test-kubernetes race fuzz sim ## everything, the race detector and fresh seeds of the simulator included
 
 .PHONY: demo
-demo: build envoy ## a hub, two clusters and three Envoys on this machine, step by step; SCRIPT=1 runs through and ends
-	@$(AS_GIVEN) bin/chancery demo --envoy $(ENVOY) $(if $(SCRIPT),--script)
+demo: build envoy ## a hub, two clusters and three Envoys on this machine, step by step; CONSOLE=1 in the browser; SCRIPT=1 runs through and ends
+	@$(AS_GIVEN) bin/chancery demo --envoy $(ENVOY) $(if $(SCRIPT),--script) $(if $(CONSOLE),--console)
+
+.PHONY: screenshots
+screenshots: build envoy browser ## make the pictures of the console anew: all in .cache/screenshots, some in docs/images
+	tools/screenshots.sh
 
 .PHONY: image
 image: ## build the image for amd64 and arm64 into .cache/image, an OCI layout
@@ -174,6 +178,10 @@ nats: ## build nats-server, of the version in go.mod, under .cache
 .PHONY: prometheus
 prometheus: ## unpack Debian's Prometheus under .cache
 	@tools/prometheus.sh >/dev/null
+
+.PHONY: browser
+browser: ## install Debian's Chromium if it is missing, and what drives it under .cache
+	@tools/browser.sh
 
 .PHONY: helm
 helm: ## build helm, of the version in tools/release/go.mod, under .cache

@@ -1,0 +1,180 @@
+// Drives the console of `chancery demo --console` in Chromium. browser_test.go starts the demo, and runs
+//
+//   node console.mjs stories OPERATOR VIEWER    to play the stories, and check every page with axe
+//   node console.mjs screenshots OPERATOR DIR   to save a picture of every page
+//
+// OPERATOR and VIEWER are addresses that chancery open has printed.
+import assert from 'node:assert/strict';
+import { createRequire } from 'node:module';
+
+const require = createRequire(process.env.CHANCERY_BROWSER + '/');
+const { chromium } = require('playwright-core');
+const axe = require('axe-core');
+
+const [mode, operatorAddress, other] = process.argv.slice(2);
+const patience = 180_000;
+const cart = 'east:HTTPRoute.gateway.networking.k8s.io/shop/cart';
+const hostile = `<img src=x onerror="alert(1)"></q><script>alert(2)</script>\u202e${'W'.repeat(300)}`;
+const pages = {
+  overview: '/',
+  timeline: '/timeline',
+  routes: '/routes',
+  explain: '/explain?url=http://pay.example.com/charges',
+  objects: '/objects',
+  findings: '/findings',
+  object: '/object?key=' + cart,
+  rollback: '/rollback?object=' + cart,
+  rollouts: '/rollouts',
+  holds: '/holds',
+  revision: '/revision?n=2',
+  install: '/install',
+  past: '/routes?at=r2',
+};
+
+const browser = await chromium.launch({ executablePath: process.env.CHANCERY_BROWSER + '/chromium' });
+const complaints = [];
+
+// signIn returns a tab that is signed in. Any dialog, script error or violation of the content policy is a complaint.
+async function signIn(address, options = {}) {
+  const context = await browser.newContext({ baseURL: new URL(address).origin, viewport: { width: 1360, height: 850 }, ...options });
+  context.setDefaultTimeout(patience);
+  const page = await context.newPage();
+  page.on('dialog', (dialog) => complaints.push('a script ran: ' + dialog.message()) && dialog.dismiss());
+  page.on('pageerror', (error) => complaints.push(error.message));
+  page.on('console', (message) => /Content.Security.Policy/.test(message.text()) && complaints.push(message.text()));
+  await page.goto(address);
+  return page;
+}
+
+async function visit(page, path) {
+  const response = await page.goto(path);
+  assert.equal(response.status(), 200, `${path}: ${await page.innerText('body')}`);
+}
+
+const see = (page, text) => page.locator('main').getByText(text).first().waitFor();
+
+// Each page is checked at every width for overflow, and with axe in two of the six combinations of width and colour
+// scheme, in turn. With CHANCERY_SOAK, axe checks all six.
+const widths = [1360, 800, 375];
+let turn = 0;
+
+async function check(page, name) {
+  await page.evaluate(axe.source);
+  turn++;
+  for (const [i, width] of widths.entries()) {
+    await page.setViewportSize({ width, height: 850 });
+    const overflow = await page.evaluate(() => document.documentElement.scrollWidth - innerWidth);
+    if (overflow > 0) complaints.push(`${name} at ${width}px is ${overflow}px too wide`);
+    for (const [j, colorScheme] of ['light', 'dark'].entries()) {
+      if (!process.env.CHANCERY_SOAK && (turn + j) % widths.length !== i) continue;
+      await page.emulateMedia({ colorScheme });
+      const { violations } = await page.evaluate(() => axe.run({ resultTypes: ['violations'] }));
+      for (const v of violations) complaints.push(`${name}, ${colorScheme}, ${width}px: ${v.id}: ${v.nodes[0].html.slice(0, 200)}`);
+    }
+  }
+  await page.setViewportSize({ width: widths[0], height: 850 });
+}
+
+const stories = {
+  async 'every page is accessible'(page) {
+    for (const [name, path] of Object.entries(pages)) {
+      await visit(page, path);
+      await check(page, name);
+    }
+  },
+
+  async 'be refused without the right'() {
+    const page = await signIn(other);
+    await visit(page, pages.rollback);
+    await see(page, 'You may not roll this back');
+    await visit(page, pages.rollouts);
+    assert.equal(await page.getByRole('button', { name: 'Promote' }).count(), 0);
+    const forged = await page.request.post('/holds/freeze', { form: { reason: 'no right' } });
+    assert.match(await forged.text(), /lacks the right to hold/);
+    await page.close();
+  },
+
+  async 'explain a 404, with the keyboard'(page) {
+    await visit(page, '/');
+    await page.keyboard.type('ge');
+    await page.waitForURL('**/explain');
+    await page.keyboard.press('/');
+    await page.keyboard.type('http://shop.example.com/basket\n');
+    await see(page, '404, not found');
+    await page.locator('.lost', { hasText: 'shop/cart' }).first().waitFor();
+  },
+
+  async 'promote a wave'(page) {
+    await visit(page, pages.rollouts);
+    const rollout = page.locator('section', { hasText: 'payments/refunds' }).first();
+    await rollout.getByLabel('Reason').fill('it has no traffic to judge');
+    await rollout.getByRole('button', { name: 'Promote' }).click();
+    await see(page, 'Recorded.');
+    await rollout.getByRole('heading', { name: /^east .*(now|ago)/ }).waitFor(); // without a reload
+  },
+
+  async 'find a bad change, and roll it back'(page) {
+    await visit(page, '/timeline?host=shop.example.com');
+    const change = page.locator('.change', { has: page.locator('ins', { hasText: 'cart-staging' }) });
+    await change.getByRole('link', { name: 'Roll back' }).click();
+    await page.locator('.diff del', { hasText: 'cart-staging' }).first().waitFor();
+    await page.getByLabel('Restore point').fill('');
+    await page.getByRole('button', { name: 'Plan again' }).click();
+    await page.waitForURL(/to=$/);
+    await page.getByLabel('Reason').fill(hostile);
+    await page.getByRole('button', { name: 'Roll back' }).click();
+    await see(page, 'Recorded.');
+    await check(page, 'holds with a hostile reason');
+    await page.getByRole('link', { name: /rolls back/ }).click();
+    await see(page, 'onerror');
+    await check(page, 'a hold with a hostile reason');
+    await visit(page, '/routes?host=shop.example.com');
+    await see(page, 'cart-v2'); // without a reload
+  },
+
+  async 'read the past'(page) {
+    await visit(page, '/routes?host=shop.example.com');
+    const stop = await page.evaluate(() => [...document.querySelectorAll('.ticks i')].findLastIndex((i) => i.dataset.label.includes('payments/refunds')));
+    await page.getByRole('slider').fill(String(stop));
+    await see(page, 'This is the past');
+    await see(page, 'cart-staging');
+    await page.getByRole('link', { name: 'Timeline' }).click();
+    await page.waitForURL(/timeline\?at=position:/);
+    assert.equal(await page.getByText('onerror').count(), 0, 'the past shows a later decision');
+  },
+
+  async 'read without JavaScript'(page) {
+    const plain = await signIn(operatorAddress, { javaScriptEnabled: false, storageState: await page.context().storageState() });
+    await visit(plain, '/routes');
+    await plain.getByLabel('Go to a moment').fill('r2');
+    await plain.keyboard.press('Enter');
+    await see(plain, 'This is the past');
+    await see(plain, 'shop.example.com');
+  },
+};
+
+async function screenshots(page, dir) {
+  const shoot = async (name, path) => {
+    await visit(page, path);
+    await page.screenshot({ path: `${dir}/${name}.png`, fullPage: true });
+  };
+  for (const [name, path] of Object.entries(pages)) await shoot(name, path);
+  await page.emulateMedia({ colorScheme: 'dark' });
+  await shoot('timeline-dark', '/timeline?namespace=shop&q=HTTPRoute');
+  await page.setViewportSize({ width: 390, height: 800 });
+  await shoot('phone', pages.rollback);
+}
+
+try {
+  const page = await signIn(operatorAddress);
+  if (mode === 'screenshots') await screenshots(page, other);
+  for (const [name, story] of mode === 'stories' ? Object.entries(stories) : []) {
+    const begin = Date.now();
+    await story(page);
+    console.log(`${name}: ${Date.now() - begin} ms`);
+  }
+} finally {
+  for (const complaint of complaints) console.log(complaint);
+  await browser.close();
+}
+process.exitCode = complaints.length > 0 ? 1 : 0;

@@ -1,0 +1,13 @@
+#!/usr/bin/env bash
+# Saves a picture of every page of the console, with the demo's data, in .cache/screenshots, and replaces those in
+# docs/images. They look best with Debian's fonts-inter and fonts-jetbrains-mono.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+command -v pngquant >/dev/null || { echo "screenshots: install pngquant, which makes the pictures small" >&2; exit 1; }
+
+dir=$PWD/.cache/screenshots
+rm -rf "$dir"
+go test -vet=off -count=1 ./internal/test/browser -screenshots "$dir"
+for picture in docs/images/console-*.png; do
+	pngquant --force --nofs --strip --output "$picture" 128 "$dir/${picture#docs/images/console-}"
+done
