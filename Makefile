@@ -38,8 +38,9 @@ ROGUETIME ?= 10m
 ##@ Every day
 
 .PHONY: build
-build: ## build bin/chancery
+build: ## build bin/chancery, which is also the plugin kubectl-chancery
 	go build -o bin/ ./cmd/chancery
+	@ln -sf chancery bin/kubectl-chancery
 
 .PHONY: installer
 installer: build ## build bin/chancery-install too, for chancery install, upgrade, uninstall and check

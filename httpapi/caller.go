@@ -65,8 +65,8 @@ func (g Grants) Add(r Right, scopes ...federation.Scope) Grants {
 // Caller is who makes a request, however they signed in.
 type Caller struct {
 	Name string `json:"name" doc:"as history records it"`
-	// Source is recorded beside the name: a certificate's role, "oidc" or "kubernetes".
-	Source string    `json:"source" doc:"how the caller signed in: the role of a certificate, oidc or kubernetes"`
+	// Source is recorded beside the name: a certificate's role, "oidc" or "kubernetes:CLUSTER".
+	Source string    `json:"source" doc:"how the caller signed in: the role of a certificate, oidc or kubernetes:CLUSTER"`
 	Grants Grants    `json:"grants" doc:"the scopes of each right (fetch, view, hold, operate); an empty scope means everywhere"`
 	Until  time.Time `json:"until,omitzero" doc:"when the credentials expire; streams end then"`
 }

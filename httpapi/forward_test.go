@@ -21,7 +21,7 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 )
 
-// TestFront: a forwarded command keeps its body and its author, and only a hub speaks for others.
+// TestFront: a forwarded command keeps its body, its author and its voucher, and only a hub speaks for others.
 func TestFront(t *testing.T) {
 	authority, err := pki.Init(filepath.Join(t.TempDir(), "pki"))
 	if err != nil {
@@ -46,10 +46,13 @@ func TestFront(t *testing.T) {
 				w.WriteHeader(http.StatusMisdirectedRequest)
 			}
 			id, _ := pki.PeerOf(*r.TLS)
+			if person, err := httpapi.Vouched(membersOnly{}, "")(r); err == nil {
+				id.Role = pki.Role(person.Name + " of " + person.Source)
+			}
 			fmt.Fprintf(w, "%s: %s by %s", name, b, id.Role)
 		})
 		s := httptest.NewUnstartedServer(httpapi.Front{API: api, Peers: peers, Transport: as(pki.Hub)})
-		s.Listener = tls.NewListener(s.Listener, keep(pki.Hub).HubTLS(pki.Hub, pki.Viewer))
+		s.Listener = tls.NewListener(s.Listener, keep(pki.Hub).HubTLS(pki.Hub, pki.Viewer, pki.Collector))
 		peers[name] = "https://" + s.Listener.Addr().String()
 		s.Start()
 		defer s.Close()
@@ -74,6 +77,21 @@ func TestFront(t *testing.T) {
 		if got := fmt.Sprintf("%d %s", resp.StatusCode, b); err != nil || got != want {
 			t.Errorf("sent to %s: %q, %v; want %q", to, got, err, want)
 		}
+	}
+
+	collector, err := authority.Keep(pki.Collector, "west", nil, time.Hour)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, peers["a"], strings.NewReader("freeze"))
+	httpapi.Voucher{Name: "dana"}.AddTo(r.Header)
+	resp, err := (&http.Transport{TLSClientConfig: collector.ClientTLS(pki.Hub), DisableKeepAlives: true}).RoundTrip(r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	if b, err := io.ReadAll(resp.Body); string(b) != "b: freeze by dana of kubernetes:west" {
+		t.Errorf("with a voucher: %q, %v", b, err)
 	}
 }
 

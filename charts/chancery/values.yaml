@@ -110,7 +110,11 @@ collector:
   ingressNginxConfigMap: ""
   env: []
   # An admission webhook that refuses nothing, and lets history name the user behind each change.
-  webhook: {enabled: false}
+  webhook: {enabled: true}
+  # People use the command line with their kubeconfig, and RBAC decides what they see; see docs/kubernetes.md.
+  signIn:
+    enabled: true
+    subjects: [{apiGroup: rbac.authorization.k8s.io, kind: Group, name: "system:authenticated"}] # who may try
   resources: {requests: {cpu: 50m, memory: 128Mi}}
   nodeSelector: {}
   tolerations: []

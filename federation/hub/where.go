@@ -90,7 +90,7 @@ func (l Locator) Where(k ledger.ObjectKey) projector.ObjectStatus {
 	case isHeld:
 		l.describeHold(&s, o, held.Object, held.By, held.Refused)
 	case o == nil && l.Objects.Served(k) != nil:
-		s.Delivery, s.Older, s.Why = projector.DeliveryHeld, true, "it was deleted, and is served until: chancery approve "+k.String()
+		s.Delivery, s.Older, s.Why = projector.DeliveryHeld, true, "it was deleted, and is served until an operator runs: chancery approve "+k.String()
 	case !compiled, s.State == projector.Held: // the hold has just ended
 		s.Why = "it is not compiled yet"
 	case s.State == projector.Rejected:

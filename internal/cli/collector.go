@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -23,6 +24,7 @@ func collectorCommand() *cobra.Command {
 	var c node.KubeConfig
 	var where, kubeconfig, lease, webhook, register string
 	var gateways gatewayFlags
+	var signIn signInFlags
 	cmd := &cobra.Command{
 		Use:   "collector --data DIR --credentials DIR --nats URL --cluster NAME=in-cluster",
 		Short: "Run the collector, which records a cluster's changes as events",
@@ -54,12 +56,16 @@ a request.`,
 			if err := cmp.Or(checkKube(&c), gateways.into(&c)); err != nil {
 				return usageError(err.Error())
 			}
+			people, err := signIn.config(clusters[0])
+			if err != nil {
+				return usageError(err.Error())
+			}
 			part, err := a.config(cmd, pki.Collector)
 			if err != nil {
 				return err
 			}
 			return node.RunCollector(cmd.Context(), part, node.CollectorConfig{
-				Cluster: clusters[0], Kubeconfig: kubeconfig, Webhook: webhook, WebhookRegister: register, KubeConfig: c,
+				Cluster: clusters[0], Kubeconfig: kubeconfig, Webhook: webhook, WebhookRegister: register, SignIn: people, KubeConfig: c,
 			})
 		},
 	}
@@ -67,12 +73,49 @@ a request.`,
 	kubeFlags(cmd, &c)
 	f := cmd.Flags()
 	gateways.flags(f)
+	signIn.flags(f)
 	f.StringVar(&lease, "lease", "", "NAMESPACE/NAME of the Lease that elects the active collector, or none; in a pod: "+leaseName+" in its namespace")
 	f.StringVar(&where, "cluster", "", "what to collect: "+clusterForms)
 	f.StringVar(&webhook, "webhook", "", "address of the admission webhook that records who requests changes, 0.0.0.0:9443; empty for none")
 	f.StringVar(&register, "webhook-register", "", "with --webhook, the webhook's name, SERVICE.NAMESPACE.svc; the collector creates its own certificate and token, and writes them to the ValidatingWebhookConfiguration of this name")
-	f.StringVar(&kubeconfig, "kubeconfig", "", "file with the contexts of kube: clusters; default: KUBECONFIG, then ~/.kube/config")
+	f.StringVar(&kubeconfig, "kubeconfig", "", "kubeconfig file; it has the contexts of kube: clusters; default: KUBECONFIG, then ~/.kube/config")
 	return cmd
+}
+
+// signInFlags say how a collector lets people use the hub's API with their kubeconfig.
+type signInFlags struct {
+	address, service string
+	hubs             []string
+}
+
+func (s *signInFlags) flags(f *pflag.FlagSet) {
+	f.StringVar(&s.address, "sign-in", "", "address at which people sign in through the API server's proxy, 0.0.0.0:9444; empty for none")
+	f.StringVar(&s.service, "sign-in-service", "", "with --sign-in, NAMESPACE/NAME of the Service that leads there")
+	f.StringSliceVar(&s.hubs, "hub", nil, "API of a replica of the hub, https://host:7443; for --sign-in; can be repeated")
+}
+
+// config returns the configuration for a cluster. The error names the flag with a wrong value.
+func (s *signInFlags) config(cluster node.Cluster) (node.SignInConfig, error) {
+	out := node.SignInConfig{Address: s.address, Service: s.service}
+	namespace, name, _ := strings.Cut(s.service, "/")
+	switch {
+	case s.address == "":
+		return out, nil
+	case cluster.Kind == node.ClusterDir:
+		return out, fmt.Errorf("--sign-in: the cluster %s is a directory, which has no users", cluster.Name)
+	case cmp.Or(checkNamespace(namespace), checkNamespace(name)) != nil:
+		return out, fmt.Errorf("--sign-in-service %q: want NAMESPACE/NAME", s.service)
+	case len(s.hubs) == 0:
+		return out, errors.New("--sign-in needs --hub, the URL of the hub's API")
+	}
+	for _, hub := range s.hubs {
+		u, err := url.Parse(strings.TrimSpace(hub))
+		if err != nil || u.Scheme != "https" || u.Host == "" {
+			return out, fmt.Errorf("--hub %q: want https://host:7443", hub)
+		}
+		out.Hubs = append(out.Hubs, u)
+	}
+	return out, nil
 }
 
 // gatewayFlags say how a collector gives Gateways their addresses.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"strings"
 	"time"
 
@@ -29,6 +28,8 @@ type globals struct {
 	offline                   bool
 	timeout                   time.Duration
 	show                      show.Options
+	// throughCluster connects with the person's kubeconfig. It is nil if the flags choose another way.
+	throughCluster func() (*httpapi.Client, error)
 }
 
 // scopeFlags adds --cluster, --namespace and --all-namespaces to a command that can be limited by them.
@@ -53,7 +54,7 @@ func notEmpty(cmd *cobra.Command, names ...string) error {
 func globalsOf(cmd *cobra.Command) (globals, error) {
 	f := cmd.Flags()
 	var g globals
-	err := notEmpty(cmd, "cluster", "namespace", "to", "until")
+	err := notEmpty(cmd, "context", "cluster", "namespace", "to", "until")
 	if f.Lookup("all-namespaces") != nil {
 		err = errors.Join(err, exclusive(cmd, "namespace", "all-namespaces"))
 	}
@@ -90,6 +91,7 @@ func globalsOf(cmd *cobra.Command) (globals, error) {
 		return g, usageError("--output: " + err.Error())
 	}
 	g.show.Hints = func(text, fleet string) string { return withHints(cmd, text, fleet) }
+	g.throughCluster = throughCluster(cmd)
 	g.show.Talk = cmd.ErrOrStderr()
 	g.show.Colour = os.Getenv("NO_COLOR") == "" && os.Getenv("TERM") != "dumb" && isTerminal(os.Stdout)
 	return g, nil
@@ -128,6 +130,10 @@ func (g globals) connect() (*httpapi.Client, func() error, error) {
 	if g.offline {
 		return g.connectOffline()
 	}
+	if g.throughCluster != nil {
+		client, err := g.throughCluster()
+		return client, func() error { return nil }, err
+	}
 	c, err := g.clientConfig()
 	if err != nil {
 		return nil, nil, err
@@ -150,12 +156,7 @@ func (g globals) clientConfig() (pki.ClientConfig, error) {
 	case g.data != "":
 		file = datadir.ClientPath(g.data)
 	default:
-		dir, err := os.UserConfigDir()
-		if err == nil {
-			file = filepath.Join(dir, "chancery", "client.yaml")
-			_, err = os.Stat(file)
-		}
-		if err != nil {
+		if file = defaultClientFile(); file == "" {
 			return pki.ClientConfig{}, usageError("no install is specified; name its data directory with --data DIR or CHANCERY_DATA, or a client file with --client FILE")
 		}
 	}

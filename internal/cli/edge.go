@@ -78,7 +78,7 @@ With --gossip, it also gets targets and snapshots from other edges.`,
 	f.StringVar(&instance, "instance", "", "name that distinguishes edges with the same credentials, such as the name of a pod")
 	f.StringSliceVar(&hubs, "hub", nil, "API of a replica of the hub, https://host:7443; can be repeated")
 	f.StringArrayVar(&clusters, "cluster", nil, "a cluster whose endpoints and certificates are read: "+clusterForms+"; can be repeated")
-	f.StringVar(&cfg.Kubeconfig, "kubeconfig", "", "file with the contexts of kube: clusters; default: KUBECONFIG, then ~/.kube/config")
+	f.StringVar(&cfg.Kubeconfig, "kubeconfig", "", "kubeconfig file; it has the contexts of kube: clusters; default: KUBECONFIG, then ~/.kube/config")
 	f.StringVar(&cfg.CertificateFiles, "certificate-files", "", "directory under which resources may refer to certificate files; empty for none")
 	f.StringVar(&cfg.GatewayAddress, "gateway", "", "address at which the fleet's edges on other networks reach this cluster's pods, mutual TLS; empty for none")
 	f.StringVar(&cfg.BreakGlassAddress, "break-glass", "", "address for the orders of chancery break-glass, such as :7948, mutual TLS; empty for none")

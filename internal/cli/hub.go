@@ -29,6 +29,7 @@ func hubCommand() *cobra.Command {
 	var name, api, url, envoy, admin, authority string
 	var keepHistory time.Duration
 	replicas := 3
+	var adminCluster string
 	cmd := &cobra.Command{
 		Use:   "hub --data DIR --credentials DIR --nats URL --collector NAME=KEY [--peer NAME=URL]",
 		Short: "Run a replica of the hub: ledger, projector, decisions, API",
@@ -89,7 +90,8 @@ weights and gateways. A cluster stays in the fleet that it was added to.`,
 			}
 			return node.RunHub(cmd.Context(), part, node.HubConfig{
 				Name: name, API: api, URL: url, Peers: others, Authority: renewing, Expire: expire,
-				Clusters: clusters, Fleets: joined, Settings: settings, Envoy: envoy, EnvoyAdmin: admin,
+				AdminCluster: ledger.ClusterName(adminCluster),
+				Clusters:     clusters, Fleets: joined, Settings: settings, Envoy: envoy, EnvoyAdmin: admin,
 				KeepHistory: keepHistory, Stream: natsstream.StreamOptions{Replicas: replicas},
 			})
 		},
@@ -105,6 +107,7 @@ weights and gateways. A cluster stays in the fleet that it was added to.`,
 	f.StringArrayVar(&peers, "peer", nil, "a replica and its API, NAME=https://host:7443; can be repeated")
 	f.StringVar(&authority, "authority", "", "directory created by chancery pki init, or a Secret of chancery authority: this replica renews the parts' certificates and lets clusters join; empty for none")
 	f.StringArrayVar(&expire, "expire", nil, "with --authority, a part whose certificate is not renewed, ROLE/NAME; can be repeated")
+	f.StringVar(&adminCluster, "admin-cluster", "", "cluster whose RBAC can give people rights in the whole install; the others give rights only in themselves")
 	f.StringVar(&api, "api", "0.0.0.0:7443", "address of the API, mutual TLS")
 	f.StringVar(&url, "url", "", "URL at which joining clusters reach the API, https://host:7443; default: this replica's --peer")
 	keepHistoryFlag(f, &keepHistory)

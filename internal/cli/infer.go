@@ -79,6 +79,18 @@ func (g globals) fleetsMeant(ctx context.Context, c *httpapi.Client, cmd *cobra.
 			clusters = append(clusters, o.Cluster)
 		}
 	}
+	if g.cluster+object == "" && len(clusters) == 1 { // nothing names a cluster, but the caller may see only one
+		me, err := c.WhoAmI(ctx)
+		if err != nil {
+			return nil, err
+		}
+		for _, scope := range me.Grants[httpapi.RightView] {
+			if scope.Cluster == "" {
+				return nil, nil
+			}
+			clusters = append(clusters, string(scope.Cluster))
+		}
+	}
 	var fleets []string
 	for _, f := range s.Fleets {
 		if slices.ContainsFunc(f.Clusters, func(name string) bool { return slices.Contains(clusters, name) }) {

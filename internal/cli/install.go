@@ -16,7 +16,9 @@ const installer = "chancery-install"
 
 // installerCommand returns a command that the installer carries out, with flags of its own.
 func installerCommand(name, short string) *cobra.Command {
-	words := func(cmd *cobra.Command) []string { return strings.Fields(cmd.CommandPath())[1:] }
+	words := func(cmd *cobra.Command) []string {
+		return strings.Fields(strings.TrimPrefix(cmd.CommandPath(), cmd.Root().DisplayName()))
+	}
 	cmd := &cobra.Command{
 		Use: name, Short: short, DisableFlagParsing: true,
 		RunE: func(cmd *cobra.Command, args []string) error { return execInstaller(append(words(cmd), args...)) },

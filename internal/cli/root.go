@@ -14,6 +14,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"time"
@@ -30,6 +31,12 @@ func Run(args []string) int {
 	defer stop()
 	context.AfterFunc(ctx, stop) // a second one kills
 	root := rootCommand()
+	switch filepath.Base(os.Args[0]) {
+	case "kubectl-chancery":
+		root.Annotations = map[string]string{cobra.CommandDisplayNameAnnotation: "kubectl chancery"}
+	case "kubectl_complete-chancery": // kubectl runs this to complete the plugin's arguments
+		args = append([]string{cobra.ShellCompRequestCmd}, args...)
+	}
 	root.SetArgs(args)
 	cmd, err := root.ExecuteContextC(ctx)
 	if err == nil {
@@ -96,6 +103,7 @@ CHANCERY_DATA, --no-headers as CHANCERY_NO_HEADERS.`,
 	f := root.PersistentFlags()
 	f.StringP("output", "o", string(show.Tables), "output format: table, wide, json, yaml, name, jsonpath=TEMPLATE or custom-columns=HEADER:FIELD,…")
 	f.Bool("no-headers", false, "omit table headers")
+	kubeconfigFlags(f)
 	f.String("server", "", "URL of the API, https://host:port; default: from the client file")
 	f.String("data", "", "data directory of a chancery serve; its client.yaml is used to reach the API")
 	f.String("client", "", "client file, instead of client.yaml in the data directory")

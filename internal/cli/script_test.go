@@ -29,7 +29,9 @@ import (
 
 var update = flag.Bool("update", false, "write the files that scripts compare with anew")
 
-func TestMain(m *testing.M) { testscript.Main(m, map[string]func(){"chancery": chancery}) }
+func TestMain(m *testing.M) {
+	testscript.Main(m, map[string]func(){"chancery": chancery, "kubectl-chancery": chancery, "kubectl_complete-chancery": chancery})
+}
 
 func chancery() { os.Exit(cli.Run(os.Args[1:])) }
 

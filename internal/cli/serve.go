@@ -74,7 +74,7 @@ next serve on the same directory adopts it. --stop-envoy stops it instead.`,
 	consulFlags(cmd, &cfg.Consul)
 	f := cmd.Flags()
 	f.StringArrayVar(&clusters, "cluster", nil, "a source of objects, "+clusterForms+"; can be repeated")
-	f.StringVar(&cfg.Kubeconfig, "kubeconfig", "", "file with the contexts of kube: clusters; default: KUBECONFIG, then ~/.kube/config")
+	f.StringVar(&cfg.Kubeconfig, "kubeconfig", "", "kubeconfig file; it has the contexts of kube: clusters; default: KUBECONFIG, then ~/.kube/config")
 	f.StringVar(&cfg.CertificateFiles, "certificate-files", "", "directory under which resources may refer to certificate files; empty for none, and --allow-certificate-files is needed too")
 	f.StringVar(&cfg.Envoy, "envoy", "", "path of the Envoy; serve runs it and validates revisions with it, and without it Envoys connect through --xds")
 	f.BoolVar(&stopEnvoy, "stop-envoy", false, "stop the Envoy on exit; by default it keeps serving")

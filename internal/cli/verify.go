@@ -202,7 +202,7 @@ func readCheckpoint(path string) (string, error) {
 func askOther(ctx context.Context, g globals, address string, with *httpapi.VerifyCommand, own func(context.Context) (ledger.Position, error)) error {
 	ctx, cancel := context.WithTimeout(ctx, g.timeout)
 	defer cancel()
-	g.server, g.offline = address, false
+	g.server, g.offline, g.throughCluster = address, false, nil
 	other, _, err := g.connect()
 	if err != nil {
 		return err

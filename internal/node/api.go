@@ -28,6 +28,7 @@ func (h *hubPart) serveAPI(
 		VerifiedAtStart: h.verification.Load,
 		Base:            h.history.Base, Index: h.history.Finder(), Beside: h.history.Belonging, Build: h.build, Logger: h.log,
 	}
+	cfg.Authenticators = append(cfg.Authenticators, httpapi.Vouched(h.Hub, h.cfg.AdminCluster))
 	mux := http.NewServeMux()
 	mux.Handle("/", httpapi.New(cfg))
 	mux.Handle(replica.RecordsPath, hubsOnly(replica.Handler(h.store, h.cfg.Key, h.log)))

@@ -32,6 +32,7 @@ type CollectorConfig struct {
 	// WebhookRegister names the ValidatingWebhookConfiguration to which the collector writes its own certificate
 	// and token. It is "" if the operator registers the webhook.
 	WebhookRegister string
+	SignIn          SignInConfig
 	KubeConfig
 }
 
@@ -133,6 +134,11 @@ func (s *collectorPart) start(ctx context.Context, g *errgroup.Group) error {
 	normaliser := collector.Normaliser{Cluster: cluster, DigestKey: s.digestKey, NginxConfigMap: s.cfg.NginxConfigMap}
 	if s.cfg.Hook != nil {
 		if err := s.serveWebhook(ctx, g, normaliser); err != nil {
+			return fail(errors.Join(err, stop()))
+		}
+	}
+	if s.cfg.SignIn.Address != "" {
+		if err := s.serveSignIn(ctx, g); err != nil {
 			return fail(errors.Join(err, stop()))
 		}
 	}

@@ -98,9 +98,9 @@ func serveHTTP(ctx context.Context, l net.Listener, h http.Handler) error {
 	return nil
 }
 
-// serveTLS is serveHTTP with mutual TLS: operators, edges and hubs may connect, and clusters that join.
+// serveTLS is serveHTTP with mutual TLS: people, edges, hubs and collectors may connect, and clusters that join.
 func serveTLS(ctx context.Context, l net.Listener, k *pki.Keeper, h http.Handler) error {
-	return serveHTTP(ctx, tls.NewListener(l, k.HubTLS(pki.Operator, pki.Holder, pki.Viewer, pki.Edge, pki.Hub)), h)
+	return serveHTTP(ctx, tls.NewListener(l, k.HubTLS(pki.Operator, pki.Holder, pki.Viewer, pki.Edge, pki.Hub, pki.Collector)), h)
 }
 
 // Idle answers probes at an address and does nothing else, until ctx ends or a signal arrives. It keeps a pod

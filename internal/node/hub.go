@@ -43,6 +43,8 @@ type HubConfig struct {
 	Peers map[string]string
 	// Authority renews the certificates of parts and lets clusters join. It may be nil.
 	Authority *pki.Authority
+	// AdminCluster is the cluster whose RBAC can give rights in the whole install, or "".
+	AdminCluster ledger.ClusterName
 	// Expire lists the identities, ROLE/NAME, whose certificates are not renewed.
 	Expire []string
 	// Clusters lists the clusters whose events are accepted.

@@ -161,3 +161,8 @@ https://{{ include "chancery.name" (list . "hub") }}.{{ .Release.Namespace }}.sv
 {{- $ownName := printf "chancery-%s" (regexReplaceAll "[^a-z0-9]+" (lower $id) "-") | trimSuffix "-" }}
 {{- index . 1 | default (ternary "chancery" $ownName (eq $id "default")) }}
 {{- end }}
+
+{{/* "true" if these collectors let people sign in. Those of the first fleet do so for all fleets of the cluster. */}}
+{{- define "chancery.signIn" -}}
+{{ if and .Values.collector.signIn.enabled (not .Values.extraFleet) }}true{{ end }}
+{{- end }}

@@ -40,11 +40,23 @@ spec:
         - --webhook=:9443
         - --webhook-register={{ include "chancery.webhook" . }}
         {{- end }}
+        {{- if include "chancery.signIn" . }}
+        - --sign-in=:9444
+        - --sign-in-service={{ .Release.Namespace }}/{{ include "chancery.name" (list . "sign-in") }}
+        - --hub={{ include "chancery.hub" . }}
+        {{- end }}
         {{- range .Values.collector.args }}
         - {{ quote . }}
         {{- end }}
         env: {{- print (include "chancery.proxy" .) (include "chancery.items" .Values.collector.env) | default "[]" | nindent 10 }}
-        ports: [{name: metrics, containerPort: 19001}{{ if .Values.collector.webhook.enabled }}, {name: webhook, containerPort: 9443}{{ end }}]
+        ports:
+        - {name: metrics, containerPort: 19001}
+        {{- if .Values.collector.webhook.enabled }}
+        - {name: webhook, containerPort: 9443}
+        {{- end }}
+        {{- if include "chancery.signIn" . }}
+        - {name: sign-in, containerPort: 9444}
+        {{- end }}
         {{- include "chancery.probes" 8081 | nindent 8 }}
         resources: {{ toJson .Values.collector.resources }}
         volumeMounts:
@@ -149,6 +161,18 @@ rules:
   resources: [validatingwebhookconfigurations]
   resourceNames: [{{ include "chancery.webhook" . }}]
   verbs: [patch]
+{{- end }}
+{{- if include "chancery.signIn" . }}
+# Who signs in, and what they may do.
+- apiGroups: [certificates.k8s.io]
+  resources: [certificatesigningrequests]
+  verbs: [get, list, delete]
+- apiGroups: [authorization.k8s.io]
+  resources: [subjectaccessreviews]
+  verbs: [create]
+- apiGroups: [rbac.authorization.k8s.io]
+  resources: [rolebindings]
+  verbs: [list]
 {{- end }}
 ---
 {{ include "chancery.binding" (append $part "ClusterRole") }}

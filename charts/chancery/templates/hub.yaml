@@ -49,6 +49,7 @@ spec:
         {{- end }}
         - --url={{ .Values.hub.url | default (include "chancery.hub" .) }}
         - --authority=/authority
+        - --admin-cluster={{ .Values.cluster }}
         {{- range .Values.revoked }}
         - --revoke={{ . }}
         {{- end }}

@@ -17,6 +17,9 @@
 {{- if .Values.collector.webhook.enabled }}
 {{- $_ := set $open "collector" (append $metrics (dict "port" "webhook")) }}
 {{- end }}
+{{- if include "chancery.signIn" . }}
+{{- $_ := set $open "collector" (append $open.collector (dict "port" "sign-in")) }}
+{{- end }}
 {{- range $name, $ports := $open }}
 ---
 apiVersion: networking.k8s.io/v1

@@ -20,6 +20,7 @@ var aboutAnAPI = []string{
 	"collector/configmap.go", "collector/kinds.go", "collector/kube/kinds.go", "collector/unread.go",
 	"collector/address",               // makes the Services of Gateways, and a GatewayClass
 	"collector/status",                // writes the status of Mappings and Ingresses
+	"httpapi/door/rbac.go",            // asks RBAC who may read Mappings
 	"internal/standalone/position.go", // finds the annotation in a file
 	"projector/explain",               // credits listeners and filters to the objects that configure them
 	"cmd/chancery-install/...",        // looks for Emissary in a cluster

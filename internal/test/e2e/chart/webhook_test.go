@@ -8,7 +8,7 @@ import (
 	"github.com/chancery-dev/chancery/internal/test/testbed"
 )
 
-// checkWebhook checks a gateway with collector.webhook.enabled and the Mapping m0: history names who
+// checkWebhook checks a gateway with the Mapping m0: history names who
 // changes it, and an upgrade keeps what the collectors registered.
 func (s *gateway) checkWebhook(chancery func(args ...string) (string, error)) {
 	kubectl, n := testbed.Kubectl(s), 0

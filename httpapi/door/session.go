@@ -1,0 +1,170 @@
+package door
+
+import (
+	"context"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"k8s.io/apimachinery/pkg/util/validation"
+)
+
+const (
+	// signInWithin is how long a signing request counts, and sessionLife how long a session. Together they
+	// bound how long somebody keeps a group that they have left.
+	signInWithin = time.Minute
+	sessionLife  = 4 * time.Minute
+	maxNamed     = 2 // namespaces in a signIn
+)
+
+// session is what Server knows about a person who has signed in. The client keeps it.
+type session struct {
+	Person     person    `json:"person"`
+	Namespaces []string  `json:"namespaces,omitempty"`
+	Until      time.Time `json:"until"`
+}
+
+func (s *Server) signature(payload string) string {
+	mac := hmac.New(sha256.New, s.key)
+	mac.Write([]byte(payload))
+	return base64.RawURLEncoding.EncodeToString(mac.Sum(nil))
+}
+
+func (s *Server) seal(in session) string {
+	b, _ := json.Marshal(in) // it always encodes
+	payload := base64.RawURLEncoding.EncodeToString(b)
+	return payload + "." + s.signature(payload)
+}
+
+// open returns the session in a token, if a collector of this cluster sealed it and it has not expired.
+func (s *Server) open(token string) (session, error) {
+	var out session
+	payload, signature, _ := strings.Cut(token, ".")
+	if !hmac.Equal([]byte(signature), []byte(s.signature(payload))) {
+		return out, errorf(http.StatusUnauthorized, "you are not signed in; use the command line: chancery status --context CONTEXT")
+	}
+	b, err := base64.RawURLEncoding.DecodeString(payload)
+	if err != nil || json.Unmarshal(b, &out) != nil || !s.cfg.Now().Before(out.Until) {
+		return out, errorf(http.StatusUnauthorized, "your session has expired; run the command again")
+	}
+	return out, nil
+}
+
+// signIn exchanges the secret of a signing request for a session.
+func (s *Server) signIn(w http.ResponseWriter, r *http.Request) error {
+	var in signIn
+	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 1024)).Decode(&in); err != nil {
+		return errorf(http.StatusBadRequest, "sign in: %v", err)
+	}
+	if len(in.Namespaces) > maxNamed {
+		return errorf(http.StatusBadRequest, "sign in: more than %d namespaces", maxNamed)
+	}
+	for _, namespace := range in.Namespaces {
+		if len(validation.IsDNS1123Label(namespace)) > 0 {
+			return errorf(http.StatusBadRequest, "%q is not the name of a namespace", namespace)
+		}
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), askLimit)
+	defer cancel()
+	who, err := s.redeem(ctx, in.Secret)
+	if err != nil {
+		return err
+	}
+	w.Header().Set("Content-Type", "application/json")
+	token := s.seal(session{Person: who, Namespaces: in.Namespaces, Until: s.cfg.Now().Add(sessionLife)})
+	_ = json.NewEncoder(w).Encode(signedIn{token}) // the client is gone
+	return nil
+}
+
+// redeem returns who created the signing request of a secret. It deletes the request, so a secret counts once.
+func (s *Server) redeem(ctx context.Context, secret string) (person, error) {
+	select {
+	case s.signingIn <- struct{}{}:
+		defer func() { <-s.signingIn }()
+	case <-ctx.Done():
+		return person{}, errorf(http.StatusServiceUnavailable, "too many people are signing in; try again")
+	}
+	invalid := errorf(http.StatusUnauthorized, "the CertificateSigningRequest for signing in is unknown, used or too old; run the command again")
+	path := signingRequests + "/" + requestName(secret)
+	var request signingRequest
+	now, err := s.api.call(ctx, http.MethodGet, path, nil, &request)
+	if err == nil {
+		meta := request.Metadata
+		outlivesUse := len(meta.Finalizers) > 0 || meta.DeletionTimestamp != nil
+		if request.Spec.SignerName != signerOf(s.cfg.Service) || outlivesUse || now.Sub(meta.CreationTimestamp.Time) > signInWithin {
+			return person{}, invalid
+		}
+		_, err = s.api.call(ctx, http.MethodDelete, path, nil, nil)
+	}
+	if e, ok := errors.AsType[*statusError](err); ok && e.status == http.StatusNotFound {
+		return person{}, invalid
+	}
+	if err != nil {
+		return person{}, errorf(http.StatusServiceUnavailable, "the collector cannot check who you are: %v; tell the platform team", err)
+	}
+	return request.Spec.person, nil
+}
+
+// Run deletes the signing requests of sign-ins that were not finished, until ctx ends.
+func (s *Server) Run(ctx context.Context) {
+	ticker := time.NewTicker(s.cfg.Recheck)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C:
+		}
+		if err := s.sweep(ctx); err != nil && ctx.Err() == nil {
+			s.cfg.Logger.WarnContext(ctx, "cannot delete unused sign-in requests", slog.Any("err", err))
+		}
+	}
+}
+
+func (s *Server) sweep(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	ours := url.Values{"fieldSelector": {"spec.signerName=" + signerOf(s.cfg.Service)}}
+	return eachPage(ctx, s.api, signingRequests, ours, func(now time.Time, requests []signingRequest) error {
+		for _, r := range requests {
+			if now.Sub(r.Metadata.CreationTimestamp.Time) <= signInWithin {
+				continue
+			}
+			_, err := s.api.call(ctx, http.MethodDelete, signingRequests+"/"+url.PathEscape(r.Metadata.Name), nil, nil)
+			if e, ok := errors.AsType[*statusError](err); ok && e.status == http.StatusNotFound {
+				continue // another collector was faster
+			}
+			if err != nil {
+				return fmt.Errorf("%s: %w", r.Metadata.Name, err)
+			}
+		}
+		return nil
+	})
+}
+
+// eachPage lists a resource, and calls each with the API server's time and the objects of every page.
+func eachPage[T any](ctx context.Context, api apiServer, path string, query url.Values, each func(time.Time, []T) error) error {
+	query.Set("limit", "500")
+	for {
+		var page struct {
+			Metadata struct{ Continue string }
+			Items    []T
+		}
+		now, err := api.call(ctx, http.MethodGet, path+"?"+query.Encode(), nil, &page)
+		if err != nil {
+			return err
+		}
+		if err := each(now, page.Items); err != nil || page.Metadata.Continue == "" {
+			return err
+		}
+		query.Set("continue", page.Metadata.Continue)
+	}
+}

@@ -1,0 +1,132 @@
+package httpapi
+
+import (
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/hub"
+	"github.com/chancery-dev/chancery/internal/pki"
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+)
+
+// Voucher is a collector's statement about the person for whom it makes one request. It names no
+// cluster: the hub takes that from the collector's certificate.
+type Voucher struct {
+	// Name is the person's user name in the cluster.
+	Name string `json:"name"`
+	// Namespaces has the person's highest right in each namespace. The key "" stands for all of the cluster.
+	Namespaces map[string]Right `json:"namespaces,omitempty"`
+	// Install is the person's right in the whole install, or "". It counts only from the administrators' cluster.
+	Install Right `json:"install,omitempty"`
+}
+
+const (
+	headerVoucher = "Chancery-Voucher"
+	maxUserName   = 253 // bytes
+	// vouchedRequest and vouchedStream bound how long a voucher counts. The collector ends a stream
+	// earlier if the person loses a right.
+	vouchedRequest = 5 * time.Minute
+	vouchedStream  = time.Hour
+)
+
+// AddTo adds the voucher to the headers of a request.
+func (v Voucher) AddTo(h http.Header) {
+	b, _ := json.Marshal(v) // strings always encode
+	h.Set(headerVoucher, base64.RawURLEncoding.EncodeToString(b))
+}
+
+func parseVoucher(header string) (Voucher, error) {
+	var v Voucher
+	b, err := base64.RawURLEncoding.DecodeString(header)
+	if err != nil {
+		return v, err
+	}
+	if err := json.Unmarshal(b, &v); err != nil {
+		return v, err
+	}
+	if v.Name == "" || len(v.Name) > maxUserName || strings.ContainsFunc(v.Name, unicode.IsControl) {
+		return v, fmt.Errorf("a user name must have 1 to %d bytes, and no control characters", maxUserName)
+	}
+	return v, nil
+}
+
+// Vouched returns the Authenticator for people for whom a collector vouches. Their rights are limited
+// to that collector's cluster, with its further fleets, whatever the voucher says. Only the collector of
+// adminCluster can give rights in the whole install; "" means that none can.
+func Vouched(h Hub, adminCluster ledger.ClusterName) Authenticator {
+	return func(r *http.Request) (Caller, error) {
+		header := r.Header.Get(headerVoucher)
+		if header == "" {
+			return Caller{}, ErrNoCredentials
+		}
+		id, err := identify(r)
+		if err != nil || id.Role != pki.Collector {
+			return Caller{}, errors.New("only a collector can vouch for somebody")
+		}
+		v, err := parseVoucher(header)
+		if err != nil {
+			return Caller{}, fmt.Errorf("the voucher of collector %s is invalid: %w", id.Name, err)
+		}
+		cluster := ledger.ClusterName(id.Name)
+		var own []ledger.ClusterName
+		if err := h.Inspect(r.Context(), func(in hub.Inside) { own = namesOfCluster(in.State, cluster) }); err != nil {
+			return Caller{}, fmt.Errorf("the hub did not answer: %w; try again", err)
+		}
+		if len(own) == 0 {
+			return Caller{}, fmt.Errorf("cluster %s is not a member of this install; use the context of one that is", cluster)
+		}
+
+		// The same name in two clusters may be two people.
+		c := Caller{Name: v.Name, Source: "kubernetes:" + id.Name, Grants: Grants{}, Until: time.Now().Add(vouchedRequest)}
+		if follows(r) {
+			c.Until = time.Now().Add(vouchedStream)
+		}
+		if cluster == adminCluster && (v.Install == RightView || v.Install == RightOperate) {
+			c.Grants.Add(v.Install, Everywhere)
+		}
+		for _, namespace := range slices.Sorted(maps.Keys(v.Namespaces)) {
+			right := v.Namespaces[namespace]
+			if right != RightView && right != RightHold {
+				continue
+			}
+			for _, name := range own {
+				c.Grants.Add(right, federation.Scope{Cluster: name, Namespace: namespace})
+			}
+		}
+		return c, nil
+	}
+}
+
+// namesOfCluster returns the names under which a member feeds fleets (ADR 35), or nil if it is no member.
+func namesOfCluster(state *federation.State, cluster ledger.ClusterName) []ledger.ClusterName {
+	if added, ok := state.Clusters[cluster]; !ok || added.Left {
+		return nil
+	}
+	var names []ledger.ClusterName
+	for name := range state.Clusters {
+		if base, _ := projector.SplitCluster(name); name == cluster || base == cluster {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// ClientThrough returns a client whose requests a transport carries and authenticates. The transport
+// must use only the path and the query of their URLs. base is a URL that stands for the server in messages.
+func ClientThrough(base string, transport http.RoundTripper) *Client {
+	return &Client{base: base, http: &http.Client{
+		Transport:     transport,
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}}
+}
