@@ -131,10 +131,16 @@ fuzz: ## fuzz every target for FUZZTIME
 
 .PHONY: soak
 soak: installer envoy nats prometheus kubernetes helm previous skaffold ## the full counts: hours
+	@tools/schemathesis.sh
 	$(AS_GIVEN) CHANCERY_SOAK=1 go test -tags soak,grpcnotrace -shuffle=on -timeout 24h ./...
 	bin/chancery chaos sim --seed $$(date +%s)00000 --seeds 10000 --steps 1000
 	bin/chancery chaos sim --seed $$(date +%s)00000 --seeds 100 --steps 20000
 	tools/fuzz.sh 1h
+
+.PHONY: schemathesis
+schemathesis: ## compare the API with its OpenAPI document, by generated requests; needs Python
+	@tools/schemathesis.sh
+	go test -tags soak,grpcnotrace -count=1 -timeout 1h -run TestSchemathesis ./httpapi
 
 ##@ Parts of check
 

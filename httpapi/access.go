@@ -37,7 +37,7 @@ func forbidden(c Caller, r Right) string {
 // an identity with one of the same roles.
 func identify(r *http.Request) (pki.Identity, error) {
 	if r.TLS == nil {
-		return pki.Identity{}, fmt.Errorf("the API requires mutual TLS; use the certificate in client.yaml of the data directory, or one from: %s", issueAny)
+		return pki.Identity{}, fmt.Errorf("you are not signed in; use the certificate in client.yaml of the data directory, or one from: %s", issueAny)
 	}
 	id, err := pki.PeerOf(*r.TLS)
 	if err != nil {
@@ -130,6 +130,11 @@ func (s *server) allow(api huma.API) func(huma.Context, func(huma.Context)) {
 		who := caller(ctx.Context())
 		if need != "" && !who.May(need) {
 			_ = huma.WriteErr(api, ctx, http.StatusForbidden, forbidden(who, need)) // the client is gone
+			return
+		}
+		if sightOf(ctx.Context()).limited && !slices.Contains(filtered, ctx.Operation().OperationID) {
+			detail := fmt.Sprintf("%s lacks the right to view all namespaces, which this needs; ask an operator", who.Name)
+			_ = huma.WriteErr(api, ctx, http.StatusForbidden, detail) // the client is gone
 			return
 		}
 		next(ctx)

@@ -34,7 +34,7 @@ const (
 var access = map[string]string{
 	"GET /v1/target": fetchers, "GET /v1/snapshots/{fingerprint}/manifest": fetchers, "GET /v1/chunks/{digest}": fetchers,
 
-	"GET /v1/whoami": anybody,
+	"GET /v1/whoami": anybody, "POST /v1/identities": operators,
 
 	"GET /v1/traffic": viewers, "GET /v1/traffic/series": viewers, "GET /v1/routes": viewers, "GET /v1/changes": viewers,
 	"GET /v1/certificates": viewers, "GET /v1/ledger": viewers, "GET /v1/names": viewers,
@@ -106,6 +106,7 @@ func TestAccess(t *testing.T) {
 				t.Fatal(err)
 			}
 			// A holder may freeze, but not everything: that is another answer.
+			// What its namespaces keep it from is in TestATeamSeesOnlyItsOwn.
 			text, allowed := string(b), slices.Contains(strings.Fields(who), string(role))
 			refused := resp.StatusCode == http.StatusForbidden && strings.Contains(text, "role "+string(role)+" of tester lacks")
 			switch {
@@ -158,11 +159,19 @@ func TestHolder(t *testing.T) {
 			}
 		}
 	}
-	cart := "east:Mapping.getambassador.io/shop/cart"
 	_, err := holder.PlanRollback(ctx, httpapi.RollbackCommand{To: good, Objects: []string{"mapping/shop/cart"}})
-	forbidden("the plan for another's object", err, cart, "namespace default of cluster east")
+	if !errors.Is(err, httpapi.ErrNotFound) {
+		t.Errorf("the plan for another's object: %v", err)
+	}
 	_, err = holder.Rollback(ctx, httpapi.RollbackCommand{To: good, Objects: []string{"mapping/shop/cart"}, Reason: "x"})
-	forbidden("another's object", err, cart, "namespace default of cluster east")
+	if !errors.Is(err, httpapi.ErrNotFound) {
+		t.Errorf("another's object: %v", err)
+	}
+	for _, reason := range []string{"", " "} {
+		if _, err = operator.Rollback(ctx, httpapi.RollbackCommand{Reason: reason}); !errors.Is(err, httpapi.ErrInvalid) {
+			t.Errorf("with the reason %q: %v", reason, err)
+		}
+	}
 	_, err = holder.Freeze(ctx, httpapi.FreezeCommand{Reason: "x"})
 	forbidden("a freeze of everything", err, "a freeze of everything")
 	_, err = holder.Freeze(ctx, httpapi.FreezeCommand{Cluster: "east", Reason: "x"})
@@ -243,7 +252,7 @@ func TestApproval(t *testing.T) {
 		t.Errorf("a follower does not name the replica to ask: %+v, %v", r, err)
 	}
 	in.follows.Store(false)
-	if _, err := alice.Approve(ctx, "p1", httpapi.ApproveCommand{}); !errors.Is(err, httpapi.ErrRefused) || !strings.Contains(err.Error(), "your own proposal") {
+	if _, err := alice.Approve(ctx, "p1", httpapi.ApproveCommand{Reason: "test"}); !errors.Is(err, httpapi.ErrRefused) || !strings.Contains(err.Error(), "your own proposal") {
 		t.Errorf("one's own: %v", err)
 	}
 	if a, err = bob.Approve(ctx, "p1", httpapi.ApproveCommand{Expect: l.Items[0].Digest, Reason: "seen"}); err != nil || a.Hold != "h1" {
@@ -254,10 +263,10 @@ func TestApproval(t *testing.T) {
 		t.Errorf("holds %+v", s.Holds)
 	}
 	// What nobody has to approve is done at once, and what is proposed can be withdrawn.
-	if _, err := alice.Release(ctx, "h1", httpapi.ReleaseCommand{}); err != nil {
+	if _, err := alice.Release(ctx, "h1", httpapi.ReleaseCommand{Reason: "test"}); err != nil {
 		t.Errorf("release: %v", err)
 	}
-	if a, err = alice.Rollback(ctx, httpapi.RollbackCommand{Pin: true, To: 1}); err != nil || a.Proposal != "p2" {
+	if a, err = alice.Rollback(ctx, httpapi.RollbackCommand{Reason: "test", Pin: true, To: 1}); err != nil || a.Proposal != "p2" {
 		t.Fatalf("another pin: %+v, %v", a, err)
 	}
 	if _, err := alice.Reject(ctx, "p2", httpapi.RejectCommand{Reason: "no need"}); err != nil {
@@ -273,7 +282,7 @@ func TestApproval(t *testing.T) {
 			told = append(told, e.By+" "+e.Summary[:min(len(e.Summary), 11)]+" "+e.Reason)
 		}
 	}
-	want := []string{"alice p2: pin to ", "alice p1: pin to  5xx", "alice p2 rejected no need", "bob p1 approved seen"}
+	want := []string{"alice p2: pin to  test", "alice p1: pin to  5xx", "alice p2 rejected no need", "bob p1 approved seen"}
 	for i := range told {
 		told[i] = strings.TrimSpace(told[i])
 	}

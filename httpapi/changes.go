@@ -32,7 +32,7 @@ func (s *server) registerChanges(api huma.API) {
 			"text/event-stream": {Schema: api.OpenAPI().Components.Schemas.Schema(reflect.TypeFor[Change](), true, "Change")},
 		},
 	}}
-	huma.Register(api, op, func(context.Context, *struct{}) (*huma.StreamResponse, error) { return stream(s.sendChanges), nil })
+	huma.Register(api, op, func(context.Context, *struct{}) (*huma.StreamResponse, error) { return s.stream(s.sendChanges), nil })
 }
 
 // sendChanges sends a change at once, and another whenever the hub's state changes. It asks the hub nothing, so

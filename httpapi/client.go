@@ -47,14 +47,17 @@ type Client struct {
 
 // NewClient returns a client for the API in a configuration.
 func NewClient(c pki.ClientConfig) (*Client, error) {
-	keeper, err := pki.Hold(c.Credentials, time.Now)
+	config, err := c.TLS()
 	if err != nil {
 		return nil, err
 	}
-	transport := &http.Transport{
-		Proxy: http.ProxyFromEnvironment, TLSClientConfig: keeper.ClientTLS(pki.Hub), ForceAttemptHTTP2: true,
+	var transport http.RoundTripper = &http.Transport{
+		Proxy: http.ProxyFromEnvironment, TLSClientConfig: config, ForceAttemptHTTP2: true,
 		DialContext:         (&net.Dialer{Timeout: 10 * time.Second}).DialContext,
 		TLSHandshakeTimeout: 10 * time.Second, ResponseHeaderTimeout: requestLimit + writeLimit, MaxResponseHeaderBytes: 64 << 10,
+	}
+	if c.HasToken() {
+		transport = &bearer{next: transport, config: c}
 	}
 	return &Client{base: strings.TrimRight(c.Server, "/"), http: &http.Client{
 		Transport:     transport,

@@ -28,7 +28,7 @@ type ClusterCommand struct {
 	// Objects says what becomes of the objects of a cluster that leaves.
 	Objects string `json:"objects,omitempty" enum:"keep,drain,remove"`
 	Seconds int    `json:"seconds,omitempty" minimum:"0" maximum:"2592000" doc:"how long a drained cluster's objects are still served"`
-	Reason  string `json:"reason,omitempty" maxLength:"1000"`
+	Reason  string `json:"reason" minLength:"1" maxLength:"1000"`
 }
 
 // TokenCommand lets a cluster join.
@@ -36,7 +36,7 @@ type TokenCommand struct {
 	Cluster string `json:"cluster" maxLength:"63"`
 	Seconds int    `json:"seconds" minimum:"60" maximum:"604800" doc:"how long the token is valid"`
 	Approve bool   `json:"approve,omitempty" doc:"the cluster needs approval after it joins"`
-	Reason  string `json:"reason,omitempty" maxLength:"1000"`
+	Reason  string `json:"reason" minLength:"1" maxLength:"1000"`
 }
 
 // NewToken is a token with its secret, which is not shown again.
@@ -94,7 +94,7 @@ func (s *server) registerClusters(api huma.API) {
 		func(ctx context.Context, p *struct {
 			ID   string `path:"id" maxLength:"63"`
 			Body struct {
-				Reason string `json:"reason,omitempty" maxLength:"1000"`
+				Reason string `json:"reason" minLength:"1" maxLength:"1000"`
 			}
 		},
 		) (*body[command.Answer], error) {

@@ -22,7 +22,7 @@ import (
 // ReleaseCommand ends a hold.
 type ReleaseCommand struct {
 	Fleet  string `json:"fleet,omitempty" maxLength:"63"`
-	Reason string `json:"reason,omitempty" maxLength:"1000"`
+	Reason string `json:"reason" minLength:"1" maxLength:"1000"`
 }
 
 // ApproveDeletionsCommand approves pending deletions.
@@ -32,14 +32,14 @@ type ApproveDeletionsCommand struct {
 	Objects  []string `json:"objects,omitempty" maxItems:"5000" doc:"the deletions to approve; required without all"`
 	All      bool     `json:"all,omitempty" doc:"approve the pending deletions of every namespace"`
 	Position uint64   `json:"position,omitempty" doc:"the newest deletion that was seen; what was deleted since stays pending"`
-	Reason   string   `json:"reason,omitempty" maxLength:"1000"`
+	Reason   string   `json:"reason" minLength:"1" maxLength:"1000"`
 }
 
 // ResumeCommand serves what is compiled after the ledger lost records.
 type ResumeCommand struct {
 	Fleet  string `json:"fleet,omitempty" maxLength:"63"`
 	Plan   bool   `json:"plan,omitempty" doc:"only report what would change"`
-	Reason string `json:"reason,omitempty" maxLength:"1000"`
+	Reason string `json:"reason,omitempty" maxLength:"1000" doc:"required, except with plan"`
 }
 
 // LabelCommand gives a label to a revision, or removes it if Revision is 0. A labelled revision stays
@@ -48,7 +48,7 @@ type LabelCommand struct {
 	Fleet    string `json:"fleet,omitempty" maxLength:"63"`
 	Name     string `json:"name" maxLength:"63"`
 	Revision uint64 `json:"revision,omitempty"`
-	Reason   string `json:"reason,omitempty" maxLength:"1000"`
+	Reason   string `json:"reason" minLength:"1" maxLength:"1000"`
 }
 
 // commandOperation describes an operation that records a decision.
@@ -101,6 +101,10 @@ const (
 )
 
 func (s *server) do(ctx context.Context, fleet string, r command.Request) (*body[command.Answer], error) {
+	onlyPlans := r.Resume != nil && r.Resume.Plan
+	if strings.TrimSpace(r.Reason) == "" && !onlyPlans {
+		return nil, huma.Error422UnprocessableEntity("a reason is required for the history; pass it as reason")
+	}
 	if fleet != "" {
 		if err := s.inspect(ctx, fleet, func(hub.Inside) {}); err != nil {
 			return nil, err // there is no such fleet
@@ -109,8 +113,13 @@ func (s *server) do(ctx context.Context, fleet string, r command.Request) (*body
 	r.Fleet = ledger.FleetName(fleet)
 	var unclear error
 	several := false
-	if err := s.inspectInstall(ctx, func(in hub.Inside) {
-		r.Fleet, unclear = in.FleetFor(r)
+	sight := sightOf(ctx)
+	if err := s.inspectInstall(unlimited(ctx), func(in hub.Inside) {
+		if id, hidden := sight.hides(in, r); hidden {
+			unclear = fmt.Errorf("there is no hold or proposal %q in your namespaces; see chancery hold ls: %w", id, command.ErrRefused)
+			return
+		}
+		r.Fleet, unclear = sight.narrow(in).FleetFor(r)
 		several = len(in.Views) > 1
 	}); err != nil {
 		return nil, err
@@ -122,6 +131,13 @@ func (s *server) do(ctx context.Context, fleet string, r command.Request) (*body
 	r.Actor, r.Within = who.actor(), who.within(rightHold)
 	ctx, cancel := context.WithTimeout(ctx, decideLimit)
 	defer cancel()
+	if r.Rollback != nil || r.Approve != nil {
+		leave, err := s.limits.rollbacks.await(ctx)
+		if err != nil {
+			return nil, refusal(err)
+		}
+		defer leave()
+	}
 	a, err := s.Hub.Do(ctx, r)
 	var nobody *hub.NotDecidingError
 	for begin := time.Now(); errors.As(err, &nobody) && nobody.Leader.Replica == "" && time.Since(begin) < leaderLimit; a, err = s.Hub.Do(ctx, r) {

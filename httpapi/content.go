@@ -136,7 +136,7 @@ func (s *server) registerVerify(api huma.API) {
 		Description: "server-sent events: progress (a Progress), then result (a Verified)",
 		Content:     map[string]*huma.MediaType{"text/event-stream": {Schema: &huma.Schema{Type: "string"}}},
 	}}
-	huma.Register(api, op, func(_ context.Context, p *struct{ Body *VerifyCommand }) (*huma.StreamResponse, error) {
+	huma.Register(api, op, func(ctx context.Context, p *struct{ Body *VerifyCommand }) (*huma.StreamResponse, error) {
 		var by boltstore.Evidence
 		if p.Body != nil {
 			proof, err := p.Body.Proof.Tree()
@@ -147,13 +147,12 @@ func (s *server) registerVerify(api huma.API) {
 				Since: []byte(p.Body.Since), Covered: p.Body.Covered, Against: []byte(p.Body.Against), Older: ledger.Position(p.Body.Proof.Older), Proof: proof,
 			}
 		}
-		select {
-		case s.verifying <- struct{}{}:
-		default:
+		leave, err := s.limits.verifying.try(ctx)
+		if err != nil {
 			return nil, huma.Error409Conflict("a verification is under way; wait for it to finish")
 		}
-		return stream(func(ctx context.Context, send sender) error {
-			defer func() { <-s.verifying }()
+		return s.stream(func(ctx context.Context, send sender) error {
+			defer leave()
 			result, err := Verify(ctx, s.Ledger, by, func(p Progress) error { return send("progress", "", p) })
 			if err != nil {
 				return err

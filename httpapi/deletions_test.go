@@ -22,7 +22,7 @@ func TestApproveByName(t *testing.T) {
 	if !slices.Contains(pending.Objects, "east:Service/default/web") {
 		t.Fatalf("no Service is pending: %v", pending.Objects)
 	}
-	command := httpapi.ApproveDeletionsCommand{Cluster: "east", Objects: pending.Objects}
+	command := httpapi.ApproveDeletionsCommand{Reason: "test", Cluster: "east", Objects: pending.Objects}
 	if _, err := in.client(pki.Operator).ApproveDeletions(t.Context(), command); err != nil {
 		t.Fatal(err)
 	}

@@ -190,6 +190,9 @@ func (s *server) holdsBetween(ctx context.Context, d *Diff, a, b ledger.Position
 			if err != nil {
 				return err
 			}
+			if freeze, ok := x.Scope(pos); ok && !sightOf(ctx).overlaps(freeze) {
+				continue
+			}
 			view, about := eventOf(pos, e), x.About(pos, e)
 			if view.Type == projector.DeletionApprovalDecision && len(about) > 0 {
 				view.Summary = "its deletion"

@@ -23,8 +23,8 @@ import (
 func (s *server) registerExport(api huma.API) {
 	export := octets(operation(rightView, "export", http.MethodGet, "/v1/export", "Recorded events as they are, oldest first"),
 		"application/x-ndjson", "CloudEvents 1.0, one JSON document per line, in the order of the ledger")
-	huma.Register(api, export, func(_ context.Context, p *struct{ EventsParam }) (*huma.StreamResponse, error) {
-		sel, err := p.selector()
+	huma.Register(api, export, func(ctx context.Context, p *struct{ EventsParam }) (*huma.StreamResponse, error) {
+		sel, err := p.selector(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -82,6 +82,7 @@ func (t timely) Write(p []byte) (int, error) {
 
 // export writes the events that match, each in a line as it was recorded.
 func (s *server) export(ctx context.Context, w io.Writer, sel selector) error {
+	redactor := s.redactorFor(ctx)
 	for next, size := ledger.Position(1), s.Ledger.Size(); next <= size; {
 		if err := ctx.Err(); err != nil {
 			return err
@@ -97,7 +98,7 @@ func (s *server) export(ctx context.Context, w io.Writer, sel selector) error {
 		if err := s.look(ctx, sel, func(x *history.Index) error {
 			for _, entry := range entries {
 				e, err := entry.Header()
-				if err == nil && sel.match(x, entry.Position, e) {
+				if err == nil && sel.match(x, entry.Position, e) && redactor.exportable(e) {
 					err = exported(&lines, entry, e)
 				}
 				if err != nil {

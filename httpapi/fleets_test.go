@@ -74,7 +74,7 @@ func TestSeveralFleets(t *testing.T) {
 	}
 	var revision httpapi.Revision
 	needs("a revision", c.Get(ctx, "/v1/revisions/1", nil, &revision))
-	_, err = c.Label(ctx, httpapi.LabelCommand{Name: "first", Revision: 1})
+	_, err = c.Label(ctx, httpapi.LabelCommand{Reason: "test", Name: "first", Revision: 1})
 	needs("a label", err)
 	_, err = c.PlanRollback(ctx, httpapi.RollbackCommand{To: 1})
 	needs("a rollback", err)

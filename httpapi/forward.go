@@ -21,16 +21,17 @@ const (
 	// headerReplica names, in an answer with status 421, the replica that must answer instead.
 	headerReplica = "Chancery-Replica"
 	// headerClient is set on a forwarded request. It has the client's certificate in base64, or
-	// joiningClient. It counts only if a hub sends it.
+	// joiningClient, or bearerClient. It counts only if a hub sends it.
 	headerClient  = "Chancery-Client"
 	joiningClient = "join"
+	bearerClient  = "bearer" // has no certificate, and signs in with the header Authorization
 )
 
 // Front is what a hub serves on the port of its API. It forwards commands that another replica must
 // carry out, so that clients need only one address, such as a load balancer's.
 type Front struct {
-	API   http.Handler // for clients with a certificate; see New
-	Joins http.Handler // for clusters that have none yet; see Joins
+	API   http.Handler // for clients that sign in; see New
+	Joins http.Handler // for clusters that have no certificate yet; see Joins
 	// Peers has the base URLs of the other replicas, by name, and Transport connects to them as a hub.
 	Peers     map[string]string
 	Transport http.RoundTripper
@@ -49,12 +50,18 @@ func (f Front) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch client := r.Header.Get(headerClient); {
 	case pki.Joins(r.TLS):
 		f.serve(w, r, f.Joins, joiningClient)
+	case r.TLS == nil || len(r.TLS.PeerCertificates) == 0:
+		f.serve(w, r, f.API, bearerClient)
 	case err != nil:
 		problem(w, http.StatusUnauthorized, err.Error())
 	case id.Role != pki.Hub || client == "":
 		f.serve(w, r, f.API, base64.StdEncoding.EncodeToString(r.TLS.PeerCertificates[0].Raw))
 	case client == joiningClient:
 		f.Joins.ServeHTTP(w, r)
+	case client == bearerClient:
+		r = r.Clone(r.Context())
+		r.TLS = &tls.ConnectionState{} // not the forwarding hub's certificate
+		f.API.ServeHTTP(w, r)
 	default:
 		der, _ := base64.StdEncoding.DecodeString(client) // then it is no certificate
 		chain, err := x509.ParseCertificates(der)
@@ -66,6 +73,19 @@ func (f Front) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		r.TLS = &tls.ConnectionState{PeerCertificates: chain, VerifiedChains: [][]*x509.Certificate{chain}}
 		f.API.ServeHTTP(w, r)
 	}
+}
+
+// ClientFor returns a client that calls Front within this process, with the credentials of somebody else's request: its
+// connection, and its header Authorization. Unlike that of API.As, its commands reach the replica that decides.
+func (f Front) ClientFor(state *tls.ConnectionState, authorization string) *Client {
+	return inProcess(func(w http.ResponseWriter, r *http.Request) {
+		r = r.Clone(r.Context())
+		r.TLS = state
+		if authorization != "" {
+			r.Header.Set("Authorization", authorization)
+		}
+		f.ServeHTTP(w, r)
+	})
 }
 
 // serve lets the handler answer, or the replica that it names.

@@ -59,10 +59,11 @@ type selector struct {
 	EventsParam
 	object objectMatch
 	search search // applies to history only
+	sight  sight
 }
 
-func (p EventsParam) selector() (selector, error) {
-	s := selector{EventsParam: p}
+func (p EventsParam) selector(ctx context.Context) (selector, error) {
+	s := selector{EventsParam: p, sight: sightOf(ctx)}
 	err := CheckEventType(p.Type)
 	if err == nil && p.Object != "" {
 		s.object, err = parseMatch(p.Object)
@@ -73,8 +74,10 @@ func (p EventsParam) selector() (selector, error) {
 	return s, nil
 }
 
-// ofObjects reports whether only events about some objects are asked for.
-func (s selector) ofObjects() bool { return s.Object+s.Host+s.Path+s.Namespace != "" }
+// ofObjects reports whether only events about some objects are asked for, or may be seen.
+func (s selector) ofObjects() bool {
+	return s.Object+s.Host+s.Path+s.Namespace != "" || s.sight.limited
+}
 
 // indexed reports whether what is asked for is found by the index: the newest events
 // are found without.
@@ -86,14 +89,21 @@ func (s selector) indexed() bool {
 func (s selector) objects(x *history.Index) func(ledger.ObjectKey) bool {
 	within := objectMatch{cluster: s.Cluster, namespace: s.Namespace}
 	return func(k ledger.ObjectKey) bool {
-		return within.match(k) && s.object.match(k) && x.Concerns(k, s.Host, s.Path)
+		return s.sight.has(k) && within.match(k) && s.object.match(k) && x.Concerns(k, s.Host, s.Path)
 	}
 }
 
-// frozen says which freezes are asked for: those of the namespace, where that is all
-// that is asked for.
+// frozen says which freezes are asked for: those of the namespace, where that is all that is asked for. A caller with
+// a limited view gets those that affect them.
 func (s selector) frozen(f federation.Scope) bool {
-	return s.Object+s.Host+s.Path == "" && s.Namespace != "" && f.Namespace == s.Namespace && (s.Cluster == "" || f.Cluster == "" || string(f.Cluster) == s.Cluster)
+	otherCluster := s.Cluster != "" && f.Cluster != "" && string(f.Cluster) != s.Cluster
+	if s.Object+s.Host+s.Path != "" || otherCluster || !s.sight.overlaps(f) {
+		return false
+	}
+	if s.Namespace == "" {
+		return s.sight.limited
+	}
+	return f.Namespace == s.Namespace
 }
 
 // match reports whether an event is asked for. x is nil for what is not indexed.
@@ -104,7 +114,7 @@ func (s selector) match(x *history.Index, pos ledger.Position, e ledger.Event) b
 		!s.Since.IsZero() && e.Time.Before(s.Since), !s.Until.IsZero() && e.Time.After(s.Until),
 		s.Actor != "" && !strings.Contains(strings.ToLower(e.Actor.Name), strings.ToLower(s.Actor)):
 		return false
-	case len(s.search) > 0 && !s.search.finds(eventOf(pos, e)):
+	case len(s.search.words) > 0 && !s.search.finds(eventOf(pos, e)):
 		return false
 	case !s.ofObjects() && (s.Cluster == "" || s.Cluster == string(e.ID.Cluster)):
 		return true
@@ -122,7 +132,7 @@ func (s *server) registerHistory(api huma.API) {
 		Content:     map[string]*huma.MediaType{"application/json": {Schema: schema}, "text/event-stream": {Schema: event}},
 	}}
 	huma.Register(api, op, func(ctx context.Context, p *historyParams) (*huma.StreamResponse, error) {
-		sel, err := p.selector()
+		sel, err := p.selector(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -146,14 +156,18 @@ func (s *server) registerHistory(api huma.API) {
 			}
 		}
 		if p.Watch {
-			return stream(func(ctx context.Context, send sender) error { return s.follow(ctx, sel, pos, list.Items, send) }), nil
+			return s.stream(func(ctx context.Context, send sender) error { return s.follow(ctx, sel, pos, list.Items, send) }), nil
 		}
 		if err := s.outcomes(ctx, list.Items); err != nil {
 			return nil, err
 		}
+		answer, err := s.redactorFor(ctx).answer(list)
+		if err != nil {
+			return nil, err
+		}
 		return &huma.StreamResponse{Body: func(c huma.Context) {
 			c.SetHeader("Content-Type", "application/json")
-			_ = json.NewEncoder(c.BodyWriter()).Encode(list) // the client is gone
+			_ = json.NewEncoder(c.BodyWriter()).Encode(answer) // the client is gone
 		}}, nil
 	})
 }

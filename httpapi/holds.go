@@ -309,7 +309,7 @@ const maxReverts = 16
 func (s *server) beforeLastChange(ctx context.Context, fleet string, objects []ledger.ObjectKey) (uint64, ledger.Position, error) {
 	current, at := map[ledger.ObjectKey]*projector.Object{}, map[ledger.ObjectKey]ledger.Position{}
 	var labels []string
-	if err := s.inspect(ctx, fleet, func(in hub.Inside) {
+	if err := s.inspect(unlimited(ctx), fleet, func(in hub.Inside) { // anybody's selector gives a label an effect
 		labels = projector.SelectedLabels(in.Objects)
 		for _, k := range objects {
 			current[k], at[k] = in.Objects.Get(k), in.Objects.Position()
@@ -366,12 +366,22 @@ func (s *server) planRollback(ctx context.Context, c RollbackCommand) (*body[Rol
 	if who.May(rightHold) {
 		r.Within = who.within(rightHold)
 	}
-	p, err := s.Hub.Plan(ctx, r)
+	p, err := s.planInTurn(ctx, r)
 	if err != nil {
 		return nil, refusal(err)
 	}
 	out, err := s.preview(ctx, p)
 	return &body[RollbackPreview]{out}, err
+}
+
+// planInTurn has the hub plan a rollback when it is the caller's turn.
+func (s *server) planInTurn(ctx context.Context, r command.RollbackRequest) (command.RollbackPlan, error) {
+	leave, err := s.limits.rollbacks.await(ctx)
+	if err != nil {
+		return command.RollbackPlan{}, err
+	}
+	defer leave()
+	return s.Hub.Plan(ctx, r)
 }
 
 // preview adds to a plan its effect on what Envoys get.

@@ -145,7 +145,7 @@ func TestRollback(t *testing.T) {
 	if h, err = c.Hold(ctx, "", "h1"); err != nil || !h.Until.Equal(until) {
 		t.Errorf("extended to %s, %v; want %s", h.Until, err, until)
 	}
-	if _, err = c.Extend(ctx, "h9", httpapi.ExtendCommand{Until: until}); !errors.Is(err, httpapi.ErrRefused) {
+	if _, err = c.Extend(ctx, "h9", httpapi.ExtendCommand{Reason: "test", Until: until}); !errors.Is(err, httpapi.ErrRefused) {
 		t.Errorf("extend of a hold that is not there: %v", err)
 	}
 
@@ -261,7 +261,7 @@ func TestRollbackBounds(t *testing.T) {
 	}
 	in.tell(in.east.gateway()...)
 	in.settled(0)
-	if _, err := c.Label(ctx, httpapi.LabelCommand{Name: "first", Revision: 1}); err != nil {
+	if _, err := c.Label(ctx, httpapi.LabelCommand{Reason: "test", Name: "first", Revision: 1}); err != nil {
 		t.Fatal(err)
 	}
 	if p, err := c.PlanRollback(ctx, httpapi.RollbackCommand{Pin: true, Label: "first"}); err != nil || p.To != 1 {
@@ -277,21 +277,21 @@ func TestRollbackBounds(t *testing.T) {
 		ask  httpapi.RollbackCommand
 		want error
 	}{
-		"an object that never was":        {httpapi.RollbackCommand{Objects: []string{"mapping/none"}}, httpapi.ErrNotFound},
-		"an object without a name":        {httpapi.RollbackCommand{Objects: []string{"mapping/"}}, httpapi.ErrInvalid},
-		"a Secret":                        {httpapi.RollbackCommand{Objects: []string{"secret/tls"}}, httpapi.ErrNotFound},
-		"a long name":                     {httpapi.RollbackCommand{Objects: []string{strings.Repeat("x", 2000)}}, httpapi.ErrInvalid},
-		"too many":                        {httpapi.RollbackCommand{Objects: strings.Split(strings.Repeat("x,", 200), ",")}, httpapi.ErrInvalid},
-		"a revision that is not":          {httpapi.RollbackCommand{To: 99}, httpapi.ErrRefused},
-		"a label that is not":             {httpapi.RollbackCommand{Label: "none"}, httpapi.ErrNotFound},
-		"a revision and a label":          {httpapi.RollbackCommand{To: 1, Label: "first"}, httpapi.ErrInvalid},
-		"the label of what is":            {httpapi.RollbackCommand{Label: "first", Objects: []string{"mapping/none"}}, httpapi.ErrNotFound},
-		"no earlier revision":             {httpapi.RollbackCommand{}, httpapi.ErrRefused},
-		"two restore points":              {httpapi.RollbackCommand{To: 1, Position: 2}, httpapi.ErrRefused},
-		"a restore point that is to come": {httpapi.RollbackCommand{Position: 1 << 40}, httpapi.ErrRefused},
-		"another fleet":                   {httpapi.RollbackCommand{Fleet: "other", Objects: []string{"mapping/web"}}, httpapi.ErrNotFound},
-		"another fleet, all":              {httpapi.RollbackCommand{Fleet: "other"}, httpapi.ErrNotFound},
-		"a digest that is too long":       {httpapi.RollbackCommand{Expect: strings.Repeat("x", 200)}, httpapi.ErrInvalid},
+		"an object that never was":        {httpapi.RollbackCommand{Reason: "test", Objects: []string{"mapping/none"}}, httpapi.ErrNotFound},
+		"an object without a name":        {httpapi.RollbackCommand{Reason: "test", Objects: []string{"mapping/"}}, httpapi.ErrInvalid},
+		"a Secret":                        {httpapi.RollbackCommand{Reason: "test", Objects: []string{"secret/tls"}}, httpapi.ErrNotFound},
+		"a long name":                     {httpapi.RollbackCommand{Reason: "test", Objects: []string{strings.Repeat("x", 2000)}}, httpapi.ErrInvalid},
+		"too many":                        {httpapi.RollbackCommand{Reason: "test", Objects: strings.Split(strings.Repeat("x,", 200), ",")}, httpapi.ErrInvalid},
+		"a revision that is not":          {httpapi.RollbackCommand{Reason: "test", To: 99}, httpapi.ErrRefused},
+		"a label that is not":             {httpapi.RollbackCommand{Reason: "test", Label: "none"}, httpapi.ErrNotFound},
+		"a revision and a label":          {httpapi.RollbackCommand{Reason: "test", To: 1, Label: "first"}, httpapi.ErrInvalid},
+		"the label of what is":            {httpapi.RollbackCommand{Reason: "test", Label: "first", Objects: []string{"mapping/none"}}, httpapi.ErrNotFound},
+		"no earlier revision":             {httpapi.RollbackCommand{Reason: "test"}, httpapi.ErrRefused},
+		"two restore points":              {httpapi.RollbackCommand{Reason: "test", To: 1, Position: 2}, httpapi.ErrRefused},
+		"a restore point that is to come": {httpapi.RollbackCommand{Reason: "test", Position: 1 << 40}, httpapi.ErrRefused},
+		"another fleet":                   {httpapi.RollbackCommand{Reason: "test", Fleet: "other", Objects: []string{"mapping/web"}}, httpapi.ErrNotFound},
+		"another fleet, all":              {httpapi.RollbackCommand{Reason: "test", Fleet: "other"}, httpapi.ErrNotFound},
+		"a digest that is too long":       {httpapi.RollbackCommand{Reason: "test", Expect: strings.Repeat("x", 200)}, httpapi.ErrInvalid},
 	} {
 		if _, err := c.PlanRollback(ctx, x.ask); !errors.Is(err, x.want) {
 			t.Errorf("a plan for %s: %v, want %v", name, err, x.want)

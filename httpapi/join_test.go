@@ -34,7 +34,7 @@ func (in *install) member(name, uid string) *member {
 // token creates a token.
 func (in *install) token(cluster string, approve bool) string {
 	in.t.Helper()
-	t, err := in.client(pki.Operator).CreateToken(in.t.Context(), httpapi.TokenCommand{Cluster: cluster, Seconds: 3600, Approve: approve})
+	t, err := in.client(pki.Operator).CreateToken(in.t.Context(), httpapi.TokenCommand{Reason: "test", Cluster: cluster, Seconds: 3600, Approve: approve})
 	if err != nil {
 		in.t.Fatal(err)
 	}
@@ -123,7 +123,7 @@ func TestJoin(t *testing.T) {
 		}
 		return in.settled(newest)
 	}
-	s = do("activate", httpapi.ClusterCommand{})
+	s = do("activate", httpapi.ClusterCommand{Reason: "test"})
 	if s.Target.Fingerprint != p.Fingerprint {
 		t.Errorf("the plan was %s, served is %s", p.Fingerprint, s.Target.Fingerprint)
 	}
@@ -131,15 +131,15 @@ func TestJoin(t *testing.T) {
 	if err != nil || renewed.State != "active" || string(renewed.Collector) == string(joined.Collector) {
 		t.Errorf("renewed: %+v, %v", renewed, err)
 	}
-	if s = do("drain", httpapi.ClusterCommand{}); s.Target.Fingerprint != before.Target.Fingerprint {
+	if s = do("drain", httpapi.ClusterCommand{Reason: "test"}); s.Target.Fingerprint != before.Target.Fingerprint {
 		t.Errorf("after draining, %s is served; it was %s", s.Target.Fingerprint, before.Target.Fingerprint)
 	}
-	if s = do("activate", httpapi.ClusterCommand{}); s.Target.Fingerprint != p.Fingerprint {
+	if s = do("activate", httpapi.ClusterCommand{Reason: "test"}); s.Target.Fingerprint != p.Fingerprint {
 		t.Errorf("activated again, %s is served; it was %s", s.Target.Fingerprint, p.Fingerprint)
 	}
-	_, err = c.Cluster(ctx, "west", httpapi.ClusterCommand{Action: "leave"})
+	_, err = c.Cluster(ctx, "west", httpapi.ClusterCommand{Reason: "test", Action: "leave"})
 	refused(t, err, "choose what happens to them")
-	do("leave", httpapi.ClusterCommand{Objects: "remove"})
+	do("leave", httpapi.ClusterCommand{Reason: "test", Objects: "remove"})
 	_, err = m.join(token, joined.Collector)
 	refused(t, err, "west has left the install")
 	if err := in.append(west.mapping("late", "web")); err == nil {
@@ -207,7 +207,7 @@ func TestJoinRefused(t *testing.T) {
 		"without being approved": {in.member("north", "uid-north"), in.token("north", true), "", nil},
 	} {
 		if c.token == "" {
-			_, err := in.client(pki.Operator).CreateToken(t.Context(), httpapi.TokenCommand{Cluster: c.member.name, Seconds: 3600})
+			_, err := in.client(pki.Operator).CreateToken(t.Context(), httpapi.TokenCommand{Reason: "test", Cluster: c.member.name, Seconds: 3600})
 			refused(t, err, "from --collector")
 			continue
 		}
@@ -223,7 +223,7 @@ func TestJoinRefused(t *testing.T) {
 		}
 	}
 	approved := in.client(pki.Operator)
-	if _, err := approved.Cluster(t.Context(), "north", httpapi.ClusterCommand{Action: "approve"}); err != nil {
+	if _, err := approved.Cluster(t.Context(), "north", httpapi.ClusterCommand{Reason: "test", Action: "approve"}); err != nil {
 		t.Fatal(err)
 	}
 

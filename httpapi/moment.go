@@ -27,15 +27,13 @@ const (
 	maxRef     = 100 // bytes of how a moment is named
 )
 
-// moments rebuilds moments, one at a time, and keeps the newest few.
+// moments keeps the few moments that were used last.
 type moments struct {
-	building chan struct{} // holds one while a moment is rebuilt
-
 	mu   sync.Mutex
 	kept []*moment // the one that was used last stands last
 }
 
-func newMoments() *moments { return &moments{building: make(chan struct{}, 1)} }
+func newMoments() *moments { return &moments{} }
 
 // moment is an install as it was, as the hub would show it.
 type moment struct {
@@ -187,12 +185,11 @@ func (s *server) open(ctx context.Context, fleet ledger.FleetName, p history.Poi
 	if m := s.moments.get(fleet, p); m != nil {
 		return m, nil
 	}
-	select {
-	case s.moments.building <- struct{}{}:
-		defer func() { <-s.moments.building }()
-	case <-ctx.Done():
-		return nil, huma.Error503ServiceUnavailable("another moment is being rebuilt; try again in a few seconds")
+	leave, err := s.limits.rebuilds.await(ctx)
+	if err != nil {
+		return nil, huma.Error503ServiceUnavailable(err.Error())
 	}
+	defer leave()
 	if m := s.moments.get(fleet, p); m != nil { // the other was this one
 		return m, nil
 	}

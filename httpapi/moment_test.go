@@ -224,14 +224,15 @@ func TestBlameShowAndLabel(t *testing.T) {
 		t.Errorf("at the label there is %+v", l.Items)
 	}
 	for _, c := range []httpapi.LabelCommand{{Name: "before-sale", Revision: 2}, {Name: "x", Revision: 99}, {Name: "none"}} {
+		c.Reason = "test"
 		if _, err := p.c.Label(ctx, c); !errors.Is(err, httpapi.ErrRefused) {
 			t.Errorf("%+v: %v", c, err)
 		}
 	}
-	if _, err := p.c.Label(ctx, httpapi.LabelCommand{Name: "r7", Revision: 1}); !errors.Is(err, httpapi.ErrInvalid) {
+	if _, err := p.c.Label(ctx, httpapi.LabelCommand{Reason: "test", Name: "r7", Revision: 1}); !errors.Is(err, httpapi.ErrInvalid) {
 		t.Errorf("a label like a revision: %v", err)
 	}
-	if _, err := p.c.Label(ctx, httpapi.LabelCommand{Name: "before-sale"}); err != nil {
+	if _, err := p.c.Label(ctx, httpapi.LabelCommand{Reason: "test", Name: "before-sale"}); err != nil {
 		t.Errorf("taking it away: %v", err)
 	}
 	l, err := p.c.History(ctx, url.Values{"type": {"label"}})

@@ -182,7 +182,8 @@ func (s *server) resolve(ctx context.Context, fleet, word string, fits func(ledg
 	case m.name == "":
 		return nil, statusError(WhichOne(word))
 	}
-	wanted := func(k ledger.ObjectKey) bool { return fits(k) && m.match(k) }
+	sight := sightOf(ctx)
+	wanted := func(k ledger.ObjectKey) bool { return sight.has(k) && fits(k) && m.match(k) }
 	var found []ledger.ObjectKey
 	if err := s.inspectAll(ctx, fleet, func(in hub.Inside) {
 		for o := range in.Objects.AllServed() {

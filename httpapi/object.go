@@ -86,9 +86,11 @@ func (s *server) registerPast(api huma.API) {
 			return nil, err
 		}
 		out := Manifest{At: m.String(), Position: uint64(m.Position), Objects: []json.RawMessage{}}
+		sight := sightOf(ctx)
 		err = m.inspect(p.Fleet, func(hub.Inside) {
 			for k, o := range m.objects(p.Served) {
-				if p.Cluster != "" && p.Cluster != string(k.Cluster) || p.Namespace != "" && p.Namespace != k.Namespace {
+				unasked := p.Cluster != "" && p.Cluster != string(k.Cluster) || p.Namespace != "" && p.Namespace != k.Namespace
+				if unasked || sight.lacks(k) {
 					continue
 				}
 				if raw, ok := history.Appliable(k, o.Raw); ok {

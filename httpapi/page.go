@@ -38,6 +38,14 @@ type PageParam struct {
 	Search   string `query:"q" maxLength:"200" doc:"only items that have all of these words, in any case"`
 	Limit    int    `query:"limit" minimum:"1" maximum:"5000" doc:"size of the page; defaults to 500, and to 50 for history and revisions"`
 	Continue string `query:"continue" maxLength:"4000" doc:"from the previous page"`
+
+	sight sight // of the caller
+}
+
+// Resolve implements huma.Resolver.
+func (p *PageParam) Resolve(ctx huma.Context) []error {
+	p.sight = sightOf(ctx.Context())
+	return nil
 }
 
 // fleetListParams are the parameters of a list that has none of its own.
@@ -89,16 +97,23 @@ func (p PageParam) cursor() (c cursor, err error) {
 }
 
 // search is the words of a search, in lower case.
-type search []string
+type search struct {
+	words []string
+	sight sight
+}
 
-func (p PageParam) search() search { return strings.Fields(strings.ToLower(p.Search)) }
+func (p PageParam) search() search { return search{strings.Fields(strings.ToLower(p.Search)), p.sight} }
 
 func (s search) finds(it item) bool {
-	if len(s) == 0 {
+	if len(s.words) == 0 {
 		return true
 	}
-	text := strings.ToLower(strings.Join(it.words(), " "))
-	return !slices.ContainsFunc(s, func(word string) bool { return !strings.Contains(text, word) })
+	shown, err := redactor{sight: s.sight}.answer(it) // or else a search would tell what an item hides
+	if err != nil {
+		return false
+	}
+	text := strings.ToLower(strings.Join(shown.(item).words(), " "))
+	return !slices.ContainsFunc(s.words, func(word string) bool { return !strings.Contains(text, word) })
 }
 
 // paged searches, sorts and counts a whole list, and returns the requested page. It does not change all.Items.
@@ -114,7 +129,7 @@ func paged[T item](p PageParam, all List[T]) (*body[List[T]], error) {
 	var found []placed
 	wanted := p.search()
 	for i, it := range all.Items {
-		if len(wanted) == 0 || wanted.finds(it) {
+		if len(wanted.words) == 0 || wanted.finds(it) {
 			place := it.place()
 			found = append(found, placed{place[:min(len(place), maxPlace)], i})
 		}

@@ -78,7 +78,7 @@ func (s *server) planFiles(ctx context.Context, p PlanFilesCommand) (*body[FileP
 	if err != nil {
 		return nil, err
 	}
-	err = s.inspect(ctx, fleet, func(in hub.Inside) {
+	err = s.inspect(unlimited(ctx), fleet, func(in hub.Inside) {
 		out.Fleet = string(in.Fleet.Name)
 		for _, cluster := range in.Objects.Clusters() {
 			clusters = append(clusters, cluster.Cluster)
@@ -119,6 +119,9 @@ func (s *server) planFiles(ctx context.Context, p PlanFilesCommand) (*body[FileP
 		k := ledger.ObjectKey{Cluster: cluster, Group: o.Group, Kind: o.Kind, Namespace: o.Namespace, Name: o.Name}
 		if k.Kind == "" || k.Name == "" {
 			return nil, huma.Error422UnprocessableEntity(fmt.Sprintf("objects[%d] has no kind or no name", i))
+		}
+		if sightOf(ctx).lacks(k) {
+			return nil, huma.Error403Forbidden(fmt.Sprintf("%.63s %.253s is outside the namespaces that you may view; see chancery whoami", k.Kind, k.Name))
 		}
 		keys, raws = append(keys, k), append(raws, o.Object)
 	}

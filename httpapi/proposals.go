@@ -55,13 +55,13 @@ type Review struct {
 type ApproveCommand struct {
 	Fleet  string `json:"fleet,omitempty" maxLength:"63"`
 	Expect string `json:"expect,omitempty" maxLength:"100" doc:"digest of the reviewed proposal; any other is refused"`
-	Reason string `json:"reason,omitempty" maxLength:"1000"`
+	Reason string `json:"reason" minLength:"1" maxLength:"1000"`
 }
 
 // RejectCommand ends a proposal without carrying it out.
 type RejectCommand struct {
 	Fleet  string `json:"fleet,omitempty" maxLength:"63"`
-	Reason string `json:"reason,omitempty" maxLength:"1000"`
+	Reason string `json:"reason" minLength:"1" maxLength:"1000"`
 }
 
 func (s *server) registerProposals(api huma.API) {
@@ -120,7 +120,7 @@ func (s *server) review(ctx context.Context, fleet, id string) (Review, error) {
 	case err != nil:
 	case r.Rollback != nil:
 		out.Consent, out.Force = r.Rollback.Consent, r.Rollback.Force
-		plan, err = s.Hub.Plan(ctx, *r.Rollback)
+		plan, err = s.planInTurn(ctx, *r.Rollback)
 	case r.ApproveDeletions != nil:
 		out.Deletions = r.ApproveDeletions.Objects
 	case r.HoldID() != "":

@@ -58,13 +58,12 @@ func (s *server) registerReplay(api huma.API) {
 			}
 			q.Without = &without
 		}
-		select {
-		case s.verifying <- struct{}{}:
-		default:
+		leave, err := s.limits.verifying.try(ctx)
+		if err != nil {
 			return nil, huma.Error409Conflict("a verification or a replay is under way; wait for it to finish")
 		}
-		return stream(func(ctx context.Context, send sender) error {
-			defer func() { <-s.verifying }()
+		return s.stream(func(ctx context.Context, send sender) error {
+			defer leave()
 			out, err := Replay(ctx, s.Ledger, q, func(p Progress) error { return send("progress", "", p) })
 			if err != nil {
 				return err

@@ -30,7 +30,7 @@ type RollbackCommand struct {
 	Emergency bool      `json:"emergency,omitempty" doc:"roll it out to the first ring, and then to all"`
 	Consent   bool      `json:"consent,omitempty" doc:"roll back even if that exposes more than is exposed now"`
 	Expect    string    `json:"expect,omitempty" maxLength:"100" doc:"digest of the reviewed plan; any other is refused"`
-	Reason    string    `json:"reason,omitempty" maxLength:"1000"`
+	Reason    string    `json:"reason,omitempty" maxLength:"1000" doc:"required, except for a plan"`
 }
 
 // RollbackPreview is the plan of a rollback, with its effect on what Envoys get.
@@ -62,14 +62,14 @@ type FreezeCommand struct {
 	Cluster   string    `json:"cluster,omitempty" maxLength:"63" doc:"defaults to all clusters"`
 	Namespace string    `json:"namespace,omitempty" maxLength:"253" doc:"defaults to all namespaces"`
 	Until     time.Time `json:"until,omitzero" doc:"when the freeze ends at the latest"`
-	Reason    string    `json:"reason,omitempty" maxLength:"1000"`
+	Reason    string    `json:"reason" minLength:"1" maxLength:"1000"`
 }
 
 // ExtendCommand changes the end of a hold.
 type ExtendCommand struct {
 	Fleet  string    `json:"fleet,omitempty" maxLength:"63"`
 	Until  time.Time `json:"until" doc:"when the hold ends at the latest"`
-	Reason string    `json:"reason,omitempty" maxLength:"1000"`
+	Reason string    `json:"reason" minLength:"1" maxLength:"1000"`
 }
 
 // PlanRollback returns the effect of a rollback.

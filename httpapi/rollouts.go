@@ -21,7 +21,7 @@ type Rollout struct {
 	ID       uint64    `json:"id"`
 	Fleet    string    `json:"fleet"`
 	Tenant   string    `json:"tenant" doc:"CLUSTER:TENANT, with * for a shared namespace; or settings, or the id of a hold"`
-	Kind     string    `json:"kind" enum:"change,overruled,rollback,emergency"`
+	Kind     string    `json:"kind" enum:"change,overruled,rollback,emergency,upgrade"`
 	State    string    `json:"state" enum:"running,paused,completed,halted,aborted,replaced"`
 	Revision uint64    `json:"revision" doc:"newest revision of the ring that it is in"`
 	Stable   uint64    `json:"stable" doc:"revision of the last ring at that time"`
@@ -60,7 +60,7 @@ type RolloutCommand struct {
 	Ring    string `json:"ring,omitempty" maxLength:"63" doc:"refuse if the rollout is in another ring by now"`
 	Upgrade bool   `json:"upgrade,omitempty" doc:"steer the upgrade of edges instead"`
 	Pool    string `json:"pool,omitempty" maxLength:"253" doc:"pool being upgraded; required if there are several"`
-	Reason  string `json:"reason,omitempty" maxLength:"1000"`
+	Reason  string `json:"reason" minLength:"1" maxLength:"1000"`
 }
 
 func (s *server) registerRollouts(api huma.API) {

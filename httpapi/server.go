@@ -108,9 +108,6 @@ type Config struct {
 // The bounds on requests.
 const (
 	maxBody      = 64 << 10
-	maxRequests  = 128 // at once
-	maxStreams   = 32  // of them, that follow something
-	maxPlans     = 2   // of them, that bring objects
 	requestLimit = 30 * time.Second
 	// decideLimit bounds the wait for a decision to be recorded.
 	decideLimit = 25 * time.Second
@@ -121,14 +118,10 @@ const (
 
 type server struct {
 	Config
-	requests   chan struct{} // a place for each request
-	streams    chan struct{} // a place for each stream
-	verifying  chan struct{} // one verification or replay at a time
-	waiting    chan struct{} // a place for each request that waits
+	limits     limits
 	moments    *moments
 	routeLists *routeLists
 	upkeep     upkeep
-	planning   chan struct{} // a place for each plan of objects, which is large and compiled
 }
 
 // API is the handler of the API.
@@ -169,8 +162,7 @@ func newServer(cfg Config) *server {
 		cfg.Index = history.NewFinder(cfg.Ledger, nil)
 	}
 	return &server{
-		Config: cfg, requests: make(chan struct{}, maxRequests), streams: make(chan struct{}, maxStreams), verifying: make(chan struct{}, 1),
-		planning: make(chan struct{}, maxPlans), waiting: make(chan struct{}, maxWaits), moments: newMoments(), routeLists: newRouteLists(),
+		Config: cfg, limits: newLimits(), moments: newMoments(), routeLists: newRouteLists(),
 	}
 }
 
@@ -184,9 +176,11 @@ func (s *server) routes() http.Handler {
 	config.DocsPath, config.SchemasPath = "", ""
 	config.Components.Schemas = huma.NewMapRegistry("#/components/schemas/", schemaName)
 	config.RejectUnknownQueryParameters = true
+	config.Transformers = []huma.Transformer{s.redactAnswer}
 	api := humago.New(mux, config)
 	api.UseMiddleware(s.allow(api), s.travel(api))
 	s.registerWhoAmI(api)
+	s.registerIssue(api)
 	s.registerReads(api)
 	s.registerRoutes(api)
 	s.registerCertificates(api)
@@ -234,54 +228,6 @@ func problem(w http.ResponseWriter, status int, detail string) {
 	_ = json.NewEncoder(w).Encode(huma.ErrorModel{Title: http.StatusText(status), Status: status, Detail: detail}) // the client is gone
 }
 
-// bound limits the size, number and duration of requests.
-func (s *server) bound(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		select {
-		case s.requests <- struct{}{}:
-			defer func() { <-s.requests }()
-		default:
-			w.Header().Set("Retry-After", "1")
-			problem(w, http.StatusServiceUnavailable, fmt.Sprintf("%d requests are in progress; try again in a second", maxRequests))
-			return
-		}
-		limit := int64(maxBody)
-		if r.URL.Path == waitPath {
-			limit = MaxWaitFiles
-		}
-		if plans(r) {
-			limit = maxPlanBody
-			select {
-			case s.planning <- struct{}{}:
-				defer func() { <-s.planning }()
-			default:
-				w.Header().Set("Retry-After", "5")
-				problem(w, http.StatusServiceUnavailable, fmt.Sprintf("%d plans are in progress; try again in a few seconds", maxPlans))
-				return
-			}
-		}
-		r.Body = http.MaxBytesReader(w, r.Body, limit)
-		control := http.NewResponseController(w)
-		_ = control.SetReadDeadline(time.Now().Add(requestLimit)) // where the server can
-		if follows(r) {
-			select {
-			case s.streams <- struct{}{}:
-				defer func() { <-s.streams }()
-			default:
-				w.Header().Set("Retry-After", "5")
-				problem(w, http.StatusServiceUnavailable, fmt.Sprintf("%d clients are already watching; stop one (a history -w or verify), or poll", maxStreams))
-				return
-			}
-		} else {
-			_ = control.SetWriteDeadline(time.Now().Add(requestLimit + writeLimit)) // where the server can
-			ctx, cancel := context.WithTimeout(r.Context(), requestLimit)
-			defer cancel()
-			r = r.WithContext(ctx)
-		}
-		next.ServeHTTP(w, r)
-	})
-}
-
 // follows reports whether a request has an answer without a foreseeable end.
 func follows(r *http.Request) bool {
 	return r.URL.Path == changesPath || r.URL.Path == "/v1/verify" || r.URL.Path == "/v1/replay" || r.URL.Path == "/v1/backup" || r.URL.Path == "/v1/export" || r.URL.Path == "/v1/history" && r.URL.Query().Get("watch") == "true"
@@ -316,7 +262,7 @@ func readOperation(id, path, summary string) huma.Operation {
 // that the request is about. Without a name, there must be only one fleet.
 func (s *server) inspect(ctx context.Context, fleet string, look func(hub.Inside)) error {
 	if m := momentOf(ctx); m != nil {
-		return m.inspect(fleet, look)
+		return m.inspect(fleet, func(in hub.Inside) { look(sightOf(ctx).narrow(in)) })
 	}
 	var wrong error
 	err := s.inspectInstall(ctx, func(in hub.Inside) {
@@ -327,19 +273,19 @@ func (s *server) inspect(ctx context.Context, fleet string, look func(hub.Inside
 	return cmp.Or(err, wrong)
 }
 
-// inspectInstall calls look with what the hub knows of the install, and of any of its fleets.
+// inspectInstall calls look with what the hub knows of the install, and of any of its fleets, as far as the caller may see it.
 func (s *server) inspectInstall(ctx context.Context, look func(hub.Inside)) error {
 	ctx, cancel := context.WithTimeout(ctx, inspectLimit)
 	defer cancel()
 	in, err := s.Hub.View(ctx)
 	if err == nil {
-		look(in)
+		look(sightOf(ctx).narrow(in))
 	}
 	return s.unanswered(ctx, err)
 }
 
 // inspectLive is like inspectInstall, but look sees the state itself, and the hub waits meanwhile. It is for a look
-// that needs cores or folds, and for a single lookup, which takes less time than a copy.
+// that needs cores or folds, and for a single lookup, which takes less time than a copy. The state is not narrowed.
 func (s *server) inspectLive(ctx context.Context, look func(hub.Inside)) error {
 	ctx, cancel := context.WithTimeout(ctx, inspectLimit)
 	defer cancel()

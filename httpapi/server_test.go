@@ -129,7 +129,7 @@ func TestStory(t *testing.T) {
 		if s.State != httpapi.Held || !strings.Contains(s.Sentence, "in sync, 1 hold") || len(s.Holds) != 1 || s.Holds[0].Reason != "5xx" || s.Holds[0].By != "tester" || s.Holds[0].BySource != "operator" {
 			t.Errorf("pinned: %q %+v", s.Sentence, s.Holds)
 		}
-		if _, err := c.Release(ctx, "h9", httpapi.ReleaseCommand{}); !errors.Is(err, httpapi.ErrRefused) {
+		if _, err := c.Release(ctx, "h9", httpapi.ReleaseCommand{Reason: "test"}); !errors.Is(err, httpapi.ErrRefused) {
 			t.Errorf("release of a hold that is not there: %v", err)
 		}
 		if _, err := c.Release(ctx, "h1", httpapi.ReleaseCommand{Reason: "fixed"}); err != nil {
@@ -162,13 +162,13 @@ func TestStory(t *testing.T) {
 	})
 
 	t.Run("approve-deletions", func(t *testing.T) {
-		if _, err := c.ApproveDeletions(ctx, httpapi.ApproveDeletionsCommand{Cluster: "east", All: true}); !errors.Is(err, httpapi.ErrRefused) {
+		if _, err := c.ApproveDeletions(ctx, httpapi.ApproveDeletionsCommand{Reason: "test", Cluster: "east", All: true}); !errors.Is(err, httpapi.ErrRefused) {
 			t.Errorf("approval with nothing pending: %v", err)
 		}
 		if err := c.Get(ctx, "/v1/objects", url.Values{"fleet": {"other"}}, &struct{}{}); !errors.Is(err, httpapi.ErrNotFound) {
 			t.Errorf("objects of another fleet: %v", err)
 		}
-		if _, err := c.ApproveDeletions(ctx, httpapi.ApproveDeletionsCommand{Fleet: "other", All: true}); !errors.Is(err, httpapi.ErrNotFound) {
+		if _, err := c.ApproveDeletions(ctx, httpapi.ApproveDeletionsCommand{Reason: "test", Fleet: "other", All: true}); !errors.Is(err, httpapi.ErrNotFound) {
 			t.Errorf("another fleet: %v", err)
 		}
 		before := in.waitStatus(func(httpapi.Status) bool { return true })
@@ -179,10 +179,10 @@ func TestStory(t *testing.T) {
 		if w := s.PendingDeletions[0]; w.Cluster != "east" || w.Count != served || !strings.Contains(w.Message, "chancery approve --cluster east") {
 			t.Errorf("pending: %+v", w)
 		}
-		if _, err := c.ApproveDeletions(ctx, httpapi.ApproveDeletionsCommand{Cluster: "east"}); !errors.Is(err, httpapi.ErrInvalid) {
+		if _, err := c.ApproveDeletions(ctx, httpapi.ApproveDeletionsCommand{Reason: "test", Cluster: "east"}); !errors.Is(err, httpapi.ErrInvalid) {
 			t.Errorf("an approval that names nothing: %v", err)
 		}
-		if _, err := c.ApproveDeletions(ctx, httpapi.ApproveDeletionsCommand{Cluster: "east", All: true}); err != nil {
+		if _, err := c.ApproveDeletions(ctx, httpapi.ApproveDeletionsCommand{Reason: "test", Cluster: "east", All: true}); err != nil {
 			t.Fatal(err)
 		}
 		in.waitStatus(func(s httpapi.Status) bool {
@@ -493,7 +493,7 @@ func TestBounds(t *testing.T) {
 	if _, err = c.Rollback(t.Context(), httpapi.RollbackCommand{Pin: true, Reason: strings.Repeat("x", 2000)}); !errors.Is(err, httpapi.ErrInvalid) {
 		t.Errorf("a reason of 2000 characters: %v", err)
 	}
-	if _, err = c.Rollback(t.Context(), httpapi.RollbackCommand{Pin: true}); !errors.Is(err, httpapi.ErrRefused) {
+	if _, err = c.Rollback(t.Context(), httpapi.RollbackCommand{Reason: "test", Pin: true}); !errors.Is(err, httpapi.ErrRefused) {
 		t.Errorf("a pin with nothing served: %v", err)
 	}
 }

@@ -16,14 +16,19 @@ type sender func(name, id string, data any) error
 
 // stream answers with server-sent events until run returns. An error of run is
 // sent as an event "error", a problem.
-func stream(run func(context.Context, sender) error) *huma.StreamResponse {
+func (s *server) stream(run func(context.Context, sender) error) *huma.StreamResponse {
 	return &huma.StreamResponse{Body: func(c huma.Context) {
 		_, w := humago.Unwrap(c)
 		control := http.NewResponseController(w)
+		redactor := s.redactorFor(c.Context())
 		send := func(name, id string, data any) error {
 			_ = control.SetWriteDeadline(time.Now().Add(writeLimit)) // where the server can
 			text := ": still here\n\n"
 			if name != "" {
+				data, err := redactor.answer(data)
+				if err != nil {
+					return err
+				}
 				b, err := json.Marshal(data)
 				if err != nil {
 					return err

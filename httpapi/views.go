@@ -202,7 +202,7 @@ type HeldObject struct {
 	// the source is; with same, the source means the same as that version; with ended, the hold no
 	// longer applies to the object.
 	State   string `json:"state" enum:"held,trial,same,ended"`
-	Cause   string `json:"cause,omitempty" enum:"hand,until,source,fixed" doc:"why it ended"`
+	Cause   string `json:"cause,omitempty" enum:"hand,until,source,fixed,replaced,cleared" doc:"why it ended"`
 	Refused string `json:"refused,omitempty" doc:"an Envoy's message about its fixed version"`
 	Instead string `json:"instead,omitempty" doc:"a newer hold that applies to the object instead"`
 	// Serving is the digest of the version that is served instead, or "" for none. ServingPosition
@@ -280,7 +280,7 @@ type Object struct {
 // ObjectHold describes the effect of a hold on an object.
 type ObjectHold struct {
 	ID       string    `json:"id"`
-	Kind     string    `json:"kind" enum:"object,freeze"`
+	Kind     string    `json:"kind" enum:"object,pin,freeze"`
 	By       string    `json:"by"`
 	BySource string    `json:"bySource,omitempty"`
 	At       time.Time `json:"at"`

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"time"
 
@@ -47,8 +48,6 @@ type Arrival struct {
 const (
 	// MaxWaitFiles is the size in bytes up to which the body of a wait is accepted.
 	MaxWaitFiles = 2 << 20
-	// maxWaits is how many requests wait at once. Further ones get the current answer at once.
-	maxWaits = 64
 	// A wait looks again when the hub has changed, but not more often than minLook. It looks every
 	// maxLook in any case, because edges and collectors fall silent without an event.
 	minLook, maxLook = 10 * time.Millisecond, time.Second
@@ -90,10 +89,9 @@ func (s *server) wait(ctx context.Context, p Wait, files []PlanObject) (*body[Ar
 		return nil, err
 	}
 	deadline := time.Now().Add(time.Duration(p.TimeoutMS) * time.Millisecond)
-	select {
-	case s.waiting <- struct{}{}:
-		defer func() { <-s.waiting }()
-	default:
+	if leave, err := s.limits.waits.try(ctx); err == nil {
+		defer leave()
+	} else {
 		deadline = time.Now()
 	}
 	for {
@@ -152,7 +150,7 @@ func (s *server) newWaiter(ctx context.Context, p Wait, files []PlanObject) (*wa
 		return w, nil
 	}
 	err := s.Index.Look(ctx, func(x *history.Index) error {
-		w.decided = x.About(ledger.Position(p.Decision), ledger.Event{})
+		w.decided = slices.DeleteFunc(slices.Clone(x.About(ledger.Position(p.Decision), ledger.Event{})), sightOf(ctx).lacks)
 		if scope, ok := x.Scope(ledger.Position(p.Decision)); ok {
 			w.scope, w.decided = objectMatch{cluster: string(scope.Cluster), namespace: scope.Namespace}, nil
 		}

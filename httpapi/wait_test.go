@@ -246,7 +246,7 @@ func TestDeletingAFleet(t *testing.T) {
 		t.Errorf("the settings changed before the approval: %+v", now)
 	}
 
-	if _, err := c.ApproveDeletions(t.Context(), httpapi.ApproveDeletionsCommand{Cluster: "east", All: true}); err != nil {
+	if _, err := c.ApproveDeletions(t.Context(), httpapi.ApproveDeletionsCommand{Reason: "test", Cluster: "east", All: true}); err != nil {
 		t.Fatal(err)
 	}
 	in.waitStatus(func(httpapi.Status) bool { return newestSettings().Position > before.Position })

@@ -89,6 +89,16 @@ hub:
   # Clusters that share traffic, such as {all: [east, west]}; see docs/failover.md. Name them before
   # they are installed: a cluster keeps its fleet.
   fleets: {}
+  # An OpenID Connect provider through which people sign in to the console and the API; see docs/access.md.
+  oidc:
+    issuer: ""
+    clientID: ""
+    clientSecret: "" # name of a Secret with the key client-secret; empty for a public client
+    caConfigMap: "" # name of a ConfigMap with the provider's authorities in ca.crt; default: the system's
+    nameClaim: email
+    groupsClaim: groups
+    scopes: [email, profile]
+    grants: [] # such as platform=operator, or "team-{namespace}=holder:*/{namespace}"
   args: [] # more flags of chancery hub, such as --ambassador-id=main
   resources: {requests: {cpu: 200m, memory: 256Mi}}
   # The ledger and the stream.

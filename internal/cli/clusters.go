@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -157,6 +158,7 @@ token is stored, so it cannot be shown again.`,
 				return usageError(fmt.Sprintf("--ttl %s: want 1m to 168h", ttl))
 			}
 			p.Cluster, p.Seconds = g.cluster, int(ttl.Seconds())
+			p.Reason = cmp.Or(p.Reason, "to let "+g.cluster+" join")
 			return g.ask(cmd.Context(), func(ctx context.Context, c *httpapi.Client) error {
 				t, err := c.CreateToken(ctx, p)
 				if err != nil {

@@ -28,6 +28,7 @@ func hubCommand() *cobra.Command {
 	var collectors, fleets, peers, expire []string
 	var name, api, url, envoy, admin, authority string
 	var keepHistory time.Duration
+	var oidc oidcFlags
 	replicas := 3
 	var adminCluster string
 	cmd := &cobra.Command{
@@ -84,12 +85,16 @@ weights and gateways. A cluster stays in the fleet that it was added to.`,
 					return err
 				}
 			}
+			provider, err := oidc.provider()
+			if err != nil {
+				return err
+			}
 			part, err := a.config(cmd, pki.Hub)
 			if err != nil {
 				return err
 			}
 			return node.RunHub(cmd.Context(), part, node.HubConfig{
-				Name: name, API: api, URL: url, Peers: others, Authority: renewing, Expire: expire,
+				Name: name, API: api, URL: url, Peers: others, Authority: renewing, Expire: expire, OIDC: provider,
 				AdminCluster: ledger.ClusterName(adminCluster),
 				Clusters:     clusters, Fleets: joined, Settings: settings, Envoy: envoy, EnvoyAdmin: admin,
 				KeepHistory: keepHistory, Stream: natsstream.StreamOptions{Replicas: replicas},
@@ -111,6 +116,7 @@ weights and gateways. A cluster stays in the fleet that it was added to.`,
 	f.StringVar(&api, "api", "0.0.0.0:7443", "address of the API, mutual TLS")
 	f.StringVar(&url, "url", "", "URL at which joining clusters reach the API, https://host:7443; default: this replica's --peer")
 	keepHistoryFlag(f, &keepHistory)
+	oidc.add(f)
 	f.StringVar(&envoy, "envoy", "", "path of the Envoy; it validates revisions, and without it the first ring is the first to try it")
 	f.StringVar(&admin, "envoy-admin", "", "socket of the admin interface of an Envoy that runs beside this process; it validates revisions instead of --envoy, and connects through validation/ads.sock in the same directory")
 	f.IntVar(&replicas, "stream-replicas", replicas, "copies of the stream that NATS keeps, 1, 3 or 5")

@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"cmp"
+	"context"
 	"crypto/ed25519"
 	"encoding/base64"
 	"errors"
@@ -15,6 +17,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/httpapi/show"
 	"github.com/chancery-dev/chancery/internal/datadir"
 	"github.com/chancery-dev/chancery/internal/pki"
@@ -38,16 +41,17 @@ func pkiCommand() *cobra.Command {
 	var names, namespaces []string
 	var lifetime time.Duration
 	issue := &cobra.Command{
-		Use: "issue --role ROLE --name NAME --out DIR --data DIR", Short: "Issue a certificate for a part or a person",
-		Long: `Issue a certificate from the authority in the data directory, for a person or for a
-part that runs elsewhere. The output directory gets tls.crt, tls.key (mode 0600),
+		Use: "issue --role ROLE --name NAME --out DIR", Short: "Issue a certificate for a part or a person",
+		Long: `Issue a certificate for a person, or for a part that runs elsewhere. With --data, the
+authority in that directory signs it. Without, an operator can ask a running install
+for a person's certificate; its key never leaves this machine. The output directory gets tls.crt, tls.key (mode 0600),
 ca.crt and decision.pub. A hub also gets decision.key, which all of its replicas
 sign with. A collector also gets signing.key; pass its public key to the hub with
 --collector.
 
-A viewer may read everything and change nothing. A holder may also roll back,
-freeze and release in --namespaces. An operator may do everything. With --server,
-these roles also get a client.yaml. Their decisions are recorded under --name.
+A viewer may read everything, or only --namespaces. A holder may read, roll back,
+freeze and release in --namespaces. An operator may do everything. If the hub's URL
+is known, these roles also get a client.yaml. Their decisions are recorded under --name.
 
 To refuse a certificate before it expires, start the parts with --revoke.`,
 		Example: `  chancery pki issue --role viewer --name bob --server https://hub:7443 --out bob --data ./authority
@@ -69,9 +73,11 @@ To refuse a certificate before it expires, start the parts with --revoke.`,
 				return usageError("--name is missing: the part's name, unique in its role")
 			case out == "":
 				return usageError("--out DIR is missing: where to write the certificate and its key")
-			case (pki.Role(role) == pki.Holder) != (len(namespaces) > 0):
-				return usageError("--namespaces CLUSTER/NAMESPACE,... is required for a holder, and not allowed for other roles")
-			case pki.Role(role) == pki.Holder && len(names) > 0:
+			case pki.Role(role) == pki.Holder && len(namespaces) == 0:
+				return usageError("--namespaces CLUSTER/NAMESPACE,... is required for a holder")
+			case pki.Role(role) != pki.Holder && pki.Role(role) != pki.Viewer && len(namespaces) > 0:
+				return usageError("--namespaces is only for a holder or a viewer")
+			case pki.Role(role).OfPerson() && len(names) > 0:
 				return usageError("--san is only for parts that are reached by name")
 			}
 			owned := pki.Namespaces("")
@@ -80,14 +86,18 @@ To refuse a certificate before it expires, start the parts with --revoke.`,
 					return usageError("--namespaces: " + err.Error())
 				}
 			}
-			authority, err := g.authority("pki issue")
-			if err != nil {
-				return err
-			}
 			if entries, err := os.ReadDir(out); err == nil && len(entries) > 0 {
 				return fmt.Errorf("%s is not empty; name a new directory with --out", out)
 			} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return fmt.Errorf("--out: %w; name a new directory", err)
+			}
+			if g.data == "" && pki.Role(role).OfPerson() {
+				ask := httpapi.IssueCommand{Role: role, Name: name, Namespaces: namespaces, Seconds: int64(lifetime.Seconds())}
+				return issueRemotely(cmd, g, ask, out)
+			}
+			authority, err := g.authority("pki issue")
+			if err != nil {
+				return err
 			}
 			credentials, err := issueFor(authority, pki.Role(role), name, names, owned, lifetime)
 			if err != nil {
@@ -127,12 +137,32 @@ To refuse a certificate before it expires, start the parts with --revoke.`,
 	f := issue.Flags()
 	f.StringVar(&role, "role", "", "hub, collector, edge, envoy or nats; operator, holder or viewer")
 	f.StringVar(&name, "name", "", "the part's name, or the person's")
-	f.StringSliceVar(&namespaces, "namespaces", nil, "CLUSTER/NAMESPACE,... that a holder may act in; one of the two parts may be *")
+	f.StringSliceVar(&namespaces, "namespaces", nil, "CLUSTER/NAMESPACE,... to which a holder or a viewer is limited; one of the two parts may be *")
 	f.StringVar(&out, "out", "", "new or empty directory for the files")
 	f.StringArrayVar(&names, "san", nil, "DNS name or IP address at which the part is reached; can be repeated")
 	f.DurationVar(&lifetime, "lifetime", 90*24*time.Hour, "how long the certificate is valid")
 	cmd.AddCommand(pkiInit(), issue, pkiNATSUsers())
 	return cmd
+}
+
+// issueRemotely has a running install certify a new key, and saves both in a directory.
+func issueRemotely(cmd *cobra.Command, g globals, ask httpapi.IssueCommand, out string) error {
+	return g.ask(cmd.Context(), func(ctx context.Context, c *httpapi.Client) error {
+		config, err := c.Issue(ctx, ask)
+		if err != nil {
+			return err
+		}
+		if err := config.Credentials.Save(out); err != nil {
+			return err
+		}
+		config.Server = cmp.Or(config.Server, g.server)
+		if config.Server != "" {
+			if err := pki.WriteClientConfig(filepath.Join(out, "client.yaml"), config); err != nil {
+				return err
+			}
+		}
+		return showIssued(cmd, g, config.Credentials, out, "")
+	})
 }
 
 func issueFor(a *pki.Authority, role pki.Role, name string, names []string, owned pki.Namespaces, lifetime time.Duration) (pki.Credentials, error) {

@@ -16,6 +16,7 @@ func serveCommand() *cobra.Command {
 	var clusters []string
 	var stopEnvoy, verbose bool
 	cfg := node.ServeConfig{Concurrency: min(runtime.NumCPU(), 4)}
+	var oidc oidcFlags
 	cmd := &cobra.Command{
 		Use:   "serve --data DIR --cluster NAME=kube:CONTEXT [--envoy PATH]",
 		Short: "Run every part in one process on a data directory",
@@ -64,6 +65,9 @@ next serve on the same directory adopts it. --stop-envoy stops it instead.`,
 					return usageError(fmt.Sprintf("--fleets: Fleet %s: serve has one fleet; name it %s", f.Name, federation.DefaultFleet))
 				}
 			}
+			if cfg.OIDC, err = oidc.provider(); err != nil {
+				return err
+			}
 			cfg.Settings, cfg.KeepEnvoy, cfg.Build = settings, !stopEnvoy, buildVersion()
 			cfg.Log = newLogger(verbose)
 			return node.Serve(cmd.Context(), cfg)
@@ -88,6 +92,7 @@ next serve on the same directory adopts it. --stop-envoy stops it instead.`,
 	f.StringVar(&cfg.Metrics, "metrics", "127.0.0.1:19001", "address of /metrics; empty for none")
 	f.StringVar(&cfg.NATS, "nats-listen", "", "address of the embedded NATS for other processes, mutual TLS; empty for this process only")
 	keepHistoryFlag(f, &cfg.KeepHistory)
+	oidc.add(f)
 	f.BoolVar(&verbose, "verbose", false, "enable debug logging")
 	return cmd
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/chancery-dev/chancery/federation/history/archive"
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/httpapi"
+	"github.com/chancery-dev/chancery/httpapi/signin"
 	"github.com/chancery-dev/chancery/internal/datadir"
 	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/ledger"
@@ -45,6 +46,8 @@ type HubConfig struct {
 	Authority *pki.Authority
 	// AdminCluster is the cluster whose RBAC can give rights in the whole install, or "".
 	AdminCluster ledger.ClusterName
+	// OIDC lets people sign in through a provider. It may be nil.
+	OIDC *signin.Provider
 	// Expire lists the identities, ROLE/NAME, whose certificates are not renewed.
 	Expire []string
 	// Clusters lists the clusters whose events are accepted.

@@ -17,6 +17,7 @@ import (
 
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/httpapi"
+	"github.com/chancery-dev/chancery/httpapi/signin"
 	"github.com/chancery-dev/chancery/internal/datadir"
 	"github.com/chancery-dev/chancery/internal/disk"
 	"github.com/chancery-dev/chancery/internal/pki"
@@ -37,8 +38,9 @@ type ServeConfig struct {
 	// CertificateFiles is the same as for an edge.
 	CertificateFiles string
 	Settings         federation.Settings
-	Envoy            string        // path of the binary, "" for none
-	KeepHistory      time.Duration // as a hub's
+	Envoy            string           // path of the binary, "" for none
+	KeepHistory      time.Duration    // as a hub's
+	OIDC             *signin.Provider // as a hub's
 	// KeepEnvoy leaves the Envoy serving when the process ends.
 	KeepEnvoy          bool
 	Stats              string // as an edge's
@@ -185,7 +187,7 @@ func (in *install) open(ctx context.Context) error {
 		return err
 	}
 	hub := hubOptions{
-		HubConfig: HubConfig{Settings: in.cfg.settings(), Envoy: in.cfg.Envoy, KeepHistory: in.cfg.KeepHistory},
+		HubConfig: HubConfig{Settings: in.cfg.settings(), Envoy: in.cfg.Envoy, OIDC: in.cfg.OIDC, KeepHistory: in.cfg.KeepHistory},
 		Key:       in.authority.DecisionKey(), Install: in.authority.Install(), Verify: in.authority.VerifyOrder,
 		Fleet: federation.DefaultFleet, Seen: seen, Dial: in.dial,
 	}

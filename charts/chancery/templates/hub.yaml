@@ -2,6 +2,7 @@
 {{- $part := list . "hub" }}
 {{- $replicas := int .Values.hub.replicas }}
 {{- $several := gt $replicas 1 }}
+{{- $oidc := .Values.hub.oidc }}
 {{- $pods := list }}
 {{- range until $replicas }}{{ $pods = append $pods (include "chancery.name" (list $ (printf "hub-%d" .))) }}{{ end }}
 {{- include "chancery.checkStorage" . -}}
@@ -54,6 +55,23 @@ spec:
         - --revoke={{ . }}
         {{- end }}
         - --api=:7443
+        {{- if $oidc.issuer }}
+        - {{ print "--oidc-issuer=" $oidc.issuer | quote }}
+        - {{ print "--oidc-client-id=" (required "hub.oidc.clientID is required with hub.oidc.issuer" $oidc.clientID) | quote }}
+        - {{ print "--oidc-name-claim=" $oidc.nameClaim | quote }}
+        - {{ print "--oidc-groups-claim=" $oidc.groupsClaim | quote }}
+        - {{ print "--oidc-scopes=" (join "," $oidc.scopes) | quote }}
+        {{- if not $oidc.grants }}{{ fail "hub.oidc.grants is required with hub.oidc.issuer" }}{{ end }}
+        {{- range $oidc.grants }}
+        - {{ print "--oidc-grant=" . | quote }}
+        {{- end }}
+        {{- if $oidc.clientSecret }}
+        - --oidc-client-secret-file=/oidc/secret/client-secret
+        {{- end }}
+        {{- if $oidc.caConfigMap }}
+        - --oidc-ca-file=/oidc/ca/ca.crt
+        {{- end }}
+        {{- end }}
         {{- if .Values.gatewayServices.enabled }}
         - --gateway-services
         {{- end }}
@@ -86,6 +104,12 @@ spec:
         - {name: credentials, mountPath: /credentials, readOnly: true}
         - {name: operator, mountPath: /operator, readOnly: true}
         - {name: authority, mountPath: /authority, readOnly: true}
+        {{- if $oidc.clientSecret }}
+        - {name: oidc-secret, mountPath: /oidc/secret, readOnly: true}
+        {{- end }}
+        {{- if $oidc.caConfigMap }}
+        - {name: oidc-ca, mountPath: /oidc/ca, readOnly: true}
+        {{- end }}
       {{- if not .Values.nats.url }}
       # A process of its own, so that events flow while the hub restarts.
       - name: nats
@@ -128,6 +152,12 @@ spec:
       - {name: operator, secret: {secretName: {{ include "chancery.name" (list . "operator") }}, defaultMode: 0440}}
       # It issues the certificates of clusters that join.
       - {name: authority, secret: {secretName: {{ include "chancery.name" (list . "authority") }}, defaultMode: 0440}}
+      {{- with $oidc.clientSecret }}
+      - {name: oidc-secret, secret: {secretName: {{ quote . }}, defaultMode: 0440}}
+      {{- end }}
+      {{- with $oidc.caConfigMap }}
+      - {name: oidc-ca, configMap: {name: {{ quote . }}}}
+      {{- end }}
   volumeClaimTemplates:
   - metadata: {name: data}
     spec:
@@ -186,6 +216,9 @@ spec:
     {{- if eq .Values.hub.service.type "ClusterIP" }}
     from: [{podSelector: {matchLabels: {app.kubernetes.io/name: chancery, app.kubernetes.io/instance: {{ .Release.Name }}}}}]
     {{- end }}
+  {{- if $oidc.issuer }}
+  - ports: [{port: api}] # for a proxy in front of the console
+  {{- end }}
   - ports: [{port: nats-routes}]
     from: [{podSelector: {matchLabels: {{ include "chancery.selector" $part | fromYaml | toJson }}}}]
   - ports: [{port: metrics}, {port: nats-metrics}]

@@ -117,7 +117,7 @@ func (c updates) Run(ctx context.Context, emit func(collector.Update)) error {
 func (h *home) invite(n int) (members []*member) {
 	for i := range n {
 		name := fmt.Sprintf("c%03d", i)
-		t := sure(h.operator.CreateToken(h.Context(), httpapi.TokenCommand{Cluster: name, Seconds: 3600}))
+		t := sure(h.operator.CreateToken(h.Context(), httpapi.TokenCommand{Reason: "test", Cluster: name, Seconds: 3600}))
 		members = append(members, &member{
 			home: h, name: ledger.ClusterName(name), dir: shortDir(h), key: ledgertest.Key(name), token: sure(pki.ParseJoinToken(t.Token)),
 		})
@@ -154,7 +154,7 @@ func (m *member) join() error {
 }
 
 func (m *member) activate() error {
-	_, err := m.operator.Cluster(m.Context(), string(m.name), httpapi.ClusterCommand{Action: "activate"})
+	_, err := m.operator.Cluster(m.Context(), string(m.name), httpapi.ClusterCommand{Reason: "test", Action: "activate"})
 	return err
 }
 

@@ -114,7 +114,7 @@ func TestMembers(t *testing.T) {
 	m = members[5]
 	conn := m.connect()
 	h.until("it is connected", conn.Flush)
-	sure(h.operator.Cluster(t.Context(), string(m.name), httpapi.ClusterCommand{Action: "leave"}))
+	sure(h.operator.Cluster(t.Context(), string(m.name), httpapi.ClusterCommand{Reason: "test", Action: "leave"}))
 	h.until("it is refused", func() error {
 		conn, err := nats.Connect(h.natsURL, nats.Secure(conn.Opts.TLSConfig))
 		if conn.Close(); errors.Is(err, nats.ErrAuthorization) {

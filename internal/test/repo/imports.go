@@ -72,10 +72,11 @@ var may = map[string][]string{
 	"xds/validate": {"xds", "xds/cache", "xds/process", "ledger", "projector", "projector/ir", "projector/envoy"},
 	"xds/gossip":   {"federation/breakglass", "internal/pki", "ledger", "projector", "xds"},
 
-	"httpapi":      {"federation/health", "projector/effect", "projector/kinds", "federation/fleet", "federation/rollout", "federation/traffic", "collector", "internal/spell", "ledger", "ledger/backup", "ledger/boltstore", "ledger/replica", "projector", "projector/envoy", "projector/compile", "projector/explain", "projector/plan", "projector/snapshots", "federation", "federation/command", "federation/hub", "federation/install", "federation/history", "internal/pki", "internal/standalone", "xds", "api/..."},
-	"httpapi/door": {"httpapi"},
-	"httpapi/show": {"httpapi", "internal/standalone", "federation", "federation/command", "federation/history", "projector", "projector/explain", "projector/plan"},
-	"console":      {"httpapi", "federation", "federation/history", "ledger", "projector/explain"},
+	"httpapi":        {"federation/health", "projector/effect", "projector/kinds", "federation/fleet", "federation/rollout", "federation/traffic", "collector", "internal/spell", "ledger", "ledger/backup", "ledger/boltstore", "ledger/replica", "projector", "projector/envoy", "projector/compile", "projector/explain", "projector/plan", "projector/snapshots", "federation", "federation/command", "federation/hub", "federation/install", "federation/history", "internal/pki", "internal/standalone", "xds", "api/..."},
+	"httpapi/door":   {"httpapi"},
+	"httpapi/show":   {"httpapi", "internal/standalone", "federation", "federation/command", "federation/history", "projector", "projector/explain", "projector/plan"},
+	"console":        {"httpapi", "federation", "federation/history", "ledger", "projector/explain"},
+	"httpapi/signin": {"httpapi", "federation", "internal/pki"},
 
 	"chaos":     {"..."},
 	"chaos/...": {"..."},
@@ -83,7 +84,7 @@ var may = map[string][]string{
 	"cmd/chancery": {"internal/cli"},
 	"internal/cli": {"..."},
 	"internal/node": {
-		"collector/...", "httpapi", "httpapi/door", "federation/...", "ledger/...", "projector", "projector/envoy", "projector/snapshots", "xds/...",
+		"collector/...", "httpapi", "httpapi/door", "httpapi/signin", "federation/...", "ledger/...", "projector", "projector/envoy", "projector/snapshots", "xds/...",
 		"internal/datadir", "internal/disk", "internal/kube", "internal/pki/...",
 	},
 	"internal/datadir": {

@@ -1,0 +1,350 @@
+package httpapi
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/command"
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/effect"
+	"github.com/chancery-dev/chancery/projector/explain"
+	"github.com/chancery-dev/chancery/projector/plan"
+)
+
+// redactor removes from answers what a caller may not see. It works on any type, by these rules:
+//
+//   - An element of a list is dropped, and a pointer cleared, if it belongs to a hidden object.
+//   - The key of a hidden object, or the name of its route, is replaced in any other text.
+//   - Findings about visible objects stay whole, since they have to name the owner of what was claimed.
+//
+// redactor.special has the types that need more.
+type redactor struct {
+	sight
+	clusters map[ledger.ClusterName]ledger.ClusterAddedData // nil if they are not known
+}
+
+// elsewhere replaces the name of something that the caller may not see.
+const elsewhere = "[outside your namespaces]"
+
+// redactorFor returns the redactor for the caller of a request.
+func (s *server) redactorFor(ctx context.Context) redactor {
+	r := redactor{sight: sightOf(ctx)}
+	if !r.limited {
+		return r
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	if in, err := s.Hub.View(ctx); err == nil { // or else any word may be a cluster's name
+		r.clusters = in.State.Clusters
+	}
+	return r
+}
+
+// redactAnswer is the huma.Transformer that every answer and every problem passes. Streams call redactor.answer themselves.
+func (s *server) redactAnswer(ctx huma.Context, _ string, v any) (any, error) {
+	return s.redactorFor(ctx.Context()).answer(v)
+}
+
+// answer returns a redacted copy of v, which may share memory with the hub's state.
+func (r redactor) answer(v any) (any, error) {
+	if !r.limited || v == nil {
+		return v, nil
+	}
+	b, err := json.Marshal(v)
+	if err != nil {
+		return nil, err
+	}
+	out := reflect.New(reflect.TypeOf(v))
+	if err := json.Unmarshal(b, out.Interface()); err != nil {
+		return nil, fmt.Errorf("copy %T: %w", v, err)
+	}
+	r.walk(out.Elem())
+	return out.Elem().Interface(), nil
+}
+
+// walk redacts an addressable value in place.
+func (r redactor) walk(v reflect.Value) {
+	switch v.Kind() { //nolint:exhaustive // maps have labels and counts, and other kinds no text
+	case reflect.String:
+		v.SetString(r.text(v.String()))
+	case reflect.Pointer:
+		if !v.IsNil() && r.foreign(v.Elem()) {
+			v.SetZero()
+		}
+		if !v.IsNil() {
+			r.walk(v.Elem())
+		}
+	case reflect.Slice:
+		if v.IsNil() || v.Type().Elem().Kind() == reflect.Uint8 { // bytes are the content of a visible object
+			return
+		}
+		kept := 0
+		for i := range v.Len() {
+			if !r.foreign(v.Index(i)) {
+				v.Index(kept).Set(v.Index(i))
+				r.walk(v.Index(kept))
+				kept++
+			}
+		}
+		v.SetLen(kept)
+	case reflect.Struct:
+		r.special(v.Addr().Interface(), func() {
+			for i := range v.NumField() {
+				if v.Field(i).CanSet() {
+					r.walk(v.Field(i))
+				}
+			}
+		})
+	}
+}
+
+// ownerFields are the names of the fields that say which object a struct belongs to.
+var ownerFields = []string{"Object", "Key", "Owner", "Secret"}
+
+// foreign reports whether a value belongs to a hidden object.
+func (r redactor) foreign(v reflect.Value) bool {
+	switch x := v.Interface().(type) {
+	case string:
+		return r.hidesKey(x)
+	case ledger.ObjectKey:
+		return x != (ledger.ObjectKey{}) && r.lacks(x)
+	case ObjectDiff:
+		return !r.showsKey(x.Object) // parts without an object may be anybody's
+	case explain.ObjectDifference:
+		return !r.showsKey(x.Object)
+	case plan.Effect:
+		return !r.showsKey(x.Key)
+	}
+	if v.Kind() != reflect.Struct {
+		return false
+	}
+	return slices.ContainsFunc(ownerFields, func(name string) bool {
+		field := v.FieldByName(name)
+		return field.IsValid() && r.foreign(field)
+	})
+}
+
+// hidesKey reports whether a text is the key of a hidden object, and showsKey whether it is that of a visible one.
+func (r redactor) hidesKey(text string) bool {
+	if !wholeKey.MatchString(text) {
+		return false
+	}
+	return !r.showsKey(text)
+}
+
+func (r redactor) showsKey(text string) bool {
+	k, err := ledger.ParseObjectKey(text)
+	return err == nil && r.has(k)
+}
+
+// hidesRoute reports whether a text is the name of a route in a hidden namespace.
+func (r redactor) hidesRoute(text string) bool {
+	cluster, namespace, _ := effect.SplitCounter(text)
+	_, known := r.clusters[ledger.ClusterName(cluster)]
+	if cluster == "" || !known && r.clusters != nil {
+		return false
+	}
+	return r.lacks(ledger.ObjectKey{Cluster: ledger.ClusterName(cluster), Namespace: namespace})
+}
+
+const (
+	nameEnd    = `[^\s,;"()]*[^\s,;"().:]`
+	keyPattern = `[a-z0-9][-a-z0-9]*:[A-Z][-\w.]*/[-\w.]+/` + nameEnd
+	// said is what a text goes on to say about a name, up to the end of the clause.
+	said = `(: [^;\n]*)?`
+)
+
+var (
+	wholeKey     = regexp.MustCompile(`^` + keyPattern + `$`)
+	keyMention   = regexp.MustCompile(`()(` + keyPattern + `)` + said)
+	routeMention = regexp.MustCompile(`(^|[\s("])([a-z0-9][-a-z0-9]*/[-\w.]+/` + nameEnd + `)` + said)
+	// envoyRefusal finds what an Envoy said about a whole revision.
+	envoyRefusal = regexp.MustCompile(`(?s)(\br\d+ (?:was )?refused[^:]*|\brefused r\d+): .*`)
+)
+
+// text returns a text without the hidden objects and routes that it mentions.
+func (r redactor) text(s string) string {
+	if strings.Contains(s, "refused") {
+		s = envoyRefusal.ReplaceAllString(s, "$1: "+withheld)
+	}
+	if strings.Count(s, "/") < 2 {
+		return s
+	}
+	return replaceHidden(replaceHidden(s, keyMention, r.hidesKey), routeMention, r.hidesRoute)
+}
+
+// replaceHidden replaces the hidden names in a text, with what it says about them. The second group of mention is the name.
+func replaceHidden(s string, mention *regexp.Regexp, hides func(string) bool) string {
+	var out strings.Builder
+	for {
+		m := mention.FindStringSubmatchIndex(s)
+		if m == nil {
+			return out.String() + s
+		}
+		begin, end := m[4], m[5]
+		if hides(s[begin:end]) {
+			out.WriteString(s[:begin] + elsewhere)
+			s = s[m[1]:]
+		} else {
+			out.WriteString(s[:end])
+			s = s[end:]
+		}
+	}
+}
+
+// ofRevision has the types of the decisions that are about a revision as a whole.
+var ofRevision = []string{
+	federation.RevisionDecision, federation.ValidationDecision, projector.TargetDecision, federation.ResultDecision, federation.LabelDecision,
+}
+
+// special redacts a struct, to which v points. fields applies the general rules to its fields.
+func (r redactor) special(v any, fields func()) {
+	switch x := v.(type) {
+	case *Finding, *plan.Remark, *explain.Request, *Caller:
+	case *Object:
+		reason := x.Reason
+		fields()
+		if fromFinding(x.Delivery) {
+			x.Reason = reason
+		}
+	case *Arrival:
+		if !fromFinding(x.Delivery) {
+			fields()
+		}
+	case *Revision:
+		named := len(x.Changes)
+		fields()
+		if len(x.Changes) < named {
+			x.Changed = len(x.Changes)
+		}
+		if x.Message != "" {
+			x.Message = withheld
+		}
+	case *Story:
+		x.Events = slices.DeleteFunc(x.Events, func(e Event) bool { return !slices.Contains(ofRevision, e.Type) })
+		fields()
+	case *explain.Difference:
+		if x.Kind == "listener" { // teams share listeners
+			x.Details = nil
+		}
+		fields()
+	case *explain.Protection:
+		if len(x.From) > 0 && !slices.ContainsFunc(x.From, r.showsKey) {
+			x.Detail = "its settings are " + elsewhere
+		}
+		fields()
+	case *RollbackPreview:
+		r.preview(x, fields)
+	case *explain.Explanation:
+		r.explanation(x)
+		fields()
+	default:
+		fields()
+	}
+}
+
+// fromFinding reports whether the reason for a delivery is a finding about the object.
+func fromFinding(d projector.Delivery) bool {
+	return d == projector.DeliveryRejected || d == projector.DeliveryInactive
+}
+
+func (r redactor) preview(p *RollbackPreview, fields func()) {
+	for i, e := range p.Exposes { // the caller has to know that consent is needed
+		if e.Object != (ledger.ObjectKey{}) && r.lacks(e.Object) {
+			p.Exposes[i] = command.Exposure{What: "something " + elsewhere + " is exposed"}
+		}
+	}
+	fields()
+	clear(p.Counts)
+	for _, o := range p.Effect {
+		for _, part := range o.Parts {
+			p.Counts[string(part.Kind)]++
+		}
+	}
+}
+
+// explanation keeps the way of a request as far as it leads through the caller's own routes. Of the shared parts on
+// that way it keeps that they exist.
+func (r redactor) explanation(e *explain.Explanation) {
+	lost := func(c explain.Choice) bool { return !c.Won && !r.showsAny(c.From) }
+	e.Listeners, e.Chains, e.Hosts = slices.DeleteFunc(e.Listeners, lost), slices.DeleteFunc(e.Chains, lost), slices.DeleteFunc(e.Hosts, lost)
+	e.Notes = slices.DeleteFunc(e.Notes, func(n string) bool { return strings.HasPrefix(n, "hosts there:") })
+	r.sharedParts(e)
+
+	var foreign []int // the indexes of others' routes that get requests
+	routes := e.Routes[:0]
+	for _, route := range e.Routes {
+		hidden := route.From != nil && !r.showsKey(route.From.Key) || route.From == nil && r.hidesRoute(route.Name)
+		switch {
+		case !hidden:
+			routes = append(routes, route)
+		case route.Share > 0:
+			foreign = append(foreign, route.Index)
+			routes = append(routes, explain.Route{Index: route.Index, Name: elsewhere, Share: route.Share, Why: route.Why})
+		default:
+			e.Unlisted++
+		}
+	}
+	e.Routes = routes
+	all := len(e.Destinations)
+	e.Destinations = slices.DeleteFunc(e.Destinations, func(d explain.Destination) bool {
+		return slices.Contains(foreign, d.Route) || d.Route == 0 && !r.showsAny(d.From)
+	})
+	if len(foreign) > 0 || len(e.Destinations) < all {
+		e.Sentence = "a route " + elsewhere + " takes it; chancery get findings says whether it displaces one of yours"
+		if len(e.Destinations) > 0 {
+			e.Sentence = "a route " + elsewhere + " takes a share of such requests"
+		}
+		e.Outcome, e.Status, e.GRPCStatus = explain.Unknown, 0, 0
+		e.Location, e.Body, e.Filters, e.Notes = "", "", nil, nil
+	}
+}
+
+// sharedParts removes the names and settings of the virtual host, the chain and the filters that are not the caller's.
+func (r redactor) sharedParts(e *explain.Explanation) {
+	for i, f := range e.Filters {
+		if len(f.From) > 0 && !r.showsAny(f.From) {
+			e.Filters[i].What, e.Filters[i].Upstream = "its settings are "+elsewhere, ""
+		}
+	}
+	if e.Host != nil && e.Host.From != nil && r.showsKey(e.Host.From.Key) {
+		return
+	}
+	if e.Chain != nil {
+		name := "cleartext"
+		if e.Chain.TLS {
+			name = "TLS"
+		}
+		e.Sentence = strings.ReplaceAll(e.Sentence, "chain "+e.Chain.Name, "the "+name+" chain")
+		e.Chain = &explain.Chain{Name: name, TLS: e.Chain.TLS}
+		e.Chains = nil
+	}
+	if e.Host != nil {
+		e.Sentence = strings.ReplaceAll(e.Sentence, "virtual host "+e.Host.Name, "virtual host "+e.Host.Domain)
+		e.Host.Name = e.Host.Domain
+	}
+	for i, c := range e.Hosts {
+		if c.Won {
+			e.Hosts[i].Name = c.Match
+		}
+	}
+}
+
+func (r redactor) showsAny(origins []explain.Origin) bool {
+	return slices.ContainsFunc(origins, func(o explain.Origin) bool { return r.showsKey(o.Key) })
+}
+
+// exportable reports whether an event can be exported. It is signed, and so it is exported whole or not at all.
+func (r redactor) exportable(e ledger.Event) bool {
+	return !r.limited || !e.Type.IsDecision() || r.text(string(e.Data)) == string(e.Data)
+}

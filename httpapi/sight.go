@@ -1,0 +1,221 @@
+package httpapi
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/command"
+	"github.com/chancery-dev/chancery/federation/hub"
+	"github.com/chancery-dev/chancery/federation/install"
+	"github.com/chancery-dev/chancery/ledger"
+)
+
+// A caller may be limited to some namespaces. Three steps keep the objects of others from such a caller:
+//
+//  1. Only the operations in filtered are allowed, so that a new one is closed until somebody has looked at it.
+//  2. Operations get a narrowed state of the hub (sight.narrow), and narrowed events of the ledger (selector). So
+//     searches, pages, counts and suggestions never see the rest.
+//  3. Every answer is redacted (redact.go), for what comes from compiled configuration or is mentioned in a text.
+//
+// Clusters, fleets, edges, revisions and pins are the platform's, and affect everybody. They are shown without
+// what they say about objects.
+
+// filtered has the ids of the operations that a caller with a limited view may use. TestATeamSeesOnlyItsOwn calls
+// each of them.
+var filtered = []string{
+	"whoami", "status", "changes", "edges", "clusters", "revisions", "revision", "story",
+	"objects", "object", "findings", "names", "routes", "certificates", "traffic", "series",
+	"history", "export", "blame", "manifest-at", "diff", "explain", "plan-files", "wait", "wait-files",
+	"rollouts", "holds", "hold", "proposals", "review",
+	"planRollback", "rollback", "freeze", "extend", "release", "approve", "reject",
+}
+
+// sight is what a caller may see.
+type sight struct {
+	limited bool
+	scopes  []federation.Scope // if limited
+}
+
+type unlimitedKey struct{}
+
+// unlimited returns a context in which the hub's whole state is read. What is read must not reach the caller.
+func unlimited(ctx context.Context) context.Context {
+	return context.WithValue(ctx, unlimitedKey{}, true)
+}
+
+// sightOf returns what the caller of a request may see.
+func sightOf(ctx context.Context) sight {
+	who, known := ctx.Value(callerKey{}).(Caller)
+	if !known || ctx.Value(unlimitedKey{}) != nil {
+		return sight{} // the hub reads for itself, as when a cluster joins
+	}
+	if who.MayEverywhere(rightView) || who.MayEverywhere(rightFetch) {
+		return sight{}
+	}
+	return sight{limited: true, scopes: who.Grants[rightView]}
+}
+
+// has reports whether an object may be seen.
+func (v sight) has(k ledger.ObjectKey) bool {
+	return !v.limited || len(v.scopes) > 0 && federation.Within(v.scopes).Has(k)
+}
+
+func (v sight) lacks(k ledger.ObjectKey) bool { return !v.has(k) }
+
+// overlaps reports whether a scope has anything that may be seen.
+func (v sight) overlaps(s federation.Scope) bool {
+	if !v.limited {
+		return true
+	}
+	_, some := federation.Within(v.scopes).Narrow(s)
+	return some && len(v.scopes) > 0
+}
+
+// narrow returns the state without what may not be seen. The compiler's reports stay: they are looked up by key.
+func (v sight) narrow(in hub.Inside) hub.Inside {
+	if !v.limited {
+		return in
+	}
+	in.Declined = slices.DeleteFunc(slices.Clone(in.Declined), func(d hub.Declined) bool { return v.lacks(d.Object) })
+	if len(in.Views) == 0 {
+		in.View = v.narrowFleet(in.View)
+		return in
+	}
+	current := in.Fleet.Name
+	in.Views = slices.Clone(in.Views)
+	for i, view := range in.Views {
+		in.Views[i] = v.narrowFleet(view)
+		if view.Fleet.Name == current {
+			in.View = in.Views[i]
+		}
+	}
+	return in
+}
+
+func (v sight) narrowFleet(view install.View) install.View {
+	f := *view.Fleet
+	f.Holds, f.Rollouts, f.Proposals = nil, nil, nil
+	for _, h := range view.Fleet.Holds {
+		if h, seen := v.narrowHold(h); seen {
+			f.Holds = append(f.Holds, h)
+		}
+	}
+	tenants := map[string]bool{}
+	for _, r := range view.Fleet.Rollouts {
+		if r, seen := v.narrowRollout(r); seen {
+			f.Rollouts, tenants[r.Tenant] = append(f.Rollouts, r), true
+		}
+	}
+	f.Paused = maps.Clone(f.Paused)
+	maps.DeleteFunc(f.Paused, func(tenant string, _ federation.Pausing) bool { return !tenants[tenant] })
+	for _, p := range view.Fleet.Proposals {
+		if v.hasProposal(&f, p.Proposal) {
+			f.Proposals = append(f.Proposals, p)
+		}
+	}
+	view.Fleet, view.Core, view.Fold = &f, nil, nil
+	view.Objects, view.HeldVersions, view.Progress = view.Objects.Only(v.has), view.HeldVersions.Only(v.has), view.Progress.Only(v.has)
+	if view.Progress.Stopped != nil {
+		stopped := *view.Progress.Stopped
+		stopped.Message = withheld
+		view.Progress.Stopped = &stopped
+	}
+	view.Edges = maps.Clone(view.Edges)
+	for name, e := range view.Edges {
+		view.Edges[name] = narrowEdge(e)
+	}
+	return view
+}
+
+// withheld replaces a message that may be about anybody's objects, such as an Envoy's.
+const withheld = "an operator can see why"
+
+// narrowEdge returns an edge without its messages.
+func narrowEdge(e federation.SeenEdge) federation.SeenEdge {
+	e.Problems, e.Envoys = nil, slices.Clone(e.Envoys)
+	for i := range e.Envoys {
+		envoy := &e.Envoys[i]
+		envoy.Resources = nil
+		if envoy.Message != "" {
+			envoy.Message = withheld
+		}
+	}
+	return e
+}
+
+// narrowHold returns a hold with only the objects that may be seen, and whether it concerns the caller at all.
+func (v sight) narrowHold(h *federation.ActiveHold) (*federation.ActiveHold, bool) {
+	out := *h
+	if h.Declared != nil && v.lacks(h.Declared.Object) {
+		out.Declared = nil
+	}
+	if h.Kind != federation.ObjectHold {
+		return &out, v.overlaps(h.Scope) // the scope of a pin is everything
+	}
+	out.Objects = slices.DeleteFunc(slices.Clone(h.Objects), func(o federation.HeldObject) bool { return v.lacks(o.Object) })
+	out.Released = maps.Clone(h.Released)
+	maps.DeleteFunc(out.Released, func(k ledger.ObjectKey, _ federation.ReleaseCause) bool { return v.lacks(k) })
+	return &out, len(out.Objects)+len(out.Released) > 0
+}
+
+// narrowRollout returns a rollout with only the changes that may be seen, and whether there are any.
+func (v sight) narrowRollout(r federation.Rollout) (federation.Rollout, bool) {
+	named := len(r.Objects)
+	r.Objects = slices.DeleteFunc(slices.Clone(r.Objects), v.lacks)
+	if len(r.Objects) < named {
+		r.Changed = len(r.Objects)
+	}
+	r.Changes = maps.Clone(r.Changes)
+	for k := range r.Changes {
+		if v.lacks(k) {
+			delete(r.Changes, k)
+		}
+	}
+	return r, len(r.Objects)+len(r.Changes) > 0
+}
+
+// hasProposal reports whether a proposal concerns the caller. f has the holds that do.
+func (v sight) hasProposal(f *federation.FleetState, p federation.Proposal) bool {
+	r, err := command.Proposed(p)
+	switch {
+	case err != nil:
+		return false
+	case r.Freeze != nil:
+		return v.overlaps(r.Freeze.Scope)
+	case r.ApproveDeletions != nil:
+		return slices.ContainsFunc(r.ApproveDeletions.Objects, v.has)
+	case r.Rollback == nil:
+		return f.Hold(r.HoldID()) != nil
+	case len(r.Rollback.Objects) > 0:
+		return slices.ContainsFunc(r.Rollback.Objects, v.has)
+	case r.Rollback.Only != Everywhere:
+		return v.overlaps(r.Rollback.Only)
+	}
+	return r.Rollback.Pin || slices.ContainsFunc(p.Within, v.overlaps)
+}
+
+// hides reports whether a command is about a hold or a proposal that exists, and that may not be seen. in is the whole state.
+func (v sight) hides(in hub.Inside, r command.Request) (id string, hidden bool) {
+	id = r.HoldID()
+	if r.Approve != nil {
+		id = r.Approve.ID
+	}
+	if r.Reject != nil {
+		id = r.Reject.ID
+	}
+	if !v.limited || id == "" {
+		return id, false
+	}
+	exists := func(in hub.Inside) bool {
+		for in := range in.Each() {
+			meant := r.Fleet == "" || r.Fleet == in.Fleet.Name
+			if meant && (in.Fleet.Hold(id) != nil || in.Fleet.Proposal(id) != nil) {
+				return true
+			}
+		}
+		return false
+	}
+	return id, exists(in) && !exists(v.narrow(in))
+}
