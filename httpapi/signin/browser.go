@@ -49,10 +49,13 @@ const (
 
 type clientKey struct{}
 
-// Client returns the client of the API for whoever made a request that Sessions.Guard or Loopback.Guard let through.
-func Client(r *http.Request) *httpapi.Client {
-	c, _ := r.Context().Value(clientKey{}).(*httpapi.Client)
-	return c
+// Client returns the client of the API for whoever made a request that Sessions.Guard let through.
+func Client(r *http.Request) (*httpapi.Client, error) {
+	c, ok := r.Context().Value(clientKey{}).(*httpapi.Client)
+	if !ok {
+		return nil, errors.New("this browser is not signed in")
+	}
+	return c, nil
 }
 
 func withClient(r *http.Request, c *httpapi.Client) *http.Request {
@@ -262,7 +265,7 @@ func setCookie(w http.ResponseWriter, name, value string, lifetime time.Duration
 	})
 }
 
-// notice answers with a page of one sentence, and a link to sign in at a path unless that is "".
+// notice answers with a page of one sentence, and a link to sign in at a path.
 func notice(w http.ResponseWriter, status int, text, path string) {
 	h := w.Header()
 	h.Set("Content-Type", "text/html; charset=utf-8")
@@ -270,16 +273,12 @@ func notice(w http.ResponseWriter, status int, text, path string) {
 	h.Set("Cache-Control", "no-store")
 	h.Set("Referrer-Policy", "no-referrer")
 	w.WriteHeader(status)
-	link := ""
-	if path != "" {
-		link = `<p><a href="` + html.EscapeString(path) + `">Sign in</a></p>`
-	}
 	fmt.Fprintf(w, `<!doctype html>
 <html lang="en">
 <meta name="viewport" content="width=device-width, initial-scale=1">
 <meta name="color-scheme" content="light dark">
 <title>Chancery</title>
-<main><h1>Chancery</h1><p>%s</p>%s</main>
+<main><h1>Chancery</h1><p>%s</p><p><a href="%s">Sign in</a></p></main>
 </html>
-`, html.EscapeString(text), link)
+`, html.EscapeString(text), html.EscapeString(path))
 }

@@ -1,5 +1,5 @@
 // Package signin has the ways in which people sign in without a certificate: with the tokens of an OpenID Connect
-// provider, in a browser through that provider, and in a browser as whoever started a program on the same machine.
+// provider, and in a browser through that provider.
 package signin
 
 import (

@@ -92,13 +92,14 @@ func start(t *testing.T) *install {
 
 // page stands for the console.
 func page(w http.ResponseWriter, r *http.Request) {
+	client := must(signin.Client(r))
 	if r.Method == http.MethodPost {
 		var answer string
-		err := signin.Client(r).Post(r.Context(), "/v1/decide", struct{}{}, &answer)
+		err := client.Post(r.Context(), "/v1/decide", struct{}{}, &answer)
 		fmt.Fprint(w, answer, " ", err)
 		return
 	}
-	who, err := signin.Client(r).WhoAmI(r.Context())
+	who, err := client.WhoAmI(r.Context())
 	fmt.Fprint(w, r.URL.RequestURI(), " for ", who.Name, " ", err)
 }
 
@@ -236,31 +237,6 @@ func TestBrowser(t *testing.T) {
 	for _, next := range []string{"//example.invalid/", `/\example.invalid`, "https://example.invalid/", "/\t/example.invalid"} {
 		expect(t, "on to "+next, logIn(in.browser(), "/auth/login?next="+url.QueryEscape(next), "olga"), "200 / for olga@example.com")
 	}
-}
-
-func TestLoopback(t *testing.T) {
-	in := start(t)
-	loopback := signin.NewLoopback(in.operator())
-	loopback.Now = func() time.Time { return time.Now().Add(time.Duration(in.skew.Load())) }
-	s := httptest.NewServer(loopback.Guard(http.HandlerFunc(page)))
-	defer s.Close()
-	browser, other := in.browser(), in.browser()
-	expect(t, "without a ticket", send(t, other, http.MethodGet, s.URL+"/auth/ticket", "none"), "401 ")
-	entry := s.URL + loopback.Entry("/object?key=web")
-	expect(t, "with the ticket", send(t, browser, http.MethodGet, entry, "none"), "200 /object?key=web for ops")
-	expect(t, "the ticket again", send(t, other, http.MethodGet, entry, "none"), "401 ")
-	expect(t, "another browser", send(t, other, http.MethodGet, s.URL, "none"), "401 ")
-	expect(t, "a decision", send(t, browser, http.MethodPost, s.URL+"/rollback", "same-origin"), "decided by ops")
-	expect(t, "a form on another port", send(t, browser, http.MethodPost, s.URL+"/rollback", "same-site"), "403 ")
-
-	entry = s.URL + loopback.Entry("/")
-	in.skew.Store(int64(signin.TicketLifetime))
-	expect(t, "an old ticket", send(t, other, http.MethodGet, entry, "none"), "401 ")
-	in.skew.Store(int64(signin.LoopbackLifetime))
-	expect(t, "an old session", send(t, browser, http.MethodGet, s.URL, "none"), "401 ")
-	in.skew.Store(0)
-	expect(t, "signing out", send(t, browser, http.MethodPost, s.URL+"/auth/logout", "same-origin"), "signed out")
-	expect(t, "after signing out", send(t, browser, http.MethodGet, s.URL, "none"), "401 ")
 }
 
 func TestParseGrant(t *testing.T) {

@@ -3,17 +3,20 @@ package node
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net"
 	"net/http"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/chancery-dev/chancery/console"
 	"github.com/chancery-dev/chancery/httpapi"
+	"github.com/chancery-dev/chancery/httpapi/signin"
 	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/ledger/replica"
 )
 
-// serveAPI opens the API of a hub. Clusters can join if it has the authority.
+// serveAPI opens the API and the console of a hub. Clusters can join if it has the authority.
 func (h *hubPart) serveAPI(
 	ctx context.Context, g *errgroup.Group, address string, keeper *pki.Keeper, authority *pki.Authority,
 ) (net.Listener, error) {
@@ -29,11 +32,23 @@ func (h *hubPart) serveAPI(
 		Base:            h.history.Base, Index: h.history.Finder(), Beside: h.history.Belonging, Build: h.build, Logger: h.log,
 	}
 	cfg.Authenticators = append(cfg.Authenticators, httpapi.Vouched(h.Hub, h.cfg.AdminCluster))
+	sessions, err := signin.NewSessions(h.cfg.OIDC, h.cfg.Key.Seed())
+	if err != nil {
+		return nil, errors.Join(err, l.Close())
+	}
+	if h.cfg.OIDC != nil {
+		cfg.Authenticators = append(cfg.Authenticators, h.cfg.OIDC.Authenticate, sessions.Authenticate)
+	}
+	// A browser may have a certificate, which other sites must not use.
+	api := http.NewCrossOriginProtection().Handler(httpapi.New(cfg))
 	mux := http.NewServeMux()
-	mux.Handle("/", httpapi.New(cfg))
+	for _, path := range []string{"/v1/", "/openapi.json", "/openapi.yaml", "/openapi-3.0.json", "/openapi-3.0.yaml"} {
+		mux.Handle(path, api)
+	}
 	mux.Handle(replica.RecordsPath, hubsOnly(replica.Handler(h.store, h.cfg.Key, h.log)))
 	handler := httpapi.Front{API: mux, Joins: httpapi.Joins(cfg), Peers: h.cfg.Peers, Transport: h.toPeers}
-	g.Go(func() error { return serveTLS(ctx, l, keeper, handler) })
+	mux.Handle("/", sessions.Guard(console.New(console.Config{Client: signin.Client, Logger: h.log}), handler.ClientFor))
+	g.Go(func() error { return serveTLS(ctx, l, keeper, h.cfg.OIDC != nil, handler) })
 	return l, nil
 }
 

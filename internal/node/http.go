@@ -99,8 +99,13 @@ func serveHTTP(ctx context.Context, l net.Listener, h http.Handler) error {
 }
 
 // serveTLS is serveHTTP with mutual TLS: people, edges, hubs and collectors may connect, and clusters that join.
-func serveTLS(ctx context.Context, l net.Listener, k *pki.Keeper, h http.Handler) error {
-	return serveHTTP(ctx, tls.NewListener(l, k.HubTLS(pki.Operator, pki.Holder, pki.Viewer, pki.Edge, pki.Hub, pki.Collector)), h)
+// With tokens, clients without a certificate may connect too.
+func serveTLS(ctx context.Context, l net.Listener, k *pki.Keeper, tokens bool, h http.Handler) error {
+	config := k.HubTLS(pki.Operator, pki.Holder, pki.Viewer, pki.Edge, pki.Hub, pki.Collector)
+	if tokens {
+		config = pki.CertificateOptional(config)
+	}
+	return serveHTTP(ctx, tls.NewListener(l, config), h)
 }
 
 // Idle answers probes at an address and does nothing else, until ctx ends or a signal arrives. It keeps a pod

@@ -84,7 +84,7 @@ var may = map[string][]string{
 	"cmd/chancery": {"internal/cli"},
 	"internal/cli": {"..."},
 	"internal/node": {
-		"collector/...", "httpapi", "httpapi/door", "httpapi/signin", "federation/...", "ledger/...", "projector", "projector/envoy", "projector/snapshots", "xds/...",
+		"collector/...", "console", "httpapi", "httpapi/door", "httpapi/signin", "federation/...", "ledger/...", "projector", "projector/envoy", "projector/snapshots", "xds/...",
 		"internal/datadir", "internal/disk", "internal/kube", "internal/pki/...",
 	},
 	"internal/datadir": {

@@ -102,7 +102,11 @@ func TestDryRun(t *testing.T) {
 		"two fleets":         {"--set=extraFleets.in-house.edge.replicas=1,collector.webhook.enabled=true"},
 		"two fleets, member": {member, "--set=extraFleets.in-house.token=chy_b"},
 		"dual stack":         {"--set=ipv6=true,edge.envoy.resources.limits.memory=1Gi"},
-		"on each node":       {"--set=edge.daemonSet=true,edge.service.type=ClusterIP,createDefaultListeners=false,monitoring.podMonitor.enabled=true"},
+		"with a provider": {
+			"--set=hub.oidc.issuer=https://example.com,hub.oidc.clientID=a,hub.oidc.clientSecret=b,hub.oidc.caConfigMap=c",
+			`--set-json=hub.oidc.grants=["team-{namespace}=holder:*/{namespace}"]`,
+		},
+		"on each node": {"--set=edge.daemonSet=true,edge.service.type=ClusterIP,createDefaultListeners=false,monitoring.podMonitor.enabled=true"},
 	}
 	s.addGitOps(cases)
 	s.addSkaffold(cases)
@@ -212,6 +216,8 @@ func TestWrongValues(t *testing.T) {
 		"edge.autoscaling.enable=true":   "/edge/autoscaling",
 		"edge.podLabels.version=1":       "/edge/podLabels/version",
 		"listeners.trustedHops=-1":       "/listeners/trustedHops",
+
+		"hub.oidc.issuer=https://example.com": "hub.oidc.clientID is required",
 
 		"authority.certManager.issuerRef.kind=Issuer": "/authority/certManager/issuerRef",
 

@@ -1,0 +1,90 @@
+package e2e_test
+
+import (
+	"errors"
+	"io"
+	"net/http"
+	"net/http/cookiejar"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/chancery-dev/chancery/internal/pki"
+	"github.com/chancery-dev/chancery/internal/test/oidctest"
+)
+
+// TestSigningIn has a developer roll back with a provider's token and sign in to the console, and an operator get a certificate from the running install.
+func TestSigningIn(t *testing.T) {
+	t.Parallel()
+	s := newSystem(t, "east")
+	address := s.IP(2) + ":7443"
+	provider := oidctest.Start(t, map[string][]string{"dev": {"team-default"}, "olga": {"platform"}}, "https://"+address+"/auth/callback")
+	secret := filepath.Join(t.TempDir(), "secret")
+	must(t, os.WriteFile(secret, []byte(oidctest.Secret), 0o600))
+	s.Flags = []string{
+		"--oidc-issuer", provider.Issuer, "--oidc-client-id", oidctest.ClientID, "--oidc-client-secret-file", secret, "--api", address,
+		"--oidc-grant", "platform=operator", "--oidc-grant", "team-{namespace}=holder:east/{namespace}",
+	}
+	backend := s.Backend("web")
+	objects := func(prefix string) string {
+		other := strings.Replace(Mapping("zebra", "'*'", "/zebra/", "web.default:8080"), "namespace: default", "namespace: other", 1)
+		return Documents(Listeners(), Host("any", "'*'", ""), Service("web", backend), Mapping("web", "'*'", prefix, "web:8080"), other)
+	}
+	s.Write("east", "all.yaml", objects("/good/"))
+	s.Start()
+	good := Route{Name: "web", Host: "any.example.com", Path: "/good/"}
+	s.Served(good)
+	s.InSync()
+	s.Write("east", "all.yaml", objects("/bad/"))
+	s.Gone(good)
+	s.InSync()
+
+	local, err := pki.ReadClientConfig(filepath.Join(s.Data, "client.yaml"))
+	must(t, err)
+	dir := t.TempDir()
+	must(t, os.WriteFile(filepath.Join(dir, "ca.crt"), local.Credentials.CA, 0o600))
+	for _, user := range []string{"dev", "olga"} {
+		config := "server: " + local.Server + "\ncaFile: ca.crt\ntokenFile: " + user + ".token\n"
+		must(t, os.WriteFile(filepath.Join(dir, user+".yaml"), []byte(config), 0o600))
+		must(t, os.WriteFile(filepath.Join(dir, user+".token"), []byte(provider.Token(t, oidctest.ClientID, user)), 0o600))
+	}
+	run := func(client, args, want string) {
+		t.Helper()
+		cmd := exec.CommandContext(t.Context(), s.program(), append(strings.Fields(args), "--client", client)...)
+		cmd.Dir = dir
+		out, err := cmd.CombinedOutput()
+		if !strings.Contains(string(out), want) || client == "dev.yaml" && strings.Contains(string(out), "zebra") {
+			t.Errorf("%s with %s: %v; want %q, and nothing of another team, in\n%s", args, client, err, want, out)
+		}
+	}
+	run("dev.yaml", "status", "in sync")
+	run("dev.yaml", "get mappings", "/bad/")
+	run("dev.yaml", "describe mapping/web", "/bad/")
+	run("dev.yaml", "explain http://any.example.com/good/", "404")
+	run("dev.yaml", "blame mapping/web", "/bad/")
+	run("dev.yaml", "show r1", "r1")
+	run("dev.yaml", "diff r1 r2", "/good/")
+	run("dev.yaml", "rollback mapping/web --yes --reason typo", "h1")
+	s.Served(good)
+	run("dev.yaml", "hold show h1", "typo")
+	run("dev.yaml", "history", "dev@example.com")
+	run("dev.yaml", "pki issue --role operator --name me --out me", "lacks the right to operate")
+
+	config, err := pki.ClientConfig{TokenFile: "none", Credentials: local.Credentials}.TLS()
+	must(t, err)
+	jar, err := cookiejar.New(nil)
+	must(t, err)
+	browser := &http.Client{Jar: jar, Transport: &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}}
+	resp := provider.LogIn(t, browser, "https://"+address+"/routes", "dev")
+	page, err := io.ReadAll(resp.Body)
+	must(t, errors.Join(err, resp.Body.Close()))
+	if text := string(page); !strings.Contains(text, "dev@example.com") || !strings.Contains(text, "/good/") || strings.Contains(text, "zebra") {
+		t.Errorf("the developer's routes in the console: %s\n%s", resp.Status, text)
+	}
+
+	run("olga.yaml", "pki issue --role viewer --name carol --namespaces east/other --out carol --server "+local.Server, "viewer/carol")
+	provider.Down.Store(true)
+	run("carol/client.yaml", "get mappings", "/zebra/")
+}
