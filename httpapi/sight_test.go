@@ -73,6 +73,7 @@ func twoTeams(t *testing.T) (in *install, before, after uint64) {
 	must(operator.Freeze(ctx, httpapi.FreezeCommand{Namespace: zebra, Reason: "zebra has a sale"}))
 	must(operator.Extend(ctx, "h1", httpapi.ExtendCommand{Until: time.Now().Add(time.Hour), Reason: "zebra needs longer"}))
 	must(operator.Extend(ctx, "h2", httpapi.ExtendCommand{Until: time.Now().Add(time.Hour), Reason: "both need longer"}))
+	must(operator.Extend(ctx, "h2", httpapi.ExtendCommand{Until: time.Now().Add(2 * time.Hour), Reason: "to be rejected"}))
 
 	in.mu.Lock()
 	serving := in.status
@@ -201,9 +202,9 @@ func TestATeamSeesOnlyItsOwn(t *testing.T) {
 		"extend":       {`POST /v1/holds/h2/extend {"until":"2099-01-01T00:00:00Z","reason":"x"}`},
 		"release":      {`POST /v1/holds/h2/release {"reason":"x"}`},
 		"approve":      {`POST /v1/proposals/p2/approve {"reason":"x"}`},
-		"reject":       {`POST /v1/proposals/p2/reject {"reason":"x"}`},
+		"reject":       {`POST /v1/proposals/p3/reject {"reason":"x"}`},
 	}
-	decides := []string{"rollback", "freeze", "extend", "release", "approve", "reject"} // and are refused: an operator holds the object
+	decides := []string{"rollback", "freeze", "extend", "release", "approve", "reject"} // none changes what the others read
 	operator, developer := in.web(pki.Operator), in.web(pki.Holder)
 	status := in.waitStatus(func(httpapi.Status) bool { return true })
 	fillNow := strings.NewReplacer("NEWEST", fmt.Sprint(status.Newest), "HELD", fmt.Sprint(status.Holds[0].Position)).Replace

@@ -106,7 +106,7 @@ func TestAWaitEndsWhenTheVersionIsProved(t *testing.T) {
 	in.is("host/all", projector.DeliveryServed, "")
 
 	// More clients than may wait at once: all get an answer.
-	c, answers := in.client(pki.Viewer), make(chan httpapi.Arrival)
+	c, answers := in.client(pki.Operator), make(chan httpapi.Arrival)
 	const clients = 70
 	for range clients {
 		go func() {
