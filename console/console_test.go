@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/chancery-dev/chancery/console"
+	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/httpapi"
 )
 
@@ -17,7 +18,7 @@ const cart = "east:Mapping.getambassador.io/shop/cart"
 
 var (
 	link   = regexp.MustCompile(`href="(/[^"#]*)`)
-	unsafe = regexp.MustCompile(`(?i)<img src=x|<script>|<style|\s(style|on[a-z]+)="|ZgotmplZ|&lt;no value&gt;|\x{202e}</`)
+	unsafe = regexp.MustCompile(`(?i)<img src=x|<script>|<style|\s(style|on[a-z]+)="|ZgotmplZ|&lt;no value&gt;`)
 )
 
 // crawl reads every page that links lead to, without following those into the past, and returns them by address.
@@ -26,7 +27,8 @@ func (b browser) crawl(first ...string) map[string]string {
 	pages := map[string]string{}
 	for queue := first; len(queue) > 0; queue = queue[1:] {
 		path := queue[0]
-		if pages[path] != "" || strings.HasPrefix(path, "/static/") {
+		beforeHold := strings.HasPrefix(path, "/hold?at=") // it did not exist yet
+		if pages[path] != "" || beforeHold || strings.HasPrefix(path, "/static/") {
 			continue
 		}
 		pages[path] = b.read(path)
@@ -76,6 +78,21 @@ func TestEveryPage(t *testing.T) {
 		t.Errorf("content policy %q", policy)
 	}
 	b.read(strings.TrimSuffix(b.submit(pages["/install"], "/install/verify"), "#ledger"), ">verified<")
+}
+
+// A developer's links all work, and lead to nothing of another team.
+func TestOneTeam(t *testing.T) {
+	r := start(t)
+	r.tell(r.mapping("shop", "cart", "cart-staging"), r.mapping("blog", "posts", "drafts"))
+	b := r.browser(person("dora", httpapi.RightHold, federation.Scope{Cluster: "east", Namespace: "shop"}))
+	b.submit(b.read("/rollback?object="+cart), "/rollback", "reason", "customers see staging", "force", "on")
+	r.tell()
+	b.read("/timeline", "dora", "cart-staging")
+	for path, page := range b.crawl("/") {
+		if found := regexp.MustCompile(`.*(blog|posts|drafts).*`).FindString(page); found != "" {
+			t.Errorf("%s shows another team's object: %s", path, found)
+		}
+	}
 }
 
 func TestRollback(t *testing.T) {

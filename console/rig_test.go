@@ -255,6 +255,7 @@ func (b browser) want(w *httptest.ResponseRecorder, what string, status int, tex
 	b.Helper()
 	body := w.Body.String()
 	_, main, _ := strings.Cut(body, "<main")
+	main, _, _ = strings.Cut(main, "</main>")
 	if w.Code != status {
 		b.Fatalf("%s: status %d, want %d:\n%s", what, w.Code, status, main)
 	}
