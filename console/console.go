@@ -34,9 +34,6 @@ type Config struct {
 	// Client returns a client of the API that acts as the person who made a request. Its error says why they
 	// are not signed in, and is shown to them. It is not called for the paths under /static/.
 	Client func(*http.Request) (*httpapi.Client, error)
-	// Login is the path at which a browser signs in, with the page to return to in the parameter "next". It is "" if
-	// there is none.
-	Login  string
 	Logger *slog.Logger // nil means slog.Default
 }
 

@@ -22,7 +22,6 @@ type visit struct {
 	query url.Values
 	api   *httpapi.Client
 	now   time.Time
-	login string // see Config.Login
 
 	Page   page
 	Caller httpapi.Caller
@@ -42,7 +41,7 @@ type visit struct {
 // visit begins a visit. If the viewer is not signed in, it returns an error, and a visit for the page that says so.
 func (c *console) visit(r *http.Request) (*visit, error) {
 	api, err := c.Client(r)
-	v := &visit{r: r, query: r.URL.Query(), api: api, now: time.Now(), login: c.Login}
+	v := &visit{r: r, query: r.URL.Query(), api: api, now: time.Now()}
 	v.Fleet = v.Param("fleet")
 	if err != nil {
 		return v, signInError(err.Error())
@@ -134,14 +133,6 @@ func (v *visit) Here(pairs ...any) string {
 	}
 	q := set(maps.Clone(v.query), []any{"at", v.At, "done", "", "continue", ""})
 	return address(v.r.URL.Path, set(q, pairs))
-}
-
-// Login returns the address that signs the viewer in and returns to this page, or "" if there is none.
-func (v *visit) Login() string {
-	if v.login == "" {
-		return ""
-	}
-	return address(v.login, query("next", v.Here("at", v.query.Get("at"))))
 }
 
 // A frame is the data of a template: the visit, and what the template is about.
