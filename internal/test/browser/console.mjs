@@ -114,7 +114,7 @@ const stories = {
   },
 
   async 'find a bad change, and roll it back'(page) {
-    await visit(page, '/timeline?host=shop.example.com');
+    await visit(page, '/timeline?namespace=shop');
     const change = page.locator('.change', { has: page.locator('ins', { hasText: 'cart-staging' }) });
     await change.getByRole('link', { name: 'Roll back' }).click();
     await page.locator('.diff del', { hasText: 'cart-staging' }).first().waitFor();
