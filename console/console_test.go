@@ -31,7 +31,11 @@ func (b browser) crawl(first ...string) map[string]string {
 		if pages[path] != "" || beforeHold || strings.HasPrefix(path, "/static/") {
 			continue
 		}
-		pages[path] = b.read(path)
+		w := b.send(http.MethodGet, path, nil)
+		pages[path] = w.Body.String()
+		if _, main, _ := strings.Cut(pages[path], "<main"); w.Code != http.StatusOK {
+			b.Errorf("%s: status %d: %.400s", path, w.Code, main)
+		}
 		if found := unsafe.FindString(pages[path]); found != "" {
 			b.Errorf("%s has %q", path, found)
 		}

@@ -56,7 +56,9 @@ func object(v *visit) (page, error) {
 		name = found.Items[0].Key
 	}
 	var out objectPage
-	if out.Versions, err = v.changes("object", name, "limit", objectVersions); err != nil {
+	// A full key has a page even if nothing is recorded, because routes also name defaults that no cluster has.
+	out.Versions, err = v.changes("object", name, "limit", objectVersions)
+	if err != nil && (v.Ref(name).URL == "" || !errors.Is(err, httpapi.ErrNotFound)) {
 		return page{}, err
 	}
 	for _, e := range out.Versions.Items {
