@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -57,6 +56,8 @@ type process struct {
 	keeper     *pki.Keeper                           // of a part that runs apart; nil in serve
 	drained    <-chan struct{}                       // of an edge; nil for others
 	envoyStats func(context.Context) ([]byte, error) // of an edge with an Envoy of its own; nil for others
+	// stopTrimming ends trimMemory.
+	stopTrimming func()
 
 	// Made once: several clusters share them.
 	collected func() *collector.Metrics
@@ -98,22 +99,11 @@ func openProcess(cfg Config) (*process, error) {
 	if p.lock, err = datadir.Lock(data); err != nil {
 		return nil, err
 	}
+	p.stopTrimming = trimMemory()
 	if err := datadir.CheckFormat(data); err != nil {
 		return nil, errors.Join(err, p.close())
 	}
 	return p, nil
-}
-
-// limitMemory sets Go's soft memory limit to 90 % of the container's, unless GOMEMLIMIT is set. Without it,
-// the heap grows to twice the live data, and the kernel kills a process that would have fitted.
-func limitMemory(log *slog.Logger, container memlimit.Provider) {
-	limit, err := memlimit.Set(memlimit.WithProvider(container))
-	switch {
-	case err != nil:
-		log.Debug("cannot read the container's memory limit", slog.Any("err", err))
-	case limit < math.MaxInt64:
-		log.Info("garbage is collected sooner near the memory limit", slog.Int64("bytes", limit))
-	}
 }
 
 // leastFree is how many bytes a disk must have free not to be called full.
@@ -128,7 +118,10 @@ func (p *process) diskFull() string {
 	return fmt.Sprintf("the disk of %s is full (%d KiB are free): nothing new is recorded or served until space is freed; the current configuration is still served", p.data, free>>10)
 }
 
-func (p *process) close() error { return p.lock.Close() }
+func (p *process) close() error {
+	p.stopTrimming()
+	return p.lock.Close()
+}
 
 func newInstance() string {
 	var b [6]byte

@@ -23,6 +23,8 @@ const (
 	maxPieceBytes = 64 << 20
 	// maxCachedBytes bounds each half of the cache of pieces.
 	maxCachedBytes = 8 << 20
+	// cachedFor is how long that cache lasts after the last piece was added.
+	cachedFor = time.Minute
 	// avoidFor is how long a peer is passed over after a failure.
 	avoidFor = 10 * time.Second
 )
@@ -178,7 +180,8 @@ type pieces struct {
 
 	mu         sync.Mutex // guards what follows
 	young, old map[piece][]byte
-	bytes      int // in young
+	bytes      int         // in young
+	expiry     *time.Timer // calls clear
 }
 
 func (s *pieces) get(c piece) []byte {
@@ -198,4 +201,14 @@ func (s *pieces) put(c piece, b []byte) {
 	}
 	s.young[c] = b
 	s.bytes += len(b)
+	if s.expiry == nil {
+		s.expiry = time.AfterFunc(cachedFor, s.clear)
+	}
+	s.expiry.Reset(cachedFor)
+}
+
+func (s *pieces) clear() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.young, s.old = nil, nil
 }
