@@ -145,7 +145,7 @@ func TestCompare(t *testing.T) {
 		},
 		"a chain": {
 			func(p []any) []any {
-				p[3] = ir.Listener{Name: "l", Address: "0.0.0.0", Port: 8080, InspectTLS: true, Chains: []ir.Chain{chain("clear", ir.Chain{}), chain("tls", tls("a.test"))}}
+				p[3] = ir.Listener{Name: "l", Address: "0.0.0.0", Port: 8080, InspectTLS: true, Chains: []ir.Chain{chain("clear", ir.Chain{}), chain("tls", overTLS("a.test"))}}
 				return p
 			},
 			[]string{"Listener/l: listener changed l on : other listener filters; chain tls (server name a.test, tls) added"},

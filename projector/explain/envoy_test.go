@@ -127,13 +127,25 @@ func named(name string, r ir.Route) ir.Route {
 // startEnvoy serves a snapshot. edit may change the bootstrap.
 func startEnvoy(t *testing.T, s *projector.Snapshot, endpoints map[string]ir.Endpoints, edit func([]byte) []byte) {
 	t.Helper()
+	runEnvoy(t, func(o envoy.StaticOptions) ([]byte, error) {
+		bootstrap, err := envoy.BootstrapStatic(s, endpoints, nil, o)
+		if err != nil {
+			return nil, err
+		}
+		return edit(bootstrap), nil
+	})
+}
+
+// runEnvoy starts an Envoy with the bootstrap that write returns.
+func runEnvoy(t *testing.T, write func(envoy.StaticOptions) ([]byte, error)) {
+	t.Helper()
 	port := testbed.FreePort(t, "127.0.0.1")
-	bootstrap, err := envoy.BootstrapStatic(s, endpoints, nil, envoy.StaticOptions{Admin: envoy.Admin{Address: "127.0.0.1", Port: uint32(port)}})
+	bootstrap, err := write(envoy.StaticOptions{Admin: envoy.Admin{Address: "127.0.0.1", Port: uint32(port)}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	// Envoy would wait a second before it closes the connection of each malformed request.
-	bootstrap = bytes.ReplaceAll(edit(bootstrap), []byte(`"normalize_path"`), []byte(`"delayed_close_timeout": "0s", "normalize_path"`))
+	bootstrap = bytes.ReplaceAll(bootstrap, []byte(`"normalize_path"`), []byte(`"delayed_close_timeout": "0s", "normalize_path"`))
 	e, err := corpus.StartEnvoy(t.Context(), testbed.Envoy(t), bootstrap, net.JoinHostPort("127.0.0.1", strconv.Itoa(port)), t.TempDir())
 	if err != nil {
 		t.Fatal(err)

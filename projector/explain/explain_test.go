@@ -51,7 +51,7 @@ func chain(name string, c ir.Chain) ir.Chain {
 	return c
 }
 
-func tls(names ...string) ir.Chain {
+func overTLS(names ...string) ir.Chain {
 	return ir.Chain{TLSOnly: true, ServerNames: names, TLS: &ir.ServerTLS{Certificates: []string{"east/default/cert/certificate"}}}
 }
 
@@ -87,9 +87,9 @@ func ask(t testing.TB, s *projector.Snapshot, url string, change func(*explain.Q
 // TestChains: the chain is chosen as Envoy does, and what lost says why.
 func TestChains(t *testing.T) {
 	s := snapshot(t, ir.Listener{Name: "l", Address: "0.0.0.0", Port: 8443, InspectTLS: true, Chains: []ir.Chain{
-		chain("clear", ir.Chain{}), chain("exact", tls("a.example.com")), chain("wild", tls("*.example.com")), chain("wilder", tls("*.com")), chain("any", tls()),
-		chain("near", func() ir.Chain { c := tls("n.test"); c.SourceCIDRs = []string{"10.0.0.0/8"}; return c }()),
-		chain("nearer", func() ir.Chain { c := tls("n.test"); c.SourceCIDRs = []string{"10.1.0.0/16"}; return c }()),
+		chain("clear", ir.Chain{}), chain("exact", overTLS("a.example.com")), chain("wild", overTLS("*.example.com")), chain("wilder", overTLS("*.com")), chain("any", overTLS()),
+		chain("near", func() ir.Chain { c := overTLS("n.test"); c.SourceCIDRs = []string{"10.0.0.0/8"}; return c }()),
+		chain("nearer", func() ir.Chain { c := overTLS("n.test"); c.SourceCIDRs = []string{"10.1.0.0/16"}; return c }()),
 	}})
 	for _, c := range []struct{ url, source, want string }{
 		{"https://a.example.com/", "", "exact"},
@@ -132,7 +132,7 @@ func TestChains(t *testing.T) {
 func TestListeners(t *testing.T) {
 	s := snapshot(t,
 		ir.Listener{Name: "http", Address: "0.0.0.0", Port: 8080, Chains: []ir.Chain{chain("clear", ir.Chain{})}},
-		ir.Listener{Name: "https", Address: "0.0.0.0", Port: 8443, InspectTLS: true, Chains: []ir.Chain{chain("tls", tls())}},
+		ir.Listener{Name: "https", Address: "0.0.0.0", Port: 8443, InspectTLS: true, Chains: []ir.Chain{chain("tls", overTLS())}},
 		ir.Listener{Name: "tcp", Address: "0.0.0.0", Port: 6000, Chains: []ir.Chain{chain("raw", ir.Chain{TCP: &ir.TCP{Targets: []ir.Weighted{{Upstream: "a", Weight: 1}, {Upstream: "b", Weight: 3}}}})}},
 	)
 	for _, c := range []struct {

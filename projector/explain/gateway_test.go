@@ -27,22 +27,17 @@ func TestGatewaysAgainstEnvoy(t *testing.T) {
 	for round := range counted(2, 20) {
 		t.Run(fmt.Sprint(round), func(t *testing.T) {
 			g := generator{rand.New(rand.NewPCG(seed, uint64(round)))}
-			cluster := &cluster{t: t}
-			cluster.add("GatewayClass", "chancery", "{controllerName: chancery.dev/gateway-controller}")
+			cluster := newCluster(t)
 			cluster.add("Service", "web", "{clusterIP: 127.0.0.1, selector: {app: web}, ports: [{port: 80}]}")
 			sites := []*site{g.gateway(cluster, "one"), g.gateway(cluster, "two"), g.gateway(cluster, "three")}
-
-			settings := projector.DefaultSettings()
-			settings.BindAddress, settings.AlwaysShard = "127.0.0.1", round%2 == 1
-			settings.Directories = []ledger.ClusterName{"east"}
-			result, _ := compile.Full(readers.All, settings, slices.Values(compile.Objects(cluster.keys, cluster.raws)), projector.Overlay{})
+			s := cluster.compile(round%2 == 1)
 
 			backend, endpoints := startBackend(t), map[string]ir.Endpoints{}
-			for need := range result.Snapshot.All(projector.EndpointNeeds) {
+			for need := range s.All(projector.EndpointNeeds) {
 				endpoints[need.Name] = ir.Endpoints{Addresses: []ir.Endpoint{{IP: backend.Host, Port: backend.Port}}}
 			}
-			startEnvoy(t, result.Snapshot, endpoints, func(bootstrap []byte) []byte { return withRouteNames(t, bootstrap) })
-			g.compare(t, result.Snapshot, sites, counted(1500, 20_000), g.gatewayRequest)
+			startEnvoy(t, s, endpoints, func(bootstrap []byte) []byte { return withRouteNames(t, bootstrap) })
+			g.compare(t, s, sites, counted(1500, 20_000), g.gatewayRequest)
 		})
 	}
 }
@@ -52,6 +47,22 @@ type cluster struct {
 	t    *testing.T
 	keys []ledger.ObjectKey
 	raws [][]byte
+}
+
+// newCluster returns a cluster that has the GatewayClass chancery.
+func newCluster(t *testing.T) *cluster {
+	c := &cluster{t: t}
+	c.add("GatewayClass", "chancery", "{controllerName: chancery.dev/gateway-controller}")
+	return c
+}
+
+// compile compiles the objects for an Envoy on the loopback address, whose ports are those of the listeners.
+func (c *cluster) compile(shards bool) *projector.Snapshot {
+	settings := projector.DefaultSettings()
+	settings.BindAddress, settings.AlwaysShard = "127.0.0.1", shards
+	settings.Directories = []ledger.ClusterName{"east"}
+	result, _ := compile.Full(readers.All, settings, slices.Values(compile.Objects(c.keys, c.raws)), projector.Overlay{})
+	return result.Snapshot
 }
 
 func (c *cluster) add(kind, name, spec string) {

@@ -25,7 +25,10 @@ import (
 // of what they send and receive.
 
 // startBackend starts a server that answers with the path and the host that it got, in hexadecimal.
-func startBackend(t *testing.T) ir.HostPort {
+func startBackend(t *testing.T) ir.HostPort { return startServer(t, echo) }
+
+// startServer calls serve for each connection to the address that it returns.
+func startServer(t *testing.T, serve func(net.Conn)) ir.HostPort {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -42,7 +45,7 @@ func startBackend(t *testing.T) ir.HostPort {
 			if err != nil {
 				return
 			}
-			wg.Go(func() { echo(c) })
+			wg.Go(func() { serve(c) })
 		}
 	})
 	return ir.HostPort{Host: "127.0.0.1", Port: uint32(l.Addr().(*net.TCPAddr).Port)}
