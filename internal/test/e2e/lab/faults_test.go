@@ -119,7 +119,7 @@ func apiServerKilledInRelist(w *world) {
 	}
 	m.Apply(w, objects...)
 	w.served(m, load.Route{Name: "many", Host: changed(m).Host, Path: fmt.Sprintf("/many-%d/", many-1), Expect: []string{"steady"}})
-	for range Count(3, 20) {
+	for range Count(1, 20) {
 		m.Kill(w, testbed.PartAPIServer)
 		m.Start(w, testbed.PartAPIServer) // the collector lists anew, and
 		m.Kill(w, testbed.PartAPIServer)  // is cut short

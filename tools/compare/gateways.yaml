@@ -1,0 +1,27 @@
+# A Gateway for each of the two implementations.
+apiVersion: v1
+kind: Namespace
+metadata: {name: gateways}
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: Gateway
+metadata: {name: chancery, namespace: gateways}
+spec:
+  gatewayClassName: chancery
+  listeners:
+  - {name: http, port: 80, protocol: HTTP, allowedRoutes: {namespaces: {from: All}}}
+---
+apiVersion: gateway.envoyproxy.io/v1alpha1
+kind: EnvoyProxy
+metadata: {name: one-worker, namespace: gateways}
+spec: {concurrency: 1}
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: Gateway
+metadata: {name: peer, namespace: gateways}
+spec:
+  gatewayClassName: peer
+  infrastructure:
+    parametersRef: {group: gateway.envoyproxy.io, kind: EnvoyProxy, name: one-worker}
+  listeners:
+  - {name: http, port: 80, protocol: HTTP, allowedRoutes: {namespaces: {from: All}}}
