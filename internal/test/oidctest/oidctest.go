@@ -3,6 +3,7 @@ package oidctest
 
 import (
 	"context"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -74,7 +75,8 @@ func Start(t testing.TB, groups map[string][]string, callbacks ...string) *Provi
 	}
 	server := httptest.NewUnstartedServer(nil)
 	p := &Provider{Issuer: "http://" + server.Listener.Addr().String() + "/"}
-	handler := exampleop.SetupServer(p.Issuer, withGroups{storage.NewStorageWithClients(users(groups), clients), groups}, nil, false)
+	store := withGroups{storage.NewStorageWithClients(users(groups), clients), groups}
+	handler := exampleop.SetupServer(p.Issuer, store, slog.Default(), false)
 	server.Config.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if p.Down.Load() {
 			http.Error(w, "down", http.StatusServiceUnavailable)
