@@ -86,11 +86,12 @@ func BenchmarkOpenConsoles(b *testing.B) {
 		alone := median()
 		ctx, cancel := context.WithCancel(b.Context())
 		var open sync.WaitGroup
-		for range 100 {
-			tab, changed := r.browser(viewer), make(chan struct{}, 1)
+		for i := range 100 {
+			who := person(fmt.Sprint("viewer-", i), httpapi.RightView, httpapi.Everywhere) // limits are per person
+			tab, changed := r.browser(who), make(chan struct{}, 1)
 			open.Go(func() {
 				defer close(changed)
-				err := r.api.As(viewer).FollowChanges(ctx, func(httpapi.Change) error {
+				err := r.api.As(who).FollowChanges(ctx, func(httpapi.Change) error {
 					select {
 					case changed <- struct{}{}:
 					default:

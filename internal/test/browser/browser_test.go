@@ -40,7 +40,7 @@ func TestConsole(t *testing.T) {
 			exec chancery open --no-browser --client pki/guest/client.yaml`)
 		args[1], args[3] = "stories", ticket.FindString(startUntil(t, viewer, "ticket="))
 	} else {
-		time.Sleep(2 * time.Minute) // for the plots to have something to show
+		time.Sleep(time.Minute) // for the plots to have something to show
 	}
 	node := exec.CommandContext(t.Context(), "node", args...)
 	node.Env = append(os.Environ(), "CHANCERY_BROWSER="+tools)

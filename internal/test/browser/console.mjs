@@ -158,11 +158,14 @@ async function screenshots(page, dir) {
     await visit(page, path);
     await page.screenshot({ path: `${dir}/${name}.png`, fullPage: true });
   };
-  for (const [name, path] of Object.entries(pages)) await shoot(name, path);
-  await page.emulateMedia({ colorScheme: 'dark' });
-  await shoot('timeline-dark', '/timeline?namespace=shop&q=HTTPRoute');
+  const desk = page.viewportSize();
   await page.setViewportSize({ width: 390, height: 800 });
   await shoot('phone', pages.rollback);
+  await page.setViewportSize(desk);
+  await page.emulateMedia({ colorScheme: 'dark' });
+  await shoot('timeline-dark', '/timeline?q=HTTPRoute');
+  await page.emulateMedia({ colorScheme: 'light' });
+  for (const [name, path] of Object.entries(pages)) await shoot(name, path);
 }
 
 try {
