@@ -109,9 +109,9 @@ func wayOf(e explain.Explanation) []stage {
 	for _, d := range e.Destinations {
 		upstreams = append(upstreams, upstream(d))
 	}
-	add("Listener", withLosers(listeners, e.Listeners)...)
+	add("Port", withLosers(listeners, e.Listeners)...)
 	add("Connection", withLosers(chains, e.Chains)...)
-	add("Host", withLosers(hosts, e.Hosts)...)
+	add("Virtual host", withLosers(hosts, e.Hosts)...)
 	add("Route", routes...)
 	add("Filters", filters...)
 	add("Upstream", upstreams...)

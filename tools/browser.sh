@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Prepares .cache/browser for the tests of the console: a link to Chromium, and the pinned packages of npm that
 # drive it. As root, it installs Debian's Chromium, Node.js and npm if they are missing. Otherwise it says what is
-# missing and succeeds, and those tests are skipped.
+# missing and succeeds, and make test leaves those tests out.
 set -euo pipefail
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)

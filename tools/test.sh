@@ -30,6 +30,10 @@ kubernetes) flags=(-p "$at_once") packages=($(on_kubernetes | grep /e2e/) $(on_k
 race) flags=(-short -race) packages=($(concurrent '*.go' ':!api' ':!cmd' ':!internal' ':!projector' ':!tools') $(concurrent 'internal/pki/*.go')) ;;
 *) echo "test: no tests are called $1" >&2; exit 64 ;;
 esac
+if [[ ! -x .cache/browser/chromium && " ${packages[*]} " == *" ./internal/test/browser "* ]]; then
+	echo "test: leaving out internal/test/browser, because there is no Chromium; make browser installs it, as root" >&2
+	packages=($(printf '%s\n' "${packages[@]}" | grep -vx ./internal/test/browser))
+fi
 
 gotestsum=.cache/tools/gotestsum
 go build -modfile=tools/go.mod -o $gotestsum gotest.tools/gotestsum

@@ -21,7 +21,7 @@ var screenshots = flag.String("screenshots", "", "save a picture of every page i
 func TestConsole(t *testing.T) {
 	tools := filepath.Join(testbed.ModuleRoot(t), ".cache", "browser")
 	if _, err := os.Stat(filepath.Join(tools, "chromium")); err != nil {
-		t.Skip("no browser: run make browser, which needs root unless Chromium, Node.js and npm are installed")
+		t.Fatal("no browser: run make browser, which needs root unless Chromium, Node.js and npm are installed")
 	}
 	tmp, err := os.MkdirTemp("", "ch") //nolint:usetesting // t.TempDir is too long for the path of a socket
 	if err != nil {
