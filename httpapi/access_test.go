@@ -2,6 +2,7 @@ package httpapi_test
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"maps"
 	"net/http"
@@ -241,7 +242,7 @@ func TestApproval(t *testing.T) {
 	if p := l.Items[0]; p.ID != "p1" || p.Action != "pin" || p.By != "alice" || p.BySource != "operator" || p.Reason != "5xx" || p.Digest == "" || !strings.HasPrefix(p.Summary, "pin to r1 ") {
 		t.Errorf("what waits: %+v", p)
 	}
-	if s := in.waitStatus(func(httpapi.Status) bool { return true }); len(s.Holds) != 0 || !strings.Contains(strings.Join(s.Notes, "\n"), "p1 by alice needs approval by somebody else") {
+	if s := in.waitStatus(func(httpapi.Status) bool { return true }); len(s.Holds) != 0 || !strings.Contains(fmt.Sprint(s.Notes), "p1 by alice needs approval by somebody else") {
 		t.Errorf("status: %q", s.Notes)
 	}
 	if r, err := bob.Review(ctx, "", "p1"); err != nil || r.Outdated != "" || r.Plan == nil || len(r.Plan.Objects) != 1 {

@@ -34,9 +34,10 @@ var (
 type failure struct {
 	kind   error
 	detail string
+	next   *Action
 }
 
-func (f *failure) Error() string { return f.detail }
+func (f *failure) Error() string { return f.next.After(f.detail) }
 func (f *failure) Unwrap() error { return f.kind }
 
 // Client is a client of the API. It is safe for concurrent use.
@@ -138,6 +139,10 @@ func (c *Client) send(ctx context.Context, method, path string, query url.Values
 
 func failureOf(status int, b []byte) error {
 	f := &failure{detail: problemOf(b)}
+	var p problemWithAction
+	if json.Unmarshal(b, &p) == nil {
+		f.next = p.Next
+	}
 	if f.detail == "" {
 		f.detail = fmt.Sprintf("the API answered %d %s; is --server the address of a Chancery API?", status, http.StatusText(status))
 	}

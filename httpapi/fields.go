@@ -3,6 +3,7 @@ package httpapi
 import (
 	"encoding/json"
 
+	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/kinds"
@@ -68,6 +69,9 @@ func (s *server) changedFields(k ledger.ObjectKey, from, to ledger.Position, lim
 // versionAt returns the newest version of an object that was recorded up to a position, as it may leave the process.
 // It is nil if there is none, or the object was deleted. Raw is nil if the content is not kept.
 func (s *server) versionAt(k ledger.ObjectKey, pos ledger.Position) (*projector.Object, error) {
+	if pos == 0 {
+		return nil, nil //nolint:nilnil // there is none
+	}
 	at, err := s.Ledger.Newest([]ledger.ObjectKey{k}, pos, 1)
 	if err != nil || len(at) == 0 {
 		return nil, err
@@ -85,4 +89,48 @@ func (s *server) versionAt(k ledger.ObjectKey, pos ledger.Position) (*projector.
 		o.Raw, err = shown(k, e.Data)
 	}
 	return o, err
+}
+
+// maxCompared bounds the objects of a hold, and the versions of each, that are compared to find its bad values.
+const maxCompared = 20
+
+// addBadValues adds the bad values to the objects of a gate's hold. The hold records none, because any other
+// version ends it. objects begins with those of the hold, in order.
+func (s *server) addBadValues(h *federation.ActiveHold, objects []HeldObject) error {
+	for i, held := range h.Objects[:min(len(h.Objects), len(objects), maxCompared)] {
+		good, err := s.versionAt(held.Object, held.Good.Position)
+		if err != nil {
+			return err
+		}
+		if held.What != federation.WhatChanged || good == nil || good.Raw == nil {
+			continue
+		}
+		before := h.Position
+		for range maxCompared {
+			bad, err := s.versionAt(held.Object, before)
+			if err != nil {
+				return err
+			}
+			if bad == nil {
+				break
+			}
+			if o, _, err := federation.BadChange(held.Object, good, bad, h.Labels); err == nil && o.Bad == held.Bad {
+				objects[i].Fields = fieldChanges(o.Fields)
+				break
+			}
+			before = bad.Position - 1
+		}
+	}
+	return nil
+}
+
+func fieldChanges(fields []federation.HeldField) (out []FieldChange) {
+	for _, f := range fields {
+		c := FieldChange{Path: f.Path, Bad: f.Bad}
+		if !f.Digest.IsZero() {
+			c.BadDigest = f.Digest.String()
+		}
+		out = append(out, c)
+	}
+	return out
 }

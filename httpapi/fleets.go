@@ -106,7 +106,7 @@ func statusOfAll(all []Status) Status {
 	out.Upgrades, out.BehindSince, out.Missing, out.MissingSince = nil, time.Time{}, 0, time.Time{}
 	out.Envoys, out.Served, out.Behind, out.Errors, out.Warnings = 0, 0, 0, 0, 0
 	out.Clusters, out.Edges, out.Holds, out.PendingDeletions = []Cluster{}, []Edge{}, []Hold{}, []PendingDeletion{}
-	out.Objects, out.Ignored, out.Notes = map[string]int{}, map[string]int{}, []string{}
+	out.Objects, out.Ignored, out.Notes = map[string]int{}, map[string]int{}, []Note{}
 	inSync, noted := 0, map[string]int{}
 	for _, s := range all {
 		one := FleetStatus{Fleet: s.Fleet, Clusters: []string{}, State: s.State, InSync: s.InSync, Envoys: s.Envoys, Served: s.Served, Sentence: s.Sentence}
@@ -142,14 +142,14 @@ func statusOfAll(all []Status) Status {
 			out.Ignored[why] += n
 		}
 		for _, n := range s.Notes {
-			noted[n]++
+			noted[n.Text]++
 		}
 	}
 	for _, s := range all {
 		for _, n := range s.Notes {
-			if noted[n] < len(all) {
-				out.Notes = append(out.Notes, "fleet "+s.Fleet+": "+n)
-			} else if !slices.Contains(out.Notes, n) {
+			if noted[n.Text] < len(all) {
+				out.Notes = append(out.Notes, Note{Text: "fleet " + s.Fleet + ": " + n.Text, Next: n.Next})
+			} else if !slices.ContainsFunc(out.Notes, func(o Note) bool { return o.Text == n.Text }) {
 				out.Notes = append(out.Notes, n) // it is about the install
 			}
 		}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"net"
 	"slices"
 	"strings"
 
@@ -19,6 +20,10 @@ import (
 func (s *server) addHealth(ctx context.Context, fleet string, e *explain.Explanation) error {
 	var q health.Question
 	for _, d := range e.Destinations[:min(len(e.Destinations), health.MaxUpstreams)] {
+		if service, is := serviceOf(d); is && sightOf(ctx).lacks(service) {
+			e.Notes = append(e.Notes, "the endpoints of a Service outside your namespaces are not shown")
+			continue
+		}
 		q.Upstreams = append(q.Upstreams, d.Upstream)
 	}
 	if len(q.Upstreams) == 0 {
@@ -41,6 +46,17 @@ func (s *server) addHealth(ctx context.Context, fleet string, e *explain.Explana
 		}
 	}
 	return nil
+}
+
+// serviceOf returns the Service of a destination. is is false for a DNS name, an IP address and a service in Consul.
+func serviceOf(d explain.Destination) (k ledger.ObjectKey, is bool) {
+	host, _, err := net.SplitHostPort(d.Service)
+	if err != nil || d.Discovery == "DNS" || net.ParseIP(host) != nil {
+		return k, false
+	}
+	cluster, _, _ := strings.Cut(d.Upstream, "/")
+	name, namespace, _ := strings.Cut(host, ".")
+	return ledger.ObjectKey{Cluster: ledger.ClusterName(cluster), Kind: "Service", Namespace: namespace, Name: name}, true
 }
 
 // edgesToAsk returns the online edges with an Envoy of their own, as many as a question may name. Clusters take turns.

@@ -447,6 +447,12 @@ func (s *server) outcomes(ctx context.Context, events []Event) error {
 				}
 				c.cluster = c.key.Cluster
 			}
+			if e.Object != "" && c.next == 0 { // it may be on an earlier page, or not have been selected
+				var err error
+				if c.next, err = s.nextVersion(c.key, e.Position); err != nil {
+					return err
+				}
+			}
 			if x != nil && e.Object == "" {
 				if about := x.About(ledger.Position(e.Position), ledger.Event{}); len(about) > 0 {
 					c.key, c.cluster = about[0], about[0].Cluster // the objects of a decision go out together
@@ -469,9 +475,12 @@ func (s *server) outcomes(ctx context.Context, events []Event) error {
 			if c.fleet(in.State) != in.Fleet.Name {
 				continue
 			}
-			if o := in.Objects.Get(c.key); o != nil && c.Object != "" && uint64(o.Position) == c.Position {
+			switch o := in.Objects.Get(c.key); {
+			case c.Hold != "":
+				events[i].Outcome = c.holdOutcome(in)
+			case o != nil && c.Object != "" && uint64(o.Position) == c.Position:
 				events[i].Outcome = newestOutcome(l, c.key)
-			} else {
+			default:
 				events[i].Outcome = c.outcome(in)
 			}
 		}
@@ -509,6 +518,36 @@ func newestOutcome(l hub.Locator, k ledger.ObjectKey) string {
 	default:
 		return revisionName(l.Inside, s.Revision) + " served"
 	}
+}
+
+// holdOutcome says whether a hold is in force. A freeze and the hold of a gate keep what is served, so no revision is theirs.
+func (c change) holdOutcome(in hub.Inside) string {
+	h := in.Fleet.Hold(c.Hold)
+	if h == nil {
+		return "ended"
+	}
+	if h.Kind == federation.Freeze || h.Authority == federation.OfGate {
+		return "in force"
+	}
+	served := in.Fleet.Target.Revision == h.Revision // a pin makes no revision
+	if h.Kind != federation.Pin {
+		outcome := c.outcome(in)
+		served = outcome == "" || strings.HasSuffix(outcome, " served") || strings.HasSuffix(outcome, " promoted")
+	}
+	if !served {
+		return "in force, not served yet"
+	}
+	return "in force"
+}
+
+// nextVersion returns the position of the first event about an object after a position. It is 0 if there is none, or if that is
+// not among the newest maxVersions.
+func (s *server) nextVersion(k ledger.ObjectKey, after uint64) (uint64, error) {
+	at, err := s.Ledger.Newest([]ledger.ObjectKey{k}, s.Ledger.Size(), maxVersions)
+	if i := slices.Index(at, ledger.Position(after)); i > 0 {
+		return uint64(at[i-1]), err
+	}
+	return 0, err
 }
 
 // revisionName names a revision, with its fleet if there are several.
@@ -617,6 +656,10 @@ func eventOf(pos ledger.Position, e ledger.Event) Event {
 			return v
 		}
 		v.Reason = d.Reason
+		var hold struct{ ID string }
+		if v.Type == federation.HoldDecision && json.Unmarshal(d.Body, &hold) == nil {
+			v.Hold = hold.ID
+		}
 		switch v.Summary, err = federation.Describe(e.Type.Decision(), d.Body); {
 		case err != nil:
 			v.Summary = "unreadable: " + err.Error()

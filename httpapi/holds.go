@@ -58,9 +58,10 @@ func (s *server) registerHolds(api huma.API) {
 	) (*body[Hold], error) {
 		var out body[Hold]
 		var of []ledger.FleetName
+		var found *federation.ActiveHold
 		err := s.inspectAll(ctx, p.Fleet, func(in hub.Inside) {
 			if h := in.Fleet.Hold(p.ID); h != nil {
-				of = append(of, in.Fleet.Name)
+				of, found = append(of, in.Fleet.Name), h
 				out.Body = holdOf(in, h)
 				heldOf(in, h, &out.Body)
 			}
@@ -70,7 +71,11 @@ func (s *server) registerHolds(api huma.API) {
 		case len(of) > 1:
 			err = severalFleets(of)
 		case len(of) == 0:
-			err = huma.Error404NotFound(fmt.Sprintf("there is no hold %q in force; see chancery hold ls, and chancery history --type release for those that ended", p.ID))
+			err = huma.Error404NotFound(fmt.Sprintf("there is no hold %q in force, and those that ended are in the history; see chancery hold ls", p.ID))
+		case found.Authority == federation.OfGate:
+			if err := s.addBadValues(found, out.Body.Objects); err != nil {
+				return nil, s.ledgerProblem(ctx, err)
+			}
 		}
 		return &out, err
 	})
@@ -88,7 +93,7 @@ func holdOf(in hub.Inside, h *federation.ActiveHold) Hold {
 	v := Hold{
 		ID: h.ID, Kind: string(h.Kind), Fleet: string(h.Fleet), Revision: h.Revision, From: h.From, ToPosition: uint64(h.Hold.Position),
 		Cluster: string(h.Scope.Cluster), Namespace: h.Scope.Namespace, Position: uint64(h.Position), At: h.At, By: h.By.Name, BySource: h.By.Source,
-		Reason: h.Reason, Until: h.Until, Ends: endsOf(in, h), Count: len(h.Objects) + len(h.Released),
+		Reason: h.Reason, Until: h.Until, Ends: endsOf(in, h), Next: releaseOf(h), Count: len(h.Objects) + len(h.Released),
 	}
 	if !h.Fingerprint.IsZero() && h.Kind == federation.Pin {
 		v.Fingerprint = h.Fingerprint.String()
@@ -103,28 +108,33 @@ func holdOf(in hub.Inside, h *federation.ActiveHold) Hold {
 	return v
 }
 
-// endsOf says how a hold ends.
+// endsOf says how a hold ends if nobody releases it, or returns "".
 func endsOf(in hub.Inside, h *federation.ActiveHold) string {
-	hand := "chancery hold release " + h.ID
-	self := ""
-	if h.Kind == federation.Freeze {
-		hand = "chancery unfreeze " + h.ID
+	var ways []string
+	if h.Kind == federation.ObjectHold {
+		ways = append(ways, "It ends by itself for each object whose source is fixed.")
+	}
+	if !h.Until.IsZero() {
+		ways = append(ways, "It ends at "+h.Until.UTC().Format(time.DateTime)+" UTC.")
 	}
 	if h.Declared != nil {
 		k := h.Declared.Object
-		source := "kubectl delete hold --namespace " + k.Namespace + " " + k.Name + " in " + string(k.Cluster)
+		how := "deleted in " + string(k.Cluster)
 		if dir, ok := strings.CutPrefix(in.State.Clusters[k.Cluster].Source, "dir:"); ok {
-			source = "the Hold " + k.Namespace + "/" + k.Name + " taken out of the files in " + dir
+			how = "taken out of the files in " + dir
 		}
-		hand = source + ", or: " + hand
+		ways = append(ways, fmt.Sprintf("It ends when the Hold %s/%s is %s.", k.Namespace, k.Name, how))
 	}
-	if h.Kind == federation.ObjectHold {
-		self = "It ends by itself for each object whose source is fixed. "
+	return strings.Join(ways, " ")
+}
+
+// releaseOf returns the action that ends a hold.
+func releaseOf(h *federation.ActiveHold) *Action {
+	a := &Action{Do: DoReleaseHold, ID: h.ID, Fleet: string(h.Fleet)}
+	if h.Kind == federation.Freeze {
+		a.Do = DoUnfreeze
 	}
-	if !h.Until.IsZero() {
-		return fmt.Sprintf("%sIt ends at %s UTC, or with: %s", self, h.Until.UTC().Format(time.DateTime), hand)
-	}
-	return self + "To end it now: " + hand
+	return a
 }
 
 // heldOf lists the objects of a hold: of an object hold all, of a freeze those
@@ -151,13 +161,7 @@ func heldOf(in hub.Inside, h *federation.ActiveHold, v *Hold) {
 				x.Instead = held.By
 			}
 		}
-		for _, f := range o.Fields {
-			c := FieldChange{Path: f.Path, Bad: f.Bad}
-			if !f.Digest.IsZero() {
-				c.BadDigest = f.Digest.String()
-			}
-			x.Fields = append(x.Fields, c)
-		}
+		x.Fields = fieldChanges(o.Fields)
 		add(x)
 	}
 	for _, k := range slices.SortedFunc(maps.Keys(h.Released), ledger.ObjectKey.Compare) {
@@ -214,7 +218,7 @@ func objectHold(in hub.Inside, k ledger.ObjectKey) *ObjectHold {
 	}
 	return &ObjectHold{
 		ID: h.ID, Kind: string(h.Kind), By: h.By.Name, BySource: h.By.Source, At: h.At, Reason: h.Reason,
-		Trial: !ok, Refused: held.Refused, Ends: endsOf(in, h),
+		Trial: !ok, Refused: held.Refused, Ends: endsOf(in, h), Next: releaseOf(h),
 	}
 }
 

@@ -126,7 +126,7 @@ func TestRollback(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if h.Kind != "object" || h.Held != 1 || h.Count != 1 || h.Revision != good || h.By != "tester" || h.Reason != "5xx" || h.Until.IsZero() || !strings.Contains(h.Ends, "chancery hold release h1") {
+	if h.Kind != "object" || h.Held != 1 || h.Count != 1 || h.Revision != good || h.By != "tester" || h.Reason != "5xx" || h.Until.IsZero() || h.Next.Command() != "chancery hold release h1" {
 		t.Errorf("hold %+v", h)
 	}
 	if len(h.Objects) != 1 || h.Objects[0].State != "held" || h.Objects[0].Object != webKey || len(h.Objects[0].Fields) != 1 || string(h.Objects[0].Fields[0].Bad) != "300" {
@@ -223,7 +223,7 @@ func TestFreeze(t *testing.T) {
 	}
 	in.tell(in.east.mapping("web", "other.example.com"), in.east.mapping("new", "web"))
 	s = in.waitStatus(func(s httpapi.Status) bool { return len(s.Holds) == 1 && s.Holds[0].Held == 2 })
-	if h := s.Holds[0]; h.ID != a.Hold || h.Kind != "freeze" || h.Namespace != "default" || !strings.Contains(h.Ends, "chancery unfreeze "+a.Hold) {
+	if h := s.Holds[0]; h.ID != a.Hold || h.Kind != "freeze" || h.Namespace != "default" || h.Next.Command() != "chancery unfreeze "+a.Hold {
 		t.Errorf("hold %+v", h)
 	}
 	if !strings.Contains(s.Sentence, "1 hold") || s.Target.Revision != 1 {

@@ -285,10 +285,10 @@ func (m *moment) asOf(out *Status) {
 	default:
 		out.Sentence = fmt.Sprintf("%s the target was r%d; %d of %d edges had proved it.", when, out.Target.Revision, proved, len(m.Edges))
 	}
-	out.Notes = slices.DeleteFunc(out.Notes, func(n string) bool { return strings.HasPrefix(n, "no replica of the hub") })
+	out.Notes = slices.DeleteFunc(out.Notes, func(n Note) bool { return strings.HasPrefix(n.Text, "no replica of the hub") })
 	out.Notes = append(out.Notes,
-		"objects, revisions and holds are those recorded then; an edge is shown with the newest revision that it had proved by then",
-		"endpoints and certificates are not recorded: the current ones are served with any revision")
+		Note{Text: "objects, revisions and holds are those recorded then; an edge is shown with the newest revision that it had proved by then"},
+		Note{Text: "endpoints and certificates are not recorded: the current ones are served with any revision"})
 }
 
 // snapshot returns the snapshot of a revision: from the snapshot store, or compiled

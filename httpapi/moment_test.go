@@ -97,7 +97,7 @@ func TestReadsAsOfAMoment(t *testing.T) {
 	if then.Target == nil || then.Target.Revision != 1 || len(then.Edges) != 1 || then.Edges[0].Revision != 1 || then.Edges[0].State != httpapi.Serving || then.Newest != 1 {
 		t.Errorf("the status then was %+v", then)
 	}
-	if !strings.Contains(then.Sentence, "the target was r1; 1 of 1 edges had proved it") || !slices.ContainsFunc(then.Notes, func(n string) bool { return strings.Contains(n, "the current ones") }) {
+	if !strings.Contains(then.Sentence, "the target was r1; 1 of 1 edges had proved it") || !slices.ContainsFunc(then.Notes, func(n httpapi.Note) bool { return strings.Contains(n.Text, "the current ones") }) {
 		t.Errorf("it says %q %q", then.Sentence, then.Notes)
 	}
 	edges := ask[httpapi.List[httpapi.Edge]](t, p.c, "/v1/edges", "at", "r"+strconv.FormatUint(p.second, 10))

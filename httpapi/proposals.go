@@ -112,7 +112,7 @@ func (s *server) review(ctx context.Context, fleet, id string) (Review, error) {
 	case len(of) > 1:
 		return out, severalFleets(of)
 	case len(of) == 0:
-		return out, huma.Error404NotFound(fmt.Sprintf("no proposal %q is pending; see chancery hold ls, and chancery history --type settle for those that ended", id))
+		return out, huma.Error404NotFound(fmt.Sprintf("no proposal %q is pending, and those that ended are in the history; see chancery hold ls", id))
 	}
 	r, err := command.Proposed(proposal)
 	var plan command.RollbackPlan

@@ -105,12 +105,13 @@ func (s *server) registerReads(api huma.API) {
 			}
 			if s.Problem != nil && err == nil {
 				if problem := s.Problem(); problem != "" {
-					out.Body.Notes = append([]string{problem}, out.Body.Notes...)
+					out.Body.Notes = append([]Note{noteOf(problem)}, out.Body.Notes...)
 				}
 			}
 			if s.Stream != nil && err == nil {
 				if why := s.Stream(); why != "" {
-					out.Body.Notes = append([]string{"this hub is not connected to NATS (" + why + "): it receives no changes and no reports from edges"}, out.Body.Notes...)
+					text := "this hub is not connected to NATS (" + why + "): it receives no changes and no reports from edges"
+					out.Body.Notes = append([]Note{{Text: text}}, out.Body.Notes...)
 				}
 			}
 			return &out, err
@@ -185,7 +186,11 @@ func objectOf(l hub.Locator, k ledger.ObjectKey) Object {
 		State: string(unknownState), Hold: objectHold(in, k),
 	}
 	s := l.Where(k)
-	v.Delivery, v.Reason, v.Revision = s.Delivery, s.Why, s.Revision
+	why := reasonOf(s)
+	v.Delivery, v.Reason, v.Next, v.Revision = s.Delivery, why.Text, why.Next, s.Revision
+	if v.Next != nil {
+		v.Next.Fleet = v.Fleet
+	}
 	o := in.Objects.Get(k)
 	if _, held := in.HeldVersions.Held(k); o == nil && !held {
 		o = in.Objects.Served(k)
@@ -205,11 +210,13 @@ func objectOf(l hub.Locator, k ledger.ObjectKey) Object {
 			v.Serving = r.Serving.String()
 		}
 		for _, f := range r.Findings {
-			v.Findings = append(v.Findings, findingOf(f, nil))
+			finding := findingOf(f, &k)
+			finding.Object = "" // it is this one
+			v.Findings = append(v.Findings, finding)
 		}
 	}
 	if in.Objects.Get(k) == nil {
-		v.Deleted, v.State, v.Why = true, deletedState, "served until: chancery approve "+v.Key
+		v.Deleted, v.State, v.Why = true, deletedState, "served until its deletion is approved"
 	}
 	return v
 }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -18,21 +20,28 @@ import (
 
 // Rollout is the way of one tenant's changes through the rings.
 type Rollout struct {
-	ID       uint64    `json:"id"`
-	Fleet    string    `json:"fleet"`
-	Tenant   string    `json:"tenant" doc:"CLUSTER:TENANT, with * for a shared namespace; or settings, or the id of a hold"`
-	Kind     string    `json:"kind" enum:"change,overruled,rollback,emergency,upgrade"`
-	State    string    `json:"state" enum:"running,paused,completed,halted,aborted,replaced"`
-	Revision uint64    `json:"revision" doc:"newest revision of the ring that it is in"`
-	Stable   uint64    `json:"stable" doc:"revision of the last ring at that time"`
-	Changed  int       `json:"changed" doc:"number of objects"`
-	Changes  []string  `json:"changes,omitempty" doc:"the first changed objects"`
-	Ended    time.Time `json:"ended,omitzero"`
+	ID       uint64          `json:"id"`
+	Fleet    string          `json:"fleet"`
+	Tenant   string          `json:"tenant" doc:"CLUSTER:TENANT, with * for a shared namespace; or settings, or the id of a hold"`
+	Kind     string          `json:"kind" enum:"change,overruled,rollback,emergency,upgrade"`
+	State    string          `json:"state" enum:"running,paused,completed,halted,aborted,replaced"`
+	Revision uint64          `json:"revision" doc:"newest revision of the ring that it is in"`
+	Stable   uint64          `json:"stable" doc:"revision of the last ring at that time"`
+	Changed  int             `json:"changed" doc:"number of objects"`
+	Changes  []string        `json:"changes,omitempty" doc:"the first changed objects"`
+	Objects  []RolloutObject `json:"objects,omitempty" doc:"what happens to those objects; absent in the status, and as far as it is not known"`
+	Ended    time.Time       `json:"ended,omitzero"`
 	// Waves has those that have begun, at least one. The gates of the one under way are current.
 	Waves   []federation.RolloutWave `json:"waves"`
 	Ahead   []string                 `json:"ahead,omitempty" doc:"rings that are still to come"`
 	Message string                   `json:"message,omitempty" doc:"what it waits for, or why it ended"`
-	Next    string                   `json:"next,omitempty" doc:"what an operator can do"`
+	Next    *Action                  `json:"next,omitempty" doc:"what an operator can do"`
+}
+
+// RolloutObject says what a rollout does to an object.
+type RolloutObject struct {
+	Object string `json:"object"`
+	What   string `json:"what" enum:"created,changed,deleted"`
 }
 
 // Ring returns the last ring that the rollout has reached.
@@ -77,7 +86,9 @@ func (s *server) registerRollouts(api huma.API) {
 				return nil, err
 			}
 			all := p.Cluster+p.Namespace+p.Object == ""
-			return pageOfAll(ctx, s, &fleetListParams{p.FleetParam, p.PageParam}, func(in hub.Inside) (found []Rollout) {
+			fleets := map[string]*federation.FleetState{}
+			out, err := pageOfAll(ctx, s, &fleetListParams{p.FleetParam, p.PageParam}, func(in hub.Inside) (found []Rollout) {
+				fleets[string(in.Fleet.Name)] = in.Fleet
 				for _, r := range slices.Backward(in.Fleet.Rollouts) {
 					if all || slices.ContainsFunc(changesOf(r), selected) {
 						found = append(found, rolloutOf(in, r))
@@ -85,6 +96,15 @@ func (s *server) registerRollouts(api huma.API) {
 				}
 				return found
 			})
+			if err != nil {
+				return nil, err
+			}
+			for i, r := range out.Body.Items {
+				if out.Body.Items[i].Objects, err = s.rolloutObjects(fleets[r.Fleet], r.ID); err != nil {
+					return nil, s.ledgerProblem(ctx, err)
+				}
+			}
+			return out, nil
 		})
 	huma.Register(api, commandOperation(rightOperate, "steer-rollout", "/v1/rollouts/steer", "Promote, pause, resume or abort a rollout"),
 		func(ctx context.Context, p *struct{ Body RolloutCommand }) (*body[command.Answer], error) {
@@ -107,15 +127,63 @@ func changesOf(r federation.Rollout) []ledger.ObjectKey {
 	return slices.SortedFunc(maps.Keys(r.Changes), ledger.ObjectKey.Compare)
 }
 
+// rolloutObjects compares the first objects of a rollout with those that the last ring had. It returns none before the rollout has a
+// revision, and when that is long ago.
+func (s *server) rolloutObjects(f *federation.FleetState, id uint64) (out []RolloutObject, err error) {
+	r := f.Rollout(id)
+	stable, own := f.Revision(r.Stable), f.Revision(r.Revision)
+	if stable == nil || own == nil {
+		return nil, nil
+	}
+	keys := changesOf(*r)
+	for _, k := range keys[:min(len(keys), maxNamed)] {
+		if k == federation.SettingsKey {
+			continue
+		}
+		before, err := s.versionAt(k, f.Revisions.PositionOf(stable, k))
+		if err != nil {
+			return nil, err
+		}
+		after, err := s.versionAt(k, f.Revisions.PositionOf(own, k))
+		if err != nil {
+			return nil, err
+		}
+		what := federation.WhatChanged
+		switch version, underWay := r.Changes[k]; {
+		case underWay && version.Position == 0, !underWay && after == nil:
+			what = federation.WhatDeleted
+		case before == nil:
+			what = federation.WhatCreated
+		}
+		out = append(out, RolloutObject{Object: k.String(), What: string(what)})
+	}
+	return out, nil
+}
+
 // maxNamed bounds the objects that are listed for a rollout.
 const maxNamed = 16
 
-// afterStop says what an operator can do about stopped settings.
-func afterStop(s *federation.Stopped) string {
+// afterStop returns the action that overrules the stop of settings, or nil if there is none.
+func afterStop(f *federation.FleetState, s *federation.Stopped) *Action {
 	if s.Rollout == 0 {
-		return "correct the hub's flags or the Fleet"
+		return nil
 	}
-	return fmt.Sprintf("correct the hub's flags or the Fleet; or, if the change is intended: chancery rollout promote %d --full", s.Rollout)
+	return rolloutAction(DoPromoteFull, f, s.Rollout)
+}
+
+func rolloutAction(do Verb, f *federation.FleetState, id uint64) *Action {
+	return &Action{Do: do, ID: strconv.FormatUint(id, 10), Fleet: string(f.Name)}
+}
+
+// gatesOf returns gates without the command that an approval names: a rollout and an upgrade have it as an action.
+func gatesOf(gates rollout.Gates) rollout.Gates {
+	gates = slices.Clone(gates)
+	for i, g := range gates {
+		if g.Name == rollout.Approval && strings.HasPrefix(g.Detail, "by chancery ") {
+			gates[i].Detail = "by an operator"
+		}
+	}
+	return gates
 }
 
 func rolloutOf(in hub.Inside, r federation.Rollout) Rollout {
@@ -145,9 +213,12 @@ func rolloutOf(in hub.Inside, r federation.Rollout) Rollout {
 	if !r.Ended.IsZero() { // nothing waits any more
 		wave.Gates = slices.DeleteFunc(slices.Clone(wave.Gates), func(g rollout.Gate) bool { return g.State == rollout.Waiting })
 	}
+	for i, w := range out.Waves {
+		out.Waves[i].Gates = gatesOf(w.Gates)
+	}
 	switch failed, waiting := wave.Gates.First(rollout.Failed), wave.Gates.First(rollout.Waiting); {
 	case r.State == federation.Paused:
-		out.Message, out.Next = fmt.Sprintf("paused by %s: %s", r.By.Name, r.Reason), fmt.Sprintf("chancery rollout resume %d", r.ID)
+		out.Message, out.Next = fmt.Sprintf("paused by %s: %s", r.By.Name, r.Reason), rolloutAction(DoResumeRollout, f, r.ID)
 	case r.State == federation.Aborted:
 		out.Message = fmt.Sprintf("aborted by %s: %s", r.By.Name, r.Reason)
 	case failed != nil:
@@ -155,16 +226,16 @@ func rolloutOf(in hub.Inside, r federation.Rollout) Rollout {
 	case waiting != nil:
 		out.Message = fmt.Sprintf("waits for the gate %s (%s)", waiting.Name, waiting.Detail)
 		if out.NeedsApproval() {
-			out.Next = fmt.Sprintf("chancery rollout promote %d", r.ID)
+			out.Next = rolloutAction(DoPromote, f, r.ID)
 		}
 	}
 	for _, h := range f.Holds {
 		if h.Rollout == r.ID {
-			out.Next = "fix the source, and the hold ends by itself; or, if the change is intended: chancery hold release " + h.ID
+			out.Next = releaseOf(h)
 		}
 	}
 	if stopped := in.Progress.Stopped; stopped != nil && stopped.Rollout == r.ID {
-		out.Next = afterStop(stopped)
+		out.Next = afterStop(f, stopped)
 	}
 	return out
 }
@@ -180,16 +251,19 @@ type Upgrade struct {
 	Ready   int           `json:"ready" doc:"number of ready edges with the new release"`
 	Waiting int           `json:"waiting" doc:"number of edges with the new release that await their permit"`
 	Gates   rollout.Gates `json:"gates,omitempty"`
+	Next    *Action       `json:"next,omitempty" doc:"what an operator can do"`
 }
 
-// String describes the upgrade, and what an operator can do.
-func (u Upgrade) String() string {
+// String describes the upgrade for the command line, with what an operator can do.
+func (u Upgrade) String() string { return u.Next.After(u.text()) }
+
+func (u Upgrade) text() string {
 	out := fmt.Sprintf("the upgrade of the edges %s to %s is %s (%d ready, %d waiting)", u.Pool, u.To, u.State, u.Ready, u.Waiting)
 	if failed := u.Gates.First(rollout.Failed); failed != nil && u.State != string(federation.Aborted) {
 		out += fmt.Sprintf(": it failed the gate %s (%s)", failed.Name, failed.Detail)
 	}
 	if u.State != string(federation.Running) {
-		return out + "; return to " + u.From + ", or try again: chancery rollout promote --upgrade " + u.Pool
+		return out + "; return to " + u.From + ", or try again"
 	}
 	if waiting := u.Gates.First(rollout.Waiting); waiting != nil {
 		out += fmt.Sprintf(": ring %s waits for the gate %s (%s)", u.Ring, waiting.Name, waiting.Detail)
@@ -202,9 +276,13 @@ func upgradesOf(in hub.Inside) (out []Upgrade) {
 	pools := in.Pools
 	for _, name := range pools.Upgrading("") {
 		p := pools.ByIdentity[name]
-		u := Upgrade{string(in.Fleet.Name), name, p.Upgrade.From, p.Upgrade.To, string(p.Upgrade.State), p.Ring, p.Ready, p.Waiting, p.Gates}
+		u := Upgrade{string(in.Fleet.Name), name, p.Upgrade.From, p.Upgrade.To, string(p.Upgrade.State), p.Ring, p.Ready, p.Waiting, gatesOf(p.Gates), nil}
 		if p.Gates == nil {
-			u.Gates = p.Upgrade.Gates
+			u.Gates = gatesOf(p.Upgrade.Gates)
+		}
+		waiting := u.Gates.First(rollout.Waiting)
+		if u.State != string(federation.Running) || waiting != nil && waiting.Name == rollout.Approval {
+			u.Next = &Action{Do: DoPromoteUpgrade, ID: name, Fleet: u.Fleet}
 		}
 		out = append(out, u)
 	}

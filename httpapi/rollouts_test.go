@@ -157,6 +157,10 @@ func TestAVersionThatAGateTookBackIsNotServed(t *testing.T) {
 	r.is("mapping/shop", projector.DeliveryHeld, "failed the gate budget")
 	r.arrives(httpapi.Wait{}, projector.DeliveryHeld, "its change failed, and is held")
 
+	r.run("hold show h1", 0, `spec.service +bad: "10.0.1.2"`)
+	r.run("history --type hold", 0, `h1.* in force\n`)
+	r.noCommands()
+
 	// History says how far each version came.
 	r.failing.Store(false)
 	r.tell(r.route("shop", "10.0.1.3"))
@@ -171,6 +175,8 @@ func TestAVersionThatAGateTookBackIsNotServed(t *testing.T) {
 	if !regexp.MustCompile(`^r\d+ promoted, r\d+ halted, r1 promoted$`).MatchString(got) {
 		t.Errorf("outcomes, newest first: %s", got)
 	}
+	r.waitStatus(func(s httpapi.Status) bool { return len(s.Holds) == 0 })
+	r.run("history --type hold", 0, `h1.* ended\n`)
 }
 
 func TestAFleetIsServedWithItsSettings(t *testing.T) {

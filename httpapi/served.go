@@ -32,7 +32,9 @@ func (s *server) pinned(ctx context.Context, fleet string) (context.Context, *Ob
 			return
 		}
 		if served := in.Fleet.Revision(p.Revision); served != nil {
-			r, pin = *served, &ObjectHold{ID: p.ID, Kind: string(p.Kind), By: p.By.Name, BySource: p.By.Source, At: p.At, Reason: p.Reason, Ends: endsOf(in, p)}
+			r, pin = *served, &ObjectHold{
+				ID: p.ID, Kind: string(p.Kind), By: p.By.Name, BySource: p.By.Source, At: p.At, Reason: p.Reason, Ends: endsOf(in, p), Next: releaseOf(p),
+			}
 		}
 	})
 	if err != nil || pin == nil {

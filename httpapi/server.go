@@ -176,7 +176,7 @@ func (s *server) routes() http.Handler {
 	config.DocsPath, config.SchemasPath = "", ""
 	config.Components.Schemas = huma.NewMapRegistry("#/components/schemas/", schemaName)
 	config.RejectUnknownQueryParameters = true
-	config.Transformers = []huma.Transformer{s.redactAnswer}
+	config.Transformers = []huma.Transformer{s.redactAnswer, addActions}
 	api := humago.New(mux, config)
 	api.UseMiddleware(s.allow(api), s.travel(api))
 	s.registerWhoAmI(api)
@@ -205,6 +205,7 @@ func (s *server) routes() http.Handler {
 	s.registerContent(api)
 	s.registerProof(api)
 	s.registerExport(api)
+	describeActions(api)
 	outer := http.NewServeMux()
 	outer.Handle("/", mux)
 	for _, content := range []string{"/v1/snapshots/", "/v1/chunks/"} {

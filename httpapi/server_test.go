@@ -150,7 +150,7 @@ func TestStory(t *testing.T) {
 	t.Run("an event of a newer chancery", func(t *testing.T) {
 		in.tell(in.east.sign(ledger.Event{Type: "dev.chancery.cluster.weather.v1", Subject: ledger.SyncSubject("east"), Data: json.RawMessage(`{}`)}))
 		s := in.waitStatus(func(s httpapi.Status) bool {
-			return len(s.Notes) > 0 && strings.Contains(strings.Join(s.Notes, " "), "cluster.weather")
+			return len(s.Notes) > 0 && strings.Contains(fmt.Sprint(s.Notes), "cluster.weather")
 		})
 		l, err := c.History(ctx, url.Values{"type": {"dev.chancery.cluster.weather.v1"}})
 		if err != nil {
@@ -176,7 +176,7 @@ func TestStory(t *testing.T) {
 		in.tell(empty.sign(ledger.Event{Type: ledger.SyncBegin, Subject: ledger.SyncSubject("east"), Data: json.RawMessage(`{}`)}), empty.end())
 		s := in.waitStatus(func(s httpapi.Status) bool { return len(s.PendingDeletions) == 1 })
 		served := before.Clusters[0].Objects - 2 // but for one that was rejected, and a Secret that nothing refers to
-		if w := s.PendingDeletions[0]; w.Cluster != "east" || w.Count != served || !strings.Contains(w.Message, "chancery approve --cluster east") {
+		if w := s.PendingDeletions[0]; w.Cluster != "east" || w.Count != served || !strings.Contains(w.Next.Command(), "chancery approve --cluster east") {
 			t.Errorf("pending: %+v", w)
 		}
 		if _, err := c.ApproveDeletions(ctx, httpapi.ApproveDeletionsCommand{Reason: "test", Cluster: "east"}); !errors.Is(err, httpapi.ErrInvalid) {

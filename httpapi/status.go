@@ -24,7 +24,7 @@ func statusOf(in hub.Inside, install string, replicas replica.Status) Status {
 		Fleet: string(f.Name), Install: install, Now: in.Now, Position: uint64(in.State.Position), Term: in.State.Term,
 		Deciding: in.Deciding, LastGood: f.LastGood, Envoys: in.Answers.Envoys, Served: in.Answers.Served, Behind: in.Answers.Behind,
 		Clusters: clustersOf(in), Edges: edgesOf(in), Holds: holdsOf(in), PendingDeletions: pendingDeletions(in),
-		Upgrades: upgradesOf(in), Objects: map[string]int{}, Ignored: map[string]int{}, Notes: []string{},
+		Upgrades: upgradesOf(in), Objects: map[string]int{}, Ignored: map[string]int{}, Notes: []Note{},
 	}
 	if !in.Compiled.IsZero() {
 		out.Compiled = in.Compiled.String()
@@ -42,7 +42,7 @@ func statusOf(in hub.Inside, install string, replicas replica.Status) Status {
 		out.Rollouts = append(out.Rollouts, rolloutOf(in, *r))
 	}
 	if stopped := in.Progress.Stopped; stopped != nil {
-		out.Stopped = &Stopped{Rollout: stopped.Rollout, Message: stopped.Message, Next: afterStop(stopped)}
+		out.Stopped = &Stopped{Rollout: stopped.Rollout, Message: stopped.Message, Next: afterStop(f, stopped)}
 	}
 	for _, k := range in.Progress.Pending() {
 		if !in.Progress.Where(k).Served {
@@ -83,7 +83,9 @@ func statusOf(in hub.Inside, install string, replicas replica.Status) Status {
 		out.Warnings += len(s.Throttled)
 	}
 	out.notes(in, newest)
-	out.Notes = append(out.Notes, replicaNotes(in, replicas)...)
+	for _, text := range replicaNotes(in, replicas) {
+		out.Notes = append(out.Notes, Note{Text: text})
+	}
 	if out.State = fleetState(in); out.State == Serving && holdsAnything(in) {
 		out.State = Held
 	}
@@ -151,7 +153,11 @@ const maxNotesOfAKind = 8
 const unknownState projector.ObjectState = "unknown"
 
 func (s *Status) notes(in hub.Inside, newest *federation.RevisionState) {
-	note := func(format string, args ...any) { s.Notes = append(s.Notes, fmt.Sprintf(format, args...)) }
+	fleet := string(in.Fleet.Name)
+	suggest := func(next *Action, format string, args ...any) {
+		s.Notes = append(s.Notes, Note{Text: fmt.Sprintf(format, args...), Next: next})
+	}
+	note := func(format string, args ...any) { suggest(nil, format, args...) }
 	switch {
 	case in.Following && in.Leader.Replica == "":
 		note("no replica of the hub is deciding: changes wait until one does")
@@ -181,10 +187,11 @@ func (s *Status) notes(in hub.Inside, newest *federation.RevisionState) {
 	blocked := slices.DeleteFunc(in.Progress.Pending(), func(k ledger.ObjectKey) bool { return !in.Progress.Where(k).Blocked })
 	for i, k := range blocked {
 		if i == maxNotesOfAKind {
-			note("%d more changes wait; see chancery get", len(blocked)-i)
+			suggest(&Action{Do: SeeObjects, Fleet: fleet}, "%d more changes wait", len(blocked)-i)
 			break
 		}
-		note("%s: %s", k, in.Progress.Where(k).Why)
+		why := noteOf(in.Progress.Where(k).Why)
+		suggest(why.Next, "%s: %s", k, why.Text)
 	}
 	for _, tenant := range slices.Sorted(maps.Keys(in.Fleet.Paused)) {
 		if !slices.ContainsFunc(s.Rollouts, func(r Rollout) bool { return r.Tenant == tenant }) {
@@ -193,26 +200,33 @@ func (s *Status) notes(in hub.Inside, newest *federation.RevisionState) {
 		}
 	}
 	for _, u := range s.Upgrades {
-		note("%s", u)
+		suggest(u.Next, "%s", u.text())
 	}
 	if empty := emptyRings(in); len(empty) > 0 {
 		note("these rings have no edge, and so try no change: %s; compare their labels with those of the edges", strings.Join(empty, ", "))
 	}
 	if s.Stopped != nil {
-		note("the new settings are stopped, and changes are served with the previous ones: %s; %s", s.Stopped.Message, s.Stopped.Next)
+		remedy := "correct the hub's flags or the Fleet"
+		if s.Stopped.Next != nil {
+			remedy += "; or, if the change is intended, promote it"
+		}
+		suggest(s.Stopped.Next, "the new settings are stopped, and changes are served with the previous ones: %s; %s", s.Stopped.Message, remedy)
 	}
 	if l := in.Fleet.Lost; l != nil && in.Now.Sub(l.Found) < lossShown {
-		note("%s is lost since %s UTC; make lost decisions, such as holds, again: chancery history --type lost", l.Extent(), l.Found.UTC().Format(time.DateTime))
+		suggest(&Action{Do: SeeLosses, Fleet: fleet}, "%s is lost since %s UTC; make lost decisions, such as holds, again",
+			l.Extent(), l.Found.UTC().Format(time.DateTime))
 	}
 	for _, p := range in.Fleet.Proposals {
-		note("%s by %s needs approval by somebody else until %s UTC (chancery hold approve %[1]s): %[4]s", p.ID, p.By.Name, p.Until.UTC().Format(time.DateTime), p.Summary)
+		suggest(&Action{Do: DoApproveProposal, ID: p.ID, Fleet: fleet}, "%s by %s needs approval by somebody else until %s UTC: %s",
+			p.ID, p.By.Name, p.Until.UTC().Format(time.DateTime), p.Summary)
 	}
 	for i, d := range in.Declined {
 		if i == maxNotesOfAKind {
 			note("%d more Holds are refused; see the log", len(in.Declined)-i)
 			break
 		}
-		note("the Hold %s is refused: %s", d.Object, d.Message)
+		why := noteOf(d.Message)
+		suggest(why.Next, "the Hold %s is refused: %s", d.Object, why.Text)
 	}
 	for _, cluster := range s.Clusters {
 		if !cluster.CutOff.IsZero() {
@@ -225,7 +239,7 @@ func (s *Status) notes(in hub.Inside, newest *federation.RevisionState) {
 			note("cluster %s: %s", cluster.Cluster, cluster.Problem)
 		}
 		if n := len(cluster.Throttled); n > 0 {
-			note("cluster %s has %s over the share, such as %q: the changes there wait; see chancery get findings",
+			suggest(&Action{Do: SeeFindings, Cluster: cluster.Cluster}, "cluster %s has %s over the share, such as %q: the changes there wait",
 				cluster.Cluster, Count(n, "namespace"), cluster.Throttled[0])
 		}
 	}
@@ -445,9 +459,36 @@ func clustersOf(in hub.Inside) []Cluster {
 	return out
 }
 
+// replacedEdges returns the offline edges that nobody misses, because others with their identity are online: those that
+// stopped in order, and those that federation.MissingEnvoys does not count.
+func replacedEdges(in hub.Inside) map[string]bool {
+	pools, online := map[string]map[string]federation.SeenEdge{}, map[string]bool{} // by identity
+	for name, e := range in.Edges {
+		identity := federation.IdentityOf(name)
+		if pools[identity] == nil {
+			pools[identity] = map[string]federation.SeenEdge{}
+		}
+		e.Remote = true // so that only silence counts, and not an online edge that lacks its Envoy
+		pools[identity][name] = e
+		online[identity] = online[identity] || e.Online(in.Now)
+	}
+	replaced := map[string]bool{}
+	for identity, pool := range pools {
+		missing, since := federation.MissingEnvoys(pool, in.Now)
+		for name, e := range pool {
+			missed := !e.Stopping && missing > 0 && !e.At.Before(since) // the longest silent are replaced first
+			replaced[name] = online[identity] && !e.Online(in.Now) && !missed
+		}
+	}
+	return replaced
+}
+
 func edgesOf(in hub.Inside) []Edge {
-	out, rings := []Edge{}, ringsOf(in)
+	out, rings, gone := []Edge{}, ringsOf(in), replacedEdges(in)
 	for _, name := range slices.Sorted(maps.Keys(in.Edges)) {
+		if gone[name] {
+			continue
+		}
 		e, ring := in.Edges[name], cmp.Or(rings[name], "default")
 		v := Edge{
 			Name: e.Edge, Fleet: string(e.Fleet), Ring: ring, Revision: e.Revision, Generation: e.Generation,
@@ -487,23 +528,20 @@ func pendingDeletions(in hub.Inside) []PendingDeletion {
 	}
 	for i := range out {
 		w := &out[i]
-		const named = 3
-		what := strings.Join(w.Objects[:min(len(w.Objects), named)], ", ")
-		if more := w.Count - named; more > 0 {
+		what := strings.Join(w.Objects[:min(len(w.Objects), namedDeletions)], ", ")
+		if more := w.Count - namedDeletions; more > 0 {
 			what += fmt.Sprintf(" and %d more", more)
 		}
-		until := "until"
+		until := "that is approved"
+		w.Next = &Action{Do: DoApproveDeletions, Fleet: string(in.Fleet.Name), Cluster: w.Cluster, Namespace: w.Namespaces[0]}
 		if len(w.Namespaces) > 1 {
-			until = "until each namespace approves its own"
+			until, w.Next.Do, w.Next.Namespace = "each namespace approves its own", SeeDeletions, ""
 		}
-		w.Message = fmt.Sprintf("%s deleted %s; still served %s: %s", w.Cluster, what, until, w.Command())
-		if w.Count > named {
-			w.Message += " (chancery get --state deleted lists them)"
-		}
+		w.Message = fmt.Sprintf("%s deleted %s; still served until %s", w.Cluster, what, until)
 	}
 	if l := in.Lost; l != nil {
-		out = append(out, PendingDeletion{Lost: true, Message: fmt.Sprintf("%s is lost, with decisions such as holds; "+
-			"edge %s serves r%d from before the loss (%s UTC, generation %d), and what is compiled now differs; edges keep what they serve until the clusters produce the same again, or until: chancery resume",
+		out = append(out, PendingDeletion{Lost: true, Next: &Action{Do: DoResume, Fleet: string(in.Fleet.Name)}, Message: fmt.Sprintf("%s is lost, with decisions such as holds; "+
+			"edge %s serves r%d from before the loss (%s UTC, generation %d), and what is compiled now differs; edges keep what they serve until the clusters produce the same again, or until an operator resumes",
 			l.Extent(), l.Edge, l.Revision, l.At.UTC().Format(time.DateTime), l.Generation)})
 	}
 	return out

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"encoding/json"
+	"strings"
 	"time"
 
 	"github.com/chancery-dev/chancery/ledger"
@@ -70,7 +71,7 @@ type Status struct {
 	Ignored          map[string]int    `json:"ignored,omitempty" doc:"counts of ignored objects by the reason"`
 	Errors           int               `json:"errors" doc:"number of error findings"`
 	Warnings         int               `json:"warnings" doc:"number of warning findings"`
-	Notes            []string          `json:"notes" doc:"what else an operator should know"`
+	Notes            []Note            `json:"notes" doc:"what else an operator should know"`
 }
 
 // Replica is a replica of the hub, as seen by the one that answers.
@@ -87,9 +88,9 @@ type Replica struct {
 
 // Stopped says why a fleet keeps its previous settings. Other changes go on.
 type Stopped struct {
-	Rollout uint64 `json:"rollout,omitempty" doc:"the rollout that failed; absent if an Envoy refused the settings outside of one"`
-	Message string `json:"message"`
-	Next    string `json:"next" doc:"what an operator can do"`
+	Rollout uint64  `json:"rollout,omitempty" doc:"the rollout that failed; absent if an Envoy refused the settings outside of one"`
+	Message string  `json:"message"`
+	Next    *Action `json:"next,omitempty" doc:"what an operator can do, besides correcting the hub's flags or the Fleet"`
 }
 
 // RingTarget is the revision of a ring that rollouts have reached.
@@ -182,7 +183,8 @@ type Hold struct {
 	BySource    string    `json:"bySource,omitempty"`
 	Reason      string    `json:"reason,omitempty"`
 	Until       time.Time `json:"until,omitzero" doc:"when the hold ends at the latest"`
-	Ends        string    `json:"ends" doc:"how it ends"`
+	Ends        string    `json:"ends,omitempty" doc:"how it ends, if nobody releases it"`
+	Next        *Action   `json:"next,omitempty" doc:"what ends it now"`
 	// Count is the number of objects that the hold names. Held is the number of objects that are
 	// compiled in another version than the source's, or for a freeze the number of waiting changes.
 	// Trial is the number of objects whose source is compiled but not promoted yet.
@@ -223,18 +225,33 @@ type PendingDeletion struct {
 	Namespaces []string `json:"namespaces,omitempty" doc:"namespaces of the objects, at most 100"`
 	Lost       bool     `json:"lost,omitempty" doc:"nothing is removed: the ledger lost records, and edges serve what they have"`
 	Message    string   `json:"message"`
+	Next       *Action  `json:"next,omitempty"`
 }
 
 // Command returns the command that approves the deletions of one namespace, never those of several teams.
 func (d PendingDeletion) Command() string {
-	command := "chancery approve --cluster " + d.Cluster
+	a := Action{Do: DoApproveDeletions, Cluster: d.Cluster}
 	switch {
+	case d.Lost:
+		a.Do = DoResume
 	case len(d.Namespaces) > 1:
-		command += " --namespace NAME"
-	case len(d.Namespaces) == 1 && d.Namespaces[0] != "":
-		command += " --namespace " + d.Namespaces[0]
+		a.Namespace = "NAME"
+	case len(d.Namespaces) == 1:
+		a.Namespace = d.Namespaces[0]
 	}
-	return command
+	return a.Command()
+}
+
+// namedDeletions is how many objects the message of a PendingDeletion names.
+const namedDeletions = 3
+
+// String returns the message for the command line.
+func (d PendingDeletion) String() string {
+	text := d.Message + ": " + d.Command()
+	if d.Count > namedDeletions {
+		text += " (chancery get --state deleted lists them)"
+	}
+	return text
 }
 
 // Object is an object with the compiler's report.
@@ -267,6 +284,7 @@ type Object struct {
 	// running hub, both are absent unless it is known that the version is not served.
 	Delivery projector.Delivery `json:"delivery,omitempty" enum:"served,waiting,held,rejected,inactive"`
 	Reason   string             `json:"reason,omitempty"`
+	Next     *Action            `json:"next,omitempty" doc:"what gets this version served, or says more"`
 	Revision uint64             `json:"revision,omitempty" doc:"first revision that served this version, or one that serves an older version"`
 	// Hold is the hold that serves another version, or whose end is on trial.
 	Hold *ObjectHold `json:"hold,omitempty"`
@@ -286,21 +304,23 @@ type ObjectHold struct {
 	At       time.Time `json:"at"`
 	Reason   string    `json:"reason,omitempty"`
 	// Trial means that the source is compiled, and that the hold ends when it is promoted.
-	Trial   bool   `json:"trial,omitempty"`
-	Refused string `json:"refused,omitempty" doc:"an Envoy's message about its fixed version"`
-	Ends    string `json:"ends" doc:"how it ends"`
+	Trial   bool    `json:"trial,omitempty"`
+	Refused string  `json:"refused,omitempty" doc:"an Envoy's message about its fixed version"`
+	Ends    string  `json:"ends,omitempty" doc:"how it ends, if nobody releases it"`
+	Next    *Action `json:"next,omitempty" doc:"what ends it now"`
 }
 
 // Finding is a finding about an object.
 type Finding struct {
-	Code     string `json:"code"`
-	Severity string `json:"severity" enum:"error,warning,info"`
-	Object   string `json:"object,omitempty"`
-	Path     string `json:"path,omitempty"`
-	Message  string `json:"message"`
-	Other    string `json:"other,omitempty"`
-	Title    string `json:"title,omitempty" doc:"what this code is about"`
-	Remedy   string `json:"remedy,omitempty"`
+	Code     string  `json:"code"`
+	Severity string  `json:"severity" enum:"error,warning,info"`
+	Object   string  `json:"object,omitempty"`
+	Path     string  `json:"path,omitempty"`
+	Message  string  `json:"message"`
+	Other    string  `json:"other,omitempty"`
+	Title    string  `json:"title,omitempty" doc:"what this code is about"`
+	Remedy   string  `json:"remedy,omitempty"`
+	Next     *Action `json:"next,omitempty"`
 }
 
 // Event is one entry of the ledger, without its body.
@@ -311,6 +331,7 @@ type Event struct {
 	Type     string    `json:"type" doc:"put, delete, sync-begin, …, or a decision's name"`
 	Object   string    `json:"object,omitempty"`
 	Scope    string    `json:"scope,omitempty" doc:"fleet of a decision"`
+	Hold     string    `json:"hold,omitempty" doc:"id of the hold that the event makes"`
 	By       string    `json:"by,omitempty"`
 	// BySource says how By is known.
 	BySource string `json:"bySource,omitempty"`
@@ -320,7 +341,7 @@ type Event struct {
 	Skipped     int64  `json:"skipped,omitempty" doc:"versions of the object before this event that were not recorded"`
 	Summary     string `json:"summary,omitempty"`
 	Reason      string `json:"reason,omitempty" doc:"the operator's reason"`
-	Outcome     string `json:"outcome,omitempty" doc:"what became of a change: the first revision with it and whether that is served, or that the object is rejected, ignored or held"`
+	Outcome     string `json:"outcome,omitempty" doc:"what became of a change: the first revision with it and whether that is served, or that the object is rejected, ignored or held; of a hold, whether it is in force or has ended"`
 	ID          string `json:"id"`
 	// Fields is set for a put, if the parameter fields asks for it.
 	Fields     []FieldDiff `json:"fields,omitempty" doc:"the fields that differ from the previous version"`
@@ -407,6 +428,15 @@ func findingOf(f projector.Finding, object *ledger.ObjectKey) Finding {
 		if info.Code == f.Code {
 			out.Title, out.Remedy = info.Title, info.Remedy
 		}
+	}
+	switch {
+	case object == nil:
+	case f.Code == projector.CodeHeld:
+		out.Message = strings.TrimSuffix(f.Message, "; chancery hold release ends it")
+		out.Remedy, out.Next = "correct the object or, if the change is intended, release its hold", &Action{Do: SeeHolds}
+	case f.Code == projector.CodeDeleted, f.Code == projector.CodeFleetDeleted:
+		out.Message = strings.Replace(f.Message, "until chancery approve "+out.Object, "until that is approved", 1)
+		out.Remedy, out.Next = "create the object again to keep it, or approve its deletion", &Action{Do: DoApproveDeletions, Object: out.Object}
 	}
 	return out
 }

@@ -44,7 +44,7 @@ func (in *install) is(object string, want projector.Delivery, text string) {
 	if err := c.Get(in.t.Context(), "/v1/objects", url.Values{"object": {object}}, &l); err != nil {
 		in.t.Fatal(err)
 	}
-	if o := l.Items[0]; o.Delivery != want || !strings.Contains(o.Reason, text) {
+	if o := l.Items[0]; o.Delivery != want || !strings.Contains(o.Next.After(o.Reason), text) {
 		in.t.Errorf("get %s: %s %q, want %s %q", object, o.Delivery, o.Reason, want, text)
 	}
 	h, err := c.History(in.t.Context(), url.Values{"object": {object}, "type": {"put"}})

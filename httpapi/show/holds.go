@@ -133,10 +133,19 @@ func Hold(w io.Writer, h httpapi.Hold, o Options) error {
 		HoldKind string  `json:"holdKind"`
 	}{Hold: h, HoldKind: h.Kind}
 	return view{kind: "Hold", data: document, names: []string{h.ID}, text: func(b *strings.Builder) {
-		if holdText(b, h, o); h.Ends != "" {
-			b.WriteString("\n" + Clean(h.Ends) + "\n")
+		holdText(b, h, o)
+		if text := howItEnds(h.Ends, h.Next); text != "" {
+			b.WriteString("\n" + Clean(text) + "\n")
 		}
 	}}.write(w, o)
+}
+
+// howItEnds says how a hold ends by itself, and by which command.
+func howItEnds(ends string, next *httpapi.Action) string {
+	if next == nil {
+		return ends
+	}
+	return next.After(strings.TrimSpace(ends + " To end it now"))
 }
 
 func holdText(b *strings.Builder, h httpapi.Hold, o Options) {
@@ -226,5 +235,5 @@ func objectHold(b *strings.Builder, h httpapi.ObjectHold) {
 	if h.Refused != "" {
 		b.WriteString("    the fixed version was refused: " + Clean(h.Refused) + "\n")
 	}
-	b.WriteString("    " + Clean(h.Ends) + "\n")
+	b.WriteString("    " + Clean(howItEnds(h.Ends, h.Next)) + "\n")
 }

@@ -3,6 +3,7 @@ package show
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -40,6 +41,9 @@ func Rollout(w io.Writer, r httpapi.Rollout, o Options) error {
 			fmt.Fprintf(b, "Ring %s: %s\n", Clean(r.Ring()), Clean(r.Message))
 		}
 		for _, k := range r.Changes {
+			if i := slices.IndexFunc(r.Objects, func(o httpapi.RolloutObject) bool { return o.Object == k }); i >= 0 {
+				k += "   " + r.Objects[i].What
+			}
 			b.WriteString("  " + Clean(k) + "\n")
 		}
 		if more := r.Changed - len(r.Changes); more > 0 {
@@ -63,8 +67,21 @@ func Rollout(w io.Writer, r httpapi.Rollout, o Options) error {
 		}
 		b.WriteString("\n")
 		t.write(b, o)
-		if r.Next != "" {
-			b.WriteString("\nnext: " + Clean(r.Next) + "\n")
+		if r.Next != nil {
+			b.WriteString("\nnext: " + Clean(rolloutAdvice(r)) + "\n")
 		}
 	}}.write(w, o)
+}
+
+// rolloutAdvice says what can be done about a rollout, or returns "".
+func rolloutAdvice(r httpapi.Rollout) string {
+	switch {
+	case r.Next == nil:
+		return ""
+	case r.Next.Do == httpapi.DoReleaseHold:
+		return r.Next.After("fix the source, and the hold ends by itself; or, if the change is intended")
+	case r.Next.Do == httpapi.DoPromoteFull:
+		return r.Next.After("correct the hub's flags or the Fleet; or, if the change is intended")
+	}
+	return r.Next.Command()
 }

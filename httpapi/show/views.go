@@ -82,7 +82,7 @@ func statusText(b *strings.Builder, s httpapi.Status, o Options) {
 	waiting := func(heading string, lost bool) {
 		for _, p := range s.PendingDeletions {
 			if p.Lost == lost {
-				b.WriteString(heading + "  " + Clean(p.Message) + "\n")
+				b.WriteString(heading + "  " + Clean(p.String()) + "\n")
 				heading = ""
 			}
 		}
@@ -100,7 +100,7 @@ func statusText(b *strings.Builder, s httpapi.Status, o Options) {
 		b.WriteByte('\n')
 	}
 	for _, n := range s.Notes {
-		b.WriteString("note: " + Clean(n) + "\n")
+		b.WriteString("note: " + Clean(n.String()) + "\n")
 	}
 	if next := nextCommand(s); next != "" {
 		b.WriteString("\nnext: " + Clean(next) + "\n")
@@ -384,7 +384,7 @@ func Object(w io.Writer, it httpapi.Object, o Options) error {
 
 // objectText writes what is known of an object, and the object.
 func objectText(b *strings.Builder, it httpapi.Object) {
-	fields(b, "object", it.Key, "state", it.State, "served", served(it), "why", cmp.Or(it.Reason, it.Why), "digest", it.Digest,
+	fields(b, "object", it.Key, "state", it.State, "served", served(it), "why", it.Next.After(cmp.Or(it.Reason, it.Why)), "digest", it.Digest,
 		"recorded", recorded(it), "by", who(it.By, it.BySource))
 	if it.Hold != nil {
 		objectHold(b, *it.Hold)
@@ -449,7 +449,7 @@ func findingText(b *strings.Builder, f httpapi.Finding, where string) {
 		b.WriteString("    see " + Clean(f.Other) + "\n")
 	}
 	if f.Remedy != "" {
-		b.WriteString("    fix: " + Clean(f.Remedy) + "\n")
+		b.WriteString("    fix: " + Clean(f.Next.After(f.Remedy)) + "\n")
 	}
 }
 

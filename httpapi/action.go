@@ -1,0 +1,188 @@
+package httpapi
+
+import (
+	"errors"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"github.com/chancery-dev/chancery/projector"
+)
+
+// Action is what somebody can do next. A page makes a button or a link of it, and the command line a command.
+type Action struct {
+	Do        Verb   `json:"do" enum:"release-hold,unfreeze,approve-proposal,approve-deletions,resume,promote,promote-full,resume-rollout,promote-upgrade,verify,see-status,see-objects,see-deletions,see-findings,see-edges,see-clusters,see-tokens,see-revisions,see-holds,see-rollouts,see-rollout,see-history,see-losses,see-diff"`
+	ID        string `json:"id,omitempty" doc:"of the hold, proposal or rollout, or the pool of an upgrade"`
+	Fleet     string `json:"fleet,omitempty"`
+	Cluster   string `json:"cluster,omitempty"`
+	Namespace string `json:"namespace,omitempty"`
+	Object    string `json:"object,omitempty"`
+}
+
+// Verb is the kind of an Action. Those that begin with "see-" change nothing.
+type Verb string
+
+func (v Verb) looks() bool { return strings.HasPrefix(string(v), "see-") }
+
+// The verbs.
+const (
+	DoReleaseHold      Verb = "release-hold"
+	DoUnfreeze         Verb = "unfreeze"
+	DoApproveProposal  Verb = "approve-proposal"
+	DoApproveDeletions Verb = "approve-deletions" // of Object, or else of Cluster and Namespace
+	DoResume           Verb = "resume"            // after the ledger lost records
+	DoPromote          Verb = "promote"
+	DoPromoteFull      Verb = "promote-full"
+	DoResumeRollout    Verb = "resume-rollout"
+	DoPromoteUpgrade   Verb = "promote-upgrade"
+	DoVerify           Verb = "verify"
+
+	SeeStatus    Verb = "see-status"
+	SeeObjects   Verb = "see-objects"
+	SeeDeletions Verb = "see-deletions"
+	SeeFindings  Verb = "see-findings"
+	SeeEdges     Verb = "see-edges"
+	SeeClusters  Verb = "see-clusters"
+	SeeTokens    Verb = "see-tokens"
+	SeeRevisions Verb = "see-revisions"
+	SeeHolds     Verb = "see-holds"
+	SeeRollouts  Verb = "see-rollouts"
+	SeeRollout   Verb = "see-rollout"
+	SeeHistory   Verb = "see-history"
+	SeeLosses    Verb = "see-losses"
+	SeeDiff      Verb = "see-diff"
+)
+
+// commands has the commands of each verb, the usual one first. ID stands for the action's.
+var commands = map[Verb][]string{
+	DoReleaseHold: {"hold release ID"}, DoUnfreeze: {"unfreeze ID"}, DoApproveProposal: {"hold approve ID"}, DoApproveDeletions: {"approve"},
+	DoResume: {"resume"}, DoVerify: {"verify"},
+	DoPromote: {"rollout promote ID"}, DoPromoteFull: {"rollout promote ID --full"}, DoResumeRollout: {"rollout resume ID"},
+	DoPromoteUpgrade: {"rollout promote --upgrade ID"},
+
+	SeeStatus: {"status"}, SeeObjects: {"get objects"}, SeeDeletions: {"get --state deleted"}, SeeFindings: {"get findings"},
+	SeeEdges: {"get edges"}, SeeClusters: {"get clusters", "clusters ls"}, SeeTokens: {"token ls"}, SeeRevisions: {"get revisions"},
+	SeeHolds: {"hold ls"}, SeeRollouts: {"get rollouts", "rollout ls"}, SeeRollout: {"rollout status ID", "rollout show ID"},
+	SeeHistory: {"history"}, SeeLosses: {"history --type lost"}, SeeDiff: {"diff"},
+}
+
+// Command returns the command that does the action, without the flags that choose an install or a fleet. It returns "" for nil, and
+// for a verb of a newer hub.
+func (a *Action) Command() string {
+	if a == nil || commands[a.Do] == nil {
+		return ""
+	}
+	command := "chancery " + strings.Replace(commands[a.Do][0], "ID", a.ID, 1)
+	switch {
+	case a.Do != DoApproveDeletions:
+	case a.Object != "":
+		command += " " + a.Object
+	case a.Namespace != "":
+		command += " --cluster " + a.Cluster + " --namespace " + a.Namespace
+	default:
+		command += " --cluster " + a.Cluster
+	}
+	return command
+}
+
+// After returns a text for the command line: the given one, followed by the action's command. a may be nil.
+func (a *Action) After(text string) string {
+	switch command := a.Command(); {
+	case command == "" || text == "":
+		return text + command
+	case a.Do.looks():
+		return text + "; see " + command
+	case a.Do == DoVerify:
+		return text + "; run " + command
+	case a.Do == DoApproveProposal:
+		return text + "; to approve it: " + command
+	default:
+		return text + ": " + command
+	}
+}
+
+// Note is something that a reader should know.
+type Note struct {
+	Text string  `json:"text"`
+	Next *Action `json:"next,omitempty"`
+}
+
+// String returns the note for the command line.
+func (n Note) String() string { return n.Next.After(n.Text) }
+
+// The hub writes the same messages to logs and to the status of objects in Kubernetes, where a command is the only way to say what
+// to do next. The API has its clients word that, so it takes these endings off.
+var (
+	endsInCommand  = regexp.MustCompile(`(?s)^(.*); (?:see|run) chancery ([a-z -]+?)(?: (\d+))?$`)
+	endsInApproval = regexp.MustCompile(`(?s)^(.*until) an operator runs: chancery approve \S+$`)
+	endsInRelease  = regexp.MustCompile(`(?s)^(.*)run chancery hold release (h\d+)(; it expires at \S+)?$`)
+)
+
+// noteOf splits a message of the hub into its statement and the action that it ends with, if any. A message may quote what
+// somebody wrote, so only actions that change nothing are recognised.
+func noteOf(message string) Note {
+	if !strings.Contains(message, "chancery ") {
+		return Note{Text: message}
+	}
+	m := endsInCommand.FindStringSubmatch(message)
+	if m == nil {
+		return Note{Text: message}
+	}
+	if m[3] != "" {
+		m[2] += " ID"
+	}
+	for verb, forms := range commands {
+		if slices.Contains(forms, m[2]) && (verb.looks() || verb == DoVerify) {
+			return Note{m[1], &Action{Do: verb, ID: m[3]}}
+		}
+	}
+	return Note{Text: message}
+}
+
+// reasonOf says why a version is not served, and what to do about it.
+func reasonOf(s projector.ObjectStatus) Note {
+	if s.Delivery != projector.DeliveryHeld {
+		return noteOf(s.Why)
+	}
+	if m := endsInApproval.FindStringSubmatch(s.Why); m != nil {
+		return Note{m[1] + " an operator approves", &Action{Do: DoApproveDeletions, Object: s.Object.String()}}
+	}
+	if m := endsInRelease.FindStringSubmatch(s.Why); m != nil {
+		return Note{m[1] + "release it" + m[3], &Action{Do: DoReleaseHold, ID: m[2]}}
+	}
+	return noteOf(s.Why)
+}
+
+// problemWithAction is an RFC 9457 problem that says what to do next.
+type problemWithAction struct {
+	huma.ErrorModel
+	Next *Action `json:"next,omitempty"`
+}
+
+// addActions is a huma.Transformer that moves the command at the end of a problem's detail into its field next.
+func addActions(_ huma.Context, _ string, answer any) (any, error) {
+	p, ok := answer.(*huma.ErrorModel)
+	if !ok {
+		return answer, nil
+	}
+	out, note := problemWithAction{ErrorModel: *p}, noteOf(p.Detail)
+	out.Detail, out.Next = note.Text, note.Next
+	return &out, nil
+}
+
+// describeActions adds the field next to the schema of problems. An operation must have been registered.
+func describeActions(api huma.API) {
+	schemas := api.OpenAPI().Components.Schemas
+	schemas.Map()["ErrorModel"].Properties["next"] = schemas.Schema(reflect.TypeFor[Action](), true, "")
+}
+
+// NextAction returns what the API suggested with an error of a Client, or nil.
+func NextAction(err error) *Action {
+	if f, ok := errors.AsType[*failure](err); ok {
+		return f.next
+	}
+	return nil
+}
