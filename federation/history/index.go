@@ -357,12 +357,22 @@ func wildcardHas(pattern, host string) bool {
 func placeOf(raw []byte) (p place) {
 	var o struct {
 		Spec struct {
-			Hostname string `json:"hostname"`
-			Host     string `json:"host"`
-			Prefix   string `json:"prefix"`
-			Rules    []struct {
-				Host string `json:"host"`
-				HTTP struct {
+			Hostname  string   `json:"hostname"`
+			Host      string   `json:"host"`
+			Prefix    string   `json:"prefix"`
+			Hostnames []string `json:"hostnames"`
+			Listeners []struct {
+				Hostname string `json:"hostname"`
+			} `json:"listeners"`
+			Rules []struct {
+				Matches []struct {
+					Path struct {
+						Value string `json:"value"`
+					} `json:"path"`
+				} `json:"matches"`
+				BackendRefs []struct{} `json:"backendRefs"`
+				Host        string     `json:"host"`
+				HTTP        struct {
 					Paths []struct {
 						Path string `json:"path"`
 					} `json:"paths"`
@@ -384,7 +394,20 @@ func placeOf(raw []byte) (p place) {
 	add(&p.Hosts, o.Spec.Hostname)
 	add(&p.Hosts, o.Spec.Host)
 	add(&p.Paths, o.Spec.Prefix)
+	for _, h := range o.Spec.Hostnames {
+		add(&p.Hosts, h)
+	}
+	for _, l := range o.Spec.Listeners {
+		add(&p.Hosts, l.Hostname)
+	}
 	for _, r := range o.Spec.Rules {
+		// In Gateway API, a rule or a match without a path takes every path.
+		if len(r.Matches) == 0 && len(r.BackendRefs) > 0 {
+			add(&p.Paths, "/")
+		}
+		for _, m := range r.Matches {
+			add(&p.Paths, cmp.Or(m.Path.Value, "/"))
+		}
 		add(&p.Hosts, r.Host)
 		for _, path := range r.HTTP.Paths {
 			add(&p.Paths, path.Path)

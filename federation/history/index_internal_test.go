@@ -25,3 +25,15 @@ func TestAnObjectThatKeepsMovingHasFewPlaces(t *testing.T) {
 		t.Errorf("the places are %v", x.objects[k])
 	}
 }
+
+func TestPlaceOfGatewayAPI(t *testing.T) {
+	for spec, want := range map[string]place{
+		`{"hostnames":["a.test"],"rules":[{"matches":[{"path":{"value":"/cart"}}]}]}`: {Hosts: []string{"a.test"}, Paths: []string{"/cart"}},
+		`{"hostnames":["a.test"],"rules":[{"backendRefs":[{"name":"web"}]}]}`:         {Hosts: []string{"a.test"}, Paths: []string{"/"}},
+		`{"listeners":[{"hostname":"*.test"}]}`:                                       {Hosts: []string{"*.test"}},
+	} {
+		if got := placeOf([]byte(`{"spec":` + spec + `}`)); !got.equal(want) {
+			t.Errorf("%s is at %v, want %v", spec, got, want)
+		}
+	}
+}
