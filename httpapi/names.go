@@ -240,6 +240,11 @@ const maxCandidates = 10
 
 // WhichOne returns the error for a kind without the name of an object.
 func WhichOne(kind string) error {
+	for _, gk := range collector.Kinds() {
+		if kind == Plural(gk.Kind) {
+			kind = strings.ToLower(gk.Kind)
+		}
+	}
 	return &failure{kind: ErrInvalid, detail: fmt.Sprintf("name one %s; chancery get %[1]s lists them", kind)}
 }
 

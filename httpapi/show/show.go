@@ -55,6 +55,7 @@ type Options struct {
 	Format    Format
 	Colour    bool // for terminals
 	NoHeaders bool // of tables
+	Labels    bool // tables of objects end with a column of their labels
 	// Hints completes the commands that a text suggests, so that they can be pasted. Its second argument is the
 	// fleet that they are about, or "". It must leave alone what it has completed before. It may be nil.
 	Hints func(text, fleet string) string

@@ -307,6 +307,16 @@ func objects(w io.Writer, l httpapi.List[httpapi.Object], routing bool, o Option
 			it.Group, strconv.FormatUint(it.Position, 10), short(it.Digest), who(it.By, it.BySource), it.Reason,
 		})
 	}
+	if o.Labels {
+		t.Columns = append(t.Columns, Column{Name: "LABELS"})
+		for i, it := range l.Items {
+			var pairs []string
+			for _, key := range slices.Sorted(maps.Keys(it.Labels)) {
+				pairs = append(pairs, key+"="+it.Labels[key])
+			}
+			t.Rows[i] = append(t.Rows[i], strings.Join(pairs, ","))
+		}
+	}
 	for _, name := range routingColumns {
 		i := slices.Index(t.Columns, Column{Name: name})
 		t.Columns[i].Wide = !routing

@@ -34,12 +34,9 @@ func explainCode(cmd *cobra.Command, g globals, code string) error {
 		return usageError(fmt.Sprintf("this version has no finding with the code %s; see chancery get findings", code))
 	}
 	out := show.Code{Code: code, Title: projector.Codes[i].Title, Detail: detailOf(code), Remedy: projector.Codes[i].Remedy}
-	g.timeout = min(g.timeout, completionLimit)
-	_ = g.ask(cmd.Context(), func(ctx context.Context, c *httpapi.Client) error { // the explanation needs no install
-		return fetch(ctx, c, "/v1/findings", query("fleet", g.fleet, "q", code), func(l httpapi.List[httpapi.Finding]) error {
-			out.Findings = slices.DeleteFunc(l.Items, func(f httpapi.Finding) bool { return f.Code != code })
-			return nil
-		})
+	out.Findings = askBriefly(cmd.Context(), g, func(ctx context.Context, c *httpapi.Client) ([]httpapi.Finding, error) {
+		l, err := httpapi.All[httpapi.Finding](ctx, c, "/v1/findings", query("fleet", g.fleet, "q", code))
+		return slices.DeleteFunc(l.Items, func(f httpapi.Finding) bool { return f.Code != code }), err
 	})
 	return show.ExplainedCode(cmd.OutOrStdout(), out, g.show)
 }

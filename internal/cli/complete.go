@@ -108,30 +108,53 @@ func first(complete completer) completer {
 	}
 }
 
-// ask asks the install within completionLimit. An install that fails or is slow offers nothing.
-func (c completion) ask(question func(context.Context, globals, *httpapi.Client) error) {
+// ask returns the candidates that a question to the install yields, or none if the install fails or is slow.
+func (c completion) ask(question func(context.Context, globals, *httpapi.Client) ([]string, error)) []string {
 	if fromEnvironment(c.cmd.Flags()) != nil {
-		return
+		return nil
 	}
 	g, err := globalsOf(c.cmd)
 	if err != nil {
-		return
+		return nil
 	}
-	g.timeout = min(g.timeout, completionLimit)
-	_ = g.ask(c.cmd.Context(), func(ctx context.Context, client *httpapi.Client) error { return question(ctx, g, client) })
+	return askBriefly(c.cmd.Context(), g, func(ctx context.Context, client *httpapi.Client) ([]string, error) { return question(ctx, g, client) })
+}
+
+// askBriefly returns the answer to a question, or nil if there is none within completionLimit. It is for a command that is
+// about to end: it does not wait for what ignores the context, such as the credential plugin of a kubeconfig.
+func askBriefly[T any](ctx context.Context, g globals, question func(context.Context, *httpapi.Client) ([]T, error)) []T {
+	answer := make(chan []T, 1)
+	go func() {
+		var items []T
+		if err := g.ask(ctx, func(ctx context.Context, c *httpapi.Client) (err error) {
+			items, err = question(ctx, c)
+			return err
+		}); err != nil {
+			items = nil
+		}
+		answer <- items
+	}()
+	limit := completionLimit
+	if g.offline {
+		limit = g.timeout // no network can hang
+	}
+	select {
+	case items := <-answer:
+		return items
+	case <-time.After(limit):
+		return nil
+	}
 }
 
 // listed returns candidates for the items on the first page of a list.
-func listed[T any](c completion, path string, q func(globals) url.Values, candidates func(T) []string) (out []string) {
-	c.ask(func(ctx context.Context, g globals, client *httpapi.Client) error {
-		var l httpapi.List[T]
-		err := client.Get(ctx, path, q(g), &l)
+func listed[T any](c completion, path string, q func(globals) url.Values, candidates func(T) []string) []string {
+	return c.ask(func(ctx context.Context, g globals, client *httpapi.Client) (out []string, err error) {
+		l, err := httpapi.Page[T](ctx, client, path, q(g))
 		for _, it := range l.Items {
 			out = append(out, candidates(it)...)
 		}
-		return err
+		return out, err
 	})
-	return out
 }
 
 func inFleet(g globals) url.Values { return query("fleet", g.fleet) }
@@ -229,16 +252,15 @@ func (c completion) revisions() []string {
 	})
 }
 
-func (c completion) fleets() (out []string) {
-	c.ask(func(ctx context.Context, _ globals, client *httpapi.Client) error {
+func (c completion) fleets() []string {
+	return c.ask(func(ctx context.Context, _ globals, client *httpapi.Client) ([]string, error) {
 		s, err := client.Status(ctx, "")
-		out = append(out, s.Fleet)
+		out := []string{s.Fleet}
 		for _, f := range s.Fleets {
 			out = append(out, f.Fleet)
 		}
-		return err
+		return out, err
 	})
-	return out
 }
 
 func codes(completion) (out []string) {

@@ -68,7 +68,7 @@ object, create it again.
 	}
 	cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the history; prompted for on a terminal")
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only show the plan; here, the pending deletions")
+	dryRunFlag(cmd.Flags(), &dryRun, "only show the plan; here, the pending deletions")
 	scopeFlags(cmd)
 	return cmd
 }

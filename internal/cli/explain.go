@@ -147,6 +147,9 @@ func (f explainFlags) request(args []string) (explain.Request, error) {
 	if kind, _, _ := strings.Cut(args[0], "/"); httpapi.IsKind(kind) {
 		return explain.Request{}, fmt.Errorf("want the URL of a request; for an object, use chancery describe %s", strings.Join(args, " "))
 	}
+	if kind, field, _ := strings.Cut(args[0], "."); httpapi.IsKind(kind) && (field == "spec" || strings.HasPrefix(field, "spec.")) {
+		return explain.Request{}, fmt.Errorf("want the URL of a request; for the fields of a kind, use kubectl explain %s", args[0])
+	}
 	if len(args) != 1 {
 		return explain.Request{}, fmt.Errorf("want one URL, not %d", len(args))
 	}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -80,3 +81,18 @@ func (l *checkedList) String() string { return strings.Join(*l.values, ",") }
 
 // Type names a value in help.
 func (l *checkedList) Type() string { return l.kind }
+
+// dryRunFlag adds --dry-run, which also takes the values that it has in kubectl.
+func dryRunFlag(f *pflag.FlagSet, on *bool, usage string) {
+	f.BoolFunc("dry-run", usage, func(value string) error {
+		switch value {
+		case "true", "1", "client", "server":
+			*on = true
+		case "false", "0", "none":
+			*on = false
+		default:
+			return errors.New("want true, false, client, server or none")
+		}
+		return nil
+	})
+}

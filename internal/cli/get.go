@@ -20,7 +20,7 @@ import (
 type getter struct {
 	state, selector, at string
 	limit               int
-	watch               bool
+	watch, labels       bool
 }
 
 // getCommand lists things.
@@ -59,6 +59,7 @@ Templates see what -o json shows. Objects also have .metadata and .spec, as in k
 	f := cmd.Flags()
 	f.StringVar(&flags.state, "state", "", "only objects in this state: accepted, rejected, held, ignored, deleted (but served until the deletion is approved) or unknown")
 	f.StringVarP(&flags.selector, "selector", "l", "", "only objects with these labels, such as app=cart,tier!=test or 'env in (a,b)'")
+	f.BoolVar(&flags.labels, "show-labels", false, "add a column with the labels of objects")
 	f.IntVar(&flags.limit, "limit", 50, "maximum number of results, 1 to 1000; applies to revisions")
 	f.BoolVarP(&flags.watch, "watch", "w", false, "keep watching until interrupted; print each item again when it changes")
 	at = atFlag(cmd)
@@ -93,6 +94,7 @@ func (flags *getter) run(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
+	g.show.Labels = flags.labels
 	for _, l := range listings {
 		l.globals, l.flags, l.then, l.out = g, *flags, then, cmd.OutOrStdout()
 		if flags.watch {

@@ -211,7 +211,7 @@ func writeNamed[T any](
 	}
 	for _, name := range l.names {
 		if !l.flags.watch && !slices.ContainsFunc(found.Items, func(it T) bool { return nameOf(it) == name }) {
-			return httpapi.NoObject(strings.TrimSuffix(l.name, "s") + "/" + name)
+			return fmt.Errorf("there is no %s %q; chancery get %s lists all", strings.TrimSuffix(l.name, "s"), name, l.name)
 		}
 	}
 	found.Items = slices.DeleteFunc(found.Items, func(it T) bool { return len(l.names) > 0 && !slices.Contains(l.names, nameOf(it)) })

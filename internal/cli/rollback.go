@@ -92,7 +92,7 @@ func (r *rollback) addFlags(cmd *cobra.Command) {
 	f.StringVar(&r.until, "until", "", "when the hold expires: a duration from now (90m, 2h, 7d) or a time (RFC 3339)")
 	f.StringVar(&r.reason, "reason", "", "reason to record in the history; prompted for on a terminal")
 	f.BoolVar(&r.yes, "yes", false, "do not ask for confirmation")
-	f.BoolVar(&r.dryRun, "dry-run", false, "only show the plan")
+	dryRunFlag(f, &r.dryRun, "only show the plan")
 	f.BoolVar(&r.force, "force", false, "roll back even if the restore point refers to something that no longer exists")
 	f.BoolVar(&r.emergency, "emergency", false, "roll out to all edges as soon as the first ring serves it, without a soak")
 	f.BoolVar(&r.consent, "consent", false, "roll back even if that exposes more than is exposed now")

@@ -23,7 +23,8 @@ const noLimit = 365 * 24 * time.Hour
 func rolloutStatusCommand() *cobra.Command {
 	var watch bool
 	cmd := &cobra.Command{
-		Use: "status" + chosen, Short: "Show the rings and gates of a rollout, and wait until it ends", Args: cobra.MaximumNArgs(2),
+		Use: "status" + chosen, SuggestFor: []string{"show", "watch"},
+		Short: "Show the rings and gates of a rollout, and wait until it ends", Args: cobra.MaximumNArgs(2),
 		Long: `Show the rings and gates of a rollout, and wait until it ends. For an object, wait
 until all Envoys serve its newest version, whether or not that takes a rollout.
 
@@ -114,6 +115,8 @@ func (f *rolloutFollower) look(ctx context.Context, c *httpapi.Client) (done boo
 	switch {
 	case first && noneUnderWay && f.object != "" && f.show.Format.ForPeople():
 		return true, f.lookAtObject(ctx, c)
+	case errors.Is(err, errNoRollout) && f.id == 0 && f.object == "":
+		return true, errors.New("no rollout matches, and changes that all edges get at once have none; name an object: chancery rollout status KIND/NAME")
 	case err != nil:
 		return true, err
 	case first:

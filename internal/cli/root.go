@@ -15,11 +15,13 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/chancery-dev/chancery/httpapi/show"
 )
@@ -139,6 +141,8 @@ func group(cmd *cobra.Command) {
 		message := fmt.Sprintf("there is no command %q in %s", args[0], cmd.CommandPath())
 		if near := cmd.SuggestionsFor(args[0]); len(near) > 0 {
 			message += "; did you mean " + strings.Join(near, " or ") + "?"
+		} else if l := listNamed(cmd.Name()); l != nil && (args[0] == "ls" || args[0] == "list") {
+			message += "; use chancery get " + l.name
 		}
 		return usageError(message)
 	}
@@ -146,7 +150,12 @@ func group(cmd *cobra.Command) {
 
 // strict makes what cobra finds wrong about a command line an error of usage.
 func strict(cmd *cobra.Command) {
-	cmd.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usageError(err.Error()) })
+	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
+		if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok && slices.Contains([]string{"n", "namespace"}, unknown.GetSpecifiedName()) {
+			return usageError(fmt.Sprintf("%v: %s is not about one namespace", err, cmd.Name()))
+		}
+		return usageError(err.Error())
+	})
 	if check := cmd.Args; check != nil {
 		cmd.Args = func(cmd *cobra.Command, args []string) error {
 			err := check(cmd, args)
