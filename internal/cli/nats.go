@@ -39,7 +39,7 @@ server that lost its --data is replaced automatically.`,
 	a.processFlags(cmd)
 	replicaFlag(cmd, &cfg.Name)
 	f := cmd.Flags()
-	f.StringVar(&cfg.Listen, "listen", "0.0.0.0:4222", "address for hubs, collectors and edges, mutual TLS")
+	f.StringVar(&cfg.Listen, "listen", "0.0.0.0:4222", "address to listen on; for hubs, collectors and edges, mutual TLS")
 	f.StringArrayVar(&cfg.Routes, "route", nil, "a server of the same cluster, nats://host:6222; repeat for each server")
 	f.StringVar(&cfg.RouteListen, "route-listen", "0.0.0.0:6222", "address for the other servers, mutual TLS")
 	return cmd

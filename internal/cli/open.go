@@ -70,7 +70,7 @@ sign out or press Ctrl-C, and for at most 12 hours.`,
 			return serveConsole(cmd.Context(), l, local)
 		},
 	}
-	cmd.Flags().StringVar(&listen, "listen", "127.0.0.1:0", "loopback address to serve on; port 0 means any")
+	cmd.Flags().StringVar(&listen, "listen", "127.0.0.1:0", "address to listen on; on loopback, and port 0 means any")
 	cmd.Flags().BoolVar(&noBrowser, "no-browser", false, "only print the address")
 	return cmd
 }
