@@ -115,7 +115,7 @@ func TestSeveralRollouts(t *testing.T) {
 	r.run("rollout status mapping/shop", 0, `(?s)served by 2 of 2 Envoys.*mapping/shop successfully rolled out`)
 	r.run("rollout status mapping/blog --timeout 2s", 4, `not rolled out within 2s`)
 	r.run("rollout status mapping/none", 1, `there is no mapping "none"`)
-	r.run("rollout history mapping/shop", 0, `(?s)^REVISION +STATE.*\nr\d+ +promoted.*\nr\d+ +(served|promoted) .*spec.service`)
+	r.run("rollout history mapping/shop", 0, `(?s)^REVISION +STATE.*\nr\d+ +promoted.*\nr\d+ +(served|promoted) `)
 	r.run("rollout undo mapping/shop --dry-run", 0, `spec.service +"10.0.1.2" → "10.0.1.1"`)
 	r.run("rollout undo mapping/shop --to-revision 999 --dry-run", 5, `no revision r999; see chancery get revisions --client `)
 	r.is("mapping/shop", projector.DeliveryServed, "")

@@ -27,7 +27,7 @@ var clientCommands = map[string]bool{
 var connectionFlags = []string{"context", "kubeconfig", "install", "data", "server", "client"}
 
 // proseWords end a hint in the middle of a sentence: "chancery get mappings lists all".
-var proseWords = strings.Fields(`and or for to is in on with without if that whether where ends also list lists prints printed says shows
+var proseWords = strings.Fields(`and or for to is in on with without if that whether where ends also list lists prints printed says shows signs
 	writes records creates created resets running >`)
 
 // hintStart matches the program's name at the start of a word.
