@@ -292,10 +292,7 @@ func ObjectsOfKinds(w io.Writer, l httpapi.List[httpapi.Object], o Options) erro
 }
 
 func objects(w io.Writer, l httpapi.List[httpapi.Object], routing bool, o Options) error {
-	routingColumns := []string{"HOSTNAMES", "PATHS", "SERVICES"}
-	if !slices.ContainsFunc(l.Items, func(it httpapi.Object) bool { return it.Kind != "Mapping" }) {
-		routingColumns = []string{"HOSTNAME", "PREFIX", "SERVICE"}
-	}
+	routingColumns := []string{"HOSTNAME", "PATH", "SERVICE"}
 	t := Table{Columns: columns(slices.Concat(
 		[]string{"CLUSTER", "KIND", "NAMESPACE", "NAME", "STATE", "SERVED"}, routingColumns,
 		[]string{"AGE", "FINDINGS", "|", "GROUP", "POSITION", "DIGEST", "BY", "REASON"},
