@@ -105,7 +105,7 @@ func (s *gateway) empty() {
 	}
 	until(s, "nothing is left", func() error {
 		left := s.kubectl("get", "all,pvc,secrets,configmaps,leases,roles,rolebindings,networkpolicies,poddisruptionbudgets", "-o", "name") +
-			s.kubectl("get", "clusterroles,clusterrolebindings,ingressclasses,validatingwebhookconfigurations", "--selector", "app.kubernetes.io/instance=chancery", "-o", "name")
+			s.kubectl("get", "clusterroles,clusterrolebindings,ingressclasses,validatingwebhookconfigurations,validatingadmissionpolicies,validatingadmissionpolicybindings", "--selector", "app.kubernetes.io/instance=chancery", "-o", "name")
 		if left != "configmap/kube-root-ca.crt\n" {
 			return errors.New(left)
 		}
@@ -116,7 +116,8 @@ func (s *gateway) empty() {
 // objects is how many Mappings the joining cluster has.
 const objects = 1000
 
-// TestJoin installs a hub, and joins another cluster with the line that "chancery token create" prints.
+// TestJoin installs a hub, and joins another cluster with the line that "chancery token create" prints. A developer
+// of that cluster then follows docs/developers.md.
 func TestJoin(t *testing.T) {
 	if os.Getenv("CHANCERY_SOAK") != "" && !t.Run("fleet", joinFleet) {
 		return // the clusters are not empty
@@ -164,7 +165,7 @@ spec: {hostname: west.example.com, requestPolicy: {insecure: {action: Route}}}
 	// There is no way between the clusters but through the proxy.
 	lab.Cut(t, 1, 2)
 	begin := time.Now()
-	west.run("bash", "-c", strings.TrimSuffix(line, "\n")+" --set collector.webhook.enabled=true --set httpsProxy="+startProxy(t))
+	west.run("bash", "-c", strings.TrimSuffix(line, "\n")+" --set httpsProxy="+startProxy(t))
 	until(t, "it has joined, and all of its objects are recorded", func() error {
 		out, err := chancery("clusters", "show", "west")
 		if err == nil && !strings.Contains(out, "shadow mode, nothing is served") {
@@ -225,6 +226,7 @@ spec: {hostname: west.example.com, requestPolicy: {insecure: {action: Route}}}
 	if out, err := join(west, "--cluster", "copy", "--token", strings.TrimSpace(other), "--namespace", "other"); err == nil || !strings.Contains(out, "it is a copy of west") {
 		t.Errorf("a copy: %s, %v", out, err)
 	}
+	west.checkDeveloper(home)
 	west.uninstall()
 	home.uninstall()
 }
