@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"context"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -9,6 +10,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 	"unicode"
 
@@ -64,6 +66,7 @@ func parseVoucher(header string) (Voucher, error) {
 // to that collector's cluster, with its further fleets, whatever the voucher says. Only the collector of
 // adminCluster can give rights in the whole install; "" means that none can.
 func Vouched(h Hub, adminCluster ledger.ClusterName) Authenticator {
+	known := &memberList{hub: h}
 	return func(r *http.Request) (Caller, error) {
 		header := r.Header.Get(headerVoucher)
 		if header == "" {
@@ -78,10 +81,11 @@ func Vouched(h Hub, adminCluster ledger.ClusterName) Authenticator {
 			return Caller{}, fmt.Errorf("the voucher of collector %s is invalid: %w", id.Name, err)
 		}
 		cluster := ledger.ClusterName(id.Name)
-		var own []ledger.ClusterName
-		if err := h.Inspect(r.Context(), func(in hub.Inside) { own = namesOfCluster(in.State, cluster) }); err != nil {
+		clusters, err := known.get(r.Context())
+		if err != nil {
 			return Caller{}, fmt.Errorf("the hub did not answer: %w; try again", err)
 		}
+		own := namesOfCluster(clusters, cluster)
 		if len(own) == 0 {
 			return Caller{}, fmt.Errorf("cluster %s is not a member of this install; use the context of one that is", cluster)
 		}
@@ -107,13 +111,38 @@ func Vouched(h Hub, adminCluster ledger.ClusterName) Authenticator {
 	}
 }
 
+// memberList remembers the hub's clusters for a second. Vouchers are read before any limit applies, and a flood
+// of them must not keep the hub from deciding.
+type memberList struct {
+	hub Hub
+
+	mu       sync.Mutex // guards the rest
+	clusters map[ledger.ClusterName]ledger.ClusterAddedData
+	read     time.Time
+}
+
+// get returns the clusters, which must not be changed.
+func (m *memberList) get(ctx context.Context) (map[ledger.ClusterName]ledger.ClusterAddedData, error) {
+	ctx, cancel := context.WithTimeout(ctx, inspectLimit)
+	defer cancel()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if time.Since(m.read) > time.Second {
+		if err := m.hub.Inspect(ctx, func(in hub.Inside) { m.clusters = maps.Clone(in.State.Clusters) }); err != nil {
+			return nil, err
+		}
+		m.read = time.Now()
+	}
+	return m.clusters, nil
+}
+
 // namesOfCluster returns the names under which a member feeds fleets (ADR 35), or nil if it is no member.
-func namesOfCluster(state *federation.State, cluster ledger.ClusterName) []ledger.ClusterName {
-	if added, ok := state.Clusters[cluster]; !ok || added.Left {
+func namesOfCluster(clusters map[ledger.ClusterName]ledger.ClusterAddedData, cluster ledger.ClusterName) []ledger.ClusterName {
+	if added, ok := clusters[cluster]; !ok || added.Left {
 		return nil
 	}
 	var names []ledger.ClusterName
-	for name := range state.Clusters {
+	for name := range clusters {
 		if base, _ := projector.SplitCluster(name); name == cluster || base == cluster {
 			names = append(names, name)
 		}

@@ -26,6 +26,8 @@ const (
 	headerDoor = "Chancery-Door"
 
 	signingRequests = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
+	// signer is the same for all installs, so that the chart's admission policy can name it.
+	signer = "chancery.dev/sign-in"
 
 	// RBAC rules name the install as this resource, which the API server does not serve.
 	installGroup    = "chancery.dev"
@@ -66,14 +68,9 @@ type signingRequest struct {
 	} `json:"spec"`
 }
 
-// signerOf returns the signer name for the door with a Service, NAMESPACE/NAME.
-func signerOf(service string) string {
-	return installGroup + "/" + strings.Replace(service, "/", ".", 1)
-}
-
-// requestName returns the name of the signing request that a secret belongs to.
-func requestName(secret string) string {
-	sum := sha256.Sum256([]byte(secret))
+// requestName returns the name of the signing request that a secret belongs to, at the door with a Service.
+func requestName(service, secret string) string {
+	sum := sha256.Sum256([]byte(service + "\n" + secret))
 	return "chancery-" + hex.EncodeToString(sum[:20])
 }
 

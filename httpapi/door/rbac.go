@@ -226,7 +226,7 @@ func (a *authoriser) roleBindings(ctx context.Context) (map[subject][]string, er
 	}
 	bindings := map[subject][]string{}
 	const path = "/apis/rbac.authorization.k8s.io/v1/rolebindings"
-	err := eachPage(ctx, a.api, path, url.Values{}, func(_ time.Time, page []roleBinding) error {
+	err := eachPage(ctx, a.api, path, url.Values{"limit": {"500"}}, func(_ time.Time, page []roleBinding) error {
 		for _, b := range page {
 			for _, s := range b.Subjects {
 				key := subject{Kind: s.Kind, Name: s.Name}

@@ -93,13 +93,13 @@ func (s *Server) redeem(ctx context.Context, secret string) (person, error) {
 		return person{}, errorf(http.StatusServiceUnavailable, "too many people are signing in; try again")
 	}
 	invalid := errorf(http.StatusUnauthorized, "the CertificateSigningRequest for signing in is unknown, used or too old; run the command again")
-	path := signingRequests + "/" + requestName(secret)
+	path := signingRequests + "/" + requestName(s.cfg.Service, secret)
 	var request signingRequest
 	now, err := s.api.call(ctx, http.MethodGet, path, nil, &request)
 	if err == nil {
 		meta := request.Metadata
 		outlivesUse := len(meta.Finalizers) > 0 || meta.DeletionTimestamp != nil
-		if request.Spec.SignerName != signerOf(s.cfg.Service) || outlivesUse || now.Sub(meta.CreationTimestamp.Time) > signInWithin {
+		if request.Spec.SignerName != signer || outlivesUse || now.Sub(meta.CreationTimestamp.Time) > signInWithin {
 			return person{}, invalid
 		}
 		_, err = s.api.call(ctx, http.MethodDelete, path, nil, nil)
@@ -132,7 +132,8 @@ func (s *Server) Run(ctx context.Context) {
 func (s *Server) sweep(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	ours := url.Values{"fieldSelector": {"spec.signerName=" + signerOf(s.cfg.Service)}}
+	// A page must fit in maxAnswer even if each request is as large as etcd allows.
+	ours := url.Values{"fieldSelector": {"spec.signerName=" + signer}, "limit": {"10"}}
 	return eachPage(ctx, s.api, signingRequests, ours, func(now time.Time, requests []signingRequest) error {
 		for _, r := range requests {
 			if now.Sub(r.Metadata.CreationTimestamp.Time) <= signInWithin {
@@ -150,9 +151,9 @@ func (s *Server) sweep(ctx context.Context) error {
 	})
 }
 
-// eachPage lists a resource, and calls each with the API server's time and the objects of every page.
+// eachPage lists a resource in pages of the query's limit, and calls each with the API server's time and
+// the objects of every page.
 func eachPage[T any](ctx context.Context, api apiServer, path string, query url.Values, each func(time.Time, []T) error) error {
-	query.Set("limit", "500")
 	for {
 		var page struct {
 			Metadata struct{ Continue string }

@@ -202,7 +202,7 @@ func (t *transport) signIn(ctx context.Context) (string, error) {
 		return "", closedDoor(t.service, err)
 	}
 	secret := rand.Text()
-	request, err := newSigningRequest(requestName(secret), signerOf(t.service))
+	request, err := newSigningRequest(requestName(t.service, secret))
 	if err != nil {
 		return "", err
 	}
@@ -217,7 +217,7 @@ func (t *transport) signIn(ctx context.Context) (string, error) {
 }
 
 // newSigningRequest returns a request that the API server accepts. Its key is discarded.
-func newSigningRequest(name, signer string) (signingRequest, error) {
+func newSigningRequest(name string) (signingRequest, error) {
 	var out signingRequest
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

@@ -59,7 +59,7 @@ spec:
     resourceRules:
     - {apiGroups: [certificates.k8s.io], apiVersions: ["*"], resources: [certificatesigningrequests], operations: [CREATE], scope: "*"}
   variables:
-  - {name: signIn, expression: "object.spec.signerName.startsWith('chancery.dev/')"}
+  - {name: signIn, expression: "object.spec.signerName == 'chancery.dev/sign-in'"}
   validations:
   - expression: >-
       variables.signIn ||
@@ -67,8 +67,10 @@ spec:
       authorizer.group('certificates.k8s.io').resource('certificatesigningrequests').check('list').allowed()
     message: to request a certificate, you also need the permission to get CertificateSigningRequests
     reason: Forbidden
-  - expression: "!variables.signIn || !has(object.metadata.finalizers)"
-    message: a request for signing in to Chancery cannot have finalizers
+  - expression: >-
+      !variables.signIn || size(object.spec.request) <= 1024 && !has(object.metadata.finalizers) &&
+      !has(object.metadata.annotations) && !has(object.metadata.labels) && !has(object.metadata.ownerReferences)
+    message: a request for signing in to Chancery must be small, and have no metadata but its name
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
