@@ -64,7 +64,7 @@ func (s *gateway) checkDeveloper(home *gateway) {
 			before=$(wc -l <watched); sleep 1
 			[ $before -gt 0 ] && [ $(wc -l <watched) -gt $before ] && exit
 		done; exit 1`)
-	dana.refused(chancery+" freeze -n default --reason test", "dana")
+	dana.refused(chancery+" freeze --cluster west -n default --reason test", "all that you may hold")
 
 	// Only the administrator of the hub's cluster operates the install.
 	s.refused(chancery+" token create --cluster north", "lacks the right to operate")
@@ -91,7 +91,7 @@ func (s *gateway) checkDeveloper(home *gateway) {
 
 // pasteHint holds the Mapping cart, and ends the hold with the command in its status.
 func (s *gateway) pasteHint() {
-	s.run(testbed.Chancery(s), "freeze", "-n", "shop", "--reason", "test")
+	s.run(testbed.Chancery(s), "freeze", "--cluster", "west", "-n", "shop", "--reason", "test")
 	s.kubectl("patch", "mapping", "cart", "--namespace=shop", "--type=merge", "-p", `{"spec": {"timeout_ms": 4000}}`)
 	var hint []string
 	until(s, "the status has a hint", func() error {
