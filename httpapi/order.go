@@ -59,6 +59,7 @@ func (r Revision) words() []string {
 func (r Rollout) place() string {
 	return placeOf(newestFirst(r.Waves[0].At), r.Fleet, descending(r.ID))
 }
+
 func (r Rollout) words() []string {
 	return append([]string{strconv.FormatUint(r.ID, 10), r.Fleet, r.Tenant, r.Kind, r.State}, r.Changes...)
 }
@@ -80,6 +81,7 @@ func (e Event) words() []string {
 func (r Route) place() string {
 	return placeOf(ascending(uint64(r.Rank)), r.Host, r.Path, r.Name, r.Fleet)
 }
+
 func (r Route) words() []string {
 	words := append([]string{r.Host + r.Path, r.Owner}, r.Conditions...)
 	for _, b := range r.Backends {
@@ -97,6 +99,7 @@ func (t RouteTraffic) words() []string { return []string{t.Route} }
 func (c Certificate) place() string {
 	return placeOf(ascending(uint64(max(c.NotAfter.Unix(), 0))), c.Secret)
 }
+
 func (c Certificate) words() []string {
 	return append([]string{c.Secret, c.Subject, c.Issuer}, c.Names...)
 }

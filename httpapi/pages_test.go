@@ -256,7 +256,9 @@ func BenchmarkRoutes(b *testing.B) {
 	for i := range 10_000 {
 		ms = append(ms, mapping(i, fmt.Sprintf("s%d.example.com", i%1000)))
 	}
-	in.tell(ms...)
+	for batch := range slices.Chunk(ms, 1000) {
+		in.tell(batch...)
+	}
 	in.settle()
 	c := in.client(pki.Viewer)
 	get := func(b *testing.B, path string, q url.Values, want int) {
