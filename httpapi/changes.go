@@ -29,7 +29,7 @@ func (s *server) registerChanges(api huma.API) {
 	op.Responses = map[string]*huma.Response{"200": {
 		Description: "server-sent events without end, named changed, whose data is a Change; the first comes at once",
 		Content: map[string]*huma.MediaType{
-			"text/event-stream": {Schema: api.OpenAPI().Components.Schemas.Schema(reflect.TypeFor[Change](), true, "Change")},
+			"text/event-stream": {Schema: eventSchema(api.OpenAPI().Components.Schemas.Schema(reflect.TypeFor[Change](), true, "Change"))},
 		},
 	}}
 	huma.Register(api, op, func(context.Context, *struct{}) (*huma.StreamResponse, error) { return s.stream(s.sendChanges), nil })

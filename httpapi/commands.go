@@ -54,7 +54,6 @@ type LabelCommand struct {
 // commandOperation describes an operation that records a decision.
 func commandOperation(need Right, id, path, summary string) huma.Operation {
 	op := operation(need, id, http.MethodPost, path, summary)
-	op.Errors = append(op.Errors, http.StatusNotFound, http.StatusConflict, http.StatusGatewayTimeout)
 	return op
 }
 

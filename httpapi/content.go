@@ -27,7 +27,6 @@ type bytesBody struct {
 
 // octets documents an answer that is not JSON.
 func octets(op huma.Operation, contentType, what string) huma.Operation {
-	op.Errors = append(op.Errors, http.StatusNotFound)
 	op.Responses = map[string]*huma.Response{"200": {
 		Description: what,
 		Content:     map[string]*huma.MediaType{contentType: {Schema: &huma.Schema{Type: "string", Format: "binary"}}},
@@ -131,10 +130,9 @@ const progressEvery = 200 * time.Millisecond
 
 func (s *server) registerVerify(api huma.API) {
 	op := operation(rightView, "verify", http.MethodPost, "/v1/verify", "Verify the ledger, by itself and with checkpoints from elsewhere")
-	op.Errors = append(op.Errors, http.StatusConflict)
 	op.Responses = map[string]*huma.Response{"200": {
 		Description: "server-sent events: progress (a Progress), then result (a Verified)",
-		Content:     map[string]*huma.MediaType{"text/event-stream": {Schema: &huma.Schema{Type: "string"}}},
+		Content:     map[string]*huma.MediaType{"text/event-stream": {Schema: eventSchema(nil)}},
 	}}
 	huma.Register(api, op, func(ctx context.Context, p *struct{ Body *VerifyCommand }) (*huma.StreamResponse, error) {
 		var by boltstore.Evidence

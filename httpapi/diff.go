@@ -60,7 +60,6 @@ type ObjectDiff struct {
 
 func (s *server) registerDiff(api huma.API) {
 	op := operation(rightView, "diff", http.MethodGet, "/v1/diff", "How two revisions differ")
-	op.Errors = append(op.Errors, http.StatusNotFound)
 	huma.Register(api, op, func(ctx context.Context, p *struct {
 		FleetParam
 		From uint64 `query:"from" minimum:"1" required:"true" doc:"revision"`

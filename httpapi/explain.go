@@ -28,7 +28,6 @@ type ExplainCommand struct {
 
 func (s *server) registerExplain(api huma.API) {
 	op := operation(rightView, "explain", http.MethodPost, "/v1/explain", "How a request is handled, and why")
-	op.Errors = append(op.Errors, http.StatusNotFound)
 	huma.Register(api, op, func(ctx context.Context, p *struct{ Body ExplainCommand }) (*body[explain.Explanation], error) {
 		return s.explain(ctx, p.Body)
 	})

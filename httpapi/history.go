@@ -129,7 +129,7 @@ func (s *server) registerHistory(api huma.API) {
 	event := api.OpenAPI().Components.Schemas.Schema(reflect.TypeFor[Event](), true, "Event")
 	op.Responses = map[string]*huma.Response{"200": {
 		Description: "Events; with watch a stream in which the data of each message is one Event",
-		Content:     map[string]*huma.MediaType{"application/json": {Schema: schema}, "text/event-stream": {Schema: event}},
+		Content:     map[string]*huma.MediaType{"application/json": {Schema: schema}, "text/event-stream": {Schema: eventSchema(event)}},
 	}}
 	huma.Register(api, op, func(ctx context.Context, p *historyParams) (*huma.StreamResponse, error) {
 		sel, err := p.selector(ctx)

@@ -24,7 +24,6 @@ const maxHeldListed = 1000
 
 func (s *server) registerHolds(api huma.API) {
 	plan := operation(rightView, "planRollback", http.MethodPost, "/v1/rollback/plan", "What a rollback would do")
-	plan.Errors = append(plan.Errors, http.StatusNotFound, http.StatusConflict, http.StatusGatewayTimeout)
 	huma.Register(api, plan, func(ctx context.Context, p *struct{ Body RollbackCommand }) (*body[RollbackPreview], error) {
 		return s.planRollback(ctx, p.Body)
 	})
@@ -50,7 +49,6 @@ func (s *server) registerHolds(api huma.API) {
 			return s.do(ctx, p.Body.Fleet, command.Request{Reason: p.Body.Reason, Extend: &command.ExtendRequest{ID: p.ID, Until: p.Body.Until}})
 		})
 	one := readOperation("hold", "/v1/holds/{id}", "One hold in force, with its objects")
-	one.Errors = append(one.Errors, http.StatusNotFound)
 	huma.Register(api, one, func(ctx context.Context, p *struct {
 		FleetParam
 		ID string `path:"id" maxLength:"63"`

@@ -33,7 +33,6 @@ type Issued struct {
 
 func (s *server) registerIssue(api huma.API) {
 	op := operation(rightOperate, "issue", http.MethodPost, "/v1/identities", "Issue a certificate for a person or a pipeline")
-	op.Errors = append(op.Errors, http.StatusConflict)
 	huma.Register(api, op, func(ctx context.Context, p *struct{ Body IssueCommand }) (*body[Issued], error) {
 		return s.issue(ctx, p.Body)
 	})

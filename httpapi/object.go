@@ -59,7 +59,6 @@ const (
 
 func (s *server) registerPast(api huma.API) {
 	op := operation(rightView, "blame", http.MethodGet, "/v1/blame", "The last change behind each field of an object")
-	op.Errors = append(op.Errors, http.StatusNotFound, http.StatusConflict)
 	huma.Register(api, op, func(ctx context.Context, p *struct {
 		ScopeParam
 		Object string `query:"object" required:"true" maxLength:"1000" doc:"[cluster:]kind[.group][/namespace]/name, or a name"`
@@ -68,7 +67,6 @@ func (s *server) registerPast(api huma.API) {
 		return s.blame(ctx, p.Object, p.ScopeParam)
 	})
 	op = operation(rightView, "manifest-at", http.MethodGet, "/v1/manifest", "Objects as of a moment, to be applied")
-	op.Errors = append(op.Errors, http.StatusNotFound)
 	huma.Register(api, op, func(ctx context.Context, p *struct {
 		Fleet     string `query:"fleet" maxLength:"63"`
 		As        string `query:"as" required:"true" maxLength:"100" doc:"a time (RFC 3339), rN, position:N or a label"`
@@ -119,7 +117,6 @@ func (s *server) registerPast(api huma.API) {
 			return &out, errors.Join(err, failed)
 		})
 	op = operation(rightView, "story", http.MethodGet, "/v1/revisions/{revision}/story", "What was decided about a revision, oldest first")
-	op.Errors = append(op.Errors, http.StatusNotFound)
 	huma.Register(api, op, func(ctx context.Context, p *struct {
 		Fleet    string `query:"fleet" maxLength:"63"`
 		Revision uint64 `path:"revision" minimum:"1"`

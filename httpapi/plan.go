@@ -62,7 +62,6 @@ func plans(r *http.Request) bool { return r.Method == http.MethodPost && r.URL.P
 func (s *server) registerPlan(api huma.API) {
 	op := operation(rightView, "plan-files", http.MethodPost, planPath, "The effect of applying objects")
 	op.MaxBodyBytes = maxPlanBody
-	op.Errors = append(op.Errors, http.StatusNotFound)
 	huma.Register(api, op, func(ctx context.Context, p *struct{ Body PlanFilesCommand }) (*body[FilePlan], error) {
 		return s.planFiles(ctx, p.Body)
 	})

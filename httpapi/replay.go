@@ -27,10 +27,9 @@ type ReplayCommand struct {
 
 func (s *server) registerReplay(api huma.API) {
 	op := operation(rightView, "replay", http.MethodPost, "/v1/replay", "Compile revisions again from the ledger, and compare")
-	op.Errors = append(op.Errors, http.StatusNotFound, http.StatusConflict)
 	op.Responses = map[string]*huma.Response{"200": {
 		Description: "server-sent events: progress (a Progress), then result (a Replayed)",
-		Content:     map[string]*huma.MediaType{"text/event-stream": {Schema: &huma.Schema{Type: "string"}}},
+		Content:     map[string]*huma.MediaType{"text/event-stream": {Schema: eventSchema(nil)}},
 	}}
 	huma.Register(api, op, func(ctx context.Context, p *struct{ Body ReplayCommand }) (*huma.StreamResponse, error) {
 		q := history.Query{From: p.Body.From, To: p.Body.To, Build: s.Build, Recorded: s.Snapshots.Get}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"net/http"
 	"net/url"
 	"slices"
 	"strings"
@@ -61,7 +60,6 @@ type routesParams struct {
 
 func (s *server) registerRoutes(api huma.API) {
 	op := readOperation("routes", "/v1/routes", "Routes that are served, by host and path")
-	op.Errors = append(op.Errors, http.StatusNotFound)
 	huma.Register(api, op, s.listRoutes)
 }
 

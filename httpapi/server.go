@@ -169,7 +169,12 @@ func newServer(cfg Config) *server {
 func (s *server) routes() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
-		problem(w, http.StatusNotFound, fmt.Sprintf("there is no %s %.200q here; /openapi.json lists the endpoints", r.Method, r.URL.Path))
+		status := http.StatusNotFound
+		if allowed := methodsOf(mux, r); allowed != "" {
+			status = http.StatusMethodNotAllowed
+			w.Header().Set("Allow", allowed)
+		}
+		problem(w, status, fmt.Sprintf("there is no %s %.200q here; /openapi.json lists the endpoints", r.Method, r.URL.Path))
 	})
 	config := huma.DefaultConfig("Chancery", s.Build)
 	config.CreateHooks = nil // no $schema in answers
@@ -178,7 +183,7 @@ func (s *server) routes() http.Handler {
 	config.RejectUnknownQueryParameters = true
 	config.Transformers = []huma.Transformer{s.redactAnswer, addActions}
 	api := humago.New(mux, config)
-	api.UseMiddleware(s.allow(api), s.travel(api))
+	api.UseMiddleware(s.allow(api), refuseEmpty(api), s.travel(api))
 	s.registerWhoAmI(api)
 	s.registerIssue(api)
 	s.registerReads(api)
@@ -222,6 +227,35 @@ func schemaName(t reflect.Type, hint string) string {
 	return huma.DefaultSchemaNamer(t, hint)
 }
 
+// methodsOf returns the methods that have an operation at the path of a request, separated by commas.
+func methodsOf(mux *http.ServeMux, r *http.Request) string {
+	var methods []string
+	for _, method := range []string{http.MethodGet, http.MethodPost} {
+		other := r.Clone(r.Context())
+		other.Method = method
+		if _, pattern := mux.Handler(other); strings.HasPrefix(pattern, method) {
+			methods = append(methods, method)
+		}
+	}
+	return strings.Join(methods, ", ")
+}
+
+// refuseEmpty refuses a time or a number without a value, which would otherwise count as absent.
+func refuseEmpty(api huma.API) func(huma.Context, func(huma.Context)) {
+	return func(ctx huma.Context, next func(huma.Context)) {
+		address := ctx.URL()
+		query := address.Query()
+		for _, p := range ctx.Operation().Parameters {
+			text := p.Schema.Type == huma.TypeString && p.Schema.Format == ""
+			if !text && query.Has(p.Name) && query.Get(p.Name) == "" {
+				_ = huma.WriteErr(api, ctx, http.StatusUnprocessableEntity, p.Name+" is empty; give it a value, or omit it") // the client is gone
+				return
+			}
+		}
+		next(ctx)
+	}
+}
+
 // problem writes an RFC 9457 problem.
 func problem(w http.ResponseWriter, status int, detail string) {
 	w.Header().Set("Content-Type", "application/problem+json")
@@ -247,7 +281,11 @@ type FleetParam struct {
 func operation(need Right, id, method, path, summary string) huma.Operation {
 	return huma.Operation{
 		OperationID: id, Method: method, Path: path, Summary: summary, MaxBodyBytes: maxBody, Metadata: map[string]any{policyKey: policy{right: need}},
-		Errors: []int{http.StatusUnauthorized, http.StatusForbidden, http.StatusUnprocessableEntity, http.StatusServiceUnavailable},
+		Errors: []int{
+			http.StatusBadRequest, http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound, http.StatusConflict,
+			http.StatusRequestEntityTooLarge, http.StatusUnsupportedMediaType, http.StatusUnprocessableEntity,
+			http.StatusServiceUnavailable, http.StatusGatewayTimeout,
+		},
 	}
 }
 

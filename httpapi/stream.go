@@ -54,3 +54,14 @@ func (s *server) stream(run func(context.Context, sender) error) *huma.StreamRes
 		}
 	}}
 }
+
+// eventSchema describes a server-sent event whose data is JSON. data is the schema of that, or nil if it depends on the event.
+func eventSchema(data *huma.Schema) *huma.Schema {
+	content := map[string]any{"contentMediaType": "application/json"}
+	if data != nil {
+		content["contentSchema"] = data
+	}
+	return &huma.Schema{Type: huma.TypeObject, Properties: map[string]*huma.Schema{
+		"event": {Type: huma.TypeString}, "id": {Type: huma.TypeString}, "data": {Type: huma.TypeString, Extensions: content},
+	}}
+}
