@@ -119,6 +119,9 @@ func (s *server) do(ctx context.Context, fleet string, r command.Request) (*body
 			return
 		}
 		r.Fleet, unclear = sight.narrow(in).FleetFor(r)
+		if of, ok := in.Of(r.Fleet); ok && unclear == nil {
+			unclear = maySettle(of.Fleet, caller(ctx), r)
+		}
 		several = len(in.Views) > 1
 	}); err != nil {
 		return nil, err

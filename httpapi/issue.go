@@ -42,6 +42,11 @@ func (s *server) issue(ctx context.Context, p IssueCommand) (*body[Issued], erro
 	if s.Authority == nil {
 		return nil, huma.Error409Conflict("this hub cannot issue certificates; start it with --authority DIR, or run pki issue with --data DIR")
 	}
+	who := caller(ctx)
+	if who.Source != string(pki.Operator) {
+		return nil, huma.Error403Forbidden("a certificate would outlast the rights that " + who.Source + " gives you; " +
+			"run this with an operator's certificate, such as the one in the hub's pod")
+	}
 	// An operator who could name a second operator could approve their own proposals.
 	approvals := false
 	if err := s.inspectInstall(ctx, func(in hub.Inside) {
@@ -65,7 +70,6 @@ func (s *server) issue(ctx context.Context, p IssueCommand) (*body[Issued], erro
 	if err != nil {
 		return nil, huma.Error422UnprocessableEntity(err.Error())
 	}
-	who := caller(ctx)
 	s.Logger.WarnContext(ctx, "issued a certificate", slog.String("by", who.Name), slog.String("by_source", who.Source), slog.String("role", p.Role),
 		slog.String("name", p.Name), slog.String("namespaces", string(namespaces)), slog.Duration("lifetime", lifetime))
 	out := Issued{Certificate: string(cert), CA: string(s.Authority.CA()), Decision: string(s.Authority.DecisionPublic()), Server: s.URL}

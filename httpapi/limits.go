@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 )
@@ -78,37 +79,52 @@ func (l *limit) await(ctx context.Context) (leave func(), err error) {
 }
 
 func (l *limit) enter(c Caller, take func(chan struct{}) bool) (leave func(), err error) {
-	leaveOwn := func() {}
-	if classOf(c) == teams {
-		own, done := l.placesOf(c)
-		if !take(own) {
-			done()
-			return nil, fmt.Errorf("you have too many %s in progress (the limit is %d); try again when one has ended", l.what, l.share)
-		}
-		leaveOwn = func() {
-			<-own
-			done()
+	var taken []func()
+	leave = func() {
+		for _, giveBack := range taken {
+			giveBack()
 		}
 	}
 	shared := l.class[classOf(c)]
+	var shares []share
+	if classOf(c) == teams {
+		shares = append(shares, share{c.Source + "/" + c.Name, l.share, "you have"})
+	}
+	if classOf(c) == teams && vouchedFor(c.Source) { // a collector can make up any number of names
+		shares = append(shares, share{c.Source, max(cap(shared)/2, 1), "the users of your cluster have"})
+	}
+	for _, s := range shares {
+		own, done := l.placesOf(s)
+		taken = append(taken, done)
+		if !take(own) {
+			leave()
+			return nil, fmt.Errorf("%s too many %s in progress (the limit is %d); try again when one has ended", s.who, l.what, s.size)
+		}
+		taken = slices.Insert(taken, 0, func() { <-own })
+	}
 	if !take(shared) {
-		leaveOwn()
+		leave()
 		return nil, fmt.Errorf("too many %s are in progress (the limit is %d); try again in a few seconds", l.what, cap(shared))
 	}
-	return func() {
-		<-shared
-		leaveOwn()
-	}, nil
+	taken = append(taken, func() { <-shared })
+	return leave, nil
 }
 
-// placesOf returns a caller's own places, which are kept until done is called.
-func (l *limit) placesOf(c Caller) (own chan struct{}, done func()) {
-	key := c.Source + "/" + c.Name
+// A share is the part of a class's places that some of its callers may have together.
+type share struct {
+	key  string
+	size int
+	who  string // begins the error
+}
+
+// placesOf returns the places of a share, which are kept until done is called.
+func (l *limit) placesOf(s share) (own chan struct{}, done func()) {
+	key := s.key
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	p := l.callers[key]
 	if p == nil {
-		p = &places{taken: make(chan struct{}, l.share)}
+		p = &places{taken: make(chan struct{}, s.size)}
 		l.callers[key] = p
 	}
 	p.users++

@@ -221,6 +221,9 @@ func (r redactor) special(v any, fields func()) {
 		if !fromFinding(x.Delivery) {
 			fields()
 		}
+	case *Cluster:
+		x.UID = "" // a cluster that joins again proves with it that it is the same
+		fields()
 	case *Revision:
 		named := len(x.Changes)
 		fields()

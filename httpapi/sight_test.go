@@ -73,7 +73,6 @@ func twoTeams(t *testing.T) (in *install, before, after uint64) {
 	must(operator.Freeze(ctx, httpapi.FreezeCommand{Namespace: zebra, Reason: "zebra has a sale"}))
 	must(operator.Extend(ctx, "h1", httpapi.ExtendCommand{Until: time.Now().Add(time.Hour), Reason: "zebra needs longer"}))
 	must(operator.Extend(ctx, "h2", httpapi.ExtendCommand{Until: time.Now().Add(time.Hour), Reason: "both need longer"}))
-	must(operator.Extend(ctx, "h2", httpapi.ExtendCommand{Until: time.Now().Add(2 * time.Hour), Reason: "to be rejected"}))
 
 	in.mu.Lock()
 	serving := in.status
@@ -197,14 +196,14 @@ func TestATeamSeesOnlyItsOwn(t *testing.T) {
 		"proposals": {"GET /v1/proposals"}, "review": {"POST /v1/proposals/p2/plan {}"},
 
 		"planRollback": {`POST /v1/rollback/plan {"to":BEFORE}`},
-		"rollback":     {`POST /v1/rollback {"to":1,"reason":"x"}`},
+		"rollback":     {`POST /v1/rollback {"to":1,"objects":["mapping/web"],"reason":"x"}`},
 		"freeze":       {`POST /v1/freezes {"reason":"x"}`},
 		"extend":       {`POST /v1/holds/h2/extend {"until":"2099-01-01T00:00:00Z","reason":"x"}`},
 		"release":      {`POST /v1/holds/h2/release {"reason":"x"}`},
 		"approve":      {`POST /v1/proposals/p2/approve {"reason":"x"}`},
-		"reject":       {`POST /v1/proposals/p3/reject {"reason":"x"}`},
+		"reject":       {`POST /v1/proposals/p2/reject {"reason":"x"}`},
 	}
-	decides := []string{"rollback", "freeze", "extend", "release", "approve", "reject"} // none changes what the others read
+	decides := []string{"rollback", "freeze", "extend", "release", "approve", "reject"} // and are refused, though the operator has the same name
 	operator, developer := in.web(pki.Operator), in.web(pki.Holder)
 	status := in.waitStatus(func(httpapi.Status) bool { return true })
 	fillNow := strings.NewReplacer("NEWEST", fmt.Sprint(status.Newest), "HELD", fmt.Sprint(status.Holds[0].Position)).Replace
@@ -228,11 +227,11 @@ func TestATeamSeesOnlyItsOwn(t *testing.T) {
 				if leak := regexp.MustCompile(`.{0,200}zebra.{0,100}`).FindString(withoutOwnFindings(text)); leak != "" {
 					t.Errorf("%s tells of the other team: %s", call, leak)
 				}
+				if (code == http.StatusOK) == slices.Contains(decides, op.ID) {
+					t.Errorf("%s: %d %.300s", call, code, text)
+				}
 				if slices.Contains(decides, op.ID) {
 					continue
-				}
-				if code != http.StatusOK {
-					t.Errorf("%s: %d %.300s", call, code, text)
 				}
 				if _, text := in.ask(operator, call); strings.Contains(text, zebra) {
 					told++
@@ -303,6 +302,11 @@ func TestIssue(t *testing.T) {
 	if len(objects.Items) != 1 || objects.Items[0].Name != "cart" {
 		t.Errorf("she sees %+v", objects.Items)
 	}
+	api := httpapi.New(httpapi.Config{Hub: in.hub, Ledger: in.store, Snapshots: in.snapshots, Authority: in.authority})
+	admin := httpapi.Caller{Name: "olga", Source: "oidc", Grants: httpapi.Grants{}.Add(httpapi.RightOperate, httpapi.Everywhere)}
+	if _, err := api.As(admin).Issue(ctx, httpapi.IssueCommand{Role: "operator", Name: "olga", Seconds: 3600}); !errors.Is(err, httpapi.ErrRefused) {
+		t.Errorf("a token is turned into a certificate: %v", err)
+	}
 	for _, role := range []string{"hub", "collector", "edge", "nats", "envoy", "holder"} { // a holder of nothing
 		if _, err := operator.Issue(ctx, httpapi.IssueCommand{Role: role, Name: "east", Seconds: 3600}); !errors.Is(err, httpapi.ErrInvalid) {
 			t.Errorf("role %s: %v", role, err)
@@ -325,7 +329,7 @@ func TestNobodyLocksOutAnotherClass(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	watch := func(name string, right httpapi.Right) error {
-		c := api.As(httpapi.Caller{Name: name, Source: "test", Grants: httpapi.Grants{}.Add(right, httpapi.Everywhere)})
+		c := api.As(httpapi.Caller{Name: name, Source: "kubernetes:" + name[:1], Grants: httpapi.Grants{}.Add(right, httpapi.Everywhere)})
 		result := make(chan error, 2)
 		go func() {
 			result <- c.FollowHistory(ctx, url.Values{"limit": {"1"}}, func(httpapi.Event) error {
@@ -337,17 +341,49 @@ func TestNobodyLocksOutAnotherClass(t *testing.T) {
 		return <-result
 	}
 	for i := range 32 {
-		if err := watch(fmt.Sprint("viewer", i/8), httpapi.RightView); err != nil {
+		if err := watch([]string{"a1", "a2", "b1", "b2"}[i/8], httpapi.RightView); err != nil {
 			t.Fatalf("watch %d: %v", i, err)
 		}
 	}
-	if err := watch("viewer0", httpapi.RightView); err == nil || !strings.Contains(err.Error(), "you have too many") {
+	if err := watch("a1", httpapi.RightView); err == nil || !strings.Contains(err.Error(), "you have too many") {
 		t.Errorf("beyond one viewer's share: %v", err)
 	}
-	if err := watch("another", httpapi.RightView); err == nil || !strings.Contains(err.Error(), "are in progress") {
+	if err := watch("a3", httpapi.RightView); err == nil || !strings.Contains(err.Error(), "your cluster") {
+		t.Errorf("beyond one cluster's share: %v", err)
+	}
+	if err := watch("c1", httpapi.RightView); err == nil || !strings.Contains(err.Error(), "are in progress") {
 		t.Errorf("beyond the share of all viewers: %v", err)
 	}
 	if err := watch("ops", httpapi.RightOperate); err != nil {
 		t.Errorf("an operator: %v", err)
+	}
+}
+
+// TestASecondPersonIsAPerson: those who may edit a namespace can act as its service accounts.
+func TestASecondPersonIsAPerson(t *testing.T) {
+	in := start(t, func(c *hub.Config) { c.Settings.Approvals.Actions = []federation.Action{federation.ActFreeze} })
+	in.tell(in.east.gateway()...)
+	in.settled(0)
+	api := httpapi.New(httpapi.Config{Hub: in.hub, Ledger: in.store, Snapshots: in.snapshots})
+	as := func(name string) *httpapi.Client {
+		grants := httpapi.Grants{}.Add(httpapi.RightHold, federation.Scope{Cluster: "east", Namespace: "default"})
+		return api.As(httpapi.Caller{Name: name, Source: "kubernetes:east", Grants: grants})
+	}
+	const account = "system:serviceaccount:default:ci"
+	for _, pair := range [][2]string{{"alice", account}, {account, "alice"}, {"alice", "bob"}} {
+		until := time.Now().Add(time.Hour)
+		a, err := as(pair[0]).Freeze(t.Context(), httpapi.FreezeCommand{Cluster: "east", Namespace: "default", Until: until, Reason: "sale"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = as(pair[1]).Approve(t.Context(), a.Proposal, httpapi.ApproveCommand{Reason: "seen"})
+		if (err == nil) != (pair[1] == "bob") {
+			t.Fatalf("%s approves for %s: %v", pair[1], pair[0], err)
+		}
+		if err != nil {
+			if _, err := as(pair[0]).Reject(t.Context(), a.Proposal, httpapi.RejectCommand{Reason: "withdrawn"}); err != nil {
+				t.Fatal(err)
+			}
+		}
 	}
 }

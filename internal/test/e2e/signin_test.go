@@ -84,7 +84,9 @@ func TestSigningIn(t *testing.T) {
 		t.Errorf("the developer's routes in the console: %s\n%s", resp.Status, text)
 	}
 
-	run("olga.yaml", "pki issue --role viewer --name carol --namespaces east/other --out carol --server "+local.Server, "viewer/carol")
+	run("olga.yaml", "get mappings", "/zebra/")
+	issue := "pki issue --role viewer --name carol --namespaces east/other --out carol --server " + local.Server
+	run(filepath.Join(s.Data, "client.yaml"), issue, "viewer/carol")
 	provider.Down.Store(true)
 	run("carol/client.yaml", "get mappings", "/zebra/")
 }
