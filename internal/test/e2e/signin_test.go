@@ -25,6 +25,7 @@ func TestSigningIn(t *testing.T) {
 	must(t, os.WriteFile(secret, []byte(oidctest.Secret), 0o600))
 	s.Flags = []string{
 		"--oidc-issuer", provider.Issuer, "--oidc-client-id", oidctest.ClientID, "--oidc-client-secret-file", secret, "--api", address,
+		"--nats-listen", s.IP(2) + ":4222", // only a serve that others can join issues certificates
 		"--oidc-grant", "platform=operator", "--oidc-grant", "team-{namespace}=holder:east/{namespace}",
 	}
 	backend := s.Backend("web")
