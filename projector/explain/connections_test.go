@@ -40,7 +40,7 @@ func TestConnectionsAgainstEnvoy(t *testing.T) {
 			for i := range 6 {
 				ports = append(ports, g.connectionGateway(c, fmt.Sprint("gateway", i))...)
 			}
-			s := c.compile(false)
+			s := c.snapshot(false)
 
 			endpoints, secrets := map[string]ir.Endpoints{}, map[string]ir.Secret{}
 			for need := range s.All(projector.EndpointNeeds) {

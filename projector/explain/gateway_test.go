@@ -30,7 +30,7 @@ func TestGatewaysAgainstEnvoy(t *testing.T) {
 			cluster := newCluster(t)
 			cluster.add("Service", "web", "{clusterIP: 127.0.0.1, selector: {app: web}, ports: [{port: 80}]}")
 			sites := []*site{g.gateway(cluster, "one"), g.gateway(cluster, "two"), g.gateway(cluster, "three")}
-			s := cluster.compile(round%2 == 1)
+			s := cluster.snapshot(round%2 == 1)
 
 			backend, endpoints := startBackend(t), map[string]ir.Endpoints{}
 			for need := range s.All(projector.EndpointNeeds) {
@@ -56,8 +56,8 @@ func newCluster(t *testing.T) *cluster {
 	return c
 }
 
-// compile compiles the objects for an Envoy on the loopback address, whose ports are those of the listeners.
-func (c *cluster) compile(shards bool) *projector.Snapshot {
+// snapshot compiles the objects for an Envoy on the loopback address, whose ports are those of the listeners.
+func (c *cluster) snapshot(shards bool) *projector.Snapshot {
 	settings := projector.DefaultSettings()
 	settings.BindAddress, settings.AlwaysShard = "127.0.0.1", shards
 	settings.Directories = []ledger.ClusterName{"east"}

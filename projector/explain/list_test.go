@@ -85,7 +85,7 @@ func TestList(t *testing.T) {
 
 // TestListTLS: TLS and client certificates protect a route only if no listener serves it without them.
 func TestListTLS(t *testing.T) {
-	mutual := tls("a.test")
+	mutual := overTLS("a.test")
 	mutual.TLS.ClientCA, mutual.TLS.RequireCert = "east/default/ca/ca", true
 	table := func(name string, routes ...ir.Route) ir.RouteTable {
 		host := ir.Source{Cluster: "east", Kind: "Host", Namespace: "default", Name: "a"}
