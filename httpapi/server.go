@@ -211,6 +211,7 @@ func (s *server) routes() http.Handler {
 	s.registerProof(api)
 	s.registerExport(api)
 	describeActions(api)
+	describeRequests(api)
 	outer := http.NewServeMux()
 	outer.Handle("/", mux)
 	for _, content := range []string{"/v1/snapshots/", "/v1/chunks/"} {

@@ -147,7 +147,7 @@ func (s *Sessions) Guard(pages http.Handler, connect func(state *tls.ConnectionS
 		case s.provider != nil && navigates(r):
 			http.Redirect(w, r, loginPath+"?"+url.Values{"next": {r.URL.RequestURI()}}.Encode(), http.StatusSeeOther)
 		default:
-			notice(w, http.StatusUnauthorized, "You are not signed in, and nothing was changed. The command chancery open signs you in too.", "/")
+			notice(w, http.StatusUnauthorized, "You are not signed in, and nothing was changed. You can also sign in with: chancery open", "/")
 		}
 	})
 	return http.NewCrossOriginProtection().Handler(mux)
@@ -181,7 +181,7 @@ func (s *Sessions) flow(r *http.Request) (*oauth2.Config, error) {
 func (s *Sessions) login(w http.ResponseWriter, r *http.Request) {
 	flow, err := s.flow(r)
 	if err != nil {
-		notice(w, http.StatusServiceUnavailable, err.Error()+". The command chancery open works without the provider.", "/")
+		notice(w, http.StatusServiceUnavailable, err.Error()+". You can sign in without the provider: chancery open", "/")
 		return
 	}
 	a := attempt{
@@ -211,7 +211,7 @@ func (s *Sessions) callback(w http.ResponseWriter, r *http.Request) {
 	case len(who.Groups) == 0:
 		notice(w, http.StatusForbidden, "No group of "+who.Name+" has a role here. Ask an operator for one.", a.Next)
 	case len(session) > maxCookie:
-		notice(w, http.StatusForbidden, "Too many of your groups have a role here to fit into a cookie. Use chancery open.", a.Next)
+		notice(w, http.StatusForbidden, "Too many of your groups have a role here to fit into a cookie. Sign in with: chancery open", a.Next)
 	default:
 		setCookie(w, sessionCookie, session, SessionLifetime)
 		http.Redirect(w, r, a.Next, http.StatusSeeOther)
