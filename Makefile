@@ -61,11 +61,6 @@ test-kubernetes: installer envoy nats kubernetes helm previous ## the tests on r
 conformance: build envoy kubernetes helm suite ## the conformance suite of Gateway API on the chart, for each of CHANNELS
 	printf '%s\n' $(CHANNELS) | $(AS_GIVEN) xargs -n 1 -P 2 tools/conformance.sh run
 
-# Both wait for much of their time.
-.PHONY: test-clusters
-test-clusters: installer envoy nats kubernetes helm previous suite ## test-kubernetes, and beside it conformance on the standard channel
-	$(MAKE) --jobs 2 --output-sync=target test-kubernetes conformance CHANNELS=standard
-
 .PHONY: test-skaffold
 test-skaffold: build envoy kubernetes helm skaffold ## deploy both profiles of skaffold.yaml with the real skaffold
 	go test -vet=off -count=1 -tags soak,grpcnotrace -timeout 1h ./internal/test/e2e/skaffold
@@ -76,7 +71,7 @@ race: envoy nats ## the tests of packages with goroutines, under the race detect
 
 .PHONY: check
 check: TESTS = others
-check: static test test-clusters race fuzz sim ## everything, the race detector and fresh seeds of the simulator included
+check: static test test-kubernetes conformance race fuzz sim ## everything, the race detector and fresh seeds of the simulator included
 
 .PHONY: demo
 demo: build envoy ## a hub, two clusters and three Envoys on this machine, step by step; CONSOLE=1 in the browser; SCRIPT=1 runs through and ends

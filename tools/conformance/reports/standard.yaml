@@ -1,5 +1,5 @@
 apiVersion: gateway.networking.k8s.io/v1
-date: "2026-12-27T05:57:52Z"
+date: "2026-12-27T09:58:32Z"
 gatewayAPIChannel: standard
 gatewayAPIVersion: v1.7.1
 implementation:
