@@ -33,8 +33,8 @@ func pageOf[T any](t *testing.T, c *httpapi.Client, path, query string) httpapi.
 }
 
 // settle waits until all that was told is served.
-func (in *install) settle() httpapi.Status {
-	return in.waitStatus(func(s httpapi.Status) bool { return s.InSync })
+func (in *install) settle() {
+	in.waitStatus(func(s httpapi.Status) bool { return s.InSync })
 }
 
 // shop starts an install with a few routes, a certificate and an AuthService.

@@ -101,6 +101,8 @@ func serveConsole(ctx context.Context, l net.Listener, local *console.Local) err
 	last, stop := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer stop()
 	_ = server.Shutdown(last) // the connections that a browser keeps in reserve are not worth waiting for
-	<-failed
+	if err := <-failed; !errors.Is(err, http.ErrServerClosed) {
+		return err
+	}
 	return nil
 }
