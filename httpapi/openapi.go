@@ -61,7 +61,8 @@ func (d requestSchemas) complete(s *huma.Schema) {
 		if slices.Contains(s.Required, name) || optional.Type == "" {
 			continue
 		}
-		optional.Nullable = true
+		// Not Nullable, with which huma would take null for the required fields of an object too.
+		optional.Extensions = map[string]any{"type": []string{optional.Type, "null"}}
 		if len(optional.Enum) > 0 {
 			optional.Enum = append(slices.Clip(optional.Enum), nil)
 		}
