@@ -137,7 +137,7 @@ func (l *limit) placesOf(s share) (own chan struct{}, done func()) {
 	}
 }
 
-// limits has all limits of the API. docs/access.md lists them.
+// limits has all limits of the API. docs/platform/access.md lists them.
 type limits struct {
 	requests  *limit
 	changes   *limit // streams that only tell of positions, one for each open console

@@ -36,10 +36,10 @@ crds:
   enabled: true
 
 # Adds to the cluster's roles view, edit and admin, so that developers read their reports and edit their
-# routes; see docs/kubernetes.md.
+# routes; see docs/platform/fleets.md.
 aggregateRoles: true
 
-# Envoys listen on IPv6 as well as IPv4; see docs/edges.md.
+# Envoys listen on IPv6 as well as IPv4; see docs/platform/edges.md.
 ipv6: false
 
 # Listeners for HTTP on port 8080 and HTTPS on port 8443, for the Hosts of all namespaces.
@@ -51,13 +51,13 @@ listeners:
   proxyProtocol: false
   trustedHops: 0 # addresses that it appends to X-Forwarded-For
 
-# The IngressClass that this install serves; see docs/ingress.md.
+# The IngressClass that this install serves; see docs/reference/ingress.md.
 ingressClass:
   enabled: true
   name: "" # by default chancery, or chancery-ID for another ambassador id than default
   default: false # also serve Ingresses that name no class
 
-# The GatewayClass that this install serves, if Gateway API is defined; see docs/gateway-api.md.
+# The GatewayClass that this install serves, if Gateway API is defined; see docs/reference/gateway-api.md.
 gatewayClass:
   enabled: true
   name: "" # by default as for the IngressClass
@@ -71,7 +71,7 @@ gatewayServices:
 # Each of the following parts also takes nodeSelector, tolerations, affinity, priorityClassName and
 # topologySpreadConstraints, as in a pod. All but the hub take podLabels and podAnnotations.
 
-# NATS servers of your own, instead of those in the hub's pods; see docs/external-nats.md.
+# NATS servers of your own, instead of those in the hub's pods; see docs/platform/external-nats.md.
 nats:
   url: "" # tls://host:4222; separate several by commas
   streamReplicas: 3
@@ -86,10 +86,10 @@ hub:
   service:
     type: ClusterIP
     annotations: {}
-  # Clusters that share traffic, such as {all: [east, west]}; see docs/failover.md. Name them before
+  # Clusters that share traffic, such as {all: [east, west]}; see docs/platform/failover.md. Name them before
   # they are installed: a cluster keeps its fleet.
   fleets: {}
-  # An OpenID Connect provider through which people sign in to the console and the API; see docs/access.md.
+  # An OpenID Connect provider through which people sign in to the console and the API; see docs/platform/access.md.
   oidc:
     issuer: ""
     clientID: ""
@@ -121,7 +121,7 @@ collector:
   env: []
   # An admission webhook that refuses nothing, and lets history name the user behind each change.
   webhook: {enabled: true}
-  # People use the command line with their kubeconfig, and RBAC decides what they see; see docs/kubernetes.md.
+  # People use the command line with their kubeconfig, and RBAC decides what they see; see docs/platform/fleets.md.
   signIn:
     enabled: true
     subjects: [{apiGroup: rbac.authorization.k8s.io, kind: Group, name: "system:authenticated"}] # who may try
@@ -157,11 +157,11 @@ edge:
   # An Envoy that is about to stop serves on until its connections have ended: at least until load
   # balancers have removed it, and at most until maxSeconds have passed.
   drain: {minSeconds: 30, maxSeconds: 60}
-  # Edges take the orders of operators by kubectl port-forward; see docs/break-glass.md.
+  # Edges take the orders of operators by kubectl port-forward; see docs/platform/break-glass.md.
   breakGlass: true
-  # Labels by which the rings of a Fleet select these edges, such as region: eu; see docs/rollouts.md.
+  # Labels by which the rings of a Fleet select these edges, such as region: eu; see docs/platform/rollouts.md.
   ringLabels: {}
-  # A Service by which the fleet's edges on other networks reach this cluster's pods; see docs/failover.md.
+  # A Service by which the fleet's edges on other networks reach this cluster's pods; see docs/platform/failover.md.
   gateway: {enabled: false, type: LoadBalancer, annotations: {}}
   nodeSelector: {}
   tolerations: []
@@ -180,7 +180,7 @@ edge:
     - {name: https, port: 443, targetPort: 8443}
 
 # Further fleets of this cluster, by their ambassador ids, such as {internal: {edge: {service: {type: ClusterIP}}}}.
-# Each has a collector, edges and classes of its own; see docs/kubernetes.md. It has the values of the first, and may
+# Each has a collector, edges and classes of its own; see docs/platform/fleets.md. It has the values of the first, and may
 # override collector, edge, listeners, createDefaultListeners, gatewayClass, gatewayServices.annotations and
 # ingressClass. In a member, it needs a token or a tokenSecret of its own.
 extraFleets: {}
@@ -201,7 +201,7 @@ revoked: []
 join:
   resources: {requests: {cpu: 10m, memory: 32Mi}}
 
-# Edges get targets and snapshots from each other too, on ports 7946 and 7947; see docs/gossip.md.
+# Edges get targets and snapshots from each other too, on ports 7946 and 7947; see docs/explanation/gossip.md.
 gossip:
   enabled: true
 
@@ -210,7 +210,7 @@ gossip:
 networkPolicy:
   enabled: true
 
-# docs/monitoring.md explains the metrics and alerts. The dashboard needs Grafana with its sidecar,
+# docs/platform/monitoring.md explains the metrics and alerts. The dashboard needs Grafana with its sidecar,
 # and the others the Prometheus operator.
 monitoring:
   labels: {} # by which your Prometheus selects monitors and rules

@@ -37,7 +37,7 @@ Exit codes: 0 done, 1 a cluster failed, 2 changes remain (a dry run, or GitOps),
 failed and nothing was changed, 4 timed out, 64 wrong usage.
 
 CHANCERY_INSTALL_FILE, _KUBECONFIG, _NAMESPACE, _TIMEOUT and _FORMAT set the corresponding
-flags. See docs/installer.md for details.`,
+flags. See docs/platform/install.md for details.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			o.Progress = cmd.ErrOrStderr()
 			if err := fromEnvironment(cmd); err != nil {

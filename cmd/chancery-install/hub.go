@@ -28,7 +28,7 @@ there, and send its address to all clusters. No cluster has to join again, and t
 had the hub becomes a member. Requests are still served during the move; changes wait. List
 every cluster of the install.
 
-Repeat the command to resume after a failure. See docs/hub.md.`,
+Repeat the command to resume after a failure. See docs/platform/hub.md.`,
 		func(cmd *cobra.Command) error {
 			all := o.Config.Clusters
 			i := slices.IndexFunc(all, func(c installer.Cluster) bool { return to != "" && (c.Name == to || c.Context == to) })
@@ -60,7 +60,7 @@ address to all clusters. No cluster has to join again. List the remaining cluste
 the values that the hub had. Edges keep their configuration until the hub compiles the same
 one, or until you run chancery resume.
 
-Repeat the command to resume after a failure. See docs/hub.md.`,
+Repeat the command to resume after a failure. See docs/platform/hub.md.`,
 		func(cmd *cobra.Command) error {
 			b.Place = cmd.Flags().Arg(0)
 			for _, f := range passed {

@@ -3,7 +3,7 @@
 // The hub sends each edge a Watch for each rollout. The edge's Meter keeps what its Envoy counted, and makes a Report.
 // Judge compares the reports of the edges that have the change with their own past and with the other edges.
 //
-// The package is pure. docs/rollouts.md describes the gate for operators, and ADR 29 how Envoy counts.
+// The package is pure. docs/platform/rollouts.md describes the gate for operators, and ADR 29 how Envoy counts.
 package traffic
 
 // Answers counts the answers that clients got from a route. For a TCP route it counts connections.

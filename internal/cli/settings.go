@@ -56,8 +56,8 @@ func checkSettings(s federation.Settings) error {
 
 var domain = regexp.MustCompile(`^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$`).MatchString
 
-// allowFlags adds the flags that set what resources and namespaces may do. See docs/security.md and
-// docs/tenancy.md.
+// allowFlags adds the flags that set what resources and namespaces may do. See docs/explanation/security.md and
+// docs/explanation/tenancy.md.
 func allowFlags(f *pflag.FlagSet, s *projector.Settings) {
 	f.Var(&checkedList{&s.LuaNamespaces, "namespace", checkNamespace}, "allow-lua", "allow Lua in Modules of this namespace; it runs with all of Envoy's privileges; can be repeated")
 	f.Var(&checkedList{&s.LogFolders, "folder", checkFolder}, "log-folder", "allow Modules to write access logs to files in this directory; can be repeated")

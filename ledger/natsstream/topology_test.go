@@ -15,7 +15,7 @@ import (
 )
 
 // TestOtherServers: a collector publishes and reads back through a server that does not have the
-// stream, as docs/external-nats.md describes.
+// stream, as docs/platform/external-nats.md describes.
 func TestOtherServers(t *testing.T) {
 	const accounts = "accounts { CHANCERY { jetstream: enabled, users: [{user: u}] }, SYS {} }\nsystem_account: SYS\nno_auth_user: u\n"
 	const domain = "default_js_domain: {CHANCERY: \"\"}\n"

@@ -135,7 +135,7 @@ func heap() uint64 {
 
 // BenchmarkCompile compiles n Mappings from nothing, and changes among them:
 // of one Mapping, of one Service, and of every hundredth Mapping at once. See
-// docs/performance.md, which has the goals.
+// docs/explanation/performance.md, which has the goals.
 func BenchmarkCompile(b *testing.B) {
 	for _, s := range shapes {
 		for _, n := range []int{100, 1_000, 5_000, 10_000} {

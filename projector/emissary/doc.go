@@ -2,7 +2,7 @@
 //
 // It follows Emissary's exact rules for the association of Hosts, Listeners and Mappings, the order
 // of routes, canary groups, and service names. The exceptions are listed in
-// docs/emissary-differences.md.
+// docs/reference/emissary-differences.md.
 //
 // Everything here is a function of values: a resource and what it looks up through a World go in,
 // and a value and findings come out. Package projector/compile decides which functions run again

@@ -6,5 +6,5 @@
 // the listener or the Gateway that it is in. The few that cannot protect anything get a warning. Notes pair each finding
 // with the condition that the specification names for the case.
 //
-// The package is pure. docs/gateway-api.md has the rules for users.
+// The package is pure. docs/reference/gateway-api.md has the rules for users.
 package gateway

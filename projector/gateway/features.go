@@ -5,7 +5,7 @@ import "slices"
 // Feature is a feature of Gateway API, by the name that its conformance suite uses.
 type Feature struct {
 	Name string
-	// Meaning says what works, for the table in docs/gateway-api.md.
+	// Meaning says what works, for the table in docs/reference/gateway-api.md.
 	Meaning string
 }
 

@@ -10,7 +10,7 @@ import (
 )
 
 func TestTheDocumentationListsTheFeatures(t *testing.T) {
-	page, err := os.ReadFile("../../docs/gateway-api.md")
+	page, err := os.ReadFile("../../docs/reference/gateway-api.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -20,6 +20,6 @@ func TestTheDocumentationListsTheFeatures(t *testing.T) {
 		fmt.Fprintf(&table, "| %s | %s |\n", f.Name, f.Meaning)
 	}
 	if !strings.Contains(string(page), table.String()+"\n") {
-		t.Errorf("docs/gateway-api.md must have this table:\n%s", &table)
+		t.Errorf("docs/reference/gateway-api.md must have this table:\n%s", &table)
 	}
 }

@@ -1,4 +1,4 @@
-# docs/monitoring.md says what to do for each alert.
+# docs/platform/monitoring.md says what to do for each alert.
 groups:
 - name: chancery
   rules:

@@ -24,7 +24,7 @@ spec:
 {{- if and .Release.IsInstall (.Capabilities.APIVersions.Has "getambassador.io/v3alpha1/Listener") }}
 {{- range (lookup "getambassador.io/v3alpha1" "Listener" "" "").items }}
 {{- if and (has (dig "spec" "port" 0 . | int) (list 8080 8443)) (has $.Values.listeners.ambassadorID (dig "spec" "ambassador_id" nil . | default (list "default"))) }}
-{{- fail (printf "Listener %s/%s has port %v already: set createDefaultListeners=false. If Emissary runs here, follow docs/migrating.md" .metadata.namespace .metadata.name .spec.port) }}
+{{- fail (printf "Listener %s/%s has port %v already: set createDefaultListeners=false. If Emissary runs here, follow docs/platform/migrating.md" .metadata.namespace .metadata.name .spec.port) }}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -39,9 +39,9 @@ var (
 	checkReplicas = Check{"CHY9303", "hub", "all replicas of the hub take part", "chancery status shows each replica"}
 	checkOrphans  = Check{"CHY9304", "hub", "no member is left without the hub", "add its --context or, if it is gone, run chancery clusters leave"}
 	checkReplay   = Check{"CHY9305", "hub", "the new version compiles the same configuration", "see the changelog; --accept-changes rolls changes out, and --skip CHY9305 upgrades without a replay"}
-	checkLedger   = Check{"CHY9306", "hub", "there is one ledger to move or restore", "docs/hub.md describes both"}
+	checkLedger   = Check{"CHY9306", "hub", "there is one ledger to move or restore", "docs/platform/hub.md describes both"}
 	checkHome     = Check{"CHY9307", "hub", "the new hub has the Fleets and HostClaims", "apply them in its cluster too; with --home in hub.args, add --skip CHY9307"}
-	checkFleets   = Check{"CHY9308", "hub", "the clusters can be in their fleets", "a cluster keeps the fleet that it joined; docs/failover.md says how to replace it"}
+	checkFleets   = Check{"CHY9308", "hub", "the clusters can be in their fleets", "a cluster keeps the fleet that it joined; docs/platform/failover.md says how to replace it"}
 
 	checkMember     = Check{"CHY9401", "gateway", "the cluster is active and reports its objects", "see chancery clusters show NAME"}
 	checkEnvoys     = Check{"CHY9402", "gateway", "all Envoys serve what they should", "chancery get edges shows the result of each"}

@@ -51,7 +51,7 @@ func ReadConfig(path string) (Config, error) {
 		return c, err
 	}
 	if err := yaml.UnmarshalStrict(b, &c); err != nil {
-		return c, fmt.Errorf("%s: %w; docs/installer.md describes the file", path, err)
+		return c, fmt.Errorf("%s: %w; docs/platform/install.md describes the file", path, err)
 	}
 	return c, nil
 }

@@ -42,7 +42,7 @@ func golden(t *testing.T, name, got string) {
 	}
 }
 
-const manual = "../../../docs/installer.md"
+const manual = "../../../docs/platform/install.md"
 
 // export reads an install.yaml and writes its files.
 func export(t *testing.T, config string, e installer.Export) ([]string, error) {

@@ -52,7 +52,7 @@ func (o Options) Validate() error {
 	}
 	for _, name := range slices.Concat(o.Only, o.Skip) {
 		if !slices.ContainsFunc(Checks, func(k Check) bool { return k.in([]string{name}) }) {
-			return fmt.Errorf("%q is neither the code nor the category of a check; docs/installer.md lists them", name)
+			return fmt.Errorf("%q is neither the code nor the category of a check; docs/platform/install.md lists them", name)
 		}
 	}
 	return nil

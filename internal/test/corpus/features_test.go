@@ -18,7 +18,7 @@ import (
 // of every kind stands in a row.
 func TestFeaturesAreShown(t *testing.T) {
 	root := testbed.ModuleRoot(t)
-	raw, err := os.ReadFile(filepath.Join(root, "docs", "emissary-features.md"))
+	raw, err := os.ReadFile(filepath.Join(root, "docs", "reference", "emissary-features.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -5,7 +5,7 @@
 // server.
 //
 // Every time is measured together with its floor, in turns, in the same run. What counts is an
-// answered request, never an acknowledgement. No figure is asserted; docs/performance.md has the
+// answered request, never an acknowledgement. No figure is asserted; docs/explanation/performance.md has the
 // results and how to repeat them.
 //
 // Two tests are here too: that every revision of a long history can be compiled again from its ledger,

@@ -222,7 +222,7 @@ func (st *Store) checkSetting(k ledger.ObjectKey, d *routing.Decoded) {
 			if f.Name == d.Fleet && len(f.Elsewhere) > 0 {
 				d.Findings = append(d.Findings, projector.Finding{
 					Code: projector.CodeInvalid, Severity: projector.Error, Path: "spec.clusters", Inactive: true,
-					Message: fmt.Sprintf("the clusters %v are left out, because they belong to other fleets; a cluster keeps the fleet that it joined, and docs/failover.md says how to replace it", f.Elsewhere),
+					Message: fmt.Sprintf("the clusters %v are left out, because they belong to other fleets; a cluster keeps the fleet that it joined, and docs/platform/failover.md says how to replace it", f.Elsewhere),
 				})
 			}
 		}

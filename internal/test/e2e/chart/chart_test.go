@@ -23,7 +23,7 @@ func TestMain(m *testing.M) {
 	os.Exit(testbed.InLab(m, testbed.LabOptions{Clusters: 2, Grace: 70 * time.Second}))
 }
 
-// TestChart runs docs/install.md under load, and breaks the hubs while there are three.
+// TestChart runs docs/platform/helm.md under load, and breaks the hubs while there are three.
 func TestChart(t *testing.T) {
 	lab := testbed.OpenLab(t)
 	s, east, root := newGateway(t, lab.Cluster(1)), newGateway(t, lab.Cluster(2)), testbed.ModuleRoot(t)
@@ -39,7 +39,7 @@ func TestChart(t *testing.T) {
 
 	s.withoutStorageClass()
 
-	guide := s.open("docs/install.md", map[string]string{"EAST": east.Cluster.Context})
+	guide := s.open("docs/platform/helm.md", map[string]string{"EAST": east.Cluster.Context})
 	begin := time.Now()
 	guide.follow("One cluster")
 	notes := run(helm, "get", "notes", "chancery", "--namespace", "chancery")
@@ -113,7 +113,7 @@ func (s *gateway) withoutHub() {
 	s.WaitPods(s, "chancery", "app.kubernetes.io/component=hub", 0)
 	s.kubectl("scale", "deployment", "chancery-edge", "--replicas", "3")
 	pods := s.WaitPods(s, "chancery", "app.kubernetes.io/component=edge", 3)
-	guide := s.open("docs/break-glass.md", nil)
+	guide := s.open("docs/platform/break-glass.md", nil)
 	guide.follow("Before you need it")
 	guide.follow("Giving an order")
 	begin := time.Now()

@@ -106,7 +106,7 @@ func TestGateways(t *testing.T) {
 // addFleet follows the documentation to a second fleet, and moves the Gateway of blue there.
 func (s *gateway) addFleet() {
 	s.Helper()
-	s.open("docs/kubernetes.md", nil).follow("Several fleets in one cluster")
+	s.open("docs/platform/fleets.md", nil).follow("Several fleets in one cluster")
 	const mapping = "{apiVersion: getambassador.io/v3alpha1, kind: Mapping, metadata: {name: %[1]s, namespace: %[1]s}, " +
 		"spec: {ambassador_id: [%s], hostname: '*', prefix: /%[1]s/, service: web}}"
 	const host = "{apiVersion: getambassador.io/v3alpha1, kind: Host, metadata: {name: web, namespace: chancery}, " +

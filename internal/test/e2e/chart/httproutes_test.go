@@ -15,7 +15,7 @@ import (
 	"github.com/chancery-dev/chancery/internal/test/testbed"
 )
 
-// TestMappingsToHTTPRoutes runs docs/mappings-to-httproutes.md under load.
+// TestMappingsToHTTPRoutes runs docs/developers/mappings-to-httproutes.md under load.
 func TestMappingsToHTTPRoutes(t *testing.T) {
 	s, definitions := newGateway(t, testbed.OpenLab(t).Cluster(2)), testbed.GatewayAPI(t, "standard")
 	s.ApplyFiles(t, definitions)
@@ -58,7 +58,7 @@ func TestMappingsToHTTPRoutes(t *testing.T) {
 	}
 	edges, gateway := s.LoadBalancerIP(t, "chancery", "chancery-edge"), ""
 
-	guide := s.open("docs/mappings-to-httproutes.md", nil)
+	guide := s.open("docs/developers/mappings-to-httproutes.md", nil)
 	guide.Marks = map[string]func(){
 		"Mappings": func() {
 			record.Store(edges)

@@ -83,7 +83,7 @@ func (s *gateway) kubectl(args ...string) string {
 // uninstall does what the documentation says.
 func (s *gateway) uninstall() {
 	s.Helper()
-	s.open("docs/install.md", nil).follow("Uninstall")
+	s.open("docs/platform/helm.md", nil).follow("Uninstall")
 	s.empty()
 }
 
@@ -117,7 +117,7 @@ func (s *gateway) empty() {
 const objects = 1000
 
 // TestJoin installs a hub, and joins another cluster with the line that "chancery token create" prints. A developer
-// of that cluster then follows docs/developers.md.
+// of that cluster then follows docs/developers/not-served.md.
 func TestJoin(t *testing.T) {
 	if os.Getenv("CHANCERY_SOAK") != "" && !t.Run("fleet", joinFleet) {
 		return // the clusters are not empty

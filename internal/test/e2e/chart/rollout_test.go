@@ -19,7 +19,7 @@ import (
 
 var rounds = flag.Int("rounds", 100, "how many rounds TestRollouts has in a soak")
 
-// TestRollouts runs docs/rollouts.md under load. Then each round has changes and rollbacks, the kill of an
+// TestRollouts runs docs/platform/rollouts.md under load. Then each round has changes and rollbacks, the kill of an
 // edge, a change that Envoys refuse, and one that raises errors. Then the network divides the edges. In
 // the end, Envoy is upgraded.
 func TestRollouts(t *testing.T) {
@@ -37,7 +37,7 @@ func TestRollouts(t *testing.T) {
 	s.run(s.helm, "upgrade", "chancery", "charts/chancery", "--namespace", "chancery", "--reuse-values", "--set", fmt.Sprint("edge.replicas=", edges))
 	r := &ringed{gateway: s, pods: s.WaitPods(t, "chancery", "app.kubernetes.io/component=edge", edges)}
 	untouched := r.sendToEach("/", 5)
-	guide := s.open("docs/rollouts.md", map[string]string{"ENVOY_IMAGE": "chancery-testbed/next-envoy", "ENVOY_TAG": "test"})
+	guide := s.open("docs/platform/rollouts.md", map[string]string{"ENVOY_IMAGE": "chancery-testbed/next-envoy", "ENVOY_TAG": "test"})
 	guide.follow("Try it")
 	r.steer()
 
@@ -105,7 +105,7 @@ spec: {rollout: {rings: [%s], onNoData: wait, %s}}
 	})
 }
 
-// steer gives the commands that docs/rollouts.md only describes, while the first ring needs approval.
+// steer gives the commands that docs/platform/rollouts.md only describes, while the first ring needs approval.
 func (r *ringed) steer() {
 	command := func(args ...string) { r.chancery(append(args, "--reason", "test")...) }
 	waiting := func() {

@@ -9,7 +9,7 @@ import (
 	"github.com/chancery-dev/chancery/internal/test/testbed"
 )
 
-// TestUpgrade runs docs/upgrades.md under load, and each build's edges and collectors with the
+// TestUpgrade runs docs/platform/upgrades.md under load, and each build's edges and collectors with the
 // other's hub.
 func TestUpgrade(t *testing.T) {
 	const previous, current = "chancery-testbed/previous", "chancery-dev/chancery"
@@ -26,7 +26,7 @@ func TestUpgrade(t *testing.T) {
 	s.kubectl("set", "image", "deployment/chancery-edge", "edge="+current+":test")
 	s.kubectl("rollout", "status", "deployment", "--timeout", Patience.String())
 	s.change("the edges are ahead")
-	s.open("docs/upgrades.md", map[string]string{"IMAGE": current}).follow("Upgrading a cluster")
+	s.open("docs/platform/upgrades.md", map[string]string{"IMAGE": current}).follow("Upgrading a cluster")
 	s.change("all are upgraded")
 	s.kubectl("rollout", "undo", "deployment/chancery-collector", "deployment/chancery-edge", "--to-revision", "1")
 	s.kubectl("rollout", "status", "deployment", "--timeout", Patience.String())
@@ -36,12 +36,12 @@ func TestUpgrade(t *testing.T) {
 	s.uninstall()
 }
 
-// TestExternalNATS runs docs/external-nats.md.
+// TestExternalNATS runs docs/platform/external-nats.md.
 func TestExternalNATS(t *testing.T) {
 	s := newGateway(t, testbed.OpenLab(t).Cluster(2))
 	t.Parallel()
 	const here = testbed.OutsideAddress
-	guide := s.open("docs/external-nats.md", map[string]string{"NATS_1": here, "NATS_2": here, "NATS_3": here})
+	guide := s.open("docs/platform/external-nats.md", map[string]string{"NATS_1": here, "NATS_2": here, "NATS_3": here})
 	guide.Marks = map[string]func(){"NATS": func() { guide.Own["NATS"] = strings.Join(testbed.ExampleNATS(t, s.dir).URLs(), ",") }}
 	guide.follow("Installing")
 	s.change("NATS is external")

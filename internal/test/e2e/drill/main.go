@@ -42,7 +42,7 @@ var drills = []string{
 const legend = `
 Events lost: of those in the ledger before the fault. n/a: the test does not compare ledgers.
 Recovery: from the restart or repair until a change is served; for Envoy, from the kill until it answers.
-Where a standby takes over, from the fault. If a fault is repeated, the longest. See docs/chaos.md.
+Where a standby takes over, from the fault. If a fault is repeated, the longest. See docs/explanation/reliability.md.
 Not a drill: the full disk of TestDiskFull, which needs the right to mount.
 `
 

@@ -8,7 +8,7 @@ import (
 	"github.com/chancery-dev/chancery/internal/test/e2e/load"
 )
 
-const page = "docs/hub.md"
+const page = "docs/platform/hub.md"
 
 // change adds a host to west, and waits until all clusters serve it.
 func (o *operator) change(name string) load.Route {

@@ -35,10 +35,10 @@ func TestInstall(t *testing.T) {
 	}
 }
 
-// tutorial runs docs/tutorial.md.
+// tutorial runs docs/tutorials/two-clusters.md.
 func tutorial(t *testing.T) {
 	o := inLab(t)
-	o.read("docs/tutorial.md", "", 15, map[string]string{"EAST": "east", "WEST": "west", "IMAGE": "chancery"})
+	o.read("docs/tutorials/two-clusters.md", "", 15, map[string]string{"EAST": "east", "WEST": "west", "IMAGE": "chancery"})
 	o.nothingLeft("east")
 	o.nothingLeft("west")
 }
@@ -154,7 +154,7 @@ func troubles(t *testing.T) {
 	o.run(0, "chancery uninstall --purge --yes"+all)
 }
 
-// lateFleet joins clusters that have fleets of their own, as docs/failover.md says.
+// lateFleet joins clusters that have fleets of their own, as docs/platform/failover.md says.
 func lateFleet(t *testing.T) {
 	o := inLab(t)
 	o.write("values.yaml", small)

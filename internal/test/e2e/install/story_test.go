@@ -58,7 +58,7 @@ func story(t *testing.T) {
 	o.part("uninstall", o.uninstall)
 }
 
-// install runs the command of docs/tour.md, after one that was killed.
+// install runs the command of docs/tutorials/tour.md, after one that was killed.
 func (o *operator) install() {
 	o.write("values.yaml", "{collector: {replicas: 1}, edge: {replicas: 1, drain: {minSeconds: 3}, gateway: {enabled: true}}}")
 	for name, k := range o.clusters {
@@ -66,7 +66,7 @@ func (o *operator) install() {
 	}
 	o.killAt("hub", "/deployments/", "chancery install --fleet all --values values.yaml"+all)
 	o.run(0, "helm --kube-context hub history chancery", "1 … pending-install …")
-	o.read("docs/tour.md", "Install it on your clusters", 2, nil)
+	o.read("docs/tutorials/tour.md", "Install it on your clusters", 2, nil)
 	o.run(0, "chancery install --save-client client.yaml --cluster east"+all, "east member unchanged active 10.…")
 	for name, k := range o.clusters {
 		k.Apply(o, mapping("web", name, "web"))
@@ -77,9 +77,9 @@ func (o *operator) install() {
 	o.run(0, "chancery wait --timeout 3m", "served by 3 of 3 Envoys…")
 }
 
-// failover runs docs/failover.md, and returns to a flat network without weights.
+// failover runs docs/platform/failover.md, and returns to a flat network without weights.
 func (o *operator) failover() {
-	o.read("docs/failover.md", "", 13, nil)
+	o.read("docs/platform/failover.md", "", 13, nil)
 	o.run(0, "kubectl --context hub replace -f fleet.yaml")
 	o.served(east, route("shop", "web-east"))
 }
@@ -113,9 +113,9 @@ func (o *operator) imports() {
 	o.everywhere(route("from-west", "west"))
 }
 
-// hostnames runs docs/hostnames.md. The hub cannot move to a cluster that lacks the claims.
+// hostnames runs docs/platform/hostnames.md. The hub cannot move to a cluster that lacks the claims.
 func (o *operator) hostnames() {
-	o.read("docs/hostnames.md", "", 8, nil)
+	o.read("docs/platform/hostnames.md", "", 8, nil)
 	o.run(3, "chancery hub move --to east --context hub --context east --skip CHY9103",
 		"FAIL … (CHY9307)", "Fleet/all of hub is missing or differs", "HostClaim/news of hub …", "west is still a member", "Nothing was changed.")
 }

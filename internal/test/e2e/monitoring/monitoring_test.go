@@ -62,7 +62,7 @@ var faults = map[string][2]string{
 // TestAlerts plants a fault for each alert, and checks that it is raised, and not without the fault.
 func TestAlerts(t *testing.T) {
 	rules := filepath.Join(testbed.ModuleRoot(t), "charts", "chancery", "files", "rules.yaml")
-	guide, err := os.ReadFile(filepath.Join(testbed.ModuleRoot(t), "docs", "monitoring.md"))
+	guide, err := os.ReadFile(filepath.Join(testbed.ModuleRoot(t), "docs", "platform", "monitoring.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -78,7 +78,7 @@ func TestAlerts(t *testing.T) {
 			t.Errorf("no fault for %s", name)
 		}
 		if !strings.Contains(string(guide), "| `"+name+"` |") {
-			t.Errorf("docs/monitoring.md does not explain %s", name)
+			t.Errorf("docs/platform/monitoring.md does not explain %s", name)
 		}
 		for i, series := range faults[name] {
 			tests.WriteString("- interval: 1m\n  input_series:\n")

@@ -13,7 +13,7 @@ import (
 	"github.com/chancery-dev/chancery/internal/test/testbed"
 )
 
-// TestMigrating runs docs/migrating.md, in a cluster of its own because the definitions differ.
+// TestMigrating runs docs/platform/migrating.md, in a cluster of its own because the definitions differ.
 func TestMigrating(t *testing.T) {
 	r, cluster := newReader(t), testbed.OpenLab(t).Cluster(2)
 	sh := func(commands string, promise ...string) {
@@ -80,7 +80,7 @@ theirs >before`)
 			sh("kubectl get ingress blog -o jsonpath='{.status.loadBalancer.ingress[0].ip}'", address)
 		},
 	}
-	r.walk(section{"docs/migrating.md", "", 16, 1})
+	r.walk(section{"docs/platform/migrating.md", "", 16, 1})
 	requests.Stop()
 	sh("helm uninstall chancery --namespace emissary")
 }

@@ -20,26 +20,26 @@ type section struct {
 	steps, promises   int // at least so many, so that it is not an empty husk that passes
 }
 
-// TestTours runs the first two tours of docs/tour.md, one after the other, in one shell.
+// TestTours runs the first two tours of docs/tutorials/tour.md, one after the other, in one shell.
 func TestTours(t *testing.T) {
 	r := newReader(t)
 	r.shell.Once = true
-	r.walk(section{"docs/tour.md", "A five-minute tour", 12, 4})
+	r.walk(section{"docs/tutorials/tour.md", "A five-minute tour", 12, 4})
 	r.shell.Once = false
-	r.walk(section{"docs/tour.md", "A tour on a real cluster", 17, 6})
+	r.walk(section{"docs/tutorials/tour.md", "A tour on a real cluster", 17, 6})
 }
 
-// TestMachines runs docs/machines.md: NATS, three hubs, and the parts of a cluster.
+// TestMachines runs docs/platform/machines.md: NATS, three hubs, and the parts of a cluster.
 func TestMachines(t *testing.T) {
 	r := newReader(t)
-	// Who reads this has been through docs/tour.md.
+	// Who reads this has been through docs/tutorials/tour.md.
 	must(t, r.shell.Do(t.Context(), tour.Step{Commands: "export PATH=$PWD/bin:$PATH CHANCERY_ENVOY='" + testbed.Envoy(t) + "'\n"}))
 	for i := range 3 {
 		r.shell.Own[fmt.Sprintf("NATS_%d", i+1)] = testbed.OutsideAddress
 		r.shell.Own[fmt.Sprintf("HUB_%d", i+1)] = fmt.Sprintf("10.100.128.%d", i+1)
 	}
 	r.shell.Marks["NATS"] = func() { r.shell.Own["NATS"] = strings.Join(testbed.ExampleNATS(t, r.checkout).URLs(), ",") }
-	r.walk(section{"docs/machines.md", "", 14, 3})
+	r.walk(section{"docs/platform/machines.md", "", 14, 3})
 }
 
 // reader does what a document says, in a checkout of the project.

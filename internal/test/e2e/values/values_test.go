@@ -92,7 +92,7 @@ func field(o any, path ...string) any {
 }
 
 // TestDryRun has an API server check the chart in each mode, and with the values that skaffold.yaml,
-// docs/gitops.md and "chancery token create" give it. Warnings, as of restricted pod security, are errors.
+// docs/platform/gitops.md and "chancery token create" give it. Warnings, as of restricted pod security, are errors.
 func TestDryRun(t *testing.T) {
 	k := testbed.SharedAPIServer(t)
 	s := newShell(t, k.Kubeconfig)
@@ -153,7 +153,7 @@ func TestDryRun(t *testing.T) {
 func (s *shell) addGitOps(cases map[string][]string) {
 	var token httpapi.NewToken
 	token.Cluster, token.Server, token.Token = "007", "https://hub.example.com:7443", "chy_a"
-	text := bytes.NewBufferString(s.read("docs/gitops.md"))
+	text := bytes.NewBufferString(s.read("docs/platform/gitops.md"))
 	must(0, show.NewToken(text, token, show.Options{}))
 	manifests := regexp.MustCompile(`(?m)^apiVersion: .*\n([a-z ].*\n)+`).FindAllString(text.String(), -1)
 	if len(manifests) != 4 {
