@@ -46,10 +46,7 @@ func main() {
 
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // a second signal kills
-	root := &cobra.Command{Use: "chancery", SilenceErrors: true, SilenceUsage: true}
-	root.CompletionOptions.DisableDefaultCmd = true
-	root.AddCommand(installCommand(), upgradeCommand(), uninstallCommand(), checkCommand(), hubCommand())
-	cmd, err := root.ExecuteContextC(ctx)
+	cmd, err := rootCommand().ExecuteContextC(ctx)
 	if err == nil {
 		return
 	}
@@ -58,4 +55,11 @@ func main() {
 		fmt.Fprintln(os.Stderr, "chancery:", exit.err)
 	}
 	os.Exit(exit.code)
+}
+
+func rootCommand() *cobra.Command {
+	root := &cobra.Command{Use: "chancery", SilenceErrors: true, SilenceUsage: true}
+	root.CompletionOptions.DisableDefaultCmd = true
+	root.AddCommand(installCommand(), upgradeCommand(), uninstallCommand(), checkCommand(), hubCommand())
+	return root
 }

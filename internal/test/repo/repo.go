@@ -1,5 +1,6 @@
 // Package repo checks the repository itself: the import map, the purity of pure packages, who may
-// name a kind, package comments, and that no committed file depends on a single machine.
+// name a kind, package comments, the links and commands in pages, and that no committed file depends
+// on a single machine.
 //
 // Each check is a function from files to problems, so a test can plant a violation in memory and
 // check that it is found. The package's test then runs all checks on the tree. Checks that need

@@ -9,6 +9,8 @@ import (
 )
 
 var checks = map[string]func([]repo.File) []repo.Problem{
+	"commands": repo.Commands,
+	"links":    repo.Links,
 	"imports":  repo.Imports,
 	"kinds":    repo.Kinds,
 	"purity":   repo.Purity,
