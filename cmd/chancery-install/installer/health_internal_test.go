@@ -12,8 +12,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// TestStatuss has the faults that take too long to plant in a cluster.
-func TestStatuss(t *testing.T) {
+// TestStatuses has the faults that take too long to plant in a cluster.
+func TestStatuses(t *testing.T) {
 	day := func(n int) time.Time { return time.Date(2026, 1, 1+n, 0, 0, 0, 0, time.UTC) }
 	key, cert := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)), &x509.Certificate{NotBefore: day(0), NotAfter: day(90)}
 	der, err := x509.CreateCertificate(rand.Reader, cert, cert, key.Public(), key)

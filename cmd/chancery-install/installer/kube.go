@@ -3,7 +3,9 @@ package installer
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -46,6 +48,8 @@ func connect(kubeconfig, context, namespace string) (*client, error) {
 		return nil, err
 	}
 	c.config.Timeout, c.config.QPS, c.config.Burst = requestTimeout, 100, 300
+	answered := new(atomic.Bool)
+	c.config.Wrap(func(next http.RoundTripper) http.RoundTripper { return retrier{next, answered} })
 	if c.Interface, err = kubernetes.NewForConfig(c.config); err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package testbed
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"flag"
@@ -109,9 +110,20 @@ func runLab(o LabOptions) (int, error) {
 			return 0, fmt.Errorf("run the lab: %w", err)
 		}
 		fmt.Fprintf(os.Stderr, "testbed: the files of the lab are in %s\n", dir)
+		reportPanics(dir)
 		return max(exit.ExitCode(), 1), nil // -1 stands for a signal
 	}
 	return 0, os.RemoveAll(dir)
+}
+
+// reportPanics names the parts of Kubernetes that crashed in a lab. They are started again, so a test sees only failed requests.
+func reportPanics(dir string) {
+	logs, _ := filepath.Glob(filepath.Join(dir, "c*", "*.log"))
+	for _, name := range logs {
+		if log, err := os.ReadFile(name); err == nil && bytes.Contains(log, []byte("\npanic: ")) {
+			fmt.Fprintf(os.Stderr, "testbed: a part of Kubernetes panicked; see %s\n", name)
+		}
+	}
 }
 
 // A Lab is the lab that the test runs in.

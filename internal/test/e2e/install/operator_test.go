@@ -120,6 +120,24 @@ func refuse(in, text string) fault {
 	}
 }
 
+// away answers for a while as a load balancer does whose API server restarts. That begins when text is first written.
+func away(in, text string, lasts time.Duration) fault {
+	var began atomic.Pointer[time.Time]
+	return func(cluster string, w http.ResponseWriter, r *http.Request) bool {
+		if cluster != in {
+			return true
+		}
+		if now := time.Now(); writes(r, text) {
+			began.CompareAndSwap(nil, &now)
+		}
+		if since := began.Load(); since == nil || time.Since(*since) > lasts {
+			return true
+		}
+		w.WriteHeader(http.StatusBadGateway)
+		return false
+	}
+}
+
 // part runs a subtest, and reports whether it passed or was left out.
 func (o *operator) part(name string, do func()) bool {
 	defer func(whole *testing.T) { o.T = whole }(o.T)

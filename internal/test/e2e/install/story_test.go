@@ -58,7 +58,7 @@ func story(t *testing.T) {
 	o.part("uninstall", o.uninstall)
 }
 
-// install runs the command of docs/tutorials/tour.md, after one that was killed.
+// install runs the command of docs/tutorials/tour.md, after one that was killed, and while an API server restarts.
 func (o *operator) install() {
 	o.write("values.yaml", "{collector: {replicas: 1}, edge: {replicas: 1, drain: {minSeconds: 3}, gateway: {enabled: true}}}")
 	for name, k := range o.clusters {
@@ -66,7 +66,9 @@ func (o *operator) install() {
 	}
 	o.killAt("hub", "/deployments/", "chancery install --fleet all --values values.yaml"+all)
 	o.run(0, "helm --kube-context hub history chancery", "1 … pending-install …")
-	o.read("docs/tutorials/tour.md", "Install it on your clusters", 2, nil)
+	o.with(away("west", "/clusterrolebindings/", 3*time.Second), func() {
+		o.read("docs/tutorials/tour.md", "Install it on your clusters", 2, nil)
+	})
 	o.run(0, "chancery install --save-client client.yaml --cluster east"+all, "east member unchanged active 10.…")
 	for name, k := range o.clusters {
 		k.Apply(o, mapping("web", name, "web"))
