@@ -25,8 +25,8 @@ FUZZTIME     ?= 20s
 BENCH        ?= .
 COUNT        ?= 6
 PACKAGES     ?= ./...
-# TESTS=others leaves the packages that make test-kubernetes runs out of make test.
-TESTS        ?= all
+# What make test runs: quick, all or others. tools/test.sh says what they are.
+TESTS        ?= quick
 # The channels of Gateway API that make conformance tests.
 CHANNELS     ?= standard experimental
 # Seeds of the simulator: a SEED given by hand, else fresh ones for SIMTIME seconds.
@@ -47,7 +47,7 @@ installer: build ## build bin/chancery-install too, for chancery install, upgrad
 	$(INSTALLER) go build -o ../../bin/ .
 
 .PHONY: test
-test: build envoy nats prometheus browser ## every test that needs no Kubernetes API server
+test: build envoy nats prometheus browser ## the tests that need no Kubernetes API server; with TESTS=all, the slow ones too
 	tools/test.sh $(TESTS)
 
 .PHONY: test-kubernetes
@@ -106,6 +106,10 @@ bench: envoy nats kubernetes ## run BENCH COUNT times and print medians; the raw
 .PHONY: compare
 compare: build envoy kubernetes helm ## compare with Envoy Gateway, whose program is PEER and whose definitions are in PEER_CRDS
 	$(AS_GIVEN) tools/compare/run.sh '$(PEER)' '$(PEER_CRDS)'
+
+.PHONY: performance
+performance: build envoy nats kubernetes helm ## measure the figures of docs/explanation/performance.md anew; needs PEER and PEER_CRDS
+	$(AS_GIVEN) tools/performance.py '$(PEER)' '$(PEER_CRDS)'
 
 .PHONY: drill
 drill: build envoy $(if $(CLUSTERS),nats kubernetes) ## break real processes under load and print what it cost; CLUSTERS=1 adds whole clusters

@@ -2,6 +2,7 @@
 # Runs tests, and ends with the ten that took longest. $1 says which:
 #
 #	all         those that need no Kubernetes API server
+#	quick       the same without those in slow-tests.txt
 #	kubernetes  the packages with tests on one
 #	others      all, without the packages that kubernetes runs
 #	race        the packages that start goroutines or lock, under the race detector
@@ -24,16 +25,22 @@ at_once=$(($(nproc) + 1))
 short=(-short -p "$at_once")
 case $1 in
 all) flags=("${short[@]}") packages=($(everything)) ;;
+quick) flags=("${short[@]}" -skip "^($(grep ^Test tools/slow-tests.txt | paste -sd '|'))\$") packages=($(everything)) ;;
 others) flags=("${short[@]}") packages=($(everything | grep -vxFf <(on_kubernetes))) ;;
 # The stories on whole clusters take longest, so they begin first.
 kubernetes) flags=(-p "$at_once") packages=($(on_kubernetes | grep /e2e/) $(on_kubernetes | grep -v /e2e/)) ;;
 race) flags=(-short -race) packages=($(concurrent '*.go' ':!api' ':!cmd' ':!internal' ':!projector' ':!tools') $(concurrent 'internal/pki/*.go')) ;;
 *) echo "test: no tests are called $1" >&2; exit 64 ;;
 esac
-if [[ ! -x .cache/browser/chromium && " ${packages[*]} " == *" ./internal/test/browser "* ]]; then
-	echo "test: leaving out internal/test/browser, because there is no Chromium; make browser installs it, as root" >&2
-	packages=($(printf '%s\n' "${packages[@]}" | grep -vx ./internal/test/browser))
-fi
+
+# needs leaves out the package $1 if the program $2 is missing. $3 says how to get it.
+needs() {
+	[[ ! -x $2 && " ${packages[*]} " == *" $1 "* ]] || return 0
+	echo "test: leaving out $1, because there is no $2; $3" >&2
+	packages=($(printf '%s\n' "${packages[@]}" | grep -vx "$1"))
+}
+needs ./internal/test/browser .cache/browser/chromium "make browser installs it, as root"
+needs ./internal/test/e2e/monitoring .cache/prometheus/promtool "make prometheus fetches it, with apt"
 
 gotestsum=.cache/tools/gotestsum
 go build -modfile=tools/go.mod -o $gotestsum gotest.tools/gotestsum

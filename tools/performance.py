@@ -1,0 +1,149 @@
+#!/usr/bin/env python3
+"""Measures Chancery, and writes the table and the plots of docs/explanation/performance.md.
+
+The raw output of each part is kept in .cache/bench/performance.
+"""
+
+import argparse
+import datetime
+import os
+import pathlib
+import re
+import subprocess
+
+ROOT = pathlib.Path(__file__).resolve().parent.parent
+PAGE = ROOT / "docs/explanation/performance.md"
+RAW = ROOT / ".cache/bench/performance"
+
+# The package, the pattern and the -benchtime of each benchmark.
+BENCHMARKS = {
+    "propagation": ("./internal/test/measure", "Propagation$/tls", "1x"),
+    "request": ("./internal/test/measure", "BenchmarkRequest$", "1x"),
+    "compile": ("./projector/compile", "Compile$/^one$/tls-100/^(100|10000)$", "300x"),
+    "caches": ("./xds", "Caches$/clients=100$", "3x"),
+    "gossip": ("./xds/gossip", "Gossip$/edges=50$", "10x"),
+    "ledger": ("./ledger/boltstore", "Ingest$/prepared=true/batch=100$", "1s"),
+    "pages": ("./console", "Pages$", "8x"),
+    "consoles": ("./console", "OpenConsoles$", "1x"),
+}
+
+
+def record(name, *command):
+    print("performance:", name, flush=True)
+    with open(RAW / f"{name}.txt", "w") as out:
+        if subprocess.run(command, cwd=ROOT, stdout=out, stderr=subprocess.STDOUT).returncode:
+            raise SystemExit(f"performance: {name} failed; see {out.name}")
+
+
+def measure(args):
+    RAW.mkdir(parents=True, exist_ok=True)
+    commit = subprocess.check_output(["git", "rev-parse", "--short", "HEAD"], cwd=ROOT, text=True).strip()
+    processor = re.search(r"model name\s*: (.*)", pathlib.Path("/proc/cpuinfo").read_text())
+    machine = f"{os.cpu_count()} virtual processors" + (f" ({processor[1]})" if processor else "")
+    (RAW / "run.txt").write_text(f"Measured on {datetime.date.today()} at commit {commit}, on {machine}.")
+    for name, (package, pattern, time) in BENCHMARKS.items():
+        record(name, "go", "test", "-vet=off", "-run", "^$", "-bench", pattern, "-benchtime", time, "-timeout", "30m", package)
+    record("peer", "tools/compare/run.sh", args.peer, args.peer_crds)
+
+
+def results(name):
+    """Returns the figures of a part by benchmark and unit."""
+    found = {}
+    for line in (RAW / f"{name}.txt").read_text().splitlines():
+        if match := re.match(r"Benchmark(\S+?)(?:-\d+)?\s+\d+\s+(.*)", line):
+            words = match[2].split()
+            found[match[1]] = dict(zip(words[1::2], map(float, words[::2])))
+    return found
+
+
+def peer(what):
+    """Returns Chancery's figure and Envoy Gateway's, from the row of the comparison that begins with what."""
+    row = re.search(rf"^\| {what}[^|]*\| ([\d,]+)[^|]*\| ([\d,]+)", (RAW / "peer.txt").read_text(), re.MULTILINE)
+    return [float(figure.replace(",", "")) for figure in row.groups()]
+
+
+def number(value):
+    return f"{value:,.0f}" if value >= 100 or value == int(value) else f"{value:.2g}" if value < 10 else f"{value:.0f}"
+
+
+def row(what, unit, ours, theirs, other):
+    ratio = f"{ours / theirs:.2g}" if ours and theirs else ""
+    return f"| {what} | {number(ours)} {unit} | {other}: {number(theirs)} {unit} | {ratio} |".replace("  ", " ")
+
+
+def rows():
+    yield "| | Chancery | compared with | ratio |\n|---|--:|---|--:|"
+    gateway = "Envoy Gateway"
+    yield row("A new HTTPRoute beside 3,000 is served after", "ms", *peer("a new route"), gateway)
+    yield row("All 3,000 have their status, after the last write", "s", *peer("all routes"), gateway)
+    yield row("Wrong answers meanwhile", "", *peer("answers"), gateway)
+    yield row("Memory of the control plane at rest", "MiB", *peer("anonymous"), gateway)
+
+    for name, r in results("propagation").items():
+        routes = int(name.split("/")[-1])
+        yield row(f"A changed route among {routes:,} is served after", "ms", r["product-p50-ms"], r["floor-p50-ms"], "the floor")
+    few, many = (results("compile")[f"Compile/one/tls-100/{n}"]["cpu-ms/op"] for n in (100, 10000))
+    yield row("Compiling one change among 10,000 routes", "ms", many, few, "among 100")
+    r = results("request")["Request"]
+    yield row("A request through Envoy, among 10,000 routes of a host", "µs", r["proxied-10000-p50-µs"], r["proxied-10-p50-µs"], "among 10")
+
+    r = results("caches")["Caches/clients=100"]
+    yield row("One of 10,000 upstreams reaches 100 xDS clients", "ms", r["ours-ms"], r["linear-ms"], "go-control-plane's LinearCache")
+    yield row("The same", "ms", r["ours-ms"], r["raw-ms"], "bare gRPC")
+    r = results("gossip")["Gossip/edges=50"]
+    took = r["ns/op"] / 1e6
+    yield row("A change spreads to 50 edges by gossip", "ms", took, took / r["x-memberlist"], "bare memberlist")
+    r = results("ledger")["Ingest/prepared=true/batch=100"]
+    yield row("The ledger records one event, in synced batches of 100", "µs", 1e6 / r["events/s"], 1e6 / r["bare-events/s"], "bare bbolt")
+
+    pages = {name: r["ns/op"] / 1e6 for name, r in results("pages").items()}
+    small = max(took for name, took in pages.items() if "routes=50/" in name)
+    large = max(took for name, took in pages.items() if "routes=10000/" in name and not name.endswith("past-first"))
+    yield row("The console's slowest page, with 50 routes", "ms", small, 100, "the budget")
+    yield row("The same with 10,000 routes and 100,000 events", "ms", large, 300, "the budget")
+    yield row("The first page of a past moment there", "ms", pages["Pages/routes=10000/past-first"], 3000, "the budget")
+    r = results("consoles")["OpenConsoles"]
+    yield row("A change, with 100 consoles open", "ms", r["ms-alone"] * r["ratio"], r["ms-alone"], "with none")
+
+
+def plot(title, unit, bars):
+    labels = ", ".join(f'"{label}"' for label in bars)
+    values = ", ".join(f"{value:.1f}" for value in bars.values())
+    return f"""```mermaid
+xychart-beta horizontal
+    title "{title}"
+    x-axis [{labels}]
+    y-axis "{unit}" 0 --> {1.1 * max(bars.values()):.0f}
+    bar [{values}]
+```"""
+
+
+def write():
+    changes = {}
+    for name, r in results("propagation").items():
+        routes = int(name.split("/")[-1])
+        changes[f"{routes:,} routes"], changes[f"floor at {routes:,}"] = r["product-p50-ms"], r["floor-p50-ms"]
+    parts = [
+        (RAW / "run.txt").read_text() + " Less is better in every row.",
+        "\n".join(rows()),
+        plot("A new HTTPRoute beside 3,000 is served after", "ms", dict(zip(["Chancery", "Envoy Gateway"], peer("a new route")))),
+        plot("A changed route is served after", "ms", changes),
+    ]
+    begin, end = "<!-- make performance writes from here -->", "<!-- to here -->"
+    before, rest = PAGE.read_text().split(begin)
+    PAGE.write_text(before + "\n\n".join([begin, *parts, end]) + rest.split(end)[1])
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("peer", help="Envoy Gateway's program")
+    parser.add_argument("peer_crds", help="the folder with its own resource definitions")
+    args = parser.parse_args()
+    if not args.peer or not args.peer_crds:
+        parser.error("set PEER and PEER_CRDS; tools/compare/README.md says what they are")
+    measure(args)
+    write()
+
+
+if __name__ == "__main__":
+    main()
