@@ -6,7 +6,7 @@
 #	kubernetes  the packages with tests on one
 #	others      all, without the packages that kubernetes runs
 #	race        the packages that start goroutines or lock, under the race detector
-set -euo pipefail
+set -euf -o pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 # What a new seed finds is seldom the fault of the change that is tested. make flaky and make soak draw new ones.
@@ -23,9 +23,10 @@ everything() { # the packages that take longest come first, so that none is left
 # Many of these tests wait for timers, so one package more runs than there are processors.
 at_once=$(($(nproc) + 1))
 short=(-short -p "$at_once")
+skip=()
 case $1 in
 all) flags=("${short[@]}") packages=($(everything)) ;;
-quick) flags=("${short[@]}" -skip "^($(grep ^Test tools/slow-tests.txt | paste -sd '|'))\$") packages=($(everything)) ;;
+quick) flags=("${short[@]}") skip=($(grep ^Test tools/slow-tests.txt)) packages=($(everything)) ;;
 others) flags=("${short[@]}") packages=($(everything | grep -vxFf <(on_kubernetes))) ;;
 # The stories on whole clusters take longest, so they begin first.
 kubernetes) flags=(-p "$at_once") packages=($(on_kubernetes | grep /e2e/) $(on_kubernetes | grep -v /e2e/)) ;;
@@ -41,6 +42,11 @@ needs() {
 }
 needs ./internal/test/browser .cache/browser/chromium "make browser installs it, as root"
 needs ./internal/test/e2e/monitoring .cache/prometheus/promtool "make prometheus fetches it, with apt"
+if ((EUID != 0)) && ! unshare --user --map-root-user --net --mount true 2>/dev/null; then
+	echo "test: leaving out TestDiskFull and TestEnvoysElsewhere, because only root may make namespaces here" >&2
+	skip+=(TestDiskFull TestEnvoysElsewhere)
+fi
+((${#skip[@]} == 0)) || flags+=(-skip "^($(IFS='|'; echo "${skip[*]}"))\$")
 
 gotestsum=.cache/tools/gotestsum
 go build -modfile=tools/go.mod -o $gotestsum gotest.tools/gotestsum
