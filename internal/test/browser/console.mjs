@@ -153,19 +153,19 @@ const stories = {
   },
 };
 
+// screenshots saves each page as NAME.png, NAME-dark.png, NAME-phone.png and NAME-phone-dark.png.
 async function screenshots(page, dir) {
-  const shoot = async (name, path) => {
+  const sizes = { '': page.viewportSize(), '-phone': { width: 390, height: 800 } };
+  for (const [name, path] of Object.entries({ ...pages, timeline: '/timeline?q=HTTPRoute' })) {
     await visit(page, path);
-    await page.screenshot({ path: `${dir}/${name}.png`, fullPage: true });
-  };
-  const desk = page.viewportSize();
-  await page.setViewportSize({ width: 390, height: 800 });
-  await shoot('phone', pages.rollback);
-  await page.setViewportSize(desk);
-  await page.emulateMedia({ colorScheme: 'dark' });
-  await shoot('timeline-dark', '/timeline?q=HTTPRoute');
-  await page.emulateMedia({ colorScheme: 'light' });
-  for (const [name, path] of Object.entries(pages)) await shoot(name, path);
+    for (const [size, viewport] of Object.entries(sizes)) {
+      await page.setViewportSize(viewport);
+      for (const [scheme, colorScheme] of Object.entries({ '': 'light', '-dark': 'dark' })) {
+        await page.emulateMedia({ colorScheme });
+        await page.screenshot({ path: `${dir}/${name}${size}${scheme}.png`, fullPage: true });
+      }
+    }
+  }
 }
 
 try {
