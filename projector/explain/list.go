@@ -19,8 +19,8 @@ import (
 	"github.com/chancery-dev/chancery/projector/ir"
 )
 
-// Entry is a route of a snapshot as its author thinks of it. Envoy has it once for each listener, and
-// once more for cleartext requests.
+// Entry is a route of a snapshot as its author thinks of it. Envoy has it once for each listener, once more for
+// cleartext requests, and once for each backend of a rule with weights.
 type Entry struct {
 	// Name is the name under which Envoy counts the route's answers.
 	Name string
@@ -328,6 +328,7 @@ func readVariants(r projector.Resource, guards []guard) ([]variant, error) {
 			return nil, err
 		}
 		taken := map[string]float64{} // the percentage that earlier routes take, by what they match
+		split := map[[2]string]int{}  // the index in out of each rule that has begun to divide its requests by weight
 		for _, route := range routes {
 			if route.Metadata == nil {
 				continue // such as the answer to a probe
@@ -337,6 +338,17 @@ func readVariants(r projector.Resource, guards []guard) ([]variant, error) {
 				return nil, fmt.Errorf("route %s of %s: %w", route.Name, r.Name, err)
 			}
 			one.takeShare(route.Match, taken)
+			rule := [2]string{one.match, strconv.FormatBool(one.onlyHTTPS)}
+			if len(one.Backends) > 0 {
+				if i, begun := split[rule]; begun {
+					out[i].Backends = append(out[i].Backends, one.Backends...)
+					out[i].effect += " " + one.effect
+					continue
+				}
+				if route.Match.GetRuntimeFraction() != nil {
+					split[rule] = len(out)
+				}
+			}
 			out = append(out, one)
 		}
 	}

@@ -70,8 +70,7 @@ func TestList(t *testing.T) {
 	const mapping = "east:Mapping.getambassador.io/default/"
 	want := []string{
 		"* tcp port 5432 / forward db.example.com:5432=100",
-		"api.test/v1 element HTTPRoute/api forward web.default:80=75",
-		"api.test/v1 element HTTPRoute/api forward next.default:80=25",
+		"api.test/v1 element HTTPRoute/api forward web.default:80=75 next.default:80=25",
 		"blog.test/posts exact Ingress/blog forward web.default:80=100 auth(AuthService)",
 		"shop.test/cart/ prefix x-beta = yes Mapping/cart forward web.default:80=100 cors(" + mapping + "cart) auth(AuthService)",
 		"shop.test/open/ prefix Mapping/open forward web.default:80=100 no-auth(" + mapping + "open)",
