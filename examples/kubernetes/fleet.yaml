@@ -1,4 +1,4 @@
-# Rings for production. The fleet of a single cluster has the cluster's name; docs/platform/rollouts.md has all fields.
+# Rings for production. The fleet of a single cluster has the cluster's name; docs/platform/rollouts.md explains the fields.
 apiVersion: chancery.dev/v1alpha1
 kind: Fleet
 metadata: {name: local, namespace: chancery}

@@ -1,5 +1,5 @@
 # This webhook tells the collectors which user asks for a change, so that history names people. It refuses and changes
-# nothing. If no collector answers, the change goes ahead. docs/platform/fleets.md says how to fill in CA_BUNDLE and TOKEN,
+# nothing. If no collector answers, the change goes ahead. docs/reference/permissions.md says how to fill in CA_BUNDLE and TOKEN,
 # and what to change in collector.yaml.
 apiVersion: v1
 kind: Service

@@ -35,7 +35,7 @@ Several collectors may run for one cluster, each with its own --data directory. 
 Lease ensures that only one collects at a time.
 
 With --webhook, the API server reports to all of them which user requested a change,
-so that the history names people; see docs/platform/fleets.md. The webhook never rejects
+so that the history names people; see docs/reference/permissions.md. The webhook never rejects
 a request.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -78,7 +78,7 @@ apiVersion: v1
 kind: ServiceAccount
 metadata: {{- include "chancery.metadata" $part | nindent 2 }}
 ---
-# docs/platform/fleets.md says what each rule is for.
+# docs/reference/permissions.md says what each rule is for.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: {{- include "chancery.clusterMetadata" $part | nindent 2 }}

@@ -1,5 +1,5 @@
 {{- if .Values.aggregateRoles -}}
-# Kubernetes adds these rules to its roles view, edit and admin. docs/platform/fleets.md explains the choice.
+# Kubernetes adds these rules to its roles view, edit and admin. docs/reference/permissions.md explains the choice.
 # Resources are named, not "*": other products have further ones in getambassador.io, some with credentials.
 {{- $view := include "chancery.clusterMetadata" (list . "view") | fromYaml }}
 {{- $edit := include "chancery.clusterMetadata" (list . "edit") | fromYaml }}

@@ -2,7 +2,7 @@
 {{- $part := list . "sign-in" }}
 {{- $name := include "chancery.name" $part }}
 {{- $metadata := include "chancery.clusterMetadata" $part -}}
-# People use the command line with their kubeconfig; see docs/platform/fleets.md. The API server's proxy leads here.
+# People use the command line with their kubeconfig; see docs/reference/permissions.md. The API server's proxy leads here.
 apiVersion: v1
 kind: Service
 metadata: {{- include "chancery.metadata" $part | nindent 2 }}

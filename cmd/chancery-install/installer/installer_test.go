@@ -72,6 +72,13 @@ func TestFilesOfTheManualsExample(t *testing.T) {
 	}
 }
 
+func TestFileForProduction(t *testing.T) {
+	page := read(t, "../../../docs/platform/production.md")
+	example := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindStringSubmatch(page)[1]
+	_, err := export(t, example, installer.Export{Dir: t.TempDir()})
+	must(t, err)
+}
+
 func TestMistakesInTheFile(t *testing.T) {
 	for _, tt := range []struct{ config, want string }{
 		{"", "no clusters are specified"},
