@@ -1,6 +1,6 @@
 // Package lab tests the whole product on real systems: API servers with pods, a NATS cluster of
 // three servers, three replicas of the hub, and in each of two clusters two collectors and an edge
-// with its Envoy. They use the manifests in examples/kubernetes and the commands in
+// with its Envoy. They use the manifests in examples/kubernetes and cause the failures in
 // docs/platform/outages.md. Requests go through the Envoys all the time. Whatever is changed or broken,
 // none may fail while a healthy backend is left for it.
 //
