@@ -33,6 +33,9 @@ rules:
   - tlscontexts
   - tracingservices
   verbs: [get, list, watch]
+- apiGroups: [gateway.networking.k8s.io]
+  resources: [gateways, grpcroutes, httproutes]
+  verbs: [get, list, watch]
 ---
 # Only what a team may have in a namespace of its own: nothing that applies to everybody, and no status.
 apiVersion: rbac.authorization.k8s.io/v1
@@ -44,5 +47,9 @@ rules:
   verbs: [create, update, patch, delete, deletecollection]
 - apiGroups: [getambassador.io]
   resources: [hosts, kubernetesendpointresolvers, kubernetesserviceresolvers, mappings, tcpmappings, tlscontexts]
+  verbs: [create, update, patch, delete, deletecollection]
+# Not Gateways, each of which gets a load balancer. The owner of a Gateway chooses whose routes may attach.
+- apiGroups: [gateway.networking.k8s.io]
+  resources: [grpcroutes, httproutes]
   verbs: [create, update, patch, delete, deletecollection]
 {{- end }}

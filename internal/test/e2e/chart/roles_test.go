@@ -45,6 +45,12 @@ func (s *gateway) checkRoles() {
 		}
 	}
 	expect(false, access{user: "admin", namespace: "default", verb: "get", group: "getambassador.io", resource: "filters"})
+	for _, resource := range []string{"httproutes", "grpcroutes", "gateways"} {
+		const group = "gateway.networking.k8s.io"
+		expect(true, access{user: "view", namespace: "default", verb: "list", group: group, resource: resource})
+		expect(false, access{user: "view", namespace: "default", verb: "create", group: group, resource: resource})
+		expect(resource != "gateways", access{user: "edit", namespace: "default", verb: "create", group: group, resource: resource})
+	}
 
 	until(s, "a viewer reads the report", func() error {
 		if out := s.kubectl("get", "objectreports", "--namespace=default", "--as=view"); !strings.Contains(out, "wrong") {
