@@ -6,7 +6,8 @@
 // The drill kills processes, damages files and cuts links, and prints for each fault the requests
 // that failed, the events that were lost and the time to recover. The simulator runs all of Chancery
 // in one goroutine, injects every fault that it must survive, and checks its invariants. A seed
-// repeats a run exactly. docs/explanation/reliability.md has the results of both.
+// repeats a run exactly. README.md says how to read a failure, and docs/explanation/reliability.md
+// has the results of both.
 //
 // Run simulates clusters, collectors, the stream, ledger replicas, decision-makers and edges as
 // steps on one heap of events, in virtual time, from one seed. The code that makes decisions is the
