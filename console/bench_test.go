@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
+	"runtime/pprof"
 	"slices"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/ledger"
 )
@@ -21,69 +23,92 @@ func filled(b *testing.B, routes, events int) *rig {
 	for version := range events / routes {
 		var batch []ledger.Incoming
 		for i := range routes {
-			batch = append(batch, r.mapping(fmt.Sprint("team-", i/50), fmt.Sprint("route-", i), fmt.Sprint("service-", version)))
+			batch = append(batch, mapping(r.east, fmt.Sprint("team-", i/50), fmt.Sprint("route-", i), fmt.Sprint("service-", version)))
 		}
 		r.tell(batch...)
 	}
-	r.tell(r.mapping("shop", "cart", "cart-v2"))
+	r.tell(mapping(r.east, "shop", "cart", "cart-v2"))
 	return r
 }
 
-// BenchmarkPages measures each page, in the present and in the past. The budget is 100 ms for the small install, which is
-// larger than the demo's, and 300 ms for the large one. The first page of a moment has 3 s.
+// BenchmarkPages measures every page of a small install, which is larger than the demo's, and of a large one. The budgets
+// are 100 ms and 300 ms, and 3 s for the first page of a moment of the past.
+//
+// Each round begins with a change, so no page finds the answers of the last round cached. The time of a round says
+// nothing. The metrics are the median times of the pages, in milliseconds.
 func BenchmarkPages(b *testing.B) {
 	for _, size := range []struct{ routes, events int }{{50, 200}, {10_000, 100_000}} {
 		b.Run(fmt.Sprint("routes=", size.routes), func(b *testing.B) {
 			r := filled(b, size.routes, size.events)
-			handler, last := r.browser(operator).console, r.store.Size()
-			for _, page := range []struct{ name, path string }{
-				{"overview", "/"},
-				{"timeline", "/timeline"},
-				{"routes", "/routes"},
-				{"search", "/routes?q=route-42"},
-				{"explain", "/explain?url=team-0.example.com/route-1/"},
-				{"objects", "/objects"},
-				{"object", "/object?key=" + cart},
-				{"rollback", "/rollback?object=" + cart},
-				{"rollouts", "/rollouts"},
-				{"install", "/install"},
-				{"past", fmt.Sprint("/routes?at=position:", last-1)},
-			} {
-				b.Run(page.name, func(b *testing.B) {
-					browser{b, handler}.read(page.path)
-					for b.Loop() {
-						browser{b, handler}.read(page.path)
-					}
+			all := r.browser(operator)
+			team := r.browser(person("dora", httpapi.RightHold, federation.Scope{Cluster: "east", Namespace: "team-0"}))
+			took, version := map[string][]float64{}, 0
+			read := func(who browser, name, path string) {
+				pprof.Do(b.Context(), pprof.Labels("page", name), func(context.Context) {
+					begin := time.Now()
+					who.read(path)
+					took[name] = append(took[name], time.Since(begin).Seconds()*1000)
 				})
 			}
-			b.Run("past-first", func(b *testing.B) {
-				for i := ledger.Position(0); b.Loop(); i++ {
-					browser{b, handler}.read(fmt.Sprint("/routes?at=position:", last-2-i%8)) // more moments than the API keeps
+			read(all, "routes-cold", "/routes") // the first since the hub started
+			for b.Loop() {
+				for range 5 {
+					version++
+					r.tell(mapping(r.east, "shop", "cart", fmt.Sprint("cart-", version+2)))
+					past := fmt.Sprint("at=position:", r.Store.Size()-1)
+					newest := r.Await(r.api.As(operator), func(httpapi.Status) bool { return true }).Newest
+					for _, page := range [][2]string{
+						{"routes", "/routes"},
+						{"routes-search", "/routes?q=route-42"},
+						{"overview", "/"},
+						{"timeline", "/timeline"},
+						{"timeline-host", "/timeline?host=team-0.example.com"},
+						{"timeline-person", "/timeline?actor=nobody"},
+						{"explain", "/explain?url=team-0.example.com/route-1/"},
+						{"objects", "/objects"},
+						{"objects-search", "/objects?q=route-42"},
+						{"findings", "/findings"},
+						{"object", "/object?key=" + cart},
+						{"revision", fmt.Sprint("/revision?n=", newest)},
+						{"rollback", "/rollback?object=" + cart},
+						{"rollouts", "/rollouts"},
+						{"holds", "/holds"},
+						{"install", "/install"},
+						{"past-first", "/routes?" + past},
+						{"past-again", "/?" + past},
+					} {
+						read(all, page[0], page[1])
+					}
+					read(team, "team-overview", "/")
 				}
-			})
+			}
+			for name, times := range took {
+				b.ReportMetric(median(times), "ms-"+name)
+			}
 		})
 	}
 }
+
+func median(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }
 
 // BenchmarkOpenConsoles compares the time from a change until it is served, with 100 open overviews and with none. The
 // budget for the ratio is 1.1. Changes come at random times, and the consoles act as console.js does.
 func BenchmarkOpenConsoles(b *testing.B) {
 	r := filled(b, 50, 200)
 	version := 0
-	median := func() float64 {
+	change := func() float64 {
 		var took []float64
 		for range 21 {
 			time.Sleep(rand.N(time.Second))
 			version++
 			begin := time.Now()
-			r.tell(r.mapping("shop", "cart", fmt.Sprint("cart-", version)))
+			r.tell(mapping(r.east, "shop", "cart", fmt.Sprint("cart-", version)))
 			took = append(took, time.Since(begin).Seconds())
 		}
-		slices.Sort(took)
-		return took[len(took)/2]
+		return median(took)
 	}
 	for b.Loop() {
-		alone := median()
+		alone := change()
 		ctx, cancel := context.WithCancel(b.Context())
 		var open sync.WaitGroup
 		for i := range 100 {
@@ -111,7 +136,7 @@ func BenchmarkOpenConsoles(b *testing.B) {
 				}
 			})
 		}
-		watched := median()
+		watched := change()
 		cancel()
 		open.Wait()
 		b.ReportMetric(alone*1000, "ms-alone")

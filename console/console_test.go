@@ -52,9 +52,9 @@ func (b browser) crawl(first ...string) map[string]string {
 func TestEveryPage(t *testing.T) {
 	const hostile = `<img src=x onerror='alert(1)'>"><script>alert(2)</script>`
 	r := start(t)
-	r.author = hostile
-	r.tell(r.put("Mapping", "shop", "cart", `{"hostname":"shop.example.com","prefix":"/cart/","service":"cart-staging"}`, map[string]string{"note": hostile}))
-	r.tell(r.put("Mapping", "shop", "wrong", `{"hostname":"*","prefix":"/<script>/","service":"a b<script>"}`, nil))
+	r.east.Actor.Name = hostile
+	r.tell(put(r.east, "Mapping", "shop/cart", `{"hostname":"shop.example.com","prefix":"/cart/","service":"cart-staging"}`, map[string]string{"note": hostile}))
+	r.tell(put(r.east, "Mapping", "shop/wrong", `{"hostname":"*","prefix":"/<script>/","service":"a b<script>"}`, nil))
 	b := r.browser(person(hostile, httpapi.RightOperate, httpapi.Everywhere))
 	b.submit(b.read("/rollback?object="+cart), "/rollback", "reason", hostile, "force", "on")
 	r.tell()
@@ -87,7 +87,7 @@ func TestEveryPage(t *testing.T) {
 // A developer's links all work, and lead to nothing of another team.
 func TestOneTeam(t *testing.T) {
 	r := start(t)
-	r.tell(r.mapping("shop", "cart", "cart-staging"), r.mapping("blog", "posts", "drafts"))
+	r.tell(mapping(r.east, "shop", "cart", "cart-staging"), mapping(r.east, "blog", "posts", "drafts"))
 	b := r.browser(person("dora", httpapi.RightHold, federation.Scope{Cluster: "east", Namespace: "shop"}))
 	b.submit(b.read("/rollback?object="+cart), "/rollback", "reason", "customers see staging", "force", "on")
 	r.tell()
@@ -101,7 +101,7 @@ func TestOneTeam(t *testing.T) {
 
 func TestRollback(t *testing.T) {
 	r := start(t)
-	r.tell(r.mapping("shop", "cart", "cart-staging"))
+	r.tell(mapping(r.east, "shop", "cart", "cart-staging"))
 	b := r.browser(operator)
 	plan := b.read("/rollback?object="+cart, "<del>cart-staging</del> → <ins>cart-v1</ins>", `name="force" required`)
 	form := b.formOf(plan, "/rollback", "reason", "customers see staging")
@@ -114,7 +114,7 @@ func TestRollback(t *testing.T) {
 	guest.want(guest.send(http.MethodPost, "/rollback", form), "without the right", http.StatusConflict, "lacks the right to hold")
 	b.want(b.send(http.MethodPost, "/rollback", form, "Sec-Fetch-Site", "cross-site"), "from another site", http.StatusForbidden)
 
-	r.tell(r.mapping("shop", "cart", "cart-test"))
+	r.tell(mapping(r.east, "shop", "cart", "cart-test"))
 	b.want(b.send(http.MethodPost, "/rollback", form), "an outdated plan", http.StatusConflict)
 	b.read("/holds", "Nothing is held")
 
@@ -130,7 +130,7 @@ func TestRollback(t *testing.T) {
 
 func TestPast(t *testing.T) {
 	r := start(t)
-	r.tell(r.mapping("shop", "cart", "cart-v2"))
+	r.tell(mapping(r.east, "shop", "cart", "cart-v2"))
 	b := r.browser(viewer)
 	for _, path := range []string{"/", "/timeline", "/routes", "/object", "/explain", "/install", "/rollouts", "/holds"} {
 		page := b.read(path+"?at=r1&key=cart&url=shop.example.com/cart/", "This is the past", "not in the ledger")

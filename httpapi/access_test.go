@@ -122,7 +122,7 @@ func TestAccess(t *testing.T) {
 	}
 	// Without TLS there is nobody.
 	w := httptest.NewRecorder()
-	httpapi.New(httpapi.Config{Hub: in.hub, Ledger: in.store, Snapshots: in.snapshots}).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/v1/status", nil))
+	httpapi.New(httpapi.Config{Hub: in.Hub, Ledger: in.Store, Snapshots: in.Snapshots}).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/v1/status", nil))
 	if w.Code != http.StatusUnauthorized || !strings.Contains(w.Body.String(), "chancery pki issue") {
 		t.Errorf("without TLS: %d %s", w.Code, w.Body)
 	}

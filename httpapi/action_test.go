@@ -71,7 +71,7 @@ func TestReplacedEdgesLeave(t *testing.T) {
 	see := func(want string, speaking ...string) {
 		in.waitStatus(func(s httpapi.Status) bool {
 			for _, name := range speaking {
-				in.hub.Status(federation.EdgeStatus{Edge: name, Fleet: federation.DefaultFleet, Stopping: name == "east/stops"})
+				in.Hub.Status(federation.EdgeStatus{Edge: name, Fleet: federation.DefaultFleet, Stopping: name == "east/stops"})
 			}
 			var names []string
 			for _, e := range s.Edges {

@@ -1,13 +1,11 @@
 package httpapi_test
 
 import (
-	"encoding/json"
 	"slices"
 	"testing"
 
 	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/internal/pki"
-	"github.com/chancery-dev/chancery/ledger"
 )
 
 // TestApproveByName: kinds that no hold applies to can be named too.
@@ -15,9 +13,7 @@ func TestApproveByName(t *testing.T) {
 	in := start(t)
 	in.tell(in.east.gateway()...)
 	in.served(1)
-	empty := &cluster{cluster: "east", n: in.east.n}
-	begin := ledger.Event{Type: ledger.SyncBegin, Subject: ledger.SyncSubject("east"), Data: json.RawMessage(`{}`)}
-	in.tell(empty.sign(begin), empty.end())
+	in.tell(in.east.Empty()...)
 	pending := in.waitStatus(func(s httpapi.Status) bool { return len(s.PendingDeletions) == 1 }).PendingDeletions[0]
 	if !slices.Contains(pending.Objects, "east:Service/default/web") {
 		t.Fatalf("no Service is pending: %v", pending.Objects)

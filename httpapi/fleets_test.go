@@ -12,6 +12,7 @@ import (
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/internal/pki"
+	"github.com/chancery-dev/chancery/internal/test/hubtest"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/ledgertest"
 	"github.com/chancery-dev/chancery/projector"
@@ -26,9 +27,9 @@ func TestSeveralFleets(t *testing.T) {
 		mu.Lock()
 		defer mu.Unlock()
 		for name, target := range targets {
-			s := serves(target)
+			s := hubtest.Serves(target)
 			s.Edge = string(name) + "/1"
-			in.hub.Status(s)
+			in.Hub.Status(s)
 		}
 	}
 	names := []ledger.ClusterName{"east", "south", "west"}
@@ -48,11 +49,11 @@ func TestSeveralFleets(t *testing.T) {
 	clusters := map[ledger.ClusterName]*cluster{"east": in.east}
 	for _, name := range names {
 		if clusters[name] == nil {
-			clusters[name] = &cluster{cluster: name}
-			in.tell(clusters[name].begin())
+			clusters[name] = newCluster(name)
+			in.tell(clusters[name].Begin())
 		}
 		in.tell(clusters[name].gateway()...)
-		in.tell(clusters[name].end())
+		in.tell(clusters[name].End())
 	}
 	inSync := func(s httpapi.Status) bool { repeat(); return s.InSync && len(s.Fleets) == 3 }
 	s := in.waitStatus(inSync)
@@ -154,12 +155,12 @@ func TestSeveralFleets(t *testing.T) {
 
 	// Every fleet is compiled again from the ledger, and shown without a hub.
 	for _, name := range names {
-		out, err := history.Replay(in.store, history.Query{Fleet: ledger.FleetName(name), Build: "test"})
+		out, err := history.Replay(in.Store, history.Query{Fleet: ledger.FleetName(name), Build: "test"})
 		if err != nil || out.Different > 0 || out.Same == 0 {
 			t.Errorf("replay of fleet %s: %+v, %v", name, out, err)
 		}
 	}
-	stored := httpapi.Local(httpapi.Config{Hub: httpapi.NewStoredHub(in.store, nil), Ledger: in.store, Snapshots: in.snapshots, Build: "test"}, "tester")
+	stored := httpapi.Local(httpapi.Config{Hub: httpapi.NewStoredHub(in.Store, nil), Ledger: in.Store, Snapshots: in.Snapshots, Build: "test"}, "tester")
 	if s, err := stored.Status(ctx, ""); err != nil || len(s.Fleets) != 3 {
 		t.Errorf("status of the ledger: %+v, %v", s.Fleets, err)
 	}

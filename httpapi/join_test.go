@@ -92,8 +92,8 @@ func TestJoin(t *testing.T) {
 		t.Errorf("again: %+v, %v", again, err)
 	}
 
-	west := &cluster{cluster: "west"}
-	in.tell(west.begin())
+	west := newCluster("west")
+	in.tell(west.Begin())
 	in.tell(west.put(v3, "Listener", "http", map[string]any{"spec": map[string]any{
 		"port": 8080, "protocol": "HTTP", "securityModel": "XFP", "hostBinding": map[string]any{"namespace": map[string]any{"from": "ALL"}},
 	}}))
@@ -101,7 +101,7 @@ func TestJoin(t *testing.T) {
 		"hostname": "west.example.com", "requestPolicy": map[string]any{"insecure": map[string]any{"action": "Route"}},
 	}}))
 	in.tell(west.put(v3, "Mapping", "west", map[string]any{"spec": map[string]any{"hostname": "west.example.com", "prefix": "/", "service": "web"}}))
-	in.tell(west.end())
+	in.tell(west.End())
 	s := in.waitStatus(func(s httpapi.Status) bool { return len(s.Clusters) == 2 && s.Clusters[1].Synced > 0 })
 	if s.Clusters[1].State != "shadow" || s.Clusters[1].UID != "uid-west" || s.Newest != before.Newest {
 		t.Errorf("in shadow mode: %+v, r%d", s.Clusters[1], s.Newest)
@@ -142,7 +142,7 @@ func TestJoin(t *testing.T) {
 	do("leave", httpapi.ClusterCommand{Reason: "test", Objects: "remove"})
 	_, err = m.join(token, joined.Collector)
 	refused(t, err, "west has left the install")
-	if err := in.append(west.mapping("late", "web")); err == nil {
+	if err := in.Append(west.mapping("late", "web")); err == nil {
 		t.Error("an event of a cluster that left was recorded")
 	}
 }

@@ -36,10 +36,10 @@ func startPast(t *testing.T) pastInstall {
 	p.c = p.client(pki.Operator)
 	p.tell(p.east.gateway()...)
 	p.served(1)
-	p.first = p.store.Size()
+	p.first = p.Store.Size()
 	// Times of events are compared: of one in the same millisecond none is the last.
 	for p.at = time.Now(); !time.Now().After(p.at.Add(2 * time.Millisecond)); {
-		_ = p.store.Size()
+		_ = p.Store.Size()
 	}
 	next := func(ms ...ledger.Incoming) uint64 {
 		t.Helper()
@@ -145,7 +145,7 @@ func TestReadsAsOfAMoment(t *testing.T) {
 // TestWhatIsGoneFromTheSnapshots: it is compiled again, and is what was recorded.
 func TestWhatIsGoneFromTheSnapshots(t *testing.T) {
 	p := startPast(t)
-	if _, err := p.snapshots.Prune(func(projector.Fingerprint) bool { return false }); err != nil {
+	if _, err := p.Snapshots.Prune(func(projector.Fingerprint) bool { return false }); err != nil {
 		t.Fatal(err)
 	}
 	d, err := p.c.Diff(t.Context(), "", 1, p.last)

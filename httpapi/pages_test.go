@@ -86,7 +86,7 @@ func TestRoutes(t *testing.T) {
 		t.Errorf("%+v", cart)
 	}
 	answers := map[string]traffic.Answers{cart.Name: {Requests: 5, ServerErrors: 2}, "east/other/web": {Requests: 100}}
-	in.hub.Status(federation.EdgeStatus{Edge: "east/a", Fleet: federation.DefaultFleet, Answers: &traffic.Summary{Routes: answers}})
+	in.Hub.Status(federation.EdgeStatus{Edge: "east/a", Fleet: federation.DefaultFleet, Answers: &traffic.Summary{Routes: answers}})
 	want := httpapi.Counts{Requests: 5, ServerErrors: 2}
 	if diff := cmp.Diff(&want, pageOf[httpapi.Route](t, c, "/v1/routes", "q=cart").Items[0].Traffic); diff != "" {
 		t.Error(diff)
@@ -207,12 +207,12 @@ func TestChanges(t *testing.T) {
 		switch {
 		case told == 0:
 			in.tell(in.east.mapping("web", "other.example.com"))
-			told = in.store.Size()
+			told = in.Store.Size()
 		case change.Position < uint64(told):
 		case !silenced:
 			in.waitStatus(func(s httpapi.Status) bool { return s.InSync && s.LastGood == s.Newest })
 			silenced = true
-			time.AfterFunc(2*time.Second, func() { in.say(federation.EdgeStatus{Edge: "edge-1", Fleet: federation.DefaultFleet}) })
+			time.AfterFunc(2*time.Second, func() { in.Say(federation.EdgeStatus{Edge: "edge-1", Fleet: federation.DefaultFleet}) })
 		default:
 			if s, err := c.Status(ctx, ""); err != nil || s.Served == 0 {
 				return errors.Join(err, done)

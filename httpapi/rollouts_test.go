@@ -15,6 +15,7 @@ import (
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/internal/pki"
+	"github.com/chancery-dev/chancery/internal/test/hubtest"
 	"github.com/chancery-dev/chancery/internal/test/testbed"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
@@ -40,14 +41,7 @@ func startRinged(t *testing.T) *ringed {
 	t.Cleanup(prometheus.Close)
 	r.install = start(t, func(c *hub.Config) {
 		c.Settings.Compile.Home = projector.Place{Cluster: "east", Namespace: "default"}
-		c.Announce = func(s projector.SignedTarget) {
-			canary, rest := serves(s.Target), serves(s.Target)
-			canary.Edge, canary.Labels = "edge-0", map[string]string{"role": "canary"}
-			for _, ring := range s.Target.Rings {
-				canary.Revision, canary.Fingerprint = ring.Revision, ring.Fingerprint
-			}
-			r.say(rest, canary)
-		}
+		c.Announce = func(s projector.SignedTarget) { r.Say(hubtest.Serves(s.Target), hubtest.Canary(s.Target)) }
 	})
 	r.tell(r.fleet(prometheus.URL), r.route("shop", "10.0.1.1"), r.route("blog", "10.0.2.1"))
 	r.tell(r.east.gateway()...)

@@ -22,6 +22,7 @@ import (
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/internal/pki"
+	"github.com/chancery-dev/chancery/internal/test/hubtest"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/backup"
 	"github.com/chancery-dev/chancery/ledger/ledgertest"
@@ -148,7 +149,7 @@ func TestStory(t *testing.T) {
 	})
 
 	t.Run("an event of a newer chancery", func(t *testing.T) {
-		in.tell(in.east.sign(ledger.Event{Type: "dev.chancery.cluster.weather.v1", Subject: ledger.SyncSubject("east"), Data: json.RawMessage(`{}`)}))
+		in.tell(in.east.Sign(ledger.Event{Type: "dev.chancery.cluster.weather.v1", Subject: ledger.SyncSubject("east"), Data: json.RawMessage(`{}`)}))
 		s := in.waitStatus(func(s httpapi.Status) bool {
 			return len(s.Notes) > 0 && strings.Contains(fmt.Sprint(s.Notes), "cluster.weather")
 		})
@@ -172,8 +173,7 @@ func TestStory(t *testing.T) {
 			t.Errorf("another fleet: %v", err)
 		}
 		before := in.waitStatus(func(httpapi.Status) bool { return true })
-		empty := &cluster{cluster: "east", n: in.east.n}
-		in.tell(empty.sign(ledger.Event{Type: ledger.SyncBegin, Subject: ledger.SyncSubject("east"), Data: json.RawMessage(`{}`)}), empty.end())
+		in.tell(in.east.Empty()...)
 		s := in.waitStatus(func(s httpapi.Status) bool { return len(s.PendingDeletions) == 1 })
 		served := before.Clusters[0].Objects - 2 // but for one that was rejected, and a Secret that nothing refers to
 		if w := s.PendingDeletions[0]; w.Cluster != "east" || w.Count != served || !strings.Contains(w.Next.Command(), "chancery approve --cluster east") {
@@ -260,7 +260,7 @@ func TestStory(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		root, err := in.store.Root(ledger.Position(v.Size))
+		root, err := in.Store.Root(ledger.Position(v.Size))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -271,28 +271,28 @@ func TestStory(t *testing.T) {
 
 	t.Run("export", func(t *testing.T) {
 		var all, puts bytes.Buffer
-		before := in.store.Size()
+		before := in.Store.Size()
 		if err := errors.Join(c.Export(ctx, nil, &all), c.Export(ctx, url.Values{"type": {"put"}}, &puts)); err != nil {
 			t.Fatal(err)
 		}
-		if got := bytes.Count(all.Bytes(), []byte("\n")); got < int(before) || got > int(in.store.Size()) {
+		if got := bytes.Count(all.Bytes(), []byte("\n")); got < int(before) || got > int(in.Store.Size()) {
 			t.Errorf("%d lines of %d events or more", got, before)
 		}
-		entries, err := in.store.Read(1, 1)
+		entries, err := in.Store.Read(1, 1)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if first, _, _ := bytes.Cut(all.Bytes(), []byte("\n")); !bytes.Equal(first, entries[0].Record.Event) {
 			t.Errorf("the first line is %s, want the event as it was recorded", first)
 		}
-		if n := bytes.Count(puts.Bytes(), []byte("\n")); n == 0 || n >= int(in.store.Size()) {
+		if n := bytes.Count(puts.Bytes(), []byte("\n")); n == 0 || n >= int(in.Store.Size()) {
 			t.Errorf("%d puts", n)
 		}
 	})
 
 	t.Run("backup", func(t *testing.T) {
 		var b bytes.Buffer
-		before := in.store.Size()
+		before := in.Store.Size()
 		info, err := c.Backup(ctx, &b)
 		if err != nil {
 			t.Fatal(err)
@@ -308,7 +308,7 @@ func TestStory(t *testing.T) {
 	})
 
 	t.Run("verify with evidence", func(t *testing.T) {
-		size := in.store.Size()
+		size := in.Store.Size()
 		sign := func(size ledger.Position, root ledger.Digest) string {
 			signed, err := ledger.SignCheckpoint(ledger.Checkpoint{Origin: ledger.CheckpointOrigin("test"), Size: size, Root: root}, ledgertest.Key("hub"))
 			if err != nil {
@@ -316,7 +316,7 @@ func TestStory(t *testing.T) {
 			}
 			return string(signed)
 		}
-		root, err := in.store.Root(size - 1)
+		root, err := in.Store.Root(size - 1)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -346,7 +346,7 @@ func TestStory(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		whole, err := in.store.Root(size)
+		whole, err := in.Store.Root(size)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -372,7 +372,7 @@ func TestWatch(t *testing.T) {
 		seen = append(seen, e.Object)
 		switch len(seen) {
 		case 1:
-			return in.append(in.east.mapping("later", "web"))
+			return in.Append(in.east.mapping("later", "web"))
 		case 2:
 			return done
 		}
@@ -446,8 +446,8 @@ func TestContent(t *testing.T) {
 	if err := in.client(pki.Operator).Get(t.Context(), "/v1/checkpoint", nil, &b); !errors.Is(err, httpapi.ErrNotFound) {
 		t.Errorf("checkpoint before there is one: %v", err)
 	}
-	size := in.store.Size()
-	root, err := in.store.Root(size)
+	size := in.Store.Size()
+	root, err := in.Store.Root(size)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -456,7 +456,7 @@ func TestContent(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := in.store.SaveCheckpoint(note); err != nil {
+	if err := in.Store.SaveCheckpoint(note); err != nil {
 		t.Fatal(err)
 	}
 	if err := in.client(pki.Operator).Get(t.Context(), "/v1/checkpoint", nil, &b); err != nil {
@@ -503,7 +503,7 @@ func TestWords(t *testing.T) {
 	in := start(t)
 	in.tell(in.east.gateway()...)
 	s := in.served(1)
-	base := serves(projector.Target{Fleet: federation.DefaultFleet, Generation: s.Target.Generation, Revision: 1})
+	base := hubtest.Serves(projector.Target{Fleet: federation.DefaultFleet, Generation: s.Target.Generation, Revision: 1})
 	nacked, applying, silent := base, base, base
 	nacked.Envoys = []federation.EnvoyStatus{{Node: "envoy-1", Kind: projector.Nacked, Generation: s.Target.Generation, Type: projector.Routes, Resources: []string{"x"}, Message: "no"}}
 	applying.Envoys = []federation.EnvoyStatus{{Node: "envoy-1"}}
@@ -512,7 +512,7 @@ func TestWords(t *testing.T) {
 		status federation.EdgeStatus
 		want   httpapi.Word
 	}{{applying, httpapi.Applying}, {base, httpapi.Serving}, {silent, httpapi.Behind}, {base, httpapi.Serving}, {nacked, httpapi.Rejected}} {
-		in.say(c.status)
+		in.Say(c.status)
 		s := in.waitStatus(func(s httpapi.Status) bool { return len(s.Edges) == 1 && s.Edges[0].State == c.want })
 		if s.State != c.want {
 			t.Errorf("the fleet is %s, want %s", s.State, c.want)
@@ -570,7 +570,7 @@ func TestAnEdgeWithoutAnEnvoy(t *testing.T) {
 	for _, remote := range []bool{true, false} {
 		ahead.Add(int64(httpapi.Patience + federation.EdgeSilence))
 		s := in.waitStatus(func(s httpapi.Status) bool {
-			in.hub.Status(federation.EdgeStatus{Edge: "edge-2", Fleet: federation.DefaultFleet, Remote: remote})
+			in.Hub.Status(federation.EdgeStatus{Edge: "edge-2", Fleet: federation.DefaultFleet, Remote: remote})
 			return len(s.Edges) == 2 && s.Served == 1 && s.Edges[1].State == httpapi.Behind && s.InSync == remote && s.Degraded() != remote
 		})
 		if want := map[bool]string{true: "1 of 1 Envoys serve r1", false: "1 of 2 Envoys serve r1"}[remote]; !strings.HasPrefix(s.Sentence, want) {

@@ -61,7 +61,7 @@ func twoTeams(t *testing.T) (in *install, before, after uint64) {
 	before = in.settled(s.Newest).Newest
 	gone := ledger.ObjectKey{Cluster: "east", Group: "getambassador.io", Kind: "Mapping", Namespace: zebra, Name: "zebra-old"}
 	in.tell(in.east.ofTeam(zebra, "zebra-cart", "*", "/cart/", 300), in.east.ofTeam(zebra, "zebra-pay", "zebra.example", "/zebra/", 300),
-		in.east.sign(ledger.Event{Type: ledger.ObjectDelete, Subject: gone.Subject(), Object: gone}),
+		in.east.Sign(ledger.Event{Type: ledger.ObjectDelete, Subject: gone.Subject(), Object: gone}),
 		in.east.ofTeam(zebra, "zebra-bad", "*", "/zebra-bad/", "zebra"), in.east.ofTeam("default", "cart", "*", "/cart/", 1000),
 		in.east.stamped("c2", 300))
 	after = in.settled(before).Newest
@@ -74,10 +74,8 @@ func twoTeams(t *testing.T) (in *install, before, after uint64) {
 	must(operator.Extend(ctx, "h1", httpapi.ExtendCommand{Until: time.Now().Add(time.Hour), Reason: "zebra needs longer"}))
 	must(operator.Extend(ctx, "h2", httpapi.ExtendCommand{Until: time.Now().Add(time.Hour), Reason: "both need longer"}))
 
-	in.mu.Lock()
-	serving := in.status
-	in.mu.Unlock()
-	in.say(serving, federation.EdgeStatus{
+	serving := in.Said()
+	in.Say(serving, federation.EdgeStatus{
 		Edge: "edge-2", Fleet: federation.DefaultFleet, Problems: []string{"the Secret zebra-tls is missing"},
 		Envoys:  []federation.EnvoyStatus{{Node: "envoy-2", Kind: projector.Nacked, Resources: []string{zebra}, Message: "zebra is no regex"}},
 		Answers: &traffic.Summary{Routes: map[string]traffic.Answers{"east/zebra/zebra-cart": {Requests: 7}, "east/default/web": {Requests: 5}}},
@@ -302,7 +300,7 @@ func TestIssue(t *testing.T) {
 	if len(objects.Items) != 1 || objects.Items[0].Name != "cart" {
 		t.Errorf("she sees %+v", objects.Items)
 	}
-	api := httpapi.New(httpapi.Config{Hub: in.hub, Ledger: in.store, Snapshots: in.snapshots, Authority: in.authority})
+	api := httpapi.New(httpapi.Config{Hub: in.Hub, Ledger: in.Store, Snapshots: in.Snapshots, Authority: in.authority})
 	admin := httpapi.Caller{Name: "olga", Source: "oidc", Grants: httpapi.Grants{}.Add(httpapi.RightOperate, httpapi.Everywhere)}
 	if _, err := api.As(admin).Issue(ctx, httpapi.IssueCommand{Role: "operator", Name: "olga", Seconds: 3600}); !errors.Is(err, httpapi.ErrRefused) {
 		t.Errorf("a token is turned into a certificate: %v", err)
@@ -325,7 +323,7 @@ func TestIssue(t *testing.T) {
 // TestNobodyLocksOutAnotherClass fills the places for streams of one viewer, and then those of all.
 func TestNobodyLocksOutAnotherClass(t *testing.T) {
 	in := start(t)
-	api := httpapi.New(httpapi.Config{Hub: in.hub, Ledger: in.store, Snapshots: in.snapshots})
+	api := httpapi.New(httpapi.Config{Hub: in.Hub, Ledger: in.Store, Snapshots: in.Snapshots})
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	watch := func(name string, right httpapi.Right) error {
@@ -364,7 +362,7 @@ func TestASecondPersonIsAPerson(t *testing.T) {
 	in := start(t, func(c *hub.Config) { c.Settings.Approvals.Actions = []federation.Action{federation.ActFreeze} })
 	in.tell(in.east.gateway()...)
 	in.settled(0)
-	api := httpapi.New(httpapi.Config{Hub: in.hub, Ledger: in.store, Snapshots: in.snapshots})
+	api := httpapi.New(httpapi.Config{Hub: in.Hub, Ledger: in.Store, Snapshots: in.Snapshots})
 	as := func(name string) *httpapi.Client {
 		grants := httpapi.Grants{}.Add(httpapi.RightHold, federation.Scope{Cluster: "east", Namespace: "default"})
 		return api.As(httpapi.Caller{Name: name, Source: "kubernetes:east", Grants: grants})

@@ -19,7 +19,7 @@ func TestTraffic(t *testing.T) {
 	in.served(1)
 	routes := map[string]traffic.Answers{"": {Requests: 3, ClientErrors: 3}, "east/shop/cart": {Requests: 1}, "east/shop/web": {Requests: 5, ServerErrors: 2}}
 	report := func(edge string) {
-		in.hub.Status(federation.EdgeStatus{Edge: edge, Fleet: federation.DefaultFleet, Answers: &traffic.Summary{Routes: routes}})
+		in.Hub.Status(federation.EdgeStatus{Edge: edge, Fleet: federation.DefaultFleet, Answers: &traffic.Summary{Routes: routes}})
 	}
 	report("east/a")
 	report("east/a") // replaces the first

@@ -12,6 +12,7 @@ import (
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/internal/pki"
+	"github.com/chancery-dev/chancery/internal/test/hubtest"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/ledgertest"
 	"github.com/chancery-dev/chancery/projector"
@@ -92,7 +93,7 @@ func TestAWaitEndsWhenTheVersionIsProved(t *testing.T) {
 	in = start(t, func(c *hub.Config) {
 		c.Announce = func(s projector.SignedTarget) {
 			if withheld.Store(&s.Target); !mute.Load() {
-				in.say(serves(s.Target))
+				in.Say(hubtest.Serves(s.Target))
 			}
 		}
 	})
@@ -121,7 +122,7 @@ func TestAWaitEndsWhenTheVersionIsProved(t *testing.T) {
 		t.Errorf("before the proof: %+v", a)
 	}
 	mute.Store(false)
-	in.say(serves(*withheld.Load()))
+	in.Say(hubtest.Serves(*withheld.Load()))
 	served := 0
 	for range clients - 1 {
 		if a := <-answers; a.Delivery == projector.DeliveryServed {
@@ -171,11 +172,9 @@ func TestAVersionIsNotServedInAClusterThatIsCutOff(t *testing.T) {
 	in.tell(in.east.gateway()...)
 	in.served(1)
 	own := func() {
-		in.mu.Lock()
-		s := in.status
-		in.mu.Unlock()
+		s := in.Said()
 		s.Edge = "east/a"
-		in.hub.Status(s)
+		in.Hub.Status(s)
 	}
 	own()
 	in.waitStatus(func(s httpapi.Status) bool { return len(s.Edges) == 2 })
@@ -196,11 +195,11 @@ func startFleet(t *testing.T) (in *install, west *cluster) {
 	in, west = start(t, func(c *hub.Config) {
 		c.Clusters = append(c.Clusters, ledger.ClusterAddedData{Cluster: "west", Key: ledgertest.Public("west"), Source: "dir:west"})
 		c.Settings.Compile.Home = projector.Place{Cluster: "east", Namespace: "default"}
-	}), &cluster{cluster: "west"}
+	}), newCluster("west")
 	in.tell(in.east.put(ownAPI, "Fleet", "default",
 		spec(`"clusters": [{"name": "east"}, {"name": "west"}], "sharedNamespaces": ["default"], "pause": "0s"`)))
 	in.tell(in.east.gateway()...)
-	in.tell(west.begin())
+	in.tell(west.Begin())
 	in.tell(west.gateway()...)
 	in.arrives(httpapi.Wait{}, projector.DeliveryServed, "")
 	return in, west
@@ -236,7 +235,7 @@ func TestDeletingAFleet(t *testing.T) {
 	before := newestSettings()
 
 	k := ledger.ObjectKey{Cluster: "east", Group: "chancery.dev", Kind: "Fleet", Namespace: "default", Name: "default"}
-	in.tell(in.east.sign(ledger.Event{Type: ledger.ObjectDelete, Subject: k.Subject(), Object: k, Actor: ledger.Actor{Name: "alice"}}))
+	in.tell(in.east.Sign(ledger.Event{Type: ledger.ObjectDelete, Subject: k.Subject(), Object: k, Actor: ledger.Actor{Name: "alice"}}))
 	in.arrives(httpapi.Wait{}, projector.DeliveryServed, "")
 	findings := get[httpapi.List[httpapi.Finding]](t, c, "/v1/findings?kind=Fleet")
 	if len(findings.Items) != 1 || findings.Items[0].Code != string(projector.CodeFleetDeleted) {

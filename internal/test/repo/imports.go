@@ -100,6 +100,9 @@ var may = map[string][]string{
 	"internal/test/corpus": {
 		"federation", "internal/loopback", "internal/test/testbed", "ledger", "projector", "projector/envoy", "projector/ir", "xds",
 	},
+	"internal/test/hubtest": {
+		"federation", "federation/hub", "federation/install", "httpapi", "ledger", "ledger/boltstore", "ledger/ledgertest", "projector", "projector/snapshots",
+	},
 	"internal/pki":         {"internal/disk"},
 	"internal/pki/secrets": {"internal/pki"},
 	"internal/demo":        {"examples", "internal/loopback"},
