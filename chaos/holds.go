@@ -40,7 +40,7 @@ func (w *world) means(o *projector.Object, labels []string) meaning {
 	return m
 }
 
-// holds is the independent model for I4 and I5. With each event, it works out from the rules in docs/platform/rollback.md which
+// holds is the independent model for I4 and I5. With each event, it works out from the rules in docs/explanation/rollback.md which
 // version of each object should be served, and checks why holds end.
 type holds struct {
 	w      *world
