@@ -133,7 +133,7 @@ func TestPlantedBugs(t *testing.T) {
 		{chaos.BugWave, chaos.I10, 1000, 1},
 		{chaos.BugErrors, chaos.I11, 4000, 4},
 		{chaos.BugQueue, chaos.I12, 100, 4}, // it is healing that finds it
-		{chaos.BugRestart, chaos.I13, 3000, 33},
+		{chaos.BugRestart, chaos.I13, 3000, 63},
 		{chaos.BugGreen, chaos.I14, 1000, 1},
 		{chaos.BugRights, chaos.I15, 4000, 1},
 	} {

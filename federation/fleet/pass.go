@@ -633,10 +633,13 @@ func (p *pass) assess(b *batch, rings selection.Rings) (e effect.Effect, needsRi
 }
 
 // unmended returns the rings without the rollouts that a batch mends. To later rings, a route that it brings back is not new.
+// Later rollouts of the batch's objects go too, because they would keep such a route away.
 func (p *pass) unmended(b *batch, rings selection.Rings) selection.Rings {
+	mended := false
 	for _, r := range rings.Rollouts {
-		if p.follows(b.tenant, b.changes, r) && p.mends(b.changes, r) {
-			rings = rings.Without(r.ID)
+		buildsOnMended := mended && selection.Overlap(r.Changes, b.changes)
+		if buildsOnMended || p.follows(b.tenant, b.changes, r) && p.mends(b.changes, r) {
+			rings, mended = rings.Without(r.ID), true
 		}
 	}
 	return rings
