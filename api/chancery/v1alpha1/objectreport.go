@@ -118,14 +118,20 @@ type ReportedObject struct {
 	//
 	// +optional
 	Group string `json:"group,omitempty"`
-	Kind  string `json:"kind"`
+	// kind is the kind of the object.
+	Kind string `json:"kind"`
 	// namespace is empty for cluster-scoped objects.
 	//
 	// +optional
 	Namespace string `json:"namespace,omitempty"`
-	Name      string `json:"name"`
+	// name is the name of the object.
+	Name string `json:"name"`
+	// uid is the object's metadata.uid.
+	//
 	// +optional
 	UID string `json:"uid,omitempty"`
+	// generation is the object's metadata.generation.
+	//
 	// +optional
 	Generation int64 `json:"generation,omitempty"`
 	// digest identifies the version that the report is about, as in chancery history.
@@ -156,12 +162,16 @@ type ServedVersion struct {
 type Finding struct {
 	// code is CHYnnnn. chancery get findings explains it.
 	Code string `json:"code"`
+	// severity says how serious the finding is.
+	//
 	// +kubebuilder:validation:Enum=error;warning;info
 	Severity string `json:"severity"`
 	// path is the path of the field, such as spec.prefix.
 	//
 	// +optional
 	Path string `json:"path,omitempty"`
+	// message says what was found.
+	//
 	// +kubebuilder:validation:MaxLength=1024
 	Message string `json:"message"`
 	// other is the other object concerned, if there is one, as in chancery get.

@@ -80,10 +80,13 @@ spec:
                       maxLength: 253
                       type: string
                     kind:
+                      description: kind is the kind of the object, such as Mapping
+                        or HTTPRoute.
                       maxLength: 63
                       minLength: 1
                       type: string
                     name:
+                      description: name is the name of the object.
                       maxLength: 253
                       minLength: 1
                       type: string

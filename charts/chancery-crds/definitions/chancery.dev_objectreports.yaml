@@ -145,6 +145,7 @@ spec:
                         it.
                       type: string
                     message:
+                      description: message says what was found.
                       maxLength: 1024
                       type: string
                     other:
@@ -159,6 +160,7 @@ spec:
                       maxLength: 1024
                       type: string
                     severity:
+                      description: severity says how serious the finding is.
                       enum:
                       - error
                       - warning
@@ -189,19 +191,23 @@ spec:
                       about, as in chancery history.
                     type: string
                   generation:
+                    description: generation is the object's metadata.generation.
                     format: int64
                     type: integer
                   group:
                     description: group is empty for the core group.
                     type: string
                   kind:
+                    description: kind is the kind of the object.
                     type: string
                   name:
+                    description: name is the name of the object.
                     type: string
                   namespace:
                     description: namespace is empty for cluster-scoped objects.
                     type: string
                   uid:
+                    description: uid is the object's metadata.uid.
                     type: string
                 required:
                 - kind
