@@ -1,6 +1,7 @@
-# With no value but the image, the chart installs a gateway for this cluster. README.md explains the values.
+# With no value but the image, the chart installs a gateway for this cluster. docs/reference/values.md is
+# generated from the comments here.
 
-# hub installs everything. member installs the collector and the edges of a cluster that joins the hub
+# "hub" installs everything. "member" installs the collector and the edges of a cluster that joins the hub
 # at hub.url; "chancery token create" prints the values for it.
 mode: hub
 
@@ -8,14 +9,15 @@ mode: hub
 # a cluster belong to its name.
 cluster: local
 
-# The token with which a member joins, or the Secret that has it, as "token". It is used once.
+# The token with which a member joins. It is used once.
 token: ""
-tokenSecret: ""
+tokenSecret: "" # name of a Secret with the key "token", instead of the token itself
 
-# The HTTP proxy through which a member reaches the hub, and further hosts that are reached without it.
+# The HTTP proxy through which a member reaches the hub.
 httpsProxy: ""
-noProxy: ""
+noProxy: "" # further hosts that are reached without the proxy
 
+# The image of Chancery; README.md says how to build it.
 image:
   repository: chancery-dev/chancery
   tag: "" # default: the chart's appVersion
@@ -25,8 +27,8 @@ image:
 # The Envoy that serves traffic, and the one that validates changes.
 envoy:
   repository: envoyproxy/envoy
-  tag: v1.40.0@sha256:459f2a6404c340fe6afccd69d85527012d47f3c036765493e6f8f3113fa384de
-  digest: ""
+  tag: v1.40.0@sha256:459f2a6404c340fe6afccd69d85527012d47f3c036765493e6f8f3113fa384de # with its digest
+  digest: "" # sha256:…; takes precedence over the tag
   pullPolicy: IfNotPresent
 
 imagePullSecrets: []
@@ -45,11 +47,13 @@ ipv6: false
 # Listeners for HTTP on port 8080 and HTTPS on port 8443, for the Hosts of all namespaces.
 # If you turn them on after the install, name the release's namespace with --platform-namespace in hub.args.
 createDefaultListeners: true
+
+# Settings of the default Listeners.
 listeners:
   ambassadorID: default # the hub's --ambassador-id
-  # How the load balancer tells the addresses of clients: see README.md.
+  # Expect the PROXY protocol from the load balancer. "Client addresses" in README.md says when.
   proxyProtocol: false
-  trustedHops: 0 # addresses that it appends to X-Forwarded-For
+  trustedHops: 0 # addresses that the load balancer appends to X-Forwarded-For
 
 # The IngressClass that this install serves; see docs/reference/ingress.md.
 ingressClass:
@@ -66,7 +70,7 @@ gatewayClass:
 # counts for its members too. Without it, Envoys listen on the ports of the listeners.
 gatewayServices:
   enabled: true
-  annotations: {} # of all these Services; a Gateway cannot override them
+  annotations: {} # annotations of all these Services; a Gateway cannot override them
 
 # Each of the following parts also takes nodeSelector, tolerations, affinity, priorityClassName and
 # topologySpreadConstraints, as in a pod. All but the hub take podLabels and podAnnotations.
@@ -74,10 +78,11 @@ gatewayServices:
 # NATS servers of your own, instead of those in the hub's pods; see docs/platform/external-nats.md.
 nats:
   url: "" # tls://host:4222; separate several by commas
-  streamReplicas: 3
+  streamReplicas: 3 # copies of the stream that NATS keeps
 
+# The hub records changes, compiles them and decides what is served.
 hub:
-  # 1 or 3. With 3, changes go on while one pod is down. An upgrade may change it.
+  # With 3 replicas, changes go on while one pod is down. An upgrade may change the number.
   replicas: 1
   # Where other clusters reach the hub, such as https://hub.example.com:7443. Members also take a list,
   # separated by commas.
@@ -91,29 +96,32 @@ hub:
   fleets: {}
   # An OpenID Connect provider through which people sign in to the console and the API; see docs/platform/access.md.
   oidc:
-    issuer: ""
-    clientID: ""
+    issuer: "" # URL of the provider
+    clientID: "" # the id under which Chancery is registered with the provider
     clientSecret: "" # name of a Secret with the key client-secret; empty for a public client
     caConfigMap: "" # name of a ConfigMap with the provider's authorities in ca.crt; default: the system's
-    nameClaim: email
-    groupsClaim: groups
-    scopes: [email, profile]
-    grants: [] # such as platform=operator, or "team-{namespace}=holder:*/{namespace}"
+    nameClaim: email # claim that names a person in the history
+    groupsClaim: groups # claim that lists a person's groups
+    scopes: [email, profile] # scopes that browsers ask for; some providers need groups too
+    grants: [] # roles of groups, such as platform=operator, or "team-{namespace}=holder:*/{namespace}"
   args: [] # more flags of chancery hub, such as --ambassador-id=main
   resources: {requests: {cpu: 200m, memory: 256Mi}}
   # The ledger and the stream.
   storage:
-    size: 20Gi
-    className: "" # default: the cluster's; "-" for volumes without a class
+    size: 20Gi # size of each replica's volume
+    className: "" # StorageClass; default: the cluster's; "-" for volumes without a class
+  # The NATS server in each pod of the hub.
   nats:
     resources: {requests: {cpu: 100m, memory: 128Mi}}
+  # The Envoy that validates changes.
   envoy:
     resources: {requests: {cpu: 50m, memory: 128Mi}}
   nodeSelector: {}
   tolerations: []
 
+# The collector reports the cluster's objects, and writes their status.
 collector:
-  replicas: 2
+  replicas: 2 # one of them is active
   args: [] # more flags of chancery collector
   # NAMESPACE/NAME of ingress-nginx's ConfigMap, if you take over its Ingresses. While it has a protection
   # or cannot be read, all Ingresses answer 503: unset this before you uninstall ingress-nginx.
@@ -129,27 +137,29 @@ collector:
   nodeSelector: {}
   tolerations: []
 
+# Each edge is a pod with an Envoy, which serves your users, and the process that configures it.
 edge:
-  replicas: 2
-  # Instead of replicas: one pod on each node, or a HorizontalPodAutoscaler.
-  daemonSet: false
+  replicas: 2 # number of pods
+  daemonSet: false # one pod on each node, instead of replicas
+  # A HorizontalPodAutoscaler, instead of replicas.
   autoscaling:
     enabled: false
-    minReplicas: 2
-    maxReplicas: 5
+    minReplicas: 2 # fewest pods
+    maxReplicas: 5 # most pods
+    # What the autoscaler scales by.
     metrics:
     - {type: ContainerResource, containerResource: {container: envoy, name: cpu, target: {type: Utilization, averageUtilization: 60}}}
-    behavior: {}
-  maxUnavailable: 1 # of the PodDisruptionBudget
+    behavior: {} # as in a HorizontalPodAutoscaler
+  maxUnavailable: 1 # pods that the PodDisruptionBudget lets be unavailable
   args: [] # more flags of chancery edge
   env: []
   initContainers: []
   sidecars: []
   volumes: []
-  volumeMounts: [] # of the edge and of Envoy
+  volumeMounts: [] # mounts in the containers of the edge and of Envoy
   resources: {requests: {cpu: 50m, memory: 128Mi}}
   envoy:
-    args: [] # such as [--concurrency, "4"]
+    args: [] # more flags of Envoy, such as [--concurrency, "4"]
     env: []
     # Envoy sheds load beyond so many connections of clients, and near a limit of its memory.
     maxConnections: 50000
@@ -175,6 +185,7 @@ edge:
     loadBalancerSourceRanges: []
     externalIPs: []
     sessionAffinity: None
+    # Each Listener's port must be a targetPort here, because the NetworkPolicy opens only these.
     ports:
     - {name: http, port: 80, targetPort: 8080}
     - {name: https, port: 443, targetPort: 8443}
@@ -185,19 +196,20 @@ edge:
 # ingressClass. In a member, it needs a token or a tokenSecret of its own.
 extraFleets: {}
 
+# The authority issues and renews the certificates of the other parts.
 authority:
-  lifetime: 2160h # of certificates; they are renewed when a third of it is left
+  lifetime: 2160h # lifetime of certificates; they are renewed when a third of it is left
   resources: {requests: {cpu: 10m, memory: 32Mi}}
   # With an issuer, such as {kind: ClusterIssuer, name: root}, cert-manager makes the authority's key and
   # certificate. Choose before the first install.
   certManager:
-    issuerRef: {}
-    duration: 87600h
+    issuerRef: {} # the issuer; it must be able to issue a CA
+    duration: 87600h # lifetime of the authority's certificate
 
 # Parts and people whose certificates are refused, such as operator/ops or edge/east.
 revoked: []
 
-# What a member has instead of the authority.
+# In a member, join gets the certificates from the hub and renews them.
 join:
   resources: {requests: {cpu: 10m, memory: 32Mi}}
 
@@ -213,8 +225,8 @@ networkPolicy:
 # docs/platform/monitoring.md explains the metrics and alerts. The dashboard needs Grafana with its sidecar,
 # and the others the Prometheus operator.
 monitoring:
-  labels: {} # by which your Prometheus selects monitors and rules
-  serviceMonitor: {enabled: false}
-  podMonitor: {enabled: false}
-  rules: {enabled: false}
-  dashboard: {enabled: false}
+  labels: {} # labels by which your Prometheus selects monitors and rules
+  serviceMonitor: {enabled: false} # scrape all parts with a ServiceMonitor
+  podMonitor: {enabled: false} # scrape them with a PodMonitor instead
+  rules: {enabled: false} # a PrometheusRule with the alerts
+  dashboard: {enabled: false} # a ConfigMap with the dashboard for Grafana

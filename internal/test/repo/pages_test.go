@@ -44,8 +44,7 @@ func TestPlantedInPages(t *testing.T) {
 		for path, source := range others {
 			files = append(files, repo.File{Path: path, Source: []byte(strings.ReplaceAll(source, "'", "`"))})
 		}
-		check := map[string]func([]repo.File) []repo.Problem{"links": repo.Links, "reachable": repo.Reachable, "commands": repo.Commands}[c.check]
-		got := check(files)
+		got := checks[c.check](files)
 		if (len(got) == 0) != (c.want == "") || !strings.Contains(fmt.Sprint(got), c.want) {
 			t.Errorf("%s in %q: found %q, want %q", c.check, c.source, got, c.want)
 		}

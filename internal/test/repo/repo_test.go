@@ -9,16 +9,17 @@ import (
 )
 
 var checks = map[string]func([]repo.File) []repo.Problem{
-	"commands": repo.Commands,
-	"links":    repo.Links,
-	"imports":  repo.Imports,
-	"kinds":    repo.Kinds,
-	"purity":   repo.Purity,
-	"docs":     repo.Docs,
-	"replaces": repo.Replaces,
-	"skips":    repo.Skips,
-	"text":     repo.Text,
-	"versions": repo.Versions,
+	"commands":  repo.Commands,
+	"links":     repo.Links,
+	"imports":   repo.Imports,
+	"kinds":     repo.Kinds,
+	"reachable": repo.Reachable,
+	"purity":    repo.Purity,
+	"docs":      repo.Docs,
+	"replaces":  repo.Replaces,
+	"skips":     repo.Skips,
+	"text":      repo.Text,
+	"versions":  repo.Versions,
 }
 
 func TestTree(t *testing.T) {
