@@ -38,7 +38,7 @@ crds:
   enabled: true
 
 # Adds to the cluster's roles view, edit and admin, so that developers read their reports and edit their
-# routes; see docs/platform/fleets.md.
+# routes; see docs/reference/permissions.md.
 aggregateRoles: true
 
 # Envoys listen on IPv6 as well as IPv4; see docs/platform/edges.md.
@@ -129,7 +129,7 @@ collector:
   env: []
   # An admission webhook that refuses nothing, and lets history name the user behind each change.
   webhook: {enabled: true}
-  # People use the command line with their kubeconfig, and RBAC decides what they see; see docs/platform/fleets.md.
+  # People use the command line with their kubeconfig, and RBAC decides what they see; see docs/reference/permissions.md.
   signIn:
     enabled: true
     subjects: [{apiGroup: rbac.authorization.k8s.io, kind: Group, name: "system:authenticated"}] # who may try

@@ -170,15 +170,21 @@ examples, and the rules that all operations share. A request that fails is answe
 	p.table(index, "Operation", "Purpose")
 	p.WriteString(operations.String())
 
+	descriptions := readLines(t, "internal/test/reference/testdata/fields.txt")
 	p.textf("## Types")
 	for _, name := range slices.Sorted(maps.Keys(document.Components.Schemas)) {
 		s := document.Components.Schemas[name]
 		var rows [][]string
 		for _, field := range slices.Sorted(maps.Keys(s.Properties)) {
+			f := s.Properties[field]
+			f.Description = cmp.Or(f.Description, descriptions[name+"."+field], descriptions[field])
+			if f.Description == "" {
+				t.Errorf("%s.%s has no description; give it a doc tag", name, field)
+			}
 			rows = append(rows, s.row("", field))
 		}
 		p.textf("### %s", name)
-		p.table(rows, "Field", "Type", "Notes")
+		p.table(rows, "Field", "Type", "Meaning")
 	}
 	p.check(t, "http-api.md")
 }

@@ -148,11 +148,7 @@ Examples with YAML are compiled together with [these objects](#objects-that-the-
 		"the program's table of findings and `internal/test/reference/testdata/findings.txtar`")}
 	w.readExamples()
 	w.readFormats()
-	details := map[string]string{}
-	for line := range strings.Lines(string(read(t, "internal/cli/codes.txt"))) {
-		name, detail, _ := strings.Cut(line, " ")
-		details[name] = strings.TrimSpace(detail)
-	}
+	details := readLines(t, "internal/cli/codes.txt")
 	link := func(name string) string { return "[" + name + "](#" + strings.ToLower(name) + ")" }
 
 	for _, digit := range []byte("012345678") {

@@ -55,7 +55,8 @@ func labelsOf(e ast.Expr, variables map[string][]ast.Expr) (labels []string) {
 func metricOf(call *ast.CallExpr, variables map[string][]ast.Expr) (name string, m metric) {
 	match := constructor.FindStringSubmatch(calleeOf(call))
 	if match[1] == "Desc" { // we have these only for gauges
-		return text(call.Args[0], variables), metric{kind: "gauge", help: text(call.Args[1], variables), labels: labelsOf(call.Args[2], variables)}
+		m = metric{kind: "gauge", help: text(call.Args[1], variables), labels: labelsOf(call.Args[2], variables)}
+		return text(call.Args[0], variables), m
 	}
 	m.kind = strings.ToLower(match[1])
 	if match[2] == "Vec" {
@@ -164,9 +165,9 @@ func TestMetrics(t *testing.T) {
 		}
 	}
 	// What a running install has, and what the chart asks for, shows that the source was understood.
-	used := string(ask(t).metrics) + string(read(t, "charts/chancery/files/rules.yaml")) + string(read(t, "charts/chancery/files/dashboard.json"))
+	used := slices.Concat(ask(t).metrics, read(t, "charts/chancery/files/rules.yaml"), read(t, "charts/chancery/files/dashboard.json"))
 	suffix := regexp.MustCompile(`_(bucket|sum|count)$`)
-	for _, name := range metricName.FindAllString(used, -1) {
+	for _, name := range metricName.FindAllString(string(used), -1) {
 		if metrics[name].kind == "" && metrics[suffix.ReplaceAllString(name, "")].kind == "" {
 			t.Fatalf("the definition of %s was not found", name)
 		}

@@ -37,6 +37,17 @@ func read(t *testing.T, path string) []byte {
 	return b
 }
 
+// readLines returns the rest of each line of a file, by its first word.
+func readLines(t *testing.T, path string) map[string]string {
+	t.Helper()
+	lines := map[string]string{}
+	for line := range strings.Lines(string(read(t, path))) {
+		word, rest, _ := strings.Cut(line, " ")
+		lines[word] = strings.TrimSpace(rest)
+	}
+	return lines
+}
+
 // installerReference is what a test of chancery-install records about that program.
 type installerReference struct {
 	Help   map[string][]string // lines, by command
