@@ -2,6 +2,7 @@ package console_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
@@ -12,22 +13,42 @@ import (
 	"time"
 
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/history"
+	"github.com/chancery-dev/chancery/federation/history/archive"
 	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/ledger/ledgertest"
 )
 
-// filled returns a rig with some Mappings, 50 for each team, and about so many events.
+// filled returns a rig with some Mappings, 50 for each team, and about so many events. Like a hub, it has an index, and a
+// state checkpoint that is at most archive.DefaultEvery events old.
 func filled(b *testing.B, routes, events int) *rig {
 	b.Helper()
-	r := start(b)
+	r := startEmpty(b)
+	r.record(r.east.Begin()) // nothing is compiled before the list ends, which saves minutes
 	for version := range events / routes {
 		var batch []ledger.Incoming
 		for i := range routes {
 			batch = append(batch, mapping(r.east, fmt.Sprint("team-", i/50), fmt.Sprint("route-", i), fmt.Sprint("service-", version)))
 		}
-		r.tell(batch...)
+		r.record(batch...)
 	}
-	r.tell(mapping(r.east, "shop", "cart", "cart-v2"))
+	checkpoints, err := archive.Open(archive.Options{Dir: b.TempDir(), Ledger: r.Store, Hub: ledgertest.Public("hub"), Key: r.Config.Key})
+	if err != nil {
+		b.Fatal(err)
+	}
+	index := checkpoints.Finder()
+	err = errors.Join(
+		checkpoints.Make(r.Store.Size()-min(r.Store.Size(), archive.DefaultEvery)/2),
+		index.Look(b.Context(), func(*history.Index) error { return nil }),
+	)
+	if err != nil {
+		b.Fatal(err)
+	}
+	r.api = httpapi.New(httpapi.Config{
+		Hub: r.Hub, Ledger: r.Store, Snapshots: r.Snapshots, Logger: r.Config.Logger, Base: checkpoints.Base, Index: index,
+	})
+	r.tell(objectsOf(r.east)...)
 	return r
 }
 
@@ -52,7 +73,7 @@ func BenchmarkPages(b *testing.B) {
 			}
 			read(all, "routes-cold", "/routes") // the first since the hub started
 			for b.Loop() {
-				for range 5 {
+				for range 3 {
 					version++
 					r.tell(mapping(r.east, "shop", "cart", fmt.Sprint("cart-", version+2)))
 					past := fmt.Sprint("at=position:", r.Store.Size()-1)

@@ -93,6 +93,8 @@ func New(cfg Config) http.Handler {
 	mux.Handle("POST /rollback", c.decision(rollBack))
 	mux.Handle("POST /rollouts/steer", c.decision(steer))
 	mux.Handle("POST /holds/freeze", c.decision(freeze))
+	mux.Handle("POST /holds/extend", c.decision(extend))
+	mux.Handle("POST /deletions/approve", c.decision(approveDeletions))
 	mux.Handle("POST /holds/release", c.decision(release))
 	mux.Handle("POST /proposals/settle", c.decision(settle))
 	mux.Handle("POST /install/verify", c.decision(verify))

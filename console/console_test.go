@@ -1,6 +1,7 @@
 package console_test
 
 import (
+	"fmt"
 	"html"
 	"net/http"
 	"net/url"
@@ -138,6 +139,7 @@ func TestPast(t *testing.T) {
 			t.Errorf("%s shows the present, or its links leave the moment:\n%s", path, page)
 		}
 	}
+	b.read("/object?at=r1&key=cart", "Who set each field", `<td class="mono">cart-v1</td>`)
 	b.want(b.send(http.MethodGet, "/?at=r99", nil), "no such moment", http.StatusNotFound, "r99")
 
 	later := time.Now().UTC().Add(time.Hour).Truncate(time.Minute)
@@ -154,23 +156,53 @@ func TestPast(t *testing.T) {
 	}
 }
 
+// Times are shown and typed in the browser's zone. Addresses are in UTC.
+func TestTimeZone(t *testing.T) {
+	b := start(t).browser(viewer)
+	const tokyo = "chancery-zone=Asia/Tokyo"
+	b.want(b.send(http.MethodGet, "/timeline", nil, "Cookie", tokyo), "in Tokyo", http.StatusOK, " JST (", ` UTC)"`)
+	b.want(b.send(http.MethodGet, "/timeline", nil, "Cookie", "chancery-zone=../../etc/passwd"), "in no zone", http.StatusOK, ` UTC"`)
+	for query, want := range map[string]string{
+		"page=/&at=2026-12-24+14:03":         "/?at=2026-12-24T05:03:00Z",
+		"page=/&at=2026-12-24+14:03:00+JST":  "/?at=2026-12-24T05:03:00Z",
+		"page=/&at=2026-12-24+14:03:00+UTC":  "/?at=2026-12-24T14:03:00Z",
+		"page=/&at=2026-12-24+14:03:00+CET":  "/?at=2026-12-24+14:03:00+CET",
+		"page=/rollback&to=2026-12-24+14:03": "/rollback?to=2026-12-24T05:03:00Z",
+	} {
+		if got := b.send(http.MethodGet, "/slide?"+query, nil, "Cookie", tokyo).Header().Get("Location"); got != want {
+			t.Errorf("%s leads to %q, want %q", query, got, want)
+		}
+	}
+}
+
 func TestLocal(t *testing.T) {
 	local := console.NewLocal(start(t).api.As(operator), console.PathOf("cart"))
-	b := browser{t, local}
-	for _, path := range []string{"/", "/changes", "/nowhere"} {
-		b.want(b.send(http.MethodGet, path, nil), path, http.StatusUnauthorized, "chancery open")
+	b, ticket := browser{t, local}, local.Ticket(8080)
+	site, path, _ := strings.Cut(ticket, "/auth/")
+	if !regexp.MustCompile(`^http://[a-z2-7]{16}\.localhost:8080$`).MatchString(site) {
+		t.Fatalf("%s is not under a random name", ticket)
 	}
-	b.want(b.send(http.MethodPost, "/holds/freeze", url.Values{"reason": {"none"}}), "a decision", http.StatusUnauthorized)
-	if got := b.send(http.MethodGet, "/auth/open?ticket=guess", nil).Header().Get("Set-Cookie"); got != "" {
+	// A cookie for a host that others can guess would go to their ports too.
+	for _, other := range []string{"http://127.0.0.1:8080", "http://localhost:8080", "http://guess.localhost:8080"} {
+		w := b.send(http.MethodGet, other+"/auth/"+path, nil)
+		if answer := fmt.Sprint(w.Header(), w.Body); w.Code != http.StatusMisdirectedRequest || strings.Contains(answer, "localhost") {
+			t.Errorf("%s: %d %s", other, w.Code, answer)
+		}
+	}
+	for _, path := range []string{"/", "/changes", "/nowhere"} {
+		b.want(b.send(http.MethodGet, site+path, nil), path, http.StatusUnauthorized, "chancery open")
+	}
+	b.want(b.send(http.MethodPost, site+"/holds/freeze", url.Values{"reason": {"none"}}), "a decision", http.StatusUnauthorized)
+	if got := b.send(http.MethodGet, site+"/auth/open?ticket=guess", nil).Header().Get("Set-Cookie"); got != "" {
 		t.Fatalf("a wrong ticket gets %q", got)
 	}
-	first := b.send(http.MethodGet, local.Ticket(), nil).Header()
+	first := b.send(http.MethodGet, ticket, nil).Header()
 	cookie, _, _ := strings.Cut(first.Get("Set-Cookie"), ";")
-	b.want(b.send(http.MethodGet, first.Get("Location"), nil, "Cookie", cookie), "signed in", http.StatusOK, "shop/cart")
-	if got := b.send(http.MethodGet, local.Ticket(), nil).Header().Get("Set-Cookie"); got != "" {
+	b.want(b.send(http.MethodGet, site+first.Get("Location"), nil, "Cookie", cookie), "signed in", http.StatusOK, "shop/cart")
+	if got := b.send(http.MethodGet, ticket, nil).Header().Get("Set-Cookie"); got != "" {
 		t.Errorf("the ticket works twice: %q", got)
 	}
-	b.send(http.MethodPost, "/auth/logout", nil, "Cookie", cookie)
+	b.send(http.MethodPost, site+"/auth/logout", nil, "Cookie", cookie)
 	<-local.Done()
-	b.want(b.send(http.MethodGet, "/", nil, "Cookie", cookie), "signed out", http.StatusUnauthorized)
+	b.want(b.send(http.MethodGet, site+"/", nil, "Cookie", cookie), "signed out", http.StatusUnauthorized)
 }

@@ -19,6 +19,7 @@ import (
 var functions = template.FuncMap{
 	"count":    httpapi.Count,
 	"join":     strings.Join,
+	"splitN":   strings.SplitN,
 	"words":    strings.Fields,
 	"lower":    func(word any) string { return strings.ToLower(fmt.Sprint(word)) },
 	"sentence": sentence,
@@ -33,16 +34,23 @@ var functions = template.FuncMap{
 	"before":   func(p uint64) string { return fmt.Sprintf("position:%d", p-1) },
 }
 
-const exactLayout = "2006-01-02 15:04:05 UTC"
+const exactLayout = "2006-01-02 15:04:05 MST"
 
 // An instant is a time in the forms in which pages show it. All are "" for the zero time.
-type instant struct{ Machine, Exact, Relative string }
+type instant struct {
+	Machine, Relative string
+	// Exact is in the time's own zone. UTC is the same in UTC, or "" if that is the zone.
+	Exact, UTC string
+}
 
 func instantOf(t, now time.Time) instant {
 	if t.IsZero() {
 		return instant{}
 	}
-	out := instant{Machine: t.UTC().Format(time.RFC3339), Exact: t.UTC().Format(exactLayout)}
+	out := instant{Machine: t.UTC().Format(time.RFC3339), Exact: t.Format(exactLayout)}
+	if utc := t.UTC().Format(exactLayout); utc != out.Exact {
+		out.UTC = utc
+	}
 	switch age := now.Sub(t); {
 	case age.Abs() < 5*time.Second:
 		out.Relative = "just now"

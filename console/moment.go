@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	_ "time/tzdata" // the image has no zones of its own
 
 	"github.com/chancery-dev/chancery/httpapi"
 )
@@ -65,7 +66,7 @@ func (v *visit) sliderOver(changes []httpapi.Event) *slider {
 		}
 		s.Stops = append(s.Stops, stop{
 			At:    fmt.Sprintf("position:%d", changes[i-1].Position-1),
-			Label: e.Time.UTC().Format(time.TimeOnly) + " " + headline(e), Tone: changeTone(e),
+			Label: e.Time.In(v.Zone).Format(time.TimeOnly) + " " + headline(e), Tone: changeTone(e),
 		})
 	}
 	s.Stops = append(s.Stops, stop{Label: "Now", Tone: "good"})
@@ -77,7 +78,7 @@ func (v *visit) sliderOver(changes []httpapi.Event) *slider {
 
 // travel puts the visit at a moment, as a person names it, and loads the status of the chosen fleet.
 func (v *visit) travel(name string) error {
-	at := resolveMoment(name, v.now)
+	at := resolveMoment(name, v.now.UTC())
 	if at != "" {
 		v.oneFleet()
 	}
@@ -103,26 +104,39 @@ func (v *visit) travel(name string) error {
 	return nil
 }
 
-// resolveMoment turns a time of day, a date and time, or an age into a time that means the same tomorrow. Times are in
-// UTC, and a time of day is the last such time. Other names are returned as they are, for the API.
+// zoneOf returns the time zone of a browser, which the script puts in a cookie. Without the script, it is UTC.
+func zoneOf(r *http.Request) *time.Location {
+	const maxName = 64
+	if cookie, err := r.Cookie("chancery-zone"); err == nil && len(cookie.Value) <= maxName {
+		if zone, err := time.LoadLocation(cookie.Value); err == nil {
+			return zone
+		}
+	}
+	return time.UTC
+}
+
+// resolveMoment turns a time of day, a date and time, or an age into a time that means the same tomorrow and elsewhere. Times
+// are read in the zone of now, and a time of day is the last such time. Other names are returned as they are, for the API.
 func resolveMoment(name string, now time.Time) string {
-	now = now.UTC()
+	zone := now.Location()
 	for _, layout := range []string{"15:04", time.TimeOnly} {
 		if clock, err := time.Parse(layout, name); err == nil {
-			t := time.Date(now.Year(), now.Month(), now.Day(), clock.Hour(), clock.Minute(), clock.Second(), 0, time.UTC)
+			t := time.Date(now.Year(), now.Month(), now.Day(), clock.Hour(), clock.Minute(), clock.Second(), 0, zone)
 			if t.After(now) {
 				t = t.AddDate(0, 0, -1)
 			}
-			return t.Format(time.RFC3339)
+			return t.UTC().Format(time.RFC3339)
 		}
 	}
 	for _, layout := range []string{"2006-01-02 15:04", time.DateTime, exactLayout} {
-		if t, err := time.Parse(layout, name); err == nil {
-			return t.Format(time.RFC3339)
+		t, err := time.ParseInLocation(layout, name, zone)
+		known := t.Location() == zone || t.Location() == time.UTC // any other abbreviation would be read as UTC
+		if err == nil && known {
+			return t.UTC().Format(time.RFC3339)
 		}
 	}
 	if age, err := time.ParseDuration(name); err == nil && age > 0 {
-		return now.Add(-age).Format(time.RFC3339)
+		return now.Add(-age).UTC().Format(time.RFC3339)
 	}
 	if name == "now" {
 		return ""
@@ -130,9 +144,15 @@ func resolveMoment(name string, now time.Time) string {
 	return name
 }
 
-// slide redirects to a page at another moment: the one that was typed, or that of the slider's stop.
+// slide redirects to a page at another moment: the one that was typed, or that of the slider's stop. A typed time is in the
+// viewer's zone, and the address gets it in UTC, so that it means the same to a colleague. The restore point of a rollback
+// takes the same way, under the name "to".
 func slide(w http.ResponseWriter, r *http.Request) {
-	at := resolveMoment(strings.TrimSpace(r.FormValue("at")), time.Now())
+	param := "at"
+	if r.URL.Query().Has("to") {
+		param = "to"
+	}
+	at := resolveMoment(strings.TrimSpace(r.FormValue(param)), time.Now().In(zoneOf(r)))
 	moments := strings.Split(r.FormValue("moments"), " ")
 	if i, err := strconv.Atoi(r.FormValue("stop")); err == nil && i >= 0 && i < len(moments) {
 		at = moments[i]
@@ -143,5 +163,5 @@ func slide(w http.ResponseWriter, r *http.Request) {
 	}
 	// Only the last element of the path is used, escaped, so that the redirect cannot leave the console.
 	_, name := path.Split(to.Path)
-	http.Redirect(w, r, address("/"+url.PathEscape(name), set(to.Query(), []any{"at", at})), http.StatusSeeOther)
+	http.Redirect(w, r, address("/"+url.PathEscape(name), set(to.Query(), []any{param, at})), http.StatusSeeOther)
 }

@@ -34,7 +34,6 @@ type objectPage struct {
 	// Object is nil if there is none at the moment. It may have a history all the same.
 	Object   *httpapi.Object
 	Versions httpapi.List[httpapi.Event]
-	// Blame is empty for the past.
 	Blame    httpapi.Blame
 	Routes   httpapi.List[httpapi.Route]
 	Rollouts []httpapi.Rollout // those under way
@@ -100,8 +99,6 @@ func (out *objectPage) load(v *visit) error {
 			out.Rollouts = append(out.Rollouts, r)
 		}
 	}
-	if v.At == "" {
-		out.Blame, err = v.api.Blame(v.r.Context(), k.String(), httpapi.ScopeParam{})
-	}
+	out.Blame, err = get[httpapi.Blame](v, "/v1/blame", "object", k)
 	return err
 }

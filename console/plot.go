@@ -43,7 +43,7 @@ func (v *visit) plots(s httpapi.Series) []plot {
 	var marks []mark
 	for _, e := range v.recent {
 		if e.Time.After(begin) && !e.Time.After(v.now) && !routine(e) {
-			marks = append(marks, mark{X: x(e.Time), Label: e.Time.UTC().Format(time.TimeOnly) + " " + headline(e), Tone: changeTone(e)})
+			marks = append(marks, mark{X: x(e.Time), Label: e.Time.In(v.Zone).Format(time.TimeOnly) + " " + headline(e), Tone: changeTone(e)})
 		}
 	}
 	requests := plot{Title: "Requests", Tone: "busy", Link: v.Link("/routes"), Begin: v.When(begin), Marks: marks}

@@ -53,8 +53,12 @@ func startEmpty(t testing.TB, change ...func(*hub.Config)) *rig {
 }
 
 func firstList(c *hubtest.Cluster) []ledger.Incoming {
+	return append([]ledger.Incoming{c.Begin()}, objectsOf(c)...)
+}
+
+// objectsOf returns the objects of a cluster's first list, and its end.
+func objectsOf(c *hubtest.Cluster) []ledger.Incoming {
 	return []ledger.Incoming{
-		c.Begin(),
 		put(c, "Listener", "platform/http", `{"port":8080,"protocol":"HTTP","securityModel":"XFP","hostBinding":{"namespace":{"from":"ALL"}}}`, nil),
 		put(c, "Host", "platform/all", `{"hostname":"*","requestPolicy":{"insecure":{"action":"Route"}}}`, nil),
 		mapping(c, "shop", "cart", "cart-v1"), mapping(c, "blog", "posts", "posts"), c.End(),

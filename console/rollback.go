@@ -10,6 +10,8 @@ import (
 
 type rollbackPage struct {
 	Objects []string
+	// Pin means that the whole fleet is to serve a revision, and nothing newer.
+	Pin bool
 	// To is the restore point that the form sends back. Unlike the default one, it does not move.
 	To   string
 	Plan *httpapi.RollbackPreview
@@ -21,8 +23,8 @@ type rollbackPage struct {
 
 // rollbackCommand reads what to roll back, and to which moment.
 func rollbackCommand(v *visit) (httpapi.RollbackCommand, error) {
-	c := httpapi.RollbackCommand{Fleet: v.Fleet, Objects: v.r.Form["object"]}
-	to := resolveMoment(v.Param("to"), v.now)
+	c := httpapi.RollbackCommand{Fleet: v.Fleet, Pin: v.Filtered("pin"), Objects: v.r.Form["object"]}
+	to := resolveMoment(v.Param("to"), v.now.UTC())
 	if to == "" {
 		return c, nil
 	}
@@ -42,7 +44,7 @@ func rollbackPlan(v *visit) (page, error) {
 	if err != nil {
 		return page{}, err
 	}
-	out := &rollbackPage{Objects: c.Objects, To: resolveMoment(v.Param("to"), v.now)}
+	out := &rollbackPage{Objects: c.Objects, Pin: c.Pin, To: resolveMoment(v.Param("to"), v.now.UTC())}
 	p := page{template: "rollback", Section: "/timeline", Title: "Roll back", Still: true, data: out}
 	plan, err := v.api.PlanRollback(v.r.Context(), c)
 	if errors.Is(err, httpapi.ErrRefused) || errors.Is(err, httpapi.ErrNotFound) {
@@ -55,7 +57,7 @@ func rollbackPlan(v *visit) (page, error) {
 	if out.To == "" && len(c.Objects) > 0 && plan.To > 0 {
 		out.To = history.Ref{Revision: plan.To}.String()
 	}
-	out.Plan, out.Allowed = &plan, true
+	out.Plan, out.Allowed = &plan, v.MayHold()
 	for _, o := range plan.Objects {
 		out.Allowed = out.Allowed && v.MayHoldObject(o.Object)
 	}

@@ -2,7 +2,6 @@ package console
 
 import (
 	"fmt"
-	"net/url"
 	"strconv"
 
 	"github.com/chancery-dev/chancery/httpapi"
@@ -36,52 +35,4 @@ func steer(v *visit) (string, error) {
 		Fleet: v.Fleet, ID: id, Step: v.Param("step"), Ring: v.Param("ring"), Reason: v.Param("reason"),
 	})
 	return v.Link("/rollouts", "done", a.Position), err
-}
-
-type holdsPage struct {
-	Holds     []httpapi.Hold
-	Proposals []httpapi.Proposal
-}
-
-func holds(v *visit) (page, error) {
-	proposals, err := get[httpapi.List[httpapi.Proposal]](v, "/v1/proposals")
-	out := holdsPage{Holds: v.Status.Holds, Proposals: proposals.Items}
-	return page{template: "holds", Section: "/holds", Title: "Holds", data: out}, err
-}
-
-func hold(v *visit) (page, error) {
-	h, err := get[httpapi.Hold](v, "/v1/holds/"+url.PathEscape(v.Param("id")))
-	return page{template: "hold", Section: "/holds", Title: "Hold " + h.ID, data: h}, err
-}
-
-func freeze(v *visit) (string, error) {
-	until, err := v.until()
-	if err != nil {
-		return "", err
-	}
-	a, err := v.api.Freeze(v.r.Context(), httpapi.FreezeCommand{
-		Fleet: v.Fleet, Cluster: v.Param("cluster"), Namespace: v.Param("namespace"), Until: until, Reason: v.Param("reason"),
-	})
-	return v.Link("/holds", "done", a.Position), err
-}
-
-func release(v *visit) (string, error) {
-	a, err := v.api.Release(v.r.Context(), v.Param("id"), httpapi.ReleaseCommand{Fleet: v.Fleet, Reason: v.Param("reason")})
-	return v.Link("/holds", "done", a.Position), err
-}
-
-func proposal(v *visit) (page, error) {
-	review, err := v.api.Review(v.r.Context(), v.Fleet, v.Param("id"))
-	return page{template: "proposal", Section: "/holds", Title: "Proposal " + review.ID, Still: true, data: review}, err
-}
-
-// settle approves the proposal that was shown, or rejects it.
-func settle(v *visit) (string, error) {
-	ctx, id, reason := v.r.Context(), v.Param("id"), v.Param("reason")
-	if v.Param("step") == "approve" {
-		a, err := v.api.Approve(ctx, id, httpapi.ApproveCommand{Fleet: v.Fleet, Expect: v.Param("expect"), Reason: reason})
-		return v.Link("/holds", "done", a.Position), err
-	}
-	a, err := v.api.Reject(ctx, id, httpapi.RejectCommand{Fleet: v.Fleet, Reason: reason})
-	return v.Link("/holds", "done", a.Position), err
 }

@@ -11,9 +11,12 @@ import (
 	"github.com/chancery-dev/chancery/httpapi"
 )
 
+// maxScan bounds the events that one page examines, so that a search for something rare answers soon.
+const maxScan = 10_000
+
 // changes returns changes up to the moment, newest first, with their fields. pairs are as for query.
 func (v *visit) changes(pairs ...any) (httpapi.List[httpapi.Event], error) {
-	q := set(query("changes", true, "fields", true), pairs)
+	q := set(query("changes", true, "fields", true, "scan", maxScan), pairs)
 	if v.At != "" {
 		q.Set("before", fmt.Sprint(v.Status.Position+1))
 	}

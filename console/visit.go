@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -22,6 +23,8 @@ type visit struct {
 	query url.Values
 	api   *httpapi.Client
 	now   time.Time
+	// Zone is the viewer's time zone.
+	Zone *time.Location
 
 	Page   page
 	Caller httpapi.Caller
@@ -41,7 +44,7 @@ type visit struct {
 // visit begins a visit. If the viewer is not signed in, it returns an error, and a visit for the page that says so.
 func (c *console) visit(r *http.Request) (*visit, error) {
 	api, err := c.Client(r)
-	v := &visit{r: r, query: r.URL.Query(), api: api, now: time.Now()}
+	v := &visit{r: r, query: r.URL.Query(), api: api, now: time.Now(), Zone: zoneOf(r)}
 	v.Fleet = v.Param("fleet")
 	if err != nil {
 		return v, signInError(err.Error())
@@ -75,11 +78,32 @@ func (v *visit) load() (err error) {
 	return v.travel(v.Param("at"))
 }
 
-// oneFleet chooses the first fleet if none is chosen, for a page that shows only one.
+// oneFleet chooses a fleet if none is chosen, for a page that shows only one: that of the object or the cluster in the
+// address, or else the first.
 func (v *visit) oneFleet() {
-	if v.Fleet == "" && len(v.Fleets) > 0 {
-		v.Fleet = v.Fleets[0]
+	if v.Fleet != "" || len(v.Fleets) == 0 {
+		return
 	}
+	v.Fleet = v.Fleets[0]
+	cluster := cmp.Or(string(v.Ref(cmp.Or(v.Param("key"), v.Param("object"))).Cluster), v.Param("cluster"))
+	for _, f := range v.Status.Fleets {
+		if slices.Contains(f.Clusters, cluster) {
+			v.Fleet = f.Fleet
+		}
+	}
+}
+
+// InFleet returns the address of this page for another fleet, or for all and the present if fleet is "". Revisions and
+// holds are numbered in each fleet, so a page about one of them leads to its section, and a moment becomes a position.
+func (v *visit) InFleet(fleet string) string {
+	at := ""
+	if v.At != "" && fleet != "" {
+		at = fmt.Sprint("position:", v.Status.Position)
+	}
+	if v.r.URL.Path != v.Page.Section {
+		return v.Link(cmp.Or(v.Page.Section, "/"), "fleet", fleet, "at", at)
+	}
+	return v.Here("fleet", fleet, "at", at)
 }
 
 // get reads from the API, about the chosen fleet and moment. pairs are further parameters, as for query.
@@ -160,8 +184,22 @@ func (v *visit) Ref(key any) reference {
 	return reference{ObjectKey: k, Text: text, URL: v.Link("/object", "key", text)}
 }
 
+// keyInText matches the key of an object in a message.
+var keyInText = regexp.MustCompile(`\b[a-z0-9][-a-z0-9]*:[A-Z][-\w.]*/[-\w.]+/[-\w.]*\w`)
+
+// Prose splits a message into the objects that it names and the texts between them.
+func (v *visit) Prose(message string) (parts []reference) {
+	message = clip(1000, message)
+	end := 0
+	for _, at := range keyInText.FindAllStringIndex(message, -1) {
+		parts = append(parts, reference{Text: message[end:at[0]]}, v.Ref(message[at[0]:at[1]]))
+		end = at[1]
+	}
+	return append(parts, reference{Text: message[end:]})
+}
+
 // When returns a time in the forms in which pages show it.
-func (v *visit) When(t time.Time) instant { return instantOf(t, v.now) }
+func (v *visit) When(t time.Time) instant { return instantOf(t.In(v.Zone), v.now) }
 
 // MayHold reports whether the viewer may roll back anything.
 func (v *visit) MayHold() bool { return v.Caller.May(httpapi.RightHold) }

@@ -50,6 +50,7 @@ type historyParams struct {
 	EventsParam
 	PageParam
 	Before uint64 `query:"before" doc:"only events before this position"`
+	Scan   int    `query:"scan" minimum:"1" maximum:"200000" doc:"after examining about this many events, return what was found, with back and continue; defaults to 200000"`
 	Fields bool   `query:"fields" doc:"add the changed fields to each put"`
 	Watch  bool   `query:"watch" doc:"stream server-sent events, oldest first"`
 }
@@ -59,6 +60,7 @@ type selector struct {
 	EventsParam
 	object objectMatch
 	search search // applies to history only
+	scan   int    // likewise; 0 means maxHistoryScan
 	sight  sight
 }
 
@@ -136,7 +138,7 @@ func (s *server) registerHistory(api huma.API) {
 		if err != nil {
 			return nil, err
 		}
-		sel.search = p.search()
+		sel.search, sel.scan = p.search(), p.Scan
 		pos := s.Ledger.Size()
 		from, skip, err := p.start(pos)
 		if err != nil {
@@ -285,7 +287,7 @@ func (s *server) backward(ctx context.Context, sel selector, pos ledger.Position
 			return out, err
 		}
 		to = next
-		if read += len(entries); read >= maxHistoryScan && to > 0 {
+		if read += len(entries); read >= cmp.Or(sel.scan, maxHistoryScan) && to > 0 {
 			out.More, out.Continue = true, continueAt(to, 0)
 			return out, nil
 		}

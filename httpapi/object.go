@@ -58,8 +58,9 @@ const (
 )
 
 func (s *server) registerPast(api huma.API) {
-	op := operation(rightView, "blame", http.MethodGet, "/v1/blame", "The last change behind each field of an object")
+	op := readOperation("blame", "/v1/blame", "The last change behind each field of an object")
 	huma.Register(api, op, func(ctx context.Context, p *struct {
+		FleetParam
 		ScopeParam
 		Object string `query:"object" required:"true" maxLength:"1000" doc:"[cluster:]kind[.group][/namespace]/name, or a name"`
 	},
@@ -131,7 +132,14 @@ func (s *server) blame(ctx context.Context, name string, in ScopeParam) (*body[B
 	if err != nil {
 		return nil, err
 	}
-	newest, err := s.Ledger.Newest([]ledger.ObjectKey{k}, s.Ledger.Size(), 1)
+	upTo, past := s.Ledger.Size(), momentOf(ctx)
+	if past != nil {
+		upTo = past.Position
+	}
+	newest, err := s.Ledger.Newest([]ledger.ObjectKey{k}, upTo, 1)
+	if err == nil && len(newest) == 0 && past != nil {
+		return nil, huma.Error404NotFound(fmt.Sprintf("%s did not exist yet at %s", k, past))
+	}
 	if err != nil || len(newest) == 0 {
 		return nil, s.ledgerProblem(ctx, cmp.Or(err, fmt.Errorf("nothing is recorded about %s", k)))
 	}

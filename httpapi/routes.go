@@ -38,6 +38,7 @@ type Route struct {
 	Backends    []Backend    `json:"backends,omitempty"`
 	Protections []Protection `json:"protections,omitempty"`
 	Traffic     *Counts      `json:"traffic,omitempty" doc:"answers of about the last minute, of all routes with this name; absent for the past, and if no edge reports"`
+	Shared      int          `json:"shared,omitempty" doc:"number of routes that traffic counts together, if there are several"`
 	Rank        int          `json:"rank,omitempty" doc:"with the parameter url: 1 for the route that gets the request, and so on"`
 }
 
@@ -196,6 +197,10 @@ func (f *fleetRoutes) ownerOf(ctx context.Context, e explain.Entry) (owner ledge
 func (s *server) completeRoutes(ctx context.Context, f *fleetRoutes, page []Route) {
 	answers, edges := s.Hub.Answers(f.name)
 	ofListener := map[string][]ledger.ObjectKey{}
+	named := map[string]int{}
+	for _, e := range f.entries {
+		named[e.Name]++
+	}
 	for i := range page {
 		r := &page[i]
 		if r.Fleet != string(f.name) {
@@ -203,6 +208,9 @@ func (s *server) completeRoutes(ctx context.Context, f *fleetRoutes, page []Rout
 		}
 		if edges > 0 && momentOf(ctx) == nil {
 			r.Traffic = new(countsOf(answers.Routes[r.Name]))
+			if n := named[r.Name]; n > 1 {
+				r.Shared = n
+			}
 		}
 		r.Protections = slices.Clone(r.Protections)
 		for j, p := range r.Protections {

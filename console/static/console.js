@@ -1,8 +1,11 @@
-// The console's only script. Every page can be read without it. It adds live updates, the keyboard, and a
-// slider that needs no button.
+// The console's only script. Every page can be read without it. It adds live updates, local times, the keyboard,
+// and a slider that needs no button.
 'use strict';
 
 document.documentElement.classList.add('scripted');
+
+// The server shows and reads times in this zone, from the next request on.
+document.cookie = `chancery-zone=${Intl.DateTimeFormat().resolvedOptions().timeZone}; path=/; max-age=31536000; samesite=lax`;
 
 const one = (selector, within = document) => within.querySelector(selector);
 const all = (selector, within = document) => [...within.querySelectorAll(selector)];

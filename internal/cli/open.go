@@ -4,11 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"html"
 	"net"
 	"net/http"
-	"net/netip"
+	"os"
 	"os/exec"
 	"runtime"
+	"strconv"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -21,7 +24,7 @@ const maxSignIn = 12 * time.Hour
 
 // openCommand serves the console to its user's browser.
 func openCommand() *cobra.Command {
-	var listen string
+	var port uint16
 	var noBrowser bool
 	cmd := &cobra.Command{
 		Use:   "open [OBJECT]",
@@ -34,9 +37,6 @@ sign out or press Ctrl-C, and for at most 12 hours.`,
   chancery open httproute/shop/cart`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			if address, err := netip.ParseAddrPort(listen); err != nil || !address.Addr().IsLoopback() {
-				return usageError(fmt.Sprintf("--listen %q: want a loopback address such as 127.0.0.1:8080, because it is not encrypted", listen))
-			}
 			g, err := globalsOf(cmd)
 			if err != nil {
 				return err
@@ -52,7 +52,7 @@ sign out or press Ctrl-C, and for at most 12 hours.`,
 			if err != nil {
 				return err
 			}
-			l, err := net.Listen("tcp", listen)
+			listeners, err := listenOnLoopback(int(port))
 			if err != nil {
 				return err
 			}
@@ -61,39 +61,79 @@ sign out or press Ctrl-C, and for at most 12 hours.`,
 				object = args[0]
 			}
 			local := console.NewLocal(client, console.PathOf(object))
-			url := "http://" + l.Addr().String() + local.Ticket()
+			url := local.Ticket(portOfListener(listeners[0]))
 			fmt.Fprintln(cmd.OutOrStdout(), url)
 			fmt.Fprintf(cmd.ErrOrStderr(), "This address signs one browser in as %q. The console runs until Ctrl-C.\n", who.Name)
 			if !noBrowser {
-				browse(url)
+				if file, err := writeRedirect("", url); err == nil { // otherwise, the address was printed
+					defer func() { _ = os.Remove(file) }() // its ticket is worthless by then
+					browse(file)
+				}
 			}
-			return serveConsole(cmd.Context(), l, local)
+			return serveConsole(cmd.Context(), listeners, local)
 		},
 	}
-	cmd.Flags().StringVar(&listen, "listen", "127.0.0.1:0", "address to listen on; on loopback, and port 0 means any")
+	cmd.Flags().Uint16Var(&port, "port", 0, "port to listen on, on loopback; 0 means any")
 	cmd.Flags().BoolVar(&noBrowser, "no-browser", false, "only print the address")
 	return cmd
 }
 
-// browse opens a URL in the user's browser, if there is one. The browser outlives the command, so it is not waited for.
-func browse(url string) {
+// listenOnLoopback listens on one port of 127.0.0.1 and, if the machine has it, of ::1. Browsers try both for a name below
+// localhost, so another user who had the port on either would get the ticket. Port 0 means any.
+func listenOnLoopback(port int) ([]net.Listener, error) {
+	for tries := 1; ; tries++ {
+		v4, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
+		if err != nil {
+			return nil, err
+		}
+		v6, err := net.Listen("tcp", net.JoinHostPort("::1", strconv.Itoa(portOfListener(v4))))
+		switch {
+		case err == nil:
+			return []net.Listener{v4, v6}, nil
+		case !errors.Is(err, syscall.EADDRINUSE):
+			return []net.Listener{v4}, nil
+		}
+		_ = v4.Close() // nothing was accepted
+		if port != 0 || tries == 10 {
+			return nil, err
+		}
+	}
+}
+
+func portOfListener(l net.Listener) int { return l.Addr().(*net.TCPAddr).Port }
+
+// writeRedirect writes a page that leads to a URL, and returns its path in dir, or among the temporary files if dir is "".
+// Only this user can read the file, whereas everybody can read the arguments of a browser.
+func writeRedirect(dir, url string) (string, error) {
+	f, err := os.CreateTemp(dir, "chancery-open-*.html")
+	if err != nil {
+		return "", err
+	}
+	_, err = fmt.Fprintf(f, `<!doctype html><title>Chancery</title><meta http-equiv="refresh" content="0; url=%s">`, html.EscapeString(url))
+	return f.Name(), errors.Join(err, f.Close())
+}
+
+// browse opens a file in the user's browser, if there is one. The browser outlives the command, so it is not waited for.
+func browse(file string) {
 	opener := "xdg-open"
 	if runtime.GOOS == "darwin" {
 		opener = "open"
 	}
-	_ = exec.Command(opener, url).Start() // the address was printed
+	_ = exec.Command(opener, file).Start() // the address was printed
 }
 
 // serveConsole serves until ctx ends, the person signs out, or maxSignIn has passed.
-func serveConsole(ctx context.Context, l net.Listener, local *console.Local) error {
+func serveConsole(ctx context.Context, listeners []net.Listener, local *console.Local) error {
 	ctx, cancel := context.WithTimeout(ctx, maxSignIn)
 	defer cancel()
 	server := &http.Server{Handler: local, ReadHeaderTimeout: time.Minute, BaseContext: func(net.Listener) context.Context { return ctx }}
-	failed := make(chan error, 1)
-	go func() { failed <- server.Serve(l) }()
+	failed := make(chan error, len(listeners))
+	for _, l := range listeners {
+		go func() { failed <- server.Serve(l) }()
+	}
 	select {
 	case err := <-failed:
-		return err
+		return errors.Join(err, server.Close())
 	case <-ctx.Done():
 	case <-local.Done():
 	}
@@ -101,8 +141,10 @@ func serveConsole(ctx context.Context, l net.Listener, local *console.Local) err
 	last, stop := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer stop()
 	_ = server.Shutdown(last) // the connections that a browser keeps in reserve are not worth waiting for
-	if err := <-failed; !errors.Is(err, http.ErrServerClosed) {
-		return err
+	for range listeners {
+		if err := <-failed; !errors.Is(err, http.ErrServerClosed) {
+			return err
+		}
 	}
 	return nil
 }

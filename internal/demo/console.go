@@ -13,7 +13,7 @@ var ticket = regexp.MustCompile(`http://\S+ticket=\S+\n`)
 
 // openConsole starts the console, and sets d.console to the address that signs a browser in.
 func (d *demo) openConsole(ctx context.Context) error {
-	if err := d.start("console", "chancery open --no-browser --listen "+d.address(hubHost, 0)); err != nil {
+	if err := d.start("console", "chancery open --no-browser"); err != nil {
 		return err
 	}
 	d.parts["console"].stopping.Store(true) // it ends when its user signs out
@@ -68,6 +68,7 @@ func (d *demo) tour() {
   4. A change of the payments team gets no requests, so it waits in the canary. Promote it
      in Rollouts.
   5. The search team made a mistake. The Overview says which, and what is served instead.
+  6. Which certificate ends next? Install lists them, and verifies the ledger.
 
   Everything keeps running until Ctrl-C. For the command line, or for another browser:
 

@@ -23,9 +23,10 @@ import (
 )
 
 // The ports are unusual ones, because a program that listens on all addresses has its port in the
-// demo's range too. The first two are also in examples/demo.
+// demo's range too. The first three are also in examples/demo.
 const (
 	envoyPort   = 18080
+	tlsPort     = 18443
 	backendPort = 18081
 	natsPort    = 14222
 	hubPort     = 17443
@@ -84,7 +85,7 @@ ENVOY=%s
 
 // prepare writes the clusters, the file env, and the certificates.
 func (in *install) prepare(ctx context.Context, chancery, envoy string) (err error) {
-	for _, port := range []int{envoyPort, backendPort, natsPort, hubPort, gossipPort, gossipPort + 1} {
+	for _, port := range []int{envoyPort, tlsPort, backendPort, natsPort, hubPort, gossipPort, gossipPort + 1} {
 		l, err := net.Listen("tcp", in.address(hubHost, port))
 		if err != nil {
 			return fmt.Errorf("port %d is needed; stop the program that uses it: %w", port, err)
@@ -97,6 +98,7 @@ func (in *install) prepare(ctx context.Context, chancery, envoy string) (err err
 	env := fmt.Sprintf(envFile, quote(in.dir), quote(in.envoy))
 	if err := errors.Join(
 		in.copyExamples(),
+		in.writeCertificate(),
 		os.Mkdir(filepath.Join(in.dir, "logs"), 0o700),
 		os.Mkdir(filepath.Join(in.dir, "bin"), 0o700),
 		os.Symlink(chancery, filepath.Join(in.dir, "bin", "chancery")),

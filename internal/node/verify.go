@@ -33,6 +33,9 @@ func verifyFirst(ctx context.Context, store *boltstore.Store) (done bool, err er
 // the remedy, and the Envoys go on.
 func (h *hubPart) verifyBehind(ctx context.Context, g *errgroup.Group) {
 	size := uint64(h.store.Size())
+	if size == 0 {
+		return // a new ledger has nothing to verify
+	}
 	done := func() { h.verification.Store(&httpapi.Upkeep{At: time.Now(), Position: size, OK: true}) }
 	if h.verified {
 		done()

@@ -11,3 +11,9 @@ spec:
   gatewayClassName: chancery
   listeners:
   - {name: http, port: 18080, protocol: HTTP, allowedRoutes: {namespaces: {from: All}}}
+  - name: https
+    port: 18443
+    protocol: HTTPS
+    hostname: pay.example.com
+    tls: {certificateRefs: [{name: pay-tls}]}  # the demo makes this Secret
+    allowedRoutes: {namespaces: {from: All}}

@@ -21,7 +21,7 @@ metadata:
   namespace: payments
   annotations: {argocd.argoproj.io/tracking-id: "payments:gateway.networking.k8s.io/HTTPRoute:payments/refunds"}
 spec:
-  parentRefs: [{name: edge, namespace: platform}]
+  parentRefs: [{name: edge, namespace: platform, sectionName: https}]
   hostnames: [pay.example.com]
   rules:
   - matches: [{path: {value: /refunds}}]

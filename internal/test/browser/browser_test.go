@@ -37,8 +37,14 @@ func TestConsole(t *testing.T) {
 		viewer := exec.Command("sh", "-c", env+` &&
 			server=$(sed -n 's/^server: //p' "$CHANCERY_CLIENT") &&
 			chancery pki issue --data authority --role viewer --name guest --out pki/guest --server "$server" &&
-			exec chancery open --no-browser --client pki/guest/client.yaml`)
-		args[1], args[3] = "stories", ticket.FindString(startUntil(t, viewer, "ticket="))
+			printf '#!/bin/sh\necho "opened $*" >/proc/$PPID/fd/1\n' >bin/xdg-open && chmod +x bin/xdg-open &&
+			exec chancery open --client pki/guest/client.yaml`)
+		printed := startUntil(t, viewer, "opened ")
+		_, opened, _ := strings.Cut(printed, "opened ")
+		if strings.Contains(opened, "ticket") || strings.Contains(opened, "localhost") {
+			t.Errorf("other users can read the address in the browser's arguments: %s", opened)
+		}
+		args[1], args[3] = "stories", "file://"+strings.TrimSpace(opened)
 	} else {
 		time.Sleep(time.Minute) // for the plots to have something to show
 	}

@@ -3,8 +3,9 @@
 //   node console.mjs stories OPERATOR VIEWER    to play the stories, and check every page with axe
 //   node console.mjs screenshots OPERATOR DIR   to save a picture of every page
 //
-// OPERATOR and VIEWER are addresses that chancery open has printed.
+// OPERATOR is an address that chancery open has printed, and VIEWER is the URL of a file that it has opened.
 import assert from 'node:assert/strict';
+import { readFile } from 'node:fs/promises';
 import { createRequire } from 'node:module';
 
 const require = createRequire(process.env.CHANCERY_BROWSER + '/');
@@ -19,7 +20,7 @@ const pages = {
   overview: '/',
   timeline: '/timeline',
   routes: '/routes',
-  explain: '/explain?url=http://pay.example.com/charges',
+  explain: '/explain?url=https://pay.example.com:18443/charges',
   objects: '/objects',
   findings: '/findings',
   object: '/object?key=' + cart,
@@ -36,7 +37,8 @@ const complaints = [];
 
 // signIn returns a tab that is signed in. Any dialog, script error or violation of the content policy is a complaint.
 async function signIn(address, options = {}) {
-  const context = await browser.newContext({ baseURL: new URL(address).origin, viewport: { width: 1360, height: 850 }, ...options });
+  const desk = { viewport: { width: 1360, height: 850 }, timezoneId: 'Asia/Tokyo' };
+  const context = await browser.newContext({ baseURL: new URL(address).origin, ...desk, ...options });
   context.setDefaultTimeout(patience);
   const page = await context.newPage();
   page.on('dialog', (dialog) => complaints.push('a script ran: ' + dialog.message()) && dialog.dismiss());
@@ -84,13 +86,15 @@ const stories = {
   },
 
   async 'be refused without the right'() {
-    const page = await signIn(other);
+    const file = await readFile(new URL(other), 'utf8');
+    const page = await signIn(other, { baseURL: file.match(/http:\/\/[^/]+/)[0] });
+    await see(page, 'Envoys in sync');
     await visit(page, pages.rollback);
     await see(page, 'You may not roll this back');
     await visit(page, pages.rollouts);
     assert.equal(await page.getByRole('button', { name: 'Promote' }).count(), 0);
-    const forged = await page.request.post('/holds/freeze', { form: { reason: 'no right' } });
-    assert.match(await forged.text(), /lacks the right to hold/);
+    const forged = await page.evaluate(async () => (await fetch('/holds/freeze', { method: 'POST', body: new URLSearchParams({ reason: 'no right' }) })).text());
+    assert.match(forged, /lacks the right to hold/);
     await page.close();
   },
 
@@ -120,7 +124,7 @@ const stories = {
     await page.locator('.diff del', { hasText: 'cart-staging' }).first().waitFor();
     await page.getByLabel('Restore point').fill('');
     await page.getByRole('button', { name: 'Plan again' }).click();
-    await page.waitForURL(/to=$/);
+    await page.waitForURL((url) => !url.searchParams.has('to'));
     await page.getByLabel('Reason').fill(hostile);
     await page.getByRole('button', { name: 'Roll back' }).click();
     await see(page, 'Recorded.');
@@ -136,7 +140,7 @@ const stories = {
     await visit(page, '/routes?host=shop.example.com');
     const stop = await page.evaluate(() => [...document.querySelectorAll('.ticks i')].findLastIndex((i) => i.dataset.label.includes('payments/refunds')));
     await page.getByRole('slider').fill(String(stop));
-    await see(page, 'This is the past');
+    await see(page, /This is the past: .* JST/);
     await see(page, 'cart-staging');
     await page.getByRole('link', { name: 'Timeline' }).click();
     await page.waitForURL(/timeline\?at=position:/);
@@ -162,7 +166,7 @@ async function screenshots(page, dir) {
       await page.setViewportSize(viewport);
       for (const [scheme, colorScheme] of Object.entries({ '': 'light', '-dark': 'dark' })) {
         await page.emulateMedia({ colorScheme });
-        await page.screenshot({ path: `${dir}/${name}${size}${scheme}.png`, fullPage: true });
+        await page.screenshot({ path: `${dir}/${name}${size}${scheme}.png`, fullPage: name + size !== 'overview' }); // README has its top
       }
     }
   }
