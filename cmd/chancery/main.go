@@ -5,16 +5,10 @@ package main
 import (
 	"os"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/chancery-dev/chancery/internal/cli"
 )
 
 func main() {
-	if os.Getenv("KUBERNETES_SERVICE_HOST") != "" {
-		// The containers of a hub's pod see each other's processes. This keeps its Envoy from reading
-		// keys through /proc.
-		_ = unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0) // it fails only for other values
-	}
+	protectMemory()
 	os.Exit(cli.Run(os.Args[1:]))
 }

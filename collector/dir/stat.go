@@ -5,8 +5,6 @@ import (
 	"os/user"
 	"strconv"
 	"syscall"
-
-	"golang.org/x/sys/unix"
 )
 
 // stamp tells two versions of a file apart without reading them.
@@ -19,7 +17,8 @@ type stamp struct {
 func stampOf(info fs.FileInfo) stamp {
 	st := stamp{size: info.Size(), mtime: info.ModTime().UnixNano()}
 	if sys, ok := info.Sys().(*syscall.Stat_t); ok {
-		st.dev, st.ino, st.ctime = sys.Dev, sys.Ino, sys.Ctim.Nano()
+		st.ino = sys.Ino
+		st.dev, st.ctime = inodeOf(sys)
 	}
 	return st
 }
@@ -44,20 +43,4 @@ func (o owners) of(info fs.FileInfo) string {
 		o[sys.Uid] = name
 	}
 	return name
-}
-
-// virtual reports whether a file is one that the kernel makes up, such as those in /proc and /sys. Their size says
-// nothing, and reading one may block for ever.
-func virtual(fd uintptr) bool {
-	var st unix.Statfs_t
-	if err := unix.Fstatfs(int(fd), &st); err != nil {
-		return false
-	}
-	switch st.Type {
-	case unix.PROC_SUPER_MAGIC, unix.SYSFS_MAGIC, unix.DEBUGFS_MAGIC, unix.TRACEFS_MAGIC, unix.SECURITYFS_MAGIC,
-		unix.CGROUP_SUPER_MAGIC, unix.CGROUP2_SUPER_MAGIC, unix.BPF_FS_MAGIC, unix.DEVPTS_SUPER_MAGIC, unix.PSTOREFS_MAGIC,
-		unix.EFIVARFS_MAGIC, unix.SELINUX_MAGIC, unix.NSFS_MAGIC, unix.PIPEFS_MAGIC, unix.SOCKFS_MAGIC:
-		return true
-	}
-	return false
 }

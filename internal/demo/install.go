@@ -172,7 +172,7 @@ func (in *install) shell(ctx context.Context, command string) *exec.Cmd {
 	// The user's variables are for another install.
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "CHANCERY_") })
 	// Ctrl-C reaches only the demo, which stops the others in order. If the demo is killed, they stop too.
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGTERM}
+	cmd.SysProcAttr = childAttributes()
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	return cmd
 }

@@ -10,6 +10,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -76,7 +77,11 @@ func (e *childError) Unwrap() error { return e.kind }
 const maxChildBytes = 2 << 30
 
 // LimitMemory limits the memory of this process. The process ends if it needs more.
+// It does nothing on macOS, where a new process has mapped more than the limit already.
 func LimitMemory() error {
+	if runtime.GOOS == "darwin" {
+		return nil
+	}
 	return syscall.Setrlimit(syscall.RLIMIT_DATA, &syscall.Rlimit{Cur: maxChildBytes, Max: maxChildBytes})
 }
 

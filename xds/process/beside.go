@@ -63,14 +63,14 @@ func peer(conn *net.UnixConn) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	var cred *unix.Ucred
-	if e := raw.Control(func(fd uintptr) { cred, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) }); e != nil || err != nil {
+	var pid int
+	if e := raw.Control(func(fd uintptr) { pid, err = peerPID(int(fd)) }); e != nil || err != nil {
 		return 0, errors.Join(e, err)
 	}
-	if cred.Pid == 0 {
+	if pid == 0 {
 		return 0, errors.New("it is in another process namespace; set shareProcessNamespace of the pod")
 	}
-	return int(cred.Pid), nil
+	return pid, nil
 }
 
 func (b *Beside) set(pid int) {

@@ -13,6 +13,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -108,6 +109,9 @@ type Process struct {
 
 // New returns a Process. Run starts or adopts the Envoy.
 func New(opts Options) (*Process, error) {
+	if runtime.GOOS != "linux" { // it follows Envoy through /proc
+		return nil, errors.New("envoy: chancery runs Envoy only on Linux; here, use it as the command line of an install")
+	}
 	if opts.Binary == "" || opts.Dir == "" || len(opts.Bootstrap) == 0 {
 		return nil, errors.New("envoy: Binary, Dir and Bootstrap must be given")
 	}

@@ -1,0 +1,4 @@
+package main
+
+// protectMemory does nothing: it is for pods.
+func protectMemory() {}
