@@ -7,7 +7,8 @@ SHELL := bash
 # Set once, for every go command below: two sets of flags would compile everything twice.
 # With -trimpath, all checkouts share Go's build cache. For a debugger, run go build yourself.
 # The tag leaves out gRPC's trace pages.
-export GOFLAGS ?= -buildvcs=false -trimpath -tags=grpcnotrace -gcflags=all=-dwarf=false -ldflags=-s
+BUILD_FLAGS := -buildvcs=false -trimpath -tags=grpcnotrace -gcflags=all=-dwarf=false -ldflags=-s
+export GOFLAGS ?= $(BUILD_FLAGS)
 export CGO_ENABLED ?= 0
 # For builds, linters and tests: the compiler takes a quarter less processor time with it. What is measured runs with AS_GIVEN.
 AS_GIVEN := GOGC=$(GOGC)
@@ -15,6 +16,10 @@ export GOGC ?= 400
 # The program that the tests run: what make build has built.
 export CHANCERY_BIN ?= $(CURDIR)/bin/chancery
 
+# The version of a release: of the programs, the chart and the image.
+VERSION := $(shell sed -n 's/^version: //p' charts/chancery/Chart.yaml)
+
+CONDA := PATH="$(CURDIR)/.cache/conda/bin:$$PATH"
 ENVOY := $(or $(CHANCERY_ENVOY),$(CURDIR)/.cache/envoy/1.40.0/envoy)
 LINTER := $(CURDIR)/.cache/tools/golangci-lint
 RELEASE := cd tools/release &&
@@ -65,6 +70,10 @@ conformance: build envoy kubernetes helm suite ## the conformance suite of Gatew
 test-skaffold: build envoy kubernetes helm skaffold ## deploy both profiles of skaffold.yaml with the real skaffold
 	go test -vet=off -count=1 -tags soak,grpcnotrace -timeout 1h ./internal/test/e2e/skaffold
 
+.PHONY: test-integrations
+test-integrations: build envoy kubernetes helm ## run the pages about cert-manager, external-dns and Argo Rollouts
+	go test -vet=off -count=1 -tags soak,grpcnotrace -timeout 1h ./internal/test/e2e/integrations
+
 .PHONY: race
 race: envoy nats ## the tests of packages with goroutines, under the race detector
 	CGO_ENABLED=1 tools/test.sh race
@@ -81,10 +90,6 @@ demo: build envoy ## a hub, two clusters and three Envoys on this machine, step 
 screenshots: build envoy browser ## make the pictures of the console anew: all in .cache/screenshots, some in docs/images
 	tools/screenshots.sh
 
-.PHONY: image
-image: ## build the image for amd64 and arm64 into .cache/image, an OCI layout
-	$(RELEASE) go run . -source ../.. -out ../../.cache/image
-
 .PHONY: fmt
 fmt: linter ## format every Go file
 	$(LINTER) fmt
@@ -96,6 +101,45 @@ golden: ## write the golden files and scenarios anew; read the difference before
 .PHONY: generate
 generate: ## write the generated code anew
 	go generate ./...
+
+##@ Release
+
+# The digests must not depend on the caller's environment.
+image release: export GOFLAGS := $(BUILD_FLAGS)
+image release: export CGO_ENABLED := 0
+image release: export GOAMD64 := v1
+image release: export GOARM64 := v8.0
+
+.PHONY: image
+image: ## build the image for amd64 and arm64 into dist/image, an OCI layout
+	$(RELEASE) go run . build ../.. ../../dist/image $(VERSION)
+
+.PHONY: push
+push: ## push dist/image to the repository IMAGE, with the version as its tag
+	@[[ -n "$(IMAGE)" ]] || { echo "where to? make push IMAGE=registry.example.com/chancery" >&2; exit 64; }
+	@$(RELEASE) go run . push ../../dist/image '$(IMAGE):$(VERSION)'
+
+.PHONY: release
+release: conda helm ## build the archives, the image, the chart, SBOMs, notices and checksums into dist
+	rm -rf dist && mkdir dist
+	$(CONDA) tools/notices.sh >dist/THIRD_PARTY_NOTICES.txt
+	$(RELEASE) go run . build ../.. ../../dist/image $(VERSION) ../../LICENSE ../../dist/THIRD_PARTY_NOTICES.txt >../../dist/image.digest
+	mv dist/image/sbom/* dist && rmdir dist/image/sbom
+	SOURCE_DATE_EPOCH=$$(git log -1 --format=%ct) $$(tools/helm.sh) package charts/chancery --destination dist
+	$(CONDA) VERSION=$(VERSION) goreleaser release --snapshot --clean --parallelism 1 --timeout 3h
+	mv .cache/release/{*.tar.gz,*.cdx.json,checksums.txt} dist
+
+.PHONY: test-release
+test-release: release envoy nats kubernetes ## build the release again in a clone, compare the two, and run the tutorial with it
+	tools/test-release.sh $(VERSION)
+
+.PHONY: workflows
+workflows: conda ## check the workflows with actionlint
+	$(CONDA) actionlint
+
+.PHONY: version
+version:
+	@echo $(VERSION)
 
 ##@ Measure and search
 
@@ -197,6 +241,10 @@ prometheus: ## unpack Debian's Prometheus under .cache
 .PHONY: browser
 browser: ## install Debian's Chromium if it is missing, and what drives it under .cache
 	@tools/browser.sh
+
+.PHONY: conda
+conda: ## install GoReleaser and the other programs of tools/conda.txt under .cache; needs micromamba
+	@tools/conda.sh
 
 .PHONY: helm
 helm: ## build helm, of the version in tools/release/go.mod, under .cache

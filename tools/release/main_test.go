@@ -1,7 +1,11 @@
 package main
 
 import (
+	"bytes"
 	"encoding/json"
+	"io"
+	"log"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -9,8 +13,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/google/go-containerregistry/pkg/registry"
 	v1 "github.com/google/go-containerregistry/pkg/v1"
-	"github.com/google/go-containerregistry/pkg/v1/layout"
+	"github.com/google/go-containerregistry/pkg/v1/mutate"
+	"github.com/google/go-containerregistry/pkg/v1/remote"
 	"github.com/santhosh-tekuri/jsonschema/v6"
 	"sigs.k8s.io/yaml"
 )
@@ -55,7 +61,7 @@ func TestSkaffold(t *testing.T) {
 	}
 }
 
-// TestImage builds a small program twice, in different directories.
+// TestImage builds a small program twice, in different directories, and reads it back from a registry.
 func TestImage(t *testing.T) {
 	build := func() (v1.Hash, string) {
 		t.Helper()
@@ -65,7 +71,7 @@ func TestImage(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		digest, err := image(t.Context(), source, ".", out)
+		digest, err := image(t.Context(), contents{source: source, pkg: ".", version: "1.2.3", documents: []string{"../../LICENSE"}}, out)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -75,15 +81,14 @@ func TestImage(t *testing.T) {
 	if second, _ := build(); second != first {
 		t.Errorf("the same source gives %s and %s", first, second)
 	}
-	dir, err := layout.FromPath(out)
-	if err != nil {
-		t.Fatal(err)
+	server := httptest.NewServer(registry.New(registry.Logger(log.New(io.Discard, "", 0))))
+	defer server.Close()
+	t.Setenv("DOCKER_CONFIG", t.TempDir())
+	pushed, err := push(t.Context(), out, server.Listener.Addr().String()+"/hello:1.2.3")
+	if err != nil || pushed.DigestStr() != first.String() {
+		t.Fatalf("pushed %s, want %s: %v", pushed, first, err)
 	}
-	top, err := dir.ImageIndex()
-	if err != nil {
-		t.Fatal(err)
-	}
-	index, err := top.ImageIndex(first)
+	index, err := remote.Index(pushed.Tag("1.2.3"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -105,6 +110,12 @@ func TestImage(t *testing.T) {
 		if config.Architecture != m.Platform.Architecture || config.Config.User != "65532:65532" || !slices.Equal(config.Config.Entrypoint, []string{"/ko-app/hello"}) {
 			t.Errorf("%s: %s runs %q as %q", m.Platform, config.Architecture, config.Config.Entrypoint, config.Config.User)
 		}
+		if version := config.Config.Labels["org.opencontainers.image.version"]; version != "1.2.3" {
+			t.Errorf("%s: the version is %q", m.Platform, version)
+		}
+		if files, err := io.ReadAll(mutate.Extract(img)); err != nil || !bytes.Contains(files, []byte("usr/share/doc/chancery/LICENSE")) {
+			t.Errorf("%s: the licence is missing: %v", m.Platform, err)
+		}
 		// chancery finds itself, and kubectl exec finds it.
 		if !slices.ContainsFunc(config.Config.Env, func(e string) bool { return strings.HasPrefix(e, "PATH=") && strings.Contains(e, "/ko-app") }) {
 			t.Errorf("%s: the environment is %q", m.Platform, config.Config.Env)
@@ -115,5 +126,28 @@ func TestImage(t *testing.T) {
 	}
 	if boms, err := filepath.Glob(filepath.Join(out, "sbom", "*.spdx.json")); err != nil || len(boms) < len(found) {
 		t.Errorf("the SBOMs are %q, %v", boms, err)
+	}
+}
+
+// TestOneVersion checks that the charts, and the image that they run, have the version that make release takes.
+func TestOneVersion(t *testing.T) {
+	type chart struct {
+		Version, AppVersion string
+		Dependencies        []struct{ Version string }
+	}
+	read := func(name string) (c chart) {
+		text, err := os.ReadFile(filepath.Join("../../charts", name, "Chart.yaml"))
+		if err == nil {
+			err = yaml.Unmarshal(text, &c)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		return c
+	}
+	c := read("chancery")
+	versions := []string{c.Version, c.AppVersion, c.Dependencies[0].Version, read("chancery-crds").Version}
+	if len(slices.Compact(slices.Clone(versions))) != 1 {
+		t.Errorf("the chart, its appVersion, its dependency and chancery-crds have the versions %q", versions)
 	}
 }
