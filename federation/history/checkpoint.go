@@ -49,6 +49,9 @@ func (f *savedFold) blocks() []*[]byte {
 // checkpointMagic opens a checkpoint; its number is the format's.
 const checkpointMagic = "chancery checkpoint 1\n"
 
+// ErrCheckpointFormat means that a checkpoint is intact, and was written in a format that this build does not know.
+var ErrCheckpointFormat = errors.New("the checkpoint has a newer format; use the newer chancery that wrote it")
+
 // maxCheckpointBytes bounds what a checkpoint is decompressed to.
 const maxCheckpointBytes = 4 << 30
 
@@ -158,12 +161,15 @@ func seal(magic string, key ed25519.PrivateKey, parts ...[]byte) ([]byte, error)
 // DecodeCheckpoint decodes a checkpoint if it was signed by hub. The caller must compare the root
 // to check that it belongs to a ledger.
 func DecodeCheckpoint(b []byte, hub ed25519.PublicKey) (*Checkpoint, error) {
-	if len(b) < len(checkpointMagic)+ed25519.SignatureSize || !bytes.HasPrefix(b, []byte(checkpointMagic)) {
-		return nil, errors.New("this build cannot read this version of the checkpoint")
+	if len(b) < len(checkpointMagic)+ed25519.SignatureSize {
+		return nil, errors.New("the checkpoint is damaged: it ends early")
 	}
 	body := b[:len(b)-ed25519.SignatureSize]
 	if !ed25519.Verify(hub, body, b[len(body):]) {
 		return nil, errors.New("the checkpoint is damaged, or was not written by this install's hub")
+	}
+	if !bytes.HasPrefix(body, []byte(checkpointMagic)) {
+		return nil, ErrCheckpointFormat
 	}
 	dec, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(maxCheckpointBytes))
 	if err != nil {

@@ -37,22 +37,23 @@ func ClientPath(data string) string { return filepath.Join(data, "client.yaml") 
 // newer version is refused.
 const dataFormat = 1
 
-// CheckFormat refuses a data directory of a newer version, and writes the version into a new one.
-func CheckFormat(data string) error {
-	path := filepath.Join(data, "format")
-	b, err := os.ReadFile(path)
-	have := 0
-	if err == nil {
-		have, err = strconv.Atoi(strings.TrimSpace(string(b)))
+func formatPath(data string) string { return filepath.Join(data, "format") }
+
+// readFormat returns the version of a data directory, or 0 if the directory is new or its file is damaged. What is in
+// the directory has versions of its own.
+func readFormat(data string) int {
+	b, _ := os.ReadFile(formatPath(data))
+	format, _ := strconv.Atoi(strings.TrimSpace(string(b)))
+	return format
+}
+
+// WriteFormat writes the version into a locked data directory that has none.
+func WriteFormat(data string) error {
+	if readFormat(data) > 0 {
+		return nil
 	}
-	if err != nil { // new, or damaged: what is in the directory has versions of its own
-		if err = disk.Replace(path, []byte(strconv.Itoa(dataFormat)+"\n")); err != nil {
-			err = fmt.Errorf("data directory: %w", err)
-		}
-		return err
-	}
-	if have > dataFormat {
-		return fmt.Errorf("data directory %s has format %d, this chancery knows %d: use the newer chancery that wrote it, or another --data", data, have, dataFormat)
+	if err := disk.Replace(formatPath(data), []byte(strconv.Itoa(dataFormat)+"\n")); err != nil {
+		return fmt.Errorf("data directory: %w", err)
 	}
 	return nil
 }

@@ -16,8 +16,12 @@ import (
 var ErrInUse = errors.New("data directory in use")
 
 // Lock takes the data directory for this process, until the file is closed or the process ends.
-// It does not wait: the error is ErrInUse if another process has the lock.
+// It does not wait: the error is ErrInUse if another process has the lock. It refuses a directory of a newer format.
 func Lock(data string) (*os.File, error) {
+	if format := readFormat(data); format > dataFormat {
+		return nil, fmt.Errorf("data directory %s has format %d, this chancery knows %d: use the newer chancery that wrote it, or another --data",
+			data, format, dataFormat)
+	}
 	path := filepath.Join(data, "lock")
 	f, err := disk.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {

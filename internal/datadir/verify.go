@@ -9,7 +9,6 @@ import (
 
 	"github.com/chancery-dev/chancery/federation/history/archive"
 	"github.com/chancery-dev/chancery/httpapi"
-	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/boltstore"
 )
@@ -24,7 +23,7 @@ func Verify(
 	if !exists(path) {
 		return out, fmt.Errorf("there is no ledger in %s; name the data directory of a chancery serve with --data", data)
 	}
-	authority, err := pki.Open(PKIPath(data))
+	hub, _, err := storedKeys(data)
 	if err != nil {
 		return out, err
 	}
@@ -41,7 +40,7 @@ func Verify(
 	if err != nil {
 		return out, err
 	}
-	v, err := boltstore.VerifyFile(ctx, path, boltstore.Options{Hub: authority.DecisionKey().Public().(ed25519.PublicKey), Child: child}, by,
+	v, err := boltstore.VerifyFile(ctx, path, boltstore.Options{Hub: hub, Child: child}, by,
 		func(at, size ledger.Position) {
 			out.Position, out.Size = uint64(at), uint64(size)
 			progress(httpapi.Progress{Position: uint64(at), Size: uint64(size)})
@@ -58,7 +57,7 @@ func Verify(
 	}
 	out.Cover(by)
 	if v.Dropped > 0 {
-		if err := startable(path, checkpointsPath(data), authority.DecisionKey().Public().(ed25519.PublicKey)); err != nil {
+		if err := startable(path, checkpointsPath(data), hub); err != nil {
 			out.Unstartable = err.Error()
 		}
 	}

@@ -100,7 +100,7 @@ func openProcess(cfg Config) (*process, error) {
 		return nil, err
 	}
 	p.stopTrimming = trimMemory()
-	if err := datadir.CheckFormat(data); err != nil {
+	if err := datadir.WriteFormat(data); err != nil {
 		return nil, errors.Join(err, p.close())
 	}
 	return p, nil

@@ -24,7 +24,8 @@ import (
 )
 
 const (
-	magic       = "chancery ledger backup 1\n"
+	magicPrefix = "chancery ledger backup "
+	magic       = magicPrefix + "1\n"
 	sealedMagic = "age-encryption.org/v1\n"
 	maxHeader   = 1 << 20
 	// maxBeside bounds how many files belong to a ledger.
@@ -219,6 +220,10 @@ func NewReader(r io.Reader, identities ...age.Identity) (*Reader, error) {
 	}
 	begin := make([]byte, len(magic))
 	if _, err := io.ReadFull(in, begin); err != nil || string(begin) != magic {
+		if format, ok := strings.CutPrefix(string(begin), magicPrefix); ok && err == nil {
+			return nil, fmt.Errorf("%w: the backup has format %q, and this chancery reads 1; use the newer chancery that wrote it",
+				ErrFormat, strings.TrimSpace(format))
+		}
 		return nil, fmt.Errorf("%w: it does not start like a backup of format 1", ErrFormat)
 	}
 	z, err := zstd.NewReader(in, zstd.WithDecoderMaxWindow(maxWindow), zstd.WithDecoderConcurrency(1))

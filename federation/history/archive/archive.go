@@ -93,6 +93,10 @@ func (a *Archive) Base(pos ledger.Position) *history.Checkpoint {
 		if err == nil {
 			return c
 		}
+		if errors.Is(err, history.ErrCheckpointFormat) { // it may have the only copy of dropped payloads
+			a.opts.Logger.Warn("cannot use a state checkpoint", slog.Uint64("position", uint64(at)), slog.Any("err", err))
+			continue
+		}
 		a.opts.Logger.Warn("removed an unusable state checkpoint; it will be created again", slog.Uint64("position", uint64(at)), slog.Any("err", err))
 		a.last = nil
 		if err := os.Remove(a.path(at)); err != nil {

@@ -2,6 +2,7 @@ package archive_test
 
 import (
 	"context"
+	"crypto/ed25519"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -128,6 +129,20 @@ func kept(t *testing.T) (*archive.Archive, *record, string) {
 		}
 	}
 	return a, r, dir
+}
+
+func TestANewerFormatIsKept(t *testing.T) {
+	_, r, dir := kept(t)
+	body := []byte("chancery checkpoint 2\nwhatever it has")
+	if err := os.WriteFile(files(t, dir)[1], append(body, ed25519.Sign(ledgertest.Key("hub"), body)...), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if c := open(t, dir, r).Base(50); c == nil || c.Position != 20 {
+		t.Errorf("got %+v, want the checkpoint before it", c)
+	}
+	if n := len(files(t, dir)); n != 2 {
+		t.Errorf("%d files are left, want both", n)
+	}
 }
 
 // TestWhatIsDamagedIsRemoved: a file that is damaged or of another ledger is not
