@@ -74,6 +74,10 @@ test-skaffold: build envoy kubernetes helm skaffold ## deploy both profiles of s
 test-integrations: build envoy kubernetes helm ## run the pages about cert-manager, external-dns and Argo Rollouts
 	go test -vet=off -count=1 -tags soak,grpcnotrace -timeout 1h ./internal/test/e2e/integrations
 
+.PHONY: test-tracing
+test-tracing: build envoy otlp ## send traces to the receiver of the OpenTelemetry Collector
+	CHANCERY_OTLP=$(CURDIR)/.cache/otlp go test -vet=off -count=1 -run TestTraces ./internal/test/e2e
+
 .PHONY: race
 race: envoy nats ## the tests of packages with goroutines, under the race detector
 	CGO_ENABLED=1 tools/test.sh race
@@ -97,6 +101,11 @@ fmt: linter ## format every Go file
 .PHONY: golden
 golden: ## write the golden files and scenarios anew; read the difference before you commit it
 	tools/golden.sh
+
+.PHONY: release-data
+release-data: build envoy ## write the data directories of the chart's version, which all later builds must read
+	CHANCERY_WRITE_RELEASE=$$(awk '/^version:/ { print $$2 }' charts/chancery/Chart.yaml) \
+		go test -vet=off -count=1 -run 'TestDataOfReleases$$' ./internal/test/e2e
 
 .PHONY: generate
 generate: ## write the generated code anew
@@ -182,7 +191,7 @@ fuzz: ## fuzz every target for FUZZTIME
 	tools/fuzz.sh $(FUZZTIME)
 
 .PHONY: soak
-soak: installer envoy nats prometheus kubernetes helm previous skaffold ## the full counts: hours
+soak: installer envoy nats prometheus kubernetes helm previous skaffold test-tracing ## the full counts: hours
 	@tools/schemathesis.sh
 	$(AS_GIVEN) CHANCERY_SOAK=1 go test -tags soak,grpcnotrace -shuffle=on -timeout 24h ./...
 	bin/chancery chaos sim --seed $$(date +%s)00000 --seeds 10000 --steps 1000
@@ -253,6 +262,10 @@ helm: ## build helm, of the version in tools/release/go.mod, under .cache
 .PHONY: skaffold
 skaffold: ## build skaffold, of the version in tools/skaffold/go.mod, under .cache
 	@tools/skaffold.sh
+
+.PHONY: otlp
+otlp: ## build the OpenTelemetry Collector's receiver, of the version in tools/otlp/go.mod, under .cache
+	@cd tools/otlp && go build -o ../../.cache/otlp .
 
 .PHONY: suite
 suite: ## build the conformance suite, of the version in tools/conformance/go.mod, under .cache

@@ -3,6 +3,7 @@ package collector
 import (
 	"cmp"
 	"crypto"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -1079,7 +1080,7 @@ func (c *Core) appendEvent(e ledger.Event) (Number, error) {
 	e.Source = "/clusters/" + string(c.set.Cluster) + "/collector"
 	e.Subject = ledger.SyncSubject(c.set.Cluster)
 	if e.Object != (ledger.ObjectKey{}) {
-		e.Subject = e.Object.Subject()
+		e.Subject, e.Trace = e.Object.Subject(), traceparent(e.ID)
 	}
 	e.Time = c.now
 	b, err := e.Encode()
@@ -1094,6 +1095,13 @@ func (c *Core) appendEvent(e ledger.Event) (Number, error) {
 	c.bytes += len(b)
 	c.out.Persist.Append = append(c.out.Persist.Append, Item{At: at, Subject: e.Subject, Record: ledger.Sign(b, c.set.Key)})
 	return at, nil
+}
+
+// traceparent returns the W3C trace context of a change. The IDs are derived from the event's, which is unique, so
+// the core needs no randomness. The hub sends the spans.
+func traceparent(id ledger.Origin) string {
+	sum := sha256.Sum256([]byte(id.String()))
+	return fmt.Sprintf("00-%x-%x-01", sum[:16], sum[16:24])
 }
 
 func mustJSON(v any) json.RawMessage {

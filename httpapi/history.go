@@ -649,6 +649,7 @@ func eventOf(pos ledger.Position, e ledger.Event) Event {
 	}
 	if e.Object != (ledger.ObjectKey{}) {
 		v.Object, v.Digest, v.GitRevision = e.Object.String(), e.ObjectDigest.String(), history.GitRevision(e.Data)
+		v.Trace = traceID(e.Trace)
 	}
 	if e.Type.IsDecision() {
 		v.Scope = e.Subject[strings.LastIndexByte(e.Subject, '.')+1:]
@@ -675,6 +676,16 @@ func eventOf(pos ledger.Position, e ledger.Event) Event {
 		v.Summary = strings.TrimPrefix(v.Summary+"; "+Skipped(e.Skipped), "; ")
 	}
 	return v
+}
+
+// traceID returns the ID of the trace in a W3C traceparent, or "" if it has none.
+func traceID(traceparent string) string {
+	const digits = 32
+	fields := strings.Split(traceparent, "-")
+	if len(fields) < 4 || len(fields[1]) != digits || strings.Trim(fields[1], "0123456789abcdef") != "" {
+		return ""
+	}
+	return fields[1]
 }
 
 // Skipped says that n versions before an event were not recorded.

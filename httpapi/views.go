@@ -343,6 +343,7 @@ type Event struct {
 	Reason      string `json:"reason,omitempty" doc:"the operator's reason"`
 	Outcome     string `json:"outcome,omitempty" doc:"what became of a change: the first revision with it and whether that is served, or that the object is rejected, ignored or held; of a hold, whether it is in force or has ended"`
 	ID          string `json:"id"`
+	Trace       string `json:"trace,omitempty" doc:"ID of the change's OpenTelemetry trace, if the hub sends traces"`
 	// Fields is set for a put, if the parameter fields asks for it.
 	Fields     []FieldDiff `json:"fields,omitempty" doc:"the fields that differ from the previous version"`
 	MoreFields int         `json:"moreFields,omitempty" doc:"number of changed fields that are not listed"`

@@ -105,6 +105,7 @@ hub:
     scopes: [email, profile] # scopes that browsers ask for; some providers need groups too
     grants: [] # roles of groups, such as platform=operator, or "team-{namespace}=holder:*/{namespace}"
   args: [] # more flags of chancery hub, such as --ambassador-id=main
+  env: [] # more variables of chancery hub, such as OTEL_EXPORTER_OTLP_ENDPOINT; see docs/platform/tracing.md
   resources: {requests: {cpu: 200m, memory: 256Mi}}
   # The ledger and the stream.
   storage:

@@ -76,7 +76,7 @@ type Quorum interface {
 }
 
 // Config configures a Hub. All fields are required except Base, Validator, Leadership, Quorum,
-// Fetch, Seen, Listen, EdgeLogEvery, Reporter and Now.
+// Fetch, Seen, Listen, EdgeLogEvery, Reporter, Trace and Now.
 type Config struct {
 	Instance string // names this process in ids; unique for each start
 	Build    string // version of the compiler, which is recorded with revisions
@@ -108,6 +108,8 @@ type Config struct {
 	Announce func(projector.SignedTarget)
 	// Reporter sends the status of objects to their collectors. Nil means that no status is sent.
 	Reporter *Reporter
+	// Trace is called with the trace of each change that has an outcome. It must not block. Nil turns tracing off.
+	Trace func(Trace)
 	// Seen is a known status of an edge, or zero. If it shows that the ledger has lost records, the hub
 	// records the loss and begins a higher term, because edges would otherwise refuse its targets.
 	Seen federation.EdgeStatus
@@ -138,7 +140,8 @@ type Hub struct {
 	queue    command.Queue
 	replies  map[uint64]chan reply // for the commands in the queue, by the ID of their install.Ask
 	fleets   map[ledger.FleetName]*fleetTasks
-	reported uint64 // the term in which statuses were last reported, or 0
+	tracer   *tracer // nil if tracing is off
+	reported uint64  // the term in which statuses were last reported, or 0
 
 	findings    *edgeFindings
 	findingsDue bool // they have to be gathered again
@@ -291,6 +294,7 @@ func (h *Hub) step(ctx context.Context, in install.Input) (more bool, err error)
 		return false, err
 	}
 	h.report(views, now)
+	h.trace(in, out, views, now)
 	h.cfg.Metrics.held(views, now)
 	h.showEdges(views)
 	h.wakeDeclarers(views)
@@ -340,6 +344,7 @@ func (h *Hub) reopen(ctx context.Context) error {
 		case err != nil:
 			return history.Lacking(err)
 		}
+		h.tracer = newTracer(h.cfg.Trace) // positions may be used again
 		h.storeSnapshots()
 		return nil
 	}

@@ -214,7 +214,7 @@ func (w *world) event(e ledger.Event) {
 	e.ID = ledger.Origin{Cluster: "east", Epoch: 1, Instance: "a", N: w.n}
 	w.n++
 	w.mu.Unlock()
-	e.Source, e.Time = "/collector/east", time.Now().UTC()
+	e.Source, e.Time, e.Trace = "/collector/east", time.Now().UTC(), e.ID.String()
 	b, err := e.Encode()
 	if err != nil {
 		w.t.Fatal(err)

@@ -96,7 +96,8 @@ type Signed struct {
 // Folded is an event that was read.
 type Folded struct {
 	ledger.Event
-	Unknown bool // this build does not know the event's type
+	Position ledger.Position
+	Unknown  bool // this build does not know the event's type
 }
 
 // Ask requests that decisions are recorded, for a caller who waits for the answer. All or none of
@@ -306,7 +307,7 @@ func (c *Core) read() error {
 
 // observe does what a newly recorded event asks for.
 func (c *Core) observe(entry ledger.Entry, e ledger.Event) error {
-	c.out.Folded = append(c.out.Folded, Folded{e, c.state.Unknown.Position == entry.Position})
+	c.out.Folded = append(c.out.Folded, Folded{Event: e, Position: entry.Position, Unknown: c.state.Unknown.Position == entry.Position})
 	switch e.Type.Decision() {
 	case "stream-begin":
 		// What was on its way may be lost with the old stream: begin a new term.

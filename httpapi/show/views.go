@@ -609,12 +609,15 @@ func History(w io.Writer, l httpapi.List[httpapi.Event], o Options) error {
 }
 
 func eventTable(events []httpapi.Event) Table {
-	t := Table{Columns: columns("POSITION", "TIME (UTC)", "CLUSTER", "TYPE", "OBJECT", "BY", "WHAT", "OUTCOME", "|", "GIT", "DIGEST", "ID")}
+	t := Table{Columns: columns("POSITION", "TIME (UTC)", "CLUSTER", "TYPE", "OBJECT", "BY", "WHAT", "OUTCOME", "|", "GIT", "DIGEST", "ID", "TRACE")}
 	for _, e := range events {
 		t.Rows = append(t.Rows, eventRow(e))
 	}
 	if !slices.ContainsFunc(events, func(e httpapi.Event) bool { return e.Outcome != "" }) {
 		t.drop("OUTCOME")
+	}
+	if !slices.ContainsFunc(events, func(e httpapi.Event) bool { return e.Trace != "" }) {
+		t.drop("TRACE")
 	}
 	return t
 }
@@ -627,7 +630,7 @@ func eventRow(e httpapi.Event) []string {
 	if object == "" && e.Scope != "" && e.Scope != e.Cluster {
 		object = "fleet " + e.Scope
 	}
-	return []string{strconv.FormatUint(e.Position, 10), clock(e.Time), e.Cluster, e.Type, object, who(e.By, e.BySource), whatOf(e), e.Outcome, gitShort(e.GitRevision), short(e.Digest), e.ID}
+	return []string{strconv.FormatUint(e.Position, 10), clock(e.Time), e.Cluster, e.Type, object, who(e.By, e.BySource), whatOf(e), e.Outcome, gitShort(e.GitRevision), short(e.Digest), e.ID, e.Trace}
 }
 
 // whatOf says what an event did, and why.

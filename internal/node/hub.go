@@ -201,6 +201,7 @@ func (h *hubPart) start(ctx context.Context, g *errgroup.Group) error {
 		Settings: h.cfg.Settings, Clusters: h.cfg.Clusters, Ledger: h.store, Base: h.history.Base, Publisher: hub.StreamPublisher{Publisher: publisher}, Snapshots: h.snapshots,
 		Announce: edges.Announce, Reporter: hub.NewReporter(sender, h.log), Logger: h.log, Metrics: hub.NewMetrics(h.registry),
 	}
+	cfg.Trace = h.startTracing(ctx, g)
 	if h.shared() {
 		cfg.Leadership = h.replica
 	}

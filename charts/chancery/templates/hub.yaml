@@ -95,6 +95,7 @@ spec:
         # For kubectl exec … -- chancery status.
         - {name: CHANCERY_CLIENT, value: /operator/client.yaml}
         - {name: CHANCERY_SERVER, value: "https://127.0.0.1:7443"}
+        {{- include "chancery.items" .Values.hub.env | indent 8 }}
         ports: [{name: api, containerPort: 7443}, {name: metrics, containerPort: 19001}]
         {{- include "chancery.probes" 8081 | nindent 8 }}
         resources: {{ toJson .Values.hub.resources }}

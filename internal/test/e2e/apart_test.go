@@ -61,6 +61,16 @@ func (s parts) start(role, name string, args ...string) *exec.Cmd {
 	return cmd
 }
 
+// operate runs a command with the credentials of the operator "test", and returns its output. It must succeed.
+func (s parts) operate(args ...string) string {
+	s.TB.Helper()
+	out, err := exec.Command(s.program(), append(args, "--client", s.at("operator-test/client.yaml"))...).CombinedOutput()
+	if err != nil {
+		s.TB.Fatalf("chancery %q: %v\n%s", args, err, out)
+	}
+	return string(out)
+}
+
 // TestApart runs every part as a process of its own, with one replica of each,
 // crashes the NATS server, and waits until the certificates are renewed.
 func TestApart(t *testing.T) {

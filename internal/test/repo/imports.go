@@ -53,6 +53,7 @@ var may = map[string][]string{
 	"federation/install":         {"federation", "federation/fleet", "ledger", "projector", "projector/compile", "projector/multicluster", "projector/kinds"},
 	"federation/command":         {"federation", "federation/rollout", "federation/fleet", "federation/history", "federation/install", "ledger", "projector", "projector/compile", "projector/effect", "projector/explain", "projector/kinds"},
 	"federation/hub":             {"federation/health", "federation/command", "federation/breakglass", "federation/rollout", "federation/traffic", "federation", "federation/fleet", "federation/install", "federation/history", "federation/history/archive", "ledger/...", "projector/...", "api/..."},
+	"federation/hub/otlp":        {"federation/hub"},
 	"federation/health":          {},
 	"federation/rollout":         {"federation/traffic", "ledger", "projector"},
 	"federation/selection":       {"federation", "ledger", "projector"},

@@ -64,14 +64,15 @@ func Replaces(files []File) []Problem {
 // Versions returns a problem for each go.mod that requires an older version of a module than another does. Go's build
 // cache then shares neither that module nor anything that imports it, which costs minutes for client-go.
 //
-// tools/skaffold is left out. CI does not build it, and its hundreds of dependencies must not choose our versions.
+// tools/skaffold and tools/otlp are left out. CI does not build them, and their dependencies must not choose our versions.
 // So is tools/conformance. Another version of Go builds it, so it shares nothing in the cache.
 func Versions(files []File) []Problem {
 	var problems []Problem
 	var mods []*modfile.File
 	newest := map[string]string{}
 	for _, f := range files {
-		if path.Base(f.Path) != "go.mod" || f.Path == "tools/skaffold/go.mod" || f.Path == "tools/conformance/go.mod" {
+		exempt := slices.Contains([]string{"tools/skaffold", "tools/otlp", "tools/conformance"}, path.Dir(f.Path))
+		if path.Base(f.Path) != "go.mod" || exempt {
 			continue
 		}
 		mod, err := modfile.Parse(f.Path, f.Source, nil)

@@ -2,6 +2,8 @@
 imagePullSecrets: [{name: mark-pull}]
 listeners: {ambassadorID: mark-id, proxyProtocol: true, trustedHops: 1}
 ingressClass: {name: mark-ingress-class, default: true}
+hub:
+  env: [{name: OTEL_SERVICE_NAME, value: mark-hub-env}]
 collector:
   ingressNginxConfigMap: mark-nginx/mark-controller
   webhook: {enabled: true}
