@@ -28,8 +28,8 @@ type Trace struct {
 type Span struct {
 	Name       string
 	Start, End time.Time
-	Attributes []slog.Attr
-	Error      string // why it failed, or ""
+	Attributes []slog.Attr // strings and uint64s; the keys are without the prefix "chancery."
+	Error      string      // why it failed, or ""
 }
 
 // Limits of the tracer. When a change is too old, or the oldest of too many, its trace ends as waiting.
@@ -203,7 +203,7 @@ func (c *tracedChange) beginWave(step federation.RolloutStep, at time.Time) {
 	}
 	c.rollout = step.ID
 	c.waves = append(c.waves, Span{Name: "wave", Start: at, Attributes: []slog.Attr{
-		slog.Uint64("chancery.rollout", step.ID), slog.String("chancery.ring", step.Ring),
+		slog.Uint64("rollout", step.ID), slog.String("ring", step.Ring),
 	}})
 }
 
@@ -216,7 +216,7 @@ func (c *tracedChange) endWave(gates rollout.Gates, at time.Time) {
 	wave := &c.waves[len(c.waves)-1]
 	wave.End = at
 	for _, g := range gates {
-		wave.Attributes = append(wave.Attributes, slog.String("chancery.gate."+g.Name, string(g.State)))
+		wave.Attributes = append(wave.Attributes, slog.String("gate."+g.Name, string(g.State)))
 	}
 	if failed := gates.First(rollout.Failed); failed != nil {
 		wave.Error = "gate " + failed.Name + ": " + failed.Detail
@@ -274,11 +274,11 @@ func (t *tracer) findValidation(c *tracedChange, f *federation.FleetState) {
 		if r.Validation == nil {
 			continue
 		}
-		span := &Span{Name: "validated", Start: r.At, End: r.At, Attributes: []slog.Attr{slog.Uint64("chancery.revision", r.Revision)}}
+		span := &Span{Name: "validated", Start: r.At, End: r.At, Attributes: []slog.Attr{slog.Uint64("revision", r.Revision)}}
 		if v := t.validation(r.Fingerprint); v != nil && !v.end.IsZero() && !v.start.Before(c.recorded) {
 			span.Start, span.End = v.start, v.end
 		}
-		span.Attributes = append(span.Attributes, slog.String("chancery.validator", cmp.Or(r.Validation.Validator, "none")))
+		span.Attributes = append(span.Attributes, slog.String("validator", cmp.Or(r.Validation.Validator, "none")))
 		if !r.Validation.OK {
 			span.Error = r.Validation.Message
 		}
@@ -302,7 +302,7 @@ func (t *tracer) finish(c *tracedChange, in Inside, outcome projector.Delivery, 
 	steps := c.steps()
 	if outcome == projector.DeliveryServed {
 		steps = append(steps, Span{Name: "served", Start: steps[len(steps)-1].End, End: in.Now, Attributes: []slog.Attr{
-			slog.Uint64("chancery.revision", in.Fleet.LastServed),
+			slog.Uint64("revision", in.Fleet.LastServed),
 		}})
 	}
 	root := Span{Name: "change", Start: steps[0].Start, End: in.Now, Attributes: c.attributes(outcome, why)}
@@ -317,7 +317,7 @@ func (c *tracedChange) steps() []Span {
 	observed := earlier(c.event.Time, c.recorded) // the collector's clock may be ahead
 	steps := []Span{
 		{Name: "observed", Start: observed, End: observed},
-		{Name: "recorded", Start: observed, End: c.recorded, Attributes: []slog.Attr{slog.Uint64("chancery.position", uint64(c.position))}},
+		{Name: "recorded", Start: observed, End: c.recorded, Attributes: []slog.Attr{slog.Uint64("position", uint64(c.position))}},
 	}
 	later := slices.Clone(c.waves)
 	if c.validated != nil {
@@ -339,15 +339,15 @@ func (c *tracedChange) attributes(outcome projector.Delivery, why string) []slog
 		operation = "delete"
 	}
 	all := []slog.Attr{
-		slog.String("chancery.object", e.Object.String()),
-		slog.String("chancery.cluster", string(e.Object.Cluster)),
-		slog.String("chancery.namespace", e.Object.Namespace),
-		slog.String("chancery.kind", e.Object.Kind),
-		slog.String("chancery.fleet", string(c.fleet)),
-		slog.String("chancery.operation", operation),
-		slog.String("chancery.actor", e.Actor.Name),
-		slog.String("chancery.outcome", string(outcome)),
-		slog.String("chancery.reason", why),
+		slog.String("object", e.Object.String()),
+		slog.String("cluster", string(e.Object.Cluster)),
+		slog.String("namespace", e.Object.Namespace),
+		slog.String("kind", e.Object.Kind),
+		slog.String("fleet", string(c.fleet)),
+		slog.String("operation", operation),
+		slog.String("actor", e.Actor.Name),
+		slog.String("outcome", string(outcome)),
+		slog.String("reason", why),
 	}
 	return slices.DeleteFunc(all, func(a slog.Attr) bool { return a.Value.String() == "" })
 }

@@ -51,8 +51,8 @@ func summary(t hub.Trace) string {
 	for _, a := range t.Root.Attributes {
 		attributes[a.Key] = a.Value.String()
 	}
-	object := attributes["chancery.object"]
-	words := []string{object[strings.LastIndexByte(object, '/')+1:], mark(attributes["chancery.outcome"], t.Root) + ":"}
+	object := attributes["object"]
+	words := []string{object[strings.LastIndexByte(object, '/')+1:], mark(attributes["outcome"], t.Root) + ":"}
 	for _, s := range t.Steps {
 		words = append(words, mark(s.Name, s))
 	}

@@ -142,10 +142,11 @@ func (e *Exporter) Export(t hub.Trace) {
 func (e *Exporter) record(ctx context.Context, s hub.Span) context.Context {
 	ctx, span := e.tracer.Start(ctx, s.Name, trace.WithTimestamp(s.Start))
 	for _, a := range s.Attributes {
+		key := attribute.Key("chancery." + a.Key)
 		if a.Value.Kind() == slog.KindUint64 {
-			span.SetAttributes(attribute.Int64(a.Key, int64(a.Value.Uint64())))
+			span.SetAttributes(key.Int64(int64(a.Value.Uint64())))
 		} else {
-			span.SetAttributes(attribute.String(a.Key, cut(a.Value.String())))
+			span.SetAttributes(key.String(cut(a.Value.String())))
 		}
 	}
 	if s.Error != "" {
