@@ -7,7 +7,7 @@ command -v pngquant >/dev/null || { echo "screenshots: install pngquant, which m
 
 dir=$PWD/.cache/screenshots
 rm -rf "$dir"
-go test -vet=off -count=1 ./internal/test/browser -screenshots "$dir"
+go test -vet=off -count=1 -timeout 30m ./internal/test/browser -screenshots "$dir"
 for picture in docs/images/console-*.png; do
-	pngquant --force --nofs --strip --output "$picture" 128 "$dir/${picture#docs/images/console-}"
+	pngquant --force --nofs --strip --output "$picture" 256 "$dir/${picture#docs/images/console-}"
 done

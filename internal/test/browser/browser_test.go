@@ -46,7 +46,7 @@ func TestConsole(t *testing.T) {
 		}
 		args[1], args[3] = "stories", "file://"+strings.TrimSpace(opened)
 	} else {
-		time.Sleep(time.Minute) // for the plots to have something to show
+		time.Sleep(4 * time.Minute) // for the plots to have something to show
 	}
 	node := exec.CommandContext(t.Context(), "node", args...)
 	node.Env = append(os.Environ(), "CHANCERY_BROWSER="+tools)
