@@ -16,6 +16,7 @@ import (
 	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/federation/fleet"
 	"github.com/chancery-dev/chancery/federation/install"
+	"github.com/chancery-dev/chancery/internal/spell"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/kinds"
@@ -291,7 +292,11 @@ func declaredRequest(o *projector.Object, d federation.Declared) (command.Reques
 	if r.Actor.Name == "" {
 		r.Actor = ledger.Actor{Name: string(o.Key.Cluster), Source: "hold"}
 	}
-	switch {
+	var top struct{ Spec json.RawMessage }
+	_ = json.Unmarshal(o.Raw, &top) // it has just been decoded
+	switch unknown := spell.UnknownFields[v1alpha1.HoldSpec](top.Spec); {
+	case len(unknown) > 0: // without its end, a hold would last for ever
+		return r, fmt.Errorf("spec.%.200s is not a field of a Hold%s", unknown[0].Path, unknown[0].Aside)
 	case spec.Reason == "":
 		return r, errors.New("spec.reason is required")
 	case len(spec.Objects) > v1alpha1.MaxHeldObjects:

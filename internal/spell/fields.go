@@ -1,8 +1,11 @@
 package spell
 
 import (
+	"errors"
 	"reflect"
 	"strings"
+
+	strictjson "sigs.k8s.io/json"
 )
 
 // Aside returns " (did you mean WORD?)" with the nearest of the words, or "" if none is near.
@@ -36,4 +39,22 @@ func FieldAside(t reflect.Type, path string) string {
 		}
 	}
 	return Aside(name, names)
+}
+
+// UnknownField is a field that a type does not have.
+type UnknownField struct {
+	Path  string // such as rules[2].filtres
+	Aside string // see FieldAside
+}
+
+// UnknownFields returns up to 100 fields of a JSON document that T does not have. It returns none if the document
+// cannot be decoded for another reason.
+func UnknownFields[T any](document []byte) (out []UnknownField) {
+	problems, _ := strictjson.UnmarshalStrict(document, new(T), strictjson.DisallowUnknownFields) // the caller reports other errors
+	for _, p := range problems {
+		if field, ok := errors.AsType[strictjson.FieldError](p); ok {
+			out = append(out, UnknownField{field.FieldPath(), FieldAside(reflect.TypeFor[T](), field.FieldPath())})
+		}
+	}
+	return out
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/chancery-dev/chancery/internal/spell"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/routing"
 )
@@ -14,14 +15,17 @@ const APIGroup = "networking.k8s.io"
 
 // ingress is an Ingress of networking.k8s.io/v1 or v1beta1.
 type ingress struct {
-	Metadata metadata `json:"metadata"`
-	Spec     struct {
-		ClassName      string      `json:"ingressClassName"`
-		DefaultBackend *backend    `json:"defaultBackend"`
-		Backend        *backend    `json:"backend"` // the default backend in v1beta1
-		TLS            []tlsEntry  `json:"tls"`
-		Rules          []hostEntry `json:"rules"`
-	} `json:"spec"`
+	Metadata metadata    `json:"metadata"`
+	Spec     ingressSpec `json:"spec"`
+}
+
+// ingressSpec has all fields of both versions, so any other is a mistake.
+type ingressSpec struct {
+	ClassName      string      `json:"ingressClassName"`
+	DefaultBackend *backend    `json:"defaultBackend"`
+	Backend        *backend    `json:"backend"` // the default backend in v1beta1
+	TLS            []tlsEntry  `json:"tls"`
+	Rules          []hostEntry `json:"rules"`
 }
 
 type metadata struct {
@@ -136,6 +140,7 @@ func decodeIngress(o *projector.Object, ambassadorID string, d *routing.Decoded)
 	}
 	if u.Ours {
 		d.Ignored = ""
+		d.Findings = append(d.Findings, unknownFields(o.Raw)...)
 	} else {
 		d.Ignored = i.Metadata.otherInstallation()
 	}
@@ -143,6 +148,16 @@ func decodeIngress(o *projector.Object, ambassadorID string, d *routing.Decoded)
 		u.Secrets = append(u.Secrets, routing.NamespacedName{Namespace: o.Key.Namespace, Name: t.SecretName})
 	}
 	d.Units = append(append(d.Units, u), i.closure(u, i.readAnnotations())...)
+}
+
+// unknownFields warns of the fields in the spec of an Ingress that an API server would refuse. Only files can have them.
+func unknownFields(raw []byte) (out []projector.Finding) {
+	var top struct{ Spec json.RawMessage }
+	_ = json.Unmarshal(raw, &top) // it has been decoded before
+	for _, f := range spell.UnknownFields[ingressSpec](top.Spec) {
+		out = append(out, warningAt("spec."+f.Path, projector.CodeField, "is not a field of an Ingress%s", f.Aside))
+	}
+	return out
 }
 
 // malformed marks an object as Bad because it cannot be decoded, unless it already is for another reason.

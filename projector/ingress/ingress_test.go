@@ -243,6 +243,13 @@ func TestV1beta1(t *testing.T) {
 	}
 }
 
+func TestMisspeltField(t *testing.T) {
+	d := decode(object(t, "Ingress", `{spec: {ingressClassName: chancery, tls: [{hosts: [h], secretNmae: s}]}}`), "default")
+	if len(d.Findings) != 1 || d.Findings[0].Path != "spec.tls[0].secretNmae" || !strings.Contains(d.Findings[0].Message, "did you mean secretName?") {
+		t.Errorf("%+v", d.Findings)
+	}
+}
+
 // FuzzRead checks that no Ingress causes a panic, that parts have distinct keys, and that a closed Ingress forwards nothing.
 func FuzzRead(f *testing.F) {
 	f.Add(annotated("nginx.ingress.kubernetes.io/auth-url: x", path("Exact", "/a"), "{}", "{path: /b}"))

@@ -12,7 +12,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,7 +20,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/validation"
-	strictjson "sigs.k8s.io/json"
 
 	"github.com/chancery-dev/chancery/api/chancery/v1alpha1"
 	"github.com/chancery-dev/chancery/internal/spell"
@@ -80,11 +78,8 @@ func readSpec[T any](raw []byte) (spec T, err error) {
 
 // misspelt suggests the field that was meant by the first unknown one of a spec, or returns "".
 func misspelt[T any](spec []byte) string {
-	problems, _ := strictjson.UnmarshalStrict(spec, new(T), strictjson.DisallowUnknownFields) // the caller reports other errors
-	for _, p := range problems {
-		if field, ok := errors.AsType[strictjson.FieldError](p); ok {
-			return spell.FieldAside(reflect.TypeFor[T](), field.FieldPath())
-		}
+	if unknown := spell.UnknownFields[T](spec); len(unknown) > 0 {
+		return unknown[0].Aside
 	}
 	return ""
 }
