@@ -38,6 +38,16 @@ rules: [{apiGroups: [getambassador.io], resources: [mappings], verbs: [list]}]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
+metadata: {name: ingresses}
+rules: [{apiGroups: [networking.k8s.io], resources: [ingresses], verbs: [list]}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {name: httproutes}
+rules: [{apiGroups: [gateway.networking.k8s.io], resources: [httproutes], verbs: [list]}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
 metadata: {name: routes-edit}
 rules: [{apiGroups: [chancery.dev], resources: [holds], verbs: [create]}]
 ---
@@ -88,6 +98,8 @@ type rig struct {
 	reviews atomic.Int64
 	ahead   atomic.Int64 // how far the doors' clocks are ahead, as a time.Duration
 	late    atomic.Bool  // the API server seems to answer the doors two minutes late
+	stall   atomic.Bool  // it does not say that something is not found until the test ends
+	stalled atomic.Int64
 	signIn  atomic.Value // the body of the last sign-in
 	session atomic.Value // the session of the last other request
 }
@@ -111,6 +123,10 @@ func newRig(t *testing.T, k *testbed.Kube, recheck time.Duration) *rig {
 				r.reviews.Add(1)
 			}
 			resp, err := next.RoundTrip(req)
+			if err == nil && r.stall.Load() && resp.StatusCode == http.StatusNotFound {
+				r.stalled.Add(1)
+				<-t.Context().Done()
+			}
 			if err == nil && r.late.Load() {
 				resp.Header.Set("Date", time.Now().Add(2*time.Minute).UTC().Format(http.TimeFormat))
 			}
@@ -221,6 +237,7 @@ func TestDoor(t *testing.T) {
 		objects = append(objects, namespace(name), binding(name, "routes-edit", "{kind: Group, name: others}"))
 	}
 	danaEdits := binding("shop", "routes-edit", "{kind: User, name: dana}, {kind: ServiceAccount, name: deploy, namespace: ci}")
+	objects = append(objects, binding("shop", "ingresses", "{kind: User, name: ines}"), binding("news", "httproutes", "{kind: User, name: ines}"))
 	k.Apply(t, append(objects, danaEdits, binding("news", "routes-view", "{kind: Group, name: readers}"))...)
 	dana := httpapi.Voucher{Name: "dana", Namespaces: rights{"shop": httpapi.RightHold, "news": httpapi.RightView}}
 
@@ -235,11 +252,12 @@ func TestDoor(t *testing.T) {
 	t.Run("rights", func(t *testing.T) {
 		r := newRig(t, k, 100*time.Millisecond)
 		r.expect(r.client("dana", "readers"), dana)
+		r.expect(r.client("ines"), httpapi.Voucher{Name: "ines", Namespaces: rights{"shop": httpapi.RightView, "news": httpapi.RightView}})
 		const account = "system:serviceaccount:ci:deploy"
 		r.expect(r.client(account), httpapi.Voucher{Name: account, Namespaces: rights{"shop": httpapi.RightHold}})
 		r.expect(r.client("root", "system:masters"), httpapi.Voucher{Name: "root", Install: httpapi.RightOperate, Namespaces: rights{"": httpapi.RightHold}})
 		_, err := r.client("eve").Status(t.Context(), "")
-		if !errors.Is(err, httpapi.ErrRefused) || !strings.Contains(err.Error(), "eve may not list Mappings") {
+		if !errors.Is(err, httpapi.ErrRefused) || !strings.Contains(err.Error(), "eve may not list routes") {
 			t.Errorf("without rights: %v", err)
 		}
 		if err := nothingLeft(); err != nil {
@@ -265,14 +283,35 @@ func TestDoor(t *testing.T) {
 		for range 10 {
 			r.expect(client, dana)
 		}
-		// At each door: four for the install and the cluster, one for shop, and two for news.
-		if n := r.reviews.Load(); n != 14 {
-			t.Errorf("%d reviews beside %d other namespaces, want 14", n, others)
+		// At each door: two for the install, nine for the cluster, one for shop, and two for news.
+		if n := r.reviews.Load(); n != 28 {
+			t.Errorf("%d reviews beside %d other namespaces, want 28", n, others)
 		}
 		var got echo
 		if err := r.client("olga", "others").Get(t.Context(), "/v1/status", nil, &got); err != nil || len(got.Voucher.Namespaces) != others {
 			t.Errorf("%d namespaces, want %d: %v", len(got.Voucher.Namespaces), others, err)
 		}
+	})
+
+	t.Run("made-up secrets lock nobody out", func(t *testing.T) {
+		r := newRig(t, k, time.Hour)
+		r.stall.Store(true)
+		var running sync.WaitGroup
+		t.Cleanup(running.Wait)
+		for _, d := range r.doors {
+			running.Go(func() { d.Run(t.Context()) })
+			for range 40 {
+				flood := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/sign-in", strings.NewReader(`{"secret":"guess"}`))
+				running.Go(func() { d.ServeHTTP(httptest.NewRecorder(), flood) })
+			}
+		}
+		r.until(func() error {
+			if n := r.stalled.Load(); n != 2*16 {
+				return fmt.Errorf("%d secrets are being checked, want 16 at each door", n)
+			}
+			return nil
+		})
+		r.expect(r.client("root", "system:masters"), httpapi.Voucher{Name: "root", Install: httpapi.RightOperate, Namespaces: rights{"": httpapi.RightHold}})
 	})
 
 	t.Run("forgeries", func(t *testing.T) {
@@ -306,7 +345,7 @@ func TestDoor(t *testing.T) {
 		defer cancel()
 		withdrawn := false
 		err := client.FollowHistory(ctx, url.Values{}, func(httpapi.Event) error {
-			if !withdrawn && r.reviews.Load() > 30 { // the stream has passed several checks
+			if !withdrawn && r.reviews.Load() > 60 { // the stream has passed several checks
 				withdrawn = true
 				k.Delete(t, danaEdits)
 			}

@@ -124,26 +124,11 @@ func newAPIServer(cfg *rest.Config) (apiServer, error) {
 // call sends in, unless it is nil, and decodes the answer into out, unless that is nil. It returns the time on the
 // server's clock. An answer with an error status gives a *statusError.
 func (a apiServer) call(ctx context.Context, method, path string, in, out any) (time.Time, error) {
-	var body []byte
-	if in != nil {
-		var err error
-		if body, err = json.Marshal(in); err != nil {
-			return time.Time{}, err
-		}
-	}
-	r, err := http.NewRequestWithContext(ctx, method, a.base+path, bytes.NewReader(body))
-	if err != nil {
-		return time.Time{}, err
-	}
-	r.Header.Set("Content-Type", "application/json")
-	resp, err := a.http.Do(r)
+	resp, err := a.send(ctx, method, path, in)
 	if err != nil {
 		return time.Time{}, err
 	}
 	defer func() { _ = resp.Body.Close() }() // all was read, or is of no interest
-	if resp.StatusCode >= http.StatusMultipleChoices {
-		return time.Time{}, errorOf(resp)
-	}
 	now, err := http.ParseTime(resp.Header.Get("Date"))
 	if err != nil {
 		now = time.Now()
@@ -152,4 +137,26 @@ func (a apiServer) call(ctx context.Context, method, path string, in, out any) (
 		return now, nil
 	}
 	return now, json.NewDecoder(io.LimitReader(resp.Body, maxAnswer)).Decode(out)
+}
+
+// send is like call, but returns the answer. The caller closes its body.
+func (a apiServer) send(ctx context.Context, method, path string, in any) (*http.Response, error) {
+	var body []byte
+	if in != nil {
+		var err error
+		if body, err = json.Marshal(in); err != nil {
+			return nil, err
+		}
+	}
+	r, err := http.NewRequestWithContext(ctx, method, a.base+path, bytes.NewReader(body))
+	if err != nil {
+		return nil, err
+	}
+	r.Header.Set("Content-Type", "application/json")
+	resp, err := a.http.Do(r)
+	if err != nil || resp.StatusCode < http.StatusMultipleChoices {
+		return resp, err
+	}
+	defer func() { _ = resp.Body.Close() }() // the answer is an error already
+	return nil, errorOf(resp)
 }

@@ -43,7 +43,15 @@ type rule struct {
 var (
 	namespaceRules = []rule{
 		{httpapi.RightHold, action{Verb: "create", Group: "chancery.dev", Resource: "holds"}},
+		// Who may list any kind of route may view. The most common kinds come first.
 		{httpapi.RightView, action{Verb: "list", Group: "getambassador.io", Resource: "mappings"}},
+		{httpapi.RightView, action{Verb: "list", Group: "networking.k8s.io", Resource: "ingresses"}},
+		{httpapi.RightView, action{Verb: "list", Group: "gateway.networking.k8s.io", Resource: "httproutes"}},
+		{httpapi.RightView, action{Verb: "list", Group: "gateway.networking.k8s.io", Resource: "grpcroutes"}},
+		{httpapi.RightView, action{Verb: "list", Group: "gateway.networking.k8s.io", Resource: "tlsroutes"}},
+		{httpapi.RightView, action{Verb: "list", Group: "gateway.networking.k8s.io", Resource: "tcproutes"}},
+		{httpapi.RightView, action{Verb: "list", Group: "gateway.networking.k8s.io", Resource: "udproutes"}},
+		{httpapi.RightView, action{Verb: "list", Group: "getambassador.io", Resource: "tcpmappings"}},
 	}
 	installRules = []rule{
 		{httpapi.RightOperate, action{Verb: "operate", Group: installGroup, Resource: installResource}},
@@ -99,7 +107,8 @@ type subject struct{ Kind, Name, Namespace string }
 func (a *authoriser) vouch(ctx context.Context, s session) (httpapi.Voucher, error) {
 	v := httpapi.Voucher{Name: s.Person.Username, Namespaces: map[string]httpapi.Right{}}
 	var err error
-	if v.Install, err = a.highest(ctx, s.Person, installRules, ""); err != nil {
+	v.Install, err = a.highest(ctx, s.Person, installRules, "")
+	if err != nil {
 		return v, err
 	}
 	everywhere, err := a.highest(ctx, s.Person, namespaceRules, "")

@@ -1,6 +1,7 @@
 package door
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/ed25519"
@@ -14,6 +15,7 @@ import (
 	"net/http/httptrace"
 	"net/http/httputil"
 	"net/url"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -25,9 +27,10 @@ import (
 
 const (
 	askLimit       = 20 * time.Second // for the questions to the API server about one request
-	maxSigningIn   = 16               // sign-ins in progress
-	maxRequests    = 1024             // in progress
-	maxOwnRequests = 32               // of them, by one person
+	maxUnknown     = 16               // sign-ins in progress whose signing request the API server has not reported
+	maxRequests    = 1024             // in progress, of those who are no operators
+	maxOwnRequests = 32               // in progress, of one person
+	maxSmallBody   = 64 << 10         // bytes
 )
 
 // Config configures a Server.
@@ -50,16 +53,17 @@ type Config struct {
 
 // Server signs people in and forwards their requests to the hub. It is safe for concurrent use.
 type Server struct {
-	cfg       Config
-	key       []byte
-	api       apiServer
-	rbac      *authoriser
-	hubs      *failover
-	signingIn chan struct{} // a place for each sign-in
+	cfg      Config
+	key      []byte
+	api      apiServer
+	rbac     *authoriser
+	hubs     *failover
+	creators *creators
+	unknown  chan struct{} // a place for each sign-in of somebody unknown
+	teams    chan struct{} // a place for each request of somebody who is no operator
 
 	mu       sync.Mutex
-	requests map[string]int // in progress, by user; guarded by mu
-	total    int            // guarded by mu
+	requests map[string]int // in progress, by shareOf; guarded by mu
 }
 
 // NewServer returns a Server. It does not connect to anything yet.
@@ -82,7 +86,8 @@ func NewServer(cfg Config) (*Server, error) {
 	}
 	return &Server{
 		cfg: cfg, key: key, api: api, rbac: rbac, hubs: &failover{hubs: cfg.Hubs, next: cfg.Transport},
-		signingIn: make(chan struct{}, maxSigningIn), requests: map[string]int{},
+		creators: &creators{}, unknown: make(chan struct{}, maxUnknown), teams: make(chan struct{}, maxRequests),
+		requests: map[string]int{},
 	}, nil
 }
 
@@ -132,7 +137,18 @@ func (s *Server) forward(w http.ResponseWriter, r *http.Request) error {
 	}
 	if voucher.Install == "" && len(voucher.Namespaces) == 0 {
 		return errorf(http.StatusForbidden,
-			"%s may not list Mappings in any namespace of this cluster; ask for the role view or edit in yours, which takes effect within a minute", user)
+			"%s may not list routes in any namespace of this cluster; ask for the role view or edit in yours, which takes effect within a minute", user)
+	}
+	if voucher.Install != httpapi.RightOperate {
+		select {
+		case s.teams <- struct{}{}:
+			defer func() { <-s.teams }()
+		default:
+			return errorf(http.StatusServiceUnavailable, "the collector has %d requests in progress; try again", maxRequests)
+		}
+	}
+	if err := readSmallBody(r); err != nil {
+		return errorf(http.StatusBadRequest, "read the request: %v", err)
 	}
 
 	ctx, cancel := context.WithCancel(r.Context())
@@ -164,6 +180,17 @@ func (s *Server) forward(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
+// readSmallBody reads a small body into memory. An HTTP/1 server closes the body when the answer begins, and a proxy that is still
+// looking for its end then breaks off that answer. Only streams begin so soon, and their requests are small.
+func readSmallBody(r *http.Request) error {
+	if r.ContentLength <= 0 || r.ContentLength > maxSmallBody {
+		return nil
+	}
+	body, err := io.ReadAll(r.Body)
+	r.Body = io.NopCloser(bytes.NewReader(body))
+	return err
+}
+
 func (s *Server) vouch(ctx context.Context, session session) (httpapi.Voucher, error) {
 	ctx, cancel := context.WithTimeout(ctx, askLimit)
 	defer cancel()
@@ -176,42 +203,51 @@ func (s *Server) vouch(ctx context.Context, session session) (httpapi.Voucher, e
 
 // awaitLoss returns when the person can no longer be shown to have the rights of a voucher, or ctx ends.
 func (s *Server) awaitLoss(ctx context.Context, session session, had httpapi.Voucher) {
-	ticker := time.NewTicker(s.cfg.Recheck)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
+	for sleep(ctx, s.cfg.Recheck) {
 		if has, err := s.vouch(ctx, session); err != nil || !keeps(has, had) {
 			return
 		}
 	}
 }
 
-// enter counts a request, unless there are too many.
+// sleep waits for a time, and reports whether it has passed before ctx ended.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(d):
+		return true
+	}
+}
+
+// shareOf returns the name under which the requests of a user are counted. The service accounts of a namespace count as one,
+// because its team can make any number of them.
+func shareOf(user string) string {
+	if strings.HasPrefix(user, "system:serviceaccount:") {
+		return user[:strings.LastIndexByte(user, ':')]
+	}
+	return user
+}
+
+// enter counts a request of a user, unless they have too many.
 func (s *Server) enter(user string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	switch {
-	case s.requests[user] >= maxOwnRequests:
-		return errorf(http.StatusTooManyRequests, "%s has %d requests in progress; end some, or try again", user, maxOwnRequests)
-	case s.total >= maxRequests:
-		return errorf(http.StatusServiceUnavailable, "the collector has %d requests in progress; try again", maxRequests)
+	share := shareOf(user)
+	if s.requests[share] >= maxOwnRequests {
+		return errorf(http.StatusTooManyRequests, "%s has %d requests in progress; end some, or try again", share, maxOwnRequests)
 	}
-	s.requests[user]++
-	s.total++
+	s.requests[share]++
 	return nil
 }
 
 func (s *Server) leave(user string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.total--
-	s.requests[user]--
-	if s.requests[user] == 0 {
-		delete(s.requests, user)
+	share := shareOf(user)
+	s.requests[share]--
+	if s.requests[share] == 0 {
+		delete(s.requests, share)
 	}
 }
 

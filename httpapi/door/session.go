@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"sync"
 	"time"
 
 	"k8s.io/apimachinery/pkg/util/validation"
@@ -86,14 +87,14 @@ func (s *Server) signIn(w http.ResponseWriter, r *http.Request) error {
 
 // redeem returns who created the signing request of a secret. It deletes the request, so a secret counts once.
 func (s *Server) redeem(ctx context.Context, secret string) (person, error) {
-	select {
-	case s.signingIn <- struct{}{}:
-		defer func() { <-s.signingIn }()
-	case <-ctx.Done():
-		return person{}, errorf(http.StatusServiceUnavailable, "too many people are signing in; try again")
+	name := requestName(s.cfg.Service, secret)
+	leave, err := s.admit(ctx, name)
+	if err != nil {
+		return person{}, err
 	}
+	defer leave()
 	invalid := errorf(http.StatusUnauthorized, "the CertificateSigningRequest for signing in is unknown, used or too old; run the command again")
-	path := signingRequests + "/" + requestName(s.cfg.Service, secret)
+	path := signingRequests + "/" + name
 	var request signingRequest
 	now, err := s.api.call(ctx, http.MethodGet, path, nil, &request)
 	if err == nil {
@@ -113,16 +114,12 @@ func (s *Server) redeem(ctx context.Context, secret string) (person, error) {
 	return request.Spec.person, nil
 }
 
-// Run deletes the signing requests of sign-ins that were not finished, until ctx ends.
+// Run watches signing requests, and deletes those of sign-ins that were not finished, until ctx ends.
 func (s *Server) Run(ctx context.Context) {
-	ticker := time.NewTicker(s.cfg.Recheck)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	watching.Go(func() { s.watchRequests(ctx) })
+	for sleep(ctx, s.cfg.Recheck) {
 		if err := s.sweep(ctx); err != nil && ctx.Err() == nil {
 			s.cfg.Logger.WarnContext(ctx, "cannot delete unused sign-in requests", slog.Any("err", err))
 		}

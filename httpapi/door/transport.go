@@ -85,7 +85,8 @@ func (t *transport) send(r *http.Request) (*http.Response, error) {
 	uri := strings.TrimPrefix(r.URL.RequestURI(), base.EscapedPath())
 	path, _, _ := strings.Cut(uri, "?")
 	out := r.Clone(r.Context())
-	if out.URL, err = url.Parse(t.api.base + proxyPath(service) + path); err != nil { // the path is for the audit log
+	out.URL, err = url.Parse(t.api.base + proxyPath(service) + path) // the path is for the audit log
+	if err != nil {
 		return nil, err
 	}
 	out.Header.Set(headerURI, uri)
@@ -143,12 +144,14 @@ func (t *transport) signedIn(ctx context.Context) (service, session string, err 
 		return "", "", ctx.Err()
 	}
 	if t.service == "" {
-		if t.service, err = t.find(ctx); err != nil {
+		t.service, err = t.find(ctx)
+		if err != nil {
 			return "", "", err
 		}
 	}
 	if now := time.Now().Round(0); now.After(t.renewAt) { // the wall clock, which runs on while a laptop sleeps
-		if t.session, err = t.signIn(ctx); err != nil {
+		t.session, err = t.signIn(ctx)
+		if err != nil {
 			return "", "", err
 		}
 		t.renewAt = now.Add(sessionLife * 3 / 4)

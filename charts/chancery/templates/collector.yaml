@@ -166,7 +166,7 @@ rules:
 # Who signs in, and what they may do.
 - apiGroups: [certificates.k8s.io]
   resources: [certificatesigningrequests]
-  verbs: [get, list, delete]
+  verbs: [get, list, watch, delete]
 - apiGroups: [authorization.k8s.io]
   resources: [subjectaccessreviews]
   verbs: [create]
