@@ -104,11 +104,8 @@ func TestRollback(t *testing.T) {
 	r := start(t)
 	r.tell(mapping(r.east, "shop", "cart", "cart-staging"))
 	b := r.browser(operator)
-	plan := b.read("/rollback?object="+cart, "<del>cart-staging</del> → <ins>cart-v1</ins>", `name="force" required`)
+	plan := b.read("/rollback?object="+cart, "<del>cart-staging</del> → <ins>cart-v1</ins>")
 	form := b.formOf(plan, "/rollback", "reason", "customers see staging")
-	// The cluster has no Services, so the restore point lacks one.
-	b.want(b.send(http.MethodPost, "/rollback", form), "without force", http.StatusConflict, "no longer exists")
-	form.Set("force", "on")
 
 	guest := r.browser(viewer)
 	guest.read("/rollback?object="+cart, "You may not roll this back")

@@ -17,36 +17,27 @@ import (
 // ErrNoCredentials if the request does not try that way. Any other error refuses the request, and is shown to the client.
 type Authenticator func(r *http.Request) (Caller, error)
 
-// forbidden tells a caller which right is missing, and how to get it.
+// forbidden tells a caller which right is missing.
 func forbidden(c Caller, r Right) string {
-	if !slices.Contains(pki.Roles, pki.Role(c.Source)) {
-		return fmt.Sprintf("%s lacks the right to %s; chancery whoami shows what you may do; ask an operator", c.Name, r)
+	name := c.Name
+	if slices.Contains(pki.Roles, pki.Role(c.Source)) {
+		name = "role " + c.Source + " of " + name
 	}
-	out := fmt.Sprintf("role %s of %s lacks the right to %s", c.Source, c.Name, r)
-	switch r {
-	case rightHold:
-		return out + "; ask an operator, or get a certificate from: chancery pki issue --role holder --namespaces CLUSTER/NAMESPACE"
-	case rightView, rightFetch:
-		return out + "; ask an operator for a certificate from: chancery pki issue --role viewer"
-	case rightOperate:
-	}
-	return out + "; ask an operator, or get a certificate from: chancery pki issue --role operator"
+	return fmt.Sprintf("%s lacks the right to %s; ask an operator; see chancery whoami", name, r)
 }
 
 // identify says who asks, by the certificate. Signing on in another way would give
 // an identity with one of the same roles.
 func identify(r *http.Request) (pki.Identity, error) {
 	if r.TLS == nil {
-		return pki.Identity{}, fmt.Errorf("you are not signed in; use the certificate in client.yaml of the data directory, or one from: %s", issueAny)
+		return pki.Identity{}, errors.New("you are not signed in; use the certificate in client.yaml of the data directory, or ask an operator for one")
 	}
 	id, err := pki.PeerOf(*r.TLS)
 	if err != nil {
-		return id, fmt.Errorf("%w; issue a certificate with: %s", err, issueAny)
+		return id, fmt.Errorf("%w; ask an operator for a new certificate", err)
 	}
 	return id, nil
 }
-
-const issueAny = "chancery pki issue --role operator|holder|viewer"
 
 // Authenticate returns who makes a request. It tries Config.Authenticators, and then the client's
 // certificate.
@@ -89,7 +80,7 @@ func (a *API) serve(w http.ResponseWriter, r *http.Request, c Caller) {
 		problem(w, http.StatusForbidden, forbidden(c, rightView))
 		return
 	}
-	ctx := withCaller(r.Context(), c)
+	ctx := a.server.withOwnHosts(withCaller(r.Context(), c))
 	if !c.Until.IsZero() {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithDeadline(ctx, c.Until)

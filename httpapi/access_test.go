@@ -113,7 +113,7 @@ func TestAccess(t *testing.T) {
 			switch {
 			case allowed == refused:
 				t.Errorf("%s as %s: %d %.300s", operation, role, resp.StatusCode, text)
-			case refused && (resp.Header.Get("Content-Type") != "application/problem+json" || !strings.Contains(text, "lacks the right to ") || !strings.Contains(text, "chancery pki issue --role ")):
+			case refused && (resp.Header.Get("Content-Type") != "application/problem+json" || !strings.Contains(text, "lacks the right to ") || !strings.Contains(text, `"do":"see-whoami"`)):
 				t.Errorf("%s as %s: the problem does not say what is missing, or no remedy: %s", operation, role, text)
 			case strings.Contains(path, "%2F") && resp.StatusCode < 400:
 				t.Errorf("%s as %s leads out of chunks: %d", operation, role, resp.StatusCode)
@@ -123,7 +123,7 @@ func TestAccess(t *testing.T) {
 	// Without TLS there is nobody.
 	w := httptest.NewRecorder()
 	httpapi.New(httpapi.Config{Hub: in.Hub, Ledger: in.Store, Snapshots: in.Snapshots}).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/v1/status", nil))
-	if w.Code != http.StatusUnauthorized || !strings.Contains(w.Body.String(), "chancery pki issue") {
+	if w.Code != http.StatusUnauthorized || !strings.Contains(w.Body.String(), "ask an operator") {
 		t.Errorf("without TLS: %d %s", w.Code, w.Body)
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"reflect"
 	"regexp"
-	"slices"
 	"strings"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -14,11 +13,12 @@ import (
 
 // Action is what somebody can do next. A page makes a button or a link of it, and the command line a command.
 type Action struct {
-	Do        Verb   `json:"do" enum:"release-hold,unfreeze,approve-proposal,approve-deletions,resume,promote,promote-full,resume-rollout,promote-upgrade,verify,see-status,see-objects,see-deletions,see-findings,see-edges,see-clusters,see-tokens,see-revisions,see-holds,see-rollouts,see-rollout,see-history,see-losses,see-diff"`
-	ID        string `json:"id,omitempty" doc:"of the hold, proposal or rollout, or the pool of an upgrade"`
+	Do        Verb   `json:"do" enum:"release-hold,unfreeze,approve-proposal,approve-deletions,resume,promote,promote-full,resume-rollout,promote-upgrade,verify,see-status,see-objects,see-deletions,see-findings,see-edges,see-clusters,see-tokens,see-revisions,see-holds,see-rollouts,see-rollout,see-history,see-losses,see-diff,see-hold,see-revision,see-whoami"`
+	ID        string `json:"id,omitempty" doc:"of the hold, proposal, rollout or revision, or the pool of an upgrade"`
 	Fleet     string `json:"fleet,omitempty"`
 	Cluster   string `json:"cluster,omitempty"`
 	Namespace string `json:"namespace,omitempty"`
+	Kind      string `json:"kind,omitempty" doc:"of the objects to see"`
 	Object    string `json:"object,omitempty"`
 }
 
@@ -54,29 +54,34 @@ const (
 	SeeHistory   Verb = "see-history"
 	SeeLosses    Verb = "see-losses"
 	SeeDiff      Verb = "see-diff"
+	SeeHold      Verb = "see-hold" // or proposal
+	SeeRevision  Verb = "see-revision"
+	SeeWhoAmI    Verb = "see-whoami"
 )
 
-// commands has the commands of each verb, the usual one first. ID stands for the action's.
-var commands = map[Verb][]string{
-	DoReleaseHold: {"hold release ID"}, DoUnfreeze: {"unfreeze ID"}, DoApproveProposal: {"hold approve ID"}, DoApproveDeletions: {"approve"},
-	DoResume: {"resume"}, DoVerify: {"verify"},
-	DoPromote: {"rollout promote ID"}, DoPromoteFull: {"rollout promote ID --full"}, DoResumeRollout: {"rollout resume ID"},
-	DoPromoteUpgrade: {"rollout promote --upgrade ID"},
+// commands has the command of each verb. ID stands for the action's.
+var commands = map[Verb]string{
+	DoReleaseHold: "hold release ID", DoUnfreeze: "unfreeze ID", DoApproveProposal: "hold approve ID", DoApproveDeletions: "approve",
+	DoResume: "resume", DoVerify: "verify",
+	DoPromote: "rollout promote ID", DoPromoteFull: "rollout promote ID --full", DoResumeRollout: "rollout resume ID",
+	DoPromoteUpgrade: "rollout promote --upgrade ID",
 
-	SeeStatus: {"status"}, SeeObjects: {"get objects"}, SeeDeletions: {"get --state deleted"}, SeeFindings: {"get findings"},
-	SeeEdges: {"get edges"}, SeeClusters: {"get clusters", "clusters ls"}, SeeTokens: {"token ls"}, SeeRevisions: {"get revisions"},
-	SeeHolds: {"hold ls"}, SeeRollouts: {"get rollouts", "rollout ls"}, SeeRollout: {"rollout status ID", "rollout show ID"},
-	SeeHistory: {"history"}, SeeLosses: {"history --type lost"}, SeeDiff: {"diff"},
+	SeeStatus: "status", SeeObjects: "get objects", SeeDeletions: "get --state deleted", SeeFindings: "get findings",
+	SeeEdges: "get edges", SeeClusters: "get clusters", SeeTokens: "token ls", SeeRevisions: "get revisions", SeeRevision: "show ID",
+	SeeHolds: "hold ls", SeeHold: "hold show ID", SeeRollouts: "get rollouts", SeeRollout: "rollout status ID",
+	SeeHistory: "history", SeeLosses: "history --type lost", SeeDiff: "diff", SeeWhoAmI: "whoami",
 }
 
 // Command returns the command that does the action, without the flags that choose an install or a fleet. It returns "" for nil, and
 // for a verb of a newer hub.
 func (a *Action) Command() string {
-	if a == nil || commands[a.Do] == nil {
+	if a == nil || commands[a.Do] == "" {
 		return ""
 	}
-	command := "chancery " + strings.Replace(commands[a.Do][0], "ID", a.ID, 1)
+	command := "chancery " + strings.Replace(commands[a.Do], "ID", a.ID, 1)
 	switch {
+	case a.Do == SeeObjects && a.Kind != "":
+		command = "chancery get " + a.Kind
 	case a.Do != DoApproveDeletions:
 	case a.Object != "":
 		command += " " + a.Object
@@ -116,7 +121,7 @@ func (n Note) String() string { return n.Next.After(n.Text) }
 // The hub writes the same messages to logs and to the status of objects in Kubernetes, where a command is the only way to say what
 // to do next. The API has its clients word that, so it takes these endings off.
 var (
-	endsInCommand  = regexp.MustCompile(`(?s)^(.*); (?:see|run) chancery ([a-z -]+?)(?: (\d+))?$`)
+	endsInCommand  = regexp.MustCompile(`(?s)^(.*); (?:see|run) chancery ([\w. -]+?)(?: ([hpr]?\d+))?$`)
 	endsInApproval = regexp.MustCompile(`(?s)^(.*until) an operator runs: chancery approve \S+$`)
 	endsInRelease  = regexp.MustCompile(`(?s)^(.*)run chancery hold release (h\d+)(; it expires at \S+)?$`)
 )
@@ -134,10 +139,13 @@ func noteOf(message string) Note {
 	if m[3] != "" {
 		m[2] += " ID"
 	}
-	for verb, forms := range commands {
-		if slices.Contains(forms, m[2]) && (verb.looks() || verb == DoVerify) {
+	for verb, command := range commands {
+		if command == m[2] && (verb.looks() || verb == DoVerify) {
 			return Note{m[1], &Action{Do: verb, ID: m[3]}}
 		}
+	}
+	if kind, ok := strings.CutPrefix(m[2], "get "); ok && IsKind(kind) {
+		return Note{m[1], &Action{Do: SeeObjects, Kind: kind}}
 	}
 	return Note{Text: message}
 }
@@ -162,15 +170,19 @@ type problemWithAction struct {
 	Next *Action `json:"next,omitempty"`
 }
 
-// addActions is a huma.Transformer that moves the command at the end of a problem's detail into its field next.
+// newProblem moves the command at the end of a problem's detail into its field next.
+func newProblem(p huma.ErrorModel) *problemWithAction {
+	note := noteOf(p.Detail)
+	p.Detail = note.Text
+	return &problemWithAction{ErrorModel: p, Next: note.Next}
+}
+
+// addActions is a huma.Transformer that applies newProblem.
 func addActions(_ huma.Context, _ string, answer any) (any, error) {
-	p, ok := answer.(*huma.ErrorModel)
-	if !ok {
-		return answer, nil
+	if p, ok := answer.(*huma.ErrorModel); ok {
+		return newProblem(*p), nil
 	}
-	out, note := problemWithAction{ErrorModel: *p}, noteOf(p.Detail)
-	out.Detail, out.Next = note.Text, note.Next
-	return &out, nil
+	return answer, nil
 }
 
 // describeActions adds the field next to the schema of problems. An operation must have been registered.

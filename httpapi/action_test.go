@@ -21,6 +21,7 @@ func (in *install) noCommands() {
 	web, command := in.web(pki.Operator), regexp.MustCompile(`.{0,80}(chancery|kubectl) [a-z].{0,40}`)
 	for _, path := range []string{
 		"status", "objects", "findings", "holds", "holds/h1", "rollouts", "history", "clusters", "edges", "revisions/999", "objects/east/Mapping/a/b",
+		"wait", "wait?object=mapping/none", "blame?object=r1", "blame?object=h1", "blame?object=none", "blame?object=mappings", "objects?kind=pods",
 	} {
 		resp, err := web.Get(in.url + "/v1/" + path)
 		if err != nil {
@@ -44,7 +45,7 @@ func TestActions(t *testing.T) {
 	if got := s.PendingDeletions[0].Next.Command(); got != "chancery approve --cluster east --namespace default" {
 		t.Error(got)
 	}
-	c := r.client(pki.Viewer)
+	c := r.client(pki.Operator)
 	for team, what := range map[string]string{"shop": "changed", "wiki": "created"} {
 		one := pageOf[httpapi.Rollout](t, c, "/v1/rollouts", "namespace="+team).Items[0]
 		promote := httpapi.Action{Do: httpapi.DoPromote, ID: fmt.Sprint(one.ID), Fleet: "default"}
@@ -84,4 +85,36 @@ func TestReplacedEdgesLeave(t *testing.T) {
 	see("[east/dies east/stays east/stops edge-1]", "east/dies", "east/stays", "east/stops")
 	see("[east/dies east/stays edge-1]", "east/stays")
 	see("[east/new east/stays edge-1]", "east/stays", "east/new")
+}
+
+// TestOnlyPermittedActionsAreSuggested: a hint that would be refused is no hint.
+func TestOnlyPermittedActionsAreSuggested(t *testing.T) {
+	in := start(t)
+	in.tell(in.east.gateway()...)
+	in.settled(0)
+	for _, role := range []pki.Role{pki.Holder, pki.Operator} { // h1 and h2
+		if _, err := in.client(role).Freeze(t.Context(), httpapi.FreezeCommand{Cluster: "east", Namespace: "default", Reason: "sale"}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	in.tell(in.east.remove("Listener", "http"))
+	in.waitStatus(func(s httpapi.Status) bool { return len(s.PendingDeletions) > 0 && len(s.Holds) == 2 })
+	for role, want := range map[pki.Role]string{
+		pki.Operator: "[chancery unfreeze h1 chancery unfreeze h2 chancery approve --cluster east --namespace default]",
+		pki.Holder:   "[chancery unfreeze h1  ]",
+		pki.Viewer:   "[  ]",
+	} {
+		s := get[httpapi.Status](t, in.client(role), "/v1/status")
+		if got := fmt.Sprint([]string{s.Holds[0].Next.Command(), s.Holds[1].Next.Command(), s.PendingDeletions[0].Next.Command()}); got != want {
+			t.Errorf("%s: %s, want %s", role, got, want)
+		}
+	}
+}
+
+func TestPlural(t *testing.T) {
+	for kind, want := range map[string]string{"Gateway": "gateways", "BackendTLSPolicy": "backendtlspolicies", "Ingress": "ingresses"} {
+		if got := httpapi.Plural(kind); got != want || !httpapi.IsKind(want) {
+			t.Errorf("%s: %s, want %s", kind, got, want)
+		}
+	}
 }

@@ -2,8 +2,6 @@ package httpapi
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 	"net/http"
 	"reflect"
 	"strconv"
@@ -65,18 +63,5 @@ func (s *server) sendChanges(ctx context.Context, send sender) error {
 // FollowChanges calls each at once, and then whenever answers may have changed, at most twice a second, until ctx
 // ends or each returns an error. It returns nil if ctx ended.
 func (c *Client) FollowChanges(ctx context.Context, each func(Change) error) error {
-	err := c.follow(ctx, http.MethodGet, changesPath, nil, func(_ string, data []byte) error {
-		var change Change
-		if err := json.Unmarshal(data, &change); err != nil {
-			return fmt.Errorf("change cannot be read: %w", err)
-		}
-		return each(change)
-	})
-	switch {
-	case ctx.Err() != nil:
-		return nil //nolint:nilerr // it ended as asked
-	case err == nil:
-		return errStreamEnded
-	}
-	return err
+	return followAll(ctx, c, changesPath, nil, each)
 }

@@ -172,12 +172,27 @@ func (c *Client) broken(err error) error {
 	return fmt.Errorf("reach %s: %w; check that the hub or chancery serve is running, and that --server, --client or --data names the right one", c.base, err)
 }
 
-// follow calls each with the events of a stream until it ends.
-func (c *Client) follow(ctx context.Context, method, path string, query url.Values, each func(name string, data []byte) error) error {
-	return c.followWith(ctx, method, path, query, []byte("{}"), each)
+// followAll calls each with the events of a stream that has no end, until ctx ends or each returns an error. It returns nil if
+// ctx ended.
+func followAll[T any](ctx context.Context, c *Client, path string, query url.Values, each func(T) error) error {
+	err := c.follow(ctx, http.MethodGet, path, query, nil, func(_ string, data []byte) error {
+		var event T
+		if err := json.Unmarshal(data, &event); err != nil {
+			return fmt.Errorf("an event of %s cannot be read: %w", path, err)
+		}
+		return each(event)
+	})
+	switch {
+	case ctx.Err() != nil:
+		return nil //nolint:nilerr // it ended as asked
+	case err == nil:
+		return errStreamEnded
+	}
+	return err
 }
 
-func (c *Client) followWith(ctx context.Context, method, path string, query url.Values, in []byte, each func(name string, data []byte) error) error {
+// follow calls each with the events of a stream until it ends.
+func (c *Client) follow(ctx context.Context, method, path string, query url.Values, in []byte, each func(name string, data []byte) error) error {
 	resp, err := c.send(ctx, method, path, query, in)
 	if err != nil {
 		return err
@@ -226,20 +241,7 @@ var errStreamEnded = errors.New("the server ended the stream; start again")
 // error.
 func (c *Client) FollowHistory(ctx context.Context, q url.Values, each func(Event) error) error {
 	q.Set("watch", "true")
-	err := c.follow(ctx, http.MethodGet, "/v1/history", q, func(_ string, data []byte) error {
-		var e Event
-		if err := json.Unmarshal(data, &e); err != nil {
-			return fmt.Errorf("event cannot be read: %w", err)
-		}
-		return each(e)
-	})
-	switch {
-	case ctx.Err() != nil:
-		return nil //nolint:nilerr // it ended as asked
-	case err == nil:
-		return errStreamEnded
-	}
-	return err
+	return followAll(ctx, c, "/v1/history", q, each)
 }
 
 // Verify verifies the ledger. It calls progress with the position reached.
@@ -256,7 +258,7 @@ func followResult[T any](ctx context.Context, c *Client, path string, command an
 	if err != nil {
 		return none, err
 	}
-	err = c.followWith(ctx, http.MethodPost, path, nil, in, func(name string, data []byte) error {
+	err = c.follow(ctx, http.MethodPost, path, nil, in, func(name string, data []byte) error {
 		switch name {
 		case "progress":
 			var p Progress

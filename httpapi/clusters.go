@@ -169,7 +169,8 @@ func (s *server) planCluster(ctx context.Context, name ledger.ClusterName) (*bod
 	base := planBase(compiler) // it may wait for a compile, which does not hold up the hub
 	base.Settings, base.Overlay.Held = settings, held
 	var err error
-	if out.Plan, err = plan.OfRecorded(base, changes, standings()); err != nil {
+	out.Plan, err = plan.OfRecorded(base, changes, standings())
+	if err != nil {
 		return nil, huma.Error500InternalServerError(err.Error() + "; run chancery verify")
 	}
 	next := "drained"

@@ -207,7 +207,8 @@ func Verify(ctx context.Context, l *boltstore.Store, by boltstore.Evidence, prog
 		return out, err
 	}
 	out.OK, out.Position, out.Root = true, out.Size, root.String()
-	if out.Dropped, err = l.Dropped(); err != nil {
+	out.Dropped, err = l.Dropped()
+	if err != nil {
 		return out, err
 	}
 	notes, err := l.Checkpoints(1)

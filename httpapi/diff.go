@@ -192,7 +192,7 @@ func (s *server) holdsBetween(ctx context.Context, d *Diff, a, b ledger.Position
 			if freeze, ok := x.Scope(pos); ok && !sightOf(ctx).overlaps(freeze) {
 				continue
 			}
-			view, about := eventOf(pos, e), x.About(pos, e)
+			view, about := sightOf(ctx).event(x, pos, e), x.About(pos, e)
 			if view.Type == projector.DeletionApprovalDecision && len(about) > 0 {
 				view.Summary = "its deletion"
 			}

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"net/http"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -79,6 +81,9 @@ func (s *server) explain(ctx context.Context, p ExplainCommand) (*body[explain.E
 		return out
 	}
 	e, err := explain.Explain(explain.Question{Request: p.Request, Snapshot: snapshot, Sources: sources, Limit: p.Limit, All: p.All})
+	if r := s.redactorFor(live); r.limited && err == nil {
+		e.Tried, err = ownRoutes(r, p.Request, snapshot)
+	}
 	switch {
 	case failed != nil:
 		return nil, failed
@@ -115,6 +120,12 @@ func (s *server) explain(ctx context.Context, p ExplainCommand) (*body[explain.E
 		}
 	})
 	return &body[explain.Explanation]{e}, nil
+}
+
+// ownRoutes counts the routes of the caller that Envoy tries for a request.
+func ownRoutes(r redactor, request explain.Request, snapshot *projector.Snapshot) (int, error) {
+	all, err := explain.Explain(explain.Question{Request: request, Snapshot: snapshot, Limit: math.MaxInt, All: true})
+	return len(slices.DeleteFunc(all.Routes, r.hidesTried)), err
 }
 
 // heldBy names a hold with who made it, and why.

@@ -98,7 +98,7 @@ func (s *server) export(ctx context.Context, w io.Writer, sel selector) error {
 		if err := s.look(ctx, sel, func(x *history.Index) error {
 			for _, entry := range entries {
 				e, err := entry.Header()
-				if err == nil && sel.match(x, entry.Position, e) && redactor.exportable(e) {
+				if err == nil && sel.match(x, entry.Position, e) && redactor.exportable(x, entry.Position, e) {
 					err = exported(&lines, entry, e)
 				}
 				if err != nil {

@@ -88,11 +88,12 @@ func (s *server) fleetOf(ctx context.Context, fleet, cluster string) (string, er
 	if fleet != "" || cluster == "" || momentOf(ctx) != nil {
 		return fleet, nil
 	}
-	return fleet, s.inspectLive(ctx, func(in hub.Inside) {
+	err := s.inspectLive(ctx, func(in hub.Inside) {
 		if _, known := in.State.Clusters[ledger.ClusterName(cluster)]; known && len(in.Views) > 1 {
 			fleet = string(in.State.FleetOf(ledger.ClusterName(cluster)))
 		}
 	})
+	return fleet, err
 }
 
 // statusOfAll sums up several fleets.

@@ -111,7 +111,7 @@ func (f Front) serve(w http.ResponseWriter, r *http.Request, h http.Handler, cli
 			p.Out.Header.Set(headerClient, client)
 		},
 		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
-			problem(w, http.StatusGatewayTimeout, fmt.Sprintf("replica %s of the hub did not answer: %v; check in chancery history whether the command was recorded, and try again", name, err))
+			problem(w, http.StatusGatewayTimeout, fmt.Sprintf("replica %s of the hub did not answer: %v; send the command again if it is not recorded; see chancery history", name, err))
 		},
 	}
 	proxy.ServeHTTP(w, r)

@@ -116,7 +116,7 @@ func (s selector) match(x *history.Index, pos ledger.Position, e ledger.Event) b
 		!s.Since.IsZero() && e.Time.Before(s.Since), !s.Until.IsZero() && e.Time.After(s.Until),
 		s.Actor != "" && !strings.Contains(strings.ToLower(e.Actor.Name), strings.ToLower(s.Actor)):
 		return false
-	case len(s.search.words) > 0 && !s.search.finds(eventOf(pos, e)):
+	case len(s.search.words) > 0 && !s.search.finds(s.sight.event(x, pos, e)):
 		return false
 	case !s.ofObjects() && (s.Cluster == "" || s.Cluster == string(e.ID.Cluster)):
 		return true
@@ -276,7 +276,7 @@ func (s *server) backward(ctx context.Context, sel selector, pos ledger.Position
 					}
 					passed++
 					if entry.Position != pos || passed > skip {
-						out.Items = append(out.Items, eventOf(entry.Position, e))
+						out.Items = append(out.Items, sel.sight.event(x, entry.Position, e))
 					}
 				}
 			}
@@ -396,7 +396,7 @@ func (s *server) follow(ctx context.Context, sel selector, pos ledger.Position, 
 					pos = entry.Position
 					for _, e := range withDeletions(x, pos, e) {
 						if sel.match(x, pos, e) {
-							found = append(found, eventOf(pos, e))
+							found = append(found, sel.sight.event(x, pos, e))
 						}
 					}
 				}
@@ -451,7 +451,8 @@ func (s *server) outcomes(ctx context.Context, events []Event) error {
 			}
 			if e.Object != "" && c.next == 0 { // it may be on an earlier page, or not have been selected
 				var err error
-				if c.next, err = s.nextVersion(c.key, e.Position); err != nil {
+				c.next, err = s.nextVersion(c.key, e.Position)
+				if err != nil {
 					return err
 				}
 			}

@@ -225,7 +225,8 @@ func (s *server) rollbackFleet(ctx context.Context, c *RollbackCommand) error {
 	r := command.RollbackRequest{Only: federation.Scope{Cluster: ledger.ClusterName(c.Cluster), Namespace: c.Namespace}}
 	var err error
 	if c.Fleet == "" && len(c.Objects) > 0 {
-		if r.Objects, err = s.named(ctx, "", r.Only.Has, c.Objects); err != nil {
+		r.Objects, err = s.named(ctx, "", r.Only.Has, c.Objects)
+		if err != nil {
 			return err
 		}
 	}
@@ -268,7 +269,8 @@ func (s *server) rollbackRequest(ctx context.Context, c *RollbackCommand) (comma
 	if len(c.Objects) == 0 {
 		return r, nil
 	}
-	if r.Objects, err = s.named(ctx, c.Fleet, r.Only.Has, c.Objects); err != nil {
+	r.Objects, err = s.named(ctx, c.Fleet, r.Only.Has, c.Objects)
+	if err != nil {
 		return r, err
 	}
 	if r.To == 0 && r.At.IsZero() && r.Position == 0 {
@@ -293,7 +295,8 @@ func (s *server) named(ctx context.Context, fleet string, fits func(ledger.Objec
 			return nil, err
 		}
 		for _, k := range found {
-			if k.Cluster = found[0].Cluster; k != found[0] {
+			k.Cluster = found[0].Cluster
+			if k != found[0] {
 				return nil, ambiguous(word, found)
 			}
 		}
@@ -397,7 +400,8 @@ func (s *server) preview(ctx context.Context, p command.RollbackPlan) (out Rollb
 		d.Objects = append(d.Objects, ObjectDiff{Object: o.Object.String()})
 	}
 	if len(p.Objects) > 0 || p.Pin {
-		if out.Effect, err = s.parts(ctx, string(p.Fleet), &d, p.Before, p.After); err != nil {
+		out.Effect, err = s.parts(ctx, string(p.Fleet), &d, p.Before, p.After)
+		if err != nil {
 			return out, err
 		}
 	}

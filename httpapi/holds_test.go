@@ -314,3 +314,18 @@ func TestRollbackBounds(t *testing.T) {
 		}
 	}
 }
+
+// TestANameInDNSIsNotMissing: only a Service that existed at the restore point can be gone.
+func TestANameInDNSIsNotMissing(t *testing.T) {
+	in := start(t)
+	in.tell(in.east.gateway()...)
+	in.tell(in.east.mapping("shop", "shop.example"))
+	good := in.settled(0).Newest
+	in.tell(in.east.mapping("shop", "10.0.0.9"), in.east.mapping("web", "10.0.0.9"),
+		in.east.Delete(ledger.ObjectKey{Cluster: "east", Kind: "Service", Namespace: "default", Name: "web"}))
+	in.settled(good)
+	p, err := in.client(pki.Operator).PlanRollback(t.Context(), httpapi.RollbackCommand{To: good, Objects: []string{"mapping/shop", "mapping/web"}})
+	if err != nil || len(p.Objects) != 2 || len(p.Missing) != 1 || !strings.Contains(p.Missing[0], "Service default/web") {
+		t.Errorf("%d objects, missing %q: %v", len(p.Objects), p.Missing, err)
+	}
+}

@@ -162,10 +162,12 @@ func (s *server) join(ctx context.Context, c JoinCommand) (out Joined, err error
 	if err != nil || cluster.Pending {
 		return out, err
 	}
-	if out.Collector, err = s.Authority.Certify(pki.Collector, c.Cluster, c.Collector, memberLifetime); err != nil {
+	out.Collector, err = s.Authority.Certify(pki.Collector, c.Cluster, c.Collector, memberLifetime)
+	if err != nil {
 		return out, err
 	}
-	if out.Edge, err = s.Authority.Certify(pki.Edge, c.Cluster, c.Edge, memberLifetime); err != nil {
+	out.Edge, err = s.Authority.Certify(pki.Edge, c.Cluster, c.Edge, memberLifetime)
+	if err != nil {
 		return out, err
 	}
 	out.CA, out.Decision = s.Authority.CA(), s.Authority.DecisionPublic()

@@ -91,7 +91,7 @@ var shortKinds = map[string]string{
 // Plural returns the plural of a kind, in lower case.
 func Plural(kind string) string {
 	kind = strings.ToLower(kind)
-	if stem, ok := strings.CutSuffix(kind, "y"); ok {
+	if stem, ok := strings.CutSuffix(kind, "y"); ok && !strings.HasSuffix(stem, "a") {
 		return stem + "ies"
 	}
 	if strings.HasSuffix(kind, "s") {
@@ -121,7 +121,7 @@ func IsKind(word string) bool {
 // UnknownKind returns the error for a word that names no kind. It suggests the kind that was
 // probably meant, and wraps ErrInvalid.
 func UnknownKind(word string) error {
-	hint := "chancery get lists all objects with their kinds"
+	hint := "see chancery get objects"
 	if near := nearKind(word); near != "" {
 		hint = "did you mean " + near + "?"
 	}
@@ -137,15 +137,15 @@ func NoObject(word string) error {
 	case ofKind && kindMatches(kind, collector.GroupKind{Kind: "Hold"}) && numbered(name, "h"):
 		return NoObject(name)
 	case ofKind:
-		return &failure{kind: ErrNotFound, detail: fmt.Sprintf("there is no %s %.200q; chancery get %[1]s lists all", kind, name)}
+		return &failure{kind: ErrNotFound, detail: fmt.Sprintf("there is no %s %.200q; see chancery get %[1]s", kind, name)}
 	case numbered(word, "r"):
-		return &failure{kind: ErrNotFound, detail: fmt.Sprintf("there is no object %q; for a revision: chancery show %[1]s", word)}
+		return &failure{kind: ErrNotFound, detail: fmt.Sprintf("there is no object %q, and that is the name of a revision; see chancery show %[1]s", word)}
 	case numbered(word, "h"):
-		return &failure{kind: ErrNotFound, detail: fmt.Sprintf("there is no object %q; for a hold: chancery hold show %[1]s, and for holds that ended: chancery history --type release", word)}
+		return &failure{kind: ErrNotFound, detail: fmt.Sprintf("there is no object %q, and that is the name of a hold; see chancery hold show %[1]s", word)}
 	case near != "":
 		return &failure{kind: ErrInvalid, detail: fmt.Sprintf("there is no object and no kind %q; did you mean %s?", word, near)}
 	}
-	return &failure{kind: ErrNotFound, detail: fmt.Sprintf("there is no object %.200q; chancery get lists all", word)}
+	return &failure{kind: ErrNotFound, detail: fmt.Sprintf("there is no object %.200q; see chancery get objects", word)}
 }
 
 // numbered reports whether a word is a prefix with a number, such as r42.
@@ -245,7 +245,7 @@ func WhichOne(kind string) error {
 			kind = strings.ToLower(gk.Kind)
 		}
 	}
-	return &failure{kind: ErrInvalid, detail: fmt.Sprintf("name one %s; chancery get %[1]s lists them", kind)}
+	return &failure{kind: ErrInvalid, detail: fmt.Sprintf("name one %s; see chancery get %[1]s", kind)}
 }
 
 // Ambiguous returns the error for a word that names several objects. It lists them, one per line,

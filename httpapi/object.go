@@ -157,7 +157,8 @@ func (s *server) blame(ctx context.Context, name string, in ScopeParam) (*body[B
 		return nil, err
 	}
 	v := served[k]
-	if out.Hold = v.hold; pin != nil {
+	out.Hold = v.hold
+	if pin != nil {
 		out.Hold = pin
 	}
 	if v.Object == nil {

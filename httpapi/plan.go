@@ -122,10 +122,20 @@ func (s *server) planFiles(ctx context.Context, p PlanFilesCommand) (*body[FileP
 		if sightOf(ctx).lacks(k) {
 			return nil, huma.Error403Forbidden(fmt.Sprintf("%.63s %.253s is outside the namespaces that you may view; see chancery whoami", k.Kind, k.Name))
 		}
+		sightOf(ctx).addHosts(o.Object)
 		keys, raws = append(keys, k), append(raws, o.Object)
 	}
-	if out.Plan, err = plan.MakeForInstall(base, plan.Change{Put: compile.Objects(keys, raws), Prune: p.Prune}); err != nil {
+	out.Plan, err = plan.MakeForInstall(base, plan.Change{Put: compile.Objects(keys, raws), Prune: p.Prune})
+	if err != nil {
 		return nil, huma.Error500InternalServerError(fmt.Sprintf("%v; run chancery verify", err))
+	}
+	for _, o := range out.Objects {
+		for _, remarks := range [][]plan.Remark{o.Findings, o.Fixed} {
+			for i, r := range remarks {
+				f := withAction(Finding{Code: string(r.Code), Object: o.Key, Message: r.Message, Remedy: r.Remedy})
+				remarks[i].Message, remarks[i].Remedy = f.Message, f.Remedy
+			}
+		}
 	}
 	return &body[FilePlan]{out}, nil
 }

@@ -484,7 +484,8 @@ func (s *server) resources(ctx context.Context, p resourcesParams) (*body[List[R
 			}
 			v := Resource{Type: t.String(), Name: r.Name, Version: r.Version.String(), Bytes: len(r.Bytes)}
 			if p.Name != "" {
-				if v.Body, err = envoy.ToJSON(r, t); err != nil {
+				v.Body, err = envoy.ToJSON(r, t)
+				if err != nil {
 					return nil, huma.Error500InternalServerError(fmt.Sprintf("%s %s: %v; run chancery verify", t, r.Name, err))
 				}
 			}

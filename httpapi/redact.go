@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/command"
+	"github.com/chancery-dev/chancery/federation/history"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/effect"
@@ -97,6 +99,9 @@ func (r redactor) walk(v reflect.Value) {
 			}
 		}
 		v.SetLen(kept)
+		if parts, ok := v.Addr().Interface().(*[]explain.Difference); ok { // or they would count the hosts of others
+			*parts = distinct(*parts, func(d explain.Difference) string { return fmt.Sprint(d) })
+		}
 	case reflect.Struct:
 		r.special(v.Addr().Interface(), func() {
 			for i := range v.NumField() {
@@ -106,6 +111,17 @@ func (r redactor) walk(v reflect.Value) {
 			}
 		})
 	}
+}
+
+// distinct removes, in place, the items that have the same key as an earlier one.
+func distinct[T any](items []T, key func(T) string) []T {
+	seen := map[string]bool{}
+	return slices.DeleteFunc(items, func(item T) bool {
+		k := key(item)
+		repeated := seen[k]
+		seen[k] = true
+		return repeated
+	})
 }
 
 // ownerFields are the names of the fields that say which object a struct belongs to.
@@ -233,13 +249,26 @@ func (r redactor) special(v any, fields func()) {
 		if x.Message != "" {
 			x.Message = withheld
 		}
+		x.Routes = 0
+	case *Event:
+		if x.Type == federation.RevisionDecision {
+			x.Summary = totalRoutes.ReplaceAllString(x.Summary, "")
+		}
+		fields()
+	case *FilePlan:
+		x.RoutesBefore, x.Routes = 0, 0
+		fields()
+	case *huma.ErrorModel:
+		x.Detail = r.loss(x.Detail)
+		fields()
+	case *Review:
+		x.Outdated = r.loss(x.Outdated)
+		fields()
 	case *Story:
 		x.Events = slices.DeleteFunc(x.Events, func(e Event) bool { return !slices.Contains(ofRevision, e.Type) })
 		fields()
 	case *explain.Difference:
-		if x.Kind == "listener" { // teams share listeners
-			x.Details = nil
-		}
+		r.difference(x)
 		fields()
 	case *explain.Protection:
 		if len(x.From) > 0 && !slices.ContainsFunc(x.From, r.showsKey) {
@@ -261,8 +290,60 @@ func fromFinding(d projector.Delivery) bool {
 	return d == projector.DeliveryRejected || d == projector.DeliveryInactive
 }
 
+var (
+	totalRoutes = regexp.MustCompile(`\d+ routes?, `)
+	// passedRoute finds the route with which another has changed places.
+	passedRoute = regexp.MustCompile(`(?s)^(now tried (?:before|after)) .*`)
+	// These find what a rollback says about the configuration as a whole.
+	lostRoutes   = regexp.MustCompile(`\b\d+ of \d+ routes\b`)
+	lostRequests = regexp.MustCompile(`\brequests for .* would have no route`)
+	openHost     = regexp.MustCompile(`\bclients of (\S+).*? need no certificate`)
+)
+
+// difference removes the hosts and routes of others from a part of the caller's own object.
+func (r redactor) difference(d *explain.Difference) {
+	hosts := func(list string) string {
+		names := strings.Split(list, ", ")
+		for i, name := range names {
+			names[i] = r.host(name)
+		}
+		return strings.Join(distinct(names, func(name string) string { return name }), ", ")
+	}
+	switch d.Kind { //nolint:exhaustive // other parts have no hosts
+	case explain.ListenerPart: // teams share listeners
+		d.Details = nil
+	case explain.HostPart:
+		d.Name, d.On = hosts(d.Name), ""
+	case explain.RoutePart:
+		on, _, _ := strings.Cut(d.On, " of ") // a route table may be named after anybody's host
+		d.On = hosts(on)
+		for i, detail := range d.Details {
+			d.Details[i] = passedRoute.ReplaceAllString(detail, "$1 another route")
+		}
+	}
+}
+
+// loss returns a text about what a rollback loses or exposes, without the hosts, paths and numbers of others.
+func (r redactor) loss(text string) string {
+	text = lostRoutes.ReplaceAllString(text, "many routes")
+	text = lostRequests.ReplaceAllString(text, "some requests would have no route")
+	return openHost.ReplaceAllStringFunc(text, func(clause string) string {
+		if host := openHost.FindStringSubmatch(clause)[1]; r.host(host) == host {
+			return clause
+		}
+		return "clients of a host " + elsewhere + " need no certificate"
+	})
+}
+
 func (r redactor) preview(p *RollbackPreview, fields func()) {
-	for i, e := range p.Exposes { // the caller has to know that consent is needed
+	p.Loses = r.loss(p.Loses)
+	for i, line := range p.Missing { // the caller has to know that force is needed
+		if key, _, _ := strings.Cut(line, ": "); !r.showsKey(key) {
+			p.Missing[i] = "something " + elsewhere + " is missing"
+		}
+	}
+	for i, e := range p.Exposes { // or consent
+		p.Exposes[i].What = r.loss(e.What)
 		if e.Object != (ledger.ObjectKey{}) && r.lacks(e.Object) {
 			p.Exposes[i] = command.Exposure{What: "something " + elsewhere + " is exposed"}
 		}
@@ -276,40 +357,72 @@ func (r redactor) preview(p *RollbackPreview, fields func()) {
 	}
 }
 
+var (
+	// noteOnOthers finds the notes of an explanation that name or count hosts.
+	noteOnOthers = regexp.MustCompile(`^hosts there:|^\d+ more chains | is in each of these tables`)
+	routeNumber  = regexp.MustCompile(`\broute \d+\b`)
+	routesTried  = regexp.MustCompile(`\bnone of the \d+ routes\b`)
+)
+
 // explanation keeps the way of a request as far as it leads through the caller's own routes. Of the shared parts on
 // that way it keeps that they exist.
 func (r redactor) explanation(e *explain.Explanation) {
 	lost := func(c explain.Choice) bool { return !c.Won && !r.showsAny(c.From) }
 	e.Listeners, e.Chains, e.Hosts = slices.DeleteFunc(e.Listeners, lost), slices.DeleteFunc(e.Chains, lost), slices.DeleteFunc(e.Hosts, lost)
-	e.Notes = slices.DeleteFunc(e.Notes, func(n string) bool { return strings.HasPrefix(n, "hosts there:") })
+	e.Notes = slices.DeleteFunc(e.Notes, noteOnOthers.MatchString)
 	r.sharedParts(e)
 
 	var foreign []int // the indexes of others' routes that get requests
 	routes := e.Routes[:0]
 	for _, route := range e.Routes {
-		hidden := route.From != nil && !r.showsKey(route.From.Key) || route.From == nil && r.hidesRoute(route.Name)
 		switch {
-		case !hidden:
+		case !r.hidesTried(route):
 			routes = append(routes, route)
 		case route.Share > 0:
 			foreign = append(foreign, route.Index)
 			routes = append(routes, explain.Route{Index: route.Index, Name: elsewhere, Share: route.Share, Why: route.Why})
-		default:
-			e.Unlisted++
 		}
 	}
-	e.Routes = routes
+	e.Routes, e.Tried = routes, e.Tried+len(foreign) // server.explain has counted the caller's own
+	e.Unlisted = max(e.Tried-len(routes), 0)
 	all := len(e.Destinations)
 	e.Destinations = slices.DeleteFunc(e.Destinations, func(d explain.Destination) bool {
 		return slices.Contains(foreign, d.Route) || d.Route == 0 && !r.showsAny(d.From)
 	})
 	if len(foreign) > 0 || len(e.Destinations) < all {
-		e.Sentence = "a route " + elsewhere + " takes it; chancery get findings says whether it displaces one of yours"
+		e.Sentence = "a route " + elsewhere + " takes it; your findings say whether it displaces one of yours"
 		if len(e.Destinations) > 0 {
 			e.Sentence = "a route " + elsewhere + " takes a share of such requests"
 		}
 		e.Outcome, e.Status, e.GRPCStatus = explain.Unknown, 0, 0
 		e.Location, e.Body, e.Filters, e.Notes = "", "", nil, nil
+	}
+	renumber(e)
+}
+
+// hidesTried reports whether a route of an explanation is another team's.
+func (r redactor) hidesTried(route explain.Route) bool {
+	if route.From != nil {
+		return !r.showsKey(route.From.Key)
+	}
+	return r.hidesRoute(route.Name)
+}
+
+// renumber numbers the listed routes from 1, because their positions in the virtual host would count the routes of others.
+func renumber(e *explain.Explanation) {
+	numbers, words := map[int]int{}, map[string]string{}
+	for i, route := range e.Routes {
+		numbers[route.Index], words[fmt.Sprint("route ", route.Index)] = i+1, fmt.Sprint("route ", i+1)
+	}
+	reword := func(text string) string {
+		return routeNumber.ReplaceAllStringFunc(text, func(old string) string { return cmp.Or(words[old], "another route") })
+	}
+	e.Sentence = routesTried.ReplaceAllString(reword(e.Sentence), "no route")
+	for i, route := range e.Routes {
+		e.Routes[i].Index, e.Routes[i].Why = i+1, reword(route.Why)
+	}
+	for i, d := range e.Destinations {
+		e.Destinations[i].Route = numbers[d.Route]
 	}
 }
 
@@ -333,12 +446,14 @@ func (r redactor) sharedParts(e *explain.Explanation) {
 		e.Chains = nil
 	}
 	if e.Host != nil {
-		e.Sentence = strings.ReplaceAll(e.Sentence, "virtual host "+e.Host.Name, "virtual host "+e.Host.Domain)
-		e.Host.Name = e.Host.Domain
-	}
-	for i, c := range e.Hosts {
-		if c.Won {
-			e.Hosts[i].Name = c.Match
+		domain := r.host(e.Host.Domain)
+		e.Sentence = strings.ReplaceAll(e.Sentence, "virtual host "+e.Host.Name, "virtual host "+domain)
+		e.Host.Name, e.Host.Domain = domain, domain
+		for i, c := range e.Hosts {
+			e.Hosts[i].Why = "another virtual host fits better, and only one is searched"
+			if c.Won {
+				e.Hosts[i] = explain.Choice{Name: domain, Match: domain, Won: true, Why: "it fits best"}
+			}
 		}
 	}
 }
@@ -348,6 +463,9 @@ func (r redactor) showsAny(origins []explain.Origin) bool {
 }
 
 // exportable reports whether an event can be exported. It is signed, and so it is exported whole or not at all.
-func (r redactor) exportable(e ledger.Event) bool {
-	return !r.limited || !e.Type.IsDecision() || r.text(string(e.Data)) == string(e.Data)
+func (r redactor) exportable(x *history.Index, pos ledger.Position, e ledger.Event) bool {
+	if !r.limited || !e.Type.IsDecision() {
+		return true
+	}
+	return !r.sharesEvent(x, pos, e) && r.text(string(e.Data)) == string(e.Data)
 }

@@ -35,7 +35,8 @@ func (s *server) registerReplay(api huma.API) {
 		q := history.Query{From: p.Body.From, To: p.Body.To, Build: s.Build, Recorded: s.Snapshots.Get}
 		newest := uint64(0)
 		var err error
-		if p.Body.Fleet, err = s.fleetOf(ctx, p.Body.Fleet, p.Body.Cluster); err != nil {
+		p.Body.Fleet, err = s.fleetOf(ctx, p.Body.Fleet, p.Body.Cluster)
+		if err != nil {
 			return nil, err
 		}
 		if err := s.inspect(ctx, p.Body.Fleet, func(in hub.Inside) { q.Fleet, newest = in.Fleet.Name, in.Fleet.Revisions.Len() }); err != nil {
@@ -110,7 +111,7 @@ func (s *server) without(ctx context.Context, c ReplayCommand) (history.Without,
 			return out, nil
 		}
 	}
-	return out, huma.Error404NotFound("no version of " + k.String() + " has the digest " + c.Digest + "; see chancery history " + k.String() + " -o wide")
+	return out, huma.Error404NotFound("no version of " + k.String() + " has the digest " + c.Digest + "; see chancery history")
 }
 
 // Replay requests that revisions are compiled again. It calls progress with the number of finished

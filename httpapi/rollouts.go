@@ -100,7 +100,8 @@ func (s *server) registerRollouts(api huma.API) {
 				return nil, err
 			}
 			for i, r := range out.Body.Items {
-				if out.Body.Items[i].Objects, err = s.rolloutObjects(fleets[r.Fleet], r.ID); err != nil {
+				out.Body.Items[i].Objects, err = s.rolloutObjects(fleets[r.Fleet], r.ID)
+				if err != nil {
 					return nil, s.ledgerProblem(ctx, err)
 				}
 			}

@@ -89,10 +89,12 @@ func (s *server) servedRoutes(ctx context.Context, fleet string) (fleets []*flee
 		return nil, list, err
 	}
 	for _, f := range fleets {
-		if f.snapshot, err = s.snapshot(ctx, f.target); err != nil {
+		f.snapshot, err = s.snapshot(ctx, f.target)
+		if err != nil {
 			return nil, list, huma.Error404NotFound(err.Error())
 		}
-		if f.entries, err = s.routeLists.of(ctx, f.name, f.snapshot); err != nil {
+		f.entries, err = s.routeLists.of(ctx, f.name, f.snapshot)
+		if err != nil {
 			return nil, list, err
 		}
 	}
@@ -124,7 +126,7 @@ func (s *server) selectRoutes(ctx context.Context, p *routesParams, selected fun
 	if err != nil {
 		return all, nil, err
 	}
-	who := caller(ctx)
+	who, sight := caller(ctx), sightOf(ctx)
 	host := strings.ToLower(p.Host)
 	for _, f := range fleets {
 		entries := f.entries
@@ -142,11 +144,15 @@ func (s *server) selectRoutes(ctx context.Context, p *routesParams, selected fun
 				continue
 			}
 			r := routeOf(f.name, e, owner)
+			r.Host = sight.host(r.Host)
 			if p.URL != "" {
 				r.Rank = i + 1
 			}
 			all.Items = append(all.Items, r)
 		}
+	}
+	if sight.limited {
+		all.Items = mergeHidden(all.Items)
 	}
 	return all, fleets, nil
 }

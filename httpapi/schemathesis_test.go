@@ -4,6 +4,7 @@ package httpapi_test
 
 import (
 	"cmp"
+	"encoding/json"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -27,7 +28,7 @@ func TestSchemathesis(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, role := range []pki.Role{pki.Operator, pki.Holder} {
+	for _, role := range []pki.Role{pki.Operator, pki.Viewer, pki.Holder, pki.Edge} {
 		t.Run(string(role), func(t *testing.T) {
 			in, _, _ := twoTeams(t)
 			hub, err := url.Parse(in.url)
@@ -38,11 +39,19 @@ func TestSchemathesis(t *testing.T) {
 			transport := in.web(role).Transport.(*http.Transport)
 			transport.DisableKeepAlives = false
 			proxy.Transport = transport
-			s := httptest.NewServer(proxy)
+			s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				readBody(r)
+				proxy.ServeHTTP(w, r)
+			}))
 			defer s.Close()
-			run := exec.CommandContext(t.Context(), program, "--config-file", config, "run", s.URL+"/openapi.json",
+			dir := t.TempDir()
+			document := get[json.RawMessage](t, in.client(pki.Viewer), "/openapi.json") // an edge may not read it
+			if err := os.WriteFile(filepath.Join(dir, "openapi.json"), document, 0o600); err != nil {
+				t.Fatal(err)
+			}
+			run := exec.CommandContext(t.Context(), program, "--config-file", config, "run", "openapi.json", "--url", s.URL,
 				"--max-examples", cmp.Or(os.Getenv("CHANCERY_EXAMPLES"), "50"))
-			run.Dir = t.TempDir()
+			run.Dir = dir
 			out, err := run.CombinedOutput()
 			t.Logf("%s", out)
 			if err != nil {

@@ -181,7 +181,7 @@ func (s *server) routes() http.Handler {
 	config.DocsPath, config.SchemasPath = "", ""
 	config.Components.Schemas = huma.NewMapRegistry("#/components/schemas/", schemaName)
 	config.RejectUnknownQueryParameters = true
-	config.Transformers = []huma.Transformer{s.redactAnswer, addActions}
+	config.Transformers = []huma.Transformer{s.redactAnswer, addActions, s.dropForbiddenActions}
 	api := humago.New(mux, config)
 	api.UseMiddleware(s.allow(api), refuseEmpty(api), s.travel(api))
 	s.registerWhoAmI(api)
@@ -261,7 +261,8 @@ func refuseEmpty(api huma.API) func(huma.Context, func(huma.Context)) {
 func problem(w http.ResponseWriter, status int, detail string) {
 	w.Header().Set("Content-Type", "application/problem+json")
 	w.WriteHeader(status)
-	_ = json.NewEncoder(w).Encode(huma.ErrorModel{Title: http.StatusText(status), Status: status, Detail: detail}) // the client is gone
+	p := newProblem(huma.ErrorModel{Title: http.StatusText(status), Status: status, Detail: detail})
+	_ = json.NewEncoder(w).Encode(p) // the client is gone
 }
 
 // follows reports whether a request has an answer without a foreseeable end.

@@ -3,10 +3,12 @@ package httpapi
 import (
 	"context"
 	"maps"
+	"regexp"
 	"slices"
 
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/command"
+	"github.com/chancery-dev/chancery/federation/history"
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/federation/install"
 	"github.com/chancery-dev/chancery/ledger"
@@ -36,6 +38,7 @@ var filtered = []string{
 type sight struct {
 	limited bool
 	scopes  []federation.Scope // if limited
+	hosts   ownHosts           // if limited; nil means none
 }
 
 type unlimitedKey struct{}
@@ -54,7 +57,8 @@ func sightOf(ctx context.Context) sight {
 	if who.MayEverywhere(rightView) || who.MayEverywhere(rightFetch) {
 		return sight{}
 	}
-	return sight{limited: true, scopes: who.Grants[rightView]}
+	hosts, _ := ctx.Value(ownHostsKey{}).(ownHosts)
+	return sight{limited: true, scopes: who.Grants[rightView], hosts: hosts}
 }
 
 // has reports whether an object may be seen.
@@ -63,6 +67,36 @@ func (v sight) has(k ledger.ObjectKey) bool {
 }
 
 func (v sight) lacks(k ledger.ObjectKey) bool { return !v.has(k) }
+
+// shares reports whether the objects of a decision include another team's. Its reason may then be about those. A namespace in
+// which one of the objects may be seen counts as the same team's in all clusters.
+func (v sight) shares(objects []ledger.ObjectKey) bool {
+	if !v.limited {
+		return false
+	}
+	own := map[string]bool{}
+	for _, k := range objects {
+		own[k.Namespace] = own[k.Namespace] || v.has(k)
+	}
+	return slices.Contains(slices.Collect(maps.Values(own)), false)
+}
+
+// sharesEvent reports whether an event is a decision that the caller shares with another team. x may be nil without limits.
+func (v sight) sharesEvent(x *history.Index, pos ledger.Position, e ledger.Event) bool {
+	return v.limited && v.shares(x.About(pos, e))
+}
+
+// andMore finds the number of the objects that a summary does not name.
+var andMore = regexp.MustCompile(`\band \d+ more\b`)
+
+// event is like eventOf, but leaves out what a shared decision may say about others.
+func (v sight) event(x *history.Index, pos ledger.Position, e ledger.Event) Event {
+	out := eventOf(pos, e)
+	if v.sharesEvent(x, pos, e) {
+		out.Reason, out.Summary = withheld, andMore.ReplaceAllString(out.Summary, "and more")
+	}
+	return out
+}
 
 // overlaps reports whether a scope has anything that may be seen.
 func (v sight) overlaps(s federation.Scope) bool {
@@ -112,7 +146,7 @@ func (v sight) narrowFleet(view install.View) install.View {
 	maps.DeleteFunc(f.Paused, func(tenant string, _ federation.Pausing) bool { return !tenants[tenant] })
 	for _, p := range view.Fleet.Proposals {
 		if v.hasProposal(&f, p.Proposal) {
-			f.Proposals = append(f.Proposals, p)
+			f.Proposals = append(f.Proposals, v.narrowProposal(view.Fleet, p))
 		}
 	}
 	view.Fleet, view.Core, view.Fold = &f, nil, nil
@@ -129,7 +163,7 @@ func (v sight) narrowFleet(view install.View) install.View {
 	return view
 }
 
-// withheld replaces a message that may be about anybody's objects, such as an Envoy's.
+// withheld replaces a message that may be about anybody's objects, such as an Envoy's, or the reason of a shared hold.
 const withheld = "an operator can see why"
 
 // narrowEdge returns an edge without its messages.
@@ -154,14 +188,49 @@ func (v sight) narrowHold(h *federation.ActiveHold) (*federation.ActiveHold, boo
 	if h.Kind != federation.ObjectHold {
 		return &out, v.overlaps(h.Scope) // the scope of a pin is everything
 	}
+	if v.shares(objectsOfHold(h)) {
+		out.Reason = withheld
+	}
 	out.Objects = slices.DeleteFunc(slices.Clone(h.Objects), func(o federation.HeldObject) bool { return v.lacks(o.Object) })
 	out.Released = maps.Clone(h.Released)
 	maps.DeleteFunc(out.Released, func(k ledger.ObjectKey, _ federation.ReleaseCause) bool { return v.lacks(k) })
 	return &out, len(out.Objects)+len(out.Released) > 0
 }
 
+// objectsOfHold returns the objects that a hold names or named. h may be nil.
+func objectsOfHold(h *federation.ActiveHold) []ledger.ObjectKey {
+	if h == nil || h.Kind != federation.ObjectHold {
+		return nil
+	}
+	keys := slices.Collect(maps.Keys(h.Released))
+	for _, o := range h.Objects {
+		keys = append(keys, o.Object)
+	}
+	return keys
+}
+
+// narrowProposal returns a proposal without what it may say about others. f is the whole fleet.
+func (v sight) narrowProposal(f *federation.FleetState, p *federation.PendingProposal) *federation.PendingProposal {
+	r, _ := command.Proposed(p.Proposal) // hasProposal has read it
+	objects := objectsOfHold(f.Hold(r.HoldID()))
+	if r.Rollback != nil {
+		objects = r.Rollback.Objects
+	}
+	if r.ApproveDeletions != nil {
+		objects = r.ApproveDeletions.Objects
+	}
+	out := *p
+	if v.shares(objects) {
+		out.Reason, out.Summary = withheld, andMore.ReplaceAllString(p.Summary, "and more")
+	}
+	return &out
+}
+
 // narrowRollout returns a rollout with only the changes that may be seen, and whether there are any.
 func (v sight) narrowRollout(r federation.Rollout) (federation.Rollout, bool) {
+	if r.Reason != "" && v.shares(changesOf(r)) {
+		r.Reason = withheld
+	}
 	named := len(r.Objects)
 	r.Objects = slices.DeleteFunc(slices.Clone(r.Objects), v.lacks)
 	if len(r.Objects) < named {

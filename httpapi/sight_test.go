@@ -68,11 +68,14 @@ func twoTeams(t *testing.T) (in *install, before, after uint64) {
 	must(operator.Rollback(ctx, httpapi.RollbackCommand{To: before, Objects: []string{"mapping/zebra/zebra-pay"}, Reason: "zebra is slow"}))
 	s = in.settled(after)
 	both := []string{"mapping/zebra/zebra-cart", "mapping/default/web"}
-	must(operator.Rollback(ctx, httpapi.RollbackCommand{To: before, Objects: both, Reason: "both are slow"}))
+	must(operator.Rollback(ctx, httpapi.RollbackCommand{To: before, Objects: both, Reason: "slower than zebra"}))
 	s = in.settled(s.Newest)
 	must(operator.Freeze(ctx, httpapi.FreezeCommand{Namespace: zebra, Reason: "zebra has a sale"}))
+	must(operator.Extend(ctx, "h2", httpapi.ExtendCommand{Until: time.Now().Add(time.Hour), Reason: "for zebra too"}))
+	second := in.clientOf(in.issue(pki.Operator, "second"))
+	must(second.Approve(ctx, "p1", httpapi.ApproveCommand{Reason: "zebra agrees"}))
 	must(operator.Extend(ctx, "h1", httpapi.ExtendCommand{Until: time.Now().Add(time.Hour), Reason: "zebra needs longer"}))
-	must(operator.Extend(ctx, "h2", httpapi.ExtendCommand{Until: time.Now().Add(time.Hour), Reason: "both need longer"}))
+	must(operator.Extend(ctx, "h2", httpapi.ExtendCommand{Until: time.Now().Add(time.Hour), Reason: "zebra needs it too"}))
 
 	serving := in.Said()
 	in.Say(serving, federation.EdgeStatus{
@@ -107,7 +110,7 @@ func (in *install) ask(web *http.Client, call string) (int, string) {
 		if path == "/v1/changes" && strings.Contains(string(text), "data: ") {
 			break
 		}
-		if strings.Contains(path, "watch=true") && strings.Contains(string(text), "both are slow") {
+		if strings.Contains(path, "watch=true") && strings.Contains(string(text), `"type":"extend"`) {
 			break
 		}
 	}
@@ -118,10 +121,8 @@ func (in *install) ask(web *http.Client, call string) (int, string) {
 }
 
 // withoutOwnFindings returns an answer without the findings about the objects of the namespace default, which may
-// name the owner of a claim, and without the host on which their routes for any host are served too.
+// name the owner of a claim.
 func withoutOwnFindings(text string) string {
-	text = strings.NewReplacer(`"host":"zebra.example","path":"/cart/"`, `"host":""`, `"host":"zebra.example","path":"/web/"`, `"host":""`,
-		`"on":"zebra.example of`, `"on":"`, `{"name":"zebra.example"}`, `{}`).Replace(text)
 	var doc any
 	if json.Unmarshal([]byte(text), &doc) != nil {
 		return text
@@ -191,15 +192,15 @@ func TestATeamSeesOnlyItsOwn(t *testing.T) {
 		"plan-files":  {"POST /v1/plan " + rival + "}", "POST /v1/plan " + rival + `,"prune":true,"against":BEFORE}`},
 		"wait":        {"GET /v1/wait?object=mapping/web", "GET /v1/wait?decision=HELD"}, "wait-files": {"POST /v1/wait " + rival + "}"},
 		"rollouts": nowAndThen("GET /v1/rollouts"), "holds": nowAndThen("GET /v1/holds"), "hold": {"GET /v1/holds/h2"},
-		"proposals": {"GET /v1/proposals"}, "review": {"POST /v1/proposals/p2/plan {}"},
+		"proposals": {"GET /v1/proposals"}, "review": {"POST /v1/proposals/p3/plan {}"},
 
-		"planRollback": {`POST /v1/rollback/plan {"to":BEFORE}`},
+		"planRollback": {`POST /v1/rollback/plan {"to":BEFORE}`, `POST /v1/rollback/plan {"to":1}`},
 		"rollback":     {`POST /v1/rollback {"to":1,"objects":["mapping/web"],"reason":"x"}`},
 		"freeze":       {`POST /v1/freezes {"reason":"x"}`},
 		"extend":       {`POST /v1/holds/h2/extend {"until":"2099-01-01T00:00:00Z","reason":"x"}`},
 		"release":      {`POST /v1/holds/h2/release {"reason":"x"}`},
-		"approve":      {`POST /v1/proposals/p2/approve {"reason":"x"}`},
-		"reject":       {`POST /v1/proposals/p2/reject {"reason":"x"}`},
+		"approve":      {`POST /v1/proposals/p3/approve {"reason":"x"}`},
+		"reject":       {`POST /v1/proposals/p3/reject {"reason":"x"}`},
 	}
 	decides := []string{"rollback", "freeze", "extend", "release", "approve", "reject"} // and are refused, though the operator has the same name
 	operator, developer := in.web(pki.Operator), in.web(pki.Holder)
@@ -225,6 +226,9 @@ func TestATeamSeesOnlyItsOwn(t *testing.T) {
 				if leak := regexp.MustCompile(`.{0,200}zebra.{0,100}`).FindString(withoutOwnFindings(text)); leak != "" {
 					t.Errorf("%s tells of the other team: %s", call, leak)
 				}
+				if total := regexp.MustCompile(`"routes(Before)?":[1-9]|\d routes?, `).FindString(text); total != "" {
+					t.Errorf("%s counts the routes of all teams: %s", call, total)
+				}
 				if (code == http.StatusOK) == slices.Contains(decides, op.ID) {
 					t.Errorf("%s: %d %.300s", call, code, text)
 				}
@@ -248,7 +252,9 @@ func TestATeamSeesOnlyItsOwn(t *testing.T) {
 		"GET /v1/findings?object=zebra-bad", "GET /v1/blame?object=zebra-cart", "GET /v1/blame?object=zebra-old",
 		"GET /v1/history?object=zebra-old", "GET /v1/history?host=zebra.example&changes=true&type=delete", "GET /v1/history?q=zebra",
 		"GET /v1/holds?q=zebra", "GET /v1/revisions?q=zebra", "GET /v1/edges?q=zebra", "GET /v1/rollouts?q=zebra", "GET /v1/routes?q=zebra-",
-		"GET /v1/proposals?q=zebra", "GET /v1/export?namespace=zebra", "GET /v1/wait?object=zebra-cart",
+		"GET /v1/proposals?q=zebra", "GET /v1/routes?host=zebra.example", "GET /v1/routes?url=zebra.example/web/",
+		"GET /v1/names?of=hosts&prefix=zebra",
+		"GET /v1/export?namespace=zebra", "GET /v1/wait?object=zebra-cart",
 		`POST /v1/rollback/plan {"objects":["zebra-cart"]}`, `POST /v1/freezes {"namespace":"zebra","cluster":"east","reason":"x"}`,
 	} {
 		_, there := in.ask(developer, call)
@@ -258,18 +264,23 @@ func TestATeamSeesOnlyItsOwn(t *testing.T) {
 		}
 	}
 	for _, call := range []string{
-		"GET /v1/holds/h1", "GET /v1/holds/h3", "POST /v1/proposals/p1/plan {}",
-		`POST /v1/holds/h1/release {"reason":"x"}`, `POST /v1/proposals/p1/reject {"reason":"x"}`,
+		"GET /v1/holds/h1", "GET /v1/holds/h3", "POST /v1/proposals/p2/plan {}",
+		`POST /v1/holds/h1/release {"reason":"x"}`, `POST /v1/proposals/p2/reject {"reason":"x"}`,
 	} {
 		if code, text := in.ask(developer, call); code == http.StatusOK || strings.Contains(text, zebra) || strings.Contains(text, "tester") {
 			t.Errorf("%s: %d %s", call, code, text)
 		}
 	}
 
+	// The status of an object in Kubernetes has the same text as an operator gets here.
+	if web := get[httpapi.Object](t, in.client(pki.Operator), "/v1/objects/east/Mapping/default/web"); strings.Contains(web.Reason, zebra) {
+		t.Errorf("the status of a team's object has the reason of a shared hold: %s", web.Reason)
+	}
+
 	// The team sees its own, and counts only that.
 	for call, want := range map[string]string{
 		"GET /v1/objects?kind=mapping&limit=1": `"total":2`,
-		"GET /v1/holds":                        `"reason":"both are slow"`,
+		"GET /v1/holds":                        `"reason":"an operator can see why"`,
 		"GET /v1/holds/h2":                     `"count":1,"held":1`,
 		"GET /v1/history?type=hold":            "Mapping.getambassador.io/default/web",
 		"GET /v1/export":                       `"/web/"`,
@@ -383,5 +394,106 @@ func TestASecondPersonIsAPerson(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+	}
+}
+
+// TestOthersMakeNoDifference compares what a team is told about its routes before and after another team gets hosts and routes.
+func TestOthersMakeNoDifference(t *testing.T) {
+	in := start(t)
+	in.tell(in.east.gateway()...)
+	in.tell(in.east.ofTeam("default", "shop", "shop.example", "/shop/", 1000))
+	s := in.settled(0)
+	developer := in.web(pki.Holder)
+	explain := func(host, path string) string {
+		return `POST /v1/explain {"request":{"method":"GET","scheme":"http","authority":"` + host + `","path":"` + path + `"}}`
+	}
+	calls := []string{
+		"GET /v1/routes", "GET /v1/routes?url=zebra1.example/web/", "GET /v1/names?of=hosts",
+		explain("any.example", "/web/"), explain("any.example", "/none"), explain("shop.example", "/shop/"),
+		`POST /v1/plan {"objects":[{"group":"getambassador.io","kind":"Mapping","namespace":"default","name":"new","object":` +
+			`{"apiVersion":"getambassador.io/v3alpha1","kind":"Mapping","metadata":{"name":"new","namespace":"default"},` +
+			`"spec":{"hostname":"*","prefix":"/new/","service":"web"}}}]}`,
+	}
+	moves := regexp.MustCompile(`"(now|fingerprint)":"[^"]*"|"(position|revision)":\d+`)
+	var alone []string
+	for _, call := range calls {
+		_, text := in.ask(developer, call)
+		alone = append(alone, moves.ReplaceAllString(text, ""))
+	}
+	if !strings.Contains(alone[0], `"host":"shop.example"`) {
+		t.Errorf("the team does not see its own host: %s", alone[0])
+	}
+	var others []ledger.Incoming
+	for _, name := range []string{"zebra1", "zebra2"} {
+		others = append(others, in.east.ofTeam(zebra, name, "*", "/"+name+"/first/", 1000), in.east.put(v3, "Host", name, map[string]any{
+			"metadata": map[string]any{"name": name, "namespace": zebra},
+			"spec":     map[string]any{"hostname": name + ".example", "requestPolicy": map[string]any{"insecure": map[string]any{"action": "Route"}}},
+		}))
+	}
+	in.tell(others...)
+	in.settled(s.Newest)
+	for i, call := range calls {
+		if _, text := in.ask(developer, call); moves.ReplaceAllString(text, "") != alone[i] {
+			t.Errorf("%s:\n%s\nbut without the other team:\n%s", call, text, alone[i])
+		}
+	}
+	if _, text := in.ask(developer, explain("zebra1.example", "/web/")); strings.Count(text, zebra) > strings.Count(text, `:"zebra1.example"`) ||
+		!strings.Contains(text, `"domain":"*"`) {
+		t.Errorf("explain names the other team's host: %s", text)
+	}
+}
+
+// TestOwnObjectsTellNothingOfOthers has a team make objects that touch another team's, and read about its own.
+func TestOwnObjectsTellNothingOfOthers(t *testing.T) {
+	in := start(t, func(c *hub.Config) { c.Clusters[0].UID = "zebra-uid" })
+	in.tell(in.east.gateway()...)
+	in.tell(in.east.put(v3, "Mapping", "web", map[string]any{"spec": map[string]any{"hostname": "*", "prefix": "/", "service": "hidden.other"}}))
+	s := in.settled(0)
+	in.tell(in.east.ofTeam(zebra, "secret", "*", "/api/", 1000),
+		in.east.put("v1", "Service", "hidden", map[string]any{
+			"metadata": map[string]any{"name": "hidden", "namespace": "other"},
+			"spec":     map[string]any{"clusterIP": "10.0.0.2", "ports": []any{map[string]any{"port": 80}}},
+		}))
+	in.settled(s.Newest)
+	const overtake = `POST /v1/plan {"objects":[{"group":"getambassador.io","kind":"Mapping","namespace":"default","name":"web","object":` +
+		`{"apiVersion":"getambassador.io/v3alpha1","kind":"Mapping","metadata":{"name":"web","namespace":"default"},` +
+		`"spec":{"hostname":"*","prefix":"/api/a","service":"hidden.other"}}}]}`
+	for _, call := range []string{overtake, "GET /v1/clusters", "GET /v1/status"} {
+		if _, text := in.ask(in.web(pki.Operator), call); !strings.Contains(text, zebra) {
+			t.Errorf("%s does not tell an operator, so the test proves nothing: %s", call, text)
+		}
+		if _, text := in.ask(in.web(pki.Holder), call); strings.Contains(withoutOwnFindings(text), zebra) {
+			t.Errorf("%s: %s", call, text)
+		}
+	}
+	const explain = `POST /v1/explain {"request":{"method":"GET","scheme":"http","authority":"a.example","path":"/"}}`
+	for role, hidden := range map[pki.Role]bool{pki.Operator: false, pki.Holder: true} {
+		if _, text := in.ask(in.web(role), explain); strings.Contains(text, "outside your namespaces are not shown") != hidden {
+			t.Errorf("the endpoints of another namespace, for a %s: %s", role, text)
+		}
+	}
+}
+
+// TestAProgramIsNoSecondPerson: whoever had Helm or Argo CD apply a Hold must not approve it.
+func TestAProgramIsNoSecondPerson(t *testing.T) {
+	in := start(t, func(c *hub.Config) { c.Settings.Approvals.Actions = []federation.Action{federation.ActFreeze} })
+	in.tell(in.east.gateway()...)
+	in.settled(0)
+	k := ledger.ObjectKey{Cluster: "east", Group: "chancery.dev", Kind: "Hold", Namespace: "default", Name: "sale"}
+	data := []byte(`{"apiVersion":"chancery.dev/v1alpha1","kind":"Hold","metadata":{"name":"sale"},"spec":{"kind":"Freeze","reason":"sale"}}`)
+	in.tell(in.east.Sign(ledger.Event{
+		Type: ledger.ObjectPut, Subject: k.Subject(), Object: k, ObjectDigest: ledger.DigestOf(data), Data: data,
+		Actor: ledger.Actor{Name: "helm", Source: "managedFields"},
+	}))
+	in.waitStatus(func(s httpapi.Status) bool { return strings.Contains(fmt.Sprint(s.Notes), "p1 by helm") })
+	if _, text := in.ask(in.web(pki.Holder), "GET /v1/status"); !strings.Contains(text, "p1 by helm") || strings.Contains(text, "approve-proposal") {
+		t.Errorf("the team is not shown the proposal, or is advised to approve it: %s", text)
+	}
+	_, err := in.client(pki.Holder).Approve(t.Context(), "p1", httpapi.ApproveCommand{Reason: "seen"})
+	if !errors.Is(err, httpapi.ErrRefused) || !strings.Contains(err.Error(), "are two people") {
+		t.Errorf("the team approves: %v", err)
+	}
+	if _, err := in.client(pki.Operator).Approve(t.Context(), "p1", httpapi.ApproveCommand{Reason: "seen"}); err != nil {
+		t.Errorf("an operator approves: %v", err)
 	}
 }

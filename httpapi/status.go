@@ -86,7 +86,8 @@ func statusOf(in hub.Inside, install string, replicas replica.Status) Status {
 	for _, text := range replicaNotes(in, replicas) {
 		out.Notes = append(out.Notes, Note{Text: text})
 	}
-	if out.State = fleetState(in); out.State == Serving && holdsAnything(in) {
+	out.State = fleetState(in)
+	if out.State == Serving && holdsAnything(in) {
 		out.State = Held
 	}
 	if (out.State == Serving || out.State == Held) && out.changesWait(in) {
@@ -494,7 +495,8 @@ func edgesOf(in hub.Inside) []Edge {
 			Name: e.Edge, Fleet: string(e.Fleet), Ring: ring, Revision: e.Revision, Generation: e.Generation,
 			Fingerprint: e.Fingerprint.String(), Build: e.Build, Release: e.Release, Waiting: e.Waiting, Seen: e.At, Problems: slices.Clone(e.Problems), Checkpoint: e.Checkpoint,
 		}
-		if v.State, v.Note = edgeState(in, e); v.Note == "" && e.Waiting {
+		v.State, v.Note = edgeState(in, e)
+		if v.Note == "" && e.Waiting {
 			v.Note = "not ready until the hub permits it"
 		}
 		for _, n := range e.Envoys {
@@ -535,7 +537,7 @@ func pendingDeletions(in hub.Inside) []PendingDeletion {
 		until := "that is approved"
 		w.Next = &Action{Do: DoApproveDeletions, Fleet: string(in.Fleet.Name), Cluster: w.Cluster, Namespace: w.Namespaces[0]}
 		if len(w.Namespaces) > 1 {
-			until, w.Next.Do, w.Next.Namespace = "each namespace approves its own", SeeDeletions, ""
+			until, w.Next.Do, w.Next.Namespace = "that is approved for each namespace", SeeDeletions, ""
 		}
 		w.Message = fmt.Sprintf("%s deleted %s; still served until %s", w.Cluster, what, until)
 	}

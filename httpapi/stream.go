@@ -15,7 +15,7 @@ import (
 type sender func(name, id string, data any) error
 
 // stream answers with server-sent events until run returns. An error of run is
-// sent as an event "error", a problem.
+// sent as an event "error", a problem. run is always called, so it can release what the request has taken.
 func (s *server) stream(run func(context.Context, sender) error) *huma.StreamResponse {
 	return &huma.StreamResponse{Body: func(c huma.Context) {
 		_, w := humago.Unwrap(c)
@@ -46,9 +46,7 @@ func (s *server) stream(run func(context.Context, sender) error) *huma.StreamRes
 		w.Header().Set("Content-Type", "text/event-stream")
 		w.Header().Set("Cache-Control", "no-store")
 		_ = control.SetReadDeadline(time.Time{}) // the request has been read
-		if send("", "", nil) != nil {
-			return
-		}
+		_ = send("", "", nil)                    // run finds out if the client is gone
 		if err := run(c.Context(), send); err != nil && c.Context().Err() == nil {
 			_ = send("error", "", huma.ErrorModel{Title: "Interrupted", Status: http.StatusInternalServerError, Detail: err.Error()}) // the client may be gone
 		}

@@ -215,7 +215,7 @@ type HeldObject struct {
 }
 
 // PendingDeletion lists the objects that a cluster deleted and that are served until
-// `chancery approve`. Without a cluster it describes changes that wait because the ledger lost
+// an operator approves. Without a cluster it describes changes that wait because the ledger lost
 // records.
 type PendingDeletion struct {
 	Cluster    string   `json:"cluster,omitempty"`
@@ -228,27 +228,13 @@ type PendingDeletion struct {
 	Next       *Action  `json:"next,omitempty"`
 }
 
-// Command returns the command that approves the deletions of one namespace, never those of several teams.
-func (d PendingDeletion) Command() string {
-	a := Action{Do: DoApproveDeletions, Cluster: d.Cluster}
-	switch {
-	case d.Lost:
-		a.Do = DoResume
-	case len(d.Namespaces) > 1:
-		a.Namespace = "NAME"
-	case len(d.Namespaces) == 1:
-		a.Namespace = d.Namespaces[0]
-	}
-	return a.Command()
-}
-
 // namedDeletions is how many objects the message of a PendingDeletion names.
 const namedDeletions = 3
 
 // String returns the message for the command line.
 func (d PendingDeletion) String() string {
-	text := d.Message + ": " + d.Command()
-	if d.Count > namedDeletions {
+	text := d.Next.After(d.Message)
+	if d.Count > namedDeletions && len(d.Namespaces) == 1 {
 		text += " (chancery get --state deleted lists them)"
 	}
 	return text
@@ -358,7 +344,7 @@ type Revision struct {
 	At          time.Time `json:"at"`
 	Fingerprint string    `json:"fingerprint"`
 	Build       string    `json:"build"`
-	Routes      int       `json:"routes"`
+	Routes      int       `json:"routes,omitempty" doc:"of all teams; absent for those who may view only some namespaces"`
 	Listeners   int       `json:"listeners"`
 	State       string    `json:"state" enum:"validating,waiting,targeted,served,promoted,refused,halted,replaced"`
 	Target      bool      `json:"target,omitempty" doc:"the last ring is to serve it now"`
@@ -430,14 +416,20 @@ func findingOf(f projector.Finding, object *ledger.ObjectKey) Finding {
 			out.Title, out.Remedy = info.Title, info.Remedy
 		}
 	}
-	switch {
-	case object == nil:
-	case f.Code == projector.CodeHeld:
-		out.Message = strings.TrimSuffix(f.Message, "; chancery hold release ends it")
-		out.Remedy, out.Next = "correct the object or, if the change is intended, release its hold", &Action{Do: SeeHolds}
-	case f.Code == projector.CodeDeleted, f.Code == projector.CodeFleetDeleted:
-		out.Message = strings.Replace(f.Message, "until chancery approve "+out.Object, "until that is approved", 1)
-		out.Remedy, out.Next = "create the object again to keep it, or approve its deletion", &Action{Do: DoApproveDeletions, Object: out.Object}
+	return withAction(out)
+}
+
+// withAction returns a finding with an action in place of the command that the compiler names, if it names one.
+func withAction(f Finding) Finding {
+	switch code := projector.Code(f.Code); {
+	case f.Object == "":
+	case code == projector.CodeHeld:
+		f.Message = strings.TrimSuffix(f.Message, "; chancery hold release ends it")
+		f.Remedy, f.Next = "correct the object or, if the change is intended, release its hold", &Action{Do: SeeHolds}
+	case code == projector.CodeDeleted, code == projector.CodeFleetDeleted:
+		f.Message = strings.Replace(f.Message, "until chancery approve "+f.Object, "until that is approved", 1)
+		f.Remedy = "create the object again to keep it, or have an operator approve its deletion"
+		f.Next = &Action{Do: DoApproveDeletions, Object: f.Object}
 	}
-	return out
+	return f
 }

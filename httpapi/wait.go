@@ -38,10 +38,21 @@ type Arrival struct {
 	// Delivery is final unless it is "waiting".
 	Delivery projector.Delivery `json:"delivery" enum:"served,waiting,held,rejected,inactive"`
 	Message  string             `json:"message,omitempty" doc:"what is not served, and why"`
+	Next     *Action            `json:"next,omitempty" doc:"what gets it served, or says more"`
+	More     int                `json:"more,omitempty" doc:"number of further objects that are not served"`
 	Position uint64             `json:"position,omitempty" doc:"later changes are not waited for; absent until everything is recorded"`
 	Revision uint64             `json:"revision,omitempty" doc:"revision of the last ring, if a single fleet is concerned"`
 	Envoys   int                `json:"envoys" doc:"number of connected Envoys"`
 	Served   int                `json:"served" doc:"number of Envoys that keep up with their targets"`
+}
+
+// String returns the message for the command line. It may have several lines.
+func (a Arrival) String() string {
+	text := a.Next.After(a.Message)
+	if a.More > 0 {
+		text += fmt.Sprintf("\n%s not served either; see chancery get objects", Count(a.More, "more object"))
+	}
+	return text
 }
 
 // Limits of waits.

@@ -21,14 +21,16 @@ import (
 // arrives asks until a wait has the wanted answer, with a text in its message. Any other final answer is an error.
 func (in *install) arrives(w httpapi.Wait, want projector.Delivery, text string, files ...httpapi.PlanObject) {
 	in.t.Helper()
-	c := in.client(pki.Viewer)
+	c := in.client(pki.Operator)
 	w.TimeoutMS = 100
 	for deadline := time.Now().Add(patience); ; {
 		a, err := c.Wait(in.t.Context(), w, files)
 		switch {
 		case err != nil:
 			in.t.Fatal(err)
-		case a.Delivery == want && strings.Contains(a.Message, text):
+		case strings.Contains(a.Message, "see chancery "), strings.Contains(a.Message, "run chancery "):
+			in.t.Fatalf("wait %+v has a command in its message: %s", w, a.Message)
+		case a.Delivery == want && strings.Contains(a.String(), text):
 			return
 		case a.Delivery != projector.DeliveryWaiting || time.Now().After(deadline):
 			in.t.Fatalf("wait %+v: %s %q, want %s %q", w, a.Delivery, a.Message, want, text)
@@ -40,7 +42,7 @@ func (in *install) arrives(w httpapi.Wait, want projector.Delivery, text string,
 func (in *install) is(object string, want projector.Delivery, text string) {
 	in.t.Helper()
 	in.arrives(httpapi.Wait{Object: object}, want, text)
-	c := in.client(pki.Viewer)
+	c := in.client(pki.Operator)
 	var l httpapi.List[httpapi.Object]
 	if err := c.Get(in.t.Context(), "/v1/objects", url.Values{"object": {object}}, &l); err != nil {
 		in.t.Fatal(err)

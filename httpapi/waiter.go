@@ -80,6 +80,10 @@ func (w *waiter) look(fleets []hub.Locator) (a Arrival, err error) {
 	if len(fleets) == 1 {
 		a.Revision = fleets[0].Fleet.Target.Revision
 	}
+	if a.Next == nil {
+		note := noteOf(a.Message)
+		a.Message, a.Next = note.Text, note.Next
+	}
 	a.Position = w.Position
 	return a, err
 }
@@ -125,7 +129,10 @@ func (w *waiter) reached(l hub.Locator) Arrival {
 // version returns the answer for the version that an object had at the position of the wait.
 func (w *waiter) version(l hub.Locator, k ledger.ObjectKey) Arrival {
 	s := l.Where(k)
-	hold := objectHold(l.Inside, k)
+	hold, why := objectHold(l.Inside, k), reasonOf(s)
+	if why.Next != nil {
+		why.Next.Fleet = string(l.Fleet.Name)
+	}
 	switch {
 	case s.Delivery == projector.DeliveryServed && !w.Promoted:
 		return arrived
@@ -140,9 +147,9 @@ func (w *waiter) version(l hub.Locator, k ledger.ObjectKey) Arrival {
 	case s.State == projector.Ignored:
 		return Arrival{Delivery: s.Delivery, Message: fmt.Sprintf("%s is ignored: %s", k, s.Why)}
 	case hold != nil && hold.BySource == federation.HubActor.Source && s.Delivery == projector.DeliveryHeld:
-		return Arrival{Delivery: s.Delivery, Message: fmt.Sprintf("%s: its change failed, and is held: %s", k, s.Why)}
+		return Arrival{Delivery: s.Delivery, Message: fmt.Sprintf("%s: its change failed, and is held: %s", k, why.Text), Next: why.Next}
 	}
-	return Arrival{Delivery: s.Delivery, Message: fmt.Sprintf("%s is %s: %s", k, s.Delivery, s.Why)}
+	return Arrival{Delivery: s.Delivery, Message: fmt.Sprintf("%s is %s: %s", k, s.Delivery, why.Text), Next: why.Next}
 }
 
 // unlessLater returns a, unless the object waits only with a version that was recorded after the wait began.
@@ -169,8 +176,8 @@ func (w *waiter) unlessLater(l hub.Locator, k ledger.ObjectKey, a Arrival) Arriv
 func (w *waiter) decision(l hub.Locator) Arrival {
 	if pin := l.Fleet.Pinned(); pin != nil && uint64(l.State.Position) >= w.Decision {
 		if uint64(pin.Position) != w.Decision {
-			message := fmt.Sprintf("the fleet is pinned to r%d; to end the pin, run chancery hold release %s", pin.Revision, pin.ID)
-			return Arrival{Delivery: projector.DeliveryHeld, Message: message}
+			message := fmt.Sprintf("the fleet is pinned to r%d until %s is released", pin.Revision, pin.ID)
+			return Arrival{Delivery: projector.DeliveryHeld, Message: message, Next: releaseOf(pin)}
 		}
 		if l.Fleet.Target.Fingerprint != pin.Fingerprint || !l.Answers.Proven() {
 			return waits("not every Envoy has proved that it serves r%d; see chancery get edges", pin.Revision)
@@ -232,11 +239,9 @@ func (w *waiter) everything(fleets []hub.Locator) Arrival {
 			}
 		}
 	}
-	if wrong > 1 {
-		a.Message += fmt.Sprintf("\n%s not served either; chancery get lists all", Count(wrong-1, "more object"))
-	}
+	a.More = max(wrong-1, 0)
 	if len(unread) > 0 {
-		return Arrival{Delivery: projector.DeliveryRejected, Message: strings.TrimSpace(strings.Join(append(unread, a.Message), "\n"))}
+		a.Delivery, a.Message = projector.DeliveryRejected, strings.TrimSpace(strings.Join(append(unread, a.Message), "\n"))
 	}
 	return a
 }

@@ -111,7 +111,7 @@ func (a attempt) propose(f *federation.FleetState, c Prepared, o outcome) (outco
 	return outcome{
 		decision: federation.Decision{Scope: string(f.Name), Name: federation.ProposeDecision, Body: p},
 		answer: Answer{Proposal: p.ID, Revision: o.answer.Revision, From: o.answer.From, Objects: o.answer.Objects, Message: fmt.Sprintf(
-			"proposed as %s: %s. It takes effect when someone else runs chancery hold approve %[1]s, and lapses at %[3]s", p.ID, p.Summary, untilOr(p.Until, ""))},
+			"proposed as %s: %s. It takes effect when someone else approves it, and lapses at %s", p.ID, p.Summary, untilOr(p.Until, ""))},
 	}, nil
 }
 
@@ -151,7 +151,7 @@ func (p *Planner) prepareApproval(ctx context.Context, c *Prepared) error {
 		case found.Own(c.request.Actor):
 			return fmt.Errorf("%s is your own proposal, %s: someone else has to approve it: %w", r.ID, found.By.Name, ErrForbidden)
 		case r.Expect != "" && r.Expect != found.Digest:
-			return fmt.Errorf("%s is for %s, not for %s; check it with chancery hold show %[1]s: %[4]w", r.ID, short(found.Digest), short(r.Expect), ErrRefused)
+			return fmt.Errorf("%s is for %s, not for %s; see chancery hold show %[1]s: %[4]w", r.ID, short(found.Digest), short(r.Expect), ErrRefused)
 		}
 		proposal = found.Proposal
 		return nil
@@ -178,7 +178,7 @@ func Proposed(p federation.Proposal) (r Request, err error) {
 // outdated adds the remedy to an error that refuses a proposed command.
 func outdated(id string, err error) error {
 	if errors.Is(err, ErrRefused) {
-		return fmt.Errorf("%s cannot be carried out as proposed; end it with chancery hold reject %[1]s: %[2]w", id, err)
+		return fmt.Errorf("%s cannot be carried out as proposed, so reject it: %w", id, err)
 	}
 	return err
 }
@@ -187,7 +187,7 @@ func outdated(id string, err error) error {
 func pending(f *federation.FleetState, id string, now time.Time) (*federation.PendingProposal, error) {
 	p := f.Proposal(id)
 	if p == nil || !now.Before(p.Until) {
-		return nil, fmt.Errorf("no proposal %q is pending; see chancery hold ls, and chancery history --type settle for those that ended: %w", id, ErrRefused)
+		return nil, fmt.Errorf("no proposal %q is pending, and those that ended are in the history; see chancery hold ls: %w", id, ErrRefused)
 	}
 	return p, nil
 }

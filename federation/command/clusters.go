@@ -79,7 +79,7 @@ func (a attempt) token(t federation.Token) (outcome, error) {
 		t = have.Token
 		t.Revoked = true
 	case len(s.Tokens) >= federation.MaxTokens:
-		return outcome{}, fmt.Errorf("there are %d tokens, which is the limit; revoke some, see chancery token ls: %w", len(s.Tokens), ErrRefused)
+		return outcome{}, fmt.Errorf("there are %d tokens, which is the limit; revoke some; see chancery token ls: %w", len(s.Tokens), ErrRefused)
 	case a.core.Config().Fleet == "" && a.core.Config().Fleets[t.Cluster] == "" && shares(s, t.Cluster):
 		return outcome{}, fmt.Errorf("%s is the name of a fleet of other clusters; choose another name for the cluster, or add it to the fleet with --fleet of the hubs: %w", t.Cluster, ErrRefused)
 	case slices.ContainsFunc(a.core.Config().Clusters, func(c ledger.ClusterAddedData) bool { return c.Cluster == t.Cluster }):
@@ -105,7 +105,7 @@ func (a attempt) changeCluster(r ClusterRequest) (outcome, error) {
 	c, known := a.core.State().Clusters[r.Cluster]
 	state := federation.StateOfCluster(c)
 	if !known {
-		return refuse("there is no cluster %q; see chancery clusters ls", r.Cluster)
+		return refuse("there is no cluster %q; see chancery get clusters", r.Cluster)
 	}
 	message := ""
 	switch r.Action {
@@ -114,17 +114,17 @@ func (a attempt) changeCluster(r ClusterRequest) (outcome, error) {
 			return refuse("%s is not waiting for approval: it is %s", r.Cluster, state)
 		}
 		c.Pending = false
-		message = fmt.Sprintf("%s is approved and gets its certificates; next: chancery plan --cluster %[1]s", r.Cluster)
+		message = fmt.Sprintf("%s is approved and gets its certificates", r.Cluster)
 	case ClusterActivate:
 		switch {
 		case c.Pending:
-			return refuse("%s waits for approval; run first: chancery clusters approve %[1]s", r.Cluster)
+			return refuse("%s waits for approval; approve it first", r.Cluster)
 		case c.Left:
 			return refuse("%s has left the install", r.Cluster)
 		case !c.Shadow && c.Until.IsZero():
 			return refuse("%s is active", r.Cluster)
 		case c.Shadow && !a.synced(r.Cluster):
-			return refuse("%s has not reported all of its objects yet; see chancery clusters ls", r.Cluster)
+			return refuse("%s has not reported all of its objects yet; see chancery get clusters", r.Cluster)
 		}
 		c.Shadow, c.Until = false, time.Time{}
 		message = fmt.Sprintf("the objects of %s are served", r.Cluster)
@@ -150,7 +150,7 @@ func (a attempt) changeCluster(r ClusterRequest) (outcome, error) {
 		case c.Shadow:
 		case r.Objects == ObjectsKeep:
 			c.Until = time.Time{}
-			message = "its objects are served as they are, until: chancery clusters drain " + string(r.Cluster)
+			message = "its objects are served as they are until it is drained"
 		case r.Objects == ObjectsDrain:
 			message = a.drainCluster(&c, r.For)
 		default:

@@ -63,7 +63,7 @@ func (a attempt) approveDeletions(f *federation.FleetState, r ApproveDeletionsRe
 	case r.Cluster != "" || len(r.Objects) > 0:
 		return outcome{}, fmt.Errorf("no such deletion is pending; see chancery get --state deleted: %w", ErrRefused)
 	case in.Lost != nil:
-		return outcome{}, fmt.Errorf("no deletion is pending; changes wait because the ledger lost records, see chancery resume: %w", ErrRefused)
+		return outcome{}, fmt.Errorf("no deletion is pending; changes wait because the ledger lost records; see chancery status: %w", ErrRefused)
 	}
 	return outcome{}, fmt.Errorf("no deletion is pending: %w", ErrRefused)
 }

@@ -57,7 +57,7 @@ func (a attempt) rollBack(f *federation.FleetState, r RollbackRequest, w federat
 func (a attempt) mayRollBack(f *federation.FleetState, w federation.Within, hold federation.Hold) error {
 	if a.core.Fleet(f.Name).Outdated() {
 		return fmt.Errorf("what this version of Chancery compiles has not reached all edges, and a rollback would take it along; "+
-			"see chancery get rollouts, or roll back with --pin: %w", ErrRefused)
+			"wait for that, or have an operator roll back with --pin; see chancery get rollouts: %w", ErrRefused)
 	}
 	// Nobody may put a hold over one that they could not release.
 	for _, other := range f.Holds {
@@ -126,7 +126,7 @@ func (a attempt) addHold(f *federation.FleetState, w federation.Within, hold fed
 	hold.ID, hold.Fleet, hold.From, hold.Authority = f.NextHold(), f.Name, f.Target.Revision, w.Authority()
 	for _, o := range a.pending {
 		if other, ok := o.decision.Body.(federation.Hold); ok && other.ID == hold.ID && other.Fleet == f.Name {
-			return outcome{}, fmt.Errorf("another hold of fleet %s is being recorded; check chancery status and try again: %w", f.Name, ErrRefused)
+			return outcome{}, fmt.Errorf("another hold of fleet %s is being recorded; try again: %w", f.Name, ErrRefused)
 		}
 	}
 	if err := a.future(hold.Until); err != nil {
@@ -176,7 +176,7 @@ func release(f *federation.FleetState, id string) (outcome, error) {
 
 func noHold(f *federation.FleetState, id string) error {
 	if f.Proposal(id) != nil {
-		return fmt.Errorf("%s is a proposal; end it with chancery hold reject %[1]s: %[2]w", id, ErrRefused)
+		return fmt.Errorf("%s is a proposal, which is rejected and not released; see chancery hold show %[1]s: %[2]w", id, ErrRefused)
 	}
 	return fmt.Errorf("fleet %s has no hold %q; see chancery hold ls: %w", f.Name, id, ErrRefused)
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -397,7 +398,7 @@ func planPoint(f *federation.FleetState, r RollbackRequest) (*federation.Revisio
 			return t, nil
 		}
 		if !t.Served {
-			return nil, fmt.Errorf("r%d of fleet %s was never served; choose one that was, see chancery get revisions: %w", r.To, f.Name, ErrRefused)
+			return nil, fmt.Errorf("r%d of fleet %s was never served; choose one that was; see chancery get revisions: %w", r.To, f.Name, ErrRefused)
 		}
 		// Pinning the served revision is allowed, because it holds back later changes. Pinning it
 		// twice is not.
@@ -410,7 +411,7 @@ func planPoint(f *federation.FleetState, r RollbackRequest) (*federation.Revisio
 	}
 	t := f.PreviousGood()
 	if t == nil {
-		return nil, fmt.Errorf("fleet %s has no earlier revision that was served, differs from r%d and was not rolled back; name a restore point with --to, see chancery get revisions: %w", f.Name, f.Target.Revision, ErrRefused)
+		return nil, fmt.Errorf("fleet %s has no earlier revision that was served, differs from r%d and was not rolled back; name a restore point with --to; see chancery get revisions: %w", f.Name, f.Target.Revision, ErrRefused)
 	}
 	return t, nil
 }
@@ -421,7 +422,7 @@ func noRevision(f *federation.FleetState, n uint64) error {
 		return fmt.Errorf("fleet %s has no revision r%d; see chancery get revisions: %w", f.Name, n, ErrRefused)
 	}
 	return fmt.Errorf("a command can name only labelled revisions and those from r%d on; to return to r%d, "+
-		"roll back to the position that chancery get revision r%[2]d shows: %w", f.Revisions.First(), n, ErrRefused)
+		"roll back to the position of r%[2]d; see chancery get revisions: %w", f.Revisions.First(), n, ErrRefused)
 }
 
 // planPosition returns the restore point's revision, or 0 if it has none, and its position.
@@ -709,7 +710,7 @@ func (p *Planner) compilePlan(ctx context.Context, b planBasis, then restorePoin
 			if f.Severity == projector.Info || found[k][string(f.Code)+f.Path+f.Message] {
 				continue
 			}
-			if _, goes := good[k]; goes && missing(f.Code) {
+			if _, goes := good[k]; goes && missing(f.Code) && !then.leftToDNS(k.Cluster, f) {
 				out.Missing = append(out.Missing, fmt.Sprintf("%s: %s %s", k, f.Path, f.Message))
 				continue
 			}
@@ -772,7 +773,7 @@ func (l loss) large() bool {
 // String describes the loss for people.
 func (l loss) String() string {
 	if l.Lost {
-		return "it would replace what edges serve, whose target the ledger lost (see chancery status)"
+		return "it would replace what edges serve, whose target the ledger lost"
 	}
 	if l.Gap != "" {
 		return "requests for " + l.Gap + " would have no route, because another object served them at the restore point"
@@ -805,6 +806,15 @@ func missing(c projector.Code) bool {
 	return slices.Contains([]projector.Code{
 		projector.CodeNoService, projector.CodeNoSecret, projector.CodeBadSecret, projector.CodeSecretGone, projector.CodeNoPort,
 	}, c)
+}
+
+// serviceLeftToDNS finds the namespace and the name in the warning about a name that is no Service.
+var serviceLeftToDNS = regexp.MustCompile(`^there is no Service (\S+)/(\S+) in .* is left to DNS$`)
+
+// leftToDNS reports whether a finding is about a name that DNS resolves, and that was no Service at the restore point either.
+func (r restorePoint) leftToDNS(cluster ledger.ClusterName, f projector.Finding) bool {
+	m := serviceLeftToDNS.FindStringSubmatch(f.Message)
+	return m != nil && r.Basis.Objects.Served(ledger.ObjectKey{Cluster: cluster, Kind: "Service", Namespace: m[1], Name: m[2]}) == nil
 }
 
 // bound truncates the plan's lists to MaxPlannedLines.

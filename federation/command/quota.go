@@ -33,5 +33,5 @@ func (q quota) check(fleet ledger.FleetName, all int, w federation.Within, own i
 	default:
 		return nil
 	}
-	return fmt.Errorf("%s; %s, see chancery hold ls: %w", full, q.remedy, ErrRefused)
+	return fmt.Errorf("%s; %s; see chancery hold ls: %w", full, q.remedy, ErrRefused)
 }

@@ -184,7 +184,7 @@ func label(f *federation.FleetState, r LabelRequest) (outcome, error) {
 	case known && was == r.Revision:
 		return outcome{}, fmt.Errorf("r%d is already labelled %s: %w", was, r.Name, ErrRefused)
 	case known:
-		return outcome{}, fmt.Errorf("%s is r%d; remove the label first, with chancery label %s --remove: %w", r.Name, was, r.Name, ErrRefused)
+		return outcome{}, fmt.Errorf("%s is r%d; remove the label first, with --remove: %w", r.Name, was, ErrRefused)
 	case len(f.Labels) >= federation.MaxLabels:
 		return outcome{}, fmt.Errorf("fleet %s has %d labels, which is the limit; remove one first: %w", f.Name, len(f.Labels), ErrRefused)
 	}

@@ -93,7 +93,7 @@ func steerRollout(f *federation.FleetState, pools fleet.Pools, asked RolloutRequ
 		case federation.PromoteFull:
 			effect = "continues to all edges, each ring as soon as the one before serves it"
 		case federation.Pause:
-			effect = fmt.Sprintf("stays in ring %s until: chancery rollout resume %d", step.Ring, r.ID)
+			effect = fmt.Sprintf("stays in ring %s until it is resumed", step.Ring)
 		case federation.Resume:
 			effect, needs = "goes on", federation.Paused
 		case federation.Abort:

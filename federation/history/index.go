@@ -296,6 +296,23 @@ func (x *Index) Concerns(k ledger.ObjectKey, host, path string) bool {
 	return host == "" && path == "" || slices.ContainsFunc(x.objects[k], func(p place) bool { return p.has(host, path) })
 }
 
+// Hosts returns the hostnames that the objects that fit have ever named, in lower case. They may have wildcards. Those of an
+// object that has moved very often may be incomplete.
+func (x *Index) Hosts(fits func(ledger.ObjectKey) bool) map[string]bool {
+	out := map[string]bool{}
+	for k, places := range x.objects {
+		if len(places) == 0 || !fits(k) {
+			continue
+		}
+		for _, p := range places {
+			for _, host := range p.Hosts {
+				out[strings.ToLower(host)] = true
+			}
+		}
+	}
+	return out
+}
+
 // Before returns the newest position, at most to, of a range that may have events of a cluster
 // between two times, and the first position of that range. It returns 0 if there is none. Empty
 // arguments match anything.

@@ -31,7 +31,7 @@ func ParseRef(s string) (Ref, error) {
 	if n, ok := strings.CutPrefix(s, "position:"); ok {
 		v, err := strconv.ParseUint(n, 10, 64)
 		if err != nil || v == 0 {
-			return Ref{}, fmt.Errorf("moment %q: want position:N, as chancery history lists them", s)
+			return Ref{}, fmt.Errorf("moment %q: want position:N; see chancery history", s)
 		}
 		return Ref{Position: ledger.Position(v)}, nil
 	}
@@ -83,7 +83,7 @@ func (r Ref) Find(l Ledger, fleet *federation.FleetState, base Base) (Point, err
 	case r.Label != "":
 		n, ok := fleet.Labels[r.Label]
 		if !ok {
-			known := "none is recorded; chancery label rN NAME records one"
+			known := "none is recorded"
 			if names := slices.Sorted(maps.Keys(fleet.Labels)); len(names) > 0 {
 				known = "known labels are " + strings.Join(names[:min(len(names), 20)], ", ")
 			}

@@ -107,7 +107,7 @@ func (e *NoRevisionError) Error() string {
 	if e.Newest == 0 {
 		return fmt.Sprintf("fleet %s has no revisions yet; see chancery status", e.Fleet)
 	}
-	return fmt.Sprintf("fleet %s has no revision r%d; it has r1 to r%d, see chancery get revisions", e.Fleet, e.Revision, e.Newest)
+	return fmt.Sprintf("fleet %s has no revision r%d; it has r1 to r%d; see chancery get revisions", e.Fleet, e.Revision, e.Newest)
 }
 
 // Replay compiles a range of revisions again, each as its record describes, and compares the

@@ -37,7 +37,7 @@ func TestASecondPersonApproves(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if a.Proposal == "" || a.Hold != "" || !strings.Contains(a.Message, "chancery hold approve "+a.Proposal) {
+		if a.Proposal == "" || a.Hold != "" || !strings.Contains(a.Message, "proposed as "+a.Proposal) {
 			t.Errorf("answer %+v", a)
 		}
 		return a.Proposal
@@ -69,7 +69,7 @@ func TestASecondPersonApproves(t *testing.T) {
 	_, err = approve(bob, "p9")
 	refused("none", err, command.ErrRefused, `no proposal "p9" is pending`)
 	_, err = h.Do(t.Context(), command.Request{Actor: bob, Approve: &command.ApproveRequest{ID: p, Expect: "sha256:another"}})
-	refused("another than was seen", err, command.ErrRefused, "check it with")
+	refused("another than was seen", err, command.ErrRefused, "see chancery hold show")
 	_, err = h.Do(t.Context(), command.Request{Actor: carol, Within: federation.Within{{Cluster: "east", Namespace: "default"}}, Approve: &command.ApproveRequest{ID: p}})
 	refused("somebody of a namespace, of what may reach others", err, command.ErrForbidden, "reaches beyond")
 	// It outlives the hub, and what was proposed stays what it was when others come.

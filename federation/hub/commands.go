@@ -50,7 +50,7 @@ func (h *Hub) Do(ctx context.Context, r command.Request) (command.Answer, error)
 	case got := <-c.reply:
 		return got.answer, got.err
 	case <-ctx.Done():
-		return command.Answer{}, fmt.Errorf("the decision is not confirmed yet; it may still be recorded, see chancery history: %w", ctx.Err())
+		return command.Answer{}, fmt.Errorf("the decision is not confirmed yet; it may still be recorded; see chancery history: %w", ctx.Err())
 	}
 }
 
@@ -77,9 +77,9 @@ func (h *Hub) answer(receipt install.Receipt) {
 	r := reply{answer: h.queue.Finish(receipt)}
 	switch {
 	case errors.Is(receipt.Err, install.ErrNotDeciding):
-		r.err = fmt.Errorf("%w; what was sent already may be recorded, see chancery history", h.nameLeader(receipt.Err))
+		r.err = fmt.Errorf("%w; what was sent already may be recorded; see chancery history", h.nameLeader(receipt.Err))
 	case receipt.Err != nil:
-		r.err = fmt.Errorf("%w; see chancery history, and send it again if it is missing", receipt.Err)
+		r.err = fmt.Errorf("%w; send it again if it is not recorded; see chancery history", receipt.Err)
 	}
 	h.replies[receipt.ID] <- r
 	delete(h.replies, receipt.ID)

@@ -321,7 +321,7 @@ func (h *Hub) drain() {
 		break
 	}
 	for _, waiting := range h.replies {
-		waiting <- reply{err: errors.New("the hub is stopping; the decision may have been recorded, see chancery history")}
+		waiting <- reply{err: errors.New("the hub is stopping; the decision may have been recorded; see chancery history")}
 	}
 }
 

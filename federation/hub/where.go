@@ -322,13 +322,16 @@ func (l Locator) describeHold(s *projector.ObjectStatus, source, instead *projec
 	s.Why = fmt.Sprintf("%s %s since %s; to end that, %s%s", holder(hold), what, stamp(hold.At), remedy, howItEnds(hold))
 }
 
-// holder names a hold, who made it and why.
+// holder names a hold, who made it and why. Every team reads the status of its objects, so the reason of a hold on the
+// objects of several namespaces is left out.
 func holder(hold *federation.ActiveHold) string {
 	out := "hold " + hold.ID
 	if hold.By.Name != "" {
 		out += " of " + hold.By.Name
 	}
-	if hold.Reason != "" {
+	elsewhere := func(o federation.HeldObject) bool { return o.Object.Namespace != hold.Objects[0].Object.Namespace }
+	shared := hold.Kind == federation.ObjectHold && slices.ContainsFunc(hold.Objects, elsewhere)
+	if hold.Reason != "" && !shared {
 		out += fmt.Sprintf(" (%s)", hold.Reason)
 	}
 	return out

@@ -124,5 +124,9 @@ func planSummary(b *strings.Builder, p FilePlan) {
 	for _, x := range p.Objects {
 		total.add(x.Parts, x.More)
 	}
-	fmt.Fprintf(b, "Effect: %s; %d → %s.\n", cmp.Or(total.byChange(), onlyArranged), p.RoutesBefore, count(p.Routes, "route"))
+	routes := "" // those who may view only some namespaces get no totals
+	if p.RoutesBefore+p.Routes > 0 {
+		routes = fmt.Sprintf("; %d → %s", p.RoutesBefore, count(p.Routes, "route"))
+	}
+	fmt.Fprintf(b, "Effect: %s%s.\n", cmp.Or(total.byChange(), onlyArranged), routes)
 }

@@ -54,7 +54,7 @@ func status() httpapi.Status {
 			{Name: "edge-3", Ring: "default", State: httpapi.Offline, Seen: ago(72 * time.Hour), Problems: []string{"no certificate", "other"}},
 		},
 		Holds:            []httpapi.Hold{hold()},
-		PendingDeletions: []httpapi.PendingDeletion{{Cluster: "east", Count: 1, Objects: []string{"east:Listener.getambassador.io/default/http"}, Message: "east deleted east:Listener.getambassador.io/default/http; still served until that is approved"}},
+		PendingDeletions: []httpapi.PendingDeletion{{Cluster: "east", Count: 1, Objects: []string{"east:Listener.getambassador.io/default/http"}, Message: "east deleted east:Listener.getambassador.io/default/http; still served until that is approved", Next: &httpapi.Action{Do: httpapi.DoApproveDeletions, Cluster: "east"}}},
 		Objects:          map[string]int{"accepted": 18, "rejected": 1, "ignored": 3}, Ignored: map[string]int{"of " + hostile: 2, "of another": 1}, Notes: []httpapi.Note{{Text: "no Envoy validates revisions"}},
 	}
 }

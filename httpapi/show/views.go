@@ -137,12 +137,8 @@ func nextCommand(s httpapi.Status) string {
 	switch {
 	case s.State == httpapi.Rejected:
 		return "chancery get edges -o wide"
-	case len(s.PendingDeletions) > 0 && len(s.PendingDeletions[0].Namespaces) > 1:
-		return "chancery get --state deleted"
-	case len(s.PendingDeletions) > 0 && s.PendingDeletions[0].Cluster != "":
-		return s.PendingDeletions[0].Command()
-	case len(s.PendingDeletions) > 0:
-		return "chancery resume"
+	case len(s.PendingDeletions) > 0 && s.PendingDeletions[0].Next != nil:
+		return s.PendingDeletions[0].Next.Command()
 	case s.Errors > 0 || s.Objects["rejected"] > 0:
 		return "chancery get findings"
 	case len(s.Holds) > 0:
@@ -534,7 +530,7 @@ func Revisions(w io.Writer, l httpapi.List[httpapi.Revision], o Options) error {
 	t := Table{Columns: columns("REVISION", "STATE", "TARGET", "ROUTES", "LISTENERS", "AGE", "FINGERPRINT", "LABELS", "CHANGES", "MESSAGE", "|", "POSITION", "VALIDATOR", "BUILD", "MADE FOR")}
 	for _, r := range l.Items {
 		t.Rows = append(t.Rows, []string{
-			revision(r.Revision), r.State, targetOf(r), strconv.Itoa(r.Routes), strconv.Itoa(r.Listeners), age(l.Now, r.At), short(r.Fingerprint), strings.Join(r.Labels, " "),
+			revision(r.Revision), r.State, targetOf(r), routesOf(r), strconv.Itoa(r.Listeners), age(l.Now, r.At), short(r.Fingerprint), strings.Join(r.Labels, " "),
 			changesOf(r), r.Message, strconv.FormatUint(r.Position, 10), r.Validator, r.Build, r.Ring,
 		})
 	}
@@ -581,7 +577,7 @@ func Revision(w io.Writer, r httpapi.Revision, o Options) error {
 		fields(b, "revision", revision(r.Revision), "fleet", r.Fleet, "state", r.State, "target", map[bool]string{true: "yes"}[r.Target],
 			"rings", strings.Join(r.Rings, " "), "made for", r.Ring,
 			"fingerprint", r.Fingerprint, "compiled", fmt.Sprintf("from position %d by %s", r.Position, r.Build), "recorded", fmt.Sprintf("position %d, %s", r.Event, clock(r.At)),
-			"routes", strconv.Itoa(r.Routes), "listeners", strconv.Itoa(r.Listeners), "validator", r.Validator, "labels", strings.Join(r.Labels, " "),
+			"routes", routesOf(r), "listeners", strconv.Itoa(r.Listeners), "validator", r.Validator, "labels", strings.Join(r.Labels, " "),
 			"changes", changesOf(r), "message", r.Message)
 		for _, o := range r.Overrides {
 			b.WriteString(overrideText(o) + "\n")
@@ -660,6 +656,14 @@ func EventLine(w io.Writer, e httpapi.Event, o Options) error {
 		_, err := io.WriteString(w, b.String())
 		return err
 	}
+}
+
+// routesOf returns the number of a revision's routes, or "" if it has none or the reader may not know it.
+func routesOf(r httpapi.Revision) string {
+	if r.Routes == 0 {
+		return ""
+	}
+	return strconv.Itoa(r.Routes)
 }
 
 // Answer writes the result of a command.

@@ -57,7 +57,8 @@ func orderCommand(use, short string, action breakglass.Action) *cobra.Command {
 				return usageError("no edge is specified; name its --break-glass address with --server https://host:7948")
 			}
 			if action != "" {
-				if terms.Reason, err = (&asker{cmd: cmd}).reason(terms.Reason); err != nil {
+				terms.Reason, err = (&asker{cmd: cmd}).reason(terms.Reason)
+				if err != nil {
 					return err
 				}
 			}
@@ -72,7 +73,8 @@ func orderCommand(use, short string, action breakglass.Action) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if terms.Target, err = keptTarget(r, g.fleet, revision); err != nil {
+			terms.Target, err = keptTarget(r, g.fleet, revision)
+			if err != nil {
 				return &exitError{code: exitRefused, err: err}
 			}
 			if action != "" {
@@ -129,7 +131,8 @@ func keptRevisions(r edge.Report) string {
 // giveOrder signs the order after the last one, and waits until the edge's Envoys serve what it asks for.
 func giveOrder(ctx context.Context, to edge.Client, operator *pki.Keeper, t breakglass.Terms, last int64) (r edge.Report, err error) {
 	t.By = operator.Identity().Name
-	if t.Serial, err = breakglass.NextSerial(last, time.Now()); err != nil {
+	t.Serial, err = breakglass.NextSerial(last, time.Now())
+	if err != nil {
 		return r, err
 	}
 	o, err := breakglass.Sign(t, operator.SignOrder)

@@ -77,10 +77,18 @@ func clusterAction(name, short, long string, body func() httpapi.ClusterCommand)
 					return err
 				}
 			}
-			if p.Reason, err = (&asker{cmd: cmd}).confirmed(reason, yes); err != nil {
+			p.Reason, err = (&asker{cmd: cmd}).confirmed(reason, yes)
+			if err != nil {
 				return err
 			}
-			return g.command(cmd, func(ctx context.Context, c *httpapi.Client) (command.Answer, error) {
+			next := ""
+			switch {
+			case name == "approve":
+				next = "next: chancery plan --cluster " + args[0]
+			case p.Objects == "keep":
+				next = "to stop serving its objects: chancery clusters drain " + args[0]
+			}
+			return g.commandThen(cmd, next, func(ctx context.Context, c *httpapi.Client) (command.Answer, error) {
 				return c.Cluster(ctx, args[0], p)
 			})
 		},

@@ -79,7 +79,8 @@ and chancery verify can distinguish a dropped payload from a modified one.`,
 				}
 			}
 			if before != "" {
-				if c.Before, err = positionOf(s, before); err != nil {
+				c.Before, err = positionOf(s, before)
+				if err != nil {
 					return err
 				}
 				if err := s.Retain(&c); err != nil {

@@ -87,7 +87,8 @@ func globalsOf(cmd *cobra.Command) (globals, error) {
 		return g, usageError(fmt.Sprintf("--timeout %s: want a positive duration", timeout))
 	}
 	g.timeout = timeout
-	if g.show.Format, err = show.ParseFormat(text("output")); err != nil {
+	g.show.Format, err = show.ParseFormat(text("output"))
+	if err != nil {
 		return g, usageError("--output: " + err.Error())
 	}
 	g.show.Hints = func(text, fleet string) string { return withHints(cmd, text, fleet) }
@@ -195,12 +196,20 @@ func (g globals) needData(what string) (string, error) {
 
 // command sends a command and writes what it did.
 func (g globals) command(cmd *cobra.Command, send func(context.Context, *httpapi.Client) (command.Answer, error)) error {
+	return g.commandThen(cmd, "", send)
+}
+
+// commandThen is like command, and then suggests the next step, unless that is "" or the command was only proposed.
+func (g globals) commandThen(cmd *cobra.Command, next string, send func(context.Context, *httpapi.Client) (command.Answer, error)) error {
 	return g.ask(cmd.Context(), func(ctx context.Context, c *httpapi.Client) error {
 		a, err := send(ctx, c)
 		if err != nil {
 			return err
 		}
-		_, err = answered(cmd, g, a)
+		done, err := answered(cmd, g, a)
+		if done && next != "" {
+			g.about(string(a.Fleet)).say("%s", next)
+		}
 		return err
 	})
 }

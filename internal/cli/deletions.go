@@ -58,7 +58,8 @@ object, create it again.
 					ask.Objects = append(ask.Objects, o.Key)
 				}
 			}
-			if ask.Reason, err = q.confirmed(reason, yes); err != nil {
+			ask.Reason, err = q.confirmed(reason, yes)
+			if err != nil {
 				return err
 			}
 			return g.command(cmd, func(ctx context.Context, c *httpapi.Client) (command.Answer, error) {

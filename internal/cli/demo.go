@@ -40,7 +40,8 @@ it leaves some trouble instead, for you to find and mend in the browser.`,
 			if err := checkEnvoy(cfg.Envoy); err != nil {
 				return usageError(err.Error())
 			}
-			if cfg.Chancery, err = os.Executable(); err != nil {
+			cfg.Chancery, err = os.Executable()
+			if err != nil {
 				return err
 			}
 			cfg.Out = cmd.OutOrStdout()

@@ -68,7 +68,8 @@ func describe(ctx context.Context, g globals, c *httpapi.Client, name, at string
 		return d, ambiguous(name, objects.Items)
 	}
 	d.Now = objects.Now
-	if d.Object, err = objectOf(ctx, g, c, objects.Items[0], at); err != nil {
+	d.Object, err = objectOf(ctx, g, c, objects.Items[0], at)
+	if err != nil {
 		return d, err
 	}
 	history := query("object", d.Object.Key)

@@ -37,7 +37,8 @@ With --gossip, it also gets targets and snapshots from other edges.`,
 			if err = exclusive(cmd, "envoy", "envoy-admin"); err != nil {
 				return err
 			}
-			if cfg.Clusters, err = parseClusters(clusters); err != nil {
+			cfg.Clusters, err = parseClusters(clusters)
+			if err != nil {
 				return usageError(err.Error())
 			}
 			if len(hubs) == 0 {
@@ -58,7 +59,8 @@ With --gossip, it also gets targets and snapshots from other edges.`,
 			if err := cfg.Consuls.Validate(); err != nil {
 				return usageError(err.Error())
 			}
-			if cfg.Gossip, err = pool.network(instance); err != nil {
+			cfg.Gossip, err = pool.network(instance)
+			if err != nil {
 				return err
 			}
 			part, err := a.config(cmd, pki.Edge)

@@ -59,7 +59,8 @@ The chart runs this command with --keep, which renews them before they expire.`,
 			}
 			o.server, o.cluster, o.namespace = args[0], g.cluster, g.namespace
 			if o.namespace == "" {
-				if o.namespace = node.OwnNamespace(); o.namespace == "" {
+				o.namespace = node.OwnNamespace()
+				if o.namespace == "" {
 					o.namespace = "chancery"
 				}
 			}

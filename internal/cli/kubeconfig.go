@@ -52,9 +52,7 @@ func throughCluster(cmd *cobra.Command) func() (*httpapi.Client, error) {
 	}
 	// A command that connects again keeps its session.
 	return sync.OnceValues(func() (*httpapi.Client, error) {
-		rules := clientcmd.NewDefaultClientConfigLoadingRules()
-		rules.ExplicitPath = text("kubeconfig")
-		loader := clientcmd.NewNonInteractiveDeferredLoadingClientConfig(rules, &clientcmd.ConfigOverrides{CurrentContext: text("context")})
+		loader := kubeconfigOf(cmd)
 		kube, err := loader.ClientConfig()
 		if clientcmd.IsEmptyConfig(err) {
 			return nil, usageError(errNoInstall)
@@ -72,6 +70,14 @@ func throughCluster(cmd *cobra.Command) func() (*httpapi.Client, error) {
 		}
 		return door.NewClient(cfg)
 	})
+}
+
+// kubeconfigOf returns the context that the flags choose.
+func kubeconfigOf(cmd *cobra.Command) clientcmd.ClientConfig {
+	rules := clientcmd.NewDefaultClientConfigLoadingRules()
+	rules.ExplicitPath = cmd.Flag("kubeconfig").Value.String()
+	overrides := &clientcmd.ConfigOverrides{CurrentContext: cmd.Flag("context").Value.String()}
+	return clientcmd.NewNonInteractiveDeferredLoadingClientConfig(rules, overrides)
 }
 
 // defaultClientFile returns the path of the client file in the user's configuration, or "" if there is none.

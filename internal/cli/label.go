@@ -33,14 +33,16 @@ can use the name with --at and --to, and with show, diff, replay and get revisio
 			case !remove && len(args) == 1:
 				return usageError("no revision is specified; use chancery label rN " + args[0])
 			case !remove:
-				if p.Revision, err = parseRevision(args[0]); err != nil {
+				p.Revision, err = parseRevision(args[0])
+				if err != nil {
 					return err
 				}
 			}
 			if err := federation.ValidateLabel(p.Name); err != nil {
 				return usageError(err.Error())
 			}
-			if p.Reason, err = (&asker{cmd: cmd}).reason(reason); err != nil {
+			p.Reason, err = (&asker{cmd: cmd}).reason(reason)
+			if err != nil {
 				return err
 			}
 			return g.command(cmd, func(ctx context.Context, c *httpapi.Client) (command.Answer, error) { return c.Label(ctx, p) })

@@ -63,7 +63,11 @@ also in objects that the files leave as they are.`,
 					out.FilePlan, err = c.PlanCluster(ctx, g.cluster)
 					return err
 				})
-			} else if flags.files, err = allFiles(flags.files, args); err == nil {
+			} else {
+				flags.files, err = allFiles(flags.files, args)
+				if err != nil {
+					return err
+				}
 				out, err = flags.plan(cmd, g, settings)
 			}
 			if err != nil {
@@ -109,7 +113,8 @@ func (p planFlags) plan(cmd *cobra.Command, g globals, settings projector.Settin
 	switch {
 	case p.against == againstLive:
 	case revisionForm.MatchString(p.against):
-		if command.Against, err = parseRevision(p.against); err != nil {
+		command.Against, err = parseRevision(p.against)
+		if err != nil {
 			return out, err
 		}
 	default:

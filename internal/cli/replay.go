@@ -54,7 +54,8 @@ Exit code 2: a revision differs. Exit code 3, with --validate: Envoy refuses a r
 				if args[0], err = g.revisionsIn(cmd.Context(), args[0]); err != nil {
 					return err
 				}
-				if c.From, c.To, err = parseRange(args[0]); err != nil {
+				c.From, c.To, err = parseRange(args[0])
+				if err != nil {
 					return err
 				}
 			}

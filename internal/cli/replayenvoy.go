@@ -46,7 +46,8 @@ func replayThrough(cmd *cobra.Command, g globals, flags replayFlags, c httpapi.R
 		q.Fleet = known[0]
 	}
 	if c.Without != "" {
-		if q.Without, err = withoutStored(s, c); err != nil {
+		q.Without, err = withoutStored(s, c)
+		if err != nil {
 			return err
 		}
 	}
@@ -67,7 +68,8 @@ func replayThrough(cmd *cobra.Command, g globals, flags replayFlags, c httpapi.R
 	drive := &drive{ctx: ctx, validator: validator, speed: flags.speed, out: show.Driven{Revisions: []show.DrivenRevision{}}}
 	q.Each = drive.each
 	progress := replayProgress(cmd)
-	if drive.out.Replayed, err = httpapi.Replay(ctx, s.Store, q, func(p httpapi.Progress) error { progress(p); return nil }); err != nil {
+	drive.out.Replayed, err = httpapi.Replay(ctx, s.Store, q, func(p httpapi.Progress) error { progress(p); return nil })
+	if err != nil {
 		return err
 	}
 	drive.out.Envoy = validator.Version()

@@ -49,7 +49,7 @@ first: chancery rollback --consent.`,
 			if reason, err = q.confirmed(reason, yes); err != nil {
 				return err
 			}
-			return g.command(cmd, func(ctx context.Context, c *httpapi.Client) (command.Answer, error) {
+			return g.commandThen(cmd, "to see what is held: chancery hold ls", func(ctx context.Context, c *httpapi.Client) (command.Answer, error) {
 				return c.Resume(ctx, httpapi.ResumeCommand{Fleet: g.fleet, Reason: reason})
 			})
 		},

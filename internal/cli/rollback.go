@@ -189,7 +189,8 @@ func (r *rollback) run(cmd *cobra.Command, g globals, ask httpapi.RollbackComman
 			}
 		}
 	}
-	if ask.Reason, err = q.reason(r.reason); err != nil {
+	ask.Reason, err = q.reason(r.reason)
+	if err != nil {
 		return err
 	}
 	if !r.yes {

@@ -74,10 +74,18 @@ func steerCommand(step federation.Step, short string) *cobra.Command {
 			if full {
 				p.Step = string(federation.PromoteFull)
 			}
-			if p.Reason, err = (&asker{cmd: cmd}).reason(reason); err != nil {
+			p.Reason, err = (&asker{cmd: cmd}).reason(reason)
+			if err != nil {
 				return err
 			}
-			return g.command(cmd, func(ctx context.Context, c *httpapi.Client) (command.Answer, error) { return c.SteerRollout(ctx, p) })
+			next := ""
+			if step == federation.Pause {
+				next = "to go on: chancery rollout resume"
+			}
+			if step == federation.Pause && p.ID > 0 {
+				next += fmt.Sprint(" ", p.ID)
+			}
+			return g.commandThen(cmd, next, func(ctx context.Context, c *httpapi.Client) (command.Answer, error) { return c.SteerRollout(ctx, p) })
 		},
 	}
 	cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the history; prompted for on a terminal")

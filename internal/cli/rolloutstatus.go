@@ -73,6 +73,9 @@ type rolloutFollower struct {
 }
 
 func (f *rolloutFollower) run(ctx context.Context) error {
+	if err := f.awaitRecorded(ctx); err != nil {
+		return err
+	}
 	err := f.follow(ctx, f.look)
 	switch {
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):

@@ -31,7 +31,8 @@ next serve on the same directory adopts it. --stop-envoy stops it instead.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var err error
-			if cfg.Data, err = cmd.Flags().GetString("data"); err != nil {
+			cfg.Data, err = cmd.Flags().GetString("data")
+			if err != nil {
 				return err
 			}
 			if cfg.Data == "" {
@@ -40,7 +41,8 @@ next serve on the same directory adopts it. --stop-envoy stops it instead.`,
 			if len(clusters) == 0 {
 				return usageError("serve needs at least one --cluster " + clusterForms)
 			}
-			if cfg.Clusters, err = parseClusters(clusters); err != nil {
+			cfg.Clusters, err = parseClusters(clusters)
+			if err != nil {
 				return usageError(err.Error())
 			}
 			if err := checkContexts(cfg.Clusters, cfg.Kubeconfig); err != nil {
@@ -65,7 +67,8 @@ next serve on the same directory adopts it. --stop-envoy stops it instead.`,
 					return usageError(fmt.Sprintf("--fleets: Fleet %s: serve has one fleet; name it %s", f.Name, federation.DefaultFleet))
 				}
 			}
-			if cfg.OIDC, err = oidc.provider(); err != nil {
+			cfg.OIDC, err = oidc.provider()
+			if err != nil {
 				return err
 			}
 			cfg.Settings, cfg.KeepEnvoy, cfg.Build = settings, !stopEnvoy, buildVersion()

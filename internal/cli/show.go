@@ -53,7 +53,8 @@ last good versions. Secrets are omitted, because the ledger has none of their da
 					return err
 				}
 				out := show.Shown{}
-				if out.Story, err = c.Story(ctx, g.fleet, n); err != nil {
+				out.Story, err = c.Story(ctx, g.fleet, n)
+				if err != nil {
 					return err
 				}
 				if n > 1 {

@@ -125,7 +125,8 @@ func verify(cmd *cobra.Command, g globals, with httpapi.VerifyCommand, since, ag
 	}
 	switch {
 	case ofEdge:
-		if with.Against, err = edgeCheckpoint(cmd.Context(), client, edge); err != nil {
+		with.Against, err = edgeCheckpoint(cmd.Context(), client, edge)
+		if err != nil {
 			return httpapi.Verified{}, err
 		}
 	case with.Against == "" && against != "":
@@ -217,7 +218,8 @@ func askOther(ctx context.Context, g globals, address string, with *httpapi.Veri
 		return err
 	}
 	if newer := ledger.CheckpointSize(signed); size > 0 && newer > size {
-		if with.Proof, err = other.Proof(ctx, newer, size); err != nil {
+		with.Proof, err = other.Proof(ctx, newer, size)
+		if err != nil {
 			return fmt.Errorf("--checkpoint %s: %w", address, err)
 		}
 	}

@@ -59,7 +59,8 @@ not count.`,
 			}
 			w := httpapi.Wait{Fleet: g.fleet, Cluster: g.cluster, Namespace: g.namespace, Promoted: state == "promoted"}
 			if len(args) > 0 {
-				if w.Object, err = objectName(args); err != nil {
+				w.Object, err = objectName(args)
+				if err != nil {
 					return err
 				}
 				if httpapi.IsKind(w.Object) {
@@ -130,7 +131,7 @@ func await(ctx context.Context, cmd *cobra.Command, g globals, w httpapi.Wait, b
 		if a, err = finalArrival(ctx, talk, g, w, files); err != nil {
 			return err
 		}
-		message := cleanLines(a.Message)
+		message := cleanLines(a.String())
 		switch a.Delivery {
 		case projector.DeliveryServed:
 		case projector.DeliveryHeld:
@@ -188,12 +189,12 @@ func finalArrival(ctx context.Context, talk io.Writer, g globals, w httpapi.Wait
 		case errors.As(err, new(*exitError)), errors.Is(err, httpapi.ErrInvalid), errors.Is(err, httpapi.ErrRefused):
 			return a, err
 		case err != nil: // the hub may be starting
-			client, last.Message = nil, err.Error()
+			client, last = nil, httpapi.Arrival{Delivery: projector.DeliveryWaiting, Message: err.Error()}
 		case a.Delivery != projector.DeliveryWaiting, w.Decision > 0 && a.Envoys == 0 && w.TimeoutMS > 0:
 			return a, nil
 		default:
 			if time.Now().After(sayAt) {
-				fmt.Fprintln(talk, "waiting:", cleanLines(a.Message))
+				fmt.Fprintln(talk, "waiting:", cleanLines(a.String()))
 				sayAt = time.Now().Add(sayEvery)
 			}
 			first := w.TimeoutMS == 0
