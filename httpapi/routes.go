@@ -203,9 +203,11 @@ func (f *fleetRoutes) ownerOf(ctx context.Context, e explain.Entry) (owner ledge
 func (s *server) completeRoutes(ctx context.Context, f *fleetRoutes, page []Route) {
 	answers, edges := s.Hub.Answers(f.name)
 	ofListener := map[string][]ledger.ObjectKey{}
-	named := map[string]int{}
+	named, sight := map[string]int{}, sightOf(ctx)
 	for _, e := range f.entries {
-		named[e.Name]++
+		if sight.host(e.Host) == e.Host { // or it would count the hosts of others
+			named[e.Name]++
+		}
 	}
 	for i := range page {
 		r := &page[i]
