@@ -2,15 +2,18 @@ package e2e_test
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/cookiejar"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/internal/test/oidctest"
 )
@@ -90,4 +93,89 @@ func TestSigningIn(t *testing.T) {
 	run(filepath.Join(s.Data, "client.yaml"), issue, "viewer/carol")
 	provider.Down.Store(true)
 	run("carol/client.yaml", "get mappings", "/zebra/")
+}
+
+// TestSignInSurvivesTheHub signs a browser in at the hub that decides, and kills that hub. With the same cookie, and without
+// the provider, the browser then makes a freeze at each of the other two, of which one has to forward it.
+func TestSignInSurvivesTheHub(t *testing.T) {
+	t.Parallel()
+	s := newParts(t, "east")
+	// The hubs have one host, as behind a load balancer, so the browser sends its cookie to each.
+	nats, hubs := s.IP(3)+":4222", map[string]string{"a": s.IP(2) + ":7441", "b": s.IP(2) + ":7442", "c": s.IP(2) + ":7443"}
+	var callbacks []string
+	for _, address := range hubs {
+		callbacks = append(callbacks, "https://"+address+"/auth/callback")
+	}
+	provider := oidctest.Start(t, map[string][]string{"olga": {"platform"}}, callbacks...)
+	must(t, os.WriteFile(s.at("secret"), []byte(oidctest.Secret), 0o600))
+	s.issue("nats", "main")
+	collector := s.issue("collector", "east")
+	objects := []string{Listeners(), Host("any", "'*'", "")}
+	for name := range hubs { // a namespace to freeze at each
+		route := Mapping("web", "'*'", "/"+name+"/", "web.example.com")
+		objects = append(objects, strings.Replace(route, "namespace: default", "namespace: team-"+name, 1))
+	}
+	s.Write("east", "all.yaml", Documents(objects...))
+	s.start("nats", "main", "--listen", nats)
+	running := map[string]*exec.Cmd{}
+	for name, address := range hubs {
+		s.issue("hub", name, "--san", s.IP(2))
+		args := []string{
+			"--nats", "tls://" + nats, "--api", address, "--stream-replicas", "1", "--collector", collector,
+			"--oidc-issuer", provider.Issuer, "--oidc-client-id", oidctest.ClientID, "--oidc-client-secret-file", s.at("secret"),
+			"--oidc-grant", "platform=operator",
+		}
+		for peer, address := range hubs {
+			if peer != name {
+				args = append(args, "--peer", peer+"=https://"+address)
+			}
+		}
+		running[name] = s.start("hub", name, args...)
+	}
+	s.start("collector", "east", "--nats", "tls://"+nats, "--cluster", "east=dir:"+s.ClusterPath("east", ""))
+
+	s.issue("viewer", "test", "--server", "https://"+hubs["a"])
+	viewer, err := pki.ReadClientConfig(filepath.Join(s.at("viewer-test"), "client.yaml"))
+	must(t, err)
+	client, err := httpapi.NewClient(viewer)
+	must(t, err)
+	var decider string
+	s.Eventually("a hub has compiled the cluster", func() error {
+		status, err := client.Status(t.Context(), "")
+		if decider = status.Decider; err == nil && (status.Target == nil || running[decider] == nil) {
+			return errors.New(status.Sentence)
+		}
+		return err
+	})
+
+	config, err := pki.ClientConfig{TokenFile: "none", Credentials: viewer.Credentials}.TLS()
+	must(t, err)
+	jar, err := cookiejar.New(nil)
+	must(t, err)
+	browser := &http.Client{Jar: jar, Transport: &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}}
+	must(t, provider.LogIn(t, browser, "https://"+hubs[decider]+"/", "olga").Body.Close())
+	provider.Down.Store(true)
+	must(t, running[decider].Process.Kill())
+	delete(hubs, decider)
+
+	for name, address := range hubs {
+		shows := func(resp *http.Response, err error) error {
+			if err != nil {
+				return err
+			}
+			page, err := io.ReadAll(resp.Body)
+			_, main, _ := strings.Cut(string(page), "<main")
+			if !strings.Contains(main, "freezes team-"+name) || !strings.Contains(main, "olga@example.com") {
+				err = fmt.Errorf("%s: %.600s", resp.Status, main)
+			}
+			return errors.Join(err, resp.Body.Close())
+		}
+		s.Eventually("a freeze at the hub "+name, func() error {
+			if shows(browser.Get("https://"+address+"/holds")) == nil { //nolint:bodyclose // shows does
+				return nil // an earlier try was recorded
+			}
+			form := url.Values{"namespace": {"team-" + name}, "reason": {"a test"}}
+			return shows(browser.PostForm("https://"+address+"/holds/freeze", form)) //nolint:bodyclose // likewise
+		})
+	}
 }
