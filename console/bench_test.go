@@ -15,8 +15,10 @@ import (
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/history"
 	"github.com/chancery-dev/chancery/federation/history/archive"
+	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/ledger/boltstore"
 	"github.com/chancery-dev/chancery/ledger/ledgertest"
 )
 
@@ -24,7 +26,15 @@ import (
 // state checkpoint that is at most archive.DefaultEvery events old.
 func filled(b *testing.B, routes, events int) *rig {
 	b.Helper()
-	r := startEmpty(b)
+	var checkpoints *archive.Archive
+	r := startEmpty(b, func(c *hub.Config) {
+		var err error
+		options := archive.Options{Dir: b.TempDir(), Ledger: c.Ledger.(*boltstore.Store), Hub: ledgertest.Public("hub"), Key: c.Key}
+		if checkpoints, err = archive.Open(options); err != nil {
+			b.Fatal(err)
+		}
+		c.Base = checkpoints.Base
+	})
 	r.record(r.east.Begin()) // nothing is compiled before the list ends, which saves minutes
 	for version := range events / routes {
 		var batch []ledger.Incoming
@@ -33,12 +43,8 @@ func filled(b *testing.B, routes, events int) *rig {
 		}
 		r.record(batch...)
 	}
-	checkpoints, err := archive.Open(archive.Options{Dir: b.TempDir(), Ledger: r.Store, Hub: ledgertest.Public("hub"), Key: r.Config.Key})
-	if err != nil {
-		b.Fatal(err)
-	}
 	index := checkpoints.Finder()
-	err = errors.Join(
+	err := errors.Join(
 		checkpoints.Make(r.Store.Size()-min(r.Store.Size(), archive.DefaultEvery)/2),
 		index.Look(b.Context(), func(*history.Index) error { return nil }),
 	)

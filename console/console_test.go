@@ -13,6 +13,7 @@ import (
 	"github.com/chancery-dev/chancery/console"
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/httpapi"
+	"github.com/chancery-dev/chancery/ledger"
 )
 
 const cart = "east:Mapping.getambassador.io/shop/cart"
@@ -202,4 +203,24 @@ func TestLocal(t *testing.T) {
 	b.send(http.MethodPost, site+"/auth/logout", nil, "Cookie", cookie)
 	<-local.Done()
 	b.want(b.send(http.MethodGet, site+"/", nil, "Cookie", cookie), "signed out", http.StatusUnauthorized)
+}
+
+// A search that has examined its share of events says how far it came, and can be continued.
+func TestBoundedSearch(t *testing.T) {
+	r := start(t)
+	r.east.Actor.Name = "bob"
+	var later []ledger.Incoming
+	for i := range 600 { // the API reads 500 at a time
+		later = append(later, mapping(r.east, "shop", "cart", fmt.Sprint("cart-", i)))
+	}
+	r.record(later...)
+	c, search := r.api.As(viewer), url.Values{"actor": {"alice"}, "scan": {"1"}}
+	first, err := c.History(t.Context(), search)
+	if err != nil || len(first.Items) > 0 || first.Back.IsZero() || first.Continue == "" {
+		t.Fatalf("the first page: %+v, %v", first, err)
+	}
+	search.Set("continue", first.Continue)
+	if second, err := c.History(t.Context(), search); err != nil || len(second.Items) == 0 {
+		t.Errorf("the second page: %+v, %v", second, err)
+	}
 }

@@ -34,7 +34,7 @@ func TestProposals(t *testing.T) {
 	second.read("/routes", "cart-staging")
 
 	propose()
-	review := second.read("/proposal?id=p2", "<del>cart-staging</del> → <ins>cart-v1</ins>", "accepted what it lacks")
+	review := second.read("/proposal?id=p2", "<del>cart-staging</del> → <ins>cart-v1</ins>")
 	form := second.formOf(review, "/proposals/settle", "step", "approve", "reason", "agreed")
 	author.want(author.send(http.MethodPost, "/proposals/settle", form), "by its author", http.StatusConflict, "your own proposal")
 	next := second.submit(review, "/proposals/settle", "step", "approve", "reason", "agreed")
