@@ -26,16 +26,16 @@ func TestRedirectFile(t *testing.T) {
 
 // Browsers try both loopback addresses for a name under localhost, so nobody else may have the port on either.
 func TestListenOnLoopback(t *testing.T) {
-	other, err := net.Listen("tcp", "[::1]:0")
-	if err != nil {
-		t.Skip("this machine has no IPv6")
-	}
-	defer other.Close()
-	if _, err := listenOnLoopback(other.Addr().(*net.TCPAddr).Port); err == nil {
-		t.Error("it shares its port with another program on [::1]")
+	addresses := 1
+	if other, err := net.Listen("tcp", "[::1]:0"); err == nil { // the machine has IPv6
+		defer other.Close()
+		addresses++
+		if _, err := listenOnLoopback(portOfListener(other)); err == nil {
+			t.Error("it shares its port with another program on [::1]")
+		}
 	}
 	listeners, err := listenOnLoopback(0)
-	if err != nil || len(listeners) != 2 {
+	if err != nil || len(listeners) != addresses {
 		t.Errorf("listeners %v, %v", listeners, err)
 	}
 	for _, l := range listeners {
