@@ -23,7 +23,7 @@ BENCHMARKS = {
     "caches": ("./xds", "Caches$/clients=100$", "3x"),
     "gossip": ("./xds/gossip", "Gossip$/edges=50$", "10x"),
     "ledger": ("./ledger/boltstore", "Ingest$/prepared=true/batch=100$", "1s"),
-    "pages": ("./console", "Pages$", "8x"),
+    "pages": ("./console", "Pages$", "1x"),
     "consoles": ("./console", "OpenConsoles$", "1x"),
 }
 
@@ -96,12 +96,14 @@ def rows():
     r = results("ledger")["Ingest/prepared=true/batch=100"]
     yield row("The ledger records one event, in synced batches of 100", "µs", 1e6 / r["events/s"], 1e6 / r["bare-events/s"], "bare bbolt")
 
-    pages = {name: r["ns/op"] / 1e6 for name, r in results("pages").items()}
-    small = max(took for name, took in pages.items() if "routes=50/" in name)
-    large = max(took for name, took in pages.items() if "routes=10000/" in name and not name.endswith("past-first"))
+    pages = results("pages")
+    small, large = (
+        max(took for unit, took in pages[f"Pages/routes={routes}"].items() if unit.startswith("ms-") and unit != "ms-past-first")
+        for routes in (50, 10000)
+    )
     yield row("The console's slowest page, with 50 routes", "ms", small, 100, "the budget")
     yield row("The same with 10,000 routes and 100,000 events", "ms", large, 300, "the budget")
-    yield row("The first page of a past moment there", "ms", pages["Pages/routes=10000/past-first"], 3000, "the budget")
+    yield row("The first page of a past moment there", "ms", pages["Pages/routes=10000"]["ms-past-first"], 3000, "the budget")
     r = results("consoles")["OpenConsoles"]
     yield row("A change, with 100 consoles open", "ms", r["ms-alone"] * r["ratio"], r["ms-alone"], "with none")
 
