@@ -51,6 +51,9 @@ func TestSchemathesis(t *testing.T) {
 			}
 			run := exec.CommandContext(t.Context(), program, "--config-file", config, "run", "openapi.json", "--url", s.URL,
 				"--max-examples", cmp.Or(os.Getenv("CHANCERY_EXAMPLES"), "50"))
+			if role == pki.Edge { // it is refused with 403 before a method is looked at
+				run.Args = append(run.Args, "--exclude-checks", "unsupported_method")
+			}
 			run.Dir = dir
 			out, err := run.CombinedOutput()
 			t.Logf("%s", out)
