@@ -14,17 +14,19 @@ builds:
   binary: chancery
   targets: &targets [linux_amd64, linux_arm64, darwin_amd64, darwin_arm64]
   ldflags: ["-s -w -X github.com/chancery-dev/chancery/internal/cli.version={{ .Version }}"]
+  mod_timestamp: "{{ .CommitTimestamp }}"
 - id: chancery-install
   dir: cmd/chancery-install
   binary: chancery-install
   targets: *targets
   ldflags: [-s -w]
+  mod_timestamp: "{{ .CommitTimestamp }}"
 
 archives:
 - formats: [tar.gz]
   name_template: "chancery_{{ .Version }}_{{ .Os }}_{{ .Arch }}"
   # Owners, modes and times would otherwise be those of the clone.
-  builds_info: {owner: root, group: root, mode: 0755, mtime: "{{ .CommitDate }}"}
+  builds_info: {owner: root, group: root, mode: 0755}
   files:
   - src: LICENSE
     info: &text {owner: root, group: root, mode: 0644, mtime: "{{ .CommitDate }}"}
