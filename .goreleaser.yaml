@@ -1,4 +1,4 @@
-# The archives, their SBOMs and the checksums. make release runs this, with VERSION and GOFLAGS set, after it has put the
+# The archives, their SBOMs and the checksums. make release runs this, with the variables set, after it has put the
 # image, the chart and the notices in dist.
 version: 2
 project_name: chancery
@@ -14,13 +14,13 @@ builds:
   binary: chancery
   targets: &targets [linux_amd64, linux_arm64, darwin_amd64, darwin_arm64]
   ldflags: ["-s -w -X github.com/chancery-dev/chancery/internal/cli.version={{ .Version }}"]
-  mod_timestamp: "{{ .CommitTimestamp }}"
+  mod_timestamp: "{{ .Env.SOURCE_DATE_EPOCH }}"
 - id: chancery-install
   dir: cmd/chancery-install
   binary: chancery-install
   targets: *targets
   ldflags: [-s -w]
-  mod_timestamp: "{{ .CommitTimestamp }}"
+  mod_timestamp: "{{ .Env.SOURCE_DATE_EPOCH }}"
 
 archives:
 - formats: [tar.gz]
@@ -29,7 +29,7 @@ archives:
   builds_info: {owner: root, group: root, mode: 0755}
   files:
   - src: LICENSE
-    info: &text {owner: root, group: root, mode: 0644, mtime: "{{ .CommitDate }}"}
+    info: &text {owner: root, group: root, mode: 0644, mtime: "{{ .Env.COMMIT_DATE }}"}
   - src: dist/THIRD_PARTY_NOTICES.txt
     strip_parent: true
     info: *text

@@ -118,6 +118,9 @@ image release: export GOFLAGS := $(BUILD_FLAGS)
 image release: export CGO_ENABLED := 0
 image release: export GOAMD64 := v1
 image release: export GOARM64 := v8.0
+# The time of every file. GoReleaser finds the commit only in a clone that has a remote.
+release: export SOURCE_DATE_EPOCH = $(shell git log -1 --format=%ct)
+release: export COMMIT_DATE = $(shell git log -1 --format=%cI)
 
 .PHONY: image
 image: ## build the image for amd64 and arm64 into dist/image, an OCI layout
@@ -134,7 +137,7 @@ release: conda helm ## build the archives, the image, the chart, SBOMs, notices 
 	$(CONDA) tools/notices.sh >dist/THIRD_PARTY_NOTICES.txt
 	$(RELEASE) go run . build ../.. ../../dist/image $(VERSION) ../../LICENSE ../../dist/THIRD_PARTY_NOTICES.txt >../../dist/image.digest
 	mv dist/image/sbom/* dist && rmdir dist/image/sbom
-	SOURCE_DATE_EPOCH=$$(git log -1 --format=%ct) $$(tools/helm.sh) package charts/chancery --destination dist
+	$$(tools/helm.sh) package charts/chancery --destination dist
 	$(CONDA) VERSION=$(VERSION) goreleaser release --snapshot --clean --parallelism 1 --timeout 3h
 	mv .cache/release/{*.tar.gz,*.cdx.json,checksums.txt} dist
 
