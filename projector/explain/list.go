@@ -50,6 +50,7 @@ type Backend struct {
 type Lister struct {
 	listeners memo[ledger.Digest, listenerRoutes]
 	tables    memo[tableKey, []variant]
+	routes    memo[routeKey, *variant]
 	services  memo[[2]ledger.Digest, string]
 }
 
@@ -97,6 +98,7 @@ type variant struct {
 	match     string           // identifies the name, the host and the requests, whatever their scheme
 	effect    string           // identifies the action and the protections
 	hostOwner ledger.ObjectKey // the source of the virtual host
+	fraction  *float64         // the percentage of requests up to which it matches, if not all
 	onlyHTTPS bool             // it matches only requests that came by TLS, perhaps to a proxy in front
 	toHTTPS   bool             // it stands in for the route, and redirects cleartext requests
 }
@@ -114,6 +116,7 @@ type merged struct {
 func (l *Lister) List(s *projector.Snapshot) ([]Entry, error) {
 	l.listeners.age()
 	l.tables.age()
+	l.routes.age()
 	l.services.age()
 	var out []Entry
 	var all []*merged
@@ -221,7 +224,7 @@ func (l *Lister) variants(s *projector.Snapshot, chain httpChain) ([]*variant, e
 		if !ok {
 			continue
 		}
-		read, err := l.tables.get(tableKey{r.Version, chain.guardsKey}, func() ([]variant, error) { return readVariants(r, chain.guards) })
+		read, err := l.tables.get(tableKey{r.Version, chain.guardsKey}, func() ([]variant, error) { return l.readVariants(r, chain) })
 		if err != nil {
 			return nil, err
 		}
@@ -313,7 +316,7 @@ func rawEntry(l *listenerv3.Listener, name, host, protocol string, to []ir.Weigh
 	return e
 }
 
-func readVariants(r projector.Resource, guards []guard) ([]variant, error) {
+func (l *Lister) readVariants(r projector.Resource, chain httpChain) ([]variant, error) {
 	m, err := envoy.Message(r, projector.Routes)
 	if err != nil {
 		return nil, err
@@ -323,21 +326,14 @@ func readVariants(r projector.Resource, guards []guard) ([]variant, error) {
 		if v.Name == envoy.SentinelName || len(v.Domains) == 0 {
 			continue
 		}
-		routes, err := envoy.HostRoutes(v)
+		routes, err := l.hostVariants(v, chain)
 		if err != nil {
-			return nil, err
+			return nil, fmt.Errorf("%s: %w", r.Name, err)
 		}
 		taken := map[string]float64{} // the percentage that earlier routes take, by what they match
 		split := map[[2]string]int{}  // the index in out of each rule that has begun to divide its requests by weight
-		for _, route := range routes {
-			if route.Metadata == nil {
-				continue // such as the answer to a probe
-			}
-			one, err := variantOf(v, route, guards)
-			if err != nil {
-				return nil, fmt.Errorf("route %s of %s: %w", route.Name, r.Name, err)
-			}
-			one.takeShare(route.Match, taken)
+		for _, one := range routes {
+			one.takeShare(taken)
 			rule := [2]string{one.match, strconv.FormatBool(one.onlyHTTPS)}
 			if len(one.Backends) > 0 {
 				if i, begun := split[rule]; begun {
@@ -345,7 +341,7 @@ func readVariants(r projector.Resource, guards []guard) ([]variant, error) {
 					out[i].effect += " " + one.effect
 					continue
 				}
-				if route.Match.GetRuntimeFraction() != nil {
+				if one.fraction != nil {
 					split[rule] = len(out)
 				}
 			}
@@ -356,21 +352,22 @@ func readVariants(r projector.Resource, guards []guard) ([]variant, error) {
 }
 
 // takeShare scales the backends of a route that shares its requests with others. Envoy's fractions are cumulative.
-func (v *variant) takeShare(m *routev3.RouteMatch, taken map[string]float64) {
+func (v *variant) takeShare(taken map[string]float64) {
 	upTo := 100.0
-	if f := m.GetRuntimeFraction(); f != nil {
-		upTo = percent(f.GetDefaultValue())
+	if v.fraction != nil {
+		upTo = *v.fraction
 	} else if len(taken) == 0 {
 		return
 	}
 	requests := strings.TrimPrefix(v.match, v.Name) + strconv.FormatBool(v.onlyHTTPS)
 	share := max(upTo-taken[requests], 0)
 	taken[requests] += share
+	v.Backends = slices.Clone(v.Backends) // the memo has the original
 	for i := range v.Backends {
 		v.Backends[i].Share *= share / 100
 	}
 	if len(v.Backends) == 0 && share < 100 {
-		v.Conditions = append(v.Conditions, fmt.Sprintf("%g %% of the requests", share))
+		v.Conditions = append(slices.Clip(v.Conditions), fmt.Sprintf("%g %% of the requests", share))
 	}
 }
 
@@ -388,6 +385,9 @@ func variantOf(v *routev3.VirtualHost, r *routev3.Route, guards []guard) (out va
 	}
 	out.Owner, _ = sourceOf(r.Metadata)
 	out.hostOwner, _ = sourceOf(v.Metadata)
+	if f := r.Match.GetRuntimeFraction(); f != nil {
+		out.fraction = new(percent(f.GetDefaultValue()))
+	}
 	out.onlyHTTPS = v.RequireTls == routev3.VirtualHost_ALL
 	headers := slices.DeleteFunc(slices.Clone(envoy.Conditions(r.Match)), func(h *routev3.HeaderMatcher) bool {
 		secure := h.Name == "x-forwarded-proto" && h.GetStringMatch().GetExact() == "https" && !h.InvertMatch

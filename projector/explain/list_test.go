@@ -106,3 +106,32 @@ func TestListTLS(t *testing.T) {
 		t.Error(diff)
 	}
 }
+
+// A host with many routes has a tree, whose routes the lister remembers. It must list what a new lister does.
+func TestListRemembersRoutes(t *testing.T) {
+	c := &cluster{t: t}
+	c.add("Service", "web", "{clusterIP: 10.0.0.1, selector: {app: web}, ports: [{port: 80}]}")
+	c.add("Service", "next", "{clusterIP: 10.0.0.2, selector: {app: next}, ports: [{port: 80}]}")
+	c.add("GatewayClass", "chancery", "{controllerName: chancery.dev/gateway-controller}")
+	c.add("Gateway", "gate", "{gatewayClassName: chancery, listeners: [{name: http, port: 9000, protocol: HTTP}]}")
+	route := func(i, weight int) {
+		c.add("HTTPRoute", fmt.Sprint("r", i), fmt.Sprintf("{parentRefs: [{name: gate}], rules: [{matches: [{path: {value: /r%d}}], "+
+			"backendRefs: [{name: web, port: 80, weight: %d}, {name: next, port: 80, weight: %d}]}]}", i, weight, 100-weight))
+	}
+	const routes = 300
+	for i := range routes {
+		route(i, 75)
+	}
+	var lister explain.Lister
+	for _, weight := range []int{75, 60, 75} {
+		route(routes+weight, weight)
+		snapshot := c.compile(false)
+		got := listed(t, &lister, snapshot)
+		if diff := cmp.Diff(listed(t, &explain.Lister{}, snapshot), got); diff != "" {
+			t.Fatal(diff)
+		}
+		if want := "*/r7 element HTTPRoute/r7 forward web.default:80=75 next.default:80=25"; !slices.Contains(got, want) || len(got) > routes+2 {
+			t.Fatalf("%q is not among %d routes, such as %q", want, len(got), got[:min(len(got), 3)])
+		}
+	}
+}
