@@ -99,6 +99,10 @@ func wayOf(e explain.Explanation) []stage {
 		hosts = []candidate{{Title: h.Domain, From: origins(h.From)}}
 	}
 	for _, route := range e.Routes {
+		if httpapi.OfAnotherTeam(route) {
+			routes = append(routes, candidate{Title: "another team's route", Why: route.Why})
+			continue
+		}
 		routes = append(routes, candidate{
 			Title: route.Match, Why: route.Action + ": " + route.Why, Lost: route.Share == 0, From: origins(route.From),
 		})
@@ -119,6 +123,9 @@ func wayOf(e explain.Explanation) []stage {
 		answer := strings.ReplaceAll(string(e.Outcome), "-", " ")
 		if e.Status > 0 {
 			answer = fmt.Sprintf("%d, %s", e.Status, answer)
+		}
+		if slices.ContainsFunc(e.Routes, httpapi.OfAnotherTeam) {
+			answer = "decided by another team's route"
 		}
 		add("Answer", candidate{Title: answer, Why: cmp.Or(e.Location, e.Body)})
 	}

@@ -128,6 +128,9 @@ func ownRoutes(r redactor, request explain.Request, snapshot *projector.Snapshot
 	return len(slices.DeleteFunc(all.Routes, r.hidesTried)), err
 }
 
+// OfAnotherTeam reports whether a route of an explanation is one that the caller may not see. It has no match and no action then.
+func OfAnotherTeam(route explain.Route) bool { return route.Name == elsewhere }
+
 // heldBy names a hold with who made it, and why.
 func heldBy(h ObjectHold) string {
 	s := h.ID + " of " + h.By

@@ -9,6 +9,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/history"
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/federation/install"
@@ -80,7 +81,9 @@ func (s *server) planFiles(ctx context.Context, p PlanFilesCommand) (*body[FileP
 	err = s.inspect(unlimited(ctx), fleet, func(in hub.Inside) {
 		out.Fleet = string(in.Fleet.Name)
 		for _, cluster := range in.Objects.Clusters() {
-			clusters = append(clusters, cluster.Cluster)
+			if p.Cluster != "" || sightOf(ctx).overlaps(federation.Scope{Cluster: cluster.Cluster}) {
+				clusters = append(clusters, cluster.Cluster)
+			}
 		}
 		if p.Against == 0 {
 			newest, held = in.Compiler, in.HeldVersions.Objects()

@@ -239,6 +239,7 @@ func (r redactor) special(v any, fields func()) {
 		}
 	case *Cluster:
 		x.UID = "" // a cluster that joins again proves with it that it is the same
+		x.Hidden = !r.overlaps(federation.Scope{Cluster: ledger.ClusterName(x.Cluster)})
 		fields()
 	case *Revision:
 		named := len(x.Changes)

@@ -115,6 +115,7 @@ type Cluster struct {
 	Cluster string    `json:"cluster"`
 	Source  string    `json:"source,omitempty" doc:"source of the cluster when it was added, such as dir:PATH"`
 	Objects int       `json:"objects"`
+	Hidden  bool      `json:"hidden,omitempty" doc:"the caller may see none of its objects, so they are not counted"`
 	Epoch   uint64    `json:"epoch"`
 	Synced  uint64    `json:"synced,omitempty" doc:"position of the newest complete list"`
 	Syncing bool      `json:"syncing,omitempty"`

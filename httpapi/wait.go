@@ -39,6 +39,8 @@ type Arrival struct {
 	Delivery projector.Delivery `json:"delivery" enum:"served,waiting,held,rejected,inactive"`
 	Message  string             `json:"message,omitempty" doc:"what is not served, and why"`
 	Next     *Action            `json:"next,omitempty" doc:"what gets it served, or says more"`
+	Object   string             `json:"object,omitempty" doc:"key of the object that is rejected or inactive"`
+	Findings []Finding          `json:"findings,omitempty" doc:"errors and warnings of the named objects, if they are served; at most 50"`
 	More     int                `json:"more,omitempty" doc:"number of further objects that are not served"`
 	Position uint64             `json:"position,omitempty" doc:"later changes are not waited for; absent until everything is recorded"`
 	Revision uint64             `json:"revision,omitempty" doc:"revision of the last ring, if a single fleet is concerned"`
@@ -49,6 +51,9 @@ type Arrival struct {
 // String returns the message for the command line. It may have several lines.
 func (a Arrival) String() string {
 	text := a.Next.After(a.Message)
+	if a.Object != "" && fromFinding(a.Delivery) {
+		text += "\nfor details, see chancery describe " + a.Object
+	}
 	if a.More > 0 {
 		text += fmt.Sprintf("\n%s not served either; see chancery get objects", Count(a.More, "more object"))
 	}
@@ -59,6 +64,8 @@ func (a Arrival) String() string {
 const (
 	// MaxWaitFiles is the size in bytes up to which the body of a wait is accepted.
 	MaxWaitFiles = 2 << 20
+	// maxWaitFindings bounds Arrival.Findings.
+	maxWaitFindings = 50
 	// A wait looks again when the hub has changed, but not more often than minLook. It looks every
 	// maxLook in any case, because edges and collectors fall silent without an event.
 	minLook, maxLook = 10 * time.Millisecond, time.Second

@@ -145,11 +145,15 @@ func (w *waiter) version(l hub.Locator, k ledger.ObjectKey) Arrival {
 	case s.Delivery == projector.DeliveryWaiting:
 		return w.unlessLater(l, k, waits("%s is not served yet: %s", k, s.Why))
 	case s.State == projector.Ignored:
-		return Arrival{Delivery: s.Delivery, Message: fmt.Sprintf("%s is ignored: %s", k, s.Why)}
+		return Arrival{Delivery: s.Delivery, Message: fmt.Sprintf("%s is ignored: %s", k, s.Why), Object: k.String()}
 	case hold != nil && hold.BySource == federation.HubActor.Source && s.Delivery == projector.DeliveryHeld:
 		return Arrival{Delivery: s.Delivery, Message: fmt.Sprintf("%s: its change failed, and is held: %s", k, why.Text), Next: why.Next}
 	}
-	return Arrival{Delivery: s.Delivery, Message: fmt.Sprintf("%s is %s: %s", k, s.Delivery, why.Text), Next: why.Next}
+	a := Arrival{Delivery: s.Delivery, Message: fmt.Sprintf("%s is %s: %s", k, s.Delivery, why.Text), Next: why.Next}
+	if fromFinding(s.Delivery) {
+		a.Object = k.String()
+	}
+	return a
 }
 
 // unlessLater returns a, unless the object waits only with a version that was recorded after the wait began.
@@ -371,6 +375,9 @@ func (w *waiter) objects(fleets []hub.Locator) (Arrival, []hub.Locator, error) {
 			one.Delivery = projector.DeliveryWaiting // the other cluster may be about to get the same change
 		}
 		a = a.and(one)
+		if a.Delivery == projector.DeliveryServed {
+			a.Findings = appendProblems(a.Findings, l)
+		}
 		if !slices.ContainsFunc(concerned, func(c hub.Locator) bool { return c.Fleet == l.Fleet }) {
 			concerned = append(concerned, l.Locator)
 		}
@@ -379,6 +386,17 @@ func (w *waiter) objects(fleets []hub.Locator) (Arrival, []hub.Locator, error) {
 		return a, fleets, nil
 	}
 	return a, concerned, nil
+}
+
+// appendProblems appends the errors and warnings of an object, up to maxWaitFindings in all.
+func appendProblems(findings []Finding, o located) []Finding {
+	report, _ := o.Report(o.key)
+	for _, f := range report.Findings {
+		if f.Severity != projector.Info && len(findings) < maxWaitFindings {
+			findings = append(findings, findingOf(f, &o.key))
+		}
+	}
+	return findings
 }
 
 // overruled reports whether another cluster's version of an object is served in its place.

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/projector/explain"
 )
 
@@ -147,6 +148,9 @@ func (p steps) routes(e explain.Explanation) {
 			if r.Share < 100 {
 				share = fmt.Sprintf("%g %%", r.Share)
 			}
+		}
+		if httpapi.OfAnotherTeam(r) {
+			r.Match = "another team's route"
 		}
 		p.line(word, fmt.Sprintf("%d. %s", r.Index, r.Match), r.Action, share, origin(r.From))
 		p.line("", "  "+r.Why)

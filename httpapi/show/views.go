@@ -218,8 +218,12 @@ func clusterTable(clusters []httpapi.Cluster, now time.Time) Table {
 		if last != "" {
 			last += " ago"
 		}
+		objects := strconv.Itoa(s.Objects)
+		if s.Hidden {
+			objects = "-"
+		}
 		t.Rows = append(t.Rows, []string{
-			s.Cluster, strconv.Itoa(s.Objects), last, note, strconv.FormatUint(s.Epoch, 10), strconv.FormatUint(s.Synced, 10), s.Source,
+			s.Cluster, objects, last, note, strconv.FormatUint(s.Epoch, 10), strconv.FormatUint(s.Synced, 10), s.Source,
 		})
 	}
 	return t

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -110,6 +111,7 @@ func describe(ctx context.Context, g globals, c *httpapi.Client, name, at string
 	switch {
 	case ctx.Err() != nil:
 		return d, err
+	case errors.Is(err, httpapi.ErrRefused): // Envoy's resources are shared, so not everybody may see them
 	case err != nil: // such as a revision that another build made and nobody keeps
 		d.Notes = append(d.Notes, "cannot determine which resources it contributes to: "+err.Error())
 	}

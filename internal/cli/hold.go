@@ -111,7 +111,7 @@ func releaseCommand(use, short string, args cobra.PositionalArgs, unfreeze bool)
 				if done, err := answered(cmd, g, a); err != nil || !done {
 					return err
 				}
-				return awaitDecision(ctx, cmd, g, a)
+				return awaitDecision(cmd, g, a)
 			})
 		},
 	}

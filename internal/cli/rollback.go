@@ -212,7 +212,7 @@ func (r *rollback) run(cmd *cobra.Command, g globals, ask httpapi.RollbackComman
 		return err
 	}
 	g = g.about(string(a.Fleet))
-	err = awaitDecision(limited, cmd, g, a)
+	err = awaitDecision(cmd, g, a)
 	next := "fix the source, and the hold ends by itself; or end it: chancery hold release"
 	if plan.Pin {
 		next = "fix the source, and then: chancery hold release"

@@ -49,7 +49,7 @@ did not complete, or a hold serves another version.`,
 				watch = watch && choice.show.Format.ForPeople() && !choice.offline
 			}
 			limit := choice.timeout
-			if f := cmd.Flag("timeout"); !f.Changed && isDefault(f) {
+			if !timeoutGiven(cmd) {
 				limit = noLimit
 			}
 			ctx, cancel := context.WithTimeout(cmd.Context(), limit)

@@ -42,9 +42,10 @@ been noticed. Fields that an API server adds are ignored. To wait for the versio
 it has: kubectl get mapping cart -o yaml | chancery wait -f -
 
 Exit code 3: an object is rejected, ignored or inactive (no Host covers it, for example),
-or a file cannot be read. 4: not within --timeout; the message says what is missing.
-5: a hold or a pin serves another version; without objects, holds that people made do
-not count.`,
+or a file cannot be read. 4: not within --timeout, here 10m by default; the message says
+what is missing. 5: a hold or a pin serves another version; without objects, holds that
+people made do not count. Errors and warnings of a named object that is served are
+printed, and the exit code is 0.`,
 		Args: cobra.MaximumNArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			g, err := globalsOf(cmd)
@@ -71,9 +72,7 @@ not count.`,
 			if err != nil {
 				return err
 			}
-			ctx, cancel := context.WithTimeout(cmd.Context(), g.timeout)
-			defer cancel()
-			return await(ctx, cmd, g, w, batches)
+			return awaitRollout(cmd, g, w, batches)
 		},
 	}
 	filesFlag(cmd.Flags(), &files)
@@ -115,8 +114,28 @@ func awaitedFiles(cmd *cobra.Command, g globals, files []string) ([][]httpapi.Pl
 
 // awaitDecision waits until what a hold or a release changes is served. The decision is recorded whatever becomes
 // of the wait.
-func awaitDecision(ctx context.Context, cmd *cobra.Command, g globals, a command.Answer) error {
-	return await(ctx, cmd, g, httpapi.Wait{Fleet: cmp.Or(string(a.Fleet), g.fleet), Decision: uint64(a.Position)}, [][]httpapi.PlanObject{nil})
+func awaitDecision(cmd *cobra.Command, g globals, a command.Answer) error {
+	w := httpapi.Wait{Fleet: cmp.Or(string(a.Fleet), g.fleet), Decision: uint64(a.Position)}
+	return awaitRollout(cmd, g, w, [][]httpapi.PlanObject{nil})
+}
+
+// rolloutTimeout replaces the default of --timeout, which is meant for one response, because rings take minutes.
+const rolloutTimeout = 10 * time.Minute
+
+// timeoutGiven reports whether a flag or a setting has chosen --timeout.
+func timeoutGiven(cmd *cobra.Command) bool {
+	f := cmd.Flag("timeout")
+	return f.Changed || !isDefault(f)
+}
+
+// awaitRollout is await with a time limit.
+func awaitRollout(cmd *cobra.Command, g globals, w httpapi.Wait, batches [][]httpapi.PlanObject) error {
+	if !timeoutGiven(cmd) {
+		g.timeout = rolloutTimeout
+	}
+	ctx, cancel := context.WithTimeout(cmd.Context(), g.timeout)
+	defer cancel()
+	return await(ctx, cmd, g, w, batches)
 }
 
 // await asks the server about each batch until the answer is final or ctx ends, and turns that into an exit code.
@@ -134,6 +153,9 @@ func await(ctx context.Context, cmd *cobra.Command, g globals, w httpapi.Wait, b
 		message := cleanLines(a.String())
 		switch a.Delivery {
 		case projector.DeliveryServed:
+			for _, f := range a.Findings {
+				g.say("%s %s %s: %s", f.Severity, f.Code, strings.TrimSpace(f.Object+" "+f.Path), f.Message)
+			}
 		case projector.DeliveryHeld:
 			return &exitError{code: exitRefused, err: errors.New(recorded + message)}
 		case projector.DeliveryRejected, projector.DeliveryInactive:
@@ -144,7 +166,7 @@ func await(ctx context.Context, cmd *cobra.Command, g globals, w httpapi.Wait, b
 				return nil
 			}
 			return cmp.Or(cmd.Context().Err(), error(&exitError{
-				code: exitTimeout, err: fmt.Errorf("%snot served within %s: %s", recorded, g.timeout, message),
+				code: exitTimeout, err: fmt.Errorf("%snot served within the --timeout of %s: %s", recorded, g.timeout, message),
 			}))
 		}
 	}
@@ -193,10 +215,6 @@ func finalArrival(ctx context.Context, talk io.Writer, g globals, w httpapi.Wait
 		case a.Delivery != projector.DeliveryWaiting, w.Decision > 0 && a.Envoys == 0 && w.TimeoutMS > 0:
 			return a, nil
 		default:
-			if time.Now().After(sayAt) {
-				fmt.Fprintln(talk, "waiting:", cleanLines(a.String()))
-				sayAt = time.Now().Add(sayEvery)
-			}
 			first := w.TimeoutMS == 0
 			deadline, _ := ctx.Deadline()
 			last, w.Position = a, a.Position
@@ -204,6 +222,10 @@ func finalArrival(ctx context.Context, talk io.Writer, g globals, w httpapi.Wait
 			if first {
 				continue
 			}
+		}
+		if ctx.Err() == nil && time.Now().After(sayAt) {
+			fmt.Fprintln(talk, "waiting:", cleanLines(last.String()))
+			sayAt = time.Now().Add(sayEvery)
 		}
 		select {
 		case <-ctx.Done():

@@ -89,7 +89,7 @@ spec: {hostname: "*", prefix: %s, service: %q}
 	}
 
 	write(file, "/web/")
-	waits(exitTimeout, "not served within 100ms: client config", "--timeout", "100ms")
+	waits(exitTimeout, "not served within the --timeout of 100ms: client config", "--timeout", "100ms")
 	background(t, testbed.Chancery(t), "serve", "--data", data, "--cluster", "home=dir:"+cluster, "--cluster", "west=dir:"+west, "--envoy", testbed.Envoy(t), "--stop-envoy",
 		"--concurrency", "1", "--bind", "127.0.0.1", "--api", freeAddress(t), "--xds", "", "--probes", "", "--metrics", "")
 	waits(exitOK, "served by 1 of 1 Envoys", "--timeout", "3m")
@@ -108,6 +108,8 @@ spec: {hostname: "*", prefix: %s, service: %q}
 	waits(exitTimeout, "home:Mapping.getambassador.io/default/web is not recorded as the file has it", "-f", other, "--timeout", "1s")
 	waits(exitTimeout, `there is no mapping "none"`, "mapping/none", "--timeout", "1s")
 	waits(exitUsage, "did you mean mapping?", "maping/web", "--timeout", "3m")
+	write(file, "/shop/, timout_ms: 5")
+	waits(exitOK, "home:Mapping.getambassador.io/default/web spec.timout_ms: is not a field", "-f", file, "--timeout", "3m")
 	write(file, "7")
 	waits(exitFindings, "spec.prefix: wants a string", "-f", file, "--timeout", "3m")
 	waits(exitFindings, "home:Mapping.getambassador.io/default/web is rejected: CHY0002", "--timeout", "3m")
