@@ -59,6 +59,7 @@ func (vh *vhosts) intersect(g, o *group) *group {
 	both := vh.groups.derive(g, o.ID)
 	for i := range both.Routes {
 		r := &both.Routes[i]
+		r.Overlap = true
 		m := &r.Match
 		switch {
 		case routing.Within(m.Host, other.Host):

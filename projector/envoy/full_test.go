@@ -121,6 +121,7 @@ func full() config {
 		CORS: cors, RateLimits: limits,
 		Upgrades:          []ir.Upgrade{{Protocol: "websocket"}, {Protocol: "spdy/3.1", Disabled: true}},
 		HighPriority:      true,
+		Overlap:           true,
 		AddRequestHeaders: header, AddResponseHeaders: header,
 		DelRequestHeaders: []string{"x-c"}, DelResponseHeaders: []string{"x-d"},
 		AuthContext:  map[string]string{"tenant": "shop"},

@@ -6,6 +6,7 @@ import (
 	"unicode/utf8"
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
+	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/anypb"
@@ -178,16 +179,27 @@ func addHeaders(hs []ir.HeaderValue) []*corev3.HeaderValueOption {
 // and is no constant so that a test can link a build that compiles to other bytes.
 var sourceMetadata = "chancery"
 
+const overlapField = "overlap"
+
+// IsOverlap reports whether a route was written from one with [ir.Route.Overlap].
+func IsOverlap(r *routev3.Route) bool {
+	return r.GetMetadata().GetFilterMetadata()[sourceMetadata].GetFields()[overlapField] != nil
+}
+
 // metadata names a source. The message carries its content as bytes that it does
 // not know, and marshals them as they are: two maps in every route and virtual
 // host, walked by reflection, were a fifth of what a compile allocates.
-func metadata(s ir.Source) *corev3.Metadata {
+func metadata(s ir.Source, overlap bool) *corev3.Metadata {
 	if s == (ir.Source{}) {
 		return nil
 	}
 	const mapField, keyField, valueField, stringField = 1, 1, 2, 3
 	value, entry, fields := make([]byte, 0, 128), make([]byte, 0, 128), make([]byte, 0, 512)
-	for _, kv := range [...][2]string{{"cluster", s.Cluster}, {"kind", s.Kind}, {"name", s.Name}, {"namespace", s.Namespace}} {
+	mark := ""
+	if overlap {
+		mark = "true"
+	}
+	for _, kv := range [...][2]string{{"cluster", s.Cluster}, {"kind", s.Kind}, {"name", s.Name}, {"namespace", s.Namespace}, {overlapField, mark}} {
 		if kv[1] == "" {
 			continue
 		}

@@ -33,7 +33,7 @@ func virtualHost(v ir.VirtualHost) (*routev3.VirtualHost, error) {
 	if v.Name == SentinelName {
 		return nil, fmt.Errorf("the name is taken by the sentinel; choose another")
 	}
-	out := &routev3.VirtualHost{Name: v.Name, Domains: v.Domains, Metadata: metadata(v.Metadata)}
+	out := &routev3.VirtualHost{Name: v.Name, Domains: v.Domains, Metadata: metadata(v.Metadata, false)}
 	if v.RequireTLS {
 		out.RequireTls = routev3.VirtualHost_ALL
 	}
@@ -69,7 +69,7 @@ func route(r *ir.Route) (*routev3.Route, error) {
 	out := &routev3.Route{
 		Name:                    r.Name,
 		Match:                   match,
-		Metadata:                metadata(r.Metadata),
+		Metadata:                metadata(r.Metadata, r.Overlap),
 		RequestHeadersToAdd:     addHeaders(add),
 		RequestHeadersToRemove:  remove,
 		ResponseHeadersToAdd:    addHeaders(r.AddResponseHeaders),

@@ -73,7 +73,9 @@ func (l *listReader) list(v *routev3.VirtualHost, path string) (places, error) {
 	}
 	out := places{}
 	for i, r := range slices.Backward(routes) {
-		out[l.pairs[content(r)]] = i
+		if !envoy.IsOverlap(r) {
+			out[l.pairs[content(r)]] = i
+		}
 	}
 	if l.read == nil {
 		l.read = map[listKey]places{}

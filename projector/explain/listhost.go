@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector/envoy"
 )
 
 // routeKey identifies an encoded route with what surrounds it: its virtual host, and the filters in front of that.
@@ -22,8 +23,8 @@ type routeKey struct{ host, route ledger.Digest }
 func (l *Lister) hostVariants(v *routev3.VirtualHost, chain httpChain) ([]variant, error) {
 	var out []variant
 	read := func(route *routev3.Route) (*variant, error) {
-		if route.Metadata == nil {
-			return nil, nil //nolint:nilnil // it comes from no object, like the answer to a probe
+		if route.Metadata == nil || envoy.IsOverlap(route) {
+			return nil, nil //nolint:nilnil // it comes from no object, like the answer to a probe, or it copies a later route
 		}
 		one, err := variantOf(v, route, chain.guards)
 		if err != nil {

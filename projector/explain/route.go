@@ -54,12 +54,20 @@ func (x *explainer) route(v *routev3.VirtualHost) (*routev3.Route, error) {
 			}
 			winners = append(winners, winner{i + 1, r, share})
 		}
+		match := describeMatch(r.Match)
+		if envoy.IsOverlap(r) { // its match has parts of a route that the reader may not see
+			if share == 0 {
+				x.e.Tried--
+				continue
+			}
+			match = "those of its requests that the next route matches too"
+		}
 		if share == 0 && (!pathFits && !x.All || len(x.e.Routes) >= x.Limit) {
 			x.e.Unlisted++
 			continue
 		}
 		x.e.Routes = append(x.e.Routes, Route{
-			Index: i + 1, Name: r.Name, Match: describeMatch(r.Match), Share: share, Action: describeAction(r), Why: why,
+			Index: i + 1, Name: r.Name, Match: match, Share: share, Action: describeAction(r), Why: why,
 			From: originOf(r.Metadata),
 		})
 	}

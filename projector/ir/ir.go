@@ -147,6 +147,9 @@ type Route struct {
 	Match    Match
 	Action   Action
 	Metadata Source
+	// Overlap marks a copy of a later route, narrowed to the requests that another route matches too. Its
+	// match has parts of that other route's, which may be another tenant's.
+	Overlap bool
 
 	Timeout            *time.Duration // for the whole request; nil means the proxy's default, 0 none
 	IdleTimeout        *time.Duration
