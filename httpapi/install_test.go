@@ -116,7 +116,12 @@ func (in *install) clientOf(credentials pki.Credentials) *httpapi.Client {
 // web returns an HTTP client with a certificate of the role.
 func (in *install) web(role pki.Role) *http.Client {
 	in.t.Helper()
-	k, err := pki.Hold(in.issue(role, "tester"), time.Now)
+	return in.webOf(in.issue(role, "tester"))
+}
+
+func (in *install) webOf(credentials pki.Credentials) *http.Client {
+	in.t.Helper()
+	k, err := pki.Hold(credentials, time.Now)
 	if err != nil {
 		in.t.Fatal(err)
 	}

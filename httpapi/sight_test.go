@@ -497,3 +497,39 @@ func TestAProgramIsNoSecondPerson(t *testing.T) {
 		t.Errorf("an operator approves: %v", err)
 	}
 }
+
+// TestOverlapsTellNothingOfOthers applies routes whose order has a cycle with another team's. The compiler then
+// writes a route that has the team's backend and the other team's hostname and path.
+func TestOverlapsTellNothingOfOthers(t *testing.T) {
+	in := start(t)
+	host := func(namespace, name, hostname string) ledger.Incoming {
+		return in.east.put(v3, "Host", name, map[string]any{
+			"metadata": map[string]any{"name": name, "namespace": namespace},
+			"spec":     map[string]any{"hostname": hostname, "requestPolicy": map[string]any{"insecure": map[string]any{"action": "Route"}}},
+		})
+	}
+	in.tell(in.east.put(v3, "Listener", "http", map[string]any{"spec": map[string]any{
+		"port": 8080, "protocol": "HTTP", "securityModel": "XFP", "hostBinding": map[string]any{"namespace": map[string]any{"from": "ALL"}},
+	}}), in.east.End())
+	s := in.settled(0)
+	in.tell(host(zebra, "zebra-host", "zebra.example"), in.east.ofTeam(zebra, "zebra-pay", "zebra.example", "/zebra/", 5000))
+	before := in.settled(s.Newest).Newest
+	in.tell(host("shop", "mine", "mine.example"), in.east.ofTeam("shop", "mine", "mine.example", "/", 5000),
+		host("shop", "all", "*"), in.east.ofTeam("shop", "all", "*", "/", 5000))
+	after := in.settled(before).Newest
+	credentials, err := in.authority.IssuePerson(pki.Holder, "dana", "east/shop", time.Hour)
+	if err != nil {
+		t.Fatal(err)
+	}
+	developer := in.webOf(credentials)
+	for _, call := range []string{
+		"GET /v1/routes",
+		fmt.Sprintf("GET /v1/diff?from=%d&to=%d", before, after),
+		`POST /v1/explain {"all":true,"request":{"method":"GET","scheme":"http","authority":"other.example","path":"/"}}`,
+	} {
+		code, text := in.ask(developer, call)
+		if leak := regexp.MustCompile(`.{0,200}zebra.{0,100}`).FindString(withoutOwnFindings(text)); code != http.StatusOK || leak != "" {
+			t.Errorf("%s: %d %s", call, code, leak)
+		}
+	}
+}
