@@ -515,8 +515,10 @@ func TestOverlapsTellNothingOfOthers(t *testing.T) {
 	in.tell(host(zebra, "zebra-host", "zebra.example"), in.east.ofTeam(zebra, "zebra-pay", "zebra.example", "/zebra/", 5000))
 	before := in.settled(s.Newest).Newest
 	in.tell(host("shop", "mine", "mine.example"), in.east.ofTeam("shop", "mine", "mine.example", "/", 5000),
-		host("shop", "all", "*"), in.east.ofTeam("shop", "all", "*", "/", 5000))
-	after := in.settled(before).Newest
+		in.east.ofTeam("shop", "all", "*", "/", 5000))
+	s = in.settled(before)
+	in.tell(host("shop", "all", "*"))
+	after := in.settled(s.Newest).Newest
 	credentials, err := in.authority.IssuePerson(pki.Holder, "dana", "east/shop", time.Hour)
 	if err != nil {
 		t.Fatal(err)
