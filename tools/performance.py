@@ -96,14 +96,13 @@ def rows():
     r = results("ledger")["Ingest/prepared=true/batch=100"]
     yield row("The ledger records one event, in synced batches of 100", "µs", 1e6 / r["events/s"], 1e6 / r["bare-events/s"], "bare bbolt")
 
-    pages = results("pages")
-    small, large = (
-        max(took for unit, took in pages[f"Pages/routes={routes}"].items() if unit.startswith("ms-") and unit != "ms-past-first")
-        for routes in (50, 10000)
-    )
-    yield row("The console's slowest page, with 50 routes", "ms", small, 100, "the budget")
-    yield row("The same with 10,000 routes and 100,000 events", "ms", large, 300, "the budget")
-    yield row("The first page of a past moment there", "ms", pages["Pages/routes=10000"]["ms-past-first"], 3000, "the budget")
+    small, large = ({unit[3:]: took for unit, took in page.items() if unit.startswith("ms-")} for page in results("pages").values())
+    yield row("The console's slowest page, with 50 routes", "ms", max(small.values()), 100, "the budget")
+    past, rollback, first = large.pop("past-first"), large.pop("rollback"), large.pop("routes-cold")
+    yield row("With 10,000 routes and 100,000 events: a moment of the past, at first", "ms", past, 3000, "the budget")
+    yield row("There, the plan of a rollback", "ms", rollback, 300, "the budget")
+    yield row("There, the first list of routes after a start", "ms", first, 300, "the budget")
+    yield row("There, the slowest other page", "ms", max(large.values()), 300, "the budget")
     r = results("consoles")["OpenConsoles"]
     yield row("A change, with 100 consoles open", "ms", r["ms-alone"] * r["ratio"], r["ms-alone"], "with none")
 

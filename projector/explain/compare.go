@@ -1,6 +1,7 @@
 package explain
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -86,7 +87,13 @@ func Compare(
 		c.edited[k.String()] = true
 	}
 	tables := map[string]bool{}
-	for _, u := range projector.Diff(from, to) {
+	updates := projector.Diff(from, to)
+	for _, u := range updates {
+		if u.Type == projector.Upstreams {
+			c.upstreams = append(c.upstreams, u.Name)
+		}
+	}
+	for _, u := range updates {
 		var err error
 		switch u.Type {
 		case projector.Scopes: // they follow from the listeners and the tables
@@ -130,11 +137,12 @@ func changeOf(had, has bool) Change {
 }
 
 type comparison struct {
-	from, to *projector.Snapshot
-	sources  func(projector.ResourceType, string) []ledger.ObjectKey
-	edited   map[string]bool
-	parts    map[string][]Difference // by object
-	users    map[string][]string     // objects by upstream, nil until it is needed
+	from, to  *projector.Snapshot
+	sources   func(projector.ResourceType, string) []ledger.ObjectKey
+	edited    map[string]bool
+	parts     map[string][]Difference // by object
+	upstreams []string                // those that differ
+	users     map[string][]string     // objects by upstream, nil until it is needed
 }
 
 func (c *comparison) result() []ObjectDifference {
@@ -213,8 +221,8 @@ func versions[M proto.Message](c *comparison, t projector.ResourceType, name str
 	return a, b, err
 }
 
-// upstream lists an upstream under the objects whose routes use it, before or after, and under the
-// edited objects that it comes from.
+// upstream lists an upstream under the objects whose routes use it, before or after, and a changed one
+// also under the edited objects that it comes from.
 func (c *comparison) upstream(name string) error {
 	a, b, err := versions[*clusterv3.Cluster](c, projector.Upstreams, name)
 	if err != nil {
@@ -230,15 +238,42 @@ func (c *comparison) upstream(name string) error {
 			return err
 		}
 	}
-	objects := c.sourced(projector.Upstreams, name)
-	if users := c.users[name]; len(users) > 0 {
-		objects = append(c.onlyEdited(objects), users...)
+	switch users := c.users[name]; {
+	case len(users) == 0:
+		c.add(c.sourced(projector.Upstreams, name), d)
+	case d.Change == Changed:
+		c.add(append(c.onlyEdited(c.sourced(projector.Upstreams, name)), users...), d)
+	default: // it has come or gone with its routes, and asking for sources may cost a compile of the past
+		c.add(users, d)
 	}
-	c.add(objects, d)
 	return nil
 }
 
-// use notes which objects' routes use which upstreams.
+// routesThatMayName returns the routes of a host that name one of some upstreams, and possibly others.
+func routesThatMayName(v *routev3.VirtualHost, upstreams []string) ([]*routev3.Route, error) {
+	const few = 32 // searching for more takes longer than decoding
+	if v.Matcher == nil || len(upstreams) > few {
+		return envoy.HostRoutes(v)
+	}
+	all, err := encodedRoutes(v)
+	if err != nil {
+		return nil, err
+	}
+	var out []*routev3.Route
+	for _, encoded := range all {
+		if !slices.ContainsFunc(upstreams, func(name string) bool { return bytes.Contains(encoded, []byte(name)) }) {
+			continue
+		}
+		route := &routev3.Route{}
+		if err := proto.Unmarshal(encoded, route); err != nil {
+			return nil, err
+		}
+		out = append(out, route)
+	}
+	return out, nil
+}
+
+// use notes which objects' routes use the upstreams that differ.
 func (c *comparison) use(s *projector.Snapshot) error {
 	for r := range s.All(projector.Routes) {
 		m, err := envoy.Message(r, projector.Routes)
@@ -246,7 +281,7 @@ func (c *comparison) use(s *projector.Snapshot) error {
 			return err
 		}
 		for _, v := range m.(*routev3.RouteConfiguration).VirtualHosts {
-			routes, err := envoy.HostRoutes(v)
+			routes, err := routesThatMayName(v, c.upstreams)
 			if err != nil {
 				return err
 			}

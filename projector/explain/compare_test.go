@@ -2,6 +2,7 @@ package explain_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -303,6 +304,35 @@ func TestCompareMoves(t *testing.T) {
 		want := []string{"Mapping/all: route changed prefix / to all on a of table: now tried " + word + " prefix /x to x, and other routes"}
 		if d := cmp.Diff(want, lines(got)); d != "" {
 			t.Errorf("(-want +got):\n%s", d)
+		}
+	}
+}
+
+// TestCompareLargeHosts: only the lists of a tree that differ are read, and a route that they share with others is no difference.
+func TestCompareLargeHosts(t *testing.T) {
+	with := func(n int, more ...ir.Route) *projector.Snapshot {
+		routes := slices.Clone(more)
+		for i := range n {
+			routes = append(routes, forward(fmt.Sprint("r", i), fmt.Sprintf("/r%d/", i), 100))
+		}
+		return snapshot(t, table(host("a", append(routes, forward("rest", "/", 100))...)))
+	}
+	for name, tc := range map[string]struct {
+		before, after *projector.Snapshot
+		want          int // objects with a difference
+	}{
+		"a new beginning":  {with(300), with(300, forward("new", "/other/", 100)), 1},
+		"a longer path":    {with(300), with(300, forward("new", "/r7/deep/", 100)), 1},
+		"a shorter path":   {with(300, forward("old", "/r7/deep/", 100)), with(300), 1},
+		"lists are split":  {with(300), with(900), 600},
+		"the tree is gone": {with(300), with(100), 200},
+	} {
+		got, err := explain.Compare(tc.before, tc.after, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if all := lines(got); len(got) != tc.want || len(all) != tc.want {
+			t.Errorf("%s: %d differences, such as %q; want %d", name, len(all), all[:min(len(all), 3)], tc.want)
 		}
 	}
 }

@@ -112,6 +112,9 @@ func (c *comparison) host(table string, before, after hostVersion) error {
 	if d.Change != Changed || len(d.Details) > 0 {
 		c.add(objectsOf(a.GetMetadata(), b.GetMetadata()), d)
 	}
+	if len(before) == 1 && len(after) == 1 {
+		dropEqualLists(a, b)
+	}
 	routes, err := pairRoutes(before, after)
 	if err != nil {
 		return err
@@ -131,6 +134,36 @@ func (c *comparison) host(table string, before, after hostVersion) error {
 		c.add(p.objects(), r)
 	}
 	return nil
+}
+
+// dropEqualLists removes the lists that both trees have alike, so that the routes of a large host are not all decoded. It keeps
+// those that take the place of a list which only one tree has. A route that has merely moved is therefore still found on both sides.
+func dropEqualLists(a, b *routev3.VirtualHost) {
+	was, is := a.GetMatcher().GetMatcherTree().GetPrefixMatchMap().GetMap(), b.GetMatcher().GetMatcherTree().GetPrefixMatchMap().GetMap()
+	if was == nil || is == nil {
+		return
+	}
+	keep := map[string]bool{}
+	for _, key := range allKeys(was, is) {
+		if proto.Equal(was[key], is[key]) {
+			continue
+		}
+		keep[longestPrefix(was, key)], keep[longestPrefix(is, key)] = true, true
+	}
+	for _, key := range allKeys(was, is) {
+		if !keep[key] {
+			delete(was, key)
+			delete(is, key)
+		}
+	}
+}
+
+// longestPrefix returns the longest key of a tree with which a path begins, or "".
+func longestPrefix[V any](tree map[string]*V, path string) string {
+	for path != "" && tree[path] == nil {
+		path = path[:len(path)-1]
+	}
+	return path
 }
 
 // routePair is a route before and after. Either may be nil.

@@ -59,10 +59,7 @@ type listKey struct {
 }
 
 func (l *listReader) list(v *routev3.VirtualHost, path string) (places, error) {
-	tree := v.GetMatcher().GetMatcherTree().GetPrefixMatchMap().GetMap()
-	for path != "" && tree[path] == nil {
-		path = path[:len(path)-1]
-	}
+	path = longestPrefix(v.GetMatcher().GetMatcherTree().GetPrefixMatchMap().GetMap(), path)
 	key := listKey{v, path}
 	if known, ok := l.read[key]; ok {
 		return known, nil

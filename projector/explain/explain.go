@@ -237,6 +237,7 @@ func Explain(q Question) (Explanation, error) {
 		return e, err
 	}
 	var others []string
+	guessed := e.Listener != nil && e.Listener.Port != q.Request.publicPort() // such as 8080 for 80
 	for _, l := range all {
 		if envoy.PublicPort(l) != q.Request.publicPort() {
 			continue
@@ -247,8 +248,8 @@ func Explain(q Question) (Explanation, error) {
 			return next, err
 		case next.routed() && e.routed():
 			others = append(others, fmt.Sprint(portOf(l)))
-		case next.routed(), e.Listener == nil:
-			e = next
+		case next.routed(), e.Listener == nil, guessed && !e.routed() && next.Host != nil:
+			e, guessed = next, false
 		}
 	}
 	if len(others) > 0 {

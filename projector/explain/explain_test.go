@@ -307,3 +307,18 @@ func FuzzPath(f *testing.F) {
 		}
 	})
 }
+
+// TestAGatewayWithoutARoute: a Gateway that has the port and the host explains a 404 better than the usual port of Listeners does.
+func TestAGatewayWithoutARoute(t *testing.T) {
+	s := snapshot(t,
+		ir.Listener{Name: "http", Address: "0.0.0.0", Port: 8080, Chains: []ir.Chain{chain("clear", ir.Chain{})}},
+		ir.Listener{
+			Name: "gateway", Address: "0.0.0.0", Port: 20000, PublicPort: 80,
+			Chains: []ir.Chain{{Name: "gateway", HTTP: &ir.HTTP{Routes: "table", UseRemoteAddress: true}}},
+		},
+		table(host("shop", forward("cart", "/cart", 100))),
+	)
+	if e := ask(t, s, "http://shop/orders", nil); e.Listener.Name != "gateway" || e.Outcome != explain.NotFound {
+		t.Errorf("%s on the listener %s", e.Sentence, e.Listener.Name)
+	}
+}
