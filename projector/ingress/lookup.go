@@ -127,7 +127,8 @@ func guess(key string) (annotation, bool) {
 var (
 	// bystanders are the domains of tools that annotate Ingresses and handle no requests.
 	bystanders = strings.Fields(`
-		kubectl.kubernetes.io app.kubernetes.io config.kubernetes.io external-dns.alpha.kubernetes.io getambassador.io chancery.dev
+		kubectl.kubernetes.io app.kubernetes.io config.kubernetes.io getambassador.io chancery.dev
+		external-dns.alpha.kubernetes.io external-dns.kubernetes.io
 		cert-manager.io helm.sh argoproj.io fluxcd.io kyverno.io k14s.io cattle.io backstage.io prometheus.io datadoghq.com
 		stakater.com gethomepage.dev hajimari.io checkov.io kube-linter.io polaris.fairwinds.com`)
 
