@@ -86,7 +86,7 @@ func TestADeclaredHoldThatIsRefused(t *testing.T) {
 	for name, tt := range map[string]struct{ spec, says string }{
 		"no reason":          {`{"kind":"Freeze"}`, "spec.reason is required"},
 		"no kind":            {`{"reason":"x"}`, "want Object or Freeze"},
-		"misspelt":           {`{"kind":"Freeze","reason":"x","untill":"2099-01-01T00:00:00Z"}`, "spec.untill is not a field of a Hold (did you mean until?)"},
+		"misspelt":           {`{"kind":"Freeze","reason":"x","utnil":"2099-01-01T00:00:00Z"}`, "spec.utnil is not a field of a Hold (did you mean until?)"},
 		"no objects":         {`{"kind":"Object","to":{"revision":1},"reason":"x"}`, "spec.objects is empty"},
 		"or a restore point": {`{"kind":"Object","objects":[{"kind":"Mapping","name":"web"}],"reason":"x"}`, "one of revision and time"},
 		"a freeze of one":    {`{"kind":"Freeze","objects":[{"kind":"Mapping","name":"web"}],"reason":"x"}`, "whole namespace"},

@@ -194,7 +194,7 @@ func (w *watched) ExportSpans(ctx context.Context, spans []sdktrace.ReadOnlySpan
 		if !w.failing.Swap(true) {
 			w.log.WarnContext(ctx, "cannot send traces; they are dropped until the receiver answers", slog.Any("err", err))
 		}
-		return nil //nolint:nilerr // logged
+		return nil // it is logged
 	}
 	w.sent.Add(float64(len(spans)))
 	if w.failing.Swap(false) {
