@@ -136,7 +136,8 @@ func (s *server) selectRoutes(ctx context.Context, p *routesParams, selected fun
 			}
 		}
 		for i, e := range entries {
-			if host != "" && !explain.HostCovers(e.Host, host) || !strings.HasPrefix(e.Path, p.Path) {
+			mayFit := host == "" || sight.limited || explain.HostCovers(e.Host, host)
+			if !mayFit || !strings.HasPrefix(e.Path, p.Path) {
 				continue
 			}
 			owner := f.ownerOf(ctx, e)
@@ -145,6 +146,9 @@ func (s *server) selectRoutes(ctx context.Context, p *routesParams, selected fun
 			}
 			r := routeOf(f.name, e, owner)
 			r.Host = sight.host(r.Host)
+			if host != "" && !explain.HostCovers(r.Host, host) { // as it is shown, or the filter would confirm a guess
+				continue
+			}
 			if p.URL != "" {
 				r.Rank = i + 1
 			}
@@ -204,8 +208,11 @@ func (s *server) completeRoutes(ctx context.Context, f *fleetRoutes, page []Rout
 	answers, edges := s.Hub.Answers(f.name)
 	ofListener := map[string][]ledger.ObjectKey{}
 	named, sight := map[string]int{}, sightOf(ctx)
+	for _, r := range page {
+		named[r.Name] = 0
+	}
 	for _, e := range f.entries {
-		if sight.host(e.Host) == e.Host { // or it would count the hosts of others
+		if _, onPage := named[e.Name]; onPage && sight.host(e.Host) == e.Host { // or it would count the hosts of others
 			named[e.Name]++
 		}
 	}

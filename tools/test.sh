@@ -34,9 +34,13 @@ race) flags=(-short -race) packages=($(concurrent '*.go' ':!api' ':!cmd' ':!inte
 *) echo "test: no tests are called $1" >&2; exit 64 ;;
 esac
 
-# needs leaves out the package $1 if the program $2 is missing. $3 says how to get it.
+# needs leaves out the package $1 if the program $2 is missing. $3 says how to get it. CI leaves out nothing.
 needs() {
 	[[ ! -x $2 && " ${packages[*]} " == *" $1 "* ]] || return 0
+	if [[ -n ${CI:-} ]]; then
+		echo "test: $1 needs $2; $3" >&2
+		exit 1
+	fi
 	echo "test: leaving out $1, because there is no $2; $3" >&2
 	packages=($(printf '%s\n' "${packages[@]}" | grep -vx "$1"))
 }

@@ -263,7 +263,8 @@ func (w *world) settle() {
 		}
 		// What is equal to what is served already gets no target of its own.
 		served := i.Fleet.Target.Fingerprint == n.Fingerprint && i.Fleet.Promoted == i.Fleet.Target.Generation
-		return served || !n.Validation.OK || i.Fleet.Pinned() != nil || i.Lost != nil
+		recorded := n.Fingerprint == i.Compiled // a compile is validated before its revision is recorded
+		return served && recorded || !n.Validation.OK || i.Fleet.Pinned() != nil || i.Lost != nil
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"container/list"
 	"encoding/json"
+	"fmt"
 	"log/slog"
 	"slices"
 	"time"
@@ -232,7 +233,7 @@ func (t *tracer) examine(state Inside) {
 		c := element.Value.(*tracedChange)
 		in, _ := state.Of(c.fleet)
 		if in.Following {
-			if c.finishedByLeader(in.Fleet) {
+			if c.finishedByLeader(in.Fleet) || in.Now.Sub(c.recorded) > maxTraceAge {
 				t.forget(c)
 			}
 			continue
@@ -280,7 +281,7 @@ func (t *tracer) findValidation(c *tracedChange, f *federation.FleetState) {
 		}
 		span.Attributes = append(span.Attributes, slog.String("validator", cmp.Or(r.Validation.Validator, "none")))
 		if !r.Validation.OK {
-			span.Error = r.Validation.Message
+			span.Error = fmt.Sprintf("Envoy refused r%d", r.Revision) // its message may quote any team's objects
 		}
 		c.validated = span
 		return

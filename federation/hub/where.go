@@ -329,8 +329,14 @@ func holder(hold *federation.ActiveHold) string {
 	if hold.By.Name != "" {
 		out += " of " + hold.By.Name
 	}
-	elsewhere := func(o federation.HeldObject) bool { return o.Object.Namespace != hold.Objects[0].Object.Namespace }
-	shared := hold.Kind == federation.ObjectHold && slices.ContainsFunc(hold.Objects, elsewhere)
+	namespaces := map[string]bool{}
+	for _, o := range hold.Objects {
+		namespaces[o.Object.Namespace] = true
+	}
+	for k := range hold.Released {
+		namespaces[k.Namespace] = true
+	}
+	shared := hold.Kind == federation.ObjectHold && len(namespaces) > 1
 	if hold.Reason != "" && !shared {
 		out += fmt.Sprintf(" (%s)", hold.Reason)
 	}

@@ -238,6 +238,11 @@ func TestDoor(t *testing.T) {
 	}
 	danaEdits := binding("shop", "routes-edit", "{kind: User, name: dana}, {kind: ServiceAccount, name: deploy, namespace: ci}")
 	objects = append(objects, binding("shop", "ingresses", "{kind: User, name: ines}"), binding("news", "httproutes", "{kind: User, name: ines}"))
+	objects = append(objects, binding("shop", "httproutes", "{kind: User, name: dns}"), `apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {name: dns}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: ingresses}
+subjects: [{kind: User, name: dns}]`, binding("news", "ingresses", "{kind: User, name: dns}"))
 	k.Apply(t, append(objects, danaEdits, binding("news", "routes-view", "{kind: Group, name: readers}"))...)
 	dana := httpapi.Voucher{Name: "dana", Namespaces: rights{"shop": httpapi.RightHold, "news": httpapi.RightView}}
 
@@ -253,6 +258,7 @@ func TestDoor(t *testing.T) {
 		r := newRig(t, k, 100*time.Millisecond)
 		r.expect(r.client("dana", "readers"), dana)
 		r.expect(r.client("ines"), httpapi.Voucher{Name: "ines", Namespaces: rights{"shop": httpapi.RightView, "news": httpapi.RightView}})
+		r.expect(r.client("dns"), httpapi.Voucher{Name: "dns", Namespaces: rights{"shop": httpapi.RightView}}) // it lists all Ingresses
 		const account = "system:serviceaccount:ci:deploy"
 		r.expect(r.client(account), httpapi.Voucher{Name: account, Namespaces: rights{"shop": httpapi.RightHold}})
 		r.expect(r.client("root", "system:masters"), httpapi.Voucher{Name: "root", Install: httpapi.RightOperate, Namespaces: rights{"": httpapi.RightHold}})

@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -43,8 +44,11 @@ type rule struct {
 var (
 	namespaceRules = []rule{
 		{httpapi.RightHold, action{Verb: "create", Group: "chancery.dev", Resource: "holds"}},
-		// Who may list any kind of route may view. The most common kinds come first.
 		{httpapi.RightView, action{Verb: "list", Group: "getambassador.io", Resource: "mappings"}},
+	}
+	// routeRules count only where they are granted for single namespaces. Controllers such as external-dns
+	// list these kinds in the whole cluster, and must not read every team's other objects for that.
+	routeRules = []rule{
 		{httpapi.RightView, action{Verb: "list", Group: "networking.k8s.io", Resource: "ingresses"}},
 		{httpapi.RightView, action{Verb: "list", Group: "gateway.networking.k8s.io", Resource: "httproutes"}},
 		{httpapi.RightView, action{Verb: "list", Group: "gateway.networking.k8s.io", Resource: "grpcroutes"}},
@@ -122,12 +126,25 @@ func (a *authoriser) vouch(ctx context.Context, s session) (httpapi.Voucher, err
 	if err != nil {
 		return v, err
 	}
+	rules := slices.Clone(namespaceRules)
+	for _, r := range routeRules {
+		if everywhere != "" || len(candidates) == 0 {
+			break
+		}
+		clusterWide, err := a.allows(ctx, s.Person, r.action)
+		if err != nil {
+			return v, err
+		}
+		if !clusterWide {
+			rules = append(rules, r)
+		}
+	}
 	rights := make([]httpapi.Right, len(candidates))
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(maxOwnReviews)
 	for i, namespace := range candidates {
 		g.Go(func() (err error) {
-			rights[i], err = a.highest(ctx, s.Person, namespaceRules, namespace)
+			rights[i], err = a.highest(ctx, s.Person, rules, namespace)
 			return err
 		})
 	}
@@ -184,7 +201,10 @@ func (a *authoriser) allows(ctx context.Context, who person, what action) (bool,
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if len(a.decisions) >= maxDecisions {
-		clear(a.decisions)
+		maps.DeleteFunc(a.decisions, func(_ question, d decision) bool { return now.Sub(d.asked) >= a.maxAge })
+		if len(a.decisions) > maxDecisions/2 {
+			clear(a.decisions)
+		}
 	}
 	a.decisions[q] = decision{review.Status.Allowed, now}
 	return review.Status.Allowed, nil
