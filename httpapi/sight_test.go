@@ -508,17 +508,17 @@ func TestOverlapsTellNothingOfOthers(t *testing.T) {
 			"spec":     map[string]any{"hostname": hostname, "requestPolicy": map[string]any{"insecure": map[string]any{"action": "Route"}}},
 		})
 	}
-	in.tell(in.east.put(v3, "Listener", "http", map[string]any{"spec": map[string]any{
-		"port": 8080, "protocol": "HTTP", "securityModel": "XFP", "hostBinding": map[string]any{"namespace": map[string]any{"from": "ALL"}},
-	}}), in.east.End())
-	s := in.settled(0)
-	in.tell(host(zebra, "zebra-host", "zebra.example"), in.east.ofTeam(zebra, "zebra-pay", "zebra.example", "/zebra/", 5000))
-	before := in.settled(s.Newest).Newest
-	in.tell(host("shop", "mine", "mine.example"), in.east.ofTeam("shop", "mine", "mine.example", "/", 5000),
-		in.east.ofTeam("shop", "all", "*", "/", 5000))
-	s = in.settled(before)
-	in.tell(host("shop", "all", "*"))
-	after := in.settled(s.Newest).Newest
+	listener := in.east.put(v3, "Listener", "http", map[string]any{
+		"metadata": map[string]any{"name": "http", "namespace": "platform"},
+		"spec": map[string]any{
+			"port": 8080, "protocol": "HTTP", "securityModel": "XFP", "hostBinding": map[string]any{"namespace": map[string]any{"from": "ALL"}},
+		},
+	})
+	in.tell(listener, host(zebra, "zebra-host", "zebra.example"), in.east.ofTeam(zebra, "zebra-pay", "zebra.example", "/zebra/", 5000), in.east.End())
+	before := in.settled(0).Newest
+	in.tell(host("shop", "mine", "mine.example"), host("shop", "all", "*"),
+		in.east.ofTeam("shop", "m2", "mine.example", "/", 5000), in.east.ofTeam("shop", "m4", "*", "/", 5000))
+	after := in.settled(before).Newest
 	credentials, err := in.authority.IssuePerson(pki.Holder, "dana", "east/shop", time.Hour)
 	if err != nil {
 		t.Fatal(err)

@@ -73,7 +73,7 @@ sign out or press Ctrl-C, and for at most 12 hours.`,
 			return serveConsole(cmd.Context(), listeners, local)
 		},
 	}
-	cmd.Flags().Uint16Var(&port, "port", 0, "port to listen on, on loopback; 0 means any")
+	cmd.Flags().Uint16Var(&port, "listen-port", 0, "port to listen on, on loopback; 0 means any")
 	cmd.Flags().BoolVar(&noBrowser, "no-browser", false, "only print the address")
 	return cmd
 }
