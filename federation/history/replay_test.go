@@ -227,15 +227,11 @@ func TestReplaySaysWhatDiffers(t *testing.T) {
 // TestReplayWithout takes a change out of history.
 func TestReplayWithout(t *testing.T) {
 	w := newTestWorld(t)
-	w.mapping("api", "/api/")
-	w.settle()
-	w.mapping("web", "/before/")
-	w.settle()
+	w.revise("api", "/api/")
+	w.revise("web", "/before/")
 	before := w.revisions()
-	bad := w.mapping("web", "/bad/")
-	w.settle()
-	w.mapping("other", "/other/")
-	w.settle()
+	bad := w.revise("web", "/bad/")
+	w.revise("other", "/other/")
 	after := w.revisions()
 	if after != before+2 {
 		t.Fatalf("r%d, then r%d", before, after)

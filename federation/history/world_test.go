@@ -263,9 +263,19 @@ func (w *world) settle() {
 		}
 		// What is equal to what is served already gets no target of its own.
 		served := i.Fleet.Target.Fingerprint == n.Fingerprint && i.Fleet.Promoted == i.Fleet.Target.Generation
-		recorded := n.Fingerprint == i.Compiled // a compile is validated before its revision is recorded
-		return served && recorded || !n.Validation.OK || i.Fleet.Pinned() != nil || i.Lost != nil
+		return served || !n.Validation.OK || i.Fleet.Pinned() != nil || i.Lost != nil
 	})
+}
+
+// revise changes a Mapping in a way that makes a revision, and waits until that is served. settle alone may return while the
+// revision is being validated, which comes before it is recorded.
+func (w *world) revise(name, prefix string) ledger.Digest {
+	w.t.Helper()
+	before := w.revisions()
+	d := w.mapping(name, prefix)
+	w.wait("a revision", func(i hub.Inside) bool { return i.Fleet.Revisions.Len() > before })
+	w.settle()
+	return d
 }
 
 // validator refuses every snapshot with a route to what it hates.
