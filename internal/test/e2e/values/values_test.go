@@ -115,7 +115,8 @@ func TestDryRun(t *testing.T) {
 		text := s.render(args...)
 		if strings.HasPrefix(name, "all") {
 			for _, mark := range regexp.MustCompile(`mark-[a-z-]+`).FindAllString(s.read(all), -1) {
-				if !strings.Contains(text, mark) {
+				withoutHub := name == "all, member" && strings.HasPrefix(mark, "mark-hub-")
+				if !strings.Contains(text, mark) && !withoutHub {
 					t.Errorf("%s: %s has no effect", name, mark)
 				}
 			}
