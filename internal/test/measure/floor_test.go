@@ -123,7 +123,7 @@ func (f *floor) compile(tb testing.TB, source string) {
 		objects = append(objects, f.object(tb, o.Raw, len(objects)+1))
 	}
 	settings := projector.DefaultSettings()
-	settings.BindAddress = "127.0.0.1"
+	settings.BindAddress, settings.AllowUpstreams = "127.0.0.1", []string{"127.0.0.0/8"}
 	result, c := compile.Full(readers.All, settings, slices.Values(objects), projector.Overlay{})
 	f.compiler, f.snapshot = c, result.Snapshot
 }
