@@ -6,9 +6,9 @@ SHELL := bash
 
 # Set once, for every go command below: two sets of flags would compile everything twice.
 # With -trimpath, all checkouts share Go's build cache. For a debugger, run go build yourself.
-# The tag leaves out gRPC's trace pages.
+# The tag leaves out gRPC's trace pages. The caller's GOFLAGS come last, and so override these.
 BUILD_FLAGS := -buildvcs=false -trimpath -tags=grpcnotrace -gcflags=all=-dwarf=false -ldflags=-s
-export GOFLAGS ?= $(BUILD_FLAGS)
+export GOFLAGS := $(strip $(BUILD_FLAGS) $(filter-out $(BUILD_FLAGS),$(GOFLAGS)))
 export CGO_ENABLED ?= 0
 # For builds, linters and tests: the compiler takes a quarter less processor time with it. What is measured runs with AS_GIVEN.
 AS_GIVEN := GOGC=$(GOGC)
