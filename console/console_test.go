@@ -101,6 +101,18 @@ func TestOneTeam(t *testing.T) {
 	}
 }
 
+// The default restore point moves when an edge's report arrives. The rollback goes to the one that was shown.
+func TestTheRestorePointStays(t *testing.T) {
+	r := start(t)
+	r.tell(mapping(r.east, "shop", "cart", "cart-staging"))
+	b := r.browser(operator)
+	for _, path := range []string{"/rollback", "/rollback?object=" + cart} {
+		if to := b.formOf(b.read(path), "/rollback").Get("to"); to != "r1" {
+			t.Errorf("%s: the form rolls back to %q, want r1", path, to)
+		}
+	}
+}
+
 func TestRollback(t *testing.T) {
 	r := start(t)
 	r.tell(mapping(r.east, "shop", "cart", "cart-staging"))

@@ -54,7 +54,7 @@ func rollbackPlan(v *visit) (page, error) {
 	if err != nil {
 		return page{}, err
 	}
-	if out.To == "" && len(c.Objects) > 0 && plan.To > 0 {
+	if out.To == "" && plan.To > 0 {
 		out.To = history.Ref{Revision: plan.To}.String()
 	}
 	out.Plan, out.Allowed = &plan, v.MayHold()

@@ -199,8 +199,8 @@ func (r *rollback) run(cmd *cobra.Command, g globals, ask httpapi.RollbackComman
 		}
 	}
 	ask.Expect = plan.Digest
-	if len(ask.Objects) > 0 && ask.Label == "" && plan.To > 0 {
-		ask.To = plan.To // the default moves on with the changes of other teams
+	if ask.Label == "" && plan.To > 0 {
+		ask.To = plan.To // the default moves on whenever a revision is served
 	}
 	limited, cancel = context.WithTimeout(cmd.Context(), g.timeout)
 	defer cancel()
