@@ -42,10 +42,9 @@ func TestParseRef(t *testing.T) {
 // were recorded until then.
 func TestMoments(t *testing.T) {
 	w := newTestWorld(t)
-	w.mapping("web", "/one/")
-	w.settle()
+	w.revise("web", "/one/")
 	one, at := w.revisions(), w.at
-	w.mapping("web", "/two/")
+	w.revise("web", "/two/")
 	w.put("Mapping", "api", `{"hostname":"*","prefix":17}`, "mallory")
 	w.settle()
 	if _, err := w.hub.Do(t.Context(), command.Request{Actor: ledger.Actor{Name: "op"}, Rollback: &command.RollbackRequest{Pin: true, To: one}}); err != nil {

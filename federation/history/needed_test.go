@@ -96,8 +96,7 @@ func TestALabelledRevisionThatWasRecordedLate(t *testing.T) {
 		return sale.Revision > 0
 	})
 	w.do(0, command.Request{Label: &command.LabelRequest{Revision: sale.Revision, Name: "sale"}})
-	w.mapping("web", "/after/")
-	w.settle()
+	w.revise("web", "/after/")
 	stop()
 	if _, dropped := w.retain(w.Size() + 1); dropped == 0 {
 		t.Fatal("nothing is gone")

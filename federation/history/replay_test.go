@@ -207,8 +207,7 @@ func (b broken) Read(from ledger.Position, limit int) ([]ledger.Entry, error) {
 func TestReplaySaysWhatDiffers(t *testing.T) {
 	w := newTestWorld(t)
 	for i := range 5 {
-		w.mapping("web", fmt.Sprintf("/%d/", i))
-		w.settle()
+		w.revise("web", fmt.Sprintf("/%d/", i))
 	}
 	n := w.revisions()
 	// The decisions after a forged one do not follow it: only the last can be.
