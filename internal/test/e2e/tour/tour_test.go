@@ -51,6 +51,7 @@ type reader struct {
 }
 
 func newReader(t *testing.T) *reader {
+	lab := testbed.OpenLab(t) // first, because it skips short tests, for which Helm need not be built
 	r := &reader{TB: t, root: testbed.ModuleRoot(t)}
 	// The checkout: what the commands read of it, and the program under test where make build puts it.
 	checkout, scratch := t.TempDir(), t.TempDir()
@@ -64,7 +65,6 @@ func newReader(t *testing.T) *reader {
 	helm, err := exec.Command(filepath.Join(r.root, "tools", "helm.sh")).Output()
 	must(t, err)
 	home := t.TempDir()
-	lab := testbed.OpenLab(t)
 	r.shell, err = tour.Start(checkout, scratch, []string{
 		"HOME=" + home, "KUBECONFIG=" + lab.Kubeconfig,
 		"PATH=" + filepath.Dir(testbed.Kubectl(t)) + ":" + filepath.Dir(strings.TrimSpace(string(helm))) + ":" + filepath.Dir(testbed.NATSServer(t)) + ":/usr/local/bin:/usr/bin:/bin",
