@@ -65,7 +65,8 @@ type Binder struct {
 	classes   *incr.Table[ledger.ObjectKey, class]
 	classesIn *incr.Index[ledger.ClusterName, ledger.ObjectKey, class]
 	parents   *incr.Table[ledger.ObjectKey, parent]
-	own       *incr.Table[ledger.ObjectKey, *resolvedGateway] // with only their own listeners
+	namesakes *incr.Index[ledger.ObjectKey, ledger.ObjectKey, parent] // by their key without the namespace
+	own       *incr.Table[ledger.ObjectKey, *resolvedGateway]         // with only their own listeners
 	sets      *incr.Table[ledger.ObjectKey, listenerSet]
 	setsOf    *incr.Index[ledger.ObjectKey, ledger.ObjectKey, listenerSet] // by Gateway, the oldest first
 	gateways  *incr.Table[ledger.ObjectKey, *resolvedGateway]              // within their quota, and with all listeners
@@ -138,6 +139,9 @@ func New(c compile.Stages) *Binder {
 
 func (b *Binder) addIndexes() {
 	b.classesIn = incr.IndexBy(b.classes, func(k ledger.ObjectKey, _ class) ledger.ClusterName { return k.Cluster }, byKey)
+	b.namesakes = incr.IndexSome(b.parents, func(k ledger.ObjectKey, p parent) (ledger.ObjectKey, bool) {
+		return keyIn(k.Cluster, k.Kind, "", k.Name), p.ours
+	}, byKey)
 	b.setsOf = incr.IndexBy(b.sets, func(_ ledger.ObjectKey, s listenerSet) ledger.ObjectKey { return s.gateway }, olderSetFirst)
 	b.claimsTo = incr.IndexBy(b.claims,
 		func(k portKey, _ tenancy.PortClaim) gateway.Port { return k.target },

@@ -75,7 +75,7 @@ type attachment struct {
 
 func (b *Binder) readRoute(k ledger.ObjectKey, u routing.Unit) {
 	source := u.Resource.(*gateway.Route)
-	ours, missing := b.parentsOf(k, source)
+	ours, missing := b.parentsOf(b.stages.Objects.For(&u), k, source)
 	// An invalid route without parents may have had one in the field that cannot be read.
 	if !ours && (source.Valid || len(source.Parents) > 0) {
 		b.stages.Reports.Set(k, report.Ignored("none of its parents is a Gateway of this installation"))
@@ -157,16 +157,31 @@ func (b *Binder) countRoutes(l listenerName) {
 }
 
 // parentsOf reports whether a route has a parent of this installation, and returns a warning for each that does not exist.
-func (b *Binder) parentsOf(k ledger.ObjectKey, r *gateway.Route) (ours bool, missing []projector.Finding) {
+func (b *Binder) parentsOf(v objects.View, k ledger.ObjectKey, r *gateway.Route) (ours bool, missing []projector.Finding) {
 	for _, ref := range r.Parents {
 		p, exists := b.parents.Get(keyIn(k.Cluster, ref.Kind, ref.Namespace, ref.Name))
 		ours = ours || p.ours
 		if !exists {
 			missing = append(missing, gateway.Warningf(projector.CodeNotAttached, ref.Field,
-				"there is no %s %.100s/%.100s in cluster %s; create it or correct the reference", ref.Kind, ref.Namespace, ref.Name, k.Cluster))
+				"there is no %s %.100s/%.100s in cluster %s; %s", ref.Kind, ref.Namespace, ref.Name, k.Cluster, b.remedyForMissing(v, k, ref.Kind, ref.Name)))
 		}
 	}
 	return ours, missing
+}
+
+// maxNamesakes bounds the parents that are considered in place of one that does not exist.
+const maxNamesakes = 8
+
+// remedyForMissing says what to do about a route's parent that does not exist. The usual mistake is to leave out its namespace.
+// Only a parent that allows the route is named, since others are none of its author's business.
+func (b *Binder) remedyForMissing(v objects.View, route ledger.ObjectKey, kind, name string) string {
+	namesakes := b.namesakes.Bucket(keyIn(route.Cluster, kind, "", name))
+	for _, e := range namesakes[:min(len(namesakes), maxNamesakes)] {
+		if slices.ContainsFunc(e.Value.listeners, func(l listener) bool { return l.allows(v, route) }) {
+			return fmt.Sprintf("to attach to the one that allows the route, set the reference's namespace to %s", e.Key.Namespace)
+		}
+	}
+	return "create it or correct the reference"
 }
 
 func parentName(ref *gateway.Parent) projector.Parent {
@@ -222,6 +237,11 @@ func (b *Binder) resolveRules(r *route, rules []gateway.Rule, bs *backends) bool
 	return r.cost <= maxCost && len(r.places) <= maxCost
 }
 
+// allows reports whether a listener's allowedRoutes admit a route.
+func (l *listener) allows(v objects.View, route ledger.ObjectKey) bool {
+	return slices.Contains(l.Kinds, route.Kind) && l.Namespaces.Has(route.Namespace, v.NamespaceLabels)
+}
+
 // attach adds the places that a route gets by one parentRef, apart from those on listeners to which it is attached
 // already. It returns notes if the parent does not take the route.
 func (r *route) attach(v objects.View, k ledger.ObjectKey, hostnames []string, ref *gateway.Parent, p *parent) (refused gateway.Notes) {
@@ -234,7 +254,7 @@ func (r *route) attach(v objects.View, k ledger.ObjectKey, hostnames []string, r
 			continue
 		}
 		named = true
-		if !slices.Contains(l.Kinds, k.Kind) || !l.Namespaces.Has(k.Namespace, v.NamespaceLabels) {
+		if !l.allows(v, k) {
 			continue
 		}
 		allowed = true
