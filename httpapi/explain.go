@@ -103,6 +103,9 @@ func (s *server) explain(ctx context.Context, p ExplainCommand) (*body[explain.E
 			return nil, err
 		}
 	}
+	if err := s.addFindings(ctx, p.Fleet, &e); err != nil {
+		return nil, err
+	}
 	var keys []ledger.ObjectKey
 	e.EachObject(func(k ledger.ObjectKey, _ *explain.Origin) { keys = append(keys, k) })
 	served, err := s.servedVersions(ctx, p.Fleet, keys)
@@ -120,6 +123,26 @@ func (s *server) explain(ctx context.Context, p ExplainCommand) (*body[explain.E
 		}
 	})
 	return &body[explain.Explanation]{e}, nil
+}
+
+// addFindings notes the errors and warnings of a route that makes the proxy itself answer with a server error. They say why.
+func (s *server) addFindings(ctx context.Context, fleet string, e *explain.Explanation) error {
+	i := slices.IndexFunc(e.Routes, func(r explain.Route) bool { return r.Share > 0 })
+	if e.Outcome != explain.Answered || e.Status < http.StatusInternalServerError || i < 0 || e.Routes[i].From == nil {
+		return nil
+	}
+	k, err := ledger.ParseObjectKey(e.Routes[i].From.Key)
+	if err != nil || sightOf(ctx).lacks(k) {
+		return nil //nolint:nilerr // a default has no key, and no findings
+	}
+	return s.inspect(ctx, fleet, func(in hub.Inside) {
+		report, _ := in.Report(k)
+		for _, f := range report.Findings[:min(len(report.Findings), maxListed)] {
+			if f.Severity != projector.Info {
+				e.Notes = append(e.Notes, fmt.Sprintf("route %d: %s", e.Routes[i].Index, f))
+			}
+		}
+	})
 }
 
 // ownRoutes counts the routes of the caller that Envoy tries for a request.

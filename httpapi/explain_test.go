@@ -1,6 +1,7 @@
 package httpapi_test
 
 import (
+	"encoding/json"
 	"errors"
 	"slices"
 	"strings"
@@ -82,5 +83,28 @@ func TestExplainAndDiff(t *testing.T) {
 	}
 	if _, err = c.Diff(ctx, "", 1, 99); !errors.Is(err, httpapi.ErrNotFound) || !strings.Contains(err.Error(), "r99") {
 		t.Errorf("a revision that is not there: %v", err)
+	}
+}
+
+func TestExplainSaysWhyARouteAnswers500(t *testing.T) {
+	in := start(t)
+	const v1 = "gateway.networking.k8s.io/v1"
+	spec := func(text string) map[string]any { return map[string]any{"spec": json.RawMessage(text)} }
+	class := spec(`{"controllerName": "chancery.dev/gateway-controller"}`)
+	class["metadata"] = map[string]any{"name": "chancery", "namespace": ""}
+	in.tell(
+		in.east.put(v1, "GatewayClass", "chancery", class),
+		in.east.put(v1, "Gateway", "edge", spec(`{"gatewayClassName": "chancery", "listeners": [{"name": "http", "port": 8080, "protocol": "HTTP"}]}`)),
+		in.east.put(v1, "HTTPRoute", "cart", spec(`{"parentRefs": [{"name": "edge"}], "rules": [{"backendRefs": [{"name": "crat", "port": 80}]}]}`)),
+		in.east.End(),
+	)
+	in.served(1)
+	request := explain.Request{Method: "GET", Scheme: "http", Authority: "x:8080", Path: "/"}
+	e, err := in.client(pki.Operator).Explain(t.Context(), httpapi.ExplainCommand{Request: request})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if notes := strings.Join(e.Notes, "\n"); e.Status != 500 || !strings.Contains(notes, "default/crat") {
+		t.Errorf("%s; the notes do not name the missing Service:\n%s", e.Sentence, notes)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/danielgtaylor/huma/v2"
 )
@@ -114,6 +115,20 @@ func (s search) finds(it item) bool {
 	}
 	text := strings.ToLower(strings.Join(shown.(item).words(), " "))
 	return !slices.ContainsFunc(s.words, func(word string) bool { return !strings.Contains(text, word) })
+}
+
+// mayFindIn reports whether a word may occur in a text that is made from the values of a JSON document. It compares only letters
+// and digits, because JSON escapes other characters, and texts join values with them.
+func (s search) mayFindIn(document []byte) bool {
+	if len(s.words) == 0 {
+		return false
+	}
+	text := strings.ToLower(string(document))
+	separates := func(r rune) bool { return r > unicode.MaxASCII || !unicode.IsLetter(r) && !unicode.IsDigit(r) }
+	absent := func(part string) bool { return !strings.Contains(text, part) }
+	return slices.ContainsFunc(s.words, func(word string) bool {
+		return !slices.ContainsFunc(strings.FieldsFunc(word, separates), absent)
+	})
 }
 
 // paged searches, sorts and counts a whole list, and returns the requested page. It does not change all.Items.

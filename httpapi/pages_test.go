@@ -109,6 +109,8 @@ func TestListsAreSearched(t *testing.T) {
 		"labels=team in (shop,blog)":     "cart",
 		"kind=mapping&labels=team!=shop": "web",
 		"q=shop.test+/cart":              "cart",
+		"q=SHOP.test+east:mapping":       "cart",
+		"q=shop.test+hostname":           "",
 	} {
 		var names []string
 		for _, o := range pageOf[httpapi.Object](t, c, "/v1/objects", query).Items {

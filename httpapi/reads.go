@@ -260,6 +260,7 @@ func (s *server) objects(ctx context.Context, p objectsParams) (*body[List[Objec
 	if p.Canonical {
 		p.Limit = min(p.Limit, defaultPage)
 	}
+	wanted := p.search()
 	unread := map[string]json.RawMessage{} // decoding is left for the page, unless a search needs it
 	all, err := listAll(ctx, s, p.Fleet, func(in hub.Inside) (items []Object) {
 		l := in.Locator()
@@ -271,10 +272,10 @@ func (s *server) objects(ctx context.Context, p objectsParams) (*body[List[Objec
 			if p.State != "" && o.State != p.State {
 				continue
 			}
-			if p.Search == "" {
-				unread[o.Key] = rawOf(in, k)
+			if raw := rawOf(in, k); wanted.mayFindIn(raw) {
+				o.summarise(raw)
 			} else {
-				o.summarise(rawOf(in, k))
+				unread[o.Key] = raw
 			}
 			if p.Canonical {
 				o.Canonical, _ = shown(k, rawOf(in, k)) // a Secret that is not JSON is left out

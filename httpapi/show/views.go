@@ -630,7 +630,11 @@ func eventRow(e httpapi.Event) []string {
 	if object == "" && e.Scope != "" && e.Scope != e.Cluster {
 		object = "fleet " + e.Scope
 	}
-	return []string{strconv.FormatUint(e.Position, 10), clock(e.Time), e.Cluster, e.Type, object, who(e.By, e.BySource), whatOf(e), e.Outcome, gitShort(e.GitRevision), short(e.Digest), e.ID, e.Trace}
+	return []string{
+		strconv.FormatUint(e.Position, 10), clock(e.Time), e.Cluster, e.Type, object,
+		who(e.By, e.BySource), whatOf(e), e.Outcome,
+		gitShort(e.GitRevision), short(e.Digest), e.ID, e.Trace,
+	}
 }
 
 // whatOf says what an event did, and why.

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
-	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/chancery-dev/chancery/ledger"
@@ -78,22 +77,15 @@ func (l *Lister) hostVariants(v *routev3.VirtualHost, chain httpChain) ([]varian
 	return out, nil
 }
 
-// encodedRoutes returns the routes in all lists of a host's tree. Each list is a RouteList, whose only field is its routes.
-func encodedRoutes(v *routev3.VirtualHost) (out [][]byte, err error) {
-	tree := v.Matcher.GetMatcherTree().GetPrefixMatchMap().GetMap()
-	lists := [][]byte{v.Matcher.GetOnNoMatch().GetAction().GetTypedConfig().GetValue()}
-	for _, prefix := range slices.Sorted(maps.Keys(tree)) {
-		lists = append(lists, tree[prefix].GetAction().GetTypedConfig().GetValue())
+// encodedRoutes returns the routes in all lists of a host's tree.
+func encodedRoutes(v *routev3.VirtualHost) (out []envoy.EncodedRoute, err error) {
+	encoded, err := proto.Marshal(v)
+	if err != nil {
+		return nil, err
 	}
-	for _, list := range lists {
-		for len(list) > 0 {
-			_, kind, tagSize := protowire.ConsumeTag(list)
-			route, size := protowire.ConsumeBytes(list[max(tagSize, 0):])
-			if kind != protowire.BytesType || size < 0 {
-				return nil, fmt.Errorf("virtual host %s: its tree has an action that is not a list of routes", v.Name)
-			}
-			out, list = append(out, route), list[tagSize+size:]
-		}
+	lists := envoy.EncodedHost(encoded).Lists()
+	for _, prefix := range slices.Sorted(maps.Keys(lists)) {
+		out = append(out, lists[prefix]...)
 	}
 	return out, nil
 }
