@@ -154,7 +154,7 @@ var Codes = []CodeInfo{
 	{CodeGroup, "the Mapping conflicts with its group", "make the Mappings of one match agree, or give them different matches"},
 	{CodeWeights, "the weights of a group do not add up", "keep the sum of the weights at 100 or below"},
 	{CodeRedirect, "redirect and shadow settings conflict", "keep one of them"},
-	{CodeShadowed, "the route can never be reached", "raise the precedence or change the match"},
+	{CodeShadowed, "the route can never be reached", "change the match, or remove one of the two routes; a Mapping can also raise its precedence"},
 	{CodeRegex, "a regular expression is invalid", "correct the expression; the syntax is RE2's"},
 	{CodeSameRoute, "several Mappings share one match", "traffic is split between them; remove one if that is not intended"},
 	{CodeShared, "a field of one Mapping applies to all Mappings with the same match", "set the same value on all of them, or give them different matches"},

@@ -49,8 +49,8 @@ except Secrets. Secret values are not compared. Envoy validates the change only
 when it is applied. An install knows only the Secrets that are in use: the plan
 assumes that any other Secret exists, and warns of that.
 
-Exit code 0: nothing would change. 2: something would change. 3: there are errors,
-also in objects that the files leave as they are.`,
+Exit code 0: nothing would change. 2: something would change. 3: an object in the
+files has errors, even if it is unchanged, or the change causes errors in another.`,
 		Args: cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			g, err := globalsOf(cmd)

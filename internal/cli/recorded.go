@@ -32,8 +32,13 @@ func (f *rolloutFollower) awaitRecorded(ctx context.Context) error {
 	defer cancel()
 	for begin := time.Now(); ; {
 		known, recorded, err := f.isRecorded(ctx, c)
-		if ctx.Err() == nil && (err != nil || recorded || !known && time.Since(begin) > newObjectGrace) {
+		neverCame := !known && time.Since(begin) > newObjectGrace
+		switch {
+		case ctx.Err() != nil: // reported below
+		case err != nil:
 			return err
+		case recorded || neverCame:
+			return nil
 		}
 		select {
 		case <-ctx.Done():

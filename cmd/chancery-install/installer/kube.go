@@ -82,6 +82,9 @@ func (c *client) scope(m *meta.RESTMapping) string {
 // resource returns the client for an object of the release.
 func (c *client) resource(o *object) (dynamic.ResourceInterface, error) {
 	m, err := c.mapping(o)
+	if meta.IsNoMatchError(err) {
+		return nil, fmt.Errorf("%w; install the operator that defines this kind, or turn off the value that asks for it", err)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -33,7 +33,8 @@ func (r retrier) RoundTrip(req *http.Request) (*http.Response, error) {
 			}
 			return resp, err
 		}
-		if !r.answered.Load() || !canRepeat(req, err) || time.Now().After(deadline) {
+		mayBeRestarting := r.answered.Load() && time.Now().Before(deadline)
+		if !mayBeRestarting || !canRepeat(req, err) {
 			return resp, err
 		}
 		if resp != nil {

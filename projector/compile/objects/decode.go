@@ -210,7 +210,7 @@ func (st *Store) checkSetting(k ledger.ObjectKey, d *routing.Decoded) {
 	s := st.tenants.Settings()
 	switch s.Home {
 	case projector.Place{}:
-		d.Ignored = fmt.Sprintf("a %s has an effect only in the hub's home namespace, and there is none; start the hub with --home CLUSTER/NAMESPACE", k.Kind)
+		d.Ignored = fmt.Sprintf("a %s has an effect only in the home namespace of a hub, which the hub's --home names", k.Kind)
 	case projector.PlaceOf(k):
 		for _, f := range s.Fleets {
 			if f.Name == d.Fleet && len(f.Members)+len(f.Elsewhere) == 0 {
