@@ -88,8 +88,8 @@ def rows():
     yield row("A request through Envoy, among 10,000 routes of a host", "µs", r["proxied-10000-p50-µs"], r["proxied-10-p50-µs"], "among 10")
 
     r = results("caches")["Caches/clients=100"]
-    yield row("One of 10,000 upstreams reaches 100 xDS clients", "ms", r["ours-ms"], r["linear-ms"], "go-control-plane's LinearCache")
-    yield row("The same", "ms", r["ours-ms"], r["raw-ms"], "bare gRPC")
+    for unit, other in (("linear-ms", "go-control-plane's LinearCache"), ("raw-ms", "bare gRPC")):
+        yield row("One of 10,000 upstreams reaches 100 xDS clients", "ms", r["ours-ms"], r[unit], other)
     r = results("gossip")["Gossip/edges=50"]
     took = r["ns/op"] / 1e6
     yield row("A change spreads to 50 edges by gossip", "ms", took, took / r["x-memberlist"], "bare memberlist")
@@ -97,12 +97,12 @@ def rows():
     yield row("The ledger records one event, in synced batches of 100", "µs", 1e6 / r["events/s"], 1e6 / r["bare-events/s"], "bare bbolt")
 
     small, large = ({unit[3:]: took for unit, took in page.items() if unit.startswith("ms-")} for page in results("pages").values())
-    yield row("The console's slowest page, with 50 routes", "ms", max(small.values()), 100, "the budget")
+    yield row("The console's slowest page, with 50 routes", "ms", max(small.values()), 100, "our target")
     past, rollback, first = large.pop("past-first"), large.pop("rollback"), large.pop("routes-cold")
-    yield row("With 10,000 routes and 100,000 events: a moment of the past, at first", "ms", past, 3000, "the budget")
-    yield row("There, the plan of a rollback", "ms", rollback, 300, "the budget")
-    yield row("There, the first list of routes after a start", "ms", first, 300, "the budget")
-    yield row("There, the slowest other page", "ms", max(large.values()), 300, "the budget")
+    yield row("Opening a past moment, with 10,000 routes and 100,000 events", "ms", past, 3000, "our target")
+    yield row("Planning a rollback, at that size", "ms", rollback, 300, "our target")
+    yield row("Listing the routes for the first time after a start, at that size", "ms", first, 300, "our target")
+    yield row("The slowest other page, at that size", "ms", max(large.values()), 300, "our target")
     r = results("consoles")["OpenConsoles"]
     yield row("A change, with 100 consoles open", "ms", r["ms-alone"] * r["ratio"], r["ms-alone"], "with none")
 
