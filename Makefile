@@ -79,8 +79,9 @@ test-tracing: build envoy otlp ## send traces to the receiver of the OpenTelemet
 	CHANCERY_OTLP=$(CURDIR)/.cache/otlp go test -vet=off -count=1 -run TestTraces ./internal/test/e2e
 
 .PHONY: race
-race: envoy nats ## the tests of packages with goroutines, under the race detector
+race: build envoy nats ## the tests of packages with goroutines, under the race detector
 	CGO_ENABLED=1 tools/test.sh race
+	$(INSTALLER) CGO_ENABLED=1 go test -race -vet=off ./...
 
 .PHONY: check
 check: TESTS = others

@@ -30,7 +30,7 @@ quick) flags=("${short[@]}") skip=($(grep ^Test tools/slow-tests.txt)) packages=
 others) flags=("${short[@]}") packages=($(everything | grep -vxFf <(on_kubernetes))) ;;
 # The stories on whole clusters take longest, so they begin first.
 kubernetes) flags=(-p "$at_once") packages=($(on_kubernetes | grep /e2e/) $(on_kubernetes | grep -v /e2e/)) ;;
-race) flags=(-short -race) packages=($(concurrent '*.go' ':!api' ':!cmd' ':!internal' ':!projector' ':!tools') $(concurrent 'internal/pki/*.go')) ;;
+race) flags=(-short -race) packages=($(concurrent '*.go' ':!cmd' ':!internal/test' ':!tools')) ;;
 *) echo "test: no tests are called $1" >&2; exit 64 ;;
 esac
 
