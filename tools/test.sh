@@ -11,6 +11,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 # What a new seed finds is seldom the fault of the change that is tested. make flaky and make soak draw new ones.
 export CHANCERY_SEED=${CHANCERY_SEED-1}
+[[ -z $CHANCERY_SEED ]] || export RAPID_SEED=${RAPID_SEED:-$CHANCERY_SEED} # of the property tests
 
 packages() { # of the Go files in which git grep finds something
 	git grep -l --untracked -E "$@" | xargs -n1 dirname | sort -u | sed 's|^|./|'

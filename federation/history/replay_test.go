@@ -272,3 +272,22 @@ func TestReplayOfNothing(t *testing.T) {
 		t.Errorf("it goes on after %v", err)
 	}
 }
+
+// An object that breaks while a pin hides it has no version to keep. The release then leaves the target as it is.
+func TestReplayOfAnObjectThatBrokeBehindAPin(t *testing.T) {
+	w := newTestWorld(t)
+	w.revise("web", "/one/")
+	w.revise("api", "/api/")
+	w.do(0, command.Request{Rollback: &command.RollbackRequest{Pin: true}})
+	w.wait("the pin to be served", func(i hub.Inside) bool {
+		return i.Fleet.Pinned() != nil && i.Fleet.Target.Revision == i.Fleet.Pinned().Revision && i.Fleet.Promoted == i.Fleet.Target.Generation
+	})
+	w.put("Mapping", "api", `{"hostname":"*","prefix":17}`, "mallory")
+	w.hold(1, command.Request{}, func(int) int { return 0 })
+	w.wait("the release", func(i hub.Inside) bool { return i.Fleet.Pinned() == nil })
+	w.settle()
+	out, err := history.Replay(w, history.Query{Fleet: federation.DefaultFleet, Build: "test", Recorded: w.Get})
+	if err != nil || out.Different > 0 {
+		t.Errorf("replayed %+v: %v", out, err)
+	}
+}

@@ -261,8 +261,9 @@ func (w *world) settle() {
 		if i.State.Position < w.Size() || n == nil || n.Validation == nil || i.Unsent > 0 || i.Compiled.IsZero() {
 			return false
 		}
-		// What is equal to what is served already gets no target of its own.
-		served := i.Fleet.Target.Fingerprint == n.Fingerprint && i.Fleet.Promoted == i.Fleet.Target.Generation
+		// What is equal to the target gets no revision of its own. After a pin, the target may then be older than the newest.
+		target := i.Fleet.Target
+		served := (target.Fingerprint == n.Fingerprint || target.Fingerprint == i.Compiled) && i.Fleet.Promoted == target.Generation
 		return served || !n.Validation.OK || i.Fleet.Pinned() != nil || i.Lost != nil
 	})
 }
