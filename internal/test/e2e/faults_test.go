@@ -410,15 +410,27 @@ func TestListenerPortInUse(t *testing.T) {
 	l, err := net.Listen("tcp", p.address(true))
 	must(t, err)
 	defer func() { _ = l.Close() }() // it may be closed
-	p.begin()
-	load := p.StartLoad(100, 2, p.steady, p.changed)
-	load.More(100)
-	f := p.Finding("Listener", "https", "8443", "in use")
-	t.Logf("said of it: %s %s %s (%s)", f.Code, f.Object, f.Message, f.Remedy)
-	load.More(50)
+	p.Start()
+	p.Ready()
+	p.Finding("Listener", "https", "8443", "in use")
+	// Nothing was served before, so all objects were suspects, and a route may have come and gone with the trials.
+	p.InSyncWith("steady")
+	p.InSyncWith("changed")
+	p.Served(p.steady)
+	p.Served(p.changed)
 	if st := p.MustStatus(); !strings.Contains(st.Sentence, "1 object rejected") || len(st.PendingDeletions) > 0 {
 		t.Errorf("without the Listener: %q, pending %+v", st.Sentence, st.PendingDeletions)
 	}
+
+	// What is served stays served while a further Listener is tried and refused.
+	taken, err := net.Listen("tcp", net.JoinHostPort(l.Addr().(*net.TCPAddr).IP.String(), "8444"))
+	must(t, err)
+	defer func() { _ = taken.Close() }() // nothing was written
+	load := p.StartLoad(100, 2, p.steady, p.changed)
+	load.More(50)
+	p.Write("east", "further.yaml", Listener("further", 8444, "HTTP"))
+	p.Finding("Listener", "further", "8444", "in use")
+	load.More(50)
 	load.Stop()
 }
 

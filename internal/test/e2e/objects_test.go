@@ -12,8 +12,12 @@ func Documents(documents ...string) string { return join(documents...) }
 
 // Listeners returns the Listeners on 8080 and 8443.
 func Listeners() string {
-	listener := func(name string, port int, protocol string) string {
-		return fmt.Sprintf(`apiVersion: getambassador.io/v3alpha1
+	return join(Listener("http", 8080, "HTTP"), Listener("https", 8443, "HTTPS"))
+}
+
+// Listener returns a Listener for the Hosts of all namespaces.
+func Listener(name string, port int, protocol string) string {
+	return fmt.Sprintf(`apiVersion: getambassador.io/v3alpha1
 kind: Listener
 metadata: {name: %s, namespace: default}
 spec:
@@ -22,8 +26,6 @@ spec:
   securityModel: XFP
   hostBinding: {namespace: {from: ALL}}
 `, name, port, protocol)
-	}
-	return join(listener("http", 8080, "HTTP"), listener("https", 8443, "HTTPS"))
 }
 
 // Host returns a Host that routes cleartext too; secret is its certificate's
