@@ -899,7 +899,7 @@ func (c *Core) list(k ledger.ObjectKey) {
 			c.withhold(k.Namespace)
 			return
 		default:
-			c.send(k)
+			c.send(k, false)
 			return
 		}
 	}
@@ -936,8 +936,8 @@ func (c *Core) endSync() {
 	c.sync = nil
 }
 
-// send puts an object that exists, unless this version was reported.
-func (c *Core) send(k ledger.ObjectKey) {
+// send puts an object that exists, unless this version was reported. more is for ledger.Event.More.
+func (c *Core) send(k ledger.ObjectKey, more bool) {
 	o := c.want[k]
 	if c.recorded(o) {
 		c.moved(k, o)
@@ -950,7 +950,7 @@ func (c *Core) send(k ledger.ObjectKey) {
 	e := ledger.Event{
 		Type: ledger.ObjectPut, Object: k, ObjectDigest: o.Digest, PreviousDigest: c.inventory[k].Digest,
 		UID: o.Facts.UID, Generation: o.Facts.Generation, ResourceVersion: o.Facts.ResourceVersion,
-		Skipped: c.skipped[k], Actor: o.Actor, Data: o.Data,
+		Skipped: c.skipped[k], More: more, Actor: o.Actor, Data: o.Data,
 	}
 	at, err := c.appendEvent(e)
 	if errors.Is(err, ledger.ErrTooLarge) {
@@ -974,16 +974,25 @@ func (c *Core) moved(k ledger.ObjectKey, o *Object) {
 	}
 }
 
-// sendDelete deletes an object that is in the inventory.
-func (c *Core) sendDelete(k ledger.ObjectKey) {
+// listDeletes reports whether the list under way implies the deletion of an object, by leaving it out.
+func (c *Core) listDeletes(k ledger.ObjectKey) bool {
+	if c.sync == nil {
+		return false
+	}
+	_, seen := c.sync.seen[k]
+	return c.covers(k) && !seen
+}
+
+// sendDelete deletes an object that is in the inventory. more is for ledger.Event.More.
+func (c *Core) sendDelete(k ledger.ObjectKey, more bool) {
+	if c.listDeletes(k) {
+		return
+	}
 	if s := c.sync; s != nil {
-		if _, seen := s.seen[k]; c.covers(k) && !seen {
-			return // its absence from the list implies the delete
-		}
 		c.flushPage()
 		delete(s.seen, k)
 	}
-	e := ledger.Event{Object: k, PreviousDigest: c.inventory[k].Digest, Skipped: c.skipped[k], Actor: c.gone[k]}
+	e := ledger.Event{Object: k, PreviousDigest: c.inventory[k].Digest, Skipped: c.skipped[k], More: more, Actor: c.gone[k]}
 	c.append(ledger.ObjectDelete, e, nil)
 	c.forgetOne(k)
 }

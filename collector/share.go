@@ -235,18 +235,37 @@ func (c *Core) flushWaiting() {
 	for i, a := range queue {
 		costs[i] = c.choose(a, selected)
 	}
-	for _, ch := range slices.SortedFunc(maps.Values(selected.changes), change.compare) {
-		if ch.gone {
-			c.sendDelete(ch.key)
-		} else {
-			c.send(ch.key)
-		}
-	}
+	c.sendTogether(slices.SortedFunc(maps.Values(selected.changes), change.compare))
 	for i, a := range queue {
 		if costs[i] > 0 {
 			a.flights = append(a.flights, flight{last: Number{c.epoch, c.next - 1}, cost: costs[i]})
 		}
 	}
+}
+
+// sendTogether reports changes in order. In each namespace, all events but the last announce more.
+func (c *Core) sendTogether(changes []change) {
+	last := map[string]int{}
+	for i, ch := range changes {
+		if c.needsEvent(ch) {
+			last[ch.key.Namespace] = i
+		}
+	}
+	for i, ch := range changes {
+		more := i < last[ch.key.Namespace]
+		if ch.gone {
+			c.sendDelete(ch.key, more)
+		} else {
+			c.send(ch.key, more)
+		}
+	}
+}
+
+func (c *Core) needsEvent(ch change) bool {
+	if ch.gone {
+		return !c.listDeletes(ch.key)
+	}
+	return !c.recorded(c.want[ch.key])
 }
 
 // choose moves waiting changes of one account to the selection, and returns their cost.

@@ -441,3 +441,21 @@ func TestAPutDuringAListOfAnotherKind(t *testing.T) {
 		t.Errorf("the ledger has %d objects of shop, want 1", n)
 	}
 }
+
+func TestChangesMadeTogetherAnnounceMore(t *testing.T) {
+	d := driveWith(t, collector.DefaultShare())
+	cart, pay := in("shop", object("cart", "/cart/")), in("shop", object("pay", "/pay/"))
+	d.put(cart, pay)
+	before := len(d.hub.Events())
+	d.step(collector.Input{Update: &collector.Update{
+		Put:    []*collector.Object{in("shop", object("basket", "/cart/")), in("blog", object("news", "/news/")), pay},
+		Delete: []ledger.ObjectKey{cart.Key},
+	}})
+	var got []string
+	for _, e := range d.hub.Events()[before:] {
+		got = append(got, fmt.Sprint(e.Object.Name, " ", e.More))
+	}
+	if diff := cmp.Diff([]string{"news false", "basket true", "cart false"}, got); diff != "" {
+		t.Errorf("events, and whether they announce more (-want +got):\n%s", diff)
+	}
+}

@@ -133,6 +133,7 @@ type Event struct {
 	ObjectDigest    Digest // digest of Data, for puts
 	PreviousDigest  Digest // digest of the version that this one replaces, if known
 	Skipped         int64  // versions since the previous event that the collector saw and did not record
+	More            bool   // more changes follow that were made in the object's namespace together with this one
 	Actor           Actor
 	Trace           string // W3C traceparent
 
@@ -155,6 +156,7 @@ type wireEvent struct {
 	ObjectDigest    string          `json:"objectdigest,omitempty"`
 	PreviousDigest  string          `json:"previousdigest,omitempty"`
 	Skipped         int64           `json:"skipped,omitempty"`
+	More            bool            `json:"more,omitempty"`
 	Actor           string          `json:"actor,omitempty"`
 	ActorSource     string          `json:"actorsource,omitempty"`
 	Trace           string          `json:"traceparent,omitempty"`
@@ -172,7 +174,7 @@ func (e Event) Encode() ([]byte, error) {
 		Time:        e.Time.UTC().Format(time.RFC3339Nano),
 		ContentType: "application/json",
 		UID:         e.UID, Generation: e.Generation, ResourceVersion: e.ResourceVersion,
-		ObjectDigest: e.ObjectDigest.String(), PreviousDigest: e.PreviousDigest.String(), Skipped: e.Skipped,
+		ObjectDigest: e.ObjectDigest.String(), PreviousDigest: e.PreviousDigest.String(), Skipped: e.Skipped, More: e.More,
 		Actor: e.Actor.Name, ActorSource: e.Actor.Source, Trace: e.Trace, Data: e.Data,
 	}
 	if e.Object != (ObjectKey{}) {
@@ -237,7 +239,7 @@ func decodeAny(b []byte) (Event, error) {
 	}
 	e := Event{
 		ID: w.ID, Source: w.Source, Type: w.Type, Subject: w.Subject, Time: at,
-		UID: w.UID, Generation: w.Generation, ResourceVersion: w.ResourceVersion, Skipped: w.Skipped,
+		UID: w.UID, Generation: w.Generation, ResourceVersion: w.ResourceVersion, Skipped: w.Skipped, More: w.More,
 		Actor: Actor{Name: w.Actor, Source: w.ActorSource}, Trace: w.Trace, Data: w.Data,
 	}
 	if w.Object != nil {

@@ -43,6 +43,10 @@ func goldenEvents() map[string]ledger.Event {
 			Type: ledger.ObjectPut, Subject: object.Subject(), Time: at, Object: object,
 			ObjectDigest: ledger.DigestOf(data), Skipped: 17, Actor: ledger.Actor{Name: "root", Source: "file"}, Data: data,
 		},
+		"more": {
+			ID: ledger.Origin{Cluster: "east", Epoch: 3, Instance: "east-7f", N: 16}, Source: "/chancery/collector/east",
+			Type: ledger.ObjectDelete, Subject: object.Subject(), Time: at, Object: object, More: true,
+		},
 		"core-cluster-scoped": {
 			ID: ledger.Origin{Cluster: "east", Epoch: 3, Instance: "east-7f", N: 14}, Source: "/chancery/collector/east",
 			Type: ledger.ObjectTooLarge, Subject: ledger.ObjectKey{Cluster: "east", Kind: "Namespace", Name: "größe.x"}.Subject(), Time: at,

@@ -74,6 +74,7 @@ func scanEvent(b []byte) (e Event, ok bool) {
 	if s.skip(`,"skipped":`) {
 		e.Skipped = s.number()
 	}
+	e.More = s.skip(`,"more":true`)
 	if s.skip(`,"actor":"`) {
 		e.Actor.Name = s.string()
 	}

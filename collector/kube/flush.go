@@ -11,6 +11,7 @@ import (
 	"github.com/chancery-dev/chancery/collector"
 	apiserver "github.com/chancery-dev/chancery/internal/kube"
 	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
 // pending is what is to be told next. Later changes of an object replace earlier ones.
@@ -46,6 +47,20 @@ func (p *pending) due() time.Time {
 		return last
 	}
 	return due
+}
+
+// deleting returns the namespaces with deletes of configuration that are not due yet.
+func (p *pending) deleting(now time.Time) map[string]bool {
+	if !now.Before(p.due()) {
+		return nil
+	}
+	namespaces := map[string]bool{}
+	for k := range p.deletes {
+		if kinds.All.Holdable(k) {
+			namespaces[k.Namespace] = true
+		}
+	}
+	return namespaces
 }
 
 func (p *pending) putOne(o *collector.Object) {
@@ -117,9 +132,13 @@ func (r *run) fill(u *collector.Update) {
 		}
 	}
 	slices.SortFunc(u.Scope, func(a, b collector.GroupKind) int { return cmp.Compare(a.String(), b.String()) })
+	deleting := p.deleting(now)
 	for k, o := range p.puts {
 		switch {
 		case slices.Contains(u.Scope, collector.GroupKind{Group: k.Group, Kind: k.Kind}):
+		case deleting[k.Namespace] && kinds.All.Holdable(k):
+			// If it overtook the deletes, it would count as served while a deleted route still takes its requests.
+			r.pending.puts[k] = o
 		case r.named(o, now, false):
 			u.Put = append(u.Put, o)
 		default:
@@ -129,7 +148,7 @@ func (r *run) fill(u *collector.Update) {
 	if len(r.pending.puts) > 0 {
 		r.wake.Reset(nameLook)
 	}
-	if wait := time.Until(p.due()); len(p.deletes) > 0 && wait > 0 {
+	if wait := p.due().Sub(now); len(p.deletes) > 0 && wait > 0 {
 		r.pending.deletes, r.pending.first, r.pending.last = p.deletes, p.first, p.last
 		if len(r.pending.puts) == 0 {
 			r.wake.Reset(wait)

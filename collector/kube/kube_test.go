@@ -21,6 +21,7 @@ import (
 	apiserver "github.com/chancery-dev/chancery/internal/kube"
 	"github.com/chancery-dev/chancery/internal/kube/kubetest"
 	"github.com/chancery-dev/chancery/internal/test/testbed"
+	"github.com/chancery-dev/chancery/ledger"
 )
 
 // quick is a timing under which faults show within seconds.
@@ -173,5 +174,32 @@ func TestSource(t *testing.T) {
 	})
 	for _, access := range []kube.SecretAccess{kube.SecretsByNamespace, kube.SecretsAll} {
 		t.Run("Secrets "+string(access), func(t *testing.T) { collectortest.TestSecrets(t, of(func(c *cluster) { c.set.Secrets = access })) })
+	}
+}
+
+// Deletes wait a moment for more of their kind. A route that is created meanwhile must not be served ahead of them.
+func TestNoChangeOvertakesADelete(t *testing.T) {
+	c := newCluster(t, shared(t))
+	objects, want := six()
+	c.Put(objects...)
+	r := collectortest.NewRig(t, c.Source)
+	r.Start()
+	r.Wait(collectortest.All(collectortest.Mappings(want), collectortest.Syncs(1)))
+
+	release := c.proxy.Hold()
+	c.k.Delete(t, asYAML(t, collectortest.Mapping("m1", want["m1"])))
+	c.Put(collectortest.Mapping("heir", "/"))
+	release()
+	delete(want, "m1")
+	want["heir"] = "/"
+	r.Wait(collectortest.Mappings(want))
+
+	for _, e := range r.Hub.Events() {
+		if e.Type == ledger.ObjectDelete {
+			break
+		}
+		if e.Object.Name == "heir" && !e.More {
+			t.Error("the new Mapping was reported ahead of the earlier delete, and does not announce it")
+		}
 	}
 }

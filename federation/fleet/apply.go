@@ -24,6 +24,7 @@ func (c *Core) Apply(entry ledger.Entry, e ledger.Event) error {
 		return err
 	}
 	c.progress = nil
+	c.noteMore(e)
 	for _, change := range changes.Objects {
 		c.unfed.objects[change.Key] = change.After
 		c.keepSelections(change, e.Time)

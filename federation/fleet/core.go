@@ -116,6 +116,8 @@ type loop struct {
 	failures
 	// waits says why the last pass did not move a change.
 	waits map[ledger.ObjectKey]string
+	// unfinished has the changes that wait for the rest of their events.
+	unfinished map[projector.Place]unfinished
 	// gapped says since when changes have waited because they would leave a gap.
 	gapped map[ledger.ObjectKey]gapWait
 	// observed says when each change that is not in the last ring was observed, and observedOf when the first change of a
@@ -139,7 +141,7 @@ type gapWait struct {
 func newLoop() loop {
 	return loop{
 		observed: map[ledger.ObjectKey]time.Time{}, observedOf: map[uint64]time.Time{}, overruled: selection.Versions{},
-		withdrawn: map[ledger.ObjectKey]uint64{}, gapped: map[ledger.ObjectKey]gapWait{},
+		withdrawn: map[ledger.ObjectKey]uint64{}, gapped: map[ledger.ObjectKey]gapWait{}, unfinished: map[projector.Place]unfinished{},
 		failures: failures{
 			failed: selection.Versions{}, suspected: selection.Versions{}, uncovered: map[ledger.ObjectKey]map[ledger.ObjectKey]bool{},
 		},
@@ -277,6 +279,7 @@ func (c *Core) observe() {
 // lead does the work of a leading core that needs no decision.
 func (c *Core) lead() error {
 	c.expire()
+	c.expireUnfinished()
 	c.forgetWithdrawn()
 	if !c.bisectAfter.IsZero() && !c.now.Before(c.bisectAfter) {
 		c.bisectAfter, c.dirty = time.Time{}, true

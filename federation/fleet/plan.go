@@ -247,6 +247,9 @@ func (c *Core) planChanges(p *pass) {
 		}
 		tenant, kind := c.classify(k)
 		fast := c.fastLane(k, version)
+		if c.awaitsMore(k) && !fast && !held {
+			continue
+		}
 		if why := suspects.whyWait(k, version, tenant, kind, fast); why != "" {
 			p.waits[k] = why
 			p.suspended = append(p.suspended, k)

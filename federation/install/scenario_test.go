@@ -279,7 +279,7 @@ func (s *scenario) given(l *line) {
 }
 
 func (s *scenario) apply(l *line, keys []ledger.ObjectKey, version string) {
-	fault := l.option("fault")
+	fault, announcesMore := l.option("fault"), l.flag("more")
 	for i, k := range keys {
 		spec := map[string]any{}
 		if version != "" {
@@ -297,6 +297,8 @@ func (s *scenario) apply(l *line, keys []ledger.ObjectKey, version string) {
 			"apiVersion": "getambassador.io/v3alpha1", "kind": k.Kind, "metadata": map[string]string{"name": k.Name, "namespace": k.Namespace}, "spec": spec,
 		})
 		s.must(err)
-		s.eventOf(k.Cluster, ledger.Event{Type: ledger.ObjectPut, Subject: k.Subject(), Object: k, ObjectDigest: ledger.DigestOf(data), Data: data})
+		s.eventOf(k.Cluster, ledger.Event{
+			Type: ledger.ObjectPut, Subject: k.Subject(), Object: k, ObjectDigest: ledger.DigestOf(data), More: announcesMore, Data: data,
+		})
 	}
 }

@@ -13,7 +13,7 @@ var may = map[string][]string{
 
 	"collector":          {"internal/disk", "internal/safex509", "internal/spell", "ledger", "api/...", "projector", "projector/ingress", "projector/kinds"},
 	"collector/dir":      {"collector", "ledger", "api/..."},
-	"collector/kube":     {"collector", "ledger", "internal/fair", "internal/kube", "api/..."},
+	"collector/kube":     {"collector", "ledger", "internal/fair", "internal/kube", "projector/kinds", "api/..."},
 	"collector/outbox":   {"collector", "internal/boltfile", "internal/disk", "ledger"},
 	"collector/status":   {"collector", "internal/fair", "internal/kube", "ledger", "projector", "projector/gateway", "projector/kinds", "api/..."},
 	"collector/address":  {"collector/status", "internal/kube", "ledger", "projector", "projector/gateway", "api/..."},
