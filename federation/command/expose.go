@@ -11,13 +11,13 @@ import (
 )
 
 // exposures returns the requests that may lose their protection if objects are served in the given versions.
-// A nil version removes its object. The compiler of now must have compiled the currently served objects.
+// A nil version removes its object. compiled is the compile of now.
 // projector.Access has the rule.
-func exposures(now *fleet.Scratch, versions map[ledger.ObjectKey]*projector.Object, labels []string) []Exposure {
+func exposures(now *fleet.Scratch, compiled *fleet.Compiled, versions map[ledger.ObjectKey]*projector.Object, labels []string) []Exposure {
 	var out []Exposure
 	for _, k := range slices.SortedFunc(maps.Keys(versions), ledger.ObjectKey.Compare) {
 		served, next := now.Served(k), versions[k]
-		report, _ := now.Compiler().Report(k)
+		report, _ := compiled.Report(k)
 		if served == nil && next == nil {
 			continue
 		}

@@ -18,7 +18,6 @@ import (
 	"github.com/chancery-dev/chancery/federation/install"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
-	"github.com/chancery-dev/chancery/projector/compile"
 	"github.com/chancery-dev/chancery/projector/effect"
 	"github.com/chancery-dev/chancery/projector/explain"
 	"github.com/chancery-dev/chancery/projector/kinds"
@@ -291,7 +290,7 @@ func (p *Planner) plan(ctx context.Context, r RollbackRequest) (planned, error) 
 		}
 		return out, nil
 	}
-	if err := p.compilePlan(ctx, b, then, &out); err != nil {
+	if err := p.compilePlan(ctx, plans, b, then, &out); err != nil {
 		return planned{}, notKept(err)
 	}
 	out.Digest = digestOf(struct {
@@ -666,7 +665,7 @@ func goesBack(k ledger.ObjectKey, good, source *projector.Object, labels []strin
 }
 
 // compilePlan compiles the current and the planned configuration, and compares them.
-func (p *Planner) compilePlan(ctx context.Context, b planBasis, then restorePoint, out *planned) error {
+func (p *Planner) compilePlan(ctx context.Context, plans *plans, b planBasis, then restorePoint, out *planned) error {
 	out.Before, out.After = b.target.Fingerprint, b.target.Fingerprint
 	if out.Pin {
 		out.Exposes = pinnedExposures(b.now, then.Basis.Objects)
@@ -674,25 +673,12 @@ func (p *Planner) compilePlan(ctx context.Context, b planBasis, then restorePoin
 	if len(out.Objects) == 0 {
 		return nil
 	}
-	c := b.scratch.Compiler()
-	before := c.Compile()
-	found := map[ledger.ObjectKey]map[string]bool{}
-	for rep := range c.Reports() {
-		for _, f := range rep.Findings {
-			if found[rep.Object] == nil {
-				found[rep.Object] = map[string]bool{}
-			}
-			found[rep.Object][string(f.Code)+f.Path+f.Message] = true
-		}
-	}
-	c.Changed() // reset the set of changed reports
 	good, err := p.toServe(out.objects)
 	if err != nil {
 		return err
 	}
-	out.Exposes = append(out.Exposes, exposures(b.scratch, good, out.labels)...)
-	c.SetOverlay(compile.OverlayChange{Hold: good, LastGood: good})
-	after := c.Compile()
+	before, after := plans.preview(b.scratch, good, p.Now)
+	out.Exposes = append(out.Exposes, exposures(b.scratch, before, good, out.labels)...)
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -704,10 +690,12 @@ func (p *Planner) compilePlan(ctx context.Context, b planBasis, then restorePoin
 			out.Before = before.Snapshot.Fingerprint()
 		}
 	}
-	for _, k := range c.Changed() {
-		rep, _ := c.Report(k)
-		for _, f := range rep.Findings {
-			if f.Severity == projector.Info || found[k][string(f.Code)+f.Path+f.Message] {
+	for _, k := range after.Changed {
+		was, _ := before.Report(k)
+		is, _ := after.Report(k)
+		for _, f := range is.Findings {
+			same := func(o projector.Finding) bool { return o.Code == f.Code && o.Path == f.Path && o.Message == f.Message }
+			if f.Severity == projector.Info || slices.ContainsFunc(was.Findings, same) {
 				continue
 			}
 			if _, goes := good[k]; goes && missing(f.Code) && !then.leftToDNS(k.Cluster, f) {
@@ -752,7 +740,7 @@ type loss struct {
 	Lost bool
 }
 
-func lossOf(before, after projector.Result) loss {
+func lossOf(before, after *fleet.Compiled) loss {
 	l := loss{Routes: after.Routes, RoutesBefore: before.Routes}
 	for r := range before.Snapshot.All(projector.Listeners) {
 		if _, ok := after.Snapshot.Get(projector.Listeners, r.Name); !ok {

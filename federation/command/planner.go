@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/fleet"
 	"github.com/chancery-dev/chancery/federation/history"
 	"github.com/chancery-dev/chancery/federation/install"
 	"github.com/chancery-dev/chancery/ledger"
@@ -46,6 +47,21 @@ type plans struct {
 	turn  chan struct{} // full while a plan is being made; guards the fields below
 	last  *planned
 	point foldedPoint // restore point of the last plan
+	// borrowAfter is when a plan may borrow the fleet's compiler again.
+	borrowAfter time.Time
+}
+
+// preview compiles a fleet without and with other versions of some objects. It borrows the fleet's compiler for at most a tenth of
+// the time, so that nobody can hold up changes by asking for plans.
+func (p *plans) preview(s *fleet.Scratch, versions map[ledger.ObjectKey]*projector.Object, now func() time.Time) (before, after *fleet.Compiled) {
+	begin := now()
+	if !begin.Before(p.borrowAfter) {
+		if before, after, ok := s.PreviewInPlace(versions); ok {
+			p.borrowAfter = begin.Add(10 * now().Sub(begin))
+			return before, after
+		}
+	}
+	return s.Preview(versions)
 }
 
 // Prepared is a command that is ready for Queue.Take.
@@ -105,7 +121,7 @@ func (p *Planner) prepareRollback(ctx context.Context, c *Prepared) (err error) 
 }
 
 // Plan returns the effect of a rollback without carrying it out. It makes one plan of a fleet at a time, which
-// takes seconds with 10,000 Mappings. If the error wraps ErrRefused, it says why the rollback is not possible.
+// may take seconds with 10,000 Mappings. If the error wraps ErrRefused, it says why the rollback is not possible.
 func (p *Planner) Plan(ctx context.Context, r RollbackRequest) (RollbackPlan, error) {
 	if err := r.narrow(); err != nil {
 		return RollbackPlan{}, err

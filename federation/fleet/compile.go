@@ -57,8 +57,9 @@ func (b *Basis) settingsOf(s selection.Selection) projector.Settings {
 // Compiler compiles one selection after another, each at the cost of its difference from the one before. It is safe for
 // concurrent use. Calls wait while it compiles.
 type Compiler struct {
-	mu sync.Mutex // guards what follows
-	c  compile.Compiler
+	mu    sync.Mutex // guards what follows
+	c     compile.Compiler
+	feeds uint64 // counts the calls of Feed
 	// The inputs of the last compile. settings has the digests of the source's version and of the selected one.
 	selected, good selection.Versions
 	refused        map[ledger.ObjectKey]projector.Refusal
@@ -71,12 +72,14 @@ type Compiler struct {
 }
 
 // NewCompiler returns a compiler with the source and the claims of a fold.
-func NewCompiler(f *Fold) *Compiler {
+func NewCompiler(f *Fold) *Compiler { return newCompiler(f.AllChanges(), f.Claims.All()) }
+
+func newCompiler(source []projector.Change, claims map[projector.Claim]projector.Standing) *Compiler {
 	c := &Compiler{
 		c:        compile.New(readers.All, projector.DefaultSettings()),
 		rejected: map[ledger.ObjectKey]struct{}{}, changed: map[ledger.ObjectKey]struct{}{},
 	}
-	c.Feed(f.AllChanges(), f.Claims.All())
+	c.Feed(source, claims)
 	return c
 }
 
@@ -84,6 +87,7 @@ func NewCompiler(f *Fold) *Compiler {
 func (c *Compiler) Feed(changes []projector.Change, claims map[projector.Claim]projector.Standing) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.feeds++
 	c.c.Apply(changes)
 	c.c.SetOverlay(compile.OverlayChange{Claims: claims})
 }
@@ -115,7 +119,7 @@ func (c *Compiler) compile(b *Basis, s selection.Selection, good selection.Versi
 			Routes: result.Routes, Listeners: result.Snapshot.Len(projector.Listeners),
 		},
 		Snapshot: result.Snapshot, Selection: s, Kept: selection.Versions{},
-		settings: settings[1], compiler: c, reports: c.reports, good: selection.Versions{},
+		settings: settings[1], compiler: c, feeds: c.feeds, reports: c.reports, good: selection.Versions{},
 	}
 	for k := range result.Kept {
 		out.Kept[k] = good[k]
@@ -257,6 +261,7 @@ type Compiled struct {
 	job      *Compile      // that returned it, or nil
 	settings ledger.Digest // of the selected version
 	compiler *Compiler
+	feeds    uint64 // of the compiler, at the time
 	reports  *reports
 	// good has the last good version of objects that are rejected, and of deleted Secrets that may still be served.
 	good selection.Versions

@@ -24,6 +24,7 @@ type Scratch struct {
 	selection selection.Selection
 	good      selection.Versions
 	kept      selection.Versions // the last good versions that were served
+	compiled  *Compiled          // the core's compile of this source, or nil
 	compiler  compile.Compiler   // nil until it is needed
 }
 
@@ -32,6 +33,9 @@ func (c *Core) Scratch() *Scratch {
 	s := c.scratch(c.wanted())
 	if c.compiled != nil {
 		s.kept = c.compiled.Kept
+	}
+	if c.UpToDate() {
+		s.compiled = c.compiled
 	}
 	return s
 }
@@ -59,15 +63,20 @@ func (s *Scratch) Compiler() compile.Compiler {
 		return s.compiler
 	}
 	s.compiler = compile.New(readers.All, s.basis.settingsOf(s.selection))
-	changes := make([]projector.Change, 0, len(s.source))
-	for k, o := range s.source {
-		changes = append(changes, projector.Change{Key: k, After: o})
-	}
-	s.compiler.Apply(changes)
+	s.compiler.Apply(s.changes())
 	overlay := new(Compiler).switchTo(s.basis, s.selection, s.good)
 	overlay.Claims = s.claims
 	s.compiler.SetOverlay(overlay)
 	return s.compiler
+}
+
+// changes returns the source as changes for a new compiler.
+func (s *Scratch) changes() []projector.Change {
+	changes := make([]projector.Change, 0, len(s.source))
+	for k, o := range s.source {
+		changes = append(changes, projector.Change{Key: k, After: o})
+	}
+	return changes
 }
 
 // If no change explains a refusal, the validator refuses an object that was accepted before: it is another Envoy, or this is
