@@ -14,6 +14,8 @@ type Outcome struct {
 	Parent   Parent `json:"parent,omitzero"`    // of a route, or an ancestor of a policy
 	// Conditions has what departs from the usual: a part without any is accepted, and its references are resolved.
 	Conditions []Condition `json:"conditions,omitempty"`
+	// Listeners names the listeners of the parent that a route is attached to, unless they are too many.
+	Listeners []string `json:"listeners,omitempty"`
 	// Kinds lists the kinds of routes that a listener supports.
 	Kinds []string `json:"kinds,omitempty"`
 	// Attached counts the routes of a listener, or the ListenerSets of a Gateway.
@@ -63,10 +65,10 @@ func (o Outcome) Compare(other Outcome) int {
 // Equal reports whether two outcomes say the same about the same part.
 func (o Outcome) Equal(other Outcome) bool {
 	return o.Compare(other) == 0 && o.Attached == other.Attached && reflect.DeepEqual(o.Service, other.Service) &&
-		slices.Equal(o.Conditions, other.Conditions) && slices.Equal(o.Kinds, other.Kinds)
+		slices.Equal(o.Conditions, other.Conditions) && slices.Equal(o.Kinds, other.Kinds) && slices.Equal(o.Listeners, other.Listeners)
 }
 
-// MergeOutcomes returns one outcome for each part, in order. Kinds are joined and counts are added. Of several
+// MergeOutcomes returns one outcome for each part, in order. Lists are joined and counts are added. Of several
 // conditions of one type, a false one is kept, and among these the first by reason and message, so the result does not
 // depend on the order of the argument. Messages are cut to MaxStatusMessageBytes. It reorders outcomes.
 func MergeOutcomes(outcomes []Outcome) (merged []Outcome) {
@@ -77,6 +79,7 @@ func MergeOutcomes(outcomes []Outcome) (merged []Outcome) {
 		}
 		m := &merged[len(merged)-1]
 		m.Conditions, m.Kinds = append(m.Conditions, o.Conditions...), append(m.Kinds, o.Kinds...)
+		m.Listeners = append(m.Listeners, o.Listeners...)
 		m.Attached += o.Attached
 		m.Service = cmp.Or(m.Service, o.Service)
 	}
@@ -84,6 +87,8 @@ func MergeOutcomes(outcomes []Outcome) (merged []Outcome) {
 		m := &merged[i]
 		slices.Sort(m.Kinds)
 		m.Kinds = slices.Compact(m.Kinds)
+		slices.Sort(m.Listeners)
+		m.Listeners = slices.Compact(m.Listeners)
 		slices.SortFunc(m.Conditions, compareConditions)
 		m.Conditions = slices.CompactFunc(m.Conditions, func(a, b Condition) bool { return a.Type == b.Type })
 		for j := range m.Conditions {

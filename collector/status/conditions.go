@@ -30,11 +30,12 @@ var ownTypes = []string{
 
 // Reasons that the specification names.
 const (
-	reasonPending            = "Pending"
-	reasonInvalid            = "Invalid"
-	reasonUnsupportedValue   = "UnsupportedValue"
-	reasonListenersNotValid  = "ListenersNotValid"
-	reasonAddressNotAssigned = "AddressNotAssigned"
+	reasonPending             = "Pending"
+	reasonInvalid             = "Invalid"
+	reasonUnsupportedValue    = "UnsupportedValue"
+	reasonListenersNotValid   = "ListenersNotValid"
+	reasonAddressNotAssigned  = "AddressNotAssigned"
+	reasonParentNotProgrammed = "ParentNotProgrammed"
 )
 
 // maxConditions is the length of a list of conditions that the resource definitions allow.
@@ -237,7 +238,7 @@ func (v verdict) servable(index int, part projector.Outcome, accepted, resolved 
 func (v verdict) edgeErrors(listeners []listenerSpec) map[string]projector.Finding {
 	found := map[string]projector.Finding{}
 	for _, f := range v.Findings {
-		if f.Severity != projector.Error || f.Code != projector.CodeSecretRefused && f.Code != projector.CodeUnproved {
+		if !isEdgeError(f) {
 			continue
 		}
 		affected := filter(listeners, func(l listenerSpec) bool { return namesSecret(f.Message, l.secrets) })
@@ -256,6 +257,25 @@ func (v verdict) edgeErrors(listeners []listenerSpec) map[string]projector.Findi
 		}
 	}
 	return found
+}
+
+func isEdgeError(f projector.Finding) bool {
+	return f.Severity == projector.Error && (f.Code == projector.CodeSecretRefused || f.Code == projector.CodeUnproved)
+}
+
+// unserved returns the names of the listeners that are not served, if edges report an error. Otherwise the compile knows
+// them all, and has told their routes.
+func (v verdict) unserved(listeners []listenerSpec) (names []string) {
+	edgeErrors := v.edgeErrors(listeners)
+	if len(edgeErrors) == 0 {
+		return nil
+	}
+	for i, spec := range listeners {
+		if v.listener(i, spec, edgeErrors[spec.name]).problem != "" {
+			names = append(names, spec.name)
+		}
+	}
+	return names
 }
 
 func filter[T any](list []T, keep func(T) bool) []T {
@@ -331,8 +351,9 @@ func (v verdict) ownerConditions(listeners []listenerVerdict, address metav1.Con
 	return withOthers(list, whole)
 }
 
-// parentConditions returns the conditions of a route for a parent, or those of a policy for an ancestor.
-func (v verdict) parentConditions(parent projector.Parent) []metav1.Condition {
+// parentConditions returns the conditions of a route for a parent, or those of a policy for an ancestor. unserved names
+// listeners of the parent.
+func (v verdict) parentConditions(parent projector.Parent, unserved []string) []metav1.Condition {
 	part, known := v.outcome(projector.Outcome{Parent: parent})
 	whole, invalid := v.whole(), reasonUnsupportedValue
 	if v.Object.Kind == kindPolicy {
@@ -345,12 +366,17 @@ func (v verdict) parentConditions(parent projector.Parent) []metav1.Condition {
 	}
 
 	programmed := conditionOf(holds(typeProgrammed, ""), part, whole)
+	isServed := func(listener string) bool { return !slices.Contains(unserved, listener) }
 	switch f, lost := v.firstError(v.lacksCondition); {
 	case !isTrue(accepted):
 		programmed = v.notProgrammed(accepted, reasonInvalid)
 	case isFalse(programmed):
 	case lost && !v.Older:
 		programmed = fails(typeProgrammed, reasonInvalid, f.String())
+	case len(part.Listeners) > 0 && !slices.ContainsFunc(part.Listeners, isServed):
+		message := fmt.Sprintf("the route is attached only to listeners of %s %s/%s that are not served; see its status",
+			parent.Kind, parent.Namespace, parent.Name)
+		programmed = fails(typeProgrammed, reasonParentNotProgrammed, message)
 	default:
 		programmed = v.delivered("")
 	}

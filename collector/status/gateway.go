@@ -67,11 +67,12 @@ type parentStatus struct {
 
 // draft is the work on the status of one object.
 type draft struct {
-	key     ledger.ObjectKey
-	object  gatewayObject
-	verdict *verdict                       // nil if the object is not Chancery's, or if the hub says nothing about it
-	owners  map[projector.Parent]ownership // of its parents, and of those in its status
-	now     metav1.Time
+	key      ledger.ObjectKey
+	object   gatewayObject
+	verdict  *verdict                       // nil if the object is not Chancery's, or if the hub says nothing about it
+	owners   map[projector.Parent]ownership // of its parents, and of those in its status
+	unserved map[projector.Parent][]string  // the listeners of its parents; see verdict.unserved
+	now      metav1.Time
 
 	address    GatewayAddress
 	hasAddress bool // address is known for this generation of a Gateway
@@ -93,6 +94,7 @@ func (w *Writer) doGateway(ctx context.Context, k ledger.ObjectKey) error {
 		}
 	}
 	d.fill()
+	w.noteUnserved(d)
 	if len(d.changes) == 0 {
 		w.update(d, func(o *gatewayObject) { o.current = d.verdict != nil })
 		return nil
@@ -120,6 +122,28 @@ func (w *Writer) doGateway(ctx context.Context, k ledger.ObjectKey) error {
 	return err
 }
 
+// noteUnserved keeps the unserved listeners of a Gateway or a ListenerSet. If they have changed, it has its routes looked at.
+func (w *Writer) noteUnserved(d *draft) {
+	var names []string
+	if d.verdict != nil {
+		names = d.verdict.unserved(d.object.listeners)
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	owner := w.objects[d.key]
+	if owner == nil || slices.Equal(owner.unserved, names) {
+		return
+	}
+	owner.unserved = names
+	isOwner := func(p projector.Parent) bool { return keyOf(d.key.Cluster, p) == d.key }
+	for k, o := range w.objects {
+		if slices.ContainsFunc(o.parents, isOwner) {
+			w.change(k)
+		}
+	}
+	w.nudge()
+}
+
 // update changes what is known of the object of a draft, unless there is a newer version.
 func (w *Writer) update(d *draft, change func(*gatewayObject)) {
 	w.mu.Lock()
@@ -144,7 +168,7 @@ func (w *Writer) beginDraft(k ledger.ObjectKey) *draft {
 	}
 	d := &draft{
 		key: k, object: *o, now: stamp(time.Now()),
-		owners: map[projector.Parent]ownership{}, changes: map[string]any{},
+		owners: map[projector.Parent]ownership{}, unserved: map[projector.Parent][]string{}, changes: map[string]any{},
 	}
 	d.address, d.hasAddress = w.addressOf(k, o.generation)
 	w.mu.Unlock()
@@ -163,6 +187,9 @@ func (w *Writer) beginDraft(k ledger.ObjectKey) *draft {
 	defer w.mu.Unlock()
 	for _, p := range parents {
 		d.owners[p] = w.ownershipOf(keyOf(k.Cluster, p))
+		if parent := w.objects[keyOf(k.Cluster, p)]; parent != nil {
+			d.unserved[p] = parent.unserved
+		}
 	}
 	// An object that cannot be read has no outcomes. Its class, or those of its parents, say whose it is.
 	hasClass := k.Kind == kindClass || k.Kind == kindGateway || k.Kind == kindListenerSet
@@ -366,7 +393,7 @@ func (d *draft) keeps(parent projector.Parent) bool {
 func (d *draft) entry(parent projector.Parent, have []metav1.Condition) parentStatus {
 	entry := parentStatus{
 		ControllerName: gateway.Controller,
-		Conditions:     merge(have, d.verdict.parentConditions(parent), d.object.generation, d.now),
+		Conditions:     merge(have, d.verdict.parentConditions(parent, d.unserved[parent]), d.object.generation, d.now),
 	}
 	if d.key.Kind == kindPolicy {
 		entry.AncestorRef = referenceTo(parent)

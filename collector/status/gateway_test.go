@@ -228,10 +228,22 @@ func (g *gateways) listeners() {
 	g.report(s)
 	g.shows(s, "Accepted@1 !Programmed@1=Pending ResolvedRefs@1 [lb.example.com]", a, "[b 1 Accepted@1 !Programmed@1=Pending ResolvedRefs@1 [HTTPRoute]]")
 	s.Unproved = nil
+	route := func(name string, listeners ...string) projector.ObjectStatus {
+		outcome := on("two")
+		outcome.Listeners = listeners
+		return g.put("HTTPRoute", name, "{parentRefs: [{name: two}]}", outcome)
+	}
+	secure, both := route("secure", "b"), route("both", "a", "b")
+	g.report(secure)
+	g.shows(secure, "[two "+well+"]")
 	g.report(rejected(s, projector.CodeSecretRefused, "Envoy refused Secret default/cert: bad key"))
 	g.shows(s, "Accepted@1=ListenersNotValid Programmed@1 ResolvedRefs@1 [lb.example.com]", a,
 		"[b 1 Accepted@1 !Programmed@1=Invalid !ResolvedRefs@1=InvalidCertificateRef [HTTPRoute]]")
+	g.shows(secure, "[two Accepted@1 ResolvedRefs@1 !Programmed@1=ParentNotProgrammed]")
+	g.report(both)
+	g.shows(both, "[two "+well+"]")
 	g.report(rejected(s, projector.CodeUnproved, "it is not proved to be served: on port 80, connections get no answer"))
+	g.shows(secure, "[two "+well+"]")
 	g.shows(s, "Accepted@1=ListenersNotValid Programmed@1 ResolvedRefs@1 [lb.example.com]",
 		"[a Accepted@1 !Programmed@1=Invalid ResolvedRefs@1 [HTTPRoute]] [b 1 Accepted@1 Programmed@1 ResolvedRefs@1 [HTTPRoute]]")
 

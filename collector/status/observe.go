@@ -54,6 +54,7 @@ type gatewayObject struct {
 	replaced bool // this process has written a newer version, which the watch will bring
 	released bool // the hub reported on it, and then said that it is another's
 	pace     *rate.Limiter
+	unserved []string // see verdict.unserved
 }
 
 // listenerSpec is what the status of a listener needs of its spec.
@@ -81,7 +82,7 @@ func (w *Writer) Observe(o *collector.Object, u *unstructured.Unstructured) {
 		if was.generation == next.generation {
 			next.since = was.since
 		}
-		next.released, next.pace = was.released, was.pace
+		next.released, next.pace, next.unserved = was.released, was.pace, was.unserved
 		next.current = was.current && bytes.Equal(was.status, next.status)
 	}
 	w.objects[o.Key] = next

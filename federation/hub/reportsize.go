@@ -19,7 +19,8 @@ const (
 
 // boundOutcomes bounds a status that has outcomes. One mistake may be quoted for each of 64 listeners, so the encoded
 // messages of its conditions may together take only as many bytes as the object, and so may its findings. The share of a
-// namespace then bounds its reports too. Texts that do not fit become "…". It modifies the findings of s.
+// namespace then bounds its reports too. Texts that do not fit become "…", and names of listeners are left out.
+// It modifies the findings of s.
 func boundOutcomes(s projector.ObjectStatus, objectBytes int) projector.ObjectStatus {
 	if len(s.Outcomes) == 0 {
 		return s
@@ -42,6 +43,11 @@ func boundOutcomes(s projector.ObjectStatus, objectBytes int) projector.ObjectSt
 		o.Conditions = slices.Clone(o.Conditions)
 		for j := range o.Conditions {
 			fit(&o.Conditions[j].Message)
+		}
+		if names, _ := json.Marshal(o.Listeners); len(names) > room {
+			o.Listeners = nil
+		} else if o.Listeners != nil {
+			room -= len(names)
 		}
 	}
 	room = max(objectBytes, minTextBytes)

@@ -444,6 +444,9 @@ func reports(c compile.Compiler) []byte {
 			if o.Attached > 0 {
 				line = fmt.Sprint(" attached=", o.Attached)
 			}
+			if len(o.Listeners) > 1 {
+				line = " listeners=" + strings.Join(o.Listeners, ",")
+			}
 			for _, c := range o.Conditions {
 				line += fmt.Sprintf(" %s=%t(%s)", c.Type, c.True, c.Reason)
 			}

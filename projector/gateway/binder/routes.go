@@ -188,17 +188,24 @@ func parentName(ref *gateway.Parent) projector.Parent {
 	return projector.Parent{Kind: ref.Kind, Namespace: ref.Namespace, Name: ref.Name, Section: ref.Section, Port: ref.Port}
 }
 
+// maxNamedListeners bounds the listeners in the outcomes of a route, which stay in memory even beyond its quota.
+const maxNamedListeners = 64
+
 // resolveRoute reads one version of a route. ok is false if its last good version should be served instead.
 func (b *Binder) resolveRoute(v objects.View, u routing.Unit) (out *route, found []projector.Finding, outcomes []projector.Outcome, ok bool) {
 	in, k := u.Resource.(*gateway.Route), u.Key.Object
 	out, ok = &route{age: age{created: in.Created}, claim: in.Claim(k)}, in.Valid
-	whole := in.Notes.Clone()
+	whole, named := in.Notes.Clone(), 0
 	for i := range in.Parents {
 		ref := &in.Parents[i]
 		if p, _ := b.parents.Get(keyIn(k.Cluster, ref.Kind, ref.Namespace, ref.Name)); p.ours {
-			refused := out.attach(v, k, in.Hostnames, ref, &p)
+			listeners, refused := out.attach(v, k, in.Hostnames, ref, &p)
 			whole.Add(refused.Findings...)
-			outcomes = append(outcomes, projector.Outcome{Parent: parentName(ref), Conditions: refused.Conditions})
+			named += len(listeners)
+			if named > maxNamedListeners {
+				listeners = nil
+			}
+			outcomes = append(outcomes, projector.Outcome{Parent: parentName(ref), Listeners: listeners, Conditions: refused.Conditions})
 		}
 	}
 	if len(out.variants) == 0 { // its backends have findings all the same
@@ -243,10 +250,10 @@ func (l *listener) allows(v objects.View, route ledger.ObjectKey) bool {
 }
 
 // attach adds the places that a route gets by one parentRef, apart from those on listeners to which it is attached
-// already. It returns notes if the parent does not take the route.
-func (r *route) attach(v objects.View, k ledger.ObjectKey, hostnames []string, ref *gateway.Parent, p *parent) (refused gateway.Notes) {
+// already. It returns the names of all listeners that the parentRef leads to, or notes if the parent does not take the route.
+func (r *route) attach(v objects.View, k ledger.ObjectKey, hostnames []string, ref *gateway.Parent, p *parent) (listeners []string, refused gateway.Notes) {
 	key := keyIn(k.Cluster, ref.Kind, ref.Namespace, ref.Name)
-	var named, allowed, matched bool
+	var named, allowed bool
 	for i := range p.listeners {
 		l := &p.listeners[i]
 		otherName, otherPort := ref.Section != "" && ref.Section != l.Name, ref.Port != 0 && ref.Port != l.Port.Number
@@ -260,19 +267,23 @@ func (r *route) attach(v objects.View, k ledger.ObjectKey, hostnames []string, r
 		allowed = true
 		at := place{parent: ref, gateway: p.gateway, listener: l, platform: p.platform}
 		if len(r.places) > maxCost || slices.ContainsFunc(r.places, func(o place) bool { return o.listener.id == l.id }) {
-			matched = true
+			listeners = append(listeners, l.Name)
 			continue
 		}
-		for _, more := range intersect(at, l.Hostname, hostnames) {
+		places := intersect(at, l.Hostname, hostnames)
+		if len(places) > 0 {
+			listeners = append(listeners, l.Name)
+		}
+		for _, more := range places {
 			more.variant = r.variantFor(dialling{identity: p.identity, passthrough: l.Protocol == gateway.TLS && !l.Terminates})
-			r.places, matched = append(r.places, more), true
+			r.places = append(r.places, more)
 		}
 	}
 
 	why, reason := "has no listener with this sectionName and port", gatewayv1.RouteReasonNoMatchingParent
 	switch {
-	case matched:
-		return refused
+	case len(listeners) > 0:
+		return listeners, refused
 	case allowed:
 		why, reason = "has no listener for the route whose hostname matches one of the route's", gatewayv1.RouteReasonNoMatchingListenerHostname
 	case named:
@@ -284,7 +295,7 @@ func (r *route) attach(v objects.View, k ledger.ObjectKey, hostnames []string, r
 	f := gateway.Errorf(projector.CodeNotAttached, ref.Field, "%s %s", routing.KeyOf(key), why)
 	f.Other = &key
 	gateway.Fail(&refused, f, gatewayv1.RouteConditionAccepted, reason)
-	return refused
+	return nil, refused
 }
 
 // variantFor returns the index of a variant, and adds it if it is new.
