@@ -62,6 +62,10 @@ conform() {
 		-organization chancery-dev -project chancery -url "$project" -contact "$project/issues" \
 		-version "v$(awk '$1 == "appVersion:" { print $2 }' "$root/charts/chancery/Chart.yaml")" \
 		-report-output "$TESTBED_DIR.yaml" "$@" >"$TESTBED_DIR.log" 2>&1 || status=$?
+	# CI keeps no files, so print the end of each failed test's log.
+	for name in $(awk '/^    --- FAIL/ { print $3 }' "$TESTBED_DIR.log"); do
+		awk -v name="$name/" '/^(===|---) / { own = index($3 "/", name) == 1 } own' "$TESTBED_DIR.log" | tail -n 15 | cut -c -400
+	done
 	grep -E '^ {0,4}--- FAIL|^panic:' "$TESTBED_DIR.log" || true
 	count() { grep -c -E "^    --- $1" "$TESTBED_DIR.log" || true; }
 	echo "conformance: $(count PASS) passed, $(count FAIL) failed, $(count SKIP) skipped; see ${TESTBED_DIR#"$root/"}.{log,yaml}"
