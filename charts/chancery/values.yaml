@@ -152,6 +152,7 @@ edge:
     - {type: ContainerResource, containerResource: {container: envoy, name: cpu, target: {type: Utilization, averageUtilization: 60}}}
     behavior: {} # as in a HorizontalPodAutoscaler
   maxUnavailable: 1 # pods that the PodDisruptionBudget lets be unavailable
+  secretNamespaces: [] # the namespaces, which must exist, whose Secrets the edges may read; default: all
   args: [] # more flags of chancery edge
   env: []
   initContainers: []

@@ -32,7 +32,10 @@ name: {{ include "chancery.name" . }}.{{ (index . 0).Release.Namespace }}
 {{- define "chancery.podMetadata" -}}
 {{- $values := index (index . 0).Values (index . 1) -}}
 labels: {{ merge (include "chancery.selector" . | fromYaml) ($values.podLabels | default dict) | toJson }}
-{{- with $values.podAnnotations }}
+{{- $annotations := deepCopy ($values.podAnnotations | default dict) }}
+{{- /* An edge keeps a Secret that it can no longer read, so it is replaced when its rights change. */}}
+{{- with $values.secretNamespaces }}{{ $_ := set $annotations "chancery.dev/secret-namespaces" (join "," .) }}{{ end }}
+{{- with $annotations }}
 annotations: {{ toJson . }}
 {{- end }}
 {{- end }}

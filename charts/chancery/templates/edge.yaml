@@ -172,8 +172,25 @@ rules:
 - apiGroups: [discovery.k8s.io]
   resources: [endpointslices]
   verbs: [list, watch]
-- apiGroups: [""]
-  resources: [secrets]
-  verbs: [list, watch]
+{{- $secrets := `{apiGroups: [""], resources: [secrets], verbs: [list, watch]}` }}
+{{- if not .Values.edge.secretNamespaces }}
+- {{ $secrets }}
+{{- end }}
 ---
 {{ include "chancery.binding" (append $part "ClusterRole") }}
+{{- range .Values.edge.secretNamespaces }}
+{{- $metadata := set (include "chancery.clusterMetadata" $part | fromYaml) "namespace" . }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {{ toJson $metadata }}
+rules:
+- {{ $secrets }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {{ toJson $metadata }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $metadata.name }}}
+subjects:
+- {kind: ServiceAccount, name: {{ include "chancery.name" $part }}, namespace: {{ $.Release.Namespace }}}
+{{- end }}

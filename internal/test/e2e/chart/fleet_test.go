@@ -51,7 +51,7 @@ func joinFleet(t *testing.T) {
 	token := chancery("token create --cluster west -o name", `chy_\S+`)
 	internal := chancery("token create --cluster west--internal -o name", `chy_\S+`)
 	west.run("bash", "-c", "helm install chancery charts/chancery -n chancery --set mode=member,cluster=west,hub.url="+url+",token="+token+small+
-		",extraFleets.internal.token="+internal)
+		",extraFleets.internal.edge.secretNamespaces={default},extraFleets.internal.token="+internal)
 	fleet(fmt.Sprintf("{name: east, network: a, gateway: '%s:7444'}, {name: west, network: b, gateway: '%s:7444'}",
 		east.LoadBalancerIP(t, "chancery", "chancery-gateway"), west.LoadBalancerIP(t, "chancery", "chancery-gateway")))
 	for name, s := range gateways {
@@ -67,6 +67,12 @@ func joinFleet(t *testing.T) {
 	chancery("clusters activate west --reason test", ".")
 	chancery("clusters activate west--internal --reason test", ".")
 	west.reach("blue", "blue")
+	for namespace, want := range map[string]bool{"default": true, "chancery": false} {
+		rights := west.kubectl("auth", "can-i", "--list", "-n", namespace, "--as", "system:serviceaccount:chancery:chancery-internal-edge")
+		if strings.Contains(rights, "secrets") != want {
+			t.Errorf("edges that are limited to the Secrets of default may, in %s:\n%s", namespace, rights)
+		}
+	}
 
 	route := load.Route{Name: "shop", Host: "shop.example.com", Path: "/"}
 	loads := map[string]*load.Load{}
