@@ -471,7 +471,7 @@ func (p *Planner) moment(ctx context.Context, b planBasis, point ledger.Position
 	then, cuts := last.Moment, p.Ledger.Cuts()
 	if then == nil || then.Point != at || last.cuts != cuts {
 		var err error
-		if then, err = history.Fold(history.Within(ctx, p.Ledger), b.fleet, at, p.Base); err != nil {
+		if then, err = history.Versions(history.Within(ctx, p.Ledger), b.fleet, at, p.Base); err != nil {
 			return restorePoint{}, fmt.Errorf("the restore point at position %d: %w", point, err)
 		}
 		*last = foldedPoint{then, cuts}

@@ -19,7 +19,7 @@ type Fold struct {
 	Objects      *projector.State
 	HeldVersions *federation.HeldVersions
 	Departures   *compile.Departures
-	Claims       *tenancy.Claims
+	Claims       *tenancy.Claims // nil in a fold that is never compiled
 
 	settings *projector.Object // the result of Decisions.SettingsVersion, once it was needed
 }
@@ -93,6 +93,9 @@ func (f *Fold) Apply(pos ledger.Position, e ledger.Event, raw []byte) (c Changes
 	c.Departed = f.Departures.Apply(f.Objects, e.Time, c.Objects)
 	if r := f.Fleet().Newest(); r != nil && r.Event == pos && r.Ring == "" {
 		c.Departed = append(c.Departed, f.endDepartures(r)...)
+	}
+	if f.Claims == nil {
+		return c, nil
 	}
 	if !f.Objects.Shadow(e.ID.Cluster) { // a cluster in shadow mode claims nothing
 		c.Claims = f.Claims.Apply(pos, e, c.Objects)

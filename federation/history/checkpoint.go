@@ -210,7 +210,8 @@ func DecodeCheckpoint(b []byte, hub ed25519.PublicKey) (*Checkpoint, error) {
 }
 
 // begin returns a rebuilder and the proofs at a checkpoint or, if that is nil, at the beginning of the ledger.
-func begin(l Ledger, name ledger.FleetName, c *Checkpoint) (*rebuilder, *proofs, error) {
+func (o opening) begin(c *Checkpoint) (*rebuilder, *proofs, error) {
+	l, name := o.ledger, o.fleet
 	b, proofs := newRebuilder(l, name), newProofs(name)
 	if c == nil {
 		return b, proofs, nil
@@ -228,8 +229,10 @@ func begin(l Ledger, name ledger.FleetName, c *Checkpoint) (*rebuilder, *proofs,
 	if b.Departures, err = compile.LoadDepartures(readers.All, saved.departures); err != nil {
 		return nil, nil, err
 	}
-	if b.Claims, err = compile.LoadClaims(readers.All, saved.claims); err != nil {
-		return nil, nil, err
+	if !o.noClaims {
+		if b.Claims, err = compile.LoadClaims(readers.All, saved.claims); err != nil {
+			return nil, nil, err
+		}
 	}
 	if b.HeldVersions, err = federation.LoadHeldVersions(saved.heldVersions, reader(l), b.Fleet(), b.Objects); err != nil {
 		return nil, nil, err

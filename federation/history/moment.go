@@ -217,14 +217,20 @@ func Decisions(l Ledger, fleet ledger.FleetName, to ledger.Position, base Base) 
 // Fold rebuilds a moment as it was recorded, from a checkpoint if base has one. It does not
 // compile.
 func Fold(l Ledger, fleet ledger.FleetName, p Point, base Base) (*Moment, error) {
-	_, m, err := opening{l, fleet, p, base, false}.fold()
+	_, m, err := opening{ledger: l, fleet: fleet, point: p, base: base}.fold()
+	return m, err
+}
+
+// Versions is like Fold, for a caller that needs only the versions of objects. It leaves out the claims, which take most of the time.
+func Versions(l Ledger, fleet ledger.FleetName, p Point, base Base) (*Moment, error) {
+	_, m, err := opening{ledger: l, fleet: fleet, point: p, base: base, noClaims: true}.fold()
 	return m, err
 }
 
 // Open rebuilds a moment, from a checkpoint if base has one, and compiles what was served. The
 // result does not depend on base.
 func Open(l Ledger, name ledger.FleetName, p Point, base Base) (*Moment, error) {
-	b, m, err := opening{l, name, p, base, true}.fold()
+	b, m, err := opening{ledger: l, fleet: name, point: p, base: base, edges: true}.fold()
 	if err != nil {
 		return nil, err
 	}
@@ -267,7 +273,7 @@ func (m *Moment) keepUnrecorded(b *rebuilder, base Base) error {
 	if len(keys) == 0 {
 		return nil
 	}
-	then, err := Fold(b.ledger, b.Name, Point{Position: r.Event, Revision: r.Revision}, base)
+	then, err := Versions(b.ledger, b.Name, Point{Position: r.Event, Revision: r.Revision}, base)
 	if errors.Is(err, ledger.ErrDropped) {
 		return nil // the versions are not kept any more
 	} else if err != nil {
@@ -299,11 +305,12 @@ func (m *Moment) served(k ledger.ObjectKey) *projector.Object {
 
 // opening is a moment that is being rebuilt.
 type opening struct {
-	ledger Ledger
-	fleet  ledger.FleetName
-	point  Point
-	base   Base
-	edges  bool // what they had proved is asked for
+	ledger   Ledger
+	fleet    ledger.FleetName
+	point    Point
+	base     Base
+	edges    bool // what they had proved is asked for
+	noClaims bool // see Versions
 }
 
 func (o opening) fold() (*rebuilder, *Moment, error) {
@@ -417,9 +424,12 @@ func (o opening) decide(state *federation.State, proofs *proofs) error {
 
 // project folds up to a position, from the newest checkpoint before it.
 func (o opening) project(to ledger.Position) (*rebuilder, *proofs, error) {
-	b, proofs, err := begin(o.ledger, o.fleet, o.base.at(to))
+	b, proofs, err := o.begin(o.base.at(to))
 	if err != nil {
 		return nil, nil, err
+	}
+	if o.noClaims {
+		b.Claims = nil
 	}
 	b.onEvent = proofs.apply
 	return b, proofs, b.project(to)
