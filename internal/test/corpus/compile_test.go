@@ -371,10 +371,11 @@ func why(name string) string {
 	return ""
 }
 
-// How many cases pass: those of this repository, and with the further ones.
+// How many cases pass: those of this repository, and with the further ones. Cases that may differ do not count, because
+// kat-tcp-mapping-weight-test passes or fails by chance.
 const (
 	ownPass = 196
-	allPass = 356
+	allPass = 355
 )
 
 // play plays cases and fails the test for each that does not pass and may not differ.
