@@ -358,7 +358,11 @@ func (p place) equal(o place) bool {
 }
 
 func (p place) has(host, path string) bool {
-	isHost := func(h string) bool { return strings.EqualFold(h, host) || wildcardHas(h, host) }
+	name, _, _ := strings.Cut(host, ":") // a hostname without a port stands for all ports
+	isHost := func(h string) bool {
+		covers := func(host string) bool { return strings.EqualFold(h, host) || wildcardHas(h, host) }
+		return covers(host) || covers(name)
+	}
 	isPath := func(p string) bool { return strings.HasPrefix(path, p) }
 	return (host == "" || slices.ContainsFunc(p.Hosts, isHost)) && (path == "" || slices.ContainsFunc(p.Paths, isPath))
 }

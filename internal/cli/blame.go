@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -70,8 +71,11 @@ func isHost(s string) bool {
 	}
 	first, _, _ := strings.Cut(s, "/")
 	kind, _, _ := strings.Cut(first, ".")
-	_, isKubernetes, _ := strings.Cut(first, ":")
-	return strings.Contains(first, ".") && isKubernetes == "" && !isKind(kind, first) || strings.HasPrefix(s, "*")
+	if _, port, ok := strings.Cut(first, ":"); ok && !strings.HasPrefix(s, "*") { // HOST:PORT, or CLUSTER:KIND
+		_, err := strconv.ParseUint(port, 10, 16)
+		return err == nil
+	}
+	return strings.Contains(first, ".") && !isKind(kind, first) || strings.HasPrefix(s, "*")
 }
 
 // isKind reports whether a word is a kind with its group, Mapping.getambassador.io.
