@@ -93,7 +93,7 @@ func diffValues(from, to Values) []string {
 	for _, path := range slices.Compact(paths) {
 		switch was, is := before[path], after[path]; {
 		case was == is:
-		case path == "token" || path == "httpsProxy":
+		case path == "token" || strings.HasSuffix(path, ".token") || path == "httpsProxy":
 			out = append(out, "~ "+path+" (not shown)")
 		case was == "":
 			out = append(out, fmt.Sprintf("+ %s: %s", path, is))
