@@ -269,25 +269,6 @@ type HeldObject struct {
 	Elsewhere map[ledger.ClusterName]Version `json:"elsewhere,omitempty"`
 }
 
-// HeldField is a field with a bad value. If neither Bad nor Digest is set, the absence of the field
-// is bad.
-type HeldField struct {
-	Path   string          `json:"path"`
-	Bad    json.RawMessage `json:"bad,omitempty"`
-	Digest ledger.Digest   `json:"digest,omitzero"` // digest of a bad value that is too long to keep
-}
-
-func (f HeldField) in(m projector.Meaning) bool {
-	v := m.At(f.Path)
-	switch {
-	case !f.Digest.IsZero():
-		return v != nil && ledger.DigestOf(v) == f.Digest
-	case f.Bad == nil:
-		return v == nil
-	}
-	return bytes.Equal(v, f.Bad)
-}
-
 // BadChange returns the hold on an object that is to be served as good instead of source, and the
 // fields that differ. One of the two may be nil.
 func BadChange(k ledger.ObjectKey, good, source *projector.Object, labels []string) (HeldObject, []projector.Field, error) {
@@ -312,18 +293,6 @@ func BadChange(k ledger.ObjectKey, good, source *projector.Object, labels []stri
 		o.Fields = HeldFields(changed)
 	}
 	return o, changed, nil
-}
-
-// HeldFields returns the bad values of the changed fields.
-func HeldFields(changed []projector.Field) []HeldField {
-	out := make([]HeldField, len(changed))
-	for i, c := range changed {
-		out[i] = HeldField{Path: c.Path, Bad: c.Bad}
-		if len(c.Bad) > MaxHeldValueBytes {
-			out[i].Bad, out[i].Digest = nil, ledger.DigestOf(c.Bad)
-		}
-	}
-	return out
 }
 
 // judgement is what a version of a held object is to its hold.
@@ -361,7 +330,7 @@ func (o HeldObject) judge(source, good projector.Meaning) judgement {
 		}
 		return bad
 	}
-	if slices.ContainsFunc(o.Fields, func(f HeldField) bool { return f.Path != weight && f.in(source) }) {
+	if slices.ContainsFunc(o.Fields, func(f HeldField) bool { return f.Path != weight && f.remainsIn(source) }) {
 		return bad
 	}
 	return clean

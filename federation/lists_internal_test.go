@@ -71,3 +71,47 @@ func TestHoldsOnElementsOfLists(t *testing.T) {
 		}
 	}
 }
+
+// routeWith returns an HTTPRoute from words: a rule without a name for each path, and a hostname for each other word.
+func routeWith(text string) *projector.Object {
+	var rules, hostnames []string
+	for word := range strings.FieldsSeq(text) {
+		if strings.HasPrefix(word, "/") {
+			rules = append(rules, fmt.Sprintf(`{"matches":[{"path":{"value":%q}}],"backendRefs":[{"name":"web"}]}`, word))
+		} else {
+			hostnames = append(hostnames, fmt.Sprintf("%q", word))
+		}
+	}
+	raw := fmt.Appendf(nil, `{"spec":{"hostnames":[%s],"rules":[%s]}}`, strings.Join(hostnames, ","), strings.Join(rules, ","))
+	k := ledger.ObjectKey{Cluster: "east", Group: "gateway.networking.k8s.io", Kind: "HTTPRoute", Namespace: "default", Name: "r"}
+	return &projector.Object{Key: k, Raw: raw, Digest: ledger.DigestOf(raw)}
+}
+
+func TestHoldsOnListsWithoutKeys(t *testing.T) {
+	good, long := routeWith("a b /cart /pay"), " /"+strings.Repeat("x", MaxHeldValueBytes)
+	for _, c := range []struct {
+		change      string
+		held, fixed []string
+	}{
+		{"a b /crat /pay", []string{"a b /crat /pay /docs", "a b /pay /crat", "a b /crat"}, []string{"a b /basket /pay", "a b /cart /pay /docs"}},
+		{"a b /cart", []string{"a b /cart /docs"}, []string{"a b /pay /docs /cart"}},
+		{"a b /cart" + long, []string{"a b /docs" + long}, []string{"a b /cart /docs"}},
+		{"a x /cart /pay", []string{"a x c /cart /pay", "x /cart /pay"}, []string{"a c /cart /pay"}},
+		{"a /cart /pay", []string{"a c /cart /pay"}, []string{"b c /cart /pay"}},
+		{"a b /pay /cart", []string{"a /pay /cart"}, []string{"a /cart /pay"}},
+	} {
+		hold, _, err := BadChange(good.Key, good, routeWith(c.change), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		was, _ := kinds.All.MeaningOf(good, nil)
+		for want, sources := range map[judgement][]string{bad: c.held, clean: c.fixed} {
+			for _, source := range sources {
+				is, _ := kinds.All.MeaningOf(routeWith(source), nil)
+				if got := hold.judge(is, was); got != want {
+					t.Errorf("%s, then %s: judged %d, want %d", c.change, source, got, want)
+				}
+			}
+		}
+	}
+}
