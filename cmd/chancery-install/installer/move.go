@@ -87,14 +87,14 @@ func relocate(ctx context.Context, command command, o Options, clientFile string
 	// A fleet may wait for the collectors of all its clusters, so none waits for its Envoys yet.
 	each(m.members, func(c *cluster) {
 		c.work(ctx, func(ctx context.Context) error {
-			return c.locked(ctx, func(ctx context.Context) error { return inOrder(ctx, c.apply, c.forgetHub) })
+			return c.locked(ctx, func(ctx context.Context) error { return inOrder(ctx, c.applyOrAsk, c.forgetHub) })
 		})
 	})
 	if m.report.Has(Failed, TimedOut) {
 		return m.report
 	}
 	each(m.all(), func(c *cluster) {
-		c.work(ctx, func(ctx context.Context) error { return inOrder(ctx, c.recovered, c.settle) })
+		c.work(ctx, func(ctx context.Context) error { return inOrder(ctx, c.recovered, c.settle, c.synced) })
 	})
 	if m.backup != "" && !m.report.Has(Failed, TimedOut) {
 		m.hub.work(ctx, func(ctx context.Context) error { return m.putAuthority(ctx, "") })
@@ -193,14 +193,17 @@ func (m *relocation) check(ctx context.Context) {
 	}
 	one := func(c *cluster) {
 		c.check(checkIdentity, func() error { return m.belongs(ctx, c) })
-		if c.owner != "" {
-			c.require(checkOwner, fmt.Errorf("%s owns it, and would undo the change", c.owner))
+		if err := m.mayStopHub(ctx, c); err != nil {
+			c.require(checkOwner, err)
 		} else if c.require(checkValues, c.plan(ctx)) {
 			c.preflight(ctx)
 		}
 	}
 	one(m.hub)
 	each(m.members, one)
+	if m.hub.owner != "" {
+		m.hub.require(checkAddress, m.addressable())
+	}
 	m.hub.check(checkHome, func() error { return m.sameHome(ctx) })
 	m.hub.check(checkStorage, func() error { return m.hub.storage(ctx) })
 	if m.source != nil {
@@ -212,6 +215,39 @@ func (m *relocation) check(ctx context.Context) {
 			return m.orphans(s)
 		})
 	}
+}
+
+// mayStopHub returns an error if the cluster has a hub that GitOps would start again while its volumes are in use.
+func (m *relocation) mayStopHub(ctx context.Context, c *cluster) error {
+	if c.owner == "" || m.loaded {
+		return nil
+	}
+	if c == m.source {
+		return fmt.Errorf("%s owns the hub, so it cannot be moved; back it up, and run chancery hub restore", c.owner)
+	}
+	set, err := c.hubSet(ctx)
+	if set != nil {
+		return fmt.Errorf("%s would restart the hub; suspend its sync, delete the StatefulSet %s, and repeat this command", c.owner, hubName)
+	}
+	return err
+}
+
+// applyOrAsk applies the release. If GitOps owns it, it asks the operator for the change, which the next steps wait for.
+func (c *cluster) applyOrAsk(ctx context.Context) error {
+	err := c.apply(ctx)
+	if err == nil && c.report.Result == ChangeInGit {
+		c.say("let %s sync now, so that the cluster gets:\n  %s", c.owner, strings.Join(c.report.Changes, "\n  "))
+	}
+	return err
+}
+
+// synced updates the report of a cluster for which applyOrAsk has asked.
+func (c *cluster) synced(ctx context.Context) error {
+	if c.report.Result != ChangeInGit {
+		return nil
+	}
+	c.report.Message = ""
+	return c.compare(ctx)
 }
 
 // sameHome returns an error for each Fleet and HostClaim that would cease to count. The hub takes them
@@ -261,7 +297,7 @@ func (m *relocation) startHub(ctx context.Context) error {
 		return err
 	}
 	return m.hub.locked(ctx, func(ctx context.Context) error {
-		return inOrder(ctx, m.address, m.load, m.redirect, m.hub.apply, func(ctx context.Context) error {
+		return inOrder(ctx, m.address, m.load, m.redirect, m.hub.applyOrAsk, func(ctx context.Context) error {
 			return m.hub.wait(ctx, "the hub", func() error {
 				_, err := m.status(ctx)
 				return err

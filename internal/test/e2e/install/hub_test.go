@@ -2,6 +2,7 @@ package install_test
 
 import (
 	"strings"
+	"testing"
 
 	"filippo.io/age"
 
@@ -64,4 +65,42 @@ func (o *operator) threeReplicas() {
 	o.run(0, "kubectl --context hub delete pvc --all") // a move keeps them
 	o.run(0, "chancery verify")
 	o.run(0, "chancery history --type label -o json", "…labelled before-move…")
+}
+
+// restoreUnderGitOps restores the hub of two clusters that Argo CD owns. The test applies what Argo CD would.
+func restoreUnderGitOps(t *testing.T) {
+	o := inLab(t)
+	o.write("install.yaml", `hubURL: https://10.101.250.1:7443
+clusters:
+- {name: hub, context: hub}
+- {name: east, context: east}
+values: `+small)
+	o.run(0, "chancery install -f install.yaml --output git")
+	sync := func(name string) string {
+		return "kubectl --context " + name + " apply --server-side --force-conflicts --field-manager argocd-controller -f " + name + ".yaml"
+	}
+	for _, name := range []string{"hub", "east"} {
+		o.clusters[name].Apply(t, "apiVersion: v1\nkind: Namespace\nmetadata: {name: chancery}")
+		o.run(0, "helm template chancery $CHART -n chancery -f git/"+name+"/values.yaml >"+name+".yaml")
+		o.run(0, sync(name))
+	}
+	o.run(0, "kubectl --context hub patch service chancery-hub -p 'spec: {loadBalancerIP: 10.101.250.1}'")
+	o.run(0, "chancery install -f install.yaml --save-client client.yaml", "Argo CD owns it")
+	o.run(0, "chancery label r1 before-restore --fleet east --reason drill")
+	o.run(0, "chancery backup ledger --unsealed")
+
+	const restore = "chancery hub restore ledger -f install.yaml"
+	o.with(o.readOnly, func() {
+		o.run(3, "chancery hub move --to east -f install.yaml", "Argo CD owns the hub, so it cannot be moved; …")
+		o.run(3, restore+" --replace", "Argo CD would restart the hub; …")
+	})
+	o.run(0, "kubectl --context hub delete statefulset,pvc -l app.kubernetes.io/component=hub")
+	o.write("restore.sh", `set -o pipefail
+`+restore+` 2>&1 | while read -r line; do
+	echo "$line"
+	if [[ $line == *"let Argo CD sync now"* ]]; then `+sync("hub")+`; fi
+done`)
+	o.run(0, "bash restore.sh", "+ StatefulSet/chancery-hub")
+	o.run(0, "chancery history --fleet east --type label -o json", "…labelled before-restore…")
+	o.run(0, "chancery check --wait 3m -f install.yaml")
 }

@@ -31,7 +31,8 @@ func TestInstall(t *testing.T) {
 	// After a failure the clusters are not empty.
 	if t.Run("tutorial", tutorial) && t.Run("story", story) && soak() {
 		t.Run("killed at every write", killedAtEveryWrite)
-		_ = t.Run("replicas and Argo CD", replicasAndArgoCD) && t.Run("troubles", troubles) && t.Run("late fleet", lateFleet)
+		_ = t.Run("replicas and Argo CD", replicasAndArgoCD) && t.Run("troubles", troubles) && t.Run("late fleet", lateFleet) &&
+			t.Run("restore under GitOps", restoreUnderGitOps)
 	}
 }
 
