@@ -156,7 +156,7 @@ func (p steps) routes(e explain.Explanation) {
 		p.line("", "  "+r.Why)
 	}
 	if e.Unlisted > 0 {
-		p.line("  lost", fmt.Sprintf("%d more of %s: their path does not match, or there are too many; --all and --limit list them", e.Unlisted, count(e.Tried, "route")))
+		p.line("  lost", fmt.Sprintf("not listed: %d of %s; --all adds those for other paths, and --limit allows more", e.Unlisted, count(e.Tried, "route")))
 	}
 }
 
