@@ -166,7 +166,11 @@ compare: build envoy kubernetes helm ## compare with Envoy Gateway, whose progra
 
 .PHONY: performance
 performance: build envoy nats kubernetes helm ## measure the figures of docs/explanation/performance.md anew; needs PEER and PEER_CRDS
-	$(AS_GIVEN) tools/performance.py '$(PEER)' '$(PEER_CRDS)'
+	$(AS_GIVEN) python3 -B tools/figures/performance.py '$(PEER)' '$(PEER_CRDS)'
+
+.PHONY: reliability
+reliability: build envoy nats kubernetes ## measure the figures of docs/explanation/reliability.md anew
+	python3 -B tools/figures/reliability.py
 
 .PHONY: drill
 drill: build envoy $(if $(CLUSTERS),nats kubernetes) ## break real processes under load and print what it cost; CLUSTERS=1 adds whole clusters

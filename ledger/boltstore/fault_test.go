@@ -97,7 +97,7 @@ func TestKill(t *testing.T) {
 		}
 		appended = max(appended, acknowledged)
 	}
-	t.Logf("%d kills", cycles)
+	t.Attr("kills", strconv.Itoa(cycles))
 	if appended < 100 {
 		t.Errorf("only %d events were appended", appended)
 	}

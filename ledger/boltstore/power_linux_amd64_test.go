@@ -175,6 +175,7 @@ func TestPowerCut(t *testing.T) {
 			}
 		}
 	}
+	t.Attr("cuts", fmt.Sprint(states))
 	t.Logf("%d states: each whole; %d sizes met; in %d a batch was there before it was acknowledged", states, len(recovered), afterAll)
 	if found == 0 || found < lies-1 {
 		t.Errorf("of %d cuts of a disk that does not sync, %d were found", lies, found)

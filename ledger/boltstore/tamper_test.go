@@ -564,6 +564,7 @@ func TestTamper(t *testing.T) {
 		outcomes[how]++
 		at = last + 1
 	}
+	t.Attr("edits", strconv.Itoa(want))
 	t.Logf("%d mutations: %v", want, outcomes)
 	for _, m := range mutations {
 		t.Logf("%s: %v", m.name, byName[m.name])

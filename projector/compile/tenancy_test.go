@@ -770,7 +770,8 @@ func TestSelectorsConcernFew(t *testing.T) {
 // interfere has a rogue create or change 50 objects each time, and delete some. Others change something of their own in between.
 func interfere(t *testing.T, r *rogue, asked []explain.Request, times int) {
 	t.Helper()
-	defer func() { t.Logf("%d objects, %d changes of others", times*50, r.changes) }()
+	t.Attr("objects", fmt.Sprint(times*50))
+	defer func() { t.Logf("%d changes of others", r.changes) }()
 	for range times {
 		in, calm := newInstall(t, projector.DefaultSettings()), newInstall(t, projector.DefaultSettings())
 		if i := slices.IndexFunc(calm.answers(asked), func(s string) bool { return strings.HasPrefix(s, "closed") || strings.HasPrefix(s, "not-found") }); i >= 0 {

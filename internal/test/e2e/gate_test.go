@@ -133,7 +133,10 @@ func testTrafficGate(t *testing.T, g *gated) {
 		g.send(24-20*i, Route{Name: "stray", Host: cart.Host, Path: "/nowhere"}, edge)
 	}
 
-	for round := range Count(1, 100) {
+	good, bad := Count(1, 100), Count(2, 20)
+	t.Attr("good_changes", fmt.Sprint(good))
+	t.Attr("bad_changes", fmt.Sprint(bad))
+	for round := range good {
 		backend := []string{"b", "a"}[round%2]
 		route(backends[backend])
 		g.Eventually("a good change reaches both edges", func() error {
@@ -145,7 +148,7 @@ func testTrafficGate(t *testing.T, g *gated) {
 	}
 
 	var took []time.Duration
-	for round := range Count(2, 20) {
+	for round := range bad {
 		began := time.Now()
 		failedEdges := func() (n int) {
 			for _, l := range carts {

@@ -1,19 +1,11 @@
-#!/usr/bin/env python3
-"""Measures Chancery, and writes the table and the plots of docs/explanation/performance.md.
-
-The raw output of each part is kept in .cache/bench/performance.
-"""
+"""Measures Chancery, and writes the table and the plots of docs/explanation/performance.md."""
 
 import argparse
-import datetime
-import os
-import pathlib
 import re
-import subprocess
 
-ROOT = pathlib.Path(__file__).resolve().parent.parent
-PAGE = ROOT / "docs/explanation/performance.md"
-RAW = ROOT / ".cache/bench/performance"
+from page import Page, plot
+
+PAGE = Page("performance")
 
 # The package, the pattern and the -benchtime of each benchmark.
 BENCHMARKS = {
@@ -28,28 +20,17 @@ BENCHMARKS = {
 }
 
 
-def record(name, *command):
-    print("performance:", name, flush=True)
-    with open(RAW / f"{name}.txt", "w") as out:
-        if subprocess.run(command, cwd=ROOT, stdout=out, stderr=subprocess.STDOUT).returncode:
-            raise SystemExit(f"performance: {name} failed; see {out.name}")
-
-
 def measure(args):
-    RAW.mkdir(parents=True, exist_ok=True)
-    commit = subprocess.check_output(["git", "rev-parse", "--short", "HEAD"], cwd=ROOT, text=True).strip()
-    processor = re.search(r"model name\s*: (.*)", pathlib.Path("/proc/cpuinfo").read_text())
-    machine = f"{os.cpu_count()} virtual processors" + (f" ({processor[1]})" if processor else "")
-    (RAW / "run.txt").write_text(f"Measured on {datetime.date.today()} at commit {commit}, on {machine}.")
+    PAGE.begin()
     for name, (package, pattern, time) in BENCHMARKS.items():
-        record(name, "go", "test", "-vet=off", "-run", "^$", "-bench", pattern, "-benchtime", time, "-timeout", "30m", package)
-    record("peer", "tools/compare/run.sh", args.peer, args.peer_crds)
+        PAGE.record(name, "go", "test", "-vet=off", "-run", "^$", "-bench", pattern, "-benchtime", time, "-timeout", "30m", package)
+    PAGE.record("peer", "tools/compare/run.sh", args.peer, args.peer_crds)
 
 
 def results(name):
     """Returns the figures of a part by benchmark and unit."""
     found = {}
-    for line in (RAW / f"{name}.txt").read_text().splitlines():
+    for line in PAGE.output(name).splitlines():
         if match := re.match(r"Benchmark(\S+?)(?:-\d+)?\s+\d+\s+(.*)", line):
             words = match[2].split()
             found[match[1]] = dict(zip(words[1::2], map(float, words[::2])))
@@ -58,7 +39,7 @@ def results(name):
 
 def peer(what):
     """Returns Chancery's figure and Envoy Gateway's, from the row of the comparison that begins with what."""
-    row = re.search(rf"^\| {what}[^|]*\| ([\d,]+)[^|]*\| ([\d,]+)", (RAW / "peer.txt").read_text(), re.MULTILINE)
+    row = re.search(rf"^\| {what}[^|]*\| ([\d,]+)[^|]*\| ([\d,]+)", PAGE.output("peer"), re.MULTILINE)
     return [float(figure.replace(",", "")) for figure in row.groups()]
 
 
@@ -72,7 +53,7 @@ def row(what, unit, ours, theirs, other):
 
 
 def rows():
-    yield "| | Chancery | compared with | ratio |\n|---|--:|---|--:|"
+    yield "| less is better | Chancery | compared with | ratio |\n|---|--:|---|--:|"
     gateway = "Envoy Gateway"
     yield row("A new HTTPRoute beside 3,000 is served after", "ms", *peer("a new route"), gateway)
     yield row("All 3,000 have their status, after the last write", "s", *peer("all routes"), gateway)
@@ -107,32 +88,16 @@ def rows():
     yield row("A change, with 100 consoles open", "ms", r["ms-alone"] * r["ratio"], r["ms-alone"], "with none")
 
 
-def plot(title, unit, bars):
-    labels = ", ".join(f'"{label}"' for label in bars)
-    values = ", ".join(f"{value:.1f}" for value in bars.values())
-    return f"""```mermaid
-xychart-beta horizontal
-    title "{title}"
-    x-axis [{labels}]
-    y-axis "{unit}" 0 --> {1.1 * max(bars.values()):.0f}
-    bar [{values}]
-```"""
-
-
 def write():
     changes = {}
     for name, r in results("propagation").items():
         routes = int(name.split("/")[-1])
         changes[f"{routes:,} routes"], changes[f"floor at {routes:,}"] = r["product-p50-ms"], r["floor-p50-ms"]
-    parts = [
-        (RAW / "run.txt").read_text() + " Less is better in every row.",
+    PAGE.write(
         "\n".join(rows()),
         plot("A new HTTPRoute beside 3,000 is served after", "ms", dict(zip(["Chancery", "Envoy Gateway"], peer("a new route")))),
         plot("A changed route is served after", "ms", changes),
-    ]
-    begin, end = "<!-- make performance writes from here -->", "<!-- to here -->"
-    before, rest = PAGE.read_text().split(begin)
-    PAGE.write_text(before + "\n\n".join([begin, *parts, end]) + rest.split(end)[1])
+    )
 
 
 def main():

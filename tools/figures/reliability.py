@@ -1,0 +1,112 @@
+"""Runs the fault tests at their full counts, and writes the table and the plot of docs/explanation/reliability.md.
+
+A test fails at the first broken promise, and then nothing is written. The tests report how often they tried by testing.T.Attr.
+"""
+
+import concurrent.futures
+import dataclasses
+import re
+
+from page import Page, plot
+
+PAGE = Page("reliability")
+
+SOAK = ["env", "CHANCERY_SOAK=1", "go", "test", "-vet=off", "-count=1", "-timeout=2h", "-v", "-run"]
+# These count and do not time, so they run at once.
+COUNTS = {
+    "gate": [*SOAK, "^TestTrafficGate$", "./internal/test/e2e"],
+    "ledger": [*SOAK, "^Test(Kill|PowerCut|Tamper)$", "./ledger/boltstore"],
+    "tenants": [*SOAK, "^TestTenantsDoNotInterfere$", "./projector/compile"],
+    "simulator": ["bin/chancery", "chaos", "sim", "--seeds=2000", "--steps=1000", "--jobs=1"],
+}
+
+
+def measure():
+    PAGE.begin()
+    PAGE.record("drill", "go", "run", "./internal/test/e2e/drill", "-clusters")
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        runs = [pool.submit(PAGE.record, part, *command) for part, command in COUNTS.items()]
+    for run in runs:
+        run.result()
+
+
+@dataclasses.dataclass
+class Drill:
+    """A row of the table of make drill. events is 0 if the drill compares no ledgers."""
+
+    fault: str
+    requests: int
+    failed: int
+    lost: int
+    events: int
+    seconds: float
+
+
+def drills():
+    pattern = r"^(.+?)  +(\d+) +(\d+) +(?:(\d+) of (\d+)|n/a) +([\d.]+) s +ok$"
+    for fault, *counts, seconds in re.findall(pattern, PAGE.output("drill"), re.MULTILINE):
+        yield Drill(fault, *(int(n or 0) for n in counts), float(seconds))
+
+
+def tries(part, attribute):
+    return sum(map(int, re.findall(rf"^=== ATTR +\S+ {attribute} (\d+)$", PAGE.output(part), re.MULTILINE)))
+
+
+def row(promise, test, total, outcome, failures=0):
+    if failures or not total:
+        raise SystemExit(f"reliability: {failures} of {total} {outcome}; see {PAGE.raw}")
+    return f"| {promise} | {test} | 0 of {total:,} {outcome} | {300 / total:.2g}% |"
+
+
+def rows():
+    yield "| promise | how it is tested | figure | at worst |\n|---|---|---|--:|"
+    serving = [d for d in drills() if "requests must fail" not in d.fault]
+    on_clusters = sum(d.fault.startswith("on clusters") for d in serving)
+    yield row(
+        "Traffic does not depend on the control plane.",
+        f"{len(serving)} faults, {on_clusters} of them on two Kubernetes clusters: processes killed, stores damaged or lost, links cut",
+        sum(d.requests for d in serving), "requests failed", sum(d.failed for d in serving),
+    )
+    compared = [d for d in serving if d.events and "events must be lost" not in d.fault]
+    yield row(
+        "No recorded change is lost while most of the hub's disks survive.",
+        f"the ledger is compared before and after {len(compared)} of these faults",
+        sum(d.events for d in compared), "events lost", sum(d.lost for d in compared),
+    )
+    yield f"| Changes resume after a repair. | the same {len(serving)} faults | within {max(d.seconds for d in serving)} s | |"
+    yield row("The ledger survives a crash.", "its writer is killed", tries("ledger", "kills"), "kills lost a record")
+    yield row("The ledger survives a power cut.", "unsynced writes are dropped or torn", tries("ledger", "cuts"), "cuts lost a record")
+    yield row(
+        "Edits of the ledger's file are detected.", "random edits; each must be found, or change no data",
+        tries("ledger", "edits"), "edits changed data unnoticed",
+    )
+    yield row(
+        "A change that causes 5xx stops at the canary.", "a route with 2 requests a second is broken",
+        tries("gate", "bad_changes"), "changes went further",
+    )
+    yield row(
+        "A good change is not blamed for a neighbour.", "good changes beside a team whose requests fail",
+        tries("gate", "good_changes"), "changes held",
+    )
+    yield row(
+        "No team can take the requests of [a hostname or path that another owns](tenancy.md#what-a-team-serves-stays-with-it).",
+        "a hostile team writes random objects and claims others' names",
+        tries("tenants", "objects"), "objects changed another team's answers",
+    )
+    seeds, broken = re.search(r"^(\d+) seeds, .* (\d+) broken", PAGE.output("simulator"), re.MULTILINE).groups()
+    yield row(
+        "Rollouts, holds and replicas stay correct when faults combine.",
+        "a simulator checks [invariants](../../chaos/README.md) under crashes, lost messages and two leaders",
+        int(seeds), "seeds failed", int(broken),
+    )
+
+
+def write():
+    slowest = sorted(drills(), key=lambda d: d.seconds, reverse=True)[:8]
+    bars = {d.fault.removeprefix("on clusters: "): d.seconds for d in slowest}
+    PAGE.write("\n".join(rows()), plot("The slowest recoveries: changes are served again after", "s", bars))
+
+
+if __name__ == "__main__":
+    measure()
+    write()
