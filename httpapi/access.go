@@ -80,6 +80,9 @@ func (a *API) serve(w http.ResponseWriter, r *http.Request, c Caller) {
 		problem(w, http.StatusForbidden, forbidden(c, rightView))
 		return
 	}
+	if slices.Contains(servedPaths, r.URL.Path) {
+		c = a.server.acrossFleets(r.Context(), c)
+	}
 	ctx := a.server.withOwnHosts(withCaller(r.Context(), c))
 	if !c.Until.IsZero() {
 		var cancel context.CancelFunc

@@ -39,7 +39,8 @@ type RollbackRequest struct {
 	// Only limits which objects are rolled back, and which the hold applies to later.
 	Only  federation.Scope
 	Until time.Time // when the hold ends by itself; zero means never
-	// Force allows a rollback although the restore point refers to something that no longer exists.
+	// Force allows a rollback although the restore point refers to something that no longer exists, or another
+	// cluster's copy of an object would still be served.
 	// Consent allows it although more becomes exposed or much is lost.
 	Force, Consent bool
 	// Emergency rolls it out to one ring, and then to all.
@@ -183,7 +184,9 @@ type planned struct {
 	objects []federation.HeldObject
 	labels  []string
 	loss    loss
-	key     string // digest of the parts that do not depend on a compile
+	// overruling has other clusters' copies that would be served in place of what is rolled back.
+	overruling []ledger.ObjectKey
+	key        string // digest of the parts that do not depend on a compile
 }
 
 // hold returns the plan's hold, without the fields that depend on its place in the fleet.
@@ -199,6 +202,8 @@ func (p planned) hold(r RollbackRequest) federation.Hold {
 
 // allowed returns an error if the plan may not be carried out as requested.
 func (p planned) allowed(r RollbackRequest) error {
+	// A hold extends to the same change in other clusters, but only within its limits.
+	unreached := slices.IndexFunc(p.overruling, func(k ledger.ObjectKey) bool { return !r.Within.Has(k) })
 	switch {
 	case len(p.Objects) == 0 && len(p.Held) > 0:
 		return fmt.Errorf("nothing to roll back: %s serves %s as it was before a bad change; choose another restore point, or release that hold first: %w", p.Held[0].Hold, p.Held[0].Object, ErrRefused)
@@ -208,6 +213,10 @@ func (p planned) allowed(r RollbackRequest) error {
 		return fmt.Errorf("the plan has changed since it was shown (%s, not %s); review it again with --dry-run: %w", short(p.Digest), short(r.Expect), ErrRefused)
 	case len(p.Missing) > 0 && !r.Force:
 		return fmt.Errorf("the restore point refers to something that no longer exists: %s; name the objects to roll back, or use --force: %w", summed(p.Missing), ErrRefused)
+	case unreached >= 0 && !r.Force && r.Declared == nil: // a Hold resource may reach the clusters in any order
+		other := p.overruling[unreached]
+		return fmt.Errorf("the copy of %s %s in cluster %s would still be served; roll back in that cluster first, or use --force: %w",
+			other.Kind, other.Name, other.Cluster, ErrRefused)
 	case len(p.Exposes) > 0 && !r.Consent:
 		lines := make([]string, len(p.Exposes))
 		for i, e := range p.Exposes {
@@ -283,7 +292,7 @@ func (p *Planner) plan(ctx context.Context, r RollbackRequest) (planned, error) 
 	if last := plans.last; r.Expect != "" && last != nil && last.key == out.key && last.Digest == r.Expect {
 		// The plan that the operator saw is already compiled. Other changes since then do not affect
 		// what is rolled back.
-		out.RollbackPlan, out.loss = last.RollbackPlan, last.loss
+		out.RollbackPlan, out.loss, out.overruling = last.RollbackPlan, last.loss, last.overruling
 		plans.point = foldedPoint{}
 		if _, err := p.toServe(out.objects); err != nil {
 			return planned{}, notKept(err)
@@ -690,6 +699,7 @@ func (p *Planner) compilePlan(ctx context.Context, plans *plans, b planBasis, th
 			out.Before = before.Snapshot.Fingerprint()
 		}
 	}
+	out.overruling = overruling(after, out.objects)
 	for _, k := range after.Changed {
 		was, _ := before.Report(k)
 		is, _ := after.Report(k)
@@ -728,6 +738,19 @@ func (p *Planner) compilePlan(ctx context.Context, plans *plans, b planBasis, th
 		}
 		return nil
 	})
+}
+
+// overruling returns the objects that overrule any of the held ones.
+func overruling(c *fleet.Compiled, held []federation.HeldObject) (others []ledger.ObjectKey) {
+	for _, o := range held {
+		report, _ := c.Report(o.Object)
+		for _, f := range report.Findings {
+			if f.Code == projector.CodeOverruled {
+				others = append(others, *f.Other)
+			}
+		}
+	}
+	return others
 }
 
 // loss describes what a rollback removes.

@@ -293,8 +293,14 @@ func TestOneGatewayInSeveralClusters(t *testing.T) {
 	in.expectState(twin, projector.Accepted)
 	in.expect("http://a.test/", "east/web.shop")
 	in.expect("http://b.test/", "west/web.shop")
-	if in.finds(both, projector.CodeShadowed) {
+	if in.finds(both, projector.CodeShadowed) || in.finds(both, projector.CodeOverruled) {
 		t.Error("a route is shadowed by its own copy")
+	}
+	for _, rule := range []string{"backendRefs: [{name: next, port: 80}]", toWeb + ", timeouts: {request: 1s}"} {
+		inWest(service("shop", "next") + httpRoute("shop/both", "a.test", rule))
+		if !in.finds(both, projector.CodeOverruled) {
+			t.Errorf("%s is not served, and has no finding", rule)
+		}
 	}
 	in.expectFull()
 
@@ -303,6 +309,30 @@ func TestOneGatewayInSeveralClusters(t *testing.T) {
 	in.expect("http://b.test/", " 404 ")
 	in.expectState(twin, projector.Rejected)
 	in.expectFull()
+}
+
+func TestCopiesOfATCPRouteMustAgree(t *testing.T) {
+	settings := projector.DefaultSettings()
+	settings.SharedNamespaces = []string{"default"}
+	in := newGateway(t, settings)
+	apply := func(cluster ledger.ClusterName, backend string) (route ledger.ObjectKey) {
+		documents := gatewayClass + allProtocols + service("default", backend) +
+			gatewayObject("TCPRoute default/db", "parentRefs: [{name: a}], rules: [{backendRefs: [{name: "+backend+", port: 80}]}]")
+		for _, o := range readYAML(t, cluster, []byte(documents), 0) {
+			in.put(o.Key, o.Raw)
+			route = o.Key
+		}
+		in.c.Compile()
+		return route
+	}
+	apply("east", "db")
+	for _, name := range []string{"db", "next", "db"} {
+		route := apply("west", name)
+		if got := in.finds(route, projector.CodeOverruled); got != (name != "db") {
+			t.Errorf("with the backend %s in the west, overruled is %t", name, got)
+		}
+		in.expectFull()
+	}
 }
 
 func TestAServiceImportLeadsToTheClustersThatExport(t *testing.T) {

@@ -46,6 +46,9 @@ type Rule struct {
 	Retry   *ir.Retry     // nil if the rule says nothing of retries
 }
 
+// Action returns a digest of what the rule does with the traffic that it matches.
+func (r *Rule) Action() string { return digest(r.Targets, r.Timeout, r.Retry) }
+
 // Target is what happens to a share of a rule's requests. Without a Backend or a redirect, they are answered 500.
 type Target struct {
 	Weight  uint32

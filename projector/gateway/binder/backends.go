@@ -289,7 +289,8 @@ func (bs *backends) service(ref gateway.Reference) (*routing.Service, *refusal) 
 		if udp {
 			protocol = gateway.UDP
 		}
-		return nil, refusalf(projector.CodeNoPort, gatewayv1.RouteReasonBackendNotFound, "%s has no %s port %d", name, protocol, ref.Port)
+		return nil, refusalf(projector.CodeNoPort, gatewayv1.RouteReasonBackendNotFound,
+			"%s has no %s port %d; use a port of the Service, not its targetPort", name, protocol, ref.Port)
 	}
 	return s, nil
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/gateway"
 )
 
@@ -34,4 +35,20 @@ func (b *Binder) sameRoute(x, y ledger.ObjectKey) bool {
 	other := y.Cluster
 	y.Cluster = x.Cluster
 	return x == y && other != x.Cluster && b.stages.Tenants.Settings().Shares(x.Cluster, x.Namespace)
+}
+
+// actionOf returns the action of a rule, to compare it with other clusters' copies. It returns "" outside shared namespaces.
+func (bs *backends) actionOf(r *gateway.Rule) string {
+	if !bs.view.Settings().Shares(bs.route.Cluster, bs.route.Namespace) {
+		return ""
+	}
+	return r.Action()
+}
+
+// overruledBy returns the finding for a rule whose traffic goes to a different copy of its route.
+func overruledBy(winner ledger.ObjectKey) projector.Finding {
+	f := gateway.Warningf(projector.CodeOverruled, "",
+		"the copy of this route in cluster %s differs, and is served instead because it takes precedence; make the two agree", winner.Cluster)
+	f.Other, f.Inactive = &winner, true
+	return f
 }

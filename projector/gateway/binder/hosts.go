@@ -24,6 +24,7 @@ type entryKey struct {
 type entry struct {
 	listener   bound.Owner
 	rule       string // its field
+	action     string // that of the rule
 	hostname   string // as the route has it
 	precedence gateway.Precedence
 	age        age
@@ -97,6 +98,9 @@ func (b *Binder) bindHost(k bound.HostKey, listener routing.UnitKey) {
 func (b *Binder) reportShadowed(e, winner *incr.Entry[entryKey, entry]) {
 	other := winner.Key.route
 	if b.sameRoute(e.Key.route, other) {
+		if e.Value.action != winner.Value.action {
+			b.stages.Reports.Add(partOf(e.Key.route, e.Value.rule), overruledBy(other))
+		}
 		return
 	}
 	b.stages.Reports.Add(partOf(e.Key.route, e.Value.rule), projector.Finding{

@@ -59,6 +59,7 @@ type rule struct {
 	field   string
 	matches []gateway.Match
 	shares  []share
+	action  string // see actionOf
 }
 
 // listenerName identifies a listener as its status does.
@@ -232,7 +233,8 @@ func (b *Binder) resolveRules(r *route, rules []gateway.Rule, bs *backends) bool
 		bs.dialling = v.dialling
 		places := slices.DeleteFunc(slices.Clone(r.places), func(p place) bool { return p.variant != i })
 		for j := range rules {
-			v.rules = append(v.rules, rule{field: rules[j].Field, matches: rules[j].Matches, shares: bs.shares(&rules[j])})
+			source := &rules[j]
+			v.rules = append(v.rules, rule{field: source.Field, matches: source.Matches, shares: bs.shares(source), action: bs.actionOf(source)})
 			r.cost += b.costOf(&v.rules[j], places, maxCost-r.cost)
 			if r.cost > maxCost || bs.lookups > maxCost {
 				return false

@@ -55,7 +55,8 @@ func (b *Binder) serveRequests(k ledger.ObjectKey, r *route, places []openPlace)
 				run := bound.NewRun(sharded, len(rule.shares), func() []ir.Route { return p.routes(rule, m) })
 				requests, _ := digester.Digest([]any{p.hostname, &m.Match})
 				b.entries.Put(entryKey{k, n}, entry{
-					listener: listener, rule: rule.field, hostname: p.written, precedence: m.Precedence, age: r.age, requests: requests, run: run,
+					listener: listener, rule: rule.field, action: rule.action, hostname: p.written,
+					precedence: m.Precedence, age: r.age, requests: requests, run: run,
 				})
 				n++
 			}

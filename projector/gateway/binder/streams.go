@@ -39,6 +39,7 @@ type stream struct {
 	hostname string // as the route has it
 	age      age
 	shares   []share
+	action   string         // that of the rule
 	secrets  []ir.SecretRef // with which TLS is terminated
 }
 
@@ -65,7 +66,7 @@ func (b *Binder) serveStream(k ledger.ObjectKey, r *route, places []openPlace) {
 			continue
 		}
 		b.streams.Put(streamKey{inletOf(p.at.socket, p.listener.Protocol, p.hostname), k}, stream{
-			listener: p.at.listener, hostname: p.written, age: r.age, shares: rules[0].shares, secrets: p.open.secrets,
+			listener: p.at.listener, hostname: p.written, age: r.age, shares: rules[0].shares, action: rules[0].action, secrets: p.open.secrets,
 		})
 	}
 }
@@ -75,7 +76,13 @@ func (b *Binder) bindInlet(in inlet) {
 	bids := b.streamsAt.Bucket(in)
 	winner, s := bids[0].Key.route, &bids[0].Value
 	for _, loser := range bids[1:] {
-		if loser.Key.route != (ledger.ObjectKey{}) && !b.sameRoute(loser.Key.route, winner) {
+		switch {
+		case loser.Key.route == ledger.ObjectKey{}: // the listener's own bid
+		case b.sameRoute(loser.Key.route, winner):
+			if loser.Value.action != s.action {
+				b.report(loser.Key.route, overruledBy(winner))
+			}
+		default:
 			f := gateway.Warningf(projector.CodeShadowed, "", "%s takes precedence on %s, and gets all that both match; change or remove one of the two",
 				routing.KeyOf(winner), s.listener)
 			f.Other, f.Inactive = &winner, in.serverName == "" // otherwise it may have other hostnames
