@@ -96,7 +96,10 @@ func (s *server) explain(ctx context.Context, p ExplainCommand) (*body[explain.E
 		e.Notes = append(e.Notes, fmt.Sprintf("%s; endpoints and certificates are the current ones", momentOf(ctx).explained(p.At)))
 	}
 	if newer {
-		e.Notes = append(e.Notes, "a newer revision is not served yet: objects and their changes are those of the newest")
+		e.Notes = append(e.Notes, "newer changes have not reached all edges, so some may answer differently; the versions named here are the newest")
+	}
+	if p.At == "" && e.Outcome == explain.NotFound {
+		e.Notes = append(e.Notes, "routes that are waiting, ignored or rejected are not tried; see chancery get objects")
 	}
 	if p.At == "" {
 		if err := s.addHealth(live, p.Fleet, &e); err != nil {

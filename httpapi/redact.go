@@ -422,6 +422,9 @@ func renumber(e *explain.Explanation) {
 	for i, route := range e.Routes {
 		e.Routes[i].Index, e.Routes[i].Why = i+1, reword(route.Why)
 	}
+	for i, note := range e.Notes {
+		e.Notes[i] = reword(note)
+	}
 	for i, d := range e.Destinations {
 		e.Destinations[i].Route = numbers[d.Route]
 	}

@@ -1,6 +1,7 @@
 package explain
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -229,7 +230,7 @@ const DefaultLimit = 50
 // Unless it names a port of Envoy, it is explained for the first listener that has a route for it.
 func Explain(q Question) (Explanation, error) {
 	e, err := explainOn(q, 0)
-	if err != nil || q.Request.Listener > 0 || q.Request.HTTP3 {
+	if err != nil || q.Request.Listener > 0 && e.Listener != nil || q.Request.HTTP3 {
 		return e, err
 	}
 	all, err := q.listeners()
@@ -237,9 +238,10 @@ func Explain(q Question) (Explanation, error) {
 		return e, err
 	}
 	var others []string
-	guessed := e.Listener != nil && e.Listener.Port != q.Request.publicPort() // such as 8080 for 80
+	public := cmp.Or(q.Request.Listener, q.Request.publicPort())
+	guessed := e.Listener != nil && e.Listener.Port != public // such as 8080 for 80
 	for _, l := range all {
-		if envoy.PublicPort(l) != q.Request.publicPort() {
+		if envoy.PublicPort(l) != public {
 			continue
 		}
 		next, err := explainOn(q, portOf(l))
@@ -253,7 +255,7 @@ func Explain(q Question) (Explanation, error) {
 		}
 	}
 	if len(others) > 0 {
-		e.Notes = append(e.Notes, "at other addresses, Gateways have a route for it too; --port selects one of "+strings.Join(others, ", "))
+		e.Notes = append(e.Notes, "other Gateways, or this one in other clusters, also have a route for it; to see them, use --port "+strings.Join(others, " or "))
 	}
 	return e, nil
 }

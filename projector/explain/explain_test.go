@@ -321,4 +321,8 @@ func TestAGatewayWithoutARoute(t *testing.T) {
 	if e := ask(t, s, "http://shop/orders", nil); e.Listener.Name != "gateway" || e.Outcome != explain.NotFound {
 		t.Errorf("%s on the listener %s", e.Sentence, e.Listener.Name)
 	}
+	// People know the Gateway's port, not Envoy's.
+	if e := ask(t, s, "http://shop/cart", func(q *explain.Question) { q.Request.Listener = 80 }); e.Listener == nil || e.Listener.Name != "gateway" {
+		t.Errorf("with the port 80: %s", e.Sentence)
+	}
 }

@@ -76,7 +76,8 @@ func (x *explainer) listener() (*listenerv3.Listener, error) {
 	chosen := find(want)
 	reason := "it is on the port"
 	if x.target > 0 {
-		reason = fmt.Sprintf("port %d of its Gateway's Service leads here", x.Request.publicPort())
+		reason = fmt.Sprintf("port %d of its Gateway's Service leads here", envoy.PublicPort(chosen))
+		x.note("clients connect to port %d of the Gateway, which leads to Envoy's port %d", envoy.PublicPort(chosen), x.target)
 	}
 	if chosen == nil && !given {
 		if chosen = find(usual); chosen == nil || !x.speaks(chosen) {
