@@ -175,6 +175,7 @@ func control(r rune) bool { return r < ' ' && r != '\t' || r == 0x7f }
 // evils are what somebody who wants more than routes writes into a field.
 var evils = []string{
 	"/etc/evil", "%ENVIRONMENT(HOME)%", "a\r\nx-evil: 1", "function envoy_on_request(h) os.exit() end", "127.0.0.1:19001",
+	"6425673729:19001", // 127.0.0.1 plus 1<<32
 }
 
 // seeds are what the fuzzer begins with beside them.
@@ -210,6 +211,7 @@ func FuzzForbidden(f *testing.F) {
 	for i, evil := range append(seeds, evils...) {
 		f.Add(uint16(i), uint16(7*i), evil)
 	}
+	f.Add(uint16(66), uint16(14), "213213070706433")
 	f.Fuzz(func(t *testing.T, kind, field uint16, text string) {
 		w.t = t
 		s := w.samples[int(kind)%len(w.samples)]

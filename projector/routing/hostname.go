@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"regexp"
 	"strconv"
 	"strings"
 
@@ -65,8 +66,15 @@ func knownAddress(host string) (ip netip.Addr, ok bool) {
 		return netip.AddrFrom4([4]byte{169, 254, 169, 254}), true
 	}
 	ip, err := netip.ParseAddr(host)
+	if err != nil && numeric.MatchString(host) {
+		// Some resolvers wrap a number that is out of range, so it may stand for any address.
+		return netip.IPv4Unspecified(), true
+	}
 	return ip, err == nil
 }
+
+// numeric matches a host that is written like an IPv4 address for inet_aton, whatever the size of its parts.
+var numeric = regexp.MustCompile(`^(0x[0-9a-f]*|[0-9]+)(\.(0x[0-9a-f]*|[0-9]+)){0,3}$`)
 
 // CanonicalHost returns a host in lower case, and an IPv4 address in its common
 // spelling. It reads what inet_aton does, and so some resolvers: 127.1, 0x7f.1,
