@@ -119,8 +119,8 @@ func (m *relocation) findLedger(ctx context.Context) error {
 	from := m.hub
 	switch m.loaded = m.hub.hasHub; {
 	case m.loaded:
-		if err := noHubRuns(ctx, m.former); err != nil {
-			return fmt.Errorf("%w, and so has %s; to abandon its ledger, delete its StatefulSet %s", err, m.hub.name, hubName)
+		if err := m.onlyHub(ctx); err != nil {
+			return err
 		}
 	case len(m.former) != 1 || !m.former[0].hasHub:
 		return errors.New("exactly one of the clusters must have the hub; if it is lost, run chancery hub restore")
@@ -132,6 +132,14 @@ func (m *relocation) findLedger(ctx context.Context) error {
 		m.authority = secret.Data
 	}
 	return err
+}
+
+// onlyHub returns an error if a former hub has come back.
+func (m *relocation) onlyHub(ctx context.Context) error {
+	if err := noHubRuns(ctx, m.former); err != nil {
+		return fmt.Errorf("%w, and so has %s; to abandon its ledger, delete its StatefulSet %s", err, m.hub.name, hubName)
+	}
+	return nil
 }
 
 func noHubRuns(ctx context.Context, clusters []*cluster) error {
@@ -161,7 +169,7 @@ func (m *relocation) openBackup(ctx context.Context, b Backup) error {
 		return fmt.Errorf("the install's keys are missing; give --authority a copy of the Secret %s, as kubectl get -o yaml wrote it", authorityName)
 	}
 	if m.authority = secret.Data; m.loaded {
-		return nil
+		return m.onlyHub(ctx)
 	}
 	if err := noHubRuns(ctx, m.all()); err != nil && !b.Replace {
 		return fmt.Errorf("%w; chancery hub move keeps its ledger, and --replace abandons it", err)
@@ -236,7 +244,7 @@ func (m *relocation) mayStopHub(ctx context.Context, c *cluster) error {
 func (c *cluster) applyOrAsk(ctx context.Context) error {
 	err := c.apply(ctx)
 	if err == nil && c.report.Result == ChangeInGit {
-		c.say("let %s sync now, so that the cluster gets:\n  %s", c.owner, strings.Join(c.report.Changes, "\n  "))
+		c.say("make sure that Git has the following, and then let %s sync:\n  %s", c.owner, strings.Join(c.report.Changes, "\n  "))
 	}
 	return err
 }
@@ -353,6 +361,9 @@ func (m *relocation) load(ctx context.Context) error {
 	}
 	if err := m.hub.writeLedger(ctx, m.ledger()); err != nil {
 		return err
+	}
+	if err := noHubRuns(ctx, m.all()); err != nil {
+		return fmt.Errorf("%w, which was started while the ledger was written; suspend what started it, and repeat this command", err)
 	}
 	return m.putAuthority(ctx, m.backup)
 }

@@ -98,7 +98,7 @@ values: `+small)
 	o.write("restore.sh", `set -o pipefail
 `+restore+` 2>&1 | while read -r line; do
 	echo "$line"
-	if [[ $line == *"let Argo CD sync now"* ]]; then `+sync("hub")+`; fi
+	if [[ $line == *"let Argo CD sync"* ]]; then `+sync("hub")+`; fi
 done`)
 	o.run(0, "bash restore.sh", "+ StatefulSet/chancery-hub")
 	o.run(0, "chancery history --fleet east --type label -o json", "…labelled before-restore…")
