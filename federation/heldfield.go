@@ -18,9 +18,8 @@ type HeldField struct {
 	Path   string          `json:"path"`
 	Bad    json.RawMessage `json:"bad,omitempty"`
 	Digest ledger.Digest   `json:"digest,omitzero"` // digest of a bad value that is too long to keep
-	// Added has short digests of the elements that the change added to a list, or edited.
-	Added []string `json:"added,omitempty"`
-	// Removed has those of the elements that it removed, if it added none. Otherwise they count as edited.
+	// Added and Removed have short digests of the elements by which a bad list differs from the good one.
+	Added   []string `json:"added,omitempty"`
 	Removed []string `json:"removed,omitempty"`
 }
 
@@ -33,10 +32,7 @@ func HeldFields(changed []projector.Field) []HeldField {
 			f.Bad, f.Digest = nil, ledger.DigestOf(c.Bad)
 		}
 		before, after := elementsOf(c.Good), elementsOf(c.Bad)
-		f.Added = before.missing(after)
-		if len(f.Added) == 0 {
-			f.Removed = after.missing(before)
-		}
+		f.Added, f.Removed = before.missing(after), after.missing(before)
 		out[i] = f
 	}
 	return out
@@ -54,16 +50,16 @@ func (f HeldField) in(m projector.Meaning) bool {
 	return bytes.Equal(v, f.Bad)
 }
 
-// remainsIn reports whether m has any part of the bad value. An edit of a list's other elements is no fix.
+// remainsIn reports whether m still has the bad value. A list has it until an element that the change touched is edited again.
 func (f HeldField) remainsIn(m projector.Meaning) bool {
 	if f.in(m) {
 		return true
 	}
 	list := elementsOf(m.At(f.Path))
-	if len(list) == 0 {
+	if len(list) == 0 || len(f.Added)+len(f.Removed) == 0 {
 		return false
 	}
-	return slices.ContainsFunc(f.Added, list.has) || len(list.missing(f.Removed)) > 0
+	return len(list.missing(f.Added)) == 0 && !slices.ContainsFunc(f.Removed, list.has)
 }
 
 // elements has the short digests of a list's elements, sorted.

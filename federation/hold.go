@@ -295,6 +295,12 @@ func BadChange(k ledger.ObjectKey, good, source *projector.Object, labels []stri
 	return o, changed, nil
 }
 
+// In reports whether a version, which may be another cluster's, has all the bad values.
+func (o HeldObject) In(m projector.Meaning) bool {
+	lacks := func(f HeldField) bool { return !f.remainsIn(m) }
+	return len(o.Fields) > 0 && !slices.ContainsFunc(o.Fields, lacks)
+}
+
 // judgement is what a version of a held object is to its hold.
 type judgement int
 

@@ -98,6 +98,8 @@ func TestHoldsOnListsWithoutKeys(t *testing.T) {
 		{"a b /cart" + long, []string{"a b /docs" + long}, []string{"a b /cart /docs"}},
 		{"a x /cart /pay", []string{"a x c /cart /pay", "x /cart /pay"}, []string{"a c /cart /pay"}},
 		{"a /cart /pay", []string{"a c /cart /pay"}, []string{"b c /cart /pay"}},
+		{"a b /v2/crat /v2/pay", []string{"a b /v2/crat /v2/pay /docs"}, []string{"a b /v2/cart /v2/pay"}},
+		{"a c /cart /pay", nil, []string{"a b c /cart /pay"}},
 		{"a b /pay /cart", []string{"a /pay /cart"}, []string{"a /cart /pay"}},
 	} {
 		hold, _, err := BadChange(good.Key, good, routeWith(c.change), nil)

@@ -10,7 +10,7 @@ import (
 
 // A route that several clusters have in a shared namespace is served once, under the name of one of them. Its team must
 // find it from any of these clusters. So who may view such a namespace in one cluster sees what the whole fleet serves for it.
-// The other clusters' objects and their history stay hidden.
+// Like any right to view, that covers the past. The other clusters' manifests and events stay hidden.
 
 // servedPaths are the operations that show what is served.
 var servedPaths = []string{"/v1/routes", "/v1/explain", "/v1/traffic", "/v1/traffic/series"}

@@ -58,9 +58,24 @@ func TestARollbackThatAnotherClusterOverrulesIsRefused(t *testing.T) {
 	if code == http.StatusOK || !strings.Contains(answer, "in cluster east would still be served") {
 		t.Fatalf("%d %s", code, answer)
 	}
+	_, answer = in.ask(in.holderOf("east/default"), `POST /v1/rollback/plan {"objects":["mapping/web"]}`)
+	if !strings.Contains(answer, "the copies in cluster west are not rolled back") {
+		t.Errorf("the east's plan: %s", answer)
+	}
 	for _, who := range []pki.Namespaces{"east/default", "west/default"} {
 		if code, answer := in.ask(in.holderOf(who), rollback); code != http.StatusOK {
 			t.Fatalf("%s: %d %s", who, code, answer)
 		}
+	}
+}
+
+func TestAHarmlessDifferenceBetweenCopiesStopsNoRollback(t *testing.T) {
+	in, west := startFleet(t)
+	in.tell(in.east.put(v3, "Mapping", "web", spec(`"hostname": "*", "prefix": "/web/", "service": "web", "timeout_ms": 5000`)),
+		west.put(v3, "Mapping", "web", spec(`"hostname": "*", "prefix": "/web/api/", "service": "web"`)))
+	in.is("east:mapping/web", projector.DeliveryServed, "")
+	in.is("west:mapping/web", projector.DeliveryServed, "")
+	if code, answer := in.ask(in.holderOf("west/default"), `POST /v1/rollback {"objects":["mapping/web"],"reason":"x"}`); code != http.StatusOK {
+		t.Errorf("%d %s", code, answer)
 	}
 }

@@ -107,6 +107,9 @@ func (p *RollbackPlan) describe(v install.View, r RollbackRequest, now time.Time
 	if pin := v.Fleet.Pinned(); pin != nil && !p.Pin {
 		p.Notes = append(p.Notes, fmt.Sprintf("the fleet is pinned to r%d by %s: none of this is served until that hold is released, and the effect includes that of its release", pin.Revision, pin.ID))
 	}
+	for _, cluster := range unreachedCopies(v, r, p.Objects) {
+		p.Notes = append(p.Notes, fmt.Sprintf("the copies in cluster %s are not rolled back; if they have the same change, roll back there too", cluster))
+	}
 	if r.To > 0 || r.Position > 0 || !r.At.IsZero() {
 		return
 	}
@@ -184,7 +187,7 @@ type planned struct {
 	objects []federation.HeldObject
 	labels  []string
 	loss    loss
-	// overruling has other clusters' copies that would be served in place of what is rolled back.
+	// overruling has other clusters' copies with the same bad change that would be served in place of what is rolled back.
 	overruling []ledger.ObjectKey
 	key        string // digest of the parts that do not depend on a compile
 }
@@ -699,7 +702,7 @@ func (p *Planner) compilePlan(ctx context.Context, plans *plans, b planBasis, th
 			out.Before = before.Snapshot.Fingerprint()
 		}
 	}
-	out.overruling = overruling(after, out.objects)
+	out.overruling = overruling(b, after, out)
 	for _, k := range after.Changed {
 		was, _ := before.Report(k)
 		is, _ := after.Report(k)
@@ -738,19 +741,6 @@ func (p *Planner) compilePlan(ctx context.Context, plans *plans, b planBasis, th
 		}
 		return nil
 	})
-}
-
-// overruling returns the objects that overrule any of the held ones.
-func overruling(c *fleet.Compiled, held []federation.HeldObject) (others []ledger.ObjectKey) {
-	for _, o := range held {
-		report, _ := c.Report(o.Object)
-		for _, f := range report.Findings {
-			if f.Code == projector.CodeOverruled {
-				others = append(others, *f.Other)
-			}
-		}
-	}
-	return others
 }
 
 // loss describes what a rollback removes.
