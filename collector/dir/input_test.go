@@ -405,7 +405,8 @@ func TestOddEntries(t *testing.T) {
 	}
 	v := watch(t, root)
 	findings := []string{
-		"loop.yaml: cannot be read", "device.yaml: cannot be read: not a regular file", "kernel-log.yaml: cannot be read: not a regular file",
+		"loop.yaml: cannot be read", "device.yaml: cannot be read: not a regular file",
+		"kernel-log.yaml: cannot be read", // only root may open it
 		"memory.yaml: cannot be read: not a regular file", "pipe.yaml: cannot be read: not a regular file",
 		"process.yaml: cannot be read: not a regular file", "socket.yaml: cannot be read: not a regular file", "sysfs.yaml: cannot be read: not a regular file",
 	}

@@ -10,7 +10,7 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 
 
 class Page:
-    """One run for docs/explanation/NAME.md. The output of each part is kept in .cache/bench/NAME."""
+    """One run for the named page. The output of each part is kept in .cache/bench, under that name."""
 
     def __init__(self, name):
         self.name = name
