@@ -72,7 +72,7 @@ func serves(h httpapi.Hold) string {
 
 // Holds writes holds.
 func Holds(w io.Writer, l httpapi.List[httpapi.Hold], o Options) error {
-	return list(w, "HoldList", l, holdTable(l.Items, l.Now), func(h httpapi.Hold) string { return h.ID }, "No holds: everything is served as in its source.", o)
+	return list(w, "HoldList", l, holdTable(l.Items, l.Now), func(h httpapi.Hold) string { return h.ID }, "No holds on the objects that you may see.", o)
 }
 
 // Proposals writes the open proposals.

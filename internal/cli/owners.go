@@ -8,7 +8,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/httpapi"
+	"github.com/chancery-dev/chancery/ledger"
 )
 
 // maxMomentsTried bounds the past moments that are rebuilt to find out whether an object once served a path.
@@ -82,13 +84,37 @@ func (g globals) lastChanged(ctx context.Context, c *httpapi.Client, where strin
 func (g globals) ownersOf(ctx context.Context, c *httpapi.Client, where, at string) (owners []string, err error) {
 	q := query("url", where, "at", at, "fleet", g.fleet, "cluster", g.cluster, "namespace", g.namespace)
 	routes, err := httpapi.All[httpapi.Route](ctx, c, "/v1/routes", q)
+	if err != nil {
+		return nil, err
+	}
+	who, err := c.WhoAmI(ctx)
+	if err != nil {
+		return nil, err
+	}
 	for _, first := range routes.Items {
 		for _, r := range routes.Items {
 			same := r.Fleet == first.Fleet && r.Host == first.Host && r.Path == first.Path
 			if first.Rank == 1 && same && r.Owner != "" {
-				owners = append(owners, r.Owner)
+				owners = append(owners, ownCopy(who, r))
 			}
 		}
 	}
-	return owners, err
+	return owners, nil
+}
+
+// ownCopy returns the key of a route's object. If that is in another cluster of a shared namespace, it returns the key
+// of the copy in the caller's cluster.
+func ownCopy(who httpapi.Caller, r httpapi.Route) string {
+	mayView := func(cluster ledger.ClusterName) bool {
+		return who.MayIn(httpapi.RightView, federation.Scope{Cluster: cluster, Namespace: r.Namespace})
+	}
+	if mayView(ledger.ClusterName(r.Cluster)) {
+		return r.Owner
+	}
+	for _, scope := range who.Grants[httpapi.RightView] {
+		if mayView(scope.Cluster) {
+			return string(scope.Cluster) + strings.TrimPrefix(r.Owner, r.Cluster)
+		}
+	}
+	return r.Owner
 }
