@@ -259,6 +259,7 @@ func (w *Writer) Run(ctx context.Context) error {
 		case <-ctx.Done():
 		case <-w.wake:
 		case <-retry.C:
+			w.expire()
 			w.retry(ctx)
 		}
 	}
@@ -607,6 +608,15 @@ func (w *Writer) clear(whats ...string) {
 	for _, what := range whats {
 		delete(w.state.blocked, what)
 	}
+	w.state.mu.Unlock()
+	w.reportFindings()
+}
+
+// expire forgets the obstacles that no request has met for a whole round of retries. Their requests are no longer
+// needed, so none would ever clear them.
+func (w *Writer) expire() {
+	w.state.mu.Lock()
+	maps.DeleteFunc(w.state.blocked, func(_ string, o obstacle) bool { return time.Since(o.until) > w.cfg.Retry })
 	w.state.mu.Unlock()
 	w.reportFindings()
 }

@@ -527,3 +527,23 @@ func TestNamespacesTakeTurns(t *testing.T) {
 		t.Errorf("it was written after %d others", written)
 	}
 }
+
+// An API server that has just started refuses requests that it will allow. No later write may come to prove that.
+func TestAFindingEndsWhenNothingIsLeftToWrite(t *testing.T) {
+	c := server(t)
+	rules := slices.DeleteFunc(status.Rules(), func(r rbacv1.PolicyRule) bool { return r.Resources[0] == "events" })
+	found := make(chan int, 100)
+	w, _, _ := c.run(func(cfg *status.Config) {
+		cfg.Client = userConfig(c, "no-events", rules)
+		cfg.OnFindings = func(f []ledger.ClusterFinding) { found <- len(f) }
+	})
+	w.Handle(true, []projector.ObjectStatus{bad(c.mapping("web"))})
+	timeout := time.After(patience)
+	for n := -1; n != 0; { // only changes are reported, so there was a finding before
+		select {
+		case n = <-found:
+		case <-timeout:
+			t.Fatalf("%d findings, want one that ends", n)
+		}
+	}
+}
