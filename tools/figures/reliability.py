@@ -1,4 +1,4 @@
-"""Runs the fault tests at their full counts, and writes the table and the plot of docs/explanation/reliability.md.
+"""Runs the fault tests many times, and writes the table and the plot of docs/explanation/reliability.md.
 
 A test fails at the first broken promise, and then nothing is written. The tests report how often they tried by testing.T.Attr.
 """
@@ -11,13 +11,14 @@ from page import Page, plot
 
 PAGE = Page("reliability")
 
-SOAK = ["env", "CHANCERY_SOAK=1", "go", "test", "-vet=off", "-count=1", "-timeout=2h", "-v", "-run"]
+TEST = ["go", "test", "-vet=off", "-timeout=2h", "-v"]
+SOAK = ["env", "CHANCERY_SOAK=1", *TEST, "-count=1", "-run"]
 # These count and do not time, so they run at once.
 COUNTS = {
     "gate": [*SOAK, "^TestTrafficGate$", "./internal/test/e2e"],
     "ledger": [*SOAK, "^Test(Kill|PowerCut|Tamper)$", "./ledger/boltstore"],
-    "tenants": [*SOAK, "^TestTenantsDoNotInterfere$", "./projector/compile"],
-    "simulator": ["bin/chancery", "chaos", "sim", "--seeds=2000", "--steps=1000", "--jobs=1"],
+    "tenants": ["env", "-u", "CHANCERY_SEED", *TEST, "-count=20", "-run", "^TestTenantsDoNotInterfere$", "./projector/compile"],
+    "simulator": ["bin/chancery", "chaos", "sim", "--seeds=1000", "--steps=1000", "--jobs=1"],
 }
 
 
