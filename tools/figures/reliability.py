@@ -5,6 +5,7 @@ A test fails at the first broken promise, and then nothing is written. The tests
 
 import concurrent.futures
 import dataclasses
+import math
 import re
 
 from page import Page, plot
@@ -16,9 +17,11 @@ SOAK = ["env", "CHANCERY_SOAK=1", *TEST, "-count=1", "-run"]
 # These count and do not time, so they run at once.
 COUNTS = {
     "gate": [*SOAK, "^TestTrafficGate$", "./internal/test/e2e"],
-    "ledger": [*SOAK, "^Test(Kill|PowerCut|Tamper)$", "./ledger/boltstore"],
+    "kills": [*TEST, "-count=30", "-run", "^TestKill$", "./ledger/boltstore"],
+    "ledger": [*SOAK, "^Test(PowerCut|Tamper)$", "./ledger/boltstore"],
     "tenants": ["env", "-u", "CHANCERY_SEED", *TEST, "-count=20", "-run", "^TestTenantsDoNotInterfere$", "./projector/compile"],
-    "simulator": ["bin/chancery", "chaos", "sim", "--seeds=1000", "--steps=1000", "--jobs=1"],
+    # The simulator runs all seeds, and exits with 3 if one fails. The table then says how many did.
+    "simulator": ["sh", "-c", "bin/chancery chaos sim --seeds=1000 --steps=1000 --jobs=1 || [ $? = 3 ]"],
 }
 
 
@@ -53,10 +56,18 @@ def tries(part, attribute):
     return sum(map(int, re.findall(rf"^=== ATTR +\S+ {attribute} (\d+)$", PAGE.output(part), re.MULTILINE)))
 
 
+def at_worst(failures):
+    """Returns the highest mean of a Poisson distribution that gives so few failures in 5% of runs."""
+    mean = failures
+    while sum(math.exp(-mean) * mean**k / math.factorial(k) for k in range(failures + 1)) > 0.05:
+        mean += 0.01
+    return mean
+
+
 def row(promise, test, total, outcome, failures=0):
-    if failures or not total:
-        raise SystemExit(f"reliability: {failures} of {total} {outcome}; see {PAGE.raw}")
-    return f"| {promise} | {test} | 0 of {total:,} {outcome} | {300 / total:.2g}% |"
+    if not total:
+        raise SystemExit(f"reliability: nothing was counted for '{promise}'; see {PAGE.raw}")
+    return f"| {promise} | {test} | {failures} of {total:,} {outcome} | {100 * at_worst(failures) / total:.2g}% |"
 
 
 def rows():
@@ -71,11 +82,11 @@ def rows():
     compared = [d for d in serving if d.events and "events must be lost" not in d.fault]
     yield row(
         "No recorded change is lost while most of the hub's disks survive.",
-        f"the ledger is compared before and after {len(compared)} of these faults",
-        sum(d.events for d in compared), "events lost", sum(d.lost for d in compared),
+        f"ledgers of up to {max(d.events for d in compared):,} events are compared before and after a fault",
+        len(compared), "faults lost an event", sum(d.lost > 0 for d in compared),
     )
     yield f"| Changes resume after a repair. | the same {len(serving)} faults | within {max(d.seconds for d in serving)} s | |"
-    yield row("The ledger survives a crash.", "its writer is killed", tries("ledger", "kills"), "kills lost a record")
+    yield row("The ledger survives a crash.", "its writer is killed", tries("kills", "kills"), "kills lost a record")
     yield row("The ledger survives a power cut.", "unsynced writes are dropped or torn", tries("ledger", "cuts"), "cuts lost a record")
     yield row(
         "Edits of the ledger's file are detected.", "random edits; each must be found, or change no data",
