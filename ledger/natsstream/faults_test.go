@@ -303,7 +303,10 @@ func TestClusterFaults(t *testing.T) {
 		p.fault(t, "leader killed", true, func() {
 			leader := p.c.StreamLeader(t, natsstream.StreamName)
 			p.c.Kill(leader)
+			killed := time.Now()
 			until(t, "another leads", p.more(20))
+			p.settled(t, "without the server")
+			t.Logf("both ledgers follow again after %s", time.Since(killed).Round(time.Millisecond))
 			p.c.Start(t, leader)
 			p.c.Ready(t)
 		})

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 	"golang.org/x/time/rate"
 
@@ -16,6 +17,10 @@ import (
 const (
 	maxCommitBytes  = 8 << 20  // of events in one commit, the last excepted
 	maxPendingBytes = 32 << 20 // of messages that the server has sent and nobody has committed
+
+	// requestLimit bounds each request of a follower. NATS does not answer one that was meant for a dead server, so it is
+	// quicker to ask again than to wait.
+	requestLimit = 2 * time.Second
 )
 
 // Store is the ledger that a Follower writes to. ledger/boltstore implements it.
@@ -214,6 +219,7 @@ type session struct {
 	next        uint64 // stream sequence that must come; 0: any
 	readTo      uint64 // where the stream ended when the session began
 	inlet       *inlet
+	reconnected chan nats.Status
 }
 
 // session returns nil when the stream should be looked at anew at once.
@@ -226,15 +232,9 @@ func (f *Follower) session(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	cons, err := js.OrderedConsumer(ctx, StreamName, jetstream.OrderedConsumerConfig{
-		DeliverPolicy:    jetstream.DeliverByStartSequencePolicy,
-		OptStartSeq:      max(start, 1),
-		MaxResetAttempts: 3,
-	})
-	if err != nil {
-		return fmt.Errorf("consume stream %s: %w", StreamName, err)
-	}
-	it, err := cons.Messages(jetstream.PullMaxMessagesWithBytesLimit(2*ledger.MaxAppend, maxPendingBytes))
+	s.reconnected = f.conn.StatusChanged(nats.CONNECTED)
+	defer f.conn.RemoveStatusListener(s.reconnected)
+	it, err := messagesFrom(ctx, js, start)
 	if err != nil {
 		return fmt.Errorf("consume stream %s: %w", StreamName, err)
 	}
@@ -249,9 +249,26 @@ func (f *Follower) session(ctx context.Context) error {
 	return f.consume(ctx, js, s)
 }
 
+// messagesFrom returns the stream's messages from a sequence number on. They end if the consumer's server falls silent.
+//
+// An ordered consumer would replace itself then. But NATS may place the new one on the dead server too, and the client
+// waits ten seconds for each such attempt.
+func messagesFrom(ctx context.Context, js jetstream.JetStream, start uint64) (jetstream.MessagesContext, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestLimit)
+	defer cancel()
+	consumer, err := js.CreateConsumer(ctx, StreamName, jetstream.ConsumerConfig{
+		DeliverPolicy: jetstream.DeliverByStartSequencePolicy, OptStartSeq: max(start, 1),
+		AckPolicy: jetstream.AckNonePolicy, Replicas: 1, MemoryStorage: true, InactiveThreshold: time.Minute,
+	})
+	if err != nil {
+		return nil, err
+	}
+	return consumer.Messages(jetstream.PullMaxMessagesWithBytesLimit(2*ledger.MaxAppend, maxPendingBytes), jetstream.PullHeartbeat(requestLimit))
+}
+
 // look compares the stream with what was consumed and says where to go on.
 func (f *Follower) look(ctx context.Context, js jetstream.JetStream) (s session, start uint64, err error) {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, requestLimit)
 	defer cancel()
 	stream, err := js.Stream(ctx, StreamName)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
@@ -313,6 +330,8 @@ func (f *Follower) consume(ctx context.Context, js jetstream.JetStream, s sessio
 			return ctx.Err()
 		case err := <-s.inlet.ended:
 			return fmt.Errorf("consume stream %s: %w", StreamName, err)
+		case <-s.reconnected:
+			return nil // messages may have been lost with the connection
 		case <-check.C:
 			if f.moved(ctx, js, s) {
 				return nil
@@ -376,14 +395,10 @@ func nextOf(msgs <-chan *arrival, linger *time.Timer, waiting bool) (*arrival, b
 // admit returns the records of a message, whether the stream had more when it was sent, and an
 // error when it is not the next.
 func (s *session) admit(m *arrival) (records []ledger.Incoming, waiting bool, err error) {
-	if m.err != nil {
-		return nil, false, m.err
+	if s.next != 0 && m.seq != s.next {
+		return nil, false, fmt.Errorf("received message %d, want %d", m.seq, s.next)
 	}
-	seq := m.records[0].StreamSeq
-	if s.next != 0 && seq != s.next {
-		return nil, false, fmt.Errorf("received message %d, want %d", seq, s.next)
-	}
-	s.next = seq + 1
+	s.next = m.seq + 1
 	return m.records, m.waiting, nil
 }
 
@@ -396,7 +411,7 @@ func (f *Follower) caughtUp(s session) bool {
 
 // moved reports whether the stream is no longer the one of the session.
 func (f *Follower) moved(ctx context.Context, js jetstream.JetStream, s session) bool {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, requestLimit)
 	defer cancel()
 	stream, err := js.Stream(ctx, StreamName)
 	if err != nil {

@@ -32,11 +32,11 @@ type inlet struct {
 // arrival is one message.
 type arrival struct {
 	msg     jetstream.Msg
+	seq     uint64        // in the stream
+	waiting bool          // whether the stream had more when it was sent
 	bytes   int64         // of room
 	ready   chan struct{} // closed when what follows is there
 	records []ledger.Incoming
-	waiting bool  // whether the stream had more when it was sent
-	err     error // why it cannot be read
 }
 
 func newInlet(keys *ledger.Admission) *inlet {
@@ -60,13 +60,12 @@ func (i *inlet) run(ctx context.Context, incarnation string, from jetstream.Mess
 	}
 	i.running.Go(func() {
 		defer close(i.todo)
-		for {
-			msg, err := from.Next(jetstream.NextContext(ctx))
+		for delivery := uint64(1); ; delivery++ {
+			m, err := receive(ctx, from, delivery)
 			if err != nil {
 				i.ended <- err
 				return
 			}
-			m := &arrival{msg: msg, ready: make(chan struct{}), bytes: min(int64(len(msg.Data())), maxCommitBytes)}
 			if i.room.Acquire(ctx, m.bytes) != nil {
 				return
 			}
@@ -82,23 +81,36 @@ func (i *inlet) run(ctx context.Context, incarnation string, from jetstream.Mess
 	})
 }
 
+// receive returns the next message. It fails unless that is the consumer's delivery with the given number.
+func receive(ctx context.Context, from jetstream.MessagesContext, delivery uint64) (*arrival, error) {
+	msg, err := from.Next(jetstream.NextContext(ctx))
+	if err != nil {
+		return nil, err
+	}
+	meta, err := msg.Metadata()
+	if err != nil {
+		return nil, fmt.Errorf("message without its place in the stream: %w", err)
+	}
+	if meta.Sequence.Consumer != delivery {
+		return nil, fmt.Errorf("delivery %d was lost on the way", delivery)
+	}
+	return &arrival{
+		msg: msg, seq: meta.Sequence.Stream, waiting: meta.NumPending > 0,
+		bytes: min(int64(len(msg.Data())), maxCommitBytes), ready: make(chan struct{}),
+	}, nil
+}
+
 // wait waits until all that run started has ended.
 func (i *inlet) wait() { i.running.Wait() }
 
 // prepare reads a message and does with it what does not depend on those before.
 func (i *inlet) prepare(m *arrival, incarnation string) {
-	meta, err := m.msg.Metadata()
-	if err != nil {
-		m.err = fmt.Errorf("message without its place in the stream: %w", err)
-		return
-	}
 	m.records = recordsOf(m.msg.Subject(), m.msg.Headers(), m.msg.Data())
 	for n := range m.records {
 		in := &m.records[n]
-		in.Incarnation, in.StreamSeq = incarnation, meta.Sequence.Stream
+		in.Incarnation, in.StreamSeq = incarnation, m.seq
 		in.Prepare(i.keys.Load())
 	}
-	m.waiting = meta.NumPending > 0
 }
 
 // take returns a message from messages when it is ready, and makes room for
