@@ -32,6 +32,16 @@ func (r *known) lastGood(k ledger.ObjectKey, source selection.Source) *projector
 	return r.selection.Of(k, source)
 }
 
+// keepRecreated selects the last good version of each deleted Secret that the revision serves, and that the source has again.
+// Its grace period is over then, but the new version may have to wait for a search.
+func (r *known) keepRecreated(source selection.Source) {
+	for k, kept := range r.Kept {
+		if selected, differs := r.selection[k]; differs && selected == nil && k.Group == "" && k.Kind == "Secret" {
+			r.selection = r.selection.With(selection.Versions{k: kept}, source)
+		}
+	}
+}
+
 // goodVersions returns the last good versions with which a selection is compiled: those of the last ring, which may be nil,
 // and held. The version of an object hold counts as the last good one, so that an invalid fix does not bring back the bad
 // change.

@@ -20,8 +20,10 @@ type clock struct{ ahead atomic.Int64 }
 func (c *clock) now() time.Time     { return time.Now().Add(time.Duration(c.ahead.Load())) }
 func (c *clock) to(d time.Duration) { c.ahead.Store(int64(d)) }
 
-func (w *world) secret() {
-	data := []byte(`{"apiVersion":"v1","facts":{"keys":{"tls.crt":"x","tls.key":"y"}},"kind":"Secret","metadata":{"name":"cert","namespace":"default"},"type":"kubernetes.io/tls"}`)
+func (w *world) secret() { w.secretWith("x") }
+
+func (w *world) secretWith(certificate string) {
+	data := []byte(`{"apiVersion":"v1","facts":{"keys":{"tls.crt":"` + certificate + `","tls.key":"y"}},"kind":"Secret","metadata":{"name":"cert","namespace":"default"},"type":"kubernetes.io/tls"}`)
 	w.event(ledger.Event{Type: ledger.ObjectPut, Subject: certKey.Subject(), Object: certKey, ObjectDigest: ledger.DigestOf(data), Data: data})
 }
 
@@ -216,4 +218,34 @@ func TestAReplicaFollowsADeletedSecret(t *testing.T) {
 	equal("the end")
 	w.change(first, "/four/", false)
 	equal("what comes after the end")
+}
+
+// TestASecretThatComesBackBesideARefusedChange: its Host is served while the hub finds out which of the two was refused.
+func TestASecretThatComesBackBesideARefusedChange(t *testing.T) {
+	w := newWorld(t)
+	h, stop := w.start("a", validator{hates: "/poison/"})
+	w.secured(h)
+	w.remove(certKey)
+	w.change(h, "/two/", true)
+	w.wait(h, "r of /two/ to be good", newestGood)
+	stop() // so that the next hub finds both changes at once
+	before := len(w.announcements())
+	w.secretWith("renewed")
+	w.mappings("careless", "/poison/")
+	h, stop = w.start("b", validator{hates: "/poison/"})
+	defer stop()
+	w.wait(h, "the refused object to be found", func(i hub.Inside) bool { return len(i.Fleet.Refused) == 1 && inSync(i) })
+	w.change(h, "/three/", false)
+
+	for _, a := range w.announcements()[before:] {
+		s, err := w.snapshots.Get(a.Target.Fingerprint)
+		if err != nil {
+			t.Fatal(err)
+		}
+		hasHost := func(r projector.Resource) bool { return strings.Contains(string(r.Bytes), "shop.example.com") }
+		if !slices.ContainsFunc(slices.Collect(s.All(projector.Listeners)), hasHost) {
+			t.Errorf("r%d has lost the Host", a.Target.Revision)
+		}
+	}
+	w.replays(h)
 }
