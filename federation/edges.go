@@ -194,6 +194,7 @@ type Crashes struct {
 	First, Last time.Time
 	Count       int
 	Generation  uint64 // that the edge had at the last restart
+	InLastRing  bool   // one of them happened while it served the last ring's snapshot
 }
 
 // CrashGap is the time without a restart that ends a series.
@@ -207,7 +208,8 @@ func (c Crashes) Add(n int, generation uint64, now time.Time) Crashes {
 	if now.Sub(c.Last) >= CrashGap {
 		c = Crashes{First: now}
 	}
-	return Crashes{First: c.First, Last: now, Count: c.Count + n, Generation: generation}
+	c.Last, c.Count, c.Generation = now, c.Count+n, generation
+	return c
 }
 
 // EdgePatience is how long the others wait for an edge that does not serve the target.
@@ -284,6 +286,7 @@ func Tally(h projector.Target, edges map[string]SeenEdge, now time.Time) Answers
 	a := Answers{Generation: h.Generation}
 	var nack *projector.EnvoyResult // the first
 	behind, others := 0, false
+	accepted, refused := map[projector.Fingerprint]bool{}, map[projector.Fingerprint]bool{}
 	refusing, away := map[string]bool{}, map[string]bool{} // identities
 	for _, e := range edges {
 		switch {
@@ -293,19 +296,19 @@ func Tally(h projector.Target, edges map[string]SeenEdge, now time.Time) Answers
 			away[IdentityOf(e.Edge)] = true
 			continue
 		}
-		served := a.Served
+		served, snapshot := a.Served, h.FingerprintFor(e.Edge, e.Labels)
 		for _, n := range e.Envoys {
 			switch {
 			case n.served(h):
 				a.Served++
-				others = true
+				others, accepted[snapshot] = true, true
 			case n.Generation == h.Generation && n.Kind == projector.Nacked:
 				behind++
-				refusing[IdentityOf(e.Edge)] = true
+				refusing[IdentityOf(e.Edge)], refused[snapshot] = true, true
 				if nack == nil || n.Node < nack.Node {
 					nack = &projector.EnvoyResult{
 						Fleet: h.Fleet, Edge: e.Edge, Node: n.Node, Kind: n.Kind, Generation: h.Generation,
-						Fingerprint: h.Fingerprint, Type: n.Type, Resources: n.Resources, Message: n.Message,
+						Fingerprint: snapshot, Type: n.Type, Resources: n.Resources, Message: n.Message,
 					}
 				}
 			case now.Sub(e.Current) >= EdgePatience:
@@ -315,6 +318,7 @@ func Tally(h projector.Target, edges map[string]SeenEdge, now time.Time) Answers
 			}
 		}
 		a.Envoys += len(e.Envoys)
+		a.Proved = max(a.Proved, e.Proved)
 		if a.Served-served == len(e.Envoys) && h.RingOf(e.Edge, e.Labels) == len(h.Rings) {
 			a.Edges = append(a.Edges, e.Edge)
 		}
@@ -327,6 +331,7 @@ func Tally(h projector.Target, edges map[string]SeenEdge, now time.Time) Answers
 	} else {
 		a.Nack = nack
 	}
+	a.LastRefused = refused[h.Fingerprint] && !accepted[h.Fingerprint]
 	slices.Sort(a.Edges)
 	a.Edges = a.Edges[:min(len(a.Edges), MaxProvers)]
 	return a

@@ -24,6 +24,10 @@ type Answers struct {
 	Behind     int                    // Envoys that do not serve it, and that nobody waits for
 	Edges      []string               // edges of the last ring whose Envoys all serve it, in order; at most MaxProvers
 	Nack       *projector.EnvoyResult // the first refusal, if no edge can serve it
+	// LastRefused means that an Envoy refuses the last ring's snapshot, and none serves it. Earlier rings have other snapshots.
+	LastRefused bool
+	// Proved is the newest generation that an online edge was proved to serve.
+	Proved uint64
 }
 
 // Proven reports whether every connected Envoy was proved to serve the target, except for those that are
@@ -78,6 +82,9 @@ func (f *FleetState) DueNack(a Answers) []Decision {
 	n, r := a.Nack, f.Revision(f.Target.Revision)
 	if n == nil || a.Generation != f.Target.Generation || r == nil || r.Nacked != nil {
 		return nil
+	}
+	if accepted := r.Served || a.Proved >= f.Since; accepted && !a.LastRefused {
+		return nil // the cause is something that only earlier rings have, and their gates act on it
 	}
 	v := ResultOf(f.Target, ResultNacked)
 	v.Envoys, v.Edge, v.Node = 1, n.Edge, n.Node

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"math"
 	"reflect"
 	"slices"
 	"testing"
@@ -199,5 +200,38 @@ func TestTallyCountsOnlineEnvoysOfTheTarget(t *testing.T) {
 	}
 	if a := federation.Tally(target, map[string]federation.SeenEdge{"b": edges["b"]}, epoch); a.Nack == nil || a.Nack.Message != "no" || a.Nack.Edge != "b" {
 		t.Errorf("every edge refused it: %+v", a.Nack)
+	}
+}
+
+// TestWhoseRefusalTakesBackTheLastRing has a single edge online, which refuses its snapshot.
+func TestWhoseRefusalTakesBackTheLastRing(t *testing.T) {
+	canary := []projector.RingTarget{{
+		Name: "canary", Selector: projector.Selector{Labels: "cluster=east", MaxRank: math.MaxUint32}, Revision: 2, Fingerprint: fingerprint("2"),
+	}}
+	for _, tc := range []struct {
+		name, edge string
+		proved     uint64 // the last ring has its revision since generation 1
+		served     bool   // that revision is recorded as served
+		want       bool
+	}{
+		{name: "an edge of the last ring", edge: "west/a", proved: 1, served: true, want: true},
+		{name: "a canary to which the revision is new", edge: "east/a", want: true},
+		{name: "a canary that has accepted the revision", edge: "east/a", proved: 1},
+		{name: "a canary, after others have served the revision", edge: "east/a", served: true},
+	} {
+		w := withRevisions(2)
+		target := projector.Target{Fleet: aFleet, Generation: 1, Revision: 1, Fingerprint: fingerprint("1")}
+		w.decide(projector.TargetDecision, target)
+		if tc.served {
+			w.decide(federation.ResultDecision, federation.ResultOf(target, federation.ResultServed))
+		}
+		target.Generation, target.Rings = 2, canary
+		w.decide(projector.TargetDecision, target)
+
+		status := federation.EdgeStatus{Edge: tc.edge, Fleet: aFleet, Envoys: []federation.EnvoyStatus{{Kind: projector.Nacked, Generation: 2}}}
+		answers := federation.Tally(target, map[string]federation.SeenEdge{tc.edge: {EdgeStatus: status, At: epoch, Proved: tc.proved}}, epoch)
+		if got := w.state.Fleet(aFleet).DueNack(answers) != nil; got != tc.want {
+			t.Errorf("%s: the revision counts as refused = %t, want %t", tc.name, got, tc.want)
+		}
 	}
 }

@@ -108,6 +108,14 @@ func (t Target) RingOf(edge string, labels map[string]string) int {
 	return len(t.Rings)
 }
 
+// FingerprintFor returns the fingerprint of the snapshot that the target has for an edge.
+func (t Target) FingerprintFor(edge string, labels map[string]string) Fingerprint {
+	if i := t.RingOf(edge, labels); i < len(t.Rings) {
+		return t.Rings[i].Fingerprint
+	}
+	return t.Fingerprint
+}
+
 // RingNamed returns the index of a ring in t.Rings, or -1.
 func (t Target) RingNamed(name string) int {
 	return slices.IndexFunc(t.Rings, func(r RingTarget) bool { return r.Name == name })

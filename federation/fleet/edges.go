@@ -76,8 +76,10 @@ func next(was federation.SeenEdge, s federation.EdgeStatus, target projector.Tar
 	if s.Serves(target) || e.Proved > was.Proved && was.Proved > 0 {
 		e.Current = now
 	}
-	ring := target.RingOf(s.Edge, s.Labels)
-	if ring == len(target.Rings) || target.Rings[ring].Fingerprint == target.Fingerprint {
+	if target.FingerprintFor(s.Edge, s.Labels) == target.Fingerprint {
+		if s.Restarts > was.Restarts && was.Proved == target.Generation {
+			e.Crashes.InLastRing = true
+		}
 		if m := member(e, now); m.Refused == target.Generation {
 			e.Behind = m.Refusal
 		} else if s.Serves(target) {

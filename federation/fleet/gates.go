@@ -214,8 +214,8 @@ func (g *gatekeeper) crashes(f *federation.FleetState, rollouts []*federation.Ro
 			if !e.Crashes.Last.After(g.crashesAt) {
 				continue
 			}
-			if mostCrash(s.seen[len(f.Target.Rings)], now) {
-				g.explained(now) // edges without any of the changes crash too
+			if s.crashAnyway(now) {
+				g.explained(now)
 				return nil
 			}
 			for _, r := range rollouts {
@@ -237,11 +237,17 @@ func (g *gatekeeper) crashes(f *federation.FleetState, rollouts []*federation.Ro
 	return old
 }
 
-// mostCrash reports whether the Envoys of more than half of the edges have restarted within a minute.
-func mostCrash(edges []federation.SeenEdge, now time.Time) bool {
+// crashAnyway reports whether Envoys crash without the changes of any rollout: those of more than half of the last ring have
+// restarted within a minute. If the other rings have taken all its edges, it counts those that crashed before they left it.
+func (s survey) crashAnyway(now time.Time) bool {
+	edges := s.seen[len(s.seen)-1]
+	empty := !slices.ContainsFunc(edges, func(e federation.SeenEdge) bool { return e.Online(now) })
+	if empty {
+		edges = slices.Concat(s.seen...)
+	}
 	balance := 0
 	for _, e := range edges {
-		if now.Sub(e.Crashes.Last) < time.Minute {
+		if now.Sub(e.Crashes.Last) < time.Minute && (!empty || e.Crashes.InLastRing) {
 			balance++
 		} else if e.Online(now) {
 			balance--
