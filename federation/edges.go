@@ -185,6 +185,8 @@ type SeenEdge struct {
 	Crashes        Crashes
 	// Proved is the newest generation that all its Envoys were proved to serve.
 	Proved uint64
+	// Accepted is like Proved, but stays when they cease to serve that generation.
+	Accepted uint64
 	// Behind is the message with which its Envoy refused what the last ring serves, or "" if it has accepted that since.
 	Behind string
 }
@@ -193,8 +195,8 @@ type SeenEdge struct {
 type Crashes struct {
 	First, Last time.Time
 	Count       int
-	Generation  uint64 // that the edge had at the last restart
-	InLastRing  bool   // one of them happened while it served the last ring's snapshot
+	Generation  uint64    // that the edge had at the last restart
+	InLastRing  time.Time // of the last restart after it had served the last ring's snapshot, or zero
 }
 
 // CrashGap is the time without a restart that ends a series.

@@ -69,7 +69,7 @@ func next(was federation.SeenEdge, s federation.EdgeStatus, target projector.Tar
 	}
 	switch {
 	case s.Serves(projector.Target{Generation: s.Generation}):
-		e.Proved = s.Generation
+		e.Proved, e.Accepted = s.Generation, s.Generation
 	case s.Generation <= was.Proved: // it has ceased to serve that
 		e.Proved = 0
 	}
@@ -77,8 +77,8 @@ func next(was federation.SeenEdge, s federation.EdgeStatus, target projector.Tar
 		e.Current = now
 	}
 	if target.FingerprintFor(s.Edge, s.Labels) == target.Fingerprint {
-		if s.Restarts > was.Restarts && was.Proved == target.Generation {
-			e.Crashes.InLastRing = true
+		if s.Restarts > was.Restarts && was.Accepted == target.Generation {
+			e.Crashes.InLastRing = now
 		}
 		if m := member(e, now); m.Refused == target.Generation {
 			e.Behind = m.Refusal

@@ -59,6 +59,8 @@ func TestCrashesWhileTheLastRingIsEmpty(t *testing.T) {
 	for before := range 2 {
 		s := newScene()
 		s.report(canaryEdge, serves, 0)
+		down := federation.EdgeStatus{Edge: canaryEdge, Fleet: "default", Generation: s.fleet.Target.Generation}
+		s.edges.take([]federation.EdgeStatus{down}, s.fleet, time.Time{}, s.now)
 		s.report(canaryEdge, serves, before)
 		s.beginRollout()
 		s.report(canaryEdge, serves, before)
@@ -66,6 +68,12 @@ func TestCrashesWhileTheLastRingIsEmpty(t *testing.T) {
 		rings := survey{seen: [][]federation.SeenEdge{{s.edges.seen[canaryEdge]}, nil}}
 		if got := rings.crashAnyway(s.now); got != (before > 0) {
 			t.Errorf("after %d restarts without the rollout, crashAnyway = %t", before, got)
+		}
+		s.now = s.now.Add(time.Minute)
+		s.report(canaryEdge, serves, before+2)
+		rings.seen[0][0] = s.edges.seen[canaryEdge]
+		if rings.crashAnyway(s.now) {
+			t.Error("a restart of over a minute ago excuses the rollout")
 		}
 	}
 }

@@ -247,7 +247,11 @@ func (s survey) crashAnyway(now time.Time) bool {
 	}
 	balance := 0
 	for _, e := range edges {
-		if now.Sub(e.Crashes.Last) < time.Minute && (!empty || e.Crashes.InLastRing) {
+		crashed := e.Crashes.Last
+		if empty {
+			crashed = e.Crashes.InLastRing
+		}
+		if now.Sub(crashed) < time.Minute {
 			balance++
 		} else if e.Online(now) {
 			balance--

@@ -23,7 +23,8 @@ func (p *promotion) update(f *federation.FleetState, a federation.Answers, lengt
 	p.soaks = slices.DeleteFunc(p.soaks, func(s soak) bool {
 		r := f.Revision(s.target.Revision)
 		undone := r == nil || r.Nacked != nil || r.Undone && r.Revision != f.Target.Revision
-		return undone || s.target.Generation <= f.Promoted
+		refused := a.LastRefused && s.target.Fingerprint == f.Target.Fingerprint
+		return undone || refused || s.target.Generation <= f.Promoted
 	})
 	n := len(p.soaks)
 	switch {

@@ -18,7 +18,7 @@ const (
 	maxCommitBytes  = 8 << 20  // of events in one commit, the last excepted
 	maxPendingBytes = 32 << 20 // of messages that the server has sent and nobody has committed
 
-	// requestLimit bounds each request of a follower. NATS does not answer one that was meant for a dead server, so it is
+	// requestLimit bounds the small requests of a follower. NATS does not answer one that was meant for a dead server, so it is
 	// quicker to ask again than to wait.
 	requestLimit = 2 * time.Second
 )
@@ -266,11 +266,18 @@ func messagesFrom(ctx context.Context, js jetstream.JetStream, start uint64) (je
 	return consumer.Messages(jetstream.PullMaxMessagesWithBytesLimit(2*ledger.MaxAppend, maxPendingBytes), jetstream.PullHeartbeat(requestLimit))
 }
 
-// look compares the stream with what was consumed and says where to go on.
-func (f *Follower) look(ctx context.Context, js jetstream.JetStream) (s session, start uint64, err error) {
+// inspect returns the stream with its present state.
+func inspect(ctx context.Context, js jetstream.JetStream) (jetstream.Stream, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestLimit)
 	defer cancel()
-	stream, err := js.Stream(ctx, StreamName)
+	return js.Stream(ctx, StreamName)
+}
+
+// look compares the stream with what was consumed and says where to go on.
+func (f *Follower) look(ctx context.Context, js jetstream.JetStream) (s session, start uint64, err error) {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second) // the last message may be large, and the link slow
+	defer cancel()
+	stream, err := inspect(ctx, js)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		f.o.OnStream("", false)
 		return s, 0, f.report(Loss{Kind: StreamMissing, Reason: "there is no stream " + StreamName})
@@ -411,9 +418,7 @@ func (f *Follower) caughtUp(s session) bool {
 
 // moved reports whether the stream is no longer the one of the session.
 func (f *Follower) moved(ctx context.Context, js jetstream.JetStream, s session) bool {
-	ctx, cancel := context.WithTimeout(ctx, requestLimit)
-	defer cancel()
-	stream, err := js.Stream(ctx, StreamName)
+	stream, err := inspect(ctx, js)
 	if err != nil {
 		return errors.Is(err, jetstream.ErrStreamNotFound) // else the consumer tells
 	}
