@@ -140,34 +140,13 @@ func (c *Cache) Answer(updates ...projector.Update) *Generation {
 		c.mu.Unlock()
 		return nil
 	}
-	before := c.builder.wire
 	g := c.turn(c.current.Target, c.current.Snapshot, updates)
-	var streams []*Stream
-	if g.wire != before {
-		streams = c.list()
-	}
+	streams := c.list()
 	c.mu.Unlock()
 	for _, s := range streams {
 		s.advance()
 	}
 	return g
-}
-
-// Forget drops the answer for a set of endpoints, unless the current or the last good snapshot needs it.
-// It reports whether it did.
-func (c *Cache) Forget(endpoints string) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, g := range []*Generation{c.current, c.good} {
-		if g == nil {
-			continue
-		}
-		if _, needed := g.Snapshot.Get(projector.EndpointNeeds, endpoints); needed {
-			return false
-		}
-	}
-	c.builder.live = c.builder.live.With([]projector.Update{{Type: projector.EndpointNeeds, Name: endpoints}})
-	return true
 }
 
 // turn makes the next generation. The caller holds c.mu.

@@ -57,6 +57,8 @@ type delta struct {
 	removed []string
 	// all is the concatenation of changed, for streams that get all of it.
 	all []byte
+	// endpoints has the names of the endpoint sets of changed upstreams.
+	endpoints []string
 }
 
 // Field numbers of DeltaDiscoveryResponse and of Resource
@@ -135,6 +137,9 @@ func newDelta(updates []projector.Update, t projector.ResourceType) *delta {
 		d.all = encode(d.all, t, *u.Resource)
 		d.changed = append(d.changed, change{name: u.Name})
 		ends = append(ends, len(d.all))
+		if t == projector.Upstreams {
+			d.endpoints = append(d.endpoints, endpointsOf(*u.Resource)...)
+		}
 	}
 	start := 0
 	for i, end := range ends {

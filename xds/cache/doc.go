@@ -11,6 +11,8 @@
 //     only differences.
 //   - The versions of endpoints, secrets and route tables cover the upstreams and listeners that
 //     subscribe to them, so that a new subscriber receives them.
+//   - An upstream that is sent is followed by its endpoints, even if a newer target no longer needs
+//     them (Cache.ChangedNeeds).
 //   - Additions come before what refers to them, and removals after. Each step waits until the
 //     previous one was acknowledged (Next).
 //   - A refused generation is followed by the last good one.

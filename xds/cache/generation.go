@@ -31,6 +31,14 @@ type Generation struct {
 // answered need replaced by a ClusterLoadAssignment or a Secret. It has private keys.
 func (g *Generation) Wire() *projector.Snapshot { return g.wire }
 
+// expects reports whether a resource is needed, and the live data has yet to answer.
+func (g *Generation) expects(r ref) bool {
+	need := needOf(r.typ, r.name)
+	_, needed := g.Snapshot.Get(r.typ, need)
+	_, answered := g.wire.Get(r.typ, need)
+	return needed && !answered
+}
+
 // key tells targets apart: the same fingerprint targeted again is another attempt.
 type key struct {
 	generation  uint64
@@ -47,6 +55,7 @@ type builder struct {
 	bind     netip.Addr // see Options.Bind
 	snapshot *projector.Snapshot
 	live     *projector.Snapshot // all answers, under the types of their needs
+	read     *projector.Snapshot // has the needs that the live data was told of; see Cache.ChangedNeeds
 	// missing are the needs that are known to have no answer. An Envoy that asks is
 	// told that there is no such resource: it would wait for one, and serve nothing
 	// new meanwhile. What it has under that name it keeps.
@@ -65,7 +74,7 @@ type builder struct {
 func newBuilder(bind netip.Addr) *builder {
 	empty := projector.EmptySnapshot()
 	return &builder{
-		bind: bind, snapshot: empty, live: empty, wire: empty, missing: map[ref]struct{}{},
+		bind: bind, snapshot: empty, live: empty, read: empty, wire: empty, missing: map[ref]struct{}{},
 		subscribed: map[ref][]subscription{},
 		byNeed:     map[string]map[string]bool{},
 		byContext:  map[string]map[string]bool{},
@@ -94,7 +103,7 @@ func (b *builder) turn(snapshot *projector.Snapshot, live []projector.Update) {
 		frontsChanged = frontsChanged || u.Type == projector.Listeners || u.Type == projector.Scopes
 		switch u.Type {
 		case projector.EndpointNeeds, projector.SecretNeeds, projector.Routes, projector.Scopes:
-			if u.Resource == nil {
+			if _, read := b.read.Get(u.Type, u.Name); u.Resource == nil && !read {
 				delete(b.missing, ref{u.Type, u.Name})
 			}
 			touch(ref{u.Type, u.Name})
@@ -139,12 +148,7 @@ func (b *builder) answer(n ref) projector.Update {
 	need := ref{n.typ, needOf(n.typ, n.name)}
 	r, ok := b.snapshot.Get(need.typ, need.name)
 	if ok && n.typ != projector.Routes && n.typ != projector.Scopes {
-		if r, ok = b.live.Get(need.typ, need.name); !ok {
-			_, ok = b.missing[need]
-			r = projector.NewResource(n.name, nil)
-		} else if n != need {
-			r = envoy.RenameSecret(r, n.name)
-		}
+		r, ok = b.liveData(n)
 	}
 	var by []ledger.Digest
 	for _, s := range b.subscribed[n] {
@@ -163,6 +167,20 @@ func (b *builder) answer(n ref) projector.Update {
 	}
 	u.Resource = &r
 	return u
+}
+
+// liveData returns the answer for a name that is subscribed to, whether or not the snapshot needs it.
+func (b *builder) liveData(n ref) (projector.Resource, bool) {
+	need := ref{n.typ, needOf(n.typ, n.name)}
+	r, ok := b.live.Get(need.typ, need.name)
+	if !ok {
+		_, ok = b.missing[need]
+		return projector.NewResource(n.name, nil), ok
+	}
+	if n != need {
+		r = envoy.RenameSecret(r, n.name)
+	}
+	return r, true
 }
 
 // subscribe takes the subscriptions of a changed upstream or listener, and

@@ -72,6 +72,8 @@ type lane struct {
 	at *projector.Snapshot
 	// owed has the names that must be sent regardless of their version.
 	owed map[string]struct{}
+	// expected has the names that are owed as soon as the live data answers, even if no newer target needs them.
+	expected map[string]struct{}
 	// backlog is empty except for secrets.
 	backlog backlog
 	// lingering has the names that the client has and that must be removed.
@@ -89,9 +91,6 @@ type lane struct {
 	// greeting means that the client subscribed to everything and has nothing. It waits for a first
 	// response, so it must get one even if that is empty.
 	greeting bool
-	// unanswered is the rest of first: the versions of needed resources for which the live data has
-	// no answer yet. They are unknown, not deleted.
-	unanswered map[string]string
 	// sent has the unanswered responses, oldest first.
 	sent []*response
 	// acked is the last acknowledged generation, or nil if there is none.
@@ -232,9 +231,8 @@ func (s *Stream) OnStreamDeltaRequest(_ int64, req *discovery.DeltaDiscoveryRequ
 			s.cache.opts.OnConnect(s.node, len(req.GetInitialResourceVersions()) == 0)
 		}
 	}
-	if !s.resumed && len(req.GetInitialResourceVersions()) > 0 {
+	if len(req.GetInitialResourceVersions()) > 0 {
 		s.resumed = true
-		s.waitForUpstreams()
 	}
 	t, ok := typeOf(req.GetTypeUrl())
 	if !ok || req.GetResponseNonce() == "" {
@@ -259,21 +257,6 @@ func (s *Stream) OnStreamDeltaRequest(_ int64, req *discovery.DeltaDiscoveryRequ
 		l.acked = r.to
 	}
 	return nil
-}
-
-// waitForUpstreams begins the time for which routes wait for upstreams that are warming.
-func (s *Stream) waitForUpstreams() {
-	s.rest()
-	s.timer = time.AfterFunc(s.cache.opts.WarmLimit, s.overdue)
-}
-
-// rest stops the wait for the upstreams.
-func (s *Stream) rest() {
-	if s.timer != nil {
-		s.timer.Stop()
-		s.timer = nil
-	}
-	s.waited = false
 }
 
 // maxNamed is the maximum number of resources that a result names.
@@ -373,6 +356,7 @@ func (s *Stream) CreateDeltaWatch(req *gcp.DeltaRequest, sub gcp.Subscription, c
 	}
 	for _, name := range req.GetResourceNamesUnsubscribe() {
 		delete(l.owed, name)
+		delete(l.expected, name)
 		delete(l.lingering, name)
 		delete(l.refused, name)
 		if sub.IsWildcard() && name != "*" {
@@ -473,6 +457,7 @@ func (s *Stream) facts(want *Generation) Facts {
 		if l.watch != nil && !l.started {
 			l.start(s.towards(l, want))
 		}
+		s.oweExpected(l, to)
 		if len(l.early) > 0 && !s.precedes(l, to) {
 			for name := range l.early {
 				if l.typ == projector.SecretNeeds {
@@ -496,7 +481,7 @@ func (s *Stream) facts(want *Generation) Facts {
 		}
 	}
 	if s.awaits(projector.Upstreams) {
-		// An Envoy does not ask for upstreams while some are warming. That counts as a missing answer.
+		// An Envoy does not ask for upstreams while some are warming. Routes wait, because it may lack theirs.
 		f.Lanes[projector.Upstreams] = Lane{Open: true}
 	}
 	f.Resubscribing = s.awaits(projector.Listeners) || s.awaits(projector.Scopes) || s.awaits(projector.Routes)
@@ -565,19 +550,10 @@ func (l *lane) start(g *Generation) {
 			l.owe(name) // it may be in the generation that the client still has
 		}
 	}
-	for name, v := range first {
-		if _, ok := to.Get(l.typ, name); ok {
-			continue
-		}
-		if _, needed := g.Snapshot.Get(l.typ, needOf(l.typ, name)); !needed {
+	for name := range first {
+		if _, ok := to.Get(l.typ, name); !ok && !g.expects(ref{l.typ, name}) {
 			l.linger(name)
-			continue
 		}
-		if l.unanswered == nil {
-			l.unanswered = map[string]string{}
-		}
-		l.unanswered[name] = v
-		delete(l.owed, name)
 	}
 }
 
@@ -614,12 +590,6 @@ func (s *Stream) send(x Send, want *Generation) {
 		if !all && !l.subscribes(c.name) {
 			continue
 		}
-		if had, ok := l.unanswered[c.name]; ok {
-			delete(l.unanswered, c.name)
-			if r, _ := to.wire.Get(l.typ, c.name); version(r.Version) == had {
-				continue
-			}
-		}
 		switch {
 		case all:
 			names = append(names, c.name)
@@ -649,6 +619,7 @@ func (s *Stream) send(x Send, want *Generation) {
 		}
 		r, ok := s.lookUp(l, to.wire, name)
 		if !ok {
+			s.expect(l, name)
 			continue // requested before it exists; it is sent once it does
 		}
 		if early {
@@ -684,32 +655,7 @@ func (s *Stream) send(x Send, want *Generation) {
 		s.lanes[x.typ].owe(x.name)
 	}
 	if l.typ == projector.Upstreams {
-		s.waitForUpstreams()
-	}
-}
-
-// lookUp returns a resource of a set. Live data that the set lacks may belong to the generation that
-// upstreams and listeners are still moving to.
-func (s *Stream) lookUp(l *lane, set *projector.Snapshot, name string) (projector.Resource, bool) {
-	r, ok := set.Get(l.typ, name)
-	if !ok && l.live() {
-		return s.target.wire.Get(l.typ, name)
-	}
-	return r, ok
-}
-
-// overdue stops the wait for upstreams that do not finish warming.
-func (s *Stream) overdue() {
-	s.mu.Lock()
-	upstreams := &s.lanes[projector.Upstreams]
-	late := !s.closed && (len(upstreams.sent) > 0 || !upstreams.open)
-	if late {
-		s.waited = true
-		s.cache.opts.Log.Warn("upstreams are still warming; sending routes without waiting longer", slog.String("node", s.node))
-	}
-	s.mu.Unlock()
-	if late {
-		s.advance()
+		s.warm(d.endpoints)
 	}
 }
 

@@ -71,6 +71,16 @@ func subscriptionsOf(t projector.ResourceType, r projector.Resource) (out []subs
 	return out
 }
 
+// endpointsOf returns the names of the endpoint sets that an upstream subscribes to.
+func endpointsOf(upstream projector.Resource) (names []string) {
+	for _, s := range subscriptionsOf(projector.Upstreams, upstream) {
+		if s.typ == projector.EndpointNeeds {
+			names = append(names, s.name)
+		}
+	}
+	return names
+}
+
 // tlsContext is the part of a transport socket that speaks TLS.
 type tlsContext struct {
 	common     *tlsv3.CommonTlsContext // nil: it does not

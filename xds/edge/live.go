@@ -99,15 +99,14 @@ func (s *Server) restoreLive(data *live.Data) error {
 
 // followNeeds tells the live data what the served snapshots need, until ctx ends.
 func (s *Server) followNeeds(ctx context.Context) {
-	last := projector.EmptySnapshot()
+	tick := time.NewTicker(forgetPeriod)
+	defer tick.Stop()
 	for {
-		gen, changed := s.Cache().Current()
-		if gen != nil && gen.Snapshot.Fingerprint() != last.Fingerprint() {
-			updates := projector.Diff(last, gen.Snapshot)
-			last = gen.Snapshot
+		_, changed := s.Cache().Current()
+		if updates := s.Cache().ChangedNeeds(); len(updates) > 0 {
 			s.updateLive(ctx, func(d *live.Data) {
 				if err := d.UpdateNeeds(updates); err != nil {
-					s.cfg.Log.ErrorContext(ctx, "cannot read the needs of a snapshot", slog.String("fingerprint", gen.Snapshot.Fingerprint().Short()), slog.Any("err", err))
+					s.cfg.Log.ErrorContext(ctx, "cannot read the needs of a snapshot", slog.Any("err", err))
 				}
 			})
 		}
@@ -115,6 +114,7 @@ func (s *Server) followNeeds(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-changed:
+		case <-tick.C:
 		}
 	}
 }

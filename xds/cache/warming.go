@@ -1,0 +1,78 @@
+package cache
+
+import (
+	"log/slog"
+	"time"
+
+	"github.com/chancery-dev/chancery/projector"
+)
+
+// warm notes that upstreams with the given endpoint sets were sent. An Envoy warms each until its
+// endpoints arrive, even if it was sent the same endpoints before.
+func (s *Stream) warm(endpoints []string) {
+	if l := &s.lanes[projector.EndpointNeeds]; l.open {
+		for _, name := range endpoints {
+			l.owe(name)
+		}
+	}
+	s.rest()
+	s.timer = time.AfterFunc(s.cache.opts.WarmLimit, s.overdue)
+}
+
+// expect notes that the client waits for a resource, if that is live data which the target needs.
+func (s *Stream) expect(l *lane, name string) {
+	if !s.target.expects(ref{l.typ, name}) {
+		return
+	}
+	if l.expected == nil {
+		l.expected = map[string]struct{}{}
+	}
+	l.expected[name] = struct{}{}
+}
+
+// oweExpected owes the expected names that have an answer now.
+func (s *Stream) oweExpected(l *lane, set *projector.Snapshot) {
+	for name := range l.expected {
+		if _, ok := s.lookUp(l, set, name); ok {
+			delete(l.expected, name)
+			l.owe(name)
+		}
+	}
+}
+
+// lookUp returns a resource of a set. Live data that the set lacks may belong to the target that
+// upstreams and listeners are still moving to, or to an upstream that was warming when the last stream broke.
+func (s *Stream) lookUp(l *lane, set *projector.Snapshot, name string) (projector.Resource, bool) {
+	r, ok := set.Get(l.typ, name)
+	if ok || !l.live() {
+		return r, ok
+	}
+	warming := l.typ == projector.EndpointNeeds && s.awaits(projector.Upstreams)
+	if warming || s.target.expects(ref{l.typ, name}) {
+		return s.cache.answerFor(ref{l.typ, name})
+	}
+	return s.target.wire.Get(l.typ, name)
+}
+
+// rest stops the wait for the upstreams.
+func (s *Stream) rest() {
+	if s.timer != nil {
+		s.timer.Stop()
+		s.timer = nil
+	}
+	s.waited = false
+}
+
+// overdue stops the wait for upstreams that do not finish warming.
+func (s *Stream) overdue() {
+	s.mu.Lock()
+	late := !s.closed && len(s.lanes[projector.Upstreams].sent) > 0
+	if late {
+		s.waited = true
+		s.cache.opts.Log.Warn("upstreams are still warming; sending routes without waiting longer", slog.String("node", s.node))
+	}
+	s.mu.Unlock()
+	if late {
+		s.advance()
+	}
+}
