@@ -110,3 +110,65 @@ func search(t *testing.T, all, bad []rollout.Suspect) (trials int) {
 	}
 	return trials
 }
+
+// threeGroups returns a search with one suspect of each of three tenants, and a function that begins the next trial.
+func threeGroups(now *time.Time) (s *rollout.Search, all []rollout.Suspect, next func() rollout.Suspect) {
+	s = &rollout.Search{}
+	for _, name := range []string{"a", "b", "c"} {
+		suspect := rollout.Suspect{Key: ledger.ObjectKey{Name: name}, Tenant: name}
+		all = append(all, suspect)
+		s.Failed([]rollout.Suspect{suspect}, rollout.Failure{At: *now}, 0)
+	}
+	return s, all, func() rollout.Suspect {
+		*now = now.Add(time.Minute)
+		s.Update(unexposed, func(ledger.ObjectKey, rollout.Failure) bool { return true }, *now)
+		return all[slices.IndexFunc(all, func(c rollout.Suspect) bool { return s.OnTrial(c.Key) })]
+	}
+}
+
+func unexposed(ledger.ObjectKey, rollout.Failure) rollout.Exposure { return rollout.Unexposed }
+
+func TestSuspectsThatCannotMoveTakeTurns(t *testing.T) {
+	now := time.Unix(1e9, 0)
+	s, all, next := threeGroups(&now)
+	for _, want := range slices.Concat(all, all) {
+		if got := next(); got != want {
+			t.Fatalf("%s is on trial, want %s", got.Tenant, want.Tenant)
+		}
+		s.Skip(unexposed, now)
+	}
+}
+
+func TestATrialThatFailsBesideAnotherIsRepeatedAlone(t *testing.T) {
+	now := time.Unix(1e9, 0)
+	s, _, next := threeGroups(&now)
+	waiting := next() // it stays in the canary, and waits for an approval
+	s.Skip(unexposed, now)
+	bad := next()
+	if _, found := s.Failed([]rollout.Suspect{waiting, bad}, rollout.Failure{At: now}, 0); found {
+		t.Fatal("one of two suspects is blamed")
+	}
+	if got := next(); got != bad {
+		t.Errorf("%s is on trial, want %s", got.Tenant, bad.Tenant)
+	}
+}
+
+func TestSuspectsThatFailOnlyTogether(t *testing.T) {
+	now := time.Unix(1e9, 0)
+	s, all, next := threeGroups(&now)
+	inCanary := map[rollout.Suspect]bool{}
+	for range 50 {
+		inCanary[next()] = true
+		if !inCanary[all[0]] || !inCanary[all[1]] {
+			s.Skip(unexposed, now)
+			continue
+		}
+		inCanary[all[0]], inCanary[all[1]] = false, false
+		if _, found := s.Failed(all[:2], rollout.Failure{At: now}, 0); found {
+			break
+		}
+	}
+	if s.Len() != 2 || !inCanary[all[2]] {
+		t.Errorf("%d of 3 suspects are left, and the third was tried = %t", s.Len(), inCanary[all[2]])
+	}
+}

@@ -21,7 +21,10 @@ type Search struct {
 	groups []*group // those of one tenant are in the order in which they must be tried
 	of     map[ledger.ObjectKey]*group
 	trial  *group // nil for none
-	calmAt time.Time
+	// retry has failed its trial beside other suspects. These have left the rings, so it is tried next, and alone.
+	retry      *group
+	narrowedAt time.Time // when a group was last halved or blamed
+	calmAt     time.Time
 }
 
 // Suspect is a change that may have caused a failure.
@@ -41,21 +44,22 @@ type Failure struct {
 }
 
 type group struct {
-	suspects []Suspect
-	failure  Failure
-	halved   int              // how often it, or what it comes from, failed with changes of its tenant only
-	excused  int              // how often it has failed beside changes that were not suspects, which may have been the cause
-	skipped  int              // how often it could not be rolled out
-	after    time.Time        // no trial begins before
-	needs    ledger.ObjectKey // no trial begins while this is a suspect
+	suspects  []Suspect
+	failure   Failure
+	halved    int              // how often it, or what it comes from, failed with changes of its tenant only
+	excused   int              // how often it has failed beside other changes, which may have been the cause
+	skipped   int              // how often it could not be rolled out
+	skippedAt time.Time        // when that happened last
+	needs     ledger.ObjectKey // no trial begins while this is a suspect
 }
 
-// maxExcuses is how often a single suspect may fail beside new changes. In a busy fleet it would otherwise never fail alone.
+// maxExcuses is how often a group may fail beside other changes. In a busy fleet it would otherwise never fail alone.
 const maxExcuses = 3
 
 // Failed takes the changes that were exposed to a failure, each tenant's in the order in which they can be applied. No
 // trial begins for the time calm. ok is true if the culprit is found.
 func (s *Search) Failed(changes []Suspect, f Failure, calm time.Duration) (culprit ledger.ObjectKey, ok bool) {
+	trial := s.trial
 	s.trial, s.calmAt = nil, f.At.Add(calm)
 	var fresh []Suspect
 	var involved []*group
@@ -74,13 +78,21 @@ func (s *Search) Failed(changes []Suspect, f Failure, calm time.Duration) (culpr
 	s.insert(len(s.groups), group{failure: f}, fresh)
 	g := involved[0]
 	if len(involved) > 1 {
-		return culprit, false
+		if !slices.Contains(involved, trial) {
+			return culprit, false
+		}
+		if g = trial; g.excused < maxExcuses {
+			g.excused++
+			s.retry = g
+			return culprit, false
+		}
 	}
 	if len(g.suspects) == 1 && len(fresh) > 0 && g.excused < maxExcuses {
 		g.excused++
 		return culprit, false
 	}
 
+	s.narrowedAt = f.At
 	i := slices.Index(s.groups, g)
 	s.groups = slices.Delete(s.groups, i, i+1)
 	if len(g.suspects) == 1 {
@@ -182,6 +194,28 @@ func (s *Search) Update(
 	if now.Before(s.calmAt) {
 		return changed
 	}
+	ready := slices.DeleteFunc(slices.Clone(s.groups), func(g *group) bool {
+		return g.skipped > 0 && now.Sub(g.skippedAt) < skipFor || !may(g) || s.Suspects(g.needs)
+	})
+	if len(ready) == 0 {
+		return changed
+	}
+	s.trial, s.retry = s.first(ready), nil
+	return true
+}
+
+// first returns the group whose turn it is.
+func (s *Search) first(ready []*group) *group {
+	if slices.Contains(ready, s.retry) {
+		return s.retry
+	}
+	// A group that was skipped goes to the end of the queue, until the search makes progress.
+	queued := func(g *group) time.Time {
+		if g.skippedAt.After(s.narrowedAt) {
+			return g.skippedAt
+		}
+		return s.narrowedAt
+	}
 	// A tenant with many bad changes has its turn after others.
 	halved := map[string]int{}
 	for _, g := range s.groups {
@@ -193,13 +227,9 @@ func (s *Search) Update(
 		}
 		return halved[g.suspects[0].Tenant]
 	}
-	for _, g := range s.groups {
-		ready := !now.Before(g.after) && may(g) && !s.Suspects(g.needs)
-		if ready && (s.trial == nil || rank(g) < rank(s.trial)) {
-			s.trial = g
-		}
-	}
-	return changed || s.trial != nil
+	return slices.MinFunc(ready, func(a, b *group) int {
+		return cmp.Or(queued(a).Compare(queued(b)), rank(a)-rank(b))
+	})
 }
 
 // skipFor is how long a group that could not be rolled out leaves the trial to others.
@@ -215,7 +245,7 @@ func (s *Search) Skip(exposure func(ledger.ObjectKey, Failure) Exposure, now tim
 		return
 	}
 	g.skipped++
-	g.after, s.trial = now.Add(skipFor), nil
+	g.skippedAt, s.trial = now, nil
 }
 
 // Suspects reports whether a change is a suspect.
