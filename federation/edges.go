@@ -286,9 +286,8 @@ func missingEdges(edges map[string]SeenEdge, now time.Time) []SeenEdge {
 // behind, and the others go on without it. The target is refused if there are no others.
 func Tally(h projector.Target, edges map[string]SeenEdge, now time.Time) Answers {
 	a := Answers{Generation: h.Generation}
-	var nack *projector.EnvoyResult // the first
-	behind, others := 0, false
-	accepted, refused := map[projector.Fingerprint]bool{}, map[projector.Fingerprint]bool{}
+	var nack, lastNack *projector.EnvoyResult // the first of all, and the first of the last ring's snapshot
+	behind, others, lastServed := 0, false, false
 	refusing, away := map[string]bool{}, map[string]bool{} // identities
 	for _, e := range edges {
 		switch {
@@ -303,15 +302,18 @@ func Tally(h projector.Target, edges map[string]SeenEdge, now time.Time) Answers
 			switch {
 			case n.served(h):
 				a.Served++
-				others, accepted[snapshot] = true, true
+				others = true
+				lastServed = lastServed || snapshot == h.Fingerprint
 			case n.Generation == h.Generation && n.Kind == projector.Nacked:
 				behind++
-				refusing[IdentityOf(e.Edge)], refused[snapshot] = true, true
-				if nack == nil || n.Node < nack.Node {
-					nack = &projector.EnvoyResult{
-						Fleet: h.Fleet, Edge: e.Edge, Node: n.Node, Kind: n.Kind, Generation: h.Generation,
-						Fingerprint: snapshot, Type: n.Type, Resources: n.Resources, Message: n.Message,
-					}
+				refusing[IdentityOf(e.Edge)] = true
+				refusal := &projector.EnvoyResult{
+					Fleet: h.Fleet, Edge: e.Edge, Node: n.Node, Kind: n.Kind, Generation: h.Generation,
+					Fingerprint: snapshot, Type: n.Type, Resources: n.Resources, Message: n.Message,
+				}
+				nack = firstRefusal(nack, refusal)
+				if snapshot == h.Fingerprint {
+					lastNack = firstRefusal(lastNack, refusal)
 				}
 			case now.Sub(e.Current) >= EdgePatience:
 				behind++
@@ -331,10 +333,18 @@ func Tally(h projector.Target, edges map[string]SeenEdge, now time.Time) Answers
 	if others {
 		a.Behind = behind
 	} else {
-		a.Nack = nack
+		a.Nack = cmp.Or(lastNack, nack)
 	}
-	a.LastRefused = refused[h.Fingerprint] && !accepted[h.Fingerprint]
+	a.LastRefused = lastNack != nil && !lastServed
 	slices.Sort(a.Edges)
 	a.Edges = a.Edges[:min(len(a.Edges), MaxProvers)]
+	return a
+}
+
+// firstRefusal returns the refusal whose node and edge sort first. a may be nil.
+func firstRefusal(a, b *projector.EnvoyResult) *projector.EnvoyResult {
+	if a == nil || cmp.Or(cmp.Compare(b.Node, a.Node), cmp.Compare(b.Edge, a.Edge)) < 0 {
+		return b
+	}
 	return a
 }

@@ -31,8 +31,10 @@ type Answers struct {
 }
 
 // Proven reports whether every connected Envoy was proved to serve the target, except for those that are
-// behind.
-func (a Answers) Proven() bool { return a.Served > 0 && a.Served+a.Behind >= a.Envoys && a.Nack == nil }
+// behind. What earlier rings serve does not outweigh a refusal by the last.
+func (a Answers) Proven() bool {
+	return a.Served > 0 && a.Served+a.Behind >= a.Envoys && a.Nack == nil && !a.LastRefused
+}
 
 // NextTarget returns the target that follows the present one, with one revision for all edges.
 func (f *FleetState) NextTarget(r *RevisionState, why string) projector.Target {

@@ -53,6 +53,16 @@ func TestTheCanaryDoesNotPromoteWhatTheLastRingRefuses(t *testing.T) {
 	}
 }
 
+func TestTheLastRingsOwnRefusalIsRecorded(t *testing.T) {
+	s := newScene()
+	s.beginRollout()
+	s.report(canaryEdge, federation.EnvoyStatus{Kind: projector.Nacked, Node: "a"}, 0)
+	s.report(lastEdge, federation.EnvoyStatus{Kind: projector.Nacked, Node: "b"}, 0)
+	if nack := s.edges.answers.Nack; nack == nil || nack.Edge != lastEdge {
+		t.Errorf("the refusal is %+v, want that of %s", nack, lastEdge)
+	}
+}
+
 // TestCrashesWhileTheLastRingIsEmpty: a rollout is suspected only if the Envoys did not crash without it.
 func TestCrashesWhileTheLastRingIsEmpty(t *testing.T) {
 	serves := federation.EnvoyStatus{Kind: projector.Served}

@@ -28,8 +28,7 @@ func (p *promotion) update(f *federation.FleetState, a federation.Answers, lengt
 	})
 	n := len(p.soaks)
 	switch {
-	case !f.Proven(a) || a.LastRefused: // what earlier rings serve does not outweigh that
-	case f.Promoted >= f.Since || n > 0 && p.soaks[n-1].target.Generation >= f.Since:
+	case !f.Proven(a) || f.Promoted >= f.Since || n > 0 && p.soaks[n-1].target.Generation >= f.Since:
 	case n > 0 && now.Sub(p.soaks[n-1].first) < length/2:
 		p.soaks[n-1].target, p.soaks[n-1].at = f.Target, now
 	default:
