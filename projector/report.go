@@ -49,6 +49,11 @@ type Finding struct {
 	WaitsFor string `json:"-"`
 }
 
+// Misses reports whether the finding says that a Secret of its object's cluster does not exist.
+func (f Finding) Misses(secret ledger.ObjectKey) bool {
+	return f.Code == CodeNoSecret && strings.Contains(f.Message, "Secret "+secret.Namespace+"/"+secret.Name+" ")
+}
+
 // ObjectReport is the compiler's report on one object.
 type ObjectReport struct {
 	Object   ledger.ObjectKey `json:"object"`

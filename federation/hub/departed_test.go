@@ -236,16 +236,47 @@ func TestASecretThatComesBackBesideARefusedChange(t *testing.T) {
 	defer stop()
 	w.wait(h, "the refused object to be found", func(i hub.Inside) bool { return len(i.Fleet.Refused) == 1 && inSync(i) })
 	w.change(h, "/three/", false)
+	w.alwaysHad("shop", before)
+	w.replays(h)
+}
 
+// alwaysHad checks that all targets but the first few have a Host.
+func (w *world) alwaysHad(host string, before int) {
+	w.t.Helper()
 	for _, a := range w.announcements()[before:] {
 		s, err := w.snapshots.Get(a.Target.Fingerprint)
 		if err != nil {
-			t.Fatal(err)
+			w.t.Fatal(err)
 		}
-		hasHost := func(r projector.Resource) bool { return strings.Contains(string(r.Bytes), "shop.example.com") }
-		if !slices.ContainsFunc(slices.Collect(s.All(projector.Listeners)), hasHost) {
-			t.Errorf("r%d has lost the Host", a.Target.Revision)
+		if !hasHost(s, host) {
+			w.t.Errorf("r%d has lost the Host", a.Target.Revision)
 		}
 	}
-	w.replays(h)
+}
+
+func hasHost(s *projector.Snapshot, name string) bool {
+	return slices.ContainsFunc(slices.Collect(s.All(projector.Listeners)), func(r projector.Resource) bool {
+		return strings.Contains(string(r.Bytes), name+".example.com")
+	})
+}
+
+// TestASecretThatComesBackForARefusedHost: the Host was added while the Secret was gone, so no Envoy has seen it.
+func TestASecretThatComesBackForARefusedHost(t *testing.T) {
+	w := newWorld(t)
+	h, stop := w.startRefusing(func(s *projector.Snapshot) bool { return hasHost(s, "late") })
+	defer stop()
+	w.secured(h)
+	w.remove(certKey)
+	w.host("late")
+	w.change(h, "/two/", true)
+	w.wait(h, "r of /two/ to be good", newestGood)
+	before := len(w.announcements())
+	w.secretWith("renewed")
+	w.wait(h, "the Host alone to be blamed", func(i hub.Inside) bool {
+		_, blamed := i.Fleet.Refused[key("Host", "late")]
+		return blamed && len(i.Fleet.Refused) == 1 && inSync(i)
+	})
+	w.change(h, "/three/", false)
+	w.wait(h, "r of /three/ to be good", newestGood)
+	w.alwaysHad("shop", before)
 }

@@ -156,6 +156,24 @@ func (w *world) startWith(instance string, change func(*hub.Config)) (*hub.Hub, 
 	}
 }
 
+// startRefusing starts a hub without a validator, whose only Envoy refuses some snapshots.
+func (w *world) startRefusing(refuses func(*projector.Snapshot) bool) (*hub.Hub, func()) {
+	return w.startWith("a", func(c *hub.Config) {
+		c.Announce = func(s projector.SignedTarget) {
+			snapshot, err := w.snapshots.Get(s.Target.Fingerprint)
+			if err != nil || !refuses(snapshot) {
+				w.announced(s)
+				return
+			}
+			w.mu.Lock()
+			defer w.mu.Unlock()
+			w.status.Generation = s.Target.Generation
+			w.status.Envoys = []federation.EnvoyStatus{{Node: "envoy", Kind: projector.Nacked, Generation: s.Target.Generation, Type: projector.Listeners, Message: "cannot bind"}}
+			w.running[0].Status(w.status)
+		}
+	})
+}
+
 // announced is the edge: its one Envoy serves every target at once.
 func (w *world) announced(s projector.SignedTarget) {
 	w.mu.Lock()
@@ -610,20 +628,7 @@ func TestAnApprovalIsRolledBack(t *testing.T) {
 // That it is gone with the next change holds back nothing.
 func TestWhatWasRefusedIsNotMissed(t *testing.T) {
 	w := newWorld(t)
-	h, stop := w.startWith("a", func(c *hub.Config) {
-		c.Announce = func(s projector.SignedTarget) {
-			snapshot, err := w.snapshots.Get(s.Target.Fingerprint)
-			if err != nil || snapshot.Len(projector.Listeners) < 2 {
-				w.announced(s)
-				return
-			}
-			w.mu.Lock()
-			defer w.mu.Unlock()
-			w.status.Generation = s.Target.Generation
-			w.status.Envoys = []federation.EnvoyStatus{{Node: "envoy", Kind: projector.Nacked, Generation: s.Target.Generation, Type: projector.Listeners, Message: "cannot bind"}}
-			w.running[0].Status(w.status)
-		}
-	})
+	h, stop := w.startRefusing(func(s *projector.Snapshot) bool { return s.Len(projector.Listeners) > 1 })
 	defer stop()
 	w.sync(h)
 	w.wait(h, "r1 to be good", good(1))

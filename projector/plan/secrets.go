@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
@@ -83,7 +82,7 @@ func unknownSecrets(base, put []*projector.Object) map[string][]ledger.ObjectKey
 
 // misses reports whether the finding says that a Secret does not exist.
 func (r Remark) misses(secret ledger.ObjectKey) bool {
-	return r.Code == projector.CodeNoSecret && strings.Contains(r.Message, "Secret "+secret.Namespace+"/"+secret.Name+" ")
+	return projector.Finding{Code: r.Code, Message: r.Message}.Misses(secret)
 }
 
 func unknownRemark(path string, secret ledger.ObjectKey) Remark {
