@@ -138,8 +138,8 @@ func (c *Core) skipTrials() {
 	}
 	if rings, err := c.rings(); err == nil { // the next pass reports the error
 		validator, edges := c.exposures(c.wanted(), rings)
-		c.atValidator.Skip(validator, c.now)
-		c.atEdges.Skip(edges, c.now)
+		c.atValidator.SkipTrial(validator, c.now)
+		c.atEdges.SkipTrial(edges, c.now)
 	}
 }
 

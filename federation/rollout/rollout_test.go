@@ -135,7 +135,7 @@ func TestSuspectsThatCannotMoveTakeTurns(t *testing.T) {
 		if got := next(); got != want {
 			t.Fatalf("%s is on trial, want %s", got.Tenant, want.Tenant)
 		}
-		s.Skip(unexposed, now)
+		s.SkipTrial(unexposed, now)
 	}
 }
 
@@ -143,7 +143,7 @@ func TestATrialThatFailsBesideAnotherIsRepeatedAlone(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	s, _, next := threeGroups(&now)
 	waiting := next() // it stays in the canary, and waits for an approval
-	s.Skip(unexposed, now)
+	s.SkipTrial(unexposed, now)
 	bad := next()
 	if _, found := s.Failed([]rollout.Suspect{waiting, bad}, rollout.Failure{At: now}, 0); found {
 		t.Fatal("one of two suspects is blamed")
@@ -160,7 +160,7 @@ func TestSuspectsThatFailOnlyTogether(t *testing.T) {
 	for range 50 {
 		inCanary[next()] = true
 		if !inCanary[all[0]] || !inCanary[all[1]] {
-			s.Skip(unexposed, now)
+			s.SkipTrial(unexposed, now)
 			continue
 		}
 		inCanary[all[0]], inCanary[all[1]] = false, false

@@ -238,8 +238,8 @@ const skipFor = time.Second
 // stuckAfter is how often a trial is skipped before it no longer waits for the changes that it needs.
 const stuckAfter = 3
 
-// Skip ends the trial if none of its suspects is exposed, although they have had the chance.
-func (s *Search) Skip(exposure func(ledger.ObjectKey, Failure) Exposure, now time.Time) {
+// SkipTrial ends the trial if none of its suspects is exposed, although they have had the chance.
+func (s *Search) SkipTrial(exposure func(ledger.ObjectKey, Failure) Exposure, now time.Time) {
 	g := s.trial
 	if g == nil || slices.ContainsFunc(g.suspects, func(c Suspect) bool { return exposure(c.Key, g.failure) != Unexposed }) {
 		return
