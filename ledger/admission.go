@@ -97,6 +97,8 @@ type Admission struct {
 
 type admissionState struct {
 	Incarnation string `json:"incarnation,omitempty"`
+	// the incarnations before it, oldest first; clones share the slice
+	Replaced []string `json:"replaced,omitempty"`
 	// digest of the event that claimed the term
 	TermDigest Digest                       `json:"termdigest,omitzero"`
 	Hub        originState                  `json:"hub"` // progress of decisions; epochs are terms
@@ -151,6 +153,15 @@ func (a *Admission) Load(b []byte) error {
 
 // Incarnation returns the stream incarnation that the newest StreamBegun opened.
 func (a *Admission) Incarnation() string { return a.state.Incarnation }
+
+// maxReplaced is how many earlier incarnations an Admission remembers.
+const maxReplaced = 256
+
+// Replaced reports whether a later incarnation of the stream has replaced the given one. A stream with such an
+// incarnation was restored from a backup. Following it would set aside all records that came since.
+func (a *Admission) Replaced(incarnation string) bool {
+	return incarnation != a.state.Incarnation && slices.Contains(a.state.Replaced, incarnation)
+}
 
 // Progress says how many of a cluster's events are recorded.
 type Progress struct {
@@ -305,6 +316,10 @@ func (a *Admission) admitStream(e Event, size Position, root func() Digest) Admi
 	}
 	if have := root(); have != d.BaseRoot {
 		return Admitted{Outcome: Refuse, Halt: true, Event: e, Reason: fmt.Sprintf("stream begins on root %s, the ledger has %s at size %d", d.BaseRoot.Short(), have.Short(), size)}
+	}
+	if a.state.Incarnation != "" {
+		replaced := append(slices.Clone(a.state.Replaced), a.state.Incarnation)
+		a.state.Replaced = replaced[max(0, len(replaced)-maxReplaced):]
 	}
 	a.state.Incarnation = d.Incarnation
 	return Admitted{Outcome: Append, Event: e}

@@ -45,8 +45,8 @@ const (
 	// NotBegun: the stream's incarnation has not begun, as far as it was read. The decision-maker
 	// opens it with Bootstrap. If that happened long ago, this replica needs the ledger of another.
 	NotBegun
-	// StreamRegressed: the stream ends before the last message that this replica consumed, or has
-	// something else there. Renew it with Bootstrap and Renew.
+	// StreamRegressed: the stream ends before the last message that this replica consumed, has
+	// something else there, or is back at an earlier incarnation. Renew it with Bootstrap and Renew.
 	StreamRegressed
 	// MessagesMissing: messages that this replica has not consumed are gone from the stream. Either
 	// this replica gets the ledger of another, or the stream is renewed.
@@ -98,7 +98,7 @@ type FollowerOptions struct {
 	// stream, and whether the ledger has its beginning. Until it has, nothing is appended.
 	OnStream func(incarnation string, begun bool)
 	// OnLoss reports that events may be lost. The same loss is not reported again until something
-	// was consumed.
+	// was consumed, or the stream had another incarnation.
 	OnLoss func(Loss)
 	// Logger receives messages for the operator. Nil means slog.Default.
 	Logger *slog.Logger
@@ -211,13 +211,19 @@ func (f *Follower) report(l Loss) error {
 	return &lossError{l}
 }
 
+// announce calls OnStream. The loss of another incarnation no longer holds.
+func (f *Follower) announce(incarnation string, begun bool) {
+	f.lost = f.lost && f.loss.Incarnation == incarnation
+	f.o.OnStream(incarnation, begun)
+}
+
 // session is one reading of the stream, from the store's cursor until
 // something does not fit.
 type session struct {
 	incarnation string
 	begun       bool   // the ledger has the incarnation's StreamBegun
 	next        uint64 // stream sequence that must come; 0: any
-	readTo      uint64 // where the stream ended when the session began
+	readTo      uint64 // the last message in the stream when the session began; 0: it was empty
 	inlet       *inlet
 	reconnected chan nats.Status
 }
@@ -279,27 +285,30 @@ func (f *Follower) look(ctx context.Context, js jetstream.JetStream) (s session,
 	defer cancel()
 	stream, err := inspect(ctx, js)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
-		f.o.OnStream("", false)
+		f.announce("", false)
 		return s, 0, f.report(Loss{Kind: StreamMissing, Reason: "there is no stream " + StreamName})
 	}
 	if err != nil {
 		return s, 0, fmt.Errorf("inspect stream %s: %w", StreamName, err)
 	}
 	info, cur := stream.CachedInfo(), f.store.Cursor()
-	s = session{
-		incarnation: info.Config.Metadata[metaIncarnation],
-		readTo:      info.State.LastSeq,
+	s = session{incarnation: info.Config.Metadata[metaIncarnation]}
+	if info.State.Msgs > 0 {
+		s.readTo = info.State.LastSeq
 	}
 	s.begun = s.incarnation == f.store.Admission().Incarnation()
 	if s.incarnation == "" {
 		return s, 0, fmt.Errorf("inspect stream %s: %w: it has no incarnation", StreamName, ErrStreamSettings)
 	}
-	if cur.Incarnation != s.incarnation || !s.begun {
-		f.o.OnStream(s.incarnation, s.begun)
-		return s, 0, nil
-	}
 	lost := func(k LossKind, format string, args ...any) error {
 		return f.report(Loss{Kind: k, Incarnation: s.incarnation, Reason: fmt.Sprintf(format, args...)})
+	}
+	if f.store.Admission().Replaced(s.incarnation) {
+		return s, 0, lost(StreamRegressed, "it is back at an earlier incarnation")
+	}
+	if cur.Incarnation != s.incarnation || !s.begun {
+		f.announce(s.incarnation, s.begun)
+		return s, 0, nil
 	}
 	switch first, last := info.State.FirstSeq, info.State.LastSeq; {
 	case last < cur.StreamSeq:
@@ -316,7 +325,7 @@ func (f *Follower) look(ctx context.Context, js jetstream.JetStream) (s session,
 		}
 	}
 	s.next = cur.StreamSeq + 1
-	f.o.OnStream(s.incarnation, true)
+	f.announce(s.incarnation, true)
 	return s, cur.StreamSeq + 1, nil
 }
 
@@ -423,8 +432,17 @@ func (f *Follower) moved(ctx context.Context, js jetstream.JetStream, s session)
 		return errors.Is(err, jetstream.ErrStreamNotFound) // else the consumer tells
 	}
 	info, cur := stream.CachedInfo(), f.store.Cursor()
-	return info.Config.Metadata[metaIncarnation] != s.incarnation ||
-		cur.Incarnation == s.incarnation && (info.State.LastSeq < cur.StreamSeq || s.begun && info.State.FirstSeq > cur.StreamSeq+1)
+	first, last := info.State.FirstSeq, info.State.LastSeq
+	switch {
+	case info.Config.Metadata[metaIncarnation] != s.incarnation:
+		return true
+	case cur.Incarnation == s.incarnation && last < cur.StreamSeq:
+		return true
+	case s.begun:
+		return cur.Incarnation == s.incarnation && first > cur.StreamSeq+1
+	default: // the message that the session wants to reach is gone
+		return !f.caughtUp(s) && (s.readTo < first || s.readTo > last)
+	}
 }
 
 // commit appends a batch and tells what became of it. again says that the
@@ -454,7 +472,7 @@ func (f *Follower) notify(s *session, results []ledger.Result) {
 	for _, r := range results {
 		if r.Event.Type == ledger.StreamBegun && r.Outcome == ledger.Append {
 			s.begun, f.lost = true, false
-			f.o.OnStream(s.incarnation, true)
+			f.announce(s.incarnation, true)
 			a := f.store.Admission()
 			for _, c := range a.Clusters() {
 				p, _ := a.Progress(c)

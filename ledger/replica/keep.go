@@ -171,6 +171,7 @@ func (k *keeper) step(ctx context.Context) (plan, error) {
 	if !k.isDue(p) {
 		return plan{}, nil
 	}
+	k.plan = nothing // to be repeated, it has to become due again
 	switch p.do {
 	case nothing:
 		return plan{}, nil
@@ -415,7 +416,8 @@ func (r *Replica) followerOptions(ctx context.Context) natsstream.FollowerOption
 	o.OnStream = func(incarnation string, begun bool) {
 		r.change(func() {
 			r.stream, r.begun = incarnation, begun
-			if begun && awaitsBeginning(r.loss) {
+			replaced := r.loss != nil && r.loss.Incarnation != incarnation
+			if replaced || begun && awaitsBeginning(r.loss) {
 				r.loss = nil
 			}
 		})

@@ -44,10 +44,17 @@ func Quorum(members []string, reports Reports) (best Mark, ok bool) {
 // Acknowledged returns how many records of a replica's ledger are acknowledged: the largest size at
 // which a majority of the members, including that replica, has the same root. If the replica's
 // ledger diverges from the majority's, the result does not go beyond the point where they diverge.
+//
+// A replica has no vote until the incarnation that it reads has begun in its ledger. Base may have counted
+// it already, and the records that it has fetched from a peer since may lie beyond that base. A single
+// member has no peer, and always votes.
 func Acknowledged(members []string, self string, reports Reports) ledger.Position {
 	own := reports[self]
 	agreeing := Reports{}
 	for name, r := range reports {
+		if len(members) > 1 && r.Stream != r.Begun {
+			continue
+		}
 		kept := Report{Replica: name}
 		for _, m := range r.all() {
 			if own.has(m) {

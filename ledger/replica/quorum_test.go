@@ -24,7 +24,7 @@ func (m model) root(name string, size ledger.Position) ledger.Digest {
 // sizes.
 func (m model) report(name string) replica.Report {
 	size := ledger.Position(len(m[name]))
-	r := replica.Report{Replica: name, Instance: name + "-1", Mark: replica.Mark{Size: size, Root: m.root(name, size)}}
+	r := replica.Report{Replica: name, Instance: name + "-1", Stream: "old", Begun: "old", Mark: replica.Mark{Size: size, Root: m.root(name, size)}}
 	for _, other := range m.names() {
 		if at := ledger.Position(len(m[other])); at < size && !slices.ContainsFunc(r.Marks, func(k replica.Mark) bool { return k.Size == at }) {
 			r.Marks = append(r.Marks, replica.Mark{Size: at, Root: m.root(name, at)})
@@ -242,6 +242,39 @@ func TestTheBaseHasWhatIsAcknowledged(t *testing.T) {
 			})
 			if !kept {
 				t.Fatalf("%v, known %v: the base %d does not have the %d records of %s that a majority holds", m, reports, base.Size, held, name)
+			}
+		}
+	})
+}
+
+// TestFetchingAcknowledgesNothingBeyondTheBase: replicas copy each other's ledgers after the base was
+// chosen, and before they read the beginning of the stream.
+func TestFetchingAcknowledgesNothingBeyondTheBase(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		m := drawModel(t)
+		names := m.names()
+		streams := map[string]string{}
+		for _, name := range names {
+			streams[name] = rapid.SampledFrom([]string{"new", "new", "old"}).Draw(t, name+" reads")
+		}
+		reports := func() replica.Reports {
+			out := m.reports()
+			for name, r := range out {
+				r.Stream = streams[name]
+				out[name] = r
+			}
+			return out
+		}
+		base, _, ok := replica.Base(names, reports(), "new")
+		if !ok {
+			return
+		}
+		for _, name := range names {
+			m[name] = m[rapid.SampledFrom(names).Draw(t, name+" copies")]
+		}
+		for _, name := range names {
+			if got := replica.Acknowledged(names, name, reports()); got > base.Size {
+				t.Fatalf("%s of %v, reading %v: acknowledged %d, the base is %d", name, m, streams, got, base.Size)
 			}
 		}
 	})

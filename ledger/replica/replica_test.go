@@ -318,6 +318,78 @@ func TestAStreamThatWasSetBackBeginsAnew(t *testing.T) {
 	})
 }
 
+// TestAStreamIsRenewedOnce: the loss that caused a renewal does not cause another.
+func TestAStreamIsRenewedOnce(t *testing.T) {
+	w, h, east := newWorld(t, "hub-0"), ledgertest.NewHub(), ledgertest.NewCollector("east")
+	w.start("hub-0")
+	w.begin(h, east)
+	n := w.nodes["hub-0"]
+	// With so many messages to skip, the replica finds the beginning before it misses it.
+	w.puts(east, 500)
+	w.equal(504)
+	n.stop()
+	b := w.backUp()
+	b.messages = b.messages[:500]
+	w.restore(b)
+	n.start()
+	w.equal(505)
+	w.leader()
+	if got := n.store.Size() - 504; got != 1 {
+		t.Errorf("%d incarnations began, want 1", got)
+	}
+}
+
+// TestAnEarlierIncarnationComesBack: NATS is restored from a backup that is older than the last renewal. The
+// ledgers do not go back to where that stream began.
+func TestAnEarlierIncarnationComesBack(t *testing.T) {
+	for _, members := range [][]string{{"hub-0"}, {"hub-0", "hub-1", "hub-2"}} {
+		t.Run(fmt.Sprint("replicas=", len(members)), func(t *testing.T) {
+			w, h, east := newWorld(t, members...), ledgertest.NewHub(), ledgertest.NewCollector("east")
+			w.start(members...)
+			w.begin(h, east)
+			w.puts(east, 10)
+			w.equal(14)
+			b := w.backUp()
+			w.deleteStream()
+			w.equal(15)
+			w.puts(east, 10)
+			w.equal(25)
+			want := w.nodes["hub-0"].mark()
+
+			for _, n := range w.running() {
+				n.stop()
+			}
+			w.restore(b)
+			w.start(members...)
+			w.until("a renewal, or a loss", func() bool { return w.leader().store.Size() != want.Size })
+			for _, n := range w.running() {
+				if root, err := n.store.Root(want.Size); err != nil || root != want.Root {
+					t.Fatalf("%s has lost acknowledged records: %v", n.name, err)
+				}
+			}
+			w.equal(want.Size + 1)
+		})
+	}
+}
+
+// TestAnEmptiedStreamIsOpened: the replica that created the stream did not open it, and its messages have expired.
+func TestAnEmptiedStreamIsOpened(t *testing.T) {
+	w := newWorld(t, "hub-0")
+	if _, err := natsstream.EnsureStream(t.Context(), w.conn, natsstream.StreamOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	w.puts(ledgertest.NewCollector("east"), 3)
+	st, err := js(w).Stream(t.Context(), natsstream.StreamName)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := st.Purge(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	w.start("hub-0")
+	w.equal(1)
+}
+
 // TestWhatTwoHaveReadIsGone: the stream was set back and filled again to where two
 // of three had read, before they looked, and the message that they read last is in
 // its place. The third, which decides, has read all that there is and misses what
@@ -333,7 +405,9 @@ func TestWhatTwoHaveReadIsGone(t *testing.T) {
 	w.equal(24)
 	w.nodes["hub-0"].stop()
 	w.nodes["hub-1"].stop()
-	w.refill(24, 20)
+	b := w.backUp()
+	b.messages[19] = b.messages[18]
+	w.restore(b)
 	w.start("hub-2")
 	w.until("the lease", w.nodes["hub-2"].lease.Leading)
 	w.start("hub-0", "hub-1")
@@ -342,29 +416,41 @@ func TestWhatTwoHaveReadIsGone(t *testing.T) {
 	w.equal(25)
 }
 
-// refill makes the stream anew under the same incarnation, of what it holds up to
-// a message, with that before instead of the one that is gone.
-func (w *world) refill(to, gone uint64) {
+// backup is a copy of the stream.
+type backup struct {
+	config   jetstream.StreamConfig
+	messages []*nats.Msg
+}
+
+// backUp copies the stream. It returns nil if there is none.
+func (w *world) backUp() *backup {
 	w.t.Helper()
 	st, err := js(w).Stream(w.t.Context(), natsstream.StreamName)
+	if errors.Is(err, jetstream.ErrStreamNotFound) {
+		return nil
+	}
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	var messages []*nats.Msg
-	for pos := uint64(1); pos <= to; pos++ {
-		from := pos
-		if pos == gone {
-			from--
-		}
-		m, err := st.GetMsg(w.t.Context(), from)
+	info := st.CachedInfo()
+	b := &backup{config: info.Config}
+	b.config.FirstSeq = info.State.FirstSeq
+	for i := range info.State.Msgs {
+		m, err := st.GetMsg(w.t.Context(), info.State.FirstSeq+i)
 		if err != nil {
 			w.t.Fatal(err)
 		}
 		m.Header.Del(jetstream.MsgIDHeader)
-		messages = append(messages, &nats.Msg{Subject: m.Subject, Header: m.Header, Data: m.Data})
+		b.messages = append(b.messages, &nats.Msg{Subject: m.Subject, Header: m.Header, Data: m.Data})
 	}
-	w.remake(st.CachedInfo().Config)
-	for _, m := range messages {
+	return b
+}
+
+// restore replaces the stream with a backup.
+func (w *world) restore(b *backup) {
+	w.t.Helper()
+	w.remake(b.config)
+	for _, m := range b.messages {
 		if _, err := js(w).PublishMsg(w.t.Context(), m); err != nil {
 			w.t.Fatal(err)
 		}

@@ -86,7 +86,7 @@ func (n *node) takeAsked(c ledger.ClusterName) (uint64, bool) {
 }
 
 // TestNoAcknowledgedEventIsLost runs seeded schedules in which replicas are
-// stopped and lose their disks, the stream is deleted, set back and cut, and
+// stopped and lose their disks, the stream is deleted, set back, cut and restored from a backup, and
 // events go on coming. However they end, all replicas have one ledger with every
 // event once; and what a collector was told is recorded stays recorded. At most
 // one of three replicas is without its records at a time: more is a lost
@@ -110,6 +110,7 @@ func runSchedule(t *testing.T, seed uint64) {
 			time.Sleep(5 * time.Millisecond)
 		}
 	}
+	saved := w.backUp()
 	for range 14 {
 		n := w.nodes[w.members[rnd.IntN(len(w.members))]]
 		switch rnd.IntN(10) {
@@ -132,9 +133,7 @@ func runSchedule(t *testing.T, seed uint64) {
 			}
 		case 3:
 			t.Log("delete the stream")
-			if err := js(w).DeleteStream(t.Context(), natsstream.StreamName); err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) {
-				t.Fatal(err)
-			}
+			w.deleteStream()
 		case 4:
 			t.Log("cut the stream")
 			if st, err := js(w).Stream(t.Context(), natsstream.StreamName); err == nil {
@@ -145,6 +144,14 @@ func runSchedule(t *testing.T, seed uint64) {
 		case 5:
 			t.Log("set the stream back")
 			w.setBack()
+		case 6:
+			t.Log("restore the stream")
+			w.restore(saved)
+		case 7:
+			if b := w.backUp(); b != nil {
+				t.Log("back the stream up")
+				saved = b
+			}
 		default:
 		}
 		for range rnd.IntN(25) {

@@ -256,7 +256,7 @@ func (w *world) until(what string, ok func() bool) {
 
 func (w *world) deleteStream() {
 	w.t.Helper()
-	if err := js(w).DeleteStream(w.t.Context(), natsstream.StreamName); err != nil {
+	if err := natsstream.DeleteStream(w.t.Context(), w.conn); err != nil {
 		w.t.Fatal(err)
 	}
 }
