@@ -593,6 +593,32 @@ func TestRefusal(t *testing.T) {
 	}
 }
 
+// TestTheLastGoodGenerationGetsItsEndpoints: only that generation has the upstream.
+func TestTheLastGoodGenerationGetsItsEndpoints(t *testing.T) {
+	f := serve(t, cache.Options{})
+	good := probed(t, put(t, "a", eds("a", "set", "")), raw(endpoints, "set", "{}"))
+	f.Offer(target(1, good), good, raw(endpoints, "set", "e1"))
+	c := dial(t, f.socket)
+	c.ask(upstreams)
+	c.expect("upstreams +a")
+	c.ask(endpoints, "set")
+	c.expect("endpoints +set")
+	c.ask(secrets, "probe")
+	c.quiet(f)
+	f.result(t)
+	bad := probed(t, raw(upstreams, "new", "n1"))
+	f.Offer(target(2, bad), bad)
+	r, _ := c.next()
+	c.nack(r, "cluster new: no such thing")
+	c.expect("upstreams +a")
+	c.expect("endpoints +set")
+	c.expect("upstreams -new")
+	c.quiet(f)
+
+	f.Answer(raw(endpoints, "set", "e2"))
+	c.expect("endpoints +set")
+}
+
 // TestRefusedTwice shows that a client that refuses everything gets a bounded
 // number of responses.
 func TestRefusedTwice(t *testing.T) {

@@ -123,7 +123,7 @@ func TestRestartWhileAnUpstreamWarms(t *testing.T) {
 
 	f.stop()
 	f.renew()
-	f.Offer(target(3, a), a, podsOfA, answer(t, "b", backend(t, "b")))
+	f.Offer(target(3, a), a, podsOfA)
 	f.start(t)
 	f.acked(t, 3)
 	p.neverGaveUp()

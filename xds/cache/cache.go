@@ -155,17 +155,21 @@ func (c *Cache) turn(target projector.SignedTarget, snapshot *projector.Snapshot
 	c.builder.turn(snapshot, live)
 	c.updateFallbacks(before, c.builder.wire)
 	g := &Generation{Serial: 1, Target: target, Snapshot: snapshot, wire: c.builder.wire, fronts: c.builder.fronts}
+	changed := c.current == nil || g.wire != c.current.wire
 	if c.current != nil {
 		g.Serial = c.current.Serial + 1
-		if g.wire == c.current.wire && g.key() == c.current.key() {
-			return c.current
-		}
 		if g.key() != c.current.key() {
-			c.spare = nil // a target that nobody refused yet
+			c.spare, changed = nil, true // a target that nobody refused yet
 		}
 	}
 	if c.spare != nil {
 		c.spare.turn(c.good.Snapshot, live)
+		changed = changed || c.spare.wire != c.good.wire
+	}
+	if !changed {
+		return c.current
+	}
+	if c.spare != nil {
 		c.good = &Generation{
 			Serial: g.Serial, Target: c.good.Target, Snapshot: c.good.Snapshot,
 			wire: c.spare.wire, fronts: c.spare.fronts,

@@ -8,7 +8,7 @@
 // The package guarantees that:
 //
 //   - Versions are digests of content, so an Envoy that reconnects to a restarted server receives
-//     only differences.
+//     only differences, and live data that the server has read again since.
 //   - The versions of endpoints, secrets and route tables cover the upstreams and listeners that
 //     subscribe to them, so that a new subscriber receives them.
 //   - An upstream that is sent is followed by its endpoints, even if a newer target no longer needs

@@ -47,9 +47,14 @@ func (s *Stream) lookUp(l *lane, set *projector.Snapshot, name string) (projecto
 	if ok || !l.live() {
 		return r, ok
 	}
-	warming := l.typ == projector.EndpointNeeds && s.awaits(projector.Upstreams)
-	if warming || s.target.expects(ref{l.typ, name}) {
+	if s.target.expects(ref{l.typ, name}) {
 		return s.cache.answerFor(ref{l.typ, name})
+	}
+	if l.typ == projector.EndpointNeeds && s.awaits(projector.Upstreams) {
+		if r, ok := s.cache.answerFor(ref{l.typ, name}); ok {
+			return r, true
+		}
+		return projector.NewResource(name, nil), true // nobody reads these endpoints any more
 	}
 	return s.target.wire.Get(l.typ, name)
 }
