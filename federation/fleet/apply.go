@@ -128,14 +128,15 @@ func IsHold(k ledger.ObjectKey) bool {
 
 func (c *Core) logDeparted(keys []ledger.ObjectKey) {
 	for _, k := range keys {
-		if d, ok := c.Departures.Get(k); ok && c.leads {
+		if d, ok := c.Departures.Get(k); ok && c.leads && c.Source(k) == nil {
 			c.log(slog.LevelWarn, "a Secret that is still referred to was deleted; its last good version continues to be served",
 				slog.String("secret", k.String()), slog.Time("until", d.Until()), slog.Int("referring", len(d.By)))
 		}
 	}
 }
 
-// expire ends the grace period of deleted Secrets, unless a held object or one whose deletion is pending needs them.
+// expire ends the grace period of deleted Secrets, unless a held object or one whose deletion is pending needs them,
+// or they stand in for a new version that is not served.
 func (c *Core) expire() {
 	outlives := func(k ledger.ObjectKey) bool {
 		_, pending := c.Objects.Deletions().Get(k)
@@ -144,11 +145,15 @@ func (c *Core) expire() {
 	}
 	for _, k := range c.Departures.Expired(c.now) {
 		d, _ := c.Departures.Get(k)
-		if slices.ContainsFunc(d.By, outlives) {
+		returned := c.Source(k) != nil
+		standsIn := returned && c.last() != nil && c.last().Kept[k] != nil
+		if standsIn || slices.ContainsFunc(d.By, outlives) {
 			continue
 		}
-		c.log(slog.LevelWarn, "grace period of a deleted Secret expired; objects that refer to it are no longer served",
-			slog.String("secret", k.String()), slog.Time("deleted", d.At))
+		if !returned {
+			c.log(slog.LevelWarn, "grace period of a deleted Secret expired; objects that refer to it are no longer served",
+				slog.String("secret", k.String()), slog.Time("deleted", d.At))
+		}
 		c.Departures.End(k)
 		c.dirty = true
 	}

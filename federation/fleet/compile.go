@@ -23,6 +23,7 @@ type Basis struct {
 	settingsDigest   ledger.Digest
 	refused          map[ledger.ObjectKey]projector.Refusal
 	departed         map[ledger.ObjectKey]projector.Departed
+	returned         map[ledger.ObjectKey]bool // the departed Secrets that the source has again
 	// continues means that an object without a given last good version is unchanged, and was served so far.
 	continues bool
 }
@@ -31,13 +32,14 @@ type Basis struct {
 func (f *Fold) Basis(settings projector.Settings) *Basis {
 	b := &Basis{
 		fleet: f.Name, position: f.Position(), synced: f.Synced(f.Objects), settings: settings,
-		refused: maps.Clone(f.Fleet().Refused), departed: map[ledger.ObjectKey]projector.Departed{},
+		refused: maps.Clone(f.Fleet().Refused), departed: map[ledger.ObjectKey]projector.Departed{}, returned: map[ledger.ObjectKey]bool{},
 	}
 	if version := f.Source(federation.SettingsKey); version != nil {
 		b.settings, b.settingsDigest = f.Decisions.Settings.Compile, version.Digest
 	}
 	for _, k := range f.Departures.Keys() {
 		b.departed[k], _ = f.Departures.Get(k)
+		b.returned[k] = f.Source(k) != nil
 	}
 	return b
 }
@@ -130,7 +132,9 @@ func (c *Compiler) compile(b *Basis, s selection.Selection, good selection.Versi
 		}
 	}
 	for k := range b.departed {
-		out.good[k] = good[k]
+		if !b.returned[k] || out.Kept[k] != nil {
+			out.good[k] = good[k]
+		}
 	}
 	return out
 }
@@ -141,6 +145,11 @@ func (c *Compiler) switchTo(b *Basis, s selection.Selection, good selection.Vers
 	for k, d := range b.departed {
 		d.Object = good[k]
 		departed[k] = d
+		if _, refused := b.refused[k]; refused && d.Object != nil && d.Object.Position <= d.Position {
+			// The deleted version stands in for a refused one only where it was served.
+			good = maps.Clone(good)
+			delete(good, k)
+		}
 	}
 	change := compile.OverlayChange{
 		Hold: selection.Versions{}, LastGood: difference(c.good, good), Refused: difference(c.refused, b.refused), Departed: maps.Clone(departed),

@@ -306,7 +306,6 @@ func (c *Core) suspectRefusedTarget() bool {
 		return false
 	}
 	had := refused.selection
-	last.withdrawLatecomers(c.Source)
 	if refused == last && f.Served == 0 {
 		none := selection.Versions{}
 		for o := range c.Objects.AllServed() {

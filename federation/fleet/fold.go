@@ -1,6 +1,8 @@
 package fleet
 
 import (
+	"time"
+
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
@@ -92,7 +94,7 @@ func (f *Fold) Apply(pos ledger.Position, e ledger.Event, raw []byte) (c Changes
 	}
 	c.Departed = f.Departures.Apply(f.Objects, e.Time, c.Objects)
 	if r := f.Fleet().Newest(); r != nil && r.Event == pos && r.Ring == "" {
-		c.Departed = append(c.Departed, f.endDepartures(r)...)
+		c.Departed = append(c.Departed, f.endDepartures(r, e.Time)...)
 	}
 	if f.Claims == nil {
 		return c, nil
@@ -111,10 +113,13 @@ func (f *Fold) Apply(pos ledger.Position, e ledger.Event, raw []byte) (c Changes
 }
 
 // endDepartures ends the entries of the deleted Secrets that a revision of the last ring does without, and returns them.
-func (f *Fold) endDepartures(r *federation.RevisionState) []ledger.ObjectKey {
+// The entry of a Secret that is back lasts until its time is over, because the Envoys may yet refuse the revision.
+func (f *Fold) endDepartures(r *federation.RevisionState, at time.Time) []ledger.ObjectKey {
 	kept := map[ledger.ObjectKey]ledger.Digest{}
 	for _, k := range f.Departures.Keys() {
-		if o := f.Fleet().Revisions.OverrideOf(r.Revision, k); o != (federation.Override{}) {
+		d, _ := f.Departures.Get(k)
+		back := f.Source(k) != nil && at.Before(d.Until())
+		if o := f.Fleet().Revisions.OverrideOf(r.Revision, k); back || o != (federation.Override{}) {
 			kept[k] = o.Kept.Digest
 		}
 	}

@@ -32,33 +32,6 @@ func (r *known) lastGood(k ledger.ObjectKey, source selection.Source) *projector
 	return r.selection.Of(k, source)
 }
 
-// keepRecreated selects the last good version of each deleted Secret that the revision serves, and that the source has again.
-// Its grace period is over then, but the new version may have to wait for a search.
-func (r *known) keepRecreated(source selection.Source) {
-	for k, kept := range r.Kept {
-		if selected, differs := r.selection[k]; differs && selected == nil && k.Group == "" && k.Kind == "Secret" {
-			r.selection = r.selection.With(selection.Versions{k: kept}, source)
-		}
-	}
-}
-
-// withdrawLatecomers selects the last good version of each object that lacked a Secret which keepRecreated has brought
-// back. The revision has never served it with that Secret, so it has to count as a change.
-func (r *known) withdrawLatecomers(source selection.Source) {
-	for secret := range r.Kept {
-		if secret.Kind != "Secret" || source(secret) == nil {
-			continue
-		}
-		for k := range r.good {
-			report, _ := r.Report(k)
-			if k.Cluster != secret.Cluster || !slices.ContainsFunc(report.Findings, func(f projector.Finding) bool { return f.Misses(secret) }) {
-				continue
-			}
-			r.selection = r.selection.With(selection.Versions{k: r.Kept[k]}, source)
-		}
-	}
-}
-
 // goodVersions returns the last good versions with which a selection is compiled: those of the last ring, which may be nil,
 // and held. The version of an object hold counts as the last good one, so that an invalid fix does not bring back the bad
 // change.

@@ -88,7 +88,6 @@ func (c *Core) beginPass() error {
 		checked: map[projector.Fingerprint]bool{},
 	}
 	if moves && c.last() != nil && !f.LossOpen() {
-		c.last().keepRecreated(c.Source)
 		rings, err := c.rings()
 		if err != nil {
 			return err

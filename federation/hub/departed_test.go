@@ -22,9 +22,17 @@ func (c *clock) to(d time.Duration) { c.ahead.Store(int64(d)) }
 
 func (w *world) secret() { w.secretWith("x") }
 
-func (w *world) secretWith(certificate string) {
-	data := []byte(`{"apiVersion":"v1","facts":{"keys":{"tls.crt":"` + certificate + `","tls.key":"y"}},"kind":"Secret","metadata":{"name":"cert","namespace":"default"},"type":"kubernetes.io/tls"}`)
-	w.event(ledger.Event{Type: ledger.ObjectPut, Subject: certKey.Subject(), Object: certKey, ObjectDigest: ledger.DigestOf(data), Data: data})
+func (w *world) secretWith(certificate string) { w.secretNamed(certKey.Name, certificate) }
+
+func (w *world) secretNamed(name, certificate string) {
+	k := certKey
+	k.Name = name
+	data := []byte(`{"apiVersion":"v1","facts":{"keys":{"tls.crt":"` + certificate + `","tls.key":"y"}},"kind":"Secret","metadata":{"name":"` + name + `","namespace":"default"},"type":"kubernetes.io/tls"}`)
+	w.putRaw(k, data)
+}
+
+func (w *world) putRaw(k ledger.ObjectKey, data []byte) {
+	w.event(ledger.Event{Type: ledger.ObjectPut, Subject: k.Subject(), Object: k, ObjectDigest: ledger.DigestOf(data), Data: data})
 }
 
 func (w *world) host(name string) {
@@ -260,23 +268,55 @@ func hasHost(s *projector.Snapshot, name string) bool {
 	})
 }
 
-// TestASecretThatComesBackForARefusedHost: the Host was added while the Secret was gone, so no Envoy has seen it.
-func TestASecretThatComesBackForARefusedHost(t *testing.T) {
-	w := newWorld(t)
-	h, stop := w.startRefusing(func(s *projector.Snapshot) bool { return hasHost(s, "late") })
-	defer stop()
-	w.secured(h)
-	w.remove(certKey)
-	w.host("late")
-	w.change(h, "/two/", true)
-	w.wait(h, "r of /two/ to be good", newestGood)
-	before := len(w.announcements())
-	w.secretWith("renewed")
-	w.wait(h, "the Host alone to be blamed", func(i hub.Inside) bool {
-		_, blamed := i.Fleet.Refused[key("Host", "late")]
-		return blamed && len(i.Fleet.Refused) == 1 && inSync(i)
-	})
-	w.change(h, "/three/", false)
-	w.wait(h, "r of /three/ to be good", newestGood)
-	w.alwaysHad("shop", before)
+// TestASecretBringsARefusedHostIntoService: the Host has waited for the Secret, so no Envoy has seen it. Whatever was
+// served before stays, and other changes go on.
+func TestASecretBringsARefusedHostIntoService(t *testing.T) {
+	const paths = `"http":{"paths":[{"backend":{"service":{"name":"web","port":{"number":80}}},"path":"/","pathType":"Prefix"}]}`
+	const ingress = `{"apiVersion":"networking.k8s.io/v1","kind":"Ingress",` +
+		`"metadata":{"annotations":{"kubernetes.io/ingress.class":"ambassador"},"name":"sites","namespace":"default"},"spec":{` +
+		`"rules":[{"host":"blog.example.com",` + paths + `},{"host":"late.example.com",` + paths + `}],` +
+		`"tls":[{"hosts":["blog.example.com"],"secretName":"blog"},{"hosts":["late.example.com"],"secretName":"cert"}]}}`
+	for name, c := range map[string]struct {
+		secret string // that late.example.com waits for
+		add    func(*world)
+		served []string
+	}{
+		"a new Secret": {"new", func(w *world) {
+			w.put("Host", "late", `{"hostname":"late.example.com","tlsSecret":{"name":"new"}}`)
+		}, []string{"shop"}},
+		"one that comes back": {"cert", func(w *world) {
+			w.remove(certKey)
+			w.host("late")
+		}, []string{"shop"}},
+		"for a part of an Ingress": {"cert", func(w *world) {
+			w.secretNamed("blog", "x")
+			w.remove(certKey)
+			w.putRaw(ledger.ObjectKey{Cluster: "east", Group: "networking.k8s.io", Kind: "Ingress", Namespace: "default", Name: "sites"}, []byte(ingress))
+		}, []string{"shop", "blog"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t)
+			h, stop := w.startRefusing(func(s *projector.Snapshot) bool { return hasHost(s, "late") })
+			defer stop()
+			change := func(prefix string) {
+				w.mapping("web", prefix)
+				w.wait(h, prefix+" to be good", func(i hub.Inside) bool {
+					o := i.Objects.Get(key("Mapping", "web"))
+					return strings.Contains(string(o.Raw), prefix) && i.Fleet.Newest().Position >= o.Position && newestGood(i)
+				})
+			}
+			w.secured(h)
+			c.add(w)
+			change("/two/")
+			before := len(w.announcements())
+			w.secretNamed(c.secret, "renewed")
+			w.wait(h, "the Secret to be blamed", func(i hub.Inside) bool { return len(i.Fleet.Refused) == 1 && inSync(i) })
+			change("/three/")
+			change("/four/")
+			for _, host := range c.served {
+				w.alwaysHad(host, before)
+			}
+			w.replays(h)
+		})
+	}
 }

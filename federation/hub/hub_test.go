@@ -250,7 +250,7 @@ func (w *world) put(kind, name, spec string) {
 	k := key(kind, name)
 	data := []byte(`{"apiVersion":"getambassador.io/v3alpha1","kind":"` + kind + `","metadata":{"name":"` + name + `","namespace":"default"},"spec":` + spec + `}`)
 	w.items = append(slices.DeleteFunc(w.items, func(it ledger.SyncItem) bool { return it.Object == k }), ledger.SyncItem{Object: k, Digest: ledger.DigestOf(data)})
-	w.event(ledger.Event{Type: ledger.ObjectPut, Subject: k.Subject(), Object: k, ObjectDigest: ledger.DigestOf(data), Data: data})
+	w.putRaw(k, data)
 }
 
 func (w *world) mapping(name, prefix string) {

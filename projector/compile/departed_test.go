@@ -214,8 +214,9 @@ func TestADeletedSecretIsServedOn(t *testing.T) {
 	if !f.served() || len(f.result.Kept) > 0 || f.says(shopKey, projector.CodeSecretGone) || f.says(newKey, projector.CodeNoSecret) {
 		t.Errorf("the Secret is back and not just served; kept %v", f.result.Kept)
 	}
-	if keys := f.departures.Keys(); len(keys) > 0 {
-		t.Errorf("still gone: %v", keys)
+	f.remove(certKey)
+	if g, _ := f.departures.Get(certKey); !strings.Contains(string(g.Object.Raw), `"tls.crt":"z"`) {
+		t.Errorf("deleted again, and the entry has %s", g.Object.Raw)
 	}
 }
 

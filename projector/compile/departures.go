@@ -17,8 +17,9 @@ import (
 // Departures tracks Secrets that were deleted while something referred to them. It determines which
 // objects may still be served with the last good version of such a Secret.
 //
-// An entry stays until the Secret comes back, until everything that referred to it is deleted, or
-// until Record or End removes it. There is therefore at most one entry for each existing reference.
+// An entry stays until everything that referred to the Secret is deleted, or until Record or End
+// removes it. There is therefore at most one entry for each existing reference. It outlives the return of the
+// Secret, whose new version may have to wait, and has no effect where that version is served.
 // Departures reads no clock: the caller ends the entries that Expired returns. It is not safe for
 // concurrent use.
 type Departures struct {
@@ -32,7 +33,7 @@ func NewDepartures(read Reader) *Departures {
 }
 
 // Get returns the entry of a deleted Secret. Its Object is the last recorded version. ok is false
-// if the Secret exists, if nothing referred to it, or if its entry has ended.
+// if nothing referred to it, or if its entry has ended.
 func (d *Departures) Get(k ledger.ObjectKey) (projector.Departed, bool) {
 	g, ok := d.gone[k]
 	return g, ok
@@ -54,8 +55,7 @@ func (d *Departures) Apply(p *projector.State, at time.Time, changes []projector
 		switch {
 		case secret && c.After == nil:
 			deleted[c.Key] = c.Before
-		case secret:
-			if _, ok := d.gone[c.Key]; ok {
+			if _, again := d.gone[c.Key]; again {
 				delete(d.gone, c.Key)
 				changed[c.Key] = struct{}{}
 			}

@@ -75,11 +75,16 @@ func (st *Store) choose(s slot) (d routing.Decoded, state report.State) {
 	}
 	withheld := d.Unusable
 	if refusal := s.refused.Of(o.Digest); refusal != nil {
-		// Its resources are left out. The facts about a Service or a Secret remain true, and closed guards stay closed.
+		message := "Envoy refused this version: " + refusal.Message
+		if d.Secret != nil {
+			message += "; correct the objects that use this Secret, then change one of its labels to try it again"
+		}
+		// Its resources are left out. The facts about a Service remain true, and closed guards stay closed.
+		// A Secret is left out too, because it was refused for the listeners that it brings into service.
 		withheld = slices.Concat(withheld, d.Units)
-		d.Bad, d.Class = true, nil
+		d.Bad, d.Class, d.Secret = true, nil, nil
 		d.Units = slices.DeleteFunc(slices.Clone(d.Units), isResource)
-		d.Findings = []projector.Finding{{Code: projector.CodeRefused, Severity: projector.Error, Message: "Envoy refused this version: " + refusal.Message}}
+		d.Findings = []projector.Finding{{Code: projector.CodeRefused, Severity: projector.Error, Message: message}}
 	}
 	if d.Bad {
 		state = report.State{State: projector.Rejected}
