@@ -76,8 +76,9 @@ def rows():
     on_clusters = sum(d.fault.startswith("on clusters") for d in serving)
     yield row(
         "Traffic does not depend on the control plane.",
-        f"{len(serving)} faults, {on_clusters} of them on two Kubernetes clusters: processes killed, stores damaged or lost, links cut",
-        sum(d.requests for d in serving), "requests failed", sum(d.failed for d in serving),
+        f"{sum(d.requests for d in serving):,} requests while processes are killed, stores damaged or lost, and links cut; "
+        f"{on_clusters} of the faults on two Kubernetes clusters",
+        len(serving), "faults failed a request", sum(d.failed > 0 for d in serving),
     )
     compared = [d for d in serving if d.events and "events must be lost" not in d.fault]
     yield row(
