@@ -169,6 +169,9 @@ func (bs *backends) resolve(ref gateway.Reference, c call) *routing.Backend {
 		if refused.reason == gatewayv1.RouteReasonBackendNotFound { // it may be about to be created
 			f.Severity = projector.Warning
 		}
+		if refused.code == projector.CodeNoService && !c.mirror {
+			f.WaitsFor = ref.Kind + " " + ref.Namespace + "/" + ref.Name
+		}
 		gateway.Fail(bs.notes, f, gatewayv1.RouteConditionResolvedRefs, refused.reason)
 	}
 	if backend != nil {

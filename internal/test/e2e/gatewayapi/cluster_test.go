@@ -140,6 +140,14 @@ func TestOnACluster(t *testing.T) {
 	k.Apply(t, "{apiVersion: v1, kind: Service, metadata: {name: api, namespace: shop}, spec: {selector: {app: api}, ports: [{port: 80}]}}")
 	await(t, "status 503", get("/api")) // it has no endpoints
 
+	// An edit that misspells the Service waits.
+	k.Apply(t, strings.Replace(objects, "name: api,", "name: apy,", 1))
+	await(t, "Service shop/apy does not exist, so the previous version is served", chancery("get", "objects", "-o", "json"))
+	if got := get("/api")(); !strings.HasPrefix(got, "status 503") {
+		t.Errorf("after an edit that names a missing Service: %s", got)
+	}
+	k.Apply(t, objects)
+
 	k.Apply(t, namespace("no"))
 	await(t, "status 404", get("/"))
 	await(t, "NotAllowedByListeners", chancery("get", "findings", "-o", "json"))
