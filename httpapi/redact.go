@@ -391,7 +391,7 @@ func (r redactor) explanation(e *explain.Explanation) {
 		return slices.Contains(foreign, d.Route) || d.Route == 0 && !r.showsAny(d.From)
 	})
 	if len(foreign) > 0 || len(e.Destinations) < all {
-		e.Sentence = "a route " + elsewhere + " takes it; your findings say whether it displaces one of yours"
+		e.Sentence = "a route " + elsewhere + " takes it; if it should be yours, ask your platform team for a HostClaim"
 		if len(e.Destinations) > 0 {
 			e.Sentence = "a route " + elsewhere + " takes a share of such requests"
 		}

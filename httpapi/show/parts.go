@@ -27,8 +27,8 @@ func unlistedText(key, text string) string {
 
 func isSecret(key string) bool { return strings.Contains(key, ":Secret/") }
 
-// onlyArranged is said of configurations whose bytes differ, and no part.
-const onlyArranged = "the routes are arranged differently, and answer every request as before"
+// onlyArranged is said of configurations whose bytes differ, and no part that the caller may see.
+const onlyArranged = "the routes that you may see answer every request as before"
 
 // partCounts counts the parts of a configuration that differ.
 type partCounts struct {

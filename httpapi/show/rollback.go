@@ -1,6 +1,7 @@
 package show
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -145,6 +146,7 @@ func fieldChanges(b *strings.Builder, fields []httpapi.FieldChange, more int) {
 			more += len(fields) - i
 			break
 		}
+		f.Bad, f.Good = fromDifference(f.Bad, f.Good)
 		fmt.Fprintf(b, "      %s   %s → %s\n", Clean(f.Path), badValue(f), value(f.Good))
 	}
 	if more > 0 {
@@ -159,6 +161,20 @@ func badValue(f httpapi.FieldChange) string {
 		return "(a long value, " + Clean(short(f.BadDigest)) + ")"
 	}
 	return value(f.Bad)
+}
+
+// fromDifference replaces the common beginning of two values by "…", if value would cut them before they differ.
+// What is left begins with the field or the element in which they differ.
+func fromDifference(a, b json.RawMessage) (json.RawMessage, json.RawMessage) {
+	common := 0
+	for common < min(len(a), len(b)) && a[common] == b[common] {
+		common++
+	}
+	start := bytes.LastIndexAny(a[:common], ",{[") + 1
+	if common < maxValue-1 || start == 0 {
+		return a, b
+	}
+	return slices.Concat([]byte("…"), a[start:]), slices.Concat([]byte("…"), b[start:])
 }
 
 // value writes a field's value on one line.
@@ -222,19 +238,19 @@ func rollbackEffect(b *strings.Builder, p httpapi.RollbackPreview, o Options) {
 // rollbackObjections says what speaks against it.
 func rollbackObjections(b *strings.Builder, p httpapi.RollbackPreview) {
 	if len(p.Missing) > 0 {
-		b.WriteString("\nMISSING: the old versions refer to something that no longer exists. Refused without --force; or name only the other objects.\n")
+		b.WriteString("\nMISSING: the old versions refer to something that no longer exists. That needs --force; or name only the other objects.\n")
 		for _, m := range p.Missing {
 			b.WriteString("  " + Clean(m) + "\n")
 		}
 	}
 	if len(p.Exposes) > 0 {
-		b.WriteString("\nEXPOSED: more would be reachable than now. Refused without --consent.\n")
+		b.WriteString("\nEXPOSED: more would be reachable than now. That needs --consent.\n")
 		for _, e := range p.Exposes {
 			b.WriteString("  " + Clean(e.String()) + "\n")
 		}
 	}
 	if p.Loses != "" {
-		b.WriteString("\nLOST: " + Clean(p.Loses) + ". Refused without --consent.\n")
+		b.WriteString("\nLOST: " + Clean(p.Loses) + ". That needs --consent.\n")
 	}
 	if len(p.Problems) > 0 {
 		b.WriteString("\nNEW PROBLEMS:\n")

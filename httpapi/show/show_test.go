@@ -63,6 +63,9 @@ func hold() httpapi.Hold {
 	return httpapi.Hold{ID: "h1", Kind: "pin", Fleet: "default", Revision: 4, From: 5, Fingerprint: digest, Position: 41, At: now.Add(-90 * time.Second), By: "alice", BySource: "operator", Reason: hostile, Ends: "It ends with: chancery hold release h1"}
 }
 
+// parentRef is the beginning of a value that is too long to be shown whole.
+const parentRef = `[{"group":"gateway.networking.k8s.io","kind":"Gateway","name":"public","namespace":`
+
 func objectHold() httpapi.Hold {
 	return httpapi.Hold{
 		ID: "h2", Kind: "object", Fleet: "default", Revision: 3, ToPosition: 30, From: 5, Position: 44, At: now.Add(-90 * time.Second), By: "alice", BySource: "operator", Reason: "5xx",
@@ -98,6 +101,7 @@ func rollbackPlan() httpapi.RollbackPreview {
 		Objects: []command.PlannedObject{
 			{Object: changed, What: "changed", Serving: serving, ServingPosition: 12, Position: 31, At: now, By: "alice", BySource: "managed-fields", Fields: []projector.Field{
 				{Path: "spec.timeout_ms", Bad: json.RawMessage("300"), Good: json.RawMessage("3000")},
+				{Path: "spec.parentRefs", Bad: json.RawMessage(parentRef + `"shop"}]`), Good: json.RawMessage(parentRef + `"infra"}]`)},
 				{Path: "spec." + hostile, Bad: json.RawMessage(`"` + strings.Repeat("x", 200) + "\u009b" + `"`)},
 			}},
 			{Object: key("Mapping", "new"), What: "created", Position: 32, At: now},

@@ -39,7 +39,8 @@ func changeOf(e httpapi.Event) string {
 		if f.Long {
 			changes = append(changes, f.Path)
 		} else {
-			changes = append(changes, f.Path+": "+value(f.Old)+" → "+value(f.New))
+			before, after := fromDifference(f.Old, f.New)
+			changes = append(changes, f.Path+": "+value(before)+" → "+value(after))
 		}
 	}
 	if more := len(e.Fields) + e.MoreFields - len(changes); more > 0 {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	gatewayv1 "sigs.k8s.io/gateway-api/apis/v1"
 
@@ -255,7 +256,8 @@ func (l *listener) allows(v objects.View, route ledger.ObjectKey) bool {
 // already. It returns the names of all listeners that the parentRef leads to, or notes if the parent does not take the route.
 func (r *route) attach(v objects.View, k ledger.ObjectKey, hostnames []string, ref *gateway.Parent, p *parent) (listeners []string, refused gateway.Notes) {
 	key := keyIn(k.Cluster, ref.Kind, ref.Namespace, ref.Name)
-	var named, allowed bool
+	var named bool
+	var allowed []string // the hostnames of the listeners that allow the route
 	for i := range p.listeners {
 		l := &p.listeners[i]
 		otherName, otherPort := ref.Section != "" && ref.Section != l.Name, ref.Port != 0 && ref.Port != l.Port.Number
@@ -266,7 +268,7 @@ func (r *route) attach(v objects.View, k ledger.ObjectKey, hostnames []string, r
 		if !l.allows(v, k) {
 			continue
 		}
-		allowed = true
+		allowed = append(allowed, l.Hostname)
 		at := place{parent: ref, gateway: p.gateway, listener: l, platform: p.platform}
 		if len(r.places) > maxCost || slices.ContainsFunc(r.places, func(o place) bool { return o.listener.id == l.id }) {
 			listeners = append(listeners, l.Name)
@@ -286,8 +288,9 @@ func (r *route) attach(v objects.View, k ledger.ObjectKey, hostnames []string, r
 	switch {
 	case len(listeners) > 0:
 		return listeners, refused
-	case allowed:
-		why, reason = "has no listener for the route whose hostname matches one of the route's", gatewayv1.RouteReasonNoMatchingListenerHostname
+	case len(allowed) > 0:
+		why = "takes this route only for " + someHostnames(allowed) + "; correct spec.hostnames, or ask its owner for a listener"
+		reason = gatewayv1.RouteReasonNoMatchingListenerHostname
 	case named:
 		why = fmt.Sprintf("does not allow %ss of namespace %s there; ask its owner to change allowedRoutes", k.Kind, k.Namespace)
 		reason = gatewayv1.RouteReasonNotAllowedByListeners
@@ -298,6 +301,17 @@ func (r *route) attach(v objects.View, k ledger.ObjectKey, hostnames []string, r
 	f.Other = &key
 	gateway.Fail(&refused, f, gatewayv1.RouteConditionAccepted, reason)
 	return nil, refused
+}
+
+// someHostnames lists the first few of the hostnames, each once. It sorts the slice.
+func someHostnames(hostnames []string) string {
+	const most = 3
+	slices.Sort(hostnames)
+	hostnames = slices.Compact(hostnames)
+	if len(hostnames) > most {
+		return fmt.Sprintf("%s and %d more", strings.Join(hostnames[:most], ", "), len(hostnames)-most)
+	}
+	return strings.Join(hostnames, ", ")
 }
 
 // variantFor returns the index of a variant, and adds it if it is new.
