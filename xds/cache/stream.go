@@ -396,9 +396,9 @@ func (s *Stream) advance() {
 }
 
 // run takes steps until none is left. Each step either sends something or finds that there is nothing
-// to send, so the loop terminates.
+// to send, so the loop terminates. Before the first request, it is unknown which node this is, and what it has refused.
 func (s *Stream) run() {
-	for !s.closed {
+	for s.known && !s.closed {
 		want, refused := s.cache.target(s.node)
 		if want == nil {
 			return
