@@ -92,7 +92,9 @@ func inlined(r projector.Resource, t projector.ResourceType, m proto.Message, s 
 			m.SdsConfig = nil // then the name is that of a static secret
 			return true, nil
 		case *statsv3.Config:
-			m.StatsScope.SharingName = "" // with a shared scope, envoy --mode validate crashes when it exits
+			if m.StatsScope != nil {
+				m.StatsScope.SharingName = "" // with a shared scope, envoy --mode validate crashes when it exits
+			}
 			return true, nil
 		case *hcmv3.HttpConnectionManager:
 			table := m.GetRds().GetRouteConfigName()
