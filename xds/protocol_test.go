@@ -275,8 +275,16 @@ func (c *client) nack(r *discovery.DeltaDiscoveryResponse, message string) {
 func (c *client) quiet(f *fixture) {
 	c.tb.Helper()
 	for range 2 { // the second is sent after all answers before it were taken
-		f.Answer(raw(projector.SecretNeeds, "probe", fmt.Sprint(time.Now().UnixNano())))
-		c.expect("secrets +probe")
+		probe := fmt.Sprint(time.Now().UnixNano())
+		f.Answer(raw(projector.SecretNeeds, "probe", probe))
+		for arrived := false; !arrived; { // an earlier probe may come first
+			r, got := c.next()
+			if got != "secrets +probe" {
+				c.tb.Fatalf("got response %q, want none", got)
+			}
+			c.ack(r)
+			arrived = strings.Contains(string(r.GetResources()[0].GetResource().GetValue()), probe)
+		}
 	}
 }
 
