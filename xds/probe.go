@@ -447,7 +447,8 @@ func (q *question) ask(ctx context.Context, host string) error {
 		return err
 	}
 	defer func() { _ = conn.Close() }() // the answer is read by then
-	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
+	tcp := conn // conn may become a TLS connection while the context ends
+	stop := context.AfterFunc(ctx, func() { _ = tcp.Close() })
 	defer stop()
 	if q.TLS {
 		var leaf ledger.Digest
