@@ -447,7 +447,9 @@ func (q *question) ask(ctx context.Context, host string) error {
 		return err
 	}
 	defer func() { _ = conn.Close() }() // the answer is read by then
-	tcp := conn // conn may become a TLS connection while the context ends
+
+	// conn may become a TLS connection just as the context ends.
+	tcp := conn
 	stop := context.AfterFunc(ctx, func() { _ = tcp.Close() })
 	defer stop()
 	if q.TLS {
