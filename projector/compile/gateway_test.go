@@ -2,11 +2,13 @@ package compile_test
 
 import (
 	"fmt"
+	"maps"
 	"runtime"
 	"slices"
 	"strings"
 	"testing"
 
+	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	"pgregory.net/rapid"
 
 	"github.com/chancery-dev/chancery/ledger"
@@ -461,5 +463,45 @@ func TestGatewaysLeaveEmissaryAlone(t *testing.T) {
 	}
 	if len(updates) == 0 {
 		t.Error("the Gateway is not served")
+	}
+}
+
+// TestRulesAreNamedAsWritten: gates count answers by these names, so no two rules may share one.
+func TestRulesAreNamedAsWritten(t *testing.T) {
+	rules := map[string]string{
+		"name: checkout, matches: [{path: {value: /pay}}]":                      "httproute[checkout]",
+		"name: checkout, matches: [{path: {value: /z}}]":                        "httproute[/z]",
+		"matches: [{path: {value: /api/}}]":                                     "httproute[/api]",
+		"matches: [{path: {type: Exact, value: /api}}]":                         "httproute[/api$]",
+		"matches: [{path: {value: /api}, method: PUT}]":                         "httproute[PUT/api]",
+		"matches: [{path: {value: /api}, headers: [{name: a, value: b}]}]":      "httproute[/api#",
+		"matches: [{path: {value: /api}, headers: [{name: a, value: c}]}]":      "httproute[/api#",
+		"matches: [{path: {value: /api}, queryParams: [{name: a, value: b}]}]":  "httproute[/api#",
+		"matches: [{path: {type: RegularExpression, value: '/api/v[0-9]+'}}]":   "httproute[/api/v#",
+		"matches: [{path: {value: '/a,(b)'}}]":                                  "httproute[/a#",
+		"matches: [{path: {value: /both}}, {path: {type: Exact, value: /two}}]": "httproute[/both#",
+	}
+	for i := range 48 {
+		rules[fmt.Sprintf("matches: [{path: {value: /p%d}}]", i)] = fmt.Sprintf("httproute[/p%d]", i)
+	}
+	in := newGateway(t, projector.DefaultSettings())
+	in.write(httpRoute("shop/web", "a.test", strings.Join(slices.Sorted(maps.Keys(rules)), "}, {")))
+	in.write(gatewayObject("GRPCRoute shop/web", "parentRefs: [{name: edge, namespace: infra}], rules: [{name: checkout}]"))
+	rules["gRPC"] = "grpcroute[checkout]"
+
+	names := map[string]bool{}
+	for _, table := range sorted[*routev3.RouteConfiguration](t, in.c.Compile().Snapshot, projector.Routes) {
+		for _, r := range table.VirtualHosts[0].Routes {
+			names[r.Name] = true
+		}
+	}
+	if len(names) != len(rules) {
+		t.Errorf("%d rules have %d names", len(rules), len(names))
+	}
+	all := fmt.Sprint(names)
+	for rule, want := range rules {
+		if !strings.Contains(all, "east/shop/web/"+want) {
+			t.Errorf("{%s} is not named %s: %s", rule, want, all)
+		}
 	}
 }

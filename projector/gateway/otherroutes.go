@@ -28,7 +28,7 @@ func parseRoute(o *projector.Object) (spec routeSpec, meta metadata, unknown unk
 		meta, unknown, err = parse(o, &in)
 		spec.CommonRouteSpec, spec.Hostnames = in.CommonRouteSpec, in.Hostnames
 		for _, r := range in.Rules {
-			rule := gatewayv1.HTTPRouteRule{Filters: httpFilters(r.Filters), SessionPersistence: r.SessionPersistence}
+			rule := gatewayv1.HTTPRouteRule{Name: r.Name, Filters: httpFilters(r.Filters), SessionPersistence: r.SessionPersistence}
 			for _, b := range r.BackendRefs {
 				rule.BackendRefs = append(rule.BackendRefs, gatewayv1.HTTPBackendRef{BackendRef: b.BackendRef, Filters: httpFilters(b.Filters)})
 			}

@@ -38,7 +38,7 @@ type Parent struct {
 // Rule divides the requests of some matches between its targets.
 type Rule struct {
 	Field string // such as "spec.rules[0]"
-	// ID is a hash of the matches. It stays when the rule moves or gets other backends.
+	// ID names the rule among those of all routes with its route's name; see ruleID.
 	ID      string
 	Matches []Match
 	Targets []Target      // at least one
@@ -177,7 +177,7 @@ func (r *routeReader) addRule(spec *routeSpec, i int) {
 	} else {
 		rule.Matches = readMatches(r, field, in.Matches, r.readMatch)
 	}
-	rule.ID = strings.ToLower(r.kind) + "-" + digest(rule.Matches)[:8]
+	rule.ID = r.ruleID(string(valueOr(in.Name, "")), rule.Matches)
 	if in.SessionPersistence != nil {
 		r.unknown.take(field + ".sessionPersistence") // newer versions have other fields there
 		r.Notes.Add(unsupported(field+".sessionPersistence", "each request may go to another endpoint"))

@@ -101,7 +101,7 @@ func (bs *backends) share(t *gateway.Target, r *gateway.Rule) share {
 func (bs *backends) routeTo(backend *routing.Backend, t *gateway.Target, r *gateway.Rule) *ir.Route {
 	k, grpc := bs.route, bs.route.Kind == "GRPCRoute"
 	out := &ir.Route{
-		Name: ir.Name(string(k.Cluster), k.Namespace, k.Name, r.ID), Metadata: routing.KeyOf(k).Source(), // answers are counted by name
+		Name: ir.Name(string(k.Cluster), k.Namespace, k.Name) + "/" + r.ID, Metadata: routing.KeyOf(k).Source(), // answers are counted by name
 		AddResponseHeaders: t.Response.Add, DelResponseHeaders: t.Response.Remove, CORS: t.CORS,
 	}
 	valid := backend != nil || t.Redirect != nil
