@@ -83,7 +83,7 @@ func (v realValidator) poisoned(s *projector.Snapshot) *projector.Snapshot {
 		}
 		table := m.(*routev3.RouteConfiguration)
 		table.VirtualHosts = append(table.VirtualHosts, &routev3.VirtualHost{Name: "bad", Domains: []string{"bad.invalid"}, Routes: []*routev3.Route{{
-			Match:  &routev3.RouteMatch{PathSpecifier: &routev3.RouteMatch_SafeRegex{SafeRegex: &matcherv3.RegexMatcher{Regex: "/x.{900}"}}},
+			Match:  &routev3.RouteMatch{PathSpecifier: &routev3.RouteMatch_SafeRegex{SafeRegex: &matcherv3.RegexMatcher{Regex: `/x\x{100}`}}},
 			Action: &routev3.Route_DirectResponse{DirectResponse: &routev3.DirectResponseAction{Status: 204}},
 		}}})
 		b, err := proto.MarshalOptions{Deterministic: true}.Marshal(table)

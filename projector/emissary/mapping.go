@@ -124,19 +124,13 @@ func sortedKeys[V any](m map[string]V) []string {
 	return slices.Sorted(maps.Keys(m))
 }
 
-// validRegex checks an expression as far as Go's RE2 syntax goes.
+// validRegex reports whether an expression can be served, and adds a finding if not.
 func validRegex(f *findings, path, expr string) bool {
-	re, err := ir.ParseRegex(expr)
+	err := ir.CheckRegex(expr)
 	if err != nil {
-		f.errorf(projector.CodeRegex, path, fmt.Sprintf("%.100q is not a regular expression: %v", expr, err))
-		return false
+		f.errorf(projector.CodeRegex, path, fmt.Sprintf("%.100q cannot be used as a regular expression: %v", expr, err))
 	}
-	// Envoy counts the instructions of RE2's own program. What is near the limit is left to Envoy.
-	if size := ir.RegexSize(re); size > 2*MaxRegexProgram {
-		f.errorf(projector.CodeRegex, path, fmt.Sprintf("the expression is too large: it takes about %d steps, of %d at most", size, MaxRegexProgram))
-		return false
-	}
-	return true
+	return err == nil
 }
 
 // readAction reads where requests go.

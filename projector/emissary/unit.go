@@ -13,13 +13,8 @@ import (
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
-// Limits for one Mapping.
-const (
-	MaxMatches = 100 // number of header and query matches of one Mapping
-	// MaxRegexProgram is the maximum size of the program of a regular expression. Envoy refuses
-	// larger ones, with the limit set in our bootstraps.
-	MaxRegexProgram = 200
-)
+// MaxMatches is the maximum number of header and query matches of one Mapping.
+const MaxMatches = 100
 
 // Decode decodes one version of an object. Resources that are only for other installations are
 // Ignored.

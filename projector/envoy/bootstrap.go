@@ -334,7 +334,7 @@ func base(a Admin) (*bootstrapv3.Bootstrap, error) {
 		return nil, err
 	}
 	layer, err := structpb.NewStruct(map[string]any{
-		"re2.max_program_size.error_level": 200, // as Emissary has it
+		"re2.max_program_size.error_level": 1_000_000, // in effect none; ir.CheckRegex has the limit
 	})
 	if err != nil {
 		return nil, err

@@ -5,8 +5,6 @@ import (
 	"regexp/syntax"
 	"slices"
 	"strings"
-	"unicode"
-	"unicode/utf8"
 
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
@@ -26,8 +24,7 @@ const (
 	afterElement = `(?:[/?#]\C*)?`
 )
 
-// maxGuardSize bounds the estimated size of a guard's expression. Envoy refuses programs of more than 200
-// instructions, so this leaves a wide margin.
+// maxGuardSize bounds the ir.RegexSize of a guard, which is a second program for the same path.
 const maxGuardSize = 120
 
 // Conditions returns the header matchers of a route without its guard, which only repeats the path.
@@ -96,48 +93,12 @@ func guard(m *routev3.RouteMatch) *routev3.HeaderMatcher {
 }
 
 // extensible reports whether more can be appended to an expression: it does not look for the end of the text,
-// and is far below Envoy's limit.
+// and is small.
 func extensible(pattern string) bool {
 	re, err := ir.ParseRegex(pattern)
-	if err != nil || ir.RegexSize(re) > maxGuardSize {
-		return false
-	}
-	program, err := syntax.Compile(re.Simplify())
-	if err != nil {
-		return false
-	}
-	size := 0
-	for _, inst := range program.Inst {
-		if inst.Op == syntax.InstEmptyWidth && syntax.EmptyOp(inst.Arg)&(syntax.EmptyEndText|syntax.EmptyEndLine) != 0 {
-			return false
-		}
-		size += max(1, byteRanges(inst))
-	}
-	return size <= maxGuardSize
+	return err == nil && ir.RegexSize(re) <= maxGuardSize && !looksForEnd(re)
 }
 
-// byteRanges returns at least the number of instructions that RE2, which compares bytes, needs for the
-// characters of one instruction of Go's.
-func byteRanges(inst syntax.Inst) int {
-	n := 0
-	if len(inst.Rune) == 1 {
-		r := inst.Rune[0]
-		n = utf8.RuneLen(r)
-		for other := unicode.SimpleFold(r); other != r && syntax.Flags(inst.Arg)&syntax.FoldCase != 0; other = unicode.SimpleFold(other) {
-			n += utf8.RuneLen(other)
-		}
-	}
-	for i := 0; i+1 < len(inst.Rune); i += 2 {
-		switch lo, hi := inst.Rune[i], inst.Rune[i+1]; {
-		case hi < utf8.RuneSelf:
-			n++
-		case lo == hi:
-			n += utf8.UTFMax
-		case lo <= utf8.RuneSelf && hi == unicode.MaxRune:
-			n += 8 // as in . and [^/]
-		default:
-			n += 40
-		}
-	}
-	return n
+func looksForEnd(re *syntax.Regexp) bool {
+	return re.Op == syntax.OpEndText || re.Op == syntax.OpEndLine || slices.ContainsFunc(re.Sub, looksForEnd)
 }

@@ -83,8 +83,7 @@ func pathMatch(out *routev3.RouteMatch, m ir.Match) error {
 
 // regex writes an RE2 pattern, which in a match must fit the whole value. Go's
 // syntax is RE2's, so that what Envoy cannot parse is refused here, where the
-// object is known that it comes from. The size of the program is Envoy's to
-// judge.
+// object is known that it comes from. The readers have checked its size.
 func regex(pattern string, ignoreCase bool) (*matcherv3.RegexMatcher, error) {
 	if ignoreCase {
 		pattern = "(?i)" + pattern
@@ -95,9 +94,8 @@ func regex(pattern string, ignoreCase bool) (*matcherv3.RegexMatcher, error) {
 	return &matcherv3.RegexMatcher{Regex: pattern}, nil
 }
 
-// maxCounted is the length of a name up to which a regular expression can count its characters: each
-// is a step of the program, and Envoy allows 200.
-const maxCounted = 180
+// maxCounted is the length of a name up to which a regular expression can count its characters.
+const maxCounted = 1000
 
 // hostMatch compares the :authority header with a name or glob. Clients may send the name in other
 // letters, with a trailing dot and with a port. A cheap comparison comes first, which most other hosts

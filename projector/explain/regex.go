@@ -7,21 +7,14 @@ import (
 	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/chancery-dev/chancery/projector/ir"
 )
 
 // Envoy's regular expressions work on bytes: both the pattern and the text are read as Latin-1. Go's
 // work on UTF-8, so each byte is given to them as a character of its own.
 
-// widen returns the string that has a character for each byte of s.
-func widen(s string) string {
-	var b strings.Builder
-	for i := range len(s) {
-		b.WriteRune(rune(s[i]))
-	}
-	return b.String()
-}
-
-// narrow reverses widen.
+// narrow reverses ir.Widen.
 func narrow(s string) string {
 	var b strings.Builder
 	for _, r := range s {
@@ -34,17 +27,17 @@ func isASCII(s string) bool {
 	return !strings.ContainsFunc(s, func(r rune) bool { return r >= utf8.RuneSelf })
 }
 
-// compileFor compiles one of Envoy's expressions for use on widen(text). It returns an error if Go
+// compileFor compiles one of Envoy's expressions for use on ir.Widen(text). It returns an error if Go
 // cannot tell what Envoy does with them.
 func compileFor(pattern, text string) (*regexp.Regexp, error) {
-	parsed, err := syntax.Parse(widen(pattern), syntax.Perl)
+	parsed, err := syntax.Parse(ir.Widen(pattern), syntax.Perl)
 	if err != nil {
 		return nil, err
 	}
 	if !isASCII(text) && foldsCase(parsed) && beyondASCII.MatchString(pattern) {
 		return nil, errors.New("it ignores the case of bytes that are not ASCII")
 	}
-	return regexp.Compile(widen(pattern))
+	return regexp.Compile(ir.Widen(pattern))
 }
 
 // beyondASCII matches the patterns that may name a byte that is not ASCII.
@@ -61,7 +54,7 @@ func fullMatch(pattern, text string) (bool, error) {
 		return false, err
 	}
 	re.Longest()
-	text = widen(text)
+	text = ir.Widen(text)
 	return slices.Equal(re.FindStringIndex(text), []int{0, len(text)}), nil
 }
 
@@ -80,7 +73,7 @@ func replaceAll(pattern, substitution, text string) (string, error) {
 		}
 		return "${" + s[1:] + "}"
 	})
-	return narrow(re.ReplaceAllString(widen(text), widen(template))), nil
+	return narrow(re.ReplaceAllString(ir.Widen(text), ir.Widen(template))), nil
 }
 
 // lowerASCII converts to lower case as Envoy does: only the letters A to Z.

@@ -30,7 +30,6 @@ type Precedence [6]int
 
 // Limits of regular expressions, as for a Mapping.
 const (
-	maxRegexSize  = 400      // Envoy takes 200 instructions of its own; what is near that is left to it
 	maxRegexBytes = 16 << 10 // the sum of ir.RegexLength and regexOverhead over the expressions of an object
 	regexOverhead = 32
 )
@@ -183,12 +182,8 @@ func (r *routeReader) checkRegex(field, pattern string) *fault {
 	if r.regexBytes > maxRegexBytes {
 		return faultf(field, "the regular expressions of the object are more than %d bytes together, with %d added for each", maxRegexBytes, regexOverhead)
 	}
-	re, err := ir.ParseRegex(pattern)
-	if err != nil {
-		return faultf(field, "%.100q is not a regular expression in RE2's syntax: %v", pattern, err)
-	}
-	if ir.RegexSize(re) > maxRegexSize {
-		return faultf(field, "the regular expression is too large for Envoy")
+	if err := ir.CheckRegex(pattern); err != nil {
+		return faultf(field, "%.100q cannot be used as a regular expression: %v", pattern, err)
 	}
 	return nil
 }

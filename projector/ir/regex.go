@@ -3,15 +3,19 @@ package ir
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"regexp/syntax"
 	"strconv"
 	"strings"
+	"unicode"
 	"unicode/utf8"
 )
 
-// MaxRegexLength is the maximum RegexLength of an expression. Envoy takes programs of 200
-// instructions, which expressions of a fifth of this length fill.
-const MaxRegexLength = 1024
+// The limits of an expression. Envoy has none of its own, so CheckRegex alone decides what is served.
+const (
+	MaxRegexLength = 1024 // of RegexLength
+	MaxRegexSize   = 2000 // of RegexSize; [a-zA-Z0-9_-]{1,255} has about 1,500
+)
 
 // Some short constructs are slow to parse, and count as longer than they are.
 const (
@@ -74,8 +78,56 @@ func ParseRegex(pattern string) (*syntax.Regexp, error) {
 	return syntax.Parse(pattern, syntax.Perl)
 }
 
-// RegexSize returns about how many instructions the program of an expression has, without
-// compiling it. Envoy's program may have several times as many.
+// CheckRegex returns an error if an expression of a user is beyond the limits, or if Envoy would refuse it.
+func CheckRegex(pattern string) error {
+	if _, err := ParseRegex(pattern); err != nil {
+		return err
+	}
+	re, err := syntax.Parse(Widen(pattern), syntax.Perl)
+	if err != nil {
+		return err
+	}
+	if size := RegexSize(re); size > MaxRegexSize {
+		return fmt.Errorf("it is too large: it takes about %d steps, of %d at most; use + or * in place of a long {m,n}", size, MaxRegexSize)
+	}
+	for _, escape := range escapes.FindAllString(pattern, -1) {
+		if !envoyKnows(escape) {
+			return fmt.Errorf("%.40s is unknown to Envoy, which compares bytes; paths and headers need only ASCII", escape)
+		}
+	}
+	return nil
+}
+
+// Widen returns the string that has a character for each byte of s. Envoy reads both an expression and the
+// text as Latin-1, and Go as UTF-8.
+func Widen(s string) string {
+	var b strings.Builder
+	for i := range len(s) {
+		b.WriteRune(rune(s[i]))
+	}
+	return b.String()
+}
+
+// escapes matches each escape sequence of a valid expression, and each quotation as a whole.
+var escapes = regexp.MustCompile(`(?s)\\(?:[xpP]\{[^}]*\}|[pP].|[0-7]{3}|Q.*?(?:\\E|$)|.)`)
+
+// envoyKnows reports whether Envoy takes an escape sequence that Go takes. It has no characters beyond a
+// byte, and fewer names for classes.
+func envoyKnows(escape string) bool {
+	argument := strings.Trim(escape[2:], "{^}")
+	switch escape[1] {
+	case 'x':
+		return len(strings.TrimLeft(argument, "0")) <= 2
+	case '4', '5', '6', '7': // octal
+		return false
+	case 'p', 'P':
+		isCategory := unicode.Categories[argument] != nil && argument != "LC" && argument != "Cn"
+		return isCategory || argument == "Any" || argument == "Latin"
+	}
+	return true
+}
+
+// RegexSize returns about how many instructions Envoy's program for an expression has, without compiling it.
 func RegexSize(re *syntax.Regexp) int {
 	subs := 0
 	for _, sub := range re.Sub {
@@ -85,7 +137,11 @@ func RegexSize(re *syntax.Regexp) int {
 	case syntax.OpLiteral:
 		return len(re.Rune)
 	case syntax.OpCharClass:
-		return 1 + len(re.Rune)/32 // Envoy's instructions compare bytes, so it needs many for a large class
+		ranges := 0 // of bytes; each is an instruction
+		for 2*ranges < len(re.Rune) && re.Rune[2*ranges] <= unicode.MaxLatin1 {
+			ranges++
+		}
+		return max(1, ranges)
 	case syntax.OpConcat:
 		return subs
 	case syntax.OpAlternate:

@@ -62,19 +62,28 @@ func CostOf(routes []ir.Route, bytes int) int {
 		}
 	}
 	for _, p := range patterns {
-		if p == "" {
-			continue
-		}
-		if re, err := ir.ParseRegex(p); err == nil {
-			cost += 1 + ir.RegexSize(re)/costlyProgram
+		if p != "" {
+			cost += 1 + regexSize(p)/costlyProgram
 		}
 	}
 	return cost
 }
 
+// regexSize returns the ir.RegexSize of an expression, or 0 if it is invalid.
+func regexSize(pattern string) int {
+	re, err := ir.ParseRegex(pattern)
+	if err != nil {
+		return 0
+	}
+	return ir.RegexSize(re)
+}
+
 // What one comparison costs, in plain routes, if it is made for requests with any path: that of a short text such as the
 // path or the hostname, and an expression for a header or a query parameter, which may have kilobytes.
 const passingShortCost, passingLongCost = 10, 100
+
+// passingProgram is how many instructions of an expression count as one comparison.
+const passingProgram = 200
 
 // passingCost returns what a match costs the requests of others that pass it. It is 0 if the path has a literal
 // beginning beyond "/", which the tenant has claimed, because Envoy compares that first.
@@ -86,17 +95,21 @@ func passingCost(m *ir.Match) int {
 	if !everyPath {
 		return 0
 	}
+	comparisons := func(pattern string) int { return 1 + regexSize(pattern)/passingProgram }
 	cost := 0
-	if m.PathKind == ir.PathRegex || len(m.Query) > 0 { // Envoy parses the query anew for each route
+	switch {
+	case m.PathKind == ir.PathRegex:
+		cost = passingShortCost * comparisons(m.Path)
+	case len(m.Query) > 0: // Envoy parses the query anew for each route
 		cost = passingShortCost
 	}
 	for _, h := range slices.Concat(m.Headers, m.Query) {
 		switch {
 		case h.Value.Regex == "":
 		case h.Short():
-			cost += passingShortCost
+			cost += passingShortCost * comparisons(h.Value.Regex)
 		default:
-			cost += passingLongCost
+			cost += passingLongCost * comparisons(h.Value.Regex)
 		}
 	}
 	return cost

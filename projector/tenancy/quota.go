@@ -72,7 +72,7 @@ func (t *Rules) reportExcess(k routing.UnitKey, _ struct{}) {
 	t.Refuse(k, projector.Finding{
 		Code: projector.CodeQuota,
 		Message: fmt.Sprintf("older objects use up the quota of namespace %s, which is %d plain routes (%d with one match), %d hosts and %d TCP routes; "+
-			"a regular expression in a route for all paths counts as up to %d routes, and each use of a large CA bundle or CRL "+
+			"a regular expression in a route for all paths can count as %d routes, and each use of a large CA bundle or CRL "+
 			"as one for every %d KiB; delete some, or have the operator raise --namespace-quota",
 			k.Object.Namespace, n, projector.MaxLater, n/hostCost, n/tcpCost, passingLongCost, trustKiB),
 	})

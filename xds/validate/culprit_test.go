@@ -78,7 +78,7 @@ func (e *estate) snapshot(tb testing.TB, without map[int]bool, suspects []int) *
 		}
 		table := m.(*routev3.RouteConfiguration)
 		table.VirtualHosts = append(table.VirtualHosts, &routev3.VirtualHost{Name: "bad", Domains: []string{"bad.invalid"}, Routes: []*routev3.Route{{
-			Match:  &routev3.RouteMatch{PathSpecifier: &routev3.RouteMatch_SafeRegex{SafeRegex: &matcherv3.RegexMatcher{Regex: tooLarge}}},
+			Match:  &routev3.RouteMatch{PathSpecifier: &routev3.RouteMatch_SafeRegex{SafeRegex: &matcherv3.RegexMatcher{Regex: refused}}},
 			Action: &routev3.Route_DirectResponse{DirectResponse: &routev3.DirectResponseAction{Status: 204}},
 		}}})
 		b, err := proto.MarshalOptions{Deterministic: true}.Marshal(table)

@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"testing"
 	"time"
+	"unicode"
 
 	"github.com/google/go-cmp/cmp"
 	"golang.org/x/sync/errgroup"
@@ -168,8 +169,8 @@ func snapshot(t *testing.T, paths ...string) *projector.Snapshot {
 	return projector.EmptySnapshot().With(updates)
 }
 
-// tooLarge is a regular expression that Envoy's limit forbids, and we do not.
-const tooLarge = "/x.{900}"
+// refused is a regular expression that can be written, and that Envoy does not take: its last character is not a byte.
+const refused = `/x\x{100}`
 
 func good(t testing.TB, validator *validate.Validator, s *projector.Snapshot) {
 	t.Helper()
@@ -183,8 +184,8 @@ func good(t testing.TB, validator *validate.Validator, s *projector.Snapshot) {
 func TestValidation(t *testing.T) {
 	validator, _ := run(t)
 	good(t, validator, snapshot(t, "/a"))
-	r, err := validator.Validate(t.Context(), snapshot(t, "/a", tooLarge, "/c"))
-	if err != nil || r.OK || r.Type != projector.Routes || !slices.Equal(r.Resources, []string{"table"}) || !strings.Contains(r.Message, "program size") {
+	r, err := validator.Validate(t.Context(), snapshot(t, "/a", refused, "/c"))
+	if err != nil || r.OK || r.Type != projector.Routes || !slices.Equal(r.Resources, []string{"table"}) || !strings.Contains(r.Message, "invalid escape") {
 		t.Fatalf("got %+v, %v", r, err)
 	}
 	good(t, validator, snapshot(t, "/a", "/c"))
@@ -197,7 +198,7 @@ func TestValidation(t *testing.T) {
 		for _, i := range included {
 			p := fmt.Sprintf("/%d", i)
 			if slices.Contains(bad, i) {
-				p += tooLarge
+				p += refused
 			}
 			paths = append(paths, p)
 		}
@@ -218,12 +219,12 @@ func TestValidation(t *testing.T) {
 func TestFirstValidationIsBad(t *testing.T) {
 	validator, _ := run(t)
 	for range 2 { // it is as bad the second time
-		if r, err := validator.Validate(t.Context(), snapshot(t, tooLarge)); err != nil || r.OK {
+		if r, err := validator.Validate(t.Context(), snapshot(t, refused)); err != nil || r.OK {
 			t.Fatalf("got %+v, %v", r, err)
 		}
 	}
 	got, err := validator.Culprits(t.Context(), 1, func(included []int) (*projector.Snapshot, error) {
-		return snapshot(t, []string{tooLarge, "/a"}[1-len(included)]), nil
+		return snapshot(t, []string{refused, "/a"}[1-len(included)]), nil
 	})
 	if err != nil || !slices.Equal(got, []int{0}) {
 		t.Errorf("got culprits %v, %v, want the only one", got, err)
@@ -320,7 +321,7 @@ func TestBeside(t *testing.T) {
 	if v := validator.Version(); !strings.HasPrefix(v, "1.") {
 		t.Errorf("the version is %q", v)
 	}
-	if r, err := validator.Validate(t.Context(), snapshot(t, tooLarge)); err != nil || r.OK {
+	if r, err := validator.Validate(t.Context(), snapshot(t, refused)); err != nil || r.OK {
 		t.Errorf("got %+v, %v; want it refused", r, err)
 	}
 	pid, _, _, _ := other.State()
@@ -345,5 +346,37 @@ func TestADroppedValidationRestartsNothing(t *testing.T) {
 	}
 	if good(t, validator, snapshot(t, "/c")); pid(t, dir) != before {
 		t.Error("the Envoy was restarted")
+	}
+}
+
+// TestCheckRegexAgreesWithEnvoy: what the compiler lets pass, Envoy takes, and the syntax that it refuses, Envoy refuses.
+func TestCheckRegexAgreesWithEnvoy(t *testing.T) {
+	validator, _ := run(t)
+	valid := []string{
+		`/users/[a-zA-Z0-9_-]{1,64}/avatar`, `[a-zA-Z0-9_-]{1,255}`, `.{1000}.{1000}`, `(?i)[a-z]{1,600}`, `[acegikmoqsuwy]{150}`,
+		`(?:a?){1000}`, `\pL{200}`, `\p{Any}\p{Latin}\P{^Lu}`, `\x{0ff}\xff\377`, `\\x{100}`, `\Q\x{100}\E`, `[é-ü]é{500}`,
+		`(?<a>x)(?P<a>y)`,
+	}
+	for name := range unicode.Categories {
+		if pattern := `\p{` + name + `}`; ir.CheckRegex(pattern) == nil {
+			valid = append(valid, pattern)
+		}
+	}
+	for _, pattern := range valid {
+		if err := ir.CheckRegex(pattern); err != nil {
+			t.Errorf("%s: %v", pattern, err)
+		}
+	}
+	if r, err := validator.Validate(t.Context(), snapshot(t, valid...)); err != nil || !r.OK {
+		t.Errorf("Envoy refuses a valid expression: %+v, %v", r, err)
+	}
+	for _, pattern := range []string{`\x{100}`, `[a-\x{2000}]`, `\400`, `\p{ASCII}`, `\p{Letter}`, `\pl`, `\p{LC}`, `\p{Cn}`, `[\xe0-é]`} {
+		r, err := validator.Validate(t.Context(), snapshot(t, pattern))
+		if checked := ir.CheckRegex(pattern); err != nil || r.OK || checked == nil {
+			t.Errorf("%s: the compiler says %v, and Envoy %+v, %v", pattern, checked, r, err)
+		}
+	}
+	if ir.CheckRegex(`[a-zA-Z0-9_-]{1,400}`) == nil {
+		t.Error("an expression beyond the limit passes")
 	}
 }
