@@ -72,6 +72,6 @@
 // Not modelled are torn and damaged files (ledger/boltstore and the soak tests cover these on real
 // files), messages that expire from the stream before a replica has read them, a replica that is
 // lost for ever, upgrades, changes of settings, shared namespaces, weights, endpoints and private keys,
-// jumps of time, approvals of commands by a second person, labels, and commands about clusters.
+// jumps of time, labels, and commands about clusters.
 // An opening of the stream always hears every replica first.
 package chaos

@@ -84,7 +84,6 @@ func New(cfg Config) http.Handler {
 		"GET /rollouts": rollouts,
 		"GET /holds":    holds,
 		"GET /hold":     hold,
-		"GET /proposal": proposal,
 		"GET /install":  install,
 		"/":             noPage,
 	} {
@@ -96,7 +95,6 @@ func New(cfg Config) http.Handler {
 	mux.Handle("POST /holds/extend", c.decision(extend))
 	mux.Handle("POST /deletions/approve", c.decision(approveDeletions))
 	mux.Handle("POST /holds/release", c.decision(release))
-	mux.Handle("POST /proposals/settle", c.decision(settle))
 	mux.Handle("POST /install/verify", c.decision(verify))
 	mux.HandleFunc("POST /install/backup", c.backup)
 	mux.HandleFunc("GET /slide", slide)

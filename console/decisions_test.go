@@ -19,30 +19,6 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 )
 
-func TestProposals(t *testing.T) {
-	r := start(t, func(c *hub.Config) { c.Settings.Approvals.Actions = federation.Actions() })
-	r.tell(mapping(r.east, "shop", "cart", "cart-staging"))
-	author, second := r.browser(operator), r.browser(person("sam", httpapi.RightOperate, httpapi.Everywhere))
-	propose := func() {
-		next := author.submit(author.read("/rollback?object="+cart), "/rollback", "reason", "customers see staging", "force", "on")
-		author.read(next, "Recorded.", "wait for a second person", "Nothing is held")
-	}
-	propose()
-	second.read("/", "Proposal p1")
-	r.browser(viewer).read("/proposal?id=p1", "You may not approve this")
-	second.read(second.submit(second.read("/proposal?id=p1"), "/proposals/settle", "step", "reject", "reason", "it was meant"), "Recorded.")
-	second.read("/routes", "cart-staging")
-
-	propose()
-	review := second.read("/proposal?id=p2", "<del>cart-staging</del> → <ins>cart-v1</ins>")
-	form := second.formOf(review, "/proposals/settle", "step", "approve", "reason", "agreed")
-	author.want(author.send(http.MethodPost, "/proposals/settle", form), "by its author", http.StatusConflict, "your own proposal")
-	next := second.submit(review, "/proposals/settle", "step", "approve", "reason", "agreed")
-	r.tell()
-	second.read(next, "Recorded.", "rolls back 1 object")
-	second.read("/routes", "cart-v1")
-}
-
 // A rollback that takes the authentication off a route needs consent.
 func TestConsent(t *testing.T) {
 	r := start(t)

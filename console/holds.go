@@ -10,7 +10,6 @@ import (
 
 type holdsPage struct {
 	Holds     []httpapi.Hold
-	Proposals []httpapi.Proposal
 	Deletions []deletions
 }
 
@@ -22,8 +21,7 @@ type deletions struct {
 }
 
 func holds(v *visit) (page, error) {
-	proposals, err := get[httpapi.List[httpapi.Proposal]](v, "/v1/proposals")
-	out := holdsPage{Holds: v.Status.Holds, Proposals: proposals.Items}
+	out := holdsPage{Holds: v.Status.Holds}
 	for _, pending := range v.Status.PendingDeletions {
 		for _, key := range pending.Objects {
 			namespace := v.Ref(key).Namespace
@@ -35,7 +33,7 @@ func holds(v *visit) (page, error) {
 			out.Deletions[i].Objects = append(out.Deletions[i].Objects, key)
 		}
 	}
-	return page{template: "holds", Section: "/holds", Title: "Holds", data: out}, err
+	return page{template: "holds", Section: "/holds", Title: "Holds", data: out}, nil
 }
 
 // approveDeletions approves the deletions that were shown, and no later ones.
@@ -78,21 +76,5 @@ func freeze(v *visit) (string, error) {
 
 func release(v *visit) (string, error) {
 	a, err := v.api.Release(v.r.Context(), v.Param("id"), httpapi.ReleaseCommand{Fleet: v.Fleet, Reason: v.Param("reason")})
-	return v.Link("/holds", "done", a.Position), err
-}
-
-func proposal(v *visit) (page, error) {
-	review, err := v.api.Review(v.r.Context(), v.Fleet, v.Param("id"))
-	return page{template: "proposal", Section: "/holds", Title: "Proposal " + review.ID, Still: true, data: review}, err
-}
-
-// settle approves the proposal that was shown, or rejects it.
-func settle(v *visit) (string, error) {
-	ctx, id, reason := v.r.Context(), v.Param("id"), v.Param("reason")
-	if v.Param("step") == "approve" {
-		a, err := v.api.Approve(ctx, id, httpapi.ApproveCommand{Fleet: v.Fleet, Expect: v.Param("expect"), Reason: reason})
-		return v.Link("/holds", "done", a.Position), err
-	}
-	a, err := v.api.Reject(ctx, id, httpapi.RejectCommand{Fleet: v.Fleet, Reason: reason})
 	return v.Link("/holds", "done", a.Position), err
 }

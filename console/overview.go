@@ -16,9 +16,8 @@ const (
 )
 
 type overviewPage struct {
-	Rings     []ring
-	Proposals []httpapi.Proposal
-	Errors    []httpapi.Finding
+	Rings  []ring
+	Errors []httpapi.Finding
 	// Changes has the newest changes of the hour before the moment.
 	Changes []httpapi.Event
 	Routes  int
@@ -39,13 +38,12 @@ func overview(v *visit) (page, error) {
 	out := overviewPage{Rings: ringsOf(v.Status)}
 	hour := v.Status.Now.Add(-time.Hour)
 	changes, errChanges := v.changes("since", hour.Format(time.RFC3339), "limit", pageSize)
-	proposals, errProposals := get[httpapi.List[httpapi.Proposal]](v, "/v1/proposals")
 	routes, errRoutes := get[httpapi.List[httpapi.Route]](v, "/v1/routes", "limit", 1)
-	if err := cmp.Or(errChanges, errProposals, errRoutes); err != nil && !errors.Is(err, httpapi.ErrNotFound) {
+	if err := cmp.Or(errChanges, errRoutes); err != nil && !errors.Is(err, httpapi.ErrNotFound) {
 		return page{}, err
 	}
 	out.Changes = changes.Items[:min(len(changes.Items), overviewChanges)]
-	out.Proposals, out.Routes = proposals.Items, routes.Total
+	out.Routes = routes.Total
 	if v.Status.Errors > 0 {
 		findings, err := get[httpapi.List[httpapi.Finding]](v, "/v1/findings", "limit", overviewFindings)
 		if err != nil {

@@ -30,8 +30,6 @@ const (
 type Settings struct {
 	Compile projector.Settings `json:"compile"`
 	Rollout RolloutSettings    `json:"rollout"`
-	// Approvals says which actions a second person must approve. The default is none.
-	Approvals ApprovalSettings `json:"approvals,omitzero"`
 }
 
 // RolloutSettings are the operator's settings for rollouts.

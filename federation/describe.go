@@ -142,12 +142,6 @@ func (l Lost) describe() string {
 	return fmt.Sprintf("%s is lost: edge %s serves r%d from before the loss, in generation %d", l.Extent(), l.Edge, l.Revision, l.Generation)
 }
 
-func (p Proposal) describe() string {
-	return fmt.Sprintf("%s: %s, if it is approved by %s UTC", p.ID, p.Summary, p.Until.UTC().Format(time.DateTime))
-}
-
-func (s Settle) describe() string { return s.ID + " " + string(s.Outcome) }
-
 func (c Resumption) describe() string {
 	return "snapshot " + c.Fingerprint.Short() + " let through, despite the records that the ledger lost"
 }

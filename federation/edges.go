@@ -33,11 +33,6 @@ type EdgeStatus struct {
 	Stopping bool `json:"stopping,omitempty"`
 	// Restarts is how often its own Envoy has started again since the edge started.
 	Restarts int `json:"restarts,omitempty"`
-	// Release names the versions of the edge and of its own Envoy, if the edge waits for a Permit before
-	// it is ready. Waiting means that it has none. Traffic is all since the edge started.
-	Release string         `json:"release,omitempty"`
-	Waiting bool           `json:"waiting,omitempty"`
-	Traffic traffic.Counts `json:"traffic,omitzero"`
 	// Ahead is the target that the edge serves, if no hub has confirmed that it knows what the edge
 	// has seen (see Witness). The ledger may have lost it.
 	Ahead *projector.SignedTarget `json:"ahead,omitempty"`
@@ -65,9 +60,6 @@ type Witness struct {
 	Checkpoint string                 `json:"checkpoint,omitempty"` // as in EdgeStatus
 	// Unproven has the sizes of checkpoints that its pool has seen. The first MaxProofs count.
 	Unproven []ledger.Position `json:"unproven,omitempty"`
-	// Edge and Release are as in EdgeStatus.
-	Edge    string `json:"edge,omitempty"`
-	Release string `json:"release,omitempty"`
 }
 
 // MaxProofs bounds the proofs in a TargetAnswer.
@@ -85,9 +77,6 @@ type TargetAnswer struct {
 	// Proofs lead from Witness.Unproven to Checkpoint.
 	Proofs    ledger.Proofs `json:"proofs,omitempty"`
 	Synthetic Synthetic     `json:"synthetic,omitzero"`
-	Permit    Permit        `json:"permit,omitempty"`
-	// UpgradeWave is the wave of the running upgrade of the edge's pool, or 0.
-	UpgradeWave int `json:"upgradeWave,omitempty"`
 	// Watches has one entry for each rollout of the fleet whose traffic is judged, within the limits of traffic.Fit.
 	Watches []traffic.Watch `json:"watches,omitempty"`
 }
@@ -146,7 +135,7 @@ func IdentityOf(edge string) string {
 // Bytes returns about how much memory the status takes.
 func (s EdgeStatus) Bytes() int {
 	const each = 16 // for the header of a string
-	n := 896 + len(s.Release) + len(s.Edge) + len(s.Build) + len(s.Checkpoint) + s.Watched.Bytes()
+	n := 896 + len(s.Edge) + len(s.Build) + len(s.Checkpoint) + s.Watched.Bytes()
 	for _, e := range s.Envoys {
 		n += 8*each + len(e.Node) + len(e.Kind) + len(e.Message)
 		for _, r := range e.Resources {
@@ -181,7 +170,6 @@ type SeenEdge struct {
 	// First is when it was first seen. Current is when all its Envoys served what was the target then, or
 	// else First.
 	First, Current time.Time
-	Released       time.Time // when it was first seen with its release
 	Crashes        Crashes
 	// Proved is the newest generation that all its Envoys were proved to serve.
 	Proved uint64

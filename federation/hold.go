@@ -110,12 +110,9 @@ type Declared struct {
 // DeclaredHold is what became of a version of a Hold resource.
 type DeclaredHold struct {
 	Declared
-	Hold  string       `json:"hold"`            // id of the hold; "" if it was only proposed
+	Hold  string       `json:"hold"`            // id of the hold
 	Ended ReleaseCause `json:"ended,omitempty"` // "" while the hold is active
 	At    time.Time    `json:"at,omitzero"`     // time at which the hold began or ended
-	// Proposal is the id of a proposal that is open or was not approved. It is "" once there is a
-	// hold.
-	Proposal string `json:"proposal,omitempty"`
 }
 
 // Scope selects a part of a fleet's objects. An empty field means no restriction.

@@ -6,12 +6,8 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 )
 
-const (
-	// LabelDecision is the name of the decision with a Label body.
-	LabelDecision = "label"
-	// ActLabel is the action that makes it.
-	ActLabel Action = "label"
-)
+// LabelDecision is the name of the decision with a Label body.
+const LabelDecision = "label"
 
 // Label gives a revision a name. The snapshot of a labelled revision stays on disk forever.
 type Label struct {

@@ -73,8 +73,6 @@ func RecordOrder(s *State, f *FleetState, reported breakglass.State) (out []Deci
 	case o.Action == breakglass.Lift:
 	case pin != nil && pin.ID != f.Orders.Hold && (pin.At.After(o.At()) || pin.Fingerprint == o.Target.Target.Fingerprint && pin.Until.IsZero()):
 		// That pin is an operator's last word, or says the same.
-	case s.Settings != nil && s.Settings.Approvals.Needs(ActPin):
-		b.Declined = "a pin needs approval"
 	case r == nil || r.Fingerprint != o.Target.Target.Fingerprint:
 		b.Declined = "the ledger has lost that revision"
 	case r.Refused():

@@ -31,7 +31,6 @@ func TestRecordOrder(t *testing.T) {
 		{"before a pin at the hub", func() { pinned(time.Hour) }, "break-glass"},
 		{"a lift", func() { pinned(0); o.Action, f.Orders.Hold = breakglass.Lift, "h0" }, "release break-glass"},
 		{"a lift and a pin at the hub", func() { pinned(0); o.Action = breakglass.Lift }, "break-glass"},
-		{"approvals", func() { s.Settings.Approvals.Actions = []federation.Action{federation.ActPin} }, "break-glass a pin needs approval"},
 		{"a restored ledger", func() { f.Revision(1).Fingerprint[0]++ }, "break-glass the ledger has lost that revision"},
 		{"refused", func() { f.Revision(1).Nacked = &federation.RingResult{} }, "break-glass that revision was refused"},
 	} {

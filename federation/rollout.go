@@ -15,12 +15,8 @@ import (
 	"github.com/chancery-dev/chancery/projector/effect"
 )
 
-const (
-	// RolloutDecision is the name of the decision with a RolloutStep body.
-	RolloutDecision = "rollout"
-	// ActPromote is the action that lets a rollout pass its gates.
-	ActPromote Action = "promote"
-)
+// RolloutDecision is the name of the decision with a RolloutStep body.
+const RolloutDecision = "rollout"
 
 // SettingsTenant is the tenant of rollouts of new settings, or of what a new build compiles.
 const SettingsTenant = "settings"

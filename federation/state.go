@@ -44,9 +44,6 @@ type FleetState struct {
 	Labels map[string]uint64
 	// Logs says how much of each edge's log is recorded, by name. It may be nil.
 	Logs map[string]RecordedLog `json:",omitempty"`
-	// Proposals has the open proposals. Proposed is the number of all proposals ever made.
-	Proposals []*PendingProposal `json:",omitempty"`
-	Proposed  int                `json:",omitempty"`
 	// Orders says which break-glass orders are recorded.
 	Orders Orders `json:",omitzero"`
 	// Rollouts has those under way and the last few that ended, oldest first. Begun is the number of all.
@@ -54,8 +51,6 @@ type FleetState struct {
 	Begun    uint64    `json:",omitempty"`
 	// Paused has the tenants whose rollout was paused and not resumed. It may be nil.
 	Paused map[string]Pausing `json:",omitempty"`
-	// Upgrades has the newest upgrade of each pool of edges. It may be nil.
-	Upgrades map[string]Upgrade `json:",omitempty"`
 	// Edges is how many edges proved the newest served target, up to MaxProvers.
 	Edges int `json:",omitempty"`
 	// Lost is the newest recorded loss, or nil.
@@ -160,7 +155,7 @@ func (f *FleetState) clone() *FleetState {
 		c.Holds[i] = &hold
 	}
 	c.Condemned, c.Declared, c.Refused = maps.Clone(f.Condemned), maps.Clone(f.Declared), maps.Clone(f.Refused)
-	c.Labels, c.Logs, c.Proposals = maps.Clone(f.Labels), maps.Clone(f.Logs), slices.Clone(f.Proposals)
+	c.Labels, c.Logs = maps.Clone(f.Labels), maps.Clone(f.Logs)
 	c.Rollouts, c.Paused = slices.Clone(f.Rollouts), maps.Clone(f.Paused)
 	if f.Lost != nil {
 		lost := *f.Lost
@@ -260,7 +255,6 @@ type kind struct {
 	name     string
 	describe func(body json.RawMessage) (string, error)
 	fold     func(s *State, r recorded, body json.RawMessage) error // nil: it changes nothing
-	actions  []Action                                               // that are recorded so, and may need approval
 }
 
 // decisionKinds lists all kinds of decisions.
@@ -280,27 +274,22 @@ var decisionKinds = []kind{
 	kindWith(HoldDecision, Hold.describe, func(s *State, r recorded, b Hold) {
 		b.Objects = slices.Clone(b.Objects) // later decisions change them in place
 		s.Fleet(b.Fleet).hold(&ActiveHold{Hold: b, Position: r.position, At: r.at, By: r.by, Reason: r.reason})
-	}, ActRollback, ActPin, ActFreeze),
-	kindWith(ReleaseDecision, Release.describe, func(s *State, r recorded, b Release) { s.Fleet(b.Fleet).release(r.position, r.at, b) }, ActRelease),
-	kindWith(ExtendDecision, Extend.describe, func(s *State, r recorded, b Extend) { s.Fleet(b.Fleet).extend(r.position, b) }, ActExtend),
+	}),
+	kindWith(ReleaseDecision, Release.describe, func(s *State, r recorded, b Release) { s.Fleet(b.Fleet).release(r.position, r.at, b) }),
+	kindWith(ExtendDecision, Extend.describe, func(s *State, r recorded, b Extend) { s.Fleet(b.Fleet).extend(r.position, b) }),
 	kindWith(ReachDecision, Reach.describe, func(s *State, r recorded, b Reach) { s.Fleet(b.Fleet).reach(r.position, b) }),
 	kindWith(ResumeDecision, Resumption.describe, func(s *State, _ recorded, b Resumption) { s.Fleet(b.Fleet).resume() }),
-	kindWith(projector.DeletionApprovalDecision, describeDeletions, nil, ActDeletion), // see projector.Deletions
-	kindWith(LabelDecision, Label.describe, func(s *State, _ recorded, b Label) { s.Fleet(b.Fleet).label(b) }, ActLabel),
-	kindWith(RolloutDecision, RolloutStep.describe, func(s *State, r recorded, b RolloutStep) { s.Fleet(b.Fleet).step(r, b) }, ActPromote),
-	kindWith(UpgradeDecision, UpgradeStep.describe, func(s *State, r recorded, b UpgradeStep) { s.Fleet(b.Fleet).upgrade(r.at, b) }),
+	kindWith(projector.DeletionApprovalDecision, describeDeletions, nil), // see projector.Deletions
+	kindWith(LabelDecision, Label.describe, func(s *State, _ recorded, b Label) { s.Fleet(b.Fleet).label(b) }),
+	kindWith(RolloutDecision, RolloutStep.describe, func(s *State, r recorded, b RolloutStep) { s.Fleet(b.Fleet).step(r, b) }),
 	kindWith(LostDecision, Lost.describe, func(s *State, r recorded, b Lost) { s.Fleet(b.Fleet).lose(r.position, r.at, b) }),
-	kindWith(ProposeDecision, Proposal.describe, func(s *State, r recorded, b Proposal) {
-		s.Fleet(b.Fleet).propose(&PendingProposal{Proposal: b, Position: r.position, At: r.at, By: r.by, Reason: r.reason})
-	}),
-	kindWith(SettleDecision, Settle.describe, func(s *State, r recorded, b Settle) { s.Fleet(b.Fleet).settle(r.position, r.by, b) }),
 	kindWith(BreakGlassDecision, BreakGlass.describe, func(s *State, _ recorded, b BreakGlass) { s.Fleet(b.Fleet).Orders.fold(b) }),
 	kindWith(EdgeLogDecision, EdgeLog.describe, func(s *State, r recorded, b EdgeLog) { s.Fleet(b.Fleet).logged(r.position, r.at, b) }),
 }
 
 // kindWith returns the kind of decisions with a body of type T.
-func kindWith[T any](name string, describe func(T) string, fold func(*State, recorded, T), actions ...Action) kind {
-	k := kind{name: name, actions: actions, describe: func(body json.RawMessage) (string, error) {
+func kindWith[T any](name string, describe func(T) string, fold func(*State, recorded, T)) kind {
+	k := kind{name: name, describe: func(body json.RawMessage) (string, error) {
 		var b T
 		if err := json.Unmarshal(body, &b); err != nil {
 			return "", err
@@ -337,13 +326,4 @@ func DecisionNames() []string {
 		names[i] = k.name
 	}
 	return names
-}
-
-// Actions returns all actions that a second person may have to approve.
-func Actions() []Action {
-	var out []Action
-	for _, k := range decisionKinds {
-		out = append(out, k.actions...)
-	}
-	return out
 }

@@ -2,12 +2,10 @@ package httpapi_test
 
 import (
 	"errors"
-	"fmt"
 	"io"
 	"maps"
 	"net/http"
 	"net/http/httptest"
-	"net/url"
 	"slices"
 	"strings"
 	"testing"
@@ -15,8 +13,6 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/chancery-dev/chancery/federation"
-	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/ledger"
@@ -44,13 +40,12 @@ var access = map[string]string{
 	"GET /v1/wait": viewers, "POST /v1/wait": viewers,
 	"GET /v1/status": viewers, "GET /v1/objects": viewers, "GET /v1/objects/{cluster}/{kind}/{namespace}/{name}": viewers,
 	"GET /v1/findings": viewers, "GET /v1/edges": viewers, "GET /v1/clusters": viewers, "GET /v1/resources": viewers,
-	"GET /v1/proposals": viewers, "POST /v1/proposals/{id}/plan": viewers, "GET /v1/holds": viewers, "GET /v1/holds/{id}": viewers, "GET /v1/revisions": viewers, "GET /v1/revisions/{revision}": viewers,
+	"GET /v1/holds": viewers, "GET /v1/holds/{id}": viewers, "GET /v1/revisions": viewers, "GET /v1/revisions/{revision}": viewers,
 	"GET /v1/revisions/{revision}/story": viewers, "GET /v1/history": viewers, "GET /v1/export": viewers, "GET /v1/blame": viewers,
 	"GET /v1/manifest": viewers, "GET /v1/diff": viewers, "GET /v1/compile": viewers, "POST /v1/explain": viewers, "POST /v1/plan": viewers,
 	"POST /v1/rollback/plan": viewers, "GET /v1/checkpoint": viewers, "GET /v1/proof": viewers, "POST /v1/verify": viewers, "POST /v1/replay": viewers,
 
 	"POST /v1/rollback": holders, "POST /v1/freezes": holders, "POST /v1/holds/{id}/extend": holders, "POST /v1/holds/{id}/release": holders,
-	"POST /v1/proposals/{id}/approve": holders, "POST /v1/proposals/{id}/reject": holders,
 
 	"POST /v1/deletions/approve": operators, "POST /v1/handover": operators, "POST /v1/resume": operators, "POST /v1/labels": operators, "GET /v1/backup": operators,
 
@@ -221,76 +216,4 @@ func TestHolder(t *testing.T) {
 	forbidden("release of an operator's hold", err, a.Hold+", which tester made")
 	_, err = holder.Extend(ctx, a.Hold, httpapi.ExtendCommand{Until: time.Now().Add(time.Hour), Reason: "mine"})
 	forbidden("extend of an operator's hold", err, a.Hold+", which tester made")
-}
-
-// TestApproval proposes a pin, which another operator approves.
-func TestApproval(t *testing.T) {
-	in := start(t, func(c *hub.Config) { c.Settings.Approvals.Actions = []federation.Action{federation.ActPin} })
-	alice, bob, ctx := in.clientOf(in.issue(pki.Operator, "alice")), in.clientOf(in.issue(pki.Operator, "bob")), t.Context()
-	in.tell(in.east.gateway()...)
-	s := in.settled(0)
-	in.tell(in.east.stamped("c1", 5000))
-	in.settled(s.Newest)
-	a, err := alice.Rollback(ctx, httpapi.RollbackCommand{Pin: true, Reason: "5xx"})
-	if err != nil || a.Proposal != "p1" || a.Hold != "" {
-		t.Fatalf("pin: %+v, %v", a, err)
-	}
-	l, err := bob.Proposals(ctx, "")
-	if err != nil || len(l.Items) != 1 {
-		t.Fatalf("what waits: %+v, %v", l.Items, err)
-	}
-	if p := l.Items[0]; p.ID != "p1" || p.Action != "pin" || p.By != "alice" || p.BySource != "operator" || p.Reason != "5xx" || p.Digest == "" || !strings.HasPrefix(p.Summary, "pin to r1 ") {
-		t.Errorf("what waits: %+v", p)
-	}
-	if s := in.waitStatus(func(httpapi.Status) bool { return true }); len(s.Holds) != 0 || !strings.Contains(fmt.Sprint(s.Notes), "p1 by alice needs approval by somebody else") {
-		t.Errorf("status: %q", s.Notes)
-	}
-	if r, err := bob.Review(ctx, "", "p1"); err != nil || r.Outdated != "" || r.Plan == nil || len(r.Plan.Objects) != 1 {
-		t.Errorf("review: %+v, %v", r, err)
-	}
-	in.follows.Store(true)
-	if r, err := bob.Review(ctx, "", "p1"); err == nil || !strings.Contains(err.Error(), "hub-b") {
-		t.Errorf("a follower does not name the replica to ask: %+v, %v", r, err)
-	}
-	in.follows.Store(false)
-	if _, err := alice.Approve(ctx, "p1", httpapi.ApproveCommand{Reason: "test"}); !errors.Is(err, httpapi.ErrRefused) || !strings.Contains(err.Error(), "your own proposal") {
-		t.Errorf("one's own: %v", err)
-	}
-	if a, err = bob.Approve(ctx, "p1", httpapi.ApproveCommand{Expect: l.Items[0].Digest, Reason: "seen"}); err != nil || a.Hold != "h1" {
-		t.Fatalf("approve: %+v, %v", a, err)
-	}
-	s = in.waitStatus(func(s httpapi.Status) bool { return s.Target.Revision == 1 && s.InSync })
-	if len(s.Holds) != 1 || s.Holds[0].By != "alice" || s.Holds[0].Reason != "5xx" {
-		t.Errorf("holds %+v", s.Holds)
-	}
-	// What nobody has to approve is done at once, and what is proposed can be withdrawn.
-	if _, err := alice.Release(ctx, "h1", httpapi.ReleaseCommand{Reason: "test"}); err != nil {
-		t.Errorf("release: %v", err)
-	}
-	if a, err = alice.Rollback(ctx, httpapi.RollbackCommand{Reason: "test", Pin: true, To: 1}); err != nil || a.Proposal != "p2" {
-		t.Fatalf("another pin: %+v, %v", a, err)
-	}
-	if _, err := alice.Reject(ctx, "p2", httpapi.RejectCommand{Reason: "no need"}); err != nil {
-		t.Errorf("reject: %v", err)
-	}
-	var told []string
-	for _, kind := range []string{"propose", "settle"} {
-		l, err := bob.History(ctx, url.Values{"type": {kind}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, e := range l.Items {
-			told = append(told, e.By+" "+e.Summary[:min(len(e.Summary), 11)]+" "+e.Reason)
-		}
-	}
-	want := []string{"alice p2: pin to  test", "alice p1: pin to  5xx", "alice p2 rejected no need", "bob p1 approved seen"}
-	for i := range told {
-		told[i] = strings.TrimSpace(told[i])
-	}
-	for i := range want {
-		want[i] = strings.TrimSpace(want[i])
-	}
-	if d := cmp.Diff(want, told); d != "" {
-		t.Errorf("history (-want +got):\n%s", d)
-	}
 }

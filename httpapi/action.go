@@ -13,8 +13,8 @@ import (
 
 // Action is what somebody can do next. A page makes a button or a link of it, and the command line a command.
 type Action struct {
-	Do        Verb   `json:"do" enum:"release-hold,unfreeze,approve-proposal,approve-deletions,resume,promote,promote-full,resume-rollout,promote-upgrade,verify,see-status,see-objects,see-deletions,see-findings,see-edges,see-clusters,see-tokens,see-revisions,see-holds,see-rollouts,see-rollout,see-history,see-losses,see-diff,see-hold,see-revision,see-whoami"`
-	ID        string `json:"id,omitempty" doc:"of the hold, proposal, rollout or revision, or the pool of an upgrade"`
+	Do        Verb   `json:"do" enum:"release-hold,unfreeze,approve-deletions,resume,promote,promote-full,resume-rollout,verify,see-status,see-objects,see-deletions,see-findings,see-edges,see-clusters,see-tokens,see-revisions,see-holds,see-rollouts,see-rollout,see-history,see-losses,see-diff,see-hold,see-revision,see-whoami"`
+	ID        string `json:"id,omitempty" doc:"of the hold, rollout or revision"`
 	Fleet     string `json:"fleet,omitempty"`
 	Cluster   string `json:"cluster,omitempty"`
 	Namespace string `json:"namespace,omitempty"`
@@ -31,13 +31,11 @@ func (v Verb) looks() bool { return strings.HasPrefix(string(v), "see-") }
 const (
 	DoReleaseHold      Verb = "release-hold"
 	DoUnfreeze         Verb = "unfreeze"
-	DoApproveProposal  Verb = "approve-proposal"
 	DoApproveDeletions Verb = "approve-deletions" // of Object, or else of Cluster and Namespace
 	DoResume           Verb = "resume"            // after the ledger lost records
 	DoPromote          Verb = "promote"
 	DoPromoteFull      Verb = "promote-full"
 	DoResumeRollout    Verb = "resume-rollout"
-	DoPromoteUpgrade   Verb = "promote-upgrade"
 	DoVerify           Verb = "verify"
 
 	SeeStatus    Verb = "see-status"
@@ -54,17 +52,16 @@ const (
 	SeeHistory   Verb = "see-history"
 	SeeLosses    Verb = "see-losses"
 	SeeDiff      Verb = "see-diff"
-	SeeHold      Verb = "see-hold" // or proposal
+	SeeHold      Verb = "see-hold"
 	SeeRevision  Verb = "see-revision"
 	SeeWhoAmI    Verb = "see-whoami"
 )
 
 // commands has the command of each verb. ID stands for the action's.
 var commands = map[Verb]string{
-	DoReleaseHold: "hold release ID", DoUnfreeze: "unfreeze ID", DoApproveProposal: "hold approve ID", DoApproveDeletions: "approve",
+	DoReleaseHold: "hold release ID", DoUnfreeze: "unfreeze ID", DoApproveDeletions: "approve",
 	DoResume: "resume", DoVerify: "verify",
 	DoPromote: "rollout promote ID", DoPromoteFull: "rollout promote ID --full", DoResumeRollout: "rollout resume ID",
-	DoPromoteUpgrade: "rollout promote --upgrade ID",
 
 	SeeStatus: "status", SeeObjects: "get objects", SeeDeletions: "get --state deleted", SeeFindings: "get findings",
 	SeeEdges: "get edges", SeeClusters: "get clusters", SeeTokens: "token ls", SeeRevisions: "get revisions", SeeRevision: "show ID",
@@ -102,8 +99,6 @@ func (a *Action) After(text string) string {
 		return text + "; see " + command
 	case a.Do == DoVerify:
 		return text + "; run " + command
-	case a.Do == DoApproveProposal:
-		return text + "; to approve it: " + command
 	default:
 		return text + ": " + command
 	}
@@ -121,7 +116,7 @@ func (n Note) String() string { return n.Next.After(n.Text) }
 // The hub writes the same messages to logs and to the status of objects in Kubernetes, where a command is the only way to say what
 // to do next. The API has its clients word that, so it takes these endings off.
 var (
-	endsInCommand  = regexp.MustCompile(`(?s)^(.*); (?:see|run) chancery ([\w. -]+?)(?: ([hpr]?\d+))?$`)
+	endsInCommand  = regexp.MustCompile(`(?s)^(.*); (?:see|run) chancery ([\w. -]+?)(?: ([hr]?\d+))?$`)
 	endsInApproval = regexp.MustCompile(`(?s)^(.*until) an operator runs: chancery approve \S+$`)
 	endsInRelease  = regexp.MustCompile(`(?s)^(.*)run chancery hold release (h\d+)(; it expires at \S+)?$`)
 )

@@ -115,13 +115,10 @@ func (s *server) do(ctx context.Context, fleet string, r command.Request) (*body
 	sight := sightOf(ctx)
 	if err := s.inspectInstall(unlimited(ctx), func(in hub.Inside) {
 		if id, hidden := sight.hides(in, r); hidden {
-			unclear = fmt.Errorf("there is no hold or proposal %q in your namespaces; see chancery hold ls: %w", id, command.ErrRefused)
+			unclear = fmt.Errorf("there is no hold %q in your namespaces; see chancery hold ls: %w", id, command.ErrRefused)
 			return
 		}
 		r.Fleet, unclear = sight.narrow(in).FleetFor(r)
-		if of, ok := in.Of(r.Fleet); ok && unclear == nil {
-			unclear = maySettle(of.Fleet, caller(ctx), r)
-		}
 		several = len(in.Views) > 1
 	}); err != nil {
 		return nil, err
@@ -133,7 +130,7 @@ func (s *server) do(ctx context.Context, fleet string, r command.Request) (*body
 	r.Actor, r.Within = who.actor(), who.within(rightHold)
 	ctx, cancel := context.WithTimeout(ctx, decideLimit)
 	defer cancel()
-	if r.Rollback != nil || r.Approve != nil {
+	if r.Rollback != nil {
 		leave, err := s.limits.rollbacks.await(ctx)
 		if err != nil {
 			return nil, refusal(err)

@@ -104,7 +104,7 @@ func statusOfAll(all []Status) Status {
 	}
 	out.Fleet, out.Target, out.Compiled, out.Newest, out.LastGood = "", nil, "", 0, 0
 	out.Rollouts, out.Stopped, out.Waiting = nil, nil, 0
-	out.Upgrades, out.BehindSince, out.Missing, out.MissingSince = nil, time.Time{}, 0, time.Time{}
+	out.BehindSince, out.Missing, out.MissingSince = time.Time{}, 0, time.Time{}
 	out.Envoys, out.Served, out.Behind, out.Errors, out.Warnings = 0, 0, 0, 0, 0
 	out.Clusters, out.Edges, out.Holds, out.PendingDeletions = []Cluster{}, []Edge{}, []Hold{}, []PendingDeletion{}
 	out.Objects, out.Ignored, out.Notes = map[string]int{}, map[string]int{}, []Note{}
@@ -129,7 +129,6 @@ func statusOfAll(all []Status) Status {
 		out.Missing += s.Missing
 		out.Waiting += s.Waiting
 		out.Rollouts = append(out.Rollouts, s.Rollouts...)
-		out.Upgrades = append(out.Upgrades, s.Upgrades...)
 		out.Errors += s.Errors
 		out.Warnings += s.Warnings
 		out.Clusters = append(out.Clusters, s.Clusters...)

@@ -9,7 +9,6 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
-	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/internal/pki"
 )
 
@@ -46,17 +45,6 @@ func (s *server) issue(ctx context.Context, p IssueCommand) (*body[Issued], erro
 	if who.Source != string(pki.Operator) {
 		return nil, huma.Error403Forbidden("a certificate would outlast the rights that " + who.Source + " gives you; " +
 			"run this with an operator's certificate, such as the one in the hub's pod")
-	}
-	// An operator who could name a second operator could approve their own proposals.
-	approvals := false
-	if err := s.inspectInstall(ctx, func(in hub.Inside) {
-		approvals = in.State.Settings != nil && len(in.State.Settings.Approvals.Actions) > 0
-	}); err != nil {
-		return nil, err
-	}
-	if approvals && pki.Role(p.Role) != pki.Viewer {
-		return nil, huma.Error409Conflict("decisions here need a second person, so one operator cannot add a person who decides; " +
-			"run pki issue with --data DIR, where the authority is")
 	}
 	var namespaces pki.Namespaces
 	var err error

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 )
@@ -90,7 +91,7 @@ func (l *limit) enter(c Caller, take func(chan struct{}) bool) (leave func(), er
 	if classOf(c) == teams {
 		shares = append(shares, share{c.Source + "/" + c.Name, l.share, "you have"})
 	}
-	if classOf(c) == teams && vouchedFor(c.Source) { // a collector can make up any number of names
+	if classOf(c) == teams && strings.HasPrefix(c.Source, "kubernetes:") { // a collector can make up any number of names
 		shares = append(shares, share{c.Source, max(cap(shared)/2, 1), "the users of your cluster have"})
 	}
 	for _, s := range shares {

@@ -36,7 +36,7 @@ func (f Finding) words() []string {
 }
 
 func (e Edge) place() string   { return placeOf(e.Fleet, e.Name) }
-func (e Edge) words() []string { return []string{e.Name, e.Fleet, e.Ring, string(e.State), e.Release} }
+func (e Edge) words() []string { return []string{e.Name, e.Fleet, e.Ring, string(e.State)} }
 
 func (c Cluster) place() string   { return c.Cluster }
 func (c Cluster) words() []string { return []string{c.Cluster, c.State} }
@@ -44,11 +44,6 @@ func (c Cluster) words() []string { return []string{c.Cluster, c.State} }
 func (h Hold) place() string { return placeOf(h.Fleet, ascending(h.Position)) }
 func (h Hold) words() []string {
 	return []string{h.ID, h.Kind, h.Fleet, h.Cluster, h.Namespace, h.Declared, h.By, h.Reason}
-}
-
-func (p Proposal) place() string { return placeOf(p.Fleet, ascending(p.Position)) }
-func (p Proposal) words() []string {
-	return []string{p.ID, p.Fleet, p.Action, p.Summary, p.By, p.Reason}
 }
 
 func (r Revision) place() string { return descending(r.Event) }

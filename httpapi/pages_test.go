@@ -146,7 +146,7 @@ func TestListsArePaged(t *testing.T) {
 	in.tell(in.east.put(v3, "Mapping", "bad", map[string]any{"spec": map[string]any{"prefix": 1, "timeout_ms": "x"}}))
 	in.waitStatus(func(s httpapi.Status) bool { return s.InSync && s.LastGood == s.Newest })
 	for _, path := range []string{
-		"objects", "findings", "routes", "resources", "revisions", "edges", "clusters", "holds", "proposals", "rollouts", "tokens",
+		"objects", "findings", "routes", "resources", "revisions", "edges", "clusters", "holds", "rollouts", "tokens",
 		"certificates", "history", "traffic",
 	} {
 		path, query := "/v1/"+path, map[string]string{"history": "changes=true&"}[path]

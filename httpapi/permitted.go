@@ -3,13 +3,11 @@ package httpapi
 import (
 	"context"
 	"reflect"
-	"slices"
 	"sync"
 
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/chancery-dev/chancery/federation"
-	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/ledger"
 )
@@ -58,13 +56,6 @@ func mayDo(who Caller, a *Action, fleets func() map[ledger.FleetName]*federation
 	case a.Do == DoReleaseHold, a.Do == DoUnfreeze:
 		h := f.Hold(a.ID)
 		return h != nil && within.Speaks(h.Hold)
-	case a.Do == DoApproveProposal:
-		p := f.Proposal(a.ID)
-		if p == nil || p.Own(who.actor()) || maySettle(f, who, command.Request{Approve: &command.ApproveRequest{ID: a.ID}}) != nil {
-			return false
-		}
-		beyond := func(s federation.Scope) bool { return !within.Covers(s) }
-		return len(p.Within) > 0 && !slices.ContainsFunc(p.Within, beyond)
 	}
 	return false
 }

@@ -262,9 +262,6 @@ func (r redactor) special(v any, fields func()) {
 	case *huma.ErrorModel:
 		x.Detail = r.loss(x.Detail)
 		fields()
-	case *Review:
-		x.Outdated = r.loss(x.Outdated)
-		fields()
 	case *Story:
 		x.Events = slices.DeleteFunc(x.Events, func(e Event) bool { return !slices.Contains(ofRevision, e.Type) })
 		fields()

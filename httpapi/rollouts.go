@@ -23,7 +23,7 @@ type Rollout struct {
 	ID       uint64          `json:"id"`
 	Fleet    string          `json:"fleet"`
 	Tenant   string          `json:"tenant" doc:"CLUSTER:TENANT, with * for a shared namespace; or settings, or the id of a hold"`
-	Kind     string          `json:"kind" enum:"change,overruled,rollback,emergency,upgrade"`
+	Kind     string          `json:"kind" enum:"change,overruled,rollback,emergency"`
 	State    string          `json:"state" enum:"running,paused,completed,halted,aborted,replaced"`
 	Revision uint64          `json:"revision" doc:"newest revision of the ring that it is in"`
 	Stable   uint64          `json:"stable" doc:"revision of the last ring at that time"`
@@ -63,13 +63,11 @@ func (r Rollout) NeedsApproval() bool {
 
 // RolloutCommand steers a rollout.
 type RolloutCommand struct {
-	Fleet   string `json:"fleet,omitempty" maxLength:"63"`
-	Step    string `json:"step" enum:"promote,promote-full,pause,resume,abort"`
-	ID      uint64 `json:"id,omitempty" doc:"required if several rollouts are under way"`
-	Ring    string `json:"ring,omitempty" maxLength:"63" doc:"refuse if the rollout is in another ring by now"`
-	Upgrade bool   `json:"upgrade,omitempty" doc:"steer the upgrade of edges instead"`
-	Pool    string `json:"pool,omitempty" maxLength:"253" doc:"pool being upgraded; required if there are several"`
-	Reason  string `json:"reason" minLength:"1" maxLength:"1000"`
+	Fleet  string `json:"fleet,omitempty" maxLength:"63"`
+	Step   string `json:"step" enum:"promote,promote-full,pause,resume,abort"`
+	ID     uint64 `json:"id,omitempty" doc:"required if several rollouts are under way"`
+	Ring   string `json:"ring,omitempty" maxLength:"63" doc:"refuse if the rollout is in another ring by now"`
+	Reason string `json:"reason" minLength:"1" maxLength:"1000"`
 }
 
 func (s *server) registerRollouts(api huma.API) {
@@ -110,7 +108,7 @@ func (s *server) registerRollouts(api huma.API) {
 	huma.Register(api, commandOperation(rightOperate, "steer-rollout", "/v1/rollouts/steer", "Promote, pause, resume or abort a rollout"),
 		func(ctx context.Context, p *struct{ Body RolloutCommand }) (*body[command.Answer], error) {
 			c := p.Body
-			steer := command.RolloutRequest{Step: federation.Step(c.Step), ID: c.ID, Ring: c.Ring, Upgrade: c.Upgrade, Pool: c.Pool}
+			steer := command.RolloutRequest{Step: federation.Step(c.Step), ID: c.ID, Ring: c.Ring}
 			return s.do(ctx, c.Fleet, command.Request{Reason: c.Reason, Rollout: &steer})
 		})
 }
@@ -176,7 +174,7 @@ func rolloutAction(do Verb, f *federation.FleetState, id uint64) *Action {
 	return &Action{Do: do, ID: strconv.FormatUint(id, 10), Fleet: string(f.Name)}
 }
 
-// gatesOf returns gates without the command that an approval names: a rollout and an upgrade have it as an action.
+// gatesOf returns gates without the command that an approval names: a rollout has it as an action.
 func gatesOf(gates rollout.Gates) rollout.Gates {
 	gates = slices.Clone(gates)
 	for i, g := range gates {
@@ -237,55 +235,6 @@ func rolloutOf(in hub.Inside, r federation.Rollout) Rollout {
 	}
 	if stopped := in.Progress.Stopped; stopped != nil && stopped.Rollout == r.ID {
 		out.Next = afterStop(f, stopped)
-	}
-	return out
-}
-
-// Upgrade is the replacement of a pool's edges by others with another release.
-type Upgrade struct {
-	Fleet   string        `json:"fleet"`
-	Pool    string        `json:"pool" doc:"name in the certificate of the edges"`
-	From    string        `json:"from"`
-	To      string        `json:"to"`
-	State   string        `json:"state" enum:"running,halted,aborted"`
-	Ring    string        `json:"ring,omitempty" doc:"current ring, while the upgrade runs"`
-	Ready   int           `json:"ready" doc:"number of ready edges with the new release"`
-	Waiting int           `json:"waiting" doc:"number of edges with the new release that await their permit"`
-	Gates   rollout.Gates `json:"gates,omitempty"`
-	Next    *Action       `json:"next,omitempty" doc:"what an operator can do"`
-}
-
-// String describes the upgrade for the command line, with what an operator can do.
-func (u Upgrade) String() string { return u.Next.After(u.text()) }
-
-func (u Upgrade) text() string {
-	out := fmt.Sprintf("the upgrade of the edges %s to %s is %s (%d ready, %d waiting)", u.Pool, u.To, u.State, u.Ready, u.Waiting)
-	if failed := u.Gates.First(rollout.Failed); failed != nil && u.State != string(federation.Aborted) {
-		out += fmt.Sprintf(": it failed the gate %s (%s)", failed.Name, failed.Detail)
-	}
-	if u.State != string(federation.Running) {
-		return out + "; return to " + u.From + ", or try again"
-	}
-	if waiting := u.Gates.First(rollout.Waiting); waiting != nil {
-		out += fmt.Sprintf(": ring %s waits for the gate %s (%s)", u.Ring, waiting.Name, waiting.Detail)
-	}
-	return out
-}
-
-// upgradesOf returns the upgrades that have not completed.
-func upgradesOf(in hub.Inside) (out []Upgrade) {
-	pools := in.Pools
-	for _, name := range pools.Upgrading("") {
-		p := pools.ByIdentity[name]
-		u := Upgrade{string(in.Fleet.Name), name, p.Upgrade.From, p.Upgrade.To, string(p.Upgrade.State), p.Ring, p.Ready, p.Waiting, gatesOf(p.Gates), nil}
-		if p.Gates == nil {
-			u.Gates = gatesOf(p.Upgrade.Gates)
-		}
-		waiting := u.Gates.First(rollout.Waiting)
-		if u.State != string(federation.Running) || waiting != nil && waiting.Name == rollout.Approval {
-			u.Next = &Action{Do: DoPromoteUpgrade, ID: name, Fleet: u.Fleet}
-		}
-		out = append(out, u)
 	}
 	return out
 }

@@ -203,7 +203,6 @@ func (s *server) routes() http.Handler {
 	s.registerClusters(api)
 	s.registerReplicas(api)
 	s.registerHolds(api)
-	s.registerProposals(api)
 	s.registerVerify(api)
 	s.registerReplay(api)
 	s.registerPast(api)

@@ -30,8 +30,8 @@ var filtered = []string{
 	"whoami", "status", "changes", "edges", "clusters", "revisions", "revision", "story",
 	"objects", "object", "findings", "names", "routes", "certificates", "traffic", "series",
 	"history", "export", "blame", "manifest-at", "diff", "explain", "plan-files", "wait", "wait-files",
-	"rollouts", "holds", "hold", "proposals", "review",
-	"planRollback", "rollback", "freeze", "extend", "release", "approve", "reject",
+	"rollouts", "holds", "hold",
+	"planRollback", "rollback", "freeze", "extend", "release",
 }
 
 // sight is what a caller may see.
@@ -130,7 +130,7 @@ func (v sight) narrow(in hub.Inside) hub.Inside {
 
 func (v sight) narrowFleet(view install.View) install.View {
 	f := *view.Fleet
-	f.Holds, f.Rollouts, f.Proposals = nil, nil, nil
+	f.Holds, f.Rollouts = nil, nil
 	for _, h := range view.Fleet.Holds {
 		if h, seen := v.narrowHold(h); seen {
 			f.Holds = append(f.Holds, h)
@@ -144,11 +144,6 @@ func (v sight) narrowFleet(view install.View) install.View {
 	}
 	f.Paused = maps.Clone(f.Paused)
 	maps.DeleteFunc(f.Paused, func(tenant string, _ federation.Pausing) bool { return !tenants[tenant] })
-	for _, p := range view.Fleet.Proposals {
-		if v.hasProposal(&f, p.Proposal) {
-			f.Proposals = append(f.Proposals, v.narrowProposal(view.Fleet, p))
-		}
-	}
 	view.Fleet, view.Core, view.Fold = &f, nil, nil
 	view.Objects, view.HeldVersions, view.Progress = view.Objects.Only(v.has), view.HeldVersions.Only(v.has), view.Progress.Only(v.has)
 	if view.Progress.Stopped != nil {
@@ -197,9 +192,9 @@ func (v sight) narrowHold(h *federation.ActiveHold) (*federation.ActiveHold, boo
 	return &out, len(out.Objects)+len(out.Released) > 0
 }
 
-// objectsOfHold returns the objects that a hold names or named. h may be nil.
+// objectsOfHold returns the objects that a hold names or named.
 func objectsOfHold(h *federation.ActiveHold) []ledger.ObjectKey {
-	if h == nil || h.Kind != federation.ObjectHold {
+	if h.Kind != federation.ObjectHold {
 		return nil
 	}
 	keys := slices.Collect(maps.Keys(h.Released))
@@ -207,23 +202,6 @@ func objectsOfHold(h *federation.ActiveHold) []ledger.ObjectKey {
 		keys = append(keys, o.Object)
 	}
 	return keys
-}
-
-// narrowProposal returns a proposal without what it may say about others. f is the whole fleet.
-func (v sight) narrowProposal(f *federation.FleetState, p *federation.PendingProposal) *federation.PendingProposal {
-	r, _ := command.Proposed(p.Proposal) // hasProposal has read it
-	objects := objectsOfHold(f.Hold(r.HoldID()))
-	if r.Rollback != nil {
-		objects = r.Rollback.Objects
-	}
-	if r.ApproveDeletions != nil {
-		objects = r.ApproveDeletions.Objects
-	}
-	out := *p
-	if v.shares(objects) {
-		out.Reason, out.Summary = withheld, andMore.ReplaceAllString(p.Summary, "and more")
-	}
-	return &out
 }
 
 // narrowRollout returns a rollout with only the changes that may be seen, and whether there are any.
@@ -245,42 +223,16 @@ func (v sight) narrowRollout(r federation.Rollout) (federation.Rollout, bool) {
 	return r, len(r.Objects)+len(r.Changes) > 0
 }
 
-// hasProposal reports whether a proposal concerns the caller. f has the holds that do.
-func (v sight) hasProposal(f *federation.FleetState, p federation.Proposal) bool {
-	r, err := command.Proposed(p)
-	switch {
-	case err != nil:
-		return false
-	case r.Freeze != nil:
-		return v.overlaps(r.Freeze.Scope)
-	case r.ApproveDeletions != nil:
-		return slices.ContainsFunc(r.ApproveDeletions.Objects, v.has)
-	case r.Rollback == nil:
-		return f.Hold(r.HoldID()) != nil
-	case len(r.Rollback.Objects) > 0:
-		return slices.ContainsFunc(r.Rollback.Objects, v.has)
-	case r.Rollback.Only != Everywhere:
-		return v.overlaps(r.Rollback.Only)
-	}
-	return r.Rollback.Pin || slices.ContainsFunc(p.Within, v.overlaps)
-}
-
-// hides reports whether a command is about a hold or a proposal that exists, and that may not be seen. in is the whole state.
+// hides reports whether a command is about a hold that exists, and that may not be seen. in is the whole state.
 func (v sight) hides(in hub.Inside, r command.Request) (id string, hidden bool) {
 	id = r.HoldID()
-	if r.Approve != nil {
-		id = r.Approve.ID
-	}
-	if r.Reject != nil {
-		id = r.Reject.ID
-	}
 	if !v.limited || id == "" {
 		return id, false
 	}
 	exists := func(in hub.Inside) bool {
 		for in := range in.Each() {
 			meant := r.Fleet == "" || r.Fleet == in.Fleet.Name
-			if meant && (in.Fleet.Hold(id) != nil || in.Fleet.Proposal(id) != nil) {
+			if meant && in.Fleet.Hold(id) != nil {
 				return true
 			}
 		}

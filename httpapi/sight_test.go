@@ -37,7 +37,7 @@ func (s *cluster) ofTeam(namespace, name, host, prefix string, timeout any) ledg
 // twoTeams starts an install in which the team of the namespace default and the team zebra both have a past, a hold, and
 // traffic. It returns the revisions before and after their changes.
 func twoTeams(t *testing.T) (in *install, before, after uint64) {
-	in = start(t, func(c *hub.Config) { c.Settings.Approvals.Actions = []federation.Action{federation.ActExtend} })
+	in = start(t)
 	operator, ctx := in.client(pki.Operator), t.Context()
 	must := func(_ any, err error) {
 		t.Helper()
@@ -72,10 +72,7 @@ func twoTeams(t *testing.T) (in *install, before, after uint64) {
 	s = in.settled(s.Newest)
 	must(operator.Freeze(ctx, httpapi.FreezeCommand{Namespace: zebra, Reason: "zebra has a sale"}))
 	must(operator.Extend(ctx, "h2", httpapi.ExtendCommand{Until: time.Now().Add(time.Hour), Reason: "for zebra too"}))
-	second := in.clientOf(in.issue(pki.Operator, "second"))
-	must(second.Approve(ctx, "p1", httpapi.ApproveCommand{Reason: "zebra agrees"}))
 	must(operator.Extend(ctx, "h1", httpapi.ExtendCommand{Until: time.Now().Add(time.Hour), Reason: "zebra needs longer"}))
-	must(operator.Extend(ctx, "h2", httpapi.ExtendCommand{Until: time.Now().Add(time.Hour), Reason: "zebra needs it too"}))
 
 	serving := in.Said()
 	in.Say(serving, federation.EdgeStatus{
@@ -183,7 +180,7 @@ func TestATeamSeesOnlyItsOwn(t *testing.T) {
 		"traffic": {"GET /v1/traffic"}, "series": {"GET /v1/traffic/series"}, "certificates": nowAndThen("GET /v1/certificates"),
 		"history": {
 			"GET /v1/history?limit=1000&fields=true", "GET /v1/history?watch=true", "GET /v1/history?cluster=east",
-			"GET /v1/history?type=hold", "GET /v1/history?type=propose", "GET /v1/history?path=/cart/",
+			"GET /v1/history?type=hold", "GET /v1/history?type=extend", "GET /v1/history?path=/cart/",
 		},
 		"export": {"GET /v1/export"}, "blame": {"GET /v1/blame?object=mapping/web"},
 		"manifest-at": {"GET /v1/manifest?as=rAFTER", "GET /v1/manifest?as=rAFTER&served=true"},
@@ -192,17 +189,14 @@ func TestATeamSeesOnlyItsOwn(t *testing.T) {
 		"plan-files":  {"POST /v1/plan " + rival + "}", "POST /v1/plan " + rival + `,"prune":true,"against":BEFORE}`},
 		"wait":        {"GET /v1/wait?object=mapping/web", "GET /v1/wait?decision=HELD"}, "wait-files": {"POST /v1/wait " + rival + "}"},
 		"rollouts": nowAndThen("GET /v1/rollouts"), "holds": nowAndThen("GET /v1/holds"), "hold": {"GET /v1/holds/h2"},
-		"proposals": {"GET /v1/proposals"}, "review": {"POST /v1/proposals/p3/plan {}"},
 
 		"planRollback": {`POST /v1/rollback/plan {"to":BEFORE}`, `POST /v1/rollback/plan {"to":1}`},
 		"rollback":     {`POST /v1/rollback {"to":1,"objects":["mapping/web"],"reason":"x"}`},
 		"freeze":       {`POST /v1/freezes {"reason":"x"}`},
 		"extend":       {`POST /v1/holds/h2/extend {"until":"2099-01-01T00:00:00Z","reason":"x"}`},
 		"release":      {`POST /v1/holds/h2/release {"reason":"x"}`},
-		"approve":      {`POST /v1/proposals/p3/approve {"reason":"x"}`},
-		"reject":       {`POST /v1/proposals/p3/reject {"reason":"x"}`},
 	}
-	decides := []string{"rollback", "freeze", "extend", "release", "approve", "reject"} // and are refused, though the operator has the same name
+	decides := []string{"rollback", "freeze", "extend", "release"} // and are refused, though the operator has the same name
 	operator, developer := in.web(pki.Operator), in.web(pki.Holder)
 	status := in.waitStatus(func(httpapi.Status) bool { return true })
 	fillNow := strings.NewReplacer("NEWEST", fmt.Sprint(status.Newest), "HELD", fmt.Sprint(status.Holds[0].Position)).Replace
@@ -252,7 +246,7 @@ func TestATeamSeesOnlyItsOwn(t *testing.T) {
 		"GET /v1/findings?object=zebra-bad", "GET /v1/blame?object=zebra-cart", "GET /v1/blame?object=zebra-old",
 		"GET /v1/history?object=zebra-old", "GET /v1/history?host=zebra.example&changes=true&type=delete", "GET /v1/history?q=zebra",
 		"GET /v1/holds?q=zebra", "GET /v1/revisions?q=zebra", "GET /v1/edges?q=zebra", "GET /v1/rollouts?q=zebra", "GET /v1/routes?q=zebra-",
-		"GET /v1/proposals?q=zebra", "GET /v1/routes?host=zebra.example", "GET /v1/routes?url=zebra.example/web/",
+		"GET /v1/routes?host=zebra.example", "GET /v1/routes?url=zebra.example/web/",
 		"GET /v1/names?of=hosts&prefix=zebra",
 		"GET /v1/export?namespace=zebra", "GET /v1/wait?object=zebra-cart",
 		`POST /v1/rollback/plan {"objects":["zebra-cart"]}`, `POST /v1/freezes {"namespace":"zebra","cluster":"east","reason":"x"}`,
@@ -264,8 +258,8 @@ func TestATeamSeesOnlyItsOwn(t *testing.T) {
 		}
 	}
 	for _, call := range []string{
-		"GET /v1/holds/h1", "GET /v1/holds/h3", "POST /v1/proposals/p2/plan {}",
-		`POST /v1/holds/h1/release {"reason":"x"}`, `POST /v1/proposals/p2/reject {"reason":"x"}`,
+		"GET /v1/holds/h1", "GET /v1/holds/h3",
+		`POST /v1/holds/h1/release {"reason":"x"}`,
 	} {
 		if code, text := in.ask(developer, call); code == http.StatusOK || strings.Contains(text, zebra) || strings.Contains(text, "tester") {
 			t.Errorf("%s: %d %s", call, code, text)
@@ -321,14 +315,6 @@ func TestIssue(t *testing.T) {
 			t.Errorf("role %s: %v", role, err)
 		}
 	}
-
-	in = start(t, func(c *hub.Config) { c.Settings.Approvals.Actions = []federation.Action{federation.ActPin} })
-	in.tell(in.east.gateway()...)
-	in.settled(0)
-	_, err = in.client(pki.Operator).Issue(ctx, httpapi.IssueCommand{Role: "operator", Name: "me-again", Seconds: 3600})
-	if !errors.Is(err, httpapi.ErrRefused) {
-		t.Errorf("an operator makes the second person who approves: %v", err)
-	}
 }
 
 // TestNobodyLocksOutAnotherClass fills the places for streams of one viewer, and then those of all.
@@ -365,35 +351,6 @@ func TestNobodyLocksOutAnotherClass(t *testing.T) {
 	}
 	if err := watch("ops", httpapi.RightOperate); err != nil {
 		t.Errorf("an operator: %v", err)
-	}
-}
-
-// TestASecondPersonIsAPerson: those who may edit a namespace can act as its service accounts.
-func TestASecondPersonIsAPerson(t *testing.T) {
-	in := start(t, func(c *hub.Config) { c.Settings.Approvals.Actions = []federation.Action{federation.ActFreeze} })
-	in.tell(in.east.gateway()...)
-	in.settled(0)
-	api := httpapi.New(httpapi.Config{Hub: in.Hub, Ledger: in.Store, Snapshots: in.Snapshots})
-	as := func(name string) *httpapi.Client {
-		grants := httpapi.Grants{}.Add(httpapi.RightHold, federation.Scope{Cluster: "east", Namespace: "default"})
-		return api.As(httpapi.Caller{Name: name, Source: "kubernetes:east", Grants: grants})
-	}
-	const account = "system:serviceaccount:default:ci"
-	for _, pair := range [][2]string{{"alice", account}, {account, "alice"}, {"alice", "bob"}} {
-		until := time.Now().Add(time.Hour)
-		a, err := as(pair[0]).Freeze(t.Context(), httpapi.FreezeCommand{Cluster: "east", Namespace: "default", Until: until, Reason: "sale"})
-		if err != nil {
-			t.Fatal(err)
-		}
-		_, err = as(pair[1]).Approve(t.Context(), a.Proposal, httpapi.ApproveCommand{Reason: "seen"})
-		if (err == nil) != (pair[1] == "bob") {
-			t.Fatalf("%s approves for %s: %v", pair[1], pair[0], err)
-		}
-		if err != nil {
-			if _, err := as(pair[0]).Reject(t.Context(), a.Proposal, httpapi.RejectCommand{Reason: "withdrawn"}); err != nil {
-				t.Fatal(err)
-			}
-		}
 	}
 }
 
@@ -471,30 +428,6 @@ func TestOwnObjectsTellNothingOfOthers(t *testing.T) {
 		if _, text := in.ask(in.web(role), explain); strings.Contains(text, "outside your namespaces are not shown") != hidden {
 			t.Errorf("the endpoints of another namespace, for a %s: %s", role, text)
 		}
-	}
-}
-
-// TestAProgramIsNoSecondPerson: whoever had Helm or Argo CD apply a Hold must not approve it.
-func TestAProgramIsNoSecondPerson(t *testing.T) {
-	in := start(t, func(c *hub.Config) { c.Settings.Approvals.Actions = []federation.Action{federation.ActFreeze} })
-	in.tell(in.east.gateway()...)
-	in.settled(0)
-	k := ledger.ObjectKey{Cluster: "east", Group: "chancery.dev", Kind: "Hold", Namespace: "default", Name: "sale"}
-	data := []byte(`{"apiVersion":"chancery.dev/v1alpha1","kind":"Hold","metadata":{"name":"sale"},"spec":{"kind":"Freeze","reason":"sale"}}`)
-	in.tell(in.east.Sign(ledger.Event{
-		Type: ledger.ObjectPut, Subject: k.Subject(), Object: k, ObjectDigest: ledger.DigestOf(data), Data: data,
-		Actor: ledger.Actor{Name: "helm", Source: "managedFields"},
-	}))
-	in.waitStatus(func(s httpapi.Status) bool { return strings.Contains(fmt.Sprint(s.Notes), "p1 by helm") })
-	if _, text := in.ask(in.web(pki.Holder), "GET /v1/status"); !strings.Contains(text, "p1 by helm") || strings.Contains(text, "approve-proposal") {
-		t.Errorf("the team is not shown the proposal, or is advised to approve it: %s", text)
-	}
-	_, err := in.client(pki.Holder).Approve(t.Context(), "p1", httpapi.ApproveCommand{Reason: "seen"})
-	if !errors.Is(err, httpapi.ErrRefused) || !strings.Contains(err.Error(), "are two people") {
-		t.Errorf("the team approves: %v", err)
-	}
-	if _, err := in.client(pki.Operator).Approve(t.Context(), "p1", httpapi.ApproveCommand{Reason: "seen"}); err != nil {
-		t.Errorf("an operator approves: %v", err)
 	}
 }
 

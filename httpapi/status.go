@@ -24,7 +24,7 @@ func statusOf(in hub.Inside, install string, replicas replica.Status) Status {
 		Fleet: string(f.Name), Install: install, Now: in.Now, Position: uint64(in.State.Position), Term: in.State.Term,
 		Deciding: in.Deciding, LastGood: f.LastGood, Envoys: in.Answers.Envoys, Served: in.Answers.Served, Behind: in.Answers.Behind,
 		Clusters: clustersOf(in), Edges: edgesOf(in), Holds: holdsOf(in), PendingDeletions: pendingDeletions(in),
-		Upgrades: upgradesOf(in), Objects: map[string]int{}, Ignored: map[string]int{}, Notes: []Note{},
+		Objects: map[string]int{}, Ignored: map[string]int{}, Notes: []Note{},
 	}
 	if !in.Compiled.IsZero() {
 		out.Compiled = in.Compiled.String()
@@ -200,9 +200,6 @@ func (s *Status) notes(in hub.Inside, newest *federation.RevisionState) {
 			note("the next rollout of %s begins paused, because %s paused its last one: %s", tenant, p.By.Name, p.Reason)
 		}
 	}
-	for _, u := range s.Upgrades {
-		suggest(u.Next, "%s", u.text())
-	}
 	if empty := emptyRings(in); len(empty) > 0 {
 		note("these rings have no edge, and so try no change: %s; compare their labels with those of the edges", strings.Join(empty, ", "))
 	}
@@ -216,10 +213,6 @@ func (s *Status) notes(in hub.Inside, newest *federation.RevisionState) {
 	if l := in.Fleet.Lost; l != nil && in.Now.Sub(l.Found) < lossShown {
 		suggest(&Action{Do: SeeLosses, Fleet: fleet}, "%s is lost since %s UTC; make lost decisions, such as holds, again",
 			l.Extent(), l.Found.UTC().Format(time.DateTime))
-	}
-	for _, p := range in.Fleet.Proposals {
-		suggest(&Action{Do: DoApproveProposal, ID: p.ID, Fleet: fleet}, "%s by %s needs approval by somebody else until %s UTC: %s",
-			p.ID, p.By.Name, p.Until.UTC().Format(time.DateTime), p.Summary)
 	}
 	for i, d := range in.Declined {
 		if i == maxNotesOfAKind {
@@ -311,7 +304,6 @@ func (s *Status) also() string {
 		one, more, sep string
 	}{
 		{len(s.Holds), "1 hold", "%d holds", ", "},
-		{len(s.Upgrades), "1 unfinished upgrade", "%d unfinished upgrades", ", "},
 		{lost, "changes wait because records were lost", "", ", "},
 		{deletions, "1 pending deletion", "%d pending deletions", ", "},
 		{s.Objects[string(projector.Rejected)], "1 object rejected", "%d objects rejected", ", "},
@@ -493,12 +485,9 @@ func edgesOf(in hub.Inside) []Edge {
 		e, ring := in.Edges[name], cmp.Or(rings[name], "default")
 		v := Edge{
 			Name: e.Edge, Fleet: string(e.Fleet), Ring: ring, Revision: e.Revision, Generation: e.Generation,
-			Fingerprint: e.Fingerprint.String(), Build: e.Build, Release: e.Release, Waiting: e.Waiting, Seen: e.At, Problems: slices.Clone(e.Problems), Checkpoint: e.Checkpoint,
+			Fingerprint: e.Fingerprint.String(), Build: e.Build, Seen: e.At, Problems: slices.Clone(e.Problems), Checkpoint: e.Checkpoint,
 		}
 		v.State, v.Note = edgeState(in, e)
-		if v.Note == "" && e.Waiting {
-			v.Note = "not ready until the hub permits it"
-		}
 		for _, n := range e.Envoys {
 			envoy := Envoy{Node: n.Node, Answer: string(n.Kind), Generation: n.Generation, Message: n.Message, Resources: slices.Clone(n.Resources)}
 			if n.Kind == projector.Nacked {

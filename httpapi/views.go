@@ -53,7 +53,6 @@ type Status struct {
 	Rollouts         []Rollout         `json:"rollouts,omitempty" doc:"rollouts under way, oldest first"`
 	Stopped          *Stopped          `json:"stopped,omitempty" doc:"why the newest settings are not served"`
 	Waiting          int               `json:"waiting,omitempty" doc:"number of objects whose change has not reached all rings"`
-	Upgrades         []Upgrade         `json:"upgrades,omitempty" doc:"unfinished edge upgrades"`
 	Compiled         string            `json:"compiled,omitempty" doc:"fingerprint of the deciding replica's newest compile"`
 	Newest           uint64            `json:"newest,omitempty" doc:"newest revision"`
 	LastGood         uint64            `json:"lastGood,omitempty" doc:"newest revision that was served and soaked"`
@@ -143,8 +142,6 @@ type Edge struct {
 	Generation  uint64 `json:"generation"`
 	Fingerprint string `json:"fingerprint"`
 	Build       string `json:"build,omitempty"`
-	Release     string `json:"release,omitempty" doc:"versions of an edge that gossips, and of its Envoy"`
-	Waiting     bool   `json:"waiting,omitempty" doc:"it is not ready, because the hub has not permitted that"`
 	// Seen is when the edge last reported. It is absent for past moments, because it is not recorded.
 	Seen     time.Time `json:"seen,omitzero"`
 	Envoys   []Envoy   `json:"envoys,omitempty"`

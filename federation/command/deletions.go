@@ -57,7 +57,6 @@ func (a attempt) approveDeletions(f *federation.FleetState, r ApproveDeletionsRe
 		n, names := len(approved), federation.SomeOf(approved)
 		return outcome{
 			decision: federation.Decision{Scope: ledger.InstallScope, Name: projector.DeletionApprovalDecision, Body: body},
-			summary:  "the deletion of " + names,
 			answer:   Answer{Objects: n, Message: fmt.Sprintf("%s %s approved: %s", federation.Count(n, "deletion"), isAre(n), names)},
 		}, nil
 	case r.Cluster != "" || len(r.Objects) > 0:

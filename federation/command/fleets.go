@@ -11,7 +11,7 @@ import (
 )
 
 // FleetOf returns the fleet that a command is for. That is the fleet that it names, or the only fleet, or the
-// one with the clusters, hold or proposal that the command refers to.
+// one with the clusters or the hold that the command refers to.
 func FleetOf(views []install.View, r Request) (ledger.FleetName, error) {
 	var all []ledger.FleetName
 	for _, v := range views {
@@ -64,20 +64,13 @@ func (r Request) clusters() []ledger.ClusterName {
 	return slices.DeleteFunc(out, func(c ledger.ClusterName) bool { return c == "" })
 }
 
-// has reports whether a fleet has the subject of a command, such as its hold, its proposal, or pending
-// deletions.
+// has reports whether a fleet has the subject of a command, such as its hold or pending deletions.
 func has(v install.View, r Request) bool {
 	switch {
 	case r.HoldID() != "":
 		return v.Fleet.Hold(r.HoldID()) != nil
-	case r.Approve != nil:
-		return v.Fleet.Proposal(r.Approve.ID) != nil
-	case r.Reject != nil:
-		return v.Fleet.Proposal(r.Reject.ID) != nil
 	case r.ApproveDeletions != nil && r.ApproveDeletions.Cluster == "" && len(r.ApproveDeletions.Objects) == 0:
 		return len(v.Deletions()) > 0
-	case r.Rollout != nil && r.Rollout.Upgrade:
-		return len(v.Pools.Upgrading(r.Rollout.Pool)) > 0
 	case r.Rollout != nil:
 		return len(r.Rollout.candidates(v.Fleet)) > 0
 	case r.Resume != nil:

@@ -132,13 +132,7 @@ func (a attempt) addHold(f *federation.FleetState, w federation.Within, hold fed
 	if err := a.future(hold.Until); err != nil {
 		return outcome{}, err
 	}
-	own := 0
-	for _, other := range f.Holds {
-		if other.By != federation.HubActor && w.Speaks(other.Hold) {
-			own++
-		}
-	}
-	if err := holdQuota.check(f.Name, len(f.Holds), w, own); err != nil {
+	if err := checkHoldQuota(f, w); err != nil {
 		return outcome{}, err
 	}
 	if err := hold.Validate(); err != nil {
@@ -174,10 +168,33 @@ func release(f *federation.FleetState, id string) (outcome, error) {
 	}, nil
 }
 
-func noHold(f *federation.FleetState, id string) error {
-	if f.Proposal(id) != nil {
-		return fmt.Errorf("%s is a proposal, which is rejected and not released; see chancery hold show %[1]s: %[2]w", id, ErrRefused)
+// maxTeamHolds bounds the holds of one team.
+const maxTeamHolds = 16
+
+// checkHoldQuota returns an error if an actor who may hold w has no room for another hold. A quarter of the
+// fleet's limit is reserved for operators and gates.
+func checkHoldQuota(f *federation.FleetState, w federation.Within) error {
+	all, own := len(f.Holds), 0
+	for _, h := range f.Holds {
+		if h.By != federation.HubActor && w.Speaks(h.Hold) {
+			own++
+		}
 	}
+	var full string
+	switch {
+	case all >= federation.MaxHolds:
+		full = fmt.Sprintf("fleet %s has %d holds, which is the limit", f.Name, all)
+	case len(w) > 0 && own >= maxTeamHolds:
+		full = fmt.Sprintf("%s has %d holds, which is the limit", w, own)
+	case len(w) > 0 && all >= federation.MaxHolds*3/4:
+		full = fmt.Sprintf("fleet %s has %d holds, and the rest is reserved for operators", f.Name, all)
+	default:
+		return nil
+	}
+	return fmt.Errorf("%s; release one first; see chancery hold ls: %w", full, ErrRefused)
+}
+
+func noHold(f *federation.FleetState, id string) error {
 	return fmt.Errorf("fleet %s has no hold %q; see chancery hold ls: %w", f.Name, id, ErrRefused)
 }
 

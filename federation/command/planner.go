@@ -66,10 +66,9 @@ func (p *plans) preview(s *fleet.Scratch, versions map[ledger.ObjectKey]*project
 
 // Prepared is a command that is ready for Queue.Take.
 type Prepared struct {
-	request  Request
-	planned  planned  // only for a rollback
-	labels   []string // only for a freeze
-	proposed *Request // only for an approval: the proposed command
+	request Request
+	planned planned  // only for a rollback
+	labels  []string // only for a freeze
 }
 
 // Prepare finds the fleet of a command, and plans it if it is a rollback. Its errors are like those of Queue.Take.
@@ -91,8 +90,6 @@ func (p *Planner) Prepare(ctx context.Context, r Request) (Prepared, error) {
 		if err == nil {
 			c.labels = projector.SelectedLabels(now)
 		}
-	case r.Approve != nil:
-		err = p.prepareApproval(ctx, &c)
 	}
 	return c, err
 }

@@ -18,12 +18,10 @@ type Queue struct {
 	newest  uint64
 }
 
-// outcome has the decisions that a command results in, and its answer.
+// outcome has the decision that a command results in, and its answer.
 type outcome struct {
-	first    *federation.Decision // recorded before the decision and together with it; nil if there is none
 	decision federation.Decision
 	answer   Answer
-	summary  string // for a proposal; "" if summaryOf has one
 }
 
 // attempt is the state against which a command is checked.
@@ -43,7 +41,7 @@ func (q *Queue) Take(core *install.Core, c Prepared, now time.Time) (*install.As
 	if q.pending == nil {
 		q.pending = map[uint64]outcome{}
 	}
-	o, err := attempt{q, core, now}.decide(c)
+	o, err := attempt{q, core, now}.carryOut(c)
 	if err != nil {
 		return nil, err
 	}
@@ -51,13 +49,8 @@ func (q *Queue) Take(core *install.Core, c Prepared, now time.Time) (*install.As
 		return nil, fmt.Errorf("%d commands are under way; try again: %w", maxPending, ErrRefused)
 	}
 	q.newest++
-	ask := &install.Ask{ID: q.newest}
-	if o.first == nil {
-		o.decision.Actor, o.decision.Reason = c.request.Actor, c.request.Reason
-	} else { // an approved decision keeps the proposer as its actor
-		ask.Decisions = append(ask.Decisions, *o.first)
-	}
-	ask.Decisions = append(ask.Decisions, o.decision)
+	o.decision.Actor, o.decision.Reason = c.request.Actor, c.request.Reason
+	ask := &install.Ask{ID: q.newest, Decisions: []federation.Decision{o.decision}}
 	q.pending[ask.ID] = o
 	return ask, nil
 }
@@ -72,19 +65,3 @@ func (q *Queue) Finish(r install.Receipt) Answer {
 
 // Len returns the number of commands under way.
 func (q *Queue) Len() int { return len(q.pending) }
-
-// decide carries out a command, or proposes it if it needs an approval.
-func (a attempt) decide(c Prepared) (outcome, error) {
-	f, r := a.core.State().Fleet(c.request.Fleet), c.request
-	switch {
-	case r.Approve != nil:
-		return a.approve(f, c)
-	case r.Reject != nil:
-		return a.reject(f, r)
-	}
-	o, err := a.carryOut(f, c)
-	if err != nil || !a.needsApproval(f, r) {
-		return o, err
-	}
-	return a.propose(f, c, o)
-}

@@ -35,8 +35,6 @@ type Request struct {
 	Token            *federation.Token
 	Join             *federation.Joining
 	Cluster          *ClusterRequest
-	Approve          *ApproveRequest
-	Reject           *RejectRequest
 }
 
 // HoldID returns the hold that a command releases or extends, or "".
@@ -63,14 +61,13 @@ type Answer struct {
 	Revision uint64           `json:"revision,omitempty" doc:"the revision that is served, or labelled"`
 	From     uint64           `json:"from,omitempty" doc:"the revision that was served before"`
 	Objects  int              `json:"objects,omitempty" doc:"objects that a rollback holds"`
-	Proposal string           `json:"proposal,omitempty" doc:"the proposal that was made instead, if a second person must approve"`
 	Fleet    ledger.FleetName `json:"fleet,omitempty" doc:"the affected fleet, if there are several"`
 	Message  string           `json:"message"`
 }
 
-// carryOut returns the outcome of a command, without regard to approvals.
-func (a attempt) carryOut(f *federation.FleetState, c Prepared) (outcome, error) {
-	r := c.request
+// carryOut returns the outcome of a command.
+func (a attempt) carryOut(c Prepared) (outcome, error) {
+	f, r := a.core.State().Fleet(c.request.Fleet), c.request
 	if err := within(f, r); err != nil {
 		return outcome{}, err
 	}
@@ -91,10 +88,8 @@ func (a attempt) carryOut(f *federation.FleetState, c Prepared) (outcome, error)
 		return a.resume(f)
 	case r.Label != nil:
 		return label(f, *r.Label)
-	case r.Rollout != nil && r.Rollout.Upgrade:
-		return steerUpgrade(f, a.core.Fleet(f.Name).Pools(), *r.Rollout)
 	case r.Rollout != nil:
-		return steerRollout(f, a.core.Fleet(f.Name).Pools(), *r.Rollout)
+		return steerRollout(f, *r.Rollout)
 	case r.Token != nil:
 		return a.token(*r.Token)
 	case r.Join != nil:
@@ -103,29 +98,6 @@ func (a attempt) carryOut(f *federation.FleetState, c Prepared) (outcome, error)
 		return a.changeCluster(*r.Cluster)
 	}
 	return outcome{}, fmt.Errorf("empty command: %w", ErrRefused)
-}
-
-// action returns the kind of a command for the rules of approval, or "" if it never needs an approval.
-func (r Request) action() federation.Action {
-	switch {
-	case r.Rollback != nil && r.Rollback.Pin:
-		return federation.ActPin
-	case r.Rollback != nil:
-		return federation.ActRollback
-	case r.Freeze != nil:
-		return federation.ActFreeze
-	case r.Extend != nil:
-		return federation.ActExtend
-	case r.Release != nil:
-		return federation.ActRelease
-	case r.ApproveDeletions != nil, r.Resume != nil:
-		return federation.ActDeletion
-	case r.Label != nil:
-		return federation.ActLabel
-	case r.Rollout != nil && (r.Rollout.Step == federation.Promote || r.Rollout.Step == federation.PromoteFull):
-		return federation.ActPromote
-	}
-	return ""
 }
 
 // within refuses a command that exceeds the permissions of the actor. The scope of a rollback is checked by its
@@ -172,13 +144,11 @@ func label(f *federation.FleetState, r LabelRequest) (outcome, error) {
 	}
 	was, known := f.Labels[r.Name]
 	message := fmt.Sprintf("r%d of fleet %s is labelled %s", r.Revision, f.Name, r.Name)
-	summary := fmt.Sprintf("the label %s of r%d", r.Name, r.Revision)
 	switch {
 	case r.Revision == 0 && !known:
 		return outcome{}, fmt.Errorf("fleet %s has no label %q; see chancery get revisions: %w", f.Name, r.Name, ErrRefused)
 	case r.Revision == 0:
 		message = fmt.Sprintf("r%d of fleet %s is no longer labelled %s", was, f.Name, r.Name)
-		summary = fmt.Sprintf("taking the label %s from r%d", r.Name, was)
 	case f.Revision(r.Revision) == nil:
 		return outcome{}, noRevision(f, r.Revision)
 	case known && was == r.Revision:
@@ -192,7 +162,6 @@ func label(f *federation.FleetState, r LabelRequest) (outcome, error) {
 		decision: federation.Decision{
 			Scope: string(f.Name), Name: federation.LabelDecision, Body: federation.Label{Fleet: f.Name, Name: r.Name, Revision: r.Revision},
 		},
-		summary: summary,
-		answer:  Answer{Revision: max(r.Revision, was), Message: message},
+		answer: Answer{Revision: max(r.Revision, was), Message: message},
 	}, nil
 }

@@ -67,7 +67,6 @@ func (a attempt) resume(f *federation.FleetState) (outcome, error) {
 	routes := federation.Count(now.Routes, "route")
 	return outcome{
 		decision: federation.Decision{Scope: string(f.Name), Name: federation.ResumeDecision, Body: federation.Resumption{Fleet: f.Name, Fingerprint: now.Fingerprint}},
-		summary:  "serving what is compiled, with " + routes + ", although the ledger lost records",
 		answer:   Answer{Message: "edges get what is compiled, with " + routes},
 	}, nil
 }

@@ -3,10 +3,8 @@ package command
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/chancery-dev/chancery/federation"
-	"github.com/chancery-dev/chancery/federation/fleet"
 )
 
 // RolloutRequest steers a rollout.
@@ -15,11 +13,6 @@ type RolloutRequest struct {
 	// ID names the rollout. It may be 0 if only one is under way. Ring is the ring that the operator saw it in, or "".
 	ID   uint64
 	Ring string
-	// Upgrade steers an upgrade of edges instead. It has no ID, and cannot be paused. Pool may be "" if the fleet
-	// has one. Release and Wave are what the operator saw, or zero.
-	Upgrade       bool
-	Pool, Release string
-	Wave          int
 }
 
 // candidates returns the ids of the rollouts that the request may mean: those under way, and that of stopped settings.
@@ -33,36 +26,7 @@ func (r RolloutRequest) candidates(f *federation.FleetState) (ids []uint64) {
 	return slices.DeleteFunc(ids, func(id uint64) bool { return r.ID != 0 && id != r.ID })
 }
 
-func steerUpgrade(f *federation.FleetState, pools fleet.Pools, asked RolloutRequest) (outcome, error) {
-	effect, ok := map[federation.Step]string{
-		federation.Promote:     "may continue from its ring",
-		federation.PromoteFull: "continues to all edges without gates",
-		federation.Abort:       "is aborted: new edges are not ready while enough old ones are left; undo it where you began it",
-	}[asked.Step]
-	names := pools.Upgrading(asked.Pool)
-	switch {
-	case !ok:
-		return outcome{}, fmt.Errorf("an upgrade has no step %q: %w", asked.Step, ErrRefused)
-	case len(names) == 0:
-		return outcome{}, fmt.Errorf("fleet %s has no such upgrade under way; see chancery status: %w", f.Name, ErrRefused)
-	case len(names) > 1:
-		return outcome{}, fmt.Errorf("several pools of edges are being upgraded; name one of %s: %w", strings.Join(names, ", "), ErrRefused)
-	}
-	pool, u := names[0], f.Upgrades[names[0]]
-	if asked.Release != "" && (asked.Release != u.To || asked.Wave != u.Wave) {
-		return outcome{}, fmt.Errorf("the upgrade of the edges %s has moved on; see chancery status: %w", pool, ErrRefused)
-	}
-	if asked.Step == federation.Promote && u.State != federation.Running {
-		effect = "is tried again, with all gates"
-	}
-	return outcome{
-		decision: federation.Decision{Scope: string(f.Name), Name: federation.UpgradeDecision, Body: federation.UpgradeStep{Fleet: f.Name, Pool: pool, Step: asked.Step}},
-		summary:  fmt.Sprintf("%s of the upgrade of the edges %s to %s", asked.Step, pool, u.To),
-		answer:   Answer{Message: fmt.Sprintf("the upgrade of the edges %s to %s %s", pool, u.To, effect)},
-	}, nil
-}
-
-func steerRollout(f *federation.FleetState, pools fleet.Pools, asked RolloutRequest) (outcome, error) {
+func steerRollout(f *federation.FleetState, asked RolloutRequest) (outcome, error) {
 	refuse := func(format string, args ...any) (outcome, error) {
 		return outcome{}, fmt.Errorf("%s; see chancery get rollouts: %w", fmt.Sprintf(format, args...), ErrRefused)
 	}
@@ -75,13 +39,11 @@ func steerRollout(f *federation.FleetState, pools fleet.Pools, asked RolloutRequ
 		return refuse("rollout %d has ended: it is %s", asked.ID, f.Rollout(asked.ID).State)
 	case asked.ID != 0:
 		return refuse("fleet %s has no rollout %d under way", f.Name, asked.ID)
-	case len(pools.Upgrading("")) > 0:
-		return refuse("fleet %s has no rollout under way; for its upgrade, add --upgrade", f.Name)
 	default:
 		return refuse("fleet %s has no rollout under way", f.Name)
 	}
 	step := federation.RolloutStep{Fleet: f.Name, ID: ids[0], Step: asked.Step}
-	out := outcome{summary: fmt.Sprintf("%s of rollout %d", asked.Step, step.ID)}
+	var out outcome
 	effect := "is tried again, without judging its traffic"
 
 	if r := f.Rollout(step.ID); r != nil && r.Ended.IsZero() {
@@ -109,7 +71,6 @@ func steerRollout(f *federation.FleetState, pools fleet.Pools, asked RolloutRequ
 		case r.State != needs:
 			return refuse("rollout %d is %s", r.ID, r.State)
 		}
-		out.summary += " in ring " + step.Ring
 		out.answer.Revision = r.Revision
 	}
 	out.decision = federation.Decision{Scope: string(f.Name), Name: federation.RolloutDecision, Body: step}

@@ -96,7 +96,6 @@ type Core struct {
 	gates     gatekeeper
 	promotion promotion
 	crashes   crashWatch
-	upgrades  upgrades
 	store     store
 	loss      loss
 	orders    breakglass.State // that edges have reported
@@ -259,7 +258,7 @@ func (c *Core) take(in Input) {
 	}
 }
 
-// observe judges the target, the rollouts and the upgrades by what edges have reported.
+// observe judges the target and the rollouts by what edges have reported.
 func (c *Core) observe() {
 	f := c.decided()
 	c.edges.tally(f, len(c.state.ClustersOf(c.cfg.Name)), c.now)
@@ -268,7 +267,6 @@ func (c *Core) observe() {
 		described = s.Compile.Fleet(c.cfg.Name)
 	}
 	c.gates.update(f, described, &c.edges, c.now)
-	c.upgrades.update(f, c.gates.upgradePolicy(), &c.edges, c.now)
 	c.promotion.update(f, c.edges.answers, c.state.Soak(), c.now)
 	if at, ok := c.observedOf[f.Target.Revision]; ok && f.Proven(c.edges.answers) {
 		c.out.Propagated = c.now.Sub(at)
@@ -340,10 +338,7 @@ func (c *Core) Due() []federation.Decision {
 	if ds = f.EndOrders(ds); len(ds) > 0 {
 		return ds
 	}
-	for _, s := range f.Lapsing(c.now) {
-		ds = append(ds, c.decide(federation.SettleDecision, s))
-	}
-	return slices.Concat(ds, c.upgrades.due(f.Name), c.edges.dueLogs(f, cmp.Or(c.cfg.LogEvery, federation.EdgeLogEvery), c.now))
+	return c.edges.dueLogs(f, cmp.Or(c.cfg.LogEvery, federation.EdgeLogEvery), c.now)
 }
 
 func (c *Core) dueQueued(*federation.FleetState) []federation.Decision {
@@ -402,9 +397,6 @@ func (c *Core) Edges() map[string]federation.SeenEdge { return c.edges.seen }
 
 // Answers returns the answers of the Envoys to the target.
 func (c *Core) Answers() federation.Answers { return c.edges.answers }
-
-// Pools returns the pools as of the last Step.
-func (c *Core) Pools() Pools { return c.upgrades.pools }
 
 // DeclaredPosition returns the position of the newest event that changed a Hold resource or one that
 // becomes a setting, or the position from which the core continued.

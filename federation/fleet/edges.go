@@ -49,7 +49,7 @@ func (es *edges) take(all []federation.EdgeStatus, f *federation.FleetState, cal
 		s.Ahead, s.Log = nil, nil
 		was, known := es.seen[s.Edge]
 		if !known {
-			was, es.names = federation.SeenEdge{EdgeStatus: s, First: now, Current: now, Released: now}, nil
+			was, es.names = federation.SeenEdge{EdgeStatus: s, First: now, Current: now}, nil
 		}
 		if was.Crashes.First.Before(calmAt) && !now.Before(calmAt) {
 			was.Crashes = federation.Crashes{}
@@ -64,9 +64,6 @@ func next(was federation.SeenEdge, s federation.EdgeStatus, target projector.Tar
 	e := was
 	e.EdgeStatus, e.At = s, now
 	e.Crashes = was.Crashes.Add(s.Restarts-was.Restarts, s.Generation, now)
-	if s.Release != was.Release {
-		e.Released = now
-	}
 	switch {
 	case s.Serves(projector.Target{Generation: s.Generation}):
 		e.Proved, e.Accepted = s.Generation, s.Generation

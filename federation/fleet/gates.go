@@ -99,20 +99,6 @@ func (g *gatekeeper) soakEnds() (out []time.Time) {
 	return out
 }
 
-// upgradeSoak is the soak of an upgrade without written rings. A load balancer must find the new edge first.
-const upgradeSoak = 15 * time.Second
-
-// upgradePolicy returns the rings and gates of upgrades.
-func (g *gatekeeper) upgradePolicy() projector.RolloutPolicy {
-	p := g.policy
-	if !g.written {
-		p = rollout.Canary()
-		p.Rings[0].Soak = upgradeSoak
-	}
-	p.Quorum, p.Queries = 100, nil
-	return p
-}
-
 // update determines the rings, and judges the gates. described is the fleet's Fleet, or nil.
 func (g *gatekeeper) update(f *federation.FleetState, described *projector.Fleet, es *edges, now time.Time) {
 	g.written = described != nil && described.Rollout != nil

@@ -191,7 +191,7 @@ func (d *declarer) reconcile(ctx context.Context) {
 	}
 }
 
-// due compares the Hold resources with their holds and proposals, and returns the commands that are needed.
+// due compares the Hold resources with their holds, and returns the commands that are needed.
 func (d *declarer) due(i Inside, now time.Time) []declaredWork {
 	keys := holdResources(i.Objects, i.Fleet)
 	for k := range d.refused {
@@ -219,15 +219,6 @@ func (d *declarer) due(i Inside, now time.Time) []declaredWork {
 		w.request, w.err = declaredRequest(o, version)
 		out = append(out, w)
 	}
-	for _, p := range i.Fleet.Proposals {
-		if p.Declared != nil && current[p.Declared.Object] != *p.Declared {
-			reason := "the Hold " + p.Declared.Object.String() + " is gone or asks for something else"
-			out = append(out, declaredWork{
-				declared: *p.Declared,
-				request:  command.Request{Actor: federation.HubActor, Reason: reason, Reject: &command.RejectRequest{ID: p.ID}},
-			})
-		}
-	}
 	for _, hold := range i.Fleet.Holds {
 		if hold.Declared == nil || current[hold.Declared.Object] == *hold.Declared {
 			continue
@@ -245,8 +236,8 @@ func (d *declarer) due(i Inside, now time.Time) []declaredWork {
 	return out
 }
 
-// holdResources returns the Hold resources that are processed, sorted: all with an active hold or an open
-// proposal, and the most recently changed of the others.
+// holdResources returns the Hold resources that are processed, sorted: all with an active hold, and the most
+// recently changed of the others.
 func holdResources(p *projector.State, f *federation.FleetState) []ledger.ObjectKey {
 	var all []*projector.Object
 	for o := range p.All() {
@@ -259,7 +250,7 @@ func holdResources(p *projector.State, f *federation.FleetState) []ledger.Object
 	seen, others := map[federation.Scope]int{}, 0
 	for _, o := range all {
 		d, made := f.Declared[o.Key]
-		active := made && (f.Hold(d.Hold) != nil || f.Proposal(d.Proposal) != nil)
+		active := made && f.Hold(d.Hold) != nil
 		if !active {
 			own := federation.Scope{Cluster: o.Key.Cluster, Namespace: o.Key.Namespace}
 			seen[own]++

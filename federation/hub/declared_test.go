@@ -113,27 +113,20 @@ func TestADeclaredHoldThatIsRefused(t *testing.T) {
 	}
 }
 
-// TestATeamDoesNotUseUpHolds: nor proposals. Its Hold resources beyond the limit are refused or do not count.
+// TestATeamDoesNotUseUpHolds: its Hold resources beyond the limit are refused or do not count.
 func TestATeamDoesNotUseUpHolds(t *testing.T) {
-	for name, tt := range map[string]struct {
-		configure func(*hub.Config)
-		made      int
-	}{"holds": {func(*hub.Config) {}, 16}, "pending proposals": {approving, 8}} {
-		t.Run(name, func(t *testing.T) {
-			w := newWorld(t)
-			h, stop := w.startWith("a", tt.configure)
-			defer stop()
-			w.broken(h)
-			for n := range 70 {
-				w.declare(fmt.Sprintf("z%02d", n), `{"kind":"Freeze","reason":"x"}`)
-			}
-			w.wait(h, "the refusals", func(i hub.Inside) bool {
-				return len(i.Fleet.Holds)+len(i.Fleet.Proposals) == tt.made && len(i.Declined) == 20 &&
-					strings.Contains(i.Declined[0].Message, fmt.Sprintf("namespace default of cluster east has %d %s", tt.made, name))
-			})
-			w.do(h, command.Request{Freeze: &command.FreezeRequest{}})
-		})
+	w := newWorld(t)
+	h, stop := w.start("a", nil)
+	defer stop()
+	w.broken(h)
+	for n := range 70 {
+		w.declare(fmt.Sprintf("z%02d", n), `{"kind":"Freeze","reason":"x"}`)
 	}
+	w.wait(h, "the refusals", func(i hub.Inside) bool {
+		return len(i.Fleet.Holds) == 16 && len(i.Declined) == 20 &&
+			strings.Contains(i.Declined[0].Message, "namespace default of cluster east has 16 holds")
+	})
+	w.do(h, command.Request{Freeze: &command.FreezeRequest{}})
 }
 
 func TestATeamDoesNotRollBackThroughAnOperatorsFreeze(t *testing.T) {

@@ -19,7 +19,6 @@ import (
 
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/breakglass"
-	"github.com/chancery-dev/chancery/federation/fleet"
 	"github.com/chancery-dev/chancery/federation/health"
 	"github.com/chancery-dev/chancery/federation/install"
 	"github.com/chancery-dev/chancery/federation/traffic"
@@ -164,9 +163,6 @@ func readStatus(m *nats.Msg) (s federation.EdgeStatus, err error) {
 	if err := json.Unmarshal(m.Data, &s); err != nil {
 		return s, err
 	}
-	if len(s.Release) > maxEdgeName {
-		return s, fmt.Errorf("its release has %d bytes; at most %d are read", len(s.Release), maxEdgeName)
-	}
 	identity := federation.IdentityOf(s.Edge)
 	ownSubject := identity != "" && natsstream.EdgeSubject(s.Fleet, identity) == m.Subject
 	if !ownSubject || len(s.Edge) > maxEdgeName {
@@ -202,9 +198,6 @@ func (e *Edges) answer(h *Hub, edge string, question []byte) ([]byte, error) {
 	}
 	now := h.forEdges.Load()
 	answer := federation.TargetAnswer{Fleet: fleet, SignedTarget: target, Members: now.clusters.MembersOf(fleet, edge), Orders: now.fleets[fleet].orders}
-	if federation.IdentityOf(seen.Edge) == edge {
-		answer.Permit, answer.UpgradeWave = now.fleets[fleet].pools.Permit(seen.Edge, seen.Release)
-	}
 	answer.Synthetic, answer.Watches = now.clusters.SyntheticOf(fleet), now.fleets[fleet].watches
 	notes, err := e.Ledger.Checkpoints(1)
 	if err != nil {
@@ -245,7 +238,6 @@ type forFleet struct {
 	target  ledger.Position // the position of the newest target that edges may be sent, or 0
 	lost    *federation.FoundLost
 	orders  []int64
-	pools   fleet.Pools
 	watches []traffic.Watch
 }
 
@@ -261,7 +253,7 @@ func (h *Hub) showEdges(views []install.View) {
 		now.listening = !follows && (!v.Begun || v.Unsent > 0)
 	}
 	for _, v := range views {
-		f := forFleet{target: v.TargetPosition, orders: v.Fleet.Orders.Recorded, pools: v.Pools, watches: v.Fleet.Watches()}
+		f := forFleet{target: v.TargetPosition, orders: v.Fleet.Orders.Recorded, watches: v.Fleet.Watches()}
 		if l := v.Fleet.Lost; l != nil {
 			f.lost = new(*l)
 		}

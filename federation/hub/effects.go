@@ -22,9 +22,7 @@ const fetchLimit = 60 * time.Second
 func (h *Hub) do(ctx context.Context, e install.Effects) {
 	h.write(ctx, e.Log)
 	for _, f := range e.Folded {
-		if h.cfg.Metrics.event(f.Event, f.Unknown); f.Type.Decision() == federation.UpgradeDecision {
-			h.CheckpointSigned() // which makes edges ask, and so learn of their permit
-		}
+		h.cfg.Metrics.event(f.Event, f.Unknown)
 	}
 	for _, target := range e.Announce {
 		h.cfg.Announce(target)

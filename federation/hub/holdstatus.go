@@ -61,18 +61,6 @@ func holdStatus(f *federation.FleetState, d federation.Declared, declined string
 	if !known || was.Declared != d {
 		return projector.HoldStatus{State: projector.HoldPending, Reason: "Pending", Message: "it is being processed; chancery status shows what the install is waiting for"}
 	}
-	if was.Hold == "" {
-		if p := f.Proposal(was.Proposal); p != nil {
-			return projector.HoldStatus{
-				State: projector.HoldPending, Reason: "AwaitsApproval", Since: was.At,
-				Message: fmt.Sprintf("someone has to approve it by %s: chancery hold approve %s", p.Until.UTC().Format(time.RFC3339), p.ID),
-			}
-		}
-		return projector.HoldStatus{
-			State: projector.HoldRefused, Reason: "NotApproved", Since: was.At,
-			Message: was.Proposal + " was rejected or lapsed; change the spec to make a new proposal, see chancery history --type settle",
-		}
-	}
 	out := projector.HoldStatus{ID: was.Hold, Since: was.At}
 	if hold := f.Hold(was.Hold); hold != nil {
 		out.State, out.Reason = projector.HoldActive, "InForce"

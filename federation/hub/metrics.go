@@ -85,7 +85,7 @@ func (m *Metrics) event(e ledger.Event, unknown bool) {
 func (m *Metrics) result(e ledger.Event) {
 	name := e.Type.Decision()
 	switch name {
-	case federation.ResultDecision, federation.ValidationDecision, federation.RolloutDecision, federation.UpgradeDecision:
+	case federation.ResultDecision, federation.ValidationDecision, federation.RolloutDecision:
 	default:
 		return
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"strings"
 	"sync"
 	"time"
 
@@ -11,7 +12,6 @@ import (
 	promv1 "github.com/prometheus/client_golang/api/prometheus/v1"
 	"github.com/prometheus/common/model"
 
-	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/fleet"
 	"github.com/chancery-dev/chancery/federation/rollout"
 )
@@ -28,7 +28,7 @@ func query(ctx context.Context, q *fleet.Query) *fleet.Queried {
 	for i, one := range q.Queries {
 		all.Go(func() {
 			state, detail := evaluate(ctx, q.Prometheus, one.Expr)
-			out.Results[i] = rollout.Gate{Name: one.Name, State: state, Detail: federation.BoundSummary(detail)}
+			out.Results[i] = rollout.Gate{Name: one.Name, State: state, Detail: clipDetail(detail)}
 		})
 	}
 	all.Wait()
@@ -61,4 +61,13 @@ func evaluate(ctx context.Context, server, expr string) (rollout.State, string) 
 		}
 	}
 	return state, detail
+}
+
+// clipDetail bounds the detail of a gate, which may quote Prometheus and is recorded in the ledger.
+func clipDetail(s string) string {
+	const maxBytes = 512
+	if len(s) <= maxBytes {
+		return s
+	}
+	return strings.ToValidUTF8(s[:maxBytes-len("…")], "") + "…"
 }

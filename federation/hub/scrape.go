@@ -27,7 +27,6 @@ var (
 	deletionsDesc = desc("pending_deletions", "Deleted objects that are served until someone approves the deletion.", "fleet", "cluster")
 	envoysDesc    = desc("envoys", "Envoys by their result for the newest target. Nothing waits for one that is behind or missing.", "fleet", "state")
 	silentDesc    = desc("cluster_silent", "1 while no collector of an active cluster is heard.", "fleet", "cluster")
-	stoppedDesc   = desc("upgrades_stopped", "Upgrades of edges that were halted or aborted, and not undone yet.", "fleet")
 	waitingDesc   = desc("changes_waiting", "1 while changes were compiled that are not in the target yet.", "fleet")
 	unsentDesc    = desc("unrecorded_decisions", "Decisions that the stream or the ledger has not accepted yet.")
 )
@@ -40,7 +39,7 @@ func (h *Hub) Collector() prometheus.Collector { return collector{h} }
 
 // Describe sends all descriptions.
 func (c collector) Describe(out chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{objectsDesc, findingsDesc, deletionsDesc, envoysDesc, silentDesc, stoppedDesc, waitingDesc, unsentDesc} {
+	for _, d := range []*prometheus.Desc{objectsDesc, findingsDesc, deletionsDesc, envoysDesc, silentDesc, waitingDesc, unsentDesc} {
 		out <- d
 	}
 }
@@ -70,12 +69,7 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 				gauge(silentDesc, one(active && !i.Silent(cluster).IsZero()), name, string(cluster))
 			}
 			missing, _ := federation.MissingEnvoys(i.Edges, i.Now)
-			stopped := 0
-			for _, p := range i.Pools.ByIdentity {
-				stopped += one(p.Upgrade != nil && p.Upgrade.State != federation.Running)
-			}
 			gauge(envoysDesc, missing, name, "missing")
-			gauge(stoppedDesc, stopped, name)
 			a := i.Answers
 			gauge(envoysDesc, a.Served, name, "serving")
 			gauge(envoysDesc, a.Behind, name, "behind")

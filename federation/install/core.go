@@ -483,15 +483,13 @@ func (c *Core) due() []federation.Decision {
 	return ds
 }
 
-// overtaken reports whether a hold or a proposal got its number in vain, because one with the
+// overtaken reports whether a hold got its number in vain, because one with the
 // same is recorded, or a cluster a token that another has used.
 func (c *Core) overtaken(ds []federation.Decision) bool {
 	return slices.ContainsFunc(ds, func(d federation.Decision) bool {
 		switch b := d.Body.(type) {
 		case federation.Hold:
 			return b.ID != c.state.Fleet(b.Fleet).NextHold()
-		case federation.Proposal:
-			return b.ID != c.state.Fleet(b.Fleet).NextProposal()
 		case ledger.ClusterAddedData:
 			return !c.state.Tokens[b.Token].Used.IsZero() && c.state.Clusters[b.Cluster].Token != b.Token
 		}

@@ -49,9 +49,7 @@ type edge struct {
 	away   int // seconds for which it is still cut off
 	busy   bool
 
-	restarts int    // of its Envoy
-	release  string // "" unless it waits for a permit
-	ready    bool
+	restarts int // of its Envoy
 }
 
 func (e *edge) restart() { e.restarts++ }
@@ -153,27 +151,24 @@ type second struct {
 // byPaths is the model of an Envoy that looks for paths such as errs in its routes. Each route gets the same traffic.
 func (r *rings) byPaths(e *edge) second {
 	s := second{traffic: traffic.Sample{Whole: traffic.Counts{Millis: 1000}}, answer: projector.Served}
-	r.takePermit(e)
 	for name, prefix := range r.prefixes(e.target.Target.Fingerprint) {
 		a := traffic.Answers{Requests: defaultRate, ServerErrors: r.rng.Uint64N(defaultRate/50 + 1)}
 		if e.busy {
 			a.ServerErrors += defaultRate / 3
 		}
-		if strings.HasPrefix(prefix, errs) || e.release == errs {
+		if strings.HasPrefix(prefix, errs) {
 			a.ServerErrors += defaultRate / 2
 		}
-		if e.release == "" || e.ready {
-			count(&s.traffic, name, a)
-		}
+		count(&s.traffic, name, a)
 	}
-	refuses := r.has(e, nacks) || e.release == nacks
+	refuses := r.has(e, nacks)
 	if refuses {
 		s.answer = projector.Nacked
 	}
 	switch {
-	case r.has(e, crashes), e.ready && e.release == crashes:
+	case r.has(e, crashes):
 		e.restart()
-	case refuses, r.has(e, errs), e.ready && e.release == errs:
+	case refuses, r.has(e, errs):
 	case !r.has(e, r.needs):
 		countNoRoute(&s.traffic, defaultRate)
 	default:
@@ -226,19 +221,13 @@ func (r *rings) serve(e *edge, target projector.SignedTarget) (_ federation.Edge
 	t := e.target.Target
 	s := federation.EdgeStatus{
 		Edge: e.name, Fleet: t.Fleet, Generation: t.Generation, Revision: t.Revision, Fingerprint: t.Fingerprint, Watched: e.meter.Report(),
-		Restarts: e.restarts, Release: e.release, Waiting: e.release != "" && !e.ready, Traffic: e.meter.Total(),
-		Envoys: []federation.EnvoyStatus{{Node: "envoy", Kind: did.answer, Generation: t.Generation, Message: "no"}},
+		Restarts: e.restarts,
+		Envoys:   []federation.EnvoyStatus{{Node: "envoy", Kind: did.answer, Generation: t.Generation, Message: "no"}},
 	}
 	if e.down {
 		s.Envoys = nil
 	}
 	return s, did.well
-}
-
-// takePermit has an edge ask the hub whether it may be ready.
-func (r *rings) takePermit(e *edge) {
-	answer, _ := r.core.Fleet(federation.DefaultFleet).Pools().Permit(e.name, e.release)
-	e.ready = answer == federation.Proceed || answer == federation.Await && e.ready
 }
 
 // route writes a Mapping NAMESPACE/NAME. It deletes it if the prefix is "".

@@ -43,8 +43,6 @@ func (s *scenario) command(l *line) {
 		outcome, message = "refused", err.Error()
 	case err != nil:
 		l.fail("%v", err)
-	case answer.Proposal != "" && r.Reject == nil:
-		outcome = "proposed"
 	}
 	if !strings.Contains(message, says) || err != nil && says == "" {
 		outcome += ": " + message
@@ -99,10 +97,6 @@ func (s *scenario) request(l *line) (r command.Request) {
 		for len(l.words) > 0 {
 			r.ApproveDeletions.Objects = append(r.ApproveDeletions.Objects, l.objects()...)
 		}
-	case "approve":
-		r.Approve = &command.ApproveRequest{ID: s.proposal(l)}
-	case "reject":
-		r.Reject = &command.RejectRequest{ID: s.proposal(l)}
 	case "label":
 		r.Label = &command.LabelRequest{Name: l.word(), Revision: s.restorePoint(l).revision}
 	case "promote", "pause", "resume", "abort":
@@ -145,18 +139,6 @@ func (s *scenario) hold(l *line) string {
 		}
 	}
 	l.fail("there is no such hold")
-	return ""
-}
-
-// proposal returns the id of the proposal of the person whom a line names.
-func (s *scenario) proposal(l *line) string {
-	of := l.option("of")
-	for _, p := range s.fleet().Proposals {
-		if p.By.Name == of {
-			return p.ID
-		}
-	}
-	l.fail("there is no such proposal")
 	return ""
 }
 
@@ -221,9 +203,6 @@ func (s *scenario) notices() string {
 	}
 	for _, d := range view.Deletions() {
 		note("deletion awaits approval", nameOf(d.Object.Key))
-	}
-	for _, p := range view.Fleet.Proposals {
-		note("proposed by "+p.By.Name, string(p.Action))
 	}
 	progress := view.Core.Progress()
 	if progress.Stopped != nil {

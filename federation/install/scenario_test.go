@@ -209,12 +209,6 @@ func (s *scenario) begin(l *line) {
 	}
 	r := newRings(s.t, l.number("edges", 1), l.yaml, others...)
 	s.fleetUnderTest = &fleetUnderTest{rings: r, clients: newClients(r), marks: map[string]mark{}, applied: map[ledger.ObjectKey]bool{}}
-	if names := l.option("approvals"); names != "" {
-		actions, err := federation.ParseActions(strings.Split(names, ","))
-		s.must(err)
-		s.cfg.Settings.Approvals.Actions = actions
-		s.restart()
-	}
 	s.envoy = s.second
 	s.run(settled)
 }

@@ -17,7 +17,6 @@ type View struct {
 	Core         *fleet.Core    // nil in a copy, and unless a hub runs
 	Fold         *fleet.Fold    // of what is compiled; nil in a copy
 	Progress     fleet.Progress // zero except in a copy
-	Pools        fleet.Pools
 	Fleet        *federation.FleetState
 	Objects      *projector.State
 	Compiler     Reports                  // may be kept and used by any goroutine
@@ -70,7 +69,7 @@ func (c *Core) View(name ledger.FleetName) (_ View, ok bool) {
 func (c *Core) view(f *runningFleet) View {
 	v := View{
 		State: c.state, Core: f.Core, Fold: f.Fold, Fleet: c.state.Fleet(f.name), Objects: f.Objects, Compiler: f.Compiled(), HeldVersions: f.HeldVersions, Lost: c.Lost(f.name),
-		Pools: f.Pools(), Edges: f.Edges(), Answers: f.Answers(), Deciding: c.author != nil && f.Leads(), Begun: c.ours && len(c.seen) == 0, Fenced: c.fenced,
+		Edges: f.Edges(), Answers: f.Answers(), Deciding: c.author != nil && f.Leads(), Begun: c.ours && len(c.seen) == 0, Fenced: c.fenced,
 		Following: !f.Leads(), Acknowledged: c.acknowledged(), TargetPosition: f.ackedTarget, Differs: f.Differs(), Unsent: len(c.unrecorded),
 	}
 	if c.publishing {

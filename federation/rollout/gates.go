@@ -95,8 +95,6 @@ const (
 	Rollback Kind = "rollback"
 	// Emergency only has to be served by the first ring.
 	Emergency Kind = "emergency"
-	// Upgrade replaces edges instead of their configuration, and has all gates.
-	Upgrade Kind = "upgrade"
 )
 
 // Urgent reports whether the rollout undoes something, and so goes before others.
@@ -130,7 +128,7 @@ type Wave struct {
 // Judge returns the gates of the wave. The first says whether the ring serves the changes.
 func (w Wave) Judge() Gates {
 	gates := Gates{w.served(), w.running()}
-	if w.Kind == Change || w.Kind == Upgrade {
+	if w.Kind == Change {
 		gates = append(gates, w.traffic())
 		for _, q := range w.Policy.Queries {
 			gates = append(gates, w.query(q.Name))
@@ -140,11 +138,7 @@ func (w Wave) Judge() Gates {
 		soaked := min(w.Soaked.Truncate(time.Second), w.Ring.Soak)
 		gates = append(gates, until(Soak, w.Soaked >= w.Ring.Soak, fmt.Sprintf("%s of %s", soaked, w.Ring.Soak)))
 	}
-	switch {
-	case !w.Ring.Approval || w.Kind.Urgent():
-	case w.Kind == Upgrade:
-		gates = append(gates, until(Approval, w.Promoted, "by chancery rollout promote --upgrade"))
-	default:
+	if w.Ring.Approval && !w.Kind.Urgent() {
 		gates = append(gates, until(Approval, w.Promoted, fmt.Sprint("by chancery rollout promote ", w.Rollout)))
 	}
 	if !w.hurried() {

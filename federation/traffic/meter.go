@@ -59,8 +59,7 @@ type Meter struct {
 	// recent has the samples of the last watchDelay, oldest first. Older ones are added to past.
 	recent  []period
 	past    Sample
-	pastEnd uint64 // the highest generation in past
-	total   Counts
+	pastEnd uint64   // the highest generation in past
 	watches []*watch // by rollout
 	report  Report
 }
@@ -135,7 +134,6 @@ func (m *Meter) Serve(generation uint64, _ time.Time) { m.serving = generation }
 func (m *Meter) Add(s Sample, now time.Time) {
 	p := period{Sample: s, first: m.sampled, last: m.serving, end: now}
 	m.sampled = m.serving
-	m.total = m.total.then(s.Whole)
 	m.recent = append(m.recent, p)
 	for now.Sub(m.recent[0].end) > watchDelay {
 		m.past.add(m.recent[0].Sample, nil)
@@ -258,6 +256,3 @@ func (m *Meter) update() {
 
 // Report returns the counts for the watches whose generation has been served. The result is never changed.
 func (m *Meter) Report() Report { return m.report }
-
-// Total returns the counts of the whole Envoy since the start.
-func (m *Meter) Total() Counts { return m.total }

@@ -454,21 +454,3 @@ func TestReportIsBounded(t *testing.T) {
 		t.Errorf("%d bytes without watches", got)
 	}
 }
-
-func TestJudgeEdges(t *testing.T) {
-	usual := traffic.Counts{Requests: 1000, ServerErrors: 5, Connections: 500, Connects: 100, Timed: 1000, Millis: 10_000}
-	for want, worse := range map[projector.Signal]traffic.Counts{
-		"":                        {},
-		projector.ServerErrors:    {ServerErrors: 100},
-		projector.NoRoute:         {NoRoute: 100, ClientErrors: 100},
-		projector.ClientErrors:    {ClientErrors: 100},
-		projector.TLSFailures:     {TLSFailures: 100},
-		projector.ConnectFailures: {ConnectFailures: 100},
-		projector.Latency:         {Slower: [len(traffic.SlowBounds)]uint64{500, 500}},
-	} {
-		v := traffic.JudgeEdges(strict, usual.Plus(worse), usual)
-		if signal, _, _ := strings.Cut(v.Harm, ":"); signal != string(want) || want == "" && !v.Enough {
-			t.Errorf("want %q: %+v", want, v)
-		}
-	}
-}

@@ -7,20 +7,6 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 )
 
-// JudgeEdges says whether edges with a new version of Envoy fare worse than the others, in the same time.
-func JudgeEdges(p projector.RolloutPolicy, changed, control Counts) Verdict {
-	c := comparison{p, Windows[Counts]{During: changed}, Windows[Counts]{During: control}}
-	for _, s := range projector.Signals() {
-		if what := c.signal(s); what != "" {
-			harm := string(s) + ": " + what
-			return Verdict{Harm: harm, Detail: harm}
-		}
-	}
-	var v Verdict
-	v.Enough, v.Detail = enough(p, trials(changed), trials(control))
-	return v
-}
-
 // wholeEnvoys judges a change by the signals of whole Envoys. As for a route, the ring's latest counts do not decide,
 // and those of the other edges can show that an outage has begun.
 func (j *judge) wholeEnvoys() {

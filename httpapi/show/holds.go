@@ -75,48 +75,6 @@ func Holds(w io.Writer, l httpapi.List[httpapi.Hold], o Options) error {
 	return list(w, "HoldList", l, holdTable(l.Items, l.Now), func(h httpapi.Hold) string { return h.ID }, "No holds on the objects that you may see.", o)
 }
 
-// Proposals writes the open proposals.
-func Proposals(w io.Writer, l httpapi.List[httpapi.Proposal], o Options) error {
-	t := Table{Columns: columns("PROPOSAL", "ACTION", "AGE", "LAPSES", "BY", "WHAT", "REASON", "|", "FLEET", "POSITION", "DIGEST")}
-	for _, p := range l.Items {
-		t.Rows = append(t.Rows, []string{
-			p.ID, p.Action, age(l.Now, p.At), "in " + httpapi.Age(p.Until.Sub(l.Now)), who(p.By, p.BySource), p.Summary, p.Reason,
-			p.Fleet, strconv.FormatUint(p.Position, 10), short(p.Digest),
-		})
-	}
-	t = t.byFleet(each(l.Items, func(p httpapi.Proposal) string { return p.Fleet }))
-	return list(w, "ProposalList", l, t, func(p httpapi.Proposal) string { return p.ID }, "No open proposals.", o)
-}
-
-// Review writes one proposal with its plan.
-func Review(w io.Writer, r httpapi.Review, o Options) error {
-	return view{kind: "Proposal", data: r, names: []string{r.ID}, text: func(b *strings.Builder) {
-		var given []string
-		if r.Consent {
-			given = append(given, "--consent")
-		}
-		if r.Force {
-			given = append(given, "--force")
-		}
-		fields(b, "proposal", r.ID, "what", r.Summary, "fleet", r.Fleet, "by", who(r.By, r.BySource), "declared by", r.Declared,
-			"reason", r.Reason, "with", strings.Join(given, " "), "since", clock(r.At)+" UTC", "lapses", clock(r.Until)+" UTC", "outdated", r.Outdated)
-		if r.Plan != nil {
-			b.WriteByte('\n')
-			planText(b, *r.Plan, o)
-		}
-		if r.Hold != nil {
-			b.WriteByte('\n')
-			holdText(b, *r.Hold, o)
-		}
-		if len(r.Deletions) > 0 {
-			b.WriteString("\nThese objects would no longer be served:\n")
-		}
-		for _, k := range r.Deletions {
-			b.WriteString("  " + Clean(k.String()) + "\n")
-		}
-	}}.write(w, o)
-}
-
 // insteadOf returns the revision that a hold went back from, or "" if it keeps what was served.
 func insteadOf(h httpapi.Hold) string {
 	if h.Kind == "freeze" || h.From == h.Revision {

@@ -230,7 +230,7 @@ func clusterTable(clusters []httpapi.Cluster, now time.Time) Table {
 }
 
 func edgeTable(edges []httpapi.Edge, now time.Time) Table {
-	t := Table{Columns: columns("EDGE", "RING", "STATE", "REVISION", "ENVOYS", "SEEN", "NOTE", "|", "GENERATION", "FINGERPRINT", "BUILD", "RELEASE")}
+	t := Table{Columns: columns("EDGE", "RING", "STATE", "REVISION", "ENVOYS", "SEEN", "NOTE", "|", "GENERATION", "FINGERPRINT", "BUILD")}
 	for _, e := range edges {
 		served := 0
 		for _, n := range e.Envoys {
@@ -251,7 +251,7 @@ func edgeTable(edges []httpapi.Edge, now time.Time) Table {
 		}
 		t.Rows = append(t.Rows, []string{
 			e.Name, e.Ring, string(e.State), revision(e.Revision), fmt.Sprintf("%d/%d", served, len(e.Envoys)), seen, note,
-			strconv.FormatUint(e.Generation, 10), short(e.Fingerprint), e.Build, e.Release,
+			strconv.FormatUint(e.Generation, 10), short(e.Fingerprint), e.Build,
 		})
 	}
 	return t
@@ -676,7 +676,7 @@ func routesOf(r httpapi.Revision) string {
 
 // Answer writes the result of a command.
 func Answer(w io.Writer, a command.Answer, o Options) error {
-	name := cmp.Or(a.Hold, a.Proposal)
+	name := a.Hold
 	if name == "" {
 		name = strconv.FormatUint(uint64(a.Position), 10)
 	}

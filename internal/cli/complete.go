@@ -61,8 +61,6 @@ func argumentsOf(cmd *cobra.Command) completer {
 		return completion.toGet
 	case takesObject(cmd):
 		return completion.objects
-	case strings.HasSuffix(cmd.Use, "PROPOSAL"):
-		return first(completion.proposals)
 	case top == "unfreeze", top == "hold" && strings.Contains(cmd.Use, "ID"):
 		return first(completion.holds)
 	case top == "clusters" && strings.Contains(cmd.Use, "NAME"):
@@ -235,10 +233,6 @@ func (c completion) holds() []string {
 	return listed(c, "/v1/holds", inFleet, func(h httpapi.Hold) []string {
 		return []string{fmt.Sprintf("%s\t%s by %s: %s", h.ID, h.Kind, h.By, h.Reason)}
 	})
-}
-
-func (c completion) proposals() []string {
-	return listed(c, "/v1/proposals", inFleet, func(p httpapi.Proposal) []string { return []string{p.ID + "\t" + p.Summary} })
 }
 
 func (c completion) clusters() []string {

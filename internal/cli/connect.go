@@ -199,27 +199,19 @@ func (g globals) command(cmd *cobra.Command, send func(context.Context, *httpapi
 	return g.commandThen(cmd, "", send)
 }
 
-// commandThen is like command, and then suggests the next step, unless that is "" or the command was only proposed.
+// commandThen is like command, and then suggests the next step, unless that is "".
 func (g globals) commandThen(cmd *cobra.Command, next string, send func(context.Context, *httpapi.Client) (command.Answer, error)) error {
 	return g.ask(cmd.Context(), func(ctx context.Context, c *httpapi.Client) error {
 		a, err := send(ctx, c)
 		if err != nil {
 			return err
 		}
-		done, err := answered(cmd, g, a)
-		if done && next != "" {
+		if err := show.Answer(cmd.OutOrStdout(), a, g.show); err != nil {
+			return err
+		}
+		if next != "" {
 			g.about(string(a.Fleet)).say("%s", next)
 		}
-		return err
+		return nil
 	})
-}
-
-// answered writes what a command did, and reports whether that is done: what was
-// only proposed is not.
-func answered(cmd *cobra.Command, g globals, a command.Answer) (bool, error) {
-	if err := show.Answer(cmd.OutOrStdout(), a, g.show); err != nil || a.Proposal == "" {
-		return a.Proposal == "", err
-	}
-	g.about(string(a.Fleet)).say("next, someone else runs: chancery hold approve %s", a.Proposal)
-	return false, nil
 }

@@ -88,7 +88,7 @@ func pendingDeletions(ctx context.Context, g globals, words []string) (pending h
 			case err != nil:
 				return err
 			case len(l.Items) == 0 && word != "":
-				return &exitError{code: exitRefused, err: fmt.Errorf("no deletion of %q is pending; chancery get --state deleted lists those that are, and chancery hold approve is for proposals", word)}
+				return &exitError{code: exitRefused, err: fmt.Errorf("no deletion of %q is pending; chancery get --state deleted lists those that are", word)}
 			case len(l.Items) == 0:
 				return &exitError{code: exitRefused, err: fmt.Errorf("no deletion is pending%s; see chancery status", g.scope(" in "))}
 			case len(l.Items) > 1 && word != "" && !httpapi.IsKind(word):

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/chancery-dev/chancery/httpapi"
+	"github.com/chancery-dev/chancery/httpapi/show"
 )
 
 // freezeCommand lets nothing new be served.
@@ -45,7 +46,7 @@ The freeze ends with chancery unfreeze, or at --until.`,
 				if err != nil {
 					return err
 				}
-				if done, err := answered(cmd, g, a); err != nil || !done {
+				if err := show.Answer(cmd.OutOrStdout(), a, g.show); err != nil {
 					return err
 				}
 				g.about(string(a.Fleet)).say("next: chancery hold show %[1]s, and to end it: chancery unfreeze %[1]s", a.Hold)

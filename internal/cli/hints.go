@@ -143,8 +143,8 @@ func withHints(running *cobra.Command, text, fleet string) string {
 				b.WriteString(strings.TrimSuffix(program, "chancery"))
 			}
 			b.WriteString(line[h.start:h.end])
-			if before := line[:h.start]; !strings.Contains(before, "usage: ") {
-				b.WriteString(h.missingFlags(running, fleet, strings.Contains(before, "someone else runs")))
+			if !strings.Contains(line[:h.start], "usage: ") {
+				b.WriteString(h.missingFlags(running, fleet))
 			}
 			done = h.end
 		}
@@ -153,9 +153,8 @@ func withHints(running *cobra.Command, text, fleet string) string {
 	return b.String()
 }
 
-// missingFlags returns the flags of the running command that a hint lacks, each after a space. A hint for
-// other people gets no credentials.
-func (h hint) missingFlags(running *cobra.Command, fleet string, forOthers bool) (out string) {
+// missingFlags returns the flags of the running command that a hint lacks, each after a space.
+func (h hint) missingFlags(running *cobra.Command, fleet string) (out string) {
 	_, fromClient := clientCommands[topName(running)]
 	worksOffline, toClient := clientCommands[topName(h.cmd)]
 	if !fromClient || !toClient || h.isMention() {
@@ -176,13 +175,11 @@ func (h hint) missingFlags(running *cobra.Command, fleet string, forOthers bool)
 		add("namespace", given("namespace"))
 		add("cluster", given("cluster"))
 	}
-	if !forOthers {
-		for _, name := range connectionFlags {
-			add(name, given(name))
-		}
-		if worksOffline && given("offline") == "true" && !slices.Contains(h.flags, "offline") {
-			out += " --offline"
-		}
+	for _, name := range connectionFlags {
+		add(name, given(name))
+	}
+	if worksOffline && given("offline") == "true" && !slices.Contains(h.flags, "offline") {
+		out += " --offline"
 	}
 	if fleet == "" {
 		fleet = given("fleet")

@@ -47,7 +47,7 @@ func TestWithHints(t *testing.T) {
 		{"history -n shop", "", "use chancery describe mapping web", "use chancery describe mapping web --namespace shop"},
 		{"history -n shop", "", "chancery describe east:Mapping/blog/web", "chancery describe east:Mapping/blog/web"},
 		{"history -n shop", "", "chancery rollout status 3", "chancery rollout status 3"},
-		{"freeze --data d", "a", "someone else runs: chancery hold approve p1", "someone else runs: chancery hold approve p1 --fleet a"},
+		{"freeze --data d", "a", "to end it: chancery hold release h1", "to end it: chancery hold release h1 --data d --fleet a"},
 		{"status --data d", "", "start chancery serve, or chancery lint", "start chancery serve, or chancery lint"},
 		{"serve --data d", "", "see chancery status", "see chancery status"},
 		{"status --data d", "", "chancery hold release ends it", "chancery hold release ends it"},

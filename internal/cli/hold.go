@@ -2,9 +2,7 @@ package cli
 
 import (
 	"context"
-	"fmt"
 	"net/url"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -20,30 +18,20 @@ func holdCommand() *cobra.Command {
 	cmd.AddCommand(
 		holdsCommand(), oneHoldCommand(),
 		releaseCommand("release ID", "End a hold, so that its source is served again", cobra.ExactArgs(1), false),
-		extendCommand(), approveCommand(), rejectCommand(), proposalsCommand(),
+		extendCommand(),
 	)
 	return cmd
 }
 
-// holdsCommand lists holds, and what waits to be one.
+// holdsCommand lists holds.
 func holdsCommand() *cobra.Command {
 	var at *string
 	cmd := &cobra.Command{
 		Use: "ls", Aliases: []string{"list"}, Short: "List active holds", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return askAt(cmd, *at, func(ctx context.Context, g globals, c *httpapi.Client, then string) error {
-				q := query("fleet", g.fleet, "at", then)
-				if err := fetch(ctx, c, "/v1/holds", q, func(l httpapi.List[httpapi.Hold]) error {
+				return fetch(ctx, c, "/v1/holds", query("fleet", g.fleet, "at", then), func(l httpapi.List[httpapi.Hold]) error {
 					return show.Holds(cmd.OutOrStdout(), l, g.show)
-				}); err != nil || !g.show.Format.ForPeople() {
-					return err
-				}
-				return fetch(ctx, c, "/v1/proposals", q, func(l httpapi.List[httpapi.Proposal]) error {
-					if len(l.Items) == 0 {
-						return nil
-					}
-					fmt.Fprintln(cmd.OutOrStdout())
-					return show.Proposals(cmd.OutOrStdout(), l, g.show)
 				})
 			})
 		},
@@ -56,19 +44,9 @@ func holdsCommand() *cobra.Command {
 func oneHoldCommand() *cobra.Command {
 	var at *string
 	cmd := &cobra.Command{
-		Use: "show ID", Short: "Show what a hold covers and how it ends, or what a proposal would do", Args: cobra.ExactArgs(1),
+		Use: "show ID", Short: "Show what a hold covers and how it ends", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return askAt(cmd, *at, func(ctx context.Context, g globals, c *httpapi.Client, then string) error {
-				if strings.HasPrefix(args[0], "p") {
-					if then != "" {
-						return usageError("a proposal has a plan only now; omit --at, or list those of that moment with chancery hold ls --at")
-					}
-					r, err := c.Review(ctx, g.fleet, args[0])
-					if err != nil {
-						return err
-					}
-					return show.Review(cmd.OutOrStdout(), r, g.among(ctx, c, r.Fleet).show)
-				}
 				var h httpapi.Hold
 				if err := c.Get(ctx, "/v1/holds/"+url.PathEscape(args[0]), query("fleet", g.fleet, "at", then), &h); err != nil {
 					return err
@@ -108,7 +86,7 @@ func releaseCommand(use, short string, args cobra.PositionalArgs, unfreeze bool)
 				if err != nil {
 					return err
 				}
-				if done, err := answered(cmd, g, a); err != nil || !done {
+				if err := show.Answer(cmd.OutOrStdout(), a, g.show); err != nil {
 					return err
 				}
 				return awaitDecision(cmd, g, a)

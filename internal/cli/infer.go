@@ -15,7 +15,7 @@ import (
 const askForFleet = "name one with --fleet"
 
 // inferFleets makes commands that were refused for want of --fleet start again with it, if their arguments leave
-// only one of the fleets that the caller sees. The hub infers the fleet from holds, proposals and rollouts itself.
+// only one of the fleets that the caller sees. The hub infers the fleet from holds and rollouts itself.
 func inferFleets(cmd *cobra.Command) {
 	for _, sub := range cmd.Commands() {
 		inferFleets(sub)

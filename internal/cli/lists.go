@@ -135,13 +135,6 @@ func (l *listing) rollouts(ctx context.Context, c *httpapi.Client) error {
 		return errNoRollout
 	case choice.id != 0 && len(found.Items) == 1:
 		return show.Rollout(l.out, found.Items[0], l.among(ctx, c, found.Items[0].Fleet).show)
-	case l.then == "" && l.show.Format.ForPeople():
-		s, _ := c.Status(ctx, l.fleet) // upgrades are steered like rollouts, and get a note
-		defer func() {
-			for _, u := range s.Upgrades {
-				l.say("note: %s", u)
-			}
-		}()
 	}
 	return show.Rollouts(l.out, found, l.show)
 }

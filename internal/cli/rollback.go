@@ -208,7 +208,7 @@ func (r *rollback) run(cmd *cobra.Command, g globals, ask httpapi.RollbackComman
 	if err != nil {
 		return err
 	}
-	if done, err := answered(cmd, g, a); err != nil || !done {
+	if err := show.Answer(cmd.OutOrStdout(), a, g.show); err != nil {
 		return err
 	}
 	g = g.about(string(a.Fleet))

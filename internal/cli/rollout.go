@@ -44,25 +44,18 @@ sets rings and gates. To list rollouts: chancery get rollouts
 
 func steerCommand(step federation.Step, short string) *cobra.Command {
 	var reason string
-	var full, upgrade bool
+	var full bool
 	cmd := &cobra.Command{
 		Use: string(step) + chosen, Short: short, Args: cobra.MaximumNArgs(2),
 		Long: short + ".\n\n" + choosing + "\nIn a script, use the number: a newer change of the same object has another.",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			pool := ""
-			if upgrade && len(args) == 1 {
-				pool, args = args[0], nil
-			}
 			choice, err := chooseRollout(cmd, args)
 			if err != nil {
 				return err
 			}
 			g := choice.globals
-			p := httpapi.RolloutCommand{Fleet: g.fleet, Step: string(step), ID: choice.id, Upgrade: upgrade, Pool: pool}
-			switch byObjects := choice.object+g.cluster+g.namespace != ""; {
-			case byObjects && upgrade:
-				return usageError("an upgrade changes no objects; name its edges, as chancery status lists them")
-			case byObjects:
+			p := httpapi.RolloutCommand{Fleet: g.fleet, Step: string(step), ID: choice.id}
+			if choice.object+g.cluster+g.namespace != "" {
 				if err := g.ask(cmd.Context(), func(ctx context.Context, c *httpapi.Client) error {
 					r, err := choice.find(ctx, c)
 					p.Fleet, p.ID = r.Fleet, r.ID
@@ -89,9 +82,6 @@ func steerCommand(step federation.Step, short string) *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the history; prompted for on a terminal")
-	if step == federation.Promote || step == federation.Abort {
-		cmd.Flags().BoolVar(&upgrade, "upgrade", false, "apply to an upgrade of edges or Envoys; if chancery status shows several, name the edges in place of ROLLOUT")
-	}
 	if step == federation.Promote {
 		cmd.Flags().BoolVar(&full, "full", false, "approve all remaining rings, and wait only until each serves the change")
 	}

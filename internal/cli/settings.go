@@ -30,8 +30,6 @@ func settingsFlags(cmd *cobra.Command, s *federation.Settings) {
 	fleetsFlag(f, &s.Compile)
 	homeFlag(f, &s.Compile)
 	f.DurationVar(&s.Rollout.Soak, "soak", s.Rollout.Soak, "how long a snapshot must be served before it counts as good")
-	f.Var((*actions)(&s.Approvals.Actions), "approvals", "actions that a second person must approve, such as pin,freeze,deletion")
-	f.DurationVar(&s.Approvals.Within, "approval-within", s.Approvals.Within, "how long a proposal waits for its approval; 0 means 1h")
 }
 
 func checkSettings(s federation.Settings) error {
@@ -47,9 +45,6 @@ func checkSettings(s federation.Settings) error {
 	}
 	if s.Rollout.Soak < 0 || s.Rollout.Soak > time.Hour {
 		return usageError(fmt.Sprintf("--soak %s: want 0s to 1h", s.Rollout.Soak))
-	}
-	if w := s.Approvals.Within; w != 0 && w < time.Minute || w > federation.MaxApprovalWithin {
-		return usageError(fmt.Sprintf("--approval-within %s: want 1m to 168h", w))
 	}
 	return nil
 }
@@ -160,24 +155,3 @@ func checkRange(s string) error {
 	}
 	return nil
 }
-
-// actions is a flag that names actions.
-type actions []federation.Action
-
-// Set reads names, separated by commas.
-func (a *actions) Set(s string) (err error) {
-	*a, err = federation.ParseActions(strings.Split(s, ","))
-	return err
-}
-
-// String returns what Set reads.
-func (a *actions) String() string {
-	names := make([]string, len(*a))
-	for i, act := range *a {
-		names[i] = string(act)
-	}
-	return strings.Join(names, ",")
-}
-
-// Type names the flag's value in help.
-func (a *actions) Type() string { return "actions" }

@@ -34,11 +34,6 @@ func (s *Server) answerPeer(ctx context.Context, kind string, body []byte) ([]by
 			return nil, errNotKnown
 		}
 		return json.Marshal(members)
-	case releaseMessage:
-		if a := s.permitNow(); a.permitted {
-			return []byte(a.release), nil
-		}
-		return nil, errNotKnown
 	case shardMessage:
 		var cluster ledger.ClusterName
 		var n uint

@@ -146,7 +146,6 @@ type Server struct {
 	watches   []traffic.Watch                     // as a hub said; guarded by mu
 	proved    uint64                              // the generation that its own Envoy was last proved to serve; guarded by mu
 	synthetic federation.Synthetic                // guarded by mu
-	permit    permit                              // guarded by mu
 	restarts  int                                 // of its own Envoy; guarded by mu
 	changed   chan struct{}                       // there is something to report
 	starts    atomic.Int64                        // see started
@@ -295,8 +294,8 @@ func (s *Server) Seen() (federation.EdgeStatus, error) {
 }
 
 // Ready returns an error while traffic should not be sent to the Envoys of this edge: while there is
-// no snapshot, while the edge's own Envoy is not connected or has not accepted one since it started, and
-// while an upgrade keeps the edge waiting.
+// no snapshot, and while the edge's own Envoy is not connected or has not accepted one since it started.
+// So a rolling update stops at a new Envoy that refuses the configuration.
 func (s *Server) Ready() error {
 	if s.Target().Position == 0 {
 		return errors.New("no snapshot is served yet")
@@ -311,7 +310,7 @@ func (s *Server) Ready() error {
 	if s.stopping.Load() {
 		return errors.New("the Envoy of this edge is about to stop")
 	}
-	return cmp.Or(s.permitted(), s.knowsMembers())
+	return s.knowsMembers()
 }
 
 // Run serves Envoys until ctx ends, and its own Envoy until that has drained and stopped.

@@ -59,9 +59,7 @@ func (s *Server) Status() federation.EdgeStatus {
 	maps.DeleteFunc(s.results, func(node string, _ federation.EnvoyStatus) bool { return !connected[node] })
 	slices.SortFunc(out.Envoys, func(a, b federation.EnvoyStatus) int { return cmp.Compare(a.Node, b.Node) })
 	out.Labels, out.Watched, out.Stopping = s.cfg.Labels, s.meter.Report(), s.stopping.Load()
-	if out.Restarts, out.Release = s.restarts, s.permit.release; out.Release != "" {
-		out.Waiting, out.Traffic = !s.permit.permitted, s.meter.Total()
-	}
+	out.Restarts = s.restarts
 	out.Problems = slices.Clone(s.problems)
 	recorded, findings := s.recorded, slices.Concat(slices.Collect(maps.Values(s.findings))...)
 	s.mu.Unlock() // readiness needs it, and must not wait for what follows

@@ -15,11 +15,11 @@ const (
 	syntheticPeriod = 50 * time.Millisecond
 	syntheticAtOnce = 16
 	syntheticLimit  = 30 * time.Second // for one request
-	// syntheticEnough is the number of requests that are sent after a rollout or an upgrade has moved.
+	// syntheticEnough is the number of requests that are sent after a rollout has moved.
 	syntheticEnough = 1000
 )
 
-// synthesize sends the fleet's synthetic requests to the edge's own Envoy during rollouts and upgrades,
+// synthesize sends the fleet's synthetic requests to the edge's own Envoy during rollouts,
 // until ctx ends. The gates see the results in Envoy's statistics.
 func (s *Server) synthesize(ctx context.Context) {
 	transport := &http.Transport{
@@ -33,21 +33,20 @@ func (s *Server) synthesize(ctx context.Context) {
 	var requests errgroup.Group
 	requests.SetLimit(syntheticAtOnce)
 	defer func() { _ = requests.Wait() }() // see above
-	var wave int                           // of an upgrade
 	var generation uint64                  // of the newest watch
-	var sent uint64                        // since either changed
+	var sent uint64                        // since it changed
 	for n := 0; ; n++ {
 		s.mu.Lock()
 		synthetic, newest := s.synthetic, uint64(0)
 		for _, w := range s.watches {
 			newest = max(newest, w.Generation)
 		}
-		if s.permit.wave != wave || newest != generation {
-			wave, generation, sent = s.permit.wave, newest, 0
+		if newest != generation {
+			generation, sent = newest, 0
 		}
 		s.mu.Unlock()
 		pause, enough := statusPeriod, max(syntheticEnough, synthetic.Requests)
-		if urls := synthetic.URLs; len(urls) > 0 && (generation > 0 || wave > 0) && sent < enough {
+		if urls := synthetic.URLs; len(urls) > 0 && generation > 0 && sent < enough {
 			pause, sent = syntheticPeriod, sent+1
 			requests.TryGo(func() error { return fetch(ctx, transport, urls[n%len(urls)]) })
 		}

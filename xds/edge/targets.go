@@ -100,9 +100,7 @@ func (s *Server) Follow(ctx context.Context, conn *natsstream.Conn) error {
 		}
 		s.targets.answered(known, asked)
 		next := federation.AskPeriod
-		a := s.permitNow()
-		upgrading := a.wave > 0 || a.release != "" && !a.permitted
-		if !known || upgrading || s.watchesAreDue() {
+		if !known || s.watchesAreDue() {
 			next = askAgain - time.Since(asked)
 		}
 		if s.targets.unknown.Swap(!known) == known {
@@ -228,7 +226,6 @@ func (s *Server) askTarget(ctx context.Context) (known bool, err error) {
 	s.targets.abandon = abandon
 	s.targets.mu.Unlock()
 	seen := federation.Witness{Target: s.Target(), Checkpoint: string(s.store.Checkpoint())}
-	seen.Edge, seen.Release = s.name, s.permitNow().release
 	if s.pool != nil {
 		seen.Unproven = s.pool.Unproven()
 	}
@@ -241,14 +238,12 @@ func (s *Server) askTarget(ctx context.Context) (known bool, err error) {
 		return s.askTarget(ctx) // only once: a target is waiting now
 	}
 	if len(reply) == 0 {
-		s.takePermit(ctx, seen.Release, nil)
 		return false, nil // whatever the reason, it is asked again
 	}
 	var answer federation.TargetAnswer
 	if err := json.Unmarshal(reply, &answer); err != nil {
 		return false, err
 	}
-	s.takePermit(ctx, seen.Release, &answer)
 	newest, err := s.openTarget(reply)
 	if err != nil {
 		return false, err

@@ -47,7 +47,6 @@ func (s *Server) measure(ctx context.Context) {
 			continue
 		case <-timer.C:
 		}
-		s.learnRelease(ctx)
 		began := time.Now()
 		answered := s.sample(ctx, sampler)
 		// With many upstreams, a sample keeps Envoy's main thread busy.
@@ -75,17 +74,17 @@ func (s *Server) sample(ctx context.Context, sampler *Sampler) (answered bool) {
 	defer s.mu.Unlock()
 	s.meter.Serve(proved, now)
 	s.meter.Add(sample, now)
-	if len(s.watches) > 0 || s.permit.wave > 0 {
+	if len(s.watches) > 0 {
 		notify(s.changed)
 	}
 	return true
 }
 
-// watched reports whether a rollout or an upgrade needs the edge's counts, or soon may.
+// watched reports whether a rollout needs the edge's counts, or soon may.
 func (s *Server) watched() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.watches) > 0 || s.permit.wave > 0 || s.watchesAreDue()
+	return len(s.watches) > 0 || s.watchesAreDue()
 }
 
 // expectWatches makes the edge ask the hub which traffic to watch.

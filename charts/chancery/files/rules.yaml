@@ -41,10 +41,6 @@ groups:
     for: 2m
     labels: {severity: warning}
     annotations: {summary: "{{ $value }} Envoys of fleet {{ $labels.fleet }} are no longer heard."}
-  - alert: ChanceryUpgradeStopped
-    expr: max by (fleet) (chancery_upgrades_stopped) > 0
-    labels: {severity: warning}
-    annotations: {summary: "An upgrade of the edges of fleet {{ $labels.fleet }} was stopped."}
   - alert: ChanceryEnvoySilent
     expr: max by (pod, instance) (chancery_edge_envoys_silent) > 0
     for: 1m

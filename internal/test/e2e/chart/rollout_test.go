@@ -75,11 +75,6 @@ spec: {port: 7946, protocol: HTTP, securityModel: XFP, statsPrefix: round%d, hos
 		untouched[i].Stop()
 	}
 
-	if soak { // the page has the counts of three edges
-		s.run(s.helm, "upgrade", "chancery", "charts/chancery", "--namespace", "chancery", "--reuse-values", "--set", "edge.replicas=3")
-		r.await("three edges are left", func(s httpapi.Status) bool { return s.InSync && s.Served == 3 })
-	}
-	r.setRings("canary", "{name: canary, share: 1, approval: true}", gates)
 	requests := s.send(trust, 20)
 	guide.follow("Upgrades")
 	requests.More(20)

@@ -41,7 +41,6 @@ var faults = map[string][2]string{
 	"ChanceryDeletionsPending":   {`chancery_pending_deletions{fleet="a",cluster="a"} 3x60`, `chancery_pending_deletions{fleet="a",cluster="a"} 0x60`},
 	"ChanceryEnvoysBehind":       {`chancery_envoys{fleet="a",state="behind"} 1x60`, `chancery_envoys{fleet="a",state="serving"} 1x60`},
 	"ChanceryEnvoysMissing":      {`chancery_envoys{fleet="a",state="missing"} 1x60`, `chancery_envoys{fleet="a",state="serving"} 1x60`},
-	"ChanceryUpgradeStopped":     {`chancery_upgrades_stopped{fleet="a"} 1x60`, `chancery_upgrades_stopped{fleet="a"} 0x60`},
 	"ChanceryClusterSilent":      {`chancery_cluster_silent{fleet="a",cluster="a"} 1x60`, `chancery_cluster_silent{fleet="a",cluster="a"} 0x60`},
 	"ChanceryEnvoySilent":        {`chancery_edge_envoys_silent{pod="a"} 1x60`, `chancery_edge_envoys_silent{pod="a"} 0x60`},
 	"ChanceryEnvoyRestarts":      {`chancery_envoy_starts_total{pod="a"} 1+1x60`, `chancery_envoy_starts_total{pod="a"} 1x25 2x30`},
