@@ -2,7 +2,7 @@
 // ledger can be rebuilt from a nearby one.
 //
 // Every checkpoint that it returns was made by this install's hub from this ledger: its signature
-// is verified and its root compared. Damaged checkpoints and those of another history are removed.
+// is verified and its root compared. Damaged checkpoints and those of another history are set aside.
 // Checkpoints are made as the ledger grows. There are only a few, and they are closer together for
 // recent positions. Files may be deleted at any time while the ledger has all of its payloads.
 // After payloads were dropped, their contents exist only in checkpoints.
@@ -25,6 +25,7 @@ import (
 	"sync"
 
 	"github.com/chancery-dev/chancery/federation/history"
+	"github.com/chancery-dev/chancery/internal/disk"
 	"github.com/chancery-dev/chancery/ledger"
 )
 
@@ -76,6 +77,11 @@ func Open(opts Options) (*Archive, error) {
 	if err := os.MkdirAll(opts.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("checkpoints: %w", err)
 	}
+	if opts.Key != nil {
+		if err := disk.SyncDir(filepath.Dir(opts.Dir)); err != nil {
+			return nil, fmt.Errorf("checkpoints: %w", err)
+		}
+	}
 	a := &Archive{opts: opts}
 	a.finder = history.NewFinder(opts.Ledger, a.readIndex)
 	return a, nil
@@ -93,15 +99,14 @@ func (a *Archive) Base(pos ledger.Position) *history.Checkpoint {
 		if err == nil {
 			return c
 		}
-		if errors.Is(err, history.ErrCheckpointFormat) { // it may have the only copy of dropped payloads
-			a.opts.Logger.Warn("cannot use a state checkpoint", slog.Uint64("position", uint64(at)), slog.Any("err", err))
-			continue
+		// The file may have the only copy of dropped payloads, so no error deletes it. Unless its content is
+		// known to be wrong, the next call tries it again.
+		if errors.Is(err, disk.ErrDamaged) {
+			a.last = nil
+			_, asideErr := disk.SetAside(a.path(at))
+			err = errors.Join(err, asideErr)
 		}
-		a.opts.Logger.Warn("removed an unusable state checkpoint; it will be created again", slog.Uint64("position", uint64(at)), slog.Any("err", err))
-		a.last = nil
-		if err := os.Remove(a.path(at)); err != nil {
-			a.opts.Logger.Warn("cannot remove a state checkpoint", slog.Any("err", err))
-		}
+		a.opts.Logger.Warn("cannot use a state checkpoint", slog.Uint64("position", uint64(at)), slog.Any("err", err))
 	}
 	return nil
 }
@@ -148,7 +153,8 @@ func (a *Archive) list() []ledger.Position {
 	return out
 }
 
-// read reads a checkpoint and compares it with the ledger.
+// read reads a checkpoint and compares it with the ledger. The error wraps disk.ErrDamaged if the file
+// could be read, and is not a checkpoint of this ledger.
 func (a *Archive) read(pos ledger.Position) (*history.Checkpoint, error) {
 	c := a.last
 	if c == nil || c.Position != pos {
@@ -163,8 +169,12 @@ func (a *Archive) read(pos ledger.Position) (*history.Checkpoint, error) {
 		if err != nil {
 			return nil, err
 		}
-		if c, err = history.DecodeCheckpoint(b, a.opts.Hub); err != nil {
-			return nil, err
+		c, err = history.DecodeCheckpoint(b, a.opts.Hub)
+		if errors.Is(err, history.ErrCheckpointFormat) {
+			return nil, err // a newer build can read it
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%w: %w", disk.ErrDamaged, err)
 		}
 	}
 	root, err := a.opts.Ledger.Root(pos)
@@ -172,7 +182,7 @@ func (a *Archive) read(pos ledger.Position) (*history.Checkpoint, error) {
 	case err != nil:
 		return nil, err
 	case c.Position != pos || c.Root != root:
-		return nil, errors.New("it belongs to another history")
+		return nil, fmt.Errorf("%w: it belongs to another history", disk.ErrDamaged)
 	}
 	a.last = c
 	return c, nil
@@ -197,7 +207,8 @@ func (a *Archive) Make(pos ledger.Position) error {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if err := a.write(a.path(pos), b); err != nil {
+	// On disk first: older checkpoints, and then payloads, are deleted because this one exists.
+	if err := disk.Replace(a.path(pos), b); err != nil {
 		return err
 	}
 	a.last = nil // it is as large as all objects and decisions, and may not be read for long
@@ -257,7 +268,21 @@ func (a *Archive) Retain(before ledger.Position) (history.Needed, error) {
 			err = errors.Join(err, os.Remove(a.path(pos)))
 		}
 	}
-	return need, err
+	return need, errors.Join(err, a.removeSetAside(need.Before))
+}
+
+// removeSetAside removes the damaged files from before the checkpoint that precedes a position, because they may
+// have the contents of the payloads that are dropped. Every checkpoint that is needed must exist.
+func (a *Archive) removeSetAside(before ledger.Position) error {
+	entries, err := os.ReadDir(a.opts.Dir)
+	for _, e := range entries {
+		digits, _, setAside := strings.Cut(e.Name(), ending+".damaged-")
+		n, wrong := strconv.ParseUint(digits, 10, 64)
+		if setAside && wrong == nil && ledger.Position(n)+1 < before {
+			err = errors.Join(err, os.Remove(filepath.Join(a.opts.Dir, e.Name())))
+		}
+	}
+	return err
 }
 
 // Run makes checkpoints and updates the index as the ledger grows, until ctx ends.

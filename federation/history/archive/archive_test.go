@@ -3,11 +3,14 @@ package archive_test
 import (
 	"context"
 	"crypto/ed25519"
+	"errors"
+	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -145,9 +148,9 @@ func TestANewerFormatIsKept(t *testing.T) {
 	}
 }
 
-// TestWhatIsDamagedIsRemoved: a file that is damaged or of another ledger is not
+// TestWhatIsDamagedIsSetAside: a file that is damaged or of another ledger is not
 // given, and the one before is.
-func TestWhatIsDamagedIsRemoved(t *testing.T) {
+func TestWhatIsDamagedIsSetAside(t *testing.T) {
 	_, r, dir := kept(t)
 	newest := files(t, dir)[1]
 	b, err := os.ReadFile(newest)
@@ -176,6 +179,68 @@ func TestWhatIsDamagedIsRemoved(t *testing.T) {
 	}
 	if n := len(files(t, dir)); n != 0 {
 		t.Errorf("%d files of another ledger are left", n)
+	}
+	aside := filepath.Join(dir, "*.damaged-1")
+	if found, _ := filepath.Glob(aside); len(found) != 2 {
+		t.Errorf("set aside are %q, want both", found)
+	}
+
+	// They have the contents of old versions, which must not outlast the payloads.
+	if _, err := open(t, dir, r).Retain(30); err != nil {
+		t.Fatal(err)
+	}
+	if found, _ := filepath.Glob(aside); !slices.Equal(found, []string{newest + ".damaged-1"}) {
+		t.Errorf("after payloads below 30 were dropped, set aside are %q", found)
+	}
+}
+
+// rootless is a ledger on a disk that fails.
+type rootless struct{ *record }
+
+func (rootless) Root(ledger.Position) (ledger.Digest, error) { return ledger.Digest{}, syscall.EIO }
+
+// TestWhatCannotBeReadIsKept: the file may be intact, and the only copy of dropped payloads.
+func TestWhatCannotBeReadIsKept(t *testing.T) {
+	_, r, dir := kept(t)
+	failing, err := archive.Open(archive.Options{Dir: dir, Ledger: rootless{r}, Hub: ledgertest.Public("hub"), Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if c := failing.Base(50); c != nil {
+		t.Errorf("got the checkpoint at %d without comparing its root", c.Position)
+	}
+	if n := len(files(t, dir)); n != 2 {
+		t.Fatalf("%d files are left after an error of the ledger, want both", n)
+	}
+
+	newest, elsewhere := files(t, dir)[1], filepath.Join(t.TempDir(), "moved")
+	if err := errors.Join(os.Rename(newest, elsewhere), os.Symlink(elsewhere+".back", newest)); err != nil {
+		t.Fatal(err)
+	}
+	a := open(t, dir, r)
+	if c := a.Base(50); c == nil || c.Position != 20 {
+		t.Errorf("past a file that cannot be opened there is %+v", c)
+	}
+	if err := os.Rename(elsewhere, elsewhere+".back"); err != nil {
+		t.Fatal(err)
+	}
+	if c := a.Base(50); c == nil || c.Position != 40 {
+		t.Errorf("when the file can be opened again there is %+v", c)
+	}
+}
+
+// TestRetainNeedsADurableCheckpoint writes the checkpoint to /dev/null. Like a disk before a power cut, that takes every
+// write and keeps none, which only a sync reveals.
+func TestRetainNeedsADurableCheckpoint(t *testing.T) {
+	a, _, dir := kept(t)
+	if err := os.Symlink(os.DevNull, filepath.Join(dir, fmt.Sprintf("%020d.checkpoint.new", 49))); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := a.Retain(50); err == nil {
+		t.Error("payloads may be dropped, although their checkpoint is not on disk")
+	}
+	if c := a.Base(50); c == nil || c.Position != 40 {
+		t.Errorf("the newest checkpoint is %+v, want that at 40", c)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 
 	"github.com/chancery-dev/chancery/federation/history"
+	"github.com/chancery-dev/chancery/internal/disk"
 	"github.com/chancery-dev/chancery/ledger"
 )
 
@@ -44,15 +45,5 @@ func (a *Archive) keepIndex(ctx context.Context) (pos ledger.Position, err error
 	}); err != nil {
 		return 0, err
 	}
-	return pos, a.write(a.indexPath(), b)
-}
-
-// write writes a file whole or not at all; one that a crash left half is found by its
-// signature.
-func (*Archive) write(path string, b []byte) error {
-	temporary := path + ".new"
-	if err := os.WriteFile(temporary, b, 0o600); err != nil {
-		return errors.Join(err, os.Remove(temporary))
-	}
-	return os.Rename(temporary, path)
+	return pos, disk.Replace(a.indexPath(), b)
 }
