@@ -62,7 +62,7 @@ func TestTakeovers(t *testing.T) {
 	for i, c := range []struct {
 		instance string
 		want     int
-	}{{"a", 0}, {"a-2", 0}, {"b", 1}, {"a-3", 2}, {"b-2", 3}} {
+	}{{"a", 0}, {"a-2", 0}, {"b", 1}, {"a-3", 2}, {"b-2", 3}, {"b-2.1", 3}, {"c", 4}, {"c.1", 4}} {
 		e := event(ledger.SyncBegin, "east", ledger.SyncBeginData{})
 		e.ID.Instance, e.ID.Epoch = c.instance, uint64(i+1)
 		l.add(e)

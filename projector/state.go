@@ -99,9 +99,13 @@ type ClusterState struct {
 // takeoverWindow is longer than the pauses of collectors that take over from each other.
 const takeoverWindow = 10 * time.Minute
 
-// taken notes that a process claimed the cluster. A process that claims again adds a suffix to its name.
+// taken notes that a process claimed the cluster. A process that claims again adds a suffix to its name:
+// "-1" when it leads again, and ".1" after the ledger was set back.
 func (s *ClusterState) taken(e ledger.Event) {
-	by, _, _ := strings.Cut(e.ID.Instance, "-")
+	by := e.ID.Instance
+	if i := strings.IndexAny(by, "-."); i >= 0 {
+		by = by[:i]
+	}
 	if by == s.Collector {
 		return
 	}
