@@ -8,9 +8,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/url"
+	"runtime/debug"
 	"strings"
 	"time"
 
@@ -314,13 +316,17 @@ func (d direct) RoundTrip(r *http.Request) (*http.Response, error) {
 	w := &pipeWriter{header: http.Header{}, body: pw, ready: make(chan struct{})}
 	go func() {
 		defer func() {
-			if p := recover(); p != nil {
-				if err, ok := p.(error); !ok || !errors.Is(err, http.ErrAbortHandler) {
-					panic(p)
-				}
-				w.WriteHeader(http.StatusOK)
-				_ = pw.CloseWithError(io.ErrUnexpectedEOF) // never fails
+			p := recover()
+			if p == nil {
+				return
 			}
+			// As in a server of net/http, a panic ends only its request.
+			if err, ok := p.(error); !ok || !errors.Is(err, http.ErrAbortHandler) {
+				slog.Default().ErrorContext(r.Context(), "a request panicked",
+					slog.String("path", r.URL.Path), slog.Any("panic", p), slog.String("stack", string(debug.Stack())))
+			}
+			w.WriteHeader(http.StatusInternalServerError)
+			_ = pw.CloseWithError(io.ErrUnexpectedEOF) // never fails
 		}()
 		d.handler.ServeHTTP(w, r)
 		w.WriteHeader(http.StatusOK)

@@ -143,6 +143,11 @@ func (s *server) createToken(ctx context.Context, p TokenCommand) (*body[NewToke
 
 // planCluster compiles the install with, or without, the objects of a cluster.
 func (s *server) planCluster(ctx context.Context, name ledger.ClusterName) (*body[FilePlan], error) {
+	leave, err := s.limits.uploads.await(ctx)
+	if err != nil {
+		return nil, huma.Error503ServiceUnavailable(err.Error())
+	}
+	defer leave()
 	var (
 		known     []ledger.ClusterName
 		settings  = projector.DefaultSettings()
@@ -168,7 +173,6 @@ func (s *server) planCluster(ctx context.Context, name ledger.ClusterName) (*bod
 	}
 	base := planBase(compiler) // it may wait for a compile, which does not hold up the hub
 	base.Settings, base.Overlay.Held = settings, held
-	var err error
 	out.Plan, err = plan.OfRecorded(base, changes, standings())
 	if err != nil {
 		return nil, huma.Error500InternalServerError(err.Error() + "; run chancery verify")
@@ -182,10 +186,11 @@ func (s *server) planCluster(ctx context.Context, name ledger.ClusterName) (*bod
 }
 
 // predicted returns what would become of the objects of a cluster in shadow mode if it were activated, by their keys.
-// It returns nothing for other clusters, and for past moments.
+// It returns nothing for other clusters, for those that the caller cannot see, and for past moments.
 func (s *server) predicted(ctx context.Context, cluster string) (map[string]plan.Effect, error) {
 	shadow := false
-	if cluster == "" || momentOf(ctx) != nil {
+	seen := sightOf(ctx).overlaps(federation.Scope{Cluster: ledger.ClusterName(cluster)})
+	if cluster == "" || !seen || momentOf(ctx) != nil {
 		return nil, nil
 	}
 	if err := s.inspectInstall(ctx, func(in hub.Inside) { shadow = in.State.Clusters[ledger.ClusterName(cluster)].Shadow }); err != nil || !shadow {
