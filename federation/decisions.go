@@ -62,6 +62,8 @@ type Validation struct {
 	Validator string `json:"validator,omitempty"`
 	OK        bool   `json:"ok"`
 	Message   string `json:"message,omitempty"`
+	// NoResult means that the hub has a validator, and could not reach it. OK then only lets the first ring try the revision.
+	NoResult bool `json:"noResult,omitempty"`
 }
 
 // RingResult summarises the answers of the edges to a target. Revision and Fingerprint are those of the last ring.

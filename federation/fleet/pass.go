@@ -34,6 +34,7 @@ type pass struct {
 	outdated    bool                    // see Core.Outdated
 	served      federation.RevisionData // of the last ring
 	written     bool                    // the rings are those of a Fleet
+	noValidator bool                    // it cannot be reached, so no change skips the rings
 	situation   situation
 	running     map[uint64]running
 	atOnce      selection.Versions // the fast lane, and changes that were taken back
@@ -611,7 +612,7 @@ func (p *pass) assess(b *batch, rings selection.Rings) (e effect.Effect, needsRi
 	if !b.gated || p.outdated {
 		return e, b.gated
 	}
-	mayAdd := !p.written && !b.suspect && b.tenant != federation.SettingsTenant
+	mayAdd := !p.written && !p.noValidator && !b.suspect && b.tenant != federation.SettingsTenant
 	first := rings.Ring(0, p.sourceOf)
 	for i, s := range []selection.Selection{first, rings.Last} {
 		if i > 0 && s.Equal(first) {

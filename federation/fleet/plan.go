@@ -139,6 +139,7 @@ func (c *Core) copyInputs(p *pass) {
 func (c *Core) plan(p *pass) bool {
 	f := c.decided()
 	p.written, p.nextID, p.outdated = c.gates.written, f.Begun+1, c.Outdated()
+	p.noValidator = c.store.noResult
 	p.served, p.running = f.Revision(f.Target.Revision).RevisionData, map[uint64]running{}
 	for _, r := range f.UnderWay() {
 		p.running[r.ID] = running{
@@ -323,6 +324,9 @@ func (c *Core) fastLane(k ledger.ObjectKey, version *projector.Object) bool {
 	}
 	if hold := c.holdOn(k); hold != nil && hold.Gate == rollout.Watch {
 		return true
+	}
+	if c.store.noResult && !kinds.All.Of(k).Current {
+		return false
 	}
 	last := c.last()
 	return kinds.All.FastLane(k, last.selection.Of(k, c.Source), version, func(k ledger.ObjectKey) *projector.Object {

@@ -52,6 +52,7 @@ type store struct {
 	validations map[projector.Fingerprint]federation.Validation
 	validating  projector.Fingerprint // zero for none
 	abandoned   bool                  // the result for validating does not count
+	noResult    bool                  // the validator cannot be reached, so no change skips the rings
 	retryAt     time.Time
 	unpruned    int // snapshots since the store was pruned
 }
@@ -108,12 +109,27 @@ func (c *Core) validate() {
 			return
 		}
 	}
+	if c.skipsRingsUnvalidated(p) {
+		s.noResult = true
+		c.dropPass()
+		return
+	}
 	p.validated = true
 	c.settleDoubt()
 	if c.pass != nil && !c.changesTarget(p) {
 		c.absorb(p)
 		c.endPass()
 	}
+}
+
+// skipsRingsUnvalidated reports whether a pass counted on the validator to take a change straight to the last ring, and got
+// no result. It must be planned again.
+func (c *Core) skipsRingsUnvalidated(p *pass) bool {
+	last := p.compiled[len(p.compiled)-1]
+	if p.noValidator || !p.situation.gated || len(p.moved) == 0 || last == nil {
+		return false
+	}
+	return last.Fingerprint != c.decided().Target.Fingerprint && c.store.validations[last.Fingerprint].NoResult
 }
 
 // accepted reports whether a snapshot of the pass is stored and needs no validation. While a refusal is not explained, all
@@ -154,6 +170,7 @@ func (c *Core) takeSaved(saved Saved) {
 	}
 	v, short := *saved.Validation, slog.String("fingerprint", saved.Fingerprint.Short())
 	v.Message = federation.BoundMessage(v.Message)
+	s.noResult = v.NoResult
 	switch {
 	case saved.Err != nil:
 		s.retryAt = c.now.Add(storeRetry)

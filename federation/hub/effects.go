@@ -133,6 +133,7 @@ func (h *Hub) save(ctx context.Context, s fleet.Save) *fleet.Saved {
 			// Unknown is not a refusal: the first ring validates, and the record says so.
 			h.log.WarnContext(ctx, "cannot reach the validator; the first ring is the first to try the revision", slog.Any("err", err))
 			out.Validation.Validator, out.Validation.Message = "", "the validator could not be reached: "+err.Error()
+			out.Validation.NoResult = true
 		case refusal != nil:
 			out.Validation.OK, out.Validation.Message = false, refusal.Message
 		}

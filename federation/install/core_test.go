@@ -42,6 +42,7 @@ type world struct {
 	stuck    ledger.FleetName // whose compiles and validations never end
 	saves    []fleet.Save     // of the validations that are held back
 	refuses  []string         // the validator refuses snapshots that contain one of these
+	absent   bool             // the validator cannot be reached
 	names    []string         // of the decisions that were published
 	answers  []install.Receipt
 }
@@ -206,6 +207,10 @@ func (w *world) step(in install.Input) {
 				w.kept[s.Snapshot.Fingerprint()] = s.Snapshot
 				if w.slow {
 					w.saves = append(w.saves, s)
+				} else if w.absent {
+					inbox = append(inbox, of(f.Name, fleet.Input{Saved: &fleet.Saved{
+						Fingerprint: s.Snapshot.Fingerprint(), Validation: &federation.Validation{OK: true, NoResult: true},
+					}}))
 				} else if w.refused(s.Snapshot) {
 					inbox = append(inbox, of(f.Name, fleet.Input{Saved: &fleet.Saved{
 						Fingerprint: s.Snapshot.Fingerprint(), Validation: &federation.Validation{Message: "refused"},

@@ -172,6 +172,8 @@ func (s *scenario) do(l *line) {
 		s.cfg.Settings.Compile.Fleets = nil
 		s.must(multicluster.ReadFile(&s.cfg.Settings.Compile, fleetManifest(l.yaml)))
 		s.restart()
+	case "validator":
+		s.absent = l.word() == "down"
 	case "failover":
 		s.restart()
 	case "wait":

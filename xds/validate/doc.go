@@ -4,7 +4,7 @@
 // Envoys. It binds no port, uses no name server and sends no health checks (see
 // projector/envoy.ForValidation), and it has dummy certificates. A snapshot is valid if the Envoy
 // acknowledges everything and nothing is left warming. Otherwise the refused resources are named,
-// and the Envoy returns to the last snapshot that it accepted. An Envoy that dies has refused the
+// and the Envoy returns to the last snapshot that it accepted. An Envoy that dies or hangs has refused the
 // snapshot too.
 //
 // This finds everything that Envoy refuses: invalid regular expressions, duplicate domains,

@@ -44,7 +44,7 @@ const DefaultLimit = 60 * time.Second
 
 const maxDir = 80
 
-// ErrLimit means that there was no answer in time. The Envoy is then restarted.
+// ErrLimit means that no Envoy connected in time.
 var ErrLimit = errors.New("the validating envoy gave no answer in time")
 
 // Result is the result of a validation.
@@ -231,7 +231,7 @@ func (t *Validator) validation(ctx context.Context, s *projector.Snapshot) (Resu
 			}
 			if t.cold {
 				if err := t.warm(ctx); err != nil {
-					return Result{}, t.reset(err)
+					return t.giveUp(err)
 				}
 				t.cold = false
 			}
@@ -249,7 +249,7 @@ func (t *Validator) validation(ctx context.Context, s *projector.Snapshot) (Resu
 				return Result{Crashed: true, Message: "envoy crashed on it; its log is " + t.envoy.LogPath()}, nil
 			}
 		case <-ctx.Done():
-			return Result{}, t.reset(context.Cause(ctx))
+			return t.giveUp(context.Cause(ctx))
 		}
 	}
 }
@@ -365,6 +365,17 @@ func (t *Validator) back() {
 		t.last, t.rewritten = t.good, t.goodWire
 	}
 	t.offer(t.rewritten, nil)
+}
+
+// giveUp ends a validation that has no answer. An Envoy that has the snapshot, and is still busy with it at the
+// limit, has refused it: every other Envoy would hang too.
+func (t *Validator) giveUp(why error) (Result, error) {
+	hangs := errors.Is(why, ErrLimit) && len(t.cache.Nodes()) > 0
+	err := t.reset(why)
+	if hangs {
+		return Result{Message: fmt.Sprintf("envoy did not accept it within %s", t.opts.Limit)}, nil
+	}
+	return Result{}, err
 }
 
 // restartLimit bounds the wait for an Envoy in place of one that hangs.

@@ -103,11 +103,16 @@ func TestBisectGivesUp(t *testing.T) {
 
 func run(t testing.TB) (*validate.Validator, string) {
 	t.Helper()
+	return runWithin(t, validate.DefaultLimit)
+}
+
+func runWithin(t testing.TB, limit time.Duration) (*validate.Validator, string) {
+	t.Helper()
 	dir, err := os.MkdirTemp("", "validation") //nolint:usetesting // t.TempDir is too long for the path of a socket
 	if err != nil {
 		t.Fatal(err)
 	}
-	validator, err := validate.New(validate.Options{Binary: testbed.Envoy(t), Dir: dir})
+	validator, err := validate.New(validate.Options{Binary: testbed.Envoy(t), Dir: dir, Limit: limit})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -284,6 +289,39 @@ func TestEnvoyHangs(t *testing.T) {
 		t.Errorf("got %+v, %v", r, err)
 	}
 	good(t, validator, snapshot(t, "/c"))
+}
+
+// TestAHangIsARefusal: a snapshot that keeps one Envoy busy would do the same to all.
+func TestAHangIsARefusal(t *testing.T) {
+	validator, dir := runWithin(t, 2*time.Second)
+	accept := func(path string) { // on a busy machine, a good snapshot may exceed the limit too
+		t.Helper()
+		for range 30 {
+			if r, _ := validator.Validate(t.Context(), snapshot(t, path)); r.OK {
+				return
+			}
+		}
+		t.Fatalf("%s is not accepted", path)
+	}
+	accept("/a")
+	if err := testbed.Freeze(t.Context(), pid(t, dir)); err != nil {
+		t.Fatal(err)
+	}
+	if r, err := validator.Validate(t.Context(), snapshot(t, "/b")); err != nil || r.OK || !strings.Contains(r.Message, "within 2s") {
+		t.Errorf("got %+v, %v; want a refusal", r, err)
+	}
+	accept("/c")
+}
+
+// TestNoEnvoyIsNoResult: a snapshot is not to blame if no Envoy has seen it.
+func TestNoEnvoyIsNoResult(t *testing.T) {
+	validator, err := validate.New(validate.Options{Admin: "/nowhere/admin.sock", Dir: "/nowhere", Limit: time.Millisecond})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if r, err := validator.Validate(t.Context(), snapshot(t, "/a")); !errors.Is(err, validate.ErrLimit) {
+		t.Errorf("got %+v, %v", r, err)
+	}
 }
 
 // TestBeside validates with an Envoy that something else runs, and starts again when it ends.
