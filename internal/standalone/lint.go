@@ -9,6 +9,7 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/compile"
+	"github.com/chancery-dev/chancery/projector/ingress"
 	"github.com/chancery-dev/chancery/projector/readers"
 )
 
@@ -24,7 +25,7 @@ type Finding struct {
 }
 
 // Lint returns all findings about an input, sorted by file, line and code. It omits objects that
-// are not for this install.
+// are not for this install, but for the annotations of Ingresses.
 func (c *Compiled) Lint(in *Input) []Finding {
 	l := newLocator(in)
 	var out []Finding
@@ -53,7 +54,7 @@ func (c *Compiled) Lint(in *Input) []Finding {
 			add(Finding{Location: l.find(r.Object, f.Path), Finding: f, Object: r.Object})
 		}
 	}
-	for _, f := range c.ifCreatedToday(in) {
+	for _, f := range slices.Concat(c.ifCreatedToday(in), c.ifTakenOver(in)) {
 		f.Location = l.find(f.Object, f.Path)
 		add(f)
 	}
@@ -107,6 +108,25 @@ func (c *Compiled) ifCreatedToday(in *Input) (out []Finding) {
 			}
 			f.Severity, f.Message = projector.Warning, "if it is created after the cluster was first read: "+f.Message
 			out = append(out, Finding{Finding: f, Object: r.Object})
+		}
+	}
+	return out
+}
+
+// ifTakenOver returns what the annotations of other controllers' Ingresses would do here. People check those before they
+// change the class, so a protection that would close its paths is an error already.
+func (c *Compiled) ifTakenOver(in *Input) (out []Finding) {
+	ignored := map[ledger.ObjectKey]bool{}
+	for _, r := range c.Reports {
+		ignored[r.Object] = r.State == projector.Ignored
+	}
+	for _, o := range in.objects {
+		if !ignored[o.Key] {
+			continue
+		}
+		for _, f := range ingress.AnnotationFindings(o) {
+			f.Message = "once the Ingress has a class of this install: " + f.Message
+			out = append(out, Finding{Finding: f, Object: o.Key})
 		}
 	}
 	return out

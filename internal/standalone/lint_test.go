@@ -164,3 +164,35 @@ func TestLintShowsWhatWouldBeRefusedToday(t *testing.T) {
 		t.Errorf("got %v, want %s", got, want)
 	}
 }
+
+// TestIngressesOfOtherControllers: people lint them before they change the class.
+func TestIngressesOfOtherControllers(t *testing.T) {
+	const (
+		ingress = "{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: web, annotations: {%s}}, spec: {%s rules: [{host: a.test}]}}"
+		auth    = "nginx.ingress.kubernetes.io/auth-url: 'http://login'"
+	)
+	for _, c := range []struct {
+		annotations, class string
+		errors             int
+	}{
+		{auth, "ingressClassName: nginx,", 1},
+		{auth + ", kubernetes.io/ingress.class: nginx", "", 1},
+		{auth, "", 1},
+		{auth + ", kubernetes.io/ingress.class: ambassador", "", 1}, // it is served, and has the finding once
+		{"nginx.ingress.kubernetes.io/enable-cors: 'true'", "ingressClassName: nginx,", 0},
+	} {
+		dir := t.TempDir()
+		if err := os.WriteFile(filepath.Join(dir, "a.yaml"), fmt.Appendf([]byte("---\n"), ingress, c.annotations, c.class), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		errors := 0
+		for _, f := range lint(t, dir) {
+			if f.Code == projector.CodeForeign && f.Severity == projector.Error && f.Line == 2 {
+				errors++
+			}
+		}
+		if errors != c.errors {
+			t.Errorf("%+v has %d errors: %v", c, errors, lint(t, dir))
+		}
+	}
+}

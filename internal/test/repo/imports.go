@@ -108,7 +108,7 @@ var may = map[string][]string{
 	"internal/pki/secrets": {"internal/pki"},
 	"internal/demo":        {"examples", "internal/loopback"},
 	"internal/standalone": {
-		"api/getambassador", "api/manifest", "projector/kinds", "collector", "collector/dir", "xds/live", "ledger", "projector", "projector/compile", "projector/envoy", "projector/explain", "projector/ir", "projector/plan", "projector/readers",
+		"api/getambassador", "api/manifest", "projector/kinds", "collector", "collector/dir", "xds/live", "ledger", "projector", "projector/compile", "projector/envoy", "projector/explain", "projector/ingress", "projector/ir", "projector/plan", "projector/readers",
 	},
 }
 
