@@ -40,6 +40,7 @@ const (
 	CodeNginxSettings    Code = "CHY0030"
 	CodeNotInForce       Code = "CHY0031"
 	CodeFailOpen         Code = "CHY0032"
+	CodeExperimental     Code = "CHY0033"
 	CodeNoService        Code = "CHY1001"
 	CodeServiceName      Code = "CHY1002"
 	CodeNoSecret         Code = "CHY1003"
@@ -121,6 +122,7 @@ var Codes = []CodeInfo{
 	{CodeNginxSettings, "the ConfigMap of ingress-nginx closes all Ingresses", "use the resource that the message names, then remove the key"},
 	{CodeNotInForce, "a protection is not in force", "correct or remove it; until then its last good version serves, or its requests are refused"},
 	{CodeFailOpen, "requests are served without a protection", "correct or remove it, then start without --fail-open"},
+	{CodeExperimental, "a field needs the experimental channel of Gateway API", "install the definitions of that channel, or remove the field"},
 	{CodeNoService, "no such Service", "create the Service or correct the name"},
 	{CodeServiceName, "a service name cannot be read", "write [scheme://]host[:port]"},
 	{CodeNoSecret, "no such Secret", "create the Secret or correct the reference"},

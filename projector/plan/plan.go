@@ -10,6 +10,7 @@ import (
 	"github.com/chancery-dev/chancery/projector/compile"
 	"github.com/chancery-dev/chancery/projector/envoy"
 	"github.com/chancery-dev/chancery/projector/explain"
+	"github.com/chancery-dev/chancery/projector/gateway"
 	"github.com/chancery-dev/chancery/projector/kinds"
 	"github.com/chancery-dev/chancery/projector/readers"
 )
@@ -180,6 +181,15 @@ func of(base compile.Inputs, changes []projector.Change, what map[ledger.ObjectK
 		}
 	}
 	addFindings(now, old, what, at)
+	for _, c := range changes {
+		if c.After == nil || now[c.Key].State == projector.Ignored {
+			continue
+		}
+		o := at(c.Key.String())
+		for _, f := range gateway.Experimental(c.After) {
+			o.Findings = append(o.Findings, remarkOf(f))
+		}
+	}
 	for _, p := range checker.Problems() {
 		if wrong[p.String()] {
 			continue

@@ -260,3 +260,33 @@ func TestUnknownSecrets(t *testing.T) {
 		}
 	}
 }
+
+func TestFieldsOfTheExperimentalChannel(t *testing.T) {
+	gatewayAPI := func(kind, namespace, spec string) *projector.Object {
+		k := ledger.ObjectKey{Cluster: "east", Group: "gateway.networking.k8s.io", Kind: kind, Namespace: namespace, Name: "a"}
+		raw := fmt.Appendf(nil, `{"apiVersion":"%s/v1","kind":%q,"metadata":{"name":"a","namespace":%q},"spec":%s}`, k.Group, kind, namespace, spec)
+		return compile.Objects([]ledger.ObjectKey{k}, [][]byte{raw})[0]
+	}
+	const auth = `"filters":[{"type":"ExternalAuth","externalAuth":{"protocol":"HTTP","backendRef":{"name":"shop","port":80}}}]`
+	p, err := plan.Make(base(), plan.Change{Put: []*projector.Object{
+		gatewayAPI("GatewayClass", "", `{"controllerName":"chancery.dev/gateway-controller"}`),
+		gatewayAPI("Gateway", "default", `{"gatewayClassName":"a","listeners":[{"name":"a","port":80,"protocol":"HTTP"}]}`),
+		gatewayAPI("HTTPRoute", "default", `{"parentRefs":[{"name":"a"}],"rules":[{"timeouts":{"request":"1s"}},{"retry":{},`+auth+`},`+
+			`{"backendRefs":[{"name":"web","port":80,`+auth+`}]}]}`),
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var got []string
+	for _, o := range p.Objects {
+		for _, f := range o.Findings {
+			if f.Code == projector.CodeExperimental {
+				got = append(got, f.Path)
+			}
+		}
+	}
+	want := []string{"spec.rules[1].retry", "spec.rules[1].filters[0].externalAuth", "spec.rules[2].backendRefs[0].filters[0].externalAuth"}
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Errorf("want (-), got (+):\n%s", diff)
+	}
+}

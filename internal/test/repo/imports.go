@@ -44,7 +44,7 @@ var may = map[string][]string{
 	"projector/attach":    {"ledger", "projector", "projector/compile", "projector/compile/...", "projector/internal/...", "projector/ir", "projector/routing", "projector/tenancy"},
 	"projector/explain":   {"ledger", "projector", "projector/ir", "projector/envoy", "projector/kinds"},
 	"projector/effect":    {"ledger", "projector", "projector/ir", "projector/envoy", "projector/kinds"},
-	"projector/plan":      {"ledger", "projector", "projector/compile", "projector/kinds", "projector/readers", "projector/envoy", "projector/explain"},
+	"projector/plan":      {"ledger", "projector", "projector/compile", "projector/kinds", "projector/readers", "projector/envoy", "projector/explain", "projector/gateway"},
 	"projector/snapshots": {"internal/boltfile", "internal/disk", "projector", "projector/ir", "ledger"},
 
 	"federation":                 {"federation/breakglass", "federation/rollout", "federation/traffic", "ledger", "projector", "projector/effect", "projector/ir", "api/...", "projector/kinds"},
