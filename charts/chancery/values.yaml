@@ -48,7 +48,7 @@ ipv6: false
 # If you turn them on after the install, name the release's namespace with --platform-namespace in hub.args.
 createDefaultListeners: true
 
-# Settings of the default Listeners.
+# Settings of the default Listeners. They do not apply to Gateways.
 listeners:
   ambassadorID: default # the hub's --ambassador-id
   # Expect the PROXY protocol from the load balancer. "Client addresses" in README.md says when.

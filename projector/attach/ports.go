@@ -37,6 +37,15 @@ func (b *Binder) Restricts(cluster ledger.ClusterName) bool {
 	return authenticates || len(addressLists(b.platform.moduleOf(cluster))) > 0
 }
 
+// ClientAddresses reports whether a Listener of a cluster expects the PROXY protocol, and whether one trusts X-Forwarded-For.
+func (b *Binder) ClientAddresses(cluster ledger.ClusterName) (proxyProtocol, trustedHops bool) {
+	for _, e := range b.platform.listenersOf.Bucket(cluster) {
+		proxyProtocol = proxyProtocol || e.Value.Proxy != ir.Absent
+		trustedHops = trustedHops || e.Value.Depth > 0
+	}
+	return proxyProtocol, trustedHops
+}
+
 // PlatformHTTP returns the HTTP settings that the resources of a cluster with some roles make together. roles may have
 // RoleDefaults and those of policies. missing lists those for which the cluster has nothing that can be applied.
 func (b *Binder) PlatformHTTP(cluster ledger.ClusterName, roles []routing.Role) (h ir.HTTP, missing []routing.Role) {

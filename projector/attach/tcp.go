@@ -128,7 +128,8 @@ func (tc *tcp) buildTCPGroup(k tcpKey) {
 	}
 	tc.tcpGroups.Put(k, g)
 	first := g.Members[0]
-	share := &bound.Connections{Routes: len(tc.tcpMappingsIn.Bucket(namespaceOf(first.Object))), Founder: !tc.tenants.Charged(first)}
+	routes := min(len(tc.tcpMappingsIn.Bucket(namespaceOf(first.Object))), tc.tenants.TCPQuota()) // further ones are not served
+	share := &bound.Connections{Routes: routes, Founder: !tc.tenants.Charged(first)}
 	for _, n := range g.Backends {
 		tc.out.UseBackend("tcp "+string(k.cluster)+" "+k.chain.Table(), bound.Use{Backend: &n, By: g.Members, Connections: share})
 	}

@@ -25,7 +25,7 @@ func TestUpstreamsHaveOwners(t *testing.T) {
 	}{
 		{"circuit breakers", large, false, map[string]string{"": "9000 requests, 0 checks", "east/shop": "4000 requests, 0 checks", "east/rogue": "4000 requests, 0 checks"}},
 		{"Emissary's rules", large, true, map[string]string{"": "9000 requests, 0 checks"}},
-		{"checks of a name", checked, false, map[string]string{"": "0 requests, 1 checks", "east/shop": "0 requests, 0 checks", "east/rogue": "0 requests, 0 checks"}},
+		{"checks of a name", checked, false, map[string]string{"": "4000 requests, 1 checks", "east/shop": "4000 requests, 0 checks", "east/rogue": "4000 requests, 0 checks"}},
 	} {
 		settings := projector.DefaultSettings()
 		settings.Open = c.open
@@ -74,12 +74,14 @@ func TestTCPMappingsDivideTheBudget(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		if !strings.Contains(r.Name, "10.9.9.9") {
+			continue // of the founders that all tests have
+		}
 		_, tenant, _ := strings.Cut(r.Name, "@")
 		for _, limits := range m.(*clusterv3.Cluster).GetCircuitBreakers().GetThresholds() {
 			got[tenant] += limits.GetMaxConnections().GetValue()
 		}
 	}
-	delete(got, "shop") // one of the founders that all tests have
 	if diff := cmp.Diff(map[string]uint32{"old": 8 * 1024, "new": 4000}, got); diff != "" {
 		t.Errorf("connections of each tenant; want (-), got (+):\n%s", diff)
 	}

@@ -247,7 +247,7 @@ func TestCostlyObjects(t *testing.T) {
 	}{
 		{"folded ranges", mapping("prefix: /, regex_headers: {x: '(?i)" + strings.Repeat("[B-\U0001e942]", 5000) + "'}"), "shorten it"},
 		{"a few folded ranges", mapping(`prefix: /, regex_headers: {x: '(?si:[B-\x{1e942}])'}`), "ranges that ignore case"},
-		{"a range that a field folds", mapping(`prefix: '/[B-\x{1e942}]', prefix_regex: true, case_sensitive: false`), "ranges that ignore case"},
+		{"a range that a field folds", mapping("prefix: '/[B-\U0001e942]', prefix_regex: true, case_sensitive: false"), "ranges that ignore case"},
 		{"Unicode classes", mapping(`prefix: /, regex_headers: {x: '[` + strings.Repeat(`\pL`, 300) + `]'}`), "classes such as"},
 		{"repeats", mapping("prefix: /, regex_headers: {x: '" + strings.Repeat("a{999}", 150) + "'}"), "too large"},
 		{"many expressions", mappings(100, "prefix: /#/\nregex_headers: {"+repeated(100, "x#: a+, ")+"}"), ""},

@@ -122,6 +122,7 @@ func TestHostClaimsApplyToHTTPRoutes(t *testing.T) {
 	for _, match := range []string{
 		"value: /cart", "value: /cart/pay", "type: Exact, value: /cart/pay", "type: RegularExpression, value: '/cart/.*'",
 		"type: RegularExpression, value: '/cart.*'", "type: RegularExpression, value: '.*'", "type: RegularExpression, value: '^{2}/cart/pay'",
+		"type: RegularExpression, value: '(?i)/CART/pay'", "type: RegularExpression, value: '(?i)/cart.*'",
 	} {
 		for _, hostnames := range []string{"shop.test, www.test", "'*.test'", ""} {
 			in.write(httpRoute("rogue/all", hostnames, strings.Replace(path(match), "{path", "{method: GET, path", 1)))
@@ -145,7 +146,7 @@ func TestQuotasApplyToGatewayAPI(t *testing.T) {
 	settings.Quota = 40
 	in := newGateway(t, settings)
 	var hostnames []string
-	for i := range 16 {
+	for i := range 38 {
 		hostnames = append(hostnames, fmt.Sprintf("h%d.test", i))
 	}
 	in.expectState(in.write(httpRoute("rogue/first", strings.Join(hostnames, ","), toWeb)), projector.Accepted)
@@ -166,6 +167,20 @@ func TestQuotasApplyToGatewayAPI(t *testing.T) {
 		t.Error("the second port is within the quota")
 	}
 	in.expectFull()
+}
+
+func TestAPlainRouteCostsOne(t *testing.T) {
+	settings := projector.DefaultSettings()
+	settings.Quota = 40
+	in := newGateway(t, settings)
+	for i := range settings.Quota + 1 {
+		name := fmt.Sprint("s", i)
+		in.write(service("shop", name))
+		k := in.write(httpRoute("shop/"+name, name+".test", "matches: [{path: {value: /api}}], backendRefs: [{name: "+name+", port: 80}]"))
+		if beyond := in.finds(k, projector.CodeQuota); beyond != (i == settings.Quota) {
+			t.Fatalf("route %d of %d: beyond the quota is %t", i+1, settings.Quota, beyond)
+		}
+	}
 }
 
 func TestOneHTTPRouteHasALimit(t *testing.T) {

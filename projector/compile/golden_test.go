@@ -410,7 +410,9 @@ func upstreams(t *testing.T, s *projector.Snapshot) []byte {
 		for _, h := range c.HealthChecks {
 			fmt.Fprintf(&b, " check[%s]", plain(h))
 		}
-		if c.OutlierDetection != nil {
+		if o := c.OutlierDetection; o.GetEnforcingConsecutiveGatewayFailure() != nil && o.GetMaxEjectionPercent().GetValue() == 50 {
+			b.WriteString(" ejects") // as by default
+		} else if o != nil {
 			fmt.Fprintf(&b, " outlier[%s]", plain(c.OutlierDetection))
 		}
 		fmt.Fprintf(&b, " stat=%s\n", c.AltStatName)

@@ -220,10 +220,10 @@ func TestQuota(t *testing.T) {
 		kind, spec string
 		fit        int
 	}{
-		{"Mapping", "hostname: h%d.test, prefix: /, service: 10.9.9.9", 24},
-		{"Mapping", "hostname: h.test, prefix: /, service: 10.9.9.%d", 12},
-		{"Mapping", "hostname: h.test, prefix: '/%d/.*', prefix_regex: true, service: 10.9.9.9", 16},
-		{"Mapping", "hostname: h.test, prefix: /, add_request_headers: {x-%d: {value: a}}, service: 10.9.9.9", 6},
+		{"Mapping", "hostname: h%d.test, prefix: /, service: 10.9.9.9", 50},
+		{"Mapping", "hostname: h.test, prefix: /, service: 10.9.9.%d", 50},
+		{"Mapping", "hostname: h.test, prefix: '/%d/.*', prefix_regex: true, service: 10.9.9.9", 25},
+		{"Mapping", "hostname: h.test, prefix: /, add_request_headers: {x-%d: {value: a}}, service: 10.9.9.9", 7},
 		{"Host", "hostname: h%d.test", 10},
 		{"TCPMapping", "port: 91%02d, service: 10.9.9.9", 2},
 	} {

@@ -318,8 +318,9 @@ func mirror(m ir.Mirror) (*routev3.RouteAction_RequestMirrorPolicy, error) {
 		return nil, fmt.Errorf("no upstream is named")
 	}
 	return &routev3.RouteAction_RequestMirrorPolicy{
-		Cluster:         m.Upstream,
-		RuntimeFraction: &corev3.RuntimeFractionalPercent{DefaultValue: p},
+		Cluster:                       m.Upstream,
+		RuntimeFraction:               &corev3.RuntimeFractionalPercent{DefaultValue: p},
+		DisableShadowHostSuffixAppend: m.KeepHost,
 	}, nil
 }
 

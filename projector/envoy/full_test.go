@@ -112,7 +112,7 @@ func full() config {
 			BackoffBase: second, BackoffMax: ptr(3 * time.Second), PreviousHosts: true, Methods: []string{"GET"},
 		},
 		Rewrite: ir.Rewrite{Prefix: ptr("/new"), Host: "inside.example"},
-		Mirrors: []ir.Mirror{{Upstream: "static", Percent: 10}, {Upstream: "dns", Percent: 5, Denominator: 1000}},
+		Mirrors: []ir.Mirror{{Upstream: "static", Percent: 10}, {Upstream: "dns", Percent: 5, Denominator: 1000, KeepHost: true}},
 		Hash: []ir.Hash{
 			{Header: "x-user"},
 			{SourceIP: true},
@@ -187,7 +187,7 @@ func full() config {
 							StripMatchingPort: true, MergeSlashes: true, EscapedSlashes: "reject", Underscores: "drop",
 							PreserveRequestID: true, AcceptHTTP10: true, AllowChunkedLength: true, ProperCase: true,
 							MaxRequestHeadersKiB: 90, MaxConcurrentStreams: 128,
-							StreamIdle: second, ConnectionIdle: second, RequestTimeout: second, SuppressEnvoyHeaders: true,
+							StreamIdle: second, ConnectionIdle: second, RequestTimeout: second, SuppressEnvoyHeaders: true, KeepServer: true,
 							ForwardClientCert: "sanitize_set",
 							SetClientCert:     &ir.ClientCertDetails{Subject: true, Cert: true, Chain: true, DNS: true, URI: true},
 							Upgrades:          []string{"websocket"}, AltSvc: `h3=":443"; ma=86400`, LocalReplies: replies,
@@ -238,7 +238,7 @@ func full() config {
 				Name: "static", AltStat: "shop", Hosts: []ir.HostPort{{Host: "127.0.0.1", Port: 9}}, Connect: time.Second, HTTP2: true,
 				TLS: &ir.ClientTLS{
 					SNI: "inside.example", Certificate: "east/shop/web/certificate", CA: "east/shop/ca/ca",
-					SANs: sans, MinVersion: "1.2", MaxVersion: "1.3",
+					SANs: sans, MinVersion: "1.2", MaxVersion: "1.2",
 					Ciphers: []string{"ECDHE-ECDSA-AES128-GCM-SHA256"}, Curves: []string{"P-256"}, ALPN: []string{"h2"},
 				},
 				LB: ir.LoadBalancer{Policy: "maglev"},

@@ -55,6 +55,9 @@ func connectionManager(h *ir.HTTP, bound netip.Addr) (*hcmv3.HttpConnectionManag
 			Rds: &hcmv3.Rds{ConfigSource: ads(), RouteConfigName: h.Routes},
 		},
 	}
+	if h.KeepServer {
+		m.ServerHeaderTransformation = hcmv3.HttpConnectionManager_PASS_THROUGH
+	}
 	if h.Scoped {
 		useScopes(m, h)
 	}

@@ -1,6 +1,7 @@
 package envoy
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -70,11 +71,25 @@ func serverTLS(t *ir.ServerTLS, quic bool) (*corev3.TransportSocket, error) {
 	return transportSocket(socket, config)
 }
 
+// Envoy by itself offers upstreams no TLS 1.3, no curve beyond P-256, and no signatures by P-521 or Ed25519. These
+// lists are its own, with those added.
+var (
+	clientCurves     = []string{"X25519", "P-256", "P-384", "P-521"}
+	clientSignatures = []string{
+		"ecdsa_secp256r1_sha256", "rsa_pss_rsae_sha256", "rsa_pkcs1_sha256", "ecdsa_secp384r1_sha384", "rsa_pss_rsae_sha384",
+		"rsa_pkcs1_sha384", "ecdsa_secp521r1_sha512", "rsa_pss_rsae_sha512", "rsa_pkcs1_sha512", "ed25519", "rsa_pkcs1_sha1",
+	}
+)
+
 // clientTLS writes the transport socket that originates TLS.
 func clientTLS(t *ir.ClientTLS) (*corev3.TransportSocket, error) {
-	params, err := tlsParameters(t.MinVersion, t.MaxVersion, t.Ciphers, t.Curves)
+	params, err := tlsParameters(t.MinVersion, cmp.Or(t.MaxVersion, "1.3"), t.Ciphers, t.Curves)
 	if err != nil {
 		return nil, err
+	}
+	params.SignatureAlgorithms = clientSignatures
+	if len(t.Curves) == 0 {
+		params.EcdhCurves = clientCurves
 	}
 	if err := checkALPN(t.ALPN); err != nil {
 		return nil, err

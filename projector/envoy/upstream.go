@@ -83,8 +83,13 @@ func cluster(u ir.Upstream) (*clusterv3.Cluster, error) {
 			return nil, err
 		}
 	}
-	if u.Failover {
+	leftToUs := u.Outlier == nil && len(u.Health) == 0 && u.LB.Policy == ""
+	switch {
+	case u.Failover:
 		failover(c)
+	case u.Discovery == ir.DiscoverEndpoints && leftToUs:
+		// A client may be able to cause errors, so half of the endpoints always stay.
+		c.OutlierDetection = ejectFailing(50)
 	}
 	if k := u.Keepalive; k != nil {
 		c.UpstreamConnectionOptions = &clusterv3.UpstreamConnectionOptions{TcpKeepalive: &corev3.TcpKeepalive{
@@ -100,18 +105,27 @@ func cluster(u ir.Upstream) (*clusterv3.Cluster, error) {
 // rules. Ejected endpoints get requests only if hardly any others are left.
 func failover(c *clusterv3.Cluster) {
 	c.CommonLbConfig = &clusterv3.Cluster_CommonLbConfig{HealthyPanicThreshold: &typev3.Percent{Value: 1}}
-	if c.CircuitBreakers == nil { // Envoy would repeat only 3 of its 1024 requests at a time
-		c.CircuitBreakers = &clusterv3.CircuitBreakers{Thresholds: []*clusterv3.CircuitBreakers_Thresholds{{MaxRetries: wrapperspb.UInt32(1024)}}}
+	for _, t := range c.GetCircuitBreakers().GetThresholds() {
+		if t.MaxRetries == nil { // Envoy would repeat only 3 requests at a time
+			t.MaxRetries = wrapperspb.UInt32(DefaultBreaker)
+		}
 	}
 	if c.LbPolicy == clusterv3.Cluster_RING_HASH { // with unequal weights, a ring for two endpoints would take a megabyte
 		c.LbConfig = &clusterv3.Cluster_RingHashLbConfig_{RingHashLbConfig: &clusterv3.Cluster_RingHashLbConfig{MaximumRingSize: wrapperspb.UInt64(8192)}}
 	}
 	if c.OutlierDetection == nil {
-		c.OutlierDetection = &clusterv3.OutlierDetection{
-			ConsecutiveGatewayFailure: wrapperspb.UInt32(3), EnforcingConsecutiveGatewayFailure: wrapperspb.UInt32(100),
-			EnforcingConsecutive_5Xx: wrapperspb.UInt32(0), EnforcingSuccessRate: wrapperspb.UInt32(0),
-			MaxEjectionPercent: wrapperspb.UInt32(100),
-		}
+		c.OutlierDetection = ejectFailing(100)
+	}
+}
+
+// ejectFailing ejects an endpoint after three failures in a row: a connection that is refused or reset, a timeout, or an
+// answer from 502 to 504. Envoy cannot be told to count only the first two kinds, because it would then take each
+// accepted connection for a success.
+func ejectFailing(maxPercent uint32) *clusterv3.OutlierDetection {
+	return &clusterv3.OutlierDetection{
+		ConsecutiveGatewayFailure: wrapperspb.UInt32(3), EnforcingConsecutiveGatewayFailure: wrapperspb.UInt32(100),
+		EnforcingConsecutive_5Xx: wrapperspb.UInt32(0), EnforcingSuccessRate: wrapperspb.UInt32(0),
+		MaxEjectionPercent: wrapperspb.UInt32(maxPercent),
 	}
 }
 

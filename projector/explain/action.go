@@ -95,7 +95,8 @@ func (x *explainer) act(index int, r *routev3.Route, share float64) error {
 			if err != nil {
 				return err
 			}
-			t.Route, t.Path, t.Policy = index, x.rewritten(r.Match, a.Route), policies(a.Route)
+			t.Route, t.Path = index, x.rewritten(r.Match, a.Route)
+			t.Policy = slices.Concat(policies(a.Route), x.idleTimeout(a.Route), t.Policy)
 			t.Host = cmp.Or(w.host, x.upstreamHost(a.Route))
 			x.e.Destinations = append(x.e.Destinations, t)
 			if first {
@@ -259,6 +260,15 @@ func (x *explainer) upstreamHost(a *routev3.RouteAction) string {
 		}
 	}
 	return x.host
+}
+
+// idleTimeout describes the idle timeout of the chain, which applies unless the route has its own.
+func (x *explainer) idleTimeout(a *routev3.RouteAction) []string {
+	idle := cmp.Or(x.hcm.GetStreamIdleTimeout(), durationpb.New(5*time.Minute)).AsDuration()
+	if a.IdleTimeout != nil || idle == 0 {
+		return nil
+	}
+	return []string{"idle timeout " + short(idle)}
 }
 
 // policies writes how a route forwards for people.

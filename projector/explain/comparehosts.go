@@ -84,6 +84,9 @@ func (c *comparison) table(name string) error {
 		}
 	}
 	for _, host := range allKeys(a.hosts, b.hosts) {
+		if host == envoy.MisdirectedName && a.hosts[host] != nil && b.hosts[host] != nil {
+			continue // it follows the other chains of the port, whose changes are listed
+		}
 		if err := c.host(name, a.hosts[host], b.hosts[host]); err != nil {
 			return err
 		}

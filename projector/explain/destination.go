@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	clusterv3 "github.com/envoyproxy/go-control-plane/envoy/config/cluster/v3"
+	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/envoy"
@@ -23,6 +24,7 @@ func (x *explainer) destination(name string, share float64) (Destination, error)
 		return t, err
 	}
 	c := m.(*clusterv3.Cluster)
+	t.Policy = limits(c)
 	switch {
 	case strings.HasSuffix(c.GetClusterType().GetName(), ".dns"):
 		t.Discovery, t.EndpointsKnown, t.EndpointsFrom = "DNS", true, "names; Envoy resolves them"
@@ -67,6 +69,20 @@ func (x *explainer) destination(name string, share float64) (Destination, error)
 		t.Service = parts[1] // the address may be a Service's, which only the upstream's name has
 	}
 	return t, nil
+}
+
+// limits describes how much an upstream takes from each Envoy, and whether it ejects endpoints.
+func limits(c *clusterv3.Cluster) (out []string) {
+	for _, t := range c.GetCircuitBreakers().GetThresholds() {
+		if t.Priority != corev3.RoutingPriority_DEFAULT || t.MaxRequests == nil || t.MaxConnections == nil {
+			continue
+		}
+		out = append(out, fmt.Sprintf("at most %d requests and %d connections at a time", t.MaxRequests.Value, t.MaxConnections.Value))
+	}
+	if c.OutlierDetection != nil {
+		out = append(out, "failing endpoints are ejected")
+	}
+	return out
 }
 
 // serviceOf names the Service whose endpoints an upstream has.

@@ -18,7 +18,7 @@ var (
 		max_request_headers_kb stream_idle_timeout request_timeout request_headers_timeout drain_timeout use_remote_address
 		xff_num_trusted_hops early_header_mutation_extensions preserve_external_request_id forward_client_cert_details
 		set_current_client_cert_details upgrade_configs normalize_path merge_slashes path_with_escaped_slashes_action
-		strip_matching_host_port strip_any_host_port`)
+		strip_matching_host_port strip_any_host_port server_header_transformation`)
 	tableFields = strings.Fields(`name virtual_hosts request_headers_to_remove response_headers_to_add response_headers_to_remove
 		validate_clusters max_direct_response_body_size_bytes ignore_port_in_host_matching`)
 	matchFields = strings.Fields(`prefix path safe_regex path_separated_prefix case_sensitive runtime_fraction headers

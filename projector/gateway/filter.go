@@ -10,6 +10,7 @@ import (
 
 	gatewayv1 "sigs.k8s.io/gateway-api/apis/v1"
 
+	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/ir"
 )
 
@@ -68,7 +69,10 @@ func (r *routeReader) readFilter(out *Filters, rule *Rule, field string, in *gat
 	switch in.Type {
 	case gatewayv1.HTTPRouteFilterRequestHeaderModifier:
 		if in.RequestHeaderModifier != nil {
-			return out.Request.modify(field+".requestHeaderModifier", in.RequestHeaderModifier)
+			field += ".requestHeaderModifier"
+			f := out.Request.modify(field, in.RequestHeaderModifier)
+			r.dropInstructions(&out.Request, field)
+			return f
 		}
 	case gatewayv1.HTTPRouteFilterResponseHeaderModifier:
 		if in.ResponseHeaderModifier != nil {
@@ -126,9 +130,28 @@ func (h *Headers) add(field string, headers []gatewayv1.HTTPHeader, keepOthers b
 		if f := cmp.Or(checkChangeable(at+".name", value), checkValue(at+".value", header.Value)); f != nil {
 			return f
 		}
-		h.Add = append(h.Add, value)
+		sameName := func(earlier gatewayv1.HTTPHeader) bool { return strings.EqualFold(string(earlier.Name), value.Name) }
+		if !slices.ContainsFunc(headers[:i], sameName) { // the specification ignores all but the first
+			h.Add = append(h.Add, value)
+		}
 	}
 	return nil
+}
+
+// informative lists the headers with the prefix x-envoy- that only tell a backend about a request.
+var informative = []string{"x-envoy-external-address", "x-envoy-internal", "x-envoy-original-host", "x-envoy-original-path"}
+
+// dropInstructions leaves out the request headers that Envoy would obey. With them a rule could lift its limits on retries
+// and time, or make statistics without bound. They protect nothing, so the rule is served without them.
+func (r *routeReader) dropInstructions(h *Headers, field string) {
+	h.Add = slices.DeleteFunc(slices.Clone(h.Add), func(v ir.HeaderValue) bool {
+		name := strings.ToLower(v.Name)
+		if !strings.HasPrefix(name, "x-envoy-") || slices.Contains(informative, name) {
+			return false
+		}
+		r.Notes.Add(Warningf(projector.CodeNoEffect, field, "the header %s is not set, because it would control Envoy; use the rule's retry and timeouts", name))
+		return true
+	})
 }
 
 // checkChangeable returns a fault if a filter may not change a header.
@@ -136,6 +159,8 @@ func checkChangeable(field string, h ir.HeaderValue) *fault {
 	switch {
 	case strings.EqualFold(h.Name, "host"):
 		return faultf(field, "the Host header can be changed only by the filter URLRewrite")
+	case strings.EqualFold(h.Name, "content-length"), strings.EqualFold(h.Name, "transfer-encoding"):
+		return faultf(field, "would change where a message ends, on a connection that others use too")
 	case h.HidesLoops():
 		return faultf(field, "would change the header CDN-Loop, by which loops are ended")
 	}
@@ -216,7 +241,11 @@ var origin = regexp.MustCompile(`^(https?)://(\*|(?:\*\.)?[-a-zA-Z0-9.]{1,253})(
 func (out *Filters) readCORS(field string, in *gatewayv1.HTTPCORSFilter) *fault {
 	methods, badMethod := joinTokens(field+".allowMethods", in.AllowMethods)
 	allowed, badAllowed := joinTokens(field+".allowHeaders", in.AllowHeaders)
-	exposed, badExposed := joinTokens(field+".exposeHeaders", in.ExposeHeaders)
+	expose := in.ExposeHeaders
+	if valueOr(in.AllowCredentials, false) { // the specification forbids the wildcard then, and browsers take it for a name
+		expose = slices.DeleteFunc(slices.Clone(expose), func(name gatewayv1.HTTPHeaderName) bool { return name == "*" })
+	}
+	exposed, badExposed := joinTokens(field+".exposeHeaders", expose)
 	if f := cmp.Or(badMethod, badAllowed, badExposed, tooMany(field+".allowOrigins", in.AllowOrigins)); f != nil {
 		return f
 	}
@@ -267,6 +296,9 @@ func joinTokens[T ~string](field string, names []T) (string, *fault) {
 		if f := checkToken(fmt.Sprintf("%s[%d]", field, i), texts[i]); f != nil {
 			return "", f
 		}
+	}
+	if slices.Contains(texts, "*") {
+		return "*", nil // only alone does Envoy take it for a wildcard
 	}
 	return strings.Join(texts, ", "), nil
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"regexp"
+	"regexp/syntax"
 	"slices"
 	"strings"
 	"unicode"
@@ -19,14 +20,41 @@ type Match struct {
 	ir.Match
 	// Literal is what all its paths begin with. That of a PathPrefix ends with a slash, which the path itself may lack.
 	Literal string
-	// Precedence orders matches: the greater comes first.
+	// Folded is what all paths of a regular expression begin with if case is ignored, in lower case. It is "" unless it
+	// is longer than Literal, as for (?i)/api.*.
+	Folded     string
 	Precedence Precedence
 }
 
-// Precedence has, in this order: whether the path is exact, the length of its Literal, whether it is a regular
-// expression, whether the method is compared or gRPC is required, and the numbers of headers and of query parameters. The specification
-// leaves the place of regular expressions open. Here one takes no requests from a longer prefix.
-type Precedence [6]int
+// Precedence orders matches by its fields, in their order. The specification leaves the place of regular expressions open.
+// Here one takes no requests from a longer prefix.
+type Precedence struct {
+	Exact          bool
+	Beginning      int  // the length of Literal or Folded
+	Regex          int  // the length of the path, if it is a regular expression
+	Method         bool // or gRPC is required
+	Headers, Query int
+	Preflight      bool // it is one of Rule.Preflights, and yields to a match that somebody wrote
+}
+
+// Compare returns a negative number if p comes before o, a positive one if it comes after, and otherwise 0.
+func (p Precedence) Compare(o Precedence) int {
+	return cmp.Or(
+		oneIf(o.Exact)-oneIf(p.Exact), o.Beginning-p.Beginning, o.Regex-p.Regex,
+		oneIf(o.Method)-oneIf(p.Method), o.Headers-p.Headers, o.Query-p.Query, oneIf(p.Preflight)-oneIf(o.Preflight),
+	)
+}
+
+// rank sets the Precedence of a match whose Headers do not yet have the method.
+func (m *Match) rank(method bool) {
+	m.Precedence = Precedence{
+		Exact: m.PathKind == ir.PathExact, Beginning: max(len(m.Literal), len(m.Folded)),
+		Method: method, Headers: len(m.Headers), Query: len(m.Query),
+	}
+	if m.PathKind == ir.PathRegex {
+		m.Precedence.Regex = len(m.Path)
+	}
+}
 
 // Limits of regular expressions, as for a Mapping.
 const (
@@ -61,13 +89,10 @@ func (r *routeReader) readMatch(field string, in *gatewayv1.HTTPRouteMatch) (m M
 		r.readPath(&m, field+".path", valueOr(in.Path, gatewayv1.HTTPPathMatch{})),
 		r.readHeaders(&m, field+".headers", in.Headers), r.readQuery(&m, field+".queryParams", in.QueryParams),
 	)
-	headers, method := len(m.Headers), in.Method
-	if method != nil {
+	m.rank(in.Method != nil)
+	if method := in.Method; method != nil {
 		f = cmp.Or(f, checkMethod(field+".method", string(*method)))
 		m.Headers = append(m.Headers, ir.HeaderMatch{Name: ":method", Value: ir.StringMatch{Exact: string(*method)}})
-	}
-	m.Precedence = Precedence{
-		oneIf(m.PathKind == ir.PathExact), len(m.Literal), oneIf(m.PathKind == ir.PathRegex), oneIf(method != nil), headers, len(m.Query),
 	}
 	return m, f
 }
@@ -94,7 +119,7 @@ func (r *routeReader) readPath(m *Match, field string, in gatewayv1.HTTPPathMatc
 		if f := r.checkRegex(field+".value", path); f != nil {
 			return f
 		}
-		m.Path, m.PathKind, m.Literal = path, ir.PathRegex, literalPrefix(path)
+		m.setRegex(path)
 		return nil
 	default:
 		return faultf(field+".type", "must be Exact, PathPrefix or RegularExpression")
@@ -104,6 +129,39 @@ func (r *routeReader) readPath(m *Match, field string, in gatewayv1.HTTPPathMatc
 		return faultf(field+".value", "%.100q has an empty element, a dot as an element, or an escaped slash", path)
 	}
 	return checkPath(field+".value", path)
+}
+
+// setRegex makes a regular expression the path of a match.
+func (m *Match) setRegex(pattern string) {
+	m.Path, m.PathKind, m.Literal = pattern, ir.PathRegex, literalPrefix(pattern)
+	re, err := ir.ParseRegex(pattern)
+	if err != nil {
+		return // the caller reports it
+	}
+	if folded, _ := foldedPrefix(re); len(folded) > len(m.Literal) {
+		m.Folded = folded
+	}
+}
+
+// foldedPrefix returns in lower case what all matches of an expression begin with, and whether they have nothing else.
+func foldedPrefix(re *syntax.Regexp) (prefix string, complete bool) {
+	switch re.Op {
+	case syntax.OpLiteral:
+		return strings.ToLower(string(re.Rune)), true
+	case syntax.OpBeginText:
+		return "", true
+	case syntax.OpConcat, syntax.OpCapture:
+		for _, sub := range re.Sub {
+			more, complete := foldedPrefix(sub)
+			prefix += more
+			if !complete {
+				return prefix, false
+			}
+		}
+		return prefix, true
+	default:
+		return "", false
+	}
 }
 
 // literalPrefix returns what all paths begin with that a regular expression matches as a whole.

@@ -89,7 +89,7 @@ func (r *routeReader) readCall(field string, in *gatewayv1.GRPCRouteMatch) (Matc
 	if in.Method != nil {
 		f = cmp.Or(f, r.readMethod(&m, field+".method", in.Method))
 	}
-	m.Precedence = Precedence{oneIf(m.PathKind == ir.PathExact), len(m.Literal), oneIf(m.PathKind == ir.PathRegex), 1, len(m.Headers)}
+	m.rank(true)
 	return m, f
 }
 
@@ -112,8 +112,7 @@ func (r *routeReader) readMethod(m *Match, field string, in *gatewayv1.GRPCMetho
 			return f
 		}
 		unanchored := func(s string) string { return strings.TrimSuffix(strings.TrimPrefix(s, "^"), "$") }
-		m.Path, m.PathKind = fmt.Sprintf("/(?:%s)/(?:%s)", unanchored(service), unanchored(method)), ir.PathRegex
-		m.Literal = literalPrefix(m.Path)
+		m.setRegex(fmt.Sprintf("/(?:%s)/(?:%s)", unanchored(service), unanchored(method)))
 		return r.checkRegex(field, m.Path)
 	case kind != gatewayv1.GRPCMethodMatchExact:
 		return faultf(field+".type", "must be Exact or RegularExpression")

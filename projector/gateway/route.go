@@ -41,13 +41,16 @@ type Rule struct {
 	// ID names the rule among those of all routes with its route's name; see ruleID.
 	ID      string
 	Matches []Match
-	Targets []Target      // at least one
-	Timeout time.Duration // for the whole request; 0 means none
-	Retry   *ir.Retry     // nil if the rule says nothing of retries
+	// Preflights match the CORS preflights that ask about Matches, and that these do not match themselves.
+	Preflights []Match
+	Targets    []Target      // at least one
+	Timeout    time.Duration // for the whole request; 0 means none
+	Idle       time.Duration // for which nothing may be sent or received; 0 means none
+	Retry      *ir.Retry     // nil if the rule says nothing of retries
 }
 
 // Action returns a digest of what the rule does with the traffic that it matches.
-func (r *Rule) Action() string { return digest(r.Targets, r.Timeout, r.Retry) }
+func (r *Rule) Action() string { return digest(r.Targets, r.Timeout, r.Idle, r.Retry) }
 
 // Target is what happens to a share of a rule's requests. Without a Backend or a redirect, they are answered 500.
 type Target struct {
@@ -189,6 +192,7 @@ func (r *routeReader) addRule(spec *routeSpec, i int) {
 	} else if len(rule.Matches) > 0 {
 		r.intact++
 	}
+	rule.Preflights = rule.preflights()
 	r.Rules = append(r.Rules, rule)
 }
 
@@ -257,6 +261,7 @@ func readDuration(field string, text *gatewayv1.Duration) (time.Duration, *fault
 
 // readTimeouts sets the timeouts of a rule whose retries have been read. Without retries, the shorter one counts.
 func readTimeouts(rule *Rule, in *gatewayv1.HTTPRouteTimeouts) *fault {
+	rule.Idle = routing.DefaultIdle
 	if in == nil {
 		return nil
 	}
@@ -269,6 +274,12 @@ func readTimeouts(rule *Rule, in *gatewayv1.HTTPRouteTimeouts) *fault {
 		rule.Retry.PerTry = &each
 	case request == 0 || each < request:
 		rule.Timeout = each
+	}
+	// The idle timeout must not end a request that the rule allows more time. It stays beside a timeout, which Envoy
+	// applies neither to uploads nor to WebSockets.
+	rule.Idle = max(rule.Idle, request, each)
+	if max(request, each) == 0 && cmp.Or(in.Request, in.BackendRequest) != nil {
+		rule.Idle = 0
 	}
 	return cmp.Or(badRequest, badEach)
 }

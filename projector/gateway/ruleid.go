@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"regexp"
 	"slices"
 	"strings"
@@ -41,7 +42,7 @@ var readablePath = regexp.MustCompile(`^[-\w./]{0,64}`)
 func (m *Match) summary() (text string, complete bool) {
 	path, conditions := m.Path, len(m.Headers)+len(m.Query)
 	if m.PathKind == ir.PathRegex {
-		path = m.Literal
+		path = cmp.Or(m.Folded, m.Literal)
 	}
 	text = readablePath.FindString(path)
 	complete = text == path && m.PathKind != ir.PathRegex

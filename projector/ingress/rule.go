@@ -78,6 +78,7 @@ func (r *rule) Read(w routing.World, u routing.Unit) (any, []projector.Finding, 
 	route := defaults.Route
 	route.Match = out.Route.Match
 	route.Timeout = cmp.Or(route.Timeout, new(time.Duration)) // none: downloads and streams take as long as they need
+	route.IdleTimeout = cmp.Or(route.IdleTimeout, new(routing.DefaultIdle))
 	if !protocol.http2 {
 		route.Upgrades = []ir.Upgrade{{Protocol: "websocket"}}
 	}

@@ -71,6 +71,7 @@ type HTTP struct {
 	Scoped               bool
 	StatsPrefix          string
 	ServerName           string
+	KeepServer           bool // leave the header Server to upstreams and routes; ServerName is not used
 	UseRemoteAddress     bool
 	TrustedHops          uint32
 	HTTP3                bool
@@ -307,6 +308,7 @@ type Mirror struct {
 	Percent  uint32 // in units of Denominator
 	// Denominator is 100 if zero.
 	Denominator uint32
+	KeepHost    bool // otherwise the proxy appends "-shadow" to the Host of a copy
 }
 
 // Hash selects the property that requests of one client share, for ring hash and maglev. Exactly

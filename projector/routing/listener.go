@@ -16,6 +16,9 @@ const (
 	ModelInsecure = "INSECURE"
 )
 
+// DefaultServerName is the ir.HTTP.ServerName unless the platform sets another.
+const DefaultServerName = "envoy"
+
 // Bound is a bound address. Listeners of several clusters may share one.
 type Bound struct {
 	Address string

@@ -16,6 +16,10 @@ import (
 // DefaultConnect is the connect timeout of an upstream that sets none.
 const DefaultConnect = 3 * time.Second
 
+// DefaultIdle is how long a request, a stream or a WebSocket of an Ingress or a Gateway may be quiet. It is as long as
+// for a TCP connection. Envoy would end it after five minutes.
+const DefaultIdle = time.Hour
+
 // name names the upstream by its meaning: cluster, service and policy. Equal upstreams get one name,
 // whichever API describes them.
 func (n *Backend) name(w Objects, d Destination) {

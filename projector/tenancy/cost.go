@@ -6,11 +6,12 @@ import (
 
 	"github.com/chancery-dev/chancery/projector/envoy"
 	"github.com/chancery-dev/chancery/projector/ir"
+	"github.com/chancery-dev/chancery/projector/routing"
 )
 
-// What things cost an Envoy, in plain routes. A TCP route may need a port, which is a socket for each
-// worker.
-const upstreamCost, hostCost, tcpCost = 2, 5, 25
+// What things cost an Envoy, in plain routes. A plain route has one hostname, one match and an upstream of its own.
+// A TCP route may need a port, which is a socket for each worker.
+const hostCost, tcpCost = 5, 25
 
 // trustKiB is how many KiB of trust anchors and revocation lists cost as much as a plain route.
 const trustKiB = 8
@@ -115,9 +116,17 @@ func passingCost(m *ir.Match) int {
 	return cost
 }
 
-// backendCost returns what an upstream costs an Envoy. Each health check per second counts as a route.
-func backendCost(u *ir.Upstream) int {
-	cost := upstreamCost
+// hostnameCost returns what it costs to compare the hostname of a match. A wildcard needs a regular expression.
+func hostnameCost(m *ir.Match) int {
+	if routing.IsGlob(m.Host) {
+		return 1
+	}
+	return 0
+}
+
+// healthCost returns what the health checks of an upstream cost an Envoy. Each check per second counts as a route.
+func healthCost(u *ir.Upstream) int {
+	cost := 0
 	for _, h := range u.Health {
 		cost += 1 + int(time.Second/h.Interval)
 	}

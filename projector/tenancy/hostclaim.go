@@ -78,6 +78,17 @@ func (t *Rules) Trespasses(u routing.UnitKey, hostname, path string) bool {
 	return !v.claim.Warn
 }
 
+// TrespassesInAnyCase is Trespasses for the paths that begin with path in any letters.
+func (t *Rules) TrespassesInAnyCase(u routing.UnitKey, hostname, path string) bool {
+	if path == "" {
+		return false
+	}
+	return slices.ContainsFunc(t.Settings().HostClaims, func(claim projector.HostClaim) bool {
+		within := claim.Prefix != "" && len(claim.Prefix) <= len(path) && strings.EqualFold(claim.Prefix, path[:len(claim.Prefix)])
+		return within && t.Trespasses(u, hostname, claim.Prefix)
+	})
+}
+
 // Foreign returns the hostnames within a hostname, which may be a wildcard, of which HostClaims give at least one path
 // to others than an object's namespace.
 func (t *Rules) Foreign(o ledger.ObjectKey, hostname string) (foreign []string) {

@@ -21,7 +21,7 @@ type charge struct {
 	first    ledger.Position
 	cost     int
 	upstream string // counts once, however many have it
-	backend  int    // the cost of that
+	backend  int    // what that costs beyond a plain one
 	// Each route of a group gets what the other members set, which costs shared.
 	group  string
 	shared int
@@ -74,11 +74,14 @@ func (t *Rules) reportExcess(k routing.UnitKey, _ struct{}) {
 		Message: fmt.Sprintf("older objects use up the quota of namespace %s, which is %d plain routes (%d with one match), %d hosts and %d TCP routes; "+
 			"a regular expression in a route for all paths can count as %d routes, and each use of a large CA bundle or CRL "+
 			"as one for every %d KiB; delete some, or have the operator raise --namespace-quota",
-			k.Object.Namespace, n, projector.MaxLater, n/hostCost, n/tcpCost, passingLongCost, trustKiB),
+			k.Object.Namespace, n, projector.MaxLater, n/hostCost, t.TCPQuota(), passingLongCost, trustKiB),
 	})
 }
 
 func (t *Rules) quota() int { return cmp.Or(t.Settings().Quota, projector.DefaultQuota) }
+
+// TCPQuota returns how many TCP routes a namespace may add.
+func (t *Rules) TCPQuota() int { return t.quota() / tcpCost }
 
 // Exceeds reports whether a resource is not served, because it is beyond its namespace's quota.
 func (t *Rules) Exceeds(k routing.UnitKey) bool {
@@ -114,24 +117,17 @@ func (t *Rules) ChargeRule(m *routing.Rule) bool {
 		return false
 	}
 	v := charge{role: routing.RoleRule, first: m.FirstPosition, upstream: m.Backend.Upstream.Name, group: m.GroupID}
-	v.backend = backendCost(&m.Backend.Upstream) + trustCost(m.Backend.Secrets)
+	v.backend = healthCost(&m.Backend.Upstream) + trustCost(m.Backend.Secrets)
 	v.cost = CostOf([]ir.Route{m.Route}, t.digester.Size(&m.Route, &m.Backend))
 	v.shared = v.cost - 1 + len(m.Route.AddRequestHeaders) + len(m.Route.AddResponseHeaders)
-	if m.Route.Match.Host != "" {
-		v.cost++ // a Host with a wildcard compares it by a regular expression
-	}
-	v.cost += passingCost(&m.Route.Match)
+	v.cost += hostnameCost(&m.Route.Match) + passingCost(&m.Route.Match)
 	t.charges.Put(m.Key, v)
 	return true
 }
 
 // RouteCost returns what one route costs an Envoy, in plain routes.
 func (t *Rules) RouteCost(r *ir.Route) int {
-	cost := CostOf([]ir.Route{*r}, t.digester.Size(r)) + passingCost(&r.Match)
-	if r.Match.Host != "" {
-		cost++ // a virtual host with a wildcard compares it by a regular expression
-	}
-	return cost
+	return CostOf([]ir.Route{*r}, t.digester.Size(r)) + hostnameCost(&r.Match) + passingCost(&r.Match)
 }
 
 // ChargeRoutes counts a resource with several routes against the quota that rules have. claim is its MatchClaim, and
@@ -140,9 +136,7 @@ func (t *Rules) ChargeRoutes(u routing.Unit, claim string, cost int, backends []
 	if o := u.Key.Object; t.In(o.Cluster).free(o, claim) {
 		return
 	}
-	for _, n := range backends {
-		cost += backendCost(&n.Upstream)
-	}
+	cost = max(cost, len(backends)) // each route pays for one upstream; mirrors and weights of 0 have no route
 	t.charges.Put(u.Key, charge{role: routing.RoleRule, first: u.FirstPosition, cost: cost})
 }
 

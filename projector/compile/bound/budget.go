@@ -41,10 +41,12 @@ func (c *Config) budgeted(cluster ledger.ClusterName, tenant string, u ir.Upstre
 		u.Endpoints = own.Name
 		endpoints = &own
 	}
+	requests := max(1, budget/ir.RequestCost)
 	if tenant == "" || w.Settings().Open || w.Platform(tenant) {
+		c.completeBreakers(&u, max(requests, envoy.DefaultBreaker))
 		return u, endpoints
 	}
-	u.Allowance = ir.Allowance{Tenant: ir.Name(string(w.Cluster), tenant), Requests: max(1, budget/ir.RequestCost)}
+	u.Allowance = ir.Allowance{Tenant: ir.Name(string(w.Cluster), tenant), Requests: requests}
 	c.boundBreakers(tenant, &u)
 	byName := u.Discovery == ir.DiscoverDNS || u.Discovery == ir.DiscoverLogicalDNS
 	if byName && len(u.Health) > 0 {
@@ -55,7 +57,28 @@ func (c *Config) budgeted(cluster ledger.ClusterName, tenant string, u ir.Upstre
 	return u, endpoints
 }
 
-// boundBreakers lowers the circuit breakers of an upstream to its tenant's allowance.
+// completeBreakers lets an upstream have limit requests or proxied connections in flight, unless it has limits of its own.
+// It replaces the list of breakers, which others may share.
+func (c *Config) completeBreakers(u *ir.Upstream, limit int) {
+	connections := limit
+	if c.connections(u.Name) == nil {
+		// A request that finds no connection waits without end, and one beyond the limit of requests gets 503 at once.
+		// So that limit must be reached first, even while each worker has idle connections.
+		connections *= 2
+	}
+	u.Breakers = slices.Clone(u.Breakers)
+	if !slices.ContainsFunc(u.Breakers, func(b ir.Breaker) bool { return !b.High }) {
+		u.Breakers = append(u.Breakers, ir.Breaker{})
+	}
+	for i := range u.Breakers {
+		b := &u.Breakers[i]
+		b.Connections = cmp.Or(b.Connections, new(uint32(connections)))
+		b.Pending = cmp.Or(b.Pending, new(uint32(limit)))
+		b.Requests = cmp.Or(b.Requests, new(uint32(limit)))
+	}
+}
+
+// boundBreakers sets the circuit breakers of an upstream to its tenant's allowance, unless its own are lower.
 func (c *Config) boundBreakers(tenant string, u *ir.Upstream) {
 	limit, why := u.Allowance.Requests, "what the budget of namespace "+tenant+" allows"
 	if tcp := c.connections(u.Name); tcp != nil {
@@ -67,30 +90,19 @@ func (c *Config) boundBreakers(tenant string, u *ir.Upstream) {
 			limit = max(limit, min(envoy.DefaultBreaker, u.Allowance.Requests))
 		}
 	}
-	breakers := slices.Clone(u.Breakers)
-	if !slices.ContainsFunc(breakers, func(b ir.Breaker) bool { return !b.High }) {
-		breakers = append(breakers, ir.Breaker{})
-	}
-	lowered := false
-	lower := func(value **uint32, byDefault uint32) {
-		current := byDefault
-		if *value != nil {
-			current = **value
-		}
-		if int(current) > limit {
-			*value = new(uint32(limit))
-			lowered = true
+	lowered := limit < envoy.DefaultBreaker && len(u.Breakers) == 0 // its users expect at least Envoy's default
+	u.Breakers = slices.Clone(u.Breakers)
+	for i := range u.Breakers {
+		b := &u.Breakers[i]
+		for _, value := range []**uint32{&b.Connections, &b.Pending, &b.Requests, &b.Retries} {
+			if *value != nil && int(**value) > limit {
+				*value = new(uint32(limit))
+				lowered = true
+			}
 		}
 	}
-	for i := range breakers {
-		b := &breakers[i]
-		lower(&b.Connections, envoy.DefaultBreaker)
-		lower(&b.Pending, envoy.DefaultBreaker)
-		lower(&b.Requests, envoy.DefaultBreaker)
-		lower(&b.Retries, 0)
-	}
+	c.completeBreakers(u, limit)
 	if lowered {
-		u.Breakers = breakers
 		c.warnUsers(u.Name, projector.CodeAllowance,
 			fmt.Sprintf("its circuit breakers are lowered to %d, %s; have the operator raise --namespace-budget if that is too little", limit, why))
 	}

@@ -34,8 +34,10 @@ type Chain struct {
 	// Manager names one of Socket.Managers, for a chain that terminates HTTP. The chain is left out if the socket
 	// has no such manager, or if the chain has no virtual host.
 	Manager string
-	// Elsewhere lists hostnames below the server name whose requests belong on another connection; see Multiplexes.
-	Elsewhere []string
+	// Elsewhere lists hostnames whose requests belong on another connection, unless the chain has a virtual host of just
+	// that name; see Multiplexes. So do those of all hostnames without a virtual host, unless OnlyElsewhere is set.
+	Elsewhere     []string
+	OnlyElsewhere bool
 	// TCP is set for a chain that proxies bytes. If its key has TLS and the chain has none, TLS is passed through.
 	TCP    *ir.TCP
 	Owners []Owner

@@ -31,7 +31,7 @@ func misdirectedHost(k ChainKey, chain Chain, own []*incr.Entry[HostKey, hostRow
 		return slices.ContainsFunc(own, func(e *incr.Entry[HostKey, hostRow]) bool { return e.Key.Hostname == hostname })
 	}
 	var domains []string
-	if !has("*") {
+	if !has("*") && !chain.OnlyElsewhere {
 		if len(chain.Elsewhere) == 0 {
 			return allMisdirected()
 		}

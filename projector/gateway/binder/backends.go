@@ -126,7 +126,8 @@ func (bs *backends) routeTo(backend *routing.Backend, t *gateway.Target, r *gate
 	}
 	out.Action.Forward = []ir.Weighted{{Upstream: backend.Upstream.Name}}
 	out.AddRequestHeaders, out.DelRequestHeaders = t.Request.Add, t.Request.Remove
-	out.Rewrite, out.Timeout, out.Retry = t.Rewrite, new(r.Timeout), r.Retry
+	out.Rewrite, out.Retry = t.Rewrite, r.Retry
+	out.Timeout, out.IdleTimeout = new(r.Timeout), new(r.Idle)
 	if r.Retry == nil {
 		out.Retry = backend.Retry()
 	}
@@ -135,8 +136,20 @@ func (bs *backends) routeTo(backend *routing.Backend, t *gateway.Target, r *gate
 	}
 	for _, m := range t.Mirrors {
 		if to := bs.resolve(m.Backend, call{grpc: grpc, mirror: true}); to != nil {
-			out.Mirrors = append(out.Mirrors, ir.Mirror{Upstream: to.Upstream.Name, Percent: m.Numerator, Denominator: m.Denominator})
+			out.Mirrors = append(out.Mirrors, mirrorTo(to.Upstream.Name, m, len(r.Targets) > 1))
 		}
+	}
+	return out
+}
+
+// mirrorTo returns the mirror of a target. weighted says that the rule has other targets.
+func mirrorTo(upstream string, m gateway.Mirror, weighted bool) ir.Mirror {
+	out := ir.Mirror{Upstream: upstream, Percent: m.Numerator, Denominator: m.Denominator, KeepHost: true}
+	if weighted && m.Denominator != 100 && m.Numerator > 0 {
+		// Envoy chooses the target and the mirrors by one random number. If both took it modulo a million, only the
+		// requests of the first targets would be mirrored.
+		const fewer = 10_000
+		out.Percent, out.Denominator = uint32(max(1, uint64(m.Numerator)*fewer/uint64(m.Denominator))), fewer
 	}
 	return out
 }

@@ -47,6 +47,8 @@ type Neighbour interface {
 	UDPHolder(port uint32) (holder routing.UnitKey, ok bool)
 	// Restricts reports whether its ports authenticate the requests of a cluster or restrict their addresses.
 	Restricts(cluster ledger.ClusterName) bool
+	// ClientAddresses reports whether some of its ports in a cluster learn the addresses of clients from a load balancer.
+	ClientAddresses(cluster ledger.ClusterName) (proxyProtocol, trustedHops bool)
 	// Protects reports whether the platform's filters of the cluster filtering protect routes of cluster as well as its own do.
 	Protects(filtering, cluster ledger.ClusterName) bool
 	// PlatformHTTP returns the default HTTP settings, changed by the resources of a cluster that have some roles. The caller

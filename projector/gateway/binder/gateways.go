@@ -130,7 +130,7 @@ func (g *resolvedGateway) clientsOf(l *gateway.Listener) *clientCheck {
 // resolveListeners resolves, reports and charges the listeners of a Gateway or a ListenerSet. It leaves out those that
 // may not keep their hostname from others.
 func (b *Binder) resolveListeners(u routing.Unit, g *resolvedGateway, listeners []gateway.Listener) (out []listener) {
-	k, anchorBytes := u.Key.Object, 0
+	k, anchorBytes, moreCertificates := u.Key.Object, 0, 0
 	for i := range listeners {
 		if !b.checkPort(k, g, &listeners[i]) {
 			continue
@@ -145,6 +145,7 @@ func (b *Binder) resolveListeners(u routing.Unit, g *resolvedGateway, listeners 
 		if l.Terminates {
 			l.secrets = certificates(b.stages.Objects.For(&u), k.Kind, l.Listener, &notes)
 			l.ready = l.ready && len(l.secrets) > 0
+			moreCertificates += max(0, len(l.secrets)-1)
 		}
 		if c := g.clientsOf(l.Listener); c != nil {
 			notes.Conditions = append(notes.Conditions, c.conditions...)
@@ -165,7 +166,7 @@ func (b *Binder) resolveListeners(u routing.Unit, g *resolvedGateway, listeners 
 		shared := gateway.Ports(g.spec.Listeners)
 		ports = slices.DeleteFunc(ports, func(p gateway.Port) bool { return slices.Contains(shared, p) })
 	}
-	b.stages.Tenants.ChargePorts(u, len(ports), len(listeners), anchorBytes)
+	b.stages.Tenants.ChargePorts(u, len(ports), len(listeners)+moreCertificates, anchorBytes)
 	return out
 }
 
@@ -176,25 +177,20 @@ func isUnresolved(c projector.Condition) bool {
 	return c.Type == string(gatewayv1.ListenerConditionResolvedRefs)
 }
 
-// certificates returns the usable certificates of a listener of some kind of object: the first for each type of key.
+// certificates returns the usable certificates of a listener of some kind of object. Envoy presents the one that has
+// the server name and suits the client, or else the first.
 func certificates(v objects.View, kind string, l *gateway.Listener, notes *gateway.Notes) (secrets []ir.SecretRef) {
-	var algorithms []string
 	for _, ref := range l.Certificates {
 		if !checkCertificate(v, kind, ref, string(gatewayv1.ListenerReasonInvalidCertificateRef), notes) {
 			continue
 		}
-		secret, _ := v.Secret(ref.Namespace, ref.Name)
-		if slices.Contains(algorithms, secret.KeyAlgorithm) {
-			notes.Add(gateway.Warningf(projector.CodeHostTLS, ref.Field,
-				"is not used, because an earlier certificate has the same type of key; give its hostnames a listener of their own"))
-			continue
-		}
-		algorithms = append(algorithms, secret.KeyAlgorithm)
 		need := routing.SecretNeed(v.Cluster(), ref.Namespace, ref.Name, ir.UseCertificate)
 		if l.Hostname != gateway.AnyHostname {
 			need.Hosts = []string{l.Hostname}
 		}
-		secrets = append(secrets, need)
+		if !slices.ContainsFunc(secrets, func(s ir.SecretRef) bool { return s.Name == need.Name }) {
+			secrets = append(secrets, need)
+		}
 	}
 	return secrets
 }

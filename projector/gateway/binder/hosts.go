@@ -3,7 +3,6 @@ package binder
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/chancery-dev/chancery/ledger"
@@ -35,7 +34,7 @@ type entry struct {
 // compareEntries orders the matches of a listener as the specification does.
 func compareEntries(x, y *incr.Entry[entryKey, entry]) int {
 	a, b := &x.Value, &y.Value
-	if c := cmp.Or(compareHostnames(a.hostname, b.hostname), slices.Compare(b.precedence[:], a.precedence[:]), a.age.compare(b.age)); c != 0 {
+	if c := cmp.Or(compareHostnames(a.hostname, b.hostname), a.precedence.Compare(b.precedence), a.age.compare(b.age)); c != 0 {
 		return c
 	}
 	return cmp.Or(compareNames(x.Key.route, y.Key.route), cmp.Compare(x.Key.n, y.Key.n))
@@ -81,7 +80,9 @@ func (b *Binder) bindHost(k bound.HostKey, listener routing.UnitKey) {
 	winners := make(map[ledger.Digest]*incr.Entry[entryKey, entry], len(entries))
 	for _, e := range entries {
 		if winner := winners[e.Value.requests]; winner != nil {
-			b.reportShadowed(e, winner)
+			if !e.Value.precedence.Preflight { // rules that differ in the value of a header have the same preflights
+				b.reportShadowed(e, winner)
+			}
 			continue
 		}
 		winners[e.Value.requests] = e

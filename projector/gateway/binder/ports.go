@@ -176,7 +176,7 @@ func (b *Binder) openPort(port portKey) (served []listener) {
 			b.hosts.Put(bound.Cleartext(socket).Host(l.Hostname), l.key())
 		case l.ready && l.Protocol == gateway.HTTPS:
 			key := bound.ChainKey{Socket: incr.Intern(socket), TLS: true, ServerName: l.Hostname}
-			b.stages.Out.PutChain(key, secureChain(&l, g.clientsOf(l.Listener), narrower[l.Hostname]), l.secrets)
+			b.stages.Out.PutChain(key, secureChain(&l, g.clientsOf(l.Listener), narrower[l.Hostname], listeners), l.secrets)
 			b.hosts.Put(key.Host(l.Hostname), l.key())
 			if len(narrower[l.Hostname]) > 0 || slices.ContainsFunc(routing.Above(l.Hostname)[1:], func(wider string) bool { return named[wider] }) {
 				b.stages.Reports.AddOutcomes(l.owner, projector.Outcome{Listener: l.Name, Conditions: []projector.Condition{overlapping}})
@@ -235,12 +235,30 @@ func (b *Binder) managerOf(k ledger.ObjectKey, g *resolvedGateway, listeners []l
 			"the cluster has an AuthService or address lists in its Module, and requests to port %d do not pass them; list them in the annotation %s",
 			first.Port.Number, gateway.PlatformAnnotation))
 	}
+	b.checkClientAddresses(k, &http)
+	// Without a wish of the platform, routes decide about the header Server. Proxies and health checks still send HTTP/1.0.
+	http.KeepServer = http.ServerName == routing.DefaultServerName
+	http.AcceptHTTP10 = http.AcceptHTTP10 || !slices.Contains(g.platform, routing.RoleDefaults)
 	http.StatsPrefix = (&routing.Listener{HTTP: true, TLS: first.Terminates}).StatsPrefix()
 	http.Filters = append(http.Filters, ir.Filter{Name: "route-auth"})
 	if g.clientsOf(first.Listener) != nil {
 		http.ForwardClientCert, http.SetClientCert = "sanitize_set", &ir.ClientCertDetails{Subject: true, Cert: true, DNS: true, URI: true}
 	}
 	return &http, ok
+}
+
+// checkClientAddresses warns a Gateway if the Listeners of its cluster expect a load balancer that hides clients.
+func (b *Binder) checkClientAddresses(k ledger.ObjectKey, http *ir.HTTP) {
+	const remedy = "give the Gateway a load balancer that passes packets through"
+	switch proxyProtocol, trustedHops := b.neighbour.ClientAddresses(k.Cluster); {
+	case proxyProtocol:
+		b.report(k, gateway.Warningf(projector.CodeNoEffect, "spec.listeners",
+			"the PROXY protocol of Listeners (the chart's listeners.proxyProtocol) does not apply to a Gateway, where connections with it fail; "+remedy))
+	case trustedHops && http.UseRemoteAddress:
+		b.report(k, gateway.Warningf(projector.CodeNoEffect, "spec.listeners",
+			"the l7Depth of Listeners (the chart's listeners.trustedHops) does not apply to a Gateway, which takes a proxy in front for the client, "+
+				"and replaces its X-Forwarded-Proto; have backends read X-Forwarded-For, or "+remedy))
+	}
 }
 
 // narrowerHostnames returns, for each hostname of some listeners, those of the others that it covers, in order.
@@ -260,14 +278,28 @@ func narrowerHostnames(listeners []listener) map[string][]string {
 	return narrower
 }
 
-// secureChain returns the chain of an HTTPS listener. It answers 421 for the hostnames of narrower listeners on its port.
-func secureChain(l *listener, clients *clientCheck, narrower []string) bound.Chain {
+// maxListed is the number of listeners on a port up to which each knows the hostnames of all others. One Gateway has no
+// more. With thousands from ListenerSets, a new one would otherwise change thousands of large route tables.
+const maxListed = 64
+
+// secureChain returns the chain of an HTTPS listener, which is one of all on its port. It answers 421 for the hostnames of
+// the others, and 404 for those of none. Beyond maxListed, those get 421 too.
+func secureChain(l *listener, clients *clientCheck, narrower []string, all []listener) bound.Chain {
 	tls := serverTLS(l.secrets)
 	tls.ALPN = []string{"h2", "http/1.1"}
 	if clients != nil {
 		tls.ClientAnchors, tls.RequireCert, tls.AcceptUntrusted = clients.anchors.pems, !clients.optional, clients.optional
 	}
-	return bound.Chain{TLS: tls, Manager: manager, Elsewhere: narrower, Owners: []bound.Owner{incr.Intern(routing.KeyOf(l.owner))}}
+	chain := bound.Chain{TLS: tls, Manager: manager, Elsewhere: narrower, Owners: []bound.Owner{incr.Intern(routing.KeyOf(l.owner))}}
+	if len(all) <= maxListed {
+		hostnames := make([]string, len(all))
+		for i := range all {
+			hostnames[i] = all[i].Hostname
+		}
+		slices.Sort(hostnames)
+		chain.Elsewhere, chain.OnlyElsewhere = slices.Compact(hostnames), true
+	}
+	return chain
 }
 
 func serverTLS(secrets []ir.SecretRef) *ir.ServerTLS {

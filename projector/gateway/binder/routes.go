@@ -235,7 +235,8 @@ func (b *Binder) resolveRules(r *route, rules []gateway.Rule, bs *backends) bool
 		places := slices.DeleteFunc(slices.Clone(r.places), func(p place) bool { return p.variant != i })
 		for j := range rules {
 			source := &rules[j]
-			v.rules = append(v.rules, rule{field: source.Field, matches: source.Matches, shares: bs.shares(source), action: bs.actionOf(source)})
+			matches := slices.Concat(source.Matches, source.Preflights)
+			v.rules = append(v.rules, rule{field: source.Field, matches: matches, shares: bs.shares(source), action: bs.actionOf(source)})
 			r.cost += b.costOf(&v.rules[j], places, maxCost-r.cost)
 			if r.cost > maxCost || bs.lookups > maxCost {
 				return false

@@ -49,7 +49,7 @@ func (b *Binder) serveRequests(k ledger.ObjectKey, r *route, places []openPlace)
 				if _, known := trespasses[at]; !known {
 					trespasses[at] = b.stages.Tenants.Trespasses(partOf(k, rule.field), p.hostname, m.Literal)
 				}
-				if trespasses[at] {
+				if trespasses[at] || b.stages.Tenants.TrespassesInAnyCase(partOf(k, rule.field), p.hostname, m.Folded) {
 					continue
 				}
 				run := bound.NewRun(sharded, len(rule.shares), func() []ir.Route { return p.routes(rule, m) })
