@@ -67,6 +67,10 @@ type Kind struct {
 	// Split returns the resources that an object carries, each name of a kind once; see Kinds.Split. With an
 	// error, it returns those that can be read. Nil means that objects carry none.
 	Split func(*Object) ([]Part, error)
+
+	// IfServed returns findings that an ignored object would have if it were for this install. IfApplied returns what a
+	// cluster needs in order to take an object. The compiler gives neither, and either may be nil.
+	IfServed, IfApplied func(*Object) []Finding
 }
 
 // Essential says whether other objects depend on those of a kind.

@@ -9,7 +9,7 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/compile"
-	"github.com/chancery-dev/chancery/projector/ingress"
+	"github.com/chancery-dev/chancery/projector/kinds"
 	"github.com/chancery-dev/chancery/projector/readers"
 )
 
@@ -121,11 +121,12 @@ func (c *Compiled) ifTakenOver(in *Input) (out []Finding) {
 		ignored[r.Object] = r.State == projector.Ignored
 	}
 	for _, o := range in.objects {
-		if !ignored[o.Key] {
+		ifServed := kinds.All.Of(o.Key).IfServed
+		if ifServed == nil || !ignored[o.Key] {
 			continue
 		}
-		for _, f := range ingress.AnnotationFindings(o) {
-			f.Message = "once the Ingress has a class of this install: " + f.Message
+		for _, f := range ifServed(o) {
+			f.Message = "once it has a class of this install: " + f.Message
 			out = append(out, Finding{Finding: f, Object: o.Key})
 		}
 	}

@@ -8,12 +8,9 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 )
 
-// Experimental returns a finding for each field of an object that is served, and that only the experimental channel of
-// Gateway API defines. It is for objects that are yet to be applied: one that comes from a cluster has what it needs.
-func Experimental(o *projector.Object) (found []projector.Finding) {
-	if o.Key.Group != APIGroup || o.Key.Kind != "HTTPRoute" {
-		return nil
-	}
+// experimentalFields returns a finding for each field of a route that is served, and that only the experimental channel of
+// Gateway API defines. It is for routes that are yet to be applied: one that comes from a cluster has what it needs.
+func experimentalFields(o *projector.Object) (found []projector.Finding) {
 	spec, _, _, _ := parseRoute(o) // the compiler reports what cannot be read
 	note := func(field string) {
 		found = append(found, projector.Finding{

@@ -16,6 +16,7 @@ func Kinds() projector.Kinds {
 	listeners := map[string][]projector.ListKey{"spec.listeners": {{Field: "name"}}}
 	route := projector.Kind{
 		Routing: true, Partial: true, IgnoresLabels: true, Weight: "spec.rules.*.backendRefs.*.weight", Read: routeFacts, Access: routeAccess,
+		IfApplied: experimentalFields,
 		Lists: map[string][]projector.ListKey{
 			"spec.rules":               {{Field: "name"}},
 			"spec.rules.*.backendRefs": {{Field: "name"}},

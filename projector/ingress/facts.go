@@ -16,7 +16,7 @@ import (
 func Kinds() projector.Kinds {
 	return projector.Kinds{
 		{Group: APIGroup, Kind: "Ingress"}: {
-			Routing: true, Status: true, Partial: true, Annotation: hasEffect, Read: readFacts, Access: readAccess,
+			Routing: true, Status: true, Partial: true, Annotation: hasEffect, Read: readFacts, Access: readAccess, IfServed: annotationFindings,
 			Lists: map[string][]projector.ListKey{
 				"spec.rules":              {{Field: "host"}},
 				"spec.rules.*.http.paths": {{Field: "path"}, {Field: "pathType", Usual: "Prefix"}},

@@ -150,12 +150,8 @@ func decodeIngress(o *projector.Object, ambassadorID string, d *routing.Decoded)
 	d.Units = append(append(d.Units, u), i.closure(u, i.readAnnotations())...)
 }
 
-// AnnotationFindings returns the findings that the annotations of an Ingress would have if it were served, whatever its
-// class. It returns nil for other objects.
-func AnnotationFindings(o *projector.Object) []projector.Finding {
-	if o.Key.Group != APIGroup || o.Key.Kind != "Ingress" {
-		return nil
-	}
+// annotationFindings returns the findings on the annotations of an Ingress, whatever its class.
+func annotationFindings(o *projector.Object) []projector.Finding {
 	i, _ := parse(o.Raw) // Decode reports what cannot be read
 	options := i.readAnnotations()
 	return options.findings(i.guards(options))

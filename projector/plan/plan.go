@@ -10,7 +10,6 @@ import (
 	"github.com/chancery-dev/chancery/projector/compile"
 	"github.com/chancery-dev/chancery/projector/envoy"
 	"github.com/chancery-dev/chancery/projector/explain"
-	"github.com/chancery-dev/chancery/projector/gateway"
 	"github.com/chancery-dev/chancery/projector/kinds"
 	"github.com/chancery-dev/chancery/projector/readers"
 )
@@ -182,11 +181,12 @@ func of(base compile.Inputs, changes []projector.Change, what map[ledger.ObjectK
 	}
 	addFindings(now, old, what, at)
 	for _, c := range changes {
-		if c.After == nil || now[c.Key].State == projector.Ignored {
+		ifApplied := kinds.All.Of(c.Key).IfApplied
+		if ifApplied == nil || c.After == nil || now[c.Key].State == projector.Ignored {
 			continue
 		}
 		o := at(c.Key.String())
-		for _, f := range gateway.Experimental(c.After) {
+		for _, f := range ifApplied(c.After) {
 			o.Findings = append(o.Findings, remarkOf(f))
 		}
 	}
