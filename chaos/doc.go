@@ -62,9 +62,11 @@
 //   - I10: An edge serves the revision of its own ring, and only routes of its own fleet.
 //   - I11: An edit that makes requests fail, or that lacks an approval, passes written rings only if somebody asks for that.
 //   - I12: No rollout waits for another tenant's, unless it needs that change or shares a failure without an owner.
-//   - I13: No ring loses a route between two versions that have it.
+//   - I13: No ring loses a route between two versions that have it, unless the later one is another team's and waits for a person.
 //   - I14: What is reported as served is served.
 //   - I15: A team's decision never serves what an operator keeps back.
+//   - I16: The last of written rings gets no version that the first has not had, whatever brings it into service. Exempt are
+//     pins, the undoing of crashes and refusals, and the last good version of an invalid object.
 //
 // The same Options give the same steps, the same trace digest and the same violation on every
 // machine. For each invariant a bug can be planted, to show that the check can fail.

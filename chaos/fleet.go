@@ -84,15 +84,18 @@ func (w *world) settings() federation.Settings {
 	s.Rollout.Soak = soak
 	s.Compile.PlatformNamespaces, s.Compile.Open = []string{platform}, w.plan.open
 	if w.opt.Bug == BugQueue {
-		s.Compile.Tenants = map[string][]string{"all": teams}
+		s.Compile.Tenants = map[string][]string{oneTenant: teams}
 	}
 	for _, f := range w.fleets {
-		if f.rings > 0 {
+		if f.rings > 0 && w.opt.Bug != BugRings {
 			s.Compile.Fleets = append(s.Compile.Fleets, projector.Fleet{Name: f.name, Rollout: f.policy()})
 		}
 	}
 	return s
 }
+
+// oneTenant is the tenant of all teams under BugQueue.
+const oneTenant = "all"
 
 // The names of the rings before the last.
 const firstRing, secondRing = "canary", "early"

@@ -103,18 +103,9 @@ func (s *cluster) makeNoise() {
 	})
 }
 
-// independent reports whether the changes of a team must be served while another is neglected. They may need the
-// neglected team's if that is to take over movingPath.
+// independent reports whether the changes of a team must be served while another is neglected.
 func (w *world) independent(s *cluster, team string) bool {
-	if s.cluster != w.neglected.Cluster {
-		return true
-	}
-	if team == noisy || team == w.neglected.Namespace {
-		return false
-	}
-	heir := s.files[slot{w.neglected.Namespace, moving}] != nil
-	_, gives := w.routesIn(s.fleet.state().Target.Fingerprint).of(mappingKey(s.cluster, slot{team, moving}))
-	return !heir || !gives
+	return s.cluster != w.neglected.Cluster || team != noisy && team != w.neglected.Namespace
 }
 
 // unserved names a Mapping of the selected teams that has no mistake, and that an Envoy does not serve as it is in the

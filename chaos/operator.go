@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/chancery-dev/chancery/federation"
@@ -117,10 +118,14 @@ func hasNoRequests(gates rollout.Gates) bool {
 	return g != nil && g.Name == rollout.Traffic && g.NoData
 }
 
-// neglects reports whether a rollout has changes of the neglected team. A rollback may have those of others too.
+// neglects reports whether a rollout is of the neglected team. That of another team may bring its routes into service.
 func (w *world) neglects(r *federation.Rollout) bool {
+	_, tenant, _ := strings.Cut(r.Tenant, ":")
+	if tenant != w.neglected.Namespace && tenant != oneTenant {
+		return false
+	}
 	for k := range r.Changes {
-		if projector.PlaceOf(k) == w.neglected && w.neglected.Cluster != "" && !r.Kind.Urgent() {
+		if projector.PlaceOf(k) == w.neglected && w.neglected.Cluster != "" {
 			return true
 		}
 	}

@@ -47,12 +47,14 @@ const (
 	BugGreen Bug = "served-unproved"
 	// BugRights: a team's commands are carried out with an operator's rights (I15).
 	BugRights Bug = "team-as-operator"
+	// BugRings: the hub forgets the written rings, and takes new routes to all edges at once (I16).
+	BugRings Bug = "forgotten-rings"
 )
 
 // Bugs lists the planted bugs.
 var Bugs = []Bug{
 	BugTrim, BugClock, BugEdge, BugBlind, BugEager, BugDeaf, BugRefusal, BugOverrule, BugReplay, BugWave, BugErrors,
-	BugQueue, BugRestart, BugGreen, BugRights,
+	BugQueue, BugRestart, BugGreen, BugRights, BugRings,
 }
 
 // Fault is a kind of fault that a run injects.

@@ -97,6 +97,6 @@ func (h *hub) noteProgress(f *fleetModel) {
 		h.w.note("rollout %d of %s is %s in ring %s: %v", r.ID, r.Tenant, r.State, r.Wave().Ring, progress.Gates[r.ID])
 	}
 	for _, k := range progress.Pending() {
-		h.w.note("%s: %s", k, progress.Where(k).Why)
+		h.w.note("%s: %s", k, progress.Where(k).Wait)
 	}
 }

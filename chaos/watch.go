@@ -3,6 +3,7 @@ package chaos
 import (
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/chancery-dev/chancery/federation"
@@ -11,7 +12,7 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 )
 
-// watch checks I11, I13 and I15 on the targets of a fleet. It compares the routes in their snapshots with what teams
+// watch checks I11, I13, I15 and I16 on the targets of a fleet. It compares the routes in their snapshots with what teams
 // wrote and what people decided. It does not look at how the hub explains a revision.
 type watch struct {
 	f        *fleetModel
@@ -21,6 +22,11 @@ type watch struct {
 	written map[route]*projector.Object // the first version of the source that had each route
 	// steady has the requests that are answered whatever becomes of teams' mistakes, and since when that is so.
 	steady map[request]ledger.Position
+	// heirs has the Mappings that answer each of those, and needsPerson the newest position at which a Mapping waited for one.
+	heirs       map[request][]ledger.ObjectKey
+	needsPerson map[ledger.ObjectKey]ledger.Position
+	// tried has the routes that the first ring has had.
+	tried map[route]bool
 	// dark is the newest position at which a ring lacked the anchor of a cluster, so that gates could see no traffic.
 	dark map[ledger.ClusterName]ledger.Position
 	// rebuilt is the newest position at which the Host or the Listener of a cluster changed.
@@ -48,7 +54,7 @@ func newWatch(f *fleetModel) *watch {
 		f: f, rings: make([]ringState, len(ringNames)), written: map[route]*projector.Object{}, steady: map[request]ledger.Position{},
 		dark: map[ledger.ClusterName]ledger.Position{}, failing: map[ledger.ObjectKey]time.Duration{},
 		rebuilt: map[ledger.ObjectKey]ledger.Position{}, approved: map[route]bool{}, ungated: map[route]bool{}, restored: map[route]bool{},
-		promoted: map[uint64][]*projector.Object{},
+		promoted: map[uint64][]*projector.Object{}, needsPerson: map[ledger.ObjectKey]ledger.Position{}, tried: map[route]bool{},
 	}
 }
 
@@ -194,6 +200,7 @@ func (c *watch) findSteady(pos ledger.Position) {
 	}
 	last, first := w.routesIn(f.Target.Fingerprint), w.routesOfRing(f.Target, firstRing)
 	steady := make(map[request]ledger.Position, len(c.steady))
+	c.heirs = make(map[request][]ledger.ObjectKey, len(c.steady))
 	for k, o := range c.f.holds.served {
 		if o == nil || k.Kind != "Mapping" {
 			continue
@@ -213,9 +220,40 @@ func (c *watch) findSteady(pos ledger.Position) {
 		if !was {
 			since = pos
 		}
-		steady[q] = since
+		steady[q], c.heirs[q] = since, append(c.heirs[q], k)
+		if had, _ := last.of(k); had.path != r.path && c.waitsForPerson(k, o) {
+			c.needsPerson[k] = pos
+		}
 	}
 	c.steady = steady
+}
+
+// waitsForPerson reports whether a version cannot reach the last ring unless somebody approves or resumes a rollout.
+func (c *watch) waitsForPerson(k ledger.ObjectKey, o *projector.Object) bool {
+	state := c.f.state()
+	for _, r := range state.UnderWay() {
+		if v, has := r.Changes[k]; has && v.Digest == o.Digest {
+			unapproved := c.f.approval && r.Wave().Ring == firstRing && !r.Promoted && !r.Full && !r.Kind.Urgent()
+			return unapproved || r.State == federation.Paused
+		}
+	}
+	for tenant := range state.Paused {
+		if strings.HasSuffix(tenant, ":"+k.Namespace) {
+			return true
+		}
+	}
+	return c.f.approval
+}
+
+// unawaited reports whether a team has given up a request whose heirs all are of other teams, and have waited for a person
+// since a position. had has the routes that answered it.
+func (c *watch) unawaited(q request, had routes, since ledger.Position) bool {
+	return slices.ContainsFunc(had, func(given route) bool {
+		awaited := func(heir ledger.ObjectKey) bool {
+			return heir.Namespace == given.key.Namespace || c.needsPerson[heir] < since
+		}
+		return given.path == q.path && !slices.ContainsFunc(c.heirs[q], awaited)
+	})
 }
 
 // routesOfRing returns the routes that a target has for a ring. "" is the last ring.
@@ -270,7 +308,14 @@ func (c *watch) target(pos ledger.Position, t projector.Target) {
 		c.halt()
 	}
 	if !returns {
+		c.passedFirstRing(t)
 		c.passedGates(before, t)
+	}
+	for _, r := range w.routesOfRing(t, firstRing) {
+		c.tried[r] = true
+	}
+	for _, r := range w.routesIn(t.Fingerprint) {
+		c.tried[r] = true // by a rule that exempts it, if not otherwise
 	}
 	c.noteFailing(slices.Concat(w.routesIn(before.Fingerprint), w.routesIn(t.Fingerprint)))
 }
@@ -312,6 +357,10 @@ func (c *watch) keepsRoutes(before, t projector.Target, ring int, is routes) {
 		if slices.ContainsFunc(was.routes, func(other route) bool { return other.path == r.path && c.f.holds.on(other.key) }) {
 			continue
 		}
+		// Nor does any change wait for another team's that needs a person.
+		if c.unawaited(q, slices.Concat(was.routes, c.rings[0].routes), c.compiledAt(t, ringNames[ring])) {
+			continue
+		}
 		// A route goes with its rollout if that has added it, or brought it back. It also goes with its ring.
 		dissolved := ring > 0 && t.RingNamed(ringNames[ring]) < 0 && c.f.rings == 0
 		stable, has := c.rings[0].routes.answering(r.key.Cluster, r.path)
@@ -343,11 +392,7 @@ func (c *watch) rebuilding(cluster ledger.ClusterName, targets ...projector.Targ
 // obeysOperators checks I15 on a ring: it gets no version that an operator's hold keeps back. Versions that some
 // ring had already are on their way out, or were on their way in before a freeze.
 func (c *watch) obeysOperators(t projector.Target, ring string, had routes) {
-	revision := t.Revision
-	if i := t.RingNamed(ring); i >= 0 {
-		revision = t.Rings[i].Revision
-	}
-	compiledAt := c.f.state().Revision(revision).Position
+	compiledAt := c.compiledAt(t, ring)
 	for _, r := range c.f.w.routesOfRing(t, ring) {
 		if slices.Contains(had, r) || c.restored[r] || !had.anchored(r.key.Cluster) || c.dark[r.key.Cluster] == c.f.w.truth.Size() {
 			continue
@@ -361,6 +406,15 @@ func (c *watch) obeysOperators(t projector.Target, ring string, had routes) {
 	}
 }
 
+// compiledAt returns the position from which the revision of a ring was compiled.
+func (c *watch) compiledAt(t projector.Target, ring string) ledger.Position {
+	revision := t.Revision
+	if i := t.RingNamed(ring); i >= 0 {
+		revision = t.Rings[i].Revision
+	}
+	return c.f.state().Revision(revision).Position
+}
+
 // keepsBack reports whether a hold is meant to keep a route from being served.
 func (c *watch) keepsBack(h *heldBy, r route) bool {
 	o := c.written[r]
@@ -369,6 +423,22 @@ func (c *watch) keepsBack(h *heldBy, r route) bool {
 	}
 	held, has := h.objects[r.key]
 	return has && c.f.holds.judge(h, held, o) == hasBad
+}
+
+// passedFirstRing checks I16: the last ring gets only routes that the first ring has had, whichever change brings them into
+// service. The default rings exempt new routes, so only written ones are checked.
+func (c *watch) passedFirstRing(t projector.Target) {
+	state := c.f.state()
+	if c.f.rings == 0 || c.compiledAt(t, "") <= c.unproved || t.Why == "restore" {
+		return // there is nothing to compare with until something has been served
+	}
+	undoesCrashes := slices.ContainsFunc(state.Holds, func(h *federation.ActiveHold) bool { return h.Gate == rollout.Watch })
+	for _, r := range c.f.w.routesIn(t.Fingerprint) {
+		lastGood := state.Revisions.OverrideOf(t.Revision, r.key).Kept != federation.Version{}
+		if !c.tried[r] && !lastGood && (!undoesCrashes || !c.ungated[r]) {
+			c.f.w.violate(I16, "with generation %d, all edges of fleet %s are to serve %s, which the first ring has never had", t.Generation, t.Fleet, r)
+		}
+	}
 }
 
 // gateMemory is how long gates remember that a route has failed.

@@ -37,6 +37,7 @@ const (
 	I13 Invariant = "I13" // no ring loses a route between two versions that have it
 	I14 Invariant = "I14" // what is reported as served is served
 	I15 Invariant = "I15" // a team's decision never serves what an operator keeps back
+	I16 Invariant = "I16" // the last ring serves no version that has not passed
 	// Broken: a part panicked, or returned an error that it must not return.
 	Broken Invariant = "broken"
 )

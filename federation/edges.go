@@ -175,7 +175,7 @@ type SeenEdge struct {
 	Proved uint64
 	// Accepted is like Proved, but stays when they cease to serve that generation.
 	Accepted uint64
-	// Behind is the message with which its Envoy refused what the last ring serves, or "" if it has accepted that since.
+	// Behind is the message with which its Envoy refused what the last ring serves, or "" if it has served a target since.
 	Behind string
 }
 

@@ -185,13 +185,13 @@ func (s *Status) notes(in hub.Inside, newest *federation.RevisionState) {
 	if newest != nil && newest.Nacked != nil {
 		note("r%d was refused by %s: %s", newest.Revision, newest.Nacked.Node, newest.Nacked.Message)
 	}
-	blocked := slices.DeleteFunc(in.Progress.Pending(), func(k ledger.ObjectKey) bool { return !in.Progress.Where(k).Blocked })
+	blocked := slices.DeleteFunc(in.Progress.Pending(), func(k ledger.ObjectKey) bool { return !in.Progress.Where(k).Wait.Blocked() })
 	for i, k := range blocked {
 		if i == maxNotesOfAKind {
 			suggest(&Action{Do: SeeObjects, Fleet: fleet}, "%d more changes wait", len(blocked)-i)
 			break
 		}
-		why := noteOf(in.Progress.Where(k).Why)
+		why := noteOf(in.Progress.Where(k).Wait.String())
 		suggest(why.Next, "%s: %s", k, why.Text)
 	}
 	for _, tenant := range slices.Sorted(maps.Keys(in.Fleet.Paused)) {

@@ -216,7 +216,7 @@ func (w *waiter) rolledOut(l hub.Locator, k ledger.ObjectKey) Arrival {
 	if report, _ := l.Report(k); where.Served || report.State == projector.Rejected || l.Fleet.Pinned() != nil {
 		return arrived
 	}
-	return w.unlessLater(l, k, waits("%s is not served yet: %s", k, where.Why))
+	return w.unlessLater(l, k, waits("%s is not served yet: %s", k, where.Wait))
 }
 
 // everything returns the answer for all objects in the scope. What is wrong is reported once nothing is on its way.
@@ -279,7 +279,7 @@ func (w *waiter) settled(l hub.Locator) Arrival {
 		return a
 	}
 	if settings := l.Progress.Settings(); !settings.Served && w.Namespace == "" {
-		a := waits("the settings of fleet %s are not served: %s", l.Fleet.Name, settings.Why)
+		a := waits("the settings of fleet %s are not served: %s", l.Fleet.Name, settings.Wait)
 		if l.Progress.Stopped != nil {
 			a.Delivery = projector.DeliveryHeld
 		}

@@ -113,12 +113,13 @@ type loop struct {
 	awaiting bool      // decisions that the next pass depends on are on their way
 	queued   []federation.Decision
 	failures
+	bisection bisection
 	// waits says why the last pass did not move a change.
-	waits map[ledger.ObjectKey]string
+	waits map[ledger.ObjectKey]Wait
 	// unfinished has the changes that wait for the rest of their events.
 	unfinished map[projector.Place]unfinished
-	// gapped says since when changes have waited because they would leave a gap.
-	gapped map[ledger.ObjectKey]gapWait
+	// delayed has the time limits of the changes that have waited for those of others.
+	delayed map[ledger.ObjectKey]delay
 	// observed says when each change that is not in the last ring was observed, and observedOf when the first change of a
 	// revision was.
 	observed   map[ledger.ObjectKey]time.Time
@@ -132,18 +133,17 @@ type loop struct {
 	progress  *Progress // nil if it is out of date
 }
 
-type gapWait struct {
+type delay struct {
 	version *projector.Object
-	since   time.Time
+	until   time.Time
 }
 
 func newLoop() loop {
 	return loop{
 		observed: map[ledger.ObjectKey]time.Time{}, observedOf: map[uint64]time.Time{}, overruled: selection.Versions{},
-		withdrawn: map[ledger.ObjectKey]uint64{}, gapped: map[ledger.ObjectKey]gapWait{}, unfinished: map[projector.Place]unfinished{},
-		failures: failures{
-			failed: selection.Versions{}, suspected: selection.Versions{}, uncovered: map[ledger.ObjectKey]map[ledger.ObjectKey]bool{},
-		},
+		withdrawn: map[ledger.ObjectKey]uint64{}, delayed: map[ledger.ObjectKey]delay{}, unfinished: map[projector.Place]unfinished{},
+		failures:  failures{failed: selection.Versions{}, suspected: selection.Versions{}, sidelined: map[ledger.ObjectKey]sidelining{}},
+		bisection: bisection{tenants: map[string]bool{}},
 	}
 }
 
@@ -279,8 +279,8 @@ func (c *Core) lead() error {
 	c.expire()
 	c.expireUnfinished()
 	c.forgetWithdrawn()
-	if !c.bisectAfter.IsZero() && !c.now.Before(c.bisectAfter) {
-		c.bisectAfter, c.dirty = time.Time{}, true
+	if b := &c.bisection; !b.retryAt.IsZero() && !c.now.Before(b.retryAt) {
+		b.retryAt, c.dirty = time.Time{}, true
 	}
 	c.out.Query = c.gates.query(c.decided(), c.now)
 	c.compareListed()

@@ -4,10 +4,10 @@
 //
 // A Core brings the wanted selection (see package selection) to the rings, in one loop. Each turn of it is a pass:
 //
-//  1. plan.go finds the changes that no ring has yet, by tenant, and the rollouts whose gates are open (gates.go).
-//  2. pass.go compiles, beside the core. It decides which changes go to all rings at once, which begin a rollout, and which
-//     wait for another.
-//  3. store.go has the new snapshots stored and validated.
+//  1. plan.go finds the wanted versions that some ring lacks, and the rollouts whose gates are open (gates.go).
+//  2. pass.go compiles, beside the core. It takes each change to all rings at once or into a rollout, or else gives it a Wait
+//     (wait.go). contain.go keeps rollouts independent of each other. Begin with the example in pass.go.
+//  3. store.go has the new snapshots stored and validated. If the validator refuses one, bisect.go finds the cause.
 //  4. record.go turns the result into decisions: revisions, the steps of rollouts, and a target.
 //
 // When a gate fails, failure.go takes the rollout out of the rings, and holds the change or searches for it. crashes.go

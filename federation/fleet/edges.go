@@ -73,14 +73,15 @@ func next(was federation.SeenEdge, s federation.EdgeStatus, target projector.Tar
 	if s.Serves(target) || e.Proved > was.Proved && was.Proved > 0 {
 		e.Current = now
 	}
+	if s.Serves(target) {
+		e.Behind = ""
+	}
 	if target.FingerprintFor(s.Edge, s.Labels) == target.Fingerprint {
 		if s.Restarts > was.Restarts && was.Accepted == target.Generation {
 			e.Crashes.InLastRing = now
 		}
 		if m := member(e, now); m.Refused == target.Generation {
 			e.Behind = m.Refusal
-		} else if s.Serves(target) {
-			e.Behind = ""
 		}
 	}
 	return e
@@ -98,6 +99,16 @@ func (es *edges) all() iter.Seq[federation.SeenEdge] {
 			}
 		}
 	}
+}
+
+// anyServes reports whether some edge has just served its target.
+func (es *edges) anyServes(now time.Time) bool {
+	for _, e := range es.seen {
+		if len(e.Envoys) > 0 && e.Behind == "" && now.Sub(e.Current) <= overdue {
+			return true
+		}
+	}
+	return false
 }
 
 func (es *edges) drop(name string) {

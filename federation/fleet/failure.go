@@ -19,33 +19,22 @@ import (
 
 // failures is what a leading core knows of changes that have failed.
 type failures struct {
-	// There is a search for refusals by the validator, which takes milliseconds, and one for failures at the edges, which
-	// takes a soak for each trial.
-	atValidator, atEdges rollout.Search
-	// doubt has the changes of a pass that the validator refused, until a pass without them shows that they are the cause.
-	doubt *doubt
+	search rollout.Search
 	// refusedTarget is a revision that all Envoys refused, until its changes are suspects. It is 0 otherwise.
 	refusedTarget uint64
 	// failed has versions that were found to be at fault, and for which no hold could be made. They are left out.
 	failed selection.Versions
 	// suspected has the version with which each suspect failed last.
 	suspected selection.Versions
-	// uncovered has, for suspects that were tried alone, the objects to which they give a route in some ring, and whether
-	// each is without one in the last ring.
-	uncovered map[ledger.ObjectKey]map[ledger.ObjectKey]bool
-	// withheld has the changes that the last pass kept back because of a finding. They cannot be tried, so they are no suspects.
-	withheld map[ledger.ObjectKey]bool
-	// dormant has those that have become suspects, until the next pass takes them out of the last ring.
-	dormant []ledger.ObjectKey
-
-	bisecting   bool
-	bisectAfter time.Time
+	// sidelined has the versions that a suspect had brought into service. They stay out of the rings until it is judged.
+	sidelined map[ledger.ObjectKey]sidelining
+	// evicted has the keys that the next pass takes out of the last ring, where no Envoy has accepted them. The values are nil.
+	evicted selection.Versions
 }
 
-type doubt struct {
-	changes  selection.Versions
-	rollouts []uint64 // that have the changes, if they were not new
-	failure  rollout.Failure
+type sidelining struct {
+	by      ledger.ObjectKey
+	failure rollout.Failure
 }
 
 const (
@@ -59,117 +48,80 @@ const (
 	maxGateHeld = 1000
 )
 
-// suspects answers which changes have to wait because of a failure.
-type suspects struct {
-	*failures
-	tenants map[string]bool
+// failureOf returns the reason why a failure keeps a change back, or 0.
+func (c *Core) failureOf(k ledger.ObjectKey, of change) Reason {
+	_, failed := c.failed[k]
+	_, sidelined := c.sidelined[k]
+	_, bisected := c.bisection.tenants[of.tenant]
+	suspected, hasFailed := c.suspected[k]
+	switch {
+	case failed:
+		return Failed
+	case bisected:
+		return Bisecting
+	case of.kind.Urgent() && (!hasFailed || !selection.Same(suspected, of.version)):
+		return 0 // a rollback waits for the search only if it has failed itself
+	case sidelined:
+		return Sidelined
+	case c.search.Suspects(k) && !c.search.OnTrial(k):
+		return Suspect
+	}
+	return 0
 }
 
-func (f *failures) suspects() suspects {
-	tenants := f.atValidator.Tenants()
-	maps.Copy(tenants, f.atEdges.Tenants())
-	return suspects{failures: f, tenants: tenants}
-}
-
-// whyWait says why a change waits, or returns "". A tenant's other changes follow behind its suspects, except for the fast lane
-// and for rollbacks.
-func (s suspects) whyWait(k ledger.ObjectKey, version *projector.Object, tenant string, kind rollout.Kind, fast bool) string {
-	if _, failed := s.failed[k]; failed {
-		return "it has failed a gate"
+// updateSearch brings the search up to date, and reports whether other changes may move now.
+func (c *Core) updateSearch(p *pass) bool {
+	changed := c.suspectRefusedTarget() || len(c.evicted) > 0
+	if len(c.evicted) > 0 {
+		p.rings.Last = p.rings.Last.With(c.evicted, c.Source)
 	}
-	suspected, hasFailed := s.suspected[k]
-	hasFailed = hasFailed && selection.Same(suspected, version)
-	if kind.Urgent() && !hasFailed {
-		return ""
-	}
-	for _, search := range []*rollout.Search{&s.atValidator, &s.atEdges} {
-		if search.Suspects(k) && !search.OnTrial(k) {
-			return "it was rolled out when an Envoy refused something or failed, and is tried again apart from other changes"
-		}
-	}
-	if s.tenants[tenant] && !fast && !kind.Urgent() && !s.onTrial(k) {
-		return "earlier changes of its tenant are tried again, because an Envoy refused something or failed"
-	}
-	return ""
-}
-
-func (s suspects) onTrial(k ledger.ObjectKey) bool {
-	return s.atValidator.OnTrial(k) || s.atEdges.OnTrial(k)
-}
-
-func (f *failures) stuck(k ledger.ObjectKey) bool {
-	suspect := f.atValidator.Suspects(k) || f.atEdges.Suspects(k)
-	return suspect && f.atValidator.Stuck() && f.atEdges.Stuck()
-}
-
-// updateSearches brings the searches up to date, and reports whether other changes may move now.
-func (c *Core) updateSearches(p *pass) bool {
-	changed := c.suspectRefusedTarget() || len(c.dormant) > 0
-	if last := c.last(); changed {
-		none := selection.Versions{}
-		for _, k := range c.dormant {
-			none[k], last.absorbed = nil, true
-		}
-		last.selection, c.dormant = last.selection.With(none, c.Source), nil
-		p.rings.Last = last.selection
-	}
-	if c.atValidator.Len()+c.atEdges.Len() == 0 {
-		clear(c.uncovered)
+	if c.search.Len()+len(c.sidelined) == 0 {
 		clear(c.suspected)
-		c.withheld = nil
 		return changed
 	}
-	validator, edges := c.exposures(p.wanted, p.rings)
-	hasCanary := func(_ ledger.ObjectKey, f rollout.Failure) bool {
+	hasCanary := func(f rollout.Failure) bool {
 		return !f.Canary || p.situation.gated || c.now.Sub(f.At) >= canaryPatience
 	}
-	// A suspect of both searches moves only when it is on trial in both, so the quick one follows the slow one.
-	free := func(k ledger.ObjectKey, _ rollout.Failure) bool {
-		return !c.atEdges.Suspects(k) || c.atEdges.OnTrial(k)
+	changed = c.search.Update(c.exposure(p.wanted, p.rings), hasCanary, c.now) || changed
+
+	due, failure := selection.Versions{}, rollout.Failure{}
+	for _, k := range slices.SortedFunc(maps.Keys(c.sidelined), ledger.ObjectKey.Compare) {
+		if s := c.sidelined[k]; !c.search.Suspects(s.by) {
+			due[k], failure = c.Source(k), s.failure
+			delete(c.sidelined, k)
+		}
 	}
-	changed = c.atEdges.Update(edges, hasCanary, c.now) || changed
-	return c.atValidator.Update(validator, free, c.now) || changed
+	c.search.Add(c.asSuspects(due), failure)
+	return changed || len(due) > 0
 }
 
-// skipTrials ends the trials that a pass could not begin.
-func (c *Core) skipTrials() {
-	if c.atValidator.Len()+c.atEdges.Len() == 0 || c.last() == nil {
+// skipTrial ends the trial if a pass could not begin it.
+func (c *Core) skipTrial() {
+	if c.search.Len() == 0 || c.last() == nil {
 		return
 	}
 	if rings, err := c.rings(); err == nil { // the next pass reports the error
-		validator, edges := c.exposures(c.wanted(), rings)
-		c.atValidator.SkipTrial(validator, c.now)
-		c.atEdges.SkipTrial(edges, c.now)
+		c.search.SkipTrial(c.exposure(c.wanted(), rings), c.now)
 	}
 }
 
-// exposures returns, for each search, the function that says how far a suspect has come.
-func (c *Core) exposures(
-	wanted selection.Selection, rings selection.Rings,
-) (validator, edges func(ledger.ObjectKey, rollout.Failure) rollout.Exposure) {
-	f := c.decided()
-	in := func(s selection.Selection, k ledger.ObjectKey) bool {
-		return selection.Same(s.Of(k, c.Source), wanted.Of(k, c.Source))
-	}
-	validator = func(k ledger.ObjectKey, failure rollout.Failure) rollout.Exposure {
-		if r, ok := rings.Newest(k); c.withheld[k] || in(rings.Last, k) || ok && r.Ring >= failure.Ring && selection.Same(r.Changes[k], wanted.Of(k, c.Source)) {
-			return rollout.Cleared
+// exposure returns the function that says how far a suspect has come.
+func (c *Core) exposure(wanted selection.Selection, rings selection.Rings) func(ledger.ObjectKey, rollout.Failure) rollout.Exposure {
+	served := c.known[c.decided().LastServed]
+	return func(k ledger.ObjectKey, failure rollout.Failure) rollout.Exposure {
+		if c.waits[k].indefinite() && c.waits[k].Reason != Sidelined {
+			return rollout.Cleared // it cannot be tried, so it must not keep its tenant waiting
 		}
-		return rollout.Unexposed
-	}
-	edges = func(k ledger.ObjectKey, failure rollout.Failure) rollout.Exposure {
-		if c.withheld[k] {
-			return rollout.Cleared
-		}
-		r, ok := rings.Newest(k)
-		if !ok && in(rings.Last, k) {
-			if served := c.known[f.LastServed]; served != nil && in(served.selection, k) {
+		version := wanted.Of(k, c.Source)
+		r, inRollout := rings.Carrying(k, c.Source)
+		if !inRollout && selection.Same(rings.Last.Of(k, c.Source), version) {
+			if served != nil && selection.Same(served.selection.Of(k, c.Source), version) {
 				return rollout.Cleared
 			}
 			return rollout.Exposed
 		}
 		switch cleared := c.gates.of(r.ID).Cleared(); {
-		case !ok || r.Ring < 0 || !selection.Same(r.Changes[k], wanted.Of(k, c.Source)):
+		case !inRollout || r.Ring < 0 || !selection.Same(r.Changes[k], version):
 			return rollout.Unexposed
 		case r.Ring > failure.Ring || r.Ring == failure.Ring && cleared:
 			return rollout.Cleared
@@ -178,113 +130,45 @@ func (c *Core) exposures(
 		}
 		return rollout.Exposed
 	}
-	return validator, edges
 }
 
-// suspect gives changes to a search. It returns the culprit, if that is found.
-func (c *Core) suspect(search *rollout.Search, changes selection.Versions, f rollout.Failure, calm time.Duration) (ledger.ObjectKey, bool) {
+// suspect gives changes to the search. It returns the culprit, if that is found. activatedBy returns the versions that a
+// change has brought into service.
+func (c *Core) suspect(
+	changes selection.Versions, activatedBy func(ledger.ObjectKey) selection.Versions, f rollout.Failure, calm time.Duration,
+) (culprit ledger.ObjectKey, found bool) {
 	c.replan, f.At = true, c.now
 	maps.Copy(c.suspected, changes)
-	k, found := search.Failed(c.asSuspects(changes), f, calm)
-	if !found || len(c.uncovered[k]) == 0 {
+	k, found := c.search.Failed(c.asSuspects(changes), f, calm)
+	if !found || len(activatedBy(k)) == 0 {
 		return k, found
 	}
-
-	// A Host, say, has brought the routes of others into service, and no Envoy has seen these before. They leave their
-	// rollouts and the last ring, where they have no effect, and are tried after it.
-	others := selection.Versions{}
-	for other, dormant := range c.uncovered[k] {
-		others[other] = c.Source(other)
-		if dormant {
-			c.dormant = append(c.dormant, other)
-		}
+	// A Host, say, has failed with the routes of others, which no Envoy had seen before. They leave the last ring, where they
+	// have no effect. It is tried without them, and they after it.
+	for other := range activatedBy(k) {
+		c.sidelined[other] = sidelining{by: k, failure: f}
+		c.evict(other)
 	}
-	delete(c.uncovered, k)
-	for _, r := range c.decided().UnderWay() {
-		if selection.Overlap(c.changes[r.ID], others) {
-			c.queued = append(c.queued, c.decide(federation.RolloutDecision, c.haltStep(r.ID, rollout.Gates{f.Gate})))
-		}
-	}
-	search.Reopen(c.asSuspects(selection.Versions{k: changes[k]})[0], c.asSuspects(others), f)
+	f.Ring = projector.MaxRings // the others have routes only in rings that have it
+	c.search.Add(c.asSuspects(selection.Versions{k: changes[k]}), f)
 	return k, false
+}
+
+func (c *Core) evict(k ledger.ObjectKey) {
+	if c.evicted == nil {
+		c.evicted = selection.Versions{}
+	}
+	c.evicted[k] = nil
 }
 
 // asSuspects returns changes in the order in which they can be applied.
 func (c *Core) asSuspects(changes selection.Versions) []rollout.Suspect {
-	keys := slices.SortedFunc(maps.Keys(changes), func(a, b ledger.ObjectKey) int { return compareChanges(a, b, changes) })
-	all := make([]rollout.Suspect, len(keys))
-	for i, k := range keys {
+	all := make([]rollout.Suspect, len(changes))
+	for i, k := range sortChanges(changes) {
 		tenant, _ := c.classify(k)
 		all[i] = rollout.Suspect{Key: k, Tenant: tenant}
 	}
 	return all
-}
-
-// takeRefusal takes the validator's refusal of a snapshot of the pass. The next pass leaves out the new changes or, if there
-// are none, the rollouts that went on. If nothing moved, an object is refused that was accepted before.
-func (c *Core) takeRefusal(fp projector.Fingerprint, v federation.Validation) {
-	p := c.pass
-	c.pass, c.replan = nil, true
-	ring := slices.IndexFunc(p.compiled, func(c *Compiled) bool { return c != nil && c.Fingerprint == fp })
-	c.recordRefused(p, ring, v)
-
-	gate := rollout.Gate{Name: rollout.Validator, State: rollout.Failed, Detail: v.Message, Refusal: cmp.Or(v.Message, "no reason given")}
-	d := &doubt{changes: selection.Versions{}, failure: rollout.Failure{Gate: gate}}
-	for _, k := range p.moved {
-		if version := p.wanted.Of(k, p.sourceOf); !selection.Same(version, p.last.selection.Of(k, p.sourceOf)) {
-			d.changes[k] = version
-		}
-	}
-	if len(d.changes) == 0 {
-		for _, a := range p.advanced {
-			d.rollouts, d.failure.Ring = append(d.rollouts, a.id), max(d.failure.Ring, a.to)
-		}
-		if len(p.advanced) == 0 && len(p.moved) > 0 {
-			// A change that was taken back is in the last ring. It has hidden something that a rollout has.
-			d.rollouts = slices.Sorted(maps.Keys(c.changes))
-		}
-		for _, id := range d.rollouts {
-			maps.Copy(d.changes, c.changes[id])
-		}
-	}
-	if len(d.changes) > 0 && !p.outdated {
-		c.doubt = d
-		return
-	}
-	c.doubt, c.replan = nil, false
-	c.bisect(p, p.compiled[ring], v.Message)
-}
-
-// recordRefused records a snapshot that the validator refused as a revision, unless it was just recorded.
-func (c *Core) recordRefused(p *pass, ring int, v federation.Validation) {
-	const lately = 4
-	for r := range c.decided().Revisions.Last(lately) {
-		if r.Fingerprint == p.compiled[ring].Fingerprint && r.Refused() {
-			return
-		}
-	}
-	name := ""
-	if ring < len(p.compiled)-1 {
-		name = p.situation.rings[ring].Name
-	}
-	w := c.newRevisions(p)
-	w.add(name, p.compiled[ring], v)
-	c.queued = append(c.queued, w.decisions...)
-}
-
-// settleDoubt makes suspects of the changes without which the validator has accepted the pass.
-func (c *Core) settleDoubt() {
-	d := c.doubt
-	if d == nil {
-		return
-	}
-	c.doubt = nil
-	for _, id := range d.rollouts {
-		c.queued = append(c.queued, c.decide(federation.RolloutDecision, c.haltStep(id, rollout.Gates{d.failure.Gate})))
-	}
-	if k, found := c.suspect(&c.atValidator, d.changes, d.failure, 0); found {
-		c.queued = append(c.queued, c.convict(selection.Versions{k: d.changes[k]}, d.failure.Gate, nil)...)
-	}
 }
 
 // dueNack returns the decisions that follow if all Envoys refuse the target.
@@ -305,23 +189,37 @@ func (c *Core) suspectRefusedTarget() bool {
 	if refused == nil || r.Nacked == nil {
 		return false
 	}
-	had := refused.selection
 	if refused == last && f.Served == 0 {
-		none := selection.Versions{}
 		for o := range c.Objects.AllServed() {
-			none[o.Key] = nil
+			c.evict(o.Key)
 		}
-		last.selection = had.With(none, c.Source)
 	}
 	changes := selection.Versions{}
-	for _, k := range selection.Differences(had, last.selection, c.Source) {
-		changes[k] = had.Of(k, c.Source)
+	for _, k := range selection.Differences(refused.selection, last.selection.With(c.evicted, c.Source), c.Source) {
+		changes[k] = refused.selection.Of(k, c.Source)
+	}
+	activated := func(ledger.ObjectKey) selection.Versions {
+		return activatedIn(refused.Compiled, last.Compiled, changes, c.Source)
 	}
 	gate := rollout.Gate{Name: rollout.Served, State: rollout.Failed, Detail: r.Nacked.Message, Refusal: cmp.Or(r.Nacked.Message, "no reason given")}
-	if k, found := c.suspect(&c.atEdges, changes, rollout.Failure{Gate: gate, Ring: projector.MaxRings}, 0); found {
+	if k, found := c.suspect(changes, activated, rollout.Failure{Gate: gate, Ring: projector.MaxRings}, 0); found {
 		c.queued = append(c.queued, c.convict(selection.Versions{k: changes[k]}, gate, nil)...)
 	}
 	return true
+}
+
+// activatedIn returns the versions that a compile serves and an earlier one has without serving them. changes has the
+// versions in which they differ.
+func activatedIn(later, earlier *Compiled, changes selection.Versions, source selection.Source) selection.Versions {
+	unchanged := func(k ledger.ObjectKey) bool {
+		_, changed := changes[k]
+		return !changed
+	}
+	out := selection.Versions{}
+	for _, k := range effect.Activated(earlier.Snapshot, later.Snapshot, unchanged) {
+		out[k] = later.Selection.Of(k, source)
+	}
+	return out
 }
 
 func (c *Core) haltStep(id uint64, gates rollout.Gates) federation.RolloutStep {
@@ -345,36 +243,62 @@ func (c *Core) dueHalt(f *federation.FleetState) []federation.Decision {
 
 	changes, failure := selection.Versions{}, rollout.Failure{Gate: *c.gates.of(failed[0].ID).First(rollout.Failed), Canary: true}
 	for _, r := range failed {
-		maps.Copy(changes, c.changes[r.ID])
+		carried, _ := c.partsOf(r)
+		maps.Copy(changes, carried)
 		failure.Ring = max(failure.Ring, c.gates.index(r.Wave().Ring))
 	}
 	c.gates.explained(c.now)
-	k, found := c.suspect(&c.atEdges, changes, failure, maxCalm)
-	for _, r := range slices.Backward(failed) {
-		if version, has := c.changes[r.ID][k]; found && has {
-			return c.halt(failed, r, selection.Versions{k: version})
-		}
+	rolloutOf := func(k ledger.ObjectKey) *federation.Rollout {
+		return failed[slices.IndexFunc(failed, func(r *federation.Rollout) bool {
+			carried, _ := c.partsOf(r)
+			_, has := carried[k]
+			return has
+		})]
+	}
+	activatedBy := func(k ledger.ObjectKey) selection.Versions {
+		_, activated := c.partsOf(rolloutOf(k))
+		return activated
+	}
+	if k, found := c.suspect(changes, activatedBy, failure, maxCalm); found {
+		return c.halt(failed, rolloutOf(k), selection.Versions{k: changes[k]})
 	}
 	return c.halt(failed, nil, nil)
 }
 
+// partsOf divides the versions of a rollout into those that the last ring lacks, and those that it has without serving them.
+func (c *Core) partsOf(r *federation.Rollout) (carried, activated selection.Versions) {
+	all := c.changes[r.ID]
+	if c.Outdated() {
+		return all, nil // it has the same settings as the last ring, for another build
+	}
+	carried = selection.Rings{Last: c.last().selection}.Carried(selection.Rollout{Changes: all}, c.Source)
+	return carried, without(all, carried)
+}
+
 // owned returns the changes of a failed rollout that are known to be at fault, or nil.
 func (c *Core) owned(f *federation.FleetState, r *federation.Rollout) selection.Versions {
-	changes := c.changes[r.ID]
+	carried, activated := c.partsOf(r)
 	if r.State == federation.Aborted {
-		return changes
+		return carried
 	}
 	gate := c.gates.of(r.ID).First(rollout.Failed)
 	if gate.Doubtful || slices.ContainsFunc(f.UnderWay(), func(other *federation.Rollout) bool { return c.mayShare(r, other, gate) }) {
 		return nil
 	}
-	guilty := selection.Versions{}
-	for k, o := range changes {
-		if len(changes) == 1 || slices.Contains(gate.Objects, k) {
-			guilty[k] = o
-		}
+	among := func(changes selection.Versions, keys []ledger.ObjectKey) selection.Versions {
+		changes = maps.Clone(changes)
+		maps.DeleteFunc(changes, func(k ledger.ObjectKey, _ *projector.Object) bool { return !slices.Contains(keys, k) })
+		return changes
 	}
-	return guilty
+	// If the failed requests went to a version that the rollout only brought into service, that one alone is held. The rest
+	// begins again.
+	if guilty := among(activated, slices.Concat(gate.Objects, r.Effect.Heirs(gate.Objects))); len(guilty) > 0 {
+		return guilty
+	}
+	if len(carried) == 1 {
+		return carried
+	}
+	return among(carried, gate.Objects)
 }
 
 // mayShare reports whether another rollout may be the cause of what a gate has seen.
@@ -401,16 +325,6 @@ func (c *Core) halt(rollouts []*federation.Rollout, of *federation.Rollout, guil
 			verdict = c.convict(guilty, *gate, r)
 		}
 		out = append(out, c.decideStep(c.haltStep(r.ID, gates)))
-	}
-	// A later version may have the same fault, and a later deletion may have relied on the change. These begin again.
-	for _, later := range c.decided().UnderWay() {
-		buildsOn := func(r *federation.Rollout) bool {
-			relies := r.Tenant == later.Tenant && later.Effect.MayRemove()
-			return r.ID < later.ID && (relies || selection.Overlap(c.changes[r.ID], c.changes[later.ID]))
-		}
-		if !slices.Contains(rollouts, later) && later.State != federation.Aborted && slices.ContainsFunc(rollouts, buildsOn) {
-			out = append(out, c.decideStep(federation.RolloutStep{ID: later.ID, Step: federation.Replace}))
-		}
 	}
 	out[len(out)-1].WithNext = len(verdict) > 0
 	return append(out, verdict...)
@@ -451,21 +365,22 @@ func (c *Core) convict(guilty selection.Versions, gate rollout.Gate, r *federati
 		}
 		return []federation.Decision{c.decide(federation.StopDecision, stopped)}
 	}
-	for k, o := range guilty {
-		if gate.Refusal != "" && o != nil && !aborted {
-			return []federation.Decision{c.refuse(map[ledger.ObjectKey]projector.Refusal{k: {Digest: o.Digest, Message: gate.Refusal}})}
-		}
+	if aborted {
+		gate = rollout.Gate{}
+	}
+	if refusals := c.refuse(guilty, gate.Refusal); len(refusals) > 0 {
+		return refusals
 	}
 
 	maps.Copy(c.failed, guilty)
-	body := c.holdOf(f.Revision(f.Target.Revision), guilty, func(k ledger.ObjectKey) *projector.Object { return c.before(k, r) })
+	body := c.holdOf(f.Revision(f.Target.Revision), guilty, func(k ledger.ObjectKey) *projector.Object { return c.before(k, guilty[k]) })
 	body.Gate = gate.Name
 	hold := c.decide(federation.HoldDecision, nil)
 	if r != nil {
 		body.Rollout = r.ID
 	}
 	if aborted {
-		body.Authority, body.Gate, body.Within, hold.Actor = federation.OfOperator, "", nil, r.By
+		body.Authority, body.Within, hold.Actor = federation.OfOperator, nil, r.By
 	}
 	if !hasRoom(f) || body.Validate() != nil {
 		return nil
@@ -477,14 +392,13 @@ func (c *Core) convict(guilty selection.Versions, gate rollout.Gate, r *federati
 	return append([]federation.Decision{hold}, c.replaceHolds(f, body)...)
 }
 
-// before returns the version of an object that the rings serve when a rollout, which may be nil, has left them.
-func (c *Core) before(k ledger.ObjectKey, r *federation.Rollout) *projector.Object {
-	for _, older := range slices.Backward(c.decided().UnderWay()) {
-		if o, ok := c.changes[older.ID][k]; ok && r != nil && older.ID < r.ID {
-			return o
-		}
+// before returns the version of an object that the rings serve without a bad one, or nil for none.
+func (c *Core) before(k ledger.ObjectKey, bad *projector.Object) *projector.Object {
+	last := c.last()
+	if selection.Same(bad, last.selection.Of(k, c.Source)) {
+		return nil // the last ring has it without serving it
 	}
-	return cmp.Or(c.last().lastGood(k, c.Source), c.last().selection.Of(k, c.Source))
+	return cmp.Or(last.lastGood(k, c.Source), last.selection.Of(k, c.Source))
 }
 
 func hasRoom(f *federation.FleetState) bool {
@@ -500,11 +414,19 @@ func hasRoom(f *federation.FleetState) bool {
 // maxForgotten bounds the objects whose refusals one decision forgets.
 const maxForgotten = 100
 
-// refuse returns the decision that records refusals. It also forgets those of objects that no longer exist,
-// unless a hold keeps them.
-func (c *Core) refuse(refused map[ledger.ObjectKey]projector.Refusal) federation.Decision {
-	for _, k := range slices.SortedFunc(maps.Keys(refused), ledger.ObjectKey.Compare) {
-		c.log(slog.LevelWarn, "an Envoy refuses an object", slog.String("object", k.String()), slog.String("message", refused[k].Message))
+// refuse returns the decision that records that an Envoy refuses versions with a message, or nil if that says nothing new. It
+// also forgets the refusals of objects that no longer exist, unless a hold keeps them.
+func (c *Core) refuse(versions selection.Versions, message string) []federation.Decision {
+	refused := map[ledger.ObjectKey]projector.Refusal{}
+	for _, k := range slices.SortedFunc(maps.Keys(versions), ledger.ObjectKey.Compare) {
+		known := c.decided().Refused[k]
+		if o := versions[k]; o != nil && message != "" && known.Of(o.Digest) == nil {
+			refused[k] = projector.Refusal{Digest: o.Digest, Message: message}
+			c.log(slog.LevelWarn, "an Envoy refuses an object", slog.String("object", k.String()), slog.String("message", message))
+		}
+	}
+	if len(refused) == 0 {
+		return nil
 	}
 	wanted := c.wanted()
 	for _, k := range slices.SortedFunc(maps.Keys(c.decided().Refused), ledger.ObjectKey.Compare) {
@@ -513,7 +435,7 @@ func (c *Core) refuse(refused map[ledger.ObjectKey]projector.Refusal) federation
 			refused[k] = projector.Refusal{}
 		}
 	}
-	return c.decide(federation.RefusalDecision, federation.Refusals{Fleet: c.cfg.Name, Refused: refused})
+	return []federation.Decision{c.decide(federation.RefusalDecision, federation.Refusals{Fleet: c.cfg.Name, Refused: refused})}
 }
 
 // holdOf returns a gate's hold, which serves the good version of each object for as long as the source has the bad one. It

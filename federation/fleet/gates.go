@@ -23,6 +23,7 @@ type gatekeeper struct {
 
 	waves     map[uint64]*wave     // by rollout
 	unserved  map[string]time.Time // since when each ring has had changes that it does not serve
+	stalledAt time.Time            // when it was last so that no edge served its target
 	crashesAt time.Time            // earlier crashes are explained
 	querying  *queried             // the query under way, or nil
 	queried   map[string]queried   // by ring
@@ -160,10 +161,13 @@ func (g *gatekeeper) oldestUnserved(rollouts []*federation.Rollout, now time.Tim
 	return oldest
 }
 
-// survey sorts the edges. One that was behind before the changes came that its ring does not serve yet is no member: nobody
-// waits for it.
+// survey sorts the edges. One that refuses or hangs stays a member of its ring. Otherwise whoever makes all Envoys refuse
+// something would dissolve the rings, and everybody's changes would pass untried.
 func (g *gatekeeper) survey(f *federation.FleetState, rollouts []*federation.Rollout, es *edges, now time.Time) survey {
 	since := g.oldestUnserved(rollouts, now)
+	if !es.anyServes(now) {
+		g.stalledAt = now
+	}
 	n := len(f.Target.Rings) + 1
 	s := survey{members: make([][]rollout.Edge, n), reports: make([][]traffic.Report, n), seen: make([][]federation.SeenEdge, n)}
 	for e := range es.all() {
@@ -180,13 +184,16 @@ func (g *gatekeeper) survey(f *federation.FleetState, rollouts []*federation.Rol
 		s.online++
 		idle := len(e.Envoys) == 0 && ring == n-1
 		pinned := e.Generation > f.Target.Generation
-		m := member(e, now)
-		behind := since.Sub(e.Current) >= federation.EdgeSilence || e.Behind != "" && m.Refusal == e.Behind
-		if idle || pinned || behind {
+		if idle || pinned {
 			continue
 		}
+		m := member(e, now)
+		m.Behind = since.Sub(e.Current) >= federation.EdgeSilence || e.Behind != "" && m.Refusal == e.Behind
+		m.Broken = m.Behind && min(now.Sub(e.Current), now.Sub(g.stalledAt)) >= federation.EdgeSilence
 		s.members[ring] = append(s.members[ring], m)
-		s.reports[ring] = append(s.reports[ring], e.Watched)
+		if !m.Behind {
+			s.reports[ring] = append(s.reports[ring], e.Watched)
+		}
 	}
 	return s
 }
@@ -248,7 +255,7 @@ func (s survey) crashAnyway(now time.Time) bool {
 
 // vanished names an edge that fell silent after a time, if a ring has no other left and the edges of other rings are heard.
 func (s survey) vanished(ring int, since, now time.Time) string {
-	if len(s.members[ring]) > 0 || s.online == 0 {
+	if slices.ContainsFunc(s.members[ring], func(e rollout.Edge) bool { return !e.Behind }) || s.online == 0 {
 		return ""
 	}
 	name := ""
@@ -264,18 +271,6 @@ func (s survey) vanished(ring int, since, now time.Time) string {
 		}
 	}
 	return name
-}
-
-// overtaken returns the number of rings that have had later changes of a rollout's tenant. Their traffic says nothing about it.
-func overtaken(f *federation.FleetState, r *federation.Rollout) (rings int) {
-	for i := range f.Rollouts {
-		later := &f.Rollouts[i]
-		meanwhile := later.Ended.IsZero() || later.Ended.After(r.Wave().At)
-		if later.ID > r.ID && later.Tenant == r.Tenant && meanwhile {
-			rings = max(rings, f.Target.RingNamed(later.Wave().Ring)+1)
-		}
-	}
-	return rings
 }
 
 // judge returns the wave of a rollout with its gates, or nil if the target does not have its ring.
@@ -302,8 +297,7 @@ func (g *gatekeeper) judge(f *federation.FleetState, r *federation.Rollout, s su
 		is.Queries = q.results
 	}
 	if r.Kind == rollout.Change {
-		earlier := s.reports[min(overtaken(f, r), at):at]
-		groups := traffic.Groups{Ring: s.reports[at], Earlier: slices.Concat(earlier...), Others: slices.Concat(s.reports[at+1:]...)}
+		groups := traffic.Groups{Ring: s.reports[at], Earlier: slices.Concat(s.reports[:at]...), Others: slices.Concat(s.reports[at+1:]...)}
 		is.Traffic = traffic.Judge(g.policy, r.Watch(), groups, is.Soaked)
 	}
 	w.soak, w.gates = ring.Soak, is.Judge()

@@ -16,8 +16,24 @@ import (
 	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
-// pass is one turn of the loop. The core fills in the plan. run works out the result beside the core, which meanwhile touches
-// only drift.
+// A pass moves wanted versions towards the last ring. Each change either moves or gets a Wait.
+//
+// For example, shop hands the path /cart over to blog. Blog edits its route home so that it matches /cart too, and shop
+// deletes its route cart. A little later blog edits its route posts. The table has the changes that each ring serves.
+//
+//	pass  after                        canary             last ring          waits
+//	1     home edited, cart deleted    home                                  cart: HandOver
+//	2     posts edited                 home                                  cart: HandOver, posts: Queued
+//	3     home has passed its gates    home, cart, posts  home
+//	4     the others have passed       home, cart, posts  home, cart, posts
+//
+// Pass 1 begins a rollout of home. The deletion cannot run beside it: if home failed, or took longer, /cart would have no
+// route. In pass 2, posts waits because blog has one rollout of edits at a time. Pass 3 completes that rollout, and begins
+// one for each team. Either can now complete or fail without regard to the other, and that holds for all rollouts: they are
+// self-contained (see contain.go), and no two have the same object.
+
+// pass is one turn of the loop. The core fills in the inputs and the plan. run works out the result beside the core, which
+// meanwhile touches only drift.
 type pass struct {
 	compiler *Compiler
 	basis    *Basis
@@ -25,7 +41,9 @@ type pass struct {
 	wanted   selection.Selection
 	holds    map[ledger.ObjectKey]federation.HeldVersion
 	held     selection.Versions // see Fold.heldVersions
-	last     *known             // the last ring before the pass; nil if it is not known
+	// The last ring and the first before the pass. Each is nil if it is not known.
+	last  *known
+	first *Compiled
 	// drift has the versions at the start of the pass, where the source has changed since.
 	drift selection.Selection
 
@@ -37,98 +55,93 @@ type pass struct {
 	noValidator bool                    // it cannot be reached, so no change skips the rings
 	situation   situation
 	running     map[uint64]running
-	atOnce      selection.Versions // the fast lane, and changes that were taken back
-	begins      []*batch
-	advances    []advance
-	onTrial     selection.Versions            // the suspects among atOnce and begins
-	suspended   []ledger.ObjectKey            // changes that wait for a search
-	withdrawn   bool                          // changes have just left the rings
+	advances    map[uint64]advance
+	fastLane    selection.Versions            // goes to all rings, whatever it does
+	changes     map[ledger.ObjectKey]change   // the other wanted versions that some ring lacks
 	halted      map[string]selection.Versions // the source's versions that are held because their rollout was halted, by tenant
-	edits       map[ledger.ObjectKey]bool     // changes of the source that nobody has overruled
+	withdrawn   bool                          // changes have just left the rings
+	stuck       bool                          // see rollout.Search.Stuck
+	build       *batch                        // the rollout of what a new build compiles, if that is to begin
 
 	// The result.
-	result
-	withheld  map[ledger.ObjectKey]bool                      // see holdBack
-	gapped    selection.Versions                             // changes that would have left a gap alone
-	uncovered map[ledger.ObjectKey]map[ledger.ObjectKey]bool // see failures
-	tooSmall  *rollout.Gate                                  // the reason why the new settings are stopped before they reach a ring, or nil
+	rings    selection.Rings
+	steps    []federation.RolloutStep
+	moved    []ledger.ObjectKey // the changes that have entered a rollout, or all rings at once
+	waits    map[ledger.ObjectKey]Wait
+	delayed  selection.Versions // the changes whose wait for other changes has a time limit
+	nextID   uint64             // of the next rollout
+	tooSmall *rollout.Gate      // the reason why the new settings are stopped before they reach a ring, or nil
 	// compiled has each ring that a rollout has reached, and then the last, which is nil if it stays as it is.
 	compiled []*Compiled
 	// done means that the core has the result, and validated that an Envoy has accepted its snapshots.
 	done, validated bool
-	checked         map[projector.Fingerprint]bool // the snapshots that were validated for this pass
 
 	results []*Compiled // of all selections that were compiled, the wanted one first
-	goal    *Compiled   // what all rings will serve in the end
 	current *Compiled   // whose inputs the compiler has
 }
 
-// result is what a pass has come to after some moves.
-type result struct {
-	rings    selection.Rings
-	steps    []federation.RolloutStep
-	moved    []ledger.ObjectKey // the changes that no ring had before
-	advanced []advance
-	waits    map[ledger.ObjectKey]string
-	nextID   uint64 // of the next rollout
+// change is a wanted version that some ring lacks.
+type change struct {
+	lane
+	version *projector.Object
+	edit    bool // it is the source's version, and has not failed before
+	onTrial bool
+}
+
+// lane is what the changes of one rollout have in common.
+type lane struct {
+	tenant string
+	kind   rollout.Kind
+	// takenBack means that the last ring has these versions already, and rollouts have others. They need no gates.
+	takenBack bool
+}
+
+// batch has changes that move together.
+type batch struct {
+	lane
+	changes selection.Versions
+	onTrial bool // it has suspects, so it passes the rings whatever it does
+	tried   bool // it has left the first ring
 }
 
 // running describes a rollout under way.
 type running struct {
-	tenant     string
+	lane
 	restarts   int
-	paused     bool
-	rollback   bool // as in batch, while the hold lasts
-	stuck      bool // as in batch
-	watchBytes int
+	additive   bool // it only adds routes that take no requests from others
 	removes    bool // see effect.Effect.MayRemove
+	paused     bool
+	unapproved bool // its ring, or a later one, needs an approval that it does not have
+	watchBytes int
 }
 
-// batch has the changes of one tenant that no ring has yet.
-type batch struct {
-	tenant   string
-	kind     rollout.Kind
-	changes  selection.Versions
-	gated    bool // there are rings to pass
-	rollback bool // it has the versions of a hold
-	suspect  bool // it is on trial, so it passes the rings whatever it does
-	stuck    bool // it does not wait for changes that wait for the search
+// needsPerson reports whether the rollout is of another than the given tenant, and cannot complete unless somebody acts.
+func (r running) needsPerson(tenant string) bool {
+	return r.tenant != tenant && (r.paused || r.unapproved)
 }
 
 // advance takes a rollout to the ring with an index. That of the last ring completes it.
 type advance struct {
-	id    uint64
 	to    int
 	gates rollout.Gates
 }
 
-// move is what the rings become by a batch or an advance.
-type move struct {
-	rings      selection.Rings
-	steps      []federation.RolloutStep
-	batch      *batch // one of these is set
-	advance    *advance
-	watchBytes int // of the rollout that the batch begins
-}
-
-// maxBegun bounds the batches that a pass takes one by one. Each costs up to four compiles. The next pass takes the rest.
+// maxBegun bounds the batches that a pass takes one by one. Each costs a few compiles. The next pass takes the rest.
 const maxBegun = 16
 
 // run carries out the plan. It returns the compile of the wanted selection, which the compiler has afterwards.
 func (p *pass) run() *Compiled {
 	wanted := p.compile(p.wanted)
 	if !p.reportsOnly {
-		p.holdBack(wanted)
-		before := p.rings
+		p.waitForFindings(wanted)
 		p.moveAll()
-		p.findUncovered(before)
 		p.compileRings()
 	}
 	if p.current != wanted {
 		p.compiler.compile(p.basis, p.wanted, goodVersions(p.wanted, p.last, p.held, p.sourceOf))
 	}
 	wanted.Changed = p.compiler.takeChanged()
-	p.results, p.goal, p.current = nil, nil, nil
+	p.results, p.current = nil, nil
 	return wanted
 }
 
@@ -146,314 +159,135 @@ func (p *pass) compile(s selection.Selection) *Compiled {
 	return p.current
 }
 
-// holdBack takes the changes out of their batches that must wait because of what the compiler says of them.
-func (p *pass) holdBack(wanted *Compiled) {
-	instead, furthest := selection.Versions{}, p.rings.Furthest(p.sourceOf)
-	p.withheld = map[ledger.ObjectKey]bool{}
-	for _, b := range p.begins {
-		replaced := p.replacedByFailure(b, furthest)
-		for k, version := range b.changes {
-			why := p.whyWait(k, wanted, furthest)
-			if version == nil && replaced != "" {
-				why = "the object that takes over " + replaced + " is held, so this one stays until that is corrected or deleted"
-			}
-			if why != "" {
-				p.waits[k], p.withheld[k] = why, true
-				delete(b.changes, k)
-				instead[k] = furthest.Of(k, p.sourceOf)
+// snapshot returns what a selection compiles to with some changes.
+func (p *pass) snapshot(s selection.Selection, changes selection.Versions) *projector.Snapshot {
+	return p.compile(s.With(changes, p.sourceOf)).Snapshot
+}
+
+// waitForFindings keeps back the changes that the compiler has found to be worse than the version before.
+func (p *pass) waitForFindings(wanted *Compiled) {
+	for _, b := range p.batches() {
+		for k := range b.changes {
+			if w := p.findingOf(k, wanted); w.Reason != 0 {
+				p.waits[k] = w
 			}
 		}
 	}
-	p.goal = p.compile(p.wanted.With(instead, p.sourceOf))
-	p.begins = slices.DeleteFunc(p.begins, func(b *batch) bool { return len(b.changes) == 0 })
 }
 
-// replacedByFailure names a route that the deletions of a batch would take away, because the change of their tenant
-// that replaces it has failed. That happens when an object is renamed.
-func (p *pass) replacedByFailure(b *batch, rings selection.Selection) string {
-	deletions := maps.Clone(b.changes)
-	maps.DeleteFunc(deletions, func(_ ledger.ObjectKey, o *projector.Object) bool { return o != nil })
-	if len(deletions) == 0 || len(p.halted[b.tenant]) == 0 {
-		return ""
-	}
-	after := rings.With(b.changes, p.sourceOf)
-	meant := after.With(p.halted[b.tenant], p.sourceOf)
-	return effect.Gap(p.compile(rings).Snapshot, p.compile(after).Snapshot, p.compile(meant).Snapshot)
-}
-
-func (p *pass) whyWait(k ledger.ObjectKey, wanted *Compiled, furthest selection.Selection) string {
+func (p *pass) findingOf(k ledger.ObjectKey, wanted *Compiled) Wait {
 	report, _ := wanted.Report(k)
-	if r, ok := p.rings.Newest(k); ok && report.State == projector.Rejected && !kinds.All.Of(k).Partial {
-		return fmt.Sprintf("it is rejected, and rollout %d has the version before it", r.ID)
+	r, inRollout := p.rings.Carrying(k, p.sourceOf)
+	if inRollout && report.State == projector.Rejected && !kinds.All.Of(k).Partial {
+		// The compiler would fall back to the last ring's version, and so undo the rollout.
+		return Wait{Reason: Rejected, Rollout: r.ID}
 	}
 	i := slices.IndexFunc(report.Findings, func(f projector.Finding) bool { return f.WaitsFor != "" })
-	if i < 0 || !p.edits[k] {
-		return ""
+	if i < 0 || !p.changes[k].edit {
+		return Wait{}
 	}
-	if p.last.lastGood(k, p.sourceOf) == nil || furthest.Of(k, p.sourceOf) == nil {
-		return "" // there is no version to serve meanwhile
+	if p.last.lastGood(k, p.sourceOf) == nil || inRollout && r.Changes[k] == nil {
+		return Wait{} // there is no version to serve meanwhile
 	}
 	served, _ := p.last.Report(k)
 	if slices.ContainsFunc(served.Findings, func(f projector.Finding) bool { return f.Code == report.Findings[i].Code }) {
-		return "" // the version that is served is no better
+		return Wait{} // the version that is served is no better
 	}
-	return report.Findings[i].WaitsFor + " does not exist, so the previous version is served; create it or correct the name"
+	return Wait{Reason: Missing, On: report.Findings[i].WaitsFor}
 }
 
-// findUncovered finds the objects that may be at fault if a suspect fails that the pass has moved. before has the rings before the pass.
-func (p *pass) findUncovered(before selection.Rings) {
-	moved := slices.DeleteFunc(slices.Clone(p.moved), func(k ledger.ObjectKey) bool {
-		_, suspect := p.onTrial[k]
-		return !suspect
-	})
-	if len(moved) == 0 || len(moved) > maxUncovering {
+// moveAll makes all moves, the most urgent first.
+func (p *pass) moveAll() {
+	if p.outdated {
+		// No selection compiles to what the last ring serves, so no other change can be judged or served.
+		p.advanceAll()
+		if p.build != nil {
+			p.begin(p.build, false)
+		}
 		return
 	}
-	inService := effect.Sources(p.compile(before.Last).Snapshot)
-	p.uncovered = map[ledger.ObjectKey]map[ledger.ObjectKey]bool{}
-	for _, suspect := range moved {
-		p.uncovered[suspect] = map[ledger.ObjectKey]bool{}
-		for i := range p.rings.Reached() + 1 {
-			sourcesWith := func(version *projector.Object) map[ledger.ObjectKey]bool {
-				ring := p.rings.Ring(i, p.sourceOf).With(selection.Versions{suspect: version}, p.sourceOf)
-				return effect.Sources(p.compile(ring).Snapshot)
-			}
-			had := sourcesWith(before.Ring(i, p.sourceOf).Of(suspect, p.sourceOf))
-			for k := range sourcesWith(p.onTrial[suspect]) {
-				_, underWay := p.rings.Newest(k)
-				untried := underWay || !inService[k]
-				if k != suspect && !had[k] && untried {
-					p.uncovered[suspect][k] = !inService[k]
-				}
-			}
-		}
-	}
-}
+	p.everywhere(p.fastLane)
+	p.withdrawUntried()
 
-// maxUncovering bounds the suspects for which findUncovered compiles. Only one that is tried alone can be found at fault, but
-// each search has a trial.
-const maxUncovering = 4
+	// Rollbacks come before advances, because they take their objects out of rollouts that would otherwise go on.
+	for _, b := range p.batches() {
+		if b.kind.Urgent() || b.takenBack {
+			p.begin(b, false)
+		}
+	}
+	p.advanceAll()
 
-// moveAll makes the moves that leave no gap.
-func (p *pass) moveAll() {
-	p.haltDependents()
-	p.gapped = selection.Versions{}
-	if len(p.atOnce) > 0 {
-		m := p.everywhere(p.atOnce)
-		p.apply(m.rings, m.steps...)
-		p.moved = slices.AppendSeq(p.moved, maps.Keys(p.atOnce))
-	}
-	var blocked []func() (move, bool)
-	try := func(next func() (move, bool)) (moved bool) {
-		m, ok := next()
-		if !ok {
-			if m.advance != nil { // it may be able to go with the rollout ahead of it
-				blocked = append(blocked, next)
-			}
-			return false
-		}
-		if route := p.gapOf(m); route != "" {
-			p.wait(m, fmt.Sprintf("it would leave requests for %s without a route, so it waits up to %s for the change that takes them over",
-				route, p.situation.patience))
-			maps.Copy(p.gapped, p.changesOf(m))
-			blocked = append(blocked, next)
-			return false
-		}
-		p.commit(m)
-		return true
-	}
-	// Rollbacks come first, and may take changes out of rollouts that would otherwise go on.
-	first := slices.IndexFunc(append(p.begins, &batch{}), func(b *batch) bool { return !b.kind.Urgent() })
-	for _, b := range p.begins[:first] {
-		try(func() (move, bool) { return p.begin(b) })
-	}
-	for _, a := range p.advances {
-		try(func() (move, bool) { return p.advance(a) })
-	}
-	begun := 0
-	for _, b := range p.takeTogether(p.begins[first:]) {
-		if begun < maxBegun && try(func() (move, bool) { return p.begin(b) }) {
+	// Each tenant goes alone if it can, so that it shares no verdict with another.
+	batches, begun := p.takeTogether(p.batches()), 0
+	for _, b := range batches {
+		if begun < maxBegun && p.begin(b, false) {
 			begun++
 		}
 	}
-	p.moveTogether(blocked)
-}
-
-// haltDependents halts the rollouts that leave a gap, because the change that took over their path has left the rings.
-func (p *pass) haltDependents() {
-	for again := p.withdrawn; again; {
-		again = false
-		for _, r := range p.rings.Rollouts {
-			is := p.running[r.ID]
-			if !is.removes || is.rollback || r.Ring < 0 || selection.Overlap(r.Changes, p.situation.overdue) {
-				continue
-			}
-			without := p.rings.Without(r.ID)
-			before, after := p.compile(without.Ring(r.Ring, p.sourceOf)), p.compile(p.rings.Ring(r.Ring, p.sourceOf))
-			if route := effect.Gap(before.Snapshot, after.Snapshot, p.goal.Snapshot); route != "" {
-				gate := rollout.Gate{Name: rollout.Served, State: rollout.Failed, Detail: "the change that takes over " + route + " was halted"}
-				p.apply(without, federation.RolloutStep{ID: r.ID, Step: federation.Halt, Gates: rollout.Gates{gate}})
-				again = true // others may have relied on this one
-			}
-		}
-	}
-}
-
-// takeTogether takes several batches to all rings at once, if that can be seen without compiling each. It returns the others.
-func (p *pass) takeTogether(batches []*batch) (others []*batch) {
-	all := &batch{kind: rollout.Change, changes: selection.Versions{}, gated: p.situation.gated}
+	// Those that are left may need each other, as when two teams swap paths.
 	for _, b := range batches {
-		if _, blocked := p.ahead(b); blocked || b.gated && b.suspect || b.tenant == federation.SettingsTenant {
-			others = append(others, b)
-		} else {
-			maps.Copy(all.changes, b.changes)
+		if b = p.awaitingHeirs(b); begun < maxBegun && len(b.changes) > 0 && p.begin(b, true) {
+			begun++
 		}
-	}
-	if len(batches)-len(others) < 2 {
-		return batches
-	}
-	if _, needsRings := p.assess(all, p.rings); needsRings {
-		return batches
-	}
-	m := p.everywhere(all.changes)
-	m.batch = all
-	if p.gap(p.rings, m.rings, p.goal) != "" {
-		return batches
-	}
-	p.commit(m)
-	return others
-}
-
-// moveTogether makes moves that cannot be made alone, as far as they leave no gap together. That happens when tenants swap
-// paths, and when a tenant brings back a route that it has just removed.
-func (p *pass) moveTogether(blocked []func() (move, bool)) {
-	for len(blocked) > 1 {
-		all := p.with(blocked)
-		if p.gap(p.rings, all.rings, p.goal) == "" {
-			p.result = all
-			return
-		}
-		// Leave out the moves that would leave a gap even after all the others.
-		var needed []func() (move, bool)
-		for i, next := range blocked {
-			if p.gap(p.with(slices.Concat(blocked[:i], blocked[i+1:])).rings, all.rings, p.goal) == "" {
-				needed = append(needed, next)
-			}
-		}
-		if len(needed) == len(blocked) {
-			return
-		}
-		blocked = needed
 	}
 }
 
-// with returns what the pass would come to with more moves.
-func (p *pass) with(moves []func() (move, bool)) result {
-	before := p.result
-	p.steps, p.moved, p.advanced, p.waits = slices.Clip(p.steps), slices.Clip(p.moved), slices.Clip(p.advanced), maps.Clone(p.waits)
-	for _, next := range moves {
-		if m, ok := next(); ok {
-			p.commit(m)
-		}
-	}
-	after := p.result
-	p.result = before
-	return after
-}
-
-// gapOf names a route for which a move has to wait, or returns "". A rollback waits for none, nor does a change that has
-// waited long enough. Otherwise whoever claims a path could keep its owner from ever giving it up.
-func (p *pass) gapOf(m move) string {
-	if p.describe(m).rollback {
-		return ""
-	}
-	changes := p.changesOf(m)
-	for k, overdue := range p.situation.overdue {
-		if version, ok := changes[k]; ok && selection.Same(version, overdue) {
-			return ""
-		}
-	}
-	return p.gap(p.rings, m.rings, p.goalOf(m))
-}
-
-// goalOf returns the routes that a move must keep.
-func (p *pass) goalOf(m move) *Compiled {
-	if !p.describe(m).stuck {
-		return p.goal
-	}
-	first, present := p.rings.Ring(0, p.sourceOf), selection.Versions{}
-	for _, k := range p.suspended {
-		present[k] = first.Of(k, p.sourceOf)
-	}
-	return p.compile(p.goal.Selection.With(present, p.sourceOf))
-}
-
-// gap names a route that a ring answers before a move and the goal answers too, but the ring does not after it.
-func (p *pass) gap(before, after selection.Rings, goal *Compiled) string {
-	for i := range max(before.Reached(), after.Reached()) + 1 {
-		was, is := before.Ring(i, p.sourceOf), after.Ring(i, p.sourceOf)
-		if is.Equal(was) || is.Equal(p.wanted) {
+// batches returns the changes that no ring has and that have no reason to wait, by lane and the most urgent first.
+func (p *pass) batches() []*batch {
+	var out []*batch
+	byLane, furthest := map[lane]*batch{}, p.rings.Furthest(p.sourceOf)
+	for _, k := range slices.SortedFunc(maps.Keys(p.changes), ledger.ObjectKey.Compare) {
+		c := p.changes[k]
+		if _, waits := p.waits[k]; waits || selection.Same(c.version, furthest.Of(k, p.sourceOf)) {
 			continue
 		}
-		if route := effect.Gap(p.compile(was).Snapshot, p.compile(is).Snapshot, goal.Snapshot); route != "" {
-			return route
+		if byLane[c.lane] == nil {
+			byLane[c.lane] = &batch{lane: c.lane, changes: selection.Versions{}}
+			out = append(out, byLane[c.lane])
 		}
+		b := byLane[c.lane]
+		b.changes[k], b.onTrial = c.version, b.onTrial || c.onTrial
 	}
-	return ""
+	slices.SortStableFunc(out, func(a, b *batch) int { return cmp.Compare(urgency(b.kind), urgency(a.kind)) })
+	return out
 }
 
-func (p *pass) apply(rings selection.Rings, steps ...federation.RolloutStep) {
-	p.rings, p.steps = rings, append(p.steps, steps...)
+func urgency(k rollout.Kind) int {
+	return slices.Index([]rollout.Kind{rollout.Change, rollout.Overruled, rollout.Rollback, rollout.Emergency}, k)
 }
 
-func (p *pass) commit(m move) {
-	p.wait(m, "")
-	p.apply(m.rings, m.steps...)
-	if m.advance != nil {
-		p.advanced = append(p.advanced, *m.advance)
-		return
-	}
-	p.moved = slices.AppendSeq(p.moved, maps.Keys(m.batch.changes))
-	if _, begun := p.rings.Find(p.nextID); begun {
-		p.running[p.nextID] = p.describe(m)
-		p.nextID++
-	}
+// awaitingHeirs returns the part of a batch that waits for a hand-over.
+func (p *pass) awaitingHeirs(b *batch) *batch {
+	part := *b
+	part.changes = maps.Clone(b.changes)
+	maps.DeleteFunc(part.changes, func(k ledger.ObjectKey, _ *projector.Object) bool { return p.waits[k].Reason != HandOver })
+	return &part
 }
 
-// describe returns the rollout that a move begins or takes further.
-func (p *pass) describe(m move) running {
-	if b := m.batch; b != nil {
-		return running{tenant: b.tenant, rollback: b.rollback, stuck: b.stuck, watchBytes: m.watchBytes}
-	}
-	return p.running[m.advance.id]
-}
-
-func (p *pass) changesOf(m move) selection.Versions {
-	if m.batch != nil {
-		return m.batch.changes
-	}
-	r, _ := p.rings.Find(m.advance.id)
-	return r.Changes
-}
-
-// wait notes why the changes of a move wait, or with "" that they do not.
-func (p *pass) wait(m move, why string) {
-	for k := range p.changesOf(m) {
-		if why == "" {
-			delete(p.waits, k)
-		} else {
-			p.waits[k] = why
-		}
+// wait gives changes their reason to wait.
+func (p *pass) wait(changes selection.Versions, w Wait) {
+	for k := range changes {
+		p.waits[k] = w
 	}
 }
 
-// everywhere returns the move that takes changes to all rings at once.
-func (p *pass) everywhere(changes selection.Versions) move {
-	return move{rings: p.rings.Everywhere(changes, p.sourceOf), steps: p.supersede(changes)}
+// noteMoved notes that changes have entered a ring.
+func (p *pass) noteMoved(changes selection.Versions) {
+	for k := range changes {
+		delete(p.waits, k)
+		p.moved = append(p.moved, k)
+	}
 }
 
-// supersede returns the steps that take the keys of changes out of rollouts.
-func (p *pass) supersede(changes selection.Versions) (steps []federation.RolloutStep) {
+// everywhere takes changes to all rings at once.
+func (p *pass) everywhere(changes selection.Versions) {
+	p.supersede(changes)
+	p.rings.Last = p.rings.Last.With(changes, p.sourceOf)
+	p.noteMoved(changes)
+}
+
+// supersede takes the keys of changes out of all rollouts.
+func (p *pass) supersede(changes selection.Versions) {
 	for _, r := range p.rings.Rollouts {
 		step := federation.RolloutStep{ID: r.ID, Step: federation.Replace}
 		for k := range r.Changes {
@@ -463,194 +297,294 @@ func (p *pass) supersede(changes selection.Versions) (steps []federation.Rollout
 		}
 		if len(step.Objects) > 0 {
 			slices.SortFunc(step.Objects, ledger.ObjectKey.Compare)
-			steps = append(steps, step)
+			p.steps, p.withdrawn = append(p.steps, step), true
 		}
 	}
-	return steps
+	p.rings = p.rings.Superseded(changes)
 }
 
-// follows reports whether changes of a tenant must stay behind an older rollout.
-func (p *pass) follows(tenant string, changes selection.Versions, older selection.Rollout) bool {
-	return p.running[older.ID].tenant == tenant || selection.Overlap(changes, older.Changes)
+// end takes a rollout out of all rings. Those of its changes that are still wanted begin again.
+func (p *pass) end(id uint64) {
+	p.rings, p.steps = p.rings.Without(id), append(p.steps, federation.RolloutStep{ID: id, Step: federation.Replace})
 }
 
-// keepsBack reports whether an older rollout keeps changes of a tenant from entering a ring. They may join it there if
-// they mend it, or if it waits behind a gap, which they or later changes may close.
-func (p *pass) keepsBack(older selection.Rollout, tenant string, changes selection.Versions, ring int) bool {
-	if older.Ring > ring || !p.follows(tenant, changes, older) {
+// advanceAll takes the rollouts whose gates are open to their next ring. Those that remove routes go last, because their
+// heirs may be among the others.
+func (p *pass) advanceAll() {
+	for _, removes := range []bool{false, true} {
+		for _, r := range p.rings.Rollouts {
+			if p.running[r.ID].removes == removes {
+				p.recall(r)
+				p.advance(r.ID)
+			}
+		}
+	}
+}
+
+func (p *pass) advance(id uint64) {
+	r, underWay := p.rings.Find(id)
+	a, open := p.advances[id]
+	if !underWay || !open {
+		return
+	}
+	step := federation.RolloutStep{ID: id, Step: federation.Complete, Gates: a.gates}
+	r.Ring = a.to
+	if r.Ring < len(p.situation.rings) {
+		p.rings, step.Step, step.Ring = p.rings.With(r), federation.Pass, p.situation.rings[r.Ring].Name
+	} else {
+		p.rings = p.rings.Complete(r, p.sourceOf)
+	}
+	p.steps = append(p.steps, step)
+}
+
+// takeTogether takes several batches to all rings at once, if that can be seen without compiling each. It returns the others.
+func (p *pass) takeTogether(batches []*batch) (others []*batch) {
+	all := &batch{lane: lane{kind: rollout.Change}, changes: selection.Versions{}}
+	for _, b := range batches {
+		_, queued := p.ahead(b, p.rings)
+		if queued || p.situation.gated && b.onTrial || b.tenant == federation.SettingsTenant || len(p.halted[b.tenant]) > 0 {
+			others = append(others, b)
+		} else {
+			maps.Copy(all.changes, b.changes)
+		}
+	}
+	if len(batches)-len(others) < 2 {
+		return batches
+	}
+	if _, needsRings := p.assess(all, p.rings); needsRings || p.obstacle(all, p.rings).Reason != 0 {
+		return batches
+	}
+	p.everywhere(all.changes)
+	return others
+}
+
+// begin takes a batch into the first ring, or to all rings at once if it needs no gates. It reports whether anything has
+// moved. What has not moved has a Wait. With share set, the batch takes along the changes of others that it needs.
+func (p *pass) begin(waiting *batch, share bool) (moved bool) {
+	b, rings := new(*waiting), p.rings
+	b.changes = maps.Clone(waiting.changes)
+	replaced, replaces := p.replacedBy(b)
+	if replaces {
+		// The new rollout has all that the old one had, so the first ring loses nothing.
+		rings, b.changes = rings.Without(replaced.ID), overlaid(p.rings.Carried(replaced, p.sourceOf), b.changes)
+	}
+	ahead, queued := p.ahead(b, rings)
+	if queued && share {
+		return false // it stays an heir that others may take along
+	}
+	if queued {
+		p.keepBack(b, p.besidesNewRoutes(b, rings), Wait{Reason: Queued, Rollout: ahead})
+	}
+	// A rollback waits for no heir, and takes nothing along: it ends an incident.
+	if !b.kind.Urgent() && !p.outdated {
+		p.contain(b, rings, share)
+	}
+	if !selection.Overlap(b.changes, waiting.changes) {
 		return false
 	}
-	if older.Ring < ring {
-		return true
-	}
-	leavesGap := func(r selection.Rollout) bool {
-		return r.ID <= older.ID && p.follows(tenant, changes, r) && selection.Overlap(r.Changes, p.gapped)
-	}
-	return !slices.ContainsFunc(p.rings.Rollouts, leavesGap) && !p.mends(changes, older)
-}
 
-// mayEnter reports whether no older rollout keeps a rollout from entering a ring.
-func (p *pass) mayEnter(r selection.Rollout, ring int) bool {
-	return !slices.ContainsFunc(p.rings.Rollouts, func(older selection.Rollout) bool {
-		return older.ID < r.ID && p.keepsBack(older, p.running[r.ID].tenant, r.Changes, ring)
-	})
-}
-
-// mends reports whether changes bring back a route that an older rollout removes.
-func (p *pass) mends(changes selection.Versions, older selection.Rollout) bool {
-	if !p.running[older.ID].removes {
+	e, needsRings := p.assess(b, rings.Superseded(b.changes))
+	if w := p.admit(b, e, rings); needsRings && w.Reason != 0 {
+		p.wait(waiting.only(b.changes), w)
 		return false
 	}
-	alone := p.rings.Last.With(older.Changes, p.sourceOf)
-	both := alone.With(changes, p.sourceOf)
-	return effect.Gap(p.compile(p.rings.Last).Snapshot, p.compile(alone).Snapshot, p.compile(both).Snapshot) != ""
+	if needsRings && b.tenant == federation.SettingsTenant {
+		p.tooSmall = p.shrinks(b)
+		if p.tooSmall != nil {
+			return false // the core stops the settings, and drops the pass
+		}
+	}
+
+	restarts := 0
+	if replaces {
+		p.end(replaced.ID)
+		restarts = p.running[replaced.ID].restarts + 1
+	}
+	if needsRings {
+		p.beginRollout(b, federation.RolloutContent{Tenant: b.tenant, Kind: b.kind, Effect: e, Restarts: restarts})
+	} else {
+		p.everywhere(b.changes)
+	}
+	return true
 }
 
-// advance returns the move of a rollout to its next ring. ok is false if it waits for another of its tenant.
-func (p *pass) advance(a advance) (_ move, ok bool) {
-	r, ok := p.rings.Find(a.id)
-	if !ok {
-		return move{}, false
-	}
-	if !p.mayEnter(r, a.to) {
-		return move{advance: &a}, false
-	}
-	step := federation.RolloutStep{ID: r.ID, Step: federation.Complete, Gates: a.gates}
-	m := move{rings: p.rings.Complete(r, p.sourceOf), advance: &a}
-	if a.to < len(p.situation.rings) {
-		r.Ring = a.to
-		m.rings, step.Step, step.Ring = p.rings.With(r), federation.Pass, p.situation.rings[a.to].Name
-	}
-	m.steps = []federation.RolloutStep{step}
-	return m, true
+// only returns the changes of the batch whose keys others has too.
+func (b *batch) only(others selection.Versions) selection.Versions {
+	return without(b.changes, without(b.changes, others))
 }
 
-// ahead returns the rollout in the first ring that a batch replaces or has to follow, if there is one.
-func (p *pass) ahead(b *batch) (_ selection.Rollout, ok bool) {
-	if b.kind.Urgent() || !b.gated {
+// without returns a copy of changes that lacks the keys of others.
+func without(changes, others selection.Versions) selection.Versions {
+	out := maps.Clone(changes)
+	for k := range others {
+		delete(out, k)
+	}
+	return out
+}
+
+// keepBack takes changes out of a batch, and gives them their reason to wait.
+func (p *pass) keepBack(b *batch, changes selection.Versions, w Wait) {
+	p.wait(changes, w)
+	b.changes = without(b.changes, changes)
+}
+
+// beginRollout takes a batch into the first ring.
+func (p *pass) beginRollout(b *batch, content federation.RolloutContent) {
+	// If they do not all fit, the versions that the last ring has already are left out first. The rings serve those anyway.
+	carried := p.rings.Carried(selection.Rollout{Changes: b.changes}, p.sourceOf)
+	keys := slices.Concat(sortChanges(carried), sortChanges(without(b.changes, carried)))
+	for _, k := range keys[min(federation.FitInRollout(keys), maxGateHeld):] {
+		if _, follows := carried[k]; follows {
+			p.waits[k] = Wait{Reason: Queued, Rollout: p.nextID}
+		}
+		delete(b.changes, k)
+	}
+	content.Changes = map[ledger.ObjectKey]federation.Version{}
+	for k, o := range b.changes {
+		content.Changes[k] = federation.ExactVersionOf(o)
+		shared := kinds.All.Routes(cmp.Or(o, p.rings.Last.Of(k, p.sourceOf))) == 0 && p.compiler.c.Platform(k)
+		content.Whole = content.Whole || shared
+	}
+	p.supersede(b.changes)
+	p.rings = p.rings.With(selection.Rollout{ID: p.nextID, Changes: b.changes})
+	p.steps = append(p.steps, federation.RolloutStep{ID: p.nextID, Step: federation.Begin, Content: &content, Ring: p.situation.rings[0].Name})
+	p.noteMoved(b.only(carried))
+	p.running[p.nextID] = p.situation.describe(&federation.Rollout{RolloutContent: content}, 0)
+	p.nextID++
+}
+
+// passesRings reports whether a batch is subject to the rules for rollouts of edits.
+func (p *pass) passesRings(b *batch) bool {
+	return p.situation.gated && !b.kind.Urgent() && !b.takenBack && !p.outdated
+}
+
+// replacedBy returns the rollout in the first ring whose place a batch takes, because it edits one of its objects. ok is
+// false if there is none.
+func (p *pass) replacedBy(b *batch) (_ selection.Rollout, ok bool) {
+	if !p.passesRings(b) {
 		return selection.Rollout{}, false
 	}
 	for _, r := range p.rings.Rollouts {
-		if r.Ring <= 0 && p.replaces(b, r) || p.keepsBack(r, b.tenant, b.changes, 0) {
+		if r.Ring > 0 || p.running[r.ID].tenant != b.tenant || !slices.Contains(p.situation.replaceable, r.ID) {
+			continue
+		}
+		// An edit that changes nothing, as when a tool updates an annotation, restarts no soak.
+		edits, first := b.only(r.Changes), p.rings.Ring(0, p.sourceOf)
+		if len(edits) > 0 && p.snapshot(first, edits).Fingerprint() != p.compile(first).Fingerprint {
 			return r, true
 		}
 	}
 	return selection.Rollout{}, false
 }
 
-// replaces reports whether a batch takes the place of a rollout, because it has newer versions of all its changes.
-func (p *pass) replaces(b *batch, r selection.Rollout) bool {
-	for k := range r.Changes {
-		if _, ok := b.changes[k]; !ok {
-			return false
+// ahead returns the rollout that the edits of a batch have to follow: that of their tenant's earlier edits, or one that has
+// an earlier version of one of their objects. ok is false if there is none.
+func (p *pass) ahead(b *batch, rings selection.Rings) (id uint64, ok bool) {
+	if !p.passesRings(b) {
+		return 0, false
+	}
+	for _, r := range rings.Rollouts {
+		is := p.running[r.ID]
+		if is.tenant == b.tenant && !is.additive || selection.Overlap(b.changes, rings.Carried(r, p.sourceOf)) {
+			return r.ID, true
 		}
 	}
-	return slices.Contains(p.situation.replaceable, r.ID)
+	return 0, false
 }
 
-// begin returns the move of a batch: into the first ring, or to all rings at once if it needs no gates. ok is false if it waits.
-func (p *pass) begin(b *batch) (_ move, ok bool) {
-	m := move{rings: p.rings, batch: b}
-	content := &federation.RolloutContent{Tenant: b.tenant, Kind: b.kind, Changes: map[ledger.ObjectKey]federation.Version{}}
-	if ahead, ok := p.ahead(b); ok {
-		if !p.replaces(b, ahead) {
-			return m, false
-		}
-		m.rings, m.steps = p.rings.Without(ahead.ID), []federation.RolloutStep{{ID: ahead.ID, Step: federation.Replace}}
-		content.Restarts = p.running[ahead.ID].restarts + 1
+// besidesNewRoutes returns the changes of a batch that must not overtake earlier edits. New routes may, if they take no
+// requests from others. But they stay behind if one of those edits alters them: it may be their protection.
+func (p *pass) besidesNewRoutes(b *batch, rings selection.Rings) selection.Versions {
+	routes := maps.Clone(b.changes)
+	maps.DeleteFunc(routes, func(k ledger.ObjectKey, o *projector.Object) bool {
+		_, inRollout := rings.Carrying(k, p.sourceOf)
+		return inRollout || rings.Last.Of(k, p.sourceOf) != nil || kinds.All.Routes(o) == 0
+	})
+	if len(routes) == 0 {
+		return b.changes
 	}
+	edits := selection.Versions{}
+	for k, c := range p.changes {
+		if c.tenant == b.tenant {
+			edits[k] = c.version
+		}
+	}
+	altered := func(r effect.Route) bool {
+		_, isNew := routes[r.Source]
+		return isNew || effect.IsPattern(r.Counter)
+	}
+	for _, ring := range p.distinctRings(rings) {
+		with := p.snapshot(ring, routes)
+		if !effect.Of(p.compile(ring).Snapshot, with).Additive || slices.ContainsFunc(effect.Of(with, p.snapshot(ring, edits)).Routes, altered) {
+			return b.changes
+		}
+	}
+	return without(b.changes, routes)
+}
+
+// admit returns the reason why a batch with an effect cannot begin a rollout now, if there is one.
+func (p *pass) admit(b *batch, e effect.Effect, rings selection.Rings) Wait {
 	if b.kind.Urgent() {
-		m.rings, m.steps = p.rings.Superseded(b.changes), p.supersede(b.changes)
+		return Wait{}
 	}
-
-	var needsRings bool
-	content.Effect, needsRings = p.assess(b, m.rings)
-	if !needsRings {
-		m = p.everywhere(b.changes)
-		m.batch = b
-		return m, true
-	}
-	m.watchBytes = traffic.Watch{Effect: content.Effect}.Bytes()
-	if !b.kind.Urgent() && (!p.hasRoom(m) || p.repeats(b)) {
-		return m, false
-	}
-
-	if p.tooSmall = cmp.Or(p.tooSmall, p.shrinks(b)); b.tenant == federation.SettingsTenant && p.tooSmall != nil {
-		return m, false
-	}
-
-	keys := slices.SortedFunc(maps.Keys(b.changes), func(x, y ledger.ObjectKey) int { return compareChanges(x, y, b.changes) })
-	for _, k := range keys[min(federation.FitInRollout(keys), maxGateHeld):] {
-		delete(b.changes, k) // they follow in the tenant's next rollout
-	}
-	for k, o := range b.changes {
-		content.Changes[k] = federation.ExactVersionOf(o)
-		shared := kinds.All.Routes(cmp.Or(o, p.rings.Last.Of(k, p.sourceOf))) == 0 && p.compiler.c.Platform(k)
-		content.Whole = content.Whole || shared
-	}
-	m.rings = m.rings.With(selection.Rollout{ID: p.nextID, Changes: b.changes})
-	m.steps = append(m.steps, federation.RolloutStep{ID: p.nextID, Step: federation.Begin, Content: content, Ring: p.situation.rings[0].Name})
-	return m, true
-}
-
-// hasRoom reports whether the batch of a move may begin a rollout. Edges must be heard, and be able to watch its traffic.
-func (p *pass) hasRoom(m move) bool {
-	bytes := m.watchBytes
-	for _, r := range m.rings.Rollouts {
+	bytes := traffic.Watch{Effect: e}.Bytes()
+	for _, r := range rings.Rollouts {
+		// A tenant has one rollout of edits and one of new routes, so it cannot use up the room of others.
 		other := p.running[r.ID]
-		if other.paused && other.tenant == m.batch.tenant {
-			return false
+		if other.tenant == b.tenant && (other.paused || other.additive == e.Additive) {
+			return Wait{Reason: Queued, Rollout: r.ID}
 		}
 		bytes += other.watchBytes
 	}
-	return !p.situation.deaf && len(m.rings.Rollouts) < federation.MaxRollouts && bytes <= traffic.MaxWatchBytes
+	switch {
+	case p.situation.deaf:
+		return Wait{Reason: EdgesUnheard}
+	case len(rings.Rollouts) >= federation.MaxRollouts || bytes > traffic.MaxWatchBytes:
+		return Wait{Reason: NoRoom}
+	}
+	return Wait{}
 }
 
-// assess returns what a batch does to requests, in the first ring or else in the last. needsRings is false if it does nothing.
-// Without written rings, it is also false if the batch only adds routes that take no request from another.
-func (p *pass) assess(b *batch, rings selection.Rings) (e effect.Effect, needsRings bool) {
-	if !b.gated || p.outdated {
-		return e, b.gated
+// distinctRings returns the different selections that rings serve, from the last ring to the first.
+func (p *pass) distinctRings(rings selection.Rings) []selection.Selection {
+	var out []selection.Selection
+	for i := rings.Reached(); i >= 0; i-- {
+		out = append(out, rings.Ring(i, p.sourceOf))
 	}
-	mayAdd := !p.written && !p.noValidator && !b.suspect && b.tenant != federation.SettingsTenant
-	first := rings.Ring(0, p.sourceOf)
-	for i, s := range []selection.Selection{first, rings.Last} {
-		if i > 0 && s.Equal(first) {
-			break
-		}
-		before, after := p.compile(s), p.compile(s.With(b.changes, p.sourceOf))
-		if before.Fingerprint == after.Fingerprint {
+	return slices.CompactFunc(out, selection.Selection.Equal)
+}
+
+// assess returns what a batch does to requests, in the last ring if it does anything there. needsRings is false if it does
+// nothing in any ring. Without written rings, it is also false if the batch only adds routes that take no request from another.
+func (p *pass) assess(b *batch, rings selection.Rings) (e effect.Effect, needsRings bool) {
+	if p.outdated {
+		return e, true
+	}
+	if !p.situation.gated || b.takenBack {
+		return e, false
+	}
+	for _, ring := range p.distinctRings(rings) {
+		before, after := p.compile(ring).Snapshot, p.snapshot(ring, b.changes)
+		if before.Fingerprint() == after.Fingerprint() {
 			continue
 		}
-		if i == 0 {
-			before = p.compile(p.unmended(b, rings).Ring(0, p.sourceOf))
+		found := effect.Of(before, after)
+		if !found.Additive {
+			return found, true
 		}
-		e = effect.Of(before.Snapshot, after.Snapshot)
-		if !mayAdd || !e.Additive {
-			return e, true
-		}
-	}
-	return e, false
-}
-
-// unmended returns the rings without the rollouts that a batch mends. To later rings, a route that it brings back is not new.
-// Later rollouts of the batch's objects go too, because they would keep such a route away.
-func (p *pass) unmended(b *batch, rings selection.Rings) selection.Rings {
-	mended := false
-	for _, r := range rings.Rollouts {
-		buildsOnMended := mended && selection.Overlap(r.Changes, b.changes)
-		if buildsOnMended || p.follows(b.tenant, b.changes, r) && p.mends(b.changes, r) {
-			rings, mended = rings.Without(r.ID), true
+		if !e.Additive {
+			e = found
 		}
 	}
-	return rings
+	adds := e.Additive
+	return e, adds && (p.written || p.noValidator || b.onTrial || b.tenant == federation.SettingsTenant)
 }
 
 // shrinks returns a failed gate if new settings or a new build take away a listener, or most routes. No traffic would show
 // that, because requests to a closed port are not counted. When objects are deleted instead, the deletion has waited for
 // approval.
 func (p *pass) shrinks(b *batch) *rollout.Gate {
-	if b.tenant != federation.SettingsTenant || b.kind != rollout.Change {
+	if b.kind != rollout.Change {
 		return nil
 	}
 	listeners, routes := p.served.Listeners, p.served.Routes
@@ -667,30 +601,19 @@ func (p *pass) shrinks(b *batch) *rollout.Gate {
 	return &rollout.Gate{Name: rollout.Size, State: rollout.Failed, Detail: detail}
 }
 
-// repeats reports whether a batch only says again what a rollout under way says, as when a tool updates an annotation. It
-// then waits for the end of that rollout, and restarts no soak.
-func (p *pass) repeats(b *batch) bool {
-	overlaps := slices.ContainsFunc(p.rings.Rollouts, func(r selection.Rollout) bool { return selection.Overlap(r.Changes, b.changes) })
-	if !overlaps {
-		return false
-	}
-	first := p.rings.Ring(0, p.sourceOf)
-	return p.compile(first).Fingerprint == p.compile(first.With(b.changes, p.sourceOf)).Fingerprint
-}
-
-// compareChanges orders changes so that each part of them makes sense without the later ones: first what routes are built
+// sortChanges orders changes so that each part of them makes sense without the later ones: first what routes are built
 // on, then routes, and deletions last, because a new object may replace them.
-func compareChanges(a, b ledger.ObjectKey, changes selection.Versions) int {
-	rank := func(o *projector.Object) int {
+func sortChanges(changes selection.Versions) []ledger.ObjectKey {
+	ranks := map[ledger.ObjectKey]int{}
+	for k, o := range changes {
 		switch {
 		case o == nil:
-			return 2
+			ranks[k] = 2
 		case kinds.All.Routes(o) > 0:
-			return 1
+			ranks[k] = 1
 		}
-		return 0
 	}
-	return cmp.Or(rank(changes[a])-rank(changes[b]), a.Compare(b))
+	return slices.SortedFunc(maps.Keys(changes), func(a, b ledger.ObjectKey) int { return cmp.Or(ranks[a]-ranks[b], a.Compare(b)) })
 }
 
 // compileRings compiles the selection of each ring.

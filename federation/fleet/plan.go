@@ -10,6 +10,7 @@ import (
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/rollout"
 	"github.com/chancery-dev/chancery/federation/selection"
+	"github.com/chancery-dev/chancery/federation/traffic"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/kinds"
@@ -23,7 +24,10 @@ type situation struct {
 	replaceable []uint64
 	cleared     []uint64 // those that wait at most for a person or for data
 	deaf, gated bool
-	// patience is how long a change waits for another that takes over its requests. overdue has those that have waited so long.
+	// approvalRings is the number of rings up to the last one that needs an approval.
+	approvalRings int
+	paused        []string // the tenants whose next rollout begins paused
+	// patience is how long a change waits for those of others. overdue has those that have waited so long.
 	patience time.Duration
 	overdue  selection.Versions
 }
@@ -34,8 +38,25 @@ func (s situation) equal(o situation) bool {
 	return sameRollouts && sameRings && maps.Equal(s.overdue, o.overdue)
 }
 
+// describe returns what a pass needs to know of a rollout that is in the ring with an index.
+func (s situation) describe(r *federation.Rollout, ring int) running {
+	approvedRings := max(ring, 0)
+	if r.Promoted {
+		approvedRings++
+	}
+	return running{
+		lane:       lane{tenant: r.Tenant, kind: r.Kind},
+		restarts:   r.Restarts,
+		additive:   r.Effect.Additive,
+		removes:    r.Effect.MayRemove(),
+		paused:     r.State == federation.Paused || slices.Contains(s.paused, r.Tenant),
+		unapproved: approvedRings < s.approvalRings && !r.Full && !r.Kind.Urgent(),
+		watchBytes: traffic.Watch{Effect: r.Effect}.Bytes(),
+	}
+}
+
 // maxRestarts is how often in a row newer versions may replace a rollout that is still soaking in the first ring. The next
-// ones follow behind it, so that a tenant that changes something all the time still gets somewhere.
+// ones wait for its end, so that a tenant that changes something all the time still gets somewhere.
 const maxRestarts = 3
 
 // handOverPatience is how long a change waits for another that takes over its requests, besides the soaks of all rings.
@@ -46,10 +67,14 @@ func (c *Core) situation() situation {
 	for _, ring := range c.gates.rings() {
 		s.rings = append(s.rings, projector.RingTarget{Name: ring.Name, Selector: ring.Selector()})
 		s.patience += ring.Soak
+		if ring.Approval {
+			s.approvalRings = len(s.rings)
+		}
 	}
-	for k, w := range c.gapped {
-		if c.now.Sub(w.since) >= s.patience {
-			s.overdue[k] = w.version
+	s.paused = slices.Sorted(maps.Keys(c.decided().Paused))
+	for k, d := range c.delayed {
+		if !c.now.Before(d.until) {
+			s.overdue[k] = d.version
 		}
 	}
 	for _, r := range c.decided().UnderWay() {
@@ -84,8 +109,7 @@ func (c *Core) beginPass() error {
 	}
 	p := &pass{
 		compiler: c.compiler, basis: c.Basis(c.cfg.Settings), wanted: c.wanted(), held: c.heldVersions(), reportsOnly: !moves,
-		source: selection.Versions{}, drift: selection.Selection{}, result: result{waits: map[ledger.ObjectKey]string{}},
-		checked: map[projector.Fingerprint]bool{},
+		source: selection.Versions{}, drift: selection.Selection{}, waits: map[ledger.ObjectKey]Wait{}, delayed: selection.Versions{},
 	}
 	if moves && c.last() != nil && !f.LossOpen() {
 		rings, err := c.rings()
@@ -94,14 +118,15 @@ func (c *Core) beginPass() error {
 		}
 		p.rings, p.situation = rings, c.situation()
 		c.crashes.mark(f, rings.Last, c.now)
-		searched := c.updateSearches(p)
+		searched := c.updateSearch(p)
 		if !c.dirty && !c.replan && !searched && p.situation.equal(c.planned) {
 			return nil
 		}
 		c.planned, c.replan = p.situation, false
 		if !c.plan(p) && !c.dirty {
 			c.noteWaits(p)
-			c.skipTrials()
+			c.skipTrial()
+			c.endBisection()
 			return nil
 		}
 	} else {
@@ -125,6 +150,11 @@ func (c *Core) copyInputs(p *pass) {
 		p.basis.continues = true
 		involved = append(involved, last.good, last.selection)
 	}
+	if rings := c.decided().Target.Rings; len(rings) == 0 && p.last != nil {
+		p.first = p.last.Compiled
+	} else if len(rings) > 0 && c.known[rings[0].Revision] != nil {
+		p.first = c.known[rings[0].Revision].Compiled
+	}
 	for _, r := range p.rings.Rollouts {
 		involved = append(involved, r.Changes)
 	}
@@ -141,25 +171,17 @@ func (c *Core) plan(p *pass) bool {
 	p.written, p.nextID, p.outdated = c.gates.written, f.Begun+1, c.Outdated()
 	p.noValidator = c.store.noResult
 	p.served, p.running = f.Revision(f.Target.Revision).RevisionData, map[uint64]running{}
-	for _, r := range f.UnderWay() {
-		p.running[r.ID] = running{
-			tenant: r.Tenant, restarts: r.Restarts, removes: r.Effect.MayRemove(),
-			paused: r.State == federation.Paused, watchBytes: r.Watch().Bytes(),
-			rollback: r.Kind.Urgent() && f.Hold(r.Tenant) != nil,
-			stuck:    slices.ContainsFunc(slices.Collect(maps.Keys(r.Changes)), c.stuck),
-		}
+	for _, r := range p.rings.Rollouts {
+		p.running[r.ID] = p.situation.describe(f.Rollout(r.ID), r.Ring)
 	}
 	if p.outdated {
 		c.planBuild(p)
+	} else {
+		c.planChanges(p)
 	}
-	if c.doubt == nil || len(c.doubt.rollouts) == 0 {
-		if !p.outdated {
-			c.planChanges(p)
-		}
-		c.planAdvances(p)
-	}
-	moves := len(p.atOnce)+len(p.begins)+len(p.advances)+len(p.steps) > 0
-	return moves || c.doubt != nil || c.ringsDiffer(p) || !slices.Equal(c.underWay, rolloutIDs(p.rings))
+	c.planAdvances(p)
+	moves := p.build != nil || len(p.fastLane)+len(p.batches())+len(p.advances)+len(p.steps)+len(c.evicted) > 0
+	return moves || c.ringsDiffer(p) || !slices.Equal(c.underWay, rolloutIDs(p.rings))
 }
 
 func rolloutIDs(rings selection.Rings) (ids []uint64) {
@@ -178,17 +200,18 @@ func (c *Core) ringsDiffer(p *pass) bool {
 
 // planAdvances adds the rollouts that may go on. One whose ring has been removed begins again in the first.
 func (c *Core) planAdvances(p *pass) {
+	p.advances = map[uint64]advance{}
 	for _, r := range p.rings.Rollouts {
 		recorded := c.decided().Rollout(r.ID)
 		ready := slices.Contains(p.situation.open, r.ID) || r.Ring < 0 && recorded.State == federation.Running
 		if !ready || p.situation.deaf && !recorded.Kind.Urgent() {
 			continue
 		}
-		a := advance{id: r.ID, to: r.Ring + 1, gates: c.gates.of(r.ID)}
+		a := advance{to: r.Ring + 1, gates: c.gates.of(r.ID)}
 		if recorded.Kind == rollout.Emergency {
 			a.to = len(p.situation.rings)
 		}
-		p.advances = append(p.advances, a)
+		p.advances[r.ID] = a
 	}
 }
 
@@ -197,17 +220,17 @@ func (c *Core) planBuild(p *pass) {
 	f := c.decided()
 	for _, r := range f.UnderWay() {
 		if revision := f.Revision(r.Revision); r.Tenant != federation.SettingsTenant || revision == nil || revision.Build != c.cfg.Build {
-			p.apply(p.rings.Without(r.ID), federation.RolloutStep{ID: r.ID, Step: federation.Replace})
+			p.end(r.ID)
 		}
 	}
 	if len(p.rings.Rollouts) == 0 && c.Stopped() == nil && !p.situation.deaf {
 		settings := selection.Versions{federation.SettingsKey: c.Source(federation.SettingsKey)}
 		_, kind := c.classify(federation.SettingsKey)
-		p.begins = []*batch{{tenant: federation.SettingsTenant, kind: kind, changes: settings, gated: true}}
+		p.build = &batch{lane: lane{tenant: federation.SettingsTenant, kind: kind}, changes: settings}
 	}
 }
 
-// planChanges adds the changes that no ring has yet, unless they are in doubt, and those that were taken back.
+// planChanges adds the wanted versions that some ring lacks, with the reasons to wait that need no compile.
 func (c *Core) planChanges(p *pass) {
 	maps.DeleteFunc(c.failed, func(k ledger.ObjectKey, o *projector.Object) bool {
 		return !selection.Same(o, p.wanted.Of(k, c.Source))
@@ -215,66 +238,51 @@ func (c *Core) planChanges(p *pass) {
 	maps.DeleteFunc(c.overruled, func(k ledger.ObjectKey, o *projector.Object) bool {
 		return !selection.Same(o, c.Source(k)) || selection.Same(o, p.rings.Last.Of(k, c.Source))
 	})
-	p.atOnce, p.onTrial, p.edits = selection.Versions{}, selection.Versions{}, map[ledger.ObjectKey]bool{}
-	p.withdrawn, p.halted = len(c.withdrawn) > 0, c.halted()
-	suspects, needed := c.suspects(), sync.OnceValue(func() map[ledger.ObjectKey]bool { return referredTo(p.rings) })
-	type lane struct {
-		tenant string
-		kind   rollout.Kind
-		gated  bool
-	}
-	lanes := map[lane]*batch{}
-	batchOf := func(l lane) *batch {
-		if lanes[l] == nil {
-			lanes[l] = &batch{tenant: l.tenant, kind: l.kind, changes: selection.Versions{}, gated: l.gated}
-			p.begins = append(p.begins, lanes[l])
-		}
-		return lanes[l]
-	}
+	p.fastLane, p.changes = selection.Versions{}, map[ledger.ObjectKey]change{}
+	p.withdrawn, p.halted, p.stuck = len(c.withdrawn) > 0, c.halted(), c.search.Stuck()
+	searched, furthest := c.search.Tenants(), p.rings.Furthest(c.Source)
+	needed := sync.OnceValue(func() map[ledger.ObjectKey]bool { return referredTo(p.rings) })
 
-	for _, k := range selection.Differences(p.wanted, p.rings.Furthest(c.Source), c.Source) {
+	keys := slices.Concat(selection.Differences(p.wanted, furthest, c.Source), selection.Differences(p.wanted, p.rings.Last, c.Source))
+	for _, k := range keys {
+		if _, planned := p.changes[k]; planned {
+			continue
+		}
 		version := p.wanted.Of(k, c.Source)
 		_, held := p.wanted[k]
-		if selection.Same(version, p.rings.Last.Of(k, c.Source)) { // the change in its rollout was taken back
-			if version == nil && !held { // another tenant may be about to take over its path
-				batchOf(lane{tenant: c.tenantOf(k), kind: rollout.Emergency}).changes[k] = nil
+		if selection.Same(version, p.rings.Last.Of(k, c.Source)) {
+			// The change in its rollout was taken back. If that had created a route, an heir may be about to take it over.
+			if version == nil && !held {
+				p.changes[k] = change{lane: lane{tenant: c.tenantOf(k), kind: rollout.Change, takenBack: true}}
 			} else {
-				p.atOnce[k] = version
+				p.fastLane[k] = version
 			}
 			continue
 		}
-		if c.doubt != nil {
-			continue
-		}
 		tenant, kind := c.classify(k)
+		p.changes[k] = change{lane: lane{tenant: tenant, kind: kind}, version: version, edit: !held && kind == rollout.Change, onTrial: c.search.OnTrial(k)}
+		if selection.Same(version, furthest.Of(k, c.Source)) {
+			continue // a rollout has it
+		}
 		fast := c.fastLane(k, version)
-		if c.awaitsMore(k) && !fast && !held {
-			continue
+		_, departed := p.basis.departed[k]
+		switch why := c.failureOf(k, p.changes[k]); {
+		case why != 0:
+			p.waits[k] = Wait{Reason: why}
+		case searched[tenant] && !fast && !kind.Urgent() && !c.search.OnTrial(k):
+			// They would share the tenant's rollout with the trial, and so its verdict.
+			p.waits[k] = Wait{Reason: BehindSuspects}
+		case c.awaitsMore(k) && !fast && !held:
+			p.waits[k] = Wait{Reason: MoreEvents}
+		case version == nil && kinds.All.Of(k).OnDemand && !departed && needed()[k]:
+			p.waits[k] = Wait{Reason: StillReferred}
+		case fast:
+			p.fastLane[k] = version
 		}
-		if why := suspects.whyWait(k, version, tenant, kind, fast); why != "" {
-			p.waits[k] = why
-			p.suspended = append(p.suspended, k)
-			continue
-		}
-		if _, departed := p.basis.departed[k]; version == nil && kinds.All.Of(k).OnDemand && !departed && needed()[k] {
-			p.waits[k] = "a version that some ring still serves refers to it"
-			continue
-		}
-		if suspects.onTrial(k) {
-			p.onTrial[k] = version
-		}
-		if fast {
-			p.atOnce[k] = version
-			continue
-		}
-		b := batchOf(lane{tenant, kind, p.situation.gated})
-		b.changes[k] = version
-		b.rollback = kind.Urgent()
-		b.suspect = b.suspect || suspects.onTrial(k)
-		b.stuck = b.stuck || suspects.stuck(k)
-		p.edits[k] = !held && kind == rollout.Change
 	}
-	slices.SortStableFunc(p.begins, func(a, b *batch) int { return cmp.Compare(urgency(b.kind), urgency(a.kind)) })
+	for k := range p.fastLane {
+		delete(p.changes, k)
+	}
 }
 
 // halted returns, by tenant, the source's versions that are held because their rollout was halted.
@@ -291,10 +299,6 @@ func (c *Core) halted() map[string]selection.Versions {
 		out[tenant][k] = c.Source(k)
 	}
 	return out
-}
-
-func urgency(k rollout.Kind) int {
-	return slices.Index([]rollout.Kind{rollout.Change, rollout.Overruled, rollout.Rollback, rollout.Emergency}, k)
 }
 
 // referredTo returns the objects that are referred to by versions which rings serve in place of the source.
@@ -322,7 +326,8 @@ func (c *Core) fastLane(k ledger.ObjectKey, version *projector.Object) bool {
 	if k == federation.SettingsKey {
 		return false
 	}
-	if hold := c.holdOn(k); hold != nil && hold.Gate == rollout.Watch {
+	// A gate holds a version that the last ring has if it crashes Envoys there, or is idle and failed when it came into service.
+	if hold := c.holdOn(k); hold != nil && (hold.Gate == rollout.Watch || hold.Gate != "" && version == nil) {
 		return true
 	}
 	if c.store.noResult && !kinds.All.Of(k).Current {
@@ -396,11 +401,18 @@ func (c *Core) isRollback(hold *federation.ActiveHold, k ledger.ObjectKey) bool 
 	return false
 }
 
-// tenantOf returns the name of the tenant of an object. A namespace of each cluster is a tenant of its own, unless it is shared.
+// tenantOf returns the name of the tenant of a key.
 func (c *Core) tenantOf(k ledger.ObjectKey) string {
-	settings := c.cfg.Settings
 	if s := c.state.Settings; s != nil {
-		settings = s.Compile
+		return tenantOf(&s.Compile, k)
+	}
+	return tenantOf(&c.cfg.Settings, k)
+}
+
+// tenantOf returns the name of the tenant of a key. A namespace of each cluster is a tenant of its own, unless it is shared.
+func tenantOf(settings *projector.Settings, k ledger.ObjectKey) string {
+	if k == federation.SettingsKey {
+		return federation.SettingsTenant
 	}
 	name := cmp.Or(routing.Tenants(settings.Tenants).Of(k.Namespace), "_")
 	if settings.Shares(k.Cluster, k.Namespace) {

@@ -1,7 +1,6 @@
 package fleet
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 
@@ -38,10 +37,8 @@ type Whereabouts struct {
 	Rollout uint64
 	// Older is the version that Revision has in its place, or nil.
 	Older *projector.Object
-	// Why says what it waits for. It is "" if it is served.
-	Why string
-	// Blocked means that it waits for something else than its own rollout or that of its tenant.
-	Blocked bool
+	// Wait says what it waits for. It is zero if it is served.
+	Wait Wait
 }
 
 // Where returns how far the wanted version of an object has come. The absence of an object is a version too.
@@ -98,7 +95,7 @@ func (c *Core) locateAll() *Progress {
 	p.others = Whereabouts{Served: served != nil && last != nil, Revision: f.LastServed}
 	p.others.Good = p.others.Served && good != nil
 	if !p.others.Served {
-		p.others.Why = c.whyUnproved(f)
+		p.others.Wait = c.waitOfLastRing(f)
 	}
 	if !p.others.Good {
 		for o := range c.Objects.AllServed() {
@@ -127,7 +124,7 @@ func (c *Core) locateAll() *Progress {
 		}
 	}
 	if stopped := c.Stopped(); stopped != nil {
-		p.pending[federation.SettingsKey] = Whereabouts{Revision: f.LastServed, Rollout: stopped.Rollout, Why: "they are stopped: " + stopped.Message}
+		p.pending[federation.SettingsKey] = Whereabouts{Revision: f.LastServed, Rollout: stopped.Rollout, Wait: Wait{Reason: Stopped, On: stopped.Message}}
 	}
 	return p
 }
@@ -140,7 +137,7 @@ func (c *Core) locate(k ledger.ObjectKey, version *projector.Object, rings selec
 		compiled := r != nil && (k != federation.SettingsKey || r.Fingerprint == f.Revision(revision).Fingerprint)
 		return compiled && selection.Same(r.selection.Of(k, c.Source), version)
 	}
-	carrier, inRollout := rings.Newest(k)
+	carrier, inRollout := rings.Listing(k)
 	w := Whereabouts{Revision: f.LastServed, Rollout: carrier.ID}
 	_, withdrawn := c.withdrawn[k]
 	if has(f.Target.Revision) && has(f.LastServed) && !inRollout && !withdrawn {
@@ -154,30 +151,47 @@ func (c *Core) locate(k ledger.ObjectKey, version *projector.Object, rings selec
 		for _, ring := range f.Target.Rings[:f.Target.RingNamed(f.Rollout(carrier.ID).Wave().Ring)+1] {
 			w.Rings = append(w.Rings, ring.Name)
 		}
-	} else if !has(f.Target.Revision) {
-		tenant, _ := c.classify(k)
-		for _, r := range f.UnderWay() {
-			if r.Tenant == tenant {
-				w.Rollout = r.ID
-			}
-		}
 	}
 
-	switch r := f.Rollout(w.Rollout); {
-	case c.waits[k] != "":
-		w.Why, w.Blocked = c.waits[k], true
+	w.Wait = c.waits[k]
+	switch {
 	case len(w.Rings) > 0:
-		w.Why = fmt.Sprintf("rollout %d is %s in ring %s; see chancery rollout status %[1]d", r.ID, r.State, r.Wave().Ring)
-	case has(f.Target.Revision):
-		w.Why = c.whyUnproved(f)
-	case r != nil:
-		w.Why = fmt.Sprintf("it follows rollout %d, which is %s in ring %s; see chancery rollout status %[1]d", r.ID, r.State, r.Wave().Ring)
-	case c.Outdated():
-		w.Why = "what this version of Chancery compiles has not reached all edges yet; see chancery get rollouts"
+		w.Wait = Wait{Reason: InRollout, Rollout: carrier.ID}
+	case w.Wait.Reason != 0:
+		w.Wait.Until = c.delayed[k].until
+	case has(f.Target.Revision) && !inRollout:
+		w.Wait = c.waitOfLastRing(f)
 	default:
-		w.Why = "it is not rolled out yet; see chancery status"
+		w.Wait = c.waitOfFleet(f)
+	}
+	if w.Wait.Rollout != 0 {
+		r := f.Rollout(w.Wait.Rollout)
+		if r == nil || !r.Ended.IsZero() {
+			w.Wait = c.waitOfFleet(f) // the next pass is due
+			return w
+		}
+		w.Rollout, w.Wait.State, w.Wait.Ring = r.ID, r.State, r.Wave().Ring
 	}
 	return w
+}
+
+// waitOfFleet returns the reason why no pass has dealt with a change.
+func (c *Core) waitOfFleet(f *federation.FleetState) Wait {
+	switch {
+	case f.LossOpen():
+		return Wait{Reason: LedgerLoss}
+	case f.Pinned() != nil:
+		return Wait{Reason: Pinned, Revision: f.Pinned().Revision}
+	case c.Outdated():
+		return Wait{Reason: NewBuild}
+	case !c.leads:
+		return Wait{Reason: OtherReplica}
+	case c.bisection.underWay():
+		return Wait{Reason: Bisecting}
+	case f.Newest() == nil && c.Synced(c.Objects) == 0:
+		return Wait{Reason: FirstList}
+	}
+	return Wait{Reason: Compiling}
 }
 
 // noteWithdrawn notes the changes that rollouts have just lost without completing.
@@ -211,14 +225,14 @@ func (c *Core) forgetWithdrawn() {
 	}
 }
 
-// whyUnproved says why the last ring's revision does not count as served.
-func (c *Core) whyUnproved(f *federation.FleetState) string {
+// waitOfLastRing returns the reason why the last ring's revision does not count as served.
+func (c *Core) waitOfLastRing(f *federation.FleetState) Wait {
 	r := f.Revision(f.Target.Revision)
 	switch {
 	case r == nil:
-		return "it is not rolled out yet; see chancery status"
+		return c.waitOfFleet(f)
 	case r.Nacked != nil:
-		return fmt.Sprintf("an Envoy refused r%d: %s; see chancery get edges", r.Revision, r.Nacked.Message)
+		return Wait{Reason: EdgesRefuse, Revision: r.Revision, On: r.Nacked.Message}
 	}
-	return fmt.Sprintf("not every Envoy has proved that it serves r%d; see chancery get edges", r.Revision)
+	return Wait{Reason: Unproved, Revision: r.Revision}
 }

@@ -25,49 +25,41 @@ func (c *Core) finishPass() {
 		return
 	}
 	c.noteWaits(p)
-	c.withheld = p.withheld
-	maps.Copy(c.uncovered, p.uncovered)
 	idle := len(p.moved)+len(p.steps) == 0
-	if idle && c.doubt == nil && c.refusedLately(p) {
+	if idle && c.refusedLately(p) {
 		c.endPass() // no search could end what the Envoys would do again
 		return
 	}
-	if c.doubt == nil && !c.changesTarget(p) && c.store.has(f.Target.Fingerprint) {
+	if !c.changesTarget(p) && c.store.has(f.Target.Fingerprint) {
 		c.absorb(p)
 		c.endPass()
 	}
 }
 
+// noteWaits keeps the waits of a pass, and starts their time limits. A limit holds until the version has reached the last ring.
 func (c *Core) noteWaits(p *pass) {
-	c.waits, c.progress = p.waits, nil
-	moved := slices.Clone(p.moved)
-	for _, a := range p.advanced {
-		moved = slices.AppendSeq(moved, maps.Keys(c.changes[a.id]))
-	}
-	for k, version := range p.gapped {
-		if w, ok := c.gapped[k]; !ok || !selection.Same(w.version, version) {
-			c.gapped[k] = gapWait{version: version, since: c.now}
-		}
-	}
-	for _, k := range moved {
-		if _, overdue := p.situation.overdue[k]; !overdue { // else it does not wait again at the next ring
-			delete(c.gapped, k)
-		}
-	}
-	maps.DeleteFunc(c.gapped, func(k ledger.ObjectKey, _ gapWait) bool {
-		_, underWay := p.rings.Newest(k)
-		return !underWay && selection.Same(p.rings.Last.Of(k, c.Source), p.wanted.Of(k, c.Source))
+	maps.DeleteFunc(c.delayed, func(k ledger.ObjectKey, d delay) bool {
+		_, underWay := p.rings.Carrying(k, c.Source)
+		arrived := !underWay && selection.Same(d.version, p.rings.Last.Of(k, c.Source))
+		return arrived || !selection.Same(d.version, p.wanted.Of(k, c.Source))
 	})
+	for k, version := range p.delayed {
+		if _, started := c.delayed[k]; !started {
+			c.delayed[k] = delay{version: version, until: c.now.Add(p.situation.patience)}
+		}
+	}
+	c.waits, c.progress = p.waits, nil
 }
 
 // endPass ends a pass that was carried out, or that has nothing to record.
 func (c *Core) endPass() {
 	p := c.pass
-	c.pass, c.underWay = nil, rolloutIDs(p.rings)
+	c.pass, c.underWay, c.evicted = nil, rolloutIDs(p.rings), nil
+	c.endBisection()
 	if len(p.moved)+len(p.steps) > 0 {
 		c.replan = true // other changes may have waited for these
 	} else {
-		c.skipTrials()
+		c.skipTrial()
 	}
 }
 

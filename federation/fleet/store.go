@@ -115,8 +115,7 @@ func (c *Core) validate() {
 		return
 	}
 	p.validated = true
-	c.settleDoubt()
-	if c.pass != nil && !c.changesTarget(p) {
+	if !c.changesTarget(p) {
 		c.absorb(p)
 		c.endPass()
 	}
@@ -132,15 +131,8 @@ func (c *Core) skipsRingsUnvalidated(p *pass) bool {
 	return last.Fingerprint != c.decided().Target.Fingerprint && c.store.validations[last.Fingerprint].NoResult
 }
 
-// accepted reports whether a snapshot of the pass is stored and needs no validation. While a refusal is not explained, all
-// are validated anew, because the validator may have changed.
+// accepted reports whether a snapshot of the pass is stored and needs no validation.
 func (c *Core) accepted(fp projector.Fingerprint) bool {
-	if c.pass.checked[fp] {
-		return true
-	}
-	if c.doubt != nil {
-		return false
-	}
 	f := c.decided()
 	for _, n := range f.Target.Revisions() {
 		if r := f.Revision(n); r != nil && r.Fingerprint == fp && r.Validation != nil {
@@ -179,7 +171,7 @@ func (c *Core) takeSaved(saved Saved) {
 		if len(s.validations) >= maxRemembered {
 			maps.DeleteFunc(s.validations, func(fp projector.Fingerprint, _ federation.Validation) bool { return !c.pass.has(fp) })
 		}
-		s.validations[saved.Fingerprint], c.pass.checked[saved.Fingerprint] = v, true
+		s.validations[saved.Fingerprint] = v
 	default:
 		c.log(slog.LevelWarn, "an Envoy refused a revision", short, slog.String("message", v.Message))
 		delete(s.validations, saved.Fingerprint)

@@ -112,12 +112,17 @@ func (tt validator) Validate(_ context.Context, s *projector.Snapshot) (*fleet.R
 }
 
 func (tt validator) Culprits(ctx context.Context, n int, build func([]int) (*projector.Snapshot, error)) ([]int, error) {
+	return culprits(ctx, tt, n, build)
+}
+
+// culprits is the real search, with the answers of any validator.
+func culprits(ctx context.Context, v hub.Validator, n int, build func([]int) (*projector.Snapshot, error)) ([]int, error) {
 	return validate.Bisect(n, func(included []int) (bool, error) {
 		s, err := build(included)
 		if err != nil {
 			return false, err
 		}
-		r, err := tt.Validate(ctx, s)
+		r, err := v.Validate(ctx, s)
 		return r != nil, err
 	})
 }

@@ -196,7 +196,7 @@ func TestNobodyWaitsForASearch(t *testing.T) {
 	}
 }
 
-// TestAChangeThatIsRefusedWithManyOthers is served before the culprit among those is searched.
+// TestAChangeThatIsRefusedWithManyOthers is served as soon as the culprit among those is found.
 func TestAChangeThatIsRefusedWithManyOthers(t *testing.T) {
 	w := newWorld(t)
 	h, stop := w.start("a", validator{hates: "/poison/"})
@@ -275,8 +275,8 @@ func (v pairValidator) Validate(ctx context.Context, s *projector.Snapshot) (*fl
 	return &fleet.Refusal{Message: "no " + v[0] + " with " + v[1]}, nil
 }
 
-func (v pairValidator) Culprits(context.Context, int, func([]int) (*projector.Snapshot, error)) ([]int, error) {
-	return nil, nil
+func (v pairValidator) Culprits(ctx context.Context, n int, build func([]int) (*projector.Snapshot, error)) ([]int, error) {
+	return culprits(ctx, v, n, build)
 }
 
 // TestABrokenEnvoyHoldsUpNobody: one of two Envoys restarts and refuses what both served, as if another
@@ -326,6 +326,10 @@ func (v bindValidator) Validate(_ context.Context, s *projector.Snapshot) (refus
 		}
 	}
 	return refusal, nil
+}
+
+func (v bindValidator) Culprits(ctx context.Context, n int, build func([]int) (*projector.Snapshot, error)) ([]int, error) {
+	return culprits(ctx, v, n, build)
 }
 
 // TestRefusedSettingsHoldUpNobody: changes are served with the settings of before, no object is blamed, and

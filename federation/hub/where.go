@@ -104,11 +104,11 @@ func (l Locator) Where(k ledger.ObjectKey) projector.ObjectStatus {
 	case l.Stored:
 		s.Delivery = "" // the progress of the rings is not known
 	case !w.Served && l.stopped(k):
-		s.Delivery, s.Why = projector.DeliveryHeld, w.Why
+		s.Delivery, s.Why = projector.DeliveryHeld, w.Wait.String()
 	case !w.Served && l.Lost != nil:
-		s.Why = "it waits for approval, because the ledger lost decisions; see chancery status"
+		s.Why = fleet.Wait{Reason: fleet.LedgerLoss}.String()
 	case !w.Served:
-		s.Why = w.Why
+		s.Why = w.Wait.String()
 	case o != nil && l.needsAnother(o):
 		s.Why = needsAnotherChange
 	default:
@@ -134,7 +134,7 @@ func hasOwnOutcomes(s projector.ObjectStatus) bool {
 // prove sets Proved and Unproved. An error in one listener of a Gateway says nothing about the others, and the outcomes
 // of an object change with other objects. So it compares each outcome with that in the revision that is served.
 func (l Locator) prove(s *projector.ObjectStatus, w fleet.Whereabouts) {
-	why := w.Why
+	why := w.Wait.String()
 	if w.Served {
 		why = l.unheard(s.Object.Cluster, w.Revision)
 	}
@@ -185,7 +185,7 @@ func (l Locator) whereabouts(k ledger.ObjectKey) fleet.Whereabouts {
 		return w
 	}
 	if !multicluster.InForce(l.State.Settings.Compile, o) {
-		return fleet.Whereabouts{Why: "its settings are not recorded yet"}
+		return fleet.Whereabouts{Wait: fleet.Wait{Reason: fleet.Unrecorded}}
 	}
 	for other := range l.Each() {
 		if !multicluster.Concerns(k, other.Fleet.Name) || other.Fleet.TargetPosition == 0 {
@@ -193,7 +193,7 @@ func (l Locator) whereabouts(k ledger.ObjectKey) fleet.Whereabouts {
 		}
 		settings := progressOf(other.View).Settings()
 		if !settings.Served {
-			settings.Why = fmt.Sprintf("fleet %s does not serve its settings yet: %s", other.Fleet.Name, settings.Why)
+			settings.Wait.SettingsOf = other.Fleet.Name
 			return settings
 		}
 		w.Good = w.Good && settings.Good

@@ -37,7 +37,7 @@ func TestWaves(t *testing.T) {
 	r.restart()
 	r.expect(5, "/one/", 2)
 	r.expect(10, "/one/", 6)
-	r.expect(0, "/two/", 2)
+	r.expect(0, "/two/", 1)
 	r.expect(30, "/two/", 6)
 	if f := r.fleet(); len(f.Rollouts) != 2 || f.Promoted != f.Target.Generation {
 		t.Errorf("generation %d of %d is promoted\n%s", f.Promoted, f.Target.Generation, r)
@@ -135,8 +135,9 @@ func TestARollbackGoesFirstAndAlone(t *testing.T) {
 func TestAVersionThatNoGateSawIsNotTheLastGoodOne(t *testing.T) {
 	r := newRings(t, 6, twoRings)
 	r.route("shop/cart", "/cart/")
-	r.run(30)
 	r.route("shop/pay", "/pay/")
+	r.run(30)
+	r.route("shop/pay", "/pay/", `,"timeout_ms":5000`) // the next edits wait for this one
 	for _, more := range []string{"", `,"timeout_ms":"invalid"`} {
 		r.run(2)
 		r.route("shop/cart", errs, more)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,6 +17,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/fleet"
 	"github.com/chancery-dev/chancery/federation/install"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector/multicluster"
@@ -147,6 +149,13 @@ func (s *scenario) play(d *datadriven.TestData) string {
 		}
 	}
 	s.step(install.Input{})
+	// Time stands still while the hub compiles, so by now it has a better reason for everything that waits.
+	progress := s.progress()
+	for _, k := range progress.Pending() {
+		if w := progress.Where(k); !w.Served && (w.Wait.String() == "" || w.Wait.Reason == fleet.Compiling) {
+			s.t.Errorf("%s: %s waits without a reason: %+v", d.Pos, nameOf(k), w)
+		}
+	}
 	out := s.out.String() + s.table(s.only) + s.notices()
 	s.out.Reset()
 	s.only = ""
@@ -166,6 +175,11 @@ func (s *scenario) do(l *line) {
 	switch l.verb {
 	case "given":
 		s.given(l)
+	case "why":
+		for len(l.words) > 0 {
+			k := l.parseKey(l.word())
+			fmt.Fprintf(&s.out, "%s: %s\n", nameOf(k), cmp.Or(timePattern.ReplaceAllString(s.progress().Where(k).Wait.String(), "TIME"), "served"))
+		}
 	case "only":
 		s.only = l.word()
 	case "settings":
@@ -199,6 +213,8 @@ func (s *scenario) do(l *line) {
 		s.command(l)
 	}
 }
+
+var timePattern = regexp.MustCompile(`[\d-]{10}T[\d:]{8}Z`)
 
 // settled is the number of seconds after which a change is no longer recent.
 const settled = 180

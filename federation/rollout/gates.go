@@ -145,7 +145,7 @@ func (w Wave) Judge() Gates {
 		return gates
 	}
 	for i, g := range gates {
-		if g.State == Waiting && (g.Name != Served || len(w.Edges) == 0) {
+		if g.State == Waiting && (g.Name != Served || g.NoData) {
 			gates[i].State = Skipped
 		}
 	}
@@ -185,9 +185,17 @@ func (w Wave) served() Gate {
 	if len(w.Edges) == 0 {
 		return w.noData(Served, "the ring has no edge", w.Age)
 	}
+	counted := slices.DeleteFunc(slices.Clone(w.Edges), func(e Edge) bool { return e.Behind && !w.serves(e) })
+	if len(counted) == 0 {
+		g := w.noData(Served, "the ring's edges fail without this change too", w.Age)
+		if !w.Kind.Urgent() && slices.ContainsFunc(w.Edges, func(e Edge) bool { return !e.Broken }) {
+			g.State = Waiting // the cause may be another team's change, which is about to be taken back
+		}
+		return g
+	}
 	served, refused, late := 0, 0, 0
 	why, refusal := "", ""
-	for _, e := range w.Edges {
+	for _, e := range counted {
 		switch {
 		case w.serves(e):
 			served++
@@ -199,16 +207,14 @@ func (w Wave) served() Gate {
 			why = cmp.Or(why, "; "+e.Name+" does not answer for it")
 		}
 	}
-	need := (len(w.Edges)*w.Policy.Quorum + 99) / 100
+	need := (len(counted)*w.Policy.Quorum + 99) / 100
 	if w.Policy.Quorum == 0 {
-		need = len(w.Edges) - refused
+		need = max(1, len(counted)-refused)
 	}
-	g := until(Served, served >= need, fmt.Sprintf("by %d/%d edges%s", served, len(w.Edges), why))
+	g := until(Served, served >= need, fmt.Sprintf("by %d/%d edges%s", served, len(counted), why))
 	switch {
-	case need == 0:
-		g.State = Skipped
 	case g.State == Passed:
-	case len(w.Edges)-refused-late < need:
+	case len(counted)-refused-late < need:
 		if w.othersAreWell(refused > 0) {
 			g.State, g.Doubtful, g.Refusal = Failed, true, refusal
 		}
@@ -222,7 +228,8 @@ func (w Wave) served() Gate {
 // all of them have. But while earlier rings serve, the target is not refused as a whole, and only this gate can act on a
 // refusal.
 func (w Wave) othersAreWell(refused bool) bool {
-	return len(w.Others) == 0 || slices.ContainsFunc(w.Others, w.serves) || refused && slices.ContainsFunc(w.Earlier, w.serves)
+	return !slices.ContainsFunc(w.Others, func(e Edge) bool { return !e.Broken }) ||
+		slices.ContainsFunc(w.Others, w.serves) || refused && slices.ContainsFunc(w.Earlier, w.serves)
 }
 
 func (w Wave) running() Gate {

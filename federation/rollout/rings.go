@@ -27,6 +27,9 @@ type Edge struct {
 	Refusal string
 	// Late means that it has not served a new target for too long.
 	Late bool
+	// Behind means that it failed before the changes of its ring came, so its failure says nothing about them. Broken means
+	// that it has gone on failing while other edges served.
+	Behind, Broken bool
 }
 
 // Canary returns the policy of a fleet for which none is written. It is quick, and ignores the signals that
@@ -61,6 +64,7 @@ type Part struct {
 	projector.Ring
 	MaxRank uint32
 	Edges   []string
+	working int // the number of those that are not broken
 }
 
 // Selector returns what selects the ring's edges.
@@ -70,13 +74,13 @@ func (p Part) Selector() projector.Selector {
 
 // Assign returns each ring with its edges, followed by the rest. An edge belongs to the first ring whose labels it has and
 // whose share includes its rank. That does not depend on other edges, with one exception: a share is widened until the
-// ring has an edge. A ring keeps the edges that it has in the present target, so that none loses a change.
+// ring has an edge, if possible one that is not broken. A ring keeps the edges that it has in the present target, so that none loses a change.
 //
 // With sparse set, Assign leaves out the rings that would be empty, or leave no edge for later ones.
 func Assign(rings []projector.Ring, edges []Edge, present projector.Target, sparse bool) []Part {
 	left := make([]rankedEdge, len(edges))
 	for i, e := range edges {
-		left[i] = rankedEdge{name: e.Name, labels: e.Labels, rank: projector.Rank(e.Name)}
+		left[i] = rankedEdge{name: e.Name, labels: e.Labels, rank: projector.Rank(e.Name), broken: e.Broken}
 	}
 	slices.SortFunc(left, func(a, b rankedEdge) int { return cmp.Compare(a.rank, b.rank) })
 
@@ -85,7 +89,7 @@ func Assign(rings []projector.Ring, edges []Edge, present projector.Target, spar
 		part, others := take(ring, widen(ring, left), left)
 		if i := present.RingNamed(ring.Name); i >= 0 && present.Rings[i].Labels == ring.Labels {
 			kept, rest := take(ring, present.Rings[i].MaxRank, left)
-			emptied := len(kept.Edges) == 0 && len(part.Edges) > 0
+			emptied := len(kept.Edges) == 0 && len(part.Edges) > 0 || kept.working == 0 && part.working > 0
 			takesAll := len(rest) == 0 && len(others) > 0
 			if !emptied && !takesAll {
 				part, others = kept, rest
@@ -104,14 +108,18 @@ type rankedEdge struct {
 	name   string
 	labels map[string]string
 	rank   uint32
+	broken bool
 }
 
-// widen returns the highest rank of a ring's share, or that of the first edge with its labels if that is higher.
+// widen returns the highest rank of a ring's share, or that of the first edge with its labels if that is higher. It prefers
+// an edge that is not broken.
 func widen(ring projector.Ring, edges []rankedEdge) uint32 {
 	share := uint32(math.MaxUint32 * uint64(ring.Share) / 100)
-	for _, e := range edges {
-		if projector.HasLabels(e.name, e.labels, ring.Labels) {
-			return max(share, e.rank)
+	for _, broken := range []bool{false, true} {
+		for _, e := range edges {
+			if e.broken == broken && projector.HasLabels(e.name, e.labels, ring.Labels) {
+				return max(share, e.rank)
+			}
 		}
 	}
 	return share
@@ -123,6 +131,9 @@ func take(ring projector.Ring, maxRank uint32, edges []rankedEdge) (part Part, o
 	for _, e := range edges {
 		if e.rank <= maxRank && projector.HasLabels(e.name, e.labels, ring.Labels) {
 			part.Edges = append(part.Edges, e.name)
+			if !e.broken {
+				part.working++
+			}
 		} else {
 			others = append(others, e)
 		}

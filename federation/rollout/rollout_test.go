@@ -92,7 +92,7 @@ func search(t *testing.T, all, bad []rollout.Suspect) (trials int) {
 	}
 	cleared, blamed := map[ledger.ObjectKey]rollout.Exposure{}, 0
 	for ; ; trials++ {
-		s.Update(func(k ledger.ObjectKey, _ rollout.Failure) rollout.Exposure { return cleared[k] }, func(ledger.ObjectKey, rollout.Failure) bool { return true }, time.Time{})
+		s.Update(func(k ledger.ObjectKey, _ rollout.Failure) rollout.Exposure { return cleared[k] }, func(rollout.Failure) bool { return true }, time.Time{})
 		tried := slices.DeleteFunc(slices.Clone(all), func(c rollout.Suspect) bool { return !s.OnTrial(c.Key) })
 		if len(tried) == 0 {
 			break
@@ -121,7 +121,7 @@ func threeGroups(now *time.Time) (s *rollout.Search, all []rollout.Suspect, next
 	}
 	return s, all, func() rollout.Suspect {
 		*now = now.Add(time.Minute)
-		s.Update(unexposed, func(ledger.ObjectKey, rollout.Failure) bool { return true }, *now)
+		s.Update(unexposed, func(rollout.Failure) bool { return true }, *now)
 		return all[slices.IndexFunc(all, func(c rollout.Suspect) bool { return s.OnTrial(c.Key) })]
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/chancery-dev/chancery/ledger"
-	"github.com/chancery-dev/chancery/projector"
 )
 
 // Search finds the change that causes a failure without an owner, such as a refusal or a crash.
@@ -46,11 +45,10 @@ type Failure struct {
 type group struct {
 	suspects  []Suspect
 	failure   Failure
-	halved    int              // how often it, or what it comes from, failed with changes of its tenant only
-	excused   int              // how often it has failed beside other changes, which may have been the cause
-	skipped   int              // how often it could not be rolled out
-	skippedAt time.Time        // when that happened last
-	needs     ledger.ObjectKey // no trial begins while this is a suspect
+	halved    int       // how often it, or what it comes from, failed with changes of its tenant only
+	excused   int       // how often it has failed beside other changes, which may have been the cause
+	skipped   int       // how often it could not be rolled out
+	skippedAt time.Time // when that happened last
 }
 
 // maxExcuses is how often a group may fail beside other changes. In a busy fleet it would otherwise never fail alone.
@@ -107,13 +105,10 @@ func (s *Search) Failed(changes []Suspect, f Failure, calm time.Duration) (culpr
 	return culprit, false
 }
 
-// Reopen takes back the verdict on a culprit, because it has brought other objects into service. It is tried again
-// without them, and they after it.
-func (s *Search) Reopen(culprit Suspect, others []Suspect, f Failure) {
-	others = slices.DeleteFunc(others, func(c Suspect) bool { return s.Suspects(c.Key) })
-	s.insert(0, group{failure: f, needs: culprit.Key}, halves(others)...)
-	f.Ring = projector.MaxRings // the others have routes only in rings that have the culprit
-	s.insert(0, group{failure: f, skipped: stuckAfter}, []Suspect{culprit})
+// Add makes suspects of changes that are none yet. It does not disturb the trial.
+func (s *Search) Add(changes []Suspect, f Failure) {
+	changes = slices.DeleteFunc(changes, func(c Suspect) bool { return s.Suspects(c.Key) })
+	s.insert(0, group{failure: f}, halves(changes)...)
 }
 
 // insert adds a group like the given one for each part that is not empty.
@@ -169,13 +164,9 @@ const (
 )
 
 // Update forgets the suspects that are cleared, and chooses the next trial. It reports whether a trial has begun or a
-// suspect was cleared. mayTry says whether a suspect can be tried now.
-func (s *Search) Update(
-	exposure func(ledger.ObjectKey, Failure) Exposure, mayTry func(ledger.ObjectKey, Failure) bool, now time.Time,
-) (changed bool) {
-	may := func(g *group) bool {
-		return slices.ContainsFunc(g.suspects, func(c Suspect) bool { return mayTry(c.Key, g.failure) })
-	}
+// suspect was cleared. mayTry says whether the suspects of a failure can be tried now.
+func (s *Search) Update(exposure func(ledger.ObjectKey, Failure) Exposure, mayTry func(Failure) bool, now time.Time) (changed bool) {
+	may := func(g *group) bool { return len(g.suspects) > 0 && mayTry(g.failure) }
 	for _, g := range s.groups {
 		g.suspects = slices.DeleteFunc(g.suspects, func(c Suspect) bool {
 			if exposure(c.Key, g.failure) != Cleared {
@@ -195,7 +186,7 @@ func (s *Search) Update(
 		return changed
 	}
 	ready := slices.DeleteFunc(slices.Clone(s.groups), func(g *group) bool {
-		return g.skipped > 0 && now.Sub(g.skippedAt) < skipFor || !may(g) || s.Suspects(g.needs)
+		return g.skipped > 0 && now.Sub(g.skippedAt) < skipFor || !may(g)
 	})
 	if len(ready) == 0 {
 		return changed
@@ -235,7 +226,7 @@ func (s *Search) first(ready []*group) *group {
 // skipFor is how long a group that could not be rolled out leaves the trial to others.
 const skipFor = time.Second
 
-// stuckAfter is how often a trial is skipped before it no longer waits for the changes that it needs.
+// stuckAfter is how often a trial is skipped before it takes along the suspects that it needs.
 const stuckAfter = 3
 
 // SkipTrial ends the trial if none of its suspects is exposed, although they have had the chance.
@@ -256,16 +247,13 @@ func (s *Search) OnTrial(k ledger.ObjectKey) bool { return s.trial != nil && s.o
 
 // Stuck reports whether all groups have been skipped several times. They may need each other.
 func (s *Search) Stuck() bool {
-	return !slices.ContainsFunc(s.groups, func(g *group) bool { return g.skipped < stuckAfter && !s.Suspects(g.needs) })
+	return !slices.ContainsFunc(s.groups, func(g *group) bool { return g.skipped < stuckAfter })
 }
 
-// Tenants returns the tenants that have suspects, other than those that could not be rolled out. These may need later changes.
+// Tenants returns the tenants that have suspects.
 func (s *Search) Tenants() map[string]bool {
 	out := map[string]bool{}
 	for _, g := range s.groups {
-		if g.skipped >= stuckAfter {
-			continue
-		}
 		for _, c := range g.suspects {
 			out[c.Tenant] = true
 		}

@@ -8,7 +8,7 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 )
 
-// Rings has what the rings of a fleet serve. Its methods return changed copies.
+// Rings has what the rings of a fleet serve. No two rollouts have the same key. Its methods return changed copies.
 type Rings struct {
 	Last     Selection // of the last ring
 	Rollouts []Rollout // under way, oldest first
@@ -21,7 +21,7 @@ type Rollout struct {
 	Changes Versions
 }
 
-// Ring returns the selection of a ring: for each key, the newest version that has reached it.
+// Ring returns the selection of a ring: that of the last ring, with the changes that have reached it.
 func (r Rings) Ring(i int, source Source) Selection {
 	reached := Versions{}
 	for _, o := range r.Rollouts {
@@ -65,13 +65,6 @@ func (r Rings) Complete(o Rollout, source Source) Rings {
 	return r
 }
 
-// Everywhere returns the rings after all of them got changes at once.
-func (r Rings) Everywhere(changes Versions, source Source) Rings {
-	r = r.Superseded(changes)
-	r.Last = r.Last.With(changes, source)
-	return r
-}
-
 // Superseded returns the rings without what rollouts have of the keys of changes.
 func (r Rings) Superseded(changes Versions) Rings {
 	var left []Rollout
@@ -100,9 +93,30 @@ func (r Rings) Find(id uint64) (_ Rollout, ok bool) {
 	return Rollout{}, false
 }
 
-// Newest returns the newest rollout that has a key. ok is false if there is none.
-func (r Rings) Newest(k ledger.ObjectKey) (_ Rollout, ok bool) {
-	for _, o := range slices.Backward(r.Rollouts) {
+// Carried returns the changes of a rollout that the last ring lacks. The others are versions that it brings into service.
+func (r Rings) Carried(o Rollout, source Source) Versions {
+	out := Versions{}
+	for k, version := range o.Changes {
+		if !Same(version, r.Last.Of(k, source)) {
+			out[k] = version
+		}
+	}
+	return out
+}
+
+// Carrying returns the rollout that has another version of a key than the last ring. ok is false if there is none.
+func (r Rings) Carrying(k ledger.ObjectKey, source Source) (_ Rollout, ok bool) {
+	for _, o := range r.Rollouts {
+		if version, has := o.Changes[k]; has && !Same(version, r.Last.Of(k, source)) {
+			return o, true
+		}
+	}
+	return Rollout{}, false
+}
+
+// Listing returns the rollout that has a key. ok is false if there is none.
+func (r Rings) Listing(k ledger.ObjectKey) (_ Rollout, ok bool) {
+	for _, o := range r.Rollouts {
 		if _, has := o.Changes[k]; has {
 			return o, true
 		}

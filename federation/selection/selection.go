@@ -13,7 +13,7 @@
 //
 // The last three rows are the source (projector.State.Served), and federation.HeldVersions decides the four above them.
 //
-// The wanted version gets to the rings by a rollout. A ring serves the version of the newest rollout that has reached it,
+// The wanted version gets to the rings by a rollout. A ring serves the version of the rollout that has reached it,
 // or else that of the last ring: see Rings. Only a pin and a break-glass order bypass this. They name a whole revision.
 //
 // The compiler may still reject the selected version, because it is invalid or Envoy has refused it. It then serves the

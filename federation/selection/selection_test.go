@@ -22,10 +22,9 @@ func version(k ledger.ObjectKey, n int) *projector.Object {
 	return &projector.Object{Key: k, Position: ledger.Position(n), Digest: ledger.DigestOf(fmt.Append(nil, k, n))}
 }
 
-func TestARingServesTheNewestVersionThatHasReachedIt(t *testing.T) {
+func TestARingServesTheVersionsThatHaveReachedIt(t *testing.T) {
 	source := func(k ledger.ObjectKey) *projector.Object { return version(k, 4) }
 	rings := selection.Rings{Last: selection.Selection{cart: version(cart, 1), posts: nil}}.
-		With(selection.Rollout{ID: 3, Ring: 0, Changes: selection.Versions{cart: version(cart, 3)}}).
 		With(selection.Rollout{ID: 1, Ring: 1, Changes: selection.Versions{cart: version(cart, 2)}}).
 		With(selection.Rollout{ID: 2, Ring: 0, Changes: selection.Versions{posts: source(posts)}})
 	first, _ := rings.Find(1)
@@ -33,10 +32,10 @@ func TestARingServesTheNewestVersionThatHasReachedIt(t *testing.T) {
 		rings       selection.Rings
 		cart, posts [3]int // by ring
 	}{
-		"under way":     {rings, [3]int{3, 2, 1}, [3]int{4, 0, 0}},
-		"one halts":     {rings.Without(3), [3]int{2, 2, 1}, [3]int{4, 0, 0}},
-		"one completes": {rings.Complete(first, source), [3]int{3, 2, 2}, [3]int{4, 0, 0}},
-		"the fast lane": {rings.Everywhere(selection.Versions{cart: source(cart)}, source), [3]int{4, 4, 4}, [3]int{4, 0, 0}},
+		"under way":     {rings, [3]int{2, 2, 1}, [3]int{4, 0, 0}},
+		"one halts":     {rings.Without(1), [3]int{1, 1, 1}, [3]int{4, 0, 0}},
+		"one completes": {rings.Complete(first, source), [3]int{2, 2, 2}, [3]int{4, 0, 0}},
+		"superseded":    {rings.Superseded(selection.Versions{posts: nil}), [3]int{2, 2, 1}, [3]int{0, 0, 0}},
 	} {
 		for i := range 3 {
 			s := c.rings.Ring(i, source)

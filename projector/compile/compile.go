@@ -37,6 +37,8 @@ type Compiler interface {
 	Report(k ledger.ObjectKey) (projector.ObjectReport, bool)
 	// Reports yields the reports on all objects, sorted by key.
 	Reports() iter.Seq[projector.ObjectReport]
+	// Source returns the state's version of an object, or nil.
+	Source(k ledger.ObjectKey) *projector.Object
 	// Platform reports whether an object is in a namespace of the platform.
 	Platform(k ledger.ObjectKey) bool
 	// Evaluations returns the number of rules run since the compiler was created. It measures the
@@ -138,6 +140,10 @@ func (c *compiler) Apply(changes []projector.Change) {
 	for _, change := range changes {
 		c.stages.Objects.SetSource(change.Key, change.After)
 	}
+}
+
+func (c *compiler) Source(k ledger.ObjectKey) *projector.Object {
+	return c.stages.Objects.SourceVersion(k)
 }
 
 func (c *compiler) SetOverlay(o OverlayChange) {

@@ -18,6 +18,7 @@ type comparison struct {
 	changed      map[string]*Route // by counter
 	examples     map[string]*route // a route of each counter that was noted
 	unrouted     []loss
+	gained       map[*route]bool // are new in their list, or may have ceased to be idle
 	upstreams    map[string]bool // that both snapshots have, and that differ
 	altersShared bool            // something differs that is not a route, and that both snapshots have
 	handshakes   bool
@@ -35,7 +36,7 @@ func compare(before, after *projector.Snapshot) *comparison {
 	d := decoder{}
 	c := &comparison{
 		before: newReader(before, d), after: newReader(after, d),
-		changed: map[string]*Route{}, examples: map[string]*route{}, upstreams: map[string]bool{},
+		changed: map[string]*Route{}, examples: map[string]*route{}, upstreams: map[string]bool{}, gained: map[*route]bool{},
 	}
 	chains := map[string]bool{}
 	for _, u := range projector.Diff(before, after) {
@@ -263,6 +264,9 @@ func (c *comparison) compareLists(p place, before, after []*route, altersAll boo
 	moved := outOfOrder(was)
 	for j, r := range after {
 		i := was[j]
+		if i < 0 || before[i] != r && before[i].encoded.Redirects() {
+			c.gained[r] = true
+		}
 		if i >= 0 && (altersAll || before[i] != r) {
 			c.takes(r, r)
 		}
@@ -286,6 +290,9 @@ func (c *comparison) compareLists(p place, before, after []*route, altersAll boo
 		}
 		requests := r.requests.on(p.hostname)
 		covered := answering(after, requests, func(k int) {
+			if was[k] >= 0 && serviceOf(before, was[k]) == idle {
+				c.gained[after[k]] = true
+			}
 			switch had := was[k] >= 0 && was[k] <= i; {
 			case had:
 			case j >= 0:

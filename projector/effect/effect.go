@@ -1,7 +1,8 @@
 // Package effect works out what a change does to requests, from the snapshots before and after it.
 //
 // Of names the routes whose requests may fare differently, so that a rollout can be judged by these alone. Gap finds
-// requests that would go unanswered between two snapshots that both answer them.
+// requests that would go unanswered between two snapshots that both answer them. Activated finds the objects that a
+// change brings into service.
 //
 // Two routes overlap if their hostnames and paths do. A route is taken to answer all requests of another only if that
 // is certain. The package is pure, and decodes only the parts of the snapshots that differ.
@@ -38,6 +39,18 @@ func (e Effect) Bytes() int { return 64 + sizeOf(e.Routes) }
 // MayRemove reports whether a route may lose requests, which then have another route or none.
 func (e Effect) MayRemove() bool {
 	return slices.ContainsFunc(e.Routes, func(r Route) bool { return r.Unrouted || len(r.To) > 0 || IsPattern(r.Counter) })
+}
+
+// Heirs returns the objects that get the requests which the routes of some objects give up, unless some of those get no route.
+func (e Effect) Heirs(of []ledger.ObjectKey) (heirs []ledger.ObjectKey) {
+	for _, given := range e.Routes {
+		for _, r := range e.Routes {
+			if slices.Contains(of, given.Source) && !given.Unrouted && slices.Contains(given.To, r.Counter) {
+				heirs = append(heirs, r.Source)
+			}
+		}
+	}
+	return heirs
 }
 
 // Route is the effect of a change on one route.
@@ -94,21 +107,6 @@ func Of(before, after *projector.Snapshot) Effect {
 	}
 	e.Routes = c.bounded(changed)
 	return e
-}
-
-// Sources returns the objects that have a route to an upstream in a snapshot. A redirect to HTTPS shows little of its object.
-func Sources(snapshot *projector.Snapshot) map[ledger.ObjectKey]bool {
-	s, out := newReader(snapshot, decoder{}), map[ledger.ObjectKey]bool{}
-	for l := range s.All(projector.Listeners) {
-		for chain := range s.listener(l.Name).chains {
-			s.eachRoute(chain, nil, func(r *route) {
-				if source := r.source(); source != (ir.Source{}) && r.encoded.Forwards() {
-					out[keyOf(source)] = true
-				}
-			})
-		}
-	}
-	return out
 }
 
 // isNew reports whether a changed route only answers requests that had no route.

@@ -335,3 +335,33 @@ func BenchmarkOf(b *testing.B) {
 		}
 	}
 }
+
+func TestActivated(t *testing.T) {
+	www, cart := host("www", "www.example.com"), mapping("cart", "www.example.com/cart/", "")
+	redirects := object("Host", "www", `{"hostname":"www.example.com","requestPolicy":{"insecure":{"action":"Redirect"}}}`)
+	other, all := host("other", "other.example.com"), mapping("all", "www.example.com/", "")
+	first := mapping("first", "www.example.com/cart/", `,"precedence":1`)
+	for name, c := range map[string]struct {
+		before, after objects
+		want          string
+	}{
+		"a Host":                       {objects{other, cart}, objects{other, www, cart}, "cart"},
+		"the end of a redirect":        {objects{redirects, cart}, objects{www, cart}, "cart"},
+		"the end of a route before it": {objects{www, first, cart}, objects{www, cart}, "cart"},
+		"more requests":                {objects{www, cart, all}, objects{www, all}, ""},
+		"a further hostname":           {objects{other, mapping("cart", "*/cart/", "")}, objects{other, www, mapping("cart", "*/cart/", "")}, ""},
+		"the end of its Host":          {objects{other, www, cart}, objects{other, cart}, ""},
+	} {
+		for _, s := range shapes {
+			var got []string
+			for _, k := range effect.Activated(s.compile(t, c.before...), s.compile(t, c.after...), func(k ledger.ObjectKey) bool {
+				return !strings.HasPrefix(k.Name, "filler")
+			}) {
+				got = append(got, k.Name)
+			}
+			if strings.Join(got, " ") != c.want {
+				t.Errorf("%s, %s: got %v, want %q", name, s.name, got, c.want)
+			}
+		}
+	}
+}

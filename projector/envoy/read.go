@@ -121,10 +121,10 @@ func (r EncodedRoute) HasSource() bool {
 	return field(r, metadataField) != nil
 }
 
-// Forwards reports whether the route sends requests to an upstream.
-func (r EncodedRoute) Forwards() bool {
-	const actionField = 2
-	return field(r, actionField) != nil
+// Redirects reports whether the route answers with a redirect.
+func (r EncodedRoute) Redirects() bool {
+	const redirectField = 3
+	return field(r, redirectField) != nil
 }
 
 // ForwardsTo reports whether the route sends requests to one of the upstreams. Mirrors do not count.

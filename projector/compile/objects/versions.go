@@ -59,6 +59,12 @@ func (st *Store) SetSource(k ledger.ObjectKey, o *projector.Object) {
 	st.change(k, func(s *slot) { s.source = o })
 }
 
+// SourceVersion returns the version of an object that its cluster has, or nil.
+func (st *Store) SourceVersion(k ledger.ObjectKey) *projector.Object {
+	s, _ := st.slots.Get(k)
+	return s.source
+}
+
 // SetHeld sets or ends the hold of an object. A hold with a nil version serves the object as deleted.
 func (st *Store) SetHeld(k ledger.ObjectKey, held bool, version *projector.Object) {
 	st.change(k, func(s *slot) { s.isHeld, s.held = held, version })

@@ -1,0 +1,223 @@
+package fleet
+
+import (
+	"cmp"
+	"errors"
+	"log/slog"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/rollout"
+	"github.com/chancery-dev/chancery/federation/selection"
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/kinds"
+)
+
+// Validation is part of compiling: no edge gets a snapshot that the validator refuses, so finding the cause needs no rings
+// and no trials. The pass is dropped, and its changes are bisected beside the core. Their tenants wait meanwhile, and all
+// others go on.
+
+// bisection is the state of that search.
+type bisection struct {
+	running bool
+	retryAt time.Time // after a search that has found nothing; zero otherwise
+	// tenants has those whose changes wait. The value is true if a culprit was theirs. They then sit out the next pass too,
+	// so that a tenant whose changes are refused all the time cannot spoil every pass of the others.
+	tenants map[string]bool
+}
+
+func (b *bisection) underWay() bool { return b.running || !b.retryAt.IsZero() }
+
+// bisectRetry is the time after which a search that has found nothing is repeated.
+const bisectRetry = 15 * time.Second
+
+// takeRefusal takes the validator's refusal of a snapshot of the pass.
+func (c *Core) takeRefusal(fp projector.Fingerprint, v federation.Validation) {
+	p, b := c.pass, &c.bisection
+	c.pass, c.progress = nil, nil
+	ring := slices.IndexFunc(p.compiled, func(c *Compiled) bool { return c != nil && c.Fingerprint == fp })
+	c.recordRefused(p, ring, v)
+	for _, k := range p.moved {
+		tenant, _ := c.classify(k)
+		if _, waits := b.tenants[tenant]; !waits {
+			b.tenants[tenant], c.replan = false, true
+		}
+	}
+	if b.underWay() {
+		return // its result begins another pass
+	}
+	search := &Bisect{
+		Scratch: c.scratch(p.drift.With(p.compiled[ring].Selection, c.Source)), settings: c.Source(federation.SettingsKey),
+		refused: p.compiled[ring], message: cmp.Or(v.Message, "no reason given"),
+	}
+	search.kept = search.refused.Kept
+	if last := c.last(); last != nil {
+		search.last = &known{Compiled: last.Compiled, selection: maps.Clone(last.selection)}
+	}
+	b.running, c.out.Bisect = true, search
+}
+
+// recordRefused records a snapshot that the validator refused as a revision, unless it was just recorded.
+func (c *Core) recordRefused(p *pass, ring int, v federation.Validation) {
+	const lately = 4
+	for r := range c.decided().Revisions.Last(lately) {
+		if r.Fingerprint == p.compiled[ring].Fingerprint && r.Refused() {
+			return
+		}
+	}
+	name := ""
+	if ring < len(p.compiled)-1 {
+		name = p.situation.rings[ring].Name
+	}
+	w := c.newRevisions(p)
+	w.add(name, p.compiled[ring], v)
+	c.queued = append(c.queued, w.decisions...)
+}
+
+func (c *Core) takeBisected(result Bisected) {
+	b := &c.bisection
+	if !c.leads || !b.running {
+		return
+	}
+	b.running, c.dirty, c.progress = false, true, nil
+	var verdict []federation.Decision
+	if c.last() == nil { // without a last ring there is nothing for a hold to serve
+		verdict = c.refuse(result.Culprits, result.Message)
+	} else if len(result.Culprits) > 0 {
+		gate := rollout.Gate{Name: rollout.Validator, State: rollout.Failed, Detail: result.Message, Refusal: result.Message}
+		verdict = c.convict(result.Culprits, gate, nil)
+	}
+	if len(verdict) == 0 && result.Err == nil && len(result.Culprits) > 0 {
+		result.Err = errors.New("the objects at fault can be neither left out nor held")
+	}
+	if result.Err != nil {
+		b.retryAt = c.now.Add(bisectRetry)
+		c.log(slog.LevelError, "an Envoy refuses a revision, and no object explains it", slog.Any("err", result.Err))
+		return
+	}
+	c.queued = append(c.queued, verdict...)
+	for k := range result.Culprits {
+		tenant, _ := c.classify(k)
+		b.tenants[tenant] = true
+	}
+	maps.DeleteFunc(b.tenants, func(_ string, guilty bool) bool { return !guilty })
+}
+
+// endBisection lets the tenants of culprits go on. A pass has just done without them.
+func (c *Core) endBisection() {
+	if b := &c.bisection; !b.underWay() && len(b.tenants) > 0 {
+		clear(b.tenants)
+		c.replan = true
+	}
+}
+
+// Bisect searches for the versions that make the validator refuse a snapshot.
+type Bisect struct {
+	*Scratch
+	settings *projector.Object // the source's
+	refused  *Compiled
+	last     *known // the last ring, or nil if nothing has been served
+	message  string
+}
+
+// Bisected answers a Bisect.
+type Bisected struct {
+	Culprits selection.Versions
+	Message  string // of the validator
+	Err      error  // why nothing was found; nil if something was, or if the snapshot was accepted
+}
+
+// Culprits returns those of n objects without which the others are accepted. It calls build for the snapshot with only the
+// given objects.
+type Culprits func(n int, build func(included []int) (*projector.Snapshot, error)) ([]int, error)
+
+// Run runs the search. It takes a full compile.
+func (b *Bisect) Run(culprits Culprits) Bisected {
+	compiler := newCompiler(b.changes(), b.claims)
+	// among searches the keys of instead, which has the version to compile while a key is left out.
+	among := func(base selection.Selection, instead selection.Versions) (selection.Versions, error) {
+		keys := b.inOrderOfBlame(instead)
+		found, err := culprits(len(keys), func(included []int) (*projector.Snapshot, error) {
+			left := maps.Clone(instead)
+			for _, i := range included {
+				delete(left, keys[i])
+			}
+			return compiler.Compile(b.basis, base.With(left, b.sourceOf), b.good).Snapshot, nil
+		})
+		out := selection.Versions{}
+		for _, i := range found {
+			out[keys[i]] = cmp.Or(b.kept[keys[i]], base.Of(keys[i], b.sourceOf))
+		}
+		return out, err
+	}
+
+	changes := b.newInService()
+	found, err := among(b.selection, changes)
+	if err != nil && len(found) == 0 && b.last != nil {
+		// It refuses what it had accepted before: it is another Envoy, or this is another build.
+		found, err = among(b.selection.With(changes, b.sourceOf), b.served())
+		if err != nil {
+			found = nil // what was served stays, unless the search explains everything
+		}
+	}
+	if len(found) > 0 {
+		err = nil // the next search finds the others
+	}
+	return Bisected{Culprits: found, Message: b.message, Err: err}
+}
+
+func (b *Bisect) sourceOf(k ledger.ObjectKey) *projector.Object {
+	if k == federation.SettingsKey {
+		return b.settings
+	}
+	return b.source[k]
+}
+
+// newInService returns the keys of which the refused snapshot has something that the last ring lacks, each with the version
+// that undoes this.
+func (b *Bisect) newInService() selection.Versions {
+	out := selection.Versions{}
+	if b.last == nil {
+		for k := range overlaid(b.source, b.selection) {
+			if k != federation.SettingsKey && b.Served(k) != nil {
+				out[k] = nil
+			}
+		}
+		return out
+	}
+	for _, k := range selection.Differences(b.last.selection, b.selection, b.sourceOf) {
+		out[k] = b.last.selection.Of(k, b.sourceOf)
+	}
+	for k := range activatedIn(b.refused, b.last.Compiled, out, b.sourceOf) {
+		out[k] = nil
+	}
+	return out
+}
+
+// served returns the objects of the last ring that others can do without, each as absent.
+func (b *Bisect) served() selection.Versions {
+	out := selection.Versions{}
+	for k := range overlaid(b.source, b.last.selection) {
+		if k != federation.SettingsKey && b.last.selection.Of(k, b.sourceOf) != nil && !kinds.All.Of(k).Base {
+			out[k] = nil
+		}
+	}
+	return out
+}
+
+// inOrderOfBlame returns the keys of some versions. Of those that are refused only together, the search blames the last.
+// That must be a route rather than its Host or a deletion that uncovers it, and of two routes the newer one.
+func (b *Bisect) inOrderOfBlame(versions selection.Versions) []ledger.ObjectKey {
+	written := map[ledger.ObjectKey]ledger.Position{} // of routes
+	for k := range versions {
+		if o := b.Served(k); k != federation.SettingsKey && kinds.All.Routes(o) > 0 {
+			written[k] = o.Position
+		}
+	}
+	return slices.SortedFunc(maps.Keys(versions), func(x, y ledger.ObjectKey) int {
+		return cmp.Or(cmp.Compare(written[x], written[y]), x.Compare(y))
+	})
+}

@@ -1,0 +1,307 @@
+package fleet
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/rollout"
+	"github.com/chancery-dev/chancery/federation/selection"
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/effect"
+	"github.com/chancery-dev/chancery/projector/kinds"
+)
+
+// A rollout is self-contained:
+//
+//   - It leaves no gap in any ring, the last one included. A gap is a request that loses its route although an heir is on its
+//     way: a change that will answer it.
+//   - It has every version that it brings into service, and the first ring serves them all.
+//
+// contain makes a batch so before it begins. recall takes changes out of a rollout that has ceased to be so. Therefore a
+// rollout never waits for another, and its failure concerns no other.
+
+// contain makes a batch self-contained. It takes out the changes that have to wait, and adds those that the rest needs.
+func (p *pass) contain(b *batch, rings selection.Rings, share bool) {
+	if share && b.kind == rollout.Change { // the traffic of other kinds is not judged, so they carry nothing for others
+		p.takeHeirs(b, rings)
+	}
+	// An idle heir may have a newer version that is no heir. Only the one that would come into service counts.
+	activated, actual := p.activatedBy(b, rings), rings
+	actual.Last = rings.Last.With(activated, p.sourceOf)
+	if blocked, w := p.blocked(b, actual); len(blocked) > 0 {
+		if share {
+			b.changes = nil // they all have their reason to wait already
+			return
+		}
+		p.keepBack(b, blocked, w)
+		activated = p.activatedBy(b, rings)
+	}
+	maps.Copy(b.changes, activated)
+}
+
+// blocked returns the changes of a batch without which it has no obstacle, and that obstacle.
+func (p *pass) blocked(b *batch, rings selection.Rings) (selection.Versions, Wait) {
+	w := p.obstacle(b, rings)
+	if w.Reason == 0 {
+		return nil, w
+	}
+	blocked := b.changes
+	// Only routes are parted from each other. Any other object may be the protection of a route that stays.
+	notRoute := func(k ledger.ObjectKey) bool {
+		return kinds.All.Routes(b.changes[k]) == 0 && kinds.All.Routes(rings.Furthest(p.sourceOf).Of(k, p.sourceOf)) == 0
+	}
+	if keys := sortChanges(b.changes); !slices.ContainsFunc(keys, notRoute) {
+		pick := func(keys []ledger.ObjectKey) selection.Versions {
+			out := selection.Versions{}
+			for _, k := range keys {
+				out[k] = b.changes[k]
+			}
+			return out
+		}
+		blocked = pick(fewest(keys, func(some []ledger.ObjectKey) bool {
+			rest := *b
+			rest.changes = without(b.changes, pick(some))
+			return p.obstacle(&rest, rings).Reason == 0
+		}))
+	}
+	if w.Reason != HeirFailed {
+		maps.Copy(p.delayed, blocked)
+	}
+	return blocked, w
+}
+
+// obstacle returns the reason why a batch is not self-contained, if there is one.
+func (p *pass) obstacle(b *batch, rings selection.Rings) Wait {
+	// The wait for others is limited. Otherwise whoever claims a path could keep its owner from ever giving it up.
+	if !selection.Overlap(b.changes, p.situation.overdue) {
+		if requests := p.gap(rings, b.changes, p.expected(b.tenant)); requests != "" {
+			return Wait{Reason: HandOver, On: requests}
+		}
+		if !b.tried && p.hidden(rings, b.changes) {
+			return Wait{Reason: Hidden}
+		}
+	}
+	// A team that renames a route does not mean to remove it. If the new one fails, the old one stays for as long as it takes.
+	if requests := p.gap(rings, b.changes, p.halted[b.tenant]); requests != "" {
+		return Wait{Reason: HeirFailed, On: requests}
+	}
+	return Wait{}
+}
+
+// expected returns the versions that are on their way, as far as the changes of a tenant wait for them. They do not wait for
+// another tenant's change that needs a person: nobody knows when that comes, and the person may refuse it.
+func (p *pass) expected(tenant string) selection.Versions {
+	out, needsPerson := selection.Versions{}, map[ledger.ObjectKey]bool{}
+	for _, r := range p.rings.Rollouts {
+		for k, o := range r.Changes {
+			needsPerson[k] = p.running[r.ID].needsPerson(tenant)
+			if !needsPerson[k] {
+				out[k] = o
+			}
+		}
+	}
+	for k, c := range p.changes {
+		needsNextRollout := c.tenant != tenant && !c.kind.Urgent() && (p.situation.approvalRings > 0 || slices.Contains(p.situation.paused, c.tenant))
+		if !p.waits[k].indefinite() && !needsPerson[k] && (!needsNextRollout || c.takenBack) {
+			out[k] = c.version
+		}
+	}
+	return out
+}
+
+// gap names requests to which some ring has a route before changes and after later ones, but not in between. It returns ""
+// if there are none.
+func (p *pass) gap(rings selection.Rings, changes, later selection.Versions) string {
+	if len(changes) == 0 || len(later) == 0 {
+		return ""
+	}
+	for _, ring := range p.distinctRings(rings) {
+		between := ring.With(changes, p.sourceOf)
+		if between.With(later, p.sourceOf).Equal(between) {
+			continue
+		}
+		before, after := p.compile(ring).Snapshot, p.compile(between).Snapshot
+		if effect.Gap(before, after, before) == "" {
+			continue // no request loses its route, which saves a compile
+		}
+		if requests := effect.Gap(before, after, p.snapshot(between, later)); requests != "" {
+			return requests
+		}
+	}
+	return ""
+}
+
+// hidden reports whether a later ring would serve one of the changes, and the first ring would not. That happens while
+// another rollout takes their hostname away.
+func (p *pass) hidden(rings selection.Rings, changes selection.Versions) bool {
+	all := p.distinctRings(rings)
+	first, later := all[len(all)-1], all[:len(all)-1]
+	return slices.ContainsFunc(later, func(ring selection.Selection) bool {
+		return len(effect.Activated(p.snapshot(first, changes), p.snapshot(ring, changes), func(k ledger.ObjectKey) bool { return changes[k] != nil })) > 0
+	})
+}
+
+// takeHeirs adds to a batch the heirs that cannot go without it: those that wait for a hand-over too, its tenant's changes
+// that wait for this trial, and other suspects if the search is stuck. It takes all such changes of a tenant or none.
+func (p *pass) takeHeirs(b *batch, rings selection.Rings) {
+	byTenant := map[string]selection.Versions{}
+	for k, c := range p.changes {
+		why := p.waits[k].Reason
+		_, inRollout := rings.Carrying(k, p.sourceOf)
+		searched := why == BehindSuspects && c.tenant == b.tenant || p.stuck && (why == Suspect || why == BehindSuspects)
+		if inRollout || c.kind != rollout.Change || why != HandOver && !searched {
+			continue
+		}
+		if byTenant[c.tenant] == nil {
+			byTenant[c.tenant] = selection.Versions{}
+		}
+		byTenant[c.tenant][k] = c.version
+	}
+	expected := p.expected(b.tenant)
+	changesOf := func(tenants []string) selection.Versions {
+		out := selection.Versions{}
+		for _, tenant := range tenants {
+			maps.Copy(out, byTenant[tenant])
+		}
+		return overlaid(without(out, without(out, expected)), b.changes)
+	}
+	tenants := slices.Sorted(maps.Keys(byTenant))
+	all := changesOf(tenants)
+	b.changes = changesOf(fewest(tenants, func(some []string) bool { return p.gap(rings, changesOf(some), all) == "" }))
+}
+
+// maxProbes bounds the subsets that fewest tries.
+const maxProbes = 64
+
+// fewest returns a subset that is enough, and from which nothing more can be left out as far as maxProbes tell. All together
+// must be enough.
+func fewest[T comparable](all []T, enough func([]T) bool) []T {
+	needed, probes := all, 0
+	var leaveOut func(part []T)
+	leaveOut = func(part []T) {
+		if len(part) == 0 || probes == maxProbes {
+			return
+		}
+		probes++
+		if rest := slices.DeleteFunc(slices.Clone(needed), func(x T) bool { return slices.Contains(part, x) }); enough(rest) {
+			needed = rest
+		} else if len(part) > 1 {
+			leaveOut(part[:len(part)/2])
+			leaveOut(part[len(part)/2:])
+		}
+	}
+	leaveOut(all)
+	return needed
+}
+
+// activatedBy returns the versions that a batch brings into service, as a new Host does with the routes for its hostname.
+// They have reached the last ring without any effect, so no gate has seen them.
+func (p *pass) activatedBy(b *batch, rings selection.Rings) selection.Versions {
+	if len(b.changes) == 0 || !p.passesRings(b) {
+		return nil
+	}
+	activated := selection.Versions{}
+	for _, ring := range p.distinctRings(rings) {
+		for _, k := range p.activated(p.compile(ring).Snapshot, p.snapshot(ring, b.changes), b.changes) {
+			activated[k] = ring.Of(k, p.sourceOf)
+		}
+	}
+	inFirstRing := effect.InService(p.compile(rings.Ring(0, p.sourceOf)).Snapshot)
+	for k := range activated {
+		r, inRollout := rings.Carrying(k, p.sourceOf)
+		switch c, pending := p.changes[k]; {
+		case inRollout && (inFirstRing(k) || p.running[r.ID].kind.Urgent()):
+			delete(activated, k) // its own rollout tries it
+		case inRollout && p.running[r.ID].needsPerson(b.tenant):
+			delete(activated, k) // the last ring lacks it, and an approval of this batch must not change that
+		case pending && !p.waits[k].Blocked():
+			activated[k] = c.version // if a newer version or a hold's came later, this one would be served meanwhile
+		}
+	}
+	return activated
+}
+
+// activated returns the objects that are in service after a change and not before, except for the keys of known.
+func (p *pass) activated(before, after *projector.Snapshot, known selection.Versions) []ledger.ObjectKey {
+	keys := effect.Activated(before, after, func(k ledger.ObjectKey) bool {
+		_, isKnown := known[k]
+		return !isKnown
+	})
+	for _, k := range keys {
+		p.source[k] = p.compiler.c.Source(k) // so far, no selection may have named it
+	}
+	return keys
+}
+
+// withdrawUntried takes the versions out of the rings that have come into service without a rollout: because a Secret or a
+// Namespace took the fast lane, or another team's claim has ended. They become changes of their own tenants.
+func (p *pass) withdrawUntried() {
+	if !p.situation.gated {
+		return
+	}
+	last, first := p.compile(p.rings.Last), p.compile(p.rings.Ring(0, p.sourceOf))
+	inLast := p.activated(p.last.Snapshot, last.Snapshot, p.fastLane)
+	var inFirst []ledger.ObjectKey
+	if p.first != nil && first != last {
+		inFirst = p.activated(p.first.Snapshot, first.Snapshot, p.fastLane)
+	}
+	untried, inLastRing := selection.Versions{}, effect.InService(last.Snapshot)
+	for _, k := range slices.Concat(inLast, inFirst) {
+		servedBefore := !slices.Contains(inLast, k) && inLastRing(k)
+		// The last good version of an invalid object stays, because no rollout could bring it back.
+		if !servedBefore && first.Kept[k] == nil && last.Kept[k] == nil {
+			untried[k] = nil
+		}
+	}
+	if len(untried) == 0 {
+		return
+	}
+	if !p.written && !p.noValidator && effect.Of(p.last.Snapshot, last.Snapshot).Additive && last.Fingerprint != p.last.Fingerprint {
+		return // with the default rings, new routes need no rollout
+	}
+	if effect.Gap(p.last.Snapshot, p.snapshot(p.rings.Last, untried), last.Snapshot) != "" {
+		return // the routes that they replace are gone already
+	}
+	p.rings.Last = p.rings.Last.With(untried, p.sourceOf)
+	for k := range untried {
+		p.moved = append(p.moved, k)
+		if _, pending := p.changes[k]; !pending {
+			p.changes[k] = change{lane: lane{tenant: tenantOf(&p.basis.settings, k), kind: rollout.Change}, version: p.wanted.Of(k, p.sourceOf)}
+		}
+	}
+	maps.DeleteFunc(untried, func(k ledger.ObjectKey, _ *projector.Object) bool { return !slices.Contains(inFirst, k) })
+	p.supersede(untried)
+}
+
+// recall takes the changes out of a rollout that keep it from being self-contained. That happens when an heir is written
+// after the rollout began, or when another change leaves the rings. They begin again, with their heir or after it.
+func (p *pass) recall(r selection.Rollout) {
+	is := p.running[r.ID]
+	if is.kind.Urgent() || p.outdated {
+		return
+	}
+	b := &batch{lane: is.lane, changes: p.rings.Carried(r, p.sourceOf), tried: r.Ring > 0}
+	if len(b.changes) == 0 {
+		p.end(r.ID) // what brought the others into service was taken back
+		return
+	}
+	// Checking costs compiles. A gap does no harm until the rollout moves, unless other changes have just left its rings. But
+	// an heir of its own tenant should join it now, and not wait for its gates.
+	_, advances := p.advances[r.ID]
+	if !advances && !p.withdrawn && (!is.removes || !p.hasWaiting(is.tenant)) {
+		return
+	}
+	blocked, _ := p.blocked(b, p.rings.Without(r.ID))
+	if len(blocked) == len(b.changes) {
+		p.end(r.ID)
+	} else {
+		p.supersede(blocked)
+	}
+}
+
+// hasWaiting reports whether a tenant has a change that is ready to move.
+func (p *pass) hasWaiting(tenant string) bool {
+	return tenant != federation.SettingsTenant && slices.ContainsFunc(p.batches(), func(b *batch) bool { return b.tenant == tenant })
+}

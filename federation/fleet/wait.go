@@ -1,0 +1,136 @@
+package fleet
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/ledger"
+)
+
+// Wait says why a wanted version is not served everywhere. A pass either moves a change or gives it a Wait, and has no
+// other way to keep one back. The zero Wait means that nothing is waited for.
+type Wait struct {
+	Reason Reason
+	// The other fields are set where the Reason names them.
+	Rollout  uint64
+	State    federation.RolloutState // of the rollout
+	Ring     string                  // that the rollout is in
+	Revision uint64
+	On       string
+	Until    time.Time
+	// SettingsOf is set if the version declares settings. The other fields are then about those of this fleet.
+	SettingsOf ledger.FleetName
+}
+
+// Reason is the kind of a Wait.
+type Reason int
+
+// The reasons come in three groups, and the methods of Wait rely on their order.
+const (
+	// The version is on its usual way, or the whole fleet waits.
+
+	Compiling    Reason = iota + 1 // no pass has finished with it yet
+	MoreEvents                     // changes that were made together with it have not arrived yet
+	Queued                         // behind Rollout, which is its tenant's or has another version of its object
+	InRollout                      // Rollout has it
+	Unproved                       // all rings have it in Revision, and some Envoy has not answered
+	EdgesRefuse                    // an Envoy refuses Revision with the message On
+	FirstList                      // nothing was served yet, and a cluster has not listed its objects
+	NewBuild                       // see Core.Outdated
+	Pinned                         // to Revision
+	LedgerLoss                     // an operator has to let the fleet go on
+	OtherReplica                   // this core does not lead, and so does not know the reason
+	Unrecorded                     // it declares settings that the hub has not recorded yet
+	Stopped                        // the settings failed in Rollout with the message On
+
+	// The version is blocked by something that ends without its team.
+
+	Bisecting      // the validator has refused a snapshot with changes of its tenant
+	Suspect        // it was in a ring when something failed, and is not on trial
+	BehindSuspects // its tenant has suspects
+	HandOver       // it takes the route from the requests On, and their heir is on its way; it goes on at Until
+	Hidden         // a rollout takes its routes out of the first ring; it goes on at Until
+	EdgesUnheard   // the hub could not judge a rollout
+	NoRoom         // the fleet has as many rollouts as it can watch
+
+	// The version is blocked until something else is served or written. No other change waits for it.
+
+	Sidelined     // a suspect brings it into service, and is tried without it first
+	HeirFailed    // it takes the route from the requests On, and their heir is held
+	Missing       // it refers to On, which does not exist
+	Rejected      // by the compiler, while Rollout has an earlier version
+	StillReferred // it is the deletion of an object that a served version needs
+	Failed        // it failed a gate, and no hold could be made
+)
+
+// Blocked reports whether something unusual keeps this very version back.
+func (w Wait) Blocked() bool { return w.Reason >= Bisecting }
+
+// indefinite reports whether the version may never move.
+func (w Wait) indefinite() bool { return w.Reason >= Sidelined }
+
+// String returns the reason for people, or "" for the zero Wait. It names no object of another team.
+func (w Wait) String() string {
+	if fleet := w.SettingsOf; fleet != "" {
+		w.SettingsOf = ""
+		return fmt.Sprintf("fleet %s does not serve its settings yet: %s", fleet, w)
+	}
+	rollout := fmt.Sprintf("is %s in ring %s; see chancery rollout status %d", w.State, w.Ring, w.Rollout)
+	until := w.Until.UTC().Format(time.RFC3339)
+	switch w.Reason {
+	case Compiling:
+		return "the hub is compiling and validating it"
+	case MoreEvents:
+		return "changes that were made together with it have not reached the hub yet"
+	case Queued:
+		return fmt.Sprintf("it follows rollout %d, which %s", w.Rollout, rollout)
+	case InRollout:
+		return fmt.Sprintf("rollout %d %s", w.Rollout, rollout)
+	case Unproved:
+		return fmt.Sprintf("not every Envoy has proved that it serves r%d; see chancery get edges", w.Revision)
+	case EdgesRefuse:
+		return fmt.Sprintf("an Envoy refused r%d: %s; see chancery get edges", w.Revision, w.On)
+	case FirstList:
+		return "the first revision waits until each cluster has listed its objects; see chancery get clusters"
+	case NewBuild:
+		return "what this version of Chancery compiles has not reached all edges yet; see chancery get rollouts"
+	case Pinned:
+		return fmt.Sprintf("the fleet is pinned to r%d; see chancery get holds", w.Revision)
+	case LedgerLoss:
+		return "it waits for approval, because the ledger lost decisions; see chancery status"
+	case OtherReplica:
+		return "no ring has it, and only the replica of the hub that decides knows why; see chancery status"
+	case Unrecorded:
+		return "its settings are not recorded yet"
+	case Stopped:
+		return "they are stopped: " + w.On
+	case Bisecting:
+		return "the validator refused a configuration, and the hub is searching for the object at fault"
+	case Suspect:
+		return "it was rolled out when an Envoy refused something or failed, and is tried again apart from other changes"
+	case BehindSuspects:
+		return "earlier changes of its tenant are tried again, because an Envoy refused something or failed"
+	case HandOver:
+		return fmt.Sprintf("it would leave requests for %s without a route, so it waits for the change that takes them over, until %s at most", w.On, until)
+	case Hidden:
+		return fmt.Sprintf("it cannot be tried while another rollout takes its routes out of the first ring, so it waits until %s at most; see chancery get rollouts", until)
+	case EdgesUnheard:
+		return "the hub does not hear the edges, so it cannot judge a rollout; see chancery get edges"
+	case NoRoom:
+		return "the fleet has as many rollouts as it can watch; see chancery get rollouts"
+	case Sidelined:
+		return "an Envoy failed when another change brought it into service, and that change is tried without it first"
+	case HeirFailed:
+		return "the object that takes over " + w.On + " is held, so this one stays until that is corrected or deleted"
+	case Missing:
+		return w.On + " does not exist, so the previous version is served; create it or correct the name"
+	case Rejected:
+		return fmt.Sprintf("it is rejected, and rollout %d has the version before it", w.Rollout)
+	case StillReferred:
+		return "a version that some ring still serves refers to it"
+	case Failed:
+		return "it has failed a gate, and is left out until it is edited"
+	}
+	return ""
+}
