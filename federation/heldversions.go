@@ -38,7 +38,7 @@ type HeldVersion struct {
 // finds the source bad, the source is served. A freeze holds every object whose meaning has changed
 // since, in the version that was served before the first change. If there is also an object hold on
 // the object, the version of that hold is used. A rollout tool's copy of a held object is held too, if it has a bad
-// value.
+// value. New weights apply to a held version; see heldweights.go.
 type HeldVersions struct {
 	load Loader
 	seen ledger.Position // FleetState.HoldsPosition that entries are of
@@ -69,7 +69,8 @@ type holdIn struct {
 
 type entryIn struct {
 	HeldObject
-	good *versionIn
+	good   *versionIn
+	served *versionIn // good, or that with the source's weights; see followWeights
 }
 
 // versionIn is a version with its meaning.
@@ -311,7 +312,7 @@ func (h *HeldVersions) enter(in *holdIn, p *projector.State, again map[ledger.Ob
 
 // take notes an object of the hold, and what is served in its place.
 func (in *holdIn) take(o *HeldObject, good *versionIn) {
-	in.objects[o.Object] = &entryIn{HeldObject: *o, good: good}
+	in.objects[o.Object] = &entryIn{HeldObject: *o, good: good, served: good}
 	// What was reached has only what was not bad there already: the others are
 	// compared with the whole of it.
 	if id := identityOf(o.Object); in.alike[id] == nil || len(o.Fields) > len(in.alike[id].Fields) {
@@ -342,6 +343,9 @@ func ReadVersion(load Loader, k ledger.ObjectKey, v Version) (*projector.Object,
 		read = readSettings
 	}
 	o, err := read(v.Position, e)
+	if err == nil && o != nil && v.Weights > 0 {
+		o, err = readWeights(load, o, v.Weights)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("version of %s: %w", k, err)
 	}
@@ -382,6 +386,12 @@ func (h *HeldVersions) freeze(c projector.Change, p *projector.State) error {
 		}
 		if _, onHold := h.HeldTo(c.Key); !onHold && kinds.All.FastLane(c.Key, o, c.After, served) {
 			o = c.After
+		} else if !onHold && c.Before != nil && kinds.All.FastLane(c.Key, c.Before, c.After, served) {
+			// Another edit of the object waits for the end of the freeze. These weights do not.
+			var err error
+			if o, err = h.withWeights(o, c.After); err != nil {
+				return err
+			}
 		}
 		v, err := readVersion(o, in.hold.Labels)
 		if err != nil {
@@ -476,7 +486,7 @@ func allowedBy(stronger []*holdIn, k ledger.ObjectKey, in *holdIn, v *versionIn)
 		e := other.objects[k]
 		higher := other.hold.Authority.Compare(in.hold.Authority) > 0
 		if higher && e != nil && e.judge(v.meaning, e.good.meaning) == bad {
-			in, v = other, e.good
+			in, v = other, e.served
 		}
 	}
 	return &HeldVersion{By: in.hold.ID, Kind: ObjectHold, Object: v.object}
@@ -492,10 +502,18 @@ func (in *holdIn) about(k ledger.ObjectKey) bool {
 func (h *HeldVersions) judge(in *holdIn, k ledger.ObjectKey, source *projector.Object, m projector.Meaning) (*versionIn, judgement, error) {
 	id := in.hold.ID
 	if e := in.objects[k]; e != nil {
+		e, err := h.followWeights(in, e, source, m)
+		if err != nil {
+			return nil, clean, fmt.Errorf("hold %s: %w", id, err)
+		}
+		in.objects[k] = e
 		is := e.judge(m, e.good.meaning)
+		if is == clean && e.onlyMovesWeights(m) {
+			is = bad
+		}
 		set(h.same, id, k, is == same)
 		delete(h.beyond[id], k)
-		return e.good, is, nil
+		return e.served, is, nil
 	}
 	delete(h.same[id], k)
 	delete(h.beyond[id], k)
@@ -528,6 +546,7 @@ func (h *HeldVersions) judge(in *holdIn, k ledger.ObjectKey, source *projector.O
 	if !ok {
 		return nil, clean, nil
 	}
+	there.TakenBack, there.Unweighted = takenBackElsewhere(in.objects[alike.Object], v, source), kinds.All.UnweightedDigest(k, m)
 	h.reach(id, there)
 	return v, bad, nil
 }
@@ -615,7 +634,7 @@ func (h *HeldVersions) HeldTo(k ledger.ObjectKey) (*projector.Object, bool) {
 	}
 	for _, in := range slices.Backward(h.holds) {
 		if e := in.objects[k]; e != nil {
-			return e.good.object, true
+			return e.served.object, true
 		}
 	}
 	return nil, false

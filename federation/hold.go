@@ -225,6 +225,8 @@ type Version struct {
 	Digest   ledger.Digest   `json:"digest,omitzero"`
 	Position ledger.Position `json:"position,omitempty"` // position of the event that put it
 	First    ledger.Position `json:"first,omitempty"`    // as in projector.Object
+	// Weights is the position of the event whose weights a hold has put in, or 0. Digest is that of the result.
+	Weights ledger.Position `json:"weights,omitempty"`
 }
 
 // VersionOf returns the version of an object. o may be nil for an absent object.
@@ -233,7 +235,7 @@ func VersionOf(o *projector.Object) Version {
 		return Version{}
 	}
 	first, _ := projector.Deleted(o.FirstPosition)
-	return Version{Digest: o.Digest, Position: o.Position, First: first}
+	return Version{Digest: o.Digest, Position: o.Position, First: first, Weights: o.WeightsPosition}
 }
 
 // ExactVersionOf is like VersionOf, but also names whether the object's deletion is pending. ReadVersion then returns an
@@ -242,7 +244,7 @@ func ExactVersionOf(o *projector.Object) Version {
 	if o == nil {
 		return Version{}
 	}
-	return Version{Digest: o.Digest, Position: o.Position, First: o.FirstPosition}
+	return Version{Digest: o.Digest, Position: o.Position, First: o.FirstPosition, Weights: o.WeightsPosition}
 }
 
 // HeldObject is the bad change of one object, and the version that is served instead.
@@ -256,6 +258,10 @@ type HeldObject struct {
 	Fields []HeldField `json:"fields,omitempty"`
 	// Good is the version that is served. Zero means that none is.
 	Good Version `json:"good,omitzero"`
+	// TakenBack has the backends of Good whose share the bad change raised.
+	TakenBack projector.Backends `json:"takenBack,omitempty,string"`
+	// Unweighted is a short digest like Bad, but without the weights. It is "" if Good has none.
+	Unweighted string `json:"unweighted,omitempty"`
 	// Superseded means that the source had another version than Good at the restore point.
 	Superseded bool `json:"superseded,omitempty"`
 	// Earlier has the digests of other bad meanings: those of earlier holds on the object that ended by
@@ -285,6 +291,10 @@ func BadChange(k ledger.ObjectKey, good, source *projector.Object, labels []stri
 		o.What = WhatCreated
 	}
 	o.Bad = is.Digest()
+	if o.What == WhatChanged && kinds.All.Facts(good).Weighted {
+		o.Unweighted = kinds.All.UnweightedDigest(k, is)
+	}
+	o.TakenBack = kinds.All.RaisedShares(k, good, source)
 	changed := projector.ChangedFields(was, is, MaxHeldFields)
 	if source != nil {
 		o.Fields = HeldFields(changed)

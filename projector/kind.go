@@ -52,6 +52,8 @@ type Kind struct {
 	// Weight is the field that progressive delivery changes in steps, such as "spec.weight", or "". A "*"
 	// stands for each element of a list: "spec.rules.*.backendRefs.*.weight".
 	Weight string
+	// SplitKeys has the fields that identify an element of the outer list in Weight, the most reliable first.
+	SplitKeys []string
 	// Backend is the field in which a canary differs from its original, besides Weight.
 	Backend string
 	// Lists has the keys of lists of objects, by the path of the list as in Weight: "spec.rules.*.http.paths".

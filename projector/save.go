@@ -27,6 +27,8 @@ type savedObject struct {
 	Time            time.Time        `json:"time"`
 	TooLarge        int              `json:"tooLarge,omitempty"`
 	Absent          bool             `json:"absent,omitempty"` // Raw is nil
+
+	WeightsPosition ledger.Position `json:"weights,omitempty"`
 }
 
 type savedCluster struct {
@@ -117,6 +119,7 @@ func appendObjects(out []byte, objects []*Object) ([]byte, error) {
 		list[i] = savedObject{
 			Key: o.Key, Digest: o.Digest, UID: o.UID, Generation: o.Generation, ResourceVersion: o.ResourceVersion,
 			Position: o.Position, FirstPosition: o.FirstPosition, FirstTime: o.FirstTime, Actor: o.Actor, Time: o.Time, TooLarge: o.TooLarge, Absent: o.Raw == nil,
+			WeightsPosition: o.WeightsPosition,
 		}
 	}
 	head, err := json.Marshal(list)
@@ -150,7 +153,7 @@ func LoadObjects(b []byte) ([]*Object, error) {
 		o := &Object{
 			Key: s.Key, Digest: s.Digest, UID: s.UID, Generation: s.Generation, ResourceVersion: s.ResourceVersion,
 			Position: s.Position, FirstPosition: s.FirstPosition, FirstTime: s.FirstTime, Actor: s.Actor, Time: s.Time, TooLarge: s.TooLarge,
-			facts: newFactsCache(),
+			WeightsPosition: s.WeightsPosition, facts: newFactsCache(),
 		}
 		if !s.Absent {
 			if ledger.DigestOf(raw) != s.Digest {

@@ -32,6 +32,8 @@ type Object struct {
 	Time      time.Time    // time of the event
 	TooLarge  int          // size of an object that did not fit into an event, in bytes; Raw is nil then
 	Memo      *ledger.Memo `json:"-"` // that of the event
+	// WeightsPosition is that of the event whose weights a hold has put into this version, or 0. See Kinds.WithWeights.
+	WeightsPosition ledger.Position `json:",omitempty"`
 
 	facts  factsCache            // nil if the object was not read from an event or a checkpoint
 	shared unique.Handle[string] // keeps Raw available to other objects; see share

@@ -100,6 +100,9 @@ func (n *needs) payload(v federation.Version) {
 	if v.Position > 0 {
 		n.out[v.Position] = struct{}{}
 	}
+	if v.Weights > 0 {
+		n.out[v.Weights] = struct{}{}
+	}
 }
 
 // fleet notes what the holds, newer revisions and labels of a fleet need.

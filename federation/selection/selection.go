@@ -12,6 +12,7 @@
 //	otherwise                                the cluster's version
 //
 // The last three rows are the source (projector.State.Served), and federation.HeldVersions decides the four above them.
+// It gives a held version the source's weights, unless they raise a share that the hold took back.
 //
 // The wanted version gets to the rings by a rollout. A ring serves the version of the rollout that has reached it,
 // or else that of the last ring: see Rings. Only a pin and a break-glass order bypass this. They name a whole revision.

@@ -17,6 +17,7 @@ func Kinds() projector.Kinds {
 	route := projector.Kind{
 		Routing: true, Partial: true, IgnoresLabels: true, Weight: "spec.rules.*.backendRefs.*.weight", Read: routeFacts, Access: routeAccess,
 		IfApplied: experimentalFields,
+		SplitKeys: []string{"name", "matches"},
 		Lists: map[string][]projector.ListKey{
 			"spec.rules":               {{Field: "name"}},
 			"spec.rules.*.backendRefs": {{Field: "name"}},

@@ -1,0 +1,79 @@
+package federation
+
+import (
+	"fmt"
+
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/kinds"
+)
+
+// Weights pass holds. Suppose that a canary has 50% of a route's requests when a bad timeout is rolled back. The tool that
+// moves the weights knows nothing of that. If it aborts, it sets the canary's weight to 0 and removes its pods. So the hold
+// serves the old timeout with the new weights. But if the bad change had raised the canary from 10% to 50%, the hold took that
+// back, and no weight above 10% applies.
+
+// followWeights gives the version of an object hold the weights of the source, whose meaning is m, unless they raise a share that the
+// hold took back.
+func (h *HeldVersions) followWeights(in *holdIn, e *entryIn, source *projector.Object, m projector.Meaning) (*entryIn, error) {
+	out := &entryIn{HeldObject: e.HeldObject, good: e.good, served: e.good} // copies for readers share e
+	path := kinds.All.WeightPath(e.Object)
+	if path == "" || string(m.At(path)) == string(e.good.meaning.At(path)) {
+		return out, nil
+	}
+	o, err := h.withWeights(e.good.object, source)
+	if err != nil || o == e.good.object || kinds.All.RaisedShares(e.Object, e.good.object, o)&e.TakenBack != 0 {
+		return out, err
+	}
+	out.served, err = readVersion(o, in.hold.Labels)
+	return out, err
+}
+
+// onlyMovesWeights reports whether the source, whose meaning is m, is the bad version with other weights, which the hold
+// serves. That is no fix, even to a gate's hold, for which any other version is worth a try.
+func (e *entryIn) onlyMovesWeights(m projector.Meaning) bool {
+	return e.served != e.good && e.served.meaning.Digest() != m.Digest() && kinds.All.UnweightedDigest(e.Object, m) == e.Unweighted
+}
+
+// withWeights returns a held version with the weights of the source, or the version itself if that changes no share.
+func (h *HeldVersions) withWeights(held, source *projector.Object) (*projector.Object, error) {
+	if held == nil || source == nil {
+		return held, nil
+	}
+	base := held
+	if held.WeightsPosition > 0 { // a Version can name only one source of weights, so begin from what was recorded
+		e, err := h.load(held.Position)
+		if err != nil {
+			return nil, fmt.Errorf("version of %s at event %d: %w", held.Key, held.Position, err)
+		}
+		recorded := ExactVersionOf(held)
+		recorded.Digest, recorded.Weights = e.ObjectDigest, 0
+		if base, err = ReadVersion(h.load, held.Key, recorded); err != nil {
+			return nil, err
+		}
+	}
+	o := kinds.All.WithWeights(base, source)
+	if kinds.All.RaisedShares(held.Key, held, o) == 0 {
+		return held, nil
+	}
+	return o, nil
+}
+
+// readWeights returns a version with the weights that an event put, or nil if they do not fit it.
+func readWeights(load Loader, base *projector.Object, pos ledger.Position) (*projector.Object, error) {
+	e, err := load(pos)
+	if err != nil {
+		return nil, fmt.Errorf("weights at event %d: %w", pos, err)
+	}
+	weights, err := projector.ObjectOf(pos, e)
+	return kinds.All.WithWeights(base, weights), err
+}
+
+// takenBackElsewhere returns HeldObject.TakenBack for another cluster's copy of a held object. A copy that lags may get the bad
+// change together with later weights, so what the hold took back counts if it serves the same in both clusters.
+func takenBackElsewhere(original *entryIn, good *versionIn, source *projector.Object) projector.Backends {
+	if original.good.meaning.Digest() == good.meaning.Digest() {
+		return original.TakenBack
+	}
+	return kinds.All.RaisedShares(original.Object, good.object, source)
+}
