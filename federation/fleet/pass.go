@@ -253,7 +253,7 @@ func (p *pass) batches() []*batch {
 }
 
 func urgency(k rollout.Kind) int {
-	return slices.Index([]rollout.Kind{rollout.Change, rollout.Overruled, rollout.Rollback, rollout.Emergency}, k)
+	return slices.Index([]rollout.Kind{rollout.Change, rollout.Overruled, rollout.UntriedRollback, rollout.Rollback, rollout.Emergency}, k)
 }
 
 // awaitingHeirs returns the part of a batch that waits for a hand-over.

@@ -363,6 +363,10 @@ func (c *Core) classify(k ledger.ObjectKey) (tenant string, kind rollout.Kind) {
 		if hold.Emergency || !c.gates.written { // only written rings delay a rollback
 			return hold.ID, rollout.Emergency
 		}
+		// isRollback has checked the past of a team's versions. An operator may name any.
+		if point := c.Fleet().Revision(hold.Revision); hold.Authority == federation.OfOperator && (point == nil || !point.Served) {
+			return hold.ID, rollout.UntriedRollback
+		}
 		return hold.ID, rollout.Rollback
 	}
 	if o, ok := c.overruled[k]; ok && c.holdOn(k) == nil && selection.Same(o, c.Source(k)) {

@@ -77,9 +77,13 @@ func (s *scenario) request(l *line) (r command.Request) {
 	}
 	switch l.verb {
 	case "rollback":
+		point := s.restorePoint(l)
 		r.Rollback = &command.RollbackRequest{
-			Position: s.restorePoint(l).position, Only: scopeOf(l.option("in")), Until: until,
+			Position: point.position, Only: scopeOf(l.option("in")), Until: until,
 			Emergency: l.flag("emergency"), Consent: l.flag("consent"),
+		}
+		if l.flag("revision") {
+			r.Rollback.Position, r.Rollback.To = 0, point.revision
 		}
 		for len(l.words) > 0 {
 			r.Rollback.Objects = append(r.Rollback.Objects, l.objects()...)

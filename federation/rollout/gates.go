@@ -91,14 +91,16 @@ const (
 	Change Kind = "change"
 	// Overruled is a change that failed a gate, and that somebody wants all the same. Its traffic is not judged.
 	Overruled Kind = "overruled"
-	// Rollback needs no approval either.
+	// UntriedRollback is an operator's rollback to a state that the last ring may never have served. It needs no approval either.
+	UntriedRollback Kind = "untried-rollback"
+	// Rollback returns to what the last ring has served. It goes on as soon as a ring serves it, without a soak.
 	Rollback Kind = "rollback"
 	// Emergency only has to be served by the first ring.
 	Emergency Kind = "emergency"
 )
 
 // Urgent reports whether the rollout undoes something, and so goes before others.
-func (k Kind) Urgent() bool { return k == Rollback || k == Emergency }
+func (k Kind) Urgent() bool { return k == UntriedRollback || k == Rollback || k == Emergency }
 
 // emergencyPatience is how long an emergency waits for edges that neither serve nor refuse it.
 const emergencyPatience = 3 * time.Second
@@ -134,7 +136,7 @@ func (w Wave) Judge() Gates {
 			gates = append(gates, w.query(q.Name))
 		}
 	}
-	if w.Kind != Emergency {
+	if w.Kind != Rollback && w.Kind != Emergency {
 		soaked := min(w.Soaked.Truncate(time.Second), w.Ring.Soak)
 		gates = append(gates, until(Soak, w.Soaked >= w.Ring.Soak, fmt.Sprintf("%s of %s", soaked, w.Ring.Soak)))
 	}
