@@ -5,6 +5,7 @@ import (
 
 	"github.com/chancery-dev/chancery/api/chancery/v1alpha1"
 	"github.com/chancery-dev/chancery/api/getambassador"
+	"github.com/chancery-dev/chancery/projector/gateway"
 )
 
 // GroupKind identifies a kind of object without its API version.
@@ -58,6 +59,9 @@ func Kinds() []GroupKind {
 		"TCPRoute", "TLSRoute", "UDPRoute",
 	} {
 		kinds = append(kinds, GroupKind{gatewayGroup, k})
+	}
+	for _, gk := range gateway.ForeignPolicyKinds() {
+		kinds = append(kinds, GroupKind(gk))
 	}
 	return kinds
 }

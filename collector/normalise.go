@@ -62,6 +62,9 @@ func (n Normaliser) Normalise(obj map[string]any, where, owner string) (*Object,
 	} else if gk == ConfigMapKind {
 		obj = withAnchorsOnly(obj)
 	}
+	if outline := kinds.All.Of(o.Key).Outline; outline != nil {
+		obj = map[string]any{"apiVersion": obj["apiVersion"], "kind": obj["kind"], "metadata": plainMetadata(obj), "spec": outline(obj["spec"])}
+	}
 	if o.Data, o.Facts, err = Canonical(obj); err != nil {
 		return nil, err
 	}

@@ -89,6 +89,7 @@ const (
 	CodeRuleClosed       Code = "CHY4005"
 	CodeBackendRef       Code = "CHY4006"
 	CodeUnprotected      Code = "CHY4007"
+	CodeForeignPolicy    Code = "CHY4010"
 )
 
 // Codes lists all codes, in order.
@@ -171,4 +172,5 @@ var Codes = []CodeInfo{
 	{CodeRuleClosed, "a rule asks for something that is invalid or not supported, and refuses its traffic", "correct or remove the field named by the path"},
 	{CodeBackendRef, "a backend cannot be used", "name a Service or a ServiceImport; one that takes TLS needs a valid BackendTLSPolicy"},
 	{CodeUnprotected, "requests to a Gateway do not pass a protection", "list it in the annotation chancery.dev/platform, or have the backends verify their clients"},
+	{CodeForeignPolicy, "a policy of another implementation is not enforced", "replace it, then name it in the annotation chancery.dev/ignore-policies"},
 }

@@ -44,7 +44,7 @@ type Kind struct {
 	// The most numerous objects then need not be decoded to be counted.
 	OneRoute bool
 
-	// IgnoresLabels means that nothing selects an object by its labels, so a change of them has no effect.
+	// IgnoresLabels means that a change of an object's labels does not count as a change for holds and the fast lane.
 	IgnoresLabels bool
 
 	// Annotation reports whether an annotation has an effect. Nil means that none has.
@@ -66,6 +66,9 @@ type Kind struct {
 	// Access decodes an object and returns what it protects and opens. If it is nil, any change may
 	// expose something, unless the kind is Current. See NoAccess.
 	Access func(*Object) (Access, error)
+	// Outline returns the part of a spec that is recorded, for kinds whose specs may hold secrets. Their annotations are not
+	// recorded either. Nil means that the whole object is.
+	Outline func(spec any) map[string]any
 	// Split returns the resources that an object carries, each name of a kind once; see Kinds.Split. With an
 	// error, it returns those that can be read. Nil means that objects carry none.
 	Split func(*Object) ([]Part, error)

@@ -5,13 +5,11 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/compile/bound"
 	"github.com/chancery-dev/chancery/projector/internal/incr"
-	"github.com/chancery-dev/chancery/projector/ir"
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
@@ -132,40 +130,13 @@ func (gd *guards) withRights(u routing.Unit, claims []string, guards ...routing.
 			g.founder = g.founder || slices.Contains(claims, claim) && w.Standing(o, claim).Founder()
 		}
 		closed[i] = g
-		message := g.describe()
+		message := g.Describe()
 		if !g.platform && !g.founder && !w.Settings().Open {
 			message += " on the routes of namespace " + g.tenant
 		}
 		gd.reports.Reject(u.Key, projector.Finding{Code: projector.CodeClosed, Severity: projector.Error, Message: message + g.Remedy})
 	}
 	return closed
-}
-
-// describe says which requests a guard refuses.
-func (g *guard) describe() string {
-	where := fmt.Sprintf("%q", g.Hostname+g.Path)
-	if g.Hostname == "*" {
-		where = "every hostname"
-		if g.Path != "" {
-			where = fmt.Sprintf("%q of every hostname", g.Path)
-		}
-	}
-	if g.Unverified {
-		where += " on Hosts that require no client certificate"
-	}
-	if g.Certified {
-		where += " that has a certificate"
-	}
-	switch {
-	case g.Insecure:
-		return fmt.Sprintf("a protection is not in force (%s), so insecure requests for %s are redirected to HTTPS", g.Protection, where)
-	case g.TLS:
-		return fmt.Sprintf("a protection is not in force (%s), so requests over TLS for %s answer 503", g.Protection, where)
-	case g.Path != "":
-		return fmt.Sprintf("a protection is not in force (%s), so requests for %s, and for paths that could be another spelling of it, answer 503",
-			g.Protection, where)
-	}
-	return fmt.Sprintf("a protection is not in force (%s), so requests for %s answer 503", g.Protection, where)
 }
 
 // overlapping returns the closed guards of a cluster whose hostnames overlap with one, in no particular order.
@@ -214,16 +185,7 @@ func (g *guard) mayClose(tenant string, founder bool) bool {
 
 // meets reports whether a group can get requests for the hostnames of a guard.
 func (g *guard) meets(of *group) bool {
-	hostname := cmp.Or(of.Route.Host, "*")
-	narrower := hostname != g.Hostname && routing.Within(hostname, g.Hostname)
-	return routing.GlobsOverlap(hostname, g.Hostname) && (g.Subdomains || !narrower) && (of.Inline || !g.Inline)
-}
-
-// meetsPath reports whether a group can get requests for the path of a guard, and is not exempt for having a longer one.
-func (g *guard) meetsPath(of *group) bool {
-	guarded, path := strings.ToLower(g.Path), strings.ToLower(of.Route.Path)
-	wider := !routing.Within(cmp.Or(of.Route.Host, "*"), g.Hostname)
-	return strings.HasPrefix(guarded, path) || (wider || g.Subpaths) && strings.HasPrefix(path, strings.TrimSuffix(guarded, "/"))
+	return g.Meets(cmp.Or(of.Route.Host, "*")) && (of.Inline || !g.Inline)
 }
 
 // The number of refusing routes must not be the product of guards and groups. So a group gets freeRefusals, and further ones
@@ -341,7 +303,7 @@ func (c *closing) before(g *group) []*group {
 	refusals, routes := make([]refusal, len(hostnames)), 0
 	for i, hostname := range hostnames {
 		refusals[i] = refusalOf(g, byHostname[hostname])
-		routes += max(1, len(refusals[i].conditions))
+		routes += max(1, refusals[i].Len())
 	}
 	if !c.afford(g, routes) {
 		return c.beyondAllowance(g, byHostname, hostnames)
@@ -351,10 +313,10 @@ func (c *closing) before(g *group) []*group {
 		for _, closed := range r.by {
 			c.report(g, closed)
 		}
-		if r.all || len(r.conditions) > 0 {
-			refusing = append(refusing, c.refusing(g, hostnames[i], r.conditions))
+		if r.Len() > 0 {
+			refusing = append(refusing, c.refusing(g, hostnames[i], r.Closure))
 		}
-		if r.insecure && !r.all {
+		if r.insecure && !r.All() {
 			secure := c.narrow(g, hostnames[i])
 			secure.Cleartext = routing.CleartextRedirect
 			redirecting = append(redirecting, secure)
@@ -365,34 +327,17 @@ func (c *closing) before(g *group) []*group {
 
 // refusal is what guards keep from a group at one hostname.
 type refusal struct {
-	all        bool             // paths
-	conditions []ir.StringMatch // on :path, unless all is set
-	insecure   bool             // requests are redirected
-	by         []*guard         // without those that only refuse odd spellings
+	routing.Closure
+	insecure bool     // requests are redirected
+	by       []*guard // without those that only refuse ambiguous paths
 }
 
 func refusalOf(g *group, guards []*guard) (r refusal) {
-	var paths []string
 	for _, closed := range guards {
-		switch {
-		case closed.Insecure:
-			r.insecure = true
-		case closed.Path == "":
-			r.all = true
-		default:
-			paths = append(paths, closed.Path)
-			if !closed.meetsPath(g) {
-				continue
-			}
-			r.conditions = append(r.conditions, pathConditions(closed.Path, closed.Kind)...)
+		r.insecure = r.insecure || closed.Insecure
+		if closed.Insecure || r.Add(&closed.Guard, cmp.Or(g.Route.Host, "*"), g.Route.Path) {
+			r.by = append(r.by, closed)
 		}
-		r.by = append(r.by, closed)
-	}
-	switch {
-	case r.all:
-		r.conditions = nil
-	case len(paths) > 0:
-		r.conditions = append(r.conditions, oddSpellings(paths)...)
 	}
 	return r
 }
@@ -412,7 +357,7 @@ func (c *closing) beyondAllowance(g *group, byHostname map[string][]*guard, host
 		hostnames = []string{""}
 	}
 	for _, hostname := range hostnames {
-		out = append(out, c.refusing(g, hostname, nil))
+		out = append(out, c.refusing(g, hostname, routing.CloseAll))
 	}
 	return out
 }
@@ -452,9 +397,8 @@ func (c *closing) narrow(g *group, hostname string) *group {
 	return out
 }
 
-// refusing returns a group that refuses the requests of g for a hostname whose :path meets any of the conditions. Without
-// conditions it refuses all.
-func (c *closing) refusing(g *group, hostname string, conditions []ir.StringMatch) *group {
+// refusing returns a group that refuses those requests of g for a hostname that are in a closure.
+func (c *closing) refusing(g *group, hostname string, closure routing.Closure) *group {
 	out := c.narrow(g, hostname)
 	routes := out.Routes
 	out.Routes = nil
@@ -463,15 +407,8 @@ func (c *closing) refusing(g *group, hostname string, conditions []ir.StringMatc
 		if i > 0 && incr.DeepEqual(route.Match, routes[i-1].Match) {
 			continue
 		}
-		refusal := ir.Route{
-			Name: route.Name + "/closed", Match: route.Match, Metadata: route.Metadata, DisableAuth: true,
-			Action: ir.Action{Direct: &ir.Direct{Status: 503, Body: "a protection of this route is not in force\n"}},
-		}
-		if len(conditions) == 0 {
-			out.Routes = append(out.Routes, refusal)
-		}
-		for _, condition := range conditions {
-			refusal.Match.Headers = append(slices.Clip(route.Match.Headers), ir.HeaderMatch{Name: ":path", Value: condition})
+		for _, refusal := range closure.Routes(&route) {
+			refusal.DisableAuth = true
 			out.Routes = append(out.Routes, refusal)
 		}
 	}
@@ -485,51 +422,8 @@ func (c *closing) report(g *group, closed *guard) {
 		if m.Object != closed.by.Object {
 			c.reports.Add(m, projector.Finding{
 				Code: projector.CodeClosed, Severity: projector.Warning, Other: &closed.by.Object,
-				Message: fmt.Sprintf("%s; see the findings of %s", closed.describe(), closed.by),
+				Message: fmt.Sprintf("%s; see the findings of %s", closed.Describe(), closed.by),
 			})
 		}
-	}
-}
-
-// pathConditions returns the values of :path, which has the query, that are for a path in any case.
-func pathConditions(path string, kind ir.PathKind) []ir.StringMatch {
-	if kind == ir.PathPrefix {
-		return []ir.StringMatch{{Prefix: path, IgnoreCase: true}}
-	}
-	path = strings.TrimSuffix(path, "/")
-	conditions := []ir.StringMatch{{Prefix: path + "?", IgnoreCase: true}, {Prefix: path + "/", IgnoreCase: true}}
-	if kind == ir.PathExact { // many backends ignore a slash at the end
-		conditions = []ir.StringMatch{conditions[0], {Exact: path + "/", IgnoreCase: true}, {Prefix: path + "/?", IgnoreCase: true}}
-	}
-	if path != "" {
-		conditions = append(conditions, ir.StringMatch{Exact: path, IgnoreCase: true})
-	}
-	return conditions
-}
-
-// oddSpellings returns the values of :path that a backend could take for one of the guarded paths. These are the paths that
-// may lead upwards, and those that may begin alike and have an escape, a parameter or an empty element early on.
-func oddSpellings(guarded []string) []ir.StringMatch {
-	const (
-		element     = `(?:/[!$&-.0-:=@-Z_a-z~]+)`
-		maxElements = 3 // that fit into a regular expression of Envoy
-	)
-	elements, initials := 0, "abcdefghijklmnopqrstuvwxyz0123456789"
-	for _, path := range guarded {
-		elements = max(elements, strings.Count(strings.TrimSuffix(path, "/"), "/"))
-		if rest := strings.ToLower(strings.TrimLeft(path, "/")); rest != "" {
-			initials = strings.ReplaceAll(initials, rest[:1], "")
-		}
-	}
-	plain := element + `*/?(?:\?.*)?`
-	if elements <= maxElements {
-		plain = fmt.Sprintf(`%s{0,%d}/?(?:\?.*)?|%[1]s{%[2]d}/.*`, element, elements)
-	}
-	if initials != "" {
-		plain += "|/(?i:[" + initials + "]).*"
-	}
-	return []ir.StringMatch{
-		{Regex: plain, Invert: true}, // it also matches what is not UTF-8
-		{Regex: `[^?]*(?:/|\\|%2[fF]|%5[cC])(?:\.|%2[eE]|%252[eE]){2}(?:[^a-zA-Z0-9].*)?`},
 	}
 }

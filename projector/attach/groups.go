@@ -130,14 +130,13 @@ func (gs *groups) putRule(k routing.UnitKey, row unitRow) {
 	o := gs.chooseRule(u)
 	gs.reports.Add(k, o.Found...)
 	gs.reports.Set(k.Object, o.State)
-	if !o.OK {
+	if !o.OK || gs.tenants.RuleTrespasses(o.Value) {
 		gs.units.close(u)
+		return
 	}
-	if o.OK && !gs.tenants.RuleTrespasses(o.Value) {
-		rule := &transient[routing.Rule]{o.Value}
-		gs.transientRules = append(gs.transientRules, rule)
-		gs.rules.Put(k, ruleRow{o.Value.GroupID, rule, gs.tenants.ChargeRule(o.Value)})
-	}
+	rule := &transient[routing.Rule]{o.Value}
+	gs.transientRules = append(gs.transientRules, rule)
+	gs.rules.Put(k, ruleRow{o.Value.GroupID, rule, gs.tenants.ChargeRule(o.Value)})
 }
 
 // chooseRule reads a rule, with the last good version for a group that cannot take it. The two must have one
@@ -191,6 +190,12 @@ func (gs *groups) members(k named) []*routing.Rule {
 
 // buildGroup combines the rules with one ID.
 func (gs *groups) buildGroup(k named) {
+	for _, e := range gs.rulesOf.Bucket(k) {
+		if e.Value.charged && gs.tenants.Exceeds(e.Key) {
+			row, _ := gs.units.ruleUnits.Get(e.Key)
+			gs.units.close(gs.units.unit(e.Key, row))
+		}
+	}
 	rules := gs.members(k)
 	if len(rules) == 0 {
 		return // all are beyond a quota

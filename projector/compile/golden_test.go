@@ -288,6 +288,9 @@ func routes(t *testing.T, s *projector.Snapshot) []byte {
 				if strings.HasPrefix(r.Name, "probe/") && strings.HasPrefix(r.Match.GetPrefix(), "/ambassador/v0/check_") {
 					continue // every Host has them
 				}
+				if r.Name == ir.SpellingRoute {
+					continue // TestOtherSpellingsOfAProtectedPath shows what they take
+				}
 				fmt.Fprintf(&b, "    %s -> %s\n", matchText(r.Match), actionText(t, r))
 			}
 		}

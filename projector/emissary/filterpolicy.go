@@ -62,7 +62,7 @@ func ruleGuard(rule any) (guard routing.Guard, ok bool) {
 	}
 	host, _ := fields["host"].(string)
 	path, _ := fields["path"].(string)
-	guard = routing.Guard{Hostname: guardedName(host), Subdomains: true, Subpaths: true, Path: path, Kind: ir.PathExact}
+	guard = routing.Guard{Hostname: routing.GuardedName(host), Subdomains: true, Subpaths: true, Path: path, Kind: ir.PathExact}
 	if i := strings.IndexAny(path, "*?[{"); i >= 0 {
 		guard.Path, guard.Kind = path[:i], ir.PathPrefix
 	}

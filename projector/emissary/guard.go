@@ -164,21 +164,9 @@ func hostnameGuards(hostnames []string, protection string) (guards []routing.Gua
 		return nil
 	}
 	for _, name := range hostnames {
-		guards = append(guards, routing.Guard{Hostname: guardedName(name), Subdomains: true, Protection: protection})
+		guards = append(guards, routing.Guard{Hostname: routing.GuardedName(name), Subdomains: true, Protection: protection})
 	}
 	return guards
-}
-
-// guardedName returns a hostname or glob as a guard has it. One that cannot be read may be meant for any.
-func guardedName(s string) string {
-	name, _, err := routing.ParseHostname(s)
-	if err != nil || name == "" {
-		return "*"
-	}
-	if first, last := strings.IndexByte(name, '*'), strings.LastIndexByte(name, '*'); first != last || first > 0 && first < len(name)-1 {
-		return "*" + name[last+1:]
-	}
-	return name
 }
 
 // moduleProtection returns one of the protections that a Module asks for, or "".
@@ -216,7 +204,7 @@ func mappingGuards(s *getambassador.MappingSpec, protection string) []routing.Gu
 	}
 	rule := &routing.Rule{}
 	rule.Route.Match.Path = s.Prefix
-	hostname := guardedName(cmp.Or(s.Hostname, s.Host, s.Headers[":authority"]))
+	hostname := routing.GuardedName(cmp.Or(s.Hostname, s.Host, s.Headers[":authority"]))
 	guard := routing.Guard{Hostname: hostname, Subdomains: true, Path: s.Prefix, Protection: protection}
 	if s.Hostname == "" && isTrue(s.HostRegex) {
 		guard.Hostname = "*"
@@ -234,7 +222,7 @@ func mappingGuards(s *getambassador.MappingSpec, protection string) []routing.Gu
 // hostGuards returns what a Host protects. Without the Host, one with a wildcard would serve its hostname.
 func hostGuards(w World, o *getambassador.Host, faulty string) (guards []routing.Guard) {
 	s := &o.Spec
-	guard := routing.Guard{Hostname: guardedName(s.Hostname), Subdomains: true}
+	guard := routing.Guard{Hostname: routing.GuardedName(s.Hostname), Subdomains: true}
 	readable := guard.Hostname == routing.ComparableName(cmp.Or(s.Hostname, "*"))
 	guard.Fallback = readable // otherwise any Host may serve what it was meant for
 	if faulty != "" {

@@ -112,7 +112,7 @@ func full() config {
 			BackoffBase: second, BackoffMax: ptr(3 * time.Second), PreviousHosts: true, Methods: []string{"GET"},
 		},
 		Rewrite: ir.Rewrite{Prefix: ptr("/new"), Host: "inside.example"},
-		Mirrors: []ir.Mirror{{Upstream: "static", Percent: 10}, {Upstream: "dns", Percent: 5, Denominator: 1000, KeepHost: true}},
+		Mirrors: []ir.Mirror{{Upstream: "static", Percent: 10}, {Upstream: "dns", Percent: 5, Denominator: 1000, KeepHost: true, DelHeaders: []string{"x-a"}}},
 		Hash: []ir.Hash{
 			{Header: "x-user"},
 			{SourceIP: true},
@@ -146,7 +146,10 @@ func full() config {
 		{Match: ir.Match{Path: "/r3"}, Action: ir.Action{Redirect: &ir.Redirect{Code: 307, Regex: &ir.RegexRewrite{Pattern: "^/r3(.*)", Substitution: `\1`}}}},
 		{Match: ir.Match{Path: "/r4"}, Action: ir.Action{Redirect: &ir.Redirect{Code: 303, PrefixIsSet: true}}},
 		{Match: ir.Match{Path: "/keep"}, Action: forward("static"), KeepReplies: true},
-		{Match: ir.Match{Path: "/login"}, Action: forward("verified"), Auth: &ir.ExtAuthz{Upstream: "auth", GRPC: true, Timeout: time.Second}},
+		{
+			Match: ir.Match{Path: "/login"}, Action: forward("verified"), Auth: &ir.ExtAuthz{Upstream: "auth", GRPC: true, Timeout: time.Second},
+			AddBeforeAuth: header, DelBeforeAuth: []string{"x-user"},
+		},
 		{Match: ir.Match{Path: "/direct"}, Action: ir.Action{Direct: &ir.Direct{Status: 418, Body: "short and stout"}}},
 	}
 	grpcAuth := []ir.Filter{

@@ -66,6 +66,9 @@ func route(r *ir.Route) (*routev3.Route, error) {
 		return nil, fmt.Errorf("match: %w", err)
 	}
 	add, remove := keepingLoopCount(r.AddRequestHeaders, r.DelRequestHeaders)
+	for _, name := range headersSetAside(r) {
+		remove = append(remove, asidePrefix+name)
+	}
 	out := &routev3.Route{
 		Name:                    r.Name,
 		Match:                   match,
@@ -151,7 +154,7 @@ func routeFilters(r *ir.Route) (map[string]*anypb.Any, error) {
 		}
 	}
 	if r.Auth != nil {
-		m, err := routeAuth(r.Auth)
+		m, err := routeAuth(r)
 		if err != nil {
 			return nil, err
 		}

@@ -2,12 +2,15 @@ package envoy
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 
 	xdsmatcherv3 "github.com/cncf/xds/go/xds/type/matcher/v3"
 	mutationrulesv3 "github.com/envoyproxy/go-control-plane/envoy/config/common/mutation_rules/v3"
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	compositev3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/composite/v3"
 	extauthzv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/ext_authz/v3"
+	headermutationv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/header_mutation/v3"
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
@@ -25,8 +28,19 @@ const RouteAuthFilter = "route-auth"
 const protectedHeaders = "cdn-loop|connection|content-length|expect|host|http2-settings|keep-alive|proxy-.*|te|trailer|transfer-encoding|upgrade"
 
 // routeAuth returns what a route sets for RouteAuthFilter.
-func routeAuth(a *ir.ExtAuthz) (*compositev3.CompositePerRoute, error) {
-	config, err := extAuthz(a)
+func routeAuth(r *ir.Route) (*compositev3.CompositePerRoute, error) {
+	a := *r.Auth
+	// Envoy leaves the client's header in place if the service does not set it. So these headers are removed first,
+	// and those that the service is to see travel under another name.
+	var changes []*mutationrulesv3.HeaderMutation
+	for _, name := range headersSetAside(r) {
+		aside := asidePrefix + name
+		changes = append(changes, headerMutations([]ir.HeaderValue{{Name: aside, Value: "%REQ(" + name + ")%"}}, []string{aside})...)
+		a.AddAuthHeaders = append(slices.Clip(a.AddAuthHeaders), ir.HeaderValue{Name: name, Value: "%REQ(" + aside + ")%"})
+	}
+	changes = append(changes, headerMutations(keepingLoopCount(r.AddBeforeAuth, slices.Concat(a.AllowedUpstream, r.DelBeforeAuth)))...)
+
+	config, err := extAuthz(&a)
 	if err != nil {
 		return nil, fmt.Errorf("authorisation: %w", err)
 	}
@@ -41,11 +55,53 @@ func routeAuth(a *ir.ExtAuthz) (*compositev3.CompositePerRoute, error) {
 	if err != nil {
 		return nil, err
 	}
-	always, err := matcherAction("execute", &compositev3.ExecuteFilterAction{TypedConfig: filter})
+	chain := &compositev3.FilterChainConfiguration{}
+	if len(changes) > 0 {
+		first, err := extension(headerMutationFilter, &headermutationv3.HeaderMutation{
+			Mutations: &headermutationv3.Mutations{RequestMutations: changes},
+		})
+		if err != nil {
+			return nil, err
+		}
+		chain.TypedConfig = append(chain.TypedConfig, first)
+	}
+	chain.TypedConfig = append(chain.TypedConfig, filter) // it must be the last: Envoy does not resume a chain that has waited
+	always, err := matcherAction("execute", &compositev3.ExecuteFilterAction{FilterChain: chain})
 	if err != nil {
 		return nil, err
 	}
 	return &compositev3.CompositePerRoute{Matcher: &xdsmatcherv3.Matcher{OnNoMatch: always}}, nil
+}
+
+// asidePrefix begins the name under which a client's header is kept for the authorisation service.
+const asidePrefix = "x-chancery-sent-"
+
+// headersSetAside returns, in lower case, the headers that a route's authorisation service both reads and sets, unless
+// the route changes them itself.
+func headersSetAside(r *ir.Route) (names []string) {
+	if r.Auth == nil {
+		return nil
+	}
+	for _, name := range r.Auth.AllowedUpstream {
+		same := func(other string) bool { return strings.EqualFold(name, other) }
+		read := same("authorization") || slices.ContainsFunc(r.Auth.AllowedRequest, same) // Envoy always sends the first
+		set := slices.ContainsFunc(r.AddBeforeAuth, func(h ir.HeaderValue) bool { return same(h.Name) })
+		if read && !set && !slices.ContainsFunc(r.DelBeforeAuth, same) {
+			names = append(names, strings.ToLower(name))
+		}
+	}
+	return names
+}
+
+// headerMutations returns the changes that remove some headers, and then add others.
+func headerMutations(add []ir.HeaderValue, remove []string) (changes []*mutationrulesv3.HeaderMutation) {
+	for _, name := range remove {
+		changes = append(changes, &mutationrulesv3.HeaderMutation{Action: &mutationrulesv3.HeaderMutation_Remove{Remove: name}})
+	}
+	for _, header := range addHeaders(add) {
+		changes = append(changes, &mutationrulesv3.HeaderMutation{Action: &mutationrulesv3.HeaderMutation_Append{Append: header}})
+	}
+	return changes
 }
 
 // RouteAuth returns the authorisation that a route asks for by itself, or nil.
@@ -58,7 +114,8 @@ func RouteAuth(r *routev3.Route) *extauthzv3.ExtAuthz {
 	if own.UnmarshalTo(perRoute) != nil || perRoute.GetMatcher().GetOnNoMatch().GetAction().GetTypedConfig().UnmarshalTo(action) != nil {
 		return nil
 	}
-	if action.GetTypedConfig().GetTypedConfig().UnmarshalTo(config) != nil {
+	chain := action.GetFilterChain().GetTypedConfig()
+	if len(chain) == 0 || chain[len(chain)-1].GetTypedConfig().UnmarshalTo(config) != nil {
 		return nil
 	}
 	return config

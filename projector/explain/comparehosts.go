@@ -198,8 +198,7 @@ func content(r *routev3.Route) string {
 	return string(b)
 }
 
-// distinctRoutes returns the routes in all lists of a host, each once, and their contents. It leaves out overlaps,
-// which follow from other routes and show parts of them.
+// distinctRoutes returns the routes in all lists of a host, each once, and their contents. It leaves out derived routes.
 func distinctRoutes(h hostVersion) (routes []*routev3.Route, contents []string, err error) {
 	seen := map[string]bool{}
 	for _, shard := range slices.Sorted(maps.Keys(h)) {
@@ -208,7 +207,7 @@ func distinctRoutes(h hostVersion) (routes []*routev3.Route, contents []string, 
 			return nil, nil, err
 		}
 		for _, r := range list {
-			if key := content(r); !seen[key] && !envoy.IsOverlap(r) {
+			if key := content(r); !seen[key] && !isDerived(r) {
 				seen[key] = true
 				routes, contents = append(routes, r), append(contents, key)
 			}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector/envoy"
+	"github.com/chancery-dev/chancery/projector/ir"
 )
 
 // ProtectionType is a kind of protection.
@@ -73,7 +74,7 @@ func guardsOf(hcm *hcmv3.HttpConnectionManager) ([]guard, error) {
 
 // protectionsOf returns what the filters of a chain do for one route.
 func protectionsOf(v *routev3.VirtualHost, r *routev3.Route, guards []guard, owner ledger.ObjectKey) ([]Protection, error) {
-	if strings.HasSuffix(r.Name, "/closed") && r.GetDirectResponse() != nil {
+	if strings.HasSuffix(r.Name, ir.ClosedSuffix) && r.GetDirectResponse() != nil {
 		return []Protection{{Type: ProtectClosed, Detail: strings.TrimSpace(r.GetDirectResponse().GetBody().GetInlineString())}}, nil
 	}
 	var out []Protection

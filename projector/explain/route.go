@@ -8,6 +8,7 @@ import (
 	typev3 "github.com/envoyproxy/go-control-plane/envoy/type/v3"
 
 	"github.com/chancery-dev/chancery/projector/envoy"
+	"github.com/chancery-dev/chancery/projector/ir"
 )
 
 // route tries the routes of a virtual host in order, and says what the ones
@@ -55,12 +56,14 @@ func (x *explainer) route(v *routev3.VirtualHost) (*routev3.Route, error) {
 			winners = append(winners, winner{i + 1, r, share})
 		}
 		match := describeMatch(r.Match)
-		if envoy.IsOverlap(r) { // its match has parts of a route that the reader may not see
-			if share == 0 {
-				x.e.Tried--
-				continue
-			}
+		switch {
+		case isDerived(r) && share == 0:
+			x.e.Tried--
+			continue
+		case envoy.IsOverlap(r):
 			match = "those of its requests that the next route matches too"
+		case r.Name == ir.SpellingRoute:
+			match = "paths that a backend could take for a protected one"
 		}
 		if share == 0 && (!pathFits && !x.All || len(x.e.Routes) >= x.Limit) {
 			x.e.Unlisted++
@@ -108,3 +111,6 @@ func percent(f *typev3.FractionalPercent) float64 {
 		return float64(f.GetNumerator())
 	}
 }
+
+// isDerived reports whether a route follows from others. Its match has parts of theirs, which the reader may not see.
+func isDerived(r *routev3.Route) bool { return envoy.IsOverlap(r) || r.Name == ir.SpellingRoute }

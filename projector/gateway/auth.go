@@ -16,6 +16,8 @@ import (
 type Auth struct {
 	Backend Reference
 	Config  ir.ExtAuthz // without the upstream
+	// Before has the changes of request headers that are written before the filter. The service sees their result.
+	Before Headers
 }
 
 // authTimeout is how long an authorisation service may take. The filter has no field for it.
@@ -30,6 +32,9 @@ var controlHeaders = []string{
 func (r *routeReader) readAuth(out *Filters, field string, in *gatewayv1.HTTPExternalAuthFilter) *fault {
 	if out.Auth != nil {
 		return faultf(field, "the rule has an ExternalAuth already")
+	}
+	if out.Rewrite != (ir.Rewrite{}) { // the service would judge another URL than its author expects
+		return faultf(field, "cannot follow a URLRewrite, because the service gets the URL that the client sent; write it first")
 	}
 	backend, f := r.readBackend(field+".backendRef", in.BackendRef)
 	c := ir.ExtAuthz{Timeout: authTimeout, ErrorStatus: 500, HostHeader: backend.Name + "." + backend.Namespace}
@@ -46,7 +51,10 @@ func (r *routeReader) readAuth(out *Filters, field string, in *gatewayv1.HTTPExt
 	default:
 		return faultf(field+".protocol", "must be HTTP or GRPC, with only the settings of that name")
 	}
-	out.Auth = &Auth{Backend: backend, Config: c}
+	if out.Redirect == nil { // otherwise the request is answered before it gets here
+		out.Auth = &Auth{Backend: backend, Config: c, Before: out.Request}
+		out.Request = Headers{}
+	}
 	return f
 }
 

@@ -32,6 +32,9 @@ func Decode(o *projector.Object, ambassadorID string, d *routing.Decoded) {
 	case kind == "BackendTLSPolicy":
 		u.Role, u.Resource = routing.RoleGuard, decodeTLSPolicy(o, d.Bad)
 		d.Units = append(d.Units, u)
+	case strings.HasSuffix(kind, "Route"):
+		u.Role = routing.RoleRule
+		addRoute(o, u, d)
 	case d.Bad, kind == "ReferenceGrant": // the store of objects reads grants
 	case kind == "GatewayClass":
 		c, err := decodeClass(o)
@@ -47,12 +50,30 @@ func Decode(o *projector.Object, ambassadorID string, d *routing.Decoded) {
 		s, err := decodeListenerSet(o)
 		u.Role, u.Resource, u.Secrets = routing.RoleListener, s, secretsAmong(certificatesOf(s.Listeners))
 		addUnit(d, u, err)
-	case strings.HasSuffix(kind, "Route"):
-		r, err := decodeRoute(o)
-		u.Role, u.Resource = routing.RoleRule, r
-		addUnit(d, u, err)
 	default:
 		d.Ignored = "a " + kind + " is not served by this version"
+	}
+}
+
+// addRoute adds the unit of a route. If no part of it may be served, the unit is added as Unusable.
+func addRoute(o *projector.Object, u routing.Unit, d *routing.Decoded) {
+	// Text with a line break has made the object Bad. Within a rule, it is a fault of that rule alone.
+	var faults []*fault
+	for _, f := range d.Findings {
+		if f.Code == projector.CodeInvalid && strings.HasPrefix(f.Path, "spec.rules[") {
+			faults = append(faults, &fault{f.Path, f.Message})
+		}
+	}
+	if len(faults) == len(d.Findings) && len(faults) < projector.MaxFindings {
+		d.Bad, d.Findings = false, nil
+	}
+	r, err := decodeRoute(o, faults...)
+	u.Resource = r
+	if !d.Bad {
+		addUnit(d, u, err)
+	}
+	if d.Bad {
+		d.Unusable = []routing.Unit{u}
 	}
 }
 
@@ -98,6 +119,7 @@ const nameLabel = "kubernetes.io/metadata.name"
 
 type metadata struct {
 	Created     string         `json:"creationTimestamp"`
+	Labels      map[string]any `json:"labels"`
 	Annotations map[string]any `json:"annotations"`
 }
 
@@ -109,6 +131,9 @@ func parse(o *projector.Object, spec any) (metadata, unknownFields, error) {
 	var top struct {
 		Metadata metadata        `json:"metadata"`
 		Spec     json.RawMessage `json:"spec"`
+		// A file may have these one level too high. The route would be served for all hostnames, or without its rules.
+		Hostnames json.RawMessage `json:"hostnames"`
+		Rules     json.RawMessage `json:"rules"`
 	}
 	if err := strictjson.UnmarshalCaseSensitivePreserveInts(o.Raw, &top); err != nil {
 		return top.Metadata, nil, plainError("", err)
@@ -119,6 +144,9 @@ func parse(o *projector.Object, spec any) (metadata, unknownFields, error) {
 	problems, err := strictjson.UnmarshalStrict(top.Spec, spec, strictjson.DisallowUnknownFields)
 	if err != nil {
 		return top.Metadata, nil, plainError("spec.", err)
+	}
+	if top.Hostnames != nil || top.Rules != nil {
+		return top.Metadata, nil, errors.New("it has hostnames or rules outside its spec; indent them")
 	}
 	if len(problems) >= maxUnknown {
 		return top.Metadata, nil, fmt.Errorf("it has %d or more unknown fields", maxUnknown)
@@ -161,6 +189,11 @@ func (u *unknownFields) take(field string) *fault {
 	first := (*u)[i]
 	*u = slices.DeleteFunc(*u, within)
 	return first
+}
+
+// has reports whether there is an unknown field within a field.
+func (u *unknownFields) has(field string) bool {
+	return slices.ContainsFunc(*u, func(f *fault) bool { return strings.HasPrefix(f.field, field+".") })
 }
 
 // fault says what is wrong with a field.

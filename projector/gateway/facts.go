@@ -16,8 +16,9 @@ func Kinds() projector.Kinds {
 	listeners := map[string][]projector.ListKey{"spec.listeners": {{Field: "name"}}}
 	route := projector.Kind{
 		Routing: true, Partial: true, IgnoresLabels: true, Weight: "spec.rules.*.backendRefs.*.weight", Read: routeFacts, Access: routeAccess,
-		IfApplied: experimentalFields,
-		SplitKeys: []string{"name", "matches"},
+		IfApplied:  experimentalFields,
+		SplitKeys:  []string{"name", "matches"},
+		Annotation: func(key string) bool { return key == IgnoreAnnotation },
 		Lists: map[string][]projector.ListKey{
 			"spec.rules":               {{Field: "name"}},
 			"spec.rules.*.backendRefs": {{Field: "name"}},
@@ -32,7 +33,7 @@ func Kinds() projector.Kinds {
 		},
 		"Gateway": {
 			Routing: true, Base: true, Partial: true, Essential: projector.AlwaysEssential, Read: gatewayFacts, Access: gatewayAccess,
-			Lists: listeners, Annotation: func(key string) bool { return key == PlatformAnnotation },
+			Lists: listeners, Annotation: func(key string) bool { return key == PlatformAnnotation || key == IgnoreAnnotation },
 		},
 		"ListenerSet":      {Routing: true, Partial: true, Read: listenerSetFacts, Access: listenerSetAccess, Lists: listeners},
 		"ReferenceGrant":   {Current: true, Access: grantAccess},
@@ -41,6 +42,9 @@ func Kinds() projector.Kinds {
 		"HTTPRoute": route, "GRPCRoute": route, "TLSRoute": route, "TCPRoute": route, "UDPRoute": route,
 	} {
 		t[projector.GroupKind{Group: APIGroup, Kind: name}] = kind
+	}
+	for gk := range foreignKinds { // no hold may keep a protection from taking effect
+		t[gk] = projector.Kind{Current: true, Outline: outlineForeignPolicy}
 	}
 	return t
 }
@@ -102,6 +106,7 @@ func gatewayAccess(o *projector.Object) (projector.Access, error) {
 	if !g.Accepted {
 		a.Openings = nil
 	}
+	a.Openings = append(a.Openings, g.Meta.openings()...)
 	a.For, a.Protections = g.Class, append(a.Protections, platformProtections(g.Platform)...)
 	a.Settings = map[string]json.RawMessage{
 		"spec.tls.backend": encode(g.ClientCertificate), "spec.addresses": encode(g.Infrastructure.Addresses),
@@ -164,7 +169,7 @@ func platformProtections(roles []routing.Role) (protections []projector.Protecti
 // headers, CORS and mirrors are settings. Backends, weights, rewrites, timeouts and response headers are harmless.
 func routeAccess(o *projector.Object) (projector.Access, error) {
 	r, err := decodeRoute(o)
-	var a projector.Access
+	a := projector.Access{Openings: r.Meta.openings()}
 	for _, p := range r.Parents {
 		for _, hostname := range r.Hostnames {
 			a.Openings = append(a.Openings, projector.Opening{

@@ -35,6 +35,8 @@ type Headers struct {
 type Mirror struct {
 	Backend                Reference
 	Numerator, Denominator uint32
+	// Omit has the headers that later filters set. Envoy makes the copy last, so they are removed from it.
+	Omit []string
 }
 
 // readFilters returns the effect of before, followed by the filters of a rule or a backend. It does not modify before.
@@ -55,8 +57,32 @@ func (r *routeReader) readFilters(before Filters, rule *Rule, owner string, in [
 		if out.Redirect != nil && out.Rewrite != (ir.Rewrite{}) {
 			return out, faultf(field, "RequestRedirect and URLRewrite cannot be combined")
 		}
+		r.keepOrder(&out, field, &in[i])
 	}
 	return out, nil
+}
+
+// keepOrder keeps a filter that was just read from affecting those before it. Envoy answers preflights first, then asks for
+// authorisation, then changes the request, and mirrors it last. Where that order would show, the filter gets a warning.
+func (r *routeReader) keepOrder(out *Filters, field string, in *gatewayv1.HTTPRouteFilter) {
+	var set []string
+	affectsMirror := in.URLRewrite != nil || in.ExternalAuth != nil || in.RequestRedirect != nil
+	if h := in.RequestHeaderModifier; h != nil {
+		for _, header := range slices.Concat(h.Set, h.Add) {
+			set = append(set, string(header.Name))
+		}
+		affectsMirror = len(h.Remove) > 0
+	}
+	out.Mirrors = slices.Clone(out.Mirrors) // other backends share those of the rule
+	for i := range out.Mirrors {
+		out.Mirrors[i].Omit = slices.Concat(out.Mirrors[i].Omit, set)
+	}
+	switch {
+	case affectsMirror && len(out.Mirrors) > 0:
+		r.Notes.Add(Warningf(projector.CodeNoEffect, field, "acts before the RequestMirror that precedes it; write the mirror after it"))
+	case in.CORS != nil && out.Auth != nil:
+		r.Notes.Add(Warningf(projector.CodeNoEffect, field, "answers preflights before the ExternalAuth that precedes it; write it first"))
+	}
 }
 
 func (r *routeReader) readFilter(out *Filters, rule *Rule, field string, in *gatewayv1.HTTPRouteFilter) *fault {

@@ -27,6 +27,7 @@ type Gateway struct {
 	// Accepted is false if no listener may be served.
 	Accepted bool
 	Notes    Notes
+	Meta     Meta
 }
 
 // Validation says how the clients of a port are verified.
@@ -55,12 +56,13 @@ func (g *Gateway) ValidationOn(port uint32) int {
 func decodeGateway(o *projector.Object) (*Gateway, error) {
 	var spec gatewayv1.GatewaySpec
 	meta, unknown, err := parse(o, &spec)
-	g := &Gateway{Class: string(spec.GatewayClassName), Accepted: true}
+	g := &Gateway{Class: string(spec.GatewayClassName), Accepted: true, Meta: readMeta(o.Key.Namespace, meta)}
 	var malformed, address, platform *fault
 	g.Listeners, malformed = readListeners(o.Key.Namespace, spec.Listeners, &unknown)
 	g.refuseConflicts()
 	g.Infrastructure, address = readInfrastructure(&spec)
 	g.Platform, platform = readPlatform(meta)
+	g.Meta.addPodLabels(o.Key.Name, g.Infrastructure.Labels)
 	invalid := cmp.Or(unknown.take("spec"), g.readTLS(o.Key.Namespace, valueOr(spec.TLS, gatewayv1.GatewayTLSConfig{})))
 
 	if allowed := spec.AllowedListeners; allowed != nil && allowed.Namespaces != nil {

@@ -15,6 +15,7 @@ type ListenerSet struct {
 	Created   string // creationTimestamp in RFC 3339, or ""
 	Parent    Reference
 	Listeners []Listener // conflicts between them are not yet refused
+	Meta      Meta
 }
 
 // decodeListenerSet returns an error for what an API server would refuse. The ListenerSet then has what is legible.
@@ -25,7 +26,7 @@ func decodeListenerSet(o *projector.Object) (*ListenerSet, error) {
 	}
 	meta, unknown, err := parse(o, &spec)
 	ref := spec.ParentRef
-	s := &ListenerSet{Created: meta.Created, Parent: Reference{
+	s := &ListenerSet{Created: meta.Created, Meta: readMeta(o.Key.Namespace, meta), Parent: Reference{
 		Field: "spec.parentRef", Group: string(valueOr(ref.Group, APIGroup)), Kind: string(valueOr(ref.Kind, "Gateway")),
 		Namespace: string(valueOr(ref.Namespace, gatewayv1.Namespace(o.Key.Namespace))), Name: string(ref.Name),
 	}}

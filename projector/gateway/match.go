@@ -62,25 +62,26 @@ const (
 	regexOverhead = 32
 )
 
-// readMatches returns the matches of a rule that are valid. read reads one of them.
-func readMatches[T any](r *routeReader, rule string, in []T, read func(field string, in *T) (Match, *fault)) (matches []Match) {
-	if f := tooMany(rule+".matches", in); f != nil {
+// readMatches sets the matches of a rule. read reads one of them; with a fault, it returns the Literal if that is known.
+func readMatches[T any](r *routeReader, rule *Rule, in []T, read func(field string, in *T) (Match, *fault)) {
+	if f := tooMany(rule.Field+".matches", in); f != nil {
 		r.invalid(projector.CodeLimit, f, "the rule is left out")
-		return nil
+		rule.Unread = []string{"/"}
+		return
 	}
 	if len(in) == 0 {
 		in = make([]T, 1)
 	}
 	for i := range in {
-		field := fmt.Sprintf("%s.matches[%d]", rule, i)
+		field := fmt.Sprintf("%s.matches[%d]", rule.Field, i)
 		m, f := read(field, &in[i])
 		if f = cmp.Or(r.unknown.take(field), f); f != nil {
 			r.invalid(projector.CodeInvalid, f, "the match is left out")
+			rule.Unread = append(rule.Unread, m.pathBeginning())
 			continue
 		}
-		matches = append(matches, m)
+		rule.Matches = append(rule.Matches, m)
 	}
-	return matches
 }
 
 // readMatch reads a match of an HTTPRoute.
@@ -106,6 +107,7 @@ func oneIf(is bool) int {
 
 func (r *routeReader) readPath(m *Match, field string, in gatewayv1.HTTPPathMatch) *fault {
 	path := valueOr(in.Value, "/")
+	m.Path, m.PathKind = path, ir.PathRegex // for pathBeginning, until the path is known to be valid
 	switch valueOr(in.Type, gatewayv1.PathMatchPathPrefix) {
 	case gatewayv1.PathMatchExact:
 		m.Path, m.PathKind, m.Literal = path, ir.PathExact, path

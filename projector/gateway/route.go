@@ -26,7 +26,12 @@ type Route struct {
 	Rules     []Rule
 	// Valid is false if it is not known which requests a part of the route is for. That part is left out.
 	Valid bool
-	Notes Notes
+	// UnreadHostnames has what the hostnames that are left out may have meant, as routing.GuardedName returns it.
+	UnreadHostnames []string
+	// Orphaned means that a parentRef is left out, or that the route has none.
+	Orphaned bool
+	Notes    Notes
+	Meta     Meta
 }
 
 // Parent is a reference to a Gateway or a ListenerSet.
@@ -47,6 +52,11 @@ type Rule struct {
 	Timeout    time.Duration // for the whole request; 0 means none
 	Idle       time.Duration // for which nothing may be sent or received; 0 means none
 	Retry      *ir.Retry     // nil if the rule says nothing of retries
+	Name       string        // as its author wrote it, or ""
+	// Protection names, for findings, what keeps requests from the rule's backends. It is "" for an open rule.
+	Protection string
+	// Unread has a path for each match that is left out: all paths of the match begin with it, as far as is known.
+	Unread []string
 }
 
 // Action returns a digest of what the rule does with the traffic that it matches.
@@ -57,6 +67,8 @@ type Target struct {
 	Weight  uint32
 	Backend *Reference
 	Filters // of the rule, followed by those of the backend
+	// Closed means that the requests are refused because a protection is not in force.
+	Closed bool
 }
 
 // maxWeight is the largest weight that the resource definition allows.
@@ -67,20 +79,24 @@ type routeReader struct {
 	*Route
 	kind, namespace string
 	unknown         unknownFields
+	mentionsAuth    bool // somewhere in its text, perhaps in a field that is not read
 	regexBytes      int
 	dropped         []projector.Finding // on rules, or parts of them, that are not served as written
 	intact          int                 // the number of rules that are not closed
 }
 
-func decodeRoute(o *projector.Object) (*Route, error) {
+// decodeRoute reads a route. faults are those that were found in its fields before. With an error, no part of the route may be
+// served, and the Route says only which requests it protects.
+func decodeRoute(o *projector.Object, faults ...*fault) (*Route, error) {
 	spec, meta, unknown, err := parseRoute(o)
-	r := &routeReader{Route: &Route{Created: meta.Created, Valid: true}, kind: o.Key.Kind, namespace: o.Key.Namespace, unknown: unknown}
-	if err != nil {
-		return r.Route, err
+	r := &routeReader{
+		Route: &Route{Created: meta.Created, Valid: true, Meta: readMeta(o.Key.Namespace, meta)},
+		kind:  o.Key.Kind, namespace: o.Key.Namespace, unknown: slices.Concat(unknown, faults), mentionsAuth: mentionsAuth(o.Raw),
 	}
 	whole := cmp.Or(tooMany("spec.parentRefs", spec.ParentRefs), tooMany("spec.hostnames", spec.Hostnames), tooMany("spec.rules", spec.Rules))
 	if whole != nil {
-		return r.Route, fmt.Errorf("%s %s", whole.field, whole.why)
+		err = cmp.Or(err, fmt.Errorf("%s %s", whole.field, whole.why))
+		r.truncate(&spec)
 	}
 	r.readParents(spec.ParentRefs)
 	r.readHostnames(spec.Hostnames)
@@ -93,7 +109,11 @@ func decodeRoute(o *projector.Object) (*Route, error) {
 	}
 	if f := r.unknown.take("spec"); f != nil {
 		r.invalid(projector.CodeInvalid, f, "no rule is served")
-		r.Rules, r.intact = nil, 0
+		r.leaveOutRules(len(spec.Hostnames) == 0)
+	}
+	if err != nil {
+		r.leaveOutRules(len(spec.Hostnames) == 0)
+		return r.Route, err
 	}
 	if spec.UseDefaultGateways == gatewayv1.GatewayDefaultScopeAll {
 		r.Notes.Add(unsupported("spec.useDefaultGateways", "name the Gateway in parentRefs"))
@@ -135,6 +155,7 @@ func (r *routeReader) closed(f *fault, whose string) {
 
 // readParents reads the parents that are Gateways or ListenerSets. Others are for other controllers, such as a mesh.
 func (r *routeReader) readParents(refs []gatewayv1.ParentReference) {
+	r.Orphaned = r.Orphaned || len(refs) == 0
 	for i, ref := range refs {
 		p := Parent{Section: string(valueOr(ref.SectionName, "")), Reference: Reference{
 			Field: fmt.Sprintf("spec.parentRefs[%d]", i), Group: string(valueOr(ref.Group, APIGroup)), Kind: string(valueOr(ref.Kind, "Gateway")),
@@ -147,9 +168,13 @@ func (r *routeReader) readParents(refs []gatewayv1.ParentReference) {
 		if ref.SectionName != nil && p.Section == "" {
 			f = cmp.Or(f, faultf(p.Field+".sectionName", "is empty"))
 		}
+		ourGroup, ourKind := p.Group == APIGroup, p.Kind == "Gateway" || p.Kind == "ListenerSet"
 		switch {
-		case p.Group != APIGroup || p.Kind != "Gateway" && p.Kind != "ListenerSet":
+		case !ourGroup || !ourKind:
+			// With only one of the two, it is probably a mistake: no API has such a kind.
+			r.Orphaned = r.Orphaned || ourGroup || ourKind
 		case f != nil:
+			r.Orphaned = true
 			r.invalid(projector.CodeInvalid, f, "the route does not attach to this parent")
 		default:
 			r.Parents = append(r.Parents, p)
@@ -164,6 +189,7 @@ func (r *routeReader) readHostnames(hostnames []gatewayv1.Hostname) {
 	for i, hostname := range hostnames {
 		if f := checkHostname(fmt.Sprintf("spec.hostnames[%d]", i), string(hostname)); f != nil {
 			r.invalid(projector.CodeHostname, f, "it is left out")
+			r.UnreadHostnames = append(r.UnreadHostnames, routing.GuardedName(string(hostname)))
 			continue
 		}
 		r.Hostnames = append(r.Hostnames, string(hostname))
@@ -174,11 +200,11 @@ func (r *routeReader) readHostnames(hostnames []gatewayv1.Hostname) {
 
 func (r *routeReader) addRule(spec *routeSpec, i int) {
 	field, in := fmt.Sprintf("spec.rules[%d]", i), &spec.Rules[i]
-	rule := Rule{Field: field}
+	rule := Rule{Field: field, Name: string(valueOr(in.Name, "")), Protection: protectionOf(in, len(spec.calls) > i && len(spec.calls[i]) > 0)}
 	if r.kind == "GRPCRoute" {
-		rule.Matches = readMatches(r, field, spec.calls[i], r.readCall)
+		readMatches(r, &rule, spec.calls[i], r.readCall)
 	} else {
-		rule.Matches = readMatches(r, field, in.Matches, r.readMatch)
+		readMatches(r, &rule, in.Matches, r.readMatch)
 	}
 	rule.ID = r.ruleID(string(valueOr(in.Name, "")), rule.Matches)
 	if in.SessionPersistence != nil {
@@ -186,6 +212,9 @@ func (r *routeReader) addRule(spec *routeSpec, i int) {
 		r.Notes.Add(unsupported(field+".sessionPersistence", "each request may go to another endpoint"))
 	}
 	f := r.readAction(&rule, in)
+	if r.unknown.has(field) {
+		r.allowForUnknownField(&rule)
+	}
 	if f = cmp.Or(f, r.unknown.take(field)); f != nil {
 		r.closed(f, "the rule")
 		rule.Targets = []Target{{Weight: 1}}

@@ -63,12 +63,16 @@ func (i *ingress) guards(o *options) []routing.Guard {
 			guards = append(guards, g)
 		}
 	}
+	if i.illegible && len(i.Spec.Rules) == 0 {
+		add(routing.Guard{Hostname: anyHost, Subdomains: true})
+	}
 	for _, entry := range i.Spec.Rules {
-		hostname, _, err := parseHost(entry.Host)
-		if err != nil {
+		hostname := routing.GuardedName(entry.Host)
+		if hostname == anyHost && (i.illegible || entry.Host != "" && entry.Host != anyHost) { // it may be meant for any
+			add(routing.Guard{Hostname: anyHost, Subdomains: true})
 			continue
 		}
-		if o.wholeHosts || paths > MaxParts {
+		if o.wholeHosts || i.illegible || paths > MaxParts {
 			add(routing.Guard{Hostname: hostname})
 			continue
 		}

@@ -17,6 +17,9 @@ const APIGroup = "networking.k8s.io"
 type ingress struct {
 	Metadata metadata    `json:"metadata"`
 	Spec     ingressSpec `json:"spec"`
+
+	// illegible means that a field of the spec is unknown or invalid, so its hostnames and paths may not be those that were meant.
+	illegible bool
 }
 
 // ingressSpec has all fields of both versions, so any other is a mistake.
@@ -132,15 +135,15 @@ func decodeIngress(o *projector.Object, ambassadorID string, d *routing.Decoded)
 		Role: routing.RoleTemplate, Group: APIGroup, FirstPosition: o.FirstPosition, Digest: o.Digest, Resource: i,
 		Ours: i.mayBeFor(ambassadorID), Class: i.className(),
 	}
+	unknown := unknownFields(o.Raw)
+	i.illegible = d.Bad || len(unknown) > 0 || len(i.Spec.Rules) == 0 && i.Spec.DefaultBackend == nil
 	if d.Bad {
-		options := i.readAnnotations()
-		options.wholeHosts = true // its paths may be illegible
-		d.Units = append(d.Units, i.closure(u, options)...)
+		d.Units = append(d.Units, i.closure(u, i.readAnnotations())...)
 		return
 	}
 	if u.Ours {
 		d.Ignored = ""
-		d.Findings = append(d.Findings, unknownFields(o.Raw)...)
+		d.Findings = append(d.Findings, unknown...)
 	} else {
 		d.Ignored = i.Metadata.otherInstallation()
 	}
@@ -160,7 +163,7 @@ func annotationFindings(o *projector.Object) []projector.Finding {
 // unknownFields warns of the fields in the spec of an Ingress that an API server would refuse. Only files can have them.
 func unknownFields(raw []byte) (out []projector.Finding) {
 	var top struct{ Spec json.RawMessage }
-	_ = json.Unmarshal(raw, &top) // it has been decoded before
+	_ = json.Unmarshal(raw, &top) // parse reports errors
 	for _, f := range spell.UnknownFields[ingressSpec](top.Spec) {
 		out = append(out, warningAt("spec."+f.Path, projector.CodeField, "is not a field of an Ingress%s", f.Aside))
 	}

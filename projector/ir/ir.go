@@ -169,8 +169,12 @@ type Route struct {
 	DisableAuth        bool
 	AuthContext        map[string]string
 	// Auth is a service that this route asks. The chain must have the filter "route-auth".
-	Auth         *ExtAuthz
-	LocalReplies []LocalReply
+	// The client's headers in its AllowedUpstream reach at most the service, and never the upstream.
+	Auth *ExtAuthz
+	// AddBeforeAuth and DelBeforeAuth change the request's headers before Auth is asked.
+	AddBeforeAuth []HeaderValue
+	DelBeforeAuth []string
+	LocalReplies  []LocalReply
 	// KeepReplies passes responses unchanged, whatever the chain replaces.
 	KeepReplies bool
 	BufferLimit *uint32 // bytes of a request's body that are kept for retries; nil means the proxy's default
@@ -178,6 +182,14 @@ type Route struct {
 	// FilterSettings overrides HTTP filters for this route, by filter name.
 	FilterSettings map[string]Filter
 }
+
+// The names of the routes that keep requests from getting past a protection.
+const (
+	// ClosedSuffix ends the name of a route that refuses requests because a protection is not in force.
+	ClosedSuffix = "/closed"
+	// SpellingRoute refuses other spellings of a protected path. It follows from another route, and has no Metadata.
+	SpellingRoute = "other-spelling"
+)
 
 // PathKind is the way in which Match.Path is compared.
 type PathKind int
@@ -308,7 +320,8 @@ type Mirror struct {
 	Percent  uint32 // in units of Denominator
 	// Denominator is 100 if zero.
 	Denominator uint32
-	KeepHost    bool // otherwise the proxy appends "-shadow" to the Host of a copy
+	KeepHost    bool     // otherwise the proxy appends "-shadow" to the Host of a copy
+	DelHeaders  []string // removed from the copies
 }
 
 // Hash selects the property that requests of one client share, for ring hash and maglev. Exactly

@@ -25,7 +25,7 @@ type binders struct {
 }
 
 func (b binders) Take(k ledger.ObjectKey, units []routing.Unit) {
-	if k.Group == gateway.APIGroup || gateway.IsTargetPort(k) {
+	if k.Group == gateway.APIGroup || gateway.IsTargetPort(k) || gateway.IsForeignPolicy(k) {
 		b.gateways.Take(units)
 		return
 	}

@@ -50,6 +50,8 @@ func (r reader) decode(o *projector.Object, ambassadorID string) routing.Decoded
 		d.Labels = gateway.NamespaceLabels(o)
 	case !d.Bad && gateway.IsTargetPort(o.Key):
 		gateway.DecodeTargetPort(o, ambassadorID, &d)
+	case gateway.IsForeignPolicy(o.Key):
+		return gateway.DecodeForeignPolicy(o)
 	case o.Key.Group == gateway.APIGroup:
 		gateway.Decode(o, ambassadorID, &d)
 	}

@@ -1,6 +1,11 @@
 package routing
 
 import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/ir"
 )
@@ -35,6 +40,123 @@ type Guard struct {
 	Protection string
 	// Remedy is appended to the finding on the guard's resource. It may be "".
 	Remedy string
+}
+
+// guardable matches the hostnames and globs that a request can have.
+var guardable = regexp.MustCompile(`^[-a-z0-9._*:\[\]]{1,255}$`)
+
+// GuardedName returns a hostname or glob as a guard has it. One that cannot be read may be meant for any.
+func GuardedName(s string) string {
+	name, _, err := ParseHostname(s)
+	if err != nil || !guardable.MatchString(name) {
+		return "*"
+	}
+	if first, last := strings.IndexByte(name, '*'), strings.LastIndexByte(name, '*'); first != last || first > 0 && first < len(name)-1 {
+		return "*" + name[last+1:]
+	}
+	return name
+}
+
+// Describe says which requests a guard refuses.
+func (g *Guard) Describe() string {
+	where := fmt.Sprintf("%q", g.Hostname+g.Path)
+	if g.Hostname == "*" {
+		where = "every hostname"
+		if g.Path != "" {
+			where = fmt.Sprintf("%q of every hostname", g.Path)
+		}
+	}
+	if g.Unverified {
+		where += " on Hosts that require no client certificate"
+	}
+	if g.Certified {
+		where += " that has a certificate"
+	}
+	switch {
+	case g.Insecure:
+		return fmt.Sprintf("a protection is not in force (%s), so insecure requests for %s are redirected to HTTPS", g.Protection, where)
+	case g.TLS:
+		return fmt.Sprintf("a protection is not in force (%s), so requests over TLS for %s answer 503", g.Protection, where)
+	case g.Path != "":
+		return fmt.Sprintf("a protection is not in force (%s), so requests for %s, and for paths that could be another spelling of it, answer 503",
+			g.Protection, where)
+	}
+	return fmt.Sprintf("a protection is not in force (%s), so requests for %s answer 503", g.Protection, where)
+}
+
+// Meets reports whether a rule for a hostname can get requests for the hostnames of the guard, and is not exempt for
+// having a narrower one.
+func (g *Guard) Meets(hostname string) bool {
+	narrower := hostname != g.Hostname && Within(hostname, g.Hostname)
+	return GlobsOverlap(hostname, g.Hostname) && (g.Subdomains || !narrower)
+}
+
+// MeetsPath reports whether a rule can get requests for the path of the guard, and is not exempt for having a longer one.
+// All paths of the rule begin with literal.
+func (g *Guard) MeetsPath(hostname, literal string) bool {
+	guarded, path := strings.ToLower(g.Path), strings.ToLower(literal)
+	wider := !Within(hostname, g.Hostname)
+	return strings.HasPrefix(guarded, path) || (wider || g.Subpaths) && strings.HasPrefix(path, strings.TrimSuffix(guarded, "/"))
+}
+
+// Closure is the set of requests that closed guards keep from one rule. The zero Closure is empty.
+type Closure struct {
+	all        bool
+	conditions []ir.StringMatch // on :path
+}
+
+// CloseAll is the Closure of all requests.
+var CloseAll = Closure{all: true}
+
+// Add adds the requests of a guard that Meets the rule's hostname. It reports whether the rule loses more to this guard
+// than ambiguous paths. All paths of the rule begin with literal.
+func (c *Closure) Add(g *Guard, hostname, literal string) bool {
+	if g.Path == "" {
+		*c = CloseAll
+		return true
+	}
+	c.refuse(AmbiguousPath) // these reach the guarded path through any rule
+	if !g.MeetsPath(hostname, literal) {
+		return false
+	}
+	spellings, _ := PathSpellings(g.Path, g.Kind)
+	c.refuse(spellings)
+	return true
+}
+
+func (c *Closure) refuse(condition ir.StringMatch) {
+	if !c.all && !slices.Contains(c.conditions, condition) {
+		c.conditions = append(c.conditions, condition)
+	}
+}
+
+// All reports whether the Closure has all requests of the rule.
+func (c Closure) All() bool { return c.all }
+
+// Len returns the number of routes that Routes returns.
+func (c Closure) Len() int {
+	if c.all {
+		return 1
+	}
+	return len(c.conditions)
+}
+
+// Routes returns the routes that refuse the requests of the Closure. They belong directly before the rule's route. They have
+// its match and at most one condition more, so they take no request from any other route.
+func (c Closure) Routes(rule *ir.Route) (routes []ir.Route) {
+	refusal := ir.Route{
+		Name: rule.Name + ir.ClosedSuffix, Match: rule.Match, Metadata: rule.Metadata,
+		Action: ir.Action{Direct: &ir.Direct{Status: 503, Body: "a protection of this route is not in force\n"}},
+	}
+	refusal.Match.Fraction = nil
+	if c.all {
+		return []ir.Route{refusal}
+	}
+	for _, condition := range c.conditions {
+		refusal.Match.Headers = append(slices.Clip(rule.Match.Headers), ir.HeaderMatch{Name: ":path", Value: condition})
+		routes = append(routes, refusal)
+	}
+	return routes
 }
 
 // ClientCertificates is the Protection of the guards for client certificates.
@@ -78,6 +200,12 @@ func (u *Unit) Closing() (closed Unit, ok bool) {
 type unserved struct {
 	Resource
 	role Role
+}
+
+// Unserved returns the resource whose place the unit takes, or nil; see Closing.
+func (u *Unit) Unserved() Resource {
+	r, _ := u.Resource.(unserved)
+	return r.Resource
 }
 
 // Replaces reports whether the unit takes the place of a resource with the given role; see Closing.

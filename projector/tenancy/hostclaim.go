@@ -51,6 +51,13 @@ func (w View) owns(claim *projector.HostClaim, namespace string) bool {
 	})
 }
 
+// Claimed reports whether an enforced HostClaim gives the paths of a hostname that begin with path to others than an
+// object's namespace.
+func (t *Rules) Claimed(o ledger.ObjectKey, hostname, path string) bool {
+	v := t.judge(o, hostname, path, false)
+	return v.claim != nil && !v.owner
+}
+
 // Trespasses reports whether a HostClaim keeps a resource from being served, and says so.
 func (t *Rules) Trespasses(u routing.UnitKey, hostname, path string) bool {
 	v := t.judge(u.Object, hostname, path, false)

@@ -11,7 +11,7 @@ var may = map[string][]string{
 	"ledger/replica":    {"internal/disk", "ledger", "ledger/boltstore", "ledger/natsstream"},
 	"ledger/ledgertest": {"ledger", "ledger/..."},
 
-	"collector":          {"internal/disk", "internal/safex509", "internal/spell", "ledger", "api/...", "projector", "projector/ingress", "projector/kinds"},
+	"collector":          {"internal/disk", "internal/safex509", "internal/spell", "ledger", "api/...", "projector", "projector/gateway", "projector/ingress", "projector/kinds"},
 	"collector/dir":      {"collector", "ledger", "api/..."},
 	"collector/kube":     {"collector", "ledger", "internal/fair", "internal/kube", "projector/kinds", "api/..."},
 	"collector/outbox":   {"collector", "internal/boltfile", "internal/disk", "ledger"},

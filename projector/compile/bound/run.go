@@ -8,6 +8,7 @@ import (
 	"github.com/chancery-dev/chancery/projector/envoy"
 	"github.com/chancery-dev/chancery/projector/internal/incr"
 	"github.com/chancery-dev/chancery/projector/ir"
+	"github.com/chancery-dev/chancery/projector/routing"
 )
 
 // Run is a part of a virtual host: routes that are tried one after the other. It keeps its encoding, so a
@@ -32,7 +33,7 @@ func NewRun(hostname string, size int, routes func() []ir.Route) *Run {
 	return &Run{hostname: hostname, routes: routes, size: int32(size)}
 }
 
-// Err returns the reason why PutHost has left the run out, or nil.
+// Err returns the reason why PutHost has left the run out or has closed it, or nil.
 func (r *Run) Err() error { return r.err }
 
 // encode returns the field with the routes, including its tags, or nil if they cannot be written.
@@ -41,7 +42,7 @@ func (r *Run) encode(listed bool) []byte {
 	if listed {
 		encoded = &r.listed
 	}
-	if *encoded != nil || r.err != nil {
+	if *encoded != nil {
 		return *encoded
 	}
 	if r.listed != nil { // the run is in a large host, and now in a shard's smaller part of it
@@ -49,9 +50,17 @@ func (r *Run) encode(listed bool) []byte {
 		return r.plain
 	}
 	routes := r.routes()
-	b, err := envoy.VirtualHost(ir.VirtualHost{Name: "run", Domains: []string{"run"}, Routes: routes})
+	write := func() ([]byte, error) {
+		return envoy.VirtualHost(ir.VirtualHost{Name: "run", Domains: []string{"run"}, Routes: routes})
+	}
+	b, err := write()
+	r.err = err
+	// Without a route that authorises requests, a later one would take them as they are.
+	if i := slices.IndexFunc(routes, func(route ir.Route) bool { return route.Auth != nil }); i >= 0 && err != nil {
+		routes = routing.CloseAll.Routes(&routes[i])
+		b, err = write()
+	}
 	if err != nil {
-		r.err = err
 		return nil
 	}
 	_, b, _ = split(b, envoy.RoutesField)

@@ -104,6 +104,9 @@ func (bs *backends) routeTo(backend *routing.Backend, t *gateway.Target, r *gate
 		Name: ir.Name(string(k.Cluster), k.Namespace, k.Name) + "/" + r.ID, Metadata: routing.KeyOf(k).Source(), // answers are counted by name
 		AddResponseHeaders: t.Response.Add, DelResponseHeaders: t.Response.Remove, CORS: t.CORS,
 	}
+	if t.Closed {
+		return &routing.CloseAll.Routes(out)[0]
+	}
 	valid := backend != nil || t.Redirect != nil
 	if t.Auth != nil {
 		if service := bs.resolve(t.Auth.Backend, call{grpc: t.Auth.Config.GRPC}); service == nil {
@@ -111,6 +114,7 @@ func (bs *backends) routeTo(backend *routing.Backend, t *gateway.Target, r *gate
 		} else {
 			out.Auth = new(t.Auth.Config)
 			out.Auth.Upstream = service.Upstream.Name
+			out.AddBeforeAuth, out.DelBeforeAuth = t.Auth.Before.Add, t.Auth.Before.Remove
 		}
 	}
 	switch {
@@ -144,7 +148,7 @@ func (bs *backends) routeTo(backend *routing.Backend, t *gateway.Target, r *gate
 
 // mirrorTo returns the mirror of a target. weighted says that the rule has other targets.
 func mirrorTo(upstream string, m gateway.Mirror, weighted bool) ir.Mirror {
-	out := ir.Mirror{Upstream: upstream, Percent: m.Numerator, Denominator: m.Denominator, KeepHost: true}
+	out := ir.Mirror{Upstream: upstream, Percent: m.Numerator, Denominator: m.Denominator, KeepHost: true, DelHeaders: m.Omit}
 	if weighted && m.Denominator != 100 && m.Numerator > 0 {
 		// Envoy chooses the target and the mirrors by one random number. If both took it modulo a million, only the
 		// requests of the first targets would be mirrored.

@@ -11,6 +11,8 @@
 //	  │
 //	(the other binder, which takes the ports to which it has an older claim)
 //	  │
+//	unserved routes      protected rules that refuse their requests               closed.go, foreign.go
+//	  │
 //	ports                the Gateway that has each port  ──▶ bound.Socket, Chain   ports.go, target.go
 //	  │
 //	served routes        a run for each match            ──▶ bound.Use             serve.go
@@ -64,6 +66,11 @@ type Binder struct {
 
 	classUnits, gatewayUnits, setUnits, routeUnits, policyUnits *incr.Table[ledger.ObjectKey, routing.Unit]
 
+	foreignUnits *incr.Table[ledger.ObjectKey, routing.Unit] // the policies of other implementations
+	foreignIn    *incr.Index[ledger.ClusterName, ledger.ObjectKey, routing.Unit]
+	foreignFor   *incr.Index[ledger.ObjectKey, ledger.ObjectKey, routing.Unit] // by foreignKeys
+	foreignOn    *incr.Table[ledger.ObjectKey, []foreignPolicy]                // by Gateway; only those that protect
+
 	classes   *incr.Table[ledger.ObjectKey, class]
 	classesIn *incr.Index[ledger.ClusterName, ledger.ObjectKey, class]
 	parents   *incr.Table[ledger.ObjectKey, parent]
@@ -85,6 +92,12 @@ type Binder struct {
 	streamRoutesIn *incr.Index[projector.Place, ledger.ObjectKey, *route] // those for connections and datagrams
 	attachments    *incr.Table[attachment, struct{}]
 	attachedTo     *incr.Index[listenerName, attachment, struct{}]
+
+	unserved   *incr.Table[ledger.ObjectKey, unserved]
+	unservedIn *incr.Index[projector.Place, ledger.ObjectKey, unserved] // the oldest first
+	protected  *incr.Table[ledger.ObjectKey, *protected]
+	guards     *incr.Table[ledger.ObjectKey, *routeGuards]
+	guardsOf   *incr.Index[guardedHost, ledger.ObjectKey, *routeGuards]
 
 	open      *incr.Table[openKey, openListener]
 	openOf    *incr.Index[listenerID, openKey, openListener]
@@ -110,6 +123,11 @@ func New(c compile.Stages) *Binder {
 		setUnits:     units("listener sets"),
 		routeUnits:   units("routes of gateways"),
 		policyUnits:  units("backend tls policies"),
+		foreignUnits: units("foreign policies"),
+		foreignOn:    incr.NewTable[ledger.ObjectKey](g, "foreign policies of gateways", slices.Equal[[]foreignPolicy]),
+		unserved:     incr.NewTable[ledger.ObjectKey](g, "unserved routes", incr.DeepEqual[unserved]),
+		protected:    incr.NewTable[ledger.ObjectKey](g, "protected routes", incr.DeepEqual[*protected]),
+		guards:       incr.NewTable[ledger.ObjectKey](g, "guards of routes", incr.DeepEqual[*routeGuards]),
 		classes:      incr.NewTable[ledger.ObjectKey](g, "read gateway classes", incr.DeepEqual[class]),
 		parents:      incr.NewTable[ledger.ObjectKey](g, "parents", incr.DeepEqual[parent]),
 		own:          incr.NewTable[ledger.ObjectKey](g, "resolved gateways", incr.DeepEqual[*resolvedGateway]),
@@ -140,6 +158,10 @@ func New(c compile.Stages) *Binder {
 }
 
 func (b *Binder) addIndexes() {
+	b.foreignIn = incr.IndexBy(b.foreignUnits, func(k ledger.ObjectKey, _ routing.Unit) ledger.ClusterName { return k.Cluster }, byKey)
+	b.foreignFor = incr.NewIndex(b.foreignUnits, foreignKeys, byKey)
+	b.unservedIn = incr.IndexBy(b.unserved, func(k ledger.ObjectKey, _ unserved) projector.Place { return projector.PlaceOf(k) }, olderUnservedFirst)
+	b.guardsOf = incr.NewIndex(b.guards, guardedHosts, byKey)
 	b.classesIn = incr.IndexBy(b.classes, func(k ledger.ObjectKey, _ class) ledger.ClusterName { return k.Cluster }, byKey)
 	b.namesakes = incr.IndexSome(b.parents, func(k ledger.ObjectKey, p parent) (ledger.ObjectKey, bool) {
 		return keyIn(k.Cluster, k.Kind, "", k.Name), p.ours
@@ -174,11 +196,13 @@ func (b *Binder) addIndexes() {
 func (b *Binder) BindAfter(n Neighbour) {
 	b.neighbour = n
 	incr.Each(b.charged, "admit route", b.admitRoute).Recover(b.panicked)
+	incr.EachBucket(b.unservedIn, "close routes", b.closeInPlace)
 	incr.Each(b.policies, "report backend tls policy", b.reportPolicy)
 	incr.EachBucket(b.attachedTo, "count routes", b.countRoutes)
 	incr.EachBucket(b.claimsTo, "port of gateways", b.bindPort)
 	each := incr.IndexBy(b.gateways, func(k ledger.ObjectKey, _ *resolvedGateway) ledger.ObjectKey { return k }, byKey) // a table has one rule
 	incr.EachBucket(each, "service of gateway", b.describeService)
+	incr.Each(b.protected, "guards of route", b.putGuards).Recover(b.panicked)
 	incr.Each(b.routes, "serve route", b.serveRoute).Recover(b.panicked)
 	incr.Each(b.hosts, "host of listener", b.bindHost)
 	incr.EachBucket(b.streamsAt, "inlet", b.bindInlet)
@@ -187,7 +211,12 @@ func (b *Binder) BindAfter(n Neighbour) {
 // Take takes the units of an object of Gateway API. It must be called within a rule.
 func (b *Binder) Take(units []routing.Unit) {
 	for _, u := range units {
+		if version, ok := u.Unserved().(*gateway.Route); ok {
+			b.unserved.Put(u.Key.Object, unserved{version, u.FirstPosition})
+		}
 		switch u.Resource.(type) {
+		case *gateway.ForeignPolicy:
+			b.foreignUnits.Put(u.Key.Object, u)
 		case *gateway.Class:
 			b.classUnits.Put(u.Key.Object, u)
 		case *gateway.Gateway:

@@ -66,11 +66,14 @@ type parent struct {
 	identity  identity
 	platform  []routing.Role
 	listeners []listener // without certificates and notes
+	// policies has the foreign policies that protect it or its Gateway, and ignored those that its Gateway does without.
+	policies []foreignPolicy
+	ignored  []string
 }
 
 // parentOf returns the parent that a Gateway or one of its ListenerSets is.
-func (b *Binder) parentOf(owner ledger.ObjectKey, g *resolvedGateway, listeners []gateway.Listener) parent {
-	p := parent{ours: true, gateway: g.key, identity: g.identity, platform: g.platform}
+func (b *Binder) parentOf(owner ledger.ObjectKey, g *resolvedGateway, listeners []gateway.Listener, policies []foreignPolicy) parent {
+	p := parent{ours: true, gateway: g.key, identity: g.identity, platform: g.platform, policies: policies, ignored: g.spec.Meta.Ignored}
 	for _, l := range listeners {
 		l.Certificates, l.Notes = nil, gateway.Notes{}
 		p.listeners = append(p.listeners, listener{Listener: &l, id: b.idOf(owner, g, &l), owner: owner})
@@ -88,11 +91,15 @@ func (b *Binder) readGateway(k ledger.ObjectKey, u routing.Unit) {
 	spec := u.Resource.(*gateway.Gateway)
 	classKey := keyIn(k.Cluster, "GatewayClass", "", spec.Class)
 	class, ours := b.classes.Get(classKey)
+	foreign := b.foreignPoliciesOn(k, &spec.Meta)
+	policies := protecting(foreign)
+	b.foreignOn.Put(k, policies)
 	if !ours {
-		b.parents.Put(k, parent{})
+		b.parents.Put(k, parent{policies: policies})
 		b.stages.Reports.Set(k, report.Ignored(fmt.Sprintf("the gateway class %.100s is another controller's, or has no GatewayClass", spec.Class)))
 		return
 	}
+	b.warnOfForeign(k, foreign)
 	notes := spec.Notes.Clone()
 	if !class.accepted {
 		f := gateway.Errorf(projector.CodeNotAccepted, "spec.gatewayClassName", "GatewayClass %s is not accepted, so the Gateway is not served", spec.Class)
@@ -115,7 +122,7 @@ func (b *Binder) readGateway(k ledger.ObjectKey, u routing.Unit) {
 
 	// A Gateway that is refused keeps its ports, so that a mistake does not give its requests to somebody else.
 	g.listeners = b.resolveListeners(u, g, spec.Listeners)
-	b.parents.Put(k, b.parentOf(k, g, spec.Listeners))
+	b.parents.Put(k, b.parentOf(k, g, spec.Listeners, policies))
 	b.own.Put(k, g)
 }
 

@@ -29,6 +29,7 @@ type entry struct {
 	age        age
 	requests   ledger.Digest // is equal for entries that match the same requests in the same way
 	run        *bound.Run
+	implied    bool // nobody wrote it, so it gets no findings
 }
 
 // compareEntries orders the matches of a listener as the specification does.
@@ -80,7 +81,7 @@ func (b *Binder) bindHost(k bound.HostKey, listener routing.UnitKey) {
 	winners := make(map[ledger.Digest]*incr.Entry[entryKey, entry], len(entries))
 	for _, e := range entries {
 		if winner := winners[e.Value.requests]; winner != nil {
-			if !e.Value.precedence.Preflight { // rules that differ in the value of a header have the same preflights
+			if !e.Value.implied && !e.Value.precedence.Preflight { // rules that differ in the value of a header have the same preflights
 				b.reportShadowed(e, winner)
 			}
 			continue

@@ -31,11 +31,19 @@ func (b *Binder) readListenerSet(k ledger.ObjectKey, u routing.Unit) {
 	ref := spec.Parent
 	key := ledger.ObjectKey{Cluster: k.Cluster, Group: ref.Group, Kind: ref.Kind, Namespace: ref.Namespace, Name: ref.Name}
 	g, ours := b.own.Get(key)
+	meta := spec.Meta
+	if ours { // as for the Gateway's own policies, its owner decides
+		meta.Ignored = g.spec.Meta.Ignored
+	}
+	foreign := b.foreignPoliciesOn(k, &meta)
+	ofGateway, _ := b.foreignOn.Get(key)
+	policies := append(protecting(foreign), ofGateway...)
 	if !ours {
-		b.parents.Put(k, parent{})
+		b.parents.Put(k, parent{policies: policies})
 		b.stages.Reports.Set(k, report.Ignored("its parent is no Gateway of this installation"))
 		return
 	}
+	b.warnOfForeign(key, foreign)
 	var notes gateway.Notes
 	refuse := func(reason gatewayv1.ListenerSetConditionReason, why string) {
 		f := gateway.Errorf(projector.CodeNotAttached, ref.Field, "Gateway %s/%s %s", ref.Namespace, ref.Name, why)
@@ -45,14 +53,14 @@ func (b *Binder) readListenerSet(k ledger.ObjectKey, u routing.Unit) {
 	if !g.spec.ListenerSets.Has(k.Namespace, b.stages.Objects.For(&u).NamespaceLabels) {
 		refuse(gatewayv1.ListenerSetReasonNotAllowed, "does not allow ListenerSets of namespace "+k.Namespace+"; ask its owner to change allowedListeners")
 		b.note(k, projector.Outcome{}, notes)
-		b.parents.Put(k, b.parentOf(k, g, nil))
+		b.parents.Put(k, b.parentOf(k, g, nil, nil))
 		return
 	}
 	if !g.accepted {
 		refuse(gatewayv1.ListenerSetReasonParentNotAccepted, "is not accepted; see its findings")
 	}
 	b.note(k, projector.Outcome{}, notes)
-	b.parents.Put(k, b.parentOf(k, g, spec.Listeners))
+	b.parents.Put(k, b.parentOf(k, g, spec.Listeners, policies))
 	b.sets.Put(k, listenerSet{gateway: key, age: age{spec.Created, u.FirstPosition}, listeners: b.resolveListeners(u, g, spec.Listeners)})
 }
 

@@ -34,11 +34,14 @@ type route struct {
 	policies []ledger.ObjectKey // the BackendTLSPolicies that name its backends
 	claim    string
 	cost     int
+	// protected is nil unless a rule has a protection.
+	protected *protected
 }
 
 // variant has the rules of a route for the places that call backends in one way.
 type variant struct {
 	dialling dialling
+	closedBy foreignPolicy // of a parent; zero if none closes the rules
 	rules    []rule
 }
 
@@ -61,6 +64,8 @@ type rule struct {
 	matches []gateway.Match
 	shares  []share
 	action  string // see actionOf
+	// protected means that the rule has a protection, and implied that it refuses other spellings of such a rule's paths.
+	protected, implied bool
 }
 
 // listenerName identifies a listener as its status does.
@@ -78,22 +83,32 @@ type attachment struct {
 func (b *Binder) readRoute(k ledger.ObjectKey, u routing.Unit) {
 	source := u.Resource.(*gateway.Route)
 	ours, missing := b.parentsOf(b.stages.Objects.For(&u), k, source)
+	var chosen objects.Outcome[*route]
+	var outcomes []projector.Outcome
 	// An invalid route without parents may have had one in the field that cannot be read.
-	if !ours && (source.Valid || len(source.Parents) > 0) {
+	ours = ours || !source.Valid && len(source.Parents) == 0
+	// A protected route may have lost its parent by a typing error, and then keeps its last good version.
+	orphaned := source.Orphaned || len(missing) > 0
+	if ours || orphaned && source.Protected() {
+		chosen, outcomes = b.chooseRoute(u)
+	}
+	// Without a last good version, the parts of an invalid route that can be read are served.
+	r := chosen.Value
+	served := r != nil && len(r.places) > 0 && r.cost > 0
+	if !served && (ours || orphaned) {
+		b.unserved.Put(k, unserved{source, u.FirstPosition})
+	}
+	if !served && !ours {
 		b.stages.Reports.Set(k, report.Ignored("none of its parents is a Gateway of this installation"))
 		if len(missing) > 0 { // it may be meant for this one
 			b.stages.Reports.Add(u.Key, slices.Concat(missing, source.Notes.Findings)...)
 		}
 		return
 	}
-
-	chosen, outcomes := b.chooseRoute(u)
 	b.stages.Reports.AddOutcomes(k, outcomes...)
 	b.stages.Reports.Set(k, chosen.State)
 	b.report(k, slices.Concat(missing, chosen.Found)...)
-	// Without a last good version, the parts of an invalid route that can be read are served.
-	r := chosen.Value
-	if r == nil || len(r.places) == 0 || r.cost == 0 {
+	if !served {
 		return
 	}
 	b.stages.Tenants.ChargeRoutes(u, r.claim, r.cost, r.backends)
@@ -110,7 +125,7 @@ const maxKeptCost = 32
 // chooseRoute resolves a route, or its last good version. The outcomes are always those of the newest version.
 func (b *Binder) chooseRoute(u routing.Unit) (chosen objects.Outcome[*route], outcomes []projector.Outcome) {
 	read := func(v objects.View, version routing.Unit) (*route, []projector.Finding, bool) {
-		r, found, own, ok := b.resolveRoute(v, version)
+		r, found, own, ok := b.resolveRoute(v, u.Key.Object, version.Resource.(*gateway.Route))
 		if version.Digest == u.Digest {
 			outcomes = own
 		}
@@ -126,6 +141,8 @@ func (b *Binder) chooseRoute(u routing.Unit) (chosen objects.Outcome[*route], ou
 // admitRoute attaches a route that is within its quota. r is nil if it was not kept.
 func (b *Binder) admitRoute(k ledger.ObjectKey, r *route) {
 	if b.stages.Tenants.Exceeds(routing.KeyOf(k)) {
+		u, _ := b.routeUnits.Get(k)
+		b.unserved.Put(k, unserved{u.Resource.(*gateway.Route), u.FirstPosition})
 		return
 	}
 	if r == nil {
@@ -134,6 +151,9 @@ func (b *Binder) admitRoute(k ledger.ObjectKey, r *route) {
 		r = chosen.Value
 	}
 	b.routes.Put(k, r)
+	if r.protected != nil {
+		b.protected.Put(k, r.protected)
+	}
 	for _, p := range r.places {
 		putOnce(b.attachments, attachment{listenerName{p.listener.owner, p.listener.Name}, k})
 	}
@@ -194,20 +214,37 @@ func parentName(ref *gateway.Parent) projector.Parent {
 const maxNamedListeners = 64
 
 // resolveRoute reads one version of a route. ok is false if its last good version should be served instead.
-func (b *Binder) resolveRoute(v objects.View, u routing.Unit) (out *route, found []projector.Finding, outcomes []projector.Outcome, ok bool) {
-	in, k := u.Resource.(*gateway.Route), u.Key.Object
+func (b *Binder) resolveRoute(
+	v objects.View, k ledger.ObjectKey, in *gateway.Route,
+) (out *route, found []projector.Finding, outcomes []projector.Outcome, ok bool) {
 	out, ok = &route{age: age{created: in.Created}, claim: in.Claim(k)}, in.Valid
 	whole, named := in.Notes.Clone(), 0
+	in = b.withOwnPolicies(k, in, &whole)
+	inherited, orphaned := b.inheritedPolicies(k, in), in.Orphaned
 	for i := range in.Parents {
 		ref := &in.Parents[i]
-		if p, _ := b.parents.Get(keyIn(k.Cluster, ref.Kind, ref.Namespace, ref.Name)); p.ours {
-			listeners, refused := out.attach(v, k, in.Hostnames, ref, &p)
+		key := keyIn(k.Cluster, ref.Kind, ref.Namespace, ref.Name)
+		p, exists := b.parents.Get(key)
+		if !exists { // unless it is only in a namespace that another fleet serves
+			_, exists = b.stages.Objects.Source(key)
+			orphaned = orphaned || !exists
+		}
+		if p.ours {
+			listeners, refused := out.attach(v, k, in.Hostnames, ref, &p, inherited)
+			orphaned = orphaned || len(listeners) == 0
 			whole.Add(refused.Findings...)
 			named += len(listeners)
 			if named > maxNamedListeners {
 				listeners = nil
 			}
 			outcomes = append(outcomes, projector.Outcome{Parent: parentName(ref), Listeners: listeners, Conditions: refused.Conditions})
+		}
+	}
+	out.noteInherited(&whole)
+	if in.Protected() && gateway.RoutesRequests(k.Kind) {
+		out.protected = &protected{version: in, orphaned: orphaned}
+		if orphaned && len(out.places) == 0 { // other routes would get the requests of its last good version
+			ok = false
 		}
 	}
 	if len(out.variants) == 0 { // its backends have findings all the same
@@ -235,9 +272,20 @@ func (b *Binder) resolveRules(r *route, rules []gateway.Rule, bs *backends) bool
 		places := slices.DeleteFunc(slices.Clone(r.places), func(p place) bool { return p.variant != i })
 		for j := range rules {
 			source := &rules[j]
-			matches := slices.Concat(source.Matches, source.Preflights)
-			v.rules = append(v.rules, rule{field: source.Field, matches: matches, shares: bs.shares(source), action: bs.actionOf(source)})
-			r.cost += b.costOf(&v.rules[j], places, maxCost-r.cost)
+			if v.closedBy.protects {
+				source = new(source.Closed(v.closedBy.String()))
+			}
+			resolved := rule{
+				field: source.Field, matches: slices.Concat(source.Matches, source.Preflights),
+				shares: bs.shares(source), action: bs.actionOf(source), protected: source.Protection != "",
+			}
+			v.rules = append(v.rules, resolved)
+			r.cost += b.costOf(&resolved, places, maxCost-r.cost)
+			if refusing, ok := otherSpellings(bs.route, source); ok {
+				// Its expressions are ours, and cost a request about as much as a plain route.
+				v.rules = append(v.rules, refusing)
+				r.cost += len(places) * len(refusing.matches)
+			}
 			if r.cost > maxCost || bs.lookups > maxCost {
 				return false
 			}
@@ -255,7 +303,9 @@ func (l *listener) allows(v objects.View, route ledger.ObjectKey) bool {
 
 // attach adds the places that a route gets by one parentRef, apart from those on listeners to which it is attached
 // already. It returns the names of all listeners that the parentRef leads to, or notes if the parent does not take the route.
-func (r *route) attach(v objects.View, k ledger.ObjectKey, hostnames []string, ref *gateway.Parent, p *parent) (listeners []string, refused gateway.Notes) {
+func (r *route) attach(
+	v objects.View, k ledger.ObjectKey, hostnames []string, ref *gateway.Parent, p *parent, inherited []foreignPolicy,
+) (listeners []string, refused gateway.Notes) {
 	key := keyIn(k.Cluster, ref.Kind, ref.Namespace, ref.Name)
 	var named bool
 	var allowed []string // the hostnames of the listeners that allow the route
@@ -279,8 +329,9 @@ func (r *route) attach(v objects.View, k ledger.ObjectKey, hostnames []string, r
 		if len(places) > 0 {
 			listeners = append(listeners, l.Name)
 		}
+		closedBy := closingPolicy(inherited, p, l)
 		for _, more := range places {
-			more.variant = r.variantFor(dialling{identity: p.identity, passthrough: l.Protocol == gateway.TLS && !l.Terminates})
+			more.variant = r.variantFor(dialling{identity: p.identity, passthrough: l.Protocol == gateway.TLS && !l.Terminates}, closedBy)
 			r.places = append(r.places, more)
 		}
 	}
@@ -316,11 +367,11 @@ func someHostnames(hostnames []string) string {
 }
 
 // variantFor returns the index of a variant, and adds it if it is new.
-func (r *route) variantFor(d dialling) int {
-	if i := slices.IndexFunc(r.variants, func(v variant) bool { return v.dialling == d }); i >= 0 {
+func (r *route) variantFor(d dialling, closedBy foreignPolicy) int {
+	if i := slices.IndexFunc(r.variants, func(v variant) bool { return v.dialling == d && v.closedBy == closedBy }); i >= 0 {
 		return i
 	}
-	r.variants = append(r.variants, variant{dialling: d})
+	r.variants = append(r.variants, variant{dialling: d, closedBy: closedBy})
 	return len(r.variants) - 1
 }
 

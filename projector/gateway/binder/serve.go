@@ -41,6 +41,7 @@ func (b *Binder) serveRequests(k ledger.ObjectKey, r *route, places []openPlace)
 		if p.narrower {
 			sharded = routing.ExactOnly(p.hostname)
 		}
+		guards := b.guardsAt(k, p)
 		for i := range r.variants[p.variant].rules {
 			rule := &r.variants[p.variant].rules[i]
 			for j := range rule.matches {
@@ -52,11 +53,15 @@ func (b *Binder) serveRequests(k ledger.ObjectKey, r *route, places []openPlace)
 				if trespasses[at] || b.stages.Tenants.TrespassesInAnyCase(partOf(k, rule.field), p.hostname, m.Folded) {
 					continue
 				}
-				run := bound.NewRun(sharded, len(rule.shares), func() []ir.Route { return p.routes(rule, m) })
+				closures, size := b.closuresOf(k, p, rule, m, guards), len(rule.shares)
+				for _, c := range closures {
+					size += c.Len()
+				}
+				run := bound.NewRun(sharded, size, func() []ir.Route { return withRefusals(p.routes(rule, m), closures) })
 				requests, _ := digester.Digest([]any{p.hostname, &m.Match})
 				b.entries.Put(entryKey{k, n}, entry{
 					listener: listener, rule: rule.field, action: rule.action, hostname: p.written,
-					precedence: m.Precedence, age: r.age, requests: requests, run: run,
+					precedence: m.Precedence, age: r.age, requests: requests, run: run, implied: rule.implied,
 				})
 				n++
 			}
