@@ -59,7 +59,7 @@ var may = map[string][]string{
 	"federation/selection":       {"federation", "ledger", "projector"},
 	"federation/traffic":         {"ledger", "projector", "projector/effect"},
 	"federation/history":         {"federation", "federation/selection", "federation/fleet", "ledger", "projector", "projector/compile", "projector/readers", "projector/kinds"},
-	"federation/history/archive": {"federation/history", "ledger"},
+	"federation/history/archive": {"federation/history", "internal/disk", "ledger"},
 
 	"xds/live":        {"internal/safex509", "ledger", "projector", "projector/ir", "api/..."},
 	"xds/live/files":  {"xds/live", "projector/ir"},
