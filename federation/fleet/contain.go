@@ -282,7 +282,19 @@ func (p *pass) recall(r selection.Rollout) {
 	if is.kind.Urgent() || p.outdated {
 		return
 	}
-	b := &batch{lane: is.lane, changes: p.rings.Carried(r, p.sourceOf), tried: r.Ring > 0}
+	// The edit of another team's object does not wait for whoever has to approve or resume this rollout.
+	carried, edited := p.rings.Carried(r, p.sourceOf), selection.Versions{}
+	for k, version := range carried {
+		c, pending := p.changes[k]
+		if pending && is.needsPerson(c.tenant) && !selection.Same(c.version, version) && !p.waits[k].indefinite() {
+			edited[k] = version
+		}
+	}
+	p.supersede(edited)
+	if len(edited) == len(r.Changes) {
+		return // that has ended it
+	}
+	b := &batch{lane: is.lane, changes: without(carried, edited), tried: r.Ring > 0}
 	if len(b.changes) == 0 {
 		p.end(r.ID) // what brought the others into service was taken back
 		return

@@ -364,9 +364,9 @@ func (p *pass) begin(waiting *batch, share bool) (moved bool) {
 	b, rings := new(*waiting), p.rings
 	b.changes = maps.Clone(waiting.changes)
 	replaced, replaces := p.replacedBy(b)
+	inherited := rings.Carried(replaced, p.sourceOf)
 	if replaces {
-		// The new rollout has all that the old one had, so the first ring loses nothing.
-		rings, b.changes = rings.Without(replaced.ID), overlaid(p.rings.Carried(replaced, p.sourceOf), b.changes)
+		rings, b.changes = rings.Without(replaced.ID), overlaid(inherited, b.changes)
 	}
 	ahead, queued := p.ahead(b, rings)
 	if queued && share {
@@ -378,6 +378,11 @@ func (p *pass) begin(waiting *batch, share bool) (moved bool) {
 	// A rollback waits for no heir, and takes nothing along: it ends an incident.
 	if !b.kind.Urgent() && !p.outdated {
 		p.contain(b, rings, share)
+	}
+	if len(without(inherited, b.changes)) > 0 {
+		// The new rollout must have every object of the old one. Otherwise the first ring would lose routes for a while.
+		p.wait(waiting.only(b.changes), Wait{Reason: Queued, Rollout: replaced.ID})
+		return false
 	}
 	if !selection.Overlap(b.changes, waiting.changes) {
 		return false
