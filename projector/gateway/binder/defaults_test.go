@@ -120,7 +120,8 @@ func TestQuietRequestsHaveTheTimeOfTheirRule(t *testing.T) {
 		await(t, arrived)
 	}
 	incomplete := s.dial()
-	fmt.Fprint(incomplete, "GET / HTTP/1.1\r\n")
+	_, err := fmt.Fprint(incomplete, "GET / HTTP/1.1\r\n")
+	must(t, err)
 	expect(t, s.receive(incomplete), "status 408")
 	close(release)
 	for _, c := range waiting {
@@ -140,7 +141,7 @@ func TestBackendsMayHaveAnyUsualTLS(t *testing.T) {
 			pair, err := tls.X509KeyPair(certificate, private)
 			must(t, err)
 			pod := httptest.NewUnstartedServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
-			pod.TLS = &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: version, MaxVersion: version} //nolint:gosec // 1.2 or later
+			pod.TLS = &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: version, MaxVersion: version}
 			pod.StartTLS()
 			s.route(name, rule("/"+name, s.service(name, pod)))
 			s.document("{apiVersion: v1, kind: ConfigMap, metadata: {name: %s}, data: {ca.crt: %q}}", name, certificate)

@@ -93,7 +93,7 @@ func (s *site) backend(name string, handle http.HandlerFunc) string {
 func (s *site) echo(name string) string {
 	return s.backend(name, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Server", "own")
-		fmt.Fprintf(w, "%s got %s %s%s %v", name, r.Method, r.Host, r.RequestURI, r.Header)
+		_, _ = fmt.Fprintf(w, "%s got %s %s%s %v", name, r.Method, r.Host, r.RequestURI, r.Header) // the client is gone
 	})
 }
 
@@ -163,7 +163,7 @@ func (s *site) dial() net.Conn {
 // dialTLS opens a connection for a server name, and trusts any certificate.
 func (s *site) dialTLS(serverName string) *tls.Conn {
 	s.t.Helper()
-	c := tls.Client(s.dial(), &tls.Config{ServerName: serverName, InsecureSkipVerify: true}) //nolint:gosec // the tests look at the certificate
+	c := tls.Client(s.dial(), &tls.Config{ServerName: serverName, InsecureSkipVerify: true})
 	must(s.t, c.Handshake())
 	return c
 }
