@@ -48,11 +48,7 @@ func (p *pass) blocked(b *batch, rings selection.Rings) (selection.Versions, Wai
 		return nil, w
 	}
 	blocked := b.changes
-	// Only routes are parted from each other. Any other object may be the protection of a route that stays.
-	notRoute := func(k ledger.ObjectKey) bool {
-		return kinds.All.Routes(b.changes[k]) == 0 && kinds.All.Routes(rings.Furthest(p.sourceOf).Of(k, p.sourceOf)) == 0
-	}
-	if keys := sortChanges(b.changes); !slices.ContainsFunc(keys, notRoute) {
+	if keys := sortChanges(b.changes); !slices.ContainsFunc(keys, p.mayProtect) {
 		pick := func(keys []ledger.ObjectKey) selection.Versions {
 			out := selection.Versions{}
 			for _, k := range keys {
@@ -70,6 +66,16 @@ func (p *pass) blocked(b *batch, rings selection.Rings) (selection.Versions, Wai
 		maps.Copy(p.delayed, blocked)
 	}
 	return blocked, w
+}
+
+// mayProtect reports whether an object is no route, and so may be the protection of one. Its change is never parted from
+// those of its tenant's routes.
+func (p *pass) mayProtect(k ledger.ObjectKey) bool {
+	versions := []*projector.Object{p.wanted.Of(k, p.sourceOf), p.rings.Last.Of(k, p.sourceOf)}
+	if r, inRollout := p.rings.Carrying(k, p.sourceOf); inRollout {
+		versions = append(versions, r.Changes[k])
+	}
+	return !slices.ContainsFunc(versions, func(o *projector.Object) bool { return kinds.All.Routes(o) > 0 })
 }
 
 // obstacle returns the reason why a batch is not self-contained, if there is one.
@@ -208,15 +214,24 @@ func (p *pass) activatedBy(b *batch, rings selection.Rings) selection.Versions {
 			activated[k] = ring.Of(k, p.sourceOf)
 		}
 	}
-	inFirstRing := effect.InService(p.compile(rings.Ring(0, p.sourceOf)).Snapshot)
+	if len(activated) == 0 {
+		return nil
+	}
+	inFirstRing, protecting := effect.InService(p.compile(rings.Ring(0, p.sourceOf)).Snapshot), map[string]bool{}
+	for k, c := range p.changes {
+		_, included := b.changes[k]
+		arrived := selection.Same(c.version, rings.Last.Of(k, p.sourceOf))
+		protecting[c.tenant] = protecting[c.tenant] || !included && !arrived && p.mayProtect(k)
+	}
 	for k := range activated {
 		r, inRollout := rings.Carrying(k, p.sourceOf)
-		switch c, pending := p.changes[k]; {
-		case inRollout && (inFirstRing(k) || p.running[r.ID].kind.Urgent()):
+		c, pending := p.changes[k]
+		switch is := p.running[r.ID]; {
+		case inRollout && (inFirstRing(k) || is.kind.Urgent()):
 			delete(activated, k) // its own rollout tries it
-		case inRollout && p.running[r.ID].needsPerson(b.tenant):
-			delete(activated, k) // the last ring lacks it, and an approval of this batch must not change that
-		case pending && !p.waits[k].Blocked():
+		case inRollout && (is.needsPerson(b.tenant) || protecting[is.tenant]):
+			delete(activated, k) // this batch must not take it past its approval, or ahead of its protection
+		case pending && !p.waits[k].Blocked() && (c.version == nil || !protecting[c.tenant]):
 			activated[k] = c.version // if a newer version or a hold's came later, this one would be served meanwhile
 		}
 	}

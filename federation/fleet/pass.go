@@ -490,7 +490,8 @@ func (p *pass) ahead(b *batch, rings selection.Rings) (id uint64, ok bool) {
 	}
 	for _, r := range rings.Rollouts {
 		is := p.running[r.ID]
-		if is.tenant == b.tenant && !is.additive || selection.Overlap(b.changes, rings.Carried(r, p.sourceOf)) {
+		hasEarlier := selection.Overlap(b.changes, r.Changes) && selection.Overlap(b.changes, rings.Carried(r, p.sourceOf))
+		if is.tenant == b.tenant && !is.additive || hasEarlier {
 			return r.ID, true
 		}
 	}

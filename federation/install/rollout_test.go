@@ -10,10 +10,12 @@ import (
 	"time"
 
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/fleet"
 	"github.com/chancery-dev/chancery/federation/install"
 	"github.com/chancery-dev/chancery/internal/test/testbed"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/gateway"
 )
 
 // With six edges, each of these rings has one.
@@ -176,6 +178,35 @@ func TestASecretBringsNoRouteIntoServiceUntried(t *testing.T) {
 	id := r.progress().Where(k).Rollout
 	r.step(ask(1, federation.RolloutDecision, federation.RolloutStep{Fleet: "default", ID: id, Step: federation.PromoteFull}))
 	r.expect(5, "/cart/", 6)
+}
+
+// TestARolloutOfAGatewayHasTheRoutesThatItAttaches has a route of another team, which no listener had allowed.
+func TestARolloutOfAGatewayHasTheRoutesThatItAttaches(t *testing.T) {
+	r := newRings(t, 6, approved)
+	put := func(kind, namespace, spec string) ledger.ObjectKey {
+		k := ledger.ObjectKey{Cluster: "east", Group: "gateway.networking.k8s.io", Kind: kind, Namespace: namespace, Name: "web"}
+		data := fmt.Appendf(nil, `{"apiVersion":"gateway.networking.k8s.io/v1","kind":%q,"metadata":{"name":"web","namespace":%q},"spec":%s}`, kind, namespace, spec)
+		r.event(ledger.Event{Type: ledger.ObjectPut, Subject: k.Subject(), Object: k, ObjectDigest: ledger.DigestOf(data), Data: data})
+		return k
+	}
+	const listeners = `{"gatewayClassName":"web","listeners":[{"name":"http","port":9000,"protocol":"HTTP","allowedRoutes":{"namespaces":{"from":%q}}}]}`
+	put("GatewayClass", "", fmt.Sprintf(`{"controllerName":%q}`, gateway.Controller))
+	put("Gateway", "infra", fmt.Sprintf(listeners, "Same"))
+	for range 5 {
+		if r.run(2); len(r.fleet().UnderWay()) > 0 {
+			r.steer(federation.PromoteFull)
+		}
+	}
+	route := put("HTTPRoute", "shop", `{"parentRefs":[{"name":"web","namespace":"infra"}],"rules":[{"matches":[{"path":{"value":"/cart"}}]}]}`)
+	if r.expect(5, "/cart", 0); len(r.fleet().UnderWay()) > 0 {
+		t.Fatalf("a change without effect has a rollout\n%s", r)
+	}
+
+	put("Gateway", "infra", fmt.Sprintf(listeners, "All"))
+	r.expect(5, "/cart", 1)
+	if w := r.progress().Where(route); w.Wait.Reason != fleet.InRollout || r.fleet().Rollout(w.Rollout).Tenant != "east:infra" {
+		t.Errorf("the route is not in the Gateway's rollout: %+v\n%s", w, r)
+	}
 }
 
 func TestStoppedSettingsKeepNobodyWaiting(t *testing.T) {
