@@ -221,7 +221,9 @@ func (c *watch) findSteady(pos ledger.Position) {
 			since = pos
 		}
 		steady[q], c.heirs[q] = since, append(c.heirs[q], k)
-		if had, _ := last.of(k); had.path != r.path && c.waitsForPerson(k, o) {
+		inLast, _ := last.of(k)
+		inFirst, _ := first.of(k)
+		if (inLast.path != r.path || inFirst.path != r.path) && c.waitsForPerson(k, o) {
 			c.needsPerson[k] = pos
 		}
 	}
