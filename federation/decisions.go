@@ -11,7 +11,7 @@ import (
 
 // Names of decisions. The event's type is ledger.DecisionType of the name.
 const (
-	SettingsDecision   = "settings"
+	SettingsDecision   = projector.SettingsDecision
 	RevisionDecision   = "revision"
 	ValidationDecision = "validation"
 	ResultDecision     = "result"

@@ -352,7 +352,7 @@ func ReadVersion(load Loader, k ledger.ObjectKey, v Version) (*projector.Object,
 	if o == nil || o.Key != k || o.Digest != v.Digest {
 		return nil, fmt.Errorf("event %d is not version %s of %s; run chancery verify", v.Position, v.Digest.Short(), k)
 	}
-	o.FirstPosition = v.First
+	o.FirstPosition, o.Recency = v.First, v.Recency
 	return o, nil
 }
 
@@ -384,7 +384,8 @@ func (h *HeldVersions) freeze(c projector.Change, p *projector.State) error {
 		if v := in.frozen[c.Key]; v != nil {
 			o = v.object
 		}
-		if _, onHold := h.HeldTo(c.Key); !onHold && kinds.All.FastLane(c.Key, o, c.After, served) {
+		// The edit of a copy that is behind brings all its differences into service.
+		if _, onHold := h.HeldTo(c.Key); !onHold && !supersededIn(p, o, served) && kinds.All.FastLane(c.Key, o, c.After, served) {
 			o = c.After
 		} else if !onHold && c.Before != nil && kinds.All.FastLane(c.Key, c.Before, c.After, served) {
 			// Another edit of the object waits for the end of the freeze. These weights do not.
@@ -442,7 +443,7 @@ func (h *HeldVersions) evaluate(f *FleetState, p *projector.State, k ledger.Obje
 			}
 			continue
 		}
-		served, is, err := h.judge(in, k, source, m)
+		served, is, err := h.judge(in, p, k, m)
 		if err != nil {
 			return HeldVersion{}, false, err
 		}
@@ -499,15 +500,15 @@ func (in *holdIn) about(k ledger.ObjectKey) bool {
 
 // judge says what an object hold makes of an object with this meaning, and what it
 // serves in its place; nil: it is not about the object.
-func (h *HeldVersions) judge(in *holdIn, k ledger.ObjectKey, source *projector.Object, m projector.Meaning) (*versionIn, judgement, error) {
-	id := in.hold.ID
+func (h *HeldVersions) judge(in *holdIn, p *projector.State, k ledger.ObjectKey, m projector.Meaning) (*versionIn, judgement, error) {
+	id, source := in.hold.ID, p.Served(k)
 	if e := in.objects[k]; e != nil {
 		e, err := h.followWeights(in, e, source, m)
 		if err != nil {
 			return nil, clean, fmt.Errorf("hold %s: %w", id, err)
 		}
 		in.objects[k] = e
-		is := e.judge(m, e.good.meaning)
+		is := e.judgeVersion(source, m, e.good.meaning)
 		if is == clean && e.onlyMovesWeights(m) {
 			is = bad
 		}
@@ -543,6 +544,9 @@ func (h *HeldVersions) judge(in *holdIn, k ledger.ObjectKey, source *projector.O
 		in.there[k] = v
 	}
 	there, ok := alike.elsewhere(k, m, v.meaning)
+	if p.Shared(k) {
+		there, ok = alike.follow(k, source, m, v.meaning)
+	}
 	if !ok {
 		return nil, clean, nil
 	}

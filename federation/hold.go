@@ -222,9 +222,10 @@ const (
 // Version identifies a version of an object in the ledger. The zero Version stands for an absent
 // object.
 type Version struct {
-	Digest   ledger.Digest   `json:"digest,omitzero"`
-	Position ledger.Position `json:"position,omitempty"` // position of the event that put it
-	First    ledger.Position `json:"first,omitempty"`    // as in projector.Object
+	Digest   ledger.Digest     `json:"digest,omitzero"`
+	Position ledger.Position   `json:"position,omitempty"` // position of the event that put it
+	First    ledger.Position   `json:"first,omitempty"`    // as in projector.Object
+	Recency  projector.Recency `json:"recency,omitzero"`
 	// Weights is the position of the event whose weights a hold has put in, or 0. Digest is that of the result.
 	Weights ledger.Position `json:"weights,omitempty"`
 }
@@ -235,7 +236,7 @@ func VersionOf(o *projector.Object) Version {
 		return Version{}
 	}
 	first, _ := projector.Deleted(o.FirstPosition)
-	return Version{Digest: o.Digest, Position: o.Position, First: first, Weights: o.WeightsPosition}
+	return Version{Digest: o.Digest, Position: o.Position, First: first, Weights: o.WeightsPosition, Recency: o.Recency}
 }
 
 // ExactVersionOf is like VersionOf, but also names whether the object's deletion is pending. ReadVersion then returns an
@@ -244,7 +245,22 @@ func ExactVersionOf(o *projector.Object) Version {
 	if o == nil {
 		return Version{}
 	}
-	return Version{Digest: o.Digest, Position: o.Position, First: o.FirstPosition, Weights: o.WeightsPosition}
+	return Version{Digest: o.Digest, Position: o.Position, First: o.FirstPosition, Recency: o.Recency, Weights: o.WeightsPosition}
+}
+
+// VersionsIn returns the versions of objects by their clusters, without those that are absent. It returns nil for none.
+func VersionsIn(keys []ledger.ObjectKey, get func(ledger.ObjectKey) *projector.Object) (versions map[ledger.ClusterName]Version) {
+	for _, k := range keys {
+		o := get(k)
+		if o == nil {
+			continue
+		}
+		if versions == nil {
+			versions = map[ledger.ClusterName]Version{}
+		}
+		versions[k.Cluster] = VersionOf(o)
+	}
+	return versions
 }
 
 // HeldObject is the bad change of one object, and the version that is served instead.
@@ -253,6 +269,8 @@ type HeldObject struct {
 	What   What             `json:"what"`
 	// Bad is the digest of the bad version's meaning, or zero for a deletion.
 	Bad ledger.Digest `json:"bad,omitzero"`
+	// Content is the place of the bad version among the contents of a shared object; see projector.Recency.
+	Content ledger.Position `json:"content,omitempty"`
 	// Fields lists the fields with bad values. If the object was created, these are all of its
 	// fields.
 	Fields []HeldField `json:"fields,omitempty"`
@@ -297,15 +315,9 @@ func BadChange(k ledger.ObjectKey, good, source *projector.Object, labels []stri
 	o.TakenBack = kinds.All.RaisedShares(k, good, source)
 	changed := projector.ChangedFields(was, is, MaxHeldFields)
 	if source != nil {
-		o.Fields = HeldFields(changed)
+		o.Fields, o.Content = HeldFields(changed), source.Recency.Content
 	}
 	return o, changed, nil
-}
-
-// In reports whether a version, which may be another cluster's, has all the bad values.
-func (o HeldObject) In(m projector.Meaning) bool {
-	lacks := func(f HeldField) bool { return !f.remainsIn(m) }
-	return len(o.Fields) > 0 && !slices.ContainsFunc(o.Fields, lacks)
 }
 
 // judgement is what a version of a held object is to its hold.

@@ -150,7 +150,7 @@ func Revise(r RevisionData, all, before Overrides) []Decision {
 		changed = all
 	}
 
-	const overrideBytes = 400 // with two versions
+	const overrideBytes = 520 // with two versions
 	var out []Decision
 	chunk, bytes := Overrides{}, 0
 	for _, k := range slices.SortedFunc(maps.Keys(changed), ledger.ObjectKey.Compare) {

@@ -72,7 +72,7 @@ type RolloutContent struct {
 
 // FitInRollout returns how many of the keys, from the first, a rollout can name in one event.
 func FitInRollout(keys []ledger.ObjectKey) int {
-	const versionBytes = 165
+	const versionBytes = 220
 	bytes := 0
 	for i, k := range keys {
 		bytes += keyBytes(k) + versionBytes

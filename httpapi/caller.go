@@ -69,6 +69,8 @@ type Caller struct {
 	Source string    `json:"source" doc:"how the caller signed in: the role of a certificate, oidc or kubernetes:CLUSTER"`
 	Grants Grants    `json:"grants" doc:"the scopes of each right (fetch, view, hold, operate); an empty scope means everywhere"`
 	Until  time.Time `json:"until,omitzero" doc:"when the credentials expire; streams end then"`
+
+	ownGrants Grants // before acrossFleets, or nil
 }
 
 // May reports whether the caller has a right in any scope.

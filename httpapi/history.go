@@ -163,6 +163,9 @@ func (s *server) registerHistory(api huma.API) {
 		if err := s.outcomes(ctx, list.Items); err != nil {
 			return nil, err
 		}
+		if list.Items, err = s.mergeCopies(ctx, list.Items); err != nil {
+			return nil, err
+		}
 		answer, err := s.redactorFor(ctx).answer(list)
 		if err != nil {
 			return nil, err
@@ -514,6 +517,8 @@ func newestOutcome(l hub.Locator, k ledger.ObjectKey) string {
 	switch s := l.Where(k); {
 	case s.State == projector.Ignored:
 		return string(s.State)
+	case s.Superseded():
+		return "superseded"
 	case s.Delivery != projector.DeliveryServed:
 		return string(s.Delivery)
 	case l.Promoted(k):

@@ -316,7 +316,7 @@ func (s *server) beforeLastChange(ctx context.Context, fleet string, objects []l
 	var labels []string
 	if err := s.inspect(unlimited(ctx), fleet, func(in hub.Inside) { // anybody's selector gives a label an effect
 		labels = projector.SelectedLabels(in.Objects)
-		for _, k := range objects {
+		for _, k := range newestCopies(in, objects) {
 			current[k], at[k] = in.Objects.Get(k), in.Objects.Position()
 		}
 	}); err != nil {
@@ -361,12 +361,13 @@ func (s *server) beforeLastChange(ctx context.Context, fleet string, objects []l
 }
 
 func (s *server) planRollback(ctx context.Context, c RollbackCommand) (*body[RollbackPreview], error) {
-	r, err := s.rollbackRequest(ctx, &c)
+	own := inOwnClusters(ctx) // only the effect is shown for the whole fleet
+	r, err := s.rollbackRequest(own, &c)
 	if err != nil {
 		return nil, err
 	}
 	// Those who may not hold see the plan for the objects that they may view.
-	who := caller(ctx)
+	who := caller(own)
 	r.Within = who.within(rightView)
 	if who.May(rightHold) {
 		r.Within = who.within(rightHold)
@@ -376,6 +377,7 @@ func (s *server) planRollback(ctx context.Context, c RollbackCommand) (*body[Rol
 		return nil, refusal(err)
 	}
 	out, err := s.preview(ctx, p)
+	sightOf(own).hideManifests(&out)
 	return &body[RollbackPreview]{out}, err
 }
 

@@ -218,13 +218,20 @@ type ScopeParam struct {
 // resolveOne returns the one object that a person's word names.
 func (s *server) resolveOne(ctx context.Context, word string, in ScopeParam) (ledger.ObjectKey, error) {
 	found, err := s.resolve(ctx, "", word, objectMatch{cluster: in.Cluster, namespace: in.Namespace}.match)
-	switch {
-	case err != nil:
+	if err != nil {
 		return ledger.ObjectKey{}, err
-	case len(found) > 1:
-		return ledger.ObjectKey{}, ambiguous(word, found)
 	}
-	return found[0], nil
+	if len(found) > 1 {
+		err = s.inspectAll(ctx, "", func(in hub.Inside) {
+			if newest, ok := newestCopy(in, found); ok {
+				found = []ledger.ObjectKey{newest}
+			}
+		})
+	}
+	if err == nil && len(found) > 1 {
+		err = ambiguous(word, found)
+	}
+	return found[0], err
 }
 
 func ambiguous(word string, found []ledger.ObjectKey) error {

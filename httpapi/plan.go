@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -22,7 +23,7 @@ import (
 // PlanFilesCommand asks what would happen if objects were put into a cluster. It changes nothing.
 type PlanFilesCommand struct {
 	Fleet   string `json:"fleet,omitempty" maxLength:"63"`
-	Cluster string `json:"cluster,omitempty" maxLength:"63" doc:"cluster of the objects; required if there are several"`
+	Cluster string `json:"cluster,omitempty" maxLength:"63" doc:"cluster of the objects; required if there are several, unless all objects are in shared namespaces"`
 	// Against is the revision to compare with, or 0 for the current state.
 	Against uint64       `json:"against,omitempty" doc:"revision to compare with; defaults to the current state"`
 	Objects []PlanObject `json:"objects" maxItems:"100000"`
@@ -85,6 +86,7 @@ func (s *server) planFiles(ctx context.Context, p PlanFilesCommand) (*body[FileP
 				clusters = append(clusters, cluster.Cluster)
 			}
 		}
+		p.Cluster = cmp.Or(p.Cluster, string(clusterOfShared(in, clusters, p.Objects)))
 		if p.Against == 0 {
 			newest, held = in.Compiler, in.HeldVersions.Objects()
 		}

@@ -185,6 +185,8 @@ func objectOf(l hub.Locator, k ledger.ObjectKey) Object {
 		Fleet: string(in.Fleet.Name), Cluster: string(k.Cluster), Group: k.Group, Kind: k.Kind, Namespace: k.Namespace, Name: k.Name, Key: k.String(),
 		State: string(unknownState), Hold: objectHold(in, k),
 	}
+	newest, _ := newestCopy(in, append(in.Objects.CopyKeys(k), k))
+	v.Shared, v.Newest = in.Objects.Shared(k), in.Objects.Shared(k) && newest == k
 	s := l.Where(k)
 	why := reasonOf(s)
 	v.Delivery, v.Reason, v.Next, v.Revision = s.Delivery, why.Text, why.Next, s.Revision

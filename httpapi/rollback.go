@@ -26,7 +26,7 @@ type RollbackCommand struct {
 	Cluster   string    `json:"cluster,omitempty" maxLength:"63" doc:"only objects in this cluster"`
 	Namespace string    `json:"namespace,omitempty" maxLength:"63" doc:"only objects in this namespace"`
 	Until     time.Time `json:"until,omitzero" doc:"when the hold ends at the latest"`
-	Force     bool      `json:"force,omitempty" doc:"roll back even if something that the restore point needs is gone, or another cluster's copy would still be served"`
+	Force     bool      `json:"force,omitempty" doc:"roll back even if something that the restore point needs is gone"`
 	Emergency bool      `json:"emergency,omitempty" doc:"roll it out to the first ring, and then to all"`
 	Consent   bool      `json:"consent,omitempty" doc:"roll back even if that exposes more than is exposed now"`
 	Expect    string    `json:"expect,omitempty" maxLength:"100" doc:"digest of the reviewed plan; any other is refused"`

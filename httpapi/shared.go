@@ -6,6 +6,12 @@ import (
 	"slices"
 
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/command"
+	"github.com/chancery-dev/chancery/federation/hub"
+	"github.com/chancery-dev/chancery/federation/install"
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
 // A route that several clusters have in a shared namespace is served once, under the name of one of them. Its team must
@@ -13,7 +19,7 @@ import (
 // Like any right to view, that covers the past. The other clusters' manifests and events stay hidden.
 
 // servedPaths are the operations that show what is served.
-var servedPaths = []string{"/v1/routes", "/v1/explain", "/v1/traffic", "/v1/traffic/series"}
+var servedPaths = []string{"/v1/routes", "/v1/explain", "/v1/traffic", "/v1/traffic/series", "/v1/rollback/plan"}
 
 // acrossFleets returns the caller with the right to view their shared namespaces in all clusters that share them.
 func (s *server) acrossFleets(ctx context.Context, c Caller) Caller {
@@ -32,6 +38,7 @@ func (s *server) acrossFleets(ctx context.Context, c Caller) Caller {
 			scopes = append(scopes, copies...)
 		}
 	}
+	c.ownGrants = c.Grants
 	c.Grants = maps.Clone(c.Grants)
 	c.Grants[rightView] = scopes
 	return c
@@ -41,14 +48,174 @@ func (s *server) acrossFleets(ctx context.Context, c Caller) Caller {
 func sharedNamespaces(state *federation.State) map[string][]federation.Scope {
 	settings, out := state.Settings.Compile, map[string][]federation.Scope{}
 	for cluster := range state.Clusters {
-		namespaces := settings.SharedNamespaces
-		if f := settings.FleetOf(cluster); f != nil {
-			namespaces = slices.Concat(namespaces, f.SharedNamespaces)
-		}
-		for _, namespace := range namespaces {
+		for _, namespace := range settings.SharedIn(cluster) {
 			key := string(state.FleetOf(cluster)) + "/" + namespace
 			out[key] = append(out[key], federation.Scope{Cluster: cluster, Namespace: namespace})
 		}
 	}
 	return out
+}
+
+// withCopies returns a test for the objects that may be seen, and for their copies. How far a copy has come, and what holds
+// it, decides what is served for the caller's own.
+func (v sight) withCopies(objects *projector.State) func(ledger.ObjectKey) bool {
+	return func(k ledger.ObjectKey) bool { return v.has(k) || slices.ContainsFunc(objects.CopyKeys(k), v.has) }
+}
+
+// inOwnClusters undoes acrossFleets.
+func inOwnClusters(ctx context.Context) context.Context {
+	c := caller(ctx)
+	if c.ownGrants == nil {
+		return ctx
+	}
+	c.Grants = c.ownGrants
+	return context.WithValue(ctx, callerKey{}, c)
+}
+
+// hideManifests removes from the plan of a rollback what it says about the manifests that may not be seen.
+func (v sight) hideManifests(p *RollbackPreview) {
+	p.Objects = slices.Clone(p.Objects) // the hub keeps the plan
+	for i, o := range p.Objects {
+		if v.lacks(o.Object) {
+			p.Objects[i] = command.PlannedObject{Object: o.Object, What: o.What}
+		}
+	}
+}
+
+// newestCopy returns the copy that takes precedence. ok is false unless all keys are copies of one object.
+func newestCopy(in hub.Inside, keys []ledger.ObjectKey) (newest ledger.ObjectKey, ok bool) {
+	newest = keys[0]
+	for _, k := range keys {
+		isCopy := projector.WithoutCluster(k) == projector.WithoutCluster(keys[0]) && in.Objects.Shared(k)
+		if !isCopy || in.State.FleetOf(k.Cluster) != in.Fleet.Name {
+			return newest, false
+		}
+		if o, best := in.Objects.Served(k), in.Objects.Served(newest); o != nil && (best == nil || o.Precedence().Compare(best.Precedence()) < 0) {
+			newest = k
+		}
+	}
+	return newest, true
+}
+
+// newestCopies returns one key for each of some objects. For the copies of a shared object, that is the one that got the
+// newest content first, in whichever cluster.
+func newestCopies(in hub.Inside, keys []ledger.ObjectKey) []ledger.ObjectKey {
+	var out []ledger.ObjectKey
+	copies := map[ledger.ObjectKey][]ledger.ObjectKey{}
+	for _, k := range keys {
+		if id := projector.WithoutCluster(k); in.Objects.Shared(k) && in.Objects.Served(k) != nil {
+			copies[id] = append(copies[id], install.Copies(in.Objects, in.Compiler, k)...)
+		} else {
+			out = append(out, k)
+		}
+	}
+	for _, all := range copies {
+		newest, _ := newestCopy(in, all)
+		out = append(out, newest)
+	}
+	return out
+}
+
+// OneObject returns the object that a list has, or the newest of its copies. ok is false if it has several objects, or none.
+func OneObject(found []Object) (one Object, ok bool) {
+	if len(found) == 1 {
+		return found[0], true
+	}
+	for _, o := range found {
+		first := found[0]
+		if !o.Shared || o.Fleet != first.Fleet || o.Group != first.Group || o.Kind != first.Kind || o.Namespace != first.Namespace || o.Name != first.Name {
+			return one, false
+		}
+		if !ok || o.Newest {
+			one, ok = o, true
+		}
+	}
+	return one, ok
+}
+
+// clusterOfShared returns the cluster for which objects are planned if all are shared, so that any would do: that with the
+// newest copy of the first. It returns "" otherwise.
+func clusterOfShared(in hub.Inside, clusters []ledger.ClusterName, objects []PlanObject) ledger.ClusterName {
+	isOwn := func(o PlanObject) bool {
+		return slices.ContainsFunc(clusters, func(c ledger.ClusterName) bool { return !in.Objects.SharesNamespace(c, o.Namespace) })
+	}
+	if len(objects) == 0 || len(clusters) == 0 || slices.ContainsFunc(objects, isOwn) {
+		return ""
+	}
+	var keys []ledger.ObjectKey
+	for _, c := range clusters {
+		o := objects[0]
+		keys = append(keys, ledger.ObjectKey{Cluster: c, Group: o.Group, Kind: o.Kind, Namespace: o.Namespace, Name: o.Name})
+	}
+	newest, _ := newestCopy(in, keys)
+	return newest.Cluster
+}
+
+// mergeCopies makes one line of each change that several clusters got: that of the first, which names the others. events are
+// a page of history, newest first.
+func (s *server) mergeCopies(ctx context.Context, events []Event) ([]Event, error) {
+	// shared has, for each event about a shared object, its fleet and its key without a cluster.
+	shared := make([]string, len(events))
+	err := s.inspectAll(ctx, "", func(in hub.Inside) {
+		for i, e := range events {
+			if k, err := ledger.ParseObjectKey(e.Object); err == nil && in.Objects.Shared(k) && in.State.FleetOf(k.Cluster) == in.Fleet.Name {
+				shared[i] = string(in.Fleet.Name) + projector.WithoutCluster(k).String()
+			}
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	type line struct {
+		index   int
+		content ledger.Digest // zero for a deletion
+	}
+	lines, merged := map[string][]line{}, map[int]bool{}
+	for i, e := range slices.Backward(events) {
+		if shared[i] == "" {
+			continue
+		}
+		events[i].Shared = true
+		content, known := s.contentOf(e)
+		if !known {
+			continue
+		}
+		for _, l := range slices.Backward(lines[shared[i]]) {
+			first := &events[l.index]
+			if first.Cluster == e.Cluster || slices.Contains(first.Copies, e.Cluster) {
+				break // the cluster has come this far, so an earlier content is a revert
+			}
+			if l.content == content {
+				first.Copies, merged[i] = append(first.Copies, e.Cluster), true
+				break
+			}
+		}
+		if !merged[i] {
+			lines[shared[i]] = append(lines[shared[i]], line{i, content})
+		}
+	}
+	out := make([]Event, 0, len(events))
+	for i, e := range events {
+		if !merged[i] {
+			out = append(out, e)
+		}
+	}
+	return out, nil
+}
+
+// contentOf returns the content that an event gave its object, which is zero for a deletion. ok is false if it cannot be read.
+func (s *server) contentOf(e Event) (content ledger.Digest, ok bool) {
+	if e.Type == "delete" {
+		return content, true
+	}
+	pos := ledger.Position(e.Position)
+	recorded, err := ledger.EventAt(s.Ledger, pos)
+	if err != nil {
+		return content, false
+	}
+	o, err := projector.ObjectOf(pos, recorded)
+	if err != nil || o == nil {
+		return content, false
+	}
+	return kinds.All.ContentOf(o), true
 }

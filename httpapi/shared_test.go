@@ -1,11 +1,15 @@
 package httpapi_test
 
 import (
+	"encoding/json"
 	"net/http"
+	"net/url"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/projector"
 )
@@ -46,36 +50,64 @@ func TestATeamSeesItsSharedRoutesFromEveryCluster(t *testing.T) {
 	}
 }
 
-func TestARollbackThatAnotherClusterOverrulesIsRefused(t *testing.T) {
-	in, west := startFleet(t)
-	const bad = `"hostname": "*", "prefix": "/web/", "service": "web", "timeout_ms": 1`
-	in.tell(in.east.put(v3, "Mapping", "web", spec(bad)), west.put(v3, "Mapping", "web", spec(bad)))
-	in.is("east:mapping/web", projector.DeliveryServed, "")
-	in.is("west:mapping/web", projector.DeliveryServed, "")
+const slowWeb = `"hostname": "*", "prefix": "/web/", "service": "web", "timeout_ms": 9000`
 
-	const rollback = `POST /v1/rollback {"objects":["mapping/web"],"reason":"x"}`
-	code, answer := in.ask(in.holderOf("west/default"), rollback)
-	if code == http.StatusOK || !strings.Contains(answer, "in cluster east would still be served") {
-		t.Fatalf("%d %s", code, answer)
+// TestAChangeIsOneInAllClusters applies a change in the cluster with the younger copy, and then in the other.
+func TestAChangeIsOneInAllClusters(t *testing.T) {
+	in, west := startFleet(t)
+	operator := in.holderOf("*/default")
+	in.tell(west.put(v3, "Mapping", "web", spec(slowWeb)))
+	in.is("west:mapping/web", projector.DeliveryServed, "")
+	a, err := in.client(pki.Operator).Wait(t.Context(), httpapi.Wait{Object: "east:mapping/web"}, nil)
+	if err != nil || a.Delivery != projector.DeliveryServed || len(a.Findings) != 1 || a.Findings[0].Code != string(projector.CodeSuperseded) {
+		t.Errorf("the wait for the superseded copy ends with %+v, %v", a, err)
 	}
-	_, answer = in.ask(in.holderOf("east/default"), `POST /v1/rollback/plan {"objects":["mapping/web"]}`)
-	if !strings.Contains(answer, "the copies in cluster west are not rolled back") {
-		t.Errorf("the east's plan: %s", answer)
-	}
-	for _, who := range []pki.Namespaces{"east/default", "west/default"} {
-		if code, answer := in.ask(in.holderOf(who), rollback); code != http.StatusOK {
-			t.Fatalf("%s: %d %s", who, code, answer)
+	for call, want := range map[string]string{
+		"GET /v1/objects?object=east:mapping/web": `"delivery":"inactive"`,
+		"GET /v1/history?object=mapping/web":      `"copies":["west"]`,
+		"GET /v1/blame?object=mapping/web":        `"object":"west:Mapping`,
+	} {
+		if _, answer := in.ask(operator, call); !strings.Contains(answer, want) {
+			t.Errorf("%s lacks %s: %s", call, want, answer)
 		}
+	}
+
+	in.tell(in.east.put(v3, "Mapping", "web", spec(slowWeb)))
+	in.arrives(httpapi.Wait{}, projector.DeliveryServed, "")
+	in.is("east:mapping/web", projector.DeliveryServed, "")
+	changes, err := in.client(pki.Operator).History(t.Context(), url.Values{"object": {"mapping/web"}})
+	if err != nil || len(changes.Items) != 2 || changes.Items[0].Cluster != "west" || !slices.Equal(changes.Items[0].Copies, []string{"east"}) {
+		t.Errorf("the history is %+v, %v", changes.Items, err)
+	}
+	if _, answer := in.ask(operator, "GET /v1/routes"); strings.Count(answer, "Mapping.getambassador.io/default/web") != 1 || strings.Contains(answer, "east/") {
+		t.Errorf("the routes are %s", answer)
 	}
 }
 
-func TestAHarmlessDifferenceBetweenCopiesStopsNoRollback(t *testing.T) {
+// TestAHolderRollsBackInAllClusters, even a change that their own has not got yet.
+func TestAHolderRollsBackInAllClusters(t *testing.T) {
 	in, west := startFleet(t)
-	in.tell(in.east.put(v3, "Mapping", "web", spec(`"hostname": "*", "prefix": "/web/", "service": "web", "timeout_ms": 5000`)),
-		west.put(v3, "Mapping", "web", spec(`"hostname": "*", "prefix": "/web/api/", "service": "web"`)))
+	in.tell(in.east.put(v3, "Mapping", "web", spec(slowWeb)))
 	in.is("east:mapping/web", projector.DeliveryServed, "")
-	in.is("west:mapping/web", projector.DeliveryServed, "")
-	if code, answer := in.ask(in.holderOf("west/default"), `POST /v1/rollback {"objects":["mapping/web"],"reason":"x"}`); code != http.StatusOK {
+	dana := in.holderOf("west/default")
+
+	_, answer := in.ask(dana, `POST /v1/rollback/plan {"objects":["mapping/web"]}`)
+	var plan httpapi.RollbackPreview
+	if err := json.Unmarshal([]byte(answer), &plan); err != nil || len(plan.Objects) != 1 || len(plan.Effect) == 0 {
+		t.Fatalf("the plan is %s, %v", answer, err)
+	}
+	if o := plan.Objects[0]; len(o.Fields) > 0 || o.By != "" {
+		t.Errorf("the plan shows the manifest of the east: %+v", o)
+	}
+	if code, answer := in.ask(dana, `POST /v1/rollback {"objects":["mapping/web"],"reason":"x","expect":"`+plan.Digest+`"}`); code != http.StatusOK {
+		t.Fatalf("%d %s", code, answer)
+	}
+	if _, answer := in.ask(dana, "GET /v1/holds/h1"); !strings.Contains(answer, `"id":"h1"`) || strings.Contains(answer, "9000") {
+		t.Errorf("the hold is %s", answer)
+	}
+	in.tell(west.put(v3, "Mapping", "web", spec(slowWeb)))
+	in.is("west:mapping/web", projector.DeliveryHeld, "h1")
+	if code, answer := in.ask(dana, `POST /v1/holds/h1/release {"reason":"x"}`); code != http.StatusOK {
 		t.Errorf("%d %s", code, answer)
 	}
 }

@@ -131,21 +131,22 @@ func (v sight) narrow(in hub.Inside) hub.Inside {
 func (v sight) narrowFleet(view install.View) install.View {
 	f := *view.Fleet
 	f.Holds, f.Rollouts = nil, nil
+	concerns := v.withCopies(view.Objects)
 	for _, h := range view.Fleet.Holds {
-		if h, seen := v.narrowHold(h); seen {
-			f.Holds = append(f.Holds, h)
+		if narrowed, seen := v.narrowHold(h); seen || slices.ContainsFunc(objectsOfHold(h), concerns) {
+			f.Holds = append(f.Holds, narrowed)
 		}
 	}
 	tenants := map[string]bool{}
 	for _, r := range view.Fleet.Rollouts {
-		if r, seen := v.narrowRollout(r); seen {
-			f.Rollouts, tenants[r.Tenant] = append(f.Rollouts, r), true
+		if narrowed, seen := v.narrowRollout(r); seen || slices.ContainsFunc(changesOf(r), concerns) {
+			f.Rollouts, tenants[r.Tenant] = append(f.Rollouts, narrowed), true
 		}
 	}
 	f.Paused = maps.Clone(f.Paused)
 	maps.DeleteFunc(f.Paused, func(tenant string, _ federation.Pausing) bool { return !tenants[tenant] })
 	view.Fleet, view.Core, view.Fold = &f, nil, nil
-	view.Objects, view.HeldVersions, view.Progress = view.Objects.Only(v.has), view.HeldVersions.Only(v.has), view.Progress.Only(v.has)
+	view.Objects, view.HeldVersions, view.Progress = view.Objects.Only(v.has), view.HeldVersions.Only(v.has), view.Progress.Only(concerns)
 	if view.Progress.Stopped != nil {
 		stopped := *view.Progress.Stopped
 		stopped.Message = withheld

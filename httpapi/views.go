@@ -256,6 +256,8 @@ type Object struct {
 	By        string    `json:"by,omitempty"`
 	BySource  string    `json:"bySource,omitempty"`
 	Findings  []Finding `json:"findings,omitempty"`
+	Shared    bool      `json:"shared,omitempty" doc:"it is one with its copies in other clusters"`
+	Newest    bool      `json:"newest,omitempty" doc:"it is shared, and takes precedence over its copies"`
 	// Labels, Hostnames, Paths and Services are as the object has them, whether or not it is served. Each list has at most 100.
 	Labels    map[string]string `json:"labels,omitempty"`
 	Hostnames []string          `json:"hostnames,omitempty"`
@@ -314,6 +316,8 @@ type Event struct {
 	Cluster  string    `json:"cluster" doc:"_install for decisions"`
 	Type     string    `json:"type" doc:"put, delete, sync-begin, …, or a decision's name"`
 	Object   string    `json:"object,omitempty"`
+	Shared   bool      `json:"shared,omitempty" doc:"the object is one with its copies in other clusters"`
+	Copies   []string  `json:"copies,omitempty" doc:"clusters that got the same change later; their events on this page are left out"`
 	Scope    string    `json:"scope,omitempty" doc:"fleet of a decision"`
 	Hold     string    `json:"hold,omitempty" doc:"id of the hold that the event makes"`
 	By       string    `json:"by,omitempty"`

@@ -10,6 +10,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/history"
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/ledger"
@@ -167,8 +168,11 @@ func (s *server) newWaiter(ctx context.Context, p Wait, files []PlanObject) (*wa
 		w.unrecorded = true
 		return w, nil
 	}
+	// The decision may be about copies in other clusters. The waiter learns no more of an object than the caller may see.
 	err := s.Index.Look(ctx, func(x *history.Index) error {
-		w.decided = slices.DeleteFunc(slices.Clone(x.About(ledger.Position(p.Decision), ledger.Event{})), sightOf(ctx).lacks)
+		w.decided = slices.DeleteFunc(slices.Clone(x.About(ledger.Position(p.Decision), ledger.Event{})), func(k ledger.ObjectKey) bool {
+			return sightOf(ctx).lacks(k) && !sightOf(ctx).overlaps(federation.Scope{Namespace: k.Namespace})
+		})
 		if scope, ok := x.Scope(ledger.Position(p.Decision)); ok {
 			w.scope, w.decided = objectMatch{cluster: string(scope.Cluster), namespace: scope.Namespace}, nil
 		}

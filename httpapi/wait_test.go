@@ -207,22 +207,6 @@ func startFleet(t *testing.T) (in *install, west *cluster) {
 	return in, west
 }
 
-func TestASecondClustersIgnoredFieldsAreNotServed(t *testing.T) {
-	in, west := startFleet(t)
-	const fields = `"hostname": "*", "prefix": "/web/", "service": "web", "timeout_ms": 9000, "rewrite": "/x/"`
-	in.tell(west.put(v3, "Mapping", "web", spec(fields)))
-	in.is("west:mapping/web", projector.DeliveryInactive, "CHY0024 it is served with the timeout, rewrite of cluster east")
-	in.is("east:mapping/web", projector.DeliveryServed, "")
-	in.tell(in.east.put(v3, "Mapping", "web", spec(fields)))
-	in.is("east:mapping/web", projector.DeliveryServed, "")
-	in.is("west:mapping/web", projector.DeliveryServed, "")
-
-	in.tell(west.put(v3, "Mapping", "canary", spec(fields+`, "weight": 10`)))
-	in.is("west:mapping/canary", projector.DeliveryInactive, "has no Mapping of this name")
-	in.tell(west.put(v3, "Host", "all", spec(`"hostname": "*", "requestPolicy": {"insecure": {"action": "Redirect"}}`)))
-	in.is("west:host/all", projector.DeliveryInactive, "request policy")
-}
-
 func TestDeletingAFleet(t *testing.T) {
 	in, _ := startFleet(t)
 	in.is("fleet/default", projector.DeliveryServed, "")

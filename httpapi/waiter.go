@@ -144,6 +144,8 @@ func (w *waiter) version(l hub.Locator, k ledger.ObjectKey) Arrival {
 		return arrived
 	case s.Delivery == projector.DeliveryWaiting:
 		return w.unlessLater(l, k, waits("%s is not served yet: %s", k, s.Why))
+	case s.Superseded():
+		return w.rolledOut(l, k) // a pipeline that is behind another has nothing to mend
 	case s.State == projector.Ignored:
 		return Arrival{Delivery: s.Delivery, Message: fmt.Sprintf("%s is ignored: %s", k, s.Why), Object: k.String()}
 	case hold != nil && hold.BySource == federation.HubActor.Source && s.Delivery == projector.DeliveryHeld:
@@ -344,14 +346,13 @@ type located struct {
 // objects returns the answer for the wanted objects, and the fleets that have them. None is judged until all are
 // recorded, because one may need another.
 func (w *waiter) objects(fleets []hub.Locator) (Arrival, []hub.Locator, error) {
-	recorded, unlike := make([][]located, len(w.wanted)), make([]bool, len(w.wanted))
+	recorded := make([][]located, len(w.wanted))
 	for i, want := range w.wanted {
 		found, err := w.find(fleets, want)
 		if err != nil {
 			return Arrival{}, nil, err
 		}
 		recorded[i] = slices.DeleteFunc(slices.Clone(found), func(o located) bool { return !want.fits(o.Objects.Get(o.key)) })
-		unlike[i] = len(recorded[i]) < len(found)
 		switch {
 		case len(recorded[i]) > 0:
 		case len(found) > 0:
@@ -371,9 +372,6 @@ func (w *waiter) objects(fleets []hub.Locator) (Arrival, []hub.Locator, error) {
 			continue
 		}
 		one, l := w.anyOf(want, recorded[i])
-		if one.Delivery == projector.DeliveryInactive && unlike[i] && overruled(l) {
-			one.Delivery = projector.DeliveryWaiting // the other cluster may be about to get the same change
-		}
 		a = a.and(one)
 		if a.Delivery == projector.DeliveryServed {
 			a.Findings = appendProblems(a.Findings, l)
@@ -399,14 +397,15 @@ func appendProblems(findings []Finding, o located) []Finding {
 	return findings
 }
 
-// overruled reports whether another cluster's version of an object is served in its place.
-func overruled(o located) bool {
-	report, _ := o.Report(o.key)
-	return slices.ContainsFunc(report.Findings, func(f projector.Finding) bool { return f.Code == projector.CodeOverruled })
-}
-
 // anyOf returns the best answer among the clusters that have an object: another team may use the same name elsewhere.
 func (w *waiter) anyOf(want *wanted, objects []located) (best Arrival, of located) {
+	keys := make([]ledger.ObjectKey, len(objects))
+	for i, o := range objects {
+		keys[i] = o.key
+	}
+	if newest, ok := newestCopy(objects[0].Inside, keys); ok {
+		objects = []located{{objects[0].Locator, newest}}
+	}
 	for i, o := range objects {
 		a := w.reached(o.Locator)
 		report, _ := o.Report(o.key)

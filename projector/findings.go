@@ -32,8 +32,9 @@ const (
 	CodeBudget           Code = "CHY0020"
 	CodeAllowance        Code = "CHY0021"
 	CodeThrottled        Code = "CHY0023"
-	CodeOverruled        Code = "CHY0024"
+	CodeSuperseded       Code = "CHY0024"
 	CodeFleetDeleted     Code = "CHY0025"
+	CodeNotShared        Code = "CHY0026"
 	CodeLiteralPath      Code = "CHY0027"
 	CodeUnlikeEmissary   Code = "CHY0028"
 	CodeSamePath         Code = "CHY0029"
@@ -115,8 +116,9 @@ var Codes = []CodeInfo{
 	{CodeBudget, "the namespace's endpoints cost more than its budget", "use fewer health checks or upstreams, or have the operator raise --namespace-budget"},
 	{CodeAllowance, "the namespace's requests in flight are limited by its budget", "have the operator raise --namespace-budget"},
 	{CodeThrottled, "the namespace has or changes more objects than its share allows", "delete some, find what rewrites them, or have the operator raise --namespace-share"},
-	{CodeOverruled, "another cluster's version of a shared object counts", "give the object the same fields in all clusters"},
+	{CodeSuperseded, "a newer copy in another cluster gets its requests", "apply the same manifest in all clusters"},
 	{CodeFleetDeleted, "the Fleet was deleted, and stays in force until that is approved", "chancery approve resets the fleet; create the Fleet again to keep it"},
+	{CodeNotShared, "another cluster has the same object, and its namespace is not shared", "add the namespace to the Fleet's sharedNamespaces"},
 	{CodeLiteralPath, "the path of an Ingress looks like a pattern, and is compared as it is written", "write a plain path, or use a Mapping with prefix_regex"},
 	{CodeUnlikeEmissary, "Emissary served this Ingress differently", "check the difference, then use the ingress class chancery"},
 	{CodeSamePath, "two paths of Ingresses have the same host, path and type", "remove one of the two"},

@@ -14,9 +14,12 @@ type Fleet struct {
 	Name             ledger.FleetName `json:"name"`
 	Members          []Member         `json:"members"`
 	SharedNamespaces []string         `json:"sharedNamespaces,omitempty"`
-	SlowStart        time.Duration    `json:"slowStart,omitempty"`
-	Pause            time.Duration    `json:"pause,omitempty"`
-	Rollout          *RolloutPolicy   `json:"rollout,omitempty"` // nil if none is written
+	// SharedSelector selects more shared namespaces by their labels, and is nil for none. Selected has those that it does.
+	SharedSelector *string        `json:"sharedSelector,omitempty"`
+	Selected       []string       `json:"selected,omitempty"`
+	SlowStart      time.Duration  `json:"slowStart,omitempty"`
+	Pause          time.Duration  `json:"pause,omitempty"`
+	Rollout        *RolloutPolicy `json:"rollout,omitempty"` // nil if none is written
 	// These replace the Settings with the same names, unless they are zero.
 	Namespaces   []string `json:"namespaces,omitempty"`
 	AmbassadorID string   `json:"ambassadorID,omitempty"`
@@ -101,7 +104,7 @@ func (s Settings) FleetOf(c ledger.ClusterName) *Fleet {
 // Federation is like FleetOf, but ignores a Fleet that only gives rings or settings to a single cluster. Writing one
 // does not change how Services are reached.
 func (s Settings) Federation(c ledger.ClusterName) *Fleet {
-	if f := s.FleetOf(c); f != nil && (f.Rollout == nil && !f.Overrides() || len(f.Members) > 1 || len(f.SharedNamespaces) > 0) {
+	if f := s.FleetOf(c); f != nil && (f.Rollout == nil && !f.Overrides() || len(f.Members) > 1 || len(f.SharedNamespaces) > 0 || f.SharedSelector != nil) {
 		return f
 	}
 	return nil
@@ -111,7 +114,15 @@ func (s Settings) Federation(c ledger.ClusterName) *Fleet {
 // other clusters of its fleet.
 func (s Settings) Shares(c ledger.ClusterName, namespace string) bool {
 	f := s.FleetOf(c)
-	return slices.Contains(s.SharedNamespaces, namespace) || f != nil && slices.Contains(f.SharedNamespaces, namespace)
+	return slices.Contains(s.SharedNamespaces, namespace) || f != nil && (slices.Contains(f.SharedNamespaces, namespace) || slices.Contains(f.Selected, namespace))
+}
+
+// SharedIn returns the namespaces that a cluster shares.
+func (s Settings) SharedIn(c ledger.ClusterName) []string {
+	if f := s.FleetOf(c); f != nil {
+		return slices.Concat(s.SharedNamespaces, f.SharedNamespaces, f.Selected)
+	}
+	return s.SharedNamespaces
 }
 
 // HostClaim gives a hostname, or a path prefix of it, to its owners.

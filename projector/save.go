@@ -23,6 +23,7 @@ type savedObject struct {
 	Position        ledger.Position  `json:"position"`
 	FirstPosition   ledger.Position  `json:"firstPosition"`
 	FirstTime       time.Time        `json:"firstTime,omitzero"`
+	Recency         Recency          `json:"recency,omitzero"`
 	Actor           ledger.Actor     `json:"actor,omitzero"`
 	Time            time.Time        `json:"time"`
 	TooLarge        int              `json:"tooLarge,omitempty"`
@@ -41,16 +42,28 @@ type savedCluster struct {
 type savedState struct {
 	Position ledger.Position `json:"position"`
 	Clusters []savedCluster  `json:"clusters"`
+	Sharing  Settings        `json:"sharing,omitzero"`
+	Contents []savedContents `json:"contents,omitempty"`
+}
+
+type savedContents struct {
+	Object ledger.ObjectKey `json:"object"` // its cluster means nothing
+	List   []content        `json:"list"`
 }
 
 // Save encodes the state. Equal states have equal encodings.
 func (p *State) Save() ([]byte, error) {
-	s := savedState{Position: p.pos}
+	s := savedState{Position: p.pos, Sharing: p.sharing}
 	for _, name := range slices.Sorted(maps.Keys(p.clusters)) {
 		one := p.clusters[name]
 		s.Clusters = append(s.Clusters, savedCluster{
 			ClusterState: one.ClusterState, Keys: slices.SortedFunc(maps.Keys(one.keys), ledger.ObjectKey.Compare), Seen: one.seen, Scope: one.scope,
 		})
+	}
+	for _, k := range slices.SortedFunc(maps.Keys(p.contents), ledger.ObjectKey.Compare) {
+		saved := savedContents{k, p.contents[k]}
+		saved.Object.Cluster = s.Clusters[0].Cluster // a key without a cluster cannot be decoded
+		s.Contents = append(s.Contents, saved)
 	}
 	head, err := json.Marshal(s)
 	if err != nil {
@@ -86,7 +99,10 @@ func LoadState(kinds Kinds, b []byte) (*State, error) {
 		return nil, fmt.Errorf("load state: %w", err)
 	}
 	p := NewState(kinds)
-	p.pos = s.Position
+	p.pos, p.sharing = s.Position, s.Sharing
+	for _, c := range s.Contents {
+		p.contents[WithoutCluster(c.Object)] = c.List
+	}
 	for _, o := range objects {
 		p.objects[o.Key] = o
 	}
@@ -119,7 +135,7 @@ func appendObjects(out []byte, objects []*Object) ([]byte, error) {
 		list[i] = savedObject{
 			Key: o.Key, Digest: o.Digest, UID: o.UID, Generation: o.Generation, ResourceVersion: o.ResourceVersion,
 			Position: o.Position, FirstPosition: o.FirstPosition, FirstTime: o.FirstTime, Actor: o.Actor, Time: o.Time, TooLarge: o.TooLarge, Absent: o.Raw == nil,
-			WeightsPosition: o.WeightsPosition,
+			WeightsPosition: o.WeightsPosition, Recency: o.Recency,
 		}
 	}
 	head, err := json.Marshal(list)
@@ -153,7 +169,7 @@ func LoadObjects(b []byte) ([]*Object, error) {
 		o := &Object{
 			Key: s.Key, Digest: s.Digest, UID: s.UID, Generation: s.Generation, ResourceVersion: s.ResourceVersion,
 			Position: s.Position, FirstPosition: s.FirstPosition, FirstTime: s.FirstTime, Actor: s.Actor, Time: s.Time, TooLarge: s.TooLarge,
-			WeightsPosition: s.WeightsPosition, facts: newFactsCache(),
+			WeightsPosition: s.WeightsPosition, Recency: s.Recency, facts: newFactsCache(),
 		}
 		if !s.Absent {
 			if ledger.DigestOf(raw) != s.Digest {

@@ -28,6 +28,7 @@ type Object struct {
 	// FirstTime is the time of that event, or zero if the object was in the first list of its cluster.
 	// Only a State knows it: versions that are read from the ledger do not have it.
 	FirstTime time.Time `json:"-"`
+	Recency   Recency   `json:",omitzero"` // among its copies in other clusters
 	Actor     ledger.Actor
 	Time      time.Time    // time of the event
 	TooLarge  int          // size of an object that did not fit into an event, in bytes; Raw is nil then
@@ -125,6 +126,8 @@ type State struct {
 	objects   map[ledger.ObjectKey]*Object
 	clusters  map[ledger.ClusterName]*cluster
 	deletions *Deletions
+	sharing   Settings                       // only what Settings.Shares reads
+	contents  map[ledger.ObjectKey][]content // of shared objects, by WithoutCluster; the oldest first
 }
 
 type cluster struct {
@@ -138,6 +141,7 @@ type cluster struct {
 func NewState(kinds Kinds) *State {
 	return &State{
 		kinds: kinds, objects: map[ledger.ObjectKey]*Object{}, clusters: map[ledger.ClusterName]*cluster{}, deletions: newDeletions(kinds),
+		contents: map[ledger.ObjectKey][]content{},
 	}
 }
 
@@ -152,7 +156,7 @@ func NewStateAt(kinds Kinds, pos ledger.Position) *State {
 func (p *State) Clone() *State {
 	c := &State{
 		kinds: p.kinds, pos: p.pos, objects: maps.Clone(p.objects), clusters: make(map[ledger.ClusterName]*cluster, len(p.clusters)),
-		deletions: p.deletions.clone(),
+		deletions: p.deletions.clone(), sharing: p.sharing, contents: maps.Clone(p.contents),
 	}
 	for name, s := range p.clusters {
 		s := *s
@@ -167,6 +171,7 @@ func (p *State) Clone() *State {
 // there is some. Apply must not be called on it.
 func (p *State) Only(keep func(ledger.ObjectKey) bool) *State {
 	c := NewStateAt(p.kinds, p.pos)
+	c.sharing = p.sharing
 	for name, s := range p.clusters {
 		part := &cluster{ClusterState: s.ClusterState, keys: map[ledger.ObjectKey]struct{}{}}
 		part.Objects = 0
@@ -251,14 +256,26 @@ func (p *State) Apply(pos ledger.Position, e ledger.Event) ([]Change, error) {
 	return changes, err
 }
 
-// decide folds a decision. Only approvals of deletions matter here.
+// SettingsDecision is the name of the decision that records the Settings, in its field "compile".
+const SettingsDecision = "settings"
+
+// decide folds a decision. Only the settings and approvals of deletions matter here.
 func (p *State) decide(e ledger.Event) error {
-	if e.Type != ledger.DecisionType(DeletionApprovalDecision) {
+	name := e.Type.Decision()
+	if name != SettingsDecision && name != DeletionApprovalDecision {
 		return nil
 	}
 	d, err := e.Decision()
 	if err != nil {
 		return err
+	}
+	if name == SettingsDecision {
+		var body struct{ Compile Settings }
+		if err := json.Unmarshal(d.Body, &body); err != nil {
+			return fmt.Errorf("settings: %w", err)
+		}
+		p.Share(body.Compile)
+		return nil
 	}
 	var a DeletionApproval
 	if err := json.Unmarshal(d.Body, &a); err != nil {
@@ -371,6 +388,11 @@ func (p *State) put(s *cluster, after *Object) []Change {
 			after.FirstTime = g.Object.FirstTime
 		}
 	}
+	if before != nil && before.Digest == after.Digest {
+		after.Recency = before.Recency
+	} else {
+		after.Recency = p.place(before, after)
+	}
 	p.objects[after.Key] = after
 	if before == nil {
 		s.keys[after.Key] = struct{}{}
@@ -389,6 +411,9 @@ func (p *State) put(s *cluster, after *Object) []Change {
 
 func (p *State) remove(s *cluster, k ledger.ObjectKey) {
 	delete(p.objects, k)
+	if len(p.contents) > 0 && !p.hasCopies(k) {
+		delete(p.contents, WithoutCluster(k))
+	}
 	delete(s.keys, k)
 	s.Objects = len(s.keys)
 	if s.Syncing {

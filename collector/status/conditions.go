@@ -38,6 +38,9 @@ const (
 	reasonParentNotProgrammed = "ParentNotProgrammed"
 )
 
+// reasonSuperseded says that a newer copy in another cluster gets the requests.
+const reasonSuperseded = "Superseded"
+
 // maxConditions is the length of a list of conditions that the resource definitions allow.
 const maxConditions = 8
 
@@ -348,6 +351,9 @@ func (v verdict) ownerConditions(listeners []listenerVerdict, address metav1.Con
 	if known && !isSet {
 		list = append(list, conditionOf(holds(typeResolvedRefs, ""), whole))
 	}
+	if v.Superseded() { // it stays programmed, because its address is served
+		list = append(list, metav1.Condition{Type: typeShadowed, Status: metav1.ConditionTrue, Reason: reasonSuperseded, Message: whyNot(v.ObjectStatus)})
+	}
 	return withOthers(list, whole)
 }
 
@@ -377,6 +383,8 @@ func (v verdict) parentConditions(parent projector.Parent, unserved []string) []
 		message := fmt.Sprintf("the route is attached only to listeners of %s %s/%s that are not served; see its status",
 			parent.Kind, parent.Namespace, parent.Name)
 		programmed = fails(typeProgrammed, reasonParentNotProgrammed, message)
+	case v.Superseded():
+		programmed = fails(typeProgrammed, reasonSuperseded, whyNot(v.ObjectStatus))
 	default:
 		programmed = v.delivered("")
 	}

@@ -298,6 +298,9 @@ func (g *gateways) delivery() {
 		{func(s *projector.ObjectStatus) {
 			s.Findings = []projector.Finding{{Code: projector.CodeShadowed, Severity: projector.Warning}}
 		}, well + " chancery.dev/Shadowed@1=Shadowed"},
+		{func(s *projector.ObjectStatus) {
+			s.Delivery, s.Findings = projector.DeliveryInactive, []projector.Finding{projector.Superseded(s.Object)}
+		}, "Accepted@1 ResolvedRefs@1 !Programmed@1=Superseded"},
 	} {
 		s := g.put("HTTPRoute", fmt.Sprint("r", i), "{parentRefs: [{name: edge}, {name: nowhere}]}", on("edge"))
 		tt.change(&s)

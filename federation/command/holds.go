@@ -87,7 +87,9 @@ func (a attempt) freeze(f *federation.FleetState, r FreezeRequest, w federation.
 	if r.Scope.Namespace != "" && !hasObjects(a.core.Fleet(f.Name).Objects, r.Scope) {
 		return outcome{}, emptyScope(r.Scope)
 	}
-	freeze := federation.Hold{Kind: federation.Freeze, Scope: r.Scope, Labels: labels, Until: r.Until, Declared: r.Declared}
+	// Otherwise an edit in another cluster would be served in place of what is frozen.
+	scope := r.Scope.InAllClusters(a.core.Fleet(f.Name).Objects)
+	freeze := federation.Hold{Kind: federation.Freeze, Scope: scope, Labels: labels, Until: r.Until, Declared: r.Declared}
 	return a.addHold(f, w, freeze, func(hold federation.Hold) string {
 		what := "fleet " + string(f.Name)
 		if hold.Scope != (federation.Scope{}) {

@@ -39,8 +39,7 @@ type RollbackRequest struct {
 	// Only limits which objects are rolled back, and which the hold applies to later.
 	Only  federation.Scope
 	Until time.Time // when the hold ends by itself; zero means never
-	// Force allows a rollback although the restore point refers to something that no longer exists, or another
-	// cluster's copy of an object would still be served.
+	// Force allows a rollback although the restore point refers to something that no longer exists.
 	// Consent allows it although more becomes exposed or much is lost.
 	Force, Consent bool
 	// Emergency rolls it out to one ring, and then to all.
@@ -106,9 +105,6 @@ func (p *RollbackPlan) describe(v install.View, r RollbackRequest, now time.Time
 	}
 	if pin := v.Fleet.Pinned(); pin != nil && !p.Pin {
 		p.Notes = append(p.Notes, fmt.Sprintf("the fleet is pinned to r%d by %s: none of this is served until that hold is released, and the effect includes that of its release", pin.Revision, pin.ID))
-	}
-	for _, cluster := range unreachedCopies(v, r, p.Objects) {
-		p.Notes = append(p.Notes, fmt.Sprintf("the copies in cluster %s are not rolled back; if they have the same change, roll back there too", cluster))
 	}
 	if r.To > 0 || r.Position > 0 || !r.At.IsZero() {
 		return
@@ -187,9 +183,8 @@ type planned struct {
 	objects []federation.HeldObject
 	labels  []string
 	loss    loss
-	// overruling has other clusters' copies with the same bad change that would be served in place of what is rolled back.
-	overruling []ledger.ObjectKey
-	key        string // digest of the parts that do not depend on a compile
+	within  federation.Within // what the hold may reach
+	key     string            // digest of the parts that do not depend on a compile
 }
 
 // hold returns the plan's hold, without the fields that depend on its place in the fleet.
@@ -199,14 +194,12 @@ func (p planned) hold(r RollbackRequest) federation.Hold {
 	}
 	return federation.Hold{
 		Kind: federation.ObjectHold, Revision: p.To, Fingerprint: p.After, Position: p.Position,
-		Objects: p.objects, Labels: p.labels, Until: r.Until, Resumes: p.loss.Lost, Declared: r.Declared, Within: r.Within, Emergency: r.Emergency,
+		Objects: p.objects, Labels: p.labels, Until: r.Until, Resumes: p.loss.Lost, Declared: r.Declared, Within: p.within, Emergency: r.Emergency,
 	}
 }
 
 // allowed returns an error if the plan may not be carried out as requested.
 func (p planned) allowed(r RollbackRequest) error {
-	// A hold extends to the same change in other clusters, but only within its limits.
-	unreached := slices.IndexFunc(p.overruling, func(k ledger.ObjectKey) bool { return !r.Within.Has(k) })
 	switch {
 	case len(p.Objects) == 0 && len(p.Held) > 0:
 		return fmt.Errorf("nothing to roll back: %s serves %s as it was before a bad change; choose another restore point, or release that hold first: %w", p.Held[0].Hold, p.Held[0].Object, ErrRefused)
@@ -216,10 +209,6 @@ func (p planned) allowed(r RollbackRequest) error {
 		return fmt.Errorf("the plan has changed since it was shown (%s, not %s); review it again with --dry-run: %w", short(p.Digest), short(r.Expect), ErrRefused)
 	case len(p.Missing) > 0 && !r.Force:
 		return fmt.Errorf("the restore point refers to something that no longer exists: %s; name the objects to roll back, or use --force: %w", summed(p.Missing), ErrRefused)
-	case unreached >= 0 && !r.Force && r.Declared == nil: // a Hold resource may reach the clusters in any order
-		other := p.overruling[unreached]
-		return fmt.Errorf("the copy of %s %s in cluster %s would still be served; roll back in that cluster first, or use --force: %w",
-			other.Kind, other.Name, other.Cluster, ErrRefused)
 	case len(p.Exposes) > 0 && !r.Consent:
 		lines := make([]string, len(p.Exposes))
 		for i, e := range p.Exposes {
@@ -255,6 +244,8 @@ type planBasis struct {
 	now       *projector.State
 	held      map[ledger.ObjectKey]*projector.Object // versions currently served in place of the source
 	scratch   *fleet.Scratch
+	reports   install.Reports
+	within    federation.Within // that of the request, with the copies in other clusters
 	// heldBy maps each entry of held that an object hold serves to the id of that hold. on has all
 	// objects that have a hold.
 	heldBy map[ledger.ObjectKey]string
@@ -275,7 +266,7 @@ func (p *Planner) plan(ctx context.Context, r RollbackRequest) (planned, error) 
 	if err != nil {
 		return planned{}, err
 	}
-	out := planned{RollbackPlan: RollbackPlan{From: b.target.Revision, Pin: r.Pin, Objects: []PlannedObject{}}, point: b.point}
+	out := planned{RollbackPlan: RollbackPlan{From: b.target.Revision, Pin: r.Pin, Objects: []PlannedObject{}}, point: b.point, within: b.within}
 	if out.To, out.Position, err = p.planPosition(b, r); err != nil {
 		return planned{}, err
 	}
@@ -295,7 +286,7 @@ func (p *Planner) plan(ctx context.Context, r RollbackRequest) (planned, error) 
 	if last := plans.last; r.Expect != "" && last != nil && last.key == out.key && last.Digest == r.Expect {
 		// The plan that the operator saw is already compiled. Other changes since then do not affect
 		// what is rolled back.
-		out.RollbackPlan, out.loss, out.overruling = last.RollbackPlan, last.loss, last.overruling
+		out.RollbackPlan, out.loss = last.RollbackPlan, last.loss
 		plans.point = foldedPoint{}
 		if _, err := p.toServe(out.objects); err != nil {
 			return planned{}, notKept(err)
@@ -366,6 +357,7 @@ func basisOf(v install.View, r RollbackRequest) (planBasis, error) {
 	b := planBasis{
 		fleet: f.Name, target: f.Target, follows: f.Follows(), point: point, condemned: maps.Clone(f.Condemned),
 		now: v.Objects.Clone(), held: map[ledger.ObjectKey]*projector.Object{}, scratch: v.Core.Scratch(),
+		reports: v.Compiler, within: r.Within.WithCopies(v.State, f.Name),
 		heldBy: map[ledger.ObjectKey]string{}, on: map[ledger.ObjectKey]bool{},
 	}
 	for k := range v.HeldVersions.OnHold() {
@@ -561,6 +553,9 @@ func (p *Planner) compare(ctx context.Context, b planBasis, r RollbackRequest, t
 		}
 		keys = slices.DeleteFunc(slices.Collect(maps.Keys(all)), func(k ledger.ObjectKey) bool { return !r.Within.Has(k) })
 	}
+	for _, k := range slices.Clone(keys) { // the copies would serve the change in its place
+		keys = append(keys, install.Copies(b.now, b.reports, k)...)
+	}
 	slices.SortFunc(keys, ledger.ObjectKey.Compare)
 	out.labels = then.labels
 	type identified struct {
@@ -581,7 +576,9 @@ func (p *Planner) compare(ctx context.Context, b planBasis, r RollbackRequest, t
 			continue
 		}
 		versions := []*projector.Object{source}
-		if b.heldBy[k] != "" {
+		// Git brings a Hold resource to each cluster, and the second finds the work done. It lasts as long as it exists.
+		alsoDeclared := r.Declared != nil && b.now.Shared(k)
+		if b.heldBy[k] != "" && !alsoDeclared {
 			versions = append(versions, b.held[k])
 		}
 		back, same := false, false // same is of the last version, which is served
@@ -611,16 +608,14 @@ func (p *Planner) compare(ctx context.Context, b planBasis, r RollbackRequest, t
 			return err
 		}
 		o.Earlier, o.Superseded = b.condemned[k], federation.VersionOf(then.Basis.Objects.Served(k)).Digest != o.Good.Digest
+		var elsewhere []ledger.ObjectKey
 		for _, s := range b.now.Clusters() {
-			there := k
-			if there.Cluster = s.Cluster; there.Cluster == k.Cluster || then.objects[there] == nil {
-				continue
+			if there := k; s.Cluster != k.Cluster {
+				there.Cluster = s.Cluster
+				elsewhere = append(elsewhere, there)
 			}
-			if o.Elsewhere == nil {
-				o.Elsewhere = map[ledger.ClusterName]federation.Version{}
-			}
-			o.Elsewhere[s.Cluster] = federation.VersionOf(then.objects[there])
 		}
+		o.Elsewhere = federation.VersionsIn(elsewhere, func(k ledger.ObjectKey) *projector.Object { return then.objects[k] })
 		out.Objects, out.objects = append(out.Objects, entry), append(out.objects, o)
 		named = append(named, identified{o.What, k, o.Bad, o.Good.Digest})
 	}
@@ -702,7 +697,6 @@ func (p *Planner) compilePlan(ctx context.Context, plans *plans, b planBasis, th
 			out.Before = before.Snapshot.Fingerprint()
 		}
 	}
-	out.overruling = overruling(b, after, out)
 	for _, k := range after.Changed {
 		was, _ := before.Report(k)
 		is, _ := after.Report(k)

@@ -68,6 +68,7 @@ type Answer struct {
 // carryOut returns the outcome of a command.
 func (a attempt) carryOut(c Prepared) (outcome, error) {
 	f, r := a.core.State().Fleet(c.request.Fleet), c.request
+	r.Within = r.Within.WithCopies(a.core.State(), f.Name)
 	if err := within(f, r); err != nil {
 		return outcome{}, err
 	}

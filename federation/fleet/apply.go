@@ -31,6 +31,9 @@ func (c *Core) Apply(entry ledger.Entry, e ledger.Event) error {
 		if IsHold(change.Key) || multicluster.Declares(change.Key) {
 			c.declaredPosition = entry.Position
 		}
+		if multicluster.IsNamespace(change.Key) {
+			c.namespacesPosition = entry.Position
+		}
 	}
 	if now := c.Source(federation.SettingsKey); !selection.Same(settings, now) {
 		c.keepSelections(projector.Change{Key: federation.SettingsKey, Before: settings, After: now}, e.Time)

@@ -26,6 +26,8 @@ type Config struct {
 	Ledger    ledger.Reader
 	Snapshots Snapshots
 	Settings  projector.Settings // used until settings are recorded
+	// Replicated means that other replicas follow the decisions.
+	Replicated bool
 	// LogEvery is the minimum time between two records of an edge's log.
 	LogEvery time.Duration
 }
@@ -80,14 +82,15 @@ type Core struct {
 	leads bool
 
 	// What is compiled.
-	compiler         *Compiler
-	unfed            feed
-	job              *Compile                      // under way, or nil
-	compiled         *Compiled                     // the newest compile of the wanted selection, or nil
-	known            map[uint64]*known             // by revision
-	changes          map[uint64]selection.Versions // of the rollouts under way
-	dirty            bool                          // an input of compiles has changed since the newest one began
-	declaredPosition ledger.Position
+	compiler           *Compiler
+	unfed              feed
+	job                *Compile                      // under way, or nil
+	compiled           *Compiled                     // the newest compile of the wanted selection, or nil
+	known              map[uint64]*known             // by revision
+	changes            map[uint64]selection.Versions // of the rollouts under way
+	dirty              bool                          // an input of compiles has changed since the newest one began
+	declaredPosition   ledger.Position
+	namespacesPosition ledger.Position
 
 	loop
 	following
@@ -401,6 +404,9 @@ func (c *Core) Answers() federation.Answers { return c.edges.answers }
 // DeclaredPosition returns the position of the newest event that changed a Hold resource or one that
 // becomes a setting, or the position from which the core continued.
 func (c *Core) DeclaredPosition() ledger.Position { return c.declaredPosition }
+
+// NamespacesPosition returns the position of the newest event that changed a Namespace since the core began, or 0.
+func (c *Core) NamespacesPosition() ledger.Position { return c.namespacesPosition }
 
 func (c *Core) decide(name string, body any) federation.Decision {
 	return federation.Decide(c.cfg.Name, name, body)

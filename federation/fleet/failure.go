@@ -446,7 +446,6 @@ func (c *Core) holdOf(point *federation.RevisionState, bad selection.Versions, g
 		ID: f.NextHold(), Kind: federation.ObjectHold, Fleet: f.Name, Authority: federation.OfGate, Labels: projector.SelectedLabels(c.Objects),
 		Revision: point.Revision, From: point.Revision, Position: point.Position, Fingerprint: point.Fingerprint,
 	}
-	scopes := map[federation.Scope]bool{}
 	for _, k := range slices.SortedFunc(maps.Keys(bad), ledger.ObjectKey.Compare) {
 		version := bad[k]
 		if other := c.holdOn(k); other != nil && other.Rollout > 0 {
@@ -460,13 +459,8 @@ func (c *Core) holdOf(point *federation.RevisionState, bad selection.Versions, g
 		}
 		o.Fields = nil // any other version is worth a try
 		h.Objects = append(h.Objects, o)
-		scopes[federation.Scope{Cluster: k.Cluster, Namespace: k.Namespace}] = true
 	}
-	for scope := range scopes {
-		if len(scopes) == 1 && scope.Namespace != "" {
-			h.Within = federation.Within{scope}
-		}
-	}
+	c.extendToCopies(&h, good)
 	return h
 }
 

@@ -43,6 +43,7 @@ func NewFoldAt(name ledger.FleetName, decisions *federation.State, load federati
 		f.Objects.SetShadow(cluster, decisions.Clusters[cluster].Shadow)
 	}
 	if s := decisions.Settings; s != nil {
+		f.Objects.Share(s.Compile)
 		f.Claims.SetTenants(s.Compile.Tenants)
 		f.Claims.SetInstall(s.Compile.For(f.Name).AmbassadorID, f.Objects.AllServed())
 	}

@@ -250,7 +250,7 @@ func (c *Core) planChanges(p *pass) {
 		}
 		version := p.wanted.Of(k, c.Source)
 		_, held := p.wanted[k]
-		if selection.Same(version, p.rings.Last.Of(k, c.Source)) {
+		if c.takenBack(k, version, p.rings.Last) {
 			// The change in its rollout was taken back. If that had created a route, an heir may be about to take it over.
 			if version == nil && !held {
 				p.changes[k] = change{lane: lane{tenant: c.tenantOf(k), kind: rollout.Change, takenBack: true}}
@@ -266,9 +266,12 @@ func (c *Core) planChanges(p *pass) {
 		}
 		fast := c.fastLane(k, version)
 		_, departed := p.basis.departed[k]
+		carrier, onItsWay := c.rolloutOfContent(k, version, p.rings)
 		switch why := c.failureOf(k, p.changes[k]); {
 		case why != 0:
 			p.waits[k] = Wait{Reason: why}
+		case onItsWay && !held:
+			p.waits[k] = Wait{Reason: Queued, Rollout: carrier.ID}
 		case searched[tenant] && !fast && !kind.Urgent() && !c.search.OnTrial(k):
 			// They would share the tenant's rollout with the trial, and so its verdict.
 			p.waits[k] = Wait{Reason: BehindSuspects}
@@ -335,6 +338,10 @@ func (c *Core) fastLane(k ledger.ObjectKey, version *projector.Object) bool {
 	}
 	last := c.last()
 	return kinds.All.FastLane(k, last.selection.Of(k, c.Source), version, func(k ledger.ObjectKey) *projector.Object {
+		report, _ := last.Report(k)
+		if _, superseded := report.SupersededBy(); superseded {
+			return nil // any edit would bring all its differences into service
+		}
 		if o := last.selection.Of(k, c.Source); selection.Same(o, last.lastGood(k, c.Source)) {
 			return o
 		}

@@ -96,7 +96,7 @@ func (c *Core) changesTarget(p *pass) bool {
 		}
 	}
 	last := p.compiled[len(p.compiled)-1]
-	return last != nil && !c.keepsRevision(last)
+	return last != nil && (!c.keepsRevision(last) || c.owesRecord(p))
 }
 
 // keepsRevision reports whether the last ring's revision can stand for a compile.
@@ -210,7 +210,7 @@ func (w *revisions) ofLastRing() *federation.RevisionState {
 	if compiled == nil {
 		return f.Revision(f.Target.Revision)
 	}
-	if w.keepsRevision(compiled) && (len(p.rings.Rollouts) == 0 || !p.absorbs()) {
+	if w.keepsRevision(compiled) && !w.owesRecord(p) && (len(p.rings.Rollouts) == 0 || !p.absorbs()) {
 		w.absorb(p)
 		return f.Revision(f.Target.Revision)
 	}

@@ -392,7 +392,8 @@ func (r *reporting) tooEarly(s projector.ObjectStatus, now time.Time) bool {
 	partsWait := len(s.Outcomes) > 0 && hasOwnOutcomes(s) && (!s.Proved || len(s.Unproved) > 0)
 	if s.Delivery != projector.DeliveryWaiting && !partsWait {
 		delete(r.pending, s.Object)
-		if s.Delivery == projector.DeliveryHeld {
+		_, newerCopy := s.SupersededBy() // it takes over when its rollout ends
+		if s.Delivery == projector.DeliveryHeld || newerCopy && s.Delivery == projector.DeliveryServed {
 			r.pending[s.Object] = pendingObject{}
 		}
 		return false

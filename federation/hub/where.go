@@ -81,7 +81,10 @@ func (l Locator) Where(k ledger.ObjectKey) projector.ObjectStatus {
 		s.Digest, s.UID, s.Generation, s.At = o.Digest, o.UID, o.Generation, o.Time
 	}
 	l.servedBy(&s, w.Revision)
-	inactive := slices.IndexFunc(s.Findings, isInactive)
+	inactive := slices.IndexFunc(s.Findings, func(f projector.Finding) bool {
+		// Until the newer copy has passed the rings, this one keeps its requests.
+		return f.Inactive && (f.Code != projector.CodeSuperseded || l.Stored || l.Progress.Where(*f.Other).Served)
+	})
 
 	s.Delivery = projector.DeliveryWaiting
 	switch {

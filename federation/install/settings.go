@@ -11,9 +11,10 @@ import (
 
 // basis is what the settings that should be recorded depend on.
 type basis struct {
-	recorded *federation.Settings
-	clusters int
-	declared ledger.Position // of the home cluster's fleet; 0 while its objects are not known
+	recorded   *federation.Settings
+	clusters   int
+	namespaces ledger.Position // the sum of NamespacesPosition+1 over the fleets that lead
+	declared   ledger.Position // of the home cluster's fleet; 0 while its objects are not known
 }
 
 // dueSettings returns the decision with the settings to record, or nil if they are recorded: the operator's,
@@ -25,6 +26,11 @@ func (c *Core) dueSettings() []federation.Decision {
 		// A home that is drained or has left has not deleted its Fleets.
 		if f := c.fleet(c.state.FleetOf(home)); f != nil && f.Leads() && !f.Objects.Shadow(home) && !c.state.Clusters[home].Left {
 			objects, now.declared = f.Objects.AllServed(), f.DeclaredPosition()+1
+		}
+	}
+	for _, f := range c.fleets {
+		if f.Leads() {
+			now.namespaces += f.NamespacesPosition() + 1
 		}
 	}
 	var recorded projector.Settings
@@ -39,6 +45,7 @@ func (c *Core) dueSettings() []federation.Decision {
 		joined[name] = c.state.FleetOf(name)
 	}
 	want.Compile = multicluster.Declare(want.Compile, recorded, objects, joined)
+	c.selectShared(want.Compile.Fleets, recorded)
 	if now.recorded == nil || now.recorded.Digest() != want.Digest() {
 		d := federation.Decision{Scope: ledger.InstallScope, Name: federation.SettingsDecision, Body: want, Actor: federation.HubActor}
 		if c.settled.declared > 0 && now.declared > c.settled.declared {
@@ -48,6 +55,17 @@ func (c *Core) dueSettings() []federation.Decision {
 	}
 	c.settled = now
 	return nil
+}
+
+// selectShared sets the namespaces that the selector of each fleet selects. While they are unknown, they stay as they are recorded.
+func (c *Core) selectShared(fleets []projector.Fleet, recorded projector.Settings) {
+	for i, f := range fleets {
+		if core := c.fleet(f.Name); core != nil && core.Leads() {
+			fleets[i].Selected = multicluster.SelectShared(f, core.Objects.AllServed())
+		} else if before := recorded.Fleet(f.Name); before != nil && f.SharedSelector != nil {
+			fleets[i].Selected = before.Selected
+		}
+	}
 }
 
 // attribute gives a change of the settings the author of the event that caused it.

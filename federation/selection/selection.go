@@ -42,9 +42,9 @@ type Source func(ledger.ObjectKey) *projector.Object
 // Selection has a version for each key: the source's, unless it has an entry. An entry always differs from the source.
 type Selection Versions
 
-// Same reports whether two versions have the same content. Either may be nil.
+// Same reports whether two versions have the same content, and the same place among their copies. Either may be nil.
 func Same(a, b *projector.Object) bool {
-	return a == b || a != nil && b != nil && a.Digest == b.Digest
+	return a == b || a != nil && b != nil && a.Digest == b.Digest && a.Recency == b.Recency
 }
 
 // Of returns the selected version of a key.

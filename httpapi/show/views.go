@@ -631,7 +631,7 @@ func eventRow(e httpapi.Event) []string {
 		object = "fleet " + e.Scope
 	}
 	return []string{
-		strconv.FormatUint(e.Position, 10), clock(e.Time), e.Cluster, e.Type, object,
+		strconv.FormatUint(e.Position, 10), clock(e.Time), strings.Join(append([]string{e.Cluster}, e.Copies...), ","), e.Type, object,
 		who(e.By, e.BySource), whatOf(e), e.Outcome,
 		gitShort(e.GitRevision), short(e.Digest), e.ID, e.Trace,
 	}

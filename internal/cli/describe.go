@@ -61,15 +61,15 @@ func describe(ctx context.Context, g globals, c *httpapi.Client, name, at string
 	if err != nil {
 		return d, err
 	}
-	switch len(objects.Items) {
-	case 0:
+	if len(objects.Items) == 0 {
 		return d, httpapi.NoObject(name)
-	case 1:
-	default:
+	}
+	one, ok := httpapi.OneObject(objects.Items)
+	if !ok {
 		return d, ambiguous(name, objects.Items)
 	}
 	d.Now = objects.Now
-	d.Object, err = objectOf(ctx, g, c, objects.Items[0], at)
+	d.Object, err = objectOf(ctx, g, c, one, at)
 	if err != nil {
 		return d, err
 	}

@@ -93,7 +93,7 @@ func (r *rollback) addFlags(cmd *cobra.Command) {
 	f.StringVar(&r.reason, "reason", "", "reason to record in the history; prompted for on a terminal")
 	f.BoolVar(&r.yes, "yes", false, "do not ask for confirmation")
 	dryRunFlag(f, &r.dryRun, "only show the plan")
-	f.BoolVar(&r.force, "force", false, "roll back even if the restore point refers to something that no longer exists, or another cluster's copy would still be served")
+	f.BoolVar(&r.force, "force", false, "roll back even if the restore point refers to something that no longer exists")
 	f.BoolVar(&r.emergency, "emergency", false, "roll out to all edges as soon as the first ring serves it, and never soak")
 	f.BoolVar(&r.consent, "consent", false, "roll back even if that exposes more than is exposed now")
 	scopeFlags(cmd)

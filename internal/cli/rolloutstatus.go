@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -155,19 +156,20 @@ func (f *rolloutFollower) look(ctx context.Context, c *httpapi.Client) (done boo
 // lookAtObject checks that an object without a rollout exists. If nothing is awaited, it prints whether the object is served.
 func (f *rolloutFollower) lookAtObject(ctx context.Context, c *httpapi.Client) error {
 	l, err := httpapi.All[httpapi.Object](ctx, c, "/v1/objects", query("fleet", f.fleet, "cluster", f.cluster, "namespace", f.namespace, "object", f.object))
+	one, ok := httpapi.OneObject(l.Items)
 	switch {
 	case err != nil:
 		return err
 	case len(l.Items) == 0:
 		return httpapi.NoObject(f.object)
-	case len(l.Items) > 1:
+	case !ok:
 		return ambiguous(f.object, l.Items)
 	case f.wait:
 		return nil
-	case l.Items[0].Delivery == projector.DeliveryServed:
+	case one.Delivery == projector.DeliveryServed:
 		return f.succeeded(f.object)
 	}
-	return show.Object(f.cmd.OutOrStdout(), l.Items[0], f.show)
+	return show.Object(f.cmd.OutOrStdout(), one, f.show)
 }
 
 // rolloutHistoryCommand lists the versions of an object.
@@ -206,8 +208,12 @@ made it and what changed. Revisions are numbered for the whole fleet, so there a
 				}
 				var keys []string
 				for _, e := range l.Items {
-					if e.Object != "" && !slices.Contains(keys, e.Object) {
-						keys = append(keys, e.Object)
+					key := e.Object
+					if e.Shared {
+						key = strings.TrimPrefix(key, e.Cluster+":")
+					}
+					if key != "" && !slices.Contains(keys, key) {
+						keys = append(keys, key)
 					}
 				}
 				switch {

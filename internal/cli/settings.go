@@ -66,7 +66,7 @@ func allowFlags(f *pflag.FlagSet, s *projector.Settings) {
 	f.IntVar(&s.Quota, "namespace-quota", projector.DefaultQuota, "maximum number of plain routes that a namespace may add; it may add 1/5 as many Hosts and 1/25 as many TCPMappings")
 	f.IntVar(&s.Budget, "namespace-budget", projector.DefaultBudget, "what the upstreams of a namespace may cost an Envoy: an endpoint counts 1, and each health check of it at least 16; it may also have 1/25 as many requests in flight")
 	f.Var(&tenants{&s.Tenants}, "tenant", "treat namespaces as one, such as shop=shop,shop-canary; can be repeated")
-	f.Var(&checkedList{&s.SharedNamespaces, "namespace", checkNamespace}, "shared-namespace", "treat this namespace as one across all clusters: what two clusters both have in it is served by both; can be repeated")
+	f.Var(&checkedList{&s.SharedNamespaces, "namespace", checkNamespace}, "shared-namespace", "treat this namespace as one across all clusters: the copies of an object in it are one; can be repeated")
 	f.Var(&checkedList{&s.AllowUpstreams, "CIDR", checkRange}, "allow-upstream", "allow upstream addresses in this range even though they are local to Envoy, such as 127.0.0.1/32; can be repeated")
 }
 

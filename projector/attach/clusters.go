@@ -3,12 +3,10 @@ package attach
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/compile/bound"
-	"github.com/chancery-dev/chancery/projector/ir"
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
@@ -121,7 +119,7 @@ func (vh *vhosts) bindImplied(k bound.HostKey, es []*attachment) {
 		}
 		vh.groupTaken(g, o.First)
 	}
-	vh.join(es[0].Value, &r, shared)
+	vh.join(&r, shared)
 	for _, e := range es {
 		if ok, without := vh.platform.protected(k.Chain, e.Value.Host.Key.Object.Cluster); ok && !without {
 			vh.addMerged(k, e.Value.Host, &r)
@@ -150,14 +148,18 @@ func claimOf(g *group) string {
 // It does so only if the filters of the chain protect them as those of their own cluster do.
 func (vh *vhosts) joinFrom(k bound.HostKey, a routing.Attachment, r *routed, other *routing.Host) {
 	shared := slices.DeleteFunc(slices.Clone(vh.groups.groupsOf(other)), func(g *group) bool {
-		return !vh.tenants.Together(g.First, g.First) && vh.tenants.ClaimFor(&g.Claimant) == nil
+		apart := g.shared == nil && vh.tenants.ClaimFor(&g.Claimant) == nil
+		if apart {
+			vh.reportNotShared(g, a.Host.Key.Object.Cluster)
+		}
+		return apart
 	})
 	if len(shared) == 0 {
 		return
 	}
 	ok, without := vh.platform.protects(vh.platform.filtering(k.Chain, a.Host.Key.Object.Cluster), other.Key.Object.Cluster)
 	if ok && without == a.Unauthenticated {
-		vh.join(a, r, shared)
+		vh.join(r, shared)
 		return
 	}
 	for _, g := range shared {
@@ -167,52 +169,9 @@ func (vh *vhosts) joinFrom(k bound.HostKey, a routing.Attachment, r *routed, oth
 	}
 }
 
-// join adds the groups of another cluster. What is the same object in both has one route to both backends.
-func (vh *vhosts) join(a routing.Attachment, r *routed, others []*group) {
-	for _, o := range others {
-		i := slices.IndexFunc(r.groups, func(g *group) bool { return vh.tenants.Together(g.First, o.First) && sameMatch(g, o) })
-		if i < 0 {
-			r.groups = append(r.groups, o)
-			continue
-		}
-		// The merged route would have only the guards of the first cluster.
-		if closed := (&closing{guards: vh.guards, host: a.Host, tls: a.TLS}).before(o); len(closed) > 0 {
-			continue
-		}
-		g := r.groups[i]
-		vh.overrule(o, g)
-		r.groups[i] = r.like(vh.merge(g, o), g)
-	}
+// join adds the groups of another cluster.
+func (vh *vhosts) join(r *routed, others []*group) {
+	r.groups = slices.Concat(r.groups, others)
+	vh.dropSuperseded(r)
 	slices.SortStableFunc(r.groups, (*group).compare)
-}
-
-// sameMatch reports whether two groups match the same requests: the ID of one may name its tenant, see groups.apart.
-func sameMatch(a, b *group) bool {
-	match, _, _ := strings.Cut(a.ID, "@")
-	other, _, _ := strings.Cut(b.ID, "@")
-	return match == other
-}
-
-// merge returns a group whose routes go to the backends of both clusters in equal shares. In all else the first counts.
-func (vh *vhosts) merge(g, o *group) *group {
-	both := *g
-	both.runs = nil
-	both.Routes = slices.Clone(vh.groups.whole(g).Routes)
-	for i := range both.Routes {
-		r := &both.Routes[i]
-		for _, other := range vh.groups.whole(o).Routes {
-			if sameName(*r, other) && len(r.Action.Forward) > 0 {
-				r.Action.Forward = equally(r.Action.Forward, other.Action.Forward)
-			}
-		}
-	}
-	return &both
-}
-
-func equally(a, b []ir.Weighted) []ir.Weighted {
-	out := slices.Concat(a, b)
-	for i := range out {
-		out[i].Weight = 1
-	}
-	return out
 }

@@ -22,7 +22,7 @@
 //	  │
 //	guards       the protections that are not in force                           closed.go, clientcert.go
 //	  │
-//	vhosts       for each hostname on a chain: its Host, ──▶ bound.Chain,        vhosts.go, chain.go, clusters.go,
+//	vhosts       for each hostname on a chain: its Host, ──▶ bound.Chain,        vhosts.go, chain.go, clusters.go, copies.go,
 //	  │          and its groups in order                      VirtualHost        order.go, challenge.go, runs.go
 //	  │
 //	sockets      the settings of each port                ──▶ bound.Socket       sockets.go

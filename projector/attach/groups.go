@@ -65,7 +65,9 @@ func (r ruleRow) equal(o ruleRow) bool {
 // group is a group of routes. Its Routes may have been dropped; see whole.
 type group struct {
 	tenancy.Claimant
-	digest   ledger.Digest // with its routes
+	key      named                 // of the group that it is, or is derived from
+	shared   *projector.Precedence // among its copies; nil unless its namespace is shared
+	digest   ledger.Digest         // with its routes
 	routes   int
 	forwards bool // some route leads to a backend
 	cost     int  // of the routes on one Host, see tenancy.CostOf
@@ -73,7 +75,9 @@ type group struct {
 	runs     []variantRun
 }
 
-func (g *group) equal(o *group) bool { return g.digest == o.digest && incr.DeepEqual(g.Route, o.Route) }
+func (g *group) equal(o *group) bool {
+	return g.digest == o.digest && incr.DeepEqual(g.Route, o.Route) && incr.DeepEqual(g.shared, o.shared)
+}
 
 func (g *group) compare(o *group) int { return g.Compare(&o.Group) }
 
@@ -216,17 +220,24 @@ func (gs *groups) buildGroup(k named) {
 	backends := g.Backends
 	g.Backends = nil
 	made := &group{Claimant: tenancy.Claimant{Group: *g, Route: gs.route(widest(rules, g))}, routes: len(g.Routes), shade: shadeOf(g.Routes)}
-	made.forwards = len(backends) > 0
+	made.key, made.forwards = k, len(backends) > 0
 	digest, size := gs.digester.Digest(g)
 	made.digest, made.cost = digest, tenancy.CostOf(g.Routes, size)
 	if host := made.shade.host; host == "" || host == g.Host { // without a port
 		made.Route.Covers = made.shade.over
 	}
 	gs.transientGroups = append(gs.transientGroups, made)
+	if gs.objects.Shared(g.First.Object) {
+		made.shared = gs.precedenceOf(g, rules) // see useSharedBackends
+	} else {
+		gs.useBackends(string(k.cluster)+"/"+k.name, backends, g.Members)
+	}
 	gs.built.Put(k, made)
-	user := string(k.cluster) + "/" + k.name
+}
+
+func (gs *groups) useBackends(user string, backends []routing.Backend, by []routing.UnitKey) {
 	for i := range backends {
-		gs.out.UseBackend(user, bound.Use{Backend: &backends[i], By: g.Members, Origin: gs})
+		gs.out.UseBackend(user, bound.Use{Backend: &backends[i], By: by, Origin: gs})
 	}
 }
 

@@ -88,6 +88,9 @@ func (hs *hosts) readHost(k unitID, row unitRow) {
 	var awaiting *routing.Host // a certificate; it is served without, if there is no last good version
 	h, ok := read(hs.units, u, func(w world, u routing.Unit) (*routing.Host, []projector.Finding, bool) {
 		h, found, ok := part(w, u, func(h *routing.Host) error { return bound.TryTLS(h.TLS) })
+		if k := u.Key.Object; ok && !h.Inline && hs.objects.Shared(k) {
+			h.Shared = new(hs.objects.Precedence(k, u.Digest))
+		}
 		if !ok && h != nil && h.TLS == nil && awaiting == nil {
 			awaiting = h
 		}

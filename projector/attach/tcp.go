@@ -79,6 +79,9 @@ func newTCP(e *env, units *units, platform *platform, hosts *hosts, rivals *riva
 func (tc *tcp) readTCP(k routing.UnitKey, u routing.Unit) {
 	m, ok := read(tc.units, u, func(w world, u routing.Unit) (*routing.TCPRule, []projector.Finding, bool) {
 		m, found, ok := part(w, u, func(m *routing.TCPRule) error { return tc.out.TryBackend(w.cluster, &m.Backend) })
+		if ok && tc.objects.Shared(k.Object) {
+			m.Precedence = tc.objects.Precedence(k.Object, u.Digest)
+		}
 		// No connection passes the cluster's authentication.
 		if _, authenticates := tc.platform.policies.Get(policyKey{k.Object.Cluster, routing.RoleAuthentication}); !ok || !authenticates {
 			return m, found, ok
@@ -127,11 +130,15 @@ func (tc *tcp) buildTCPGroup(k tcpKey) {
 		return
 	}
 	tc.tcpGroups.Put(k, g)
+}
+
+// useBackends uses the backends of the group that has a way in.
+func (tc *tcp) useBackends(k bound.ChainKey, g *routing.TCPGroup) {
 	first := g.Members[0]
 	routes := min(len(tc.tcpMappingsIn.Bucket(namespaceOf(first.Object))), tc.tenants.TCPQuota()) // further ones are not served
 	share := &bound.Connections{Routes: routes, Founder: !tc.tenants.Charged(first)}
 	for _, n := range g.Backends {
-		tc.out.UseBackend("tcp "+string(k.cluster)+" "+k.chain.Table(), bound.Use{Backend: &n, By: g.Members, Connections: share})
+		tc.out.UseBackend("tcp "+k.Table(), bound.Use{Backend: &n, By: g.Members, Connections: share})
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/compile/bound"
+	"github.com/chancery-dev/chancery/projector/internal/incr"
 	"github.com/chancery-dev/chancery/projector/routing"
 	"github.com/chancery-dev/chancery/projector/tenancy"
 )
@@ -152,13 +153,16 @@ func (tc *tcp) chooseTCPChain(k bound.ChainKey) {
 			}
 		}
 	}
-	for _, e := range es {
-		g := e.Value
-		if g.Cluster != owner.Object.Cluster {
-			tc.tcpLoses(k, g, owner)
-			continue
+	i := slices.IndexFunc(es, func(e *incr.Entry[tcpKey, *routing.TCPGroup]) bool { return e.Value.Cluster == owner.Object.Cluster })
+	for j, e := range es {
+		if i < 0 || j != i && !tc.tenants.Together(e.Value.First, es[i].Value.First) {
+			tc.tcpLoses(k, e.Value, owner)
 		}
+	}
+	if i >= 0 {
+		g := tc.newestTCP(es[i].Value, es)
 		tc.tcpChains.Put(k, g)
+		tc.useBackends(k, g)
 	}
 }
 

@@ -27,6 +27,7 @@ type vhosts struct {
 
 	arounds *incr.Table[ledger.ClusterName, around]
 	probes  map[probeKey]probeRun
+	served  *incr.Table[servedKey, struct{}]
 }
 
 // around is what all virtual hosts of a cluster need to know of it. It is one row, because there are many of them.
@@ -72,6 +73,8 @@ func (r *routed) like(derived, g *group) *group {
 func newVhosts(stages vhosts) {
 	vh := &stages
 	vh.arounds = incr.NewTable[ledger.ClusterName](vh.g, "around hosts", incr.DeepEqual[around])
+	vh.served = incr.NewTable[servedKey](vh.g, "served shared groups", incr.Equal[struct{}])
+	servedBy := incr.IndexBy(vh.served, func(k servedKey, _ struct{}) named { return k.group }, byHostKey)
 	vh.probes = map[probeKey]probeRun{}
 
 	incr.EachBucket(vh.hosts.hostsAll, "around hosts", func(cluster ledger.ClusterName) { vh.arounds.Put(cluster, vh.readAround(cluster)) })
@@ -80,6 +83,7 @@ func newVhosts(stages vhosts) {
 			vh.reports.Panicked(e.Value.Host.Key, recovered)
 		}
 	})
+	incr.EachBucket(servedBy, "backends of shared group", vh.useSharedBackends)
 }
 
 func (vh *vhosts) readAround(cluster ledger.ClusterName) around {
@@ -96,7 +100,7 @@ func (vh *vhosts) around(cluster ledger.ClusterName) around {
 
 // bindHost decides which Host has a hostname on a chain, and puts its virtual host.
 func (vh *vhosts) bindHost(k bound.HostKey) {
-	attached := yield(vh.attachments.attachedAt.Bucket(k), hostSince)
+	attached := vh.followNewestHosts(yield(vh.attachments.attachedAt.Bucket(k), hostSince))
 	es := attached
 	var overridden []*guard
 	if k.Chain.TLS {
@@ -149,8 +153,6 @@ func (vh *vhosts) chooseHost(k bound.HostKey, es []*attachment) (winner *attachm
 		case h.Key.Object.Cluster != cluster:
 			if !vh.tenants.Coexists(h, served) {
 				vh.loseHost(h, served)
-			} else if vh.tenants.Together(h.Key, served.Key) {
-				vh.overruleHost(h, served)
 			}
 		case !h.Inline:
 			vh.reports.Add(h.Key, projector.Finding{
@@ -270,6 +272,7 @@ func (vh *vhosts) putHost(k bound.HostKey, a routing.Attachment, r routed, owner
 		return // it must not open a port
 	}
 	vh.reportShadowed(k, r)
+	vh.noteServed(k, r.groups)
 	vh.refuseGuarded(a, &r)
 	cluster := owners[0].Value().Object.Cluster
 	way := variantOf(a)

@@ -310,21 +310,15 @@ func TestOneGatewayInSeveralClusters(t *testing.T) {
 	in.expectState(twin, projector.Accepted)
 	in.expect("http://a.test/", "east/web.shop")
 	in.expect("http://b.test/", "west/web.shop")
-	if in.finds(both, projector.CodeShadowed) || in.finds(both, projector.CodeOverruled) {
+	if in.finds(both, projector.CodeShadowed) || in.finds(both, projector.CodeSuperseded) {
 		t.Error("a route is shadowed by its own copy")
 	}
 	for _, rule := range []string{"backendRefs: [{name: next, port: 80}]", toWeb + ", timeouts: {request: 1s}"} {
 		inWest(service("shop", "next") + httpRoute("shop/both", "a.test", rule))
-		if !in.finds(both, projector.CodeOverruled) {
+		if !in.finds(both, projector.CodeSuperseded) {
 			t.Errorf("%s is not served, and has no finding", rule)
 		}
 	}
-	in.expectFull()
-
-	// East's owner has not allowed what west's has.
-	in.write(strings.Replace(gatewayOn("infra/edge", 8080), "from: All", "from: Same", 1))
-	in.expect("http://b.test/", " 404 ")
-	in.expectState(twin, projector.Rejected)
 	in.expectFull()
 }
 
@@ -345,7 +339,7 @@ func TestCopiesOfATCPRouteMustAgree(t *testing.T) {
 	apply("east", "db")
 	for _, name := range []string{"db", "next", "db"} {
 		route := apply("west", name)
-		if got := in.finds(route, projector.CodeOverruled); got != (name != "db") {
+		if got := in.finds(route, projector.CodeSuperseded); got != (name != "db") {
 			t.Errorf("with the backend %s in the west, overruled is %t", name, got)
 		}
 		in.expectFull()

@@ -1142,7 +1142,7 @@ func TestOpenTenancyNamesObjects(t *testing.T) {
 	}
 }
 
-// TestSharedNamespace: a Mapping that two clusters have in a namespace that counts as one goes to both.
+// TestSharedNamespace: a Mapping that two clusters have in a namespace that counts as one is one route.
 func TestSharedNamespace(t *testing.T) {
 	const shop = `
 apiVersion: getambassador.io/v3alpha1
@@ -1165,7 +1165,8 @@ kind: Service
 metadata: {name: web, namespace: shop}
 spec: {clusterIP: 10.0.0.1, ports: [{port: 80}]}
 `
-	for shared, want := range map[string]string{"": "100%", "shop": "50%"} {
+	for _, shared := range []string{"", "shop"} {
+		const want = "100%"
 		settings := projector.DefaultSettings()
 		settings.SharedNamespaces = []string{shared}
 		objects := slices.Concat(readYAML(t, "east", []byte(shop), 0), readYAML(t, "west", []byte(shop), 10))

@@ -26,6 +26,11 @@ type Match struct {
 	Precedence Precedence
 }
 
+// OnlyPrefix reports whether the match takes every request whose path begins with Literal.
+func (m *Match) OnlyPrefix() bool {
+	return m.Precedence == Precedence{Beginning: len(m.Literal)} && strings.HasSuffix(m.Literal, "/")
+}
+
 // Precedence orders matches by its fields, in their order. The specification leaves the place of regular expressions open.
 // Here one takes no requests from a longer prefix.
 type Precedence struct {

@@ -130,6 +130,13 @@ func readFleet(name string, raw []byte) (f projector.Fleet, selector labels.Sele
 	}
 	f.Namespaces, f.SharedNamespaces = append(f.Namespaces, spec.Namespaces...), append(f.SharedNamespaces, spec.SharedNamespaces...)
 	f.AmbassadorID, f.MaxRoutes, f.Quota = spec.AmbassadorID, int(spec.MaxRoutes), int(spec.NamespaceQuota)
+	if spec.SharedNamespaceSelector != nil {
+		shared, err := metav1.LabelSelectorAsSelector(spec.SharedNamespaceSelector)
+		if err != nil {
+			return f, nil, fmt.Errorf("spec.sharedNamespaceSelector: %w", err)
+		}
+		f.SharedSelector = new(shared.String())
+	}
 	if spec.ClusterSelector != nil {
 		if selector, err = metav1.LabelSelectorAsSelector(spec.ClusterSelector); err != nil {
 			return f, nil, fmt.Errorf("spec.clusterSelector: %w", err)

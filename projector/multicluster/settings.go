@@ -170,7 +170,7 @@ func InForce(s projector.Settings, o *projector.Object) bool {
 				return false
 			}
 		}
-		want.Members, want.Elsewhere, want.Declared = have.Members, have.Elsewhere, true
+		want.Members, want.Elsewhere, want.Selected, want.Declared = have.Members, have.Elsewhere, have.Selected, true
 		return sameJSON(want, have)
 	case v1alpha1.HostClaimKind:
 		want, err := readClaim(o.Key.Name, o.Raw)

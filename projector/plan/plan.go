@@ -112,7 +112,9 @@ func Make(base compile.Inputs, change Change) (Plan, error) {
 			what[o.Key] = Unchanged
 		}
 	}
-	return of(base, changes, what, compile.Planned(readers.All, base, changes))
+	shared := copiesIn(base)
+	base.Objects = shared.place(base.Objects, changes)
+	return of(base, changes, what, compile.Planned(readers.All, base, changes), shared)
 }
 
 // OfRecorded returns the plan for serving recorded objects, or for serving them no longer. claims has the
@@ -124,10 +126,12 @@ func OfRecorded(base compile.Inputs, changes []projector.Change, claims map[proj
 			what[c.Key] = Deleted
 		}
 	}
-	return of(base, changes, what, claims)
+	return of(base, changes, what, claims, nil)
 }
 
-func of(base compile.Inputs, changes []projector.Change, what map[ledger.ObjectKey]What, claims map[projector.Claim]projector.Standing) (Plan, error) {
+func of(
+	base compile.Inputs, changes []projector.Change, what map[ledger.ObjectKey]What, claims map[projector.Claim]projector.Standing, shared copies,
+) (Plan, error) {
 	before, compiler := compile.Full(readers.All, base.Settings, slices.Values(base.Objects), base.Overlay)
 	old := reports(compiler, nil)
 	sources := sourcesOf(compiler, before.Snapshot)
@@ -142,6 +146,10 @@ func of(base compile.Inputs, changes []projector.Change, what map[ledger.ObjectK
 	compiler.Apply(changes)
 	compiler.SetOverlay(compile.OverlayChange{Claims: claims})
 	after := compiler.Compile()
+	if behind := shared.catchingUp(compiler, changes); len(behind) > 0 {
+		compiler.Apply(behind)
+		after = compiler.Compile()
+	}
 	updates := projector.Diff(before.Snapshot, after.Snapshot)
 	checker.Apply(updates)
 	out := Plan{

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/ir"
 )
 
@@ -31,6 +32,8 @@ type Host struct {
 	Labels   map[string]string
 	// GivenTo is the namespace to which the platform gives the hostname.
 	GivenTo string
+	// Shared is its precedence among its copies. It is nil unless it is a valid resource in a shared namespace.
+	Shared *projector.Precedence
 	// Implied marks the default Host of a cluster that has no Hosts.
 	Implied bool
 	// Inline marks a Host that an object declares beside its own rules, as an Ingress does. It takes

@@ -2,6 +2,7 @@ package routing
 
 import (
 	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/ir"
 )
 
@@ -9,6 +10,7 @@ import (
 type TCPRule struct {
 	Key           UnitKey
 	FirstPosition ledger.Position
+	Precedence    projector.Precedence // among its copies, if its namespace is shared
 	Bound         Bound
 	// Host is the server name that clients ask for, as ParseHostname returns it: an exact
 	// name, "*.suffix" or "*". It is "" for connections without regard to a server name.

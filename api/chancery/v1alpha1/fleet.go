@@ -94,6 +94,10 @@ type FleetSpec struct {
 	// +listType=set
 	// +optional
 	SharedNamespaces []string `json:"sharedNamespaces,omitempty"`
+	// sharedNamespaceSelector shares the namespaces whose labels match in every member that has them.
+	//
+	// +optional
+	SharedNamespaceSelector *metav1.LabelSelector `json:"sharedNamespaceSelector,omitempty"`
 	// slowStart is how long a cluster that had no endpoints takes to get its full share again. The
 	// default is 30s.
 	//

@@ -89,6 +89,11 @@ func (in *FleetSpec) DeepCopyInto(out *FleetSpec) {
 		*out = make([]string, len(*in))
 		copy(*out, *in)
 	}
+	if in.SharedNamespaceSelector != nil {
+		in, out := &in.SharedNamespaceSelector, &out.SharedNamespaceSelector
+		*out = new(v1.LabelSelector)
+		(*in).DeepCopyInto(*out)
+	}
 	if in.SlowStart != nil {
 		in, out := &in.SlowStart, &out.SlowStart
 		*out = new(v1.Duration)

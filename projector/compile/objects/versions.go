@@ -44,7 +44,7 @@ func sameObject(a, b *projector.Object) bool {
 	if a == nil || b == nil {
 		return a == b
 	}
-	return a.Digest == b.Digest && a.FirstPosition == b.FirstPosition && a.TooLarge == b.TooLarge
+	return a.Digest == b.Digest && a.Precedence() == b.Precedence() && a.TooLarge == b.TooLarge
 }
 
 func sameSlot(a, b slot) bool {

@@ -15,7 +15,7 @@
 //	  │
 //	ports                the Gateway that has each port  ──▶ bound.Socket, Chain   ports.go, target.go
 //	  │
-//	served routes        a run for each match            ──▶ bound.Use             serve.go
+//	served routes        a run for each match            ──▶ bound.Use             serve.go, fleet.go
 //	  │
 //	hosts                the runs of a listener in order ──▶ bound.VirtualHost     hosts.go
 //	inlets               the route that has a TCP or UDP port, or a server name   streams.go
@@ -66,6 +66,8 @@ type Binder struct {
 
 	classUnits, gatewayUnits, setUnits, routeUnits, policyUnits *incr.Table[ledger.ObjectKey, routing.Unit]
 
+	gatewayCopies, setCopies *unitCopies
+
 	foreignUnits *incr.Table[ledger.ObjectKey, routing.Unit] // the policies of other implementations
 	foreignIn    *incr.Index[ledger.ClusterName, ledger.ObjectKey, routing.Unit]
 	foreignFor   *incr.Index[ledger.ObjectKey, ledger.ObjectKey, routing.Unit] // by foreignKeys
@@ -101,6 +103,8 @@ type Binder struct {
 
 	open      *incr.Table[openKey, openListener]
 	openOf    *incr.Index[listenerID, openKey, openListener]
+	offers    *incr.Table[ledger.ObjectKey, *offer]                   // of shared routes
+	offersOf  *incr.Index[ledger.ObjectKey, ledger.ObjectKey, *offer] // without a cluster, the newest first
 	hosts     *incr.Table[bound.HostKey, routing.UnitKey]
 	entries   *incr.Table[entryKey, entry]
 	entriesOf *incr.Index[routing.UnitKey, entryKey, entry] // by listener, in the order in which they are tried
@@ -140,6 +144,7 @@ func New(c compile.Stages) *Binder {
 		charged:      incr.NewTable[ledger.ObjectKey](g, "charged routes", incr.DeepEqual[*route]),
 		attachments:  incr.NewTable[attachment](g, "routes on listeners", incr.Equal[struct{}]),
 		open:         incr.NewTable[openKey](g, "open listeners", incr.DeepEqual[openListener]),
+		offers:       incr.NewTable[ledger.ObjectKey](g, "offers of shared routes", incr.Equal[*offer]),
 		hosts:        incr.NewTable[bound.HostKey](g, "hosts of listeners", incr.Equal[routing.UnitKey]),
 		entries:      incr.NewTable[entryKey](g, "matches on listeners", incr.Equal[entry]),
 		streams:      incr.NewTable[streamKey](g, "bids for inlets", incr.DeepEqual[stream]),
@@ -162,6 +167,9 @@ func (b *Binder) addIndexes() {
 	b.foreignFor = incr.NewIndex(b.foreignUnits, foreignKeys, byKey)
 	b.unservedIn = incr.IndexBy(b.unserved, func(k ledger.ObjectKey, _ unserved) projector.Place { return projector.PlaceOf(k) }, olderUnservedFirst)
 	b.guardsOf = incr.NewIndex(b.guards, guardedHosts, byKey)
+	b.gatewayCopies = incr.IndexBy(b.gatewayUnits, withoutCluster, byKey)
+	b.setCopies = incr.IndexBy(b.setUnits, withoutCluster, byKey)
+	b.offersOf = incr.IndexBy(b.offers, withoutCluster, newestFirst)
 	b.classesIn = incr.IndexBy(b.classes, func(k ledger.ObjectKey, _ class) ledger.ClusterName { return k.Cluster }, byKey)
 	b.namesakes = incr.IndexSome(b.parents, func(k ledger.ObjectKey, p parent) (ledger.ObjectKey, bool) {
 		return keyIn(k.Cluster, k.Kind, "", k.Name), p.ours
@@ -204,6 +212,7 @@ func (b *Binder) BindAfter(n Neighbour) {
 	incr.EachBucket(each, "service of gateway", b.describeService)
 	incr.Each(b.protected, "guards of route", b.putGuards).Recover(b.panicked)
 	incr.Each(b.routes, "serve route", b.serveRoute).Recover(b.panicked)
+	incr.EachBucket(b.offersOf, "copies of route", b.serveCopies)
 	incr.Each(b.hosts, "host of listener", b.bindHost)
 	incr.EachBucket(b.streamsAt, "inlet", b.bindInlet)
 }
@@ -212,7 +221,7 @@ func (b *Binder) BindAfter(n Neighbour) {
 func (b *Binder) Take(units []routing.Unit) {
 	for _, u := range units {
 		if version, ok := u.Unserved().(*gateway.Route); ok {
-			b.unserved.Put(u.Key.Object, unserved{version, u.FirstPosition})
+			b.unserved.Put(u.Key.Object, unserved{version, u.Digest, u.FirstPosition})
 		}
 		switch u.Resource.(type) {
 		case *gateway.ForeignPolicy:

@@ -35,6 +35,7 @@ const (
 // unserved is a route of which no version is served.
 type unserved struct {
 	version *gateway.Route
+	digest  ledger.Digest
 	first   ledger.Position
 }
 
@@ -50,7 +51,7 @@ func (b *Binder) closeInPlace(namespace projector.Place) {
 			r, _, _, _ := b.resolveRoute(b.stages.Objects.In(k.Cluster), k, version.Closed())
 			if left--; r != nil && r.cost <= left {
 				left -= r.cost
-				r.age.first = e.Value.first
+				r.age.first, r.precedence = e.Value.first, b.precedenceOf(k, e.Value.digest)
 				b.routes.Put(k, r)
 				b.protected.Put(k, r.protected)
 				b.reportClosed(k, r)

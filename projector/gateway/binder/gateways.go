@@ -28,8 +28,10 @@ type resolvedGateway struct {
 	first    ledger.Position
 	accepted bool
 	platform []routing.Role // its own and those of its class
-	clients  []clientCheck  // for each of spec.Validations
-	identity identity
+	// platformIn is the cluster whose resources have these roles.
+	platformIn ledger.ClusterName
+	clients    []clientCheck // for each of spec.Validations
+	identity   identity
 	// listeners has its own, and after mergeListeners also those of its ListenerSets.
 	listeners []listener
 }
@@ -108,22 +110,34 @@ func (b *Binder) readGateway(k ledger.ObjectKey, u routing.Unit) {
 	}
 	addressable := b.checkAddresses(k, spec.Infrastructure, &notes)
 	g := &resolvedGateway{key: k, spec: spec, first: u.FirstPosition, accepted: spec.Accepted && class.accepted && addressable}
-	g.platform = slices.Compact(slices.Sorted(slices.Values(slices.Concat(spec.Platform, class.platform))))
+	g.platform, g.platformIn = platformOf(spec, class), k.Cluster
 
 	v := b.stages.Objects.For(&u)
 	g.identity = identityOf(v, spec.ClientCertificate, &notes)
-	for _, validation := range spec.Validations {
+	g.clients = clientChecks(v, spec.Validations, &notes)
+	b.note(k, projector.Outcome{}, notes)
+	b.followNewestGateway(u, g)
+
+	// A Gateway that is refused keeps its ports, so that a mistake does not give its requests to somebody else.
+	g.listeners = b.resolveListeners(u, g, g.spec.Listeners)
+	b.parents.Put(k, b.parentOf(k, g, g.spec.Listeners, policies))
+	b.own.Put(k, g)
+}
+
+// platformOf returns the roles that a Gateway and its class ask for, in order.
+func platformOf(spec *gateway.Gateway, c class) []routing.Role {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(spec.Platform, c.platform))))
+}
+
+// clientChecks resolves the references of validations.
+func clientChecks(v objects.View, validations []gateway.Validation, notes *gateway.Notes) (checks []clientCheck) {
+	for _, validation := range validations {
 		var problems gateway.Notes
 		trusted := trustAnchors(v, "Gateway", validation.Anchors, &problems)
 		notes.Add(problems.Findings...)
-		g.clients = append(g.clients, clientCheck{anchors: trusted, optional: validation.Optional, conditions: problems.Conditions})
+		checks = append(checks, clientCheck{anchors: trusted, optional: validation.Optional, conditions: problems.Conditions})
 	}
-	b.note(k, projector.Outcome{}, notes)
-
-	// A Gateway that is refused keeps its ports, so that a mistake does not give its requests to somebody else.
-	g.listeners = b.resolveListeners(u, g, spec.Listeners)
-	b.parents.Put(k, b.parentOf(k, g, spec.Listeners, policies))
-	b.own.Put(k, g)
+	return checks
 }
 
 // clientsOf returns how a listener verifies clients, or nil if it does not.

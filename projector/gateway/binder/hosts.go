@@ -16,6 +16,7 @@ import (
 // entryKey is the nth entry of a route. Those of one place are numbered in the order of rules and matches.
 type entryKey struct {
 	route ledger.ObjectKey
+	rank  int // see accept
 	n     int
 }
 
@@ -23,7 +24,6 @@ type entryKey struct {
 type entry struct {
 	listener   bound.Owner
 	rule       string // its field
-	action     string // that of the rule
 	hostname   string // as the route has it
 	precedence gateway.Precedence
 	age        age
@@ -38,6 +38,9 @@ func compareEntries(x, y *incr.Entry[entryKey, entry]) int {
 	if c := cmp.Or(compareHostnames(a.hostname, b.hostname), a.precedence.Compare(b.precedence), a.age.compare(b.age)); c != 0 {
 		return c
 	}
+	if projector.WithoutCluster(x.Key.route) == projector.WithoutCluster(y.Key.route) && x.Key.rank != y.Key.rank {
+		return cmp.Compare(x.Key.rank, y.Key.rank)
+	}
 	return cmp.Or(compareNames(x.Key.route, y.Key.route), cmp.Compare(x.Key.n, y.Key.n))
 }
 
@@ -46,7 +49,7 @@ func compareNames(p, q ledger.ObjectKey) int {
 	if p == q {
 		return 0
 	}
-	return cmp.Or(strings.Compare(p.Namespace+"/"+p.Name, q.Namespace+"/"+q.Name), p.Compare(q))
+	return cmp.Or(strings.Compare(p.Namespace+"/"+p.Name, q.Namespace+"/"+q.Name), strings.Compare(p.Kind, q.Kind), p.Compare(q))
 }
 
 // compareHostnames puts exact hostnames first, and then wildcards from the longest to the shortest. Exact hostnames
@@ -99,12 +102,6 @@ func (b *Binder) bindHost(k bound.HostKey, listener routing.UnitKey) {
 
 func (b *Binder) reportShadowed(e, winner *incr.Entry[entryKey, entry]) {
 	other := winner.Key.route
-	if b.sameRoute(e.Key.route, other) {
-		if e.Value.action != winner.Value.action {
-			b.stages.Reports.Add(partOf(e.Key.route, e.Value.rule), overruledBy(other))
-		}
-		return
-	}
 	b.stages.Reports.Add(partOf(e.Key.route, e.Value.rule), projector.Finding{
 		Code: projector.CodeShadowed, Severity: projector.Warning, Other: &other,
 		Message: fmt.Sprintf("%s of %s has the same match and takes precedence on %s; change or remove one of the two",

@@ -60,8 +60,9 @@ func (b *Binder) readListenerSet(k ledger.ObjectKey, u routing.Unit) {
 		refuse(gatewayv1.ListenerSetReasonParentNotAccepted, "is not accepted; see its findings")
 	}
 	b.note(k, projector.Outcome{}, notes)
-	b.parents.Put(k, b.parentOf(k, g, spec.Listeners, policies))
-	b.sets.Put(k, listenerSet{gateway: key, age: age{spec.Created, u.FirstPosition}, listeners: b.resolveListeners(u, g, spec.Listeners)})
+	listeners := b.listenersOfSet(u)
+	b.parents.Put(k, b.parentOf(k, g, listeners, policies))
+	b.sets.Put(k, listenerSet{gateway: key, age: age{spec.Created, u.FirstPosition}, listeners: b.resolveListeners(u, g, listeners)})
 }
 
 // mergeListeners adds to a Gateway those listeners of its ListenerSets that conflict with no earlier one. The Gateway's

@@ -35,7 +35,8 @@ type openKey struct {
 
 // openListener is a listener that is served.
 type openListener struct {
-	id listenerID
+	id         listenerID
+	platformIn ledger.ClusterName // as in resolvedGateway
 	// The others are for TLSRoutes.
 	secrets  []ir.SecretRef
 	narrower []string // the hostnames of the listeners on its port that take connections from it
@@ -137,7 +138,7 @@ func (b *Binder) bindPort(port gateway.Port) {
 // served keeps its hostname, so that its traffic does not go to the routes of a wider one. It returns those that are served.
 func (b *Binder) openPort(port portKey) (served []listener) {
 	g, _ := b.gateways.Get(port.gateway)
-	listeners := g.listenersOn(port.public)
+	listeners := b.listenersOfCopies(port, g)
 	http, ok := b.managerOf(port.gateway, g, listeners)
 	first := slices.IndexFunc(listeners, func(l listener) bool { return l.ready })
 	if first < 0 || !ok {
@@ -170,7 +171,7 @@ func (b *Binder) openPort(port portKey) (served []listener) {
 			continue
 		}
 		seen[l.Hostname] = true
-		open := openListener{id: l.id}
+		open := openListener{id: l.id, platformIn: g.platformIn}
 		switch {
 		case protocol == gateway.HTTP:
 			b.hosts.Put(bound.Cleartext(socket).Host(l.Hostname), l.key())
@@ -216,10 +217,10 @@ func (b *Binder) managerOf(k ledger.ObjectKey, g *resolvedGateway, listeners []l
 		return nil, true
 	}
 	first := listeners[i]
-	http, missing := b.neighbour.PlatformHTTP(k.Cluster, g.platform)
+	http, missing := b.neighbour.PlatformHTTP(g.platformIn, g.platform)
 	ok = true
 	for _, role := range missing {
-		f := gateway.Warningf(projector.CodeFailClosed, gateway.PlatformField, "cluster %s has no valid %s", k.Cluster, gateway.PlatformKinds[role])
+		f := gateway.Warningf(projector.CodeFailClosed, gateway.PlatformField, "cluster %s has no valid %s", g.platformIn, gateway.PlatformKinds[role])
 		if role != routing.RoleTracing && role != routing.RoleLogging {
 			ok, f.Severity = false, projector.Error
 			f.Message += fmt.Sprintf(", so port %d stays closed; create it, or remove it from the annotation", first.Port.Number)

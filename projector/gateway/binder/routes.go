@@ -36,6 +36,8 @@ type route struct {
 	cost     int
 	// protected is nil unless a rule has a protection.
 	protected *protected
+	// precedence is its place among its copies, or nil unless it is shared.
+	precedence *projector.Precedence
 }
 
 // variant has the rules of a route for the places that call backends in one way.
@@ -96,7 +98,7 @@ func (b *Binder) readRoute(k ledger.ObjectKey, u routing.Unit) {
 	r := chosen.Value
 	served := r != nil && len(r.places) > 0 && r.cost > 0
 	if !served && (ours || orphaned) {
-		b.unserved.Put(k, unserved{source, u.FirstPosition})
+		b.unserved.Put(k, unserved{source, u.Digest, u.FirstPosition})
 	}
 	if !served && !ours {
 		b.stages.Reports.Set(k, report.Ignored("none of its parents is a Gateway of this installation"))
@@ -130,7 +132,7 @@ func (b *Binder) chooseRoute(u routing.Unit) (chosen objects.Outcome[*route], ou
 			outcomes = own
 		}
 		if r != nil {
-			r.age.first = u.FirstPosition
+			r.age.first, r.precedence = u.FirstPosition, b.precedenceOf(u.Key.Object, version.Digest)
 		}
 		return r, found, ok
 	}
@@ -142,7 +144,7 @@ func (b *Binder) chooseRoute(u routing.Unit) (chosen objects.Outcome[*route], ou
 func (b *Binder) admitRoute(k ledger.ObjectKey, r *route) {
 	if b.stages.Tenants.Exceeds(routing.KeyOf(k)) {
 		u, _ := b.routeUnits.Get(k)
-		b.unserved.Put(k, unserved{u.Resource.(*gateway.Route), u.FirstPosition})
+		b.unserved.Put(k, unserved{u.Resource.(*gateway.Route), u.Digest, u.FirstPosition})
 		return
 	}
 	if r == nil {

@@ -23,18 +23,24 @@ type openPlace struct {
 
 // serveRoute serves a route on those of its listeners that are served.
 func (b *Binder) serveRoute(k ledger.ObjectKey, r *route) {
-	if gateway.RoutesRequests(k.Kind) {
-		b.serveRequests(k, r, b.openPlaces(k, r.places))
+	o := &offer{age: r.age, backends: r.backends}
+	if places := b.openPlaces(k, r.places); gateway.RoutesRequests(k.Kind) {
+		o.matches = b.offerMatches(k, r, places)
 	} else {
-		b.serveStream(k, r, b.openPlaces(k, r.places))
+		o.streams = b.offerStreams(k, r, places)
 	}
+	if r.precedence == nil {
+		b.accept(k, 0, o)
+		return
+	}
+	o.precedence = *r.precedence
+	b.offers.Put(k, o)
 }
 
-// serveRequests puts the matches of a route in its places, and uses its backends.
-func (b *Binder) serveRequests(k ledger.ObjectKey, r *route, places []openPlace) {
+// offerMatches returns the matches of a route in its places.
+func (b *Binder) offerMatches(k ledger.ObjectKey, r *route, places []openPlace) (matches []offeredMatch) {
 	var digester incr.Digester
 	trespasses := map[[2]string]bool{} // by hostname and path
-	n := 0
 	for _, served := range places {
 		p := served.place
 		listener, sharded := incr.Intern(served.at.listener), ""
@@ -59,20 +65,12 @@ func (b *Binder) serveRequests(k ledger.ObjectKey, r *route, places []openPlace)
 				}
 				run := bound.NewRun(sharded, size, func() []ir.Route { return withRefusals(p.routes(rule, m), closures) })
 				requests, _ := digester.Digest([]any{p.hostname, &m.Match})
-				b.entries.Put(entryKey{k, n}, entry{
-					listener: listener, rule: rule.field, action: rule.action, hostname: p.written,
-					precedence: m.Precedence, age: r.age, requests: requests, run: run, implied: rule.implied,
-				})
-				n++
+				e := entry{listener: listener, rule: rule.field, hostname: p.written, precedence: m.Precedence, requests: requests, run: run, implied: rule.implied}
+				matches = append(matches, offeredMatch{entry: e, narrowed: p.hostname, match: m, action: rule.action})
 			}
 		}
 	}
-	if n == 0 {
-		return
-	}
-	for _, backend := range r.backends {
-		b.stages.Out.UseBackend("route "+k.String(), bound.Use{Backend: backend, By: []routing.UnitKey{routing.KeyOf(k)}})
-	}
+	return matches
 }
 
 // openPlaces returns the places whose listeners are served. It reports each parent that has none of them.
@@ -81,7 +79,7 @@ func (b *Binder) openPlaces(k ledger.ObjectKey, places []place) (open []openPlac
 	for i := range places {
 		p := &places[i]
 		for _, e := range b.openOf.Bucket(p.listener.id) {
-			if at := e.Key.listener.Object.Cluster; at == k.Cluster || len(p.platform) == 0 || b.neighbour.Protects(at, k.Cluster) {
+			if at := e.Value.platformIn; at == k.Cluster || len(p.platform) == 0 || b.neighbour.Protects(at, k.Cluster) {
 				open = append(open, openPlace{place: p, at: e.Key, open: e.Value})
 				served[p.listener.owner] = true
 			}

@@ -31,6 +31,7 @@ func inletOf(socket routing.Bound, protocol gateway.Protocol, hostname string) i
 type streamKey struct {
 	inlet inlet
 	route ledger.ObjectKey
+	rank  int // see accept
 }
 
 // stream says where the traffic of an inlet goes.
@@ -39,7 +40,6 @@ type stream struct {
 	hostname string // as the route has it
 	age      age
 	shares   []share
-	action   string         // that of the rule
 	secrets  []ir.SecretRef // with which TLS is terminated
 }
 
@@ -48,12 +48,12 @@ func compareStreams(x, y *incr.Entry[streamKey, stream]) int {
 	var none ledger.ObjectKey
 	return cmp.Or(
 		falseFirst(x.Key.route == none, y.Key.route == none), compareHostnames(x.Value.hostname, y.Value.hostname),
-		x.Value.age.compare(y.Value.age), compareNames(x.Key.route, y.Key.route),
+		x.Value.age.compare(y.Value.age), compareNames(x.Key.route, y.Key.route), cmp.Compare(x.Key.rank, y.Key.rank),
 	)
 }
 
-// serveStream bids for the inlets of a route.
-func (b *Binder) serveStream(k ledger.ObjectKey, r *route, places []openPlace) {
+// offerStreams returns the bids of a route for its inlets.
+func (b *Binder) offerStreams(k ledger.ObjectKey, r *route, places []openPlace) (streams []offeredStream) {
 	for _, p := range places {
 		elsewhere := func(hostname string) bool { return routing.Within(p.hostname, hostname) }
 		if slices.ContainsFunc(p.open.narrower, elsewhere) {
@@ -65,10 +65,12 @@ func (b *Binder) serveStream(k ledger.ObjectKey, r *route, places []openPlace) {
 		if len(rules) == 0 || p.listener.Protocol == gateway.TLS && b.stages.Tenants.Trespasses(routing.KeyOf(k), p.hostname, "") {
 			continue
 		}
-		b.streams.Put(streamKey{inletOf(p.at.socket, p.listener.Protocol, p.hostname), k}, stream{
-			listener: p.at.listener, hostname: p.written, age: r.age, shares: rules[0].shares, action: rules[0].action, secrets: p.open.secrets,
+		streams = append(streams, offeredStream{
+			stream: stream{listener: p.at.listener, hostname: p.written, shares: rules[0].shares, secrets: p.open.secrets},
+			inlet:  inletOf(p.at.socket, p.listener.Protocol, p.hostname), action: rules[0].action,
 		})
 	}
+	return streams
 }
 
 // bindInlet gives an inlet to the first bid.
@@ -76,18 +78,13 @@ func (b *Binder) bindInlet(in inlet) {
 	bids := b.streamsAt.Bucket(in)
 	winner, s := bids[0].Key.route, &bids[0].Value
 	for _, loser := range bids[1:] {
-		switch {
-		case loser.Key.route == ledger.ObjectKey{}: // the listener's own bid
-		case b.sameRoute(loser.Key.route, winner):
-			if loser.Value.action != s.action {
-				b.report(loser.Key.route, overruledBy(winner))
-			}
-		default:
-			f := gateway.Warningf(projector.CodeShadowed, "", "%s takes precedence on %s, and gets all that both match; change or remove one of the two",
-				routing.KeyOf(winner), s.listener)
-			f.Other, f.Inactive = &winner, in.serverName == "" // otherwise it may have other hostnames
-			b.report(loser.Key.route, f)
+		if loser.Key.route == (ledger.ObjectKey{}) {
+			continue // the listener's own bid
 		}
+		f := gateway.Warningf(projector.CodeShadowed, "", "%s takes precedence on %s, and gets all that both match; change or remove one of the two",
+			routing.KeyOf(winner), s.listener)
+		f.Other, f.Inactive = &winner, in.serverName == "" // otherwise it may have other hostnames
+		b.report(loser.Key.route, f)
 	}
 	owners := []bound.Owner{incr.Intern(routing.KeyOf(s.listener.Object))}
 	if winner != (ledger.ObjectKey{}) {

@@ -30,11 +30,14 @@ func joinFleet(t *testing.T) {
 	if err := os.WriteFile(client, []byte(east.kubectl("get", "secret", "chancery-operator", "-o", `go-template={{index .data "client.yaml" | base64decode}}`)), 0o600); err != nil {
 		t.Fatal(err)
 	}
+	operator := func(arguments string) *exec.Cmd {
+		return exec.Command(testbed.Chancery(t), append(strings.Fields(arguments), "--client", client, "--server", url)...)
+	}
 	// chancery repeats a command until it succeeds and prints a match, which it returns.
 	chancery := func(command, pattern string) (match string) {
 		t.Helper()
 		until(t, command, func() error {
-			out, err := exec.Command(testbed.Chancery(t), append(strings.Fields(command), "--client", client, "--server", url)...).CombinedOutput()
+			out, err := operator(command).CombinedOutput()
 			if match = regexp.MustCompile(pattern).FindString(string(out)); err != nil || match == "" {
 				return fmt.Errorf("%s: %w", out, err)
 			}
@@ -122,6 +125,7 @@ func joinFleet(t *testing.T) {
 	for _, l := range loads {
 		l.Stop()
 	}
+	deployToBoth(t, gateways, operator)
 	for name, s := range gateways {
 		s.Delete(t, fmt.Sprintf(shop, name), webGateway("default", "chancery", "shop"))
 	}

@@ -1,0 +1,81 @@
+package federation
+
+import (
+	"slices"
+
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/kinds"
+)
+
+// A hold on an object of a shared namespace belongs to its content. It applies to every copy that has the content or gets it
+// later, because that copy would take precedence over the version that the hold serves.
+
+// follow returns the hold on a copy of the object. ok is false if the copy has nothing of the bad change. m is the meaning of
+// its source, and good that of its version at the restore point.
+func (o HeldObject) follow(k ledger.ObjectKey, source *projector.Object, m, good projector.Meaning) (there HeldObject, ok bool) {
+	if o.What == WhatDeleted || source == nil {
+		return o.elsewhere(k, m, good)
+	}
+	if r := source.Recency; r.CaughtUp && r.Content > 0 && r.Content <= o.restored() && o.restored() < o.Content {
+		return there, false // it only catches up with what the hold serves
+	}
+	there = HeldObject{Object: k, What: WhatChanged, Bad: o.Bad, Content: o.Content, Good: o.Elsewhere[k.Cluster], Elsewhere: o.others(k.Cluster)}
+	if good.Absent() {
+		there.What = WhatCreated
+	}
+	there.Fields = slices.DeleteFunc(slices.Clone(o.Fields), func(f HeldField) bool { return !good.Absent() && f.in(good) })
+	return there, there.judgeVersion(source, m, good) == bad
+}
+
+// restored returns the place of the newest content that any copy had at the restore point.
+func (o HeldObject) restored() ledger.Position {
+	newest := o.Good.Recency.Content
+	for _, v := range o.Elsewhere {
+		newest = max(newest, v.Recency.Content)
+	}
+	return newest
+}
+
+// judgeVersion is like judge. It also finds a copy bad that catches up with a content between the restore point and the bad
+// change, which the hold has gone back past. m is the meaning of the version.
+func (o HeldObject) judgeVersion(v *projector.Object, m, good projector.Meaning) judgement {
+	is := o.judge(m, good)
+	if is == clean && v != nil && v.Recency.CaughtUp && o.restored() < v.Recency.Content && v.Recency.Content <= o.Content {
+		return bad
+	}
+	return is
+}
+
+// InAllClusters returns the scope without its cluster if it is a shared namespace.
+func (s Scope) InAllClusters(objects *projector.State) Scope {
+	if objects.SharesNamespace(s.Cluster, s.Namespace) {
+		s.Cluster = ""
+	}
+	return s
+}
+
+// WithCopies returns the scopes together with the shared namespaces in them, in all clusters of a fleet. Whoever may edit one
+// copy decides what all clusters serve, so holding the others gives them no more power. ADR 38 has the decision.
+func (w Within) WithCopies(s *State, fleet ledger.FleetName) Within {
+	if len(w) == 0 || s.Settings == nil {
+		return w
+	}
+	out := slices.Clone(w)
+	for _, cluster := range s.ClustersOf(fleet) {
+		for _, namespace := range s.Settings.Compile.SharedIn(cluster) {
+			if everywhere := (Scope{Namespace: namespace}); w.Covers(Scope{cluster, namespace}) && !out.Covers(everywhere) {
+				out = append(out, everywhere)
+			}
+		}
+	}
+	return out
+}
+
+// supersededIn reports whether another copy with a different content takes precedence over a version.
+func supersededIn(p *projector.State, v *projector.Object, served func(ledger.ObjectKey) *projector.Object) bool {
+	return v != nil && slices.ContainsFunc(p.CopyKeys(v.Key), func(k ledger.ObjectKey) bool {
+		other := served(k)
+		return other != nil && other.Precedence().Compare(v.Precedence()) < 0 && kinds.All.ContentOf(other) != kinds.All.ContentOf(v)
+	})
+}

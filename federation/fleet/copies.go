@@ -1,0 +1,64 @@
+package fleet
+
+import (
+	"slices"
+
+	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/selection"
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
+)
+
+// Rollouts and holds of a shared object belong to its content, not to a cluster. The compiler does most of that: a copy that
+// catches up with what is served changes no snapshot, and so needs no rollout. This file has the rest.
+
+// takenBack reports whether a version serves what the last ring's version does. In a shared namespace, a revert has a later
+// place than the version that it returns to. That makes no difference unless another copy's content lies between the two.
+func (c *Core) takenBack(k ledger.ObjectKey, version *projector.Object, last selection.Selection) bool {
+	served := last.Of(k, c.Source)
+	if version == nil || served == nil || version.Digest != served.Digest || version.Recency == served.Recency {
+		return selection.Same(version, served)
+	}
+	return !slices.ContainsFunc(c.Objects.CopyKeys(k), func(other ledger.ObjectKey) bool {
+		o := last.Of(other, c.Source)
+		return o != nil && o.Recency.Content != served.Recency.Content && isBetween(o, served, version)
+	})
+}
+
+func isBetween(o, a, b *projector.Object) bool {
+	return o.Precedence().Compare(a.Precedence()) != o.Precedence().Compare(b.Precedence())
+}
+
+// rolloutOfContent returns the rollout that has the content of a version in another copy. The version waits for its verdict:
+// afterwards it changes nothing, or is held too. ok is false if there is none.
+func (c *Core) rolloutOfContent(k ledger.ObjectKey, version *projector.Object, rings selection.Rings) (r selection.Rollout, ok bool) {
+	if version == nil || !version.Recency.CaughtUp || version.Recency.Content == 0 {
+		return r, false
+	}
+	for _, other := range c.Objects.CopyKeys(k) {
+		// A later content counts too, since it supersedes this one.
+		if r, ok := rings.Carrying(other, c.Source); ok && r.Changes[other] != nil && r.Changes[other].Recency.Content >= version.Recency.Content {
+			return r, true
+		}
+	}
+	return r, false
+}
+
+// extendToCopies prepares a gate's hold for the copies that get the same content. good returns what the rings serve of each.
+func (c *Core) extendToCopies(h *federation.Hold, good selection.Source) {
+	scopes := map[federation.Scope]bool{}
+	for i := range h.Objects {
+		o := &h.Objects[i]
+		o.Elsewhere = federation.VersionsIn(c.Objects.CopyKeys(o.Object), good)
+		scopes[federation.Scope{Cluster: o.Object.Cluster, Namespace: o.Object.Namespace}.InAllClusters(c.Objects)] = true
+	}
+	for scope := range scopes {
+		if len(scopes) == 1 && scope.Namespace != "" {
+			h.Within = federation.Within{scope}
+		}
+	}
+}
+
+// owesRecord reports whether a pass needs a revision even if its snapshot stays the same, as when a copy catches up. A replica
+// that follows learns only from revisions that a version is served, and answers wait and get too.
+func (c *Core) owesRecord(p *pass) bool { return c.cfg.Replicated && p.absorbs() }
