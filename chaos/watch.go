@@ -35,6 +35,8 @@ type watch struct {
 	failing map[ledger.ObjectKey]time.Duration
 	// unproved is the newest position at which no target had been served yet. Until then, changes need no gates.
 	unproved ledger.Position
+	// proved is the position at which the first target was recorded as served, or 0.
+	proved ledger.Position
 
 	// What people decided about versions.
 	approved map[route]bool                 // may leave the ring that needs an approval
@@ -193,6 +195,8 @@ func (c *watch) findSteady(pos ledger.Position) {
 	w, f := c.f.w, c.f.state()
 	if f.Served == 0 {
 		c.unproved = pos
+	} else if c.proved == 0 {
+		c.proved = pos
 	}
 	if f.Pinned() != nil {
 		clear(c.steady)
@@ -431,7 +435,7 @@ func (c *watch) keepsBack(h *heldBy, r route) bool {
 // service. The default rings exempt new routes, so only written ones are checked.
 func (c *watch) passedFirstRing(t projector.Target) {
 	state := c.f.state()
-	if c.f.rings == 0 || c.compiledAt(t, "") <= c.unproved || t.Why == "restore" {
+	if c.f.rings == 0 || c.proved == 0 || c.compiledAt(t, "") < c.proved || t.Why == "restore" {
 		return // there is nothing to compare with until something has been served
 	}
 	undoesCrashes := slices.ContainsFunc(state.Holds, func(h *federation.ActiveHold) bool { return h.Gate == rollout.Watch })
