@@ -25,6 +25,7 @@ func (h *HeldVersions) followWeights(in *holdIn, e *entryIn, source *projector.O
 	if err != nil || o == e.good.object || kinds.All.RaisedShares(e.Object, e.good.object, o)&e.TakenBack != 0 {
 		return out, err
 	}
+	o.Recency = source.Recency // the newest weights count, whichever copy has them
 	out.served, err = readVersion(o, in.hold.Labels)
 	return out, err
 }

@@ -210,7 +210,7 @@ func (p *pass) activatedBy(b *batch, rings selection.Rings) selection.Versions {
 	}
 	activated := selection.Versions{}
 	for _, ring := range p.distinctRings(rings) {
-		for _, k := range p.activated(p.compile(ring).Snapshot, p.snapshot(ring, b.changes), b.changes) {
+		for _, k := range p.activated(p.compile(ring).Snapshot, p.snapshot(ring, b.changes), b.changes, ring, ring) {
 			activated[k] = ring.Of(k, p.sourceOf)
 		}
 	}
@@ -238,8 +238,9 @@ func (p *pass) activatedBy(b *batch, rings selection.Rings) selection.Versions {
 	return activated
 }
 
-// activated returns the objects that are in service after a change and not before, except for the keys of known.
-func (p *pass) activated(before, after *projector.Snapshot, known selection.Versions) []ledger.ObjectKey {
+// activated returns the objects that are in service after a change and not before, except for the keys of known, and for
+// those whose version in is has the content that another cluster's copy served in was.
+func (p *pass) activated(before, after *projector.Snapshot, known selection.Versions, was, is selection.Selection) []ledger.ObjectKey {
 	keys := effect.Activated(before, after, func(k ledger.ObjectKey) bool {
 		_, isKnown := known[k]
 		return !isKnown
@@ -247,7 +248,7 @@ func (p *pass) activated(before, after *projector.Snapshot, known selection.Vers
 	for _, k := range keys {
 		p.source[k] = p.compiler.c.Source(k) // so far, no selection may have named it
 	}
-	return keys
+	return p.withoutTriedContents(keys, before, was, is)
 }
 
 // withdrawUntried takes the versions out of the rings that have come into service without a rollout: because a Secret or a
@@ -257,10 +258,10 @@ func (p *pass) withdrawUntried() {
 		return
 	}
 	last, first := p.compile(p.rings.Last), p.compile(p.rings.Ring(0, p.sourceOf))
-	inLast := p.activated(p.last.Snapshot, last.Snapshot, p.fastLane)
+	inLast := p.activated(p.last.Snapshot, last.Snapshot, p.fastLane, p.last.selection, p.rings.Last)
 	var inFirst []ledger.ObjectKey
 	if p.first != nil && first != last {
-		inFirst = p.activated(p.first.Snapshot, first.Snapshot, p.fastLane)
+		inFirst = p.activated(p.first.Snapshot, first.Snapshot, p.fastLane, p.last.selection, p.rings.Ring(0, p.sourceOf))
 	}
 	untried, inLastRing := selection.Versions{}, effect.InService(last.Snapshot)
 	for _, k := range slices.Concat(inLast, inFirst) {

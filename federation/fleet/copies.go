@@ -7,6 +7,8 @@ import (
 	"github.com/chancery-dev/chancery/federation/selection"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/effect"
+	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
 // Rollouts and holds of a shared object belong to its content, not to a cluster. The compiler does most of that: a copy that
@@ -42,6 +44,22 @@ func (c *Core) rolloutOfContent(k ledger.ObjectKey, version *projector.Object, r
 		}
 	}
 	return r, false
+}
+
+// withoutTriedContents leaves out the objects that only take over from a copy with the same content, which the gates have seen.
+// The selection was compiles to the snapshot before.
+func (p *pass) withoutTriedContents(keys []ledger.ObjectKey, before *projector.Snapshot, was, is selection.Selection) []ledger.ObjectKey {
+	shared := slices.DeleteFunc(slices.Clone(keys), func(k ledger.ObjectKey) bool { return !p.basis.settings.Shares(k.Cluster, k.Namespace) })
+	if len(shared) == 0 {
+		return keys
+	}
+	copies := effect.CopiesInService(before, shared)
+	return slices.DeleteFunc(keys, func(k ledger.ObjectKey) bool {
+		return slices.ContainsFunc(copies[k], func(other ledger.ObjectKey) bool {
+			ours, theirs := is.Of(k, p.sourceOf), was.Of(other, p.compiler.c.Source)
+			return ours != nil && theirs != nil && kinds.All.ContentOf(ours) == kinds.All.ContentOf(theirs)
+		})
+	})
 }
 
 // extendToCopies prepares a gate's hold for the copies that get the same content. good returns what the rings serve of each.

@@ -63,6 +63,24 @@ func InService(snapshot *projector.Snapshot) func(ledger.ObjectKey) bool {
 	}
 }
 
+// CopiesInService returns the namesakes in other clusters that are in service in a snapshot, for each of some objects.
+func CopiesInService(snapshot *projector.Snapshot, keys []ledger.ObjectKey) map[ledger.ObjectKey][]ledger.ObjectKey {
+	named := map[ledger.ObjectKey][]ledger.ObjectKey{}
+	for _, k := range keys {
+		named[projector.WithoutCluster(k)] = append(named[projector.WithoutCluster(k)], k)
+	}
+	namesakes := func(s ir.Source) []ledger.ObjectKey { return named[projector.WithoutCluster(keyOf(s))] }
+	copies := map[ledger.ObjectKey][]ledger.ObjectKey{}
+	for s, is := range newReader(snapshot, decoder{}).services(func(s ir.Source) bool { return namesakes(s) != nil }) {
+		for _, k := range namesakes(s) {
+			if is == active && k != keyOf(s) {
+				copies[k] = append(copies[k], keyOf(s))
+			}
+		}
+	}
+	return copies
+}
+
 // services returns how much is served of the selected objects.
 func (s *reader) services(selects func(ir.Source) bool) map[ir.Source]service {
 	out, sources := map[ir.Source]service{}, map[*route]ir.Source{}
