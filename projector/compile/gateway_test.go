@@ -239,7 +239,7 @@ func TestLastGoodHTTPRoute(t *testing.T) {
 	k := in.write(httpRoute("app/web", "a.test", toShop))
 	good := map[ledger.ObjectKey]*projector.Object{k: in.objects[k]}
 	in.c.SetOverlay(compile.OverlayChange{LastGood: good})
-	const broken = "matches: [{path: {type: RegularExpression, value: '('}}]"
+	const broken = "matches: [{path: {type: RegularExpression, value: '('}}], " + toShop
 	for rule, want := range map[string]string{
 		broken:           "web.shop",
 		"backendRefs: 7": "web.shop",

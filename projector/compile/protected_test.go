@@ -267,7 +267,20 @@ func TestWhatAnUnservedProtectionCloses(t *testing.T) {
 		"but not on a listener that does not admit it": {object: on("name: private", "r.test", adminRule), refused: true, want: map[string]string{
 			"http://r.test/admin/x": "open",
 		}},
-		"a HostClaim": {object: on("name: edge", "part.test", adminRule), want: map[string]string{"http://part.test/admin/x": "503"}},
+		"a path with a dot": {
+			object: on("name: edge", "a.test", "matches: [{path: {value: /v1.0/admin}, method: get}], filters: ["+login+"], "+toWeb),
+			want:   map[string]string{"http://a.test/v1.0/admin": "503", "http://a.test/v1.0/x": "open"},
+		},
+		"an unknown path": {
+			object: on("name: edge", "a.test", "macthes: [{path: {value: /v1.0/admin}}], filters: ["+login+"], "+toWeb),
+			want:   map[string]string{"http://a.test/v1.0/admin": "503", "http://a.test/rogue": "open"},
+		},
+		"a filter within a match": {
+			object: on("name: edge", "a.test", "matches: [{path: {value: /admin}, filters: ["+login+"]}], "+toWeb),
+			want:   map[string]string{"http://a.test/admin": "503", "http://a.test/": "open"},
+		},
+		"a parent that cannot be read": {object: on("name: broken", "a.test", adminRule), want: map[string]string{"http://a.test/admin": "503"}},
+		"a HostClaim":                  {object: on("name: edge", "part.test", adminRule), want: map[string]string{"http://part.test/admin/x": "503"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			settings := projector.DefaultSettings()
@@ -279,7 +292,8 @@ func TestWhatAnUnservedProtectionCloses(t *testing.T) {
 			in.write(strings.Replace(gatewayOn("infra/theirs", 8081), "chancery", "other", 1))
 			in.write(strings.Replace(gatewayOn("infra/private", 8082), "from: All", "from: Same", 1))
 			in.write(httpRoute("shop/more", "b.test, part.test", toWeb))
-			in.write(httpRoute("shop/public", "a.test", "matches: [{path: {value: /admin/public}}], "+toWeb))
+			in.write(gatewayObject("Gateway infra/broken", "listeners: 7"))
+			in.write(httpRoute("shop/public", "a.test", "matches: [{path: {value: /admin/public}}, {path: {value: /v1.0}}], "+toWeb))
 			in.write(httpRoute("rogue/rest", "r.test, claimed.test", toWeb))
 			k := in.write(c.object)
 			if c.refused {
@@ -309,6 +323,42 @@ func TestAProtectedRouteKeepsItsLastGoodParent(t *testing.T) {
 			t.Errorf("%s: the last good version is served: %t", parent, kept)
 		}
 		in.expectFull()
+	}
+}
+
+// TestAnAddedProtectionHasNoLastGoodVersion: an edit that adds one and cannot be served does not leave its path open.
+func TestAnAddedProtectionHasNoLastGoodVersion(t *testing.T) {
+	in := newShop(t, projector.DefaultSettings())
+	k := in.write(httpRoute("shop/app", "b.test", toWeb))
+	in.c.SetOverlay(compile.OverlayChange{LastGood: map[ledger.ObjectKey]*projector.Object{k: in.objects[k]}})
+	in.write(httpRoute("shop/app", "b.test", toWeb+"}, {"+adminRule+"}, {matches: [{path: {value: x}}], "+toWeb))
+	in.expectReach(map[string]string{"http://b.test/admin": "503", "http://b.test/": "open"})
+	in.expectFull()
+}
+
+func TestNoSpellingIsRefusedWithinAnotherTeamsClaim(t *testing.T) {
+	settings := projector.DefaultSettings()
+	settings.HostClaims = []projector.HostClaim{{Name: "pay", Hostname: "a.test", Prefix: "/pay/", Owners: []projector.Place{{Namespace: "shop"}}}}
+	in := newShop(t, settings)
+	for _, path := range []string{
+		"value: /PAY", "value: /%70ay/x", "type: Exact, value: /PAY/", "type: RegularExpression, value: '(/rogue/xxxxxxxx)'",
+	} {
+		in.write(httpRoute("rogue/block", "a.test", "matches: [{path: {"+path+"}}]"))
+		in.expectReach(map[string]string{"http://a.test/pay/": "open", "http://a.test/pay/x": "open", "http://a.test/pay/a%2Fb": "open"})
+	}
+}
+
+// TestTheRouteOfAProtectedParentStaysClosed: a policy on another controller's Gateway protects a route that is out of service too.
+func TestTheRouteOfAProtectedParentStaysClosed(t *testing.T) {
+	in := newShop(t, projector.DefaultSettings())
+	const waiver = "metadata: {annotations: {chancery.dev/ignore-policies: SecurityPolicy/p}, " // it counts only on a Gateway of ours
+	in.write(strings.NewReplacer("gatewayClassName: chancery", "gatewayClassName: other", "metadata: {", waiver).Replace(gatewayOn("old/theirs", 8081)))
+	in.write("{apiVersion: gateway.envoyproxy.io/v1alpha1, kind: SecurityPolicy, metadata: {name: p, namespace: old}, " +
+		"spec: {targetRefs: [{kind: Gateway, name: theirs}], oidc: {}}}")
+	for _, match := range []string{"value: /admin", "type: RegularExpression, value: '/admin(?!x)'"} {
+		in.write(gatewayObject("HTTPRoute shop/admin", "parentRefs: [{name: edge, namespace: infra}, {name: theirs, namespace: old}], "+
+			"hostnames: [a.test], rules: [{matches: [{path: {"+match+"}}], "+toWeb+"}]"))
+		in.expectReach(map[string]string{"http://a.test/admin": "503", "http://a.test/": "open"})
 	}
 }
 
@@ -375,6 +425,7 @@ func TestPoliciesOfOtherImplementations(t *testing.T) {
 		{"SecurityPolicy shop/p", "targetRefs: 7", closed, closed, ""},
 		{"SecurityPolicy rogue/p", ofRoute + "oidc: {}", "open", "open", ""},
 		{"SecurityPolicy rogue/p", "targetSelectors: [{kind: Gateway, namespaces: {from: All}}], oidc: {}", "open", "open", ""},
+		{"SecurityPolicy security/p", "targetSelectors: [{kind: Gateway, namespaces: {from: All}}], oidc: {}", closed, closed, edge},
 		{"SecurityPolicy infra/p", ofGateway + "extAuth: {}", closed, closed, edge},
 		{"SecurityPolicy infra/p", "targetRefs: [{kind: Gateway, name: edge, sectionName: https}], extAuth: {}", "open", "open", ""},
 		{"SecurityPolicy old/p", "targetRefs: [{kind: Gateway, name: theirs}], extAuth: {}", closed, "open", edge},
@@ -384,11 +435,15 @@ func TestPoliciesOfOtherImplementations(t *testing.T) {
 		{"TrafficPolicy shop/p", ofRoute + "apiKeyAuth: {}", closed, "open", route},
 		{"AuthorizationPolicy infra/p", "selector: {matchLabels: {gateway.networking.k8s.io/gateway-name: edge}}", closed, closed, edge},
 		{"AuthorizationPolicy infra/p", "action: ALLOW", closed, closed, edge},
+		{"AuthorizationPolicy istio-system/p", "selector: {matchLabels: {istio.io/gateway-name: edge}}", closed, closed, edge},
+		{"AuthorizationPolicy istio-system/p", "action: ALLOW", "open", "open", ""},
 		{"AuthorizationPolicy shop/p", "selector: {matchLabels: {name: app}}", "open", "open", ""},
 	} {
 		t.Run(c.name+" "+c.spec, func(t *testing.T) {
 			in := newShop(t, projector.DefaultSettings())
 			in.write(strings.Replace(gatewayOn("old/theirs", 8081), "chancery", "other", 1))
+			in.write(gatewayObject("ReferenceGrant infra/g", "from: [{group: gateway.envoyproxy.io, kind: SecurityPolicy, namespace: security}], "+
+				"to: [{group: gateway.networking.k8s.io, kind: Gateway}]"))
 			documents := map[string]string{
 				edge: gatewayOn("infra/edge", 8080),
 				route: gatewayObject(route, "parentRefs: [{name: edge, namespace: infra}, {name: theirs, namespace: old}], hostnames: [a.test], "+

@@ -37,7 +37,7 @@ func (d decoder) list(encoded []envoy.EncodedRoute) []*route {
 }
 
 func decodeRoute(e envoy.EncodedRoute) *route {
-	if !e.HasSource() {
+	if !e.HasSource() || e.Name() == ir.SpellingRoute { // that changes only with the route that it follows from
 		return nil
 	}
 	m, conditions := e.Match()

@@ -2,6 +2,7 @@ package envoy
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -38,7 +39,14 @@ func routeAuth(r *ir.Route) (*compositev3.CompositePerRoute, error) {
 		changes = append(changes, headerMutations([]ir.HeaderValue{{Name: aside, Value: "%REQ(" + name + ")%"}}, []string{aside})...)
 		a.AddAuthHeaders = append(slices.Clip(a.AddAuthHeaders), ir.HeaderValue{Name: name, Value: "%REQ(" + aside + ")%"})
 	}
-	changes = append(changes, headerMutations(keepingLoopCount(r.AddBeforeAuth, slices.Concat(a.AllowedUpstream, r.DelBeforeAuth)))...)
+	for _, name := range a.AllowedUpstream { // CGI and its heirs take X_User for X-User
+		spellings := strings.NewReplacer("-", "[-_]", "_", "[-_]").Replace(regexp.QuoteMeta(strings.ToLower(name)))
+		matcher := &matcherv3.StringMatcher{MatchPattern: &matcherv3.StringMatcher_SafeRegex{SafeRegex: &matcherv3.RegexMatcher{Regex: spellings}}}
+		changes = append(changes, &mutationrulesv3.HeaderMutation{
+			Action: &mutationrulesv3.HeaderMutation_RemoveOnMatch_{RemoveOnMatch: &mutationrulesv3.HeaderMutation_RemoveOnMatch{KeyMatcher: matcher}},
+		})
+	}
+	changes = append(changes, headerMutations(keepingLoopCount(r.AddBeforeAuth, r.DelBeforeAuth))...)
 
 	config, err := extAuthz(&a)
 	if err != nil {

@@ -121,6 +121,9 @@ func (r *routeReader) readFilter(out *Filters, rule *Rule, field string, in *gat
 			return out.readCORS(field+".cors", in.CORS)
 		}
 	case gatewayv1.HTTPRouteFilterExternalAuth:
+		if r.kind == "GRPCRoute" {
+			return faultf(field+".type", "a GRPCRoute has no filter %s; use an HTTPRoute", in.Type)
+		}
 		if in.ExternalAuth != nil {
 			return r.readAuth(out, field+".externalAuth", in.ExternalAuth)
 		}

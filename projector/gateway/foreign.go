@@ -24,6 +24,9 @@ import (
 // written KIND/NAME, or KIND/NAMESPACE/NAME if it is in another namespace.
 const IgnoreAnnotation = "chancery.dev/ignore-policies"
 
+// IstioRootNamespace is the namespace whose policies Istio applies in all others, unless it is configured otherwise.
+const IstioRootNamespace = "istio-system"
+
 // foreignKind says which policies of a kind protect requests. With neither list, all do.
 type foreignKind struct {
 	implementation string
@@ -134,7 +137,7 @@ type ForeignTarget struct {
 	// Selector is for the labels of an object, and with Pods for those of a Gateway's pods. Nil selects all.
 	Selector labels.Selector
 	Pods     bool
-	// OtherNamespaces extends the target to the namespaces that allow it by a ReferenceGrant.
+	// OtherNamespaces extends the target to the namespaces that allow it by a ReferenceGrant, or with Pods to all.
 	OtherNamespaces bool
 }
 
@@ -201,6 +204,8 @@ func DecodeForeignPolicy(o *projector.Object) routing.Decoded {
 	if kind.implementation == istio && len(p.Targets) == 0 { // it selects pods, and without a selector all of its namespace
 		t := cmp.Or(spec.Selector, spec.WorkloadSelector, &targetSpec{}).read()
 		p.Targets = []ForeignTarget{{Kind: "Gateway", Selector: t.Selector, Pods: true}}
+		// A mesh has policies for all pods there, which are no reason to close all Gateways of the cluster.
+		p.Targets[0].OtherNamespaces = o.Key.Namespace == IstioRootNamespace && t.Selector != nil && !t.Selector.Empty()
 	}
 	return d
 }

@@ -71,7 +71,7 @@ const (
 func readMatches[T any](r *routeReader, rule *Rule, in []T, read func(field string, in *T) (Match, *fault)) {
 	if f := tooMany(rule.Field+".matches", in); f != nil {
 		r.invalid(projector.CodeLimit, f, "the rule is left out")
-		rule.Unread = []string{"/"}
+		rule.Unread = []ir.Match{unknownPath}
 		return
 	}
 	if len(in) == 0 {
@@ -82,8 +82,11 @@ func readMatches[T any](r *routeReader, rule *Rule, in []T, read func(field stri
 		m, f := read(field, &in[i])
 		if f = cmp.Or(r.unknown.take(field), f); f != nil {
 			r.invalid(projector.CodeInvalid, f, "the match is left out")
-			rule.Unread = append(rule.Unread, m.pathBeginning())
+			rule.Unread = append(rule.Unread, m.covering())
 			continue
+		}
+		if rule.Protection != "" && m.PathKind != ir.PathRegex && strings.Contains(m.Path, "*") {
+			r.Notes.Add(Warningf(projector.CodeNoEffect, field+".path", "has a *, which is no wildcard, so other paths are not protected; remove it"))
 		}
 		rule.Matches = append(rule.Matches, m)
 	}
@@ -112,7 +115,7 @@ func oneIf(is bool) int {
 
 func (r *routeReader) readPath(m *Match, field string, in gatewayv1.HTTPPathMatch) *fault {
 	path := valueOr(in.Value, "/")
-	m.Path, m.PathKind = path, ir.PathRegex // for pathBeginning, until the path is known to be valid
+	m.Path, m.PathKind = path, ir.PathRegex // for covering, until the type is known
 	switch valueOr(in.Type, gatewayv1.PathMatchPathPrefix) {
 	case gatewayv1.PathMatchExact:
 		m.Path, m.PathKind, m.Literal = path, ir.PathExact, path
@@ -131,11 +134,19 @@ func (r *routeReader) readPath(m *Match, field string, in gatewayv1.HTTPPathMatc
 	default:
 		return faultf(field+".type", "must be Exact, PathPrefix or RegularExpression")
 	}
-	notNormal := strings.Contains(path, "//") || strings.Contains(path+"/", "/./") || strings.Contains(path+"/", "/../")
-	if notNormal || strings.Contains(strings.ToLower(path), "%2f") {
+	if f := checkPath(field+".value", path); f != nil {
+		return f
+	}
+	if !isNormalPath(path) {
 		return faultf(field+".value", "%.100q has an empty element, a dot as an element, or an escaped slash", path)
 	}
-	return checkPath(field+".value", path)
+	return nil
+}
+
+// isNormalPath reports whether a match may have a path.
+func isNormalPath(path string) bool {
+	odd := strings.Contains(path, "//") || strings.Contains(path+"/", "/./") || strings.Contains(path+"/", "/../")
+	return !odd && !strings.Contains(strings.ToLower(path), "%2f") && checkPath("", path) == nil
 }
 
 // setRegex makes a regular expression the path of a match.

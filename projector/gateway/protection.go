@@ -3,7 +3,10 @@ package gateway
 import (
 	"bytes"
 	"cmp"
+	"encoding/json"
 	"math"
+	"net/url"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -39,7 +42,8 @@ func protectionOf(in *gatewayv1.HTTPRouteRule, hasCalls bool) string {
 		filters = append(filters, in.BackendRefs[i].Filters...)
 	}
 	protection := ""
-	if len(in.BackendRefs) == 0 && (hasCalls || len(in.Matches) > 0) { // the usual way to block a path
+	takesRequests := func(ref gatewayv1.HTTPBackendRef) bool { return valueOr(ref.Weight, 1) != 0 }
+	if !slices.ContainsFunc(in.BackendRefs, takesRequests) && (hasCalls || len(in.Matches) > 0) { // the usual way to block a path
 		protection = noBackends
 	}
 	for _, f := range filters {
@@ -62,15 +66,24 @@ func mentionsAuth(object []byte) bool {
 	return bytes.Contains(object, []byte(`"ExternalAuth"`)) || bytes.Contains(object, []byte(`"externalAuth"`))
 }
 
-// allowForUnknownField makes a rule protect what a misspelt or misplaced field of it may have asked for.
-func (r *routeReader) allowForUnknownField(rule *Rule) {
-	if r.mentionsAuth {
-		rule.Protection = cmp.Or(rule.Protection, externalAuth)
+// unknownPath is the entry of Rule.Unread for a match that may be for any path.
+var unknownPath = ir.Match{}
+
+// allowForUnknownField makes the ith rule protect what a misspelt or misplaced field of it may have asked for.
+func (r *routeReader) allowForUnknownField(rule *Rule, i int, in *gatewayv1.HTTPRouteRule) {
+	if r.texts == nil {
+		var route struct {
+			Spec struct{ Rules []json.RawMessage }
+		}
+		_ = json.Unmarshal(r.object, &route) // parse reports errors
+		r.texts = route.Spec.Rules
 	}
-	// A match for all paths is the default, so the field may be the path that was meant.
-	allPaths := slices.ContainsFunc(rule.Matches, func(m Match) bool { return m.PathKind == ir.PathPrefix && m.Path == "/" })
-	if rule.Protection != "" && allPaths {
-		r.Valid, rule.Unread = false, append(rule.Unread, "/")
+	if i < len(r.texts) && mentionsAuth(r.texts[i]) {
+		rule.Protection = externalAuth
+	}
+	lacksPath := func(m gatewayv1.HTTPRouteMatch) bool { return m.Path == nil || m.Path.Value == nil }
+	if rule.Protection != "" && (len(in.Matches) == 0 || slices.ContainsFunc(in.Matches, lacksPath)) { // the field may be that path
+		r.Valid, rule.Unread = false, []ir.Match{unknownPath}
 	}
 }
 
@@ -85,7 +98,7 @@ func (r *routeReader) truncate(spec *routeSpec) {
 	if len(spec.Rules) > maxItems {
 		for i := range spec.Rules[maxItems:] {
 			if protection := protectionOf(&spec.Rules[maxItems+i], false); protection != "" {
-				r.Rules = []Rule{{Protection: protection, Unread: []string{"/"}}}
+				r.Rules = []Rule{{Protection: protection, Unread: []ir.Match{unknownPath}}}
 			}
 		}
 		spec.Rules = spec.Rules[:maxItems]
@@ -97,13 +110,17 @@ func (r *routeReader) truncate(spec *routeSpec) {
 func (r *routeReader) leaveOutRules(withoutHostnames bool) {
 	r.Valid, r.intact = false, 0
 	for i := range r.Rules {
-		r.Rules[i].leaveOut(func(*Match) bool { return true })
+		rule := &r.Rules[i]
+		rule.leaveOut(func(*Match) bool { return true })
+		if slices.ContainsFunc(rule.Unread, func(m ir.Match) bool { return m.Path == "/" }) { // the default, perhaps of an illegible path
+			rule.Unread = []ir.Match{unknownPath}
+		}
 	}
 	if withoutHostnames {
 		r.UnreadHostnames = []string{AnyHostname}
 	}
-	if r.mentionsAuth && !slices.ContainsFunc(r.Rules, func(rule Rule) bool { return rule.Protection == externalAuth }) {
-		r.Rules = append(r.Rules, Rule{Protection: externalAuth, Unread: []string{"/"}})
+	if mentionsAuth(r.object) && !slices.ContainsFunc(r.Rules, func(rule Rule) bool { return rule.Protection == externalAuth }) {
+		r.Rules = append(r.Rules, Rule{Protection: externalAuth, Unread: []ir.Match{unknownPath}})
 	}
 }
 
@@ -113,31 +130,41 @@ func (r *Rule) leaveOut(unwanted func(*Match) bool) {
 	r.Matches, r.Preflights, r.Unread = nil, nil, slices.Clone(r.Unread)
 	for i := range matches {
 		if unwanted(&matches[i]) {
-			r.Unread = append(r.Unread, matches[i].pathBeginning())
+			r.Unread = append(r.Unread, matches[i].covering())
 		} else {
 			r.Matches = append(r.Matches, matches[i])
 		}
 	}
 }
 
-// plainBeginning matches the text before the first operator of an expression. A character before ?, * or { is optional.
-var plainBeginning = regexp.MustCompile(`^(?:\(\?i\))?\^?/?([-A-Za-z0-9/_~]*)([?*{]?)`)
+var (
+	// literalOfRegex matches the text before the first operator of an expression. A character before ?, * or { is optional.
+	literalOfRegex = regexp.MustCompile(`^(?:\(\?i\))?\^?((?:[-A-Za-z0-9/_~]|\\[-./])*)([?*{]?)`)
+	// literalOfPath matches the text before the first character that is unusual in a path.
+	literalOfPath = regexp.MustCompile(`^[-A-Za-z0-9/._~]*`)
+)
 
-// pathBeginning returns what the paths of a match begin with. The match may be invalid, and its expression too.
-func (m *Match) pathBeginning() string {
-	parts := plainBeginning.FindStringSubmatch(m.Path)
-	literal := parts[1]
-	if parts[2] != "" && literal != "" {
-		literal = literal[:len(literal)-1]
+// covering returns a prefix or an exact path that covers all paths of a match. The match may be invalid, and its path too.
+func (m *Match) covering() ir.Match {
+	if m.PathKind != ir.PathRegex && isNormalPath(m.Path) {
+		return ir.Match{Path: m.Path, PathKind: m.PathKind}
 	}
-	if m.PathKind == ir.PathRegex && hasAlternatives(m.Path) {
-		return "/"
+	literal := literalOfPath.FindString(m.Path)
+	switch {
+	case m.PathKind == ir.PathRegex && m.Literal != "": // the expression is valid
+		return ir.Match{Path: cmp.Or(m.Folded, m.Literal)}
+	case m.PathKind == ir.PathRegex && hasAlternatives(m.Path):
+		return ir.Match{Path: "/"}
+	case m.PathKind == ir.PathRegex:
+		parts := literalOfRegex.FindStringSubmatch(m.Path)
+		literal = strings.ReplaceAll(parts[1], `\`, "")
+		if parts[2] != "" && literal != "" {
+			literal = literal[:len(literal)-1]
+		}
+	case strings.Trim(literal, "/") == "":
+		return unknownPath
 	}
-	literal, _, _ = strings.Cut("/"+literal, "//")
-	if m.PathKind == ir.PathRegex && literal != "" {
-		return literal
-	}
-	return "/" + strings.Trim(literal, "/")
+	return ir.Match{Path: path.Clean("/" + literal)}
 }
 
 // hasAlternatives reports whether an expression has a | outside parentheses.
@@ -159,8 +186,14 @@ func hasAlternatives(pattern string) bool {
 }
 
 // Protected reports whether a rule of the route has a protection.
-func (r *Route) Protected() bool {
-	return slices.ContainsFunc(r.Rules, func(rule Rule) bool { return rule.Protection != "" })
+func (r *Route) Protected() bool { return r.Protections() > 0 }
+
+// Protections returns the number of protected rules.
+func (r *Route) Protections() (n int) {
+	for i := range r.Rules {
+		n += oneIf(r.Rules[i].Protection != "")
+	}
+	return n
 }
 
 // Closed returns a copy of a rule that refuses all its traffic, because a protection is not in force.
@@ -192,46 +225,31 @@ func (m *Match) hasRegex() bool {
 // InsecureOnly reports whether the rule protects only requests in cleartext.
 func (r *Rule) InsecureOnly() bool { return r.Protection == redirectToHTTPS }
 
-// Guard returns the guard of a rule's match on a hostname.
-func (r *Rule) Guard(hostname string, m *Match) routing.Guard {
-	g := routing.Guard{Hostname: hostname, Path: m.Path, Kind: m.PathKind, Insecure: r.InsecureOnly(), Protection: r.Protection}
-	if m.PathKind == ir.PathRegex {
-		g.Path, g.Kind = m.pathBeginning(), ir.PathPrefix
-	}
-	return g
-}
-
-// UnreadMatches returns a match for each path in Unread.
-func (r *Rule) UnreadMatches() (matches []Match) {
-	for _, path := range r.Unread {
-		matches = append(matches, Match{Match: ir.Match{Path: path}})
-	}
-	return matches
-}
-
 // Guards returns the guards of all protected rules. It implements routing.Guarding, so the store of objects passes the
 // route on if no version of it can be served.
 func (r *Route) Guards(routing.World, routing.Unit) []routing.Guard {
 	return r.GuardsOn(r.Hostnames, true)
 }
 
+// maxGuards bounds the product of a route's hostnames and protected paths. Beyond it, the guards are for all paths.
+const maxGuards = 256
+
 // GuardsOn returns the guards of the protected rules on some hostnames. Unless all is set, these are only for the matches that
 // are left out.
 func (r *Route) GuardsOn(hostnames []string, all bool) (guards []routing.Guard) {
 	var paths []routing.Guard
-	for i := range r.Rules {
-		rule := &r.Rules[i]
-		matches := rule.UnreadMatches()
+	for _, rule := range r.Rules {
 		if all {
-			matches = append(matches, rule.Matches...)
+			rule.leaveOut(func(*Match) bool { return true })
 		}
-		for j := range matches {
-			if g := rule.Guard("", &matches[j]); g.Protection != "" && len(paths) <= maxItems && !slices.Contains(paths, g) {
+		for _, m := range rule.Unread {
+			g := routing.Guard{Path: m.Path, Kind: m.PathKind, Insecure: rule.InsecureOnly(), Protection: rule.Protection}
+			if g.Protection != "" && len(paths) <= maxGuards && !slices.Contains(paths, g) {
 				paths = append(paths, g)
 			}
 		}
 	}
-	if len(paths) > maxItems { // too many to refuse one by one
+	if len(paths)*len(hostnames) > maxGuards {
 		paths = []routing.Guard{{Protection: paths[0].Protection}}
 	}
 	for _, hostname := range hostnames {
@@ -261,13 +279,19 @@ func (r *Rule) OtherSpellings() (matches []Match) {
 		if m.PathKind == ir.PathPrefix && m.Path == "/" {
 			continue
 		}
-		g := r.Guard("", m)
-		spellings, precise := routing.PathSpellings(g.Path, g.Kind)
+		protected := m.covering()
+		spellings, precise := routing.PathSpellings(protected.Path, protected.PathKind)
 		conditions := []ir.HeaderMatch{onPath(spellings)}
 		if !precise || m.PathKind == ir.PathRegex { // the regular paths with this beginning may be for other rules
 			conditions = append(conditions, onPath(routing.IrregularPath))
 		}
 		other := *m
+		// HostClaims judge it by Folded, so that it cannot refuse another team's path in other letters or escapes.
+		decoded, _ := url.PathUnescape(protected.Path)
+		other.Folded = strings.ToLower(cmp.Or(decoded, protected.Path))
+		if m.PathKind != ir.PathRegex {
+			other.Folded += "/"
+		}
 		other.Path, other.PathKind, other.Headers = "/", ir.PathPrefix, append(conditions, m.Headers...)
 		other.Precedence = Precedence{Exact: m.Precedence.Exact, Beginning: m.Precedence.Beginning, Regex: m.Precedence.Regex, Headers: -1}
 		if m.PathKind == ir.PathExact { // after the exact path without the slash at its end

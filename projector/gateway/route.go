@@ -55,8 +55,9 @@ type Rule struct {
 	Name       string        // as its author wrote it, or ""
 	// Protection names, for findings, what keeps requests from the rule's backends. It is "" for an open rule.
 	Protection string
-	// Unread has a path for each match that is left out: all paths of the match begin with it, as far as is known.
-	Unread []string
+	// Unread has a prefix or an exact path for each match that is left out, which covers all paths of the match. The path is ""
+	// if it is unknown.
+	Unread []ir.Match
 }
 
 // Action returns a digest of what the rule does with the traffic that it matches.
@@ -79,7 +80,8 @@ type routeReader struct {
 	*Route
 	kind, namespace string
 	unknown         unknownFields
-	mentionsAuth    bool // somewhere in its text, perhaps in a field that is not read
+	object          []byte
+	texts           []json.RawMessage // of the rules; nil until they are needed
 	regexBytes      int
 	dropped         []projector.Finding // on rules, or parts of them, that are not served as written
 	intact          int                 // the number of rules that are not closed
@@ -91,7 +93,7 @@ func decodeRoute(o *projector.Object, faults ...*fault) (*Route, error) {
 	spec, meta, unknown, err := parseRoute(o)
 	r := &routeReader{
 		Route: &Route{Created: meta.Created, Valid: true, Meta: readMeta(o.Key.Namespace, meta)},
-		kind:  o.Key.Kind, namespace: o.Key.Namespace, unknown: slices.Concat(unknown, faults), mentionsAuth: mentionsAuth(o.Raw),
+		kind:  o.Key.Kind, namespace: o.Key.Namespace, unknown: slices.Concat(unknown, faults), object: o.Raw,
 	}
 	whole := cmp.Or(tooMany("spec.parentRefs", spec.ParentRefs), tooMany("spec.hostnames", spec.Hostnames), tooMany("spec.rules", spec.Rules))
 	if whole != nil {
@@ -201,6 +203,9 @@ func (r *routeReader) readHostnames(hostnames []gatewayv1.Hostname) {
 func (r *routeReader) addRule(spec *routeSpec, i int) {
 	field, in := fmt.Sprintf("spec.rules[%d]", i), &spec.Rules[i]
 	rule := Rule{Field: field, Name: string(valueOr(in.Name, "")), Protection: protectionOf(in, len(spec.calls) > i && len(spec.calls[i]) > 0)}
+	if r.unknown.has(field) {
+		r.allowForUnknownField(&rule, i, in)
+	}
 	if r.kind == "GRPCRoute" {
 		readMatches(r, &rule, spec.calls[i], r.readCall)
 	} else {
@@ -212,9 +217,6 @@ func (r *routeReader) addRule(spec *routeSpec, i int) {
 		r.Notes.Add(unsupported(field+".sessionPersistence", "each request may go to another endpoint"))
 	}
 	f := r.readAction(&rule, in)
-	if r.unknown.has(field) {
-		r.allowForUnknownField(&rule)
-	}
 	if f = cmp.Or(f, r.unknown.take(field)); f != nil {
 		r.closed(f, "the rule")
 		rule.Targets = []Target{{Weight: 1}}

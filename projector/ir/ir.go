@@ -187,7 +187,7 @@ type Route struct {
 const (
 	// ClosedSuffix ends the name of a route that refuses requests because a protection is not in force.
 	ClosedSuffix = "/closed"
-	// SpellingRoute refuses other spellings of a protected path. It follows from another route, and has no Metadata.
+	// SpellingRoute refuses other spellings of a protected path. It follows from another route of its object.
 	SpellingRoute = "other-spelling"
 )
 

@@ -91,7 +91,7 @@ func TestGatewayProtections(t *testing.T) {
 			t.Errorf("%s with the key %s: want %q, got\n%s", c.path, c.key, c.want, got)
 		}
 	}
-	if got := s.exchange("GET http://a.test/reads", "X-Key: quiet", "X-Set: forged"); strings.Contains(got, "forged") || !strings.Contains(got, "status 200") {
+	if got := s.exchange("GET http://a.test/reads", "X-Key: quiet", "X-Set: forged", "X_Set: forged"); strings.Contains(got, "forged") || !strings.Contains(got, "status 200") {
 		t.Errorf("the backend gets the client's header:\n%s", got)
 	}
 	s.answers("GET http://a.test/copied", "add=[100%]")

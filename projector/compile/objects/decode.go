@@ -16,7 +16,7 @@ import (
 func (st *Store) decode(k ledger.ObjectKey, s slot) {
 	st.readGrant(k, s)
 	d, state := st.choose(s)
-	inFleet := st.inFleet(k) || slices.ContainsFunc(d.Units, func(u routing.Unit) bool { return u.ByOperator })
+	inFleet := st.InFleet(k) || slices.ContainsFunc(d.Units, func(u routing.Unit) bool { return u.ByOperator })
 	configures := len(d.Units) > 0 || d.Bad && k.Group != ""
 	if !inFleet && !d.Setting && configures {
 		state = report.State{State: projector.Accepted}
@@ -44,8 +44,8 @@ func (st *Store) decode(k ledger.ObjectKey, s slot) {
 
 func isResource(u routing.Unit) bool { return u.Role != routing.RoleGuard }
 
-// inFleet reports whether the fleet serves the resources of an object's namespace.
-func (st *Store) inFleet(k ledger.ObjectKey) bool {
+// InFleet reports whether the fleet serves the resources of an object's namespace.
+func (st *Store) InFleet(k ledger.ObjectKey) bool {
 	namespaces := st.tenants.Settings().Namespaces
 	all := len(namespaces) == 0 || k.Namespace == ""
 	return all || slices.Contains(namespaces, k.Namespace) || st.tenants.In(k.Cluster).Platform(k.Namespace)

@@ -81,3 +81,20 @@ func (v View) HasGrant(by routing.Referrer, group, kind, namespace, name string)
 	}
 	return false
 }
+
+// GrantedNamespaces returns the namespaces that ReferenceGrants may let refer to objects of a kind in a namespace. HasGrant decides.
+func (v View) GrantedNamespaces(namespace, kind string) (from []string) {
+	for _, e := range v.store.grantsIn.Bucket(projector.Place{Cluster: v.cluster, Namespace: namespace}) {
+		source := e.Value[0].Spec
+		for _, to := range source.To {
+			if to.Kind != kind {
+				continue
+			}
+			for _, f := range source.From {
+				from = append(from, f.Namespace)
+			}
+			break
+		}
+	}
+	return from
+}

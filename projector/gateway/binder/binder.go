@@ -69,7 +69,7 @@ type Binder struct {
 	gatewayCopies, setCopies *unitCopies
 
 	foreignUnits *incr.Table[ledger.ObjectKey, routing.Unit] // the policies of other implementations
-	foreignIn    *incr.Index[ledger.ClusterName, ledger.ObjectKey, routing.Unit]
+	foreignIn    *incr.Index[projector.Place, ledger.ObjectKey, routing.Unit]
 	foreignFor   *incr.Index[ledger.ObjectKey, ledger.ObjectKey, routing.Unit] // by foreignKeys
 	foreignOn    *incr.Table[ledger.ObjectKey, []foreignPolicy]                // by Gateway; only those that protect
 
@@ -163,7 +163,7 @@ func New(c compile.Stages) *Binder {
 }
 
 func (b *Binder) addIndexes() {
-	b.foreignIn = incr.IndexBy(b.foreignUnits, func(k ledger.ObjectKey, _ routing.Unit) ledger.ClusterName { return k.Cluster }, byKey)
+	b.foreignIn = incr.IndexBy(b.foreignUnits, func(k ledger.ObjectKey, _ routing.Unit) projector.Place { return projector.PlaceOf(k) }, byKey)
 	b.foreignFor = incr.NewIndex(b.foreignUnits, foreignKeys, byKey)
 	b.unservedIn = incr.IndexBy(b.unserved, func(k ledger.ObjectKey, _ unserved) projector.Place { return projector.PlaceOf(k) }, olderUnservedFirst)
 	b.guardsOf = incr.NewIndex(b.guards, guardedHosts, byKey)

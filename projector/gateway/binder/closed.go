@@ -43,7 +43,7 @@ type unserved struct {
 func (b *Binder) closeInPlace(namespace projector.Place) {
 	left := maxClosedCost
 	for _, e := range b.unservedIn.Bucket(namespace) {
-		k, version := e.Key, b.withOwnPolicies(e.Key, e.Value.version, &gateway.Notes{})
+		k, version := e.Key, b.withInheritedPolicies(e.Key, b.withOwnPolicies(e.Key, e.Value.version, &gateway.Notes{}))
 		if !gateway.RoutesRequests(k.Kind) || !version.Protected() {
 			continue
 		}
@@ -76,6 +76,22 @@ func (b *Binder) reportClosed(k ledger.ObjectKey, r *route) {
 type protected struct {
 	version  *gateway.Route
 	orphaned bool // one of its parentRefs leads to no listener
+	// added has the guards of the protections that a newer version adds, while this one is served in its place.
+	added []routing.Guard
+}
+
+// guardAdditions gives a last good version the guards of the protections that a newer one adds. An edited protection needs
+// none, because its last good version is in force.
+func (r *route) guardAdditions(newer *gateway.Route) {
+	p := cmp.Or(r.protected, &protected{version: &gateway.Route{}})
+	if newer.Protections() <= p.version.Protections() {
+		return
+	}
+	inForce := p.version.GuardsOn(p.version.Hostnames, true)
+	p.added = slices.DeleteFunc(newer.GuardsOn(slices.Concat(newer.Hostnames, newer.UnreadHostnames), true), func(g routing.Guard) bool {
+		return slices.Contains(inForce, g)
+	})
+	r.protected = p
 }
 
 // routeGuards has the closed guards of a route.
@@ -137,13 +153,14 @@ func (b *Binder) putGuards(k ledger.ObjectKey, p *protected) {
 	if len(out.listeners) == 0 && !orphaned {
 		return // its parents are another controller's
 	}
-	unread := version.GuardsOn(version.UnreadHostnames, true)
-	for i := range unread {
-		unread[i].Subdomains = true
+	everywhere := version.GuardsOn(version.UnreadHostnames, true)
+	for i := range everywhere {
+		everywhere[i].Subdomains = true
 	}
-	out.here, out.elsewhere = append(out.here, unread...), unread
+	everywhere = append(everywhere, p.added...)
+	out.here, out.elsewhere = append(out.here, everywhere...), everywhere
 	if orphaned {
-		out.elsewhere = slices.Concat(unread, version.GuardsOn(version.Hostnames, true))
+		out.elsewhere = slices.Concat(everywhere, version.GuardsOn(version.Hostnames, true))
 	}
 	if len(out.here)+len(out.elsewhere) > 0 {
 		b.guards.Put(k, out)
@@ -276,11 +293,11 @@ func otherSpellings(k ledger.ObjectKey, source *gateway.Rule) (_ rule, ok bool) 
 	if len(matches) == 0 || !gateway.RoutesRequests(k.Kind) {
 		return rule{}, false
 	}
-	return rule{field: source.Field, matches: matches, shares: []share{{route: misspelt}}, implied: true}, true
-}
-
-var misspelt = &ir.Route{
-	Name: ir.SpellingRoute, Action: ir.Action{Direct: &ir.Direct{Status: 400, Body: "this path could be another spelling of a protected one\n"}},
+	refusal := &ir.Route{
+		Name: ir.SpellingRoute, Metadata: routing.KeyOf(k).Source(),
+		Action: ir.Action{Direct: &ir.Direct{Status: 400, Body: "this path could be another spelling of a protected one\n"}},
+	}
+	return rule{field: source.Field, matches: matches, shares: []share{{route: refusal}}, implied: true}, true
 }
 
 func olderUnservedFirst(x, y *incr.Entry[ledger.ObjectKey, unserved]) int {

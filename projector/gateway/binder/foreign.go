@@ -9,6 +9,7 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/gateway"
+	"github.com/chancery-dev/chancery/projector/internal/incr"
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
@@ -26,41 +27,47 @@ func (p foreignPolicy) String() string {
 }
 
 // foreignKeys returns the keys under which the targets of a foreign policy look for it. A key has no name if the policy
-// selects by labels, and no namespace either if it selects in other namespaces too.
+// selects by labels.
 func foreignKeys(into []ledger.ObjectKey, k ledger.ObjectKey, u routing.Unit) []ledger.ObjectKey {
 	for _, t := range u.Resource.(*gateway.ForeignPolicy).Targets {
-		key := ledger.ObjectKey{Cluster: k.Cluster, Namespace: k.Namespace, Name: t.Name}
-		if t.OtherNamespaces {
-			key = ledger.ObjectKey{Cluster: k.Cluster}
-		}
-		into = append(into, key)
+		into = append(into, ledger.ObjectKey{Cluster: k.Cluster, Namespace: k.Namespace, Name: t.Name})
 	}
 	slices.SortFunc(into, ledger.ObjectKey.Compare)
 	return slices.Compact(into)
 }
 
-// foreignPoliciesOn returns the foreign policies that target an object, apart from those that it ignores.
-func (b *Binder) foreignPoliciesOn(k ledger.ObjectKey, meta *gateway.Meta) (policies []foreignPolicy) {
-	if b.foreignIn.Empty(k.Cluster) {
-		return nil
+// foreignCandidates returns the foreign policies that may target an object. It reads those of another team only if the
+// object's namespace has a grant for it, so no team's policies make the routes of others compile again.
+func (b *Binder) foreignCandidates(k ledger.ObjectKey) (candidates []*incr.Entry[ledger.ObjectKey, routing.Unit]) {
+	namespaces := b.stages.Objects.In(k.Cluster).GrantedNamespaces(k.Namespace, k.Kind)
+	if k.Kind == "Gateway" {
+		namespaces = append(namespaces, gateway.IstioRootNamespace)
 	}
-	for _, e := range slices.Concat(
-		b.foreignFor.Bucket(ledger.ObjectKey{Cluster: k.Cluster, Namespace: k.Namespace, Name: k.Name}),
-		b.foreignFor.Bucket(ledger.ObjectKey{Cluster: k.Cluster, Namespace: k.Namespace}),
-		b.foreignFor.Bucket(ledger.ObjectKey{Cluster: k.Cluster}),
-	) {
+	if !b.foreignIn.Empty(projector.PlaceOf(k)) {
+		candidates = slices.Clone(b.foreignFor.Bucket(ledger.ObjectKey{Cluster: k.Cluster, Namespace: k.Namespace, Name: k.Name}))
+		namespaces = append(namespaces, k.Namespace)
+	}
+	slices.Sort(namespaces)
+	for _, namespace := range slices.Compact(namespaces) {
+		candidates = append(candidates, b.foreignFor.Bucket(ledger.ObjectKey{Cluster: k.Cluster, Namespace: namespace})...)
+	}
+	return candidates
+}
+
+// foreignPoliciesOn returns the foreign policies that target an object, apart from those that meta ignores.
+func (b *Binder) foreignPoliciesOn(k ledger.ObjectKey, meta *gateway.Meta) (policies []foreignPolicy) {
+	for _, e := range b.foreignCandidates(k) {
 		if slices.Contains(meta.Ignored, gateway.IgnoreEntry(e.Key)) {
 			continue
 		}
-		// Without a grant, no team can close another's routes by a policy.
 		by := routing.Referrer{Group: e.Key.Group, Kind: e.Key.Kind, Namespace: e.Key.Namespace}
-		near := k.Namespace == by.Namespace
-		if !near && !b.stages.Objects.In(k.Cluster).HasGrant(by, k.Group, k.Kind, k.Namespace, k.Name) {
-			continue
-		}
 		policy := e.Value.Resource.(*gateway.ForeignPolicy)
 		for _, t := range policy.Targets {
-			if (near || t.OtherNamespaces) && t.Selects(k, meta) {
+			reaches := k.Namespace == by.Namespace
+			if !reaches && t.OtherNamespaces {
+				reaches = t.Pods || b.stages.Objects.In(k.Cluster).HasGrant(by, k.Group, k.Kind, k.Namespace, k.Name)
+			}
+			if reaches && t.Selects(k, meta) {
 				policies = append(policies, foreignPolicy{
 					key: e.Key, target: k, section: t.Section, implementation: policy.Implementation, protects: policy.Protects,
 				})
@@ -141,6 +148,27 @@ func (b *Binder) inheritedPolicies(k ledger.ObjectKey, in *gateway.Route) (polic
 		}
 	}
 	return policies
+}
+
+// withInheritedPolicies returns a route whose rules are all closed if the policy of a parent closes it on any listener. It
+// says what the route protects while it is not served.
+func (b *Binder) withInheritedPolicies(k ledger.ObjectKey, in *gateway.Route) *gateway.Route {
+	inherited := b.inheritedPolicies(k, in)
+	for _, ref := range in.Parents {
+		p, _ := b.parents.Get(keyIn(k.Cluster, ref.Kind, ref.Namespace, ref.Name))
+		for i := range p.listeners {
+			l := &p.listeners[i]
+			if policy := closingPolicy(inherited, &p, l); policy.protects && (ref.Section == "" || ref.Section == l.Name) {
+				out := *in
+				out.Rules = nil
+				for _, rule := range in.Rules {
+					out.Rules = append(out.Rules, rule.Closed(policy.String()))
+				}
+				return &out
+			}
+		}
+	}
+	return in
 }
 
 // closingPolicy returns the first of a route's inherited policies that closes it on a listener of a parent, or zero.

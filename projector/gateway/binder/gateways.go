@@ -93,7 +93,11 @@ func (b *Binder) readGateway(k ledger.ObjectKey, u routing.Unit) {
 	spec := u.Resource.(*gateway.Gateway)
 	classKey := keyIn(k.Cluster, "GatewayClass", "", spec.Class)
 	class, ours := b.classes.Get(classKey)
-	foreign := b.foreignPoliciesOn(k, &spec.Meta)
+	meta := spec.Meta
+	if !ours { // only the owner of our Gateway can do without a policy
+		meta.Ignored = nil
+	}
+	foreign := b.foreignPoliciesOn(k, &meta)
 	policies := protecting(foreign)
 	b.foreignOn.Put(k, policies)
 	if !ours {

@@ -32,6 +32,7 @@ func (b *Binder) readListenerSet(k ledger.ObjectKey, u routing.Unit) {
 	key := ledger.ObjectKey{Cluster: k.Cluster, Group: ref.Group, Kind: ref.Kind, Namespace: ref.Namespace, Name: ref.Name}
 	g, ours := b.own.Get(key)
 	meta := spec.Meta
+	meta.Ignored = nil
 	if ours { // as for the Gateway's own policies, its owner decides
 		meta.Ignored = g.spec.Meta.Ignored
 	}

@@ -137,6 +137,9 @@ func (b *Binder) chooseRoute(u routing.Unit) (chosen objects.Outcome[*route], ou
 		return r, found, ok
 	}
 	chosen = objects.Choose(b.stages.Objects, u, read, func(o *projector.Object) []routing.Unit { return b.stages.Objects.Decode(o).Units })
+	if !chosen.State.Serving.IsZero() && gateway.RoutesRequests(u.Key.Kind) {
+		chosen.Value.guardAdditions(u.Resource.(*gateway.Route))
+	}
 	return chosen, outcomes
 }
 
@@ -227,10 +230,7 @@ func (b *Binder) resolveRoute(
 		ref := &in.Parents[i]
 		key := keyIn(k.Cluster, ref.Kind, ref.Namespace, ref.Name)
 		p, exists := b.parents.Get(key)
-		if !exists { // unless it is only in a namespace that another fleet serves
-			_, exists = b.stages.Objects.Source(key)
-			orphaned = orphaned || !exists
-		}
+		orphaned = orphaned || !exists && b.stages.Objects.InFleet(key) // another fleet may serve its namespace
 		if p.ours {
 			listeners, refused := out.attach(v, k, in.Hostnames, ref, &p, inherited)
 			orphaned = orphaned || len(listeners) == 0
@@ -243,8 +243,8 @@ func (b *Binder) resolveRoute(
 		}
 	}
 	out.noteInherited(&whole)
-	if in.Protected() && gateway.RoutesRequests(k.Kind) {
-		out.protected = &protected{version: in, orphaned: orphaned}
+	if guarding := b.withInheritedPolicies(k, in); guarding.Protected() && gateway.RoutesRequests(k.Kind) {
+		out.protected = &protected{version: guarding, orphaned: orphaned}
 		if orphaned && len(out.places) == 0 { // other routes would get the requests of its last good version
 			ok = false
 		}
@@ -342,6 +342,8 @@ func (r *route) attach(
 	switch {
 	case len(listeners) > 0:
 		return listeners, refused
+	case len(allowed) > 0 && len(hostnames) == 0:
+		why, reason = "gets no valid hostname from this route; correct spec.hostnames", gatewayv1.RouteReasonNoMatchingListenerHostname
 	case len(allowed) > 0:
 		why = "takes this route only for " + someHostnames(allowed) + "; correct spec.hostnames, or ask its owner for a listener"
 		reason = gatewayv1.RouteReasonNoMatchingListenerHostname
