@@ -253,9 +253,10 @@ func (p *pass) activated(before, after *projector.Snapshot, known selection.Vers
 
 // withdrawUntried takes the versions out of the rings that have come into service without a rollout: because a Secret or a
 // Namespace took the fast lane, or another team's claim has ended. They become changes of their own tenants.
-func (p *pass) withdrawUntried() {
+// It reports whether there were any.
+func (p *pass) withdrawUntried() (found bool) {
 	if !p.situation.gated {
-		return
+		return false
 	}
 	last, first := p.compile(p.rings.Last), p.compile(p.rings.Ring(0, p.sourceOf))
 	inLast := p.activated(p.last.Snapshot, last.Snapshot, p.fastLane, p.last.selection, p.rings.Last)
@@ -272,13 +273,16 @@ func (p *pass) withdrawUntried() {
 		}
 	}
 	if len(untried) == 0 {
-		return
+		return false
 	}
 	if !p.written && !p.noValidator && effect.Of(p.last.Snapshot, last.Snapshot).Additive && last.Fingerprint != p.last.Fingerprint {
-		return // with the default rings, new routes need no rollout
+		return false // with the default rings, new routes need no rollout
 	}
-	if effect.Gap(p.last.Snapshot, p.snapshot(p.rings.Last, untried), last.Snapshot) != "" {
-		return // the routes that they replace are gone already
+	// They stay if the routes that they replace are gone already. Their own redirects to a port that was closed do not count.
+	unmoved := func(k ledger.ObjectKey) bool { return !slices.Contains(p.moved, k) }
+	replacesOthers := len(effect.Activated(last.Snapshot, p.last.Snapshot, unmoved)) > 0
+	if replacesOthers && effect.Gap(p.last.Snapshot, p.snapshot(p.rings.Last, untried), last.Snapshot) != "" {
+		return false
 	}
 	p.rings.Last = p.rings.Last.With(untried, p.sourceOf)
 	for k := range untried {
@@ -289,6 +293,7 @@ func (p *pass) withdrawUntried() {
 	}
 	maps.DeleteFunc(untried, func(k ledger.ObjectKey, _ *projector.Object) bool { return !slices.Contains(inFirst, k) })
 	p.supersede(untried)
+	return true
 }
 
 // recall takes the changes out of a rollout that keep it from being self-contained. That happens when an heir is written

@@ -129,6 +129,9 @@ type advance struct {
 // maxBegun bounds the batches that a pass takes one by one. Each costs a few compiles. The next pass takes the rest.
 const maxBegun = 16
 
+// maxUncovered bounds the idle routes, one behind the other, that a pass keeps from coming into service.
+const maxUncovered = 16
+
 // run carries out the plan. It returns the compile of the wanted selection, which the compiler has afterwards.
 func (p *pass) run() *Compiled {
 	wanted := p.compile(p.wanted)
@@ -207,7 +210,11 @@ func (p *pass) moveAll() {
 		return
 	}
 	p.everywhere(p.fastLane)
-	p.withdrawUntried()
+	for range maxUncovered {
+		if !p.withdrawUntried() { // else it may have uncovered the next route for the same requests
+			break
+		}
+	}
 
 	// Rollbacks come before advances, because they take their objects out of rollouts that would otherwise go on.
 	for _, b := range p.batches() {

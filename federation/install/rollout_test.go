@@ -153,31 +153,38 @@ func TestAVersionThatNoGateSawIsNotTheLastGoodOne(t *testing.T) {
 
 // TestASecretBringsNoRouteIntoServiceUntried: the Secret takes the fast lane, and the route that has waited for it does not.
 func TestASecretBringsNoRouteIntoServiceUntried(t *testing.T) {
+	for _, insecure := range []string{"Reject", "Redirect"} {
+		t.Run(insecure, func(t *testing.T) { testLateSecret(t, insecure) })
+	}
+}
+
+func testLateSecret(t *testing.T, insecure string) {
 	r := newRings(t, 6, approved)
 	r.put("Listener", "http", `{"port":8080,"protocol":"HTTPS","securityModel":"XFP","hostBinding":{"namespace":{"from":"ALL"}}}`)
 	r.put("Host", "all", `{"hostname":"other.test","requestPolicy":{"insecure":{"action":"Route"}}}`)
-	r.put("Host", "shop", `{"hostname":"shop.test","tlsSecret":{"name":"tls"},"requestPolicy":{"insecure":{"action":"Reject"}}}`)
+	r.put("Host", "shop", `{"hostname":"shop.test","tlsSecret":{"name":"tls"},"requestPolicy":{"insecure":{"action":"`+insecure+`"}}}`)
 	r.run(2)
 	r.steer(federation.PromoteFull)
 	r.run(5)
-	k := r.putIn("east", "Mapping", "cart", `{"hostname":"shop.test","prefix":"/cart/","service":"10.0.0.1:9000"}`).Object
-	if r.expect(5, "/cart/", 0); len(r.fleet().UnderWay()) > 0 {
-		t.Fatalf("a change without effect has a rollout\n%s", r)
+	k := r.putIn("east", "Mapping", "cart", `{"hostname":"shop.test","prefix":"/cart/","rewrite":"/forwarded/","service":"10.0.0.1:9000"}`).Object
+	if r.run(2); len(r.fleet().UnderWay()) > 0 { // of the redirect
+		r.steer(federation.PromoteFull)
 	}
+	r.expect(5, "/forwarded/", 0)
 
 	secret := ledger.ObjectKey{Cluster: "east", Kind: "Secret", Namespace: "default", Name: "tls"}
 	data := []byte(`{"apiVersion":"v1","kind":"Secret","metadata":{"name":"tls","namespace":"default"},` +
 		`"type":"kubernetes.io/tls","facts":{"keys":{"tls.crt":"x","tls.key":"y"}}}`)
 	r.event(ledger.Event{Type: ledger.ObjectPut, Subject: secret.Subject(), Object: secret, ObjectDigest: ledger.DigestOf(data), Data: data})
-	r.expect(30, "/cart/", 1)
+	r.expect(30, "/forwarded/", 1)
 	r.restart()
-	r.expect(30, "/cart/", 1)
+	r.expect(30, "/forwarded/", 1)
 	if !r.progress().Where(secret).Served {
 		t.Errorf("the Secret waits: %s", r.progress().Where(secret).Wait)
 	}
 	id := r.progress().Where(k).Rollout
 	r.step(ask(1, federation.RolloutDecision, federation.RolloutStep{Fleet: "default", ID: id, Step: federation.PromoteFull}))
-	r.expect(5, "/cart/", 6)
+	r.expect(5, "/forwarded/", 6)
 }
 
 // TestARolloutOfAGatewayHasTheRoutesThatItAttaches has a route of another team, which no listener had allowed.
