@@ -17,22 +17,32 @@ import (
 // The copies of an object in a shared namespace are one object. Where they apply to the same requests, the newest content
 // counts. Its upstreams have the pods of all clusters.
 
-// precedenceOf returns the precedence of the newest member of a group. The members divide its requests among them, so a
-// group counts as a whole or not at all.
-func (gs *groups) precedenceOf(g *routing.Group, rules []*routing.Rule) *projector.Precedence {
+// standing is the place of a group among its copies. The members divide its requests among them, so a group counts as a whole
+// or not at all.
+type standing struct {
+	Newest   projector.Precedence // of its members
+	Contents []ledger.Position    // those of its members, the newest first
+}
+
+func (gs *groups) standingOf(g *routing.Group, rules []*routing.Rule) *standing {
 	var all []projector.Precedence
 	for _, m := range rules {
 		if slices.Contains(g.Members, m.Key) {
 			all = append(all, gs.objects.Precedence(m.Key.Object, cmp.Or(g.Kept[m.Key], m.Digest)))
 		}
 	}
-	return new(slices.MinFunc(all, projector.Precedence.Compare))
+	slices.SortFunc(all, projector.Precedence.Compare)
+	s := &standing{Newest: all[0]}
+	for _, p := range all {
+		s.Contents = append(s.Contents, p.Recency.Content)
+	}
+	return s
 }
 
 // dropSuperseded removes the groups whose requests a newer copy matches too.
 func (vh *vhosts) dropSuperseded(r *routed) {
 	shared := slices.DeleteFunc(slices.Clone(r.groups), func(g *group) bool { return g.shared == nil })
-	slices.SortStableFunc(shared, func(a, b *group) int { return a.shared.Compare(*b.shared) })
+	slices.SortStableFunc(shared, func(a, b *group) int { return a.shared.Newest.Compare(b.shared.Newest) })
 	r.groups = slices.DeleteFunc(r.groups, func(g *group) bool { return g.shared != nil })
 
 	type match struct{ namespace, id string }
@@ -68,8 +78,7 @@ func (vh *vhosts) inPlaceOf(g, newer *group, r *routed) *group {
 
 // reportSuperseded reports a group whose requests a newer one treats differently.
 func (vh *vhosts) reportSuperseded(g, newer *group) {
-	content := g.shared.Recency.Content
-	if content > 0 && content == newer.shared.Recency.Content && len(g.Members) == len(newer.Members) || vh.sameRoutes(g, newer) {
+	if contents := g.shared.Contents; contents[0] > 0 && slices.Equal(contents, newer.shared.Contents) || vh.sameRoutes(g, newer) {
 		return
 	}
 	for _, m := range g.Members {

@@ -65,9 +65,9 @@ func (r ruleRow) equal(o ruleRow) bool {
 // group is a group of routes. Its Routes may have been dropped; see whole.
 type group struct {
 	tenancy.Claimant
-	key      named                 // of the group that it is, or is derived from
-	shared   *projector.Precedence // among its copies; nil unless its namespace is shared
-	digest   ledger.Digest         // with its routes
+	key      named         // of the group that it is, or is derived from
+	shared   *standing     // nil unless its namespace is shared
+	digest   ledger.Digest // with its routes
 	routes   int
 	forwards bool // some route leads to a backend
 	cost     int  // of the routes on one Host, see tenancy.CostOf
@@ -228,7 +228,7 @@ func (gs *groups) buildGroup(k named) {
 	}
 	gs.transientGroups = append(gs.transientGroups, made)
 	if gs.objects.Shared(g.First.Object) {
-		made.shared = gs.precedenceOf(g, rules) // see useSharedBackends
+		made.shared = gs.standingOf(g, rules) // see useSharedBackends
 	} else {
 		gs.useBackends(string(k.cluster)+"/"+k.name, backends, g.Members)
 	}
