@@ -14,6 +14,7 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/compile"
+	"github.com/chancery-dev/chancery/projector/ir"
 	"github.com/chancery-dev/chancery/projector/readers"
 )
 
@@ -504,6 +505,7 @@ func TestRulesAreNamedAsWritten(t *testing.T) {
 			names[r.Name] = true
 		}
 	}
+	delete(names, ir.SpellingRoute) // rules without backends block their paths
 	if len(names) != len(rules) {
 		t.Errorf("%d rules have %d names", len(rules), len(names))
 	}
