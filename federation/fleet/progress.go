@@ -216,7 +216,9 @@ func (c *Core) forgetWithdrawn() {
 	if len(c.withdrawn) == 0 || !f.Proven(c.edges.answers) {
 		return
 	}
-	settled := c.pass == nil && !c.awaiting && !c.replan // the target needed no change
+	// If no pass is under way or due, the target needed no change. A pass that was dropped or refused is still due.
+	due := c.replan || c.dirty || c.awaiting || len(c.queued) > 0 || c.bisection.underWay()
+	settled := c.pass == nil && !due
 	for k, generation := range c.withdrawn {
 		if settled || generation < f.Target.Generation {
 			delete(c.withdrawn, k)
