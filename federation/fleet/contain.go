@@ -85,7 +85,7 @@ func (p *pass) obstacle(b *batch, rings selection.Rings) Wait {
 		if requests := p.gap(rings, b.changes, p.expected(b.tenant)); requests != "" {
 			return Wait{Reason: HandOver, On: requests}
 		}
-		if !b.tried && p.hidden(rings, b.changes) {
+		if !b.tried && (p.hidden(rings, b.changes) || p.uncoversUntried(rings, b.changes)) {
 			return Wait{Reason: Hidden}
 		}
 	}
@@ -147,6 +147,31 @@ func (p *pass) hidden(rings selection.Rings, changes selection.Versions) bool {
 	return slices.ContainsFunc(later, func(ring selection.Selection) bool {
 		return len(effect.Activated(p.snapshot(first, changes), p.snapshot(ring, changes), func(k ledger.ObjectKey) bool { return changes[k] != nil })) > 0
 	})
+}
+
+// uncoversUntried reports whether changes would bring a version into service in a later ring that the first ring does not serve.
+// That happens when routes compete for requests, as they may on a Gateway: the one that is next in line has a newer version
+// in another rollout, or that rollout puts a third route before it.
+func (p *pass) uncoversUntried(rings selection.Rings, changes selection.Versions) bool {
+	all := p.distinctRings(rings)
+	first, later := all[len(all)-1], all[:len(all)-1]
+	if len(later) == 0 {
+		return false
+	}
+	inFirstRing := effect.InService(p.snapshot(first, changes))
+	for _, ring := range later {
+		after := p.snapshot(ring, changes)
+		inRing := effect.InService(after)
+		for _, k := range p.activated(p.compile(ring).Snapshot, after, changes, ring, ring) {
+			version := ring.Of(k, p.sourceOf)
+			// If it is the wanted one, the batch takes it along to the first ring.
+			outdated := !selection.Same(version, first.Of(k, p.sourceOf)) && !selection.Same(version, p.wanted.Of(k, p.sourceOf))
+			if inRing(k) && (outdated || !inFirstRing(k)) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // takeHeirs adds to a batch the heirs that cannot go without it: those that wait for a hand-over too, its tenant's changes
@@ -226,6 +251,7 @@ func (p *pass) activatedBy(b *batch, rings selection.Rings) selection.Versions {
 	for k := range activated {
 		r, inRollout := rings.Carrying(k, p.sourceOf)
 		c, pending := p.changes[k]
+		held, onHold := p.held[k]
 		switch is := p.running[r.ID]; {
 		case inRollout && (inFirstRing(k) || is.kind.Urgent()):
 			delete(activated, k) // its own rollout tries it
@@ -233,6 +259,8 @@ func (p *pass) activatedBy(b *batch, rings selection.Rings) selection.Versions {
 			delete(activated, k) // this batch must not take it past its approval, or ahead of its protection
 		case pending && !p.waits[k].Blocked() && (c.version == nil || !protecting[c.tenant]):
 			activated[k] = c.version // if a newer version or a hold's came later, this one would be served meanwhile
+		case pending && onHold && !inRollout:
+			activated[k] = held // the idle version may be the one that has failed, and would fail this batch again
 		}
 	}
 	return activated
@@ -327,7 +355,9 @@ func (p *pass) recall(r selection.Rollout) {
 		return
 	}
 	blocked, _ := p.blocked(b, p.rings.Without(r.ID))
-	if len(blocked) == len(b.changes) {
+	b.changes = without(b.changes, blocked)
+	// A route whose deletion has to wait may be next in line for the requests of the rest. No gate has seen it serve them.
+	if len(b.changes) == 0 || len(blocked) > 0 && selection.Overlap(p.activatedBy(b, p.rings.Without(r.ID)), blocked) {
 		p.end(r.ID)
 	} else {
 		p.supersede(blocked)

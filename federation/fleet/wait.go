@@ -50,7 +50,7 @@ const (
 	Suspect        // it was in a ring when something failed, and is not on trial
 	BehindSuspects // its tenant has suspects
 	HandOver       // it takes the route from the requests On, and their heir is on its way; it goes on at Until
-	Hidden         // a rollout takes its routes out of the first ring; it goes on at Until
+	Hidden         // a rollout takes its routes, or those that it uncovers, out of the first ring; it goes on at Until
 	EdgesUnheard   // the hub could not judge a rollout
 	NoRoom         // the fleet has as many rollouts as it can watch
 
@@ -114,7 +114,7 @@ func (w Wait) String() string {
 	case HandOver:
 		return fmt.Sprintf("it would leave requests for %s without a route, so it waits for the change that takes them over, until %s at most", w.On, until)
 	case Hidden:
-		return fmt.Sprintf("it cannot be tried while another rollout takes its routes out of the first ring, so it waits until %s at most; see chancery get rollouts", until)
+		return fmt.Sprintf("it cannot be tried while another rollout takes its routes, or those that would get its requests, out of the first ring, so it waits until %s at most; see chancery get rollouts", until)
 	case EdgesUnheard:
 		return "the hub does not hear the edges, so it cannot judge a rollout; see chancery get edges"
 	case NoRoom:
