@@ -3,6 +3,8 @@ package chaos_test
 import (
 	"context"
 	"errors"
+	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -68,6 +70,27 @@ func happenings(s chaos.Stats) map[string]int {
 
 		"three rollouts side by side": s.SideBySide - 2, "halted rollout": s.Halts, "approval": s.Approvals,
 		"overtaken rollout": s.Overtaken, "path handed over": s.HandOvers, "refusal": s.Refusals, "crash of an Envoy": s.Restarts,
+		"copy that lags": s.Lagged,
+	}
+}
+
+// TestInputs runs the first seed with written rings for each API, with and without a shared namespace.
+func TestInputs(t *testing.T) {
+	for _, gateway := range []bool{false, true} {
+		for _, shares := range []bool{false, true} {
+			o := chaos.Options{Steps: 2000}
+			want := regexp.MustCompile(fmt.Sprintf(`warm true;[^;]*; Gateway API %v; [^;]* [12] written rings[^;]* shared namespace %v;`, gateway, shares))
+			for !want.MatchString(chaos.Plan(o)) {
+				o.Seed++
+			}
+			r := run(t, o)
+			if r.Violation != nil {
+				explain(t, r)
+			}
+			if s := r.Stats; s.Reports == 0 || s.Rollouts == 0 || shares != (s.Lagged > 0) {
+				t.Errorf("%s: too little happened: %+v", o.Command(), s)
+			}
+		}
 	}
 }
 

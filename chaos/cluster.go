@@ -20,6 +20,7 @@ type cluster struct {
 	norm    collector.Normaliser
 
 	// The directory. Files outlive every process.
+	slots      []slot // that it may have, in order
 	files      map[slot]*file
 	unreadable map[slot]bool
 	exotic     map[slot]bool // the files that ever had that flaw
@@ -65,7 +66,10 @@ func newCluster(f *fleetModel, name ledger.ClusterName) (*cluster, error) {
 	}
 	s := &cluster{
 		w: w, cluster: name, fleet: f, norm: collector.Normaliser{Cluster: name, DigestKey: digestKey},
-		files: map[slot]*file{}, unreadable: map[slot]bool{}, exotic: map[slot]bool{}, disk: newOutbox(w),
+		files: map[slot]*file{}, unreadable: map[slot]bool{}, exotic: map[slot]bool{}, disk: newOutbox(w), slots: slots,
+	}
+	if f.shares {
+		s.slots = slices.Concat(slots, sharedSlots)
 	}
 	for _, slot := range slots {
 		switch {
@@ -159,7 +163,7 @@ func (s *cluster) path(of slot) string { return "config/" + of.String() + ".yaml
 // cannot.
 func (s *cluster) read() (objects map[slot]*collector.Object, report collector.Report) {
 	objects = map[slot]*collector.Object{}
-	for _, slot := range slots {
+	for _, slot := range s.slots {
 		file := s.files[slot]
 		switch {
 		case file == nil:
@@ -169,7 +173,7 @@ func (s *cluster) read() (objects map[slot]*collector.Object, report collector.R
 		default:
 			if file.object == nil {
 				var err error
-				if file.object, err = s.norm.Normalise(file.content, s.path(slot), ""); err != nil {
+				if file.object, err = s.norm.Normalise(s.w.manifest(slot, file), s.path(slot), ""); err != nil {
 					panic(fmt.Sprintf("%s: %v", slot, err))
 				}
 			}
@@ -184,10 +188,10 @@ func (s *cluster) tell(full bool) {
 	objects, report := s.read()
 	u := collector.Update{Full: full}
 	if full && s.w.rng.IntN(3) == 0 && s.listed {
-		u.Scope = []collector.GroupKind{{Group: "getambassador.io", Kind: "Mapping"}}
+		u.Scope = []collector.GroupKind{s.w.routeKind()}
 	}
 	s.listed = s.listed || full
-	for _, slot := range slots {
+	for _, slot := range s.slots {
 		o, shown := objects[slot], s.shown[slot]
 		if o != nil && (full && (len(u.Scope) == 0 || slot.isMapping()) || o.Digest != shown) {
 			u.Put = append(u.Put, o)

@@ -34,6 +34,10 @@
 // change at once, hand a path over to each other, and make mistakes. They roll back, freeze and release within their
 // namespaces, and try to go beyond. An operator does the same for all, pins, and approves, pauses and aborts rollouts.
 //
+// In a third of the runs the same edits are written in Gateway API, as GatewayClasses, Gateways and HTTPRoutes. Half of the
+// fleets with two clusters share a namespace. Its team commits routes, reverts and edits of its Host or Gateway to one
+// repository, which each cluster syncs up to 20 s late. The checks take the copies of such a route for one.
+//
 // Each version of a Mapping has its own timeout, and a mistake is written as its rewrite. So the models of Envoy, and the
 // checks from I10 on, read from a snapshot's bytes which versions it serves.
 //
@@ -73,7 +77,7 @@
 //
 // Not modelled are torn and damaged files (ledger/boltstore and the soak tests cover these on real
 // files), messages that expire from the stream before a replica has read them, a replica that is
-// lost for ever, upgrades, changes of settings, shared namespaces, weights, endpoints and private keys,
+// lost for ever, upgrades, changes of settings, weights, endpoints and private keys,
 // jumps of time, labels, and commands about clusters.
 // An opening of the stream always hears every replica first.
 package chaos

@@ -275,7 +275,8 @@ const requestRate = 50
 func (e *edge) run() {
 	millis := uint64((e.w.now - e.countedAt).Milliseconds())
 	e.countedAt = e.w.now
-	rs := e.w.routesIn(e.envoy.serves)
+	served := e.w.tableOf(e.envoy.serves)
+	rs := served.routes
 	if _, crashes := rs.flawed(crashing); crashes {
 		e.restarts++
 		e.w.stats.Restarts++
@@ -289,7 +290,7 @@ func (e *edge) run() {
 		if r.flaw == harmful && e.w.opt.Bug != BugErrors {
 			a.ServerErrors = a.Requests
 		}
-		s.Routes[string(r.key.Cluster)+"/"+r.key.Namespace+"/"+r.key.Name] = a
+		s.Routes[served.names[r]] = a
 		s.Whole.Requests += a.Requests
 		s.Whole.ServerErrors += a.ServerErrors
 	}

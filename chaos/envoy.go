@@ -15,17 +15,43 @@ import (
 // from the bytes that Envoy gets, so checks that use them do not depend on what the hub believes.
 type routes []route
 
+// table is what the models read from a snapshot, or from one of its route configurations.
+type table struct {
+	routes routes
+	names  map[route]string // under which Envoy counts their requests
+}
+
+func (t *table) add(r route, name string) {
+	if _, has := t.names[r]; !has {
+		t.routes, t.names[r] = append(t.routes, r), name
+	}
+}
+
 // routesIn returns the routes of a stored snapshot. The zero fingerprint has none.
-func (w *world) routesIn(fp projector.Fingerprint) routes {
-	if fp.IsZero() {
-		return nil
+func (w *world) routesIn(fp projector.Fingerprint) routes { return w.tableOf(fp).routes }
+
+func (w *world) tableOf(fp projector.Fingerprint) table {
+	t, known := w.served[fp]
+	if !known && !fp.IsZero() {
+		t = w.readSnapshot(w.snapshot(fp))
+		w.served[fp] = t
 	}
-	rs, known := w.served[fp]
-	if !known {
-		rs = w.routesOf(w.snapshot(fp))
-		w.served[fp] = rs
+	return t
+}
+
+func (w *world) readSnapshot(s *projector.Snapshot) table {
+	all := table{names: map[route]string{}}
+	for resource := range s.All(projector.Routes) {
+		t, known := w.tables[resource.Version]
+		if !known {
+			t = w.readTable(resource)
+			w.tables[resource.Version] = t
+		}
+		for _, r := range t.routes {
+			all.add(r, t.names[r])
+		}
 	}
-	return rs
+	return all
 }
 
 func (w *world) snapshot(fp projector.Fingerprint) *projector.Snapshot {
@@ -36,47 +62,40 @@ func (w *world) snapshot(fp projector.Fingerprint) *projector.Snapshot {
 	return s
 }
 
-func (w *world) routesOf(s *projector.Snapshot) routes {
-	var out routes
-	for table := range s.All(projector.Routes) {
-		rs, known := w.tables[table.Version]
-		if !known {
-			rs = readTable(table)
-			w.tables[table.Version] = rs
-		}
-		out = out.with(rs...)
-	}
-	return out
-}
-
-func virtualHosts(table projector.Resource) []*routev3.VirtualHost {
-	m, err := envoy.Message(table, projector.Routes)
+func virtualHosts(resource projector.Resource) []*routev3.VirtualHost {
+	m, err := envoy.Message(resource, projector.Routes)
 	if err != nil {
 		panic(err)
 	}
 	return m.(*routev3.RouteConfiguration).GetVirtualHosts()
 }
 
-func readTable(table projector.Resource) routes {
-	var out routes
-	for _, host := range virtualHosts(table) {
-		for _, r := range host.GetRoutes() {
-			forward := r.GetRoute()
-			if forward == nil {
+func (w *world) readTable(resource projector.Resource) table {
+	out := table{names: map[route]string{}}
+	for _, host := range virtualHosts(resource) {
+		for _, served := range host.GetRoutes() {
+			r, ok := w.readRoute(served)
+			if !ok {
 				continue
 			}
-			for _, source := range r.GetMetadata().GetFilterMetadata() {
+			for _, source := range served.GetMetadata().GetFilterMetadata() {
 				field := func(name string) string { return source.GetFields()[name].GetStringValue() }
-				out = out.with(route{
-					key:    mappingKey(ledger.ClusterName(field("cluster")), slot{field("namespace"), field("name")}),
-					serial: int(forward.GetTimeout().AsDuration().Milliseconds()),
-					path:   r.GetMatch().GetPrefix(),
-					flaw:   flaw(forward.GetPrefixRewrite()),
-				})
+				r.key = asOne(w.routeKey(ledger.ClusterName(field("cluster")), slot{field("namespace"), field("name")}))
+				out.add(r, served.GetName())
 			}
 		}
 	}
 	return out
+}
+
+// readRoute returns a route of Envoy without its key. ok is false if it is not one that a team has written.
+func (w *world) readRoute(r *routev3.Route) (_ route, ok bool) {
+	if w.plan.gateway {
+		return servedByHTTPRoute(r)
+	}
+	forward := r.GetRoute()
+	serial := int(forward.GetTimeout().AsDuration().Milliseconds())
+	return route{serial: serial, path: r.GetMatch().GetPrefix(), flaw: flaw(forward.GetPrefixRewrite())}, forward != nil
 }
 
 // with appends the routes that rs does not have yet.
@@ -91,7 +110,7 @@ func (rs routes) with(more ...route) routes {
 
 // of returns the route of a Mapping.
 func (rs routes) of(k ledger.ObjectKey) (route, bool) {
-	return rs.first(func(r route) bool { return r.key == k })
+	return rs.first(func(r route) bool { return r.key == asOne(k) })
 }
 
 // answering returns the route that gets the requests for a path of a cluster.
@@ -104,9 +123,12 @@ func (w *world) answers(fp projector.Fingerprint, q request) bool {
 	if _, ok := w.routesIn(fp).answering(q.cluster, q.path); ok || fp.IsZero() {
 		return ok
 	}
-	forwards := func(r *routev3.Route) bool { return r.GetRoute() != nil && r.GetMatch().GetPrefix() == q.path }
-	for table := range w.snapshot(fp).All(projector.Routes) {
-		for _, host := range virtualHosts(table) {
+	forwards := func(served *routev3.Route) bool {
+		r, ok := w.readRoute(served)
+		return ok && r.path == q.path
+	}
+	for resource := range w.snapshot(fp).All(projector.Routes) {
+		for _, host := range virtualHosts(resource) {
 			if slices.Contains(host.GetDomains(), hostname(q.cluster)) && slices.ContainsFunc(host.GetRoutes(), forwards) {
 				return true
 			}
@@ -137,9 +159,13 @@ func (rs routes) first(match func(route) bool) (route, bool) {
 	return route{}, false
 }
 
-// anchored reports whether the platform's Listener and Host of a cluster work.
+// anchored reports whether the platform's Listener and Host of a cluster work. A shared route may be served from any copy,
+// so it needs those of both clusters, and its own Host.
 func (rs routes) anchored(cluster ledger.ClusterName) bool {
-	_, ok := rs.of(mappingKey(cluster, slot{platform, anchor}))
+	_, ok := rs.first(func(r route) bool { return r.key.Cluster == cluster && r.key.Name == anchor })
+	if cluster == everyCluster {
+		return ok && rs.anchored(allClusters[0]) && rs.anchored(allClusters[1])
+	}
 	return ok
 }
 

@@ -16,11 +16,12 @@ import (
 // fleetModel is a fleet with its clusters and edges, and what the checker knows of it.
 type fleetModel struct {
 	fleetPlan
-	w       *world
-	name    ledger.FleetName
-	members []*cluster
-	edges   []*edge
-	orders  []breakglass.Order // all that were given
+	w          *world
+	name       ledger.FleetName
+	members    []*cluster
+	repository *repository // nil unless they share a namespace
+	edges      []*edge
+	orders     []breakglass.Order // all that were given
 
 	// Folds of the acknowledged prefix.
 	objects  *projector.State
@@ -40,6 +41,9 @@ type target struct {
 	record ledger.Record
 }
 
+// allClusters has the names that clusters get, in order, and then the one that stands for all copies.
+var allClusters = []ledger.ClusterName{"east", "west", "north", everyCluster}
+
 func (w *world) addFleet(p fleetPlan) error {
 	f := &fleetModel{
 		fleetPlan: p, w: w, name: []ledger.FleetName{federation.DefaultFleet, "second"}[len(w.fleets)],
@@ -49,11 +53,14 @@ func (w *world) addFleet(p fleetPlan) error {
 	f.holds, f.watch = newHolds(f), newWatch(f)
 	w.fleets = append(w.fleets, f)
 	for range p.clusters {
-		s, err := newCluster(f, []ledger.ClusterName{"east", "west", "north"}[len(w.clusters)])
+		s, err := newCluster(f, allClusters[len(w.clusters)])
 		if err != nil {
 			return err
 		}
 		f.members, w.clusters = append(f.members, s), append(w.clusters, s)
+	}
+	if p.shares {
+		f.repository = newRepository(f)
 	}
 	for i := range p.edges {
 		e := &edge{w: w, fleet: f, name: fmt.Sprintf("%s/edge-%d", f.members[i%p.clusters].cluster, i)}
@@ -83,6 +90,9 @@ func (w *world) settings() federation.Settings {
 	s := federation.DefaultSettings()
 	s.Rollout.Soak = soak
 	s.Compile.PlatformNamespaces, s.Compile.Open = []string{platform}, w.plan.open
+	if w.fleets[0].shares {
+		s.Compile.SharedNamespaces = []string{shared}
+	}
 	if w.opt.Bug == BugQueue {
 		s.Compile.Tenants = map[string][]string{oneTenant: teams}
 	}

@@ -24,6 +24,9 @@ func (w *world) heal() {
 	for _, s := range w.clusters {
 		s.mend()
 	}
+	if r := w.fleets[0].repository; r != nil {
+		r.mend()
+	}
 	waited := w.neglect()
 	if why := w.await(w.unsettled); why != "" {
 		w.noteWhere()
@@ -115,7 +118,7 @@ func (f *fleetModel) unserved(selects func(s *cluster, team string) bool) string
 		if !s.up {
 			return fmt.Sprintf("the collector of %s is stopped", s.cluster)
 		}
-		for _, team := range teams {
+		for _, team := range f.teams() {
 			if !selects(s, team) {
 				continue
 			}
@@ -130,7 +133,7 @@ func (f *fleetModel) unserved(selects func(s *cluster, team string) bool) string
 }
 
 func (s *cluster) unserved(of slot) string {
-	k, want := mappingKey(s.cluster, of), route{}
+	k, want := asOne(s.w.routeKey(s.cluster, of)), route{}
 	if file := s.files[of]; file != nil {
 		spec := file.spec()
 		serial, _ := spec["timeout_ms"].(int)

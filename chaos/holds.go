@@ -186,11 +186,13 @@ func (h *holds) find(id string) *heldBy {
 	return nil
 }
 
-// on reports whether an object hold names an object.
+// on reports whether an object hold names an object, or any of its copies.
 func (h *holds) on(k ledger.ObjectKey) bool {
 	return slices.ContainsFunc(h.all, func(hold *heldBy) bool {
-		_, has := hold.objects[k]
-		return has
+		return slices.ContainsFunc(h.f.copiesOf(k), func(k ledger.ObjectKey) bool {
+			_, has := hold.objects[k]
+			return has
+		})
 	})
 }
 
@@ -224,7 +226,7 @@ func (h *holds) release(hold *heldBy, r federation.Release, e ledger.Event, basi
 			case r.Cause == federation.ByFix && is != mended:
 				h.w.violate(I5, "%s ends on %s as it is mended, and it is not", hold.ID, k)
 			case r.Cause == federation.ByFix:
-				h.proved(hold, k, r.Revision, then.Served(k))
+				h.proved(hold, k, r.Revision, then)
 			}
 		}
 		delete(hold.objects, k)
@@ -235,8 +237,8 @@ func (h *holds) release(hold *heldBy, r federation.Release, e ledger.Event, basi
 	}
 }
 
-// proved checks that a revision was promoted and, for a Mapping, that its snapshot serves the source. source may be nil.
-func (h *holds) proved(hold *heldBy, k ledger.ObjectKey, revision uint64, source *projector.Object) {
+// proved checks that a revision was promoted and, for a Mapping, that its snapshot serves the source, which is in then.
+func (h *holds) proved(hold *heldBy, k ledger.ObjectKey, revision uint64, then *projector.State) {
 	r := h.f.state().Revision(revision)
 	if r == nil || !r.Promoted {
 		h.w.violate(I5, "%s ends on %s as r%d proved it, which was not promoted", hold.ID, k, revision)
@@ -244,7 +246,12 @@ func (h *holds) proved(hold *heldBy, k ledger.ObjectKey, revision uint64, source
 	}
 	rs := h.w.routesIn(r.Fingerprint)
 	got, has := rs.of(k)
-	want, valid := h.w.routeOf(source)
+	want, valid := h.w.routeOf(then.Served(k))
+	for _, other := range h.f.copiesOf(k) {
+		if its, _ := h.w.routeOf(then.Served(other)); other != k && (its != want || h.f.state().Revisions.OverrideOf(revision, other) != federation.Override{}) {
+			return // the snapshot may have the version of that copy
+		}
+	}
 	if valid && !h.w.serves(r.Fingerprint, want) || !valid && has {
 		h.w.violate(I5, "%s ends on %s as r%d proved it, which has version %d and not %d", hold.ID, k, revision, got.serial, want.serial)
 	}
@@ -270,10 +277,40 @@ func (h *holds) judge(hold *heldBy, o federation.HeldObject, source *projector.O
 			bad = bad || h.hasBad(f, is)
 		}
 	}
+	// A copy that lags may yet get a commit that the hold has gone back past.
+	if source != nil && source.Recency.CaughtUp {
+		bad = bad || restoredContent(o) < source.Recency.Content && source.Recency.Content <= o.Content
+	}
 	if bad {
 		return hasBad
 	}
 	return mended
+}
+
+// restoredContent returns the newest content that any copy of a shared object had at the restore point.
+func restoredContent(o federation.HeldObject) ledger.Position {
+	newest := o.Good.Recency.Content
+	for _, v := range o.Elsewhere {
+		newest = max(newest, v.Recency.Content)
+	}
+	return newest
+}
+
+// follows reports whether a hold on one copy of a shared object applies to the source of another, whose version at the restore
+// point is good. Any of the bad values is enough, unless the copy had it then, or only catches up with what the hold serves.
+func (h *holds) follows(hold *heldBy, o federation.HeldObject, source, good *projector.Object) bool {
+	restored := restoredContent(o)
+	if r := source.Recency; r.CaughtUp && r.Content > 0 && r.Content <= restored && restored < o.Content {
+		return false
+	}
+	there := federation.HeldObject{Object: source.Key, What: federation.WhatChanged, Bad: o.Bad, Content: o.Content, Good: federation.VersionOf(good)}
+	there.Elsewhere = map[ledger.ClusterName]federation.Version{o.Object.Cluster: o.Good}
+	for _, f := range o.Fields {
+		if good == nil || !h.hasBad(f, h.w.means(good, hold.Labels)) {
+			there.Fields = append(there.Fields, f)
+		}
+	}
+	return h.judge(hold, there, source) == hasBad
 }
 
 // hasBad reports whether a field has its bad value.
@@ -305,6 +342,9 @@ func (h *holds) reaches(hold *heldBy, k ledger.ObjectKey, source *projector.Obje
 	good := h.version(k, first.Elsewhere[k.Cluster])
 	if first.What == federation.WhatDeleted {
 		return good, source == nil && good != nil
+	}
+	if k.Namespace == shared && source != nil {
+		return good, h.follows(hold, *first, source, good)
 	}
 	is, was := h.w.means(source, hold.Labels), h.w.means(good, hold.Labels)
 	if source == nil || good != nil && is.digest == was.digest {

@@ -285,7 +285,7 @@ func (w *world) validate(s *projector.Snapshot) *federation.Validation {
 func (w *world) culprits(n int, build func([]int) (*projector.Snapshot, error)) ([]int, error) {
 	return validate.Bisect(n, func(included []int) (bool, error) {
 		s, err := build(included)
-		return err == nil && w.routesOf(s).refusal() != "", err
+		return err == nil && w.readSnapshot(s).routes.refusal() != "", err
 	})
 }
 

@@ -30,7 +30,8 @@ func makeCertificates() ([]certificate, error) {
 		k := key(fmt.Sprintf("certificate %d", i))
 		template := &x509.Certificate{
 			SerialNumber: big.NewInt(int64(i + 1)), Subject: pkix.Name{CommonName: "chaos"},
-			DNSNames: []string{"east.example.com", "west.example.com", "north.example.com"}, NotBefore: start, NotAfter: start.Add(1000 * time.Hour),
+			DNSNames:  []string{"east.example.com", "west.example.com", "north.example.com", "shared.example.com"},
+			NotBefore: start, NotAfter: start.Add(1000 * time.Hour),
 		}
 		der, err := x509.CreateCertificate(rand.Reader, template, template, k.Public().(ed25519.PublicKey), k)
 		if err != nil {
@@ -90,9 +91,10 @@ func slotsOf(namespace string) []slot {
 // slots lists the files that a directory may have.
 var slots = slices.Concat(slotsOf(platform), slotsOf(teams[0]), slotsOf(teams[1]), slotsOf(teams[2]))
 
-// mappingKey returns the key of a Mapping.
-func mappingKey(cluster ledger.ClusterName, s slot) ledger.ObjectKey {
-	return ledger.ObjectKey{Cluster: cluster, Group: "getambassador.io", Kind: "Mapping", Namespace: s.namespace, Name: s.name}
+// routeKey returns the key of the Mapping or HTTPRoute in a slot.
+func (w *world) routeKey(cluster ledger.ClusterName, s slot) ledger.ObjectKey {
+	kind := w.routeKind()
+	return ledger.ObjectKey{Cluster: cluster, Group: kind.Group, Kind: kind.Kind, Namespace: s.namespace, Name: s.name}
 }
 
 // flaw is a mistake in a Mapping that the compiler cannot see. It is written as the Mapping's rewrite, so the models
@@ -112,8 +114,8 @@ const (
 
 // route is a version of a Mapping, as an object describes it or a snapshot has it.
 type route struct {
-	key    ledger.ObjectKey
-	serial int // identifies the version; it is written as the timeout in milliseconds
+	key    ledger.ObjectKey // see asOne
+	serial int              // identifies the version; it is written as the timeout in milliseconds
 	path   string
 	flaw   flaw
 }
@@ -124,7 +126,7 @@ func (r route) String() string {
 
 // routeOf returns the route of a Mapping. It returns false if o is nil, no Mapping, or one that the compiler rejects.
 func (w *world) routeOf(o *projector.Object) (route, bool) {
-	if o == nil || o.Key.Kind != "Mapping" {
+	if o == nil || o.Key.Kind != w.routeKind().Kind {
 		return route{}, false
 	}
 	r, known := w.described[o.Digest]
@@ -136,12 +138,14 @@ func (w *world) routeOf(o *projector.Object) (route, bool) {
 				Timeout int    `json:"timeout_ms"`
 			} `json:"spec"`
 		}
-		if json.Unmarshal(o.Raw, &m) == nil {
+		if w.plan.gateway {
+			r = describedByHTTPRoute(o.Raw)
+		} else if json.Unmarshal(o.Raw, &m) == nil {
 			r = route{serial: m.Spec.Timeout, path: m.Spec.Prefix, flaw: m.Spec.Rewrite}
 		}
 		w.described[o.Digest] = r
 	}
-	r.key = o.Key
+	r.key = asOne(o.Key)
 	return r, r.path != ""
 }
 
@@ -202,6 +206,9 @@ func (w *world) mapping(cluster ledger.ClusterName, s slot, careful bool) map[st
 	spec := map[string]any{
 		"hostname": []string{"*", hostname(cluster)}[r.IntN(2)], "prefix": fmt.Sprintf("/%s/", s), "service": "service",
 		"rewrite": string(flawless), "timeout_ms": firstSerial + w.serials,
+	}
+	if s.namespace == shared {
+		spec["hostname"] = hostname(everyCluster)
 	}
 	switch {
 	case s.name == moving:

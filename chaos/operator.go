@@ -82,7 +82,7 @@ func (f *fleetModel) command(h *hub) {
 		}
 		return
 	}
-	for _, by := range []ledger.Actor{operator, {Name: teams[w.rng.IntN(len(teams))], Source: teamSource}} {
+	for _, by := range []ledger.Actor{operator, {Name: f.anyTeam(), Source: teamSource}} {
 		if r, ok := f.hold(by); ok {
 			h.send(f, by, r)
 		}
@@ -91,6 +91,8 @@ func (f *fleetModel) command(h *hub) {
 		h.releaseTrials(f)
 	}
 }
+
+func (f *fleetModel) anyTeam() string { return f.teams()[f.w.rng.IntN(len(f.teams()))] }
 
 // steer returns the operator's step for a rollout, or "".
 func (f *fleetModel) steer(r *federation.Rollout, gates rollout.Gates) federation.Step {
@@ -157,7 +159,7 @@ func (f *fleetModel) hold(by ledger.Actor) (r command.Request, ok bool) {
 	case w.rng.IntN(10) == 0:
 		r.Rollback = f.rollback(by)
 	case w.rng.IntN(20) == 0:
-		scope := federation.Scope{Namespace: teams[w.rng.IntN(len(teams))]}
+		scope := federation.Scope{Namespace: f.anyTeam()}
 		if by == operator && w.rng.IntN(2) == 0 {
 			scope = federation.Scope{Cluster: f.members[w.rng.IntN(len(f.members))].cluster}
 		} else if by != operator && w.rng.IntN(4) > 0 {

@@ -141,6 +141,7 @@ type plan struct {
 	fleets   []fleetPlan
 	warm     bool              // faults and changes begin when the edges serve
 	open     bool              // Emissary's rules apply between tenants
+	gateway  bool              // teams use Gateway API, and not Emissary's resources
 	rate     map[Fault]float64 // probability for each occasion; absent: off
 }
 
@@ -149,6 +150,7 @@ type fleetPlan struct {
 	clusters, edges int
 	rings           int  // written rings besides the rest; with 0 the fleet has the default ones
 	approval        bool // the first ring needs one
+	shares          bool // its clusters share a namespace
 }
 
 // occasion is how likely each fault is at a rate of 1: for each message, each
@@ -180,15 +182,18 @@ func (o Options) expand() plan {
 		}
 		p.fleets = append(p.fleets, f)
 	}
+	p.gateway = r.IntN(3) == 0
+	p.fleets[0].shares = p.fleets[0].clusters > 1 && r.IntN(2) == 0
 	return p
 }
 
 // String returns the plan in one line.
 func (p plan) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%d replicas; warm %v; open tenancy %v;", p.replicas, p.warm, p.open)
+	fmt.Fprintf(&b, "%d replicas; warm %v; open tenancy %v; Gateway API %v;", p.replicas, p.warm, p.open, p.gateway)
 	for _, f := range p.fleets {
-		fmt.Fprintf(&b, " fleet of %d clusters, %d edges, %d written rings, approval %v;", f.clusters, f.edges, f.rings, f.approval)
+		fmt.Fprintf(&b, " fleet of %d clusters, %d edges, %d written rings, approval %v, shared namespace %v;",
+			f.clusters, f.edges, f.rings, f.approval, f.shares)
 	}
 	for _, f := range Faults {
 		if rate, ok := p.rate[f]; ok {

@@ -33,19 +33,30 @@ func (h *hub) checkReports(f *fleetModel) {
 		return
 	}
 	progress := v.Core.Progress()
+	wanted := func(k ledger.ObjectKey) *projector.Object {
+		if held, ok := v.HeldVersions.Held(k); ok {
+			return held.Object
+		}
+		return v.Objects.Served(k)
+	}
 	for _, s := range f.members {
 		if !w.routesIn(v.Fleet.Target.Fingerprint).anchored(s.cluster) {
 			continue // its Mappings are reported as inactive
 		}
-		for _, slot := range slots {
-			k := mappingKey(s.cluster, slot)
-			o := v.Objects.Served(k)
-			if held, ok := v.HeldVersions.Held(k); ok {
-				o = held.Object
-			}
+		for _, slot := range s.slots {
+			k := w.routeKey(s.cluster, slot)
+			o := wanted(k)
 			r, valid := w.routeOf(o)
 			refusals := v.Fleet.Refused[k]
 			if !valid || f.reported[k] == r || refusals.Of(o.Digest) != nil || !progress.Where(k).Served {
+				continue
+			}
+			// While the copies of a shared route differ, all but one are reported as superseded.
+			differs := func(other ledger.ObjectKey) bool {
+				its, _ := w.routeOf(wanted(other))
+				return its != r || !progress.Where(other).Served
+			}
+			if slices.ContainsFunc(f.copiesOf(k), differs) {
 				continue
 			}
 			f.reported[k] = r

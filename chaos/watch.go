@@ -63,7 +63,7 @@ func newWatch(f *fleetModel) *watch {
 // change notes changes of the source.
 func (c *watch) change(pos ledger.Position, changes []projector.Change) {
 	for _, change := range changes {
-		if k := change.Key; k.Kind == "Host" || k.Kind == "Listener" {
+		if k := change.Key; k.Name == "host" || k.Name == "listener" {
 			c.rebuilt[k] = pos
 		}
 		if r, ok := c.f.w.routeOf(change.After); ok && c.written[r] == nil {
@@ -206,7 +206,7 @@ func (c *watch) findSteady(pos ledger.Position) {
 	steady := make(map[request]ledger.Position, len(c.steady))
 	c.heirs = make(map[request][]ledger.ObjectKey, len(c.steady))
 	for k, o := range c.f.holds.served {
-		if o == nil || k.Kind != "Mapping" {
+		if o == nil || k.Kind != w.routeKind().Kind {
 			continue
 		}
 		r, valid := w.routeOf(o)
@@ -219,7 +219,7 @@ func (c *watch) findSteady(pos ledger.Position) {
 			}
 			r = good
 		}
-		q := request{k.Cluster, r.path}
+		q := request{r.key.Cluster, r.path}
 		since, was := c.steady[q]
 		if !was {
 			since = pos
@@ -291,9 +291,9 @@ func (c *watch) target(pos ledger.Position, t projector.Target) {
 	for _, ring := range ringNames {
 		was, is := w.routesOfRing(before, ring), w.routesOfRing(t, ring)
 		had = had.with(was...)
-		for _, s := range c.f.members {
-			if !was.anchored(s.cluster) || !is.anchored(s.cluster) {
-				c.dark[s.cluster] = pos
+		for _, cluster := range allClusters {
+			if !was.anchored(cluster) || !is.anchored(cluster) {
+				c.dark[cluster] = pos
 			}
 		}
 	}
@@ -386,7 +386,7 @@ func (c *watch) rebuilding(cluster ledger.ClusterName, targets ...projector.Targ
 		for _, t := range targets {
 			for _, n := range t.Revisions() {
 				lacks := c.f.state().Revision(n).Position < at || revisions.OverrideOf(n, k) != federation.Override{}
-				if lacks && k.Cluster == cluster {
+				if lacks && (asOne(k).Cluster == cluster || cluster == everyCluster && k.Name == "listener") {
 					return true
 				}
 			}
@@ -427,7 +427,7 @@ func (c *watch) keepsBack(h *heldBy, r route) bool {
 	if h.Kind == federation.Freeze {
 		return h.Scope.Has(r.key) && (o.Position > h.pos || h.unserved[r.key] == o.Digest)
 	}
-	held, has := h.objects[r.key]
+	held, has := h.objects[o.Key]
 	return has && c.f.holds.judge(h, held, o) == hasBad
 }
 
@@ -440,7 +440,9 @@ func (c *watch) passedFirstRing(t projector.Target) {
 	}
 	undoesCrashes := slices.ContainsFunc(state.Holds, func(h *federation.ActiveHold) bool { return h.Gate == rollout.Watch })
 	for _, r := range c.f.w.routesIn(t.Fingerprint) {
-		lastGood := state.Revisions.OverrideOf(t.Revision, r.key).Kept != federation.Version{}
+		lastGood := slices.ContainsFunc(c.f.copiesOf(r.key), func(k ledger.ObjectKey) bool {
+			return state.Revisions.OverrideOf(t.Revision, k).Kept != federation.Version{}
+		})
 		if !c.tried[r] && !lastGood && (!undoesCrashes || !c.ungated[r]) {
 			c.f.w.violate(I16, "with generation %d, all edges of fleet %s are to serve %s, which the first ring has never had", t.Generation, t.Fleet, r)
 		}

@@ -87,6 +87,7 @@ type Stats struct {
 	Restarts   int `json:"restarts"`   // of Envoys that crashed
 	Forbidden  int `json:"forbidden"`  // commands of teams that went beyond their rights
 	Reports    int `json:"reports"`    // versions that were reported as served
+	Lagged     int `json:"lagged"`     // times that a cluster got a commit of the shared namespace before another
 }
 
 // Result is the result of a run.
@@ -203,8 +204,8 @@ type world struct {
 	versions  map[versionKey]*projector.Object
 	opened    map[ledger.Position]projector.SignedTarget // by edges
 	described map[ledger.Digest]route                    // by the digest of a Mapping
-	tables    map[ledger.Digest]routes                   // by the version of a route configuration
-	served    map[projector.Fingerprint]routes
+	tables    map[ledger.Digest]table                    // by the version of a route configuration
+	served    map[projector.Fingerprint]table
 }
 
 func newWorld(o Options) (*world, error) {
@@ -213,7 +214,7 @@ func newWorld(o Options) (*world, error) {
 		signers: map[string]crypto.Signer{}, snapshots: newSnapshots(),
 		stats:    Stats{Ended: map[string]int{}, Commanded: map[string]int{}},
 		meanings: map[meant]meaning{}, versions: map[versionKey]*projector.Object{}, opened: map[ledger.Position]projector.SignedTarget{},
-		described: map[ledger.Digest]route{}, tables: map[ledger.Digest]routes{}, served: map[projector.Fingerprint]routes{},
+		described: map[ledger.Digest]route{}, tables: map[ledger.Digest]table{}, served: map[projector.Fingerprint]table{},
 	}
 	var err error
 	if w.certs, err = makeCertificates(); err != nil {
@@ -338,6 +339,9 @@ func (w *world) run() {
 	}
 	for _, s := range w.clusters {
 		w.after(w.between(0, time.Second), "edit "+string(s.cluster), s.edit)
+	}
+	if r := w.fleets[0].repository; r != nil {
+		w.after(w.between(0, time.Second), "commit", r.edit)
 	}
 	for i := 0; w.violation == nil && i < w.opt.Steps; i++ {
 		if i%1024 == 0 && w.ended() {
