@@ -306,10 +306,11 @@ func (p *pass) withdrawUntried() (found bool) {
 	if !p.written && !p.noValidator && effect.Of(p.last.Snapshot, last.Snapshot).Additive && last.Fingerprint != p.last.Fingerprint {
 		return false // with the default rings, new routes need no rollout
 	}
-	// They stay if the routes that they replace are gone already. Their own redirects to a port that was closed do not count.
-	unmoved := func(k ledger.ObjectKey) bool { return !slices.Contains(p.moved, k) }
-	replacesOthers := len(effect.Activated(last.Snapshot, p.last.Snapshot, unmoved)) > 0
-	if replacesOthers && effect.Gap(p.last.Snapshot, p.snapshot(p.rings.Last, untried), last.Snapshot) != "" {
+	if len(inFirst) > 0 && p.isOnlyHeir(untried, p.first, first) {
+		// The first ring goes on serving them, and so tries them.
+		maps.DeleteFunc(untried, func(k ledger.ObjectKey, _ *projector.Object) bool { return !slices.Contains(inLast, k) })
+	}
+	if len(untried) == 0 || p.isOnlyHeir(untried, p.last.Compiled, last) {
 		return false
 	}
 	p.rings.Last = p.rings.Last.With(untried, p.sourceOf)
@@ -322,6 +323,14 @@ func (p *pass) withdrawUntried() (found bool) {
 	maps.DeleteFunc(untried, func(k ledger.ObjectKey, _ *projector.Object) bool { return !slices.Contains(inFirst, k) })
 	p.supersede(untried)
 	return true
+}
+
+// isOnlyHeir reports whether a ring needs some objects, because the routes that they replace are gone already. absent has
+// those objects. Their own redirects to a port that was closed do not count.
+func (p *pass) isOnlyHeir(absent selection.Versions, was, is *Compiled) bool {
+	unmoved := func(k ledger.ObjectKey) bool { return !slices.Contains(p.moved, k) }
+	replaces := len(effect.Activated(is.Snapshot, was.Snapshot, unmoved)) > 0
+	return replaces && effect.Gap(was.Snapshot, p.snapshot(is.Selection, absent), is.Snapshot) != ""
 }
 
 // recall takes the changes out of a rollout that keep it from being self-contained. That happens when an heir is written
