@@ -163,9 +163,7 @@ func (s *server) registerHistory(api huma.API) {
 		if err := s.outcomes(ctx, list.Items); err != nil {
 			return nil, err
 		}
-		if list.Items, err = s.mergeCopies(ctx, list.Items); err != nil {
-			return nil, err
-		}
+		list.Items = s.mergeCopies(ctx, list.Items)
 		answer, err := s.redactorFor(ctx).answer(list)
 		if err != nil {
 			return nil, err

@@ -152,8 +152,8 @@ func clusterOfShared(in hub.Inside, clusters []ledger.ClusterName, objects []Pla
 }
 
 // mergeCopies makes one line of each change that several clusters got: that of the first, which names the others. events are
-// a page of history, newest first.
-func (s *server) mergeCopies(ctx context.Context, events []Event) ([]Event, error) {
+// a page of history, newest first. They stay as they are if the state cannot be read, as in a shredded copy of a ledger.
+func (s *server) mergeCopies(ctx context.Context, events []Event) []Event {
 	// shared has, for each event about a shared object, its fleet and its key without a cluster.
 	shared := make([]string, len(events))
 	err := s.inspectAll(ctx, "", func(in hub.Inside) {
@@ -164,7 +164,7 @@ func (s *server) mergeCopies(ctx context.Context, events []Event) ([]Event, erro
 		}
 	})
 	if err != nil {
-		return nil, err
+		return events
 	}
 	type line struct {
 		index   int
@@ -200,7 +200,7 @@ func (s *server) mergeCopies(ctx context.Context, events []Event) ([]Event, erro
 			out = append(out, e)
 		}
 	}
-	return out, nil
+	return out
 }
 
 // contentOf returns the content that an event gave its object, which is zero for a deletion. ok is false if it cannot be read.
