@@ -80,6 +80,12 @@ func (v sight) hideManifests(p *RollbackPreview) {
 			p.Objects[i] = command.PlannedObject{Object: o.Object, What: o.What}
 		}
 	}
+	p.Exposes = slices.Clone(p.Exposes)
+	for i, e := range p.Exposes {
+		if e.Object != (ledger.ObjectKey{}) && v.lacks(e.Object) {
+			p.Exposes[i].What = "this copy would expose more; somebody who may view its cluster can see what"
+		}
+	}
 }
 
 // newestCopy returns the copy that takes precedence. ok is false unless all keys are copies of one object.
