@@ -337,7 +337,20 @@ func (p *pass) isOnlyHeir(absent selection.Versions, was, is *Compiled) bool {
 // after the rollout began, or when another change leaves the rings. They begin again, with their heir or after it.
 func (p *pass) recall(r selection.Rollout) {
 	is := p.running[r.ID]
-	if is.kind.Urgent() || p.outdated {
+	if p.outdated {
+		return
+	}
+	if is.kind.Urgent() {
+		// A rollback may leave gaps, but only for as long as its hold lasts.
+		released, later := selection.Versions{}, p.expected(is.tenant)
+		for k, version := range r.Changes {
+			if _, onHold := p.held[k]; !onHold {
+				released[k], later[k] = version, p.wanted.Of(k, p.sourceOf)
+			}
+		}
+		if p.gap(p.rings.Without(r.ID), released, later) != "" {
+			p.supersede(released)
+		}
 		return
 	}
 	// The edit of another team's object does not wait for whoever has to approve or resume this rollout.

@@ -341,7 +341,7 @@ func TestATeamsRollbacksHoldUpNobody(t *testing.T) {
 			Authority: federation.OfTeam, Within: federation.Within{{Namespace: "rogue"}},
 		}))
 		if r.run(8); i == 0 {
-			r.expect(0, "/rogue/0/", 5) // the first one goes first
+			r.expect(0, "/rogue/0/", 0) // it goes first, and does not soak
 		}
 	}
 	r.expect(0, "/cart/", 6)
