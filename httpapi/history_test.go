@@ -27,8 +27,17 @@ func (refuser) Validate(_ context.Context, s *projector.Snapshot) (*fleet.Refusa
 	return nil, nil
 }
 
-func (refuser) Culprits(context.Context, int, func([]int) (*projector.Snapshot, error)) ([]int, error) {
-	return nil, nil
+func (r refuser) Culprits(ctx context.Context, n int, build func([]int) (*projector.Snapshot, error)) (culprits []int, err error) {
+	for i := range n {
+		s, err := build([]int{i})
+		if err != nil {
+			return nil, err
+		}
+		if refusal, _ := r.Validate(ctx, s); refusal != nil { // it never fails
+			culprits = append(culprits, i)
+		}
+	}
+	return culprits, nil
 }
 
 // TestAChangeIsNotRefusedWithOthers: a change that was in a refused revision is told to be in the one that served it.

@@ -201,7 +201,7 @@ func TestAMappingIsNotServedBeforeItsHost(t *testing.T) {
 	r.tell(r.east.put(v3, "Host", "news", spec(`"hostname": "news.test", "mappingSelector": {"matchLabels": {"site": "news"}},
 		"requestPolicy": {"insecure": {"action": "Route"}}`)))
 	r.awaitApprovals(1)
-	r.is("mapping/news", projector.DeliveryWaiting, "it needs a change of another object")
+	r.is("mapping/news", projector.DeliveryWaiting, "rollout 2 is running in ring canary")
 	r.run("rollout promote --reason x", 0, "")
 	r.is("mapping/news", projector.DeliveryServed, "")
 }

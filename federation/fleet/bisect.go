@@ -23,7 +23,9 @@ import (
 // bisection is the state of that search.
 type bisection struct {
 	running bool
-	retryAt time.Time // after a search that has found nothing; zero otherwise
+	// accepted means that the last search found nothing to refuse.
+	accepted bool
+	retryAt  time.Time // after a search that has found nothing; zero otherwise
 	// tenants has those whose changes wait. The value is true if a culprit was theirs. They then sit out the next pass too,
 	// so that a tenant whose changes are refused all the time cannot spoil every pass of the others.
 	tenants map[string]bool
@@ -93,6 +95,12 @@ func (c *Core) takeBisected(result Bisected) {
 	if len(verdict) == 0 && result.Err == nil && len(result.Culprits) > 0 {
 		result.Err = errors.New("the objects at fault can be neither left out nor held")
 	}
+	// A refusal may not repeat, so the pass is tried again at once. If it does, doing so without end would take all the hub's time.
+	accepted := result.Err == nil && len(result.Culprits) == 0
+	if accepted && b.accepted {
+		result.Err = errors.New("the validator accepts the same configuration during the search")
+	}
+	b.accepted = accepted
 	if result.Err != nil {
 		b.retryAt = c.now.Add(bisectRetry)
 		c.log(slog.LevelError, "an Envoy refuses a revision, and no object explains it", slog.Any("err", result.Err))
