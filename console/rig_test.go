@@ -37,9 +37,9 @@ type rig struct {
 }
 
 // start returns a rig that serves the Mapping shop/cart, which leads to cart-v1.
-func start(t testing.TB, change ...func(*hub.Config)) *rig {
+func start(t testing.TB) *rig {
 	t.Helper()
-	r := startEmpty(t, change...)
+	r := startEmpty(t)
 	r.tell(firstList(r.east)...)
 	return r
 }

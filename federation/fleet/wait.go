@@ -74,7 +74,7 @@ func (w Wait) indefinite() bool { return w.Reason >= Sidelined }
 func (w Wait) String() string {
 	if fleet := w.SettingsOf; fleet != "" {
 		w.SettingsOf = ""
-		return fmt.Sprintf("fleet %s does not serve its settings yet: %s", fleet, w)
+		return fmt.Sprintf("fleet %s does not serve its settings yet: %s", fleet, w.String())
 	}
 	rollout := fmt.Sprintf("is %s in ring %s; see chancery rollout status %d", w.State, w.Ring, w.Rollout)
 	until := w.Until.UTC().Format(time.RFC3339)

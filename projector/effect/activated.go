@@ -9,14 +9,13 @@ import (
 	"github.com/chancery-dev/chancery/projector/ir"
 )
 
-// service says how much of an object a snapshot serves.
+// service says how much of an object a snapshot serves. The zero value is nothing.
 type service int
 
 const (
-	absent service = iota
 	// idle means that Envoy has its routes, and no request tries what they do: earlier routes take all their requests, or
 	// they only redirect, as they do for a Host that insists on HTTPS.
-	idle
+	idle service = iota + 1
 	active
 )
 

@@ -31,11 +31,11 @@ spec:
   - {name: https, port: 9443, protocol: HTTPS, tls: {certificateRefs: [{name: missing}]}}
 `
 
-// redirectRoute returns a route for a hostname. ruleName has no effect on Envoy.
+// redirectRoute returns a route for a hostname that needs no backend and protects nothing.
 func redirectRoute(name, hostname, parent, ruleName string) string {
 	return fmt.Sprintf(`{apiVersion: gateway.networking.k8s.io/v1, kind: HTTPRoute, metadata: {name: %s, namespace: default}, spec: {
 		parentRefs: [{name: %s, sectionName: http}], hostnames: [%s.example.com],
-		rules: [{name: %s, filters: [{type: RequestRedirect, requestRedirect: {scheme: https}}]}]}}`, name, parent, hostname, ruleName)
+		rules: [{name: %s, filters: [{type: RequestRedirect, requestRedirect: {hostname: example.org}}]}]}}`, name, parent, hostname, ruleName)
 }
 
 // conditionsOf returns the conditions of a status or of one of its entries, as "Type=Status/Reason@generation".
