@@ -34,17 +34,25 @@ func (r *known) lastGood(k ledger.ObjectKey, source selection.Source) *projector
 
 // goodVersions returns the last good versions with which a selection is compiled: those of the last ring, which may be nil,
 // and held. The version of an object hold counts as the last good one, so that an invalid fix does not bring back the bad
-// change.
-func goodVersions(s selection.Selection, last *known, held selection.Versions, source selection.Source) selection.Versions {
+// change. But where s has the last ring's version and another is wanted, it serves what the last ring does. Otherwise the
+// version of the hold would get there without passing the rings.
+func goodVersions(s, wanted selection.Selection, last *known, held selection.Versions, source selection.Source) selection.Versions {
 	good := selection.Versions{}
-	if last != nil {
-		for _, keys := range []selection.Versions{last.good, last.selection, s} {
-			for k := range keys {
+	maps.Copy(good, held)
+	if last == nil {
+		return good
+	}
+	outgoing := func(k ledger.ObjectKey) bool {
+		version := s.Of(k, source)
+		return selection.Same(version, last.selection.Of(k, source)) && !selection.Same(version, wanted.Of(k, source))
+	}
+	for _, keys := range []selection.Versions{last.good, last.selection, s} {
+		for k := range keys {
+			if _, onHold := held[k]; !onHold || outgoing(k) {
 				good[k] = last.lastGood(k, source)
 			}
 		}
 	}
-	maps.Copy(good, held)
 	return good
 }
 

@@ -141,7 +141,7 @@ func (p *pass) run() *Compiled {
 		p.compileRings()
 	}
 	if p.current != wanted {
-		p.compiler.compile(p.basis, p.wanted, goodVersions(p.wanted, p.last, p.held, p.sourceOf))
+		p.compiler.compile(p.basis, p.wanted, goodVersions(p.wanted, p.wanted, p.last, p.held, p.sourceOf))
 	}
 	wanted.Changed = p.compiler.takeChanged()
 	p.results, p.current = nil, nil
@@ -157,7 +157,7 @@ func (p *pass) compile(s selection.Selection) *Compiled {
 			return c
 		}
 	}
-	p.current = p.compiler.compile(p.basis, s, goodVersions(s, p.last, p.held, p.sourceOf))
+	p.current = p.compiler.compile(p.basis, s, goodVersions(s, p.wanted, p.last, p.held, p.sourceOf))
 	p.results = append(p.results, p.current)
 	return p.current
 }

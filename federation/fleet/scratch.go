@@ -36,7 +36,7 @@ func (c *Core) Scratch() *Scratch {
 func (c *Core) scratch(selected selection.Selection) *Scratch {
 	s := &Scratch{
 		basis: c.Basis(c.cfg.Settings), source: make(selection.Versions, c.Objects.Len()), claims: c.Claims.All(),
-		selection: selected, good: goodVersions(selected, c.last(), c.heldVersions(), c.Source),
+		selection: selected, good: goodVersions(selected, c.wanted(), c.last(), c.heldVersions(), c.Source),
 	}
 	for o := range c.Objects.AllServed() {
 		s.source[o.Key] = o
