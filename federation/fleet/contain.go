@@ -228,8 +228,23 @@ func fewest[T comparable](all []T, enough func([]T) bool) []T {
 }
 
 // activatedBy returns the versions that a batch brings into service, as a new Host does with the routes for its hostname.
-// They have reached the last ring without any effect, so no gate has seen them.
+// They have reached the last ring without any effect, so no gate has seen them. Where it returns a newer version or a deletion
+// in place of one, it also returns what that brings into service.
 func (p *pass) activatedBy(b *batch, rings selection.Rings) selection.Versions {
+	all, whole := selection.Versions{}, *b
+	for range maxUncovered {
+		next := p.directlyActivatedBy(&whole, rings)
+		maps.Copy(all, next)
+		if len(rings.Carried(selection.Rollout{Changes: next}, p.sourceOf)) == 0 {
+			break // the rings have these versions already, so they uncover nothing more
+		}
+		whole.changes = overlaid(all, b.changes)
+	}
+	return all
+}
+
+// directlyActivatedBy is one round of activatedBy.
+func (p *pass) directlyActivatedBy(b *batch, rings selection.Rings) selection.Versions {
 	if len(b.changes) == 0 || !p.passesRings(b) {
 		return nil
 	}
