@@ -109,7 +109,7 @@ func (c *Core) skipTrial() {
 func (c *Core) exposure(wanted selection.Selection, rings selection.Rings) func(ledger.ObjectKey, rollout.Failure) rollout.Exposure {
 	served := c.known[c.decided().LastServed]
 	return func(k ledger.ObjectKey, failure rollout.Failure) rollout.Exposure {
-		if c.waits[k].indefinite() && c.waits[k].Reason != Sidelined {
+		if w := c.waits[k]; w.Reason == Hidden || w.indefinite() && w.Reason != Sidelined {
 			return rollout.Cleared // it cannot be tried, so it must not keep its tenant waiting
 		}
 		version := wanted.Of(k, c.Source)
