@@ -65,6 +65,7 @@
 //   - I9: An order that has ended never holds an edge again, and none is recorded twice.
 //   - I10: An edge serves the revision of its own ring, and only routes of its own fleet.
 //   - I11: An edit that makes requests fail, or that lacks an approval, passes written rings only if somebody asks for that.
+//     Requests that had no route do not count.
 //   - I12: No rollout waits for another tenant's, unless it needs that change or shares a failure without an owner.
 //   - I13: No ring loses a route between two versions that have it, unless the later one is another team's and waits for a person.
 //   - I14: What is reported as served is served.

@@ -3,6 +3,7 @@ package chaos
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 
@@ -135,6 +136,34 @@ func (w *world) answers(fp projector.Fingerprint, q request) bool {
 		}
 	}
 	return false
+}
+
+// entrance is how requests reach an Envoy.
+type entrance struct {
+	listener string
+	tls      bool
+}
+
+// entrances returns those at which a snapshot has a route, if only as a redirect.
+func (w *world) entrances(fp projector.Fingerprint, r route) (out []entrance) {
+	name := w.tableOf(fp).names[r]
+	named := func(served *routev3.Route) bool { return served.GetName() == name }
+	for resource := range w.snapshot(fp).All(projector.Routes) {
+		listener, _, hasServerName := strings.Cut(resource.Name, "/")
+		for _, host := range virtualHosts(resource) {
+			if slices.ContainsFunc(host.GetRoutes(), named) {
+				out = append(out, entrance{listener, hasServerName})
+			}
+		}
+	}
+	return out
+}
+
+// shareRequests reports whether a request can reach both of two routes for one path, each in its snapshot. None can if a Host
+// has one only with TLS and the other only without, or has them on different ports.
+func (w *world) shareRequests(before projector.Fingerprint, old route, after projector.Fingerprint, r route) bool {
+	had := w.entrances(before, old)
+	return slices.ContainsFunc(w.entrances(after, r), func(e entrance) bool { return slices.Contains(had, e) })
 }
 
 // serves reports whether a snapshot is what a version of a Mapping comes to. It has no route where its Host is missing,

@@ -471,7 +471,7 @@ func (c *watch) passedGates(before, t projector.Target) {
 		}
 		at, failed := c.failing[r.key]
 		failedBefore := old.flaw == harmful || failed && w.now-at < gateMemory
-		if r.flaw == harmful && !failedBefore {
+		if r.flaw == harmful && !failedBefore && w.shareRequests(before.Fingerprint, old, t.Fingerprint, r) {
 			w.violate(I11, "all edges of fleet %s are to serve the harmful %s, and nobody asked for that", t.Fleet, r)
 		}
 	}
