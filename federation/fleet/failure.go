@@ -138,8 +138,14 @@ func (c *Core) suspect(
 	changes selection.Versions, activatedBy func(ledger.ObjectKey) selection.Versions, f rollout.Failure, calm time.Duration,
 ) (culprit ledger.ObjectKey, found bool) {
 	c.replan, f.At = true, c.now
+	earlier := maps.Clone(c.suspected)
 	maps.Copy(c.suspected, changes)
 	k, found := c.search.Failed(c.asSuspects(changes), f, calm)
+	if version, hasFailed := earlier[k]; found && f.Gate.Refusal != "" && hasFailed && !selection.Same(version, changes[k]) {
+		// What failed before was another version of the object. A refusal is recorded for good, and trying again harms no
+		// request. So this version becomes a suspect, and meanwhile the edges show whether they refuse without it too.
+		return c.search.Failed(c.asSuspects(selection.Versions{k: changes[k]}), f, calm)
+	}
 	if !found || len(activatedBy(k)) == 0 {
 		return k, found
 	}

@@ -37,6 +37,7 @@ type column struct {
 type envoy struct {
 	serves     *projector.Snapshot
 	outage     bool
+	refuses    bool
 	crashEvery int // seconds; 0 for never
 	uptime     int // seconds in which it had a reason to crash
 }
@@ -140,6 +141,8 @@ func (c *clients) disturb(l *line) {
 		do = func(e *edge) { p.rate[e] = rate }
 	case "outage":
 		do = func(e *edge) { c.envoys[e].outage = true }
+	case "refuse":
+		do = func(e *edge) { c.envoys[e].refuses = true }
 	case "crash":
 		every := l.seconds(l.option("every"))
 		do = func(e *edge) {
@@ -213,7 +216,7 @@ func (c *clients) second(e *edge) second {
 	v, offered := c.envoys[e], c.r.kept[e.target.Target.Fingerprint]
 	answer := projector.Served
 	switch {
-	case c.has(offered, "refusal"):
+	case v.refuses || c.has(offered, "refusal"):
 		answer, offered = projector.Nacked, v.serves
 	case c.has(offered, "hang"):
 		answer = projector.Acked

@@ -207,7 +207,7 @@ func (s *scenario) do(l *line) {
 		for _, k := range l.objects() {
 			s.eventOf(k.Cluster, ledger.Event{Type: ledger.ObjectDelete, Subject: k.Subject(), Object: k})
 		}
-	case "traffic", "outage", "crash", "cut-off", "recover":
+	case "traffic", "outage", "refuse", "crash", "cut-off", "recover":
 		s.disturb(l)
 	default:
 		s.command(l)
