@@ -113,8 +113,13 @@ func (h *holds) apply(e ledger.Event, d *ledger.Decision, changes []projector.Ch
 	if d != nil {
 		h.decide(e, *d)
 	}
-	// What is served of an object depends on that object and on decisions.
+	// What is served of an object depends on that object, on its copies and on decisions.
 	for _, c := range changes {
+		for _, k := range h.f.copiesOf(c.Key) {
+			if _, had := h.served[k]; had {
+				h.served[k] = h.serves(k)
+			}
+		}
 		h.served[c.Key] = h.serves(c.Key)
 	}
 	if d != nil {
@@ -219,7 +224,7 @@ func (h *holds) release(hold *heldBy, r federation.Release, e ledger.Event, basi
 	for _, k := range keys {
 		o, has := hold.objects[k]
 		if has && then != nil {
-			is := h.judge(hold, o, then.Served(k))
+			is := h.judgeAmong(then, hold, o, then.Served(k))
 			switch {
 			case r.Cause == federation.BySource && is != sameAsGood:
 				h.w.violate(I5, "%s ends on %s as the source means what is served, and it does not", hold.ID, k)
@@ -287,6 +292,25 @@ func (h *holds) judge(hold *heldBy, o federation.HeldObject, source *projector.O
 	return mended
 }
 
+// judgeAmong is like judge, but also knows the other copies. A source is mended if one of them has returned to its content
+// since the bad change, and the hold has ended on that one or finds nothing bad in it.
+func (h *holds) judgeAmong(objects *projector.State, hold *heldBy, o federation.HeldObject, source *projector.Object) int {
+	is := h.judge(hold, o, source)
+	if is != hasBad || source == nil || o.Content == 0 {
+		return is
+	}
+	for _, k := range h.f.copiesOf(source.Key) {
+		other := objects.Served(k)
+		if k == source.Key || other == nil || other.Recency.Content <= o.Content || h.w.means(other, hold.Labels).digest != h.w.means(source, hold.Labels).digest {
+			continue
+		}
+		if hold.released[k] || h.judge(hold, o, other) != hasBad {
+			return mended
+		}
+	}
+	return hasBad
+}
+
 // restoredContent returns the newest content that any copy of a shared object had at the restore point.
 func restoredContent(o federation.HeldObject) ledger.Position {
 	newest := o.Good.Recency.Content
@@ -310,7 +334,7 @@ func (h *holds) follows(hold *heldBy, o federation.HeldObject, source, good *pro
 			there.Fields = append(there.Fields, f)
 		}
 	}
-	return h.judge(hold, there, source) == hasBad
+	return h.judgeAmong(h.f.objects, hold, there, source) == hasBad
 }
 
 // hasBad reports whether a field has its bad value.
@@ -393,7 +417,7 @@ func (h *holds) serves(k ledger.ObjectKey) *projector.Object {
 		case federation.ObjectHold:
 			if o, has := hold.objects[k]; has {
 				good := h.version(k, o.Good)
-				if is := h.judge(hold, o, source); is == hasBad || is == mended && refused {
+				if is := h.judgeAmong(h.f.objects, hold, o, source); is == hasBad || is == mended && refused {
 					return h.allowed(k, hold, good)
 				}
 				if !on {

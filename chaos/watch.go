@@ -404,7 +404,7 @@ func (c *watch) obeysOperators(t projector.Target, ring string, had routes) {
 			continue
 		}
 		for _, h := range c.f.holds.all {
-			if h.by == operator && h.pos <= compiledAt && c.keepsBack(h, r) {
+			if h.by == operator && h.pos <= compiledAt && c.keepsBack(h, r, compiledAt) {
 				c.f.w.violate(I15, "with generation %d of fleet %s, ring %q gets %s, which the operator's %s %s keeps back",
 					t.Generation, t.Fleet, ring, r, h.Kind, h.ID)
 			}
@@ -421,14 +421,14 @@ func (c *watch) compiledAt(t projector.Target, ring string) ledger.Position {
 	return c.f.state().Revision(revision).Position
 }
 
-// keepsBack reports whether a hold is meant to keep a route from being served.
-func (c *watch) keepsBack(h *heldBy, r route) bool {
+// keepsBack reports whether a hold is meant to keep a route from being served by what is compiled at a position.
+func (c *watch) keepsBack(h *heldBy, r route, at ledger.Position) bool {
 	o := c.written[r]
 	if h.Kind == federation.Freeze {
 		return h.Scope.Has(r.key) && (o.Position > h.pos || h.unserved[r.key] == o.Digest)
 	}
 	held, has := h.objects[o.Key]
-	return has && c.f.holds.judge(h, held, o) == hasBad
+	return has && c.f.holds.judgeAmong(c.f.objectsAt(at), h, held, o) == hasBad
 }
 
 // passedFirstRing checks I16: the last ring gets only routes that the first ring has had, whichever change brings them into

@@ -47,6 +47,35 @@ func (o HeldObject) judgeVersion(v *projector.Object, m, good projector.Meaning)
 	return is
 }
 
+// cameBack reports whether the team has returned to the content of a copy since the bad change, in a cluster that the hold
+// lets serve it. The copy then counts as that newer one. Its own cluster may have skipped all that lay between, and so never
+// edits it. m and good are as for follow.
+func (in *holdIn) cameBack(p *projector.State, o HeldObject, source *projector.Object, m, good projector.Meaning) bool {
+	if source == nil || o.Content == 0 {
+		return false // the bad change has no place that a later one could be compared with
+	}
+	return slices.ContainsFunc(inEachCluster(p, source.Key), func(k ledger.ObjectKey) bool {
+		other := p.Served(k)
+		if other == nil || k == source.Key || other.Recency.Content <= o.Content {
+			return false
+		}
+		if its, err := kinds.All.MeaningOf(other, in.hold.Labels); err != nil || its.Digest() != m.Digest() {
+			return false
+		}
+		_, released := in.hold.Released[k]
+		return released || o.judge(m, good) != bad
+	})
+}
+
+// inEachCluster returns the key that an object has in each cluster. Unlike CopyKeys, it does not depend on the settings.
+func inEachCluster(p *projector.State, k ledger.ObjectKey) (keys []ledger.ObjectKey) {
+	for _, s := range p.Clusters() {
+		k.Cluster = s.Cluster
+		keys = append(keys, k)
+	}
+	return keys
+}
+
 // InAllClusters returns the scope without its cluster if it is a shared namespace.
 func (s Scope) InAllClusters(objects *projector.State) Scope {
 	if objects.SharesNamespace(s.Cluster, s.Namespace) {

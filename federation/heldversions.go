@@ -152,6 +152,11 @@ func (h *HeldVersions) Apply(f *FleetState, p *projector.State, changes []projec
 			continue
 		}
 		again[c.Key] = struct{}{}
+		if slices.ContainsFunc(h.holds, func(in *holdIn) bool { return in.alike[identityOf(c.Key)] != nil }) {
+			for _, k := range inEachCluster(p, c.Key) { // see cameBack
+				again[k] = struct{}{}
+			}
+		}
 		if err := h.freeze(c, p); err != nil {
 			return nil, err
 		}
@@ -299,9 +304,9 @@ func (h *HeldVersions) enter(in *holdIn, p *projector.State, again map[ledger.Ob
 		}
 		in.take(o, good)
 	}
-	for id := range in.alike {
-		for _, s := range p.Clusters() {
-			again[ledger.ObjectKey{Cluster: s.Cluster, Group: id.group, Kind: id.kind, Namespace: id.namespace, Name: id.name}] = struct{}{}
+	for _, o := range in.alike {
+		for _, k := range inEachCluster(p, o.Object) {
+			again[k] = struct{}{}
 		}
 	}
 	for k := range in.frozen {
@@ -512,6 +517,9 @@ func (h *HeldVersions) judge(in *holdIn, p *projector.State, k ledger.ObjectKey,
 		if is == clean && e.onlyMovesWeights(m) {
 			is = bad
 		}
+		if is == bad && in.cameBack(p, e.HeldObject, source, m, e.good.meaning) {
+			is = clean
+		}
 		set(h.same, id, k, is == same)
 		delete(h.beyond[id], k)
 		return e.served, is, nil
@@ -547,7 +555,7 @@ func (h *HeldVersions) judge(in *holdIn, p *projector.State, k ledger.ObjectKey,
 	if p.Shared(k) {
 		there, ok = alike.follow(k, source, m, v.meaning)
 	}
-	if !ok {
+	if !ok || in.cameBack(p, there, source, m, v.meaning) {
 		return nil, clean, nil
 	}
 	there.TakenBack, there.Unweighted = takenBackElsewhere(in.objects[alike.Object], v, source), kinds.All.UnweightedDigest(k, m)

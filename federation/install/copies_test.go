@@ -85,6 +85,7 @@ func TestCopiesConverge(t *testing.T) {
 				at[cluster] = min(at[cluster]+1+rng.IntN(4)/3, len(commits)-1)
 				s.script(applyCart(cluster, commits[at[cluster]]))
 				pause := []int{0, 1, 3, 7, 60}[rng.IntN(5)]
+				t.Logf("%s, wait %ds", applyCart(cluster, commits[at[cluster]]), pause)
 				for range pause {
 					s.script("wait 1s")
 					if _, last := s.versions(); strings.Contains(fmt.Sprint(last), "bad") {
@@ -105,7 +106,7 @@ func TestCopiesConverge(t *testing.T) {
 			}
 			s.script("wait 2m")
 			if canary, last := s.versions(); !slices.Equal(canary, last) || last[0] != commits[len(commits)-1] || len(s.fleet().Holds) > 0 {
-				t.Errorf("after %v, %v and %v are served, with %d holds", commits, canary, last, len(s.fleet().Holds))
+				t.Errorf("after %v, %v and %v are served\n%s", commits, canary, last, s.notices())
 			}
 		})
 	}
