@@ -117,6 +117,16 @@ type content struct {
 // maxContents is how far a copy can be behind and still catch up.
 const maxContents = 64
 
+// ContentsSince returns the digests of the contents that a copy has yet to pass, beginning with that of its version.
+func (p *State) ContentsSince(version *Object) (digests []ledger.Digest) {
+	for _, c := range p.contents[WithoutCluster(version.Key)] {
+		if c.Position >= version.Recency.Content {
+			digests = append(digests, c.Digest)
+		}
+	}
+	return digests
+}
+
 // Share sets which namespaces are shared. Apply calls it for the settings that it folds.
 func (p *State) Share(s Settings) {
 	p.sharing = Settings{SharedNamespaces: s.SharedNamespaces}

@@ -46,6 +46,29 @@ func (c *Core) rolloutOfContent(k ledger.ObjectKey, version *projector.Object, r
 	return r, false
 }
 
+// behindBadChange reports whether a version only catches up with an outdated content, and has yet to pass a change that was
+// held. That hold ended when the other copies were fixed. This one would still bring back the requests that only it matches.
+func (c *Core) behindBadChange(k ledger.ObjectKey, version *projector.Object) bool {
+	if version == nil || !version.Recency.CaughtUp || version.Recency.Content == 0 {
+		return false
+	}
+	newest, condemned := version, []ledger.Digest(nil)
+	for _, other := range append(c.Objects.CopyKeys(k), k) {
+		condemned = append(condemned, c.decided().Condemned[other]...)
+		if o := c.Source(other); o != nil && o.Precedence().Compare(newest.Precedence()) < 0 {
+			newest = o
+		}
+	}
+	if len(condemned) == 0 || kinds.All.ContentOf(newest) == kinds.All.ContentOf(version) {
+		return false
+	}
+	ahead := c.Objects.ContentsSince(version)
+	if m, err := kinds.All.MeaningOf(version, projector.SelectedLabels(c.Objects)); err == nil {
+		ahead = append(ahead, m.Digest()) // a hold's digest covers the labels that have an effect, and a content's does not
+	}
+	return slices.ContainsFunc(ahead, func(d ledger.Digest) bool { return slices.Contains(condemned, d) })
+}
+
 // withoutTriedContents leaves out the objects that only take over from a copy with the same content, which the gates have seen.
 // The selection was compiles to the snapshot before.
 func (p *pass) withoutTriedContents(keys []ledger.ObjectKey, before *projector.Snapshot, was, is selection.Selection) []ledger.ObjectKey {

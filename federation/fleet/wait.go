@@ -56,12 +56,13 @@ const (
 
 	// The version is blocked until something else is served or written. No other change waits for it.
 
-	Sidelined     // a suspect brings it into service, and is tried without it first
-	HeirFailed    // it takes the route from the requests On, and their heir is held
-	Missing       // it refers to On, which does not exist
-	Rejected      // by the compiler, while Rollout has an earlier version
-	StillReferred // it is the deletion of an object that a served version needs
-	Failed        // it failed a gate, and no hold could be made
+	Sidelined       // a suspect brings it into service, and is tried without it first
+	HeirFailed      // it takes the route from the requests On, and their heir is held
+	Missing         // it refers to On, which does not exist
+	Rejected        // by the compiler, while Rollout has an earlier version
+	StillReferred   // it is the deletion of an object that a served version needs
+	BehindBadChange // it is a late copy of a change that was held and then replaced, or of an earlier one
+	Failed          // it failed a gate, and no hold could be made
 )
 
 // Blocked reports whether something unusual keeps this very version back.
@@ -129,6 +130,8 @@ func (w Wait) String() string {
 		return fmt.Sprintf("it is rejected, and rollout %d has the version before it", w.Rollout)
 	case StillReferred:
 		return "a version that some ring still serves refers to it"
+	case BehindBadChange:
+		return "another cluster had this version before, and has left it behind after a hold; apply the newest manifest in all clusters"
 	case Failed:
 		return "it has failed a gate, and is left out until it is edited"
 	}
