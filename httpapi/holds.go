@@ -377,7 +377,7 @@ func (s *server) planRollback(ctx context.Context, c RollbackCommand) (*body[Rol
 		return nil, refusal(err)
 	}
 	out, err := s.preview(ctx, p)
-	sightOf(own).hideManifests(&out)
+	redactor{sight: sightOf(own)}.hideManifests(&out)
 	return &body[RollbackPreview]{out}, err
 }
 

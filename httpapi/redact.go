@@ -14,7 +14,6 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/chancery-dev/chancery/federation"
-	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/federation/history"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
@@ -335,16 +334,9 @@ func (r redactor) loss(text string) string {
 
 func (r redactor) preview(p *RollbackPreview, fields func()) {
 	p.Loses = r.loss(p.Loses)
-	for i, line := range p.Missing { // the caller has to know that force is needed
-		if key, _, _ := strings.Cut(line, ": "); !r.showsKey(key) {
-			p.Missing[i] = "something " + elsewhere + " is missing"
-		}
-	}
-	for i, e := range p.Exposes { // or consent
+	r.hideManifests(p)
+	for i, e := range p.Exposes {
 		p.Exposes[i].What = r.loss(e.What)
-		if e.Object != (ledger.ObjectKey{}) && r.lacks(e.Object) {
-			p.Exposes[i] = command.Exposure{What: "something " + elsewhere + " is exposed"}
-		}
 	}
 	fields()
 	clear(p.Counts)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/command"
@@ -73,19 +74,26 @@ func inOwnClusters(ctx context.Context) context.Context {
 }
 
 // hideManifests removes from the plan of a rollback what it says about the manifests that may not be seen.
-func (v sight) hideManifests(p *RollbackPreview) {
+func (r redactor) hideManifests(p *RollbackPreview) {
 	p.Objects = slices.Clone(p.Objects) // the hub keeps the plan
 	for i, o := range p.Objects {
-		if v.lacks(o.Object) {
+		if r.lacks(o.Object) {
 			p.Objects[i] = command.PlannedObject{Object: o.Object, What: o.What}
 		}
 	}
-	p.Exposes = slices.Clone(p.Exposes)
-	for i, e := range p.Exposes {
-		if e.Object != (ledger.ObjectKey{}) && v.lacks(e.Object) {
-			p.Exposes[i].What = "this copy would expose more; somebody who may view its cluster can see what"
+	p.Missing = slices.Clone(p.Missing)
+	for i, line := range p.Missing { // the caller has to know that force is needed
+		if key, _, _ := strings.Cut(line, ": "); !r.showsKey(key) {
+			p.Missing[i] = "something " + elsewhere + " is missing"
 		}
 	}
+	p.Exposes = slices.Clone(p.Exposes)
+	for i, e := range p.Exposes { // or consent
+		if e.Object != (ledger.ObjectKey{}) && r.lacks(e.Object) {
+			p.Exposes[i] = command.Exposure{What: "something " + elsewhere + " is exposed"}
+		}
+	}
+	p.Problems = slices.DeleteFunc(p.Problems, func(f Finding) bool { return r.hidesKey(f.Object) })
 }
 
 // newestCopy returns the copy that takes precedence. ok is false unless all keys are copies of one object.

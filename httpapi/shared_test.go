@@ -2,6 +2,7 @@ package httpapi_test
 
 import (
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/internal/pki"
+	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 )
 
@@ -109,5 +111,38 @@ func TestAHolderRollsBackInAllClusters(t *testing.T) {
 	in.is("west:mapping/web", projector.DeliveryHeld, "h1")
 	if code, answer := in.ask(dana, `POST /v1/holds/h1/release {"reason":"x"}`); code != http.StatusOK {
 		t.Errorf("%d %s", code, answer)
+	}
+}
+
+// TestARollbackHidesAnotherClustersManifest, but still says that it needs force and consent.
+func TestARollbackHidesAnotherClustersManifest(t *testing.T) {
+	in, _ := startFleet(t)
+	in.tell(in.east.put("v1", "Service", "private", spec(`"clusterIP": "10.0.0.2", "ports": [{"port": 80}]`)),
+		in.east.put(v3, "Mapping", "web", spec(`"hostname": "*", "prefix": "/web/", "service": "private", "bypass_auth": true, "odd_field": 1`)))
+	in.is("east:mapping/web", projector.DeliveryServed, "")
+	in.tell(in.east.put(v3, "Mapping", "web", spec(slowWeb)),
+		in.east.Delete(ledger.ObjectKey{Cluster: "east", Kind: "Service", Namespace: "default", Name: "private"}))
+	in.is("east:mapping/web", projector.DeliveryServed, "")
+
+	for who, sees := range map[pki.Namespaces]bool{"*/default": true, "west/default": false} {
+		holder := in.holderOf(who)
+		_, answer := in.ask(holder, `POST /v1/rollback/plan {"objects":["mapping/web"]}`)
+		var plan httpapi.RollbackPreview
+		if err := json.Unmarshal([]byte(answer), &plan); err != nil || len(plan.Missing) != 1 || len(plan.Exposes) != 1 {
+			t.Fatalf("%s: the plan is %s, %v", who, answer, err)
+		}
+		_, needsForce := in.ask(holder, `POST /v1/rollback {"objects":["mapping/web"],"reason":"x"}`)
+		_, needsConsent := in.ask(holder, `POST /v1/rollback {"objects":["mapping/web"],"reason":"x","force":true}`)
+		for _, c := range []struct{ part, text, secret string }{
+			{"missing", plan.Missing[0], "private"},
+			{"exposes", plan.Exposes[0].What, "bypass_auth"},
+			{"problems", fmt.Sprint(plan.Problems), "odd_field"},
+			{"the refusal without force", needsForce, "private"},
+			{"the refusal without consent", needsConsent, "bypass_auth"},
+		} {
+			if strings.Contains(c.text, c.secret) != sees {
+				t.Errorf("%s: %s: %s", who, c.part, c.text)
+			}
+		}
 	}
 }
