@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -174,10 +175,10 @@ func (f explainFlags) request(args []string) (explain.Request, error) {
 		point += sep + strings.Join(f.data, "&")
 	case len(f.json) > 0:
 		method = cmp.Or(method, "POST")
-		headers = append(headers, explain.Header{Name: "content-type", Value: "application/json"}, explain.Header{Name: "accept", Value: "application/json"})
+		headers = withDefault(withDefault(headers, "content-type", "application/json"), "accept", "application/json")
 	case len(f.data) > 0:
 		method = cmp.Or(method, "POST")
-		headers = append(headers, explain.Header{Name: "content-type", Value: "application/x-www-form-urlencoded"})
+		headers = withDefault(headers, "content-type", "application/x-www-form-urlencoded")
 	case f.head:
 		method = cmp.Or(method, "HEAD")
 	}
@@ -217,4 +218,12 @@ func (f explainFlags) offline(cmd *cobra.Command, cluster string, settings proje
 		fmt.Fprintf(cmd.ErrOrStderr(), "The files have %s; see chancery lint.\n", httpapi.Count(n, "error"))
 	}
 	return compiled.Explain(in, r, f.limit, f.all)
+}
+
+// withDefault adds a header that curl sends unless the command line has one of that name.
+func withDefault(headers []explain.Header, name, value string) []explain.Header {
+	if slices.ContainsFunc(headers, func(h explain.Header) bool { return strings.EqualFold(h.Name, name) }) {
+		return headers
+	}
+	return append(headers, explain.Header{Name: name, Value: value})
 }
