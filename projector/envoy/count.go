@@ -87,6 +87,9 @@ func countConnections() *accesslogv3.AccessLog {
 // TCPCounter returns the name under which Envoy counts the connections of a TCP chain. No route has such a name.
 func TCPCounter(chain string) string { return "_tcp/" + chain }
 
+// UDPCounter returns the name that stands for the route of a UDP listener. Envoy counts nothing under it.
+func UDPCounter(listener string) string { return "_udp/" + listener }
+
 // Answers says what one of Envoy's counters counts.
 type Answers struct {
 	// Route is the name of a route, or a TCPCounter. It is "" for requests that had no route.

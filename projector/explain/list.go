@@ -252,7 +252,7 @@ func readListener(r projector.Resource) (out listenerRoutes, err error) {
 	}
 	l := m.(*listenerv3.Listener)
 	if to := envoy.Datagrams(l); to != nil {
-		out.raw = append(out.raw, rawEntry(l, "_udp/"+l.Name, "*", "udp", to))
+		out.raw = append(out.raw, rawEntry(l, envoy.UDPCounter(l.Name), "*", "udp", to))
 	}
 	for _, c := range l.FilterChains {
 		if len(c.Filters) == 0 {

@@ -1,0 +1,202 @@
+package diff
+
+import (
+	"encoding/binary"
+	"slices"
+	"strings"
+)
+
+// Each namespace has a number of steps in one comparison, and gets more for each route of a list that has one of its
+// changes. So large configurations do not run out, and the work is bounded by their size. A step takes about 20 ns.
+const (
+	StepsPerNamespace = 8_000_000
+	StepsPerRoute     = 3_000
+)
+
+// candidate is a route of one side that may still match a request of which some fields are known.
+type candidate struct {
+	*route
+	id      int32
+	side    int8
+	changed bool
+	pending []condition // on the other fields
+}
+
+// on returns the conditions on a field. No pending condition is on an earlier one.
+func (c candidate) on(field string) []condition {
+	n := 0
+	for n < len(c.pending) && c.pending[n].field == field {
+		n++
+	}
+	return c.pending[:n]
+}
+
+// past returns the candidate without its conditions on a field.
+func (c candidate) past(field string) candidate {
+	c.pending = c.pending[len(c.on(field)):]
+	return c
+}
+
+// certain reports whether the candidate matches whatever the other fields are.
+func (c candidate) certain() bool { return len(c.pending) == 0 && c.fraction == everyRequest }
+
+// candidate returns the candidate for a route of one side. possible is false if no request of the place matches it.
+func (p *place) candidate(side int, r *route) (c candidate, possible bool) {
+	c = candidate{route: r, side: int8(side), pending: r.conditions}
+	onProtocol := func(c condition) bool { return c.field == protocolField }
+	if p.views[side].connection.trustsProxy || !slices.ContainsFunc(r.conditions, onProtocol) {
+		return c, r.fraction > 0
+	}
+	// Envoy sets the header itself.
+	c.pending = slices.DeleteFunc(slices.Clone(r.conditions), onProtocol)
+	fails := func(c condition) bool { return onProtocol(c) && !c.metBy([]string{p.scheme()}) }
+	return c, r.fraction > 0 && !slices.ContainsFunc(r.conditions, fails)
+}
+
+func (p *place) scheme() string {
+	if p.client.tls {
+		return "https"
+	}
+	return "http"
+}
+
+// contenders drops the candidates behind one that is certain. It returns nil if no changed one is left.
+func contenders(candidates []candidate) []candidate {
+	var decided [maxSides]bool
+	out, changed := candidates[:0], false
+	for _, c := range candidates {
+		if !decided[c.side] {
+			out, changed = append(out, c), changed || c.changed
+			decided[c.side] = c.certain()
+		}
+	}
+	if !changed {
+		return nil
+	}
+	return out
+}
+
+// having returns the contenders for requests with the given values of a field, or without the field if there are none.
+func having(candidates []candidate, field string, values ...string) []candidate {
+	var out []candidate
+	for _, c := range candidates {
+		if !slices.ContainsFunc(c.on(field), func(c condition) bool { return !c.metBy(values) }) {
+			out = append(out, c.past(field))
+		}
+	}
+	return contenders(out)
+}
+
+// search finds the requests of one list of routes that a namespace's changed routes win or lose. It divides them by one
+// field after the other, until it is known which routes win.
+type search struct {
+	*comparison
+	place *place
+	paths field
+	left  int // steps
+	// doubt is a reason why the search may have missed something.
+	doubt Reason
+	// seen has the sets of candidates that were searched for the current hostname.
+	seen map[string]bool
+}
+
+func (s *search) spend(steps int) { s.left -= steps }
+func (s *search) exhausted() bool { return s.left < 0 }
+
+func (c *comparison) search(p *place, namespace string, candidates []candidate, prefix string, longer []string) {
+	balance, known := c.balance[namespace]
+	if !known {
+		balance = StepsPerNamespace
+	}
+	balance += StepsPerRoute * len(candidates)
+	s := &search{comparison: c, place: p, left: balance}
+
+	// Where the sides normalise differently, the other paths are undecided.
+	var strictest slashes
+	for _, v := range p.views {
+		own := v.connection.slashes()
+		strictest = slashes{strictest.merged || own.merged, strictest.unescaped || own.unescaped}
+	}
+	s.paths = field{name: pathField, universe: paths[strictest](), start: prefix}
+	for _, other := range longer {
+		s.paths.region = append(s.paths.region, condition{pattern: prefixOf(other, false), invert: true})
+	}
+	s.splitHosts(contenders(slices.Clone(candidates)))
+
+	c.steps += balance - s.left
+	c.balance[namespace] = max(s.left, 0)
+	if s.exhausted() {
+		s.doubt = TooComplex
+	}
+	if s.doubt != "" {
+		s.giveUp(candidates)
+	}
+}
+
+// giveUp notes that the requests of the changed routes may fare differently.
+func (s *search) giveUp(candidates []candidate) {
+	for _, c := range candidates {
+		if !c.changed {
+			continue
+		}
+		g := s.place.group(&request{}, c.route)
+		g.Class, g.Reason, g.Share, g.Path = Undecided, s.doubt, 100, c.shown
+		if r := s.place.views[c.side].outcomeOf(c.route).Route; c.side == before {
+			g.Before = r
+		} else {
+			g.After = r
+		}
+		s.add(g)
+	}
+}
+
+// descend searches the requests that have the fields of r, and for which only the candidates can win.
+func (s *search) descend(candidates []candidate, r request) {
+	if candidates == nil || s.exhausted() {
+		return
+	}
+	next := ""
+	key := append(make([]byte, 0, 4*len(candidates)), byte(min(len(r.path), 1)))
+	for _, c := range candidates {
+		if len(c.pending) > 0 && (next == "" || compareFields(c.pending[0].field, next) < 0) {
+			next = c.pending[0].field
+		}
+		key = binary.AppendUvarint(binary.AppendUvarint(key, uint64(c.id)), uint64(len(c.pending)))
+	}
+	s.spend(nodeSteps + 4*len(candidates))
+	if s.seen[string(key)] {
+		return
+	}
+	s.seen[string(key)] = true
+	switch {
+	case r.path == "":
+		for _, p := range s.split(s.paths, candidates) {
+			r.path, r.pathCandidates = p.value, candidates
+			s.descend(p.candidates, r)
+		}
+	case next == "":
+		s.decide(candidates, &r)
+	default:
+		if name, ok := strings.CutPrefix(next, unknownMark); ok {
+			r.unknown, _, _ = strings.Cut(name, " ")
+		}
+		f, usual := s.fieldNamed(next)
+		s.descend(having(candidates, next, usual...), r.with(next, usual, true))
+		for _, p := range s.split(f, candidates) {
+			s.descend(p.candidates, r.with(next, []string{p.value}, false))
+		}
+	}
+}
+
+// fieldNamed returns a field other than the host and the path, and the value that it has unless a client sets it.
+func (s *search) fieldNamed(name string) (f field, usual []string) {
+	switch {
+	case name == methodField:
+		return field{name: name, universe: methods(), preferred: usualMethods}, []string{"GET"}
+	case name == protocolField:
+		return field{name: name, universe: protocols(), preferred: []string{"https", "http"}}, []string{s.place.scheme()}
+	case strings.HasPrefix(name, queryMark):
+		return field{name: name, universe: queryValues(), preferred: []string{"a"}}, nil
+	}
+	return field{name: name, universe: headerValues(), preferred: []string{"a"}}, nil
+}
