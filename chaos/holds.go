@@ -1,6 +1,7 @@
 package chaos
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -253,7 +254,9 @@ func (h *holds) proved(hold *heldBy, k ledger.ObjectKey, revision uint64, then *
 	got, has := rs.of(k)
 	want, valid := h.w.routeOf(then.Served(k))
 	for _, other := range h.f.copiesOf(k) {
-		if its, _ := h.w.routeOf(then.Served(other)); other != k && (its != want || h.f.state().Revisions.OverrideOf(revision, other) != federation.Override{}) {
+		its, _ := h.w.routeOf(then.Served(other))
+		overridden := h.f.state().Revisions.OverrideOf(revision, other) != federation.Override{}
+		if other != k && (its != want || overridden) {
 			return // the snapshot may have the version of that copy
 		}
 	}
@@ -272,19 +275,25 @@ const (
 // judge compares the source of an object with its hold.
 func (h *holds) judge(hold *heldBy, o federation.HeldObject, source *projector.Object) int {
 	is, good := h.w.means(source, hold.Labels), h.w.means(h.version(o.Object, o.Good), hold.Labels)
+	restored := restoredContent(o)
+	takesPrecedence := source != nil && source.Recency.Content > restored
+	// A copy that lags may yet get a commit that the hold has gone back past.
+	late := takesPrecedence && source.Recency.CaughtUp && source.Recency.Content <= o.Content
 	if is.digest == good.digest && is.Absent() == good.Absent() {
+		// Unless another copy was served at the restore point, which this one now displaces.
+		displaces := takesPrecedence && o.Good.Recency.Content < restored
+		if displaces && (late || is.digest == o.Bad) {
+			return hasBad
+		}
 		return sameAsGood
 	}
-	bad := source != nil && slices.Contains(o.Earlier, is.digest) || o.What == federation.WhatDeleted && source == nil
-	if source != nil && o.What != federation.WhatDeleted {
-		bad = bad || is.digest == o.Bad
-		for _, f := range o.Fields {
-			bad = bad || h.hasBad(f, is)
-		}
+	bad := source == nil && o.What == federation.WhatDeleted
+	if source != nil {
+		bad = late || slices.Contains(o.Earlier, is.digest)
 	}
-	// A copy that lags may yet get a commit that the hold has gone back past.
-	if source != nil && source.Recency.CaughtUp {
-		bad = bad || restoredContent(o) < source.Recency.Content && source.Recency.Content <= o.Content
+	if source != nil && o.What != federation.WhatDeleted {
+		hasValue := func(f federation.HeldField) bool { return h.hasBad(f, is) }
+		bad = bad || is.digest == o.Bad || slices.ContainsFunc(o.Fields, hasValue)
 	}
 	if bad {
 		return hasBad
@@ -301,7 +310,8 @@ func (h *holds) judgeAmong(objects *projector.State, hold *heldBy, o federation.
 	}
 	for _, k := range h.f.copiesOf(source.Key) {
 		other := objects.Served(k)
-		if k == source.Key || other == nil || other.Recency.Content <= o.Content || h.w.means(other, hold.Labels).digest != h.w.means(source, hold.Labels).digest {
+		newer := k != source.Key && other != nil && other.Recency.Content > o.Content
+		if !newer || h.w.means(other, hold.Labels).digest != h.w.means(source, hold.Labels).digest {
 			continue
 		}
 		if hold.released[k] || h.judge(hold, o, other) != hasBad {
@@ -324,7 +334,7 @@ func restoredContent(o federation.HeldObject) ledger.Position {
 // point is good. Any of the bad values is enough, unless the copy had it then, or only catches up with what the hold serves.
 func (h *holds) follows(hold *heldBy, o federation.HeldObject, source, good *projector.Object) bool {
 	restored := restoredContent(o)
-	if r := source.Recency; r.CaughtUp && r.Content > 0 && r.Content <= restored && restored < o.Content {
+	if r := source.Recency; r.CatchesUp() && r.Content <= restored && restored < o.Content {
 		return false
 	}
 	there := federation.HeldObject{Object: source.Key, What: federation.WhatChanged, Bad: o.Bad, Content: o.Content, Good: federation.VersionOf(good)}
@@ -356,7 +366,11 @@ func (h *holds) reaches(hold *heldBy, k ledger.ObjectKey, source *projector.Obje
 	for _, o := range hold.objects {
 		same := o.Object
 		same.Cluster = k.Cluster
-		if same == k && (first == nil || len(o.Fields) > len(first.Fields) || len(o.Fields) == len(first.Fields) && o.Object.Compare(first.Object) < 0) {
+		if same != k {
+			continue
+		}
+		// The copy with the most bad fields counts, and among equals the first by name.
+		if first == nil || cmp.Or(len(first.Fields)-len(o.Fields), o.Object.Compare(first.Object)) < 0 {
 			first = &o
 		}
 	}

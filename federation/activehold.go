@@ -30,6 +30,13 @@ func (f *FleetState) Hold(id string) *ActiveHold {
 	return nil
 }
 
+// DeclaredHold returns what became of a version of a Hold resource. ok is false if it has not become a hold.
+func (f *FleetState) DeclaredHold(version Declared) (_ DeclaredHold, ok bool) {
+	id := version.Identity()
+	d := f.Declared[id.Object]
+	return d, d.Declared == id
+}
+
 // LastObjectHold returns the newest position at which an active object hold was recorded, or 0 if
 // there is none.
 func (f *FleetState) LastObjectHold() ledger.Position {
@@ -55,7 +62,8 @@ func (f *FleetState) hold(h *ActiveHold) {
 		if f.Declared == nil {
 			f.Declared = map[ledger.ObjectKey]DeclaredHold{}
 		}
-		f.Declared[h.Declared.Object] = DeclaredHold{Declared: *h.Declared, Hold: h.ID, At: h.At}
+		id := h.Declared.Identity()
+		f.Declared[id.Object] = DeclaredHold{Declared: id, Hold: h.ID, At: h.At}
 	}
 	if h.Resumes {
 		f.resume()
@@ -155,9 +163,9 @@ func (f *FleetState) release(pos ledger.Position, at time.Time, r Release) {
 		if h.Declared == nil {
 			return
 		}
-		if d := f.Declared[h.Declared.Object]; d.Hold == h.ID {
+		if d := f.Declared[h.Declared.Identity().Object]; d.Hold == h.ID {
 			d.Ended, d.At = cmp.Or(r.Cause, ByHand), at
-			f.Declared[h.Declared.Object] = d
+			f.Declared[d.Object] = d
 		}
 	}
 }

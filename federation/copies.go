@@ -17,7 +17,7 @@ func (o HeldObject) follow(k ledger.ObjectKey, source *projector.Object, m, good
 	if o.What == WhatDeleted || source == nil {
 		return o.elsewhere(k, m, good)
 	}
-	if r := source.Recency; r.CaughtUp && r.Content > 0 && r.Content <= o.restored() && o.restored() < o.Content {
+	if restored := o.restored(); source.Recency.CatchesUp() && source.Recency.Content <= restored && restored < o.Content {
 		return there, false // it only catches up with what the hold serves
 	}
 	there = HeldObject{Object: k, What: WhatChanged, Bad: o.Bad, Content: o.Content, Good: o.Elsewhere[k.Cluster], Elsewhere: o.others(k.Cluster)}
@@ -37,11 +37,17 @@ func (o HeldObject) restored() ledger.Position {
 	return newest
 }
 
-// judgeVersion is like judge. It also finds a copy bad that catches up with a content between the restore point and the bad
-// change, which the hold has gone back past. m is the meaning of the version.
+// judgeVersion is like judge, but also knows the place of a version, whose meaning is m. A copy is bad if it would take
+// precedence with a content that the hold has gone back past. That may even be its own content at the restore point, if
+// another copy had superseded it then.
 func (o HeldObject) judgeVersion(v *projector.Object, m, good projector.Meaning) judgement {
-	is := o.judge(m, good)
-	if is == clean && v != nil && v.Recency.CaughtUp && o.restored() < v.Recency.Content && v.Recency.Content <= o.Content {
+	is, restored := o.judge(m, good), o.restored()
+	if v == nil || v.Recency.Content <= restored {
+		return is
+	}
+	undone := m.Digest() == o.Bad || v.Recency.CaughtUp && v.Recency.Content <= o.Content
+	wasSuperseded := o.Good.Recency.Content < restored
+	if undone && (is == clean || wasSuperseded) {
 		return bad
 	}
 	return is
@@ -63,7 +69,7 @@ func (in *holdIn) cameBack(p *projector.State, o HeldObject, source *projector.O
 			return false
 		}
 		_, released := in.hold.Released[k]
-		return released || o.judge(m, good) != bad
+		return released || o.judgeVersion(other, m, good) != bad
 	})
 }
 

@@ -176,7 +176,8 @@ func (h *HeldVersions) Apply(f *FleetState, p *projector.State, changes []projec
 		} else {
 			delete(h.held, k)
 		}
-		if holds != isHeld || VersionOf(now.Object) != VersionOf(was.Object) || now.By != was.By || now.Refused != was.Refused {
+		sameCause := holds == isHeld && now.By == was.By && now.Refused == was.Refused
+		if !sameCause || VersionOf(now.Object) != VersionOf(was.Object) {
 			out = append(out, k)
 		}
 	}
@@ -389,10 +390,12 @@ func (h *HeldVersions) freeze(c projector.Change, p *projector.State) error {
 		if v := in.frozen[c.Key]; v != nil {
 			o = v.object
 		}
-		// The edit of a copy that is behind brings all its differences into service.
-		if _, onHold := h.HeldTo(c.Key); !onHold && !supersededIn(p, o, served) && kinds.All.FastLane(c.Key, o, c.After, served) {
+		switch _, onHold := h.HeldTo(c.Key); {
+		case onHold: // that hold follows the weights
+		case !supersededIn(p, o, served) && kinds.All.FastLane(c.Key, o, c.After, served):
+			// Not so if the copy is behind: its edit would bring all its differences into service.
 			o = c.After
-		} else if !onHold && c.Before != nil && kinds.All.FastLane(c.Key, c.Before, c.After, served) {
+		case c.Before != nil && kinds.All.FastLane(c.Key, c.Before, c.After, served):
 			// Another edit of the object waits for the end of the freeze. These weights do not.
 			var err error
 			if o, err = h.withWeights(o, c.After); err != nil {
@@ -417,7 +420,8 @@ func (h *HeldVersions) on(k ledger.ObjectKey) bool {
 func (h *HeldVersions) evaluate(f *FleetState, p *projector.State, k ledger.ObjectKey) (HeldVersion, bool, error) {
 	source := p.Served(k)
 	delete(h.trials, k)
-	if delete(h.gone, k); source == nil && h.since[k] > 0 {
+	delete(h.gone, k)
+	if source == nil && h.since[k] > 0 {
 		h.gone[k] = time.Time{}
 	}
 	var (

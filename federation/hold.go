@@ -105,6 +105,16 @@ type Declared struct {
 	// as in projector.Object; differs for a resource that was created again
 	First  ledger.Position `json:"first"`
 	Digest ledger.Digest   `json:"digest"` // digest of its meaning
+	// Content is its place among the contents of a shared resource, or 0; see projector.Recency.
+	Content ledger.Position `json:"content,omitempty"`
+}
+
+// Identity returns what the version has in common with its copies in other clusters. They all stand for one hold.
+func (d Declared) Identity() Declared {
+	if d.Content > 0 {
+		d.Object, d.First = projector.WithoutCluster(d.Object), 0
+	}
+	return d
 }
 
 // DeclaredHold is what became of a version of a Hold resource.

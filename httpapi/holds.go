@@ -118,7 +118,9 @@ func endsOf(in hub.Inside, h *federation.ActiveHold) string {
 	if h.Declared != nil {
 		k := h.Declared.Object
 		how := "deleted in " + string(k.Cluster)
-		if dir, ok := strings.CutPrefix(in.State.Clusters[k.Cluster].Source, "dir:"); ok {
+		if in.Objects.Shared(k) {
+			how = "deleted in all clusters"
+		} else if dir, ok := strings.CutPrefix(in.State.Clusters[k.Cluster].Source, "dir:"); ok {
 			how = "taken out of the files in " + dir
 		}
 		ways = append(ways, fmt.Sprintf("It ends when the Hold %s/%s is %s.", k.Namespace, k.Name, how))

@@ -135,9 +135,9 @@ func OneObject(found []Object) (one Object, ok bool) {
 	if len(found) == 1 {
 		return found[0], true
 	}
+	identity := func(o Object) [5]string { return [...]string{o.Fleet, o.Group, o.Kind, o.Namespace, o.Name} }
 	for _, o := range found {
-		first := found[0]
-		if !o.Shared || o.Fleet != first.Fleet || o.Group != first.Group || o.Kind != first.Kind || o.Namespace != first.Namespace || o.Name != first.Name {
+		if !o.Shared || identity(o) != identity(found[0]) {
 			return one, false
 		}
 		if !ok || o.Newest {

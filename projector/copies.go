@@ -29,6 +29,9 @@ type Recency struct {
 	CaughtUp bool `json:"caughtUp,omitempty"`
 }
 
+// CatchesUp reports whether the version has a content of the list that another copy had first.
+func (r Recency) CatchesUp() bool { return r.CaughtUp && r.Content > 0 }
+
 // Precedence orders the copies of an object.
 type Precedence struct {
 	Recency Recency
@@ -135,10 +138,10 @@ func (p *State) Share(s Settings) {
 	}
 }
 
-// Shared reports whether an object is one with its copies in other clusters, whether or not there are any. Kinds that are
-// Current describe their own cluster, and have no copies.
+// Shared reports whether an object is one with its copies in other clusters, whether or not there are any. Most kinds that
+// are Current describe their own cluster, and have no copies.
 func (p *State) Shared(k ledger.ObjectKey) bool {
-	return p.SharesNamespace(k.Cluster, k.Namespace) && p.kinds.Holdable(k)
+	return p.SharesNamespace(k.Cluster, k.Namespace) && (p.kinds.Holdable(k) || p.kinds.Of(k).HasCopies)
 }
 
 // SharesNamespace is Settings.Shares for the newest settings.

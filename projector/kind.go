@@ -26,6 +26,8 @@ type Kind struct {
 	// Current means that the newest version is always served: holds, freezes and rollouts do not apply.
 	// That is for facts about a cluster, such as Services, and for what must take effect at once.
 	Current bool
+	// HasCopies means that objects of a Current kind are one object in a shared namespace, as those of other kinds always are.
+	HasCopies bool
 	// OnDemand means that an object is recorded only as long as another one has it in Facts.Refs. Its
 	// deletion is pending no longer than such an object is served.
 	OnDemand bool

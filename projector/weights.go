@@ -45,6 +45,7 @@ func (s split) weightOf(id string) int64 {
 
 // raises reports whether a backend has a larger share in another split.
 func (s split) raises(b weightedBackend, other split) bool {
+	// The two fractions are compared without dividing. A split without weights gives each backend a share of 0.
 	return other.weightOf(b.id)*max(s.total(), 1) > b.weight*other.total()
 }
 
@@ -104,7 +105,8 @@ func weightedBackends(list []any, field string) (out []weightedBackend) {
 	for _, fields := range backends {
 		b := weightedBackend{weight: 1, set: func(w int64) { fields[field] = w }}
 		if fields[field] != nil {
-			if b.weight, ok = readWeight(fields[field], maxWeight); !ok {
+			b.weight, ok = readWeight(fields[field], maxWeight)
+			if !ok {
 				return nil
 			}
 		}
@@ -192,7 +194,10 @@ func (t Kinds) WithWeights(base, weights *Object) *Object {
 	}
 	out := *base
 	out.Raw, out.WeightsPosition = encode(fields), weights.Position
-	out.Digest, out.Memo, out.facts, out.shared = ledger.DigestOf(out.Raw), nil, newFactsCache(), Object{}.shared
+	out.Digest = ledger.DigestOf(out.Raw)
+	// What was decoded from the base does not describe the result.
+	out.Memo, out.facts = nil, newFactsCache()
+	out.shared = Object{}.shared
 	return &out
 }
 

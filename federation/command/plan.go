@@ -525,6 +525,21 @@ func sameMeaning(a, b *projector.Object, labels []string) (bool, error) {
 	return err == nil && m.Digest() == n.Digest(), err
 }
 
+// supersededBy returns the different copy that got the requests of an object at the restore point, or nil if there was none.
+func (b planBasis) supersededBy(k ledger.ObjectKey, then restorePoint) *projector.Object {
+	own := then.objects[k]
+	newest := own
+	for _, other := range install.Copies(b.now, b.reports, k) {
+		if o := then.objects[other]; o != nil && (newest == nil || o.Precedence().Compare(newest.Precedence()) < 0) {
+			newest = o
+		}
+	}
+	if newest == own || own != nil && kinds.All.ContentOf(newest) == kinds.All.ContentOf(own) {
+		return nil
+	}
+	return newest
+}
+
 // compare finds the objects to roll back.
 func (p *Planner) compare(ctx context.Context, b planBasis, r RollbackRequest, then restorePoint, out *planned) error {
 	keys := slices.Clone(r.Objects)
@@ -576,16 +591,18 @@ func (p *Planner) compare(ctx context.Context, b planBasis, r RollbackRequest, t
 			continue
 		}
 		versions := []*projector.Object{source}
-		// Git brings a Hold resource to each cluster, and the second finds the work done. It lasts as long as it exists.
-		alsoDeclared := r.Declared != nil && b.now.Shared(k)
-		if b.heldBy[k] != "" && !alsoDeclared {
+		if b.heldBy[k] != "" {
 			versions = append(versions, b.held[k])
 		}
+		newer := b.supersededBy(k, then)
 		back, same := false, false // same is of the last version, which is served
 		for _, v := range versions {
 			var err error
 			if same, err = sameMeaning(good, v, then.labels); err != nil {
 				return err
+			}
+			if newer != nil && v != nil && v.Precedence().Compare(newer.Precedence()) < 0 {
+				same = false // the copy has returned to its content, and so displaces the one that was served
 			}
 			back = back || same // already rolled back, in the source or by another hold
 		}
@@ -606,6 +623,14 @@ func (p *Planner) compare(ctx context.Context, b planBasis, r RollbackRequest, t
 		entry, o, err := goesBack(k, good, source, then.labels)
 		if err != nil {
 			return err
+		}
+		if newer != nil {
+			// The bad change is the difference to what was served. Otherwise each copy would judge a fix in its own way.
+			served, _, err := federation.BadChange(k, newer, source, then.labels)
+			if err != nil {
+				return err
+			}
+			o.Fields = served.Fields
 		}
 		o.Earlier, o.Superseded = b.condemned[k], federation.VersionOf(then.Basis.Objects.Served(k)).Digest != o.Good.Digest
 		var elsewhere []ledger.ObjectKey

@@ -36,8 +36,8 @@ const (
 )
 
 // declarer creates holds for the Hold resources of a fleet, and releases those whose resource is gone. It
-// records the same decisions as the command line. A Hold resource applies only to its own namespace in its
-// own cluster, and has no equivalent of --consent or --force.
+// records the same decisions as the command line. A Hold resource applies only to its own namespace, and has
+// no equivalent of --consent or --force. In a shared namespace the newest copy counts, and the hold lasts until the last is gone.
 type declarer struct {
 	hub     *Hub
 	fleet   ledger.FleetName
@@ -201,18 +201,20 @@ func (d *declarer) due(i Inside, now time.Time) []declaredWork {
 		}
 	}
 	var out []declaredWork
-	current := map[ledger.ObjectKey]federation.Declared{}
+	current := map[federation.Declared]bool{} // by identity
 	for _, k := range keys {
-		o := i.Objects.Get(k)
+		o := countingCopy(i.Objects, k)
 		version, err := declaredOf(o)
 		if err != nil {
 			continue // not JSON; no collector records such an object
 		}
-		current[k] = version
-		if was, ok := i.Fleet.Declared[k]; ok && was.Declared == version {
+		_, made := i.Fleet.DeclaredHold(version)
+		seen := current[version.Identity()]
+		current[version.Identity()] = true
+		if made || seen {
 			continue
 		}
-		if r, ok := d.refused[k]; ok && r.declared == version && now.Before(r.after) {
+		if r, ok := d.refused[o.Key]; ok && r.declared == version && now.Before(r.after) {
 			continue
 		}
 		w := declaredWork{declared: version}
@@ -220,11 +222,11 @@ func (d *declarer) due(i Inside, now time.Time) []declaredWork {
 		out = append(out, w)
 	}
 	for _, hold := range i.Fleet.Holds {
-		if hold.Declared == nil || current[hold.Declared.Object] == *hold.Declared {
+		if hold.Declared == nil || current[hold.Declared.Identity()] {
 			continue
 		}
 		reason := "the Hold " + hold.Declared.Object.String() + " is gone"
-		if _, ok := current[hold.Declared.Object]; ok {
+		if i.Objects.Get(hold.Declared.Object) != nil {
 			reason = "the Hold " + hold.Declared.Object.String() + " asks for something else"
 		}
 		// Release the old hold first, so that the objects are free for the new one.
@@ -249,12 +251,12 @@ func holdResources(p *projector.State, f *federation.FleetState) []ledger.Object
 	var keys []ledger.ObjectKey
 	seen, others := map[federation.Scope]int{}, 0
 	for _, o := range all {
-		d, made := f.Declared[o.Key]
-		active := made && f.Hold(d.Hold) != nil
+		own, shared := f.Declared[o.Key], f.Declared[projector.WithoutCluster(o.Key)]
+		active := f.Hold(own.Hold) != nil || p.Shared(o.Key) && f.Hold(shared.Hold) != nil
 		if !active {
-			own := federation.Scope{Cluster: o.Key.Cluster, Namespace: o.Key.Namespace}
-			seen[own]++
-			if seen[own] > maxDeclaredEach || others == maxDeclared {
+			scope := federation.Scope{Cluster: o.Key.Cluster, Namespace: o.Key.Namespace}
+			seen[scope]++
+			if seen[scope] > maxDeclaredEach || others == maxDeclared {
 				continue
 			}
 			others++
@@ -265,10 +267,21 @@ func holdResources(p *projector.State, f *federation.FleetState) []ledger.Object
 	return keys
 }
 
+// countingCopy returns the copy of a Hold resource that takes precedence. Outside shared namespaces that is the resource itself.
+func countingCopy(p *projector.State, k ledger.ObjectKey) *projector.Object {
+	newest := p.Get(k)
+	for _, other := range p.CopyKeys(k) {
+		if o := p.Served(other); o != nil && o.Precedence().Compare(newest.Precedence()) < 0 {
+			newest = o
+		}
+	}
+	return newest
+}
+
 // declaredOf identifies the version of a Hold resource.
 func declaredOf(o *projector.Object) (federation.Declared, error) {
 	meaning, err := kinds.All.MeaningOf(o, nil)
-	return federation.Declared{Object: o.Key, First: o.FirstPosition, Digest: meaning.Digest()}, err
+	return federation.Declared{Object: o.Key, First: o.FirstPosition, Digest: meaning.Digest(), Content: o.Recency.Content}, err
 }
 
 // declaredRequest returns the command that a Hold resource asks for.

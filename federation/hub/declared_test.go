@@ -2,6 +2,7 @@ package hub_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -79,6 +80,54 @@ func TestAHoldCanBeDeclared(t *testing.T) {
 	})
 	w.undeclare("slow")
 	w.wait(h, "the unfreeze", holds(0))
+}
+
+// TestTheCopiesOfAHoldAreOne: Git brings a Hold resource to each cluster, and takes it away again, in any order.
+func TestTheCopiesOfAHoldAreOne(t *testing.T) {
+	w := newWorld(t)
+	west := &another{world: w, name: "west"}
+	h, stop := w.startWith("a", func(c *hub.Config) {
+		c.Clusters, c.Settings.Compile.SharedNamespaces = append(c.Clusters, west.added()), []string{"default"}
+	})
+	defer stop()
+	w.syncOf(h, 2, fmt.Sprintf(webSpec, 1000))
+	west.list(func() []ledger.SyncItem { return []ledger.SyncItem{west.mapping("other", "/other/")} })
+	w.wait(h, "the first revision", func(i hub.Inside) bool { return i.Fleet.LastGood > 0 })
+
+	inWest := holdKey("sale")
+	inWest.Cluster = west.name
+	declareInWest := func(spec string) {
+		data := []byte(`{"apiVersion":"chancery.dev/v1alpha1","kind":"Hold","metadata":{"name":"sale","namespace":"default"},"spec":` + spec + `}`)
+		west.event(ledger.Event{Type: ledger.ObjectPut, Subject: inWest.Subject(), Object: inWest, ObjectDigest: ledger.DigestOf(data), Data: data})
+	}
+	// Resources are processed in the order of their keys, so the refusal of the last shows that all others have been.
+	checks := 0
+	expect := func(ids ...string) {
+		t.Helper()
+		checks++
+		last := inWest
+		last.Name = fmt.Sprint("z", checks)
+		data := []byte(`{"apiVersion":"chancery.dev/v1alpha1","kind":"Hold","metadata":{"name":"` + last.Name + `","namespace":"default"},"spec":{}}`)
+		west.event(ledger.Event{Type: ledger.ObjectPut, Subject: last.Subject(), Object: last, ObjectDigest: ledger.DigestOf(data), Data: data})
+		w.wait(h, "the refusal of "+last.Name, func(i hub.Inside) bool { return len(i.Declined) == checks })
+		w.wait(h, fmt.Sprint("the holds ", ids), func(i hub.Inside) bool {
+			return slices.EqualFunc(i.Fleet.Holds, ids, func(h *federation.ActiveHold, id string) bool { return h.ID == id })
+		})
+	}
+	const freeze, longer = `{"kind":"Freeze","reason":"sale"}`, `{"kind":"Freeze","reason":"a longer sale"}`
+	w.declare("sale", freeze)
+	expect("h1")
+	declareInWest(freeze)
+	expect("h1")
+	declareInWest(longer)
+	expect("h2")
+	w.declare("sale", longer)
+	west.event(ledger.Event{Type: ledger.ObjectDelete, Subject: inWest.Subject(), Object: inWest})
+	expect("h2")
+	w.undeclare("sale")
+	expect()
+	declareInWest(longer)
+	expect("h3")
 }
 
 // TestADeclaredHoldThatIsRefused: what a Hold resource cannot ask for is said.

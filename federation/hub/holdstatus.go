@@ -32,12 +32,12 @@ func (r *reporting) reportHolds(declines *declines) {
 	current := map[ledger.ObjectKey]struct{}{}
 	for _, k := range holdResources(r.core.Objects, r.fleet) {
 		o := r.core.Objects.Get(k)
-		d, err := declaredOf(o)
+		d, err := declaredOf(countingCopy(r.core.Objects, k))
 		if err != nil {
 			continue // not JSON; no collector records such an object
 		}
 		current[k] = struct{}{}
-		status := holdStatus(r.fleet, d, why[k])
+		status := holdStatus(r.fleet, d, why[d.Object])
 		r.reporter.put(projector.ObjectStatus{
 			ObjectReport: projector.ObjectReport{Object: k, State: projector.Accepted, Digest: o.Digest},
 			APIVersion:   apiVersionOf(o.Raw), UID: o.UID, Generation: o.Generation, At: o.Time, Hold: &status,
@@ -57,8 +57,8 @@ func holdStatus(f *federation.FleetState, d federation.Declared, declined string
 	if declined != "" {
 		return projector.HoldStatus{State: projector.HoldRefused, Reason: "Refused", Message: strings.TrimSuffix(declined, ": "+command.ErrRefused.Error())}
 	}
-	was, known := f.Declared[d.Object]
-	if !known || was.Declared != d {
+	was, known := f.DeclaredHold(d)
+	if !known {
 		return projector.HoldStatus{State: projector.HoldPending, Reason: "Pending", Message: "it is being processed; chancery status shows what the install is waiting for"}
 	}
 	out := projector.HoldStatus{ID: was.Hold, Since: was.At}

@@ -18,7 +18,7 @@ import (
 var All = join(
 	core(), emissary.Kinds(), ingresses(), gateway.Kinds(), gateway.TargetPortKinds(),
 	// These take effect as decisions and settings, or describe clusters.
-	current(v1alpha1.GroupVersion.Group, v1alpha1.HoldKind, v1alpha1.HostClaimKind), fleets(),
+	current(v1alpha1.GroupVersion.Group, v1alpha1.HostClaimKind), holds(), fleets(),
 	current(multicluster.Group, "ClusterProfile", "ServiceExport", "ServiceImport"),
 )
 
@@ -27,6 +27,11 @@ func core() projector.Kinds {
 	t[projector.GroupKind{Kind: "Secret"}] = projector.Kind{Current: true, OnDemand: true}
 	t[projector.GroupKind{Kind: "Service"}] = projector.Kind{Current: true, Partial: true, Split: emissary.Split}
 	return t
+}
+
+// holds returns the entry of Hold.
+func holds() projector.Kinds {
+	return projector.Kinds{{Group: v1alpha1.GroupVersion.Group, Kind: v1alpha1.HoldKind}: {Current: true, HasCopies: true}}
 }
 
 // fleets returns the entry of Fleet. Rings, gates and shared namespaces depend on one, so its deletion needs approval.
