@@ -55,7 +55,10 @@ func (c *Core) takeRefusal(fp projector.Fingerprint, v federation.Validation) {
 		Scratch: c.scratch(p.drift.With(p.compiled[ring].Selection, c.Source)), settings: c.Source(federation.SettingsKey),
 		refused: p.compiled[ring], message: cmp.Or(v.Message, "no reason given"),
 	}
-	search.kept = search.refused.Kept
+	search.kept, search.accepted = search.refused.Kept, selection.Versions{}
+	for _, changes := range c.changes {
+		maps.Copy(search.accepted, changes)
+	}
 	if last := c.last(); last != nil {
 		search.last = &known{Compiled: last.Compiled, selection: maps.Clone(last.selection)}
 	}
@@ -129,6 +132,8 @@ type Bisect struct {
 	refused  *Compiled
 	last     *known // the last ring, or nil if nothing has been served
 	message  string
+	// accepted has the changes of the rollouts under way, which the validator has accepted before.
+	accepted selection.Versions
 }
 
 // Bisected answers a Bisect.
@@ -164,6 +169,12 @@ func (b *Bisect) Run(culprits Culprits) Bisected {
 
 	changes := b.newInService()
 	found, err := among(b.selection, changes)
+	if edits := b.editedRoutes(found, changes); len(edits) > 0 {
+		// The earlier version of a route may only have covered the route at fault. Then it does not help to leave it out altogether.
+		if others, err := among(b.selection, overlaid(changes, edits)); err == nil && len(others) > 0 {
+			found = others
+		}
+	}
 	if err != nil && len(found) == 0 && b.last != nil {
 		// It refuses what it had accepted before: it is another Envoy, or this is another build.
 		found, err = among(b.selection.With(changes, b.sourceOf), b.served())
@@ -205,6 +216,21 @@ func (b *Bisect) newInService() selection.Versions {
 	return out
 }
 
+// editedRoutes returns the routes among some culprits that have an earlier version in instead, each as absent. It returns nil
+// if no other change could be at fault.
+func (b *Bisect) editedRoutes(culprits, instead selection.Versions) selection.Versions {
+	if len(culprits) == len(instead) {
+		return nil
+	}
+	out := selection.Versions{}
+	for k, version := range culprits {
+		if kinds.All.Routes(version) > 0 && instead[k] != nil {
+			out[k] = nil
+		}
+	}
+	return out
+}
+
 // served returns the objects of the last ring that others can do without, each as absent.
 func (b *Bisect) served() selection.Versions {
 	out := selection.Versions{}
@@ -217,11 +243,16 @@ func (b *Bisect) served() selection.Versions {
 }
 
 // inOrderOfBlame returns the keys of some versions. Of those that are refused only together, the search blames the last.
-// That must be a route rather than its Host or a deletion that uncovers it, and of two routes the newer one.
+// That must be a route rather than its Host or a deletion that uncovers it. Of two routes it is the newer one, unless
+// edges serve that already.
 func (b *Bisect) inOrderOfBlame(versions selection.Versions) []ledger.ObjectKey {
 	written := map[ledger.ObjectKey]ledger.Position{} // of routes
 	for k := range versions {
-		if o := b.Served(k); k != federation.SettingsKey && kinds.All.Routes(o) > 0 {
+		switch o := b.Served(k); {
+		case k == federation.SettingsKey || kinds.All.Routes(o) == 0:
+		case selection.Same(o, b.accepted[k]):
+			written[k] = 1 // before any position of an object
+		default:
 			written[k] = o.Position
 		}
 	}

@@ -85,7 +85,11 @@ func (p *pass) obstacle(b *batch, rings selection.Rings) Wait {
 		if requests := p.gap(rings, b.changes, p.expected(b.tenant)); requests != "" {
 			return Wait{Reason: HandOver, On: requests}
 		}
-		if !b.tried && (p.hidden(rings, b.changes) || p.uncoversUntried(rings, b.changes)) {
+		if b.tried == nil && p.hidden(rings, b.changes) {
+			return Wait{Reason: Hidden}
+		}
+		// Untried versions that nobody needs are no obstacle. recall withdraws them when the rollout goes on.
+		if !p.canWithdraw(rings, b.changes, p.uncoveredUntried(rings, b)) {
 			return Wait{Reason: Hidden}
 		}
 	}
@@ -109,8 +113,12 @@ func (p *pass) expected(tenant string) selection.Versions {
 		}
 	}
 	for k, c := range p.changes {
-		needsNextRollout := c.tenant != tenant && !c.kind.Urgent() && (p.situation.approvalRings > 0 || slices.Contains(p.situation.paused, c.tenant))
-		if !p.waits[k].indefinite() && !needsPerson[k] && (!needsNextRollout || c.takenBack) {
+		nextNeedsPerson := p.situation.approvalRings > 0 || slices.Contains(p.situation.paused, c.tenant)
+		passesRings := !c.kind.Urgent() && !c.takenBack
+		if c.tenant != tenant && passesRings && nextNeedsPerson {
+			continue
+		}
+		if !p.waits[k].indefinite() && !needsPerson[k] {
 			out[k] = c.version
 		}
 	}
@@ -149,29 +157,57 @@ func (p *pass) hidden(rings selection.Rings, changes selection.Versions) bool {
 	})
 }
 
-// uncoversUntried reports whether changes would bring a version into service in a later ring that the first ring does not serve.
-// That happens when routes compete for requests, as they may on a Gateway: the one that is next in line has a newer version
-// in another rollout, or that rollout puts a third route before it.
-func (p *pass) uncoversUntried(rings selection.Rings, changes selection.Versions) bool {
-	all := p.distinctRings(rings)
+// uncoveredUntried returns, each as absent, the versions that a batch would bring into service in a later ring and that the first
+// ring does not serve. That happens when routes compete for requests, as they may on a Gateway: the one that is next in line
+// has a newer version in another rollout, or that rollout puts a third route before it.
+func (p *pass) uncoveredUntried(rings selection.Rings, b *batch) selection.Versions {
+	all, untried := p.distinctRings(rings), selection.Versions{}
 	first, later := all[len(all)-1], all[:len(all)-1]
 	if len(later) == 0 {
-		return false
+		return nil
 	}
-	inFirstRing := effect.InService(p.snapshot(first, changes))
+	inFirstRing := effect.InService(p.snapshot(first, b.changes))
 	for _, ring := range later {
-		after := p.snapshot(ring, changes)
+		after := p.snapshot(ring, b.changes)
 		inRing := effect.InService(after)
-		for _, k := range p.activated(p.compile(ring).Snapshot, after, changes, ring, ring) {
+		for _, k := range p.activated(p.compile(ring), after, overlaid(b.tried, b.changes), ring, ring) {
 			version := ring.Of(k, p.sourceOf)
 			// If it is the wanted one, the batch takes it along to the first ring.
 			outdated := !selection.Same(version, first.Of(k, p.sourceOf)) && !selection.Same(version, p.wanted.Of(k, p.sourceOf))
 			if inRing(k) && (outdated || !inFirstRing(k)) {
-				return true
+				untried[k] = nil
 			}
 		}
 	}
-	return false
+	return untried
+}
+
+// canWithdraw reports whether some idle versions can leave the last ring, so that changes do not bring them into service. They
+// cannot if a ring serves them, or if they are the heirs of the changes.
+func (p *pass) canWithdraw(rings selection.Rings, changes, absent selection.Versions) bool {
+	if len(absent) == 0 {
+		return true
+	}
+	withdrawn := rings
+	withdrawn.Last = rings.Last.With(absent, p.sourceOf)
+	for i := range rings.Reached() + 1 {
+		ring, rest := rings.Ring(i, p.sourceOf), withdrawn.Ring(i, p.sourceOf)
+		before := p.compile(ring)
+		inService := effect.InService(before.Snapshot)
+		for k := range absent {
+			leaves := rest.Of(k, p.sourceOf) == nil
+			if leaves && (inService(k) || before.Kept[k] != nil) {
+				return false
+			}
+			if !leaves && i > 0 {
+				return false // another rollout has taken it past the first ring
+			}
+		}
+		if effect.Gap(before.Snapshot, p.snapshot(rest, changes), p.snapshot(ring, changes)) != "" {
+			return false
+		}
+	}
+	return true
 }
 
 // takeHeirs adds to a batch the heirs that cannot go without it: those that wait for a hand-over too, its tenant's changes
@@ -181,8 +217,9 @@ func (p *pass) takeHeirs(b *batch, rings selection.Rings) {
 	for k, c := range p.changes {
 		why := p.waits[k].Reason
 		_, inRollout := rings.Carrying(k, p.sourceOf)
-		searched := why == BehindSuspects && c.tenant == b.tenant || p.stuck && (why == Suspect || why == BehindSuspects)
-		if inRollout || c.kind != rollout.Change || why != HandOver && !searched {
+		waitsForTrial := c.tenant == b.tenant && !c.suspect
+		needsBatch := why == HandOver || why == Search && (waitsForTrial || p.stuck)
+		if inRollout || c.kind != rollout.Change || !needsBatch {
 			continue
 		}
 		if byTenant[c.tenant] == nil {
@@ -196,7 +233,7 @@ func (p *pass) takeHeirs(b *batch, rings selection.Rings) {
 		for _, tenant := range tenants {
 			maps.Copy(out, byTenant[tenant])
 		}
-		return overlaid(without(out, without(out, expected)), b.changes)
+		return overlaid(common(out, expected), b.changes)
 	}
 	tenants := slices.Sorted(maps.Keys(byTenant))
 	all := changesOf(tenants)
@@ -250,7 +287,7 @@ func (p *pass) directlyActivatedBy(b *batch, rings selection.Rings) selection.Ve
 	}
 	activated := selection.Versions{}
 	for _, ring := range p.distinctRings(rings) {
-		for _, k := range p.activated(p.compile(ring).Snapshot, p.snapshot(ring, b.changes), b.changes, ring, ring) {
+		for _, k := range p.activated(p.compile(ring), p.snapshot(ring, b.changes), b.changes, ring, ring) {
 			activated[k] = ring.Of(k, p.sourceOf)
 		}
 	}
@@ -283,8 +320,8 @@ func (p *pass) directlyActivatedBy(b *batch, rings selection.Rings) selection.Ve
 
 // activated returns the objects that are in service after a change and not before, except for the keys of known, and for
 // those whose version in is has the content that another cluster's copy served in was.
-func (p *pass) activated(before, after *projector.Snapshot, known selection.Versions, was, is selection.Selection) []ledger.ObjectKey {
-	keys := effect.Activated(before, after, func(k ledger.ObjectKey) bool {
+func (p *pass) activated(before *Compiled, after *projector.Snapshot, known selection.Versions, was, is selection.Selection) []ledger.ObjectKey {
+	keys := effect.Activated(before.Snapshot, after, func(k ledger.ObjectKey) bool {
 		_, isKnown := known[k]
 		return !isKnown
 	})
@@ -302,10 +339,10 @@ func (p *pass) withdrawUntried() (found bool) {
 		return false
 	}
 	last, first := p.compile(p.rings.Last), p.compile(p.rings.Ring(0, p.sourceOf))
-	inLast := p.activated(p.last.Snapshot, last.Snapshot, p.fastLane, p.last.selection, p.rings.Last)
+	inLast := p.activated(p.last.Compiled, last.Snapshot, p.fastLane, p.last.selection, p.rings.Last)
 	var inFirst []ledger.ObjectKey
 	if p.first != nil && first != last {
-		inFirst = p.activated(p.first.Snapshot, first.Snapshot, p.fastLane, p.last.selection, p.rings.Ring(0, p.sourceOf))
+		inFirst = p.activated(p.first, first.Snapshot, p.fastLane, p.last.selection, p.rings.Ring(0, p.sourceOf))
 	}
 	untried, inLastRing := selection.Versions{}, effect.InService(last.Snapshot)
 	for _, k := range slices.Concat(inLast, inFirst) {
@@ -318,7 +355,8 @@ func (p *pass) withdrawUntried() (found bool) {
 	if len(untried) == 0 {
 		return false
 	}
-	if !p.written && !p.noValidator && effect.Of(p.last.Snapshot, last.Snapshot).Additive && last.Fingerprint != p.last.Fingerprint {
+	triesNewRoutes := p.written || p.noValidator
+	if !triesNewRoutes && last.Fingerprint != p.last.Fingerprint && effect.Of(p.last.Snapshot, last.Snapshot).Additive {
 		return false // with the default rings, new routes need no rollout
 	}
 	if len(inFirst) > 0 && p.isOnlyHeir(untried, p.first, first) {
@@ -328,16 +366,48 @@ func (p *pass) withdrawUntried() (found bool) {
 	if len(untried) == 0 || p.isOnlyHeir(untried, p.last.Compiled, last) {
 		return false
 	}
-	p.rings.Last = p.rings.Last.With(untried, p.sourceOf)
-	for k := range untried {
-		p.moved = append(p.moved, k)
-		if _, pending := p.changes[k]; !pending {
-			p.changes[k] = change{lane: lane{tenant: tenantOf(&p.basis.settings, k), kind: rollout.Change}, version: p.wanted.Of(k, p.sourceOf)}
-		}
-	}
+	p.withdraw(untried)
 	maps.DeleteFunc(untried, func(k ledger.ObjectKey, _ *projector.Object) bool { return !slices.Contains(inFirst, k) })
 	p.supersede(untried)
 	return true
+}
+
+// containRollback is like contain for a rollback, which waits for no heir and whose traffic no gate judges. If it restores a
+// Host, say, it lists the routes of its restore point. Those that were written since leave the last ring, and pass the rings
+// themselves.
+func (p *pass) containRollback(b *batch) {
+	last := p.rings.Last
+	before, after := p.compile(last), p.compile(last.With(b.changes, p.sourceOf))
+	inFirstRing := effect.InService(p.compile(p.rings.Ring(0, p.sourceOf)).Snapshot)
+	listed, untried := selection.Versions{}, selection.Versions{}
+	for _, k := range p.activated(before, after.Snapshot, b.changes, last, last) {
+		if inFirstRing(k) {
+			continue // another rollout has brought it there, and tries it
+		}
+		listed[k] = last.Of(k, p.sourceOf)
+		writtenSince := b.restorePoint > 0 && listed[k] != nil && listed[k].Position > b.restorePoint
+		if writtenSince && after.Kept[k] == nil {
+			untried[k] = nil
+		}
+	}
+	// An heir stays, because the rollback must not leave a gap for its sake.
+	if len(untried) > 0 && effect.Gap(before.Snapshot, p.snapshot(after.Selection, untried), after.Snapshot) == "" {
+		p.withdraw(untried)
+		listed = without(listed, untried)
+	}
+	maps.Copy(b.changes, listed)
+}
+
+// withdraw takes objects out of the last ring, and makes them changes of their tenants. absent has them.
+func (p *pass) withdraw(absent selection.Versions) {
+	p.rings.Last = p.rings.Last.With(absent, p.sourceOf)
+	for k := range absent {
+		p.moved = append(p.moved, k)
+		if _, pending := p.changes[k]; !pending {
+			own := lane{tenant: tenantOf(&p.basis.settings, k), kind: rollout.Change}
+			p.changes[k] = change{lane: own, version: p.wanted.Of(k, p.sourceOf)}
+		}
+	}
 }
 
 // isOnlyHeir reports whether a ring needs some objects, because the routes that they replace are gone already. absent has
@@ -355,10 +425,17 @@ func (p *pass) recall(r selection.Rollout) {
 	if p.outdated {
 		return
 	}
+	carried := p.rings.Carried(r, p.sourceOf)
+	// A rollback that later rings have must not leave them again.
+	mayRestart := r.Ring == 0 || !is.kind.Urgent()
+	if len(carried) == 0 || mayRestart && p.doesMoreThanTried(r) {
+		p.end(r.ID)
+		return
+	}
 	if is.kind.Urgent() {
 		// A rollback may leave gaps, but only for as long as its hold lasts.
 		released, later := selection.Versions{}, p.expected(is.tenant)
-		for k, version := range r.Changes {
+		for k, version := range carried {
 			if _, onHold := p.held[k]; !onHold {
 				released[k], later[k] = version, p.wanted.Of(k, p.sourceOf)
 			}
@@ -369,10 +446,11 @@ func (p *pass) recall(r selection.Rollout) {
 		return
 	}
 	// The edit of another team's object does not wait for whoever has to approve or resume this rollout.
-	carried, edited := p.rings.Carried(r, p.sourceOf), selection.Versions{}
+	edited := selection.Versions{}
 	for k, version := range carried {
 		c, pending := p.changes[k]
-		if pending && is.needsPerson(c.tenant) && !selection.Same(c.version, version) && !p.waits[k].indefinite() {
+		hasNewer := pending && !selection.Same(c.version, version) && !p.waits[k].indefinite()
+		if hasNewer && is.needsPerson(c.tenant) {
 			edited[k] = version
 		}
 	}
@@ -380,7 +458,10 @@ func (p *pass) recall(r selection.Rollout) {
 	if len(edited) == len(r.Changes) {
 		return // that has ended it
 	}
-	b := &batch{lane: is.lane, changes: without(carried, edited), tried: r.Ring > 0}
+	b := &batch{lane: is.lane, changes: without(carried, edited)}
+	if r.Ring > 0 {
+		b.tried = r.Changes
+	}
 	if len(b.changes) == 0 {
 		p.end(r.ID) // what brought the others into service was taken back
 		return
@@ -388,7 +469,8 @@ func (p *pass) recall(r selection.Rollout) {
 	// Checking costs compiles. A gap does no harm until the rollout moves, unless other changes have just left its rings. But
 	// an heir of its own tenant should join it now, and not wait for its gates.
 	_, advances := p.advances[r.ID]
-	if !advances && !p.withdrawn && (!is.removes || !p.hasWaiting(is.tenant)) {
+	mayHaveHeir := is.removes && p.hasWaiting(is.tenant)
+	if !advances && !p.withdrawn && !mayHaveHeir {
 		return
 	}
 	blocked, _ := p.blocked(b, p.rings.Without(r.ID))
@@ -396,9 +478,41 @@ func (p *pass) recall(r selection.Rollout) {
 	// A route whose deletion has to wait may be next in line for the requests of the rest. No gate has seen it serve them.
 	if len(b.changes) == 0 || len(blocked) > 0 && selection.Overlap(p.activatedBy(b, p.rings.Without(r.ID)), blocked) {
 		p.end(r.ID)
-	} else {
-		p.supersede(blocked)
+		return
 	}
+	p.supersede(blocked)
+	if advances {
+		p.withdrawUncovered(r, b)
+	}
+}
+
+// withdrawUncovered keeps a rollout that goes on from bringing untried versions into service. b has its changes.
+func (p *pass) withdrawUncovered(r selection.Rollout, b *batch) {
+	for range maxUncovered {
+		others := p.rings.Without(r.ID)
+		untried := p.uncoveredUntried(others, b)
+		if len(untried) == 0 || !p.canWithdraw(others, b.changes, untried) {
+			return
+		}
+		p.withdraw(untried)
+		p.supersede(common(untried, r.Changes))
+	}
+}
+
+// doesMoreThanTried reports whether a rollout brings a version into service that the first ring gets only now, because the
+// route that covered it there has left. Its gates have to begin again.
+func (p *pass) doesMoreThanTried(r selection.Rollout) bool {
+	begunNow := slices.ContainsFunc(p.steps, func(s federation.RolloutStep) bool { return s.ID == r.ID && s.Step == federation.Begin })
+	if p.first == nil || begunNow {
+		return false
+	}
+	first := p.rings.Ring(0, p.sourceOf)
+	uncovered := p.activated(p.first, p.compile(first).Snapshot, p.fastLane, p.last.selection, first)
+	if len(uncovered) == 0 {
+		return false
+	}
+	isUncovered := func(k ledger.ObjectKey) bool { return slices.Contains(uncovered, k) }
+	return len(effect.Activated(p.compile(p.rings.Last).Snapshot, p.snapshot(p.rings.Last, r.Changes), isUncovered)) > 0
 }
 
 // hasWaiting reports whether a tenant has a change that is ready to move.

@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/chancery-dev/chancery/federation"
@@ -18,28 +19,31 @@ import (
 // place than the version that it returns to. That makes no difference unless another copy's content lies between the two.
 func (c *Core) takenBack(k ledger.ObjectKey, version *projector.Object, last selection.Selection) bool {
 	served := last.Of(k, c.Source)
-	if version == nil || served == nil || version.Digest != served.Digest || version.Recency == served.Recency {
-		return selection.Same(version, served)
+	if selection.Same(version, served) {
+		return true
+	}
+	if version == nil || served == nil || version.Digest != served.Digest {
+		return false
 	}
 	return !slices.ContainsFunc(c.Objects.CopyKeys(k), func(other ledger.ObjectKey) bool {
 		o := last.Of(other, c.Source)
-		return o != nil && o.Recency.Content != served.Recency.Content && isBetween(o, served, version)
+		if o == nil || o.Recency.Content == served.Recency.Content {
+			return false
+		}
+		return o.Precedence().Compare(served.Precedence()) != o.Precedence().Compare(version.Precedence())
 	})
-}
-
-func isBetween(o, a, b *projector.Object) bool {
-	return o.Precedence().Compare(a.Precedence()) != o.Precedence().Compare(b.Precedence())
 }
 
 // rolloutOfContent returns the rollout that has the content of a version in another copy. The version waits for its verdict:
 // afterwards it changes nothing, or is held too. ok is false if there is none.
 func (c *Core) rolloutOfContent(k ledger.ObjectKey, version *projector.Object, rings selection.Rings) (r selection.Rollout, ok bool) {
-	if version == nil || !version.Recency.CaughtUp || version.Recency.Content == 0 {
+	if version == nil || !version.Recency.CatchesUp() {
 		return r, false
 	}
 	for _, other := range c.Objects.CopyKeys(k) {
+		r, _ := rings.Carrying(other, c.Source)
 		// A later content counts too, since it supersedes this one.
-		if r, ok := rings.Carrying(other, c.Source); ok && r.Changes[other] != nil && r.Changes[other].Recency.Content >= version.Recency.Content {
+		if carried := r.Changes[other]; carried != nil && carried.Recency.Content >= version.Recency.Content {
 			return r, true
 		}
 	}
@@ -49,7 +53,7 @@ func (c *Core) rolloutOfContent(k ledger.ObjectKey, version *projector.Object, r
 // behindBadChange reports whether a version only catches up with an outdated content, and has yet to pass a change that was
 // held. That hold ended when the other copies were fixed. This one would still bring back the requests that only it matches.
 func (c *Core) behindBadChange(k ledger.ObjectKey, version *projector.Object) bool {
-	if version == nil || !version.Recency.CaughtUp || version.Recency.Content == 0 {
+	if version == nil || !version.Recency.CatchesUp() {
 		return false
 	}
 	newest, condemned := version, []ledger.Digest(nil)
@@ -70,16 +74,16 @@ func (c *Core) behindBadChange(k ledger.ObjectKey, version *projector.Object) bo
 }
 
 // withoutTriedContents leaves out the objects that only take over from a copy with the same content, which the gates have seen.
-// The selection was compiles to the snapshot before.
-func (p *pass) withoutTriedContents(keys []ledger.ObjectKey, before *projector.Snapshot, was, is selection.Selection) []ledger.ObjectKey {
+// The selection was compiles to before.
+func (p *pass) withoutTriedContents(keys []ledger.ObjectKey, before *Compiled, was, is selection.Selection) []ledger.ObjectKey {
 	shared := slices.DeleteFunc(slices.Clone(keys), func(k ledger.ObjectKey) bool { return !p.basis.settings.Shares(k.Cluster, k.Namespace) })
 	if len(shared) == 0 {
 		return keys
 	}
-	copies := effect.CopiesInService(before, shared)
+	copies := effect.CopiesInService(before.Snapshot, shared)
 	return slices.DeleteFunc(keys, func(k ledger.ObjectKey) bool {
 		return slices.ContainsFunc(copies[k], func(other ledger.ObjectKey) bool {
-			ours, theirs := is.Of(k, p.sourceOf), was.Of(other, p.compiler.c.Source)
+			ours, theirs := is.Of(k, p.sourceOf), cmp.Or(before.Kept[other], was.Of(other, p.compiler.c.Source))
 			return ours != nil && theirs != nil && kinds.All.ContentOf(ours) == kinds.All.ContentOf(theirs)
 		})
 	})

@@ -145,7 +145,9 @@ func newLoop() loop {
 	return loop{
 		observed: map[ledger.ObjectKey]time.Time{}, observedOf: map[uint64]time.Time{}, overruled: selection.Versions{},
 		withdrawn: map[ledger.ObjectKey]uint64{}, delayed: map[ledger.ObjectKey]delay{}, unfinished: map[projector.Place]unfinished{},
-		failures:  failures{failed: selection.Versions{}, suspected: selection.Versions{}, sidelined: map[ledger.ObjectKey]sidelining{}},
+		failures: failures{
+			failed: selection.Versions{}, suspected: selection.Versions{}, failedAlone: selection.Versions{}, sidelined: map[ledger.ObjectKey]sidelining{},
+		},
 		bisection: bisection{tenants: map[string]bool{}},
 	}
 }

@@ -26,6 +26,8 @@ type failures struct {
 	failed selection.Versions
 	// suspected has the version with which each suspect failed last.
 	suspected selection.Versions
+	// failedAlone has the versions that no other change shared a failure with.
+	failedAlone selection.Versions
 	// sidelined has the versions that a suspect had brought into service. They stay out of the rings until it is judged.
 	sidelined map[ledger.ObjectKey]sidelining
 	// evicted has the keys that the next pass takes out of the last ring, where no Envoy has accepted them. The values are nil.
@@ -53,20 +55,25 @@ func (c *Core) failureOf(k ledger.ObjectKey, of change) Reason {
 	_, failed := c.failed[k]
 	_, sidelined := c.sidelined[k]
 	_, bisected := c.bisection.tenants[of.tenant]
-	suspected, hasFailed := c.suspected[k]
 	switch {
 	case failed:
 		return Failed
 	case bisected:
 		return Bisecting
-	case of.kind.Urgent() && (!hasFailed || !selection.Same(suspected, of.version)):
+	case of.kind.Urgent() && !hasVersion(c.suspected, k, of.version):
 		return 0 // a rollback waits for the search only if it has failed itself
 	case sidelined:
 		return Sidelined
 	case c.search.Suspects(k) && !c.search.OnTrial(k):
-		return Suspect
+		return Search
 	}
 	return 0
+}
+
+// hasVersion reports whether some changes have a version of a key, which may be its absence.
+func hasVersion(changes selection.Versions, k ledger.ObjectKey, version *projector.Object) bool {
+	o, ok := changes[k]
+	return ok && selection.Same(o, version)
 }
 
 // updateSearch brings the search up to date, and reports whether other changes may move now.
@@ -77,6 +84,7 @@ func (c *Core) updateSearch(p *pass) bool {
 	}
 	if c.search.Len()+len(c.sidelined) == 0 {
 		clear(c.suspected)
+		clear(c.failedAlone)
 		return changed
 	}
 	hasCanary := func(f rollout.Failure) bool {
@@ -138,24 +146,34 @@ func (c *Core) suspect(
 	changes selection.Versions, activatedBy func(ledger.ObjectKey) selection.Versions, f rollout.Failure, calm time.Duration,
 ) (culprit ledger.ObjectKey, found bool) {
 	c.replan, f.At = true, c.now
-	earlier := maps.Clone(c.suspected)
 	maps.Copy(c.suspected, changes)
 	k, found := c.search.Failed(c.asSuspects(changes), f, calm)
-	if version, hasFailed := earlier[k]; found && f.Gate.Refusal != "" && hasFailed && !selection.Same(version, changes[k]) {
-		// What failed before was another version of the object. A refusal is recorded for good, and trying again harms no
-		// request. So this version becomes a suspect, and meanwhile the edges show whether they refuse without it too.
-		return c.search.Failed(c.asSuspects(selection.Versions{k: changes[k]}), f, calm)
+	if !found {
+		if len(changes) == 1 {
+			maps.Copy(c.failedAlone, changes)
+		}
+		return k, false
 	}
-	if !found || len(activatedBy(k)) == 0 {
-		return k, found
+	failedBefore := hasVersion(c.failedAlone, k, changes[k])
+	c.failedAlone[k] = changes[k]
+	switch activated := activatedBy(k); {
+	case len(activated) > 0:
+		// A Host, say, has failed with the routes of others, which no Envoy had seen before. They leave the last ring, where they
+		// have no effect. It is tried without them, and they after it.
+		for other, version := range activated {
+			c.sidelined[other] = sidelining{by: k, failure: f}
+			if selection.Same(version, c.last().selection.Of(other, c.Source)) {
+				c.evict(other)
+			}
+		}
+		delete(c.failedAlone, k)
+		f.Ring = projector.MaxRings // the others have routes only in rings that have it
+	case f.Gate.Refusal != "" && !failedBefore:
+		// A refusal is recorded for good, and trying again harms no request. So this very version has to be refused twice by
+		// itself. In between, the edges show whether they refuse without it too.
+	default:
+		return k, true
 	}
-	// A Host, say, has failed with the routes of others, which no Envoy had seen before. They leave the last ring, where they
-	// have no effect. It is tried without them, and they after it.
-	for other := range activatedBy(k) {
-		c.sidelined[other] = sidelining{by: k, failure: f}
-		c.evict(other)
-	}
-	f.Ring = projector.MaxRings // the others have routes only in rings that have it
 	c.search.Add(c.asSuspects(selection.Versions{k: changes[k]}), f)
 	return k, false
 }
@@ -262,8 +280,15 @@ func (c *Core) dueHalt(f *federation.FleetState) []federation.Decision {
 		})]
 	}
 	activatedBy := func(k ledger.ObjectKey) selection.Versions {
-		_, activated := c.partsOf(rolloutOf(k))
-		return activated
+		carried, activated := c.partsOf(rolloutOf(k))
+		if changes[k] == nil || kinds.All.Routes(changes[k]) > 0 {
+			return activated
+		}
+		// A Host also takes along routes that the last ring lacks, because they were on their way without any effect.
+		maps.DeleteFunc(carried, func(other ledger.ObjectKey, o *projector.Object) bool {
+			return kinds.All.Routes(o) == 0 || c.tenantOf(other) == c.tenantOf(k)
+		})
+		return overlaid(carried, activated)
 	}
 	if k, found := c.suspect(changes, activatedBy, failure, maxCalm); found {
 		return c.halt(failed, rolloutOf(k), selection.Versions{k: changes[k]})

@@ -85,6 +85,7 @@ type change struct {
 	lane
 	version *projector.Object
 	edit    bool // it is the source's version, and has not failed before
+	suspect bool
 	onTrial bool
 }
 
@@ -94,6 +95,8 @@ type lane struct {
 	kind   rollout.Kind
 	// takenBack means that the last ring has these versions already, and rollouts have others. They need no gates.
 	takenBack bool
+	// restorePoint is that of a rollback which passes the rings, or 0.
+	restorePoint ledger.Position
 }
 
 // batch has changes that move together.
@@ -101,7 +104,8 @@ type batch struct {
 	lane
 	changes selection.Versions
 	onTrial bool // it has suspects, so it passes the rings whatever it does
-	tried   bool // it has left the first ring
+	// tried has all versions of its rollout, if that has left the first ring. Otherwise it is nil.
+	tried selection.Versions
 }
 
 // running describes a rollout under way.
@@ -210,6 +214,11 @@ func (p *pass) moveAll() {
 		return
 	}
 	p.everywhere(p.fastLane)
+	for _, b := range p.batches() {
+		if b.takenBack {
+			p.begin(b, false)
+		}
+	}
 	for range maxUncovered {
 		if !p.withdrawUntried() { // else it may have uncovered the next route for the same requests
 			break
@@ -218,7 +227,7 @@ func (p *pass) moveAll() {
 
 	// Rollbacks come before advances, because they take their objects out of rollouts that would otherwise go on.
 	for _, b := range p.batches() {
-		if b.kind.Urgent() || b.takenBack {
+		if b.kind.Urgent() {
 			p.begin(b, false)
 		}
 	}
@@ -236,6 +245,9 @@ func (p *pass) moveAll() {
 		if b = p.awaitingHeirs(b); begun < maxBegun && len(b.changes) > 0 && p.begin(b, true) {
 			begun++
 		}
+	}
+	for _, b := range p.batches() {
+		p.wait(b.changes, Wait{Reason: Compiling}) // the next pass takes it
 	}
 }
 
@@ -349,7 +361,9 @@ func (p *pass) takeTogether(batches []*batch) (others []*batch) {
 	all := &batch{lane: lane{kind: rollout.Change}, changes: selection.Versions{}}
 	for _, b := range batches {
 		_, queued := p.ahead(b, p.rings)
-		if queued || p.situation.gated && b.onTrial || b.tenant == federation.SettingsTenant || len(p.halted[b.tenant]) > 0 {
+		searched := p.situation.gated && b.onTrial
+		goesAlone := b.tenant == federation.SettingsTenant || len(p.halted[b.tenant]) > 0
+		if queued || searched || goesAlone {
 			others = append(others, b)
 		} else {
 			maps.Copy(all.changes, b.changes)
@@ -382,13 +396,17 @@ func (p *pass) begin(waiting *batch, share bool) (moved bool) {
 	if queued {
 		p.keepBack(b, p.besidesNewRoutes(b, rings), Wait{Reason: Queued, Rollout: ahead})
 	}
-	// A rollback waits for no heir, and takes nothing along: it ends an incident.
-	if !b.kind.Urgent() && !p.outdated {
+	switch {
+	case p.outdated:
+	case !b.kind.Urgent():
 		p.contain(b, rings, share)
+	case p.situation.gated:
+		p.containRollback(b)
+		rings = p.rings
 	}
 	if len(without(inherited, b.changes)) > 0 {
 		// The new rollout must have every object of the old one. Otherwise the first ring would lose routes for a while.
-		p.wait(waiting.only(b.changes), Wait{Reason: Queued, Rollout: replaced.ID})
+		p.wait(common(waiting.changes, b.changes), Wait{Reason: Queued, Rollout: replaced.ID})
 		return false
 	}
 	if !selection.Overlap(b.changes, waiting.changes) {
@@ -397,7 +415,7 @@ func (p *pass) begin(waiting *batch, share bool) (moved bool) {
 
 	e, needsRings := p.assess(b, rings.Superseded(b.changes))
 	if w := p.admit(b, e, rings); needsRings && w.Reason != 0 {
-		p.wait(waiting.only(b.changes), w)
+		p.wait(common(waiting.changes, b.changes), w)
 		return false
 	}
 	if needsRings && b.tenant == federation.SettingsTenant {
@@ -420,9 +438,9 @@ func (p *pass) begin(waiting *batch, share bool) (moved bool) {
 	return true
 }
 
-// only returns the changes of the batch whose keys others has too.
-func (b *batch) only(others selection.Versions) selection.Versions {
-	return without(b.changes, without(b.changes, others))
+// common returns the changes whose keys others has too.
+func common(changes, others selection.Versions) selection.Versions {
+	return without(changes, without(changes, others))
 }
 
 // without returns a copy of changes that lacks the keys of others.
@@ -460,7 +478,7 @@ func (p *pass) beginRollout(b *batch, content federation.RolloutContent) {
 	p.supersede(b.changes)
 	p.rings = p.rings.With(selection.Rollout{ID: p.nextID, Changes: b.changes})
 	p.steps = append(p.steps, federation.RolloutStep{ID: p.nextID, Step: federation.Begin, Content: &content, Ring: p.situation.rings[0].Name})
-	p.noteMoved(b.only(carried))
+	p.noteMoved(common(b.changes, carried))
 	p.running[p.nextID] = p.situation.describe(&federation.Rollout{RolloutContent: content}, 0)
 	p.nextID++
 }
@@ -477,12 +495,17 @@ func (p *pass) replacedBy(b *batch) (_ selection.Rollout, ok bool) {
 		return selection.Rollout{}, false
 	}
 	for _, r := range p.rings.Rollouts {
-		if r.Ring > 0 || p.running[r.ID].tenant != b.tenant || !slices.Contains(p.situation.replaceable, r.ID) {
+		replaceable := r.Ring <= 0 && slices.Contains(p.situation.replaceable, r.ID)
+		if !replaceable || p.running[r.ID].tenant != b.tenant {
 			continue
 		}
 		// An edit that changes nothing, as when a tool updates an annotation, restarts no soak.
-		edits, first := b.only(r.Changes), p.rings.Ring(0, p.sourceOf)
-		if len(edits) > 0 && p.snapshot(first, edits).Fingerprint() != p.compile(first).Fingerprint {
+		edits, first := common(b.changes, r.Changes), p.rings.Ring(0, p.sourceOf)
+		if len(edits) == 0 || p.snapshot(first, edits).Fingerprint() == p.compile(first).Fingerprint {
+			continue
+		}
+		// The routes that it has added end with it, so none of them may have an heir that is still on its way.
+		if p.gap(p.rings, b.changes, p.expected(b.tenant)) == "" {
 			return r, true
 		}
 	}
@@ -497,7 +520,8 @@ func (p *pass) ahead(b *batch, rings selection.Rings) (id uint64, ok bool) {
 	}
 	for _, r := range rings.Rollouts {
 		is := p.running[r.ID]
-		hasEarlier := selection.Overlap(b.changes, r.Changes) && selection.Overlap(b.changes, rings.Carried(r, p.sourceOf))
+		// Other rollouts can give up a version that they only bring into service. A rollback cannot wait for its successor.
+		hasEarlier := selection.Overlap(b.changes, r.Changes) && (is.kind.Urgent() || selection.Overlap(b.changes, rings.Carried(r, p.sourceOf)))
 		if is.tenant == b.tenant && !is.additive || hasEarlier {
 			return r.ID, true
 		}
@@ -589,8 +613,9 @@ func (p *pass) assess(b *batch, rings selection.Rings) (e effect.Effect, needsRi
 			e = found
 		}
 	}
-	adds := e.Additive
-	return e, adds && (p.written || p.noValidator || b.onTrial || b.tenant == federation.SettingsTenant)
+	triesNewRoutes := p.written || p.noValidator
+	alwaysTried := b.onTrial || b.tenant == federation.SettingsTenant
+	return e, e.Additive && (triesNewRoutes || alwaysTried)
 }
 
 // shrinks returns a failed gate if new settings or a new build take away a listener, or most routes. No traffic would show

@@ -119,7 +119,8 @@ func (c *Core) beginPass() error {
 		p.rings, p.situation = rings, c.situation()
 		c.crashes.mark(f, rings.Last, c.now)
 		searched := c.updateSearch(p)
-		if !c.dirty && !c.replan && !searched && p.situation.equal(c.planned) {
+		due := c.dirty || c.replan || searched
+		if !due && p.situation.equal(c.planned) {
 			return nil
 		}
 		c.planned, c.replan = p.situation, false
@@ -260,12 +261,20 @@ func (c *Core) planChanges(p *pass) {
 			continue
 		}
 		tenant, kind := c.classify(k)
-		p.changes[k] = change{lane: lane{tenant: tenant, kind: kind}, version: version, edit: !held && kind == rollout.Change, onTrial: c.search.OnTrial(k)}
+		own := lane{tenant: tenant, kind: kind}
+		if kind == rollout.Rollback || kind == rollout.UntriedRollback {
+			own.restorePoint = c.holdOn(k).Hold.Position
+		}
+		p.changes[k] = change{
+			lane: own, version: version, edit: !held && kind == rollout.Change, suspect: c.search.Suspects(k), onTrial: c.search.OnTrial(k),
+		}
 		if selection.Same(version, furthest.Of(k, c.Source)) {
 			continue // a rollout has it
 		}
 		fast := c.fastLane(k, version)
+		mayOvertake := fast || kind.Urgent() || c.search.OnTrial(k)
 		_, departed := p.basis.departed[k]
+		deletesOnDemand := version == nil && kinds.All.Of(k).OnDemand && !departed
 		carrier, onItsWay := c.rolloutOfContent(k, version, p.rings)
 		switch why := c.failureOf(k, p.changes[k]); {
 		case why != 0:
@@ -274,12 +283,12 @@ func (c *Core) planChanges(p *pass) {
 			p.waits[k] = Wait{Reason: BehindBadChange}
 		case onItsWay && !held:
 			p.waits[k] = Wait{Reason: Queued, Rollout: carrier.ID}
-		case searched[tenant] && !fast && !kind.Urgent() && !c.search.OnTrial(k):
+		case searched[tenant] && !mayOvertake:
 			// They would share the tenant's rollout with the trial, and so its verdict.
-			p.waits[k] = Wait{Reason: BehindSuspects}
+			p.waits[k] = Wait{Reason: Search}
 		case c.awaitsMore(k) && !fast && !held:
-			p.waits[k] = Wait{Reason: MoreEvents}
-		case version == nil && kinds.All.Of(k).OnDemand && !departed && needed()[k]:
+			p.waits[k] = Wait{Reason: Incomplete}
+		case deletesOnDemand && needed()[k]:
 			p.waits[k] = Wait{Reason: StillReferred}
 		case fast:
 			p.fastLane[k] = version
@@ -332,8 +341,10 @@ func (c *Core) fastLane(k ledger.ObjectKey, version *projector.Object) bool {
 		return false
 	}
 	// A gate holds a version that the last ring has if it crashes Envoys there, or is idle and failed when it came into service.
-	if hold := c.holdOn(k); hold != nil && (hold.Gate == rollout.Watch || hold.Gate != "" && version == nil) {
-		return true
+	if hold := c.holdOn(k); hold != nil && hold.Gate != "" {
+		if hold.Gate == rollout.Watch || version == nil {
+			return true
+		}
 	}
 	if c.store.noResult && !kinds.All.Of(k).Current {
 		return false

@@ -124,7 +124,7 @@ func (c *Core) locateAll() *Progress {
 		}
 	}
 	if stopped := c.Stopped(); stopped != nil {
-		p.pending[federation.SettingsKey] = Whereabouts{Revision: f.LastServed, Rollout: stopped.Rollout, Wait: Wait{Reason: Stopped, On: stopped.Message}}
+		p.pending[federation.SettingsKey] = Whereabouts{Revision: f.LastServed, Rollout: stopped.Rollout, Wait: Wait{Reason: Failed, On: stopped.Message}}
 	}
 	return p
 }
@@ -189,7 +189,7 @@ func (c *Core) waitOfFleet(f *federation.FleetState) Wait {
 	case c.bisection.underWay():
 		return Wait{Reason: Bisecting}
 	case f.Newest() == nil && c.Synced(c.Objects) == 0:
-		return Wait{Reason: FirstList}
+		return Wait{Reason: Incomplete}
 	}
 	return Wait{Reason: Compiling}
 }
@@ -217,7 +217,8 @@ func (c *Core) forgetWithdrawn() {
 		return
 	}
 	// If no pass is under way or due, the target needed no change. A pass that was dropped or refused is still due.
-	due := c.replan || c.dirty || c.awaiting || len(c.queued) > 0 || c.bisection.underWay()
+	recording := c.awaiting || len(c.queued) > 0
+	due := c.replan || c.dirty || recording || c.bisection.underWay()
 	settled := c.pass == nil && !due
 	for k, generation := range c.withdrawn {
 		if settled || generation < f.Target.Generation {
@@ -234,7 +235,7 @@ func (c *Core) waitOfLastRing(f *federation.FleetState) Wait {
 	case r == nil:
 		return c.waitOfFleet(f)
 	case r.Nacked != nil:
-		return Wait{Reason: EdgesRefuse, Revision: r.Revision, On: r.Nacked.Message}
+		return Wait{Reason: Unproved, Revision: r.Revision, On: r.Nacked.Message}
 	}
 	return Wait{Reason: Unproved, Revision: r.Revision}
 }

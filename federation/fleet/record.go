@@ -76,8 +76,11 @@ func (c *Core) dropPass() {
 func (c *Core) refusedLately(p *pass) bool {
 	const lately = 32
 	f, last := c.decided(), p.compiled[len(p.compiled)-1]
+	if last == nil || last.Fingerprint == f.Target.Fingerprint {
+		return false
+	}
 	for r := range f.Revisions.Last(lately) {
-		if last != nil && r.Nacked != nil && r.Fingerprint == last.Fingerprint && r.Fingerprint != f.Target.Fingerprint {
+		if r.Nacked != nil && r.Fingerprint == last.Fingerprint {
 			return true
 		}
 	}
@@ -210,14 +213,16 @@ func (w *revisions) ofLastRing() *federation.RevisionState {
 	if compiled == nil {
 		return f.Revision(f.Target.Revision)
 	}
-	if w.keepsRevision(compiled) && !w.owesRecord(p) && (len(p.rings.Rollouts) == 0 || !p.absorbs()) {
+	needsRecord := w.owesRecord(p) || len(p.rings.Rollouts) > 0 && p.absorbs()
+	if w.keepsRevision(compiled) && !needsRecord {
 		w.absorb(p)
 		return f.Revision(f.Target.Revision)
 	}
 	selected, number := p.drift.With(compiled.Selection, w.Source), uint64(0)
 	for _, ring := range f.Target.Rings {
 		r := w.known[ring.Revision]
-		if r != nil && ring.Revision > f.Target.Revision && r.Fingerprint == compiled.Fingerprint && r.selection.Equal(selected) {
+		same := r != nil && r.Fingerprint == compiled.Fingerprint && r.selection.Equal(selected)
+		if same && ring.Revision > f.Target.Revision {
 			number = ring.Revision
 		}
 	}

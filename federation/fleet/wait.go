@@ -30,29 +30,24 @@ type Reason int
 const (
 	// The version is on its usual way, or the whole fleet waits.
 
-	Compiling    Reason = iota + 1 // no pass has finished with it yet
-	MoreEvents                     // changes that were made together with it have not arrived yet
+	Compiling    Reason = iota + 1 // no pass has finished with it yet, or its settings are not recorded
+	Incomplete                     // the rest of its cluster's first list, or of changes made together, has not arrived
 	Queued                         // behind Rollout, which is its tenant's or has another version of its object
 	InRollout                      // Rollout has it
-	Unproved                       // all rings have it in Revision, and some Envoy has not answered
-	EdgesRefuse                    // an Envoy refuses Revision with the message On
-	FirstList                      // nothing was served yet, and a cluster has not listed its objects
+	Unproved                       // all rings have it in Revision, and some Envoy has not answered, or refuses with the message On
 	NewBuild                       // see Core.Outdated
 	Pinned                         // to Revision
 	LedgerLoss                     // an operator has to let the fleet go on
 	OtherReplica                   // this core does not lead, and so does not know the reason
-	Unrecorded                     // it declares settings that the hub has not recorded yet
-	Stopped                        // the settings failed in Rollout with the message On
 
 	// The version is blocked by something that ends without its team.
 
-	Bisecting      // the validator has refused a snapshot with changes of its tenant
-	Suspect        // it was in a ring when something failed, and is not on trial
-	BehindSuspects // its tenant has suspects
-	HandOver       // it takes the route from the requests On, and their heir is on its way; it goes on at Until
-	Hidden         // a rollout takes its routes, or those that it uncovers, out of the first ring; it goes on at Until
-	EdgesUnheard   // the hub could not judge a rollout
-	NoRoom         // the fleet has as many rollouts as it can watch
+	Bisecting    // the validator has refused a snapshot with changes of its tenant
+	Search       // it or another change of its tenant was in a ring when something failed, and it is not on trial
+	HandOver     // it takes the route from the requests On, and their heir is on its way; it goes on at Until
+	Hidden       // a rollout takes its routes, or those that it uncovers, out of the first ring; it goes on at Until
+	EdgesUnheard // the hub could not judge a rollout
+	NoRoom       // the fleet has as many rollouts as it can watch
 
 	// The version is blocked until something else is served or written. No other change waits for it.
 
@@ -62,7 +57,7 @@ const (
 	Rejected        // by the compiler, while Rollout has an earlier version
 	StillReferred   // it is the deletion of an object that a served version needs
 	BehindBadChange // it is a late copy of a change that was held and then replaced, or of an earlier one
-	Failed          // it failed a gate, and no hold could be made
+	Failed          // it failed a gate and has no hold; for settings, On says how
 )
 
 // Blocked reports whether something unusual keeps this very version back.
@@ -82,18 +77,17 @@ func (w Wait) String() string {
 	switch w.Reason {
 	case Compiling:
 		return "the hub is compiling and validating it"
-	case MoreEvents:
-		return "changes that were made together with it have not reached the hub yet"
+	case Incomplete:
+		return "objects that were written or listed together with it have not reached the hub yet; see chancery get clusters"
 	case Queued:
 		return fmt.Sprintf("it follows rollout %d, which %s", w.Rollout, rollout)
 	case InRollout:
 		return fmt.Sprintf("rollout %d %s", w.Rollout, rollout)
 	case Unproved:
+		if w.On != "" {
+			return fmt.Sprintf("an Envoy refused r%d: %s; see chancery get edges", w.Revision, w.On)
+		}
 		return fmt.Sprintf("not every Envoy has proved that it serves r%d; see chancery get edges", w.Revision)
-	case EdgesRefuse:
-		return fmt.Sprintf("an Envoy refused r%d: %s; see chancery get edges", w.Revision, w.On)
-	case FirstList:
-		return "the first revision waits until each cluster has listed its objects; see chancery get clusters"
 	case NewBuild:
 		return "what this version of Chancery compiles has not reached all edges yet; see chancery get rollouts"
 	case Pinned:
@@ -102,16 +96,10 @@ func (w Wait) String() string {
 		return "it waits for approval, because the ledger lost decisions; see chancery status"
 	case OtherReplica:
 		return "no ring has it, and only the replica of the hub that decides knows why; see chancery status"
-	case Unrecorded:
-		return "its settings are not recorded yet"
-	case Stopped:
-		return "they are stopped: " + w.On
 	case Bisecting:
 		return "the validator refused a configuration, and the hub is searching for the object at fault"
-	case Suspect:
-		return "it was rolled out when an Envoy refused something or failed, and is tried again apart from other changes"
-	case BehindSuspects:
-		return "earlier changes of its tenant are tried again, because an Envoy refused something or failed"
+	case Search:
+		return "an Envoy refused something or failed, so its tenant's changes are tried again apart from each other"
 	case HandOver:
 		return fmt.Sprintf("it would leave requests for %s without a route, so it waits for the change that takes them over, until %s at most", w.On, until)
 	case Hidden:
@@ -133,6 +121,9 @@ func (w Wait) String() string {
 	case BehindBadChange:
 		return "another cluster had this version before, and has left it behind after a hold; apply the newest manifest in all clusters"
 	case Failed:
+		if w.On != "" {
+			return "they are stopped: " + w.On
+		}
 		return "it has failed a gate, and is left out until it is edited"
 	}
 	return ""

@@ -188,7 +188,7 @@ func (l Locator) whereabouts(k ledger.ObjectKey) fleet.Whereabouts {
 		return w
 	}
 	if !multicluster.InForce(l.State.Settings.Compile, o) {
-		return fleet.Whereabouts{Wait: fleet.Wait{Reason: fleet.Unrecorded}}
+		return fleet.Whereabouts{Wait: fleet.Wait{Reason: fleet.Compiling}}
 	}
 	for other := range l.Each() {
 		if !multicluster.Concerns(k, other.Fleet.Name) || other.Fleet.TargetPosition == 0 {

@@ -426,3 +426,28 @@ func TestARolloutGoesOnWhenItsNextVersionIsInvalid(t *testing.T) {
 	r.expect(60, "/moved/", 6)
 	r.expect(0, "/invalid/", 0)
 }
+
+// TestMoreTenantsThanAPassBegins: the next pass takes the rest, without any further event.
+func TestMoreTenantsThanAPassBegins(t *testing.T) {
+	const tenants = 20
+	s := &scenario{t: t}
+	s.script("fleet edges=2 {rollout: {soak: 1m, rings: [{name: canary, share: 1}]}}")
+	for i := range tenants {
+		s.script(fmt.Sprintf("apply team%d/route%[1]d v1", i))
+	}
+	s.step(install.Input{})
+	for _, k := range s.progress().Pending() {
+		if s.progress().Where(k).Wait.String() == "" {
+			t.Errorf("%s waits without a reason", k)
+		}
+	}
+	s.script("wait 2s")
+	for _, k := range s.progress().Pending() {
+		if w := s.progress().Where(k).Wait; w.Reason != fleet.InRollout {
+			t.Errorf("%s: %s", k, w)
+		}
+	}
+	if got := len(s.fleet().UnderWay()); got != tenants {
+		t.Errorf("%d rollouts are under way, want %d", got, tenants)
+	}
+}

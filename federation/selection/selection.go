@@ -44,7 +44,10 @@ type Selection Versions
 
 // Same reports whether two versions have the same content, and the same place among their copies. Either may be nil.
 func Same(a, b *projector.Object) bool {
-	return a == b || a != nil && b != nil && a.Digest == b.Digest && a.Recency == b.Recency
+	if a == nil || b == nil {
+		return a == b
+	}
+	return a.Digest == b.Digest && a.Recency == b.Recency
 }
 
 // Of returns the selected version of a key.
