@@ -283,7 +283,8 @@ func (e *edge) run() {
 	}
 	s := traffic.Sample{Routes: make(map[string]traffic.Answers, len(rs)), Whole: traffic.Counts{Millis: millis}}
 	for _, r := range rs {
-		if first, _ := rs.answering(r.key.Cluster, r.path); first != r {
+		// A snapshot has two versions of a shared route only if each has ports of its own. Both get requests then.
+		if first, _ := rs.answering(r.key.Cluster, r.path); first.key != r.key {
 			continue
 		}
 		a := traffic.Answers{Requests: requestRate * millis / 1000}

@@ -239,7 +239,8 @@ func (c *watch) waitsForPerson(k ledger.ObjectKey, o *projector.Object) bool {
 	state := c.f.state()
 	for _, r := range state.UnderWay() {
 		if v, has := r.Changes[k]; has && v.Digest == o.Digest {
-			unapproved := c.f.approval && r.Wave().Ring == firstRing && !r.Promoted && !r.Full && !r.Kind.Urgent()
+			mayLeave := r.Promoted || r.Full || r.Kind.Urgent()
+			unapproved := c.f.approval && r.Wave().Ring == firstRing && !mayLeave
 			return unapproved || r.State == federation.Paused
 		}
 	}
