@@ -3,6 +3,7 @@ package chart_test
 import (
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -65,9 +66,18 @@ func deployToBoth(t *testing.T, clusters map[string]*gateway, operator func(argu
 			}
 		}
 	}
+	const secondHost = "www.example.com"
+	secondHostAnswers := func(want int) {
+		t.Helper()
+		for name, target := range targets {
+			if o := load.Get(target, load.Route{Host: secondHost, Path: web.Path}); o.Status != want {
+				t.Errorf("%s in %s has %s, want status %d", secondHost, name, o.Answer(), want)
+			}
+		}
+	}
 
-	for i, order := range [][2]string{{"west", "east"}, {"east", "west"}} {
-		good, before := fmt.Sprintf(webRoute, order[0]), rollouts()
+	for _, order := range [][2]string{{"west", "east"}, {"east", "west"}} {
+		good, before := fmt.Sprintf(webRoute, web.Host, order[0]), rollouts()
 		for _, cluster := range order {
 			deploy(cluster, good, served)
 			answeredBy(order[0])
@@ -75,12 +85,13 @@ func deployToBoth(t *testing.T, clusters map[string]*gateway, operator func(argu
 		expectRollouts(before, 1)
 
 		before = rollouts()
-		deploy(order[0], fmt.Sprintf(webRoute, "nowhere"), held)
+		bad := fmt.Sprintf(webRoute, web.Host, "nowhere")
+		deploy(order[0], bad, held)
 		output("wait --fleet all --namespace default --timeout "+Patience.String(), held) // until the canary has the good version again
 		sent := canary.Sent()
-		deploy(order[1], fmt.Sprintf(webRoute, "nowhere"), held)
+		deploy(order[1], bad, held)
 		for _, cluster := range order {
-			deploy(cluster, fmt.Sprintf(allowingGateway, []string{"All", "Same"}[i]), served)
+			deploy(cluster, fmt.Sprintf(allowingGateway, "All"), served)
 			canary.More(30)
 		}
 		for _, cluster := range order {
@@ -93,6 +104,24 @@ func deployToBoth(t *testing.T, clusters map[string]*gateway, operator func(argu
 				t.Fatalf("the held version has answered: %s", o.Answer())
 			}
 		}
+
+		before = rollouts()
+		for _, cluster := range order {
+			deploy(cluster, fmt.Sprintf(webRoute, web.Host+", "+secondHost, order[1]), served)
+			answeredBy(order[1])
+			secondHostAnswers(http.StatusOK)
+		}
+		expectRollouts(before, 1)
+
+		// The revert drops a hostname. That ends in a second rollout, when the last copy has dropped it.
+		before = rollouts()
+		for i, cluster := range order {
+			deploy(cluster, fmt.Sprintf(allowingGateway, "Same"), served)
+			deploy(cluster, good, served)
+			answeredBy(order[0])
+			secondHostAnswers([]int{http.StatusOK, http.StatusNotFound}[i])
+		}
+		expectRollouts(before, 2)
 	}
 	last.Stop()
 }
@@ -107,7 +136,7 @@ spec: {selector: {in: %[1]s}, ports: [{port: 80, targetPort: 8080}]}
 const webRoute = `apiVersion: gateway.networking.k8s.io/v1
 kind: HTTPRoute
 metadata: {name: web, namespace: default}
-spec: {parentRefs: [{name: web}], rules: [{backendRefs: [{name: in-%s, port: 80}]}]}
+spec: {parentRefs: [{name: web}], hostnames: [%s], rules: [{backendRefs: [{name: in-%s, port: 80}]}]}
 `
 
 const allowingGateway = `apiVersion: gateway.networking.k8s.io/v1
