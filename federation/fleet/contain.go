@@ -183,7 +183,7 @@ func (p *pass) uncoveredUntried(rings selection.Rings, b *batch) selection.Versi
 }
 
 // canWithdraw reports whether some idle versions can leave the last ring, so that changes do not bring them into service. They
-// cannot if a ring serves them, or if they are the heirs of the changes.
+// cannot if a ring serves them, if they are the heirs of the changes, or if other routes would take their place.
 func (p *pass) canWithdraw(rings selection.Rings, changes, absent selection.Versions) bool {
 	if len(absent) == 0 {
 		return true
@@ -203,7 +203,9 @@ func (p *pass) canWithdraw(rings selection.Rings, changes, absent selection.Vers
 				return false // another rollout has taken it past the first ring
 			}
 		}
-		if effect.Gap(before.Snapshot, p.snapshot(rest, changes), p.snapshot(ring, changes)) != "" {
+		with, lacking := p.snapshot(ring, changes), p.snapshot(rest, changes)
+		uncovered := effect.Activated(with, lacking, func(ledger.ObjectKey) bool { return true })
+		if len(uncovered) > 0 || effect.Gap(p.compile(rest).Snapshot, lacking, with) != "" {
 			return false
 		}
 	}
@@ -481,19 +483,11 @@ func (p *pass) recall(r selection.Rollout) {
 		return
 	}
 	p.supersede(blocked)
-	if advances {
-		p.withdrawUncovered(r, b)
+	if !advances {
+		return
 	}
-}
-
-// withdrawUncovered keeps a rollout that goes on from bringing untried versions into service. b has its changes.
-func (p *pass) withdrawUncovered(r selection.Rollout, b *batch) {
-	for range maxUncovered {
-		others := p.rings.Without(r.ID)
-		untried := p.uncoveredUntried(others, b)
-		if len(untried) == 0 || !p.canWithdraw(others, b.changes, untried) {
-			return
-		}
+	others := p.rings.Without(r.ID)
+	if untried := p.uncoveredUntried(others, b); len(untried) > 0 && p.canWithdraw(others, b.changes, untried) {
 		p.withdraw(untried)
 		p.supersede(common(untried, r.Changes))
 	}

@@ -52,14 +52,14 @@ func (c *Core) rolloutOfContent(k ledger.ObjectKey, version *projector.Object, r
 
 // behindBadChange reports whether a version only catches up with an outdated content, and has yet to pass a change that was
 // held. That hold ended when the other copies were fixed. This one would still bring back the requests that only it matches.
-func (c *Core) behindBadChange(k ledger.ObjectKey, version *projector.Object) bool {
+func (c *Core) behindBadChange(k ledger.ObjectKey, version *projector.Object, wanted selection.Selection) bool {
 	if version == nil || !version.Recency.CatchesUp() {
 		return false
 	}
 	newest, condemned := version, []ledger.Digest(nil)
 	for _, other := range append(c.Objects.CopyKeys(k), k) {
 		condemned = append(condemned, c.decided().Condemned[other]...)
-		if o := c.Source(other); o != nil && o.Precedence().Compare(newest.Precedence()) < 0 {
+		if o := wanted.Of(other, c.Source); o != nil && o.Precedence().Compare(newest.Precedence()) < 0 {
 			newest = o
 		}
 	}

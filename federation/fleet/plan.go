@@ -279,7 +279,7 @@ func (c *Core) planChanges(p *pass) {
 		switch why := c.failureOf(k, p.changes[k]); {
 		case why != 0:
 			p.waits[k] = Wait{Reason: why}
-		case !held && c.behindBadChange(k, version):
+		case !held && c.behindBadChange(k, version, p.wanted):
 			p.waits[k] = Wait{Reason: BehindBadChange}
 		case onItsWay && !held:
 			p.waits[k] = Wait{Reason: Queued, Rollout: carrier.ID}

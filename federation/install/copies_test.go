@@ -98,10 +98,12 @@ func TestCopiesConverge(t *testing.T) {
 				// No rollout is under way, so a version that is served is that of a cluster, or of a hold.
 				allowed := fmt.Sprintf("version--%s. version--%s.", commits[at["east"]], commits[at["west"]])
 				for _, held := range s.core.Views()[0].HeldVersions.All() {
-					allowed += string(held.Object.Raw)
+					if held.Object != nil { // else the copy is left out
+						allowed += string(held.Object.Raw)
+					}
 				}
 				if canary, last := s.versions(); !slices.Equal(canary, last) || !strings.Contains(allowed, "version--"+last[0]+".") {
-					t.Fatalf("%v and %v are served at %v of %v", canary, last, at, commits)
+					t.Fatalf("%v and %v are served at %v of %v\n%s", canary, last, at, commits, s.notices())
 				}
 			}
 			s.script("wait 2m")
