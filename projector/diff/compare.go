@@ -64,7 +64,7 @@ func newComparison(from, to *projector.Snapshot, o Options) *comparison {
 	if o.Objects != nil {
 		c.objects = map[ledger.ObjectKey]bool{}
 		for _, k := range o.Objects {
-			c.objects[k], c.objectNames = true, append(c.objectNames, []byte(k.Name))
+			c.objects[projector.WithoutCluster(k)], c.objectNames = true, append(c.objectNames, []byte(k.Name))
 		}
 	}
 	return c
@@ -122,6 +122,9 @@ type place struct {
 	shard, shards int
 	// searched has the searches that were made for the connections. A wildcard host repeats them in every shard.
 	searched map[string]bool
+	// routes has the lists that are being compared, and matches, once it is needed, their names and matches.
+	routes  [maxSides][]*route
+	matches [2]map[string]bool
 }
 
 // view is a place as one side has it.
@@ -397,6 +400,7 @@ func (c *comparison) compareLists(p *place, prefix string, longer []string) {
 	for i := range p.views {
 		routes[i] = c.decode(lists[i], i)
 	}
+	p.routes, p.matches = routes, [2]map[string]bool{}
 	kept := c.align(routes[before], routes[after])
 	var candidates []candidate
 	byNamespace := map[string][]int{} // the candidates that have changed
@@ -408,7 +412,7 @@ func (c *comparison) compareLists(p *place, prefix string, longer []string) {
 			}
 			next.id = int32(len(candidates))
 			changed := i != third && (p.allChanged || !kept[i][j]) && (c.only == nil || i == before)
-			if changed && (c.objects == nil || c.objects[r.owner()]) {
+			if changed && (c.objects == nil || c.objects[projector.WithoutCluster(r.owner())]) {
 				byNamespace[r.owner().Namespace] = append(byNamespace[r.owner().Namespace], len(candidates))
 			}
 			candidates = append(candidates, next)

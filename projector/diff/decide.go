@@ -34,15 +34,15 @@ func (s *search) decide(candidates []candidate, r *request) {
 	was, is := s.place.winners(before, candidates), s.place.winners(after, candidates)
 	s.spend(decideSteps * (len(was) + len(is)))
 	s.spend(len(was) * len(is))
-	var later Route
+	later := winner{route: s.fallback, outcome: &outcome{}}
 	if len(s.sides) > third {
-		later = s.place.winners(third, candidates)[0].outcome.Route
+		later = s.place.winners(third, candidates)[0]
 	}
 	pairWinners(was, is, func(a, b winner, share int) {
 		example := *r
 		otherPath, doubt := s.compareRewrites(a, b, &example)
-		g := s.place.group(&example, a.route, b.route)
-		g.Share, g.Third = float64(share)*100/everyRequest, later
+		g := s.place.group(&example, a.route, b.route, later.route)
+		g.Share, g.Third = float64(share)*100/everyRequest, later.outcome.Route
 		if !classify(g, a.outcome, b.outcome, otherPath) && !doubt {
 			return
 		}
@@ -54,9 +54,24 @@ func (s *search) decide(candidates []candidate, r *request) {
 		case len(g.Changes) > 0 && (looksAtOwnHeader(a.route) || looksAtOwnHeader(b.route)):
 			g.Class, g.Reason, g.Changes = Undecided, Condition, nil
 		}
+		if g.Before.Name != "" && g.After.Name != "" {
+			g.Before.Stays, g.After.Stays = s.place.has(after, a.route), s.place.has(before, b.route)
+		}
 		s.place.illustrate(g, &example)
 		s.add(g)
 	})
+}
+
+// has reports whether the list of a side has a route with the name and the match of r.
+func (p *place) has(side int, r *route) bool {
+	identify := func(r *route) string { return r.encoded.Name() + string(first(r.encoded, routeMatchField)) }
+	if p.matches[side] == nil {
+		p.matches[side] = map[string]bool{}
+		for _, other := range p.routes[side] {
+			p.matches[side][identify(other)] = true
+		}
+	}
+	return r.encoded != nil && p.matches[side][identify(r)]
 }
 
 // pairWinners calls f for the shares of some requests that go from one route to another. It pairs routes that do the
@@ -136,8 +151,7 @@ func (p *place) group(r *request, routes ...*route) *Group {
 	longest := -1
 	for _, one := range routes {
 		if len(one.conditions) > 0 && one.conditions[0].field == hostField {
-			m, _ := one.encoded.Match()
-			narrow(m.Host)
+			narrow(one.encoded.Match().Host)
 		}
 		if one.encoded != nil && len(one.shown) >= longest {
 			g.Path, longest = one.shown, len(one.shown)

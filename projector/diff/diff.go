@@ -7,6 +7,7 @@ import (
 
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/envoy"
 	"github.com/chancery-dev/chancery/projector/explain"
 )
 
@@ -139,6 +140,11 @@ type Route struct {
 	Status      uint32
 	Backends    []Backend
 	Protections []Protection
+	// Stays means that the other snapshot has a route of the same name and match, although another may win there. It is
+	// set only in the groups of Compare that have two routes.
+	Stays bool
+	// Encoded is the route as Envoy has it, or nil.
+	Encoded envoy.EncodedRoute
 }
 
 // Action is the kind of thing that happens to a request.
@@ -168,7 +174,7 @@ type Options struct {
 	Host string
 	// Prefix selects the requests whose path begins with it.
 	Prefix string
-	// Objects, unless nil, selects the requests that match a changed route of one of these objects.
+	// Objects, unless nil, selects the requests that match a changed route of one of these objects, in any cluster.
 	Objects []ledger.ObjectKey
 	// Third divides the groups further, by the route that their requests have in this snapshot.
 	Third *projector.Snapshot

@@ -89,7 +89,7 @@ func (o *outcome) merge(more facets, unknownField string) {
 }
 
 func (v *view) readRoute(o *outcome, r *route) {
-	o.Action, o.Status, o.Source, o.Path = NotFound, 404, r.owner(), r.shown
+	o.Route = Route{Action: NotFound, Status: 404, Source: r.owner(), Path: r.shown, Encoded: r.encoded}
 	settings := v.host.settings
 	o.merge(v.table.facets, v.table.unknown)
 	o.merge(settings.facets, settings.unknown)
@@ -133,7 +133,7 @@ func (v *view) readRoute(o *outcome, r *route) {
 		}
 	}
 	if o.Source == (ledger.ObjectKey{}) {
-		o.Name, o.Path = "", ""
+		o.Name, o.Path, o.Encoded = "", "", nil
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 )
 
 // Reached returns the routes of a snapshot that some request reaches, or may reach, in no order and perhaps more than
-// once. If objects is not nil, it returns at least the routes of these. cache may be nil.
+// once. If objects is not nil, it returns at least those of Options.Objects. cache may be nil.
 func Reached(s *projector.Snapshot, objects []ledger.ObjectKey, cache *Cache) (out []Route) {
 	for _, g := range Compare(projector.EmptySnapshot(), s, Options{Objects: objects, Cache: cache}).Groups {
 		if g.After.Name != "" && g.After.Name != ir.SpellingRoute {

@@ -6,59 +6,73 @@ import (
 
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/diff"
 	"github.com/chancery-dev/chancery/projector/ir"
 )
 
-// service says how much of an object a snapshot serves. The zero value is nothing.
+// service says how much of an object a snapshot serves. The zero value means that no request reaches its routes.
 type service int
 
 const (
-	// idle means that Envoy has its routes, and no request tries what they do: earlier routes take all their requests, or
-	// they only redirect, as they do for a Host that insists on HTTPS.
+	// idle means that no request tries what its routes do: they only redirect, as they do for a Host that insists on HTTPS.
 	idle service = iota + 1
 	active
 )
 
-// serviceOf returns how much of the route with an index is served in a list.
-func serviceOf(list []*route, i int) service {
-	shadows := func(earlier *route) bool { return earlier.requests.covers(list[i].requests) }
-	if list[i].encoded.Redirects() || slices.ContainsFunc(list[:i], shadows) {
-		return idle
+// services has how much is served of some objects.
+type services map[ledger.ObjectKey]service
+
+// add notes that requests reach a route.
+func (s services) add(r diff.Route) {
+	switch {
+	case r.Source == ledger.ObjectKey{}, r.Name == ir.SpellingRoute:
+	case r.Action == diff.Redirect, r.Action == diff.ToHTTPS:
+		s[r.Source] = max(s[r.Source], idle)
+	default:
+		s[r.Source] = active
 	}
-	return active
 }
 
-// Activated returns, in order, the objects that a change brings into service: they get their first route, or their routes
-// cease to be idle. It considers those for which among returns true, and reads the whole snapshots only if one of them has
-// gained a route.
+// servicesIn returns how much a snapshot serves of some objects and their namesakes in other clusters, or of all for nil.
+func servicesIn(snapshot *projector.Snapshot, objects []ledger.ObjectKey, cache *diff.Cache) services {
+	out := services{}
+	for _, r := range diff.Reached(snapshot, objects, cache) {
+		out.add(r)
+	}
+	return out
+}
+
+// Activated returns, in order, the objects that a change brings into service: they get their first requests, or their
+// routes cease to be idle. It considers those for which among returns true.
 func Activated(before, after *projector.Snapshot, among func(ledger.ObjectKey) bool) []ledger.ObjectKey {
-	if before.Fingerprint() == after.Fingerprint() {
+	cache, had, has := &diff.Cache{}, services{}, services{}
+	d := diff.Compare(before, after, diff.Options{Cache: cache})
+	for _, g := range slices.Concat(d.Groups, d.Renamed) {
+		had.add(g.Before)
+		has.add(g.After)
+	}
+	maps.DeleteFunc(has, func(k ledger.ObjectKey, is service) bool { return had[k] >= is || !among(k) })
+	if len(has) == 0 {
 		return nil
 	}
-	c := compare(before, after)
-	keys := map[ir.Source]ledger.ObjectKey{}
-	for r := range c.gained {
-		if source := r.source(); source != (ir.Source{}) && among(keyOf(source)) {
-			keys[source] = keyOf(source)
-		}
-	}
-	if len(keys) == 0 {
-		return nil
-	}
-	gained := func(s ir.Source) bool { return keys[s] != ledger.ObjectKey{} }
-	had, has := c.before.services(gained), c.after.services(gained)
-	maps.DeleteFunc(keys, func(s ir.Source, _ ledger.ObjectKey) bool { return had[s] >= has[s] })
-	return slices.SortedFunc(maps.Values(keys), ledger.ObjectKey.Compare)
+	keys := slices.SortedFunc(maps.Keys(has), ledger.ObjectKey.Compare)
+	had = servicesIn(before, keys, cache) // they may have had other requests
+	return slices.DeleteFunc(keys, func(k ledger.ObjectKey) bool { return had[k] >= has[k] })
 }
 
 // InService returns a function that reports whether an object has a route in a snapshot that is not idle.
 func InService(snapshot *projector.Snapshot) func(ledger.ObjectKey) bool {
-	var all map[ir.Source]service // read when it is first needed
+	const few = 8 // after so many questions about single objects, it is cheaper to ask about all
+	var all services
+	cache, asked := &diff.Cache{}, 0
 	return func(k ledger.ObjectKey) bool {
-		if all == nil {
-			all = newReader(snapshot, decoder{}).services(func(ir.Source) bool { return true })
+		if asked++; asked <= few {
+			return servicesIn(snapshot, []ledger.ObjectKey{k}, cache)[k] == active
 		}
-		return all[ir.Source{Cluster: string(k.Cluster), Kind: k.Kind, Namespace: k.Namespace, Name: k.Name}] == active
+		if all == nil {
+			all = servicesIn(snapshot, nil, cache)
+		}
+		return all[k] == active
 	}
 }
 
@@ -68,43 +82,13 @@ func CopiesInService(snapshot *projector.Snapshot, keys []ledger.ObjectKey) map[
 	for _, k := range keys {
 		named[projector.WithoutCluster(k)] = append(named[projector.WithoutCluster(k)], k)
 	}
-	namesakes := func(s ir.Source) []ledger.ObjectKey { return named[projector.WithoutCluster(keyOf(s))] }
 	copies := map[ledger.ObjectKey][]ledger.ObjectKey{}
-	for s, is := range newReader(snapshot, decoder{}).services(func(s ir.Source) bool { return namesakes(s) != nil }) {
-		for _, k := range namesakes(s) {
-			if is == active && k != keyOf(s) {
-				copies[k] = append(copies[k], keyOf(s))
+	for other, is := range servicesIn(snapshot, keys, nil) {
+		for _, k := range named[projector.WithoutCluster(other)] {
+			if is == active && k != other {
+				copies[k] = append(copies[k], other)
 			}
 		}
 	}
 	return copies
-}
-
-// services returns how much is served of the selected objects.
-func (s *reader) services(selects func(ir.Source) bool) map[ir.Source]service {
-	out, sources := map[ir.Source]service{}, map[*route]ir.Source{}
-	read := func(list []*route) {
-		for i, r := range list {
-			source, known := sources[r]
-			if !known {
-				source = r.source()
-				sources[r] = source
-			}
-			if selects(source) && out[source] < active {
-				out[source] = serviceOf(list, i)
-			}
-		}
-	}
-	for l := range s.All(projector.Listeners) {
-		for chain := range s.listener(l.Name).chains {
-			for shard := range shardsOf(chain, s) {
-				for _, h := range s.table(chain, shard).hosts {
-					for _, list := range h.lists() {
-						read(s.decoder.list(list))
-					}
-				}
-			}
-		}
-	}
-	return out
 }

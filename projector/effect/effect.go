@@ -1,11 +1,11 @@
-// Package effect works out what a change does to requests, from the snapshots before and after it.
+// Package effect tells rollouts what a change does to requests, from the groups of package diff.
 //
 // Of names the routes whose requests may fare differently, so that a rollout can be judged by these alone. Gap finds
 // requests that would go unanswered between two snapshots that both answer them. Activated finds the objects that a
 // change brings into service.
 //
-// Two routes overlap if their hostnames and paths do. A route is taken to answer all requests of another only if that
-// is certain. The package is pure, and decodes only the parts of the snapshots that differ.
+// What the diff leaves undecided passes the rings and is watched, but is never a gap: it makes no change wait for
+// another. The package is pure.
 package effect
 
 import (
@@ -16,9 +16,8 @@ import (
 
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/diff"
 	"github.com/chancery-dev/chancery/projector/envoy"
-	"github.com/chancery-dev/chancery/projector/ir"
-	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
 // Effect is what a change does to requests. Its JSON has at most about MaxBytes.
@@ -26,8 +25,8 @@ type Effect struct {
 	// Routes has the routes that the change adds, alters or removes, and those that exchange requests with them, in
 	// the order of their counters. If they are too many, patterns stand for some of them.
 	Routes []Route `json:"routes,omitempty"`
-	// Additive means that the change only adds routes that take no request from another route, and alters nothing
-	// that other routes use. A change that does nothing is additive.
+	// Additive means that the change only adds routes that take no request from another route. A change that no
+	// request notices is additive.
 	Additive bool `json:"additive,omitempty"`
 	// Handshakes means that the change alters how clients connect, so it may harm them before they reach a route.
 	Handshakes bool `json:"handshakes,omitempty"`
@@ -94,9 +93,12 @@ const (
 
 // Of returns the effect of the change from one snapshot to another.
 func Of(before, after *projector.Snapshot) Effect {
-	c := compare(before, after)
-	c.findAlteredByUpstreams()
-	e := Effect{Additive: !c.altersShared && !c.handshakes, Handshakes: c.handshakes}
+	c := &collection{changed: map[string]*Route{}, sources: map[string]ledger.ObjectKey{}}
+	d := diff.Compare(before, after, diff.Options{})
+	for _, g := range slices.Concat(d.Groups, d.Renamed) {
+		c.add(&g)
+	}
+	e := Effect{Additive: true, Handshakes: c.handshakes}
 	var changed []*Route
 	for _, counter := range slices.Sorted(maps.Keys(c.changed)) {
 		r := c.changed[counter]
@@ -109,11 +111,64 @@ func Of(before, after *projector.Snapshot) Effect {
 	return e
 }
 
+// collection gathers the groups of a diff by the counters of their routes.
+type collection struct {
+	changed    map[string]*Route
+	sources    map[string]ledger.ObjectKey
+	handshakes bool
+}
+
+func (c *collection) add(g *diff.Group) {
+	was, is := g.Before.Name, g.After.Name
+	c.sources[was], c.sources[is] = g.Before.Source, g.After.Source
+	switch {
+	case g.Minor:
+	case g.Class == diff.Undecided && was == "" && is == "":
+		c.takes("*", "*")
+	case g.Class == diff.Undecided && g.Curl == "": // only one of the routes is known
+		c.takes(was+is, was+is)
+	case was == "":
+		c.note(is)
+	case is == "":
+		c.note(was).Unrouted = true
+	case was == is:
+		c.takes(is, was)
+	default:
+		if !g.Before.Stays {
+			c.note(was).To = relate(c.note(was).To, is)
+		}
+		if g.Before.Stays || !g.After.Stays {
+			c.takes(is, was)
+		}
+	}
+	inHandshake := func(f diff.Facet) bool {
+		return f == diff.Certificate || f == diff.Handshake || f == diff.ClientCertificate
+	}
+	c.handshakes = c.handshakes || !g.Minor && slices.ContainsFunc(g.Changes, inHandshake)
+}
+
+// note returns the entry of a route that the change affects.
+func (c *collection) note(counter string) *Route {
+	if c.changed[counter] == nil {
+		c.changed[counter] = &Route{Counter: counter}
+	}
+	return c.changed[counter]
+}
+
+// takes notes that a route now answers requests that another answered, or that it answers its own differently.
+func (c *collection) takes(counter, from string) {
+	entry := c.note(counter)
+	if from == counter && !slices.Contains(entry.From, counter) {
+		entry.From = slices.Insert(entry.From[:min(len(entry.From), maxRelated-1)], 0, counter)
+	}
+	entry.From = relate(entry.From, from)
+}
+
 // isNew reports whether a changed route only answers requests that had no route.
 func (r *Route) isNew() bool { return len(r.From) == 0 && len(r.To) == 0 && !r.Unrouted }
 
 // bounded returns the changed routes and those that they name, with patterns for those that do not fit.
-func (c *comparison) bounded(changed []*Route) []Route {
+func (c *collection) bounded(changed []*Route) []Route {
 	// A pattern compares each route with itself, so routes that exchange requests with others need their names most.
 	need := func(r *Route) int {
 		switch {
@@ -151,7 +206,7 @@ func (c *comparison) bounded(changed []*Route) []Route {
 }
 
 // withRelated returns a changed route, followed by the routes that it names.
-func (c *comparison) withRelated(r *Route) []Route {
+func (c *collection) withRelated(r *Route) []Route {
 	out := []Route{*r}
 	for _, counter := range slices.Concat(r.From, r.To) {
 		if counter != r.Counter {
@@ -159,7 +214,7 @@ func (c *comparison) withRelated(r *Route) []Route {
 		}
 	}
 	for i := range out {
-		out[i].Source = keyOf(c.examples[out[i].Counter].source())
+		out[i].Source = c.sources[out[i].Counter]
 	}
 	return out
 }
@@ -236,15 +291,4 @@ func relate(counters []string, counter string) []string {
 		return counters
 	}
 	return append(counters, counter)
-}
-
-// keyOf returns the key of a route's source, which lacks the group. No two kinds that make routes have the same name.
-func keyOf(s ir.Source) ledger.ObjectKey {
-	key := ledger.ObjectKey{Cluster: ledger.ClusterName(s.Cluster), Kind: s.Kind, Namespace: s.Namespace, Name: s.Name}
-	for k, kind := range kinds.All {
-		if k.Kind == s.Kind && kind.Read != nil {
-			key.Group = k.Group
-		}
-	}
-	return key
 }

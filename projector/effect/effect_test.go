@@ -139,7 +139,7 @@ func TestOf(t *testing.T) {
 		"a weight":            {objects{web}, objects{web, mapping("new", "a.test/x/", `,"weight":10`)}, "new from web; web"},
 		"an altered upstream": {objects{web, api, service("10.0.0.1")}, objects{web, api, service("10.0.0.2")}, "web from web"},
 		"other endpoints":     {objects{web, api, headless("a")}, objects{web, api, headless("b")}, "web from web"},
-		"a Host of its own":   {objects{web}, objects{web, host("a", "a.test")}, "web from web"},
+		"a Host of its own":   {objects{web}, objects{web, host("a", "a.test")}, "additive"},
 		"a new TCP route":     {objects{web}, objects{web, tcp("db:1")}, "_tcp/tcp-0.0.0.0-5432; additive"},
 		"an altered TCP route": {
 			objects{tcp("db:1")}, objects{tcp("db:2")}, "_tcp/tcp-0.0.0.0-5432 from _tcp/tcp-0.0.0.0-5432",

@@ -378,7 +378,7 @@ func variantOf(v *routev3.VirtualHost, r *routev3.Route, guards []guard) (out va
 	if err != nil {
 		return out, err
 	}
-	m, _ := envoy.EncodedRoute(encoded).Match()
+	m := envoy.EncodedRoute(encoded).Match()
 	out.Name, out.Host, out.Path, out.PathType = r.Name, v.Domains[0], m.Path, pathTypes[m.PathKind]
 	if m.Host != "" && HostCovers(out.Host, m.Host) {
 		out.Host = m.Host

@@ -44,7 +44,7 @@ var may = map[string][]string{
 	"projector/attach":    {"ledger", "projector", "projector/compile", "projector/compile/...", "projector/internal/...", "projector/ir", "projector/routing", "projector/tenancy"},
 	"projector/explain":   {"ledger", "projector", "projector/ir", "projector/envoy", "projector/kinds"},
 	"projector/diff":      {"ledger", "projector", "projector/ir", "projector/envoy", "projector/explain", "projector/kinds"},
-	"projector/effect":    {"ledger", "projector", "projector/ir", "projector/envoy", "projector/kinds"},
+	"projector/effect":    {"ledger", "projector", "projector/ir", "projector/envoy", "projector/diff"},
 	"projector/plan":      {"ledger", "projector", "projector/compile", "projector/kinds", "projector/readers", "projector/envoy", "projector/explain"},
 	"projector/snapshots": {"internal/boltfile", "internal/disk", "projector", "projector/ir", "ledger"},
 
