@@ -105,7 +105,7 @@ type Settings struct {
 	// PlatformNamespaces lists the namespaces whose resources may apply to all namespaces. If it is
 	// empty, package routing chooses them.
 	PlatformNamespaces []string `json:"platformNamespaces,omitempty"`
-	// AlwaysShard divides the cleartext hosts of each listener into shards, however few they are.
+	// AlwaysShard divides the hosts of each chain that has scopes into shards, however few they are.
 	// It is for tests and benchmarks: no flag sets it, and it is not recorded.
 	AlwaysShard bool `json:"-"`
 	// Tenants are namespaces that are counted as one, by the name of the tenant.

@@ -22,10 +22,12 @@ type attachments struct {
 
 	attached   *incr.Table[attachKey, routing.Attachment]
 	attachedAt *incr.Index[bound.HostKey, attachKey, routing.Attachment]
-	merged     *incr.Table[attachKey, *routing.Host] // into a wider Host
-	mergedAt   *incr.Index[mergedKey, attachKey, *routing.Host]
-	owned      *incr.Table[unitID, ownedRow]
-	ownedNamed *incr.Index[named, unitID, ownedRow] // by hostname; "" has those with a wildcard
+	// prefixWildcardsOn has the Hosts with hostnames such as "api.*".
+	prefixWildcardsOn *incr.Index[bound.ChainKey, attachKey, routing.Attachment]
+	merged            *incr.Table[attachKey, *routing.Host] // into a wider Host
+	mergedAt          *incr.Index[mergedKey, attachKey, *routing.Host]
+	owned             *incr.Table[unitID, ownedRow]
+	ownedNamed        *incr.Index[named, unitID, ownedRow] // by hostname; "" has those with a wildcard
 }
 
 // attachKey is a Host on a chain.
@@ -65,6 +67,11 @@ func newAttachments(e *env, platform *platform, hosts *hosts, spreads *spreads, 
 		merged:   incr.NewTable[attachKey](e.g, "merged hosts", incr.DeepEqual[*routing.Host]),
 		owned:    incr.NewTable[unitID](e.g, "owned hosts", incr.DeepEqual[ownedRow]),
 	}
+	at.prefixWildcardsOn = incr.IndexSome(at.attached, func(k attachKey, _ routing.Attachment) (bound.ChainKey, bool) {
+		return k.host.Chain, k.host.Hostname != "*" && strings.HasSuffix(k.host.Hostname, "*")
+	}, func(a, b *attachment) int {
+		return cmp.Or(strings.Compare(a.Key.host.Hostname, b.Key.host.Hostname), a.Key.unit.Value().Compare(b.Key.unit.Value()))
+	})
 	at.attachedAt = incr.IndexBy(at.attached,
 		func(k attachKey, _ routing.Attachment) bound.HostKey { return k.host },
 		func(a, b *attachment) int { return a.Value.Host.Key.Compare(b.Value.Host.Key) })

@@ -65,7 +65,7 @@ func (vh *vhosts) run(g *group, v variant) *bound.Run {
 		}
 	}
 	hostname, groups := "", vh.groups
-	if g.named() {
+	if !g.HostRegex {
 		hostname = g.Host
 	}
 	run := bound.NewRun(hostname, g.routes, func() []ir.Route {

@@ -280,6 +280,7 @@ func (vh *vhosts) putHost(k bound.HostKey, a routing.Attachment, r routed, owner
 	v := bound.VirtualHost{
 		Source: a.Host.Key.Source(), Owners: owners,
 		Builtin: vh.probing(way, vh.around(cluster).probes), Runs: make([]*bound.Run, len(r.groups)),
+		BesidePrefixWildcards: routing.IsGlob(k.Hostname) && !vh.attachments.prefixWildcardsOn.Empty(k.Chain),
 	}
 	for i, g := range r.groups {
 		v.Runs[i] = vh.run(g, way.of(g, cmp.Or(r.as[g], a.Host), r.barred[g]))

@@ -154,8 +154,8 @@ func (s *search) message(m protoreflect.Message, in text) {
 
 var reader = regexp.MustCompile(`%(ENVIRONMENT|HOSTNAME|COALESCE|CEL|FILE_CONTENT|SECRET)[(:%]`)
 
-// shardKey is the compiler's own expression in each cleartext chain. It reads only the Host header.
-var shardKey = regexp.MustCompile(`^tcp-[^%]*#%CEL\((\(request\.host\.matches\('[^'%]*'\) \? \d+ : 0\)( \+ )?)+\)%$`)
+// shardKey is the compiler's own expression in each chain with scopes. It reads only the Host header.
+var shardKey = regexp.MustCompile(`^%CEL\((\(request\.host\.matches\('[^'%]*'\) \? \d+ : 0\)( \+ )?)+\)%$`)
 
 // number is a host that some resolvers take for an IPv4 address.
 var number = regexp.MustCompile(`^(0x[0-9a-f]*|[0-9]+)(\.(0x[0-9a-f]*|[0-9]+)){0,3}$`)

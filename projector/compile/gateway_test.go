@@ -14,6 +14,7 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/compile"
+	"github.com/chancery-dev/chancery/projector/envoy"
 	"github.com/chancery-dev/chancery/projector/ir"
 	"github.com/chancery-dev/chancery/projector/readers"
 )
@@ -501,10 +502,13 @@ func TestRulesAreNamedAsWritten(t *testing.T) {
 
 	names := map[string]bool{}
 	for _, table := range sorted[*routev3.RouteConfiguration](t, in.c.Compile().Snapshot, projector.Routes) {
-		for _, r := range table.VirtualHosts[0].Routes {
-			names[r.Name] = true
+		for _, host := range table.VirtualHosts {
+			for _, r := range host.Routes {
+				names[r.Name] = true
+			}
 		}
 	}
+	delete(names, envoy.SentinelName)
 	delete(names, ir.SpellingRoute) // rules without backends block their paths
 	if len(names) != len(rules) {
 		t.Errorf("%d rules have %d names", len(rules), len(names))

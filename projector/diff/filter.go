@@ -10,7 +10,6 @@ import (
 	"strconv"
 	"strings"
 
-	xdsmatcherv3 "github.com/cncf/xds/go/xds/type/matcher/v3"
 	rbacconfigv3 "github.com/envoyproxy/go-control-plane/envoy/config/rbac/v3"
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	extauthzv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/ext_authz/v3"
@@ -18,9 +17,6 @@ import (
 	rbacv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/rbac/v3"
 	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protopath"
-	"google.golang.org/protobuf/reflect/protorange"
-	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/anypb"
 
 	"github.com/chancery-dev/chancery/projector/envoy"
@@ -86,7 +82,9 @@ func (c *connection) stackFor(key stackKey) *stack {
 		if wrapper := (&routev3.FilterConfig{}); setting.MessageIs(wrapper) && setting.UnmarshalTo(wrapper) == nil {
 			setting, enabled = wrapper.Config, !wrapper.Disabled
 		}
-		if enabled && !strings.HasPrefix(f.name, ownHeaders) && s.refusal == 0 {
+		// These two only keep a request with the shard of its host, and with the filters of its route.
+		internal := strings.HasPrefix(f.name, ownHeaders) || f.name == envoy.SlotCheckFilter
+		if enabled && !internal && s.refusal == 0 {
 			s.add(f, setting, key.rateLimits)
 		}
 	}
@@ -103,9 +101,8 @@ func (s *stack) add(f httpFilter, setting *anypb.Any, rateLimits string) {
 	both := kind + string(f.config.GetValue()) + "\n" + string(setting.GetValue())
 	idle := len(f.config.GetValue())+len(setting.GetValue()) == 0
 	switch kind {
-	case "composite", "filter_chain":
-		s.addNested(f.config, rateLimits)
-		s.addNested(setting, rateLimits)
+	case "filter_chain":
+		s.addSlot(f.config, setting, rateLimits)
 	case "ext_authz":
 		s.addAuthorisation(f.config, setting)
 	case "rbac":
@@ -150,31 +147,14 @@ func (s *stack) giveUp(config *anypb.Any) {
 	s.facets[unknown] += string(config.GetValue())
 }
 
-// addNested adds the filters in the configuration of one that runs others.
-func (s *stack) addNested(config *anypb.Any, rateLimits string) {
-	if len(config.GetValue()) == 0 {
-		return
-	}
-	err := protorange.Options{Stable: true}.Range(config.ProtoReflect(), func(path protopath.Values) error {
-		message, ok := path.Index(-1).Value.Interface().(protoreflect.Message)
-		if !ok {
-			return nil
-		}
-		switch m := message.Interface().(type) {
-		case *xdsmatcherv3.Matcher:
-			if m.MatcherType != nil { // the filters run only for some requests
-				s.giveUp(config)
-			}
-		case *anypb.Any:
-			if kind := kindOf(m); kind != "" && kind != kindOf(config) {
-				s.add(httpFilter{name: "nested." + kind, config: m}, nil, rateLimits)
-				return protorange.Break
-			}
-		}
-		return nil
-	}, nil)
-	if err != nil {
+// addSlot adds the filters that a route puts into the slot of its chain.
+func (s *stack) addSlot(config, setting *anypb.Any, rateLimits string) {
+	filters, ok := envoy.SlotFilters(setting)
+	if !ok || len(config.GetValue()) > 0 { // the compiler writes no filters into the slot itself
 		s.giveUp(config)
+	}
+	for _, f := range filters {
+		s.add(httpFilter{name: f.Name, config: f.TypedConfig}, nil, rateLimits)
 	}
 }
 

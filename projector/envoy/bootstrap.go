@@ -341,6 +341,10 @@ func base(a Admin) (*bootstrapv3.Bootstrap, error) {
 	}
 	return &bootstrapv3.Bootstrap{
 		Admin: admin,
+		// Envoy finds such a header without building an index of a request's headers.
+		InlineHeaders: []*bootstrapv3.CustomInlineHeader{{
+			InlineHeaderName: ShardHeader, InlineHeaderType: bootstrapv3.CustomInlineHeader_REQUEST_HEADER,
+		}},
 		LayeredRuntime: &bootstrapv3.LayeredRuntime{Layers: []*bootstrapv3.RuntimeLayer{{
 			Name: "static_layer", LayerSpecifier: &bootstrapv3.RuntimeLayer_StaticLayer{StaticLayer: layer},
 		}}},

@@ -97,7 +97,6 @@ func TestErrors(t *testing.T) {
 		{http(ir.HTTP{LocalReplies: []ir.LocalReply{{Status: 404, Body: "b", JSON: map[string]string{}}}}), []string{"status 404"}},
 		{http(ir.HTTP{Filters: []ir.Filter{{Name: "cors"}, {Name: "cors"}}}), []string{"twice"}},
 		{filter(ir.Filter{Name: "waf"}), []string{"filter waf"}},
-		{filter(ir.Filter{Name: "cors", Disabled: true}), []string{"only a route"}},
 		{filter(ir.Filter{Name: "gzip", Gzip: &ir.Gzip{Level: "huge"}}), []string{`"huge"`}},
 		{filter(ir.Filter{Name: "gzip", Gzip: &ir.Gzip{MemoryLevel: 99}}), []string{"MemoryLevel"}},
 		{filter(ir.Filter{Name: "buffer"}), []string{"buffer"}},
@@ -133,10 +132,6 @@ func TestErrors(t *testing.T) {
 		{route(ir.Route{RateLimits: []ir.RateLimit{{Actions: []ir.RateLimitAction{{}}}}}), []string{"rate limit 0"}},
 		{route(ir.Route{CORS: &ir.CORS{Origins: []ir.StringMatch{{Present: true}}}}), []string{"CORS"}},
 		{route(ir.Route{LocalReplies: []ir.LocalReply{{Status: 404}, {Status: 404}}}), []string{"404", "twice"}},
-		{route(ir.Route{FilterSettings: map[string]ir.Filter{"waf": {}}}), []string{"filter waf"}},
-		{route(ir.Route{FilterSettings: map[string]ir.Filter{"cors": {}}}), []string{"filter cors", "not change"}},
-		{route(ir.Route{FilterSettings: map[string]ir.Filter{"cors": {Name: "lua"}}}), []string{"one of lua"}},
-		{route(ir.Route{DisableAuth: true, FilterSettings: map[string]ir.Filter{"ext-authz": {Disabled: true}}}), []string{"set twice"}},
 		{route(ir.Route{AddRequestHeaders: []ir.HeaderValue{{Name: "bad\nname"}}}), []string{"Key"}},
 	} {
 		if c.err == nil {

@@ -8,10 +8,8 @@ import (
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	ratelimitconfigv3 "github.com/envoyproxy/go-control-plane/envoy/config/ratelimit/v3"
 	rbacconfigv3 "github.com/envoyproxy/go-control-plane/envoy/config/rbac/v3"
-	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	gzipv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/compression/gzip/compressor/v3"
 	bufferv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/buffer/v3"
-	compositev3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/composite/v3"
 	compressorv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/compressor/v3"
 	corsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/cors/v3"
 	extauthzv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/ext_authz/v3"
@@ -64,9 +62,6 @@ var filterNames = map[string]string{
 
 // httpFilter writes one filter of a chain that is scoped, or not.
 func httpFilter(f ir.Filter, scoped bool) (*hcmv3.HttpFilter, error) {
-	if f.Name == RouteAuthFilter {
-		return namedFilter(RouteAuthFilter, &compositev3.Composite{})
-	}
 	name, m, err := filterConfig(f)
 	if err != nil {
 		return nil, fmt.Errorf("filter %s: %w", f.Name, err)
@@ -86,9 +81,6 @@ func namedFilter(name string, m message) (*hcmv3.HttpFilter, error) {
 }
 
 func filterConfig(f ir.Filter) (string, message, error) {
-	if f.Disabled {
-		return "", nil, fmt.Errorf("only a route turns a filter off; leave it out of the chain")
-	}
 	name, ok := filterNames[f.Name]
 	if !ok {
 		return "", nil, fmt.Errorf("no filter has this name")
@@ -307,36 +299,4 @@ func rateLimitService(r *ir.RateLimitService) (*ratelimitv3.RateLimit, error) {
 			TransportApiVersion: corev3.ApiVersion_V3,
 		},
 	}, nil
-}
-
-// routeFilter writes what a route sets for the filter of this name in the
-// ir's words, and returns the name in Envoy's.
-func routeFilter(key string, f ir.Filter) (string, message, error) {
-	name, ok := filterNames[key]
-	if !ok {
-		return "", nil, fmt.Errorf("no filter has this name")
-	}
-	if f.Name != "" && f.Name != key {
-		return "", nil, fmt.Errorf("the setting is one of %s", f.Name)
-	}
-	if f.Disabled {
-		return name, &routev3.FilterConfig{Disabled: true}, nil
-	}
-	f.Name = key
-	switch key {
-	case "lua":
-		return name, &luav3.LuaPerRoute{Override: &luav3.LuaPerRoute_SourceCode{SourceCode: inline(f.Lua)}}, nil
-	case "buffer":
-		return name, &bufferv3.BufferPerRoute{Override: &bufferv3.BufferPerRoute_Buffer{
-			Buffer: &bufferv3.Buffer{MaxRequestBytes: wrapperspb.UInt32(f.Buffer)},
-		}}, nil
-	case "ip-allow", "ip-deny":
-		rules, err := ipRules(f)
-		if err != nil {
-			return "", nil, err
-		}
-		return name, &rbacv3.RBACPerRoute{Rbac: rules}, nil
-	default:
-		return "", nil, fmt.Errorf("a route can turn it off, but not change it")
-	}
 }

@@ -65,7 +65,6 @@ func full() config {
 			AddAuthHeaders: []ir.HeaderValue{{Name: "x-asks", Value: "chancery"}},
 			BodyBytes:      4096, PartialBody: true, FailOpen: true, ErrorStatus: 503, ClearRouteCache: true, HostHeader: "auth.example",
 		}},
-		{Name: "route-auth"},
 		{Name: "rate-limit", RateLimit: &ir.RateLimitService{Upstream: "limits", Domain: "shop", Timeout: time.Second, FailClosed: true, ResourceExhaustedCode: true}},
 	}
 	replies := []ir.LocalReply{
@@ -128,16 +127,10 @@ func full() config {
 		LocalReplies: replies,
 		BufferLimit:  ptr(uint32(1024)),
 		StatPrefix:   "everything",
-		FilterSettings: map[string]ir.Filter{
-			"lua":     {Name: "lua", Lua: "function envoy_on_request(h)\nend\n-- of the route\n"},
-			"buffer":  {Name: "buffer", Buffer: 1024},
-			"ip-deny": {Name: "ip-deny", IP: []ir.CIDR{{Range: "198.51.100.0/24"}}},
-			"gzip":    {Name: "gzip", Disabled: true},
-		},
 	}
 	routes := []ir.Route{
 		everything,
-		{Match: ir.Match{Path: "/exact", PathKind: ir.PathExact}, Action: forward("logical"), DisableAuth: true, Rewrite: ir.Rewrite{Path: `/whole\path`, AutoHost: true}},
+		{Match: ir.Match{Path: "/exact", PathKind: ir.PathExact}, Action: forward("logical"), DisableAuth: true, Fallback: true, Metadata: everything.Metadata, Rewrite: ir.Rewrite{Path: `/whole\path`, AutoHost: true}},
 		{Match: ir.Match{Path: "/re/[a-z]+", PathKind: ir.PathRegex}, Action: forward("dns"), Rewrite: ir.Rewrite{Regex: &ir.RegexRewrite{Pattern: "^/re/(.*)$", Substitution: `/\1`}, HostHeader: "x-host"}},
 		{Match: ir.Match{Path: "/element/", PathKind: ir.PathElement}, Action: forward("downstream"), Rewrite: ir.Rewrite{Prefix: ptr("/")}},
 		{Match: ir.Match{Path: "/strip"}, Action: forward("static"), Rewrite: ir.Rewrite{Prefix: ptr("")}},

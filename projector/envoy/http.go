@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/netip"
 	"reflect"
+	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -37,7 +38,8 @@ var underscores = map[string]corev3.HttpProtocolOptions_HeadersWithUnderscoresAc
 	"drop":   corev3.HttpProtocolOptions_DROP_HEADER,
 }
 
-// connectionManager writes the network filter that terminates HTTP, for a listener on an address.
+// connectionManager writes the network filter that terminates HTTP, for a listener on an address. Where its routes come
+// from is left to managers.pack.
 func connectionManager(h *ir.HTTP, bound netip.Addr) (*hcmv3.HttpConnectionManager, error) {
 	m := &hcmv3.HttpConnectionManager{
 		StatPrefix:                h.StatsPrefix,
@@ -52,14 +54,14 @@ func connectionManager(h *ir.HTTP, bound netip.Addr) (*hcmv3.HttpConnectionManag
 		StreamIdleTimeout:         duration(h.StreamIdle),
 		RequestTimeout:            duration(h.RequestTimeout),
 		RouteSpecifier: &hcmv3.HttpConnectionManager_Rds{
-			Rds: &hcmv3.Rds{ConfigSource: ads(), RouteConfigName: h.Routes},
+			Rds: &hcmv3.Rds{ConfigSource: ads()}, // to pass validation
 		},
 	}
 	if h.KeepServer {
 		m.ServerHeaderTransformation = hcmv3.HttpConnectionManager_PASS_THROUGH
 	}
 	if h.Scoped {
-		useScopes(m, h)
+		computeShardEarly(m)
 	}
 	if m.StatPrefix == "" {
 		m.StatPrefix = "ingress_http"
@@ -92,56 +94,71 @@ func connectionManager(h *ir.HTTP, bound netip.Addr) (*hcmv3.HttpConnectionManag
 	return m, nil
 }
 
-// managers writes the connection managers of one listener. Its chains differ in
-// little but the name of their route table, so that what the chain before was
-// written as serves the next: with a chain for each of ten thousand TLS hosts
-// that is most of a listener.
+// managers writes the connection managers of one listener. Its chains differ in little but where their routes come from,
+// so the rest is encoded once. With a chain for each of ten thousand TLS hosts, that is most of a listener.
 type managers struct {
-	bound  netip.Addr // of the listener
-	last   ir.HTTP    // without its route table
-	common []byte     // what it was written as; nil before the first
-	next   ir.HTTP    // a place for what is compared with the last
+	bound netip.Addr // of the listener
+	// plain and scoped are for the chains without scopes, and with them.
+	plain, scoped encodedManager
+}
+
+// encodedManager is the last connection manager that was written, without its routes.
+type encodedManager struct {
+	last  ir.HTTP
+	bytes []byte  // nil before the first
+	next  ir.HTTP // a place for what is compared with last
+}
+
+// encode returns a connection manager without its routes. The caller must not change the bytes.
+func (e *encodedManager) encode(h *ir.HTTP, bound netip.Addr) ([]byte, error) {
+	e.next = *h
+	e.next.Routes = ""
+	if e.bytes != nil && reflect.DeepEqual(&e.last, &e.next) {
+		return e.bytes, nil
+	}
+	m, err := connectionManager(&e.next, bound)
+	if err != nil {
+		return nil, err
+	}
+	if err := m.Validate(); err != nil {
+		return nil, err
+	}
+	m.RouteSpecifier = nil
+	b, err := marshal(m)
+	if err != nil {
+		return nil, err
+	}
+	if err := checkText(m.ProtoReflect().Descriptor(), b); err != nil {
+		return nil, err
+	}
+	e.last, e.bytes = e.next, b
+	return b, nil
 }
 
 func (s *managers) pack(h *ir.HTTP) (*anypb.Any, error) {
+	known := &s.plain
 	if h.Scoped {
-		m, err := connectionManager(h, s.bound)
-		if err != nil {
-			return nil, err
-		}
-		return packAny(m)
+		known = &s.scoped
 	}
-	s.next = *h
-	s.next.Routes = ""
-	if s.common == nil || !reflect.DeepEqual(&s.last, &s.next) {
-		m, err := connectionManager(&s.next, s.bound)
-		if err != nil {
-			return nil, err
-		}
-		if err := m.Validate(); err != nil {
-			return nil, err
-		}
-		m.RouteSpecifier = nil
-		b, err := marshal(m)
-		if err == nil {
-			err = checkText(m.ProtoReflect().Descriptor(), b)
-		}
-		if err != nil {
-			return nil, err
-		}
-		s.last, s.common = s.next, b
+	common, err := known.encode(h, s.bound)
+	if err != nil {
+		return nil, err
 	}
 	if !utf8.ValidString(h.Routes) || strings.ContainsFunc(h.Routes, unicode.IsControl) {
 		return nil, fmt.Errorf("the name of a route table is not plain text: %q", h.Routes)
 	}
 	// One of several choices: the library writes it after all that is no choice.
-	const rdsField, sourceField, nameField = 3, 1, 2
+	const rdsField, scopesField, sourceField, nameField = 3, 31, 1, 2
+	if h.Scoped {
+		b := appendField(slices.Clip(common), scopesField, must(marshal(scopedRoutes(h.Routes))))
+		return &anypb.Any{TypeUrl: managerType, Value: b}, nil
+	}
 	var name []byte
 	if h.Routes != "" {
 		name = appendField(make([]byte, 0, fieldSize(len(h.Routes))), nameField, h.Routes)
 	}
 	size := fieldSize(len(adsBytes)) + len(name)
-	b := append(make([]byte, 0, len(s.common)+fieldSize(size)), s.common...)
+	b := append(make([]byte, 0, len(common)+fieldSize(size)), common...)
 	b = protowire.AppendVarint(protowire.AppendTag(b, rdsField, protowire.BytesType), uint64(size))
 	b = append(appendField(b, sourceField, adsBytes), name...)
 	return &anypb.Any{TypeUrl: managerType, Value: b}, nil
@@ -216,8 +233,11 @@ func protocols(m *hcmv3.HttpConnectionManager, h *ir.HTTP) error {
 	return nil
 }
 
-// filters writes the chain: ours that must see every reply, those of the ir in
-// their order, the router.
+// filters writes the chain: ours that must see every reply, those of the ir in their order, the slot, the router.
+//
+// The filters for error pages and CORS cannot be in the slot, because they must also see what the platform's filters refuse.
+// They are in every chain, since adding one would end its connections. But they are off, and cost nothing, unless a route
+// has settings for them. Envoy decides that by the first route of a request, so they are on in a chain that can reroute.
 func filters(m *hcmv3.HttpConnectionManager, h *ir.HTTP) error {
 	add := func(f *hcmv3.HttpFilter, err error) error {
 		if err != nil {
@@ -243,8 +263,6 @@ func filters(m *hcmv3.HttpConnectionManager, h *ir.HTTP) error {
 			return err
 		}
 	}
-	// The filter is there even if nothing uses it. Adding it for the first route that does would
-	// replace the chain, and end the connections of all other routes.
 	replies := &customresponsev3.CustomResponse{}
 	if len(h.LocalReplies) > 0 {
 		var err error
@@ -269,5 +287,11 @@ func filters(m *hcmv3.HttpConnectionManager, h *ir.HTTP) error {
 		}
 		m.HttpFilters = append(m.HttpFilters, again...)
 	}
+	for _, f := range m.HttpFilters {
+		if f.Name == corsFilter || f.Name == customResponseFilter && len(h.LocalReplies) == 0 {
+			f.Disabled = !reroutes(h)
+		}
+	}
+	m.HttpFilters = append(m.HttpFilters, slotFilters(h)...)
 	return add(namedFilter(routerFilter, &routerv3.Router{SuppressEnvoyHeaders: h.SuppressEnvoyHeaders}))
 }

@@ -179,7 +179,24 @@ func addHeaders(hs []ir.HeaderValue) []*corev3.HeaderValueOption {
 // and is no constant so that a test can link a build that compiles to other bytes.
 var sourceMetadata = "chancery"
 
-const overlapField = "overlap"
+// The fields of a route's metadata that mark it as a copy of another.
+const overlapField, fallbackField = "overlap", "fallback"
+
+// markOf returns the field that marks a route, or "".
+func markOf(r *ir.Route) string {
+	switch {
+	case r.Overlap:
+		return overlapField
+	case r.Fallback:
+		return fallbackField
+	}
+	return ""
+}
+
+// IsFallback reports whether a route was written from one with [ir.Route.Fallback], and without [ir.Route.Overlap].
+func IsFallback(r *routev3.Route) bool {
+	return r.GetMetadata().GetFilterMetadata()[sourceMetadata].GetFields()[fallbackField] != nil
+}
 
 // IsOverlap reports whether a route was written from one with [ir.Route.Overlap].
 func IsOverlap(r *routev3.Route) bool {
@@ -189,18 +206,14 @@ func IsOverlap(r *routev3.Route) bool {
 // metadata names a source. The message carries its content as bytes that it does
 // not know, and marshals them as they are: two maps in every route and virtual
 // host, walked by reflection, were a fifth of what a compile allocates.
-func metadata(s ir.Source, overlap bool) *corev3.Metadata {
+func metadata(s ir.Source, mark string) *corev3.Metadata {
 	if s == (ir.Source{}) {
 		return nil
 	}
 	const mapField, keyField, valueField, stringField = 1, 1, 2, 3
 	value, entry, fields := make([]byte, 0, 128), make([]byte, 0, 128), make([]byte, 0, 512)
-	mark := ""
-	if overlap {
-		mark = "true"
-	}
-	for _, kv := range [...][2]string{{"cluster", s.Cluster}, {"kind", s.Kind}, {"name", s.Name}, {"namespace", s.Namespace}, {overlapField, mark}} {
-		if kv[1] == "" {
+	for _, kv := range [...][2]string{{"cluster", s.Cluster}, {"kind", s.Kind}, {"name", s.Name}, {"namespace", s.Namespace}, {mark, "true"}} {
+		if kv[0] == "" || kv[1] == "" {
 			continue
 		}
 		if !utf8.ValidString(kv[1]) {

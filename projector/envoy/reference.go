@@ -69,12 +69,12 @@ func messageRefs(m proto.Message) ([]Ref, error) {
 		case *hcmv3.Rds:
 			add(projector.Routes, m.RouteConfigName)
 		case *hcmv3.ScopedRoutes:
-			for _, name := range ShardsOf(m.Name) {
-				add(projector.Scopes, name)
+			for n := range Shards {
+				add(projector.Scopes, Shard{m.Name, n}.Scope())
 			}
 		case *routev3.ScopedRouteConfiguration:
 			add(projector.Routes, m.RouteConfigurationName)
-			add(projector.Scopes, m.RouteConfigurationName+loaderMark)
+			add(projector.Scopes, loaderOf(m.RouteConfigurationName))
 		case *clusterv3.Cluster_EdsClusterConfig:
 			add(projector.EndpointNeeds, m.ServiceName)
 		case *tlsv3.SdsSecretConfig:

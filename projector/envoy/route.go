@@ -2,8 +2,6 @@ package envoy
 
 import (
 	"fmt"
-	"maps"
-	"slices"
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
@@ -33,7 +31,7 @@ func virtualHost(v ir.VirtualHost) (*routev3.VirtualHost, error) {
 	if v.Name == SentinelName {
 		return nil, fmt.Errorf("the name is taken by the sentinel; choose another")
 	}
-	out := &routev3.VirtualHost{Name: v.Name, Domains: v.Domains, Metadata: metadata(v.Metadata, false)}
+	out := &routev3.VirtualHost{Name: v.Name, Domains: v.Domains, Metadata: metadata(v.Metadata, "")}
 	if v.RequireTLS {
 		out.RequireTls = routev3.VirtualHost_ALL
 	}
@@ -72,7 +70,7 @@ func route(r *ir.Route) (*routev3.Route, error) {
 	out := &routev3.Route{
 		Name:                    r.Name,
 		Match:                   match,
-		Metadata:                metadata(r.Metadata, r.Overlap),
+		Metadata:                metadata(r.Metadata, markOf(r)),
 		RequestHeadersToAdd:     addHeaders(add),
 		RequestHeadersToRemove:  remove,
 		ResponseHeadersToAdd:    addHeaders(r.AddResponseHeaders),
@@ -119,7 +117,7 @@ func direct(d ir.Direct) *routev3.DirectResponseAction {
 // for a filter that the chain does not have is without effect.
 func routeFilters(r *ir.Route) (map[string]*anypb.Any, error) {
 	usualAuth := !r.DisableAuth && r.Auth == nil && len(r.AuthContext) == 0
-	if usualAuth && !r.KeepReplies && r.CORS == nil && len(r.LocalReplies)+len(r.FilterSettings) == 0 {
+	if usualAuth && !r.KeepReplies && r.CORS == nil && len(r.LocalReplies) == 0 {
 		return nil, nil // as most have it
 	}
 	out := map[string]*anypb.Any{}
@@ -154,11 +152,11 @@ func routeFilters(r *ir.Route) (map[string]*anypb.Any, error) {
 		}
 	}
 	if r.Auth != nil {
-		m, err := routeAuth(r)
+		filters, err := authFilters(r)
 		if err != nil {
 			return nil, err
 		}
-		out[RouteAuthFilter] = packOwn(m)
+		fillSlot(out, filters)
 	}
 	if r.KeepReplies {
 		if err := set(customResponseFilter, &routev3.FilterConfig{Disabled: true}); err != nil {
@@ -174,15 +172,6 @@ func routeFilters(r *ir.Route) (map[string]*anypb.Any, error) {
 			return nil, err
 		}
 		out[KeepFilter] = keepRules()
-	}
-	for _, name := range slices.Sorted(maps.Keys(r.FilterSettings)) {
-		to, m, err := routeFilter(name, r.FilterSettings[name])
-		if err != nil {
-			return nil, fmt.Errorf("filter %s: %w", name, err)
-		}
-		if err := set(to, m); err != nil {
-			return nil, err
-		}
 	}
 	return out, nil
 }

@@ -6,10 +6,9 @@ import (
 	"slices"
 	"strings"
 
-	xdsmatcherv3 "github.com/cncf/xds/go/xds/type/matcher/v3"
 	mutationrulesv3 "github.com/envoyproxy/go-control-plane/envoy/config/common/mutation_rules/v3"
+	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
-	compositev3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/composite/v3"
 	extauthzv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/ext_authz/v3"
 	headermutationv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/header_mutation/v3"
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
@@ -18,18 +17,15 @@ import (
 	"github.com/chancery-dev/chancery/projector/ir"
 )
 
-// RouteAuthFilter is a composite filter that does nothing, unless a route has ir.Route.Auth. Such a route carries the
-// whole configuration of its authorisation, so the chain stays the same, and keeps its connections, when it comes or goes.
-//
-// The filter must not be disabled by default. Envoy decides that by the first route of a request, and an earlier filter
-// may select another.
-const RouteAuthFilter = "route-auth"
-
 // protectedHeaders matches the headers that end loops, and those that control a connection.
 const protectedHeaders = "cdn-loop|connection|content-length|expect|host|http2-settings|keep-alive|proxy-.*|te|trailer|transfer-encoding|upgrade"
 
-// routeAuth returns what a route sets for RouteAuthFilter.
-func routeAuth(r *ir.Route) (*compositev3.CompositePerRoute, error) {
+// The names of the filters that ask a route's own authorisation service. Envoy finds a route's settings for a filter by
+// its name, so they must differ from those in the chain.
+const routeAuthFilter, beforeAuthFilter = "route-auth", "before-route-auth"
+
+// authFilters returns the filters that ask the service in ir.Route.Auth, for the slot.
+func authFilters(r *ir.Route) ([]*corev3.TypedExtensionConfig, error) {
 	a := *r.Auth
 	// Envoy leaves the client's header in place if the service does not set it. So these headers are removed first,
 	// and those that the service is to see travel under another name.
@@ -59,26 +55,20 @@ func routeAuth(r *ir.Route) (*compositev3.CompositePerRoute, error) {
 		DisallowSystem:     wrapperspb.Bool(true),
 		DisallowExpression: &matcherv3.RegexMatcher{Regex: protectedHeaders},
 	}
-	filter, err := extension(RouteAuthFilter, config)
+	filter, err := extension(routeAuthFilter, config)
 	if err != nil {
 		return nil, err
 	}
-	chain := &compositev3.FilterChainConfiguration{}
-	if len(changes) > 0 {
-		first, err := extension(headerMutationFilter, &headermutationv3.HeaderMutation{
-			Mutations: &headermutationv3.Mutations{RequestMutations: changes},
-		})
-		if err != nil {
-			return nil, err
-		}
-		chain.TypedConfig = append(chain.TypedConfig, first)
+	if len(changes) == 0 {
+		return []*corev3.TypedExtensionConfig{filter}, nil
 	}
-	chain.TypedConfig = append(chain.TypedConfig, filter) // it must be the last: Envoy does not resume a chain that has waited
-	always, err := matcherAction("execute", &compositev3.ExecuteFilterAction{FilterChain: chain})
+	before, err := extension(beforeAuthFilter, &headermutationv3.HeaderMutation{
+		Mutations: &headermutationv3.Mutations{RequestMutations: changes},
+	})
 	if err != nil {
 		return nil, err
 	}
-	return &compositev3.CompositePerRoute{Matcher: &xdsmatcherv3.Matcher{OnNoMatch: always}}, nil
+	return []*corev3.TypedExtensionConfig{before, filter}, nil
 }
 
 // asidePrefix begins the name under which a client's header is kept for the authorisation service.
@@ -114,19 +104,14 @@ func headerMutations(add []ir.HeaderValue, remove []string) (changes []*mutation
 
 // RouteAuth returns the authorisation that a route asks for by itself, or nil.
 func RouteAuth(r *routev3.Route) *extauthzv3.ExtAuthz {
-	own := r.GetTypedPerFilterConfig()[RouteAuthFilter]
-	if own == nil {
-		return nil
+	filters, _ := SlotFilters(r.GetTypedPerFilterConfig()[SlotFilter])
+	for _, f := range filters {
+		config := &extauthzv3.ExtAuthz{}
+		if f.Name == routeAuthFilter && f.TypedConfig.UnmarshalTo(config) == nil {
+			return config
+		}
 	}
-	perRoute, action, config := &compositev3.CompositePerRoute{}, &compositev3.ExecuteFilterAction{}, &extauthzv3.ExtAuthz{}
-	if own.UnmarshalTo(perRoute) != nil || perRoute.GetMatcher().GetOnNoMatch().GetAction().GetTypedConfig().UnmarshalTo(action) != nil {
-		return nil
-	}
-	chain := action.GetFilterChain().GetTypedConfig()
-	if len(chain) == 0 || chain[len(chain)-1].GetTypedConfig().UnmarshalTo(config) != nil {
-		return nil
-	}
-	return config
+	return nil
 }
 
 // AuthUpstream returns the upstream that an authorisation filter asks.

@@ -7,10 +7,8 @@ import (
 	"strings"
 	"sync"
 
-	xdscorev3 "github.com/cncf/xds/go/xds/core/v3"
 	mutationrulesv3 "github.com/envoyproxy/go-control-plane/envoy/config/common/mutation_rules/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
-	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	headermutationv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/header_mutation/v3"
 	luav3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/lua/v3"
 	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
@@ -21,12 +19,12 @@ import (
 	"github.com/chancery-dev/chancery/projector/ir"
 )
 
-// Envoy rebuilds a whole route table for each change in it, so many cleartext hosts are divided into
-// shards. Envoy computes the number of a shard from the Host header of each cleartext request, and a
-// scope for each number leads to a route table: the shard's, or the one table of a listener with few
-// hosts. Only the scopes differ between the two, so growth replaces no filter chain. See ADR 24.
+// Envoy rebuilds a whole route table for each change in it, so many hosts on one chain are divided into
+// shards. Envoy computes the number of a shard from the Host header of each request, and a scope for
+// each number leads to a route table: the shard's, or the one table of a chain with few hosts. Only
+// the scopes differ between the two, so growth replaces no filter chain. See ADR 24 and ADR 46.
 
-// Shards is the number of shards of a listener.
+// Shards is the number of shards of a chain.
 const Shards = 1 << len(shardClasses)
 
 // shardClasses are seven sets of characters. Each is worth a bit of the number, which is set if
@@ -34,7 +32,7 @@ const Shards = 1 << len(shardClasses)
 // that: they have regular expressions, but no hash. The sets were chosen so that names that only
 // differ in a counter spread evenly. Dots are in none, so that a trailing dot changes nothing.
 //
-// Other sets must come with another mark in Shard.String. Connections that are older than such a
+// Other sets must come with another authority in scopePrefix. Connections that are older than such a
 // change compute the old numbers, and must not find the new tables by them.
 var shardClasses = [...]string{
 	"bcdfhmortuwz123468",
@@ -98,31 +96,33 @@ func shardExpression() string {
 	return "%CEL(" + strings.Join(terms, " + ") + ")%"
 }
 
-// Shard is a part of a listener's cleartext hosts.
+// Shard is a part of a chain's hosts.
 type Shard struct {
-	Table  string // of the listener when it is not divided
+	Table  string // of the chain when it is not divided
 	Number int    // 0 ≤ Number < Shards
 }
 
 const shardMark = "#"
 
-// String returns the name of the shard's scope, which is also its key and the name of its own route
-// table.
+// String returns the name of the shard's route table.
 func (s Shard) String() string { return s.Table + shardMark + strconv.Itoa(s.Number) }
 
-// ParseShard parses the name of a route table or a scope. ok is false if it is not that of a shard.
+// ParseShard parses the name of a route table. ok is false if it is not that of a shard.
 func ParseShard(name string) (s Shard, ok bool) {
 	table, number, ok := strings.Cut(name, shardMark)
-	if !ok || !cleartext(table) {
+	if !ok || !Scoped(table) {
 		return Shard{}, false
 	}
 	n, err := strconv.Atoi(number)
 	return Shard{table, n}, err == nil && 0 <= n && n < Shards
 }
 
-// cleartext reports whether a route table is for cleartext. The name of one for TLS has a server
-// name after a slash.
-func cleartext(table string) bool { return !strings.Contains(table, "/") }
+// Scoped reports whether the chain with a route table has scopes. All have that can serve any number of hostnames:
+// those for cleartext, and those for a server name with a wildcard, which follows a slash in the table's name.
+func Scoped(table string) bool {
+	_, serverName, tls := strings.Cut(table, "/")
+	return !tls || strings.HasPrefix(serverName, "*")
+}
 
 // ShardsOf returns the names of all shards of a table, by number.
 func ShardsOf(table string) []string {
@@ -153,81 +153,23 @@ var shardDigits = sync.OnceValue(func() (digits [Shards]string) {
 	return digits
 })
 
-// Scopes returns the scopes of a chain whose hosts are in the table with the name, or divided into
-// its shards.
-//
-// Envoy asks for a table only when a scope names it, and that scope answers 404 until the table has
-// come. So each table has one more scope, to which no request leads. It makes Envoy load the table
-// before package xds/cache moves the scope of a shard there.
-func Scopes(table string, divided bool) []projector.Resource {
-	var out []projector.Resource
-	for _, shard := range ShardsOf(table) {
-		if divided {
-			out = append(out, scope(shard, shard), scope(shard+loaderMark, shard))
-		} else {
-			out = append(out, scope(shard, table))
-		}
-	}
-	if !divided {
-		out = append(out, scope(table+loaderMark, table))
-	}
-	return out
-}
-
-const loaderMark = shardMark + "load"
-
-// ScopeOwner returns the name of the undivided table of the chain that a scope belongs to.
-func ScopeOwner(scope string) string {
-	table, _, _ := strings.Cut(scope, shardMark)
-	return table
-}
-
-// scope returns a scope whose key is its name.
-func scope(name, table string) projector.Resource {
-	return projector.NewResource(name, must(marshal(&routev3.ScopedRouteConfiguration{
-		Name: name, RouteConfigurationName: table,
-		Key: &routev3.ScopedRouteConfiguration_Key{Fragments: []*routev3.ScopedRouteConfiguration_Key_Fragment{
-			{Type: &routev3.ScopedRouteConfiguration_Key_Fragment_StringKey{StringKey: name}},
-		}},
-	})))
-}
-
-// ShardHeader is the request header in which Envoy computes the name of a scope. What a client
+// ShardHeader is the request header in which Envoy computes the key of a scope. What a client
 // sends in it is replaced. Upstreams and authentication services do not get it.
 const ShardHeader = "x-chancery-shard"
 
 // computeShard sets the header.
-func computeShard(h *ir.HTTP) *mutationrulesv3.HeaderMutation {
+func computeShard() *mutationrulesv3.HeaderMutation {
 	return &mutationrulesv3.HeaderMutation{Action: &mutationrulesv3.HeaderMutation_Append{Append: &corev3.HeaderValueOption{
-		Header: &corev3.HeaderValue{
-			Key: ShardHeader, Value: h.Routes + shardMark + shardExpression(),
-		},
+		Header:       &corev3.HeaderValue{Key: ShardHeader, Value: shardExpression()},
 		AppendAction: corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD,
 	}}}
 }
 
-// useScopes makes a connection manager choose its route table by the shard of the Host header.
-func useScopes(m *hcmv3.HttpConnectionManager, h *ir.HTTP) {
+// computeShardEarly makes a connection manager set the header before it chooses a route table.
+func computeShardEarly(m *hcmv3.HttpConnectionManager) {
 	m.EarlyHeaderMutationExtensions = []*corev3.TypedExtensionConfig{{Name: ShardHeader, TypedConfig: packOwn(
-		&earlyv3.HeaderMutation{Mutations: []*mutationrulesv3.HeaderMutation{computeShard(h)}},
+		&earlyv3.HeaderMutation{Mutations: []*mutationrulesv3.HeaderMutation{computeShard()}},
 	)}}
-	// Connection managers with equal sources share a subscription, which is no news to a new one:
-	// it would serve before its scopes are there. The name of an authority makes a source of its own.
-	own := ads()
-	own.Authorities = []*xdscorev3.Authority{{Name: h.Routes}}
-	m.RouteSpecifier = &hcmv3.HttpConnectionManager_ScopedRoutes{ScopedRoutes: &hcmv3.ScopedRoutes{
-		Name:            h.Routes,
-		RdsConfigSource: ads(),
-		ScopeKeyBuilder: &hcmv3.ScopedRoutes_ScopeKeyBuilder{Fragments: []*hcmv3.ScopedRoutes_ScopeKeyBuilder_FragmentBuilder{{
-			Type: &hcmv3.ScopedRoutes_ScopeKeyBuilder_FragmentBuilder_HeaderValueExtractor_{
-				HeaderValueExtractor: &hcmv3.ScopedRoutes_ScopeKeyBuilder_FragmentBuilder_HeaderValueExtractor{
-					Name:        ShardHeader,
-					ExtractType: &hcmv3.ScopedRoutes_ScopeKeyBuilder_FragmentBuilder_HeaderValueExtractor_Index{Index: 0},
-				},
-			},
-		}}},
-		ConfigSpecifier: &hcmv3.ScopedRoutes_ScopedRds{ScopedRds: &hcmv3.ScopedRds{ScopedRdsConfigSource: own}},
-	}}
 }
 
 // shardAgain returns the filters that belong behind a filter that may change the Host header. Envoy
@@ -249,7 +191,7 @@ func shardAgain(h *ir.HTTP, after ir.Filter) ([]*hcmv3.HttpFilter, error) {
 	}
 	return append(out, &hcmv3.HttpFilter{Name: ShardHeader + "." + after.Name, ConfigType: &hcmv3.HttpFilter_TypedConfig{TypedConfig: packOwn(
 		&headermutationv3.HeaderMutation{
-			Mutations: &headermutationv3.Mutations{RequestMutations: []*mutationrulesv3.HeaderMutation{computeShard(h)}},
+			Mutations: &headermutationv3.Mutations{RequestMutations: []*mutationrulesv3.HeaderMutation{computeShard()}},
 		},
 	)}}), nil
 }

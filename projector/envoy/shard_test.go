@@ -70,7 +70,7 @@ func TestEnvoyComputesTheShard(t *testing.T) {
 	read := bufio.NewReader(conn)
 	for range names {
 		host := randomHost(random)
-		if _, err := fmt.Fprintf(conn, "GET / HTTP/1.1\r\nHost: %s\r\n%s: tcp#1\r\n\r\n", host, envoy.ShardHeader); err != nil {
+		if _, err := fmt.Fprintf(conn, "GET / HTTP/1.1\r\nHost: %s\r\n%s: 1\r\n\r\n", host, envoy.ShardHeader); err != nil {
 			t.Fatal(err)
 		}
 		response, err := http.ReadResponse(read, nil)

@@ -131,8 +131,8 @@ func routeConfig(name string, s *projector.Snapshot) (*routev3.RouteConfiguratio
 
 func inlineScopes(m *hcmv3.ScopedRoutes, s *projector.Snapshot) error {
 	list := &hcmv3.ScopedRouteConfigurationsList{}
-	for _, name := range ShardsOf(m.Name) {
-		scope, _ := s.Get(projector.Scopes, name)
+	for n := range Shards {
+		scope, _ := s.Get(projector.Scopes, Shard{m.Name, n}.Scope())
 		read, err := Message(scope, projector.Scopes)
 		if err != nil {
 			return err

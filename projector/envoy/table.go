@@ -52,7 +52,7 @@ func (p Pieces) Equal(o Pieces) bool {
 // If sentinel is not nil, the table has an additional virtual host that answers SentinelHost(name).
 // maxDirectResponseBytes is Envoy's limit for direct responses; 0 means Envoy's default, 4096.
 func RouteTable(name string, hosts []Pieces, sentinel *Sentinel, maxDirectResponseBytes uint32) projector.Resource {
-	scoped := cleartext(name)
+	scoped := Scoped(name)
 	end := plainEnd
 	switch {
 	case maxDirectResponseBytes != 0:
@@ -157,6 +157,9 @@ const MisdirectedName = "misdirected"
 // sentinelDomain ends the host names of sentinels. RFC 6761 keeps ".invalid"
 // out of DNS, so no user's host can be one.
 const sentinelDomain = ".sentinel.chancery.invalid"
+
+// IsSentinelHost reports whether a hostname could be that of a sentinel.
+func IsSentinelHost(hostname string) bool { return strings.HasSuffix(hostname, sentinelDomain) }
 
 // SentinelHost returns the host name on which a route table answers with its own hash. It consists
 // of 16 hexadecimal digits and a domain that nobody can own. The digits are those of the SHA-256 of

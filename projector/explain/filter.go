@@ -32,15 +32,15 @@ import (
 func (x *explainer) filters(l *listenerv3.Listener, v *routev3.VirtualHost, r *routev3.Route) error {
 	for _, f := range x.hcm.HttpFilters {
 		config := f.GetTypedConfig()
-		if f.Name == envoy.RouteAuthFilter {
+		if f.Name == envoy.SlotFilter {
 			if auth := envoy.RouteAuth(r); auth != nil {
-				one := Filter{Name: f.Name, On: true}
+				one := Filter{Name: "route-auth", On: true}
 				x.describeAuth(&one, auth)
 				x.e.Filters = append(x.e.Filters, one)
 			}
 			continue
 		}
-		if config.MessageIs(&routerv3.Router{}) || f.Disabled { // only sentinels enable filters
+		if config.MessageIs(&routerv3.Router{}) || f.Name == envoy.SlotCheckFilter {
 			continue
 		}
 		if config.MessageIs(&cdnloopv3.CdnLoopConfig{}) { // see loops
@@ -57,7 +57,9 @@ func (x *explainer) filters(l *listenerv3.Listener, v *routev3.VirtualHost, r *r
 		if own == nil {
 			own = v.GetTypedPerFilterConfig()[f.Name]
 		}
-		if one.Name == "custom_response" && len(config.GetValue()) == 0 && own == nil { // every chain has it
+		// Every chain has these two, but they do nothing for a route that has no settings for them.
+		idle := one.Name == "cors" || one.Name == "custom_response" && len(config.GetValue()) == 0
+		if own == nil && (f.Disabled || idle) {
 			continue
 		}
 		if off, err := disabled(own); err != nil {

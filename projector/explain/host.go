@@ -22,7 +22,7 @@ func (x *explainer) table() (*routev3.RouteConfiguration, error) {
 		name = scopes.Name
 		if envoy.Divided(x.Snapshot, name) {
 			name = envoy.Shard{Table: name, Number: envoy.ShardOf(x.host)}.String()
-			x.note("the cleartext hosts of the listener are divided over %d route tables; this one is chosen by the Host header", envoy.Shards)
+			x.note("the hosts of the chain are divided over %d route tables; this one is chosen by the Host header", envoy.Shards)
 		}
 	}
 	x.e.Chain.Table = name

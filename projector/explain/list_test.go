@@ -51,7 +51,7 @@ func TestList(t *testing.T) {
 	c.add("Service", "next", "{clusterIP: 10.0.0.2, selector: {app: next}, ports: [{port: 80}]}")
 	c.add("Listener", "http", "{port: 8080, protocol: HTTP, securityModel: XFP, hostBinding: {namespace: {from: ALL}}}")
 	c.add("Listener", "more", "{port: 8081, protocol: HTTP, securityModel: XFP, hostBinding: {namespace: {from: ALL}}}")
-	c.add("Host", "shop", "{hostname: shop.test, requestPolicy: {insecure: {action: Redirect}}}")
+	c.add("Host", "shop", "{hostname: shop.test, requestPolicy: {insecure: {action: Route}}}")
 	c.add("Host", "all", "{hostname: '*', requestPolicy: {insecure: {action: Route}}}")
 	c.add("Mapping", "cart", "{hostname: shop.test, prefix: /cart/, service: web, headers: {x-beta: 'yes'}, cors: {origins: [https://a.test]}}")
 	c.add("Mapping", "open", "{hostname: shop.test, prefix: /open/, service: web, bypass_auth: true}")

@@ -22,7 +22,7 @@ type routeKey struct{ host, route ledger.Digest }
 func (l *Lister) hostVariants(v *routev3.VirtualHost, chain httpChain) ([]variant, error) {
 	var out []variant
 	read := func(route *routev3.Route) (*variant, error) {
-		if route.Metadata == nil || isDerived(route) {
+		if route.Metadata == nil || isDerived(route) || envoy.IsFallback(route) {
 			return nil, nil //nolint:nilnil // it comes from no object, like the answer to a probe, or it follows from another route
 		}
 		one, err := variantOf(v, route, chain.guards)

@@ -6,7 +6,6 @@ import (
 
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	extauthzv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/ext_authz/v3"
-	rbacv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/rbac/v3"
 	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
 
 	"github.com/chancery-dev/chancery/ledger"
@@ -46,7 +45,7 @@ type guard struct {
 
 // protectingFilters has the types of protections by the last word in the name of their filter.
 var protectingFilters = map[string]ProtectionType{
-	"ext_authz": ProtectAuth, "ratelimit": ProtectRateLimit, "rbac": ProtectAddresses, "cors": ProtectCORS, envoy.RouteAuthFilter: ProtectAuth,
+	"ext_authz": ProtectAuth, "ratelimit": ProtectRateLimit, "rbac": ProtectAddresses, "cors": ProtectCORS, envoy.SlotFilter: ProtectAuth,
 }
 
 // describer returns an explainer without a request, which describes filters in general.
@@ -57,7 +56,7 @@ func guardsOf(hcm *hcmv3.HttpConnectionManager) ([]guard, error) {
 	for _, f := range hcm.HttpFilters {
 		one := Filter{Name: f.Name[strings.LastIndexByte(f.Name, '.')+1:]}
 		protects, ok := protectingFilters[one.Name]
-		if !ok || f.Disabled {
+		if !ok { // one that is off by default counts for the routes that turn it on
 			continue
 		}
 		kind, err := describer().describeFilter(&one, f, nil)
@@ -89,14 +88,13 @@ func protectionsOf(v *routev3.VirtualHost, r *routev3.Route, guards []guard, own
 			return nil, err
 		}
 		var one Filter
-		var addresses rbacv3.RBACPerRoute
 		switch {
 		case off:
 			p = Protection{Type: p.Type, Off: true, Detail: "off for this route", From: keyList(setter)}
 			if p.Type == ProtectClosed {
 				p.Type = ProtectAuth
 			}
-		case g.filter == envoy.RouteAuthFilter:
+		case g.filter == envoy.SlotFilter:
 			auth := envoy.RouteAuth(r)
 			if auth == nil {
 				continue
@@ -107,12 +105,6 @@ func protectionsOf(v *routev3.VirtualHost, r *routev3.Route, guards []guard, own
 			continue
 		case p.Type == ProtectCORS:
 			p = Protection{Type: ProtectCORS, From: keyList(setter)}
-		case own.MessageIs(&addresses):
-			if err := own.UnmarshalTo(&addresses); err != nil {
-				return nil, err
-			}
-			describer().describeAddresses(&one, addresses.Rbac)
-			p = Protection{Type: ProtectAddresses, Detail: one.What, From: keyList(setter)}
 		}
 		out = append(out, p)
 	}

@@ -114,7 +114,7 @@ type TCP struct {
 	AccessLogs  []AccessLog
 }
 
-// RouteTable has the routes of one chain, or of one listener in cleartext. It is the unit in which
+// RouteTable has the routes of one chain, or of one of its shards. It is the unit in which
 // routes are sent to an Envoy.
 type RouteTable struct {
 	Name  string
@@ -151,6 +151,8 @@ type Route struct {
 	// Overlap marks a copy of a later route, narrowed to the requests that another route matches too. Its
 	// match has parts of that other route's, which may be another tenant's.
 	Overlap bool
+	// Fallback marks a copy of a route for a wider hostname than that of its virtual host.
+	Fallback bool
 
 	Timeout            *time.Duration // for the whole request; nil means the proxy's default, 0 none
 	IdleTimeout        *time.Duration
@@ -168,7 +170,7 @@ type Route struct {
 	DelResponseHeaders []string
 	DisableAuth        bool
 	AuthContext        map[string]string
-	// Auth is a service that this route asks. The chain must have the filter "route-auth".
+	// Auth is a service that this route asks.
 	// The client's headers in its AllowedUpstream reach at most the service, and never the upstream.
 	Auth *ExtAuthz
 	// AddBeforeAuth and DelBeforeAuth change the request's headers before Auth is asked.
@@ -179,8 +181,6 @@ type Route struct {
 	KeepReplies bool
 	BufferLimit *uint32 // bytes of a request's body that are kept for retries; nil means the proxy's default
 	StatPrefix  string
-	// FilterSettings overrides HTTP filters for this route, by filter name.
-	FilterSettings map[string]Filter
 }
 
 // The names of the routes that keep requests from getting past a protection.
@@ -388,7 +388,7 @@ type LocalReply struct {
 
 // Filter is one HTTP filter of a chain. Exactly the field for its kind is set.
 type Filter struct {
-	Name      string // "grpc-http1-bridge", "grpc-web", "grpc-stats", "lua", "gzip", "buffer", "ip-allow", "ip-deny", "cors", "ext-authz", "rate-limit", "route-auth"
+	Name      string // "grpc-http1-bridge", "grpc-web", "grpc-stats", "lua", "gzip", "buffer", "ip-allow", "ip-deny", "cors", "ext-authz", "rate-limit"
 	GRPCStats *GRPCStats
 	Lua       string
 	Gzip      *Gzip
@@ -397,7 +397,6 @@ type Filter struct {
 	ExtAuthz  *ExtAuthz
 	RateLimit *RateLimitService
 	Direct    *Direct // answer every request, for a broken authentication service
-	Disabled  bool    // in FilterSettings: turns the filter off for the route
 }
 
 // CIDR is a range of source addresses: of the peer, or of the remote address reported by trusted

@@ -2,7 +2,8 @@
 """Compares Chancery with Envoy Gateway on one API server. README.md beside this file says how to run it.
 
 Each gateway grows from no HTTPRoutes to --routes, each with a hostname and a Service of its own, in thirty namespaces.
-Then both get one new route at a time, in turns. Both run with their defaults, except that each has one Envoy with one worker.
+Then both get one new route at a time, in turns. Routes attach to a listener with a wildcard certificate, and to one for cleartext.
+Both gateways run with their defaults, except that each has one Envoy with one worker.
 """
 
 import argparse
@@ -11,6 +12,8 @@ import http.client
 import json
 import os
 import pathlib
+import shutil
+import socket
 import ssl
 import statistics
 import subprocess
@@ -23,6 +26,8 @@ HERE = pathlib.Path(__file__).resolve().parent
 GATEWAY_API = "/apis/gateway.networking.k8s.io/v1"
 TEAMS = 30
 ECHO = {"app": "echo"}  # the labels of the backends
+FEW = 10  # routes, when the cost of a request is first measured
+SCHEMES = {"https": "by TLS", "http": "in cleartext"}
 PATIENCE = 600  # seconds, for anything that is awaited
 
 
@@ -99,16 +104,38 @@ def processes(program):
     return found
 
 
+def envoy_microseconds():
+    """Returns the processor time that each Envoy has used, by its folder under /proc."""
+    used = {}
+    for folder in pathlib.Path("/proc").glob("[0-9]*"):
+        try:
+            if (folder / "exe").samefile(os.environ["ENVOY"]):
+                used[folder] = sum(int((task / "schedstat").read_text().split()[0]) for task in (folder / "task").iterdir()) / 1e3
+        except OSError:
+            continue  # it has ended
+    return used
+
+
+class SecureConnection(http.client.HTTPConnection):
+    """A connection to an address, with a server name that the wildcard certificate covers."""
+
+    def connect(self):
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE  # the certificate is our own
+        self.sock = tls.wrap_socket(socket.create_connection((self.host, self.port), self.timeout), server_hostname="any.example.com")
+
+
 class Gateway:
     def __init__(self, api, name, program, service_label):
         self.api, self.name, self.program = api, name, program
         self.delays, self.wrong_answers, self.status_delay = [], 0, None
+        self.costs = {}  # microseconds for a request, by the number of routes and the scheme
 
         def address():
             path = "{.items[*].status.loadBalancer.ingress[0].ip}"
             return run("kubectl", "get", "service", "--all-namespaces", "-l", service_label, "-o", "jsonpath=" + path)
 
-        self.connection = http.client.HTTPConnection(wait_for(f"the address of {name}", address, 1), 80, timeout=30)
+        self.connection = SecureConnection(wait_for(f"the address of {name}", address, 1), 443, timeout=30)
 
     def host(self, i):
         return f"h{i}.{self.name}.example.com"
@@ -153,7 +180,7 @@ class Gateway:
 
     def grow(self, routes):
         begin = time.monotonic()
-        for i in range(1, routes):
+        for i in range(FEW, routes):
             self.add(i)
         written = time.monotonic()
         self.await_route(routes - 1, 0.1)
@@ -168,6 +195,16 @@ class Gateway:
         self.add(i)
         self.await_route(i, 0.005)
         self.delays.append(time.monotonic() - begin)
+
+    def time_requests(self, routes, scheme):
+        """Notes the processor time of the gateway's Envoy for a request to one of so many routes, on 16 connections."""
+        requests, before = 4000, envoy_microseconds()
+        address = f"{self.connection.host}:{443 if scheme == 'https' else 80}"
+        out = run("h2load", "--h1", "-c", "16", "-n", str(requests), "--connect-to", address, f"{scheme}://{self.host(routes // 2)}/")
+        if f" {requests} 2xx" not in out:
+            sys.exit(f"compare: {self.name} has not answered all requests:\n{out}")
+        busiest = max(now - before.get(envoy, now) for envoy, now in envoy_microseconds().items())
+        self.costs.setdefault((routes, scheme), []).append(busiest / requests)
 
     def processor_seconds(self):
         ticks = 0
@@ -192,10 +229,28 @@ def settle(gateways, limit):
             return
 
 
+def time_requests(gateways, routes, turns):
+    settle(gateways, 120)
+    for _ in range(turns):
+        for scheme in SCHEMES:
+            for g in gateways:
+                g.time_requests(routes, scheme)
+
+
+def create_certificate():
+    with tempfile.TemporaryDirectory() as folder:
+        certificate, key = f"{folder}/tls.crt", f"{folder}/tls.key"
+        subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout", key,
+                        "-out", certificate, "-subj", "/CN=compare", "-addext", "subjectAltName=DNS:*.example.com"],
+                       check=True, capture_output=True)
+        run("kubectl", "create", "secret", "tls", "wildcard", "-n", "gateways", "--cert", certificate, "--key", key)
+
+
 def install(api, args):
     run("kubectl", "apply", "--server-side", "-f", args.peer_crds)
     run("kubectl", "wait", "--for", "condition=Established", "-f", args.peer_crds)
     run("kubectl", "apply", "--server-side", "-f", HERE / "envoy-gateway.yaml", "-f", HERE / "gateways.yaml")
+    create_certificate()
     run(args.helm, "install", "chancery", HERE / "../../charts/chancery", "-n", "chancery", "--create-namespace", "--wait",
         "--set", "edge.replicas=1", "--set-json", 'edge.envoy.args=["--concurrency","1"]')
     for i in range(TEAMS):
@@ -218,13 +273,19 @@ def report(ours, peer, args):
         print(f"| {what} | {figure(ours):,.0f}{unit} | {figure(peer):,.0f}{unit} |")
 
     print(f"| {args.routes:,} HTTPRoutes | Chancery | Envoy Gateway |\n|---|---|---|")
-    row(f"a new route is served after (median of {args.rounds})", lambda g: 1000 * statistics.median(g.delays), " ms")
+    row(f"a new route is served by TLS after (median of {args.rounds})", lambda g: 1000 * statistics.median(g.delays), " ms")
     row("the slowest of these", lambda g: 1000 * max(g.delays), " ms")
     row("answers other than 404 and 200 on the way", lambda g: g.wrong_answers, "")
     row("all routes have their status, after the last write", lambda g: g.status_delay, " s")
     row(f"anonymous memory of the control plane, after {args.rest} s of rest", lambda g: sum(m for _, m in g.memory()), " MiB")
+    for routes, scheme in ours.costs:
+        row(f"Envoy's processor time for a request {SCHEMES[scheme]}, among {routes:,} routes",
+            lambda g: statistics.median(g.costs[routes, scheme]), " µs")
     ratio = statistics.median(peer.delays) / statistics.median(ours.delays)
     print(f"\nA new route is served {ratio:.1f} times sooner. The load average was {os.getloadavg()[1]:.1f}.")
+    for key, costs in ours.costs.items():
+        ratio = statistics.median(a / b for a, b in zip(costs, peer.costs[key]))
+        print(f"Among {key[0]:,} routes, a request {SCHEMES[key[1]]} costs {ratio:.2f} times as much (median of {len(costs)} turns).")
     print("Chancery's memory:", ", ".join(f"{role} {mib}" for role, mib in ours.memory()), "MiB.")
 
 
@@ -235,7 +296,10 @@ def main():
     parser.add_argument("--routes", type=int, default=3000)
     parser.add_argument("--rounds", type=int, default=9, help="how many new routes are timed")
     parser.add_argument("--rest", type=int, default=180, help="seconds before the memory is read")
+    parser.add_argument("--turns", type=int, default=15, help="how often the cost of a request is measured")
     args = parser.parse_args()
+    if not shutil.which("h2load"):
+        sys.exit("compare: h2load is missing; Debian has it in nghttp2-client")
 
     api = APIServer()
     install(api, args)
@@ -245,8 +309,10 @@ def main():
         Gateway(api, "peer", "envoy-gateway", "gateway.envoyproxy.io/owning-gateway-name=peer"),
     ]
     for g in gateways:
-        g.add(0)
-        wait_for(f"the first route of {g.name}", lambda g=g: g.ask(0) == 200, 0.2)
+        for i in range(FEW):
+            g.add(i)
+            wait_for(f"the first routes of {g.name}", lambda g=g, i=i: g.ask(i) == 200, 0.2)
+    time_requests(gateways, FEW, args.turns)
     for g in gateways:
         settle(gateways, 60)
         g.grow(args.routes)
@@ -255,6 +321,7 @@ def main():
         for g in gateways:
             g.time_new_route(i)
             settle(gateways, 20)
+    time_requests(gateways, args.routes, args.turns)
     say("resting")
     time.sleep(args.rest)
     report(*gateways, args)

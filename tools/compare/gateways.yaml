@@ -1,4 +1,4 @@
-# A Gateway for each of the two implementations.
+# A Gateway for each of the two implementations. compare.py makes the Secret.
 apiVersion: v1
 kind: Namespace
 metadata: {name: gateways}
@@ -9,6 +9,12 @@ metadata: {name: chancery, namespace: gateways}
 spec:
   gatewayClassName: chancery
   listeners:
+  - name: https
+    port: 443
+    protocol: HTTPS
+    hostname: "*.example.com"
+    tls: {certificateRefs: [{name: wildcard}]}
+    allowedRoutes: {namespaces: {from: All}}
   - {name: http, port: 80, protocol: HTTP, allowedRoutes: {namespaces: {from: All}}}
 ---
 apiVersion: gateway.envoyproxy.io/v1alpha1
@@ -24,4 +30,10 @@ spec:
   infrastructure:
     parametersRef: {group: gateway.envoyproxy.io, kind: EnvoyProxy, name: one-worker}
   listeners:
+  - name: https
+    port: 443
+    protocol: HTTPS
+    hostname: "*.example.com"
+    tls: {certificateRefs: [{name: wildcard}]}
+    allowedRoutes: {namespaces: {from: All}}
   - {name: http, port: 80, protocol: HTTP, allowedRoutes: {namespaces: {from: All}}}

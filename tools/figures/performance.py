@@ -9,6 +9,7 @@ PAGE = Page("performance")
 
 # The package, the pattern and the -benchtime of each benchmark.
 BENCHMARKS = {
+    "hostnames": ("./internal/test/measure", "BenchmarkHostnames$", "1x"),
     "propagation": ("./internal/test/measure", "Propagation$/tls", "1x"),
     "request": ("./internal/test/measure", "BenchmarkRequest$", "1x"),
     "compile": ("./projector/compile", "Compile$/^one$/tls-100/^(100|10000)$", "300x"),
@@ -60,6 +61,15 @@ def rows():
     yield row("Wrong answers meanwhile", "", *peer("answers"), gateway)
     yield row("Memory of the control plane at rest", "MiB", *peer("anonymous"), gateway)
 
+    for routes in ("10", "3,000"):
+        for how in ("by TLS", "in cleartext"):
+            cost = peer(f"Envoy's processor time for a request {how}, among {routes} routes")
+            yield row(f"A request {how}, among {routes} routes, costs Envoy", "µs", *cost, gateway)
+
+    for name, r in results("hostnames").items():
+        hostnames = int(name.split("/")[-1])
+        yield row(f"A new HTTPRoute beside {hostnames:,}, from a directory", "ms", r["tls-new-route-ms"], r["cleartext-new-route-ms"], "in cleartext")
+        yield row(f"A request to the dearest of three hostnames among {hostnames:,}", "µs", r["tls-dearest-µs"], r["tls-cheapest-µs"], "the cheapest")
     for name, r in results("propagation").items():
         routes = int(name.split("/")[-1])
         yield row(f"A changed route among {routes:,} is served after", "ms", r["product-p50-ms"], r["floor-p50-ms"], "the floor")

@@ -171,9 +171,6 @@ func frontOf(front Front, c *listenerv3.FilterChain) Front {
 		var scopes hcmv3.ScopedRoutes
 		if proto.Unmarshal(managerField(f.GetTypedConfig(), scopesField), &scopes) == nil && scopes.GetName() != "" {
 			front.Table, front.scoped = scopes.GetName(), true
-			for _, name := range envoy.ShardsOf(front.Table) {
-				front.subscriptions = append(front.subscriptions, subscribe(projector.Scopes, name, scopes.GetScopedRds().GetScopedRdsConfigSource()))
-			}
 		}
 	}
 	for i := range front.subscriptions {

@@ -11,11 +11,33 @@ import (
 // movable reports whether a resource of the lane is a scope that requests use. The other scopes only
 // make an Envoy load a table, and never change.
 func (l *lane) movable(name string) bool {
-	if l.typ != projector.Scopes {
-		return false
+	return l.typ == projector.Scopes && !envoy.IsLoader(name)
+}
+
+// resourcesOf returns the resources that a name in a request stands for. An Envoy asks for scopes by collection.
+func (l *lane) resourcesOf(name string) []string {
+	if l.typ == projector.Scopes && name == envoy.CollectionOf(name) {
+		return envoy.ScopesIn(name)
 	}
-	_, ok := envoy.ParseShard(name)
-	return ok
+	return []string{name}
+}
+
+// resumeScopes begins the lane of scopes for a client that has configuration from an earlier stream. An Envoy does not report
+// which members of a collection it has, so it is taken to have all of them, in unknown versions. If it has no scopes after
+// all, they are for its first chain with scopes, which takes requests from no other while it waits for them.
+func (l *lane) resumeScopes(to *projector.Snapshot) {
+	for collection := range l.sub.SubscribedResources() {
+		for _, name := range l.resourcesOf(collection) {
+			switch _, ok := to.Get(l.typ, name); {
+			case !ok:
+				l.linger(name)
+			case l.movable(name):
+				l.move(name)
+			default:
+				l.owe(name)
+			}
+		}
+	}
 }
 
 func (l *lane) move(name string) {
@@ -26,13 +48,15 @@ func (l *lane) move(name string) {
 }
 
 // sendScopes sends the scopes that are new to the client, and holds back those that it has in another
-// version. If moves is set, it sends these too. Clients subscribe to all scopes.
+// version. If moves is set, it sends these too.
 func (s *Stream) sendScopes(l *lane, to *Generation, moves bool) {
 	d := s.cache.deltas.between(l.at, to.wire, l.typ)
 	for _, c := range d.changed {
-		if l.movable(c.name) && l.has(c.name) {
+		switch _, owed := l.owed[c.name]; {
+		case !l.subscribes(c.name): // it is owed when the client subscribes
+		case l.movable(c.name) && l.has(c.name) && !owed:
 			l.move(c.name)
-		} else {
+		default:
 			l.owe(c.name)
 		}
 		delete(l.lingering, c.name)
@@ -54,7 +78,7 @@ func (s *Stream) sendScopes(l *lane, to *Generation, moves bool) {
 	var wire []byte
 	var names []string
 	for _, name := range slices.Sorted(maps.Keys(l.owed)) {
-		if r, ok := to.wire.Get(l.typ, name); ok {
+		if r, ok := to.wire.Get(l.typ, name); ok && l.subscribes(name) {
 			wire = encode(wire, l.typ, r)
 			names = append(names, name)
 			delete(l.lingering, name)

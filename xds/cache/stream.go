@@ -117,6 +117,9 @@ func (l *lane) subscribes(name string) bool {
 	if l.sub.IsWildcard() {
 		return true
 	}
+	if l.typ == projector.Scopes {
+		name = envoy.CollectionOf(name)
+	}
 	_, ok := l.sub.SubscribedResources()[name]
 	return ok
 }
@@ -355,17 +358,20 @@ func (s *Stream) CreateDeltaWatch(req *gcp.DeltaRequest, sub gcp.Subscription, c
 		l.first = req.GetInitialResourceVersions()
 	}
 	for _, name := range req.GetResourceNamesUnsubscribe() {
-		delete(l.owed, name)
-		delete(l.expected, name)
-		delete(l.lingering, name)
-		delete(l.refused, name)
+		for _, name := range l.resourcesOf(name) {
+			delete(l.owed, name)
+			delete(l.expected, name)
+			delete(l.lingering, name)
+			delete(l.moving, name)
+			delete(l.refused, name)
+		}
 		if sub.IsWildcard() && name != "*" {
 			l.owe(name) // the protocol requires it to be sent again
 		}
 	}
-	if l.started {
-		for _, name := range req.GetResourceNamesSubscribe() {
-			if name != "*" {
+	for _, name := range req.GetResourceNamesSubscribe() {
+		if l.started && name != "*" {
+			for _, name := range l.resourcesOf(name) {
 				l.owe(name)
 			}
 		}
@@ -455,7 +461,7 @@ func (s *Stream) facts(want *Generation) Facts {
 		}
 		to := s.towards(l, want).wire
 		if l.watch != nil && !l.started {
-			l.start(s.towards(l, want))
+			l.start(s.towards(l, want), s.resumed)
 		}
 		s.oweExpected(l, to)
 		if len(l.early) > 0 && !s.precedes(l, to) {
@@ -503,7 +509,6 @@ func (s *Stream) awaits(t projector.ResourceType) bool {
 var subscribers = [numTypes][]projector.ResourceType{
 	projector.EndpointNeeds: {projector.Upstreams},
 	projector.SecretNeeds:   {projector.Upstreams, projector.Listeners},
-	projector.Scopes:        {projector.Listeners},
 	projector.Routes:        {projector.Listeners, projector.Scopes},
 }
 
@@ -517,7 +522,7 @@ func (s *Stream) precedes(l *lane, to *projector.Snapshot) bool {
 }
 
 // start compares the versions that the client reported with those that it should have.
-func (l *lane) start(g *Generation) {
+func (l *lane) start(g *Generation, resumed bool) {
 	to := g.wire
 	l.started = true
 	first := l.first
@@ -528,6 +533,10 @@ func (l *lane) start(g *Generation) {
 		return // send everything, from the shared delta
 	}
 	l.at = to
+	if l.typ == projector.Scopes && resumed && !wildcard {
+		l.resumeScopes(to)
+		return
+	}
 	stale := func(r projector.Resource) {
 		had, has := first[r.Name]
 		switch {
@@ -543,11 +552,13 @@ func (l *lane) start(g *Generation) {
 			stale(r)
 		}
 	}
-	for name := range l.sub.SubscribedResources() {
-		if r, ok := to.Get(l.typ, name); ok {
-			stale(r)
-		} else {
-			l.owe(name) // it may be in the generation that the client still has
+	for subscribed := range l.sub.SubscribedResources() {
+		for _, name := range l.resourcesOf(subscribed) {
+			if r, ok := to.Get(l.typ, name); ok {
+				stale(r)
+			} else {
+				l.owe(name) // it may be in the generation that the client still has
+			}
 		}
 	}
 	for name := range first {

@@ -134,7 +134,7 @@ func firstOf(m map[string][]byte, keys ...string) []byte {
 	return nil
 }
 
-// shardsVariable divides the cleartext hosts into shards, if it is set.
+// shardsVariable divides the hosts into shards, if it is set.
 const shardsVariable = "CHANCERY_CORPUS_SHARDS"
 
 // ownCases is the folder of the cases that are in this repository.
@@ -489,7 +489,7 @@ func withoutAllowances(t *testing.T, s *projector.Snapshot) projector.Fingerprin
 	return s.With(updates).Fingerprint()
 }
 
-// TestInShards plays every ninth case with its cleartext hosts in shards.
+// TestInShards plays every ninth case with its hosts in shards.
 func TestInShards(t *testing.T) {
 	t.Setenv(shardsVariable, "1")
 	own, err := corpus.Load("testdata")

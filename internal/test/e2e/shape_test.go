@@ -120,3 +120,72 @@ func TestATeamDrainsNoConnectionsOfOthers(t *testing.T) {
 		}
 	}
 }
+
+// TestGrowthBehindAWildcardCertificate: the hostnames of a listener are divided into shards, and joined again, with a
+// restart of the edge in between. No request fails, and no connection is drained.
+func TestGrowthBehindAWildcardCertificate(t *testing.T) {
+	t.Parallel()
+	s := newSystem(t, "east")
+	cert, key, _ := s.roots.Issue(t, "*.example.com", 12*time.Hour)
+	wildcard := httpsListener("wildcard", "*.example.com")
+	s.Write("east", "gateway.yaml", gatewayWith(wildcard))
+	s.Write("east", "web.yaml", join(gatewayClass, TLSSecret("wildcard-tls", cert, key),
+		Service("shop", s.Backend("shop")), Service("rest", s.Backend("rest")),
+		httpRoute("shop", "shop.example.com", ruleFor("/shop", "shop")), httpRoute("rest", "", ruleFor("/", "rest"))))
+	s.Start()
+	s.Ready()
+	routes := []Route{
+		{Name: "own route", Host: "shop.example.com", Path: "/shop", Expect: []string{"shop"}, TLS: true},
+		{Name: "fallback", Host: "shop.example.com", Path: "/", Expect: []string{"rest"}, TLS: true},
+		{Name: "other host", Host: "other.example.com", Path: "/shop", Expect: []string{"rest"}, TLS: true},
+	}
+	for _, r := range routes {
+		s.Served(r)
+	}
+	load, listeners := s.StartLoad(50, 2, routes...), s.listenerStats()
+
+	var many []string
+	for i := range 600 {
+		many = append(many, httpRoute(fmt.Sprint("h", i), fmt.Sprintf("h%d.example.com", i), ruleFor("/", "shop")))
+	}
+	serve := func(documents, backend string, wantDivided bool) {
+		t.Helper()
+		s.Write("east", "many.yaml", documents)
+		s.Served(Route{Name: "the last of many", Host: "h599.example.com", Path: "/", Expect: []string{backend}, TLS: true})
+		s.Eventually("Envoy has only the route tables that it needs", func() error {
+			config, err := s.Admin().Get(t.Context(), "/config_dump?resource=dynamic_route_configs&mask=route_config.name")
+			if err != nil {
+				return err
+			}
+			divided, whole := bytes.Contains(config, []byte(`.com#`)), bytes.Contains(config, []byte(`.com"`))
+			if divided != wantDivided || whole == wantDivided {
+				return fmt.Errorf("it has shards: %t; it has the whole table: %t", divided, whole)
+			}
+			return nil
+		})
+		load.More(20)
+	}
+	serve(join(many...), "shop", true)
+	s.Kill() // Envoy outlives it, and connects again
+	s.Start()
+	s.Ready()
+	// The routes go to another Gateway. To delete so many would need a confirmation.
+	serve(strings.ReplaceAll(join(many...), "{name: edge}", "{name: other}"), "rest", false)
+	if now := s.listenerStats(); !slices.Equal(now, listeners) || load.Drains() > 0 {
+		t.Errorf("listeners have changed: %v, before %v", now, listeners)
+	}
+	load.Stop()
+
+	// A new chain serves only when its own scopes and routes have come.
+	cert, key, _ = s.roots.Issue(t, "*.team.example.com", 12*time.Hour)
+	s.Write("east", "team.yaml", TLSSecret("team-tls", cert, key))
+	s.Write("east", "gateway.yaml", gatewayWith(wildcard, httpsListener("team", "*.team.example.com")))
+	team := Route{Name: "team", Host: "a.team.example.com", Path: "/", Expect: []string{"rest"}, TLS: true}
+	s.Eventually("the new listener answers", func() error {
+		outcome := s.Get(team)
+		if outcome.Status == http.StatusNotFound {
+			t.Fatal("the new listener answers 404")
+		}
+		return outcome.Err
+	})
+}

@@ -66,6 +66,7 @@ func New(g *incr.Graph, store *objects.Store, tenants *tenancy.Rules, reports *r
 // AddRules adds the rules that turn the binder's output into Envoy's resources.
 func (c *Config) AddRules(b Binder) {
 	c.binder = b
+	incr.Each(c.narrower, "narrower host", c.writeHost)
 	incr.EachBucket(c.hostsOfChain, "route table", c.writeTable)
 	incr.Each(c.divided, "scopes", c.writeScopes)
 	incr.Each(c.parted, "parts of host", c.writeParts)

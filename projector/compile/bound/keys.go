@@ -1,6 +1,7 @@
 package bound
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/chancery-dev/chancery/projector/internal/incr"
@@ -20,8 +21,11 @@ func Cleartext(b routing.Bound) ChainKey { return ChainKey{Socket: incr.Intern(b
 // Table returns the name of the chain and of its route table.
 func (k ChainKey) Table() string { return routing.TableName(k.Socket.Value(), k.ServerName, k.TLS) }
 
+// scoped reports whether the chain's hosts can be divided into shards.
+func (k ChainKey) scoped() bool { return !k.TLS || strings.HasPrefix(k.ServerName, "*") }
+
 // Host returns the key of a hostname on the chain.
-func (k ChainKey) Host(hostname string) HostKey { return HostKey{k, hostname} }
+func (k ChainKey) Host(hostname string) HostKey { return HostKey{Chain: k, Hostname: hostname} }
 
 // Compare sorts the chains of one socket. Those with TLS come first.
 func (k ChainKey) Compare(o ChainKey) int {
@@ -50,6 +54,13 @@ func (ChainKey) Hasher() func(ChainKey) uint64 { return ChainKey.Hash }
 type HostKey struct {
 	Chain    ChainKey
 	Hostname string // in lower case; it may have a wildcard
+
+	splitFrom string // the wildcard host that it is a part of, or "" if a binder has put it; see splitHost
+}
+
+// compare sorts the hosts of one chain.
+func (k HostKey) compare(o HostKey) int {
+	return cmp.Or(strings.Compare(k.Hostname, o.Hostname), strings.Compare(k.splitFrom, o.splitFrom))
 }
 
 // Hash hashes the key by value.

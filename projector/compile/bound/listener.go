@@ -135,7 +135,7 @@ func (c *Config) writeListener(b routing.Bound, s Socket) {
 		default:
 			chain.HTTP = new(*manager)
 			chain.HTTP.Routes = chain.Name
-			chain.HTTP.Scoped = !k.TLS
+			chain.HTTP.Scoped = k.scoped()
 		}
 		l.Chains = append(l.Chains, chain)
 	}

@@ -2,6 +2,7 @@ package bound
 
 import (
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/chancery-dev/chancery/projector/internal/incr"
 	"github.com/chancery-dev/chancery/projector/ir"
 	"github.com/chancery-dev/chancery/projector/routing"
+	"github.com/chancery-dev/chancery/projector/tenancy"
 )
 
 // Run is a part of a virtual host: routes that are tried one after the other. It keeps its encoding, so a
@@ -25,16 +27,92 @@ type Run struct {
 	// Each is nil until it is needed.
 	plain, listed []byte
 	err           error
+
+	// own and fallback are the same routes for a narrower virtual host. Each is nil until it is needed.
+	own, fallback *Run
+	isCopy        bool // it is the fallback of another run
+	// total and cost are the results of matchesAll and copyCost, once known.
+	total, totalKnown bool
+	cost              int32
 }
 
-// NewRun returns a run of about size routes. routes is called whenever they are needed, and must always
-// return the same routes. hostname is the only hostname that they match, or "" if they match several.
+// NewRun returns a run of about size routes. routes is called whenever they are needed, and must always return the
+// same routes. They match only hostname, which may have a wildcard and a port. It is "" if there is none such.
 func NewRun(hostname string, size int, routes func() []ir.Route) *Run {
-	return &Run{hostname: hostname, routes: routes, size: int32(size)}
+	if i := strings.LastIndexByte(hostname, ':'); i >= 0 && !strings.HasSuffix(hostname, "]") {
+		hostname = hostname[:i]
+	}
+	return &Run{hostname: strings.TrimRight(strings.ToLower(hostname), "."), routes: routes, size: int32(size)}
 }
 
 // Err returns the reason why PutHost has left the run out or has closed it, or nil.
-func (r *Run) Err() error { return r.err }
+func (r *Run) Err() error {
+	if r.err == nil && r.own != nil {
+		return r.own.err
+	}
+	return r.err
+}
+
+// exact reports whether the run matches only one hostname.
+func (r *Run) exact() bool { return r.hostname != "" && !routing.IsGlob(r.hostname) }
+
+// forOwnHost returns the run for the virtual host of its hostname, where it need not compare the Host header.
+func (r *Run) forOwnHost() *Run {
+	if r.own == nil {
+		r.own = NewRun("", int(r.size), r.withoutHostname)
+	}
+	return r.own
+}
+
+// asFallback returns the run for the virtual host of another hostname that it overlaps.
+func (r *Run) asFallback() *Run {
+	if r.fallback != nil {
+		return r.fallback
+	}
+	r.fallback = NewRun("", int(r.size), func() []ir.Route {
+		routes := slices.Clone(r.routes())
+		for i := range routes {
+			routes[i].Fallback = true
+		}
+		return routes
+	})
+	r.fallback.isCopy = true
+	return r.fallback
+}
+
+// withoutHostname returns the routes without their comparisons of the run's hostname. Those with a port stay.
+func (r *Run) withoutHostname() []ir.Route {
+	routes := slices.Clone(r.routes())
+	for i := range routes {
+		if m := &routes[i].Match; strings.EqualFold(m.Host, r.hostname) {
+			m.Host = ""
+		}
+	}
+	return routes
+}
+
+// matchesAll reports whether the run takes every request for its hostname.
+func (r *Run) matchesAll() bool {
+	if !r.totalKnown {
+		r.totalKnown = true
+		r.total = slices.ContainsFunc(r.withoutHostname(), func(route ir.Route) bool {
+			m := route.Match
+			everyPath := (m.PathKind == ir.PathPrefix || m.PathKind == ir.PathElement) && (m.Path == "" || m.Path == "/")
+			conditional := m.Host != "" || len(m.Headers)+len(m.Query) > 0 || m.GRPC || m.Fraction != nil
+			return everyPath && !conditional
+		})
+	}
+	return r.total
+}
+
+// copyCost returns what one copy of the run costs an Envoy, in plain routes. It is at least 1.
+func (r *Run) copyCost() int {
+	if r.cost == 0 {
+		copied := r.asFallback()
+		r.cost = int32(max(1, tenancy.CostOf(copied.routes(), len(copied.encode(false)))))
+	}
+	return int(r.cost)
+}
 
 // encode returns the field with the routes, including its tags, or nil if they cannot be written.
 func (r *Run) encode(listed bool) []byte {

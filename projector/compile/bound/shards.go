@@ -9,12 +9,12 @@ import (
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
-// The cleartext hosts of a listener are in one route table. If there are many, they are divided into shards,
+// The hosts of a chain are in one route table. If there are many, they are divided into shards,
 // so that a change of one host rebuilds only its shard. A wildcard host is in every shard, but only with the
 // routes that can match that shard's hostnames.
 
 const (
-	// A listener has shards if it has at least manyHosts cleartext hosts with exact names, and these have
+	// A chain has shards if it has at least manyHosts hosts with exact names, and these have
 	// manyBytes, as about 256 small hosts do. Envoy rebuilds a smaller table quickly enough.
 	manyHosts, manyBytes = 16, 128 << 10
 	// maxCopies bounds the total size of the shards, as a multiple of the size of a single table. Shards are
@@ -22,7 +22,7 @@ const (
 	maxCopies = 3
 )
 
-// size is the size of the virtual hosts of a cleartext chain.
+// size is the size of the virtual hosts of a chain with scopes.
 type size struct {
 	hosts     int // the number of exact hostnames
 	bytes     int // the bytes of their routes
@@ -51,7 +51,7 @@ func (s size) worthDividing() bool {
 	return s.many() && all <= maxCopies*one
 }
 
-// shardKey identifies a shard of a cleartext chain. Wildcard hosts are indexed under the number everywhere.
+// shardKey identifies a shard of a chain with scopes. Wildcard hosts are indexed under the number everywhere.
 type shardKey struct {
 	chain  ChainKey
 	number int16
@@ -63,7 +63,7 @@ func (shardKey) Hasher() func(shardKey) uint64 {
 
 const everywhere = -1
 
-// shardOf returns the shard that a cleartext host is in.
+// shardOf returns the shard that a host is in.
 func shardOf(k HostKey) shardKey {
 	if routing.IsGlob(k.Hostname) {
 		return shardKey{k.Chain, everywhere}
@@ -82,16 +82,15 @@ func (partKey) Hasher() func(partKey) uint64 {
 	return func(k partKey) uint64 { return incr.Mix(k.host.Hash(), k.number) }
 }
 
-// divide decides whether the cleartext hosts of a chain are divided into shards.
+// divide decides whether the hosts of a chain are divided into shards.
 func (c *Config) divide(k ChainKey) bool {
 	divided := c.sizes[k].worthDividing() || c.tenants.Settings().AlwaysShard
 	c.divided.Put(k, divided)
 	if !divided && c.sizes[k].many() {
-		socket, _ := c.sockets.Get(k.Socket.Value())
-		for _, o := range socket.Owners {
+		for _, o := range c.ownersOf(k) {
 			c.reports.Add(o.Value(), projector.Finding{
 				Code: projector.CodeCostly, Severity: projector.Info,
-				Message: "its cleartext hosts share one route table, which Envoys rebuild for each change: " +
+				Message: "its hosts share one route table, which Envoys rebuild for each change: " +
 					"the hosts with wildcards, and routes without an exact hostname, are too large to be in each of many tables",
 			})
 		}
@@ -99,7 +98,17 @@ func (c *Config) divide(k ChainKey) bool {
 	return divided
 }
 
-// writeScopes writes the scopes of a cleartext chain, and makes its shards if it is divided.
+// ownersOf returns the owners of a chain. That for cleartext belongs to those of its socket.
+func (c *Config) ownersOf(k ChainKey) []Owner {
+	if k.TLS {
+		chain, _ := c.chains.Get(chainID{key: k})
+		return chain.Owners
+	}
+	socket, _ := c.sockets.Get(k.Socket.Value())
+	return socket.Owners
+}
+
+// writeScopes writes the scopes of a chain with scopes, and makes its shards if it is divided.
 func (c *Config) writeScopes(k ChainKey, divided bool) {
 	for _, scope := range envoy.Scopes(k.Table(), divided) {
 		c.putResource(projector.Scopes, scope)
@@ -111,11 +120,14 @@ func (c *Config) writeScopes(k ChainKey, divided bool) {
 		c.shards.Put(shardKey{k, n}, struct{}{})
 	}
 	for _, e := range c.shardHosts.Bucket(shardKey{k, everywhere}) {
+		if e.Value.wasSplit || e.Key.splitFrom != "" {
+			continue // its owner has only made room for the routes of others, which change without it
+		}
 		for _, o := range e.Value.owners {
 			if _, written := c.objects.Source(o.Value().Object); written {
 				c.reports.Add(o.Value(), projector.Finding{
 					Code: projector.CodeCostly, Severity: projector.Info, Path: "spec.hostname",
-					Message: "a hostname with a wildcard is in each of the route tables that the cleartext hosts of its port are divided into, " +
+					Message: "a hostname with a wildcard is in each of the route tables that the hosts of its port are divided into, " +
 						"and Envoys rebuild all of them when the host or its routes change",
 				})
 			}
@@ -127,14 +139,14 @@ func (c *Config) writeScopes(k ChainKey, divided bool) {
 func hostnames(runs []*Run) int {
 	all := map[string]struct{}{}
 	for _, run := range runs {
-		if run.hostname != "" {
+		if run.exact() {
 			all[run.hostname] = struct{}{}
 		}
 	}
 	return len(all)
 }
 
-// writeParts writes each shard's part of a cleartext wildcard host. A part has the runs for the shard's
+// writeParts writes each shard's part of a wildcard host. A part has the runs for the shard's
 // hostnames, and the runs that match several hostnames.
 func (c *Config) writeParts(k HostKey, v VirtualHost) {
 	if divided, _ := c.divided.Get(k.Chain); !divided {
@@ -142,7 +154,7 @@ func (c *Config) writeParts(k HostKey, v VirtualHost) {
 	}
 	var parts [envoy.Shards][]*Run
 	for _, run := range v.Runs {
-		if run.hostname != "" {
+		if run.exact() {
 			n := envoy.ShardOf(run.hostname)
 			parts[n] = append(parts[n], run)
 			continue
@@ -163,7 +175,11 @@ func (c *Config) writeParts(k HostKey, v VirtualHost) {
 // writeShard writes the route table of a shard.
 func (c *Config) writeShard(k shardKey, _ struct{}) {
 	sentinel, _ := c.sentinel(k.chain)
-	c.putTable(envoy.Shard{Table: k.chain.Table(), Number: int(k.number)}.String(), c.hostsOfShard(k), sentinel)
+	chain, _ := c.chains.Get(chainID{key: k.chain})
+	chain.Elsewhere = slices.DeleteFunc(slices.Clone(chain.Elsewhere), func(hostname string) bool {
+		return !routing.IsGlob(hostname) && envoy.ShardOf(hostname) != int(k.number)
+	})
+	c.putTable(envoy.Shard{Table: k.chain.Table(), Number: int(k.number)}.String(), k.chain, chain, c.hostsOfShard(k), sentinel)
 }
 
 // hostsOfShard returns the virtual hosts of a shard, sorted by name.

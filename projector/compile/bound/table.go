@@ -22,6 +22,10 @@ type VirtualHost struct {
 	// Builtin has Chancery's own routes, such as the answers to probes. They come first, and are not counted.
 	Builtin *Run
 	Runs    []*Run // in the order in which they are tried
+	// BesidePrefixWildcards means that the chain has a host such as "api.*".
+	BesidePrefixWildcards bool
+
+	wasSplit bool // some of its runs have moved to narrower hosts
 }
 
 // routes has the tables from which route tables are written.
@@ -29,8 +33,10 @@ type routes struct {
 	hosts        *incr.Table[HostKey, hostRow]
 	hostsOfChain *incr.Index[ChainKey, HostKey, hostRow]
 	routeCount   int // of all hosts
+	// narrower has the hosts that were split from wildcard hosts; see hostnames.go.
+	narrower *incr.Table[HostKey, VirtualHost]
 
-	// The cleartext hosts of a socket may be divided into shards; see shards.go.
+	// The hosts of a chain may be divided into shards; see shards.go.
 	sizes      map[ChainKey]size
 	divided    *incr.Table[ChainKey, bool]
 	shards     *incr.Table[shardKey, struct{}]
@@ -45,16 +51,17 @@ type routes struct {
 
 // hostRow is an encoded virtual host.
 type hostRow struct {
-	name   string
-	pieces envoy.Pieces
-	routes int
-	owners []Owner
-	named  int // the bytes of the routes that match only one hostname
-	names  int // the number of such hostnames; set only for a cleartext wildcard host
+	name     string
+	pieces   envoy.Pieces
+	routes   int
+	owners   []Owner
+	named    int  // the bytes of the routes that match only one hostname
+	names    int  // the number of such hostnames; set only for a wildcard host on a chain with scopes
+	wasSplit bool // as in VirtualHost
 }
 
 func (v hostRow) equal(o hostRow) bool {
-	return v.pieces.Equal(o.pieces) && v.name == o.name && slices.Equal(v.owners, o.owners)
+	return v.pieces.Equal(o.pieces) && v.name == o.name && v.wasSplit == o.wasSplit && slices.Equal(v.owners, o.owners)
 }
 
 func (v VirtualHost) equal(o VirtualHost) bool {
@@ -62,12 +69,13 @@ func (v VirtualHost) equal(o VirtualHost) bool {
 }
 
 func byName(a, b *incr.Entry[HostKey, hostRow]) int {
-	return cmp.Or(strings.Compare(a.Value.name, b.Value.name), strings.Compare(a.Key.Hostname, b.Key.Hostname))
+	return cmp.Or(strings.Compare(a.Value.name, b.Value.name), a.Key.compare(b.Key))
 }
 
 func (r *routes) init(g *incr.Graph) {
 	r.sizes, r.layouts = map[ChainKey]size{}, map[partKey]*envoy.Layout{}
 	r.hosts = incr.NewTable[HostKey](g, "virtual hosts", hostRow.equal)
+	r.narrower = incr.NewTable[HostKey](g, "narrower hosts", VirtualHost.equal)
 	r.divided = incr.NewTable[ChainKey](g, "divided chains", incr.Equal[bool])
 	r.shards = incr.NewTable[shardKey](g, "shards", incr.Equal[struct{}])
 	r.parted = incr.NewTable[HostKey](g, "parted hosts", VirtualHost.equal)
@@ -75,13 +83,11 @@ func (r *routes) init(g *incr.Graph) {
 
 	r.hostsOfChain = incr.IndexBy(r.hosts, func(k HostKey, _ hostRow) ChainKey { return k.Chain }, byName)
 	r.shardHosts = incr.IndexSome(r.hosts, func(k HostKey, v hostRow) (shardKey, bool) {
-		return shardOf(k), !k.Chain.TLS && v.names == 0
+		return shardOf(k), k.Chain.scoped() && v.names == 0
 	}, byName)
 	r.shardParts = incr.IndexBy(r.parts,
 		func(k partKey, _ hostRow) shardKey { return shardKey{k.host.Chain, k.number} },
-		func(a, b *incr.Entry[partKey, hostRow]) int {
-			return strings.Compare(a.Key.host.Hostname, b.Key.host.Hostname)
-		})
+		func(a, b *incr.Entry[partKey, hostRow]) int { return a.Key.host.compare(b.Key.host) })
 
 	r.hosts.Watch(func(k HostKey, old, now *incr.Entry[HostKey, hostRow]) {
 		if old != nil {
@@ -103,7 +109,7 @@ func (r *routes) init(g *incr.Graph) {
 // count adds a host to the totals, or with a sign of -1 subtracts it.
 func (r *routes) count(k HostKey, v hostRow, sign int) {
 	r.routeCount += sign * v.routes
-	if !k.Chain.TLS {
+	if k.Chain.scoped() {
 		s := r.sizes[k.Chain]
 		s.add(k, v, sign)
 		r.sizes[k.Chain] = s
@@ -112,16 +118,42 @@ func (r *routes) count(k HostKey, v hostRow, sign int) {
 
 // PutHost puts a virtual host. Runs that cannot be written are left out; see Run.Err.
 func (c *Config) PutHost(k HostKey, v VirtualHost) {
+	if routing.IsGlob(k.Hostname) {
+		staying := c.splitHost(k, v)
+		v.Runs, v.wasSplit = staying, len(staying) < len(v.Runs)
+	}
+	c.writeHost(k, v)
+}
+
+// writeHost encodes a virtual host.
+func (c *Config) writeHost(k HostKey, v VirtualHost) {
 	row, err := c.assemble(partKey{host: k}, v)
 	if err != nil {
 		c.unwritable(v.Owners, err)
 		return
 	}
-	if !k.Chain.TLS && routing.IsGlob(k.Hostname) && row.named > 0 {
+	if k.Chain.scoped() && routing.IsGlob(k.Hostname) && row.named > 0 {
 		row.names = hostnames(v.Runs)
 		c.parted.Put(k, v)
 	}
 	c.hosts.Put(k, row)
+}
+
+// listed reports whether a virtual host is so large that its routes are in the lists of a tree.
+func (v VirtualHost) listed() bool {
+	total := int(v.Builtin.size)
+	for _, run := range v.Runs {
+		total += int(run.size)
+	}
+	return total > envoy.TreeRoutes
+}
+
+// encodeRuns encodes the runs as assemble will need them.
+func (v VirtualHost) encodeRuns() {
+	listed := v.listed()
+	for _, run := range v.Runs {
+		run.encode(listed)
+	}
 }
 
 // assemble encodes a virtual host, or one shard's part of it.
@@ -130,22 +162,20 @@ func (r *routes) assemble(k partKey, v VirtualHost) (row hostRow, err error) {
 	if err != nil {
 		return row, err
 	}
-	total := int(v.Builtin.size)
-	for _, run := range v.Runs {
-		total += int(run.size)
-	}
-	listed := total > envoy.TreeRoutes
+	listed := v.listed()
 	encoded := make([][]byte, 1, len(v.Runs)+3) // with room for the frame
 	encoded[0] = v.Builtin.encode(listed)
 	if v.Builtin.err != nil {
 		return row, v.Builtin.err
 	}
-	row = hostRow{name: f.name, owners: v.Owners}
+	row = hostRow{name: f.name, owners: v.Owners, wasSplit: v.wasSplit}
 	for _, run := range v.Runs {
 		b := run.encode(listed)
 		encoded = append(encoded, b)
-		row.routes += int(run.count)
-		if run.hostname != "" {
+		if !run.isCopy {
+			row.routes += int(run.count)
+		}
+		if run.exact() {
 			row.named += len(b)
 		}
 	}
@@ -201,21 +231,25 @@ func (c *Config) writeTable(k ChainKey) {
 	if !served {
 		return
 	}
-	if !k.TLS && c.divide(k) {
+	if k.scoped() && c.divide(k) {
 		return // writeShard writes its tables
 	}
-	own := c.hostsOfChain.Bucket(k)
 	chain, _ := c.chains.Get(chainID{key: k})
-	if other := misdirectedHost(k, chain, own); other != nil {
-		own = append(slices.Clip(own), &incr.Entry[HostKey, hostRow]{Value: hostRow{pieces: other}})
-	}
-	c.putTable(k.Table(), own, sentinel)
+	c.putTable(k.Table(), k, chain, c.hostsOfChain.Bucket(k), sentinel)
 }
 
-func (c *Config) putTable(name string, es []*incr.Entry[HostKey, hostRow], sentinel *envoy.Sentinel) {
-	hosts := make([]envoy.Pieces, len(es))
-	for i, e := range es {
+// putTable puts a route table of a chain, with some virtual hosts that are sorted by name.
+func (c *Config) putTable(name string, k ChainKey, chain Chain, own []*incr.Entry[HostKey, hostRow], sentinel *envoy.Sentinel) {
+	if !Multiplexes(k, chain.TLS) {
+		chain.Elsewhere = nil
+	}
+	own = withoutHidden(own, chain.Elsewhere)
+	hosts := make([]envoy.Pieces, len(own), len(own)+1)
+	for i, e := range own {
 		hosts[i] = e.Value.pieces
+	}
+	if other := misdirectedHost(k, chain, own); other != nil {
+		hosts = append(hosts, other)
 	}
 	c.putResource(projector.Routes, envoy.RouteTable(name, hosts, sentinel, 0))
 }

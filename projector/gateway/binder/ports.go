@@ -241,7 +241,6 @@ func (b *Binder) managerOf(k ledger.ObjectKey, g *resolvedGateway, listeners []l
 	http.KeepServer = http.ServerName == routing.DefaultServerName
 	http.AcceptHTTP10 = http.AcceptHTTP10 || !slices.Contains(g.platform, routing.RoleDefaults)
 	http.StatsPrefix = (&routing.Listener{HTTP: true, TLS: first.Terminates}).StatsPrefix()
-	http.Filters = append(http.Filters, ir.Filter{Name: "route-auth"})
 	if g.clientsOf(first.Listener) != nil {
 		http.ForwardClientCert, http.SetClientCert = "sanitize_set", &ir.ClientCertDetails{Subject: true, Cert: true, DNS: true, URI: true}
 	}

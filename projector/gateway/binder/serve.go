@@ -43,9 +43,9 @@ func (b *Binder) offerMatches(k ledger.ObjectKey, r *route, places []openPlace) 
 	trespasses := map[[2]string]bool{} // by hostname and path
 	for _, served := range places {
 		p := served.place
-		listener, sharded := incr.Intern(served.at.listener), ""
+		listener, narrower := incr.Intern(served.at.listener), ""
 		if p.narrower {
-			sharded = routing.ExactOnly(p.hostname)
+			narrower = p.hostname
 		}
 		guards := b.guardsAt(k, p)
 		for i := range r.variants[p.variant].rules {
@@ -63,7 +63,7 @@ func (b *Binder) offerMatches(k ledger.ObjectKey, r *route, places []openPlace) 
 				for _, c := range closures {
 					size += c.Len()
 				}
-				run := bound.NewRun(sharded, size, func() []ir.Route { return withRefusals(p.routes(rule, m), closures) })
+				run := bound.NewRun(narrower, size, func() []ir.Route { return withRefusals(p.routes(rule, m), closures) })
 				requests, _ := digester.Digest([]any{p.hostname, &m.Match})
 				e := entry{listener: listener, rule: rule.field, hostname: p.written, precedence: m.Precedence, requests: requests, run: run, implied: rule.implied}
 				matches = append(matches, offeredMatch{entry: e, narrowed: p.hostname, match: m, action: rule.action})
