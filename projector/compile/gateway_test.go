@@ -171,6 +171,23 @@ func TestQuotasApplyToGatewayAPI(t *testing.T) {
 	in.expectFull()
 }
 
+// TestWildcardsWithTLSCostMore: each has scopes, for which an Envoy needs as much memory as for a port.
+func TestWildcardsWithTLSCostMore(t *testing.T) {
+	settings := projector.DefaultSettings()
+	settings.Quota = 60
+	in := newGateway(t, settings)
+	for i, c := range []struct {
+		namespace, wildcard string
+		beyond              bool
+	}{{"shop", "", false}, {"rogue", "*.", true}} {
+		listener := fmt.Sprintf("{name: l#, port: %d, protocol: HTTPS, hostname: '%sh#.test', tls: {certificateRefs: [{name: tls}]}},", 8443+i, c.wildcard)
+		k := in.write(gatewayObject("Gateway "+c.namespace+"/edge", "gatewayClassName: chancery, listeners: ["+repeated(2, listener)+"]"))
+		if beyond := in.finds(k, projector.CodeQuota); beyond != c.beyond {
+			t.Errorf("%s: beyond the quota is %t", k, beyond)
+		}
+	}
+}
+
 func TestAPlainRouteCostsOne(t *testing.T) {
 	settings := projector.DefaultSettings()
 	settings.Quota = 40

@@ -39,7 +39,7 @@ func setMatch(w World, r *routing.Rule, precedence int, headers, query []keyValu
 		switch {
 		case h.name == ":authority" && h.regex:
 			// The expression is for the name, which clients may send in other letters, with a dot and with a port.
-			v = ir.StringMatch{Regex: "(?:" + strings.TrimSuffix(h.value, "$") + `)\.?(?::[0-9]+)?`, IgnoreCase: true}
+			v = ir.StringMatch{Regex: "(?:" + strings.TrimSuffix(h.value, "$") + `)\.?` + ir.AnyPort, IgnoreCase: true}
 		case h.name == ":authority":
 			if h.value != "*" {
 				m.Host = h.value

@@ -108,7 +108,7 @@ func hostMatch(host string) []*routev3.HeaderMatcher {
 		}
 		return m
 	}
-	name, port := host, `(?::[0-9]+)?`
+	name, port := host, ir.AnyPort
 	if i := strings.LastIndexByte(host, ':'); i >= 0 && !strings.HasSuffix(host, "]") {
 		name, port = host[:i], host[i:]
 	}

@@ -154,8 +154,8 @@ func (r *rule) withoutAction(u routing.Unit) *routing.Rule {
 
 // sameDepth matches the hostnames that have as many labels as a wildcard. In an Ingress, "*" stands for one label.
 func sameDepth(wildcard string) ir.HeaderMatch {
-	const label = `[!-\-/-~]+` // with the port, if it is the last
-	expr := fmt.Sprintf(`%s(?:\.%s){%d}(?:\.(?::[0-9]+)?)?`, label, label, strings.Count(wildcard, "."))
+	const label = `[^.:]+`
+	expr := fmt.Sprintf(`%s(?:\.%s){%d}\.?%s`, label, label, strings.Count(wildcard, "."), ir.AnyPort)
 	return ir.HeaderMatch{Name: ":authority", Value: ir.StringMatch{Regex: expr}}
 }
 

@@ -202,6 +202,11 @@ const (
 	PathElement                 // prefix of whole path elements
 )
 
+// AnyPort is an expression for what may follow the hostname in a Host header. It is all that Envoy ignores when it chooses
+// a virtual host, and not only a number. Otherwise "admin.example.com:x" would get past the routes for its hostname, to
+// those for a wildcard.
+const AnyPort = `(?::[^:\]]*)?`
+
 // Match says which requests a route matches. All parts must match.
 type Match struct {
 	Path       string // "" with PathPrefix matches any path

@@ -13,6 +13,14 @@ import (
 // A TCP route may need a port, which is a socket for each worker.
 const hostCost, tcpCost = 5, 25
 
+// serverNameCost returns what the filter chain for a server name costs. One with a wildcard has scopes, as a port has.
+func serverNameCost(name string) int {
+	if name == "" || routing.IsGlob(name) {
+		return tcpCost
+	}
+	return hostCost
+}
+
 // trustKiB is how many KiB of trust anchors and revocation lists cost as much as a plain route.
 const trustKiB = 8
 

@@ -71,7 +71,7 @@ func (t *Rules) reportExcess(k routing.UnitKey, _ struct{}) {
 	n := t.quota()
 	t.Refuse(k, projector.Finding{
 		Code: projector.CodeQuota,
-		Message: fmt.Sprintf("older objects use up the quota of namespace %s, which is %d plain routes (%d with one match), %d hosts and %d TCP routes; "+
+		Message: fmt.Sprintf("older objects use up the quota of namespace %s, which is %d plain routes (%d with one match), %d hosts and %d TCP routes or wildcards with TLS; "+
 			"a regular expression in a route for all paths can count as %d routes, and each use of a large CA bundle or CRL "+
 			"as one for every %d KiB; delete some, or have the operator raise --namespace-quota",
 			k.Object.Namespace, n, projector.MaxLater, n/hostCost, t.TCPQuota(), passingLongCost, trustKiB),
@@ -98,7 +98,11 @@ func (t *Rules) Charged(k routing.UnitKey) bool {
 // ChargeHost counts a Host against its namespace's quota.
 func (t *Rules) ChargeHost(u routing.Unit, h *routing.Host) {
 	if w := t.In(u.Key.Object.Cluster); !w.Platform(u.Key.Object.Namespace) && !w.Founded(u) {
-		t.charges.Put(u.Key, charge{role: u.Role, first: u.FirstPosition, cost: hostCost + trustCost(h.Secrets)})
+		cost := hostCost
+		if h.TLS != nil {
+			cost = serverNameCost(h.Hostname)
+		}
+		t.charges.Put(u.Key, charge{role: u.Role, first: u.FirstPosition, cost: cost + trustCost(h.Secrets)})
 	}
 }
 
@@ -141,10 +145,14 @@ func (t *Rules) ChargeRoutes(u routing.Unit, claim string, cost int, backends []
 }
 
 // ChargePorts counts a resource that opens ports for hostnames against its namespace's quota for routing.RoleListener.
-// anchorBytes is the sum, over its hostnames, of the trust anchors by which they verify clients.
-func (t *Rules) ChargePorts(u routing.Unit, ports, hostnames, anchorBytes int) {
+// serverNames has those that serve HTTPS, and others counts the rest and further certificates. anchorBytes is the sum, over
+// its hostnames, of the trust anchors by which they verify clients.
+func (t *Rules) ChargePorts(u routing.Unit, ports int, serverNames []string, others, anchorBytes int) {
 	if w := t.In(u.Key.Object.Cluster); !w.Platform(u.Key.Object.Namespace) && !w.Founded(u) {
-		cost := ports*tcpCost + hostnames*hostCost + AnchorCost(anchorBytes)
+		cost := ports*tcpCost + others*hostCost + AnchorCost(anchorBytes)
+		for _, name := range serverNames {
+			cost += serverNameCost(name)
+		}
 		t.charges.Put(u.Key, charge{role: routing.RoleListener, first: u.FirstPosition, cost: cost})
 	}
 }

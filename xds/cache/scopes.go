@@ -14,20 +14,29 @@ func (l *lane) movable(name string) bool {
 	return l.typ == projector.Scopes && !envoy.IsLoader(name)
 }
 
-// resourcesOf returns the resources that a name in a request stands for. An Envoy asks for scopes by collection.
-func (l *lane) resourcesOf(name string) []string {
-	if l.typ == projector.Scopes && name == envoy.CollectionOf(name) {
-		return envoy.ScopesIn(name)
+// resourcesOf returns the resources that a name in a request stands for. An Envoy asks for scopes by collection. One that
+// the set lacks stands for none yet, so that a client cannot make the server remember hundreds of names for each that it invents.
+func (l *lane) resourcesOf(name string, set *projector.Snapshot) []string {
+	if l.typ != projector.Scopes || name != envoy.CollectionOf(name) {
+		return []string{name}
 	}
-	return []string{name}
+	if set == nil {
+		return nil
+	}
+	if _, exists := set.Get(l.typ, envoy.Shard{Table: envoy.ScopeOwner(name)}.Scope()); !exists {
+		return nil
+	}
+	return envoy.ScopesIn(name)
 }
 
 // resumeScopes begins the lane of scopes for a client that has configuration from an earlier stream. An Envoy does not report
-// which members of a collection it has, so it is taken to have all of them, in unknown versions. If it has no scopes after
-// all, they are for its first chain with scopes, which takes requests from no other while it waits for them.
+// which members of a collection it has, so it is taken to have all of them, in unknown versions.
+//
+// That is wrong if the chain is new to the Envoy: the earlier stream broke just after the listener came, or this is its first
+// chain with scopes. The chain then answers 404 for one round trip, from when its tables are loaded until the scopes move.
 func (l *lane) resumeScopes(to *projector.Snapshot) {
 	for collection := range l.sub.SubscribedResources() {
-		for _, name := range l.resourcesOf(collection) {
+		for _, name := range l.resourcesOf(collection, to) {
 			switch _, ok := to.Get(l.typ, name); {
 			case !ok:
 				l.linger(name)

@@ -358,7 +358,7 @@ func (s *Stream) CreateDeltaWatch(req *gcp.DeltaRequest, sub gcp.Subscription, c
 		l.first = req.GetInitialResourceVersions()
 	}
 	for _, name := range req.GetResourceNamesUnsubscribe() {
-		for _, name := range l.resourcesOf(name) {
+		for _, name := range l.resourcesOf(name, l.at) {
 			delete(l.owed, name)
 			delete(l.expected, name)
 			delete(l.lingering, name)
@@ -371,7 +371,7 @@ func (s *Stream) CreateDeltaWatch(req *gcp.DeltaRequest, sub gcp.Subscription, c
 	}
 	for _, name := range req.GetResourceNamesSubscribe() {
 		if l.started && name != "*" {
-			for _, name := range l.resourcesOf(name) {
+			for _, name := range l.resourcesOf(name, l.at) {
 				l.owe(name)
 			}
 		}
@@ -553,7 +553,7 @@ func (l *lane) start(g *Generation, resumed bool) {
 		}
 	}
 	for subscribed := range l.sub.SubscribedResources() {
-		for _, name := range l.resourcesOf(subscribed) {
+		for _, name := range l.resourcesOf(subscribed, to) {
 			if r, ok := to.Get(l.typ, name); ok {
 				stale(r)
 			} else {

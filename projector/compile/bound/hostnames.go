@@ -30,23 +30,23 @@ const maxFallbackCost = 8
 // hostSplit divides the runs of one wildcard host. Runs are known by their index.
 type hostSplit struct {
 	runs []*Run
-	// keys has the hostname of each run, or "" if the run belongs to the wildcard host itself.
-	keys       []string
-	byHostname map[string][]int // by key
+	// hostnameOf has the hostname of each run, or "" if the run belongs to the wildcard host itself.
+	hostnameOf []string
+	byHostname map[string][]int // by the value in hostnameOf
 	hostnames  []string         // the keys of byHostname other than "", as they first appear
 	wildcards  bool             // some of these are wildcards
 }
 
 // splitHost puts a virtual host for each narrower hostname of a wildcard host, and returns the runs that stay in it.
 func (c *Config) splitHost(k HostKey, v VirtualHost) (staying []*Run) {
-	s := hostSplit{runs: v.Runs, keys: make([]string, len(v.Runs)), byHostname: make(map[string][]int, len(v.Runs))}
+	s := hostSplit{runs: v.Runs, hostnameOf: make([]string, len(v.Runs)), byHostname: make(map[string][]int, len(v.Runs))}
 	for i, run := range v.Runs {
 		// Envoy would try a new domain "*.example.com" before another host's "api.*".
-		outranks := v.BesidePrefixWildcards && !run.exact()
-		if canSplit(run.hostname, k.Hostname) && !outranks {
-			s.keys[i] = run.hostname
+		takesFromPrefix := v.BesidePrefixWildcards && !run.exact()
+		if canSplit(run.hostname, k.Hostname) && !takesFromPrefix {
+			s.hostnameOf[i] = run.hostname
 		}
-		key := s.keys[i]
+		key := s.hostnameOf[i]
 		if key != "" && s.byHostname[key] == nil {
 			s.hostnames = append(s.hostnames, key)
 			s.wildcards = s.wildcards || routing.IsGlob(key)
@@ -98,13 +98,13 @@ func canSplit(hostname, wildcard string) bool {
 	})
 }
 
-// onlyTheHost is the result of wider if no run has a wildcard. It must not be changed.
-var onlyTheHost = []string{""}
+// wildcardHostOnly is the result of wider if no run has a wildcard. It must not be changed.
+var wildcardHostOnly = []string{""}
 
 // wider returns the keys of byHostname that cover a hostname, from the narrowest to "".
 func (s *hostSplit) wider(hostname string) (keys []string) {
 	if !s.wildcards {
-		return onlyTheHost
+		return wildcardHostOnly
 	}
 	for _, wildcard := range routing.Above(hostname)[1:] {
 		if s.byHostname[wildcard] != nil {
@@ -161,7 +161,7 @@ func (s *hostSplit) runsFor(hostname string, indexes []int) []*Run {
 	slices.Sort(indexes)
 	runs := make([]*Run, len(indexes))
 	for n, i := range indexes {
-		switch run, key := s.runs[i], s.keys[i]; {
+		switch run, key := s.runs[i], s.hostnameOf[i]; {
 		case hostname == "":
 			runs[n] = run
 		case key == hostname:

@@ -31,9 +31,9 @@ type Run struct {
 	// own and fallback are the same routes for a narrower virtual host. Each is nil until it is needed.
 	own, fallback *Run
 	isCopy        bool // it is the fallback of another run
-	// total and cost are the results of matchesAll and copyCost, once known.
-	total, totalKnown bool
-	cost              int32
+	// catchAll and cost are the results of matchesAll and copyCost, once known.
+	catchAll, catchAllKnown bool
+	cost                    int32
 }
 
 // NewRun returns a run of about size routes. routes is called whenever they are needed, and must always return the
@@ -93,16 +93,16 @@ func (r *Run) withoutHostname() []ir.Route {
 
 // matchesAll reports whether the run takes every request for its hostname.
 func (r *Run) matchesAll() bool {
-	if !r.totalKnown {
-		r.totalKnown = true
-		r.total = slices.ContainsFunc(r.withoutHostname(), func(route ir.Route) bool {
+	if !r.catchAllKnown {
+		r.catchAllKnown = true
+		r.catchAll = slices.ContainsFunc(r.withoutHostname(), func(route ir.Route) bool {
 			m := route.Match
 			everyPath := (m.PathKind == ir.PathPrefix || m.PathKind == ir.PathElement) && (m.Path == "" || m.Path == "/")
 			conditional := m.Host != "" || len(m.Headers)+len(m.Query) > 0 || m.GRPC || m.Fraction != nil
 			return everyPath && !conditional
 		})
 	}
-	return r.total
+	return r.catchAll
 }
 
 // copyCost returns what one copy of the run costs an Envoy, in plain routes. It is at least 1.

@@ -121,7 +121,7 @@ func (c *Config) writeScopes(k ChainKey, divided bool) {
 	}
 	for _, e := range c.shardHosts.Bucket(shardKey{k, everywhere}) {
 		if e.Value.wasSplit || e.Key.splitFrom != "" {
-			continue // its owner has only made room for the routes of others, which change without it
+			continue // a listener for a wildcard is the usual setup, and most changes of its routes touch only their own hostnames
 		}
 		for _, o := range e.Value.owners {
 			if _, written := c.objects.Source(o.Value().Object); written {

@@ -191,7 +191,13 @@ func (b *Binder) resolveListeners(u routing.Unit, g *resolvedGateway, listeners 
 		shared := gateway.Ports(g.spec.Listeners)
 		ports = slices.DeleteFunc(ports, func(p gateway.Port) bool { return slices.Contains(shared, p) })
 	}
-	b.stages.Tenants.ChargePorts(u, len(ports), len(listeners)+moreCertificates, anchorBytes)
+	var serverNames []string
+	for _, l := range listeners {
+		if l.Protocol == gateway.HTTPS {
+			serverNames = append(serverNames, l.Hostname)
+		}
+	}
+	b.stages.Tenants.ChargePorts(u, len(ports), serverNames, len(listeners)-len(serverNames)+moreCertificates, anchorBytes)
 	return out
 }
 

@@ -116,7 +116,7 @@ func TestRequestsFallBackToWiderHostnames(t *testing.T) {
 				c = s.dialTLS(host)
 			}
 			for _, path := range append(prefixes, "/other") {
-				for _, header := range []string{host, strings.ToUpper(host) + ".:8443"} {
+				for _, header := range []string{host, strings.ToUpper(host) + ".:8443", host + ":", host + ":x"} {
 					if got := s.receive(s.send(c, "GET "+path, "Host: "+header)); !strings.Contains(got, want(host, path)) {
 						t.Fatalf("site %d, %s%s: want %s, got:\n%s", i, header, path, want(host, path), got)
 					}
