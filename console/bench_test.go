@@ -20,6 +20,7 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/boltstore"
 	"github.com/chancery-dev/chancery/ledger/ledgertest"
+	"github.com/chancery-dev/chancery/projector/explain"
 )
 
 // filled returns a rig with some Mappings, 50 for each team, and about so many events. Like a hub, it has an index, and a
@@ -89,7 +90,7 @@ func BenchmarkPages(b *testing.B) {
 						{"routes-search", "/routes?q=route-42"},
 						{"overview", "/"},
 						{"timeline", "/timeline"},
-						{"timeline-host", "/timeline?host=team-0.example.com"},
+						{"timeline-team", "/timeline?namespace=team-0"},
 						{"timeline-person", "/timeline?actor=nobody"},
 						{"explain", "/explain?url=team-0.example.com/route-1/"},
 						{"objects", "/objects"},
@@ -169,4 +170,39 @@ func BenchmarkOpenConsoles(b *testing.B) {
 		b.ReportMetric(alone*1000, "ms-alone")
 		b.ReportMetric(watched/alone, "ratio")
 	}
+}
+
+// BenchmarkBlame asks about a URL of a large install whose last hour had 200 changes, of which one in the middle broke
+// it. The budget of each question is 5 s.
+func BenchmarkBlame(b *testing.B) {
+	r := filled(b, 10_000, 100_000)
+	for i := range 200 {
+		change := mapping(r.east, fmt.Sprint("team-", i), fmt.Sprint("route-", i*50), "changed")
+		if i == 100 {
+			r.tell(change)
+			change = put(r.east, "Mapping", "shop/cart", `{"hostname":"shop.example.com","prefix":"/kart/","service":"cart-v1"}`, nil)
+		}
+		r.tell(change)
+	}
+	request, err := explain.NewRequest("", "shop.example.com/cart/", nil)
+	if err != nil {
+		b.Fatal(err)
+	}
+	api, about := r.api.As(operator), httpapi.AboutRequest{Request: request, EitherScheme: true}
+	b.Run("blame", func(b *testing.B) {
+		for b.Loop() {
+			blame, err := api.BlameRequest(b.Context(), httpapi.RequestBlameCommand{AboutRequest: about})
+			if err != nil || blame.Refusal() != "" || !slices.Equal(blame.Cause.Undo.Objects, []string{cart}) {
+				b.Fatalf("%+v, %v", blame, err)
+			}
+		}
+	})
+	b.Run("history", func(b *testing.B) {
+		for b.Loop() {
+			list, err := api.RequestHistory(b.Context(), httpapi.RequestHistoryCommand{AboutRequest: about})
+			if err != nil || len(list.Items) != 2 {
+				b.Fatalf("%+v, %v", list.Items, err)
+			}
+		}
+	})
 }

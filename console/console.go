@@ -77,6 +77,7 @@ func New(cfg Config) http.Handler {
 		"GET /revision": revision,
 		"GET /routes":   routes,
 		"GET /explain":  explanation,
+		"GET /blame":    blame,
 		"GET /objects":  objects,
 		"GET /findings": findings,
 		"GET /object":   object,

@@ -12,6 +12,7 @@ import (
 
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/hub"
+	"github.com/chancery-dev/chancery/federation/traffic"
 	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/internal/test/hubtest"
 	"github.com/chancery-dev/chancery/ledger"
@@ -168,4 +169,35 @@ func TestSeveralFleets(t *testing.T) {
 	b.read(b.submit(plan, "/rollback", "reason", "a test", "force", "on"), "Recorded.", "rolls back 1 object")
 	b.read(b.submit(b.read("/holds"), "/holds/freeze", "cluster", "east", "reason", "a test"), "freezes all namespaces in east")
 	b.crawl("/holds")
+}
+
+func TestFindTheCauseAndUndoIt(t *testing.T) {
+	r := start(t)
+	r.tell(put(r.east, "Host", "platform/all", `{"hostname":"*","requestPolicy":{"insecure":{"action":"Reject"}}}`, nil))
+	const path = "/blame?url=shop.example.com/cart/"
+	team := r.browser(person("dora", httpapi.RightHold, federation.Scope{Cluster: "east", Namespace: "shop"}))
+	if page := team.read(path, "another team"); strings.Contains(page, "platform/all") || strings.Contains(page, "Undo this change") {
+		t.Errorf("a team sees or may undo the platform's change:\n%s", page)
+	}
+	b := r.browser(operator)
+	b.read("/explain?url=shop.example.com/cart/", `href="/blame?url=shop.example.com/cart/"`)
+	const plan = "/rollback?object=east:Host.getambassador.io/platform/all&to=r1"
+	b.read(path, "The cause is this change", "would now be forwarded to", strings.ReplaceAll(plan, "&", "&amp;"))
+	b.submit(b.read(plan), "/rollback", "reason", "nobody can pay", "consent", "on")
+	r.tell()
+	b.read(path, "is forwarded to cart-v1")
+}
+
+func TestAFailingRouteLeadsToItsCause(t *testing.T) {
+	r := start(t)
+	status := r.Said()
+	status.Answers = &traffic.Summary{Routes: map[string]traffic.Answers{"east/shop/cart": {Requests: 9, ServerErrors: 3}, "east/blog/posts": {Requests: 9}}}
+	r.Say(status)
+	r.await(func(httpapi.Status) bool {
+		_, edges := r.Hub.Answers(federation.DefaultFleet)
+		return edges > 0
+	})
+	if page := r.browser(operator).read("/routes", "/blame?url=http://shop.example.com/cart/"); strings.Contains(page, "/blame?url=http://blog") {
+		t.Error("a route that does not fail has the link too")
+	}
 }

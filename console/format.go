@@ -31,6 +31,7 @@ var functions = template.FuncMap{
 	"percent":  percent,
 	"share":    share,
 	"example":  exampleURL,
+	"failing":  func(c httpapi.Counts) bool { return c.ServerErrors > 0 || 2*c.ClientErrors > c.Requests },
 	"before":   func(p uint64) string { return fmt.Sprintf("position:%d", p-1) },
 }
 

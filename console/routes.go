@@ -54,15 +54,9 @@ func explanation(v *visit) (page, error) {
 	if !v.Filtered("url") {
 		return p, nil
 	}
-	var headers []explain.Header
-	for line := range strings.Lines(v.Param("headers")) {
-		if name, value, _ := strings.Cut(line, ":"); strings.TrimSpace(line) != "" {
-			headers = append(headers, explain.Header{Name: strings.TrimSpace(name), Value: strings.TrimSpace(value)})
-		}
-	}
-	request, err := explain.NewRequest(v.Param("method"), v.Param("url"), headers)
+	request, err := v.request()
 	if err != nil {
-		return p, inputError(err.Error())
+		return p, err
 	}
 	v.oneFleet()
 	// Routes whose path does not match are the answer to "why 404?", and noise otherwise.
@@ -74,6 +68,21 @@ func explanation(v *visit) (page, error) {
 	}
 	p.data = explainPage{Explanation: e, Way: wayOf(e)}
 	return p, err
+}
+
+// request returns the request that the address of a page names.
+func (v *visit) request() (explain.Request, error) {
+	var headers []explain.Header
+	for line := range strings.Lines(v.Param("headers")) {
+		if name, value, _ := strings.Cut(line, ":"); strings.TrimSpace(line) != "" {
+			headers = append(headers, explain.Header{Name: strings.TrimSpace(name), Value: strings.TrimSpace(value)})
+		}
+	}
+	request, err := explain.NewRequest(v.Param("method"), v.Param("url"), headers)
+	if err != nil {
+		return request, inputError(err.Error())
+	}
+	return request, nil
 }
 
 // wayOf returns the stages that a request goes through, from the client to its outcome.

@@ -42,7 +42,7 @@ func (v *visit) params(names ...string) []any {
 }
 
 func timeline(v *visit) (page, error) {
-	filters := v.params("q", "host", "path", "namespace", "actor", "cluster", "type", "object", "continue")
+	filters := v.params("q", "namespace", "actor", "cluster", "type", "object", "continue")
 	list, err := v.changes(append(filters, "limit", pageSize)...)
 	return page{template: "timeline", Section: "/timeline", Title: "Timeline", data: list}, err
 }

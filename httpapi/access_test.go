@@ -43,6 +43,7 @@ var access = map[string]string{
 	"GET /v1/holds": viewers, "GET /v1/holds/{id}": viewers, "GET /v1/revisions": viewers, "GET /v1/revisions/{revision}": viewers,
 	"GET /v1/revisions/{revision}/story": viewers, "GET /v1/history": viewers, "GET /v1/export": viewers, "GET /v1/blame": viewers,
 	"GET /v1/manifest": viewers, "GET /v1/diff": viewers, "GET /v1/compile": viewers, "POST /v1/explain": viewers, "POST /v1/plan": viewers,
+	"POST /v1/history/request": viewers, "POST /v1/blame/request": viewers,
 	"POST /v1/rollback/plan": viewers, "GET /v1/checkpoint": viewers, "GET /v1/proof": viewers, "POST /v1/verify": viewers, "POST /v1/replay": viewers,
 
 	"POST /v1/rollback": holders, "POST /v1/freezes": holders, "POST /v1/holds/{id}/extend": holders, "POST /v1/holds/{id}/release": holders,

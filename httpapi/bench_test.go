@@ -12,7 +12,7 @@ import (
 	"github.com/chancery-dev/chancery/ledger/ledgertest"
 )
 
-// BenchmarkHistory asks for the history of one path, of one object by its name, of a
+// BenchmarkHistory asks for the history of one object by its name, of a
 // namespace and of a cluster that there is little of, and measures what the index of a
 // ledger costs: of the one in CHANCERY_BENCH_LEDGER, which BenchmarkLarge of
 // ledger/boltstore leaves, or of one of 20,000 events.
@@ -57,7 +57,7 @@ func BenchmarkHistory(b *testing.B) {
 	})
 	c := httpapi.Local(httpapi.Config{Ledger: s, Index: finder}, "bench")
 	for name, q := range map[string]url.Values{
-		"path": {"path": {"/" + object + "/x"}}, "object": {"object": {"east:mapping/default/" + object}}, "namespace": {"namespace": {"default"}}, "cluster": {"cluster": {"_install"}},
+		"object": {"object": {"east:mapping/default/" + object}}, "namespace": {"namespace": {"default"}}, "cluster": {"cluster": {"_install"}},
 	} {
 		b.Run(name, func(b *testing.B) {
 			for b.Loop() {

@@ -148,7 +148,7 @@ func TestSeveralFleets(t *testing.T) {
 	})
 	cli.run("explain http://shop.test/", 0, `east:Mapping.getambassador.io/shop/shop`)
 	cli.run("rollback -n shop --to r1 --dry-run", 0, `- east:Mapping.getambassador.io/shop/shop`)
-	cli.run("rollback shop.test/ --dry-run", 0, `- east:Mapping.getambassador.io/shop/shop`)
+	cli.run("rollback shop.test/ --to r1 --dry-run", 0, `- east:Mapping.getambassador.io/shop/shop`)
 	cli.run("get mapping shop --at 0s", 0, `state: +accepted`)
 	cli.run("get mapping new --at 0s", 64, `name one with --fleet`)
 	cli.run("hold show h2", 0, `chancery hold release h2 --client \S+ --fleet south`)

@@ -77,16 +77,10 @@ func edgesToAsk(in hub.Inside) []string {
 // mergeHealth sets the health of a destination. It returns what keeps requests from being answered, or "".
 func mergeHealth(d *explain.Destination, reports []health.Report) (trouble string) {
 	merged := map[[2]string]explain.Endpoint{} // by address and state
-	empty, unusable := 0, 0
 	for _, r := range reports {
 		u, has := r.Upstreams[d.Upstream]
-		switch {
-		case !has:
+		if !has {
 			continue
-		case u.Count == 0:
-			empty++
-		case u.Usable == 0:
-			unusable++
 		}
 		d.Asked++
 		listed := u.Endpoints[:min(len(u.Endpoints), health.MaxEndpoints)]
@@ -115,6 +109,7 @@ func mergeHealth(d *explain.Destination, reports []health.Report) (trouble strin
 		d.Endpoints, d.EndpointsKnown = slices.Compact(d.Endpoints), true
 	}
 
+	empty, unusable := withoutEndpoints(d.Upstream, reports)
 	where := ""
 	if empty+unusable < d.Asked {
 		where = fmt.Sprintf(" at %d of %d edges", empty+unusable, d.Asked)
@@ -126,4 +121,18 @@ func mergeHealth(d *explain.Destination, reports []health.Report) (trouble strin
 		return fmt.Sprintf("but %s has no ready endpoint%s, so Envoy answers 503", service, where)
 	}
 	return ""
+}
+
+// withoutEndpoints counts the edges at which an upstream has no endpoints, and those at which it has none that can be used.
+func withoutEndpoints(upstream string, reports []health.Report) (empty, unusable int) {
+	for _, r := range reports {
+		switch u, has := r.Upstreams[upstream]; {
+		case !has:
+		case u.Count == 0:
+			empty++
+		case u.Usable == 0:
+			unusable++
+		}
+	}
+	return empty, unusable
 }

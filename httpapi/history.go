@@ -34,8 +34,6 @@ const (
 // select everything. It is exported so that the OpenAPI document includes it.
 type EventsParam struct {
 	Object    string    `query:"object" maxLength:"1000" doc:"[cluster:]kind[.group][/namespace]/name, or a name; includes decisions about holds on the object"`
-	Host      string    `query:"host" maxLength:"253" doc:"only objects that ever had this host"`
-	Path      string    `query:"path" maxLength:"2000" doc:"only objects that ever had a route matching this path"`
 	Actor     string    `query:"actor" maxLength:"253" doc:"only actors whose name contains this text"`
 	Cluster   string    `query:"cluster" maxLength:"63"`
 	Namespace string    `query:"namespace" maxLength:"253" doc:"only objects in this namespace, and holds on them"`
@@ -78,7 +76,7 @@ func (p EventsParam) selector(ctx context.Context) (selector, error) {
 
 // ofObjects reports whether only events about some objects are asked for, or may be seen.
 func (s selector) ofObjects() bool {
-	return s.Object+s.Host+s.Path+s.Namespace != "" || s.sight.limited
+	return s.Object+s.Namespace != "" || s.sight.limited
 }
 
 // indexed reports whether what is asked for is found by the index: the newest events
@@ -87,19 +85,17 @@ func (s selector) indexed() bool {
 	return s.ofObjects() || s.Cluster != "" || !s.Since.IsZero() || !s.Until.IsZero()
 }
 
-// objects says which objects are asked for.
-func (s selector) objects(x *history.Index) func(ledger.ObjectKey) bool {
+// hasObject reports whether an object is asked for.
+func (s selector) hasObject(k ledger.ObjectKey) bool {
 	within := objectMatch{cluster: s.Cluster, namespace: s.Namespace}
-	return func(k ledger.ObjectKey) bool {
-		return s.sight.has(k) && within.match(k) && s.object.match(k) && x.Concerns(k, s.Host, s.Path)
-	}
+	return s.sight.has(k) && within.match(k) && s.object.match(k)
 }
 
 // frozen says which freezes are asked for: those of the namespace, where that is all that is asked for. A caller with
 // a limited view gets those that affect them.
 func (s selector) frozen(f federation.Scope) bool {
 	otherCluster := s.Cluster != "" && f.Cluster != "" && string(f.Cluster) != s.Cluster
-	if s.Object+s.Host+s.Path != "" || otherCluster || !s.sight.overlaps(f) {
+	if s.Object != "" || otherCluster || !s.sight.overlaps(f) {
 		return false
 	}
 	if s.Namespace == "" {
@@ -122,7 +118,7 @@ func (s selector) match(x *history.Index, pos ledger.Position, e ledger.Event) b
 		return true
 	}
 	freeze, ok := x.Scope(pos)
-	return ok && s.frozen(freeze) || slices.ContainsFunc(x.About(pos, e), s.objects(x))
+	return ok && s.frozen(freeze) || slices.ContainsFunc(x.About(pos, e), s.hasObject)
 }
 
 func (s *server) registerHistory(api huma.API) {
@@ -248,7 +244,7 @@ func (s *server) backward(ctx context.Context, sel selector, pos ledger.Position
 	look := lookback{server: s, selector: sel, batch: min(limit+1, historyChunk)}
 	if sel.ofObjects() {
 		if err := s.Index.Look(ctx, func(x *history.Index) error {
-			look.keys, look.others = x.Select(sel.objects(x), sel.frozen)
+			look.keys, look.others = x.Select(sel.hasObject, sel.frozen)
 			return nil
 		}); err != nil {
 			return out, err

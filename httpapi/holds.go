@@ -249,6 +249,11 @@ func (s *server) rollbackFleet(ctx context.Context, c *RollbackCommand) error {
 
 // rollbackRequest says a command as the hub takes it, and adds its fleet to the command.
 func (s *server) rollbackRequest(ctx context.Context, c *RollbackCommand) (command.RollbackRequest, error) {
+	if c.About != nil {
+		if err := s.undoRequest(ctx, c); err != nil {
+			return command.RollbackRequest{}, err
+		}
+	}
 	if err := s.rollbackFleet(ctx, c); err != nil {
 		return command.RollbackRequest{}, err
 	}

@@ -143,7 +143,7 @@ type limits struct {
 	requests  *limit
 	changes   *limit // streams that only tell of positions, one for each open console
 	streams   *limit // other answers without a foreseeable end
-	uploads   *limit // plans of objects and of clusters, which compile a whole fleet
+	uploads   *limit // plans of objects and of clusters, and histories of requests, which compile a whole fleet
 	waits     *limit // further ones get the current answer at once
 	verifying *limit // verifications and replays
 	rebuilds  *limit // of past moments

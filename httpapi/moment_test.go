@@ -270,19 +270,14 @@ func TestReplay(t *testing.T) {
 	}
 }
 
-// TestHistoryByHostPathAndActor finds events by what objects are about.
-func TestHistoryByHostPathAndActor(t *testing.T) {
+// TestHistoryByObjectAndActor finds events by their object and their author.
+func TestHistoryByObjectAndActor(t *testing.T) {
 	p := startPast(t)
 	for i, c := range []struct {
 		query string
 		want  []string // types with names
 	}{
-		{"path=/web/x", []string{"delete web", "put web", "put web"}},
-		{"path=/kept/", []string{"put kept"}},
-		{"path=/none", nil},
-		{"host=shop.example.com&path=/web/", []string{"delete web", "put web", "put web"}},
-		{"host=shop.example.com&path=/web/&type=put&limit=1", []string{"put web"}},
-		{"actor=ALICE&path=/kept/a", []string{"put kept"}},
+		{"actor=ALICE&object=kept", []string{"put kept"}},
 		{"actor=bob", nil},
 		{"object=east:Mapping.getambassador.io/default/web", []string{"delete web", "put web", "put web"}},
 		{"object=east:Mapping.getambassador.io/default/web&limit=2", []string{"delete web", "put web"}},
@@ -361,12 +356,12 @@ func TestWhatAHoldServes(t *testing.T) {
 		t.Errorf("diff %+v", d.Objects)
 	}
 
-	// So does the history of the object, of its host and of its namespace.
+	// So does the history of the object, also within its namespace.
 	if _, err := c.Release(ctx, a.Hold, httpapi.ReleaseCommand{Reason: "enough"}); err != nil {
 		t.Fatal(err)
 	}
 	in.settled(s.Newest)
-	for _, q := range []url.Values{{"object": {"mapping/web"}}, {"path": {"/web/x"}}, {"namespace": {"default"}, "object": {"mapping/web"}, "cluster": {"east"}}} {
+	for _, q := range []url.Values{{"object": {"mapping/web"}}, {"namespace": {"default"}, "object": {"mapping/web"}, "cluster": {"east"}}} {
 		l, err := c.History(ctx, q)
 		if err != nil {
 			t.Fatal(err)

@@ -61,6 +61,7 @@ func (d requestSchemas) complete(s *huma.Schema) {
 		if slices.Contains(s.Required, name) || optional.Type == "" {
 			continue
 		}
+		optional.Description = field.Description
 		// Not Nullable, with which huma would take null for the required fields of an object too.
 		optional.Extensions = map[string]any{"type": []string{optional.Type, "null"}}
 		if len(optional.Enum) > 0 {

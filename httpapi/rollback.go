@@ -15,13 +15,14 @@ import (
 // and At may be set. If none is, the restore point is the previous revision that was served and
 // differs.
 type RollbackCommand struct {
-	Fleet    string    `json:"fleet,omitempty" maxLength:"63"`
-	Objects  []string  `json:"objects,omitempty" maxItems:"100" doc:"[cluster:]kind[.group]/namespace/name, kind/name or a name; defaults to all objects changed since the restore point"`
-	To       uint64    `json:"to,omitempty" doc:"the restore point as a revision"`
-	Label    string    `json:"label,omitempty" maxLength:"63" doc:"the restore point as a label of a revision"`
-	Position uint64    `json:"position,omitempty" doc:"the restore point as a position in the ledger"`
-	At       time.Time `json:"at,omitzero" doc:"the restore point as a time"`
-	Pin      bool      `json:"pin,omitempty" doc:"serve the whole revision, and nothing newer until the hold is released"`
+	Fleet    string        `json:"fleet,omitempty" maxLength:"63"`
+	Objects  []string      `json:"objects,omitempty" maxItems:"100" doc:"[cluster:]kind[.group]/namespace/name, kind/name or a name; defaults to all objects changed since the restore point"`
+	About    *AboutRequest `json:"about,omitempty" doc:"in place of objects: those whose change made this request fail, or has altered what it gets since the restore point"`
+	To       uint64        `json:"to,omitempty" doc:"the restore point as a revision"`
+	Label    string        `json:"label,omitempty" maxLength:"63" doc:"the restore point as a label of a revision"`
+	Position uint64        `json:"position,omitempty" doc:"the restore point as a position in the ledger"`
+	At       time.Time     `json:"at,omitzero" doc:"the restore point as a time"`
+	Pin      bool          `json:"pin,omitempty" doc:"serve the whole revision, and nothing newer until the hold is released"`
 	// Cluster and Namespace limit what is rolled back, and what the hold applies to later.
 	Cluster   string    `json:"cluster,omitempty" maxLength:"63" doc:"only objects in this cluster"`
 	Namespace string    `json:"namespace,omitempty" maxLength:"63" doc:"only objects in this namespace"`

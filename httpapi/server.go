@@ -197,6 +197,7 @@ func (s *server) routes() http.Handler {
 	s.registerDiff(api)
 	s.registerPlan(api)
 	s.registerHistory(api)
+	s.registerRequests(api)
 	s.registerCommands(api)
 	s.registerRollouts(api)
 	s.registerTraffic(api)

@@ -20,7 +20,7 @@ import (
 // Like any right to view, that covers the past. The other clusters' manifests and events stay hidden.
 
 // servedPaths are the operations that show what is served.
-var servedPaths = []string{"/v1/routes", "/v1/explain", "/v1/traffic", "/v1/traffic/series", "/v1/rollback/plan"}
+var servedPaths = []string{"/v1/routes", "/v1/explain", "/v1/traffic", "/v1/traffic/series", "/v1/rollback/plan", requestHistoryPath, requestBlamePath}
 
 // acrossFleets returns the caller with the right to view their shared namespaces in all clusters that share them.
 func (s *server) acrossFleets(ctx context.Context, c Caller) Caller {

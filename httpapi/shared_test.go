@@ -146,3 +146,36 @@ func TestARollbackHidesAnotherClustersManifest(t *testing.T) {
 		}
 	}
 }
+
+// TestAURLIsRolledBackFromAnyCluster, whether or not the caller's own has got the change.
+func TestAURLIsRolledBackFromAnyCluster(t *testing.T) {
+	in, west := startFleet(t)
+	const typo = `"hostname": "*", "prefix": "/wbe/", "service": "web"`
+	in.tell(in.east.put(v3, "Mapping", "web", spec(`"hostname": "*", "prefix": "/web/", "service": "10.0.0.66"`)))
+	in.is("east:mapping/web", projector.DeliveryServed, "")
+	credentials, err := in.authority.IssuePerson(pki.Holder, "dana", "west/default", time.Hour)
+	if err != nil {
+		t.Fatal(err)
+	}
+	dana, request := in.clientOf(credentials), about(t, "shop.example/web/")
+	wantBlame(t, dana, request, httpapi.UndoRollback, "change") // the event is the east's
+	plan, err := dana.PlanRollback(t.Context(), httpapi.RollbackCommand{About: &request})
+	if err != nil || len(plan.Objects) != 1 || plan.Objects[0].Object.Cluster != "east" {
+		t.Errorf("the plan is %+v, %v", plan.Objects, err)
+	}
+
+	// A path ends when the last copy drops it, and comes back with that copy.
+	in.tell(in.east.put(v3, "Mapping", "web", spec(typo)))
+	in.is("east:mapping/web", projector.DeliveryServed, "")
+	in.tell(west.put(v3, "Mapping", "web", spec(typo)))
+	in.is("west:mapping/web", projector.DeliveryServed, "")
+	wantBlame(t, dana, request, httpapi.UndoRollback, "put web")
+	hold, err := dana.Rollback(t.Context(), httpapi.RollbackCommand{About: &request, Reason: "a typo"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	in.waitStatus(func(s httpapi.Status) bool { return s.InSync && s.Target.Position > uint64(hold.Position) })
+	if e, err := dana.Explain(t.Context(), httpapi.ExplainCommand{Request: request.Request}); err != nil || e.Outcome != "forwarded" {
+		t.Errorf("after the rollback: %s, %v", e.Sentence, err)
+	}
+}

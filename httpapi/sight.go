@@ -29,7 +29,7 @@ import (
 var filtered = []string{
 	"whoami", "status", "changes", "edges", "clusters", "revisions", "revision", "story",
 	"objects", "object", "findings", "names", "routes", "certificates", "traffic", "series",
-	"history", "export", "blame", "manifest-at", "diff", "explain", "plan-files", "wait", "wait-files",
+	"history", "request-history", "export", "blame", "request-blame", "manifest-at", "diff", "explain", "plan-files", "wait", "wait-files",
 	"rollouts", "holds", "hold",
 	"planRollback", "rollback", "freeze", "extend", "release",
 }

@@ -154,6 +154,12 @@ func TestATeamSeesOnlyItsOwn(t *testing.T) {
 	explain := func(path, more string) string {
 		return `POST /v1/explain {"all":true,"request":{"method":"GET","scheme":"http","authority":"shop.example","path":"` + path + `"}` + more + `}`
 	}
+	aboutRequests := func(operation string) (calls []string) {
+		for _, path := range []string{"/web/", "/cart/", "/none"} {
+			calls = append(calls, "POST "+operation+` {"request":{"method":"GET","scheme":"http","authority":"shop.example","path":"`+path+`"}}`)
+		}
+		return calls
+	}
 	rival := `{"objects":[{"group":"getambassador.io","kind":"Mapping","namespace":"default","name":"rival","object":` +
 		`{"apiVersion":"getambassador.io/v3alpha1","kind":"Mapping","metadata":{"name":"rival","namespace":"default"},` +
 		`"spec":{"hostname":"*","prefix":"/cart/x","service":"web"}}}]`
@@ -180,8 +186,9 @@ func TestATeamSeesOnlyItsOwn(t *testing.T) {
 		"traffic": {"GET /v1/traffic"}, "series": {"GET /v1/traffic/series"}, "certificates": nowAndThen("GET /v1/certificates"),
 		"history": {
 			"GET /v1/history?limit=1000&fields=true", "GET /v1/history?watch=true", "GET /v1/history?cluster=east",
-			"GET /v1/history?type=hold", "GET /v1/history?type=extend", "GET /v1/history?path=/cart/",
+			"GET /v1/history?type=hold", "GET /v1/history?type=extend",
 		},
+		"request-history": aboutRequests("/v1/history/request"), "request-blame": aboutRequests("/v1/blame/request"),
 		"export": {"GET /v1/export"}, "blame": {"GET /v1/blame?object=mapping/web"},
 		"manifest-at": {"GET /v1/manifest?as=rAFTER", "GET /v1/manifest?as=rAFTER&served=true"},
 		"diff":        {"GET /v1/diff?from=1&to=AFTER", "GET /v1/diff?from=BEFORE&to=NEWEST"},
@@ -244,7 +251,7 @@ func TestATeamSeesOnlyItsOwn(t *testing.T) {
 	for _, call := range []string{
 		"GET /v1/objects?namespace=zebra", "GET /v1/objects?q=zebra", "GET /v1/objects/east/Mapping/zebra/zebra-cart",
 		"GET /v1/findings?object=zebra-bad", "GET /v1/blame?object=zebra-cart", "GET /v1/blame?object=zebra-old",
-		"GET /v1/history?object=zebra-old", "GET /v1/history?host=zebra.example&changes=true&type=delete", "GET /v1/history?q=zebra",
+		"GET /v1/history?object=zebra-old", "GET /v1/history?namespace=zebra&changes=true&type=delete", "GET /v1/history?q=zebra",
 		"GET /v1/holds?q=zebra", "GET /v1/revisions?q=zebra", "GET /v1/edges?q=zebra", "GET /v1/rollouts?q=zebra", "GET /v1/routes?q=zebra-",
 		"GET /v1/routes?host=zebra.example", "GET /v1/routes?url=zebra.example/web/",
 		"GET /v1/names?of=hosts&prefix=zebra",

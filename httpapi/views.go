@@ -335,6 +335,8 @@ type Event struct {
 	// Fields is set for a put, if the parameter fields asks for it.
 	Fields     []FieldDiff `json:"fields,omitempty" doc:"the fields that differ from the previous version"`
 	MoreFields int         `json:"moreFields,omitempty" doc:"number of changed fields that are not listed"`
+	// Effect is set in the history of a request.
+	Effect *RequestEffect `json:"effect,omitempty" doc:"what it did to the request, in the history of one"`
 }
 
 // Revision is a recorded revision with what became of it.

@@ -1,9 +1,11 @@
-// Package health has the messages by which a hub asks edges about the endpoints of some upstreams. Endpoints are
-// live data, which hubs do not keep. The messages are not recorded, and no decision depends on them.
+// Package health has the messages by which a hub asks edges about the endpoints of some upstreams, and the
+// answers of some routes. These are live data, which hubs do not keep. The messages are not recorded, and no decision depends on them.
 //
 // A Question travels on the subject of a fleet's targets, and a Report on that of an edge's statuses. Both have the
 // NATS header Header.
 package health
+
+import "github.com/chancery-dev/chancery/federation/traffic"
 
 // Header marks a message of this package. Its value identifies the question.
 const Header = "Chancery-Health"
@@ -12,19 +14,23 @@ const Header = "Chancery-Health"
 const (
 	MaxEdges     = 16  // that one question names
 	MaxUpstreams = 16  // likewise
+	MaxRoutes    = 16  // likewise
 	MaxEndpoints = 100 // of one upstream in a report
 )
 
-// Question asks some edges what their Envoys know about some upstreams.
+// Question asks some edges what their Envoys know about some upstreams and routes.
 type Question struct {
 	Edges     []string `json:"edges"`
 	Upstreams []string `json:"upstreams"`
+	Routes    []string `json:"routes,omitempty"`
 }
 
-// Report is an edge's answer to a Question. It lacks the upstreams that the edge's Envoy does not have.
+// Report is an edge's answer to a Question. It lacks the upstreams that the edge's Envoy does not have, and the routes
+// that have had no requests.
 type Report struct {
-	Edge      string              `json:"edge"`
-	Upstreams map[string]Upstream `json:"upstreams,omitempty"`
+	Edge      string                   `json:"edge"`
+	Upstreams map[string]Upstream      `json:"upstreams,omitempty"`
+	Routes    map[string]traffic.Onset `json:"routes,omitempty"`
 }
 
 // Upstream has the endpoints of an upstream, the worst first.

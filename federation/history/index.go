@@ -7,10 +7,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"github.com/klauspost/compress/zstd"
 
@@ -21,7 +21,7 @@ import (
 )
 
 // Index says what the events of a ledger are about, so that few of them have to be read for a
-// query. It has the hosts and paths that each object ever mentioned, the objects of each decision
+// query. It has all objects that ever existed with their hostnames, the objects of each decision
 // about a hold or a deletion, those that a cluster's full list no longer had, and the times and
 // clusters of each range of positions. The ledger itself knows the positions of an object's events.
 //
@@ -29,8 +29,8 @@ import (
 // see Finder.
 type Index struct {
 	pos     ledger.Position
-	root    ledger.Digest // of the ledger's first position records, zero for none
-	objects map[ledger.ObjectKey][]place
+	root    ledger.Digest                 // of the ledger's first position records, zero for none
+	objects map[ledger.ObjectKey][]string // with the hostnames that each has named
 	holds   []onHold                      // by position
 	state   *projector.State              // without the content of the objects
 	gone    []removal                     // by position
@@ -41,12 +41,6 @@ type Index struct {
 
 // rangeLen is how many positions the index has one range for.
 const rangeLen = 1000
-
-// place is what one version of an object says of where it is reached.
-type place struct {
-	Hosts []string `json:"hosts,omitempty"`
-	Paths []string `json:"paths,omitempty"`
-}
 
 // onHold is a decision about a hold, or the approval of deletions.
 type onHold struct {
@@ -72,7 +66,7 @@ type span struct {
 
 // NewIndex returns the index of an empty ledger.
 func NewIndex() *Index {
-	return &Index{objects: map[ledger.ObjectKey][]place{}, held: map[string][]ledger.ObjectKey{}, scopes: map[string]federation.Scope{}, state: projector.NewState(kinds.All)}
+	return &Index{objects: map[ledger.ObjectKey][]string{}, held: map[string][]ledger.ObjectKey{}, scopes: map[string]federation.Scope{}, state: projector.NewState(kinds.All)}
 }
 
 // Position returns the position of the newest event in the index.
@@ -95,13 +89,7 @@ func (x *Index) add(pos ledger.Position, e ledger.Event) error {
 	}
 	r.has(e.ID.Cluster)
 	if e.Object != (ledger.ObjectKey{}) {
-		places := x.objects[e.Object]
-		if e.Type == ledger.ObjectPut {
-			if p := placeOf(e.Data); len(p.Hosts)+len(p.Paths) > 0 && !slices.ContainsFunc(places, p.equal) {
-				places = summarize(append(places, p))
-			}
-		}
-		x.objects[e.Object] = places
+		x.objects[e.Object] = withHosts(x.objects[e.Object], e.Data)
 	}
 	if e.Type.IsDecision() {
 		h, err := x.onHold(pos, e)
@@ -230,6 +218,16 @@ func (x *Index) Gone(pos ledger.Position) []ledger.ObjectKey {
 	return x.gone[i].Objects
 }
 
+// Dropped returns the position of the last full list, up to a position, that no longer had an object, or 0.
+func (x *Index) Dropped(k ledger.ObjectKey, to ledger.Position) ledger.Position {
+	for _, r := range slices.Backward(x.gone) {
+		if r.Position <= to && slices.Contains(r.Objects, k) {
+			return r.Position
+		}
+	}
+	return 0
+}
+
 // Approved returns the position of the first approval of an object's deletion after a position, or 0.
 func (x *Index) Approved(k ledger.ObjectKey, after ledger.Position) ledger.Position {
 	for _, h := range x.holds {
@@ -290,24 +288,16 @@ func (x *Index) Select(fits func(ledger.ObjectKey) bool, frozen func(federation.
 	return objects, others
 }
 
-// Concerns reports whether an object ever applied to a host and a path. "" means any. The object's
-// path may be a prefix of path. For an object that has moved very often, the result may be true in vain.
-func (x *Index) Concerns(k ledger.ObjectKey, host, path string) bool {
-	return host == "" && path == "" || slices.ContainsFunc(x.objects[k], func(p place) bool { return p.has(host, path) })
-}
-
 // Hosts returns the hostnames that the objects that fit have ever named, in lower case. They may have wildcards. Those of an
 // object that has moved very often may be incomplete.
 func (x *Index) Hosts(fits func(ledger.ObjectKey) bool) map[string]bool {
 	out := map[string]bool{}
-	for k, places := range x.objects {
-		if len(places) == 0 || !fits(k) {
+	for k, hosts := range x.objects {
+		if len(hosts) == 0 || !fits(k) {
 			continue
 		}
-		for _, p := range places {
-			for _, host := range p.Hosts {
-				out[strings.ToLower(host)] = true
-			}
+		for _, host := range hosts {
+			out[host] = true
 		}
 	}
 	return out
@@ -329,117 +319,40 @@ func (x *Index) Before(to ledger.Position, cluster string, since, until time.Tim
 	return 0, 0
 }
 
-// maxPlaces bounds the places of an object, and the hosts in their summary.
-const maxPlaces = 64
+// maxFormerHosts bounds the hostnames that an object is remembered to have had, besides its present ones.
+const maxFormerHosts = 64
 
-// summarize replaces the two oldest places by one that has all of both, if there are too many. It may have
-// more than that.
-func summarize(places []place) []place {
-	if len(places) <= maxPlaces {
-		return places
-	}
-	a, b := places[0], places[1]
-	both := place{Hosts: slices.Compact(slices.Sorted(slices.Values(slices.Concat(a.Hosts, b.Hosts))))}
-	if len(both.Hosts) > maxPlaces || slices.Contains(both.Hosts, "*") {
-		both.Hosts = []string{"*"}
-	}
-	if paths := slices.Concat(a.Paths, b.Paths); len(paths) > 0 {
-		prefix, last := slices.Min(paths), slices.Max(paths)
-		for !strings.HasPrefix(last, prefix) || !utf8.ValidString(prefix) {
-			prefix = prefix[:len(prefix)-1]
-		}
-		both.Paths = []string{prefix}
-	}
-	return slices.Replace(places, 0, 2, both)
-}
-
-func (p place) equal(o place) bool {
-	return slices.Equal(p.Hosts, o.Hosts) && slices.Equal(p.Paths, o.Paths)
-}
-
-func (p place) has(host, path string) bool {
-	name, _, _ := strings.Cut(host, ":") // a hostname without a port stands for all ports
-	isHost := func(h string) bool {
-		covers := func(host string) bool { return strings.EqualFold(h, host) || wildcardHas(h, host) }
-		return covers(host) || covers(name)
-	}
-	isPath := func(p string) bool { return strings.HasPrefix(path, p) }
-	return (host == "" || slices.ContainsFunc(p.Hosts, isHost)) && (path == "" || slices.ContainsFunc(p.Paths, isPath))
-}
-
-// wildcardHas reports whether a host with a star, such as *.example.com, stands
-// for another.
-func wildcardHas(pattern, host string) bool {
-	rest, ok := strings.CutPrefix(strings.ToLower(pattern), "*")
-	return ok && strings.HasSuffix(strings.ToLower(host), rest)
-}
-
-// placeOf reads what an object says of hosts and paths, whichever kind it is of.
-func placeOf(raw []byte) (p place) {
+// withHosts appends the hostnames that a version of an object names, whichever kind it is of, and forgets the oldest.
+func withHosts(known []string, raw []byte) []string {
 	var o struct {
 		Spec struct {
-			Hostname  string   `json:"hostname"`
-			Host      string   `json:"host"`
-			Prefix    string   `json:"prefix"`
-			Hostnames []string `json:"hostnames"`
-			Listeners []struct {
-				Hostname string `json:"hostname"`
-			} `json:"listeners"`
-			Rules []struct {
-				Matches []struct {
-					Path struct {
-						Value string `json:"value"`
-					} `json:"path"`
-				} `json:"matches"`
-				BackendRefs []struct{} `json:"backendRefs"`
-				Host        string     `json:"host"`
-				HTTP        struct {
-					Paths []struct {
-						Path string `json:"path"`
-					} `json:"paths"`
-				} `json:"http"`
-			} `json:"rules"`
-			TLS []struct {
-				Hosts []string `json:"hosts"`
-			} `json:"tls"`
-		} `json:"spec"`
+			Hostname, Host string
+			Hostnames      []string
+			Listeners      []struct{ Hostname string }
+			Rules          []struct{ Host string }
+			TLS            []struct{ Hosts []string }
+		}
 	}
 	if json.Unmarshal(raw, &o) != nil {
-		return place{} // another shape: a list of hosts in place of a host, say
+		return known // no version, or another shape
 	}
-	add := func(to *[]string, s string) {
-		if s != "" && !slices.Contains(*to, s) {
-			*to = append(*to, s)
-		}
-	}
-	add(&p.Hosts, o.Spec.Hostname)
-	add(&p.Hosts, o.Spec.Host)
-	add(&p.Paths, o.Spec.Prefix)
-	for _, h := range o.Spec.Hostnames {
-		add(&p.Hosts, h)
-	}
+	named := append(o.Spec.Hostnames, o.Spec.Hostname, o.Spec.Host)
 	for _, l := range o.Spec.Listeners {
-		add(&p.Hosts, l.Hostname)
+		named = append(named, l.Hostname)
 	}
 	for _, r := range o.Spec.Rules {
-		// In Gateway API, a rule or a match without a path takes every path.
-		if len(r.Matches) == 0 && len(r.BackendRefs) > 0 {
-			add(&p.Paths, "/")
-		}
-		for _, m := range r.Matches {
-			add(&p.Paths, cmp.Or(m.Path.Value, "/"))
-		}
-		add(&p.Hosts, r.Host)
-		for _, path := range r.HTTP.Paths {
-			add(&p.Paths, path.Path)
-		}
+		named = append(named, r.Host)
 	}
 	for _, t := range o.Spec.TLS {
-		for _, h := range t.Hosts {
-			add(&p.Hosts, h)
-		}
+		named = append(named, t.Hosts...)
 	}
-	return p
+	present := map[string]bool{}
+	for _, host := range named {
+		present[strings.ToLower(host)] = true
+	}
+	delete(present, "")
+	former := slices.DeleteFunc(known, func(host string) bool { return present[host] })
+	return append(former[max(len(former)-maxFormerHosts, 0):], slices.Sorted(maps.Keys(present))...)
 }
 
 // indexMagic opens a saved index; its number is the format's.
@@ -449,13 +362,13 @@ const indexMagic = "chancery index 1\n"
 const maxIndexBytes = 4 << 30
 
 type savedIndex struct {
-	Position ledger.Position              `json:"position"`
-	Root     ledger.Digest                `json:"root"`
-	Objects  map[ledger.ObjectKey][]place `json:"objects"`
-	Holds    []onHold                     `json:"holds"`
-	Gone     []removal                    `json:"gone,omitempty"`
-	State    []byte                       `json:"state"` // by State.Save
-	Ranges   []span                       `json:"ranges"`
+	Position ledger.Position               `json:"position"`
+	Root     ledger.Digest                 `json:"root"`
+	Objects  map[ledger.ObjectKey][]string `json:"objects"`
+	Holds    []onHold                      `json:"holds"`
+	Gone     []removal                     `json:"gone,omitempty"`
+	State    []byte                        `json:"state"` // by State.Save
+	Ranges   []span                        `json:"ranges"`
 }
 
 // Encode encodes the index as described in docs/format/checkpoint.md, and signs it with the key for

@@ -47,12 +47,17 @@ func (b *rebuilder) project(pos ledger.Position) error {
 	})
 }
 
-// compile compiles a selection of the fold.
-func (b *rebuilder) compile(s selection.Selection, good selection.Versions) *fleet.Compiled {
+// needCompiler returns the compiler, and makes it if there is none yet.
+func (b *rebuilder) needCompiler() *fleet.Compiler {
 	if b.compiler == nil {
 		b.compiler = fleet.NewCompiler(b.Fold)
 	}
-	b.last = b.compiler.Compile(b.Basis(federation.DefaultSettings().Compile), s, good)
+	return b.compiler
+}
+
+// compile compiles a selection of the fold.
+func (b *rebuilder) compile(s selection.Selection, good selection.Versions) *fleet.Compiled {
+	b.last = b.needCompiler().Compile(b.Basis(federation.DefaultSettings().Compile), s, good)
 	return b.last
 }
 

@@ -609,9 +609,16 @@ func History(w io.Writer, l httpapi.List[httpapi.Event], o Options) error {
 }
 
 func eventTable(events []httpapi.Event) Table {
-	t := Table{Columns: columns("POSITION", "TIME (UTC)", "CLUSTER", "TYPE", "OBJECT", "BY", "WHAT", "OUTCOME", "|", "GIT", "DIGEST", "ID", "TRACE")}
+	t := Table{Columns: columns("POSITION", "TIME (UTC)", "CLUSTER", "TYPE", "OBJECT", "BY", "WHAT", "OUTCOME", "REQUEST", "|", "GIT", "DIGEST", "ID", "TRACE")}
 	for _, e := range events {
-		t.Rows = append(t.Rows, eventRow(e))
+		effect := ""
+		if e.Effect != nil {
+			effect = e.Effect.String()
+		}
+		t.Rows = append(t.Rows, slices.Insert(eventRow(e), slices.IndexFunc(t.Columns, func(c Column) bool { return c.Name == "REQUEST" }), effect))
+	}
+	if len(events) == 0 || events[0].Effect == nil {
+		t.drop("REQUEST")
 	}
 	if !slices.ContainsFunc(events, func(e httpapi.Event) bool { return e.Outcome != "" }) {
 		t.drop("OUTCOME")

@@ -2,66 +2,79 @@ package cli
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/httpapi/show"
-	"github.com/chancery-dev/chancery/projector/explain"
 )
 
-// blameCommand tells who set what is set.
+// blameCommand finds the change behind a failing request, or behind each field of an object.
 func blameCommand() *cobra.Command {
+	var request *explainFlags
+	var since string
 	cmd := &cobra.Command{
-		Use: "blame KIND NAME | OBJECT | HOST/PATH | URL", Short: "Show who set each field that is served",
-		Long: `Show the last change to each field of an object: when it was made, who made it,
-and the Git revision that the object named at the time.
+		Use: "blame URL | KIND NAME | OBJECT", Short: "Find the change that broke a URL, or who set each field",
+		Long: `For a URL, name the change that most probably made it fail, of whatever kind or owner,
+with the evidence and the command that undoes it. For an object, show when each field
+last changed, by whom, and in which Git revision.
 
+  chancery blame shop.example.com/cart
+  chancery blame curl -H 'x-canary: yes' https://shop.example.com/cart
   chancery blame mapping cart -n shop
-  chancery blame shop.example.com/cart     the objects that handle a request for that path
 
 OBJECT is [cluster:]kind/namespace/name, kind/name or a name. An argument with a
-scheme, or with a dot in its first part, is treated as a host.`,
+scheme, or with a dot in its first part, is a URL. It takes the flags of explain.`,
 		Args: cobra.RangeArgs(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			g, err := globalsOf(cmd)
 			if err != nil {
 				return err
 			}
-			object, err := objectName(args)
-			if err != nil {
+			about, err := request.about(args)
+			switch {
+			case err != nil:
 				return err
+			case about == nil && since != "":
+				return usageError("--since is for a URL")
+			case about == nil:
+				return blameObject(cmd, g, args)
+			case since != "":
+				about.Since, err = parseTime(since, time.Now())
+				if err != nil {
+					return usageError("--since " + err.Error())
+				}
 			}
 			return g.ask(cmd.Context(), func(ctx context.Context, c *httpapi.Client) error {
-				names := []string{object}
-				if len(args) == 1 && isHost(args[0]) {
-					if names, err = behind(ctx, g, c, args[0]); err != nil {
-						return err
-					}
+				blame, err := c.BlameRequest(ctx, httpapi.RequestBlameCommand{Fleet: g.fleet, Cluster: g.cluster, AboutRequest: *about})
+				if err != nil {
+					return err
 				}
-				for i, name := range names {
-					b, err := c.Blame(ctx, name, httpapi.ScopeParam{Cluster: g.cluster, Namespace: g.namespace})
-					if err != nil {
-						return err
-					}
-					if i > 0 && !g.show.Format.Structured() {
-						fmt.Fprintln(cmd.OutOrStdout())
-					}
-					if err := show.Blame(cmd.OutOrStdout(), b, g.show); err != nil {
-						return err
-					}
-				}
-				return nil
+				return show.RequestBlame(cmd.OutOrStdout(), blame, g.show)
 			})
 		},
 	}
+	cmd.Flags().StringVar(&since, "since", "", "for a URL, look back at least this far: a time or an age; default: 1h")
 	scopeFlags(cmd)
+	request = requestFlags(cmd)
 	return cmd
+}
+
+func blameObject(cmd *cobra.Command, g globals, args []string) error {
+	object, err := objectName(args)
+	if err != nil {
+		return err
+	}
+	return g.ask(cmd.Context(), func(ctx context.Context, c *httpapi.Client) error {
+		blame, err := c.Blame(ctx, object, httpapi.ScopeParam{Cluster: g.cluster, Namespace: g.namespace})
+		if err != nil {
+			return err
+		}
+		return show.Blame(cmd.OutOrStdout(), blame, g.show)
+	})
 }
 
 // isHost tells a host with a path from an object.
@@ -81,41 +94,4 @@ func isHost(s string) bool {
 // isKind reports whether a word is a kind with its group, Mapping.getambassador.io.
 func isKind(kind, word string) bool {
 	return kind != "" && kind[0] >= 'A' && kind[0] <= 'Z' || httpapi.IsKind(word)
-}
-
-// behind returns the objects that decide about a request.
-func behind(ctx context.Context, g globals, c *httpapi.Client, where string) ([]string, error) {
-	schemes := []string{""}
-	if !strings.Contains(where, "://") {
-		schemes = []string{"https://", "http://"}
-	}
-	for _, scheme := range schemes {
-		r, err := explain.NewRequest("", scheme+where, nil)
-		if err != nil {
-			return nil, usageError(err.Error())
-		}
-		e, err := c.Explain(ctx, httpapi.ExplainCommand{Fleet: g.fleet, Request: r})
-		if err != nil {
-			return nil, err
-		}
-		var names []string
-		add := func(o *explain.Origin) {
-			if o != nil && !slices.Contains(names, o.Key) {
-				names = append(names, o.Key)
-			}
-		}
-		for i := range e.Routes {
-			if e.Routes[i].Share > 0 {
-				add(e.Routes[i].From)
-			}
-		}
-		if len(names) == 0 {
-			continue
-		}
-		if e.Host != nil {
-			add(e.Host.From)
-		}
-		return names, nil
-	}
-	return nil, errors.New("no route matches " + where + "; to see why: chancery explain " + shellWord(schemes[0]+where))
 }

@@ -72,6 +72,9 @@ cannot be predicted, such as a header that Envoy generates, the outcome is "unkn
 			if len(args) == 1 && codePattern.MatchString(args[0]) {
 				return explainCode(cmd, g, args[0])
 			}
+			if flags.limit < 1 || flags.limit > 1000 {
+				return usageError(fmt.Sprintf("--limit %d: want 1 to 1000", flags.limit))
+			}
 			request, err := flags.request(args)
 			if err != nil {
 				return usageError(err.Error())
@@ -103,24 +106,29 @@ cannot be predicted, such as a header that Envoy generates, the outcome is "unkn
 	f := cmd.Flags()
 	filesFlag(f, &flags.files)
 	nginxFlag(f, &flags.nginx)
-	f.Uint16Var(&flags.port, "port", 0, "port of the Listener, if a load balancer exposes a different one")
-	f.StringVar(&flags.sni, "sni", "", "server name in the TLS handshake, instead of the URL's host; - for none")
-	f.StringVar(&flags.source, "source", "", "IP address of the client, if routing depends on it")
 	f.BoolVar(&flags.all, "all", false, "show everything; also list routes whose path does not match")
 	f.IntVar(&flags.limit, "limit", explain.DefaultLimit, "maximum number of results, 1 to 1000; applies to routes")
-	f.StringVarP(&flags.method, "request", "X", "", "method; by default GET, or POST with data")
-	f.StringArrayVarP(&flags.headers, "header", "H", nil, "header, as 'NAME: VALUE'; can be repeated")
-	f.StringArrayVarP(&flags.data, "data-raw", "d", nil, "body of a form; can be repeated")
-	f.StringArrayVar(&flags.json, "json", nil, "body in JSON")
-	f.BoolVarP(&flags.get, "get", "G", false, "send the data in the query")
-	f.BoolVarP(&flags.head, "head", "I", false, "method HEAD")
-	f.StringVarP(&flags.user, "user", "u", "", "NAME:PASSWORD")
-	f.BoolVar(&flags.http2, "http2", false, "use HTTP/2 instead of HTTP/1.1")
-	f.BoolVar(&flags.http3, "http3", false, "use HTTP/3")
-	ignoreCurlFlags(f)
+	flags.addRequestFlags(f)
 	addCompileFlags(cmd, &settings, ", with -f")
 	cmd.Flags().String("cluster", "", "name of the cluster that the objects in files belong to")
 	return cmd
+}
+
+// addRequestFlags adds the flags that shape the request.
+func (f *explainFlags) addRequestFlags(set *pflag.FlagSet) {
+	set.Uint16Var(&f.port, "port", 0, "port of the Listener, if a load balancer exposes a different one")
+	set.StringVar(&f.sni, "sni", "", "server name in the TLS handshake, instead of the URL's host; - for none")
+	set.StringVar(&f.source, "source", "", "IP address of the client, if routing depends on it")
+	set.StringVarP(&f.method, "request", "X", "", "method; by default GET, or POST with data")
+	set.StringArrayVarP(&f.headers, "header", "H", nil, "header, as 'NAME: VALUE'; can be repeated")
+	set.StringArrayVarP(&f.data, "data-raw", "d", nil, "body of a form; can be repeated")
+	set.StringArrayVar(&f.json, "json", nil, "body in JSON")
+	set.BoolVarP(&f.get, "get", "G", false, "send the data in the query")
+	set.BoolVarP(&f.head, "head", "I", false, "method HEAD")
+	set.StringVarP(&f.user, "user", "u", "", "NAME:PASSWORD")
+	set.BoolVar(&f.http2, "http2", false, "use HTTP/2 instead of HTTP/1.1")
+	set.BoolVar(&f.http3, "http3", false, "use HTTP/3")
+	ignoreCurlFlags(set)
 }
 
 // ignoreCurlFlags accepts the flags of curl that people paste and that do not change the request.
@@ -139,9 +147,6 @@ func ignoreCurlFlags(f *pflag.FlagSet) {
 
 // request returns the request that is asked about.
 func (f explainFlags) request(args []string) (explain.Request, error) {
-	if f.limit < 1 || f.limit > 1000 {
-		return explain.Request{}, fmt.Errorf("--limit %d: want 1 to 1000", f.limit)
-	}
 	if args[0] == "curl" {
 		args = args[1:]
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/url"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -17,17 +16,18 @@ import (
 
 // historyCommand lists what was recorded.
 func historyCommand() *cobra.Command {
-	var since, before, kind, host, path, actor string
+	var since, before, kind, actor string
+	var request *explainFlags
 	var limit int
 	var watch, export, all bool
 	cmd := &cobra.Command{
-		Use: "history [KIND | KIND NAME | OBJECT | HOST/PATH | /PATH]", Short: "Show who changed what, when and why",
+		Use: "history [KIND | KIND NAME | OBJECT | URL]", Short: "Show who changed what, when and why",
 		Long: `List changes to objects and decisions of operators, newest first, with the outcome of
 each. For one object, the list includes decisions about holds on it. --all lists
 everything in the ledger: revisions, validations, targets, results and syncs.
 
   chancery history mapping cart            or [cluster:]kind/namespace/name, kind/name, a name, a kind
-  chancery history shop.example.com/cart   objects that ever applied to this host and path
+  chancery history shop.example.com/cart   what altered this request; or paste a curl command
   chancery history -n shop --since 14:03   changes in a namespace
 
 The author of a change is shown with the source of that information: (file) is the owner
@@ -38,20 +38,18 @@ of a file, (managed-fields) is a tool, and (operator) is the name in a certifica
 			if err != nil {
 				return err
 			}
+			about, err := request.about(args)
+			if err != nil {
+				return err
+			}
 			object := ""
-			switch {
-			case len(args) == 0:
-			case len(args) == 1 && (isHost(args[0]) || strings.HasPrefix(args[0], "/")):
-				if host+path != "" {
-					return usageError("specify the host and the path only once: as HOST/PATH, or with --host and --path")
-				}
-				host, path = hostAndPath(args[0])
-			default:
+			if about == nil && len(args) > 0 {
 				if object, err = objectName(args); err != nil {
 					return err
 				}
 			}
-			q := query("cluster", g.cluster, "namespace", g.namespace, "object", object, "type", kind, "host", host, "path", path, "actor", actor)
+			q := query("cluster", g.cluster, "namespace", g.namespace, "object", object, "type", kind, "actor", actor)
+			times := map[string]time.Time{}
 			for _, p := range []struct{ flag, param, value string }{{"since", "since", since}, {"before", "until", before}} {
 				if p.value == "" {
 					continue
@@ -60,6 +58,7 @@ of a file, (managed-fields) is a tool, and (operator) is the name in a certifica
 				if err != nil {
 					return usageError("--" + p.flag + " " + err.Error())
 				}
+				times[p.param] = t
 				q.Set(p.param, t.UTC().Format(time.RFC3339Nano))
 			}
 			if err := httpapi.CheckEventType(kind); err != nil {
@@ -75,7 +74,10 @@ of a file, (managed-fields) is a tool, and (operator) is the name in a certifica
 			if err := exclusive(cmd, "watch", "export"); err != nil {
 				return err
 			}
+			ofEvents := watch || export || all || kind+actor != ""
 			switch {
+			case about != nil && ofEvents:
+				return usageError("the history of a URL takes none of --watch, --export, --all, --type and --actor")
 			case export && cmd.Flags().Changed("limit"):
 				return usageError("--export writes all matching events: narrow it with --since and --before, not with --limit")
 			case watch:
@@ -84,7 +86,15 @@ of a file, (managed-fields) is a tool, and (operator) is the name in a certifica
 				return exportHistory(cmd, g, q)
 			}
 			return g.ask(cmd.Context(), func(ctx context.Context, c *httpapi.Client) error {
-				l, err := c.History(ctx, q)
+				var l httpapi.List[httpapi.Event]
+				if about == nil {
+					l, err = c.History(ctx, q)
+				} else {
+					about.Since = times["since"]
+					l, err = c.RequestHistory(ctx, httpapi.RequestHistoryCommand{
+						Fleet: g.fleet, Cluster: g.cluster, AboutRequest: *about, Until: times["until"], Limit: limit,
+					})
+				}
 				if err != nil {
 					return err
 				}
@@ -104,8 +114,6 @@ of a file, (managed-fields) is a tool, and (operator) is the name in a certifica
 	f := cmd.Flags()
 	f.StringVar(&since, "since", "", "not older than this: a time (RFC 3339), a time of day (14:03, UTC) or an age (90s, 2h, 7d)")
 	f.StringVar(&before, "before", "", "not newer than this: a time, a time of day or an age")
-	f.StringVar(&host, "host", "", "only objects that apply to this host")
-	f.StringVar(&path, "path", "", "only objects with a route that matches this path")
 	f.StringVar(&actor, "actor", "", "only actors whose name contains this text")
 	f.StringVar(&kind, "type", "", "only events of this type: put, delete, target, hold, …")
 	f.IntVar(&limit, "limit", 50, "maximum number of results, 1 to 1000")
@@ -113,19 +121,8 @@ of a file, (managed-fields) is a tool, and (operator) is the name in a certifica
 	f.BoolVar(&all, "all", false, "show everything; list all events")
 	f.BoolVar(&export, "export", false, "write all matching events as recorded: CloudEvents, one JSON document per line, oldest first")
 	scopeFlags(cmd)
+	request = requestFlags(cmd)
 	return cmd
-}
-
-// hostAndPath reads HOST/PATH or a URL, or a path that begins with a slash.
-func hostAndPath(s string) (host, path string) {
-	if _, rest, ok := strings.Cut(s, "://"); ok {
-		s = rest
-	}
-	host, path, ok := strings.Cut(s, "/")
-	if ok && path != "" {
-		path = "/" + path
-	}
-	return host, path
 }
 
 func watchHistory(cmd *cobra.Command, g globals, q url.Values) (err error) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/httpapi"
+	"github.com/chancery-dev/chancery/projector/explain"
 )
 
 // askForFleet is how every message ends that refuses a request because it may be about several fleets.
@@ -103,8 +104,11 @@ func (g globals) fleetsMeant(ctx context.Context, c *httpapi.Client, cmd *cobra.
 // fleetsServing returns the fleets with routes for the host of a HOST/PATH or URL. As in Envoy, an exact
 // hostname wins over a wildcard, and a longer wildcard over a shorter one.
 func fleetsServing(ctx context.Context, c *httpapi.Client, where string) (fleets []string, err error) {
-	authority, _ := hostAndPath(where)
-	host, _, _ := strings.Cut(authority, ":")
+	request, err := explain.NewRequest("", where, nil)
+	if err != nil {
+		return nil, err
+	}
+	host, _, _ := strings.Cut(request.Authority, ":")
 	routes, err := httpapi.All[httpapi.Route](ctx, c, "/v1/routes", query("host", host))
 	best := -1
 	for _, r := range routes.Items {

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,13 +18,14 @@ import (
 type rollback struct {
 	to, until, reason                           string
 	pin, yes, dryRun, force, consent, emergency bool
+	request                                     *explainFlags // nil if it takes no URL
 }
 
 // rollbackCommand goes back without writing to anybody's objects.
 func rollbackCommand() *cobra.Command {
 	var r rollback
 	cmd := &cobra.Command{
-		Use: "rollback [KIND NAME... | OBJECT... | HOST/PATH] [--to TIME|rN|LABEL|position:N]", Short: "Serve changed objects as they were before",
+		Use: "rollback [KIND NAME... | OBJECT... | URL] [--to TIME|rN|LABEL|position:N]", Short: "Serve changed objects as they were before",
 		Long: `Serve the objects that changed since a restore point as they were at that point, until
 they are fixed. Your objects are never written, so nothing fights the source, which may
 keep the bad change. The rollback is recorded as a hold. The hold ends by itself once the
@@ -36,7 +38,7 @@ rolled back.
   chancery rollback --to 10m -n shop     the same, only in the namespace shop
   chancery rollback --to r41             what changed since r41
   chancery rollback mapping cart         one object only
-  chancery rollback shop.example.com/cart   the object whose change last affected this path
+  chancery rollback shop.example.com/cart   the change that chancery blame finds for a URL
   chancery rollback --pin [--to rN]      serve an entire older revision, and nothing
                                          newer until the hold is released
 
@@ -56,6 +58,7 @@ or the rollback may expose more than is exposed now (--consent).`,
 	f.StringVar(&r.to, "to", "", "restore point: rN, a label, a time (RFC 3339), an age (90s, 2h, 7d) or position:N; default: the previous good revision, or for objects what was served before their last change")
 	f.BoolVar(&r.pin, "pin", false, "pin the whole fleet to the older revision")
 	r.addFlags(cmd)
+	r.request = requestFlags(cmd)
 	return cmd
 }
 
@@ -129,19 +132,37 @@ func (r *rollback) start(cmd *cobra.Command, args []string) error {
 	case r.pin && r.to != "" && to.revision == 0 && to.label == "":
 		return usageError(fmt.Sprintf("--to %q: a pin needs rN or a label, as chancery get revisions lists them", r.to))
 	}
-	objects := objectNames(args)
-	if len(args) == 1 && isHost(args[0]) {
-		if err := askAt(cmd, r.to, func(ctx context.Context, g globals, c *httpapi.Client, then string) (err error) {
-			objects, err = g.objectsBehind(ctx, c, args[0], then)
-			return err
-		}); err != nil {
+	ask := httpapi.RollbackCommand{
+		Fleet: g.fleet, Cluster: g.cluster, Namespace: g.namespace, Objects: objectNames(args), Pin: r.pin,
+		To: to.revision, Label: to.label, Position: to.pos, At: to.at, Until: until, Force: r.force, Consent: r.consent, Emergency: r.emergency,
+	}
+	about, err := cmp.Or(r.request, &explainFlags{}).about(args)
+	if err != nil {
+		return err
+	}
+	if about != nil {
+		if ask, err = r.undoCause(cmd, *about, ask); err != nil {
 			return err
 		}
 	}
-	return r.run(cmd, g, httpapi.RollbackCommand{
-		Fleet: g.fleet, Cluster: g.cluster, Namespace: g.namespace, Objects: objects, Pin: r.pin,
-		To: to.revision, Label: to.label, Position: to.pos, At: to.at, Until: until, Force: r.force, Consent: r.consent, Emergency: r.emergency,
-	})
+	return r.run(cmd, g, ask)
+}
+
+// undoCause shows the change that made a request fail, and returns the rollback that undoes it.
+func (r *rollback) undoCause(cmd *cobra.Command, about httpapi.AboutRequest, ask httpapi.RollbackCommand) (httpapi.RollbackCommand, error) {
+	var blame httpapi.RequestBlame
+	if err := askAt(cmd, r.to, func(ctx context.Context, g globals, c *httpapi.Client, good string) (err error) {
+		blame, err = c.BlameRequest(ctx, httpapi.RequestBlameCommand{Fleet: g.fleet, Cluster: g.cluster, AboutRequest: about, Good: good})
+		return err
+	}); err != nil {
+		return ask, err
+	}
+	show.Suspect(cmd.ErrOrStderr(), blame)
+	fmt.Fprintln(cmd.ErrOrStderr())
+	if refusal := blame.Refusal(); refusal != "" {
+		return ask, &exitError{code: exitRefused, err: errors.New(show.Clean(refusal))}
+	}
+	return blame.Rollback(ask), nil
 }
 
 // run shows the plan, asks, and goes back.

@@ -61,7 +61,7 @@ func (d *demo) leaveTrouble(ctx context.Context) error {
 func (d *demo) tour() {
 	d.say("\n%s\n\n    %s", d.styled(bold, "Open the console. This address signs one browser in:"), d.styled(cyan, d.console))
 	d.say(`
-  1. Customers of the shop see staging. Find the change in the Timeline, and roll it back.
+  1. Customers of the shop see staging. Explain shop.example.com/cart/, find the change, and undo it.
   2. Drag the slider at the top, and watch the Routes as they were. The tall red mark is
      a change that a gate took back.
   3. Why is http://shop.example.com/basket a 404? Paste it into Explain.

@@ -182,11 +182,15 @@ func (d *demo) blame(ctx context.Context) error {
 		return err
 	}
 	d.incident = time.Now()
-	return d.show(ctx, "chancery blame httproute/shop/cart")
+	const blame = "chancery blame shop.example.com/cart/"
+	if err := d.show(ctx, blame); err != nil {
+		return err
+	}
+	return d.await(ctx, blame, "Git 4d0b3f7")
 }
 
 func (d *demo) rollback(ctx context.Context) error {
-	if err := d.show(ctx, "chancery rollback httproute/shop/cart --yes --reason 'customers see staging'"); err != nil {
+	if err := d.show(ctx, "chancery rollback shop.example.com/cart/ --yes --reason 'customers see staging'"); err != nil {
 		return err
 	}
 	if err := d.answers(ctx, "cart-v2", firstEdges...); err != nil {

@@ -229,17 +229,26 @@ const DefaultLimit = 50
 // Gateways with Services of their own share ports such as 80, and a request does not say to which address it is sent.
 // Unless it names a port of Envoy, it is explained for the first listener that has a route for it.
 func Explain(q Question) (Explanation, error) {
-	e, err := explainOn(q, 0)
-	if err != nil || q.Request.Listener > 0 && e.Listener != nil || q.Request.HTTP3 {
-		return e, err
+	x, err := explainBest(q)
+	if err != nil {
+		return Explanation{}, err
+	}
+	return *x.e, nil
+}
+
+// explainBest answers a question for the listener that Explain describes.
+func explainBest(q Question) (*explainer, error) {
+	x, err := explainOn(q, 0)
+	if err != nil || q.Request.Listener > 0 && x.e.Listener != nil || q.Request.HTTP3 {
+		return x, err
 	}
 	all, err := q.listeners()
 	if err != nil {
-		return e, err
+		return nil, err
 	}
 	var others []string
 	public := cmp.Or(q.Request.Listener, q.Request.publicPort())
-	guessed := e.Listener != nil && e.Listener.Port != public // such as 8080 for 80
+	guessed := x.e.Listener != nil && x.e.Listener.Port != public // such as 8080 for 80
 	for _, l := range all {
 		if envoy.PublicPort(l) != public {
 			continue
@@ -247,17 +256,17 @@ func Explain(q Question) (Explanation, error) {
 		next, err := explainOn(q, portOf(l))
 		switch {
 		case err != nil:
-			return next, err
-		case next.routed() && e.routed():
+			return nil, err
+		case next.e.routed() && x.e.routed():
 			others = append(others, fmt.Sprint(portOf(l)))
-		case next.routed(), e.Listener == nil, guessed && !e.routed() && next.Host != nil:
-			e, guessed = next, false
+		case next.e.routed(), x.e.Listener == nil, guessed && !x.e.routed() && next.e.Host != nil:
+			x, guessed = next, false
 		}
 	}
 	if len(others) > 0 {
-		e.Notes = append(e.Notes, "other Gateways, or this one in other clusters, also have a route for it; to see them, use --port "+strings.Join(others, " or "))
+		x.note("other Gateways, or this one in other clusters, also have a route for it; to see them, use --port %s", strings.Join(others, " or "))
 	}
-	return e, nil
+	return x, nil
 }
 
 // routed reports whether the request came as far as a route.
@@ -267,16 +276,16 @@ func (e *Explanation) routed() bool {
 }
 
 // explainOn answers a question for the listener on a target port, or with 0 for that which the request leads to.
-func explainOn(q Question, target uint32) (Explanation, error) {
+func explainOn(q Question, target uint32) (*explainer, error) {
 	if err := q.Request.Validate(); err != nil {
-		return Explanation{}, err
+		return nil, err
 	}
 	if q.Limit <= 0 {
 		q.Limit = DefaultLimit
 	}
 	x := &explainer{Question: q, target: target, e: &Explanation{Request: q.Request}, headers: headersOf(q.Request)}
 	if err := x.run(); err != nil {
-		return Explanation{}, err
+		return nil, err
 	}
 	if x.doubt != "" {
 		x.overrule(Unknown, 0, "unknown: %s", x.doubt)
@@ -285,7 +294,7 @@ func explainOn(q Question, target uint32) (Explanation, error) {
 		x.e.GRPCStatus = grpcStatus(x.e.Status)
 		x.note("a gRPC client gets this as 200 with grpc-status %d", x.e.GRPCStatus)
 	}
-	return *x.e, nil
+	return x, nil
 }
 
 // explainer is one question being answered.
@@ -303,6 +312,7 @@ type explainer struct {
 	host     string // as routes see it
 	filtered bool   // a filter is certain to answer
 	doubt    string // why the outcome is unknown, "" if it is known
+	way      way
 }
 
 func (x *explainer) run() error {
@@ -314,6 +324,7 @@ func (x *explainer) run() error {
 	if err != nil || chain == nil {
 		return err
 	}
+	x.way.chain = chain
 	done, err := x.enter(chain)
 	if err != nil || done {
 		return err

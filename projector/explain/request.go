@@ -141,6 +141,13 @@ func NewRequest(method, rawURL string, headers []Header) (Request, error) {
 	return r, r.Validate()
 }
 
+// WithTLS returns the request that a client sends to the same URL with the scheme https.
+func (r Request) WithTLS() Request {
+	host, _ := cutPort(r.Authority)
+	r.Scheme, r.SNI = "https", sniOf(host)
+	return r
+}
+
 // BasicAuth returns the authorization header for a user, given as NAME:PASSWORD.
 func BasicAuth(user string) Header {
 	return Header{"authorization", "Basic " + base64.StdEncoding.EncodeToString([]byte(user))}

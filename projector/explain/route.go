@@ -41,6 +41,7 @@ func (x *explainer) route(v *routev3.VirtualHost) (*routev3.Route, error) {
 			why = "it may match: " + result.doubt
 			if fraction > taken {
 				x.unknown("route %d may take the request: %s", i+1, result.doubt)
+				x.way.routes = append(x.way.routes, takenRoute{r, 0})
 			}
 		case taken >= 100:
 			why = fmt.Sprintf("it would take the request, but route %d comes first", winners[len(winners)-1].index)
@@ -54,6 +55,7 @@ func (x *explainer) route(v *routev3.VirtualHost) (*routev3.Route, error) {
 				why = fmt.Sprintf("everything matches; its share is %g %%", share)
 			}
 			winners = append(winners, winner{i + 1, r, share})
+			x.way.routes = append(x.way.routes, takenRoute{r, share})
 		}
 		match := describeMatch(r.Match)
 		switch {

@@ -56,7 +56,8 @@ func (s *Server) answerQuestion(ctx context.Context, conn *natsstream.Conn, m *n
 	if err != nil {
 		return err
 	}
-	b, err := json.Marshal(health.Report{Edge: s.name, Upstreams: upstreams})
+	routes := s.onsetsOf(ctx, q.Routes[:min(len(q.Routes), health.MaxRoutes)])
+	b, err := json.Marshal(health.Report{Edge: s.name, Upstreams: upstreams, Routes: routes})
 	if err != nil {
 		return err
 	}

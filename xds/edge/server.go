@@ -126,7 +126,7 @@ type Server struct {
 	conn     atomic.Pointer[natsstream.Conn] // nil before Follow
 	pool     *gossip.Pool                    // nil without Config.Gossip
 	judged   chan struct{}                   // an Envoy answered, or an order came
-	resample chan struct{}                   // the Envoy started, or its traffic is now watched
+	resample chan struct{}                   // the Envoy started, or its counts are needed now
 
 	needs          chan func(*live.Data)
 	members        atomic.Pointer[federation.Members]
@@ -144,6 +144,8 @@ type Server struct {
 	recorded  []int64                             // break-glass orders, as a hub said; guarded by mu
 	meter     traffic.Meter                       // guarded by mu
 	watches   []traffic.Watch                     // as a hub said; guarded by mu
+	onsets    traffic.Onsets                      // guarded by mu
+	sampled   chan struct{}                       // closed after the next sample, or nil if nobody waits for that; guarded by mu
 	proved    uint64                              // the generation that its own Envoy was last proved to serve; guarded by mu
 	synthetic federation.Synthetic                // guarded by mu
 	restarts  int                                 // of its own Envoy; guarded by mu

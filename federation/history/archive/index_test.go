@@ -18,16 +18,17 @@ import (
 	"github.com/chancery-dev/chancery/ledger/ledgertest"
 )
 
-// found says what an index knows: objects by path, decisions about holds, and the
+// found says what an index knows: objects by name, hostnames, decisions about holds, and the
 // ranges of a cluster.
 func found(t *testing.T, f *history.Finder) (out []string) {
 	t.Helper()
 	if err := f.Look(t.Context(), func(x *history.Index) error {
-		for _, path := range []string{"/m3/x", "/m16/", "/none"} {
-			objects, holds := x.Select(func(k ledger.ObjectKey) bool { return x.Concerns(k, "any.example.com", path) }, func(federation.Scope) bool { return true })
+		for _, name := range []string{"m3", "m16", "none"} {
+			objects, holds := x.Select(func(k ledger.ObjectKey) bool { return k.Name == name }, func(federation.Scope) bool { return true })
 			slices.SortFunc(objects, ledger.ObjectKey.Compare)
-			out = append(out, fmt.Sprint(path, objects, holds))
+			out = append(out, fmt.Sprint(name, objects, holds))
 		}
+		out = append(out, fmt.Sprint(x.Hosts(func(ledger.ObjectKey) bool { return true })))
 		for pos := range x.Position() {
 			if gone := x.Gone(pos + 1); len(gone) > 0 {
 				out = append(out, fmt.Sprint(len(gone), " gone, first ", gone[0]))
@@ -66,7 +67,7 @@ func TestIndexIsKept(t *testing.T) {
 	if !slices.Contains(anew, "13 gone, first east:Mapping.getambassador.io/default/m0") {
 		t.Errorf("found %q", anew)
 	}
-	if len(anew) < 5 || anew[0] != "/m3/x[east:Mapping.getambassador.io/default/m3 west:Mapping.getambassador.io/default/m3] [2780]" || anew[2] != "/none[] []" {
+	if len(anew) < 5 || anew[0] != "m3[east:Mapping.getambassador.io/default/m3 west:Mapping.getambassador.io/default/m3] [2780]" || anew[2] != "none[] []" {
 		t.Errorf("found %q", anew)
 	}
 	least := &readFrom{record: r, least: r.Size()}

@@ -21,6 +21,7 @@ const pages = {
   timeline: '/timeline',
   routes: '/routes',
   explain: '/explain?url=https://pay.example.com:18443/charges',
+  blame: '/blame?url=shop.example.com/cart/',
   objects: '/objects',
   findings: '/findings',
   object: '/object?key=' + cart,
@@ -115,6 +116,16 @@ const stories = {
     await rollout.getByRole('button', { name: 'Promote' }).click();
     await see(page, 'Recorded.');
     await rollout.getByRole('heading', { name: /^east .*(now|ago)/ }).waitFor(); // without a reload
+  },
+
+  async 'find the cause from a URL'(page) {
+    await visit(page, '/explain?url=http://shop.example.com/cart/');
+    await page.getByRole('link', { name: 'Find the change that broke it' }).click();
+    await page.locator('.cause ins', { hasText: 'cart-staging' }).waitFor();
+    await see(page, /would now be forwarded to cart-v2/);
+    await page.getByRole('link', { name: 'Undo this change' }).click();
+    await page.locator('.diff del', { hasText: 'cart-staging' }).first().waitFor();
+    await page.getByRole('button', { name: 'Roll back' }).waitFor();
   },
 
   async 'find a bad change, and roll it back'(page) {

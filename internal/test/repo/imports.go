@@ -55,11 +55,11 @@ var may = map[string][]string{
 	"federation/command":         {"federation", "federation/rollout", "federation/fleet", "federation/history", "federation/install", "ledger", "projector", "projector/compile", "projector/effect", "projector/explain", "projector/kinds"},
 	"federation/hub":             {"internal/spell", "federation/health", "federation/command", "federation/breakglass", "federation/rollout", "federation/traffic", "federation", "federation/fleet", "federation/install", "federation/history", "federation/history/archive", "ledger/...", "projector/...", "api/..."},
 	"federation/hub/otlp":        {"federation/hub"},
-	"federation/health":          {},
+	"federation/health":          {"federation/traffic"},
 	"federation/rollout":         {"federation/traffic", "ledger", "projector"},
 	"federation/selection":       {"federation", "ledger", "projector"},
 	"federation/traffic":         {"ledger", "projector", "projector/effect"},
-	"federation/history":         {"federation", "federation/selection", "federation/fleet", "ledger", "projector", "projector/compile", "projector/readers", "projector/kinds"},
+	"federation/history":         {"federation", "federation/traffic", "projector/diff", "projector/explain", "federation/selection", "federation/fleet", "ledger", "projector", "projector/compile", "projector/readers", "projector/kinds"},
 	"federation/history/archive": {"federation/history", "internal/disk", "ledger"},
 
 	"xds/live":        {"internal/safex509", "ledger", "projector", "projector/ir", "api/..."},
@@ -74,7 +74,7 @@ var may = map[string][]string{
 	"xds/validate": {"xds", "xds/cache", "xds/process", "ledger", "projector", "projector/ir", "projector/envoy"},
 	"xds/gossip":   {"federation/breakglass", "internal/pki", "ledger", "projector", "xds"},
 
-	"httpapi":        {"federation/health", "projector/effect", "projector/kinds", "federation/fleet", "federation/rollout", "federation/traffic", "collector", "internal/spell", "ledger", "ledger/backup", "ledger/boltstore", "ledger/replica", "projector", "projector/envoy", "projector/compile", "projector/explain", "projector/plan", "projector/snapshots", "federation", "federation/command", "federation/hub", "federation/install", "federation/history", "internal/pki", "internal/standalone", "xds", "api/..."},
+	"httpapi":        {"federation/health", "projector/diff", "projector/effect", "projector/kinds", "federation/fleet", "federation/rollout", "federation/traffic", "collector", "internal/spell", "ledger", "ledger/backup", "ledger/boltstore", "ledger/replica", "projector", "projector/envoy", "projector/compile", "projector/explain", "projector/plan", "projector/snapshots", "federation", "federation/command", "federation/hub", "federation/install", "federation/history", "internal/pki", "internal/standalone", "xds", "api/..."},
 	"httpapi/door":   {"httpapi"},
 	"httpapi/show":   {"httpapi", "internal/standalone", "federation", "federation/command", "federation/history", "projector", "projector/explain", "projector/plan"},
 	"console":        {"httpapi", "federation", "federation/history", "ledger", "projector/explain"},

@@ -1,0 +1,41 @@
+package console
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/chancery-dev/chancery/httpapi"
+)
+
+type blamePage struct {
+	httpapi.RequestBlame
+	// Rollback is the address of the plan that undoes the cause, or "" if there is none.
+	Rollback string
+	History  httpapi.List[httpapi.Event]
+}
+
+// blame shows the change that most probably made a request fail, and all that have altered what it gets.
+func blame(v *visit) (page, error) {
+	p := page{template: "blame", Section: "/explain", Title: "Find the cause", Still: true}
+	if !v.Filtered("url") {
+		return p, nil
+	}
+	request, err := v.request()
+	if err != nil {
+		return p, err
+	}
+	v.oneFleet()
+	about := httpapi.AboutRequest{Request: request, EitherScheme: !strings.Contains(v.Param("url"), "://")}
+	var out blamePage
+	if out.RequestBlame, err = v.api.BlameRequest(v.r.Context(), httpapi.RequestBlameCommand{Fleet: v.Fleet, AboutRequest: about}); err != nil {
+		return p, err
+	}
+	if out.Refusal() == "" {
+		q := query("fleet", v.Fleet, "to", fmt.Sprint("r", out.Cause.Undo.To))
+		q["object"] = out.Cause.Undo.Objects
+		out.Rollback = address("/rollback", q)
+	}
+	out.History, err = v.api.RequestHistory(v.r.Context(), httpapi.RequestHistoryCommand{Fleet: v.Fleet, AboutRequest: about, Continue: v.Param("continue")})
+	p.data = out
+	return p, err
+}

@@ -1,0 +1,42 @@
+package traffic_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/chancery-dev/chancery/federation/traffic"
+)
+
+func TestOnset(t *testing.T) {
+	type sample struct {
+		first, last uint64
+		traffic.Answers
+	}
+	good := func(first, last, requests uint64) sample {
+		return sample{first, last, traffic.Answers{Requests: requests}}
+	}
+	failing := func(first, last, requests, errors uint64) sample {
+		return sample{first, last, traffic.Answers{Requests: requests, ServerErrors: errors}}
+	}
+	for name, c := range map[string]struct {
+		samples   []sample
+		good, bad uint64
+	}{
+		"a sample vouches for its first revision": {[]sample{good(1, 2, 10)}, 1, 0},
+		"and for none that was not proved":        {[]sample{good(1, 1, 10), good(0, 2, 10)}, 1, 0},
+		"errors begin with a revision":            {[]sample{good(1, 1, 10), failing(1, 2, 10, 3), failing(2, 3, 10, 10)}, 1, 2},
+		"a few errors are usual":                  {[]sample{failing(1, 1, 100, 2)}, 1, 0},
+		"so are many 4xx":                         {[]sample{{1, 1, traffic.Answers{Requests: 10, ClientErrors: 4}}}, 1, 0},
+		"half fail, and one request is lucky":     {[]sample{good(1, 1, 10), failing(2, 2, 10, 5), good(2, 2, 1)}, 1, 2},
+		"half fail, and then none":                {[]sample{failing(2, 2, 10, 5), good(2, 3, 4), good(3, 3, 4)}, 3, 0},
+		"all fail, and then one succeeds":         {[]sample{failing(2, 2, 100, 100), good(2, 3, 1)}, 3, 0},
+	} {
+		var onsets traffic.Onsets
+		for i, s := range c.samples {
+			onsets.Add(map[string]traffic.Answers{"route": s.Answers}, s.first, s.last, time.Unix(int64(1+i), 0))
+		}
+		if got, _ := onsets.Of("route"); got.Good != c.good || got.Bad != c.bad || got.Failing() != (c.bad > 0) {
+			t.Errorf("%s: %+v, want good r%d and bad r%d", name, got, c.good, c.bad)
+		}
+	}
+}
