@@ -177,6 +177,7 @@ func (s *server) planCluster(ctx context.Context, name ledger.ClusterName) (*bod
 	if err != nil {
 		return nil, huma.Error500InternalServerError(err.Error() + "; run chancery verify")
 	}
+	out.Requests = out.Diff.Summarise(s.readerOf(ctx, out.Fleet, false))
 	next := "drained"
 	if out.Activates {
 		next = "activated"

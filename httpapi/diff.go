@@ -17,7 +17,9 @@ import (
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/diff"
 	"github.com/chancery-dev/chancery/projector/explain"
+	"github.com/chancery-dev/chancery/projector/plan"
 )
 
 // Diff has the differences between two revisions, grouped by the objects that cause them.
@@ -31,11 +33,14 @@ type Diff struct {
 	Same bool `json:"same"`
 	// Compared is false if one of the snapshots is no longer stored. Objects then lists the objects
 	// that changed, without the effects on the configuration.
-	Compared bool         `json:"compared"`
-	Objects  []ObjectDiff `json:"objects"`
+	Compared bool                 `json:"compared"`
+	Requests diff.ChangedRequests `json:"requests" doc:"the requests that fare differently"`
+	Objects  []ObjectDiff         `json:"objects"`
 	// Holds lists the decisions in between about holds without named objects: pins and freezes.
 	Holds []Event  `json:"holds,omitempty"`
 	Notes []string `json:"notes,omitempty"`
+
+	found diff.Diff // by compareSnapshots
 }
 
 // ObjectDiff describes how an object changed between two revisions, and the effects of that.
@@ -95,6 +100,7 @@ func (s *server) compare(ctx context.Context, fleet string, from, to uint64) (*b
 	if err != nil {
 		return nil, err
 	}
+	d.Requests = d.found.Summarise(s.readerOf(ctx, d.Fleet, false))
 	for _, o := range parts {
 		x := d.object(o.Object)
 		x.Parts, x.More = o.Parts, o.More
@@ -247,7 +253,7 @@ func (s *server) compareSnapshots(ctx context.Context, fleet string, d *Diff, sn
 	var failed error
 	var then []*moment // of the revisions, once they are needed
 	edited := d.keys()
-	parts, err := explain.Compare(snapshots[0], snapshots[1], func(t projector.ResourceType, name string) (out []ledger.ObjectKey) {
+	requests, parts, err := plan.Compare(snapshots[0], snapshots[1], func(t projector.ResourceType, name string) (out []ledger.ObjectKey) {
 		if failed == nil {
 			out, failed = s.sourcesOf(ctx, fleet, t, name)
 		}
@@ -278,7 +284,7 @@ func (s *server) compareSnapshots(ctx context.Context, fleet string, d *Diff, sn
 	case err != nil:
 		return nil, huma.Error500InternalServerError(fmt.Sprintf("%v; run chancery verify", err))
 	}
-	d.Compared = true
+	d.Compared, d.found = true, requests
 	return parts, nil
 }
 

@@ -49,6 +49,7 @@ func TestDiffCreditsTheEdit(t *testing.T) {
 		"config": map[string]any{"cluster_request_timeout_ms": 500},
 	}}))
 
+	diff(everything(0)) // or it would take all requests of the Ingress
 	backend := map[string]any{"service": map[string]any{"name": "web", "port": map[string]any{"number": 80}}}
 	d, text := diff(in.east.put("networking.k8s.io/v1", "Ingress", "blog", map[string]any{
 		"metadata": map[string]any{"name": "blog", "namespace": "default", "annotations": map[string]any{"kubernetes.io/ingress.class": "ambassador"}},

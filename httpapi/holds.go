@@ -414,6 +414,7 @@ func (s *server) preview(ctx context.Context, p command.RollbackPlan) (out Rollb
 			return out, err
 		}
 	}
+	out.Requests = d.found.Summarise(s.readerOf(ctx, string(p.Fleet), true))
 	out.Compared, out.Notes = d.Compared, append(out.Notes, d.Notes...)
 	for _, o := range out.Effect {
 		for _, part := range o.Parts {

@@ -134,6 +134,7 @@ func (s *server) planFiles(ctx context.Context, p PlanFilesCommand) (*body[FileP
 	if err != nil {
 		return nil, huma.Error500InternalServerError(fmt.Sprintf("%v; run chancery verify", err))
 	}
+	out.Requests = out.Diff.Summarise(s.readerOf(ctx, out.Fleet, true))
 	for _, o := range out.Objects {
 		for _, remarks := range [][]plan.Remark{o.Findings, o.Fixed} {
 			for i, r := range remarks {

@@ -19,6 +19,7 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/effect"
 	"github.com/chancery-dev/chancery/projector/explain"
+	"github.com/chancery-dev/chancery/projector/message"
 	"github.com/chancery-dev/chancery/projector/plan"
 )
 
@@ -35,7 +36,7 @@ type redactor struct {
 }
 
 // elsewhere replaces the name of something that the caller may not see.
-const elsewhere = "[outside your namespaces]"
+const elsewhere = message.Elsewhere
 
 // redactorFor returns the redactor for the caller of a request.
 func (s *server) redactorFor(ctx context.Context) redactor {
@@ -157,10 +158,7 @@ func (r redactor) hidesKey(text string) bool {
 	return !r.showsKey(text)
 }
 
-func (r redactor) showsKey(text string) bool {
-	k, err := ledger.ParseObjectKey(text)
-	return err == nil && r.has(k)
-}
+func (r redactor) showsKey(text string) bool { return r.MaySee(text) }
 
 // hidesRoute reports whether a text is the name of a route in a hidden namespace.
 func (r redactor) hidesRoute(text string) bool {
@@ -226,6 +224,8 @@ var ofRevision = []string{
 func (r redactor) special(v any, fields func()) {
 	switch x := v.(type) {
 	case *Finding, *plan.Remark, *explain.Request, *Caller:
+	case *message.Message:
+		*x = x.Redact(r.sight)
 	case *Object:
 		reason := x.Reason
 		fields()
@@ -294,50 +294,30 @@ var (
 	// These find what a rollback says about the configuration as a whole.
 	lostRoutes   = regexp.MustCompile(`\b\d+ of \d+ routes\b`)
 	lostRequests = regexp.MustCompile(`\brequests for .* would have no route`)
-	openHost     = regexp.MustCompile(`\bclients of (\S+).*? need no certificate`)
 )
 
 // difference removes the hosts and routes of others from a part of the caller's own object.
 func (r redactor) difference(d *explain.Difference) {
-	hosts := func(list string) string {
-		names := strings.Split(list, ", ")
-		for i, name := range names {
-			names[i] = r.host(name)
-		}
-		return strings.Join(distinct(names, func(name string) string { return name }), ", ")
-	}
 	switch d.Kind { //nolint:exhaustive // other parts have no hosts
 	case explain.ListenerPart: // teams share listeners
 		d.Details = nil
-	case explain.HostPart:
-		d.Name, d.On = hosts(d.Name), ""
 	case explain.RoutePart:
-		on, _, _ := strings.Cut(d.On, " of ") // a route table may be named after anybody's host
-		d.On = hosts(on)
+		d.On = r.host(d.On)
 		for i, detail := range d.Details {
 			d.Details[i] = passedRoute.ReplaceAllString(detail, "$1 another route")
 		}
 	}
 }
 
-// loss returns a text about what a rollback loses or exposes, without the hosts, paths and numbers of others.
+// loss returns a text about what a rollback loses, without the hosts, paths and numbers of others.
 func (r redactor) loss(text string) string {
 	text = lostRoutes.ReplaceAllString(text, "many routes")
-	text = lostRequests.ReplaceAllString(text, "some requests would have no route")
-	return openHost.ReplaceAllStringFunc(text, func(clause string) string {
-		if host := openHost.FindStringSubmatch(clause)[1]; r.host(host) == host {
-			return clause
-		}
-		return "clients of a host " + elsewhere + " need no certificate"
-	})
+	return lostRequests.ReplaceAllString(text, "some requests would have no route")
 }
 
 func (r redactor) preview(p *RollbackPreview, fields func()) {
 	p.Loses = r.loss(p.Loses)
 	r.hideManifests(p)
-	for i, e := range p.Exposes {
-		p.Exposes[i].What = r.loss(e.What)
-	}
 	fields()
 	clear(p.Counts)
 	for _, o := range p.Effect {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/chancery-dev/chancery/federation/command"
+	"github.com/chancery-dev/chancery/projector/diff"
 	"github.com/chancery-dev/chancery/projector/explain"
 )
 
@@ -38,7 +39,8 @@ type RollbackCommand struct {
 type RollbackPreview struct {
 	command.RollbackPlan
 	// Compared is false if a snapshot is not stored. The effect is then unknown.
-	Compared bool `json:"compared"`
+	Compared bool                 `json:"compared"`
+	Requests diff.ChangedRequests `json:"requests" doc:"the requests that would fare differently"`
 	// Effect lists the changes of the configuration, grouped by the objects that cause them. Counts
 	// has the number of changed parts of each kind.
 	Effect []explain.ObjectDifference `json:"effect,omitempty"`

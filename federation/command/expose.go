@@ -7,6 +7,7 @@ import (
 	"github.com/chancery-dev/chancery/federation/fleet"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/diff"
 	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
@@ -31,6 +32,22 @@ func exposures(now *fleet.Scratch, compiled *fleet.Compiled, versions map[ledger
 		for _, what := range exposed {
 			out = append(out, Exposure{k, what})
 		}
+	}
+	return out
+}
+
+// exposedRequests says whether a change opens requests, or may do so. The preview lists them, as far as its reader may
+// see them.
+func exposedRequests(before, after *projector.Snapshot) (out []Exposure) {
+	groups := diff.Compare(before, after, diff.Options{}).Groups
+	has := func(class diff.Class) bool {
+		return slices.ContainsFunc(groups, func(g diff.Group) bool { return g.Class == class && !g.Minor })
+	}
+	if has(diff.Opened) {
+		out = append(out, Exposure{What: "some requests are opened: they lose a protection"})
+	}
+	if has(diff.Undecided) {
+		out = append(out, Exposure{What: "some requests are undecided: they may lose a protection"})
 	}
 	return out
 }

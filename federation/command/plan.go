@@ -19,7 +19,6 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/effect"
-	"github.com/chancery-dev/chancery/projector/explain"
 	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
@@ -737,12 +736,8 @@ func (p *Planner) compilePlan(ctx context.Context, plans *plans, b planBasis, th
 			out.Findings = append(out.Findings, PlannedFinding{k, f})
 		}
 	}
-	open, err := explain.NoClientCertificates(before.Snapshot, after.Snapshot)
-	if err != nil {
-		return err
-	}
-	for _, name := range open {
-		out.Exposes = append(out.Exposes, Exposure{What: fmt.Sprintf("clients of %s need no certificate any more", name)})
+	if len(out.Exposes) == 0 { // or it needs consent anyway, and for a reason that names an object
+		out.Exposes = exposedRequests(before.Snapshot, after.Snapshot)
 	}
 	if out.Pin {
 		return nil

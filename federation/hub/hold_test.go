@@ -853,7 +853,31 @@ func TestClientCertificatesAreProtection(t *testing.T) {
 	w.put("Host", "shop", `{"hostname":"shop.example.com","tlsSecret":{"name":"cert"},"tls":{"ca_secret":"cert","cert_required":true}}`)
 	w.settled(h, "client certificates", func(i hub.Inside) bool { return i.Fleet.Target.Revision > plain.Revision })
 	p := w.plan(h, command.RollbackRequest{To: plain.Revision})
-	if len(p.Exposes) != 3 || p.Exposes[2].String() != "clients of shop.example.com need no certificate any more" {
+	if len(p.Exposes) != 2 {
+		t.Errorf("exposed: %+v", p.Exposes)
+	}
+}
+
+// TestAnOrderCanExpose rolls back an object that protects nothing itself. Another route then takes its requests.
+func TestAnOrderCanExpose(t *testing.T) {
+	w := newWorld(t)
+	h, stop := w.start("a", nil)
+	defer stop()
+	w.secured(h)
+	last := func(k ledger.ObjectKey) func(hub.Inside) bool {
+		return func(i hub.Inside) bool {
+			o := i.Objects.Get(k)
+			return o != nil && i.Fleet.Newest().Position >= o.Position
+		}
+	}
+	w.put("AuthService", "auth", `{"auth_service":"10.0.0.1:3000","proto":"http"}`)
+	w.put("Mapping", "open", `{"hostname":"*","prefix":"/","service":"10.0.0.2","bypass_auth":true}`)
+	w.put("Mapping", "admin", `{"hostname":"*","prefix":"/admin/","service":"10.0.0.3","precedence":-1}`)
+	behind := w.settled(h, "the restore point", last(key("Mapping", "admin")))
+	w.put("Mapping", "admin", `{"hostname":"*","prefix":"/admin/","service":"10.0.0.3"}`)
+	w.settled(h, "the usual order", func(i hub.Inside) bool { return i.Fleet.Target.Revision > behind.Revision })
+	p := w.plan(h, command.RollbackRequest{To: behind.Revision})
+	if len(p.Exposes) != 1 || p.Exposes[0].String() != "some requests are opened: they lose a protection" {
 		t.Errorf("exposed: %+v", p.Exposes)
 	}
 }

@@ -1,6 +1,7 @@
 package show
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -35,6 +36,7 @@ func diffText(b *strings.Builder, d httpapi.Diff, o Options) {
 	for _, x := range d.Objects {
 		total.add(x.Parts, x.More)
 	}
+	requestsText(b, d.Requests, o)
 	unlisted := noEffect // what is said of an object without parts
 	switch {
 	case d.Same:
@@ -42,10 +44,10 @@ func diffText(b *strings.Builder, d httpapi.Diff, o Options) {
 	case !d.Compared:
 		b.WriteString(head + " differ.\n")
 		unlisted = ""
-	case total.none():
+	case total.none() && len(d.Requests.Groups) == 0:
 		b.WriteString(head + " differ: " + onlyArranged + ".\n")
 	default:
-		b.WriteString(head + " differ: " + total.byKind() + ".\n")
+		b.WriteString(head + " differ: " + cmp.Or(total.byKind(), withoutParts(d.Requests)) + ".\n")
 		unlisted = mayBeACause
 	}
 	for _, h := range d.Holds {
@@ -131,10 +133,8 @@ func partsText(b *strings.Builder, parts []explain.Difference, more int, o Optio
 			break
 		}
 		fmt.Fprintf(b, "    %s %s %s", signs[g.Change], g.Kind, Clean(g.Name))
-		if host, _, _ := strings.Cut(g.On, " of "); o.Format == Wide && g.On != "" {
+		if g.On != "" {
 			b.WriteString("   on " + Clean(g.On))
-		} else if g.On != "" {
-			b.WriteString("   on " + Clean(host))
 		}
 		if g.on > 0 {
 			fmt.Fprintf(b, " and %s", count(g.on, "other"))

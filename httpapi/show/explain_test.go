@@ -47,7 +47,7 @@ func TestExplainGolden(t *testing.T) {
 		Fleet: "default", From: 3, FromFingerprint: digest, To: 4, ToFingerprint: digest[:7] + "f" + digest[8:], Compared: true,
 		Objects: []httpapi.ObjectDiff{
 			{Object: "", Parts: []explain.Difference{{Kind: explain.ListenerPart, Change: explain.Changed, Name: "l", Details: []string{"chain x added"}}}},
-			{Object: "east:Host/default/gone", What: "deleted", Position: 31, At: now, Parts: []explain.Difference{{Kind: explain.HostPart, Change: explain.Removed, Name: "gone.example.com", On: "table"}}},
+			{Object: "east:Host/default/gone", What: "deleted", Position: 31, At: now, Parts: []explain.Difference{{Kind: explain.SecretPart, Change: explain.Removed, Name: "gone.example.com", On: "table"}}},
 			{Object: "east:Mapping/default/" + hostile, What: "put", Position: 30, At: now, By: "alice", More: 3, Parts: []explain.Difference{
 				{Kind: explain.RoutePart, Change: explain.Changed, Name: "prefix / to web", On: "* of table", Details: []string{"timeout 3s → timeout 1s"}},
 				{Kind: explain.UpstreamPart, Change: explain.Added, Name: hostile},

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/chancery-dev/chancery/projector/diff"
 	"github.com/chancery-dev/chancery/projector/explain"
 )
 
@@ -29,6 +30,14 @@ func isSecret(key string) bool { return strings.Contains(key, ":Secret/") }
 
 // onlyArranged is said of configurations whose bytes differ, and no part that the caller may see.
 const onlyArranged = "the routes that you may see answer every request as before"
+
+// withoutParts returns what to say of configurations that differ in no part that is listed.
+func withoutParts(r diff.ChangedRequests) string {
+	if len(r.Groups) > 0 {
+		return "some requests fare differently"
+	}
+	return onlyArranged
+}
 
 // partCounts counts the parts of a configuration that differ.
 type partCounts struct {
@@ -58,7 +67,7 @@ func (c *partCounts) add(parts []explain.Difference, more int) {
 
 func (c *partCounts) none() bool { return len(c.listed) == 0 }
 
-// byKind returns a text such as "1 host, 3 routes".
+// byKind returns a text such as "1 listener, 3 routes".
 func (c *partCounts) byKind() string {
 	var texts []string
 	for _, k := range explain.Kinds {

@@ -22,7 +22,7 @@ type FilePlan struct {
 	NotServed []LintIgnored `json:"notServed,omitempty"`
 }
 
-// PlanOfFiles writes the predicted effect of files, grouped by the objects that cause it.
+// PlanOfFiles writes the predicted effect of files: on requests, and then by the objects that cause it.
 func PlanOfFiles(w io.Writer, p FilePlan, o Options) error {
 	var names []string
 	for _, x := range p.Objects {
@@ -31,21 +31,30 @@ func PlanOfFiles(w io.Writer, p FilePlan, o Options) error {
 		}
 	}
 	return view{kind: "Plan", data: p, names: names, text: func(b *strings.Builder) {
-		for _, f := range p.Unread {
-			lintText(b, f, o)
+		if o.Format == Markdown {
+			planMarkdown(b, p, o)
+			return
 		}
-		for i, x := range p.Objects {
-			if i > 0 || len(p.Unread) > 0 {
-				b.WriteByte('\n')
-			}
-			planObject(b, x, p.Places[x.Key], o)
-		}
-		IgnoredText(b, p.NotServed)
-		planSummary(b, p)
-		for _, n := range p.Notes {
-			b.WriteString("note: " + Clean(n) + "\n")
-		}
+		requestsText(b, p.Requests, o)
+		planObjects(b, p, o)
 	}}.write(w, o)
+}
+
+func planObjects(b *strings.Builder, p FilePlan, o Options) {
+	for _, f := range p.Unread {
+		lintText(b, f, o)
+	}
+	for i, x := range p.Objects {
+		if i > 0 || len(p.Unread) > 0 {
+			b.WriteByte('\n')
+		}
+		planObject(b, x, p.Places[x.Key], o)
+	}
+	IgnoredText(b, p.NotServed)
+	planSummary(b, p)
+	for _, n := range p.Notes {
+		b.WriteString("note: " + Clean(n) + "\n")
+	}
 }
 
 func planObject(b *strings.Builder, x plan.Effect, place string, o Options) {
@@ -128,5 +137,5 @@ func planSummary(b *strings.Builder, p FilePlan) {
 	if p.RoutesBefore+p.Routes > 0 {
 		routes = fmt.Sprintf("; %d → %s", p.RoutesBefore, count(p.Routes, "route"))
 	}
-	fmt.Fprintf(b, "Effect: %s%s.\n", cmp.Or(total.byChange(), onlyArranged), routes)
+	fmt.Fprintf(b, "Effect: %s%s.\n", cmp.Or(total.byChange(), withoutParts(p.Requests)), routes)
 }

@@ -103,6 +103,7 @@ var undoing = map[federation.What]struct{ sign, word string }{
 
 func plannedObjects(b *strings.Builder, p httpapi.RollbackPreview, o Options) {
 	b.WriteByte('\n')
+	requestsText(b, p.Requests, o)
 	for i, x := range p.Objects {
 		if i == maxPlanObjects {
 			fmt.Fprintf(b, "and %s more; -o json --dry-run lists them\n", count(len(p.Objects)-i, "object"))
@@ -201,7 +202,7 @@ func rollbackEffect(b *strings.Builder, p httpapi.RollbackPreview, o Options) {
 		b.WriteString("\nWhat is served does not change.\n")
 		return
 	case len(p.Counts) == 0:
-		fmt.Fprintf(b, "\nIt is sent to %s: %s.\n", on, onlyArranged)
+		fmt.Fprintf(b, "\nIt is sent to %s: %s.\n", on, withoutParts(p.Requests))
 		return
 	}
 	var parts []string

@@ -26,6 +26,8 @@ const (
 	JSON   Format = "json"
 	YAML   Format = "yaml"
 	Names  Format = "name"
+	// Markdown is only for plans, so ParseFormat does not know it.
+	Markdown Format = "markdown"
 )
 
 // Formats lists the formats.

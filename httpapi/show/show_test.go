@@ -114,7 +114,7 @@ func rollbackPlan() httpapi.RollbackPreview {
 	}
 	p.Effect = []explain.ObjectDifference{
 		{Object: changed.String(), Parts: []explain.Difference{{Kind: explain.RoutePart, Change: explain.Changed, Name: "prefix / to web", On: "* of table", Details: []string{"timeout 300ms → timeout 3s"}}}},
-		{Parts: []explain.Difference{{Kind: explain.HostPart, Change: explain.Added, Name: hostile}}, More: 2},
+		{Parts: []explain.Difference{{Kind: explain.SecretPart, Change: explain.Added, Name: hostile}}, More: 2},
 	}
 	p.Problems = []httpapi.Finding{{Code: "CHY1003", Severity: "error", Object: "east:Host/default/gone", Path: "spec.tlsSecret", Message: "there is no Secret"}}
 	for i := range 30 {

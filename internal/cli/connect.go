@@ -87,7 +87,9 @@ func globalsOf(cmd *cobra.Command) (globals, error) {
 		return g, usageError(fmt.Sprintf("--timeout %s: want a positive duration", timeout))
 	}
 	g.timeout = timeout
-	g.show.Format, err = show.ParseFormat(text("output"))
+	if g.show.Format = show.Format(text("output")); g.show.Format != show.Markdown || cmd.Name() != "plan" {
+		g.show.Format, err = show.ParseFormat(text("output"))
+	}
 	if err != nil {
 		return g, usageError("--output: " + err.Error())
 	}

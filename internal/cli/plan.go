@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -14,6 +16,7 @@ import (
 	"github.com/chancery-dev/chancery/internal/standalone"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/diff"
 )
 
 // planFlags are the flags of plan.
@@ -21,6 +24,7 @@ type planFlags struct {
 	files   []string
 	against string
 	prune   bool
+	failOn  []string
 	nginx   collector.ConfigMapName
 }
 
@@ -35,9 +39,9 @@ func planCommand() *cobra.Command {
 	var flags planFlags
 	cmd := &cobra.Command{
 		Use: "plan FILE…", Short: "Preview the effect of a change",
-		Long: `Show how applying the objects in YAML files would change hosts, routes, upstreams
-and listeners, grouped by source object, and which findings would result. Nothing
-is changed.
+		Long: `Show which requests would fare differently if the objects in YAML files were
+applied, then what changes for each object, and which findings would result.
+Nothing is changed. -o markdown writes a comment for a pull request.
 
   chancery plan change.yaml                             against the install's current objects
   chancery plan change.yaml --against r41               against the objects of r41
@@ -50,12 +54,19 @@ when it is applied. An install knows only the Secrets that are in use: the plan
 assumes that any other Secret exists, and warns of that.
 
 Exit code 0: nothing would change. 2: something would change. 3: an object in the
-files has errors, even if it is unchanged, or the change causes errors in another.`,
+files has errors, even if it is unchanged, or the change causes errors in another.
+With --fail-on, the code is 5 if there are requests of one of the classes, or
+undecided ones, and 0 for other changes.`,
 		Args: cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			g, err := globalsOf(cmd)
 			if err != nil {
 				return err
+			}
+			for _, class := range flags.failOn {
+				if !slices.Contains(diff.Classes, diff.Class(class)) {
+					return usageError(fmt.Sprintf("--fail-on %q: want some of %s", class, classNames))
+				}
 			}
 			var out show.FilePlan
 			if len(flags.files)+len(args) == 0 && g.cluster != "" {
@@ -79,6 +90,8 @@ files has errors, even if it is unchanged, or the change causes errors in anothe
 			switch {
 			case len(out.Unread) > 0 || out.Errors() > 0:
 				return &exitError{code: exitFindings}
+			case len(flags.failOn) > 0:
+				return failOn(out.Requests, flags.failOn)
 			case !out.Same || len(out.Objects) > 0:
 				return &exitError{code: exitDifferences}
 			}
@@ -90,9 +103,26 @@ files has errors, even if it is unchanged, or the change causes errors in anothe
 	nginxFlag(f, &flags.nginx)
 	f.StringVar(&flags.against, "against", againstLive, "what to apply the objects to: live, a revision rN, or a file or directory")
 	f.BoolVar(&flags.prune, "prune", false, "plan to delete other objects of the same kinds in the same namespaces")
+	f.StringSliceVar(&flags.failOn, "fail-on", nil, "fail if there are requests of one of these classes: "+classNames)
 	addCompileFlags(cmd, &settings, ", with --against PATH")
 	cmd.Flags().String("cluster", "", "name of the cluster that the objects belong to; without files, plan its activation")
 	return cmd
+}
+
+const classNames = "opened, lost, other-owner, closed, other-backend, settings, new, undecided"
+
+// failOn returns an error if there are requests of one of some classes. Undecided ones may be of any.
+func failOn(requests diff.ChangedRequests, classes []string) error {
+	var found []string
+	for _, class := range diff.Classes {
+		if requests.Counts[class] > 0 && (class == diff.Undecided || slices.Contains(classes, string(class))) {
+			found = append(found, string(class))
+		}
+	}
+	if len(found) == 0 {
+		return nil
+	}
+	return &exitError{code: exitRefused, err: fmt.Errorf("--fail-on: the plan has requests that are %s", strings.Join(found, ", "))}
 }
 
 func (p planFlags) plan(cmd *cobra.Command, g globals, settings projector.Settings) (show.FilePlan, error) {

@@ -6,6 +6,7 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/compile"
+	"github.com/chancery-dev/chancery/projector/diff"
 	"github.com/chancery-dev/chancery/projector/plan"
 )
 
@@ -31,5 +32,7 @@ func (in *Input) Others() []Ignored { return (&Compiled{}).Ignored(in) }
 
 // Plan returns the effect of putting the input's objects into another input.
 func (in *Input) Plan(over *Input, settings projector.Settings, prune bool) (plan.Plan, error) {
-	return plan.Make(compile.Inputs{Settings: settings, Objects: over.objects}, plan.Change{Put: in.objects, Prune: prune})
+	p, err := plan.Make(compile.Inputs{Settings: settings, Objects: over.objects}, plan.Change{Put: in.objects, Prune: prune})
+	p.Requests = p.Diff.Summarise(diff.Reader{})
+	return p, err
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/compile"
-	"github.com/chancery-dev/chancery/projector/explain"
+	"github.com/chancery-dev/chancery/projector/plan"
 	"github.com/chancery-dev/chancery/projector/readers"
 )
 
@@ -95,7 +95,7 @@ func TestDifferencesAreNotOfShards(t *testing.T) {
 		"one Mapping":              {shards, compiled(true, with), "route"},
 		"one Mapping, and divided": {one, compiled(true, with), "route"},
 	} {
-		all, err := explain.Compare(c.from, c.to, nil)
+		_, all, err := plan.Compare(c.from, c.to, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -122,9 +122,9 @@ type place struct {
 	shard, shards int
 	// searched has the searches that were made for the connections. A wildcard host repeats them in every shard.
 	searched map[string]bool
-	// routes has the lists that are being compared, and matches, once it is needed, their names and matches.
-	routes  [maxSides][]*route
-	matches [2]map[string]bool
+	// routes has the lists that are being compared, and identities an index of them for findCounterpart, or nil.
+	routes     [maxSides][]*route
+	identities [2]map[string]envoy.EncodedRoute
 }
 
 // view is a place as one side has it.
@@ -400,7 +400,7 @@ func (c *comparison) compareLists(p *place, prefix string, longer []string) {
 	for i := range p.views {
 		routes[i] = c.decode(lists[i], i)
 	}
-	p.routes, p.matches = routes, [2]map[string]bool{}
+	p.routes, p.identities = routes, [2]map[string]envoy.EncodedRoute{}
 	kept := c.align(routes[before], routes[after])
 	var candidates []candidate
 	byNamespace := map[string][]int{} // the candidates that have changed

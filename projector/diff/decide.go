@@ -1,10 +1,13 @@
 package diff
 
 import (
+	"bytes"
 	"cmp"
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/chancery-dev/chancery/projector/envoy"
 )
 
 // winner is a route that gets a share of some requests.
@@ -54,24 +57,56 @@ func (s *search) decide(candidates []candidate, r *request) {
 		case len(g.Changes) > 0 && (looksAtOwnHeader(a.route) || looksAtOwnHeader(b.route)):
 			g.Class, g.Reason, g.Changes = Undecided, Condition, nil
 		}
-		if g.Before.Name != "" && g.After.Name != "" {
-			g.Before.Stays, g.After.Stays = s.place.has(after, a.route), s.place.has(before, b.route)
-		}
+		s.place.findCounterpart(&g.Before, before, g.After.Name != "")
+		s.place.findCounterpart(&g.After, after, g.Before.Name != "")
 		s.place.illustrate(g, &example)
 		s.add(g)
 	})
 }
 
-// has reports whether the list of a side has a route with the name and the match of r.
-func (p *place) has(side int, r *route) bool {
-	identify := func(r *route) string { return r.encoded.Name() + string(first(r.encoded, routeMatchField)) }
-	if p.matches[side] == nil {
-		p.matches[side] = map[string]bool{}
-		for _, other := range p.routes[side] {
-			p.matches[side][identify(other)] = true
+// findCounterpart looks for a route of one side in the list of the other: by its name and its match, or else by its name
+// among the routes whose match is new. replaced means that its requests have a route there too.
+func (p *place) findCounterpart(r *Route, side int, replaced bool) {
+	if r.Encoded == nil {
+		return
+	}
+	identify := func(r envoy.EncodedRoute) string { return r.Name() + "\n" + string(first(r, routeMatchField)) }
+	if p.identities[side] == nil {
+		for i := range p.identities {
+			p.identities[i] = map[string]envoy.EncodedRoute{}
+			for _, one := range slices.Backward(p.routes[i]) {
+				p.identities[i][identify(one.encoded)] = one.encoded
+			}
+		}
+		for i := range p.identities {
+			for _, one := range slices.Backward(p.routes[i]) {
+				if p.identities[after-i][identify(one.encoded)] == nil {
+					p.identities[i][one.encoded.Name()] = one.encoded
+				}
+			}
 		}
 	}
-	return r.encoded != nil && p.matches[side][identify(r)]
+	other := p.identities[after-side]
+	if r.Counterpart, r.Stays = other[identify(r.Encoded)]; !r.Stays {
+		r.Counterpart = other[r.Name]
+	}
+	if r.Counterpart != nil || !replaced {
+		return
+	}
+	// A host has copies of the routes of wider ones, but only of those that its own routes leave some requests for.
+	t, path := p.views[after-side].table, strings.TrimSuffix(r.Path, "…")
+	for i := 1; i <= len(p.domain) && len(t.suffixes) > 0; i++ {
+		wider := t.hosts[t.suffixes[p.domain[i:]]]
+		if wider == nil || wider == p.views[after-side].host || !p.views[after-side].host.sameSource(wider) {
+			continue
+		}
+		for _, other := range wider.read().listFor(path) {
+			if bytes.Equal(first(other, routeMatchField), first(r.Encoded, routeMatchField)) && other.Name() == r.Name {
+				r.Counterpart, r.Stays = other, true
+				return
+			}
+		}
+	}
 }
 
 // pairWinners calls f for the shares of some requests that go from one route to another. It pairs routes that do the

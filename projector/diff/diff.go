@@ -38,7 +38,7 @@ type Group struct {
 	// Protocol is http, tcp or udp. The first includes HTTPS, and the second TLS that Envoy passes on.
 	Protocol string
 	// Ports has the ports that clients connect to, and Hosts their hostnames or server names, which may have a wildcard.
-	// Both are sorted.
+	// Both are sorted. A wildcard stands for some of its names, and for those that would be listed beside it.
 	Ports []uint32
 	Hosts []string
 	// Path is the narrower of the two routes' paths. See Route.Path.
@@ -140,11 +140,12 @@ type Route struct {
 	Status      uint32
 	Backends    []Backend
 	Protections []Protection
-	// Stays means that the other snapshot has a route of the same name and match, although another may win there. It is
-	// set only in the groups of Compare that have two routes.
-	Stays bool
 	// Encoded is the route as Envoy has it, or nil.
 	Encoded envoy.EncodedRoute
+	// Counterpart is its version in the other snapshot, or nil. Stays means that this has the same match, although another
+	// route may win there. OfRequest sets neither.
+	Counterpart envoy.EncodedRoute
+	Stays       bool
 }
 
 // Action is the kind of thing that happens to a request.
@@ -246,8 +247,7 @@ func (c *comparison) result() Diff {
 	d := Diff{Steps: c.steps}
 	for _, g := range c.groups {
 		slices.Sort(g.Ports)
-		slices.Sort(g.Hosts)
-		g.Ports, g.Hosts = slices.Compact(g.Ports), slices.Compact(g.Hosts)
+		g.Ports, g.Hosts = slices.Compact(g.Ports), widest(g.Hosts)
 	}
 	slices.SortStableFunc(c.groups, func(a, b *Group) int {
 		if a.Class != b.Class {
@@ -263,4 +263,23 @@ func (c *comparison) result() Diff {
 		}
 	}
 	return d
+}
+
+// widest sorts hostnames, and leaves out those that a wildcard among them covers.
+func widest(hosts []string) []string {
+	hosts = slices.Compact(slices.Sorted(slices.Values(hosts)))
+	suffixes := map[string]bool{}
+	for _, h := range hosts {
+		if suffix, ok := strings.CutPrefix(h, "*"); ok {
+			suffixes[suffix] = true
+		}
+	}
+	return slices.DeleteFunc(hosts, func(h string) bool {
+		for i := range len(h) {
+			if suffixes[h[i+1:]] && h[:i+1] != "*" {
+				return true
+			}
+		}
+		return false
+	})
 }

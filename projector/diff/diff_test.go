@@ -193,7 +193,8 @@ func TestUnreachable(t *testing.T) {
 		mapping("dead", "a.test/x/y/", "web", ""), mapping("partly", "*/x/", "web", ""),
 		mapping("first", "a.test/x/", "api", ", precedence: 1"), mapping("dots", "a.test/z/./", "web", ""))
 	var got []string
-	for _, dead := range diff.Unreachable(s) {
+	all, _ := diff.Unreachable(s, nil)
+	for _, dead := range all {
 		got = append(got, dead.Source.Name)
 		for _, taker := range dead.Takers {
 			got = append(got, "by "+taker.Source.Name)

@@ -78,7 +78,7 @@ func readListener(encoded []byte) *listener {
 	l.unknown = cmp.Or(l.unknown, unknownField)
 	m := &listenerv3.Listener{}
 	if proto.Unmarshal(rest, m) != nil {
-		l.unknown = "Listener"
+		l.unknown = "listener_filters"
 	}
 	address := m.GetAddress().GetSocketAddress()
 	l.socket = socket{address.GetPortValue(), m.UdpListenerConfig != nil, address.GetAddress()}

@@ -1,14 +1,17 @@
 package diff_test
 
 import (
+	"archive/zip"
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"io/fs"
 	"maps"
 	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -244,18 +247,33 @@ func corpora(t testing.TB) (out []configuration) {
 // conformance returns the objects of each test of Gateway API's conformance suite.
 func conformance(t testing.TB) (out []configuration) {
 	t.Helper()
-	list := exec.Command("go", "mod", "download", "-json", "sigs.k8s.io/gateway-api/conformance")
-	list.Dir = filepath.Join(testbed.ModuleRoot(t), "tools/conformance")
-	var module struct{ Dir string }
-	if answer, err := list.Output(); err != nil || json.Unmarshal(answer, &module) != nil {
+	// The suite's module may need a newer Go than this one. The download then reports an error, but has the archive.
+	required := readFile(t, filepath.Join(testbed.ModuleRoot(t), "tools/conformance/go.mod"))
+	suite := strings.Replace(string(regexp.MustCompile(`sigs.k8s.io/gateway-api/conformance v\S+`).Find(required)), " ", "@", 1)
+	download := exec.Command("go", "mod", "download", "-json", suite)
+	download.Dir = t.TempDir()
+	var module struct{ Zip string }
+	if answer, err := download.Output(); json.Unmarshal(answer, &module) != nil || module.Zip == "" {
 		t.Fatalf("the conformance suite was not found: %v", err)
+	}
+	archive, err := zip.OpenReader(module.Zip)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer archive.Close()
+	read := func(name string) string {
+		text, err := fs.ReadFile(archive, name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(text)
 	}
 	const class = `{apiVersion: gateway.networking.k8s.io/v1, kind: GatewayClass, metadata: {name: chancery},
   spec: {controllerName: chancery.dev/gateway-controller}}`
-	base := class + "\n---\n" + string(readFile(t, module.Dir+"/base/manifests.yaml"))
-	files, _ := filepath.Glob(module.Dir + "/tests/*route*.yaml")
+	base := class + "\n---\n" + read(suite+"/base/manifests.yaml")
+	files, _ := fs.Glob(archive, suite+"/tests/*route*.yaml")
 	for _, file := range files {
-		text := strings.ReplaceAll(base+"\n---\n"+string(readFile(t, file)), "{GATEWAY_CLASS_NAME}", "chancery")
+		text := strings.ReplaceAll(base+"\n---\n"+read(file), "{GATEWAY_CLASS_NAME}", "chancery")
 		out = append(out, configuration{"conformance/" + filepath.Base(file), []byte(text)})
 	}
 	return out

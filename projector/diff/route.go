@@ -88,6 +88,7 @@ type route struct {
 	conditions []condition        // in the order of compareFields
 	// fraction is in millionths. Envoy draws one number for each request, and compares all fractions with it.
 	fraction int
+	weighted bool // it has a fraction, which may be all requests
 	path     pattern
 	shown    string // see Route.Path
 	unknown  string // a field of the match that is not known
@@ -172,7 +173,7 @@ func (c *Cache) decodeRoute(encoded envoy.EncodedRoute) *route {
 		r.conditions = append(r.conditions, condition{field: "content-type", pattern: grpc})
 	}
 	if f := m.RuntimeFraction; f != nil {
-		r.fraction = millionths(f.DefaultValue)
+		r.fraction, r.weighted = millionths(f.DefaultValue), true
 	}
 	slices.SortStableFunc(r.conditions, func(a, b condition) int { return compareFields(a.field, b.field) })
 	return r

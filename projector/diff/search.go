@@ -141,7 +141,9 @@ func (s *search) giveUp(candidates []candidate) {
 		}
 		g := s.place.group(&request{}, c.route)
 		g.Class, g.Reason, g.Share, g.Path = Undecided, s.doubt, 100, c.shown
-		if r := s.place.views[c.side].outcomeOf(c.route).Route; c.side == before {
+		r := s.place.views[c.side].outcomeOf(c.route).Route
+		s.place.findCounterpart(&r, int(c.side), false)
+		if c.side == before {
 			g.Before = r
 		} else {
 			g.After = r

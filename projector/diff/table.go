@@ -1,6 +1,7 @@
 package diff
 
 import (
+	"bytes"
 	"cmp"
 	"strings"
 
@@ -133,6 +134,12 @@ func (h *host) bytes() []byte {
 		return nil
 	}
 	return h.encoded
+}
+
+// sameSource reports whether two hosts come from one Host or listener.
+func (h *host) sameSource(o *host) bool {
+	metadata := hostFields.number("metadata")
+	return bytes.Equal(first(h.encoded, metadata), first(o.encoded, metadata))
 }
 
 // read returns the host with its lists and settings. For nil it returns one without routes.

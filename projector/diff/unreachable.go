@@ -31,22 +31,37 @@ type DeadRoute struct {
 	Takers []Route
 }
 
-// Unreachable returns the dead routes of a snapshot, sorted by source and name.
-func Unreachable(s *projector.Snapshot) []DeadRoute {
+// Unreachable returns the dead routes of a snapshot, sorted by source and name. A route that weights leave without
+// requests is not among them: that is a step of a canary release.
+//
+// It also returns the objects of which the snapshot has any route. Those for TCP and UDP are the sources of
+// their upstreams.
+func Unreachable(
+	s *projector.Snapshot, sources func(projector.ResourceType, string) []ledger.ObjectKey,
+) (dead []DeadRoute, present map[ledger.ObjectKey]bool) {
 	type identity struct {
 		name   string
 		source ledger.ObjectKey
 	}
 	cache, reached := &Cache{}, map[identity]bool{}
+	present = map[ledger.ObjectKey]bool{}
 	for _, r := range Reached(s, nil, cache) {
 		reached[identity{r.Name, r.Source}] = true
+		for _, b := range r.Backends {
+			if r.Encoded == nil {
+				for _, k := range sources(projector.Upstreams, b.Upstream) {
+					present[k] = true
+				}
+			}
+		}
 	}
 	c := newComparison(s, s, Options{Cache: cache})
 	found := map[identity]*DeadRoute{}
 	// The takers are found by a comparison with a snapshot that has only the dead routes.
 	c.only = func(r *route) bool {
 		id := identity{r.encoded.Name(), r.owner()}
-		if reached[id] || id.source == (ledger.ObjectKey{}) || id.name == ir.SpellingRoute {
+		present[id.source] = true
+		if reached[id] || r.weighted || id.source == (ledger.ObjectKey{}) || id.name == ir.SpellingRoute {
 			return false
 		}
 		found[id] = cmp.Or(found[id], &DeadRoute{Name: id.name, Source: id.source, Path: r.shown})
@@ -54,15 +69,18 @@ func Unreachable(s *projector.Snapshot) []DeadRoute {
 	}
 	c.compareSockets()
 	for _, g := range c.groups {
-		dead := found[identity{g.Before.Name, g.Before.Source}]
-		if dead != nil && g.After.Name != "" && !slices.ContainsFunc(dead.Takers, func(r Route) bool { return r.Name == g.After.Name }) {
-			dead.Takers = append(dead.Takers, g.After)
+		id := identity{g.Before.Name, g.Before.Source}
+		switch r := found[id]; {
+		case r == nil || g.After.Name == "":
+		case g.After.Encoded != nil && cache.route(g.After.Encoded).weighted:
+			delete(found, id)
+		case !slices.ContainsFunc(r.Takers, func(taker Route) bool { return taker.Name == g.After.Name }):
+			r.Takers = append(r.Takers, g.After)
 		}
 	}
-	var out []DeadRoute
 	order := func(a, b identity) int { return cmp.Or(a.source.Compare(b.source), strings.Compare(a.name, b.name)) }
 	for _, id := range slices.SortedFunc(maps.Keys(found), order) {
-		out = append(out, *found[id])
+		dead = append(dead, *found[id])
 	}
-	return out
+	return dead, present
 }

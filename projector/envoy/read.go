@@ -1,6 +1,7 @@
 package envoy
 
 import (
+	"bytes"
 	"regexp"
 	"strings"
 
@@ -74,6 +75,13 @@ func (r EncodedRoute) Source() ir.Source {
 	}
 	text := func(key string) string { return m.FilterMetadata[sourceMetadata].GetFields()[key].GetStringValue() }
 	return ir.Source{Cluster: text("cluster"), Kind: text("kind"), Namespace: text("namespace"), Name: text("name")}
+}
+
+// IsOverlap is the function of that name for an encoded route, which may be nil.
+func (r EncodedRoute) IsOverlap() bool {
+	const metadataField = 4
+	encoded, m := field(r, metadataField), &corev3.Metadata{}
+	return bytes.Contains(encoded, []byte(overlapField)) && unmarshal(encoded, m) == nil && IsOverlap(&routev3.Route{Metadata: m})
 }
 
 // Match returns the path and the hostname, in lower case, that the route matches.

@@ -26,7 +26,6 @@ type Kind string
 // The kinds of parts.
 const (
 	ListenerPart Kind = "listener"
-	HostPart     Kind = "host"
 	RoutePart    Kind = "route"
 	UpstreamPart Kind = "upstream"
 	ServicePart  Kind = "service" // whose endpoints are used
@@ -34,7 +33,7 @@ const (
 )
 
 // Kinds lists the kinds of parts, in the order of display.
-var Kinds = []Kind{ListenerPart, HostPart, RoutePart, UpstreamPart, ServicePart, SecretPart}
+var Kinds = []Kind{ListenerPart, RoutePart, UpstreamPart, ServicePart, SecretPart}
 
 // Change says how a part changed.
 type Change string
@@ -48,10 +47,10 @@ const (
 
 // Difference is one part of the configuration that differs.
 type Difference struct {
-	Kind   Kind   `json:"kind" enum:"listener,host,route,upstream,service,secret"`
+	Kind   Kind   `json:"kind" enum:"listener,route,upstream,service,secret"`
 	Change Change `json:"change" enum:"added,removed,changed"`
 	Name   string `json:"name"`
-	// On is the virtual host or route configuration that the part belongs to.
+	// On is the hostname of a route.
 	On string `json:"on,omitempty"`
 	// Details describe the differences of a changed part.
 	Details []string `json:"details,omitempty"`
@@ -69,24 +68,31 @@ type ObjectDifference struct {
 // MaxParts is the maximum number of parts listed for one object.
 const MaxParts = 100
 
-// Compare returns the differences between two snapshots, grouped by object, in order. If there are none,
-// every request is answered alike with both. The snapshots may still differ, in how hosts and routes
-// are arranged for Envoy.
+// RouteChange is a route before and after, for some hostnames. Either may be nil.
+type RouteChange struct {
+	Hosts         []string
+	Before, After envoy.EncodedRoute
+	// Overtook, unless nil, is a route that has lost requests to this one because they have changed places.
+	Overtook envoy.EncodedRoute
+}
+
+// Compare returns the parts in which two snapshots differ, grouped by object, in order. Which routes differ is for package
+// diff to say; plan.Compare calls both.
 //
-// A host or a route is listed under the object that it names as its source. Other resources name none:
-// sources returns the objects that a resource of either snapshot comes from, and may be nil. edited has
-// the objects that are known to have changed. They are preferred where several objects could be the cause.
-// An edited object may also be the cause of differences that are listed under others.
+// A route is listed under the object that it names as its source. Other resources name none: sources returns the objects
+// that a resource of either snapshot comes from, and may be nil. edited has the objects that are known to have changed.
+// They are preferred where several objects could be the cause. An edited object may also be the cause of differences that
+// are listed under others.
 //
 // The cost is proportional to the resources that differ; if an upstream does, to all routes.
 func Compare(
-	from, to *projector.Snapshot, sources func(projector.ResourceType, string) []ledger.ObjectKey, edited ...ledger.ObjectKey,
+	from, to *projector.Snapshot, routes []RouteChange,
+	sources func(projector.ResourceType, string) []ledger.ObjectKey, edited ...ledger.ObjectKey,
 ) ([]ObjectDifference, error) {
 	c := &comparison{from: from, to: to, sources: sources, edited: map[string]bool{}, parts: map[string][]Difference{}}
 	for _, k := range edited {
 		c.edited[k.String()] = true
 	}
-	tables := map[string]bool{}
 	updates := projector.Diff(from, to)
 	for _, u := range updates {
 		if u.Type == projector.Upstreams {
@@ -96,12 +102,7 @@ func Compare(
 	for _, u := range updates {
 		var err error
 		switch u.Type {
-		case projector.Scopes: // they follow from the listeners and the tables
-		case projector.Routes:
-			if shard, ok := envoy.ParseShard(u.Name); ok {
-				u.Name = shard.Table
-			}
-			tables[u.Name] = true
+		case projector.Scopes, projector.Routes:
 		case projector.Upstreams:
 			err = c.upstream(u.Name)
 		case projector.Listeners:
@@ -118,8 +119,9 @@ func Compare(
 			return nil, err
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(tables)) {
-		if err := c.table(name); err != nil {
+	seen := map[[4]string]bool{}
+	for _, r := range routes {
+		if err := c.route(r, seen); err != nil {
 			return nil, err
 		}
 	}
@@ -219,6 +221,52 @@ func versions[M proto.Message](c *comparison, t projector.ResourceType, name str
 	}
 	b, err = decode[M](c.to, t, name)
 	return a, b, err
+}
+
+// route lists a route under its objects, for each hostname for which it has not been seen.
+func (c *comparison) route(change RouteChange, seen map[[4]string]bool) error {
+	if bytes.Equal(change.Before, change.After) && change.Overtook == nil {
+		return nil
+	}
+	var decoded [3]*routev3.Route
+	for i, encoded := range [...][]byte{change.Before, change.After, change.Overtook} {
+		if encoded != nil {
+			decoded[i] = &routev3.Route{}
+			if err := proto.Unmarshal(encoded, decoded[i]); err != nil {
+				return err
+			}
+		}
+	}
+	a, b, overtaken := decoded[0], decoded[1], decoded[2]
+	list := func(d Difference, objects []string) {
+		for _, d.On = range change.Hosts {
+			if key := [4]string{fmt.Sprint(objects, d.Change), d.Name, d.On, fmt.Sprint(d.Details)}; !seen[key] {
+				seen[key] = true
+				c.add(objects, d)
+			}
+		}
+	}
+	name := func(r *routev3.Route) string { return describeMatch(r.Match) + " " + describeAction(r) }
+	objects := objectsOf(a.GetMetadata(), b.GetMetadata())
+	if a != nil && b != nil {
+		a.Metadata = b.Metadata // it also marks the copies of a route
+	}
+	if !proto.Equal(a, b) {
+		d := Difference{Kind: RoutePart, Change: changeOf(a != nil, b != nil), Name: name(cmp.Or(b, a))}
+		if d.Change == Changed {
+			d.Details = routeDetails(a, b)
+		}
+		list(d, objects)
+	}
+	if overtaken == nil {
+		return nil
+	}
+	if others := objectsOf(overtaken.Metadata); len(c.onlyEdited(others)) > 0 && len(c.onlyEdited(objects)) == 0 {
+		list(Difference{Kind: RoutePart, Change: Changed, Name: name(overtaken), Details: []string{"now tried after " + name(b)}}, others)
+	} else {
+		list(Difference{Kind: RoutePart, Change: Changed, Name: name(b), Details: []string{"now tried before " + name(overtaken)}}, objects)
+	}
+	return nil
 }
 
 // upstream lists an upstream under the objects whose routes use it, before or after, and a changed one

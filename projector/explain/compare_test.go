@@ -16,6 +16,7 @@ import (
 	"github.com/chancery-dev/chancery/projector/explain"
 	"github.com/chancery-dev/chancery/projector/ir"
 	"github.com/chancery-dev/chancery/projector/kinds"
+	"github.com/chancery-dev/chancery/projector/plan"
 )
 
 func table(hosts ...ir.VirtualHost) ir.RouteTable {
@@ -27,7 +28,22 @@ func host(name string, routes ...ir.Route) ir.VirtualHost {
 }
 
 func upstream(name string, connect time.Duration) ir.Upstream {
-	return ir.Upstream{Name: name, Connect: connect, Hosts: []ir.HostPort{{Host: "10.0.0.1", Port: 80}}}
+	return ir.Upstream{Name: name, Connect: connect, Hosts: []ir.HostPort{{Host: "10.0.0.1", Port: uint32(name[0])}}}
+}
+
+// compare compares two snapshots in which a listener leads to the route table.
+func compare(
+	a, b *projector.Snapshot, sources plan.Sources, edited ...ledger.ObjectKey,
+) ([]explain.ObjectDifference, error) {
+	l, err := envoy.Listener(ir.Listener{
+		Name: "way", Address: "0.0.0.0", Port: 80, Chains: []ir.Chain{chain("c", ir.Chain{HTTP: &ir.HTTP{Routes: "table"}})},
+	})
+	if err != nil {
+		return nil, err
+	}
+	way := []projector.Update{{Type: projector.Listeners, Name: l.Name, Resource: &l}}
+	_, parts, err := plan.Compare(a.With(way), b.With(way), sources, edited...)
+	return parts, err
 }
 
 // lines writes differences as short lines.
@@ -67,14 +83,14 @@ func TestCompare(t *testing.T) {
 				p[0] = table(host("a", forward("x", "/x", 100)), host("b", forward("x", "/x", 100)))
 				return p
 			},
-			[]string{"Mapping/y: route removed prefix /y to y on a of table:"},
+			[]string{"Mapping/y: route removed prefix /y to y on a:"},
 		},
 		"a host is new": {
 			func(p []any) []any {
 				p[0] = table(host("a", forward("x", "/x", 100), forward("y", "/y", 100)), host("b", forward("x", "/x", 100)), host("c", forward("z", "/", 100)))
 				return p
 			},
-			[]string{"Host/c: host added c on table:", "Mapping/z: route added prefix / to z on c of table:"},
+			[]string{"Mapping/z: route added prefix / to z on c:"},
 		},
 		"a route changes": {
 			func(p []any) []any {
@@ -88,7 +104,7 @@ func TestCompare(t *testing.T) {
 				p[0] = table(host("a", forward("x", "/x", 100), y), host("b", forward("x", "/x", 100)))
 				return p
 			},
-			[]string{"Mapping/y: route changed prefix /z to x on a of table: prefix /y → prefix /z; to y → to x; timeout 15s → timeout 1m; other host rewrite literal, removed request headers"},
+			[]string{"Mapping/y: route changed prefix /z to x on a: prefix /y → prefix /z; to y → to x; timeout 15s → timeout 1m; other host rewrite literal, removed request headers"},
 		},
 		"from a route to a redirect": {
 			func(p []any) []any {
@@ -96,7 +112,7 @@ func TestCompare(t *testing.T) {
 				p[0] = table(host("a", forward("x", "/x", 100), y), host("b", forward("x", "/x", 100)))
 				return p
 			},
-			[]string{"Mapping/y: route changed prefix /y redirect 302 on a of table: to y → redirect 302"},
+			[]string{"Mapping/y: route changed prefix /y redirect 302 on a: to y → redirect 302"},
 		},
 		"the order changes": {
 			func(p []any) []any {
@@ -110,7 +126,7 @@ func TestCompare(t *testing.T) {
 				p[0] = table(host("a", forward("y", "/", 100), forward("x", "/x", 100)), host("b", forward("x", "/x", 100)))
 				return p
 			},
-			[]string{"Mapping/y: route changed prefix / to y on a of table: prefix /y → prefix /; now tried before prefix /x to x"},
+			[]string{"Mapping/y: route changed prefix / to y on a: prefix /y → prefix /"},
 		},
 		"weights": {
 			func(p []any) []any {
@@ -120,25 +136,7 @@ func TestCompare(t *testing.T) {
 				p[0] = table(host("a", forward("x", "/x", 100), y), host("b", forward("x", "/x", 100)))
 				return p
 			},
-			[]string{"Mapping/y: route changed prefix /y to x (25 %) or y (75 %) on a of table: to y → to x (25 %) or y (75 %)"},
-		},
-		"a host's own settings": {
-			func(p []any) []any {
-				a := host("a", forward("x", "/x", 100), forward("y", "/y", 100))
-				a.RequireTLS = true
-				p[0] = table(a, host("b", forward("x", "/x", 100)))
-				return p
-			},
-			[]string{"Host/a: host changed a on table: other require tls"},
-		},
-		"a table's own settings": {
-			func(p []any) []any {
-				whole := p[0].(ir.RouteTable)
-				whole.MaxDirectResponseBytes = 9000
-				p[0] = whole
-				return p
-			},
-			[]string{": host changed all hosts on table: other limit of direct responses"},
+			[]string{"Mapping/y: route changed prefix /y to x (25 %) or y (75 %) on a: to y → to x (25 %) or y (75 %)"},
 		},
 		"upstreams": {
 			func(p []any) []any { return append(p[:2], upstream("y", minute), p[3], upstream("z", second)) },
@@ -162,7 +160,7 @@ func TestCompare(t *testing.T) {
 					{Cluster: "east", Group: "getambassador.io", Kind: "Listener", Namespace: "default", Name: name},
 				}
 			}
-			got, err := explain.Compare(snapshot(t, base()...), snapshot(t, c.change(base())...), sources, sources(projector.Listeners, "l")[1])
+			got, err := compare(snapshot(t, base()...), snapshot(t, c.change(base())...), sources, sources(projector.Listeners, "l")[1])
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -206,11 +204,11 @@ func TestCompareAll(t *testing.T) {
 			return projector.EmptySnapshot().With(updates)
 		}
 		a, b := draw("a"), draw("b")
-		forth, err := explain.Compare(a, b, nil)
+		forth, err := compare(a, b, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		back, err := explain.Compare(b, a, nil)
+		back, err := compare(b, a, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -247,9 +245,9 @@ func TestCompareAll(t *testing.T) {
 func TestCompareLimit(t *testing.T) {
 	var routes []ir.Route
 	for i := range 1000 {
-		routes = append(routes, forward("x", fmt.Sprint("/", i), 100))
+		routes = append(routes, forward("x", fmt.Sprint("/", i, "/"), 100))
 	}
-	got, err := explain.Compare(projector.EmptySnapshot(), snapshot(t, table(host("a", routes...))), nil)
+	got, err := compare(projector.EmptySnapshot(), snapshot(t, table(host("a", routes...))), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -258,7 +256,7 @@ func TestCompareLimit(t *testing.T) {
 			t.Errorf("%s: %d listed, %d more", d.Object, len(d.Parts), d.More)
 		}
 	}
-	if len(got) != 2 {
+	if len(got) != 1 {
 		t.Errorf("%q", lines(got))
 	}
 }
@@ -297,11 +295,12 @@ func TestCompareMoves(t *testing.T) {
 	last, first := snapshot(t, table(host("a", x, y, all))), snapshot(t, table(host("a", all, x, y)))
 	key := ledger.ObjectKey{Cluster: "east", Group: "getambassador.io", Kind: "Mapping", Namespace: "default", Name: "all"}
 	for word, snapshots := range map[string][2]*projector.Snapshot{"before": {last, first}, "after": {first, last}} {
-		got, err := explain.Compare(snapshots[0], snapshots[1], nil, key)
+		got, err := compare(snapshots[0], snapshots[1], nil, key)
 		if err != nil {
 			t.Fatal(err)
 		}
-		want := []string{"Mapping/all: route changed prefix / to all on a of table: now tried " + word + " prefix /x to x, and other routes"}
+		moved := "Mapping/all: route changed prefix / to all on a: now tried " + word
+		want := []string{moved + " prefix /x to x", moved + " prefix /y to y"}
 		if d := cmp.Diff(want, lines(got)); d != "" {
 			t.Errorf("(-want +got):\n%s", d)
 		}
@@ -327,7 +326,7 @@ func TestCompareLargeHosts(t *testing.T) {
 		"lists are split":  {with(300), with(900), 600},
 		"the tree is gone": {with(300), with(100), 200},
 	} {
-		got, err := explain.Compare(tc.before, tc.after, nil)
+		got, err := compare(tc.before, tc.after, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -60,19 +60,18 @@ func differing(a, b proto.Message, except ...protoreflect.Name) []string {
 
 // fieldWords say what fields of Envoy's resources are about whose names do not.
 var fieldWords = map[string]string{
-	"typed_per_filter_config":             "settings of filters",
-	"typed_extension_protocol_options":    "settings of the protocol",
-	"load_assignment":                     "addresses",
-	"eds_cluster_config":                  "endpoints",
-	"common_lb_config":                    "load balancing",
-	"lb_policy":                           "load balancing",
-	"request_headers_to_add":              "added request headers",
-	"request_headers_to_remove":           "removed request headers",
-	"response_headers_to_add":             "added response headers",
-	"response_headers_to_remove":          "removed response headers",
-	"upstream_connection_options":         "options of connections",
-	"per_connection_buffer_limit_bytes":   "buffer limit",
-	"max_direct_response_body_size_bytes": "limit of direct responses",
+	"typed_per_filter_config":           "settings of filters",
+	"typed_extension_protocol_options":  "settings of the protocol",
+	"load_assignment":                   "addresses",
+	"eds_cluster_config":                "endpoints",
+	"common_lb_config":                  "load balancing",
+	"lb_policy":                         "load balancing",
+	"request_headers_to_add":            "added request headers",
+	"request_headers_to_remove":         "removed request headers",
+	"response_headers_to_add":           "added response headers",
+	"response_headers_to_remove":        "removed response headers",
+	"upstream_connection_options":       "options of connections",
+	"per_connection_buffer_limit_bytes": "buffer limit",
 }
 
 // others says in one line in which other fields two messages differ.

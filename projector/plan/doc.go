@@ -1,4 +1,4 @@
-// Package plan predicts what a change of objects would do: to listeners, hosts, routes and
+// Package plan predicts what a change of objects would do: to requests, to listeners, routes and
 // upstreams, grouped by the object that causes it, and to the findings on objects.
 //
 // It compiles the inputs that are currently served, and then the change. Holds, last good versions

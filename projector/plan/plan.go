@@ -8,6 +8,7 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/compile"
+	"github.com/chancery-dev/chancery/projector/diff"
 	"github.com/chancery-dev/chancery/projector/envoy"
 	"github.com/chancery-dev/chancery/projector/explain"
 	"github.com/chancery-dev/chancery/projector/kinds"
@@ -53,6 +54,9 @@ type Plan struct {
 	Fingerprint  string `json:"fingerprint" doc:"of what would be served"`
 	RoutesBefore int    `json:"routesBefore"`
 	Routes       int    `json:"routes"`
+	// Requests has the requests that would fare differently. The caller fills it in, from Diff.
+	Requests diff.ChangedRequests `json:"requests"`
+	Diff     diff.Diff            `json:"-"`
 	// Objects has, sorted by key, the objects that would change, that would be served differently,
 	// that would have other findings, or that are put unchanged and have errors.
 	Objects []Effect `json:"objects"`
@@ -161,12 +165,13 @@ func of(
 	for _, c := range changes {
 		edited = append(edited, c.Key)
 	}
-	parts, err := explain.Compare(before.Snapshot, after.Snapshot, func(t projector.ResourceType, name string) []ledger.ObjectKey {
+	requests, parts, err := Compare(before.Snapshot, after.Snapshot, func(t projector.ResourceType, name string) []ledger.ObjectKey {
 		return slices.Concat(sources[ref{t, name}], compiler.Sources(t, name))
 	}, edited...)
 	if err != nil {
 		return out, err
 	}
+	out.Diff = requests
 	objects := map[string]*Effect{}
 	at := func(key string) *Effect {
 		if objects[key] == nil {
@@ -210,7 +215,7 @@ func of(
 		o.Findings = append(o.Findings, remarkOf(projector.Finding{Code: projector.CodeInternal, Severity: projector.Error, Message: p.String()}))
 	}
 	states(objects, old, compiler)
-	if len(parts) > 0 {
+	if len(parts)+len(requests.Groups) > 0 {
 		unlisted := slices.DeleteFunc(slices.Clone(changes), func(c projector.Change) bool { return len(at(c.Key.String()).Parts) > 0 })
 		for k, effect := range indirectEffects(compiler, base.Objects, unlisted) {
 			at(k.String()).Indirect = effect

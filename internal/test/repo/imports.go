@@ -43,16 +43,17 @@ var may = map[string][]string{
 
 	"projector/attach":    {"ledger", "projector", "projector/compile", "projector/compile/...", "projector/internal/...", "projector/ir", "projector/routing", "projector/tenancy"},
 	"projector/explain":   {"ledger", "projector", "projector/ir", "projector/envoy", "projector/kinds"},
-	"projector/diff":      {"ledger", "projector", "projector/ir", "projector/envoy", "projector/explain", "projector/kinds"},
+	"projector/diff":      {"ledger", "projector", "projector/ir", "projector/envoy", "projector/explain", "projector/kinds", "projector/message"},
+	"projector/message":   {"ledger"},
 	"projector/effect":    {"ledger", "projector", "projector/ir", "projector/envoy", "projector/diff"},
-	"projector/plan":      {"ledger", "projector", "projector/compile", "projector/kinds", "projector/readers", "projector/envoy", "projector/explain"},
+	"projector/plan":      {"projector/diff", "projector/ir", "ledger", "projector", "projector/compile", "projector/kinds", "projector/readers", "projector/envoy", "projector/explain"},
 	"projector/snapshots": {"internal/boltfile", "internal/disk", "projector", "projector/ir", "ledger"},
 
 	"federation":                 {"federation/breakglass", "federation/rollout", "federation/traffic", "ledger", "projector", "projector/effect", "projector/ir", "api/...", "projector/kinds"},
 	"federation/breakglass":      {"ledger", "projector"},
 	"federation/fleet":           {"federation/breakglass", "federation/rollout", "federation/selection", "federation/traffic", "federation", "ledger", "projector", "projector/compile", "projector/effect", "projector/routing", "projector/multicluster", "projector/readers", "projector/tenancy", "api/...", "projector/kinds"},
 	"federation/install":         {"federation", "federation/fleet", "ledger", "projector", "projector/compile", "projector/multicluster", "projector/kinds"},
-	"federation/command":         {"federation", "federation/rollout", "federation/fleet", "federation/history", "federation/install", "ledger", "projector", "projector/compile", "projector/effect", "projector/explain", "projector/kinds"},
+	"federation/command":         {"projector/diff", "federation", "federation/rollout", "federation/fleet", "federation/history", "federation/install", "ledger", "projector", "projector/compile", "projector/effect", "projector/explain", "projector/kinds"},
 	"federation/hub":             {"internal/spell", "federation/health", "federation/command", "federation/breakglass", "federation/rollout", "federation/traffic", "federation", "federation/fleet", "federation/install", "federation/history", "federation/history/archive", "ledger/...", "projector/...", "api/..."},
 	"federation/hub/otlp":        {"federation/hub"},
 	"federation/health":          {"federation/traffic"},
@@ -74,9 +75,9 @@ var may = map[string][]string{
 	"xds/validate": {"xds", "xds/cache", "xds/process", "ledger", "projector", "projector/ir", "projector/envoy"},
 	"xds/gossip":   {"federation/breakglass", "internal/pki", "ledger", "projector", "xds"},
 
-	"httpapi":        {"federation/health", "projector/diff", "projector/effect", "projector/kinds", "federation/fleet", "federation/rollout", "federation/traffic", "collector", "internal/spell", "ledger", "ledger/backup", "ledger/boltstore", "ledger/replica", "projector", "projector/envoy", "projector/compile", "projector/explain", "projector/plan", "projector/snapshots", "federation", "federation/command", "federation/hub", "federation/install", "federation/history", "internal/pki", "internal/standalone", "xds", "api/..."},
+	"httpapi":        {"projector/diff", "projector/message", "federation/health", "projector/effect", "projector/kinds", "federation/fleet", "federation/rollout", "federation/traffic", "collector", "internal/spell", "ledger", "ledger/backup", "ledger/boltstore", "ledger/replica", "projector", "projector/envoy", "projector/compile", "projector/explain", "projector/plan", "projector/snapshots", "federation", "federation/command", "federation/hub", "federation/install", "federation/history", "internal/pki", "internal/standalone", "xds", "api/..."},
 	"httpapi/door":   {"httpapi"},
-	"httpapi/show":   {"httpapi", "internal/standalone", "federation", "federation/command", "federation/history", "projector", "projector/explain", "projector/plan"},
+	"httpapi/show":   {"projector/diff", "httpapi", "internal/standalone", "federation", "federation/command", "federation/history", "projector", "projector/explain", "projector/plan"},
 	"console":        {"httpapi", "federation", "federation/history", "ledger", "projector/explain"},
 	"httpapi/signin": {"httpapi", "federation", "internal/pki"},
 
@@ -109,6 +110,7 @@ var may = map[string][]string{
 	"internal/pki/secrets": {"internal/pki"},
 	"internal/demo":        {"examples", "internal/loopback"},
 	"internal/standalone": {
+		"projector/diff", "projector/message",
 		"api/getambassador", "api/manifest", "projector/kinds", "collector", "collector/dir", "xds/live", "ledger", "projector", "projector/compile", "projector/envoy", "projector/explain", "projector/ir", "projector/plan", "projector/readers",
 	},
 }

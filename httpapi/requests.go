@@ -1,0 +1,29 @@
+package httpapi
+
+import (
+	"context"
+
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector/diff"
+)
+
+// MaySee implements message.Viewer.
+func (v sight) MaySee(key string) bool {
+	k, err := ledger.ParseObjectKey(key)
+	return err == nil && v.has(k)
+}
+
+// Hostname implements message.Viewer.
+func (v sight) Hostname(name string) string { return v.host(name) }
+
+// readerOf returns the caller as the reader of a diff in a fleet. author is that of diff.Reader.
+func (s *server) readerOf(ctx context.Context, fleet string, author bool) diff.Reader {
+	r := diff.Reader{Author: author}
+	if v := sightOf(ctx); v.limited {
+		r.Viewer = v
+	}
+	if total, edges := s.Hub.Answers(ledger.FleetName(fleet)); edges > 0 {
+		r.Recent = func(route string) uint64 { return total.Routes[route].Requests }
+	}
+	return r
+}

@@ -1,0 +1,337 @@
+package diff
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector/message"
+)
+
+// ChangedRequests is a diff for one reader.
+type ChangedRequests struct {
+	Groups []RequestGroup `json:"groups" doc:"by class, the gravest first, and then by traffic"`
+	// Counts has the number of groups of each class, with those that are not listed. A group that goes to another owner
+	// counts for that class too.
+	Counts map[Class]int `json:"counts,omitempty" doc:"number of groups of each class"`
+	More   int           `json:"more,omitempty" doc:"number of groups that are not listed"`
+}
+
+// RequestGroup describes requests that fare differently in the same way.
+type RequestGroup struct {
+	Class    Class             `json:"class" enum:"opened,lost,undecided,other-owner,closed,other-backend,settings,new" doc:"how their outcome changes"`
+	Requests message.Message   `json:"requests" doc:"their hostname and path"`
+	Changes  []message.Message `json:"changes,omitempty" doc:"their routes, and what differs"`
+	Example  *message.Message  `json:"example,omitempty" doc:"the shortest command that sends one"`
+	// Recent is an upper bound, because Envoy counts by route. It is absent without a live install.
+	Recent *uint64 `json:"recent,omitempty" doc:"requests that their route had in the last minute"`
+}
+
+// Change returns the words of Changes.
+func (g RequestGroup) Change() string {
+	var words []string
+	for _, m := range g.Changes {
+		words = append(words, m.String())
+	}
+	return strings.Join(words, ", ")
+}
+
+// MaxListed bounds ChangedRequests.Groups.
+const MaxListed = 200
+
+// Reader is whoever gets a summary.
+type Reader struct {
+	// Viewer is nil if they may see everything.
+	Viewer message.Viewer
+	// Author means that they make the change, and so are told of its classes of effect on routes that they may not see.
+	Author bool
+	// Recent, unless nil, returns the number of requests that a route had in the last minute.
+	Recent func(route string) uint64
+}
+
+// sees reports whether there is a route, and the reader may see it.
+func (r Reader) sees(route Route) bool {
+	return route.Name != "" && (r.Viewer == nil || r.Viewer.MaySee(route.Source.String()))
+}
+
+func (r Reader) hides(route Route) bool { return route.Name != "" && !r.sees(route) }
+
+// entry is the groups that read the same, but for their hostnames and ports.
+type entry struct {
+	RequestGroup
+	group      *Group // the one with the best example
+	path       message.Argument
+	hosts      []string
+	ports      []uint32
+	otherOwner bool
+}
+
+// Summarise describes the groups that are not minor. It redacts them first and merges them afterwards, so that neither
+// their number nor their order tells a reader anything about the routes and hostnames of others.
+func (d Diff) Summarise(r Reader) ChangedRequests {
+	// A route that comes or goes also has its redirect to HTTPS, which is no news.
+	type served struct {
+		class Class
+		name  string
+	}
+	hasOwnAnswer := map[served]bool{}
+	onlyRedirects := func(g *Group) bool {
+		return g.Class == New && g.After.Action == ToHTTPS || g.Class == Lost && g.Before.Action == ToHTTPS
+	}
+	for i := range d.Groups {
+		if g := &d.Groups[i]; !g.Minor && !onlyRedirects(g) {
+			hasOwnAnswer[served{g.Class, g.Before.Name + g.After.Name}] = true
+		}
+	}
+	var entries []*entry
+	byText := map[string]*entry{}
+	for i := range d.Groups {
+		g := &d.Groups[i]
+		if g.Minor || onlyRedirects(g) && hasOwnAnswer[served{g.Class, g.Before.Name + g.After.Name}] {
+			continue
+		}
+		e := r.entryOf(g)
+		if e == nil {
+			continue
+		}
+		text := fmt.Sprint(e.Class, g.Protocol, e.path.Text, e.Changes, r.conditionsOf(g))
+		if known := byText[text]; known != nil {
+			known.merge(e)
+		} else {
+			byText[text], entries = e, append(entries, e)
+		}
+	}
+	return r.list(entries)
+}
+
+// conditionsOf returns what tells a group from others with the same routes and path, as far as the reader may see it.
+func (r Reader) conditionsOf(g *Group) string {
+	if r.hides(g.Before) || r.hides(g.After) {
+		return ""
+	}
+	_, query, _ := strings.Cut(g.Example.Path, "?")
+	return fmt.Sprint(g.Example.Method, g.Example.Headers, query)
+}
+
+func (e *entry) merge(o *entry) {
+	e.hosts, e.ports = append(e.hosts, o.hosts...), append(e.ports, o.ports...)
+	if o.Example != nil && (e.Example == nil || exampleCost(o.group) < exampleCost(e.group)) {
+		e.Example, e.group = o.Example, o.group
+	}
+	if o.Recent != nil && (e.Recent == nil || *o.Recent > *e.Recent) {
+		e.Recent = o.Recent
+	}
+}
+
+func (r Reader) list(entries []*entry) ChangedRequests {
+	out := ChangedRequests{Groups: []RequestGroup{}, Counts: map[Class]int{}}
+	for _, e := range entries {
+		out.Counts[e.Class]++
+		if e.otherOwner && e.Class != OtherOwner {
+			out.Counts[OtherOwner]++
+		}
+		e.locate()
+		out.Groups = append(out.Groups, e.RequestGroup)
+	}
+	recent := func(g RequestGroup) uint64 { return *cmp.Or(g.Recent, new(uint64)) }
+	words := func(g RequestGroup) string { return g.Requests.String() + " " + g.Change() }
+	slices.SortStableFunc(out.Groups, func(a, b RequestGroup) int {
+		if c := cmp.Or(slices.Index(Classes, a.Class)-slices.Index(Classes, b.Class), cmp.Compare(recent(b), recent(a))); c != 0 {
+			return c
+		}
+		return strings.Compare(words(a), words(b))
+	})
+	out.More = max(len(out.Groups)-MaxListed, 0)
+	out.Groups = out.Groups[:len(out.Groups)-out.More]
+	return out
+}
+
+// locate says where the requests of an entry are.
+func (e *entry) locate() {
+	if len(e.hosts) == 0 {
+		e.Requests = message.New(message.RequestsElsewhere)
+		return
+	}
+	hosts, port := widest(e.hosts), slices.Min(e.ports)
+	named := message.Hostname(hosts[0])
+	if e.Example != nil && slices.Contains(hosts, e.group.Example.Authority) {
+		named = message.Hostname(e.group.Example.Authority)
+	}
+	switch {
+	case e.group.Protocol != "http":
+		e.Requests = message.New(message.Connections, message.Word(strings.ToUpper(e.group.Protocol)), named, message.Count(int(port)))
+		return
+	case len(hosts) > 1:
+		e.Requests = message.New(message.RequestsOfMany, named, e.path, message.Count(len(hosts)-1))
+	default:
+		e.Requests = message.New(message.Requests, named, e.path)
+	}
+	usual := func(port uint32) bool { return slices.Contains([]uint32{80, 443, usualHTTP, usualHTTPS}, port) }
+	if !slices.ContainsFunc(e.ports, usual) {
+		e.Changes = append(e.Changes, message.New(message.OnPort, message.Count(int(port))))
+	}
+}
+
+// entryOf describes a group. It returns nil if the reader is not told of it.
+func (r Reader) entryOf(g *Group) *entry {
+	e := &entry{RequestGroup: RequestGroup{Class: g.Class}, group: g, otherOwner: g.Is(OtherOwner), path: message.Word("/…")}
+	foreign := r.hides(g.Before) || r.hides(g.After)
+	if foreign && !r.sees(g.Before) && !r.sees(g.After) {
+		if !r.Author {
+			return nil
+		}
+		return e
+	}
+	if foreign && e.otherOwner {
+		e.Class = OtherOwner // any other class would say how the other route is protected
+	}
+	e.ports = slices.Clone(g.Ports)
+	for _, host := range g.Hosts {
+		e.hosts = append(e.hosts, message.New(message.Route, message.Hostname(host)).Redact(r.Viewer).String())
+	}
+	var owners []ledger.ObjectKey
+	for _, route := range []Route{g.Before, g.After} {
+		if route.Name == "" {
+			continue
+		}
+		owner := route.Source
+		if route.Encoded.IsOverlap() {
+			owner = ledger.ObjectKey{} // its match has parts of another route's
+		}
+		owners = append(owners, owner)
+		path := message.New(message.Route, message.Value(route.Path, owner)).Redact(r.Viewer)
+		if !path.Redacted() && route.Path != "" && (route.Path == g.Path || foreign) {
+			e.path = path.Arguments[0]
+		}
+		if r.Recent != nil && r.sees(route) {
+			e.Recent = new(max(r.Recent(route.Name), *cmp.Or(e.Recent, new(uint64))))
+		}
+	}
+	if strings.HasPrefix(e.path.Text, "~") {
+		e.path.Text = " ~ " + e.path.Text[1:]
+	}
+	for _, m := range r.describe(g, foreign) {
+		e.Changes = append(e.Changes, m.Redact(r.Viewer))
+	}
+	if example, ok := r.example(g, owners); ok {
+		e.Example = &example
+	}
+	return e
+}
+
+// example returns the command for a group, if it has one that the reader may see.
+func (r Reader) example(g *Group, owners []ledger.ObjectKey) (_ message.Message, ok bool) {
+	name := hostname(g.Example.Authority)
+	if g.Curl == "" || r.Viewer != nil && g.Example.SNI != "" && g.Example.SNI != name {
+		return message.Message{}, false
+	}
+	if name == exampleOf("*") {
+		name = ""
+	}
+	// A name that was made up for a wildcard reveals only that.
+	m := message.New(message.Example, message.Action(g.Curl, strings.Replace(name, anyLabel, "*", 1), owners...)).Redact(r.Viewer)
+	return m, !m.Redacted()
+}
+
+var reasons = map[Reason]message.Code{
+	TooComplex: message.TooComplex, UnknownField: message.UnknownField, Script: message.Script, OtherService: message.OtherService,
+	Normalisation: message.OtherNormalisation, Rewrites: message.OtherRewrite, Condition: message.OpaqueCondition,
+}
+
+// describe says what happens to the requests of a group. If one of its routes is foreign to the reader, it says nothing
+// that follows from that route.
+func (r Reader) describe(g *Group, foreign bool) (out []message.Message) {
+	add := func(code message.Code, arguments ...message.Argument) {
+		out = append(out, message.New(code, arguments...))
+	}
+	a, b := g.Before, g.After
+	switch none := (ledger.ObjectKey{}); {
+	case a.Source != none && b.Source != none && a.Source != b.Source:
+		add(message.OtherRoute, message.Object(a.Source), message.Object(b.Source))
+	case a.Source != none || b.Source != none:
+		add(message.Route, message.Object(cmp.Or(b.Source, a.Source)))
+	}
+	if g.Share < 100 && !foreign {
+		add(message.Share, message.Word(strconv.FormatFloat(g.Share, 'g', 4, 64)))
+	}
+	switch {
+	case r.hides(b):
+		return out
+	case foreign:
+		return append(out, action(Route{}, b))
+	case g.Reason == UnknownField:
+		return append(out, message.New(message.UnknownField, message.Word(g.Field)))
+	case g.Class == Undecided:
+		return append(out, message.New(reasons[g.Reason]))
+	}
+	said := []Facet{Owner}
+	otherAction := a.Action != b.Action || a.Status != b.Status
+	if otherAction || services(a) != services(b) {
+		out, said = append(out, action(a, b)), append(said, Backends, Weights)
+	}
+	if otherAction {
+		said = append(said, Answer)
+	}
+	for _, p := range []Protection{Authorisation, Addresses, ClientCertificate} {
+		switch had, has := a.Name != "" && slices.Contains(a.Protections, p), slices.Contains(b.Protections, p); {
+		case b.Action != Forward || had == has:
+			continue
+		case had:
+			add(message.WithoutProtection, message.Word(p.words()))
+		default:
+			add(message.WithProtection, message.Word(p.words()))
+		}
+		said = append(said, p)
+	}
+	var others []string
+	for _, f := range g.Changes {
+		if !slices.Contains(said, f) {
+			others = append(others, f.words())
+		}
+	}
+	if len(others) > 0 {
+		add(message.OtherSettings, message.Word(strings.Join(others, ", ")))
+	}
+	return out
+}
+
+var acronyms = strings.NewReplacer("-", " ", "tls", "TLS", "cors", "CORS", "http", "HTTP")
+
+func (f Facet) words() string { return acronyms.Replace(string(f)) }
+
+// action says what a route does, where another did something else.
+func action(was, is Route) message.Message {
+	status := message.Count(int(is.Status))
+	switch is.Action {
+	case Disconnect:
+		return message.New(message.NoConnection)
+	case NotFound:
+		return message.New(message.NoRoute)
+	case ToHTTPS:
+		return message.New(message.RedirectedToHTTPS)
+	case Redirect:
+		return message.New(message.Redirected, status)
+	case Respond, Refuse:
+		return message.New(message.Answered, status)
+	case Forward:
+	}
+	if was.Action == Forward && was.Source == is.Source {
+		return message.New(message.ForwardedInstead, message.Value(services(is), is.Source), message.Value(services(was), was.Source))
+	}
+	return message.New(message.Forwarded, message.Value(services(is), is.Source))
+}
+
+// services lists the backends of a route, with their shares if there are several.
+func services(r Route) string {
+	var names []string
+	for _, b := range r.Backends {
+		if b.Share < 100 {
+			b.Service += fmt.Sprintf(" (%.4g %%)", b.Share)
+		}
+		names = append(names, b.Service)
+	}
+	return strings.Join(names, " or ")
+}
