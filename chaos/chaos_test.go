@@ -66,7 +66,7 @@ func happenings(s chaos.Stats) map[string]int {
 
 		"held object": s.Held, "hold on another cluster's object": s.Reached,
 		"hold ended by hand": s.Ended["hand"], "hold ended at its time": s.Ended["until"],
-		"hold ended by the source": s.Ended["source"], "hold ended as fixed": s.Ended["fixed"],
+		"hold ended by the source": s.Ended["source"], "hold ended by an edit": s.Ended["edited"],
 
 		"three rollouts side by side": s.SideBySide - 2, "halted rollout": s.Halts, "approval": s.Approvals,
 		"overtaken rollout": s.Overtaken, "path handed over": s.HandOvers, "refusal": s.Refusals, "crash of an Envoy": s.Restarts,

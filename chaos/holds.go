@@ -219,7 +219,7 @@ func (h *holds) release(hold *heldBy, r federation.Release, e ledger.Event, basi
 		h.w.violate(I5, "%s is released by hand, by %s", hold.ID, e.Actor.Name)
 	}
 	var then *projector.State
-	if r.Cause == federation.BySource || r.Cause == federation.ByFix {
+	if r.Cause == federation.BySource || r.Cause == federation.ByEdit {
 		then = h.f.objectsAt(basis)
 	}
 	for _, k := range keys {
@@ -229,9 +229,9 @@ func (h *holds) release(hold *heldBy, r federation.Release, e ledger.Event, basi
 			switch {
 			case r.Cause == federation.BySource && is != sameAsGood:
 				h.w.violate(I5, "%s ends on %s as the source means what is served, and it does not", hold.ID, k)
-			case r.Cause == federation.ByFix && is != mended:
+			case r.Cause == federation.ByEdit && is != mended:
 				h.w.violate(I5, "%s ends on %s as it is mended, and it is not", hold.ID, k)
-			case r.Cause == federation.ByFix:
+			case r.Cause == federation.ByEdit:
 				h.proved(hold, k, r.Revision, then)
 			}
 		}
@@ -349,11 +349,12 @@ func (h *holds) follows(hold *heldBy, o federation.HeldObject, source, good *pro
 
 // hasBad reports whether a field has its bad value.
 func (h *holds) hasBad(f federation.HeldField, m meaning) bool {
-	v := m.At(f.Path)
-	if !f.Digest.IsZero() {
-		return v != nil && ledger.DigestOf(v) == f.Digest
-	}
-	return string(v) == string(f.Bad) && (v == nil) == (f.Bad == nil)
+	return slices.ContainsFunc(m.Values(f.Path), func(v json.RawMessage) bool {
+		if !f.Digest.IsZero() {
+			return v != nil && ledger.DigestOf(v) == f.Digest
+		}
+		return string(v) == string(f.Bad) && (v == nil) == (f.Bad == nil)
+	})
 }
 
 // reaches says whether an object hold holds the same bad change of another cluster's

@@ -252,7 +252,7 @@ func (h *hub) releaseTrials(f *fleetModel) {
 				continue
 			}
 			release := federation.Release{
-				Fleet: f.name, ID: hold.ID, Cause: federation.ByFix, Objects: []ledger.ObjectKey{o.Object}, Revision: state.Target.Revision,
+				Fleet: f.name, ID: hold.ID, Cause: federation.ByEdit, Objects: []ledger.ObjectKey{o.Object}, Revision: state.Target.Revision,
 			}
 			decisions := []federation.Decision{federation.Decide(f.name, federation.ReleaseDecision, release)}
 			h.tell(install.Input{Ask: &install.Ask{Decisions: decisions}})

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
@@ -31,6 +32,42 @@ func TestConsent(t *testing.T) {
 	form := b.formOf(plan, "/rollback", "reason", "nobody can pay", "force", "on")
 	b.want(b.send(http.MethodPost, "/rollback", form), "without consent", http.StatusConflict, "exposed")
 	b.read(b.submit(plan, "/rollback", "reason", "nobody can pay", "force", "on", "consent", "on"), "Recorded.")
+}
+
+// A rollback to the moment at which the canary had a change that failed there needs consent too.
+func TestConsentToAVersionThatFailed(t *testing.T) {
+	prometheus := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprint(w, `{"status": "success", "data": {"resultType": "scalar", "result": [0, "0"]}}`)
+	}))
+	defer prometheus.Close()
+	var r *rig
+	r = startEmpty(t, func(c *hub.Config) {
+		c.Settings.Compile.Home = projector.Place{Cluster: "east", Namespace: "platform"}
+		c.Announce = func(s projector.SignedTarget) {
+			if s.Position > 0 {
+				r.Say(hubtest.Serves(s.Target), hubtest.Canary(s.Target))
+			}
+		}
+	})
+	r.tell(append(firstList(r.east), put(r.east, "Fleet", "platform/default", `{"clusters":[{"name":"east"}],"rollout":{"soak":"0s","proceedAfter":"0s",
+		"rings":[{"name":"canary","labels":{"role":"canary"}}],"prometheus":"`+prometheus.URL+`","queries":[{"name":"budget","expr":"1"}]}}`, nil))...)
+	r.await(func(s httpapi.Status) bool {
+		return slices.ContainsFunc(s.Edges, func(e httpapi.Edge) bool { return e.Ring == "canary" }) && len(s.Rollouts) == 0
+	})
+	r.record(mapping(r.east, "shop", "cart", "cart-v2"))
+	var failed uint64
+	r.await(func(s httpapi.Status) bool {
+		failed = s.Newest
+		return len(s.Holds) == 1
+	})
+	r.record(mapping(r.east, "shop", "cart", "cart-v1"))
+	r.await(func(s httpapi.Status) bool { return len(s.Holds) == 0 })
+
+	b := r.browser(operator)
+	plan := b.read(fmt.Sprintf("/rollback?object=%s&to=r%d", cart, failed), "A gate has stopped", "failed the gate budget", `name="consent" required`)
+	form := b.formOf(plan, "/rollback", "reason", "a test", "force", "on")
+	b.want(b.send(http.MethodPost, "/rollback", form), "without consent", http.StatusConflict, "failed the gate budget")
+	b.read(b.submit(plan, "/rollback", "reason", "a test", "force", "on", "consent", "on"), "Recorded.")
 }
 
 func TestFreezeAndExtend(t *testing.T) {

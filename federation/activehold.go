@@ -58,6 +58,7 @@ func (f *FleetState) hold(h *ActiveHold) {
 	}
 	f.Holds, f.HoldsPosition = append(f.Holds, h), h.Position
 	f.undo(h.Hold)
+	f.noteFailures(h)
 	if h.Declared != nil {
 		if f.Declared == nil {
 			f.Declared = map[ledger.ObjectKey]DeclaredHold{}
@@ -67,6 +68,30 @@ func (f *FleetState) hold(h *ActiveHold) {
 	}
 	if h.Resumes {
 		f.resume()
+	}
+}
+
+// Failure says that a version of an object failed a gate.
+type Failure struct {
+	// Meaning is the digest of the version's meaning with Labels, or zero for a deletion.
+	Meaning ledger.Digest `json:",omitzero"`
+	Labels  []string      `json:",omitempty"`
+	Gate    string
+	Hold    string // that followed
+	At      time.Time
+}
+
+// noteFailures remembers the versions that a gate holds. The hold ends with the next edit, and a rollback may come long after.
+func (f *FleetState) noteFailures(h *ActiveHold) {
+	if h.Authority != OfGate {
+		return
+	}
+	if f.Failures == nil {
+		f.Failures = map[ledger.ObjectKey][]Failure{}
+	}
+	for _, o := range h.Objects {
+		all := append(slices.Clone(f.Failures[o.Object]), Failure{Meaning: o.Bad, Labels: h.Labels, Gate: h.Gate, Hold: h.ID, At: h.At})
+		f.Failures[o.Object] = all[max(0, len(all)-maxEarlier):]
 	}
 }
 
@@ -153,7 +178,10 @@ func (f *FleetState) release(pos ledger.Position, at time.Time, r Release) {
 			h.Released = map[ledger.ObjectKey]ReleaseCause{}
 		}
 		h.Released[o.Object] = r.Cause
-		if r.Cause == ByFix || r.Cause == BySource {
+		if r.Cause == ByAcquittal && f.Failures != nil {
+			f.Failures[o.Object] = slices.DeleteFunc(slices.Clone(f.Failures[o.Object]), func(of Failure) bool { return of.Hold == h.ID })
+		}
+		if r.Cause == ByEdit || r.Cause == BySource {
 			f.condemn(o)
 		}
 	}

@@ -103,8 +103,8 @@ func (r Release) describe() string {
 		of += " on " + SomeOf(r.Objects)
 	}
 	switch r.Cause {
-	case ByFix:
-		return fmt.Sprintf("%s ended: fixed, as r%d proved", of, r.Revision)
+	case ByEdit:
+		return fmt.Sprintf("%s ended: edited, and r%d serves the new version", of, r.Revision)
 	case BySource:
 		return of + " ended: the source is equivalent to the served version"
 	case ByGate:

@@ -21,6 +21,8 @@ type HeldField struct {
 	// Added and Removed have short digests of the elements by which a bad list differs from the good one.
 	Added   []string `json:"added,omitempty"`
 	Removed []string `json:"removed,omitempty"`
+	// Swapped has two elements in their bad order, if the lists differ in nothing else.
+	Swapped []string `json:"swapped,omitempty"`
 }
 
 // HeldFields returns the bad values of the changed fields.
@@ -32,63 +34,72 @@ func HeldFields(changed []projector.Field) []HeldField {
 			f.Bad, f.Digest = nil, ledger.DigestOf(c.Bad)
 		}
 		before, after := elementsOf(c.Good), elementsOf(c.Bad)
-		f.Added, f.Removed = before.missing(after), after.missing(before)
+		f.Added, f.Removed = missing(before, after), missing(after, before)
+		if len(f.Added)+len(f.Removed) == 0 {
+			f.Swapped = swapped(before, after)
+		}
 		out[i] = f
 	}
 	return out
 }
 
 // in reports whether the field has exactly its bad value in m.
-func (f HeldField) in(m projector.Meaning) bool {
-	v := m.At(f.Path)
-	switch {
-	case !f.Digest.IsZero():
-		return v != nil && ledger.DigestOf(v) == f.Digest
-	case f.Bad == nil:
-		return v == nil
+func (f HeldField) in(m projector.Meaning) bool { return slices.ContainsFunc(m.Values(f.Path), f.is) }
+
+// is reports whether a value is the bad one. Nil is that of an absent field.
+func (f HeldField) is(value json.RawMessage) bool {
+	if !f.Digest.IsZero() {
+		return value != nil && ledger.DigestOf(value) == f.Digest
 	}
-	return bytes.Equal(v, f.Bad)
+	return bytes.Equal(value, f.Bad)
 }
 
 // remainsIn reports whether m still has the bad value. A list has it until an element that the change touched is edited again.
 func (f HeldField) remainsIn(m projector.Meaning) bool {
-	if f.in(m) {
-		return true
-	}
-	list := elementsOf(m.At(f.Path))
-	if len(list) == 0 || len(f.Added)+len(f.Removed) == 0 {
-		return false
-	}
-	return len(list.missing(f.Added)) == 0 && !slices.ContainsFunc(f.Removed, list.has)
+	return slices.ContainsFunc(m.Values(f.Path), func(value json.RawMessage) bool {
+		list := elementsOf(value)
+		switch {
+		case f.is(value):
+			return true
+		case len(f.Swapped) == 2:
+			first := slices.Index(list, f.Swapped[0])
+			return first >= 0 && first < slices.Index(list, f.Swapped[1])
+		case len(list) == 0 || len(f.Added)+len(f.Removed) == 0:
+			return false
+		}
+		return len(missing(list, f.Added)) == 0 && len(missing(list, f.Removed)) == len(f.Removed)
+	})
 }
 
-// elements has the short digests of a list's elements, sorted.
-type elements []string
-
-// elementsOf returns the elements of a value, or nil if it is not a list.
-func elementsOf(value json.RawMessage) (out elements) {
+// elementsOf returns the short digests of a list's elements, or nil if the value is not a list.
+func elementsOf(value json.RawMessage) (digests []string) {
 	var list []json.RawMessage
 	if json.Unmarshal(value, &list) != nil {
 		return nil
 	}
 	for _, element := range list {
-		out = append(out, ledger.DigestOf(element).Short())
+		digests = append(digests, ledger.DigestOf(element).Short())
 	}
-	slices.Sort(out)
-	return slices.Compact(out)
+	return digests
 }
 
-func (e elements) has(digest string) bool {
-	_, found := slices.BinarySearch(e, digest)
-	return found
-}
-
-// missing returns up to maxHeldElements of the digests that e lacks.
-func (e elements) missing(digests []string) (out []string) {
+// missing returns up to maxHeldElements of the digests that a list lacks.
+func missing(list, digests []string) (out []string) {
+	sorted := slices.Sorted(slices.Values(list))
 	for _, digest := range digests {
-		if !e.has(digest) && len(out) < maxHeldElements {
+		if _, found := slices.BinarySearch(sorted, digest); !found && len(out) < maxHeldElements {
 			out = append(out, digest)
 		}
 	}
 	return out
+}
+
+// swapped returns the first two elements whose order differs between two lists of the same elements, as the later has them.
+func swapped(before, after []string) []string {
+	for i := range min(len(before), len(after)) {
+		if before[i] != after[i] {
+			return []string{after[i], before[i]}
+		}
+	}
+	return nil
 }

@@ -764,20 +764,20 @@ func (h *HeldVersions) Ended(f *FleetState, now time.Time, proved func(ledger.Ob
 			continue
 		}
 		equal := Release{Fleet: f.Name, ID: hold.ID, Cause: BySource}
-		fixed := Release{Fleet: f.Name, ID: hold.ID, Cause: ByFix}
+		edited := Release{Fleet: f.Name, ID: hold.ID, Cause: ByEdit}
 		for _, o := range hold.Objects {
 			switch {
-			case len(equal.Objects) == maxEnded || len(fixed.Objects) == maxEnded || h.maybeBack(o.Object, now):
+			case len(equal.Objects) == maxEnded || len(edited.Objects) == maxEnded || h.maybeBack(o.Object, now):
 			case h.same[hold.ID][o.Object]:
 				equal.Objects = append(equal.Objects, o.Object)
 			case h.trials[o.Object] == hold.ID:
 				if revision, ok := proved(o.Object); ok {
-					fixed.Objects = append(fixed.Objects, o.Object)
-					fixed.Revision = max(fixed.Revision, revision)
+					edited.Objects = append(edited.Objects, o.Object)
+					edited.Revision = max(edited.Revision, revision)
 				}
 			}
 		}
-		for _, r := range []Release{equal, fixed} {
+		for _, r := range []Release{equal, edited} {
 			if len(r.Objects) > 0 {
 				out = append(out, r)
 			}

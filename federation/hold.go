@@ -358,14 +358,16 @@ func (o HeldObject) judge(source, good projector.Meaning) judgement {
 	case source.Digest() == o.Bad:
 		return bad
 	}
-	weight := kinds.All.WeightPath(o.Object)
-	if len(o.Fields) == 1 && o.Fields[0].Path == weight {
-		if bytes.Equal(source.At(weight), good.At(weight)) {
-			return clean
+	kind := kinds.All.Of(o.Object)
+	onlyWeights := !slices.ContainsFunc(o.Fields, func(f HeldField) bool { return !kind.IsWeight(f.Path) })
+	remains := func(f HeldField) bool {
+		if !kind.IsWeight(f.Path) {
+			return f.remainsIn(source)
 		}
-		return bad
+		differs := func(weight json.RawMessage) bool { return !bytes.Equal(weight, good.At(f.Path)) }
+		return onlyWeights && slices.ContainsFunc(source.Values(f.Path), differs)
 	}
-	if slices.ContainsFunc(o.Fields, func(f HeldField) bool { return f.Path != weight && f.remainsIn(source) }) {
+	if slices.ContainsFunc(o.Fields, remains) {
 		return bad
 	}
 	return clean
@@ -401,7 +403,7 @@ func (o HeldObject) elsewhere(k ledger.ObjectKey, source, good projector.Meaning
 func (o HeldObject) copied(k ledger.ObjectKey, source projector.Meaning) (HeldObject, bool) {
 	held := HeldObject{Object: k, What: WhatCreated, Bad: source.Digest()}
 	for _, f := range o.Fields {
-		if f.Path != kinds.All.WeightPath(k) && f.in(source) {
+		if !kinds.All.Of(k).IsWeight(f.Path) && f.in(source) {
 			held.Fields = append(held.Fields, f)
 		}
 	}
@@ -433,7 +435,8 @@ const (
 	BySource    ReleaseCause = "source"   // the source means the same as the served version
 	ByGate      ReleaseCause = "replaced" // a newer version failed a gate too, and has a hold of its own
 	ByAcquittal ReleaseCause = "cleared"  // Envoys went on crashing without the objects of the hold
-	ByFix       ReleaseCause = "fixed"    // a revision was promoted whose source has none of the bad values
+	// ByEdit means that a revision was promoted whose source has none of the bad values. Its own values may be as wrong.
+	ByEdit ReleaseCause = "edited"
 )
 
 // Release ends a hold, completely or for some objects.

@@ -30,8 +30,29 @@ type RevisionData struct {
 	// before it. Use FleetState.OverridesOf.
 	Overrides Overrides `json:"overrides,omitempty"`
 	Whole     bool      `json:"whole,omitempty"`
+	// Outcomes has those that the hub has noted since the previous revision, by the position of their change.
+	Outcomes map[ledger.Position]Outcome `json:"outcomes,omitempty"`
 	// Chunks is the number of those decisions.
 	Chunks int `json:"chunks,omitempty"`
+}
+
+// Outcome is what became of a version that no revision brought into service. The zero Outcome withdraws an earlier one.
+type Outcome struct {
+	// State says why it was not served when it was written: rejected, ignored, inactive, superseded or held.
+	State string `json:"state,omitempty"`
+	// Revision is the revision that served it already, because it changed nothing.
+	Revision uint64 `json:"revision,omitempty"`
+}
+
+// OutcomeOf returns the outcome that some revisions after a change record for it, or zero.
+func (l RevisionList) OutcomeOf(change ledger.Position, revisions uint64) (outcome Outcome) {
+	first := l.Search(change)
+	for n := first; n <= l.Len() && n < first+revisions; n++ {
+		if o, ok := l.get(n).Outcomes[change]; ok {
+			outcome = o
+		}
+	}
+	return outcome
 }
 
 // RevisionState is a revision with what became of it.

@@ -32,6 +32,8 @@ type FleetState struct {
 	// Condemned has the bad meanings of the objects on which a hold ended by itself, newest last. They
 	// become HeldObject.Earlier of the next hold. It may be nil.
 	Condemned map[ledger.ObjectKey][]ledger.Digest `json:",omitempty"`
+	// Failures has the last versions of each object that a gate has held, newest last. It may be nil.
+	Failures map[ledger.ObjectKey][]Failure `json:",omitempty"`
 	// Declared has the newest version of each Hold resource that became a hold, including ended
 	// ones, so that an ended hold is not made again. It may be nil.
 	Declared map[ledger.ObjectKey]DeclaredHold
@@ -155,6 +157,7 @@ func (f *FleetState) clone() *FleetState {
 		c.Holds[i] = &hold
 	}
 	c.Condemned, c.Declared, c.Refused = maps.Clone(f.Condemned), maps.Clone(f.Declared), maps.Clone(f.Refused)
+	c.Failures = maps.Clone(f.Failures)
 	c.Labels, c.Logs = maps.Clone(f.Labels), maps.Clone(f.Logs)
 	c.Rollouts, c.Paused = slices.Clone(f.Rollouts), maps.Clone(f.Paused)
 	if f.Lost != nil {

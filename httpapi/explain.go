@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -41,20 +42,22 @@ func (s *server) explain(ctx context.Context, p ExplainCommand) (*body[explain.E
 	}
 	var target *federation.RevisionState
 	var notes []string
+	var rings []projector.RingTarget
 	newer := false
 	live := ctx // a pin is explained as of its revision
 	if p.At != "" {
-		m, err := s.servedAt(ctx, p.Fleet, p.At)
+		m, ringsThen, err := s.servedAt(ctx, p.Fleet, p.At)
 		if err != nil {
 			return nil, err
 		}
-		target = m.Newest
+		target, rings = m.Newest, ringsThen
 		ctx = context.WithValue(ctx, momentKey{}, m)
 	} else if err := s.inspect(ctx, p.Fleet, func(in hub.Inside) {
 		if r := in.Fleet.Revision(in.Fleet.Target.Revision); in.Fleet.TargetPosition > 0 && r != nil {
 			one := *r
 			target = &one
 		}
+		rings = in.Fleet.Target.Rings
 		newest := in.Fleet.Newest()
 		newer = newest != nil && newest.Fingerprint != in.Fleet.Target.Fingerprint
 	}); err != nil {
@@ -91,6 +94,10 @@ func (s *server) explain(ctx context.Context, p ExplainCommand) (*body[explain.E
 		return nil, huma.Error500InternalServerError(fmt.Sprintf("%v; run chancery verify", err))
 	}
 	e.Of = &explain.Snapshot{Revision: target.Revision, Fingerprint: target.Fingerprint.String()}
+	e.Rings, err = s.ringsThatDiffer(live, p, snapshot, rings)
+	if err != nil {
+		return nil, err
+	}
 	e.Notes = append(e.Notes, notes...)
 	if p.At != "" {
 		e.Notes = append(e.Notes, fmt.Sprintf("%s; endpoints and certificates are the current ones", momentOf(ctx).explained(p.At)))
@@ -126,6 +133,75 @@ func (s *server) explain(ctx context.Context, p ExplainCommand) (*body[explain.E
 		}
 	})
 	return &body[explain.Explanation]{e}, nil
+}
+
+// ringsThatDiffer returns the rings that handle a request differently from the last, as far as the caller may see that.
+func (s *server) ringsThatDiffer(ctx context.Context, p ExplainCommand, last *projector.Snapshot, rings []projector.RingTarget) ([]explain.Ring, error) {
+	rings = slices.DeleteFunc(slices.Clone(rings), func(ring projector.RingTarget) bool { return ring.Fingerprint == last.Fingerprint() })
+	if len(rings) == 0 {
+		return nil, nil
+	}
+	// handling returns the outcome in a snapshot, and the settings that the sentence does not name.
+	handling := func(snapshot *projector.Snapshot) (sentence string, settings []string, err error) {
+		e, err := explain.Explain(explain.Question{Request: p.Request, Snapshot: snapshot})
+		if err != nil {
+			return "", nil, err
+		}
+		if r := s.redactorFor(ctx); r.limited {
+			r.explanation(&e)
+		}
+		for _, d := range e.Destinations {
+			settings = append(append(settings, "path "+d.Path, "host "+cmp.Or(d.Host, "of the endpoint")), d.Policy...)
+		}
+		for _, f := range e.Filters {
+			if f.On {
+				settings = append(settings, fmt.Sprintf("filter %s (%s)", f.Name, f.What))
+			}
+		}
+		return e.Sentence, settings, nil
+	}
+	usual, usualSettings, err := handling(last)
+	if err != nil {
+		return nil, err
+	}
+	var out []explain.Ring
+	for _, ring := range rings {
+		_, r, err := s.revision(ctx, p.Fleet, ring.Revision)
+		if err != nil {
+			return nil, err
+		}
+		snapshot, err := s.snapshot(ctx, *r)
+		if err != nil {
+			out = append(out, explain.Ring{Name: ring.Name, Revision: ring.Revision, Sentence: "not known: " + err.Error()})
+			continue
+		}
+		sentence, settings, err := handling(snapshot)
+		if err != nil {
+			return nil, err
+		}
+		if sentence == usual && slices.Equal(settings, usualSettings) {
+			continue
+		}
+		if sentence == usual {
+			sentence = "the same, but " + otherSettings(settings, usualSettings)
+		}
+		out = append(out, explain.Ring{Name: ring.Name, Revision: ring.Revision, Sentence: sentence})
+	}
+	return out, nil
+}
+
+// otherSettings says how some settings differ from the usual ones.
+func otherSettings(settings, usual []string) string {
+	only := func(a, b []string) string {
+		return strings.Join(slices.DeleteFunc(slices.Clone(a), func(setting string) bool { return slices.Contains(b, setting) }), ", ")
+	}
+	if added := only(settings, usual); added != "" {
+		return "with " + added
+	}
+	if removed := only(usual, settings); removed != "" {
+		return "without " + removed
+	}
+	return "with its settings in another order"
 }
 
 // addFindings notes the errors and warnings of a route that makes the proxy itself answer with a server error. They say why.

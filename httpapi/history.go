@@ -475,13 +475,13 @@ func (s *server) outcomes(ctx context.Context, events []Event) error {
 			if c.fleet(in.State) != in.Fleet.Name {
 				continue
 			}
-			switch o := in.Objects.Get(c.key); {
+			switch {
 			case c.Hold != "":
 				events[i].Outcome = c.holdOutcome(in)
-			case o != nil && c.Object != "" && uint64(o.Position) == c.Position:
-				events[i].Outcome = newestOutcome(l, c.key)
+			case c.Object != "" && c.Type != "delete":
+				events[i].Outcome = c.versionOutcome(l)
 			default:
-				events[i].Outcome = c.outcome(in)
+				events[i].Outcome = c.outcome(in).text
 			}
 		}
 	})
@@ -504,6 +504,59 @@ func (c change) fleet(s *federation.State) ledger.FleetName {
 		return ledger.FleetName(c.Scope)
 	}
 	return s.FleetOf(c.cluster)
+}
+
+// versionOutcome returns what became of a version at its time. Only while that is open does it say where the version is now.
+func (c change) versionOutcome(l hub.Locator) string {
+	pos := ledger.Position(c.Position)
+	noted, unrecorded := l.Progress.Outcomes[pos]
+	if !unrecorded {
+		noted = l.Fleet.Revisions.OutcomeOf(pos, hub.MaxSearched)
+	}
+	if noted.State != "" {
+		return noted.State
+	}
+	past := c.outcome(l.Inside)
+	if r := l.Fleet.Revision(noted.Revision); r != nil && r.Served {
+		past = servedIn(l.Inside, r)
+	}
+	if o := l.Objects.Get(c.key); o == nil || o.Position != pos {
+		return past.text
+	}
+	now := newestOutcome(l, c.key)
+	switch {
+	case !l.InRevisions(c.key):
+	case past.halted > 0 && now == string(projector.DeliveryHeld):
+		return revisionName(l.Inside, past.halted) + " halted" // even if its ring has not left that revision yet
+	case past.served > 0 && (now != string(projector.DeliveryWaiting) || !c.mayStillWait(l, past.served)):
+		return past.text
+	}
+	return now
+}
+
+// mayStillWait reports whether a version may never have got requests, although a revision with it was served. It may need a
+// change that no later revision has brought yet, or its own cluster may have been cut off before it came.
+func (c change) mayStillWait(l hub.Locator, revision uint64) bool {
+	if cutOff := l.CutOff(c.cluster); !cutOff.IsZero() {
+		return cutOff.Before(c.Time)
+	}
+	return revision == l.Fleet.LastServed && l.Silent(c.cluster).IsZero()
+}
+
+// outcome is how far revisions have taken a change.
+type outcome struct {
+	text   string
+	served uint64 // the first revision with it that the last ring served, or 0
+	halted uint64 // the revision in which its last rollout failed, or 0
+}
+
+// servedIn returns the outcome of a change in a revision that the last ring has served.
+func servedIn(in hub.Inside, r *federation.RevisionState) outcome {
+	state := " served"
+	if r.Promoted {
+		state = " promoted"
+	}
+	return outcome{text: revisionName(in, r.Revision) + state, served: r.Revision}
 }
 
 // newestOutcome returns where the newest version of an object is.
@@ -533,8 +586,8 @@ func (c change) holdOutcome(in hub.Inside) string {
 	}
 	served := in.Fleet.Target.Revision == h.Revision // a pin makes no revision
 	if h.Kind != federation.Pin {
-		outcome := c.outcome(in)
-		served = outcome == "" || strings.HasSuffix(outcome, " served") || strings.HasSuffix(outcome, " promoted")
+		o := c.outcome(in)
+		served = o.text == "" || o.served > 0
 	}
 	if !served {
 		return "in force, not served yet"
@@ -563,23 +616,23 @@ func revisionName(in hub.Inside, n uint64) string {
 // outcome returns what became of a deletion, a decision or an earlier version: the first revision with the change
 // that all rings served, or else how far it came. It returns "" for an event that changes nothing that is served, or
 // nothing yet. The hub ends a hold because of what is served, so that is no change either.
-func (c change) outcome(in hub.Inside) string {
+func (c change) outcome(in hub.Inside) (out outcome) {
 	changes := []string{"put", "delete", federation.HoldDecision, federation.ReleaseDecision, projector.DeletionApprovalDecision}
 	if !slices.Contains(changes, c.Type) || c.Type == federation.ReleaseDecision && c.BySource == federation.HubActor.Source {
-		return ""
+		return out
 	}
 	if _, pending := in.Objects.Deletions().Get(c.key); pending && c.Type == "delete" && c.next == 0 {
-		return "served until approved"
+		return outcome{text: "served until approved"}
 	}
 	if !in.Fleet.Revisions.Covers(ledger.Position(c.served)) {
-		return "" // too long ago
+		return out // too long ago
 	}
-	outcome, looked := "", 0
+	looked := 0
 	for r := range in.Fleet.Revisions.Since(ledger.Position(c.served)) {
 		o := in.Fleet.Revisions.OverrideOf(r.Revision, c.key)
 		replaced := c.next > 0 && uint64(r.Position) >= c.next
 		if looked++; looked > hub.MaxSearched || replaced && o.Reason != federation.Waiting {
-			return cmp.Or(outcome, "replaced")
+			return cmp.Or(out, outcome{text: "replaced"})
 		}
 		// A ring may have this version in place of a newer one.
 		lacks := o.Reason == federation.Waiting && (c.Type != "put" || uint64(o.Version.Position) != c.Position)
@@ -587,21 +640,24 @@ func (c change) outcome(in hub.Inside) string {
 		switch fate := in.Fleet.Fate(r); {
 		case lacks, c.Object == "" && !r.Served && r.Ring != "": // what becomes of a ring's revision is up to other changes
 		case c.Type == "delete" && (held || o.Kept.Position > 0):
-			outcome = revisionName(in, r.Revision) + " still serves it"
+			out = outcome{text: revisionName(in, r.Revision) + " still serves it"}
 		case c.Object != "" && o.Kept.Position > 0:
-			outcome = string(projector.DeliveryRejected)
+			out = outcome{text: string(projector.DeliveryRejected)}
 		case held:
-			outcome = cmp.Or(outcome, string(projector.DeliveryHeld))
+			out = cmp.Or(out, outcome{text: string(projector.DeliveryHeld)})
 		case r.Served:
-			return revisionName(in, r.Revision) + " " + fate
+			return servedIn(in, r)
 		case fate == "halted", fate == "refused", fate == "targeted":
-			outcome = revisionName(in, r.Revision) + " " + fate
+			out = outcome{text: revisionName(in, r.Revision) + " " + fate}
+			if r.Halted {
+				out.halted = r.Revision
+			}
 		}
 	}
 	if looked > 0 {
-		return cmp.Or(outcome, string(projector.DeliveryWaiting))
+		return cmp.Or(out, outcome{text: string(projector.DeliveryWaiting)})
 	}
-	return ""
+	return out
 }
 
 // CheckEventType returns an error if an event type is invalid. "" is valid and means all types.

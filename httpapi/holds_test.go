@@ -156,7 +156,7 @@ func TestRollback(t *testing.T) {
 		t.Errorf("a hold that has ended: %v", err)
 	}
 	for kind, texts := range map[string][]string{
-		"hold": {"h1: hold of " + webKey, "as of r"}, "extend": {"h1 ends at " + until.Format(time.DateTime)}, "release": {"h1", "fixed"},
+		"hold": {"h1: hold of " + webKey, "as of r"}, "extend": {"h1 ends at " + until.Format(time.DateTime)}, "release": {"h1", "edited"},
 	} {
 		l, err := c.History(ctx, url.Values{"type": {kind}})
 		if err != nil {

@@ -308,25 +308,26 @@ func (s *server) snapshot(ctx context.Context, r federation.RevisionState) (*pro
 	return m.Result.Snapshot, nil
 }
 
-// servedAt rebuilds the revision that was to be served at a moment, with the
-// objects that it was compiled from.
-func (s *server) servedAt(ctx context.Context, fleet, at string) (*moment, error) {
+// servedAt rebuilds the revision that the last ring was to serve at a moment, with the objects that it was compiled from. It also
+// returns the earlier rings, unless the moment is named by a revision.
+func (s *server) servedAt(ctx context.Context, fleet, at string) (_ *moment, rings []projector.RingTarget, err error) {
 	name, p, err := s.find(ctx, fleet, at)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if p.Revision == 0 {
 		m, err := s.open(ctx, name, p)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		r := m.Fleet.Revision(m.Fleet.Target.Revision)
 		if m.Fleet.TargetPosition == 0 || r == nil {
-			return nil, huma.Error404NotFound(fmt.Sprintf("at %s nothing was served yet", m))
+			return nil, nil, huma.Error404NotFound(fmt.Sprintf("at %s nothing was served yet", m))
 		}
-		p = history.Point{Position: r.Event, Revision: r.Revision}
+		p, rings = history.Point{Position: r.Event, Revision: r.Revision}, m.Fleet.Target.Rings
 	}
-	return s.open(ctx, name, p)
+	m, err := s.open(ctx, name, p)
+	return m, rings, err
 }
 
 // labelsOf returns the names of a revision, in order.

@@ -30,7 +30,7 @@ type RollbackCommand struct {
 	Until     time.Time `json:"until,omitzero" doc:"when the hold ends at the latest"`
 	Force     bool      `json:"force,omitempty" doc:"roll back even if something that the restore point needs is gone"`
 	Emergency bool      `json:"emergency,omitempty" doc:"roll it out to the first ring, and then to all"`
-	Consent   bool      `json:"consent,omitempty" doc:"roll back even if that exposes more than is exposed now"`
+	Consent   bool      `json:"consent,omitempty" doc:"roll back even if that exposes more, removes much, or serves a version that failed a gate"`
 	Expect    string    `json:"expect,omitempty" maxLength:"100" doc:"digest of the reviewed plan; any other is refused"`
 	Reason    string    `json:"reason,omitempty" maxLength:"1000" doc:"required, except for a plan"`
 }

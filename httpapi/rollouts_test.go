@@ -117,7 +117,7 @@ func TestSeveralRollouts(t *testing.T) {
 
 	r.run("rollout resume --reason x", 0, `goes on`)
 	r.run("rollout abort --reason x", 0, `is aborted`)
-	r.is("mapping/blog", projector.DeliveryHeld, "chancery hold release")
+	r.isAfter("halted", "mapping/blog", projector.DeliveryHeld, "chancery hold release")
 	r.run("rollout status -n blog", 5, `aborted by tester`)
 	r.run("rollout status mapping/blog", 5, `chancery hold release h\d --client `)
 	r.arrives(httpapi.Wait{Namespace: "shop", Promoted: true}, projector.DeliveryServed, "")
@@ -148,7 +148,7 @@ func TestAVersionThatAGateTookBackIsNotServed(t *testing.T) {
 	r := startRinged(t)
 	r.failing.Store(true)
 	r.tell(r.route("shop", "10.0.1.2"))
-	r.is("mapping/shop", projector.DeliveryHeld, "failed the gate budget")
+	r.isAfter("halted", "mapping/shop", projector.DeliveryHeld, "failed the gate budget")
 	r.arrives(httpapi.Wait{}, projector.DeliveryHeld, "its change failed, and is held")
 
 	r.run("hold show h1", 0, `spec.service +bad: "10.0.1.2"`)

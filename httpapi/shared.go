@@ -93,6 +93,12 @@ func (r redactor) hideManifests(p *RollbackPreview) {
 			p.Exposes[i] = command.Exposure{What: "something " + elsewhere + " is exposed"}
 		}
 	}
+	p.Failed = slices.Clone(p.Failed)
+	for i, f := range p.Failed {
+		if r.lacks(f.Object) {
+			p.Failed[i].Object = ledger.ObjectKey{}
+		}
+	}
 	p.Problems = slices.DeleteFunc(p.Problems, func(f Finding) bool { return r.hidesKey(f.Object) })
 }
 

@@ -202,7 +202,7 @@ type HeldObject struct {
 	// the source is; with same, the source means the same as that version; with ended, the hold no
 	// longer applies to the object.
 	State   string `json:"state" enum:"held,trial,same,ended"`
-	Cause   string `json:"cause,omitempty" enum:"hand,until,source,fixed,replaced,cleared" doc:"why it ended"`
+	Cause   string `json:"cause,omitempty" enum:"hand,until,source,edited,replaced,cleared" doc:"why it ended"`
 	Refused string `json:"refused,omitempty" doc:"an Envoy's message about its fixed version"`
 	Instead string `json:"instead,omitempty" doc:"a newer hold that applies to the object instead"`
 	// Serving is the digest of the version that is served instead, or "" for none. ServingPosition
@@ -329,7 +329,7 @@ type Event struct {
 	Skipped     int64  `json:"skipped,omitempty" doc:"versions of the object before this event that were not recorded"`
 	Summary     string `json:"summary,omitempty"`
 	Reason      string `json:"reason,omitempty" doc:"the operator's reason"`
-	Outcome     string `json:"outcome,omitempty" doc:"what became of a change: the first revision with it and whether that is served, or that the object is rejected, ignored or held; of a hold, whether it is in force or has ended"`
+	Outcome     string `json:"outcome,omitempty" doc:"what became of a change at its time: the first revision with it and whether that is served, or that the object is rejected, ignored or held; of a hold, whether it is in force or has ended"`
 	ID          string `json:"id"`
 	Trace       string `json:"trace,omitempty" doc:"ID of the change's OpenTelemetry trace, if the hub sends traces"`
 	// Fields is set for a put, if the parameter fields asks for it.

@@ -41,6 +41,12 @@ func (in *install) arrives(w httpapi.Wait, want projector.Delivery, text string,
 // is checks that wait, get and history give the same answer about an object.
 func (in *install) is(object string, want projector.Delivery, text string) {
 	in.t.Helper()
+	in.isAfter(string(want), object, want, text)
+}
+
+// isAfter is like is, for a version that had another outcome at its time.
+func (in *install) isAfter(outcome, object string, want projector.Delivery, text string) {
+	in.t.Helper()
 	in.arrives(httpapi.Wait{Object: object}, want, text)
 	c := in.client(pki.Operator)
 	var l httpapi.List[httpapi.Object]
@@ -54,8 +60,9 @@ func (in *install) is(object string, want projector.Delivery, text string) {
 	if err != nil {
 		in.t.Fatal(err)
 	}
-	if got := strings.Replace(h.Items[0].Outcome, "promoted", "served", 1); !strings.HasSuffix(got, string(want)) {
-		in.t.Errorf("history of %s: %q, want %s", object, got, want)
+	got := strings.Replace(h.Items[0].Outcome, "promoted", "served", 1)
+	if !strings.HasSuffix(got, outcome) {
+		in.t.Errorf("history of %s: %q, want %s", object, got, outcome)
 	}
 }
 
@@ -155,7 +162,7 @@ func TestAHeldVersionIsNotServed(t *testing.T) {
 		if s, err := c.Status(t.Context(), ""); err != nil || s.Target.Position < uint64(a.Position) {
 			t.Errorf("the wait for %s ended before its target: %+v, %v", a.Hold, s.Target, err)
 		}
-		in.is("mapping/web", projector.DeliveryHeld, "chancery hold release "+a.Hold)
+		in.isAfter("served", "mapping/web", projector.DeliveryHeld, "chancery hold release "+a.Hold)
 		in.is("host/all", projector.DeliveryServed, "")
 		if a, err = c.Release(t.Context(), a.Hold, httpapi.ReleaseCommand{Reason: "over"}); err != nil {
 			t.Fatal(err)
@@ -239,5 +246,5 @@ func TestDeletingAFleet(t *testing.T) {
 		t.Errorf("the author of the settings: %+v", now)
 	}
 	// The namespace is no longer shared, so the second cluster loses its hostname.
-	in.is("west:host/all", projector.DeliveryRejected, "CHY2004")
+	in.isAfter("served", "west:host/all", projector.DeliveryRejected, "CHY2004")
 }

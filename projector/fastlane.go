@@ -28,15 +28,16 @@ func (t Kinds) FastLane(k ledger.ObjectKey, before, after *Object, served func(l
 	case before != nil && !was.Weighted, after != nil && !is.Weighted:
 		return false
 	case before != nil && after != nil:
-		return served(k) != nil && t.differOnlyIn(before, after, []string{AllLabels}, kind.weightPath())
+		return served(k) != nil && t.differOnlyIn(before, after, []string{AllLabels}, "")
 	}
 	k.Name = cmp.Or(was.CanaryOf, is.CanaryOf)
-	return k.Name != "" && served(k) != nil && t.differOnlyIn(served(k), cmp.Or(before, after), nil, kind.weightPath(), kind.Backend)
+	return k.Name != "" && served(k) != nil && t.differOnlyIn(served(k), cmp.Or(before, after), nil, kind.Backend)
 }
 
-func (t Kinds) differOnlyIn(a, b *Object, labels []string, paths ...string) bool {
+// differOnlyIn reports whether two versions differ at most in their weights, and in the field at a path. "" is no field.
+func (t Kinds) differOnlyIn(a, b *Object, labels []string, path string) bool {
 	m, errA := t.MeaningOf(a, labels)
 	n, errB := t.MeaningOf(b, labels)
-	return errA == nil && errB == nil &&
-		!slices.ContainsFunc(ChangedFields(m, n, len(paths)), func(f Field) bool { return !slices.Contains(paths, f.Path) })
+	other := func(f Field) bool { return f.Path != path && !t.Of(a.Key).IsWeight(f.Path) }
+	return errA == nil && errB == nil && !slices.ContainsFunc(ChangedFields(m, n, 2), other)
 }

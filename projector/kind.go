@@ -59,7 +59,8 @@ type Kind struct {
 	// Backend is the field in which a canary differs from its original, besides Weight.
 	Backend string
 	// Lists has the keys of lists of objects, by the path of the list as in Weight: "spec.rules.*.http.paths".
-	// Holds and blame identify elements by these keys. Any other list is a single field.
+	// Holds and blame identify elements by these keys. Any other list has the key "name" if all its elements have one, and is
+	// a single field otherwise.
 	Lists map[string][]ListKey
 
 	// Read decodes an object and returns its facts. With an error, it returns the references that are

@@ -7,6 +7,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/chancery-dev/chancery/ledger"
 )
 
 // ListKey is a field that identifies the elements of a list, alone or with others.
@@ -14,33 +16,74 @@ type ListKey struct {
 	Field string
 	// Usual is a value that is left out of the names of elements, or "".
 	Usual string
+	// Aliases is set for a field like a rule's matches, which identifies an element only if the keys before it are absent. It
+	// returns a name for each of the matches. The element stays the same for as long as it keeps one of them.
+	Aliases func(value any) []string
 }
 
-// Elements returns the elements of a list by name: the values of their keys, separated by spaces. pattern is the
-// path of the list as in Kind.Lists. Elements with the same name are merged. ok is false if the list has no keys,
-// or has other elements than objects. The result shares values with the list.
-func (k Kind) Elements(pattern string, list []any) (elements map[string]map[string]any, ok bool) {
-	keys := k.Lists[pattern]
-	objects, ok := allOf[map[string]any](list)
-	if len(keys) == 0 || !ok {
-		return nil, false
+// byName is the key of the lists that a kind does not mention.
+var byName = []ListKey{{Field: "name"}}
+
+// keysOf returns the keys of a list, and its elements. ok is false if it has no keys, or has other elements than objects.
+func (k Kind) keysOf(pattern string, list []any) (keys []ListKey, objects []map[string]any, ok bool) {
+	objects, ok = allOf[map[string]any](list)
+	if keys := k.Lists[pattern]; len(keys) > 0 {
+		return keys, objects, ok
 	}
-	named := map[string][]map[string]any{}
-	for _, o := range objects {
-		var words []string
-		for _, key := range keys {
-			if value := o[key.Field]; value != nil && value != key.Usual {
-				words = append(words, fmt.Sprint(value))
-			}
+	if strings.HasPrefix(k.Weight, pattern+".*.") {
+		return byName, objects, ok // each weight needs a path
+	}
+	unnamed := func(o map[string]any) bool {
+		_, named := o["name"].(string)
+		return !named
+	}
+	return byName, objects, ok && !slices.ContainsFunc(objects, unnamed)
+}
+
+// Limits for names that are made of aliases.
+const maxAliasBytes, maxNameBytes = 48, 64
+
+// aliasSeparator stands between the aliases in a name.
+const aliasSeparator = ", "
+
+// nameOf returns the name of an element: the values of its keys, separated by spaces, or else its first aliases.
+func nameOf(keys []ListKey, element map[string]any) (name string, aliases []string) {
+	var words []string
+	for _, key := range keys {
+		switch value := element[key.Field]; {
+		case key.Aliases != nil:
+			aliases = key.Aliases(value)
+		case value != nil && value != key.Usual:
+			words = append(words, fmt.Sprint(value))
 		}
-		name := strings.Join(words, " ")
-		named[name] = append(named[name], o)
 	}
-	elements = make(map[string]map[string]any, len(named))
-	for name, same := range named {
-		elements[name] = merge(same)
+	for i, alias := range aliases {
+		if len(alias) > maxAliasBytes || strings.Contains(alias, aliasSeparator) {
+			beginning, _, _ := strings.Cut(alias[:min(len(alias), maxAliasBytes*2/3)], aliasSeparator)
+			aliases[i] = strings.ToValidUTF8(beginning, "") + "…" + ledger.DigestOf([]byte(alias)).Short()
+		}
 	}
-	return elements, true
+	if len(words) > 0 || len(aliases) == 0 {
+		return strings.Join(words, " "), aliases
+	}
+	name = aliases[0]
+	for _, alias := range aliases[1:] {
+		if len(name)+len(alias) > maxNameBytes {
+			return name + aliasSeparator + "…", aliases
+		}
+		name += aliasSeparator + alias
+	}
+	return name, aliases
+}
+
+// Elements returns the elements of a list by name. pattern is the path of the list as in Kind.Lists. Elements with the same
+// name are merged. The result is nil if the list has no keys, and shares values with the list otherwise.
+func (k Kind) Elements(pattern string, list []any) map[string]map[string]any {
+	keys, objects, ok := k.keysOf(pattern, list)
+	if !ok {
+		return nil
+	}
+	return newKeyedList(list, keys, objects, "").elements
 }
 
 // allOf returns the values as a type. ok is false if one of them has another type.
@@ -93,77 +136,168 @@ type keyedList struct {
 	whole    []any
 	keys     []ListKey
 	elements map[string]map[string]any
+	// aliases has the names of the elements with each alias. It is nil if the keys have none.
+	aliases map[string][]string
+	// weights has the weights that were taken out of the elements, by name. It is nil if the list is not one of weighted backends.
+	weights map[string]any
 }
 
-// MarshalJSON encodes the list as it was written.
+// newKeyedList returns a list whose elements are the objects. It takes the field weight out of them, unless that is "".
+func newKeyedList(whole []any, keys []ListKey, objects []map[string]any, weight string) keyedList {
+	l := keyedList{whole: whole, keys: keys, elements: make(map[string]map[string]any, len(objects))}
+	if keys[len(keys)-1].Aliases != nil {
+		l.aliases = map[string][]string{}
+	}
+	named := map[string][]map[string]any{}
+	for _, o := range objects {
+		name, aliases := nameOf(keys, o)
+		named[name] = append(named[name], o)
+		for _, alias := range aliases {
+			l.aliases[alias] = append(l.aliases[alias], name)
+		}
+	}
+	if weight != "" {
+		l.weights = map[string]any{}
+	}
+	for name, same := range named {
+		if weight != "" {
+			l.weights[name] = takeAll(same, weight)
+		}
+		l.elements[name] = merge(same)
+	}
+	return l
+}
+
+// takeAll removes a field from some objects. It returns its value, or a list of them if there are several objects.
+func takeAll(objects []map[string]any, field string) any {
+	values := make([]any, len(objects))
+	for i, o := range objects {
+		values[i] = o[field]
+		delete(o, field)
+	}
+	if len(values) == 1 {
+		return values[0]
+	}
+	return values
+}
+
+// MarshalJSON encodes the list as it was written, without its weights.
 func (l keyedList) MarshalJSON() ([]byte, error) { return json.Marshal(l.whole) }
 
-// withKeyedLists returns an object in which each list with keys is a keyedList. prefix is "", or the pattern of the
-// object with a final dot. The argument is not modified.
-func (k Kind) withKeyedLists(prefix string, fields map[string]any) map[string]any {
-	if !k.hasListsIn(prefix) {
-		return fields
+// find returns the names of the elements that a name stands for: its own, or else those that have one of the aliases in it.
+func (l keyedList) find(name string) (names []string) {
+	if l.elements[name] != nil {
+		return []string{name}
 	}
-	out := maps.Clone(fields)
+	for alias := range strings.SplitSeq(name, aliasSeparator) {
+		names = append(names, l.aliases[alias]...)
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// keyLists replaces each list with keys in an object by a keyedList. prefix is "", or the pattern of the object with a final dot.
+func (k Kind) keyLists(prefix string, fields map[string]any) {
+	if len(prefix) > MaxPathBytes {
+		return
+	}
 	for field, value := range fields {
 		switch value := value.(type) {
 		case map[string]any:
-			out[field] = k.withKeyedLists(prefix+field+".", value)
+			k.keyLists(prefix+field+".", value)
 		case []any:
-			elements, ok := k.Elements(prefix+field, value)
+			keys, objects, ok := k.keysOf(prefix+field, value)
 			if !ok {
 				continue
 			}
-			for name, element := range elements {
-				elements[name] = k.withKeyedLists(prefix+field+".*.", element)
+			inElements, weight := prefix+field+".*.", ""
+			if k.Weight == inElements+weightField {
+				weight = weightField
 			}
-			out[field] = keyedList{whole: value, keys: k.Lists[prefix+field], elements: elements}
+			l := newKeyedList(value, keys, objects, weight)
+			for _, element := range l.elements {
+				k.keyLists(inElements, element)
+			}
+			fields[field] = l
 		}
 	}
-	return out
-}
-
-func (k Kind) hasListsIn(prefix string) bool {
-	for pattern := range k.Lists {
-		if strings.HasPrefix(pattern, prefix) {
-			return true
-		}
-	}
-	return false
 }
 
 // changedElements appends the fields that differ between the elements of two lists.
 func changedElements(out *[]Field, path string, good, bad keyedList, depth int) {
-	removed := map[string][]string{} // names, by content
-	for _, name := range slices.Sorted(maps.Keys(good.elements)) {
-		if bad.elements[name] == nil {
-			content := good.content(name)
-			removed[content] = append(removed[content], name)
-		}
-	}
-	for _, name := range slices.Sorted(maps.Keys(bad.elements)) {
-		at, element := ElementPath(path, name), bad.elements[name]
-		if before := good.elements[name]; before != nil {
-			changed(out, at, before, element, depth)
+	earlier, kept := predecessors(good, bad), map[string]bool{}
+	for name, element := range bad.elements {
+		at := ElementPath(path, name)
+		was, existed := earlier[name]
+		if !existed {
+			innermost(at, element, func(path string, value any) { *out = append(*out, Field{Path: path, Bad: encode(value)}) })
 			continue
 		}
-		// If only its keys were changed, they are the bad values, and any other keys are a fix.
-		content := bad.content(name)
-		if names := removed[content]; len(names) > 0 {
-			if fields := changedKeys(at, bad.keys, good.elements[names[0]], element); len(fields) > 0 {
-				*out, removed[content] = append(*out, fields...), names[1:]
-				continue
+		kept[was] = true
+		if was != name && bad.aliases == nil {
+			// If only its keys were changed, they are the bad values, and any other keys are a fix.
+			*out = append(*out, changedKeys(at, bad.keys, good.elements[was], element)...)
+		} else {
+			changed(out, at, good.elements[was], element, depth)
+		}
+		changed(out, joinPath(at, weightField), good.weights[was], bad.weights[name], 0)
+	}
+	for name, element := range good.elements {
+		removed := func(path string, value any) { *out = append(*out, Field{Path: path, Good: encode(value)}) }
+		switch {
+		case kept[name]:
+		case good.aliases != nil:
+			removed(ElementPath(path, name), element) // the rule is back when its matches are, whatever it then does
+		default:
+			innermost(ElementPath(path, name), element, removed)
+		}
+	}
+}
+
+// predecessors returns, for each element of a later list that an earlier one has too, its name there. An element with a new
+// name is the same as one that is gone if they have an alias in common, or differ only in their keys.
+func predecessors(earlier, later keyedList) map[string]string {
+	out, gone := map[string]string{}, map[string]bool{}
+	for name := range earlier.elements {
+		if later.elements[name] != nil {
+			out[name] = name
+		} else {
+			gone[name] = true
+		}
+	}
+	// pair gives an element the first of some predecessors that is still free, and returns the others.
+	pair := func(name string, candidates []string) []string {
+		for _, paired := out[name]; !paired && len(candidates) > 0; candidates = candidates[1:] {
+			if was := candidates[0]; gone[was] {
+				out[name], paired = was, true
+				delete(gone, was)
 			}
 		}
-		innermost(at, element, func(path string, value any) { *out = append(*out, Field{Path: path, Bad: encode(value)}) })
+		return candidates
 	}
-	for _, names := range removed {
-		for _, name := range names {
-			innermost(ElementPath(path, name), good.elements[name], func(path string, value any) {
-				*out = append(*out, Field{Path: path, Good: encode(value)})
-			})
+	for _, alias := range slices.Sorted(maps.Keys(later.aliases)) {
+		candidates := earlier.aliases[alias]
+		for _, name := range later.aliases[alias] {
+			candidates = pair(name, candidates)
 		}
 	}
+	byContent := map[string][]string{}
+	for _, name := range slices.Sorted(maps.Keys(gone)) {
+		content := earlier.content(name)
+		byContent[content] = append(byContent[content], name)
+	}
+	for _, name := range slices.Sorted(maps.Keys(later.elements)) {
+		if _, paired := out[name]; paired || len(gone) == 0 {
+			continue
+		}
+		content := later.content(name)
+		candidates := byContent[content]
+		// A key that was only left out has no value that could be called bad.
+		if len(candidates) > 0 && len(changedKeys("key", later.keys, earlier.elements[candidates[0]], later.elements[name])) > 0 {
+			byContent[content] = pair(name, candidates)
+		}
+	}
+	return out
 }
 
 // content returns the encoding of an element without its keys.

@@ -64,10 +64,11 @@ func meaningOf(kind Kind, o *Object, labels []string) (Meaning, error) {
 		fields["metadata"] = kept
 	}
 	if kind.weightPath() == listedWeights {
-		fields[listedWeights] = extract(fields, strings.Split(kind.Weight, "."))
+		fields[listedWeights] = collect(fields, strings.Split(kind.Weight, "."))
 	}
 	dropNulls(fields)
-	return meaning(kind.withKeyedLists("", fields)), nil
+	kind.keyLists("", fields)
+	return meaning(fields), nil
 }
 
 // keep returns the entries of a map that count. A nil function keeps none.
@@ -77,9 +78,10 @@ func keep(v any, counts func(key string) bool) map[string]any {
 	return m
 }
 
-// listedWeights is the field of a Meaning that has the weights from within lists. Lists may be compared whole, so
-// a change of weights could not be told from other changes if they stayed there.
-const listedWeights = "weights"
+// listedWeights is the field of a Meaning that has all weights from within lists. Lists and their elements may be compared
+// whole, so a change of weights could not be told from other changes if they stayed there. Each weight still has its own
+// path, which ends in weightField.
+const listedWeights, weightField = "weights", "weight"
 
 // weightPath returns the path of the weights in the Meaning of an object, or "" if there are none.
 func (k Kind) weightPath() string {
@@ -89,24 +91,29 @@ func (k Kind) weightPath() string {
 	return k.Weight
 }
 
-// WeightPath returns the path of an object's weights in the form of ChangedFields, or "" if its kind has none.
+// WeightPath returns the path at which a Meaning has all weights of an object, or "" if its kind has none.
 func (t Kinds) WeightPath(k ledger.ObjectKey) string { return t.Of(k).weightPath() }
 
-// extract removes the values at a path from v and returns them, in one list for each "*" in the path.
-func extract(v any, path []string) any {
+// IsWeight reports whether a path of ChangedFields is that of a weight.
+func (k Kind) IsWeight(path string) bool {
+	ofBackend := k.weightPath() == listedWeights && strings.HasSuffix(path, "]."+weightField)
+	return ofBackend || path == k.weightPath()
+}
+
+// collect returns the values at a path of v, in one list for each "*" in the path.
+func collect(v any, path []string) any {
 	if list, ok := v.([]any); ok && path[0] == "*" {
 		values := make([]any, len(list))
 		for i, element := range list {
-			values[i] = extract(element, path[1:])
+			values[i] = collect(element, path[1:])
 		}
 		return values
 	}
 	fields, _ := v.(map[string]any)
 	value := fields[path[0]]
 	if len(path) > 1 {
-		return extract(value, path[1:])
+		return collect(value, path[1:])
 	}
-	delete(fields, path[0])
 	return value
 }
 
@@ -137,27 +144,47 @@ func encode(v any) json.RawMessage {
 	return b
 }
 
-// At returns the value at a path in the form of ChangedFields, or nil if there is none.
+// At returns the first of the values at a path, or nil if there is none.
 func (m Meaning) At(path string) json.RawMessage {
+	if values := m.Values(path); len(values) > 0 {
+		return values[0]
+	}
+	return nil
+}
+
+// Values returns the value at a path in the form of ChangedFields, which is nil for an absent field. If the path leads through
+// a rule, there is one for each rule that has become of it: several if it was divided, and none if it is gone.
+func (m Meaning) Values(path string) []json.RawMessage {
 	keys, ok := splitPath(path)
-	if !ok || m.Absent() {
-		return nil
+	if !ok {
+		return []json.RawMessage{nil}
 	}
-	var v any = m.fields
-	for _, k := range keys {
-		switch parent := v.(type) {
-		case map[string]any:
-			v = parent[k]
-		case keyedList:
-			v = asMap(parent.elements[k])
-		default:
-			return nil
-		}
-		if v == nil {
-			return nil
-		}
+	return valuesAt(asMap(m.fields), keys)
+}
+
+func valuesAt(v any, keys []string) (values []json.RawMessage) {
+	if v == nil {
+		return []json.RawMessage{nil}
 	}
-	return encode(v)
+	if len(keys) == 0 {
+		return []json.RawMessage{encode(v)}
+	}
+	list, isList := v.(keyedList)
+	if !isList {
+		fields, _ := v.(map[string]any)
+		return valuesAt(fields[keys[0]], keys[1:])
+	}
+	if list.weights != nil && slices.Equal(keys[1:], []string{weightField}) {
+		return valuesAt(list.weights[keys[0]], nil)
+	}
+	for _, name := range list.find(keys[0]) {
+		values = append(values, valuesAt(list.elements[name], keys[1:])...)
+	}
+	withinRule := list.aliases != nil && len(keys) > 1
+	if len(values) == 0 && !withinRule {
+		return []json.RawMessage{nil}
+	}
+	return values
 }
 
 // Field is a field that differs between two versions of an object. A nil value means that the field
@@ -169,13 +196,16 @@ type Field struct {
 }
 
 // ChangedFields returns the fields that differ between two meanings, sorted by path. It descends
-// into objects, and into the lists of Kind.Lists. If only the keys of an element differ, the path has
+// into objects, and into lists with keys: see Kind.Lists. If the keys of an element differ, the path has
 // its name in bad. If more than limit fields differ, it treats objects below some depth as single
 // values. The result then has at most limit fields, or one for each top-level field of the object.
 func ChangedFields(good, bad Meaning, limit int) []Field {
 	for _, depth := range []int{maxDepth, 2, 1} {
 		var out []Field
 		changed(&out, "", asMap(good.fields), asMap(bad.fields), depth)
+		if depth == maxDepth && len(out) > 1 {
+			out = slices.DeleteFunc(out, func(f Field) bool { return f.Path == listedWeights }) // each has been listed with its backend
+		}
 		if len(out) <= limit || depth == 1 {
 			slices.SortFunc(out, func(a, b Field) int { return cmp.Compare(a.Path, b.Path) })
 			return out

@@ -39,7 +39,7 @@ type RollbackRequest struct {
 	Only  federation.Scope
 	Until time.Time // when the hold ends by itself; zero means never
 	// Force allows a rollback although the restore point refers to something that no longer exists.
-	// Consent allows it although more becomes exposed or much is lost.
+	// Consent allows it although more becomes exposed, much is lost, or a version has failed a gate.
 	Force, Consent bool
 	// Emergency rolls it out to one ring, and then to all.
 	Emergency bool
@@ -81,6 +81,7 @@ type RollbackPlan struct {
 	Missing []string              `json:"missing,omitempty" doc:"things that the restore point refers to and that are gone; refused without force"`
 	Exposes []Exposure            `json:"exposes,omitempty" doc:"what the rollback would newly expose; refused without consent"`
 	Loses   string                `json:"loses,omitempty" doc:"what the rollback would remove, if that is a lot; refused without consent"`
+	Failed  []FailedVersion       `json:"failed,omitempty" doc:"versions that the rollback would serve and that have failed a gate; refused without consent"`
 	// Held lists objects that changed since the restore point but stay as a hold serves them.
 	// Either the hold already serves them as requested and they were named, or it considers their
 	// version at the restore point bad.
@@ -130,6 +131,22 @@ type PlannedObject struct {
 	By          string          `json:"by,omitempty"`
 	BySource    string          `json:"bySource,omitempty"`
 	GitRevision string          `json:"gitRevision,omitempty" doc:"the Git revision that the source names"`
+}
+
+// FailedVersion is a version at the restore point that has failed a gate.
+type FailedVersion struct {
+	Object ledger.ObjectKey `json:"object,omitzero" doc:"key of the object, unless the caller may not see it"`
+	Gate   string           `json:"gate" doc:"the name of the gate that it failed"`
+	Hold   string           `json:"hold" doc:"the hold that followed"`
+	At     time.Time        `json:"at" doc:"when it failed"`
+}
+
+func (f FailedVersion) String() string {
+	of := "a version"
+	if f.Object != (ledger.ObjectKey{}) {
+		of = "this version of " + f.Object.String()
+	}
+	return fmt.Sprintf("%s failed the gate %s at %s UTC, and was held by %s", of, f.Gate, f.At.UTC().Format(time.DateTime), f.Hold)
 }
 
 // HeldBack is an object that a rollback leaves to an existing hold.
@@ -208,6 +225,8 @@ func (p planned) allowed(r RollbackRequest) error {
 		return fmt.Errorf("the plan has changed since it was shown (%s, not %s); review it again with --dry-run: %w", short(p.Digest), short(r.Expect), ErrRefused)
 	case len(p.Missing) > 0 && !r.Force:
 		return fmt.Errorf("the restore point refers to something that no longer exists: %s; name the objects to roll back, or use --force: %w", summed(p.Missing), ErrRefused)
+	case len(p.Failed) > 0 && !r.Consent:
+		return fmt.Errorf("%s; choose another restore point, or pass --consent if that is intended: %w", p.Failed[0], ErrRefused)
 	case len(p.Exposes) > 0 && !r.Consent:
 		lines := make([]string, len(p.Exposes))
 		for i, e := range p.Exposes {
@@ -240,6 +259,7 @@ type planBasis struct {
 	follows   bool                      // see federation.FleetState.Follows
 	point     *federation.RevisionState // nil for a time or a position
 	condemned map[ledger.ObjectKey][]ledger.Digest
+	failures  map[ledger.ObjectKey][]federation.Failure
 	now       *projector.State
 	held      map[ledger.ObjectKey]*projector.Object // versions currently served in place of the source
 	scratch   *fleet.Scratch
@@ -357,7 +377,7 @@ func basisOf(v install.View, r RollbackRequest) (planBasis, error) {
 		fleet: f.Name, target: f.Target, follows: f.Follows(), point: point, condemned: maps.Clone(f.Condemned),
 		now: v.Objects.Clone(), held: map[ledger.ObjectKey]*projector.Object{}, scratch: v.Core.Scratch(),
 		reports: v.Compiler, within: r.Within.WithCopies(v.State, f.Name),
-		heldBy: map[ledger.ObjectKey]string{}, on: map[ledger.ObjectKey]bool{},
+		failures: maps.Clone(f.Failures), heldBy: map[ledger.ObjectKey]string{}, on: map[ledger.ObjectKey]bool{},
 	}
 	for k := range v.HeldVersions.OnHold() {
 		b.on[k] = true
@@ -524,6 +544,21 @@ func sameMeaning(a, b *projector.Object, labels []string) (bool, error) {
 	return err == nil && m.Digest() == n.Digest(), err
 }
 
+// failureOf returns the gate that a version has failed, in whichever cluster. ok is false if there is none. Nil is the absence
+// of the object.
+func (b planBasis) failureOf(k ledger.ObjectKey, version *projector.Object) (_ FailedVersion, ok bool) {
+	for _, of := range append(b.now.CopyKeys(k), k) {
+		for _, f := range slices.Backward(b.failures[of]) {
+			// The deletion of another copy says nothing about this one.
+			m, err := kinds.All.MeaningOf(version, f.Labels)
+			if err == nil && m.Digest() == f.Meaning && (version != nil || of == k) {
+				return FailedVersion{Object: k, Gate: f.Gate, Hold: f.Hold, At: f.At}, true
+			}
+		}
+	}
+	return FailedVersion{}, false
+}
+
 // supersededBy returns the different copy that got the requests of an object at the restore point, or nil if there was none.
 func (b planBasis) supersededBy(k ledger.ObjectKey, then restorePoint) *projector.Object {
 	own := then.objects[k]
@@ -576,6 +611,7 @@ func (p *Planner) compare(ctx context.Context, b planBasis, r RollbackRequest, t
 		What      federation.What
 		Object    ledger.ObjectKey
 		Bad, Good ledger.Digest
+		Failed    bool `json:",omitempty"`
 	}
 	var named []identified
 	for _, k := range slices.Compact(keys) {
@@ -641,7 +677,11 @@ func (p *Planner) compare(ctx context.Context, b planBasis, r RollbackRequest, t
 		}
 		o.Elsewhere = federation.VersionsIn(elsewhere, func(k ledger.ObjectKey) *projector.Object { return then.objects[k] })
 		out.Objects, out.objects = append(out.Objects, entry), append(out.objects, o)
-		named = append(named, identified{o.What, k, o.Bad, o.Good.Digest})
+		failure, failed := b.failureOf(k, good)
+		if failed {
+			out.Failed = append(out.Failed, failure)
+		}
+		named = append(named, identified{o.What, k, o.Bad, o.Good.Digest, failed})
 	}
 	out.key = digestOf(struct {
 		Pin      bool `json:",omitempty"`
@@ -838,6 +878,7 @@ func (p *planned) bound() {
 		p.More += max(0, n-MaxPlannedLines)
 		return min(n, MaxPlannedLines)
 	}
+	p.Failed = p.Failed[:cut(len(p.Failed))]
 	p.Held = p.Held[:cut(len(p.Held))]
 	p.Missing = p.Missing[:cut(len(p.Missing))]
 	p.Exposes = p.Exposes[:cut(len(p.Exposes))]

@@ -27,6 +27,7 @@ func (c *Core) Apply(entry ledger.Entry, e ledger.Event) error {
 	c.noteMore(e)
 	for _, change := range changes.Objects {
 		c.unfed.objects[change.Key] = change.After
+		c.unserved[change.Key] = entry.Position
 		c.keepSelections(change, e.Time)
 		if IsHold(change.Key) || multicluster.Declares(change.Key) {
 			c.declaredPosition = entry.Position
@@ -73,6 +74,7 @@ func (c *Core) applyDecision(pos ledger.Position, name string) {
 			return
 		}
 		c.followed = max(c.followed, r.Revision)
+		c.noteRecorded(r)
 		if expected := c.known[r.Revision]; c.leads && expected != nil && expected.Position != r.Position {
 			delete(c.known, r.Revision) // another hub has taken the number
 		}
@@ -185,6 +187,7 @@ func (c *Core) takeCompiled(result *Compiled) {
 		return
 	}
 	c.compiled = result
+	c.noteOutcomes(result)
 	if c.pass != nil {
 		c.finishPass()
 	}

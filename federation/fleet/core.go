@@ -127,6 +127,9 @@ type loop struct {
 	// revision was.
 	observed   map[ledger.ObjectKey]time.Time
 	observedOf map[uint64]time.Time
+	// unserved has the position of each version that has no outcome yet. outcomes is by position too; see outcomes.go.
+	unserved map[ledger.ObjectKey]ledger.Position
+	outcomes map[ledger.Position]*notedOutcome
 	// overruled has the versions that somebody has released from the hold of a gate.
 	overruled selection.Versions
 	// withdrawn has the keys whose change has left a rollout early, and the last generation that may have had it, until
@@ -148,6 +151,7 @@ func newLoop() loop {
 		failures: failures{
 			failed: selection.Versions{}, suspected: selection.Versions{}, failedAlone: selection.Versions{}, sidelined: map[ledger.ObjectKey]sidelining{},
 		},
+		unserved: map[ledger.ObjectKey]ledger.Position{}, outcomes: map[ledger.Position]*notedOutcome{},
 		bisection: bisection{tenants: map[string]bool{}},
 	}
 }

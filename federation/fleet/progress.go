@@ -19,6 +19,8 @@ type Progress struct {
 	Gates map[uint64]rollout.Gates
 	// Stopped is the record that keeps the newest settings from the fleet, or nil.
 	Stopped *federation.Stopped
+	// Outcomes has those that no revision records yet, by the position of their change.
+	Outcomes map[ledger.Position]federation.Outcome
 
 	pending map[ledger.ObjectKey]Whereabouts
 	others  Whereabouts
@@ -91,7 +93,7 @@ func (c *Core) Progress() Progress {
 func (c *Core) locateAll() *Progress {
 	f, wanted := c.decided(), c.wanted()
 	served, good, last := c.known[f.LastServed], c.known[f.LastGood], c.last()
-	p := &Progress{pending: map[ledger.ObjectKey]Whereabouts{}}
+	p := &Progress{pending: map[ledger.ObjectKey]Whereabouts{}, Outcomes: c.unrecordedOutcomes()}
 	p.others = Whereabouts{Served: served != nil && last != nil, Revision: f.LastServed}
 	p.others.Good = p.others.Served && good != nil
 	if !p.others.Served {

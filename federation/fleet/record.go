@@ -113,6 +113,7 @@ func (c *Core) keepsRevision(last *Compiled) bool {
 func (c *Core) absorb(p *pass) {
 	if last := p.compiled[len(p.compiled)-1]; last != nil {
 		c.know(c.decided().Target.Revision, last, p.drift).absorbed = p.absorbs()
+		c.noteAbsorbed(c.last())
 		c.takeObserved(c.last())
 	}
 }
@@ -262,7 +263,7 @@ func (w *revisions) add(ring string, compiled *Compiled, v federation.Validation
 	w.decisions = append(w.decisions, federation.Revise(federation.RevisionData{
 		Fleet: w.cfg.Name, Revision: w.number, Ring: ring, Position: compiled.Position, Build: w.cfg.Build, Settings: compiled.settings,
 		Base: w.base, Fingerprint: compiled.Fingerprint, Routes: compiled.Routes, Listeners: compiled.Listeners,
-		Changed: len(changes), Changes: changes[:min(len(changes), namedChanges)],
+		Changed: len(changes), Changes: changes[:min(len(changes), namedChanges)], Outcomes: w.unrecordedOutcomes(),
 	}, overrides, w.overrides)...)
 	w.base, w.overrides = compiled.Fingerprint, overrides
 

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -66,13 +67,22 @@ func Blame(versions []Version) ([]Line, error) {
 			return nil, fmt.Errorf("event %d: %w", v.Position, err)
 		}
 		git := GitRevision(e.Data)
-		for path := range fields {
+		// A rule that is known by its matches gets another name when they are edited. Its other fields have not changed.
+		renamed, rulesBefore, rulesNow := map[string]Line{}, rulesIn(fields), rulesIn(leaves)
+		for _, path := range slices.Sorted(maps.Keys(fields)) {
 			if _, ok := leaves[path]; !ok {
+				renamed[withinRule(path)+string(fields[path].Value)] = fields[path]
 				delete(fields, path)
 			}
 		}
 		for path, value := range leaves {
 			if before, ok := fields[path]; ok && bytes.Equal(before.Value, value) {
+				continue
+			}
+			before, moved := renamed[withinRule(path)+string(value)]
+			if moved && !rulesBefore[ruleOf(path)] && !rulesNow[ruleOf(before.Path)] {
+				before.Path = path
+				fields[path] = before
 				continue
 			}
 			fields[path] = Line{
@@ -87,6 +97,24 @@ func Blame(versions []Version) ([]Line, error) {
 		out = append(out, fields[path])
 	}
 	return out, nil
+}
+
+// rulePath finds the path of a rule at the beginning of that of a field.
+var rulePath = regexp.MustCompile(`^spec\.rules\[(\\.|[^\\\]])*\]`)
+
+// ruleOf returns the path of the rule that has a field, or "".
+func ruleOf(path string) string { return rulePath.FindString(path) }
+
+// withinRule returns the path of a field within its rule.
+func withinRule(path string) string { return strings.TrimPrefix(path, ruleOf(path)) + "=" }
+
+// rulesIn returns the paths of the rules that have some fields.
+func rulesIn[T any](fields map[string]T) map[string]bool {
+	rules := map[string]bool{}
+	for path := range fields {
+		rules[ruleOf(path)] = true
+	}
+	return rules
 }
 
 // maxDepth bounds how deep objects are looked into; what is deeper is one field.
@@ -138,7 +166,7 @@ func leaves(out map[string]json.RawMessage, kind projector.Kind, path, pattern s
 
 // elementsOf returns the elements of a list with keys by name, and none for any other value.
 func elementsOf(kind projector.Kind, pattern string, value json.RawMessage) map[string]json.RawMessage {
-	if kind.Lists[pattern] == nil {
+	if !bytes.HasPrefix(value, []byte("[")) {
 		return nil
 	}
 	var list []any
@@ -147,7 +175,7 @@ func elementsOf(kind projector.Kind, pattern string, value json.RawMessage) map[
 	if d.Decode(&list) != nil {
 		return nil
 	}
-	elements, _ := kind.Elements(pattern, list)
+	elements := kind.Elements(pattern, list)
 	out := make(map[string]json.RawMessage, len(elements))
 	for name, element := range elements {
 		var b bytes.Buffer

@@ -162,3 +162,32 @@ func TestBlameInListsWithKeys(t *testing.T) {
 		t.Errorf("blamed %v", got)
 	}
 }
+
+func TestBlameKnowsARuleByItsMatches(t *testing.T) {
+	rule := func(path, backend string) string {
+		return fmt.Sprintf(`{"matches":[{"path":{"value":%q}}],"backendRefs":[{"name":%q}]}`, path, backend)
+	}
+	versions := []history.Version{
+		put(1, "ann", "a", "", `{"rules":[`+rule("/a", "one")+`]}`),
+		put(2, "bob", "a", "", `{"rules":[`+rule("/b", "one")+`,`+rule("/a", "one")+`]}`),
+		put(3, "cat", "a", "", `{"rules":[`+rule("/b", "one")+`,`+rule("/c", "one")+`]}`),
+	}
+	for i := range versions {
+		versions[i].Event.Object = ledger.ObjectKey{Group: "gateway.networking.k8s.io", Kind: "HTTPRoute"}
+	}
+	lines, err := history.Blame(versions)
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := map[string]string{}
+	for _, l := range lines {
+		got[l.Path] = l.By
+	}
+	want := map[string]string{
+		"spec.rules[/b].matches": "bob", "spec.rules[/b].backendRefs[one].name": "bob",
+		"spec.rules[/c].matches": "cat", "spec.rules[/c].backendRefs[one].name": "ann",
+	}
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Error(diff)
+	}
+}

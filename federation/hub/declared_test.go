@@ -223,7 +223,7 @@ func TestAHoldIsTold(t *testing.T) {
 	w.declare("slow", objectHold)
 	outgoing("slow", "Active h1 InForce", "h1 serves the named objects", "chancery hold show h1")
 	w.stamped("fixed", fmt.Sprintf(webSpec, 2000))
-	outgoing("slow", "Released h1 Fixed", "h1 ended: the source was fixed")
+	outgoing("slow", "Released h1 Edited", "h1 ended: the source was edited")
 	w.declare("sale", `{"kind":"Freeze","reason":"sale","until":"2099-01-01T00:00:00Z"}`)
 	outgoing("sale", "Active h2 InForce", "namespace default of cluster east", "until 2099-01-01T00:00:00Z")
 	if _, err := h.Do(t.Context(), command.Request{Actor: alice, Reason: "over", Release: &command.ReleaseRequest{ID: "h2"}}); err != nil {
@@ -236,6 +236,6 @@ func TestAHoldIsTold(t *testing.T) {
 	next, end := w.start("b", nil)
 	defer end()
 	c, h = again, next
-	outgoing("slow", "Released h1 Fixed")
+	outgoing("slow", "Released h1 Edited")
 	outgoing("sale", "Released h2 ByHand")
 }

@@ -206,7 +206,7 @@ func TestARollbackHoldsTheBadChange(t *testing.T) {
 	if err := json.Unmarshal(last.Body, &release); err != nil {
 		t.Fatal(err)
 	}
-	if release.Cause != federation.ByFix || release.ID != "h1" || release.Revision == 0 || !slices.Equal(release.Objects, []ledger.ObjectKey{web}) {
+	if release.Cause != federation.ByEdit || release.ID != "h1" || release.Revision == 0 || !slices.Equal(release.Objects, []ledger.ObjectKey{web}) {
 		t.Errorf("released %+v", release)
 	}
 	w.replays(h)
@@ -537,7 +537,7 @@ func TestARollbackReachesOtherClusters(t *testing.T) {
 	put(2000)
 	w.settled(h, "its fix to end that part", func(i hub.Inside) bool {
 		hold := i.Fleet.Hold(a.Hold)
-		return hold != nil && len(hold.Objects) == 1 && hold.Released[good.Object] == federation.ByFix
+		return hold != nil && len(hold.Objects) == 1 && hold.Released[good.Object] == federation.ByEdit
 	})
 	w.replays(h)
 }

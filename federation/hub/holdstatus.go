@@ -82,8 +82,8 @@ func holdStatus(f *federation.FleetState, d federation.Declared, declined string
 	}
 	out.State = projector.HoldReleased
 	switch was.Ended {
-	case federation.ByFix:
-		out.Reason, out.Message = "Fixed", "the source was fixed and is served"
+	case federation.ByEdit:
+		out.Reason, out.Message = "Edited", "the source was edited, and the new version is served"
 	case federation.BySource:
 		out.Reason, out.Message = "Reverted", "the source is equivalent to the served version"
 	case federation.ByUntil:

@@ -174,6 +174,12 @@ func sameConditions(a, b projector.Outcome) bool {
 
 const needsAnotherChange = "it needs a change of another object, which has not reached all rings; see chancery get rollouts"
 
+// InRevisions reports whether revisions show how far an object has come. They do not if its cluster is in shadow mode, or if it
+// takes effect as settings.
+func (l Locator) InRevisions(k ledger.ObjectKey) bool {
+	return !l.Objects.Shadow(k.Cluster) && !multicluster.Declares(k)
+}
+
 // Promoted reports whether the version of an object that counts has been served for long enough to be good.
 func (l Locator) Promoted(k ledger.ObjectKey) bool { return l.whereabouts(k).Good }
 

@@ -88,7 +88,11 @@ func origins(os []explain.Origin) string {
 }
 
 func (p steps) outcome(e explain.Explanation) {
-	fmt.Fprintf(p.b, "%s\n\n", Clean(e.Sentence))
+	p.b.WriteString(Clean(e.Sentence) + "\n")
+	for _, ring := range e.Rings {
+		fmt.Fprintf(p.b, "but in ring %s, with r%d: %s\n", Clean(ring.Name), ring.Revision, Clean(ring.Sentence))
+	}
+	p.b.WriteByte('\n')
 	r := e.Request
 	p.line("request", r.Method+" "+r.Scheme+"://"+r.Authority+r.Path)
 	if p.wide {

@@ -128,7 +128,7 @@ func holdText(b *strings.Builder, h httpapi.Hold, o Options) {
 
 // Causes describes the reasons why a hold ended.
 var Causes = map[string]string{
-	"hand": "released by hand", "until": "it expired", "source": "the source is equivalent to the served version", "fixed": "a fixed version was served",
+	"hand": "released by hand", "until": "it expired", "source": "the source is equivalent to the served version", "edited": "an edited version was served",
 }
 
 // heldStates say what a hold makes of an object now.

@@ -244,6 +244,12 @@ func rollbackObjections(b *strings.Builder, p httpapi.RollbackPreview) {
 			b.WriteString("  " + Clean(m) + "\n")
 		}
 	}
+	if len(p.Failed) > 0 {
+		b.WriteString("\nFAILED: a gate has stopped what this would serve, and no gate judges a rollback's requests. That needs --consent.\n")
+		for _, f := range p.Failed {
+			b.WriteString("  " + Clean(f.String()) + "\n")
+		}
+	}
 	if len(p.Exposes) > 0 {
 		b.WriteString("\nEXPOSED: more would be reachable than now. That needs --consent.\n")
 		for _, e := range p.Exposes {

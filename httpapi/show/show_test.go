@@ -74,7 +74,7 @@ func objectHold() httpapi.Hold {
 			{Object: object().Key, What: "changed", State: "held", Serving: digest, ServingPosition: 12, Fields: []httpapi.FieldChange{{Path: "spec." + hostile, Bad: json.RawMessage(`"` + "we\u009bb" + `"`)}, {Path: "spec.gone"}}},
 			{Object: "east:Host/default/new", What: "created", State: "held"},
 			{Object: "east:Host/default/gone", What: "deleted", State: "trial", Serving: digest, ServingPosition: 11, Refused: hostile},
-			{Object: "east:Mapping/default/mended", What: "changed", State: "ended", Cause: "fixed"},
+			{Object: "east:Mapping/default/mended", What: "changed", State: "ended", Cause: "edited"},
 			{Object: "east:Mapping/default/twice", What: "changed", State: "held", Instead: "h3", Fields: []httpapi.FieldChange{{Path: "spec.long", BadDigest: digest}}},
 		},
 	}

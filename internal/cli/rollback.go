@@ -98,7 +98,7 @@ func (r *rollback) addFlags(cmd *cobra.Command) {
 	dryRunFlag(f, &r.dryRun, "only show the plan")
 	f.BoolVar(&r.force, "force", false, "roll back even if the restore point refers to something that no longer exists")
 	f.BoolVar(&r.emergency, "emergency", false, "roll out to all edges as soon as the first ring serves it, and never soak")
-	f.BoolVar(&r.consent, "consent", false, "roll back even if that exposes more than is exposed now")
+	f.BoolVar(&r.consent, "consent", false, "roll back even if that exposes more, removes much, or serves a version that failed a gate")
 	scopeFlags(cmd)
 }
 
@@ -200,6 +200,7 @@ func (r *rollback) run(cmd *cobra.Command, g globals, ask httpapi.RollbackComman
 			question string
 		}{
 			{&ask.Force, len(plan.Missing) > 0, "The restore point refers to something that no longer exists. Roll back anyway?"},
+			{&ask.Consent, len(plan.Failed) > 0, "This serves a version that has failed a gate. Do you consent to all of the above?"},
 			{&ask.Consent, len(plan.Exposes) > 0 || plan.Loses != "", "This exposes more, or removes much of what is served. Do you consent?"},
 		} {
 			if objection.there && !*objection.given {

@@ -14,6 +14,10 @@ func Kinds() projector.Kinds {
 		"Mapping": {
 			Routing: true, Status: true, OneRoute: true, Weight: "spec.weight", Backend: "spec.service",
 			Read: readFacts, Access: readAccess,
+			Lists: map[string][]projector.ListKey{
+				"spec.error_response_overrides": {{Field: "on_status_code"}},
+				"spec.circuit_breakers":         {{Field: "priority"}},
+			},
 		},
 		"TCPMapping": {Routing: true, OneRoute: true, Access: readAccess},
 		"Host": {

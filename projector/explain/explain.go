@@ -56,6 +56,14 @@ type Explanation struct {
 	Destinations []Destination `json:"destinations,omitempty"`
 	Notes        []string      `json:"notes,omitempty" doc:"what was assumed, and what it depends on"`
 	Of           *Snapshot     `json:"of,omitempty"`
+	Rings        []Ring        `json:"rings,omitempty" doc:"earlier rings that handled the request differently; all else is about the last ring"`
+}
+
+// Ring says what the edges of one ring did with a request.
+type Ring struct {
+	Name     string `json:"name" doc:"name of the ring"`
+	Revision uint64 `json:"revision" doc:"revision that it was to serve"`
+	Sentence string `json:"sentence" doc:"the outcome for people"`
 }
 
 // Snapshot identifies the snapshot.

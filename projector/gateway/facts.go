@@ -13,18 +13,15 @@ import (
 
 // Kinds returns the entries of Gateway API for the table of kinds.
 func Kinds() projector.Kinds {
-	listeners := map[string][]projector.ListKey{"spec.listeners": {{Field: "name"}}}
 	route := projector.Kind{
 		Routing: true, Partial: true, IgnoresLabels: true, Weight: "spec.rules.*.backendRefs.*.weight", Read: routeFacts, Access: routeAccess,
 		IfApplied:  experimentalFields,
 		SplitKeys:  []string{"name", "matches"},
 		Annotation: func(key string) bool { return key == IgnoreAnnotation },
-		Lists: map[string][]projector.ListKey{
-			"spec.rules":               {{Field: "name"}},
-			"spec.rules.*.backendRefs": {{Field: "name"}},
-			"spec.rules.*.filters":     {{Field: "type"}},
-		},
+		Lists:      routeLists(""),
 	}
+	httpRoute := route
+	httpRoute.Lists = routeLists("/")
 	t := projector.Kinds{}
 	for name, kind := range map[string]projector.Kind{
 		"GatewayClass": {
@@ -33,13 +30,13 @@ func Kinds() projector.Kinds {
 		},
 		"Gateway": {
 			Routing: true, Base: true, Partial: true, Essential: projector.AlwaysEssential, Read: gatewayFacts, Access: gatewayAccess,
-			Lists: listeners, Annotation: func(key string) bool { return key == PlatformAnnotation || key == IgnoreAnnotation },
+			Annotation: func(key string) bool { return key == PlatformAnnotation || key == IgnoreAnnotation },
 		},
-		"ListenerSet":      {Routing: true, Partial: true, Read: listenerSetFacts, Access: listenerSetAccess, Lists: listeners},
+		"ListenerSet":      {Routing: true, Partial: true, Read: listenerSetFacts, Access: listenerSetAccess},
 		"ReferenceGrant":   {Current: true, Access: grantAccess},
-		"BackendTLSPolicy": {Partial: true, Read: tlsPolicyFacts, Access: tlsPolicyAccess},
+		"BackendTLSPolicy": {Partial: true, Read: tlsPolicyFacts, Access: tlsPolicyAccess, Lists: policyLists},
 
-		"HTTPRoute": route, "GRPCRoute": route, "TLSRoute": route, "TCPRoute": route, "UDPRoute": route,
+		"HTTPRoute": httpRoute, "GRPCRoute": route, "TLSRoute": route, "TCPRoute": route, "UDPRoute": route,
 	} {
 		t[projector.GroupKind{Group: APIGroup, Kind: name}] = kind
 	}

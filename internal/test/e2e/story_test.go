@@ -202,7 +202,7 @@ func TestRollbackStory(t *testing.T) {
 	load.Stop()
 
 	s.told("hold", hold.ID, "5xx spike", "(operator)")
-	s.told("release", hold.ID, "fixed")
+	s.told("release", hold.ID, "edited")
 	story := s.command("history", "mapping/changed", "--limit", "1000")
 	if n := strings.Count(story, " put "); n < 10 {
 		t.Errorf("history has %d versions of the Mapping:\n%s", n, story)

@@ -144,7 +144,7 @@ func rollbackStory(w *world) {
 	here.Stop()
 	there.Stop()
 	told := w.operator("history", "--limit", "1000", "-o", "wide")
-	for _, text := range []string{held[0].ID + ": hold of", `"5xx spike"`, "ended: fixed", manager} {
+	for _, text := range []string{held[0].ID + ": hold of", `"5xx spike"`, "ended: edited", manager} {
 		if !strings.Contains(told, text) {
 			w.Errorf("history does not say %q:\n%s", text, told)
 		}
