@@ -387,8 +387,8 @@ func (p *pass) containRollback(b *batch) {
 			continue // another rollout has brought it there, and tries it
 		}
 		listed[k] = last.Of(k, p.sourceOf)
-		writtenSince := b.restorePoint > 0 && listed[k] != nil && listed[k].Position > b.restorePoint
-		if writtenSince && after.Kept[k] == nil {
+		writtenSince := listed[k] != nil && listed[k].Position > b.restorePoint
+		if writtenSince && after.Kept[k] == nil && b.kind != rollout.Emergency {
 			untried[k] = nil
 		}
 	}
@@ -444,6 +444,8 @@ func (p *pass) recall(r selection.Rollout) {
 		}
 		if p.gap(p.rings.Without(r.ID), released, later) != "" {
 			p.supersede(released)
+		} else if _, advances := p.advances[r.ID]; advances {
+			p.withdrawHidden(r, carried)
 		}
 		return
 	}
@@ -491,6 +493,23 @@ func (p *pass) recall(r selection.Rollout) {
 		p.withdraw(untried)
 		p.supersede(common(untried, r.Changes))
 	}
+}
+
+// withdrawHidden keeps a rollback that goes on from bringing a route into service that was written after its restore point, and
+// that another rollout hides in the first ring. The rollback cannot wait for that one, so it may leave a gap.
+func (p *pass) withdrawHidden(r selection.Rollout, carried selection.Versions) {
+	var restorePoint ledger.Position
+	for k := range carried {
+		restorePoint = max(restorePoint, p.changes[k].restorePoint)
+	}
+	inLastRing := effect.InService(p.compile(p.rings.Last).Snapshot)
+	untried := p.uncoveredUntried(p.rings.Without(r.ID), &batch{changes: carried})
+	maps.DeleteFunc(untried, func(k ledger.ObjectKey, _ *projector.Object) bool {
+		version := p.rings.Last.Of(k, p.sourceOf)
+		return version == nil || version.Position <= restorePoint || inLastRing(k)
+	})
+	p.withdraw(untried)
+	p.supersede(common(untried, r.Changes))
 }
 
 // doesMoreThanTried reports whether a rollout brings a version into service that the first ring gets only now, because the

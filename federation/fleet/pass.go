@@ -95,7 +95,7 @@ type lane struct {
 	kind   rollout.Kind
 	// takenBack means that the last ring has these versions already, and rollouts have others. They need no gates.
 	takenBack bool
-	// restorePoint is that of a rollback which passes the rings, or 0.
+	// restorePoint is that of a rollback, or 0.
 	restorePoint ledger.Position
 }
 

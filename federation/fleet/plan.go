@@ -262,7 +262,7 @@ func (c *Core) planChanges(p *pass) {
 		}
 		tenant, kind := c.classify(k)
 		own := lane{tenant: tenant, kind: kind}
-		if kind == rollout.Rollback || kind == rollout.UntriedRollback {
+		if kind.Urgent() {
 			own.restorePoint = c.holdOn(k).Hold.Position
 		}
 		p.changes[k] = change{
