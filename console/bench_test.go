@@ -200,7 +200,7 @@ func BenchmarkBlame(b *testing.B) {
 	b.Run("history", func(b *testing.B) {
 		for b.Loop() {
 			list, err := api.RequestHistory(b.Context(), httpapi.RequestHistoryCommand{AboutRequest: about})
-			if err != nil || len(list.Items) != 2 {
+			if err != nil || len(list.Items) == 0 || list.Items[0].Object != cart {
 				b.Fatalf("%+v, %v", list.Items, err)
 			}
 		}

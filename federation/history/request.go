@@ -36,7 +36,7 @@ type RequestQuery struct {
 // The limits on the work for one RequestHistory.
 const (
 	maxRequestRevisions = 512
-	maxRequestEvents    = 50_000
+	maxRequestEvents    = 20_000
 	maxKeptBytes        = 128 << 20
 	// cheapEvents is how many events are looked back at in any case, however old they are.
 	cheapEvents = 2000
@@ -131,12 +131,17 @@ func OpenRequest(ctx context.Context, l Ledger, q RequestQuery) (*RequestHistory
 // firstRevision returns the revision with which the period begins: the last one before what is wanted, because a
 // change shows only in comparison with it.
 func (q RequestQuery) firstRevision() uint64 {
-	first := q.Fleet.Revisions.Len()
+	newest := q.Fleet.Revisions.Len()
+	first := newest
 	for r := range q.Fleet.Revisions.Backward() {
+		events, count := q.To-r.Position, newest-r.Revision+1
+		// Two revisions are always taken, so that each page of a history gets further.
+		if count > 2 && events > maxRequestEvents || count > maxRequestRevisions {
+			break
+		}
 		first = r.Revision
-		events := q.To - r.Position
-		wanted := events <= cheapEvents || r.At.After(q.Since) || first == q.Fleet.Revisions.Len() || !r.Served
-		if !wanted || events > maxRequestEvents || q.Fleet.Revisions.Len()-first >= maxRequestRevisions {
+		wanted := events <= cheapEvents || r.At.After(q.Since) || count == 1 || !r.Served
+		if !wanted {
 			break
 		}
 	}
