@@ -157,6 +157,12 @@ func (s *server) blameRequest(ctx context.Context, c RequestBlameCommand) (Reque
 		}
 		return err
 	})
+	// If the configuration has failed the request for longer than is usually looked back, the cause is worth a second search.
+	unexplained := err == nil && out.Cause == nil && out.Now.Failing > 0 && !out.Since.IsZero()
+	if unexplained && c.Since.IsZero() {
+		c.Since = time.Unix(0, 0)
+		return s.blameRequest(ctx, c)
+	}
 	return out, err
 }
 

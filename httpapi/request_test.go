@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -150,6 +151,29 @@ func TestBlameFindsWhatHasToBeUndoneNow(t *testing.T) {
 	if err != nil || len(plan.Objects) != 1 || plan.Objects[0].Object.Name != "web" || plan.To != 1 {
 		t.Errorf("the plan to a restore point: %+v, %v", plan.Objects, err)
 	}
+}
+
+func TestBlameLooksFurtherBackForAFailure(t *testing.T) {
+	in := start(t)
+	in.serve(in.east.gateway()...)
+	in.serve(in.east.route("web", "/wbe/", `"service": "web"`))
+	in.serve(in.east.mapping("earlier", "web"))
+	for range 3 { // more events than are always read
+		var stamps []ledger.Incoming
+		for i := range 700 {
+			stamps = append(stamps, in.east.put("v1", "Service", "unused", spec(fmt.Sprintf(`"ports": [{"port": %d}]`, 1+i))))
+		}
+		in.tell(stamps...)
+	}
+	in.serve(in.east.mapping("later", "web"))
+	nextDay := func() time.Time { return time.Now().Add(24 * time.Hour) }
+	c := httpapi.Local(httpapi.Config{Hub: in.Hub, Ledger: in.Store, Snapshots: in.Snapshots, Now: nextDay}, "olga")
+	request := about(t, "shop.test/web/")
+	if page, err := c.RequestHistory(t.Context(), httpapi.RequestHistoryCommand{AboutRequest: request}); err != nil || len(page.Items) > 0 || !page.More {
+		t.Errorf("the first page goes too far back for this test: %+v, %v", page, err)
+	}
+	wantHistory(t, c, request, "put web", "put web")
+	wantBlame(t, c, request, httpapi.UndoRollback, "put web")
 }
 
 func TestBlameDuringARollout(t *testing.T) {

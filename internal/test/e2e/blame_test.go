@@ -201,7 +201,7 @@ func (s *System) publish(w *teamSite) {
 func (s *System) tryRequests(w *teamSite, verify bool) (err error) {
 	client := &http.Client{Timeout: Patience, Transport: &http.Transport{
 		DisableKeepAlives: true,
-		TLSClientConfig:   &tls.Config{RootCAs: s.roots.Pool(), InsecureSkipVerify: !verify, MinVersion: tls.VersionTLS12}, //nolint:gosec // see observeSuccess
+		TLSClientConfig:   &tls.Config{RootCAs: s.roots.Pool(), InsecureSkipVerify: !verify, MinVersion: tls.VersionTLS12},
 		DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
 			_, port, _ := net.SplitHostPort(address)
 			return (&net.Dialer{}).DialContext(ctx, network, net.JoinHostPort(s.IP(1), port))
