@@ -114,6 +114,14 @@ func TestDifferencesAreNotOfShards(t *testing.T) {
 	}
 }
 
+// TestNoHostnameNamesAShard: the route table of such a Host would have the name of another's shard.
+func TestNoHostnameNamesAShard(t *testing.T) {
+	in := newGateway(t, projector.DefaultSettings())
+	for i, hostname := range []string{"*.test#5", "*.test\uFF035"} {
+		in.expectState(in.write(resource(fmt.Sprint("Host rogue/h", i), "hostname: '"+hostname+"'")), projector.Rejected)
+	}
+}
+
 // TestOneHostIsOneShard: a change of a Mapping changes one route table, and adds to no other.
 func TestOneHostIsOneShard(t *testing.T) {
 	for name, hosts := range map[string][]string{"a Host each": exact(800), "one Host": {"*.example.com"}} {

@@ -1,6 +1,9 @@
 package envoy
 
 import (
+	"encoding/hex"
+	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 
@@ -24,13 +27,30 @@ const scopePrefix = "xdstp://chancery/envoy.config.route.v3.ScopedRouteConfigura
 // xds/cache moves the scope of a shard there.
 const loaderKey = "load"
 
-// Envoy normalises names by escaping exactly these characters, and knows a collection only by its normal form.
-var (
-	escapeTable   = strings.NewReplacer("%", "%25", ":", "%3A", "?", "%3F", "#", "%23", "[", "%5B", "]", "%5D")
-	unescapeTable = strings.NewReplacer("%25", "%", "%3A", ":", "%3F", "?", "%23", "#", "%5B", "[", "%5D", "]")
-)
+// escapeTable returns the name of a table as that of a collection has it. Envoy changes other characters when it subscribes,
+// such as the colons of an IPv6 address, and would then get no scopes. Each becomes "_" and two hexadecimal digits.
+func escapeTable(table string) string {
+	var b strings.Builder
+	for _, c := range []byte(table) {
+		if strings.IndexByte(hostCharacters+"*/", c) >= 0 {
+			b.WriteByte(c)
+		} else {
+			fmt.Fprintf(&b, "_%02x", c)
+		}
+	}
+	return b.String()
+}
 
-func scopeName(table, key string) string { return scopePrefix + escapeTable.Replace(table) + "/" + key }
+var escaped = regexp.MustCompile(`_[0-9a-f]{2}`)
+
+func unescapeTable(text string) string {
+	return escaped.ReplaceAllStringFunc(text, func(escape string) string {
+		c, _ := hex.DecodeString(escape[1:]) // it has two digits
+		return string(c)
+	})
+}
+
+func scopeName(table, key string) string { return scopePrefix + escapeTable(table) + "/" + key }
 
 // splitScope returns the name of a scope or a collection up to and including its last slash, and the rest.
 func splitScope(name string) (folder, key string) {
@@ -58,7 +78,7 @@ func IsLoader(scope string) bool {
 // ScopeOwner returns the name of the undivided table of the chain that a scope belongs to.
 func ScopeOwner(scope string) string {
 	folder, _ := splitScope(scope)
-	return unescapeTable.Replace(strings.TrimSuffix(strings.TrimPrefix(folder, scopePrefix), "/"))
+	return unescapeTable(strings.TrimSuffix(strings.TrimPrefix(folder, scopePrefix), "/"))
 }
 
 // CollectionOf returns the name by which an Envoy subscribes to a scope.

@@ -22,6 +22,10 @@ func ParseHostname(s string) (name, port string, err error) {
 		}
 		name, port = s[:i], s[i+1:]
 	}
+	// No Host header has these, and they separate the parts in the name of a route table.
+	if i := strings.IndexAny(name, "#/"); i >= 0 {
+		return "", "", fmt.Errorf("%q cannot be in a hostname", name[i])
+	}
 	if len(name) > 1 {
 		name = strings.TrimSuffix(name, ".")
 	}
@@ -30,7 +34,10 @@ func ParseHostname(s string) (name, port string, err error) {
 	}
 	for i := range len(name) {
 		if name[i] >= 0x80 {
-			name, err = names.ToASCII(name)
+			if name, err = names.ToASCII(name); err != nil {
+				return "", "", err
+			}
+			_, _, err = ParseHostname(name) // other forms of "#" and "/" have become these
 			return name, port, err
 		}
 	}

@@ -360,7 +360,8 @@ func TestGatewayServices(t *testing.T) {
 	for want, got := range map[string]string{
 		"set=[/check/http,,body]": post(":8080/http", "1", "body"), "status 413": post(":8080/http", "1", "a longer body"),
 		"status 403": post(":9000/", "", ""), "status 200": post(":9000/", "1", ""), "status 429": post(":9000/limited", "1", ""),
-		"status 500": post(":9000/second", "1", ""),
+		// The platform's service has led it to a route whose own service was not asked.
+		"status 403 RBAC": post(":9000/second", "1", ""),
 	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("want %q, got %s", want, got)
