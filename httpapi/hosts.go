@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"github.com/chancery-dev/chancery/federation/history"
-	"github.com/chancery-dev/chancery/projector/explain"
+	"github.com/chancery-dev/chancery/projector/match"
 )
 
 // A route for many hosts is also served on the hosts of other teams. A caller with a limited view therefore sees only the
@@ -62,7 +62,7 @@ func (v sight) host(name string) string {
 	best := "*"
 	for pattern := range own {
 		narrower := len(pattern) > len(best) || len(pattern) == len(best) && pattern < best
-		if narrower && explain.HostCovers(pattern, name) {
+		if narrower && match.Within(name, pattern) {
 			best = pattern
 		}
 	}

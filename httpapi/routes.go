@@ -17,6 +17,7 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/explain"
 	"github.com/chancery-dev/chancery/projector/kinds"
+	"github.com/chancery-dev/chancery/projector/match"
 )
 
 // Route is a route that the last ring of a fleet is to serve, whichever API its object belongs to.
@@ -136,7 +137,7 @@ func (s *server) selectRoutes(ctx context.Context, p *routesParams, selected fun
 			}
 		}
 		for i, e := range entries {
-			mayFit := host == "" || sight.limited || explain.HostCovers(e.Host, host)
+			mayFit := host == "" || sight.limited || match.Within(host, e.Host)
 			if !mayFit || !strings.HasPrefix(e.Path, p.Path) {
 				continue
 			}
@@ -146,7 +147,7 @@ func (s *server) selectRoutes(ctx context.Context, p *routesParams, selected fun
 			}
 			r := routeOf(f.name, e, owner)
 			r.Host = sight.host(r.Host)
-			if host != "" && !explain.HostCovers(r.Host, host) { // as it is shown, or the filter would confirm a guess
+			if host != "" && !match.Within(host, r.Host) { // as it is shown, or the filter would confirm a guess
 				continue
 			}
 			if p.URL != "" {
@@ -285,8 +286,8 @@ func (f *fleetRoutes) matching(address string) ([]explain.Entry, error) {
 	// A route with a wildcard has an entry for each host that it is attached to. The most specific counts.
 	best := map[string]string{}
 	for _, e := range f.entries {
-		covers := explain.HostCovers(e.Host, host) || explain.HostCovers(e.Host, bare)
-		if was, has := best[e.Name]; covers && (!has || explain.HostCovers(was, e.Host)) {
+		covers := match.Within(host, e.Host) || match.Within(bare, e.Host)
+		if was, has := best[e.Name]; covers && (!has || match.Within(e.Host, was)) {
 			best[e.Name] = e.Host
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/chancery-dev/chancery/projector/ir"
+	"github.com/chancery-dev/chancery/projector/match"
 	"github.com/chancery-dev/chancery/projector/routing"
 	"github.com/chancery-dev/chancery/projector/tenancy"
 )
@@ -27,7 +28,7 @@ const (
 func (vh *vhosts) inOrder(h *routing.Host, r *routed, o tenancy.Ordered) []*group {
 	out := make([]*group, 0, len(r.groups))
 	spent, limit := map[string]int{}, fewAhead
-	if routing.IsGlob(h.Hostname) && (h.Implied || vh.tenants.In(h.Key.Object.Cluster).Common(h.Key)) {
+	if match.IsGlob(h.Hostname) && (h.Implied || vh.tenants.In(h.Key.Object.Cluster).Common(h.Key)) {
 		limit = maxAhead
 	}
 	rejects := func(g *group) bool { return cmp.Or(r.as[g], h).Action == routing.ActionReject } // and leaves insecure requests to others
@@ -62,8 +63,8 @@ func (vh *vhosts) intersect(g, o *group) *group {
 		r.Overlap = true
 		m := &r.Match
 		switch {
-		case routing.Within(m.Host, other.Host):
-		case routing.Within(other.Host, m.Host):
+		case match.Within(m.Host, other.Host):
+		case match.Within(other.Host, m.Host):
 			m.Host, both.Host, both.HostRegex = other.Host, o.Host, false
 		default:
 			return nil

@@ -10,6 +10,7 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/compile/bound"
 	"github.com/chancery-dev/chancery/projector/internal/incr"
+	"github.com/chancery-dev/chancery/projector/match"
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
@@ -81,7 +82,7 @@ func newAttachments(e *env, platform *platform, hosts *hosts, spreads *spreads, 
 		return cmp.Or(len(strings.Trim(a.Value.Hostname, "*"))-len(strings.Trim(b.Value.Hostname, "*")), a.Value.Key.Compare(b.Value.Key))
 	})
 	at.ownedNamed = incr.IndexBy(at.owned, func(k unitID, o ownedRow) named {
-		if routing.IsGlob(o.hostname) {
+		if match.IsGlob(o.hostname) {
 			return named{cluster: k.Value().Object.Cluster}
 		}
 		return named{k.Value().Object.Cluster, o.hostname}
@@ -161,12 +162,12 @@ func (at *attachments) own(k unitID, h *routing.Host) {
 // owners returns a function that finds tenancy.Route.Owner of the groups on a Host.
 func (at *attachments) owners(h *routing.Host) func(*group) string {
 	w := at.tenants.In(h.Key.Object.Cluster)
-	if !routing.IsGlob(h.Hostname) {
+	if !match.IsGlob(h.Hostname) {
 		return func(*group) string { return "" }
 	}
 	wildcards := map[string]*ownedRow{}
 	for _, e := range at.ownedNamed.Bucket(named{cluster: w.Cluster}) {
-		if !routing.Within(h.Hostname, e.Value.hostname) {
+		if !match.Within(h.Hostname, e.Value.hostname) {
 			wildcards[e.Value.hostname] = &e.Value
 		}
 	}
@@ -178,7 +179,7 @@ func (at *attachments) owners(h *routing.Host) func(*group) string {
 		if es := at.ownedNamed.Bucket(named{w.Cluster, g.Route.Host}); len(es) > 0 {
 			o = &es[0].Value
 		} else if len(wildcards) > 0 {
-			for _, pattern := range routing.Above(g.Route.Host) {
+			for _, pattern := range match.Above(g.Route.Host) {
 				o = cmp.Or(o, wildcards[pattern])
 			}
 		}

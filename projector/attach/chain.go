@@ -7,6 +7,7 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/compile/bound"
 	"github.com/chancery-dev/chancery/projector/internal/incr"
+	"github.com/chancery-dev/chancery/projector/match"
 	"github.com/chancery-dev/chancery/projector/routing"
 	"github.com/chancery-dev/chancery/projector/tenancy"
 )
@@ -46,7 +47,7 @@ func (vh *vhosts) bindChain(k bound.ChainKey, es []*attachment) (served []*attac
 	}
 	h := vh.presented(k, vh.withInlineCertificates(winner, served))
 	chain := bound.Chain{TLS: h.TLS, Manager: string(cluster), Owners: []unitID{incr.Intern(h.Key)}}
-	if routing.IsGlob(h.Hostname) && bound.Multiplexes(k, h.TLS) {
+	if match.IsGlob(h.Hostname) && bound.Multiplexes(k, h.TLS) {
 		chain.Elsewhere = vh.servedElsewhere(k, h)
 	}
 	vh.out.PutChain(k, chain, h.Secrets)
@@ -60,7 +61,7 @@ func (vh *vhosts) servedElsewhere(k bound.ChainKey, wide *routing.Host) (hostnam
 	owner := w.Owner(wide)
 	for _, e := range vh.hosts.hostsAll.Bucket(w.Cluster) {
 		h := e.Value
-		if h.TLS == nil || h.Hostname == wide.Hostname || !routing.Within(h.Hostname, wide.Hostname) {
+		if h.TLS == nil || h.Hostname == wide.Hostname || !match.Within(h.Hostname, wide.Hostname) {
 			continue
 		}
 		selects := wide.Selector != nil || h.Selector != nil || wide.Inline && !h.Inline

@@ -8,6 +8,7 @@ import (
 
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/ir"
+	"github.com/chancery-dev/chancery/projector/match"
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
@@ -58,10 +59,10 @@ func (vh *vhosts) barChallenges(h *routing.Host, r *routed) {
 func (vh *vhosts) ownsHostname(h *routing.Host, g *group) bool {
 	w := vh.tenants.In(h.Key.Object.Cluster)
 	owner := w.Owner(h)
-	if owner != "" && (w.Given(h) || !routing.IsGlob(h.Hostname)) {
+	if owner != "" && (w.Given(h) || !match.IsGlob(h.Hostname)) {
 		return owner == g.Route.Tenant
 	}
-	if g.Route.Host == "" || routing.IsGlob(g.Route.Host) {
+	if g.Route.Host == "" || match.IsGlob(g.Route.Host) {
 		return false
 	}
 	since := vh.namedSince(g)

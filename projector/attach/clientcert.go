@@ -8,6 +8,7 @@ import (
 	"github.com/chancery-dev/chancery/projector/compile/bound"
 	"github.com/chancery-dev/chancery/projector/internal/incr"
 	"github.com/chancery-dev/chancery/projector/ir"
+	"github.com/chancery-dev/chancery/projector/match"
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
@@ -50,8 +51,8 @@ func (gd *guards) closeUnused(k routing.UnitKey, ctx *routing.TLS) {
 func (gd *guards) unverified(context routing.UnitKey, hostname string) *routing.Host {
 	cluster := context.Object.Cluster
 	verifies := func(e *incr.Entry[unitID, *routing.Host]) bool { return requiresCertificate(e.Value.TLS) }
-	if !routing.IsGlob(hostname) {
-		for _, pattern := range routing.Above(hostname) {
+	if !match.IsGlob(hostname) {
+		for _, pattern := range match.Above(hostname) {
 			switch closest := gd.hosts.hostsNamed.Bucket(named{cluster, pattern}); {
 			case slices.ContainsFunc(closest, verifies):
 				return nil
@@ -67,7 +68,7 @@ func (gd *guards) unverified(context routing.UnitKey, hostname string) *routing.
 		}
 	}
 	for _, e := range gd.hosts.hostsAll.Bucket(cluster) {
-		if !verifies(e) && routing.GlobsOverlap(e.Value.Hostname, hostname) {
+		if !verifies(e) && match.GlobsOverlap(e.Value.Hostname, hostname) {
 			return e.Value
 		}
 	}
@@ -117,8 +118,8 @@ func (gd *guards) refusesTCP(g *routing.TCPGroup) (refused bool) {
 
 // hasCloserHost reports whether a Host with TLS covers the hostname of a TCP group more closely than a pattern does.
 func (gd *guards) hasCloserHost(g *routing.TCPGroup, pattern string) bool {
-	for _, hostname := range routing.Above(g.Host) {
-		if routing.Within(pattern, hostname) {
+	for _, hostname := range match.Above(g.Host) {
+		if match.Within(pattern, hostname) {
 			return false
 		}
 		for _, e := range gd.hosts.hostsNamed.Bucket(named{g.Cluster, hostname}) {
@@ -135,7 +136,7 @@ func (gd *guards) hasCloserHost(g *routing.TCPGroup, pattern string) bool {
 // not matter whether that Host is served: who keeps it out must not switch its protection off.
 func (vh *vhosts) refuseUnverified(k bound.HostKey, wide *routing.Host, r *routed) {
 	w := vh.tenants.In(wide.Key.Object.Cluster)
-	if !routing.IsGlob(wide.Hostname) || w.Settings().Open && w.Settings().FailOpen {
+	if !match.IsGlob(wide.Hostname) || w.Settings().Open && w.Settings().FailOpen {
 		return
 	}
 	founder := func(h *routing.Host) bool { return w.Standing(h.Key.Object, routing.HostClaim(h.Hostname)).Founder() }
@@ -144,7 +145,7 @@ func (vh *vhosts) refuseUnverified(k bound.HostKey, wide *routing.Host, r *route
 		h := e.Value
 		together := w.Settings().Open || w.Owner(h) == w.Owner(wide) || founder(h) && founder(wide)
 		switch {
-		case routing.Within(wide.Hostname, h.Hostname): // see presented
+		case match.Within(wide.Hostname, h.Hostname): // see presented
 		case together && (w.Settings().FailOpen || vh.onOtherPort(k.Chain, h)): // this one may be open on purpose
 		case together && k.Chain.TLS && sameClients(wide.TLS, h.TLS):
 		case k.Chain.TLS || h.Action != routing.ActionRoute:
@@ -160,7 +161,7 @@ func (vh *vhosts) refuseUnverified(k bound.HostKey, wide *routing.Host, r *route
 			return (owner == g.Route.Tenant || owner == "" && g.Route.Tenant != w.Owner(wide)) && h.Takes(&g.Group)
 		}
 		guarded := func(name string) bool { return slices.ContainsFunc(guards[name], protects) }
-		if g.ACME || g.Route.Host == "" || !slices.ContainsFunc(routing.Above(g.Route.Host), guarded) {
+		if g.ACME || g.Route.Host == "" || !slices.ContainsFunc(match.Above(g.Route.Host), guarded) {
 			continue
 		}
 		refused := vh.groups.derive(g, "unverified")

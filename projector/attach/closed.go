@@ -10,6 +10,7 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/compile/bound"
 	"github.com/chancery-dev/chancery/projector/internal/incr"
+	"github.com/chancery-dev/chancery/projector/match"
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
@@ -68,7 +69,7 @@ func newGuards(e *env, units *units, platform *platform, hosts *hosts, groups *g
 	gd.closedIn = incr.IndexBy(gd.closed, func(k guardKey, _ []*guard) ledger.ClusterName { return k.unit.Object.Cluster }, byGuardKey)
 	gd.closedNamed = incr.NewIndex(gd.closed, func(into []named, k guardKey, guards []*guard) []named {
 		for _, g := range guards {
-			into = append(into, named{k.unit.Object.Cluster, routing.ExactOnly(g.Hostname)})
+			into = append(into, named{k.unit.Object.Cluster, match.ExactOnly(g.Hostname)})
 		}
 		slices.SortFunc(into, compareNamed)
 		return slices.Compact(into)
@@ -142,14 +143,14 @@ func (gd *guards) withRights(u routing.Unit, claims []string, guards ...routing.
 // overlapping returns the closed guards of a cluster whose hostnames overlap with one, in no particular order.
 func (gd *guards) overlapping(cluster ledger.ClusterName, hostname string) (all []*guard) {
 	var es []*incr.Entry[guardKey, []*guard]
-	if routing.IsGlob(hostname) {
+	if match.IsGlob(hostname) {
 		es = gd.closedIn.Bucket(cluster)
 	} else {
 		es = slices.Concat(gd.closedNamed.Bucket(named{cluster, hostname}), gd.closedNamed.Bucket(named{cluster: cluster}))
 	}
 	for _, e := range es {
 		for _, g := range e.Value {
-			if routing.GlobsOverlap(g.Hostname, hostname) {
+			if match.GlobsOverlap(g.Hostname, hostname) {
 				all = append(all, g)
 			}
 		}
@@ -172,7 +173,7 @@ func (c *closing) on(cluster ledger.ClusterName) (byHostname map[string][]*guard
 	})
 	byHostname = map[string][]*guard{}
 	for _, g := range slices.CompactFunc(all, incr.DeepEqual[*guard]) {
-		byHostname[routing.ExactOnly(g.Hostname)] = append(byHostname[routing.ExactOnly(g.Hostname)], g)
+		byHostname[match.ExactOnly(g.Hostname)] = append(byHostname[match.ExactOnly(g.Hostname)], g)
 	}
 	return byHostname
 }
@@ -264,7 +265,7 @@ func (c *closing) afford(g *group, n int) bool {
 	switch {
 	case g.Route.Founder || g.Route.Platform:
 		allowance = foundersRefusals
-	case routing.IsGlob(c.host.Hostname) && (c.host.Implied || w.Common(c.host.Key)):
+	case match.IsGlob(c.host.Hostname) && (c.host.Implied || w.Common(c.host.Key)):
 		allowance = sharedRefusals
 	case g.spreads() && w.Owner(c.host) != g.Route.Tenant:
 		allowance = 0 // there may be any number of such Hosts
@@ -283,7 +284,7 @@ func (c *closing) afford(g *group, n int) bool {
 // passes reports whether a guard leaves a group alone because a more specific Host than its own serves it. The Host of
 // another team does not count: that team must not open what is closed.
 func (c *closing) passes(closed *guard, g *group) bool {
-	if !closed.Fallback || routing.Within(closed.Hostname, c.host.Hostname) {
+	if !closed.Fallback || match.Within(closed.Hostname, c.host.Hostname) {
 		return false
 	}
 	w := c.tenants.In(c.host.Key.Object.Cluster)
@@ -379,7 +380,7 @@ func (gd *guards) closesCluster(cluster ledger.ClusterName) bool {
 // "" if they need not be, or cannot.
 func (c *closing) narrowTo(g *group, hostname string) string {
 	own := cmp.Or(g.Route.Host, "*")
-	if routing.Within(c.host.Hostname, hostname) || routing.Within(own, hostname) || !routing.Within(hostname, own) {
+	if match.Within(c.host.Hostname, hostname) || match.Within(own, hostname) || !match.Within(hostname, own) {
 		return ""
 	}
 	return hostname

@@ -12,6 +12,7 @@ import (
 	"github.com/chancery-dev/chancery/projector/compile/objects"
 	"github.com/chancery-dev/chancery/projector/internal/incr"
 	"github.com/chancery-dev/chancery/projector/internal/report"
+	"github.com/chancery-dev/chancery/projector/match"
 	"github.com/chancery-dev/chancery/projector/routing"
 	"github.com/chancery-dev/chancery/projector/tenancy"
 )
@@ -82,7 +83,7 @@ func (g *group) equal(o *group) bool {
 func (g *group) compare(o *group) int { return g.Compare(&o.Group) }
 
 // named reports whether the routes of a group are for one hostname only.
-func (g *group) named() bool { return !g.HostRegex && g.Host != "" && !routing.IsGlob(g.Host) }
+func (g *group) named() bool { return !g.HostRegex && g.Host != "" && !match.IsGlob(g.Host) }
 
 func byRoute(a, b *incr.Entry[named, *group]) int {
 	return cmp.Or(a.Value.compare(b.Value), compareNamed(a.Key, b.Key))

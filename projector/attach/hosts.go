@@ -9,6 +9,7 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/compile/bound"
 	"github.com/chancery-dev/chancery/projector/internal/incr"
+	"github.com/chancery-dev/chancery/projector/match"
 	"github.com/chancery-dev/chancery/projector/routing"
 	"github.com/chancery-dev/chancery/projector/tenancy"
 )
@@ -59,8 +60,8 @@ func newHosts(e *env, units *units, platform *platform) *hosts {
 	hs.hostsAll = incr.IndexSome(hs.admitted, inCluster(func(*routing.Host) bool { return true }), byHost)
 	hs.hostsOf = incr.IndexBy(hs.admitted, func(_ unitID, h *routing.Host) named { return namespaceOf(h.Key.Object) }, byHost)
 	hs.hostsNamed = incr.IndexBy(hs.admitted, func(_ unitID, h *routing.Host) named { return named{h.Key.Object.Cluster, h.Hostname} }, byHost)
-	hs.hostsGlob = incr.IndexSome(hs.admitted, inCluster(func(h *routing.Host) bool { return routing.IsGlob(h.Hostname) }), byHost)
-	hs.eachWildcard = incr.IndexSome(hs.admitted, func(k unitID, h *routing.Host) (unitID, bool) { return k, routing.IsGlob(h.Hostname) }, byHost)
+	hs.hostsGlob = incr.IndexSome(hs.admitted, inCluster(func(h *routing.Host) bool { return match.IsGlob(h.Hostname) }), byHost)
+	hs.eachWildcard = incr.IndexSome(hs.admitted, func(k unitID, h *routing.Host) (unitID, bool) { return k, match.IsGlob(h.Hostname) }, byHost)
 	hs.hostsBelow = incr.IndexSome(hs.admitted, func(_ unitID, h *routing.Host) (string, bool) {
 		return h.Hostname, h.Hostname == "*" || strings.HasPrefix(h.Hostname, "*.")
 	}, byHost)

@@ -11,6 +11,7 @@ import (
 	"github.com/chancery-dev/chancery/projector/compile/bound"
 	"github.com/chancery-dev/chancery/projector/internal/incr"
 	"github.com/chancery-dev/chancery/projector/ir"
+	"github.com/chancery-dev/chancery/projector/match"
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
@@ -56,7 +57,7 @@ func (gs *groups) covered(g *group) bool {
 	w := gs.tenants.In(g.Cluster)
 	covers := func(e *incr.Entry[unitID, *routing.Host]) bool {
 		h := e.Value
-		if h.Implied || !routing.Within(cmp.Or(g.Route.Host, "*"), h.Hostname) {
+		if h.Implied || !match.Within(cmp.Or(g.Route.Host, "*"), h.Hostname) {
 			return false
 		}
 		return w.Tenant(h.Key.Object.Namespace) == g.Route.Tenant || w.General(h.Key)
@@ -221,7 +222,7 @@ func narrowerFirst(groups []*group) []*group {
 				}
 			}
 		}
-		for _, pattern := range routing.Above(hostname)[1:] {
+		for _, pattern := range match.Above(hostname)[1:] {
 			k := below{pattern, g.Route.Path, g.Rank.Precedence}
 			last[k] = later(last[k], places[g])
 		}

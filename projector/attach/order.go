@@ -8,6 +8,7 @@ import (
 
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/compile/bound"
+	"github.com/chancery-dev/chancery/projector/match"
 	"github.com/chancery-dev/chancery/projector/routing"
 	"github.com/chancery-dev/chancery/projector/tenancy"
 )
@@ -26,7 +27,7 @@ func (vh *vhosts) order(h *routing.Host, r *routed) {
 		routes[i] = g.Route
 		routes[i].Owner = ownerOf(g)
 		routes[i].Guest = owner != "" && g.Route.Tenant != owner && r.as[g] == nil && (!founder || !g.Route.Founder)
-		if routes[i].Guest && (g.Host == "" || routing.IsGlob(g.Host)) {
+		if routes[i].Guest && (g.Host == "" || match.IsGlob(g.Host)) {
 			r.guests[g] = true
 		}
 		if len(r.as) > 0 && cmp.Or(r.as[g], h).Action == routing.ActionReject {

@@ -9,6 +9,7 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/internal/incr"
+	"github.com/chancery-dev/chancery/projector/match"
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
@@ -26,7 +27,7 @@ func (gs *groups) addIndexes() {
 		return named{g.Cluster, g.Host}, !g.HostRegex && g.Host != ""
 	}, byRoute)
 	gs.groupsGlob = incr.IndexSome(gs.built, func(_ named, g *group) (named, bool) {
-		return named{g.Cluster, g.Host}, !g.HostRegex && routing.IsGlob(g.Host)
+		return named{g.Cluster, g.Host}, !g.HostRegex && match.IsGlob(g.Host)
 	}, byRoute)
 	gs.groupsSuffix = incr.NewIndex(gs.built, func(into []named, _ named, g *group) []named {
 		if !g.named() {
@@ -101,7 +102,7 @@ func (gs *groups) taken(g *group, counts func(*routing.Host) bool) bool {
 			}
 		}
 		return false
-	case !g.HostRegex && !routing.IsGlob(g.Host):
+	case !g.HostRegex && !match.IsGlob(g.Host):
 		return takes(gs.hosts.hostsNamed.Bucket(named{g.Cluster, g.Host})) || takes(gs.hosts.hostsGlob.Bucket(g.Cluster))
 	}
 	return takes(gs.hosts.hostsAll.Bucket(g.Cluster))
@@ -111,7 +112,7 @@ func (gs *groups) taken(g *group, counts func(*routing.Host) bool) bool {
 // for all Hosts with the hostname: a new pattern concerns few of them.
 func (gs *groups) patternsOf(k named) (near []string) {
 	for _, p := range gs.patternsIn.Bucket(k.cluster) {
-		if p.Key.name != k.name && routing.GlobsOverlap(k.name, p.Key.name) {
+		if p.Key.name != k.name && match.GlobsOverlap(k.name, p.Key.name) {
 			near = append(near, p.Key.name)
 		}
 	}
@@ -160,7 +161,7 @@ func (gs *groups) groupsOf(h *routing.Host) []*group {
 	switch {
 	case strings.HasPrefix(h.Hostname, "*."):
 		take(gs.groupsSuffix.Bucket(named{cluster, h.Hostname[1:]}))
-	case routing.IsGlob(h.Hostname):
+	case match.IsGlob(h.Hostname):
 		take(gs.groupsExact.Bucket(cluster))
 	}
 	if len(out) > sorted {

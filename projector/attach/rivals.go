@@ -7,6 +7,7 @@ import (
 
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/internal/incr"
+	"github.com/chancery-dev/chancery/projector/match"
 	"github.com/chancery-dev/chancery/projector/routing"
 	"github.com/chancery-dev/chancery/projector/tenancy"
 )
@@ -133,7 +134,7 @@ func (rv *rivals) namedBefore(by routing.UnitKey, hostname string, had projector
 // abroad returns a group of another cluster that is served at a hostname, and the wildcard Host that serves it, if both are
 // older. Of "*", which clusters often have, only Mappings count that name the hostname or a wildcard above it.
 func (rv *rivals) abroad(k routing.UnitKey, hostname string, since tenancy.Age) (wide *routing.Host, by *group) {
-	for _, pattern := range routing.Above(hostname)[1:] {
+	for _, pattern := range match.Above(hostname)[1:] {
 		for _, e := range rv.hosts.hostsBelow.Bucket(pattern) {
 			o := e.Value
 			foreign := o.Key.Object.Cluster != k.Object.Cluster && !rv.tenants.Together(o.Key, k)
@@ -197,7 +198,7 @@ func (rv *rivals) wider(h *routing.Host) []*routing.Host {
 func (rv *rivals) wildcards(h *routing.Host, which func(unitID, *routing.Host) bool) (out []*routing.Host) {
 	for _, e := range rv.hosts.hostsGlob.Bucket(h.Key.Object.Cluster) {
 		o := e.Value
-		above := (o.Hostname != h.Hostname || o.Implied) && routing.Within(h.Hostname, o.Hostname)
+		above := (o.Hostname != h.Hostname || o.Implied) && match.Within(h.Hostname, o.Hostname)
 		if above && !routing.Deleted(o.FirstPosition) && which(e.Key, o) {
 			out = append(out, o)
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/ir"
+	"github.com/chancery-dev/chancery/projector/match"
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
@@ -54,13 +55,13 @@ func (rv *rivals) settled(h *routing.Host, wider []*routing.Host, claim string, 
 	}
 	stays := func(g *group) bool {
 		// A team's default backend leaves a hostname to the team that names it, but not all hostnames to a wildcard.
-		leaves := g.Route.Default() && (g.Route.Platform || !routing.IsGlob(h.Hostname))
+		leaves := g.Route.Default() && (g.Route.Platform || !match.IsGlob(h.Hostname))
 		if routing.Deleted(g.FirstPosition) || g.Route.Tenant == tenant || leaves {
 			return false
 		}
 		takesAll := func(d *group) bool {
 			older := d.Route.Standing.Compare(g.Route.Standing) < 0
-			return older && routing.Within(g.Route.Host, d.Route.Host) && !g.Route.Refines(d.Route)
+			return older && match.Within(g.Route.Host, d.Route.Host) && !g.Route.Refines(d.Route)
 		}
 		return w.Precedes(&g.Claimant, h.Hostname, hostSince, namedSince) && !slices.ContainsFunc(defaults, takesAll)
 	}
@@ -98,7 +99,7 @@ func (rv *rivals) certifier(h *routing.Host, wider []*routing.Host) (*routing.Ho
 	named := w.Had(h.Key, routing.HostnameClaim(h.Hostname), wider)
 	wide, groups := rv.settled(h, wider, claim, true)
 	for _, g := range groups {
-		if g.Route.Host != "" && routing.Within(g.Route.Host, h.Hostname) || g.Route.Standing.Compare(named) <= 0 {
+		if g.Route.Host != "" && match.Within(g.Route.Host, h.Hostname) || g.Route.Standing.Compare(named) <= 0 {
 			return wide, g
 		}
 	}
@@ -115,8 +116,8 @@ func (rv *rivals) certified(h *routing.Host, hostname string) bool {
 		s, ok := w.Secret(ref.Namespace, ref.Secret)
 		return !ok || s.Names == nil || slices.ContainsFunc(s.Names, func(name string) bool {
 			// A wildcard in a certificate stands for one label.
-			sameDepth := routing.IsGlob(hostname) || strings.Count(name, ".") == strings.Count(hostname, ".")
-			return sameDepth && routing.GlobsOverlap(strings.ToLower(name), hostname)
+			sameDepth := match.IsGlob(hostname) || strings.Count(name, ".") == strings.Count(hostname, ".")
+			return sameDepth && match.GlobsOverlap(strings.ToLower(name), hostname)
 		})
 	}
 	return true

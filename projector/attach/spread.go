@@ -9,6 +9,7 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/internal/incr"
+	"github.com/chancery-dev/chancery/projector/match"
 	"github.com/chancery-dev/chancery/projector/routing"
 	"github.com/chancery-dev/chancery/projector/tenancy"
 )
@@ -221,7 +222,7 @@ func (sp *spreads) boundHosts(k named) {
 					l.cost += l.groups[l.next].cost
 				}
 			}
-			if routing.GlobsOverlap(h.name, l.pattern) {
+			if match.GlobsOverlap(h.name, l.pattern) {
 				cost += l.cost
 			}
 		}
@@ -283,7 +284,7 @@ func (sp *spreads) groupsOn(h *routing.Host) (out []*group) {
 	if in == nil {
 		return sp.groups.groupsOf(h)
 	}
-	if h.Selector != nil || routing.IsGlob(h.Hostname) {
+	if h.Selector != nil || match.IsGlob(h.Hostname) {
 		out = slices.DeleteFunc(sp.groups.groupsOf(h), func(g *group) bool { return g.Host != "" && !g.named() })
 	} else {
 		for _, e := range sp.groups.groupsHost.Bucket(named{h.Key.Object.Cluster, h.Hostname}) {

@@ -11,6 +11,7 @@ import (
 	"github.com/chancery-dev/chancery/projector/compile/bound"
 	"github.com/chancery-dev/chancery/projector/internal/incr"
 	"github.com/chancery-dev/chancery/projector/ir"
+	"github.com/chancery-dev/chancery/projector/match"
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
@@ -157,7 +158,7 @@ func (tc *tcp) terminated(k tcpKey, mappings []*routing.TCPRule) (*routing.TCPGr
 		return w.Tenant(namespace) == w.Tenant(first.Namespace) || w.Platform(namespace) || founder && w.General(u)
 	}
 	near := slices.Concat(tc.hosts.hostsNamed.Bucket(named{k.cluster, k.chain.ServerName}), tc.hosts.hostsGlob.Bucket(k.cluster))
-	if routing.IsGlob(k.chain.ServerName) {
+	if match.IsGlob(k.chain.ServerName) {
 		near = tc.hosts.hostsAll.Bucket(k.cluster)
 	}
 	var hosts, otherHosts []*routing.Host

@@ -10,6 +10,7 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/compile/bound"
 	"github.com/chancery-dev/chancery/projector/internal/incr"
+	"github.com/chancery-dev/chancery/projector/match"
 	"github.com/chancery-dev/chancery/projector/routing"
 	"github.com/chancery-dev/chancery/projector/tenancy"
 )
@@ -27,7 +28,7 @@ func (tc *tcp) claimTCP(k tcpKey, mappings []*routing.TCPRule) []*routing.TCPRul
 			had[name], claims[name] = by, s
 		}
 	}
-	names := routing.Above(k.chain.ServerName)
+	names := match.Above(k.chain.ServerName)
 	if k.chain.TLS {
 		names = append(names, "") // it has the whole port
 	}

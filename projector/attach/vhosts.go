@@ -9,6 +9,7 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/compile/bound"
 	"github.com/chancery-dev/chancery/projector/internal/incr"
+	"github.com/chancery-dev/chancery/projector/match"
 	"github.com/chancery-dev/chancery/projector/routing"
 	"github.com/chancery-dev/chancery/projector/tenancy"
 )
@@ -208,7 +209,7 @@ func (vh *vhosts) routedBy(k bound.HostKey, h *routing.Host) routed {
 func (vh *vhosts) settledOn(k bound.HostKey, h *routing.Host) (*routing.Host, []*group) {
 	wider, claim, chain := vh.rivals.wider(h), routing.HostClaim(h.Hostname), k.Chain
 	wide, settled := vh.rivals.settled(h, wider, claim, chain.TLS)
-	if wide == nil && chain.TLS && routing.IsGlob(h.Hostname) {
+	if wide == nil && chain.TLS && match.IsGlob(h.Hostname) {
 		chain = bound.ChainKey{Socket: chain.Socket}
 		wide, settled = vh.rivals.settled(h, wider, claim, false)
 		if wide != nil && wide.Action != routing.ActionRoute {
@@ -225,7 +226,7 @@ func (vh *vhosts) settledOn(k bound.HostKey, h *routing.Host) (*routing.Host, []
 // own tenants, with their treatment of insecure requests.
 func (vh *vhosts) addMerged(k bound.HostKey, wide *routing.Host, r *routed) {
 	w := vh.tenants.In(wide.Key.Object.Cluster)
-	if !routing.IsGlob(wide.Hostname) {
+	if !match.IsGlob(wide.Hostname) {
 		return
 	}
 	merged := vh.attachments.mergedAt.Bucket(mergedKey{w.Cluster, k.Chain.Socket.Value(), k.Chain.TLS})
@@ -238,7 +239,7 @@ func (vh *vhosts) addMerged(k bound.HostKey, wide *routing.Host, r *routed) {
 	}
 	for _, e := range merged { // the most specific last
 		h := e.Value
-		if !routing.Within(h.Hostname, wide.Hostname) {
+		if !match.Within(h.Hostname, wide.Hostname) {
 			continue
 		}
 		as, tenant := *wide, w.Owner(h)
@@ -247,7 +248,7 @@ func (vh *vhosts) addMerged(k bound.HostKey, wide *routing.Host, r *routed) {
 			switch {
 			case g.Route.Tenant != tenant:
 				continue
-			case g.Route.Host != "" && routing.Within(g.Route.Host, h.Hostname):
+			case g.Route.Host != "" && match.Within(g.Route.Host, h.Hostname):
 			case has[g]:
 				continue // it is for other hostnames too
 			default:
@@ -280,7 +281,7 @@ func (vh *vhosts) putHost(k bound.HostKey, a routing.Attachment, r routed, owner
 	v := bound.VirtualHost{
 		Source: a.Host.Key.Source(), Owners: owners,
 		Builtin: vh.probing(way, vh.around(cluster).probes), Runs: make([]*bound.Run, len(r.groups)),
-		BesidePrefixWildcards: routing.IsGlob(k.Hostname) && !vh.attachments.prefixWildcardsOn.Empty(k.Chain),
+		BesidePrefixWildcards: match.IsGlob(k.Hostname) && !vh.attachments.prefixWildcardsOn.Empty(k.Chain),
 	}
 	for i, g := range r.groups {
 		v.Runs[i] = vh.run(g, way.of(g, cmp.Or(r.as[g], a.Host), r.barred[g]))

@@ -8,6 +8,7 @@ import (
 	"github.com/chancery-dev/chancery/api/getambassador"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/ir"
+	"github.com/chancery-dev/chancery/projector/match"
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
@@ -86,7 +87,7 @@ func (p filterPolicy) Read(w World, u routing.Unit) (any, []projector.Finding, b
 // Claims returns the claims to protect exact hostnames. A wildcard gives no right to close the routes of others.
 func (p filterPolicy) Claims(routing.Unit) (claims []string, ok bool) {
 	for _, guard := range p.guards {
-		if !routing.IsGlob(guard.Hostname) {
+		if !match.IsGlob(guard.Hostname) {
 			claims = append(claims, routing.GuardClaim(guard.Hostname))
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/chancery-dev/chancery/api/getambassador"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/ir"
+	"github.com/chancery-dev/chancery/projector/match"
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
@@ -161,7 +162,7 @@ func terminate(g *routing.TCPGroup, w World, mappings []*routing.TCPRule, hosts 
 		ordered, contexts = []*routing.Host{closest}, nil // a wider Host would let in clients without a certificate
 	}
 	for _, h := range ordered {
-		if h.TLS != nil && routing.GlobsOverlap(h.Hostname, g.Host) {
+		if h.TLS != nil && match.GlobsOverlap(h.Hostname, g.Host) {
 			if members := take(h.Key.Namespace, h.TLS, h.Secrets); members != nil {
 				return members
 			}
@@ -186,7 +187,7 @@ func terminate(g *routing.TCPGroup, w World, mappings []*routing.TCPRule, hosts 
 
 // closestHost returns the Host with TLS that covers a hostname most closely, or nil.
 func closestHost(hosts []*routing.Host, hostname string) *routing.Host {
-	for _, pattern := range routing.Above(hostname) {
+	for _, pattern := range match.Above(hostname) {
 		if i := slices.IndexFunc(hosts, func(h *routing.Host) bool { return h.TLS != nil && h.Hostname == pattern }); i >= 0 {
 			return hosts[i]
 		}

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/chancery-dev/chancery/projector/ir"
+	"github.com/chancery-dev/chancery/projector/match"
 )
 
 // Envoy compares a route's headers in order, then its query, and its path last. So the expressions of
@@ -78,7 +79,7 @@ func guard(m *routev3.RouteMatch) *routev3.HeaderMatcher {
 	case *routev3.RouteMatch_PathSeparatedPrefix:
 		prefix, whole, after = p.PathSeparatedPrefix, quote(p.PathSeparatedPrefix), afterElement
 	case *routev3.RouteMatch_SafeRegex:
-		prefix, whole, after = regexPrefix(p.SafeRegex.Regex), strings.TrimSuffix(p.SafeRegex.Regex, "$"), afterPath
+		prefix, whole, after = match.Literal(p.SafeRegex.Regex, ir.PathRegex), strings.TrimSuffix(p.SafeRegex.Regex, "$"), afterPath
 	}
 	s := &matcherv3.StringMatcher{}
 	switch group := "(?:" + whole + ")"; {

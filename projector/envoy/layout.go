@@ -2,12 +2,12 @@ package envoy
 
 import (
 	"cmp"
-	"regexp/syntax"
 	"slices"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/chancery-dev/chancery/projector/ir"
+	"github.com/chancery-dev/chancery/projector/match"
 )
 
 // Envoy tries the routes of a virtual host one after the other: with ten
@@ -167,16 +167,7 @@ func PathPrefix(routes []ir.Route) string {
 }
 
 func matchPrefix(m *ir.Match) string {
-	p := m.Path
-	switch m.PathKind {
-	case ir.PathPrefix, ir.PathExact:
-	case ir.PathElement:
-		p = strings.TrimRight(p, "/")
-	case ir.PathRegex:
-		p = regexPrefix(p)
-	default:
-		return ""
-	}
+	p := match.Literal(m.Path, m.PathKind)
 	for i := range len(p) {
 		c := p[i]
 		letter := 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z'
@@ -185,31 +176,4 @@ func matchPrefix(m *ir.Match) string {
 		}
 	}
 	return p
-}
-
-// regexPrefix returns what every match of a pattern begins with.
-func regexPrefix(pattern string) string {
-	re, err := ir.ParseRegex(pattern)
-	if err != nil {
-		return ""
-	}
-	for {
-		switch re.Op {
-		case syntax.OpCapture:
-			re = re.Sub[0]
-		case syntax.OpConcat:
-			parts := re.Sub
-			for len(parts) > 1 && parts[0].Op == syntax.OpBeginText {
-				parts = parts[1:]
-			}
-			re = parts[0]
-		case syntax.OpLiteral:
-			if re.Flags&syntax.FoldCase != 0 {
-				return ""
-			}
-			return string(re.Rune)
-		default:
-			return ""
-		}
-	}
 }

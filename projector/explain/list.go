@@ -17,6 +17,7 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/envoy"
 	"github.com/chancery-dev/chancery/projector/ir"
+	"github.com/chancery-dev/chancery/projector/match"
 )
 
 // Entry is a route of a snapshot as its author thinks of it. Envoy has it once for each listener, once more for
@@ -380,7 +381,7 @@ func variantOf(v *routev3.VirtualHost, r *routev3.Route, guards []guard) (out va
 	}
 	m := envoy.EncodedRoute(encoded).Match()
 	out.Name, out.Host, out.Path, out.PathType = r.Name, v.Domains[0], m.Path, pathTypes[m.PathKind]
-	if m.Host != "" && HostCovers(out.Host, m.Host) {
+	if m.Host != "" && match.Within(m.Host, out.Host) {
 		out.Host = m.Host
 	}
 	out.Owner, _ = sourceOf(r.Metadata)
@@ -422,15 +423,4 @@ func variantOf(v *routev3.VirtualHost, r *routev3.Route, guards []guard) (out va
 		out.effect += " " + string(p.Type) + strconv.FormatBool(p.Off) + p.Detail
 	}
 	return out, nil
-}
-
-// HostCovers reports whether a host, which may have a wildcard, matches every name that another matches.
-func HostCovers(host, other string) bool {
-	if suffix, ok := strings.CutPrefix(host, "*"); ok {
-		return strings.HasSuffix(other, suffix)
-	}
-	if prefix, ok := strings.CutSuffix(host, "*"); ok {
-		return strings.HasPrefix(other, prefix)
-	}
-	return host == other
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/match"
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
@@ -144,7 +145,7 @@ func listenerAccess(listeners []Listener) (a projector.Access) {
 			a.Openings = append(a.Openings, projector.Opening{Effect: where + " is served again, or for other routes", Value: value})
 		}
 		covers := func(o Listener) bool {
-			return o.Port == l.Port && o.Hostname != l.Hostname && routing.Within(l.Hostname, o.Hostname)
+			return o.Port == l.Port && o.Hostname != l.Hostname && match.Within(l.Hostname, o.Hostname)
 		}
 		if slices.ContainsFunc(listeners, covers) {
 			a.Protections = append(a.Protections, projector.Protection{Field: "spec.listeners", Value: where, Loss: where + " is left to a wider listener"})

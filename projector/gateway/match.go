@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"regexp"
-	"regexp/syntax"
 	"slices"
 	"strings"
 	"unicode"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/ir"
+	"github.com/chancery-dev/chancery/projector/match"
 )
 
 // Match is one match of a rule.
@@ -151,48 +151,14 @@ func isNormalPath(path string) bool {
 
 // setRegex makes a regular expression the path of a match.
 func (m *Match) setRegex(pattern string) {
-	m.Path, m.PathKind, m.Literal = pattern, ir.PathRegex, literalPrefix(pattern)
+	m.Path, m.PathKind, m.Literal = pattern, ir.PathRegex, cmp.Or(match.Literal(pattern, ir.PathRegex), "/")
 	re, err := ir.ParseRegex(pattern)
 	if err != nil {
 		return // the caller reports it
 	}
-	if folded, _ := foldedPrefix(re); len(folded) > len(m.Literal) {
+	if folded, _ := match.FoldedLiteral(re); len(folded) > len(m.Literal) {
 		m.Folded = folded
 	}
-}
-
-// foldedPrefix returns in lower case what all matches of an expression begin with, and whether they have nothing else.
-func foldedPrefix(re *syntax.Regexp) (prefix string, complete bool) {
-	switch re.Op {
-	case syntax.OpLiteral:
-		return strings.ToLower(string(re.Rune)), true
-	case syntax.OpBeginText:
-		return "", true
-	case syntax.OpConcat, syntax.OpCapture:
-		for _, sub := range re.Sub {
-			more, complete := foldedPrefix(sub)
-			prefix += more
-			if !complete {
-				return prefix, false
-			}
-		}
-		return prefix, true
-	default:
-		return "", false
-	}
-}
-
-// literalPrefix returns what all paths begin with that a regular expression matches as a whole.
-func literalPrefix(pattern string) string {
-	if strings.HasPrefix(pattern, "^/") {
-		pattern = pattern[1:] // the library finds no prefix behind most anchors
-	}
-	re, err := regexp.Compile(pattern)
-	if err != nil {
-		return "/"
-	}
-	literal, _ := re.LiteralPrefix()
-	return cmp.Or(literal, "/")
 }
 
 // readHeaders reads the conditions on headers. Of several with one name, the first counts.

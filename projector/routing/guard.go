@@ -8,6 +8,7 @@ import (
 
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/ir"
+	"github.com/chancery-dev/chancery/projector/match"
 )
 
 // Guard describes the requests that a protection is meant for. While the protection is not in force,
@@ -87,15 +88,15 @@ func (g *Guard) Describe() string {
 // Meets reports whether a rule for a hostname can get requests for the hostnames of the guard, and is not exempt for
 // having a narrower one.
 func (g *Guard) Meets(hostname string) bool {
-	narrower := hostname != g.Hostname && Within(hostname, g.Hostname)
-	return GlobsOverlap(hostname, g.Hostname) && (g.Subdomains || !narrower)
+	narrower := hostname != g.Hostname && match.Within(hostname, g.Hostname)
+	return match.GlobsOverlap(hostname, g.Hostname) && (g.Subdomains || !narrower)
 }
 
 // MeetsPath reports whether a rule can get requests for the path of the guard, and is not exempt for having a longer one.
 // All paths of the rule begin with literal.
 func (g *Guard) MeetsPath(hostname, literal string) bool {
 	guarded, path := strings.ToLower(g.Path), strings.ToLower(literal)
-	wider := !Within(hostname, g.Hostname)
+	wider := !match.Within(hostname, g.Hostname)
 	return strings.HasPrefix(guarded, path) || (wider || g.Subpaths) && strings.HasPrefix(path, strings.TrimSuffix(guarded, "/"))
 }
 

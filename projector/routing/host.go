@@ -7,6 +7,7 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/ir"
+	"github.com/chancery-dev/chancery/projector/match"
 )
 
 // The actions of a Host for insecure requests.
@@ -49,7 +50,7 @@ func (h *Host) IsInlineDefault() bool { return h.Implied && h.Inline }
 // Takes reports whether the Host serves the routes of a group, like Emissary's matches_httpgroup.
 func (h *Host) Takes(g *Group) bool {
 	hasHost := g.HostRegex || g.Host != ""
-	hostMatch := g.HostRegex || g.Host != "" && GlobsOverlap(h.Hostname, g.Host)
+	hostMatch := g.HostRegex || g.Host != "" && match.GlobsOverlap(h.Hostname, g.Host)
 	switch {
 	case h.Inline && !g.Inline:
 		return g.ACME && g.Host == h.Hostname
@@ -79,8 +80,8 @@ func (h *Host) Covers(g *Group) bool {
 	switch {
 	case g.HostRegex || g.Host == "" || h.Hostname == "*":
 		return false
-	case !IsGlob(h.Hostname) || h.Hostname == g.Host:
-		return GlobsOverlap(h.Hostname, g.Host)
+	case !match.IsGlob(h.Hostname) || h.Hostname == g.Host:
+		return match.GlobsOverlap(h.Hostname, g.Host)
 	}
 	return h.Hostname[0] == '*' && g.Host[0] == '*' && strings.HasSuffix(h.Hostname, g.Host[1:])
 }

@@ -2,13 +2,13 @@ package routing
 
 import (
 	"cmp"
-	"regexp"
 	"slices"
 	"strings"
 	"unicode"
 
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector/ir"
+	"github.com/chancery-dev/chancery/projector/match"
 )
 
 // Rule says what to do with the requests of one match, as one resource has it. Rules with the same
@@ -112,18 +112,7 @@ func (r *Rule) ClaimedHost() string {
 // Literal returns what all paths that the rule matches begin with.
 func (r *Rule) Literal() string {
 	m := &r.Route.Match
-	path := m.Path
-	switch m.PathKind {
-	case ir.PathPrefix, ir.PathExact:
-	case ir.PathElement:
-		path = strings.TrimSuffix(path, "/") // both match the same
-	case ir.PathRegex:
-		re, err := regexp.Compile(path)
-		if err != nil {
-			return "" // it is not served
-		}
-		path, _ = re.LiteralPrefix()
-	}
+	path := match.Literal(m.Path, m.PathKind)
 	if i := strings.IndexAny(path, "?#"); i >= 0 { // what follows is no longer path
 		path = path[:i]
 	}

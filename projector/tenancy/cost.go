@@ -6,7 +6,7 @@ import (
 
 	"github.com/chancery-dev/chancery/projector/envoy"
 	"github.com/chancery-dev/chancery/projector/ir"
-	"github.com/chancery-dev/chancery/projector/routing"
+	"github.com/chancery-dev/chancery/projector/match"
 )
 
 // What things cost an Envoy, in plain routes. A plain route has one hostname, one match and an upstream of its own.
@@ -15,7 +15,7 @@ const hostCost, tcpCost = 5, 25
 
 // serverNameCost returns what the filter chain for a server name costs. One with a wildcard has scopes, as a port has.
 func serverNameCost(name string) int {
-	if name == "" || routing.IsGlob(name) {
+	if name == "" || match.IsGlob(name) {
 		return tcpCost
 	}
 	return hostCost
@@ -126,7 +126,7 @@ func passingCost(m *ir.Match) int {
 
 // hostnameCost returns what it costs to compare the hostname of a match. A wildcard needs a regular expression.
 func hostnameCost(m *ir.Match) int {
-	if routing.IsGlob(m.Host) {
+	if match.IsGlob(m.Host) {
 		return 1
 	}
 	return 0

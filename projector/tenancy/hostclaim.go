@@ -7,6 +7,7 @@ import (
 
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/match"
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
@@ -31,7 +32,7 @@ func (t *Rules) judge(o ledger.ObjectKey, hostname, path string, warn bool) (v r
 	claims := w.Settings().HostClaims
 	for i := range claims {
 		claim := &claims[i]
-		if claim.Warn && !warn || !routing.Within(hostname, claim.Hostname) || !strings.HasPrefix(path, claim.Prefix) {
+		if claim.Warn && !warn || !match.Within(hostname, claim.Hostname) || !strings.HasPrefix(path, claim.Prefix) {
 			continue
 		}
 		if more := slices.Compare(Specificity(claim), Specificity(v.claim)); more > 0 || more == 0 && !v.owner {
@@ -101,9 +102,9 @@ func (t *Rules) TrespassesInAnyCase(u routing.UnitKey, hostname, path string) bo
 func (t *Rules) Foreign(o ledger.ObjectKey, hostname string) (foreign []string) {
 	for _, claim := range t.Settings().HostClaims {
 		common := claim.Hostname
-		if routing.Within(hostname, claim.Hostname) {
+		if match.Within(hostname, claim.Hostname) {
 			common = hostname
-		} else if !routing.Within(claim.Hostname, hostname) {
+		} else if !match.Within(claim.Hostname, hostname) {
 			continue
 		}
 		if v := t.judge(o, common, claim.Prefix, false); v.claim != nil && !v.owner {
@@ -132,7 +133,7 @@ func (t *Rules) Entitled(h *routing.Host) bool {
 func (t *Rules) OwnsPrefix(h *routing.Host) bool {
 	w := t.In(h.Key.Object.Cluster)
 	return slices.ContainsFunc(w.Settings().HostClaims, func(claim projector.HostClaim) bool {
-		applies := !claim.Warn && claim.Prefix != "" && routing.Within(h.Hostname, claim.Hostname)
+		applies := !claim.Warn && claim.Prefix != "" && match.Within(h.Hostname, claim.Hostname)
 		return applies && t.judge(h.Key.Object, h.Hostname, claim.Prefix, false).owner
 	})
 }
@@ -178,7 +179,7 @@ func (w View) claimToApply(g *Claimant, hostname string) string {
 		hostname = "*"
 	}
 	whole := strings.Trim(g.Route.Path, "/") == ""
-	tooMuch := whole && (routing.IsGlob(hostname) || !g.Route.Root())
+	tooMuch := whole && (match.IsGlob(hostname) || !g.Route.Root())
 	if tooMuch || hostname != "*" && strings.HasSuffix(hostname, "*") {
 		return ""
 	}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/ir"
-	"github.com/chancery-dev/chancery/projector/routing"
+	"github.com/chancery-dev/chancery/projector/match"
 )
 
 // Route is what Order needs to know about the routes with one match.
@@ -44,7 +44,7 @@ func (r Route) Root() bool { return strings.Trim(cmp.Or(r.Whole, r.Path), "/") =
 // Default reports whether the route is for all paths of many hostnames, and is the platform's or a catch-all. It
 // serves the hostnames that no team names.
 func (r Route) Default() bool {
-	return (r.Platform || r.CatchAll) && r.Root() && routing.ExactOnly(r.Host) == ""
+	return (r.Platform || r.CatchAll) && r.Root() && match.ExactOnly(r.Host) == ""
 }
 
 // Refines reports whether a route takes requests from an older one of another tenant. What a team
@@ -53,7 +53,7 @@ func (r Route) Default() bool {
 // So do certificate challenges, which only the owner of a hostname may answer.
 func (r Route) Refines(o Route) bool {
 	switch {
-	case !routing.Within(r.Host, o.Host):
+	case !match.Within(r.Host, o.Host):
 		return false
 	case o.Default() && r.Host != o.Host:
 		return true
@@ -208,7 +208,7 @@ func (o *order) index() {
 	name, several := "", false
 	for _, r := range byPath {
 		o.all.add(r.path, r.i)
-		if host := routing.ExactOnly(o.routes[r.i].Host); host != "" {
+		if host := match.ExactOnly(o.routes[r.i].Host); host != "" {
 			several = several || name != "" && host != name
 			name = host
 		}
@@ -218,7 +218,7 @@ func (o *order) index() {
 	}
 	o.named = map[string]*paths{"": {}}
 	for _, r := range byPath {
-		host := routing.ExactOnly(o.routes[r.i].Host)
+		host := match.ExactOnly(o.routes[r.i].Host)
 		if o.named[host] == nil {
 			o.named[host] = &paths{}
 		}
@@ -356,9 +356,9 @@ func (o *order) sharing(prefix string) func(route int) bool {
 			return true
 		}
 		if o.programs[j] == nil {
-			o.programs[j] = program(r.Whole)
+			o.programs[j] = match.Program(r.Whole)
 		}
-		return acceptsBelow(o.programs[j], prefix)
+		return match.AcceptsBelow(o.programs[j], prefix)
 	}
 }
 
@@ -377,7 +377,7 @@ func (o *order) overlapping(i int, near, own []int) (_, _ []int, end place) {
 			}
 		}
 	}
-	if host := routing.ExactOnly(r.Host); host == "" || o.named == nil {
+	if host := match.ExactOnly(r.Host); host == "" || o.named == nil {
 		o.all.related(r.Path, look)
 	} else {
 		o.named[host].related(r.Path, look)
@@ -403,7 +403,7 @@ func (o *order) overlapping(i int, near, own []int) (_, _ []int, end place) {
 
 // covers reports whether a route takes all requests that another one matches.
 func (r *Route) covers(o *Route) bool {
-	return r.Covers != "" && strings.HasPrefix(o.Path, r.Covers) && routing.Within(o.Host, r.Host)
+	return r.Covers != "" && strings.HasPrefix(o.Path, r.Covers) && match.Within(o.Host, r.Host)
 }
 
 // first reports whether a route in place comes before one that is to be put.
@@ -421,4 +421,4 @@ func (o *order) first(i, j int) bool {
 }
 
 // overlap reports whether two hosts of routes can match one hostname.
-func overlap(a, b string) bool { return a == "" || b == "" || routing.GlobsOverlap(a, b) }
+func overlap(a, b string) bool { return a == "" || b == "" || match.GlobsOverlap(a, b) }

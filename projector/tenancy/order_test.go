@@ -12,7 +12,7 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/ir"
-	"github.com/chancery-dev/chancery/projector/routing"
+	matching "github.com/chancery-dev/chancery/projector/match"
 	"github.com/chancery-dev/chancery/projector/tenancy"
 )
 
@@ -250,11 +250,11 @@ func naive(routes []tenancy.Route) []int {
 		r, near := routes[i], []int{}
 		for j, o := range routes {
 			related := strings.HasPrefix(r.Path, o.Path) || strings.HasPrefix(o.Path, r.Path)
-			if at[j] == nil || idle[j] || !related || r.Host != "" && o.Host != "" && !routing.GlobsOverlap(r.Host, o.Host) {
+			if at[j] == nil || idle[j] || !related || r.Host != "" && o.Host != "" && !matching.GlobsOverlap(r.Host, o.Host) {
 				continue
 			}
 			near = append(near, j)
-			if o.Covers != "" && strings.HasPrefix(r.Path, o.Covers) && routing.Within(r.Host, o.Host) && (end == nil || compare(at[j], end) < 0) {
+			if o.Covers != "" && strings.HasPrefix(r.Path, o.Covers) && matching.Within(r.Host, o.Host) && (end == nil || compare(at[j], end) < 0) {
 				end = at[j]
 			}
 		}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/match"
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
@@ -82,5 +83,5 @@ func (w View) Precedes(g *Claimant, hostname string, host, named projector.Stand
 	case g.Route.Host == hostname:
 		return ok && since.Compare(named) <= 0
 	}
-	return ok && routing.Within(g.Route.Host, hostname) && since.Compare(host) < 0
+	return ok && match.Within(g.Route.Host, hostname) && since.Compare(host) < 0
 }

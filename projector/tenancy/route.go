@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/chancery-dev/chancery/projector/ir"
+	"github.com/chancery-dev/chancery/projector/match"
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
@@ -19,10 +20,18 @@ func RouteOf(r *routing.Rule) Route {
 	out := Route{Host: strings.ToLower(r.ClaimedHost()), Path: r.Literal(), Kind: m.PathKind}
 	out.CatchAll = r.Inline && out.Host == ""
 	switch {
-	case m.PathKind == ir.PathRegex && isPrefix(m.Path, out.Path):
+	case m.PathKind == ir.PathRegex && match.IsPrefix(m.Path, out.Path):
 		out.Kind = ir.PathPrefix
 	case m.PathKind == ir.PathRegex, m.IgnoreCase:
 		out.Whole = m.Path
 	}
 	return out
+}
+
+// matchesBelow reports whether a route without a regular expression matches some path that begins with prefix.
+func (r *Route) matchesBelow(prefix string) bool {
+	if r.Whole != "" { // it ignores case
+		return match.Below(strings.ToLower(r.Whole), r.Kind, strings.ToLower(prefix))
+	}
+	return match.Below(r.Path, r.Kind, prefix)
 }

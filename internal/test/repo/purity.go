@@ -14,7 +14,7 @@ var pure = []string{
 	"projector",
 	"projector/ir", "projector/emissary", "projector/gateway", "projector/ingress", "projector/kinds", "projector/multicluster", "projector/readers", "projector/routing", "projector/envoy",
 	"projector/internal/incr", "projector/internal/report", "projector/tenancy", "projector/attach", "projector/gateway/binder",
-	"projector/compile", "projector/compile/objects", "projector/compile/bound", "projector/explain", "projector/plan", "projector/effect", "projector/diff", "projector/message",
+	"projector/compile", "projector/compile/objects", "projector/compile/bound", "projector/explain", "projector/plan", "projector/effect", "projector/diff", "projector/match", "projector/message",
 	"federation", "federation/breakglass", "federation/rollout", "federation/selection", "federation/traffic", "federation/fleet", "federation/install", "federation/command", "federation/history",
 }
 

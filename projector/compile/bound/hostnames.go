@@ -6,7 +6,7 @@ import (
 
 	"github.com/chancery-dev/chancery/projector/envoy"
 	"github.com/chancery-dev/chancery/projector/internal/incr"
-	"github.com/chancery-dev/chancery/projector/routing"
+	"github.com/chancery-dev/chancery/projector/match"
 )
 
 // Envoy finds a virtual host in one step, but tries its routes one after the other. So the routes that a wildcard host has
@@ -49,7 +49,7 @@ func (c *Config) splitHost(k HostKey, v VirtualHost) (staying []*Run) {
 		key := s.hostnameOf[i]
 		if key != "" && s.byHostname[key] == nil {
 			s.hostnames = append(s.hostnames, key)
-			s.wildcards = s.wildcards || routing.IsGlob(key)
+			s.wildcards = s.wildcards || match.IsGlob(key)
 		}
 		s.byHostname[key] = append(s.byHostname[key], i)
 	}
@@ -89,7 +89,7 @@ func (c *Config) splitHost(k HostKey, v VirtualHost) (staying []*Run) {
 // canSplit reports whether a hostname of a wildcard host's route can be the domain of a virtual host. Tenants choose it, and
 // Envoy refuses the whole table for one domain that is invalid or appears twice.
 func canSplit(hostname, wildcard string) bool {
-	if hostname == "" || hostname == wildcard || !routing.Within(hostname, wildcard) || envoy.IsSentinelHost(hostname) {
+	if hostname == "" || hostname == wildcard || !match.Within(hostname, wildcard) || envoy.IsSentinelHost(hostname) {
 		return false
 	}
 	return !strings.ContainsFunc(strings.TrimPrefix(hostname, "*."), func(c rune) bool {
@@ -106,7 +106,7 @@ func (s *hostSplit) wider(hostname string) (keys []string) {
 	if !s.wildcards {
 		return wildcardHostOnly
 	}
-	for _, wildcard := range routing.Above(hostname)[1:] {
+	for _, wildcard := range match.Above(hostname)[1:] {
 		if s.byHostname[wildcard] != nil {
 			keys = append(keys, wildcard)
 		}
@@ -124,7 +124,7 @@ func (s *hostSplit) fallbacks(hostname string) (copies []int, ok bool) {
 			if len(candidates) == limit {
 				break
 			}
-			if other := s.runs[i].hostname; other == "" || routing.GlobsOverlap(other, hostname) {
+			if other := s.runs[i].hostname; other == "" || match.GlobsOverlap(other, hostname) {
 				candidates = append(candidates, i)
 			}
 		}
@@ -149,7 +149,7 @@ func (s *hostSplit) fallbacks(hostname string) (copies []int, ok bool) {
 			return nil, false
 		}
 		copies = append(copies, i)
-		if s.runs[i].matchesAll() && routing.Within(hostname, s.runs[i].hostname) {
+		if s.runs[i].matchesAll() && match.Within(hostname, s.runs[i].hostname) {
 			break
 		}
 	}
@@ -166,7 +166,7 @@ func (s *hostSplit) runsFor(hostname string, indexes []int) []*Run {
 			runs[n] = run
 		case key == hostname:
 			runs[n] = run.forOwnHost()
-		case key != "" && routing.Within(key, hostname): // it has stayed in this wider host
+		case key != "" && match.Within(key, hostname): // it has stayed in this wider host
 			runs[n] = run
 		default:
 			runs[n] = run.asFallback()
@@ -183,7 +183,7 @@ func withoutHidden(hosts []*incr.Entry[HostKey, hostRow], elsewhere []string) []
 	}
 	exact, wildcards := map[string]bool{}, []string(nil)
 	add := func(hostname string) {
-		if routing.IsGlob(hostname) {
+		if match.IsGlob(hostname) {
 			wildcards = append(wildcards, hostname)
 		} else {
 			exact[strings.TrimSuffix(hostname, ".")] = true
@@ -199,7 +199,7 @@ func withoutHidden(hosts []*incr.Entry[HostKey, hostRow], elsewhere []string) []
 	}
 	return slices.DeleteFunc(slices.Clone(hosts), func(e *incr.Entry[HostKey, hostRow]) bool {
 		hides := func(wildcard string) bool {
-			return precedes(wildcard, e.Key.splitFrom) && routing.Within(e.Key.Hostname, wildcard)
+			return precedes(wildcard, e.Key.splitFrom) && match.Within(e.Key.Hostname, wildcard)
 		}
 		return e.Key.splitFrom != "" && (exact[e.Key.Hostname] || slices.ContainsFunc(wildcards, hides))
 	})

@@ -9,6 +9,7 @@ import (
 	"github.com/chancery-dev/chancery/projector/envoy"
 	"github.com/chancery-dev/chancery/projector/internal/incr"
 	"github.com/chancery-dev/chancery/projector/ir"
+	"github.com/chancery-dev/chancery/projector/match"
 	"github.com/chancery-dev/chancery/projector/routing"
 	"github.com/chancery-dev/chancery/projector/tenancy"
 )
@@ -54,7 +55,7 @@ func (r *Run) Err() error {
 }
 
 // exact reports whether the run matches only one hostname.
-func (r *Run) exact() bool { return r.hostname != "" && !routing.IsGlob(r.hostname) }
+func (r *Run) exact() bool { return r.hostname != "" && !match.IsGlob(r.hostname) }
 
 // forOwnHost returns the run for the virtual host of its hostname, where it need not compare the Host header.
 func (r *Run) forOwnHost() *Run {

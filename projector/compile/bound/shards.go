@@ -6,7 +6,7 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/envoy"
 	"github.com/chancery-dev/chancery/projector/internal/incr"
-	"github.com/chancery-dev/chancery/projector/routing"
+	"github.com/chancery-dev/chancery/projector/match"
 )
 
 // The hosts of a chain are in one route table. If there are many, they are divided into shards,
@@ -31,7 +31,7 @@ type size struct {
 
 func (s *size) add(k HostKey, v hostRow, sign int) {
 	n := sign * v.pieces.Len()
-	if routing.IsGlob(k.Hostname) {
+	if match.IsGlob(k.Hostname) {
 		s.hosts += sign * v.names
 		s.bytes += sign * v.named
 		s.wildcards += n - sign*v.named
@@ -65,7 +65,7 @@ const everywhere = -1
 
 // shardOf returns the shard that a host is in.
 func shardOf(k HostKey) shardKey {
-	if routing.IsGlob(k.Hostname) {
+	if match.IsGlob(k.Hostname) {
 		return shardKey{k.Chain, everywhere}
 	}
 	return shardKey{k.Chain, int16(envoy.ShardOf(k.Hostname))}
@@ -177,7 +177,7 @@ func (c *Config) writeShard(k shardKey, _ struct{}) {
 	sentinel, _ := c.sentinel(k.chain)
 	chain, _ := c.chains.Get(chainID{key: k.chain})
 	chain.Elsewhere = slices.DeleteFunc(slices.Clone(chain.Elsewhere), func(hostname string) bool {
-		return !routing.IsGlob(hostname) && envoy.ShardOf(hostname) != int(k.number)
+		return !match.IsGlob(hostname) && envoy.ShardOf(hostname) != int(k.number)
 	})
 	c.putTable(envoy.Shard{Table: k.chain.Table(), Number: int(k.number)}.String(), k.chain, chain, c.hostsOfShard(k), sentinel)
 }

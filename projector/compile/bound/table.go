@@ -11,6 +11,7 @@ import (
 	"github.com/chancery-dev/chancery/projector/envoy"
 	"github.com/chancery-dev/chancery/projector/internal/incr"
 	"github.com/chancery-dev/chancery/projector/ir"
+	"github.com/chancery-dev/chancery/projector/match"
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
@@ -118,7 +119,7 @@ func (r *routes) count(k HostKey, v hostRow, sign int) {
 
 // PutHost puts a virtual host. Runs that cannot be written are left out; see Run.Err.
 func (c *Config) PutHost(k HostKey, v VirtualHost) {
-	if routing.IsGlob(k.Hostname) {
+	if match.IsGlob(k.Hostname) {
 		staying := c.splitHost(k, v)
 		v.Runs, v.wasSplit = staying, len(staying) < len(v.Runs)
 	}
@@ -132,7 +133,7 @@ func (c *Config) writeHost(k HostKey, v VirtualHost) {
 		c.unwritable(v.Owners, err)
 		return
 	}
-	if k.Chain.scoped() && routing.IsGlob(k.Hostname) && row.named > 0 {
+	if k.Chain.scoped() && match.IsGlob(k.Hostname) && row.named > 0 {
 		row.names = hostnames(v.Runs)
 		c.parted.Put(k, v)
 	}

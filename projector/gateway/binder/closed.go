@@ -10,6 +10,7 @@ import (
 	"github.com/chancery-dev/chancery/projector/gateway"
 	"github.com/chancery-dev/chancery/projector/internal/incr"
 	"github.com/chancery-dev/chancery/projector/ir"
+	"github.com/chancery-dev/chancery/projector/match"
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
@@ -125,7 +126,7 @@ type guardedHost struct {
 func guardedHosts(into []guardedHost, _ ledger.ObjectKey, g *routeGuards) []guardedHost {
 	hostnames := []string{"*"}
 	for _, guard := range slices.Concat(g.here, g.elsewhere) {
-		hostnames = append(hostnames, routing.ExactOnly(guard.Hostname))
+		hostnames = append(hostnames, match.ExactOnly(guard.Hostname))
 	}
 	slices.Sort(hostnames)
 	for _, hostname := range slices.Compact(hostnames) {
@@ -199,7 +200,7 @@ func (b *Binder) guardsAt(k ledger.ObjectKey, p *place) (guards []closedGuard) {
 		return nil
 	}
 	routes := b.guardsOf.Bucket(guardedHost{team, "*"})
-	if !routing.IsGlob(p.hostname) {
+	if !match.IsGlob(p.hostname) {
 		routes = slices.Concat(b.guardsOf.Bucket(guardedHost{team, p.hostname}), b.guardsOf.Bucket(guardedHost{team, ""}))
 	}
 	if len(routes) > maxGuardedRoutes {
@@ -213,7 +214,7 @@ func (b *Binder) guardsAt(k ledger.ObjectKey, p *place) (guards []closedGuard) {
 		for i := range list {
 			g := &list[i]
 			// The route's own hostname decides about precedence, and that of the place which requests it gets.
-			meets := g.Meets(p.written) && routing.GlobsOverlap(g.Hostname, p.hostname)
+			meets := g.Meets(p.written) && match.GlobsOverlap(g.Hostname, p.hostname)
 			if meets && (!g.Insecure || p.listener.Protocol == gateway.HTTP) {
 				guards = append(guards, closedGuard{g, e.Key})
 			}
@@ -243,7 +244,7 @@ func (b *Binder) closuresOf(k ledger.ObjectKey, p *place, rule *rule, m *gateway
 			continue // it lets nothing pass that its author meant to refuse
 		}
 		hostname := ""
-		if !routing.Within(p.hostname, g.Hostname) {
+		if !match.Within(p.hostname, g.Hostname) {
 			hostname = g.Hostname
 		}
 		i := slices.IndexFunc(closures, func(c closure) bool { return c.hostname == hostname })

@@ -13,6 +13,7 @@ import (
 	"github.com/chancery-dev/chancery/projector/gateway"
 	"github.com/chancery-dev/chancery/projector/internal/incr"
 	"github.com/chancery-dev/chancery/projector/ir"
+	"github.com/chancery-dev/chancery/projector/match"
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
@@ -268,7 +269,7 @@ func (t takenRequests) covering(m offeredMatch) (by taker, ok bool) {
 	if m.match.PathKind == ir.PathExact {
 		literal += "/" // a prefix matches its own path too
 	}
-	for _, hostname := range routing.Above(m.narrowed) {
+	for _, hostname := range match.Above(m.narrowed) {
 		for path := literal; strings.Contains(path, "/"); {
 			path = path[:strings.LastIndexByte(path, '/')]
 			if by, ok = t[requestsKey{listener: m.listener, hostname: hostname, prefix: path + "/"}]; ok {

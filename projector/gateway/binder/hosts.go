@@ -10,6 +10,7 @@ import (
 	"github.com/chancery-dev/chancery/projector/compile/bound"
 	"github.com/chancery-dev/chancery/projector/gateway"
 	"github.com/chancery-dev/chancery/projector/internal/incr"
+	"github.com/chancery-dev/chancery/projector/match"
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
@@ -55,8 +56,8 @@ func compareNames(p, q ledger.ObjectKey) int {
 // compareHostnames puts exact hostnames first, and then wildcards from the longest to the shortest. Exact hostnames
 // share no requests, so they are equal here.
 func compareHostnames(a, b string) int {
-	if !routing.IsGlob(a) || !routing.IsGlob(b) {
-		return falseFirst(routing.IsGlob(a), routing.IsGlob(b))
+	if !match.IsGlob(a) || !match.IsGlob(b) {
+		return falseFirst(match.IsGlob(a), match.IsGlob(b))
 	}
 	return cmp.Compare(len(b), len(a))
 }

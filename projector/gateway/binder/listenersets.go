@@ -12,6 +12,7 @@ import (
 	"github.com/chancery-dev/chancery/projector/gateway"
 	"github.com/chancery-dev/chancery/projector/internal/incr"
 	"github.com/chancery-dev/chancery/projector/internal/report"
+	"github.com/chancery-dev/chancery/projector/match"
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
@@ -121,9 +122,9 @@ func (b *Binder) takesClaimed(l listener, hasListener func(hostname string) bool
 	if !l.Protocol.IsHTTP() && !l.Protocol.Secure() {
 		return false
 	}
-	isNarrower := func(hostname string) bool { return routing.Within(hostname, l.Hostname) && hasListener(hostname) }
+	isNarrower := func(hostname string) bool { return match.Within(hostname, l.Hostname) && hasListener(hostname) }
 	for _, claimed := range b.stages.Tenants.Foreign(l.owner, l.Hostname) {
-		if slices.ContainsFunc(routing.Above(claimed), isNarrower) {
+		if slices.ContainsFunc(match.Above(claimed), isNarrower) {
 			continue
 		}
 		var notes gateway.Notes

@@ -13,6 +13,7 @@ import (
 	"github.com/chancery-dev/chancery/projector/gateway"
 	"github.com/chancery-dev/chancery/projector/internal/incr"
 	"github.com/chancery-dev/chancery/projector/ir"
+	"github.com/chancery-dev/chancery/projector/match"
 	"github.com/chancery-dev/chancery/projector/routing"
 	"github.com/chancery-dev/chancery/projector/tenancy"
 )
@@ -179,7 +180,7 @@ func (b *Binder) openPort(port portKey) (served []listener) {
 			key := bound.ChainKey{Socket: incr.Intern(socket), TLS: true, ServerName: l.Hostname}
 			b.stages.Out.PutChain(key, secureChain(&l, g.clientsOf(l.Listener), narrower[l.Hostname], listeners), l.secrets)
 			b.hosts.Put(key.Host(l.Hostname), l.key())
-			if len(narrower[l.Hostname]) > 0 || slices.ContainsFunc(routing.Above(l.Hostname)[1:], func(wider string) bool { return named[wider] }) {
+			if len(narrower[l.Hostname]) > 0 || slices.ContainsFunc(match.Above(l.Hostname)[1:], func(wider string) bool { return named[wider] }) {
 				b.stages.Reports.AddOutcomes(l.owner, projector.Outcome{Listener: l.Name, Conditions: []projector.Condition{overlapping}})
 			}
 		default:
@@ -265,8 +266,8 @@ func (b *Binder) checkClientAddresses(k ledger.ObjectKey, http *ir.HTTP) {
 func narrowerHostnames(listeners []listener) map[string][]string {
 	narrower := map[string][]string{}
 	for _, l := range listeners {
-		for _, wider := range routing.Above(l.Hostname)[1:] {
-			if routing.Within(l.Hostname, wider) && wider != l.Hostname {
+		for _, wider := range match.Above(l.Hostname)[1:] {
+			if match.Within(l.Hostname, wider) && wider != l.Hostname {
 				narrower[wider] = append(narrower[wider], l.Hostname)
 			}
 		}

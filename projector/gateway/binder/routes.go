@@ -14,6 +14,7 @@ import (
 	"github.com/chancery-dev/chancery/projector/gateway"
 	"github.com/chancery-dev/chancery/projector/internal/report"
 	"github.com/chancery-dev/chancery/projector/ir"
+	"github.com/chancery-dev/chancery/projector/match"
 	"github.com/chancery-dev/chancery/projector/routing"
 	"github.com/chancery-dev/chancery/projector/tenancy"
 )
@@ -405,11 +406,11 @@ func intersect(at place, listener string, hostnames []string) (places []place) {
 	covering := ""
 	for _, hostname := range hostnames {
 		switch {
-		case routing.Within(listener, hostname):
+		case match.Within(listener, hostname):
 			if covering == "" || compareHostnames(hostname, covering) < 0 {
 				covering = hostname
 			}
-		case routing.Within(hostname, listener):
+		case match.Within(hostname, listener):
 			at.written, at.hostname, at.narrower = hostname, hostname, true
 			places = append(places, at)
 		}
@@ -466,7 +467,7 @@ func (p *place) redirect(to ir.Redirect) ir.Redirect {
 	}
 	// The usual port should be left out. But Envoy keeps an unusual port of the request unless it is given a host or a port.
 	if to.Host == "" {
-		to.Host = routing.ExactOnly(p.hostname)
+		to.Host = match.ExactOnly(p.hostname)
 	}
 	if to.Host != "" || p.listener.Port.Number == gateway.UsualPort(own) {
 		to.Port = 0

@@ -10,6 +10,7 @@ import (
 	"github.com/chancery-dev/chancery/projector/gateway"
 	"github.com/chancery-dev/chancery/projector/internal/incr"
 	"github.com/chancery-dev/chancery/projector/ir"
+	"github.com/chancery-dev/chancery/projector/match"
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
@@ -55,7 +56,7 @@ func compareStreams(x, y *incr.Entry[streamKey, stream]) int {
 // offerStreams returns the bids of a route for its inlets.
 func (b *Binder) offerStreams(k ledger.ObjectKey, r *route, places []openPlace) (streams []offeredStream) {
 	for _, p := range places {
-		elsewhere := func(hostname string) bool { return routing.Within(p.hostname, hostname) }
+		elsewhere := func(hostname string) bool { return match.Within(p.hostname, hostname) }
 		if slices.ContainsFunc(p.open.narrower, elsewhere) {
 			b.report(k, gateway.Warningf(projector.CodeShadowed, p.parent.Field,
 				"connections for %s go to a more specific listener than %s, so the route gets none of them there", p.hostname, p.listener.Name))

@@ -1,7 +1,6 @@
-package tenancy
+package match
 
 import (
-	"cmp"
 	"regexp"
 	"regexp/syntax"
 	"strings"
@@ -9,27 +8,59 @@ import (
 	"github.com/chancery-dev/chancery/projector/ir"
 )
 
-// matchesBelow reports whether a route without a regular expression matches some path that begins
-// with prefix.
-func (r *Route) matchesBelow(prefix string) bool {
-	path := cmp.Or(r.Whole, r.Path)
-	if r.Whole != "" { // it ignores case
-		path, prefix = strings.ToLower(path), strings.ToLower(prefix)
+// Literal returns what all paths of a match begin with, in the case in which it is written. For an invalid expression
+// it returns "".
+func Literal(path string, kind ir.PathKind) string {
+	switch kind {
+	case ir.PathPrefix, ir.PathExact:
+		return path
+	case ir.PathElement:
+		return strings.TrimRight(path, "/")
+	case ir.PathRegex:
+		literal, _ := Program(path).Prefix()
+		return literal
 	}
+	return ""
+}
+
+// FoldedLiteral returns in lower case what all matches of an expression begin with, whatever their case, and whether
+// they have nothing else.
+func FoldedLiteral(re *syntax.Regexp) (prefix string, complete bool) {
+	switch re.Op {
+	case syntax.OpLiteral:
+		return strings.ToLower(string(re.Rune)), true
+	case syntax.OpBeginText:
+		return "", true
+	case syntax.OpConcat, syntax.OpCapture:
+		for _, sub := range re.Sub {
+			more, complete := FoldedLiteral(sub)
+			prefix += more
+			if !complete {
+				return prefix, false
+			}
+		}
+		return prefix, true
+	default:
+		return "", false
+	}
+}
+
+// Below reports whether a match without a regular expression has some path that begins with prefix.
+func Below(path string, kind ir.PathKind, prefix string) bool {
 	switch {
 	case strings.HasPrefix(path, prefix):
 		return true
-	case r.Kind == ir.PathExact:
+	case kind == ir.PathExact:
 		return false
-	case r.Kind == ir.PathElement:
+	case kind == ir.PathElement:
 		return strings.HasPrefix(prefix, path+"/")
 	}
 	return strings.HasPrefix(prefix, path)
 }
 
-// isPrefix reports whether a regular expression matches the paths that begin with literal, and no
+// IsPrefix reports whether a regular expression matches the paths that begin with literal, and no
 // others, as "/api/.*" does. It need not match the literal itself.
-func isPrefix(expression, literal string) bool {
+func IsPrefix(expression, literal string) bool {
 	expression = strings.TrimSuffix(strings.TrimPrefix(expression, "^"), "$")
 	for _, anything := range []string{".*", "(.*)", ".+", "(.+)"} {
 		if begin, ok := strings.CutSuffix(expression, anything); ok {
@@ -39,9 +70,13 @@ func isPrefix(expression, literal string) bool {
 	return false
 }
 
-// program compiles a regular expression. The program of an invalid one matches nothing.
-func program(expression string) *syntax.Prog {
+// Program compiles a regular expression. The program of an invalid one matches nothing.
+func Program(expression string) *syntax.Prog {
 	if re, err := ir.ParseRegex(expression); err == nil {
+		// It has to match a whole path anyway, and the library finds no prefix behind an anchor.
+		if re.Op == syntax.OpConcat && re.Sub[0].Op == syntax.OpBeginText {
+			re.Sub = re.Sub[1:]
+		}
 		if p, err := syntax.Compile(re.Simplify()); err == nil {
 			return p
 		}
@@ -49,9 +84,9 @@ func program(expression string) *syntax.Prog {
 	return &syntax.Prog{Inst: []syntax.Inst{{Op: syntax.InstFail}}}
 }
 
-// acceptsBelow reports whether a program can match a whole path that begins with prefix. It runs the
+// AcceptsBelow reports whether a program can match a whole path that begins with prefix. It runs the
 // automaton over the prefix and looks whether a state is left. Assertions such as \b count as true.
-func acceptsBelow(p *syntax.Prog, prefix string) bool {
+func AcceptsBelow(p *syntax.Prog, prefix string) bool {
 	states := reachable(p, []uint32{uint32(p.Start)})
 	for _, c := range prefix {
 		var next []uint32

@@ -1,9 +1,9 @@
-package routing_test
+package match_test
 
 import (
 	"testing"
 
-	"github.com/chancery-dev/chancery/projector/routing"
+	"github.com/chancery-dev/chancery/projector/match"
 )
 
 func TestGlobsOverlap(t *testing.T) {
@@ -34,10 +34,10 @@ func TestGlobsOverlap(t *testing.T) {
 		{"*a*", "*a*", true},  // but equal to itself
 		{"a.com:80", "a.com", false},
 	} {
-		if got := routing.GlobsOverlap(tt.a, tt.b); got != tt.want {
+		if got := match.GlobsOverlap(tt.a, tt.b); got != tt.want {
 			t.Errorf("GlobsOverlap(%q, %q) = %v", tt.a, tt.b, got)
 		}
-		if got := routing.GlobsOverlap(tt.b, tt.a); got != tt.want {
+		if got := match.GlobsOverlap(tt.b, tt.a); got != tt.want {
 			t.Errorf("GlobsOverlap(%q, %q) = %v, the other way round it is not", tt.b, tt.a, got)
 		}
 	}

@@ -1,4 +1,8 @@
-package routing
+// Package match compares hostnames and paths that may have wildcards or be regular expressions.
+//
+// It is for code that runs before a snapshot exists, such as the rules of ownership, and for filters of lists. Which
+// requests two routes of a snapshot share is for package diff to say. The package is pure.
+package match
 
 import "strings"
 
