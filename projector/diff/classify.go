@@ -98,7 +98,9 @@ func classOf(g *Group, a, b *outcome) Class {
 		return Opened
 	case slices.Contains(g.Changes, Owner):
 		return OtherOwner
-	case a.Action == Forward && (b.Action == ToHTTPS || b.Action == Refuse || b.Action == Forward && len(gained) > 0):
+	case a.Action == Forward && (b.Action == ToHTTPS || b.Action == Refuse):
+		return Closed
+	case a.Action == Forward && b.Action == Forward && len(gained) > 0:
 		return Closed
 	case slices.Contains(g.Changes, Answer), slices.Contains(g.Changes, Backends):
 		return OtherBackend

@@ -411,7 +411,8 @@ func (c *comparison) compareLists(p *place, prefix string, longer []string) {
 				continue
 			}
 			next.id = int32(len(candidates))
-			changed := i != third && (p.allChanged || !kept[i][j]) && (c.only == nil || i == before)
+			compared := i == before || i == after && c.only == nil
+			changed := compared && (p.allChanged || !kept[i][j])
 			if changed && (c.objects == nil || c.objects[projector.WithoutCluster(r.owner())]) {
 				byNamespace[r.owner().Namespace] = append(byNamespace[r.owner().Namespace], len(candidates))
 			}

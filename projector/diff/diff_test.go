@@ -214,7 +214,7 @@ func TestKnowsWhatTheCompilerWrites(t *testing.T) {
 			t.Logf("%s: %d steps", c.name, d.Steps)
 		}
 		for _, g := range d.Groups {
-			if g.Class == diff.Undecided && g.Reason != diff.Condition {
+			if g.Class == diff.Undecided {
 				t.Errorf("%s: %s", c.name, describeGroup(g))
 				break
 			}

@@ -50,7 +50,7 @@ func (p *place) illustrate(g *Group, r *request) {
 	for _, h := range r.others {
 		switch name, isQuery := strings.CutPrefix(h.Name, queryMark); {
 		case isQuery:
-			e.Path, separator = e.Path+separator+name+"="+h.Value, "&"
+			e.Path, separator = strings.TrimSuffix(e.Path, "?")+separator+name+"="+h.Value, "&"
 		case name == methodField:
 			e.Method = h.Value
 		case !strings.HasPrefix(name, unknownMark):

@@ -215,7 +215,8 @@ type addressRange struct {
 
 // implies reports whether every client that g admits is admitted by o.
 func (g guard) implies(o guard) bool {
-	if g.kind != o.kind || g.judge != o.judge || g.denies != o.denies || g.failsOpen && !o.failsOpen {
+	sameKind := g.kind == o.kind && g.judge == o.judge && g.denies == o.denies
+	if !sameKind || g.failsOpen && !o.failsOpen {
 		return false
 	}
 	narrow, wide := g.ranges, o.ranges

@@ -69,13 +69,15 @@ func (c *condition) metBy(values []string) bool {
 	return slices.ContainsFunc(values, c.matches) != c.invert
 }
 
-// dependsOnQuery reports whether a query could change the result for a path that has led to a state.
-func (c *condition) dependsOnQuery(s state) bool {
-	if !c.withQuery {
-		return false
+// metAt reports whether a value that has led to a state meets the condition, if it ends there or if a query follows.
+// known is false if that depends on what the query has.
+func (c *condition) metAt(s state, beforeQuery bool) (met, known bool) {
+	known = true
+	if beforeQuery && c.withQuery {
+		s = c.step(s, '?')
+		known = s < 0
 	}
-	next := c.step(s, '?')
-	return next >= 0 || c.accepts(next) != c.accepts(s)
+	return c.accepts(s) != c.invert, known
 }
 
 // everyRequest is the fraction of a route that has none.

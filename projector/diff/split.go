@@ -129,10 +129,9 @@ func (sp *splitter) root() (n node, ok bool) {
 // run continues a node with a text. ok is false if no changed route can win after that.
 func (sp *splitter) run(n node, text string) (_ node, ok bool) {
 	for i := range len(text) {
-		if n.universe = sp.field.universe.next[n.universe][text[i]]; n.universe == dead {
-			return n, false
-		}
-		if n.threads, ok = sp.step(nil, n.threads, text[i]); !ok {
+		n.universe = sp.field.universe.next[n.universe][text[i]]
+		n.threads, ok = sp.step(nil, n.threads, text[i])
+		if n.universe == dead || !ok {
 			return n, false
 		}
 	}
@@ -257,25 +256,41 @@ func (sp *splitter) prune(threads []thread) (out []thread, ok bool) {
 	return out, ok
 }
 
-// visit notes the part to which the string of a node belongs, if it is a value of the field.
+// visit notes the part to which the string of a node belongs, if it is a value of the field. A condition on the whole
+// target of a request may put a path into another part if a query follows.
 func (sp *splitter) visit(n node) {
 	if !sp.field.universe.accepts[n.universe] {
 		return
 	}
+	sp.classify(n, false)
+	looksAtQuery := func(t thread) bool {
+		c := sp.tests[t.test].condition
+		return c != nil && c.withQuery
+	}
+	if slices.ContainsFunc(n.threads, looksAtQuery) {
+		n.value += "?"
+		sp.classify(n, true)
+	}
+}
+
+func (sp *splitter) classify(n node, beforeQuery bool) {
 	var matching []int32
 	for _, t := range n.threads {
 		test := &sp.tests[t.test]
-		switch {
-		case test.condition == nil:
+		if test.condition == nil {
 			matching = append(matching, test.candidate)
-		case test.condition.accepts(t.state) != test.condition.invert:
+			continue
+		}
+		met, known := test.condition.metAt(t.state, beforeQuery)
+		if !known {
+			sp.doubt = Condition
+		}
+		switch {
+		case met:
 		case test.candidate == inRegion:
 			return
 		case matching[len(matching)-1] == test.candidate:
 			matching = matching[:len(matching)-1]
-		}
-		if test.condition != nil && test.condition.dependsOnQuery(t.state) {
-			sp.doubt = Condition
 		}
 	}
 	matching = matching[1:] // the region's

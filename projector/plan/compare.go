@@ -44,7 +44,8 @@ func routeChanges(g *diff.Group) (out []explain.RouteChange) {
 	if written(b) {
 		out = append(out, explain.RouteChange{Hosts: g.Hosts, Before: b.Counterpart, After: b.Encoded})
 	}
-	if len(out) == 2 && a.Stays && b.Stays && a.Name != b.Name && g.Share == 100 {
+	changedPlaces := a.Stays && b.Stays && a.Name != b.Name && g.Share == 100
+	if len(out) == 2 && changedPlaces {
 		out[1].Overtook = a.Encoded
 	}
 	return out
