@@ -13,10 +13,10 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 )
 
-// outcomes returns those of an object's versions, oldest first.
-func (in *install) outcomes(object string) (out []string) {
+// outcomes returns those of the versions of the Mapping shop, oldest first.
+func (in *install) outcomes() (out []string) {
 	in.t.Helper()
-	l, err := in.client(pki.Operator).History(in.t.Context(), url.Values{"object": {object}, "type": {"put"}})
+	l, err := in.client(pki.Operator).History(in.t.Context(), url.Values{"object": {"mapping/shop"}, "type": {"put"}})
 	if err != nil {
 		in.t.Fatal(err)
 	}
@@ -35,7 +35,7 @@ func TestAnOutcomeNeverChanges(t *testing.T) {
 		r.tell(change)
 		r.arrives(httpapi.Wait{Object: "mapping/shop", Promoted: true}, delivery, "")
 		want = append(want, added...)
-		if got := r.outcomes("mapping/shop"); !slices.Equal(got, want) {
+		if got := r.outcomes(); !slices.Equal(got, want) {
 			t.Fatalf("the outcomes are %q, want %q", got, want)
 		}
 	}
@@ -60,7 +60,7 @@ func TestAnOutcomeNeverChanges(t *testing.T) {
 	promote(r.route("blog", "10.0.2.2"))
 	r.tell(r.east.put(v3, "Host", "all", spec(`"hostname": "blog.test", "requestPolicy": {"insecure": {"action": "Route"}}`)))
 	r.arrives(httpapi.Wait{Object: "mapping/shop"}, projector.DeliveryInactive, "")
-	if got := r.outcomes("mapping/shop"); !slices.Equal(got, want) {
+	if got := r.outcomes(); !slices.Equal(got, want) {
 		t.Errorf("in the end the outcomes are %q, want %q", got, want)
 	}
 }
@@ -71,13 +71,13 @@ func TestThePastOfAChangeThatFailed(t *testing.T) {
 	r.failing.Store(true)
 	r.tell(r.route("shop", "10.0.1.2"))
 	r.arrives(httpapi.Wait{Object: "mapping/shop"}, projector.DeliveryHeld, "")
-	halted := r.outcomes("mapping/shop")[1]
+	halted := r.outcomes()[1]
 	r.failing.Store(false)
 	r.tell(r.route("shop", "10.0.1.3"))
 	r.awaitApprovals(1)
 	r.run("rollout promote --reason x", 0, "")
 	r.waitStatus(func(s httpapi.Status) bool { return len(s.Holds) == 0 })
-	if now := r.outcomes("mapping/shop")[1]; now != halted || !strings.HasSuffix(now, " halted") {
+	if now := r.outcomes()[1]; now != halted || !strings.HasSuffix(now, " halted") {
 		t.Errorf("its outcome was %q, and is %q", halted, now)
 	}
 	r.run("history --type release", 0, `h1 on .* ended: edited, and r\d+ serves the new version`)

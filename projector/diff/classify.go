@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector/ir"
 )
 
@@ -80,6 +81,8 @@ func classify(g *Group, a, b *outcome, otherPath bool) bool {
 
 func classOf(g *Group, a, b *outcome) Class {
 	switch {
+	case !a.served() && a.Name != "" && a.Name != b.Name && b.Action == Forward:
+		return Opened // a rule without a backend is a way to block a path
 	case !a.served() && b.served():
 		return New
 	case a.served() && !b.served():
@@ -106,6 +109,34 @@ func classOf(g *Group, a, b *outcome) Class {
 		return OtherBackend
 	}
 	return Settings
+}
+
+// nameSources fills in the sources of a group of connections, and notes if their owner changes.
+func (g *Group) nameSources(sourceOf func(Route) ledger.ObjectKey) {
+	g.Before.Source, g.After.Source = sourceOf(g.Before), sourceOf(g.After)
+	was, is := g.Before.Source.Namespace, g.After.Source.Namespace
+	if was == "" || is == "" || was == is || g.Class == Undecided {
+		return
+	}
+	g.Changes = append([]Facet{Owner}, g.Changes...)
+	if slices.Index(Classes, g.Class) > slices.Index(Classes, OtherOwner) {
+		g.Class = OtherOwner
+	}
+}
+
+// markLostTLS finds the routes that move from TLS to cleartext. Their new requests are opened, although they had no route.
+func markLostTLS(groups []*Group) {
+	lost := map[string]bool{}
+	for _, g := range groups {
+		if g.Class == Lost && !g.Minor && g.Example.Scheme == "https" {
+			lost[g.Before.Name] = true
+		}
+	}
+	for _, g := range groups {
+		if g.Class == New && g.After.Action == Forward && g.Example.Scheme == "http" && lost[g.After.Name] {
+			g.Class = Opened
+		}
+	}
 }
 
 // unmatched returns the guards that none of some others implies.

@@ -33,7 +33,7 @@ type comparison struct {
 	only func(*route) bool
 
 	steps   int
-	balance map[string]int // the steps that each namespace has left
+	balance map[string]*balance // by namespace
 
 	fallback    *route
 	found       int // the number of times that requests were added to a group
@@ -54,7 +54,7 @@ func newComparison(from, to *projector.Snapshot, o Options) *comparison {
 	o.Cache = o.Cache.ready()
 	c := &comparison{
 		Options: o, fallback: fallback(),
-		changedTables: map[string]bool{}, balance: map[string]int{}, groupsByKey: map[groupKey]*Group{},
+		changedTables: map[string]bool{}, balance: map[string]*balance{}, groupsByKey: map[groupKey]*Group{},
 	}
 	for _, s := range []*projector.Snapshot{from, to, o.Third} {
 		if s != nil {
@@ -409,6 +409,9 @@ func (c *comparison) compareLists(p *place, prefix string, longer []string) {
 			next, possible := p.candidate(i, r)
 			if !possible {
 				continue
+			}
+			if c.hidden != nil && c.hidden(r.owner()) {
+				next = next.opaque(isPrivate)
 			}
 			next.id = int32(len(candidates))
 			compared := i == before || i == after && c.only == nil

@@ -49,9 +49,12 @@ func (s *search) decide(candidates []candidate, r *request) {
 		if !classify(g, a.outcome, b.outcome, otherPath) && !doubt {
 			return
 		}
+		guessed := s.opaque[a.route] || s.opaque[b.route] // there may be no such request
 		switch {
 		case r.unknown != "":
 			g.Class, g.Reason, g.Field, g.Changes = Undecided, UnknownField, r.unknown, nil
+		case guessed:
+			g.Class, g.Reason, g.Changes = Undecided, TooComplex, nil
 		case doubt && g.Class != Undecided && len(g.Changes) == 0:
 			g.Class, g.Reason = Undecided, Rewrites
 		case len(g.Changes) > 0 && (looksAtOwnHeader(a.route) || looksAtOwnHeader(b.route)):
@@ -59,7 +62,9 @@ func (s *search) decide(candidates []candidate, r *request) {
 		}
 		s.place.findCounterpart(&g.Before, before, g.After.Name != "")
 		s.place.findCounterpart(&g.After, after, g.Before.Name != "")
-		s.place.illustrate(g, &example)
+		if !guessed {
+			s.place.illustrate(g, &example)
+		}
 		s.add(g)
 	})
 }

@@ -19,6 +19,9 @@ type Diff struct {
 	Renamed []Group
 	// Steps is the work that was done.
 	Steps int
+
+	// again repeats the comparison for a reader who may not see some objects. It is nil if nothing differs.
+	again func(hidden func(ledger.ObjectKey) bool) Diff
 }
 
 // Group is a set of requests that had one route, and now have one route.
@@ -69,7 +72,7 @@ const (
 	Closed       Class = "closed"        // a protection is new, or admits fewer clients
 	OtherBackend Class = "other-backend" // or a redirect or a response takes the place of a backend
 	Settings     Class = "settings"      // anything else
-	New          Class = "new"           // they had no route, or one without a backend
+	New          Class = "new"           // they had no route, or theirs had no backend
 )
 
 // Classes lists the classes, the gravest first.
@@ -131,7 +134,7 @@ const (
 type Route struct {
 	// Name is the name under which Envoy counts the answers. It is "" unless somebody wrote a route for the requests.
 	Name string
-	// Source is the object that the route comes from. It is zero for TCP and UDP.
+	// Source is the object that the route comes from. For TCP and UDP, it is from Options.SourceOf.
 	Source ledger.ObjectKey
 	// Path is the path that the route matches. A prefix ends with "…", and a regular expression begins with "~".
 	Path   string
@@ -181,6 +184,11 @@ type Options struct {
 	Third *projector.Snapshot
 	// Cache may be nil.
 	Cache *Cache
+	// SourceOf, unless nil, returns the object of a route for TCP or UDP, which Envoy's configuration does not name.
+	SourceOf func(Route) ledger.ObjectKey
+
+	// hidden, unless nil, reports the objects on whose private conditions the result must not depend. See opaque.go.
+	hidden func(ledger.ObjectKey) bool
 }
 
 // Compare returns the requests and connections that two snapshots treat differently. Its cost is proportional to the
@@ -191,7 +199,13 @@ func Compare(before, after *projector.Snapshot, o Options) Diff {
 	}
 	c := newComparison(before, after, o)
 	c.compareSockets()
-	return c.result()
+	d := c.result()
+	d.again = func(hidden func(ledger.ObjectKey) bool) Diff {
+		o := o
+		o.hidden = hidden
+		return Compare(before, after, o)
+	}
+	return d
 }
 
 // groupKey is equal for requests that belong to one group.
@@ -248,7 +262,11 @@ func (c *comparison) result() Diff {
 	for _, g := range c.groups {
 		slices.Sort(g.Ports)
 		g.Ports, g.Hosts = slices.Compact(g.Ports), widest(g.Hosts)
+		if g.Protocol != "http" && c.SourceOf != nil {
+			g.nameSources(c.SourceOf)
+		}
 	}
+	markLostTLS(c.groups)
 	slices.SortStableFunc(c.groups, func(a, b *Group) int {
 		if a.Class != b.Class {
 			return slices.Index(Classes, a.Class) - slices.Index(Classes, b.Class)

@@ -114,6 +114,7 @@ func (r *rig) serve(c net.Conn, name string) {
 		r.serve(tls.Server(peeked{c, in}, &tls.Config{Certificates: []tls.Certificate{r.client}}), name)
 		return
 	case string(start) == "PRI":
+		//nolint:staticcheck // deprecated, but nothing else serves a single connection that was accepted already
 		(&http2.Server{}).ServeConn(peeked{c, in}, &http2.ServeConnOpts{Handler: http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 			r.note(name + " " + req.URL.Path)
 			w.Header().Set("Content-Type", "application/grpc")

@@ -13,6 +13,9 @@ const (
 	StepsPerRoute     = 3_000
 )
 
+// balance has the steps that a namespace has left.
+type balance struct{ exact, reserve int }
+
 // candidate is a route of one side that may still match a request of which some fields are known.
 type candidate struct {
 	*route
@@ -96,6 +99,8 @@ type search struct {
 	left  int // steps
 	// doubt is a reason why the search may have missed something.
 	doubt Reason
+	// opaque has the routes whose expressions are not looked at.
+	opaque map[*route]bool
 	// seen has the sets of candidates that were searched for the current hostname.
 	seen map[string]bool
 }
@@ -103,17 +108,37 @@ type search struct {
 func (s *search) spend(steps int) { s.left -= steps }
 func (s *search) exhausted() bool { return s.left < 0 }
 
+// search compares the requests that a namespace's changed routes win or lose. If its steps run out, and other namespaces
+// have expressions among the candidates, it searches again with a reserve of steps, and takes those for opaque.
 func (c *comparison) search(p *place, namespace string, candidates []candidate, prefix string, longer []string) {
-	balance, known := c.balance[namespace]
-	if !known {
-		balance = StepsPerNamespace
+	left := c.balance[namespace]
+	if left == nil {
+		left = &balance{exact: StepsPerNamespace, reserve: StepsPerNamespace / 4}
+		c.balance[namespace] = left
 	}
-	balance += StepsPerRoute * len(candidates)
-	s := &search{comparison: c, place: p, left: balance}
+	s := &search{comparison: c, place: p}
+	left.exact = s.run(candidates, left.exact+StepsPerRoute*len(candidates), prefix, longer)
+	if s.exhausted() {
+		if cheaper, opaque := withoutCostsOfOthers(namespace, candidates); opaque != nil {
+			s = &search{comparison: c, place: p, opaque: opaque}
+			left.reserve = s.run(cheaper, left.reserve+StepsPerRoute*len(candidates), prefix, longer)
+		}
+	}
+	if s.exhausted() {
+		s.doubt = TooComplex
+	}
+	if s.doubt != "" {
+		s.giveUp(candidates)
+	}
+}
 
+// run searches the paths with a prefix and none of some longer ones, until it is done or has used up its steps. It
+// returns those that are left.
+func (s *search) run(candidates []candidate, steps int, prefix string, longer []string) int {
+	s.left = steps
 	// Where the sides normalise differently, the other paths are undecided.
 	var strictest slashes
-	for _, v := range p.views {
+	for _, v := range s.place.views {
 		own := v.connection.slashes()
 		strictest = slashes{strictest.merged || own.merged, strictest.unescaped || own.unescaped}
 	}
@@ -122,15 +147,8 @@ func (c *comparison) search(p *place, namespace string, candidates []candidate, 
 		s.paths.region = append(s.paths.region, condition{pattern: prefixOf(other, false), invert: true})
 	}
 	s.splitHosts(contenders(slices.Clone(candidates)))
-
-	c.steps += balance - s.left
-	c.balance[namespace] = max(s.left, 0)
-	if s.exhausted() {
-		s.doubt = TooComplex
-	}
-	if s.doubt != "" {
-		s.giveUp(candidates)
-	}
+	s.steps += steps - s.left
+	return max(s.left, 0)
 }
 
 // giveUp notes that the requests of the changed routes may fare differently.

@@ -70,8 +70,12 @@ type entry struct {
 }
 
 // Summarise describes the groups that are not minor. It redacts them first and merges them afterwards, so that neither
-// their number nor their order tells a reader anything about the routes and hostnames of others.
+// their number nor their order tells a reader anything about the routes and hostnames of others. For such a
+// reader it compares the snapshots again, and takes the routes of others to match whatever headers and queries a request has.
 func (d Diff) Summarise(r Reader) ChangedRequests {
+	if r.Viewer != nil && d.again != nil {
+		d = d.again(func(k ledger.ObjectKey) bool { return k != ledger.ObjectKey{} && !r.Viewer.MaySee(k.String()) })
+	}
 	// A route that comes or goes also has its redirect to HTTPS, which is no news.
 	type served struct {
 		class Class

@@ -17,15 +17,15 @@ type Sources = func(projector.ResourceType, string) []ledger.ObjectKey
 // Compare returns the requests that two snapshots treat differently, and the parts of the configuration that differ. A
 // route is among those only if it gets or loses requests. See explain.Compare for sources and edited.
 func Compare(from, to *projector.Snapshot, sources Sources, edited ...ledger.ObjectKey) (diff.Diff, []explain.ObjectDifference, error) {
-	d := diff.Compare(from, to, diff.Options{})
+	var options diff.Options
+	if sources != nil {
+		options.SourceOf = func(r diff.Route) ledger.ObjectKey { return sourceOf(r, sources) }
+	}
+	d := diff.Compare(from, to, options)
 	var routes []explain.RouteChange
 	for _, g := range slices.Concat(d.Groups, d.Renamed) {
-		routes = append(routes, routeChanges(&g)...)
-	}
-	for i := range d.Groups {
-		if g := &d.Groups[i]; g.Protocol != "http" && sources != nil {
-			nameSource(&g.Before, sources)
-			nameSource(&g.After, sources)
+		if !g.Minor { // a route that loses only such requests is still served
+			routes = append(routes, routeChanges(&g)...)
 		}
 	}
 	parts, err := explain.Compare(from, to, routes, sources, edited...)
@@ -51,18 +51,18 @@ func routeChanges(g *diff.Group) (out []explain.RouteChange) {
 	return out
 }
 
-// nameSource finds the object of a route for TCP or UDP, which Envoy's configuration does not name. It is a source of
+// sourceOf returns the object of a route for TCP or UDP, which Envoy's configuration does not name. It is a source of
 // both the listener and an upstream.
-func nameSource(r *diff.Route, sources Sources) {
+func sourceOf(r diff.Route, sources Sources) ledger.ObjectKey {
 	_, chain, _ := strings.Cut(r.Name, "/") // see envoy.TCPCounter
 	listener, _, _ := strings.Cut(chain, "/")
 	for _, b := range r.Backends {
 		ofListener := sources(projector.Listeners, listener)
 		for _, k := range sources(projector.Upstreams, b.Upstream) {
 			if slices.Contains(ofListener, k) {
-				r.Source = k
-				return
+				return k
 			}
 		}
 	}
+	return ledger.ObjectKey{}
 }

@@ -8,11 +8,13 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
 	"pgregory.net/rapid"
 
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/compile"
+	"github.com/chancery-dev/chancery/projector/diff"
 	"github.com/chancery-dev/chancery/projector/plan"
 	"github.com/chancery-dev/chancery/projector/readers"
 )
@@ -133,8 +135,9 @@ func TestMake(t *testing.T) {
 			if p.Errors() != c.errors {
 				t.Errorf("%d errors, want %d", p.Errors(), c.errors)
 			}
-			if again, err := plan.Make(c.base, c.change); err != nil || !cmp.Equal(p, again) {
-				t.Errorf("another plan of the same: %v, %s", err, cmp.Diff(p, again))
+			exported := cmpopts.IgnoreUnexported(diff.Diff{})
+			if again, err := plan.Make(c.base, c.change); err != nil || !cmp.Equal(p, again, exported) {
+				t.Errorf("another plan of the same: %v, %s", err, cmp.Diff(p, again, exported))
 			}
 		})
 	}

@@ -7,7 +7,6 @@ import (
 	cryptorand "crypto/rand"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"slices"
 	"strings"
 	"testing"
@@ -111,7 +110,7 @@ func TestRequestsFallBackToWiderHostnames(t *testing.T) {
 			}).name + ".route"
 		}
 		for _, host := range hosts {
-			var c net.Conn = s.dial()
+			c := s.dial()
 			if secure {
 				c = s.dialTLS(host)
 			}

@@ -1,0 +1,53 @@
+package diff
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"slices"
+)
+
+// A search can take some conditions of a route for a coin: it tries the requests with the route and without it, whatever
+// they have. So it finds every group that it would otherwise find, and perhaps more. That has two uses:
+//
+//   - A team must not learn the header values that another team's route asks for. If its plan said exactly whether a planned
+//     route takes requests from that one, a few plans would spell out a token, one character at a time.
+//   - Another namespace's regular expressions must not use up the steps of a search for a change that has none.
+
+// opaqueMark begins the field that stands for the conditions of one route.
+const opaqueMark = "x-opaque-"
+
+// opaque returns the candidate with one condition of its own in place of those for which hide is true.
+func (c candidate) opaque(hide func(condition) bool) candidate {
+	if !slices.ContainsFunc(c.pending, hide) {
+		return c
+	}
+	// Routes with the same match share the field, as do the two sides of one that has not changed.
+	match := sha256.Sum256(first(c.encoded, routeMatchField))
+	coin := condition{field: opaqueMark + hex.EncodeToString(match[:8]), pattern: prefixOf("", false)}
+	c.pending = append(slices.DeleteFunc(slices.Clone(c.pending), hide), coin)
+	slices.SortStableFunc(c.pending, func(a, b condition) int { return compareFields(a.field, b.field) })
+	return c
+}
+
+// isPrivate reports whether a condition is on a header or a query parameter, whose value may be a secret.
+func isPrivate(c condition) bool {
+	return !slices.Contains([]string{hostField, pathField, methodField, protocolField}, c.field)
+}
+
+// isCostly reports whether a condition is an expression that a tenant may have written. Those for hostnames are mostly ours.
+func isCostly(c condition) bool { return c.regex != nil && c.field != hostField }
+
+// withoutCostsOfOthers returns the candidates with the expressions of other namespaces made opaque, and the routes that
+// had any.
+func withoutCostsOfOthers(namespace string, candidates []candidate) (out []candidate, opaque map[*route]bool) {
+	out = slices.Clone(candidates)
+	for i, c := range out {
+		if slices.ContainsFunc(c.pending, isCostly) && c.owner().Namespace != namespace {
+			if opaque == nil {
+				opaque = map[*route]bool{}
+			}
+			out[i], opaque[c.route] = c.opaque(isCostly), true
+		}
+	}
+	return out, opaque
+}
