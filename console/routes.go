@@ -61,6 +61,7 @@ func explanation(v *visit) (page, error) {
 	v.oneFleet()
 	// Routes whose path does not match are the answer to "why 404?", and noise otherwise.
 	ask := httpapi.ExplainCommand{Fleet: v.Fleet, At: v.At, Request: request, All: v.Filtered("all")}
+	ask.EitherScheme = !strings.Contains(v.Param("url"), "://")
 	e, err := v.api.Explain(v.r.Context(), ask)
 	if err == nil && e.Outcome == explain.NotFound && e.Unlisted > 0 && !ask.All {
 		ask.All = true

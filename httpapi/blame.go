@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/x509"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"github.com/chancery-dev/chancery/federation/health"
 	"github.com/chancery-dev/chancery/federation/history"
 	"github.com/chancery-dev/chancery/federation/hub"
+	"github.com/chancery-dev/chancery/federation/traffic"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/explain"
@@ -37,11 +39,19 @@ type RequestBlame struct {
 	Canary *RequestResult `json:"canary,omitempty" doc:"what it gets in the first ring, if that differs"`
 	Cause  *Cause         `json:"cause,omitempty" doc:"absent if no change is suspected"`
 	// Cleared is set only without a Cause.
-	Cleared  int         `json:"cleared,omitempty" doc:"number of changes that touch the request, and do not explain a failure"`
+	Cleared  int         `json:"cleared,omitempty" doc:"number of changes that touch the request, and are not suspected"`
 	Since    time.Time   `json:"since,omitzero" doc:"how far back it looked; absent if that is to the beginning"`
 	Troubles []Trouble   `json:"troubles,omitempty" doc:"what is wrong with endpoints and certificates"`
 	Edges    []EdgeOnset `json:"edges,omitempty" doc:"the edges on which the request's route has had requests"`
 	Findings []Finding   `json:"findings,omitempty" doc:"errors and warnings of the routes that take the request, or took it"`
+	Withheld *Withheld   `json:"withheld,omitempty" doc:"changes in the source that would alter what the request gets, and are not served"`
+}
+
+// Withheld is what a request would get if some objects were served as the source has them.
+type Withheld struct {
+	Would   RequestResult `json:"would" doc:"what the request would get"`
+	Objects []string      `json:"objects" doc:"those that are held or wait"`
+	Holds   []string      `json:"holds,omitempty" doc:"ids of the holds that keep them back"`
 }
 
 // Cause is a suspected change.
@@ -80,7 +90,7 @@ const (
 
 // Trouble is something that is wrong with the live data that a request needs.
 type Trouble struct {
-	What TroubleKind `json:"what" enum:"no-endpoints,unhealthy,expired,wrong-host"`
+	What TroubleKind `json:"what" enum:"no-endpoints,unhealthy,connect-failures,expired,wrong-host"`
 	// Of is "" if the caller may not see it.
 	Of    string    `json:"of,omitempty" doc:"the backend, or the Secret with the certificate"`
 	Edges int       `json:"edges,omitempty" doc:"number of edges that see it"`
@@ -92,10 +102,11 @@ type TroubleKind string
 
 // The kinds of trouble.
 const (
-	NoEndpoints TroubleKind = "no-endpoints"
-	Unhealthy   TroubleKind = "unhealthy" // no endpoint can be used
-	Expired     TroubleKind = "expired"
-	WrongHost   TroubleKind = "wrong-host" // the certificate is for other names
+	NoEndpoints     TroubleKind = "no-endpoints"
+	Unhealthy       TroubleKind = "unhealthy"        // no endpoint can be used
+	ConnectFailures TroubleKind = "connect-failures" // the route fails, and connections to the backend have
+	Expired         TroubleKind = "expired"
+	WrongHost       TroubleKind = "wrong-host" // the certificate is for other names
 )
 
 // EdgeOnset says when a route last answered well on an edge, and when it began to fail there.
@@ -152,18 +163,51 @@ func (s *server) blameRequest(ctx context.Context, c RequestBlameCommand) (Reque
 		case err != nil:
 		case verdict.Good > 0 && v.seesStep(verdict.Step):
 			out.Cause, err = s.causeOf(ctx, in, verdict)
-		case !v.limited || ownsPresent:
-			out.Cleared = verdict.Later
+		default:
+			out.Cleared = h.Count(v.seesStep)
+		}
+		if err == nil && (out.Cause == nil || last.Failing > 0) {
+			out.Withheld, err = withheldOf(ctx, h)
 		}
 		return err
 	})
 	// If the configuration has failed the request for longer than is usually looked back, the cause is worth a second search.
-	unexplained := err == nil && out.Cause == nil && out.Now.Failing > 0 && !out.Since.IsZero()
+	unexplained := err == nil && out.Cause == nil && out.Withheld == nil && out.Now.Failing > 0 && !out.Since.IsZero()
 	if unexplained && c.Since.IsZero() {
 		c.Since = time.Unix(0, 0)
 		return s.blameRequest(ctx, c)
 	}
 	return out, err
+}
+
+// withheldOf returns the caller's changes that would alter what a request gets and are not served, or nil.
+func withheldOf(ctx context.Context, h *history.RequestHistory) (*Withheld, error) {
+	w, err := h.Withheld(ctx, sightOf(inOwnClusters(ctx)).has)
+	if err != nil || len(w.Holds) == 0 {
+		return nil, err
+	}
+	out := &Withheld{Would: sightOf(ctx).resultOf(w.Would)}
+	for k, hold := range w.Holds {
+		out.Objects = append(out.Objects, k.String())
+		if hold != "" && !slices.Contains(out.Holds, hold) {
+			out.Holds = append(out.Holds, hold)
+		}
+	}
+	slices.Sort(out.Objects)
+	slices.Sort(out.Holds)
+	return out, nil
+}
+
+// failingToConnect counts the edges on which a route fails, and connections to an upstream have failed. Envoy's counts
+// never fall, so they mean nothing on the other edges.
+func failingToConnect(upstream string, reports []health.Report) (edges int) {
+	for _, r := range reports {
+		fails := slices.ContainsFunc(slices.Collect(maps.Values(r.Routes)), func(o traffic.Onset) bool { return o.Failing() && o.ServerErrors() })
+		if fails && slices.ContainsFunc(r.Upstreams[upstream].Endpoints, func(e health.Endpoint) bool { return e.ConnectFailures > 0 }) {
+			edges++
+		}
+	}
+	return edges
 }
 
 // gatherEvidence asks the edges about the backends and the routes of a request, and looks at its certificates. It adds what
@@ -200,6 +244,9 @@ func (s *server) gatherEvidence(ctx context.Context, in hub.Inside, h *history.R
 		}
 		if unusable > 0 {
 			out.Troubles = append(out.Troubles, Trouble{What: Unhealthy, Of: cmp.Or(d.Service, d.Upstream), Edges: unusable})
+		}
+		if n := failingToConnect(d.Upstream, reports); n > 0 {
+			out.Troubles = append(out.Troubles, Trouble{What: ConnectFailures, Of: cmp.Or(d.Service, d.Upstream), Edges: n})
 		}
 	}
 	if trouble, secret := certificateTrouble(in, present[0].Certificates, h.Request.SNI); trouble != nil {

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -72,10 +73,14 @@ func (b RequestBlame) Conclusion() string {
 		since = " since " + utc(b.Since)
 	}
 	switch {
+	case b.Cause == nil && b.Withheld != nil:
+		return "the source has a change to this request that is not served"
 	case b.Cause == nil && b.Now.Hidden:
 		return "no change that you may see touches this request" + since
+	case b.Cause == nil && b.Cleared > 0 && b.fails():
+		return fmt.Sprintf("no change explains the failure; %s touched this request%s", Count(b.Cleared, "change"), since)
 	case b.Cause == nil && b.Cleared > 0:
-		return fmt.Sprintf("no change touches this request in a way that explains a failure; %s cleared%s", Count(b.Cleared, "change"), since)
+		return fmt.Sprintf("nothing is seen to fail, and no change is suspected; %s touched this request%s", Count(b.Cleared, "change"), since)
 	case b.Cause == nil:
 		return "no change touches this request" + since
 	case b.Cause.Basis == history.ByOutcome:
@@ -84,6 +89,25 @@ func (b RequestBlame) Conclusion() string {
 		return "the cause is most probably this change, with which errors began"
 	}
 	return "the last change that could have harmed it is this one; no edge has seen errors begin with it"
+}
+
+// fails reports whether anything is seen to be wrong with the request.
+func (b RequestBlame) fails() bool {
+	return b.Now.Failing > 0 || len(b.Troubles) > 0 || slices.ContainsFunc(b.Edges, func(e EdgeOnset) bool { return !e.BadAt.IsZero() })
+}
+
+// String says what the request would get, and what keeps that back.
+func (w Withheld) String() string {
+	why := "that waits to be served; see chancery describe " + w.Objects[0]
+	if len(w.Holds) > 0 {
+		why = fmt.Sprintf("that is kept back by the hold %s; see chancery hold show %s", strings.Join(w.Holds, " and "), w.Holds[0])
+	}
+	return fmt.Sprintf("with %s as in the source, the request would be %s, but %s", ReadableObjects(w.Objects...), w.Would, why)
+}
+
+// ReadableObjects names objects in a sentence. It omits the _ of those that are in no namespace.
+func ReadableObjects(objects ...string) string {
+	return strings.ReplaceAll(strings.Join(objects, " and "), "/_/", "/")
 }
 
 // Evidence returns what speaks for the conclusion or against it, one statement in each element.
@@ -98,6 +122,9 @@ func (b RequestBlame) Evidence() (lines []string) {
 			add("the request was touched by %s too", Count(c.Later, "later change"))
 		}
 	}
+	if b.Withheld != nil {
+		add("%s", b.Withheld)
+	}
 	for _, t := range b.Troubles {
 		certificate := strings.TrimSuffix("the certificate in "+t.Of, " in ")
 		switch t.What {
@@ -105,6 +132,8 @@ func (b RequestBlame) Evidence() (lines []string) {
 			add("%s has no ready endpoint, at %s", t.Of, Count(t.Edges, "edge"))
 		case Unhealthy:
 			add("no endpoint of %s is healthy, at %s", t.Of, Count(t.Edges, "edge"))
+		case ConnectFailures:
+			add("connections to %s have failed, at %s", t.Of, Count(t.Edges, "edge"))
 		case Expired:
 			add("%s expired at %s", certificate, utc(t.At))
 		case WrongHost:
@@ -117,15 +146,19 @@ func (b RequestBlame) Evidence() (lines []string) {
 			well = append(well, e.Edge)
 			continue
 		}
-		line := fmt.Sprintf("%s: the route fails since %s, with r%d (%d 5xx and %d 4xx in %s)",
+		line := fmt.Sprintf("edge %s: the route began to fail at %s, with r%d (%d 5xx and %d 4xx in %s)",
 			e.Edge, utc(e.BadAt), e.Bad, e.Since.ServerErrors, e.Since.ClientErrors, Count(int(e.Since.Requests), "request"))
-		if e.Good > 0 {
+		switch {
+		case e.Good > 0 && e.Good == e.Bad:
+			line += "; no change came with that, as it had answered well with the same revision"
+		case e.Good > 0:
 			line += fmt.Sprintf("; it last answered well with r%d", e.Good)
 		}
 		lines = append(lines, line)
 	}
 	if len(well) > 0 {
-		add("the route does not fail on %s", strings.Join(distinct(well, func(edge string) string { return edge }), ", "))
+		well = distinct(well, func(edge string) string { return edge })
+		add("the route answers well at %s: %s", Count(len(well), "edge"), strings.Join(well, ", "))
 	}
 	for _, f := range b.Findings {
 		add("%s has the %s %s: %s", f.Object, f.Severity, f.Code, f.Message)
@@ -135,7 +168,7 @@ func (b RequestBlame) Evidence() (lines []string) {
 
 // Advice returns what to do about the cause. It has no command for UndoRollback and UndoRelease: see Command.
 func (u Undo) Advice() string {
-	objects := strings.Join(u.Objects, " and ")
+	objects := ReadableObjects(u.Objects...)
 	switch {
 	case u.How == UndoRollback:
 		return "it can be rolled back"
@@ -144,7 +177,8 @@ func (u Undo) Advice() string {
 	case u.How == UndoEdit && objects == "":
 		return "settings cannot be rolled back; change them back in the Fleet, or in the hub's flags"
 	case u.How == UndoEdit:
-		return fmt.Sprintf("%s cannot be rolled back, because such objects are always served as they are; undo the change in the cluster", objects)
+		return fmt.Sprintf("%s cannot be rolled back: such objects say what exists and who may use it, and an old version "+
+			"could send requests nowhere or bring back a withdrawn permission; undo the change in the cluster", objects)
 	case u.How == UndoAsk && objects == "":
 		return "the change is another team's, or the platform's; give this URL to your platform team, who can see it and undo it"
 	case u.How == UndoAsk:

@@ -14,6 +14,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/chancery-dev/chancery/federation"
+	"github.com/chancery-dev/chancery/federation/history"
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
@@ -27,6 +28,8 @@ type ExplainCommand struct {
 	At      string          `json:"at,omitempty" maxLength:"100" doc:"explain the target as of this time (RFC 3339), rN, position:N or label"`
 	Limit   int             `json:"limit,omitempty" minimum:"0" maximum:"1000" doc:"maximum number of routes to list; defaults to 50"`
 	All     bool            `json:"all,omitempty" doc:"also list routes whose path does not match"`
+
+	EitherScheme bool `json:"eitherScheme,omitempty" doc:"choose between http and https, as a blame does"`
 }
 
 func (s *server) registerExplain(api huma.API) {
@@ -74,6 +77,12 @@ func (s *server) explain(ctx context.Context, p ExplainCommand) (*body[explain.E
 	snapshot, err := s.snapshot(ctx, *target)
 	if err != nil {
 		return nil, huma.Error404NotFound(err.Error())
+	}
+	if p.EitherScheme {
+		p.Request, err = s.chooseScheme(live, p, snapshot)
+		if err != nil {
+			return nil, huma.Error500InternalServerError(fmt.Sprintf("%v; run chancery verify", err))
+		}
 	}
 	// The hub is asked for what it is needed for, and not held up meanwhile.
 	var failed error
@@ -133,6 +142,20 @@ func (s *server) explain(ctx context.Context, p ExplainCommand) (*body[explain.E
 		}
 	})
 	return &body[explain.Explanation]{e}, nil
+}
+
+// chooseScheme returns the request for a URL without a scheme. If neither has a route now, its history decides.
+func (s *server) chooseScheme(ctx context.Context, p ExplainCommand, snapshot *projector.Snapshot) (explain.Request, error) {
+	request, routed, err := explain.ChooseScheme(snapshot, p.Request)
+	if err != nil || routed || p.At != "" {
+		return request, err
+	}
+	// Without a history, it stays http.
+	_ = s.withRequest(ctx, p.Fleet, AboutRequest{Request: request, EitherScheme: true}, 0, func(h *history.RequestHistory, _ hub.Inside) error {
+		request = h.Request
+		return nil
+	})
+	return request, nil
 }
 
 // ringsThatDiffer returns the rings that handle a request differently from the last, as far as the caller may see that.

@@ -102,6 +102,9 @@ func (s *server) withRequest(
 		Requests: []explain.Request{about.Request}, Fleet: in.Fleet, To: in.State.Position, Base: s.Base, Stored: s.Snapshots.Get,
 		Since: cmp.Or(about.Since, s.Now().Add(-time.Hour)),
 	}
+	if v := sightOf(ctx); v.limited {
+		q.Sees = v.has
+	}
 	if about.EitherScheme {
 		q.Requests = []explain.Request{about.Request.WithTLS(), about.Request}
 	}

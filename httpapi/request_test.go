@@ -121,7 +121,10 @@ func TestHistoryOfARequest(t *testing.T) {
 			t.Fatal(err)
 		}
 		in.waitStatus(func(s httpapi.Status) bool { return s.InSync && s.Target.Position > uint64(hold.Position) })
-		wantBlame(t, c, beta, httpapi.UndoRelease, "hold")
+		// Nothing fails, so a rollback is no suspect. It keeps a change of the source back.
+		if w := wantBlame(t, c, beta, "").Withheld; w == nil || !strings.Contains(w.String(), "kept back by the hold "+hold.Hold) {
+			t.Errorf("withheld by %s: %v", hold.Hold, w)
+		}
 		release, err := c.Release(t.Context(), hold.Hold, httpapi.ReleaseCommand{Reason: "by mistake"})
 		if err != nil {
 			t.Fatal(err)
@@ -221,4 +224,45 @@ func TestBlameOfAnotherTeamsChange(t *testing.T) {
 		t.Errorf("of another team's request: %+v", blame)
 	}
 	wantHistory(t, team, foreign)
+}
+
+func TestBlameAfterARollback(t *testing.T) {
+	in := start(t)
+	c, east := in.client(pki.Operator), in.east
+	in.serve(east.gateway()...)
+	in.serve(east.route("web", "/web/", `"service": "10.0.0.3"`))
+	request := about(t, "shop.test/web/")
+	hold, err := c.Rollback(t.Context(), httpapi.RollbackCommand{About: &request, Reason: "it fails"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	in.waitStatus(func(s httpapi.Status) bool { return s.InSync && s.Target.Position > uint64(hold.Position) })
+	if _, err := c.PlanRollback(t.Context(), httpapi.RollbackCommand{About: &request}); !errors.Is(err, httpapi.ErrRefused) {
+		t.Errorf("a second rollback: %v", err)
+	}
+
+	// An edit that the hold keeps back makes no revision.
+	in.tell(east.route("web", "/new/", `"service": "10.0.0.3"`))
+	in.settle()
+	blame := wantBlame(t, c, about(t, "shop.test/new/"), "")
+	if w := blame.Withheld; w == nil || w.Would.Outcome != explain.Forwarded || !cmp.Equal(w.Holds, []string{hold.Hold}) {
+		t.Errorf("withheld: %v", w)
+	}
+	if got := wantBlame(t, c, request, "").Conclusion(); !strings.Contains(got, "no change is suspected; 2 changes touched") {
+		t.Errorf("of the repaired request: %s", got)
+	}
+}
+
+func TestWordsForABackendThatIsDown(t *testing.T) {
+	blame := httpapi.RequestBlame{
+		Cleared:  1,
+		Troubles: []httpapi.Trouble{{What: httpapi.ConnectFailures, Of: "cart.shop:80", Edges: 1}},
+		Edges:    []httpapi.EdgeOnset{{Edge: "local", Good: 26, Bad: 26, BadAt: time.Unix(1, 0)}},
+	}
+	got := blame.Conclusion() + strings.Join(blame.Evidence(), "\n")
+	for _, want := range []string{"no change explains the failure", "connections to cart.shop:80 have failed", "no change came with that"} {
+		if !strings.Contains(got, want) {
+			t.Errorf("want %q in:\n%s", want, got)
+		}
+	}
 }

@@ -23,6 +23,8 @@ type RequestQuery struct {
 	// Requests has the request. Of several, such as a URL with both schemes, the first is taken that has had a route
 	// and fails, or else the first that has had a route, or else the last.
 	Requests []explain.Request
+	// Sees, if not nil, limits the routes of the past that count for that choice, which would otherwise give them away.
+	Sees func(ledger.ObjectKey) bool
 	// Fleet is the state of the fleet at To, where the history ends.
 	Fleet *federation.FleetState
 	To    ledger.Position
@@ -334,13 +336,17 @@ func (h *RequestHistory) chooseRequest() {
 	best := 0
 	h.chosen = len(h.query.Requests) - 1
 	for i := range h.query.Requests {
-		rank := 0
+		present := newestOf(h.rings[0]).handlings[i]
+		routed := present.Routed()
 		for _, r := range h.revisions {
-			if len(r.handlings[i].Routes)+len(r.handlings[i].Destinations) > 0 {
-				rank = 1
-			}
+			seen := h.query.Sees == nil || slices.ContainsFunc(r.handlings[i].Owners, h.query.Sees)
+			routed = routed || seen && r.handlings[i].Routed()
 		}
-		if rank > 0 && newestOf(h.rings[0]).handlings[i].Failing > 0 {
+		rank := 0
+		if routed {
+			rank = 1
+		}
+		if routed && present.Failing > 0 {
 			rank = 2
 		}
 		if rank > best {

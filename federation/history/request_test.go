@@ -11,6 +11,7 @@ import (
 	"github.com/chancery-dev/chancery/federation/history"
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/federation/traffic"
+	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/explain"
 	"github.com/chancery-dev/chancery/projector/snapshots"
@@ -138,5 +139,45 @@ func TestAnUpgradeIsAChange(t *testing.T) {
 	q.Stored = notStored
 	if got, want := stepsOf(t, open(t, w, q))[0], fmt.Sprintf("r%d upgrade  [] undecided=true", old+1); got != want {
 		t.Errorf("without its snapshots, the newest step is %q, want %q", got, want)
+	}
+}
+
+func TestARepairIsNoSuspect(t *testing.T) {
+	w, stop := newWorld(t)
+	defer stop()
+	w.sync()
+	want := func(name string, revision uint64, onsets ...traffic.Onset) {
+		t.Helper()
+		v, err := open(t, w, w.shopQuery()).Suspect(t.Context(), history.Evidence{Now: time.Now(), Onsets: onsets})
+		if err != nil || v.Revision != revision {
+			t.Errorf("%s: r%d, want r%d; %v", name, v.Revision, revision, err)
+		}
+	}
+	w.editShop(`"service":"10.0.0.1:80"`)
+	broken := w.editShop(`"service":"10.0.0.2:80"`)
+	other := w.editShop(`"service":"10.0.0.3:80"`)
+	want("a third backend", other)
+	want("with which the route recovered", 0, traffic.Onset{Good: other, Failed: broken, Recovered: other})
+	back := w.editShop(`"service":"10.0.0.1:80"`)
+	want("the first backend again", 0)
+	want("with which errors began", back, traffic.Onset{Good: other, Bad: back, BadAt: time.Now(), Since: traffic.Answers{Requests: 9, ServerErrors: 9}})
+	want("the second backend again", w.editShop(`"service":"10.0.0.2:80"`))
+}
+
+func TestTheChoiceOfARequestGivesNoRouteAway(t *testing.T) {
+	w, stop := newWorld(t)
+	defer stop()
+	w.sync()
+	w.editShop(`"service":"10.0.0.1:80"`)
+	w.editShop(`"service":"10.0.0.1:80","method":"PUT"`) // so that it no longer takes the request
+	q := w.shopQuery()
+	never := q.Requests[0]
+	never.Path = "/never/"
+	q.Requests = append(q.Requests, never)
+	for sees, want := range map[bool]string{true: "/shop/", false: "/never/"} {
+		q.Sees = func(ledger.ObjectKey) bool { return sees }
+		if got := open(t, w, q).Request.Path; got != want {
+			t.Errorf("sees the route: %v; chose %s, want %s", sees, got, want)
+		}
 	}
 }

@@ -83,6 +83,16 @@ func (h *RequestHistory) Steps(ctx context.Context, wanted func(Step) bool, limi
 	return steps, h.From, nil
 }
 
+// Count returns the number of wanted steps in the first ring, which every change passes. The fleet's first target is none.
+func (h *RequestHistory) Count(wanted func(Step) bool) (n int) {
+	for _, step := range h.steps(h.rings[0]) {
+		if step.from.revision != nil && wanted(step) {
+			n++
+		}
+	}
+	return n
+}
+
 // steps returns the steps of a ring, oldest first. Only those of certificates have their Changes.
 func (h *RequestHistory) steps(ring []served) []Step {
 	var steps []Step

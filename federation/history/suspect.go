@@ -1,6 +1,7 @@
 package history
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"github.com/chancery-dev/chancery/federation/traffic"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector/diff"
+	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
 // Evidence is what is known about a request besides the ledger.
@@ -42,7 +44,7 @@ type Verdict struct {
 	// Without is what the request would get now if the objects of Changes were as in that revision. It is nil if that would
 	// not bring back what the request got there.
 	Without *Handling
-	// Later is the number of steps that came after this one. If no change is suspected, it counts all that were cleared.
+	// Later is the number of steps that came after this one.
 	Later int
 }
 
@@ -63,21 +65,19 @@ type suspicion struct {
 //	r5  the backend changes     r6  a timeout is raised     r7  a header is added
 //
 // and server errors on edges that last succeeded with r4, it is r5. If they last succeeded with r5, no change is suspected.
+// If nothing is seen to fail, repairs and what they have undone are not suspected, because undoing those would do harm.
 func (h *RequestHistory) Suspect(ctx context.Context, e Evidence) (Verdict, error) {
 	for _, ring := range h.rings {
 		if s := h.failingSince(ring); s != nil {
 			return h.confirm(ctx, *s)
 		}
 	}
-	cleared := 0
 	for _, ring := range h.rings {
-		s, n := h.likeliest(ring, e)
-		if s != nil {
+		if s := h.likeliest(ring, e); s != nil {
 			return h.confirm(ctx, *s)
 		}
-		cleared = max(cleared, n)
 	}
-	return Verdict{Later: cleared}, nil
+	return Verdict{}, nil
 }
 
 // SuspectSince is like Suspect for a caller who knows that the request got what it should at a moment. It returns the
@@ -122,16 +122,19 @@ func (h *RequestHistory) failingSince(ring []served) *suspicion {
 // maxQuietAge is how long a change stays suspect if no edge ties it to a failure.
 const maxQuietAge = 24 * time.Hour
 
-// likeliest returns the newest step that fits the evidence, or else nil and the number of steps that it has cleared.
-func (h *RequestHistory) likeliest(ring []served, e Evidence) (_ *suspicion, cleared int) {
+// likeliest returns the newest step that fits the evidence, or nil.
+func (h *RequestHistory) likeliest(ring []served, e Evidence) *suspicion {
 	present := h.handling(newestOf(ring).revision)
 	steps := h.steps(ring)
+	standing := h.standing(steps, e)
 	var minor *suspicion
 	for i, step := range slices.Backward(steps) {
 		if step.from.revision == nil || step.Before.Failing == 100 {
 			break // the request began to work here, and what came before is over
 		}
-		cleared++
+		if !e.showsFailure() && !slices.Contains(standing, i) {
+			continue
+		}
 		facets, fit := e.suspectFacets(step)
 		renewal := step.from.revision == step.to.revision
 		if len(facets) == 0 || !renewal && h.agree(present, step.Before, facets...) {
@@ -152,13 +155,69 @@ func (h *RequestHistory) likeliest(ring []served, e Evidence) (_ *suspicion, cle
 			continue
 		}
 		if fit {
-			return s, 0
+			return s
 		}
 		if minor == nil {
 			minor = s
 		}
 	}
-	return minor, cleared
+	return minor
+}
+
+// showsFailure reports whether anything is seen to be wrong now.
+func (e Evidence) showsFailure() bool {
+	return e.NoEndpoints || e.Unhealthy || !e.Expired.IsZero() || slices.ContainsFunc(e.Onsets, traffic.Onset.Failing)
+}
+
+// maxTakenBack bounds the earlier steps with which each one is compared.
+const maxTakenBack = 32
+
+// standing returns the indexes of the steps since the last repair, without those that cancel each other. If the backend
+// goes from A to B, to C, to A and to B again, only the last step stands.
+func (h *RequestHistory) standing(steps []Step, e Evidence) (standing []int) {
+	for i, step := range steps {
+		if step.from.revision == step.to.revision { // a renewal has no certificates to compare
+			standing = append(standing, i)
+			continue
+		}
+		if step.from.revision == nil || h.isRepair(step, e) {
+			standing = nil
+			continue
+		}
+		recent := standing[max(0, len(standing)-maxTakenBack):]
+		first := slices.IndexFunc(recent, func(j int) bool {
+			return overlap(steps[j].Facets, step.Facets) && h.agree(steps[j].Before, step.After, step.Facets...)
+		})
+		if first < 0 {
+			standing = append(standing, i)
+			continue
+		}
+		since := recent[first]
+		standing = slices.DeleteFunc(standing, func(j int) bool {
+			other := func(f diff.Facet) bool { return !slices.Contains(step.Facets, f) }
+			return j >= since && !slices.ContainsFunc(steps[j].Facets, other)
+		})
+	}
+	return standing
+}
+
+// isRepair reports whether fewer requests fail since a step, or whether it is somebody's rollback.
+func (h *RequestHistory) isRepair(s Step, e Evidence) bool {
+	recovered := func(o traffic.Onset) bool { return o.Failed > 0 && o.Failed < s.Revision && s.Revision <= o.Recovered }
+	if s.After.Failing < s.Before.Failing || slices.ContainsFunc(e.Onsets, recovered) || s.to.target.pin != "" {
+		return true
+	}
+	keys, held := h.differing(s.from.revision, s.to.revision), 0
+	for _, k := range keys {
+		if h.changeOf(k, s.from, s.to).Kind == Edited {
+			continue
+		}
+		if slices.Contains(s.Before.Owners, k) || slices.Contains(s.After.Owners, k) {
+			return true
+		}
+		held++
+	}
+	return held > 0 && held == len(keys)
 }
 
 // The facets by the harm that they can do.
@@ -258,4 +317,38 @@ func (h *RequestHistory) confirm(ctx context.Context, s suspicion) (Verdict, err
 		}
 	}
 	return v, nil
+}
+
+// Withheld is what the request would get if some objects were served as the source has them.
+type Withheld struct {
+	Would Handling
+	// Holds has, for each of the objects, the id of the hold that keeps it back, or "" if it waits for something else.
+	Holds map[ledger.ObjectKey]string
+}
+
+// Withheld returns the fewest wanted objects whose versions in the source would alter what the request gets in the last
+// ring, without making it fail more. It has no Holds if there are none.
+func (h *RequestHistory) Withheld(ctx context.Context, wanted func(ledger.ObjectKey) bool) (Withheld, error) {
+	present := newestOf(h.rings[1]).revision
+	source := &revision{RevisionState: new(*present.RevisionState)}
+	source.Position = h.query.To
+	keys := slices.DeleteFunc(h.differing(present, source), func(k ledger.ObjectKey) bool {
+		rejected := present.kept[k] != nil && present.overrides[k].Reason == "" // its findings say so
+		return rejected || !wanted(k) || !kinds.All.Holdable(k)
+	})
+	if len(keys) == 0 {
+		return Withheld{}, nil
+	}
+	now := h.handling(present)
+	would, err := h.try(present, source, keys)
+	if err != nil || would.Failing > now.Failing || len(h.differences(now, would)) == 0 {
+		return Withheld{}, err
+	}
+	same := func(got Handling) bool { return len(h.differences(would, got)) == 0 }
+	keys, err = h.fewest(ctx, present, source, keys, would.Owners, same)
+	w := Withheld{Would: would, Holds: map[ledger.ObjectKey]string{}}
+	for _, k := range keys {
+		w.Holds[k] = cmp.Or(newestOf(h.rings[1]).target.pin, present.overrides[k].By)
+	}
+	return w, err
 }

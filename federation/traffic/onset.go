@@ -18,6 +18,9 @@ type Onset struct {
 	BadAt time.Time `json:"badAt,omitzero"`
 	// Since counts the answers since then.
 	Since Answers `json:"since,omitzero"`
+	// Failed and Recovered are the revisions with which the last failure that is over began and ended, or 0.
+	Failed    uint64 `json:"failed,omitempty"`
+	Recovered uint64 `json:"recovered,omitempty"`
 }
 
 // Failing reports whether the route fails.
@@ -81,7 +84,7 @@ func (r *routeOnset) add(a Answers, first, last uint64, now time.Time) {
 		failed := float64(r.Since.ServerErrors+r.Since.ClientErrors) / float64(r.Since.Requests-r.clean+1)
 		r.Since, r.clean = r.Since.Plus(a), r.clean+a.Requests
 		if math.Pow(1-failed, float64(r.clean)) < recoveredChance {
-			*r = routeOnset{Onset: Onset{Good: last, GoodAt: now}, seen: now}
+			*r = routeOnset{Onset: Onset{Good: last, GoodAt: now, Failed: r.Bad, Recovered: last}, seen: now}
 		}
 	case first > 0:
 		// The requests may all have come before a change in this sample, so they vouch only for its first revision.

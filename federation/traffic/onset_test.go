@@ -40,3 +40,14 @@ func TestOnset(t *testing.T) {
 		}
 	}
 }
+
+func TestAnOnsetRemembersTheLastFailure(t *testing.T) {
+	var onsets traffic.Onsets
+	for i, errors := range []uint64{0, 10, 10, 0, 0} {
+		revision := uint64(1 + i)
+		onsets.Add(map[string]traffic.Answers{"route": {Requests: 10, ServerErrors: errors}}, revision, revision, time.Unix(int64(1+i), 0))
+	}
+	if got, _ := onsets.Of("route"); got.Failed != 2 || got.Recovered != 4 || got.Failing() {
+		t.Errorf("%+v, want a failure from r2 to r4", got)
+	}
+}

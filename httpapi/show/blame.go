@@ -60,10 +60,10 @@ func suspectedChange(e httpapi.Event) string {
 	var b strings.Builder
 	what := e.Type + " " + whatOf(e)
 	if e.Object != "" {
-		what = e.Object + " " + e.Summary
+		what = httpapi.ReadableObjects(e.Object) + " " + e.Summary
 	}
 	if e.Type == "delete" {
-		what = e.Object + " deleted"
+		what = httpapi.ReadableObjects(e.Object) + " deleted"
 	}
 	fmt.Fprintf(&b, "  %s, at %s UTC", Clean(what), clock(e.Time))
 	if by := who(e.By, e.BySource); by != "" {

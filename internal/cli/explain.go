@@ -54,7 +54,9 @@ upstream and the endpoints. Each is shown with its source object and last change
   chancery explain CHY3008      what the code of a finding means, and which objects have it
 
 Flags that shape the request have the same names as curl's, so you can paste a curl
-command after "explain". Curl flags that do not change the request are ignored.
+command after "explain". Curl flags that do not change the request are ignored. After the
+word curl, -f, -n, -o and --data are curl's, so put chancery's own before it. A URL without
+a scheme is taken for https if that has a route.
 
 The request is evaluated against what the install serves now or, with -f, against
 what the YAML compiles to. No request is sent, so the responses of filters are
@@ -88,11 +90,13 @@ cannot be predicted, such as a header that Envoy generates, the outcome is "unkn
 			}
 			var e explain.Explanation
 			if len(flags.files) > 0 {
-				e, err = flags.offline(cmd, g.cluster, settings, request)
+				e, err = flags.offline(cmd, g.cluster, settings, request, eitherScheme(args))
 			} else {
 				err = g.ask(cmd.Context(), func(ctx context.Context, c *httpapi.Client) error {
 					var err error
-					e, err = c.Explain(ctx, httpapi.ExplainCommand{Fleet: g.fleet, Request: request, At: then, Limit: flags.limit, All: flags.all})
+					e, err = c.Explain(ctx, httpapi.ExplainCommand{
+						Fleet: g.fleet, Request: request, EitherScheme: eitherScheme(args), At: then, Limit: flags.limit, All: flags.all,
+					})
 					return err
 				})
 			}
@@ -131,7 +135,7 @@ func (f *explainFlags) addRequestFlags(set *pflag.FlagSet) {
 	ignoreCurlFlags(set)
 }
 
-// ignoreCurlFlags accepts the flags of curl that people paste and that do not change the request.
+// ignoreCurlFlags accepts the flags of curl that people type by habit, also without the word curl.
 func ignoreCurlFlags(f *pflag.FlagSet) {
 	for name, short := range map[string]string{
 		"insecure": "k", "silent": "s", "show-error": "S", "include": "i", "verbose": "v", "location": "L", "compressed": "", "http1.1": "",
@@ -149,6 +153,9 @@ func ignoreCurlFlags(f *pflag.FlagSet) {
 func (f explainFlags) request(args []string) (explain.Request, error) {
 	if args[0] == "curl" {
 		args = args[1:]
+	}
+	if len(args) == 0 {
+		return explain.Request{}, errors.New("want a URL after curl")
 	}
 	if kind, _, _ := strings.Cut(args[0], "/"); httpapi.IsKind(kind) {
 		return explain.Request{}, fmt.Errorf("want the URL of a request; for an object, use chancery describe %s", strings.Join(args, " "))
@@ -204,7 +211,9 @@ func (f explainFlags) request(args []string) (explain.Request, error) {
 }
 
 // offline asks what files compile to.
-func (f explainFlags) offline(cmd *cobra.Command, cluster string, settings projector.Settings, r explain.Request) (explain.Explanation, error) {
+func (f explainFlags) offline(
+	cmd *cobra.Command, cluster string, settings projector.Settings, r explain.Request, anyScheme bool,
+) (explain.Explanation, error) {
 	if cluster == "" {
 		cluster = "local"
 	}
@@ -221,6 +230,11 @@ func (f explainFlags) offline(cmd *cobra.Command, cluster string, settings proje
 	}
 	if n := compiled.Errors(in); n > 0 {
 		fmt.Fprintf(cmd.ErrOrStderr(), "The files have %s; see chancery lint.\n", httpapi.Count(n, "error"))
+	}
+	if anyScheme {
+		if r, _, err = explain.ChooseScheme(compiled.Result.Snapshot, r); err != nil {
+			return explain.Explanation{}, err
+		}
 	}
 	return compiled.Explain(in, r, f.limit, f.all)
 }

@@ -30,6 +30,10 @@ func (f explainFlags) about(args []string) (*httpapi.AboutRequest, error) {
 	if err != nil {
 		return nil, usageError(err.Error())
 	}
-	// curl itself takes a URL without a scheme for http.
-	return &httpapi.AboutRequest{Request: request, EitherScheme: len(args) == 1 && !strings.Contains(args[0], "://")}, nil
+	return &httpapi.AboutRequest{Request: request, EitherScheme: eitherScheme(args)}, nil
+}
+
+// eitherScheme reports whether the scheme of a request is left open. curl itself takes a URL without one for http.
+func eitherScheme(args []string) bool {
+	return len(args) == 1 && !strings.Contains(args[0], "://")
 }

@@ -30,8 +30,8 @@ func rollbackCommand() *cobra.Command {
 they are fixed. Your objects are never written, so nothing fights the source, which may
 keep the bad change. The rollback is recorded as a hold. The hold ends by itself once the
 source has none of the bad values and that version is served. Changes to labels,
-annotations and other fields do not release it. Endpoints and certificates are never
-rolled back.
+annotations and other fields do not release it. Endpoints, Services, Secrets,
+Namespaces and ReferenceGrants are never rolled back.
 
   chancery rollback                      to the previous good revision
   chancery rollback --to 10m             what changed in the last 10 minutes

@@ -39,7 +39,7 @@ func Run(args []string) int {
 	case "kubectl_complete-chancery": // kubectl runs this to complete the plugin's arguments
 		args = append([]string{cobra.ShellCompRequestCmd}, args...)
 	}
-	root.SetArgs(args)
+	root.SetArgs(translateCurl(args))
 	cmd, err := root.ExecuteContextC(ctx)
 	if err == nil {
 		return exitOK

@@ -62,8 +62,47 @@ func Handle(snapshot *projector.Snapshot, request Request, cache Cache) (Handlin
 			h.shortenTimeout(action)
 		}
 	}
+	if len(h.Routes) == 0 {
+		h.dropDeadEnds()
+	}
 	h.Certificates, err = certificatesOf(snapshot, x.way.chain)
 	return h, err
+}
+
+// dropDeadEnds counts as failed the connections that go to an upstream whose fixed list of addresses is empty. That is
+// how a listener closes those that no route takes.
+func (h *Handling) dropDeadEnds() {
+	var rest []Destination
+	for _, d := range h.Destinations {
+		if d.EndpointsKnown && d.EndpointsFrom == "" && len(d.Endpoints) == 0 {
+			h.Failing = min(h.Failing+d.Share, 100)
+		} else {
+			rest = append(rest, d)
+		}
+	}
+	if len(rest) == 0 && len(h.Destinations) > 0 {
+		h.Outcome, h.Failing = Closed, 100
+	}
+	h.Destinations = rest
+}
+
+// Routed reports whether a route takes the request, or its connection.
+func (h Handling) Routed() bool { return len(h.Routes)+len(h.Destinations) > 0 }
+
+// ChooseScheme returns the request that is meant by a URL without a scheme, given that for http. It is https if that has a
+// route, unless only the route for http fails. routed is false if neither has one.
+func ChooseScheme(snapshot *projector.Snapshot, plain Request) (_ Request, routed bool, _ error) {
+	secure := plain.WithTLS()
+	withTLS, err := Handle(snapshot, secure, nil)
+	if err != nil {
+		return plain, false, err
+	}
+	without, err := Handle(snapshot, plain, nil)
+	onlyPlainFails := without.Routed() && without.Failing > 0 && withTLS.Failing == 0
+	if withTLS.Routed() && !onlyPlainFails {
+		return secure, true, err
+	}
+	return plain, without.Routed(), err
 }
 
 // shortenTimeout lowers the timeout to the shortest of a route.
