@@ -177,6 +177,14 @@ func (s *server) blameRequest(ctx context.Context, c RequestBlameCommand) (Reque
 		c.Since = time.Unix(0, 0)
 		return s.blameRequest(ctx, c)
 	}
+	// Neither scheme has had a route. The one that is kept back may be for https alone.
+	neverRouted := err == nil && out.Cause == nil && out.Cleared == 0 && out.Now.Outcome == explain.NotFound
+	if neverRouted && c.EitherScheme && out.Withheld == nil {
+		c.AboutRequest = AboutRequest{Request: c.Request.WithTLS(), Since: s.Now()}
+		if secure, err := s.blameRequest(ctx, c); err == nil && secure.Withheld != nil {
+			return secure, nil
+		}
+	}
 	return out, err
 }
 

@@ -73,7 +73,7 @@ func (b RequestBlame) Conclusion() string {
 		since = " since " + utc(b.Since)
 	}
 	switch {
-	case b.Cause == nil && b.Withheld != nil:
+	case b.Cause == nil && b.Withheld != nil && (b.Now.Failing > 0 || b.Cleared == 0):
 		return "the source has a change to this request that is not served"
 	case b.Cause == nil && b.Now.Hidden:
 		return "no change that you may see touches this request" + since

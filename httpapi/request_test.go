@@ -256,6 +256,7 @@ func TestBlameAfterARollback(t *testing.T) {
 func TestWordsForABackendThatIsDown(t *testing.T) {
 	blame := httpapi.RequestBlame{
 		Cleared:  1,
+		Withheld: &httpapi.Withheld{Objects: []string{"east:HTTPRoute/shop/cart"}, Holds: []string{"h1"}}, // is beside the point
 		Troubles: []httpapi.Trouble{{What: httpapi.ConnectFailures, Of: "cart.shop:80", Edges: 1}},
 		Edges:    []httpapi.EdgeOnset{{Edge: "local", Good: 26, Bad: 26, BadAt: time.Unix(1, 0)}},
 	}
