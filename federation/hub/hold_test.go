@@ -117,7 +117,7 @@ func (w *world) replays(h *hub.Hub) {
 		if _, err := w.snapshots.Prune(func(projector.Fingerprint) bool { return false }); err != nil {
 			w.t.Fatal(err)
 		}
-		a := w.do(h, command.Request{Rollback: &command.RollbackRequest{Pin: true, To: n}})
+		a := w.do(h, command.Request{Rollback: &command.RollbackRequest{Pin: true, To: n, Consent: true}}) // the first had no TLS
 		if _, err := w.snapshots.Get(r.Fingerprint); err != nil {
 			w.t.Errorf("r%d is not rebuilt: %v", n, err)
 		}

@@ -57,7 +57,7 @@ scheme, or with a dot in its first part, is a URL. It takes the flags of explain
 			})
 		},
 	}
-	cmd.Flags().StringVar(&since, "since", "", "for a URL, look back at least this far: a time or an age; default: 1h")
+	cmd.Flags().StringVar(&since, "since", "", "not older than this: a time (RFC 3339) or an age (2h); for a URL, it looks back at least so far, and an hour by default")
 	scopeFlags(cmd)
 	request = requestFlags(cmd)
 	return cmd

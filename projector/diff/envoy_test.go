@@ -29,7 +29,8 @@ func TestAgainstEnvoy(t *testing.T) {
 	}
 	var sum tally
 	rig := newRig(t)
-	for n := range counted(4, 500) {
+	pairs := counted(4, 500)
+	for n := 0; sum.pairs < pairs && n < 2*pairs; n++ {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			g := newGenerator(seed, n)
 			var p pair
@@ -41,6 +42,10 @@ func TestAgainstEnvoy(t *testing.T) {
 			default:
 				p = g.edited(t, fromSuite)
 			}
+			before, after := rig.start(t, p.before), rig.start(t, p.after)
+			if before == nil || after == nil {
+				return // it does not count as a pair
+			}
 			d := diff.Compare(p.before, p.after, diff.Options{})
 			sum.pairs++
 			if p.name != "drawn" {
@@ -50,7 +55,6 @@ func TestAgainstEnvoy(t *testing.T) {
 					t.Logf("%s: %s", p.name, describeGroup(d.Groups[i]))
 				}
 			}
-			before, after := rig.start(t, p.before), rig.start(t, p.after)
 			checkExamples(t, p, d, before, after, &sum)
 			checkBoundaries(t, p, d, g.newProber(t, p, d), before, after, &sum)
 		})
