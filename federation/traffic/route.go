@@ -201,6 +201,17 @@ const (
 	harmfulByPast // there is no control group
 )
 
+// tooShortToExcuse reports whether the failures of a past may be those of a change, and not of the edges. A few may be this
+// change's own, from before it was proved to be served. And edges that have just started may have known little else than an
+// earlier change, which this one replaced before its verdict was due.
+func (j *judge) tooShortToExcuse(past share) bool {
+	if past.of < fewRequests {
+		return past.bad > 0
+	}
+	millis := j.changed.whole.Before.Millis / uint64(max(j.changed.reported, 1))
+	return millis < uint64(Patience.Milliseconds()) && past.fraction() > 0.5
+}
+
 // weigh decides whether more requests fail with the change than both before it, which rules out that these edges always
 // have more errors, and on the other edges, which rules out an outage. usual is the fraction that fails without it.
 func (j *judge) weigh(t trial, of func(Answers) share) (o outcome, usual float64) {
@@ -217,8 +228,8 @@ func (j *judge) weigh(t trial, of func(Answers) share) (o outcome, usual float64
 	}
 	hasControl := control.Requests >= fewRequests
 	controlComes := !hasControl && (t.control.Before.Requests >= someRequests || j.controlIsLate())
-	if past.Requests < fewRequests && of(past).bad > 0 && (hasControl || controlComes) {
-		past = Answers{} // these may be the change's own failures, from before it was proved to be served
+	if j.tooShortToExcuse(of(past)) && (hasControl || controlComes) {
+		past = Answers{}
 	}
 	usual = of(past).fraction()
 	if hasControl {

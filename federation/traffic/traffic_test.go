@@ -233,6 +233,16 @@ var scenarios = map[string]scenario{
 	"it fails soon after the edges started": {routes: altered, signal: projector.ServerErrors, history: time.Second, flows: func(m moment) []flow {
 		return []flow{{counter: web, rate: 4, fails: when(m.changed, 1)}}
 	}},
+	"the canary has known only the bad change before it": {
+		routes: altered, signal: projector.ServerErrors, history: 3 * time.Second,
+		flows: func(m moment) []flow { return []flow{{counter: web, rate: 50, fails: when(m.canary, 1)}} },
+	},
+	"the canary has known little else": {
+		routes: altered, signal: projector.ServerErrors, history: 5 * time.Second,
+		flows: func(m moment) []flow {
+			return []flow{{counter: web, rate: 2, fails: when(m.canary && m.since > -4*time.Second, 1)}}
+		},
+	},
 	"only the canary has its requests": {routes: altered, signal: projector.ServerErrors, flows: func(m moment) []flow {
 		return []flow{{counter: web, rate: when(m.canary, 2), fails: when(m.changed, 1)}}
 	}},
@@ -283,6 +293,12 @@ var scenarios = map[string]scenario{
 	}},
 	"the canary always has more errors": {routes: altered, soak: 20 * time.Second, flows: func(m moment) []flow {
 		return []flow{{counter: web, rate: 20, fails: when(m.canary, 0.3)}}
+	}},
+	"the canary has long failed all its requests": {routes: altered, history: time.Minute, soak: 10 * time.Second, flows: func(m moment) []flow {
+		return []flow{{counter: web, rate: 20, fails: when(m.canary, 1)}}
+	}},
+	"it has failed since the edges started": {routes: altered, history: 3 * time.Second, soak: 10 * time.Second, flows: func(moment) []flow {
+		return []flow{{counter: web, rate: 20, fails: 1}}
 	}},
 	"an outage begins with the rollout": {routes: altered, soak: 10 * time.Second, flows: func(m moment) []flow {
 		return []flow{{counter: web, rate: 200, fails: when(m.since > 500*time.Millisecond, 1)}}
