@@ -161,7 +161,11 @@ func TestARepairIsNoSuspect(t *testing.T) {
 	back := w.editShop(`"service":"10.0.0.1:80"`)
 	want("the first backend again", 0)
 	want("with which errors began", back, traffic.Onset{Good: other, Bad: back, BadAt: time.Now(), Since: traffic.Answers{Requests: 9, ServerErrors: 9}})
-	want("the second backend again", w.editShop(`"service":"10.0.0.2:80"`))
+	broken = w.editShop(`"service":"10.0.0.2:80"`)
+	want("the second backend again", broken)
+	w.editShop(`"service":"10.0.0.1:80"`)
+	wrong := w.editShop(`"service":"10.0.0.4:80"`)
+	want("a change that followed the repair", wrong, traffic.Onset{Good: wrong, Failed: broken, Recovered: wrong})
 }
 
 func TestTheChoiceOfARequestGivesNoRouteAway(t *testing.T) {

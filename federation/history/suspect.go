@@ -203,7 +203,14 @@ func (h *RequestHistory) standing(steps []Step, e Evidence) (standing []int) {
 
 // isRepair reports whether fewer requests fail since a step, or whether it is somebody's rollback.
 func (h *RequestHistory) isRepair(s Step, e Evidence) bool {
-	recovered := func(o traffic.Onset) bool { return o.Failed > 0 && o.Failed < s.Revision && s.Revision <= o.Recovered }
+	recovered := func(o traffic.Onset) bool {
+		if o.Failed == 0 || s.Revision <= o.Failed || s.Revision > o.Recovered {
+			return false
+		}
+		// An edge sees a recovery late, perhaps with a further change. The repair is the step that left the failing state.
+		failed := h.revisions[o.Failed]
+		return failed == nil || h.agree(h.handling(failed), s.Before, s.Facets...)
+	}
 	if s.After.Failing < s.Before.Failing || slices.ContainsFunc(e.Onsets, recovered) || s.to.target.pin != "" {
 		return true
 	}
