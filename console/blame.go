@@ -27,7 +27,9 @@ func blame(v *visit) (page, error) {
 	v.oneFleet()
 	about := httpapi.AboutRequest{Request: request, EitherScheme: !strings.Contains(v.Param("url"), "://")}
 	var out blamePage
-	if out.RequestBlame, err = v.api.BlameRequest(v.r.Context(), httpapi.RequestBlameCommand{Fleet: v.Fleet, AboutRequest: about}); err != nil {
+	ask := httpapi.RequestBlameCommand{Fleet: v.Fleet, AboutRequest: about}
+	out.RequestBlame, err = v.api.BlameRequest(v.r.Context(), ask)
+	if err != nil {
 		return p, err
 	}
 	if out.Refusal() == "" {

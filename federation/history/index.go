@@ -66,7 +66,12 @@ type span struct {
 
 // NewIndex returns the index of an empty ledger.
 func NewIndex() *Index {
-	return &Index{objects: map[ledger.ObjectKey][]string{}, held: map[string][]ledger.ObjectKey{}, scopes: map[string]federation.Scope{}, state: projector.NewState(kinds.All)}
+	return &Index{
+		objects: map[ledger.ObjectKey][]string{},
+		held:    map[string][]ledger.ObjectKey{},
+		scopes:  map[string]federation.Scope{},
+		state:   projector.NewState(kinds.All),
+	}
 }
 
 // Position returns the position of the newest event in the index.

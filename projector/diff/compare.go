@@ -366,8 +366,10 @@ func (p *place) enter() {
 func (c *comparison) compareHosts(p place) {
 	p.enter()
 	a, b := p.views[before].host.settings, p.views[after].host.settings
-	p.allChanged = p.allChanged || !maps.Equal(a.facets, b.facets) || a.perFilter != b.perFilter || a.rateLimits != b.rateLimits ||
-		c.altered.mayBeIn([]byte(a.perFilter))
+	if !p.allChanged {
+		sameSettings := maps.Equal(a.facets, b.facets) && a.perFilter == b.perFilter && a.rateLimits == b.rateLimits
+		p.allChanged = !sameSettings || c.altered.mayBeIn([]byte(a.perFilter))
+	}
 	longer := map[string][]string{c.Prefix: nil} // for each prefix, those that take some of its paths away
 	for _, v := range p.views {
 		for prefix := range v.host.lists {

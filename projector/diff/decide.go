@@ -92,7 +92,8 @@ func (p *place) findCounterpart(r *Route, side int, replaced bool) {
 		}
 	}
 	other := p.identities[after-side]
-	if r.Counterpart, r.Stays = other[identify(r.Encoded)]; !r.Stays {
+	r.Counterpart, r.Stays = other[identify(r.Encoded)]
+	if !r.Stays {
 		r.Counterpart = other[r.Name]
 	}
 	if r.Counterpart != nil || !replaced {

@@ -114,7 +114,8 @@ func curl(e explain.Request, absent []string) string {
 // quote quotes a word for a shell, if it needs that.
 func quote(word string) string {
 	special := func(r rune) bool {
-		letter, digit := 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z', '0' <= r && r <= '9'
+		letter := 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z'
+		digit := '0' <= r && r <= '9'
 		return !letter && !digit && !strings.ContainsRune("-_./:%=@+,", r)
 	}
 	switch {

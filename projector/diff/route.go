@@ -146,7 +146,8 @@ func (c *Cache) decodeRoute(encoded envoy.EncodedRoute) *route {
 		giveUp(name)
 	}
 	var ok bool
-	if r.path, r.shown, ok = c.pathPattern(m); ok {
+	r.path, r.shown, ok = c.pathPattern(m)
+	if ok {
 		r.conditions = append(r.conditions, condition{field: pathField, pattern: r.path})
 	} else {
 		giveUp("path_specifier")

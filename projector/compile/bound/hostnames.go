@@ -93,8 +93,9 @@ func canSplit(hostname, wildcard string) bool {
 		return false
 	}
 	return !strings.ContainsFunc(strings.TrimPrefix(hostname, "*."), func(c rune) bool {
-		letter, digit := 'a' <= c && c <= 'z', '0' <= c && c <= '9'
-		return !letter && !digit && c != '-' && c != '.' && c != '_'
+		letter := 'a' <= c && c <= 'z'
+		digit := '0' <= c && c <= '9'
+		return !letter && !digit && !strings.ContainsRune("-._", c)
 	})
 }
 
