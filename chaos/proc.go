@@ -156,7 +156,7 @@ const checkEvery = 2 * time.Second
 // begun reports whether the ledger has the session's incarnation.
 func (p *proc) begun() bool { return p.disk.admission.Incarnation() == p.session }
 
-// follow reads the stream into the ledger, as natsstream.Follower does.
+// follow reads the stream into the ledger, as natsbus.Follower does.
 func (p *proc) follow() {
 	st := p.w.stream
 	if p.session != st.incarnation {

@@ -5,5 +5,5 @@
 // of a stream gives the same ledger, byte for byte, on every replica.
 //
 // The package uses no clock, disk or network. Package ledger/boltstore stores records and package
-// ledger/natsstream transports them.
+// ledger/natsbus transports them.
 package ledger

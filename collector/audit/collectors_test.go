@@ -21,7 +21,7 @@ import (
 	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/internal/test/testbed"
 	"github.com/chancery-dev/chancery/ledger"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 )
 
 // TestTwoCollectors runs two collectors of a cluster, whose API server calls the one that does not collect: who asks for
@@ -41,26 +41,26 @@ func TestTwoCollectors(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	srv, err := natsstream.StartServer(natsstream.ServerOptions{
+	srv, err := natsbus.StartServer(natsbus.ServerOptions{
 		StoreDir: filepath.Join(dir, "nats"), Listen: "127.0.0.1:0", Logger: quiet, TLS: keeper.ServerTLS(pki.Hub, pki.Collector, pki.Edge),
-		Authorize: func(c *x509.Certificate) (natsstream.Identity, error) {
+		Authorize: func(c *x509.Certificate) (natsbus.Identity, error) {
 			id, err := pki.IdentityOf(c)
 			if err != nil {
-				return natsstream.Identity{}, err
+				return natsbus.Identity{}, err
 			}
-			return natsstream.IdentityFor(string(id.Role), id.Name)
+			return natsbus.IdentityFor(string(id.Role), id.Name)
 		},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(srv.Shutdown)
-	hub, err := natsstream.Connect(natsstream.ConnectOptions{Name: "hub", Server: srv, Logger: quiet})
+	hub, err := natsbus.Connect(natsbus.ConnectOptions{Name: "hub", Server: srv, Logger: quiet})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(hub.Close)
-	if _, err := natsstream.EnsureStream(t.Context(), hub, natsstream.StreamOptions{}); err != nil {
+	if _, err := natsbus.EnsureStream(t.Context(), hub, natsbus.StreamOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	events, err := hub.SubscribeSync("chancery.event.east.>")

@@ -16,5 +16,5 @@
 // sending false information. Anybody who may read the webhook's configuration knows the token.
 //
 // Registration or package internal/pki provides TLS, collector.AskedBy chooses the name for the
-// event, and ledger/natsstream restricts the NATS subject.
+// event, and ledger/natsbus restricts the NATS subject.
 package audit

@@ -9,7 +9,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/chancery-dev/chancery/ledger"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 )
 
 // maxPending bounds the notes of others that wait to be kept. What is more is lost.
@@ -18,8 +18,8 @@ const maxPending = 4096
 // Share returns a function that publishes a note for the other collectors of the cluster. The
 // function returns when a server has received the note, or with an error; the collectors may still
 // miss it. from must be unique to this process.
-func Share(conn *natsstream.Conn, cluster ledger.ClusterName, from string) func(context.Context, Note) error {
-	subject := natsstream.AuditSubject(cluster)
+func Share(conn *natsbus.Conn, cluster ledger.ClusterName, from string) func(context.Context, Note) error {
+	subject := natsbus.AuditSubject(cluster)
 	return func(ctx context.Context, n Note) error {
 		b, err := sent{From: from, Note: n}.encode()
 		if err != nil {
@@ -38,8 +38,8 @@ func Share(conn *natsstream.Conn, cluster ledger.ClusterName, from string) func(
 // Subscribe adds the notes of the cluster's other collectors to the book, until stop is called.
 // from is the value passed to Share; Subscribe ignores notes from this process. Invalid notes are
 // passed to bad, if that is not nil.
-func Subscribe(conn *natsstream.Conn, cluster ledger.ClusterName, from string, book *Book, now func() time.Time, bad func(error)) (stop func() error, err error) {
-	sub, err := conn.Subscribe(natsstream.AuditSubject(cluster), func(m *nats.Msg) {
+func Subscribe(conn *natsbus.Conn, cluster ledger.ClusterName, from string, book *Book, now func() time.Time, bad func(error)) (stop func() error, err error) {
+	sub, err := conn.Subscribe(natsbus.AuditSubject(cluster), func(m *nats.Msg) {
 		s, err := decodeSent(m.Data)
 		switch {
 		case err != nil && bad != nil:

@@ -12,14 +12,14 @@ import (
 
 	"github.com/chancery-dev/chancery/collector/audit"
 	"github.com/chancery-dev/chancery/collector/collectortest"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 )
 
 var quiet = slog.New(slog.DiscardHandler)
 
-func server(t testing.TB) *natsstream.Server {
+func server(t testing.TB) *natsbus.Server {
 	t.Helper()
-	srv, err := natsstream.StartServer(natsstream.ServerOptions{StoreDir: t.TempDir(), Logger: quiet})
+	srv, err := natsbus.StartServer(natsbus.ServerOptions{StoreDir: t.TempDir(), Logger: quiet})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -27,9 +27,9 @@ func server(t testing.TB) *natsstream.Server {
 	return srv
 }
 
-func connect(t testing.TB, srv *natsstream.Server) *natsstream.Conn {
+func connect(t testing.TB, srv *natsbus.Server) *natsbus.Conn {
 	t.Helper()
-	conn, err := natsstream.Connect(natsstream.ConnectOptions{Name: "collector", Cluster: collectortest.Cluster, Server: srv, Logger: quiet})
+	conn, err := natsbus.Connect(natsbus.ConnectOptions{Name: "collector", Cluster: collectortest.Cluster, Server: srv, Logger: quiet})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,7 +37,7 @@ func connect(t testing.TB, srv *natsstream.Server) *natsstream.Conn {
 	return conn
 }
 
-func subscribe(t testing.TB, conn *natsstream.Conn, from string, bad func(error)) *audit.Book {
+func subscribe(t testing.TB, conn *natsbus.Conn, from string, bad func(error)) *audit.Book {
 	t.Helper()
 	b := audit.NewBook()
 	stop, err := audit.Subscribe(conn, collectortest.Cluster, from, b, time.Now, bad)
@@ -81,7 +81,7 @@ func TestShare(t *testing.T) {
 		t.Errorf("it notes %d times what it said itself", own.Len())
 	}
 
-	hub, err := natsstream.Connect(natsstream.ConnectOptions{Name: "hub", Server: srv, Logger: quiet})
+	hub, err := natsbus.Connect(natsbus.ConnectOptions{Name: "hub", Server: srv, Logger: quiet})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -92,7 +92,7 @@ func TestShare(t *testing.T) {
 		`{"from":"x","note":{"user":"` + strings.Repeat("m", audit.MaxNoteBytes) + `","uid":"u1","delete":true}}`,
 		`{"type":"io.nats.jetstream.api.v1.pub_ack","stream":"CHANCERY","seq":7}`,
 	} {
-		if err := hub.Publish(natsstream.AuditSubject(collectortest.Cluster), []byte(text)); err != nil {
+		if err := hub.Publish(natsbus.AuditSubject(collectortest.Cluster), []byte(text)); err != nil {
 			t.Fatal(err)
 		}
 		select {

@@ -24,7 +24,7 @@ import (
 	"k8s.io/client-go/dynamic"
 
 	"github.com/chancery-dev/chancery/ledger"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 )
 
 // Resource is that of ClusterProfiles.
@@ -39,10 +39,10 @@ const (
 )
 
 // Run writes what the hub sends to the cluster's collector, until ctx ends.
-func Run(ctx context.Context, conn *natsstream.Conn, cluster ledger.ClusterName, client dynamic.Interface, log *slog.Logger) error {
-	messages := make(chan natsstream.Profiles, 1)
-	sub, err := conn.Subscribe(natsstream.ProfilesSubject(cluster), func(m *nats.Msg) {
-		var p natsstream.Profiles
+func Run(ctx context.Context, conn *natsbus.Conn, cluster ledger.ClusterName, client dynamic.Interface, log *slog.Logger) error {
+	messages := make(chan natsbus.Profiles, 1)
+	sub, err := conn.Subscribe(natsbus.ProfilesSubject(cluster), func(m *nats.Msg) {
+		var p natsbus.Profiles
 		if json.Unmarshal(m.Data, &p) == nil && len(p.Clusters) > 0 && len(messages) == 0 { // the hub repeats it
 			messages <- p
 		}
@@ -51,7 +51,7 @@ func Run(ctx context.Context, conn *natsstream.Conn, cluster ledger.ClusterName,
 		return fmt.Errorf("subscribe to profiles: %w", err)
 	}
 	defer func() { _ = sub.Unsubscribe() }() // it also ends with the connection
-	var last natsstream.Profiles
+	var last natsbus.Profiles
 	var at time.Time
 	for {
 		select {
@@ -70,7 +70,7 @@ func Run(ctx context.Context, conn *natsstream.Conn, cluster ledger.ClusterName,
 }
 
 // Write creates, updates and deletes profiles so that they are the given ones.
-func Write(ctx context.Context, client dynamic.Interface, want natsstream.Profiles) error {
+func Write(ctx context.Context, client dynamic.Interface, want natsbus.Profiles) error {
 	ctx, cancel := context.WithTimeout(ctx, period)
 	defer cancel()
 	api := client.Resource(Resource).Namespace(want.Namespace)
@@ -102,7 +102,7 @@ func Write(ctx context.Context, client dynamic.Interface, want natsstream.Profil
 func ours(o *unstructured.Unstructured) bool { return o.GetLabels()[managerLabel] == manager }
 
 // write brings one profile up to date. o is nil if there is none.
-func write(ctx context.Context, api dynamic.ResourceInterface, p natsstream.Profile, o *unstructured.Unstructured) (err error) {
+func write(ctx context.Context, api dynamic.ResourceInterface, p natsbus.Profile, o *unstructured.Unstructured) (err error) {
 	name := string(p.Cluster)
 	if o == nil {
 		if o, err = api.Create(ctx, &unstructured.Unstructured{Object: map[string]any{

@@ -9,7 +9,7 @@ import (
 
 	"github.com/chancery-dev/chancery/collector/profiles"
 	"github.com/chancery-dev/chancery/internal/test/testbed"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 )
 
 const definition = `apiVersion: apiextensions.k8s.io/v1
@@ -29,9 +29,9 @@ spec:
 func TestWrite(t *testing.T) {
 	k := testbed.APIServer(t)
 	namespace := k.Namespace(t)
-	write := func(clusters ...natsstream.Profile) {
+	write := func(clusters ...natsbus.Profile) {
 		t.Helper()
-		if err := profiles.Write(t.Context(), k.Dynamic(t), natsstream.Profiles{Namespace: namespace, Clusters: clusters}); err != nil {
+		if err := profiles.Write(t.Context(), k.Dynamic(t), natsbus.Profiles{Namespace: namespace, Clusters: clusters}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -53,11 +53,11 @@ func TestWrite(t *testing.T) {
 			t.Errorf("got %v, want %s", got, want)
 		}
 	}
-	east := natsstream.Profile{Cluster: "east", Fleet: "all", Joined: true, Serving: true}
+	east := natsbus.Profile{Cluster: "east", Fleet: "all", Joined: true, Serving: true}
 	write(east) // the kind is not defined
 	k.Apply(t, definition)
 	k.Apply(t, "apiVersion: multicluster.x-k8s.io/v1alpha1\nkind: ClusterProfile\nmetadata: {name: theirs, namespace: "+namespace+"}")
-	write(east, natsstream.Profile{Cluster: "west"}, natsstream.Profile{Cluster: "theirs"})
+	write(east, natsbus.Profile{Cluster: "west"}, natsbus.Profile{Cluster: "theirs"})
 	want("[east Joined Serving theirs west NotJoined NotServing]")
 	east.Serving = false
 	write(east)

@@ -10,7 +10,7 @@
 // continues. Nothing that the package writes causes an event, because the canonical form of an
 // object has no status.
 //
-// The hub decides what to report, and package natsstream transports it. Only if the hub does not report
+// The hub decides what to report, and package natsbus transports it. Only if the hub does not report
 // on a new version does the writer say so by itself. The caller makes sure that
 // one writer runs for each cluster, on the active collector. Two writers would write the same and
 // would not delete each other's objects.

@@ -1,7 +1,7 @@
 // Package stream connects a collector to NATS JetStream. It publishes events, reads who claimed an
 // epoch, and passes on the hub's messages.
 //
-// Package ledger/natsstream stores the messages. Package collector decides what to publish and how
+// Package ledger/natsbus stores the messages. Package collector decides what to publish and how
 // to react to the hub.
 package stream
 
@@ -16,30 +16,30 @@ import (
 
 	"github.com/chancery-dev/chancery/collector"
 	"github.com/chancery-dev/chancery/ledger"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 )
 
 // Stream implements collector.Stream on a connection to NATS. It serves one collector.
 type Stream struct {
-	conn   *natsstream.Conn
-	pub    *natsstream.Publisher
-	budget natsstream.Budget
+	conn   *natsbus.Conn
+	pub    *natsbus.Publisher
+	budget natsbus.Budget
 
 	mu    sync.Mutex
 	below uint64 // guarded by mu: a stream sequence before which no epoch is claimed that is still of interest
 }
 
 // New returns a stream on the given connection.
-func New(conn *natsstream.Conn, pub *natsstream.Publisher) *Stream {
-	return &Stream{conn: conn, pub: pub, budget: natsstream.EventBudget()}
+func New(conn *natsbus.Conn, pub *natsbus.Publisher) *Stream {
+	return &Stream{conn: conn, pub: pub, budget: natsbus.EventBudget()}
 }
 
 // Publish publishes the messages in order: a few one by one, more as atomic batches. It waits
 // rather than exceed the cluster's budget.
 func (s *Stream) Publish(ctx context.Context, messages []collector.Message) error {
-	out := make([]natsstream.Message, len(messages))
+	out := make([]natsbus.Message, len(messages))
 	for i, m := range messages {
-		out[i] = natsstream.Message{Record: m.Record, Subject: m.Subject, MsgID: m.ID}
+		out[i] = natsbus.Message{Record: m.Record, Subject: m.Subject, MsgID: m.ID}
 		if s.conn.InProcess() {
 			continue
 		}
@@ -48,9 +48,9 @@ func (s *Stream) Publish(ctx context.Context, messages []collector.Message) erro
 		}
 	}
 	for len(out) > 0 {
-		n := min(len(out), natsstream.MaxBatch)
+		n := min(len(out), natsbus.MaxBatch)
 		_, err := s.pub.PublishInOrder(ctx, out[:n])
-		if errors.Is(err, natsstream.ErrRefused) {
+		if errors.Is(err, natsbus.ErrRefused) {
 			return fmt.Errorf("%w: %w", collector.ErrRefused, err)
 		}
 		if err != nil {
@@ -73,7 +73,7 @@ const (
 // answers on the subject. After a few hundred such messages it gives up and returns 0; the hub then
 // says which epoch to claim.
 func (s *Stream) NewestEpoch(ctx context.Context, cluster ledger.ClusterName) (uint64, error) {
-	last, ok, err := natsstream.ReadLast(ctx, s.conn, ledger.SyncSubject(cluster))
+	last, ok, err := natsbus.ReadLast(ctx, s.conn, ledger.SyncSubject(cluster))
 	if err != nil {
 		return 0, fmt.Errorf("newest sync message of %s: %w", cluster, err)
 	}
@@ -95,7 +95,7 @@ func (s *Stream) NewestEpoch(ctx context.Context, cluster ledger.ClusterName) (u
 }
 
 // epochOf returns the epoch of a sync message of the cluster, and its place.
-func epochOf(cluster ledger.ClusterName, m natsstream.Stored) (epoch, at uint64, ok bool) {
+func epochOf(cluster ledger.ClusterName, m natsbus.Stored) (epoch, at uint64, ok bool) {
 	e, err := ledger.DecodeEvent(m.Event)
 	if err != nil || e.ID.Cluster != cluster {
 		return 0, 0, false
@@ -113,7 +113,7 @@ func (s *Stream) epochBehind(ctx context.Context, cluster ledger.ClusterName, en
 			begin = end - window
 		}
 		for from := begin; from < end; reads++ {
-			m, ok, err := natsstream.ReadFrom(ctx, s.conn, ledger.SyncSubject(cluster), from)
+			m, ok, err := natsbus.ReadFrom(ctx, s.conn, ledger.SyncSubject(cluster), from)
 			switch {
 			case err != nil:
 				return 0, 0, err
@@ -151,7 +151,7 @@ func (s *Stream) FirstClaim(ctx context.Context, cluster ledger.ClusterName, epo
 func (s *Stream) claimFrom(ctx context.Context, cluster ledger.ClusterName, epoch, from uint64) (collector.Claim, bool, error) {
 	subject := ledger.SyncSubject(cluster)
 	for {
-		m, ok, err := natsstream.ReadFrom(ctx, s.conn, subject, from)
+		m, ok, err := natsbus.ReadFrom(ctx, s.conn, subject, from)
 		switch {
 		case err != nil:
 			return collector.Claim{}, false, fmt.Errorf("claim of epoch %d of %s: %w", epoch, cluster, err)
@@ -174,8 +174,8 @@ func (s *Stream) claimFrom(ctx context.Context, cluster ledger.ClusterName, epoc
 
 // Subscribe forwards the hub's messages to the cluster's collector, until stop is called. It drops
 // messages that cannot be delivered at once, because the hub repeats them.
-func Subscribe(conn *natsstream.Conn, cluster ledger.ClusterName, to chan<- collector.Control) (stop func() error, err error) {
-	sub, err := natsstream.SubscribeControl(conn.Conn, cluster, func(c natsstream.Control) {
+func Subscribe(conn *natsbus.Conn, cluster ledger.ClusterName, to chan<- collector.Control) (stop func() error, err error) {
+	sub, err := natsbus.SubscribeControl(conn.Conn, cluster, func(c natsbus.Control) {
 		select {
 		case to <- control(c):
 		default:
@@ -192,7 +192,7 @@ func Subscribe(conn *natsstream.Conn, cluster ledger.ClusterName, to chan<- coll
 	}, nil
 }
 
-func control(c natsstream.Control) collector.Control {
+func control(c natsbus.Control) collector.Control {
 	switch {
 	case c.Trim != nil:
 		return collector.Control{Kind: collector.Trim, Epoch: c.Trim.Epoch, Instance: c.Trim.Instance, N: c.Trim.N}

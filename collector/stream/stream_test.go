@@ -21,7 +21,7 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/boltstore"
 	"github.com/chancery-dev/chancery/ledger/ledgertest"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 )
 
 const patience = 3 * time.Minute
@@ -32,9 +32,9 @@ var quiet = slog.New(slog.DiscardHandler)
 type install struct {
 	t     testing.TB
 	hub   *ledgertest.Hub
-	srv   *natsstream.Server
-	conn  *natsstream.Conn
-	pub   *natsstream.Publisher
+	srv   *natsbus.Server
+	conn  *natsbus.Conn
+	pub   *natsbus.Publisher
 	store *boltstore.Store
 
 	mu     sync.Mutex
@@ -212,15 +212,15 @@ func newInstall(t testing.TB) *install {
 	t.Helper()
 	in := &install{t: t, hub: ledgertest.NewHub(), fold: collectortest.NewFold(), change: make(chan struct{})}
 	var err error
-	if in.srv, err = natsstream.StartServer(natsstream.ServerOptions{StoreDir: t.TempDir(), Logger: quiet}); err != nil {
+	if in.srv, err = natsbus.StartServer(natsbus.ServerOptions{StoreDir: t.TempDir(), Logger: quiet}); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(in.srv.Shutdown)
-	if in.conn, err = natsstream.Connect(natsstream.ConnectOptions{Name: "test", Server: in.srv, Logger: quiet}); err != nil {
+	if in.conn, err = natsbus.Connect(natsbus.ConnectOptions{Name: "test", Server: in.srv, Logger: quiet}); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(in.conn.Close)
-	in.pub = natsstream.NewPublisher(in.conn, 0)
+	in.pub = natsbus.NewPublisher(in.conn, 0)
 	if in.store, err = boltstore.Open(filepath.Join(t.TempDir(), "ledger.db"), boltstore.Options{
 		Hub: ledgertest.Public("hub"), Install: "test", Logger: quiet,
 	}); err != nil {
@@ -235,18 +235,18 @@ func newInstall(t testing.TB) *install {
 	for _, d := range []ledger.Incoming{in.hub.TermBegun(), in.hub.Decide(ledger.ClusterAdded, ledger.ClusterAddedData{
 		Cluster: collectortest.Cluster, Key: collectortest.Key().Public().(ed25519.PublicKey), Source: "dir",
 	})} {
-		if _, err := in.pub.Publish(t.Context(), natsstream.Message{Record: d.Record, Subject: d.Subject, MsgID: string(d.Record.Signature[:8])}); err != nil {
+		if _, err := in.pub.Publish(t.Context(), natsbus.Message{Record: d.Record, Subject: d.Subject, MsgID: string(d.Record.Signature[:8])}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{})
-	f := natsstream.NewFollower(in.conn, in.store, natsstream.FollowerOptions{
+	f := natsbus.NewFollower(in.conn, in.store, natsbus.FollowerOptions{
 		CheckEvery: 100 * time.Millisecond, Logger: quiet, OnCommit: in.onCommit,
 		OnGap: func(cluster ledger.ClusterName, epoch, n uint64) {
-			c := natsstream.Control{Resend: &natsstream.Resend{Epoch: epoch, N: n}}
+			c := natsbus.Control{Resend: &natsbus.Resend{Epoch: epoch, N: n}}
 			if n == 0 {
-				c = natsstream.Control{Claim: &natsstream.Claim{Epoch: epoch}}
+				c = natsbus.Control{Claim: &natsbus.Claim{Epoch: epoch}}
 			}
 			in.say(c)
 		},
@@ -262,8 +262,8 @@ func newInstall(t testing.TB) *install {
 	return in
 }
 
-func (in *install) say(c natsstream.Control) {
-	if err := natsstream.SendControl(in.conn.Conn, collectortest.Cluster, c); err != nil {
+func (in *install) say(c natsbus.Control) {
+	if err := natsbus.SendControl(in.conn.Conn, collectortest.Cluster, c); err != nil {
 		in.t.Error(err)
 	}
 }
@@ -279,20 +279,20 @@ func (in *install) onCommit(results []ledger.Result) {
 	in.change = make(chan struct{})
 	in.mu.Unlock()
 	if p, ok := in.store.Admission().Progress(collectortest.Cluster); ok && p.NextN > 0 {
-		in.say(natsstream.Control{Trim: &natsstream.Trim{Epoch: p.Epoch, Instance: p.Instance, N: p.NextN - 1}})
+		in.say(natsbus.Control{Trim: &natsbus.Trim{Epoch: p.Epoch, Instance: p.Instance, N: p.NextN - 1}})
 	}
 }
 
 func (in *install) beginStream() {
 	in.t.Helper()
-	if _, err := natsstream.EnsureStream(in.t.Context(), in.conn, natsstream.StreamOptions{}); err != nil {
+	if _, err := natsbus.EnsureStream(in.t.Context(), in.conn, natsbus.StreamOptions{}); err != nil {
 		in.t.Fatal(err)
 	}
 	root, err := in.store.Root(in.store.Size())
 	if err != nil {
 		in.t.Fatal(err)
 	}
-	if _, err := natsstream.Bootstrap(in.t.Context(), in.conn, in.pub, natsstream.Opening{
+	if _, err := natsbus.Bootstrap(in.t.Context(), in.conn, in.pub, natsbus.Opening{
 		Size: in.store.Size(), Root: root,
 		Sign: func(d ledger.StreamBegunData) (ledger.Record, error) {
 			return in.hub.StreamBegun(d.Incarnation, d.BaseSize, d.BaseRoot).Record, nil
@@ -309,7 +309,7 @@ func (in *install) loseStream() {
 	if err != nil {
 		in.t.Fatal(err)
 	}
-	if err := js.DeleteStream(in.t.Context(), natsstream.StreamName); err != nil {
+	if err := js.DeleteStream(in.t.Context(), natsbus.StreamName); err != nil {
 		in.t.Fatal(err)
 	}
 	in.beginStream()

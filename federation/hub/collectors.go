@@ -10,7 +10,7 @@ import (
 
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/boltstore"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 )
 
 const (
@@ -31,7 +31,7 @@ type Collectors struct {
 	// Clusters are the clusters in the hub's configuration. Others join later.
 	Clusters []ledger.ClusterAddedData
 	// Send sends a control message, which may be lost.
-	Send   func(ledger.ClusterName, natsstream.Control) error
+	Send   func(ledger.ClusterName, natsbus.Control) error
 	Logger *slog.Logger
 }
 
@@ -39,29 +39,29 @@ type Collectors struct {
 // collectors. replica.Replica implements it.
 type Progress interface {
 	Leading() bool
-	Trims() map[ledger.ClusterName]natsstream.Trim
+	Trims() map[ledger.ClusterName]natsbus.Trim
 	// Changed returns a channel that is closed when either may have changed.
 	Changed() <-chan struct{}
 }
 
-func (c *Collectors) send(cluster ledger.ClusterName, m natsstream.Control) {
+func (c *Collectors) send(cluster ledger.ClusterName, m natsbus.Control) {
 	if err := c.Send(cluster, m); err != nil {
 		c.Logger.Debug("cannot send a control message; it will be repeated", slog.String("cluster", string(cluster)), slog.Any("err", err))
 	}
 }
 
 // Resend asks a collector to publish its events again, beginning with the next one that the ledger
-// would append. It is used as natsstream.FollowerOptions.OnGap.
+// would append. It is used as natsbus.FollowerOptions.OnGap.
 func (c *Collectors) Resend(cluster ledger.ClusterName, epoch, n uint64) {
 	if cluster == ledger.InstallScope {
 		return // the hub publishes its own decisions again
 	}
 	if n == 0 {
-		c.send(cluster, natsstream.Control{Claim: &natsstream.Claim{Epoch: epoch}})
+		c.send(cluster, natsbus.Control{Claim: &natsbus.Claim{Epoch: epoch}})
 		return
 	}
 	p, _ := c.Ledger.Admission().Progress(cluster)
-	c.send(cluster, natsstream.Control{Resend: &natsstream.Resend{Epoch: epoch, Instance: p.Instance, N: n}})
+	c.send(cluster, natsbus.Control{Resend: &natsbus.Resend{Epoch: epoch, Instance: p.Instance, N: n}})
 }
 
 // Admitted waits until the ledger admits the events of every cluster. A collector that lost its disk
@@ -92,8 +92,8 @@ func (c *Collectors) Admitted(ctx context.Context) error {
 func (c *Collectors) Report(ctx context.Context, p Progress) {
 	tick := time.NewTicker(progressPeriod)
 	defer tick.Stop()
-	sent := map[ledger.ClusterName]natsstream.Trim{} // zero if the collector was asked to claim its first epoch
-	send := func(cluster ledger.ClusterName, t natsstream.Trim, m natsstream.Control) {
+	sent := map[ledger.ClusterName]natsbus.Trim{} // zero if the collector was asked to claim its first epoch
+	send := func(cluster ledger.ClusterName, t natsbus.Trim, m natsbus.Control) {
 		if last, ok := sent[cluster]; ok && last == t {
 			return
 		}
@@ -105,13 +105,13 @@ func (c *Collectors) Report(ctx context.Context, p Progress) {
 		if p.Leading() {
 			for cluster, t := range p.Trims() {
 				if t.Epoch > 0 {
-					send(cluster, t, natsstream.Control{Trim: &t})
+					send(cluster, t, natsbus.Control{Trim: &t})
 				}
 			}
 			admission := c.Ledger.Admission()
 			for _, cluster := range admission.Clusters() {
 				if p, _ := admission.Progress(cluster); p.Epoch == 0 {
-					send(cluster, natsstream.Trim{}, natsstream.Control{Claim: &natsstream.Claim{Epoch: 1}})
+					send(cluster, natsbus.Trim{}, natsbus.Control{Claim: &natsbus.Claim{Epoch: 1}})
 				}
 			}
 		}
@@ -162,7 +162,7 @@ func (c *Collectors) Reconcile(ctx context.Context, h *Hub) {
 			asked[cluster] = r
 			c.Logger.WarnContext(ctx, "a cluster's list does not match the ledger; asking its collector to send all objects",
 				slog.String("cluster", string(cluster)), slog.Uint64("epoch", epoch))
-			c.send(cluster, natsstream.Control{Claim: &natsstream.Claim{Epoch: epoch + 1}})
+			c.send(cluster, natsbus.Control{Claim: &natsbus.Claim{Epoch: epoch + 1}})
 		}
 		for cluster, r := range asked {
 			if _, still := wrong[cluster]; !still && now.Sub(r.next) > lastRetry {
@@ -183,9 +183,9 @@ type heartbeats struct {
 }
 
 // Listen records the heartbeats of collectors until ctx ends.
-func (h *Hub) Listen(ctx context.Context, conn *natsstream.Conn) error {
+func (h *Hub) Listen(ctx context.Context, conn *natsbus.Conn) error {
 	b := &heartbeats{since: h.cfg.Now()}
-	sub, err := natsstream.SubscribeHeartbeats(conn, func(c ledger.ClusterName) { b.last.Store(c, h.cfg.Now()) })
+	sub, err := natsbus.SubscribeHeartbeats(conn, func(c ledger.ClusterName) { b.last.Store(c, h.cfg.Now()) })
 	if err != nil {
 		return err
 	}

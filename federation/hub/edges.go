@@ -24,7 +24,7 @@ import (
 	"github.com/chancery-dev/chancery/federation/traffic"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/boltstore"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 	"github.com/chancery-dev/chancery/projector"
 )
 
@@ -82,7 +82,7 @@ func (s *sender) mayWarn() bool {
 
 // Edges connects a hub to its edges over NATS. Package xds/edge is the other end.
 type Edges struct {
-	Conn   *natsstream.Conn
+	Conn   *natsbus.Conn
 	Ledger *boltstore.Store
 	Verify breakglass.Verifier // nil means that no order is recorded
 	Logger *slog.Logger
@@ -93,7 +93,7 @@ type Edges struct {
 func (e *Edges) Announce(s projector.SignedTarget) {
 	b, err := json.Marshal(s)
 	if err == nil {
-		err = e.Conn.Publish(natsstream.TargetSubject(s.Target.Fleet), b)
+		err = e.Conn.Publish(natsbus.TargetSubject(s.Target.Fleet), b)
 	}
 	if err != nil {
 		e.Logger.Debug("cannot announce the target; edges will request it", slog.Any("err", err))
@@ -105,7 +105,7 @@ func (e *Edges) Announce(s projector.SignedTarget) {
 func (e *Edges) Subscribe(ctx context.Context, h *Hub) (stop func() error, err error) {
 	h.questions.connect(e.Conn)
 	senders := map[string]*sender{} // by identity, as in the subject
-	statuses, err := e.Conn.Subscribe(natsstream.EdgeSubjects, func(m *nats.Msg) {
+	statuses, err := e.Conn.Subscribe(natsbus.EdgeSubjects, func(m *nats.Msg) {
 		identity := m.Subject[strings.LastIndexByte(m.Subject, '.')+1:]
 		from := senders[identity]
 		if from == nil {
@@ -135,7 +135,7 @@ func (e *Edges) Subscribe(ctx context.Context, h *Hub) (stop func() error, err e
 		return nil, fmt.Errorf("subscribe to edges: %w", err)
 	}
 	var next atomic.Int64 // the earliest Unix time for the next warning
-	stopAnswers, err := natsstream.AnswerTargets(e.Conn, func(edge string, question []byte) []byte {
+	stopAnswers, err := natsbus.AnswerTargets(e.Conn, func(edge string, question []byte) []byte {
 		answer, err := e.answer(h, edge, question)
 		if now := time.Now(); err != nil && now.Unix() >= next.Load() {
 			next.Store(now.Add(warnPeriod).Unix())
@@ -164,7 +164,7 @@ func readStatus(m *nats.Msg) (s federation.EdgeStatus, err error) {
 		return s, err
 	}
 	identity := federation.IdentityOf(s.Edge)
-	ownSubject := identity != "" && natsstream.EdgeSubject(s.Fleet, identity) == m.Subject
+	ownSubject := identity != "" && natsbus.EdgeSubject(s.Fleet, identity) == m.Subject
 	if !ownSubject || len(s.Edge) > maxEdgeName {
 		return s, fmt.Errorf("it is the status of another edge, %.*q", maxEdgeName, s.Edge)
 	}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/hub"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 	"github.com/chancery-dev/chancery/projector"
 )
 
@@ -34,25 +34,25 @@ func TestAFloodOfStatuses(t *testing.T) {
 	var flood sync.WaitGroup
 	defer flood.Wait()
 	defer cancel()
-	hostile := connect(natsstream.ConnectOptions{Name: "hostile", Edge: "hostile"})
+	hostile := connect(natsbus.ConnectOptions{Name: "hostile", Edge: "hostile"})
 	flood.Go(func() {
 		question := encode(federation.Witness{Target: projector.SignedTarget{Position: 1}})
 		for n := 0; ctx.Err() == nil; n++ {
 			if n%100 == 0 {
 				time.Sleep(10 * time.Millisecond)
 			}
-			_ = hostile.Publish(natsstream.EdgeSubject(federation.DefaultFleet, "hostile"), encode(federation.EdgeStatus{Edge: fmt.Sprintf("hostile/%d", n), Fleet: federation.DefaultFleet}))
-			_ = hostile.PublishRequest(natsstream.AskTargetSubject(federation.DefaultFleet, "hostile"), "_INBOX.edge.hostile.x", question)
+			_ = hostile.Publish(natsbus.EdgeSubject(federation.DefaultFleet, "hostile"), encode(federation.EdgeStatus{Edge: fmt.Sprintf("hostile/%d", n), Fleet: federation.DefaultFleet}))
+			_ = hostile.PublishRequest(natsbus.AskTargetSubject(federation.DefaultFleet, "hostile"), "_INBOX.edge.hostile.x", question)
 		}
 	})
 	w.wait(h, "the flood", func(i hub.Inside) bool { return len(i.Edges) > 100 })
 
-	honest := connect(natsstream.ConnectOptions{Name: "honest", Edge: "honest"})
+	honest := connect(natsbus.ConnectOptions{Name: "honest", Edge: "honest"})
 	for revision := range uint64(5) {
 		status := federation.EdgeStatus{Edge: "honest", Fleet: federation.DefaultFleet, Revision: revision + 1}
 		begin := time.Now()
 		for heard := false; !heard; {
-			if err := honest.Publish(natsstream.EdgeSubject(federation.DefaultFleet, "honest"), encode(status)); err != nil {
+			if err := honest.Publish(natsbus.EdgeSubject(federation.DefaultFleet, "honest"), encode(status)); err != nil {
 				t.Fatal(err)
 			}
 			if err := h.Inspect(ctx, func(i hub.Inside) { heard = i.Edges["honest"].Revision == status.Revision }); err != nil {
@@ -79,7 +79,7 @@ func TestAnEdgeWaitsForItsFleet(t *testing.T) {
 	w.wait(h, "r1", good(1))
 	_, connect := connectEdges(t, w, h)
 	answered := func(edge string) bool {
-		conn := connect(natsstream.ConnectOptions{Name: edge, Edge: edge})
+		conn := connect(natsbus.ConnectOptions{Name: edge, Edge: edge})
 		return conn.AskTarget(t.Context(), federation.DefaultFleet, []byte("{}"), time.Second) != nil
 	}
 	for deadline := time.Now().Add(time.Minute); !answered("other"); {

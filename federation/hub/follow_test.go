@@ -17,7 +17,7 @@ import (
 	"github.com/chancery-dev/chancery/federation/install"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/ledgertest"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 	"github.com/chancery-dev/chancery/ledger/replica"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/snapshots"
@@ -29,7 +29,7 @@ type said struct {
 	leading bool
 	leader  replica.Holder
 	acked   ledger.Position
-	trims   map[ledger.ClusterName]natsstream.Trim
+	trims   map[ledger.ClusterName]natsbus.Trim
 	changed chan struct{}
 }
 
@@ -61,7 +61,7 @@ func (s *said) Acknowledged() ledger.Position {
 	return s.acked
 }
 
-func (s *said) Trims() map[ledger.ClusterName]natsstream.Trim {
+func (s *said) Trims() map[ledger.ClusterName]natsbus.Trim {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.trims

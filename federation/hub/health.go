@@ -15,7 +15,7 @@ import (
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/health"
 	"github.com/chancery-dev/chancery/ledger"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 )
 
 const (
@@ -28,7 +28,7 @@ const (
 // questions has the health questions that wait for reports. The zero value asks nobody.
 type questions struct {
 	mu    sync.Mutex
-	conn  *natsstream.Conn         // guarded by mu
+	conn  *natsbus.Conn            // guarded by mu
 	limit *rate.Limiter            // guarded by mu
 	open  map[string]*openQuestion // by id; guarded by mu
 }
@@ -39,7 +39,7 @@ type openQuestion struct {
 	reports chan health.Report // has room for all
 }
 
-func (q *questions) connect(conn *natsstream.Conn) {
+func (q *questions) connect(conn *natsbus.Conn) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.conn, q.limit, q.open = conn, rate.NewLimiter(questionRate, 2*questionRate), map[string]*openQuestion{}
@@ -57,7 +57,7 @@ func (q *questions) take(id string, m *nats.Msg) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	i := slices.Index(asked.awaited, r.Edge)
-	if i >= 0 && m.Subject == natsstream.EdgeSubject(asked.fleet, federation.IdentityOf(r.Edge)) {
+	if i >= 0 && m.Subject == natsbus.EdgeSubject(asked.fleet, federation.IdentityOf(r.Edge)) {
 		asked.awaited = slices.Delete(asked.awaited, i, i+1)
 		asked.reports <- r
 	}
@@ -92,7 +92,7 @@ func (h *Hub) Health(ctx context.Context, fleet ledger.FleetName, question healt
 	if err != nil {
 		return nil, err
 	}
-	if err := conn.PublishMsg(&nats.Msg{Subject: natsstream.TargetSubject(fleet), Header: nats.Header{health.Header: {id}}, Data: b}); err != nil {
+	if err := conn.PublishMsg(&nats.Msg{Subject: natsbus.TargetSubject(fleet), Header: nats.Header{health.Header: {id}}, Data: b}); err != nil {
 		return nil, err
 	}
 	var reports []health.Report

@@ -17,7 +17,7 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/boltstore"
 	"github.com/chancery-dev/chancery/ledger/ledgertest"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 	"github.com/chancery-dev/chancery/projector"
 )
 
@@ -93,7 +93,7 @@ type control struct {
 	sent []string // guarded by mu
 }
 
-func (c *control) send(cluster ledger.ClusterName, m natsstream.Control) error {
+func (c *control) send(cluster ledger.ClusterName, m natsbus.Control) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	b, err := m.Encode()
@@ -133,7 +133,7 @@ func TestCollectorsReport(t *testing.T) {
 		const claim = `west: {"claim":{"epoch":1}}`
 		expect("west never began", 0, claim)
 		q.set(func() {
-			q.trims = map[ledger.ClusterName]natsstream.Trim{"east": {Epoch: 1, Instance: "a", N: 2}, "west": {}}
+			q.trims = map[ledger.ClusterName]natsbus.Trim{"east": {Epoch: 1, Instance: "a", N: 2}, "west": {}}
 		})
 		expect("two events are acknowledged", 0, `east: {"trim":{"epoch":1,"instance":"a","n":2}}`)
 		q.set(func() {})
@@ -179,8 +179,8 @@ func TestCollectorsReconcile(t *testing.T) {
 	w.event(ledger.Event{Type: ledger.SyncEnd, Subject: ledger.SyncSubject("east"), Data: data})
 
 	ctx, cancel := context.WithCancel(t.Context())
-	asked, done := make(chan natsstream.Control, 16), make(chan struct{})
-	c := &hub.Collectors{Ledger: w.store, Logger: slog.New(slog.DiscardHandler), Send: func(_ ledger.ClusterName, m natsstream.Control) error {
+	asked, done := make(chan natsbus.Control, 16), make(chan struct{})
+	c := &hub.Collectors{Ledger: w.store, Logger: slog.New(slog.DiscardHandler), Send: func(_ ledger.ClusterName, m natsbus.Control) error {
 		asked <- m
 		return nil
 	}}
@@ -198,24 +198,24 @@ func TestCollectorsReconcile(t *testing.T) {
 }
 
 // connectEdges connects a hub to its edges over a server of their own. connect returns a connection to that.
-func connectEdges(t *testing.T, w *world, h *hub.Hub) (edges *hub.Edges, connect func(natsstream.ConnectOptions) *natsstream.Conn) {
+func connectEdges(t *testing.T, w *world, h *hub.Hub) (edges *hub.Edges, connect func(natsbus.ConnectOptions) *natsbus.Conn) {
 	t.Helper()
-	srv, err := natsstream.StartServer(natsstream.ServerOptions{StoreDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)})
+	srv, err := natsbus.StartServer(natsbus.ServerOptions{StoreDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(srv.Shutdown)
-	connect = func(o natsstream.ConnectOptions) *natsstream.Conn {
+	connect = func(o natsbus.ConnectOptions) *natsbus.Conn {
 		t.Helper()
 		o.Server, o.Logger = srv, slog.New(slog.DiscardHandler)
-		conn, err := natsstream.Connect(o)
+		conn, err := natsbus.Connect(o)
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(conn.Close)
 		return conn
 	}
-	edges = &hub.Edges{Conn: connect(natsstream.ConnectOptions{Name: "hub"}), Ledger: w.store, Logger: slog.New(slog.DiscardHandler)}
+	edges = &hub.Edges{Conn: connect(natsbus.ConnectOptions{Name: "hub"}), Ledger: w.store, Logger: slog.New(slog.DiscardHandler)}
 	unsubscribe, err := edges.Subscribe(t.Context(), h)
 	if err != nil {
 		t.Fatal(err)
@@ -251,12 +251,12 @@ func TestEdges(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	edge := connect(natsstream.ConnectOptions{Name: "edge", Edge: "a"})
+	edge := connect(natsbus.ConnectOptions{Name: "edge", Edge: "a"})
 	question, err := json.Marshal(federation.Witness{Unproven: []ledger.Position{2, 0, 1 << 40}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	m, err := edge.Request(natsstream.AskTargetSubject(federation.DefaultFleet, "a"), question, patience)
+	m, err := edge.Request(natsbus.AskTargetSubject(federation.DefaultFleet, "a"), question, patience)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -273,7 +273,7 @@ func TestEdges(t *testing.T) {
 		t.Errorf("proofs: %v, %v", answer.Proofs, err)
 	}
 
-	announced, err := edge.SubscribeSync(natsstream.TargetSubject(federation.DefaultFleet))
+	announced, err := edge.SubscribeSync(natsbus.TargetSubject(federation.DefaultFleet))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -295,7 +295,7 @@ func TestEdges(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := edge.Publish(natsstream.EdgeSubject(federation.DefaultFleet, "a"), b); err != nil {
+		if err := edge.Publish(natsbus.EdgeSubject(federation.DefaultFleet, "a"), b); err != nil {
 			t.Fatal(err)
 		}
 	}

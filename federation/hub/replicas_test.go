@@ -18,7 +18,7 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/boltstore"
 	"github.com/chancery-dev/chancery/ledger/ledgertest"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 	"github.com/chancery-dev/chancery/ledger/replica"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/snapshots"
@@ -32,8 +32,8 @@ const (
 // cluster is the replicas of a hub on one NATS server, and an edge.
 type cluster struct {
 	t    *testing.T
-	srv  *natsstream.Server
-	pub  *natsstream.Publisher
+	srv  *natsbus.Server
+	pub  *natsbus.Publisher
 	hubs []*member
 
 	n     uint64 // of the next event of east
@@ -52,19 +52,19 @@ type member struct {
 	snapshots *snapshots.Store
 	lease     *replica.Lease
 	replica   *replica.Replica
-	leaseConn *natsstream.Conn
+	leaseConn *natsbus.Conn
 	stop      func()
 }
 
 func newInstall(t *testing.T, names ...string) *cluster {
 	t.Helper()
-	srv, err := natsstream.StartServer(natsstream.ServerOptions{StoreDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)})
+	srv, err := natsbus.StartServer(natsbus.ServerOptions{StoreDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(srv.Shutdown)
 	in := &cluster{t: t, srv: srv}
-	in.pub = natsstream.NewPublisher(in.connect("east"), patience)
+	in.pub = natsbus.NewPublisher(in.connect("east"), patience)
 	for _, name := range names {
 		in.hubs = append(in.hubs, in.start(name, names))
 	}
@@ -76,9 +76,9 @@ func newInstall(t *testing.T, names ...string) *cluster {
 	return in
 }
 
-func (in *cluster) connect(name string) *natsstream.Conn {
+func (in *cluster) connect(name string) *natsbus.Conn {
 	in.t.Helper()
-	conn, err := natsstream.Connect(natsstream.ConnectOptions{Name: name, Server: in.srv, Logger: slog.New(slog.DiscardHandler)})
+	conn, err := natsbus.Connect(natsbus.ConnectOptions{Name: name, Server: in.srv, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		in.t.Fatal(err)
 	}
@@ -104,7 +104,7 @@ func (in *cluster) start(name string, names []string) *member {
 		t.Fatal(err)
 	}
 	conn := in.connect(name)
-	pub := natsstream.NewPublisher(conn, 10*time.Second)
+	pub := natsbus.NewPublisher(conn, 10*time.Second)
 	instance := nuid.Next()
 	m.lease = replica.NewLease(m.leaseConn.Conn, replica.LeaseOptions{
 		Holder: replica.Holder{Replica: name, Instance: instance}, Key: ledgertest.Key("hub"), Renew: leaseRenew, Expire: leaseExpire, Logger: log,
@@ -222,7 +222,7 @@ func (in *cluster) event(e ledger.Event) {
 	if err != nil {
 		in.t.Fatal(err)
 	}
-	if _, err := in.pub.Publish(in.t.Context(), natsstream.Message{Record: ledger.Sign(b, ledgertest.Key("east")), Subject: e.Subject, MsgID: nuid.Next()}); err != nil {
+	if _, err := in.pub.Publish(in.t.Context(), natsbus.Message{Record: ledger.Sign(b, ledgertest.Key("east")), Subject: e.Subject, MsgID: nuid.Next()}); err != nil {
 		in.t.Fatal(err)
 	}
 }

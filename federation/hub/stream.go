@@ -11,11 +11,11 @@ import (
 	"github.com/chancery-dev/chancery/federation/install"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/boltstore"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 )
 
 // StreamPublisher publishes decisions to NATS. It implements Publisher.
-type StreamPublisher struct{ *natsstream.Publisher }
+type StreamPublisher struct{ *natsbus.Publisher }
 
 // PublishDecisions publishes decisions with new message IDs. Admission skips those that are already
 // recorded. The IDs are random: a collector that used one first would make the stream drop the decision.
@@ -24,10 +24,10 @@ func (p StreamPublisher) PublishDecisions(ctx context.Context, ds []install.Sign
 	if slices.ContainsFunc(ds, func(d install.Signed) bool { return d.WithNext }) {
 		publish = p.PublishTogether
 	}
-	for batch := range slices.Chunk(ds, natsstream.MaxBatch) {
-		ms := make([]natsstream.Message, len(batch))
+	for batch := range slices.Chunk(ds, natsbus.MaxBatch) {
+		ms := make([]natsbus.Message, len(batch))
 		for i, d := range batch {
-			ms[i] = natsstream.Message{Record: d.Record, Subject: d.Subject, MsgID: rand.Text()}
+			ms[i] = natsbus.Message{Record: d.Record, Subject: d.Subject, MsgID: rand.Text()}
 		}
 		if _, err := publish(ctx, ms); err != nil {
 			return err

@@ -18,7 +18,7 @@ import (
 	"github.com/chancery-dev/chancery/internal/node"
 	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/ledger"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 )
 
 // hubCommand runs a replica of the hub.
@@ -97,7 +97,7 @@ weights and gateways. A cluster stays in the fleet that it was added to.`,
 				Name: name, API: api, URL: url, Peers: others, Authority: renewing, Expire: expire, OIDC: provider,
 				AdminCluster: ledger.ClusterName(adminCluster),
 				Clusters:     clusters, Fleets: joined, Settings: settings, Envoy: envoy, EnvoyAdmin: admin,
-				KeepHistory: keepHistory, Stream: natsstream.StreamOptions{Replicas: replicas},
+				KeepHistory: keepHistory, Stream: natsbus.StreamOptions{Replicas: replicas},
 			})
 		},
 	}

@@ -21,7 +21,7 @@ import (
 	"github.com/chancery-dev/chancery/httpapi/show"
 	"github.com/chancery-dev/chancery/internal/datadir"
 	"github.com/chancery-dev/chancery/internal/pki"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 )
 
 // issued says what pki issue wrote.
@@ -240,19 +240,19 @@ edge/NAME. See examples/nats for where to put the output.`,
 			uri := func(role pki.Role, name string) string {
 				return pki.Identity{Install: authority.Install(), Role: role, Name: name}.String()
 			}
-			var users []natsstream.ServerUser
+			var users []natsbus.ServerUser
 			for _, a := range args {
 				role, name, ok := strings.Cut(a, "/")
 				if !ok || name == "" {
 					return usageError(fmt.Sprintf("%q: want ROLE/NAME, such as hub/hub-1, collector/east or edge/edge-1", a))
 				}
-				id, err := natsstream.IdentityFor(role, name)
+				id, err := natsbus.IdentityFor(role, name)
 				if err != nil {
 					return usageError(fmt.Sprintf("%q: %v; want hub/NAME, collector/CLUSTER or edge/NAME", a, err))
 				}
-				users = append(users, natsstream.ServerUser{Name: uri(pki.Role(role), name), Identity: id})
+				users = append(users, natsbus.ServerUser{Name: uri(pki.Role(role), name), Identity: id})
 			}
-			text, err := natsstream.ServerConfig(uri(pki.NATS, servers), users)
+			text, err := natsbus.ServerConfig(uri(pki.NATS, servers), users)
 			if err != nil {
 				return usageError(err.Error())
 			}

@@ -19,7 +19,7 @@ import (
 	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/internal/pki/secrets"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 )
 
 // CollectorConfig says how the collector of a cluster runs.
@@ -86,7 +86,7 @@ type collectorPart struct {
 	cfg       collectorOptions
 	digestKey []byte // for digests of what Secrets hold
 	outbox    *outbox.Supervisor
-	conn      *natsstream.Conn
+	conn      *natsbus.Conn
 	auditor   *audit.Book // nil for none
 }
 
@@ -123,7 +123,7 @@ func (s *collectorPart) start(ctx context.Context, g *errgroup.Group) error {
 	cluster := s.cfg.Cluster.Name
 	fail := func(err error) error { return fmt.Errorf("cluster %s: %w", cluster, err) }
 	var err error
-	if s.conn, err = s.cfg.Dial(natsstream.Identity{Cluster: cluster}); err != nil {
+	if s.conn, err = s.cfg.Dial(natsbus.Identity{Cluster: cluster}); err != nil {
 		return fail(err)
 	}
 	control := make(chan collector.Control, 64)
@@ -166,7 +166,7 @@ func (s *collectorPart) collect(ctx context.Context, instance string, source col
 	var heartbeats sync.WaitGroup
 	defer heartbeats.Wait()
 	defer stop()
-	heartbeats.Go(func() { natsstream.SendHeartbeats(ctx, s.conn, s.cfg.Cluster.Name) })
+	heartbeats.Go(func() { natsbus.SendHeartbeats(ctx, s.conn, s.cfg.Cluster.Name) })
 	share := collector.DefaultShare()
 	if s.cfg.ShareMiB > 0 {
 		share.PerMinute *= s.cfg.ShareMiB
@@ -174,7 +174,7 @@ func (s *collectorPart) collect(ctx context.Context, instance string, source col
 	}
 	return collector.Run(ctx, collector.Config{
 		Cluster: s.cfg.Cluster.Name, Key: s.cfg.Key, Instance: instance, Source: source,
-		Outbox: box, Stream: stream.New(s.conn, natsstream.NewPublisher(s.conn, publishLimit)), Control: control,
+		Outbox: box, Stream: stream.New(s.conn, natsbus.NewPublisher(s.conn, publishLimit)), Control: control,
 		Share: share, Logger: s.log, Metrics: s.collected(),
 	})
 }

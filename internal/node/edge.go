@@ -15,7 +15,7 @@ import (
 	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/ledger"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/xds/edge"
 	"github.com/chancery-dev/chancery/xds/live"
@@ -136,7 +136,7 @@ func openEdge(p *process, cfg EdgeConfig) (*edge.Server, error) {
 
 // followHub connects an edge to its hub.
 func followHub(ctx context.Context, g *errgroup.Group, e *edge.Server, name string, dial dial) error {
-	conn, err := dial(natsstream.Identity{Edge: name})
+	conn, err := dial(natsbus.Identity{Edge: name})
 	if err != nil {
 		return err
 	}

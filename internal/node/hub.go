@@ -26,7 +26,7 @@ import (
 	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/boltstore"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 	"github.com/chancery-dev/chancery/ledger/replica"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/snapshots"
@@ -60,7 +60,7 @@ type HubConfig struct {
 	EnvoyAdmin string
 	// KeepHistory is how long payloads of replaced versions are kept; 0 means forever.
 	KeepHistory time.Duration
-	Stream      natsstream.StreamOptions
+	Stream      natsbus.StreamOptions
 }
 
 // RunHub runs a replica of the hub.
@@ -121,7 +121,7 @@ type hubPart struct {
 	verified     bool                           // the whole of store, at the start
 	verification atomic.Pointer[httpapi.Upkeep] // of store, once it has ended
 	history      *archive.Archive
-	conn         *natsstream.Conn
+	conn         *natsbus.Conn
 	snapshots    *snapshots.Store
 	lease        *replica.Lease    // nil for a hub that is alone
 	toPeers      http.RoundTripper // likewise
@@ -180,21 +180,21 @@ func (h *hubPart) closeAll() error { return errors.Join(h.close(), h.store.Close
 // start opens the stream, follows it into the ledger, and decides.
 func (h *hubPart) start(ctx context.Context, g *errgroup.Group) error {
 	var err error
-	if h.conn, err = h.cfg.Dial(natsstream.Identity{Hub: true}); err != nil {
+	if h.conn, err = h.cfg.Dial(natsbus.Identity{Hub: true}); err != nil {
 		return err
 	}
 	h.collectors = &hub.Collectors{
 		Ledger: h.store, Clusters: h.cfg.Clusters, Logger: h.log,
-		Send: func(c ledger.ClusterName, m natsstream.Control) error {
-			return natsstream.SendControl(h.conn.Conn, c, m)
+		Send: func(c ledger.ClusterName, m natsbus.Control) error {
+			return natsbus.SendControl(h.conn.Conn, c, m)
 		},
 	}
-	publisher := natsstream.NewPublisher(h.conn, publishLimit)
+	publisher := natsbus.NewPublisher(h.conn, publishLimit)
 	if err := h.openReplica(publisher); err != nil {
 		return err
 	}
 	edges := &hub.Edges{Conn: h.conn, Ledger: h.store, Verify: h.cfg.Verify, Logger: h.log}
-	sender := natsstream.NewReportsSender(h.conn.Conn, h.instance)
+	sender := natsbus.NewReportsSender(h.conn.Conn, h.instance)
 	cfg := hub.Config{
 		Seen: h.cfg.Seen, Listen: h.listen(), Quorum: h.replica, Incarnation: h.replica.Incarnation,
 		Instance: h.instance, Build: h.build, Key: h.cfg.Key, Fleet: h.cfg.Fleet, Fleets: h.cfg.Fleets,
@@ -226,7 +226,7 @@ func (h *hubPart) start(ctx context.Context, g *errgroup.Group) error {
 			return datadir.UnmarkRestored(h.data)
 		})
 	}
-	asks, err := natsstream.SubscribeReportsAsks(h.conn.Conn, cfg.Reporter.Asked)
+	asks, err := natsbus.SubscribeReportsAsks(h.conn.Conn, cfg.Reporter.Asked)
 	if err != nil {
 		return err
 	}
@@ -279,7 +279,7 @@ func (h *hubPart) listen() time.Duration {
 
 // openReplica prepares what keeps the ledger in step with the stream, and with
 // the other replicas where there are any.
-func (h *hubPart) openReplica(publisher *natsstream.Publisher) error {
+func (h *hubPart) openReplica(publisher *natsbus.Publisher) error {
 	name := h.cfg.Name
 	if name == "" {
 		name = soleReplica
@@ -291,7 +291,7 @@ func (h *hubPart) openReplica(publisher *natsstream.Publisher) error {
 			return hub.SignStream(d, h.store, h.instance, h.cfg.Key)
 		},
 		Peers: h.cfg.Peers, Shared: h.shared(),
-		Follow: natsstream.FollowerOptions{OnGap: h.collectors.Resend, Logger: h.log}, Logger: h.log, Metrics: replica.NewMetrics(h.registry),
+		Follow: natsbus.FollowerOptions{OnGap: h.collectors.Resend, Logger: h.log}, Logger: h.log, Metrics: replica.NewMetrics(h.registry),
 	}
 	if len(h.cfg.Peers) > 0 {
 		h.lease = replica.NewLease(h.conn.Conn, replica.LeaseOptions{

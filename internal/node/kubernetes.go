@@ -18,7 +18,7 @@ import (
 	"github.com/chancery-dev/chancery/internal/kube"
 	"github.com/chancery-dev/chancery/internal/pki/secrets"
 	"github.com/chancery-dev/chancery/ledger"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 	"github.com/chancery-dev/chancery/projector"
 )
 
@@ -155,7 +155,7 @@ func (s *collectorPart) writeStatus(ctx context.Context, w *status.Writer, handl
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return w.Run(ctx) })
 	g.Go(func() error {
-		return natsstream.FollowReports(ctx, s.conn.Conn, cluster, func(set natsstream.ReportSet) {
+		return natsbus.FollowReports(ctx, s.conn.Conn, cluster, func(set natsbus.ReportSet) {
 			statuses, err := status.Decode(set.Items)
 			if err != nil {
 				s.log.WarnContext(ctx, "cannot decode some of the hub's object statuses", slog.String("cluster", string(cluster)), slog.Any("err", err))

@@ -14,7 +14,7 @@ import (
 
 	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/internal/pki"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 )
 
 // NATSConfig says how a NATS server runs in a process of its own.
@@ -35,9 +35,9 @@ func RunNATS(ctx context.Context, part PartConfig, cfg NATSConfig) error {
 	if err != nil {
 		return err
 	}
-	var cluster *natsstream.ClusterOptions
+	var cluster *natsbus.ClusterOptions
 	if len(cfg.Routes) > 0 {
-		cluster = &natsstream.ClusterOptions{
+		cluster = &natsbus.ClusterOptions{
 			Name:   cmp.Or(cfg.Name, j.keeper.Identity().Name),
 			Listen: cfg.RouteListen,
 			Routes: cfg.Routes,
@@ -48,7 +48,7 @@ func RunNATS(ctx context.Context, part PartConfig, cfg NATSConfig) error {
 	if err != nil {
 		return errors.Join(err, j.close())
 	}
-	if j.conn, err = natsstream.Connect(natsstream.ConnectOptions{Name: "nats", Server: server, Logger: j.log}); err != nil {
+	if j.conn, err = natsbus.Connect(natsbus.ConnectOptions{Name: "nats", Server: server, Logger: j.log}); err != nil {
 		server.Shutdown()
 		return errors.Join(err, j.close())
 	}
@@ -62,13 +62,13 @@ func RunNATS(ctx context.Context, part PartConfig, cfg NATSConfig) error {
 
 // startNATS starts a server on the data directory. Other processes may connect where there is an address.
 func (p *process) startNATS(
-	ctx context.Context, address string, keeper *pki.Keeper, cluster *natsstream.ClusterOptions,
-) (*natsstream.Server, error) {
-	o := natsstream.ServerOptions{StoreDir: filepath.Join(p.data, "nats"), Cluster: cluster, Logger: p.log}
+	ctx context.Context, address string, keeper *pki.Keeper, cluster *natsbus.ClusterOptions,
+) (*natsbus.Server, error) {
+	o := natsbus.ServerOptions{StoreDir: filepath.Join(p.data, "nats"), Cluster: cluster, Logger: p.log}
 	if address != "" {
 		o.Listen, o.TLS, o.Authorize = address, keeper.ServerTLS(pki.Hub, pki.Collector, pki.Edge), natsIdentity
 	}
-	server, err := natsstream.StartServer(o)
+	server, err := natsbus.StartServer(o)
 	if err != nil {
 		return nil, err
 	}
@@ -80,16 +80,16 @@ func (p *process) startNATS(
 }
 
 // natsIdentity says what a client with a certificate of the install may do.
-func natsIdentity(cert *x509.Certificate) (natsstream.Identity, error) {
+func natsIdentity(cert *x509.Certificate) (natsbus.Identity, error) {
 	id, err := pki.IdentityOf(cert)
 	if err != nil {
-		return natsstream.Identity{}, err
+		return natsbus.Identity{}, err
 	}
-	return natsstream.IdentityFor(string(id.Role), id.Name)
+	return natsbus.IdentityFor(string(id.Role), id.Name)
 }
 
 // blockedClusters is a prometheus.Collector.
-type blockedClusters struct{ server *natsstream.Server }
+type blockedClusters struct{ server *natsbus.Server }
 
 var blockedDesc = prometheus.NewDesc("chancery_nats_blocked", "1 while the collectors of a cluster are refused because they exceeded their budget or abused NATS.", []string{"cluster"}, nil)
 
@@ -106,7 +106,7 @@ func (b blockedClusters) Collect(out chan<- prometheus.Metric) {
 }
 
 // dial connects a part to NATS.
-type dial func(part natsstream.Identity) (*natsstream.Conn, error)
+type dial func(part natsbus.Identity) (*natsbus.Conn, error)
 
 // publishLimit is how long a publish waits for its answer before it is tried
 // again under the same id: one that is on its way when the stream loses its
@@ -114,7 +114,7 @@ type dial func(part natsstream.Identity) (*natsstream.Conn, error)
 const publishLimit = 2 * time.Second
 
 // clientName is what a part is called in the server's list of connections.
-func clientName(part natsstream.Identity) string {
+func clientName(part natsbus.Identity) string {
 	switch {
 	case part.Cluster != "":
 		return "collector-" + string(part.Cluster)

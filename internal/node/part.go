@@ -16,7 +16,7 @@ import (
 
 	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/internal/pki"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 )
 
 // PartConfig is what a process needs that runs one part.
@@ -45,10 +45,10 @@ func (a PartConfig) remoteNATS() string {
 type joined struct {
 	*process
 	part      PartConfig
-	conn      *natsstream.Conn // the newest; nil before the first
-	connected sync.Once        // the metric
-	ca        []byte           // of the install, PEM
-	hub       []byte           // the public key of decisions, PEM
+	conn      *natsbus.Conn // the newest; nil before the first
+	connected sync.Once     // the metric
+	ca        []byte        // of the install, PEM
+	hub       []byte        // the public key of decisions, PEM
 }
 
 // join takes the data directory and the credentials for a part with the role.
@@ -75,8 +75,8 @@ func join(a PartConfig, role pki.Role) (*joined, error) {
 
 // dial connects to the NATS cluster, which may be away yet: what is on disk is
 // served meanwhile.
-func (j *joined) dial(part natsstream.Identity) (conn *natsstream.Conn, err error) {
-	j.conn, err = natsstream.Connect(natsstream.ConnectOptions{
+func (j *joined) dial(part natsbus.Identity) (conn *natsbus.Conn, err error) {
+	j.conn, err = natsbus.Connect(natsbus.ConnectOptions{
 		Name: clientName(part), Cluster: part.Cluster, Edge: part.Edge, URLs: j.part.NATS, TLS: j.keeper.ClientTLS(pki.NATS),
 		Wait: true, Logger: j.log,
 	})

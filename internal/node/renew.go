@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/chancery-dev/chancery/internal/pki"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 )
 
 const renewPeriod = time.Minute
@@ -46,7 +46,7 @@ func (p *process) overdue() string {
 // renewals answers parts that ask for a new certificate, with the authority in a data directory.
 func (h *hubPart) renewals(authority *pki.Authority, expire []string) func(context.Context, *errgroup.Group) error {
 	return func(ctx context.Context, g *errgroup.Group) error {
-		stop, err := natsstream.AnswerRenewals(h.conn, func(cert []byte) ([]byte, error) {
+		stop, err := natsbus.AnswerRenewals(h.conn, func(cert []byte) ([]byte, error) {
 			departed, err := h.FormerMembers(ctx)
 			if err != nil {
 				return nil, err

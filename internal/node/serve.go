@@ -22,7 +22,7 @@ import (
 	"github.com/chancery-dev/chancery/internal/disk"
 	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/ledger"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 	"github.com/chancery-dev/chancery/projector/envoy"
 	"github.com/chancery-dev/chancery/xds"
 	"github.com/chancery-dev/chancery/xds/edge"
@@ -86,7 +86,7 @@ type install struct {
 	authority *pki.Authority
 	// noAuthority says why authority is nil.
 	noAuthority error
-	nats        *natsstream.Server
+	nats        *natsbus.Server
 	snapshots   snapshotsSource // for the edge
 	hub         *hubPart
 	edge        *edge.Server
@@ -223,8 +223,8 @@ func (in *install) openNATS(ctx context.Context) error {
 }
 
 // dial connects a part to the embedded server.
-func (in *install) dial(part natsstream.Identity) (*natsstream.Conn, error) {
-	return natsstream.Connect(natsstream.ConnectOptions{
+func (in *install) dial(part natsbus.Identity) (*natsbus.Conn, error) {
+	return natsbus.Connect(natsbus.ConnectOptions{
 		Name: clientName(part), Cluster: part.Cluster, Edge: part.Edge, Server: in.nats, Logger: in.log,
 	})
 }

@@ -3,7 +3,7 @@ package replica
 import (
 	"fmt"
 
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 )
 
 // Situation and its plan, for the tests of plans.
@@ -11,7 +11,7 @@ type Situation struct {
 	Members []string
 	Self    string
 	Reports Reports
-	Loss    *natsstream.Loss
+	Loss    *natsbus.Loss
 	Leading bool
 }
 

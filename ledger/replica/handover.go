@@ -12,7 +12,7 @@ import (
 	"slices"
 
 	"github.com/chancery-dev/chancery/internal/disk"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 )
 
 // Primary is the replica that carries the ledger over a change of the members (ADR 11). While there
@@ -225,7 +225,7 @@ func (r *Replica) dropStream(ctx context.Context) error {
 		}
 		r.mu.Unlock()
 		if len(missing) == 0 && r.Leading() {
-			err := natsstream.DeleteStream(ctx, r.cfg.Conn)
+			err := natsbus.DeleteStream(ctx, r.cfg.Conn)
 			if err == nil || !sleep(ctx, r.cfg.Every) {
 				return ctx.Err()
 			}

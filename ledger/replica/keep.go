@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/chancery-dev/chancery/ledger"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 )
 
 // Delays after a failure, and time limits for opening an incarnation of the stream.
@@ -85,7 +85,7 @@ func (r *Replica) resetProgress() {
 func (r *Replica) follow(ctx context.Context) (plan, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan error, 1)
-	follower := natsstream.NewFollower(r.cfg.Conn, r.cfg.Store, r.followerOptions(ctx))
+	follower := natsbus.NewFollower(r.cfg.Conn, r.cfg.Store, r.followerOptions(ctx))
 	go func() { done <- follower.Run(ctx) }()
 	defer func() {
 		cancel()
@@ -103,7 +103,7 @@ func (r *Replica) follow(ctx context.Context) (plan, error) {
 		case ctx.Err() != nil:
 			return plan{}, ctx.Err()
 		case err != nil:
-			misconfigured := errors.Is(err, natsstream.ErrStreamSettings) && len(r.cfg.Members) == 1
+			misconfigured := errors.Is(err, natsbus.ErrStreamSettings) && len(r.cfg.Members) == 1
 			if misconfigured || errors.Is(err, errAgain) || errors.Is(err, errStop) {
 				return plan{}, err
 			}
@@ -176,9 +176,9 @@ func (k *keeper) step(ctx context.Context) (plan, error) {
 	case nothing:
 		return plan{}, nil
 	case create, open:
-		return plan{}, k.open(ctx, natsstream.Opening{}, at.loss)
+		return plan{}, k.open(ctx, natsbus.Opening{}, at.loss)
 	case renew:
-		return plan{}, k.open(ctx, natsstream.Opening{Renew: true}, at.loss)
+		return plan{}, k.open(ctx, natsbus.Opening{Renew: true}, at.loss)
 	case stop:
 		return plan{}, fmt.Errorf("%w: %s; move %s away: it is rebuilt from the stream", errStop, at.loss.Reason, k.cfg.Store.Path())
 	default:
@@ -204,7 +204,7 @@ func (k *keeper) isDue(p plan) bool {
 func (k *keeper) lead(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, baseLimit)
 	defer cancel()
-	_, err := natsstream.EnsureStream(ctx, k.cfg.Conn, k.cfg.Stream)
+	_, err := natsbus.EnsureStream(ctx, k.cfg.Conn, k.cfg.Stream)
 	return err
 }
 
@@ -222,7 +222,7 @@ func (k *keeper) ask() {
 
 // open creates the stream if it is missing, renews it if o says so, and begins its incarnation at a base that
 // includes all acknowledged records.
-func (k *keeper) open(ctx context.Context, o natsstream.Opening, loss *natsstream.Loss) error {
+func (k *keeper) open(ctx context.Context, o natsbus.Opening, loss *natsbus.Loss) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*baseLimit)
 	defer cancel()
 	if o.Renew {
@@ -232,7 +232,7 @@ func (k *keeper) open(ctx context.Context, o natsstream.Opening, loss *natsstrea
 		}
 		k.log.WarnContext(ctx, "starting a new stream; collectors will publish again", slog.String("reason", reason))
 	}
-	incarnation, err := natsstream.EnsureStream(ctx, k.cfg.Conn, k.cfg.Stream)
+	incarnation, err := natsbus.EnsureStream(ctx, k.cfg.Conn, k.cfg.Stream)
 	if err != nil {
 		return err
 	}
@@ -240,7 +240,7 @@ func (k *keeper) open(ctx context.Context, o natsstream.Opening, loss *natsstrea
 		return errAgain // the incarnation has begun meanwhile, or the old stream is back
 	}
 	o.Base, o.Sign = k.base, k.cfg.SignStream
-	if incarnation, err = natsstream.Bootstrap(ctx, k.cfg.Conn, k.cfg.Publisher, o); err != nil {
+	if incarnation, err = natsbus.Bootstrap(ctx, k.cfg.Conn, k.cfg.Publisher, o); err != nil {
 		return err
 	}
 	k.log.InfoContext(ctx, "opened the stream's incarnation", slog.String("incarnation", incarnation))
@@ -270,8 +270,8 @@ func (k *keeper) begin(ctx context.Context, incarnation string) error {
 }
 
 // awaitsBeginning reports whether a loss ends as soon as an incarnation begins. loss may be nil.
-func awaitsBeginning(loss *natsstream.Loss) bool {
-	return loss != nil && (loss.Kind == natsstream.StreamMissing || loss.Kind == natsstream.NotBegun)
+func awaitsBeginning(loss *natsbus.Loss) bool {
+	return loss != nil && (loss.Kind == natsbus.StreamMissing || loss.Kind == natsbus.NotBegun)
 }
 
 // base waits until enough replicas have seen the incarnation, and returns the size and the root at which it
@@ -384,7 +384,7 @@ func (r *Replica) knowsGaps() bool {
 }
 
 // followerOptions returns the configured options, with callbacks that also update this replica.
-func (r *Replica) followerOptions(ctx context.Context) natsstream.FollowerOptions {
+func (r *Replica) followerOptions(ctx context.Context) natsbus.FollowerOptions {
 	o := r.cfg.Follow
 	if o.Logger == nil {
 		o.Logger = r.log
@@ -426,8 +426,8 @@ func (r *Replica) followerOptions(ctx context.Context) natsstream.FollowerOption
 			r.cfg.Follow.OnStream(incarnation, begun)
 		}
 	}
-	o.OnLoss = func(l natsstream.Loss) {
-		if l.Kind == natsstream.TailSetAside {
+	o.OnLoss = func(l natsbus.Loss) {
+		if l.Kind == natsbus.TailSetAside {
 			r.resetProgress()
 			r.log.ErrorContext(ctx, "the stream begins at a smaller size; later records of this ledger are set aside, and the collectors will send them again",
 				slog.Uint64("base", uint64(l.Base)), slog.String("file", l.Aside))
@@ -436,7 +436,7 @@ func (r *Replica) followerOptions(ctx context.Context) natsstream.FollowerOption
 			if l.Incarnation != "" {
 				r.stream = l.Incarnation
 			}
-			if l.Kind != natsstream.TailSetAside {
+			if l.Kind != natsbus.TailSetAside {
 				r.loss = &l
 			}
 		})

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/chancery-dev/chancery/ledger"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 )
 
 // action is what a replica does to make its ledger match the stream.
@@ -41,8 +41,8 @@ type plan struct {
 type planInputs struct {
 	members []string
 	self    string
-	reports Reports          // the recent reports, including this replica's
-	loss    *natsstream.Loss // the follower's unresolved problem, or nil
+	reports Reports       // the recent reports, including this replica's
+	loss    *natsbus.Loss // the follower's unresolved problem, or nil
 	leading bool
 }
 
@@ -65,12 +65,12 @@ func (p planInputs) next() plan {
 	begun := p.peers(func(r Report) bool { return p.loss.Incarnation != "" && r.Begun == p.loss.Incarnation && !r.Lost })
 	majorityReports := len(p.reports) >= Majority(len(p.members))
 	switch p.loss.Kind {
-	case natsstream.StreamMissing:
+	case natsbus.StreamMissing:
 		if longest := p.rejoin(own); len(longest) > 0 {
 			return plan{do: refill, peers: longest}
 		}
 		return p.lead(create)
-	case natsstream.NotBegun:
+	case natsbus.NotBegun:
 		if len(begun) > 0 {
 			return p.from(begun, own)
 		}
@@ -78,9 +78,9 @@ func (p planInputs) next() plan {
 			return plan{do: refill, peers: longest}
 		}
 		return p.lead(open)
-	case natsstream.StreamRegressed:
+	case natsbus.StreamRegressed:
 		return p.lead(renew)
-	case natsstream.MessagesMissing:
+	case natsbus.MessagesMissing:
 		further := p.peers(func(r Report) bool {
 			return r.Begun == p.loss.Incarnation && !r.Lost && r.Consumed > own.Consumed
 		})
@@ -90,7 +90,7 @@ func (p planInputs) next() plan {
 		case majorityReports:
 			return p.lead(renew)
 		}
-	case natsstream.Behind:
+	case natsbus.Behind:
 		long := p.peers(func(r Report) bool { return r.Size >= p.loss.Base })
 		switch {
 		case len(begun) > 0:
@@ -100,14 +100,14 @@ func (p planInputs) next() plan {
 		case majorityReports:
 			return p.lead(renew)
 		}
-	case natsstream.Diverged:
+	case natsbus.Diverged:
 		switch {
 		case len(p.members) == 1:
 			return plan{do: stop}
 		case len(begun) > 0:
 			return plan{do: rebuild, peers: begun, size: own.Size}
 		}
-	case natsstream.TailSetAside: // the follower has already handled it
+	case natsbus.TailSetAside: // the follower has already handled it
 	}
 	return plan{}
 }

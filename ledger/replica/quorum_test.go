@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/chancery-dev/chancery/ledger"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 	"github.com/chancery-dev/chancery/ledger/replica"
 )
 
@@ -303,8 +303,8 @@ func TestJoinGoal(t *testing.T) {
 }
 
 func TestPlans(t *testing.T) {
-	loss := func(k natsstream.LossKind, base ledger.Position) *natsstream.Loss {
-		return &natsstream.Loss{Kind: k, Incarnation: "two", Base: base}
+	loss := func(k natsbus.LossKind, base ledger.Position) *natsbus.Loss {
+		return &natsbus.Loss{Kind: k, Incarnation: "two", Base: base}
 	}
 	root := func(s string) ledger.Digest { return ledger.DigestOf([]byte(s)) }
 	at := func(size ledger.Position, begun string) replica.Report {
@@ -324,35 +324,35 @@ func TestPlans(t *testing.T) {
 		follows  string
 	}{
 		"all is well":             {replica.Situation{Reports: three(at(9, "two"), at(9, "two"), at(8, "two"))}, "nothing", "nothing"},
-		"no stream":               {replica.Situation{Reports: three(at(9, "one"), at(9, "one"), at(8, "one")), Loss: loss(natsstream.StreamMissing, 0)}, "create", "nothing"},
-		"nobody has begun":        {replica.Situation{Reports: three(at(9, "one"), at(9, "one"), at(8, "one")), Loss: loss(natsstream.NotBegun, 0)}, "open", "nothing"},
-		"another has begun":       {replica.Situation{Reports: three(at(2, "one"), at(9, "two"), at(10, "two")), Loss: loss(natsstream.NotBegun, 0)}, "refill c b", "refill c b"},
-		"longer than who began":   {replica.Situation{Reports: three(at(12, "one"), at(9, "two"), at(10, "two")), Loss: loss(natsstream.NotBegun, 0)}, "rebuild c b", "rebuild c b"},
-		"set back":                {replica.Situation{Reports: three(at(9, "two"), at(9, "two"), at(8, "two")), Loss: loss(natsstream.StreamRegressed, 0)}, "renew", "nothing"},
+		"no stream":               {replica.Situation{Reports: three(at(9, "one"), at(9, "one"), at(8, "one")), Loss: loss(natsbus.StreamMissing, 0)}, "create", "nothing"},
+		"nobody has begun":        {replica.Situation{Reports: three(at(9, "one"), at(9, "one"), at(8, "one")), Loss: loss(natsbus.NotBegun, 0)}, "open", "nothing"},
+		"another has begun":       {replica.Situation{Reports: three(at(2, "one"), at(9, "two"), at(10, "two")), Loss: loss(natsbus.NotBegun, 0)}, "refill c b", "refill c b"},
+		"longer than who began":   {replica.Situation{Reports: three(at(12, "one"), at(9, "two"), at(10, "two")), Loss: loss(natsbus.NotBegun, 0)}, "rebuild c b", "rebuild c b"},
+		"set back":                {replica.Situation{Reports: three(at(9, "two"), at(9, "two"), at(8, "two")), Loss: loss(natsbus.StreamRegressed, 0)}, "renew", "nothing"},
 		"set back for another":    {replica.Situation{Reports: three(at(9, "two"), with(at(9, "two"), func(r *replica.Report) { r.Lost = true }), at(8, "two"))}, "renew", "nothing"},
 		"of another incarnation":  {replica.Situation{Reports: three(at(9, "two"), with(at(9, "two"), func(r *replica.Report) { r.Lost, r.Stream = true, "one" }), at(8, "two"))}, "nothing", "nothing"},
 		"set back, filled again":  {replica.Situation{Reports: three(read(at(8, "two"), 20), read(at(9, "two"), 20), read(at(10, "two"), 19))}, "extend c b", "extend c b"},
 		"not that far":            {replica.Situation{Reports: three(read(at(8, "two"), 19), read(at(9, "two"), 20), read(at(9, "one"), 19))}, "nothing", "nothing"},
 		"they read more and part": {replica.Situation{Reports: three(with(read(at(8, "two"), 20), func(r *replica.Report) { r.Root = root("other") }), read(at(9, "two"), 20), at(7, "two"))}, "nothing", "nothing"},
-		"missing, another has":    {replica.Situation{Reports: three(at(9, "two"), with(at(9, "two"), func(r *replica.Report) { r.Consumed = 20 }), at(8, "two")), Loss: loss(natsstream.MessagesMissing, 0)}, "refill b", "refill b"},
-		"missing to all":          {replica.Situation{Reports: three(at(9, "two"), at(9, "two"), at(9, "two")), Loss: loss(natsstream.MessagesMissing, 0)}, "renew", "nothing"},
-		"missing, nobody heard":   {replica.Situation{Reports: replica.Reports{"a": at(9, "two")}, Loss: loss(natsstream.MessagesMissing, 0)}, "nothing", "nothing"},
-		"behind":                  {replica.Situation{Reports: three(at(2, "one"), at(9, "two"), at(8, "one")), Loss: loss(natsstream.Behind, 7)}, "refill b", "refill b"},
-		"behind, nobody began":    {replica.Situation{Reports: three(at(2, "one"), at(9, "one"), at(6, "one")), Loss: loss(natsstream.Behind, 7)}, "refill b to 7", "refill b to 7"},
-		"behind, nobody has it":   {replica.Situation{Reports: three(at(2, "one"), at(5, "one"), at(6, "one")), Loss: loss(natsstream.Behind, 7)}, "renew", "nothing"},
-		"another root":            {replica.Situation{Reports: three(at(9, "one"), at(9, "two"), at(8, "one")), Loss: loss(natsstream.Diverged, 7)}, "rebuild b", "rebuild b"},
-		"another root, none left": {replica.Situation{Reports: three(at(9, "one"), at(9, "one"), at(8, "one")), Loss: loss(natsstream.Diverged, 7)}, "nothing", "nothing"},
-		"joining, no stream":      {replica.Situation{Reports: three(with(at(2, ""), joins), at(9, "one"), with(at(0, ""), joins)), Loss: loss(natsstream.StreamMissing, 0)}, "refill b", "refill b"},
-		"joining, not begun":      {replica.Situation{Reports: three(with(at(2, ""), joins), at(9, "one"), at(9, "one")), Loss: loss(natsstream.NotBegun, 0)}, "refill b c", "refill b c"},
-		"joining, others parted":  {replica.Situation{Reports: three(with(at(2, ""), joins), at(9, "one"), with(at(9, "one"), func(r *replica.Report) { r.Root = root("other") })), Loss: loss(natsstream.NotBegun, 0)}, "open", "nothing"},
-		"joining, not sure":       {replica.Situation{Reports: replica.Reports{"a": with(at(2, ""), joins), "b": at(9, "one")}, Loss: loss(natsstream.NotBegun, 0)}, "open", "nothing"},
+		"missing, another has":    {replica.Situation{Reports: three(at(9, "two"), with(at(9, "two"), func(r *replica.Report) { r.Consumed = 20 }), at(8, "two")), Loss: loss(natsbus.MessagesMissing, 0)}, "refill b", "refill b"},
+		"missing to all":          {replica.Situation{Reports: three(at(9, "two"), at(9, "two"), at(9, "two")), Loss: loss(natsbus.MessagesMissing, 0)}, "renew", "nothing"},
+		"missing, nobody heard":   {replica.Situation{Reports: replica.Reports{"a": at(9, "two")}, Loss: loss(natsbus.MessagesMissing, 0)}, "nothing", "nothing"},
+		"behind":                  {replica.Situation{Reports: three(at(2, "one"), at(9, "two"), at(8, "one")), Loss: loss(natsbus.Behind, 7)}, "refill b", "refill b"},
+		"behind, nobody began":    {replica.Situation{Reports: three(at(2, "one"), at(9, "one"), at(6, "one")), Loss: loss(natsbus.Behind, 7)}, "refill b to 7", "refill b to 7"},
+		"behind, nobody has it":   {replica.Situation{Reports: three(at(2, "one"), at(5, "one"), at(6, "one")), Loss: loss(natsbus.Behind, 7)}, "renew", "nothing"},
+		"another root":            {replica.Situation{Reports: three(at(9, "one"), at(9, "two"), at(8, "one")), Loss: loss(natsbus.Diverged, 7)}, "rebuild b", "rebuild b"},
+		"another root, none left": {replica.Situation{Reports: three(at(9, "one"), at(9, "one"), at(8, "one")), Loss: loss(natsbus.Diverged, 7)}, "nothing", "nothing"},
+		"joining, no stream":      {replica.Situation{Reports: three(with(at(2, ""), joins), at(9, "one"), with(at(0, ""), joins)), Loss: loss(natsbus.StreamMissing, 0)}, "refill b", "refill b"},
+		"joining, not begun":      {replica.Situation{Reports: three(with(at(2, ""), joins), at(9, "one"), at(9, "one")), Loss: loss(natsbus.NotBegun, 0)}, "refill b c", "refill b c"},
+		"joining, others parted":  {replica.Situation{Reports: three(with(at(2, ""), joins), at(9, "one"), with(at(9, "one"), func(r *replica.Report) { r.Root = root("other") })), Loss: loss(natsbus.NotBegun, 0)}, "open", "nothing"},
+		"joining, not sure":       {replica.Situation{Reports: replica.Reports{"a": with(at(2, ""), joins), "b": at(9, "one")}, Loss: loss(natsbus.NotBegun, 0)}, "open", "nothing"},
 		"outvoted":                {replica.Situation{Reports: three(parted, at(9, "two"), at(9, "two"))}, "rebuild b c", "rebuild b c"},
 		"empty, nobody heard":     {replica.Situation{Reports: replica.Reports{"a": with(at(0, ""), joins)}}, "nothing", "nothing"},
 		"empty, one unheard":      {replica.Situation{Reports: replica.Reports{"a": with(at(0, ""), joins), "b": with(at(0, ""), joins)}}, "nothing", "nothing"},
 		"one against one":         {replica.Situation{Reports: replica.Reports{"a": parted, "b": at(9, "two")}}, "nothing", "nothing"},
-		"alone, set back":         {replica.Situation{Members: []string{"a"}, Reports: replica.Reports{"a": at(9, "two")}, Loss: loss(natsstream.StreamRegressed, 0)}, "renew", "nothing"},
-		"alone, missing":          {replica.Situation{Members: []string{"a"}, Reports: replica.Reports{"a": at(9, "two")}, Loss: loss(natsstream.MessagesMissing, 0)}, "renew", "nothing"},
-		"alone, another root":     {replica.Situation{Members: []string{"a"}, Reports: replica.Reports{"a": at(9, "two")}, Loss: loss(natsstream.Diverged, 7)}, "stop", "stop"},
+		"alone, set back":         {replica.Situation{Members: []string{"a"}, Reports: replica.Reports{"a": at(9, "two")}, Loss: loss(natsbus.StreamRegressed, 0)}, "renew", "nothing"},
+		"alone, missing":          {replica.Situation{Members: []string{"a"}, Reports: replica.Reports{"a": at(9, "two")}, Loss: loss(natsbus.MessagesMissing, 0)}, "renew", "nothing"},
+		"alone, another root":     {replica.Situation{Members: []string{"a"}, Reports: replica.Reports{"a": at(9, "two")}, Loss: loss(natsbus.Diverged, 7)}, "stop", "stop"},
 	} {
 		p := c.position
 		p.Self = "a"

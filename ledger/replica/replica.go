@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/chancery-dev/chancery/ledger"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 )
 
 // reportSubject is the prefix of the subjects for reports. The replica's name follows. Only hubs may publish
@@ -25,7 +25,7 @@ const reportSubject = "chancery.replica."
 
 // Store is the ledger of a Replica. boltstore.Store implements it.
 type Store interface {
-	natsstream.Store
+	natsbus.Store
 	Sink
 	// Path returns the path of the ledger. The marker file of MarkNew is beside it.
 	Path() string
@@ -40,13 +40,13 @@ type Config struct {
 	Members []string
 	// Instance is unique for each start of a process.
 	Instance  string
-	Conn      *natsstream.Conn
-	Publisher *natsstream.Publisher
+	Conn      *natsbus.Conn
+	Publisher *natsbus.Publisher
 	Store     Store
 	// Hub is the public key for decisions and checkpoints.
 	Hub ed25519.PublicKey
 	// Stream has the settings of the stream.
-	Stream natsstream.StreamOptions
+	Stream natsbus.StreamOptions
 	// SignStream returns the signed record of the decision that begins an incarnation.
 	SignStream func(ledger.StreamBegunData) (ledger.Record, error)
 	// Lease selects the replica that creates, renews and opens the stream. Nil means that this one
@@ -62,7 +62,7 @@ type Config struct {
 	// Follow has the options for following the stream. Its callbacks may be nil. OnGap is called
 	// only while this replica leads, and for every cluster when it begins to lead. It may be called
 	// from several goroutines.
-	Follow natsstream.FollowerOptions
+	Follow natsbus.FollowerOptions
 	// Every is how often an unchanged report is repeated, because reports may be lost. 0 means 1 s.
 	// A replica that was silent for five times Every counts as unreachable.
 	Every time.Duration
@@ -106,20 +106,20 @@ type Replica struct {
 	primaryMu sync.Mutex // held while primary is replaced; taken before mu
 
 	mu          sync.Mutex
-	changed     chan struct{}    // guarded by mu; closed when one of the following changes
-	stream      string           // guarded by mu; the incarnation that is being read
-	begun       bool             // guarded by mu; whether it has begun in the ledger
-	loss        *natsstream.Loss // guarded by mu; the follower's unresolved problem, or nil
-	joining     bool             // guarded by mu
-	acked       ledger.Position  // guarded by mu
-	asked       bool             // guarded by mu; the collectors were asked to resend since this replica began to lead
-	reports     Reports          // guarded by mu; the recent ones
-	diverged    []Divergence     // guarded by mu
-	leadBlocked string           // guarded by mu; why a stranger keeps this replica from leading, or ""
-	listened    bool             // guarded by mu; it has listened long enough for strangers
-	primary     Primary          // guarded by mu
-	growing     bool             // guarded by mu; it is the primary only until the others have its ledger
-	caughtUp    bool             // guarded by mu; it has caught up once since the start
+	changed     chan struct{}   // guarded by mu; closed when one of the following changes
+	stream      string          // guarded by mu; the incarnation that is being read
+	begun       bool            // guarded by mu; whether it has begun in the ledger
+	loss        *natsbus.Loss   // guarded by mu; the follower's unresolved problem, or nil
+	joining     bool            // guarded by mu
+	acked       ledger.Position // guarded by mu
+	asked       bool            // guarded by mu; the collectors were asked to resend since this replica began to lead
+	reports     Reports         // guarded by mu; the recent ones
+	diverged    []Divergence    // guarded by mu
+	leadBlocked string          // guarded by mu; why a stranger keeps this replica from leading, or ""
+	listened    bool            // guarded by mu; it has listened long enough for strangers
+	primary     Primary         // guarded by mu
+	growing     bool            // guarded by mu; it is the primary only until the others have its ledger
+	caughtUp    bool            // guarded by mu; it has caught up once since the start
 }
 
 // New returns a replica. Run starts it.
@@ -231,12 +231,12 @@ func (r *Replica) Incarnation() string {
 
 // Trims returns, for each cluster, the events in the acknowledged part of the ledger, for its
 // collector. Only the leading replica should send them.
-func (r *Replica) Trims() map[ledger.ClusterName]natsstream.Trim {
+func (r *Replica) Trims() map[ledger.ClusterName]natsbus.Trim {
 	r.progressMu.Lock()
 	defer r.progressMu.Unlock()
-	out := map[ledger.ClusterName]natsstream.Trim{}
+	out := map[ledger.ClusterName]natsbus.Trim{}
 	for c, p := range r.progress.Of() {
-		out[c] = natsstream.Trim{Epoch: p.Epoch, Instance: p.Instance, N: p.NextN - 1}
+		out[c] = natsbus.Trim{Epoch: p.Epoch, Instance: p.Instance, N: p.NextN - 1}
 	}
 	return out
 }
@@ -454,7 +454,7 @@ func (x *exchange) report() (Report, error) {
 	x.mu.Lock()
 	r := Report{
 		Replica: x.cfg.Name, Instance: x.cfg.Instance, Stream: x.stream, Joining: x.joining, Primary: x.primary,
-		Lost: x.loss != nil && x.loss.Kind == natsstream.StreamRegressed,
+		Lost: x.loss != nil && x.loss.Kind == natsbus.StreamRegressed,
 	}
 	x.mu.Unlock()
 	// readMore needs the size that belongs to the cursor, so read both until the cursor is stable. A few

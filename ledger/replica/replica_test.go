@@ -17,7 +17,7 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/boltstore"
 	"github.com/chancery-dev/chancery/ledger/ledgertest"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 	"github.com/chancery-dev/chancery/ledger/replica"
 )
 
@@ -375,11 +375,11 @@ func TestAnEarlierIncarnationComesBack(t *testing.T) {
 // TestAnEmptiedStreamIsOpened: the replica that created the stream did not open it, and its messages have expired.
 func TestAnEmptiedStreamIsOpened(t *testing.T) {
 	w := newWorld(t, "hub-0")
-	if _, err := natsstream.EnsureStream(t.Context(), w.conn, natsstream.StreamOptions{}); err != nil {
+	if _, err := natsbus.EnsureStream(t.Context(), w.conn, natsbus.StreamOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	w.puts(ledgertest.NewCollector("east"), 3)
-	st, err := js(w).Stream(t.Context(), natsstream.StreamName)
+	st, err := js(w).Stream(t.Context(), natsbus.StreamName)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -425,7 +425,7 @@ type backup struct {
 // backUp copies the stream. It returns nil if there is none.
 func (w *world) backUp() *backup {
 	w.t.Helper()
-	st, err := js(w).Stream(w.t.Context(), natsstream.StreamName)
+	st, err := js(w).Stream(w.t.Context(), natsbus.StreamName)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		return nil
 	}
@@ -486,7 +486,7 @@ func TestAHubThatThinksItIsAlone(t *testing.T) {
 	leader := w.leader()
 	incarnation := leader.replica.Incarnation()
 	for _, name := range []string{"hub-3", "hub-0"} { // another's name, and one of theirs
-		r, ended := w.alone(name, natsstream.NewPublisher(w.conn, patience))
+		r, ended := w.alone(name, natsbus.NewPublisher(w.conn, patience))
 		w.until(name+" to end", func() bool {
 			if r.Leading() || r.Leader() != (replica.Holder{}) {
 				t.Fatalf("%s leads", name)
@@ -517,7 +517,7 @@ func TestAHubThatThinksItIsAlone(t *testing.T) {
 const listens = 600 * time.Millisecond
 
 // alone runs a hub that was told of no other, on a disk of its own.
-func (w *world) alone(name string, pub *natsstream.Publisher) (*replica.Replica, <-chan error) {
+func (w *world) alone(name string, pub *natsbus.Publisher) (*replica.Replica, <-chan error) {
 	w.t.Helper()
 	store, err := boltstore.Open(filepath.Join(w.t.TempDir(), "ledger.db"), boltstore.Options{Hub: ledgertest.Public("hub"), Install: "test", MapBytes: 64 << 20, Logger: w.log})
 	if err != nil {
@@ -526,7 +526,7 @@ func (w *world) alone(name string, pub *natsstream.Publisher) (*replica.Replica,
 	sole := &node{w: w, name: name}
 	r, err := replica.New(replica.Config{
 		Name: name, Members: []string{name}, Instance: nuid.Next(), Conn: w.connect(name), Publisher: pub, Store: store, Hub: ledgertest.Public("hub"),
-		SignStream: sole.sign, Shared: true, Every: listens, Logger: slog.New(slog.DiscardHandler), Follow: natsstream.FollowerOptions{CheckEvery: every},
+		SignStream: sole.sign, Shared: true, Every: listens, Logger: slog.New(slog.DiscardHandler), Follow: natsbus.FollowerOptions{CheckEvery: every},
 	})
 	if err != nil {
 		w.t.Fatal(err)

@@ -13,7 +13,7 @@ import (
 
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/ledgertest"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 )
 
 var (
@@ -42,8 +42,8 @@ func (s *source) put() {
 // publish gives a message to the stream, if there is one.
 func (s *source) publish(m ledger.Incoming) {
 	s.w.t.Helper()
-	_, err := s.w.pub.Publish(s.w.t.Context(), natsstream.Message{Record: m.Record, Subject: m.Subject, MsgID: nuid.Next()})
-	if err != nil && !errors.Is(err, natsstream.ErrUnavailable) {
+	_, err := s.w.pub.Publish(s.w.t.Context(), natsbus.Message{Record: m.Record, Subject: m.Subject, MsgID: nuid.Next()})
+	if err != nil && !errors.Is(err, natsbus.ErrUnavailable) {
 		s.w.t.Fatal(err)
 	}
 }
@@ -136,7 +136,7 @@ func runSchedule(t *testing.T, seed uint64) {
 			w.deleteStream()
 		case 4:
 			t.Log("cut the stream")
-			if st, err := js(w).Stream(t.Context(), natsstream.StreamName); err == nil {
+			if st, err := js(w).Stream(t.Context(), natsbus.StreamName); err == nil {
 				if err := st.Purge(t.Context()); err != nil {
 					t.Fatal(err)
 				}
@@ -203,7 +203,7 @@ func (w *world) othersAreWhole(n *node) bool {
 // comes back with an old store does, under the same incarnation.
 func (w *world) setBack() {
 	w.t.Helper()
-	st, err := js(w).Stream(w.t.Context(), natsstream.StreamName)
+	st, err := js(w).Stream(w.t.Context(), natsbus.StreamName)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		return
 	}

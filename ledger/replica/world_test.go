@@ -18,7 +18,7 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/boltstore"
 	"github.com/chancery-dev/chancery/ledger/ledgertest"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 	"github.com/chancery-dev/chancery/ledger/replica"
 )
 
@@ -36,9 +36,9 @@ const (
 type world struct {
 	t       testing.TB
 	log     *slog.Logger
-	srv     *natsstream.Server
-	conn    *natsstream.Conn
-	pub     *natsstream.Publisher
+	srv     *natsbus.Server
+	conn    *natsbus.Conn
+	pub     *natsbus.Publisher
 	members []string
 	nodes   map[string]*node
 	expire  time.Duration // of the replicas' lease
@@ -55,12 +55,12 @@ func newWorld(t testing.TB, members ...string) *world {
 		log: slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: level})),
 	}
 	var err error
-	if w.srv, err = natsstream.StartServer(natsstream.ServerOptions{StoreDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}); err != nil {
+	if w.srv, err = natsbus.StartServer(natsbus.ServerOptions{StoreDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(w.srv.Shutdown)
 	w.conn = w.connect("test")
-	w.pub = natsstream.NewPublisher(w.conn, patience)
+	w.pub = natsbus.NewPublisher(w.conn, patience)
 	for _, name := range members {
 		w.nodes[name] = &node{w: w, name: name, path: filepath.Join(t.TempDir(), "ledger.db")}
 	}
@@ -72,9 +72,9 @@ func newWorld(t testing.TB, members ...string) *world {
 	return w
 }
 
-func (w *world) connect(name string) *natsstream.Conn {
+func (w *world) connect(name string) *natsbus.Conn {
 	w.t.Helper()
-	conn, err := natsstream.Connect(natsstream.ConnectOptions{Name: name, Server: w.srv, Logger: slog.New(slog.DiscardHandler)})
+	conn, err := natsbus.Connect(natsbus.ConnectOptions{Name: name, Server: w.srv, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -163,10 +163,10 @@ func (n *node) start() {
 		Holder: replica.Holder{Replica: n.name, Instance: instance}, Key: ledgertest.Key("hub"), Renew: renew, Expire: n.w.expire, Logger: log,
 	})
 	n.replica, err = replica.New(replica.Config{
-		Name: n.name, Members: n.w.members, Instance: instance, Conn: conn, Publisher: natsstream.NewPublisher(conn, patience),
+		Name: n.name, Members: n.w.members, Instance: instance, Conn: conn, Publisher: natsbus.NewPublisher(conn, patience),
 		Store: n.store, Hub: ledgertest.Public("hub"), SignStream: n.sign, Lease: n.lease,
 		Peers: n.w.peers(), Client: n.api.Client(), Every: every, Logger: log,
-		Follow: natsstream.FollowerOptions{CheckEvery: every, OnGap: n.gap},
+		Follow: natsbus.FollowerOptions{CheckEvery: every, OnGap: n.gap},
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -231,7 +231,7 @@ func (n *node) wipe() {
 func (w *world) publish(ms ...ledger.Incoming) {
 	w.t.Helper()
 	for _, m := range ms {
-		if _, err := w.pub.Publish(w.t.Context(), natsstream.Message{Record: m.Record, Subject: m.Subject, MsgID: nuid.Next()}); err != nil {
+		if _, err := w.pub.Publish(w.t.Context(), natsbus.Message{Record: m.Record, Subject: m.Subject, MsgID: nuid.Next()}); err != nil {
 			w.t.Fatal(err)
 		}
 	}
@@ -256,7 +256,7 @@ func (w *world) until(what string, ok func() bool) {
 
 func (w *world) deleteStream() {
 	w.t.Helper()
-	if err := natsstream.DeleteStream(w.t.Context(), w.conn); err != nil {
+	if err := natsbus.DeleteStream(w.t.Context(), w.conn); err != nil {
 		w.t.Fatal(err)
 	}
 }

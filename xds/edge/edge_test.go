@@ -17,7 +17,7 @@ import (
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/ledgertest"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/xds/edge"
 )
@@ -44,7 +44,7 @@ func (s source) Chunk(_ context.Context, d ledger.Digest) ([]byte, error) {
 // hub is the hub's end of the protocol.
 type hub struct {
 	t        *testing.T
-	conn     *natsstream.Conn
+	conn     *natsbus.Conn
 	snapshot *projector.Snapshot
 	answer   atomic.Pointer[federation.TargetAnswer] // nil for none
 	asked    chan federation.Witness
@@ -55,15 +55,15 @@ type hub struct {
 func start(t *testing.T, change func(*edge.Config)) (*hub, *edge.Server) {
 	t.Helper()
 	quiet := slog.New(slog.DiscardHandler)
-	srv, err := natsstream.StartServer(natsstream.ServerOptions{StoreDir: t.TempDir(), Logger: quiet})
+	srv, err := natsbus.StartServer(natsbus.ServerOptions{StoreDir: t.TempDir(), Logger: quiet})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(srv.Shutdown)
-	connect := func(o natsstream.ConnectOptions) *natsstream.Conn {
+	connect := func(o natsbus.ConnectOptions) *natsbus.Conn {
 		t.Helper()
 		o.Server, o.Logger = srv, quiet
-		conn, err := natsstream.Connect(o)
+		conn, err := natsbus.Connect(o)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -72,11 +72,11 @@ func start(t *testing.T, change func(*edge.Config)) (*hub, *edge.Server) {
 	}
 	resource := projector.NewResource("upstream", []byte("x"))
 	h := &hub{
-		t: t, conn: connect(natsstream.ConnectOptions{Name: "hub"}), asked: make(chan federation.Witness, 100), statuses: make(chan federation.EdgeStatus, 1000),
+		t: t, conn: connect(natsbus.ConnectOptions{Name: "hub"}), asked: make(chan federation.Witness, 100), statuses: make(chan federation.EdgeStatus, 1000),
 		snapshot: projector.EmptySnapshot().With([]projector.Update{{Type: projector.Upstreams, Name: "upstream", Resource: &resource}}),
 	}
 	h.answer.Store(&federation.TargetAnswer{Fleet: federation.DefaultFleet})
-	if _, err := natsstream.AnswerTargets(h.conn, func(_ string, question []byte) []byte {
+	if _, err := natsbus.AnswerTargets(h.conn, func(_ string, question []byte) []byte {
 		var w federation.Witness
 		if err := json.Unmarshal(question, &w); err != nil {
 			t.Error(err)
@@ -90,7 +90,7 @@ func start(t *testing.T, change func(*edge.Config)) (*hub, *edge.Server) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := h.conn.Subscribe(natsstream.EdgeSubjects, func(m *nats.Msg) {
+	if _, err := h.conn.Subscribe(natsbus.EdgeSubjects, func(m *nats.Msg) {
 		var s federation.EdgeStatus
 		if err := json.Unmarshal(m.Data, &s); err != nil {
 			t.Error(err)
@@ -117,7 +117,7 @@ func start(t *testing.T, change func(*edge.Config)) (*hub, *edge.Server) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 2)
 	go func() { done <- e.Run(ctx) }()
-	conn := connect(natsstream.ConnectOptions{Name: "edge", Edge: cfg.Name})
+	conn := connect(natsbus.ConnectOptions{Name: "edge", Edge: cfg.Name})
 	go func() { done <- e.Follow(ctx, conn) }()
 	t.Cleanup(func() {
 		cancel()
@@ -161,7 +161,7 @@ func (h *hub) announce(s projector.SignedTarget) {
 
 func (h *hub) announceTo(fleet ledger.FleetName, s projector.SignedTarget) {
 	h.t.Helper()
-	if err := h.conn.Publish(natsstream.TargetSubject(fleet), h.encode(s)); err != nil {
+	if err := h.conn.Publish(natsbus.TargetSubject(fleet), h.encode(s)); err != nil {
 		h.t.Fatal(err)
 	}
 }

@@ -16,7 +16,7 @@ import (
 
 	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/ledger"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/ir"
 	"github.com/chancery-dev/chancery/xds"
@@ -60,7 +60,7 @@ func (e *exports) take(d live.Delta, now time.Time) {
 
 // messages returns the encoded shards. There are none while the cluster cannot be read: another of
 // its edges may know better.
-func (e *exports) messages() (encoded [natsstream.LiveShards][]byte) {
+func (e *exports) messages() (encoded [natsbus.LiveShards][]byte) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.current {

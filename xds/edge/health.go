@@ -17,7 +17,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/chancery-dev/chancery/federation/health"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 	"github.com/chancery-dev/chancery/xds/process"
 )
 
@@ -29,7 +29,7 @@ const (
 )
 
 // answerQuestions answers the health questions of hubs until ctx ends.
-func (s *Server) answerQuestions(ctx context.Context, conn *natsstream.Conn, questions <-chan *nats.Msg) {
+func (s *Server) answerQuestions(ctx context.Context, conn *natsbus.Conn, questions <-chan *nats.Msg) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -42,7 +42,7 @@ func (s *Server) answerQuestions(ctx context.Context, conn *natsstream.Conn, que
 	}
 }
 
-func (s *Server) answerQuestion(ctx context.Context, conn *natsstream.Conn, m *nats.Msg) error {
+func (s *Server) answerQuestion(ctx context.Context, conn *natsbus.Conn, m *nats.Msg) error {
 	var q health.Question
 	if err := json.Unmarshal(m.Data, &q); err != nil {
 		return err
@@ -61,7 +61,7 @@ func (s *Server) answerQuestion(ctx context.Context, conn *natsstream.Conn, m *n
 	if err != nil {
 		return err
 	}
-	return conn.PublishMsg(&nats.Msg{Subject: natsstream.EdgeSubject(s.fleet(), s.cfg.Name), Header: m.Header, Data: b})
+	return conn.PublishMsg(&nats.Msg{Subject: natsbus.EdgeSubject(s.fleet(), s.cfg.Name), Header: m.Header, Data: b})
 }
 
 // hostStatus is an endpoint in the answer to /clusters.

@@ -18,7 +18,7 @@ import (
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/internal/disk"
 	"github.com/chancery-dev/chancery/ledger"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/xds/live"
 )
@@ -78,7 +78,7 @@ func (s *Server) updateLive(ctx context.Context, change func(*live.Data)) {
 
 // exchange publishes the endpoints of the edge's cluster and receives those of the others, until ctx
 // ends.
-func (s *Server) exchange(ctx context.Context, conn *natsstream.Conn) {
+func (s *Server) exchange(ctx context.Context, conn *natsbus.Conn) {
 	for ctx.Err() == nil {
 		var all sync.WaitGroup
 		these, stop := context.WithCancel(ctx)
@@ -103,7 +103,7 @@ func (s *Server) exchange(ctx context.Context, conn *natsstream.Conn) {
 
 // rounds calls round at first, when woken, and once a second, until ctx ends. reconnected says that
 // messages may have been lost since the last call.
-func rounds(ctx context.Context, conn *natsstream.Conn, wake <-chan struct{}, round func(reconnected bool)) {
+func rounds(ctx context.Context, conn *natsbus.Conn, wake <-chan struct{}, round func(reconnected bool)) {
 	pace := rate.NewLimiter(rate.Every(exchangePause), 1)
 	for last := conn.Reconnects(); pace.Wait(ctx) == nil; {
 		now := conn.Reconnects()
@@ -119,8 +119,8 @@ func rounds(ctx context.Context, conn *natsstream.Conn, wake <-chan struct{}, ro
 
 // publish publishes the shards of the edge's own cluster while it can read that. Each edge of the
 // cluster does, so that none has to be elected.
-func (s *Server) publish(ctx context.Context, conn *natsstream.Conn, cluster ledger.ClusterName) {
-	var sent [natsstream.LiveShards][]byte
+func (s *Server) publish(ctx context.Context, conn *natsbus.Conn, cluster ledger.ClusterName) {
+	var sent [natsbus.LiveShards][]byte
 	var due time.Time
 	wait := time.Second // short at first, when the stream may not be ready
 	rounds(ctx, conn, s.own.changed, func(reconnected bool) {
@@ -132,7 +132,7 @@ func (s *Server) publish(ctx context.Context, conn *natsstream.Conn, cluster led
 			due, wait = now.Add(wait), min(2*wait, republish)
 		}
 		for n, b := range s.own.messages() {
-			if b != nil && !bytes.Equal(b, sent[n]) && conn.Publish(natsstream.LiveSubject(cluster, n), b) == nil {
+			if b != nil && !bytes.Equal(b, sent[n]) && conn.Publish(natsbus.LiveSubject(cluster, n), b) == nil {
 				sent[n] = b
 			}
 		}
@@ -191,12 +191,12 @@ func (i *inbox) outdate() {
 
 // receive gives the live data what another cluster publishes. NATS lets only the edges of that
 // cluster publish on its subjects.
-func (s *Server) receive(ctx context.Context, conn *natsstream.Conn, cluster ledger.ClusterName) {
+func (s *Server) receive(ctx context.Context, conn *natsbus.Conn, cluster ledger.ClusterName) {
 	log := s.cfg.Log.With(slog.String("cluster", string(cluster)))
 	in := s.inboxOf(cluster)
 	in.outdate()
 	for n := range live.Shards {
-		sub, err := conn.Subscribe(natsstream.LiveSubject(cluster, n), func(m *nats.Msg) { in.put(n, m.Data, received) })
+		sub, err := conn.Subscribe(natsbus.LiveSubject(cluster, n), func(m *nats.Msg) { in.put(n, m.Data, received) })
 		if err != nil {
 			log.ErrorContext(ctx, "cannot receive the endpoints of a cluster", slog.Any("err", err))
 			return
@@ -233,7 +233,7 @@ func (s *Server) receive(ctx context.Context, conn *natsstream.Conn, cluster led
 }
 
 // fill asks for the stored messages of the shards that may be outdated.
-func (i *inbox) fill(ctx context.Context, conn *natsstream.Conn, cluster ledger.ClusterName, reconnected bool) {
+func (i *inbox) fill(ctx context.Context, conn *natsbus.Conn, cluster ledger.ClusterName, reconnected bool) {
 	if reconnected {
 		i.outdate()
 	}

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/chancery-dev/chancery/federation"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 	"github.com/chancery-dev/chancery/xds/cache"
 )
 
@@ -43,7 +43,7 @@ func (s *Server) byNATS(ctx context.Context, kind string, body []byte) ([]byte, 
 	case kind == questionMessage:
 		return conn.AskTarget(ctx, fleet, body, time.Second), nil
 	case kind == statusMessage:
-		return nil, conn.Publish(natsstream.EdgeSubject(fleet, s.cfg.Name), body)
+		return nil, conn.Publish(natsbus.EdgeSubject(fleet, s.cfg.Name), body)
 	}
 	return nil, fmt.Errorf("unknown kind of message %.20q", kind)
 }

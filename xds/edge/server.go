@@ -31,7 +31,7 @@ import (
 	"github.com/chancery-dev/chancery/federation/traffic"
 	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/ledger"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/envoy"
 	"github.com/chancery-dev/chancery/xds"
@@ -123,10 +123,10 @@ type Server struct {
 	answers  *answerCounts
 	budgets  *prometheus.GaugeVec
 
-	conn     atomic.Pointer[natsstream.Conn] // nil before Follow
-	pool     *gossip.Pool                    // nil without Config.Gossip
-	judged   chan struct{}                   // an Envoy answered, or an order came
-	resample chan struct{}                   // the Envoy started, or its counts are needed now
+	conn     atomic.Pointer[natsbus.Conn] // nil before Follow
+	pool     *gossip.Pool                 // nil without Config.Gossip
+	judged   chan struct{}                // an Envoy answered, or an order came
+	resample chan struct{}                // the Envoy started, or its counts are needed now
 
 	needs          chan func(*live.Data)
 	members        atomic.Pointer[federation.Members]

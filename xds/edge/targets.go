@@ -15,7 +15,7 @@ import (
 	"github.com/chancery-dev/chancery/federation/health"
 	"github.com/chancery-dev/chancery/internal/disk"
 	"github.com/chancery-dev/chancery/ledger"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 	"github.com/chancery-dev/chancery/projector"
 )
 
@@ -61,7 +61,7 @@ func (s *Server) fleet() ledger.FleetName {
 
 // Follow receives targets from hubs, and reports to them what is served, until ctx ends. Run must be
 // running.
-func (s *Server) Follow(ctx context.Context, conn *natsstream.Conn) error {
+func (s *Server) Follow(ctx context.Context, conn *natsbus.Conn) error {
 	s.conn.Store(conn)
 	var reports sync.WaitGroup
 	defer reports.Wait()
@@ -77,7 +77,7 @@ func (s *Server) Follow(ctx context.Context, conn *natsstream.Conn) error {
 				_ = sub.Unsubscribe() // announced ignores the targets of other fleets
 			}
 			var err error
-			if sub, err = conn.Subscribe(natsstream.TargetSubject(own), func(m *nats.Msg) {
+			if sub, err = conn.Subscribe(natsbus.TargetSubject(own), func(m *nats.Msg) {
 				if m.Header.Get(health.Header) != "" {
 					select {
 					case questions <- m:

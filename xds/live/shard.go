@@ -16,7 +16,7 @@ import (
 
 // Bounds for what a cluster publishes.
 const (
-	Shards        = 32 // as natsstream.LiveShards
+	Shards        = 32 // as natsbus.LiveShards
 	MaxShardBytes = 512 << 10
 	maxPublished  = 1000 // addresses of one port
 	maxPorts      = 100  // of one Service

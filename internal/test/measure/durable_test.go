@@ -14,7 +14,7 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/boltstore"
 	"github.com/chancery-dev/chancery/ledger/ledgertest"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 )
 
 // givenCluster is a cluster that says what it is given.
@@ -96,17 +96,17 @@ func startCollector(b *testing.B) (givenCluster, *boltstore.Store) {
 	b.Helper()
 	base := b.TempDir()
 	quiet := slog.New(slog.DiscardHandler)
-	server, err := natsstream.StartServer(natsstream.ServerOptions{StoreDir: filepath.Join(base, "nats"), Logger: quiet})
+	server, err := natsbus.StartServer(natsbus.ServerOptions{StoreDir: filepath.Join(base, "nats"), Logger: quiet})
 	if err != nil {
 		b.Fatal(err)
 	}
 	b.Cleanup(server.Shutdown)
-	conn, err := natsstream.Connect(natsstream.ConnectOptions{Name: "measure", Server: server, Logger: quiet})
+	conn, err := natsbus.Connect(natsbus.ConnectOptions{Name: "measure", Server: server, Logger: quiet})
 	if err != nil {
 		b.Fatal(err)
 	}
 	b.Cleanup(conn.Close)
-	incarnation, err := natsstream.EnsureStream(b.Context(), conn, natsstream.StreamOptions{})
+	incarnation, err := natsbus.EnsureStream(b.Context(), conn, natsbus.StreamOptions{})
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -115,15 +115,15 @@ func startCollector(b *testing.B) (givenCluster, *boltstore.Store) {
 		b.Fatal(err)
 	}
 	b.Cleanup(func() { _ = store.Close() })
-	pub := natsstream.NewPublisher(conn, 0)
+	pub := natsbus.NewPublisher(conn, 0)
 	for i, in := range ledgertest.Opening(ledgertest.NewHub(), incarnation, "east") {
-		if _, err := pub.Publish(b.Context(), natsstream.Message{Record: in.Record, Subject: in.Subject, MsgID: fmt.Sprint(i)}); err != nil {
+		if _, err := pub.Publish(b.Context(), natsbus.Message{Record: in.Record, Subject: in.Subject, MsgID: fmt.Sprint(i)}); err != nil {
 			b.Fatal(err)
 		}
 	}
-	follower := natsstream.NewFollower(conn, store, natsstream.FollowerOptions{Logger: quiet, OnCommit: func(results []ledger.Result) {
+	follower := natsbus.NewFollower(conn, store, natsbus.FollowerOptions{Logger: quiet, OnCommit: func(results []ledger.Result) {
 		if id := results[len(results)-1].Event.ID; id.Cluster == "east" {
-			_ = natsstream.SendControl(conn.Conn, "east", natsstream.Control{Trim: &natsstream.Trim{Epoch: id.Epoch, Instance: id.Instance, N: id.N}}) // said again
+			_ = natsbus.SendControl(conn.Conn, "east", natsbus.Control{Trim: &natsbus.Trim{Epoch: id.Epoch, Instance: id.Instance, N: id.N}}) // said again
 		}
 	}})
 	box, err := outbox.Open(filepath.Join(base, "outbox.db"), "east", outbox.Options{})

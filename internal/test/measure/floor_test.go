@@ -18,7 +18,7 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/boltstore"
 	"github.com/chancery-dev/chancery/ledger/ledgertest"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/compile"
 	"github.com/chancery-dev/chancery/projector/envoy"
@@ -38,7 +38,7 @@ type floor struct {
 	e *estate
 	// trigger is what comes before the clock starts: it returns when that does.
 	trigger   func(tb testing.TB, manifest []byte) time.Time
-	publisher *natsstream.Publisher
+	publisher *natsbus.Publisher
 	store     *boltstore.Store
 	cache     *cache.Cache
 	hub       *ledgertest.Hub
@@ -59,18 +59,18 @@ func startFloor(tb testing.TB, e *estate, trigger func(testing.TB, []byte) time.
 	f := &floor{e: e, trigger: trigger, hub: ledgertest.NewHub(), collector: ledgertest.NewCollector("east"), normal: collector.Normaliser{Cluster: "east", DigestKey: make([]byte, 32)}}
 	quiet := slog.New(slog.DiscardHandler)
 
-	server, err := natsstream.StartServer(natsstream.ServerOptions{StoreDir: filepath.Join(base, "nats"), Logger: quiet})
+	server, err := natsbus.StartServer(natsbus.ServerOptions{StoreDir: filepath.Join(base, "nats"), Logger: quiet})
 	if err != nil {
 		tb.Fatal(err)
 	}
 	tb.Cleanup(server.Shutdown)
-	conn, err := natsstream.Connect(natsstream.ConnectOptions{Name: "floor", Server: server, Logger: quiet})
+	conn, err := natsbus.Connect(natsbus.ConnectOptions{Name: "floor", Server: server, Logger: quiet})
 	if err != nil {
 		tb.Fatal(err)
 	}
 	tb.Cleanup(conn.Close)
-	f.publisher = natsstream.NewPublisher(conn, 0)
-	if f.stream, err = natsstream.EnsureStream(tb.Context(), conn, natsstream.StreamOptions{}); err != nil {
+	f.publisher = natsbus.NewPublisher(conn, 0)
+	if f.stream, err = natsbus.EnsureStream(tb.Context(), conn, natsbus.StreamOptions{}); err != nil {
 		tb.Fatal(err)
 	}
 	if f.store, err = boltstore.Open(filepath.Join(base, "ledger.db"), boltstore.Options{Hub: ledgertest.Public("hub"), Logger: quiet}); err != nil {
@@ -96,7 +96,7 @@ func startFloor(tb testing.TB, e *estate, trigger func(testing.TB, []byte) time.
 // record makes one record durable in stream and ledger.
 func (f *floor) record(tb testing.TB, in ledger.Incoming) ledger.Position {
 	tb.Helper()
-	ack, err := f.publisher.Publish(tb.Context(), natsstream.Message{Record: in.Record, Subject: in.Subject, MsgID: strconv.Itoa(int(f.store.Size()) + 1)})
+	ack, err := f.publisher.Publish(tb.Context(), natsbus.Message{Record: in.Record, Subject: in.Subject, MsgID: strconv.Itoa(int(f.store.Size()) + 1)})
 	if err != nil {
 		tb.Fatal(err)
 	}

@@ -20,7 +20,7 @@ import (
 	"github.com/chancery-dev/chancery/internal/test/testbed"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/ledgertest"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 )
 
 // sure returns a value that a test cannot do without, on any goroutine.
@@ -158,8 +158,8 @@ func (m *member) activate() error {
 	return err
 }
 
-func (m *member) connect() *natsstream.Conn {
-	conn := sure(natsstream.Connect(natsstream.ConnectOptions{
+func (m *member) connect() *natsbus.Conn {
+	conn := sure(natsbus.Connect(natsbus.ConnectOptions{
 		Name: string(m.name), Cluster: m.name, URLs: []string{m.natsURL}, TLS: sure(pki.Watch(m.dir, time.Now)).ClientTLS(pki.NATS), Wait: true, Logger: slog.New(slog.DiscardHandler),
 	}))
 	m.Cleanup(conn.Close)
@@ -176,7 +176,7 @@ func (m *member) collect(instance, disk string, objects []*collector.Object) (st
 	m.updates <- collector.Update{Full: true, Put: objects}
 	cfg := collector.Config{
 		Cluster: m.name, Key: m.key, Instance: instance, Source: m.updates, Outbox: box, Control: control,
-		Stream: stream.New(conn, natsstream.NewPublisher(conn, 2*time.Second)), // as chancery collector
+		Stream: stream.New(conn, natsbus.NewPublisher(conn, 2*time.Second)), // as chancery collector
 	}
 	ctx, cancel := context.WithCancel(m.Context())
 	ended := make(chan error)

@@ -17,7 +17,7 @@ import (
 	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/ledgertest"
-	"github.com/chancery-dev/chancery/ledger/natsstream"
+	"github.com/chancery-dev/chancery/ledger/natsbus"
 	"github.com/chancery-dev/chancery/projector/explain"
 )
 
@@ -130,14 +130,14 @@ const floods = 1000
 // attack does with a collector's credentials what no collector does.
 func (m *member) attack(victim ledger.ClusterName) {
 	conn, own := m.connect(), ledger.SyncSubject(m.name)
-	pub := natsstream.NewPublisher(conn, time.Minute)
-	old, _, err := natsstream.ReadFrom(m.Context(), conn, own, 1)
+	pub := natsbus.NewPublisher(conn, time.Minute)
+	old, _, err := natsbus.ReadFrom(m.Context(), conn, own, 1)
 	claim := ledgertest.NewCollector(victim).Begin().Record // even with the victim's key
 	for _, r := range []ledger.Record{ledger.Sign(sure(old, err).Event, m.key), claim, ledger.Sign(old.Event, ledgertest.Key("other")), {Event: []byte("{")}} {
-		sure(pub.PublishBatch(m.Context(), slices.Repeat([]natsstream.Message{{Subject: own, Record: r}}, floods)))
+		sure(pub.PublishBatch(m.Context(), slices.Repeat([]natsbus.Message{{Subject: own, Record: r}}, floods)))
 	}
 	for _, subject := range []string{ledger.SyncSubject(victim), ledger.DecisionSubject(ledger.InstallScope)} {
-		if _, err := pub.Publish(m.Context(), natsstream.Message{Subject: subject, Record: claim}); err == nil {
+		if _, err := pub.Publish(m.Context(), natsbus.Message{Subject: subject, Record: claim}); err == nil {
 			m.Errorf("%s may publish on %s", m.name, subject)
 		}
 	}
@@ -151,7 +151,7 @@ func (m *member) attack(victim ledger.ClusterName) {
 		}
 	}
 	hold(1)
-	sure(pub.Publish(m.Context(), natsstream.Message{Subject: own})) // after those
+	sure(pub.Publish(m.Context(), natsbus.Message{Subject: own})) // after those
 	ended := make(chan struct{})
 	m.Cleanup(func() { <-ended })
 	go func() {

@@ -43,7 +43,7 @@ func TestSupportedVersions(t *testing.T) {
 		},
 		{
 			"NATS", find("go.mod", `nats-server/v2 v(\S+)`),
-			find("ledger/natsstream/check.go", `minVersion += "(.+)"`),
+			find("ledger/natsbus/check.go", `minVersion += "(.+)"`),
 		},
 	} {
 		if want := fmt.Sprintf("| %s | %s | %s |", row.name, row.tested, row.accepted); !strings.Contains(page, want) {

@@ -7,8 +7,8 @@ import "strings"
 var may = map[string][]string{
 	"ledger/boltstore":  {"ledger", "internal/boltfile", "internal/disk"},
 	"ledger/backup":     {"ledger", "ledger/boltstore"},
-	"ledger/natsstream": {"internal/disk", "ledger"},
-	"ledger/replica":    {"internal/disk", "ledger", "ledger/boltstore", "ledger/natsstream"},
+	"ledger/natsbus":    {"internal/disk", "ledger"},
+	"ledger/replica":    {"internal/disk", "ledger", "ledger/boltstore", "ledger/natsbus"},
 	"ledger/ledgertest": {"ledger", "ledger/..."},
 
 	"collector":          {"internal/disk", "internal/safex509", "internal/spell", "ledger", "api/...", "projector", "projector/gateway", "projector/ingress", "projector/kinds"},
@@ -17,9 +17,9 @@ var may = map[string][]string{
 	"collector/outbox":   {"collector", "internal/boltfile", "internal/disk", "ledger"},
 	"collector/status":   {"collector", "internal/fair", "internal/kube", "ledger", "projector", "projector/gateway", "projector/kinds", "api/..."},
 	"collector/address":  {"collector/status", "internal/kube", "ledger", "projector", "projector/gateway", "api/..."},
-	"collector/profiles": {"ledger", "ledger/natsstream"},
-	"collector/stream":   {"collector", "ledger", "ledger/natsstream"},
-	"collector/audit":    {"collector", "internal/fair", "ledger", "ledger/natsstream"},
+	"collector/profiles": {"ledger", "ledger/natsbus"},
+	"collector/stream":   {"collector", "ledger", "ledger/natsbus"},
+	"collector/audit":    {"collector", "internal/fair", "ledger", "ledger/natsbus"},
 
 	"collector/collectortest": {"collector", "ledger", "projector/kinds"},
 
@@ -71,7 +71,7 @@ var may = map[string][]string{
 
 	"xds":          {"federation/breakglass", "xds/cache", "internal/disk", "ledger", "projector", "projector/ir", "projector/envoy", "projector/snapshots"},
 	"xds/cache":    {"ledger", "projector", "projector/envoy", "projector/ir"},
-	"xds/edge":     {"federation/health", "projector/effect", "federation/breakglass", "federation/traffic", "federation", "xds/live", "internal/pki", "internal/disk", "ledger", "ledger/natsstream", "projector", "projector/envoy", "projector/ir", "xds", "xds/cache", "xds/gossip", "xds/process", "xds/tunnel"},
+	"xds/edge":     {"federation/health", "projector/effect", "federation/breakglass", "federation/traffic", "federation", "xds/live", "internal/pki", "internal/disk", "ledger", "ledger/natsbus", "projector", "projector/envoy", "projector/ir", "xds", "xds/cache", "xds/gossip", "xds/process", "xds/tunnel"},
 	"xds/process":  {"internal/disk"},
 	"xds/validate": {"xds", "xds/cache", "xds/process", "ledger", "projector", "projector/ir", "projector/envoy"},
 	"xds/gossip":   {"federation/breakglass", "internal/pki", "ledger", "projector", "xds"},

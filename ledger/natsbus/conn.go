@@ -1,0 +1,397 @@
+package natsbus
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"math/rand/v2"
+	"net"
+	"net/url"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/chancery-dev/chancery/ledger"
+)
+
+// Conn is a connection to NATS. It tells publishers at once when the server refuses a subject. NATS
+// itself reports that only separately from the request.
+type Conn struct {
+	*nats.Conn
+	log      *slog.Logger
+	embedded bool   // in this process: its settings are ours
+	edge     string // name of the edge whose connection it is, or ""
+
+	// The client holds its lock while it tries to reconnect, which takes seconds if packets are dropped. The
+	// methods that must not wait for that use these instead.
+	away       atomic.Bool
+	reconnects atomic.Uint64
+
+	mu      sync.Mutex
+	pending map[uint64]pendingPublish // guarded by mu
+	nextID  uint64                    // guarded by mu
+}
+
+// IsConnected is like that of the client, but does not wait for an attempt to reconnect.
+func (c *Conn) IsConnected() bool { return !c.away.Load() && c.Conn.IsConnected() }
+
+// Publish is like that of the client, but does not wait for an attempt to reconnect.
+func (c *Conn) Publish(subject string, data []byte) error {
+	if c.away.Load() {
+		return nats.ErrReconnectBufExceeded // as the client says while it is down
+	}
+	return c.Conn.Publish(subject, data)
+}
+
+// Reconnects returns how often the connection has been re-established.
+func (c *Conn) Reconnects() uint64 { return c.reconnects.Load() }
+
+type pendingPublish struct {
+	subjects []string
+	cancel   context.CancelCauseFunc
+}
+
+// maxURLs bounds the servers that a client is told of; of a cluster it learns
+// the others by itself.
+const maxURLs = 32
+
+// ConnectOptions are the options of a connection to NATS.
+type ConnectOptions struct {
+	// Name is shown in the server's list of connections.
+	Name string
+	// URLs are the servers of one cluster, each nats://host:port or tls://host:port. An element may
+	// be several URLs, separated by commas. URLs is ignored if Server is set.
+	URLs []string
+	// Server is an embedded server to connect to within the process.
+	Server *Server
+	// TLS has the client's certificate. If it is set, the server must use TLS.
+	TLS *tls.Config
+	// ServerCA has the certificates, as PEM, of the authority for servers that are not the
+	// install's own. Their certificate must match the host in the URL.
+	ServerCA []byte
+	// Credentials is a file with a user's JWT and key (.creds), or with only the seed of an nkey,
+	// for servers that identify users by these. "" means none.
+	Credentials string
+	// Cluster is set on the connection of a collector, and Edge on that of an edge. The server lets
+	// each of them receive only answers under its own name.
+	Cluster ledger.ClusterName
+	Edge    string
+	// Wait makes Connect return a connection even if no server answers yet. It is established
+	// later, and problems are logged.
+	Wait bool
+	// Extra has additional options for the client.
+	Extra []nats.Option
+	// Logger receives messages about the connection. Nil means slog.Default.
+	Logger *slog.Logger
+}
+
+// Connect connects to NATS. The connection is re-established until it is closed. While it is down,
+// publishes fail at once and are not queued. The error says for each URL what is wrong and what to
+// check.
+func Connect(o ConnectOptions) (*Conn, error) {
+	c := &Conn{pending: map[uint64]pendingPublish{}, log: o.Logger, embedded: o.Server != nil, edge: o.Edge}
+	if c.log == nil {
+		c.log = slog.Default()
+	}
+	opts, err := o.client(c)
+	if err != nil {
+		return nil, fmt.Errorf("connect to nats as %s: %w", o.Name, err)
+	}
+	var urls []string
+	if o.Server != nil {
+		opts = append(opts, nats.InProcessServer(o.Server.ns))
+	} else if urls, err = splitURLs(o.URLs); err != nil {
+		return nil, fmt.Errorf("connect to nats as %s: %w", o.Name, err)
+	}
+	opts = append(opts, proxyOptions(urls)...)
+	c.Conn, err = nats.Connect(strings.Join(urls, ","), append(opts, nats.RetryOnFailedConnect(o.Wait))...)
+	if err == nil {
+		return c, nil
+	}
+	if len(urls) > 1 {
+		err = eachURL(urls, opts)
+	} else if len(urls) == 1 {
+		err = fmt.Errorf("%s: %w", urls[0], explain(err))
+	}
+	return nil, fmt.Errorf("connect to nats as %s: %w", o.Name, err)
+}
+
+// client returns the options of the NATS client.
+func (o ConnectOptions) client(c *Conn) ([]nats.Option, error) {
+	name := slog.String("name", o.Name)
+	opts := []nats.Option{
+		nats.Name(o.Name),
+		nats.PingInterval(time.Second),
+		nats.MaxPingsOutstanding(3),
+		nats.MaxReconnects(-1),
+		nats.ReconnectWait(200 * time.Millisecond),
+		nats.ReconnectJitter(100*time.Millisecond, 100*time.Millisecond),
+		nats.ReconnectBufSize(-1),
+		nats.Timeout(10 * time.Second),
+		// A certificate that ended is renewed, a user that is missing is added.
+		nats.IgnoreAuthErrorAbort(),
+		nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) {
+			c.refused(err)
+			c.log.Warn("nats connection error", name, slog.Any("err", err))
+		}),
+		nats.DisconnectErrHandler(func(_ *nats.Conn, err error) {
+			if err == nil {
+				return // it was closed
+			}
+			c.away.Store(true)
+			c.log.Warn("nats disconnected", name, slog.Any("err", err))
+		}),
+		nats.ReconnectErrHandler(c.stillAway(o.Name)),
+		nats.ConnectHandler(func(nc *nats.Conn) {
+			c.away.Store(false)
+			c.log.Info("nats connected", name, slog.String("url", nc.ConnectedUrlRedacted()), slog.String("server", nc.ConnectedServerName()))
+		}),
+		nats.ReconnectHandler(func(nc *nats.Conn) {
+			c.away.Store(false)
+			c.reconnects.Add(1)
+			c.log.Info("nats reconnected", name, slog.String("url", nc.ConnectedUrlRedacted()), slog.String("server", nc.ConnectedServerName()))
+			if err := checkVersion(nc.ConnectedServerVersion()); err != nil {
+				c.log.Error("nats server is too old", name, slog.String("server", nc.ConnectedServerName()), slog.Any("err", err))
+			}
+		}),
+		nats.CustomInboxPrefix(Identity{Cluster: o.Cluster, Edge: o.Edge}.inbox()),
+	}
+	if o.Edge != "" {
+		opts = append(opts, nats.CustomReconnectDelay(EdgeReconnectDelay))
+	}
+	config, err := o.tls()
+	if err != nil {
+		return nil, err
+	}
+	if config != nil {
+		opts = append(opts, nats.Secure(config))
+	}
+	if o.Credentials != "" {
+		opt, err := credentials(o.Credentials)
+		if err != nil {
+			return nil, err
+		}
+		opts = append(opts, opt)
+	}
+	return append(opts, o.Extra...), nil
+}
+
+// EdgeReconnectDelay returns how long an edge waits after it has tried all servers a number of times.
+// The wait is random and grows with the outage, so that a server that returns does not get the
+// handshakes of all edges at once. It stays below 5 s, half of the time for which a restored hub listens
+// to edges.
+func EdgeReconnectDelay(attempts int) time.Duration {
+	return 200*time.Millisecond + rand.N(time.Duration(min(attempts+1, 96))*50*time.Millisecond)
+}
+
+// tls returns the configuration of TLS, nil for none.
+func (o ConnectOptions) tls() (*tls.Config, error) {
+	if len(o.ServerCA) == 0 {
+		return o.TLS, nil
+	}
+	config := &tls.Config{MinVersion: tls.VersionTLS12}
+	if o.TLS != nil {
+		config = o.TLS.Clone()
+	}
+	config.RootCAs = x509.NewCertPool()
+	if !config.RootCAs.AppendCertsFromPEM(o.ServerCA) {
+		return nil, errors.New("the authority of the servers is not a PEM certificate")
+	}
+	// The name and the check that the configuration has are for our own servers.
+	config.ServerName, config.VerifyConnection = "", nil
+	return config, nil
+}
+
+// maxCredentials bounds a file of credentials.
+const maxCredentials = 64 << 10
+
+// credentials returns the option for a file that holds them.
+func credentials(path string) (nats.Option, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, fmt.Errorf("nats credentials: %w", err)
+	}
+	defer f.Close()
+	b, err := io.ReadAll(io.LimitReader(f, maxCredentials))
+	if err != nil {
+		return nil, fmt.Errorf("nats credentials %s: %w", path, err)
+	}
+	if bytes.Contains(b, []byte("-----BEGIN NATS USER JWT-----")) {
+		return nats.UserCredentials(path), nil
+	}
+	opt, err := nats.NkeyOptionFromSeed(path)
+	if err != nil {
+		// What the client says may quote the seed.
+		return nil, fmt.Errorf("nats credentials %s: it holds neither a user's JWT and key nor an nkey's seed; write it with nsc generate creds", path)
+	}
+	return opt, nil
+}
+
+// splitURLs returns the URLs one by one.
+func splitURLs(in []string) ([]string, error) {
+	var out []string
+	for _, s := range strings.Split(strings.Join(in, ","), ",") {
+		if s = strings.TrimSpace(s); s == "" {
+			continue
+		}
+		u, err := url.Parse(s)
+		if err != nil || u.Host == "" || u.Scheme != "nats" && u.Scheme != "tls" {
+			return nil, fmt.Errorf("%q is not the URL of a nats-server; write tls://host:4222", redact(s))
+		}
+		out = append(out, s)
+	}
+	switch {
+	case len(out) == 0:
+		return nil, errors.New("no server is specified; give the URL of at least one, tls://host:4222")
+	case len(out) > maxURLs:
+		return nil, fmt.Errorf("%d servers are specified, more than %d; a few of the cluster are enough", len(out), maxURLs)
+	}
+	return out, nil
+}
+
+// redact hides what stands before the host of a URL.
+func redact(s string) string {
+	if i := strings.LastIndex(s, "@"); i >= 0 {
+		return "…" + s[i:]
+	}
+	return s
+}
+
+// eachURL says of each server why it cannot be used. The client itself keeps
+// only the last reason.
+func eachURL(urls []string, opts []nats.Option) error {
+	reasons := make([]error, len(urls))
+	var all sync.WaitGroup
+	for i, u := range urls {
+		all.Go(func() {
+			nc, err := nats.Connect(u, append(slices.Clone(opts), nats.Timeout(3*time.Second), nats.IgnoreDiscoveredServers())...)
+			if err == nil {
+				nc.Close()
+				err = errors.New("it answers now; try again")
+			}
+			reasons[i] = fmt.Errorf("%s: %w", redact(u), explain(err))
+		})
+	}
+	all.Wait()
+	return errors.Join(reasons...)
+}
+
+// explain adds to an error of the client what to look at.
+func explain(err error) error {
+	var (
+		authority x509.UnknownAuthorityError
+		host      x509.HostnameError
+		invalid   x509.CertificateInvalidError
+		dns       *net.DNSError
+		remote    *net.OpError
+	)
+	hint := ""
+	switch {
+	case errors.As(err, &authority):
+		hint = "its certificate is from a different authority; name that one, or give the servers certificates of this install: chancery pki issue --role nats"
+	case errors.As(err, &host):
+		hint = "its certificate is for another name; issue it for the name in the URL, or as one of this install: chancery pki issue --role nats"
+	case errors.As(err, &invalid):
+		hint = "its certificate is not valid; check its dates and the clocks"
+	case errors.As(err, &dns):
+		hint = "the name does not resolve; check the URL"
+	case errors.Is(err, nats.ErrAuthorization), errors.Is(err, nats.ErrAuthExpired), errors.Is(err, nats.ErrAuthRevoked):
+		hint = "it does not know this part; add the URI of its certificate to the users of the account: chancery pki nats-users. chancery nats also refuses a cluster that has left or exceeded its budget"
+	case errors.Is(err, nats.ErrSecureConnRequired):
+		hint = "it requires TLS; provide credentials"
+	case errors.Is(err, nats.ErrSecureConnWanted):
+		hint = "it does not offer TLS; add a tls block to its configuration"
+	case errors.Is(err, nats.ErrNoServers):
+		hint = "nothing is listening there; check the port, and that the server is running"
+	case errors.Is(err, nats.ErrTLS), errors.As(err, &remote) && remote.Op == "remote error":
+		hint = "it does not accept this part's certificate; check ca_file in its configuration and the dates of the certificate"
+	case errors.Is(err, nats.ErrTimeout), errors.Is(err, os.ErrDeadlineExceeded):
+		hint = "it does not answer; check whether it hangs or a firewall is in the way"
+	}
+	if hint == "" {
+		return err
+	}
+	return fmt.Errorf("%w: %s", err, hint)
+}
+
+// awayPeriod is how often an unreachable server is logged, unless the reason changes. maxAway limits
+// the number of remembered reasons.
+const (
+	awayPeriod = 10 * time.Second
+	maxAway    = 2 * maxURLs
+)
+
+// stillAway returns a handler that says why a connection does not come about.
+// The client calls it from one goroutine.
+func (c *Conn) stillAway(name string) nats.ConnErrHandler {
+	said := map[string]time.Time{} // by reason, which names the server as far as one is known
+	return func(_ *nats.Conn, err error) {
+		c.away.Store(true)
+		text := explain(err).Error()
+		var op *net.OpError
+		key := text
+		if errors.As(err, &op) && op.Source != nil {
+			key = strings.ReplaceAll(key, op.Source.String(), "") // another port each time
+		}
+		if at, ok := said[key]; ok && time.Since(at) < awayPeriod {
+			return
+		}
+		if len(said) >= maxAway {
+			clear(said)
+		}
+		said[key] = time.Now()
+		c.log.Warn("cannot reach nats; retrying", slog.String("name", name), slog.String("reason", text))
+	}
+}
+
+// InProcess reports whether the server runs in this process. No budget applies then.
+func (c *Conn) InProcess() bool { return c.embedded }
+
+// Logger returns the connection's logger.
+func (c *Conn) Logger() *slog.Logger { return c.log }
+
+// watchRefusal returns a context that ends with ErrRefused as its cause when
+// the server says that one of the subjects may not be published on. The
+// function that it also returns ends the watch.
+func (c *Conn) watchRefusal(ctx context.Context, subjects ...string) (context.Context, func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	id := c.nextID
+	c.nextID++
+	c.pending[id] = pendingPublish{subjects: subjects, cancel: cancel}
+	return ctx, func() {
+		cancel(nil)
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		delete(c.pending, id)
+	}
+}
+
+// refused ends the publishes that a permission error is about. The error names
+// the subject only in its text.
+func (c *Conn) refused(err error) {
+	if !errors.Is(err, nats.ErrPermissionViolation) {
+		return
+	}
+	text := strings.ToLower(err.Error())
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, p := range c.pending {
+		if slices.ContainsFunc(p.subjects, func(s string) bool {
+			return strings.Contains(text, `"`+strings.ToLower(s)+`"`)
+		}) {
+			p.cancel(fmt.Errorf("%w: %w", ErrRefused, err))
+		}
+	}
+}
