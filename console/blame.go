@@ -2,7 +2,6 @@ package console
 
 import (
 	"fmt"
-	"strings"
 
 	"github.com/chancery-dev/chancery/httpapi"
 )
@@ -20,12 +19,10 @@ func blame(v *visit) (page, error) {
 	if !v.Filtered("url") {
 		return p, nil
 	}
-	request, err := v.request()
+	about, err := v.request()
 	if err != nil {
 		return p, err
 	}
-	v.oneFleet()
-	about := httpapi.AboutRequest{Request: request, EitherScheme: !strings.Contains(v.Param("url"), "://")}
 	var out blamePage
 	ask := httpapi.RequestBlameCommand{Fleet: v.Fleet, AboutRequest: about}
 	out.RequestBlame, err = v.api.BlameRequest(v.r.Context(), ask)

@@ -54,14 +54,12 @@ func explanation(v *visit) (page, error) {
 	if !v.Filtered("url") {
 		return p, nil
 	}
-	request, err := v.request()
+	about, err := v.request()
 	if err != nil {
 		return p, err
 	}
-	v.oneFleet()
 	// Routes whose path does not match are the answer to "why 404?", and noise otherwise.
-	ask := httpapi.ExplainCommand{Fleet: v.Fleet, At: v.At, Request: request, All: v.Filtered("all")}
-	ask.EitherScheme = !strings.Contains(v.Param("url"), "://")
+	ask := httpapi.ExplainCommand{Fleet: v.Fleet, At: v.At, Request: about.Request, EitherScheme: about.EitherScheme, All: v.Filtered("all")}
 	e, err := v.api.Explain(v.r.Context(), ask)
 	if err == nil && e.Outcome == explain.NotFound && e.Unlisted > 0 && !ask.All {
 		ask.All = true
@@ -71,8 +69,8 @@ func explanation(v *visit) (page, error) {
 	return p, err
 }
 
-// request returns the request that the address of a page names.
-func (v *visit) request() (explain.Request, error) {
+// request returns the request that the address of a page names, and limits the visit to one fleet.
+func (v *visit) request() (httpapi.AboutRequest, error) {
 	var headers []explain.Header
 	for line := range strings.Lines(v.Param("headers")) {
 		if name, value, _ := strings.Cut(line, ":"); strings.TrimSpace(line) != "" {
@@ -81,9 +79,10 @@ func (v *visit) request() (explain.Request, error) {
 	}
 	request, err := explain.NewRequest(v.Param("method"), v.Param("url"), headers)
 	if err != nil {
-		return request, inputError(err.Error())
+		return httpapi.AboutRequest{}, inputError(err.Error())
 	}
-	return request, nil
+	v.oneFleet()
+	return httpapi.AboutRequest{Request: request, EitherScheme: !strings.Contains(v.Param("url"), "://")}, nil
 }
 
 // wayOf returns the stages that a request goes through, from the client to its outcome.

@@ -41,7 +41,7 @@ type RequestBlame struct {
 	// Cleared is set only without a Cause.
 	Cleared  int         `json:"cleared,omitempty" doc:"number of changes that touch the request, and are not suspected"`
 	Since    time.Time   `json:"since,omitzero" doc:"how far back it looked; absent if that is to the beginning"`
-	Troubles []Trouble   `json:"troubles,omitempty" doc:"what is wrong with endpoints and certificates"`
+	Troubles []Trouble   `json:"troubles,omitempty" doc:"what is wrong with endpoints, certificates and edges"`
 	Edges    []EdgeOnset `json:"edges,omitempty" doc:"the edges on which the request's route has had requests"`
 	Findings []Finding   `json:"findings,omitempty" doc:"errors and warnings of the routes that take the request, or took it"`
 	Withheld *Withheld   `json:"withheld,omitempty" doc:"changes in the source that would alter what the request gets, and are not served"`
@@ -88,11 +88,11 @@ const (
 	UndoUnknown   UndoWay = "unknown"   // going back would not end its effect, or nobody knows
 )
 
-// Trouble is something that is wrong with the live data that a request needs.
+// Trouble is something that is wrong with the edges, or with the live data that a request needs.
 type Trouble struct {
-	What TroubleKind `json:"what" enum:"no-endpoints,unhealthy,connect-failures,expired,wrong-host"`
+	What TroubleKind `json:"what" enum:"no-endpoints,unhealthy,connect-failures,expired,wrong-host,upgraded,break-glass"`
 	// Of is "" if the caller may not see it.
-	Of    string    `json:"of,omitempty" doc:"the backend, or the Secret with the certificate"`
+	Of    string    `json:"of,omitempty" doc:"the backend, the Secret with the certificate, or the new build of the edges"`
 	Edges int       `json:"edges,omitempty" doc:"number of edges that see it"`
 	At    time.Time `json:"at,omitzero" doc:"when the certificate expired"`
 }
@@ -106,7 +106,9 @@ const (
 	Unhealthy       TroubleKind = "unhealthy"        // no endpoint can be used
 	ConnectFailures TroubleKind = "connect-failures" // the route fails, and connections to the backend have
 	Expired         TroubleKind = "expired"
-	WrongHost       TroubleKind = "wrong-host" // the certificate is for other names
+	WrongHost       TroubleKind = "wrong-host"  // the certificate is for other names
+	Upgraded        TroubleKind = "upgraded"    // the route fails only on edges of a new build, and has never answered well there
+	BreakGlass      TroubleKind = "break-glass" // edges follow an operator's order in place of the target
 )
 
 // EdgeOnset says when a route last answered well on an edge, and when it began to fail there.
@@ -233,9 +235,13 @@ func (s *server) gatherEvidence(ctx context.Context, in hub.Inside, h *history.R
 		reports, _ = s.Hub.Health(ctx, in.Fleet.Name, q) // then there are none
 	}
 	slices.SortFunc(reports, func(a, b health.Report) int { return strings.Compare(a.Edge, b.Edge) })
+	onsets := map[string]traffic.Onset{} // by edge; that of a failing route if there is one
 	for _, r := range reports {
 		for _, route := range q.Routes {
 			if o, ok := r.Routes[route]; ok {
+				if !onsets[r.Edge].Failing() {
+					onsets[r.Edge] = o
+				}
 				e.Onsets = append(e.Onsets, o)
 				out.Edges = append(out.Edges, EdgeOnset{Edge: r.Edge, Good: o.Good, GoodAt: o.GoodAt, Bad: o.Bad, BadAt: o.BadAt, Since: countsOf(o.Since)})
 			}
@@ -257,6 +263,13 @@ func (s *server) gatherEvidence(ctx context.Context, in hub.Inside, h *history.R
 			out.Troubles = append(out.Troubles, Trouble{What: ConnectFailures, Of: cmp.Or(d.Service, d.Upstream), Edges: n})
 		}
 	}
+	// An upgrade explains less than a backend without endpoints does.
+	if build, edges := history.UpgradedEdges(in.Edges, onsets); edges > 0 && !e.NoEndpoints && !e.Unhealthy {
+		e.Upgraded, out.Troubles = true, append(out.Troubles, Trouble{What: Upgraded, Of: build, Edges: edges})
+	}
+	if edges := underOrders(in); edges > 0 {
+		out.Troubles = append(out.Troubles, Trouble{What: BreakGlass, Edges: edges})
+	}
 	if trouble, secret := certificateTrouble(in, present[0].Certificates, h.Request.SNI); trouble != nil {
 		if sightOf(ctx).has(secret) { // any client is shown the certificate itself
 			trouble.Of = secret.String()
@@ -264,6 +277,17 @@ func (s *server) gatherEvidence(ctx context.Context, in hub.Inside, h *history.R
 		e.Expired, out.Troubles = trouble.At, append(out.Troubles, *trouble)
 	}
 	return e
+}
+
+// underOrders counts the edges that follow a break-glass order which the hub has not taken over. Once it has, the order is
+// a pin, and is blamed like any other.
+func underOrders(in hub.Inside) (edges int) {
+	for _, e := range in.Edges {
+		if e.Online(in.Now) && len(e.Orders) > 0 {
+			edges++
+		}
+	}
+	return edges
 }
 
 // certificateTrouble returns what is wrong with the certificate that a client is shown, and its Secret. It returns nil if

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -8,40 +9,47 @@ import (
 
 	"github.com/chancery-dev/chancery/federation/history"
 	"github.com/chancery-dev/chancery/projector/explain"
+	"github.com/chancery-dev/chancery/projector/message"
 )
 
-// The API answers about a request with data, which is redacted as such. Clients make words of it with these methods.
+// The API answers about a request with data, which is redacted as such. Clients make messages of it with these methods.
+
+// verbatim returns an argument for data that has been redacted already.
+func verbatim(v any) message.Argument { return message.Value(fmt.Sprint(v)) }
 
 // String returns what the request gets, as the end of "the request is …".
-func (r RequestResult) String() string {
-	var backends []string
+func (r RequestResult) String() string { return r.message().String() }
+
+func (r RequestResult) message() message.Message {
+	var services []string
 	for _, b := range r.Backends {
 		if b.Share < 100 {
 			b.Service += fmt.Sprintf(" (%.4g %%)", b.Share)
 		}
-		backends = append(backends, b.Service)
+		services = append(services, b.Service)
 	}
+	backends, status := verbatim(strings.Join(services, ", ")), message.Count(int(r.Status))
 	switch {
 	case r.Hidden:
-		return "taken by a route " + elsewhere
+		return message.New(message.GetsHidden)
 	case r.Outcome == "":
-		return "not served"
+		return message.New(message.GetsNothing)
 	case r.Outcome == explain.Unknown:
-		return "handled in a way that cannot be predicted"
-	case len(backends) > 0 && r.Failing > 0:
-		return fmt.Sprintf("forwarded to %s, and %.4g %% fail at the proxy", strings.Join(backends, ", "), r.Failing)
-	case len(backends) > 0:
-		return "forwarded to " + strings.Join(backends, ", ")
+		return message.New(message.GetsUnknown)
+	case len(services) > 0 && r.Failing > 0:
+		return message.New(message.GetsSomeBackends, backends, verbatim(fmt.Sprintf("%.4g", r.Failing)))
+	case len(services) > 0:
+		return message.New(message.GetsBackends, backends)
 	case r.Outcome == explain.Closed:
-		return "refused a connection"
+		return message.New(message.GetsClosed)
 	case r.Outcome == explain.NotFound:
-		return "answered 404, without a route"
+		return message.New(message.GetsNotFound)
 	case r.Outcome == explain.Redirected:
-		return fmt.Sprintf("redirected (%d) to %s", r.Status, r.Location)
+		return message.New(message.GetsRedirect, status, verbatim(r.Location))
 	case r.Status == 0:
-		return "failed by the proxy, without a backend"
+		return message.New(message.GetsNoBackend)
 	}
-	return fmt.Sprintf("answered %d by the proxy", r.Status)
+	return message.New(message.GetsAnswer, status)
 }
 
 // String returns the effect in a few words.
@@ -50,45 +58,45 @@ func (e RequestEffect) String() string {
 	for _, f := range e.Facets {
 		facets = append(facets, string(f))
 	}
-	text := e.Before.String() + " → " + e.After.String()
+	words := e.Before.String() + " → " + e.After.String()
 	switch {
 	case e.Before.String() != e.After.String():
 	case len(facets) > 0:
-		text = "changes its " + strings.Join(facets, ", ")
+		words = "changes its " + strings.Join(facets, ", ")
 	default:
-		text = "may change what it gets"
+		words = "may change what it gets"
 	}
 	if e.Undecided {
-		return "undecided: " + text
+		return "undecided: " + words
 	}
-	return text
+	return words
 }
 
 func utc(t time.Time) string { return t.UTC().Format(time.DateTime) + " UTC" }
 
 // Conclusion returns the result in one sentence. The changes of a cause follow it.
-func (b RequestBlame) Conclusion() string {
-	since := ""
+func (b RequestBlame) Conclusion() message.Message {
+	if b.Cause != nil {
+		codes := map[history.Basis]message.Code{history.ByOutcome: message.CauseByOutcome, history.ByOnset: message.CauseByOnset}
+		return message.New(cmp.Or(codes[b.Cause.Basis], message.CauseByRecency))
+	}
+	since := verbatim("")
 	if !b.Since.IsZero() {
-		since = " since " + utc(b.Since)
+		since = verbatim(" since " + utc(b.Since))
 	}
 	switch {
-	case b.Cause == nil && b.Withheld != nil && (b.Now.Failing > 0 || b.Cleared == 0):
-		return "the source has a change to this request that is not served"
-	case b.Cause == nil && b.Now.Hidden:
-		return "no change that you may see touches this request" + since
-	case b.Cause == nil && b.Cleared > 0 && b.fails():
-		return fmt.Sprintf("no change explains the failure; %s touched this request%s", Count(b.Cleared, "change"), since)
-	case b.Cause == nil && b.Cleared > 0:
-		return fmt.Sprintf("nothing is seen to fail, and no change is suspected; %s touched this request%s", Count(b.Cleared, "change"), since)
-	case b.Cause == nil:
-		return "no change touches this request" + since
-	case b.Cause.Basis == history.ByOutcome:
-		return "the cause is this change"
-	case b.Cause.Basis == history.ByOnset:
-		return "the cause is most probably this change, with which errors began"
+	case slices.ContainsFunc(b.Troubles, func(t Trouble) bool { return t.What == Upgraded }):
+		return message.New(message.CauseUpgrade)
+	case b.Withheld != nil && (b.Now.Failing > 0 || b.Cleared == 0):
+		return message.New(message.CauseWithheld)
+	case b.Now.Hidden:
+		return message.New(message.CauseHidden, since)
+	case b.Cleared == 0:
+		return message.New(message.CauseNone, since)
+	case b.fails():
+		return message.New(message.CauseUnexplained, since, message.Count(b.Cleared))
 	}
-	return "the last change that could have harmed it is this one; no edge has seen errors begin with it"
+	return message.New(message.CauseNoFailure, since, message.Count(b.Cleared))
 }
 
 // fails reports whether anything is seen to be wrong with the request.
@@ -97,12 +105,14 @@ func (b RequestBlame) fails() bool {
 }
 
 // String says what the request would get, and what keeps that back.
-func (w Withheld) String() string {
-	why := "that waits to be served; see chancery describe " + w.Objects[0]
-	if len(w.Holds) > 0 {
-		why = fmt.Sprintf("that is kept back by the hold %s; see chancery hold show %s", strings.Join(w.Holds, " and "), w.Holds[0])
+func (w Withheld) String() string { return w.message().String() }
+
+func (w Withheld) message() message.Message {
+	objects, would := verbatim(ReadableObjects(w.Objects...)), verbatim(w.Would)
+	if len(w.Holds) == 0 {
+		return message.New(message.SeenWaiting, objects, would, verbatim(w.Objects[0]))
 	}
-	return fmt.Sprintf("with %s as in the source, the request would be %s, but %s", ReadableObjects(w.Objects...), w.Would, why)
+	return message.New(message.SeenHeld, objects, would, verbatim(strings.Join(w.Holds, " and ")), verbatim(w.Holds[0]))
 }
 
 // ReadableObjects names objects in a sentence. It omits the _ of those that are in no namespace.
@@ -111,82 +121,99 @@ func ReadableObjects(objects ...string) string {
 }
 
 // Evidence returns what speaks for the conclusion or against it, one statement in each element.
-func (b RequestBlame) Evidence() (lines []string) {
-	add := func(format string, args ...any) { lines = append(lines, fmt.Sprintf(format, args...)) }
+func (b RequestBlame) Evidence() (out []message.Message) {
+	add := func(code message.Code, arguments ...message.Argument) {
+		out = append(out, message.New(code, arguments...))
+	}
 	if c := b.Cause; c != nil {
-		add("r%d, at %s: %s", c.Revision, utc(c.At), c.Effect)
+		add(message.SeenEffect, verbatim(c.Revision), verbatim(utc(c.At)), verbatim(c.Effect))
 		if c.Without != nil {
-			add("without the change, the request would now be %s", c.Without)
+			add(message.SeenWithout, verbatim(c.Without))
 		}
 		if c.Later > 0 {
-			add("the request was touched by %s too", Count(c.Later, "later change"))
+			add(message.SeenLater, message.Count(c.Later))
 		}
 	}
 	if b.Withheld != nil {
-		add("%s", b.Withheld)
+		out = append(out, b.Withheld.message())
 	}
 	for _, t := range b.Troubles {
-		certificate := strings.TrimSuffix("the certificate in "+t.Of, " in ")
-		switch t.What {
-		case NoEndpoints:
-			add("%s has no ready endpoint, at %s", t.Of, Count(t.Edges, "edge"))
-		case Unhealthy:
-			add("no endpoint of %s is healthy, at %s", t.Of, Count(t.Edges, "edge"))
-		case ConnectFailures:
-			add("connections to %s have failed, at %s", t.Of, Count(t.Edges, "edge"))
-		case Expired:
-			add("%s expired at %s", certificate, utc(t.At))
-		case WrongHost:
-			add("%s is not for this host", certificate)
-		}
+		out = append(out, t.message())
 	}
 	var well []string
 	for _, e := range b.Edges {
 		if e.BadAt.IsZero() {
 			well = append(well, e.Edge)
-			continue
+		} else {
+			out = append(out, e.message())
 		}
-		line := fmt.Sprintf("edge %s: the route began to fail at %s, with r%d (%d 5xx and %d 4xx in %s)",
-			e.Edge, utc(e.BadAt), e.Bad, e.Since.ServerErrors, e.Since.ClientErrors, Count(int(e.Since.Requests), "request"))
-		switch {
-		case e.Good > 0 && e.Good == e.Bad:
-			line += "; no change came with that, as it had answered well with the same revision"
-		case e.Good > 0:
-			line += fmt.Sprintf("; it last answered well with r%d", e.Good)
-		}
-		lines = append(lines, line)
 	}
-	if len(well) > 0 {
-		well = distinct(well, func(edge string) string { return edge })
-		add("the route answers well at %s: %s", Count(len(well), "edge"), strings.Join(well, ", "))
+	if well = slices.Compact(well); len(well) > 0 {
+		add(message.SeenWell, message.Count(len(well)), verbatim(strings.Join(well, ", ")))
 	}
 	for _, f := range b.Findings {
-		add("%s has the %s %s: %s", f.Object, f.Severity, f.Code, f.Message)
+		add(message.SeenFinding, verbatim(f.Object), verbatim(f.Severity), verbatim(f.Code), verbatim(f.Message))
 	}
-	return lines
+	return out
+}
+
+func (t Trouble) message() message.Message {
+	of, edges, inSecret := verbatim(t.Of), message.Count(t.Edges), verbatim("")
+	if t.Of != "" {
+		inSecret = verbatim(" in " + t.Of)
+	}
+	switch t.What {
+	case NoEndpoints:
+		return message.New(message.SeenNoEndpoints, of, edges)
+	case Unhealthy:
+		return message.New(message.SeenUnhealthy, of, edges)
+	case ConnectFailures:
+		return message.New(message.SeenConnectFailures, of, edges)
+	case Expired:
+		return message.New(message.SeenExpired, inSecret, verbatim(utc(t.At)))
+	case WrongHost:
+		return message.New(message.SeenWrongHost, inSecret)
+	case Upgraded:
+		return message.New(message.SeenUpgrade, of, edges)
+	case BreakGlass:
+		return message.New(message.SeenBreakGlass, edges)
+	}
+	return message.New(message.Code(t.What), of) // of a newer hub
+}
+
+// message describes an edge on which the route fails.
+func (e EdgeOnset) message() message.Message {
+	code := message.SeenFailingChanged
+	switch e.Good {
+	case 0:
+		code = message.SeenFailing
+	case e.Bad:
+		code = message.SeenFailingUnchanged
+	}
+	return message.New(code, verbatim(e.Edge), verbatim(utc(e.BadAt)), verbatim(e.Bad),
+		verbatim(e.Since.ServerErrors), verbatim(e.Since.ClientErrors), message.Count(int(e.Since.Requests)), verbatim(e.Good))
 }
 
 // Advice returns what to do about the cause. It has no command for UndoRollback and UndoRelease: see Command.
-func (u Undo) Advice() string {
-	objects := ReadableObjects(u.Objects...)
+func (u Undo) Advice() message.Message {
+	objects := verbatim(ReadableObjects(u.Objects...))
 	switch {
 	case u.How == UndoRollback:
-		return "it can be rolled back"
+		return message.New(message.UndoRollback)
 	case u.How == UndoRelease:
-		return fmt.Sprintf("it is the hold %s, which is not rolled back but released", u.Hold)
-	case u.How == UndoEdit && objects == "":
-		return "settings cannot be rolled back; change them back in the Fleet, or in the hub's flags"
+		return message.New(message.UndoRelease, verbatim(u.Hold))
+	case u.How == UndoEdit && len(u.Objects) == 0:
+		return message.New(message.UndoSettings)
 	case u.How == UndoEdit:
-		return fmt.Sprintf("%s cannot be rolled back: such objects say what exists and who may use it, and an old version "+
-			"could send requests nowhere or bring back a withdrawn permission; undo the change in the cluster", objects)
-	case u.How == UndoAsk && objects == "":
-		return "the change is another team's, or the platform's; give this URL to your platform team, who can see it and undo it"
+		return message.New(message.UndoEdit, objects)
+	case u.How == UndoAsk && len(u.Objects) == 0:
+		return message.New(message.UndoAskPlatform)
 	case u.How == UndoAsk:
-		return fmt.Sprintf("%s is another team's; ask them or an operator to roll it back to r%d", objects, u.To)
+		return message.New(message.UndoAskTeam, objects, verbatim(u.To))
 	case u.How == UndoDowngrade:
-		return "an upgrade cannot be rolled back with a hold; run the earlier build of the hub again"
+		return message.New(message.UndoDowngrade)
 	}
-	return "going back is not known to end its effect; fix the source, or name the objects and the restore point of a rollback"
+	return message.New(message.UndoUnknown)
 }
 
 // Command returns the command that undoes the cause, or "" if there is none.
@@ -204,9 +231,9 @@ func (u Undo) Command() string {
 func (b RequestBlame) Refusal() string {
 	switch {
 	case b.Cause == nil:
-		return "there is nothing to roll back: " + b.Conclusion()
+		return "there is nothing to roll back: " + b.Conclusion().String()
 	case b.Cause.Undo.How == UndoRollback:
 		return ""
 	}
-	return strings.TrimSuffix(b.Cause.Undo.Advice()+": "+b.Cause.Undo.Command(), ": ")
+	return strings.TrimSuffix(b.Cause.Undo.Advice().String()+": "+b.Cause.Undo.Command(), ": ")
 }

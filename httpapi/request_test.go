@@ -156,6 +156,23 @@ func TestBlameFindsWhatHasToBeUndoneNow(t *testing.T) {
 	}
 }
 
+// A rollback has made the request fail. It is not rolled back in turn.
+func TestBlameAdvisesToReleaseAHold(t *testing.T) {
+	in := start(t)
+	c, east := in.client(pki.Operator), in.east
+	in.serve(east.gateway()...)
+	in.serve(east.route("web", "/new/", `"service": "web"`))
+	hold, err := c.Rollback(t.Context(), httpapi.RollbackCommand{Objects: []string{"mapping/default/web"}, Reason: "by mistake"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	in.waitStatus(func(s httpapi.Status) bool { return s.InSync && s.Target.Position > uint64(hold.Position) })
+	blame := wantBlame(t, c, about(t, "shop.test/new/"), httpapi.UndoRelease, "hold")
+	if !strings.Contains(blame.Refusal(), "not rolled back but released: chancery hold release "+hold.Hold) {
+		t.Errorf("the advice: %s", blame.Refusal())
+	}
+}
+
 func TestBlameLooksFurtherBackForAFailure(t *testing.T) {
 	in := start(t)
 	in.serve(in.east.gateway()...)
@@ -248,7 +265,7 @@ func TestBlameAfterARollback(t *testing.T) {
 	if w := blame.Withheld; w == nil || w.Would.Outcome != explain.Forwarded || !cmp.Equal(w.Holds, []string{hold.Hold}) {
 		t.Errorf("withheld: %v", w)
 	}
-	if got := wantBlame(t, c, request, "").Conclusion(); !strings.Contains(got, "no change is suspected; 2 changes touched") {
+	if got := wantBlame(t, c, request, "").Conclusion().String(); !strings.Contains(got, "no change is suspected; 2 changes touched") {
 		t.Errorf("of the repaired request: %s", got)
 	}
 }
@@ -260,7 +277,7 @@ func TestWordsForABackendThatIsDown(t *testing.T) {
 		Troubles: []httpapi.Trouble{{What: httpapi.ConnectFailures, Of: "cart.shop:80", Edges: 1}},
 		Edges:    []httpapi.EdgeOnset{{Edge: "local", Good: 26, Bad: 26, BadAt: time.Unix(1, 0)}},
 	}
-	got := blame.Conclusion() + strings.Join(blame.Evidence(), "\n")
+	got := fmt.Sprint(blame.Conclusion(), blame.Evidence())
 	for _, want := range []string{"no change explains the failure", "connections to cart.shop:80 have failed", "no change came with that"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("want %q in:\n%s", want, got)

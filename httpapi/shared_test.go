@@ -118,7 +118,7 @@ func TestAHolderRollsBackInAllClusters(t *testing.T) {
 func TestARollbackHidesAnotherClustersManifest(t *testing.T) {
 	in, _ := startFleet(t)
 	in.tell(in.east.put("v1", "Service", "private", spec(`"clusterIP": "10.0.0.2", "ports": [{"port": 80}]`)),
-		in.east.put(v3, "Mapping", "web", spec(`"hostname": "*", "prefix": "/web/", "service": "private", "bypass_auth": true, "odd_field": 1`)))
+		in.east.put(v3, "Mapping", "web", spec(`"hostname": "*", "prefix": "/web/", "service": "private", "remove_request_headers": ["x-user"], "odd_field": 1`)))
 	in.is("east:mapping/web", projector.DeliveryServed, "")
 	in.tell(in.east.put(v3, "Mapping", "web", spec(slowWeb)),
 		in.east.Delete(ledger.ObjectKey{Cluster: "east", Kind: "Service", Namespace: "default", Name: "private"}))
@@ -135,10 +135,10 @@ func TestARollbackHidesAnotherClustersManifest(t *testing.T) {
 		_, needsConsent := in.ask(holder, `POST /v1/rollback {"objects":["mapping/web"],"reason":"x","force":true}`)
 		for _, c := range []struct{ part, text, secret string }{
 			{"missing", plan.Missing[0], "private"},
-			{"exposes", plan.Exposes[0].What, "bypass_auth"},
+			{"exposes", plan.Exposes[0].What, "request headers"},
 			{"problems", fmt.Sprint(plan.Problems), "odd_field"},
 			{"the refusal without force", needsForce, "private"},
-			{"the refusal without consent", needsConsent, "bypass_auth"},
+			{"the refusal without consent", needsConsent, "request headers"},
 		} {
 			if strings.Contains(c.text, c.secret) != sees {
 				t.Errorf("%s: %s: %s", who, c.part, c.text)

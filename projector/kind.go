@@ -66,9 +66,6 @@ type Kind struct {
 	// Read decodes an object and returns its facts. With an error, it returns the references that are
 	// still legible. Nil means that the facts of every object are zero.
 	Read func(*Object) (Facts, error)
-	// Access decodes an object and returns what it protects and opens. If it is nil, any change may
-	// expose something, unless the kind is Current. See NoAccess.
-	Access func(*Object) (Access, error)
 	// Outline returns the part of a spec that is recorded, for kinds whose specs may hold secrets. Their annotations are not
 	// recorded either. Nil means that the whole object is.
 	Outline func(spec any) map[string]any

@@ -1,81 +1,172 @@
 package command
 
 import (
+	"cmp"
+	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
-	"github.com/chancery-dev/chancery/federation/fleet"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/diff"
-	"github.com/chancery-dev/chancery/projector/kinds"
 )
 
-// exposures returns the requests that may lose their protection if objects are served in the given versions.
-// A nil version removes its object. compiled is the compile of now.
-// projector.Access has the rule.
-func exposures(now *fleet.Scratch, compiled *fleet.Compiled, versions map[ledger.ObjectKey]*projector.Object, labels []string) []Exposure {
-	var out []Exposure
-	for _, k := range slices.SortedFunc(maps.Keys(versions), ledger.ObjectKey.Compare) {
-		served, next := now.Served(k), versions[k]
-		report, _ := compiled.Report(k)
-		if served == nil && next == nil {
+// Exposure is something that would become more exposed.
+type Exposure struct {
+	Object ledger.ObjectKey `json:"object,omitzero"` // whose requests they are; zero if that is not known
+	What   string           `json:"what"`
+}
+
+func (e Exposure) String() string {
+	if e.Object == (ledger.ObjectKey{}) {
+		return e.What
+	}
+	return fmt.Sprintf("%s: %s", e.Object, e.What)
+}
+
+// exposures returns, in order, the routes whose requests a change exposes. The words name no hostname and no path, because
+// a plan lists the requests as far as its reader may see them.
+func exposures(d diff.Diff) (out []Exposure) {
+	for _, g := range d.Groups {
+		if what := exposureOf(&g); what != "" {
+			out = append(out, Exposure{Object: cmp.Or(g.Before.Source, g.After.Source), What: what})
+		}
+	}
+	slices.SortFunc(out, func(a, b Exposure) int { return cmp.Or(a.Object.Compare(b.Object), strings.Compare(a.What, b.What)) })
+	return slices.Compact(out)
+}
+
+// guarding has the facets that decide who is let in, what a backend trusts, and who else sees a request. The diff knows
+// that they differ, but not which is stricter.
+var guarding = []diff.Facet{
+	diff.Authorisation, diff.Addresses, diff.ClientCertificate, diff.Handshake, diff.HTTPOptions,
+	diff.RateLimits, diff.CORS, diff.RequestHeaders, diff.Mirrors, diff.BackendTLS,
+}
+
+// exposureOf says how the requests of a group are exposed, or returns "".
+func exposureOf(g *diff.Group) string {
+	switch {
+	case g.Class == diff.Undecided && !g.Minor:
+		return "requests are undecided: they may lose a protection"
+	case g.Minor, g.After.Action != diff.Forward:
+		return ""
+	case g.Class == diff.New:
+		return exposureOfNew(g)
+	}
+	facets := slices.DeleteFunc(slices.Clone(g.Changes), func(f diff.Facet) bool {
+		// Unless the requests are opened, a new protection or a narrower list only keeps more clients out.
+		stricter := g.Class == diff.Closed && slices.Contains(g.After.Protections, f)
+		return stricter || !slices.Contains(guarding, f)
+	})
+	switch {
+	case g.Class == diff.Opened && len(facets) == 0:
+		return "requests are opened: they reach a backend that they are kept from now"
+	case g.Class == diff.Opened:
+		return "requests are opened (" + diff.Words(facets) + ")"
+	case len(facets) > 0:
+		return "requests may be less protected (" + diff.Words(facets) + ")"
+	}
+	return ""
+}
+
+// exposureOfNew is exposureOf for requests that are not served now. To bring back a path of a hostname that is served
+// anyway is the usual purpose of a rollback, and needs no consent.
+func exposureOfNew(g *diff.Group) string {
+	exempt := func(p diff.Protection) bool { return !slices.Contains(g.After.Protections, p) }
+	switch {
+	case g.Before.Name != "":
+		return "requests that it refuses now reach a backend"
+	case g.Before.Unmatched != diff.Match:
+		return "a " + string(g.Before.Unmatched) + " is served again"
+	case slices.ContainsFunc(g.Before.Protections, exempt):
+		return "requests are served again, without a protection that their hostname has"
+	}
+	return ""
+}
+
+// movesLoadBalancer reports whether the Service of a Gateway gets other addresses, labels or annotations. These tell a cloud
+// whether its load balancer is internal, and are in no snapshot. A Gateway without a Service keeps the one that it has.
+func movesLoadBalancer(before, after projector.ObjectReport) bool {
+	serviceIn := func(r projector.ObjectReport) (service *projector.GatewayService) {
+		for _, o := range r.Outcomes {
+			service = cmp.Or(service, o.Service)
+		}
+		return service
+	}
+	was, is := serviceIn(before), serviceIn(after)
+	if was == nil || is == nil {
+		return false
+	}
+	return !slices.Equal(was.Addresses, is.Addresses) || !maps.Equal(was.Labels, is.Labels) || !maps.Equal(was.Annotations, is.Annotations)
+}
+
+// pinExposures returns what a pin exposes. It serves a stored snapshot, which may have more than the objects of its plan:
+// a ReferenceGrant that has been withdrawn since, for example.
+func (p *Planner) pinExposures(b planBasis) []Exposure {
+	unknown := []Exposure{{What: "requests are undecided: the revisions cannot be compared"}}
+	if p.Restore(b.point) != nil {
+		return unknown
+	}
+	before, errBefore := p.Snapshots.Get(b.target.Fingerprint)
+	after, errAfter := p.Snapshots.Get(b.point.Fingerprint)
+	if errBefore != nil || errAfter != nil {
+		return unknown
+	}
+	return exposures(diff.Compare(before, after, diff.Options{}))
+}
+
+// loss describes what a rollback removes.
+type loss struct {
+	Routes, RoutesBefore int      // those that lose requests, and all
+	Ports                []uint32 // that are closed, although they have routes
+	// Gap names requests that have a route now and had one at the restore point, but would have none.
+	Gap string
+	// Lost means that the ledger lost records and the rollback replaces what edges serve.
+	Lost bool
+}
+
+// lossOf returns the loss in a change of a configuration with a number of routes.
+func lossOf(d diff.Diff, routes int) loss {
+	l, names := loss{RoutesBefore: routes}, map[string]bool{}
+	for _, g := range d.Groups {
+		// A route that is removed counts too if a wider one takes its requests.
+		if g.Minor || g.Before.Name == "" || g.Class != diff.Lost && g.Before.Counterpart != nil {
 			continue
 		}
-		var exposed []string
-		if !notOfPlatform(report) {
-			exposed = kinds.All.Exposed(served, next, report.State == projector.Ignored, labels)
+		if g.Before.Name != g.After.Name {
+			names[g.Before.Name] = true
 		}
-		if len(exposed) == 0 && hasError(report, projector.CodeClosed) {
-			exposed = []string{"requests that its protection refuses now may be served"}
-		}
-		for _, what := range exposed {
-			out = append(out, Exposure{k, what})
+		if g.After.Unmatched == diff.Port {
+			l.Ports = append(l.Ports, g.Ports...)
 		}
 	}
-	return out
+	slices.Sort(l.Ports)
+	l.Routes, l.Ports = min(len(names), routes), slices.Compact(l.Ports)
+	return l
 }
 
-// exposedRequests says whether a change opens requests, or may do so. The preview lists them, as far as its reader may
-// see them.
-func exposedRequests(before, after *projector.Snapshot) (out []Exposure) {
-	groups := diff.Compare(before, after, diff.Options{}).Groups
-	has := func(class diff.Class) bool {
-		return slices.ContainsFunc(groups, func(g diff.Group) bool { return g.Class == class && !g.Minor })
-	}
-	if has(diff.Opened) {
-		out = append(out, Exposure{What: "some requests are opened: they lose a protection"})
-	}
-	if has(diff.Undecided) {
-		out = append(out, Exposure{What: "some requests are undecided: they may lose a protection"})
-	}
-	return out
+// large reports whether a loss needs consent.
+func (l loss) large() bool {
+	const routes, percent = 10, 30
+	manyRoutes := l.Routes >= routes && l.Routes*100 > percent*l.RoutesBefore
+	return l.Lost || l.Gap != "" || len(l.Ports) > 0 || manyRoutes
 }
 
-// notOfPlatform reports whether an object has no effect in any version, because only the platform may have it.
-func notOfPlatform(r projector.ObjectReport) bool {
-	return r.State == projector.Rejected && r.Serving.IsZero() && hasError(r, projector.CodePlatform)
-}
-
-func hasError(r projector.ObjectReport, code projector.Code) bool {
-	return slices.ContainsFunc(r.Findings, func(f projector.Finding) bool { return f.Code == code && f.Severity == projector.Error })
-}
-
-// pinnedExposures returns the exposures that a pin has in addition. A pin also restores objects that no other
-// hold applies to, such as a ReferenceGrant that has been withdrawn since.
-func pinnedExposures(now, then *projector.State) []Exposure {
-	keys := append(now.Keys(), then.Keys()...)
-	keys = slices.DeleteFunc(keys, kinds.All.Holdable)
-	slices.SortFunc(keys, ledger.ObjectKey.Compare)
-	var out []Exposure
-	for _, k := range slices.Compact(keys) {
-		served, next := now.Served(k), then.Served(k)
-		if served == nil && next == nil {
-			continue
-		}
-		for _, what := range kinds.All.Exposed(served, next, false, nil) {
-			out = append(out, Exposure{k, what})
-		}
+// String describes the loss for people.
+func (l loss) String() string {
+	if l.Lost {
+		return "it would replace what edges serve, whose target the ledger lost"
 	}
-	return out
+	if l.Gap != "" {
+		return "requests for " + l.Gap + " would have no route, because another object served them at the restore point"
+	}
+	var lost []string
+	if l.Routes > 0 {
+		lost = append(lost, fmt.Sprintf("%d of %d routes", l.Routes, l.RoutesBefore))
+	}
+	for _, port := range l.Ports {
+		lost = append(lost, fmt.Sprint("port ", port))
+	}
+	return strings.Join(lost, " and ") + " would be lost"
 }

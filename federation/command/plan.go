@@ -18,6 +18,7 @@ import (
 	"github.com/chancery-dev/chancery/federation/install"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/diff"
 	"github.com/chancery-dev/chancery/projector/effect"
 	"github.com/chancery-dev/chancery/projector/kinds"
 )
@@ -153,19 +154,6 @@ func (f FailedVersion) String() string {
 type HeldBack struct {
 	Object ledger.ObjectKey `json:"object"`
 	Hold   string           `json:"hold"`
-}
-
-// Exposure is something that would become more exposed.
-type Exposure struct {
-	Object ledger.ObjectKey `json:"object,omitzero"` // zero if several objects cause it together
-	What   string           `json:"what"`
-}
-
-func (e Exposure) String() string {
-	if e.Object == (ledger.ObjectKey{}) {
-		return e.What
-	}
-	return fmt.Sprintf("%s: %s", e.Object, e.What)
 }
 
 // PlannedFinding is a finding that a rollback would cause.
@@ -739,7 +727,7 @@ func goesBack(k ledger.ObjectKey, good, source *projector.Object, labels []strin
 func (p *Planner) compilePlan(ctx context.Context, plans *plans, b planBasis, then restorePoint, out *planned) error {
 	out.Before, out.After = b.target.Fingerprint, b.target.Fingerprint
 	if out.Pin {
-		out.Exposes = pinnedExposures(b.now, then.Basis.Objects)
+		out.Exposes = p.pinExposures(b)
 	}
 	if len(out.Objects) == 0 {
 		return nil
@@ -749,7 +737,6 @@ func (p *Planner) compilePlan(ctx context.Context, plans *plans, b planBasis, th
 		return err
 	}
 	before, after := plans.preview(b.scratch, good, p.Now)
-	out.Exposes = append(out.Exposes, exposures(b.scratch, before, good, out.labels)...)
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -764,6 +751,9 @@ func (p *Planner) compilePlan(ctx context.Context, plans *plans, b planBasis, th
 	for _, k := range after.Changed {
 		was, _ := before.Report(k)
 		is, _ := after.Report(k)
+		if !out.Pin && movesLoadBalancer(was, is) {
+			out.Exposes = append(out.Exposes, Exposure{Object: k, What: "its load balancer gets other addresses, labels or annotations"})
+		}
 		for _, f := range is.Findings {
 			same := func(o projector.Finding) bool { return o.Code == f.Code && o.Path == f.Path && o.Message == f.Message }
 			if f.Severity == projector.Info || slices.ContainsFunc(was.Findings, same) {
@@ -776,13 +766,11 @@ func (p *Planner) compilePlan(ctx context.Context, plans *plans, b planBasis, th
 			out.Findings = append(out.Findings, PlannedFinding{k, f})
 		}
 	}
-	if len(out.Exposes) == 0 { // or it needs consent anyway, and for a reason that names an object
-		out.Exposes = exposedRequests(before.Snapshot, after.Snapshot)
-	}
 	if out.Pin {
 		return nil
 	}
-	out.loss = lossOf(before, after)
+	d := diff.Compare(before.Snapshot, after.Snapshot, diff.Options{})
+	out.Exposes, out.loss = append(out.Exposes, exposures(d)...), lossOf(d, before.Routes)
 	if b.point != nil {
 		if then, err := p.Snapshots.Get(b.point.Fingerprint); err == nil { // old ones are not kept
 			out.loss.Gap = effect.Gap(before.Snapshot, after.Snapshot, then)
@@ -795,52 +783,6 @@ func (p *Planner) compilePlan(ctx context.Context, plans *plans, b planBasis, th
 		}
 		return nil
 	})
-}
-
-// loss describes what a rollback removes.
-type loss struct {
-	Routes, RoutesBefore int
-	Listeners            []string
-	// Gap names requests that have a route now and had one at the restore point, but would have none.
-	Gap string
-	// Lost means that the ledger lost records and the rollback replaces what edges serve.
-	Lost bool
-}
-
-func lossOf(before, after *fleet.Compiled) loss {
-	l := loss{Routes: after.Routes, RoutesBefore: before.Routes}
-	for r := range before.Snapshot.All(projector.Listeners) {
-		if _, ok := after.Snapshot.Get(projector.Listeners, r.Name); !ok {
-			l.Listeners = append(l.Listeners, r.Name)
-		}
-	}
-	slices.Sort(l.Listeners)
-	return l
-}
-
-// large reports whether a loss needs consent.
-func (l loss) large() bool {
-	const routes, percent = 10, 30
-	gone := l.RoutesBefore - l.Routes
-	return l.Lost || l.Gap != "" || len(l.Listeners) > 0 || gone >= routes && gone*100 > percent*l.RoutesBefore
-}
-
-// String describes the loss for people.
-func (l loss) String() string {
-	if l.Lost {
-		return "it would replace what edges serve, whose target the ledger lost"
-	}
-	if l.Gap != "" {
-		return "requests for " + l.Gap + " would have no route, because another object served them at the restore point"
-	}
-	var lost []string
-	if n := l.RoutesBefore - l.Routes; n > 0 {
-		lost = append(lost, fmt.Sprintf("%d of %d routes", n, l.RoutesBefore))
-	}
-	if len(l.Listeners) > 0 {
-		lost = append(lost, "the listener "+strings.Join(l.Listeners, ", "))
-	}
-	return strings.Join(lost, " and ") + " would be lost"
 }
 
 // toServe reads the versions to be served; nil means none. Like addAuthors, it reads in ledger order.

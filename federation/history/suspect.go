@@ -21,6 +21,8 @@ type Evidence struct {
 	Onsets []traffic.Onset
 	// NoEndpoints means that a backend has none, and Unhealthy that none of those that it has can be used.
 	NoEndpoints, Unhealthy bool
+	// Upgraded means that the route fails only on edges of a new build, where it has never answered well.
+	Upgraded bool
 	// Expired is when the certificate that the client is shown expired, or zero if it has not.
 	Expired time.Time
 }
@@ -71,6 +73,9 @@ func (h *RequestHistory) Suspect(ctx context.Context, e Evidence) (Verdict, erro
 		if s := h.failingSince(ring); s != nil {
 			return h.confirm(ctx, *s)
 		}
+	}
+	if e.Upgraded {
+		return Verdict{}, nil // such edges would implicate any recent change
 	}
 	for _, ring := range h.rings {
 		if s := h.likeliest(ring, e); s != nil {
@@ -254,7 +259,7 @@ func (e Evidence) suspectFacets(s Step) (facets []diff.Facet, fit bool) {
 		}
 	case failing >= 0:
 		can = slices.Concat(ofDestination, ofConnection, ofRefusal)
-		otherwise = []diff.Facet{Undecided, diff.Headers, diff.Filters, diff.HTTPOptions}
+		otherwise = []diff.Facet{Undecided, diff.RequestHeaders, diff.Headers, diff.Filters, diff.HTTPOptions}
 	case s.At.Before(e.Expired): // the certificate was good then
 	case !e.Expired.IsZero():
 		can = ofHandshake

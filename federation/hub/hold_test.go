@@ -418,10 +418,10 @@ func TestWhatAPlanRefuses(t *testing.T) {
 		return i.Objects.Get(key("Host", "shop")) == nil && n.Revision > newest
 	})
 	p := w.plan(h, command.RollbackRequest{To: newest})
-	if len(p.Objects) != 1 || p.Objects[0].What != federation.WhatDeleted || len(p.Exposes) != 1 || p.Exposes[0].What != "host shop.example.com is served again" {
+	if len(p.Objects) != 1 || p.Objects[0].What != federation.WhatDeleted || len(p.Exposes) != 1 || p.Exposes[0].What != "a hostname is served again" {
 		t.Errorf("a deleted Host is planned as %+v", p)
 	}
-	refuse("a host that comes back", "more is exposed: east:Host.getambassador.io/default/shop: host shop.example.com is served again", command.RollbackRequest{To: newest})
+	refuse("a host that comes back", "more is exposed: east:Mapping.getambassador.io/default/web: a hostname is served again", command.RollbackRequest{To: newest})
 	refuse("another plan than was seen", "the plan has changed", command.RollbackRequest{To: newest, Expect: "sha256:" + strings.Repeat("0", 64), Consent: true})
 	w.remove(certKey)
 	w.wait(h, "the Secret to be gone", func(i hub.Inside) bool { return i.Objects.Get(certKey) == nil })
@@ -474,7 +474,7 @@ func TestWhatAPlanExposes(t *testing.T) {
 	then := w.settled(h, "the restore point", last(key("Module", "ambassador")))
 	w.put("AuthService", "auth", `{"auth_service":"auth:3000","proto":"http"}`)
 	w.put("RateLimitService", "limits", `{"service":"limits:5000","protocol_version":"v3"}`)
-	w.put("Mapping", "open", `{"hostname":"*","prefix":"/open/","service":"x"}`)
+	w.put("Mapping", "open", `{"hostname":"*","prefix":"/open/","service":"x","labels":{"ambassador":[{"g":[{"generic_key":{"value":"v"}}]}]}}`)
 	w.put("Host", "plain", `{"hostname":"plain.example.com","requestPolicy":{"insecure":{"action":"Redirect"}}}`)
 	w.put("Module", "ambassador", `{"config":{"ip_allow":[{"peer":"10.0.0.0/8"}]}}`)
 	w.mapping("web", "/web2/")
@@ -487,11 +487,9 @@ func TestWhatAPlanExposes(t *testing.T) {
 	}
 	p := w.plan(h, command.RollbackRequest{To: then.Revision})
 	want := []string{
-		"AuthService auth: authentication is gone",
-		"Host plain: host plain.example.com is served without TLS (spec.requestPolicy.insecure.action)",
-		"Mapping open: requests pass without authentication (spec.bypass_auth)",
-		"Module ambassador: more addresses are let in (spec.config.ip_allow)",
-		"RateLimitService limits: rate limits are gone",
+		"Mapping open: requests are opened (authorisation, address list, rate limits)",
+		"Mapping open: requests are opened: they reach a backend that they are kept from now", // by the redirect to HTTPS
+		"Mapping web: requests are served again, without a protection that their hostname has",
 	}
 	if d := cmp.Diff(want, lines(p)); d != "" || len(p.Objects) != 6 {
 		t.Errorf("%d objects, exposed: %s", len(p.Objects), d)
@@ -807,10 +805,10 @@ func TestAPinIsPlannedLikeARollback(t *testing.T) {
 	w.settled(h, "authentication", func(i hub.Inside) bool { return i.Fleet.Target.Revision > open.Revision })
 	pin := command.RollbackRequest{Pin: true, To: open.Revision}
 	p := w.plan(h, pin)
-	if len(p.Exposes) != 1 || p.Exposes[0].What != "authentication is gone" || p.After != open.Fingerprint || len(p.Objects) != 1 {
+	if len(p.Exposes) != 1 || p.Exposes[0].What != "requests are opened (authorisation)" || p.After != open.Fingerprint || len(p.Objects) != 1 {
 		t.Errorf("planned: %+v", p)
 	}
-	if _, err := h.Do(t.Context(), command.Request{Rollback: &pin}); !errors.Is(err, command.ErrRefused) || !strings.Contains(err.Error(), "authentication is gone; pass --consent") {
+	if _, err := h.Do(t.Context(), command.Request{Rollback: &pin}); !errors.Is(err, command.ErrRefused) || !strings.Contains(err.Error(), "opened (authorisation); pass --consent") {
 		t.Errorf("without consent: %v", err)
 	}
 	w.remove(key("Host", "shop"))
@@ -853,7 +851,7 @@ func TestClientCertificatesAreProtection(t *testing.T) {
 	w.put("Host", "shop", `{"hostname":"shop.example.com","tlsSecret":{"name":"cert"},"tls":{"ca_secret":"cert","cert_required":true}}`)
 	w.settled(h, "client certificates", func(i hub.Inside) bool { return i.Fleet.Target.Revision > plain.Revision })
 	p := w.plan(h, command.RollbackRequest{To: plain.Revision})
-	if len(p.Exposes) != 2 {
+	if len(p.Exposes) != 1 || p.Exposes[0].What != "requests are opened (client certificate)" {
 		t.Errorf("exposed: %+v", p.Exposes)
 	}
 }
@@ -877,7 +875,7 @@ func TestAnOrderCanExpose(t *testing.T) {
 	w.put("Mapping", "admin", `{"hostname":"*","prefix":"/admin/","service":"10.0.0.3"}`)
 	w.settled(h, "the usual order", func(i hub.Inside) bool { return i.Fleet.Target.Revision > behind.Revision })
 	p := w.plan(h, command.RollbackRequest{To: behind.Revision})
-	if len(p.Exposes) != 1 || p.Exposes[0].String() != "some requests are opened: they lose a protection" {
+	if len(p.Exposes) != 1 || p.Exposes[0].String() != "east:Mapping.getambassador.io/default/admin: requests are opened (authorisation)" {
 		t.Errorf("exposed: %+v", p.Exposes)
 	}
 }

@@ -26,7 +26,7 @@ func RequestBlame(w io.Writer, blame httpapi.RequestBlame, o Options) error {
 		if command := blame.Cause.Undo.Command(); command != "" {
 			fmt.Fprintf(b, "\nTo undo it: %s\n", Clean(command))
 		} else {
-			fmt.Fprintf(b, "\nTo undo it: %s\n", Clean(blame.Cause.Undo.Advice()))
+			fmt.Fprintf(b, "\nTo undo it: %s\n", Clean(blame.Cause.Undo.Advice().String()))
 		}
 	}}.write(w, o)
 }
@@ -37,7 +37,7 @@ func Suspect(w io.Writer, blame httpapi.RequestBlame) {
 	if blame.Canary != nil {
 		fmt.Fprintf(w, "In the first ring, it is %s.\n", Clean(blame.Canary.String()))
 	}
-	conclusion := blame.Conclusion()
+	conclusion := blame.Conclusion().String()
 	conclusion = strings.ToUpper(conclusion[:1]) + conclusion[1:]
 	if blame.Cause == nil {
 		fmt.Fprintf(w, "%s.\n", conclusion)
@@ -50,7 +50,7 @@ func Suspect(w io.Writer, blame httpapi.RequestBlame) {
 	if evidence := blame.Evidence(); len(evidence) > 0 {
 		fmt.Fprintln(w, "\nEvidence:")
 		for _, line := range evidence {
-			fmt.Fprintf(w, "  %s\n", Clean(line))
+			fmt.Fprintf(w, "  %s\n", Clean(line.String()))
 		}
 	}
 }

@@ -2,7 +2,6 @@ package standalone
 
 import (
 	"cmp"
-	"encoding/json"
 	"maps"
 	"slices"
 	"strings"
@@ -10,9 +9,8 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/compile"
-	"github.com/chancery-dev/chancery/projector/diff"
 	"github.com/chancery-dev/chancery/projector/kinds"
-	"github.com/chancery-dev/chancery/projector/message"
+	"github.com/chancery-dev/chancery/projector/plan"
 	"github.com/chancery-dev/chancery/projector/readers"
 )
 
@@ -91,57 +89,22 @@ func (c *Compiled) Lint(in *Input) []Finding {
 	return out
 }
 
-// unreachable returns a finding for each route that no request can reach, unless the compiler has said why. The compiler
-// sees only a route with the same match or a shorter prefix; this sees any routes that take all requests together.
+// unreachable returns a finding for each route that no request can reach, unless the compiler has said why.
 func (c *Compiled) unreachable(in *Input) (out []Finding) {
-	if len(c.Reports) == 0 || c.Result.Snapshot.Len(projector.Routes) == 0 {
+	if len(c.Reports) == 0 {
 		return nil
 	}
-	explained, flawless := map[ledger.ObjectKey]bool{}, map[ledger.ObjectKey]bool{}
+	reports := map[ledger.ObjectKey]projector.ObjectReport{}
 	for _, r := range c.Reports {
-		flawless[r.Object] = r.State == projector.Accepted && len(r.Findings) == 0
-		explained[r.Object] = slices.ContainsFunc(r.Findings, func(f projector.Finding) bool {
-			return f.Code == projector.CodeShadowed || f.Code == projector.CodeClosed || f.Code == projector.CodeSameRoute
-		})
+		reports[r.Object] = r
 	}
-	deadRoutes, present := diff.Unreachable(c.Result.Snapshot, c.compiler.Sources)
-	for _, o := range in.objects {
-		if flawless[o.Key] && !present[o.Key] && needsRoute(o) {
-			f := projector.Finding{Code: projector.CodeShadowed, Severity: projector.Warning, Message: message.New(message.HiddenObject).String()}
-			out = append(out, Finding{Finding: f, Object: o.Key})
+	for k, findings := range plan.Unreachable(c.Result.Snapshot, reports, c.compiler.Sources, in.objects, nil) {
+		for _, f := range findings {
+			out = append(out, Finding{Finding: f, Object: k})
 		}
 	}
-	for _, dead := range deadRoutes {
-		if explained[dead.Source] {
-			continue
-		}
-		path := message.Value(dead.Path, dead.Source)
-		f := projector.Finding{Code: projector.CodeShadowed, Severity: projector.Warning, Message: message.New(message.DeadRoute, path).String()}
-		if len(dead.Takers) == 0 {
-			out = append(out, Finding{Finding: f, Object: dead.Source})
-		}
-		var named []ledger.ObjectKey
-		for _, taker := range dead.Takers {
-			const maxNamed = 3
-			if !slices.Contains(named, taker.Source) && len(named) < maxNamed {
-				f.Other, f.Message = &taker.Source, message.New(message.TakenRoute, path, message.Object(taker.Source)).String()
-				named, out = append(named, taker.Source), append(out, Finding{Finding: f, Object: dead.Source})
-			}
-		}
-	}
+	slices.SortStableFunc(out, func(a, b Finding) int { return a.Object.Compare(b.Object) })
 	return out
-}
-
-// needsRoute reports whether an object does nothing unless the snapshot has a route of its own. One that is a mirror, or
-// has a weight, may do without.
-func needsRoute(o *projector.Object) bool {
-	var route struct {
-		Spec struct {
-			Shadow bool `json:"shadow"`
-			Weight *int `json:"weight"`
-		} `json:"spec"`
-	}
-	return kinds.All.Routes(o) > 0 && json.Unmarshal(o.Raw, &route) == nil && !route.Spec.Shadow && route.Spec.Weight == nil
 }
 
 // ifCreatedToday returns what the rules between tenants would refuse. Files are compiled as a cluster

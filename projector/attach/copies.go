@@ -11,6 +11,7 @@ import (
 	"github.com/chancery-dev/chancery/projector/compile/bound"
 	"github.com/chancery-dev/chancery/projector/internal/incr"
 	"github.com/chancery-dev/chancery/projector/ir"
+	"github.com/chancery-dev/chancery/projector/match"
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
@@ -106,7 +107,7 @@ func (g *group) coveredBy(o *group) bool {
 		return false
 	}
 	sameHosts := o.Host == g.Host && o.HostRegex == g.HostRegex && o.shade.host == g.shade.host
-	return o.Cluster != g.Cluster && sameHosts && o.shade.over != "" && strings.HasPrefix(under, o.shade.over)
+	return o.Cluster != g.Cluster && sameHosts && match.Covers(o.shade.over, under)
 }
 
 // sameRoutes reports whether the groups of two clusters treat requests alike.

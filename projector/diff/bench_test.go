@@ -2,6 +2,7 @@ package diff_test
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -94,22 +95,37 @@ var hardest = [][3]string{
 	{`.*|.*a.{20}`, `.*(a|bc|d.e|[f-k]l|M.N|[0-4].5).{16}`, `(?i).*[aeiou].{9}[k-z]{3}`},
 }
 
-// FuzzBound checks that a comparison ends within its steps, and says so if they ran out.
+// FuzzBound checks that a comparison ends within its steps, and that a request which fares differently is reported even
+// if they run out. It allows few steps, so that a hard input takes no longer than an easy one.
 func FuzzBound(f *testing.F) {
 	for _, e := range hardest {
-		f.Add(e[0], e[1], e[2])
+		f.Add(e[0], e[1], e[2], "ba", "ab")
 	}
-	f.Fuzz(func(t *testing.T, a, b, c string) {
+	f.Add(`/a.*`, `/[ab]+`, `/b/\d|b`, "b", "/b/1")
+	plainText := regexp.MustCompile(`^[a-zA-Z0-9/]{0,40}$`)
+	f.Fuzz(func(t *testing.T, a, b, c, path, header string) {
 		for _, expression := range []string{a, b, c} {
 			if ir.CheckRegex(expression) != nil || strings.ContainsFunc(expression, func(r rune) bool { return r < ' ' || r > '~' }) {
 				return
 			}
 		}
 		before, after := hardPair([3]string{a, b, c})
-		d := diff.Compare(before, after, diff.Options{})
-		const bound = diff.StepsPerNamespace + 100*diff.StepsPerRoute
-		if d.Steps > bound+bound/2 || d.Steps > bound && !strings.Contains(describe(d), string(diff.TooComplex)) {
+		const steps = 100_000
+		d := diff.Compare(before, after, diff.Options{Steps: steps})
+		// The last steps may pay for a state of each expression.
+		const bound, overdraft = steps + 100*diff.StepsPerRoute, diff.StepsPerNamespace / 16
+		if d.Steps > bound+overdraft || d.Steps > bound && !strings.Contains(describe(d), string(diff.TooComplex)) {
 			t.Errorf("%d steps:\n%s", d.Steps, describe(d))
+		}
+		if !plainText.MatchString(path) || !plainText.MatchString(header) {
+			return
+		}
+		r := explain.Request{Method: "GET", Scheme: "http", Authority: "a.test", Port: 8080, Path: "/" + path}
+		r.Headers = []explain.Header{{Name: "x-a", Value: header}}
+		for _, own := range diff.OfRequest(before, after, r, nil).Groups {
+			if !reported(d.Groups, r, own) {
+				t.Errorf("%s\nis not among\n%s", describeGroup(own), describe(d))
+			}
 		}
 	})
 }

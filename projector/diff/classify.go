@@ -10,8 +10,9 @@ import (
 
 // facetOrder is the order of Group.Changes.
 var facetOrder = []Facet{
-	Authorisation, Addresses, ClientCertificate, Answer, Backends, Weights, PathRewrite, HostRewrite, Headers, Timeouts, Retries,
-	Mirrors, Balancing, BackendTLS, BackendOptions, RateLimits, CORS, ErrorPages, Filters, HTTPOptions, Certificate, Handshake, Logs,
+	Authorisation, Addresses, ClientCertificate, Answer, Backends, Weights, PathRewrite, HostRewrite, RequestHeaders, Headers,
+	Timeouts, Retries, Mirrors, Balancing, BackendTLS, BackendOptions, RateLimits, CORS, ErrorPages, Filters, HTTPOptions,
+	Certificate, Handshake, Logs,
 }
 
 // changes returns the facets in which two outcomes differ, leaving out those that follow from another. otherPath says
@@ -31,6 +32,8 @@ func changes(a, b *outcome, otherPath bool) (out []Facet) {
 			differs = differs || otherAction || otherPath && a.Action != Forward
 		case PathRewrite:
 			differs = otherPath && !otherAction && a.Action == Forward
+		case Headers:
+			differs = (differs || a.rewrites != b.rewrites && !otherPath) && !otherAction
 		case Weights, Balancing, BackendTLS, BackendOptions:
 			differs = differs && a.facets[Backends] == b.facets[Backends] && !otherAction
 		case Certificate, Handshake, ClientCertificate:

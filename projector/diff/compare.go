@@ -51,7 +51,7 @@ func (n names) mayBeIn(b []byte) bool {
 }
 
 func newComparison(from, to *projector.Snapshot, o Options) *comparison {
-	o.Cache = o.Cache.ready()
+	o.Cache, o.Steps = o.Cache.ready(), cmp.Or(o.Steps, StepsPerNamespace)
 	c := &comparison{
 		Options: o, fallback: fallback(),
 		changedTables: map[string]bool{}, balance: map[string]*balance{}, groupsByKey: map[groupKey]*Group{},
@@ -255,7 +255,7 @@ func (c *comparison) compareConnections(p place) {
 	if a.protocol != "http" || b.protocol != "http" {
 		return
 	}
-	if a.normalisation != b.normalisation {
+	if !a.normalisation.samePaths(b.normalisation) {
 		c.giveUpOn(&p, Normalisation)
 	}
 	if c.found > found && a.stackFor(stackKey{}).reroutes {
@@ -438,7 +438,11 @@ func (c *comparison) compareLists(p *place, prefix string, longer []string) {
 func (c *comparison) decode(list []envoy.EncodedRoute, side int) []*route {
 	out := make([]*route, 0, len(list)+1)
 	for _, encoded := range list {
-		if r := c.Cache.route(encoded); c.only == nil || side != before || c.only(r) {
+		r := c.Cache.route(encoded)
+		if c.leftOut != nil && c.leftOut(r) {
+			continue
+		}
+		if c.only == nil || side != before || c.only(r) {
 			out = append(out, r)
 		}
 	}

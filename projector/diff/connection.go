@@ -3,6 +3,7 @@ package diff
 import (
 	"cmp"
 	"maps"
+	"slices"
 	"strings"
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
@@ -22,9 +23,11 @@ type connection struct {
 	side *side
 	// protocol is that of Group. It is "" if the connection fails.
 	protocol string
-	facets   facets
-	guards   []guard
-	unknown  string
+	// listens means that some connections to the port succeed.
+	listens bool
+	facets  facets
+	guards  []guard
+	unknown string
 
 	// For TCP and UDP:
 	counter   string
@@ -47,6 +50,22 @@ type normalisation struct {
 	underscores                    corev3.HttpProtocolOptions_HeadersWithUnderscoresAction
 }
 
+// samePaths reports whether two normalisations do the same to every path.
+func (n normalisation) samePaths(o normalisation) bool {
+	return n.mergeSlashes == o.mergeSlashes && n.escapedSlashes == o.escapedSlashes
+}
+
+// differsFor reports whether a route looks at a header that two normalisations treat differently.
+func (n normalisation) differsFor(o normalisation, r *route) bool {
+	otherPorts := n.stripsOwnPort != o.stripsOwnPort || n.stripsEveryPort != o.stripsEveryPort
+	return slices.ContainsFunc(r.conditions, func(c condition) bool {
+		if c.field == hostField {
+			return otherPorts
+		}
+		return n.underscores != o.underscores && strings.Contains(c.field, "_")
+	})
+}
+
 const managerType = ".HttpConnectionManager"
 
 var (
@@ -54,9 +73,9 @@ var (
 		ignored: "stat_prefix rds scoped_routes",
 		handled: `http_filters early_header_mutation_extensions normalize_path merge_slashes path_with_escaped_slashes_action
 			strip_matching_host_port strip_any_host_port use_remote_address xff_num_trusted_hops common_http_protocol_options`,
-		Headers: `server_name server_header_transformation preserve_external_request_id generate_request_id
-			forward_client_cert_details set_current_client_cert_details`,
-		Timeouts: "stream_idle_timeout request_timeout request_headers_timeout drain_timeout",
+		Headers:        "server_name server_header_transformation preserve_external_request_id generate_request_id",
+		RequestHeaders: "forward_client_cert_details set_current_client_cert_details",
+		Timeouts:       "stream_idle_timeout request_timeout request_headers_timeout drain_timeout",
 		HTTPOptions: `codec_type http_protocol_options http2_protocol_options http3_protocol_options max_request_headers_kb
 			upgrade_configs`,
 		Logs: "access_log tracing",
@@ -68,11 +87,11 @@ var (
 
 // connect returns what happens to the connections of a client with a listener, which may be nil.
 func (s *side) connect(l *listener, cl client) *connection {
-	failed := &connection{side: s}
+	failed := &connection{side: s, listens: l != nil}
 	if l == nil {
 		return failed
 	}
-	c := &connection{side: s, facets: maps.Clone(l.facets), unknown: l.unknown}
+	c := &connection{side: s, listens: true, facets: maps.Clone(l.facets), unknown: l.unknown}
 	if l.datagrams != nil {
 		c.protocol, c.counter, c.upstreams = "udp", envoy.UDPCounter(l.name), l.datagrams
 		return c
@@ -161,9 +180,13 @@ func (c *connection) readManager(encoded []byte) {
 	if m.PathWithEscapedSlashesAction != hcmv3.HttpConnectionManager_KEEP_UNCHANGED { // which is Envoy's default
 		c.normalisation.escapedSlashes = m.PathWithEscapedSlashesAction
 	}
-	common.HeadersWithUnderscoresAction = 0
-	c.facets[HTTPOptions] += encode(common)
-	c.facets[HTTPOptions] += encode(&hcmv3.HttpConnectionManager{UseRemoteAddress: m.UseRemoteAddress, XffNumTrustedHops: m.XffNumTrustedHops})
+	c.facets[HTTPOptions] += encode(&hcmv3.HttpConnectionManager{
+		CommonHttpProtocolOptions: common,
+		UseRemoteAddress:          m.UseRemoteAddress,
+		XffNumTrustedHops:         m.XffNumTrustedHops,
+		StripMatchingHostPort:     m.StripMatchingHostPort,
+		StripPortMode:             m.StripPortMode,
+	})
 	c.trustsProxy = !m.GetUseRemoteAddress().GetValue() || m.XffNumTrustedHops > 0
 }
 

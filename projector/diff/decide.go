@@ -49,12 +49,14 @@ func (s *search) decide(candidates []candidate, r *request) {
 		if !classify(g, a.outcome, b.outcome, otherPath) && !doubt {
 			return
 		}
-		guessed := s.opaque[a.route] || s.opaque[b.route] // there may be no such request
+		guessed := s.opaque[a.route] || s.opaque[b.route] || s.opaqueTakes(&example, candidates) // there may be no such request
 		switch {
 		case r.unknown != "":
 			g.Class, g.Reason, g.Field, g.Changes = Undecided, UnknownField, r.unknown, nil
 		case guessed:
 			g.Class, g.Reason, g.Changes = Undecided, TooComplex, nil
+		case s.place.normalisesApart(a.route) || s.place.normalisesApart(b.route):
+			g.Class, g.Reason, g.Changes = Undecided, Normalisation, nil
 		case doubt && g.Class != Undecided && len(g.Changes) == 0:
 			g.Class, g.Reason = Undecided, Rewrites
 		case len(g.Changes) > 0 && (looksAtOwnHeader(a.route) || looksAtOwnHeader(b.route)):
@@ -119,7 +121,7 @@ func (p *place) findCounterpart(r *Route, side int, replaced bool) {
 // same first, and among those the namesakes: which random numbers lead to a backend makes no difference to clients.
 func pairWinners(was, is []winner, f func(a, b winner, share int)) {
 	alike := func(a, b *outcome) bool {
-		return a.rewrite == b.rewrite && a.Action == b.Action && maps.Equal(a.facets, b.facets)
+		return a.rewrite == b.rewrite && a.rewrites == b.rewrites && a.Action == b.Action && maps.Equal(a.facets, b.facets)
 	}
 	for _, fits := range []func(a, b *outcome) bool{
 		func(a, b *outcome) bool { return a.Name == b.Name && alike(a, b) },
@@ -164,6 +166,12 @@ func (s *search) compareRewrites(a, b winner, r *request) (differ, doubt bool) {
 		}
 	}
 	return false, true
+}
+
+// normalisesApart reports whether a route may see other headers of the same request before and after.
+func (p *place) normalisesApart(r *route) bool {
+	a, b := p.views[before].connection, p.views[after].connection
+	return a.protocol == b.protocol && a.normalisation.differsFor(b.normalisation, r)
 }
 
 // looksAtOwnHeader reports whether a route has a condition on a header whose value is Envoy's, and not the client's.

@@ -103,7 +103,8 @@ const (
 	Weights        Facet = "weights"
 	PathRewrite    Facet = "path"
 	HostRewrite    Facet = "host"
-	Headers        Facet = "headers"
+	RequestHeaders Facet = "request-headers"
+	Headers        Facet = "headers" // of responses, and those that Envoy makes up
 	Timeouts       Facet = "timeouts"
 	Retries        Facet = "retries"
 	Mirrors        Facet = "mirrors"
@@ -139,6 +140,8 @@ type Route struct {
 	// Path is the path that the route matches. A prefix ends with "…", and a regular expression begins with "~".
 	Path   string
 	Action Action
+	// Unmatched is set if there is no route. It is the first part of the requests that nothing is served for.
+	Unmatched Part
 	// Status is that of Envoy's own answer.
 	Status      uint32
 	Backends    []Backend
@@ -150,6 +153,16 @@ type Route struct {
 	Counterpart envoy.EncodedRoute
 	Stays       bool
 }
+
+// Part is a part of a request by which Envoy finds its route.
+type Part string
+
+// The parts, in the order in which Envoy looks at them.
+const (
+	Port     Part = "port"
+	Hostname Part = "hostname" // or the server name, or the scheme
+	Match    Part = "match"    // the path, the method, the headers and the query
+)
 
 // Action is the kind of thing that happens to a request.
 type Action string
@@ -184,11 +197,15 @@ type Options struct {
 	Third *projector.Snapshot
 	// Cache may be nil.
 	Cache *Cache
+	// Steps, unless 0, takes the place of StepsPerNamespace.
+	Steps int
 	// SourceOf, unless nil, returns the object of a route for TCP or UDP, which Envoy's configuration does not name.
 	SourceOf func(Route) ledger.ObjectKey
 
 	// hidden, unless nil, reports the objects on whose private conditions the result must not depend. See opaque.go.
 	hidden func(ledger.ObjectKey) bool
+	// leftOut, unless nil, reports the routes that are taken to be absent from all snapshots.
+	leftOut func(*route) bool
 }
 
 // Compare returns the requests and connections that two snapshots treat differently. Its cost is proportional to the
@@ -223,9 +240,12 @@ type routeKey struct {
 	source     ledger.ObjectKey
 	action     Action
 	status     uint32
+	unmatched  Part
 }
 
-func (r *Route) key() routeKey { return routeKey{r.Name, r.Path, r.Source, r.Action, r.Status} }
+func (r *Route) key() routeKey {
+	return routeKey{r.Name, r.Path, r.Source, r.Action, r.Status, r.Unmatched}
+}
 
 // add adds requests to their group.
 func (c *comparison) add(g *Group) {

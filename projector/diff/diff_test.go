@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/chancery-dev/chancery/internal/test/testbed"
+	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/diff"
 	"github.com/chancery-dev/chancery/projector/envoy"
@@ -56,69 +57,84 @@ func TestCompare(t *testing.T) {
 		before, after objects
 		want          string
 	}{
-		"a new path": {nil, objects{api}, "new a.test/api/…: not-found → api [answer] curl http://a.test/api/"},
-		"a deletion": {objects{api}, nil, "lost a.test/api/…: api → not-found [answer] curl http://a.test/api/"},
+		"a new path": {nil, objects{api}, "new a.test/api/…: not-found → api [answer] curl http://a.test:8080/api/"},
+		"a deletion": {objects{api}, nil, "lost a.test/api/…: api → not-found [answer] curl http://a.test:8080/api/"},
 		"a longer path without authentication": {
 			objects{auth, api},
 			objects{auth, api, mapping("v2", "a.test/api/v2/", "v2", ", bypass_auth: true")},
-			"opened a.test/api/v2/…: api → v2 [authorisation backend path] curl http://a.test/api/v2/",
+			"opened a.test/api/v2/…: api → v2 [authorisation backend path] curl http://a.test:8080/api/v2/",
 		},
 		"a longer path that does the same": {objects{api}, objects{api, mapping("v2", "a.test/api/v2/", "api", ", rewrite: /v2/")}, ""},
 		"a harmless order":                 {objects{api, regex("x", "/x.*", "")}, objects{api, regex("x", "/x.*", ", precedence: 1")}, ""},
 		"a harmful order": {
 			objects{edited(", precedence: 1"), regex("png", `.*\.png`, "")},
 			objects{edited(", precedence: 1"), regex("png", `.*\.png`, ", precedence: 2")},
-			`other-backend a.test~.*\.png: api → png [backend path] curl http://a.test/api/.png`,
+			`other-backend a.test~.*\.png: api → png [backend path] curl http://a.test:8080/api/.png`,
 		},
 		"an expression that is written in another way": {objects{regex("x", "/x/[0-9]+", "")}, objects{regex("x", `/x/\d\d*`, "")}, ""},
 		"a narrower expression": {
 			objects{regex("x", "/x/[0-9]+", "")},
 			objects{regex("x", `/x/[0-9]{1,3}`, "")},
-			"lost a.test~/x/[0-9]+: x → not-found [answer] curl http://a.test/x/1111",
+			"lost a.test~/x/[0-9]+: x → not-found [answer] curl http://a.test:8080/x/1111",
 		},
 		"a path that never arrives": {nil, objects{mapping("dots", "a.test/x/../", "api", "")}, ""},
 		"a method and a header": {
 			objects{api},
 			objects{api, mapping("beta", "a.test/api/", "beta", ", method: POST, headers: {x-beta: 'yes'}, query_parameters: {v: '2'}")},
-			"other-backend a.test/api/…: api → beta [backend] curl -X POST -H 'x-beta: yes' 'http://a.test/api/?v=2'",
+			"other-backend a.test/api/…: api → beta [backend] curl -X POST -H 'x-beta: yes' 'http://a.test:8080/api/?v=2'",
 		},
 		"a weight": {
 			objects{api, mapping("beta", "a.test/api/", "beta", ", weight: 10")},
 			objects{api, mapping("beta", "a.test/api/", "beta", ", weight: 25")},
-			"other-backend a.test/api/…: api → beta [backend] 15% curl http://a.test/api/",
+			"other-backend a.test/api/…: api → beta [backend] 15% curl http://a.test:8080/api/",
 		},
-		"a timeout":      {objects{api}, objects{edited(", timeout_ms: 5")}, "settings a.test/api/…: api → api [timeouts] curl http://a.test/api/"},
-		"authentication": {objects{api}, objects{api, auth}, "closed a.test/api/…: api → api [authorisation] curl http://a.test/api/"},
+		"a rewrite that changes nothing": {
+			objects{edited(", rewrite: ''")},
+			objects{edited(", rewrite: /api/")},
+			"settings a.test/api/…: api → api [headers] curl http://a.test:8080/api/",
+		},
+		"a timeout":      {objects{api}, objects{edited(", timeout_ms: 5")}, "settings a.test/api/…: api → api [timeouts] curl http://a.test:8080/api/"},
+		"authentication": {objects{api}, objects{api, auth}, "closed a.test/api/…: api → api [authorisation] curl http://a.test:8080/api/"},
 		"another authentication": {
 			objects{api, auth},
 			objects{api, object("AuthService", "auth", "{auth_service: other, proto: http}")},
-			"undecided a.test/api/…: api → api other-service[] curl http://a.test/api/",
+			"undecided a.test/api/…: api → api other-service[] curl http://a.test:8080/api/",
 		},
 		"more addresses": {
 			objects{api, module("ip_allow: [{peer: 10.0.0.0/16}]")},
 			objects{api, module("ip_allow: [{peer: 10.0.0.0/8}]")},
-			"opened a.test/api/…: api → api [address-list] curl http://a.test/api/",
+			"opened a.test/api/…: api → api [address-list] curl http://a.test:8080/api/",
 		},
 		"fewer addresses": {
 			objects{api, module("ip_deny: [{peer: 10.0.0.0/16}]")},
 			objects{api, module("ip_deny: [{peer: 10.0.0.0/8}]")},
-			"closed a.test/api/…: api → api [address-list] curl http://a.test/api/",
+			"closed a.test/api/…: api → api [address-list] curl http://a.test:8080/api/",
 		},
 		"a script": {
 			objects{api},
 			objects{api, module("lua_scripts: 'function envoy_on_response(r) end'")},
-			"undecided a.test/api/…: api → api script[] curl http://a.test/api/",
+			"undecided a.test/api/…: api → api script[] curl http://a.test:8080/api/",
 		},
 		"merged slashes": {objects{api}, objects{api, module("merge_slashes: true")}, "undecided *:  →  normalisation[]"},
+		"dropped underscores": {
+			objects{api},
+			objects{api, module("headers_with_underscores_action: DROP_HEADER")},
+			"settings a.test/api/…: api → api [http-options] curl http://a.test:8080/api/",
+		},
+		"dropped underscores that a route looks at": {
+			objects{edited(", headers: {x_a: b}")},
+			objects{edited(", headers: {x_a: b}"), module("headers_with_underscores_action: DROP_HEADER")},
+			"undecided a.test/api/…: api → api normalisation[] curl -H 'x_a: b' http://a.test:8080/api/",
+		},
 		"a Service's address": {
 			objects{api, object("Service", "api", "{clusterIP: 10.0.0.1, ports: [{port: 80}]}")},
 			objects{api, object("Service", "api", "{clusterIP: 10.0.0.2, ports: [{port: 80}]}")},
-			"other-backend a.test/api/…: api → api [backend] curl http://a.test/api/",
+			"other-backend a.test/api/…: api → api [backend] curl http://a.test:8080/api/",
 		},
 		"a Host that hides a wildcard's routes": {
 			objects{mapping("any", "*/x/", "web", "")},
 			objects{mapping("any", "*/x/", "web", ""), host("b", "b.test", "Redirect", "")},
-			"closed b.test/x/…: any → any [answer] curl http://b.test/x/",
+			"closed b.test/x/…: any → any [answer] curl http://b.test:8080/x/",
 		},
 		"TCP": {
 			objects{db("db:1")},
@@ -188,12 +204,27 @@ func TestANamespacePaysForItsOwnExpressions(t *testing.T) {
 	}
 }
 
+// The steps run out on another namespace's expression. It takes the shortest requests that the new route matches.
+func TestAnExampleHoldsAfterTheStepsHaveRunOut(t *testing.T) {
+	base, route := onGateway()
+	base = append(base, route("a/hard", "~/x(.*a.{24}|.?)"))
+	after := snapshotOf(false, append(base, route("b/plain", "~/x.+"))...)
+	for _, g := range diff.Compare(snapshotOf(false, base...), after, diff.Options{Steps: 1000}).Groups {
+		if g.Curl == "" {
+			continue
+		}
+		if names, _ := explained(t, after, g.Example, nil); !slices.Contains(names, g.After.Name) {
+			t.Errorf("%s\nexplain finds %q", describeGroup(g), names)
+		}
+	}
+}
+
 func TestUnreachable(t *testing.T) {
 	s := snapshotOf(false, listener("http", 8080, "HTTP"), host("all", "*", "Route", ""),
 		mapping("dead", "a.test/x/y/", "web", ""), mapping("partly", "*/x/", "web", ""),
 		mapping("first", "a.test/x/", "api", ", precedence: 1"), mapping("dots", "a.test/z/./", "web", ""))
 	var got []string
-	all, _ := diff.Unreachable(s, nil)
+	all, _ := diff.Unreachable(s, nil, func(projector.ResourceType, string) []ledger.ObjectKey { return nil })
 	for _, dead := range all {
 		got = append(got, dead.Source.Name)
 		for _, taker := range dead.Takers {
@@ -284,7 +315,7 @@ func TestAgainstExplain(t *testing.T) {
 	seed, cache := testbed.Seed(t), &diff.Cache{}
 	for n := range counted(12, 3000) {
 		g, decoded := newGenerator(seed, n), explain.Cache{}
-		p := g.drawn()
+		p := g.drawn(8)
 		d := diff.Compare(p.before, p.after, diff.Options{Cache: cache})
 		if cold := diff.Compare(p.before, p.after, diff.Options{}); cold.Steps != d.Steps || describe(cold) != describe(d) {
 			t.Errorf("pair %d: the cache has changed the result", n)

@@ -14,8 +14,7 @@ import (
 
 // tally counts what TestAgainstEnvoy has seen.
 type tally struct {
-	pairs, fromCorpora, undecided    int
-	examples, inConfiguration        int
+	pairs, examples, inConfiguration int
 	requests, differing, withinShare int
 }
 
@@ -36,7 +35,7 @@ func TestAgainstEnvoy(t *testing.T) {
 			var p pair
 			switch n % 5 {
 			case 0, 2:
-				p = g.drawn()
+				p = g.drawn(24)
 			case 1, 3:
 				p = g.edited(t, fromCorpora)
 			default:
@@ -48,20 +47,33 @@ func TestAgainstEnvoy(t *testing.T) {
 			}
 			d := diff.Compare(p.before, p.after, diff.Options{})
 			sum.pairs++
-			if p.name != "drawn" {
-				sum.fromCorpora++
-				if i := slices.IndexFunc(d.Groups, func(g diff.Group) bool { return g.Class == diff.Undecided }); i >= 0 {
-					sum.undecided++
-					t.Logf("%s: %s", p.name, describeGroup(d.Groups[i]))
-				}
-			}
 			checkExamples(t, p, d, before, after, &sum)
 			checkBoundaries(t, p, d, g.newProber(t, p, d), before, after, &sum)
 		})
 	}
 	t.Logf("%+v", sum)
-	if sum.pairs >= 500 && 100*sum.undecided > sum.fromCorpora {
-		t.Errorf("%d of %d pairs from the corpora have something undecided", sum.undecided, sum.fromCorpora)
+	if sum.pairs < pairs {
+		t.Errorf("Envoy accepted only %d of %d pairs", sum.pairs, pairs)
+	}
+}
+
+// TestFewPairsAreUndecided edits the configurations of the corpora. At most 1 % of the edits may leave anything undecided.
+func TestFewPairsAreUndecided(t *testing.T) {
+	seed, all, pairs, undecided := testbed.Seed(t), corpora(t), counted(20, 2000), 0
+	if counted(0, 1) == 1 {
+		all = append(all, conformance(t)...)
+	}
+	for n := range pairs {
+		p := newGenerator(seed, n).edited(t, all)
+		groups := diff.Compare(p.before, p.after, diff.Options{}).Groups
+		if i := slices.IndexFunc(groups, func(g diff.Group) bool { return g.Class == diff.Undecided }); i >= 0 {
+			undecided++
+			t.Logf("%s: %s", p.name, describeGroup(groups[i]))
+		}
+	}
+	t.Logf("%d of %d pairs have something undecided", undecided, pairs)
+	if undecided > max(pairs/100, 3) { // a few pairs say little about a share
+		t.Error("that is more than 1 %")
 	}
 }
 

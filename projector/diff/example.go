@@ -70,9 +70,6 @@ func (p *place) illustrate(g *Group, r *request) {
 	}
 }
 
-// The usual ports of Listeners behind a load balancer that has the schemes' own.
-const usualHTTP, usualHTTPS = 8080, 8443
-
 // curl returns the command that sends a request, which must lack some headers.
 func curl(e explain.Request, absent []string) string {
 	words := []string{"curl"}
@@ -101,7 +98,7 @@ func curl(e explain.Request, absent []string) string {
 			words = append(words, "-H", header+":")
 		}
 	}
-	if !slices.Contains(map[string][]uint32{"http": {80, usualHTTP}, "https": {443, usualHTTPS}}[e.Scheme], e.Port) {
+	if ofScheme := map[string]uint32{"http": 80, "https": 443}; e.Port != 0 && e.Port != ofScheme[e.Scheme] {
 		name += fmt.Sprintf(":%d", e.Port)
 	}
 	words = append(words, e.Scheme+"://"+name+e.Path)

@@ -45,7 +45,7 @@ func kindOf(config *anypb.Any) string {
 // plainFilters has the facets of the filters that neither protect a route nor choose another.
 var plainFilters = map[string]Facet{
 	"buffer": Filters, "cdn_loop": Filters, "compressor": Filters, "grpc_http1_bridge": Filters, "grpc_web": Filters, "health_check": Filters,
-	"router": Headers, "header_mutation": Headers, "grpc_stats": Logs, "cors": CORS, "local_ratelimit": RateLimits,
+	"router": Headers, "header_mutation": RequestHeaders, "grpc_stats": Logs, "cors": CORS, "local_ratelimit": RateLimits,
 	"custom_response": ErrorPages, "header_to_metadata": ErrorPages,
 }
 

@@ -123,8 +123,9 @@ var (
 	someValues    = []string{`.+`, `[a-z]+`, `a|b`, `^.{3}$`, `\d+`, `a.*`}
 )
 
-// drawn returns a pair of random configurations of one API that differ in a few objects.
-func (g generator) drawn() pair {
+// drawn returns a pair of random configurations of one API that differ in a few objects. One snapshot in shardsOneIn
+// has shards, which repeat the routes of wildcard hosts in each of their tables and so take most of a test's time.
+func (g generator) drawn(shardsOneIn int) pair {
 	fixed, draw := g.emissary()
 	if g.IntN(2) == 0 {
 		fixed, draw = g.gateway()
@@ -133,12 +134,12 @@ func (g generator) drawn() pair {
 	for i := range current {
 		current[i] = draw(i)
 	}
-	p := pair{name: "drawn", before: snapshotOf(g.IntN(8) == 0, slices.Concat(fixed, current)...)}
+	p := pair{name: "drawn", before: snapshotOf(g.IntN(shardsOneIn) == 0, slices.Concat(fixed, current)...)}
 	for range 1 + g.IntN(3) {
 		i := g.IntN(len(current))
 		current[i] = pick(g, draw(i), draw(i), draw(i), nil)
 	}
-	p.after = snapshotOf(g.IntN(8) == 0, slices.Concat(fixed, current)...)
+	p.after = snapshotOf(g.IntN(shardsOneIn) == 0, slices.Concat(fixed, current)...)
 	return p
 }
 

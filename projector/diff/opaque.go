@@ -51,3 +51,20 @@ func withoutCostsOfOthers(namespace string, candidates []candidate) (out []candi
 	}
 	return out, opaque
 }
+
+// opaqueTakes reports whether an example really goes to a route whose expressions were taken not to match it. matching has
+// the candidates that were taken to match.
+func (s *search) opaqueTakes(r *request, matching []candidate) bool {
+	if s.opaque == nil {
+		return false
+	}
+	values := map[string][]string{hostField: {r.authority}, pathField: {r.path}, methodField: {"GET"}, protocolField: {s.place.scheme()}}
+	for _, h := range r.others {
+		values[h.Name] = []string{h.Value}
+	}
+	fails := func(c condition) bool { return !c.metBy(values[c.field]) }
+	return slices.ContainsFunc(r.pathCandidates, func(c candidate) bool {
+		comesLater := func(other candidate) bool { return other.side == c.side && other.id > c.id }
+		return s.opaque[c.route] && slices.ContainsFunc(matching, comesLater) && !slices.ContainsFunc(c.conditions, fails)
+	})
+}

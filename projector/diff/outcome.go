@@ -22,19 +22,22 @@ import (
 // names are left out of its facets.
 type outcome struct {
 	Route
-	facets   facets
-	guards   []guard
-	rewrite  rewrite
+	facets  facets
+	guards  []guard
+	rewrite rewrite
+	// rewrites means that Envoy tells the backend the original path in a header, even if the rewrite leaves it as it is.
+	rewrites bool
 	unknown  string
 	reroutes bool
 }
 
 var (
 	routeFields = schemaOf(&routev3.Route{}, map[Facet]string{
-		ignored: "match metadata stat_prefix",
-		handled: "name route redirect direct_response typed_per_filter_config request_headers_to_add request_headers_to_remove",
-		Headers: "response_headers_to_add response_headers_to_remove",
-		Filters: "request_body_buffer_limit",
+		ignored:        "match metadata stat_prefix",
+		handled:        "name route redirect direct_response typed_per_filter_config",
+		RequestHeaders: "request_headers_to_add request_headers_to_remove",
+		Headers:        "response_headers_to_add response_headers_to_remove",
+		Filters:        "request_body_buffer_limit",
 	})
 	forwardFields = schemaOf(&routev3.RouteAction{}, map[Facet]string{
 		handled:     "cluster weighted_clusters prefix_rewrite regex_rewrite timeout rate_limits",
@@ -47,7 +50,8 @@ var (
 	})
 	weightFields = schemaOf(&routev3.WeightedCluster_ClusterWeight{}, map[Facet]string{
 		ignored: "name weight", HostRewrite: "host_rewrite_literal",
-		Headers: "request_headers_to_add request_headers_to_remove response_headers_to_add response_headers_to_remove",
+		RequestHeaders: "request_headers_to_add request_headers_to_remove",
+		Headers:        "response_headers_to_add response_headers_to_remove",
 	})
 	redirectFields = schemaOf(&routev3.RedirectAction{}, map[Facet]string{
 		handled: "https_redirect scheme_redirect prefix_rewrite regex_rewrite path_redirect",
@@ -70,6 +74,15 @@ func (v *view) outcomeOf(r *route) *outcome {
 	default:
 		o.Name = c.counter
 		o.forward(c.side, c.upstreams, nil)
+	}
+	switch {
+	case o.Name != "":
+	case !c.listens:
+		o.Unmatched = Port
+	case v.host.hasRoutes():
+		o.Unmatched = Match
+	default:
+		o.Unmatched = Hostname
 	}
 	for _, g := range o.guards {
 		if !slices.Contains(o.Protections, g.kind) {
@@ -94,7 +107,6 @@ func (v *view) readRoute(o *outcome, r *route) {
 	o.merge(v.table.facets, v.table.unknown)
 	o.merge(settings.facets, settings.unknown)
 	key := stackKey{host: settings.perFilter}
-	requestHeaders := ""
 	o.merge(nil, routeFields.sort(r.encoded, o.facets, func(name string, f wireField) {
 		switch name {
 		case "name":
@@ -108,8 +120,6 @@ func (v *view) readRoute(o *outcome, r *route) {
 			o.facets[Answer] += string(f.value)
 		case "typed_per_filter_config":
 			key.route += string(f.whole)
-		default:
-			requestHeaders += string(f.whole)
 		}
 	}))
 	s := v.connection.stackFor(key)
@@ -125,10 +135,8 @@ func (v *view) readRoute(o *outcome, r *route) {
 	case o.Action == Respond && o.Source != ledger.ObjectKey{} && standsInForProtection(o.Route):
 		o.Action = Refuse
 	}
-	if o.Action == Forward {
-		o.facets[Headers] += requestHeaders
-	} else {
-		for _, f := range []Facet{Backends, Weights, HostRewrite, Timeouts, Retries, Mirrors, Balancing, BackendTLS, BackendOptions} {
+	if o.Action != Forward {
+		for _, f := range ofForwarding {
 			delete(o.facets, f)
 		}
 	}
@@ -136,6 +144,9 @@ func (v *view) readRoute(o *outcome, r *route) {
 		o.Name, o.Path, o.Encoded = "", "", nil
 	}
 }
+
+// ofForwarding has the facets that only a request to a backend has.
+var ofForwarding = []Facet{Backends, Weights, HostRewrite, RequestHeaders, Timeouts, Retries, Mirrors, Balancing, BackendTLS, BackendOptions}
 
 // misdirected is the status that makes a client open another connection.
 const misdirected = 421
@@ -162,6 +173,7 @@ func (o *outcome) readForward(s *side, r *route, encoded []byte) (rateLimits str
 	const envoyDefault = 15 * time.Second
 	o.facets[Timeouts] += cmp.Or(action.Timeout, durationpb.New(envoyDefault)).AsDuration().String()
 	o.rewrite = rewriteOf(r, action.PrefixRewrite, action.RegexRewrite)
+	o.rewrites = action.PrefixRewrite != "" || action.RegexRewrite != nil
 	mirrorsField := forwardFields.number("request_mirror_policies")
 	for f := range fieldsOf(encoded) {
 		if f.number == mirrorsField {
@@ -197,7 +209,7 @@ func (o *outcome) forward(s *side, targets []ir.Weighted, own []facets) {
 		if own != nil {
 			one.own = own[i]
 		}
-		key := one.upstream.all() + one.own[Headers] + one.own[HostRewrite] + one.own[unknown]
+		key := one.upstream.all() + one.own[RequestHeaders] + one.own[Headers] + one.own[HostRewrite] + one.own[unknown]
 		byContent[key] = cmp.Or(byContent[key], one)
 		byContent[key].weight += float64(t.Weight)
 		sum += float64(t.Weight)

@@ -32,6 +32,9 @@ func OfRequest(from, to *projector.Snapshot, r explain.Request, cache *Cache) Di
 	return c.result()
 }
 
+// The usual ports of Listeners behind a load balancer that has the schemes' own.
+const usualHTTP, usualHTTPS = 8080, 8443
+
 // socketsFor returns the sockets that a request may reach. If none has its port, a load balancer is taken to lead to the
 // usual port, or else to the first socket that speaks its protocol, as package explain assumes.
 func socketsFor(all [][maxSides]*listener, r explain.Request, cl client) [][maxSides]*listener {
@@ -87,16 +90,6 @@ func (c *comparison) compareRequest(p place, r explain.Request) {
 	if c.found == found && winners[before][0].outcome.reroutes && a.table != b.table {
 		c.giveUpOn(&p, Script)
 	}
-	if x, y := a.connection.normalisation, b.connection.normalisation; c.found == found && a.connection.protocol == "http" && x.mayDiffer(y, r) {
-		c.giveUpOn(&p, Normalisation)
-	}
-}
-
-// mayDiffer reports whether a backend may get another host or other headers of a request.
-func (n normalisation) mayDiffer(o normalisation, r explain.Request) bool {
-	hasUnderscore := slices.ContainsFunc(r.Headers, func(h explain.Header) bool { return strings.Contains(h.Name, "_") })
-	otherPorts := n.stripsOwnPort != o.stripsOwnPort || n.stripsEveryPort != o.stripsEveryPort
-	return n.underscores != o.underscores && hasUnderscore || otherPorts && strings.Contains(r.Authority, ":")
 }
 
 // follow returns the routes of one side that win a request, and its path as they see it.

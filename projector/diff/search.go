@@ -113,7 +113,7 @@ func (s *search) exhausted() bool { return s.left < 0 }
 func (c *comparison) search(p *place, namespace string, candidates []candidate, prefix string, longer []string) {
 	left := c.balance[namespace]
 	if left == nil {
-		left = &balance{exact: StepsPerNamespace, reserve: StepsPerNamespace / 4}
+		left = &balance{exact: c.Steps, reserve: c.Steps / 4}
 		c.balance[namespace] = left
 	}
 	s := &search{comparison: c, place: p}

@@ -290,16 +290,20 @@ func (r Reader) describe(g *Group, foreign bool) (out []message.Message) {
 		}
 		said = append(said, p)
 	}
-	var others []string
-	for _, f := range g.Changes {
-		if !slices.Contains(said, f) {
-			others = append(others, f.words())
-		}
-	}
+	others := slices.DeleteFunc(slices.Clone(g.Changes), func(f Facet) bool { return slices.Contains(said, f) })
 	if len(others) > 0 {
-		add(message.OtherSettings, message.Word(strings.Join(others, ", ")))
+		add(message.OtherSettings, message.Word(Words(others)))
 	}
 	return out
+}
+
+// Words lists facets for people.
+func Words(facets []Facet) string {
+	var words []string
+	for _, f := range facets {
+		words = append(words, f.words())
+	}
+	return strings.Join(words, ", ")
 }
 
 var acronyms = strings.NewReplacer("-", " ", "tls", "TLS", "cors", "CORS", "http", "HTTP")

@@ -47,10 +47,10 @@ func TestSummarise(t *testing.T) {
 		mapping("v2", "a.test/api/v2/", "v2", ", bypass_auth: true, rewrite: /v2/"), mapping("web", "a.test/web/", "next", ", timeout_ms: 5"),
 		mapping("new", "a.test/new/", "web", ""))...)
 	got := linesOf(diff.Compare(before, after, diff.Options{}).Summarise(diff.Reader{Recent: func(route string) uint64 { return uint64(len(route)) }}))
-	const want = `opened a.test/api/v2/…: Mapping default/api → Mapping default/v2, to v2:80, without authorisation; curl https://a.test/api/v2/; 16
-lost a.test/old/…: Mapping default/old, no route any more; curl https://a.test/old/; 16
-other-backend a.test/web/…: Mapping default/web, to next:80 in place of web:80, other timeouts; curl https://a.test/web/; 16
-new a.test/new/…: Mapping default/new, to web:80, with authorisation; curl https://a.test/new/; 16
+	const want = `opened a.test/api/v2/…: Mapping default/api → Mapping default/v2, to v2:80, without authorisation; curl https://a.test:8443/api/v2/; 16
+lost a.test/old/…: Mapping default/old, no route any more; curl https://a.test:8443/old/; 16
+other-backend a.test/web/…: Mapping default/web, to next:80 in place of web:80, other timeouts; curl https://a.test:8443/web/; 16
+new a.test/new/…: Mapping default/new, to web:80, with authorisation; curl https://a.test:8443/new/; 16
 `
 	if got != want {
 		t.Errorf("got\n%swant\n%s", got, want)

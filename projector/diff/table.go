@@ -3,6 +3,7 @@ package diff
 import (
 	"bytes"
 	"cmp"
+	"slices"
 	"strings"
 
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
@@ -55,14 +56,16 @@ type hostSettings struct {
 
 var (
 	tableFields = schemaOf(&routev3.RouteConfiguration{}, map[Facet]string{
-		ignored: "name validate_clusters max_direct_response_body_size_bytes",
-		handled: "virtual_hosts request_headers_to_remove ignore_port_in_host_matching",
-		Headers: "request_headers_to_add response_headers_to_add response_headers_to_remove",
+		ignored:        "name validate_clusters max_direct_response_body_size_bytes",
+		handled:        "virtual_hosts request_headers_to_remove ignore_port_in_host_matching",
+		RequestHeaders: "request_headers_to_add",
+		Headers:        "response_headers_to_add response_headers_to_remove",
 	})
 	hostFields = schemaOf(&routev3.VirtualHost{}, map[Facet]string{
-		ignored: "name domains metadata routes matcher",
-		handled: "typed_per_filter_config rate_limits",
-		Headers: "request_headers_to_add request_headers_to_remove response_headers_to_add response_headers_to_remove",
+		ignored:        "name domains metadata routes matcher",
+		handled:        "typed_per_filter_config rate_limits",
+		RequestHeaders: "request_headers_to_add request_headers_to_remove",
+		Headers:        "response_headers_to_add response_headers_to_remove",
 	})
 	hostNameField, domainsField = hostFields.number("name"), hostFields.number("domains")
 )
@@ -80,7 +83,7 @@ func readTable(encoded []byte) *table {
 		case name == "ignore_port_in_host_matching":
 			ignoresPort = true
 		case !strings.HasPrefix(string(f.value), ownHeaders):
-			t.facets[Headers] += string(f.whole)
+			t.facets[RequestHeaders] += string(f.whole)
 		}
 	})
 	if !ignoresPort {
@@ -160,6 +163,16 @@ func (h *host) read() *host {
 	})
 	h.lists, h.settings = h.encoded.Lists(), s
 	return h
+}
+
+// hasRoutes reports whether somebody wrote a route for a host that has been read.
+func (h *host) hasRoutes() bool {
+	for _, list := range h.lists {
+		if slices.ContainsFunc(list, func(r envoy.EncodedRoute) bool { return r.Source().Name != "" }) {
+			return true
+		}
+	}
+	return false
 }
 
 // listFor returns the routes that Envoy tries for a path.

@@ -34,34 +34,43 @@ type DeadRoute struct {
 // Unreachable returns the dead routes of a snapshot, sorted by source and name. A route that weights leave without
 // requests is not among them: that is a step of a canary release.
 //
-// It also returns the objects of which the snapshot has any route. Those for TCP and UDP are the sources of
-// their upstreams.
+// It also returns the objects of which the snapshot has any route. Those for TCP and UDP are among the sources of listeners.
+//
+// If objects is not nil, it looks only at their routes, and leaves out the routes of other namespaces that have private
+// conditions. Otherwise a plan could guess those.
 func Unreachable(
-	s *projector.Snapshot, sources func(projector.ResourceType, string) []ledger.ObjectKey,
+	s *projector.Snapshot, objects []ledger.ObjectKey, sources func(projector.ResourceType, string) []ledger.ObjectKey,
 ) (dead []DeadRoute, present map[ledger.ObjectKey]bool) {
 	type identity struct {
 		name   string
 		source ledger.ObjectKey
 	}
 	cache, reached := &Cache{}, map[identity]bool{}
-	present = map[ledger.ObjectKey]bool{}
-	for _, r := range Reached(s, nil, cache) {
-		reached[identity{r.Name, r.Source}] = true
-		for _, b := range r.Backends {
-			if r.Encoded == nil {
-				for _, k := range sources(projector.Upstreams, b.Upstream) {
-					present[k] = true
-				}
-			}
+	options := Options{Objects: objects, Cache: cache}
+	if objects != nil {
+		options.leftOut = func(r *route) bool {
+			sameNamespace := func(k ledger.ObjectKey) bool { return k.Namespace == r.owner().Namespace }
+			return slices.ContainsFunc(r.conditions, isPrivate) && !slices.ContainsFunc(objects, sameNamespace)
 		}
 	}
-	c := newComparison(s, s, Options{Cache: cache})
+	for _, g := range Compare(projector.EmptySnapshot(), s, options).Groups {
+		reached[identity{g.After.Name, g.After.Source}] = true
+	}
+	present = map[ledger.ObjectKey]bool{}
+	for listener := range s.All(projector.Listeners) {
+		for _, k := range sources(projector.Listeners, listener.Name) {
+			present[k] = true
+		}
+	}
+	c := newComparison(s, s, options)
 	found := map[identity]*DeadRoute{}
 	// The takers are found by a comparison with a snapshot that has only the dead routes.
 	c.only = func(r *route) bool {
 		id := identity{r.encoded.Name(), r.owner()}
 		present[id.source] = true
-		if reached[id] || r.weighted || id.source == (ledger.ObjectKey{}) || id.name == ir.SpellingRoute {
+		written := id.source != ledger.ObjectKey{} && id.name != ir.SpellingRoute
+		asked := objects == nil || slices.Contains(objects, id.source)
+		if reached[id] || r.weighted || !written || !asked {
 			return false
 		}
 		found[id] = cmp.Or(found[id], &DeadRoute{Name: id.name, Source: id.source, Path: r.shown})

@@ -13,29 +13,29 @@ func Kinds() projector.Kinds {
 	for name, kind := range map[string]projector.Kind{
 		"Mapping": {
 			Routing: true, Status: true, OneRoute: true, Weight: "spec.weight", Backend: "spec.service",
-			Read: readFacts, Access: readAccess,
+			Read: readFacts,
 			Lists: map[string][]projector.ListKey{
 				"spec.error_response_overrides": {{Field: "on_status_code"}},
 				"spec.circuit_breakers":         {{Field: "priority"}},
 			},
 		},
-		"TCPMapping": {Routing: true, OneRoute: true, Access: readAccess},
+		"TCPMapping": {Routing: true, OneRoute: true},
 		"Host": {
 			Routing: true, Status: true, Partial: true, Essential: projector.LastIsEssential,
 			Annotation: func(key string) bool { return key == projector.GivenAnnotation },
-			Read:       readFacts, Access: readAccess,
+			Read:       readFacts,
 		},
-		"Listener":         {Routing: true, Base: true, Essential: projector.AlwaysEssential, Read: readFacts, Access: readAccess},
-		"Module":           {Base: true, Read: readFacts, Access: readAccess},
-		"TLSContext":       {Read: readFacts, Access: readAccess},
-		"AuthService":      {Access: readAccess},
-		"RateLimitService": {Access: readAccess},
-		"LogService":       {Access: projector.NoAccess},
-		"TracingService":   {Access: projector.NoAccess},
-		"DevPortal":        {Access: projector.NoAccess},
-		ConsulResolver:     {Access: projector.NoAccess},
-		EndpointResolver:   {Access: projector.NoAccess},
-		ServiceResolver:    {Access: projector.NoAccess},
+		"Listener":         {Routing: true, Base: true, Essential: projector.AlwaysEssential, Read: readFacts},
+		"Module":           {Base: true, Read: readFacts},
+		"TLSContext":       {Read: readFacts},
+		"AuthService":      {},
+		"RateLimitService": {},
+		"LogService":       {},
+		"TracingService":   {},
+		"DevPortal":        {},
+		ConsulResolver:     {},
+		EndpointResolver:   {},
+		ServiceResolver:    {},
 	} {
 		t[projector.GroupKind{Group: getambassador.Group, Kind: name}] = kind
 	}

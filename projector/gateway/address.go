@@ -108,16 +108,7 @@ func (p *TargetPort) Read(routing.World, routing.Unit) (any, []projector.Finding
 // Claims returns none: a TargetPort comes before all claims to its port.
 func (p *TargetPort) Claims(routing.Unit) ([]string, bool) { return nil, true }
 
-// TargetPortKinds returns the entry of TargetPort for the table of kinds. No hold or rollback changes one. Only a pin
-// can bring back one that was released, and another Gateway's Service may lead to its port by then.
+// TargetPortKinds returns the entry of TargetPort for the table of kinds. No hold or rollback changes one.
 func TargetPortKinds() projector.Kinds {
-	access := func(o *projector.Object) (projector.Access, error) {
-		p, err := decodeTargetPort(o, "")
-		if err != nil {
-			return projector.Access{}, err
-		}
-		effect := fmt.Sprintf("whatever Service leads to port %d of the Envoys reaches Gateway %s/%s", p.Number, p.Gateway.Namespace, p.Gateway.Name)
-		return projector.Access{Openings: []projector.Opening{{Effect: effect, Value: fmt.Sprint(p.Port)}}}, nil
-	}
-	return projector.Kinds{{Group: v1alpha1.GroupVersion.Group, Kind: v1alpha1.TargetPortKind}: {Current: true, Access: access}}
+	return projector.Kinds{{Group: v1alpha1.GroupVersion.Group, Kind: v1alpha1.TargetPortKind}: {Current: true}}
 }

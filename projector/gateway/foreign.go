@@ -283,10 +283,3 @@ func (m *Meta) addPodLabels(name string, infrastructure map[string]string) {
 func IgnoreEntry(policy ledger.ObjectKey) string {
 	return policy.Kind + "/" + policy.Namespace + "/" + policy.Name
 }
-
-func (m *Meta) openings() (openings []projector.Opening) {
-	for _, policy := range m.Ignored {
-		openings = append(openings, projector.Opening{Effect: fmt.Sprintf("requests are served without %.200q", policy)})
-	}
-	return openings
-}

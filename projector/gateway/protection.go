@@ -6,14 +6,13 @@ import (
 	"encoding/json"
 	"math"
 	"net/url"
-	"path"
-	"regexp"
 	"slices"
 	"strings"
 
 	gatewayv1 "sigs.k8s.io/gateway-api/apis/v1"
 
 	"github.com/chancery-dev/chancery/projector/ir"
+	"github.com/chancery-dev/chancery/projector/match"
 	"github.com/chancery-dev/chancery/projector/routing"
 )
 
@@ -137,52 +136,19 @@ func (r *Rule) leaveOut(unwanted func(*Match) bool) {
 	}
 }
 
-var (
-	// literalOfRegex matches the text before the first operator of an expression. A character before ?, * or { is optional.
-	literalOfRegex = regexp.MustCompile(`^(?:\(\?i\))?\^?((?:[-A-Za-z0-9/_~]|\\[-./])*)([?*{]?)`)
-	// literalOfPath matches the text before the first character that is unusual in a path.
-	literalOfPath = regexp.MustCompile(`^[-A-Za-z0-9/._~]*`)
-)
-
 // covering returns a prefix or an exact path that covers all paths of a match. The match may be invalid, and its path too.
 func (m *Match) covering() ir.Match {
-	if m.PathKind != ir.PathRegex && isNormalPath(m.Path) {
-		return ir.Match{Path: m.Path, PathKind: m.PathKind}
-	}
-	literal := literalOfPath.FindString(m.Path)
 	switch {
+	case m.PathKind != ir.PathRegex && isNormalPath(m.Path):
+		return ir.Match{Path: m.Path, PathKind: m.PathKind}
 	case m.PathKind == ir.PathRegex && m.Literal != "": // the expression is valid
 		return ir.Match{Path: cmp.Or(m.Folded, m.Literal)}
-	case m.PathKind == ir.PathRegex && hasAlternatives(m.Path):
-		return ir.Match{Path: "/"}
-	case m.PathKind == ir.PathRegex:
-		parts := literalOfRegex.FindStringSubmatch(m.Path)
-		literal = strings.ReplaceAll(parts[1], `\`, "")
-		if parts[2] != "" && literal != "" {
-			literal = literal[:len(literal)-1]
-		}
-	case strings.Trim(literal, "/") == "":
+	}
+	prefix := match.Intended(m.Path, m.PathKind)
+	if prefix == "/" && m.PathKind != ir.PathRegex {
 		return unknownPath
 	}
-	return ir.Match{Path: path.Clean("/" + literal)}
-}
-
-// hasAlternatives reports whether an expression has a | outside parentheses.
-func hasAlternatives(pattern string) bool {
-	depth := 0
-	for _, c := range pattern {
-		switch c {
-		case '(':
-			depth++
-		case ')':
-			depth--
-		case '|':
-			if depth <= 0 {
-				return true
-			}
-		}
-	}
-	return false
+	return ir.Match{Path: prefix}
 }
 
 // Protected reports whether a rule of the route has a protection.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	gatewayv1 "sigs.k8s.io/gateway-api/apis/v1"
 
@@ -131,14 +130,4 @@ func Anchors(o *projector.Object) (anchors string, ok bool) {
 		return "", false
 	}
 	return *in.TrustAnchors, true
-}
-
-// AnchorsAccess returns what the result of Anchors opens.
-func AnchorsAccess(anchors string) (a projector.Access) {
-	for certificate := range strings.SplitAfterSeq(anchors, "-----END CERTIFICATE-----\n") {
-		if certificate != "" {
-			a.Openings = append(a.Openings, projector.Opening{Effect: "a certificate authority is trusted again", Value: digest(certificate)})
-		}
-	}
-	return a
 }

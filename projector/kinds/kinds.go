@@ -49,14 +49,7 @@ func ingresses() projector.Kinds {
 	t[gk] = kind
 
 	// A ConfigMap is that of ingress-nginx, or has trust anchors for Gateway API.
-	gk = projector.GroupKind{Kind: "ConfigMap"}
-	nginx := t[gk].Access
-	t[gk] = projector.Kind{OnDemand: true, Access: func(o *projector.Object) (projector.Access, error) {
-		if anchors, ok := gateway.Anchors(o); ok {
-			return gateway.AnchorsAccess(anchors), nil
-		}
-		return nginx(o)
-	}}
+	t[projector.GroupKind{Kind: "ConfigMap"}] = projector.Kind{OnDemand: true}
 	return t
 }
 

@@ -67,9 +67,6 @@ func TestAnUnknownKindGetsTheSafeAnswers(t *testing.T) {
 	if !kinds.All.Holdable(a.Key) || kinds.All.FastLane(a.Key, a, b, served) || kinds.All.FastLane(a.Key, nil, b, served) {
 		t.Error("it passes holds, freezes or waves")
 	}
-	if len(kinds.All.Exposed(a, b, false, nil)) == 0 || len(kinds.All.Exposed(a, nil, false, nil)) == 0 {
-		t.Error("it is rolled back without consent")
-	}
 	if m, err := kinds.All.MeaningOf(b, nil); err != nil || m.At("metadata.annotations.x") == nil {
 		t.Errorf("its annotations do not count: %v", err)
 	}
@@ -90,14 +87,13 @@ func TestAnUnreadableObjectGetsTheSafeAnswers(t *testing.T) {
 	panics := projector.Kinds{{Group: broken.Key.Group, Kind: "Ingress"}: {
 		Routing: true,
 		Read:    func(*projector.Object) (projector.Facts, error) { panic("a fault") },
-		Access:  func(*projector.Object) (projector.Access, error) { panic("a fault") },
 	}}
 	for name, c := range map[string]struct {
 		table projector.Kinds
 		o     *projector.Object
 	}{"wrong type": {kinds.All, broken}, "too large": {kinds.All, large}, "panic": {panics, broken}} {
-		if c.table.FastLane(c.o.Key, nil, c.o, nil) || len(c.table.Exposed(c.o, nil, false, nil)) == 0 {
-			t.Errorf("%s: it takes the fast lane, or is rolled back without consent", name)
+		if c.table.FastLane(c.o.Key, nil, c.o, nil) {
+			t.Errorf("%s: it takes the fast lane", name)
 		}
 		p := projector.NewState(c.table)
 		apply(t, p, ledger.ObjectPut, broken)
@@ -233,105 +229,5 @@ func TestWeightsInLists(t *testing.T) {
 	}
 	if m, err := table.MeaningOf(route("b", 2), nil); err != nil || string(m.At(table.WeightPath(k))) != "[[1,2]]" {
 		t.Errorf("the weights are %s: %v", m.At(table.WeightPath(k)), err)
-	}
-}
-
-func TestExposed(t *testing.T) {
-	const (
-		paths    = `Ingress {'rules':[{'host':'a.test','http':{'paths':[{'path':'/admin'}]}}]}`
-		auth     = ` 'annotations':{'nginx.ingress.kubernetes.io/auth-url':'http://login'}`
-		mapping  = `Mapping {'prefix':'/a/','service':'web'`
-		service  = `AuthService {'auth_service':'auth'`
-		module   = `Module/ambassador {'config':`
-		route    = `HTTPRoute {'parentRefs':[{'name':'edge'}],'rules':[{'backendRefs':[{'name':'web','port':80}],'filters':[`
-		gateway  = `Gateway {'listeners':[{'name':'a','port':80,'protocol':'HTTP'`
-		login    = `{'type':'ExternalAuth','externalAuth':{'protocol':'HTTP','backendRef':{'name':'auth','port':80}}}`
-		verified = `'default':{'validation':{'caCertificateRefs':[{'kind':'ConfigMap','name':'ca'}]}}`
-		listens  = `Listener {'port':80,'hostBinding':{},'securityModel':`
-	)
-	for _, c := range []struct{ now, then, want string }{
-		{paths + auth, paths, "auth-url"},
-		{paths + auth, ``, "auth-url"},
-		{paths + auth, paths + strings.Replace(auth, "login", "other", 1), "auth-url"},
-		{paths + auth, strings.Replace(paths, "admin", "other", 1) + auth, "left to other routes"},
-		{paths, paths + auth, ""},
-		{paths, ``, ""},
-		{``, paths, "host a.test is served again"},
-		{mapping + `,'timeout_ms':1}`, `Mapping {'prefix':'/b/','service':'old'}`, ""},
-		{mapping + `}`, ``, ""},
-		{``, mapping + `,'cors':{'origins':['*']}}`, ""},
-		{mapping + `}`, mapping + `,'bypass_auth':true}`, "without authentication"},
-		{mapping + `,'bypass_auth':true}`, `Mapping {'prefix':'/','service':'web','bypass_auth':true}`, "without authentication"},
-		{mapping + `,'bypass_auth':true}`, `Mapping {'prefix':'/a/','service':'old','bypass_auth':true}`, ""},
-		{mapping + `,'labels':{'d':[{'g':[{'generic_key':{'value':'v'}}]}]}}`, mapping + `}`, "rate limit"},
-		{mapping + `,'tls':'verified'}`, mapping + `}`, "spec.tls"},
-		{mapping + `,'tls':'verified'}`, ``, "spec.tls"},
-		{mapping + `,'ip_allow':[{'peer':'10.0.0.0/8'}]}`, mapping + `}`, "refuses may pass (spec.ip_allow)"},
-		{`Host {'tls':{'certRequired':true}}`, `Host {}`, "refuses may pass"},
-		{`Mapping {'prefix':7}`, ``, ""},
-		{mapping + `,'remove_request_headers':['x-user']}`, mapping + `}`, "remove_request_headers"},
-		{mapping + `} 'labels':{'zone':'inner'}`, mapping + `} 'labels':{'zone':'outer'}`, "metadata.labels"},
-		{mapping + `} 'labels':{'version':'2'}`, mapping + `} 'labels':{'version':'1'}`, ""},
-		{service + `}`, ``, "authentication is gone"},
-		{service + `}`, service + `,'ambassador_id':['other']}`, "authentication is gone"},
-		{service + `}`, service + `,'failure_mode_allow':true}`, "while the AuthService fails"},
-		{service + `}`, `AuthService {'auth_service':'anybody'}`, "spec.auth_service"},
-		{service + `,'failure_mode_allow':true}`, service + `,'timeout_ms':1}`, ""},
-		{``, service + `}`, ""},
-		{`RateLimitService {'service':'s','failure_mode_deny':true}`, `RateLimitService {'service':'s'}`, "failure_mode_deny"},
-		{module + `{'ip_allow':[{'peer':'a'}]}}`, module + `{'ip_allow':[{'peer':'a'},{'peer':'b'}]}}`, "more addresses"},
-		{module + `{'ip_allow':[{'peer':'a'}]}}`, module + `{'ip_allow':[]}}`, "more addresses"},
-		{module + `{'ip_allow':[{'peer':'a'},{'peer':'b'}]}}`, module + `{'ip_allow':[{'peer':'b'}]}}`, ""},
-		{module + `{'ip_allow':'unreadable'}}`, module + `{}}`, "ip_allow"},
-		{module + `{'ip_deny':[{'peer':'a'}]}}`, ``, "more addresses"},
-		{module + `{}}`, module + `{'ip_deny':[{'peer':'a'}],'gzip':{}}}`, ""},
-		{module + `{'lua_scripts':'check'}}`, module + `{}}`, "lua_scripts"},
-		{``, module + `{'use_remote_address':false}}`, "use_remote_address"},
-		{`Module/tls {'config':{'client':{'cert_required':true}}}`, `Module/tls {'config':{}}`, "spec.config.client"},
-		{`Host {'tls':{'min_tls_version':'v1.3'}}`, `Host {}`, "min_tls_version"},
-		{`Host {'tlsContext':{'name':'mutual'}}`, ``, "spec.tlsContext"},
-		{`Host {'tlsSecret':{'name':'new'}}`, `Host {'tlsSecret':{'name':'old'}}`, ""},
-		{`Host {'mappingSelector':{'matchLabels':{'zone':'outer'}}}`, `Host {}`, "mappingSelector"},
-		{`TLSContext {'ca_secret':'ca','crl_secret':'crl'}`, `TLSContext {'ca_secret':'ca'}`, "crl_secret"},
-		{`TLSContext {'ca_secret':'ca','hosts':['a','b']}`, `TLSContext {'ca_secret':'ca','hosts':['a']}`, "spec.hosts"},
-		{`TLSContext {'secret':'new'}`, `TLSContext {'secret':'old'}`, ""},
-		{listens + `'XFP'}`, listens + `'SECURE'}`, "securityModel"},
-		{`TCPMapping {'port':1,'service':'s','address':'127.0.0.1'}`, `TCPMapping {'port':1,'service':'s'}`, "served again"},
-		{``, `ReferenceGrant {'to':[]}`, "granted again"},
-		{route + `]}]}`, route + `],'timeouts':{'request':'1s'}}]}`, ""},
-		{route + `]}]}`, ``, ""},
-		{``, route + `]}]}`, "host * is served again on Gateway default/edge"},
-		{route + `{'type':'ExtensionRef'}]}]}`, route + `]}]}`, "refuses may pass"},
-		{route + `{'type':'ExtensionRef'}]}]}`, ``, "refuses may pass"},
-		{route + `]}]}`, route + `{'type':'ExtensionRef'}]}]}`, ""},
-		{route + `{'type':'RequestHeaderModifier','requestHeaderModifier':{'remove':['x-user']}}]}]}`, route + `]}]}`, "spec.rules.filters"},
-		{`HTTPRoute {'rules':[{'filters':[{'type':'RequestRedirect','requestRedirect':{'scheme':'https'}}]}]}`, ``, "cleartext"},
-		{gateway + `}]}`, ``, ""},
-		{gateway + `}]}`, gateway + `,'allowedRoutes':{'namespaces':{'from':'All'}}}]}`, "for other routes"},
-		{gateway + `}],'addresses':[{'value':'10.0.0.1'}]}`, gateway + `}]}`, "spec.addresses"},
-		{gateway + `}],'infrastructure':{'annotations':{'internal':'true'}}}`, gateway + `}]}`, "spec.infrastructure"},
-		{gateway + `},{'name':'b','port':80,'protocol':'HTTP','hostname':'b.test'}]}`, gateway + `}]}`, "left to a wider listener"},
-		{route + login + `]}]}`, route + `]}]}`, "without their ExternalAuth"},
-		{route + `]}]}`, route + login + `]}]}`, ""},
-		{gateway + `}],'tls':{'frontend':{` + verified + `}}}`, gateway + `}]}`, "clients are verified otherwise"},
-		{gateway + `}],'tls':{'frontend':{` + verified + `}}}`, gateway + `}],'tls':{'frontend':{` + verified + `,'perPort':[{'port':80}]}}}`, "exempt"},
-		{gateway + `}]} 'annotations':{'chancery.dev/platform':'AuthService'}`, gateway + `}]}`, "no longer pass the AuthService"},
-		{gateway + `}]} 'annotations':{'chancery.dev/platform':'LogService'}`, gateway + `}]}`, ""},
-		{gateway + `}]}`, gateway + `}],'allowedListeners':{'namespaces':{'from':'All'}}}`, "ListenerSets may add"},
-		{``, `ListenerSet {'listeners':[{'name':'a','port':80,'protocol':'TCP'}]}`, "served again"},
-		{``, `TCPRoute {'parentRefs':[{'name':'edge'}]}`, "served again"},
-		{``, `GatewayClass {}`, "served again"},
-		{`BackendTLSPolicy {'targetRefs':[{'name':'web'}]}`, ``, "cleartext"},
-		{`LogService {}`, ``, ""},
-		{`Service {}`, ``, ""},
-	} {
-		got := strings.Join(kinds.All.Exposed(object(c.now), object(c.then), false, []string{"zone"}), "; ")
-		if !strings.Contains(got, c.want) || c.want == "" && got != "" {
-			t.Errorf("%q to %q exposes %q, want %q", c.now, c.then, got, c.want)
-		}
-	}
-	other := object(service + `,'ambassador_id':['other'],'failure_mode_allow':true}`)
-	if got := kinds.All.Exposed(other, nil, true, nil); got != nil {
-		t.Errorf("the object of another installation exposes %q", got)
 	}
 }

@@ -193,6 +193,12 @@ func of(
 		}
 	}
 	addFindings(now, old, what, at)
+	for k, findings := range unreachableAfter(compiler, after.Snapshot, changes, requests) {
+		for _, f := range findings {
+			o := at(k.String())
+			o.Findings = append(o.Findings, remarkOf(f))
+		}
+	}
 	for _, c := range changes {
 		ifApplied := kinds.All.Of(c.Key).IfApplied
 		if ifApplied == nil || c.After == nil || now[c.Key].State == projector.Ignored {

@@ -293,3 +293,42 @@ func TestFieldsOfTheExperimentalChannel(t *testing.T) {
 		t.Errorf("want (-), got (+):\n%s", diff)
 	}
 }
+
+func TestUnreachableRoutes(t *testing.T) {
+	route := func(namespace, name, fields string) *projector.Object {
+		o := object("Mapping", name, `{"hostname":"*","service":"10.0.0.1",`+fields+`}`)
+		o.Key.Namespace = namespace
+		return compile.Objects([]ledger.ObjectKey{o.Key}, [][]byte{[]byte(strings.Replace(string(o.Raw), "default", namespace, 1))})[0]
+	}
+	const (
+		first     = `"prefix":"/x.*","prefix_regex":true,"precedence":1`
+		second    = `"prefix":"/xy/"`
+		withToken = `,"headers":{"x-token":"secret"}`
+	)
+	for name, c := range map[string]struct {
+		served, put *projector.Object
+		want        string // the object that is warned of
+	}{
+		"a new route is dead":                 {route("default", "first", first), route("default", "second", second), "second"},
+		"a new route takes all of an old one": {route("default", "second", second), route("default", "first", first), "second"},
+		"it takes only some":                  {route("default", "second", second), route("default", "first", first+withToken), ""},
+		"a header of the same namespace":      {route("default", "first", first+withToken), route("default", "second", second+withToken), "second"},
+		"a guess of another's header":         {route("other", "first", first+withToken), route("default", "second", second+withToken), ""},
+	} {
+		inputs := base(c.served)
+		inputs.Settings.Open = true
+		p, err := plan.Make(inputs, plan.Change{Put: []*projector.Object{c.put}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := ""
+		for _, o := range p.Objects {
+			if slices.ContainsFunc(o.Findings, func(f plan.Remark) bool { return f.Code == projector.CodeShadowed }) {
+				got += o.Key[strings.LastIndexByte(o.Key, '/')+1:]
+			}
+		}
+		if got != c.want {
+			t.Errorf("%s: warned of %q, want %q:\n%s", name, got, c.want, strings.Join(lines(p), "\n"))
+		}
+	}
+}

@@ -95,9 +95,11 @@ func (g *Guard) Meets(hostname string) bool {
 // MeetsPath reports whether a rule can get requests for the path of the guard, and is not exempt for having a longer one.
 // All paths of the rule begin with literal.
 func (g *Guard) MeetsPath(hostname, literal string) bool {
-	guarded, path := strings.ToLower(g.Path), strings.ToLower(literal)
+	if match.CoversInAnyCase(literal, g.Path) {
+		return true
+	}
 	wider := !match.Within(hostname, g.Hostname)
-	return strings.HasPrefix(guarded, path) || (wider || g.Subpaths) && strings.HasPrefix(path, strings.TrimSuffix(guarded, "/"))
+	return (wider || g.Subpaths) && match.CoversInAnyCase(strings.TrimSuffix(g.Path, "/"), literal)
 }
 
 // Closure is the set of requests that closed guards keep from one rule. The zero Closure is empty.

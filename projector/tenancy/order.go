@@ -403,7 +403,7 @@ func (o *order) overlapping(i int, near, own []int) (_, _ []int, end place) {
 
 // covers reports whether a route takes all requests that another one matches.
 func (r *Route) covers(o *Route) bool {
-	return r.Covers != "" && strings.HasPrefix(o.Path, r.Covers) && match.Within(o.Host, r.Host)
+	return match.Covers(r.Covers, o.Path) && match.Within(o.Host, r.Host)
 }
 
 // first reports whether a route in place comes before one that is to be put.

@@ -142,7 +142,7 @@ spec:
 
 	for _, way := range [][]string{{"ingress/default/app"}, {"--to", open}, {"--to", open, "--pin"}} {
 		out, talk, code := s.Run(append([]string{"rollback", "--yes", "--reason", "test"}, way...)...)
-		if code != 5 || !strings.Contains(talk, "--consent") || !strings.Contains(talk, "auth-url") {
+		if code != 5 || !strings.Contains(talk, "--consent") || !strings.Contains(talk, "requests are opened") {
 			t.Fatalf("rollback %q ended with %d:\n%s%s", way, code, out, talk)
 		}
 	}

@@ -47,7 +47,7 @@ var may = map[string][]string{
 	"projector/match":     {"projector/ir"},
 	"projector/message":   {"ledger"},
 	"projector/effect":    {"ledger", "projector", "projector/ir", "projector/envoy", "projector/diff"},
-	"projector/plan":      {"projector/diff", "projector/ir", "ledger", "projector", "projector/compile", "projector/kinds", "projector/readers", "projector/envoy", "projector/explain"},
+	"projector/plan":      {"projector/diff", "projector/message", "projector/ir", "ledger", "projector", "projector/compile", "projector/kinds", "projector/readers", "projector/envoy", "projector/explain"},
 	"projector/snapshots": {"internal/boltfile", "internal/disk", "projector", "projector/ir", "ledger"},
 
 	"federation":                 {"federation/breakglass", "federation/rollout", "federation/traffic", "ledger", "projector", "projector/effect", "projector/ir", "api/...", "projector/kinds"},
@@ -111,7 +111,7 @@ var may = map[string][]string{
 	"internal/pki/secrets": {"internal/pki"},
 	"internal/demo":        {"examples", "internal/loopback"},
 	"internal/standalone": {
-		"projector/diff", "projector/message",
+		"projector/diff",
 		"api/getambassador", "api/manifest", "projector/kinds", "collector", "collector/dir", "xds/live", "ledger", "projector", "projector/compile", "projector/envoy", "projector/explain", "projector/ir", "projector/plan", "projector/readers",
 	},
 }
