@@ -292,8 +292,6 @@ func (e *edge) run() {
 			a.ServerErrors = a.Requests
 		}
 		s.Routes[served.names[r]] = a
-		s.Whole.Requests += a.Requests
-		s.Whole.ServerErrors += a.ServerErrors
 	}
 	e.meter.Add(s, e.w.wall())
 }

@@ -63,9 +63,8 @@ type RolloutContent struct {
 	Tenant  string                       `json:"tenant"`
 	Kind    rollout.Kind                 `json:"kind"`
 	Changes map[ledger.ObjectKey]Version `json:"changes"`
-	// Effect has the routes by whose requests it is judged. Whole means that the signals of whole Envoys count too.
+	// Effect has the routes by whose requests it is judged.
 	Effect effect.Effect `json:"effect,omitzero"`
-	Whole  bool          `json:"whole,omitempty"`
 	// Restarts is the number of rollouts in a row that it and its predecessors replaced in the first ring.
 	Restarts int `json:"restarts,omitempty"`
 }
@@ -178,7 +177,11 @@ func (f *FleetState) Watches() []traffic.Watch {
 
 // Watch returns the routes by whose traffic the rollout is judged in its ring.
 func (r *Rollout) Watch() traffic.Watch {
-	return traffic.Watch{Rollout: r.ID, Generation: r.Wave().Generation, Effect: r.Effect, Whole: r.Whole}
+	w := traffic.Watch{Rollout: r.ID, Generation: r.Wave().Generation, Effect: r.Effect}
+	if r.Tenant == SettingsTenant {
+		w.Effect = effect.Everything() // settings reach what the diff leaves out, such as the address of a listener
+	}
+	return w
 }
 
 func (f *FleetState) step(rec recorded, s RolloutStep) {

@@ -25,7 +25,9 @@ type Counts struct {
 	ServerErrors uint64 `json:"serverErrors"`
 }
 
-func countsOf(a traffic.Answers) Counts { return Counts(a) }
+func countsOf(a traffic.Answers) Counts {
+	return Counts{Requests: a.Requests, ClientErrors: a.ClientErrors, ServerErrors: a.ServerErrors}
+}
 
 // Traffic is a page of the answers that a fleet's clients got in about the last minute, in the order of the routes' names.
 type Traffic struct {

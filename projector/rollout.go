@@ -17,7 +17,6 @@ type RolloutPolicy struct {
 	Quorum       int           `json:"quorum"`
 	MinRequests  uint64        `json:"minRequests"`
 	Tolerance    float64       `json:"tolerance"` // a fraction of the requests
-	Ignore       []Signal      `json:"ignore,omitempty"`
 	OnNoData     NoData        `json:"onNoData"`
 	ProceedAfter time.Duration `json:"proceedAfter"`
 	Synthetic    []string      `json:"synthetic,omitempty"` // URLs
@@ -38,26 +37,6 @@ type Ring struct {
 type Query struct {
 	Name string `json:"name"`
 	Expr string `json:"expr"`
-}
-
-// Signal is a kind of harm that Envoy's statistics show.
-type Signal string
-
-// The signals.
-const (
-	ServerErrors    Signal = "serverErrors"
-	NoRoute         Signal = "noRoute"
-	ClientErrors    Signal = "clientErrors"
-	TLSFailures     Signal = "tlsFailures"
-	ConnectFailures Signal = "connectFailures"
-	Latency         Signal = "latency"
-	Volume          Signal = "volume"
-	Membership      Signal = "membership"
-)
-
-// Signals returns all signals, in the order in which they are checked.
-func Signals() []Signal {
-	return []Signal{ServerErrors, NoRoute, ClientErrors, TLSFailures, ConnectFailures, Latency, Volume, Membership}
 }
 
 // NoData says what a rollout does while a gate has too little data.

@@ -11,4 +11,3 @@ spec:
     soak: 2s          # how long each ring is watched; 30s by default
     minRequests: 50   # how many requests the traffic gate needs to judge
     onNoData: wait
-    ignore: [volume]  # the rate of requests is uneven on a busy laptop

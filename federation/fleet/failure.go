@@ -323,7 +323,7 @@ func (c *Core) owned(f *federation.FleetState, r *federation.Rollout) selection.
 	}
 	// If the failed requests went to a version that the rollout only brought into service, that one alone is held. The rest
 	// begins again.
-	if guilty := among(activated, slices.Concat(gate.Objects, r.Effect.Heirs(gate.Objects))); len(guilty) > 0 {
+	if guilty := among(activated, gate.Objects); len(guilty) > 0 {
 		return guilty
 	}
 	if len(carried) == 1 {
@@ -337,10 +337,13 @@ func (c *Core) mayShare(r, other *federation.Rollout, gate *rollout.Gate) bool {
 	if other.ID == r.ID || other.Tenant == r.Tenant {
 		return false
 	}
-	if len(gate.Objects) == 0 || other.Whole {
-		return true
+	for _, route := range r.Effect.Routes {
+		affects := func(o effect.Route) bool { return effect.Matches(o.Counter, route.Counter) }
+		if slices.Contains(gate.Objects, route.Source) && slices.ContainsFunc(other.Watch().Effect.Routes, affects) {
+			return true
+		}
 	}
-	return slices.ContainsFunc(other.Effect.Routes, func(route effect.Route) bool { return slices.Contains(gate.Objects, route.Source) })
+	return len(gate.Objects) == 0
 }
 
 // halt returns the decisions that end rollouts, and hold the changes of one of them that are at fault.

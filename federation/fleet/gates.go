@@ -273,6 +273,10 @@ func (s survey) vanished(ring int, since, now time.Time) string {
 	return name
 }
 
+// notProtected begins the description of a failure that takes a new protection off again. The description becomes the
+// reason of the hold, so every status has it.
+const notProtected = "the route is NOT PROTECTED: its new protection was taken back with the change, because "
+
 // judge returns the wave of a rollout with its gates, or nil if the target does not have its ring.
 func (g *gatekeeper) judge(f *federation.FleetState, r *federation.Rollout, s survey, crash string, now time.Time) *wave {
 	entered := r.Wave()
@@ -301,6 +305,9 @@ func (g *gatekeeper) judge(f *federation.FleetState, r *federation.Rollout, s su
 		is.Traffic = traffic.Judge(g.policy, r.Watch(), groups, is.Soaked)
 	}
 	w.soak, w.gates = ring.Soak, is.Judge()
+	if failed := w.gates.First(rollout.Failed); failed != nil && r.Effect.Protects(failed.Objects) {
+		failed.Detail = notProtected + failed.Detail
+	}
 
 	moves := g.index(ring.Name) >= 0 && g.rings()[g.index(ring.Name)].Selector() != f.Target.Rings[at].Selector
 	switch served := &w.gates[0]; {

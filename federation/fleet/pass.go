@@ -472,8 +472,6 @@ func (p *pass) beginRollout(b *batch, content federation.RolloutContent) {
 	content.Changes = map[ledger.ObjectKey]federation.Version{}
 	for k, o := range b.changes {
 		content.Changes[k] = federation.ExactVersionOf(o)
-		shared := kinds.All.Routes(cmp.Or(o, p.rings.Last.Of(k, p.sourceOf))) == 0 && p.compiler.c.Platform(k)
-		content.Whole = content.Whole || shared
 	}
 	p.supersede(b.changes)
 	p.rings = p.rings.With(selection.Rollout{ID: p.nextID, Changes: b.changes})

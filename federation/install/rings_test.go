@@ -168,9 +168,7 @@ func (r *rings) byPaths(e *edge) second {
 	switch {
 	case r.has(e, crashes):
 		e.restart()
-	case refuses, r.has(e, errs):
-	case !r.has(e, r.needs):
-		countNoRoute(&s.traffic, defaultRate)
+	case refuses, r.has(e, errs), !r.has(e, r.needs):
 	default:
 		s.well = true
 	}
@@ -182,12 +180,6 @@ func count(s *traffic.Sample, route string, a traffic.Answers) {
 		s.Routes = map[string]traffic.Answers{}
 	}
 	s.Routes[route] = s.Routes[route].Plus(a)
-	s.Whole.Requests += a.Requests
-	s.Whole.ServerErrors += a.ServerErrors
-}
-
-func countNoRoute(s *traffic.Sample, requests uint64) {
-	s.Whole = s.Whole.Plus(traffic.Counts{Requests: requests, NoRoute: requests, ClientErrors: requests})
 }
 
 // prefixes returns the prefixes of the Mappings of a snapshot, by the names of their routes.

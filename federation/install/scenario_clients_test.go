@@ -117,7 +117,7 @@ func (c *clients) addFault(l *line, backend, fault string) {
 	case "":
 	case "validator":
 		c.r.refuses = append(c.r.refuses, backend)
-	case "errors", "refusal", "hang", "crash", "late-crash":
+	case "errors", "silence", "refusal", "hang", "crash", "late-crash":
 		c.faults[backend] = fault
 	default:
 		l.fail("there is no fault %s", fault)
@@ -248,9 +248,8 @@ func (c *clients) traffic(e *edge) traffic.Sample {
 			}
 			n := uint64(float64(rate) * s.percent / 100)
 			switch {
-			case s.version == noRoute:
-				countNoRoute(&t, n)
 			case s.backend == "" || n == 0: // Envoy does not count what does not reach it
+			case c.faults[s.backend] == "silence": // its requests never end
 			case c.faults[s.backend] == "errors":
 				count(&t, s.route, traffic.Answers{Requests: n, ServerErrors: n})
 			case v.outage:

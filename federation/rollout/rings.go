@@ -32,15 +32,11 @@ type Edge struct {
 	Behind, Broken bool
 }
 
-// Canary returns the policy of a fleet for which none is written. It is quick, and ignores the signals that
-// intended changes raise too, such as the removal of a route.
+// Canary returns the policy of a fleet for which none is written.
 func Canary() projector.RolloutPolicy {
 	return projector.RolloutPolicy{
 		Rings:       []projector.Ring{{Name: "canary", Share: 10, Soak: 2 * time.Second}},
 		MinRequests: 20, Tolerance: 0.01, OnNoData: projector.ProceedAfter,
-		Ignore: slices.DeleteFunc(projector.Signals(), func(s projector.Signal) bool {
-			return s == projector.ServerErrors || s == projector.TLSFailures
-		}),
 	}
 }
 

@@ -21,7 +21,7 @@ type Groups struct {
 
 // Verdict is what the traffic says about a change.
 type Verdict struct {
-	// Harm describes what is worse with the change, beginning with the signal. It is "" if nothing is.
+	// Harm describes what is worse with the change. It is "" if nothing is.
 	Harm string
 	// Objects has the sources of the harmed routes, as far as the effect names them.
 	Objects []ledger.ObjectKey
@@ -114,15 +114,15 @@ func Judge(p projector.RolloutPolicy, w Watch, g Groups, waited time.Duration) V
 }
 
 func (j *judge) run() {
-	affected := func(r effect.Route) bool { return len(r.From) > 0 || len(r.To) > 0 || r.Unrouted }
-	if !j.watch.Whole && !slices.ContainsFunc(j.watch.Effect.Routes, affected) {
-		j.verdict = Verdict{Enough: true, Detail: "it affects no request that had a route"}
+	if !slices.ContainsFunc(j.watch.Effect.Routes, func(r effect.Route) bool { return len(r.From) > 0 }) {
+		j.verdict = Verdict{Enough: true, Detail: "it only adds or removes routes"}
 		return
 	}
 	j.awaitReports()
 	var altered []string // routes that answered some of their requests before
 	for _, r := range j.watch.Effect.Routes {
 		j.route(r)
+		j.successes(j.familyOf(r.Counter))
 		if effect.IsPattern(r.Counter) {
 			j.pattern(r)
 		}
@@ -132,26 +132,21 @@ func (j *judge) run() {
 	}
 	if len(altered) > 1 { // many quiet routes may show together what none shows alone
 		with, without := j.changed.of(altered...), j.control.of(altered...)
-		j.failures(trial{name: "the altered routes", counts: with, past: with.Before, control: without, weight: 1}, altered...)
-	}
-	if j.watch.Whole {
-		j.wholeEnvoys()
+		j.failures(trial{name: "the altered routes", counts: with, past: with.Before, control: without}, altered...)
 	}
 	j.countRequests()
 }
 
 func (j *judge) overdue() bool { return j.waited >= Patience }
 
-func (j *judge) looksAt(s projector.Signal) bool { return !slices.Contains(j.policy.Ignore, s) }
-
 // harm records harm to some routes. The first description is kept.
-func (j *judge) harm(signal projector.Signal, what string, doubtful bool, counters ...string) {
+func (j *judge) harm(what string, doubtful bool, counters ...string) {
 	v := &j.verdict
 	v.Doubtful = doubtful && (v.Harm == "" || v.Doubtful)
 	if v.Harm != "" && len(counters) > 1 {
 		return // a sum says less than the single route that was found
 	}
-	v.Harm = cmp.Or(v.Harm, string(signal)+": "+what)
+	v.Harm = cmp.Or(v.Harm, what)
 	for _, r := range j.watch.Effect.Routes {
 		named := slices.Contains(counters, r.Counter) && r.Source != ledger.ObjectKey{}
 		if named && !slices.Contains(v.Objects, r.Source) {
@@ -186,11 +181,12 @@ func (j *judge) pattern(p effect.Route) {
 		}
 		with := j.changed.routes[counter]
 		without, listed := j.control.routes[counter]
+		j.successes(j.memberOf(p, counter))
 		if !listed && j.control.of(p.From...).During.Requests > 0 {
 			// On the other edges, it either fails no more than before, or is among many that do.
 			without = cmp.Or(j.control.routes[unlisted(p.Counter)], Windows[Answers]{During: Answers{Requests: with.During.Requests}})
 		}
-		t := trial{name: counter, counts: with, past: with.Before, control: without, weight: 1}
+		t := trial{name: counter, counts: with, past: with.Before, control: without}
 		switch {
 		case with.Before.Requests > 0 || listed:
 			j.awaitRequests(counter, with, counter)
@@ -203,7 +199,7 @@ func (j *judge) pattern(p effect.Route) {
 	}
 }
 
-// countRequests decides whether there were enough requests. Routes that are only removed need none.
+// countRequests decides whether there were enough requests.
 func (j *judge) countRequests() {
 	var counters []string
 	for _, r := range j.watch.Effect.Routes {
@@ -215,20 +211,10 @@ func (j *judge) countRequests() {
 	counters = slices.Compact(counters)
 	changed, control := j.changed.of(counters...), j.control.of(counters...)
 	with, without := changed.During.Requests, max(changed.Before.Requests, control.During.Requests)
-	if j.watch.Whole {
-		with, without = trials(j.changed.whole.During), max(trials(j.changed.whole.Before), trials(j.control.whole.During))
+	detail := fmt.Sprintf("%d requests with the change, %d without", with, without)
+	j.verdict.Enough = min(with, without) >= j.policy.MinRequests
+	if !j.verdict.Enough {
+		detail += fmt.Sprintf("; %d of each are needed", j.policy.MinRequests)
 	}
-	enough, detail := enough(j.policy, with, without)
-	if len(counters) == 0 && !j.watch.Whole && j.changed.reported > 0 {
-		enough, detail = true, "it only removes routes"
-	}
-	j.verdict.Enough, j.verdict.Detail = enough, cmp.Or(j.verdict.Detail, detail)
-}
-
-func enough(p projector.RolloutPolicy, with, without uint64) (ok bool, detail string) {
-	detail = fmt.Sprintf("%d requests with the change, %d without", with, without)
-	if min(with, without) < p.MinRequests {
-		return false, fmt.Sprintf("%s; %d of each are needed", detail, p.MinRequests)
-	}
-	return true, detail
+	j.verdict.Detail = cmp.Or(j.verdict.Detail, detail)
 }

@@ -14,8 +14,6 @@ type Watch struct {
 	// Generation is that of the target with which the rollout entered its present ring.
 	Generation uint64        `json:"generation"`
 	Effect     effect.Effect `json:"effect,omitzero"`
-	// Whole is set for a change of the platform or the settings. Signals of the whole Envoy then count too.
-	Whole bool `json:"whole,omitempty"`
 }
 
 // Limits of the watches of a fleet.
@@ -47,8 +45,6 @@ const (
 	watchDelay = 10 * time.Second
 	// latestWindow selects the samples of Windows.Latest, by their end: three, if they are half a second long.
 	latestWindow = 1250 * time.Millisecond
-	// histogramLag is how old the durations that Envoy reports may be: it merges histograms when it flushes statistics.
-	histogramLag = 5 * time.Second
 )
 
 // Meter attributes the traffic of an edge to the rollouts that it is asked to watch. The zero value is ready to use.
@@ -116,13 +112,9 @@ func (w *watch) covers(p period) bool { return min(p.first, p.last) >= w.Generat
 
 // count adds a period to the watch, if it covers it.
 func (w *watch) count(p period) {
-	if !w.covers(p) {
-		return
+	if w.covers(p) {
+		w.addTo(&w.during, p.Sample)
 	}
-	if w.during.Whole.Millis < uint64(histogramLag.Milliseconds()) {
-		p.Whole.Timed, p.Whole.Slower = 0, [len(SlowBounds)]uint64{}
-	}
-	w.addTo(&w.during, p.Sample)
 }
 
 // Serve notes that the edge's Envoy was proved to serve a generation. The sample that is being taken belongs to
@@ -192,24 +184,35 @@ func (w *watch) origin() Sample {
 	return w.before
 }
 
-// forgetHarm takes the failures that a watched change seems to have caused out of the past. Otherwise a second bad
-// change of a route would be excused by the first.
+// refuses reports whether the change means a route to refuse or redirect requests.
+func (w *watch) refuses(counter string) bool {
+	return slices.ContainsFunc(w.Effect.Routes, func(r effect.Route) bool { return r.Refuses && effect.Matches(r.Counter, counter) })
+}
+
+// forgetHarm replaces the past of each route that a watched change seems to have harmed, by the route's traffic before
+// that change. Otherwise a second bad change of the route would be excused by the first.
 func (m *Meter) forgetHarm(w *watch) {
-	for counter, during := range w.during.Routes {
-		usual := w.origin().Routes[counter]
-		if during.failures().evidence(usual.failures(), 0) < lenient {
+	origin := w.origin()
+	for counter, usual := range origin.Routes {
+		during := w.during.Routes[counter]
+		expected := usual.scaled(w.during.Whole.Millis, origin.Whole.Millis)
+		fails := during.serverErrors().evidence(usual.serverErrors(), 0) >= lenient
+		declines := !w.refuses(counter) && !w.Effect.GivesUp(counter) && decline(expected, during) > 0
+		if !fails && !declines {
 			continue
 		}
-		reset := func(routes map[string]Answers) {
-			if a, ok := routes[counter]; ok {
-				a.ClientErrors = min(a.ClientErrors, a.Requests*usual.ClientErrors/usual.Requests)
-				a.ServerErrors = min(a.ServerErrors, a.Requests*usual.ServerErrors/usual.Requests)
-				routes[counter] = a
-			}
+		// Each sample gets what the sum up to its end has gained, so that rounding loses nothing.
+		var millis uint64
+		var given Answers
+		replace := func(s *Sample) {
+			millis += s.Whole.Millis
+			total := usual.scaled(millis, origin.Whole.Millis)
+			s.add(Sample{}, nil) // it may have no map yet
+			s.Routes[counter], given = total.minus(given), total
 		}
-		reset(m.past.Routes)
-		for _, p := range m.recent {
-			reset(p.Routes)
+		replace(&m.past)
+		for i := range m.recent {
+			replace(&m.recent[i].Sample)
 		}
 	}
 }
@@ -220,10 +223,20 @@ func (m *Meter) findBefore(w *watch) {
 	if m.pastEnd >= w.Generation {
 		return
 	}
-	w.addTo(&w.before, m.past)
+	var recent Sample
 	for _, p := range m.recent {
 		if max(p.first, p.last) < w.Generation {
-			w.addTo(&w.before, p.Sample)
+			w.addTo(&recent, p.Sample)
+		}
+	}
+	w.addTo(&w.before, m.past)
+	w.before.add(recent, nil)
+	// If a route's traffic had changed much before the change came, its last seconds show best what to expect. Its clients may
+	// have moved to another edge, or have only just come.
+	for counter, usual := range w.before.Routes {
+		expected, got := usual.scaled(recent.Whole.Millis, w.before.Whole.Millis), recent.Routes[counter]
+		if decline(expected, got) > 0 || got.Requests >= max(fewRequests, 2*expected.Requests) {
+			w.before.Routes[counter] = got.scaled(w.before.Whole.Millis, recent.Whole.Millis)
 		}
 	}
 }

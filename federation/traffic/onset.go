@@ -64,6 +64,7 @@ func (o *Onsets) Add(routes map[string]Answers, first, last uint64, now time.Tim
 		o.swept = now
 	}
 	for counter, a := range routes {
+		a = a.Reported()
 		if r, known := o.routes[counter]; a.Requests > 0 && (known || len(o.routes) < maxOnsets) {
 			r.add(a, first, last, now)
 			o.routes[counter] = r

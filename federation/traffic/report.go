@@ -33,14 +33,14 @@ type Watched struct {
 	// Routes has the routes that had requests, by counter. A pattern has the sum of those of its routes that answered
 	// requests well before, and are not named in the effect. The few of them that look worst also have entries of their own.
 	Routes map[string]Windows[Answers] `json:"routes,omitempty"`
-	// Whole has the counts of the whole Envoy. Those that the watch does not need are zero.
+	// Whole has the counts of the whole Envoy.
 	Whole Windows[Counts] `json:"whole"`
 }
 
 func (w Watched) bytes() int {
-	n := 704
+	n := 400
 	for counter := range w.Routes {
-		n += 160 + len(counter)
+		n += 480 + len(counter)
 	}
 	return n
 }
@@ -60,20 +60,14 @@ func plus[T interface{ Plus(T) T }](a, b Windows[T]) Windows[T] {
 	return Windows[T]{a.Before.Plus(b.Before), a.Start.Plus(b.Start), a.During.Plus(b.During), a.Latest.Plus(b.Latest)}
 }
 
-// unlisted returns the key for the sum of a pattern's routes that fail more than before, and have no entry of their own.
+// unlisted returns the key for the sum of a pattern's routes that fare worse than before, and have no entry of their own.
 func unlisted(pattern string) string { return pattern + "+" }
 
 // report returns the account of a watch, given its part of the latest samples.
 func (w *watch) report(latest Sample) Watched {
-	whole := func(s Sample) Counts {
-		if w.Whole {
-			return s.Whole
-		}
-		return Counts{NoRoute: s.Whole.NoRoute, TLSFailures: s.Whole.TLSFailures, Millis: s.Whole.Millis}
-	}
 	out := Watched{
 		Rollout: w.Rollout, Generation: w.Generation, Routes: map[string]Windows[Answers]{},
-		Whole: Windows[Counts]{whole(w.before), whole(w.start), whole(w.during), whole(latest)},
+		Whole: Windows[Counts]{w.before.Whole, w.start.Whole, w.during.Whole, latest.Whole},
 	}
 	all := map[string]Windows[Answers]{}
 	for _, s := range []Sample{w.before, w.start, w.during} {
@@ -101,25 +95,26 @@ type ranked struct {
 
 // summarise adds the entries of a pattern to a report.
 func (w *watch) summarise(pattern string, all, report map[string]Windows[Answers]) {
-	var serverErrors, clientErrors, silent []ranked
-	rank := func(list *[]ranked, counter string, is, was share) {
-		if is.fraction() > was.fraction() {
-			was.of++ // so that a route without a past is ranked too
-			*list = append(*list, ranked{counter, is.evidence(was, 0)})
-		}
-	}
+	var failing, declining, quiet []ranked
+	origin := w.origin()
 	for counter, counts := range all {
 		if !effect.Matches(pattern, counter) {
 			continue
 		}
-		past := w.origin().Routes[counter]
-		if past.Requests > past.failures().bad || w.origin().Whole.Requests == 0 {
+		past := origin.Routes[counter]
+		if past.Requests > past.failures().bad || len(origin.Routes) == 0 {
 			report[pattern] = plus(report[pattern], counts)
 		}
-		rank(&serverErrors, counter, counts.During.serverErrors(), past.serverErrors())
-		rank(&clientErrors, counter, counts.During.clientErrors(), past.clientErrors())
+		if is, was := counts.During.serverErrors(), past.serverErrors(); is.fraction() > was.fraction() {
+			was.of++ // so that a route without a past is ranked too
+			failing = append(failing, ranked{counter, is.evidence(was, 0)})
+		}
+		expected := past.scaled(w.during.Whole.Millis, origin.Whole.Millis)
+		if lost := decline(expected, counts.During); lost > 0 {
+			declining = append(declining, ranked{counter, float64(lost)})
+		}
 		if counts.Before.Requests >= someRequests && (counts.During.Requests < fewRequests || counts.Latest.Requests == 0) {
-			silent = append(silent, ranked{counter, float64(counts.Before.Requests)})
+			quiet = append(quiet, ranked{counter, float64(counts.Before.Requests)})
 		}
 	}
 	list := func(routes []ranked, n int) {
@@ -130,11 +125,11 @@ func (w *watch) summarise(pattern string, all, report map[string]Windows[Answers
 			report[r.counter] = all[r.counter]
 		}
 	}
-	list(serverErrors, 6)
-	list(clientErrors, 3)
-	list(silent, 2)
+	list(failing, 6)
+	list(declining, 3)
+	list(quiet, 2)
 	summed := map[string]bool{}
-	for _, r := range slices.Concat(serverErrors, clientErrors) {
+	for _, r := range slices.Concat(failing, declining) {
 		if _, listed := report[r.counter]; !listed && !summed[r.counter] {
 			summed[r.counter] = true
 			report[unlisted(pattern)] = plus(report[unlisted(pattern)], all[r.counter])

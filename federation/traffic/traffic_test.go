@@ -16,6 +16,7 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/effect"
+	"github.com/chancery-dev/chancery/projector/envoy"
 )
 
 const (
@@ -27,14 +28,17 @@ const (
 )
 
 var (
-	strict  = projector.RolloutPolicy{MinRequests: 20, Tolerance: 0.01}
-	only5xx = projector.RolloutPolicy{MinRequests: 20, Tolerance: 0.01, Ignore: projector.Signals()[1:]}
+	policy = projector.RolloutPolicy{MinRequests: 20, Tolerance: 0.01}
 
 	webKey  = ledger.ObjectKey{Cluster: "east", Kind: "Mapping", Namespace: "shop", Name: "web"}
 	altered = []effect.Route{{Counter: web, Source: webKey, From: []string{web}}}
 	removed = []effect.Route{{Counter: web, Source: webKey, Unrouted: true}}
 	takes   = []effect.Route{{Counter: other}, {Counter: fresh, From: []string{other}}}
 	yields  = []effect.Route{{Counter: other}, {Counter: web, To: []string{other}}}
+	guarded = []effect.Route{{Counter: web, Source: webKey, From: []string{web}, Refuses: true}}
+	narrows = []effect.Route{{Counter: web, Source: webKey, From: []string{web}, Unrouted: true}}
+	renamed = []effect.Route{{Counter: fresh, From: []string{web}}, {Counter: web, To: []string{fresh}}}
+	all     = []effect.Route{{Counter: "*", From: []string{"*"}}}
 	many    = []effect.Route{{Counter: "east/shop/*", From: []string{"east/shop/*"}}}
 )
 
@@ -43,8 +47,17 @@ type flow struct {
 	counter string  // "" if they have no route
 	rate    float64 // a second
 	fails   float64 // the fraction that gets the status
-	status  int     // 503 unless set; -1 if they fail in the handshake
+	status  int     // 503 unless set, or one of the constants below
+	takes   time.Duration
+	exact   bool // there is no chance in when they come
 }
+
+// Ways to fail without a status.
+const (
+	handshake = -1 - iota
+	hangs     // for longer than the test
+	abandoned
+)
 
 // moment is where and when requests are made.
 type moment struct {
@@ -78,9 +91,9 @@ func newWorld(seed uint64) *world {
 	return w
 }
 
-func (w *world) arrivals(rate float64) (n int) {
-	mean := rate * tick.Seconds()
-	if w.regular {
+func (w *world) arrivals(f flow) (n int) {
+	mean := f.rate * tick.Seconds()
+	if w.regular || f.exact {
 		return int(mean*float64(w.ticks+1)) - int(mean*float64(w.ticks))
 	}
 	for limit, p := math.Exp(-mean), w.random.Float64(); p > limit; p *= w.random.Float64() {
@@ -91,26 +104,34 @@ func (w *world) arrivals(rate float64) (n int) {
 
 func (w *world) request(s *traffic.Sample, f flow) {
 	status := 200
-	if f.counter == "" {
-		status = 404
-		s.Whole.NoRoute++
-	} else if w.random.Float64() < f.fails {
+	if w.random.Float64() < f.fails {
 		status = cmp.Or(f.status, 503)
 	}
 	a := traffic.Answers{Requests: 1}
-	switch status / 100 {
-	case 0:
+	switch {
+	case f.counter == "":
+		return
+	case status == handshake:
 		s.Whole.TLSFailures++
 		return
-	case 4:
-		a.ClientErrors++
-	case 5:
+	case status == hangs:
+		s.Whole.Open++
+		return
+	case status == abandoned:
+		a = traffic.Answers{Abandoned: 1}
+	case status >= 500:
 		a.ServerErrors++
+	case status >= 400:
+		a.ClientErrors++
+	case status >= 300:
+		a.Redirects++
 	}
-	s.Whole = s.Whole.Plus(traffic.Counts{Requests: 1, ClientErrors: a.ClientErrors, ServerErrors: a.ServerErrors})
-	if f.counter != "" {
-		s.Routes[f.counter] = s.Routes[f.counter].Plus(a)
+	for i, bound := range envoy.SlowBounds {
+		if status == 200 && f.takes >= bound {
+			a.Slower[i]++
+		}
 	}
+	s.Routes[f.counter] = s.Routes[f.counter].Plus(a)
 }
 
 func (w *world) step(flows func(moment) []flow, since time.Duration, changed bool) {
@@ -121,7 +142,7 @@ func (w *world) step(flows func(moment) []flow, since time.Duration, changed boo
 			e.sample.Routes = map[string]traffic.Answers{}
 		}
 		for _, f := range flows(moment{canary: i == 0, changed: i == 0 && changed, since: since}) {
-			for range w.arrivals(f.rate) {
+			for range w.arrivals(f) {
 				w.request(&e.sample, f)
 			}
 		}
@@ -191,13 +212,13 @@ func when(condition bool, value float64) float64 {
 	return 0
 }
 
-// noise is traffic that no change of shop affects: a busy route, a neighbour that begins to fail on the canary with the
-// rollout, and bursts of requests without a route.
+// noise is traffic that no change of shop affects: a busy route, and neighbours that begin to fail and to hang on the
+// canary with the rollout.
 func noise(m moment) []flow {
 	return []flow{
 		{counter: "east/news/busy", rate: 150},
 		{counter: "east/news/bad", rate: 48, fails: when(m.canary && m.since >= 0, 1)},
-		{rate: when(m.canary && m.since >= 0 && m.since%(3*time.Second) < time.Second, 25)},
+		{counter: "east/news/slow", rate: 10, fails: when(m.canary && m.since >= 0, 1), status: hangs},
 	}
 }
 
@@ -220,67 +241,124 @@ func either(m moment, with, without flow) flow {
 type scenario struct {
 	routes  []effect.Route
 	flows   func(moment) []flow
-	signal  projector.Signal // of the harm; "" for none
-	history time.Duration    // before the change; 30 s unless set
+	harm    string        // a part of its description; "" for none
+	history time.Duration // before the change; 30 s unless set
 	soak    time.Duration
-	whole   bool
+	alone   bool // there is no noise
+}
+
+const (
+	errors5xx = "got a 5xx"
+	turned    = "got an error or no answer"
+	stopped   = "hang, or do not arrive"
+	slow      = "took over"
+)
+
+// failing returns a scenario in which the change gives all requests of a route another outcome.
+func failing(routes []effect.Route, rate float64, status int, harm string) scenario {
+	return scenario{routes: routes, harm: harm, flows: func(m moment) []flow {
+		return []flow{{counter: web, rate: rate, fails: when(m.changed, 1), status: status}}
+	}}
+}
+
+// slowed returns a scenario in which the change makes requests take longer. None ends until the first slow ones do.
+func slowed(rate float64, before, after time.Duration, harm string) scenario {
+	return scenario{routes: altered, harm: harm, flows: func(m moment) []flow {
+		gap := m.changed && m.since > before && m.since < after
+		return []flow{either(m, flow{counter: web, rate: when(!gap, rate), takes: after}, flow{counter: web, rate: rate, takes: before})}
+	}}
+}
+
+// misbehaving is a client that sends the canary whatever does not succeed, once it has the change.
+func misbehaving(m moment) []flow {
+	return []flow{
+		{counter: web, rate: when(m.changed, 10), fails: 1, status: 404},
+		{counter: web, rate: when(m.changed, 10), fails: 1, status: 302},
+		{counter: web, rate: when(m.changed, 10), fails: 1, status: abandoned},
+		{counter: web, rate: when(m.changed, 10), takes: time.Minute},
+	}
 }
 
 var scenarios = map[string]scenario{
-	"every request of a quiet route fails": {routes: altered, signal: projector.ServerErrors, flows: func(m moment) []flow {
+	"every request of a quiet route fails": {routes: altered, harm: errors5xx, flows: func(m moment) []flow {
 		return []flow{{counter: web, rate: 2, fails: when(m.changed, 1)}}
 	}},
-	"it fails soon after the edges started": {routes: altered, signal: projector.ServerErrors, history: time.Second, flows: func(m moment) []flow {
+	"it fails soon after the edges started": {routes: altered, harm: errors5xx, history: time.Second, flows: func(m moment) []flow {
 		return []flow{{counter: web, rate: 4, fails: when(m.changed, 1)}}
 	}},
 	"the canary has known only the bad change before it": {
-		routes: altered, signal: projector.ServerErrors, history: 3 * time.Second,
+		routes: altered, harm: errors5xx, history: 3 * time.Second,
 		flows: func(m moment) []flow { return []flow{{counter: web, rate: 50, fails: when(m.canary, 1)}} },
 	},
 	"the canary has known little else": {
-		routes: altered, signal: projector.ServerErrors, history: 5 * time.Second,
+		routes: altered, harm: errors5xx, history: 5 * time.Second,
 		flows: func(m moment) []flow {
 			return []flow{{counter: web, rate: 2, fails: when(m.canary && m.since > -4*time.Second, 1)}}
 		},
 	},
-	"only the canary has its requests": {routes: altered, signal: projector.ServerErrors, flows: func(m moment) []flow {
+	"only the canary has its requests": {routes: altered, harm: errors5xx, flows: func(m moment) []flow {
 		return []flow{{counter: web, rate: when(m.canary, 2), fails: when(m.changed, 1)}}
 	}},
-	"it was flaky before": {routes: altered, signal: projector.ServerErrors, flows: func(m moment) []flow {
+	"it was flaky before": {routes: altered, harm: errors5xx, flows: func(m moment) []flow {
 		return []flow{{counter: web, rate: 2, fails: 0.1 + when(m.changed, 1)}}
 	}},
-	"its requests time out after 3 s": {routes: altered, signal: projector.ServerErrors, flows: func(m moment) []flow {
+	"its requests time out after 3 s": {routes: altered, harm: errors5xx, flows: func(m moment) []flow {
 		hangs := m.changed && m.since > 600*time.Millisecond && m.since < 3*time.Second
 		return []flow{{counter: web, rate: when(!hangs, 50), fails: when(m.changed && m.since >= 3*time.Second, 1)}}
 	}},
-	"after an outage that has ended": {routes: altered, signal: projector.ServerErrors, flows: func(m moment) []flow {
+	"after an outage that has ended": {routes: altered, harm: errors5xx, flows: func(m moment) []flow {
 		return []flow{{counter: web, rate: 2, fails: when(m.changed || m.since < 0, 1)}}
 	}},
-	"a tenth of a busy route fails": {routes: altered, signal: projector.ServerErrors, soak: 5 * time.Second, flows: func(m moment) []flow {
+	"a tenth of a busy route fails": {routes: altered, harm: errors5xx, soak: 5 * time.Second, flows: func(m moment) []flow {
 		return []flow{{counter: web, rate: 100, fails: when(m.changed, 0.1)}}
 	}},
-	"its requests are refused": {routes: altered, signal: projector.ClientErrors, flows: func(m moment) []flow {
-		return []flow{{counter: web, rate: 2, fails: when(m.changed, 1), status: 403}}
+	"its requests are refused":          failing(altered, 2, 403, turned),
+	"the backend redirects them":        failing(altered, 2, 302, "were redirected"),
+	"its handshakes fail":               failing(altered, 2, handshake, "failed in the handshake"),
+	"its requests hang":                 failing(altered, 2, hangs, stopped),
+	"those of a busy route hang":        failing(altered, 200, hangs, stopped),
+	"its clients give up":               failing(altered, 2, abandoned, turned),
+	"they do, and it gives up a host":   failing(narrows, 2, abandoned, turned),
+	"a new login answers with a 5xx":    failing(guarded, 2, 500, errors5xx),
+	"clients give up behind the login":  failing(guarded, 2, abandoned, turned),
+	"a quick route takes 2 s":           slowed(2, 0, 2*time.Second, slow),
+	"a busy one does":                   slowed(100, 0, 2*time.Second, slow),
+	"it took 300 ms, and now takes 2 s": slowed(2, 300*time.Millisecond, 2*time.Second, slow),
+	"only the canary has requests, and they hang": {routes: altered, harm: stopped, alone: true, flows: func(m moment) []flow {
+		return []flow{{counter: web, rate: when(m.canary, 2), fails: when(m.changed, 1), status: hangs}}
 	}},
-	"its handshakes fail": {routes: altered, signal: projector.TLSFailures, flows: func(m moment) []flow {
-		return []flow{{counter: web, rate: 2, fails: when(m.changed, 1), status: -1}}
+	"one client waits for each answer, and gives up after 3 s": {routes: altered, harm: turned, flows: func(m moment) []flow {
+		due := m.since%(3*time.Second) == time.Second
+		if m.since < 0 {
+			return []flow{{counter: web, rate: 2}}
+		}
+		return []flow{{counter: web, rate: when(due, 10), fails: when(m.changed, 1), status: abandoned, exact: true}}
 	}},
-	"a new route takes requests and fails them": {routes: takes, signal: projector.ServerErrors, flows: func(m moment) []flow {
+	"its clients came only seconds ago, and hang": {routes: altered, harm: stopped, history: time.Minute, flows: func(m moment) []flow {
+		return []flow{{counter: web, rate: when(m.since > -6*time.Second, 2), fails: when(m.changed, 1), status: hangs, exact: true}}
+	}},
+	"a slow route hangs": {routes: altered, harm: stopped, flows: func(m moment) []flow {
+		return []flow{{counter: web, rate: 20, takes: time.Second, fails: when(m.changed && m.since > time.Second, 1), status: hangs}}
+	}},
+	"a renamed route hangs": {routes: renamed, harm: stopped, flows: func(m moment) []flow {
+		return []flow{{counter: web, rate: 2, fails: when(m.changed, 1), status: hangs}}
+	}},
+	"one of many altered routes answers 404": {routes: many, harm: turned, flows: func(m moment) []flow {
+		return append(siblings(30, 7, 0.02), flow{counter: web, rate: 4, fails: when(m.changed, 1), status: 404})
+	}},
+	"a client earns 404 on the other edges, to hide harm": {routes: altered, harm: errors5xx, flows: func(m moment) []flow {
+		return []flow{{counter: web, rate: 8, fails: when(m.changed, 0.5)}, {counter: web, rate: when(!m.canary, 40), fails: 1, status: 404}}
+	}},
+	"a new route takes requests and fails them": {routes: takes, harm: errors5xx, flows: func(m moment) []flow {
 		return []flow{{counter: other, rate: 100, fails: 0.03}, either(m, flow{counter: fresh, rate: 2, fails: 1}, flow{counter: other, rate: 2})}
 	}},
-	"the heir of a removed route fails its requests": {routes: yields, signal: projector.ServerErrors, flows: func(m moment) []flow {
-		return []flow{{counter: other, rate: 100}, either(m, flow{counter: other, rate: 2, fails: 1}, flow{counter: web, rate: 2})}
-	}},
-	"a route in use is removed": {routes: removed, signal: projector.NoRoute, flows: func(m moment) []flow {
-		return []flow{either(m, flow{rate: 2}, flow{counter: web, rate: 2})}
-	}},
-	"one of many altered routes fails": {routes: many, signal: projector.ServerErrors, flows: func(m moment) []flow {
+	"one of many altered routes fails": {routes: many, harm: errors5xx, flows: func(m moment) []flow {
 		return append(siblings(30, 7, 0.02), flow{counter: web, rate: 2, fails: when(m.changed, 1)})
 	}},
-	"many very quiet routes fail": {routes: many, signal: projector.ServerErrors, flows: func(m moment) []flow {
+	"many very quiet routes fail": {routes: many, harm: errors5xx, flows: func(m moment) []flow {
 		return siblings(30, 0.15, when(m.changed, 1))
 	}},
-	"the platform breaks a route": {whole: true, signal: projector.ServerErrors, flows: func(m moment) []flow {
+	"the platform breaks a route": {routes: all, alone: true, harm: errors5xx, flows: func(m moment) []flow {
 		return []flow{{counter: other, rate: 100}, {counter: web, rate: 30, fails: when(m.changed, 1)}}
 	}},
 
@@ -312,11 +390,8 @@ var scenarios = map[string]scenario{
 	"an outage of many routes": {routes: many, soak: 10 * time.Second, flows: func(m moment) []flow {
 		return siblings(30, 5, when(m.since > time.Second, 1))
 	}},
-	"an outage while the platform changes": {whole: true, soak: 10 * time.Second, flows: func(m moment) []flow {
+	"an outage while the platform changes": {routes: all, alone: true, soak: 10 * time.Second, flows: func(m moment) []flow {
 		return []flow{{counter: web, rate: 200, fails: when(m.since > 500*time.Millisecond, 1)}}
-	}},
-	"stray requests while the platform changes": {whole: true, soak: 10 * time.Second, flows: func(m moment) []flow {
-		return []flow{{counter: web, rate: 30}, {rate: when(m.changed, 25)}}
 	}},
 	"a new route turns 404 into 503": {routes: []effect.Route{{Counter: fresh}}, flows: func(m moment) []flow {
 		return []flow{either(m, flow{counter: fresh, rate: 20, fails: 1}, flow{rate: 20})}
@@ -334,9 +409,45 @@ var scenarios = map[string]scenario{
 	"the route that it takes from begins to fail": {routes: takes, soak: 10 * time.Second, flows: func(m moment) []flow {
 		return []flow{{counter: other, rate: 100, fails: when(m.changed, 1)}, either(m, flow{counter: fresh, rate: 5}, flow{counter: other, rate: 5})}
 	}},
-	"an unused route is removed": {routes: removed, soak: 10 * time.Second, flows: func(moment) []flow { return nil }},
-	"a route is removed after its clients left": {routes: removed, soak: 10 * time.Second, flows: func(m moment) []flow {
-		return []flow{{counter: web, rate: when(m.since < -time.Second, 20)}}
+	"a rule is deleted, and its requests fall to a route that fails": {routes: yields, flows: func(m moment) []flow {
+		return []flow{either(m, flow{counter: other, rate: 20, fails: 1}, flow{counter: web, rate: 20})}
+	}},
+	"a route in use is removed":           failing(removed, 20, hangs, ""),
+	"it gives up the host that is in use": failing(narrows, 20, hangs, ""),
+	"a new login refuses everybody":       failing(guarded, 20, 401, ""),
+	"it redirects everybody":              failing(guarded, 20, 302, ""),
+	"it wants a client's certificate":     failing(guarded, 20, handshake, ""),
+	"requests take a little longer":       slowed(20, 400*time.Millisecond, 600*time.Millisecond, ""),
+	"the backend needs 3 s to warm up": {routes: altered, flows: func(m moment) []flow {
+		return []flow{{counter: web, rate: when(!m.changed || m.since > 3*time.Second, 50)}}
+	}},
+	"all requests hang, with or without it": {routes: altered, soak: 10 * time.Second, flows: func(m moment) []flow {
+		return []flow{{counter: web, rate: 200, fails: when(m.since > 500*time.Millisecond, 1), status: abandoned}}
+	}},
+	"the backend slows down for all edges": {routes: altered, soak: 10 * time.Second, flows: func(m moment) []flow {
+		return []flow{{counter: web, rate: 20, takes: time.Duration(when(m.since > 0, float64(2*time.Second)))}}
+	}},
+	"a very quiet route": {routes: altered, history: time.Minute, flows: func(moment) []flow { return []flow{{counter: web, rate: 0.4}} }},
+	"its clients leave": {routes: altered, soak: 10 * time.Second, flows: func(m moment) []flow {
+		return []flow{{counter: web, rate: when(m.since < 0, 20)}}
+	}},
+	"its clients moved to another edge a while ago": {routes: altered, history: time.Minute, flows: func(m moment) []flow {
+		return []flow{{counter: web, rate: when(m.canary == (m.since < -12*time.Second), 20)}}
+	}},
+	"the load balancer sends the canary a fifth": {routes: altered, soak: 20 * time.Second, flows: func(m moment) []flow {
+		return []flow{either(m, flow{counter: web, rate: 4}, flow{counter: web, rate: 20 + when(m.since >= 0, 16)})}
+	}},
+	"a client misbehaves": {routes: altered, soak: 20 * time.Second, flows: func(m moment) []flow {
+		return append(misbehaving(m), flow{counter: web, rate: 2})
+	}},
+	"it does while the traffic halves": {routes: altered, soak: 20 * time.Second, flows: func(m moment) []flow {
+		return append(misbehaving(m), flow{counter: web, rate: 10 + when(m.since < 0, 10)})
+	}},
+	"it does while the traffic doubles elsewhere": {routes: altered, soak: 20 * time.Second, flows: func(m moment) []flow {
+		return append(misbehaving(m), flow{counter: web, rate: 10 + when(m.since > 0 && !m.canary, 10)})
+	}},
+	"it does while the canary gets half": {routes: altered, soak: 20 * time.Second, flows: func(m moment) []flow {
+		return append(misbehaving(m), flow{counter: web, rate: 20 - when(m.changed, 10)})
 	}},
 }
 
@@ -344,21 +455,17 @@ func TestScenarios(t *testing.T) {
 	for name, s := range scenarios {
 		t.Run(name, func(t *testing.T) {
 			flows := func(m moment) []flow {
-				if s.whole {
+				if s.alone {
 					return s.flows(m)
 				}
 				return append(noise(m), s.flows(m)...)
 			}
 			for seed := range seeds() {
-				policy := strict
-				if s.signal == projector.ServerErrors && seed%2 == 0 {
-					policy = only5xx
-				}
 				w := newWorld(seed)
 				w.idle(flows, cmp.Or(s.history, 30*time.Second))
-				e := effect.Effect{Routes: s.routes, Handshakes: s.signal == projector.TLSFailures}
-				v, took := w.rollOut(policy, traffic.Watch{Effect: e, Whole: s.whole}, flows, cmp.Or(s.soak, soak))
-				if signal, _, _ := strings.Cut(v.Harm, ":"); signal != string(s.signal) || took > traffic.Patience {
+				e := effect.Effect{Routes: s.routes, Handshakes: true}
+				v, took := w.rollOut(policy, traffic.Watch{Effect: e}, flows, cmp.Or(s.soak, soak))
+				if (v.Harm == "") != (s.harm == "") || !strings.Contains(v.Harm, s.harm) || took > traffic.Patience {
 					t.Errorf("seed %d: after %s: %+v", seed, took, v)
 				}
 			}
@@ -369,12 +476,14 @@ func TestScenarios(t *testing.T) {
 // TestOneBadChangeAfterAnother: the failures of earlier changes excuse no later one, and get no good one held.
 func TestOneBadChangeAfterAnother(t *testing.T) {
 	for seed := range seeds() / 4 {
-		w, bad := newWorld(seed), false
-		flows := func(m moment) []flow { return []flow{{counter: web, rate: 2, fails: when(m.changed && bad, 1)}} }
+		w, bad, status := newWorld(seed), false, []int{503, 404, hangs, abandoned}[seed%4]
+		flows := func(m moment) []flow {
+			return []flow{{counter: web, rate: 2, fails: when(m.changed && bad, 1), status: status}}
+		}
 		w.idle(flows, 10*time.Second)
 		for round := range 25 {
 			bad = round < 20
-			v, took := w.rollOut(only5xx, traffic.Watch{Effect: effect.Effect{Routes: altered}}, flows, soak)
+			v, took := w.rollOut(policy, traffic.Watch{Effect: effect.Effect{Routes: altered}}, flows, soak)
 			if (v.Harm != "") != bad || bad && (v.Doubtful || !slices.Equal(v.Objects, []ledger.ObjectKey{webKey})) {
 				t.Fatalf("seed %d, round %d: after %s: %+v", seed, round, took, v)
 			}
@@ -389,7 +498,7 @@ func TestGoodChangesAreQuick(t *testing.T) {
 			w := newWorld(seed)
 			flows := func(m moment) []flow { return append(noise(m), flow{counter: web, rate: rate}) }
 			w.idle(flows, 5*time.Second)
-			v, took := w.rollOut(strict, traffic.Watch{Effect: effect.Effect{Routes: altered}}, flows, soak)
+			v, took := w.rollOut(policy, traffic.Watch{Effect: effect.Effect{Routes: altered}}, flows, soak)
 			if v.Harm != "" || v.Enough != (rate > 0) || took > limit {
 				t.Errorf("%g requests a second, seed %d: after %s: %+v", rate, seed, took, v)
 			}
@@ -402,7 +511,7 @@ func second(m *traffic.Meter, now *time.Time, generation, failures uint64) {
 	*now = now.Add(time.Second)
 	m.Serve(generation, *now)
 	routes := map[string]traffic.Answers{web: {Requests: 100, ServerErrors: failures}}
-	m.Add(traffic.Sample{Routes: routes, Whole: traffic.Counts{Requests: 100, ServerErrors: failures, Millis: 1000}}, *now)
+	m.Add(traffic.Sample{Routes: routes, Whole: traffic.Counts{Millis: 1000}}, *now)
 }
 
 func TestEarlierRingsStillShowHarm(t *testing.T) {
@@ -419,7 +528,7 @@ func TestEarlierRingsStillShowHarm(t *testing.T) {
 			second(&next, &same, generation, 0)
 		}
 	}
-	v := traffic.Judge(only5xx, watch, traffic.Groups{Ring: []traffic.Report{next.Report()}, Earlier: []traffic.Report{first.Report()}}, soak)
+	v := traffic.Judge(policy, watch, traffic.Groups{Ring: []traffic.Report{next.Report()}, Earlier: []traffic.Report{first.Report()}}, soak)
 	if v.Harm == "" || !v.Doubtful {
 		t.Errorf("want harm without a control group: %+v", v)
 	}
@@ -436,7 +545,7 @@ func TestOnlyEdgesThatCountAreWaitedFor(t *testing.T) {
 		waited  time.Duration
 		pending bool
 	}{{&remote, 0, false}, {&local, 0, true}, {&local, traffic.Patience, false}} {
-		if v := traffic.Judge(strict, watch, traffic.Groups{Ring: []traffic.Report{c.meter.Report()}}, c.waited); v.Pending != c.pending || v.Enough {
+		if v := traffic.Judge(policy, watch, traffic.Groups{Ring: []traffic.Report{c.meter.Report()}}, c.waited); v.Pending != c.pending || v.Enough {
 			t.Errorf("counting %v, after %s: %+v", c.meter.Report().Counting, c.waited, v)
 		}
 	}
@@ -450,7 +559,7 @@ func TestReportIsBounded(t *testing.T) {
 		w := traffic.Watch{Rollout: i + 1, Generation: 1}
 		for j := range effect.MaxRoutes {
 			counter := fmt.Sprint("east/shop/", i, "-", j)
-			routes[counter] = traffic.Answers{Requests: 1e6, ClientErrors: 1e5, ServerErrors: 1e5}
+			routes[counter] = traffic.Answers{Requests: 1e6, ClientErrors: 1e5, ServerErrors: 1e5, Redirects: 1e5, Silent: 1e5, Abandoned: 1e5}
 			w.Effect.Routes = append(w.Effect.Routes, effect.Route{Counter: counter})
 		}
 		watches = append(watches, w)
@@ -462,7 +571,7 @@ func TestReportIsBounded(t *testing.T) {
 		m.Add(traffic.Sample{Routes: routes, Whole: traffic.Counts{Millis: 500}}, time.Time{})
 	}
 	b, err := json.Marshal(m.Report())
-	if err != nil || len(b) > traffic.MaxReportBytes || len(m.Report().Watches) < 50 {
+	if err != nil || len(b) > traffic.MaxReportBytes || len(m.Report().Watches) < 20 {
 		t.Errorf("%d watches in %d bytes: %v", len(m.Report().Watches), len(b), err)
 	}
 	m.Watch(nil)

@@ -40,16 +40,28 @@ func (e Effect) MayRemove() bool {
 	return slices.ContainsFunc(e.Routes, func(r Route) bool { return r.Unrouted || len(r.To) > 0 || IsPattern(r.Counter) })
 }
 
-// Heirs returns the objects that get the requests which the routes of some objects give up, unless some of those get no route.
-func (e Effect) Heirs(of []ledger.ObjectKey) (heirs []ledger.ObjectKey) {
-	for _, given := range e.Routes {
-		for _, r := range e.Routes {
-			if slices.Contains(of, given.Source) && !given.Unrouted && slices.Contains(given.To, r.Counter) {
-				heirs = append(heirs, r.Source)
-			}
+// Protects reports whether the change adds a protection to a route of some objects. Without objects, any route counts.
+func (e Effect) Protects(objects []ledger.ObjectKey) bool {
+	return slices.ContainsFunc(e.Routes, func(r Route) bool {
+		return r.Protects && (len(objects) == 0 || slices.Contains(objects, r.Source))
+	})
+}
+
+// GivesUp reports whether a route may lose requests that no route of the effect is known to take.
+func (e Effect) GivesUp(counter string) bool {
+	for _, r := range e.Routes {
+		if r.Takes || len(r.From) == maxRelated {
+			return true // the effect does not list all who take requests, or from whom
+		}
+		isTaker := func(other Route) bool { return slices.Contains(other.From, counter) }
+		isHeir := func(to string) bool {
+			return !slices.ContainsFunc(e.Routes, func(other Route) bool { return other.Counter == to && isTaker(other) })
+		}
+		if r.Counter == counter && (r.Unrouted || slices.ContainsFunc(r.To, isHeir)) {
+			return true
 		}
 	}
-	return heirs
+	return false
 }
 
 // Route is the effect of a change on one route.
@@ -62,10 +74,15 @@ type Route struct {
 	// From has the counters of the routes that answered its requests before the change. An altered route has its own.
 	// It is empty if the requests had no route, or if the change does not alter how they are answered.
 	From []string `json:"from,omitempty"`
-	// To has the counters of the routes that now get requests that this route no longer matches.
+	// To has the counters of the routes that now get requests that this route no longer matches. Those that do not name
+	// it in From were in service before: its team has given these requests up.
 	To []string `json:"to,omitempty"`
 	// Unrouted means that some requests that the route answered have no route any more.
 	Unrouted bool `json:"unrouted,omitempty"`
+	// Refuses means that the change has it refuse or redirect requests on purpose, as a new protection does.
+	Refuses bool `json:"refuses,omitempty"`
+	// Protects means that the change gives it a protection, or makes one stricter.
+	Protects bool `json:"protects,omitempty"`
 	// Takes is set for a pattern if some of its routes take requests from others, and so may have no past of their own.
 	Takes bool `json:"takes,omitempty"`
 }
@@ -91,6 +108,11 @@ const (
 	maxRelated  = 4 // in From and in To
 )
 
+// Everything returns the effect of a change that may alter all routes.
+func Everything() Effect {
+	return Effect{Routes: []Route{{Counter: "*", From: []string{"*"}}}, Handshakes: true}
+}
+
 // Of returns the effect of the change from one snapshot to another.
 func Of(before, after *projector.Snapshot) Effect {
 	c := &collection{changed: map[string]*Route{}, sources: map[string]ledger.ObjectKey{}}
@@ -98,6 +120,7 @@ func Of(before, after *projector.Snapshot) Effect {
 	for _, g := range slices.Concat(d.Groups, d.Renamed) {
 		c.add(&g)
 	}
+	c.addUncovered(before)
 	e := Effect{Additive: true, Handshakes: c.handshakes}
 	var changed []*Route
 	for _, counter := range slices.Sorted(maps.Keys(c.changed)) {
@@ -116,6 +139,8 @@ type collection struct {
 	changed    map[string]*Route
 	sources    map[string]ledger.ObjectKey
 	handshakes bool
+	// inherited has the groups whose requests fall to a route that was there before.
+	inherited []*diff.Group
 }
 
 func (c *collection) add(g *diff.Group) {
@@ -139,12 +164,57 @@ func (c *collection) add(g *diff.Group) {
 		}
 		if g.Before.Stays || !g.After.Stays {
 			c.takes(is, was)
+		} else {
+			c.inherited = append(c.inherited, g)
 		}
+	}
+	if r := c.changed[is]; r != nil && !g.Minor && was != "" {
+		r.Protects = r.Protects || protects(g)
+		r.Refuses = r.Refuses || r.Protects || refuses(g)
 	}
 	inHandshake := func(f diff.Facet) bool {
 		return f == diff.Certificate || f == diff.Handshake || f == diff.ClientCertificate
 	}
 	c.handshakes = c.handshakes || !g.Minor && slices.ContainsFunc(g.Changes, inHandshake)
+}
+
+// protects reports whether requests that reached a backend without some protection now need it.
+func protects(g *diff.Group) bool {
+	if g.Before.Action != diff.Forward || g.After.Action == diff.Refuse {
+		return false // a stand-in protects nothing that the route had not
+	}
+	isNew := func(p diff.Protection) bool { return !slices.Contains(g.Before.Protections, p) }
+	return g.Class == diff.Closed || slices.ContainsFunc(g.After.Protections, isNew)
+}
+
+// refuses reports whether the change may be meant to give requests a 3xx or a 4xx.
+func refuses(g *diff.Group) bool {
+	if g.After.Action != diff.Forward {
+		return true // Envoy answers as it was told to
+	}
+	changed := func(f diff.Facet) bool { return slices.Contains(g.Changes, f) }
+	return g.Reason == diff.OtherService || changed(diff.RateLimits) || slices.ContainsFunc(g.After.Protections, changed)
+}
+
+// addUncovered notes that routes take the requests that fall to them, if they had none before. Nothing has tried such a
+// route yet, so the rollout does.
+func (c *collection) addUncovered(before *projector.Snapshot) {
+	if len(c.inherited) == 0 {
+		return
+	}
+	var heirs []ledger.ObjectKey
+	for _, g := range c.inherited {
+		heirs = append(heirs, g.After.Source)
+	}
+	slices.SortFunc(heirs, ledger.ObjectKey.Compare)
+	had := servicesIn(before, slices.Compact(heirs), nil)
+	for _, g := range c.inherited {
+		if g.After.Source != (ledger.ObjectKey{}) && had[g.After.Source] != active {
+			c.takes(g.After.Name, g.Before.Name)
+			r := c.note(g.After.Name)
+			r.Refuses = r.Refuses || refuses(g)
+		}
+	}
 }
 
 // note returns the entry of a route that the change affects.
@@ -246,6 +316,8 @@ func patterns(routes []*Route, patternOf func(counter string) string) map[string
 		p := out[patternOf(r.Counter)]
 		p.Counter = patternOf(r.Counter)
 		p.Unrouted = p.Unrouted || r.Unrouted
+		p.Refuses = p.Refuses || r.Refuses
+		p.Protects = p.Protects || r.Protects
 		if len(r.From) > 0 {
 			p.From = relate(p.From, p.Counter)
 		}

@@ -98,6 +98,11 @@ func describe(e effect.Effect) string {
 		if r.Unrouted {
 			line += " unrouted"
 		}
+		if r.Protects {
+			line += " protects"
+		} else if r.Refuses {
+			line += " refuses"
+		}
 		out = append(out, strings.ReplaceAll(line, "east/default/", ""))
 	}
 	if e.Additive {
@@ -140,7 +145,11 @@ func TestOf(t *testing.T) {
 		"an altered upstream": {objects{web, api, service("10.0.0.1")}, objects{web, api, service("10.0.0.2")}, "web from web"},
 		"other endpoints":     {objects{web, api, headless("a")}, objects{web, api, headless("b")}, "web from web"},
 		"a Host of its own":   {objects{web}, objects{web, host("a", "a.test")}, "additive"},
-		"a new TCP route":     {objects{web}, objects{web, tcp("db:1")}, "_tcp/tcp-0.0.0.0-5432; additive"},
+		"a route that was hidden": {
+			objects{mapping("web", "a.test/x/", `,"precedence":1`), api}, objects{api}, "api from web; web to api unrouted",
+		},
+		"a redirect":      {objects{web}, objects{mapping("web", "a.test/x/", `,"host_redirect":true`)}, "web from web refuses"},
+		"a new TCP route": {objects{web}, objects{web, tcp("db:1")}, "_tcp/tcp-0.0.0.0-5432; additive"},
 		"an altered TCP route": {
 			objects{tcp("db:1")}, objects{tcp("db:2")}, "_tcp/tcp-0.0.0.0-5432 from _tcp/tcp-0.0.0.0-5432",
 		},
@@ -160,6 +169,7 @@ func TestOfHosts(t *testing.T) {
 	a, b, wild := tlsHost("a", "a.x.test", ""), tlsHost("b", "b.x.test", ""), tlsHost("wild", "*.x.test", "")
 	sharing := object("Host", "a", `{"hostname":"a.x.test","tlsSecret":{"name":"b"}}`)
 	strict := tlsHost("a", "a.x.test", `,"tls":{"min_tls_version":"v1.3"}`)
+	mutual := tlsHost("a", "a.x.test", `,"tls":{"ca_secret":"b","cert_required":true}`)
 	for name, c := range map[string]struct {
 		before, after objects
 		want          string
@@ -169,6 +179,8 @@ func TestOfHosts(t *testing.T) {
 		"under a wildcard":        {objects{wild, other}, objects{wild, other, a, web}, "web; additive"},
 		"another certificate":     {objects{wild, other, web}, objects{wild, other, a, web}, "web from web; handshakes"},
 		"other settings for TLS":  {objects{a, b, web, other}, objects{strict, b, web, other}, "web from web; handshakes"},
+		"a client's certificate":  {objects{a, b, web, other}, objects{mutual, b, web, other}, "web from web protects; handshakes"},
+		"none any more":           {objects{mutual, b, web, other}, objects{a, b, web, other}, "web from web; handshakes"},
 		"a removed host":          {objects{a, b, web, other}, objects{b, web, other}, "web unrouted"},
 		"a host of another shard": {objects{host("b", "b.x.test"), other}, objects{host("b", "b.x.test"), other, a, web}, "web; additive"},
 	} {

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -19,41 +20,39 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/chancery-dev/chancery/federation/traffic"
 	"github.com/chancery-dev/chancery/projector/emissary"
 	"github.com/chancery-dev/chancery/projector/envoy"
 	"github.com/chancery-dev/chancery/projector/ir"
 )
 
-// answers returns, by route, the requests, client errors and server errors that an Envoy has counted.
-func (p *proxy) answers(t testing.TB) map[string][3]int {
+// answers returns, by route, what an Envoy has counted. Only one route has durations, because any request may be slow.
+func (p *proxy) answers(t testing.TB) map[string]traffic.Answers {
 	t.Helper()
-	text, err := p.get("/stats?format=json&filter=^" + envoy.AnswersPrefix)
+	text, err := p.get("/stats?format=json&filter=" + url.QueryEscape(envoy.AnswersPattern))
 	check(err)
 	var all struct {
 		Stats []struct {
 			Name  string
-			Value int
+			Value uint64
 		}
 	}
 	check(json.Unmarshal([]byte(text), &all))
-	out := map[string][3]int{}
+	out := map[string]traffic.Answers{}
 	for _, stat := range all.Stats {
 		a, ok := envoy.ParseAnswers(stat.Name)
 		if !ok {
 			t.Fatalf("cannot parse %q", stat.Name)
 		}
-		counts := out[a.Route]
-		for i, is := range []bool{!a.Again, a.ClientError, a.ServerError} {
-			if is {
-				counts[i] += stat.Value
-			}
+		if a.Route != "east/shop/slow" {
+			clear(a.Slower[:])
 		}
-		out[a.Route] = counts
+		out[a.Route] = out[a.Route].Plus(traffic.Counted(a, stat.Value))
 	}
 	return out
 }
 
-func (p *proxy) awaitAnswers(t *testing.T, want map[string][3]int) {
+func (p *proxy) awaitAnswers(t *testing.T, want map[string]traffic.Answers) {
 	t.Helper()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
@@ -65,10 +64,22 @@ func (p *proxy) awaitAnswers(t *testing.T, want map[string][3]int) {
 }
 
 func TestAnswersAreCountedByRoute(t *testing.T) {
-	arrived := make(chan struct{})
+	arrived, answered := make(chan struct{}), make(chan struct{})
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/hangs" {
 			close(arrived)
+			<-r.Context().Done()
+		}
+		switch r.URL.Path {
+		case "/slow":
+			time.Sleep(envoy.SlowBounds[len(envoy.SlowBounds)-1])
+		case "/cut":
+			w.Header().Set("Content-Length", "10")
+			check(http.NewResponseController(w).Flush())
+			<-answered // so that the client has the status first
+			panic(http.ErrAbortHandler)
+		case "/streams":
+			check(http.NewResponseController(w).Flush())
 			<-r.Context().Done()
 		}
 		w.Header()["Grpc-Status"] = r.Header["X-Grpc-Status"]
@@ -89,9 +100,10 @@ func TestAnswersAreCountedByRoute(t *testing.T) {
 		return ir.Listener{Name: name, Address: "127.0.0.1", Chains: []ir.Chain{{Name: name + "/a.b", TCP: &ir.TCP{Targets: []ir.Weighted{{Upstream: name}}}}}}
 	}
 	p := run(t, config{
-		Listeners: []ir.Listener{{Name: "web", Address: "127.0.0.1", Chains: []ir.Chain{{Name: "c", HTTP: &ir.HTTP{Routes: "web"}}}}, tcp("up"), tcp("down")},
+		Listeners: []ir.Listener{{Name: "web", Address: "127.0.0.1", Chains: []ir.Chain{{Name: "c", HTTP: &ir.HTTP{Routes: "web", UseRemoteAddress: true}}}}, tcp("up"), tcp("down")},
 		Tables: []ir.RouteTable{{Name: "web", Sentinel: true, Hosts: []ir.VirtualHost{{Name: "any", Domains: []string{"*"}, Routes: []ir.Route{
 			to("web", "up", nil), to("down", "down", nil), to("hangs", "up", nil), to("grpc", "up", nil), to("odd..name:", "up", nil),
+			to("slow", "up", nil), to("cut", "up", nil), to("streams", "up", nil), to("client", "up", nil),
 			to("mirrored", "up", func(r *ir.Route) { r.Mirrors = []ir.Mirror{{Upstream: "down", Percent: 100}} }),
 			to("retried", "up", func(r *ir.Route) { r.Retry = &ir.Retry{On: "5xx", Count: ptr(uint32(3))} }),
 			to("forbidden", "", func(r *ir.Route) { r.Action = ir.Action{Direct: &ir.Direct{Status: 403}} }),
@@ -104,6 +116,13 @@ func TestAnswersAreCountedByRoute(t *testing.T) {
 		{"/web"},
 		{"/web", "x-status", "401"},
 		{"/web", "x-status", "502"},
+		{"/web", "x-status", "304"},
+		{"/slow"},
+		{"/client", "cdn-loop", strings.Repeat(ir.LoopName+",", ir.MaxPasses) + "other"},
+		{"/client", "cdn-loop", strings.Repeat(ir.LoopName+",", ir.MaxPasses) + "other", "content-type", grpc},
+		{"/slow", "x-envoy-upstream-rq-timeout-ms", "1", "x-envoy-upstream-rq-per-try-timeout-ms", "1"},
+		{"/slow", "content-type", grpc, "grpc-timeout", "1m", "x-grpc-status", "0"},
+		{"/grpc", "content-type", grpc, "x-grpc-status", "13"},
 		{"/down"},
 		{"/down", "content-type", grpc},
 		{"/grpc", "content-type", grpc, "x-grpc-status", "0"},
@@ -120,21 +139,44 @@ func TestAnswersAreCountedByRoute(t *testing.T) {
 		p.ask(t, "web", "a.test", request[0], request[1:]...)
 	}
 	p.ask(t, "up", "a.test", "/")
-	for _, listener := range []string{"web", "down"} {
+	send := func(listener, path string) net.Conn {
 		conn, err := net.Dial("tcp", fmt.Sprint("127.0.0.1:", p.ports[listener]))
 		check(err)
-		if listener == "web" {
-			fmt.Fprint(conn, "GET /hangs HTTP/1.1\r\nHost: a.test\r\n\r\n")
-			<-arrived
-		} else {
-			_, _ = io.ReadAll(conn) // until Envoy closes it
+		if path != "" {
+			fmt.Fprintf(conn, "GET %s HTTP/1.1\r\nHost: a.test\r\nContent-Type: %s\r\n\r\n", path, grpc)
 		}
+		return conn
+	}
+	hanging := send("web", "/hangs")
+	<-arrived
+	streaming, cut, refused := send("web", "/streams"), send("web", "/cut"), send("down", "")
+	for _, conn := range []net.Conn{streaming, cut} {
+		_, err := conn.Read(make([]byte, 4096))
+		check(err)
+	}
+	close(answered)
+	for _, conn := range []net.Conn{cut, refused} {
+		_, _ = io.ReadAll(conn) // until Envoy closes it
+	}
+	for _, conn := range []net.Conn{hanging, streaming, cut, refused, send("up", "")} {
 		conn.Close()
 	}
-	p.awaitAnswers(t, map[string][3]int{
-		"east/shop/web": {3, 1, 1}, "east/shop/down": {2, 0, 2}, "east/shop/hangs": {1, 0, 1}, "east/shop/grpc": {5, 1, 2},
-		"east/shop/odd..name:": {1, 0, 0}, "east/shop/mirrored": {1, 0, 0}, "east/shop/retried": {1, 0, 1}, "east/shop/forbidden": {1, 1, 0},
-		"": {1, 1, 0}, envoy.TCPCounter("up/a.b"): {1, 0, 0}, envoy.TCPCounter("down/a.b"): {1, 0, 1},
+	p.awaitAnswers(t, map[string]traffic.Answers{
+		"east/shop/web":              {Requests: 4, ClientErrors: 1, ServerErrors: 1, Redirects: 1},
+		"east/shop/down":             {Requests: 2, ServerErrors: 2},
+		"east/shop/hangs":            {Abandoned: 1},
+		"east/shop/streams":          {Requests: 1},
+		"east/shop/cut":              {Requests: 1, ServerErrors: 1},
+		"east/shop/slow":             {Requests: 3, Slower: [...]uint64{3, 3, 3}},
+		"east/shop/client":           {Requests: 2, ClientErrors: 2},
+		"east/shop/grpc":             {Requests: 6, ClientErrors: 2, ServerErrors: 2},
+		"east/shop/odd..name:":       {Requests: 1},
+		"east/shop/mirrored":         {Requests: 1},
+		"east/shop/retried":          {Requests: 1, ServerErrors: 1},
+		"east/shop/forbidden":        {Requests: 1, ClientErrors: 1},
+		"":                           {Requests: 1, ClientErrors: 1},
+		envoy.TCPCounter("up/a.b"):   {Requests: 2, Silent: 1},
+		envoy.TCPCounter("down/a.b"): {Requests: 1, ServerErrors: 1},
 	})
 }
 
@@ -168,8 +210,8 @@ func TestUnusedCountersAreEvicted(t *testing.T) {
 	})
 	for range 2 {
 		p.ask(t, "web", "host-00000", "/")
-		p.awaitAnswers(t, map[string][3]int{"production-east/team-checkout/host-00000": {1, 0, 0}})
-		p.awaitAnswers(t, map[string][3]int{})
+		p.awaitAnswers(t, map[string]traffic.Answers{"production-east/team-checkout/host-00000": {Requests: 1}})
+		p.awaitAnswers(t, map[string]traffic.Answers{})
 	}
 }
 

@@ -44,7 +44,9 @@ func proxyDatagrams(m *listenerv3.Listener, l ir.Listener) error {
 		list.Matchers = append(list.Matchers, &xdsmatcherv3.Matcher_MatcherList_FieldMatcher{Predicate: portHashes(rest, total), OnMatch: action})
 		matcher.MatcherType = &xdsmatcherv3.Matcher_MatcherList_{MatcherList: list}
 	}
-	config, err := packAny(&udpproxyv3.UdpProxyConfig{StatPrefix: "ingress_udp", RouteSpecifier: &udpproxyv3.UdpProxyConfig_Matcher{Matcher: matcher}})
+	config, err := packAny(&udpproxyv3.UdpProxyConfig{
+		StatPrefix: UDPCounter(l.Name), RouteSpecifier: &udpproxyv3.UdpProxyConfig_Matcher{Matcher: matcher},
+	})
 	if err != nil {
 		return err
 	}

@@ -96,11 +96,6 @@ func readGates(spec *v1alpha1.Rollout, p *projector.RolloutPolicy) error {
 	case (len(spec.Queries) > 0 || p.Prometheus != "") && !isURL(p.Prometheus):
 		return errors.New("prometheus: want an http or https URL without credentials")
 	}
-	for _, s := range spec.Ignore {
-		if p.Ignore = append(p.Ignore, projector.Signal(s)); !slices.Contains(projector.Signals(), projector.Signal(s)) {
-			return fmt.Errorf("ignore: there is no signal %q; want some of %v", s, projector.Signals())
-		}
-	}
 	for i, q := range spec.Queries {
 		if !isLabel(q.Name) || q.Expr == "" || len(q.Expr) > maxText || slices.ContainsFunc(p.Queries, func(o projector.Query) bool { return o.Name == q.Name }) {
 			return fmt.Errorf("queries[%d]: want a DNS label as name that no other has, and an expr of at most %d characters", i, maxText)

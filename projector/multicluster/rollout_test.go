@@ -17,7 +17,6 @@ func TestInvalidRollouts(t *testing.T) {
 		`rings: [{name: a, share: 20}, {name: b, share: 20}]`: "they must rise",
 		`rings: [{name: a, labels: {"a,b": c}}]`:              "rings[0]",
 		`rings: [], tolerance: NaN%`:                          "want a percentage",
-		`rings: [], ignore: [errors]`:                         `no signal "errors"`,
 		`rings: [], onNoData: synthetic`:                      "rollout.synthetic: want",
 		`rings: [], onNoData: wait, proceedAfter: 1m`:         "has no effect",
 		`rings: [], queries: [{name: a, expr: up}]`:           "rollout.prometheus: want",

@@ -46,6 +46,7 @@ func (c *answerCounts) add(routes map[string]traffic.Answers, now time.Time) {
 	}
 	span, namespaces := c.recent[len(c.recent)-1], map[string]traffic.Answers{}
 	for counter, a := range routes {
+		a = a.Reported()
 		_, namespace, _ := effect.SplitCounter(counter)
 		namespaces[namespace] = namespaces[namespace].Plus(a)
 		span.routes[counter] = span.routes[counter].Plus(a)

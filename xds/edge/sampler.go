@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -22,7 +21,7 @@ type Sampler struct {
 	// at is the time of the last reading, and complete that of the last one that included unused statistics.
 	at, complete time.Time
 	counters     map[string]reading
-	durations    map[string][]bucket
+	open         uint64 // requests under way at the last reading
 }
 
 // reading is the value of a counter when it was last seen.
@@ -31,20 +30,12 @@ type reading struct {
 	at    time.Time
 }
 
-// bucket counts the requests of a histogram up to a duration.
-type bucket struct {
-	Bound float64 `json:"upper_bound"`
-	Count uint64  `json:"cumulative"`
-}
-
 // NewSampler returns a Sampler for the Envoy with an admin interface.
 func NewSampler(admin *process.Admin) *Sampler {
 	return &Sampler{admin: admin, counters: map[string]reading{}}
 }
 
-var sampledStats = `^(` + regexp.QuoteMeta(envoy.AnswersPrefix) + `.*|http\..*\.(downstream_rq_(completed|4xx|5xx|time)|no_route)|` +
-	`listener\..*\.(downstream_cx_total|no_filter_chain_match|ssl\.connection_error)|` +
-	`cluster\..*\.(upstream_cx_(total|connect_fail)|membership_healthy))$`
+var sampledStats = `^(` + envoy.AnswersPattern + `|http\..*\.downstream_rq_active|listener\..*\.(no_filter_chain_match|ssl\.connection_error))$`
 
 // completePeriod is how often unused statistics are read too, which takes Envoy much longer. It marks all counters of
 // answers as unused now and then, and their last requests must be read before it evicts them.
@@ -52,7 +43,7 @@ const completePeriod = envoy.EvictionInterval / 2
 
 // Next returns what Envoy has counted since the last call that succeeded. The first sample is empty.
 func (s *Sampler) Next(ctx context.Context) (traffic.Sample, error) {
-	path := "/stats?format=json&histogram_buckets=cumulative&filter=" + url.QueryEscape(sampledStats)
+	path := "/stats?format=json&filter=" + url.QueryEscape(sampledStats)
 	complete := time.Since(s.complete) >= completePeriod
 	if !complete {
 		path += "&usedonly"
@@ -63,38 +54,31 @@ func (s *Sampler) Next(ctx context.Context) (traffic.Sample, error) {
 	}
 	var answer struct {
 		Stats []struct {
-			Name       string
-			Value      uint64
-			Histograms []struct {
-				Name    string
-				Buckets []bucket
-			}
+			Name  string
+			Value uint64
 		}
 	}
 	if err := json.Unmarshal(b, &answer); err != nil {
 		return traffic.Sample{}, fmt.Errorf("envoy's statistics: %w", err)
 	}
 
-	now, durations := time.Now(), map[string][]bucket{}
+	now, open := time.Now(), uint64(0)
 	sample := traffic.Sample{Routes: map[string]traffic.Answers{}, Whole: traffic.Counts{Millis: uint64(now.Sub(s.at).Milliseconds())}}
 	for _, stat := range answer.Stats {
 		a, isAnswers := envoy.ParseAnswers(stat.Name)
 		switch {
 		case isAnswers:
-			addAnswers(sample.Routes, a, s.growth(stat.Name, stat.Value, now, complete))
-		case stat.Name == "" || !aboutUsers(stat.Name):
-		case strings.HasSuffix(stat.Name, ".membership_healthy"):
-			sample.Whole.Healthy += stat.Value
-		default:
-			addCount(&sample.Whole, stat.Name, s.growth(stat.Name, stat.Value, now, complete))
-		}
-		for _, h := range stat.Histograms {
-			if aboutUsers(h.Name) && len(h.Buckets) > 0 {
-				durations[h.Name] = h.Buckets
-				addDurations(&sample.Whole, h.Buckets, s.durations[h.Name])
+			if n := s.growth(stat.Name, stat.Value, now, complete); n > 0 {
+				sample.Routes[a.Route] = sample.Routes[a.Route].Plus(traffic.Counted(a, n))
 			}
+		case !aboutUsers(stat.Name):
+		case strings.HasSuffix(stat.Name, ".downstream_rq_active"):
+			open += stat.Value
+		default:
+			sample.Whole.TLSFailures += s.growth(stat.Name, stat.Value, now, complete)
 		}
 	}
+	sample.Whole.Open = int64(open) - int64(s.open)
 	if complete {
 		s.complete = now
 		maps.DeleteFunc(s.counters, func(_ string, r reading) bool { return !r.at.Equal(now) })
@@ -102,7 +86,7 @@ func (s *Sampler) Next(ctx context.Context) (traffic.Sample, error) {
 	if s.at.IsZero() {
 		sample = traffic.Sample{}
 	}
-	s.at, s.durations = now, durations
+	s.at, s.open = now, open
 	return sample, nil
 }
 
@@ -124,59 +108,4 @@ func aboutUsers(name string) bool {
 	return !perWorker && !slices.ContainsFunc([]string{"http.admin.", "http.async-client.", "listener.admin."}, func(prefix string) bool {
 		return strings.HasPrefix(name, prefix)
 	})
-}
-
-func addAnswers(routes map[string]traffic.Answers, a envoy.Answers, n uint64) {
-	if n == 0 {
-		return
-	}
-	counts := routes[a.Route]
-	if !a.Again {
-		counts.Requests += n
-	}
-	if a.ClientError {
-		counts.ClientErrors += n
-	}
-	if a.ServerError {
-		counts.ServerErrors += n
-	}
-	routes[a.Route] = counts
-}
-
-func addCount(c *traffic.Counts, name string, n uint64) {
-	switch name[strings.LastIndexByte(name, '.')+1:] {
-	case "downstream_rq_completed":
-		c.Requests += n
-	case "downstream_rq_4xx":
-		c.ClientErrors += n
-	case "downstream_rq_5xx":
-		c.ServerErrors += n
-	case "no_route":
-		c.NoRoute += n
-	case "downstream_cx_total":
-		c.Connections += n
-	case "no_filter_chain_match", "connection_error":
-		c.TLSFailures += n
-	case "upstream_cx_total":
-		c.Connects += n
-	case "upstream_cx_connect_fail":
-		c.ConnectFailures += n
-	}
-}
-
-// addDurations adds the requests that a histogram has gained. before may be nil.
-func addDurations(c *traffic.Counts, now, before []bucket) {
-	grown := func(i int) uint64 {
-		if i >= len(before) {
-			return now[i].Count
-		}
-		return now[i].Count - min(now[i].Count, before[i].Count)
-	}
-	all := grown(len(now) - 1)
-	c.Timed += all
-	for i, b := range now {
-		if j := slices.Index(traffic.SlowBounds[:], b.Bound); j >= 0 {
-			c.Slower[j] += all - min(all, grown(i))
-		}
-	}
 }

@@ -27,7 +27,7 @@ func TestSamplerFollowsEvictedCounters(t *testing.T) {
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		var stats []map[string]any
 		if value := <-values; value != absent {
-			stats = append(stats, map[string]any{"name": envoy.AnswersPrefix + "h5.east/shop/web", "value": value})
+			stats = append(stats, map[string]any{"name": envoy.AnswersPrefix + "h5|via_upstrea|east/shop/web", "value": value})
 		}
 		_ = json.NewEncoder(w).Encode(map[string]any{"stats": stats}) // the sampler reports a failure
 	}))

@@ -28,17 +28,11 @@ type Rollout struct {
 	// +kubebuilder:validation:Minimum=1
 	// +optional
 	MinRequests int32 `json:"minRequests,omitempty"`
-	// tolerance is the share of requests that a change may make fail. The default is "1%".
+	// tolerance is the share of requests that a change may make fail with a 5xx. The default is "1%".
 	//
 	// +kubebuilder:validation:Pattern=`^[0-9]{1,2}(\.[0-9]+)?%$`
 	// +optional
 	Tolerance string `json:"tolerance,omitempty"`
-	// ignore lists the signals in Envoy's statistics that do not halt a rollout.
-	//
-	// +listType=set
-	// +kubebuilder:validation:items:Enum=serverErrors;noRoute;clientErrors;tlsFailures;connectFailures;latency;volume;membership
-	// +optional
-	Ignore []string `json:"ignore,omitempty"`
 	// onNoData says what happens while a gate has too little data. The default is proceedAfter.
 	//
 	// +kubebuilder:validation:Enum=wait;synthetic;proceedAfter

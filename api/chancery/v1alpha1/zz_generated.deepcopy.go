@@ -499,11 +499,6 @@ func (in *Rollout) DeepCopyInto(out *Rollout) {
 		*out = new(v1.Duration)
 		**out = **in
 	}
-	if in.Ignore != nil {
-		in, out := &in.Ignore, &out.Ignore
-		*out = make([]string, len(*in))
-		copy(*out, *in)
-	}
 	if in.ProceedAfter != nil {
 		in, out := &in.ProceedAfter, &out.ProceedAfter
 		*out = new(v1.Duration)

@@ -172,22 +172,6 @@ spec:
                 description: rollout says how all changes reach the edges. It replaces
                   pause.
                 properties:
-                  ignore:
-                    description: ignore lists the signals in Envoy's statistics that
-                      do not halt a rollout.
-                    items:
-                      enum:
-                      - serverErrors
-                      - noRoute
-                      - clientErrors
-                      - tlsFailures
-                      - connectFailures
-                      - latency
-                      - volume
-                      - membership
-                      type: string
-                    type: array
-                    x-kubernetes-list-type: set
                   minRequests:
                     description: |-
                       minRequests is how many requests with and without a change are needed to judge it. The default
@@ -297,7 +281,7 @@ spec:
                     x-kubernetes-list-type: set
                   tolerance:
                     description: tolerance is the share of requests that a change
-                      may make fail. The default is "1%".
+                      may make fail with a 5xx. The default is "1%".
                     pattern: ^[0-9]{1,2}(\.[0-9]+)?%$
                     type: string
                 required:

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -12,7 +13,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/chancery-dev/chancery/federation/traffic"
 	"github.com/chancery-dev/chancery/httpapi"
@@ -48,15 +48,14 @@ func TestProbesAreNotCounted(t *testing.T) {
 	})
 }
 
-// TestGatesSeeEachKindOfHarm provokes each of them, and reads the statistics of the Envoy as its edge does.
-func TestGatesSeeEachKindOfHarm(t *testing.T) {
+// TestStatisticsShowTrouble provokes harm that no route counts, and reads the statistics of the Envoy as its edge does.
+func TestStatisticsShowTrouble(t *testing.T) {
 	t.Parallel()
 	s, _, _, _ := startSecured(t)
-	backend := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/slow" {
-			time.Sleep(2 * time.Duration(traffic.SlowBounds[0]) * time.Millisecond)
+	backend := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/hangs" {
+			<-r.Context().Done()
 		}
-		w.WriteHeader(map[string]int{"/": http.StatusOK, "/slow": http.StatusOK, "/login": http.StatusUnauthorized}[r.URL.Path])
 	}))
 	t.Cleanup(backend.Close)
 	const host = "harm.example.com"
@@ -69,17 +68,18 @@ func TestGatesSeeEachKindOfHarm(t *testing.T) {
 		provoke func()
 		seen    func(traffic.Counts) bool
 	}{
-		{"no route", get("/nowhere"), func(t traffic.Counts) bool { return t.NoRoute > 0 && t.Requests > 0 }},
-		{"401", get("/up/login"), func(t traffic.Counts) bool { return t.ClientErrors > t.NoRoute }},
-		{"a refused connection", get("/down/"), func(t traffic.Counts) bool { return t.ServerErrors > 0 && t.ConnectFailures > 0 && t.Connects > 0 }},
-		{"a slow answer", get("/up/slow"), func(t traffic.Counts) bool { return t.Slower[0] > 0 && t.Timed >= t.Slower[0] }},
-		{"endpoints", func() {}, func(t traffic.Counts) bool { return t.Healthy >= 4 }},
+		{"requests that hang", func() {
+			conn, err := net.Dial("tcp", s.address(false))
+			must(t, err)
+			t.Cleanup(func() { conn.Close() })
+			fmt.Fprintf(conn, "GET /up/hangs HTTP/1.1\r\nHost: %s\r\n\r\n", host)
+		}, func(t traffic.Counts) bool { return t.Open > 0 }},
 		{"a broken handshake", func() {
 			conn, err := tls.Dial("tcp", s.address(true), &tls.Config{ServerName: "a.example.com"}) // it does not trust the certificate
 			if err == nil {
 				t.Error("the handshake succeeded", conn.Close())
 			}
-		}, func(t traffic.Counts) bool { return t.TLSFailures > 0 && t.Connections > 0 }},
+		}, func(t traffic.Counts) bool { return t.TLSFailures > 0 }},
 	} {
 		sampler := edge.NewSampler(s.Admin())
 		_, err := sampler.Next(t.Context())
@@ -88,7 +88,6 @@ func TestGatesSeeEachKindOfHarm(t *testing.T) {
 		s.Eventually("the statistics show "+c.name, func() error {
 			c.provoke()
 			sample, err := sampler.Next(t.Context())
-			total.Healthy = 0
 			total = total.Plus(sample.Whole)
 			if err == nil && !c.seen(total) {
 				err = fmt.Errorf("%+v", total)

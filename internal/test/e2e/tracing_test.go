@@ -272,7 +272,6 @@ spec:
   rollout:
     rings: [{name: canary, share: 1}, {name: early, share: 50}]
     soak: 200ms
-    ignore: [latency, volume]
     minRequests: 3
     onNoData: wait
 `)

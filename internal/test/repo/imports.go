@@ -60,7 +60,7 @@ var may = map[string][]string{
 	"federation/health":          {"federation/traffic"},
 	"federation/rollout":         {"federation/traffic", "ledger", "projector"},
 	"federation/selection":       {"federation", "ledger", "projector"},
-	"federation/traffic":         {"ledger", "projector", "projector/effect"},
+	"federation/traffic":         {"ledger", "projector", "projector/effect", "projector/envoy"},
 	"federation/history":         {"federation", "federation/traffic", "projector/diff", "projector/explain", "federation/selection", "federation/fleet", "ledger", "projector", "projector/compile", "projector/readers", "projector/kinds"},
 	"federation/history/archive": {"federation/history", "internal/disk", "ledger"},
 

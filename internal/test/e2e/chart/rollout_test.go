@@ -24,7 +24,7 @@ var rounds = flag.Int("rounds", 100, "how many rounds TestRollouts has in a soak
 // the end, Envoy is upgraded.
 func TestRollouts(t *testing.T) {
 	soak := os.Getenv("CHANCERY_SOAK") != ""
-	edges, n, changes, rate, gates := 3, 1, 1, 20, "soak: 1s, minRequests: 20, ignore: [volume, latency]"
+	edges, n, changes, rate, gates := 3, 1, 1, 20, "soak: 1s, minRequests: 20"
 	var apart time.Duration
 	if soak {
 		apart = 5 * time.Minute
@@ -210,7 +210,7 @@ func (r *ringed) raiseErrors(loads []*load.Load) (lasted time.Duration) {
 	settled := func(s httpapi.Status) bool { return s.InSync && s.Served == len(r.pods) }
 	status := r.await("all edges are back", settled)
 	begin := time.Now()
-	r.rollOut("serverErrors", func() { r.route("wbe.invalid") })
+	r.rollOut("got a 5xx", func() { r.route("wbe.invalid") })
 	r.await("the change is undone", settled)
 	r.refused("its change failed, and is held", "wait", "mapping", "cart", "--timeout", "3m")
 	for i, l := range loads {
