@@ -180,8 +180,11 @@ func (c *collection) add(g *diff.Group) {
 
 // protects reports whether requests that reached a backend without some protection now need it.
 func protects(g *diff.Group) bool {
-	if g.Before.Action != diff.Forward || g.After.Action == diff.Refuse {
-		return false // a stand-in protects nothing that the route had not
+	if g.Before.Action != diff.Forward {
+		return false
+	}
+	if g.After.Action == diff.Refuse {
+		return len(g.Before.Protections) == 0 // it stands in for a protection that is broken, which is new if there was none
 	}
 	isNew := func(p diff.Protection) bool { return !slices.Contains(g.Before.Protections, p) }
 	return g.Class == diff.Closed || slices.ContainsFunc(g.After.Protections, isNew)
