@@ -159,7 +159,10 @@ func (s *server) registerHistory(api huma.API) {
 		if err := s.outcomes(ctx, list.Items); err != nil {
 			return nil, err
 		}
-		list.Items = s.mergeCopies(ctx, list.Items)
+		list.Items, err = s.mergeCopies(ctx, sel, list.Items)
+		if err != nil {
+			return nil, s.ledgerProblem(ctx, err)
+		}
 		answer, err := s.redactorFor(ctx).answer(list)
 		if err != nil {
 			return nil, err

@@ -171,28 +171,62 @@ func clusterOfShared(in hub.Inside, clusters []ledger.ClusterName, objects []Pla
 	return newest.Cluster
 }
 
-// mergeCopies makes one line of each change that several clusters got: that of the first, which names the others. events are
-// a page of history, newest first. They stay as they are if the state cannot be read, as in a shredded copy of a ledger.
-func (s *server) mergeCopies(ctx context.Context, events []Event) []Event {
-	// shared has, for each event about a shared object, its fleet and its key without a cluster.
+// sharedNames returns, for each event about a shared object, its fleet and its key without a cluster. It returns "" for any other,
+// and for all if the state cannot be read, as in a shredded copy of a ledger.
+func (s *server) sharedNames(ctx context.Context, events []Event) []string {
 	shared := make([]string, len(events))
-	err := s.inspectAll(ctx, "", func(in hub.Inside) {
+	_ = s.inspectAll(ctx, "", func(in hub.Inside) {
 		for i, e := range events {
 			if k, err := ledger.ParseObjectKey(e.Object); err == nil && in.Objects.Shared(k) && in.State.FleetOf(k.Cluster) == in.Fleet.Name {
 				shared[i] = string(in.Fleet.Name) + projector.WithoutCluster(k).String()
 			}
 		}
 	})
+	return shared
+}
+
+// copiesApart is how many positions may lie between the events that give two copies the same change, if they are on different
+// pages of history and are to be one line.
+const copiesApart = 2000
+
+// withNeighbours returns a page of history together with the selected changes of objects that are at most copiesApart before or after
+// it. The page begins at the index first.
+func (s *server) withNeighbours(ctx context.Context, sel selector, page []Event) (events []Event, first int, err error) {
+	newest, oldest := page[0].Position, page[len(page)-1].Position
+	sel.scan = copiesApart
+	newer, err := s.backward(ctx, sel, min(ledger.Position(newest+copiesApart), s.Ledger.Size()), 0, copiesApart)
 	if err != nil {
-		return events
+		return nil, 0, err
 	}
+	older, err := s.backward(ctx, sel, ledger.Position(oldest-1), 0, copiesApart)
+	newer.Items = slices.DeleteFunc(newer.Items, func(e Event) bool { return e.Position <= newest })
+	older.Items = slices.DeleteFunc(older.Items, func(e Event) bool { return e.Position+copiesApart < oldest })
+	return slices.Concat(newer.Items, page, older.Items), len(newer.Items), err
+}
+
+// mergeCopies makes one line of each change that several clusters got: that of the first, which names the others. page has the
+// selected events, newest first. The other copies may be on other pages.
+func (s *server) mergeCopies(ctx context.Context, sel selector, page []Event) ([]Event, error) {
+	onPage := map[string]bool{}
+	for _, name := range s.sharedNames(ctx, page) {
+		onPage[name] = true
+	}
+	delete(onPage, "")
+	if len(onPage) == 0 {
+		return page, nil
+	}
+	events, begin, err := s.withNeighbours(ctx, sel, page)
+	if err != nil {
+		return nil, err
+	}
+	shared := s.sharedNames(ctx, events)
 	type line struct {
 		index   int
 		content ledger.Digest // zero for a deletion
 	}
 	lines, merged := map[string][]line{}, map[int]bool{}
 	for i, e := range slices.Backward(events) {
-		if shared[i] == "" {
+		if !onPage[shared[i]] {
 			continue
 		}
 		events[i].Shared = true
@@ -205,7 +239,8 @@ func (s *server) mergeCopies(ctx context.Context, events []Event) []Event {
 			if first.Cluster == e.Cluster || slices.Contains(first.Copies, e.Cluster) {
 				break // the cluster has come this far, so an earlier content is a revert
 			}
-			if l.content == content {
+			samePage := i >= begin && l.index < begin+len(page)
+			if l.content == content && (samePage || e.Position-first.Position <= copiesApart) {
 				first.Copies, merged[i] = append(first.Copies, e.Cluster), true
 				break
 			}
@@ -214,13 +249,13 @@ func (s *server) mergeCopies(ctx context.Context, events []Event) []Event {
 			lines[shared[i]] = append(lines[shared[i]], line{i, content})
 		}
 	}
-	out := make([]Event, 0, len(events))
-	for i, e := range events {
+	out := make([]Event, 0, len(page))
+	for i := begin; i < begin+len(page); i++ {
 		if !merged[i] {
-			out = append(out, e)
+			out = append(out, events[i])
 		}
 	}
-	return out
+	return out, nil
 }
 
 // contentOf returns the content that an event gave its object, which is zero for a deletion. ok is false if it cannot be read.

@@ -81,6 +81,18 @@ func TestAChangeIsOneInAllClusters(t *testing.T) {
 	if err != nil || len(changes.Items) != 2 || changes.Items[0].Cluster != "west" || !slices.Equal(changes.Items[0].Copies, []string{"east"}) {
 		t.Errorf("the history is %+v, %v", changes.Items, err)
 	}
+	var paged []httpapi.Event
+	for next := ""; err == nil; {
+		var page httpapi.List[httpapi.Event]
+		page, err = in.client(pki.Operator).History(t.Context(), url.Values{"object": {"mapping/web"}, "limit": {"1"}, "continue": {next}})
+		paged, next = append(paged, page.Items...), page.Continue
+		if next == "" {
+			break
+		}
+	}
+	if err != nil || len(paged) != 2 || paged[0].Position != changes.Items[0].Position || !slices.Equal(paged[0].Copies, []string{"east"}) {
+		t.Errorf("with one event on each page, the history is %+v, %v", paged, err)
+	}
 	if _, answer := in.ask(operator, "GET /v1/routes"); strings.Count(answer, "Mapping.getambassador.io/default/web") != 1 || strings.Contains(answer, "east/") {
 		t.Errorf("the routes are %s", answer)
 	}
