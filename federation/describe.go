@@ -155,31 +155,20 @@ func heldKeys(os []HeldObject) []ledger.ObjectKey {
 }
 
 // SomeOf names the first few of the objects.
-func SomeOf(keys []ledger.ObjectKey) string {
-	const few = 3
-	var names []string
-	for _, k := range keys[:min(len(keys), few)] {
-		names = append(names, k.String())
-	}
-	return someOf(names, len(keys))
-}
+func SomeOf(keys []ledger.ObjectKey) string { return someOf(keys, 3) }
 
 // SomeFleets lists the first few of the fleets.
-func SomeFleets(names []ledger.FleetName) string {
-	const few = 10
-	var out []string
-	for _, name := range names[:min(len(names), few)] {
-		out = append(out, string(name))
-	}
-	return someOf(out, len(names))
-}
+func SomeFleets(names []ledger.FleetName) string { return someOf(names, 10) }
 
-func someOf(first []string, all int) string {
-	s := strings.Join(first, ", ")
-	if more := all - len(first); more > 0 {
-		s += fmt.Sprintf(" and %d more", more)
+func someOf[T any](all []T, few int) string {
+	var names []string
+	for _, x := range all[:min(len(all), few)] {
+		names = append(names, fmt.Sprint(x))
 	}
-	return s
+	if len(all) > few {
+		return fmt.Sprintf("%s and %d more", strings.Join(names, ", "), len(all)-few)
+	}
+	return strings.Join(names, ", ")
 }
 
 // Count formats a number of things, whose plural ends with an s.

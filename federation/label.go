@@ -2,6 +2,7 @@ package federation
 
 import (
 	"fmt"
+	"regexp"
 
 	"github.com/chancery-dev/chancery/ledger"
 )
@@ -16,30 +17,20 @@ type Label struct {
 	Revision uint64           `json:"revision"` // 0 removes the label
 }
 
-// maxLabel is the maximum length of a label in bytes, and MaxLabels the maximum number of labels in
-// a fleet.
-const (
-	maxLabel  = 63
-	MaxLabels = 1000
-)
+// MaxLabels is the maximum number of labels in a fleet.
+const MaxLabels = 1000
 
-// ValidateLabel returns an error if a label is invalid. A label begins with a lower-case letter,
-// continues with lower-case letters, digits, dots, dashes and underscores, has at most 63
-// characters, and does not look like a revision.
+var labelPattern, revisionPattern = regexp.MustCompile(`^[a-z][-a-z0-9._]*$`), regexp.MustCompile(`^r[0-9]+$`)
+
+// ValidateLabel returns an error if a label is invalid.
 func ValidateLabel(name string) error {
-	revision := len(name) > 1 && name[0] == 'r'
-	for i := range len(name) {
-		c := name[i]
-		letter, digit := c >= 'a' && c <= 'z', c >= '0' && c <= '9'
-		if !letter && (i == 0 || !digit && c != '.' && c != '-' && c != '_') {
-			return fmt.Errorf("label %q: want lower-case letters, digits, dots, dashes and underscores, starting with a letter", name)
-		}
-		revision = revision && (i == 0 || digit)
-	}
+	const maxBytes = 63
 	switch {
-	case name == "" || len(name) > maxLabel:
-		return fmt.Errorf("label %q: want 1 to %d characters", name, maxLabel)
-	case revision:
+	case name == "" || len(name) > maxBytes:
+		return fmt.Errorf("label %q: want 1 to %d characters", name, maxBytes)
+	case !labelPattern.MatchString(name):
+		return fmt.Errorf("label %q: want lower-case letters, digits, dots, dashes and underscores, starting with a letter", name)
+	case revisionPattern.MatchString(name):
 		return fmt.Errorf("label %q looks like a revision; choose another name", name)
 	}
 	return nil

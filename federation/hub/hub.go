@@ -172,6 +172,9 @@ func New(cfg Config) *Hub {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
+	if cfg.Metrics == nil {
+		cfg.Metrics = NewMetrics(nil)
+	}
 	h := &Hub{
 		cfg: cfg, log: cfg.Logger,
 		replies: map[uint64]chan reply{}, fleets: map[ledger.FleetName]*fleetTasks{}, clustersTurn: make(chan struct{}, 1),

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/install"
@@ -12,7 +13,7 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 )
 
-// Metrics are the hub's metrics. A nil *Metrics is valid and does nothing.
+// Metrics are the hub's metrics.
 type Metrics struct {
 	events      *prometheus.CounterVec
 	compile     prometheus.Histogram
@@ -25,51 +26,48 @@ type Metrics struct {
 	results     *prometheus.CounterVec
 }
 
-// NewMetrics registers the hub's metrics.
+// NewMetrics registers the hub's metrics. reg may be nil.
 func NewMetrics(reg prometheus.Registerer) *Metrics {
+	registered := promauto.With(reg)
 	m := &Metrics{
-		events: prometheus.NewCounterVec(prometheus.CounterOpts{
+		events: registered.NewCounterVec(prometheus.CounterOpts{
 			Name: "chancery_events_total", Help: "Events folded since the process started.",
 		}, []string{"cluster", "type"}),
-		compile: prometheus.NewHistogram(prometheus.HistogramOpts{
+		compile: registered.NewHistogram(prometheus.HistogramOpts{
 			Name: "chancery_compile_duration_seconds", Help: "Time of one compile.",
 			Buckets: prometheus.ExponentialBuckets(0.0001, 4, 10),
 		}),
-		propagation: prometheus.NewHistogram(prometheus.HistogramOpts{
+		propagation: registered.NewHistogram(prometheus.HistogramOpts{
 			Name: "chancery_propagation_seconds", Help: "From the observation of a change until every Envoy of the fleet proved that it serves it.",
 			Buckets: prometheus.ExponentialBuckets(0.002, 2, 14),
 		}),
-		resources: prometheus.NewGaugeVec(prometheus.GaugeOpts{
+		resources: registered.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "chancery_snapshot_resources", Help: "Resources in the newest compiled snapshot.",
 		}, []string{"type"}),
 	}
-	m.followed = prometheus.NewCounterVec(prometheus.CounterOpts{
+	m.followed = registered.NewCounterVec(prometheus.CounterOpts{
 		Name: "chancery_followed_revisions_total", Help: "Revisions of the deciding replica, by whether this one compiled the same snapshot.",
 	}, []string{"result"})
-	m.holds = prometheus.NewGaugeVec(prometheus.GaugeOpts{
+	m.holds = registered.NewGaugeVec(prometheus.GaugeOpts{
 		Name: "chancery_holds", Help: "Holds in force.",
 	}, []string{"kind"})
-	m.holdAge = prometheus.NewGauge(prometheus.GaugeOpts{
+	m.holdAge = registered.NewGauge(prometheus.GaugeOpts{
 		Name: "chancery_hold_age_seconds", Help: "Age of the oldest hold in force, 0 when there is none.",
 	})
-	m.heldObjects = prometheus.NewGaugeVec(prometheus.GaugeOpts{
+	m.heldObjects = registered.NewGaugeVec(prometheus.GaugeOpts{
 		Name: "chancery_held_objects", Help: "Objects served in a version that differs from the source, by kind of hold; for a freeze, its waiting changes.",
 	}, []string{"kind"})
-	m.results = prometheus.NewCounterVec(prometheus.CounterOpts{
+	m.results = registered.NewCounterVec(prometheus.CounterOpts{
 		Name: "chancery_revision_results_total", Help: "Results of revisions since the process started.",
 	}, []string{"result"})
 	for _, r := range []string{"served", "promoted", "refused", "halted"} {
 		m.results.WithLabelValues(r)
 	}
-	reg.MustRegister(m.results, m.events, m.compile, m.propagation, m.resources, m.followed, m.holds, m.holdAge, m.heldObjects)
 	return m
 }
 
 // event counts an event. unknown means that this build does not know its type, and skips it.
 func (m *Metrics) event(e ledger.Event, unknown bool) {
-	if m == nil {
-		return
-	}
 	name := "decision"
 	switch {
 	case unknown:
@@ -110,9 +108,6 @@ func (m *Metrics) result(e ledger.Event) {
 }
 
 func (m *Metrics) compiled(d time.Duration, s *projector.Snapshot) {
-	if m == nil {
-		return
-	}
 	m.compile.Observe(d.Seconds())
 	for _, t := range projector.ResourceTypes {
 		m.resources.WithLabelValues(t.String()).Set(float64(s.Len(t)))
@@ -120,23 +115,18 @@ func (m *Metrics) compiled(d time.Duration, s *projector.Snapshot) {
 }
 
 func (m *Metrics) propagated(d time.Duration) {
-	if m != nil && d > 0 {
+	if d > 0 {
 		m.propagation.Observe(d.Seconds())
 	}
 }
 
 func (m *Metrics) compared(equal, different int) {
-	if m != nil {
-		m.followed.WithLabelValues("equal").Add(float64(equal))
-		m.followed.WithLabelValues("different").Add(float64(different))
-	}
+	m.followed.WithLabelValues("equal").Add(float64(equal))
+	m.followed.WithLabelValues("different").Add(float64(different))
 }
 
 // held counts the holds of all fleets, and the objects that they hold.
 func (m *Metrics) held(views []install.View, now time.Time) {
-	if m == nil {
-		return
-	}
 	holds, objects := map[federation.HoldKind]int{}, map[federation.HoldKind]int{}
 	var age time.Duration
 	for _, v := range views {
