@@ -52,7 +52,7 @@ func (f *FleetState) hold(h *ActiveHold) {
 	if h.ID != f.NextHold() {
 		return // it was recorded before, or by something else than this hub
 	}
-	f.holds++
+	f.HoldsMade++
 	if len(f.Holds) >= MaxHolds {
 		return // it was recorded by something else than this hub
 	}
@@ -100,19 +100,12 @@ func (f *FleetState) undo(h Hold) {
 	if h.Kind == Freeze {
 		return
 	}
-	back := h.From // the newest revision that is not undone
-	for ; back > h.Revision; back-- {
-		r := f.Revision(back)
+	for n := h.From; n > h.Revision; n-- {
+		r := f.Revision(n)
 		if r == nil || h.Revision == 0 && r.Position <= h.Position {
-			break
+			return
 		}
-	}
-	if back == h.From {
-		return
-	}
-	f.Revisions.unshare(back+1, h.From)
-	for n := back + 1; n <= h.From; n++ {
-		f.Revision(n).Undone = true
+		f.Revisions.edit(n).Undone = true
 	}
 }
 

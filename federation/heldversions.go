@@ -18,6 +18,11 @@ import (
 // Loader reads an event from the ledger that is being folded.
 type Loader func(ledger.Position) (ledger.Event, error)
 
+// LoaderOf returns the Loader of a ledger.
+func LoaderOf(l ledger.Reader) Loader {
+	return func(pos ledger.Position) (ledger.Event, error) { return ledger.EventAt(l, pos) }
+}
+
 // HeldVersion is the version that a hold serves of an object.
 type HeldVersion struct {
 	By   string // id of the hold
@@ -30,8 +35,8 @@ type HeldVersion struct {
 }
 
 // HeldVersions says which objects are served in another version than the source's. It is a fold of
-// the ledger, so replicas and replays agree. Use NewHeldVersions to create one. A nil *HeldVersions
-// holds nothing. It is not safe for concurrent use.
+// the ledger, so replicas and replays agree. Use NewHeldVersions to create one.
+// It is not safe for concurrent use.
 //
 // If there are several holds on an object, the one with the highest Authority that finds something bad in the
 // source counts, and among equals the newest. Its version yields to that of a higher authority which finds it bad. If none
@@ -45,10 +50,8 @@ type HeldVersions struct {
 	// holds are the holds and freezes in force, by precedence, the weakest first.
 	holds  []*holdIn
 	held   map[ledger.ObjectKey]HeldVersion
-	trials map[ledger.ObjectKey]string                // of held objects whose source is clean: by the newest hold
-	same   map[string]map[ledger.ObjectKey]bool       // by hold: the source means what is served
-	beyond map[string]map[ledger.ObjectKey]HeldObject // by hold: the same change elsewhere
-	since  map[ledger.ObjectKey]ledger.Position       // when a held object changed last
+	trials map[ledger.ObjectKey]string          // of held objects whose source is clean: by the newest hold
+	since  map[ledger.ObjectKey]ledger.Position // when a held object changed last
 	// gone are the held objects whose source was deleted since the hold, and when;
 	// the zero time until somebody asks.
 	gone map[ledger.ObjectKey]time.Time
@@ -62,15 +65,25 @@ type holdIn struct {
 	hold    *ActiveHold
 	lost    []ledger.ObjectKey // whose version is not kept
 	objects map[ledger.ObjectKey]*entryIn
-	alike   map[identity]*HeldObject        // of held objects, for other clusters
-	there   map[ledger.ObjectKey]*versionIn // versions of other clusters at the restore point
-	frozen  map[ledger.ObjectKey]*versionIn // of a freeze: what was served of what changed since
+	alike   map[ledger.ObjectKey]*HeldObject // the held objects by their key without a cluster
+	there   map[ledger.ObjectKey]*versionIn  // versions of other clusters at the restore point
+	frozen  map[ledger.ObjectKey]*versionIn  // of a freeze: what was served of what changed since
+	beyond  map[ledger.ObjectKey]HeldObject  // the objects that it applies to, and does not name yet
+}
+
+func newHoldIn(hold *ActiveHold) *holdIn {
+	return &holdIn{
+		hold: hold, objects: map[ledger.ObjectKey]*entryIn{}, alike: map[ledger.ObjectKey]*HeldObject{},
+		there: map[ledger.ObjectKey]*versionIn{}, frozen: map[ledger.ObjectKey]*versionIn{}, beyond: map[ledger.ObjectKey]HeldObject{},
+	}
 }
 
 type entryIn struct {
 	HeldObject
-	good   *versionIn
-	served *versionIn // good, or that with the source's weights; see followWeights
+	good       *versionIn
+	served     *versionIn // good, or that with the source's weights; see followWeights
+	reweighted bool       // the source has other shares than good
+	reverted   bool       // the source means what good does
 }
 
 // versionIn is a version with its meaning.
@@ -83,9 +96,6 @@ type versionIn struct {
 // the version that it serves was dropped. The source of these objects is served.
 func (h *HeldVersions) Lost() map[string][]ledger.ObjectKey {
 	out := map[string][]ledger.ObjectKey{}
-	if h == nil {
-		return out
-	}
 	for _, in := range h.holds {
 		if len(in.lost) > 0 {
 			out[in.hold.ID] = slices.Clone(in.lost)
@@ -94,19 +104,11 @@ func (h *HeldVersions) Lost() map[string][]ledger.ObjectKey {
 	return out
 }
 
-// identity is what an object is called in every cluster.
-type identity struct{ group, kind, namespace, name string }
-
-func identityOf(k ledger.ObjectKey) identity {
-	return identity{k.Group, k.Kind, k.Namespace, k.Name}
-}
-
 // NewHeldVersions returns the fold of an empty ledger. load reads the versions that holds restore.
 func NewHeldVersions(load Loader) *HeldVersions {
 	return &HeldVersions{
 		load: load, held: map[ledger.ObjectKey]HeldVersion{}, trials: map[ledger.ObjectKey]string{},
-		same: map[string]map[ledger.ObjectKey]bool{}, beyond: map[string]map[ledger.ObjectKey]HeldObject{}, since: map[ledger.ObjectKey]ledger.Position{},
-		gone: map[ledger.ObjectKey]time.Time{},
+		since: map[ledger.ObjectKey]ledger.Position{}, gone: map[ledger.ObjectKey]time.Time{},
 	}
 }
 
@@ -121,9 +123,6 @@ func (h *HeldVersions) Copy() *HeldVersions {
 
 // Only is like Copy, but the copy has only the objects for which keep returns true.
 func (h *HeldVersions) Only(keep func(ledger.ObjectKey) bool) *HeldVersions {
-	if h == nil {
-		return nil
-	}
 	c := h.Copy()
 	maps.DeleteFunc(c.held, func(k ledger.ObjectKey, _ HeldVersion) bool { return !keep(k) })
 	maps.DeleteFunc(c.trials, func(k ledger.ObjectKey, _ string) bool { return !keep(k) })
@@ -152,7 +151,7 @@ func (h *HeldVersions) Apply(f *FleetState, p *projector.State, changes []projec
 			continue
 		}
 		again[c.Key] = struct{}{}
-		if slices.ContainsFunc(h.holds, func(in *holdIn) bool { return in.alike[identityOf(c.Key)] != nil }) {
+		if slices.ContainsFunc(h.holds, func(in *holdIn) bool { return in.alike[projector.WithoutCluster(c.Key)] != nil }) {
 			for _, k := range inEachCluster(p, c.Key) { // see cameBack
 				again[k] = struct{}{}
 			}
@@ -204,7 +203,7 @@ func (h *HeldVersions) rebuild(f *FleetState, p *projector.State, again map[ledg
 		}
 		in := before[hold.ID]
 		if in == nil {
-			in = &holdIn{hold: hold, frozen: map[ledger.ObjectKey]*versionIn{}, there: map[ledger.ObjectKey]*versionIn{}}
+			in = newHoldIn(hold)
 			for k, held := range h.held {
 				in.keep(k, held.Object)
 			}
@@ -219,13 +218,7 @@ func (h *HeldVersions) rebuild(f *FleetState, p *projector.State, again map[ledg
 		}
 		h.holds = append(h.holds, in)
 	}
-	h.sort()
-	for id := range before {
-		if f.Hold(id) == nil {
-			delete(h.same, id)
-			delete(h.beyond, id)
-		}
-	}
+	slices.SortStableFunc(h.holds, func(a, b *holdIn) int { return a.hold.Authority.Compare(b.hold.Authority) }) // they were by age
 	for k := range h.since {
 		if !h.on(k) {
 			delete(h.since, k)
@@ -233,11 +226,6 @@ func (h *HeldVersions) rebuild(f *FleetState, p *projector.State, again map[ledg
 		}
 	}
 	return nil
-}
-
-// sort orders the holds, which are in the order of their age, by precedence.
-func (h *HeldVersions) sort() {
-	slices.SortStableFunc(h.holds, func(a, b *holdIn) int { return a.hold.Authority.Compare(b.hold.Authority) })
 }
 
 // passFreezes makes older freezes keep the versions of a new hold, so that they do not bring back what it took away.
@@ -287,7 +275,7 @@ func (in *holdIn) original(o *projector.Object) *entryIn {
 func (h *HeldVersions) enter(in *holdIn, p *projector.State, again map[ledger.ObjectKey]struct{}) error {
 	old := in.objects
 	in.lost = nil
-	in.objects, in.alike = map[ledger.ObjectKey]*entryIn{}, map[identity]*HeldObject{}
+	in.objects, in.alike = map[ledger.ObjectKey]*entryIn{}, map[ledger.ObjectKey]*HeldObject{}
 	for i := range in.hold.Objects {
 		o := &in.hold.Objects[i]
 		again[o.Object] = struct{}{}
@@ -321,7 +309,7 @@ func (in *holdIn) take(o *HeldObject, good *versionIn) {
 	in.objects[o.Object] = &entryIn{HeldObject: *o, good: good, served: good}
 	// What was reached has only what was not bad there already: the others are
 	// compared with the whole of it.
-	if id := identityOf(o.Object); in.alike[id] == nil || len(o.Fields) > len(in.alike[id].Fields) {
+	if id := projector.WithoutCluster(o.Object); in.alike[id] == nil || len(o.Fields) > len(in.alike[id].Fields) {
 		in.alike[id] = o
 	}
 }
@@ -435,8 +423,8 @@ func (h *HeldVersions) evaluate(f *FleetState, p *projector.State, k ledger.Obje
 		labels   []string // of m
 	)
 	for _, in := range slices.Backward(h.holds) {
+		delete(in.beyond, k)
 		if !in.about(k) && in.original(source) == nil {
-			delete(h.beyond[in.hold.ID], k)
 			continue
 		}
 		if m.Absent() || !slices.Equal(labels, in.hold.Labels) {
@@ -504,7 +492,7 @@ func allowedBy(stronger []*holdIn, k ledger.ObjectKey, in *holdIn, v *versionIn)
 
 // about reports whether a hold has something to say of an object.
 func (in *holdIn) about(k ledger.ObjectKey) bool {
-	return in.objects[k] != nil || in.frozen[k] != nil || in.alike[identityOf(k)] != nil
+	return in.objects[k] != nil || in.frozen[k] != nil || in.alike[projector.WithoutCluster(k)] != nil
 }
 
 // judge says what an object hold makes of an object with this meaning, and what it
@@ -516,7 +504,6 @@ func (h *HeldVersions) judge(in *holdIn, p *projector.State, k ledger.ObjectKey,
 		if err != nil {
 			return nil, clean, fmt.Errorf("hold %s: %w", id, err)
 		}
-		in.objects[k] = e
 		is := e.judgeVersion(source, m, e.good.meaning)
 		if is == clean && e.onlyMovesWeights(m) {
 			is = bad
@@ -524,22 +511,19 @@ func (h *HeldVersions) judge(in *holdIn, p *projector.State, k ledger.ObjectKey,
 		if is == bad && in.cameBack(p, e.HeldObject, source, m, e.good.meaning) {
 			is = clean
 		}
-		set(h.same, id, k, is == same)
-		delete(h.beyond[id], k)
+		e.reverted, in.objects[k] = is == same, e
 		return e.served, is, nil
 	}
-	delete(h.same[id], k)
-	delete(h.beyond[id], k)
 	if _, was := in.hold.Released[k]; was || !in.hold.Within.Has(k) {
 		return nil, clean, nil
 	}
 	if original := in.original(source); original != nil {
 		if held, ok := original.copied(k, m); ok {
-			h.reach(id, held)
+			in.beyond[k] = held
 			return &versionIn{}, bad, nil
 		}
 	}
-	alike := in.alike[identityOf(k)]
+	alike := in.alike[projector.WithoutCluster(k)]
 	if alike == nil || alike.Object.Cluster == k.Cluster {
 		return nil, clean, nil
 	}
@@ -563,34 +547,12 @@ func (h *HeldVersions) judge(in *holdIn, p *projector.State, k ledger.ObjectKey,
 		return nil, clean, nil
 	}
 	there.TakenBack, there.Unweighted = takenBackElsewhere(in.objects[alike.Object], v, source), kinds.All.UnweightedDigest(k, m)
-	h.reach(id, there)
+	in.beyond[k] = there
 	return v, bad, nil
-}
-
-// reach notes an object that a hold applies to, and does not name yet.
-func (h *HeldVersions) reach(id string, o HeldObject) {
-	if h.beyond[id] == nil {
-		h.beyond[id] = map[ledger.ObjectKey]HeldObject{}
-	}
-	h.beyond[id][o.Object] = o
-}
-
-func set(m map[string]map[ledger.ObjectKey]bool, id string, k ledger.ObjectKey, is bool) {
-	if !is {
-		delete(m[id], k)
-		return
-	}
-	if m[id] == nil {
-		m[id] = map[ledger.ObjectKey]bool{}
-	}
-	m[id][k] = true
 }
 
 // Held returns the version that holds serve of an object. ok is false if the source is served.
 func (h *HeldVersions) Held(k ledger.ObjectKey) (HeldVersion, bool) {
-	if h == nil {
-		return HeldVersion{}, false
-	}
 	out, ok := h.held[k]
 	return out, ok
 }
@@ -598,9 +560,6 @@ func (h *HeldVersions) Held(k ledger.ObjectKey) (HeldVersion, bool) {
 // All yields the objects that are served in another version than the source's, in no particular
 // order.
 func (h *HeldVersions) All() iter.Seq2[ledger.ObjectKey, HeldVersion] {
-	if h == nil {
-		return func(func(ledger.ObjectKey, HeldVersion) bool) {}
-	}
 	return maps.All(h.held)
 }
 
@@ -618,9 +577,6 @@ func (h *HeldVersions) Objects() map[ledger.ObjectKey]*projector.Object {
 // longer has the bad change and is compiled, but not proved yet. For a freeze, held is the number
 // of waiting changes.
 func (h *HeldVersions) Count(id string) (held, trials int) {
-	if h == nil {
-		return 0, 0
-	}
 	for _, o := range h.held {
 		if o.By == id {
 			held++
@@ -636,18 +592,12 @@ func (h *HeldVersions) Count(id string) (held, trials int) {
 
 // Trial returns the hold on an object whose source is on trial, or "" if there is none.
 func (h *HeldVersions) Trial(k ledger.ObjectKey) string {
-	if h == nil {
-		return ""
-	}
 	return h.trials[k]
 }
 
 // HeldTo returns the version that the newest hold on an object would serve, whether or not it is
 // served. Nil means no version. ok is false if there is no hold on the object.
 func (h *HeldVersions) HeldTo(k ledger.ObjectKey) (*projector.Object, bool) {
-	if h == nil {
-		return nil, false
-	}
 	for _, in := range slices.Backward(h.holds) {
 		if e := in.objects[k]; e != nil {
 			return e.served.object, true
@@ -675,47 +625,33 @@ func (h *HeldVersions) Condemns(k ledger.ObjectKey, v *projector.Object) (string
 	return "", nil
 }
 
-// OnHold yields the objects that have holds, in no particular order. It may yield an object more
-// than once.
-func (h *HeldVersions) OnHold() iter.Seq[ledger.ObjectKey] {
-	return func(yield func(ledger.ObjectKey) bool) {
-		if h == nil {
-			return
-		}
-		for _, in := range h.holds {
-			for k := range in.objects {
-				if !yield(k) {
-					return
-				}
-			}
+// OnHold returns the result of HeldTo for each object that has a hold.
+func (h *HeldVersions) OnHold() map[ledger.ObjectKey]*projector.Object {
+	out := map[ledger.ObjectKey]*projector.Object{}
+	for _, in := range h.holds {
+		for k, e := range in.objects {
+			out[k] = e.served.object
 		}
 	}
+	return out
 }
 
 // Since returns the position of the last event that changed an object with a hold, or 0 if it has
 // not changed since the hold.
-func (h *HeldVersions) Since(k ledger.ObjectKey) ledger.Position {
-	if h == nil {
-		return 0
-	}
-	return h.since[k]
-}
+func (h *HeldVersions) Since(k ledger.ObjectKey) ledger.Position { return h.since[k] }
 
 // Reached returns, in order, the objects of other clusters that holds apply to and that are not
 // recorded yet. If there are many, it returns the first part.
 func (h *HeldVersions) Reached(f *FleetState) []Reach {
-	if h == nil {
-		return nil
-	}
 	var out []Reach
-	for _, id := range slices.Sorted(maps.Keys(h.beyond)) {
-		if len(h.beyond[id]) == 0 || f.Hold(id) == nil {
+	for _, in := range h.holds {
+		if len(in.beyond) == 0 || f.Hold(in.hold.ID) == nil {
 			continue
 		}
-		r := Reach{Fleet: f.Name, ID: id}
+		r := Reach{Fleet: f.Name, ID: in.hold.ID}
 		bytes := 0
-		for _, k := range slices.SortedFunc(maps.Keys(h.beyond[id]), ledger.ObjectKey.Compare) {
-			o := h.beyond[id][k]
+		for _, k := range slices.SortedFunc(maps.Keys(in.beyond), ledger.ObjectKey.Compare) {
+			o := in.beyond[k]
 			o.Earlier = f.Condemned[k]
 			b, err := json.Marshal(o)
 			if err != nil {
@@ -760,15 +696,16 @@ func (h *HeldVersions) Ended(f *FleetState, now time.Time, proved func(ledger.Ob
 			out = append(out, Release{Fleet: f.Name, ID: hold.ID, Cause: ByUntil})
 			continue
 		}
-		if h == nil {
-			continue
+		i := slices.IndexFunc(h.holds, func(in *holdIn) bool { return in.hold.ID == hold.ID })
+		if i < 0 {
+			continue // a pin has no objects
 		}
 		equal := Release{Fleet: f.Name, ID: hold.ID, Cause: BySource}
 		edited := Release{Fleet: f.Name, ID: hold.ID, Cause: ByEdit}
 		for _, o := range hold.Objects {
-			switch {
+			switch e := h.holds[i].objects[o.Object]; {
 			case len(equal.Objects) == maxEnded || len(edited.Objects) == maxEnded || h.maybeBack(o.Object, now):
-			case h.same[hold.ID][o.Object]:
+			case e != nil && e.reverted:
 				equal.Objects = append(equal.Objects, o.Object)
 			case h.trials[o.Object] == hold.ID:
 				if revision, ok := proved(o.Object); ok {

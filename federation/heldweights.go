@@ -22,7 +22,8 @@ func (h *HeldVersions) followWeights(in *holdIn, e *entryIn, source *projector.O
 		return out, nil
 	}
 	o, err := h.withWeights(e.good.object, source)
-	if err != nil || o == e.good.object || kinds.All.RaisedShares(e.Object, e.good.object, o)&e.TakenBack != 0 {
+	out.reweighted = o != e.good.object
+	if err != nil || !out.reweighted || kinds.All.RaisedShares(e.Object, e.good.object, o)&e.TakenBack != 0 {
 		return out, err
 	}
 	o.Recency = source.Recency // the newest weights count, whichever copy has them
@@ -30,10 +31,10 @@ func (h *HeldVersions) followWeights(in *holdIn, e *entryIn, source *projector.O
 	return out, err
 }
 
-// onlyMovesWeights reports whether the source, whose meaning is m, is the bad version with other weights, which the hold
-// serves. That is no fix, even to a gate's hold, for which any other version is worth a try.
+// onlyMovesWeights reports whether the source, whose meaning is m, is the bad version with other weights than the hold
+// began with. That is no fix, even to a gate's hold, for which any other version is worth a try.
 func (e *entryIn) onlyMovesWeights(m projector.Meaning) bool {
-	return e.served != e.good && e.served.meaning.Digest() != m.Digest() && kinds.All.UnweightedDigest(e.Object, m) == e.Unweighted
+	return e.reweighted && e.served.meaning.Digest() != m.Digest() && kinds.All.UnweightedDigest(e.Object, m) == e.Unweighted
 }
 
 // withWeights returns a held version with the weights of the source, or the version itself if that changes no share.

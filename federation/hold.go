@@ -69,6 +69,8 @@ type Hold struct {
 	Authority Authority        `json:"authority"`
 	// Gate is the name of the gate that the objects failed, or "".
 	Gate string `json:"gate,omitempty"`
+	// HarmsOthers means that their failure may have harmed other teams. Only an operator may then end the hold.
+	HarmsOthers bool `json:"harmsOthers,omitempty"`
 	// Revision is the revision served by a pin, or the restore point of an object hold. It is 0 if
 	// the restore point is not a revision.
 	Revision uint64 `json:"revision"`

@@ -111,7 +111,7 @@ func (f *FleetState) revision(pos ledger.Position, at time.Time, r RevisionData)
 		}
 		r.Overrides = ahead.Overrides.with(r.Overrides)
 	}
-	f.Revisions.add(&RevisionState{RevisionData: r, At: at, Event: pos})
+	f.Revisions.window = append(f.Revisions.window, &RevisionState{RevisionData: r, At: at, Event: pos})
 	f.slideWindow()
 }
 

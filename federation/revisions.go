@@ -11,21 +11,15 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 )
 
-const (
-	// RevisionWindow is how many of a fleet's newest revisions stay in memory, at least. Package history finds older ones.
-	RevisionWindow = 16 * wholeEvery
-	// recentRevisions is how many of them are changed in place.
-	recentRevisions = 64
-)
+// RevisionWindow is how many of a fleet's newest revisions stay in memory, at least. Package history finds older ones.
+const RevisionWindow = 16 * wholeEvery
 
 // RevisionList has a window of a fleet's newest revisions, and the older ones that the fleet still refers to. The zero value is
 // empty. Callers must not change the revisions that it returns.
 //
-// Decisions seldom concern an old revision. So copies of a list share the old ones, and making a copy
-// takes the same time however many there are. A pointer to an old revision does not show later decisions.
+// Copies of a list share its revisions, so a decision replaces a revision and does not change it.
 type RevisionList struct {
-	old    []*RevisionState // shared with copies: appended to, and otherwise never changed
-	recent []*RevisionState
+	window []*RevisionState
 	// These are about the revisions before the window. Copies share them, so they are replaced and never changed.
 	dropped  uint64
 	referred map[uint64]*RevisionState // with all their overrides
@@ -87,24 +81,21 @@ func (f *FleetState) slideWindow() {
 		}
 	}
 	l.referred, l.marks = referred, append(slices.Clip(l.marks), l.get(last).mark())
-	l.old, l.dropped = slices.Clone(l.old[last-l.dropped:]), last
+	l.window, l.dropped = slices.Clone(l.window[last-l.dropped:]), last
 }
 
 // Len returns the number of revisions, which is also the number of the newest.
-func (l RevisionList) Len() uint64 { return l.dropped + uint64(len(l.old)+len(l.recent)) }
+func (l RevisionList) Len() uint64 { return l.dropped + uint64(len(l.window)) }
 
 // get returns the revision rN, or nil if there is none or the list has forgotten it.
 func (l RevisionList) get(n uint64) *RevisionState {
-	switch old := l.dropped + uint64(len(l.old)); {
+	switch {
 	case n > l.Len():
 		return nil
 	case n < l.First():
 		return l.referred[n]
-	case n <= old:
-		return l.old[n-l.First()]
-	default:
-		return l.recent[n-1-old]
 	}
+	return l.window[n-l.First()]
 }
 
 // All yields the revisions of the window, oldest first.
@@ -123,7 +114,7 @@ func (l RevisionList) Since(pos ledger.Position) iter.Seq[*RevisionState] {
 // Search returns the number of the window's first revision that was compiled at a position or later, or Len()+1
 // if there is none.
 func (l RevisionList) Search(pos ledger.Position) uint64 {
-	before := sort.Search(len(l.old)+len(l.recent), func(i int) bool { return l.get(l.First()+uint64(i)).Position >= pos })
+	before := sort.Search(len(l.window), func(i int) bool { return l.get(l.First()+uint64(i)).Position >= pos })
 	return l.First() + uint64(before)
 }
 
@@ -148,44 +139,16 @@ func (l RevisionList) Backward() iter.Seq[*RevisionState] {
 	}
 }
 
-func (l *RevisionList) add(r *RevisionState) {
-	if len(l.recent) == recentRevisions {
-		l.old = append(l.old, l.recent[0])
-		l.recent = slices.Delete(l.recent, 0, 1)
-	}
-	l.recent = append(l.recent, r)
-}
-
-// edit returns the revision rN, which must exist, so that the caller can change it.
+// edit replaces the revision rN, which must exist, by a copy that the caller can change.
 func (l *RevisionList) edit(n uint64) *RevisionState {
-	l.unshare(n, n)
-	return l.get(n)
-}
-
-// unshare makes the revisions from first to last, which must exist, safe to change. first is at least 1.
-func (l *RevisionList) unshare(first, last uint64) {
-	last = min(last, l.dropped+uint64(len(l.old)))
-	if first > last {
-		return
+	r := new(*l.get(n))
+	if n < l.First() {
+		l.referred = maps.Clone(l.referred)
+		l.referred[n] = r
+	} else {
+		l.window[n-l.First()] = r
 	}
-	l.old, l.referred = slices.Clone(l.old), maps.Clone(l.referred)
-	for n := first; n <= last; n++ {
-		if copied := new(*l.get(n)); n < l.First() {
-			l.referred[n] = copied
-		} else {
-			l.old[n-l.First()] = copied
-		}
-	}
-}
-
-// clone returns an independent copy. It does not write to l, so several goroutines may call it at once.
-func (l RevisionList) clone() RevisionList {
-	c := l
-	c.old, c.recent = slices.Clip(l.old), slices.Clone(l.recent)
-	for i, r := range c.recent {
-		c.recent[i] = new(*r)
-	}
-	return c
+	return r
 }
 
 type savedRevisions struct {
@@ -197,7 +160,7 @@ type savedRevisions struct {
 
 // MarshalJSON encodes the list.
 func (l RevisionList) MarshalJSON() ([]byte, error) {
-	return json.Marshal(savedRevisions{Window: slices.Concat(l.old, l.recent), Dropped: l.dropped, Referred: l.referred, Marks: l.marks})
+	return json.Marshal(savedRevisions{Window: l.window, Dropped: l.dropped, Referred: l.referred, Marks: l.marks})
 }
 
 // UnmarshalJSON decodes the result of MarshalJSON.
@@ -206,9 +169,6 @@ func (l *RevisionList) UnmarshalJSON(b []byte) error {
 	if err := json.Unmarshal(b, &saved); err != nil {
 		return err
 	}
-	*l = RevisionList{dropped: saved.Dropped, referred: saved.Referred, marks: saved.Marks}
-	for _, r := range saved.Window {
-		l.add(r)
-	}
+	*l = RevisionList{window: saved.Window, dropped: saved.Dropped, referred: saved.Referred, marks: saved.Marks}
 	return nil
 }

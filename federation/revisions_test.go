@@ -84,7 +84,7 @@ func TestACopyKeepsItsRevisions(t *testing.T) {
 	}
 }
 
-func TestCopiesShareOldRevisions(t *testing.T) {
+func TestCopiesShareRevisions(t *testing.T) {
 	s := withRevisions(1000).state
 	loaded, err := federation.LoadState(saved(t, s))
 	if err != nil {
@@ -97,7 +97,7 @@ func TestCopiesShareOldRevisions(t *testing.T) {
 				own++
 			}
 		}
-		if own > 64 || copied.Revisions.Len() != 1000 {
+		if own > 0 || copied.Revisions.Len() != 1000 {
 			t.Errorf("a copy has %d revisions, of which it shares all but %d", copied.Revisions.Len(), own)
 		}
 	}

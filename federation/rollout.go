@@ -59,12 +59,14 @@ type RolloutStep struct {
 
 // RolloutContent is what a rollout brings to the rings.
 type RolloutContent struct {
-	// Tenant is a tenant's name, SettingsTenant, or the id of the hold whose versions these are.
+	// Tenant is a tenant's name, that name with "/weights", SettingsTenant, or the id of the hold whose versions these are.
 	Tenant  string                       `json:"tenant"`
 	Kind    rollout.Kind                 `json:"kind"`
 	Changes map[ledger.ObjectKey]Version `json:"changes"`
 	// Effect has the routes by whose requests it is judged.
 	Effect effect.Effect `json:"effect,omitzero"`
+	// Shared means that it is judged by the requests of other tenants too.
+	Shared bool `json:"shared,omitempty"`
 	// Restarts is the number of rollouts in a row that it and its predecessors replaced in the first ring.
 	Restarts int `json:"restarts,omitempty"`
 }
@@ -168,7 +170,7 @@ func (f *FleetState) UnderWay() []*Rollout {
 func (f *FleetState) Watches() []traffic.Watch {
 	var out []traffic.Watch
 	for _, r := range f.UnderWay() {
-		if r.Kind == rollout.Change && r.Wave().Generation > 0 {
+		if r.Kind.Judged() && r.Wave().Generation > 0 {
 			out = append(out, r.Watch())
 		}
 	}
@@ -338,7 +340,7 @@ func (s RolloutStep) describe() string {
 	case s.Step == Replace:
 		what = "replaced by a newer one"
 	case failed != nil:
-		what = fmt.Sprintf("halted by the gate %s: %s", failed.Name, failed.Detail)
+		what = fmt.Sprintf("halted by the gate %s: %s", failed.Name, failed.ForTeams().Detail)
 	case s.Step == Halt:
 		what = "leaves the rings"
 	}

@@ -11,56 +11,19 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 )
 
-// savedState is a State whose fleets are encoded apart.
-type savedState struct {
-	State  *State                               `json:"state"`
-	Fleets map[ledger.FleetName]json.RawMessage `json:"fleets"`
-}
-
-// savedFleet is a FleetState with what its fields do not tell.
-type savedFleet struct {
-	Fleet *FleetState `json:"fleet"`
-	Made  int         `json:"made"` // holds that were ever made
-}
-
 // Save encodes the fold. Equal folds have equal encodings.
-func (s *State) Save() ([]byte, error) {
-	state := *s
-	state.Fleets = nil
-	out := savedState{State: &state, Fleets: map[ledger.FleetName]json.RawMessage{}}
-	for name, f := range s.Fleets {
-		b, err := json.Marshal(savedFleet{f, f.holds})
-		if err != nil {
-			return nil, fmt.Errorf("save decisions about fleet %s: %w", name, err)
-		}
-		out.Fleets[name] = b
-	}
-	b, err := json.Marshal(out)
-	if err != nil {
-		return nil, fmt.Errorf("save decisions: %w", err)
-	}
-	return b, nil
-}
+func (s *State) Save() ([]byte, error) { return json.Marshal(s) }
 
 // LoadState decodes the result of Save.
 func LoadState(b []byte) (*State, error) {
-	in := savedState{State: NewState()}
-	if err := json.Unmarshal(b, &in); err != nil {
+	s := NewState()
+	if err := json.Unmarshal(b, s); err != nil {
 		return nil, fmt.Errorf("load decisions: %w", err)
 	}
-	s := in.State
-	s.Fleets = map[ledger.FleetName]*FleetState{}
-	for name, b := range in.Fleets {
-		var saved savedFleet
-		if err := json.Unmarshal(b, &saved); err != nil {
-			return nil, fmt.Errorf("load decisions: fleet %s: %w", name, err)
-		}
-		f := saved.Fleet
+	for name, f := range s.Fleets {
 		if f == nil || f.Name != name || f.Refused == nil {
 			return nil, fmt.Errorf("load decisions: fleet %s is incomplete", name)
 		}
-		f.holds = saved.Made
-		s.Fleets[name] = f
 	}
 	return s, nil
 }
@@ -155,8 +118,8 @@ func (h *HeldVersions) restore(b []byte, f *FleetState, p *projector.State) erro
 		if hold == nil {
 			return fmt.Errorf("hold %s is not in force", s.ID)
 		}
-		in := &holdIn{hold: hold, lost: s.Lost}
-		h.holds = append(h.holds, in)
+		in := newHoldIn(hold)
+		in.lost, h.holds = s.Lost, append(h.holds, in)
 		good, err := in.versions(s.Good, objects)
 		if err == nil {
 			in.there, err = in.versions(s.There, objects)
@@ -167,7 +130,6 @@ func (h *HeldVersions) restore(b []byte, f *FleetState, p *projector.State) erro
 		if err != nil {
 			return fmt.Errorf("hold %s: %w", s.ID, err)
 		}
-		in.objects, in.alike = map[ledger.ObjectKey]*entryIn{}, map[identity]*HeldObject{}
 		for i := range hold.Objects {
 			if o := &hold.Objects[i]; good[o.Object] != nil {
 				in.take(o, good[o.Object])

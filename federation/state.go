@@ -26,7 +26,7 @@ type FleetState struct {
 	// LastServed is the revision of the generation Served, and LastGood the newest promoted revision. Each may be 0.
 	LastServed, LastGood uint64
 	Holds                []*ActiveHold
-	holds                int // ever made
+	HoldsMade            int // ever
 	// HoldsPosition is the position of the newest event that changed a hold, or 0.
 	HoldsPosition ledger.Position
 	// Condemned has the bad meanings of the objects on which a hold ended by itself, newest last. They
@@ -76,17 +76,7 @@ func (f *FleetState) Pinned() *ActiveHold {
 }
 
 // NextHold returns the id of the next hold.
-func (f *FleetState) NextHold() string { return fmt.Sprintf("h%d", f.holds+1) }
-
-// Accepted returns the newest revision that no Envoy refused, or nil if there is none.
-func (f *FleetState) Accepted() *RevisionState {
-	for r := range f.Revisions.Backward() {
-		if !r.Refused() {
-			return r
-		}
-	}
-	return nil
-}
+func (f *FleetState) NextHold() string { return fmt.Sprintf("h%d", f.HoldsMade+1) }
 
 // PreviousGood returns the revision that `chancery rollback` restores by default: the newest one
 // before the target's that was promoted, differs from what the target serves, and was not itself
@@ -149,7 +139,7 @@ func NewState() *State {
 // clone copies what later decisions change in place.
 func (f *FleetState) clone() *FleetState {
 	c := *f
-	c.Revisions = f.Revisions.clone()
+	c.Revisions.window = slices.Clone(f.Revisions.window)
 	c.Holds = slices.Clone(f.Holds)
 	for i, h := range f.Holds {
 		hold := *h

@@ -118,7 +118,7 @@ func (s *server) do(ctx context.Context, fleet string, r command.Request) (*body
 			unclear = fmt.Errorf("there is no hold %q in your namespaces; see chancery hold ls: %w", id, command.ErrRefused)
 			return
 		}
-		r.Fleet, unclear = sight.narrow(in).FleetFor(r)
+		r.Fleet, unclear = command.FleetOf(sight.narrow(in).Views, r)
 		several = len(in.Views) > 1
 	}); err != nil {
 		return nil, err

@@ -543,7 +543,9 @@ func (c change) mayStillWait(l hub.Locator, revision uint64) bool {
 	if cutOff := l.CutOff(c.cluster); !cutOff.IsZero() {
 		return cutOff.Before(c.Time)
 	}
-	return revision == l.Fleet.LastServed && l.Silent(c.cluster).IsZero()
+	// A rollout that brings it into service takes it out of the last ring, which then has a later revision.
+	unchanged := revision == l.Fleet.LastServed || l.Progress.Where(c.key).Rollout != 0
+	return unchanged && l.Silent(c.cluster).IsZero()
 }
 
 // outcome is how far revisions have taken a change.

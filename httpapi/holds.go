@@ -238,7 +238,7 @@ func (s *server) rollbackFleet(ctx context.Context, c *RollbackCommand) error {
 	var unclear error
 	err = s.inspectInstall(ctx, func(in hub.Inside) {
 		var name ledger.FleetName
-		name, unclear = in.FleetFor(command.Request{Rollback: &r})
+		name, unclear = command.FleetOf(in.Views, command.Request{Rollback: &r})
 		c.Fleet = string(name)
 	})
 	if unclear != nil {

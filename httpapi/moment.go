@@ -254,6 +254,7 @@ func insideOf(m *history.Moment) hub.Inside {
 		in.Edges[name] = federation.SeenEdge{EdgeStatus: e, At: m.At}
 	}
 	in.Answers = federation.Tally(m.Fleet.Target, in.Edges, m.At)
+	in.Views = []install.View{in.View}
 	return in
 }
 

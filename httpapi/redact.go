@@ -15,6 +15,7 @@ import (
 
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/history"
+	"github.com/chancery-dev/chancery/federation/rollout"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/effect"
@@ -440,5 +441,10 @@ func (r redactor) exportable(x *history.Index, pos ledger.Position, e ledger.Eve
 	if !r.limited || !e.Type.IsDecision() {
 		return true
 	}
-	return !r.sharesEvent(x, pos, e) && r.text(string(e.Data)) == string(e.Data)
+	var step federation.RolloutStep
+	if d, err := e.Decision(); err == nil && e.Type.Decision() == federation.RolloutDecision {
+		_ = json.Unmarshal(d.Body, &step) // the fold has read it
+	}
+	hasOthersFigures := slices.ContainsFunc(step.Gates, func(g rollout.Gate) bool { return g.Shared })
+	return !hasOthersFigures && !r.sharesEvent(x, pos, e) && r.text(string(e.Data)) == string(e.Data)
 }

@@ -23,7 +23,7 @@ type Rollout struct {
 	ID       uint64          `json:"id"`
 	Fleet    string          `json:"fleet"`
 	Tenant   string          `json:"tenant" doc:"CLUSTER:TENANT, with * for a shared namespace; or settings, or the id of a hold"`
-	Kind     string          `json:"kind" enum:"change,overruled,untried-rollback,rollback,emergency"`
+	Kind     string          `json:"kind" enum:"change,weights,overruled,untried-rollback,rollback,emergency"`
 	State    string          `json:"state" enum:"running,paused,completed,halted,aborted,replaced"`
 	Revision uint64          `json:"revision" doc:"newest revision of the ring that it is in"`
 	Stable   uint64          `json:"stable" doc:"revision of the last ring at that time"`

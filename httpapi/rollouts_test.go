@@ -173,6 +173,23 @@ func TestAVersionThatAGateTookBackIsNotServed(t *testing.T) {
 	r.run("history --type hold", 0, `h1.* ended\n`)
 }
 
+// TestAGateShowsATeamNoFiguresOfOthers has a route that takes requests from another team's, so the gate counts both.
+func TestAGateShowsATeamNoFiguresOfOthers(t *testing.T) {
+	r := startRinged(t)
+	taker := spec(`"hostname": "shop.test", "prefix": "/pay/", "service": "10.0.3.1"`)
+	taker["metadata"] = map[string]any{"name": "pay", "namespace": "pay"}
+	r.tell(r.east.put(v3, "Mapping", "pay", taker), r.route("blog", "10.0.2.2"))
+	r.awaitApprovals(2)
+	const figures = "requests with the change"
+	for team, sees := range map[pki.Namespaces]bool{"east/pay": false, "east/blog": true} {
+		for _, call := range []string{"GET /v1/rollouts", "GET /v1/status"} {
+			if _, answer := r.ask(r.holderOf(team), call); strings.Contains(answer, figures) != sees {
+				t.Errorf("%s, %s: %s", team, call, answer)
+			}
+		}
+	}
+}
+
 func TestAFleetIsServedWithItsSettings(t *testing.T) {
 	r := startRinged(t)
 	r.is("fleet/default", projector.DeliveryServed, "")

@@ -11,6 +11,7 @@ import (
 	"github.com/chancery-dev/chancery/federation/history"
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/federation/install"
+	"github.com/chancery-dev/chancery/federation/rollout"
 	"github.com/chancery-dev/chancery/ledger"
 )
 
@@ -113,10 +114,6 @@ func (v sight) narrow(in hub.Inside) hub.Inside {
 		return in
 	}
 	in.Declined = slices.DeleteFunc(slices.Clone(in.Declined), func(d hub.Declined) bool { return v.lacks(d.Object) })
-	if len(in.Views) == 0 {
-		in.View = v.narrowFleet(in.View)
-		return in
-	}
 	current := in.Fleet.Name
 	in.Views = slices.Clone(in.Views)
 	for i, view := range in.Views {
@@ -147,6 +144,10 @@ func (v sight) narrowFleet(view install.View) install.View {
 	maps.DeleteFunc(f.Paused, func(tenant string, _ federation.Pausing) bool { return !tenants[tenant] })
 	view.Fleet, view.Core, view.Fold = &f, nil, nil
 	view.Objects, view.HeldVersions, view.Progress = view.Objects.Only(v.has), view.HeldVersions.Only(v.has), view.Progress.Only(concerns)
+	view.Progress.Gates = maps.Clone(view.Progress.Gates)
+	for id, gates := range view.Progress.Gates {
+		view.Progress.Gates[id] = narrowGates(gates)
+	}
 	if view.Progress.Stopped != nil {
 		stopped := *view.Progress.Stopped
 		stopped.Message = withheld
@@ -210,6 +211,10 @@ func (v sight) narrowRollout(r federation.Rollout) (federation.Rollout, bool) {
 	if r.Reason != "" && v.shares(changesOf(r)) {
 		r.Reason = withheld
 	}
+	r.Waves = slices.Clone(r.Waves)
+	for i, wave := range r.Waves {
+		r.Waves[i].Gates = narrowGates(wave.Gates)
+	}
 	named := len(r.Objects)
 	r.Objects = slices.DeleteFunc(slices.Clone(r.Objects), v.lacks)
 	if len(r.Objects) < named {
@@ -222,6 +227,15 @@ func (v sight) narrowRollout(r federation.Rollout) (federation.Rollout, bool) {
 		}
 	}
 	return r, len(r.Objects)+len(r.Changes) > 0
+}
+
+// narrowGates returns gates without the figures of other teams.
+func narrowGates(gates rollout.Gates) rollout.Gates {
+	gates = slices.Clone(gates)
+	for i, gate := range gates {
+		gates[i] = gate.ForTeams()
+	}
+	return gates
 }
 
 // hides reports whether a command is about a hold that exists, and that may not be seen. in is the whole state.

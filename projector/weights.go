@@ -168,6 +168,30 @@ func (t Kinds) RaisedShares(k ledger.ObjectKey, from, to *Object) (raised Backen
 	return raised
 }
 
+// GivesFirstRequests reports whether a change of weights sends requests where none went: to a backend whose weight was 0, or to no
+// backend at all. Nil is an absent object, which takes no percentage of the requests.
+func (t Kinds) GivesFirstRequests(k ledger.ObjectKey, from, to *Object) bool {
+	splitsOf := func(o *Object) []split {
+		if o == nil {
+			return []split{percentSplit(map[string]any{"weight": json.Number("0")}, "weight")}
+		}
+		_, splits := t.Of(k).splitsOf(o)
+		return splits
+	}
+	if !t.Facts(from).Weighted && !t.Facts(to).Weighted {
+		return false
+	}
+	before, after := splitsOf(from), splitsOf(to)
+	for i, s := range after {
+		was := counterpart(after, i, before)
+		isNew := func(b weightedBackend) bool { return b.weight > 0 && was.weightOf(b.id) == 0 }
+		if slices.ContainsFunc(s.backends, isNew) || s.total() == 0 && was.total() > 0 {
+			return true
+		}
+	}
+	return false
+}
+
 // WithWeights returns a version of an object with the weights of another. A rule keeps its own if it has no counterpart, or
 // if that sends requests to a backend which the rule lacks. The result is nil if all rules keep theirs.
 //

@@ -256,7 +256,7 @@ type planBasis struct {
 	// heldBy maps each entry of held that an object hold serves to the id of that hold. on has all
 	// objects that have a hold.
 	heldBy map[ledger.ObjectKey]string
-	on     map[ledger.ObjectKey]bool
+	on     map[ledger.ObjectKey]*projector.Object
 }
 
 func (p *Planner) plan(ctx context.Context, r RollbackRequest) (planned, error) {
@@ -365,10 +365,7 @@ func basisOf(v install.View, r RollbackRequest) (planBasis, error) {
 		fleet: f.Name, target: f.Target, follows: f.Follows(), point: point, condemned: maps.Clone(f.Condemned),
 		now: v.Objects.Clone(), held: map[ledger.ObjectKey]*projector.Object{}, scratch: v.Core.Scratch(),
 		reports: v.Compiler, within: r.Within.WithCopies(v.State, f.Name),
-		failures: maps.Clone(f.Failures), heldBy: map[ledger.ObjectKey]string{}, on: map[ledger.ObjectKey]bool{},
-	}
-	for k := range v.HeldVersions.OnHold() {
-		b.on[k] = true
+		failures: maps.Clone(f.Failures), heldBy: map[ledger.ObjectKey]string{}, on: v.HeldVersions.OnHold(),
 	}
 	for k, held := range v.HeldVersions.All() {
 		if b.held[k] = held.Object; held.Kind == federation.ObjectHold {
@@ -703,7 +700,7 @@ func (p *Planner) addAuthors(ctx context.Context, b planBasis, out *planned) err
 
 // condemned returns the hold that considers a version of an object bad, or "" if there is none.
 func (p *Planner) condemned(ctx context.Context, b planBasis, r RollbackRequest, k ledger.ObjectKey, v *projector.Object) (by string, err error) {
-	if r.Pin || !b.on[k] {
+	if _, onHold := b.on[k]; r.Pin || !onHold {
 		return "", nil
 	}
 	err = p.inspect(ctx, b.fleet, func(view install.View) (err error) { by, err = view.HeldVersions.Condemns(k, v); return err })
@@ -714,12 +711,7 @@ func (p *Planner) condemned(ctx context.Context, b planBasis, r RollbackRequest,
 func goesBack(k ledger.ObjectKey, good, source *projector.Object, labels []string) (PlannedObject, federation.HeldObject, error) {
 	o, changed, err := federation.BadChange(k, good, source, labels)
 	p := PlannedObject{Object: k, What: o.What, Serving: o.Good.Digest, ServingPosition: o.Good.Position}
-	if p.More = len(changed) - MaxPlannedFields; p.More > 0 {
-		changed = changed[:MaxPlannedFields]
-	} else {
-		p.More = 0
-	}
-	p.Fields = changed
+	p.Fields, p.More = changed[:min(len(changed), MaxPlannedFields)], max(0, len(changed)-MaxPlannedFields)
 	return p, o, err
 }
 
@@ -789,7 +781,7 @@ func (p *Planner) compilePlan(ctx context.Context, plans *plans, b planBasis, th
 func (p *Planner) toServe(objects []federation.HeldObject) (map[ledger.ObjectKey]*projector.Object, error) {
 	out := make(map[ledger.ObjectKey]*projector.Object, len(objects))
 	for _, o := range slices.SortedFunc(slices.Values(objects), func(x, y federation.HeldObject) int { return cmp.Compare(x.Good.Position, y.Good.Position) }) {
-		v, err := federation.ReadVersion(func(pos ledger.Position) (ledger.Event, error) { return ledger.EventAt(p.Ledger, pos) }, o.Object, o.Good)
+		v, err := federation.ReadVersion(federation.LoaderOf(p.Ledger), o.Object, o.Good)
 		if err != nil {
 			return nil, err
 		}

@@ -121,8 +121,12 @@ func within(f *federation.FleetState, r Request) error {
 	case r.Release == nil && r.Extend == nil:
 		return beyond(r.Within, "a command for the whole fleet")
 	}
-	if hold := f.Hold(r.HoldID()); hold != nil && !r.Within.Speaks(hold.Hold) {
+	switch hold := f.Hold(r.HoldID()); {
+	case hold == nil:
+	case !r.Within.Speaks(hold.Hold):
 		return beyond(r.Within, fmt.Sprintf("%s, which %s made,", hold.ID, hold.By.Name))
+	case hold.HarmsOthers:
+		return fmt.Errorf("%s keeps back a change that may harm other teams; correct the change, or ask an operator: %w", hold.ID, ErrForbidden)
 	}
 	return nil
 }

@@ -210,7 +210,7 @@ func (b *Bisect) newInService() selection.Versions {
 	for _, k := range selection.Differences(b.last.selection, b.selection, b.sourceOf) {
 		out[k] = b.last.selection.Of(k, b.sourceOf)
 	}
-	for k := range activatedIn(b.refused, b.last.Compiled, out, b.sourceOf) {
+	for _, k := range activatedIn(b.refused, b.last.Compiled, out) {
 		out[k] = nil
 	}
 	return out

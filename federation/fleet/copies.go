@@ -41,7 +41,7 @@ func (c *Core) rolloutOfContent(k ledger.ObjectKey, version *projector.Object, r
 		return r, false
 	}
 	for _, other := range c.Objects.CopyKeys(k) {
-		r, _ := rings.Carrying(other, c.Source)
+		r, _ := rings.Carrying(other)
 		// A later content counts too, since it supersedes this one.
 		if carried := r.Changes[other]; carried != nil && carried.Recency.Content >= version.Recency.Content {
 			return r, true
@@ -74,8 +74,7 @@ func (c *Core) behindBadChange(k ledger.ObjectKey, version *projector.Object, wa
 }
 
 // withoutTriedContents leaves out the objects that only take over from a copy with the same content, which the gates have seen.
-// The selection was compiles to before.
-func (p *pass) withoutTriedContents(keys []ledger.ObjectKey, before *Compiled, was, is selection.Selection) []ledger.ObjectKey {
+func (p *pass) withoutTriedContents(keys []ledger.ObjectKey, before *known, is selection.Selection) []ledger.ObjectKey {
 	shared := slices.DeleteFunc(slices.Clone(keys), func(k ledger.ObjectKey) bool { return !p.basis.settings.Shares(k.Cluster, k.Namespace) })
 	if len(shared) == 0 {
 		return keys
@@ -83,7 +82,7 @@ func (p *pass) withoutTriedContents(keys []ledger.ObjectKey, before *Compiled, w
 	copies := effect.CopiesInService(before.Snapshot, shared)
 	return slices.DeleteFunc(keys, func(k ledger.ObjectKey) bool {
 		return slices.ContainsFunc(copies[k], func(other ledger.ObjectKey) bool {
-			ours, theirs := is.Of(k, p.sourceOf), cmp.Or(before.Kept[other], was.Of(other, p.compiler.c.Source))
+			ours, theirs := is.Of(k, p.sourceOf), cmp.Or(before.Kept[other], before.selection.Of(other, p.compiler.c.Source))
 			return ours != nil && theirs != nil && kinds.All.ContentOf(ours) == kinds.All.ContentOf(theirs)
 		})
 	})

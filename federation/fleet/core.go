@@ -148,9 +148,7 @@ func newLoop() loop {
 	return loop{
 		observed: map[ledger.ObjectKey]time.Time{}, observedOf: map[uint64]time.Time{}, overruled: selection.Versions{},
 		withdrawn: map[ledger.ObjectKey]uint64{}, delayed: map[ledger.ObjectKey]delay{}, unfinished: map[projector.Place]unfinished{},
-		failures: failures{
-			failed: selection.Versions{}, suspected: selection.Versions{}, failedAlone: selection.Versions{}, sidelined: map[ledger.ObjectKey]sidelining{},
-		},
+		failures: failures{failed: selection.Versions{}, suspected: selection.Versions{}, evicted: selection.Versions{}},
 		unserved: map[ledger.ObjectKey]ledger.Position{}, outcomes: map[ledger.Position]*notedOutcome{},
 		bisection: bisection{tenants: map[string]bool{}},
 	}
@@ -176,12 +174,6 @@ type Start struct {
 	Revision uint64
 }
 
-// Begin returns the moment at which a fleet begins, because its first cluster was added. The arguments are
-// those of NewFoldAt.
-func Begin(name ledger.FleetName, decisions *federation.State, load federation.Loader) *Start {
-	return &Start{Fold: NewFoldAt(name, decisions, load)}
-}
-
 // New returns a core. Call Restart before anything else.
 func New(cfg Config) *Core {
 	return &Core{cfg: cfg, edges: newEdges(), store: store{snapshots: cfg.Snapshots}}
@@ -192,7 +184,7 @@ func New(cfg Config) *Core {
 // edges and validations is kept. The core follows until Lead succeeds.
 func (c *Core) Restart(decisions *federation.State, from *Start) {
 	if from == nil {
-		from = &Start{Fold: NewFold(c.cfg.Name, loader(c.cfg.Ledger))}
+		from = &Start{Fold: NewFold(c.cfg.Name, federation.LoaderOf(c.cfg.Ledger))}
 	}
 	c.out, c.state, c.leads = Effects{}, decisions, false
 	c.Fold, c.compiler, c.unfed = from.Fold, from.Compiler, newFeed()
@@ -422,8 +414,4 @@ func (c *Core) log(level slog.Level, message string, attrs ...slog.Attr) {
 	r := slog.NewRecord(c.now, level, message, 0)
 	r.AddAttrs(append(attrs, slog.String("fleet", string(c.cfg.Name)))...)
 	c.out.Log = append(c.out.Log, r)
-}
-
-func loader(l ledger.Reader) federation.Loader {
-	return func(pos ledger.Position) (ledger.Event, error) { return ledger.EventAt(l, pos) }
 }

@@ -125,7 +125,7 @@ func (c *Core) dueWatch(f *federation.FleetState) []federation.Decision {
 		bad[k] = c.Source(k) // a newer version would end the hold, although it has not reached the edges
 	}
 	body := c.holdOf(good.revision, bad, func(k ledger.ObjectKey) *projector.Object { return good.selection.Of(k, c.Source) })
-	body.Gate = rollout.Watch
+	body.Gate, body.HarmsOthers = rollout.Watch, true
 	if len(f.Holds) >= federation.MaxHolds || body.Validate() != nil {
 		return nil
 	}

@@ -6,7 +6,8 @@
 //
 //  1. plan.go finds the wanted versions that some ring lacks, and the rollouts whose gates are open (gates.go).
 //  2. pass.go compiles, beside the core. It takes each change to all rings at once or into a rollout, or else gives it a Wait
-//     (wait.go). contain.go keeps rollouts independent of each other. Begin with the example in pass.go.
+//     (wait.go). contain.go keeps rollouts independent of each other, and untried.go keeps idle routes from coming into
+//     service unseen. Begin with the example in pass.go.
 //  3. store.go has the new snapshots stored and validated. If the validator refuses one, bisect.go finds the cause.
 //  4. record.go turns the result into decisions: revisions, the steps of rollouts, and a target.
 //

@@ -26,17 +26,8 @@ type failures struct {
 	failed selection.Versions
 	// suspected has the version with which each suspect failed last.
 	suspected selection.Versions
-	// failedAlone has the versions that no other change shared a failure with.
-	failedAlone selection.Versions
-	// sidelined has the versions that a suspect had brought into service. They stay out of the rings until it is judged.
-	sidelined map[ledger.ObjectKey]sidelining
 	// evicted has the keys that the next pass takes out of the last ring, where no Envoy has accepted them. The values are nil.
 	evicted selection.Versions
-}
-
-type sidelining struct {
-	by      ledger.ObjectKey
-	failure rollout.Failure
 }
 
 const (
@@ -53,7 +44,6 @@ const (
 // failureOf returns the reason why a failure keeps a change back, or 0.
 func (c *Core) failureOf(k ledger.ObjectKey, of change) Reason {
 	_, failed := c.failed[k]
-	_, sidelined := c.sidelined[k]
 	_, bisected := c.bisection.tenants[of.tenant]
 	switch {
 	case failed:
@@ -62,12 +52,19 @@ func (c *Core) failureOf(k ledger.ObjectKey, of change) Reason {
 		return Bisecting
 	case of.kind.Urgent() && !hasVersion(c.suspected, k, of.version):
 		return 0 // a rollback waits for the search only if it has failed itself
-	case sidelined:
-		return Sidelined
-	case c.search.Suspects(k) && !c.search.OnTrial(k):
-		return Search
+	case !c.search.Suspects(k) || c.search.OnTrial(k):
+		return 0
+	case c.waits[k].Reason == Hidden:
+		return Hidden // until its next trial shows otherwise
 	}
-	return 0
+	return Search
+}
+
+// searchedTenants returns the tenants whose other changes wait for the search. They do not wait for a route that cannot be tried.
+func (c *Core) searchedTenants() map[string]bool {
+	return c.search.Tenants(func(k ledger.ObjectKey) bool {
+		return c.waits[k].Reason != Hidden || kinds.All.Routes(c.Source(k)) == 0
+	})
 }
 
 // hasVersion reports whether some changes have a version of a key, which may be its absence.
@@ -82,25 +79,14 @@ func (c *Core) updateSearch(p *pass) bool {
 	if len(c.evicted) > 0 {
 		p.rings.Last = p.rings.Last.With(c.evicted, c.Source)
 	}
-	if c.search.Len()+len(c.sidelined) == 0 {
+	if c.search.Len() == 0 {
 		clear(c.suspected)
-		clear(c.failedAlone)
 		return changed
 	}
 	hasCanary := func(f rollout.Failure) bool {
 		return !f.Canary || p.situation.gated || c.now.Sub(f.At) >= canaryPatience
 	}
-	changed = c.search.Update(c.exposure(p.wanted, p.rings), hasCanary, c.now) || changed
-
-	due, failure := selection.Versions{}, rollout.Failure{}
-	for _, k := range slices.SortedFunc(maps.Keys(c.sidelined), ledger.ObjectKey.Compare) {
-		if s := c.sidelined[k]; !c.search.Suspects(s.by) {
-			due[k], failure = c.Source(k), s.failure
-			delete(c.sidelined, k)
-		}
-	}
-	c.search.Add(c.asSuspects(due), failure)
-	return changed || len(due) > 0
+	return c.search.Update(c.exposure(p.wanted, p.rings), hasCanary, c.now) || changed
 }
 
 // skipTrial ends the trial if a pass could not begin it.
@@ -117,11 +103,11 @@ func (c *Core) skipTrial() {
 func (c *Core) exposure(wanted selection.Selection, rings selection.Rings) func(ledger.ObjectKey, rollout.Failure) rollout.Exposure {
 	served := c.known[c.decided().LastServed]
 	return func(k ledger.ObjectKey, failure rollout.Failure) rollout.Exposure {
-		if w := c.waits[k]; w.Reason == Hidden || w.indefinite() && w.Reason != Sidelined {
+		if c.waits[k].indefinite() {
 			return rollout.Cleared // it cannot be tried, so it must not keep its tenant waiting
 		}
 		version := wanted.Of(k, c.Source)
-		r, inRollout := rings.Carrying(k, c.Source)
+		r, inRollout := rings.Carrying(k)
 		if !inRollout && selection.Same(rings.Last.Of(k, c.Source), version) {
 			if served != nil && selection.Same(served.selection.Of(k, c.Source), version) {
 				return rollout.Cleared
@@ -140,49 +126,37 @@ func (c *Core) exposure(wanted selection.Selection, rings selection.Rings) func(
 	}
 }
 
-// suspect gives changes to the search. It returns the culprit, if that is found. activatedBy returns the versions that a
-// change has brought into service.
-func (c *Core) suspect(
-	changes selection.Versions, activatedBy func(ledger.ObjectKey) selection.Versions, f rollout.Failure, calm time.Duration,
-) (culprit ledger.ObjectKey, found bool) {
+// suspect gives the changes that were exposed to a failure to the search. It returns those at fault once they are found, and
+// the gate that they have failed.
+func (c *Core) suspect(changes selection.Versions, f rollout.Failure, calm time.Duration) (selection.Versions, rollout.Gate) {
 	c.replan, f.At = true, c.now
+	failedBefore := maps.Clone(changes)
+	maps.DeleteFunc(failedBefore, func(k ledger.ObjectKey, o *projector.Object) bool { return !hasVersion(c.suspected, k, o) })
 	maps.Copy(c.suspected, changes)
 	k, found := c.search.Failed(c.asSuspects(changes), f, calm)
 	if !found {
-		if len(changes) == 1 {
-			maps.Copy(c.failedAlone, changes)
-		}
-		return k, false
+		return nil, f.Gate
 	}
-	failedBefore := hasVersion(c.failedAlone, k, changes[k])
-	c.failedAlone[k] = changes[k]
-	switch activated := activatedBy(k); {
-	case len(activated) > 0:
-		// A Host, say, has failed with the routes of others, which no Envoy had seen before. They leave the last ring, where they
-		// have no effect. It is tried without them, and they after it.
-		for other, version := range activated {
-			c.sidelined[other] = sidelining{by: k, failure: f}
-			if selection.Same(version, c.last().selection.Of(other, c.Source)) {
-				c.evict(other)
-			}
-		}
-		delete(c.failedAlone, k)
-		f.Ring = projector.MaxRings // the others have routes only in rings that have it
-	case f.Gate.Refusal != "" && !failedBefore:
-		// A refusal is recorded for good, and trying again harms no request. So this very version has to be refused twice by
-		// itself. In between, the edges show whether they refuse without it too.
-	default:
-		return k, true
+	culprit := selection.Versions{k: changes[k]}
+	if f.Gate.Refusal != "" && !selection.Overlap(culprit, failedBefore) {
+		// A refusal is recorded for good, and trying again harms no request. So this very version has to be refused twice. In between,
+		// the edges show whether they refuse without it too.
+		c.search.Add(c.asSuspects(culprit), f)
+		return nil, f.Gate
 	}
-	c.search.Add(c.asSuspects(selection.Versions{k: changes[k]}), f)
-	return k, false
-}
-
-func (c *Core) evict(k ledger.ObjectKey) {
-	if c.evicted == nil {
-		c.evicted = selection.Versions{}
+	if len(changes) == 1 {
+		return culprit, f.Gate
 	}
-	c.evicted[k] = nil
+	// It could never be tried alone. So it gets a hold, which can be released, and no refusal. And if it has only brought a route
+	// into service, as a deletion does with its heir, that route is the likelier cause.
+	f.Gate.Refusal = ""
+	maps.DeleteFunc(failedBefore, func(k ledger.ObjectKey, o *projector.Object) bool {
+		return kinds.All.Routes(o) == 0 || c.last().selection.Of(k, c.Source) != nil
+	})
+	if kinds.All.Routes(changes[k]) == 0 && len(failedBefore) > 0 {
+		return failedBefore, f.Gate
+	}
+	return culprit, f.Gate
 }
 
 // asSuspects returns changes in the order in which they can be applied.
@@ -215,39 +189,29 @@ func (c *Core) suspectRefusedTarget() bool {
 	}
 	if refused == last && f.Served == 0 {
 		for o := range c.Objects.AllServed() {
-			c.evict(o.Key)
+			c.evicted[o.Key] = nil
 		}
 	}
 	changes := selection.Versions{}
 	for _, k := range selection.Differences(refused.selection, last.selection.With(c.evicted, c.Source), c.Source) {
 		changes[k] = refused.selection.Of(k, c.Source)
 	}
-	activated := func(ledger.ObjectKey) selection.Versions {
-		return activatedIn(refused.Compiled, last.Compiled, changes, c.Source)
+	for _, k := range activatedIn(refused.Compiled, last.Compiled, changes) { // no Envoy had seen these either
+		changes[k], c.evicted[k] = refused.selection.Of(k, c.Source), nil
 	}
 	gate := rollout.Gate{Name: rollout.Served, State: rollout.Failed, Detail: r.Nacked.Message, Refusal: cmp.Or(r.Nacked.Message, "no reason given")}
-	if k, found := c.suspect(changes, activated, rollout.Failure{Gate: gate, Ring: projector.MaxRings}, 0); found {
-		c.queued = append(c.queued, c.convict(selection.Versions{k: changes[k]}, gate, nil)...)
+	if guilty, gate := c.suspect(changes, rollout.Failure{Gate: gate, Ring: projector.MaxRings}, 0); len(guilty) > 0 {
+		c.queued = append(c.queued, c.convict(guilty, gate, nil)...)
 	}
 	return true
 }
 
-// activatedIn returns the versions that a compile serves and an earlier one has without serving them. changes has the
-// versions in which they differ.
-func activatedIn(later, earlier *Compiled, changes selection.Versions, source selection.Source) selection.Versions {
-	unchanged := func(k ledger.ObjectKey) bool {
+// activatedIn returns the objects that a compile brings into service, besides the changes by which it differs from an earlier one.
+func activatedIn(later, earlier *Compiled, changes selection.Versions) []ledger.ObjectKey {
+	return effect.Activated(earlier.Snapshot, later.Snapshot, func(k ledger.ObjectKey) bool {
 		_, changed := changes[k]
 		return !changed
-	}
-	out := selection.Versions{}
-	for _, k := range effect.Activated(earlier.Snapshot, later.Snapshot, unchanged) {
-		out[k] = later.Selection.Of(k, source)
-	}
-	return out
-}
-
-func (c *Core) haltStep(id uint64, gates rollout.Gates) federation.RolloutStep {
-	return federation.RolloutStep{Fleet: c.cfg.Name, ID: id, Step: federation.Halt, Gates: gates}
+	})
 }
 
 // dueHalt returns the decisions that end the rollouts which have failed or were aborted.
@@ -260,76 +224,55 @@ func (c *Core) dueHalt(f *federation.FleetState) []federation.Decision {
 		return nil // the next pass reports it
 	}
 	for _, r := range failed {
-		if guilty := c.owned(f, r); len(guilty) > 0 {
-			return c.halt([]*federation.Rollout{r}, r, guilty)
+		gate := cmp.Or(c.gates.of(r.ID).First(rollout.Failed), &rollout.Gate{}) // an aborted one has none
+		if guilty := c.atFault(f, r, gate); len(guilty) > 0 {
+			return c.halt([]*federation.Rollout{r}, c.convict(guilty, *gate, r))
 		}
 	}
 
 	changes, failure := selection.Versions{}, rollout.Failure{Gate: *c.gates.of(failed[0].ID).First(rollout.Failed), Canary: true}
 	for _, r := range failed {
-		carried, _ := c.partsOf(r)
-		maps.Copy(changes, carried)
+		maps.Copy(changes, c.changes[r.ID])
 		failure.Ring = max(failure.Ring, c.gates.index(r.Wave().Ring))
 	}
 	c.gates.explained(c.now)
-	rolloutOf := func(k ledger.ObjectKey) *federation.Rollout {
-		return failed[slices.IndexFunc(failed, func(r *federation.Rollout) bool {
-			carried, _ := c.partsOf(r)
-			_, has := carried[k]
-			return has
-		})]
-	}
-	activatedBy := func(k ledger.ObjectKey) selection.Versions {
-		carried, activated := c.partsOf(rolloutOf(k))
-		if changes[k] == nil || kinds.All.Routes(changes[k]) > 0 {
-			return activated
+	guilty, gate := c.suspect(changes, failure, maxCalm)
+	for _, r := range failed {
+		if selection.Overlap(guilty, c.changes[r.ID]) {
+			own := *c.gates.of(r.ID).First(rollout.Failed)
+			own.Refusal = gate.Refusal
+			return c.halt(failed, c.convict(guilty, own, r))
 		}
-		// A Host also takes along routes that the last ring lacks, because they were on their way without any effect.
-		maps.DeleteFunc(carried, func(other ledger.ObjectKey, o *projector.Object) bool {
-			return kinds.All.Routes(o) == 0 || c.tenantOf(other) == c.tenantOf(k)
-		})
-		return overlaid(carried, activated)
 	}
-	if k, found := c.suspect(changes, activatedBy, failure, maxCalm); found {
-		return c.halt(failed, rolloutOf(k), selection.Versions{k: changes[k]})
-	}
-	return c.halt(failed, nil, nil)
+	return c.halt(failed, nil)
 }
 
-// partsOf divides the versions of a rollout into those that the last ring lacks, and those that it has without serving them.
-func (c *Core) partsOf(r *federation.Rollout) (carried, activated selection.Versions) {
-	all := c.changes[r.ID]
-	if c.Outdated() {
-		return all, nil // it has the same settings as the last ring, for another build
+// atFault returns the changes of a failed rollout that are known to be at fault, or nil.
+func (c *Core) atFault(f *federation.FleetState, r *federation.Rollout, gate *rollout.Gate) selection.Versions {
+	own, along := maps.Clone(c.changes[r.ID]), selection.Versions{}
+	for k, version := range own {
+		if tenant, _ := c.classify(k); tenant != r.Tenant && r.Kind == rollout.Change {
+			along[k] = version
+			delete(own, k)
+		}
 	}
-	carried = selection.Rings{Last: c.last().selection}.Carried(selection.Rollout{Changes: all}, c.Source)
-	return carried, without(all, carried)
-}
-
-// owned returns the changes of a failed rollout that are known to be at fault, or nil.
-func (c *Core) owned(f *federation.FleetState, r *federation.Rollout) selection.Versions {
-	carried, activated := c.partsOf(r)
+	if len(own) == 0 {
+		own, along = along, nil
+	}
 	if r.State == federation.Aborted {
-		return carried
+		return own
 	}
-	gate := c.gates.of(r.ID).First(rollout.Failed)
 	if gate.Doubtful || slices.ContainsFunc(f.UnderWay(), func(other *federation.Rollout) bool { return c.mayShare(r, other, gate) }) {
 		return nil
 	}
-	among := func(changes selection.Versions, keys []ledger.ObjectKey) selection.Versions {
-		changes = maps.Clone(changes)
-		maps.DeleteFunc(changes, func(k ledger.ObjectKey, _ *projector.Object) bool { return !slices.Contains(keys, k) })
-		return changes
-	}
-	// If the failed requests went to a version that the rollout only brought into service, that one alone is held. The rest
-	// begins again.
-	if guilty := among(activated, gate.Objects); len(guilty) > 0 {
+	// If the failed requests went to a route that the rollout took along, that one alone is held. The rest begins again.
+	if guilty := among(along, gate.Objects); len(guilty) > 0 {
 		return guilty
 	}
-	if len(carried) == 1 {
-		return carried
+	if len(own) == 1 {
+		return own
 	}
-	return among(carried, gate.Objects)
+	return among(own, gate.Objects)
 }
 
 // mayShare reports whether another rollout may be the cause of what a gate has seen.
@@ -346,19 +289,14 @@ func (c *Core) mayShare(r, other *federation.Rollout, gate *rollout.Gate) bool {
 	return len(gate.Objects) == 0
 }
 
-// halt returns the decisions that end rollouts, and hold the changes of one of them that are at fault.
-func (c *Core) halt(rollouts []*federation.Rollout, of *federation.Rollout, guilty selection.Versions) (out []federation.Decision) {
-	var verdict []federation.Decision
+// halt returns the decisions that end rollouts, followed by those that keep the changes at fault from being served again.
+func (c *Core) halt(rollouts []*federation.Rollout, verdict []federation.Decision) (out []federation.Decision) {
 	for _, r := range rollouts {
 		gates := c.gates.of(r.ID)
-		gate := cmp.Or(gates.First(rollout.Failed), &rollout.Gate{})
-		if r.State != federation.Aborted {
+		if gate := gates.First(rollout.Failed); gate != nil {
 			c.log(slog.LevelWarn, "a rollout is halted", slog.Uint64("rollout", r.ID), slog.String("gate", gate.Name), slog.String("detail", gate.Detail))
 		}
-		if r == of {
-			verdict = c.convict(guilty, *gate, r)
-		}
-		out = append(out, c.decideStep(c.haltStep(r.ID, gates)))
+		out = append(out, c.decideStep(federation.RolloutStep{ID: r.ID, Step: federation.Halt, Gates: gates}))
 	}
 	out[len(out)-1].WithNext = len(verdict) > 0
 	return append(out, verdict...)
@@ -373,7 +311,8 @@ func (c *Core) stopSettings(p *pass) {
 	r.Changes = map[ledger.ObjectKey]federation.Version{federation.SettingsKey: federation.ExactVersionOf(settings)}
 	if stop := c.convict(selection.Versions{federation.SettingsKey: settings}, *p.tooSmall, r); len(stop) > 0 {
 		begin := federation.RolloutStep{ID: r.ID, Step: federation.Begin, Content: &r.RolloutContent, Ring: first}
-		c.queued = slices.Concat(c.queued, []federation.Decision{c.decideStep(begin), c.decideStep(c.haltStep(r.ID, rollout.Gates{*p.tooSmall}))}, stop)
+		halt := federation.RolloutStep{ID: r.ID, Step: federation.Halt, Gates: rollout.Gates{*p.tooSmall}}
+		c.queued = slices.Concat(c.queued, []federation.Decision{c.decideStep(begin), c.decideStep(halt)}, stop)
 	}
 	c.dropPass()
 }
@@ -382,7 +321,7 @@ func (c *Core) stopSettings(p *pass) {
 func (c *Core) convict(guilty selection.Versions, gate rollout.Gate, r *federation.Rollout) []federation.Decision {
 	f, reason := c.decided(), fmt.Sprintf("failed the gate %s: %s", gate.Name, gate.Detail)
 	if r != nil {
-		reason = fmt.Sprintf("rollout %d failed the gate %s in ring %s: %s", r.ID, gate.Name, r.Wave().Ring, gate.Detail)
+		reason = fmt.Sprintf("rollout %d failed the gate %s in ring %s: %s", r.ID, gate.Name, r.Wave().Ring, gate.ForTeams().Detail)
 	}
 	aborted := r != nil && r.State == federation.Aborted
 	if aborted {
@@ -407,8 +346,11 @@ func (c *Core) convict(guilty selection.Versions, gate rollout.Gate, r *federati
 	}
 
 	maps.Copy(c.failed, guilty)
-	body := c.holdOf(f.Revision(f.Target.Revision), guilty, func(k ledger.ObjectKey) *projector.Object { return c.before(k, guilty[k]) })
-	body.Gate = gate.Name
+	body := c.holdOf(f.Revision(f.Target.Revision), guilty, func(k ledger.ObjectKey) *projector.Object {
+		return cmp.Or(c.last().lastGood(k, c.Source), c.last().selection.Of(k, c.Source))
+	})
+	// An Envoy that crashes or hangs does so for everybody, and a query may be about anything.
+	body.Gate, body.HarmsOthers = gate.Name, !aborted && (gate.Name != rollout.Traffic || gate.Shared)
 	hold := c.decide(federation.HoldDecision, nil)
 	if r != nil {
 		body.Rollout = r.ID
@@ -424,15 +366,6 @@ func (c *Core) convict(guilty selection.Versions, gate rollout.Gate, r *federati
 	}
 	hold.Body, hold.Reason = body, reason
 	return append([]federation.Decision{hold}, c.replaceHolds(f, body)...)
-}
-
-// before returns the version of an object that the rings serve without a bad one, or nil for none.
-func (c *Core) before(k ledger.ObjectKey, bad *projector.Object) *projector.Object {
-	last := c.last()
-	if selection.Same(bad, last.selection.Of(k, c.Source)) {
-		return nil // the last ring has it without serving it
-	}
-	return cmp.Or(last.lastGood(k, c.Source), last.selection.Of(k, c.Source))
 }
 
 func hasRoom(f *federation.FleetState) bool {
@@ -473,7 +406,7 @@ func (c *Core) refuse(versions selection.Versions, message string) []federation.
 }
 
 // holdOf returns a gate's hold, which serves the good version of each object for as long as the source has the bad one. It
-// leaves out objects that cannot be held, or that a person holds. If all are of one namespace, its team may release it.
+// leaves out objects that cannot be held, or that a person holds. If all are of one namespace, it is within that.
 func (c *Core) holdOf(point *federation.RevisionState, bad selection.Versions, good selection.Source) federation.Hold {
 	f := c.decided()
 	h := federation.Hold{

@@ -73,7 +73,7 @@ func (c *Core) follow(in Input) error {
 		}
 	}
 	if in.Read && c.dirty && c.Position() == c.state.Position && !c.nothingYet() {
-		p := &pass{compiler: c.compiler, basis: c.Basis(c.cfg.Settings), wanted: c.wanted(), held: c.heldVersions(), reportsOnly: true, source: selection.Versions{}}
+		p := c.newPass(false)
 		c.copyInputs(p)
 		c.dirty = false
 		c.compile(p.run)
@@ -94,7 +94,7 @@ func (c *Core) recompile(r *federation.RevisionState) func() *Compiled {
 	for _, other := range c.known {
 		atHand = append(atHand, other.selection, other.Kept)
 	}
-	selected, kept, err := c.Selected(c.decided().OverridesOf(r.Revision), loader(c.cfg.Ledger), atHand...)
+	selected, kept, err := c.Selected(c.decided().OverridesOf(r.Revision), federation.LoaderOf(c.cfg.Ledger), atHand...)
 	if err != nil {
 		return nil
 	}

@@ -273,10 +273,6 @@ func (s survey) vanished(ring int, since, now time.Time) string {
 	return name
 }
 
-// notProtected begins the description of a failure that takes a new protection off again. The description becomes the
-// reason of the hold, so every status has it.
-const notProtected = "the route is NOT PROTECTED: its new protection was taken back with the change, because "
-
 // judge returns the wave of a rollout with its gates, or nil if the target does not have its ring.
 func (g *gatekeeper) judge(f *federation.FleetState, r *federation.Rollout, s survey, crash string, now time.Time) *wave {
 	entered := r.Wave()
@@ -285,12 +281,15 @@ func (g *gatekeeper) judge(f *federation.FleetState, r *federation.Rollout, s su
 	if at < 0 || i < 0 || entered.Generation == 0 {
 		return nil
 	}
-	ring, w := g.policy.Rings[i], g.waves[r.ID]
+	policy, ring, w := g.policy, g.policy.Rings[i], g.waves[r.ID]
+	if r.Kind == rollout.Weights {
+		policy, ring = rollout.ForWeights(policy, ring)
+	}
 	if w == nil || w.generation != entered.Generation {
 		w = &wave{generation: entered.Generation, begun: now}
 	}
 	is := rollout.Wave{
-		Rollout: r.ID, Kind: r.Kind, Policy: g.policy, Ring: ring, Generation: w.generation, Age: now.Sub(w.begun), Promoted: r.Promoted, Full: r.Full,
+		Rollout: r.ID, Kind: r.Kind, Policy: policy, Ring: ring, Generation: w.generation, Age: now.Sub(w.begun), Promoted: r.Promoted, Full: r.Full,
 		Edges: s.members[at], Earlier: slices.Concat(s.members[:at]...), Others: slices.Concat(s.members[at+1:]...),
 		Crash: cmp.Or(crash, s.vanished(at, w.begun, now)),
 	}
@@ -300,13 +299,16 @@ func (g *gatekeeper) judge(f *federation.FleetState, r *federation.Rollout, s su
 	if q := g.queried[ring.Name]; !w.servedAt.IsZero() && !q.asked.Before(w.servedAt.Add(ring.Soak)) {
 		is.Queries = q.results
 	}
-	if r.Kind == rollout.Change {
+	if r.Kind.Judged() {
 		groups := traffic.Groups{Ring: s.reports[at], Earlier: slices.Concat(s.reports[:at]...), Others: slices.Concat(s.reports[at+1:]...)}
-		is.Traffic = traffic.Judge(g.policy, r.Watch(), groups, is.Soaked)
+		is.Traffic = traffic.Judge(policy, r.Watch(), groups, is.Soaked)
 	}
 	w.soak, w.gates = ring.Soak, is.Judge()
+	for i := range w.gates {
+		w.gates[i].Shared = r.Shared && w.gates[i].Name == rollout.Traffic
+	}
 	if failed := w.gates.First(rollout.Failed); failed != nil && r.Effect.Protects(failed.Objects) {
-		failed.Detail = notProtected + failed.Detail
+		failed.Unprotected, failed.Detail = true, rollout.NotProtected+failed.Detail
 	}
 
 	moves := g.index(ring.Name) >= 0 && g.rings()[g.index(ring.Name)].Selector() != f.Target.Rings[at].Selector

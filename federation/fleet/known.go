@@ -56,15 +56,6 @@ func goodVersions(s, wanted selection.Selection, last *known, held selection.Ver
 	return good
 }
 
-// heldVersions returns the version of the strongest object hold on each object, whether or not it is served.
-func (f *Fold) heldVersions() selection.Versions {
-	held := selection.Versions{}
-	for k := range f.HeldVersions.OnHold() {
-		held[k], _ = f.HeldVersions.HeldTo(k)
-	}
-	return held
-}
-
 // Selected returns a revision's selection and the last good versions that it serves. The fold must be at the revision's
 // position. Versions that it does not have are read with load, unless one of the others has them.
 func (f *Fold) Selected(
@@ -176,5 +167,5 @@ func (c *Core) readVersion(k ledger.ObjectKey, v federation.Version, likely *pro
 			return o, nil
 		}
 	}
-	return federation.ReadVersion(loader(c.cfg.Ledger), k, v)
+	return federation.ReadVersion(federation.LoaderOf(c.cfg.Ledger), k, v)
 }

@@ -1,6 +1,8 @@
 package fleet
 
 import (
+	"maps"
+
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
@@ -17,20 +19,11 @@ type loss struct {
 }
 
 // Compare requests a compile of the objects as the clusters listed them.
-type Compare struct {
-	*Scratch
-	listed map[ledger.ObjectKey]*projector.Object
-}
+type Compare struct{ *Scratch }
 
 // Run compiles. It may take seconds.
 func (c *Compare) Run() projector.Fingerprint {
-	compiler := c.Compiler()
-	changes := make([]projector.Change, 0, len(c.listed))
-	for k, o := range c.listed {
-		changes = append(changes, projector.Change{Key: k, After: o})
-	}
-	compiler.Apply(changes)
-	return compiler.Compile().Snapshot.Fingerprint()
+	return newCompiler(c.changes(), c.claims).Compile(c.basis, c.selection, c.good).Fingerprint
 }
 
 // noteListed remembers the listed versions of what changes after its cluster's list.
@@ -65,8 +58,9 @@ func (c *Core) compareListed() {
 	if c.compiled.Position < f.Lost.Event || c.Synced(c.Objects) <= f.Lost.After {
 		return
 	}
-	c.out.Compare = &Compare{Scratch: c.Scratch(), listed: c.loss.listed}
-	c.loss = loss{compared: f.Lost.Event} // the versions belong to the compile now
+	c.out.Compare = &Compare{c.Scratch()}
+	maps.Copy(c.out.Compare.source, c.loss.listed)
+	c.loss = loss{compared: f.Lost.Event}
 }
 
 // takeCompared takes the result of a Compare.

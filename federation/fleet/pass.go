@@ -40,28 +40,29 @@ type pass struct {
 	source   selection.Versions // of all keys that any selection may have
 	wanted   selection.Selection
 	holds    map[ledger.ObjectKey]federation.HeldVersion
-	held     selection.Versions // see Fold.heldVersions
-	// The last ring and the first before the pass. Each is nil if it is not known.
-	last  *known
-	first *Compiled
+	held     selection.Versions // see federation.HeldVersions.OnHold
+	// last is the last ring before the pass. before has all rings, and ends with it. One that is not known is nil.
+	last   *known
+	before []*known
 	// drift has the versions at the start of the pass, where the source has changed since.
 	drift selection.Selection
 
 	// The plan.
-	reportsOnly bool                    // no ring may change
-	outdated    bool                    // see Core.Outdated
-	served      federation.RevisionData // of the last ring
-	written     bool                    // the rings are those of a Fleet
-	noValidator bool                    // it cannot be reached, so no change skips the rings
-	situation   situation
-	running     map[uint64]running
-	advances    map[uint64]advance
-	fastLane    selection.Versions            // goes to all rings, whatever it does
-	changes     map[ledger.ObjectKey]change   // the other wanted versions that some ring lacks
-	halted      map[string]selection.Versions // the source's versions that are held because their rollout was halted, by tenant
-	withdrawn   bool                          // changes have just left the rings
-	stuck       bool                          // see rollout.Search.Stuck
-	build       *batch                        // the rollout of what a new build compiles, if that is to begin
+	reportsOnly   bool                    // no ring may change
+	outdated      bool                    // see Core.Outdated
+	served        federation.RevisionData // of the last ring
+	written       bool                    // the rings are those of a Fleet
+	noValidator   bool                    // it cannot be reached, so no change skips the rings
+	situation     situation
+	running       map[uint64]running
+	advances      map[uint64]advance
+	fastLane      selection.Versions            // goes to all rings, whatever it does
+	changes       map[ledger.ObjectKey]change   // the other wanted versions that some ring lacks
+	halted        map[string]selection.Versions // the source's versions that are held because their rollout was halted, by tenant
+	withdrawn     bool                          // changes have just left the rings
+	stuck         bool                          // see rollout.Search.Stuck
+	restorePoints []restorePoint                // of the rollbacks among the changes
+	build         *batch                        // the rollout of what a new build compiles, if that is to begin
 
 	// The result.
 	rings    selection.Rings
@@ -95,8 +96,17 @@ type lane struct {
 	kind   rollout.Kind
 	// takenBack means that the last ring has these versions already, and rollouts have others. They need no gates.
 	takenBack bool
-	// restorePoint is that of a rollback, or 0.
-	restorePoint ledger.Position
+}
+
+// overtakes reports whether the changes follow no other rollout, and replace none.
+func (l lane) overtakes() bool { return l.takenBack || l.kind.Urgent() || l.kind == rollout.Weights }
+
+func (l lane) urgency() int {
+	kinds := []rollout.Kind{rollout.Change, rollout.Overruled, rollout.Weights, rollout.UntriedRollback, rollout.Rollback, rollout.Emergency}
+	if l.takenBack {
+		return len(kinds)
+	}
+	return slices.Index(kinds, l.kind)
 }
 
 // batch has changes that move together.
@@ -104,8 +114,8 @@ type batch struct {
 	lane
 	changes selection.Versions
 	onTrial bool // it has suspects, so it passes the rings whatever it does
-	// tried has all versions of its rollout, if that has left the first ring. Otherwise it is nil.
-	tried selection.Versions
+	// These are set if it stands for a rollout that has begun.
+	underWay, passedFirstRing bool
 }
 
 // running describes a rollout under way.
@@ -132,9 +142,6 @@ type advance struct {
 
 // maxBegun bounds the batches that a pass takes one by one. Each costs a few compiles. The next pass takes the rest.
 const maxBegun = 16
-
-// maxUncovered bounds the idle routes, one behind the other, that a pass keeps from coming into service.
-const maxUncovered = 16
 
 // run carries out the plan. It returns the compile of the wanted selection, which the compiler has afterwards.
 func (p *pass) run() *Compiled {
@@ -184,7 +191,7 @@ func (p *pass) waitForFindings(wanted *Compiled) {
 
 func (p *pass) findingOf(k ledger.ObjectKey, wanted *Compiled) Wait {
 	report, _ := wanted.Report(k)
-	r, inRollout := p.rings.Carrying(k, p.sourceOf)
+	r, inRollout := p.rings.Carrying(k)
 	if inRollout && report.State == projector.Rejected && !kinds.All.Of(k).Partial {
 		// The compiler would fall back to the last ring's version, and so undo the rollout.
 		return Wait{Reason: Rejected, Rollout: r.ID}
@@ -214,20 +221,11 @@ func (p *pass) moveAll() {
 		return
 	}
 	p.everywhere(p.fastLane)
-	for _, b := range p.batches() {
-		if b.takenBack {
-			p.begin(b, false)
-		}
-	}
-	for range maxUncovered {
-		if !p.withdrawUntried() { // else it may have uncovered the next route for the same requests
-			break
-		}
-	}
+	p.withdrawUntried()
 
-	// Rollbacks come before advances, because they take their objects out of rollouts that would otherwise go on.
+	// These come before advances, because they take their objects out of rollouts that would otherwise go on.
 	for _, b := range p.batches() {
-		if b.kind.Urgent() {
+		if b.overtakes() {
 			p.begin(b, false)
 		}
 	}
@@ -246,8 +244,12 @@ func (p *pass) moveAll() {
 			begun++
 		}
 	}
+	// These moves may have withdrawn routes, which are changes now.
 	for _, b := range p.batches() {
-		p.wait(b.changes, Wait{Reason: Compiling}) // the next pass takes it
+		p.wait(b.changes, Wait{Reason: Compiling}) // the next pass takes what this one does not
+		if begun < maxBegun && p.begin(b, false) {
+			begun++
+		}
 	}
 }
 
@@ -267,12 +269,8 @@ func (p *pass) batches() []*batch {
 		b := byLane[c.lane]
 		b.changes[k], b.onTrial = c.version, b.onTrial || c.onTrial
 	}
-	slices.SortStableFunc(out, func(a, b *batch) int { return cmp.Compare(urgency(b.kind), urgency(a.kind)) })
+	slices.SortStableFunc(out, func(a, b *batch) int { return cmp.Compare(b.urgency(), a.urgency()) })
 	return out
-}
-
-func urgency(k rollout.Kind) int {
-	return slices.Index([]rollout.Kind{rollout.Change, rollout.Overruled, rollout.UntriedRollback, rollout.Rollback, rollout.Emergency}, k)
 }
 
 // awaitingHeirs returns the part of a batch that waits for a hand-over.
@@ -300,43 +298,59 @@ func (p *pass) noteMoved(changes selection.Versions) {
 
 // everywhere takes changes to all rings at once.
 func (p *pass) everywhere(changes selection.Versions) {
-	p.supersede(changes)
+	p.setRings(p.rings.Superseded(changes))
 	p.rings.Last = p.rings.Last.With(changes, p.sourceOf)
 	p.noteMoved(changes)
 }
 
-// supersede takes the keys of changes out of all rollouts.
-func (p *pass) supersede(changes selection.Versions) {
+// setRings takes out of the rings what rest lacks. That is still wanted, so it begins again.
+func (p *pass) setRings(rest selection.Rings) {
 	for _, r := range p.rings.Rollouts {
-		step := federation.RolloutStep{ID: r.ID, Step: federation.Replace}
-		for k := range r.Changes {
-			if _, ok := changes[k]; ok {
-				step.Objects = append(step.Objects, k)
-			}
+		left, goesOn := rest.Find(r.ID)
+		if len(left.Changes) == len(r.Changes) {
+			continue
 		}
-		if len(step.Objects) > 0 {
-			slices.SortFunc(step.Objects, ledger.ObjectKey.Compare)
-			p.steps, p.withdrawn = append(p.steps, step), true
+		step := federation.RolloutStep{ID: r.ID, Step: federation.Replace}
+		if goesOn {
+			step.Objects = slices.SortedFunc(maps.Keys(without(r.Changes, left.Changes)), ledger.ObjectKey.Compare)
+		}
+		p.steps, p.withdrawn = append(p.steps, step), true
+	}
+	for _, k := range selection.Differences(p.rings.Last, rest.Last, p.sourceOf) {
+		p.moved, p.withdrawn = append(p.moved, k), true
+		if _, pending := p.changes[k]; !pending {
+			own := lane{tenant: tenantOf(&p.basis.settings, k), kind: rollout.Change}
+			p.changes[k] = change{lane: own, version: p.wanted.Of(k, p.sourceOf)}
 		}
 	}
-	p.rings = p.rings.Superseded(changes)
-}
-
-// end takes a rollout out of all rings. Those of its changes that are still wanted begin again.
-func (p *pass) end(id uint64) {
-	p.rings, p.steps = p.rings.Without(id), append(p.steps, federation.RolloutStep{ID: id, Step: federation.Replace})
+	p.rings = rest
 }
 
 // advanceAll takes the rollouts whose gates are open to their next ring. Those that remove routes go last, because their
 // heirs may be among the others.
 func (p *pass) advanceAll() {
 	for _, removes := range []bool{false, true} {
-		for _, r := range p.rings.Rollouts {
-			if p.running[r.ID].removes == removes {
-				p.recall(r)
-				p.advance(r.ID)
+		for _, id := range rolloutIDs(p.rings) {
+			if p.running[id].removes == removes {
+				p.recallAndAdvance(id)
 			}
 		}
+	}
+}
+
+// recallAndAdvance keeps a rollout self-contained, and takes it to its next ring if it may go on.
+func (p *pass) recallAndAdvance(id uint64) {
+	r, underWay := p.rings.Find(id)
+	if !underWay || p.outdated || p.running[id].kind == rollout.Weights { // weights wait for nothing but their trial
+		p.advance(id)
+		return
+	}
+	before, steps := p.rings, len(p.steps)
+	p.recall(r)
+	r, _ = p.rings.Find(id)
+	p.advance(id)
+	if len(p.steps) > steps {
+		p.setRings(p.withoutUntried(p.serving(before), p.rings, r.Changes, false))
 	}
 }
 
@@ -361,9 +375,8 @@ func (p *pass) takeTogether(batches []*batch) (others []*batch) {
 	all := &batch{lane: lane{kind: rollout.Change}, changes: selection.Versions{}}
 	for _, b := range batches {
 		_, queued := p.ahead(b, p.rings)
-		searched := p.situation.gated && b.onTrial
-		goesAlone := b.tenant == federation.SettingsTenant || len(p.halted[b.tenant]) > 0
-		if queued || searched || goesAlone {
+		goesAlone := b.onTrial || b.tenant == federation.SettingsTenant || len(p.halted[b.tenant]) > 0
+		if queued || goesAlone {
 			others = append(others, b)
 		} else {
 			maps.Copy(all.changes, b.changes)
@@ -372,7 +385,7 @@ func (p *pass) takeTogether(batches []*batch) (others []*batch) {
 	if len(batches)-len(others) < 2 {
 		return batches
 	}
-	if _, needsRings := p.assess(all, p.rings); needsRings || p.obstacle(all, p.rings).Reason != 0 {
+	if _, needsRings := p.assess(all, p.rings); needsRings || p.obstacle(all, p.rings, nil).Reason != 0 {
 		return batches
 	}
 	p.everywhere(all.changes)
@@ -385,9 +398,8 @@ func (p *pass) begin(waiting *batch, share bool) (moved bool) {
 	b, rings := new(*waiting), p.rings
 	b.changes = maps.Clone(waiting.changes)
 	replaced, replaces := p.replacedBy(b)
-	inherited := rings.Carried(replaced, p.sourceOf)
 	if replaces {
-		rings, b.changes = rings.Without(replaced.ID), overlaid(inherited, b.changes)
+		rings, b.changes = rings.Without(replaced.ID), overlaid(replaced.Changes, b.changes)
 	}
 	ahead, queued := p.ahead(b, rings)
 	if queued && share {
@@ -396,15 +408,10 @@ func (p *pass) begin(waiting *batch, share bool) (moved bool) {
 	if queued {
 		p.keepBack(b, p.besidesNewRoutes(b, rings), Wait{Reason: Queued, Rollout: ahead})
 	}
-	switch {
-	case p.outdated:
-	case !b.kind.Urgent():
-		p.contain(b, rings, share)
-	case p.situation.gated:
-		p.containRollback(b)
-		rings = p.rings
+	if !p.outdated && b.kind != rollout.Weights {
+		rings = p.contain(b, rings, share)
 	}
-	if len(without(inherited, b.changes)) > 0 {
+	if len(without(replaced.Changes, b.changes)) > 0 {
 		// The new rollout must have every object of the old one. Otherwise the first ring would lose routes for a while.
 		p.wait(common(waiting.changes, b.changes), Wait{Reason: Queued, Rollout: replaced.ID})
 		return false
@@ -427,15 +434,45 @@ func (p *pass) begin(waiting *batch, share bool) (moved bool) {
 
 	restarts := 0
 	if replaces {
-		p.end(replaced.ID)
 		restarts = p.running[replaced.ID].restarts + 1
 	}
+	p.setRings(rings)
 	if needsRings {
-		p.beginRollout(b, federation.RolloutContent{Tenant: b.tenant, Kind: b.kind, Effect: e, Restarts: restarts})
+		shared := p.concernsOthers(e, waiting.changes)
+		p.beginRollout(b, federation.RolloutContent{Tenant: b.tenant, Kind: b.kind, Effect: e, Shared: shared, Restarts: restarts})
 	} else {
 		p.everywhere(b.changes)
 	}
 	return true
+}
+
+// concernsOthers reports whether an effect alters or takes the requests of another tenant than those of some changes.
+func (p *pass) concernsOthers(e effect.Effect, changes selection.Versions) bool {
+	own := map[string]bool{}
+	for k := range changes {
+		own[tenantOf(&p.basis.settings, k)] = true
+	}
+	foreign := func(counter string) bool {
+		cluster, namespace, _ := effect.SplitCounter(counter)
+		if cluster == "" {
+			return effect.IsPattern(counter) // or else it is a TCP port, which has one owner
+		}
+		return !own[tenantOf(&p.basis.settings, ledger.ObjectKey{Cluster: ledger.ClusterName(cluster), Namespace: namespace})]
+	}
+	return slices.ContainsFunc(e.Routes, func(r effect.Route) bool {
+		return len(r.From) > 0 && foreign(r.Counter) || slices.ContainsFunc(r.From, foreign)
+	})
+}
+
+// among returns the changes with some keys.
+func among(changes selection.Versions, keys []ledger.ObjectKey) selection.Versions {
+	out := selection.Versions{}
+	for _, k := range keys {
+		if version, ok := changes[k]; ok {
+			out[k] = version
+		}
+	}
+	return out
 }
 
 // common returns the changes whose keys others has too.
@@ -460,30 +497,23 @@ func (p *pass) keepBack(b *batch, changes selection.Versions, w Wait) {
 
 // beginRollout takes a batch into the first ring.
 func (p *pass) beginRollout(b *batch, content federation.RolloutContent) {
-	// If they do not all fit, the versions that the last ring has already are left out first. The rings serve those anyway.
-	carried := p.rings.Carried(selection.Rollout{Changes: b.changes}, p.sourceOf)
-	keys := slices.Concat(sortChanges(carried), sortChanges(without(b.changes, carried)))
-	for _, k := range keys[min(federation.FitInRollout(keys), maxGateHeld):] {
-		if _, follows := carried[k]; follows {
-			p.waits[k] = Wait{Reason: Queued, Rollout: p.nextID}
-		}
-		delete(b.changes, k)
-	}
+	keys := sortChanges(b.changes)
+	p.keepBack(b, among(b.changes, keys[min(federation.FitInRollout(keys), maxGateHeld):]), Wait{Reason: Queued, Rollout: p.nextID})
 	content.Changes = map[ledger.ObjectKey]federation.Version{}
 	for k, o := range b.changes {
 		content.Changes[k] = federation.ExactVersionOf(o)
 	}
-	p.supersede(b.changes)
+	p.setRings(p.rings.Superseded(b.changes))
 	p.rings = p.rings.With(selection.Rollout{ID: p.nextID, Changes: b.changes})
 	p.steps = append(p.steps, federation.RolloutStep{ID: p.nextID, Step: federation.Begin, Content: &content, Ring: p.situation.rings[0].Name})
-	p.noteMoved(common(b.changes, carried))
+	p.noteMoved(b.changes)
 	p.running[p.nextID] = p.situation.describe(&federation.Rollout{RolloutContent: content}, 0)
 	p.nextID++
 }
 
 // passesRings reports whether a batch is subject to the rules for rollouts of edits.
 func (p *pass) passesRings(b *batch) bool {
-	return p.situation.gated && !b.kind.Urgent() && !b.takenBack && !p.outdated
+	return p.situation.gated && !b.overtakes() && !p.outdated
 }
 
 // replacedBy returns the rollout in the first ring whose place a batch takes, because it edits one of its objects. ok is
@@ -518,9 +548,7 @@ func (p *pass) ahead(b *batch, rings selection.Rings) (id uint64, ok bool) {
 	}
 	for _, r := range rings.Rollouts {
 		is := p.running[r.ID]
-		// Other rollouts can give up a version that they only bring into service. A rollback cannot wait for its successor.
-		hasEarlier := selection.Overlap(b.changes, r.Changes) && (is.kind.Urgent() || selection.Overlap(b.changes, rings.Carried(r, p.sourceOf)))
-		if is.tenant == b.tenant && !is.additive || hasEarlier {
+		if is.tenant == b.tenant && !is.additive || selection.Overlap(b.changes, r.Changes) {
 			return r.ID, true
 		}
 	}
@@ -532,7 +560,7 @@ func (p *pass) ahead(b *batch, rings selection.Rings) (id uint64, ok bool) {
 func (p *pass) besidesNewRoutes(b *batch, rings selection.Rings) selection.Versions {
 	routes := maps.Clone(b.changes)
 	maps.DeleteFunc(routes, func(k ledger.ObjectKey, o *projector.Object) bool {
-		_, inRollout := rings.Carrying(k, p.sourceOf)
+		_, inRollout := rings.Carrying(k)
 		return inRollout || rings.Last.Of(k, p.sourceOf) != nil || kinds.All.Routes(o) == 0
 	})
 	if len(routes) == 0 {
@@ -611,10 +639,12 @@ func (p *pass) assess(b *batch, rings selection.Rings) (e effect.Effect, needsRi
 			e = found
 		}
 	}
-	triesNewRoutes := p.written || p.noValidator
 	alwaysTried := b.onTrial || b.tenant == federation.SettingsTenant
-	return e, e.Additive && (triesNewRoutes || alwaysTried)
+	return e, e.Additive && (p.triesNewRoutes() || alwaysTried)
 }
+
+// triesNewRoutes reports whether routes that take no request from another pass the rings too.
+func (p *pass) triesNewRoutes() bool { return p.written || p.noValidator }
 
 // shrinks returns a failed gate if new settings or a new build take away a listener, or most routes. No traffic would show
 // that, because requests to a closed port are not counted. When objects are deleted instead, the deletion has waited for

@@ -107,10 +107,7 @@ func (c *Core) beginPass() error {
 		}
 		moves = false // its reports need not wait
 	}
-	p := &pass{
-		compiler: c.compiler, basis: c.Basis(c.cfg.Settings), wanted: c.wanted(), held: c.heldVersions(), reportsOnly: !moves,
-		source: selection.Versions{}, drift: selection.Selection{}, waits: map[ledger.ObjectKey]Wait{}, delayed: selection.Versions{},
-	}
+	p := c.newPass(moves)
 	if moves && c.last() != nil && !f.LossOpen() {
 		rings, err := c.rings()
 		if err != nil {
@@ -142,6 +139,14 @@ func (c *Core) beginPass() error {
 	return nil
 }
 
+// newPass returns a pass without a plan. Unless it moves changes, it only compiles the wanted selection.
+func (c *Core) newPass(moves bool) *pass {
+	return &pass{
+		compiler: c.compiler, basis: c.Basis(c.cfg.Settings), wanted: c.wanted(), held: c.HeldVersions.OnHold(), reportsOnly: !moves,
+		source: selection.Versions{}, drift: selection.Selection{}, waits: map[ledger.ObjectKey]Wait{}, delayed: selection.Versions{},
+	}
+}
+
 // copyInputs gives a pass its own copy of all that the core goes on changing.
 func (c *Core) copyInputs(p *pass) {
 	p.rings.Last, p.holds = maps.Clone(p.rings.Last), maps.Collect(c.HeldVersions.All())
@@ -151,11 +156,14 @@ func (c *Core) copyInputs(p *pass) {
 		p.basis.continues = true
 		involved = append(involved, last.good, last.selection)
 	}
-	if rings := c.decided().Target.Rings; len(rings) == 0 && p.last != nil {
-		p.first = p.last.Compiled
-	} else if len(rings) > 0 && c.known[rings[0].Revision] != nil {
-		p.first = c.known[rings[0].Revision].Compiled
+	for _, ring := range c.decided().Target.Rings {
+		r := c.known[ring.Revision]
+		if r != nil {
+			r = &known{Compiled: r.Compiled, selection: maps.Clone(r.selection)}
+		}
+		p.before = append(p.before, r)
 	}
+	p.before = append(p.before, p.last)
 	for _, r := range p.rings.Rollouts {
 		involved = append(involved, r.Changes)
 	}
@@ -209,7 +217,7 @@ func (c *Core) planAdvances(p *pass) {
 			continue
 		}
 		a := advance{to: r.Ring + 1, gates: c.gates.of(r.ID)}
-		if recorded.Kind == rollout.Emergency {
+		if recorded.Kind == rollout.Emergency || recorded.Kind == rollout.Weights && r.Ring >= 0 {
 			a.to = len(p.situation.rings)
 		}
 		p.advances[r.ID] = a
@@ -221,7 +229,7 @@ func (c *Core) planBuild(p *pass) {
 	f := c.decided()
 	for _, r := range f.UnderWay() {
 		if revision := f.Revision(r.Revision); r.Tenant != federation.SettingsTenant || revision == nil || revision.Build != c.cfg.Build {
-			p.end(r.ID)
+			p.setRings(p.rings.Without(r.ID))
 		}
 	}
 	if len(p.rings.Rollouts) == 0 && c.Stopped() == nil && !p.situation.deaf {
@@ -241,7 +249,7 @@ func (c *Core) planChanges(p *pass) {
 	})
 	p.fastLane, p.changes = selection.Versions{}, map[ledger.ObjectKey]change{}
 	p.withdrawn, p.halted, p.stuck = len(c.withdrawn) > 0, c.halted(), c.search.Stuck()
-	searched, furthest := c.search.Tenants(), p.rings.Furthest(c.Source)
+	searched, furthest, rollbacks := c.searchedTenants(), p.rings.Furthest(c.Source), map[string]bool{}
 	needed := sync.OnceValue(func() map[ledger.ObjectKey]bool { return referredTo(p.rings) })
 
 	keys := slices.Concat(selection.Differences(p.wanted, furthest, c.Source), selection.Differences(p.wanted, p.rings.Last, c.Source))
@@ -262,8 +270,8 @@ func (c *Core) planChanges(p *pass) {
 		}
 		tenant, kind := c.classify(k)
 		own := lane{tenant: tenant, kind: kind}
-		if kind.Urgent() {
-			own.restorePoint = c.holdOn(k).Hold.Position
+		if kind.Urgent() && !rollbacks[tenant] {
+			rollbacks[tenant], p.restorePoints = true, append(p.restorePoints, c.restorePointOf(c.holdOn(k)))
 		}
 		p.changes[k] = change{
 			lane: own, version: version, edit: !held && kind == rollout.Change, suspect: c.search.Suspects(k), onTrial: c.search.OnTrial(k),
@@ -290,6 +298,9 @@ func (c *Core) planChanges(p *pass) {
 			p.waits[k] = Wait{Reason: Incomplete}
 		case deletesOnDemand && needed()[k]:
 			p.waits[k] = Wait{Reason: StillReferred}
+		case fast && c.triesWeights(k, kind, version):
+			// These have a rollout of their own, beside that of the tenant's edits.
+			p.changes[k] = change{lane: lane{tenant: tenant + "/weights", kind: rollout.Weights}, version: version}
 		case fast:
 			p.fastLane[k] = version
 		}
@@ -340,26 +351,50 @@ func (c *Core) fastLane(k ledger.ObjectKey, version *projector.Object) bool {
 	if k == federation.SettingsKey {
 		return false
 	}
-	// A gate holds a version that the last ring has if it crashes Envoys there, or is idle and failed when it came into service.
-	if hold := c.holdOn(k); hold != nil && hold.Gate != "" {
-		if hold.Gate == rollout.Watch || version == nil {
-			return true
-		}
+	if c.undoesCrashes(k) {
+		return true
 	}
 	if c.store.noResult && !kinds.All.Of(k).Current {
 		return false
 	}
 	last := c.last()
-	return kinds.All.FastLane(k, last.selection.Of(k, c.Source), version, func(k ledger.ObjectKey) *projector.Object {
-		report, _ := last.Report(k)
-		if _, superseded := report.SupersededBy(); superseded {
-			return nil // any edit would bring all its differences into service
-		}
-		if o := last.selection.Of(k, c.Source); selection.Same(o, last.lastGood(k, c.Source)) {
+	before := last.selection.Of(k, c.Source)
+	served := func(of ledger.ObjectKey) *projector.Object {
+		if o := last.selection.Of(of, c.Source); selection.Same(o, last.lastGood(of, c.Source)) {
 			return o
 		}
 		return nil // a rejected version has passed the gates without any effect
-	})
+	}
+	// The edit of a copy that lags replaces the newer copy. For a canary that goes for its original too, so that must be the same.
+	original := k
+	original.Name = cmp.Or(kinds.All.Facts(before).CanaryOf, kinds.All.Facts(version).CanaryOf)
+	if newer, lags := c.newerCopy(original); lags && kinds.All.ContentOf(newer) != kinds.All.ContentOf(served(original)) {
+		return false
+	}
+	newer, lags := c.newerCopy(k)
+	return kinds.All.FastLane(k, before, version, served) && (!lags || kinds.All.FastLane(k, newer, version, served))
+}
+
+// newerCopy returns the copy that supersedes an object in the last ring. lags is false if there is none.
+func (c *Core) newerCopy(k ledger.ObjectKey) (_ *projector.Object, lags bool) {
+	report, _ := c.last().Report(k)
+	by, lags := report.SupersededBy()
+	k.Cluster = by.Cluster
+	return c.last().selection.Of(k, c.Source), lags
+}
+
+// undoesCrashes reports whether an object is held because most Envoys crash with what the last ring has.
+func (c *Core) undoesCrashes(k ledger.ObjectKey) bool {
+	hold := c.holdOn(k)
+	return hold != nil && hold.Gate == rollout.Watch
+}
+
+// triesWeights reports whether a change on the fast lane passes the first ring, because a backend gets its first requests. That
+// may be so whenever a copy that lags takes over. A rollback only returns to what was served, unless it has taken on later weights.
+func (c *Core) triesWeights(k ledger.ObjectKey, kind rollout.Kind, version *projector.Object) bool {
+	isNew := kind == rollout.Change && !c.undoesCrashes(k) || version != nil && version.WeightsPosition > 0
+	_, lags := c.newerCopy(k)
+	return c.gated() && isNew && (lags || kinds.All.GivesFirstRequests(k, c.last().selection.Of(k, c.Source), version))
 }
 
 // holdOn returns the object hold whose version of an object is wanted, or nil.

@@ -139,7 +139,7 @@ func (c *Core) locate(k ledger.ObjectKey, version *projector.Object, rings selec
 		compiled := r != nil && (k != federation.SettingsKey || r.Fingerprint == f.Revision(revision).Fingerprint)
 		return compiled && selection.Same(r.selection.Of(k, c.Source), version)
 	}
-	carrier, inRollout := rings.Listing(k)
+	carrier, inRollout := rings.Carrying(k)
 	w := Whereabouts{Revision: f.LastServed, Rollout: carrier.ID}
 	_, withdrawn := c.withdrawn[k]
 	if has(f.Target.Revision) && has(f.LastServed) && !inRollout && !withdrawn {

@@ -39,7 +39,7 @@ func (c *Core) finishPass() {
 // noteWaits keeps the waits of a pass, and starts their time limits. A limit holds until the version has reached the last ring.
 func (c *Core) noteWaits(p *pass) {
 	maps.DeleteFunc(c.delayed, func(k ledger.ObjectKey, d delay) bool {
-		_, underWay := p.rings.Carrying(k, c.Source)
+		_, underWay := p.rings.Carrying(k)
 		arrived := !underWay && selection.Same(d.version, p.rings.Last.Of(k, c.Source))
 		return arrived || !selection.Same(d.version, p.wanted.Of(k, c.Source))
 	})
@@ -54,7 +54,8 @@ func (c *Core) noteWaits(p *pass) {
 // endPass ends a pass that was carried out, or that has nothing to record.
 func (c *Core) endPass() {
 	p := c.pass
-	c.pass, c.underWay, c.evicted = nil, rolloutIDs(p.rings), nil
+	c.pass, c.underWay = nil, rolloutIDs(p.rings)
+	clear(c.evicted)
 	c.endBisection()
 	if len(p.moved)+len(p.steps) > 0 {
 		c.replan = true // other changes may have waited for these
@@ -310,9 +311,12 @@ func (c *Core) proved(k ledger.ObjectKey) (revision uint64, ok bool) {
 		return 0, false
 	}
 	for _, r := range []*known{good, last} {
-		_, other := r.selection[k]
-		report, _ := r.Report(k)
-		if other || report.State == projector.Rejected {
+		// Any copy with its content may be the one that gets the requests.
+		lacks := func(of ledger.ObjectKey) bool {
+			_, other := r.selection[of]
+			return other && kinds.All.ContentOf(c.Source(of)) == kinds.All.ContentOf(c.Source(k))
+		}
+		if report, _ := r.Report(k); report.State == projector.Rejected || slices.ContainsFunc(append(c.Objects.CopyKeys(k), k), lacks) {
 			return 0, false
 		}
 	}

@@ -6,8 +6,6 @@ import (
 	"github.com/chancery-dev/chancery/federation/selection"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
-	"github.com/chancery-dev/chancery/projector/compile"
-	"github.com/chancery-dev/chancery/projector/readers"
 )
 
 // Scratch is a copy of the inputs of a compile, for work beside the core.
@@ -36,7 +34,7 @@ func (c *Core) Scratch() *Scratch {
 func (c *Core) scratch(selected selection.Selection) *Scratch {
 	s := &Scratch{
 		basis: c.Basis(c.cfg.Settings), source: make(selection.Versions, c.Objects.Len()), claims: c.Claims.All(),
-		selection: selected, good: goodVersions(selected, c.wanted(), c.last(), c.heldVersions(), c.Source),
+		selection: selected, good: goodVersions(selected, c.wanted(), c.last(), c.HeldVersions.OnHold(), c.Source),
 	}
 	for o := range c.Objects.AllServed() {
 		s.source[o.Key] = o
@@ -48,16 +46,6 @@ func (c *Core) scratch(selected selection.Selection) *Scratch {
 // its last good version, if it has one.
 func (s *Scratch) Served(k ledger.ObjectKey) *projector.Object {
 	return cmp.Or(s.kept[k], s.selection.Of(k, func(k ledger.ObjectKey) *projector.Object { return s.source[k] }))
-}
-
-// Compiler returns a new compiler with the copied inputs. Its first compile is a full one.
-func (s *Scratch) Compiler() compile.Compiler {
-	compiler := compile.New(readers.All, s.basis.settingsOf(s.selection))
-	compiler.Apply(s.changes())
-	overlay := new(Compiler).switchTo(s.basis, s.selection, s.good)
-	overlay.Claims = s.claims
-	compiler.SetOverlay(overlay)
-	return compiler
 }
 
 // changes returns the source as changes for a new compiler.

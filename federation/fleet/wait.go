@@ -45,13 +45,12 @@ const (
 	Bisecting    // the validator has refused a snapshot with changes of its tenant
 	Search       // it or another change of its tenant was in a ring when something failed, and it is not on trial
 	HandOver     // it takes the route from the requests On, and their heir is on its way; it goes on at Until
-	Hidden       // a rollout takes its routes, or those that it uncovers, out of the first ring; it goes on at Until
+	Hidden       // the first ring would not serve it, or what it brings into service; it goes on at Until
 	EdgesUnheard // the hub could not judge a rollout
 	NoRoom       // the fleet has as many rollouts as it can watch
 
 	// The version is blocked until something else is served or written. No other change waits for it.
 
-	Sidelined       // a suspect brings it into service, and is tried without it first
 	HeirFailed      // it takes the route from the requests On, and their heir is held
 	Missing         // it refers to On, which does not exist
 	Rejected        // by the compiler, while Rollout has an earlier version
@@ -64,7 +63,7 @@ const (
 func (w Wait) Blocked() bool { return w.Reason >= Bisecting }
 
 // indefinite reports whether the version may never move.
-func (w Wait) indefinite() bool { return w.Reason >= Sidelined }
+func (w Wait) indefinite() bool { return w.Reason >= HeirFailed }
 
 // String returns the reason for people, or "" for the zero Wait. It names no object of another team.
 func (w Wait) String() string {
@@ -103,13 +102,11 @@ func (w Wait) String() string {
 	case HandOver:
 		return fmt.Sprintf("it would leave requests for %s without a route, so it waits for the change that takes them over, until %s at most", w.On, until)
 	case Hidden:
-		return fmt.Sprintf("it cannot be tried while another rollout takes its routes, or those that would get its requests, out of the first ring, so it waits until %s at most; see chancery get rollouts", until)
+		return fmt.Sprintf("the first ring cannot try it, because it would not serve its routes or those that get its requests, so it waits for other changes until %s at most; see chancery get rollouts", until)
 	case EdgesUnheard:
 		return "the hub does not hear the edges, so it cannot judge a rollout; see chancery get edges"
 	case NoRoom:
 		return "the fleet has as many rollouts as it can watch; see chancery get rollouts"
-	case Sidelined:
-		return "an Envoy failed when another change brought it into service, and that change is tried without it first"
 	case HeirFailed:
 		return "the object that takes over " + w.On + " is held, so this one stays until that is corrected or deleted"
 	case Missing:

@@ -6,7 +6,6 @@ import (
 	"iter"
 	"time"
 
-	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/federation/install"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/replica"
@@ -16,7 +15,7 @@ import (
 // is valid only during a call of Inspect, except for the Compiler.
 type Inside struct {
 	install.View
-	// Views has the state of all fleets, sorted by name. It may be nil if there is one.
+	// Views has the state of all fleets, sorted by name.
 	Views    []install.View
 	Declined []Declined     // refused Hold resources
 	Leader   replica.Holder // the replica that should decide, if known
@@ -84,10 +83,6 @@ func (i Inside) Fleets() []ledger.FleetName {
 // Each yields the state with that of each fleet, sorted by name.
 func (i Inside) Each() iter.Seq[Inside] {
 	return func(yield func(Inside) bool) {
-		if len(i.Views) == 0 {
-			yield(i)
-			return
-		}
 		for _, v := range i.Views {
 			i.View = v
 			if !yield(i) {
@@ -95,12 +90,4 @@ func (i Inside) Each() iter.Seq[Inside] {
 			}
 		}
 	}
-}
-
-// FleetFor is command.FleetOf for these fleets.
-func (i Inside) FleetFor(r command.Request) (ledger.FleetName, error) {
-	if len(i.Views) == 0 {
-		return command.FleetOf([]install.View{i.View}, r)
-	}
-	return command.FleetOf(i.Views, r)
 }

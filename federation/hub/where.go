@@ -354,7 +354,7 @@ func holder(hold *federation.ActiveHold) string {
 
 func howItEnds(hold *federation.ActiveHold) string {
 	out := "run chancery hold release " + hold.ID
-	if hold.Authority == federation.OfOperator {
+	if hold.Authority == federation.OfOperator || hold.HarmsOthers {
 		out = "have an operator " + out
 	}
 	if !hold.Until.IsZero() {

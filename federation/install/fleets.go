@@ -64,7 +64,7 @@ func (c *Core) addFleets() {
 	for _, name := range c.state.FleetNames() {
 		f := c.fleet(name)
 		if f == nil {
-			from := fleet.Begin(name, c.state, func(pos ledger.Position) (ledger.Event, error) { return ledger.EventAt(c.cfg.Ledger, pos) })
+			from := &fleet.Start{Fold: fleet.NewFoldAt(name, c.state, federation.LoaderOf(c.cfg.Ledger))}
 			f = c.newFleet(name)
 			f.restart(c.state, from)
 			c.log(slog.LevelInfo, "a fleet begins", slog.String("fleet", string(name)))

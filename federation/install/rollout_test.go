@@ -95,6 +95,9 @@ func TestTheFastLane(t *testing.T) {
 	} {
 		before := r.fleet().Target
 		change()
+		if i == 1 {
+			r.run(10) // the canary's backend is tried in the first ring
+		}
 		r.expect(2, "/unapproved/", 1)
 		r.expect(0, "/waits/", 0)
 		if now := r.fleet().Target; now.Fingerprint == before.Fingerprint || now.Rings[0].Fingerprint == before.Rings[0].Fingerprint {

@@ -32,10 +32,29 @@ type Gate struct {
 	Doubtful bool `json:"doubtful,omitempty"`
 	// Objects has the sources of the routes whose requests failed.
 	Objects []ledger.ObjectKey `json:"objects,omitempty"`
+	// Shared means that Detail may have the figures of other teams' routes.
+	Shared bool `json:"shared,omitempty"`
+	// Unprotected means that the failure takes a new protection off again.
+	Unprotected bool `json:"unprotected,omitempty"`
 	// Refusal is the message of an Envoy that refuses the changes.
 	Refusal string `json:"-"`
 	// NoData means that the gate has too little evidence.
 	NoData bool `json:"-"`
+}
+
+// NotProtected begins the Detail of a gate that is Unprotected. That becomes the reason of the hold, so every status has it.
+const NotProtected = "the route is NOT PROTECTED: its new protection was taken back with the change, because "
+
+// ForTeams returns the gate as any team may see it.
+func (g Gate) ForTeams() Gate {
+	if !g.Shared {
+		return g
+	}
+	g.Detail = "the figures include other teams' requests, so only an operator can see them"
+	if g.Unprotected {
+		g.Detail = NotProtected + "requests failed; " + g.Detail
+	}
+	return g
 }
 
 // The names of gates. A query has the name that its Fleet gives it.
@@ -89,6 +108,8 @@ type Kind string
 const (
 	// Change has all gates.
 	Change Kind = "change"
+	// Weights gives a backend its first requests. It passes only the first ring; see ForWeights.
+	Weights Kind = "weights"
 	// Overruled is a change that failed a gate, and that somebody wants all the same. Its traffic is not judged.
 	Overruled Kind = "overruled"
 	// UntriedRollback is an operator's rollback to a state that the last ring may never have served. It needs no approval either.
@@ -98,6 +119,9 @@ const (
 	// Emergency only has to be served by the first ring.
 	Emergency Kind = "emergency"
 )
+
+// Judged reports whether the traffic of the rollout is judged.
+func (k Kind) Judged() bool { return k == Change || k == Weights }
 
 // Urgent reports whether the rollout undoes something, and so goes before others.
 func (k Kind) Urgent() bool { return k == UntriedRollback || k == Rollback || k == Emergency }
@@ -130,7 +154,7 @@ type Wave struct {
 // Judge returns the gates of the wave. The first says whether the ring serves the changes.
 func (w Wave) Judge() Gates {
 	gates := Gates{w.served(), w.running()}
-	if w.Kind == Change {
+	if w.Kind.Judged() {
 		gates = append(gates, w.traffic())
 		for _, q := range w.Policy.Queries {
 			gates = append(gates, w.query(q.Name))

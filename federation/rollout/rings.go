@@ -55,6 +55,14 @@ func ByCluster(f *projector.Fleet) projector.RolloutPolicy {
 	return p
 }
 
+// ForWeights returns the policy and the ring by which a rollout of weights is judged. Another tool waits for it, so it is as quick
+// as the default canary, and needs no person.
+func ForWeights(p projector.RolloutPolicy, ring projector.Ring) (projector.RolloutPolicy, projector.Ring) {
+	p.Queries, p.OnNoData, p.ProceedAfter = nil, projector.ProceedAfter, 0
+	ring.Approval, ring.Soak = false, min(ring.Soak, Canary().Rings[0].Soak)
+	return p, ring
+}
+
 // Part is a ring with its edges.
 type Part struct {
 	projector.Ring

@@ -250,12 +250,12 @@ func (s *Search) Stuck() bool {
 	return !slices.ContainsFunc(s.groups, func(g *group) bool { return g.skipped < stuckAfter })
 }
 
-// Tenants returns the tenants that have suspects.
-func (s *Search) Tenants() map[string]bool {
+// Tenants returns the tenants that have a suspect for which counts returns true.
+func (s *Search) Tenants(counts func(ledger.ObjectKey) bool) map[string]bool {
 	out := map[string]bool{}
 	for _, g := range s.groups {
 		for _, c := range g.suspects {
-			out[c.Tenant] = true
+			out[c.Tenant] = out[c.Tenant] || counts(c.Key)
 		}
 	}
 	return out

@@ -93,29 +93,8 @@ func (r Rings) Find(id uint64) (_ Rollout, ok bool) {
 	return Rollout{}, false
 }
 
-// Carried returns the changes of a rollout that the last ring lacks. The others are versions that it brings into service.
-func (r Rings) Carried(o Rollout, source Source) Versions {
-	out := Versions{}
-	for k, version := range o.Changes {
-		if !Same(version, r.Last.Of(k, source)) {
-			out[k] = version
-		}
-	}
-	return out
-}
-
-// Carrying returns the rollout that has another version of a key than the last ring. ok is false if there is none.
-func (r Rings) Carrying(k ledger.ObjectKey, source Source) (_ Rollout, ok bool) {
-	for _, o := range r.Rollouts {
-		if version, has := o.Changes[k]; has && !Same(version, r.Last.Of(k, source)) {
-			return o, true
-		}
-	}
-	return Rollout{}, false
-}
-
-// Listing returns the rollout that has a key. ok is false if there is none.
-func (r Rings) Listing(k ledger.ObjectKey) (_ Rollout, ok bool) {
+// Carrying returns the rollout that has a key. ok is false if there is none.
+func (r Rings) Carrying(k ledger.ObjectKey) (_ Rollout, ok bool) {
 	for _, o := range r.Rollouts {
 		if _, has := o.Changes[k]; has {
 			return o, true

@@ -33,7 +33,7 @@ func (s services) add(r diff.Route) {
 	}
 }
 
-// servicesIn returns how much a snapshot serves of some objects and their namesakes in other clusters, or of all for nil.
+// servicesIn returns how much a snapshot serves of some objects and their namesakes in other clusters.
 func servicesIn(snapshot *projector.Snapshot, objects []ledger.ObjectKey, cache *diff.Cache) services {
 	out := services{}
 	for _, r := range diff.Reached(snapshot, objects, cache) {
@@ -43,7 +43,8 @@ func servicesIn(snapshot *projector.Snapshot, objects []ledger.ObjectKey, cache 
 }
 
 // Activated returns, in order, the objects that a change brings into service: they get their first requests, or their
-// routes cease to be idle. It considers those for which among returns true.
+// routes cease to be idle. So does one that gets its first route without any request, because Envoy may still refuse that.
+// It considers those for which among returns true.
 func Activated(before, after *projector.Snapshot, among func(ledger.ObjectKey) bool) []ledger.ObjectKey {
 	cache, had, has := &diff.Cache{}, services{}, services{}
 	d := diff.Compare(before, after, diff.Options{Cache: cache})
@@ -51,29 +52,17 @@ func Activated(before, after *projector.Snapshot, among func(ledger.ObjectKey) b
 		had.add(g.Before)
 		has.add(g.After)
 	}
-	maps.DeleteFunc(has, func(k ledger.ObjectKey, is service) bool { return had[k] >= is || !among(k) })
-	if len(has) == 0 {
-		return nil
+	activated := diff.Added(before, after, among, cache)
+	maps.DeleteFunc(has, func(k ledger.ObjectKey, is service) bool { return had[k] >= is || !among(k) || activated[k] })
+	if len(has) > 0 {
+		had = servicesIn(before, slices.SortedFunc(maps.Keys(has), ledger.ObjectKey.Compare), cache) // they may have had other requests
 	}
-	keys := slices.SortedFunc(maps.Keys(has), ledger.ObjectKey.Compare)
-	had = servicesIn(before, keys, cache) // they may have had other requests
-	return slices.DeleteFunc(keys, func(k ledger.ObjectKey) bool { return had[k] >= has[k] })
-}
-
-// InService returns a function that reports whether an object has a route in a snapshot that is not idle.
-func InService(snapshot *projector.Snapshot) func(ledger.ObjectKey) bool {
-	const few = 8 // after so many questions about single objects, it is cheaper to ask about all
-	var all services
-	cache, asked := &diff.Cache{}, 0
-	return func(k ledger.ObjectKey) bool {
-		if asked++; asked <= few {
-			return servicesIn(snapshot, []ledger.ObjectKey{k}, cache)[k] == active
+	for k, is := range has {
+		if had[k] < is {
+			activated[k] = true
 		}
-		if all == nil {
-			all = servicesIn(snapshot, nil, cache)
-		}
-		return all[k] == active
 	}
+	return slices.SortedFunc(maps.Keys(activated), ledger.ObjectKey.Compare)
 }
 
 // CopiesInService returns the namesakes in other clusters that are in service in a snapshot, for each of some objects.

@@ -360,6 +360,7 @@ func TestActivated(t *testing.T) {
 		"a Host":                       {objects{other, cart}, objects{other, www, cart}, "cart"},
 		"the end of a redirect":        {objects{redirects, cart}, objects{www, cart}, "cart"},
 		"the end of a route before it": {objects{www, first, cart}, objects{www, cart}, "cart"},
+		"a route that another covers":  {objects{other, first, cart}, objects{other, www, first, cart}, "cart first"},
 		"more requests":                {objects{www, cart, all}, objects{www, all}, ""},
 		"a further hostname":           {objects{other, mapping("cart", "*/cart/", "")}, objects{other, www, mapping("cart", "*/cart/", "")}, ""},
 		"the end of its Host":          {objects{other, www, cart}, objects{other, cart}, ""},

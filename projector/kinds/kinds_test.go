@@ -231,3 +231,34 @@ func TestWeightsInLists(t *testing.T) {
 		t.Errorf("the weights are %s: %v", m.At(table.WeightPath(k)), err)
 	}
 }
+
+func TestGivesFirstRequests(t *testing.T) {
+	route := func(a, b int) *projector.Object {
+		return object(fmt.Sprintf(`HTTPRoute {'rules':[{'backendRefs':[{'name':'a','port':80,'weight':%d},{'name':'b','port':80,'weight':%d}]}]}`, a, b))
+	}
+	canary := func(weight int) *projector.Object {
+		return object(fmt.Sprintf(`Mapping {'prefix':'/a/','service':'web','weight':%d}`, weight))
+	}
+	for name, c := range map[string]struct {
+		from, to *projector.Object
+		want     bool
+	}{
+		"the first step":              {route(1, 0), route(9, 1), true},
+		"a later step":                {route(9, 1), route(0, 1), false},
+		"an abort":                    {route(1, 1), route(1, 0), false},
+		"back to the old backend":     {route(0, 1), route(1, 0), true},
+		"no backend is left":          {route(1, 0), route(0, 0), true},
+		"a new canary":                {nil, canary(10), true},
+		"a new canary without weight": {nil, canary(0), false},
+		"a deleted canary":            {canary(50), nil, false},
+		"one that had all requests":   {canary(100), nil, true},
+	} {
+		k := c.from
+		if k == nil {
+			k = c.to
+		}
+		if got := kinds.All.GivesFirstRequests(k.Key, c.from, c.to); got != c.want {
+			t.Errorf("%s: got %v", name, got)
+		}
+	}
+}
