@@ -72,6 +72,8 @@
 //   - I15: A team's decision never serves what an operator keeps back.
 //   - I16: The last of written rings gets no version that the first has not had, whatever brings it into service. Exempt are
 //     pins, the undoing of crashes and refusals, and the last good version of an invalid object.
+//   - I17: The first of written rings gets no edit that mistypes the path of a route which the last ring serves. That is checked
+//     in the quarter of the runs in which the hub knows that routes are busy.
 //
 // The same Options give the same steps, the same trace digest and the same violation on every
 // machine. For each invariant a bug can be planted, to show that the check can fail.

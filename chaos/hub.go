@@ -72,7 +72,7 @@ func newHub(p *proc) *hub {
 	}
 	h.core = install.New(install.Config{
 		Instance: h.instance, Build: "chaos", Key: w.signer("hub"), Fleets: fleets, Settings: w.settings(), Clusters: clusters,
-		Ledger: p.disk, Snapshots: w.snapshots, Shared: len(w.procs) > 1,
+		Ledger: p.disk, Snapshots: w.snapshots, Traffic: w, Shared: len(w.procs) > 1,
 	})
 	h.planner = command.Planner{
 		Ledger: p.disk, Base: p.checkpoint, Snapshots: w.snapshots, Now: w.wall,

@@ -110,6 +110,7 @@ const (
 	refused  flaw = "/refused/"  // all Envoys refuse it, but the validator does not
 	exotic   flaw = "/exotic/"   // the Envoy of the fleet's first edge refuses it
 	crashing flaw = "/crashing/" // Envoys accept it, and crash again and again
+	mistyped flaw = "/mistyped/" // its path is not the usual one, and its team has not confirmed that
 )
 
 // route is a version of a Mapping, as an object describes it or a snapshot has it.
@@ -187,11 +188,14 @@ func (w *world) object(cluster ledger.ClusterName, s slot, careful bool) map[str
 		}
 		return map[string]any{"apiVersion": "v1", "kind": "Service", "metadata": meta, "spec": spec}
 	case anchor:
+		w.confirmMoves(meta, flawless)
 		return getambassador("Mapping", map[string]any{
 			"hostname": hostname(cluster), "prefix": "/anchor/", "service": "service", "rewrite": string(flawless), "timeout_ms": firstSerial,
 		})
 	}
-	return getambassador("Mapping", w.mapping(cluster, s, careful))
+	spec := w.mapping(cluster, s, careful)
+	w.confirmMoves(meta, flaw(spec["rewrite"].(string)))
+	return getambassador("Mapping", spec)
 }
 
 func hostname(cluster ledger.ClusterName) string { return string(cluster) + ".example.com" }
@@ -215,6 +219,10 @@ func (w *world) mapping(cluster ledger.ClusterName, s slot, careful bool) map[st
 		spec["prefix"] = movingPath
 	case r.IntN(6) == 0:
 		spec["prefix"] = fmt.Sprintf("/other/%s/", s)
+		if w.plan.counted && !careful && r.IntN(2) == 0 {
+			spec["prefix"], spec["rewrite"] = fmt.Sprintf("/mistyped/%s/", s), string(mistyped)
+			return spec
+		}
 	}
 	if careful {
 		return spec

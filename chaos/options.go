@@ -49,12 +49,14 @@ const (
 	BugRights Bug = "team-as-operator"
 	// BugRings: the hub forgets the written rings, and takes new routes to all edges at once (I16).
 	BugRings Bug = "forgotten-rings"
+	// BugIdle: the hub takes every route for idle, so a mistyped path goes on (I17).
+	BugIdle Bug = "no-route-is-busy"
 )
 
 // Bugs lists the planted bugs.
 var Bugs = []Bug{
 	BugTrim, BugClock, BugEdge, BugBlind, BugEager, BugDeaf, BugRefusal, BugOverrule, BugReplay, BugWave, BugErrors,
-	BugQueue, BugRestart, BugGreen, BugRights, BugRings,
+	BugQueue, BugRestart, BugGreen, BugRights, BugRings, BugIdle,
 }
 
 // Fault is a kind of fault that a run injects.
@@ -142,6 +144,7 @@ type plan struct {
 	warm     bool              // faults and changes begin when the edges serve
 	open     bool              // Emissary's rules apply between tenants
 	gateway  bool              // teams use Gateway API, and not Emissary's resources
+	counted  bool              // the hub knows that all routes are busy, and teams confirm their moves
 	rate     map[Fault]float64 // probability for each occasion; absent: off
 }
 
@@ -184,13 +187,14 @@ func (o Options) expand() plan {
 	}
 	p.gateway = r.IntN(3) == 0
 	p.fleets[0].shares = p.fleets[0].clusters > 1 && r.IntN(2) == 0
+	p.counted = r.IntN(4) == 0 && o.Bug == NoBug || o.Bug == BugIdle // the other planted bugs keep their seeds
 	return p
 }
 
 // String returns the plan in one line.
 func (p plan) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%d replicas; warm %v; open tenancy %v; Gateway API %v;", p.replicas, p.warm, p.open, p.gateway)
+	fmt.Fprintf(&b, "%d replicas; warm %v; open tenancy %v; Gateway API %v; busy routes %v;", p.replicas, p.warm, p.open, p.gateway, p.counted)
 	for _, f := range p.fleets {
 		fmt.Fprintf(&b, " fleet of %d clusters, %d edges, %d written rings, approval %v, shared namespace %v;",
 			f.clusters, f.edges, f.rings, f.approval, f.shares)

@@ -316,6 +316,7 @@ func (c *watch) target(pos ledger.Position, t projector.Target) {
 	}
 	if !returns {
 		c.passedFirstRing(t)
+		c.keepsBusyPaths(before, t)
 		c.passedGates(before, t)
 	}
 	for _, r := range w.routesOfRing(t, firstRing) {

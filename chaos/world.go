@@ -38,6 +38,7 @@ const (
 	I14 Invariant = "I14" // what is reported as served is served
 	I15 Invariant = "I15" // a team's decision never serves what an operator keeps back
 	I16 Invariant = "I16" // the last ring serves no version that has not passed
+	I17 Invariant = "I17" // no ring gets a mistyped path in place of a busy route
 	// Broken: a part panicked, or returned an error that it must not return.
 	Broken Invariant = "broken"
 )

@@ -51,6 +51,9 @@ type Kind struct {
 
 	// Annotation reports whether an annotation has an effect. Nil means that none has.
 	Annotation func(key string) bool
+	// Addresses has the fields by which requests find an object's routes: hostnames, ports, parents and matches. They are
+	// written like Weight.
+	Addresses []string
 	// Weight is the field that progressive delivery changes in steps, such as "spec.weight", or "". A "*"
 	// stands for each element of a list: "spec.rules.*.backendRefs.*.weight".
 	Weight string

@@ -25,6 +25,7 @@ type Config struct {
 	Build     string // version of the compiler, which is recorded with revisions
 	Ledger    ledger.Reader
 	Snapshots Snapshots
+	Traffic   Traffic            // nil if no route counts as busy
 	Settings  projector.Settings // used until settings are recorded
 	// Replicated means that other replicas follow the decisions.
 	Replicated bool

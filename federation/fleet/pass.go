@@ -64,6 +64,9 @@ type pass struct {
 	restorePoints []restorePoint                // of the rollbacks among the changes
 	build         *batch                        // the rollout of what a new build compiles, if that is to begin
 
+	recent func(route string) (uint64, bool) // see Traffic; it may be nil
+	waited map[ledger.ObjectKey]Wait         // the waits of the pass before
+
 	// The result.
 	rings    selection.Rings
 	steps    []federation.RolloutStep
@@ -148,6 +151,7 @@ func (p *pass) run() *Compiled {
 	wanted := p.compile(p.wanted)
 	if !p.reportsOnly {
 		p.waitForFindings(wanted)
+		p.waitForHarm(wanted)
 		p.moveAll()
 		p.compileRings()
 	}

@@ -28,14 +28,15 @@ type situation struct {
 	approvalRings int
 	paused        []string // the tenants whose next rollout begins paused
 	// patience is how long a change waits for those of others. overdue has those that have waited so long.
-	patience time.Duration
-	overdue  selection.Versions
+	patience  time.Duration
+	overdue   selection.Versions
+	recountAt time.Time // see Core.recountAt
 }
 
 func (s situation) equal(o situation) bool {
 	sameRollouts := slices.Equal(s.open, o.open) && slices.Equal(s.replaceable, o.replaceable) && slices.Equal(s.cleared, o.cleared)
 	sameRings := slices.Equal(s.rings, o.rings) && s.deaf == o.deaf && s.gated == o.gated
-	return sameRollouts && sameRings && maps.Equal(s.overdue, o.overdue)
+	return sameRollouts && sameRings && maps.Equal(s.overdue, o.overdue) && s.recountAt.Equal(o.recountAt)
 }
 
 // describe returns what a pass needs to know of a rollout that is in the ring with an index.
@@ -71,6 +72,7 @@ func (c *Core) situation() situation {
 			s.approvalRings = len(s.rings)
 		}
 	}
+	s.recountAt = c.recountAt()
 	s.paused = slices.Sorted(maps.Keys(c.decided().Paused))
 	for k, d := range c.delayed {
 		if !c.now.Before(d.until) {
@@ -178,7 +180,10 @@ func (c *Core) copyInputs(p *pass) {
 func (c *Core) plan(p *pass) bool {
 	f := c.decided()
 	p.written, p.nextID, p.outdated = c.gates.written, f.Begun+1, c.Outdated()
-	p.noValidator = c.store.noResult
+	p.noValidator, p.waited = c.store.noResult, c.waits
+	if counts, fleet := c.cfg.Traffic, c.cfg.Name; counts != nil {
+		p.recent = func(route string) (uint64, bool) { return counts.Recent(fleet, route) }
+	}
 	p.served, p.running = f.Revision(f.Target.Revision).RevisionData, map[uint64]running{}
 	for _, r := range p.rings.Rollouts {
 		p.running[r.ID] = p.situation.describe(f.Rollout(r.ID), r.Ring)

@@ -19,6 +19,7 @@ type Wait struct {
 	Revision uint64
 	On       string
 	Until    time.Time
+	Harm     Harm
 	// SettingsOf is set if the version declares settings. The other fields are then about those of this fleet.
 	SettingsOf ledger.FleetName
 }
@@ -53,6 +54,7 @@ const (
 
 	HeirFailed      // it takes the route from the requests On, and their heir is held
 	Missing         // it refers to On, which does not exist
+	Foreseen        // it would do Harm to the requests On, whose route is busy; see foresee.go
 	Rejected        // by the compiler, while Rollout has an earlier version
 	StillReferred   // it is the deletion of an object that a served version needs
 	BehindBadChange // it is a late copy of a change that was held and then replaced, or of an earlier one
@@ -111,6 +113,8 @@ func (w Wait) String() string {
 		return "the object that takes over " + w.On + " is held, so this one stays until that is corrected or deleted"
 	case Missing:
 		return w.On + " does not exist, so the previous version is served; create it or correct the name"
+	case Foreseen:
+		return w.Harm.describe(w.On)
 	case Rejected:
 		return fmt.Sprintf("it is rejected, and rollout %d has the version before it", w.Rollout)
 	case StillReferred:

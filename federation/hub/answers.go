@@ -10,14 +10,14 @@ import (
 )
 
 const (
-	// summaryAge is how long an edge's summary counts. Edges send one every 10 s.
+	// summaryAge is how long an edge's summary counts. Edges send one at least every 10 s.
 	summaryAge = 25 * time.Second
 	// Bounds for the summaries of all edges with one identity.
 	maxSummaries      = 1000
 	maxSummarisedRows = 200_000
 )
 
-// summaries keeps the newest summary of each edge. No decision depends on them, so they bypass the core.
+// summaries keeps the newest summary of each edge. They are large, so they bypass the core, which asks with Recent.
 type summaries struct {
 	mu         sync.Mutex
 	byIdentity map[string]map[string]summary // and by edge; guarded by mu
@@ -57,19 +57,34 @@ func (s *summaries) put(status federation.EdgeStatus, now time.Time) {
 	}
 }
 
-// Answers returns the recent answers of a fleet's Envoys by route, summed over edges, and the number of these edges.
-func (h *Hub) Answers(fleet ledger.FleetName) (total traffic.Summary, edges int) {
-	var current []summary
-	now := h.cfg.Now()
-	h.summaries.mu.Lock()
-	for _, byEdge := range h.summaries.byIdentity {
-		for _, s := range byEdge {
-			if s.fleet == fleet && now.Sub(s.at) <= summaryAge {
-				current = append(current, s)
+// of returns the summaries of a fleet that count.
+func (s *summaries) of(fleet ledger.FleetName, now time.Time) (current []summary) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, byEdge := range s.byIdentity {
+		for _, one := range byEdge {
+			if one.fleet == fleet && now.Sub(one.at) <= summaryAge {
+				current = append(current, one)
 			}
 		}
 	}
-	h.summaries.mu.Unlock()
+	return current
+}
+
+// Recent implements fleet.Traffic. Edges without an Envoy of their own send no counts, so a hub that has just started waits
+// for those only a while.
+func (h *Hub) Recent(fleet ledger.FleetName, route string) (requests uint64, ok bool) {
+	now := h.cfg.Now()
+	current := h.summaries.of(fleet, now)
+	for _, s := range current {
+		requests += s.Routes[route].Requests
+	}
+	return requests, len(current) > 0 || now.Sub(h.started) > summaryAge
+}
+
+// Answers returns the recent answers of a fleet's Envoys by route, summed over edges, and the number of these edges.
+func (h *Hub) Answers(fleet ledger.FleetName) (total traffic.Summary, edges int) {
+	current := h.summaries.of(fleet, h.cfg.Now())
 	total.Routes = map[string]traffic.Answers{}
 	for _, s := range current {
 		total.Omitted += s.Omitted

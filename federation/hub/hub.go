@@ -219,7 +219,7 @@ func (h *Hub) Run(ctx context.Context) error {
 	h.core = install.New(install.Config{
 		Instance: h.cfg.Instance, Build: h.cfg.Build, Key: h.cfg.Key, Fleet: h.cfg.Fleet, Fleets: h.cfg.Fleets,
 		Settings: h.cfg.Settings, Clusters: h.cfg.Clusters,
-		Ledger: h.cfg.Ledger, Snapshots: h.cfg.Snapshots, Shared: h.cfg.Leadership != nil,
+		Ledger: h.cfg.Ledger, Snapshots: h.cfg.Snapshots, Traffic: h, Shared: h.cfg.Leadership != nil,
 		Listen: h.started.Add(h.cfg.Listen), LogEvery: h.cfg.EdgeLogEvery,
 	})
 	h.core.See(h.cfg.Seen)

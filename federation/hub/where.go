@@ -106,7 +106,7 @@ func (l Locator) Where(k ledger.ObjectKey) projector.ObjectStatus {
 		s.Delivery, s.Why = projector.DeliveryInactive, s.Findings[inactive].String()
 	case l.Stored:
 		s.Delivery = "" // the progress of the rings is not known
-	case !w.Served && (l.stopped(k) || w.Wait.Reason == fleet.BehindBadChange):
+	case !w.Served && (l.stopped(k) || w.Wait.Reason == fleet.BehindBadChange || w.Wait.Reason == fleet.Foreseen):
 		s.Delivery, s.Why = projector.DeliveryHeld, w.Wait.String()
 	case !w.Served && l.Lost != nil:
 		s.Why = fleet.Wait{Reason: fleet.LedgerLoss}.String()

@@ -34,6 +34,7 @@ type Config struct {
 	Clusters  []ledger.ClusterAddedData
 	Ledger    Ledger
 	Snapshots fleet.Snapshots
+	Traffic   fleet.Traffic // may be nil
 	// Shared means that other replicas may lead instead. A single hub leads until another claims a
 	// newer term, and then never again.
 	Shared bool

@@ -25,7 +25,7 @@ type runningFleet struct {
 func (c *Core) newFleet(name ledger.FleetName) *runningFleet {
 	return &runningFleet{name: name, Core: fleet.New(fleet.Config{
 		Name: name, Build: c.cfg.Build, Settings: c.cfg.Settings.Compile, Ledger: c.cfg.Ledger, Snapshots: c.cfg.Snapshots, LogEvery: c.cfg.LogEvery,
-		Replicated: c.cfg.Shared,
+		Replicated: c.cfg.Shared, Traffic: c.cfg.Traffic,
 	})}
 }
 

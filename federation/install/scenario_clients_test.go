@@ -262,6 +262,14 @@ func (c *clients) traffic(e *edge) traffic.Sample {
 	return t
 }
 
+// Recent implements fleet.Traffic, as if the present rates had held for a minute.
+func (c *clients) Recent(_ ledger.FleetName, route string) (requests uint64, ok bool) {
+	for _, e := range c.r.edges {
+		requests += 60 * c.traffic(e).Routes[route].Requests
+	}
+	return requests, true
+}
+
 // served returns the different answers that the Envoys of a column give for a path.
 func (c *clients) served(p *path, column column) []string {
 	answers := map[string]bool{}

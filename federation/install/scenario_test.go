@@ -20,6 +20,7 @@ import (
 	"github.com/chancery-dev/chancery/federation/fleet"
 	"github.com/chancery-dev/chancery/federation/install"
 	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/multicluster"
 )
 
@@ -228,6 +229,10 @@ func (s *scenario) begin(l *line) {
 	r := newRings(s.t, l.number("edges", 1), l.yaml, others...)
 	s.fleetUnderTest = &fleetUnderTest{rings: r, clients: newClients(r), marks: map[string]mark{}, applied: map[ledger.ObjectKey]bool{}}
 	s.envoy = s.second
+	if l.flag("counted") {
+		s.cfg.Traffic = s.clients
+		s.restart()
+	}
 	s.run(settled)
 }
 
@@ -291,7 +296,7 @@ func (s *scenario) given(l *line) {
 }
 
 func (s *scenario) apply(l *line, keys []ledger.ObjectKey, version string) {
-	fault, announcesMore := l.option("fault"), l.flag("more")
+	fault, announcesMore, givesUp := l.option("fault"), l.flag("more"), l.option("gives-up")
 	for i, k := range keys {
 		spec := map[string]any{}
 		if version != "" {
@@ -305,9 +310,11 @@ func (s *scenario) apply(l *line, keys []ledger.ObjectKey, version string) {
 		}
 		s.applied[k] = true
 		s.addFault(l, backendOf(k, version), fault)
-		data, err := json.Marshal(map[string]any{
-			"apiVersion": "getambassador.io/v3alpha1", "kind": k.Kind, "metadata": map[string]string{"name": k.Name, "namespace": k.Namespace}, "spec": spec,
-		})
+		metadata := map[string]any{"name": k.Name, "namespace": k.Namespace}
+		if givesUp != "" {
+			metadata["annotations"] = map[string]string{projector.GivesUpAnnotation: givesUp}
+		}
+		data, err := json.Marshal(map[string]any{"apiVersion": "getambassador.io/v3alpha1", "kind": k.Kind, "metadata": metadata, "spec": spec})
 		s.must(err)
 		s.eventOf(k.Cluster, ledger.Event{
 			Type: ledger.ObjectPut, Subject: k.Subject(), Object: k, ObjectDigest: ledger.DigestOf(data), More: announcesMore, Data: data,

@@ -10,7 +10,7 @@ import (
 	"github.com/chancery-dev/chancery/projector/effect"
 )
 
-// Summary has an edge's answers of about the last SummaryWindow, for the hub's API.
+// Summary has an edge's answers of about the last SummaryWindow. They tell the hub which routes are busy.
 type Summary struct {
 	Routes map[string]Answers `json:"routes,omitempty"` // by counter; "" is for requests without a route
 	// Omitted is the number of routes that had requests, and are left out.

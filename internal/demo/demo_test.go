@@ -62,7 +62,7 @@ func TestDemoFails(t *testing.T) {
 	// The edge restarts its Envoy, so only the count of requests can tell.
 	t.Run("requests fail", func(t *testing.T) {
 		r := runDemo(t, func(r *run) { r.kill(t, "/data/west-1/", "") })
-		r.wantFailure(t, "requests for the untouched blog.example.com failed")
+		r.wantFailure(t, "requests for blog.example.com failed")
 	})
 	// Its Envoy outlives it.
 	t.Run("an edge crashes", func(t *testing.T) {

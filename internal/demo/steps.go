@@ -16,6 +16,7 @@ func (d *demo) steps() []step {
 	return []step{
 		{"A change goes out in waves.", d.waves},
 		{"A bad change reaches only the canary, and a gate takes it back.", d.gate},
+		{"A mistyped hostname reaches no edge at all.", d.typo},
 		{"A wrong change that answers with 200 passes the gates. Who made it?", d.blame},
 		{"Roll it back, without touching the source file.", d.rollback},
 		{"Fix the source, and the rollback ends by itself.", d.fix},
@@ -40,7 +41,7 @@ func (d *demo) begin(ctx context.Context) error {
     west-1  %s  the rest
 
   Every Envoy serves one Gateway, with the HTTPRoutes of four teams. The demo changes
-  shop.example.com/cart/, which is in east. It never touches blog.example.com, which is in west.
+  shop.example.com/cart/, which is in east. No request for blog.example.com, in west, may fail.
 `, d.envoyOf(firstEdges[0]), d.envoyOf(firstEdges[1]), d.envoyOf(firstEdges[2]))
 	if d.Keyboard != nil {
 		d.say("  To look for yourself, or to repeat any command, use another terminal:\n")
@@ -167,6 +168,24 @@ func (d *demo) gate(ctx context.Context) error {
 	return nil
 }
 
+func (d *demo) typo(ctx context.Context) error {
+	const describe = "chancery describe httproute/blog/blog | grep 'would drop'"
+	if err := d.show(ctx, "sed -i 's/blog.example.com/blgo.example.com/' west/blog.yaml"); err != nil {
+		return err
+	}
+	if err := d.await(ctx, describe, blog.host); err != nil {
+		return err
+	}
+	if err := d.show(ctx, describe, "sed -i 's/blgo.example.com/blog.example.com/' west/blog.yaml"); err != nil {
+		return err
+	}
+	if err := d.await(ctx, "chancery wait -f west/blog.yaml", ""); err != nil {
+		return err
+	}
+	d.observed("No client has noticed: none of %d requests for %s has failed.", d.total(blog).sent, blog.host)
+	return nil
+}
+
 func (d *demo) blame(ctx context.Context) error {
 	if err := d.show(ctx, edit("cart-staging", "4d0b3f7")); err != nil {
 		return err
@@ -228,7 +247,7 @@ func (d *demo) past(ctx context.Context) error {
 	if err := d.await(ctx, explain, "cart-staging"); err != nil {
 		return err
 	}
-	d.observed("The history names cart-staging, as the Envoys did in step 3.")
+	d.observed("The history names cart-staging, as the Envoys did in step 4.")
 	return nil
 }
 
@@ -290,7 +309,7 @@ func (d *demo) total(r route) (sum tally) {
 // unharmed returns an error if a request has failed, other than by the bad change on the canary.
 func (d *demo) unharmed() error {
 	if n := d.total(blog); n.failed > 0 {
-		return fmt.Errorf("%d of %d requests for the untouched %s failed; the last: %s", n.failed, n.sent, blog.host, n.failure)
+		return fmt.Errorf("%d of %d requests for %s failed; the last: %s", n.failed, n.sent, blog.host, n.failure)
 	}
 	n := d.total(cart)
 	if n.failed > n.broken {

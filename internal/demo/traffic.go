@@ -19,7 +19,7 @@ type route struct {
 
 var (
 	cart   = route{"shop.example.com", "/cart/", 25}
-	blog   = route{"blog.example.com", "/", 25} // no step touches it
+	blog   = route{"blog.example.com", "/", 25} // no step harms it
 	routes = []route{cart, blog, {"pay.example.com", "/charges", 4}, {"search.example.com", "/query", 6}}
 )
 

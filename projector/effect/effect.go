@@ -2,7 +2,7 @@
 //
 // Of names the routes whose requests may fare differently, so that a rollout can be judged by these alone. Gap finds
 // requests that would go unanswered between two snapshots that both answer them. Activated finds the objects that a
-// change brings into service.
+// change brings into service. Dropped and Loops find the harm that can be seen before any edge has a change.
 //
 // What the diff leaves undecided passes the rings and is watched, but is never a gap: it makes no change wait for
 // another. The package is pure.

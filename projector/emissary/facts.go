@@ -14,18 +14,22 @@ func Kinds() projector.Kinds {
 		"Mapping": {
 			Routing: true, Status: true, OneRoute: true, Weight: "spec.weight", Backend: "spec.service",
 			Read: readFacts,
+			Addresses: []string{
+				"spec.hostname", "spec.host", "spec.prefix", "spec.method",
+				"spec.headers", "spec.regex_headers", "spec.query_parameters", "spec.regex_query_parameters",
+			},
 			Lists: map[string][]projector.ListKey{
 				"spec.error_response_overrides": {{Field: "on_status_code"}},
 				"spec.circuit_breakers":         {{Field: "priority"}},
 			},
 		},
-		"TCPMapping": {Routing: true, OneRoute: true},
+		"TCPMapping": {Routing: true, OneRoute: true, Addresses: []string{"spec.port", "spec.host"}},
 		"Host": {
 			Routing: true, Status: true, Partial: true, Essential: projector.LastIsEssential,
 			Annotation: func(key string) bool { return key == projector.GivenAnnotation },
-			Read:       readFacts,
+			Read:       readFacts, Addresses: []string{"spec.hostname"},
 		},
-		"Listener":         {Routing: true, Base: true, Essential: projector.AlwaysEssential, Read: readFacts},
+		"Listener":         {Routing: true, Base: true, Essential: projector.AlwaysEssential, Read: readFacts, Addresses: []string{"spec.port"}},
 		"Module":           {Base: true, Read: readFacts},
 		"TLSContext":       {Read: readFacts},
 		"AuthService":      {},

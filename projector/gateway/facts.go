@@ -11,11 +11,13 @@ import (
 func Kinds() projector.Kinds {
 	route := projector.Kind{
 		Routing: true, Partial: true, IgnoresLabels: true, Weight: "spec.rules.*.backendRefs.*.weight", Read: routeFacts,
+		Addresses:  []string{"spec.parentRefs.*", "spec.hostnames.*", "spec.rules.*.matches.*"},
 		IfApplied:  experimentalFields,
 		SplitKeys:  []string{"name", "matches"},
 		Annotation: func(key string) bool { return key == IgnoreAnnotation },
 		Lists:      routeLists(""),
 	}
+	listeners := []string{"spec.listeners.*.name", "spec.listeners.*.hostname", "spec.listeners.*.port", "spec.listeners.*.protocol"}
 	httpRoute := route
 	httpRoute.Lists = routeLists("/")
 	t := projector.Kinds{}
@@ -25,10 +27,10 @@ func Kinds() projector.Kinds {
 			Annotation: func(key string) bool { return key == idAnnotation || key == PlatformAnnotation },
 		},
 		"Gateway": {
-			Routing: true, Base: true, Partial: true, Essential: projector.AlwaysEssential, Read: gatewayFacts,
+			Routing: true, Base: true, Partial: true, Essential: projector.AlwaysEssential, Read: gatewayFacts, Addresses: listeners,
 			Annotation: func(key string) bool { return key == PlatformAnnotation || key == IgnoreAnnotation },
 		},
-		"ListenerSet":      {Routing: true, Partial: true, Read: listenerSetFacts},
+		"ListenerSet":      {Routing: true, Partial: true, Read: listenerSetFacts, Addresses: append([]string{"spec.parentRef"}, listeners...)},
 		"ReferenceGrant":   {Current: true},
 		"BackendTLSPolicy": {Partial: true, Read: tlsPolicyFacts, Lists: policyLists},
 

@@ -12,6 +12,7 @@ func Kinds() projector.Kinds {
 	return projector.Kinds{
 		{Group: APIGroup, Kind: "Ingress"}: {
 			Routing: true, Status: true, Partial: true, Annotation: hasEffect, Read: readFacts, IfServed: annotationFindings,
+			Addresses: []string{"spec.rules.*.host", "spec.rules.*.http.paths.*.path", "spec.rules.*.http.paths.*.pathType", "spec.tls.*.hosts.*"},
 			Lists: map[string][]projector.ListKey{
 				"spec.rules":              {{Field: "host"}},
 				"spec.rules.*.http.paths": {{Field: "path"}, {Field: "pathType", Usual: "Prefix"}},

@@ -262,3 +262,35 @@ func TestGivesFirstRequests(t *testing.T) {
 		}
 	}
 }
+
+func TestReplacesAddress(t *testing.T) {
+	const (
+		cart     = `{'matches':[{'path':{'value':'/cart'}}]}`
+		pay      = `{'matches':[{'path':{'value':'/pay'}}]}`
+		listener = `{'name':'a','port':80,'protocol':'HTTP'`
+	)
+	for _, c := range []struct {
+		before, after string
+		want          bool
+	}{
+		{`HTTPRoute {'hostnames':['shop.test']}`, `HTTPRoute {'hostnames':['shpo.test']}`, true},
+		{`HTTPRoute {}`, `HTTPRoute {'hostnames':['shpo.test']}`, true},
+		{`HTTPRoute {'hostnames':['a.test']}`, `HTTPRoute {'hostnames':['b.test','a.test']}`, false},
+		{`HTTPRoute {'hostnames':['b.test','a.test']}`, `HTTPRoute {'hostnames':['a.test']}`, false},
+		{`HTTPRoute {'parentRefs':[{'name':'a','sectionName':'http'}]}`, `HTTPRoute {'parentRefs':[{'name':'a','sectionName':'htpp'}]}`, true},
+		{`HTTPRoute {'rules':[` + cart + `]}`, `HTTPRoute {'rules':[` + pay + `]}`, true},
+		{`HTTPRoute {'rules':[` + cart + `,` + pay + `]}`, `HTTPRoute {'rules':[` + pay + `,` + cart + `]}`, false},
+		{`HTTPRoute {'rules':[` + cart + `,` + pay + `]}`, `HTTPRoute {'rules':[` + pay + `]}`, false},
+		{`HTTPRoute {'rules':[` + cart + `]}`, `HTTPRoute {'rules':[]}`, false},
+		{`Gateway {'listeners':[` + listener + `}]}`, `Gateway {'listeners':[{'name':'a','port':81,'protocol':'HTTP'}]}`, true},
+		{`Gateway {'listeners':[` + listener + `,'allowedRoutes':{'namespaces':{'from':'All'}}}]}`, `Gateway {'listeners':[` + listener + `}]}`, false},
+		{`Mapping {'prefix':'/a/'}`, `Mapping {'prefix':'/a/','method':'GTE'}`, true},
+		{`Mapping {'prefix':'/a/'}`, `Mapping {'prefix':'/a/','timeout_ms':1}`, false},
+		{`Ingress {'rules':[{'host':'a.test'}]}`, `Ingress {'rules':[{'host':'b.test'}]}`, true},
+		{`Mapping {'prefix':'/a/'}`, ``, false},
+	} {
+		if got := kinds.All.ReplacesAddress(object(c.before), object(c.after)); got != c.want {
+			t.Errorf("%s to %s: got %t", c.before, c.after, got)
+		}
+	}
+}

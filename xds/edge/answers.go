@@ -18,9 +18,10 @@ const idleNamespace = time.Hour
 type answerCounts struct {
 	metric *prometheus.CounterVec
 
-	mu     sync.Mutex
-	seen   map[string]time.Time // when each namespace last had a request; guarded by mu
-	recent []answerSpan         // of the last traffic.SummaryWindow, oldest first; guarded by mu
+	mu      sync.Mutex
+	seen    map[string]time.Time // when each namespace last had a request; guarded by mu
+	recent  []answerSpan         // of the last traffic.SummaryWindow, oldest first; guarded by mu
+	counted time.Time            // when a sample last had requests; guarded by mu
 }
 
 // answerSpan has the answers of the samples that ended within idleSamplePeriod of a time.
@@ -47,6 +48,9 @@ func (c *answerCounts) add(routes map[string]traffic.Answers, now time.Time) {
 	span, namespaces := c.recent[len(c.recent)-1], map[string]traffic.Answers{}
 	for counter, a := range routes {
 		a = a.Reported()
+		if a.Requests > 0 {
+			c.counted = now
+		}
 		_, namespace, _ := effect.SplitCounter(counter)
 		namespaces[namespace] = namespaces[namespace].Plus(a)
 		span.routes[counter] = span.routes[counter].Plus(a)
@@ -63,6 +67,19 @@ func (c *answerCounts) add(routes map[string]traffic.Answers, now time.Time) {
 			c.metric.DeletePartialMatch(prometheus.Labels{"route_namespace": namespace})
 		}
 	}
+}
+
+// due reports whether the hub needs another summary, if it got one at a time. It should learn soon that a route has become
+// busy, but a large summary is sent less often.
+func (c *answerCounts) due(sent time.Time) bool {
+	const perRoute = 10 * time.Millisecond
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	period := idleSamplePeriod
+	if c.counted.After(sent) {
+		period = min(period, time.Duration(len(c.recent[len(c.recent)-1].routes))*perRoute)
+	}
+	return time.Since(sent) >= period
 }
 
 // summary returns the recent answers by route.

@@ -110,7 +110,7 @@ func (s *Server) report(ctx context.Context) {
 			status.Log = &federation.EdgeLog{Entries: log.Entries, Digest: log.Digest, Newest: log.Newest}
 			entries, included = log.Entries, time.Now()
 		}
-		if s.admin != nil && time.Since(summarised) >= idleSamplePeriod {
+		if s.admin != nil && s.answers.due(summarised) {
 			status.Answers, summarised = s.answers.summary(), time.Now()
 		}
 		b, err := json.Marshal(status)

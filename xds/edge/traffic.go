@@ -8,10 +8,11 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 )
 
-// How often the edge reads its Envoy's statistics, while traffic is watched and otherwise.
+// How often the edge reads its Envoy's statistics, while traffic is watched and otherwise. If that takes long, it does so less often.
 const (
-	samplePeriod     = 500 * time.Millisecond
-	idleSamplePeriod = 10 * time.Second
+	samplePeriod      = 500 * time.Millisecond
+	cheapSamplePeriod = 2 * time.Second
+	idleSamplePeriod  = 10 * time.Second
 )
 
 // watchesDue is how long after a target of a rollout the hub may still name a new watch for it. It may record the
@@ -68,7 +69,7 @@ func (s *Server) measure(ctx context.Context) {
 		earliest = began.Add(min(max(samplePeriod, 5*took), idleSamplePeriod))
 		leisurely = began.Add(min(max(samplePeriod, 50*took), idleSamplePeriod))
 		if answered && !s.watched() {
-			sampleAt(later(leisurely, began.Add(min(began.Sub(moved), idleSamplePeriod))))
+			sampleAt(later(leisurely, began.Add(min(began.Sub(moved), cheapSamplePeriod))))
 		} else {
 			sampleAt(earliest)
 		}

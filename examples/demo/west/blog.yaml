@@ -1,4 +1,4 @@
-# Another team, in another cluster. The demo never changes its route.
+# Another team, in another cluster. The demo mistypes its hostname, and no request may fail.
 apiVersion: gateway.networking.k8s.io/v1
 kind: HTTPRoute
 metadata: {name: blog, namespace: blog}

@@ -46,7 +46,7 @@ var may = map[string][]string{
 	"projector/diff":      {"ledger", "projector", "projector/ir", "projector/envoy", "projector/explain", "projector/kinds", "projector/message"},
 	"projector/match":     {"projector/ir"},
 	"projector/message":   {"ledger"},
-	"projector/effect":    {"ledger", "projector", "projector/ir", "projector/envoy", "projector/diff"},
+	"projector/effect":    {"projector/explain", "ledger", "projector", "projector/ir", "projector/envoy", "projector/diff"},
 	"projector/plan":      {"projector/diff", "projector/message", "projector/ir", "ledger", "projector", "projector/compile", "projector/kinds", "projector/readers", "projector/envoy", "projector/explain"},
 	"projector/snapshots": {"internal/boltfile", "internal/disk", "projector", "projector/ir", "ledger"},
 

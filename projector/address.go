@@ -1,0 +1,68 @@
+package projector
+
+import (
+	"encoding/json"
+	"strings"
+)
+
+// GivesUpAnnotation lists the requests that an object's owner means to give up, separated by commas or spaces: HOST, HOST/PATH
+// or :PORT. It lets an edit go on that looks like a typing error.
+const GivesUpAnnotation = "chancery.dev/gives-up"
+
+// GivenUp returns the entries of an object's GivesUpAnnotation. o may be nil.
+func GivenUp(o *Object) []string {
+	var object struct {
+		Metadata struct{ Annotations map[string]string }
+	}
+	if o == nil || json.Unmarshal(o.Raw, &object) != nil {
+		return nil
+	}
+	return strings.Fields(strings.ReplaceAll(object.Metadata.Annotations[GivesUpAnnotation], ",", " "))
+}
+
+// ReplacesAddress reports whether an edit both adds and drops a value in the fields of Kind.Addresses, as a typing error
+// does. A creation, a deletion and an object that was created anew are no edits.
+func (t Kinds) ReplacesAddress(before, after *Object) bool {
+	if before == nil || after == nil || before.UID != after.UID {
+		return false
+	}
+	fields := t.Of(after.Key).Addresses
+	var was, is any
+	if len(fields) == 0 || json.Unmarshal(before.Raw, &was) != nil || json.Unmarshal(after.Raw, &is) != nil {
+		return false
+	}
+	adds, drops := false, false
+	for _, field := range fields {
+		path, balance := strings.Split(field, "."), map[string]int{}
+		for _, v := range addressesAt(was, path) {
+			balance[string(encode(v))]--
+		}
+		for _, v := range addressesAt(is, path) {
+			balance[string(encode(v))]++
+		}
+		for _, n := range balance {
+			adds, drops = adds || n > 0, drops || n < 0
+		}
+	}
+	return adds && drops
+}
+
+// addressesAt returns the values at a path of v. A field that is absent has the value nil, because its default matches requests
+// too. So does a list at the end of the path, such as that of hostnames.
+func addressesAt(v any, path []string) (values []any) {
+	if len(path) == 0 {
+		return []any{v}
+	}
+	if path[0] != "*" {
+		fields, _ := v.(map[string]any)
+		return addressesAt(fields[path[0]], path[1:])
+	}
+	list, _ := v.([]any)
+	if len(list) == 0 && len(path) == 1 {
+		return []any{nil}
+	}
+	for _, element := range list {
+		values = append(values, addressesAt(element, path[1:])...)
+	}
+	return values
+}
