@@ -323,6 +323,9 @@ func (c *Core) convict(guilty selection.Versions, gate rollout.Gate, r *federati
 	if r != nil {
 		reason = fmt.Sprintf("rollout %d failed the gate %s in ring %s: %s", r.ID, gate.Name, r.Wave().Ring, gate.ForTeams().Detail)
 	}
+	if gate.Shared { // the reason then names no route
+		reason += "; the change is to " + federation.SomeOf(sortChanges(guilty))
+	}
 	aborted := r != nil && r.State == federation.Aborted
 	if aborted {
 		reason = fmt.Sprintf("rollout %d was aborted: %s", r.ID, r.Reason)
