@@ -56,12 +56,14 @@ func (p *pass) uncover(b *batch, rings selection.Rings) (rest selection.Rings, a
 	return rest, without(along, among(along, p.hidden(rest, overlaid(along, b.changes), false)))
 }
 
-// wantedAgain returns the versions that the last ring would lose with rest, and that are wanted as they are. No rollout may take the others
-// past the edit or the hold that is on its way.
+// wantedAgain returns the versions that the last ring would lose with rest, and that nothing is about to replace. No rollout may take
+// the others past the edit or the hold that is on its way.
 func (p *pass) wantedAgain(rest selection.Rings) selection.Versions {
 	out := selection.Versions{}
 	for _, k := range selection.Differences(p.rings.Last, rest.Last, p.sourceOf) {
-		if version := p.rings.Last.Of(k, p.sourceOf); selection.Same(version, p.wanted.Of(k, p.sourceOf)) {
+		_, inRollout := p.rings.Carrying(k)
+		standsIn := p.changes[k].edit && p.waits[k].indefinite() && !inRollout
+		if version := p.rings.Last.Of(k, p.sourceOf); standsIn || selection.Same(version, p.wanted.Of(k, p.sourceOf)) {
 			out[k] = version
 		}
 	}
