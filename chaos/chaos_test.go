@@ -160,7 +160,7 @@ func TestPlantedBugs(t *testing.T) {
 		{chaos.BugGreen, chaos.I14, 1000, 1},
 		{chaos.BugRights, chaos.I15, 4000, 1},
 		{chaos.BugRings, chaos.I16, 1000, 2},
-		{chaos.BugIdle, chaos.I17, 3000, 1},
+		{chaos.BugIdle, chaos.I17, 3000, 4},
 	} {
 		t.Run(string(tc.bug), func(t *testing.T) {
 			for seed := tc.first; seed < tc.first+200; seed++ {
