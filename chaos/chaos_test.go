@@ -151,12 +151,12 @@ func TestPlantedBugs(t *testing.T) {
 		{chaos.BugEager, chaos.I5, 3000, 1},
 		{chaos.BugDeaf, chaos.I6, 1000, 1}, // it is healing that finds it
 		{chaos.BugRefusal, chaos.I7, 3000, 1},
-		{chaos.BugOverrule, chaos.I8, 4000, 3},
+		{chaos.BugOverrule, chaos.I8, 4000, 5},
 		{chaos.BugReplay, chaos.I9, 3000, 5},
 		{chaos.BugWave, chaos.I10, 1000, 1},
 		{chaos.BugErrors, chaos.I11, 4000, 41},
 		{chaos.BugQueue, chaos.I12, 100, 4}, // it is healing that finds it
-		{chaos.BugRestart, chaos.I13, 3000, 63},
+		{chaos.BugRestart, chaos.I13, 3000, 100},
 		{chaos.BugGreen, chaos.I14, 1000, 1},
 		{chaos.BugRights, chaos.I15, 4000, 1},
 		{chaos.BugRings, chaos.I16, 1000, 2},

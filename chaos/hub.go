@@ -8,6 +8,9 @@ import (
 	"slices"
 	"time"
 
+	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
+	"google.golang.org/protobuf/proto"
+
 	"github.com/chancery-dev/chancery/collector"
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/command"
@@ -265,7 +268,8 @@ func (h *hub) differs(d fleet.Difference) {
 // planted is BugClock: the result depends on when it was made.
 func (w *world) planted(c *fleet.Compiled) *fleet.Compiled {
 	if w.opt.Bug == BugClock {
-		r := projector.NewResource("generated-at", []byte(w.now.Truncate(10*time.Second).String()))
+		table, _ := proto.Marshal(&routev3.RouteConfiguration{Name: w.now.Truncate(10 * time.Second).String()})
+		r := projector.NewResource("generated-at", table)
 		c.Snapshot = c.Snapshot.With([]projector.Update{{Type: projector.Routes, Name: r.Name, Resource: &r}})
 		c.Fingerprint = c.Snapshot.Fingerprint()
 	}
