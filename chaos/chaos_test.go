@@ -79,7 +79,7 @@ func TestInputs(t *testing.T) {
 	for _, gateway := range []bool{false, true} {
 		for _, shares := range []bool{false, true} {
 			o := chaos.Options{Steps: 2000}
-			want := regexp.MustCompile(fmt.Sprintf(`warm true;[^;]*; Gateway API %v; [^;]* [12] written rings[^;]* shared namespace %v;`, gateway, shares))
+			want := regexp.MustCompile(fmt.Sprintf(`warm true;[^;]*; Gateway API %v;[^;]*; [^;]* [12] written rings[^;]* shared namespace %v;`, gateway, shares))
 			for !want.MatchString(chaos.Plan(o)) {
 				o.Seed++
 			}
