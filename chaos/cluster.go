@@ -36,11 +36,7 @@ type cluster struct {
 	keys     map[slot]ledger.ObjectKey
 	report   collector.Report
 	broken   bool // the outbox is to be read back
-	cursor   collector.Number
-	moved    int // how often the cursor was moved by others than publishing
-	rewinds  int
-	readBack uint64
-	busy     bool // a publish or a question is under way
+	window   collector.Window
 	listed   bool // the watcher has listed all kinds once
 	waking   bool // a step is scheduled for changes that wait for their share
 }
@@ -89,10 +85,9 @@ func (s *cluster) start() {
 	settings := collector.Settings{Cluster: s.cluster, Instance: s.instance, Key: s.w.signer(string(s.cluster)), Share: share}
 	s.core = collector.NewCore(settings, s.disk.load())
 	s.shown, s.keys, s.report, s.broken = map[slot]ledger.Digest{}, map[slot]ledger.ObjectKey{}, collector.Report{}, false
-	s.cursor, s.moved, s.rewinds, s.readBack, s.busy = collector.Number{}, 0, 0, 0, false
+	s.window = collector.Window{}
 	s.waking, s.listed = false, false
 	s.w.note("%s starts, epoch %d, %d items", s.instance, s.disk.state.Epoch, len(s.disk.items))
-	s.then(time.Millisecond, "ask epoch", s.askEpoch)
 	s.look(true)
 	s.rescan()
 }
@@ -245,19 +240,8 @@ func (s *cluster) step(in collector.Input) {
 				return
 			}
 		}
-		if out.ReadBack != 0 {
-			s.readBack = out.ReadBack
-		}
-		if out.Persist.Reset {
-			s.cursor = collector.Number{}
-			s.moved++
-		}
-		if out.Republish != nil {
-			s.cursor = *out.Republish
-			s.moved++
-			s.rewinds++
-		}
-		s.pump()
+		s.window.Update(out)
+		s.publish()
 		if !out.More {
 			return
 		}
@@ -267,107 +251,26 @@ func (s *cluster) step(in collector.Input) {
 
 func (s *cluster) reload() {
 	s.core.Restart(s.disk.load())
-	s.cursor = collector.Number{}
-	s.moved++
+	s.window = collector.Window{}
 	s.broken = false
 	s.step(collector.Input{})
 }
 
-// askEpoch asks the stream for the newest epoch that anyone claimed, until it
-// answers.
-func (s *cluster) askEpoch() {
-	if s.w.hit(FaultLoss) {
-		s.then(s.w.between(50*time.Millisecond, time.Second), "ask epoch", s.askEpoch)
-		return
-	}
-	var newest uint64
-	for m := range slices.Values(s.w.stream.messages) {
-		if m.subject == ledger.SyncSubject(s.cluster) {
-			if e, err := ledger.DecodeEvent(m.record.Event); err == nil {
-				newest = e.ID.Epoch
-			}
-		}
-	}
-	s.then(s.w.latency(), "epoch", func() { s.step(collector.Input{Known: &newest}) })
-}
-
-// pump publishes what is in the outbox, as the publisher of collector.Run.
-func (s *cluster) pump() {
-	if !s.up || s.busy || s.broken {
-		return
-	}
-	items := s.disk.read(s.cursor, 1+s.w.rng.IntN(20))
+// publish sends what the window has room for. It may be lost.
+func (s *cluster) publish() {
+	items, _ := s.window.Fill(s.disk.read) // reading never fails
 	if len(items) == 0 {
 		return
 	}
-	s.busy = true
 	ms := make([]message, len(items))
 	for i, it := range items {
-		id := fmt.Sprintf("%s/%d/%d/%x", s.cluster, it.At.Epoch, it.At.N, it.Record.Signature[:8])
-		if s.rewinds > 0 {
-			id += fmt.Sprintf("/%s.%d", s.instance, s.rewinds)
-		}
-		ms[i] = message{record: it.Record, subject: it.Subject, id: id}
+		s.w.stream.sent++
+		ms[i] = message{record: it.Record, subject: it.Subject, id: fmt.Sprint(s.w.stream.sent)}
 	}
-	moved, life := s.moved, s.life
-	s.w.publish(string(s.cluster), ms, func(err error) {
-		if s.life != life {
-			return
-		}
-		if err != nil {
-			s.then(s.w.between(50*time.Millisecond, time.Second), "retry", func() {
-				s.busy = false
-				s.pump()
-			})
-			return
-		}
-		s.published(items[len(items)-1].At, moved)
-	})
-}
-
-func (s *cluster) published(last collector.Number, moved int) {
+	s.w.publish(string(s.cluster), ms, func(error) {})
 	if s.w.opt.Bug == BugTrim {
-		s.disk.trim(last) // the bug: the stream is not the record
+		s.disk.trim(items[len(items)-1].At) // the bug: published is not recorded
 	}
-	if s.moved == moved {
-		s.cursor = collector.Number{Epoch: last.Epoch, N: last.N + 1}
-	}
-	if s.readBack != 0 && last.Compare(collector.Number{Epoch: s.readBack}) >= 0 {
-		epoch := s.readBack
-		s.readBack = 0
-		s.askWhose(epoch)
-		return
-	}
-	s.busy = false
-	s.pump()
-}
-
-// askWhose reads back who has an epoch, until the stream answers.
-func (s *cluster) askWhose(epoch uint64) {
-	if s.w.hit(FaultLoss) {
-		s.then(s.w.between(50*time.Millisecond, time.Second), "ask whose", func() { s.askWhose(epoch) })
-		return
-	}
-	var claim *collector.Claim
-	for m := range slices.Values(s.w.stream.messages) {
-		if m.subject != ledger.SyncSubject(s.cluster) {
-			continue
-		}
-		e, err := ledger.DecodeEvent(m.record.Event)
-		if err == nil && e.ID.N == 0 && e.Type == ledger.SyncBegin && e.ID.Epoch == epoch {
-			claim = &collector.Claim{Epoch: epoch, Instance: e.ID.Instance}
-			break
-		}
-	}
-	s.then(s.w.latency(), "whose", func() {
-		s.busy = false
-		if claim != nil {
-			s.step(collector.Input{Claimed: claim})
-		}
-		if s.core != nil {
-			s.pump()
-		}
-	})
 }
 
 // want returns what the ledger should hold of the cluster once everything was

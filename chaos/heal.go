@@ -165,8 +165,8 @@ func (w *world) noteWhere() {
 		if s.core != nil {
 			epoch, claimed := s.core.Epoch()
 			trimmed := s.disk.state.Trimmed
-			w.note("%s: epoch %d (its own %v), %d items, published before %d/%d, recorded to %d/%d",
-				s.instance, epoch, claimed, len(s.disk.items), s.cursor.Epoch, s.cursor.N, trimmed.Epoch, trimmed.N)
+			w.note("%s: epoch %d (its own %v), %d items, recorded to %d/%d",
+				s.instance, epoch, claimed, len(s.disk.items), trimmed.Epoch, trimmed.N)
 		}
 	}
 	if leader := w.leader(); leader != nil {

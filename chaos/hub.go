@@ -421,12 +421,15 @@ func (h *hub) words() {
 	for _, s := range h.w.clusters {
 		at, ok := h.progress[s.cluster]
 		was := h.said[s.cluster]
-		if !ok || was.at == at && h.w.now-was.on < time.Second {
+		if was.at == at && h.w.now-was.on < time.Second {
 			continue
 		}
 		h.said[s.cluster] = word{at, h.w.now}
 		c := collector.Control{Kind: collector.Trim, Epoch: at.Epoch, Instance: at.Instance, N: at.N}
-		s.hear("trim", c)
+		if !ok {
+			c = collector.Control{Kind: collector.Reclaim, Epoch: 1}
+		}
+		s.hear(string(c.Kind), c)
 	}
 }
 

@@ -68,7 +68,7 @@ func (o *outbox) trim(to collector.Number) {
 }
 
 // read returns up to n items from a position on.
-func (o *outbox) read(from collector.Number, n int) []collector.Item {
+func (o *outbox) read(from collector.Number, n, _ int) ([]collector.Item, error) {
 	i, _ := slices.BinarySearchFunc(o.items, from, func(it collector.Item, p collector.Number) int { return it.At.Compare(p) })
-	return slices.Clone(o.items[i:min(i+n, len(o.items))])
+	return slices.Clone(o.items[i:min(i+n, len(o.items))]), nil
 }

@@ -24,6 +24,7 @@ type stream struct {
 	w           *world
 	incarnation string
 	made        int
+	sent        int    // messages of collectors, for their ids
 	regressed   bool   // ever set back
 	first       uint64 // sequence of messages[0]
 	messages    []message

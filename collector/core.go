@@ -25,11 +25,14 @@ const (
 	maxFindings    = 200
 )
 
-// The hub repeats its requests. Events are republished at most once per resendEvery. If the hub still
-// requests the same event after resendFor, all objects are reported again in a new epoch.
+// Events that the hub has not acknowledged after republishFirst are published again, and then after twice
+// as long each time, up to republishLast. This happens only on a message from the hub, which repeats them, so
+// nothing is sent while no hub listens. After maxRepublish attempts without progress the events count as
+// unacceptable, and all objects are reported again in a new epoch.
 const (
-	resendEvery = time.Second
-	resendFor   = time.Minute
+	republishFirst = 2 * time.Second
+	republishLast  = 5 * time.Second
+	maxRepublish   = 20
 )
 
 // A collector whose epoch is taken over claims the next one. Two collectors that run at the same time
@@ -165,7 +168,7 @@ type Update struct {
 	Report    *Report // nil if it has not changed
 }
 
-// Claim is the first claim of an epoch in the order of the stream.
+// Claim says which instance of a collector has an epoch in the ledger.
 type Claim struct {
 	Epoch    uint64
 	Instance string
@@ -193,10 +196,18 @@ type Control struct {
 	N        uint64
 }
 
+// recordedEpoch returns the last epoch that the ledger has, according to the message.
+func (m Control) recordedEpoch() uint64 {
+	wantsClaim := m.Kind == Reclaim || m.Kind == Resend && m.N == 0
+	if wantsClaim && m.Epoch > 0 {
+		return m.Epoch - 1
+	}
+	return m.Epoch
+}
+
 // Input describes what happened. Any number of fields may be set. They are processed in order.
 type Input struct {
-	Known   *uint64 // the newest epoch in the stream, 0 for none; needed once, before the first claim
-	Claimed *Claim  // the answer to Effects.ReadBack
+	// Control is a message from the hub. The first one names the ledger's epoch, and no event is created before it.
 	Control *Control
 	Update  *Update
 	// Full means that the outbox currently accepts nothing more. No events are created.
@@ -209,11 +220,8 @@ type Effects struct {
 	// outcome, the core no longer agrees with the outbox; see Core.Restart.
 	Persist Batch
 	// Republish, if not nil, requests that all items in the outbox from this number on are
-	// published again, each with a new message id.
+	// published again.
 	Republish *Number
-	// ReadBack, if not 0, requests the first claim of this epoch after the claim was published. The
-	// answer is passed in Input.Claimed.
-	ReadBack uint64
 	// More means that there is more to do. Call Step again with an empty Input when Persist is
 	// done.
 	More bool
@@ -268,10 +276,10 @@ type Core struct {
 	throttled []string // the namespaces over their share, as of the last check of findings
 
 	// The epoch.
-	known     *uint64
+	heard     bool // the hub has said which epoch the ledger has
 	epoch     uint64
 	next      uint64 // N of the next event; 0 until the epoch is claimed in the outbox
-	claimed   bool   // reading back confirmed that the epoch is ours
+	claimed   bool   // the hub has confirmed that the epoch is ours
 	recheck   bool   // findings may have changed
 	sync      *syncing
 	highest   uint64 // the highest epoch that this core has claimed
@@ -281,14 +289,17 @@ type Core struct {
 		at    time.Time // when another collector's epoch was last answered with a claim
 		times int
 	}
-	resend struct {
-		want        Number
-		first, last time.Time // when it was first requested, and when it was last answered
-	}
+	retry retry
 
 	out   Effects // effects of the current Step
 	bytes int     // bytes appended by the current Step
 	now   time.Time
+}
+
+// retry says when the unacknowledged events are published again.
+type retry struct {
+	due   time.Time
+	times int // how often they were, since the last progress
 }
 
 // syncing is a full list that is being reported.
@@ -337,7 +348,7 @@ func (c *Core) Restart(state State) {
 	c.skipped = map[ledger.ObjectKey]int64{}
 	c.gone = map[ledger.ObjectKey]ledger.Actor{}
 	c.recheck = true
-	c.resend.want = Number{}
+	c.retry = retry{}
 }
 
 // Epoch returns the last claimed epoch, and whether the claim is known to have succeeded.
@@ -357,12 +368,6 @@ func (c *Core) Backlog() int { return c.shares.waiting() }
 // Step processes an input and returns what to do. now becomes the time of new events.
 func (c *Core) Step(in Input, now time.Time) Effects {
 	c.out, c.bytes, c.now = Effects{}, 0, now
-	if in.Known != nil {
-		c.onKnown(*in.Known)
-	}
-	if in.Claimed != nil {
-		c.onClaimed(*in.Claimed)
-	}
 	if in.Control != nil {
 		c.onControl(*in.Control)
 	}
@@ -372,7 +377,7 @@ func (c *Core) Step(in Input, now time.Time) Effects {
 	c.shares.settle(now, c.trimmed)
 	if !in.Full {
 		c.flush()
-	} else if c.known != nil && !c.Idle() {
+	} else if c.heard && !c.Idle() {
 		c.out.Waiting = true
 	}
 	if len(c.Throttled()) > 0 || c.shares.exhausted(&c.shares.findings) {
@@ -383,11 +388,13 @@ func (c *Core) Step(in Input, now time.Time) Effects {
 	return out
 }
 
-func (c *Core) onKnown(epoch uint64) {
-	c.known = &epoch
-	if epoch > c.epoch && c.next == 0 {
+// onFirstControl learns the ledger's epoch. If it is newer than that of the outbox, another collector has run
+// meanwhile, or the outbox was lost.
+func (c *Core) onFirstControl(m Control) {
+	c.heard = true
+	if last := m.recordedEpoch(); last > c.epoch {
 		c.forget()
-		c.epoch = epoch
+		c.epoch = last
 	}
 }
 
@@ -417,13 +424,14 @@ func (c *Core) forget() {
 // leaveEpoch makes the next flush claim last + 1.
 func (c *Core) leaveEpoch(last uint64) {
 	c.epoch, c.next, c.claimed, c.sync = last, 0, false, nil
-	c.resend.want = Number{}
+	c.retry = retry{}
 	c.shares.restart()
 }
 
 func (c *Core) onControl(m Control) {
-	if c.known == nil {
-		return // nothing is claimed yet; the answer to the first claim will settle it
+	if !c.heard {
+		c.onFirstControl(m)
+		return // the whole outbox is about to be published, and the hub answers the claim
 	}
 	if m.Kind != Reclaim && m.Instance != "" && m.Epoch == c.epoch {
 		c.onClaimed(Claim{Epoch: m.Epoch, Instance: m.Instance})
@@ -432,26 +440,44 @@ func (c *Core) onControl(m Control) {
 		c.onOvertaken(Claim{Epoch: m.Epoch, Instance: m.Instance})
 		return
 	}
-	at := Number{m.Epoch, m.N}
 	switch m.Kind {
 	case Trim:
-		if (m.Epoch < c.epoch || m.Epoch == c.epoch && m.N < c.next) && at.Compare(c.trimmed) > 0 {
-			c.trimmed, c.resend.want = at, Number{}
-			c.out.Persist.Trim = &at
-			if at == (Number{c.epoch, c.next - 1}) {
-				c.oldest = Number{}
-			}
-		}
+		c.onTrim(Number{m.Epoch, m.N})
 	case Resend:
-		last := m.Epoch
-		if m.N == 0 && last > 0 {
-			last--
-		}
-		c.onBehind(last, at)
+		c.onBehind(m.recordedEpoch(), Number{m.Epoch, m.N})
 	case Reclaim:
 		if m.Epoch > 0 {
-			c.onBehind(m.Epoch-1, Number{m.Epoch, 0})
+			c.onBehind(m.recordedEpoch(), Number{m.Epoch, 0})
 		}
+	}
+}
+
+// onTrim releases the events that the hub acknowledges. If that is none, some may have been lost on the way.
+func (c *Core) onTrim(at Number) {
+	made := at.Compare(Number{c.epoch, c.next}) < 0
+	switch {
+	case made && at.Compare(c.trimmed) > 0:
+		c.trimmed, c.retry = at, retry{due: c.now.Add(republishFirst)}
+		c.out.Persist.Trim = &at
+		if at == (Number{c.epoch, c.next - 1}) {
+			c.oldest = Number{}
+		}
+	case c.oldest != Number{}:
+		c.republish(at.Epoch, Number{c.trimmed.Epoch, c.trimmed.N + 1})
+	}
+}
+
+// republish has the events from a number on published again, if that is due. last is the ledger's epoch.
+func (c *Core) republish(last uint64, from Number) {
+	switch {
+	case c.now.Before(c.retry.due):
+	case c.retry.times == maxRepublish:
+		c.forget()
+		c.leaveEpoch(last)
+	default:
+		c.retry.times++
+		c.retry.due = c.now.Add(min(republishFirst<<c.retry.times, republishLast))
+		c.out.Republish = &from
 	}
 }
 
@@ -477,27 +503,25 @@ func (c *Core) onOvertaken(by Claim) {
 // hub lost events that it had reported as committed, or another collector took over, and all objects
 // are reported again in a new epoch.
 func (c *Core) onBehind(last uint64, want Number) {
-	if want == (Number{c.epoch, c.next}) {
+	upcoming := Number{c.epoch, c.next}
+	if c.next == 0 {
+		upcoming.Epoch++ // the claim
+	}
+	if want == upcoming {
 		return // nothing is missing
 	}
 	made := want.Epoch < c.epoch || want.Epoch == c.epoch && want.N < c.next
 	kept := c.oldest != (Number{}) && want.Compare(c.trimmed) > 0 &&
 		(want.Compare(c.oldest) >= 0 || want == Number{c.trimmed.Epoch, c.trimmed.N + 1})
-	if made && kept {
-		r := &c.resend
-		if r.want != want {
-			r.want, r.first, r.last = want, c.now, c.now.Add(-resendEvery)
-		}
-		if c.now.Sub(r.first) < resendFor {
-			if c.now.Sub(r.last) >= resendEvery {
-				r.last = c.now
-				c.out.Republish = &want
-			}
-			return
-		}
+	if !made || !kept {
+		c.forget()
+		c.leaveEpoch(last)
+		return
 	}
-	c.forget()
-	c.leaveEpoch(last)
+	if c.retry.times == 0 {
+		c.retry.due = c.now // the hub has seen a gap, so there is nothing to wait for
+	}
+	c.republish(last, want)
 }
 
 func (c *Core) onUpdate(u Update) {
@@ -727,7 +751,7 @@ func (c *Core) differs(k ledger.ObjectKey) bool {
 // flush creates the events that bring the ledger up to date with the cluster, within the limits of
 // one Step.
 func (c *Core) flush() {
-	if c.known == nil {
+	if !c.heard {
 		return
 	}
 	if c.next == 0 {
@@ -773,7 +797,6 @@ func (c *Core) claim() {
 	c.highest = max(c.highest, c.epoch)
 	c.out.Persist.Epoch = c.epoch
 	c.append(ledger.SyncBegin, ledger.Event{}, ledger.SyncBeginData{})
-	c.out.ReadBack = c.epoch
 }
 
 func (c *Core) beginSync(scope []GroupKind, first bool) {
@@ -1098,7 +1121,7 @@ func (c *Core) appendEvent(e ledger.Event) (Number, error) {
 	}
 	at := Number{c.epoch, c.next}
 	if c.oldest == (Number{}) {
-		c.oldest = at
+		c.oldest, c.retry = at, retry{due: c.now.Add(republishFirst)}
 	}
 	c.next++
 	c.bytes += len(b)

@@ -56,11 +56,9 @@ func (d *driver) start() {
 	d.core = collector.NewCore(collector.Settings{
 		Cluster: collectortest.Cluster, Instance: fmt.Sprintf("core%d", lives), Key: collectortest.Key(), Share: d.share,
 	}, state)
-	epoch, err := d.hub.NewestEpoch(context.Background(), collectortest.Cluster)
-	if err != nil {
-		d.t.Fatal(err)
-	}
-	d.step(collector.Input{Known: &epoch})
+	d.hub.Unsubscribe()
+	d.hub.Heartbeat()
+	d.answers() // the first names the ledger's epoch, and the second confirms the claim
 }
 
 // step does all that the core wants done, but for the hub's answers: see answers.
@@ -83,16 +81,6 @@ func (d *driver) step(in collector.Input) {
 			d.publish(items)
 		}
 		in = collector.Input{}
-		if out.ReadBack != 0 {
-			claim, ok, err := d.hub.FirstClaim(context.Background(), collectortest.Cluster, out.ReadBack)
-			if err != nil {
-				d.t.Fatal(err)
-			}
-			if ok {
-				in.Claimed = &claim
-				continue
-			}
-		}
 		if !out.More {
 			return
 		}
@@ -102,9 +90,7 @@ func (d *driver) step(in collector.Input) {
 func (d *driver) publish(items []collector.Item) {
 	for _, it := range items {
 		d.sent++
-		_ = d.hub.Publish(context.Background(), []collector.Message{{ // a fault may lose it
-			At: it.At, Subject: it.Subject, Record: it.Record, ID: fmt.Sprint(d.sent),
-		}})
+		_ = d.hub.Publish(context.Background(), []collector.Item{it}) // a fault may lose it
 	}
 }
 
@@ -185,22 +171,66 @@ func TestNothingBeforeTheClaim(t *testing.T) {
 	if out := core.Step(collector.Input{Update: u}, at); !out.Persist.IsZero() {
 		t.Errorf("before the newest epoch is known: %+v", out.Persist)
 	}
-	known := uint64(4)
-	out := core.Step(collector.Input{Known: &known}, at)
-	if len(out.Persist.Append) != 1 || out.Persist.Epoch != 5 || out.ReadBack != 5 || !out.Persist.Reset {
+	out := core.Step(trim(4, "earlier", 7), at)
+	if len(out.Persist.Append) != 1 || out.Persist.Epoch != 5 || !out.Persist.Reset {
 		t.Errorf("the claim is %+v", out)
 	}
 	if out := core.Step(collector.Input{Update: u}, at); !out.Persist.IsZero() {
-		t.Errorf("before the claim is read back: %+v", out.Persist)
+		t.Errorf("before the claim is confirmed: %+v", out.Persist)
 	}
-	out = core.Step(collector.Input{Claimed: &collector.Claim{Epoch: 5, Instance: "b"}}, at)
+	out = core.Step(trim(5, "b", 0), at)
 	if out.Persist.Epoch != 6 || len(out.Persist.Append) != 1 {
 		t.Errorf("after the epoch was another's: %+v", out)
 	}
-	out = core.Step(collector.Input{Control: &collector.Control{Kind: collector.Trim, Epoch: 6, Instance: "a", N: 0}}, at)
+	out = core.Step(trim(6, "a", 0), at)
 	if len(out.Persist.Append) != 5 {
 		t.Errorf("after the hub's word that epoch 6 is ours: %d events, want findings, 3 puts and an end", len(out.Persist.Append))
 	}
+}
+
+func trim(epoch uint64, instance string, n uint64) collector.Input {
+	return collector.Input{Control: &collector.Control{Kind: collector.Trim, Epoch: epoch, Instance: instance, N: n}}
+}
+
+// TestRepublish: an event that is lost is published again after 2 s, after 4 s more, and then every 5 s, but only
+// while the hub is heard. In the end it is given up, and all objects are reported in a new epoch.
+func TestRepublish(t *testing.T) {
+	d := drive(t)
+	u, want := full(2)
+	d.step(collector.Input{Update: u})
+	d.answers()
+	d.hub.SetFault(func(int) collectortest.Fault { return collectortest.Lost })
+	d.put(object("m0", "/lost"))
+	want["m0"] = "/lost"
+	heardAfter := func(pause time.Duration) (published bool) {
+		sent := d.sent
+		d.now = d.now.Add(pause)
+		d.hub.Heartbeat()
+		d.answers()
+		return d.sent > sent
+	}
+	var seconds []int
+	for second := 1; second <= 17; second++ {
+		if heardAfter(time.Second) {
+			seconds = append(seconds, second)
+		}
+	}
+	if diff := cmp.Diff([]int{2, 6, 11, 16}, seconds); diff != "" {
+		t.Errorf("published again after seconds (-want +got):\n%s", diff)
+	}
+	heardAfter(time.Hour)
+	if epoch, _ := d.core.Epoch(); epoch != 1 {
+		t.Errorf("epoch %d after the hub was away for an hour, want the event to be kept", epoch)
+	}
+	for range 20 {
+		heardAfter(5 * time.Second)
+	}
+	d.hub.SetFault(nil)
+	heardAfter(5 * time.Second)
+	if epoch, claimed := d.core.Epoch(); epoch != 2 || !claimed {
+		t.Errorf("epoch %d (claimed %v), want 2", epoch, claimed)
+	}
+	d.want(collectortest.Mappings(want))
 }
 
 func TestPagesAndSteps(t *testing.T) {
@@ -542,12 +572,6 @@ func TestResend(t *testing.T) {
 	if got := d.sent - sent; got != 2 {
 		t.Errorf("published %d times, want twice", got)
 	}
-	// Where that does not help for a minute, everything is told in a new epoch.
-	d.now = d.now.Add(2 * time.Minute)
-	d.step(collector.Input{Control: &ask})
-	if now, claimed := d.core.Epoch(); now != epoch+1 || !claimed {
-		t.Errorf("epoch %d (claimed %v), want %d", now, claimed, epoch+1)
-	}
 	want["m0"] = "/once"
 	d.want(collectortest.Mappings(want))
 }
@@ -602,13 +626,12 @@ func TestDeterminism(t *testing.T) {
 	var runs [2][]byte
 	for i := range runs {
 		core := collector.NewCore(collector.Settings{Cluster: "east", Instance: "a", Key: collectortest.Key()}, collector.State{})
-		zero := uint64(0)
 		u, _ := full(50)
 		at := time.Unix(1, 0)
 		for _, in := range []collector.Input{
-			{Known: &zero},
+			{Control: &collector.Control{Kind: collector.Reclaim, Epoch: 1}},
 			{Update: u},
-			{Claimed: &collector.Claim{Epoch: 1, Instance: "a"}},
+			trim(1, "a", 0),
 			{Update: &collector.Update{Put: u.Put[:3], Delete: []ledger.ObjectKey{u.Put[4].Key, u.Put[7].Key}}},
 			{Update: &collector.Update{Full: true, Put: u.Put[:10]}},
 		} {

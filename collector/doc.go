@@ -2,13 +2,13 @@
 //
 // A cluster is a directory of YAML or a Kubernetes cluster. Normaliser makes its objects canonical.
 // Core compares them with the versions last reported to the ledger and decides which events to
-// record. Run is the loop that connects them: cluster → Core → outbox → stream.
+// record. Run is the loop that connects them: cluster → Core → outbox → Window → hub.
 //
-// Normaliser and Core are pure: they use no clock, disk, network, goroutines or randomness. Core
+// Normaliser, Core and Window are pure: they use no clock, disk, network, goroutines or randomness. Core
 // gets the time as a value and returns what it wants done as Effects.
 //
 // An event is on disk before it is published. Events are published in order and without gaps, and
-// again whenever the hub asks. A delete is sent only on positive evidence: an object that cannot be
+// again until the hub has them. A delete is sent only on positive evidence: an object that cannot be
 // read is unknown and stays as it was. Keys and the bodies of certificates never leave this
 // package; see SecretFacts.
 //

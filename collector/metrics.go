@@ -1,8 +1,6 @@
 package collector
 
 import (
-	"time"
-
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/chancery-dev/chancery/ledger"
@@ -12,7 +10,6 @@ import (
 type Metrics struct {
 	events   *prometheus.CounterVec // by cluster
 	failures *prometheus.CounterVec // by cluster and what failed
-	publish  *prometheus.HistogramVec
 	bytes    *prometheus.GaugeVec
 	limit    *prometheus.GaugeVec
 	epoch    *prometheus.GaugeVec
@@ -35,15 +32,11 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 			Name: "chancery_collector_events_total", Help: "Events created and stored in the outbox.",
 		}, cluster),
 		sent: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "chancery_collector_published_total", Help: "Events that the stream has acknowledged, repeats included.",
+			Name: "chancery_collector_published_total", Help: "Events published, repeats included.",
 		}, cluster),
 		failures: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "chancery_collector_failures_total", Help: "Failed attempts, by operation.",
 		}, []string{"cluster", "what"}),
-		publish: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "chancery_collector_publish_seconds", Help: "Time until the stream has a batch on disk, retries included.",
-			Buckets: prometheus.ExponentialBuckets(0.0005, 2, 16),
-		}, cluster),
 		bytes: gauge("outbox_bytes", "Bytes of events in the outbox that the hub has not yet committed."),
 		limit: gauge("outbox_limit_bytes", "Capacity of the outbox in bytes."),
 		epoch: gauge("epoch", "Epoch of the collector."),
@@ -55,18 +48,13 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 		backlog:   gauge("waiting_objects", "Objects whose changes wait for a share, or for room in the outbox."),
 	}
 	if reg != nil {
-		reg.MustRegister(m.events, m.sent, m.failures, m.publish, m.bytes, m.limit, m.epoch, m.idle, m.skipped, m.throttled, m.backlog)
+		reg.MustRegister(m.events, m.sent, m.failures, m.bytes, m.limit, m.epoch, m.idle, m.skipped, m.throttled, m.backlog)
 	}
 	return m
 }
 
 func (m *Metrics) persisted(cluster ledger.ClusterName, b Batch) {
 	m.events.WithLabelValues(string(cluster)).Add(float64(len(b.Append)))
-}
-
-func (m *Metrics) published(cluster ledger.ClusterName, n int, took time.Duration) {
-	m.sent.WithLabelValues(string(cluster)).Add(float64(n))
-	m.publish.WithLabelValues(string(cluster)).Observe(took.Seconds())
 }
 
 func (m *Metrics) state(cluster ledger.ClusterName, core *Core, used, limit int64) {

@@ -92,7 +92,7 @@ func TestLedgerEqualsCluster(t *testing.T) {
 		for range rapid.IntRange(1, 25).Draw(rt, "steps") {
 			name := rapid.SampledFrom([]string{"a", "b", "c", "d", "e", "f", "g"}).Draw(rt, "name")
 			switch rapid.SampledFrom([]string{
-				"put", "put", "put", "put", "delete", "break", "mend", "crash", "lose outbox", "lose stream", "down", "up",
+				"put", "put", "put", "put", "delete", "break", "mend", "crash", "lose outbox", "down", "up",
 				"writes fail", "publishes fail", "mute", "claim", "resend", "stranger",
 			}).Draw(rt, "step") {
 			case "put":
@@ -114,8 +114,6 @@ func TestLedgerEqualsCluster(t *testing.T) {
 				rig.Stop()
 				rig.Outbox.Lose()
 				rig.Start()
-			case "lose stream":
-				rig.Hub.LoseStream()
 			case "down":
 				rig.Hub.SetDown(true)
 			case "up":
@@ -132,7 +130,7 @@ func TestLedgerEqualsCluster(t *testing.T) {
 				})
 			case "publishes fail":
 				faults := rapid.SliceOfN(rapid.SampledFrom([]collectortest.Fault{
-					collectortest.None, collectortest.Refused, collectortest.Unknown, collectortest.Torn, collectortest.Lost,
+					collectortest.None, collectortest.Refused, collectortest.Doubled, collectortest.Torn, collectortest.Lost,
 				}), 1, 4).Draw(rt, "publish faults")
 				rig.Hub.SetFault(func(n int) collectortest.Fault {
 					if n < len(faults) {
@@ -143,20 +141,16 @@ func TestLedgerEqualsCluster(t *testing.T) {
 			case "mute":
 				rig.Hub.SetMute(true)
 			case "stranger": // another collector claims the next epoch and goes away
-				epoch, err := rig.Hub.NewestEpoch(context.Background(), collectortest.Cluster)
-				if err != nil {
-					continue // the stream is down for it too
-				}
 				e := ledger.Event{
-					ID:   ledger.Origin{Cluster: collectortest.Cluster, Epoch: epoch + 1, Instance: "stranger"},
+					ID:   ledger.Origin{Cluster: collectortest.Cluster, Epoch: rig.Hub.Epoch() + 1, Instance: "stranger"},
 					Type: ledger.SyncBegin, Source: "/stranger", Subject: ledger.SyncSubject(collectortest.Cluster), Data: []byte("{}"),
 				}
 				b, err := e.Encode()
 				if err != nil {
 					rt.Fatal(err)
 				}
-				_ = rig.Hub.Publish(context.Background(), []collector.Message{{ // a fault may lose it
-					Subject: e.Subject, Record: ledger.Sign(b, collectortest.Key()), ID: e.ID.String(),
+				_ = rig.Hub.Publish(context.Background(), []collector.Item{{ // a fault may lose it
+					Subject: e.Subject, Record: ledger.Sign(b, collectortest.Key()),
 				}})
 			case "claim":
 				rig.Hub.Ask(collector.Control{Kind: collector.Reclaim, Epoch: rapid.Uint64Range(0, 6).Draw(rt, "epoch")})

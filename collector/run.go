@@ -24,7 +24,7 @@ type Source interface {
 	Run(ctx context.Context, emit func(Update)) error
 }
 
-// Outbox stores what must survive a crash. Different goroutines read and write it.
+// Outbox stores what must survive a crash.
 type Outbox interface {
 	Load() (State, error)
 	// Apply makes a batch durable. After an error, Load returns whether it is.
@@ -35,41 +35,20 @@ type Outbox interface {
 	Size() (used, limit int64)
 }
 
-// Message is a record to be published.
-type Message struct {
-	At      Number
-	Subject string
-	Record  ledger.Record
-	// ID stays the same when a publish is retried. It is new when the hub requested the event
-	// again.
-	ID string
-}
-
-// ErrRefused is wrapped by the error of Stream.Publish if the stream will never accept a message as
-// it is. All other errors are treated as temporary, with an unknown outcome.
-var ErrRefused = errors.New("publish refused")
-
-// Stream is the stream on which events are published. Its methods may block. One goroutine calls
-// them.
-type Stream interface {
-	// Publish publishes the messages in order and returns once they are on disk.
-	Publish(ctx context.Context, messages []Message) error
-	// NewestEpoch returns the newest epoch that was claimed for the cluster in the stream, or 0 if
-	// there is none.
-	NewestEpoch(ctx context.Context, cluster ledger.ClusterName) (uint64, error)
-	// FirstClaim returns the first claim of the epoch in the stream. ok is false if there is none,
-	// for example because it has expired.
-	FirstClaim(ctx context.Context, cluster ledger.ClusterName, epoch uint64) (claim Claim, ok bool, err error)
+// Publisher sends events to the hub.
+type Publisher interface {
+	// Publish sends the items in order. They may be lost, with or without an error.
+	Publish(ctx context.Context, items []Item) error
 }
 
 // Config configures Run. All fields except Share, Logger, Metrics and Now are required.
 type Config struct {
-	Cluster  ledger.ClusterName
-	Key      ed25519.PrivateKey
-	Instance string // unique to this process and part of event ids; without "/"
-	Source   Source
-	Outbox   Outbox
-	Stream   Stream
+	Cluster   ledger.ClusterName
+	Key       ed25519.PrivateKey
+	Instance  string // unique to this process and part of event ids; without "/"
+	Source    Source
+	Outbox    Outbox
+	Publisher Publisher
 	// Control delivers the hub's messages. It may drop some, because the hub repeats them.
 	Control <-chan Control
 	// Share is the share of each namespace. Zero means DefaultShare.
@@ -88,8 +67,8 @@ func (c *Config) validate() error {
 		return fmt.Errorf("collector of %s: Key has %d bytes, want %d", c.Cluster, len(c.Key), ed25519.PrivateKeySize)
 	case !validInstance(c.Instance):
 		return fmt.Errorf("collector of %s: Instance %q: use 1 to 63 letters, digits, dots and hyphens", c.Cluster, c.Instance)
-	case c.Source == nil || c.Outbox == nil || c.Stream == nil:
-		return fmt.Errorf("collector of %s: Source, Outbox and Stream are required", c.Cluster)
+	case c.Source == nil || c.Outbox == nil || c.Publisher == nil || c.Control == nil:
+		return fmt.Errorf("collector of %s: Source, Outbox, Publisher and Control are required", c.Cluster)
 	}
 	if c.Share == (Share{}) {
 		c.Share = DefaultShare()
@@ -141,7 +120,7 @@ func (o watchedOutbox) Read(from Number, n, maxBytes int) ([]Item, error) {
 }
 
 // Run collects a cluster's events until ctx ends, and then returns nil. It returns an error if the
-// cluster cannot continue, or if the outbox is damaged (disk.ErrDamaged). While the stream is
+// cluster cannot continue, or if the outbox is damaged (disk.ErrDamaged). While the hub is
 // unavailable, events wait in the outbox. While the outbox or its disk is full, changes wait, and
 // objects are then reported in their latest version.
 func Run(ctx context.Context, cfg Config) error {
@@ -157,9 +136,8 @@ func Run(ctx context.Context, cfg Config) error {
 	r := &runner{
 		Config: cfg, ctx: ctx,
 		core:    NewCore(Settings{Cluster: cfg.Cluster, Instance: cfg.Instance, Key: cfg.Key, Share: cfg.Share}, state),
-		updates: make(chan Update), inputs: make(chan Input), clusterEnd: make(chan error, 1),
+		updates: make(chan Update), clusterEnd: make(chan error, 1),
 	}
-	r.pub = newPublisher(cfg, r.inputs)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel(nil)
@@ -171,7 +149,6 @@ func Run(ctx context.Context, cfg Config) error {
 			}
 		})
 	})
-	wg.Go(func() { r.pub.run(ctx) })
 	return r.loop()
 }
 
@@ -180,15 +157,15 @@ type runner struct {
 	Config
 	ctx        context.Context //nolint:containedctx // Run's own, for its loop
 	core       *Core
-	pub        *publisher
+	window     Window
 	updates    chan Update
-	inputs     chan Input // from the publisher
 	clusterEnd chan error
 
 	broken    *backoff.ExponentialBackOff // not nil while the outbox cannot be written
 	retry     <-chan time.Time
 	wake      <-chan time.Time // see Effects.Wake
 	waiting   bool
+	failing   bool     // the last attempt to publish has failed
 	throttled []string // the namespaces that were logged as over their share
 }
 
@@ -207,8 +184,6 @@ func (r *runner) loop() error {
 			return nil
 		case u := <-r.updates:
 			r.step(Input{Update: &u})
-		case in := <-r.inputs:
-			r.step(in)
 		case m := <-r.Control:
 			if r.broken == nil {
 				r.step(Input{Control: &m})
@@ -249,17 +224,39 @@ func (r *runner) step(in Input) {
 			}
 			r.Metrics.persisted(r.Cluster, out.Persist)
 		}
-		r.pub.enqueue(out)
+		r.publish(out)
 		if !out.More || r.ctx.Err() != nil {
 			return
 		}
 		select {
-		case m := <-r.Control: // the publisher may wait for it
+		case m := <-r.Control: // it may make room in the window
 			in = Input{Control: &m}
 		default:
 			in = Input{}
 		}
 	}
+}
+
+// publish sends what the window has room for. After an error the core has it published again, as after any loss.
+func (r *runner) publish(out Effects) {
+	r.window.Update(out)
+	items, err := r.window.Fill(r.Outbox.Read)
+	if err == nil && len(items) == 0 {
+		return
+	}
+	if err == nil {
+		err = r.Publisher.Publish(r.ctx, items)
+	}
+	switch {
+	case err == nil:
+		r.Metrics.sent.WithLabelValues(string(r.Cluster)).Add(float64(len(items)))
+	case r.ctx.Err() == nil:
+		r.Metrics.failures.WithLabelValues(string(r.Cluster), "publish").Inc()
+		if !r.failing {
+			r.Logger.Warn("cannot publish; events wait in the outbox", slog.String("cluster", string(r.Cluster)), slog.Any("error", err))
+		}
+	}
+	r.failing = err != nil
 }
 
 func (r *runner) note(out Effects, used, limit int64) {
@@ -314,7 +311,7 @@ func (r *runner) reload() {
 		return
 	}
 	r.core.Restart(state)
-	r.pub.rewind(Number{}) // what is there may never have been published
+	r.window = Window{} // what is there may never have been published
 	was := r.broken
 	r.broken, r.retry = nil, nil
 	r.step(Input{})

@@ -102,39 +102,42 @@ func TestOutboxLimit(t *testing.T) {
 	rig.Wait(collectortest.Mappings(map[string]string{"a": prefix}))
 }
 
-// TestBackPressure: a long list waits in the outbox while the hub acknowledges nothing, but not for ever.
-func TestBackPressure(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		cluster := newMemorySource()
-		cluster.edit(func() {
-			for i := range 1000 {
-				cluster.objects[fmt.Sprint("m", i)] = "/"
+// TestWindow: a backlog waits in the outbox while 500 events or 4 MiB are unacknowledged.
+func TestWindow(t *testing.T) {
+	for _, c := range []struct{ objects, bytes, want int }{{1200, 1, 500}, {12, 800 << 10, 5}} {
+		synctest.Test(t, func(t *testing.T) {
+			cluster := newMemorySource()
+			rig := collectortest.NewRig(t, func() collector.Source { return run{cluster} })
+			defer rig.Stop()
+			rig.Share = collector.Share{PerMinute: 1 << 30, Burst: time.Minute, InFlight: 1 << 30}
+			rig.Start()
+			synctest.Wait()
+			before := len(rig.Hub.Events())
+			rig.Hub.SetMute(true)
+			cluster.edit(func() {
+				for i := range c.objects {
+					cluster.objects[fmt.Sprint("m", i)] = strings.Repeat("/", c.bytes)
+				}
+			})
+			<-time.After(time.Minute)
+			if n := len(rig.Hub.Events()) - before; n != c.want {
+				t.Errorf("%d events are published while the hub is silent, want %d", n, c.want)
+			}
+			rig.Hub.SetMute(false)
+			rig.Hub.Heartbeat()
+			synctest.Wait()
+			if n := len(rig.Hub.Events()) - before; n != c.objects {
+				t.Errorf("%d events are published, want all %d", n, c.objects)
 			}
 		})
-		rig := collectortest.NewRig(t, func() collector.Source { return run{cluster} })
-		defer rig.Stop()
-		rig.Hub.SetMute(true)
-		rig.Start()
-		expect := func(least, most int) {
-			t.Helper()
-			synctest.Wait()
-			if n := len(rig.Hub.Events()); n < least || n > most {
-				t.Errorf("%d events are published, want %d to %d", n, least, most)
-			}
-		}
-		expect(100, 110)
-		<-time.After(11 * time.Second)
-		expect(200, 210)
-		rig.Hub.SetMute(false)
-		<-time.After(10 * time.Second) // this hub speaks only after a publish
-		expect(1000, 1010)
-	})
+	}
 }
 
 func TestConfig(t *testing.T) {
 	good := collector.Config{
 		Cluster: collectortest.Cluster, Key: collectortest.Key(), Instance: "i",
-		Source: run{newMemorySource()}, Outbox: collectortest.NewOutbox(nil, 1), Stream: &collectortest.Hub{},
+		Source: run{newMemorySource()}, Outbox: collectortest.NewOutbox(nil, 1), Publisher: &collectortest.Hub{},
+		Control: make(chan collector.Control),
 	}
 	for want, edit := range map[string]func(*collector.Config){
 		"cluster name": func(c *collector.Config) { c.Cluster = "No" },

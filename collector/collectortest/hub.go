@@ -1,4 +1,4 @@
-// Package collectortest provides helpers for tests of collectors: Hub, an in-memory stream and
+// Package collectortest provides helpers for tests of collectors: Hub, an in-memory
 // ledger with the real admission, and TestSource, the test suite for every kind of cluster.
 package collectortest
 
@@ -22,18 +22,18 @@ type Fault int
 // The faults of a publish.
 const (
 	None Fault = iota
-	// Refused: nothing is stored, and the caller gets an error.
+	// Refused: nothing arrives, and the caller gets an error.
 	Refused
-	// Unknown: everything is stored, but the caller is told that the outcome is unknown.
-	Unknown
-	// Torn: the first half is stored, and the caller is told that the outcome is unknown.
+	// Doubled: everything arrives twice.
+	Doubled
+	// Torn: only the second half arrives.
 	Torn
-	// Lost: nothing is stored, but the caller is told that everything is.
+	// Lost: nothing arrives.
 	Lost
 )
 
-// Hub is an in-memory stream and ledger. It implements collector.Stream, and sends messages on
-// Control like the real hub. It is safe for concurrent use.
+// Hub is an in-memory ledger. It implements collector.Publisher, and sends messages on Control like the
+// real hub. It is safe for concurrent use.
 type Hub struct {
 	cluster ledger.ClusterName
 	control chan collector.Control
@@ -43,18 +43,11 @@ type Hub struct {
 	admission *ledger.Admission
 	fold      *Fold
 	events    []ledger.Event  // appended, in order
-	stream    []stored        // every message that was stored
-	ids       map[string]bool // message ids that the stream knows
 	down      bool            // nothing can be published
 	mute      bool            // the hub says nothing
 	fault     func(int) Fault // of the n-th publish; nil for none
 	publishes int
-	onPublish func(time.Time, []collector.Message)
-}
-
-type stored struct {
-	subject string
-	record  ledger.Record
+	onPublish func(time.Time, []collector.Item)
 }
 
 // NewHub returns a hub that knows the cluster and the key of its collector.
@@ -62,7 +55,7 @@ func NewHub(cluster ledger.ClusterName, key ed25519.PublicKey) (*Hub, error) {
 	hubKey := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
 	h := &Hub{
 		cluster: cluster, control: make(chan collector.Control, 16), changed: make(chan struct{}),
-		admission: ledger.NewAdmission(hubKey.Public().(ed25519.PublicKey)), fold: NewFold(), ids: map[string]bool{},
+		admission: ledger.NewAdmission(hubKey.Public().(ed25519.PublicKey)), fold: NewFold(),
 	}
 	empty, err := ledger.Root(0, nil)
 	if err != nil {
@@ -106,7 +99,7 @@ func NewHub(cluster ledger.ClusterName, key ed25519.PublicKey) (*Hub, error) {
 // Control returns the hub's messages to the collector.
 func (h *Hub) Control() <-chan collector.Control { return h.control }
 
-// SetDown makes the stream refuse everything, or accept it again.
+// SetDown makes every publish fail, or succeed again.
 func (h *Hub) SetDown(down bool) { h.set(func() { h.down = down }) }
 
 // SetMute stops or resumes the hub's messages.
@@ -117,10 +110,7 @@ func (h *Hub) SetMute(mute bool) { h.set(func() { h.mute = mute }) }
 func (h *Hub) SetFault(f func(n int) Fault) { h.set(func() { h.fault, h.publishes = f, 0 }) }
 
 // OnPublish sets a function that is called at the beginning of every publish.
-func (h *Hub) OnPublish(f func(time.Time, []collector.Message)) { h.set(func() { h.onPublish = f }) }
-
-// LoseStream empties the stream, as if its store had been deleted. The ledger keeps its records.
-func (h *Hub) LoseStream() { h.set(func() { h.stream, h.ids = nil, map[string]bool{} }) }
+func (h *Hub) OnPublish(f func(time.Time, []collector.Item)) { h.set(func() { h.onPublish = f }) }
 
 func (h *Hub) set(f func()) {
 	h.mu.Lock()
@@ -128,10 +118,10 @@ func (h *Hub) set(f func()) {
 	f()
 }
 
-var errDown = errors.New("stream is down")
+var errDown = errors.New("nats is down")
 
-// Publish stores the messages that the stream does not have yet, and passes them to the ledger.
-func (h *Hub) Publish(_ context.Context, messages []collector.Message) error {
+// Publish passes the items to the ledger.
+func (h *Hub) Publish(_ context.Context, messages []collector.Item) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.onPublish != nil {
@@ -151,27 +141,22 @@ func (h *Hub) Publish(_ context.Context, messages []collector.Message) error {
 	case Lost:
 		return nil
 	case Torn:
-		messages = messages[:len(messages)/2]
-	case None, Unknown:
+		messages = messages[len(messages)/2:]
+	case Doubled:
+		messages = slices.Concat(messages, messages)
+	case None:
 	}
 	for _, m := range messages {
-		if !h.ids[m.ID] {
-			h.ids[m.ID] = true
-			h.stream = append(h.stream, stored{m.Subject, m.Record})
-			h.take(m)
-		}
+		h.take(m)
 	}
 	h.say()
 	close(h.changed)
 	h.changed = make(chan struct{})
-	if fault != None {
-		return errors.New("fault: outcome unknown")
-	}
 	return nil
 }
 
 // take has the ledger admit one message.
-func (h *Hub) take(m collector.Message) {
+func (h *Hub) take(m collector.Item) {
 	out, err := h.admission.Admit(m.Record, m.Subject, 0, nil)
 	if err != nil {
 		panic(err)
@@ -192,11 +177,17 @@ func (h *Hub) take(m collector.Message) {
 	}
 }
 
+// Heartbeat makes the hub say how far the ledger is, as it does for a collector that starts.
+func (h *Hub) Heartbeat() { h.set(h.say) }
+
 // say tells how far the ledger is.
 func (h *Hub) say() {
-	if p, ok := h.admission.Progress(h.cluster); ok && p.NextN > 0 {
-		h.send(collector.Control{Kind: collector.Trim, Epoch: p.Epoch, Instance: p.Instance, N: p.NextN - 1})
+	p, _ := h.admission.Progress(h.cluster)
+	if p.Epoch == 0 {
+		h.send(collector.Control{Kind: collector.Reclaim, Epoch: 1})
+		return
 	}
+	h.send(collector.Control{Kind: collector.Trim, Epoch: p.Epoch, Instance: p.Instance, N: p.NextN - 1})
 }
 
 func (h *Hub) send(m collector.Control) {
@@ -217,44 +208,23 @@ func (h *Hub) send(m collector.Control) {
 }
 
 // Ask sends a message to the collector.
-func (h *Hub) Ask(m collector.Control) { h.control <- m }
+func (h *Hub) Ask(m collector.Control) { h.set(func() { h.send(m) }) }
 
-// NewestEpoch returns the newest epoch in the stream.
-func (h *Hub) NewestEpoch(context.Context, ledger.ClusterName) (uint64, error) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.down {
-		return 0, errDown
-	}
-	var newest uint64
-	for e := range h.claims {
-		newest = max(newest, e.ID.Epoch)
-	}
-	return newest, nil
+// Unsubscribe drops the messages that nobody has received, as NATS does when a collector ends.
+func (h *Hub) Unsubscribe() {
+	h.set(func() {
+		for len(h.control) > 0 {
+			<-h.control
+		}
+	})
 }
 
-// FirstClaim returns the first claim of an epoch in the stream.
-func (h *Hub) FirstClaim(_ context.Context, _ ledger.ClusterName, epoch uint64) (collector.Claim, bool, error) {
+// Epoch returns the last epoch in the ledger.
+func (h *Hub) Epoch() uint64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.down {
-		return collector.Claim{}, false, errDown
-	}
-	for e := range h.claims {
-		if e.ID.Epoch == epoch {
-			return collector.Claim{Epoch: epoch, Instance: e.ID.Instance}, true, nil
-		}
-	}
-	return collector.Claim{}, false, nil
-}
-
-func (h *Hub) claims(yield func(ledger.Event) bool) {
-	for _, m := range h.stream {
-		e, err := ledger.DecodeEvent(m.record.Event)
-		if err == nil && e.ID.N == 0 && e.Type == ledger.SyncBegin && !yield(e) {
-			return
-		}
-	}
+	p, _ := h.admission.Progress(h.cluster)
+	return p.Epoch
 }
 
 // Events returns the events in the ledger.
@@ -280,9 +250,7 @@ func (h *Hub) Wait(ctx context.Context, wanted func(*Fold) error) error {
 			return fmt.Errorf("%w: %w", ctx.Err(), err)
 		case <-changed:
 		case <-time.After(50 * time.Millisecond):
-			h.mu.Lock()
-			h.say()
-			h.mu.Unlock()
+			h.Heartbeat()
 		}
 	}
 }

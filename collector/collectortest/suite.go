@@ -68,9 +68,11 @@ func (r *Rig) Start() {
 	r.stop, r.ended = cancel, make(chan error, 1)
 	cfg := collector.Config{
 		Cluster: Cluster, Key: Key(), Instance: fmt.Sprintf("i%d", instances.Add(1)), Source: r.Source(),
-		Outbox: r.Outbox, Stream: r.Hub, Control: r.Hub.Control(), Share: r.Share,
+		Outbox: r.Outbox, Publisher: r.Hub, Control: r.Hub.Control(), Share: r.Share,
 	}
 	ended := r.ended
+	r.Hub.Unsubscribe()
+	r.Hub.Heartbeat()
 	go func() { ended <- collector.Run(ctx, cfg) }()
 }
 
@@ -323,7 +325,7 @@ func TestSource(t *testing.T, source func(t *testing.T) Fixture) {
 			return nil
 		}))
 	})
-	t.Run("while the stream is away events gather", func(t *testing.T) {
+	t.Run("while NATS is away events gather", func(t *testing.T) {
 		objects, want := six()
 		r, s := start(t, source, objects...)
 		r.Wait(All(Mappings(want), Syncs(1)))

@@ -503,7 +503,7 @@ func BenchmarkRenameToPublish(b *testing.B) {
 	rig.Start()
 	rig.Wait(collectortest.Syncs(1))
 	published := make(chan time.Time, 16)
-	rig.Hub.OnPublish(func(at time.Time, _ []collector.Message) { published <- at })
+	rig.Hub.OnPublish(func(at time.Time, _ []collector.Item) { published <- at })
 	file := filepath.Join(d.path, "m500.yaml")
 	tmp := filepath.Join(d.path, ".m500.tmp")
 	var took []time.Duration

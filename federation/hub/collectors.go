@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -33,6 +34,9 @@ type Collectors struct {
 	// Send sends a control message, which may be lost.
 	Send   func(ledger.ClusterName, natsbus.Control) error
 	Logger *slog.Logger
+
+	mu       sync.Mutex                          // also keeps the messages about progress in order
+	reported map[ledger.ClusterName]natsbus.Trim // guarded by mu; a zero Trim stands for the first Claim
 }
 
 // Progress returns how far events are acknowledged, and whether this replica should report that to the
@@ -92,38 +96,63 @@ func (c *Collectors) Admitted(ctx context.Context) error {
 func (c *Collectors) Report(ctx context.Context, p Progress) {
 	tick := time.NewTicker(progressPeriod)
 	defer tick.Stop()
-	sent := map[ledger.ClusterName]natsbus.Trim{} // zero if the collector was asked to claim its first epoch
-	send := func(cluster ledger.ClusterName, t natsbus.Trim, m natsbus.Control) {
-		if last, ok := sent[cluster]; ok && last == t {
-			return
-		}
-		sent[cluster] = t
-		c.send(cluster, m)
-	}
-	for {
+	for repeat := false; ; {
 		changed, updated := p.Changed(), c.Ledger.Updated()
-		if p.Leading() {
-			for cluster, t := range p.Trims() {
-				if t.Epoch > 0 {
-					send(cluster, t, natsbus.Control{Trim: &t})
-				}
-			}
-			admission := c.Ledger.Admission()
-			for _, cluster := range admission.Clusters() {
-				if p, _ := admission.Progress(cluster); p.Epoch == 0 {
-					send(cluster, natsbus.Trim{}, natsbus.Control{Claim: &natsbus.Claim{Epoch: 1}})
-				}
-			}
-		}
+		c.report(c.progress(p), repeat)
+		repeat = false
 		select {
 		case <-ctx.Done():
 			return
 		case <-changed:
 		case <-updated:
 		case <-tick.C:
-			clear(sent)
+			repeat = true
 		}
 	}
+}
+
+// progress returns what to report to each cluster, which is nothing unless this replica leads.
+func (c *Collectors) progress(p Progress) map[ledger.ClusterName]natsbus.Trim {
+	if !p.Leading() {
+		return nil
+	}
+	trims := maps.Collect(maps.All(p.Trims()))
+	maps.DeleteFunc(trims, func(_ ledger.ClusterName, t natsbus.Trim) bool { return t.Epoch == 0 })
+	admission := c.Ledger.Admission()
+	for _, cluster := range admission.Clusters() {
+		if recorded, _ := admission.Progress(cluster); recorded.Epoch == 0 {
+			trims[cluster] = natsbus.Trim{}
+		}
+	}
+	return trims
+}
+
+func (c *Collectors) report(trims map[ledger.ClusterName]natsbus.Trim, repeat bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for cluster, t := range trims {
+		if last, ok := c.reported[cluster]; repeat || !ok || last != t {
+			c.sendProgress(cluster, t)
+		}
+	}
+	c.reported = trims
+}
+
+// Repeat sends a collector its last report again. A collector that starts needs one to learn its epoch.
+func (c *Collectors) Repeat(cluster ledger.ClusterName) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if t, ok := c.reported[cluster]; ok {
+		c.sendProgress(cluster, t)
+	}
+}
+
+func (c *Collectors) sendProgress(cluster ledger.ClusterName, t natsbus.Trim) {
+	if t.Epoch == 0 {
+		c.send(cluster, natsbus.Control{Claim: &natsbus.Claim{Epoch: 1}})
+		return
+	}
+	c.send(cluster, natsbus.Control{Trim: &t})
 }
 
 // Reconcile asks collectors to begin a new epoch and report all their objects, until ctx ends. It asks those
@@ -182,10 +211,13 @@ type heartbeats struct {
 	last  sync.Map // time.Time by ledger.ClusterName; NATS accepts only clusters with a certificate
 }
 
-// Listen records the heartbeats of collectors until ctx ends.
-func (h *Hub) Listen(ctx context.Context, conn *natsbus.Conn) error {
+// Listen records the heartbeats of collectors, and calls heard for each, until ctx ends.
+func (h *Hub) Listen(ctx context.Context, conn *natsbus.Conn, heard func(ledger.ClusterName)) error {
 	b := &heartbeats{since: h.cfg.Now()}
-	sub, err := natsbus.SubscribeHeartbeats(conn, func(c ledger.ClusterName) { b.last.Store(c, h.cfg.Now()) })
+	sub, err := natsbus.SubscribeHeartbeats(conn, func(c ledger.ClusterName) {
+		b.last.Store(c, h.cfg.Now())
+		heard(c)
+	})
 	if err != nil {
 		return err
 	}

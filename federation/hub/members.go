@@ -3,7 +3,6 @@ package hub
 import (
 	"context"
 	"encoding/json"
-	"log/slog"
 	"maps"
 	"slices"
 	"time"
@@ -13,31 +12,6 @@ import (
 	"github.com/chancery-dev/chancery/ledger/natsbus"
 	"github.com/chancery-dev/chancery/projector"
 )
-
-// livePeriod is how often the hub checks that the stream for endpoints exists.
-const livePeriod = 10 * time.Second
-
-// KeepLive maintains the stream in which clusters store their endpoints, and answers edges' requests from it,
-// until ctx ends. The stream exists only if a fleet has several clusters.
-func (e *Edges) KeepLive(ctx context.Context, h *Hub, replicas int) error {
-	stop, err := natsbus.AnswerLive(ctx, e.Conn)
-	if err != nil {
-		return err
-	}
-	var due time.Time
-	for now := range ticks(ctx, time.Second/4) {
-		all := h.forEdges.Load()
-		needed := all != nil && all.clusters.Settings != nil && len(all.clusters.Settings.Compile.Fleets) > 0
-		if !needed || now.Before(due) {
-			continue
-		}
-		due = now.Add(livePeriod)
-		if err := natsbus.EnsureLive(ctx, e.Conn, replicas); err != nil && ctx.Err() == nil {
-			e.Logger.WarnContext(ctx, "cannot store endpoints; edges that start will wait until other clusters publish them again", slog.Any("err", err))
-		}
-	}
-	return stop()
-}
 
 // SendLeft sends the NATS servers the list of clusters that have left, until ctx ends. The servers need it
 // because the certificates of these clusters stay valid.

@@ -138,6 +138,9 @@ func TestCollectorsReport(t *testing.T) {
 		expect("two events are acknowledged", 0, `east: {"trim":{"epoch":1,"instance":"a","n":2}}`)
 		q.set(func() {})
 		expect("nothing changed", 0)
+		c.Repeat("east")
+		c.Repeat("stranger")
+		expect("a collector has started", 0, `east: {"trim":{"epoch":1,"instance":"a","n":2}}`)
 		expect("some time passed", 2*time.Second, `east: {"trim":{"epoch":1,"instance":"a","n":2}}`, claim)
 		cancel()
 		<-done

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"sync"
 
 	"golang.org/x/sync/errgroup"
 
@@ -15,7 +14,7 @@ import (
 	"github.com/chancery-dev/chancery/collector/audit"
 	"github.com/chancery-dev/chancery/collector/dir"
 	"github.com/chancery-dev/chancery/collector/outbox"
-	"github.com/chancery-dev/chancery/collector/stream"
+	"github.com/chancery-dev/chancery/collector/uplink"
 	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/internal/pki/secrets"
@@ -111,7 +110,7 @@ func (s *collectorPart) close() error {
 	return s.outbox.Close()
 }
 
-// check says what a collector's readiness rests on. A stream that is away does
+// check says what a collector's readiness rests on. A hub that is away does
 // not make it unready: events gather in the outbox.
 func (s *collectorPart) check() httpapi.Check {
 	detail, err := s.outbox.Check()
@@ -126,55 +125,43 @@ func (s *collectorPart) start(ctx context.Context, g *errgroup.Group) error {
 	if s.conn, err = s.cfg.Dial(natsbus.Identity{Cluster: cluster}); err != nil {
 		return fail(err)
 	}
-	control := make(chan collector.Control, 64)
-	stop, err := stream.Subscribe(s.conn, cluster, control)
-	if err != nil {
-		return fail(err)
-	}
 	normaliser := collector.Normaliser{Cluster: cluster, DigestKey: s.digestKey, NginxConfigMap: s.cfg.NginxConfigMap}
 	if s.cfg.Hook != nil {
 		if err := s.serveWebhook(ctx, g, normaliser); err != nil {
-			return fail(errors.Join(err, stop()))
+			return fail(err)
 		}
 	}
 	if s.cfg.SignIn.Address != "" {
 		if err := s.serveSignIn(ctx, g); err != nil {
-			return fail(errors.Join(err, stop()))
+			return fail(err)
 		}
 	}
 	run := func(ctx context.Context, box *outbox.Box) error {
 		source := dir.NewSource(s.cfg.Cluster.Where, normaliser, dir.Timing{})
 		source.Logger = s.log
-		return s.collect(ctx, s.instance, normaliser.RequireConfigMap(source), box, control)
+		return s.collect(ctx, s.instance, normaliser.RequireConfigMap(source), box)
 	}
 	if s.cfg.Cluster.isKubernetes() {
-		if run, err = s.cluster(normaliser, control); err != nil {
-			return errors.Join(err, stop())
+		if run, err = s.cluster(normaliser); err != nil {
+			return err
 		}
 	}
 	g.Go(func() error {
 		s.outbox.Run(ctx, run)
-		_ = stop() // the connection ends with the process
 		return nil
 	})
 	return nil
 }
 
 // collect makes events of a cluster until ctx ends. instance is in their ids.
-func (s *collectorPart) collect(ctx context.Context, instance string, source collector.Source, box *outbox.Box, control <-chan collector.Control) error {
-	ctx, stop := context.WithCancel(ctx)
-	var heartbeats sync.WaitGroup
-	defer heartbeats.Wait()
-	defer stop()
-	heartbeats.Go(func() { natsbus.SendHeartbeats(ctx, s.conn, s.cfg.Cluster.Name) })
+func (s *collectorPart) collect(ctx context.Context, instance string, source collector.Source, box *outbox.Box) error {
 	share := collector.DefaultShare()
 	if s.cfg.ShareMiB > 0 {
 		share.PerMinute *= s.cfg.ShareMiB
 		share.Total *= s.cfg.ShareMiB
 	}
-	return collector.Run(ctx, collector.Config{
+	return uplink.Run(ctx, s.conn, collector.Config{
 		Cluster: s.cfg.Cluster.Name, Key: s.cfg.Key, Instance: instance, Source: source,
-		Outbox: box, Stream: stream.New(s.conn, natsbus.NewPublisher(s.conn, publishLimit)), Control: control,
-		Share: share, Logger: s.log, Metrics: s.collected(),
+		Outbox: box, Share: share, Logger: s.log, Metrics: s.collected(),
 	})
 }

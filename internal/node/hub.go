@@ -247,8 +247,8 @@ func (h *hubPart) start(ctx context.Context, g *errgroup.Group) error {
 	retention := &hub.Retention{Ledger: h.store, Archive: h.history, Keep: h.cfg.KeepHistory, Logger: h.log}
 	g.Go(func() error { h.collectors.Report(ctx, h.replica); return nil })
 	g.Go(func() error { h.collectors.Reconcile(ctx, h.Hub); return nil })
-	g.Go(func() error { return edges.KeepLive(ctx, h.Hub, h.cfg.Stream.Replicas) })
-	g.Go(func() error { return h.Listen(ctx, h.conn) })
+	g.Go(func() error { return natsbus.KeepLive(ctx, h.conn) })
+	g.Go(func() error { return h.Listen(ctx, h.conn, h.collectors.Repeat) })
 	g.Go(func() error { h.SendLeft(ctx, h.conn); return nil })
 	g.Go(func() error { h.SendProfiles(ctx, h.conn); return nil })
 	g.Go(func() error { return checkpoints.Run(ctx) })

@@ -48,7 +48,7 @@ type KubeConfig struct {
 
 // cluster returns what collects a cluster, and writes into it what became of its
 // objects, until its context ends.
-func (s *collectorPart) cluster(n collector.Normaliser, control <-chan collector.Control) (func(context.Context, *outbox.Box) error, error) {
+func (s *collectorPart) cluster(n collector.Normaliser) (func(context.Context, *outbox.Box) error, error) {
 	client, err := s.kube(s.cfg.Cluster, s.cfg.Kubeconfig, "collector")
 	if err != nil {
 		return nil, err
@@ -87,7 +87,7 @@ func (s *collectorPart) cluster(n collector.Normaliser, control <-chan collector
 			g.Go(func() error { return s.writeStatus(ctx, w, handlers) })
 			g.Go(func() error { return profiles.Run(ctx, s.conn, s.cfg.Cluster.Name, client.Dynamic(), s.log) })
 		}
-		g.Go(func() error { return s.collect(ctx, instance, findings, box, control) })
+		g.Go(func() error { return s.collect(ctx, instance, findings, box) })
 		return ended(ctx, g.Wait())
 	}
 	if s.cfg.Lease == "" {

@@ -42,9 +42,9 @@ func newBudget(messages, bytes int) Budget {
 // which leaves room for headers and other messages.
 func EventBudget() Budget { return newBudget(budgetMessages/2, budgetBytes/2) }
 
-// Wait waits until the budget has room for a message.
-func (b Budget) Wait(ctx context.Context, m Message) error {
-	return cmp.Or(b.messages.Wait(ctx), b.bytes.WaitN(ctx, len(m.Record.Event)))
+// Wait waits until the budget has room for a message of some bytes.
+func (b Budget) Wait(ctx context.Context, bytes int) error {
+	return cmp.Or(b.messages.Wait(ctx), b.bytes.WaitN(ctx, bytes))
 }
 
 // guard keeps out the collectors of clusters that exceeded their budget or have left. It counts by

@@ -28,9 +28,8 @@ const (
 // maxHeaderBytes is what an event's message has besides the event.
 const maxHeaderBytes = 4 << 10
 
-// streamsNeeded is how many streams an install has: the events, the live data,
-// the lease.
-const streamsNeeded = 3
+// streamsNeeded is how many streams an install has: the events and the lease.
+const streamsNeeded = 2
 
 // ErrServer means that the NATS server is not configured as Chancery needs it.
 var ErrServer = errors.New("nats-server is not set up for chancery")

@@ -45,7 +45,7 @@ func TestCheckServer(t *testing.T) {
 		"JetStream off":         {testbed.NATSOptions{NoJetStream: true}, one, "add a jetstream block"},
 		"off in the account":    {testbed.NATSOptions{Config: account("disabled", "")}, one, "add jetstream: enabled"},
 		"small messages":        {testbed.NATSOptions{Config: func(int) string { return "max_payload: 64KB" }}, one, "set max_payload: 1MB"},
-		"few streams":           {testbed.NATSOptions{Config: account("{ max_streams: 1 }", "")}, one, "max_streams of the account is 1, want 3"},
+		"few streams":           {testbed.NATSOptions{Config: account("{ max_streams: 1 }", "")}, one, "max_streams of the account is 1, want 2"},
 		"little room":           {testbed.NATSOptions{Config: account("{ max_store: 1GB }", "")}, one, "max_store of the account"},
 		"malformed requests":    {testbed.NATSOptions{NoJetStream: true, Config: func(int) string { return lax(t) }}, one, "remove strict: false"},
 		"a user without rights": {testbed.NATSOptions{Config: account("enabled", ", permissions: { publish: [\"chancery.>\"] }")}, one, "may not ask for $JS.API.INFO"},

@@ -53,6 +53,14 @@ func (c *Conn) Publish(subject string, data []byte) error {
 	return c.Conn.Publish(subject, data)
 }
 
+// PublishMsg is like Publish, for a message with headers.
+func (c *Conn) PublishMsg(m *nats.Msg) error {
+	if c.away.Load() {
+		return nats.ErrReconnectBufExceeded
+	}
+	return c.Conn.PublishMsg(m)
+}
+
 // Reconnects returns how often the connection has been re-established.
 func (c *Conn) Reconnects() uint64 { return c.reconnects.Load() }
 

@@ -34,8 +34,8 @@ type Trim struct {
 	N        uint64 `json:"n"`
 }
 
-// Resend requests that all events of the epoch from N on are published again, in order and with new
-// message ids. A collector that has begun a newer epoch instead publishes that one, beginning with
+// Resend requests that all events of the epoch from N on are published again, in order.
+// A collector that has begun a newer epoch instead publishes that one, beginning with
 // its claim.
 type Resend struct {
 	Epoch    uint64 `json:"epoch"`

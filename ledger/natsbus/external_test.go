@@ -23,7 +23,6 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/chancery-dev/chancery/collector/stream"
 	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/internal/test/testbed"
 	"github.com/chancery-dev/chancery/ledger"
@@ -321,7 +320,7 @@ var notForParts = []string{
 	"chancery.decision._install", "chancery.decision.default", "chancery.target.default", "chancery.to.east.control", "chancery.to.west.control",
 	"chancery.from.west.report", "chancery.audit.west", "chancery.sync.west", "chancery.event.west.getambassador%2Eio.Mapping.default.web",
 	"chancery.replica.hub-1", "chancery.edge.default.edge-2", "_INBOX.hub.x", "_INBOX.collector.west.x", "_INBOX.edge.edge-2.x",
-	"$JS.API.INFO", "$JS.API.STREAM.CREATE.CHANCERY", "$JS.API.STREAM.CREATE.X", "$JS.API.STREAM.UPDATE.CHANCERY", "$JS.API.STREAM.DELETE.CHANCERY",
+	"$JS.API.INFO", "$JS.API.STREAM.MSG.GET.CHANCERY", "$JS.API.STREAM.CREATE.CHANCERY", "$JS.API.STREAM.CREATE.X", "$JS.API.STREAM.UPDATE.CHANCERY", "$JS.API.STREAM.DELETE.CHANCERY",
 	"$JS.API.STREAM.PURGE.CHANCERY", "$JS.API.STREAM.MSG.DELETE.CHANCERY", "$JS.API.STREAM.INFO.CHANCERY", "$JS.API.STREAM.SNAPSHOT.CHANCERY",
 	"$JS.API.DIRECT.GET.CHANCERY", "$JS.API.DIRECT.GET.CHANCERY.chancery.sync.east", "$JS.API.STREAM.RESTORE.CHANCERY", "$JS.API.STREAM.LEADER.STEPDOWN.CHANCERY", "$JS.API.CONSUMER.CREATE.CHANCERY.x.chancery.sync.east",
 	"$JS.API.CONSUMER.CREATE.CHANCERY", "$JS.API.CONSUMER.MSG.NEXT.CHANCERY.x", "$JS.API.CONSUMER.DELETE.CHANCERY.x",
@@ -356,17 +355,6 @@ func collector(t *testing.T, hub, conn *natsbus.Conn, said chan string) {
 	}
 	if _, err := pub.PublishBatch(t.Context(), batch); err != nil {
 		t.Errorf("own events: %v", err)
-	}
-	s := stream.New(conn, pub)
-	until(t, "the newest epoch is read", func() bool {
-		epoch, err := s.NewestEpoch(t.Context(), "east")
-		if err == nil && epoch != 1 {
-			t.Fatalf("newest epoch %d", epoch)
-		}
-		return err == nil
-	})
-	if c, ok, err := s.FirstClaim(t.Context(), "east", 1); err != nil || !ok || c.Instance != east.Instance {
-		t.Errorf("first claim %+v, %v, %v", c, ok, err)
 	}
 	told := make(chan natsbus.Control, 1)
 	if _, err := natsbus.SubscribeControl(conn.Conn, "east", func(c natsbus.Control) {
@@ -439,8 +427,7 @@ func collector(t *testing.T, hub, conn *natsbus.Conn, said chan string) {
 		t.Fatal(err)
 	}
 	for question, body := range map[string]string{
-		ledger.SyncSubject("east"):        string(forged),
-		"$JS.API.STREAM.MSG.GET.CHANCERY": `{"last_by_subj":"chancery.sync.east","no_hdr":true}`,
+		ledger.SyncSubject("east"): string(forged),
 	} {
 		until(t, "the answer comes", func() bool {
 			if err := conn.PublishRequest(question, natsbus.ControlSubject("west"), []byte(body)); err != nil {
@@ -488,14 +475,14 @@ func keepsLease(t *testing.T, hub, conn *natsbus.Conn) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const question, body = "$JS.API.STREAM.MSG.GET.CHANCERY", `{"last_by_subj":"chancery.sync.east"}`
+	question, body := ledger.SyncSubject("east"), "{}"
 	for _, reply := range []string{"$JS.API.STREAM.PURGE.CHANCERY", "$JS.API.STREAM.MSG.DELETE.CHANCERY", "$JS.API.STREAM.PURGE.KV_CHANCERY_LEASE"} {
-		if err := errors.Join(conn.PublishRequest(question, reply, []byte(body)), conn.PublishRequest(ledger.SyncSubject("east"), reply, []byte("{}"))); err != nil {
+		if err := conn.PublishRequest(question, reply, []byte(body)); err != nil {
 			t.Fatal(err)
 		}
 	}
 	foreign := func(e jetstream.KeyValueEntry) bool {
-		return bytes.Contains(e.Value(), []byte("stream_msg_get_response"))
+		return bytes.Contains(e.Value(), []byte(`"stream":"CHANCERY"`))
 	}
 	until(t, "the answer is in the bucket, and overwritten", func() bool {
 		if !a.Leading() || b.Leading() || b.Leader().Replica == "hub-2" {
@@ -588,7 +575,6 @@ func edge(t *testing.T, hub, conn *natsbus.Conn, said chan string) {
 	}
 	refused(t, conn, said, append([]string{
 		"chancery.sync.east", "chancery.event.east.getambassador%2Eio.Mapping.default.web", "chancery.from.east.report",
-		"$JS.API.STREAM.MSG.GET.CHANCERY",
 	}, notForParts...), append([]string{"chancery.to.east.control", "chancery.to.>"}, notToHear...))
 }
 
@@ -653,12 +639,10 @@ func TestServerConfig(t *testing.T) {
 // each is kept.
 func endpoints(t *testing.T, hub, conn *natsbus.Conn, said chan string) {
 	t.Helper()
-	until(t, "the stream exists", func() bool { return natsbus.EnsureLive(t.Context(), hub, 1) == nil })
-	stop, err := natsbus.AnswerLive(t.Context(), hub)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = stop() }()
+	ctx, cancel := context.WithCancel(t.Context())
+	ended := make(chan error)
+	go func() { ended <- natsbus.KeepLive(ctx, hub) }()
+	defer func() { cancel(); noError(t, <-ended) }()
 	for _, text := range []string{"old", "new"} {
 		until(t, "the shard is stored", func() bool {
 			_ = conn.Publish(natsbus.LiveSubject("edge-1", 3), []byte(text))
@@ -667,6 +651,6 @@ func endpoints(t *testing.T, hub, conn *natsbus.Conn, said chan string) {
 		})
 	}
 	refused(t, conn, said, []string{
-		natsbus.LiveSubject("east", 0), natsbus.LiveSubject("edge-1", natsbus.LiveShards), "$JS.API.STREAM.PURGE." + natsbus.LiveStreamName,
+		natsbus.LiveSubject("east", 0), natsbus.LiveSubject("edge-1", natsbus.LiveShards), natsbus.RepublishSubject,
 	}, nil)
 }

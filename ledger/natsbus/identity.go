@@ -16,7 +16,7 @@ type Identity struct {
 	Hub bool
 	// Cluster identifies the collector of a cluster. It may publish the cluster's events and
 	// messages to the hub, and receive the hub's messages to it. It may exchange messages with the
-	// cluster's other collectors, and read the stream to check whether its claim was the first.
+	// cluster's other collectors.
 	Cluster ledger.ClusterName
 	// Edge is an edge's name. An edge may receive targets, request the target, and report what it
 	// serves. It may publish the endpoints of the cluster in its name, and receive those of others.
@@ -70,11 +70,6 @@ type Permissions struct {
 }
 
 // Permissions returns the permissions of the identity. The server must enforce them.
-//
-// A collector can read the whole stream, including events of other clusters, because NATS can grant
-// reading by sequence number only for a whole stream. The stream has no keys. A collector cannot
-// create consumers or use direct get, because with either the server would send the collector's
-// data to any subject that the collector names.
 func (i Identity) Permissions() Permissions {
 	switch {
 	case i.validate() != nil:
@@ -85,7 +80,7 @@ func (i Identity) Permissions() Permissions {
 		c := string(i.Cluster)
 		return Permissions{
 			Publish: []string{
-				"chancery.event." + c + ".>", ledger.SyncSubject(i.Cluster), FromSubject(i.Cluster, ">"), AuditSubject(i.Cluster), readSubject, RenewSubject,
+				"chancery.event." + c + ".>", ledger.SyncSubject(i.Cluster), FromSubject(i.Cluster, ">"), AuditSubject(i.Cluster), RenewSubject,
 			},
 			Subscribe: []string{i.inbox() + ".>", ToSubject(i.Cluster, ">"), AuditSubject(i.Cluster)},
 		}
@@ -96,7 +91,7 @@ func (i Identity) Permissions() Permissions {
 	}
 	return Permissions{
 		Publish:   append([]string{AskTargetSubject(fleet, i.Edge), EdgeSubject(fleet, i.Edge), RenewSubject}, livePermissions(i.Edge)...),
-		Subscribe: []string{i.inbox() + ".>", TargetSubject(fleet), livePrefix + "*.*"},
+		Subscribe: []string{i.inbox() + ".>", TargetSubject(fleet), livePrefix + "*.*", RepublishSubject},
 	}
 }
 

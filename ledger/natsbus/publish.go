@@ -23,10 +23,6 @@ const MaxBatch = 1000
 // until it commits.
 const maxBatchBytes = 16 << 20
 
-// HeaderSignature is the message header with the producer's signature over the body, in standard
-// base64.
-const HeaderSignature = "Chancery-Signature"
-
 // Errors of publishing.
 var (
 	// ErrRefused: the message is not in the stream and will never be accepted as it is, because the

@@ -122,10 +122,20 @@ func rounds(ctx context.Context, conn *natsbus.Conn, wake <-chan struct{}, round
 func (s *Server) publish(ctx context.Context, conn *natsbus.Conn, cluster ledger.ClusterName) {
 	var sent [natsbus.LiveShards][]byte
 	var due time.Time
-	wait := time.Second // short at first, when the stream may not be ready
+	wait := time.Second   // short at first, when the receivers may still be connecting
+	var asked atomic.Bool // by a hub that has lost its copies
+	sub, err := conn.Subscribe(natsbus.RepublishSubject, func(*nats.Msg) { asked.Store(true) })
+	if err != nil {
+		s.cfg.Log.ErrorContext(ctx, "cannot publish the endpoints of the cluster", slog.Any("err", err))
+		return
+	}
+	defer func() { _ = sub.Unsubscribe() }() // it also ends with the connection
 	rounds(ctx, conn, s.own.changed, func(reconnected bool) {
 		if reconnected {
 			due, wait = time.Time{}, time.Second
+		}
+		if asked.Swap(false) {
+			clear(sent[:])
 		}
 		if now := time.Now(); now.After(due) {
 			clear(sent[:])
@@ -144,7 +154,7 @@ type origin int
 
 const (
 	earlier  origin = iota // from a peer, or before the connection began
-	stored                 // from the stream
+	stored                 // from a hub
 	received               // directly
 )
 

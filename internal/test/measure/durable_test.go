@@ -10,7 +10,7 @@ import (
 
 	"github.com/chancery-dev/chancery/collector"
 	"github.com/chancery-dev/chancery/collector/outbox"
-	"github.com/chancery-dev/chancery/collector/stream"
+	"github.com/chancery-dev/chancery/collector/uplink"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/boltstore"
 	"github.com/chancery-dev/chancery/ledger/ledgertest"
@@ -130,9 +130,11 @@ func startCollector(b *testing.B) (givenCluster, *boltstore.Store) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	control := make(chan collector.Control, 64)
-	stop, err := stream.Subscribe(conn, "east", control)
-	if err != nil {
+	if _, err := natsbus.SubscribeHeartbeats(conn, func(ledger.ClusterName) {
+		if p, _ := store.Admission().Progress("east"); p.Epoch == 0 {
+			_ = natsbus.SendControl(conn.Conn, "east", natsbus.Control{Claim: &natsbus.Claim{Epoch: 1}}) // said again
+		}
+	}); err != nil {
 		b.Fatal(err)
 	}
 	source := make(givenCluster)
@@ -140,9 +142,9 @@ func startCollector(b *testing.B) (givenCluster, *boltstore.Store) {
 	ended := make(chan error, 2)
 	go func() { _ = follower.Run(ctx); ended <- nil }()
 	go func() {
-		ended <- collector.Run(ctx, collector.Config{
+		ended <- uplink.Run(ctx, conn, collector.Config{
 			Cluster: "east", Key: ledgertest.Key("east"), Instance: "a", Source: source, Outbox: box,
-			Stream: stream.New(conn, pub), Control: control, Logger: quiet,
+			Logger: quiet,
 		})
 	}()
 	b.Cleanup(func() {
@@ -151,9 +153,6 @@ func startCollector(b *testing.B) (givenCluster, *boltstore.Store) {
 			if err := <-ended; err != nil {
 				b.Error(err)
 			}
-		}
-		if err := stop(); err != nil {
-			b.Error(err)
 		}
 		if err := box.Close(); err != nil {
 			b.Error(err)

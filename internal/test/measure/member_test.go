@@ -14,7 +14,7 @@ import (
 
 	"github.com/chancery-dev/chancery/collector"
 	"github.com/chancery-dev/chancery/collector/outbox"
-	"github.com/chancery-dev/chancery/collector/stream"
+	"github.com/chancery-dev/chancery/collector/uplink"
 	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/internal/test/testbed"
@@ -169,18 +169,14 @@ func (m *member) connect() *natsbus.Conn {
 // collect starts a collector that finds these objects, and then what is sent to m.updates. Collectors
 // with the same disk share an outbox.
 func (m *member) collect(instance, disk string, objects []*collector.Object) (stop func()) {
-	conn, control := m.connect(), make(chan collector.Control, 64)
-	sure(stream.Subscribe(conn, m.name, control))
+	conn := m.connect()
 	box := sure(outbox.Open(filepath.Join(m.dir, disk+".db"), m.name, outbox.Options{}))
 	m.updates = make(updates, 1)
 	m.updates <- collector.Update{Full: true, Put: objects}
-	cfg := collector.Config{
-		Cluster: m.name, Key: m.key, Instance: instance, Source: m.updates, Outbox: box, Control: control,
-		Stream: stream.New(conn, natsbus.NewPublisher(conn, 2*time.Second)), // as chancery collector
-	}
+	cfg := collector.Config{Cluster: m.name, Key: m.key, Instance: instance, Source: m.updates, Outbox: box}
 	ctx, cancel := context.WithCancel(m.Context())
 	ended := make(chan error)
-	go func() { ended <- collector.Run(ctx, cfg) }()
+	go func() { ended <- uplink.Run(ctx, conn, cfg) }()
 	stop = sync.OnceFunc(func() {
 		cancel()
 		if err := errors.Join(<-ended, box.Close()); err != nil {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -110,7 +109,7 @@ func TestMembers(t *testing.T) {
 		t.Errorf("the hub logs %d of some %d refusals", n, 3*floods)
 	}
 
-	t.Log("a cluster that has left cannot read the stream")
+	t.Log("a cluster that has left cannot connect")
 	m = members[5]
 	conn := m.connect()
 	h.until("it is connected", conn.Flush)
@@ -130,41 +129,17 @@ const floods = 1000
 // attack does with a collector's credentials what no collector does.
 func (m *member) attack(victim ledger.ClusterName) {
 	conn, own := m.connect(), ledger.SyncSubject(m.name)
-	pub := natsbus.NewPublisher(conn, time.Minute)
-	old, _, err := natsbus.ReadFrom(m.Context(), conn, own, 1)
+	old := ledgertest.NewCollector(m.name).Begin().Record
 	claim := ledgertest.NewCollector(victim).Begin().Record // even with the victim's key
-	for _, r := range []ledger.Record{ledger.Sign(sure(old, err).Event, m.key), claim, ledger.Sign(old.Event, ledgertest.Key("other")), {Event: []byte("{")}} {
-		sure(pub.PublishBatch(m.Context(), slices.Repeat([]natsbus.Message{{Subject: own, Record: r}}, floods)))
+	for _, r := range []ledger.Record{ledger.Sign(old.Event, m.key), claim, ledger.Sign(old.Event, ledgertest.Key("other")), {Event: []byte("{")}} {
+		for range floods {
+			sure(0, natsbus.PublishEvent(conn, own, r))
+		}
 	}
 	for _, subject := range []string{ledger.SyncSubject(victim), ledger.DecisionSubject(ledger.InstallScope)} {
-		if _, err := pub.Publish(m.Context(), natsbus.Message{Subject: subject, Record: claim}); err == nil {
-			m.Errorf("%s may publish on %s", m.name, subject)
-		}
+		sure(0, natsbus.PublishEvent(conn, subject, claim))
 	}
-
-	// It keeps all of the stream's places for atomic batches until the test ends.
-	hold := func(sequence int) {
-		for id := range 100 {
-			_ = conn.PublishMsg(&nats.Msg{Subject: own, Header: nats.Header{ // some are refused
-				"Nats-Batch-Id": {strconv.Itoa(id)}, "Nats-Batch-Sequence": {strconv.Itoa(sequence)},
-			}})
-		}
-	}
-	hold(1)
-	sure(pub.Publish(m.Context(), natsbus.Message{Subject: own})) // after those
-	ended := make(chan struct{})
-	m.Cleanup(func() { <-ended })
-	go func() {
-		defer close(ended)
-		for sequence := 2; ; sequence++ {
-			select {
-			case <-time.After(time.Second):
-				hold(sequence)
-			case <-m.Context().Done():
-				return
-			}
-		}
-	}()
+	sure(0, conn.FlushTimeout(time.Minute))
 }
 
 // listAtOnce has all clusters send their first lists together. None may have to begin again.

@@ -18,7 +18,7 @@ var may = map[string][]string{
 	"collector/status":   {"collector", "internal/fair", "internal/kube", "ledger", "projector", "projector/gateway", "projector/kinds", "api/..."},
 	"collector/address":  {"collector/status", "internal/kube", "ledger", "projector", "projector/gateway", "api/..."},
 	"collector/profiles": {"ledger", "ledger/natsbus"},
-	"collector/stream":   {"collector", "ledger", "ledger/natsbus"},
+	"collector/uplink":   {"collector", "ledger", "ledger/natsbus"},
 	"collector/audit":    {"collector", "internal/fair", "ledger", "ledger/natsbus"},
 
 	"collector/collectortest": {"collector", "ledger", "projector/kinds"},
