@@ -99,6 +99,7 @@ func (s *State) SyntheticOf(name ledger.FleetName) Synthetic {
 
 // Members tells an edge with whom it exchanges endpoints.
 type Members struct {
+	Fleet ledger.FleetName `json:"fleet,omitempty"`
 	// Clusters lists the members of its fleet that have joined and not left.
 	Clusters []ledger.ClusterName `json:"clusters"`
 	// Addresses says which addresses the endpoints of its own cluster may have.
@@ -109,7 +110,8 @@ type Members struct {
 func (s *State) MembersOf(f ledger.FleetName, edge string) (p Members) {
 	for _, name := range s.ClustersOf(f) {
 		if c := s.Clusters[name]; !c.Left && !c.Pending && s.Settings != nil && s.Settings.Compile.FleetOf(name) != nil {
-			p = Members{append(p.Clusters, name), s.Settings.Compile.Addresses(projector.ClusterOfEdge(edge))}
+			p.Fleet, p.Clusters = f, append(p.Clusters, name)
+			p.Addresses = s.Settings.Compile.Addresses(projector.ClusterOfEdge(edge))
 		}
 	}
 	return p

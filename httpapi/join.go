@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"crypto/tls"
@@ -166,7 +167,8 @@ func (s *server) join(ctx context.Context, c JoinCommand) (out Joined, err error
 	if err != nil {
 		return out, err
 	}
-	out.Edge, err = s.Authority.Certify(pki.Edge, c.Cluster, c.Edge, memberLifetime)
+	fleet := cmp.Or(cluster.Fleet, federation.DefaultFleet)
+	out.Edge, err = s.Authority.CertifyEdge(c.Cluster, string(fleet), c.Edge, memberLifetime)
 	if err != nil {
 		return out, err
 	}

@@ -48,7 +48,7 @@ func TestTwoCollectors(t *testing.T) {
 			if err != nil {
 				return natsbus.Identity{}, err
 			}
-			return natsbus.IdentityFor(string(id.Role), id.Name)
+			return natsbus.IdentityFor(string(id.Role), id.Name, ledger.FleetName(id.Fleet))
 		},
 	})
 	if err != nil {

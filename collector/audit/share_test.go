@@ -19,7 +19,7 @@ var quiet = slog.New(slog.DiscardHandler)
 
 func server(t testing.TB) *natsbus.Server {
 	t.Helper()
-	srv, err := natsbus.StartServer(natsbus.ServerOptions{StoreDir: t.TempDir(), Logger: quiet})
+	srv, err := natsbus.StartServer(natsbus.ServerOptions{Logger: quiet})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -29,7 +29,7 @@ func server(t testing.TB) *natsbus.Server {
 
 func connect(t testing.TB, srv *natsbus.Server) *natsbus.Conn {
 	t.Helper()
-	conn, err := natsbus.Connect(natsbus.ConnectOptions{Name: "collector", Cluster: collectortest.Cluster, Server: srv, Logger: quiet})
+	conn, err := natsbus.Connect(natsbus.ConnectOptions{Name: "collector", Server: srv, Logger: quiet})
 	if err != nil {
 		t.Fatal(err)
 	}

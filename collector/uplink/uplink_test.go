@@ -30,7 +30,7 @@ func must(t *testing.T, err error) {
 // TestOverNATS runs collectors on a real server, through restarts, a lost outbox and lost events.
 func TestOverNATS(t *testing.T) {
 	quiet := slog.New(slog.DiscardHandler)
-	server, err := natsbus.StartServer(natsbus.ServerOptions{StoreDir: t.TempDir(), Logger: quiet})
+	server, err := natsbus.StartServer(natsbus.ServerOptions{Logger: quiet})
 	must(t, err)
 	defer server.Shutdown()
 	conn, err := natsbus.Connect(natsbus.ConnectOptions{Server: server, Logger: quiet})

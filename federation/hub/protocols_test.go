@@ -203,7 +203,7 @@ func TestCollectorsReconcile(t *testing.T) {
 // connectEdges connects a hub to its edges over a server of their own. connect returns a connection to that.
 func connectEdges(t *testing.T, w *world, h *hub.Hub) (edges *hub.Edges, connect func(natsbus.ConnectOptions) *natsbus.Conn) {
 	t.Helper()
-	srv, err := natsbus.StartServer(natsbus.ServerOptions{StoreDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)})
+	srv, err := natsbus.StartServer(natsbus.ServerOptions{Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}

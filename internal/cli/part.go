@@ -60,11 +60,14 @@ func (a *partFlags) config(cmd *cobra.Command, role pki.Role) (node.PartConfig, 
 	}
 	name := cmd.Name()
 	switch {
+	case role == pki.NATS:
+		data = "" // it stores nothing
 	case data == "":
 		return node.PartConfig{}, usageError(name + " needs --data DIR, the directory for its persistent state")
-	case len(a.NATS) == 0 && role != pki.NATS:
+	case len(a.NATS) == 0:
 		return node.PartConfig{}, usageError(name + " needs --nats URL, a NATS server")
-	case a.Credentials == "":
+	}
+	if a.Credentials == "" {
 		return node.PartConfig{}, usageError(fmt.Sprintf("%s needs --credentials DIR; make it with: chancery pki issue --role %s", name, role))
 	}
 	cfg := a.PartConfig

@@ -21,6 +21,7 @@ import (
 	"github.com/chancery-dev/chancery/httpapi/show"
 	"github.com/chancery-dev/chancery/internal/datadir"
 	"github.com/chancery-dev/chancery/internal/pki"
+	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/natsbus"
 )
 
@@ -37,7 +38,7 @@ type issued struct {
 // pkiCommand hands out identities.
 func pkiCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "pki", Short: "Manage the certificates of an install"}
-	var role, name, out string
+	var role, name, fleet, out string
 	var names, namespaces []string
 	var lifetime time.Duration
 	issue := &cobra.Command{
@@ -77,6 +78,8 @@ To refuse a certificate before it expires, start the parts with --revoke.`,
 				return usageError("--namespaces CLUSTER/NAMESPACE,... is required for a holder")
 			case pki.Role(role) != pki.Holder && pki.Role(role) != pki.Viewer && len(namespaces) > 0:
 				return usageError("--namespaces is only for a holder or a viewer")
+			case pki.Role(role) != pki.Edge && fleet != "":
+				return usageError("--fleet is only for an edge")
 			case pki.Role(role).OfPerson() && len(names) > 0:
 				return usageError("--san is only for parts that are reached by name")
 			}
@@ -99,7 +102,7 @@ To refuse a certificate before it expires, start the parts with --revoke.`,
 			if err != nil {
 				return err
 			}
-			credentials, err := issueFor(authority, pki.Role(role), name, names, owned, lifetime)
+			credentials, err := issueFor(authority, pki.Identity{Role: pki.Role(role), Name: name, Namespaces: owned, Fleet: fleet}, names, lifetime)
 			if err != nil {
 				return err
 			}
@@ -138,6 +141,7 @@ To refuse a certificate before it expires, start the parts with --revoke.`,
 	f.StringVar(&role, "role", "", "hub, collector, edge, envoy or nats; operator, holder or viewer")
 	f.StringVar(&name, "name", "", "the part's name, or the person's")
 	f.StringSliceVar(&namespaces, "namespaces", nil, "CLUSTER/NAMESPACE,... to which a holder or a viewer is limited; one of the two parts may be *")
+	f.StringVar(&fleet, "fleet", "", "fleet whose targets and endpoints an edge may read; default: all")
 	f.StringVar(&out, "out", "", "new or empty directory for the files")
 	f.StringArrayVar(&names, "san", nil, "DNS name or IP address at which the part is reached; can be repeated")
 	f.DurationVar(&lifetime, "lifetime", 90*24*time.Hour, "how long the certificate is valid")
@@ -165,11 +169,14 @@ func issueRemotely(cmd *cobra.Command, g globals, ask httpapi.IssueCommand, out 
 	})
 }
 
-func issueFor(a *pki.Authority, role pki.Role, name string, names []string, owned pki.Namespaces, lifetime time.Duration) (pki.Credentials, error) {
-	if owned != "" {
-		return a.IssuePerson(role, name, owned, lifetime)
+func issueFor(a *pki.Authority, id pki.Identity, names []string, lifetime time.Duration) (pki.Credentials, error) {
+	switch {
+	case id.Namespaces != "":
+		return a.IssuePerson(id.Role, id.Name, id.Namespaces, lifetime)
+	case id.Fleet != "":
+		return a.IssueEdge(id.Name, id.Fleet, names, lifetime)
 	}
-	return a.Issue(role, name, names, lifetime)
+	return a.Issue(id.Role, id.Name, names, lifetime)
 }
 
 // authority opens the authority of the data directory that a command needs.
@@ -219,9 +226,10 @@ func pkiNATSUsers() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "nats-users ROLE/NAME… --data DIR", Short: "Write the users and permissions for an external NATS cluster",
 		Long: `Write the part of a nats-server configuration that lists the users and their
-permissions. Name each user as its certificate does: hub/NAME, collector/CLUSTER or
-edge/NAME. See examples/nats for where to put the output.`,
-		Example: "  chancery pki nats-users --data ./authority hub/hub-1 collector/east edge/edge-1 > users.conf",
+accounts. Name each user as its certificate does: hub/NAME, collector/CLUSTER or
+edge/NAME. edge/NAME=FLEET limits an edge to the targets and endpoints of its fleet.
+See examples/nats for where to put the output.`,
+		Example: "  chancery pki nats-users --data ./authority hub/hub-1 collector/east edge/east=prod > users.conf",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				return usageError("pki nats-users needs the parts to allow: hub/NAME, collector/CLUSTER or edge/NAME")
@@ -246,7 +254,8 @@ edge/NAME. See examples/nats for where to put the output.`,
 				if !ok || name == "" {
 					return usageError(fmt.Sprintf("%q: want ROLE/NAME, such as hub/hub-1, collector/east or edge/edge-1", a))
 				}
-				id, err := natsbus.IdentityFor(role, name)
+				name, fleet, _ := strings.Cut(name, "=")
+				id, err := natsbus.IdentityFor(role, name, ledger.FleetName(fleet))
 				if err != nil {
 					return usageError(fmt.Sprintf("%q: %v; want hub/NAME, collector/CLUSTER or edge/NAME", a, err))
 				}

@@ -1,26 +1,21 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
-	"log/slog"
-	"path/filepath"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/internal/pki"
+	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/natsbus"
 )
 
 // NATSConfig says how a NATS server runs in a process of its own.
 type NATSConfig struct {
-	// Name is the server's name in its cluster. The default is the name in its credentials.
-	Name string
 	// Listen is the address for hubs, collectors and edges.
 	Listen string
 	// Routes lists the servers of the cluster, nats://host:6222. It is empty for a single server.
@@ -38,13 +33,12 @@ func RunNATS(ctx context.Context, part PartConfig, cfg NATSConfig) error {
 	var cluster *natsbus.ClusterOptions
 	if len(cfg.Routes) > 0 {
 		cluster = &natsbus.ClusterOptions{
-			Name:   cmp.Or(cfg.Name, j.keeper.Identity().Name),
 			Listen: cfg.RouteListen,
 			Routes: cfg.Routes,
 			TLS:    j.keeper.PeerTLS(pki.NATS),
 		}
 	}
-	server, err := j.startNATS(ctx, cfg.Listen, j.keeper, cluster)
+	server, err := j.startNATS(cfg.Listen, j.keeper, cluster)
 	if err != nil {
 		return errors.Join(err, j.close())
 	}
@@ -52,19 +46,18 @@ func RunNATS(ctx context.Context, part PartConfig, cfg NATSConfig) error {
 		server.Shutdown()
 		return errors.Join(err, j.close())
 	}
-	return j.run(ctx, func() []httpapi.Check { return []httpapi.Check{{Name: "nats", Err: server.Health()}} },
+	j.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "chancery_nats_peers", Help: "Other servers of its cluster that this NATS server is connected to.",
+	}, func() float64 { return float64(server.Peers()) }))
+	// A server without peers is ready too: it may be the last one.
+	return j.run(ctx, func() []httpapi.Check { return []httpapi.Check{{Name: "nats"}} },
 		func() error { j.conn.Close(); server.Shutdown(); return nil },
-		func(ctx context.Context, g *errgroup.Group) error {
-			g.Go(func() error { return server.Watch(ctx, time.Minute) })
-			return server.Guard(j.conn)
-		})
+		func(context.Context, *errgroup.Group) error { return server.Guard(j.conn) })
 }
 
-// startNATS starts a server on the data directory. Other processes may connect where there is an address.
-func (p *process) startNATS(
-	ctx context.Context, address string, keeper *pki.Keeper, cluster *natsbus.ClusterOptions,
-) (*natsbus.Server, error) {
-	o := natsbus.ServerOptions{StoreDir: filepath.Join(p.data, "nats"), Cluster: cluster, Logger: p.log}
+// startNATS starts a server. Other processes may connect where there is an address.
+func (p *process) startNATS(address string, keeper *pki.Keeper, cluster *natsbus.ClusterOptions) (*natsbus.Server, error) {
+	o := natsbus.ServerOptions{Cluster: cluster, Logger: p.log}
 	if address != "" {
 		o.Listen, o.TLS, o.Authorize = address, keeper.ServerTLS(pki.Hub, pki.Collector, pki.Edge), natsIdentity
 	}
@@ -73,9 +66,6 @@ func (p *process) startNATS(
 		return nil, err
 	}
 	p.registry.MustRegister(blockedClusters{server})
-	if server.Damaged != "" {
-		p.log.WarnContext(ctx, "the stream's store was damaged and set aside; starting a new stream, the ledger keeps the history", slog.String("moved_to", server.Damaged))
-	}
 	return server, nil
 }
 
@@ -85,13 +75,13 @@ func natsIdentity(cert *x509.Certificate) (natsbus.Identity, error) {
 	if err != nil {
 		return natsbus.Identity{}, err
 	}
-	return natsbus.IdentityFor(string(id.Role), id.Name)
+	return natsbus.IdentityFor(string(id.Role), id.Name, ledger.FleetName(id.Fleet))
 }
 
 // blockedClusters is a prometheus.Collector.
 type blockedClusters struct{ server *natsbus.Server }
 
-var blockedDesc = prometheus.NewDesc("chancery_nats_blocked", "1 while the collectors of a cluster are refused because they exceeded their budget or abused NATS.", []string{"cluster"}, nil)
+var blockedDesc = prometheus.NewDesc("chancery_nats_blocked", "1 while the collectors of a cluster are refused because they exceeded their budget.", []string{"cluster"}, nil)
 
 func (blockedClusters) Describe(out chan<- *prometheus.Desc) { out <- blockedDesc }
 
@@ -107,11 +97,6 @@ func (b blockedClusters) Collect(out chan<- prometheus.Metric) {
 
 // dial connects a part to NATS.
 type dial func(part natsbus.Identity) (*natsbus.Conn, error)
-
-// publishLimit is how long a publish waits for its answer before it is tried
-// again under the same id: one that is on its way when the stream loses its
-// leader is never answered.
-const publishLimit = 2 * time.Second
 
 // clientName is what a part is called in the server's list of connections.
 func clientName(part natsbus.Identity) string {

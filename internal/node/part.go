@@ -77,7 +77,7 @@ func join(a PartConfig, role pki.Role) (*joined, error) {
 // served meanwhile.
 func (j *joined) dial(part natsbus.Identity) (conn *natsbus.Conn, err error) {
 	j.conn, err = natsbus.Connect(natsbus.ConnectOptions{
-		Name: clientName(part), Cluster: part.Cluster, Edge: part.Edge, URLs: j.part.NATS, TLS: j.keeper.ClientTLS(pki.NATS),
+		Name: clientName(part), Edge: part.Edge, URLs: j.part.NATS, TLS: j.keeper.ClientTLS(pki.NATS),
 		Wait: true, Logger: j.log,
 	})
 	if conn = j.conn; err == nil {

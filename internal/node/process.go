@@ -28,7 +28,7 @@ import (
 
 // Config is what every process needs, whichever parts it runs.
 type Config struct {
-	// Data is the data directory. It is created if it does not exist.
+	// Data is the data directory. It is created if it does not exist. A NATS server has none.
 	Data string
 	// Build is the version of the program.
 	Build string
@@ -65,45 +65,51 @@ type process struct {
 	written   func() *status.Metrics
 }
 
-// openProcess takes the data directory for this process.
+// openProcess sets up the process, and takes its data directory if it has one.
 func openProcess(cfg Config) (*process, error) {
-	// Envoys run in folders of their own: what they are told is absolute.
-	data, err := filepath.Abs(cfg.Data)
-	if err != nil {
-		return nil, fmt.Errorf("data directory: %w", err)
-	}
-	if len(data) > maxDataPath {
-		return nil, fmt.Errorf("data directory %s: its path has %d bytes, and the sockets in it allow at most %d; use a shorter one", data, len(data), maxDataPath)
-	}
-	if err := os.MkdirAll(data, 0o700); err != nil {
-		return nil, fmt.Errorf("data directory: %w", err)
-	}
 	limitMemory(cfg.Log, memlimit.FromCgroup)
 	p := &process{
-		data: data, build: cfg.Build, instance: newInstance(), probes: cfg.Probes, metrics: cfg.Metrics,
-		log: cfg.Log, registry: prometheus.NewRegistry(),
+		build: cfg.Build, instance: newInstance(), probes: cfg.Probes, metrics: cfg.Metrics,
+		log: cfg.Log, registry: prometheus.NewRegistry(), stopTrimming: trimMemory(),
 	}
 	p.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	p.collected = sync.OnceValue(func() *collector.Metrics { return collector.NewMetrics(p.registry) })
+	p.asked = sync.OnceValue(func() *kube.Metrics { return kube.NewMetrics(p.registry) })
+	p.written = sync.OnceValue(func() *status.Metrics { return status.NewMetrics(p.registry) })
+	if cfg.Data == "" {
+		return p, nil
+	}
+	if err := p.takeData(cfg.Data); err != nil {
+		return nil, errors.Join(err, p.close())
+	}
+	return p, nil
+}
+
+// takeData creates and locks the data directory.
+func (p *process) takeData(dir string) (err error) {
+	// Envoys run in folders of their own: what they are told is absolute.
+	if p.data, err = filepath.Abs(dir); err != nil {
+		return fmt.Errorf("data directory: %w", err)
+	}
+	if len(p.data) > maxDataPath {
+		return fmt.Errorf("data directory %s: its path has %d bytes, and the sockets in it allow at most %d; use a shorter one", p.data, len(p.data), maxDataPath)
+	}
+	if err := os.MkdirAll(p.data, 0o700); err != nil {
+		return fmt.Errorf("data directory: %w", err)
+	}
 	p.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "chancery_data_free_bytes", Help: "Free space on the disk of the data directory; -1 if unknown.",
 	}, func() float64 {
-		free, err := disk.Free(data)
+		free, err := disk.Free(p.data)
 		if err != nil {
 			return -1
 		}
 		return float64(free)
 	}))
-	p.collected = sync.OnceValue(func() *collector.Metrics { return collector.NewMetrics(p.registry) })
-	p.asked = sync.OnceValue(func() *kube.Metrics { return kube.NewMetrics(p.registry) })
-	p.written = sync.OnceValue(func() *status.Metrics { return status.NewMetrics(p.registry) })
-	if p.lock, err = datadir.Lock(data); err != nil {
-		return nil, err
+	if p.lock, err = datadir.Lock(p.data); err != nil {
+		return err
 	}
-	p.stopTrimming = trimMemory()
-	if err := datadir.WriteFormat(data); err != nil {
-		return nil, errors.Join(err, p.close())
-	}
-	return p, nil
+	return datadir.WriteFormat(p.data)
 }
 
 // leastFree is how many bytes a disk must have free not to be called full.
@@ -120,6 +126,9 @@ func (p *process) diskFull() string {
 
 func (p *process) close() error {
 	p.stopTrimming()
+	if p.lock == nil {
+		return nil
+	}
 	return p.lock.Close()
 }
 

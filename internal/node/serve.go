@@ -199,18 +199,16 @@ func (in *install) open(ctx context.Context) error {
 		in.clusters = append(in.clusters, part)
 		hub.Clusters = append(hub.Clusters, ledger.ClusterAddedData{Cluster: s.Name, Key: part.cfg.Key.Public().(ed25519.PublicKey), Source: s.String()})
 	}
-	// Both read what is on disk, which takes a moment after a crash.
-	nats := make(chan error, 1)
-	go func() { nats <- in.openNATS(ctx) }()
-	if in.hub, err = openHub(ctx, in.process, hub); err == nil {
-		in.snapshots.Store(in.hub.snapshots)
+	if in.hub, err = openHub(ctx, in.process, hub); err != nil {
+		return err
 	}
-	return errors.Join(err, <-nats)
+	in.snapshots.Store(in.hub.snapshots)
+	return in.openNATS()
 }
 
 // openNATS starts the embedded server, for this process and, where it listens,
 // for others.
-func (in *install) openNATS(ctx context.Context) error {
+func (in *install) openNATS() error {
 	var keeper *pki.Keeper
 	var err error
 	if in.cfg.NATS != "" {
@@ -218,14 +216,14 @@ func (in *install) openNATS(ctx context.Context) error {
 			return err
 		}
 	}
-	in.nats, err = in.startNATS(ctx, in.cfg.NATS, keeper, nil)
+	in.nats, err = in.startNATS(in.cfg.NATS, keeper, nil)
 	return err
 }
 
 // dial connects a part to the embedded server.
 func (in *install) dial(part natsbus.Identity) (*natsbus.Conn, error) {
 	return natsbus.Connect(natsbus.ConnectOptions{
-		Name: clientName(part), Cluster: part.Cluster, Edge: part.Edge, Server: in.nats, Logger: in.log,
+		Name: clientName(part), Edge: part.Edge, Server: in.nats, Logger: in.log,
 	})
 }
 

@@ -229,6 +229,11 @@ func (a *Authority) Issue(role Role, name string, sans []string, lifetime time.D
 	return a.issueTo(Identity{Install: a.install, Role: role, Name: name}, sans, lifetime)
 }
 
+// IssueEdge is like Issue, for an edge that is limited to a fleet.
+func (a *Authority) IssueEdge(name, fleet string, sans []string, lifetime time.Duration) (Credentials, error) {
+	return a.issueTo(Identity{Install: a.install, Role: Edge, Name: name, Fleet: fleet}, sans, lifetime)
+}
+
 // IssuePerson is like Issue, for a person who may be limited to some namespaces.
 func (a *Authority) IssuePerson(role Role, name string, namespaces Namespaces, lifetime time.Duration) (Credentials, error) {
 	return a.issueTo(Identity{Install: a.install, Role: role, Name: name, Namespaces: namespaces}, nil, lifetime)
@@ -289,6 +294,9 @@ func (a *Authority) certify(id Identity, sans []string, lifetime time.Duration, 
 		KeyUsage: x509.KeyUsageDigitalSignature, BasicConstraintsValid: true,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 		URIs:        []*url.URL{uri},
+	}
+	if id.Fleet != "" {
+		tmpl.URIs = append(tmpl.URIs, &url.URL{Scheme: fleetScheme, Host: id.Fleet})
 	}
 	if len(id.Name) <= 64 { // the limit of a common name
 		tmpl.Subject.CommonName = id.Name

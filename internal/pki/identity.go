@@ -46,9 +46,15 @@ type Identity struct {
 	// Namespaces are those to which a holder or a viewer is limited. It is "" for all other roles, and for a
 	// viewer of everything.
 	Namespaces Namespaces
+	// Fleet limits an edge to the messages of one fleet, or is "". It is no part of the name: a certificate
+	// has it in a URI of its own.
+	Fleet string
 }
 
-const scheme = "chancery"
+const (
+	scheme      = "chancery"
+	fleetScheme = "chancery-fleet"
+)
 
 // String returns the identity as the URI in certificates.
 func (i Identity) String() string {
@@ -74,6 +80,10 @@ func (i Identity) validate() error {
 		return fmt.Errorf("there is no role %q; it is one of %v", i.Role, Roles)
 	case !namePattern.MatchString(i.Name):
 		return fmt.Errorf("name %q is not 1 to 253 of a-z, 0-9, '-', '_' and '.', with a letter or digit at both ends", i.Name)
+	case i.Fleet != "" && i.Role != Edge:
+		return fmt.Errorf("role %s has no fleet; only an edge has", i.Role)
+	case i.Fleet != "" && !namePattern.MatchString(i.Fleet):
+		return fmt.Errorf("%q is not the name of a fleet", i.Fleet)
 	case i.Role == Holder && i.Namespaces == "":
 		return errors.New("a holder needs namespaces: name them as CLUSTER/NAMESPACE")
 	case i.Role != Holder && i.Role != Viewer && i.Namespaces != "":
@@ -95,9 +105,13 @@ var ErrIdentity = errors.New("not an accepted identity")
 // IdentityOf returns the identity in a certificate. It does not check who signed the certificate.
 func IdentityOf(cert *x509.Certificate) (Identity, error) {
 	var found []*url.URL
+	fleet := ""
 	for _, u := range cert.URIs {
-		if u.Scheme == scheme {
+		switch u.Scheme {
+		case scheme:
 			found = append(found, u)
+		case fleetScheme:
+			fleet = u.Host
 		}
 	}
 	if len(found) != 1 {
@@ -106,6 +120,7 @@ func IdentityOf(cert *x509.Certificate) (Identity, error) {
 	role, name, ok := strings.Cut(strings.TrimPrefix(found[0].Path, "/"), "/")
 	id := Identity{
 		Install: found[0].Host, Role: Role(role), Name: name, Namespaces: Namespaces(strings.TrimPrefix(found[0].RawQuery, namespacesQuery)),
+		Fleet: fleet,
 	}
 	if err := id.validate(); !ok || err != nil || id.String() != found[0].String() {
 		return Identity{}, fmt.Errorf("%w: %q", ErrIdentity, found[0])

@@ -197,6 +197,11 @@ func (a *Authority) Certify(role Role, name string, request []byte, lifetime tim
 	return a.certifyRequest(Identity{Install: a.install, Role: role, Name: name}, request, lifetime)
 }
 
+// CertifyEdge is like Certify, for an edge that is limited to a fleet.
+func (a *Authority) CertifyEdge(name, fleet string, request []byte, lifetime time.Duration) ([]byte, error) {
+	return a.certifyRequest(Identity{Install: a.install, Role: Edge, Name: name, Fleet: fleet}, request, lifetime)
+}
+
 // CertifyPerson is like Certify, but only for the roles of people, who may be limited to some namespaces.
 func (a *Authority) CertifyPerson(role Role, name string, namespaces Namespaces, request []byte, lifetime time.Duration) ([]byte, error) {
 	if !role.OfPerson() {

@@ -48,15 +48,15 @@ func (b Budget) Wait(ctx context.Context, bytes int) error {
 }
 
 // guard keeps out the collectors of clusters that exceeded their budget or have left. It counts by
-// connection, not by subject: any client can have the server's answers sent to another's subject.
+// connection, so that messages count on whatever subject they are.
 type guard struct {
 	mu       sync.Mutex // guards all
-	accounts map[ledger.ClusterName]*account
+	clusters map[ledger.ClusterName]*spending
 	left     []string
 }
 
-// account is what a guard knows of a cluster.
-type account struct {
+// spending is what a guard knows of a cluster.
+type spending struct {
 	Budget
 	counted map[uint64]usage // by connection
 	until   time.Time        // when it is no longer blocked
@@ -68,7 +68,7 @@ type usage struct{ messages, bytes int64 }
 func (g *guard) admit(cluster ledger.ClusterName, connection uint64) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	a := g.account(cluster)
+	a := g.spendingOf(cluster)
 	if g.refuses(cluster, time.Now()) || len(a.counted) >= maxConnections {
 		return false
 	}
@@ -76,15 +76,15 @@ func (g *guard) admit(cluster ledger.ClusterName, connection uint64) bool {
 	return true
 }
 
-func (g *guard) account(cluster ledger.ClusterName) *account {
-	if g.accounts[cluster] == nil {
-		g.accounts[cluster] = &account{Budget: newBudget(budgetMessages, budgetBytes), counted: map[uint64]usage{}}
+func (g *guard) spendingOf(cluster ledger.ClusterName) *spending {
+	if g.clusters[cluster] == nil {
+		g.clusters[cluster] = &spending{Budget: newBudget(budgetMessages, budgetBytes), counted: map[uint64]usage{}}
 	}
-	return g.accounts[cluster]
+	return g.clusters[cluster]
 }
 
 func (g *guard) block(cluster ledger.ClusterName, now time.Time, log *slog.Logger, reason string) {
-	if a := g.account(cluster); !g.refuses(cluster, now) {
+	if a := g.spendingOf(cluster); !g.refuses(cluster, now) {
 		a.until = now.Add(blockTime)
 		log.Error("a cluster is blocked; its changes wait, and its credentials may be stolen",
 			slog.String("cluster", string(cluster)), slog.String("reason", reason), slog.Time("until", a.until))
@@ -92,7 +92,7 @@ func (g *guard) block(cluster ledger.ClusterName, now time.Time, log *slog.Logge
 }
 
 func (g *guard) refuses(cluster ledger.ClusterName, now time.Time) bool {
-	return now.Before(g.account(cluster).until) || slices.Contains(g.left, string(cluster))
+	return now.Before(g.spendingOf(cluster).until) || slices.Contains(g.left, string(cluster))
 }
 
 // run enforces the budgets until stop is closed.
@@ -115,7 +115,7 @@ func (g *guard) count(ns *server.Server, now time.Time, log *slog.Logger) (refus
 	defer g.mu.Unlock()
 	open := usages(ns, server.ConnOpen)
 	closed := sync.OnceValue(func() map[uint64]usage { return usages(ns, server.ConnClosed) })
-	for cluster, a := range g.accounts {
+	for cluster, a := range g.clusters {
 		var sent usage
 		for id, was := range a.counted {
 			is, ok := open[id]
@@ -150,68 +150,30 @@ func (s *Server) Blocked() map[ledger.ClusterName]bool {
 	s.guard.mu.Lock()
 	defer s.guard.mu.Unlock()
 	out := map[ledger.ClusterName]bool{}
-	for cluster, a := range s.guard.accounts {
+	for cluster, a := range s.guard.clusters {
 		out[cluster] = time.Now().Before(a.until)
 	}
 	return out
 }
 
-// The hub's list of the clusters that have left. The header distinguishes it from a server's reply
-// that a client directed to the same subject.
-const (
-	leftSubject = "chancery.left"
-	headerLeft  = "Chancery-Left"
-)
+// leftSubject is the subject of the hub's list of the clusters that have left.
+const leftSubject = "chancery.left"
 
 // SendLeft tells the servers which clusters have left the install. The message may be lost.
 func SendLeft(conn *Conn, clusters []ledger.ClusterName) error {
-	m := &nats.Msg{Subject: leftSubject, Header: nats.Header{headerLeft: {"1"}}}
+	var list []byte
 	for _, c := range clusters {
-		m.Data = fmt.Appendln(m.Data, c)
+		list = fmt.Appendln(list, c)
 	}
-	return conn.PublishMsg(m)
+	return conn.Publish(leftSubject, list)
 }
 
-// Guard makes the server refuse the collectors that SendLeft names, and those that misdirect answers, while
-// conn is open.
-//
-// NATS answers the start of a batch with an empty message, on any subject that the client names, and
-// JetStream treats that as a request to purge or delete a stream. No permission prevents it. Such a
-// request has no reply subject itself. After the first one, the server inspects every event to find
-// the sender.
+// Guard makes the server refuse the collectors that SendLeft names, while conn is open.
 func (s *Server) Guard(conn *Conn) error {
-	watch := sync.OnceFunc(func() {
-		conn.log.Error("a client directed a reply to JetStream; a collector that does it again will be blocked")
-		for _, subject := range []string{"chancery.event.*.>", "chancery.sync.*"} {
-			_, _ = conn.Subscribe(subject, func(m *nats.Msg) { s.guard.checkReply(m, conn.log) }) // it fails only if conn is closed
-		}
+	_, err := conn.Subscribe(leftSubject, func(m *nats.Msg) {
+		s.guard.mu.Lock()
+		defer s.guard.mu.Unlock()
+		s.guard.left = strings.Fields(string(m.Data))
 	})
-	if _, err := conn.Subscribe("$JS.API.STREAM.>", func(m *nats.Msg) {
-		if m.Reply == "" {
-			watch()
-		}
-	}); err != nil {
-		return err
-	}
-	_, err := conn.Subscribe(leftSubject, s.guard.setLeft)
 	return err
-}
-
-func (g *guard) setLeft(m *nats.Msg) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if m.Header.Get(headerLeft) != "" {
-		g.left = strings.Fields(string(m.Data))
-	}
-}
-
-// checkReply blocks a cluster whose event is to be answered outside of the inboxes. The subject
-// names the sender, because misdirected answers have no reply subject.
-func (g *guard) checkReply(m *nats.Msg, log *slog.Logger) {
-	if m.Reply == "" || strings.HasPrefix(m.Reply, nats.InboxPrefix) {
-		return
-	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.block(ledger.ClusterName(strings.Split(m.Subject, ".")[2]), time.Now(), log, "it directed a reply to "+m.Reply)
 }

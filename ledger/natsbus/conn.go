@@ -1,13 +1,10 @@
 package natsbus
 
 import (
-	"bytes"
-	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"math/rand/v2"
 	"net"
@@ -24,22 +21,17 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 )
 
-// Conn is a connection to NATS. It tells publishers at once when the server refuses a subject. NATS
-// itself reports that only separately from the request.
+// Conn is a connection to NATS.
 type Conn struct {
 	*nats.Conn
 	log      *slog.Logger
-	embedded bool   // in this process: its settings are ours
+	embedded bool   // in this process
 	edge     string // name of the edge whose connection it is, or ""
 
 	// The client holds its lock while it tries to reconnect, which takes seconds if packets are dropped. The
 	// methods that must not wait for that use these instead.
 	away       atomic.Bool
 	reconnects atomic.Uint64
-
-	mu      sync.Mutex
-	pending map[uint64]pendingPublish // guarded by mu
-	nextID  uint64                    // guarded by mu
 }
 
 // IsConnected is like that of the client, but does not wait for an attempt to reconnect.
@@ -64,11 +56,6 @@ func (c *Conn) PublishMsg(m *nats.Msg) error {
 // Reconnects returns how often the connection has been re-established.
 func (c *Conn) Reconnects() uint64 { return c.reconnects.Load() }
 
-type pendingPublish struct {
-	subjects []string
-	cancel   context.CancelCauseFunc
-}
-
 // maxURLs bounds the servers that a client is told of; of a cluster it learns
 // the others by itself.
 const maxURLs = 32
@@ -84,16 +71,8 @@ type ConnectOptions struct {
 	Server *Server
 	// TLS has the client's certificate. If it is set, the server must use TLS.
 	TLS *tls.Config
-	// ServerCA has the certificates, as PEM, of the authority for servers that are not the
-	// install's own. Their certificate must match the host in the URL.
-	ServerCA []byte
-	// Credentials is a file with a user's JWT and key (.creds), or with only the seed of an nkey,
-	// for servers that identify users by these. "" means none.
-	Credentials string
-	// Cluster is set on the connection of a collector, and Edge on that of an edge. The server lets
-	// each of them receive only answers under its own name.
-	Cluster ledger.ClusterName
-	Edge    string
+	// Edge is the name of the edge whose connection it is, or "".
+	Edge string
 	// Wait makes Connect return a connection even if no server answers yet. It is established
 	// later, and problems are logged.
 	Wait bool
@@ -107,14 +86,12 @@ type ConnectOptions struct {
 // publishes fail at once and are not queued. The error says for each URL what is wrong and what to
 // check.
 func Connect(o ConnectOptions) (*Conn, error) {
-	c := &Conn{pending: map[uint64]pendingPublish{}, log: o.Logger, embedded: o.Server != nil, edge: o.Edge}
+	c := &Conn{log: o.Logger, embedded: o.Server != nil, edge: o.Edge}
 	if c.log == nil {
 		c.log = slog.Default()
 	}
-	opts, err := o.client(c)
-	if err != nil {
-		return nil, fmt.Errorf("connect to nats as %s: %w", o.Name, err)
-	}
+	opts := o.client(c)
+	var err error
 	var urls []string
 	if o.Server != nil {
 		opts = append(opts, nats.InProcessServer(o.Server.ns))
@@ -135,7 +112,7 @@ func Connect(o ConnectOptions) (*Conn, error) {
 }
 
 // client returns the options of the NATS client.
-func (o ConnectOptions) client(c *Conn) ([]nats.Option, error) {
+func (o ConnectOptions) client(c *Conn) []nats.Option {
 	name := slog.String("name", o.Name)
 	opts := []nats.Option{
 		nats.Name(o.Name),
@@ -145,11 +122,10 @@ func (o ConnectOptions) client(c *Conn) ([]nats.Option, error) {
 		nats.ReconnectWait(200 * time.Millisecond),
 		nats.ReconnectJitter(100*time.Millisecond, 100*time.Millisecond),
 		nats.ReconnectBufSize(-1),
-		nats.Timeout(10 * time.Second),
+		nats.Timeout(3 * time.Second), // a load balancer may lead to a server that hangs
 		// A certificate that ended is renewed, a user that is missing is added.
 		nats.IgnoreAuthErrorAbort(),
 		nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) {
-			c.refused(err)
 			c.log.Warn("nats connection error", name, slog.Any("err", err))
 		}),
 		nats.DisconnectErrHandler(func(_ *nats.Conn, err error) {
@@ -163,35 +139,33 @@ func (o ConnectOptions) client(c *Conn) ([]nats.Option, error) {
 		nats.ConnectHandler(func(nc *nats.Conn) {
 			c.away.Store(false)
 			c.log.Info("nats connected", name, slog.String("url", nc.ConnectedUrlRedacted()), slog.String("server", nc.ConnectedServerName()))
+			c.checkServer(nc)
 		}),
 		nats.ReconnectHandler(func(nc *nats.Conn) {
 			c.away.Store(false)
 			c.reconnects.Add(1)
 			c.log.Info("nats reconnected", name, slog.String("url", nc.ConnectedUrlRedacted()), slog.String("server", nc.ConnectedServerName()))
-			if err := checkVersion(nc.ConnectedServerVersion()); err != nil {
-				c.log.Error("nats server is too old", name, slog.String("server", nc.ConnectedServerName()), slog.Any("err", err))
-			}
+			c.checkServer(nc)
 		}),
-		nats.CustomInboxPrefix(Identity{Cluster: o.Cluster, Edge: o.Edge}.inbox()),
 	}
 	if o.Edge != "" {
 		opts = append(opts, nats.CustomReconnectDelay(EdgeReconnectDelay))
 	}
-	config, err := o.tls()
-	if err != nil {
-		return nil, err
+	if o.TLS != nil {
+		opts = append(opts, nats.Secure(o.TLS))
 	}
-	if config != nil {
-		opts = append(opts, nats.Secure(config))
+	return append(opts, o.Extra...)
+}
+
+// maxHeaderBytes is what an event's message has besides the event.
+const maxHeaderBytes = 4 << 10
+
+// checkServer says if an external server cannot carry the largest messages.
+func (c *Conn) checkServer(nc *nats.Conn) {
+	if most := nc.MaxPayload(); most < ledger.MaxEventBytes+maxHeaderBytes {
+		c.log.Error("the nats server refuses large events; set max_payload: 1MB, the default",
+			slog.String("server", nc.ConnectedServerName()), slog.Int64("max_payload", most))
 	}
-	if o.Credentials != "" {
-		opt, err := credentials(o.Credentials)
-		if err != nil {
-			return nil, err
-		}
-		opts = append(opts, opt)
-	}
-	return append(opts, o.Extra...), nil
 }
 
 // EdgeReconnectDelay returns how long an edge waits after it has tried all servers a number of times.
@@ -200,49 +174,6 @@ func (o ConnectOptions) client(c *Conn) ([]nats.Option, error) {
 // to edges.
 func EdgeReconnectDelay(attempts int) time.Duration {
 	return 200*time.Millisecond + rand.N(time.Duration(min(attempts+1, 96))*50*time.Millisecond)
-}
-
-// tls returns the configuration of TLS, nil for none.
-func (o ConnectOptions) tls() (*tls.Config, error) {
-	if len(o.ServerCA) == 0 {
-		return o.TLS, nil
-	}
-	config := &tls.Config{MinVersion: tls.VersionTLS12}
-	if o.TLS != nil {
-		config = o.TLS.Clone()
-	}
-	config.RootCAs = x509.NewCertPool()
-	if !config.RootCAs.AppendCertsFromPEM(o.ServerCA) {
-		return nil, errors.New("the authority of the servers is not a PEM certificate")
-	}
-	// The name and the check that the configuration has are for our own servers.
-	config.ServerName, config.VerifyConnection = "", nil
-	return config, nil
-}
-
-// maxCredentials bounds a file of credentials.
-const maxCredentials = 64 << 10
-
-// credentials returns the option for a file that holds them.
-func credentials(path string) (nats.Option, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, fmt.Errorf("nats credentials: %w", err)
-	}
-	defer f.Close()
-	b, err := io.ReadAll(io.LimitReader(f, maxCredentials))
-	if err != nil {
-		return nil, fmt.Errorf("nats credentials %s: %w", path, err)
-	}
-	if bytes.Contains(b, []byte("-----BEGIN NATS USER JWT-----")) {
-		return nats.UserCredentials(path), nil
-	}
-	opt, err := nats.NkeyOptionFromSeed(path)
-	if err != nil {
-		// What the client says may quote the seed.
-		return nil, fmt.Errorf("nats credentials %s: it holds neither a user's JWT and key nor an nkey's seed; write it with nsc generate creds", path)
-	}
-	return opt, nil
 }
 
 // splitURLs returns the URLs one by one.
@@ -282,7 +213,7 @@ func eachURL(urls []string, opts []nats.Option) error {
 	var all sync.WaitGroup
 	for i, u := range urls {
 		all.Go(func() {
-			nc, err := nats.Connect(u, append(slices.Clone(opts), nats.Timeout(3*time.Second), nats.IgnoreDiscoveredServers())...)
+			nc, err := nats.Connect(u, append(slices.Clone(opts), nats.IgnoreDiscoveredServers())...)
 			if err == nil {
 				nc.Close()
 				err = errors.New("it answers now; try again")
@@ -306,7 +237,7 @@ func explain(err error) error {
 	hint := ""
 	switch {
 	case errors.As(err, &authority):
-		hint = "its certificate is from a different authority; name that one, or give the servers certificates of this install: chancery pki issue --role nats"
+		hint = "its certificate is from a different authority; give the servers certificates of this install: chancery pki issue --role nats"
 	case errors.As(err, &host):
 		hint = "its certificate is for another name; issue it for the name in the URL, or as one of this install: chancery pki issue --role nats"
 	case errors.As(err, &invalid):
@@ -314,7 +245,7 @@ func explain(err error) error {
 	case errors.As(err, &dns):
 		hint = "the name does not resolve; check the URL"
 	case errors.Is(err, nats.ErrAuthorization), errors.Is(err, nats.ErrAuthExpired), errors.Is(err, nats.ErrAuthRevoked):
-		hint = "it does not know this part; add the URI of its certificate to the users of the account: chancery pki nats-users. chancery nats also refuses a cluster that has left or exceeded its budget"
+		hint = "it does not know this part; add the URI of its certificate to the users of the server: chancery pki nats-users. chancery nats also refuses a cluster that has left or exceeded its budget"
 	case errors.Is(err, nats.ErrSecureConnRequired):
 		hint = "it requires TLS; provide credentials"
 	case errors.Is(err, nats.ErrSecureConnWanted):
@@ -364,42 +295,3 @@ func (c *Conn) stillAway(name string) nats.ConnErrHandler {
 
 // InProcess reports whether the server runs in this process. No budget applies then.
 func (c *Conn) InProcess() bool { return c.embedded }
-
-// Logger returns the connection's logger.
-func (c *Conn) Logger() *slog.Logger { return c.log }
-
-// watchRefusal returns a context that ends with ErrRefused as its cause when
-// the server says that one of the subjects may not be published on. The
-// function that it also returns ends the watch.
-func (c *Conn) watchRefusal(ctx context.Context, subjects ...string) (context.Context, func()) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	id := c.nextID
-	c.nextID++
-	c.pending[id] = pendingPublish{subjects: subjects, cancel: cancel}
-	return ctx, func() {
-		cancel(nil)
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		delete(c.pending, id)
-	}
-}
-
-// refused ends the publishes that a permission error is about. The error names
-// the subject only in its text.
-func (c *Conn) refused(err error) {
-	if !errors.Is(err, nats.ErrPermissionViolation) {
-		return
-	}
-	text := strings.ToLower(err.Error())
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, p := range c.pending {
-		if slices.ContainsFunc(p.subjects, func(s string) bool {
-			return strings.Contains(text, `"`+strings.ToLower(s)+`"`)
-		}) {
-			p.cancel(fmt.Errorf("%w: %w", ErrRefused, err))
-		}
-	}
-}

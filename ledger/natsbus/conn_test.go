@@ -1,12 +1,19 @@
 package natsbus_test
 
 import (
+	"bytes"
 	"fmt"
 	"log/slog"
 	"net"
+	"os"
 	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/nats-io/nats.go"
 
 	"github.com/chancery-dev/chancery/internal/test/testbed"
 	"github.com/chancery-dev/chancery/ledger/natsbus"
@@ -66,4 +73,112 @@ func TestNobodyWaitsForAServerThatHangs(t *testing.T) {
 	if _, err := attempt.Read(make([]byte, 1)); err != nil {
 		t.Errorf("the answers came after the attempt had ended: %v", err)
 	}
+}
+
+// to returns the options of a client of servers without TLS.
+func to(c *testbed.NATSCluster) natsbus.ConnectOptions {
+	return natsbus.ConnectOptions{Name: "test", URLs: []string{c.URL()}, Logger: quiet}
+}
+
+// TestConnectErrors: an error names each URL and what to look at.
+func TestConnectErrors(t *testing.T) {
+	c := testbed.NATS(t, testbed.NATSOptions{Nodes: 1, Config: func(int) string { return "authorization { user: u, password: p }" }})
+	gone := testbed.NATS(t, testbed.NATSOptions{})
+	gone.Kill(0)
+	o := to(c)
+	o.URLs = []string{c.URL(), gone.URL() + ",nats://nowhere.invalid:4222"}
+	began := time.Now()
+	_, err := natsbus.Connect(o)
+	if err == nil {
+		t.Fatal("it connects")
+	}
+	for _, want := range []string{c.URL() + ": nats: Authorization Violation: it does not know this part", gone.URL() + ": nats: no servers available for connection: nothing is listening there", "nowhere.invalid:4222: "} {
+		if !strings.Contains(err.Error(), want) {
+			t.Errorf("%v does not hold %q", err, want)
+		}
+	}
+	if took := time.Since(began); took > patience {
+		t.Errorf("it took %s", took)
+	}
+	for name, urls := range map[string][]string{"none": nil, "blank": {" , "}, "no host": {"nats://"}, "http": {"http://a:1"}, "bare": {"a:4222"}, "many": {strings.Repeat("nats://a:1,", 33)}} {
+		o.URLs = urls
+		if conn, err := natsbus.Connect(o); err == nil {
+			conn.Close()
+			t.Errorf("%s: it connects", name)
+		}
+	}
+	o.URLs = []string{"htp://user:secret@a:1"}
+	if _, err := natsbus.Connect(o); err == nil || strings.Contains(err.Error(), "secret") {
+		t.Errorf("%v; want an error without the password", err)
+	}
+}
+
+// dialer reaches nobody, and says so as a network does: from another port each time.
+type dialer struct{ dials atomic.Int64 }
+
+func (d *dialer) Dial(network, address string) (net.Conn, error) {
+	n := int(d.dials.Add(1))
+	to, err := net.ResolveTCPAddr(network, address)
+	if err != nil {
+		return nil, err
+	}
+	return nil, &net.OpError{Op: "read", Net: network, Source: &net.TCPAddr{IP: to.IP, Port: 30000 + n}, Addr: to, Err: os.ErrDeadlineExceeded}
+}
+
+// TestNotReached: of each server it is said once in a while.
+func TestNotReached(t *testing.T) {
+	var mu sync.Mutex
+	var b bytes.Buffer
+	log := slog.New(slog.NewTextHandler(writer(func(p []byte) (int, error) {
+		mu.Lock()
+		defer mu.Unlock()
+		return b.Write(p)
+	}), nil))
+	var d dialer
+	began := time.Now()
+	connect(t, natsbus.ConnectOptions{
+		Name: "x", URLs: []string{"nats://127.0.0.1:1", "nats://127.0.0.1:2", "nats://127.0.0.1:3"}, Wait: true, Logger: log,
+		Extra: []nats.Option{nats.SetCustomDialer(&d), nats.ReconnectWait(time.Millisecond), nats.ReconnectJitter(0, 0)},
+	})
+	until(t, "it is tried often", func() bool { return d.dials.Load() >= 100 })
+	mu.Lock()
+	text := b.String()
+	mu.Unlock()
+	rounds := int(time.Since(began)/(10*time.Second)) + 1
+	for _, address := range []string{"127.0.0.1:1:", "127.0.0.1:2:", "127.0.0.1:3:"} {
+		if n := strings.Count(text, "->"+address); n < 1 || n > rounds {
+			t.Errorf("%s is named %d times, want 1 to %d", address, n, rounds)
+		}
+	}
+}
+
+type writer func([]byte) (int, error)
+
+func (w writer) Write(p []byte) (int, error) { return w(p) }
+
+// TestConnectLater: with Wait a part starts with NATS away, and is connected when it comes.
+func TestConnectLater(t *testing.T) {
+	c := testbed.NATS(t, testbed.NATSOptions{})
+	c.Kill(0)
+	o := to(c)
+	o.Wait = true
+	conn := connect(t, o)
+	if conn.IsConnected() {
+		t.Error("it is connected to nobody")
+	}
+	c.Start(t, 0)
+	until(t, "it is connected", conn.IsConnected)
+}
+
+func TestSmallMaxPayload(t *testing.T) {
+	var said atomic.Bool
+	o := to(testbed.NATS(t, testbed.NATSOptions{Config: func(int) string { return "max_payload: 64KB" }}))
+	o.Logger = slog.New(slog.NewTextHandler(writer(func(line []byte) (int, error) {
+		if bytes.Contains(line, []byte("set max_payload: 1MB")) {
+			said.Store(true)
+		}
+		return len(line), nil
+	}), nil))
+	connect(t, o)
+	until(t, "the log has the remedy", said.Load)
 }

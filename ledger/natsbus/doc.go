@@ -1,10 +1,10 @@
-// Package natsbus transports records over NATS JetStream: from collectors and the decision-maker
-// into one total order, and from there to every replica of the ledger.
+// Package natsbus carries the messages between hubs, collectors and edges over NATS, and runs the server.
 //
-// A publisher learns one of three results: stored, not stored, or unknown. A follower hands its
-// store every message of the stream in order, or reports that it cannot. An embedded server
-// acknowledges only messages that are on disk.
+// NATS stores nothing, and any message may be lost or repeated. Senders repeat what matters: collectors their
+// events, hubs their acknowledgements and targets, and edges their statuses and endpoints.
 //
-// The stream is transport and buffer, never the record. Package ledger decides which records are
-// appended, and a store such as ledger/boltstore keeps them.
+// The hubs share one NATS account. Every other identity has an account of its own, which imports only its
+// subjects; see Identity. So neither a wildcard nor a reply subject reaches anybody else.
+//
+// Package ledger decides which events are recorded.
 package natsbus

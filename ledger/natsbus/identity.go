@@ -1,16 +1,15 @@
 package natsbus
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
-	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/chancery-dev/chancery/ledger"
 )
 
-// Identity identifies a client and determines its permissions. One of Hub, Cluster and Edge is set.
+// Identity identifies a client and determines its subjects. One of Hub, Cluster and Edge is set.
 type Identity struct {
 	// Hub identifies a replica of the hub, which may do everything.
 	Hub bool
@@ -18,11 +17,10 @@ type Identity struct {
 	// messages to the hub, and receive the hub's messages to it. It may exchange messages with the
 	// cluster's other collectors.
 	Cluster ledger.ClusterName
-	// Edge is an edge's name. An edge may receive targets, request the target, and report what it
-	// serves. It may publish the endpoints of the cluster in its name, and receive those of others.
+	// Edge is an edge's name. An edge may request its target, report what it serves, and publish the
+	// endpoints of the cluster in its name. It receives the targets and endpoints of its fleet.
 	Edge string
-	// Fleet is the edge's fleet. It is empty if the identity does not restrict it, and then any
-	// fleet is allowed.
+	// Fleet is the edge's fleet. If it is empty, the edge may receive those of all fleets.
 	Fleet ledger.FleetName
 }
 
@@ -31,8 +29,8 @@ var ErrStranger = errors.New("not a part that uses nats")
 
 // IdentityFor returns the identity of a part from the role and name in its certificate: "hub",
 // "collector" with a cluster's name, or "edge". The error is ErrStranger for all others.
-func IdentityFor(role, name string) (Identity, error) {
-	id := Identity{}
+func IdentityFor(role, name string, fleet ledger.FleetName) (Identity, error) {
+	id := Identity{Fleet: fleet}
 	switch role {
 	case "hub":
 		id.Hub = true
@@ -56,6 +54,8 @@ func (i Identity) validate() error {
 	switch {
 	case kinds != 1:
 		return fmt.Errorf("%w: %+v is not one of hub, collector and edge", ErrStranger, i)
+	case i.Fleet != "" && i.Edge == "":
+		return errors.New("only an edge has a fleet")
 	case i.Cluster != "":
 		return i.Cluster.Validate()
 	case i.Fleet != "":
@@ -64,48 +64,71 @@ func (i Identity) validate() error {
 	return nil
 }
 
-// Permissions are the subjects that a client may use. All others are refused.
-type Permissions struct {
-	Publish, Subscribe []string
-}
+// hubAccount is the account of the hubs. It exports all of exported, and each other account imports its part.
+const (
+	hubAccount = "hubs"
+	exported   = "chancery.>"
+)
 
-// Permissions returns the permissions of the identity. The server must enforce them.
-func (i Identity) Permissions() Permissions {
+// account returns the name of the identity's account.
+func (i Identity) account() string {
 	switch {
-	case i.validate() != nil:
-		return Permissions{}
 	case i.Hub:
-		return Permissions{Publish: []string{">"}, Subscribe: []string{">"}}
+		return hubAccount
 	case i.Cluster != "":
-		c := string(i.Cluster)
-		return Permissions{
-			Publish: []string{
-				"chancery.event." + c + ".>", ledger.SyncSubject(i.Cluster), FromSubject(i.Cluster, ">"), AuditSubject(i.Cluster), RenewSubject,
-			},
-			Subscribe: []string{i.inbox() + ".>", ToSubject(i.Cluster, ">"), AuditSubject(i.Cluster)},
-		}
-	}
-	fleet := i.Fleet
-	if fleet == "" {
-		fleet = "*"
-	}
-	return Permissions{
-		Publish:   append([]string{AskTargetSubject(fleet, i.Edge), EdgeSubject(fleet, i.Edge), RenewSubject}, livePermissions(i.Edge)...),
-		Subscribe: []string{i.inbox() + ".>", TargetSubject(fleet), livePrefix + "*.*", RepublishSubject},
+		return "collector/" + string(i.Cluster)
+	case i.Fleet != "":
+		return "edge/" + token(i.Edge) + "/" + string(i.Fleet)
+	default:
+		return "edge/" + token(i.Edge)
 	}
 }
 
-// inbox is what the subjects start with on which the client gets answers: its
-// own, so that nobody can listen to another's.
-func (i Identity) inbox() string {
-	switch {
-	case i.Cluster != "":
-		return "_INBOX.collector." + token(string(i.Cluster))
-	case i.Edge != "":
-		return edgeInboxes + token(i.Edge)
-	default:
-		return "_INBOX.hub"
+// imports returns the subjects of the hubs' account on which a collector or an edge may send and receive.
+//
+// NATS calls the first services and the second streams. It replaces the reply subject of a message to a
+// service, and delivers the answer in the sender's account, whatever subject the sender has named.
+func (i Identity) imports() (send, receive []string) {
+	if c := i.Cluster; c != "" {
+		send = []string{"chancery.event." + string(c) + ".>", FromSubject(c, ">"), AuditSubject(c), RenewSubject}
+		return send, []string{ToSubject(c, ">")}
 	}
+	fleet := cmp.Or(i.Fleet, "*")
+	// A new edge learns its fleet from the first answer. The hub goes by the edge's name.
+	send = []string{AskTargetSubject("*", i.Edge), EdgeSubject("*", i.Edge), askLiveSubject(fleet, i.Edge), RenewSubject}
+	if cluster := i.edgeCluster(); cluster != "" {
+		send = append(send, shardsOf(fleet, cluster))
+	}
+	return send, []string{TargetSubject(fleet), RepublishSubject}
+}
+
+// edgeCluster returns the cluster in an edge's name, or "" if there is none.
+func (i Identity) edgeCluster() ledger.ClusterName {
+	name, _, _ := strings.Cut(i.Edge, ".")
+	if cluster := ledger.ClusterName(name); cluster.Validate() == nil {
+		return cluster
+	}
+	return ""
+}
+
+// sharesWith returns the subject of the endpoints that an edge sends to another, or "" if there are none. It
+// imports the subject from the other's account, because a server does not pass a message for a service on to
+// the importers of a stream.
+func (i Identity) sharesWith(other Identity) string {
+	cluster := i.edgeCluster()
+	otherFleet := i.Fleet != "" && other.Fleet != "" && i.Fleet != other.Fleet
+	if cluster == "" || other.Edge == "" || cluster == other.edgeCluster() || otherFleet {
+		return ""
+	}
+	return shardsOf(cmp.Or(i.Fleet, other.Fleet, "*"), cluster)
+}
+
+// fromMembers returns the subject on which a collector or an edge receives from others of its kind.
+func (i Identity) fromMembers() string {
+	if i.Cluster != "" {
+		return AuditSubject(i.Cluster)
+	}
+	return shardsOf(cmp.Or(i.Fleet, "*"), "*")
 }
 
 // RenewSubject is the subject on which parts ask a hub for a new certificate.
@@ -156,65 +179,4 @@ func token(s string) string {
 		}
 	}
 	return b.String()
-}
-
-// ServerUser is a user of an external server.
-type ServerUser struct {
-	// Name is the URI in the certificate, chancery://<install>/<role>/<name>.
-	Name     string
-	Identity Identity
-}
-
-// maxServerUsers bounds one configuration.
-const maxServerUsers = 10_000
-
-// ServerConfig returns configuration for an external nats-server. It defines the account that holds
-// the stream, its users and their permissions, and the variable CHANCERY_PEER with the name of the
-// servers themselves, for the cluster's authorization. The server identifies users by the URI in
-// their certificate (verify_and_map).
-func ServerConfig(peer string, users []ServerUser) (string, error) {
-	if len(users) > maxServerUsers {
-		return "", fmt.Errorf("nats-server configuration: %d users, more than %d", len(users), maxServerUsers)
-	}
-	if err := checkUser(peer); err != nil {
-		return "", err
-	}
-	users = slices.SortedFunc(slices.Values(users), func(a, b ServerUser) int { return strings.Compare(a.Name, b.Name) })
-	var b strings.Builder
-	fmt.Fprintf(&b, "# Who may do what; a user is the URI in a certificate.\nCHANCERY_PEER: %s\naccounts {\n  CHANCERY {\n    jetstream: enabled\n    users: [\n", strconv.Quote(peer))
-	last := peer // servers are no clients
-	for _, u := range users {
-		if err := checkUser(u.Name); err != nil {
-			return "", err
-		}
-		if err := u.Identity.validate(); err != nil {
-			return "", fmt.Errorf("nats-server configuration: user %s: %w", u.Name, err)
-		}
-		if u.Name == last || u.Name == peer {
-			return "", fmt.Errorf("nats-server configuration: user %s is listed twice", u.Name)
-		}
-		last = u.Name
-		p := u.Identity.Permissions()
-		fmt.Fprintf(&b, "      { user: %s, permissions: {\n        publish: { allow: [%s] }\n        subscribe: { allow: [%s] }\n      } }\n",
-			strconv.Quote(u.Name), quoted(p.Publish), quoted(p.Subscribe))
-	}
-	b.WriteString("    ]\n  }\n  SYS {}\n}\nsystem_account: SYS\n")
-	return b.String(), nil
-}
-
-// checkUser refuses what is not a URI: it could be the DNS name in another
-// certificate.
-func checkUser(name string) error {
-	if scheme, rest, ok := strings.Cut(name, "://"); !ok || scheme == "" || rest == "" || strings.ContainsAny(name, "\"\\ \t\r\n") {
-		return fmt.Errorf("nats-server configuration: user %q is not the URI of a certificate", name)
-	}
-	return nil
-}
-
-func quoted(subjects []string) string {
-	out := make([]string, len(subjects))
-	for i, s := range subjects {
-		out[i] = strconv.Quote(s)
-	}
-	return strings.Join(out, ", ")
 }

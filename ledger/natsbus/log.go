@@ -3,6 +3,7 @@ package natsbus
 import (
 	"fmt"
 	"log/slog"
+	"strings"
 	"sync"
 )
 
@@ -10,12 +11,9 @@ import (
 // error, for a start that does not come about.
 type logger struct {
 	log *slog.Logger
-	// broken is told when a store takes no more writes.
-	broken chan<- struct{}
 
 	mu      sync.Mutex
 	lastErr string // guarded by mu
-	fatal   bool   // guarded by mu; the server would have ended the process
 }
 
 func (l *logger) last() string {
@@ -27,24 +25,15 @@ func (l *logger) last() string {
 	return l.lastErr
 }
 
-func (l *logger) isFatal() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.fatal
-}
-
-func (l *logger) failed(fatal bool, format string, v []any) {
+func (l *logger) failed(format string, v []any) {
+	if strings.Contains(format, "Unknown account") {
+		return // that of a member at another server; see accountOf
+	}
 	text := fmt.Sprintf(format, v...)
 	l.mu.Lock()
-	l.lastErr, l.fatal = text, l.fatal || fatal
+	l.lastErr = text
 	l.mu.Unlock()
 	l.log.Error("nats server error", slog.String("text", text))
-	if saysBroken(text) {
-		select {
-		case l.broken <- struct{}{}:
-		default: // it knows
-		}
-	}
 }
 
 // Noticef drops notices, because the server's start-up messages are of no interest.
@@ -56,10 +45,10 @@ func (l *logger) Warnf(format string, v ...any) {
 }
 
 // Fatalf logs an error. Unlike the server's own logger it does not exit.
-func (l *logger) Fatalf(format string, v ...any) { l.failed(true, format, v) }
+func (l *logger) Fatalf(format string, v ...any) { l.failed(format, v) }
 
 // Errorf logs an error.
-func (l *logger) Errorf(format string, v ...any) { l.failed(false, format, v) }
+func (l *logger) Errorf(format string, v ...any) { l.failed(format, v) }
 
 // Debugf drops debug messages.
 func (l *logger) Debugf(string, ...any) {}

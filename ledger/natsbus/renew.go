@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -41,7 +40,7 @@ func (c *Conn) AskRenewal(ctx context.Context, cert []byte) ([]byte, error) {
 // AnswerRenewals answers AskRenewal with the result of renew, until stop is called. One hub gets each request.
 func AnswerRenewals(conn *Conn, renew func(cert []byte) ([]byte, error)) (stop func() error, err error) {
 	sub, err := conn.QueueSubscribe(RenewSubject, "hub", func(m *nats.Msg) {
-		if !strings.HasPrefix(m.Reply, nats.InboxPrefix) { // the answer would have the hub's permissions
+		if !isInbox(m.Reply) {
 			return
 		}
 		cert, err := renew(m.Data)

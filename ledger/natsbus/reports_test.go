@@ -227,14 +227,14 @@ func (l *listener) until(t *testing.T, what string, ok func(map[string]string) b
 }
 
 func TestReportsReachTheCollectorOfTheCluster(t *testing.T) {
-	p := start(t, t.TempDir())
-	sender := natsbus.NewReportsSender(p.conn.Conn, "one")
+	conn := startServer(t, newAuthority(t), nil).inside
+	sender := natsbus.NewReportsSender(conn.Conn, "one")
 	// Ten thousand items of some size are several messages.
 	var all []fact
 	for i := range 10_000 {
 		all = append(all, fact{fmt.Sprintf("n%05d", i), strings.Repeat("v", 300)})
 	}
-	sub, err := natsbus.SubscribeReportsAsks(p.conn.Conn, func(c ledger.ClusterName) {
+	sub, err := natsbus.SubscribeReportsAsks(conn.Conn, func(c ledger.ClusterName) {
 		if err := sender.Send(1, c, true, facts(all...)); err != nil && !errors.Is(err, nats.ErrConnectionClosed) { // the test is over
 			t.Errorf("send: %v", err)
 		}
@@ -242,7 +242,7 @@ func TestReportsReachTheCollectorOfTheCluster(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	east, west := listen(t, p.conn, "east"), listen(t, p.conn, "west")
+	east, west := listen(t, conn, "east"), listen(t, conn, "west")
 	everything := func(k map[string]string) bool { return len(k) == len(all) }
 	east.until(t, "the full set", everything)
 	west.until(t, "the full set", everything)
@@ -261,8 +261,8 @@ func TestReportsReachTheCollectorOfTheCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	all = []fact{{"only", "2"}}
-	second := natsbus.NewReportsSender(p.conn.Conn, "two")
-	if _, err := natsbus.SubscribeReportsAsks(p.conn.Conn, func(c ledger.ClusterName) {
+	second := natsbus.NewReportsSender(conn.Conn, "two")
+	if _, err := natsbus.SubscribeReportsAsks(conn.Conn, func(c ledger.ClusterName) {
 		if err := second.Send(2, c, true, facts(all...)); err != nil && !errors.Is(err, nats.ErrConnectionClosed) {
 			t.Errorf("send: %v", err)
 		}

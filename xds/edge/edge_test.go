@@ -55,7 +55,7 @@ type hub struct {
 func start(t *testing.T, change func(*edge.Config)) (*hub, *edge.Server) {
 	t.Helper()
 	quiet := slog.New(slog.DiscardHandler)
-	srv, err := natsbus.StartServer(natsbus.ServerOptions{StoreDir: t.TempDir(), Logger: quiet})
+	srv, err := natsbus.StartServer(natsbus.ServerOptions{Logger: quiet})
 	if err != nil {
 		t.Fatal(err)
 	}

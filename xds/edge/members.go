@@ -87,9 +87,9 @@ func (s *Server) exchange(ctx context.Context, conn *natsbus.Conn) {
 			switch {
 			case c == s.home():
 				s.updateLive(ctx, func(d *live.Data) { d.Export(members.Addresses) })
-				all.Go(func() { s.publish(these, conn, c) })
+				all.Go(func() { s.publish(these, conn, members.Fleet, c) })
 			case s.cfg.Sources[c] == nil:
-				all.Go(func() { s.receive(these, conn, c) })
+				all.Go(func() { s.receive(these, conn, members.Fleet, c) })
 			}
 		}
 		select {
@@ -119,7 +119,7 @@ func rounds(ctx context.Context, conn *natsbus.Conn, wake <-chan struct{}, round
 
 // publish publishes the shards of the edge's own cluster while it can read that. Each edge of the
 // cluster does, so that none has to be elected.
-func (s *Server) publish(ctx context.Context, conn *natsbus.Conn, cluster ledger.ClusterName) {
+func (s *Server) publish(ctx context.Context, conn *natsbus.Conn, fleet ledger.FleetName, cluster ledger.ClusterName) {
 	var sent [natsbus.LiveShards][]byte
 	var due time.Time
 	wait := time.Second   // short at first, when the receivers may still be connecting
@@ -142,7 +142,7 @@ func (s *Server) publish(ctx context.Context, conn *natsbus.Conn, cluster ledger
 			due, wait = now.Add(wait), min(2*wait, republish)
 		}
 		for n, b := range s.own.messages() {
-			if b != nil && !bytes.Equal(b, sent[n]) && conn.Publish(natsbus.LiveSubject(cluster, n), b) == nil {
+			if b != nil && !bytes.Equal(b, sent[n]) && conn.Publish(natsbus.LiveSubject(fleet, cluster, n), b) == nil {
 				sent[n] = b
 			}
 		}
@@ -201,12 +201,12 @@ func (i *inbox) outdate() {
 
 // receive gives the live data what another cluster publishes. NATS lets only the edges of that
 // cluster publish on its subjects.
-func (s *Server) receive(ctx context.Context, conn *natsbus.Conn, cluster ledger.ClusterName) {
+func (s *Server) receive(ctx context.Context, conn *natsbus.Conn, fleet ledger.FleetName, cluster ledger.ClusterName) {
 	log := s.cfg.Log.With(slog.String("cluster", string(cluster)))
 	in := s.inboxOf(cluster)
 	in.outdate()
 	for n := range live.Shards {
-		sub, err := conn.Subscribe(natsbus.LiveSubject(cluster, n), func(m *nats.Msg) { in.put(n, m.Data, received) })
+		sub, err := conn.Subscribe(natsbus.LiveSubject(fleet, cluster, n), func(m *nats.Msg) { in.put(n, m.Data, received) })
 		if err != nil {
 			log.ErrorContext(ctx, "cannot receive the endpoints of a cluster", slog.Any("err", err))
 			return
@@ -215,7 +215,9 @@ func (s *Server) receive(ctx context.Context, conn *natsbus.Conn, cluster ledger
 	}
 	var asking sync.WaitGroup
 	defer asking.Wait()
-	asking.Go(func() { rounds(ctx, conn, nil, func(reconnected bool) { in.fill(ctx, conn, cluster, reconnected) }) })
+	asking.Go(func() {
+		rounds(ctx, conn, nil, func(reconnected bool) { in.fill(ctx, conn, fleet, cluster, reconnected) })
+	})
 	if s.pool != nil {
 		asking.Go(func() { rounds(ctx, conn, nil, func(bool) { s.borrowShards(ctx, cluster) }) })
 	}
@@ -243,12 +245,12 @@ func (s *Server) receive(ctx context.Context, conn *natsbus.Conn, cluster ledger
 }
 
 // fill asks for the stored messages of the shards that may be outdated.
-func (i *inbox) fill(ctx context.Context, conn *natsbus.Conn, cluster ledger.ClusterName, reconnected bool) {
+func (i *inbox) fill(ctx context.Context, conn *natsbus.Conn, fleet ledger.FleetName, cluster ledger.ClusterName, reconnected bool) {
 	if reconnected {
 		i.outdate()
 	}
 	ask := func(n int) bool {
-		b, _ := conn.AskLive(ctx, cluster, n) // the next round asks again
+		b, _ := conn.AskLive(ctx, fleet, cluster, n) // the next round asks again
 		i.put(n, b, stored)
 		return len(b) > 0
 	}

@@ -96,7 +96,7 @@ func startCollector(b *testing.B) (givenCluster, *boltstore.Store) {
 	b.Helper()
 	base := b.TempDir()
 	quiet := slog.New(slog.DiscardHandler)
-	server, err := natsbus.StartServer(natsbus.ServerOptions{StoreDir: filepath.Join(base, "nats"), Logger: quiet})
+	server, err := natsbus.StartServer(natsbus.ServerOptions{Logger: quiet})
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -59,7 +59,7 @@ func startFloor(tb testing.TB, e *estate, trigger func(testing.TB, []byte) time.
 	f := &floor{e: e, trigger: trigger, hub: ledgertest.NewHub(), collector: ledgertest.NewCollector("east"), normal: collector.Normaliser{Cluster: "east", DigestKey: make([]byte, 32)}}
 	quiet := slog.New(slog.DiscardHandler)
 
-	server, err := natsbus.StartServer(natsbus.ServerOptions{StoreDir: filepath.Join(base, "nats"), Logger: quiet})
+	server, err := natsbus.StartServer(natsbus.ServerOptions{Logger: quiet})
 	if err != nil {
 		tb.Fatal(err)
 	}

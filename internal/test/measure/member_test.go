@@ -160,7 +160,7 @@ func (m *member) activate() error {
 
 func (m *member) connect() *natsbus.Conn {
 	conn := sure(natsbus.Connect(natsbus.ConnectOptions{
-		Name: string(m.name), Cluster: m.name, URLs: []string{m.natsURL}, TLS: sure(pki.Watch(m.dir, time.Now)).ClientTLS(pki.NATS), Wait: true, Logger: slog.New(slog.DiscardHandler),
+		Name: string(m.name), URLs: []string{m.natsURL}, TLS: sure(pki.Watch(m.dir, time.Now)).ClientTLS(pki.NATS), Wait: true, Logger: slog.New(slog.DiscardHandler),
 	}))
 	m.Cleanup(conn.Close)
 	return conn

@@ -59,11 +59,9 @@ type NATSOptions struct {
 	// Cluster is added to the cluster block of each node, such as its tls and authorization. It may be nil.
 	Cluster func(node int) string
 	// Whole, when set, returns the whole configuration of a node in place of the test bed's own, and the variables
-	// of its environment. It must listen, and keep its store, as the node says. What the configuration includes it
+	// of its environment. It must listen as the node says. What the configuration includes it
 	// may write into the node's directory, in which the server runs.
 	Whole func(NATSNode) (config string, env []string)
-	// NoJetStream leaves JetStream away.
-	NoJetStream bool
 	// TLS is set when Config or Whole has clients come with TLS: the URLs then say so.
 	TLS bool
 }
@@ -77,12 +75,11 @@ type NATSNode struct {
 	Route  int // port for the other nodes; not used by a single node
 	HTTP   int // port for monitoring, in the clear
 	Dir    string
-	Store  string   // in Dir
 	Routes []string // host:port of every node
 }
 
-// NATSCluster is a cluster of real nats-servers, or a single one, whose stores answer only what is on disk
-// (sync_interval: always). It ends with the test, and what the servers said is shown when the test failed. Its methods
+// NATSCluster is a cluster of real nats-servers, or a single one.
+// It ends with the test, and what the servers said is shown when the test failed. Its methods
 // are for one goroutine at a time.
 type NATSCluster struct {
 	o     NATSOptions
@@ -163,7 +160,7 @@ func (c *NATSCluster) place(tb testing.TB) {
 	for i := range c.o.Nodes {
 		name := "n" + strconv.Itoa(i+1)
 		n := &natsNode{NATSNode: NATSNode{
-			Index: i, Name: name, Bind: c.o.Bind, Dir: filepath.Join(c.dir, name), Store: filepath.Join(c.dir, name, "store"),
+			Index: i, Name: name, Bind: c.o.Bind, Dir: filepath.Join(c.dir, name),
 			Client: FreePort(tb, c.o.Bind), Route: FreePort(tb, c.o.Bind), HTTP: FreePort(tb, c.o.Bind),
 		}}
 		c.nodes = append(c.nodes, n)
@@ -191,9 +188,6 @@ func (c *NATSCluster) text(n NATSNode) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "server_name: %s\nlisten: %q\nhttp: %q\n", n.Name,
 		net.JoinHostPort(n.Bind, strconv.Itoa(n.Client)), net.JoinHostPort(n.Bind, strconv.Itoa(n.HTTP)))
-	if !c.o.NoJetStream {
-		fmt.Fprintf(&b, "jetstream { store_dir: %q, sync_interval: always, max_mem: 64MB, max_file: 64GB }\n", n.Store)
-	}
 	if c.o.Nodes > 1 {
 		fmt.Fprintf(&b, "cluster {\n  name: test\n  listen: %q\n  routes: [\n", net.JoinHostPort(n.Bind, strconv.Itoa(n.Route)))
 		for _, r := range n.Routes {
@@ -331,15 +325,6 @@ func (c *NATSCluster) URLs() []string {
 // URL returns the URLs with commas between them.
 func (c *NATSCluster) URL() string { return strings.Join(c.URLs(), ",") }
 
-// Monitors returns the URL of each node's monitoring, in order.
-func (c *NATSCluster) Monitors() []string {
-	var out []string
-	for _, n := range c.nodes {
-		out = append(out, c.monitor(n))
-	}
-	return out
-}
-
 // Routes returns the host:port of each node for other nodes, in order.
 func (c *NATSCluster) Routes() []string { return slices.Clone(c.nodes[0].Routes) }
 
@@ -353,10 +338,10 @@ func (c *NATSCluster) Said(tb testing.TB, i int, text string) bool {
 	return bytes.Contains(b, []byte(text))
 }
 
-// Kill ends a node at once (SIGKILL); its store stays.
+// Kill ends a node at once (SIGKILL).
 func (c *NATSCluster) Kill(i int) { c.nodes[i].end(syscall.SIGKILL) }
 
-// Stop ends a node as an operator does (SIGTERM); its store stays.
+// Stop ends a node as an operator does (SIGTERM).
 func (c *NATSCluster) Stop(i int) { c.nodes[i].end(syscall.SIGTERM) }
 
 // Freeze stops a node where it is (SIGSTOP): its connections stay open and nothing answers. It returns when all of its
@@ -378,7 +363,7 @@ func (c *NATSCluster) Unfreeze(tb testing.TB, i int) {
 	c.nodes[i].frozen = false
 }
 
-// Start runs nodes that were ended again, on the same addresses and stores. It does not wait: see Ready.
+// Start runs nodes that were ended again, on the same addresses. It does not wait: see Ready.
 func (c *NATSCluster) Start(tb testing.TB, nodes ...int) {
 	tb.Helper()
 	for _, i := range nodes {
@@ -391,59 +376,12 @@ func (c *NATSCluster) Start(tb testing.TB, nodes ...int) {
 	}
 }
 
-// Wipe removes the store of a node, which must have been ended.
-func (c *NATSCluster) Wipe(tb testing.TB, i int) {
-	tb.Helper()
-	if c.nodes[i].process != nil {
-		tb.Fatalf("wipe nats-server %s: it runs", c.nodes[i].Name)
-	}
-	if err := os.RemoveAll(c.nodes[i].Store); err != nil {
-		tb.Fatalf("wipe nats-server %s: %v", c.nodes[i].Name, err)
-	}
-}
-
-// Ready waits until every node that runs and is not frozen is healthy: it has a leader, and its copies of the
-// streams are current.
+// Ready waits until every node that runs and is not frozen is healthy.
 func (c *NATSCluster) Ready(tb testing.TB) {
 	tb.Helper()
 	if err := c.ready(2 * natsPatience); err != nil {
 		tb.Fatalf("nats-server: %v", err)
 	}
-}
-
-// StreamLeader waits until a stream has a leader among the nodes that run, and returns it.
-func (c *NATSCluster) StreamLeader(tb testing.TB, stream string) int {
-	tb.Helper()
-	deadline := time.Now().Add(natsPatience)
-	for time.Now().Before(deadline) {
-		for _, n := range c.nodes {
-			if n.process == nil || n.frozen {
-				continue
-			}
-			var answer struct {
-				Accounts []struct {
-					Streams []struct {
-						Name    string
-						Cluster struct{ Leader string }
-					} `json:"stream_detail"`
-				} `json:"account_details"`
-			}
-			if c.get(n, "/jsz?accounts=true&streams=true", &answer) != nil {
-				continue
-			}
-			for _, a := range answer.Accounts {
-				for _, s := range a.Streams {
-					// Only what a node says of itself is not hearsay.
-					if s.Name == stream && (s.Cluster.Leader == n.Name || len(c.nodes) == 1) {
-						return n.Index
-					}
-				}
-			}
-		}
-		time.Sleep(20 * time.Millisecond)
-	}
-	tb.Fatalf("stream %s has no leader after %s", stream, natsPatience)
-	return 0
 }
 
 // tail returns the end of a server's log, without what it says about being asked for its health.
