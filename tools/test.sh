@@ -19,7 +19,7 @@ packages() { # of the Go files in which git grep finds something
 on_kubernetes() { packages -e 'testbed\.((Shared)?APIServer\(t[,)]|InLab\()' -- '*_test.go'; }
 concurrent() { packages -e '\bgo func|\.Go\(|"sync(/atomic)?"$' -- "$@" ':!*_test.go'; }
 everything() { # the packages that take longest come first, so that none is left to run alone at the end
-	{ printf './%s\n' internal/test/e2e projector/compile ledger/natsbus; go list ./... | sed "s|^$(go list -m)|.|"; } | awk '!seen[$0]++'
+	{ printf './%s\n' internal/test/e2e projector/compile; go list ./... | sed "s|^$(go list -m)|.|"; } | awk '!seen[$0]++'
 }
 # Many of these tests wait for timers, so one package more runs than there are processors.
 at_once=$(($(nproc) + 1))

@@ -75,10 +75,9 @@ gatewayServices:
 # Each of the following parts also takes nodeSelector, tolerations, affinity, priorityClassName and
 # topologySpreadConstraints, as in a pod. All but the hub take podLabels and podAnnotations.
 
-# NATS servers of your own, instead of those in the hub's pods; see docs/platform/external-nats.md.
+# NATS servers of your own, instead of the chart's; see docs/platform/external-nats.md.
 nats:
   url: "" # tls://host:4222; separate several by commas
-  streamReplicas: 3 # copies of the stream that NATS keeps
 
 # The hub records changes, compiles them and decides what is served.
 hub:
@@ -107,11 +106,11 @@ hub:
   args: [] # more flags of chancery hub, such as --ambassador-id=main
   env: [] # more variables of chancery hub, such as OTEL_EXPORTER_OTLP_ENDPOINT; see docs/platform/tracing.md
   resources: {requests: {cpu: 200m, memory: 256Mi}}
-  # The ledger and the stream.
+  # The ledger.
   storage:
     size: 20Gi # size of each replica's volume
     className: "" # StorageClass; default: the cluster's; "-" for volumes without a class
-  # The NATS server in each pod of the hub.
+  # The NATS server in the pod of a single hub, or each of the three that run beside three hubs.
   nats:
     resources: {requests: {cpu: 100m, memory: 128Mi}}
   # The Envoy that validates changes.

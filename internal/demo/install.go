@@ -210,7 +210,7 @@ func (in *install) natsFlag() string { return " --nats tls://" + in.address(hubH
 // startHub starts NATS and the hub.
 func (in *install) startHub(ctx context.Context) error {
 	address := in.address(hubHost, natsPort)
-	if err := in.start("nats", partCommand("nats", "nats", "nats")+" --listen "+address); err != nil {
+	if err := in.start("nats", "chancery nats --credentials pki/nats --probes= --metrics= --listen "+address); err != nil {
 		return err
 	}
 	// Parts that find NATS at their first try start sooner.
@@ -224,7 +224,7 @@ func (in *install) startHub(ctx context.Context) error {
 		return err
 	}
 	return in.start("hub", partCommand("hub", "hub", "hub")+in.natsFlag()+in.collectors+" --api "+in.address(hubHost, hubPort)+
-		` --fleets fleet.yaml --soak 1s --envoy "$ENVOY" --stream-replicas 1 --allow-upstream 127.0.0.0/8`)
+		` --fleets fleet.yaml --soak 1s --envoy "$ENVOY" --allow-upstream 127.0.0.0/8`)
 }
 
 func (in *install) startCollector(cluster string) error {

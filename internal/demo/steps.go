@@ -274,7 +274,7 @@ func (d *demo) gossip(ctx context.Context) error {
 }
 
 func (d *demo) hubReturns(ctx context.Context) error {
-	d.say("  The demo starts NATS and the hub again, on their old data.")
+	d.say("  The demo starts NATS again, and the hub on its old data.")
 	if err := d.startHub(ctx); err != nil {
 		return err
 	}

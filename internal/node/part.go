@@ -34,11 +34,16 @@ type PartConfig struct {
 func (a PartConfig) remoteNATS() string {
 	var remote []string
 	for _, s := range a.NATS {
-		if u, err := url.Parse(s); err == nil && u.Hostname() != "localhost" && !net.ParseIP(u.Hostname()).IsLoopback() {
+		if u, err := url.Parse(s); err == nil && !isLocal(u.Hostname()) {
 			remote = append(remote, u.Scheme+"://"+u.Host)
 		}
 	}
 	return strings.Join(remote, ",")
+}
+
+// isLocal reports whether a host can be reached only from this machine, or only within this Kubernetes cluster.
+func isLocal(host string) bool {
+	return host == "localhost" || net.ParseIP(host).IsLoopback() || strings.HasSuffix(host, ".svc")
 }
 
 // joined is a process that runs one part, with its identity.

@@ -7,7 +7,7 @@ groups:
     for: 5m
     labels: {severity: warning}
     annotations: {summary: "No hub can be scraped: changes wait, and Envoys serve what they have."}
-  - alert: ChanceryStreamAway
+  - alert: ChanceryNATSAway
     expr: min by (pod, instance) (chancery_nats_connected) == 0
     for: 5m
     labels: {severity: warning}
@@ -83,7 +83,18 @@ groups:
     for: 1m
     labels: {severity: critical}
     annotations: {summary: "The disk of {{ $labels.pod }} has {{ $value | humanize1024 }}B left."}
-  - alert: ChanceryLedgersDiffer
-    expr: max(chancery_ledger_diverged_pairs) > 0
+  - alert: ChanceryNoLeader
+    expr: max(chancery_hub_has_leader) == 0
+    for: 1m
     labels: {severity: critical}
-    annotations: {summary: "Replicas of the hub have different ledgers."}
+    annotations: {summary: "No hub leads: changes wait, and Envoys serve what they have."}
+  - alert: ChanceryHubMissing
+    expr: sum(chancery_hub_has_leader) < max(chancery_hub_voters)
+    for: 10m
+    labels: {severity: warning}
+    annotations: {summary: "Only {{ $value }} hubs take part."}
+  - alert: ChanceryHubLags
+    expr: chancery_ledger_records < scalar(max(chancery_ledger_records offset 5m))
+    for: 5m
+    labels: {severity: warning}
+    annotations: {summary: "The ledger of {{ $labels.pod }} is more than five minutes behind."}

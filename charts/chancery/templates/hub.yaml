@@ -2,6 +2,7 @@
 {{- $part := list . "hub" }}
 {{- $replicas := int .Values.hub.replicas }}
 {{- $several := gt $replicas 1 }}
+{{- $natsServers := include "chancery.natsServers" . }}
 {{- $oidc := .Values.hub.oidc }}
 {{- $pods := list }}
 {{- range until $replicas }}{{ $pods = append $pods (include "chancery.name" (list $ (printf "hub-%d" .))) }}{{ end }}
@@ -15,7 +16,10 @@ spec:
   podManagementPolicy: Parallel
   selector: {matchLabels: {{ include "chancery.selector" $part | fromYaml | toJson }}}
   template:
-    metadata: {{- include "chancery.podMetadata" $part | nindent 6 }}
+    metadata:
+      labels:
+        {{- include "chancery.selector" $part | nindent 8 }}
+        chancery.dev/service: hub
     spec:
       {{- include "chancery.pod" . | nindent 6 }}
       {{- include "chancery.placement" $part | nindent 6 }}
@@ -38,8 +42,13 @@ spec:
         {{- range $pods }}
         - --peer={{ . }}=https://{{ . }}.{{ $.Release.Namespace }}.svc:7443
         {{- end }}
+        {{- if $natsServers }}
+        {{- range splitList " " $natsServers }}
+        - --nats=tls://{{ . }}:4222
+        {{- end }}
+        {{- else }}
         - --nats={{ .Values.nats.url | default "tls://127.0.0.1:4222" }}
-        - --stream-replicas={{ if .Values.nats.url }}{{ .Values.nats.streamReplicas }}{{ else }}{{ $replicas }}{{ end }}
+        {{- end }}
         - --collector={{ .Values.cluster }}=$(COLLECTOR_KEY)
         {{- range $id, $_ := .Values.extraFleets }}
         - --collector={{ $.Values.cluster }}--{{ $id }}=$(COLLECTOR_KEY_{{ replace "-" "_" $id | upper }})
@@ -111,34 +120,9 @@ spec:
         {{- if $oidc.caConfigMap }}
         - {name: oidc-ca, mountPath: /oidc/ca, readOnly: true}
         {{- end }}
-      {{- if not .Values.nats.url }}
-      # A process of its own, so that events flow while the hub restarts.
-      - name: nats
-        {{- include "chancery.container" . | nindent 8 }}
-        args:
-        - nats
-        - --data=/data/nats
-        - --credentials=/credentials
-        {{- range .Values.revoked }}
-        - --revoke={{ . }}
-        {{- end }}
-        - --listen=:4222
-        {{- if $several }}
-        - --replica=$(POD_NAME)
-        - --route-listen=:6222
-        {{- range $pods }}
-        - --route=nats://{{ . }}.{{ $.Release.Namespace }}.svc:6222
-        {{- end }}
-        {{- end }}
-        - --probes=:8082
-        - --metrics=:19002
-        env: [{name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}]
-        ports: [{name: nats, containerPort: 4222}, {name: nats-routes, containerPort: 6222}, {name: nats-metrics, containerPort: 19002}]
-        {{- include "chancery.probes" 8082 | nindent 8 }}
-        resources: {{ toJson .Values.hub.nats.resources }}
-        volumeMounts:
-        - {name: data, mountPath: /data}
-        - {name: nats, mountPath: /credentials, readOnly: true}
+      {{- if not (or .Values.nats.url $several) }}
+      # A process of its own, so that endpoints flow while the hub restarts.
+      {{- include "chancery.natsContainer" . | nindent 6 }}
       {{- end }}
       # Validates every change before another Envoy gets it.
       - name: envoy
@@ -175,7 +159,8 @@ metadata:
   annotations: {{ toJson .Values.hub.service.annotations }}
 spec:
   type: {{ .Values.hub.service.type }}
-  selector: {{ include "chancery.selector" $part | fromYaml | toJson }}
+  # Members need one address for the hubs and NATS. Each port leads to the pods that have one of its name.
+  selector: {app.kubernetes.io/name: chancery, app.kubernetes.io/instance: {{ .Release.Name }}, chancery.dev/service: hub}
   # A single pod's NATS stays reachable while its hub restarts.
   publishNotReadyAddresses: {{ not $several }}
   ports:
@@ -194,7 +179,7 @@ spec:
   clusterIP: None
   selector: {statefulset.kubernetes.io/pod-name: {{ $pod }}}
   publishNotReadyAddresses: true
-  ports: [{name: api, port: 7443}, {name: nats-routes, port: 6222}]
+  ports: [{name: api, port: 7443}]
 {{- end }}
 ---
 apiVersion: policy/v1
@@ -220,8 +205,6 @@ spec:
   {{- if $oidc.issuer }}
   - ports: [{port: api}] # for a proxy in front of the console
   {{- end }}
-  - ports: [{port: nats-routes}]
-    from: [{podSelector: {matchLabels: {{ include "chancery.selector" $part | fromYaml | toJson }}}}]
   - ports: [{port: metrics}, {port: nats-metrics}]
 {{- end }}
 {{- end }}

@@ -91,7 +91,7 @@ func (s status) replicas() error {
 	for _, r := range s.Replicas {
 		switch {
 		case r.Joining:
-			errs = append(errs, fmt.Errorf("%s is being refilled", r.Name))
+			errs = append(errs, fmt.Errorf("%s is still fetching the ledger", r.Name))
 		case !r.Heard:
 			errs = append(errs, fmt.Errorf("%s: %s", r.Name, cmp.Or(r.Note, "not heard")))
 		}

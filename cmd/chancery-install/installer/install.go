@@ -181,7 +181,7 @@ func (r *run) saveClient(ctx context.Context, path string) error {
 	url, _, _ := strings.Cut(lookup[string](r.hub.values, "hub.url"), ",")
 	if url == "" {
 		url = "https://127.0.0.1:7443"
-		r.hub.say("%s needs: kubectl --context %s -n %s port-forward service/%s 7443", path, r.hub.report.Context, r.hub.namespace, hubName)
+		r.hub.say("%s needs: kubectl --context %s -n %s port-forward statefulset/%s 7443", path, r.hub.report.Context, r.hub.namespace, hubName)
 	}
 	client["server"] = url
 	return writeYAML(path, 0o600, client)

@@ -21,6 +21,8 @@ const (
 	volumeComponent = "hub-volume"
 	volumePod       = releaseName + "-" + volumeComponent
 	hubData         = "--data=/data/hub"
+	// maxReplicas is the most that the chart allows.
+	maxReplicas = 3
 )
 
 // hubSet returns the hub's StatefulSet, or nil if there is none.
@@ -67,32 +69,47 @@ func (c *cluster) readLedger(ctx context.Context, path string) error {
 		return err
 	}
 	c.say("reading the ledger")
-	return errors.Join(c.inVolume(ctx, podFor(set, 0), nil, f, "backup", "-", "--unsealed", "--offline", hubData), f.Close(), c.closeVolumes(ctx))
+	if err = c.openVolume(ctx, podFor(set, 0)); err == nil {
+		err = c.execIn(ctx, volumePodOf(0), "hub", nil, f, "backup", "-", "--unsealed", "--offline", hubData)
+	}
+	return errors.Join(err, f.Close(), c.closeVolumes(ctx))
 }
 
-// writeLedger restores a backup to the volume of each replica. What is on it is set aside.
+// writeLedger sets aside what is on the hub's volumes, and restores a backup to the first. The other replicas
+// get the ledger from there.
 func (c *cluster) writeLedger(ctx context.Context, path string) error {
 	set, err := hubOf(c.want)
 	if err != nil {
 		return err
 	}
-	for i := range *set.Spec.Replicas {
-		claim := set.Spec.VolumeClaimTemplates[0]
-		claim.Name, claim.Labels = claimOf(i), set.Spec.Selector.MatchLabels
-		if _, err := c.CoreV1().PersistentVolumeClaims(c.namespace).Create(ctx, &claim, metav1.CreateOptions{}); err != nil && !apierrors.IsAlreadyExists(err) {
-			return err
-		}
-		f, err := os.Open(path)
+	claims := c.CoreV1().PersistentVolumeClaims(c.namespace)
+	first := set.Spec.VolumeClaimTemplates[0]
+	first.Name, first.Labels = claimOf(0), set.Spec.Selector.MatchLabels
+	if _, err := claims.Create(ctx, &first, metav1.CreateOptions{}); err != nil && !apierrors.IsAlreadyExists(err) {
+		return err
+	}
+	// Also those of replicas that no longer run: they would bring the old ledger back when they return.
+	for i := range int32(maxReplicas) {
+		claim, err := optional(claims.Get(ctx, claimOf(i), metav1.GetOptions{}))
 		if err != nil {
 			return err
 		}
-		c.say("writing the ledger to %s", claim.Name)
-		if err := errors.Join(c.inVolume(ctx, podFor(set, i, "--set-aside"), f, io.Discard, "restore", "-", hubData), f.Close()); err != nil {
+		if claim == nil {
+			continue
+		}
+		if err := c.openVolume(ctx, podFor(set, i, "--set-aside")); err != nil {
 			return err
 		}
 	}
-	return c.closeVolumes(ctx)
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	c.say("writing the ledger to %s", first.Name)
+	return errors.Join(c.execIn(ctx, volumePodOf(0), "hub", f, io.Discard, "restore", "-", hubData), f.Close(), c.closeVolumes(ctx))
 }
+
+func volumePodOf(replica int32) string { return fmt.Sprintf("%s-%d", volumePod, replica) }
 
 func claimOf(replica int32) string { return fmt.Sprintf("data-%s-%d", hubName, replica) }
 
@@ -119,29 +136,25 @@ func podFor(set *appsv1.StatefulSet, replica int32, flags ...string) *corev1.Pod
 	spec.Volumes = append(slices.DeleteFunc(spec.Volumes, func(v corev1.Volume) bool { return v.Name != "authority" }), corev1.Volume{
 		Name: "data", VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: claimOf(replica)}},
 	})
-	return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprintf("%s-%d", volumePod, replica), Labels: own}, Spec: spec}
+	return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: volumePodOf(replica), Labels: own}, Spec: spec}
 }
 
-// inVolume starts a pod of podFor and runs chancery in it. The pod stays until closeVolumes, so that
-// the next one, and with it a new volume, is placed in another zone.
-func (c *cluster) inVolume(ctx context.Context, pod *corev1.Pod, stdin io.Reader, stdout io.Writer, args ...string) error {
+// openVolume starts a pod of podFor, which stays until closeVolumes.
+func (c *cluster) openVolume(ctx context.Context, pod *corev1.Pod) error {
 	pods := c.CoreV1().Pods(c.namespace)
 	if _, err := pods.Create(ctx, pod, metav1.CreateOptions{}); err != nil {
 		return err
 	}
-	if err := c.wait(ctx, "the volume", func() error {
+	return c.wait(ctx, "the volume", func() error {
 		p, err := pods.Get(ctx, pod.Name, metav1.GetOptions{})
 		if err == nil && !isReady(*p) {
 			err = errors.New(p.Name + " is not ready" + c.trouble(ctx, volumeComponent))
 		}
 		return err
-	}); err != nil {
-		return err
-	}
-	return c.execIn(ctx, pod.Name, "hub", stdin, stdout, args...)
+	})
 }
 
-// closeVolumes deletes the pods of inVolume, also those of an interrupted run.
+// closeVolumes deletes the pods of openVolume, also those of an interrupted run.
 func (c *cluster) closeVolumes(ctx context.Context) error {
 	selector := metav1.ListOptions{LabelSelector: ofRelease + "," + labelComponent + "=" + volumeComponent}
 	if err := c.CoreV1().Pods(c.namespace).DeleteCollection(ctx, metav1.DeleteOptions{}, selector); err != nil {

@@ -92,7 +92,7 @@ func TestApart(t *testing.T) {
 	}
 	issued := certificates()
 	server := s.start("nats", "main", "--listen", nats)
-	s.start("hub", "hub", "--nats", "tls://"+nats, "--api", api, "--authority", s.at("pki"), "--stream-replicas", "1", "--soak", "200ms", "--bind", s.IP(1), "--allow-upstream", "127.0.0.0/8", "--collector", collector)
+	s.start("hub", "hub", "--nats", "tls://"+nats, "--api", api, "--authority", s.at("pki"), "--soak", "200ms", "--bind", s.IP(1), "--allow-upstream", "127.0.0.0/8", "--collector", collector)
 	s.start("collector", "east", "--nats", "tls://"+nats, "--cluster", "east=dir:"+s.ClusterPath("east", ""))
 	edge := s.start("edge", "east", "--nats", "tls://"+nats, "--hub", "https://"+api, "--cluster", "east=dir:"+s.ClusterPath("east", ""), "--xds", "",
 		"--envoy", s.Envoy, "--concurrency", "1", "--stop-envoy", "--probes", s.IP(2)+":8081", "--drain-min", "1h", "--drain-max", "1h")

@@ -137,12 +137,18 @@ func (s *System) Ledger() Record {
 	if s.cmd != nil {
 		s.TB.Fatal("the ledger is read while serve runs")
 	}
-	b, err := os.ReadFile(filepath.Join(s.Data, "ledger.db"))
+	return s.ledgerIn(s.Data, s.Data)
+}
+
+// ledgerIn is Ledger for any data directory, with the authority in another.
+func (s *System) ledgerIn(data, keys string) Record {
+	s.TB.Helper()
+	b, err := os.ReadFile(filepath.Join(data, "ledger.db"))
 	must(s.TB, err)
 	file := filepath.Join(s.dir, "copy.db")
 	must(s.TB, os.WriteFile(file, b, 0o600))
 	defer func() { must(s.TB, os.Remove(file)) }()
-	authority, err := pki.Open(filepath.Join(s.Data, "pki"))
+	authority, err := pki.Open(filepath.Join(keys, "pki"))
 	must(s.TB, err)
 	store, err := boltstore.Open(file, boltstore.Options{Hub: authority.DecisionKey().Public().(ed25519.PublicKey), Install: authority.Install()})
 	must(s.TB, err)

@@ -67,7 +67,7 @@ func TestEnvoysElsewhere(t *testing.T) {
 	}
 	nats, cluster := "--nats=tls://[::1]:4222", "--cluster=east=dir:"+s.ClusterPath("east", "")
 	s.start("nats", "main", "--listen", ":4222")
-	s.start("hub", "hub", nats, "--stream-replicas=1", "--soak=200ms", "--bind=::", "--allow-upstream=::1/128", "--collector", s.issue("collector", "east"))
+	s.start("hub", "hub", nats, "--soak=200ms", "--bind=::", "--allow-upstream=::1/128", "--collector", s.issue("collector", "east"))
 	s.start("collector", "east", nats, cluster)
 	s.start("edge", "east", nats, "--hub=https://[::1]:7443", "--instance=near", "--gossip=::1", "--xds=")
 	// This one gets everything from the first.

@@ -25,103 +25,6 @@ import (
 	"github.com/chancery-dev/chancery/xds"
 )
 
-// begins counts the incarnations of the stream in a ledger.
-func begins(r Record) int {
-	n := 0
-	for _, e := range r.Events {
-		if e.Type == ledger.StreamBegun {
-			n++
-		}
-	}
-	return n
-}
-
-func TestStreamStoreLost(t *testing.T) {
-	t.Parallel()
-	for _, test := range []struct {
-		name    string
-		running bool // the fault happens while serve runs
-		fault   func(t *testing.T, store string)
-	}{
-		{"deleted", false, func(t *testing.T, store string) { must(t, os.RemoveAll(store)) }},
-		{"bytes flipped", false, func(t *testing.T, store string) { damage(t, store, flip) }},
-		{"files cut", false, func(t *testing.T, store string) { damage(t, store, cut) }},
-		{"deleted while it runs", true, func(t *testing.T, store string) {
-			err := os.RemoveAll(store)
-			for errors.Is(err, syscall.ENOTEMPTY) { // the server writes meanwhile
-				err = os.RemoveAll(store)
-			}
-			must(t, err)
-		}},
-	} {
-		t.Run(test.name, func(t *testing.T) {
-			t.Parallel()
-			drill(t, "store of NATS: "+test.name)
-			p := startPair(t) // with the first incarnation
-			p.good("changed")
-			load := p.StartLoad(100, 2, p.steady)
-			store := filepath.Join(p.Data, "nats")
-			if test.running {
-				test.fault(t, store)
-				// What happens to this change meanwhile is not promised, only that it is
-				// not forgotten.
-				p.changeTo("v2")
-				load.More(100)
-			}
-			p.Stop()
-			before := p.Ledger()
-			if !test.running {
-				test.fault(t, store)
-			}
-			p.changeTo("v2")
-			restarted := time.Now()
-			p.Start()
-			p.Ready()
-			p.Served(expecting(p.changed, "v2"))
-			recovered(t, restarted)
-			p.changeTo("v1")
-			p.Served(p.changed)
-			p.InSync()
-			p.Stop()
-			after := p.Ledger()
-			extends(t, before, after)
-			if begins(after) < 2 {
-				t.Errorf("%d incarnations of the stream are recorded: it did not begin anew", begins(after))
-			}
-			t.Logf("incarnations of the stream: %d, then %d", begins(before), begins(after))
-			load.Stop()
-		})
-	}
-}
-
-// damage changes every file of the messages in a store.
-func damage(t *testing.T, store string, how func([]byte) []byte) {
-	t.Helper()
-	n := 0
-	must(t, filepath.WalkDir(store, func(path string, d fs.DirEntry, err error) error {
-		if err != nil || d.IsDir() || filepath.Ext(path) != ".blk" {
-			return err
-		}
-		b, err := os.ReadFile(path)
-		if err != nil || len(b) == 0 {
-			return err
-		}
-		n++
-		return os.WriteFile(path, how(b), 0o600)
-	}))
-	if n == 0 {
-		t.Fatal("the store has no message files to damage")
-	}
-}
-
-// flip flips a bit of every 500th byte.
-func flip(b []byte) []byte {
-	for i := 100; i < len(b); i += 500 {
-		b[i] ^= 0x10
-	}
-	return b
-}
-
 func cut(b []byte) []byte { return b[:len(b)/2] }
 
 func TestLedgerDamaged(t *testing.T) {
@@ -133,12 +36,14 @@ func TestLedgerDamaged(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			drill(t, "ledger file damaged: "+name)
+			drill(t, "ledger file damaged and restored: "+name)
 			p := startPair(t)
 			p.good("changed")
 			load := p.StartLoad(100, 2, p.steady, p.changed)
 			p.Stop()
 			before := p.Ledger()
+			backup := filepath.Join(p.dir, "backup")
+			p.succeeds("backup", backup, "--unsealed", "--offline")
 			file := filepath.Join(p.Data, "ledger.db")
 			b, err := os.ReadFile(file)
 			must(t, err)
@@ -151,6 +56,7 @@ func TestLedgerDamaged(t *testing.T) {
 			load.More(50) // nobody but Envoy runs
 
 			must(t, os.Rename(file, file+".damaged"))
+			p.succeeds("restore", backup)
 			restarted := time.Now()
 			p.Start()
 			p.Ready()
@@ -169,6 +75,13 @@ func TestLedgerDamaged(t *testing.T) {
 			p.Stop()
 			extends(t, before, p.Ledger())
 		})
+	}
+}
+
+func (p *pair) succeeds(args ...string) {
+	p.TB.Helper()
+	if _, talk, code := p.Run(args...); code != 0 {
+		p.TB.Fatalf("chancery %q ended with %d: %s", args, code, talk)
 	}
 }
 
@@ -535,7 +448,7 @@ func TestEdgeFromItsOwnDisk(t *testing.T) {
 	authority, err := pki.Open(filepath.Join(p.Data, "pki"))
 	must(t, err)
 	key := authority.DecisionKey().Public().(ed25519.PublicKey)
-	for _, name := range []string{"ledger.db", "nats", "snapshots.db", "collectors", "validation"} {
+	for _, name := range []string{"ledger.db", "snapshots.db", "collectors", "validation"} {
 		must(t, os.RemoveAll(filepath.Join(p.Data, name)))
 	}
 	load.More(100) // the Envoy asks nobody

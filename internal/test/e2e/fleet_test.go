@@ -49,7 +49,7 @@ func startTwoClusters(tb testing.TB) *twoClusters {
 	f.fleet("", "")
 	nats, api := f.IP(3)+":4222", f.IP(3)+":7443"
 	hub := []string{
-		"--nats", "tls://" + nats, "--api", api, "--stream-replicas", "1", "--soak", "200ms", "--bind", f.IP(1), "--allow-upstream", "127.0.0.0/8",
+		"--nats", "tls://" + nats, "--api", api, "--soak", "200ms", "--bind", f.IP(1), "--allow-upstream", "127.0.0.0/8",
 		"--fleet", "all=east,west", "--home", "east/platform",
 	}
 	for _, c := range f.clusters {

@@ -26,7 +26,7 @@ type gated struct {
 func startGated(t testing.TB, edges int, clusters ...string) *gated {
 	g := &gated{parts: newParts(t, clusters...)}
 	nats, api := g.IP(3)+":4222", g.IP(3)+":7443"
-	hub := []string{"--nats", "tls://" + nats, "--api", api, "--stream-replicas", "1", "--soak", "200ms", "--allow-upstream", "127.0.0.0/8"}
+	hub := []string{"--nats", "tls://" + nats, "--api", api, "--soak", "200ms", "--allow-upstream", "127.0.0.0/8"}
 	hub = append(hub, "--home", clusters[0]+"/platform", "--metrics", g.IP(2)+":19001")
 	if len(clusters) > 1 {
 		hub = append(hub, "--fleet", "all="+strings.Join(clusters, ","))

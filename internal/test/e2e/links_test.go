@@ -44,7 +44,7 @@ func TestAnEdgeLosesItsCertificate(t *testing.T) {
 		s.issue(role, name)
 	}
 	s.start("nats", "main", "--listen", nats)
-	flags := []string{"--nats", "tls://" + nats, "--api", api, "--stream-replicas=1", "--soak=200ms", "--bind", s.IP(1), "--allow-upstream=127.0.0.0/8", "--collector", s.issue("collector", "east")}
+	flags := []string{"--nats", "tls://" + nats, "--api", api, "--soak=200ms", "--bind", s.IP(1), "--allow-upstream=127.0.0.0/8", "--collector", s.issue("collector", "east")}
 	hub := s.start("hub", "hub", flags...)
 	restartHub := func(more ...string) {
 		must(t, errors.Join(hub.Process.Signal(syscall.SIGTERM), hub.Wait()))

@@ -143,7 +143,7 @@ func (r *release) startOthers() {
 	collector := "east=" + base64.StdEncoding.EncodeToString(key.Public().(ed25519.PublicKey))
 	r.start("nats", "main", "--listen", nats)
 	r.running = append(r.running,
-		r.start("hub", "hub", "--nats", "tls://"+nats, "--api", api, "--stream-replicas", "1", "--soak", "200ms",
+		r.start("hub", "hub", "--nats", "tls://"+nats, "--api", api, "--soak", "200ms",
 			"--home", "east/platform", "--envoy", r.Envoy, "--collector", collector),
 		r.start("collector", "east", r.connection()...))
 }

@@ -121,7 +121,7 @@ func TestSignInSurvivesTheHub(t *testing.T) {
 	for name, address := range hubs {
 		s.issue("hub", name, "--san", s.IP(2))
 		args := []string{
-			"--nats", "tls://" + nats, "--api", address, "--stream-replicas", "1", "--collector", collector,
+			"--nats", "tls://" + nats, "--api", address, "--collector", collector,
 			"--oidc-issuer", provider.Issuer, "--oidc-client-id", oidctest.ClientID, "--oidc-client-secret-file", s.at("secret"),
 			"--oidc-grant", "platform=operator",
 		}

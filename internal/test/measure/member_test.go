@@ -53,7 +53,7 @@ func startHome(tb testing.TB) *home {
 	h := &home{TB: tb, api: "https://" + api, natsURL: "tls://" + nats}
 	h.operator = sure(httpapi.NewClient(pki.ClientConfig{Server: h.api, Credentials: sure(authority.Issue(pki.Operator, "ops", nil, 24*time.Hour))}))
 	h.nats = startProgram(tb, "nats", append(part(pki.NATS), "--listen", nats)...)
-	h.hubArgs = append(part(pki.Hub), "--nats", h.natsURL, "--stream-replicas", "1", "--authority", dir, "--api", api, "--envoy", testbed.Envoy(tb))
+	h.hubArgs = append(part(pki.Hub), "--nats", h.natsURL, "--authority", dir, "--api", api, "--envoy", testbed.Envoy(tb))
 	h.startHub()
 	return h
 }

@@ -41,10 +41,7 @@ func TestSupportedVersions(t *testing.T) {
 			"Gateway API", find("go.mod", `sigs.k8s.io/gateway-api v(\S+)`),
 			find("cmd/chancery-install/installer/gatewayapi.go", `oldestGatewayAPI = version.MajorMinor\((\d+), (\d+)\)`),
 		},
-		{
-			"NATS", find("go.mod", `nats-server/v2 v(\S+)`),
-			find("ledger/natsbus/check.go", `minVersion += "(.+)"`),
-		},
+		{"NATS", find("go.mod", `nats-server/v2 v(\S+)`), "any"},
 	} {
 		if want := fmt.Sprintf("| %s | %s | %s |", row.name, row.tested, row.accepted); !strings.Contains(page, want) {
 			t.Errorf("docs/reference/compatibility.md lacks the row %s", want)

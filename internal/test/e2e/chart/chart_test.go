@@ -23,7 +23,7 @@ func TestMain(m *testing.M) {
 	os.Exit(testbed.InLab(m, testbed.LabOptions{Clusters: 2, Grace: 70 * time.Second}))
 }
 
-// TestChart runs docs/platform/helm.md under load, and breaks the hubs while there are three.
+// TestChart runs docs/platform/helm.md and the pages on three hubs under load, and breaks the hubs while there are three.
 func TestChart(t *testing.T) {
 	lab := testbed.OpenLab(t)
 	s, east, root := newGateway(t, lab.Cluster(1)), newGateway(t, lab.Cluster(2)), testbed.ModuleRoot(t)
@@ -67,8 +67,9 @@ spec: {hostname: wrong.example.com, prefix: /, service: "169.254.169.254:80"}
 	s.checkRoles()
 	s.Delete(t, wrong)
 
+	threeHubs := s.open("docs/platform/three-hubs.md", nil)
 	requests := s.startLoad()
-	guide.follow("Three hubs")
+	threeHubs.follow("To three")
 	s.change("there are three hubs")
 	guide.follow("More clusters") // which restarts the hubs, one after the other
 	s.change("the hubs were restarted")
@@ -77,16 +78,16 @@ spec: {hostname: wrong.example.com, prefix: /, service: "169.254.169.254:80"}
 	}
 	guide.follow("Losing a cluster")
 	guide.follow("Leaving")
-	guide.follow("Replacing a hub's volume")
+	s.open("docs/platform/lost-disk.md", nil).follow("Replacing")
 	s.change("a volume was replaced")
 	if os.Getenv("CHANCERY_SOAK") != "" { // internal/test/e2e/lab has these faults without the chart
 		s.breakHubs()
-		guide.follow("Back to one hub")
+		threeHubs.follow("Back to one")
 		s.change("there is one hub")
-		guide.follow("Three hubs")
+		threeHubs.follow("To three")
 		s.change("two hubs are back with their old volumes")
 	}
-	guide.follow("Back to one hub")
+	threeHubs.follow("Back to one")
 	s.change("there is one hub")
 	s.withoutHub()
 	requests.Stop()
@@ -140,20 +141,24 @@ func (s *gateway) awaitMetric(p testbed.Pod, name string, want int) {
 	})
 }
 
-// breakHubs freezes and kills each NATS server, and so the leader, and then a majority.
+// breakHubs freezes and kills each hub and each NATS server, and then deletes most hubs and all of NATS.
 func (s *gateway) breakHubs() {
-	const hubs = "app.kubernetes.io/component=hub"
-	pods := s.WaitPods(s, "chancery", hubs, 3)
-	for _, p := range pods {
-		s.SignalPod(s, p, "nats", syscall.SIGSTOP)
-		s.change("NATS of " + p.Name + " is frozen")
-		s.SignalPod(s, p, "nats", syscall.SIGKILL)
-		s.change("it was killed")
-		s.WaitPods(s, "chancery", hubs, 3)
+	for part, lost := range map[string]int{"hub": 2, "nats": 3} {
+		selector := "app.kubernetes.io/component=" + part
+		pods := s.WaitPods(s, "chancery", selector, 3)
+		deletion := []string{"delete", "pod"}
+		for _, p := range pods {
+			s.SignalPod(s, p, part, syscall.SIGSTOP)
+			s.change(p.Name + " is frozen")
+			s.SignalPod(s, p, part, syscall.SIGKILL)
+			s.change("it was killed")
+			s.WaitPods(s, "chancery", selector, 3)
+			deletion = append(deletion, p.Name)
+		}
+		s.kubectl(deletion[:2+lost]...)
+		s.change(fmt.Sprint(lost, " pods of ", part, " were lost"))
+		s.WaitPods(s, "chancery", selector, 3)
 	}
-	s.kubectl("delete", "pod", pods[0].Name, pods[1].Name)
-	s.change("a majority was lost")
-	s.WaitPods(s, "chancery", hubs, 3)
 }
 
 // checkMetrics checks that the parts export every metric that the alerts and the dashboard name.

@@ -8,6 +8,7 @@
 //	requests_sent, requests_failed   for each load; they are added up
 //	events_compared, events_lost     for each comparison of two ledgers; the largest counts
 //	recovery_ms                      for each recovery; the longest counts
+//	recovery_limit_ms                if it is given, a longer recovery fails the drill
 package main
 
 import (
@@ -29,7 +30,7 @@ import (
 var drills = []string{
 	"TestKillUnderLoad",
 	"TestApart",
-	"TestStreamStoreLost",
+	"TestThreeHubs",
 	"TestLedgerDamaged",
 	"TestRestoredWithItsStream",
 	"TestRestoredWithoutItsStream",
@@ -46,7 +47,7 @@ Where a standby takes over, from the fault. If a fault is repeated, the longest.
 Not a drill: the full disk of TestDiskFull, which needs the right to mount.
 `
 
-const leftOut = `Left out: faults of Kubernetes, of three hubs and of a NATS cluster. They need root or user namespaces,
+const leftOut = `Left out: faults of Kubernetes, and of an external NATS cluster. They need root or user namespaces,
 and Kubernetes takes ten minutes to build. make drill CLUSTERS=1 adds them.
 `
 
@@ -106,7 +107,7 @@ func report(events io.Reader, tests []string, table, log io.Writer) error {
 		for _, r := range rows {
 			fmt.Fprintln(w, strings.Join(r.cells(), "\t"))
 			if !r.ok() {
-				errs = append(errs, fmt.Errorf("%s failed, or did not measure its requests and its recovery", r.test))
+				errs = append(errs, fmt.Errorf("%s failed, recovered too late, or did not measure its requests and its recovery", r.test))
 			}
 		}
 	}
@@ -163,7 +164,11 @@ func rowsOf(results map[string]*result, test string) []*result {
 }
 
 func (r *result) ok() bool {
-	return r.passed && sum(r.figures["requests_sent"]) > 0 && len(r.figures["recovery_ms"]) > 0
+	recoveries, limits := r.figures["recovery_ms"], r.figures["recovery_limit_ms"]
+	if !r.passed || sum(r.figures["requests_sent"]) == 0 || len(recoveries) == 0 {
+		return false
+	}
+	return len(limits) == 0 || slices.Max(recoveries) <= slices.Min(limits)
 }
 
 // cells returns the row. What was not measured is never shown as zero.

@@ -37,6 +37,7 @@ func TestReport(t *testing.T) {
 		{name: "passed", events: events("TestA", "pass", measured...), row: "kill 10 1 n/a 1.3 s ok"},
 		{name: "repeated", events: events("TestA/sub", "pass", slices.Concat(measured, again)...), row: "kill 15 3 3 of 9 1.3 s ok"},
 		{name: "failed", events: events("TestA", "fail", measured...), row: "kill 10 1 ? 1.3 s FAIL", fails: true, showsLog: true},
+		{name: "too late", events: events("TestA", "pass", append([]string{"recovery_limit_ms=1000"}, measured...)...), row: "kill 10 1 ? 1.3 s FAIL", fails: true},
 		{name: "never ended", events: events("TestA", "output", "fault=kill"), row: "kill ? ? ? ? FAIL", fails: true, showsLog: true},
 		{name: "measured nothing", events: events("TestA", "pass", "fault=kill"), row: "kill ? ? ? ? FAIL", fails: true},
 		{name: "renamed", events: events("TestAB", "pass", measured...), fails: true},

@@ -28,11 +28,10 @@ func faults() []scenario {
 		{"etcd is restored to an older state", etcdRestored},
 		{"the collector that leads is killed while objects are deleted", collectorKilled},
 		{"too small a role", roleTooSmall},
-		{"the leader of the stream is killed", func(w *world) { natsLeader(w, true) }},
-		{"the leader of the stream freezes", func(w *world) { natsLeader(w, false) }},
-		{"the majority of NATS is lost", natsMajority},
-		{"the stream is wiped", natsWiped},
-		{"the hub that decides freezes past its lease", hubFrozen},
+		{"a NATS server is killed", func(w *world) { natsServerLost(w, true) }},
+		{"a NATS server freezes", func(w *world) { natsServerLost(w, false) }},
+		{"all of NATS is gone for a while", natsGone},
+		{"the hub that decides freezes", hubFrozen},
 		{"a replica of the hub loses its disk", hubWiped},
 		{"the edge is killed", edgeKilled},
 		{"hub and NATS are gone while pods roll", alone},
@@ -256,48 +255,36 @@ func roleTooSmall(w *world) {
 	})
 }
 
-func natsLeader(w *world, kill bool) {
-	for range Count(2, 10) {
-		leader := w.nats.StreamLeader(w, "CHANCERY")
+// natsServerLost breaks each server in turn, so also those that the leader and the collector use.
+func natsServerLost(w *world, kill bool) {
+	for round := range Count(3, 12) {
+		i := round % 3
 		if kill {
-			w.nats.Kill(leader)
+			w.nats.Kill(i)
 		} else {
-			w.nats.Freeze(w, leader)
+			w.nats.Freeze(w, i)
 		}
-		w.works(w.west, "stream leader lost")
+		w.works(w.west, "a server is lost")
 		if kill {
-			w.nats.Start(w, leader)
+			w.nats.Start(w, i)
 		} else {
-			w.nats.Unfreeze(w, leader)
+			w.nats.Unfreeze(w, i)
 		}
 		w.nats.Ready(w)
-		w.works(w.west, "stream leader back")
 	}
+	w.works(w.west, "all servers are back")
 }
 
-func natsMajority(w *world) {
-	w.nats.Kill(0)
-	w.nats.Kill(1)
-	w.change(w.west, "v2") // cannot be served now, and must not be lost
-	nap(outage())
-	w.nats.Start(w, 0, 1)
-	w.waited(w.served(w.west, changed(w.west, "v2")))
-	w.nats.Ready(w)
-	w.works(w.west, "majority back")
-}
-
-func natsWiped(w *world) {
+func natsGone(w *world) {
 	for i := range 3 {
 		w.nats.Kill(i)
 	}
-	w.change(w.west, "v2")
-	for i := range 3 {
-		w.nats.Wipe(w, i)
-	}
+	w.change(w.west, "v2") // cannot be served now, and must not be lost
+	nap(outage())
 	w.nats.Start(w, 0, 1, 2)
 	w.waited(w.served(w.west, changed(w.west, "v2")))
 	w.nats.Ready(w)
-	w.works(w.west, "stream made anew")
+	w.works(w.west, "NATS is back")
 	w.equalRoots()
 }
 

@@ -34,7 +34,7 @@ func prometheus(t *testing.T) string {
 // faults has, for each alert, series that raise it and series that do not.
 var faults = map[string][2]string{
 	"ChanceryHubAway":            {`up 0x60`, `chancery_ledger_records 7x60`},
-	"ChanceryStreamAway":         {`chancery_nats_connected{pod="a"} 0x60`, `chancery_nats_connected{pod="a"} 1x60`},
+	"ChanceryNATSAway":           {`chancery_nats_connected{pod="a"} 0x60`, `chancery_nats_connected{pod="a"} 1x60`},
 	"ChanceryChangesWait":        {`chancery_changes_waiting{fleet="a"} 1x60`, `chancery_changes_waiting{fleet="a"} 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0`},
 	"ChanceryObjectsRejected":    {`chancery_objects{fleet="a",cluster="a",state="rejected"} 2x60`, `chancery_objects{fleet="a",cluster="a",state="accepted"} 2x60`},
 	"ChanceryRevisionRefused":    {`chancery_revision_results_total{result="refused"} 0x25 1x30`, `chancery_revision_results_total{result="served"} 0x25 1x30`},
@@ -48,7 +48,12 @@ var faults = map[string][2]string{
 	"ChanceryClusterUnread":      {`chancery_kube_unsynced{cluster="a",resource="b"} 1x60`, `chancery_kube_unsynced{cluster="a",resource="b"} 0x60`},
 	"ChanceryClusterBlocked":     {`chancery_nats_blocked{cluster="a"} 1x60`, `chancery_nats_blocked{cluster="a"} 0x60`},
 	"ChanceryDiskFull":           {`chancery_data_free_bytes{pod="a"} 1000x60`, `chancery_data_free_bytes{pod="a"} -1x60`},
-	"ChanceryLedgersDiffer":      {`chancery_ledger_diverged_pairs 1x60`, `chancery_ledger_diverged_pairs 0x60`},
+	"ChanceryNoLeader":           {`chancery_hub_has_leader 0x60`, `chancery_hub_has_leader 1x60`},
+	"ChanceryHubMissing":         {"chancery_hub_has_leader 1x60\nchancery_hub_voters 3x60", "chancery_hub_has_leader 1x60\nchancery_hub_voters 1x60"},
+	"ChanceryHubLags": {
+		"chancery_ledger_records{pod=\"a\"} 0+10x60\nchancery_ledger_records{pod=\"b\"} 0x60",
+		"chancery_ledger_records{pod=\"a\"} 5+10x60\nchancery_ledger_records{pod=\"b\"} 0+10x60",
+	},
 	"ChanceryNamespaceThrottled": {
 		`chancery_collector_throttled_namespaces{cluster="a"} 1x60`, `chancery_collector_throttled_namespaces{cluster="a"} 0x60`,
 	},
