@@ -80,7 +80,7 @@ linters:
     generated: strict
     rules:
       # The pure packages of DESIGN: the same list as in internal/test/repo.
-      - path-except: ^(ledger|projector|projector/(ir|emissary|gateway|gateway/binder|ingress|kinds|multicluster|readers|routing|envoy|tenancy|attach|internal/(incr|report)|compile|compile/(objects|bound)|explain|plan)|federation|federation/(breakglass|command|fleet|install|history|rollout))/[^/]+\.go$
+      - path-except: ^(ledger|ledger/consensus|projector|projector/(ir|emissary|gateway|gateway/binder|ingress|kinds|multicluster|readers|routing|envoy|tenancy|attach|internal/(incr|report)|compile|compile/(objects|bound)|explain|plan)|federation|federation/(breakglass|command|fleet|install|history|rollout))/[^/]+\.go$
         linters: [forbidigo]
       - path: _test\.go$
         linters: [forbidigo]

@@ -57,8 +57,8 @@ func TestHolds(t *testing.T) {
 // happenings counts what some run of TestHolds must have.
 func happenings(s chaos.Stats) map[string]int {
 	return map[string]int{
-		"second term": int(s.Terms) - 1, "crash": s.Crashes, "lost stream": s.Wipes,
-		"lost message": s.Lost, "late message": s.Late, "doubled message": s.Doubled, "record set aside": s.SetAside,
+		"second term": int(s.Terms) - 1, "crash": s.Crashes, "lost disk": s.Wipes, "partition": s.Partitions, "handover": s.Resizes,
+		"lost message": s.Lost, "late message": s.Late, "doubled message": s.Doubled, "second snapshot": s.Snapshots,
 
 		"operator's rollback": s.Commanded["operator object"], "operator's freeze": s.Commanded["operator freeze"],
 		"pin": s.Commanded["operator pin"], "team's rollback": s.Commanded["team object"], "team's freeze": s.Commanded["team freeze"],
@@ -94,27 +94,6 @@ func TestInputs(t *testing.T) {
 	}
 }
 
-// TestTheStreamIsSetBack runs what once did not converge. The stream is set back while it begins, so the event that
-// begins it comes where replicas have read before, and they get it only from each other. Which seeds meet that changes
-// with the code, so they are tried until one does.
-func TestTheStreamIsSetBack(t *testing.T) {
-	for seed := uint64(1); seed < 3000; seed++ {
-		o := chaos.Options{Seed: seed, Steps: 250}
-		if plan := chaos.Plan(o); !strings.HasPrefix(plan, "3 replicas; warm false") || !strings.Contains(plan, "regress") {
-			continue
-		}
-		r := run(t, o)
-		if r.Violation != nil {
-			explain(t, r)
-		}
-		if r.Stats.Passed > 0 {
-			t.Log(o.Command())
-			return
-		}
-	}
-	t.Error("no ledger was taken over for what was gone from the stream")
-}
-
 // TestSameSeedSameTrace also shows that it makes no difference that replicas share what they decode.
 func TestSameSeedSameTrace(t *testing.T) {
 	digests := map[string]uint64{}
@@ -145,6 +124,8 @@ func TestPlantedBugs(t *testing.T) {
 		first uint64 // the seed that found it last; later ones are tried if it no longer does
 	}{
 		{chaos.BugTrim, chaos.I1, 3000, 1},
+		{chaos.BugEarly, chaos.I1, 3000, 1},
+		{chaos.BugSameID, chaos.I1, 3000, 1},
 		{chaos.BugClock, chaos.I2, 3000, 1},
 		{chaos.BugEdge, chaos.I3, 3000, 1},
 		{chaos.BugBlind, chaos.I4, 3000, 1},

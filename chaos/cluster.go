@@ -262,12 +262,11 @@ func (s *cluster) publish() {
 	if len(items) == 0 {
 		return
 	}
-	ms := make([]message, len(items))
+	events := make([]ledger.Incoming, len(items))
 	for i, it := range items {
-		s.w.stream.sent++
-		ms[i] = message{record: it.Record, subject: it.Subject, id: fmt.Sprint(s.w.stream.sent)}
+		events[i] = ledger.Incoming{Record: it.Record, Subject: it.Subject}
 	}
-	s.w.publish(string(s.cluster), ms, func(error) {})
+	s.w.publish(s.cluster, events)
 	if s.w.opt.Bug == BugTrim {
 		s.disk.trim(items[len(items)-1].At) // the bug: published is not recorded
 	}

@@ -9,9 +9,9 @@
 // repeats a run exactly. README.md says how to read a failure, and docs/explanation/reliability.md
 // has the results of both.
 //
-// Run simulates clusters, collectors, the stream, ledger replicas, decision-makers and edges as
+// Run simulates clusters, collectors, hubs and edges as
 // steps on one heap of events, in virtual time, from one seed. The code that makes decisions is the
-// real code: collector.Normaliser and collector.Core, ledger.Take, replica.Base, install.Core with
+// real code: collector.Normaliser and collector.Core, ledger.Sift, consensus.Core, ledger.Take, install.Core with
 // everything below it, command.Planner and command.Queue, history.Resume and history.Open,
 // projector.OpenTarget, xds.Applies, traffic.Meter, validate.Bisect, gossip.State and breakglass.State. The shells
 // around it (goroutines, sockets, files) are modelled as their packages document them. Each model
@@ -21,12 +21,11 @@
 //
 //   - Messages are lost, late, duplicated and reordered. The hub's message to a collector may
 //     arrive a minute after it stopped being true.
-//   - A publish is stored but its acknowledgement is lost, or only part of it is stored.
-//   - A write to an outbox fails, or succeeds and reports a failure.
-//   - Processes stop at any step and come back with their durable state or, for an outbox, with
-//     none.
-//   - The stream is wiped, or set back to an older copy of itself, even while a new stream begins.
-//   - Two decision-makers believe that they lead, or one sleeps through the end of its term.
+//   - A write to an outbox or a ledger fails, or succeeds and reports a failure.
+//   - Processes stop at any step and come back with their durable state or, for an outbox or one
+//     of three hubs, with none.
+//   - A hub freezes, or does not reach others that reach it. One that lags fetches a copy of the ledger.
+//   - One hub takes over and runs alone. Then the others come back with their old disks.
 //   - Envoys refuse routes or crash on them, files cannot be read, and people delete most of a cluster.
 //   - Edges reach only each other, and get break-glass orders, also old ones again.
 //
@@ -43,9 +42,8 @@
 //
 // These invariants must hold at every step:
 //
-//   - I1: No acknowledged event is lost. An event recorded by a quorum of replicas has the same
-//     position in every ledger that is long enough, a quorum is always long enough, and an event
-//     that left its outbox is recorded or on its way.
+//   - I1: No acknowledged event is lost. No hub appends a record before a majority has it on disk,
+//     every ledger has it at the same position, and an event leaves its outbox only then.
 //   - I2: The same prefix gives the same fingerprint. Every following replica gets the fingerprint
 //     of each recorded revision, and so does a compile from nothing according to the revision's
 //     record.
@@ -79,8 +77,7 @@
 // machine. For each invariant a bug can be planted, to show that the check can fail.
 //
 // Not modelled are torn and damaged files (ledger/boltstore and the soak tests cover these on real
-// files), messages that expire from the stream before a replica has read them, a replica that is
-// lost for ever, upgrades, changes of settings, weights, endpoints and private keys,
+// files), a hub that is lost for ever, restores from a backup,
+// upgrades, changes of settings, weights, endpoints and private keys,
 // jumps of time, labels, and commands about clusters.
-// An opening of the stream always hears every replica first.
 package chaos

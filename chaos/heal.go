@@ -155,11 +155,8 @@ func (s *cluster) unserved(of slot) string {
 
 // noteWhere writes to the trace where everything is that can wait for something else.
 func (w *world) noteWhere() {
-	w.note("stream %s has messages %d to %d", w.stream.incarnation, w.stream.first, w.stream.last())
 	for _, p := range w.procs {
-		at := p.disk.cursor
-		w.note("%s (up %v, lost %v): %d records, %d acknowledged, %q has begun, read to %d of %q",
-			p.name, p.up, p.lost, p.disk.Size(), p.acked, p.disk.admission.Incarnation(), at.StreamSeq, at.Incarnation)
+		w.note("%s (up %v, leads %v): %d records, %+v", p.name, p.up, p.leads(), p.disk.Size(), p.disk.state())
 	}
 	for _, s := range w.clusters {
 		if s.core != nil {
@@ -178,6 +175,9 @@ func (w *world) noteWhere() {
 
 // unsettled says what has not converged, or returns "" if everything has.
 func (w *world) unsettled() string {
+	if !w.isWhole() {
+		return "not every hub has a vote"
+	}
 	for _, p := range w.procs {
 		if why := p.unsettled(); why != "" {
 			return why

@@ -4,14 +4,12 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"maps"
 	"slices"
 	"time"
 
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/chancery-dev/chancery/collector"
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/federation/fleet"
@@ -30,20 +28,15 @@ type hub struct {
 	w        *world
 	instance string
 	core     *install.Core
-	cuts     uint64                  // of the ledger, when it was folded
 	inbox    []install.Input         // what happened since the last step
 	statuses []federation.EdgeStatus // that came since then
-	leads    bool                    // it believes that it has the lease
-	until    time.Duration           // when it finds out that it has not, 0 for never
 
-	told     ledger.Position // how much of what is acknowledged the collectors were told of
-	progress map[ledger.ClusterName]ledger.Origin
-	said     map[ledger.ClusterName]word
+	events    []ledger.Incoming // from collectors, not proposed yet
+	appending bool              // an entry with events or the group's beginning is under way
+	leads     bool              // and the ledger has the group's beginning
+	said      map[ledger.ClusterName]word
+	asked     map[ledger.Wanted]time.Duration // until when it is not asked for again
 
-	openedAt    time.Duration
-	renewedAt   time.Duration
-	asked       bool // the collectors, at askedAt
-	askedAt     time.Duration
 	targetAgain time.Duration
 	heard       map[*edge]hearing
 
@@ -55,7 +48,7 @@ type hub struct {
 
 // word is what a collector was last told of how far it is recorded.
 type word struct {
-	at ledger.Origin
+	at ledger.Progress
 	on time.Duration
 }
 
@@ -63,8 +56,8 @@ func newHub(p *proc) *hub {
 	w := p.w
 	w.truth.hubs++
 	h := &hub{
-		p: p, w: w, instance: fmt.Sprintf("%s.%d", p.name, w.truth.hubs), progress: map[ledger.ClusterName]ledger.Origin{},
-		said: map[ledger.ClusterName]word{}, heard: map[*edge]hearing{}, openedAt: -time.Hour, renewedAt: -time.Hour,
+		p: p, w: w, instance: fmt.Sprintf("%s.%d", p.name, w.truth.hubs),
+		said: map[ledger.ClusterName]word{}, heard: map[*edge]hearing{}, asked: map[ledger.Wanted]time.Duration{},
 	}
 	var clusters []ledger.ClusterAddedData
 	fleets := map[ledger.ClusterName]ledger.FleetName{}
@@ -75,7 +68,7 @@ func newHub(p *proc) *hub {
 	}
 	h.core = install.New(install.Config{
 		Instance: h.instance, Build: "chaos", Key: w.signer("hub"), Fleets: fleets, Settings: w.settings(), Clusters: clusters,
-		Ledger: p.disk, Snapshots: w.snapshots, Traffic: w, Shared: len(w.procs) > 1,
+		Ledger: p.disk, Snapshots: w.snapshots, Traffic: w, Shared: true,
 	})
 	h.planner = command.Planner{
 		Ledger: p.disk, Base: p.checkpoint, Snapshots: w.snapshots, Now: w.wall,
@@ -85,9 +78,8 @@ func newHub(p *proc) *hub {
 	return h
 }
 
-// fold folds the ledger anew.
+// fold folds the ledger.
 func (h *hub) fold() {
-	h.cuts = h.p.disk.cuts
 	decisions, from, err := history.Resume(h.p.disk, h.p.checkpoint)
 	if err == nil {
 		err = h.core.Restart(decisions, from)
@@ -95,17 +87,6 @@ func (h *hub) fold() {
 	if err != nil {
 		h.w.violate(Broken, "%s: fold: %v", h.instance, err)
 	}
-}
-
-// lead gives a process the lease. Who had it may take a while to notice.
-func (p *proc) lead() {
-	for _, o := range p.w.procs {
-		if o != p && o.hub != nil && o.hub.leads && o.hub.until == 0 {
-			o.hub.until = p.w.now + p.w.between(time.Millisecond, 10*time.Second)
-		}
-	}
-	p.hub.leads, p.hub.until = true, 0
-	p.w.note("%s leads", p.hub.instance)
 }
 
 // decides reports whether the hub has a term that is recorded, and knows of no newer.
@@ -121,25 +102,17 @@ func (h *hub) later(d time.Duration, what string, do func() install.Input) {
 
 // step is one turn of the hub.
 func (h *hub) step() {
-	if h.until > 0 && h.w.now >= h.until {
-		h.leads, h.until = false, 0
-	}
+	h.followGroup()
 	inbox := append(h.inbox, install.Input{Statuses: h.statuses})
 	h.inbox, h.statuses = nil, nil
 	for more := true; more || len(inbox) > 0 || len(h.prepared) > 0; {
-		if h.cuts != h.p.disk.cuts {
-			h.fold()
-		}
 		var in install.Input
 		if len(inbox) > 0 {
 			in, inbox = inbox[0], inbox[1:]
 		} else if len(h.prepared) > 0 {
 			in.Ask = h.take()
 		}
-		in.Recorded, in.Acknowledged, in.Leads = h.p.disk.Size(), h.p.acked, h.leads
-		if !h.p.lost {
-			in.Stream = h.p.session
-		}
+		in.Recorded, in.Group, in.Leads = h.p.disk.Size(), h.p.disk.state().Group, h.leads
 		out, err := h.core.Step(in, h.w.wall())
 		if err != nil {
 			h.w.violate(Broken, "%s: %v", h.instance, err)
@@ -151,8 +124,7 @@ func (h *hub) step() {
 	if !h.leads {
 		return
 	}
-	h.ask()
-	h.open()
+	h.recordEvents()
 	h.words()
 	h.announceAgain()
 }
@@ -162,17 +134,11 @@ func (h *hub) do(e install.Effects) {
 	w := h.w
 	h.log(e.Log)
 	if len(e.Publish) > 0 {
-		batch := make([]message, len(e.Publish))
-		for i, d := range e.Publish {
-			w.published++
-			batch[i] = message{record: d.Record, subject: d.Subject, id: fmt.Sprintf("decision/%d", w.published)}
+		var records []ledger.Incoming
+		for _, d := range e.Publish {
+			records = append(records, ledger.Incoming{Record: d.Record, Subject: d.Subject})
 		}
-		life := h.p.life
-		w.publish(h.p.name, batch, func(err error) {
-			if h.p.life == life {
-				h.tell(install.Input{Published: &install.Published{Err: err}})
-			}
-		})
+		h.propose(records, func(err error) { h.tell(install.Input{Published: &install.Published{Err: err}}) })
 	}
 	for _, target := range e.Announce {
 		h.announce(w.fleet(target.Target.Fleet), target.Record, target.Position)
@@ -256,13 +222,10 @@ func (h *hub) doFleet(f *fleetModel, e fleet.Effects) {
 	}
 }
 
-// differs checks I2 on a replica that compiled a revision to something else. One with
-// other records than the acknowledged ones may.
+// differs checks I2 on a replica that compiled a revision to something else.
 func (h *hub) differs(d fleet.Difference) {
 	r := h.core.State().Fleet(d.Fleet).Revision(d.Revision)
-	if t := h.w.truth; r.Event <= t.Size() && (h.p.diverged == 0 || h.p.diverged > r.Event) {
-		h.w.violate(I2, "r%d is %s compiled from position %d; %s compiles %s there", r.Revision, r.Fingerprint.Short(), r.Position, h.p.name, d.Ours.Short())
-	}
+	h.w.violate(I2, "r%d is %s compiled from position %d; %s compiles %s there", r.Revision, r.Fingerprint.Short(), r.Position, h.p.name, d.Ours.Short())
 }
 
 // planted is BugClock: the result depends on when it was made.
@@ -291,23 +254,6 @@ func (w *world) culprits(n int, build func([]int) (*projector.Snapshot, error)) 
 		s, err := build(included)
 		return err == nil && w.readSnapshot(s).routes.refusal() != "", err
 	})
-}
-
-// askEvery is how often the collectors are asked for what is not recorded, as far
-// as nothing else asks them.
-const askEvery = 30 * time.Second
-
-// ask asks the collectors for what is not recorded: its word, or all that they
-// published, may be lost without a trace.
-func (h *hub) ask() {
-	if h.asked && h.w.now-h.askedAt < askEvery || !h.p.tells() {
-		return
-	}
-	h.asked, h.askedAt = true, h.w.now
-	for _, c := range h.p.disk.admission.Clusters() {
-		at, _ := h.p.disk.admission.Progress(c)
-		h.p.demand(c, max(at.Epoch, 1), at.NextN)
-	}
 }
 
 // announce sends a target to the edges of a fleet.
@@ -343,93 +289,6 @@ func (h *hub) takeStatus(e *edge, s federation.EdgeStatus) {
 	if h.decides() {
 		watches := traffic.Fit(h.core.State().Fleet(s.Fleet).Watches())
 		e.hear("watches", func() { e.meter.Watch(watches) })
-	}
-}
-
-// open begins an incarnation of the stream that has not begun, on the largest
-// size that a quorum holds, and renews a stream that lost messages. Every
-// replica must have turned to the incarnation first, so that none records
-// anything of an older one afterwards.
-func (h *hub) open() {
-	p := h.p
-	inc := p.session
-	lost, begun := p.lost, p.disk.admission.Incarnation() == inc
-	all := true
-	for i, o := range h.w.procs {
-		if o == p {
-			continue
-		}
-		r, ok := p.peers[i]
-		all = all && ok && o.up && r.session == inc && o.session == inc
-		lost = lost || r.session == inc && r.lost
-		begun = begun || r.session == inc && r.begun
-	}
-	if lost && h.w.now-h.renewedAt > time.Second {
-		h.renewedAt = h.w.now
-		h.w.send("renew", func() { h.w.stream.renew(inc) })
-		return
-	}
-	if lost || begun || !all || h.w.now-h.openedAt < 3*time.Second {
-		return
-	}
-	h.openedAt = h.w.now
-	p.next = 0 // it may have begun already, and be passed over
-	size, root := h.w.base()
-	a := federation.Author{Term: h.core.State().Term, Instance: h.instance, Previous: maps.Clone(h.core.State().Previous)}
-	e, b, err := a.Encode(federation.Decision{
-		Scope: ledger.InstallScope, Name: "stream-begin", Actor: federation.HubActor,
-		Body: ledger.StreamBegunData{Incarnation: inc, BaseSize: size, BaseRoot: root},
-	}, h.core.State().Position, h.w.wall())
-	if err != nil {
-		panic(err)
-	}
-	h.w.note("%s opens %s on %d", h.instance, inc, size)
-	m := message{record: ledger.Sign(b, h.w.signer("hub")), subject: e.Subject, id: fmt.Sprintf("stream-begin/%s/%d", inc, size)}
-	h.w.publish(h.p.name, []message{m}, func(error) {})
-	if h.w.strikes(FaultRegress, 0.25) {
-		h.w.after(h.w.latency(), "set back", h.w.setBack) // before or after it is stored
-	}
-}
-
-// base returns the largest size that a quorum of the replicas holds, and the
-// root there.
-func (w *world) base() (ledger.Position, ledger.Digest) {
-	var most ledger.Position
-	for _, p := range w.procs {
-		most = max(most, p.disk.Size())
-	}
-	for size := most; ; size-- {
-		count := map[ledger.Digest]int{}
-		for _, p := range w.procs {
-			if p.disk.Size() >= size {
-				root := p.disk.root(size)
-				if count[root]++; count[root] >= w.majority() {
-					return size, root
-				}
-			}
-		}
-	}
-}
-
-// words tells collectors how far they are recorded.
-func (h *hub) words() {
-	for ; h.told < min(h.p.acked, h.w.truth.Size()); h.told++ {
-		if e := h.w.truth.events[h.told]; !e.Type.IsDecision() {
-			h.progress[e.ID.Cluster] = e.ID
-		}
-	}
-	for _, s := range h.w.clusters {
-		at, ok := h.progress[s.cluster]
-		was := h.said[s.cluster]
-		if was.at == at && h.w.now-was.on < time.Second {
-			continue
-		}
-		h.said[s.cluster] = word{at, h.w.now}
-		c := collector.Control{Kind: collector.Trim, Epoch: at.Epoch, Instance: at.Instance, N: at.N}
-		if !ok {
-			c = collector.Control{Kind: collector.Reclaim, Epoch: 1}
-		}
-		s.hear(string(c.Kind), c)
 	}
 }
 

@@ -24,24 +24,19 @@ const teamSource = "team"
 // maxHolds is the number of holds in a fleet from which on people make no more.
 const maxHolds = 6
 
-// leader returns the hub that has the lease, or nil.
-func (w *world) leader() *hub {
+// leader returns the hub that leads in the newest term of Raft, or nil.
+func (w *world) leader() (h *hub) {
 	for _, p := range w.procs {
-		if p.up && p.hub.leads && p.hub.until == 0 {
-			return p.hub
+		if p.leads() && (h == nil || p.disk.state().Term > h.p.disk.state().Term) {
+			h = p.hub
 		}
 	}
-	return nil
+	return h
 }
 
-// operate lets people send commands, and grants the lease if no hub has it.
+// operate lets people send commands.
 func (w *world) operate() {
-	switch leader := w.leader(); {
-	case leader == nil:
-		if p := w.procs[w.rng.IntN(len(w.procs))]; p.up {
-			p.lead()
-		}
-	case leader.decides() && leader.cuts == leader.p.disk.cuts && leader.underWay+leader.queue.Len() == 0:
+	if leader := w.leader(); leader != nil && leader.decides() && leader.underWay+leader.queue.Len() == 0 {
 		for _, f := range w.fleets {
 			if leader.core.Fleet(f.name) != nil {
 				f.command(leader)

@@ -16,9 +16,13 @@ type Bug string
 // The planted bugs, with the invariant that each breaks.
 const (
 	NoBug Bug = ""
-	// BugTrim: a collector's outbox forgets events as soon as the stream has them, not when the hub
+	// BugTrim: a collector's outbox forgets events as soon as it has published them, not when the hub
 	// says that they are recorded (I1).
 	BugTrim Bug = "trim-before-word"
+	// BugEarly: a hub sends the messages of a transaction before it commits the transaction (I1).
+	BugEarly Bug = "send-before-commit"
+	// BugSameID: a hub that has lost its disk keeps its id (I1).
+	BugSameID Bug = "id-of-lost-disk"
 	// BugClock: a compile reads the clock (I2).
 	BugClock Bug = "clock-in-compile"
 	// BugEdge: an edge accepts any target with a different fingerprint (I3).
@@ -55,7 +59,7 @@ const (
 
 // Bugs lists the planted bugs.
 var Bugs = []Bug{
-	BugTrim, BugClock, BugEdge, BugBlind, BugEager, BugDeaf, BugRefusal, BugOverrule, BugReplay, BugWave, BugErrors,
+	BugTrim, BugEarly, BugSameID, BugClock, BugEdge, BugBlind, BugEager, BugDeaf, BugRefusal, BugOverrule, BugReplay, BugWave, BugErrors,
 	BugQueue, BugRestart, BugGreen, BugRights, BugRings, BugIdle,
 }
 
@@ -67,13 +71,13 @@ const (
 	FaultLoss       Fault = "loss"       // a message does not arrive
 	FaultDelay      Fault = "delay"      // a message arrives up to seconds late, after others that were sent later
 	FaultDuplicate  Fault = "duplicate"  // a message arrives twice
-	FaultUnknown    Fault = "unknown"    // a publish is stored, completely or in part, but not acknowledged
+	FaultPartition  Fault = "partition"  // for a while, one hub does not reach another, or any
 	FaultCrash      Fault = "crash"      // a process stops at any step and restarts from its disk
 	FaultDisk       Fault = "disk"       // a write fails, or succeeds and reports a failure
 	FaultOutbox     Fault = "outbox"     // a collector comes back with an empty outbox
-	FaultWipe       Fault = "wipe"       // the stream is created again, empty
-	FaultRegress    Fault = "regress"    // the stream is set back to an older copy of itself
-	FaultLeaders    Fault = "leaders"    // a second decision-maker starts, or the first sleeps
+	FaultWipe       Fault = "wipe"       // one of three hubs comes back with an empty disk
+	FaultResize     Fault = "resize"     // one hub takes over and runs alone, and then the others come back
+	FaultFreeze     Fault = "freeze"     // a hub does nothing for a while
 	FaultRefuse     Fault = "refuse"     // a team writes a route that Envoys refuse, or crash on
 	FaultUnreadable Fault = "unreadable" // a file of a cluster cannot be read
 	// the hub's message to a collector arrives a minute late, when it is no longer true
@@ -84,8 +88,8 @@ const (
 
 // Faults lists all kinds of fault.
 var Faults = []Fault{
-	FaultLoss, FaultDelay, FaultDuplicate, FaultUnknown, FaultCrash, FaultDisk, FaultOutbox, FaultWipe, FaultRegress,
-	FaultLeaders, FaultRefuse, FaultUnreadable, FaultStale, FaultCutOff, FaultOrder,
+	FaultLoss, FaultDelay, FaultDuplicate, FaultPartition, FaultCrash, FaultDisk, FaultOutbox, FaultWipe, FaultResize,
+	FaultFreeze, FaultRefuse, FaultUnreadable, FaultStale, FaultCutOff, FaultOrder,
 }
 
 // Options configure a run. Equal options give equal runs.
@@ -159,8 +163,8 @@ type fleetPlan struct {
 // occasion is how likely each fault is at a rate of 1: for each message, each
 // write or each step, as it applies.
 var occasion = map[Fault]float64{
-	FaultLoss: 0.08, FaultDelay: 0.10, FaultDuplicate: 0.06, FaultUnknown: 0.08, FaultCrash: 0.0015, FaultDisk: 0.01,
-	FaultOutbox: 0.0001, FaultWipe: 0.0003, FaultRegress: 0.0003, FaultLeaders: 0.0006, FaultRefuse: 0.12,
+	FaultLoss: 0.08, FaultDelay: 0.10, FaultDuplicate: 0.06, FaultPartition: 0.001, FaultCrash: 0.0015, FaultDisk: 0.01,
+	FaultOutbox: 0.0001, FaultWipe: 0.0003, FaultResize: 0.0003, FaultFreeze: 0.0006, FaultRefuse: 0.12,
 	FaultUnreadable: 0.06, FaultStale: 0.06, FaultCutOff: 0.08, FaultOrder: 0.07,
 }
 

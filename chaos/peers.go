@@ -225,7 +225,7 @@ func (w *world) outage() {
 			w.edges[w.rng.IntN(len(w.edges))].crash()
 		}
 	}
-	w.stream.wipe()
+	w.resizing = nil
 	for _, p := range w.procs {
 		p.start()
 	}

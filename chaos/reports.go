@@ -29,7 +29,7 @@ func (h hearing) and(now time.Duration, s federation.EdgeStatus) hearing {
 func (h *hub) checkReports(f *fleetModel) {
 	w := h.w
 	v, ok := h.core.View(f.name)
-	if !ok || v.Following || h.p.diverged > 0 {
+	if !ok || v.Following {
 		return
 	}
 	progress := v.Core.Progress()

@@ -7,6 +7,7 @@ import (
 	"golang.org/x/mod/sumdb/tlog"
 
 	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/ledger/consensus"
 )
 
 // records are the records of a ledger, with an index like that of boltstore.
@@ -86,33 +87,18 @@ func (r *records) Newest(objects []ledger.ObjectKey, to ledger.Position, limit i
 	return out[:min(len(out), limit)], nil
 }
 
-// store is the model of a replica's ledger file: each commit is there wholly
-// or not at all after a crash.
+// store is the model of a hub's ledger file. Each commit is there wholly or not at all after a crash.
 type store struct {
 	records
+	consensus.MemoryLog
 	hashes    []tlog.Hash
-	cursor    ledger.Cursor
 	admission *ledger.Admission
-	marks     []mark // admissions after the newest commits
-	cuts      uint64 // how often records were taken out
 
 	roots map[ledger.Position]ledger.Digest // some that were asked for
 }
 
-// Cuts implements command.Ledger.
-func (s *store) Cuts() uint64 { return s.cuts }
-
-type mark struct {
-	size      ledger.Position
-	admission *ledger.Admission
-}
-
 // maxRoots bounds the roots that a store remembers.
 const maxRoots = 100
-
-// maxMarks bounds how many admissions a store remembers to go back to; further
-// back it admits every record again.
-const maxMarks = 64
 
 func newStore(w *world) *store {
 	return &store{records: records{objects: map[ledger.ObjectKey][]ledger.Position{}}, admission: w.admission()}
@@ -153,71 +139,59 @@ func (s *store) root(size ledger.Position) ledger.Digest {
 	return d
 }
 
-// commit makes an intake durable.
-func (s *store) commit(w *world, in ledger.Intake) {
-	leaves := in.Leaves
-	for _, r := range in.Results {
-		if r.Outcome == ledger.Append {
-			s.add(leaves[0], w.memo(leaves[0]), r.Event.Object)
-			leaves = leaves[1:]
-		}
-	}
-	s.hashes = append(s.hashes, in.Hashes...)
-	s.cursor, s.admission = in.Cursor, in.Admission
-	if len(in.Leaves) > 0 {
-		s.marks = append(s.marks, mark{s.Size(), in.Admission.Clone()})
-		if len(s.marks) > maxMarks {
-			s.marks = s.marks[len(s.marks)-maxMarks:]
-		}
-	}
+// state returns the state of Raft.
+func (s *store) state() consensus.State {
+	st, _ := s.State() // it cannot fail
+	return st
 }
 
-// setAside takes the records after base out, as boltstore does: admission is
-// that of the records that stay, the cursor stays where it is.
-func (s *store) setAside(w *world, base ledger.Position, root ledger.Digest) error {
-	if s.root(base) != root {
-		return ledger.ErrOtherRoot
+// has reports whether the log has an entry, or has had it.
+func (s *store) has(p consensus.Point) bool {
+	if p.Index <= s.state().Compacted.Index {
+		return true
 	}
-	from := mark{0, w.admission()}
-	for _, m := range s.marks {
-		if m.size <= base {
-			from = m
-		}
-	}
-	a := from.admission.Clone()
-	for pos := from.size + 1; pos <= base; pos++ {
-		r, err := ledger.ParseLeaf(s.leaves[pos-1])
+	entries, _ := s.Entries(p.Index, p.Index+1, 0) // it cannot fail
+	return len(entries) == 1 && entries[0].GetTerm() == p.Term
+}
+
+// commit makes a transaction durable.
+func (s *store) commit(w *world, write consensus.Write) error {
+	for _, b := range write.Batches {
+		b.Records = w.prepare(b.Records, s.admission)
+		in, err := b.Take(s.admission, s.Size(), s)
 		if err != nil {
 			return err
 		}
-		e, err := ledger.DecodeEvent(r.Event)
-		if err != nil {
-			return err
+		leaves := in.Leaves
+		for _, r := range in.Results {
+			if r.Outcome == ledger.Append {
+				s.add(leaves[0], w.memo(leaves[0]), r.Event.Object)
+				leaves = leaves[1:]
+			}
 		}
-		out, err := a.Admit(r, e.Subject, pos-1, func() (ledger.Digest, error) { return s.root(pos - 1), nil })
-		if err != nil {
-			return err
-		}
-		if out.Outcome != ledger.Append {
-			return fmt.Errorf("record %d is not admitted again: %s", pos, out.Reason)
-		}
+		s.hashes, s.admission = append(s.hashes, in.Hashes...), in.Admission
 	}
-	for len(s.marks) > 0 && s.marks[len(s.marks)-1].size > base {
-		s.marks = s.marks[:len(s.marks)-1]
-	}
-	s.records = s.upTo(base)
-	n := tlog.StoredHashCount(int64(base))
-	s.hashes = s.hashes[:n:n]
-	s.admission, s.roots = a, nil
-	s.cuts++
+	s.Save(write)
 	return nil
 }
 
-// adopt takes over all of another replica's ledger, its place in the stream
-// included.
-func (s *store) adopt(o *store) {
-	*s = store{
-		records: o.upTo(o.Size()), hashes: o.hashes[:len(o.hashes):len(o.hashes)],
-		cursor: o.cursor, admission: o.admission.Clone(), cuts: s.cuts + 1,
+// prepare returns records that are decoded and hashed once for all hubs, if this run shares that.
+func (w *world) prepare(records []ledger.Incoming, a *ledger.Admission) []ledger.Incoming {
+	if w.memos == nil {
+		return records
 	}
+	out := make([]ledger.Incoming, len(records))
+	for i, in := range records {
+		if known, ok := w.prepared[string(in.Record.Signature)]; ok {
+			in = known
+		}
+		in.Prepare(a)
+		out[i], w.prepared[string(in.Record.Signature)] = in, in
+	}
+	return out
+}
+
+// backup returns a copy of the store as it is now.
+func (s *store) backup() *store {
+	return &store{records: s.upTo(s.Size()), MemoryLog: s.MemoryLog, hashes: slices.Clip(s.hashes), admission: s.admission}
 }

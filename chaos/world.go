@@ -61,24 +61,24 @@ type Stats struct {
 	Terms     uint64        `json:"terms"`
 	Served    int           `json:"served"` // targets put into service, by all edges
 	// compiles of prefixes that were compared with a recorded fingerprint
-	Compiles  int            `json:"compiles"`
-	Full      int            `json:"full"` // those of them that were compiled from nothing
-	Crashes   int            `json:"crashes"`
-	Wipes     int            `json:"wipes"` // times the stream was wiped or set back
-	Lost      int            `json:"lost"`  // lost messages
-	Late      int            `json:"late"`
-	Doubled   int            `json:"doubled"`
-	Orders    int            `json:"orders"`   // of break-glass
-	Rollouts  int            `json:"rollouts"` // that began
-	Halts     int            `json:"halts"`
-	Holds     int            `json:"holds"`
-	Commanded map[string]int `json:"commanded"` // decisions that commands came to, as in "team freeze"
-	Held      int            `json:"held"`      // held objects, summed over all events
-	Reached   int            `json:"reached"`   // decisions that a hold also applies to other clusters' objects
-	Ended     map[string]int `json:"ended"`     // ended holds, by reason
-	SetAside  int            `json:"setAside"`  // tails and whole ledgers that replicas set aside
-	// those of them that were set aside because the stream no longer had what was needed
-	Passed int `json:"passed"`
+	Compiles   int            `json:"compiles"`
+	Full       int            `json:"full"` // those of them that were compiled from nothing
+	Crashes    int            `json:"crashes"`
+	Wipes      int            `json:"wipes"` // disks that hubs lost
+	Lost       int            `json:"lost"`  // lost messages
+	Late       int            `json:"late"`
+	Doubled    int            `json:"doubled"`
+	Orders     int            `json:"orders"`   // of break-glass
+	Rollouts   int            `json:"rollouts"` // that began
+	Halts      int            `json:"halts"`
+	Holds      int            `json:"holds"`
+	Commanded  map[string]int `json:"commanded"` // decisions that commands came to, as in "team freeze"
+	Held       int            `json:"held"`      // held objects, summed over all events
+	Reached    int            `json:"reached"`   // decisions that a hold also applies to other clusters' objects
+	Ended      map[string]int `json:"ended"`     // ended holds, by reason
+	Partitions int            `json:"partitions"`
+	Resizes    int            `json:"resizes"`   // times that one hub took over from the others
+	Snapshots  int            `json:"snapshots"` // copies of the ledger that hubs installed, other than their first
 
 	SideBySide int `json:"sideBySide"` // the most rollouts that were under way in one fleet
 	Approvals  int `json:"approvals"`  // of rings
@@ -118,7 +118,7 @@ func simulate(ctx context.Context, o Options, share bool) (Result, error) {
 		return Result{}, err
 	}
 	if share {
-		w.memos = map[*byte]*ledger.Memo{}
+		w.memos, w.prepared = map[*byte]*ledger.Memo{}, map[string]ledger.Incoming{}
 	}
 	w.ended = func() bool { return ctx.Err() != nil }
 	w.run()
@@ -187,7 +187,6 @@ type world struct {
 
 	signers   map[string]crypto.Signer // by name
 	certs     []certificate
-	stream    *stream
 	fleets    []*fleetModel
 	clusters  []*cluster // of all fleets
 	procs     []*proc
@@ -195,10 +194,11 @@ type world struct {
 	hubsBack  time.Duration // the end of the outage
 	truth     *truth
 	snapshots *snapshots
-	published int                    // decisions, for their ids
-	crashAt   int                    // step before which no process crashes
-	memos     map[*byte]*ledger.Memo // by the first byte of the leaf; nil for none
-	serials   int                    // versions of Mappings that teams have written
+	resizing  *proc                      // the hub that is taking over or runs alone, or nil
+	prepared  map[string]ledger.Incoming // by signature
+	crashAt   int                        // step before which no process crashes
+	memos     map[*byte]*ledger.Memo     // by the first byte of the leaf; nil for none
+	serials   int                        // versions of Mappings that teams have written
 
 	// Caches.
 	meanings  map[meant]meaning
@@ -222,7 +222,6 @@ func newWorld(o Options) (*world, error) {
 		return nil, err
 	}
 	w.truth = newTruth(w)
-	w.stream = newStream(w)
 	for _, p := range w.plan.fleets {
 		if err := w.addFleet(p); err != nil {
 			return nil, err
@@ -257,13 +256,6 @@ func (w *world) hit(f Fault) bool {
 func (w *world) strikes(f Fault, p float64) bool {
 	_, on := w.plan.rate[f]
 	return on && !w.calm && w.rng.Float64() < p
-}
-
-// setBack sets the stream back while there are faults.
-func (w *world) setBack() {
-	if !w.calm {
-		w.stream.regress()
-	}
 }
 
 // send delivers a message to whoever do reaches: once after a moment, or never,
@@ -329,7 +321,7 @@ func (w *world) run() {
 		s.start()
 	}
 	for _, p := range w.procs {
-		p.begin()
+		p.start()
 	}
 	for _, e := range w.edges {
 		e.start()
@@ -383,21 +375,21 @@ func (w *world) step() {
 	w.stats.Steps++
 	w.digest.Write([]byte(e.what))
 	e.do()
-	if w.stats.Steps%256 == 0 {
-		w.truth.sweep()
-	}
 }
 
 // nemesis injects the faults that strike between steps.
 func (w *world) nemesis() {
 	if w.hit(FaultWipe) {
-		w.stream.wipe()
+		w.loseDisk()
 	}
-	if w.hit(FaultRegress) {
-		w.stream.regress()
+	if w.hit(FaultResize) {
+		w.resize()
 	}
-	if w.hit(FaultLeaders) {
-		w.secondLeader()
+	if w.hit(FaultFreeze) {
+		w.freeze()
+	}
+	if w.hit(FaultPartition) {
+		w.partition()
 	}
 	if w.hit(FaultCrash) {
 		w.crash()

@@ -1,6 +1,7 @@
 package federation
 
 import (
+	"crypto"
 	"encoding/json"
 	"fmt"
 	"time"
@@ -124,6 +125,16 @@ type Author struct {
 	Instance string
 	NextN    uint64
 	Previous map[string]ledger.Digest // digests of event bytes, by scope
+}
+
+// BeginIncarnation returns the signed record with which a group of hubs begins. term is the newest in the ledger.
+func BeginIncarnation(d ledger.StreamBegunData, term uint64, instance string, key crypto.Signer, now time.Time) (ledger.Incoming, error) {
+	author := Author{Instance: instance, Term: term, Previous: map[string]ledger.Digest{}}
+	e, b, err := author.Encode(Decision{Scope: ledger.InstallScope, Name: "stream-begin", Body: d, Actor: HubActor}, d.BaseSize, now)
+	if err != nil {
+		return ledger.Incoming{}, err
+	}
+	return ledger.Incoming{Record: ledger.Sign(b, key), Subject: e.Subject}, nil
 }
 
 // Encode returns the event for a decision and advances the author.

@@ -28,7 +28,7 @@ func BenchmarkHistory(b *testing.B) {
 	}
 	defer s.Close()
 	if small {
-		ledgertest.MustAppend(b, s, (&ledgertest.Stream{Incarnation: "one"}).Next(ledgertest.Story(20_000)...)...)
+		ledgertest.MustAppend(b, s, ledgertest.Story(20_000)...)
 	}
 	var finder *history.Finder
 	b.Run("index", func(b *testing.B) {

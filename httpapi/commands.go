@@ -139,7 +139,7 @@ func (s *server) do(ctx context.Context, fleet string, r command.Request) (*body
 	}
 	a, err := s.Hub.Do(ctx, r)
 	var nobody *hub.NotDecidingError
-	for begin := time.Now(); errors.As(err, &nobody) && nobody.Leader.Replica == "" && time.Since(begin) < leaderLimit; a, err = s.Hub.Do(ctx, r) {
+	for begin := time.Now(); errors.As(err, &nobody) && nobody.Leader == "" && time.Since(begin) < leaderLimit; a, err = s.Hub.Do(ctx, r) {
 		select {
 		case <-time.After(leaderPause):
 		case <-ctx.Done():

@@ -20,7 +20,6 @@ import (
 	"github.com/chancery-dev/chancery/internal/test/hubtest"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/ledgertest"
-	"github.com/chancery-dev/chancery/ledger/replica"
 )
 
 // patience bounds every wait of these tests.
@@ -204,7 +203,7 @@ type replicaOf struct {
 
 func (r replicaOf) Plan(ctx context.Context, ask command.RollbackRequest) (command.RollbackPlan, error) {
 	if r.in.follows.Load() {
-		return command.RollbackPlan{}, &hub.NotDecidingError{Leader: replica.Holder{Replica: "hub-b"}}
+		return command.RollbackPlan{}, &hub.NotDecidingError{Leader: "hub-b"}
 	}
 	return r.Hub.Plan(ctx, ask)
 }

@@ -127,8 +127,8 @@ func answer(w http.ResponseWriter, v any) {
 func refuseJoin(w http.ResponseWriter, err error) {
 	var elsewhere *hub.NotDecidingError
 	switch {
-	case errors.As(err, &elsewhere) && elsewhere.Leader.Replica != "":
-		w.Header().Set(headerReplica, elsewhere.Leader.Replica)
+	case errors.As(err, &elsewhere) && elsewhere.Leader != "":
+		w.Header().Set(headerReplica, elsewhere.Leader)
 		problem(w, http.StatusMisdirectedRequest, err.Error())
 	case errors.Is(err, federation.ErrJoin), errors.Is(err, pki.ErrIdentity), errors.Is(err, pki.ErrDamaged):
 		problem(w, http.StatusConflict, err.Error())

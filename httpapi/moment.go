@@ -231,7 +231,7 @@ func (c *moments) put(m *moment) {
 func insideOf(m *history.Moment) hub.Inside {
 	in := hub.Inside{Now: m.At, Stored: true, View: install.View{
 		State: m.State, Fold: m.Basis, Fleet: m.Fleet, Objects: m.Basis.Objects, Compiler: m.Compiler, HeldVersions: m.Basis.HeldVersions,
-		Edges: map[string]federation.SeenEdge{}, Deciding: true, Acknowledged: m.State.Position, TargetPosition: m.Fleet.TargetPosition,
+		Edges: map[string]federation.SeenEdge{}, Deciding: true, TargetPosition: m.Fleet.TargetPosition,
 		Compiled: m.Result.Snapshot.Fingerprint(),
 	}}
 	for name, p := range m.Edges {

@@ -15,7 +15,7 @@ import (
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/federation/install"
 	"github.com/chancery-dev/chancery/ledger"
-	"github.com/chancery-dev/chancery/ledger/replica"
+	"github.com/chancery-dev/chancery/ledger/consensus"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/envoy"
 )
@@ -94,7 +94,7 @@ func (s *server) registerReads(api huma.API) {
 			var out body[Status]
 			if m := momentOf(ctx); m != nil {
 				return &out, s.inspect(ctx, p.Fleet, func(in hub.Inside) {
-					out.Body = statusOf(in, s.Ledger.Install(), replica.Status{})
+					out.Body = statusOf(in, s.Ledger.Install(), consensus.Status{})
 					m.asOf(&out.Body)
 				})
 			}
@@ -108,8 +108,8 @@ func (s *server) registerReads(api huma.API) {
 					out.Body.Notes = append([]Note{noteOf(problem)}, out.Body.Notes...)
 				}
 			}
-			if s.Stream != nil && err == nil {
-				if why := s.Stream(); why != "" {
+			if s.NATSProblem != nil && err == nil {
+				if why := s.NATSProblem(); why != "" {
 					text := "this hub is not connected to NATS (" + why + "): it receives no changes and no reports from edges"
 					out.Body.Notes = append([]Note{{Text: text}}, out.Body.Notes...)
 				}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/federation/hub"
-	"github.com/chancery-dev/chancery/ledger/replica"
+	"github.com/chancery-dev/chancery/ledger/consensus"
 )
 
 // HandoverCommand hands the ledger over to one replica of the hub.
@@ -25,8 +25,8 @@ func (s *server) handover(ctx context.Context, p *body[HandoverCommand]) (*body[
 	name := p.Body.Replica
 	var names []string
 	for _, r := range s.replicas().Replicas {
-		if r.Replica != name {
-			names = append(names, r.Replica)
+		if r.Name != name {
+			names = append(names, r.Name)
 			continue
 		}
 		if !r.Own {
@@ -47,64 +47,63 @@ func (c *Client) Handover(ctx context.Context, replica string) (out command.Answ
 	return out, c.Post(ctx, "/v1/handover", HandoverCommand{Replica: replica}, &out)
 }
 
-func (s *server) replicas() replica.Status {
+func (s *server) replicas() consensus.Status {
 	if s.Replicas == nil {
-		return replica.Status{}
+		return consensus.Status{}
 	}
 	return s.Replicas()
 }
 
-// replicas says how the hub's replicas stand, where there are several.
-func (out *Status) replicas(in hub.Inside, s replica.Status) {
-	out.Decider, out.Acknowledged = in.Leader.Replica, uint64(s.Acknowledged)
+// replicas says who leads and who lags, if there are several replicas.
+func (out *Status) replicas(in hub.Inside, s consensus.Status) {
+	out.Decider = in.Leader
 	if len(s.Replicas) < 2 {
 		return
 	}
+	var longest uint64
 	for _, r := range s.Replicas {
-		v := Replica{
-			Name: r.Replica, Own: r.Own, Deciding: r.Replica == in.Leader.Replica, Heard: r.Heard || r.Own, Joining: r.Joining, Size: uint64(r.Size),
+		if r.Problem == "" {
+			longest = max(longest, uint64(r.Size))
 		}
+	}
+	for _, r := range s.Replicas {
+		v := Replica{Name: r.Name, Own: r.Own, Deciding: r.Name == in.Leader, Heard: r.Heard, Joining: !r.Voter, Size: uint64(r.Size)}
+		v.Behind = longest - min(v.Size, longest)
 		if r.Size > 0 {
 			v.Root = r.Root.String()
 		}
 		switch {
-		case !v.Heard:
+		case !r.Heard:
 			v.Note = "not heard"
-		case r.Joining:
-			v.Note = "is being filled from the others"
-		case r.Lost:
-			v.Note = "waits for a new stream"
-		}
-		for _, d := range s.Diverged {
-			if d.A == r.Replica || d.B == r.Replica {
-				v.Note = d.String()
-			}
+		case r.Problem != "":
+			v.Note = r.Problem
+		case !r.Voter:
+			v.Note = "has no vote"
 		}
 		out.Replicas = append(out.Replicas, v)
 	}
 }
 
 // replicaNotes says what an operator should know of the replicas.
-func replicaNotes(in hub.Inside, s replica.Status) []string {
-	var notes []string
+func replicaNotes(in hub.Inside, s consensus.Status) []string {
+	var notes, silent []string
 	if s.Waiting != "" {
 		notes = append(notes, "the ledger does not grow: "+s.Waiting)
 	}
-	for _, d := range s.Diverged {
-		notes = append(notes, fmt.Sprintf("two replicas of the hub have different ledgers: %s", d))
-	}
-	if s.Primary != "" && len(s.Replicas) > 1 {
-		notes = append(notes, fmt.Sprintf("the number of replicas is changing, and nothing is recorded without %s; to keep all of them after a handover, restart it", s.Primary))
-	}
-	var silent []string
 	for _, r := range s.Replicas {
-		if !r.Own && !r.Heard {
-			silent = append(silent, r.Replica)
+		if r.Problem != "" {
+			notes = append(notes, "replica "+r.Name+" of the hub "+r.Problem)
+		}
+		if !r.Heard {
+			silent = append(silent, r.Name)
 		}
 	}
-	if len(silent) > 0 {
+	switch {
+	case s.HandedOver && len(s.Replicas) > 1:
+		notes = append(notes, fmt.Sprintf("the ledger was handed over to %s, and only that replica records; to keep the others, restart it", s.Leader))
+	case len(silent) > 0 && s.Voters > 0:
 		notes = append(notes, fmt.Sprintf("no message from replica %s of the hub; what is served is on the disks of at least %d of %d",
-			strings.Join(silent, ", "), replica.Majority(len(s.Replicas)), len(s.Replicas)))
+			strings.Join(silent, ", "), s.Voters/2+1, s.Voters))
 	}
 	if d := in.Differs; d != nil {
 		notes = append(notes, fmt.Sprintf("this replica compiles r%d to a different snapshot from the one recorded by build %s; run the same build everywhere", d.Revision, d.Build))

@@ -25,7 +25,7 @@ import (
 	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/boltstore"
-	"github.com/chancery-dev/chancery/ledger/replica"
+	"github.com/chancery-dev/chancery/ledger/consensus"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/explain"
 )
@@ -73,12 +73,12 @@ type Config struct {
 	Ledger    *boltstore.Store
 	Snapshots Snapshots
 	// Replicas returns the status of the hub's replicas. Nil means that it is unknown.
-	Replicas func() replica.Status
-	// Handover makes this replica the primary. It is required with Replicas.
+	Replicas func() consensus.Status
+	// Handover makes this replica the only one with a vote. It is required with Replicas.
 	Handover func(context.Context) error
-	// Stream returns the reason why the hub is not connected to the stream, or "" if it is. Nil
+	// NATSProblem returns the reason why the hub is not connected to NATS, or "" if it is. Nil
 	// means that this is unknown.
-	Stream func() string
+	NATSProblem func() string
 	// Problem says what is wrong with the hub's process, such as a full disk or a certificate that was
 	// not renewed. It returns "" if nothing is. Nil means that this is unknown.
 	Problem func() string
@@ -346,8 +346,8 @@ func (s *server) unanswered(ctx context.Context, err error) error {
 func refusal(err error) error {
 	var elsewhere *hub.NotDecidingError
 	switch {
-	case errors.As(err, &elsewhere) && elsewhere.Leader.Replica != "":
-		return misdirected(elsewhere.Leader.Replica, elsewhere.Error())
+	case errors.As(err, &elsewhere) && elsewhere.Leader != "":
+		return misdirected(elsewhere.Leader, elsewhere.Error())
 	case errors.Is(err, command.ErrForbidden):
 		return huma.Error403Forbidden(strings.TrimSuffix(err.Error(), ": "+command.ErrForbidden.Error()))
 	case errors.Is(err, command.ErrRefused):

@@ -11,14 +11,14 @@ import (
 	"github.com/chancery-dev/chancery/federation"
 	"github.com/chancery-dev/chancery/federation/hub"
 	"github.com/chancery-dev/chancery/ledger"
-	"github.com/chancery-dev/chancery/ledger/replica"
+	"github.com/chancery-dev/chancery/ledger/consensus"
 	"github.com/chancery-dev/chancery/projector"
 )
 
 // maxListed bounds how many objects of a pending deletion are listed.
 const maxListed = 100
 
-func statusOf(in hub.Inside, install string, replicas replica.Status) Status {
+func statusOf(in hub.Inside, install string, replicas consensus.Status) Status {
 	f := in.Fleet
 	out := Status{
 		Fleet: string(f.Name), Install: install, Now: in.Now, Position: uint64(in.State.Position), Term: in.State.Term,
@@ -160,16 +160,16 @@ func (s *Status) notes(in hub.Inside, newest *federation.RevisionState) {
 	}
 	note := func(format string, args ...any) { suggest(nil, format, args...) }
 	switch {
-	case in.Following && in.Leader.Replica == "":
+	case in.Following && in.Leader == "":
 		note("no replica of the hub is deciding: changes wait until one does")
 	case in.Following, in.Stored:
 	case in.Fenced:
 		note("another hub decides (term %d); this one only follows", in.State.Term)
 	case !in.Deciding:
-		note("this hub has not claimed a term yet: changes wait until the stream answers")
+		note("this hub has not claimed a term yet: changes wait until it has")
 	}
 	if in.Unsent > 0 {
-		note("%s not accepted by the stream yet", Count(in.Unsent, "decision"))
+		note("%s not recorded yet", Count(in.Unsent, "decision"))
 	}
 	if u := in.State.Unknown; u.Events > 0 {
 		note("%d events have types that this chancery does not know, the newest (%s) at position %d. A newer chancery made them: they are recorded, but have no effect here until you upgrade", u.Events, u.Type, u.Position)

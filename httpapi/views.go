@@ -41,8 +41,6 @@ type Status struct {
 	Decider  string `json:"decider,omitempty" doc:"the deciding replica, if known"`
 
 	Recovering bool `json:"recovering,omitempty" doc:"the ledger may lack what edges serve, so changes wait"`
-	// Acknowledged is the number of records that a majority of the replicas has on disk.
-	Acknowledged uint64 `json:"acknowledged,omitempty"`
 	// Replicas lists the hub's replicas, if there are several.
 	Replicas []Replica `json:"replicas,omitempty"`
 	// Fleets lists the fleets, if there are several and none was requested. The fields below are then
@@ -79,8 +77,9 @@ type Replica struct {
 	Own      bool   `json:"own,omitempty" doc:"this is the replica that answered"`
 	Deciding bool   `json:"deciding,omitempty"`
 	Heard    bool   `json:"heard" doc:"the replica was heard recently"`
-	Joining  bool   `json:"joining,omitempty" doc:"the replica's ledger is being refilled"`
+	Joining  bool   `json:"joining,omitempty" doc:"the replica has no vote yet"`
 	Size     uint64 `json:"size" doc:"number of records in its ledger"`
+	Behind   uint64 `json:"behind,omitempty" doc:"number of records that it lacks of the longest ledger; replicas are asked twice a second"`
 	Root     string `json:"root,omitempty" doc:"root hash of its ledger"`
 	Note     string `json:"note,omitempty"`
 }

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// StreamBegunData opens an incarnation of the stream. The records below Base came from earlier
-// incarnations.
+// StreamBegunData opens an incarnation of the ledger. A group of hubs records one when it is founded, on an
+// empty ledger or on one that was restored from a backup. The records up to BaseSize are from earlier groups.
 type StreamBegunData struct {
 	Incarnation string   `json:"incarnation"`
 	BaseSize    Position `json:"basesize"`
@@ -48,7 +48,7 @@ type ClusterAddedData struct {
 	Left bool `json:"left,omitempty"`
 }
 
-// Outcome is what admission does with an event from the stream.
+// Outcome is what admission does with an event.
 type Outcome int
 
 // The outcomes of admission.
@@ -80,10 +80,6 @@ type Admitted struct {
 	WantEpoch, WantN uint64
 	// ByOther is set if a claim was skipped because another instance has the epoch.
 	ByOther bool
-	// Halt is set on a StreamBegun that the ledger cannot follow, because the ledger is shorter or
-	// longer than the base or has another root there. Nothing after it may be consumed until that
-	// is resolved.
-	Halt bool
 }
 
 // Admission decides which records are appended. It is a fold of the ledger: the same prefix gives
@@ -97,8 +93,6 @@ type Admission struct {
 
 type admissionState struct {
 	Incarnation string `json:"incarnation,omitempty"`
-	// the incarnations before it, oldest first; clones share the slice
-	Replaced []string `json:"replaced,omitempty"`
 	// digest of the event that claimed the term
 	TermDigest Digest                       `json:"termdigest,omitzero"`
 	Hub        originState                  `json:"hub"` // progress of decisions; epochs are terms
@@ -151,17 +145,8 @@ func (a *Admission) Load(b []byte) error {
 	return nil
 }
 
-// Incarnation returns the stream incarnation that the newest StreamBegun opened.
+// Incarnation returns the incarnation that the newest StreamBegun opened.
 func (a *Admission) Incarnation() string { return a.state.Incarnation }
-
-// maxReplaced is how many earlier incarnations an Admission remembers.
-const maxReplaced = 256
-
-// Replaced reports whether a later incarnation of the stream has replaced the given one. A stream with such an
-// incarnation was restored from a backup. Following it would set aside all records that came since.
-func (a *Admission) Replaced(incarnation string) bool {
-	return incarnation != a.state.Incarnation && slices.Contains(a.state.Replaced, incarnation)
-}
 
 // Progress says how many of a cluster's events are recorded.
 type Progress struct {
@@ -198,20 +183,8 @@ func (a *Admission) Key(c ClusterName) ed25519.PublicKey {
 	return nil
 }
 
-// Admit decides what to do with a record that arrived from the stream on the given subject. If the
-// record is to be appended, Admit updates the state. size and root are those of the ledger before
-// the record.
-func (a *Admission) Admit(r Record, subject string, size Position, root func() (Digest, error)) (out Admitted, err error) {
-	in := Incoming{Record: r, Subject: subject}
-	in.Prepare(a)
-	out = a.admit(&in, size, func() (d Digest) {
-		d, err = root()
-		return d
-	})
-	return out, err
-}
-
-// AdmitIncoming is like Admit, for a record that may have been prepared.
+// AdmitIncoming decides what to do with a record, and prepares it unless it is. If the record is to be appended,
+// it updates the state. size and root are those of the ledger before the record.
 func (a *Admission) AdmitIncoming(in *Incoming, size Position, root func() Digest) Admitted {
 	if in.prepared == nil {
 		in.Prepare(a)
@@ -312,14 +285,10 @@ func (a *Admission) admitStream(e Event, size Position, root func() Digest) Admi
 		return Admitted{Outcome: Skip, Event: e, Reason: "this incarnation has begun"}
 	}
 	if d.BaseSize != size {
-		return Admitted{Outcome: Gap, Halt: true, Event: e, Reason: fmt.Sprintf("stream begins at size %d, the ledger has %d", d.BaseSize, size)}
+		return Admitted{Outcome: Refuse, Event: e, Reason: fmt.Sprintf("stream begins at size %d, the ledger has %d", d.BaseSize, size)}
 	}
 	if have := root(); have != d.BaseRoot {
-		return Admitted{Outcome: Refuse, Halt: true, Event: e, Reason: fmt.Sprintf("stream begins on root %s, the ledger has %s at size %d", d.BaseRoot.Short(), have.Short(), size)}
-	}
-	if a.state.Incarnation != "" {
-		replaced := append(slices.Clone(a.state.Replaced), a.state.Incarnation)
-		a.state.Replaced = replaced[max(0, len(replaced)-maxReplaced):]
+		return Admitted{Outcome: Refuse, Event: e, Reason: fmt.Sprintf("stream begins on root %s, the ledger has %s at size %d", d.BaseRoot.Short(), have.Short(), size)}
 	}
 	a.state.Incarnation = d.Incarnation
 	return Admitted{Outcome: Append, Event: e}

@@ -122,7 +122,7 @@ type Event struct {
 	ID      Origin
 	Source  string // URI reference of the producer
 	Type    Type
-	Subject string // stream subject on which the event is published
+	Subject string // subject on which the event is published
 	Time    time.Time
 
 	// Object identifies the object that the event is about. It is zero for events about no object.

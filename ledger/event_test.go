@@ -98,7 +98,7 @@ func TestGoldenEvents(t *testing.T) {
 // TestGoldenRoot: the bytes and hashes of a whole story do not change.
 func TestGoldenRoot(t *testing.T) {
 	m := ledger.NewMemory(ledgertest.Public("hub"))
-	ledgertest.MustAppend(t, m, (&ledgertest.Stream{Incarnation: "one"}).Next(ledgertest.Story(300)...)...)
+	ledgertest.MustAppend(t, m, ledgertest.Story(300)...)
 	root, err := m.Root(m.Size())
 	if err != nil {
 		t.Fatal(err)

@@ -5,6 +5,7 @@ import (
 	"crypto/ed25519"
 	"errors"
 	"fmt"
+	"slices"
 
 	"golang.org/x/mod/sumdb/tlog"
 )
@@ -16,16 +17,10 @@ const MaxAppend = 1000
 // histories of one install.
 var ErrOtherRoot = errors.New("ledger has another root")
 
-// Incoming is one record as it arrived from the stream.
+// Incoming is a record that is offered to a ledger.
 type Incoming struct {
 	Record  Record
 	Subject string // subject on which it was published
-	// Incarnation is the incarnation of the stream that the record came from. It is "" for a record
-	// from another ledger, in which incarnations follow one another.
-	Incarnation string
-	StreamSeq   uint64 // its sequence number in that incarnation, from 1
-	// More means that the next record came in the same message, so the cursor does not pass that yet.
-	More bool
 
 	prepared *prepared
 }
@@ -92,15 +87,6 @@ func (in *Incoming) signedBy(a *Admission, key ed25519.PublicKey) bool {
 	return a.verify(in.Record, key)
 }
 
-// Cursor is a store's position in the stream.
-type Cursor struct {
-	Incarnation string `json:"incarnation,omitempty"`
-	StreamSeq   uint64 `json:"streamseq"` // sequence number of the last consumed message
-	// Last is the digest of the event in that message. It distinguishes the stream that was read
-	// from one that was set back and written again.
-	Last Digest `json:"last,omitzero"`
-}
-
 // Entry is one record of the ledger. Its payload may have been dropped; see Dropped.
 type Entry struct {
 	Position Position
@@ -120,91 +106,88 @@ func (e Entry) Event() (Event, error) {
 // Result is the result of admitting one Incoming.
 type Result struct {
 	Admitted
-	Position  Position // position in the ledger if the record was appended, otherwise 0
-	StreamSeq uint64
+	Position Position // position in the ledger if the record was appended, otherwise 0
 }
 
 // Intake is the effect of a batch of records on a ledger. A store commits all of it in one
 // transaction, or nothing.
 type Intake struct {
-	// Results has the results of the batch, in order. It is shorter than the batch if a StreamBegun
-	// was not appended. Nothing after that event may be consumed until somebody has looked into it.
-	Results []Result
+	Results []Result    // one for each record of the batch
 	Leaves  [][]byte    // to be stored from position size+1
 	Hashes  []tlog.Hash // to be stored from index tlog.StoredHashCount(size)
-	// Size, Cursor and Admission are the values after the batch.
+	// Size and Admission are the values after the batch.
 	Size      Position
-	Cursor    Cursor
 	Admission *Admission
 }
 
 // Take computes the effect of a batch on a ledger of the given size. It reads the ledger's Merkle
 // hashes from stored. It does not modify its arguments. The returned leaves are copies and must not
 // be modified.
-//
-// Take skips records of an incarnation that the ledger does not know yet, until it finds the
-// incarnation's StreamBegun. Replicas may start at different places before that event.
-func Take(a *Admission, cursor Cursor, size Position, stored tlog.HashReader, batch []Incoming) (Intake, error) {
+func Take(a *Admission, size Position, stored tlog.HashReader, batch []Incoming) (Intake, error) {
 	if len(batch) > MaxAppend {
 		return Intake{}, fmt.Errorf("append %d records: at most %d", len(batch), MaxAppend)
 	}
-	in := Intake{Size: size, Cursor: cursor, Admission: a.Clone(), Results: make([]Result, 0, len(batch))}
+	in := Intake{Size: size, Admission: a.Clone(), Results: make([]Result, 0, len(batch))}
 	edge, err := NewFrontier(size, stored)
 	if err != nil {
 		return Intake{}, fmt.Errorf("hashes of %d records: %w", size, err)
 	}
-	var last *Incoming // the last consumed record
-	for i := range batch {
-		rec := batch[i]
-		live := rec.Incarnation != "" && rec.Incarnation == in.Admission.Incarnation()
-		if live && rec.Incarnation == in.Cursor.Incarnation && rec.StreamSeq <= in.Cursor.StreamSeq {
-			in.Results = append(in.Results, Result{Admitted: Admitted{Outcome: Skip, Reason: "consumed already"}, StreamSeq: rec.StreamSeq})
-			continue
-		}
-		out := in.Admission.admitFrom(&rec, in.Size, edge.Root)
-		res := Result{Admitted: out, StreamSeq: rec.StreamSeq}
-		if out.Outcome == Append {
+	for _, rec := range batch {
+		res := Result{Admitted: in.Admission.AdmitIncoming(&rec, in.Size, edge.Root)}
+		if res.Outcome == Append {
 			p := rec.prepared
 			in.Leaves, in.Hashes = append(in.Leaves, p.leaf), edge.Add(p.hash, in.Hashes)
 			in.Size++
 			res.Position = in.Size
 		}
 		in.Results = append(in.Results, res)
-		if out.Halt {
-			break
-		}
-		if rec.Incarnation != "" && !rec.More {
-			last = &batch[i]
-			in.Cursor = Cursor{Incarnation: rec.Incarnation, StreamSeq: rec.StreamSeq}
-		}
-		if out.Event.Type == StreamBegun && out.Outcome == Refuse {
-			break
-		}
-	}
-	if last != nil {
-		in.Cursor.Last = DigestOf(last.Record.Event)
 	}
 	return in, nil
 }
 
-// admitFrom admits a record, taking into account the incarnation of the stream that it came from.
-func (a *Admission) admitFrom(in *Incoming, size Position, root func() Digest) Admitted {
-	if in.prepared == nil {
-		in.Prepare(a)
-	}
-	e, live := in.prepared.event, in.Incarnation == "" || in.Incarnation == a.state.Incarnation
-	begins := in.prepared.err == nil && e.Type == StreamBegun && e.ID.Cluster == InstallScope && in.signedBy(a, a.hub)
-	if !begins && !live {
-		return Admitted{Outcome: Skip, Event: e, Reason: "before the stream's incarnation " + in.Incarnation + " began"}
-	}
-	if begins && in.Incarnation != "" {
-		if d, err := DecodeStreamBegun(e); err == nil && d.Incarnation != in.Incarnation {
-			reason := "begins incarnation " + d.Incarnation + ", the stream is " + in.Incarnation
-			if !live {
-				return Admitted{Outcome: Skip, Event: e, Reason: reason}
+// Wanted names the event that a cluster's collector must publish next. N is 0 if it must claim the epoch.
+type Wanted struct {
+	Cluster  ClusterName
+	Epoch, N uint64
+}
+
+// Sifted is the result of Sift.
+type Sifted struct {
+	Accepted []Incoming
+	Refused  []Admitted
+	// Wanted has, at most once for each cluster, what is missing after the accepted events.
+	Wanted []Wanted
+}
+
+// Sift sorts events from collectors by what a ledger with the given admission would do with them. A leader
+// replicates only the accepted ones, so that repeated and forged events cost no hub a write. Sift does not
+// modify its arguments.
+func Sift(a *Admission, events []Incoming) Sifted {
+	a = a.Clone()
+	var s Sifted
+	for _, in := range events {
+		// Only a StreamBegun depends on the size and the root, and no collector can publish on its subject.
+		out := a.AdmitIncoming(&in, 0, func() Digest { return Digest{} })
+		id := out.Event.ID
+		ofCluster := func(w Wanted) bool { return w.Cluster == id.Cluster }
+		want := Wanted{Cluster: id.Cluster, Epoch: out.WantEpoch, N: out.WantN}
+		switch out.Outcome {
+		case Append:
+			s.Accepted, s.Wanted = append(s.Accepted, in), slices.DeleteFunc(s.Wanted, ofCluster)
+			continue
+		case Refuse:
+			s.Refused = append(s.Refused, out)
+		case Skip:
+			if !out.ByOther {
+				continue
 			}
-			return Admitted{Outcome: Refuse, Event: e, Reason: reason}
+			want.Epoch, want.N = out.WantEpoch+1, 0
+		case Gap:
+		}
+		// WantEpoch is set only for an event with the cluster's own signature.
+		if out.WantEpoch > 0 {
+			s.Wanted = append(slices.DeleteFunc(s.Wanted, ofCluster), want)
 		}
 	}
-	return a.admit(in, size, root)
+	return s
 }

@@ -13,7 +13,6 @@ import (
 type Memory struct {
 	leaves    [][]byte
 	hashes    []tlog.Hash
-	cursor    Cursor
 	admission *Admission
 }
 
@@ -25,12 +24,12 @@ func NewMemory(hub ed25519.PublicKey) *Memory {
 // Append admits up to MaxAppend records and appends those that are accepted. It never blocks, and
 // ignores the context.
 func (m *Memory) Append(_ context.Context, batch []Incoming) ([]Result, error) {
-	in, err := Take(m.admission, m.cursor, m.Size(), m, batch)
+	in, err := Take(m.admission, m.Size(), m, batch)
 	if err != nil {
 		return nil, err
 	}
 	m.leaves, m.hashes = append(m.leaves, in.Leaves...), append(m.hashes, in.Hashes...)
-	m.cursor, m.admission = in.Cursor, in.Admission
+	m.admission = in.Admission
 	return in.Results, nil
 }
 
@@ -74,6 +73,3 @@ func (m *Memory) Read(from Position, limit int) ([]Entry, error) {
 
 // Admission returns a copy of the admission state after the last record.
 func (m *Memory) Admission() *Admission { return m.admission.Clone() }
-
-// Cursor returns the position in the stream.
-func (m *Memory) Cursor() Cursor { return m.cursor }

@@ -185,16 +185,12 @@ func orBlank(s string) string {
 // Prefixes of stream subjects. The variable tokens that follow are percent-encoded.
 const (
 	subjectEvent    = "chancery.event."
-	subjectSync     = "chancery.sync."
 	subjectDecision = "chancery.decision."
 	// InstallScope is the scope of decisions about the whole install.
 	InstallScope = "_install"
 )
 
-// StreamSubjects are the subjects captured by the stream CHANCERY.
-var StreamSubjects = []string{subjectEvent + ">", subjectSync + "*", subjectDecision + "*"}
-
-// Subject returns the stream subject for events about the object.
+// Subject returns the subject for events about the object.
 func (k ObjectKey) Subject() string {
 	var room [256]byte
 	return string(k.appendSubject(room[:0]))
@@ -211,10 +207,14 @@ func (k ObjectKey) appendSubject(b []byte) []byte {
 	return b
 }
 
-// SyncSubject returns the stream subject for a cluster's sync events.
-func SyncSubject(c ClusterName) string { return subjectSync + token(string(c)) }
+// SyncSubject returns the subject for a cluster's sync events.
+func SyncSubject(c ClusterName) string { return subjectEvent + token(string(c)) + ".sync" }
 
-// DecisionSubject returns the stream subject for decisions about a fleet, or about the whole
+// EventSubjects returns a wildcard for the subjects of all events of a cluster. One subscription receives them in the
+// order in which they were published.
+func EventSubjects(c ClusterName) string { return subjectEvent + token(string(c)) + ".>" }
+
+// DecisionSubject returns the subject for decisions about a fleet, or about the whole
 // install if scope is InstallScope.
 func DecisionSubject(scope string) string {
 	if scope == InstallScope {

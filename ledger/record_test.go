@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 
 	"golang.org/x/mod/sumdb/tlog"
@@ -60,7 +61,7 @@ func FuzzParseLeaf(f *testing.F) {
 // however often a part of them is delivered again.
 func TestBatching(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		ms := (&ledgertest.Stream{Incarnation: "one"}).Next(ledgertest.Story(rapid.IntRange(0, 120).Draw(t, "changes"))...)
+		ms := ledgertest.Story(rapid.IntRange(0, 120).Draw(t, "changes"))
 		a, b := ledger.NewMemory(ledgertest.Public("hub")), ledger.NewMemory(ledgertest.Public("hub"))
 		feed := func(m *ledger.Memory, batch []ledger.Incoming) {
 			if _, err := m.Append(t.Context(), batch); err != nil {
@@ -74,8 +75,8 @@ func TestBatching(t *testing.T) {
 			feed(b, ms[i-back:i+n])
 			i += n
 		}
-		if a.Size() != b.Size() || a.Cursor() != b.Cursor() {
-			t.Fatalf("sizes %d and %d, cursors %+v and %+v", a.Size(), b.Size(), a.Cursor(), b.Cursor())
+		if a.Size() != b.Size() {
+			t.Fatalf("sizes %d and %d", a.Size(), b.Size())
 		}
 		for size := ledger.Position(0); size <= a.Size(); size++ {
 			x, err := a.Root(size)
@@ -93,7 +94,7 @@ func TestBatching(t *testing.T) {
 // TestPrepareChangesNothing: a record that was prepared under another admission
 // has the same outcome.
 func TestPrepareChangesNothing(t *testing.T) {
-	ms := (&ledgertest.Stream{Incarnation: "one"}).Next(ledgertest.Story(60)...)
+	ms := ledgertest.Story(60)
 	ms[40].Record.Signature = make([]byte, 64)
 	plain, prepared := ledger.NewMemory(ledgertest.Public("hub")), ledger.NewMemory(ledgertest.Public("hub"))
 	want := ledgertest.MustAppend(t, plain, ms...)
@@ -112,7 +113,7 @@ func TestPrepareChangesNothing(t *testing.T) {
 // TestRoot: the root is that of RFC 6962 over the leaves.
 func TestRoot(t *testing.T) {
 	m := ledger.NewMemory(ledgertest.Public("hub"))
-	ledgertest.MustAppend(t, m, (&ledgertest.Stream{Incarnation: "one"}).Next(ledgertest.Story(40)...)...)
+	ledgertest.MustAppend(t, m, ledgertest.Story(40)...)
 	entries, err := m.Read(1, 1000)
 	if err != nil {
 		t.Fatal(err)
@@ -179,4 +180,30 @@ func ExampleObjectKey_Subject() {
 	// Output:
 	// chancery.event.east.getambassador%2Eio.Mapping.default.web%2Ev2
 	// chancery.event.east._.Namespace._.default
+}
+
+func TestSift(t *testing.T) {
+	m, east, west := ledger.NewMemory(ledgertest.Public("hub")), ledgertest.NewCollector("east"), ledgertest.NewCollector("west")
+	ledgertest.MustAppend(t, m, append(ledgertest.Opening(ledgertest.NewHub(), "one", "east", "west"), east.Begin(), west.Begin())...)
+	one, two, three := east.Put("a", "1"), east.Put("a", "2"), east.Put("a", "3")
+	forged := west.Put("a", "1")
+	forged.Record.Signature = make([]byte, 64)
+	rival := ledgertest.NewCollector("west")
+	rival.Instance = "west-b"
+	for name, c := range map[string]struct {
+		events            []ledger.Incoming
+		accepted, refused int
+		wanted            []ledger.Wanted
+	}{
+		"repeated":     {events: []ledger.Incoming{one, one, two}, accepted: 2},
+		"a gap":        {events: []ledger.Incoming{one, three, three}, accepted: 1, wanted: []ledger.Wanted{{Cluster: "east", Epoch: 1, N: 2}}},
+		"a filled gap": {events: []ledger.Incoming{two, one, two}, accepted: 2},
+		"forged":       {events: []ledger.Incoming{forged, one}, accepted: 1, refused: 1},
+		"a lost claim": {events: []ledger.Incoming{rival.Begin()}, wanted: []ledger.Wanted{{Cluster: "west", Epoch: 2}}},
+	} {
+		got := ledger.Sift(m.Admission(), c.events)
+		if len(got.Accepted) != c.accepted || len(got.Refused) != c.refused || !slices.Equal(got.Wanted, c.wanted) {
+			t.Errorf("%s: %d accepted, %d refused, wanted %v; want %d, %d, %v", name, len(got.Accepted), len(got.Refused), got.Wanted, c.accepted, c.refused, c.wanted)
+		}
+	}
 }

@@ -11,10 +11,9 @@ import (
 // of terms which its ledger lost, but it must name the claim before it.
 func TestTermsFollowOneAnother(t *testing.T) {
 	m := ledger.NewMemory(ledgertest.Public("hub"))
-	stream := ledgertest.Stream{Incarnation: "one"}
 	outcome := func(in ledger.Incoming) ledger.Outcome {
 		t.Helper()
-		results, err := m.Append(t.Context(), stream.Next(in))
+		results, err := m.Append(t.Context(), []ledger.Incoming{in})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -85,10 +85,8 @@ func NewHub(cluster ledger.ClusterName, key ed25519.PublicKey) (*Hub, error) {
 		if err != nil {
 			return nil, err
 		}
-		out, err := h.admission.Admit(ledger.Sign(b, hubKey), e.Subject, 0, func() (ledger.Digest, error) { return empty, nil })
-		if err != nil {
-			return nil, err
-		}
+		in := ledger.Incoming{Record: ledger.Sign(b, hubKey), Subject: e.Subject}
+		out := h.admission.AdmitIncoming(&in, 0, func() ledger.Digest { return empty })
 		if out.Outcome != ledger.Append {
 			return nil, fmt.Errorf("%s: %s: %s", d.kind, out.Outcome, out.Reason)
 		}
@@ -157,10 +155,7 @@ func (h *Hub) Publish(_ context.Context, messages []collector.Item) error {
 
 // take has the ledger admit one message.
 func (h *Hub) take(m collector.Item) {
-	out, err := h.admission.Admit(m.Record, m.Subject, 0, nil)
-	if err != nil {
-		panic(err)
-	}
+	out := h.admission.AdmitIncoming(&ledger.Incoming{Record: m.Record, Subject: m.Subject}, 0, nil)
 	e := out.Event
 	switch out.Outcome {
 	case ledger.Append:

@@ -459,7 +459,6 @@ func (p *Planner) planPosition(b planBasis, r RollbackRequest) (uint64, ledger.P
 // foldedPoint is the moment at the restore point of the last plan. Moment is nil if there is none.
 type foldedPoint struct {
 	*history.Moment
-	cuts uint64 // the ledger's Cuts before it was folded
 }
 
 // restorePoint is the configuration that was in effect at a restore point.
@@ -476,13 +475,13 @@ func (p *Planner) moment(ctx context.Context, b planBasis, point ledger.Position
 	if b.point != nil {
 		at = history.Point{Position: b.point.Event, Revision: b.point.Revision}
 	}
-	then, cuts := last.Moment, p.Ledger.Cuts()
-	if then == nil || then.Point != at || last.cuts != cuts {
+	then := last.Moment
+	if then == nil || then.Point != at {
 		var err error
 		if then, err = history.Versions(history.Within(ctx, p.Ledger), b.fleet, at, p.Base); err != nil {
 			return restorePoint{}, fmt.Errorf("the restore point at position %d: %w", point, err)
 		}
-		*last = foldedPoint{then, cuts}
+		*last = foldedPoint{then}
 	}
 	out := restorePoint{Moment: then, objects: map[ledger.ObjectKey]*projector.Object{}, labels: projector.SelectedLabels(then.Basis.Objects, b.now)}
 	for o := range then.Basis.Objects.AllServed() {

@@ -15,14 +15,6 @@ import (
 	"github.com/chancery-dev/chancery/projector"
 )
 
-// Ledger is the ledger in which a Planner finds restore points.
-type Ledger interface {
-	install.Ledger
-	// Cuts returns how often records were removed, because a new incarnation of the stream did not
-	// have them.
-	Cuts() uint64
-}
-
 // Snapshots stores the snapshots that edges fetch.
 type Snapshots interface {
 	Put(s *projector.Snapshot) error
@@ -32,7 +24,7 @@ type Snapshots interface {
 // Planner does the slow part of a command. It is safe for concurrent use. All fields except Base are
 // required.
 type Planner struct {
-	Ledger    Ledger
+	Ledger    install.Ledger
 	Base      history.Base // nil if there are no state checkpoints
 	Snapshots Snapshots
 	// Inspect calls look between two steps of the core.

@@ -20,10 +20,10 @@ func TestLastTurn(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer store.Close()
-	stream, east := ledgertest.Stream{Incarnation: "one"}, ledgertest.NewCollector("east")
+	east := ledgertest.NewCollector("east")
 	add := func(ms ...ledger.Incoming) ledger.Position {
 		t.Helper()
-		ledgertest.MustAppend(t, store, stream.Next(ms...)...)
+		ledgertest.MustAppend(t, store, ms...)
 		return store.Size()
 	}
 	put := func(name, value string) ledger.Position { t.Helper(); return add(east.Put(name, value)) }

@@ -41,7 +41,6 @@ type world struct {
 	mu        sync.Mutex // guards what follows
 	memory    *ledger.Memory
 	updated   chan struct{}
-	stream    ledgertest.Stream
 	base      history.Base               // that the next hub begins from
 	dropped   map[ledger.Position][]byte // what stands for payloads that are not kept
 	n         uint64                     // of the next event of east
@@ -56,7 +55,7 @@ type world struct {
 func newWorld(t fataler) (*world, func()) {
 	t.Helper()
 	w := &world{
-		t: t, memory: ledger.NewMemory(ledgertest.Public("hub")), updated: make(chan struct{}), stream: ledgertest.Stream{Incarnation: "one"},
+		t: t, memory: ledger.NewMemory(ledgertest.Public("hub")), updated: make(chan struct{}),
 		items: map[ledger.ObjectKey]ledger.Digest{}, snapshots: map[projector.Fingerprint]*projector.Snapshot{}, at: time.Now().UTC().Add(-time.Hour),
 	}
 	w.append(ledgertest.NewHub().StreamBegun("one", 0, ledger.DigestOf(nil)))
@@ -72,7 +71,7 @@ func (w *world) start(instance string) func() {
 		Instance: instance, Build: "test", Key: ledgertest.Key("hub"), Fleet: federation.DefaultFleet, Settings: settings,
 		Clusters: []ledger.ClusterAddedData{{Cluster: "east", Key: ledgertest.Public("east"), Source: "dir:east"}},
 		Ledger:   w, Base: w.base, Publisher: w, Snapshots: w, Validator: validator{}, Logger: slog.New(slog.DiscardHandler),
-		Incarnation: func() string { return "one" }, Announce: w.announced,
+		Group: func() string { return "one" }, Announce: w.announced,
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
@@ -89,7 +88,7 @@ func (w *world) start(instance string) func() {
 func (w *world) append(ms ...ledger.Incoming) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if _, err := w.memory.Append(context.Background(), w.stream.Next(ms...)); err != nil {
+	if _, err := w.memory.Append(context.Background(), ms); err != nil {
 		w.t.Fatal(err)
 	}
 	close(w.updated)
@@ -160,8 +159,6 @@ func (w *world) Newest(objects []ledger.ObjectKey, to ledger.Position, limit int
 	slices.Reverse(out)
 	return out[:min(len(out), limit)], nil
 }
-
-func (*world) Cuts() uint64 { return 0 }
 
 func (w *world) Updated() <-chan struct{} {
 	w.mu.Lock()

@@ -21,9 +21,6 @@ const (
 // Checkpoints signs checkpoints of a ledger and stores them in it.
 type Checkpoints struct {
 	Ledger *boltstore.Store
-	// Quorum returns how much of the ledger is acknowledged. Only that is signed, because other
-	// records may still be set aside.
-	Quorum Quorum
 	Key    ed25519.PrivateKey
 	// Signed is called after each checkpoint. It must not block.
 	Signed func()
@@ -40,8 +37,7 @@ func (c *Checkpoints) Run(ctx context.Context) error {
 		signed = ledger.CheckpointSize(notes[0])
 	}
 	sign := func() {
-		size := c.Quorum.Acknowledged()
-		signed = min(signed, c.Ledger.Size()) // records can be set aside
+		size := c.Ledger.Size()
 		if size <= signed {
 			return
 		}
@@ -57,18 +53,17 @@ func (c *Checkpoints) Run(ctx context.Context) error {
 	var soon <-chan time.Time
 	sign()
 	for {
-		updated, changed := c.Ledger.Updated(), c.Quorum.Changed()
+		updated := c.Ledger.Updated()
 		if now := c.Ledger.Admission().Term(); now != known {
 			known, wanted = now, c.Ledger.Size()
 		}
-		wanted = min(wanted, c.Ledger.Size()) // records can be set aside
-		if soon == nil && wanted > signed && c.Quorum.Acknowledged() >= wanted {
+		if soon == nil && wanted > signed {
 			soon = time.After(decisionPause)
 			wanted = 0
 		}
 		select {
 		case <-ctx.Done():
-			if size := c.Quorum.Acknowledged(); size > signed {
+			if size := c.Ledger.Size(); size > signed {
 				return c.sign(size)
 			}
 			return nil
@@ -78,7 +73,6 @@ func (c *Checkpoints) Run(ctx context.Context) error {
 		case <-tick.C:
 			sign()
 		case <-updated:
-		case <-changed:
 		}
 	}
 }

@@ -4,10 +4,11 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"maps"
 	"slices"
 	"sync"
 	"time"
+
+	"golang.org/x/time/rate"
 
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/boltstore"
@@ -25,47 +26,162 @@ const (
 	admitLimit = time.Minute
 )
 
-// Collectors sends control messages to the collectors of an install: how far their events are
-// acknowledged, and which events to publish again.
+// Collectors receives the events of an install's collectors while this hub leads, and sends them control messages: how
+// far their events are recorded, and which to publish again.
 type Collectors struct {
 	Ledger *boltstore.Store
 	// Clusters are the clusters in the hub's configuration. Others join later.
 	Clusters []ledger.ClusterAddedData
+	// Subscribe calls handle with the events of a cluster, in order, until stop is called. Events may be lost.
+	Subscribe func(cluster ledger.ClusterName, handle func(ledger.Incoming)) (stop func(), err error)
 	// Send sends a control message, which may be lost.
 	Send   func(ledger.ClusterName, natsbus.Control) error
 	Logger *slog.Logger
 
-	mu       sync.Mutex                          // also keeps the messages about progress in order
-	reported map[ledger.ClusterName]natsbus.Trim // guarded by mu; a zero Trim stands for the first Claim
+	mu       sync.Mutex                             // also keeps the messages about progress in order
+	reported map[ledger.ClusterName]ledger.Progress // guarded by mu; empty unless this hub leads
 }
 
-// Progress returns how far events are acknowledged, and whether this replica should report that to the
-// collectors. replica.Replica implements it.
-type Progress interface {
-	Leading() bool
-	Trims() map[ledger.ClusterName]natsbus.Trim
-	// Changed returns a channel that is closed when either may have changed.
-	Changed() <-chan struct{}
+// Recorder records events while this hub leads. Leader implements it.
+type Recorder interface {
+	Leadership
+	Append(ctx context.Context, records []ledger.Incoming) error
+}
+
+// Run records the collectors' events whenever this hub leads, until ctx ends.
+func (c *Collectors) Run(ctx context.Context, r Recorder) error {
+	for {
+		changed := r.Changed()
+		if r.Leading() {
+			if err := c.lead(ctx, r, changed); err != nil {
+				return err
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-changed:
+		}
+	}
+}
+
+// lead records events and reports the progress, until ctx ends or the leadership changes. One entry is under way at a
+// time. The events that arrive meanwhile make up the next.
+func (c *Collectors) lead(ctx context.Context, r Recorder, changed <-chan struct{}) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer c.report(nil, false)
+	tick := time.NewTicker(progressPeriod)
+	defer tick.Stop()
+	in := &intake{arrived: make(chan struct{}, 1)}
+	subscribed := map[ledger.ClusterName]bool{}
+	asked := map[ledger.Wanted]bool{} // since the last tick
+	refusals := rate.NewLimiter(1, 100)
+	for first, repeat := true, false; ; first = false {
+		updated, admission := c.Ledger.Updated(), c.Ledger.Admission()
+		in.keys.Store(admission)
+		progress := map[ledger.ClusterName]ledger.Progress{}
+		for _, cluster := range admission.Clusters() {
+			p, _ := admission.Progress(cluster)
+			progress[cluster] = p
+			if subscribed[cluster] {
+				continue
+			}
+			// Before any message to the collector, so that its answer is heard.
+			stop, err := c.Subscribe(cluster, in.addQueue(ctx))
+			if err != nil {
+				return err
+			}
+			context.AfterFunc(ctx, stop)
+			subscribed[cluster] = true
+			if first && p.Epoch > 0 { // what it published while nobody led is lost
+				c.ask(ledger.Wanted{Cluster: cluster, Epoch: p.Epoch, N: p.NextN})
+			}
+		}
+		c.report(progress, repeat)
+		repeat = false
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-changed:
+			return nil
+		case <-updated:
+		case <-tick.C:
+			repeat = true
+			clear(asked)
+		case <-in.arrived:
+			sifted := ledger.Sift(c.Ledger.Admission(), in.take())
+			for _, refused := range sifted.Refused {
+				if refusals.Allow() { // a collector can send any number
+					c.Logger.WarnContext(ctx, "event refused", slog.String("event", refused.Event.ID.String()), slog.String("reason", refused.Reason))
+				}
+			}
+			c.record(ctx, r, sifted, asked)
+		}
+	}
+}
+
+// record appends the accepted events, and then asks for those that are missing, unless it has asked lately.
+func (c *Collectors) record(ctx context.Context, r Recorder, s ledger.Sifted, asked map[ledger.Wanted]bool) {
+	wanted := slices.DeleteFunc(s.Wanted, func(w ledger.Wanted) bool { return asked[w] })
+	if len(s.Accepted) == 0 && len(wanted) == 0 {
+		return
+	}
+	// The entry may be empty. It still proves that this hub leads: a former leader would ask for events that are recorded,
+	// and the collector would take that for a loss.
+	if err := r.Append(ctx, s.Accepted); err != nil {
+		c.Logger.DebugContext(ctx, "events are not recorded; their collectors will publish them again", slog.Any("err", err))
+		return
+	}
+	for _, w := range wanted {
+		asked[w] = true
+		c.ask(w)
+	}
+}
+
+// ask asks a collector to publish its events again from the wanted one on, or to claim an epoch.
+func (c *Collectors) ask(w ledger.Wanted) {
+	if w.N == 0 {
+		c.send(w.Cluster, natsbus.Control{Claim: &natsbus.Claim{Epoch: w.Epoch}})
+		return
+	}
+	p, _ := c.Ledger.Admission().Progress(w.Cluster)
+	c.send(w.Cluster, natsbus.Control{Resend: &natsbus.Resend{Epoch: w.Epoch, Instance: p.Instance, N: w.N}})
+}
+
+// report sends each collector its progress if that has changed, or if repeat is set.
+func (c *Collectors) report(progress map[ledger.ClusterName]ledger.Progress, repeat bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for cluster, p := range progress {
+		if last, ok := c.reported[cluster]; repeat || !ok || last != p {
+			c.sendProgress(cluster, p)
+		}
+	}
+	c.reported = progress
+}
+
+// Repeat sends a collector its last report again. A collector that starts needs one to learn its epoch.
+func (c *Collectors) Repeat(cluster ledger.ClusterName) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if p, ok := c.reported[cluster]; ok {
+		c.sendProgress(cluster, p)
+	}
+}
+
+func (c *Collectors) sendProgress(cluster ledger.ClusterName, p ledger.Progress) {
+	if p.Epoch == 0 {
+		c.send(cluster, natsbus.Control{Claim: &natsbus.Claim{Epoch: 1}})
+		return
+	}
+	c.send(cluster, natsbus.Control{Trim: &natsbus.Trim{Epoch: p.Epoch, Instance: p.Instance, N: p.NextN - 1}})
 }
 
 func (c *Collectors) send(cluster ledger.ClusterName, m natsbus.Control) {
 	if err := c.Send(cluster, m); err != nil {
 		c.Logger.Debug("cannot send a control message; it will be repeated", slog.String("cluster", string(cluster)), slog.Any("err", err))
 	}
-}
-
-// Resend asks a collector to publish its events again, beginning with the next one that the ledger
-// would append. It is used as natsbus.FollowerOptions.OnGap.
-func (c *Collectors) Resend(cluster ledger.ClusterName, epoch, n uint64) {
-	if cluster == ledger.InstallScope {
-		return // the hub publishes its own decisions again
-	}
-	if n == 0 {
-		c.send(cluster, natsbus.Control{Claim: &natsbus.Claim{Epoch: epoch}})
-		return
-	}
-	p, _ := c.Ledger.Admission().Progress(cluster)
-	c.send(cluster, natsbus.Control{Resend: &natsbus.Resend{Epoch: epoch, Instance: p.Instance, N: n}})
 }
 
 // Admitted waits until the ledger admits the events of every cluster. A collector that lost its disk
@@ -86,73 +202,9 @@ func (c *Collectors) Admitted(ctx context.Context) error {
 			if ctx.Err() != nil {
 				return nil
 			}
-			return errors.New("the clusters are not recorded after a minute: the stream does not accept decisions; see the warnings above")
+			return errors.New("the clusters are not recorded after a minute: the ledger does not take decisions; see the warnings above")
 		}
 	}
-}
-
-// Report sends each collector the number of its last acknowledged event, until ctx ends. It does so on every
-// change, and again every progressPeriod.
-func (c *Collectors) Report(ctx context.Context, p Progress) {
-	tick := time.NewTicker(progressPeriod)
-	defer tick.Stop()
-	for repeat := false; ; {
-		changed, updated := p.Changed(), c.Ledger.Updated()
-		c.report(c.progress(p), repeat)
-		repeat = false
-		select {
-		case <-ctx.Done():
-			return
-		case <-changed:
-		case <-updated:
-		case <-tick.C:
-			repeat = true
-		}
-	}
-}
-
-// progress returns what to report to each cluster, which is nothing unless this replica leads.
-func (c *Collectors) progress(p Progress) map[ledger.ClusterName]natsbus.Trim {
-	if !p.Leading() {
-		return nil
-	}
-	trims := maps.Collect(maps.All(p.Trims()))
-	maps.DeleteFunc(trims, func(_ ledger.ClusterName, t natsbus.Trim) bool { return t.Epoch == 0 })
-	admission := c.Ledger.Admission()
-	for _, cluster := range admission.Clusters() {
-		if recorded, _ := admission.Progress(cluster); recorded.Epoch == 0 {
-			trims[cluster] = natsbus.Trim{}
-		}
-	}
-	return trims
-}
-
-func (c *Collectors) report(trims map[ledger.ClusterName]natsbus.Trim, repeat bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for cluster, t := range trims {
-		if last, ok := c.reported[cluster]; repeat || !ok || last != t {
-			c.sendProgress(cluster, t)
-		}
-	}
-	c.reported = trims
-}
-
-// Repeat sends a collector its last report again. A collector that starts needs one to learn its epoch.
-func (c *Collectors) Repeat(cluster ledger.ClusterName) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if t, ok := c.reported[cluster]; ok {
-		c.sendProgress(cluster, t)
-	}
-}
-
-func (c *Collectors) sendProgress(cluster ledger.ClusterName, t natsbus.Trim) {
-	if t.Epoch == 0 {
-		c.send(cluster, natsbus.Control{Claim: &natsbus.Claim{Epoch: 1}})
-		return
-	}
-	c.send(cluster, natsbus.Control{Trim: &t})
 }
 
 // Reconcile asks collectors to begin a new epoch and report all their objects, until ctx ends. It asks those

@@ -93,8 +93,7 @@ func (h *Hub) Join(ctx context.Context, j federation.Joining) (ledger.ClusterAdd
 	err := h.Inspect(ctx, func(i Inside) {
 		var refused error // not final: the deciding replica may have newer state
 		next, refused = i.State.Join(j, i.Now)
-		acknowledged := i.Acknowledged >= i.State.Position
-		unchanged = refused == nil && acknowledged && federation.SameCluster(next, i.State.Clusters[j.Cluster])
+		unchanged = refused == nil && federation.SameCluster(next, i.State.Clusters[j.Cluster])
 	})
 	if err != nil || unchanged {
 		return next, err

@@ -8,7 +8,7 @@
 // core's state, from View, or look something up with Inspect.
 //
 // The leading replica decides, in a term that it claimed in the ledger. The others follow, so each
-// can serve edges and take over at once. A target is announced, and a command answered, only when a
-// majority of the ledger's replicas has the decision on disk. The packages of ledger store and
+// can serve edges and take over at once. A target is announced, and a command answered, only when the
+// decision is in the ledger, and so on the disks of a majority. The packages of ledger store and
 // transport records, and those of xds serve Envoys.
 package hub

@@ -249,7 +249,7 @@ func (h *Hub) showEdges(views []install.View) {
 	}
 	if was := h.forEdges.Load(); h.cfg.Listen > 0 && (was == nil || was.listening) {
 		v := views[0]
-		follows := v.Following && h.leader().Replica != "" && h.cfg.Now().Sub(h.started) > 2*h.cfg.Listen
+		follows := v.Following && h.leader() != "" && h.cfg.Now().Sub(h.started) > 2*h.cfg.Listen
 		now.listening = !follows && (!v.Begun || v.Unsent > 0)
 	}
 	for _, v := range views {
@@ -333,7 +333,7 @@ func (h *Hub) Settled(ctx context.Context) error {
 		settled := false
 		err := h.Inspect(ctx, func(i Inside) {
 			decides := i.Begun && i.Unsent == 0
-			follows := i.Following && i.Leader.Replica != ""
+			follows := i.Following && i.Leader != ""
 			settled = decides || follows
 		})
 		if err == nil && settled {

@@ -17,19 +17,15 @@ import (
 	"github.com/chancery-dev/chancery/federation/install"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/ledgertest"
-	"github.com/chancery-dev/chancery/ledger/natsbus"
-	"github.com/chancery-dev/chancery/ledger/replica"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/snapshots"
 )
 
-// said is a leadership or a quorum that a test sets.
+// said is a leadership that a test sets.
 type said struct {
 	mu      sync.Mutex
 	leading bool
-	leader  replica.Holder
-	acked   ledger.Position
-	trims   map[ledger.ClusterName]natsbus.Trim
+	leader  string
 	changed chan struct{}
 }
 
@@ -49,22 +45,10 @@ func (s *said) Leading() bool {
 	return s.leading
 }
 
-func (s *said) Leader() replica.Holder {
+func (s *said) Leader() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.leader
-}
-
-func (s *said) Acknowledged() ledger.Position {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.acked
-}
-
-func (s *said) Trims() map[ledger.ClusterName]natsbus.Trim {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.trims
 }
 
 func (s *said) Changed() <-chan struct{} {
@@ -73,7 +57,7 @@ func (s *said) Changed() <-chan struct{} {
 	return s.changed
 }
 
-// gated is a stream that a frozen hub's decisions reach late.
+// gated is a ledger that a frozen hub's decisions reach late.
 type gated struct {
 	*world
 	gate chan struct{}
@@ -139,7 +123,7 @@ func TestLeadershipGoesToAnotherAndBack(t *testing.T) {
 	defer stopSecond()
 	w.sync(first)
 	w.wait(first, "r1 to be good", good(1))
-	there := replica.Holder{Replica: "b"}
+	there := "b"
 	a.set(func() { a.leading, a.leader = false, there })
 	b.set(func() { b.leading, b.leader = true, there })
 	w.wait(second, "its term", func(i hub.Inside) bool { return i.State.Term == 2 && i.Deciding })
@@ -213,71 +197,6 @@ func (w *world) announcements() []projector.SignedTarget {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return append([]projector.SignedTarget(nil), w.targets...)
-}
-
-// TestOnlyWhatIsAcknowledgedIsTold: targets and answers wait for a majority of the
-// ledger's replicas.
-func TestOnlyWhatIsAcknowledgedIsTold(t *testing.T) {
-	w := newWorld(t)
-	q := newSaid(true)
-	q.acked = 1 << 40
-	h, stop := w.startWith("a", func(c *hub.Config) { c.Quorum = q })
-	defer stop()
-	w.sync(h)
-	w.wait(h, "r1 to be good", good(1))
-	q.set(func() { q.acked = w.store.Size() })
-	w.mapping("web", "/new/")
-	w.wait(h, "r2 to be the target", func(i hub.Inside) bool { return i.Fleet.Target.Revision == 2 })
-	w.wait(h, "what may be told to be older", func(i hub.Inside) bool { return i.TargetPosition > 0 && i.TargetPosition < i.Fleet.TargetPosition })
-	if targets := w.announcements(); len(targets) != 1 {
-		t.Fatalf("%d targets announced, want 1", len(targets))
-	}
-	done := make(chan error, 1)
-	go func() {
-		_, err := h.Do(t.Context(), command.Request{Rollback: &command.RollbackRequest{Pin: true}})
-		done <- err
-	}()
-	w.wait(h, "the pin", func(i hub.Inside) bool { return i.Fleet.Pinned() != nil })
-	select {
-	case err := <-done:
-		t.Fatalf("the command is answered before it is acknowledged: %v", err)
-	default:
-	}
-	q.set(func() { q.acked = 1 << 40 })
-	if err := <-done; err != nil {
-		t.Error(err)
-	}
-	w.wait(h, "the pin to be served", func(i hub.Inside) bool {
-		return i.Fleet.Target.Revision == 1 && i.Fleet.Served == i.Fleet.Target.Generation
-	})
-}
-
-// TestALedgerThatWasCutIsFoldedAnew: records of which no majority knew are taken
-// out of the ledger.
-func TestALedgerThatWasCutIsFoldedAnew(t *testing.T) {
-	w := newWorld(t)
-	h, stop := w.start("a", nil)
-	defer stop()
-	w.sync(h)
-	w.wait(h, "r1 to be good", good(1))
-	base := w.store.Size()
-	n, items := w.n, w.items
-	root, err := w.store.Root(base)
-	if err != nil {
-		t.Fatal(err)
-	}
-	w.mapping("web", "/lost/")
-	w.wait(h, "r2 to be good", good(2))
-	w.mu.Lock() // no publish between
-	_, err = w.store.SetAside(t.Context(), base, root)
-	w.n, w.items = n, items
-	w.mu.Unlock()
-	if err != nil {
-		t.Fatal(err)
-	}
-	w.wait(h, "its old state", func(i hub.Inside) bool { return i.Fleet.Newest().Revision == 1 && i.Deciding && i.State.Term == 2 })
-	w.mapping("web", "/kept/")
-	w.wait(h, "r2 to be good again", good(2))
 }
 
 // TestAReplicaThatIsAheadComparesTheRevisionItself: it has projected events

@@ -17,20 +17,19 @@ import (
 	"github.com/chancery-dev/chancery/federation/history"
 	"github.com/chancery-dev/chancery/federation/install"
 	"github.com/chancery-dev/chancery/ledger"
-	"github.com/chancery-dev/chancery/ledger/replica"
 	"github.com/chancery-dev/chancery/projector"
 )
 
 // Ledger is the ledger that the hub follows. boltstore.Store implements it. Planning is faster with
 // one that is also a history.ObjectIndex and a history.TimeIndex.
 type Ledger interface {
-	command.Ledger
+	install.Ledger
 	// Updated returns a channel that is closed when the ledger grows.
 	Updated() <-chan struct{}
 }
 
-// Publisher publishes decisions to the stream, in order. If one of them has WithNext, it publishes
-// all or none. After an error, some of them may have been published.
+// Publisher offers decisions to the ledger, in order. If one of them has WithNext, it offers all or none. After an
+// error, some of them may be recorded. Leader implements it.
 type Publisher interface {
 	PublishDecisions(ctx context.Context, ds []install.Signed) error
 }
@@ -56,26 +55,17 @@ type Snapshots interface {
 	Prune(keep func(projector.Fingerprint) bool) (int, error)
 }
 
-// Leadership selects the replica of the hub that should decide. replica.Replica and replica.Lease
-// implement it. It is only a hint, which keeps replicas from claiming terms in competition: the
-// decisions of a replica that wrongly believes that it leads are ignored by the fold.
+// Leadership selects the replica of the hub that should decide. Leader implements it. A replica that
+// wrongly believes that it leads does no harm, because it cannot record anything.
 type Leadership interface {
 	Leading() bool
-	// Leader returns the leader, or the zero value if it is unknown.
-	Leader() replica.Holder
+	// Leader returns the leader's name, or "" if it is unknown.
+	Leader() string
 	// Changed returns a channel that is closed when the leader may have changed.
 	Changed() <-chan struct{}
 }
 
-// Quorum returns how many of the ledger's records a majority of its replicas has. replica.Replica
-// implements it.
-type Quorum interface {
-	Acknowledged() ledger.Position
-	// Changed returns a channel that is closed when that number may have changed.
-	Changed() <-chan struct{}
-}
-
-// Config configures a Hub. All fields are required except Base, Validator, Leadership, Quorum,
+// Config configures a Hub. All fields are required except Base, Validator, Leadership,
 // Fetch, Seen, Listen, EdgeLogEvery, Reporter, Trace and Now.
 type Config struct {
 	Instance string // names this process in ids; unique for each start
@@ -94,8 +84,6 @@ type Config struct {
 	// Leadership is nil for a single hub. It leads until another hub claims a newer term, and then
 	// never again.
 	Leadership Leadership
-	// Quorum is nil for a single hub. Everything in its ledger is then acknowledged.
-	Quorum Quorum
 	// Base returns a state checkpoint to start from, so that the ledger need not be folded from its
 	// first event. Nil means that there are none.
 	Base history.Base
@@ -103,7 +91,7 @@ type Config struct {
 	// compile the same snapshot as the leader, for example because it has another build. If Fetch
 	// is nil, the replica does not have such snapshots for edges.
 	Fetch func(context.Context, projector.Fingerprint) (*projector.Snapshot, error)
-	// Announce is called, in order, with each acknowledged target that this hub can serve. It must
+	// Announce is called, in order, with each recorded target that this hub can serve. It must
 	// not block.
 	Announce func(projector.SignedTarget)
 	// Reporter sends the status of objects to their collectors. Nil means that no status is sent.
@@ -119,11 +107,11 @@ type Config struct {
 	// EdgeLogEvery is the minimum time between two records of an edge's log. 0 means
 	// federation.EdgeLogEvery.
 	EdgeLogEvery time.Duration
-	// Incarnation returns the incarnation of the stream that is being consumed, or "" if there is
-	// none.
-	Incarnation func() string
-	Logger      *slog.Logger
-	Metrics     *Metrics
+	// Group returns the id of this hub's group, or "" if it belongs to none yet. Nothing is decided until the ledger has
+	// a StreamBegun with that incarnation.
+	Group   func() string
+	Logger  *slog.Logger
+	Metrics *Metrics
 	// Now returns the time. Nil means time.Now.
 	Now func() time.Time
 }
@@ -136,7 +124,6 @@ type Hub struct {
 	// Owned by the goroutine of Run.
 	core     *install.Core
 	started  time.Time
-	cuts     uint64 // Ledger.Cuts when the fold was last started
 	queue    command.Queue
 	replies  map[uint64]chan reply // for the commands in the queue, by the ID of their install.Ask
 	fleets   map[ledger.FleetName]*fleetTasks
@@ -223,14 +210,14 @@ func (h *Hub) Run(ctx context.Context) error {
 		Listen: h.started.Add(h.cfg.Listen), LogEvery: h.cfg.EdgeLogEvery,
 	})
 	h.core.See(h.cfg.Seen)
-	if err := h.reopen(ctx); err != nil {
+	if err := h.fold(); err != nil {
 		return err
 	}
 	defer h.drain()
 	defer cancel()
 	var in install.Input
 	for {
-		updated, leadership, quorum := h.cfg.Ledger.Updated(), h.leadershipChanged(), h.quorumChanged()
+		updated, leadership := h.cfg.Ledger.Updated(), h.leadershipChanged()
 		more, err := h.step(ctx, in)
 		if err != nil {
 			return err
@@ -246,7 +233,6 @@ func (h *Hub) Run(ctx context.Context) error {
 			return nil
 		case <-updated:
 		case <-leadership:
-		case <-quorum:
 		case s := <-h.statuses:
 			in.Statuses = []federation.EdgeStatus{s}
 			for range len(h.statuses) {
@@ -270,17 +256,9 @@ func (h *Hub) Run(ctx context.Context) error {
 // step passes an input to the core and carries out its effects. It reports whether there are more records to
 // fold.
 func (h *Hub) step(ctx context.Context, in install.Input) (more bool, err error) {
-	if h.cut() {
-		h.log.WarnContext(ctx, "records were removed from the ledger; folding it again")
-		if err := h.reopen(ctx); err != nil {
-			return false, err
-		}
-	}
-	in.Recorded, in.Stream, in.Leads = h.cfg.Ledger.Size(), h.cfg.Incarnation(), h.leading()
-	in.Acknowledged = in.Recorded
-	if h.cfg.Quorum != nil {
-		in.Acknowledged = h.cfg.Quorum.Acknowledged()
-	}
+	// In this order: a leader's ledger has all that earlier leaders recorded.
+	in.Leads, in.Group = h.leading(), h.cfg.Group()
+	in.Recorded = h.cfg.Ledger.Size()
 	now := h.cfg.Now()
 	h.findingsDue = h.findingsDue || h.changesFindings(in.Statuses)
 	out, err := h.core.Step(in, now)
@@ -290,10 +268,7 @@ func (h *Hub) step(ctx context.Context, in install.Input) (more bool, err error)
 		h.gatherFindings(views, now)
 	}
 	h.do(ctx, out)
-	switch {
-	case err != nil && h.cut():
-		return true, nil // the records were removed; the next step folds the ledger again
-	case err != nil:
+	if err != nil {
 		return false, err
 	}
 	h.report(views, now)
@@ -328,33 +303,24 @@ func (h *Hub) drain() {
 	}
 }
 
-// reopen folds the ledger anew. It starts over if records are removed meanwhile.
-func (h *Hub) reopen(ctx context.Context) error {
-	for {
-		h.cuts = h.cfg.Ledger.Cuts()
-		decisions, from, err := history.Resume(h.cfg.Ledger, h.cfg.Base)
-		if err == nil {
-			err = h.core.Restart(decisions, from)
-		}
-		for cluster, name := range h.cfg.Fleets {
-			if _, known := decisions.Clusters[cluster]; known && err == nil && decisions.FleetOf(cluster) != name {
-				return fmt.Errorf("cluster %s cannot be served by fleet %s, because it has belonged to fleet %s since it was added", cluster, name, decisions.FleetOf(cluster))
-			}
-		}
-		switch {
-		case h.cut() && ctx.Err() == nil:
-			continue
-		case err != nil:
-			return history.Lacking(err)
-		}
-		h.tracer = newTracer(h.cfg.Trace) // positions may be used again
-		h.storeSnapshots()
-		return nil
+// fold folds the ledger, at the start.
+func (h *Hub) fold() error {
+	decisions, from, err := history.Resume(h.cfg.Ledger, h.cfg.Base)
+	if err == nil {
+		err = h.core.Restart(decisions, from)
 	}
+	if err != nil {
+		return history.Lacking(err)
+	}
+	for cluster, name := range h.cfg.Fleets {
+		if _, known := decisions.Clusters[cluster]; known && decisions.FleetOf(cluster) != name {
+			return fmt.Errorf("cluster %s cannot be served by fleet %s, because it has belonged to fleet %s since it was added", cluster, name, decisions.FleetOf(cluster))
+		}
+	}
+	h.tracer = newTracer(h.cfg.Trace)
+	h.storeSnapshots()
+	return nil
 }
-
-// cut reports whether records were removed from the ledger since the fold began.
-func (h *Hub) cut() bool { return h.cfg.Ledger.Cuts() != h.cuts }
 
 // ticks yields the time once each period, until ctx ends.
 func ticks(ctx context.Context, period time.Duration) iter.Seq[time.Time] {

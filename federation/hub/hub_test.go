@@ -37,8 +37,7 @@ type world struct {
 	store     *boltstore.Store
 	snapshots *snapshots.Store
 
-	mu      sync.Mutex // guards what follows
-	stream  ledgertest.Stream
+	mu      sync.Mutex               // guards what follows
 	n       uint64                   // of the next event of east
 	items   []ledger.SyncItem        // what east holds
 	doubt   int                      // publishes that are stored but not acknowledged
@@ -52,7 +51,7 @@ type world struct {
 
 func newWorld(t *testing.T) *world {
 	t.Helper()
-	w := &world{t: t, stream: ledgertest.Stream{Incarnation: "one"}}
+	w := &world{t: t}
 	dir := t.TempDir()
 	var err error
 	if w.store, err = boltstore.Open(filepath.Join(dir, "ledger.db"), boltstore.Options{Hub: ledgertest.Public("hub"), Install: "test"}); err != nil {
@@ -72,7 +71,7 @@ func newWorld(t *testing.T) *world {
 func (w *world) append(ms ...ledger.Incoming) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	_, err := w.store.Append(context.Background(), w.stream.Next(ms...))
+	_, err := w.store.Append(context.Background(), ms)
 	return err
 }
 
@@ -142,8 +141,8 @@ func (w *world) startWith(instance string, change func(*hub.Config)) (*hub.Hub, 
 		Instance: instance, Build: "test", Key: ledgertest.Key("hub"), Fleet: federation.DefaultFleet, Settings: settings,
 		Clusters: []ledger.ClusterAddedData{{Cluster: "east", Key: ledgertest.Public("east"), Source: "dir:east"}},
 		Ledger:   w.store, Publisher: w, Snapshots: w.snapshots,
-		Logger:      slog.New(slog.NewTextHandler(w.t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})),
-		Incarnation: func() string { return "one" }, Announce: w.announced, Reporter: w.reporter,
+		Logger: slog.New(slog.NewTextHandler(w.t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})),
+		Group:  func() string { return "one" }, Announce: w.announced, Reporter: w.reporter,
 	}
 	change(&cfg)
 	h := hub.New(cfg)

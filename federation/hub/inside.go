@@ -8,7 +8,6 @@ import (
 
 	"github.com/chancery-dev/chancery/federation/install"
 	"github.com/chancery-dev/chancery/ledger"
-	"github.com/chancery-dev/chancery/ledger/replica"
 )
 
 // Inside is the hub's internal state, with that of one fleet. One from View is immutable. Any other
@@ -17,8 +16,8 @@ type Inside struct {
 	install.View
 	// Views has the state of all fleets, sorted by name.
 	Views    []install.View
-	Declined []Declined     // refused Hold resources
-	Leader   replica.Holder // the replica that should decide, if known
+	Declined []Declined // refused Hold resources
+	Leader   string     // the replica that should decide, if known
 	Now      time.Time
 	Stored   bool // no hub runs: the state is read from the ledger, of a past moment or of a stopped install
 	// Listening means that the ledger was restored, and edges may still report records that it lacks.

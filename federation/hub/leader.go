@@ -6,21 +6,20 @@ import (
 
 	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/federation/install"
-	"github.com/chancery-dev/chancery/ledger/replica"
 )
 
 // NotDecidingError means that a command was sent to a replica that does not decide. It wraps
 // command.ErrRefused.
 type NotDecidingError struct {
-	Leader replica.Holder // the zero value if no other replica leads
+	Leader string // "" if no other replica leads
 }
 
 // Error names the replica that decides.
 func (e *NotDecidingError) Error() string {
-	if e.Leader.Replica == "" {
+	if e.Leader == "" {
 		return "no replica of the hub decides at the moment; try again in a few seconds"
 	}
-	return fmt.Sprintf("replica %s of the hub decides now; try again", e.Leader.Replica)
+	return fmt.Sprintf("replica %s of the hub decides now; try again", e.Leader)
 }
 
 // Unwrap returns command.ErrRefused.
@@ -37,9 +36,9 @@ func (h *Hub) nameLeader(err error) error {
 	return &NotDecidingError{Leader: h.leader()}
 }
 
-func (h *Hub) leader() replica.Holder {
+func (h *Hub) leader() string {
 	if h.cfg.Leadership == nil {
-		return replica.Holder{}
+		return ""
 	}
 	return h.cfg.Leadership.Leader()
 }
@@ -52,11 +51,4 @@ func (h *Hub) leadershipChanged() <-chan struct{} {
 		return nil
 	}
 	return h.cfg.Leadership.Changed()
-}
-
-func (h *Hub) quorumChanged() <-chan struct{} {
-	if h.cfg.Quorum == nil {
-		return nil
-	}
-	return h.cfg.Quorum.Changed()
 }

@@ -3,11 +3,8 @@ package hub_test
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"log/slog"
 	"path/filepath"
-	"slices"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -28,21 +25,21 @@ func openLedger(t *testing.T, clusters ...ledger.ClusterName) (*boltstore.Store,
 	if err != nil {
 		t.Fatal(err)
 	}
-	stream, h := &ledgertest.Stream{Incarnation: "one"}, ledgertest.NewHub()
-	put := func(ms ...ledger.Incoming) { ledgertest.MustAppend(t, store, stream.Next(ms...)...) }
+	h := ledgertest.NewHub()
+	put := func(ms ...ledger.Incoming) { ledgertest.MustAppend(t, store, ms...) }
 	put(ledgertest.Opening(h, "one", clusters...)...)
 	return store, h, put
 }
 
-// TestCheckpoints checks when a growing ledger gets a checkpoint, and of how much of it.
+// TestCheckpoints checks when a growing ledger gets a checkpoint.
 func TestCheckpoints(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store, h, put := openLedger(t, "east")
-		east, q := ledgertest.NewCollector("east"), newSaid(true)
+		east := ledgertest.NewCollector("east")
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
 		announced := 0
-		c := &hub.Checkpoints{Ledger: store, Quorum: q, Key: ledgertest.Key("hub"), Signed: func() { announced++ }, Logger: slog.New(slog.DiscardHandler)}
+		c := &hub.Checkpoints{Ledger: store, Key: ledgertest.Key("hub"), Signed: func() { announced++ }, Logger: slog.New(slog.DiscardHandler)}
 		go func() { done <- c.Run(ctx) }()
 		expect := func(when string, after time.Duration, want ledger.Position) {
 			t.Helper()
@@ -60,22 +57,16 @@ func TestCheckpoints(t *testing.T) {
 				t.Fatalf("%s: the newest checkpoint is of size %d, want %d", when, got, want)
 			}
 		}
-		expect("nothing is acknowledged", time.Minute, 0)
-		q.set(func() { q.acked = store.Size() })
-		expect("the opening is acknowledged", 11*time.Second, 3)
+		expect("the start", time.Minute, 3)
 		put(east.Begin(), east.Put("web", "1"))
-		q.set(func() { q.acked = store.Size() })
 		expect("objects changed", time.Second, 3)
 		expect("objects changed some time ago", 10*time.Second, 5)
 		put(h.ClusterAdded("west"))
-		expect("a decision is not acknowledged", time.Second, 5)
-		q.set(func() { q.acked = store.Size() })
-		expect("a decision is acknowledged", time.Second, 6)
+		expect("a decision is recorded", time.Second, 6)
 		if announced != 3 {
 			t.Errorf("%d checkpoints were announced, want 3", announced)
 		}
 		put(east.Put("web", "2"))
-		q.set(func() { q.acked = store.Size() })
 		cancel()
 		if err := <-done; err != nil {
 			t.Error(err)
@@ -85,85 +76,6 @@ func TestCheckpoints(t *testing.T) {
 			t.Error(err)
 		}
 	})
-}
-
-// control collects control messages as "cluster: message".
-type control struct {
-	mu   sync.Mutex
-	sent []string // guarded by mu
-}
-
-func (c *control) send(cluster ledger.ClusterName, m natsbus.Control) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	b, err := m.Encode()
-	c.sent = append(c.sent, fmt.Sprintf("%s: %s", cluster, b))
-	return err
-}
-
-// TestCollectorsReport checks that collectors are told on every change how far their events are
-// acknowledged, and now and then again.
-func TestCollectorsReport(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		store, _, put := openLedger(t, "east", "west")
-		east, q, out := ledgertest.NewCollector("east"), newSaid(true), &control{}
-		c := &hub.Collectors{
-			Ledger: store, Logger: slog.New(slog.DiscardHandler), Send: out.send,
-			Clusters: []ledger.ClusterAddedData{{Cluster: "east", Key: ledgertest.Public("east")}, {Cluster: "west", Key: ledgertest.Public("west")}},
-		}
-		if err := c.Admitted(t.Context()); err != nil {
-			t.Error(err)
-		}
-		put(east.Begin(), east.Put("web", "1"))
-		ctx, cancel := context.WithCancel(t.Context())
-		done := make(chan struct{})
-		go func() { c.Report(ctx, q); close(done) }()
-		expect := func(when string, after time.Duration, want ...string) {
-			t.Helper()
-			time.Sleep(after)
-			synctest.Wait()
-			out.mu.Lock()
-			defer out.mu.Unlock()
-			slices.Sort(out.sent)
-			if !slices.Equal(out.sent, want) {
-				t.Errorf("%s: sent %q, want %q", when, out.sent, want)
-			}
-			out.sent = nil
-		}
-		const claim = `west: {"claim":{"epoch":1}}`
-		expect("west never began", 0, claim)
-		q.set(func() {
-			q.trims = map[ledger.ClusterName]natsbus.Trim{"east": {Epoch: 1, Instance: "a", N: 2}, "west": {}}
-		})
-		expect("two events are acknowledged", 0, `east: {"trim":{"epoch":1,"instance":"a","n":2}}`)
-		q.set(func() {})
-		expect("nothing changed", 0)
-		c.Repeat("east")
-		c.Repeat("stranger")
-		expect("a collector has started", 0, `east: {"trim":{"epoch":1,"instance":"a","n":2}}`)
-		expect("some time passed", 2*time.Second, `east: {"trim":{"epoch":1,"instance":"a","n":2}}`, claim)
-		cancel()
-		<-done
-		if err := store.Close(); err != nil {
-			t.Error(err)
-		}
-	})
-}
-
-// TestCollectorsResend checks what is asked for after a gap.
-func TestCollectorsResend(t *testing.T) {
-	store, _, put := openLedger(t, "east")
-	defer store.Close()
-	east, out := ledgertest.NewCollector("east"), &control{}
-	put(east.Begin())
-	c := &hub.Collectors{Ledger: store, Logger: slog.New(slog.DiscardHandler), Send: out.send}
-	c.Resend("east", 1, 1)
-	c.Resend("east", 2, 0) // the epoch itself is not recorded
-	c.Resend(ledger.InstallScope, 1, 1)
-	want := []string{fmt.Sprintf(`east: {"resend":{"epoch":1,"instance":%q,"n":1}}`, east.Instance), `east: {"claim":{"epoch":2}}`}
-	if !slices.Equal(out.sent, want) {
-		t.Errorf("sent %q, want %q", out.sent, want)
-	}
 }
 
 // TestCollectorsReconcile checks that a collector whose list does not agree with the ledger is asked to
@@ -244,9 +156,7 @@ func TestEdges(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	signed, done := make(chan struct{}, 16), make(chan error, 1)
 	go func() {
-		q := newSaid(true)
-		q.acked = w.store.Size()
-		done <- (&hub.Checkpoints{Ledger: w.store, Quorum: q, Key: ledgertest.Key("hub"), Signed: func() { signed <- struct{}{} }, Logger: slog.New(slog.DiscardHandler)}).Run(ctx)
+		done <- (&hub.Checkpoints{Ledger: w.store, Key: ledgertest.Key("hub"), Signed: func() { signed <- struct{}{} }, Logger: slog.New(slog.DiscardHandler)}).Run(ctx)
 	}()
 	<-signed
 	cancel()

@@ -31,12 +31,12 @@ func TestRetention(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer store.Close()
-	stream, east := &ledgertest.Stream{Incarnation: "one"}, ledgertest.NewCollector("east")
+	east := ledgertest.NewCollector("east")
 	ms := append(ledgertest.Opening(ledgertest.NewHub(), "one", "east"), east.Begin())
 	for n := range 60 {
 		ms = append(ms, east.Put("web", strings.Repeat("v", n)))
 	}
-	ledgertest.MustAppend(t, store, stream.Next(ms...)...)
+	ledgertest.MustAppend(t, store, ms...)
 	root, err := store.Root(store.Size())
 	if err != nil {
 		t.Fatal(err)
@@ -130,7 +130,7 @@ func TestOneWrongClock(t *testing.T) {
 			for range 9 {
 				ms = append(ms, east.Put("web", "v"), west.Put("web", "v"))
 			}
-			ledgertest.MustAppend(t, store, (&ledgertest.Stream{Incarnation: "one"}).Next(ms...)...)
+			ledgertest.MustAppend(t, store, ms...)
 			e, err := ledger.EventAt(store, store.Size()-1) // of east
 			if err != nil {
 				t.Fatal(err)

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/chancery-dev/chancery/federation/hub"
-	"github.com/chancery-dev/chancery/ledger/replica"
 	"github.com/chancery-dev/chancery/projector"
 )
 
@@ -89,7 +88,7 @@ func TestANewLeaderFinishesTheTraces(t *testing.T) {
 	stopFirst()
 	w.mapping("web", "/new/")
 	w.wait(second, "the change", func(hub.Inside) bool { return true })
-	b.set(func() { b.leading, b.leader = true, replica.Holder{Replica: "b"} })
+	b.set(func() { b.leading, b.leader = true, "b" })
 	w.wait(second, "r2 to be good", good(2))
 	ofB.expect(t, "web"+allSteps)
 	if len(ofB) > 0 {

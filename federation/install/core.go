@@ -47,10 +47,9 @@ type Config struct {
 
 // Input has the current state of the surroundings, and what happened.
 type Input struct {
-	Recorded     ledger.Position // number of records in the ledger
-	Acknowledged ledger.Position // number of records that a majority of replicas has
-	Stream       string          // incarnation that is being consumed; "" if there is none
-	Leads        bool            // whether this replica should decide
+	Recorded ledger.Position // number of records in the ledger
+	Group    string          // identifies the group of hubs; "" if this hub belongs to none yet
+	Leads    bool            // whether this replica should decide
 
 	Published *Published
 	Ask       *Ask
@@ -108,7 +107,7 @@ type Ask struct {
 	Decisions []federation.Decision
 }
 
-// Receipt says that the requested decisions are acknowledged, or why that is not known.
+// Receipt says that the requested decisions are recorded, or why that is not known.
 type Receipt struct {
 	ID       uint64
 	Position ledger.Position // position of the last decision
@@ -118,7 +117,6 @@ type Receipt struct {
 // Reasons why an Ask may not be recorded.
 var (
 	ErrNotDeciding = errors.New("another replica decides")
-	ErrTakenBack   = errors.New("the decision was recorded and may have been reverted")
 	ErrOvertaken   = errors.New("another decision was recorded first")
 )
 
@@ -126,7 +124,6 @@ type ask struct {
 	Ask
 	term uint64 // in which it was published last, 0: never
 	n    uint64 // of the last decision in that
-	pos  ledger.Position
 }
 
 const (
@@ -139,14 +136,12 @@ const (
 	// quiet is how long nothing may have been recorded before a core that follows
 	// compiles what no revision has come from.
 	quiet = 3 * time.Second
-	// publishRetry is how long it waits before it publishes again what the stream did
-	// not acknowledge, and lostRetry what it did and what is not in the ledger: the
-	// stream may have lost it. Admission drops the second copy.
+	// publishRetry is how long it waits before it publishes again after an error. lostRetry is for decisions that were
+	// published without one, and are not in the ledger. Admission drops a second copy.
 	publishRetry = 250 * time.Millisecond
 	lostRetry    = 3 * time.Second
-	// maxUnacked bounds the targets of a fleet that wait to be acknowledged; of more,
-	// older ones are passed over.
-	maxUnacked = 64
+	// maxUnannounced bounds the targets of a fleet that wait for their snapshots. Older ones are skipped.
+	maxUnannounced = 64
 )
 
 // Core makes the decisions of an install. It is a step machine and not safe for concurrent use.
@@ -159,9 +154,6 @@ type Core struct {
 	fenced    bool              // another has claimed a newer term
 	fencedAt  time.Time
 	grownAt   time.Time // when something new was read last
-	// formerTerm is the highest term that the ledger had before a Restart. It is not claimed again, even if its
-	// records were removed: decisions of it may still be on their way, and would pass for those of the new term.
-	formerTerm uint64
 
 	settled    basis              // with which the recorded settings were last found right
 	author     *federation.Author // nil: no term is claimed
@@ -170,7 +162,6 @@ type Core struct {
 	publishing bool
 	retryAt    time.Time
 	asked      []ask                     // not recorded yet
-	unanswered []ask                     // recorded and not acknowledged
 	seen       map[ledger.FleetName]seen // the newest of each fleet that an edge has seen and that was not looked up
 	forgedAt   time.Time                 // when somebody was last warned of a forged target
 
@@ -182,21 +173,11 @@ type Core struct {
 // New returns a core. Call Restart before the first Step.
 func New(cfg Config) *Core { return &Core{cfg: cfg, seen: map[ledger.FleetName]seen{}} }
 
-// Restart folds the ledger again, at the start and after records were removed from it. decisions is
+// Restart folds the ledger, at the start. decisions is
 // the fold of all recorded decisions. See fleet.Core.Restart for from, which has a moment of each fleet.
 func (c *Core) Restart(decisions *federation.State, from map[ledger.FleetName]*fleet.Start) error {
-	if c.state != nil {
-		c.formerTerm = max(c.formerTerm, c.state.Term)
-	}
 	c.state, c.copied, c.following = decisions, nil, true
 	c.beginAnew()
-	for i := range c.asked {
-		c.asked[i].term = 0 // terms may be counted anew
-	}
-	for _, a := range c.unanswered {
-		c.out.Receipts = append(c.out.Receipts, Receipt{ID: a.ID, Err: ErrTakenBack})
-	}
-	c.unanswered = nil
 	var fleets []*runningFleet
 	oldest := decisions.Position
 	for _, name := range decisions.FleetNames() {
@@ -223,8 +204,7 @@ func (c *Core) Restart(decisions *federation.State, from map[ledger.FleetName]*f
 	})
 }
 
-// Step processes an input and returns what to do. An error means that the ledger cannot be read;
-// continue with Restart.
+// Step processes an input and returns what to do. An error means that the ledger cannot be read.
 func (c *Core) Step(in Input, now time.Time) (Effects, error) {
 	defer c.dropCopies()
 	c.in, c.now = in, now
@@ -272,7 +252,9 @@ func (c *Core) step() error {
 		}
 		c.out.Fleets = append(c.out.Fleets, FleetEffects{f.name, out})
 	}
-	c.acknowledge()
+	for _, f := range c.fleets {
+		c.announce(f)
+	}
 	return c.decide()
 }
 
@@ -311,7 +293,7 @@ func (c *Core) observe(entry ledger.Entry, e ledger.Event) error {
 	c.out.Folded = append(c.out.Folded, Folded{Event: e, Position: entry.Position, Unknown: c.state.Unknown.Position == entry.Position})
 	switch e.Type.Decision() {
 	case "stream-begin":
-		// What was on its way may be lost with the old stream: begin a new term.
+		// A new group of hubs begins a new term.
 		c.beginAnew()
 	case "term":
 		switch {
@@ -319,8 +301,7 @@ func (c *Core) observe(entry ledger.Entry, e ledger.Event) error {
 		case c.mine(e):
 			c.ours = true
 		case !c.ours:
-			// A claim from before this one, which is in vain then: claim again. A ledger
-			// that is rebuilt from the stream tells of all that ever were.
+			// A claim from before this one, which is in vain then: claim again.
 			c.beginAnew()
 		default:
 			c.log(slog.LevelWarn, "another hub has begun a newer term; this one follows now", slog.Uint64("term", e.ID.Epoch), slog.String("instance", e.ID.Instance))
@@ -406,7 +387,7 @@ func (c *Core) decide() error {
 			c.publish()
 		}
 		return nil
-	case c.in.Stream == "" || c.in.Stream != c.state.Incarnation: // the stream has not begun for this ledger
+	case c.in.Group == "" || c.in.Group != c.state.Incarnation: // the group has not recorded its beginning yet
 		return nil
 	case c.author == nil && c.now.Before(c.cfg.Listen):
 		return nil
@@ -426,7 +407,7 @@ func (c *Core) decide() error {
 // claim begins a term.
 func (c *Core) claim() error {
 	c.ours = false
-	last := max(c.state.Term, c.formerTerm)
+	last := c.state.Term
 	for _, s := range c.seen {
 		last = max(last, s.Target.Term)
 	}
@@ -542,28 +523,7 @@ func (c *Core) recorded(pos ledger.Position, e ledger.Event) {
 		if a.term != e.ID.Epoch || a.n != e.ID.N {
 			return false
 		}
-		a.pos = pos
-		c.unanswered = append(c.unanswered, a)
-		return true
-	})
-}
-
-// acknowledged returns how many of the records that were read a majority of the
-// ledger's replicas has.
-func (c *Core) acknowledged() ledger.Position { return min(c.in.Acknowledged, c.state.Position) }
-
-// acknowledge announces targets and answers who waits for what a majority of the
-// ledger's replicas has.
-func (c *Core) acknowledge() {
-	acked := c.acknowledged()
-	for _, f := range c.fleets {
-		c.announce(f, acked)
-	}
-	c.unanswered = slices.DeleteFunc(c.unanswered, func(a ask) bool {
-		if a.pos > acked {
-			return false
-		}
-		c.out.Receipts = append(c.out.Receipts, Receipt{ID: a.ID, Position: a.pos})
+		c.out.Receipts = append(c.out.Receipts, Receipt{ID: a.ID, Position: pos})
 		return true
 	})
 }

@@ -25,7 +25,6 @@ import (
 type world struct {
 	t      *testing.T
 	memory *ledger.Memory
-	stream ledgertest.Stream
 	cfg    install.Config
 	core   *install.Core
 	now    time.Time
@@ -58,7 +57,7 @@ func newWorld(t *testing.T) *world {
 // newWorldOf returns a world with clusters that have completed their first lists.
 func newWorldOf(t *testing.T, fleet ledger.FleetName, clusters ...ledger.ClusterName) *world {
 	w := &world{
-		t: t, memory: ledger.NewMemory(ledgertest.Public("hub")), stream: ledgertest.Stream{Incarnation: "one"}, n: map[ledger.ClusterName]uint64{},
+		t: t, memory: ledger.NewMemory(ledgertest.Public("hub")), n: map[ledger.ClusterName]uint64{},
 		now: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC), kept: map[projector.Fingerprint]*projector.Snapshot{},
 	}
 	w.append(ledgertest.NewHub().StreamBegun("one", 0, ledger.DigestOf(nil)))
@@ -112,7 +111,7 @@ func (w *world) Put(s *projector.Snapshot) error {
 
 func (w *world) append(ms ...ledger.Incoming) {
 	w.t.Helper()
-	if _, err := w.memory.Append(w.t.Context(), w.stream.Next(ms...)); err != nil {
+	if _, err := w.memory.Append(w.t.Context(), ms); err != nil {
 		w.t.Fatal(err)
 	}
 }
@@ -163,7 +162,7 @@ func (w *world) step(in install.Input) {
 	w.t.Helper()
 	for inbox := []install.Input{in}; len(inbox) > 0; inbox = inbox[1:] {
 		in := inbox[0]
-		in.Recorded, in.Acknowledged, in.Stream, in.Leads = w.memory.Size(), w.memory.Size(), w.stream.Incarnation, true
+		in.Recorded, in.Group, in.Leads = w.memory.Size(), w.memory.Admission().Incarnation(), true
 		out, err := w.core.Step(in, w.now)
 		if err != nil {
 			w.t.Fatal(err)
@@ -423,7 +422,6 @@ func TestAnAskIsRecordedOnce(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.stream = ledgertest.Stream{Incarnation: "two"}
 	w.append(ledgertest.NewHub().StreamBegun("two", size, root))
 	w.append(w.lost...)
 	for range 3 {
@@ -510,32 +508,5 @@ func TestARestartWhileACulpritIsSought(t *testing.T) {
 				t.Errorf("%s, after %d decisions: %v are refused; the decisions were %v", changed, n, refused, w.names)
 			}
 		}
-	}
-}
-
-// replaceable is a ledger whose records can be replaced by others.
-type replaceable struct{ *ledger.Memory }
-
-// TestATermThatWasRemovedIsNotClaimedAgain removes the newest term from the ledger, as a new incarnation of the stream
-// may. A decision of that term that arrives late would otherwise take the number of one of the new term, which could
-// then never be recorded.
-func TestATermThatWasRemovedIsNotClaimedAgain(t *testing.T) {
-	w := newWorld(t)
-	records := &replaceable{w.memory}
-	w.cfg.Ledger = records
-	w.restart()
-	removed := w.core.Term()
-
-	w.memory, w.stream = newWorld(t).memory, ledgertest.Stream{Incarnation: "two"}
-	records.Memory = w.memory
-	root, err := w.memory.Root(w.memory.Size())
-	w.must(err)
-	w.append(ledgertest.NewHub().StreamBegun("two", w.memory.Size(), root))
-	decisions, from, err := history.Resume(w.memory, nil)
-	w.must(err)
-	w.must(w.core.Restart(decisions, from))
-	w.step(install.Input{})
-	if term := w.core.Term(); term <= removed {
-		t.Errorf("the hub decides in term %d, after term %d was removed", term, removed)
 	}
 }

@@ -16,8 +16,8 @@ type runningFleet struct {
 	*fleet.Core
 	name ledger.FleetName
 
-	unacked     []projector.SignedTarget // recorded and not announced, oldest first
-	ackedTarget ledger.Position          // of the newest target that is acknowledged, 0 for none
+	unannounced []projector.SignedTarget // recorded and not announced, oldest first
+	servable    ledger.Position          // of the newest target that edges may be sent, 0 for none
 	announced   uint64                   // generation
 	copied      copiedFold
 }
@@ -31,9 +31,9 @@ func (c *Core) newFleet(name ledger.FleetName) *runningFleet {
 
 func (f *runningFleet) restart(decisions *federation.State, from *fleet.Start) {
 	is := decisions.Fleet(f.name)
-	f.unacked, f.ackedTarget, f.announced, f.copied = nil, 0, is.Target.Generation, copiedFold{}
+	f.unannounced, f.servable, f.announced, f.copied = nil, 0, is.Target.Generation, copiedFold{}
 	if is.TargetPosition > 0 {
-		f.unacked = []projector.SignedTarget{{Target: is.Target, Position: is.TargetPosition}}
+		f.unannounced = []projector.SignedTarget{{Target: is.Target, Position: is.TargetPosition}}
 	}
 	f.Restart(decisions, from)
 }
@@ -74,7 +74,7 @@ func (c *Core) addFleets() {
 	c.fleets = fleets
 }
 
-// takeTarget notes a target that is to be announced once it is acknowledged.
+// takeTarget notes a target that is to be announced.
 func (c *Core) takeTarget(entry ledger.Entry) {
 	target, err := projector.ReadTarget(entry.Record, entry.Position)
 	if err != nil {
@@ -85,10 +85,10 @@ func (c *Core) takeTarget(entry ledger.Entry) {
 	if f == nil || c.state.Fleet(f.name).TargetPosition != entry.Position {
 		return // passed over
 	}
-	if len(f.unacked) == maxUnacked {
-		f.unacked = f.unacked[1:]
+	if len(f.unannounced) == maxUnannounced {
+		f.unannounced = f.unannounced[1:]
 	}
-	f.unacked = append(f.unacked, target)
+	f.unannounced = append(f.unannounced, target)
 }
 
 // hasAll reports whether the snapshots of all rings are stored.
@@ -96,12 +96,12 @@ func (f *runningFleet) hasAll(t projector.Target) bool {
 	return f.Has(t.Fingerprint) && !slices.ContainsFunc(t.Rings, func(r projector.RingTarget) bool { return !f.Has(r.Fingerprint) })
 }
 
-// announce announces the targets of a fleet that a majority of the ledger's replicas has.
-func (c *Core) announce(f *runningFleet, acked ledger.Position) {
-	for len(f.unacked) > 0 && f.unacked[0].Position <= acked {
-		target := f.unacked[0]
+// announce announces the targets of a fleet whose snapshots this hub has.
+func (c *Core) announce(f *runningFleet) {
+	for len(f.unannounced) > 0 {
+		target := f.unannounced[0]
 		if c.following && target.Target.Generation > f.announced && !f.hasAll(target.Target) {
-			if len(f.unacked) == 1 || f.unacked[1].Position > acked {
+			if len(f.unannounced) == 1 {
 				break // until it is fetched
 			}
 		} else if target.Target.Generation > f.announced {
@@ -109,7 +109,7 @@ func (c *Core) announce(f *runningFleet, acked ledger.Position) {
 			c.out.Announce = append(c.out.Announce, target)
 			c.log(slog.LevelInfo, "target", slog.String("fleet", string(target.Target.Fleet)), slog.Uint64("revision", target.Target.Revision), slog.Uint64("generation", target.Target.Generation), slog.String("why", target.Target.Why), slog.String("fingerprint", target.Target.Fingerprint.Short()))
 		}
-		f.ackedTarget = target.Position
-		f.unacked = f.unacked[1:]
+		f.servable = target.Position
+		f.unannounced = f.unannounced[1:]
 	}
 }

@@ -15,8 +15,7 @@ import (
 // A hub whose ledger was set back, by a backup that was restored, does not know.
 // Edges do: they keep the target that they serve and the newest checkpoint that they
 // were sent, which the hub signed. What a hub that decides is told of, and does not
-// find in its ledger, is lost: a term's first event comes after all that the stream
-// has of terms before.
+// find in its ledger, is lost, because a leader has all that earlier leaders recorded.
 
 // forgedPeriod is the minimum time between two warnings about forged targets.
 const forgedPeriod = time.Minute

@@ -21,11 +21,6 @@ import (
 // This file has all that scenarios know of holds and rollouts: how a person's command becomes a request, and how the
 // state becomes notices.
 
-// uncut is a ledger from which no record was ever removed.
-type uncut struct{ *ledger.Memory }
-
-func (uncut) Cuts() uint64 { return 0 }
-
 // command carries out a person's command as the hub does, and prints the outcome.
 func (s *scenario) command(l *line) {
 	by, says := cmp.Or(l.option("by"), "ops"), l.option("says")
@@ -52,7 +47,7 @@ func (s *scenario) command(l *line) {
 
 func (s *scenario) send(r command.Request) (command.Answer, error) {
 	planner := command.Planner{
-		Ledger: uncut{s.memory}, Snapshots: s.world, Now: func() time.Time { return s.now },
+		Ledger: s.memory, Snapshots: s.world, Now: func() time.Time { return s.now },
 		Inspect: func(_ context.Context, look func(*install.Core)) error { look(s.core); return nil },
 	}
 	prepared, err := planner.Prepare(s.t.Context(), r)

@@ -29,10 +29,8 @@ type View struct {
 	Fenced       bool // whether another hub has claimed a newer term
 	// Following means that this replica does not decide about the fleet, at least not yet.
 	Following bool
-	// Acknowledged is the number of records that a majority of the ledger's replicas has.
 	// TargetPosition is the position of the newest target among them, or 0. Only these may be sent to
 	// edges.
-	Acknowledged   ledger.Position
 	TargetPosition ledger.Position
 	// Differs is a revision of the deciding replica that this one compiled differently, or nil.
 	Differs *fleet.Difference
@@ -70,7 +68,7 @@ func (c *Core) view(f *runningFleet) View {
 	v := View{
 		State: c.state, Core: f.Core, Fold: f.Fold, Fleet: c.state.Fleet(f.name), Objects: f.Objects, Compiler: f.Compiled(), HeldVersions: f.HeldVersions, Lost: c.Lost(f.name),
 		Edges: f.Edges(), Answers: f.Answers(), Deciding: c.author != nil && f.Leads(), Begun: c.ours && len(c.seen) == 0, Fenced: c.fenced,
-		Following: !f.Leads(), Acknowledged: c.acknowledged(), TargetPosition: f.ackedTarget, Differs: f.Differs(), Unsent: len(c.unrecorded),
+		Following: !f.Leads(), TargetPosition: f.servable, Differs: f.Differs(), Unsent: len(c.unrecorded),
 	}
 	if c.publishing {
 		v.Unsent = max(v.Unsent, 1) // it may be in the ledger; nothing is decided before the stream's answer

@@ -513,13 +513,13 @@ func Edges(w io.Writer, l httpapi.List[httpapi.Edge], o Options) error {
 
 // replicaTable lists the replicas of the hub: equal ledgers have equal roots.
 func replicaTable(replicas []httpapi.Replica) Table {
-	t := Table{Columns: columns("HUB", "DECIDES", "RECORDS", "ROOT", "NOTE")}
+	t := Table{Columns: columns("HUB", "DECIDES", "RECORDS", "BEHIND", "ROOT", "NOTE")}
 	for _, r := range replicas {
 		decides := ""
 		if r.Deciding {
 			decides = "yes"
 		}
-		t.Rows = append(t.Rows, []string{r.Name, decides, strconv.FormatUint(r.Size, 10), short(r.Root), r.Note})
+		t.Rows = append(t.Rows, []string{r.Name, decides, strconv.FormatUint(r.Size, 10), strconv.FormatUint(r.Behind, 10), short(r.Root), r.Note})
 	}
 	return t
 }

@@ -19,9 +19,9 @@ func TestCompactAsks(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer store.Close()
-	stream, east := &ledgertest.Stream{Incarnation: "one"}, ledgertest.NewCollector("east")
+	east := ledgertest.NewCollector("east")
 	ms := append(ledgertest.Opening(ledgertest.NewHub(), "one", "east"), east.Begin(), east.Put("web", "1"), east.Put("web", "2"), east.Put("web", "3"))
-	ledgertest.MustAppend(t, store, stream.Next(ms...)...)
+	ledgertest.MustAppend(t, store, ms...)
 	var out strings.Builder
 	cmd := &cobra.Command{}
 	cmd.SetErr(&out)

@@ -13,11 +13,12 @@ import (
 func handoverCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "handover REPLICA", Short: "Hand the ledger over to one replica, so that the others can be removed",
-		Long: `Wait until REPLICA has every record that any replica has. From then on it leads, and
-nothing is acknowledged without it. Then stop the others, and restart it without --peer.
+		Long: `Make REPLICA the leader, with every record, and take the vote from all others.
+Then stop the others, and restart it without --peer.
 A replica refuses to start with fewer peers unless the ledger was handed over to it.
 
-All replicas must be running. To undo a handover, restart REPLICA with its peers.
+A majority of the replicas must be running.
+To undo a handover, restart REPLICA with its peers.
 The chart runs this command when hub.replicas goes from 3 to 1.`,
 		Example: "  chancery hub handover chancery-hub-0",
 		Args:    cobra.ExactArgs(1),

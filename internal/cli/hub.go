@@ -18,7 +18,6 @@ import (
 	"github.com/chancery-dev/chancery/internal/node"
 	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/ledger"
-	"github.com/chancery-dev/chancery/ledger/natsbus"
 )
 
 // hubCommand runs a replica of the hub.
@@ -29,20 +28,19 @@ func hubCommand() *cobra.Command {
 	var name, api, url, envoy, admin, authority string
 	var keepHistory time.Duration
 	var oidc oidcFlags
-	replicas := 3
 	var adminCluster string
 	cmd := &cobra.Command{
 		Use:   "hub --data DIR --credentials DIR --nats URL --collector NAME=KEY [--peer NAME=URL]",
 		Short: "Run a replica of the hub: ledger, projector, decisions, API",
-		Long: `Run a replica of the hub on a NATS JetStream cluster. The hub keeps the ledger,
+		Long: `Run a replica of the hub. The hub receives events over NATS, keeps the ledger,
 compiles snapshots, serves them to edges, and serves the API. One replica at a time
-makes decisions, and any replica may be lost.
+makes decisions, and any minority of the replicas may be lost.
 
 Each replica has its own --data directory and name, and lists all replicas with --peer.
-An event is acknowledged once a majority of them has it on disk. Only acknowledged events
-are served, and only those may be discarded by collectors. Any replica accepts commands
-and forwards them to the one that decides. To add replicas to a single one, restart it
-with --peer. Before removing replicas, run "chancery hub handover".
+They replicate the ledger with Raft, on the port of the API: an event is recorded once a
+majority has it on disk. At the first start all of them must run. Any replica accepts
+commands and forwards them to the one that decides. To add replicas to a single one,
+restart it with --peer. Before removing replicas, run "chancery hub handover".
 
 By default each cluster is its own fleet, with the same name, so nothing in one cluster
 delays or changes what the others serve. --fleet groups clusters whose edges serve the
@@ -57,9 +55,6 @@ weights and gateways. A cluster stays in the fleet that it was added to.`,
 				if err := checkEnvoy(envoy); err != nil {
 					return usageError(err.Error())
 				}
-			}
-			if !slices.Contains([]int{1, 3, 5}, replicas) {
-				return usageError(fmt.Sprintf("--stream-replicas %d: want 1, 3 or 5", replicas))
 			}
 			clusters, err := parseCollectors(collectors)
 			if err != nil {
@@ -97,7 +92,7 @@ weights and gateways. A cluster stays in the fleet that it was added to.`,
 				Name: name, API: api, URL: url, Peers: others, Authority: renewing, Expire: expire, OIDC: provider,
 				AdminCluster: ledger.ClusterName(adminCluster),
 				Clusters:     clusters, Fleets: joined, Settings: settings, Envoy: envoy, EnvoyAdmin: admin,
-				KeepHistory: keepHistory, Stream: natsbus.StreamOptions{Replicas: replicas},
+				KeepHistory: keepHistory,
 			})
 		},
 	}
@@ -119,7 +114,6 @@ weights and gateways. A cluster stays in the fleet that it was added to.`,
 	oidc.add(f)
 	f.StringVar(&envoy, "envoy", "", "path of the Envoy; it validates revisions, and without it the first ring is the first to try it")
 	f.StringVar(&admin, "envoy-admin", "", "socket of the admin interface of an Envoy that runs beside this process; it validates revisions instead of --envoy, and connects through validation/ads.sock in the same directory")
-	f.IntVar(&replicas, "stream-replicas", replicas, "copies of the stream that NATS keeps, 1, 3 or 5")
 	return cmd
 }
 

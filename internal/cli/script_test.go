@@ -206,7 +206,7 @@ func makeData(data string) error {
 	if err != nil {
 		return err
 	}
-	results, err := store.Append(context.Background(), (&ledgertest.Stream{Incarnation: "one"}).Next(s.out...))
+	results, err := store.Append(context.Background(), s.out)
 	for _, r := range results {
 		if r.Outcome != ledger.Append {
 			err = errors.Join(err, errors.New(r.Reason))

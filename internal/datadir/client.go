@@ -15,7 +15,7 @@ import (
 func (l *Ledger) Client(build string) (*httpapi.Client, func() error, error) {
 	var base history.Base
 	var index httpapi.Index // made anew where the data directory has no checkpoints
-	if exists(checkpointsPath(l.data)) {
+	if exists(CheckpointsPath(l.data)) {
 		checkpoints, err := l.archive()
 		if err != nil {
 			return nil, nil, errors.Join(err, l.Close())

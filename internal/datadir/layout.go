@@ -18,8 +18,8 @@ import (
 // LedgerPath returns the file of the ledger.
 func LedgerPath(data string) string { return filepath.Join(data, "ledger.db") }
 
-// checkpointsPath returns the directory of the ledger's state checkpoints.
-func checkpointsPath(data string) string { return filepath.Join(data, "checkpoints") }
+// CheckpointsPath returns the directory of the ledger's state checkpoints.
+func CheckpointsPath(data string) string { return filepath.Join(data, "checkpoints") }
 
 // SnapshotsPath returns the file of the hub's snapshot store.
 func SnapshotsPath(data string) string { return filepath.Join(data, "snapshots.db") }

@@ -55,13 +55,13 @@ func Open(data string) (*Ledger, error) {
 
 // archive opens the state checkpoints of the data directory.
 func (l *Ledger) archive() (*archive.Archive, error) {
-	return archive.Open(archive.Options{Dir: checkpointsPath(l.data), Ledger: l.Store, Hub: l.hub, Key: l.key})
+	return archive.Open(archive.Options{Dir: CheckpointsPath(l.data), Ledger: l.Store, Hub: l.hub, Key: l.key})
 }
 
 // OpenArchive opens the state checkpoints of a data directory for a hub, which signs them with key. log may be nil.
 func OpenArchive(data string, store *boltstore.Store, key ed25519.PrivateKey, log *slog.Logger) (*archive.Archive, error) {
 	return archive.Open(archive.Options{
-		Dir: checkpointsPath(data), Ledger: store, Hub: key.Public().(ed25519.PublicKey), Key: key, Logger: log,
+		Dir: CheckpointsPath(data), Ledger: store, Hub: key.Public().(ed25519.PublicKey), Key: key, Logger: log,
 	})
 }
 

@@ -14,7 +14,6 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/backup"
 	"github.com/chancery-dev/chancery/ledger/boltstore"
-	"github.com/chancery-dev/chancery/ledger/replica"
 )
 
 // RestoreOptions says which backup Restore reads, and how it is verified.
@@ -33,7 +32,7 @@ type RestoreOptions struct {
 }
 
 // Restore verifies a backup and restores it into a data directory that has no ledger and is not in use.
-// It marks the ledger as restored; see IsRestored.
+// The ledger then belongs to no group of hubs, and is marked as restored; see IsRestored.
 func Restore(ctx context.Context, data string, o RestoreOptions) (info backup.Info, err error) {
 	lock, err := Lock(data)
 	if err != nil {
@@ -58,11 +57,11 @@ func Restore(ctx context.Context, data string, o RestoreOptions) (info backup.In
 	if err := backup.Free(path); err != nil {
 		return info, err
 	}
-	if err := errors.Join(markRestored(data), replica.MarkNew(path)); err != nil {
+	if err := markRestored(data); err != nil {
 		return info, err
 	}
-	verify := verifyWith(o.Hub, o.Evidence, checkpointsPath(data))
-	if err := backup.Restore(ctx, r, path, checkpointsPath(data), func(ctx context.Context, path string) (ledger.Position, ledger.Digest, error) {
+	verify := verifyWith(o.Hub, o.Evidence, CheckpointsPath(data))
+	if err := backup.Restore(ctx, r, path, CheckpointsPath(data), func(ctx context.Context, path string) (ledger.Position, ledger.Digest, error) {
 		size, root, err := verify(ctx, path)
 		switch {
 		case !errors.Is(err, boltstore.ErrBehind):
@@ -72,11 +71,19 @@ func Restore(ctx context.Context, data string, o RestoreOptions) (info backup.In
 		}
 		o.AcceptOlder(err)
 		// All but the comparison, which comes last, was in order.
-		return verifyWith(o.Hub, boltstore.Evidence{Covered: true}, checkpointsPath(data))(ctx, path)
+		return verifyWith(o.Hub, boltstore.Evidence{Covered: true}, CheckpointsPath(data))(ctx, path)
 	}); err != nil {
 		return info, errors.Join(err, UnmarkRestored(data))
 	}
 	return r.Info, nil
+}
+
+// VerifyCopy returns the function with which a hub verifies a copy of the leader's ledger; see group.Config. It
+// trusts the newest checkpoint in the copy, as the leader did when it opened the original.
+func VerifyCopy(hub ed25519.PublicKey) func(ctx context.Context, path, checkpoints string) (ledger.Position, ledger.Digest, error) {
+	return func(ctx context.Context, path, checkpoints string) (ledger.Position, ledger.Digest, error) {
+		return verifyWith(hub, boltstore.Evidence{Covered: true}, checkpoints)(ctx, path)
+	}
 }
 
 // verifyWith verifies a file in a process of its own, and that a hub can start from it

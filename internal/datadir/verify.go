@@ -57,7 +57,7 @@ func Verify(
 	}
 	out.Cover(by)
 	if v.Dropped > 0 {
-		if err := startable(path, checkpointsPath(data), hub); err != nil {
+		if err := startable(path, CheckpointsPath(data), hub); err != nil {
 			out.Unstartable = err.Error()
 		}
 	}

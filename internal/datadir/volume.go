@@ -12,7 +12,7 @@ import (
 )
 
 // PrepareVolume makes the data directory on the volume of a stopped hub usable for an offline backup or a restore, by
-// giving it the public key of decisions. With setAside, it first renames the directories of the hub and of NATS.
+// giving it the public key of decisions. With setAside, it first renames the hub's directory.
 func PrepareVolume(volume string, authority *pki.Authority, setAside bool) error {
 	if setAside {
 		if err := setAsideHub(volume); err != nil {
@@ -25,11 +25,9 @@ func PrepareVolume(volume string, authority *pki.Authority, setAside bool) error
 
 func setAsideHub(volume string) error {
 	suffix := time.Now().UTC().Format(".replaced-20060102-150405.000")
-	for _, name := range []string{"hub", "nats"} {
-		dir := filepath.Join(volume, name)
-		if err := os.Rename(dir, dir+suffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
+	dir := filepath.Join(volume, "hub")
+	if err := os.Rename(dir, dir+suffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
 	}
 	return disk.SyncDir(volume)
 }

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"net"
 	"net/http"
+	"strings"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -13,7 +15,7 @@ import (
 	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/httpapi/signin"
 	"github.com/chancery-dev/chancery/internal/pki"
-	"github.com/chancery-dev/chancery/ledger/replica"
+	"github.com/chancery-dev/chancery/ledger/group"
 )
 
 // serveAPI opens the API and the console of a hub. Clusters can join if it has the authority.
@@ -26,7 +28,7 @@ func (h *hubPart) serveAPI(
 	}
 	cfg := httpapi.Config{
 		Hub: h.Hub, Authority: authority, URL: h.cfg.URL, NATS: h.cfg.NATS, Ledger: h.store, Snapshots: h.snapshots,
-		Replicas: h.replica.Status, Handover: h.replica.Handover, Stream: h.streamProblem,
+		Replicas: h.leader.Status, Handover: h.member.Handover, NATSProblem: h.natsProblem,
 		Problem:         func() string { return cmp.Or(h.diskFull(), h.overdue()) },
 		VerifiedAtStart: h.verification.Load,
 		Base:            h.history.Base, Index: h.history.Finder(), Beside: h.history.Belonging, Build: h.build, Logger: h.log,
@@ -45,15 +47,23 @@ func (h *hubPart) serveAPI(
 	for _, path := range []string{"/v1/", "/openapi.json", "/openapi.yaml", "/openapi-3.0.json", "/openapi-3.0.yaml"} {
 		mux.Handle(path, api)
 	}
-	mux.Handle(replica.RecordsPath, hubsOnly(replica.Handler(h.store, h.cfg.Key, h.log)))
 	handler := httpapi.Front{API: mux, Joins: httpapi.Joins(cfg), Peers: h.cfg.Peers, Transport: h.toPeers}
 	mux.Handle("/", sessions.Guard(console.New(console.Config{Client: signin.Client, Logger: h.log}), handler.ClientFor))
-	g.Go(func() error { return serveTLS(ctx, l, keeper, h.cfg.OIDC != nil, handler) })
+	// Raft goes around Front, which keeps a copy of each request to forward it.
+	raft := hubsOnly(h.member.Handler())
+	port := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasPrefix(r.URL.Path, group.Path) {
+			raft.ServeHTTP(w, r)
+			return
+		}
+		handler.ServeHTTP(w, r)
+	})
+	g.Go(func() error { return serveTLS(ctx, l, keeper, h.cfg.OIDC != nil, port) })
 	return l, nil
 }
 
-// streamProblem says why the hub is not connected to NATS, "" while it is.
-func (h *hubPart) streamProblem() string {
+// natsProblem says why the hub is not connected to NATS, "" while it is.
+func (h *hubPart) natsProblem() string {
 	switch err := h.conn.LastError(); {
 	case h.conn.IsConnected():
 		return ""
@@ -74,6 +84,9 @@ func hubsOnly(next http.Handler) http.Handler {
 		if id, err := pki.PeerOf(*r.TLS); err != nil || id.Role != pki.Hub {
 			http.Error(w, "only replicas of the hub may call this", http.StatusForbidden)
 			return
+		}
+		if time.Until(r.TLS.PeerCertificates[0].NotAfter) < 2*httpapi.IdleTimeout {
+			w.Header().Set("Connection", "close") // the next handshake needs a valid certificate
 		}
 		next.ServeHTTP(w, r)
 	})

@@ -26,8 +26,8 @@ import (
 	"github.com/chancery-dev/chancery/internal/pki"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/boltstore"
+	"github.com/chancery-dev/chancery/ledger/group"
 	"github.com/chancery-dev/chancery/ledger/natsbus"
-	"github.com/chancery-dev/chancery/ledger/replica"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/snapshots"
 )
@@ -60,14 +60,27 @@ type HubConfig struct {
 	EnvoyAdmin string
 	// KeepHistory is how long payloads of replaced versions are kept; 0 means forever.
 	KeepHistory time.Duration
-	Stream      natsbus.StreamOptions
 }
 
 // RunHub runs a replica of the hub.
 func RunHub(ctx context.Context, part PartConfig, cfg HubConfig) error {
+	ctx, stop := untilSignal(ctx)
+	defer stop()
+	for {
+		// All that a hub has in memory is made from its ledger, so it starts afresh when that is replaced.
+		replaced, err := runHub(ctx, part, cfg)
+		if !replaced {
+			return err
+		}
+		part.Log.InfoContext(ctx, "installed a copy of the leader's ledger; starting again")
+	}
+}
+
+// runHub runs a hub until it ends, or until its ledger has been replaced by a copy of the leader's.
+func runHub(ctx context.Context, part PartConfig, cfg HubConfig) (replaced bool, err error) {
 	j, err := join(part, pki.Hub)
 	if err != nil {
-		return err
+		return false, err
 	}
 	cfg.Name = cmp.Or(cfg.Name, j.keeper.Identity().Name)
 	cfg.URL = cmp.Or(cfg.URL, cfg.Peers[cfg.Name])
@@ -75,14 +88,14 @@ func RunHub(ctx context.Context, part PartConfig, cfg HubConfig) error {
 	delete(cfg.Peers, cfg.Name)
 	key, err := pki.LoadDecisionKey(part.Credentials)
 	if err != nil {
-		return err
+		return false, err
 	}
 	h, err := openHub(ctx, j.process, hubOptions{
 		HubConfig: cfg, NATS: part.remoteNATS(), Keeper: j.keeper, Verify: j.keeper.VerifyOrder,
 		Key: key, Install: j.keeper.Identity().Install, Dial: j.dial,
 	})
 	if err != nil {
-		return err
+		return false, err
 	}
 	starts := []func(context.Context, *errgroup.Group) error{h.start, func(ctx context.Context, g *errgroup.Group) error {
 		_, err := h.serveAPI(ctx, g, cfg.API, j.keeper, cfg.Authority)
@@ -91,7 +104,12 @@ func RunHub(ctx context.Context, part PartConfig, cfg HubConfig) error {
 	if cfg.Authority != nil {
 		starts = append(starts, h.renewals(cfg.Authority, slices.Concat(cfg.Expire, part.Revoked)))
 	}
-	return j.run(ctx, func() []httpapi.Check { return []httpapi.Check{h.check()} }, h.closeAll, starts...)
+	var closeErr error
+	err = j.run(ctx, func() []httpapi.Check { return []httpapi.Check{h.check()} }, func() error {
+		closeErr = errors.Join(h.close(), h.store.Close(), h.member.Install())
+		return closeErr
+	}, starts...)
+	return errors.Is(err, group.ErrReplaced) && closeErr == nil, err
 }
 
 // hubOptions adds to a HubConfig what RunHub and Serve provide. Its Peers has only the other replicas.
@@ -123,9 +141,9 @@ type hubPart struct {
 	history      *archive.Archive
 	conn         *natsbus.Conn
 	snapshots    *snapshots.Store
-	lease        *replica.Lease    // nil for a hub that is alone
-	toPeers      http.RoundTripper // likewise
-	replica      *replica.Replica
+	toPeers      http.RoundTripper // nil for a hub that is alone
+	member       *group.Member
+	leader       *hub.Leader
 	// collectors is what the hub tells them by.
 	collectors *hub.Collectors
 }
@@ -137,11 +155,6 @@ func openHub(ctx context.Context, p *process, cfg hubOptions) (*hubPart, error) 
 	if err != nil {
 		return nil, err
 	}
-	if len(cfg.Peers) > 0 {
-		if err := replica.MarkNew(datadir.LedgerPath(p.data)); err != nil {
-			return nil, err
-		}
-	}
 	if h.store, err = boltstore.Open(datadir.LedgerPath(p.data), boltstore.Options{
 		Hub: h.key(), Key: cfg.Key, Install: cfg.Install, Logger: p.log, Child: child,
 	}); err != nil {
@@ -151,6 +164,9 @@ func openHub(ctx context.Context, p *process, cfg hubOptions) (*hubPart, error) 
 		return nil, errors.Join(err, h.store.Close())
 	}
 	if h.history, err = datadir.OpenArchive(p.data, h.store, cfg.Key, p.log); err != nil {
+		return nil, errors.Join(err, h.store.Close())
+	}
+	if err := h.openMember(); err != nil {
 		return nil, errors.Join(err, h.store.Close())
 	}
 	if h.snapshots, err = snapshots.Open(datadir.SnapshotsPath(p.data)); err != nil {
@@ -165,8 +181,7 @@ func openHub(ctx context.Context, p *process, cfg hubOptions) (*hubPart, error) 
 // key is what decisions are verified with.
 func (h *hubPart) key() ed25519.PublicKey { return h.cfg.Key.Public().(ed25519.PublicKey) }
 
-// close closes all but the ledger, which an embedded server may still be
-// written from.
+// close closes all but the ledger.
 func (h *hubPart) close() error {
 	if h.conn != nil {
 		h.conn.Close()
@@ -174,10 +189,7 @@ func (h *hubPart) close() error {
 	return h.snapshots.Close()
 }
 
-// closeAll closes the hub and the ledger.
-func (h *hubPart) closeAll() error { return errors.Join(h.close(), h.store.Close()) }
-
-// start opens the stream, follows it into the ledger, and decides.
+// start joins the group of hubs, and records events and decides whenever this hub leads it.
 func (h *hubPart) start(ctx context.Context, g *errgroup.Group) error {
 	var err error
 	if h.conn, err = h.cfg.Dial(natsbus.Identity{Hub: true}); err != nil {
@@ -185,27 +197,31 @@ func (h *hubPart) start(ctx context.Context, g *errgroup.Group) error {
 	}
 	h.collectors = &hub.Collectors{
 		Ledger: h.store, Clusters: h.cfg.Clusters, Logger: h.log,
+		Subscribe: func(c ledger.ClusterName, handle func(ledger.Incoming)) (func(), error) {
+			return natsbus.SubscribeEvents(h.conn, c, handle)
+		},
 		Send: func(c ledger.ClusterName, m natsbus.Control) error {
 			return natsbus.SendControl(h.conn.Conn, c, m)
 		},
 	}
-	publisher := natsbus.NewPublisher(h.conn, publishLimit)
-	if err := h.openReplica(publisher); err != nil {
-		return err
+	leader := hub.LeaderConfig{Member: h.member, Ledger: h.store, Key: h.cfg.Key, Name: h.name(), Instance: h.instance, Logger: h.log}
+	if h.shared() {
+		leader.Shared = h.conn
 	}
+	h.leader = hub.NewLeader(leader)
 	edges := &hub.Edges{Conn: h.conn, Ledger: h.store, Verify: h.cfg.Verify, Logger: h.log}
 	sender := natsbus.NewReportsSender(h.conn.Conn, h.instance)
 	cfg := hub.Config{
-		Seen: h.cfg.Seen, Listen: h.listen(), Quorum: h.replica, Incarnation: h.replica.Incarnation,
+		Seen: h.cfg.Seen, Listen: h.listen(), Group: func() string { return h.member.Status().Group },
 		Instance: h.instance, Build: h.build, Key: h.cfg.Key, Fleet: h.cfg.Fleet, Fleets: h.cfg.Fleets,
-		Settings: h.cfg.Settings, Clusters: h.cfg.Clusters, Ledger: h.store, Base: h.history.Base, Publisher: hub.StreamPublisher{Publisher: publisher}, Snapshots: h.snapshots,
+		Settings: h.cfg.Settings, Clusters: h.cfg.Clusters, Ledger: h.store, Base: h.history.Base, Publisher: h.leader, Snapshots: h.snapshots,
 		Announce: edges.Announce, Reporter: hub.NewReporter(sender, h.log), Logger: h.log, Metrics: hub.NewMetrics(h.registry),
 	}
 	cfg.Trace = h.startTracing(ctx, g)
 	if h.shared() {
-		cfg.Leadership = h.replica
+		cfg.Leadership = h.leader
 	}
-	if h.lease != nil {
+	if len(h.cfg.Peers) > 0 {
 		if cfg.Fetch, err = h.fetcher(); err != nil {
 			return err
 		}
@@ -216,7 +232,7 @@ func (h *hubPart) start(ctx context.Context, g *errgroup.Group) error {
 		}
 	}
 	h.Hub = hub.New(cfg)
-	h.registry.MustRegister(h.Collector())
+	h.registry.MustRegister(h.Collector(), h.member)
 	if datadir.IsRestored(h.data) {
 		h.log.InfoContext(ctx, "the ledger was restored from a backup; waiting for edges to report what they have seen before making decisions", slog.Duration("for", cfg.Listen))
 		g.Go(func() error {
@@ -235,17 +251,15 @@ func (h *hubPart) start(ctx context.Context, g *errgroup.Group) error {
 		_ = asks.Unsubscribe() // the connection ends with the process
 		return nil
 	})
-	if h.lease != nil {
-		g.Go(func() error { return ended(ctx, h.lease.Run(ctx)) })
-	}
-	g.Go(func() error { return h.replica.Run(ctx) })
-	checkpoints := &hub.Checkpoints{Ledger: h.store, Quorum: h.replica, Key: h.cfg.Key, Logger: h.log, Signed: func() {
-		if h.replica.Leading() {
+	g.Go(func() error { return h.member.Run(ctx) })
+	g.Go(func() error { return h.leader.Run(ctx) })
+	checkpoints := &hub.Checkpoints{Ledger: h.store, Key: h.cfg.Key, Logger: h.log, Signed: func() {
+		if h.leader.Leading() {
 			h.CheckpointSigned()
 		}
 	}}
 	retention := &hub.Retention{Ledger: h.store, Archive: h.history, Keep: h.cfg.KeepHistory, Logger: h.log}
-	g.Go(func() error { h.collectors.Report(ctx, h.replica); return nil })
+	g.Go(func() error { return h.collectors.Run(ctx, h.leader) })
 	g.Go(func() error { h.collectors.Reconcile(ctx, h.Hub); return nil })
 	g.Go(func() error { return natsbus.KeepLive(ctx, h.conn) })
 	g.Go(func() error { return h.Listen(ctx, h.conn, h.collectors.Repeat) })
@@ -277,43 +291,34 @@ func (h *hubPart) listen() time.Duration {
 	return 2 * federation.AskPeriod
 }
 
-// openReplica prepares what keeps the ledger in step with the stream, and with
-// the other replicas where there are any.
-func (h *hubPart) openReplica(publisher *natsbus.Publisher) error {
-	name := h.cfg.Name
-	if name == "" {
-		name = soleReplica
-	}
-	cfg := replica.Config{
-		Name: name, Members: append(slices.Sorted(maps.Keys(h.cfg.Peers)), name), Instance: h.instance,
-		Conn: h.conn, Publisher: publisher, Store: h.store, Hub: h.key(), Stream: h.cfg.Stream,
-		SignStream: func(d ledger.StreamBegunData) (ledger.Record, error) {
-			return hub.SignStream(d, h.store, h.instance, h.cfg.Key)
-		},
-		Peers: h.cfg.Peers, Shared: h.shared(),
-		Follow: natsbus.FollowerOptions{OnGap: h.collectors.Resend, Logger: h.log}, Logger: h.log, Metrics: replica.NewMetrics(h.registry),
+// openMember reads the hub's part in its group from the ledger file.
+func (h *hubPart) openMember() (err error) {
+	cfg := group.Config{
+		Name: h.name(), Store: h.store, Peers: h.cfg.Peers, Logger: h.log,
+		Beside: datadir.CheckpointsPath(h.data), Belonging: h.history.Belonging, Verify: datadir.VerifyCopy(h.key()),
 	}
 	if len(h.cfg.Peers) > 0 {
-		h.lease = replica.NewLease(h.conn.Conn, replica.LeaseOptions{
-			Holder: replica.Holder{Replica: name, Instance: h.instance},
-			Key:    h.cfg.Key, Replicas: h.cfg.Stream.Replicas, Logger: h.log,
-		})
-		cfg.Lease = h.lease
-		h.toPeers = &http.Transport{
-			TLSClientConfig: h.cfg.Keeper.ClientTLS(pki.Hub), ForceAttemptHTTP2: true,
-			DialContext:         (&net.Dialer{Timeout: 5 * time.Second}).DialContext,
-			TLSHandshakeTimeout: 5 * time.Second, ResponseHeaderTimeout: 30 * time.Second, IdleConnTimeout: time.Minute,
-			HTTP2: &http.HTTP2Config{SendPingTimeout: 2 * time.Second, PingTimeout: 5 * time.Second},
-		}
-		cfg.Client = &http.Client{Transport: h.toPeers}
+		forward := h.peerTransport()
+		forward.ForceAttemptHTTP2 = true
+		forward.HTTP2 = &http.HTTP2Config{SendPingTimeout: 2 * time.Second, PingTimeout: 5 * time.Second}
+		h.toPeers = forward
+		// Raft uses HTTP/1.1. A snapshot then delays no heartbeat, and a request that times out takes its connection with it.
+		cfg.Client = &http.Client{Transport: h.peerTransport()}
 	}
-	var err error
-	h.replica, err = replica.New(cfg)
+	h.member, err = group.New(cfg)
 	return err
 }
 
-// soleReplica is the name of a hub that is alone.
-const soleReplica = "hub"
+func (h *hubPart) peerTransport() *http.Transport {
+	return &http.Transport{
+		TLSClientConfig:     h.cfg.Keeper.ClientTLS(pki.Hub),
+		DialContext:         (&net.Dialer{Timeout: 5 * time.Second}).DialContext,
+		TLSHandshakeTimeout: 5 * time.Second, ResponseHeaderTimeout: 30 * time.Second, IdleConnTimeout: time.Minute,
+	}
+}
+
+// name returns the name of this replica. That of serve has none in its configuration.
+func (h *hubPart) name() string { return cmp.Or(h.cfg.Name, "hub") }
 
 // shared reports whether NATS is a server of its own, which others can be on.
 func (h *hubPart) shared() bool { return h.cfg.Keeper != nil }
@@ -333,5 +338,8 @@ func (h *hubPart) check() httpapi.Check {
 	defer cancel()
 	var pos uint64
 	err := h.Inspect(ctx, func(i hub.Inside) { pos = uint64(i.State.Position) })
-	return httpapi.Check{Name: "hub", Err: cmp.Or(err, h.replica.Ready()), Detail: fmt.Sprintf("folded up to position %d of %d", pos, h.store.Size())}
+	if why := h.member.Status().Unready; err == nil && why != "" {
+		err = errors.New(why)
+	}
+	return httpapi.Check{Name: "hub", Err: err, Detail: fmt.Sprintf("folded up to position %d of %d", pos, h.store.Size())}
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/backup"
 	"github.com/chancery-dev/chancery/ledger/boltstore"
+	"github.com/chancery-dev/chancery/ledger/consensus"
 	"github.com/chancery-dev/chancery/ledger/ledgertest"
 )
 
@@ -38,10 +39,13 @@ func open(t *testing.T, path string) *boltstore.Store {
 }
 
 // told returns a ledger with a story and a checkpoint.
-func told(t *testing.T, n int) (*boltstore.Store, *ledgertest.Stream) {
+func told(t *testing.T, n int) *boltstore.Store {
 	t.Helper()
-	s, stream := open(t, filepath.Join(t.TempDir(), "ledger.db")), &ledgertest.Stream{Incarnation: "one"}
-	ledgertest.MustAppend(t, s, stream.Next(ledgertest.Story(n)...)...)
+	s := open(t, filepath.Join(t.TempDir(), "ledger.db"))
+	ledgertest.MustAppend(t, s, ledgertest.Story(n)...)
+	if err := s.Commit(consensus.Write{State: consensus.State{ID: 7, Group: "one"}}); err != nil {
+		t.Fatal(err)
+	}
 	root, err := s.Root(s.Size())
 	if err != nil {
 		t.Fatal(err)
@@ -53,7 +57,7 @@ func told(t *testing.T, n int) (*boltstore.Store, *ledgertest.Stream) {
 	if err := s.SaveCheckpoint(signed); err != nil {
 		t.Fatal(err)
 	}
-	return s, stream
+	return s
 }
 
 // written returns a backup.
@@ -107,7 +111,7 @@ func identity(t *testing.T) *age.X25519Identity {
 // TestWhatBelongsToTheLedger is in the backup, whole, and is put beside it; one
 // that was cut or changed anywhere restores no ledger.
 func TestWhatBelongsToTheLedger(t *testing.T) {
-	s, _ := told(t, 30)
+	s := told(t, 30)
 	from, want := t.TempDir(), map[string]string{"1.checkpoint": "one", "2.checkpoint": strings.Repeat("two", 50_000), "3.checkpoint": ""}
 	paths := []string{filepath.Join(from, "gone.checkpoint")}
 	for name, content := range want {
@@ -158,7 +162,7 @@ func TestWhatBelongsToTheLedger(t *testing.T) {
 
 // TestRoundTrip: what is restored is the ledger as it was, and goes on.
 func TestRoundTrip(t *testing.T) {
-	s, stream := told(t, 300)
+	s := told(t, 300)
 	id, spare := identity(t), identity(t)
 	for name, c := range map[string]struct {
 		to   []age.Recipient
@@ -192,15 +196,14 @@ func TestRoundTrip(t *testing.T) {
 				t.Errorf("checkpoint %+v, %v", cp, err)
 			}
 			back := open(t, path)
-			if back.Size() != s.Size() || back.Cursor() != s.Cursor() {
-				t.Errorf("restored %d at %+v, want %d at %+v", back.Size(), back.Cursor(), s.Size(), s.Cursor())
+			if state, err := back.State(); back.Size() != s.Size() || state.ID != 0 || state.Group != "" || err != nil {
+				t.Errorf("restored %d records with the state %+v, %v; want %d and none", back.Size(), state, err, s.Size())
 			}
 			east := ledgertest.NewCollector("east")
 			p, _ := back.Admission().Progress("east")
 			east.Epoch = p.Epoch
 			east.Rewind(p.NextN)
-			next := *stream
-			if rs := ledgertest.MustAppend(t, back, next.Next(east.Put("more", "1"))...); rs[0].Outcome != ledger.Append {
+			if rs := ledgertest.MustAppend(t, back, east.Put("more", "1")); rs[0].Outcome != ledger.Append {
 				t.Errorf("the restored ledger does not go on: %+v", rs)
 			}
 			for _, left := range []string{path + ".restoring"} {
@@ -215,7 +218,7 @@ func TestRoundTrip(t *testing.T) {
 // TestOnline: a backup that is made while the ledger grows is the ledger at one
 // size.
 func TestOnline(t *testing.T) {
-	s, stream := told(t, 50)
+	s := told(t, 50)
 	east := ledgertest.NewCollector("east")
 	p, _ := s.Admission().Progress("east")
 	east.Epoch = p.Epoch
@@ -229,7 +232,7 @@ func TestOnline(t *testing.T) {
 				return
 			default:
 			}
-			if _, err := s.Append(context.Background(), stream.Next(east.Put("a", strings.Repeat("v", 3000)), east.Put("b", "v"))); err != nil {
+			if _, err := s.Append(context.Background(), []ledger.Incoming{east.Put("a", strings.Repeat("v", 3000)), east.Put("b", "v")}); err != nil {
 				stopped <- err
 				return
 			}
@@ -262,7 +265,7 @@ func TestOnline(t *testing.T) {
 
 // TestDamaged: of a backup that was changed or cut nothing is put in place.
 func TestDamaged(t *testing.T) {
-	s, _ := told(t, 60)
+	s := told(t, 60)
 	id := identity(t)
 	plain, _ := written(t, s)
 	sealed, _ := written(t, s, id.Recipient())
@@ -291,7 +294,7 @@ func TestDamaged(t *testing.T) {
 // TestRestoreRefuses: nothing is written over, sealed backups need their key,
 // and a ledger that does not verify is not restored.
 func TestRestoreRefuses(t *testing.T) {
-	s, _ := told(t, 20)
+	s := told(t, 20)
 	id := identity(t)
 	plain, info := written(t, s)
 	sealed, _ := written(t, s, id.Recipient())
@@ -334,7 +337,7 @@ func TestRestoreRefuses(t *testing.T) {
 
 // TestCopy: a backup is copied and seen to be whole on the way.
 func TestCopy(t *testing.T) {
-	s, _ := told(t, 60)
+	s := told(t, 60)
 	b, info := written(t, s)
 	var to bytes.Buffer
 	got, err := backup.Copy(&to, bytes.NewReader(b))

@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 
 	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/ledger/boltstore"
+	"github.com/chancery-dev/chancery/ledger/consensus"
 )
 
 // Verify verifies the ledger in a file and returns its size and root.
@@ -25,7 +27,8 @@ func Free(path string) error {
 
 // Restore restores the ledger of a backup to path, where nothing may exist, and the files that
 // belong to it into the directory beside, which it creates. It first writes the ledger under a
-// temporary name and calls verify on it; the result must agree with the backup.
+// temporary name and calls verify on it; the result must agree with the backup. The restored ledger
+// belongs to no group of hubs.
 //
 // After an error there is nothing at path. A crash may leave a file path.restoring. Files left in
 // beside are unused and harmless.
@@ -58,8 +61,11 @@ func Restore(ctx context.Context, from *Reader, path, beside string, verify Veri
 	if size != from.Info.Size || root != from.Info.Root {
 		return fmt.Errorf("%w: it says %d records with root %s, and the ledger in it has %d with %s", ErrFormat, from.Info.Size, from.Info.Root.Short(), size, root.Short())
 	}
-	// Opening the file may have written to it.
-	if err := errors.Join(syncPath(file), os.Link(file, path), syncPath(filepath.Dir(path))); err != nil {
+	// The id and the vote in the file are those of the hub that made the backup, which has moved on since.
+	if err := boltstore.ResetRaft(file, consensus.State{}); err != nil {
+		return fmt.Errorf("restore ledger: %w", err)
+	}
+	if err := errors.Join(os.Link(file, path), syncPath(filepath.Dir(path))); err != nil {
 		if errors.Is(err, fs.ErrExist) {
 			return fmt.Errorf("%w: %s: %w", ErrExists, path, err)
 		}

@@ -79,7 +79,6 @@ func benchmarkIngest(b *testing.B, size int, prepared bool) {
 		for i := range ms {
 			ms[i] = a.east.Put(fmt.Sprintf("m%05d", (n+i)*7919%10_000), payload(n+i))
 		}
-		ms = a.stream.Next(ms...)
 		if prepared {
 			admission := s.Admission()
 			for i := range ms {
@@ -245,7 +244,7 @@ func writeLarge(b *testing.B, s *boltstore.Store, events int) {
 			ms = append(ms, a.east.Put(fmt.Sprintf("m%05d", n*7919%10_000), payload(n)))
 			n++
 		}
-		ledgertest.MustAppend(b, s, a.stream.Next(ms...)...)
+		ledgertest.MustAppend(b, s, ms...)
 	}
 	saveCheckpoint(b, s)
 }

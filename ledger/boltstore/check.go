@@ -58,14 +58,14 @@ func CheckFile(path string) (err error) {
 	})
 }
 
-// checkTail verifies the records since the last checkpoint.
+// checkTail verifies the Raft log, and the records since the last checkpoint.
 func checkTail(tx *bolt.Tx, path string) error {
 	a, err := readAbout(tx, path)
 	if err != nil {
 		return err
 	}
-	if tx.Bucket(bucketMeta).Get(keyImporting) != nil {
-		return nil // Open goes back to where the import began
+	if err := checkLog(tx, path); err != nil {
+		return err
 	}
 	st, err := readState(tx, path, a.Hub)
 	if err != nil {

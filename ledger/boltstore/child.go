@@ -176,10 +176,7 @@ func (s *Store) verifyLent(ctx context.Context, by Evidence, progress func(ledge
 	s.write.Lock()
 	begun := sync.OnceFunc(s.write.Unlock)
 	defer begun()
-	return s.view(func(tx *bolt.Tx) error {
-		if tx.Bucket(bucketMeta).Get(keyImporting) != nil {
-			return fmt.Errorf("verify ledger %s: %w", s.path, ErrBusy)
-		}
+	return s.view(func(*bolt.Tx) error {
 		_, err := inChild(ctx, s.child, task{Path: s.path, Hub: s.about.Hub, By: &by, Lent: true}, patience, func(m said) {
 			begun()
 			if m.At > 0 && progress != nil {

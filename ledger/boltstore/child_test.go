@@ -13,8 +13,11 @@ import (
 	"syscall"
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/boltstore"
+	"github.com/chancery-dev/chancery/ledger/consensus"
 	"github.com/chancery-dev/chancery/ledger/ledgertest"
 )
 
@@ -68,18 +71,17 @@ func runChild(what, path string) int {
 
 // author makes an endless story from where a ledger is.
 type author struct {
-	stream *ledgertest.Stream
-	east   *ledgertest.Collector
-	n      int
+	east *ledgertest.Collector
+	n    int
 }
 
 // resume returns an author who goes on where the ledger is, and the messages
 // that an empty one needs first.
 func resume(s *boltstore.Store) (*author, []ledger.Incoming) {
-	a := &author{stream: &ledgertest.Stream{Incarnation: "one", Last: s.Cursor().StreamSeq}, east: ledgertest.NewCollector("east")}
+	a := &author{east: ledgertest.NewCollector("east")}
 	p, known := s.Admission().Progress("east")
 	if !known {
-		return a, a.stream.Next(append(ledgertest.Opening(ledgertest.NewHub(), "one", "east"), a.east.Begin())...)
+		return a, append(ledgertest.Opening(ledgertest.NewHub(), "one", "east"), a.east.Begin())
 	}
 	a.east.Epoch = p.Epoch
 	a.east.Rewind(p.NextN)
@@ -92,7 +94,7 @@ func (a *author) batch(size int, value string) []ledger.Incoming {
 		a.n++
 		ms[i] = a.east.Put("m"+strconv.Itoa(a.n%13), value)
 	}
-	return a.stream.Next(ms...)
+	return ms
 }
 
 // writeForEver appends, and says the size after each append on standard output.
@@ -115,7 +117,7 @@ func writeForEver(path string) error {
 	}
 }
 
-// writeStory appends batches of all sizes, keeps checkpoints, drops payloads, opens
+// writeStory commits batches of all sizes, votes, keeps checkpoints, drops payloads, opens
 // the file again now and then, and says the size after each append on standard output.
 func writeStory(path string) error {
 	s, err := boltstore.Open(path, options())
@@ -124,7 +126,7 @@ func writeStory(path string) error {
 	}
 	a, batch := resume(s)
 	for n := range 36 {
-		if _, err := s.Append(context.Background(), batch); err != nil {
+		if err := commitAndVote(s, batch); err != nil {
 			return err
 		}
 		if _, err := fmt.Println(s.Size()); err != nil {
@@ -149,6 +151,30 @@ func writeStory(path string) error {
 		}
 	}
 	return s.Close()
+}
+
+// commitAndVote makes two transactions as a member of a group does. The first logs and applies an entry for each record, and
+// compacts all but the last three. The second is a vote. Index and term are the ledger's size, so that they can be checked.
+func commitAndVote(s *boltstore.Store, batch []ledger.Incoming) error {
+	state, err := s.State()
+	if err != nil {
+		return err
+	}
+	root, err := s.Root(s.Size())
+	if err != nil {
+		return err
+	}
+	w := consensus.Write{State: state, Batches: []consensus.Batch{{Size: s.Size(), Root: root, Records: batch}}}
+	for _, in := range batch {
+		w.State.Applied.Index++
+		w.Entries = append(w.Entries, &raftpb.Entry{Index: new(w.State.Applied.Index), Data: in.Record.Signature})
+	}
+	w.State.Compacted.Index = w.State.Applied.Index - 3
+	if err := s.Commit(w); err != nil {
+		return err
+	}
+	w.State.Term, w.State.Vote = uint64(s.Size()), uint64(s.Size())
+	return s.Commit(consensus.Write{State: w.State})
 }
 
 // keepCheckpoint signs and saves a checkpoint of all there is.
@@ -384,7 +410,15 @@ func contents(path string) (string, error) {
 		return "", err
 	}
 	var b strings.Builder
-	if _, err := s.Export(context.Background(), &b, 1); err != nil {
+	err = ledger.EachHeader(s, 1, s.Size(), func(e ledger.Entry, _ ledger.Event) error {
+		_, err := b.Write(e.Record.Leaf())
+		return err
+	})
+	if err != nil {
+		return "", err
+	}
+	raft, err := s.State()
+	if err != nil {
 		return "", err
 	}
 	cps, err := s.Checkpoints(100)
@@ -399,6 +433,6 @@ func contents(path string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	fmt.Fprint(&b, cps, root, string(admission), s.Cursor())
+	fmt.Fprint(&b, cps, root, string(admission), raft)
 	return b.String(), nil
 }

@@ -47,7 +47,7 @@ const compactBatch = 8 << 20
 // Compact writes the ledger to a new, dense file at path, without the payloads that c drops.
 // Nothing may exist at path. Compact verifies the new file before it puts it there; records, root
 // and proofs are the same as in this ledger. A signed checkpoint must cover the records whose
-// payloads are dropped.
+// payloads are dropped. Of the Raft log only the entries that are not applied are copied.
 //
 // This ledger is not changed. The dropped payloads are gone from the disk only when the caller
 // removes the old file.
@@ -113,7 +113,7 @@ func (s *Store) compare(ctx context.Context, path string) (out Compacted, err er
 	if out.Root, err = o.Root(o.Size()); err != nil {
 		return out, err
 	}
-	if out.Root != want || o.Size() != s.Size() || o.Cursor() != s.Cursor() {
+	if out.Root != want || o.Size() != s.Size() {
 		return out, fmt.Errorf("%w: %d records, root %s; want %d, %s", ledger.ErrOtherRoot, o.Size(), out.Root.Short(), s.Size(), want.Short())
 	}
 	out.Size = o.Size()
@@ -141,9 +141,6 @@ func (s *Store) copyTo(ctx context.Context, path string, c Compaction) error {
 	}
 	w := &copier{db: db}
 	err = s.view(func(tx *bolt.Tx) error {
-		if tx.Bucket(bucketMeta).Get(keyImporting) != nil {
-			return ErrBusy
-		}
 		d, err := planDrops(tx, s.Size(), c)
 		if err != nil {
 			return err
@@ -156,13 +153,16 @@ func (s *Store) copyTo(ctx context.Context, path string, c Compaction) error {
 		if d.last > 0 && newestCheckpoint(tx) < d.last {
 			return uncovered(d.last)
 		}
-		for _, name := range [][]byte{bucketMeta, bucketCursor, bucketCheckpoints} {
+		for _, name := range [][]byte{bucketMeta, bucketCheckpoints, bucketState} {
 			if err := w.bucket(name); err != nil {
 				return err
 			}
 			if err := tx.Bucket(name).ForEach(func(k, v []byte) error { return errors.Join(ctx.Err(), w.put(name, k, v)) }); err != nil {
 				return err
 			}
+		}
+		if err := s.copyLog(w, tx); err != nil {
+			return err
 		}
 		return w.commit()
 	})

@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
-	"io"
 	"math/rand/v2"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -31,7 +31,7 @@ func versions(t *testing.T, path string) *boltstore.Store {
 		ms = append(ms, east.Put("web", v), east.Put("api", v))
 	}
 	ms = append(ms, east.Put("secret", "hunter2"), east.Delete("secret"), h.Decide(ledger.DecisionType("hold"), map[string]string{"id": "h1"}), east.Put("last", "v"))
-	ledgertest.MustAppend(t, s, (&ledgertest.Stream{Incarnation: "one"}).Next(ms...)...)
+	ledgertest.MustAppend(t, s, ms...)
 	saveCheckpoint(t, s)
 	return s
 }
@@ -106,26 +106,9 @@ func TestCompact(t *testing.T) {
 			if es, err := n.Object(secret, 10); err != nil || len(es) != 2 {
 				t.Errorf("history of an object: %d records, %v", len(es), err)
 			}
-			if _, err := n.Export(t.Context(), io.Discard, 1); (len(c.want) > 0) != errors.Is(err, ledger.ErrDropped) {
-				t.Errorf("export: %v", err)
-			}
-			// It goes on, and can be taken back.
+			// It goes on.
 			a, first := resume(n)
 			ledgertest.MustAppend(t, n, append(first, a.batch(3, "v")...)...)
-			if err := n.Verify(t.Context(), nil); err != nil {
-				t.Error(err)
-			}
-			root, err := n.Root(8)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if _, err := n.SetAside(t.Context(), 8, root); len(c.want) > 0 && c.want[11] != "" {
-				if !errors.Is(err, ledger.ErrDropped) {
-					t.Errorf("records without payload are set aside: %v", err)
-				}
-			} else if err != nil {
-				t.Error(err)
-			}
 			if err := n.Verify(t.Context(), nil); err != nil {
 				t.Error(err)
 			}
@@ -422,4 +405,13 @@ func makeFormat(t *testing.T, golden, root string) {
 	if err := errors.Join(err, z.Close(), os.MkdirAll("testdata", 0o755), os.WriteFile(golden, b.Bytes(), 0o644), os.WriteFile(root, []byte(id+"\n"), 0o644)); err != nil {
 		t.Fatal(err)
 	}
+}
+
+func mustRead(t *testing.T, path string) []byte {
+	t.Helper()
+	b, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return b
 }

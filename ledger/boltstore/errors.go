@@ -11,8 +11,8 @@ import (
 var (
 	// ErrInUse: another process has the file open.
 	ErrInUse = errors.New("ledger file is in use")
-	// ErrCorrupt: the file is damaged and cannot be used. Rebuild the ledger from another replica,
-	// or from a backup and the stream.
+	// ErrCorrupt: the file is damaged and cannot be used. Fetch the ledger from the other hubs, or restore
+	// a backup.
 	ErrCorrupt = errors.New("ledger file is damaged")
 	// ErrNewerFormat: a newer chancery wrote the file.
 	ErrNewerFormat = errors.New("ledger file has a newer format")
@@ -28,8 +28,6 @@ var (
 	ErrRange = errors.New("not in the ledger")
 	// ErrBehind: the checkpoint belongs to a longer ledger than this one.
 	ErrBehind = errors.New("ledger is behind the checkpoint")
-	// ErrImport: the imported data is not the expected ledger. Nothing of it is kept.
-	ErrImport = errors.New("ledger import refused")
 )
 
 // DamageError says where a ledger file is damaged. errors.Is(err, ErrCorrupt) is true for it.
@@ -45,8 +43,9 @@ func (e *DamageError) Error() string {
 	if e.Position > 0 {
 		where = fmt.Sprintf(" at %d", e.Position)
 	}
-	return fmt.Sprintf("ledger file %s is damaged%s: %s; stop chancery and move the file away (mv %s %s.damaged). If this is the only hub, restore its newest backup (chancery restore): without one, "+
-		"records that the stream no longer has are lost, including holds. Then start again: the ledger is filled from the stream, and from other replicas if there are any",
+	return fmt.Sprintf("ledger file %s is damaged%s: %s; stop chancery and move the file away (mv %s %s.damaged). "+
+		"If this is the only hub, restore its newest backup (chancery restore): without one, the history and the holds are lost. "+
+		"Then start again: a hub with peers fetches the ledger from the leader",
 		e.Path, where, e.What, e.Path, e.Path)
 }
 

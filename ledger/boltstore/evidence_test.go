@@ -37,7 +37,7 @@ func signRoot(t *testing.T, install string, size ledger.Position, root ledger.Di
 func TestEvidence(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "ledger.db")
-	story := (&ledgertest.Stream{Incarnation: "one"}).Next(ledgertest.Story(80)...)
+	story := ledgertest.Story(80)
 	s := open(t, path)
 	ledgertest.MustAppend(t, s, story[:50]...)
 	longer := open(t, filepath.Join(dir, "longer.db"))

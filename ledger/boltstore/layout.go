@@ -4,6 +4,7 @@ import (
 	"crypto/ed25519"
 	"encoding/binary"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"hash/crc32"
 
@@ -23,21 +24,22 @@ var (
 	bucketTree        = []byte("tree")        // level, number → tile of Merkle hashes
 	bucketObjects     = []byte("objects")     // digest of the object key, position → list of positions
 	bucketByTime      = []byte("by-time")     // time, position → list of times and positions
-	bucketCursor      = []byte("cursor")      // keyState → framed JSON
+	bucketState       = []byte("state")       // keyLedger, keyRaft → framed JSON
+	bucketLog         = []byte("log")         // index → checksum and entry of the Raft log
 	bucketCheckpoints = []byte("checkpoints") // size → signed note
 	bucketDropped     = []byte("dropped")     // position of the last record → proof of a segment without some payloads
 
 	buckets = [...][]byte{
-		bucketMeta, bucketEvents, bucketSegments, bucketTree, bucketObjects, bucketByTime, bucketCursor, bucketCheckpoints, bucketDropped,
+		bucketMeta, bucketEvents, bucketSegments, bucketTree, bucketObjects, bucketByTime, bucketState, bucketLog, bucketCheckpoints, bucketDropped,
 	}
 )
 
-// Keys of meta and cursor.
+// Keys of meta and state.
 var (
-	keyFormat    = []byte("format")
-	keyAbout     = []byte("about")
-	keyImporting = []byte("importing") // size to go back to when an import did not end
-	keyState     = []byte("state")
+	keyFormat = []byte("format")
+	keyAbout  = []byte("about")
+	keyLedger = []byte("ledger")
+	keyRaft   = []byte("raft")
 )
 
 // about is what a file says of itself.
@@ -49,7 +51,6 @@ type about struct {
 // savedState is written in every transaction that appends.
 type savedState struct {
 	Size      ledger.Position `json:"size"`
-	Cursor    ledger.Cursor   `json:"cursor"`
 	Admission json.RawMessage `json:"admission"`
 }
 
@@ -62,17 +63,30 @@ func frame(v any) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return append(binary.BigEndian.AppendUint32(nil, crc32.Checksum(b, castagnoli)), b...), nil
+	return withChecksum(b), nil
+}
+
+func withChecksum(b []byte) []byte {
+	return append(binary.BigEndian.AppendUint32(nil, crc32.Checksum(b, castagnoli)), b...)
+}
+
+// checked returns the argument of withChecksum.
+func checked(b []byte) ([]byte, error) {
+	if len(b) < 4 {
+		return nil, fmt.Errorf("%d bytes, want a checksum and a value", len(b))
+	}
+	if crc32.Checksum(b[4:], castagnoli) != binary.BigEndian.Uint32(b) {
+		return nil, errors.New("checksum does not match")
+	}
+	return b[4:], nil
 }
 
 func unframe(b []byte, v any) error {
-	if len(b) < 4 {
-		return fmt.Errorf("%d bytes, want a checksum and JSON", len(b))
+	b, err := checked(b)
+	if err != nil {
+		return err
 	}
-	if crc32.Checksum(b[4:], castagnoli) != binary.BigEndian.Uint32(b) {
-		return fmt.Errorf("checksum does not match")
-	}
-	return json.Unmarshal(b[4:], v)
+	return json.Unmarshal(b, v)
 }
 
 func putFramed(b *bolt.Bucket, key []byte, v any) error {
@@ -86,3 +100,12 @@ func putFramed(b *bolt.Bucket, key []byte, v any) error {
 func key64(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
 
 func positionKey(s ledger.Position) []byte { return key64(uint64(s)) }
+
+func deleteAll(b *bolt.Bucket, keys [][]byte) error {
+	for _, k := range keys {
+		if err := b.Delete(k); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -198,34 +198,6 @@ func eachObject(tx *bolt.Tx, use func(objectID, []ledger.Position) error) error 
 	return use(object, positions)
 }
 
-// removeObjects removes what says of records after base what they are about.
-func removeObjects(tx *bolt.Tx, base ledger.Position) error {
-	change := map[string][]byte{}
-	err := tx.Bucket(bucketObjects).ForEach(func(k, v []byte) error {
-		_, first, err := splitObjectKey(k)
-		if err != nil {
-			return err
-		}
-		positions, err := decodePositions(nil, first, v)
-		if err != nil {
-			return err
-		}
-		n, _ := slices.BinarySearch(positions, base+1)
-		if n == len(positions) {
-			return nil
-		}
-		change[string(k)] = nil
-		if n > 0 {
-			change[string(k)] = listOf(positions[:n])
-		}
-		return nil
-	})
-	if err != nil {
-		return err
-	}
-	return replaceAll(tx.Bucket(bucketObjects), change)
-}
-
 // lastAtMost moves a cursor to the last key that is not above limit.
 func lastAtMost(c *bolt.Cursor, limit []byte) (k, v []byte) {
 	k, v = c.Seek(limit)

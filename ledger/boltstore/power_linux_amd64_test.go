@@ -94,7 +94,7 @@ func (d *disk) writeTo(t testing.TB, path string) {
 
 // TestPowerCut: the power goes at every write of the ledger, and whatever of
 // the writes since the last sync reached the disk, the ledger opens, is whole,
-// and has every record that was acknowledged.
+// and has every record, entry and vote that was acknowledged.
 func TestPowerCut(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "ledger.db")
 	calls, err := trace(t, "story", path, nil, nil)
@@ -127,6 +127,9 @@ func TestPowerCut(t *testing.T) {
 	t.Logf("%d calls on the file, %d records, %d states at each, seed %d", points, final, rounds, seed)
 
 	var d, lying disk // lying never writes what it is told to sync
+	// What that leaves can make bbolt loop until the memory is full, so a child reads it first, as in a hub.
+	guarded := options()
+	guarded.Child = childAs(t, "read")
 	var acknowledged ledger.Position
 	placed := false
 	states, afterAll, recovered, lies, found := 0, 0, map[ledger.Position]bool{}, 0, 0
@@ -151,7 +154,7 @@ func TestPowerCut(t *testing.T) {
 			left := lying.cut(rand.New(rand.NewPCG(seed, uint64(n))), 0.5, true)
 			left.writeTo(t, at)
 			lies++
-			if _, err := survived(t.Context(), at, acknowledged, roots); err != nil {
+			if _, err := survived(t.Context(), at, guarded, acknowledged, roots); err != nil {
 				found++
 			}
 		}
@@ -161,7 +164,7 @@ func TestPowerCut(t *testing.T) {
 			left := d.cut(r, share, (n+round)%3 != 2)
 			at := filepath.Join(t.TempDir(), "cut.db")
 			left.writeTo(t, at)
-			size, err := survived(t.Context(), at, acknowledged, roots)
+			size, err := survived(t.Context(), at, options(), acknowledged, roots)
 			if err != nil {
 				t.Fatalf("call %d (%s), round %d: %v", n, c.kind, round, err)
 			}
@@ -186,8 +189,8 @@ func TestPowerCut(t *testing.T) {
 }
 
 // survived opens what a power cut left, and goes on with it.
-func survived(ctx context.Context, path string, acknowledged ledger.Position, roots []ledger.Digest) (size ledger.Position, err error) {
-	s, err := boltstore.Open(path, options())
+func survived(ctx context.Context, path string, o boltstore.Options, acknowledged ledger.Position, roots []ledger.Digest) (size ledger.Position, err error) {
+	s, err := boltstore.Open(path, o)
 	if err != nil {
 		return 0, err
 	}
@@ -199,6 +202,11 @@ func survived(ctx context.Context, path string, acknowledged ledger.Position, ro
 	root, err := s.Root(size)
 	if err != nil || root != roots[size] {
 		return size, fmt.Errorf("root %s at %d, %w; want %s", root.Short(), size, err, roots[size].Short())
+	}
+	// Open has checked that the log reaches the applied entry.
+	state, err := s.State()
+	if err != nil || state.Applied.Index != uint64(size) || state.Term < uint64(acknowledged) || state.Vote != state.Term {
+		return size, fmt.Errorf("%d records, %d acknowledged, and the state of Raft is %+v, %w", size, acknowledged, state, err)
 	}
 	// The records are those that were written: their signatures are as good as then.
 	signed, err := ledger.SignCheckpoint(ledger.Checkpoint{Origin: ledger.CheckpointOrigin(s.Install()), Size: size, Root: root}, ledgertest.Key("hub"))

@@ -40,7 +40,7 @@ func (s *Store) Root(size ledger.Position) (root ledger.Digest, err error) {
 // was dropped is returned in the form that Entry.Dropped reads.
 func (s *Store) Read(from ledger.Position, limit int) ([]ledger.Entry, error) {
 	var out []ledger.Entry
-	size := s.Size() // what is beyond is of an import that has not ended
+	size := s.Size()
 	err := s.view(func(tx *bolt.Tx) error {
 		total := 0
 		return recordsOf(tx, s.path, &s.cache).each(max(from, 1), func(pos ledger.Position, v []byte) (bool, error) {

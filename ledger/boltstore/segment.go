@@ -20,6 +20,7 @@ const (
 	// has to decompress, and enough records to be alike.
 	segmentBytes = 512 << 10
 	// maxSegmentBytes bounds a segment: the last record takes it beyond the least.
+	maxLeafBytes    = ledger.MaxEventBytes + 128
 	maxSegmentBytes = segmentBytes + maxLeafBytes + binary.MaxVarintLen64
 )
 

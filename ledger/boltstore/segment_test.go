@@ -83,26 +83,10 @@ func sealRound(t *testing.T, r *rand.Rand) {
 		}
 	}
 	check(s, want)
-	base := min(3+ledger.Position(r.Uint64N(uint64(s.Size()))), s.Size())
-	root, err := s.Root(base)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := s.SetAside(t.Context(), base, root); err != nil {
-		t.Fatal(err)
-	}
-	back := ledger.NewMemory(ledgertest.Public("hub"))
-	if err := ledger.Each(want, 1, base, func(e ledger.Entry, ev ledger.Event) error {
-		_, err := back.Append(t.Context(), []ledger.Incoming{{Record: e.Record, Subject: ev.Subject}})
-		return err
-	}); err != nil {
-		t.Fatal(err)
-	}
-	check(s, back)
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	check(reopen(), back)
+	check(reopen(), want)
 }
 
 // same compares two ledgers, read from many positions.
@@ -150,7 +134,7 @@ func TestSealed(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "ledger.db")
 	s := told(t, path, 2000)
 	size := int(s.Size())
-	raw := len(export(t, s, 1))
+	raw := len(leaves(t, s))
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -196,7 +180,6 @@ func TestDrop(t *testing.T) {
 	saveCheckpoint(t, s)
 	covered := s.Size()
 	ledgertest.MustAppend(t, s, a.batch(300, "new-payload")...)
-	whole := export(t, s, 1)
 	before := checkpoint(t, s)
 	keep := []ledger.Position{7, 100, 10_000}
 	stop := make(chan struct{})
@@ -237,9 +220,6 @@ func TestDrop(t *testing.T) {
 	}
 	if again, err := s.Drop(t.Context(), 1000, keep); again != 0 || err != nil {
 		t.Errorf("again: %d, %v", again, err)
-	}
-	if len(whole) == 0 {
-		t.Error("nothing was exported")
 	}
 	ledgertest.MustAppend(t, s, a.batch(50, "v")...)
 	if err := s.Close(); err != nil {
@@ -331,4 +311,17 @@ func TestCovered(t *testing.T) {
 			}
 		}
 	}
+}
+
+// leaves returns all records of a ledger, one after the other.
+func leaves(t *testing.T, s *boltstore.Store) (all []byte) {
+	t.Helper()
+	err := ledger.Each(s, 1, s.Size(), func(e ledger.Entry, _ ledger.Event) error {
+		all = append(all, e.Record.Leaf()...)
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return all
 }

@@ -3,17 +3,12 @@ package boltstore
 import (
 	"context"
 	"crypto/ed25519"
-	"errors"
-	"fmt"
 	"io"
 
 	bolt "go.etcd.io/bbolt"
 
 	"github.com/chancery-dev/chancery/ledger"
 )
-
-// ErrBusy means that the ledger is importing records. Try again when that has ended.
-var ErrBusy = errors.New("ledger is importing records")
 
 // Snapshot describes a ledger file between two transactions.
 type Snapshot struct {
@@ -30,9 +25,6 @@ type Snapshot struct {
 // meanwhile, but the file cannot reuse freed pages until use returns.
 func (s *Store) Snapshot(ctx context.Context, use func(snap Snapshot, write func(io.Writer) error) error) error {
 	return s.view(func(tx *bolt.Tx) error {
-		if tx.Bucket(bucketMeta).Get(keyImporting) != nil {
-			return fmt.Errorf("snapshot of ledger %s: %w", s.path, ErrBusy)
-		}
 		st, err := readState(tx, s.path, s.about.Hub)
 		if err != nil {
 			return err

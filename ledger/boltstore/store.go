@@ -16,7 +16,6 @@ import (
 	"runtime/debug"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -26,6 +25,7 @@ import (
 	"github.com/chancery-dev/chancery/internal/boltfile"
 	"github.com/chancery-dev/chancery/internal/disk"
 	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/ledger/consensus"
 )
 
 const pageSize = 16 << 10
@@ -79,7 +79,6 @@ type Store struct {
 	write  sync.Mutex // held over each change of the file
 	failed error      // guarded by write: why nothing can be written any more
 
-	cuts  atomic.Uint64 // how often records were taken out
 	cache segmentCache
 
 	mu      sync.RWMutex
@@ -90,7 +89,6 @@ type Store struct {
 // state is what the last committed transaction left.
 type state struct {
 	size      ledger.Position
-	cursor    ledger.Cursor
 	admission *ledger.Admission // never changed once it is here
 	hot       int               // bytes of records outside of segments; see hotSize
 }
@@ -262,26 +260,19 @@ func initialize(tx *bolt.Tx, a about) error {
 	return errors.Join(
 		putFramed(meta, keyFormat, Format),
 		putFramed(meta, keyAbout, a),
-		putFramed(tx.Bucket(bucketCursor), keyState, savedState{Admission: saved}),
+		putFramed(tx.Bucket(bucketState), keyLedger, savedState{Admission: saved}),
+		putFramed(tx.Bucket(bucketState), keyRaft, consensus.State{}),
 	)
 }
 
 // load reads what the file says of itself and where it stands.
 func (s *Store) load(o Options) (err error) {
-	importing := false
-	var before ledger.Position
 	err = s.view(func(tx *bolt.Tx) error {
 		a, err := readAbout(tx, s.path)
 		if err != nil {
 			return err
 		}
 		s.about = a
-		if v := tx.Bucket(bucketMeta).Get(keyImporting); v != nil {
-			importing = true
-			if err := unframe(v, &before); err != nil {
-				return damaged(s.path, 0, "mark of an import: %v", err)
-			}
-		}
 		s.state, err = readState(tx, s.path, a.Hub)
 		s.state.hot = hotSize(tx)
 		return err
@@ -293,11 +284,6 @@ func (s *Store) load(o Options) (err error) {
 		return fmt.Errorf("%w: %s was created with another hub key; start with the data directory that the key belongs to", ErrOtherInstall, s.path)
 	case o.Install != "" && o.Install != s.about.Install:
 		return fmt.Errorf("%w: %s belongs to install %s, want %s", ErrOtherInstall, s.path, s.about.Install, o.Install)
-	case importing:
-		s.log.Warn("import of ledger records did not finish; rolling it back", slog.Uint64("size", uint64(s.state.size)), slog.Uint64("back_to", uint64(before)))
-		s.write.Lock()
-		defer s.write.Unlock()
-		return s.truncate(before)
 	}
 	return nil
 }
@@ -329,14 +315,14 @@ func readAbout(tx *bolt.Tx, path string) (about, error) {
 
 func readState(tx *bolt.Tx, path string, hub ed25519.PublicKey) (state, error) {
 	var saved savedState
-	if err := unframe(tx.Bucket(bucketCursor).Get(keyState), &saved); err != nil {
-		return state{}, damaged(path, 0, "cursor: %v", err)
+	if err := unframe(tx.Bucket(bucketState).Get(keyLedger), &saved); err != nil {
+		return state{}, damaged(path, 0, "state: %v", err)
 	}
 	a := ledger.NewAdmission(hub)
 	if err := a.Load(saved.Admission); err != nil {
-		return state{}, damaged(path, 0, "cursor: %v", err)
+		return state{}, damaged(path, 0, "state: %v", err)
 	}
-	return state{size: saved.Size, cursor: saved.Cursor, admission: a}, nil
+	return state{size: saved.Size, admission: a}, nil
 }
 
 // Close waits for the running transaction and closes the file.
@@ -373,9 +359,8 @@ type pinned struct {
 	tx *bolt.Tx
 }
 
-// Append admits up to ledger.MaxAppend records in the order of the stream, and appends those that
-// are accepted. Records, hashes, indexes and the stream cursor are written in one transaction,
-// which is on disk when Append returns. There can be fewer results than records; see ledger.Intake.
+// Append admits up to ledger.MaxAppend records, and appends those that are accepted, in one transaction that
+// is on disk when Append returns. It is for a ledger that belongs to no group; a hub uses Commit.
 //
 // After an error nothing of the batch has taken effect, unless the error is ErrFailed: then what is
 // on disk is only known after the store was opened again.
@@ -394,7 +379,7 @@ func (s *Store) Append(ctx context.Context, batch []ledger.Incoming) ([]ledger.R
 	batch = prepare(before.admission, batch)
 	err := s.update(func(tx *bolt.Tx) error {
 		var err error
-		if in, err = ledger.Take(before.admission, before.cursor, before.size, hashReader(tx), batch); err != nil {
+		if in, err = ledger.Take(before.admission, before.size, hashReader(tx), batch); err != nil {
 			return err
 		}
 		after, err = s.put(tx, before, in)
@@ -479,7 +464,7 @@ func (s *Store) put(tx *bolt.Tx, before state, in ledger.Intake) (after state, e
 	if err != nil {
 		return after, err
 	}
-	after = state{size: in.Size, cursor: in.Cursor, admission: in.Admission}
+	after = state{size: in.Size, admission: in.Admission}
 	end, err := s.sealing.putRecords(tx, before.size+1, in.Leaves, before.hot)
 	if err != nil {
 		return after, err
@@ -508,7 +493,7 @@ func (s *Store) put(tx *bolt.Tx, before state, in ledger.Intake) (after state, e
 	if after.hot, err = end(); err != nil {
 		return after, err
 	}
-	return after, putFramed(tx.Bucket(bucketCursor), keyState, savedState{Size: in.Size, Cursor: in.Cursor, Admission: saved})
+	return after, putFramed(tx.Bucket(bucketState), keyLedger, savedState{Size: in.Size, Admission: saved})
 }
 
 // current returns the committed state.
@@ -530,9 +515,6 @@ func (s *Store) publish(st state) {
 
 // Size returns the number of records, which is the position of the last one.
 func (s *Store) Size() ledger.Position { return s.current().size }
-
-// Cursor returns the position in the stream.
-func (s *Store) Cursor() ledger.Cursor { return s.current().cursor }
 
 // Admission returns a copy of the admission state after the last record.
 func (s *Store) Admission() *ledger.Admission { return s.current().admission.Clone() }

@@ -43,7 +43,7 @@ func fresh(t testing.TB) *boltstore.Store {
 func told(t testing.TB, path string, n int) *boltstore.Store {
 	t.Helper()
 	s := open(t, path)
-	ledgertest.MustAppend(t, s, (&ledgertest.Stream{Incarnation: "one"}).Next(ledgertest.Story(n)...)...)
+	ledgertest.MustAppend(t, s, ledgertest.Story(n)...)
 	return s
 }
 
@@ -76,16 +76,13 @@ func TestReopen(t *testing.T) {
 	s := told(t, path, 100)
 	saveCheckpoint(t, s)
 	ledgertest.MustAppend(t, s)
-	before, cursor := checkpoint(t, s), s.Cursor()
+	before := checkpoint(t, s)
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
 	s = open(t, path)
 	if d := cmp.Diff(before, checkpoint(t, s)); d != "" {
 		t.Errorf("after opening again (-want +got):\n%s", d)
-	}
-	if s.Cursor() != cursor {
-		t.Errorf("cursor %+v, want %+v", s.Cursor(), cursor)
 	}
 	var seen ledger.Position
 	if err := s.Verify(t.Context(), func(at ledger.Position) { seen = at }); err != nil {
@@ -103,7 +100,7 @@ func TestObject(t *testing.T) {
 	s := fresh(t)
 	h, east := ledgertest.NewHub(), ledgertest.NewCollector("east")
 	ms := append(ledgertest.Opening(h, "one", "east"), east.Begin(), east.Put("web", "1"), east.Put("api", "1"), east.Put("web", "2"), east.Delete("web"))
-	ledgertest.MustAppend(t, s, (&ledgertest.Stream{Incarnation: "one"}).Next(ms...)...)
+	ledgertest.MustAppend(t, s, ms...)
 	for _, c := range []struct {
 		name  string
 		limit int
@@ -132,7 +129,7 @@ func TestNewest(t *testing.T) {
 	s := fresh(t)
 	h, east := ledgertest.NewHub(), ledgertest.NewCollector("east")
 	ms := append(ledgertest.Opening(h, "one", "east"), east.Begin(), east.Put("web", "1"), east.Put("api", "1"), east.Put("web", "2"), east.Put("other", "1"), east.Delete("web"))
-	ledgertest.MustAppend(t, s, (&ledgertest.Stream{Incarnation: "one"}).Next(ms...)...)
+	ledgertest.MustAppend(t, s, ms...)
 	both := []ledger.ObjectKey{east.Object("api"), east.Object("none"), east.Object("web")}
 	for _, c := range []struct {
 		of    []ledger.ObjectKey
@@ -160,7 +157,7 @@ func TestAt(t *testing.T) {
 	s := fresh(t)
 	h, east := ledgertest.NewHub(), ledgertest.NewCollector("east")
 	ms := append(ledgertest.Opening(h, "one", "east"), east.Begin(), east.Put("web", "1"))
-	ledgertest.MustAppend(t, s, (&ledgertest.Stream{Incarnation: "one"}).Next(ms...)...)
+	ledgertest.MustAppend(t, s, ms...)
 	at := func(pos ledger.Position) time.Time {
 		es, err := s.Read(pos, 1)
 		if err != nil {
@@ -192,13 +189,12 @@ func TestAt(t *testing.T) {
 }
 
 // TestAtWithClocks: what was last at a moment is found whatever the clocks of
-// collectors say, after the newest records were taken out, and in a compacted
-// ledger.
+// collectors say, also in a compacted ledger.
 func TestAtWithClocks(t *testing.T) {
 	seed := testbed.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
 	s := fresh(t)
-	stream, h := &ledgertest.Stream{Incarnation: "one"}, ledgertest.NewHub()
+	h := ledgertest.NewHub()
 	ms := ledgertest.Opening(h, "one", "east", "west")
 	clusters := []*ledgertest.Collector{ledgertest.NewCollector("east"), ledgertest.NewCollector("west")}
 	for _, c := range clusters {
@@ -210,11 +206,11 @@ func TestAtWithClocks(t *testing.T) {
 			c.Ahead = time.Duration(r.IntN(2000)-1000) * time.Second
 		}
 		if ms = append(ms, c.Put(fmt.Sprintf("m%d", r.IntN(20)), strconv.Itoa(n))); r.IntN(40) == 0 {
-			ledgertest.MustAppend(t, s, stream.Next(ms...)...)
+			ledgertest.MustAppend(t, s, ms...)
 			ms = nil
 		}
 	}
-	ledgertest.MustAppend(t, s, stream.Next(ms...)...)
+	ledgertest.MustAppend(t, s, ms...)
 	check := func(s *boltstore.Store) {
 		t.Helper()
 		var times []time.Time
@@ -239,15 +235,6 @@ func TestAtWithClocks(t *testing.T) {
 		if err := s.Verify(t.Context(), nil); err != nil {
 			t.Fatal(err)
 		}
-	}
-	check(s)
-	base := s.Size() - 700
-	root, err := s.Root(base)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := s.SetAside(t.Context(), base, root); err != nil {
-		t.Fatal(err)
 	}
 	check(s)
 	path := filepath.Join(t.TempDir(), "compacted.db")
@@ -293,8 +280,7 @@ func TestWait(t *testing.T) {
 	s := fresh(t)
 	done := make(chan error)
 	go func() { done <- s.Wait(t.Context(), 3) }()
-	stream := &ledgertest.Stream{Incarnation: "one"}
-	for _, m := range stream.Next(ledgertest.Opening(ledgertest.NewHub(), "one", "east")...) {
+	for _, m := range ledgertest.Opening(ledgertest.NewHub(), "one", "east") {
 		ledgertest.MustAppend(t, s, m)
 	}
 	if err := <-done; err != nil {

@@ -155,7 +155,7 @@ var mutations = []mutation{
 	}},
 	{name: "a record changed", always: true, inside: func(r *rand.Rand, tx *bolt.Tx) error { return change(r, tx, "events") }},
 	{name: "a hash changed", always: true, inside: func(r *rand.Rand, tx *bolt.Tx) error { return change(r, tx, "tree") }},
-	{name: "the state changed", always: true, inside: func(r *rand.Rand, tx *bolt.Tx) error { return change(r, tx, "cursor") }},
+	{name: "the state changed", always: true, inside: func(r *rand.Rand, tx *bolt.Tx) error { return change(r, tx, "state") }},
 	{name: "a checkpoint changed", always: true, inside: func(r *rand.Rand, tx *bolt.Tx) error { return change(r, tx, "checkpoints") }},
 	{name: "an index entry dropped", always: true, inside: func(r *rand.Rand, tx *bolt.Tx) error {
 		name := []string{"objects", "by-time"}[r.IntN(2)]

@@ -168,27 +168,3 @@ func lastUpTo(tx *bolt.Tx, limit moment, size ledger.Position) (moment, error) {
 	}
 	return moment{}, nil
 }
-
-// removeTimes removes what says of records after base when they were made.
-func removeTimes(tx *bolt.Tx, base ledger.Position) error {
-	b := tx.Bucket(bucketByTime)
-	change := map[string][]byte{}
-	if err := ascending(b, func(k, v []byte) error {
-		all, err := moments(nil, k, v)
-		if err != nil {
-			return err
-		}
-		left := slices.DeleteFunc(slices.Clone(all), func(m moment) bool { return m.pos > base })
-		if len(left) == len(all) {
-			return nil
-		}
-		change[string(k)] = nil
-		if len(left) > 0 {
-			change[string(left[0].key())] = listed(left)
-		}
-		return nil
-	}); err != nil {
-		return err
-	}
-	return replaceAll(b, change)
-}

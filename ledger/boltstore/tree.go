@@ -1,7 +1,6 @@
 package boltstore
 
 import (
-	"bytes"
 	"encoding/binary"
 	"fmt"
 
@@ -82,23 +81,6 @@ func putHashes(tx *bolt.Tx, from, to ledger.Position, hashes []tlog.Hash) error 
 	return nil
 }
 
-// removeHashes removes the hashes that are not of the tree over size leaves.
-func removeHashes(tx *bolt.Tx, size ledger.Position) error {
-	b := tx.Bucket(bucketTree)
-	shorter := map[string][]byte{}
-	if err := eachTile(b, func(k []byte, level int, n int64, tile []byte) error {
-		if have := tileBytes(size, level, n); have == 0 {
-			shorter[string(k)] = nil
-		} else if have < len(tile) {
-			shorter[string(k)] = bytes.Clone(tile[:have])
-		}
-		return nil
-	}); err != nil {
-		return err
-	}
-	return replaceAll(b, shorter)
-}
-
 // eachTile calls use with each tile, those of the leaves first.
 func eachTile(b *bolt.Bucket, use func(k []byte, level int, n int64, tile []byte) error) error {
 	return ascending(b, func(k, tile []byte) error {
@@ -107,16 +89,6 @@ func eachTile(b *bolt.Bucket, use func(k []byte, level int, n int64, tile []byte
 		}
 		return use(k, int(k[0]), int64(binary.BigEndian.Uint64(k[1:])), tile)
 	})
-}
-
-// deleteFrom deletes the keys of a bucket from one on.
-func deleteFrom(b *bolt.Bucket, from []byte) error {
-	var gone [][]byte
-	c := b.Cursor()
-	for k, _ := c.Seek(from); k != nil; k, _ = c.Next() {
-		gone = append(gone, bytes.Clone(k))
-	}
-	return deleteAll(b, gone)
 }
 
 // checkTree checks that the hashes end with those of the tree over size leaves;

@@ -50,6 +50,9 @@ func (s *Store) verify(ctx context.Context, trusted ledger.Position, progress fu
 		if err := v.checkpoints(tx, s.about); err != nil {
 			return err
 		}
+		if err := checkLog(tx, s.path); err != nil {
+			return err
+		}
 		saved, err := readState(tx, s.path, s.about.Hub)
 		if err != nil {
 			return err

@@ -41,7 +41,7 @@ type Hub struct {
 // NewHub returns a decision-maker that has not claimed a term yet.
 func NewHub() *Hub { return &Hub{Instance: "hub-a"} }
 
-// StreamBegun opens an incarnation of the stream on a base.
+// StreamBegun opens an incarnation of the ledger on a base.
 func (h *Hub) StreamBegun(incarnation string, size ledger.Position, root ledger.Digest) ledger.Incoming {
 	return h.decide(ledger.StreamBegun, 0, ledger.StreamBegunData{Incarnation: incarnation, BaseSize: size, BaseRoot: root})
 }
@@ -169,23 +169,6 @@ func sign(who string, e ledger.Event) ledger.Incoming {
 		panic(fmt.Sprintf("encode %s: %v", e.ID, err))
 	}
 	return ledger.Incoming{Record: ledger.Sign(b, Key(who)), Subject: e.Subject}
-}
-
-// Stream assigns sequence numbers in an incarnation of the stream.
-type Stream struct {
-	Incarnation string
-	Last        uint64 // sequence number of the last message, or 0 before the first
-}
-
-// Next assigns the next sequence numbers to the messages and returns them.
-func (s *Stream) Next(ms ...ledger.Incoming) []ledger.Incoming {
-	out := make([]ledger.Incoming, len(ms))
-	for i, m := range ms {
-		s.Last++
-		m.Incarnation, m.StreamSeq = s.Incarnation, s.Last
-		out[i] = m
-	}
-	return out
 }
 
 // Opening returns the messages that begin an install on an empty ledger: the incarnation, a term,

@@ -19,7 +19,6 @@ type Store interface {
 	Root(size ledger.Position) (ledger.Digest, error)
 	Read(from ledger.Position, limit int) ([]ledger.Entry, error)
 	Admission() *ledger.Admission
-	Cursor() ledger.Cursor
 }
 
 // TestStore runs the test suite. open returns an empty store whose hub has the key Public("hub").
@@ -36,7 +35,6 @@ func TestStore(t *testing.T, open func(t *testing.T) Store) {
 		{"batching", func(t *testing.T, s Store) { testBatching(t, s, open(t)) }},
 		{"redelivery", testRedelivery},
 		{"incarnations", testIncarnations},
-		{"unfollowable", testUnfollowable},
 		{"too many", testTooMany},
 	} {
 		t.Run(c.name, func(t *testing.T) { c.run(t, open(t)) })
@@ -59,9 +57,9 @@ func testEmpty(t *testing.T, s Store) {
 }
 
 func testOutcomes(t *testing.T, s Store) {
-	h, east, stream := NewHub(), NewCollector("east"), &Stream{Incarnation: "one"}
+	h, east := NewHub(), NewCollector("east")
 	stranger := NewCollector("west")
-	MustAppend(t, s, stream.Next(Opening(h, "one", "east")...)...)
+	MustAppend(t, s, Opening(h, "one", "east")...)
 	east.Epoch = 1
 	east.Rewind(7)
 	early := east.Put("early", "1") // epoch 1 is not claimed yet
@@ -74,8 +72,8 @@ func testOutcomes(t *testing.T, s Store) {
 	forged.Record.Signature = bytes.Repeat([]byte{7}, len(forged.Record.Signature))
 	elsewhere := east.Put("other", "5")
 	elsewhere.Subject = ledger.SyncSubject("east")
-	garbage := ledger.Incoming{Record: ledger.Record{Event: []byte("{"), Signature: make([]byte, 64)}, Subject: "chancery.sync.east"}
-	got := MustAppend(t, s, stream.Next(early, begin, first, first, gap, forged, elsewhere, stranger.Begin(), garbage)...)
+	garbage := ledger.Incoming{Record: ledger.Record{Event: []byte("{"), Signature: make([]byte, 64)}, Subject: ledger.SyncSubject("east")}
+	got := MustAppend(t, s, early, begin, first, first, gap, forged, elsewhere, stranger.Begin(), garbage)
 	want := []ledger.Outcome{ledger.Gap, ledger.Append, ledger.Append, ledger.Skip, ledger.Gap, ledger.Refuse, ledger.Refuse, ledger.Refuse, ledger.Refuse}
 	if d := cmp.Diff(want, outcomes(got)); d != "" {
 		t.Fatalf("outcomes (-want +got):\n%s", d)
@@ -92,9 +90,6 @@ func testOutcomes(t *testing.T, s Store) {
 	if got := s.Size(); got != 5 {
 		t.Errorf("size %d, want 5", got)
 	}
-	if c := s.Cursor(); c.StreamSeq != 12 || c.Incarnation != "one" {
-		t.Errorf("cursor %+v, want message 12 of one: what is not appended is consumed too", c)
-	}
 	p, ok := s.Admission().Progress("east")
 	if want := (ledger.Progress{Epoch: 1, Instance: "east-a", NextN: 2}); !ok || p != want {
 		t.Errorf("progress %+v, want %+v", p, want)
@@ -103,10 +98,10 @@ func testOutcomes(t *testing.T, s Store) {
 
 // testUnknown: what a newer collector says is kept, and what it says next is next.
 func testUnknown(t *testing.T, s Store) {
-	h, east, stream := NewHub(), NewCollector("east"), &Stream{Incarnation: "one"}
+	h, east := NewHub(), NewCollector("east")
 	object := east.Object("web")
 	ms := append(Opening(h, "one", "east"), east.Begin(), east.Say("dev.chancery.cluster.weather.v1", `{}`), east.object("dev.chancery.object.put.v2", "web", nil), east.Put("web", "1"))
-	MustAppend(t, s, stream.Next(ms...)...)
+	MustAppend(t, s, ms...)
 	if got := s.Size(); got != ledger.Position(len(ms)) {
 		t.Errorf("%d of %d events recorded", got, len(ms))
 	}
@@ -117,7 +112,7 @@ func testUnknown(t *testing.T, s Store) {
 		{Type: "dev.chancery.cluster.weather.v1", Subject: ledger.SyncSubject("west")},
 		{Type: "dev.chancery.cluster.weather.v1", Subject: object.Subject(), Object: object},
 	} {
-		got := MustAppend(t, s, stream.Next(east.sign(e, 4))...)
+		got := MustAppend(t, s, east.sign(e, 4))
 		if got[0].Outcome != ledger.Refuse {
 			t.Errorf("%s on %s: %s, want refuse", e.Type, e.Subject, got[0].Outcome)
 		}
@@ -125,9 +120,9 @@ func testUnknown(t *testing.T, s Store) {
 }
 
 func testBytes(t *testing.T, s Store) {
-	h, east, stream := NewHub(), NewCollector("east"), &Stream{Incarnation: "one"}
+	h, east := NewHub(), NewCollector("east")
 	ms := append(Opening(h, "one", "east"), east.Begin(), east.Put("web", "1"), east.Delete("web"))
-	MustAppend(t, s, stream.Next(ms...)...)
+	MustAppend(t, s, ms...)
 	entries, err := s.Read(0, 100)
 	if err != nil || len(entries) != len(ms) {
 		t.Fatalf("read %d records, %v; want %d", len(entries), err, len(ms))
@@ -144,17 +139,13 @@ func testBytes(t *testing.T, s Store) {
 }
 
 func testBatching(t *testing.T, a, b Store) {
-	stream, other := &Stream{Incarnation: "one"}, &Stream{Incarnation: "one"}
 	ms := Story(200)
-	MustAppend(t, a, stream.Next(ms...)...)
+	MustAppend(t, a, ms...)
 	for i, size := 0, 1; i < len(ms); i, size = i+size, size%7+1 {
-		MustAppend(t, b, other.Next(ms[i:min(i+size, len(ms))]...)...)
+		MustAppend(t, b, ms[i:min(i+size, len(ms))]...)
 	}
 	if a.Size() != b.Size() || root(t, a, a.Size()) != root(t, b, b.Size()) {
-		t.Errorf("the same stream gives %d %s and %d %s", a.Size(), root(t, a, a.Size()), b.Size(), root(t, b, b.Size()))
-	}
-	if a.Cursor() != b.Cursor() {
-		t.Errorf("cursors %+v and %+v", a.Cursor(), b.Cursor())
+		t.Errorf("the same records give %d %s and %d %s", a.Size(), root(t, a, a.Size()), b.Size(), root(t, b, b.Size()))
 	}
 	x, _ := a.Admission().Save()
 	y, _ := b.Admission().Save()
@@ -164,13 +155,12 @@ func testBatching(t *testing.T, a, b Store) {
 }
 
 func testRedelivery(t *testing.T, s Store) {
-	stream := &Stream{Incarnation: "one"}
-	ms := stream.Next(Story(20)...)
+	ms := Story(20)
 	MustAppend(t, s, ms...)
 	before := root(t, s, s.Size())
-	for _, r := range MustAppend(t, s, ms[5:]...) {
+	for _, r := range MustAppend(t, s, ms...) {
 		if r.Outcome != ledger.Skip {
-			t.Fatalf("message %d again: %s, want skip", r.StreamSeq, r.Outcome)
+			t.Fatalf("event %s again: %s, want skip", r.Event.ID, r.Outcome)
 		}
 	}
 	if got := root(t, s, s.Size()); got != before {
@@ -178,45 +168,24 @@ func testRedelivery(t *testing.T, s Store) {
 	}
 }
 
+// testIncarnations checks that an incarnation begins once, and only at the end of the ledger that it names.
 func testIncarnations(t *testing.T, s Store) {
-	h, east, one, two := NewHub(), NewCollector("east"), &Stream{Incarnation: "one"}, &Stream{Incarnation: "two"}
-	MustAppend(t, s, one.Next(append(Opening(h, "one", "east"), east.Begin(), east.Put("web", "1"))...)...)
+	h := NewHub()
+	MustAppend(t, s, Opening(h, "one", "east")...)
 	size := s.Size()
-	early := east.Put("web", "2")
-	got := MustAppend(t, s, two.Next(early, h.StreamBegun("three", size, root(t, s, size)), h.StreamBegun("two", size, root(t, s, size)), early)...)
-	want := []ledger.Outcome{ledger.Skip, ledger.Skip, ledger.Append, ledger.Append}
+	got := MustAppend(t, s,
+		h.StreamBegun("two", size+1, ledger.DigestOf(nil)),
+		h.StreamBegun("two", size-1, root(t, s, size-1)),
+		h.StreamBegun("two", size, ledger.DigestOf([]byte("another root"))),
+		h.StreamBegun("two", size, root(t, s, size)),
+		h.StreamBegun("two", size, root(t, s, size)),
+	)
+	want := []ledger.Outcome{ledger.Refuse, ledger.Refuse, ledger.Refuse, ledger.Append, ledger.Skip}
 	if d := cmp.Diff(want, outcomes(got)); d != "" {
-		t.Fatalf("an event before its incarnation began is passed over, one after is not (-want +got):\n%s", d)
+		t.Errorf("outcomes (-want +got):\n%s", d)
 	}
 	if got := s.Admission().Incarnation(); got != "two" {
 		t.Errorf("incarnation %q, want two", got)
-	}
-	if c := s.Cursor(); c.Incarnation != "two" || c.StreamSeq != 4 {
-		t.Errorf("cursor %+v, want message 4 of two", c)
-	}
-	again := MustAppend(t, s, two.Next(h.StreamBegun("two", size, root(t, s, size)), h.StreamBegun("four", s.Size(), root(t, s, s.Size())), early)...)
-	if d := cmp.Diff([]ledger.Outcome{ledger.Skip, ledger.Refuse}, outcomes(again)); d != "" {
-		t.Errorf("a stream begins once, and as no other; the batch ends there (-want +got):\n%s", d)
-	}
-}
-
-func testUnfollowable(t *testing.T, s Store) {
-	h, one := NewHub(), &Stream{Incarnation: "one"}
-	MustAppend(t, s, one.Next(Opening(h, "one", "east")...)...)
-	before := s.Cursor()
-	for name, m := range map[string]ledger.Incoming{
-		"a longer base":  h.StreamBegun("two", s.Size()+1, ledger.DigestOf(nil)),
-		"a shorter base": h.StreamBegun("two", s.Size()-1, root(t, s, s.Size()-1)),
-		"another root":   h.StreamBegun("two", s.Size(), ledger.DigestOf([]byte("x"))),
-	} {
-		two := &Stream{Incarnation: "two"}
-		got := MustAppend(t, s, two.Next(m, h.TermBegun())...)
-		if len(got) != 1 || !got[0].Halt {
-			t.Errorf("%s: %+v, want one result that halts", name, got)
-		}
-		if s.Cursor() != before {
-			t.Errorf("%s: the cursor went from %+v to %+v", name, before, s.Cursor())
-		}
 	}
 }
 
@@ -262,9 +231,6 @@ func MustAppend(t testing.TB, s Store, batch ...ledger.Incoming) []ledger.Result
 			t.Fatalf("append: %v", err)
 		}
 		out = append(out, rs...)
-		if len(rs) < len(part) {
-			break
-		}
 	}
 	return out
 }

@@ -26,18 +26,17 @@ type record struct {
 	mu      sync.Mutex
 	memory  *ledger.Memory
 	updated chan struct{}
-	stream  ledgertest.Stream
 }
 
 func newRecord() *record {
-	return &record{memory: ledger.NewMemory(ledgertest.Public("hub")), updated: make(chan struct{}), stream: ledgertest.Stream{Incarnation: "one"}}
+	return &record{memory: ledger.NewMemory(ledgertest.Public("hub")), updated: make(chan struct{})}
 }
 
 func (r *record) grow(t *testing.T, ms ...ledger.Incoming) {
 	t.Helper()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for part := range slices.Chunk(r.stream.Next(ms...), ledger.MaxAppend) {
+	for part := range slices.Chunk(ms, ledger.MaxAppend) {
 		if _, err := r.memory.Append(t.Context(), part); err != nil {
 			t.Fatal(err)
 		}

@@ -14,8 +14,7 @@ import (
 // the beginning and from a checkpoint 100 events before it.
 func BenchmarkOpen(b *testing.B) {
 	memory := ledger.NewMemory(ledgertest.Public("hub"))
-	stream := ledgertest.Stream{Incarnation: "one"}
-	ledgertest.MustAppend(b, memory, stream.Next(ledgertest.Story(50_000)...)...)
+	ledgertest.MustAppend(b, memory, ledgertest.Story(50_000)...)
 	r := &record{memory: memory, updated: make(chan struct{})}
 	a, err := archive.Open(archive.Options{Dir: b.TempDir(), Ledger: r, Hub: ledgertest.Public("hub"), Key: ledgertest.Key("hub")})
 	if err != nil {

@@ -1,4 +1,4 @@
-// Package hubtest runs a real hub, on a real ledger, inside a test. The test plays the stream, the clusters and the edges.
+// Package hubtest runs a real hub, on a real ledger, inside a test. The test plays its group, the clusters and the edges.
 package hubtest
 
 import (
@@ -34,17 +34,16 @@ type Rig struct {
 	Snapshots *snapshots.Store
 	Config    hub.Config
 
-	t      testing.TB
-	mu     sync.Mutex // guards what follows
-	stream ledgertest.Stream
-	edges  []federation.EdgeStatus
+	t     testing.TB
+	mu    sync.Mutex // guards what follows
+	edges []federation.EdgeStatus
 }
 
 // Start runs a hub until the test ends. Unless change says otherwise, it has the cluster east, no soak, and one edge that
 // serves every target at once.
 func Start(t testing.TB, change ...func(*hub.Config)) *Rig {
 	t.Helper()
-	r := &Rig{t: t, stream: ledgertest.Stream{Incarnation: "one"}}
+	r := &Rig{t: t}
 	dir := t.TempDir()
 	var errStore, errSnapshots error
 	r.Store, errStore = boltstore.Open(filepath.Join(dir, "ledger.db"), boltstore.Options{Hub: ledgertest.Public("hub"), Install: "test"})
@@ -61,9 +60,9 @@ func Start(t testing.TB, change ...func(*hub.Config)) *Rig {
 		Instance: "hub-a", Build: "test", Key: ledgertest.Key("hub"), Fleet: federation.DefaultFleet, Settings: settings,
 		Clusters: []ledger.ClusterAddedData{{Cluster: "east", Key: ledgertest.Public("east"), Source: "dir:east"}},
 		Ledger:   r.Store, Publisher: r, Snapshots: r.Snapshots, Metrics: hub.NewMetrics(prometheus.NewRegistry()),
-		Logger:      slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})),
-		Incarnation: func() string { return "one" },
-		Announce:    func(s projector.SignedTarget) { r.Say(Serves(s.Target)) },
+		Logger:   slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})),
+		Group:    func() string { return "one" },
+		Announce: func(s projector.SignedTarget) { r.Say(Serves(s.Target)) },
 	}
 	for _, c := range change {
 		c(&r.Config)
@@ -142,7 +141,7 @@ func (r *Rig) report() {
 func (r *Rig) Append(events ...ledger.Incoming) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	results, err := r.Store.Append(context.Background(), r.stream.Next(events...))
+	results, err := r.Store.Append(context.Background(), events)
 	if err != nil {
 		return err
 	}
@@ -154,7 +153,7 @@ func (r *Rig) Append(events ...ledger.Incoming) error {
 	return nil
 }
 
-// PublishDecisions makes the rig the hub's stream.
+// PublishDecisions implements hub.Publisher.
 func (r *Rig) PublishDecisions(_ context.Context, decisions []install.Signed) error {
 	var events []ledger.Incoming
 	for _, d := range decisions {

@@ -100,7 +100,6 @@ type life struct {
 	mu        sync.Mutex // guards what follows
 	memory    *ledger.Memory
 	updated   chan struct{}
-	stream    ledgertest.Stream
 	appends   [][]ledger.Incoming // oldest first
 	snapshots map[projector.Fingerprint]*projector.Snapshot
 }
@@ -108,7 +107,7 @@ type life struct {
 func newLife(t *testing.T, mappings, hosts int) *life {
 	l := &life{
 		mappings: mappings, hosts: hosts, certs: (hosts + 9) / 10,
-		memory: ledger.NewMemory(ledgertest.Public("hub")), updated: make(chan struct{}), stream: ledgertest.Stream{Incarnation: "one"},
+		memory: ledger.NewMemory(ledgertest.Public("hub")), updated: make(chan struct{}),
 		snapshots: map[projector.Fingerprint]*projector.Snapshot{},
 	}
 	l.east = east{tb: t, own: ledgertest.Key("east"), items: map[ledger.ObjectKey]ledger.Digest{}, now: time.Now, record: l.take}
@@ -127,7 +126,7 @@ func (l *life) live(revisions uint64, edit func()) uint64 {
 		Instance: "a", Build: build, Key: ledgertest.Key("hub"), Fleet: federation.DefaultFleet, Settings: settings,
 		Clusters: []ledger.ClusterAddedData{{Cluster: "east", Key: ledgertest.Public("east"), Source: "dir:east"}},
 		Ledger:   l, Publisher: l, Snapshots: l, Validator: agreeable{}, Logger: slog.New(slog.DiscardHandler),
-		Incarnation: func() string { return "one" }, Announce: func(s projector.SignedTarget) { l.serve(s.Target) },
+		Group: func() string { return "one" }, Announce: func(s projector.SignedTarget) { l.serve(s.Target) },
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
@@ -258,7 +257,6 @@ func (l *life) flush() {
 func (l *life) append(ms ...ledger.Incoming) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	ms = l.stream.Next(ms...)
 	out, err := l.memory.Append(context.Background(), ms)
 	if err != nil {
 		l.tb.Errorf("append: %v", err)

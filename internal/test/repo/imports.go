@@ -5,10 +5,11 @@ import "strings"
 // may lists for each package the packages of ours that it may import. A package that is not listed may import
 // none. Test files are free. Nothing lists chaos, and so only internal/cli, by its "...", and tests reach it.
 var may = map[string][]string{
-	"ledger/boltstore":  {"ledger", "internal/boltfile", "internal/disk"},
-	"ledger/backup":     {"ledger", "ledger/boltstore"},
+	"ledger/consensus":  {"ledger"},
+	"ledger/boltstore":  {"ledger", "ledger/consensus", "internal/boltfile", "internal/disk"},
+	"ledger/backup":     {"ledger", "ledger/boltstore", "ledger/consensus"},
 	"ledger/natsbus":    {"internal/disk", "ledger"},
-	"ledger/replica":    {"internal/disk", "ledger", "ledger/boltstore", "ledger/natsbus"},
+	"ledger/group":      {"internal/disk", "ledger", "ledger/backup", "ledger/boltstore", "ledger/consensus"},
 	"ledger/ledgertest": {"ledger", "ledger/..."},
 
 	"collector":          {"internal/disk", "internal/safex509", "internal/spell", "ledger", "api/...", "projector", "projector/gateway", "projector/ingress", "projector/kinds"},
@@ -76,7 +77,7 @@ var may = map[string][]string{
 	"xds/validate": {"xds", "xds/cache", "xds/process", "ledger", "projector", "projector/ir", "projector/envoy"},
 	"xds/gossip":   {"federation/breakglass", "internal/pki", "ledger", "projector", "xds"},
 
-	"httpapi":        {"projector/diff", "projector/message", "federation/health", "projector/effect", "projector/kinds", "federation/fleet", "federation/rollout", "federation/traffic", "collector", "internal/spell", "ledger", "ledger/backup", "ledger/boltstore", "ledger/replica", "projector", "projector/envoy", "projector/compile", "projector/explain", "projector/plan", "projector/snapshots", "federation", "federation/command", "federation/hub", "federation/install", "federation/history", "internal/pki", "internal/standalone", "xds", "api/...", "projector/match"},
+	"httpapi":        {"projector/diff", "projector/message", "federation/health", "projector/effect", "projector/kinds", "federation/fleet", "federation/rollout", "federation/traffic", "collector", "internal/spell", "ledger", "ledger/backup", "ledger/boltstore", "ledger/consensus", "projector", "projector/envoy", "projector/compile", "projector/explain", "projector/plan", "projector/snapshots", "federation", "federation/command", "federation/hub", "federation/install", "federation/history", "internal/pki", "internal/standalone", "xds", "api/...", "projector/match"},
 	"httpapi/door":   {"httpapi"},
 	"httpapi/show":   {"projector/diff", "httpapi", "internal/standalone", "federation", "federation/command", "federation/history", "projector", "projector/explain", "projector/plan"},
 	"console":        {"httpapi", "federation", "federation/history", "ledger", "projector/explain"},
@@ -92,7 +93,7 @@ var may = map[string][]string{
 		"internal/datadir", "internal/disk", "internal/kube", "internal/pki/...",
 	},
 	"internal/datadir": {
-		"httpapi", "federation/history/...", "federation/hub", "ledger", "ledger/backup", "ledger/boltstore", "ledger/replica",
+		"httpapi", "federation/history/...", "federation/hub", "ledger", "ledger/backup", "ledger/boltstore",
 		"projector", "projector/snapshots", "internal/disk", "internal/pki",
 	},
 

@@ -10,7 +10,7 @@ import (
 // pure lists the packages that are functions of their arguments: replay, incremental compilation and simulation
 // are exact because of it. The same list stands in .golangci.yml.
 var pure = []string{
-	"ledger",
+	"ledger", "ledger/consensus",
 	"projector",
 	"projector/ir", "projector/emissary", "projector/gateway", "projector/ingress", "projector/kinds", "projector/multicluster", "projector/readers", "projector/routing", "projector/envoy",
 	"projector/internal/incr", "projector/internal/report", "projector/tenancy", "projector/attach", "projector/gateway/binder",
