@@ -11,7 +11,7 @@ import (
 const LostDecision = "lost"
 
 // Lost records that an edge has a target or a checkpoint that the hub signed but the ledger does
-// not have. The ledger was restored from an older backup, or lost records together with its stream.
+// not have. The ledger was restored from an older backup, or began anew.
 // Everything recorded after After, up to at least Last, is missing. Collectors report their objects
 // again, but decisions such as holds are gone.
 type Lost struct {

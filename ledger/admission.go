@@ -235,7 +235,7 @@ func (a *Admission) admitDecision(e Event, in *Incoming, size Position, root fun
 		return a.admitStream(e, size, root)
 	}
 	if a.state.Incarnation == "" {
-		return refuse("a decision before the stream began")
+		return refuse("a decision before stream-begin")
 	}
 	var cluster ClusterAddedData
 	if e.Type == ClusterAdded {

@@ -182,7 +182,7 @@ func orBlank(s string) string {
 	return s
 }
 
-// Prefixes of stream subjects. The variable tokens that follow are percent-encoded.
+// Prefixes of subjects. The variable tokens that follow are percent-encoded.
 const (
 	subjectEvent    = "chancery.event."
 	subjectDecision = "chancery.decision."

@@ -28,7 +28,7 @@ var (
 	envoysDesc    = desc("envoys", "Envoys by their result for the newest target. Nothing waits for one that is behind or missing.", "fleet", "state")
 	silentDesc    = desc("cluster_silent", "1 while no collector of an active cluster is heard.", "fleet", "cluster")
 	waitingDesc   = desc("changes_waiting", "1 while changes were compiled that are not in the target yet.", "fleet")
-	unsentDesc    = desc("unrecorded_decisions", "Decisions that the stream or the ledger has not accepted yet.")
+	unsentDesc    = desc("unrecorded_decisions", "Decisions that are not recorded yet.")
 )
 
 // collector is a prometheus.Collector for the hub's current state.

@@ -136,7 +136,7 @@ func misplaced(l Ledger, target projector.SignedTarget) (found bool, err error) 
 	return found, err
 }
 
-// begun returns the position before the incarnation of the stream in which the
+// begun returns the position before the incarnation in which the
 // ledger parted from one that had another record at last: what is recorded up to
 // there comes from before.
 func (c *Core) begun(last ledger.Position) (ledger.Position, error) {
@@ -149,7 +149,7 @@ func (c *Core) begun(last ledger.Position) (ledger.Position, error) {
 			}
 			return nil
 		}); err != nil {
-			return 0, fmt.Errorf("find where the stream began: %w", err)
+			return 0, fmt.Errorf("find where the incarnation began: %w", err)
 		}
 		if found > 0 {
 			return found - 1, nil

@@ -71,7 +71,7 @@ func (c *Core) view(f *runningFleet) View {
 		Following: !f.Leads(), TargetPosition: f.servable, Differs: f.Differs(), Unsent: len(c.unrecorded),
 	}
 	if c.publishing {
-		v.Unsent = max(v.Unsent, 1) // it may be in the ledger; nothing is decided before the stream's answer
+		v.Unsent = max(v.Unsent, 1) // it may be in the ledger; nothing is decided before the answer
 	}
 	if f.UpToDate() && f.Leads() {
 		v.Compiled = f.Compiled().Fingerprint

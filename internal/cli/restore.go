@@ -34,9 +34,12 @@ A checkpoint older than the ledger must match the start of the ledger. A newer o
 means that records are missing; --older then restores the backup anyway and reports
 how many.
 
+With several replicas, stop all of them, restore on one, and empty the data directories
+of the others. A replica that has lost only its own disk needs no restore.
+
 On its next start, the hub waits a few seconds for edges to report what they have seen,
-begins a higher term, and fetches missing records from the stream, other replicas and
-collectors. Records that none of them has are lost; chancery status and chancery history
+begins a higher term, and asks the collectors for the objects of their clusters. The
+history and the holds since the backup are lost; chancery status and chancery history
 report the loss. Edges keep their configuration until the hub compiles the same one
 again, or until you run chancery resume.`,
 		Args: cobra.ExactArgs(1),

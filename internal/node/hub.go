@@ -294,7 +294,7 @@ func (h *hubPart) listen() time.Duration {
 // openMember reads the hub's part in its group from the ledger file.
 func (h *hubPart) openMember() (err error) {
 	cfg := group.Config{
-		Name: h.name(), Store: h.store, Peers: h.cfg.Peers, Logger: h.log,
+		Name: h.name(), Store: h.store, Peers: h.cfg.Peers, Online: func() bool { return h.conn.IsConnected() }, Logger: h.log,
 		Beside: datadir.CheckpointsPath(h.data), Belonging: h.history.Belonging, Verify: datadir.VerifyCopy(h.key()),
 	}
 	if len(h.cfg.Peers) > 0 {

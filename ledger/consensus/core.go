@@ -103,6 +103,7 @@ type Core struct {
 	senders   map[string]uint64 // the id in the last message of each peer
 	hellos    map[string]heard  // the last one of each peer
 	changing  bool              // a change of the members is proposed and not applied
+	offline   bool              // see SetOffline
 	alone     bool              // see Handover
 	promoteAt uint64            // a learner has caught up when it has this entry
 	caughtUp  bool              // since the start; see Status.Unready
@@ -211,6 +212,9 @@ func (c *Core) Tick() {
 			c.silent = 0
 			c.node.Tick()
 			c.changeMembers()
+			if c.offline && !c.alone && c.now%electionTicks == 0 {
+				c.resign()
+			}
 		default:
 			c.silent++
 			if c.silent >= electionTicks {

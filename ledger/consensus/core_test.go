@@ -124,6 +124,22 @@ func TestALeaderThatResignsIsReplacedAtOnce(t *testing.T) {
 	}
 }
 
+func TestALeaderWithoutNATSHandsOver(t *testing.T) {
+	n, a, b, c := threeHubs(t)
+	for _, h := range n.hubs {
+		h.core.SetOffline(true)
+	}
+	n.ticks(50)
+	if !a.core.Leading() {
+		t.Error("it has resigned although nobody is online")
+	}
+	c.core.SetOffline(false)
+	n.ticks(11)
+	if !c.core.Leading() {
+		t.Errorf("a leads: %v, b leads: %v; want c, which is online", a.core.Leading(), b.core.Leading())
+	}
+}
+
 func TestALostDiskGetsANewID(t *testing.T) {
 	n, a, _, _ := threeHubs(t)
 	old := a.core.Hello().ID

@@ -27,7 +27,7 @@ const HelloTicks = 5
 // helloExpiry is the number of ticks after which a peer without a new Hello counts as silent.
 const helloExpiry = 30
 
-// Hello is what a hub says about itself. All of it is on its disk.
+// Hello is what a hub says about itself. Its id, its group and its progress are on its disk.
 type Hello struct {
 	Name string `json:"name"`
 	// Hubs has the names of all hubs in its configuration, sorted.
@@ -35,6 +35,7 @@ type Hello struct {
 	ID      uint64          `json:"id"`
 	Group   string          `json:"group,omitempty"`
 	Leading bool            `json:"leading,omitempty"`
+	Offline bool            `json:"offline,omitempty"` // see SetOffline
 	Applied uint64          `json:"applied"`
 	Size    ledger.Position `json:"size"`
 	Root    ledger.Digest   `json:"root"`
@@ -49,7 +50,7 @@ type heard struct {
 // Hello returns this hub's Hello.
 func (c *Core) Hello() Hello {
 	return Hello{
-		Name: c.cfg.Name, Hubs: c.hubs, ID: c.saved.ID, Group: c.saved.Group, Leading: c.Leading(),
+		Name: c.cfg.Name, Hubs: c.hubs, ID: c.saved.ID, Group: c.saved.Group, Leading: c.Leading(), Offline: c.offline,
 		Applied: c.saved.Applied.Index, Size: c.size, Root: c.root,
 	}
 }
@@ -146,19 +147,26 @@ func (c *Core) Handover(alone bool) {
 	c.alone = alone
 }
 
-// Resign asks the voter with the longest log to take over at once. It is for a leader that is about to stop.
-func (c *Core) Resign() {
-	c.guard(func() {
-		var successor, longest uint64
-		c.node.WithProgress(func(id uint64, kind raft.ProgressType, p tracker.Progress) {
-			if id != c.state.ID && kind == raft.ProgressTypePeer && p.Match > longest {
-				successor, longest = id, p.Match
-			}
-		})
-		if c.isLeader() && successor != raft.None {
-			c.node.TransferLeader(successor)
+// SetOffline sets whether this hub is cut off from NATS. It could still lead then, but would receive no events. So it
+// resigns, if another voter is online.
+func (c *Core) SetOffline(offline bool) { c.offline = offline }
+
+// Resign asks another voter to take over at once. It is for a leader that is about to stop.
+func (c *Core) Resign() { c.guard(c.resign) }
+
+// resign transfers the leadership to the voter with the longest log among those that answer and are online.
+func (c *Core) resign() {
+	var successor, longest uint64
+	c.node.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
+		m := c.state.member(id)
+		eligible := id != c.state.ID && m.Voter && c.answers(m) && !c.hellos[m.Name].Offline
+		if eligible && p.Match > longest {
+			successor, longest = id, p.Match
 		}
 	})
+	if c.isLeader() && successor != raft.None {
+		c.node.TransferLeader(successor)
+	}
 }
 
 // changeMembers proposes the next change of the membership, if one is due and none is under way.

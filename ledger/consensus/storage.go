@@ -139,4 +139,3 @@ func (m *MemoryLog) Save(w Write) {
 func (m *MemoryLog) countBefore(index uint64) int {
 	return sort.Search(len(m.entries), func(i int) bool { return m.entries[i].GetIndex() >= index })
 }
-

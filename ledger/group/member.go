@@ -36,9 +36,9 @@ type Config struct {
 	Belonging func() ([]string, error)
 	// Verify verifies a fetched copy of the ledger, with the directory of its files, and returns its size and root.
 	Verify func(ctx context.Context, path, beside string) (ledger.Position, ledger.Digest, error)
-	// LogBytes is that of consensus.Config.
-	LogBytes int
-	Logger   *slog.Logger
+	// Online reports whether this hub is connected to NATS. A leader that is not hands over to a hub that is.
+	Online func() bool
+	Logger *slog.Logger
 }
 
 // maxInputs bounds the messages and proposals that share one transaction.
@@ -77,7 +77,7 @@ func New(cfg Config) (*Member, error) {
 	rand.Read(group[:])
 	var err error
 	m.core, err = consensus.New(consensus.Config{
-		Name: cfg.Name, Peers: slices.Sorted(maps.Keys(cfg.Peers)), Storage: cfg.Store, LogBytes: cfg.LogBytes,
+		Name: cfg.Name, Peers: slices.Sorted(maps.Keys(cfg.Peers)), Storage: cfg.Store,
 		NewID: 1 + mathrand.Uint64N(1<<53-1), NewGroup: hex.EncodeToString(group[:]), Rand: mathrand.IntN,
 	})
 	if err != nil {

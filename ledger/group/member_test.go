@@ -96,7 +96,7 @@ func (h *hub) run(ctx context.Context, urls map[string]string) error {
 	peers, beside := maps.Clone(urls), filepath.Join(h.dir, "beside")
 	delete(peers, h.name)
 	m, err := group.New(group.Config{
-		Name: h.name, Store: store, Peers: peers, Client: http.DefaultClient, Verify: verify,
+		Name: h.name, Store: store, Peers: peers, Client: http.DefaultClient, Verify: verify, Online: func() bool { return true },
 		Beside: beside, Belonging: func() ([]string, error) { return filepath.Glob(filepath.Join(beside, "*")) },
 		Logger: slog.New(slog.NewTextHandler(h.t.Output(), nil)).With(slog.String("on", h.name)),
 	})

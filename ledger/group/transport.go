@@ -199,7 +199,11 @@ func (m *Member) greet(ctx context.Context, p *peer) {
 				m.cfg.Logger.InfoContext(ctx, "another hub answers again", slog.String("peer", p.name))
 			}
 			answeredAt, logged = time.Now(), false
-			_ = m.do(ctx, func() { m.core.Hear(hello) }) // it fails only when Run ends
+			online := m.cfg.Online()
+			_ = m.do(ctx, func() { // it fails only when Run ends
+				m.core.Hear(hello)
+				m.core.SetOffline(!online)
+			})
 		case !logged && ctx.Err() == nil && time.Since(answeredAt) > problemPatience:
 			logged = true
 			m.cfg.Logger.WarnContext(ctx, "another hub does not answer", slog.String("peer", p.name), slog.Any("err", err))

@@ -14,15 +14,10 @@ import (
 	"github.com/chancery-dev/chancery/httpapi"
 )
 
-// loseHub takes from a system that does not run what the hub has on disk, with
-// the stream or without. What the edge and the collectors have stays.
-func (s *System) loseHub(stream bool) {
+// loseHub takes from a system that does not run what the hub has on disk. What the edge and the collectors have stays.
+func (s *System) loseHub() {
 	s.TB.Helper()
-	gone := []string{"ledger.db", "snapshots.db", "validation"}
-	if stream {
-		gone = append(gone, "nats")
-	}
-	for _, name := range gone {
+	for _, name := range []string{"ledger.db", "snapshots.db", "validation"} {
 		must(s.TB, os.RemoveAll(filepath.Join(s.Data, name)))
 	}
 }
@@ -42,11 +37,11 @@ func startRestored(t *testing.T) *restored {
 }
 
 // lose kills serve and has it start from the old backup.
-func (s *restored) lose(stream bool) (before Record) {
+func (s *restored) lose() (before Record) {
 	s.TB.Helper()
 	s.Kill()
 	before = s.Ledger()
-	s.loseHub(stream)
+	s.loseHub()
 	s.command("restore", s.backup)
 	s.Start()
 	s.Ready()
@@ -74,52 +69,11 @@ func (s *story) pending(edge string) httpapi.PendingDeletion {
 	return out
 }
 
-// TestRestoredWithItsStream: the hub's disk is lost and an old backup restored.
-// The stream has all that was recorded since.
-func TestRestoredWithItsStream(t *testing.T) {
-	t.Parallel()
-	drill(t, "ledger lost, old backup restored")
-	s := startRestored(t)
-	load := s.StartLoad(100, 2, s.steady, s.changed)
-	count := s.StartLoad(100, 1, s.noise)
-	for range 3 {
-		s.edit()
-		s.edited()
-	}
-	s.command("freeze", "-n", "default", "--reason", "the sale")
-	s.Write("east", "changed.yaml", committed("c2", "v2"))
-	s.recordedWith("c2")
-
-	began := time.Now()
-	before := s.lose(false)
-	s.Eventually("the ledger has all that it had", func() error {
-		st, err := s.Status()
-		if err == nil && (st.Position < uint64(len(before.Entries)) || len(st.Holds) != 1) {
-			err = errors.New(st.Sentence)
-		}
-		return err
-	})
-	load.More(100)
-	load.Stop()
-	s.command("unfreeze", "--reason", "over")
-	s.Served(expecting(s.changed, "v2"))
-	recovered(t, began)
-	s.edit()
-	s.edited()
-	neverBack(t, count, s.noise)
-	count.Stop()
-	if told := s.command("history", "--limit", "1000"); strings.Contains(told, "is lost") {
-		t.Errorf("nothing was lost, and history says:\n%s", told)
-	}
-	s.Stop()
-	extends(t, before, s.Ledger())
-}
-
-// TestRestoredWithoutItsStream: the stream is lost as well. The collectors tell
+// TestRestored: the hub's disk is lost and an old backup restored. The collectors tell
 // what the cluster has; what edges serve does not go back meanwhile.
-func TestRestoredWithoutItsStream(t *testing.T) {
+func TestRestored(t *testing.T) {
 	t.Parallel()
-	drill(t, "ledger and NATS lost, old backup restored (events must be lost)")
+	drill(t, "ledger lost, old backup restored (events must be lost)")
 	s := startRestored(t)
 	load := s.StartLoad(100, 2, s.steady)
 	count := s.StartLoad(100, 1, s.noise)
@@ -134,7 +88,7 @@ func TestRestoredWithoutItsStream(t *testing.T) {
 	target := s.MustStatus().Target
 
 	began := time.Now()
-	before := s.lose(true)
+	before := s.lose()
 	s.Eventually("what is served is recorded again", func() error {
 		st, err := s.Status()
 		if err == nil && (st.Target == nil || st.Target.Generation <= target.Generation || st.Target.Fingerprint != target.Fingerprint || !st.InSync) {
@@ -195,7 +149,7 @@ func TestRestoredWithoutDecisions(t *testing.T) {
 	kept, err := os.ReadFile(checkpoint)
 	must(t, err)
 
-	s.lose(true)
+	s.lose()
 	s.Eventually("the loss is said", func() error {
 		if text := s.statusText(); !strings.Contains(text, "is lost since") {
 			return errors.New(text)
@@ -228,7 +182,7 @@ func TestRestoredFromKeysAndBackup(t *testing.T) {
 	t.Parallel()
 	s := startRestored(t)
 	s.Kill()
-	s.loseHub(true)
+	s.loseHub()
 	for _, name := range []string{"collectors", "edge"} {
 		must(t, os.RemoveAll(filepath.Join(s.Data, name)))
 	}
@@ -254,7 +208,7 @@ func TestAnEmptyLedger(t *testing.T) {
 	s.Served(s.changed)
 	load := s.StartLoad(100, 2, s.steady, s.changed)
 	s.Kill()
-	s.loseHub(true)
+	s.loseHub()
 	s.Start()
 	s.Ready()
 	s.pending("local")
@@ -280,7 +234,7 @@ func TestRestoredWithALateEdge(t *testing.T) {
 	load := f.StartLoad(100, 2, f.steady, f.changed)
 	f.cutOff(true)
 	f.Kill()
-	f.loseHub(true)
+	f.loseHub()
 	must(t, os.RemoveAll(filepath.Join(f.Data, "edge")))
 	f.command("restore", backup)
 	f.Start()
@@ -322,7 +276,7 @@ func TestRestoredWithoutAHold(t *testing.T) {
 	load := s.StartLoad(100, 2, s.steady, s.changed)
 	edition := s.edits
 
-	s.lose(true)
+	s.lose()
 	w := s.pending("local")
 	t.Log(w.Message)
 	s.recordedWith("c2")
