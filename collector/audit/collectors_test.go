@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -42,7 +43,7 @@ func TestTwoCollectors(t *testing.T) {
 		t.Fatal(err)
 	}
 	srv, err := natsbus.StartServer(natsbus.ServerOptions{
-		StoreDir: filepath.Join(dir, "nats"), Listen: "127.0.0.1:0", Logger: quiet, TLS: keeper.ServerTLS(pki.Hub, pki.Collector, pki.Edge),
+		Listen: "127.0.0.1:0", Logger: quiet, TLS: keeper.ServerTLS(pki.Hub, pki.Collector, pki.Edge),
 		Authorize: func(c *x509.Certificate) (natsbus.Identity, error) {
 			id, err := pki.IdentityOf(c)
 			if err != nil {
@@ -60,7 +61,22 @@ func TestTwoCollectors(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(hub.Close)
-	if _, err := natsbus.EnsureStream(t.Context(), hub, natsbus.StreamOptions{}); err != nil {
+	// This is all that a collector needs of a hub in order to publish: its epoch, and that its claim is recorded.
+	answer := func(c natsbus.Control) { _ = natsbus.SendControl(hub.Conn, "east", c) } // until the test ends
+	var claimed atomic.Bool
+	if _, err := natsbus.SubscribeHeartbeats(hub, func(ledger.ClusterName) {
+		if !claimed.Load() {
+			answer(natsbus.Control{Claim: &natsbus.Claim{Epoch: 1}})
+		}
+	}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := hub.Subscribe("chancery.event.east.>", func(m *nats.Msg) {
+		if e, err := ledger.DecodeEvent(m.Data); err == nil {
+			claimed.Store(true)
+			answer(natsbus.Control{Trim: &natsbus.Trim{Epoch: e.ID.Epoch, Instance: e.ID.Instance, N: e.ID.N}})
+		}
+	}); err != nil {
 		t.Fatal(err)
 	}
 	events, err := hub.SubscribeSync("chancery.event.east.>")

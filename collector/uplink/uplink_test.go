@@ -96,10 +96,8 @@ func TestOverNATS(t *testing.T) {
 // attach puts a hub on a connection, until stop is called.
 func attach(t *testing.T, hub *collectortest.Hub, conn *natsbus.Conn) (stop func()) {
 	messages := make(chan *nats.Msg, 1000)
-	for _, subject := range []string{"chancery.event.>", "chancery.sync.*"} {
-		_, err := conn.ChanSubscribe(subject, messages)
-		must(t, err)
-	}
+	_, err := conn.ChanSubscribe("chancery.event.>", messages)
+	must(t, err)
 	done := make(chan struct{})
 	var running sync.WaitGroup
 	running.Go(func() {

@@ -18,7 +18,6 @@ import (
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/ledger/boltstore"
 	"github.com/chancery-dev/chancery/ledger/ledgertest"
-	"github.com/chancery-dev/chancery/ledger/natsbus"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/compile"
 	"github.com/chancery-dev/chancery/projector/envoy"
@@ -30,7 +29,7 @@ import (
 )
 
 // floor is the least that a change costs when it is recorded as durably as the
-// product does: it publishes the event to JetStream (synced), appends it to a
+// product does: it appends the event to a
 // ledger (synced), does the same with a revision and a target, and pushes bytes
 // that were compiled before. It watches nothing, compiles nothing, validates
 // nothing, and does one thing after the other in one goroutine.
@@ -38,12 +37,10 @@ type floor struct {
 	e *estate
 	// trigger is what comes before the clock starts: it returns when that does.
 	trigger   func(tb testing.TB, manifest []byte) time.Time
-	publisher *natsbus.Publisher
 	store     *boltstore.Store
 	cache     *cache.Cache
 	hub       *ledgertest.Hub
 	collector *ledgertest.Collector
-	stream    string // incarnation
 	compiler  compile.Compiler
 	normal    collector.Normaliser
 	snapshot  *projector.Snapshot
@@ -59,25 +56,12 @@ func startFloor(tb testing.TB, e *estate, trigger func(testing.TB, []byte) time.
 	f := &floor{e: e, trigger: trigger, hub: ledgertest.NewHub(), collector: ledgertest.NewCollector("east"), normal: collector.Normaliser{Cluster: "east", DigestKey: make([]byte, 32)}}
 	quiet := slog.New(slog.DiscardHandler)
 
-	server, err := natsbus.StartServer(natsbus.ServerOptions{Logger: quiet})
-	if err != nil {
-		tb.Fatal(err)
-	}
-	tb.Cleanup(server.Shutdown)
-	conn, err := natsbus.Connect(natsbus.ConnectOptions{Name: "floor", Server: server, Logger: quiet})
-	if err != nil {
-		tb.Fatal(err)
-	}
-	tb.Cleanup(conn.Close)
-	f.publisher = natsbus.NewPublisher(conn, 0)
-	if f.stream, err = natsbus.EnsureStream(tb.Context(), conn, natsbus.StreamOptions{}); err != nil {
-		tb.Fatal(err)
-	}
+	var err error
 	if f.store, err = boltstore.Open(filepath.Join(base, "ledger.db"), boltstore.Options{Hub: ledgertest.Public("hub"), Logger: quiet}); err != nil {
 		tb.Fatal(err)
 	}
 	tb.Cleanup(func() { _ = f.store.Close() })
-	for _, in := range append(ledgertest.Opening(f.hub, f.stream, "east"), f.collector.Begin()) {
+	for _, in := range append(ledgertest.Opening(f.hub, "floor", "east"), f.collector.Begin()) {
 		f.record(tb, in)
 	}
 
@@ -93,14 +77,9 @@ func startFloor(tb testing.TB, e *estate, trigger func(testing.TB, []byte) time.
 	return f
 }
 
-// record makes one record durable in stream and ledger.
+// record makes one record durable in the ledger.
 func (f *floor) record(tb testing.TB, in ledger.Incoming) ledger.Position {
 	tb.Helper()
-	ack, err := f.publisher.Publish(tb.Context(), natsbus.Message{Record: in.Record, Subject: in.Subject, MsgID: strconv.Itoa(int(f.store.Size()) + 1)})
-	if err != nil {
-		tb.Fatal(err)
-	}
-	in.Incarnation, in.StreamSeq = f.stream, ack.StreamSeq
 	results, err := f.store.Append(tb.Context(), []ledger.Incoming{in})
 	if err != nil {
 		tb.Fatal(err)

@@ -39,7 +39,6 @@ type longHistory struct {
 	author *federation.Author
 	state  *federation.State
 	at     time.Time
-	place  uint64 // in the stream
 	batch  []ledger.Incoming
 }
 
@@ -152,8 +151,7 @@ func (h *longHistory) add(e ledger.Event, raw []byte, key ed25519.PrivateKey) {
 	if err := h.state.Apply(h.state.Position+1, e, raw); err != nil {
 		h.tb.Fatal(err)
 	}
-	h.place++
-	h.batch = append(h.batch, ledger.Incoming{Record: ledger.Sign(raw, key), Subject: e.Subject, Incarnation: "one", StreamSeq: h.place})
+	h.batch = append(h.batch, ledger.Incoming{Record: ledger.Sign(raw, key), Subject: e.Subject})
 	if len(h.batch) == ledger.MaxAppend {
 		h.flush()
 	}

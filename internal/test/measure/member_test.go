@@ -97,6 +97,7 @@ type member struct {
 	key     ed25519.PrivateKey
 	token   pki.JoinToken
 	updates updates
+	share   collector.Share // zero for the default
 }
 
 // updates is a collector.Source.
@@ -173,7 +174,7 @@ func (m *member) collect(instance, disk string, objects []*collector.Object) (st
 	box := sure(outbox.Open(filepath.Join(m.dir, disk+".db"), m.name, outbox.Options{}))
 	m.updates = make(updates, 1)
 	m.updates <- collector.Update{Full: true, Put: objects}
-	cfg := collector.Config{Cluster: m.name, Key: m.key, Instance: instance, Source: m.updates, Outbox: box}
+	cfg := collector.Config{Cluster: m.name, Key: m.key, Instance: instance, Source: m.updates, Outbox: box, Share: m.share}
 	ctx, cancel := context.WithCancel(m.Context())
 	ended := make(chan error)
 	go func() { ended <- uplink.Run(ctx, conn, cfg) }()
