@@ -95,10 +95,17 @@ func (h *Hub) Join(ctx context.Context, j federation.Joining) (ledger.ClusterAdd
 		next, refused = i.State.Join(j, i.Now)
 		unchanged = refused == nil && federation.SameCluster(next, i.State.Clusters[j.Cluster])
 	})
-	if err != nil || unchanged {
+	if err == nil && !unchanged {
+		_, err = h.Do(ctx, command.Request{Actor: ledger.Actor{Name: string(j.Cluster), Source: "join"}, Join: &j})
+	}
+	if err != nil {
 		return next, err
 	}
-	_, err = h.Do(ctx, command.Request{Actor: ledger.Actor{Name: string(j.Cluster), Source: "join"}, Join: &j})
+	// Only the record has the cluster's fleet.
+	err = h.Inspect(ctx, func(i Inside) { next = i.State.Clusters[j.Cluster] })
+	if err == nil && next.Cluster == "" {
+		err = fmt.Errorf("cluster %s is not recorded yet; try again", j.Cluster)
+	}
 	return next, err
 }
 

@@ -1,6 +1,7 @@
 package e2e_test
 
 import (
+	"errors"
 	"math/rand/v2"
 	"os"
 	"os/exec"
@@ -143,6 +144,7 @@ func TestThreeOneThree(t *testing.T) {
 	c.startHub(2)
 	c.startHub(0)
 	c.whole()
+	c.changeIsServed()
 	c.kill(c.hubs[0])
 	c.changeIsServed()
 	c.startHub(0)
@@ -175,6 +177,15 @@ func TestLostMajority(t *testing.T) {
 	for i := range 3 {
 		c.startHub(i)
 	}
+	// A change made before this would wait for an operator to review it.
+	leader := c.clients[c.whole()]
+	c.Eventually("the hubs compute what the edge serves", func() error {
+		s, err := leader.Status(t.Context(), "east")
+		if err == nil && (!s.InSync || len(s.PendingDeletions) > 0) {
+			err = errors.New(s.Sentence)
+		}
+		return err
+	})
 	c.changeIsServed()
 	load.Stop()
 	ledgers, acknowledged := c.finish()

@@ -151,6 +151,9 @@ func (m *member) join() error {
 	if err != nil {
 		return err
 	}
+	if id := sure(pki.Credentials{Cert: joined.Edge}.Identity()); id.Fleet != string(m.name) {
+		return fmt.Errorf("its edges are limited to the fleet %q", id.Fleet)
+	}
 	return pki.Credentials{Cert: joined.Collector, CA: joined.CA}.Save(m.dir)
 }
 
