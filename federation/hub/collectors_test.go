@@ -159,16 +159,17 @@ func TestAFloodDelaysNoOtherCluster(t *testing.T) {
 		var flood sync.WaitGroup
 		defer flood.Wait()
 		flood.Go(func() {
-			for i := range 3000 {
+			for i := range 1100 { // more than an entry and a queue can have
 				b.publish("east", east.Put("web", fmt.Sprint(i)))
 			}
 		})
 		synctest.Wait()
+		begin := time.Now()
 		b.publish("west", west.Put("web", "1"))
+		waited := time.Since(begin)
 		time.Sleep(25 * time.Millisecond) // the entry that is under way, and the next
-		e, _ := store.Admission().Progress("east")
-		if w, _ := store.Admission().Progress("west"); w.NextN != 2 || e.NextN > 1500 {
-			t.Errorf("%d events of west and %d of east are recorded", w.NextN-1, e.NextN-1)
+		if p, _ := store.Admission().Progress("west"); p.NextN != 2 || waited > 0 {
+			t.Errorf("%d events of west are recorded, after it waited %s for room", p.NextN-1, waited)
 		}
 	})
 }

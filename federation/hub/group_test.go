@@ -2,6 +2,7 @@ package hub_test
 
 import (
 	"context"
+	"crypto/rand"
 	"log/slog"
 	"strings"
 	"sync"
@@ -40,7 +41,7 @@ func startLeader(t *testing.T, server *natsbus.Server, name, group string, voter
 	store, _, _ := openLedger(t)
 	l := hub.NewLeader(hub.LeaderConfig{
 		Member: leadingMember{store, consensus.Status{Group: group, Leading: true, Leader: name, Voters: voters}},
-		Ledger: store, Key: ledgertest.Key("hub"), Name: name, Instance: store.Path(), Shared: conn, Logger: log,
+		Ledger: store, Key: ledgertest.Key("hub"), Name: name, Instance: rand.Text(), Shared: conn, Logger: log,
 	})
 	var running sync.WaitGroup
 	running.Go(func() {
