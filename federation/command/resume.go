@@ -31,6 +31,9 @@ func (p *Planner) planResume(ctx context.Context, name ledger.FleetName) (Answer
 	var lost federation.Lost
 	var now *fleet.Compiled
 	if err := p.inspect(ctx, name, func(v install.View) error {
+		if v.Following {
+			return install.ErrNotDeciding // only the hub that decides has compiled what waits
+		}
 		if v.Lost == nil {
 			return errNothingLost
 		}

@@ -1,7 +1,6 @@
 package e2e_test
 
 import (
-	"errors"
 	"math/rand/v2"
 	"os"
 	"os/exec"
@@ -177,16 +176,13 @@ func TestLostMajority(t *testing.T) {
 	for i := range 3 {
 		c.startHub(i)
 	}
-	// A change made before this would wait for an operator to review it.
-	leader := c.clients[c.whole()]
-	c.Eventually("the hubs compute what the edge serves", func() error {
-		s, err := leader.Status(t.Context(), "east")
-		if err == nil && (!s.InSync || len(s.PendingDeletions) > 0) {
-			err = errors.New(s.Sentence)
-		}
-		return err
+	// If the edge has seen what the backup lacks, the change waits for an operator.
+	changed := c.change()
+	c.Eventually("a change is served", func() error {
+		resume := exec.Command(c.program(), "resume", "--fleet=east", "--reason=reviewed", "--yes", "--client", c.at("operator-test/client.yaml"))
+		_ = resume.Run() // there may be nothing to resume
+		return c.Get(changed).Err
 	})
-	c.changeIsServed()
 	load.Stop()
 	ledgers, acknowledged := c.finish()
 	must(t, checkLedgers(ledgers, nil))

@@ -167,13 +167,17 @@ func (c *trio) keepChanging() {
 	})
 }
 
-// changeIsServed changes a route, and waits until the Envoy serves that.
-func (c *trio) changeIsServed() {
-	c.t.Helper()
+// change changes a route, and returns what the Envoy is to serve then.
+func (c *trio) change() Route {
 	c.changes++
 	path := fmt.Sprint("/change-", c.changes, "/")
 	c.Write("east", "changed.yaml", Mapping("changed", c.steady.Host, path, c.backends[1]))
-	c.Served(Route{Name: path, Host: c.steady.Host, Path: path, Expect: []string{"v1"}})
+	return Route{Name: path, Host: c.steady.Host, Path: path, Expect: []string{"v1"}}
+}
+
+func (c *trio) changeIsServed() {
+	c.t.Helper()
+	c.Served(c.change())
 }
 
 func (c *trio) status(i int) (httpapi.Status, error) {

@@ -3,7 +3,9 @@ package measure_test
 import (
 	"context"
 	"crypto/ed25519"
+	"crypto/x509"
 	"encoding/json"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -151,7 +153,8 @@ func (m *member) join() error {
 	if err != nil {
 		return err
 	}
-	if id := sure(pki.Credentials{Cert: joined.Edge}.Identity()); id.Fleet != string(m.name) {
+	edge, _ := pem.Decode(joined.Edge)
+	if id := sure(pki.IdentityOf(sure(x509.ParseCertificate(edge.Bytes)))); id.Fleet != string(m.name) {
 		return fmt.Errorf("its edges are limited to the fleet %q", id.Fleet)
 	}
 	return pki.Credentials{Cert: joined.Collector, CA: joined.CA}.Save(m.dir)
