@@ -24,7 +24,7 @@
 //   - A write to an outbox or a ledger fails, or succeeds and reports a failure.
 //   - Processes stop at any step and come back with their durable state or, for an outbox or one
 //     of three hubs, with none.
-//   - A hub freezes, or does not reach others that reach it. One that lags fetches a copy of the ledger.
+//   - A hub freezes, loses NATS, or does not reach others that reach it. One that lags fetches a snapshot.
 //   - One hub takes over and runs alone. Then the others come back with their old disks.
 //   - Envoys refuse routes or crash on them, files cannot be read, and people delete most of a cluster.
 //   - Edges reach only each other, and get break-glass orders, also old ones again.

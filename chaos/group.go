@@ -19,13 +19,13 @@ func (w *world) freeze() {
 	}
 }
 
-// partition drops the messages from a hub, those to it, or both, for a while. Each link is affected by chance.
+// partition cuts a hub off from NATS for a while, or from other hubs. Each direction of each link is affected by chance.
 func (w *world) partition() {
-	if len(w.procs) == 1 {
-		return
-	}
 	w.stats.Partitions++
 	at, until := w.rng.IntN(len(w.procs)), w.now+w.between(500*time.Millisecond, 8*time.Second)
+	if w.rng.IntN(4) == 0 {
+		w.procs[at].offline = until
+	}
 	for i, o := range w.procs {
 		if w.rng.IntN(3) > 0 {
 			w.procs[at].mute[i] = until

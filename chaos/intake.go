@@ -18,7 +18,7 @@ const progressPeriod = 2 * time.Second
 func (w *world) publish(cluster ledger.ClusterName, events []ledger.Incoming) {
 	w.send("publish "+string(cluster), func() {
 		for _, p := range w.procs {
-			if p.up && p.hub.leads {
+			if p.up && p.hub.leads && p.online() {
 				p.hub.events = append(p.hub.events, events...)
 			}
 		}
@@ -91,7 +91,7 @@ func (h *hub) ask(w ledger.Wanted) {
 		m = collector.Control{Kind: collector.Reclaim, Epoch: w.Epoch}
 	}
 	for _, s := range h.w.clusters {
-		if s.cluster == w.Cluster {
+		if s.cluster == w.Cluster && h.p.online() {
 			s.hear(string(m.Kind), m)
 		}
 	}
@@ -99,6 +99,9 @@ func (h *hub) ask(w ledger.Wanted) {
 
 // words tells collectors how far they are recorded.
 func (h *hub) words() {
+	if !h.p.online() {
+		return
+	}
 	for _, s := range h.w.clusters {
 		p, known := h.p.disk.admission.Progress(s.cluster)
 		last, said := h.said[s.cluster]

@@ -71,7 +71,7 @@ const (
 	FaultLoss       Fault = "loss"       // a message does not arrive
 	FaultDelay      Fault = "delay"      // a message arrives up to seconds late, after others that were sent later
 	FaultDuplicate  Fault = "duplicate"  // a message arrives twice
-	FaultPartition  Fault = "partition"  // for a while, one hub does not reach another, or any
+	FaultPartition  Fault = "partition"  // for a while, a hub does not reach NATS or another hub
 	FaultCrash      Fault = "crash"      // a process stops at any step and restarts from its disk
 	FaultDisk       Fault = "disk"       // a write fails, or succeeds and reports a failure
 	FaultOutbox     Fault = "outbox"     // a collector comes back with an empty outbox

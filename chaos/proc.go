@@ -12,10 +12,11 @@ import (
 
 // proc is a process of the hub: the real consensus.Core, in a model of the shell that ledger/group puts around it.
 type proc struct {
-	w    *world
-	name string
-	disk *store          // outlives the process
-	mute []time.Duration // until when it does not reach each hub
+	w       *world
+	name    string
+	disk    *store          // outlives the process
+	mute    []time.Duration // until when it does not reach each hub
+	offline time.Duration   // until when it neither hears collectors nor reaches them
 
 	// What the process holds in memory; all of it is gone with it.
 	life     int
@@ -45,6 +46,8 @@ func (p *proc) others() []*proc {
 
 func (p *proc) leads() bool { return p.up && p.core.Leading() }
 func (p *proc) awake() bool { return p.up && p.w.now >= p.asleep }
+
+func (p *proc) online() bool { return p.w.now >= p.offline }
 
 func (p *proc) reaches(o *proc) bool { return p.w.now >= p.mute[slices.Index(p.w.procs, o)] }
 
@@ -142,6 +145,7 @@ func (p *proc) tick() {
 
 // greet asks the other hubs for their Hello.
 func (p *proc) greet() {
+	p.core.SetOffline(!p.online())
 	for _, o := range p.others() {
 		if o.awake() && p.reaches(o) && o.reaches(p) && !p.w.hit(FaultLoss) {
 			p.core.Hear(o.core.Hello())

@@ -31,6 +31,7 @@ type hub struct {
 	t       *testing.T
 	name    string
 	dir     string
+	crashes atomic.Int32 // how many more times it stops before it has installed a copy of the ledger
 	running atomic.Pointer[running]
 	stop    func() error // returns why it has stopped
 }
@@ -106,6 +107,9 @@ func (h *hub) run(ctx context.Context, urls map[string]string) error {
 	h.running.Store(&running{m, store})
 	err = m.Run(ctx)
 	h.running.Store(nil)
+	if errors.Is(err, group.ErrReplaced) && h.crashes.Add(-1) >= 0 {
+		return errors.Join(err, store.Close())
+	}
 	if err := errors.Join(store.Close(), m.Install()); err != nil {
 		return err
 	}
@@ -178,6 +182,7 @@ func TestTheLeaderLosesItsDisk(t *testing.T) {
 	lost.mustStop()
 	record(t, slices.DeleteFunc(slices.Clone(hubs), func(h *hub) bool { return h == lost }), east.Put("web", "1"))
 	lost.dir = t.TempDir()
+	lost.crashes.Store(1)
 	lost.start(urls)
 	record(t, hubs, east.Put("web", strings.Repeat("large", 100_000)))
 	if size := lost.running.Load().store.Size(); size != 6 {
