@@ -32,7 +32,7 @@ func TestInstall(t *testing.T) {
 	if t.Run("tutorial", tutorial) && t.Run("story", story) && soak() {
 		t.Run("killed at every write", killedAtEveryWrite)
 		_ = t.Run("replicas and Argo CD", replicasAndArgoCD) && t.Run("troubles", troubles) && t.Run("late fleet", lateFleet) &&
-			t.Run("restore under GitOps", restoreUnderGitOps)
+			t.Run("lost majority", lostMajority) && t.Run("restore under GitOps", restoreUnderGitOps)
 	}
 }
 
