@@ -90,7 +90,6 @@ func TestShare(t *testing.T) {
 		"", "garbage", "null", "{}", `{"from":"x"}`, `{"from":"x","note":{"user":"mallory","uid":"u1"}}`, `{"note":{"user":"mallory","uid":"u1","delete":true}}`,
 		`{"from":"x","note":{"user":"mallory","delete":true}}`, `{"from":"x","note":{"user":"mallory","uid":"u1","delete":true,"generation":-1}}`,
 		`{"from":"x","note":{"user":"` + strings.Repeat("m", audit.MaxNoteBytes) + `","uid":"u1","delete":true}}`,
-		`{"type":"io.nats.jetstream.api.v1.pub_ack","stream":"CHANCERY","seq":7}`,
 	} {
 		if err := hub.Publish(natsbus.AuditSubject(collectortest.Cluster), []byte(text)); err != nil {
 			t.Fatal(err)

@@ -28,7 +28,7 @@ func collectorCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "collector --data DIR --credentials DIR --nats URL --cluster NAME=in-cluster",
 		Short: "Run the collector, which records a cluster's changes as events",
-		Long: `Run the collector of one cluster on a NATS JetStream cluster. The cluster's name
+		Long: `Run the collector of one cluster and send its changes to NATS. The cluster's name
 comes from the credentials, and the collector can publish only for that cluster.
 
 Several collectors may run for one cluster, each with its own --data directory. A

@@ -253,7 +253,7 @@ func (l *life) flush() {
 	}
 }
 
-// append stands for the stream and who follows it.
+// append stands for the group of hubs.
 func (l *life) append(ms ...ledger.Incoming) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

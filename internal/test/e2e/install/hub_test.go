@@ -71,14 +71,15 @@ func (o *operator) threeReplicas() {
 func lostMajority(t *testing.T) {
 	o := inLab(t)
 	o.write("values.yaml", small)
-	const install = " --values values.yaml --set hub.replicas=3 --save-client client.yaml --context hub"
+	const install = " --values values.yaml --set hub.replicas=3 --context hub"
+	const survivor = "kubectl --context hub exec chancery-hub-2 -c hub -- chancery "
 	o.run(0, "chancery install"+install)
-	o.run(0, "chancery label r1 before-the-loss --reason drill")
+	o.run(0, survivor+"label r1 before-the-loss --reason drill")
 	o.run(0, "kubectl --context hub delete pvc/data-chancery-hub-0 pvc/data-chancery-hub-1 pod/chancery-hub-0 pod/chancery-hub-1")
-	o.run(0, "kubectl --context hub exec chancery-hub-2 -c hub -- chancery backup - --unsealed >ledger")
+	o.run(0, survivor+"backup - --unsealed >ledger")
 	o.run(0, "chancery hub restore ledger --replace"+install)
 	o.run(0, "chancery check --wait 3m --only CHY9303 --context hub", "ok all replicas of the hub take part")
-	o.run(0, "chancery history --type label -o json", "…labelled before-the-loss…")
+	o.run(0, survivor+"history --type label -o json", "…labelled before-the-loss…")
 	o.run(0, "chancery uninstall --purge --yes --context hub")
 	o.nothingLeft("hub")
 }
