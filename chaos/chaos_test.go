@@ -50,8 +50,8 @@ func TestHolds(t *testing.T) {
 				missing = append(missing, what)
 			}
 		}
+		t.Logf("after seed %d, missing: %q", seed, missing)
 	}
-	t.Logf("%d seeds", seed)
 }
 
 // happenings counts what some run of TestHolds must have.
