@@ -124,8 +124,8 @@ func TestPlantedBugs(t *testing.T) {
 		first uint64 // the seed that found it last; later ones are tried if it no longer does
 	}{
 		{chaos.BugTrim, chaos.I1, 3000, 1},
-		{chaos.BugEarly, chaos.I1, 3000, 1},
-		{chaos.BugSameID, chaos.I1, 3000, 1},
+		{chaos.BugEarly, chaos.I1, 3000, 16},
+		{chaos.BugSameID, chaos.I1, 3000, 4},
 		{chaos.BugClock, chaos.I2, 3000, 1},
 		{chaos.BugEdge, chaos.I3, 3000, 1},
 		{chaos.BugBlind, chaos.I4, 3000, 1},
@@ -135,9 +135,9 @@ func TestPlantedBugs(t *testing.T) {
 		{chaos.BugOverrule, chaos.I8, 4000, 5},
 		{chaos.BugReplay, chaos.I9, 3000, 5},
 		{chaos.BugWave, chaos.I10, 1000, 1},
-		{chaos.BugErrors, chaos.I11, 4000, 41},
+		{chaos.BugErrors, chaos.I11, 4000, 45},
 		{chaos.BugQueue, chaos.I12, 100, 4}, // it is healing that finds it
-		{chaos.BugRestart, chaos.I13, 3000, 100},
+		{chaos.BugRestart, chaos.I13, 3000, 65},
 		{chaos.BugGreen, chaos.I14, 1000, 1},
 		{chaos.BugRights, chaos.I15, 4000, 1},
 		{chaos.BugRings, chaos.I16, 1000, 2},

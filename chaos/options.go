@@ -180,6 +180,10 @@ func (o Options) expand() plan {
 			p.rate[f] = rate
 		}
 	}
+	if p.replicas == 1 { // these need other hubs
+		delete(p.rate, FaultWipe)
+		delete(p.rate, FaultResize)
+	}
 	shapes := [][]int{{1}, {2}, {1, 1}, {2, 1}} // the number of clusters in each fleet
 	for _, clusters := range shapes[r.IntN(len(shapes))] {
 		f := fleetPlan{clusters: clusters, edges: []int{1, 2, 2, 3, 3, 4}[r.IntN(6)]}

@@ -292,9 +292,6 @@ func (l *life) Read(from ledger.Position, limit int) ([]ledger.Entry, error) {
 	return l.memory.Read(from, limit)
 }
 
-// Cuts returns that nothing was removed.
-func (*life) Cuts() uint64 { return 0 }
-
 // Updated returns a channel that is closed when more is recorded.
 func (l *life) Updated() <-chan struct{} {
 	l.mu.Lock()
