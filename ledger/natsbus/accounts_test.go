@@ -190,6 +190,21 @@ func testNeeds(t *testing.T, conns map[string]*natsbus.Conn) {
 	}
 }
 
+func TestAHubThatStartsAsksForEndpoints(t *testing.T) {
+	a := newAuthority(t)
+	srv := startServer(t, a, nil)
+	edge := connect(t, as(t, a, eastEdge, srv.url))
+	asked, err := edge.SubscribeSync(natsbus.RepublishSubject)
+	noError(t, err)
+	noError(t, edge.FlushTimeout(patience))
+	ctx, cancel := context.WithCancel(t.Context())
+	ended := make(chan error)
+	go func() { ended <- natsbus.KeepLive(ctx, srv.inside) }()
+	defer func() { cancel(); noError(t, <-ended) }()
+	_, err = asked.NextMsg(patience)
+	noError(t, err)
+}
+
 // TestHubChecksReplySubjects: where accounts do not separate the parts, the hub still answers only to inboxes.
 func TestHubChecksReplySubjects(t *testing.T) {
 	conn := startServer(t, newAuthority(t), nil).inside
