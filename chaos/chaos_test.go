@@ -133,7 +133,7 @@ func TestPlantedBugs(t *testing.T) {
 		{chaos.BugDeaf, chaos.I6, 1000, 1}, // it is healing that finds it
 		{chaos.BugRefusal, chaos.I7, 3000, 1},
 		{chaos.BugOverrule, chaos.I8, 4000, 5},
-		{chaos.BugReplay, chaos.I9, 3000, 5},
+		{chaos.BugReplay, chaos.I9, 3000, 8},
 		{chaos.BugWave, chaos.I10, 1000, 1},
 		{chaos.BugErrors, chaos.I11, 4000, 45},
 		{chaos.BugQueue, chaos.I12, 100, 4}, // it is healing that finds it
@@ -141,7 +141,7 @@ func TestPlantedBugs(t *testing.T) {
 		{chaos.BugGreen, chaos.I14, 1000, 1},
 		{chaos.BugRights, chaos.I15, 4000, 1},
 		{chaos.BugRings, chaos.I16, 1000, 2},
-		{chaos.BugIdle, chaos.I17, 3000, 4},
+		{chaos.BugIdle, chaos.I17, 3000, 8},
 	} {
 		t.Run(string(tc.bug), func(t *testing.T) {
 			for seed := tc.first; seed < tc.first+200; seed++ {
