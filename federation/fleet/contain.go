@@ -45,7 +45,10 @@ func (p *pass) contain(b *batch, rings selection.Rings, share bool) selection.Ri
 // takes along. The others become changes of their tenants.
 func (p *pass) uncover(b *batch, rings selection.Rings) (rest selection.Rings, along selection.Versions) {
 	if b.takenBack {
-		return rings, nil // the last ring stays as it is
+		// The last ring stays as it is. In the others, the routes that go may have hidden a change of their rollout.
+		rest = p.withoutUntried(p.serving(p.rings), rings, b.changes, false)
+		rest.Last = rings.Last
+		return rest, nil
 	}
 	rest = p.withoutUntried(p.serving(p.rings), rings, b.changes, !b.underWay)
 	along = p.wantedAgain(rest)
