@@ -235,6 +235,9 @@ func (m *Meter) findBefore(w *watch) {
 	// have moved to another edge, or have only just come.
 	for counter, usual := range w.before.Routes {
 		expected, got := usual.scaled(recent.Whole.Millis, w.before.Whole.Millis), recent.Routes[counter]
+		if got.serverErrors().evidence(usual.serverErrors(), 0) >= lenient {
+			continue // they may be those of an earlier change, and must not become the rule
+		}
 		if decline(expected, got) > 0 || got.Requests >= max(fewRequests, 2*expected.Requests) {
 			w.before.Routes[counter] = got.scaled(w.before.Whole.Millis, recent.Whole.Millis)
 		}

@@ -296,6 +296,12 @@ var scenarios = map[string]scenario{
 			return []flow{{counter: web, rate: 2, fails: when(m.canary && m.since > -4*time.Second, 1)}}
 		},
 	},
+	"the canary's last seconds were those of a bad change": {
+		routes: altered, harm: errors5xx, history: time.Minute,
+		flows: func(m moment) []flow {
+			return []flow{{counter: web, rate: 50, fails: when(m.canary && m.since > -12*time.Second, 1)}}
+		},
+	},
 	"only the canary has its requests": {routes: altered, harm: errors5xx, flows: func(m moment) []flow {
 		return []flow{{counter: web, rate: when(m.canary, 2), fails: when(m.changed, 1)}}
 	}},
