@@ -155,7 +155,8 @@ func (j *judge) successes(f family) {
 		significant := fallsShort(s.got, s.expected/2) && j.changed.settled >= uint64(coldStart.Milliseconds())
 		// A quiet route gives little evidence, and so does a client that waits for each answer. In the end, less has to do.
 		none := s.got == 0 && j.waited >= lastCall && (s.expected >= lenient || min(s.instead, s.expected) >= fewRequests)
-		if (significant || none) && (s.othersGoOn || !hasControl) && !s.recovered && !j.controlIsLate() {
+		noOutage := (s.othersGoOn || !hasControl) && !j.controlIsLate()
+		if (significant || none) && noOutage && !s.recovered {
 			j.harm(what, !hasControl, f.counters...)
 			return
 		}

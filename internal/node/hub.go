@@ -192,7 +192,8 @@ func (h *hubPart) close() error {
 // start joins the group of hubs, and records events and decides whenever this hub leads it.
 func (h *hubPart) start(ctx context.Context, g *errgroup.Group) error {
 	var err error
-	if h.conn, err = h.cfg.Dial(natsbus.Identity{Hub: true}); err != nil {
+	h.conn, err = h.cfg.Dial(natsbus.Identity{Hub: true})
+	if err != nil {
 		return err
 	}
 	h.collectors = &hub.Collectors{

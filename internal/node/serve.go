@@ -199,7 +199,8 @@ func (in *install) open(ctx context.Context) error {
 		in.clusters = append(in.clusters, part)
 		hub.Clusters = append(hub.Clusters, ledger.ClusterAddedData{Cluster: s.Name, Key: part.cfg.Key.Public().(ed25519.PublicKey), Source: s.String()})
 	}
-	if in.hub, err = openHub(ctx, in.process, hub); err != nil {
+	in.hub, err = openHub(ctx, in.process, hub)
+	if err != nil {
 		return err
 	}
 	in.snapshots.Store(in.hub.snapshots)

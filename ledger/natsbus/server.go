@@ -71,12 +71,14 @@ func StartServer(o ServerOptions) (*Server, error) {
 		members: map[Identity]*server.Account{},
 	}
 	opts.CustomClientAuthentication = auth
-	if auth.ns, err = server.NewServer(opts); err != nil {
+	auth.ns, err = server.NewServer(opts)
+	if err != nil {
 		return nil, fmt.Errorf("nats server: %w", err)
 	}
 	logs := &logger{log: log}
 	auth.ns.SetLogger(logs, false, false)
-	if auth.hubs, err = auth.ns.RegisterAccount(hubAccount); err != nil {
+	auth.hubs, err = auth.ns.RegisterAccount(hubAccount)
+	if err != nil {
 		return nil, fmt.Errorf("nats server: %w", err)
 	}
 	if err := errors.Join(auth.hubs.AddServiceExport(exported, nil), auth.hubs.AddStreamExport(exported, nil)); err != nil {
@@ -136,7 +138,8 @@ func (o ServerOptions) natsOptions() (opts *server.Options, err error) {
 	}
 	// Clients may come through a load balancer or a proxy, and not reach the servers' own addresses.
 	opts.Cluster = server.ClusterOpts{Name: "chancery", TLSConfig: o.Cluster.TLS, TLSTimeout: 10, NoAdvertise: true}
-	if opts.Cluster.Host, opts.Cluster.Port, err = freeAddress(o.Cluster.Listen); err != nil {
+	opts.Cluster.Host, opts.Cluster.Port, err = freeAddress(o.Cluster.Listen)
+	if err != nil {
 		return nil, fmt.Errorf("nats address for other servers %q: %w", o.Cluster.Listen, err)
 	}
 	for _, r := range o.Cluster.Routes {
