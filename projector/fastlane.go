@@ -38,6 +38,10 @@ func (t Kinds) FastLane(k ledger.ObjectKey, before, after *Object, served func(l
 func (t Kinds) differOnlyIn(a, b *Object, labels []string, path string) bool {
 	m, errA := t.MeaningOf(a, labels)
 	n, errB := t.MeaningOf(b, labels)
+	if path == "" {
+		// The changed fields would leave out the order of rules, which decides between those with the same match.
+		return errA == nil && errB == nil && t.UnweightedDigest(a.Key, m) == t.UnweightedDigest(a.Key, n)
+	}
 	other := func(f Field) bool { return f.Path != path && !t.Of(a.Key).IsWeight(f.Path) }
 	return errA == nil && errB == nil && !slices.ContainsFunc(ChangedFields(m, n, 2), other)
 }

@@ -157,6 +157,10 @@ func TestFastLane(t *testing.T) {
 	split := func(second string) string {
 		return `HTTPRoute {'rules':[{'backendRefs':[{'name':'a','port':1},{'port':1,` + second + `}]}]}`
 	}
+	rules := func(first, second string) string { return `HTTPRoute {'rules':[` + first + `,` + second + `]}` }
+	named := func(name string, weight int) string {
+		return fmt.Sprintf(`{'name':'%s','backendRefs':[{'name':'%[1]s','port':1,'weight':%d}]}`, name, weight)
+	}
 	served := func(k ledger.ObjectKey) *projector.Object {
 		for _, o := range []*projector.Object{object(web), object(split(`'name':'b'`))} {
 			if o.Key == k {
@@ -196,6 +200,8 @@ func TestFastLane(t *testing.T) {
 		{split(`'name':'b'`), split(`'name':'c','weight':9`), false},
 		{split(`'name':'b'`), split(`'name':'b','weight':9,'namespace':'x'`), false},
 		{``, split(`'name':'b'`), false},
+		{rules(named("a", 1), named("b", 1)), rules(named("a", 2), named("b", 1)), true},
+		{rules(named("a", 1), named("b", 1)), rules(named("b", 1), named("a", 2)), false},
 		{split(`'name':'b'`), split(`'name':'b','weight':9`) + ` 'labels':{'rollouts.argoproj.io/gatewayapi-canary':'in-progress'}`, true},
 		{web, `Mapping {'prefix':'/','service':'web','weight':20}`, true},
 		{web, `Mapping {'prefix':'/','service':'web','weight':'many'}`, false},
