@@ -131,7 +131,7 @@ func TestBadChangesWithoutErrors(t *testing.T) {
 		backend http.HandlerFunc
 		reason  string
 	}{
-		{"hangs", hanging, "hang, or do not arrive"},
+		{"hangs", hanging, "0 requests for east/hangs"},
 		{"impatient", hanging, "got an error or no answer"},
 		{"slow", func(http.ResponseWriter, *http.Request) { time.Sleep(2 * time.Second) }, "took over"},
 		{"missing", answering(http.StatusNotFound), "got an error or no answer"},
