@@ -122,7 +122,8 @@ func (s *collectorPart) start(ctx context.Context, g *errgroup.Group) error {
 	cluster := s.cfg.Cluster.Name
 	fail := func(err error) error { return fmt.Errorf("cluster %s: %w", cluster, err) }
 	var err error
-	if s.conn, err = s.cfg.Dial(natsbus.Identity{Cluster: cluster}); err != nil {
+	s.conn, err = s.cfg.Dial(natsbus.Identity{Cluster: cluster})
+	if err != nil {
 		return fail(err)
 	}
 	normaliser := collector.Normaliser{Cluster: cluster, DigestKey: s.digestKey, NginxConfigMap: s.cfg.NginxConfigMap}

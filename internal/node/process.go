@@ -88,7 +88,8 @@ func openProcess(cfg Config) (*process, error) {
 // takeData creates and locks the data directory.
 func (p *process) takeData(dir string) (err error) {
 	// Envoys run in folders of their own: what they are told is absolute.
-	if p.data, err = filepath.Abs(dir); err != nil {
+	p.data, err = filepath.Abs(dir)
+	if err != nil {
 		return fmt.Errorf("data directory: %w", err)
 	}
 	if len(p.data) > maxDataPath {
@@ -106,7 +107,8 @@ func (p *process) takeData(dir string) (err error) {
 		}
 		return float64(free)
 	}))
-	if p.lock, err = datadir.Lock(p.data); err != nil {
+	p.lock, err = datadir.Lock(p.data)
+	if err != nil {
 		return err
 	}
 	return datadir.WriteFormat(p.data)

@@ -128,7 +128,8 @@ func (o ServerOptions) natsOptions() (opts *server.Options, err error) {
 	if o.TLS == nil || o.TLS.ClientAuth != tls.RequireAndVerifyClientCert || o.Authorize == nil {
 		return nil, fmt.Errorf("nats listen address %q: other processes may connect only with verified client certificates", o.Listen)
 	}
-	if opts.Host, opts.Port, err = freeAddress(o.Listen); err != nil {
+	opts.Host, opts.Port, err = freeAddress(o.Listen)
+	if err != nil {
 		return nil, fmt.Errorf("nats listen address %q: %w", o.Listen, err)
 	}
 	opts.TLS, opts.TLSVerify, opts.TLSConfig = true, true, o.TLS
