@@ -19,8 +19,9 @@ import (
 //     way: a change that will answer it.
 //   - It carries every version that it brings into service, and the first ring serves them all. See untried.go.
 //
-// contain makes a batch so before it begins. recall takes changes out of a rollout that has ceased to be so. Therefore a
-// rollout's failure concerns no other, and no two rollouts wait for each other.
+// contain makes a batch so before it begins. A rollout that has ceased to be so stays in its ring if its heirs can arrive
+// without it. Otherwise recall takes changes out of it. Therefore a rollout's failure concerns no other, and no two rollouts
+// wait for each other.
 
 // contain makes a batch self-contained. It takes out the changes that have to wait, and adds those that the rest needs. It
 // returns the rings that the batch begins from.
@@ -257,13 +258,13 @@ func (p *pass) recall(r selection.Rollout) {
 	// Checking costs compiles. A gap does no harm until the rollout moves, unless other changes have just left its rings. But
 	// an heir of its own tenant should join it now, and the hold of a rollback may have ended.
 	_, advances := p.advances[r.ID]
-	mayHaveHeir := is.kind.Urgent() || is.removes && p.hasWaiting(is.tenant)
+	mayHaveHeir := is.kind.Urgent() || is.effect.MayRemove() && p.hasWaiting(is.tenant)
 	if advances || p.withdrawn || mayHaveHeir {
 		others := p.rings.Without(r.ID)
 		rest, along := p.uncover(b, others)
 		switch w := p.obstacle(b, rest, along); {
-		case w.Reason == HandOver && advances && p.heirsAreAhead(b, r.ID):
-			// Leaving would cost it the ring's soak and approval, and take its new routes from that ring.
+		case w.Reason == HandOver && !p.opensGap(r) && p.heirsComeAlone(b, r.ID):
+			// Leaving would cost it the ring's soak and approval, and take its new routes from the rings that have them.
 			delete(p.advances, r.ID)
 			maps.Copy(p.delayed, b.changes)
 			p.wait(b.changes, w)
@@ -273,22 +274,76 @@ func (p *pass) recall(r selection.Rollout) {
 		if !advances && !p.changesSomeRing(others, b.changes) {
 			b.changes = nil // what brought its routes into service is gone
 		}
+		if p.escapesGates(b, others, is.effect) {
+			b.changes = nil
+		}
 	}
 	p.setRings(p.rings.Superseded(without(r.Changes, b.changes)))
 }
 
-// heirsAreAhead reports whether the rollout id, whose changes are b, would be self-contained once the rollouts that cannot
-// be waiting for it have completed: the older ones, and those that remove nothing.
-func (p *pass) heirsAreAhead(b *batch, id uint64) bool {
+// opensGap reports whether this pass has so far opened a gap in a ring that a rollout has reached, as it does when an heir
+// leaves that ring.
+func (p *pass) opensGap(r selection.Rollout) bool {
+	later := p.expected(p.running[r.ID].tenant)
+	for i := range r.Ring + 1 {
+		was, is := p.before[min(i, len(p.before)-1)], p.rings.Ring(i, p.sourceOf)
+		if effect.Gap(was.Snapshot, p.compile(is).Snapshot, p.snapshot(is, later)) != "" {
+			return true
+		}
+	}
+	return false
+}
+
+// heirsComeAlone reports whether the rollout id, whose changes are b, would be self-contained once the changes that cannot be
+// waiting for it have reached the last ring.
+func (p *pass) heirsComeAlone(b *batch, id uint64) bool {
 	after := p.rings.Without(id)
+	isContained := func(b *batch, rings selection.Rings) bool {
+		rest, along := p.uncover(b, rings)
+		return p.obstacle(b, rest, along).Reason == 0
+	}
+	// An older rollout that waits for this one is recalled, and one that removes nothing has no heirs. These cost no compile.
 	for _, other := range after.Rollouts {
 		is := p.running[other.ID]
-		if !is.needsPerson(b.tenant) && (other.ID < id || !is.removes) {
+		if !is.needsPerson(b.tenant) && (other.ID < id || !is.effect.MayRemove()) {
 			after = after.Complete(other, p.sourceOf)
 		}
 	}
-	rest, along := p.uncover(b, after)
-	return p.obstacle(b, rest, along).Reason == 0
+	if isContained(b, after) {
+		return true
+	}
+	for _, other := range after.Rollouts {
+		is := p.running[other.ID]
+		theirs := &batch{lane: is.lane, changes: other.Changes, underWay: true, passedFirstRing: other.Ring > 0}
+		if !is.needsPerson(b.tenant) && isContained(theirs, after.Without(other.ID)) {
+			after = after.Complete(other, p.sourceOf)
+		}
+	}
+	expected := p.expected(b.tenant)
+	for _, waiting := range p.batches() {
+		_, queued := p.queuedBehind(waiting, after)
+		followsThis := waiting.tenant == b.tenant || selection.Overlap(waiting.changes, b.changes)
+		if !queued && !followsThis && isContained(waiting, after) {
+			after = after.Superseded(waiting.changes)
+			after.Last = after.Last.With(common(waiting.changes, expected), p.sourceOf)
+		}
+	}
+	return isContained(b, after)
+}
+
+// escapesGates reports whether a route of a running rollout now takes requests that had a route, although it took none when
+// the rollout began with the effect judged. No gate watches those, so it must begin again. That happens when an edit
+// that moved the route to another port is taken back, for example.
+func (p *pass) escapesGates(b *batch, others selection.Rings, judged effect.Effect) bool {
+	if len(b.changes) == 0 || !b.kind.Judged() {
+		return false
+	}
+	e, _ := p.assess(b, others)
+	return slices.ContainsFunc(e.Routes, func(r effect.Route) bool {
+		// Routes of other objects do not count, or whoever adds routes to a Gateway could keep its edit from ever completing.
+		_, own := b.changes[r.Source]
+		return own && len(r.From) > 0 && !judged.Judges(r.Counter)
+	})
 }
 
 // changesSomeRing reports whether changes alter the snapshot of any ring.

@@ -130,11 +130,9 @@ type batch struct {
 type running struct {
 	lane
 	restarts   int
-	additive   bool // it only adds routes that take no requests from others
-	removes    bool // see effect.Effect.MayRemove
+	effect     effect.Effect // as it was when the rollout began
 	paused     bool
 	unapproved bool // its ring, or a later one, needs an approval that it does not have
-	watchBytes int
 }
 
 // needsPerson reports whether the rollout belongs to another tenant than the given one, and is paused or needs an approval.
@@ -347,7 +345,7 @@ func (p *pass) setRings(rest selection.Rings) {
 func (p *pass) advanceAll() {
 	for _, removes := range []bool{false, true} {
 		for _, id := range rolloutIDs(p.rings) {
-			if p.running[id].removes == removes {
+			if p.running[id].effect.MayRemove() == removes {
 				p.recallAndAdvance(id)
 			}
 		}
@@ -564,7 +562,7 @@ func (p *pass) queuedBehind(b *batch, rings selection.Rings) (id uint64, ok bool
 	}
 	for _, r := range rings.Rollouts {
 		is := p.running[r.ID]
-		if is.tenant == b.tenant && !is.additive || selection.Overlap(b.changes, r.Changes) {
+		if is.tenant == b.tenant && !is.effect.Additive || selection.Overlap(b.changes, r.Changes) {
 			return r.ID, true
 		}
 	}
@@ -610,10 +608,10 @@ func (p *pass) whyNotBegin(b *batch, e effect.Effect, rings selection.Rings) Wai
 	for _, r := range rings.Rollouts {
 		// A tenant has one rollout of edits and one of new routes, so it cannot use up the room of others.
 		other := p.running[r.ID]
-		if other.tenant == b.tenant && (other.paused || other.additive == e.Additive) {
+		if other.tenant == b.tenant && (other.paused || other.effect.Additive == e.Additive) {
 			return Wait{Reason: Queued, Rollout: r.ID}
 		}
-		bytes += other.watchBytes
+		bytes += traffic.Watch{Effect: other.effect}.Bytes()
 	}
 	switch {
 	case p.situation.deaf:

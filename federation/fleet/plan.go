@@ -11,7 +11,6 @@ import (
 	"github.com/chancery-dev/chancery/federation/decision"
 	"github.com/chancery-dev/chancery/federation/rollout"
 	"github.com/chancery-dev/chancery/federation/selection"
-	"github.com/chancery-dev/chancery/federation/traffic"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/read/kinds"
@@ -49,11 +48,9 @@ func (s situation) describe(r *federation.Rollout, ring int) running {
 	return running{
 		lane:       lane{tenant: r.Tenant, kind: r.Kind},
 		restarts:   r.Restarts,
-		additive:   r.Effect.Additive,
-		removes:    r.Effect.MayRemove(),
+		effect:     r.Effect,
 		paused:     r.State == federation.Paused || slices.Contains(s.paused, r.Tenant),
 		unapproved: approvedRings < s.approvalRings && !r.Full && !r.Kind.Urgent(),
-		watchBytes: traffic.Watch{Effect: r.Effect}.Bytes(),
 	}
 }
 

@@ -40,6 +40,11 @@ func (e Effect) MayRemove() bool {
 	return slices.ContainsFunc(e.Routes, func(r Route) bool { return r.Unrouted || len(r.To) > 0 || IsPattern(r.Counter) })
 }
 
+// Judges reports whether gates compare the answers of a route with those from before the change.
+func (e Effect) Judges(counter string) bool {
+	return slices.ContainsFunc(e.Routes, func(r Route) bool { return len(r.From) > 0 && Matches(r.Counter, counter) })
+}
+
 // Protects reports whether the change adds a protection to a route of some objects. Without objects, any route counts.
 func (e Effect) Protects(objects []ledger.ObjectKey) bool {
 	return slices.ContainsFunc(e.Routes, func(r Route) bool {
