@@ -126,7 +126,12 @@ func (r *repository) sync(s *cluster, commit int) {
 func (r *repository) mend() {
 	last := maps.Clone(r.commits[len(r.commits)-1])
 	for _, slot := range sharedSlots {
-		if slices.ContainsFunc(r.f.members, func(s *cluster) bool { return s.exotic[slot] }) {
+		// No cluster may have synced the commit yet, so the files of clusters do not tell.
+		wasExotic := func(commit tree) bool {
+			spec, _ := commit[slot]["spec"].(map[string]any)
+			return spec["rewrite"] == string(exotic)
+		}
+		if slices.ContainsFunc(r.commits, wasExotic) {
 			last[slot] = r.f.w.object(everyCluster, slot, true)
 		}
 	}
