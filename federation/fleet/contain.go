@@ -95,16 +95,17 @@ func (p *pass) obstacle(b *batch, rings selection.Rings, along selection.Version
 		}
 	}
 	// The wait for others is limited. Otherwise whoever claims a path could keep its owner from ever giving it up.
-	if !selection.Overlap(b.changes, p.situation.overdue) {
-		if requests := p.gap(rings, mustNotLeaveGap, later); requests != "" {
+	overdue := common(b.changes, p.situation.overdue)
+	if len(overdue) == 0 || len(overdue) < len(b.changes) {
+		if requests := p.gap(rings, without(mustNotLeaveGap, overdue), later); requests != "" {
 			return Wait{Reason: HandOver, On: requests}
 		}
-		if !b.passedFirstRing && len(p.hidden(rings, changes, b.onTrial)) > 0 {
-			return Wait{Reason: Hidden}
-		}
+	}
+	if len(overdue) == 0 && !b.passedFirstRing && len(p.hidden(rings, changes, b.onTrial)) > 0 {
+		return Wait{Reason: Hidden}
 	}
 	// A team that renames a route does not mean to remove it. If the new one fails, the old one stays for as long as it takes.
-	if requests := p.gap(rings, changes, p.halted[b.tenant]); requests != "" {
+	if requests := p.gap(rings, changes, p.heldAfterHalt[b.tenant]); requests != "" {
 		return Wait{Reason: HeirFailed, On: requests}
 	}
 	return Wait{}
@@ -244,6 +245,7 @@ func fewest[T comparable](all []T, enough func([]T) bool) []T {
 
 // recall removes from a running rollout the changes that keep it from being self-contained. That happens when an heir is
 // written after the rollout began, or when another change leaves the rings. They begin again, with their heir or after it.
+// If it is enough to wait for the heir, recall only keeps the rollout from advancing.
 func (p *pass) recall(r selection.Rollout) {
 	is := p.running[r.ID]
 	b := &batch{lane: is.lane, changes: r.Changes, underWay: true, passedFirstRing: r.Ring > 0}
@@ -263,18 +265,22 @@ func (p *pass) recall(r selection.Rollout) {
 		others := p.rings.Without(r.ID)
 		rest, along := p.uncover(b, others)
 		switch w := p.obstacle(b, rest, along); {
-		case w.Reason == HandOver && !p.opensGap(r) && p.heirsComeAlone(b, r.ID):
+		case w.Reason == HandOver && !p.opensGap(r) && p.heirsCanCompleteWithout(b, r.ID):
 			// Leaving would cost it the ring's soak and approval, and take its new routes from the rings that have them.
 			delete(p.advances, r.ID)
 			maps.Copy(p.delayed, b.changes)
-			p.wait(b.changes, w)
+			for k := range b.changes {
+				if !p.waits[k].indefinite() { // that is the wait of a newer version
+					p.waits[k] = w
+				}
+			}
 		case w.Reason != 0:
 			b.changes = without(b.changes, p.blocked(b, others, w))
 		}
 		if !advances && !p.changesSomeRing(others, b.changes) {
 			b.changes = nil // what brought its routes into service is gone
 		}
-		if p.escapesGates(b, others, is.effect) {
+		if p.takesUnjudgedRequests(b, others, is.effect) {
 			b.changes = nil
 		}
 	}
@@ -294,9 +300,9 @@ func (p *pass) opensGap(r selection.Rollout) bool {
 	return false
 }
 
-// heirsComeAlone reports whether the rollout id, whose changes are b, would be self-contained once the changes that cannot be
+// heirsCanCompleteWithout reports whether the rollout id, whose changes are b, would be self-contained once the changes that cannot be
 // waiting for it have reached the last ring.
-func (p *pass) heirsComeAlone(b *batch, id uint64) bool {
+func (p *pass) heirsCanCompleteWithout(b *batch, id uint64) bool {
 	after := p.rings.Without(id)
 	isContained := func(b *batch, rings selection.Rings) bool {
 		rest, along := p.uncover(b, rings)
@@ -331,10 +337,10 @@ func (p *pass) heirsComeAlone(b *batch, id uint64) bool {
 	return isContained(b, after)
 }
 
-// escapesGates reports whether a route of a running rollout now takes requests that had a route, although it took none when
+// takesUnjudgedRequests reports whether a route of a running rollout now takes requests that had a route, although it took none when
 // the rollout began with the effect judged. No gate watches those, so it must begin again. That happens when an edit
 // that moved the route to another port is taken back, for example.
-func (p *pass) escapesGates(b *batch, others selection.Rings, judged effect.Effect) bool {
+func (p *pass) takesUnjudgedRequests(b *batch, others selection.Rings, judged effect.Effect) bool {
 	if len(b.changes) == 0 || !b.kind.Judged() {
 		return false
 	}

@@ -60,7 +60,7 @@ type pass struct {
 	advances      map[uint64]advance
 	fastLane      selection.Versions            // goes to all rings, whatever it does
 	changes       map[ledger.ObjectKey]change   // the other wanted versions that some ring lacks
-	halted        map[string]selection.Versions // the source's versions that are held because their rollout was halted, by tenant
+	heldAfterHalt map[string]selection.Versions // the source's versions that are held because their rollout was halted, by tenant
 	withdrawn     bool                          // changes have just left the rings
 	stuck         bool                          // see rollout.Search.Stuck
 	restorePoints []restorePoint                // of the rollbacks among the changes
@@ -389,7 +389,7 @@ func (p *pass) takeTogether(batches []*batch) (others []*batch) {
 	all := &batch{lane: lane{kind: rollout.Change}, changes: selection.Versions{}}
 	for _, b := range batches {
 		_, queued := p.queuedBehind(b, p.rings)
-		goesAlone := b.onTrial || b.tenant == decision.SettingsTenant || len(p.halted[b.tenant]) > 0
+		goesAlone := b.onTrial || b.tenant == decision.SettingsTenant || len(p.heldAfterHalt[b.tenant]) > 0
 		if queued || goesAlone {
 			others = append(others, b)
 		} else {

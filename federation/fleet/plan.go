@@ -273,7 +273,7 @@ func (c *Core) planChanges(p *pass) {
 		return !selection.Same(o, c.Source(k)) || selection.Same(o, p.rings.Last.Of(k, c.Source))
 	})
 	p.fastLane, p.changes = selection.Versions{}, map[ledger.ObjectKey]change{}
-	p.withdrawn, p.halted, p.stuck = p.withdrawn || len(c.withdrawn) > 0, c.halted(), c.search.Stuck()
+	p.withdrawn, p.heldAfterHalt, p.stuck = p.withdrawn || len(c.withdrawn) > 0, c.heldAfterHalt(), c.search.Stuck()
 	searched, furthest, rollbacks := c.searchedTenants(), p.rings.Furthest(c.Source), map[string]bool{}
 	needed := sync.OnceValue(func() map[ledger.ObjectKey]bool { return referredTo(p.rings) })
 
@@ -337,8 +337,8 @@ func (c *Core) planChanges(p *pass) {
 	}
 }
 
-// halted returns, by tenant, the source's versions that are held because their rollout was halted.
-func (c *Core) halted() map[string]selection.Versions {
+// heldAfterHalt returns, by tenant, the source's versions that are held because their rollout was halted.
+func (c *Core) heldAfterHalt() map[string]selection.Versions {
 	out := map[string]selection.Versions{}
 	for k := range c.HeldVersions.All() {
 		if hold := c.holdOn(k); hold == nil || hold.Rollout == 0 {

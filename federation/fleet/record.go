@@ -38,10 +38,13 @@ func (c *Core) finishPass() {
 }
 
 // noteWaits stores the waits of a pass in c.waits, and starts the time limit of each change that has begun to wait for
-// another. A limit stays until its version has reached the last ring, or is no longer wanted.
+// another. A limit stays until its version has reached the last ring, or is neither wanted nor in a rollout.
 func (c *Core) noteWaits(p *pass) {
 	maps.DeleteFunc(c.delayed, func(k ledger.ObjectKey, d delay) bool {
-		_, underWay := p.rings.Carrying(k)
+		r, underWay := p.rings.Carrying(k)
+		if hasVersion(r.Changes, k, d.version) {
+			return false
+		}
 		arrived := !underWay && selection.Same(d.version, p.rings.Last.Of(k, c.Source))
 		return arrived || !selection.Same(d.version, p.wanted.Of(k, c.Source))
 	})
