@@ -141,6 +141,9 @@ func (f *FleetState) step(rec recorded, s decision.RolloutStep) {
 	case decision.Pass:
 		r.Waves = append(slices.Clone(r.Waves[max(0, len(r.Waves)+1-keptWaves):]), RolloutWave{Ring: s.Ring, At: rec.at})
 		r.Promoted = false
+		if s.Again != nil {
+			r.Judging = *s.Again
+		}
 	case decision.Complete:
 		delete(f.Paused, r.Tenant)
 		r.end(Completed, rec.at)

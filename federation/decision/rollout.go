@@ -47,6 +47,8 @@ type RolloutStep struct {
 	Ring string `json:"ring,omitempty"`
 	// Gates are those of the ring that it leaves.
 	Gates rollout.Gates `json:"gates,omitempty"`
+	// Again is set for a Pass into the ring that it is in, because its routes have come to take other requests.
+	Again *Judging `json:"again,omitempty"`
 	// Objects lists the changes that are replaced. Empty means all.
 	Objects []ledger.ObjectKey `json:"objects,omitempty"`
 }
@@ -57,12 +59,17 @@ type RolloutContent struct {
 	Tenant  string                       `json:"tenant"`
 	Kind    rollout.Kind                 `json:"kind"`
 	Changes map[ledger.ObjectKey]Version `json:"changes"`
-	// Effect has the routes by whose requests it is judged.
-	Effect effect.Effect `json:"effect,omitzero"`
-	// Shared means that it is judged by the requests of other tenants too.
-	Shared bool `json:"shared,omitempty"`
+	Judging
 	// Restarts is the number of rollouts in a row that it and its predecessors replaced in the first ring.
 	Restarts int `json:"restarts,omitempty"`
+}
+
+// Judging says by which requests a rollout is judged.
+type Judging struct {
+	// Effect has their routes.
+	Effect effect.Effect `json:"effect,omitzero"`
+	// Shared means that some are other tenants'.
+	Shared bool `json:"shared,omitempty"`
 }
 
 // FitInRollout returns how many of the keys, from the first, a rollout can name in one event.
@@ -87,6 +94,8 @@ func (s RolloutStep) Describe() message.Text {
 	case s.Content != nil:
 		kind := strings.Replace(string(s.Content.Kind), string(rollout.Overruled), "released change", 1)
 		what = message.Sprintf("%s of %s by %s begins in ring %s", kind, Count(len(s.Content.Changes), "object"), TenantName(s.Content.Tenant), s.Ring)
+	case s.Again != nil:
+		what = message.Sprintf("now affects other requests, so ring %s tries it again", s.Ring)
 	case s.Step == Pass:
 		what = message.Sprintf("goes on to ring %s", s.Ring)
 	case s.Step == Complete:

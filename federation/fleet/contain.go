@@ -280,8 +280,10 @@ func (p *pass) recall(r selection.Rollout) {
 		if !advances && !p.changesSomeRing(others, b.changes) {
 			b.changes = nil // what brought its routes into service is gone
 		}
-		if p.takesUnjudgedRequests(b, others, is.effect) {
-			b.changes = nil
+		if e, ok := p.unjudgedEffect(b, others, is.effect); ok && r.Ring >= 0 {
+			// It enters its own ring again. Going back to the first would take its new routes from the others.
+			again := decision.Judging{Effect: e, Shared: p.concernsOthers(e, b.changes)}
+			p.advances[r.ID] = advance{to: r.Ring, again: &again}
 		}
 	}
 	p.setRings(p.rings.Superseded(without(r.Changes, b.changes)))
@@ -337,15 +339,15 @@ func (p *pass) heirsCanCompleteWithout(b *batch, id uint64) bool {
 	return isContained(b, after)
 }
 
-// takesUnjudgedRequests reports whether a route of a running rollout now takes requests that had a route, although it took none when
-// the rollout began with the effect judged. No gate watches those, so it must begin again. That happens when an edit
-// that moved the route to another port is taken back, for example.
-func (p *pass) takesUnjudgedRequests(b *batch, others selection.Rings, judged effect.Effect) bool {
+// unjudgedEffect returns the present effect of a running rollout, if one of its routes now takes requests that had a route,
+// and took none in the effect by which it is judged. No gate watches those. That happens when an edit that moved the route
+// to another port is taken back, for example.
+func (p *pass) unjudgedEffect(b *batch, others selection.Rings, judged effect.Effect) (e effect.Effect, ok bool) {
 	if len(b.changes) == 0 || !b.kind.Judged() {
-		return false
+		return e, false
 	}
-	e, _ := p.assess(b, others)
-	return slices.ContainsFunc(e.Routes, func(r effect.Route) bool {
+	e, _ = p.assess(b, others)
+	return e, slices.ContainsFunc(e.Routes, func(r effect.Route) bool {
 		// Routes of other objects do not count, or whoever adds routes to a Gateway could keep its edit from ever completing.
 		_, own := b.changes[r.Source]
 		return own && len(r.From) > 0 && !judged.Judges(r.Counter)

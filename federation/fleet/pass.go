@@ -130,7 +130,7 @@ type batch struct {
 type running struct {
 	lane
 	restarts   int
-	effect     effect.Effect // as it was when the rollout began
+	effect     effect.Effect // by which its gates judge it
 	paused     bool
 	unapproved bool // its ring, or a later one, needs an approval that it does not have
 }
@@ -144,6 +144,7 @@ func (r running) needsPerson(tenant string) bool {
 type advance struct {
 	to    int
 	gates rollout.Gates
+	again *decision.Judging // set if it enters its own ring again
 }
 
 // maxBegun bounds the batches that one pass begins individually. Each costs a few compiles. The next pass takes the rest.
@@ -374,7 +375,7 @@ func (p *pass) advance(id uint64) {
 	if !underWay || !open {
 		return
 	}
-	step := decision.RolloutStep{ID: id, Step: decision.Complete, Gates: a.gates}
+	step := decision.RolloutStep{ID: id, Step: decision.Complete, Gates: a.gates, Again: a.again}
 	r.Ring = a.to
 	if r.Ring < len(p.situation.rings) {
 		p.rings, step.Step, step.Ring = p.rings.With(r), decision.Pass, p.situation.rings[r.Ring].Name
@@ -452,8 +453,8 @@ func (p *pass) begin(waiting *batch, share bool) (moved bool) {
 	}
 	p.setRings(rings)
 	if needsRings {
-		shared := p.concernsOthers(e, waiting.changes)
-		p.beginRollout(b, decision.RolloutContent{Tenant: b.tenant, Kind: b.kind, Effect: e, Shared: shared, Restarts: restarts})
+		judging := decision.Judging{Effect: e, Shared: p.concernsOthers(e, waiting.changes)}
+		p.beginRollout(b, decision.RolloutContent{Tenant: b.tenant, Kind: b.kind, Judging: judging, Restarts: restarts})
 	} else {
 		p.moveToAllRings(b.changes)
 	}
