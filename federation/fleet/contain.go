@@ -58,8 +58,9 @@ func (p *pass) uncover(b *batch, rings selection.Rings) (rest selection.Rings, a
 	}
 	rest = p.withoutUntried(p.serving(p.rings), rings, b.changes, !b.underWay)
 	if !rest.Last.Equal(rings.Last) {
-		// An idle route that has left may have held the claim that kept a third one out of service.
-		rest = p.withoutUntried(p.serving(p.rings), rest, nil, !b.underWay)
+		// An idle route that has left may have held the claim that kept a third one out of service. If another rollout has that
+		// one, it leaves too: the first ring will not try it, because the idle route returns there with the batch.
+		rest = p.withoutUntried(p.serving(p.rings), rest, nil, false)
 	}
 	along = p.wantedAgain(rest)
 	// A rollout has to begin again for them. No gate judges a rollback, so it takes them only if requests would have no route otherwise.
