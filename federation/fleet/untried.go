@@ -38,7 +38,7 @@ func (p *pass) serving(rings selection.Rings) (out []*known) {
 }
 
 // withoutUntried returns rings without the untried versions that would come into service if every ring had the given
-// changes. The changes themselves do not count as untried. before has what the rings have served so far. If begins is set,
+// changes. The changes themselves do not count as untried. before has the rings without the changes. If begins is set,
 // the changes enter only the first ring, which is about to try the versions of other rollouts, so these stay.
 func (p *pass) withoutUntried(before []*known, rings selection.Rings, changes selection.Versions, begins bool) selection.Rings {
 	if !p.situation.gated {
@@ -51,7 +51,7 @@ func (p *pass) withoutUntried(before []*known, rings selection.Rings, changes se
 			if i == rings.Reached() {
 				was = before[len(before)-1]
 			}
-			for _, k := range p.untried(before, was, rings.Ring(i, p.sourceOf), changes) {
+			for _, k := range p.untried(was, rings.Ring(i, p.sourceOf), changes) {
 				if r, inRollout := rings.Carrying(k); !inRollout || r.Ring < i {
 					inLast[k] = nil
 				} else if !begins {
@@ -68,9 +68,9 @@ func (p *pass) withoutUntried(before []*known, rings selection.Rings, changes se
 	return rings
 }
 
-// untried returns the objects that would come into service in a ring as a side effect of changes, and that no ring in before
-// has served. was is what this ring has served so far.
-func (p *pass) untried(before []*known, was *known, ring selection.Selection, changes selection.Versions) []ledger.ObjectKey {
+// untried returns the objects that would come into service in a ring as a side effect of changes, and that no ring served
+// before the pass. was is this ring without the changes.
+func (p *pass) untried(was *known, ring selection.Selection, changes selection.Versions) []ledger.ObjectKey {
 	is := p.compile(ring.With(changes, p.sourceOf))
 	keys := effect.Activated(was.Snapshot, is.Snapshot, func(k ledger.ObjectKey) bool {
 		_, changed := changes[k]
@@ -81,7 +81,8 @@ func (p *pass) untried(before []*known, was *known, ring selection.Selection, ch
 	for _, k := range keys {
 		p.source[k] = p.compiler.c.Source(k) // so far, no selection may have named it
 	}
-	for _, r := range before {
+	// An earlier move of this pass is no evidence: a later one may undo it before any edge has it.
+	for _, r := range p.before {
 		hasVersion := func(k ledger.ObjectKey) bool {
 			return selection.Same(r.selection.Of(k, p.sourceOf), ring.Of(k, p.sourceOf))
 		}
