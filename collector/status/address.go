@@ -39,7 +39,10 @@ func (w *Writer) Addresses() map[string][]string {
 	defer w.mu.Unlock()
 	out := map[string][]string{}
 	for k := range w.objects {
-		if a, _ := w.addressOf(k, 0); k.Kind == "Gateway" && len(a.Addresses) > 0 {
+		if k.Kind != kindGateway {
+			continue
+		}
+		if a, _ := w.addressOf(k, 0); len(a.Addresses) > 0 {
 			out[k.Namespace+"/"+k.Name] = a.Addresses
 		}
 	}

@@ -27,8 +27,9 @@ type Member interface {
 }
 
 const (
-	// announcePeriod is how often a hub announces itself on NATS.
-	announcePeriod = 250 * time.Millisecond
+	// announcePeriod is how often a hub announces itself on NATS. One that has heard no other hub for rivalSilence does so
+	// every lonePeriod, and at once when it hears one or connects to NATS again.
+	announcePeriod, lonePeriod = 250 * time.Millisecond, 3 * time.Second
 	// listenTime is how long a hub listens for another group before it first leads.
 	listenTime = time.Second
 	// rivalSilence is how long another group must be silent before this one leads again.
@@ -53,7 +54,8 @@ type LeaderConfig struct {
 // that group, and no other group uses the same NATS. Two groups would tell each collector to forget events that
 // only one of them has. Leader implements Leadership and Publisher, and is safe for concurrent use.
 type Leader struct {
-	cfg LeaderConfig
+	cfg   LeaderConfig
+	heard chan struct{} // another hub has announced itself
 
 	mu      sync.Mutex // guards what follows
 	leading bool
@@ -64,7 +66,9 @@ type Leader struct {
 }
 
 // NewLeader returns a Leader. Run keeps it current.
-func NewLeader(cfg LeaderConfig) *Leader { return &Leader{cfg: cfg, changed: make(chan struct{})} }
+func NewLeader(cfg LeaderConfig) *Leader {
+	return &Leader{cfg: cfg, heard: make(chan struct{}, 1), changed: make(chan struct{})}
+}
 
 // Run follows the group until ctx ends.
 func (l *Leader) Run(ctx context.Context) error {
@@ -79,23 +83,47 @@ func (l *Leader) Run(ctx context.Context) error {
 	tick := time.NewTicker(announcePeriod)
 	defer tick.Stop()
 	var listened time.Duration
+	company := time.Now() // when another hub was last heard, or may have come within reach
+	lone := false         // tick has lonePeriod
 	for {
+		var reconnected <-chan struct{}
+		if conn != nil {
+			reconnected = conn.NextConnection()
+		}
 		changed, s := l.cfg.Member.Changed(), l.cfg.Member.Status()
 		mayLead := (conn == nil || listened >= listenTime) && l.rivalProblem() == ""
-		l.set(s, s.Leading && mayLead && l.recordGroupStart(ctx, s.Group))
+		leading := s.Leading && mayLead && l.recordGroupStart(ctx, s.Group)
+		l.set(s, leading)
+		if isLone := leading && time.Since(company) > rivalSilence; isLone != lone {
+			lone = isLone
+			if lone {
+				tick.Reset(lonePeriod)
+			} else {
+				tick.Reset(announcePeriod)
+				l.announce(s)
+			}
+		}
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-changed:
+		case <-l.heard:
+			company = time.Now()
+		case <-reconnected:
+			company = time.Now()
 		case <-tick.C:
-			if conn == nil {
-				continue
-			}
 			// Without NATS the hub cannot detect a rival, but it cannot reach collectors or edges either. It can still take commands.
 			listened = min(listened+announcePeriod, listenTime)
-			a := natsbus.Announcement{Group: s.Group, Voters: s.Voters, Leads: s.Leading, Hub: l.cfg.Name, Instance: l.cfg.Instance}
-			_ = natsbus.Announce(conn, a) // it is repeated
+			l.announce(s)
 		}
+	}
+}
+
+// announce tells other hubs on the same NATS about this one.
+func (l *Leader) announce(s consensus.Status) {
+	if l.cfg.Shared != nil {
+		a := natsbus.Announcement{Group: s.Group, Voters: s.Voters, Leads: s.Leading, Hub: l.cfg.Name, Instance: l.cfg.Instance}
+		_ = natsbus.Announce(l.cfg.Shared, a) // it is repeated
 	}
 }
 
@@ -138,6 +166,9 @@ func (l *Leader) set(s consensus.Status, leading bool) {
 
 // onAnnouncement processes the announcement of a hub, to detect rival groups on the same NATS.
 func (l *Leader) onAnnouncement(ctx context.Context, a natsbus.Announcement) {
+	if a.Instance != l.cfg.Instance {
+		trySend(l.heard, struct{}{})
+	}
 	own := l.cfg.Member.Status()
 	// Two leaders of one group overlap only for a moment, unless one runs on a copy of the other's disk.
 	twin := a.Leads && a.Hub == l.cfg.Name && a.Instance != l.cfg.Instance

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -122,4 +123,35 @@ func TestAStrayHubBesideAGroupWithoutALeader(t *testing.T) {
 	startLeader(t, server, "a", "first", 3, false)
 	stray, _ := startLeader(t, server, "b", "second", 1, true)
 	awaitLeader(t, "the stray hub to stop", func() bool { return !stray.Leading() && strings.Contains(stray.Status().Waiting, "uses this NATS") })
+}
+
+// TestALoneHubAnnouncesItselfSeldom checks too that it hurries again for another hub, which listens for only a second.
+func TestALoneHubAnnouncesItselfSeldom(t *testing.T) {
+	t.Parallel()
+	server, err := natsbus.StartServer(natsbus.ServerOptions{Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(server.Shutdown)
+	conn, err := natsbus.Connect(natsbus.ConnectOptions{Name: "b", Server: server, Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(conn.Close)
+	var pause atomic.Int64 // before the hub's last announcement
+	last := time.Now()
+	if _, err := natsbus.SubscribeAnnouncements(conn, func(a natsbus.Announcement) {
+		if a.Hub == "a" {
+			pause.Store(int64(time.Since(last)))
+			last = time.Now()
+		}
+	}); err != nil {
+		t.Fatal(err)
+	}
+	startLeader(t, server, "a", "first", 1, true)
+	awaitLeader(t, "a long pause", func() bool { return time.Duration(pause.Load()) > 2*time.Second })
+	awaitLeader(t, "a short pause", func() bool {
+		_ = natsbus.Announce(conn, natsbus.Announcement{Group: "first", Hub: "b", Instance: "b"}) // it is repeated
+		return time.Duration(pause.Load()) < time.Second
+	})
 }

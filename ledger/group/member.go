@@ -119,11 +119,17 @@ func (m *Member) Run(ctx context.Context) error {
 			m.fetching = true
 			background.Go(func() { m.fetch(ctx, *out.Fetch) })
 		}
+		ticks := tick.C
+		if len(m.peers) == 0 && m.core.Leading() {
+			// It has nobody to send heartbeats to, and nobody can depose it. A failed transaction ends its leadership, and
+			// it then ticks until it has elected itself again.
+			ticks = nil
+		}
 		select {
 		case <-ctx.Done():
 			m.resign(ctx)
 			return nil
-		case <-tick.C:
+		case <-ticks:
 			m.core.Tick()
 		case input := <-m.inputs:
 			input()

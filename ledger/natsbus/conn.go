@@ -33,6 +33,7 @@ type Conn struct {
 	// methods that must not wait for that use these instead.
 	away       atomic.Bool
 	reconnects atomic.Uint64
+	next       atomic.Pointer[chan struct{}] // see NextConnection
 }
 
 // IsConnected is like that of the client, but does not wait for an attempt to reconnect.
@@ -56,6 +57,15 @@ func (c *Conn) PublishMsg(m *nats.Msg) error {
 
 // Reconnects returns how often the connection has been re-established.
 func (c *Conn) Reconnects() uint64 { return c.reconnects.Load() }
+
+// NextConnection returns a channel that is closed when the connection is next established.
+func (c *Conn) NextConnection() <-chan struct{} { return *c.next.Load() }
+
+// established notes that a server has accepted the connection.
+func (c *Conn) established() {
+	c.away.Store(false)
+	close(*c.next.Swap(new(make(chan struct{}))))
+}
 
 // maxURLs bounds the configured servers of a client. It learns the other servers of a cluster by itself.
 const maxURLs = 32
@@ -87,11 +97,12 @@ type ConnectOptions struct {
 // check.
 func Connect(o ConnectOptions) (*Conn, error) {
 	c := &Conn{log: cmp.Or(o.Logger, slog.Default()), embedded: o.Server != nil, edge: o.Edge}
+	c.next.Store(new(make(chan struct{})))
 	opts := o.client(c)
 	var err error
 	var urls []string
 	if o.Server != nil {
-		opts = append(opts, nats.InProcessServer(o.Server.ns))
+		opts = append(opts, nats.InProcessServer(o.Server.ns), nats.PingInterval(time.Hour)) // no network can fail
 	} else if urls, err = splitURLs(o.URLs); err != nil {
 		return nil, fmt.Errorf("connect to nats as %s: %w", o.Name, err)
 	}
@@ -134,13 +145,13 @@ func (o ConnectOptions) client(c *Conn) []nats.Option {
 		}),
 		nats.ReconnectErrHandler(c.logReconnectErrors(o.Name)),
 		nats.ConnectHandler(func(nc *nats.Conn) {
-			c.away.Store(false)
+			c.established()
 			c.log.Info("nats connected", name, slog.String("url", nc.ConnectedUrlRedacted()), slog.String("server", nc.ConnectedServerName()))
 			c.checkServer(nc)
 		}),
 		nats.ReconnectHandler(func(nc *nats.Conn) {
-			c.away.Store(false)
 			c.reconnects.Add(1)
+			c.established()
 			c.log.Info("nats reconnected", name, slog.String("url", nc.ConnectedUrlRedacted()), slog.String("server", nc.ConnectedServerName()))
 			c.checkServer(nc)
 		}),

@@ -68,17 +68,13 @@ func KeepLive(ctx context.Context, conn *Conn) error {
 	if err != nil {
 		return err
 	}
-	tick := time.NewTicker(time.Second / 4)
-	defer tick.Stop()
-	var asked uint64 // the connection on which the edges were last asked, from 1
 	for {
-		if current := conn.Reconnects() + 1; current != asked && conn.Publish(RepublishSubject, nil) == nil {
-			asked = current
-		}
+		reconnected := conn.NextConnection()
+		_ = conn.Publish(RepublishSubject, nil) // it fails only without a connection
 		select {
 		case <-ctx.Done():
 			return stop()
-		case <-tick.C:
+		case <-reconnected:
 		}
 	}
 }
