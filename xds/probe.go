@@ -62,10 +62,12 @@ type proof struct {
 // part identifies a filter chain or a route table. For a table, the listener is empty.
 type part struct{ listener, name string }
 
-// mayWarm reports whether going from the last proven state to the snapshot may make the Envoy warm something. Route tables
-// change in place, and do not warm.
-func (p proof) mayWarm(to *projector.Snapshot) bool {
-	return p.snapshot == nil || slices.ContainsFunc(projector.Diff(p.snapshot, to), func(u projector.Update) bool { return u.Type != projector.Routes })
+// mayWarm reports whether a node may be warming something, after it has gone from its last proof to a snapshot.
+func (p *Prober) mayWarm(node string, last proof, to *projector.Snapshot) bool {
+	if last.snapshot == nil || cache.MayWarmListeners(projector.Diff(last.snapshot, to)) {
+		return true
+	}
+	return p.cache != nil && slices.ContainsFunc(p.cache.Nodes(), func(n cache.Node) bool { return n.ID == node && n.Warming })
 }
 
 // DefaultProbeLimit is how long an Envoy may take by default to serve what it acknowledged.
@@ -119,7 +121,7 @@ func (p *Prober) Prove(ctx context.Context, node string, g *cache.Generation) (u
 	run := &proving{prober: p, node: node, host: host, g: g, doubted: before.doubted, failed: map[part]failure{}}
 	open = run.skipFailed(open, before.failed)
 	// While a new chain warms, the old one still answers, with the same certificate.
-	if p.Warming != nil && before.mayWarm(g.Snapshot) {
+	if p.Warming != nil && p.mayWarm(node, before, g.Snapshot) {
 		if err := p.awaitWarm(ctx, node); err != nil {
 			return unasked, err
 		}

@@ -264,8 +264,18 @@ type Node struct {
 	// SecretsSettled means that it has answered all secrets that are served now, and that its Refusals of
 	// them are known.
 	SecretsSettled bool
+	// Warming means that it has not answered some upstreams. An Envoy answers once none is warming.
+	Warming bool
 	// Refused means that it refused the current target.
 	Refused bool
+}
+
+// MayWarmListeners reports whether updates may leave an Envoy with listeners that are warming. Only its statistics show that.
+// Reading them takes tens of milliseconds among thousands of upstreams, and delays requests to new routes meanwhile.
+func MayWarmListeners(updates []projector.Update) bool {
+	return slices.ContainsFunc(updates, func(u projector.Update) bool {
+		return u.Type == projector.Listeners || u.Type == projector.Scopes || u.Type == projector.SecretNeeds
+	})
 }
 
 // Nodes returns the connected Envoys, in no particular order.

@@ -828,7 +828,7 @@ func (s *Stream) describe() Node {
 		n.Settled = n.Settled && s.target == want
 		n.SecretsSettled = s.answeredAll(&s.lanes[projector.SecretNeeds], want)
 	}
-	n.Refused = refused
+	n.Warming, n.Refused = len(s.lanes[projector.Upstreams].sent) > 0, refused
 	return n
 }
 

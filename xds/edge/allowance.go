@@ -27,7 +27,7 @@ import (
 
 const (
 	// allowancePeriod is how often the edge counts. It counts less often if that would take more than
-	// a twentieth of the time of Envoy's main thread.
+	// a twentieth of the time of Envoy's main thread, or a hundredth while no request is in flight.
 	allowancePeriod = time.Second
 	// pooledFor is how long a tenant pays for idle connections once it had too many: as long as Envoy
 	// keeps one by default.
@@ -64,6 +64,8 @@ type tenantLoad struct {
 type allowances struct {
 	snapshot  *projector.Snapshot
 	upstreams map[string]envoy.Breakers // of the snapshot
+	byStats   map[string][]string       // their names, by their name in statistics
+	limited   int                       // how many of them count against an allowance
 	limits    map[string]int            // by throttled tenant: the circuit-breaker limit of each of its upstreams
 	pooled    map[string]time.Time      // by tenant, until when it pays for idle connections
 }
@@ -71,12 +73,13 @@ type allowances struct {
 // keepAllowances lowers the circuit breakers of tenants that have too many requests in flight, until ctx ends.
 func (s *Server) keepAllowances(ctx context.Context) {
 	a := &allowances{
-		snapshot: projector.EmptySnapshot(), upstreams: map[string]envoy.Breakers{},
+		snapshot: projector.EmptySnapshot(), upstreams: map[string]envoy.Breakers{}, byStats: map[string][]string{},
 		limits: map[string]int{}, pooled: map[string]time.Time{},
 	}
 	timer := time.NewTimer(allowancePeriod)
 	defer timer.Stop()
 	failing := false
+	lowered := true // Envoy's runtime may have limits, at first those of an earlier process
 	for {
 		select {
 		case <-ctx.Done():
@@ -88,19 +91,36 @@ func (s *Server) keepAllowances(ctx context.Context) {
 		}
 		began := time.Now()
 		loads, err := a.count(ctx, s.admin)
-		timer.Reset(min(max(allowancePeriod, 20*time.Since(began)), 30*allowancePeriod))
+		pause := 20 * time.Since(began)
+		if err == nil && len(a.limits) == 0 && !anyRequests(loads) {
+			pause = max(pause, min(5*pause, 5*allowancePeriod))
+		}
+		timer.Reset(min(max(allowancePeriod, pause), 30*allowancePeriod))
 		if err != nil {
 			continue // an Envoy that does not answer is reported otherwise
 		}
 		a.adjust(loads)
 		s.reportRequests(loads, a.limits)
 		s.chargeIdle(ctx, a, loads)
+		if !lowered && len(a.limits) == 0 {
+			continue
+		}
 		err = s.admin.SetRuntime(ctx, envoy.BreakerKeys, a.runtime())
+		lowered = err != nil || len(a.limits) > 0
 		if err != nil && len(a.limits) > 0 && !failing && ctx.Err() == nil {
 			s.cfg.Log.WarnContext(ctx, "cannot lower the circuit breakers of tenants beyond their budgets", slog.Any("err", err))
 		}
 		failing = err != nil && len(a.limits) > 0
 	}
+}
+
+func anyRequests(loads map[string]*tenantLoad) bool {
+	for _, t := range loads {
+		if t.requests > 0 {
+			return true
+		}
+	}
+	return false
 }
 
 // follow updates a.upstreams with the circuit breakers of the upstreams that changed since the previous snapshot.
@@ -109,26 +129,44 @@ func (a *allowances) follow(s *projector.Snapshot) {
 		if u.Type != projector.Upstreams {
 			continue
 		}
-		delete(a.upstreams, u.Name)
+		a.remove(u.Name)
 		if u.Resource == nil {
 			continue
 		}
 		if b, err := envoy.ReadBreakers(*u.Resource); err == nil { // otherwise Envoy refuses it, and says why
-			a.upstreams[u.Name] = b
+			a.add(u.Name, b)
 		}
 	}
 	a.snapshot = s
 }
 
+func (a *allowances) add(name string, b envoy.Breakers) {
+	a.upstreams[name] = b
+	a.byStats[b.Stats] = append(a.byStats[b.Stats], name)
+	if b.Requests > 0 {
+		a.limited++
+	}
+}
+
+func (a *allowances) remove(name string) {
+	b, ok := a.upstreams[name]
+	if !ok {
+		return
+	}
+	delete(a.upstreams, name)
+	a.byStats[b.Stats] = slices.DeleteFunc(a.byStats[b.Stats], func(other string) bool { return other == name })
+	if len(a.byStats[b.Stats]) == 0 {
+		delete(a.byStats, b.Stats)
+	}
+	if b.Requests > 0 {
+		a.limited--
+	}
+}
+
 // count asks Envoy for the requests and connections in flight, and returns their sums for each tenant with an allowance.
 func (a *allowances) count(ctx context.Context, admin *process.Admin) (map[string]*tenantLoad, error) {
-	byStats, limited := map[string][]string{}, false
-	for name, b := range a.upstreams {
-		byStats[b.Stats] = append(byStats[b.Stats], name)
-		limited = limited || b.Requests > 0
-	}
 	out := map[string]*tenantLoad{}
-	if !limited {
+	if a.limited == 0 {
 		return out, nil
 	}
 	charge := func(l load, upstreams ...string) {
@@ -154,7 +192,7 @@ func (a *allowances) count(ctx context.Context, admin *process.Admin) (map[strin
 	// Tenants choose their names in statistics, and must not be charged for each other.
 	var ambiguous []string
 	for stats, l := range loads {
-		upstreams := byStats[stats]
+		upstreams := a.byStats[stats]
 		ofOther := func(name string) bool { return a.upstreams[name].Tenant != a.upstreams[upstreams[0]].Tenant }
 		switch {
 		case len(upstreams) == 0:

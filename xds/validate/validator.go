@@ -72,7 +72,7 @@ type Validator struct {
 	admin   *process.Admin
 	results chan projector.EnvoyResult
 
-	version atomic.Value // a string, once the Envoy told it
+	version atomic.Pointer[envoyVersion] // nil until an Envoy has answered
 
 	mu         sync.Mutex // held for a whole validation; guards what follows
 	generation uint64
@@ -81,7 +81,7 @@ type Validator struct {
 	good       *projector.Snapshot // the last snapshot that the Envoy accepted; nil before the first
 	goodWire   *projector.Snapshot // good, as rewritten
 	absent     time.Time           // when a validation last waited in vain for an Envoy to run
-	cold       bool                // something may be warming since before the validation under way
+	cold       bool                // a listener may be warming since before the validation under way
 }
 
 // New returns a validator. Run starts its Envoy.
@@ -160,13 +160,25 @@ func (t *Validator) Run(ctx context.Context) error {
 
 // Version returns the version of the Envoy, such as "1.40.0", or "" if it never answered.
 func (t *Validator) Version() string {
+	pid, _, _, _ := t.envoy.State()
+	known := cmp.Or(t.version.Load(), &envoyVersion{})
+	if known.pid == pid {
+		return known.version // asking takes longer than most validations
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
-	if version, err := t.admin.Version(ctx); err == nil {
-		t.version.Store(version)
+	version, err := t.admin.Version(ctx)
+	if err != nil {
+		return known.version
 	}
-	version, _ := t.version.Load().(string)
+	t.version.Store(&envoyVersion{pid, version})
 	return version
+}
+
+// envoyVersion is the version of one Envoy process.
+type envoyVersion struct {
+	pid     int
+	version string
 }
 
 // Validate validates a snapshot. An error means that there is no result. That is not a pass.
@@ -188,9 +200,7 @@ func (t *Validator) Validate(ctx context.Context, s *projector.Snapshot) (Result
 	if err != nil {
 		return r, fmt.Errorf("validation %s: %w", s.Fingerprint().Short(), err)
 	}
-	if t.version.Load() == nil {
-		t.Version() // before the next validation keeps the Envoy busy
-	}
+	t.Version() // before the next validation keeps the Envoy busy
 	return r, nil
 }
 
@@ -214,8 +224,7 @@ func (t *Validator) validate(ctx context.Context, s *projector.Snapshot) (Result
 		return Result{}, err
 	}
 	t.last, t.rewritten = s, t.rewritten.With(rewritten)
-	// Routes change in place: with nothing else changed, nothing begins to warm.
-	t.cold = t.cold || slices.ContainsFunc(updates, func(u projector.Update) bool { return u.Type != projector.Routes })
+	t.cold = t.cold || cache.MayWarmListeners(updates)
 	t.offer(t.rewritten, live)
 	for {
 		select {
@@ -228,12 +237,10 @@ func (t *Validator) validate(ctx context.Context, s *projector.Snapshot) (Result
 				t.cold = true
 				return Result{Type: v.Type, Resources: v.Resources, Message: v.Message}, nil
 			}
-			if t.cold {
-				if err := t.awaitWarm(ctx); err != nil {
-					return t.giveUp(err)
-				}
-				t.cold = false
+			if err := t.awaitWarm(ctx); err != nil {
+				return t.giveUp(err)
 			}
+			t.cold = false
 			if refusals := t.cache.AllRefusals(); len(refusals) > 0 {
 				t.revert()
 				return refusedSettings(refusals), nil
@@ -339,8 +346,14 @@ func (t *Validator) forget(s *projector.Snapshot) {
 // awaitWarm waits until nothing is warming, and all secrets are answered.
 func (t *Validator) awaitWarm(ctx context.Context) error {
 	for {
-		n, err := t.admin.Warming(ctx)
-		unsettled := slices.ContainsFunc(t.cache.Nodes(), func(n cache.Node) bool { return !n.SecretsSettled })
+		var n int
+		var err error
+		nodes := t.cache.Nodes()
+		if t.cold || slices.ContainsFunc(nodes, func(n cache.Node) bool { return n.Warming }) {
+			n, err = t.admin.Warming(ctx)
+			nodes = t.cache.Nodes()
+		}
+		unsettled := slices.ContainsFunc(nodes, func(n cache.Node) bool { return !n.SecretsSettled })
 		if err == nil && n == 0 && !unsettled {
 			return nil
 		}
