@@ -1,6 +1,7 @@
 package collector
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -124,7 +125,7 @@ func Canonical(obj map[string]any) ([]byte, Facts, error) {
 	if err != nil {
 		return fail(err)
 	}
-	return b, facts, nil
+	return bytes.Clone(b), facts, nil // it is kept, and append has left room for as much again
 }
 
 func qualified(namespace, name string) string {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"math"
+	"os"
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
@@ -13,7 +14,7 @@ import (
 )
 
 // limitMemory sets Go's soft memory limit to 90 % of the container's, unless GOMEMLIMIT is set. Without it,
-// the heap grows to twice the live data, and the kernel kills a process that would have fitted.
+// the heap grows well beyond the live data, and the kernel kills a process that would have fitted.
 func limitMemory(log *slog.Logger, container memlimit.Provider) {
 	limit, err := memlimit.Set(memlimit.WithProvider(container))
 	switch {
@@ -24,15 +25,33 @@ func limitMemory(log *slog.Logger, container memlimit.Provider) {
 	}
 }
 
+// gcPercent is how far the heap may grow beyond the live data, unless GOGC is set. Go does not move objects, so the garbage
+// of a burst leaves holes between those that stay, which no trimming returns. With Go's default of 100 they are a third
+// of the heap.
+const gcPercent = 40
+
+// saveMemory sets up Go's runtime for a process that runs for long, and is at rest most of the time.
+func saveMemory(cfg Config) {
+	limitMemory(cfg.Log, memlimit.FromCgroup)
+	if os.Getenv("GOGC") == "" {
+		debug.SetGCPercent(gcPercent)
+	}
+	if cfg.Profiles == "" {
+		runtime.MemProfileRate = 0 // the samples would take megabytes
+	}
+}
+
 const (
 	// trimPeriod is how often trimMemory looks at the heap.
 	trimPeriod = 10 * time.Second
 	// leastTrimmed is the number of bytes below which a collection is not worth its time.
-	leastTrimmed = 4 << 20
+	leastTrimmed = 1 << 20
+	// restingBytes is what any process may allocate in one trimPeriod, and still be at rest.
+	restingBytes = 4 << 20
 )
 
 // trimMemory returns garbage to the operating system whenever the process is at rest, until stop is called. Go keeps room
-// for twice the live data. That saves processor time during a burst of changes, but a control plane is at rest most of the time.
+// for more garbage. That saves processor time during a burst of changes, but a control plane is at rest most of the time.
 func trimMemory() (stop func()) {
 	ctx, stop := context.WithCancel(context.Background())
 	go func() {
@@ -81,15 +100,22 @@ func readHeap() heap {
 type trimmer struct {
 	allocated uint64 // at the last look
 	needed    uint64 // the least that was retained since the last trim
+	worked    uint64 // what was allocated since the last trim, except at rest
 }
 
-// look trims the heap if it has grown by an eighth since the last time, and little was allocated since the last look.
+// look trims the heap if little was allocated since the last look, and the heap has grown by an eighth since the last trim.
+// It also does so after much work, because the last trim may have come in a pause of that work, when the heap was even larger.
 func (t *trimmer) look(read func() heap, trim func()) {
 	h := read()
-	atRest := h.allocated-t.allocated < max(h.retained/4, leastTrimmed)
+	recent := h.allocated - t.allocated
 	t.allocated, t.needed = h.allocated, min(t.needed, h.retained)
-	if atRest && h.retained-t.needed > max(t.needed/8, leastTrimmed) {
+	if recent >= max(h.retained/16, restingBytes) {
+		t.worked += recent
+		return
+	}
+	grown := h.retained-t.needed > max(t.needed/8, leastTrimmed)
+	if grown || t.worked > h.retained/4 {
 		trim()
-		t.needed = read().retained
+		t.needed, t.worked = read().retained, 0
 	}
 }

@@ -20,9 +20,12 @@ func TestTheHeapIsTrimmedAtRest(t *testing.T) {
 		{"a burst", 500, 200, 100, false},
 		{"rest after it", 1, 200, 100, true},
 		{"more rest", 1, 101, 100, false},
-		{"garbage that has gathered slowly", 10, 115, 100, true},
+		{"garbage that has gathered slowly", 5, 115, 100, true},
+		{"the pause of a long task", 1, 150, 140, true},
+		{"its end", 50, 140, 100, false},
+		{"rest after that", 1, 140, 100, true},
 		{"half of the objects are deleted", 300, 50, 50, false},
-		{"garbage on the smaller heap", 8, 58, 50, true},
+		{"garbage on the smaller heap", 3, 58, 50, true},
 	} {
 		now = heap{allocated: now.allocated + step.allocates*mib, retained: step.retained * mib}
 		trimmed := false

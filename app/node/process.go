@@ -13,7 +13,6 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/KimMachineGun/automemlimit/memlimit"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"golang.org/x/sync/errgroup"
@@ -70,7 +69,7 @@ type process struct {
 
 // openProcess sets up the process, and takes its data directory if it has one.
 func openProcess(cfg Config) (*process, error) {
-	limitMemory(cfg.Log, memlimit.FromCgroup)
+	saveMemory(cfg)
 	p := &process{
 		build: cfg.Build, instance: newInstance(), probes: cfg.Probes, metrics: cfg.Metrics, profiles: cfg.Profiles,
 		log: cfg.Log, registry: prometheus.NewRegistry(), stopTrimming: trimMemory(),

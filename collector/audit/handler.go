@@ -10,7 +10,6 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
-	"regexp"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -21,6 +20,7 @@ import (
 
 	"github.com/chancery-dev/chancery/collector"
 	"github.com/chancery-dev/chancery/internal/fair"
+	"github.com/chancery-dev/chancery/internal/lazyregexp"
 )
 
 // Path is the beginning of the webhook's path. The token follows it.
@@ -61,7 +61,7 @@ type Config struct {
 	Metrics *Metrics         // nil means no metrics
 }
 
-var tokenPattern = regexp.MustCompile(`^[A-Za-z0-9_-]{16,128}$`)
+var tokenPattern = lazyregexp.New(`^[A-Za-z0-9_-]{16,128}$`)
 
 func (c *Config) validate() error {
 	switch {

@@ -21,7 +21,7 @@ var (
 	secretKind = collector.GroupKind{Kind: "Secret"}
 
 	definitions = apiserver.Query{
-		Resource: apiserver.GVR("apiextensions.k8s.io", "v1", "customresourcedefinitions"), Kind: "CustomResourceDefinition",
+		Resource: apiserver.GVR("apiextensions.k8s.io", "v1", "customresourcedefinitions"), Kind: "CustomResourceDefinition", Large: true,
 	}
 )
 

@@ -38,6 +38,9 @@ type Query struct {
 	Name   string
 	Labels string // a label selector; "" means all
 	Fields string // a field selector; "" means all
+	// Large means that objects may have megabytes. A watch keeps three buffers as large as its largest object, so the one
+	// that has streamed the initial objects is replaced.
+	Large bool
 }
 
 func (q Query) options() metav1.ListOptions {
@@ -139,6 +142,9 @@ func (f *follower[T]) run(ctx context.Context) {
 	defer f.close()
 	for ctx.Err() == nil {
 		err := f.begin(ctx)
+		if f.Large {
+			f.close()
+		}
 		if err == nil {
 			err = f.keepUp(ctx)
 		}

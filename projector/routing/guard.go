@@ -2,10 +2,10 @@ package routing
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/chancery-dev/chancery/internal/lazyregexp"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/match"
 	"github.com/chancery-dev/chancery/projector/write/ir"
@@ -44,7 +44,7 @@ type Guard struct {
 }
 
 // guardable matches a hostname or a glob that has only the characters, and at most the length, of a Host header.
-var guardable = regexp.MustCompile(`^[-a-z0-9._*:\[\]]{1,255}$`)
+var guardable = lazyregexp.New(`^[-a-z0-9._*:\[\]]{1,255}$`)
 
 // GuardedName returns a hostname or glob as a guard has it. One that cannot be read may be meant for any.
 func GuardedName(s string) string {

@@ -52,12 +52,17 @@ var (
 	keyVersion      = []byte("version")
 )
 
+// encoders has megabytes of tables, which the pool gives up while nothing is written.
+var encoders = sync.Pool{New: func() any {
+	e, _ := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(windowBytes)) // the options are valid
+	return e
+}}
+
 // Store is an open snapshot store. It is safe for concurrent use.
 type Store struct {
 	db       *bbolt.DB
 	path     string
 	setAside string
-	enc      *zstd.Encoder
 	dec      *zstd.Decoder
 	cache    *cache // locks itself
 
@@ -84,9 +89,7 @@ func Open(path string) (*Store, error) {
 		return nil, fmt.Errorf("snapshot store %s: %w", path, err)
 	}
 	s := &Store{db: db, path: path, setAside: aside, cache: newCache(maxCacheBytes)}
-	if s.enc, err = zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(windowBytes)); err == nil {
-		s.dec, err = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(maxChunkBytes))
-	}
+	s.dec, err = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(maxChunkBytes))
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("snapshot store %s: %w", path, err), db.Close())
 	}
@@ -149,7 +152,7 @@ func checkOrCreate(tx *bbolt.Tx) error {
 // Close closes the file. Snapshots returned by Get stay usable.
 func (s *Store) Close() error {
 	s.dec.Close()
-	return errors.Join(s.enc.Close(), s.db.Close())
+	return s.db.Close()
 }
 
 // SetAside returns the path to which Open moved a damaged file, or "" if there was none.
@@ -169,9 +172,11 @@ func (s *Store) Put(snapshot *projector.Snapshot) error {
 		return nil
 	}
 	compressed := make([][]byte, len(missing))
+	encoder := encoders.Get().(*zstd.Encoder)
 	for i, c := range missing {
-		compressed[i] = s.enc.EncodeAll(c.Encode(), nil)
+		compressed[i] = encoder.EncodeAll(c.Encode(), nil)
 	}
+	encoders.Put(encoder)
 	err = s.update(func(tx *bbolt.Tx) error {
 		chunks := tx.Bucket(bucketChunks)
 		for i, c := range missing {

@@ -152,7 +152,7 @@ func (p *Pool) handler(answer func(*http.Request) ([]byte, error)) http.Handler 
 			return
 		}
 		w.Header().Set("Content-Encoding", "zstd")
-		_, _ = w.Write(encoder.EncodeAll(b, nil)) // the peer is gone
+		_, _ = w.Write(appendCompressed(nil, b)) // the peer is gone
 	})
 }
 

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"sync"
 
 	"github.com/klauspost/compress/zstd"
 
@@ -57,14 +58,24 @@ func (r record) open(hub ed25519.PublicKey, opened projector.SignedTarget) (proj
 
 // The options are valid, and without a stream there are no goroutines.
 var (
-	encoder, _        = zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(1<<18), zstd.WithSingleSegment(true))
+	// An encoder has more than a megabyte of tables, which the pool gives up while nothing changes.
+	encoders = sync.Pool{New: func() any {
+		e, _ := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(1<<18), zstd.WithSingleSegment(true))
+		return e
+	}}
 	messageDecoder, _ = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(maxMessageBytes))
 	pieceDecoder, _   = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(maxPieceBytes))
 )
 
 func (m message) encode() []byte {
 	b, _ := json.Marshal(m) // of strings and numbers
-	return encoder.EncodeAll(b, []byte{version})
+	return appendCompressed([]byte{version}, b)
+}
+
+func appendCompressed(to, b []byte) []byte {
+	encoder := encoders.Get().(*zstd.Encoder)
+	defer encoders.Put(encoder)
+	return encoder.EncodeAll(b, to)
 }
 
 func decode(b []byte) (m message, err error) {

@@ -158,7 +158,7 @@ func Imports(files []File) []Problem {
 
 // allowed looks the package up by its own name, and by the tree that it is in where its own name is not listed.
 func allowed(pkg, imported string) bool {
-	if imported == "projector/message" && !matches(belowMessages, pkg) {
+	if imported == "internal/lazyregexp" || imported == "projector/message" && !matches(belowMessages, pkg) {
 		return true
 	}
 	if list, ok := may[pkg]; ok {

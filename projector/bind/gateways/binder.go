@@ -63,7 +63,8 @@ type Binder struct {
 	neighbour Neighbour
 	targets   targets
 
-	classUnits, gatewayUnits, setUnits, routeUnits, policyUnits *incr.Table[ledger.ObjectKey, routing.Unit]
+	classUnits, gatewayUnits, setUnits, policyUnits *incr.Table[ledger.ObjectKey, routing.Unit]
+	routeUnits                                      *incr.Table[ledger.ObjectKey, *routeVersion]
 
 	wideSets *incr.Index[ledger.ObjectKey, ledger.ObjectKey, routing.Unit] // by Gateway; see wideSetOf
 
@@ -127,7 +128,7 @@ func New(c compile.Stages, attached *policies.Stage) *Binder {
 		classUnits:   units("gateway classes"),
 		gatewayUnits: units("gateways"),
 		setUnits:     units("listener sets"),
-		routeUnits:   units("routes of gateways"),
+		routeUnits:   incr.NewTable[ledger.ObjectKey](g, "routes of gateways", (*routeVersion).equal),
 		policyUnits:  units("backend tls policies"),
 		foreignUnits: units("foreign policies"),
 		foreignOn:    incr.NewTable[ledger.ObjectKey](g, "foreign policies of gateways", slices.Equal[[]foreignPolicy]),
@@ -240,7 +241,7 @@ func (b *Binder) Take(units []routing.Unit) {
 		case *gateway.ListenerSet:
 			b.setUnits.Put(u.Key.Object, u)
 		case *gateway.Route:
-			b.routeUnits.Put(u.Key.Object, u)
+			b.routeUnits.Put(u.Key.Object, &routeVersion{digest: u.Digest, first: u.FirstPosition, decoded: &u})
 		case *gateway.TLSPolicy:
 			b.policyUnits.Put(u.Key.Object, u)
 		}

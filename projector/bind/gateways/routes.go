@@ -87,7 +87,29 @@ type attachment struct {
 	route    ledger.ObjectKey
 }
 
-func (b *Binder) readRoute(k ledger.ObjectKey, u routing.Unit) {
+// routeVersion stands for the unit of a route. Decoded routes are an eighth of a compiler's memory, many may be another
+// controller's, and most are read only once.
+type routeVersion struct {
+	digest  ledger.Digest
+	first   ledger.Position
+	decoded *routing.Unit // nil once it has been read
+}
+
+func (v *routeVersion) equal(o *routeVersion) bool { return v.digest == o.digest && v.first == o.first }
+
+// unitOf returns the unit of a route. Only the first call for a version finds it decoded.
+func (b *Binder) unitOf(k ledger.ObjectKey, v *routeVersion) routing.Unit {
+	if u := v.decoded; u != nil {
+		v.decoded = nil
+		return *u
+	}
+	u := b.stages.Objects.DecodeAgain(k, v.digest)
+	u.FirstPosition = v.first
+	return u
+}
+
+func (b *Binder) readRoute(k ledger.ObjectKey, version *routeVersion) {
+	u := b.unitOf(k, version)
 	source := u.Resource.(*gateway.Route)
 	ours, missing := b.parentsOf(b.stages.Objects.For(&u), k, source)
 	var chosen objects.Outcome[*route]
@@ -158,7 +180,8 @@ func (b *Binder) unreadRoute(u routing.Unit) (chosen objects.Outcome[*route], ou
 // admitRoute attaches a route to its listeners if it is within its namespace's quota, and otherwise records it as unserved.
 func (b *Binder) admitRoute(k ledger.ObjectKey, r *route) {
 	if b.stages.Tenants.Exceeds(routing.KeyOf(k)) {
-		u, _ := b.routeUnits.Get(k)
+		version, _ := b.routeUnits.Get(k)
+		u := b.unitOf(k, version)
 		b.unserved.Put(k, unserved{u.Resource.(*gateway.Route), u.Digest, u.FirstPosition})
 		return
 	}

@@ -78,7 +78,7 @@ func (a *arrangement) inOrder(routes []int) []Step {
 
 // sharesHostnames reports whether two tenants may have routes for one hostname. On most Gateways they do not.
 func (a *arrangement) sharesHostnames() bool {
-	tenants := map[string]string{} // by hostname
+	tenants := make(map[string]string, len(a.routes)) // by hostname
 	for _, r := range a.routes {
 		if r.isFallback() || r.Implied {
 			continue

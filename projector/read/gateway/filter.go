@@ -10,6 +10,7 @@ import (
 
 	gatewayv1 "sigs.k8s.io/gateway-api/apis/v1"
 
+	"github.com/chancery-dev/chancery/internal/lazyregexp"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/write/ir"
 )
@@ -265,7 +266,7 @@ func (r *routeReader) readMirror(out *Filters, field string, in *gatewayv1.HTTPR
 	return f
 }
 
-var origin = regexp.MustCompile(`^(https?)://(\*|(?:\*\.)?[-a-zA-Z0-9.]{1,253})(:[0-9]{1,5})?$`)
+var origin = lazyregexp.New(`^(https?)://(\*|(?:\*\.)?[-a-zA-Z0-9.]{1,253})(:[0-9]{1,5})?$`)
 
 func (out *Filters) readCORS(field string, in *gatewayv1.HTTPCORSFilter) *fault {
 	methods, badMethod := joinTokens(field+".allowMethods", in.AllowMethods)

@@ -11,6 +11,7 @@ import (
 
 	gatewayv1 "sigs.k8s.io/gateway-api/apis/v1"
 
+	"github.com/chancery-dev/chancery/internal/lazyregexp"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/routing"
@@ -323,7 +324,7 @@ func readTimeouts(rule *Rule, in *gatewayv1.HTTPRouteTimeouts) *fault {
 	return cmp.Or(badRequest, badEach)
 }
 
-var cookieName = regexp.MustCompile(`^[-\w.]{1,128}$`)
+var cookieName = lazyregexp.New(`^[-\w.]{1,128}$`)
 
 // readSession sets the cookie of a rule's sessions. What is not supported protects nothing, and is left out.
 func (r *routeReader) readSession(rule *Rule, in *gatewayv1.SessionPersistence) {

@@ -3,13 +3,13 @@ package policy
 import (
 	"cmp"
 	"net/url"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/chancery-dev/chancery/api/chancery/policies"
+	"github.com/chancery-dev/chancery/internal/lazyregexp"
 	"github.com/chancery-dev/chancery/projector/routing"
 	"github.com/chancery-dev/chancery/projector/write/ir"
 )
@@ -135,9 +135,9 @@ func (r *reader) providerNeed(field string, from ir.Provider, refresh policies.D
 }
 
 var (
-	secretName = regexp.MustCompile(`^[a-z0-9][-a-z0-9.]{0,252}$`)
-	plainPath  = regexp.MustCompile(`^/[-\w.~/]{0,512}$`)
-	plainText  = regexp.MustCompile(`^[ !#-\[\]-~]{1,256}$`) // printable, and nothing that ends a quotation
+	secretName = lazyregexp.New(`^[a-z0-9][-a-z0-9.]{0,252}$`)
+	plainPath  = lazyregexp.New(`^/[-\w.~/]{0,512}$`)
+	plainText  = lazyregexp.New(`^[ !#-\[\]-~]{1,256}$`) // printable, and nothing that ends a quotation
 )
 
 // secret returns the need for the keys in a Secret. Only edges read it, so they are the ones to say if it is missing.

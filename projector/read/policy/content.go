@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/chancery-dev/chancery/api/chancery/policies"
+	"github.com/chancery-dev/chancery/internal/lazyregexp"
 	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/message"
 	"github.com/chancery-dev/chancery/projector/routing"
@@ -130,7 +131,7 @@ func (r *reader) ranges(field string, list []policies.CIDR) (ranges []string) {
 }
 
 // plainName matches the names of headers and cookies. They become parts of Envoy's formats, so they have no punctuation.
-var plainName = regexp.MustCompile(`^[-\w.]{1,128}$`)
+var plainName = lazyregexp.New(`^[-\w.]{1,128}$`)
 
 // header returns the name of a header in lower case, or "" for a field that is not set.
 func (r *reader) header(field string, name policies.HeaderName) string {
@@ -152,7 +153,7 @@ func (r *reader) readReplaces(refs []policies.ForeignRef) {
 	}
 }
 
-var label = regexp.MustCompile(`^[a-z0-9](?:[-a-z0-9]{0,61}[a-z0-9])?$`)
+var label = lazyregexp.New(`^[a-z0-9](?:[-a-z0-9]{0,61}[a-z0-9])?$`)
 
 // service returns the name of the upstream for a Service that the policy asks, and the Service's hostname. u has the settings of
 // the upstream.

@@ -2,12 +2,12 @@ package policy
 
 import (
 	"cmp"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/chancery-dev/chancery/api/chancery/policies"
+	"github.com/chancery-dev/chancery/internal/lazyregexp"
 	"github.com/chancery-dev/chancery/projector/routing"
 	"github.com/chancery-dev/chancery/projector/write/ir"
 )
@@ -73,7 +73,7 @@ const (
 	maxAttempts  = 100
 )
 
-var upgradeProtocol = regexp.MustCompile(`^[-\w.]{1,64}(?:/[-\w.]{1,16})?$`)
+var upgradeProtocol = lazyregexp.New(`^[-\w.]{1,64}(?:/[-\w.]{1,16})?$`)
 
 func (r *reader) readRoute(spec *policies.RoutePolicySpec) {
 	r.require(slices.Contains([]string{"", "Enforce", auditMode}, spec.Mode), "spec.mode", "must be Enforce or Audit")

@@ -30,66 +30,95 @@ const maxFallbackCost = 8
 // hostSplit is the state for dividing a wildcard host's runs of routes among narrower hosts. It refers to runs by index.
 type hostSplit struct {
 	runs []*Run
-	// hostnameOf has the hostname of each run, or "" if the run belongs to the wildcard host itself.
-	hostnameOf []string
-	byHostname map[string][]int // by the value in hostnameOf
-	hostnames  []string         // the keys of byHostname other than "", as they first appear
-	wildcards  bool             // some of these are wildcards
+	// groups has the runs by hostname, as these first appear. The first group is the wildcard host's own, with the hostname "".
+	groups     []runGroup
+	byHostname map[string]int // indexes of groups
+	groupOf    []int          // the group of each run
+	wildcards  bool           // some hostnames are wildcards
+}
+
+// runGroup has the runs for one hostname.
+type runGroup struct {
+	hostname string
+	own      []int
+	// members has the runs of the hostname's virtual host, including copies. It is nil if the hostname gets none.
+	members []int
+}
+
+// newHostSplit groups the runs of a wildcard host by hostname. It runs for each change of one route among thousands, and
+// so allocates nothing for a hostname with one run.
+func newHostSplit(wildcard string, v VirtualHost) *hostSplit {
+	n := len(v.Runs)
+	s := &hostSplit{runs: v.Runs, groups: make([]runGroup, 1, n+1), byHostname: make(map[string]int, n), groupOf: make([]int, n)}
+	firsts := make([]int, n)
+	for i, run := range v.Runs {
+		// Envoy would try a new domain "*.example.com" before another host's "api.*".
+		takesFromPrefix := v.BesidePrefixWildcards && !run.exact()
+		if !run.canSplit(wildcard) || takesFromPrefix {
+			s.groups[0].own = append(s.groups[0].own, i)
+			continue
+		}
+		g, known := s.byHostname[run.hostname]
+		if known {
+			s.groups[g].own = append(s.groups[g].own, i)
+		} else {
+			g, firsts[i] = len(s.groups), i
+			s.groups = append(s.groups, runGroup{hostname: run.hostname, own: firsts[i : i+1 : i+1]})
+			s.byHostname[run.hostname] = g
+			s.wildcards = s.wildcards || match.IsGlob(run.hostname)
+		}
+		s.groupOf[i] = g
+	}
+	return s
 }
 
 // splitHost puts a virtual host for each narrower hostname of a wildcard host, and returns the runs that stay in it.
 func (c *Config) splitHost(k HostKey, v VirtualHost) (staying []*Run) {
-	s := hostSplit{runs: v.Runs, hostnameOf: make([]string, len(v.Runs)), byHostname: make(map[string][]int, len(v.Runs))}
-	for i, run := range v.Runs {
-		// Envoy would try a new domain "*.example.com" before another host's "api.*".
-		takesFromPrefix := v.BesidePrefixWildcards && !run.exact()
-		if canSplit(run.hostname, k.Hostname) && !takesFromPrefix {
-			s.hostnameOf[i] = run.hostname
-		}
-		key := s.hostnameOf[i]
-		if key != "" && s.byHostname[key] == nil {
-			s.hostnames = append(s.hostnames, key)
-			s.wildcards = s.wildcards || match.IsGlob(key)
-		}
-		s.byHostname[key] = append(s.byHostname[key], i)
-	}
-	if len(s.hostnames) == 0 {
+	s := newHostSplit(k.Hostname, v)
+	wildcard, narrower := &s.groups[0], s.groups[1:]
+	if len(narrower) == 0 {
 		return v.Runs
 	}
 
-	// members has the runs of each virtual host, with "" for the wildcard host.
-	members := make(map[string][]int, len(s.hostnames)+1)
-	members[""] = slices.Clone(s.byHostname[""])
-	var tooCostly []string
-	for _, hostname := range s.hostnames {
-		if copies, ok := s.fallbacks(hostname); ok {
-			members[hostname] = append(copies, s.byHostname[hostname]...)
-		} else {
-			tooCostly = append(tooCostly, hostname)
+	wildcard.members = slices.Clone(wildcard.own)
+	var tooCostly []runGroup
+	for i, g := range narrower {
+		switch copies, ok := s.fallbacks(g); {
+		case !ok:
+			tooCostly = append(tooCostly, g)
+		case len(copies) == 0:
+			narrower[i].members = slices.Clip(g.own)
+		default:
+			narrower[i].members = append(copies, g.own...)
 		}
 	}
-	for _, hostname := range tooCostly {
-		wider := s.wider(hostname)
-		home := wider[slices.IndexFunc(wider, func(w string) bool { return w == "" || members[w] != nil })]
-		members[home] = append(members[home], s.byHostname[hostname]...)
+	for _, g := range tooCostly {
+		wider := s.wider(g.hostname)
+		home := &s.groups[wider[slices.IndexFunc(wider, func(w int) bool { return w == 0 || s.groups[w].members != nil })]]
+		home.members = append(home.members, g.own...)
 	}
 
-	for _, hostname := range s.hostnames {
-		if members[hostname] == nil {
+	for _, g := range narrower {
+		if g.members == nil {
 			continue
 		}
-		narrower := v
-		narrower.Runs = s.runsFor(hostname, members[hostname])
-		narrower.encodeRuns() // the binder asks for their errors before the host is written
-		c.narrower.Put(HostKey{Chain: k.Chain, Hostname: hostname, splitFrom: k.Hostname}, narrower)
+		host := v
+		host.Runs = s.runsFor(g)
+		host.encodeRuns() // the binder asks for their errors before the host is written
+		c.narrower.Put(HostKey{Chain: k.Chain, Hostname: g.hostname, splitFrom: k.Hostname}, host)
 	}
-	return s.runsFor("", members[""])
+	return s.runsFor(*wildcard)
 }
 
-// canSplit reports whether the hostname of a route in the virtual host wildcard can become the domain of a virtual host of
-// its own. Tenants choose the hostname, and Envoy refuses the whole table for one domain that is invalid or appears twice.
-func canSplit(hostname, wildcard string) bool {
-	if hostname == "" || hostname == wildcard || !match.Within(hostname, wildcard) || envoy.IsSentinelHost(hostname) {
+// canSplit reports whether the run's hostname can become a virtual host of its own, apart from the virtual host wildcard.
+func (r *Run) canSplit(wildcard string) bool {
+	return r.isDomain && r.hostname != wildcard && match.Within(r.hostname, wildcard)
+}
+
+// isDomain reports whether a hostname can be the domain of a virtual host. Tenants choose it, and Envoy refuses the whole table
+// for one domain that is invalid or appears twice.
+func isDomain(hostname string) bool {
+	if hostname == "" || envoy.IsSentinelHost(hostname) {
 		return false
 	}
 	return !strings.ContainsFunc(strings.TrimPrefix(hostname, "*."), func(c rune) bool {
@@ -100,28 +129,29 @@ func canSplit(hostname, wildcard string) bool {
 }
 
 // wildcardHostOnly is the result of wider if no run has a wildcard. It must not be changed.
-var wildcardHostOnly = []string{""}
+var wildcardHostOnly = []int{0}
 
-// wider returns the wildcards in s.byHostname that cover hostname, narrowest first, and then "" for the host being split.
-func (s *hostSplit) wider(hostname string) (keys []string) {
+// wider returns the groups of the wildcards that cover hostname, narrowest first, and then 0 for the host being split.
+func (s *hostSplit) wider(hostname string) (groups []int) {
 	if !s.wildcards {
 		return wildcardHostOnly
 	}
 	for _, wildcard := range match.Above(hostname)[1:] {
-		if s.byHostname[wildcard] != nil {
-			keys = append(keys, wildcard)
+		if g, ok := s.byHostname[wildcard]; ok {
+			groups = append(groups, g)
 		}
 	}
-	return append(keys, "")
+	return append(groups, 0)
 }
 
-// fallbacks returns the indexes of the runs for wider hostnames that a request for hostname can reach, and that its virtual
+// fallbacks returns the indexes of the runs for wider hostnames that a request for g's hostname can reach, and that its virtual
 // host therefore needs copies of. ok is false if the copies would cost more than maxFallbackCost.
-func (s *hostSplit) fallbacks(hostname string) (copies []int, ok bool) {
+func (s *hostSplit) fallbacks(g runGroup) (copies []int, ok bool) {
+	hostname := g.hostname
 	var candidates []int
 	for _, wider := range s.wider(hostname) {
 		limit := len(candidates) + maxFallbackCost + 1 // each costs at least 1, so the loop below cannot get beyond these
-		for _, i := range s.byHostname[wider] {
+		for _, i := range s.groups[wider].own {
 			if len(candidates) == limit {
 				break
 			}
@@ -135,7 +165,7 @@ func (s *hostSplit) fallbacks(hostname string) (copies []int, ok bool) {
 	}
 	slices.Sort(candidates)
 	end := len(s.runs) // no request for the hostname gets past this run
-	for _, i := range s.byHostname[hostname] {
+	for _, i := range g.own {
 		if s.runs[i].matchesAll() {
 			end = i
 			break
@@ -157,12 +187,13 @@ func (s *hostSplit) fallbacks(hostname string) (copies []int, ok bool) {
 	return copies, true
 }
 
-// runsFor returns the runs with the given indexes, which it sorts, adapted to the virtual host of hostname.
-func (s *hostSplit) runsFor(hostname string, indexes []int) []*Run {
-	slices.Sort(indexes)
-	runs := make([]*Run, len(indexes))
-	for n, i := range indexes {
-		switch run, key := s.runs[i], s.hostnameOf[i]; {
+// runsFor sorts the members of a group, and returns them adapted to its virtual host.
+func (s *hostSplit) runsFor(g runGroup) []*Run {
+	hostname := g.hostname
+	slices.Sort(g.members)
+	runs := make([]*Run, len(g.members))
+	for n, i := range g.members {
+		switch run, key := s.runs[i], s.groups[s.groupOf[i]].hostname; {
 		case hostname == "":
 			runs[n] = run
 		case key == hostname:

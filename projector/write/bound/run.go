@@ -22,6 +22,7 @@ type Run struct {
 	hostname string
 	routes   func() []ir.Route
 	size     int32
+	isDomain bool // see the function
 
 	count  int32  // the number of routes; set when they are encoded
 	prefix string // the common prefix of their paths; set together with listed
@@ -57,7 +58,8 @@ func newRun(hostname string, size int, routes func() []ir.Route) *Run {
 	if i := strings.LastIndexByte(hostname, ':'); i >= 0 && !strings.HasSuffix(hostname, "]") {
 		hostname = hostname[:i]
 	}
-	return &Run{hostname: strings.TrimRight(strings.ToLower(hostname), "."), routes: routes, size: int32(size)}
+	hostname = strings.TrimRight(strings.ToLower(hostname), ".")
+	return &Run{hostname: hostname, routes: routes, size: int32(size), isDomain: isDomain(hostname)}
 }
 
 // Err returns the reason why PutHost has left the run out or has closed it, or nil.

@@ -4,9 +4,10 @@ import (
 	"cmp"
 	"encoding/json"
 	"net/url"
-	"regexp"
 	"strconv"
 	"time"
+
+	"github.com/chancery-dev/chancery/internal/lazyregexp"
 )
 
 // Endpoints has the addresses of an EndpointSet. It is an answer of the live data.
@@ -64,7 +65,7 @@ type Published struct {
 	EndSession    string            `json:"end_session_endpoint,omitempty"`
 }
 
-var plainURL = regexp.MustCompile(`^https?://[-a-zA-Z0-9.]{1,253}(?::[0-9]{1,5})?(?:/[-\w.~/:@+,]{0,512})?(?:\?[-\w.~=&]{1,256})?$`)
+var plainURL = lazyregexp.New(`^https?://[-a-zA-Z0-9.]{1,253}(?::[0-9]{1,5})?(?:/[-\w.~/:@+,]{0,512})?(?:\?[-\w.~=&]{1,256})?$`)
 
 // IsPlainURL reports whether a text is a URL that Envoy is sure to accept, and in which it expands nothing.
 func IsPlainURL(text string) bool {
