@@ -164,13 +164,15 @@ version:
 bench: envoy nats kubernetes ## run BENCH COUNT times and print medians; the raw numbers stay in .cache/bench
 	$(AS_GIVEN) tools/bench.sh '$(BENCH)' '$(COUNT)'
 
-.PHONY: compare
+.PHONY: compare compare-suite
 compare: build envoy kubernetes helm ## compare with Envoy Gateway, whose program is PEER and whose definitions are in PEER_CRDS
-	$(AS_GIVEN) tools/compare/run.sh '$(PEER)' '$(PEER_CRDS)'
+	$(AS_GIVEN) python3 -B tools/figures/peer.py $@ '$(PEER)' '$(PEER_CRDS)'
+compare-suite: build envoy kubernetes helm ## likewise, with an imitation of gateway-api-bench
+	$(AS_GIVEN) python3 -B tools/figures/peer.py $@ '$(PEER)' '$(PEER_CRDS)'
 
 .PHONY: performance
-performance: build envoy nats kubernetes helm ## measure the figures of docs/explanation/performance.md anew; needs PEER and PEER_CRDS
-	$(AS_GIVEN) python3 -B tools/figures/performance.py '$(PEER)' '$(PEER_CRDS)'
+performance: build envoy nats ## measure the other figures of docs/explanation/performance.md anew
+	$(AS_GIVEN) python3 -B tools/figures/performance.py
 
 .PHONY: reliability
 reliability: build simulator envoy nats kubernetes ## measure the figures of docs/explanation/reliability.md anew

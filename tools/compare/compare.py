@@ -23,6 +23,7 @@ import time
 import urllib.parse
 
 HERE = pathlib.Path(__file__).resolve().parent
+CHART = HERE / "../../charts/chancery"
 GATEWAY_API = "/apis/gateway.networking.k8s.io/v1"
 TEAMS = 30
 ECHO = {"app": "echo"}  # the labels of the backends
@@ -61,7 +62,7 @@ class APIServer:
         config = json.loads(run("kubectl", "config", "view", "--raw", "--flatten", "--minify", "-o", "json"))
         user, cluster = config["users"][0]["user"], config["clusters"][0]["cluster"]
         tls = ssl.create_default_context(cadata=base64.b64decode(cluster["certificate-authority-data"]).decode())
-        self.headers = {"Content-Type": "application/json"}
+        self.headers = {}
         if "token" in user:
             self.headers["Authorization"] = "Bearer " + user["token"]
         else:
@@ -71,11 +72,14 @@ class APIServer:
                 tls.load_cert_chain(pem.name)
         self.connection = http.client.HTTPSConnection(urllib.parse.urlparse(cluster["server"]).netloc, context=tls)
 
-    def call(self, method, path, body=None):
-        answer, text = exchange(self.connection, method, path, body and json.dumps(body), self.headers)
+    def call(self, method, path, body=None, content_type="application/json"):
+        answer, text = exchange(self.connection, method, path, body and json.dumps(body), {**self.headers, "Content-Type": content_type})
         if answer.status >= 300:
             sys.exit(f"compare: {method} {path}: {text[:400]}")
         return json.loads(text)
+
+    def apply(self, collection, body):
+        return self.call("PATCH", f"{collection}/{body['metadata']['name']}?fieldManager=compare", body, "application/apply-patch+yaml")
 
 
 def exchange(connection, method, path, body, headers):
@@ -89,6 +93,14 @@ def exchange(connection, method, path, body, headers):
             connection.close()
             if last:
                 raise
+
+
+def status_of(connection, host, path="/"):
+    """Returns the status code for a request, or None if there was no answer."""
+    try:
+        return exchange(connection, "GET", path, None, {"Host": host})[0].status
+    except (OSError, http.client.HTTPException):
+        return None
 
 
 def processes(program):
@@ -117,12 +129,16 @@ def envoy_microseconds():
 
 
 class SecureConnection(http.client.HTTPConnection):
-    """A connection to an address, with a server name that the wildcard certificate covers."""
+    """A connection to port 443 of an address, with a server name."""
+
+    def __init__(self, address, server_name):
+        super().__init__(address, 443, timeout=30)
+        self.server_name = server_name
 
     def connect(self):
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE  # the certificate is our own
-        self.sock = tls.wrap_socket(socket.create_connection((self.host, self.port), self.timeout), server_hostname="any.example.com")
+        self.sock = tls.wrap_socket(socket.create_connection((self.host, self.port), self.timeout), server_hostname=self.server_name)
 
 
 class Gateway:
@@ -136,7 +152,8 @@ class Gateway:
             path = "{.items[*].status.loadBalancer.ingress[0].ip}"
             return run("kubectl", "get", "service", "--all-namespaces", "-l", service_label, "-o", "jsonpath=" + path)
 
-        self.connection = SecureConnection(wait_for(f"the address of {name}", address, 1), 443, timeout=30)
+        self.address = wait_for(f"the address of {name}", address, 1)
+        self.connection = SecureConnection(self.address, "any.example.com")
 
     def host(self, i):
         return f"h{i}.{self.name}.example.com"
@@ -154,11 +171,7 @@ class Gateway:
         })
 
     def ask(self, i):
-        """Returns the status code for a route, or None if there was no answer."""
-        try:
-            return exchange(self.connection, "GET", "/", None, {"Host": self.host(i)})[0].status
-        except (OSError, http.client.HTTPException):
-            return None
+        return status_of(self.connection, self.host(i))
 
     def await_route(self, i, pause):
         def served():
@@ -200,7 +213,7 @@ class Gateway:
     def time_requests(self, routes, scheme):
         """Notes the processor time of the gateway's Envoy for a request to one of so many routes, on 16 connections."""
         requests, before = 4000, envoy_microseconds()
-        address = f"{self.connection.host}:{443 if scheme == 'https' else 80}"
+        address = f"{self.address}:{443 if scheme == 'https' else 80}"
         out = run("h2load", "--h1", "-c", "16", "-n", str(requests), "--connect-to", address, f"{scheme}://{self.host(routes // 2)}/")
         if f" {requests} 2xx" not in out:
             sys.exit(f"compare: {self.name} has not answered all requests:\n{out}")
@@ -247,21 +260,26 @@ def rest(gateways, seconds):
         g.idle = (g.processor_seconds() - used) / (seconds / 3)
 
 
-def create_certificate():
+def create_certificate(namespace):
     with tempfile.TemporaryDirectory() as folder:
         certificate, key = f"{folder}/tls.crt", f"{folder}/tls.key"
         subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout", key,
                         "-out", certificate, "-subj", "/CN=compare", "-addext", "subjectAltName=DNS:*.example.com"],
                        check=True, capture_output=True)
-        run("kubectl", "create", "secret", "tls", "wildcard", "-n", "gateways", "--cert", certificate, "--key", key)
+        run("kubectl", "create", "secret", "tls", "wildcard", "-n", namespace, "--cert", certificate, "--key", key)
+
+
+def install_peer(args):
+    run("kubectl", "apply", "--server-side", "-f", args.peer_crds)
+    run("kubectl", "wait", "--for", "condition=Established", "-f", args.peer_crds)
+    run("kubectl", "apply", "--server-side", "-f", HERE / "envoy-gateway.yaml")
 
 
 def install(api, args):
-    run("kubectl", "apply", "--server-side", "-f", args.peer_crds)
-    run("kubectl", "wait", "--for", "condition=Established", "-f", args.peer_crds)
-    run("kubectl", "apply", "--server-side", "-f", HERE / "envoy-gateway.yaml", "-f", HERE / "gateways.yaml")
-    create_certificate()
-    run(args.helm, "install", "chancery", HERE / "../../charts/chancery", "-n", "chancery", "--create-namespace", "--wait",
+    install_peer(args)
+    run("kubectl", "apply", "--server-side", "-f", HERE / "gateways.yaml")
+    create_certificate("gateways")
+    run(args.helm, "install", "chancery", CHART, "-n", "chancery", "--create-namespace", "--wait",
         "--set", "edge.replicas=1", "--set-json", 'edge.envoy.args=["--concurrency","1"]')
     for i in range(TEAMS):
         api.call("POST", "/api/v1/namespaces", {"metadata": {"name": team(i)}})
@@ -279,46 +297,56 @@ def install(api, args):
 
 
 def report(ours, peer, args):
-    def row(what, figure, unit):
-        print(f"| {what} | {figure(ours):,.0f}{unit} | {figure(peer):,.0f}{unit} |")
+    def row(what, figure, unit, ratio=None):
+        a, b = figure(ours), figure(peer)
+        ratio = ratio or a and b and a / b
+        print(f"| {what} | {a:,.0f}{unit} | {b:,.0f}{unit} | {f'{ratio:.3g}' if ratio else ''} |")
 
-    print(f"| {args.routes:,} HTTPRoutes | Chancery | Envoy Gateway |\n|---|---|---|")
-    row(f"a new route is served by TLS after (median of {args.rounds})", lambda g: 1000 * statistics.median(g.delays), " ms")
-    row("the slowest of these", lambda g: 1000 * max(g.delays), " ms")
-    row("answers other than 404 and 200 on the way", lambda g: g.wrong_answers, "")
-    row("all routes have their status, after the last write", lambda g: g.status_delay, " s")
-    row(f"anonymous memory of the control plane, after {args.rest} s of rest", lambda g: sum(m for _, m in g.memory()), " MiB")
-    row("its processor time at rest, for each minute", lambda g: 60_000 * g.idle, " ms")
-    for routes, scheme in ours.costs:
-        row(f"Envoy's processor time for a request {SCHEMES[scheme]}, among {routes:,} routes",
-            lambda g: statistics.median(g.costs[routes, scheme]), " µs")
-    ratio = statistics.median(peer.delays) / statistics.median(ours.delays)
-    print(f"\nA new route is served {ratio:.1f} times sooner. The load average was {os.getloadavg()[1]:.1f}.")
-    for key, costs in ours.costs.items():
-        ratio = statistics.median(a / b for a, b in zip(costs, peer.costs[key]))
-        print(f"Among {key[0]:,} routes, a request {SCHEMES[key[1]]} costs {ratio:.2f} times as much (median of {len(costs)} turns).")
-    print("Chancery's memory:", ", ".join(f"{role} {mib}" for role, mib in ours.memory()), "MiB.")
+    print(f"| with {args.routes:,} HTTPRoutes | Chancery | Envoy Gateway | ratio |\n|---|--:|--:|--:|")
+    row("A new route is served after", lambda g: 1000 * statistics.median(g.delays), " ms")
+    row("Wrong answers meanwhile", lambda g: g.wrong_answers, "")
+    row("All have their status after", lambda g: g.status_delay, " s")
+    row("The control plane's memory at rest", lambda g: sum(m for _, m in g.memory()), " MiB")
+    row("Its processor time in a minute", lambda g: 60_000 * g.idle, " ms")
+    for (routes, scheme), costs in ours.costs.items():
+        # The machine's speed varies less within a turn than between turns.
+        ratio = statistics.median(a / b for a, b in zip(costs, peer.costs[routes, scheme]))
+        among = "" if routes == args.routes else f", among {routes}"
+        row(f"A request {SCHEMES[scheme]}{among}", lambda g: statistics.median(g.costs[routes, scheme]), " µs", ratio)
+    print(f"\nThe load average was {os.getloadavg()[1]:.1f}.")
+    for g in (ours, peer):
+        print(f"{g.name}: new routes took", *(f"{1000 * delay:.0f}" for delay in g.delays), "ms;",
+              "memory:", ", ".join(f"{role} {mib}" for role, mib in g.memory()), "MiB.")
+
+
+def both_gateways(api):
+    return [
+        Gateway(api, "chancery", "chancery", "gateway.networking.k8s.io/gateway-name=chancery"),
+        Gateway(api, "peer", "envoy-gateway", "gateway.envoyproxy.io/owning-gateway-name=peer"),
+    ]
+
+
+def parser_for(description):
+    if not shutil.which("h2load"):
+        sys.exit("compare: h2load is missing; Debian has it in nghttp2-client")
+    parser = argparse.ArgumentParser(description=description)
+    parser.add_argument("--helm", required=True, help="the Helm program")
+    parser.add_argument("--peer-crds", required=True, help="the folder with Envoy Gateway's own resource definitions")
+    return parser
 
 
 def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--helm", required=True, help="the Helm program")
-    parser.add_argument("--peer-crds", required=True, help="the folder with Envoy Gateway's own resource definitions")
+    parser = parser_for(__doc__)
     parser.add_argument("--routes", type=int, default=3000)
     parser.add_argument("--rounds", type=int, default=9, help="how many new routes are timed")
     parser.add_argument("--rest", type=int, default=180, help="seconds before the memory is read")
     parser.add_argument("--turns", type=int, default=15, help="how often the cost of a request is measured")
     args = parser.parse_args()
-    if not shutil.which("h2load"):
-        sys.exit("compare: h2load is missing; Debian has it in nghttp2-client")
 
     api = APIServer()
     install(api, args)
     say("installed")
-    gateways = [
-        Gateway(api, "chancery", "chancery", "gateway.networking.k8s.io/gateway-name=chancery"),
-        Gateway(api, "peer", "envoy-gateway", "gateway.envoyproxy.io/owning-gateway-name=peer"),
-    ]
+    gateways = both_gateways(api)
     for g in gateways:
         for i in range(FEW):
             g.add(i)

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Runs compare.py in a lab with one cluster. $1 is the program envoy-gateway, and $2 the folder with its resource definitions.
-# Further arguments go to compare.py.
+# Runs compare.py, or the script that SCRIPT names, in a lab with one cluster. $1 is the program envoy-gateway, and $2 the folder with its resource definitions.
+# Further arguments go to the script.
 set -euo pipefail
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
@@ -19,4 +19,4 @@ END
 
 CHANCERY_BIN=$lab.bin/chancery ENVOY=$("$root/tools/envoy.sh") PATH=$kubernetes:$PATH \
 	"$kubernetes/testbed" run -dir "$lab" -images "$lab.images" -apply "$kubernetes/crds/gateway-api/standard" -- \
-	python3 "$root/tools/compare/compare.py" --helm "$("$root/tools/helm.sh")" --peer-crds "$(realpath "$2")" "${@:3}"
+	python3 -B "$root/tools/compare/${SCRIPT:-compare.py}" --helm "$("$root/tools/helm.sh")" --peer-crds "$(realpath "$2")" "${@:3}"

@@ -10,11 +10,11 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 
 
 class Page:
-    """One run for the named page. The output of each part is kept in .cache/bench, under that name."""
+    """One run of a target of make, for the named page. The output of each part is kept in .cache/bench, under the target's name."""
 
-    def __init__(self, name):
-        self.name = name
-        self.raw = ROOT / ".cache/bench" / name
+    def __init__(self, name, target=None):
+        self.name, self.target = name, target or name
+        self.raw = ROOT / ".cache/bench" / self.target
 
     def begin(self):
         """Notes the date, the commit and the machine."""
@@ -26,20 +26,20 @@ class Page:
 
     def record(self, part, *command):
         """Runs a command and keeps its output. It exits if the command fails."""
-        print(f"{self.name}: {part}", flush=True)
+        print(f"{self.target}: {part}", flush=True)
         with open(self.raw / f"{part}.txt", "w") as out:
             if subprocess.run(command, cwd=ROOT, stdout=out, stderr=subprocess.STDOUT).returncode:
-                raise SystemExit(f"{self.name}: {part} failed; see {out.name}")
+                raise SystemExit(f"{self.target}: {part} failed; see {out.name}")
 
     def output(self, part):
         return (self.raw / f"{part}.txt").read_text()
 
     def write(self, *paragraphs):
-        """Replaces the measured part of the page."""
+        """Replaces the target's part of the page."""
         path = ROOT / f"docs/explanation/{self.name}.md"
-        begin, end = f"<!-- make {self.name} writes from here -->", "<!-- to here -->"
+        begin, end = f"<!-- make {self.target} writes from here -->", "<!-- to here -->"
         before, rest = path.read_text().split(begin)
-        path.write_text(before + "\n\n".join([begin, self.output("run"), *paragraphs, end]) + rest.split(end)[1])
+        path.write_text(before + "\n\n".join([begin, self.output("run"), *paragraphs, end]) + rest.split(end, 1)[1])
 
 
 def plot(title, unit, bars):

@@ -1,9 +1,8 @@
-"""Measures Chancery, and writes the table and the plots of docs/explanation/performance.md."""
+"""Measures Chancery, and writes a table of docs/explanation/performance.md."""
 
-import argparse
 import re
 
-from page import Page, plot
+from page import Page
 
 PAGE = Page("performance")
 
@@ -22,12 +21,11 @@ BENCHMARKS = {
 }
 
 
-def measure(args):
+def measure():
     PAGE.begin()
     for name, (package, pattern, time) in BENCHMARKS.items():
         PAGE.record(name, "go", "test", "-vet=off", "-run", "^$", "-bench", pattern, "-benchtime", time, "-timeout", "30m", package)
     PAGE.record("hubs", "go", "test", "-vet=off", "-count=1", "-tags=soak,grpcnotrace", "-v", "-run=TestTimeOfAChange$", "./internal/test/e2e")
-    PAGE.record("peer", "tools/compare/run.sh", args.peer, args.peer_crds)
 
 
 def results(name):
@@ -38,12 +36,6 @@ def results(name):
             words = match[2].split()
             found[match[1]] = dict(zip(words[1::2], map(float, words[::2])))
     return found
-
-
-def peer(what):
-    """Returns Chancery's figure and Envoy Gateway's, from the row of the comparison that begins with what."""
-    row = re.search(rf"^\| {what}[^|]*\| ([\d,]+)[^|]*\| ([\d,]+)", PAGE.output("peer"), re.MULTILINE)
-    return [float(figure.replace(",", "")) for figure in row.groups()]
 
 
 def number(value):
@@ -57,18 +49,6 @@ def row(what, unit, ours, theirs, other):
 
 def rows():
     yield "| less is better | Chancery | compared with | ratio |\n|---|--:|---|--:|"
-    gateway = "Envoy Gateway"
-    yield row("A new HTTPRoute beside 3,000 is served after", "ms", *peer("a new route"), gateway)
-    yield row("All 3,000 have their status, after the last write", "s", *peer("all routes"), gateway)
-    yield row("Wrong answers meanwhile", "", *peer("answers"), gateway)
-    yield row("Memory of the control plane at rest", "MiB", *peer("anonymous"), gateway)
-    yield row("Its processor time at rest, for each minute", "ms", *peer("its processor"), gateway)
-
-    for routes in ("10", "3,000"):
-        for how in ("by TLS", "in cleartext"):
-            cost = peer(f"Envoy's processor time for a request {how}, among {routes} routes")
-            yield row(f"A request {how}, among {routes} routes, costs Envoy", "µs", *cost, gateway)
-
     for name, r in results("hostnames").items():
         hostnames = int(name.split("/")[-1])
         yield row(f"A new HTTPRoute beside {hostnames:,}, from a directory", "ms", r["tls-new-route-ms"], r["cleartext-new-route-ms"], "in cleartext")
@@ -105,28 +85,6 @@ def rows():
     yield row("A change, with 100 consoles open", "ms", r["ms-alone"] * r["ratio"], r["ms-alone"], "with none")
 
 
-def write():
-    changes = {}
-    for name, r in results("propagation").items():
-        routes = int(name.split("/")[-1])
-        changes[f"{routes:,} routes"], changes[f"floor at {routes:,}"] = r["product-p50-ms"], r["floor-p50-ms"]
-    PAGE.write(
-        "\n".join(rows()),
-        plot("A new HTTPRoute beside 3,000 is served after", "ms", dict(zip(["Chancery", "Envoy Gateway"], peer("a new route")))),
-        plot("A changed route is served after", "ms", changes),
-    )
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("peer", help="Envoy Gateway's program")
-    parser.add_argument("peer_crds", help="the folder with its own resource definitions")
-    args = parser.parse_args()
-    if not args.peer or not args.peer_crds:
-        parser.error("set PEER and PEER_CRDS; tools/compare/README.md says what they are")
-    measure(args)
-    write()
-
-
 if __name__ == "__main__":
-    main()
+    measure()
+    PAGE.write("\n".join(rows()))

@@ -22,19 +22,26 @@ import (
 func BenchmarkGossip(b *testing.B) {
 	// With the default, 400 members that join in one process starve each other, and take each other for dead.
 	defer debug.SetGCPercent(debug.SetGCPercent(1000))
-	for _, n := range []int{10, 50, 200} {
+	for _, n := range []int{10, 50, 200, 500} {
 		b.Run(fmt.Sprint("edges=", n), func(b *testing.B) {
 			w := newWorld(b)
 			w.refresh = 0
 			for i := 2; i <= n; i++ { // as the chart's Service lists them
-				w.seeds = append(w.seeds, w.network.IP(i)+":7946")
+				w.seeds = append(w.seeds, w.address(i))
 			}
-			edges, bare := w.pool(n), w.barePool(n)
+			edges := w.pool(n)
+			var bare []*bare
+			if n <= perNetwork { // two cores cannot keep twice as many members alive
+				bare = w.barePool(n)
+			}
 			var ours, theirs time.Duration
 			var fetched, fromHub atomic.Int64
 			quiet := func() {
-				for i := range n {
-					w.until("all broadcasts are sent", func() bool { return edges[i].Queued()+bare[i].NumQueued() == 0 })
+				for _, m := range edges {
+					w.until("all broadcasts are sent", func() bool { return m.Queued() == 0 })
+				}
+				for _, m := range bare {
+					w.until("all broadcasts are sent", func() bool { return m.NumQueued() == 0 })
 				}
 			}
 			for b.Loop() {
@@ -53,8 +60,10 @@ func BenchmarkGossip(b *testing.B) {
 				ours += time.Since(begin)
 				quiet()
 
-				theirs += w.spread(bare)
-				quiet()
+				if bare != nil {
+					theirs += w.spread(bare)
+					quiet()
+				}
 
 				target = w.target("east")
 				w.sent.Store(0)
@@ -72,7 +81,9 @@ func BenchmarkGossip(b *testing.B) {
 			}
 			b.ReportMetric(sent/float64(2*b.N*n), "sent-bytes/edge")
 			b.ReportMetric(float64(ours)/float64(b.N), "ns/op")
-			b.ReportMetric(float64(ours)/float64(theirs), "x-memberlist")
+			if bare != nil {
+				b.ReportMetric(float64(ours)/float64(theirs), "x-memberlist")
+			}
 			b.ReportMetric(100-100*float64(fromHub.Load())/float64(fetched.Load()), "%-from-peers")
 		})
 	}

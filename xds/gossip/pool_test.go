@@ -50,6 +50,7 @@ type world struct {
 	testing.TB
 	authority *pki.Authority
 	network   *loopback.Network
+	overflow  *loopback.Network // for members beyond perNetwork
 	author    decision.Author
 	refresh   time.Duration
 	skew      time.Duration // of the hub's clock
@@ -67,6 +68,20 @@ func newWorld(tb testing.TB) *world {
 	w.authority, err = pki.Init(filepath.Join(tb.TempDir(), "pki"))
 	w.must(err)
 	return w
+}
+
+// perNetwork is how many members have an address in one loopback network.
+const perNetwork = 250
+
+// address returns that of the nth member, from 1.
+func (w *world) address(n int) string {
+	if n <= perNetwork {
+		return w.network.IP(n) + ":7946"
+	}
+	if w.overflow == nil {
+		w.overflow = testbed.Loopback(w.TB)
+	}
+	return w.overflow.IP(n-perNetwork) + ":7946"
 }
 
 func (w *world) must(err error) {
@@ -160,7 +175,7 @@ func (w *world) addAs(pool string, instance int, keys ...[]byte) *member {
 	var err error
 	m.Pool, err = gossip.Listen(gossip.Config{
 		Network: gossip.Network{
-			Address: netip.MustParseAddrPort(w.network.IP(len(w.members)) + ":7946"), Seeds: append([]string{w.network.IP(1) + ":7946"}, w.seeds...),
+			Address: netip.MustParseAddrPort(w.address(len(w.members))), Seeds: append([]string{w.network.IP(1) + ":7946"}, w.seeds...),
 			Keeper: w.keeper(pool), Refresh: w.refresh,
 			Keys: func() ([][]byte, error) { m.reads.Add(1); return *m.keys.Load(), nil },
 		},
