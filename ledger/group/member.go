@@ -44,6 +44,9 @@ type Config struct {
 // maxInputs bounds the messages and proposals that share one transaction.
 const maxInputs = 64
 
+// loneTickPeriod replaces consensus.TickPeriod for a leader without peers.
+const loneTickPeriod = 3 * time.Second
+
 // Member is one hub in a group. Its methods are safe for concurrent use.
 type Member struct {
 	cfg     Config
@@ -103,6 +106,8 @@ func (m *Member) Run(ctx context.Context) error {
 	}
 	tick := time.NewTicker(consensus.TickPeriod)
 	defer tick.Stop()
+	loneTick := time.NewTicker(loneTickPeriod)
+	defer loneTick.Stop()
 	for {
 		out, err := m.core.Flush()
 		if out.Install != nil {
@@ -121,9 +126,9 @@ func (m *Member) Run(ctx context.Context) error {
 		}
 		ticks := tick.C
 		if len(m.peers) == 0 && m.core.Leading() {
-			// It has nobody to send heartbeats to, and nobody can depose it. A failed transaction ends its leadership, and
-			// it then ticks until it has elected itself again.
-			ticks = nil
+			// It has nobody to send heartbeats to, and nobody can depose it. It only has to remove learners that are no peers
+			// any more. A failed transaction ends its leadership, and it then ticks quickly until it has elected itself again.
+			ticks = loneTick.C
 		}
 		select {
 		case <-ctx.Done():
