@@ -285,7 +285,7 @@ def route_load(s, routes=10):
         used = s.churn(edit)
     s.delete_routes(*{namespace for namespace, _ in apps})
     yield f"control plane, while {len(apps)} routes change", used
-    yield "failures of slow requests", [sum(r.result()[0] != 200 for r in each) for each in zip(*filter(None, slow))]
+    yield "timeouts of ten 30 s requests", [sum(r.result()[0] != 200 for r in each) for each in zip(*filter(None, slow))]
 
 
 def listenerset_load(s, sets=2, routes=16):

@@ -17,7 +17,6 @@ BENCHMARKS = {
     "ledger": ("./ledger/boltstore", "Ingest$/prepared=true/batch=100$", "1s"),
     "members": ("./internal/test/measure", "BenchmarkMembers$", "1x"),
     "pages": ("./console", "Pages$", "1x"),
-    "consoles": ("./console", "OpenConsoles$", "1x"),
 }
 
 
@@ -66,8 +65,7 @@ def rows():
     yield row("A request through Envoy, among 10,000 routes of a host", "µs", r["proxied-10000-p50-µs"], r["proxied-10-p50-µs"], "among 10")
 
     r = results("caches")["Caches/clients=100"]
-    for unit, other in (("linear-ms", "go-control-plane's LinearCache"), ("raw-ms", "bare gRPC")):
-        yield row("One of 10,000 upstreams reaches 100 xDS clients", "ms", r["ours-ms"], r[unit], other)
+    yield row("One of 10,000 upstreams reaches 100 xDS clients", "ms", r["ours-ms"], r["linear-ms"], "go-control-plane's LinearCache")
     r = results("gossip")["Gossip/edges=50"]
     took = r["ns/op"] / 1e6
     yield row("A change spreads to 50 edges by gossip", "ms", took, took / r["x-memberlist"], "bare memberlist")
@@ -81,8 +79,6 @@ def rows():
     yield row("Planning a rollback, at that size", "ms", rollback, 300, "our target")
     yield row("Listing the routes for the first time after a start, at that size", "ms", first, 300, "our target")
     yield row("The slowest other page, at that size", "ms", max(large.values()), 300, "our target")
-    r = results("consoles")["OpenConsoles"]
-    yield row("A change, with 100 consoles open", "ms", r["ms-alone"] * r["ratio"], r["ms-alone"], "with none")
 
 
 if __name__ == "__main__":
