@@ -46,7 +46,7 @@ spec:
         - {name: credentials, mountPath: /credentials, readOnly: true}
       - name: envoy
         image: envoyproxy/envoy:v1.40.0
-        command: [envoy, --config-path, /data/envoy.json, --disable-hot-restart, --log-level, warn, --component-log-level, "rbac:error"]
+        command: [envoy, --config-path, /data/envoy.json, --disable-hot-restart, --drain-strategy, immediate, --log-level, warn, --component-log-level, "rbac:error"]
         ports:
         - {name: http, containerPort: 8080}
         - {name: https, containerPort: 8443}

@@ -20,13 +20,16 @@ func (l *lane) resourcesOf(name string, set *projector.Snapshot) []string {
 	if l.typ != projector.Scopes || name != envoy.CollectionOf(name) {
 		return []string{name}
 	}
-	if set == nil {
-		return nil
-	}
-	if _, exists := set.Get(l.typ, envoy.Shard{Table: envoy.ScopeOwner(name)}.Scope()); !exists {
+	if set == nil || !hasChainOf(set, name) {
 		return nil
 	}
 	return envoy.ScopesIn(name)
+}
+
+// hasChainOf reports whether a snapshot has the filter chain that a scope or a collection belongs to.
+func hasChainOf(set *projector.Snapshot, scope string) bool {
+	_, exists := set.Get(projector.Scopes, envoy.Shard{Table: envoy.ScopeOwner(scope)}.Scope())
+	return exists
 }
 
 // resumeScopes begins the lane of scopes for a client that has configuration from an earlier stream. An Envoy does not report
@@ -68,7 +71,10 @@ func (s *Stream) sendScopes(l *lane, to *Generation, moves bool) {
 	}
 	for _, name := range d.removed {
 		delete(l.moving, name)
-		l.linger(name)
+		// The connections of a removed chain would get 404 without its scopes. Envoy drops those itself when the last one ends.
+		if hasChainOf(to.wire, name) {
+			l.linger(name)
+		}
 	}
 	for name := range l.moving {
 		if moves {

@@ -243,6 +243,8 @@ func (p *Process) lock() (*os.File, error) {
 func (p *Process) arguments() []string {
 	// Else rbac warns of each request that Envoy makes by itself to a name.
 	args := []string{"-c", p.path("bootstrap.json"), "--disable-hot-restart", "--log-level", "warning", "--component-log-level", "rbac:error"}
+	// The routes of a removed filter chain are no longer updated, so its clients must reconnect after one more request.
+	args = append(args, "--drain-strategy", "immediate")
 	if p.opts.Concurrency > 0 {
 		args = append(args, "--concurrency", strconv.Itoa(p.opts.Concurrency))
 	}

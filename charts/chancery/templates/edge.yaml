@@ -81,7 +81,7 @@ spec:
         {{- include "chancery.items" .Values.edge.volumeMounts | indent 8 }}
       - name: envoy
         {{- include "chancery.envoy" . | nindent 8 }}
-        command: [envoy, --config-path, /data/envoy.json, --disable-hot-restart, --log-level, warn, --component-log-level, "rbac:error"]
+        command: [envoy, --config-path, /data/envoy.json, --disable-hot-restart, --drain-strategy, immediate, --log-level, warn, --component-log-level, "rbac:error"]
         {{- include "chancery.fields" (pick .Values.edge.envoy "args" "env") | indent 8 }}
         ports:
         {{- $declared := dict }}

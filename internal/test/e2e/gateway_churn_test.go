@@ -1,9 +1,16 @@
 package e2e_test
 
 import (
+	"bufio"
+	"crypto/tls"
+	"errors"
 	"fmt"
+	"io"
+	"net/http"
 	"slices"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/chancery-dev/chancery/internal/test/e2e/load"
 )
@@ -122,4 +129,48 @@ func TestGatewayChanges(t *testing.T) {
 		t.Errorf("%d connections were drained", n)
 	}
 	t.Logf("changes: %d", c.changes)
+}
+
+// TestAConnectionOutlivesItsListener: a new hostname replaces a listener's filter chain. A connection of the old one gets
+// its next answer as before, and is told to close.
+func TestAConnectionOutlivesItsListener(t *testing.T) {
+	t.Parallel()
+	s := newSystem(t, "east")
+	cert, key, _ := s.roots.Issue(t, "*.example.com", 12*time.Hour)
+	s.Write("east", "gateway.yaml", gatewayWith(httpsListener("web", "*.example.com")))
+	s.Write("east", "web.yaml", join(gatewayClass, TLSSecret("web-tls", cert, key),
+		Service("shop", s.Backend("shop")), httpRoute("shop", "", ruleFor("/", "shop"))))
+	s.Start()
+	s.Ready()
+	other := Route{Name: "other", Host: "other.example.com", Path: "/", Expect: []string{"shop"}, TLS: true}
+	s.Served(other)
+
+	dialer := tls.Dialer{Config: &tls.Config{RootCAs: s.roots.Pool(), ServerName: "shop.example.com", MinVersion: tls.VersionTLS12}}
+	conn, err := dialer.DialContext(t.Context(), "tcp", s.address(true))
+	must(t, err)
+	defer conn.Close()
+	answers := bufio.NewReader(conn)
+	get := func() (status int, closes bool) {
+		_, err := io.WriteString(conn, "GET / HTTP/1.1\r\nHost: shop.example.com\r\n\r\n")
+		must(t, err)
+		response, err := http.ReadResponse(answers, nil)
+		must(t, err)
+		defer response.Body.Close()
+		return response.StatusCode, response.Close
+	}
+	if status, closes := get(); status != http.StatusOK || closes {
+		t.Fatalf("before: status %d, closes %t", status, closes)
+	}
+
+	s.Write("east", "gateway.yaml", gatewayWith(httpsListener("web", "shop.example.com")))
+	s.Eventually("the old hostnames are gone", func() error {
+		if strings.Contains(s.exchange("GET https://other.example.com/"), "status 200") {
+			return errors.New("still served")
+		}
+		return nil
+	})
+	s.InSync()
+	if status, closes := get(); status != http.StatusOK || !closes {
+		t.Errorf("after: status %d, closes %t; want 200, and the end of the connection", status, closes)
+	}
 }
