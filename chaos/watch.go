@@ -378,8 +378,9 @@ func (c *watch) keepsRoutes(before, t projector.Target, ring int, is routes) {
 		if w.answers(fingerprintOf(t, ringNames[ring]), q) {
 			continue
 		}
-		// A rollback does not wait for the change that takes over a path.
-		if slices.ContainsFunc(was.routes, func(other route) bool { return other.path == r.path && c.f.holds.on(other.key) }) {
+		// A rollback does not wait for the change that takes over a path. It may have reached this ring before the heir left.
+		rolledBack := func(other route) bool { return other.path == r.path && c.f.holds.on(other.key) }
+		if slices.ContainsFunc(was.routes, rolledBack) || was.halted && slices.ContainsFunc(c.rings[0].routes, rolledBack) {
 			continue
 		}
 		// Nor does any change wait for another team's that needs a person.
