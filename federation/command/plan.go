@@ -666,6 +666,7 @@ func (p *Planner) compare(ctx context.Context, b planBasis, r RollbackRequest, t
 		}
 		named = append(named, identified{o.What, k, o.Bad, o.Good.Digest, failed})
 	}
+	decision.AlignCopies(out.objects)
 	out.key = digestOf(struct {
 		Pin      bool `json:",omitempty"`
 		Position ledger.Position

@@ -275,7 +275,7 @@ type HeldObject struct {
 	What   What             `json:"what"`
 	// Bad is the digest of the bad version's meaning, or zero for a deletion.
 	Bad ledger.Digest `json:"bad,omitzero"`
-	// Content is the place of the bad version among the contents of a shared object; see projector.Recency.
+	// Content is the place of the newest bad version among the contents of a shared object; see projector.Recency.
 	Content ledger.Position `json:"content,omitempty"`
 	// Fields lists the fields with bad values. If the object was created, these are all of its
 	// fields.
@@ -324,6 +324,21 @@ func BadChange(k ledger.ObjectKey, good, source *projector.Object, labels []stri
 		o.Fields, o.Content = HeldFields(changed), source.Recency.Content
 	}
 	return o, changed, nil
+}
+
+// AlignCopies gives the held copies of each shared object the newest Content among them. A hold goes back past the bad
+// versions of all copies, so one that lags must stay held when it catches up with another.
+func AlignCopies(objects []HeldObject) {
+	newest := map[ledger.ObjectKey]ledger.Position{}
+	for _, o := range objects {
+		id := projector.WithoutCluster(o.Object)
+		newest[id] = max(newest[id], o.Content)
+	}
+	for i, o := range objects {
+		if o.Content > 0 {
+			objects[i].Content = newest[projector.WithoutCluster(o.Object)]
+		}
+	}
 }
 
 // ReleaseCause is the reason why a hold ended.

@@ -93,6 +93,7 @@ func (p *pass) withoutTriedContents(keys []ledger.ObjectKey, before *known, is s
 // extendToCopies adds to a gate's hold the good versions of its objects' copies in other clusters. If all its objects are
 // in one namespace, it also limits the hold to that namespace.
 func (c *Core) extendToCopies(h *decision.Hold, good selection.Source) {
+	decision.AlignCopies(h.Objects)
 	scopes := map[decision.Scope]bool{}
 	for i := range h.Objects {
 		o := &h.Objects[i]
