@@ -42,6 +42,8 @@ type Harm struct {
 	Loops bool
 	// ToOthers means that some are another tenant's, which the author may neither see nor give up.
 	ToOthers bool
+	// Shared means that the object has copies in other clusters, or may have.
+	Shared bool
 }
 
 // describe returns the reason for the wait, and its remedy. requests names those of the author.
@@ -54,6 +56,9 @@ func (h Harm) describe(requests string) message.Text {
 	switch {
 	case h.ToOthers && h.Loops:
 		return message.Sprintf(what+"correct the redirect", "a busy route of another team")
+	case h.ToOthers && h.Shared:
+		return message.Sprintf(what+"a listener that differs between clusters serves only its own cluster's routes, so apply the edit in all of them; "+
+			"to move a hostname or port, add the new one first", "a busy route of another team")
 	case h.ToOthers:
 		return message.Sprintf(what+"add the new hostname or port first, and remove the old one later", "a busy route of another team")
 	}
@@ -123,7 +128,8 @@ func (p *pass) waitIfBusy(k ledger.ObjectKey, harms []effect.Harm, loops bool) {
 	if p.waited[k].Reason == Foreseen {
 		busy = 1
 	}
-	w, givenUp := Wait{Harm: Harm{Object: k, Loops: loops}}, projector.GivenUp(p.changes[k].version)
+	w := Wait{Harm: Harm{Object: k, Loops: loops, Shared: p.basis.settings.Shares(k.Cluster, k.Namespace)}}
+	givenUp := projector.GivenUp(p.changes[k].version)
 	var named []string // also those that are given up already, because the suggested command replaces the annotation
 	for _, h := range harms {
 		route := h.Before.Source

@@ -8,9 +8,11 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/chancery-dev/chancery/federation/fleet"
 	"github.com/chancery-dev/chancery/federation/install"
 	"github.com/chancery-dev/chancery/internal/test/testbed"
 	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector/read/gateway"
 )
 
 const twoSharedClusters = "fleet edges=2 with=west {clusters: [{name: east}, {name: west}], sharedNamespaces: [shop], " +
@@ -64,6 +66,48 @@ func TestAChangeOfBothCopiesTakesOneRollout(t *testing.T) {
 	if table := s.table(""); strings.Contains(table[strings.LastIndex(table, "  v"):], "bad") {
 		t.Errorf("a bad version has reached the last ring:\n%s", table)
 	}
+}
+
+// TestAnEditOfACopyWaitsForItsBackend: a shared Service may be in any cluster, but it must be in one.
+func TestAnEditOfACopyWaitsForItsBackend(t *testing.T) {
+	s := &scenario{t: t}
+	s.script(twoSharedClusters, "given shop/cart west:shop/cart")
+	put := func(cluster ledger.ClusterName, apiVersion, kind, name, spec string) ledger.ObjectKey {
+		k := ledger.ObjectKey{Cluster: cluster, Kind: kind, Namespace: "shop", Name: name}
+		if group, _, ok := strings.Cut(apiVersion, "/"); ok {
+			k.Group = group
+		}
+		if kind == "GatewayClass" {
+			k.Namespace = ""
+		}
+		data := fmt.Appendf(nil, `{"apiVersion":%q,"kind":%q,"metadata":{"name":%q,"namespace":%q},"spec":%s}`, apiVersion, kind, name, k.Namespace, spec)
+		s.eventOf(cluster, ledger.Event{Type: ledger.ObjectPut, Subject: k.Subject(), Object: k, ObjectDigest: ledger.DigestOf(data), Data: data})
+		s.script("wait 20s")
+		return k
+	}
+	const gatewayAPI, service = "gateway.networking.k8s.io/v1", `{"clusterIP":"10.0.0.1","ports":[{"port":80}]}`
+	route := func(backend string, port int) ledger.ObjectKey {
+		spec := fmt.Sprintf(`{"parentRefs":[{"name":"edge"}],"rules":[{"backendRefs":[{"name":%q,"port":%d}]}]}`, backend, port)
+		return put("east", gatewayAPI, "HTTPRoute", "web", spec)
+	}
+	expect := func(k ledger.ObjectKey, missing string) {
+		t.Helper()
+		if w := s.progress().Where(k).Wait; (w.Reason == fleet.Missing) != (missing != "") || w.On != missing {
+			t.Errorf("%s: %q, want a wait for %q", k, w, missing)
+		}
+	}
+	put("east", gatewayAPI, "GatewayClass", "edge", fmt.Sprintf(`{"controllerName":%q}`, gateway.Controller))
+	put("east", gatewayAPI, "Gateway", "edge", `{"gatewayClassName":"edge","listeners":[{"name":"http","port":9000,"protocol":"HTTP"}]}`)
+	put("east", "v1", "Service", "web", service)
+	expect(route("web", 80), "")
+	expect(route("web", 8080), "port 8080 of Service shop/web")
+
+	s.script("apply shop/cart v2 {service: wbe}")
+	k := route("next", 80)
+	expect(k, "Service shop/next")
+	expect(parseLine(t, "why").parseKey("shop/cart"), "Service shop/wbe")
+	put("west", "v1", "Service", "next", service)
+	expect(k, "")
 }
 
 // TestCopiesConverge applies the commits of a repository to two clusters, each at its own pace and skipping some. Cleaning up

@@ -179,7 +179,7 @@ func (r *resolver) discover() bool {
 		}
 		r.warnf(projector.CodeNoService, "there is no Service %s/%s in cluster %s, so there are no endpoints; create it or correct the name",
 			namespace, name, r.w.Cluster())
-		if !r.backend.Shared { // else other clusters may have it
+		if !r.backend.Shared || !r.w.FleetHasService(namespace, name) {
 			r.found[len(r.found)-1].WaitsFor = "Service " + namespace + "/" + name
 		}
 		r.useEndpoints(namespace, name, ServicePort{Port: r.Port})

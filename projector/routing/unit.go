@@ -205,6 +205,8 @@ type Objects interface {
 	// resource's own namespace, be shared by the operator, or have a ReferenceGrant.
 	Granted(by Referrer, namespace, secret string) bool
 	Service(namespace, name string) (*Service, bool)
+	// FleetHasService reports whether any cluster of the fleet has a Service.
+	FleetHasService(namespace, name string) bool
 	// Import returns a ServiceImport.
 	Import(namespace, name string) (*Service, bool)
 	Secret(namespace, name string) (*Secret, bool)

@@ -1,6 +1,7 @@
 package gateways
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -205,6 +206,9 @@ func (bs *backends) resolve(ref gateway.Reference, c callOptions) *routing.Backe
 		if refused.code == projector.CodeNoService && !c.mirror {
 			f.WaitsFor = ref.Kind + " " + ref.Namespace + "/" + ref.Name
 		}
+		if refused.code == projector.CodeNoPort && !c.mirror {
+			f.WaitsFor = fmt.Sprintf("port %d of %s %s/%s", ref.Port, ref.Kind, ref.Namespace, ref.Name)
+		}
 		gateway.Fail(bs.notes, f, gatewayv1.RouteConditionResolvedRefs, refused.reason)
 	}
 	if backend != nil {
@@ -295,7 +299,7 @@ func (w withService) Service(string, string) (*routing.Service, bool) {
 }
 
 // service returns the Service or ServiceImport that ref names, with the ports of the route's protocol, or why it cannot be
-// used. Both are nil for a shared Service that this cluster lacks. external allows the type ExternalName.
+// used. Both are nil for a shared Service that only other clusters have. external allows the type ExternalName.
 func (bs *backends) service(ref gateway.Reference, external bool) (*routing.Service, *refusal) {
 	v, udp := bs.view, bs.route.Kind == "UDPRoute"
 	if !ref.IsBackend() || udp && !ref.Is("Service") {
@@ -311,7 +315,7 @@ func (bs *backends) service(ref gateway.Reference, external bool) (*routing.Serv
 	s, exists := lookUp(ref.Namespace, ref.Name)
 	shared := ref.Is("Service") && routing.Federated(v) && v.Settings().Shares(bs.route.Cluster, ref.Namespace)
 	switch {
-	case !exists && shared && !udp:
+	case !exists && shared && !udp && v.FleetHasService(ref.Namespace, ref.Name):
 		return nil, nil
 	case !exists:
 		return nil, refusalf(projector.CodeNoService, gatewayv1.RouteReasonBackendNotFound,

@@ -69,6 +69,18 @@ func (v View) Service(namespace, name string) (*routing.Service, bool) {
 	return v.store.services.Get(objectName{v.cluster, namespace, name})
 }
 
+// FleetHasService reports whether any cluster of the fleet has a Service.
+func (v View) FleetHasService(namespace, name string) bool {
+	members := []projector.Member{{Cluster: v.cluster}}
+	if fleet := v.Settings().Federation(v.cluster); fleet != nil {
+		members = fleet.Members
+	}
+	return slices.ContainsFunc(members, func(m projector.Member) bool {
+		_, exists := v.store.In(m.Cluster).Service(namespace, name)
+		return exists
+	})
+}
+
 // BackendSettings returns what policies set for a port of a Service or a ServiceImport.
 func (v View) BackendSettings(kind, namespace, name, port string) routing.BackendSettings {
 	return v.store.BackendSettings(ledger.ObjectKey{Cluster: v.cluster, Kind: kind, Namespace: namespace, Name: name}, port)

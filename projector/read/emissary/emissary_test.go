@@ -86,6 +86,8 @@ func (w world) TLS(ns, name string) (*routing.TLS, bool) {
 func (w world) Granted(routing.Referrer, string, string) bool   { return false }
 func (w world) Service(string, string) (*routing.Service, bool) { return nil, false }
 
+func (w world) FleetHasService(string, string) bool { return false }
+
 func (w world) Secret(string, string) (*routing.Secret, bool)                    { return nil, false }
 func (w world) BackendSettings(_, _, _, _ string) (none routing.BackendSettings) { return none }
 func (w world) Protection(routing.UnitKey, string) string                        { return "" }

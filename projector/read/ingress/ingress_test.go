@@ -49,7 +49,9 @@ func (world) Secret(string, string) (*routing.Secret, bool) {
 func (world) Cluster() string                                   { return "east" }
 func (world) Granted(routing.Referrer, string, string) bool     { return true }
 func (w world) Service(string, string) (*routing.Service, bool) { return w.service, w.service != nil }
-func (w world) RuleDefaults() any                               { return w }
+
+func (w world) FleetHasService(string, string) bool { return false }
+func (w world) RuleDefaults() any                   { return w }
 
 func (w world) RouteDefaults(routing.World, routing.Destination) routing.RouteDefaults {
 	return w.defaults
