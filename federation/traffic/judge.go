@@ -96,6 +96,7 @@ type judge struct {
 	policy           projector.RolloutPolicy
 	watch            Watch
 	changed, control group
+	peers            group // the edges of other rings that have the change too
 	waited           time.Duration
 	verdict          Verdict
 }
@@ -104,8 +105,8 @@ type judge struct {
 // it. Edges of earlier rings can show harm too, but are not waited for.
 func Judge(p projector.RolloutPolicy, w Watch, g Groups, waited time.Duration) Verdict {
 	control := sum(w, g.Others, false)
-	ring := judge{policy: p, watch: w, changed: sum(w, g.Ring, false), control: control, waited: waited}
-	earlier := judge{policy: p, watch: w, changed: sum(w, g.Earlier, true), control: control, waited: waited}
+	ring := judge{policy: p, watch: w, changed: sum(w, g.Ring, false), peers: sum(w, g.Earlier, false), control: control, waited: waited}
+	earlier := judge{policy: p, watch: w, changed: sum(w, g.Earlier, true), peers: ring.changed, control: control, waited: waited}
 	for _, j := range []*judge{&ring, &earlier} {
 		j.run()
 		if v := j.verdict; v.Harm != "" {

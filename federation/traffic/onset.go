@@ -3,8 +3,9 @@ package traffic
 import (
 	"maps"
 	"math"
-	"strings"
 	"time"
+
+	"github.com/chancery-dev/chancery/projector/analyse/effect"
 )
 
 // Onset says when a route last answered well on one edge, and when it began to fail.
@@ -42,6 +43,8 @@ const (
 	luckyChance = 0.001
 	// relapseWithin is how soon a route that had failed in part must fail again, without a change, for it to be one failure.
 	relapseWithin = time.Minute
+	// maxPause is the longest time between two server errors of one failure. Without requests, an edge sees no recovery.
+	maxPause = 2 * time.Minute
 	// onsetMemory is how long a route without requests is remembered.
 	onsetMemory = 24 * time.Hour
 	// maxOnsets bounds the routes that are remembered. Further ones have no onset.
@@ -51,9 +54,9 @@ const (
 // Onsets follows the routes of one Envoy. The zero value is ready to use. It is not safe for concurrent use.
 type Onsets struct {
 	routes map[string]routeOnset // by counter
-	// newest has the counter that had requests last, by its name without the cluster. An edit of a route that several
+	// newest has the counter that had requests last, by namespace and name. An edit of a route that several
 	// clusters have moves its requests to the counter of the copy that was edited first.
-	newest map[string]string
+	newest map[[2]string]string
 	swept  time.Time
 }
 
@@ -62,6 +65,9 @@ type routeOnset struct {
 	pace  pace
 	seen  time.Time
 	clean uint64 // requests in the good samples since the last failing one
+	// lastError is when the failure last had server errors, and longestPause the longest time between two such samples.
+	lastError    time.Time
+	longestPause time.Duration
 	// vouching counts the requests that answered well with the revision Good, and sinceEarlier those since earlier was set.
 	vouching, sinceEarlier uint64
 	// earlier is the newest Good before this one up to which many requests had answered well.
@@ -78,11 +84,11 @@ type routeOnset struct {
 // and last the one that is offered at its end.
 func (o *Onsets) Add(routes map[string]Answers, first, last uint64, now time.Time) {
 	if o.routes == nil {
-		o.routes, o.newest = map[string]routeOnset{}, map[string]string{}
+		o.routes, o.newest = map[string]routeOnset{}, map[[2]string]string{}
 	}
 	if now.Sub(o.swept) > time.Hour {
 		maps.DeleteFunc(o.routes, func(_ string, r routeOnset) bool { return now.Sub(r.seen) > onsetMemory })
-		maps.DeleteFunc(o.newest, func(_, counter string) bool { return o.routes[counter].seen.IsZero() })
+		maps.DeleteFunc(o.newest, func(_ [2]string, counter string) bool { return o.routes[counter].seen.IsZero() })
 		o.swept = now
 	}
 	for counter, a := range routes {
@@ -91,20 +97,22 @@ func (o *Onsets) Add(routes map[string]Answers, first, last uint64, now time.Tim
 		if a.Requests == 0 || !known && len(o.routes) >= maxOnsets {
 			continue
 		}
-		name := counter[strings.IndexByte(counter, '/')+1:]
+		_, namespace, name := effect.SplitCounter(counter)
+		copies := [2]string{namespace, name}
 		if !known { // it is as slow as usual only if its copy was
-			namesake := o.routes[o.newest[name]]
+			namesake := o.routes[o.newest[copies]]
 			r.pace = pace{usual: namesake.pace.usual, quickWith: namesake.pace.quickWith}
 		}
 		r.add(a, first, last, now)
-		o.routes[counter], o.newest[name] = r, counter
+		o.routes[counter], o.newest[copies] = r, counter
 	}
 }
 
 func (r *routeOnset) add(a Answers, first, last uint64, now time.Time) {
 	r.seen = now
 	r.pace.add(a, first, last, now)
-	fails := a.serverErrors().fraction() >= failingServerErrors || a.clientErrors().fraction() >= failingClientErrors
+	hasServerErrors := a.serverErrors().fraction() >= failingServerErrors
+	fails := hasServerErrors || a.clientErrors().fraction() >= failingClientErrors
 	if r.ended != nil && (now.Sub(r.endedAt) > relapseWithin || last != r.Recovered) {
 		r.ended = nil
 	}
@@ -113,9 +121,16 @@ func (r *routeOnset) add(a Answers, first, last uint64, now time.Time) {
 		r.ended.pace, r.ended.seen = r.pace, now
 		*r = *r.ended
 	}
+	begins := fails && !r.Failing()
+	if hasServerErrors {
+		// They are a failure of their own after a long pause, and after mere client errors, such as those of a new login.
+		pause := now.Sub(r.lastError)
+		begins = begins || pause > maxPause
+		r.lastError, r.longestPause = now, max(r.longestPause, pause)
+	}
 	switch {
-	case fails && !r.Failing():
-		r.Bad, r.BadAt, r.Since = last, now, a
+	case begins:
+		r.Bad, r.BadAt, r.Since, r.clean, r.longestPause = last, now, a, 0, 0
 	case fails:
 		r.Since, r.clean = r.Since.Plus(a), 0
 	case r.Failing():

@@ -27,6 +27,7 @@ func TestOnset(t *testing.T) {
 		"errors begin with a revision":            {[]sample{good(1, 1, 10), failing(1, 2, 10, 3), failing(2, 3, 10, 10)}, 1, 2},
 		"a few errors are usual":                  {[]sample{failing(1, 1, 100, 2)}, 1, 0},
 		"so are many 4xx":                         {[]sample{{1, 1, traffic.Answers{Requests: 10, ClientErrors: 4}}}, 1, 0},
+		"but 5xx after them are a new failure":    {[]sample{good(1, 1, 10), {2, 2, traffic.Answers{Requests: 9, ClientErrors: 9}}, failing(3, 3, 10, 5)}, 1, 3},
 		"half fail, and one request is lucky":     {[]sample{good(1, 1, 10), failing(2, 2, 10, 5), good(2, 2, 1)}, 1, 2},
 		"half fail, and then none":                {[]sample{failing(2, 2, 10, 5), good(2, 3, 4), good(3, 3, 4)}, 3, 0},
 		"half fail, but not the first two":        {[]sample{good(1, 1, 50), good(2, 2, 2), failing(2, 2, 10, 5)}, 1, 2},

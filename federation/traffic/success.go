@@ -179,6 +179,8 @@ type shortfall struct {
 	none, recovered, othersGoOn bool
 	// othersHad means that the other edges have had successes since the change.
 	othersHad bool
+	// gained is how many more successes than before the other edges with the change have had.
+	gained float64
 }
 
 // shortfall compares a family's successes by m with the expected ones. widest adds open requests and TLS failures.
@@ -197,6 +199,8 @@ func (j *judge) shortfall(f family, m measure, widest bool) shortfall {
 		none: latest == 0, recovered: latest > rate*float64(ring.Latest.Millis)/2, othersGoOn: othersGoOn,
 		othersHad: m.has(f.control.During) >= someRequests,
 	}
+	peers, times := j.peers.of(f.counters...), j.peers.whole
+	s.gained = float64(less(m.has(peers.During), m.had(peers.Before.scaled(times.During.Millis, times.Before.Millis))))
 	if !widest {
 		return s
 	}
@@ -216,6 +220,9 @@ func (s shortfall) suspicious(f family) bool {
 	some := (s.expected - s.got) / 4
 	if s.instead >= some {
 		return true
+	}
+	if s.gained >= some {
+		return false // its clients have reconnected to edges of another ring, and succeed with the change there
 	}
 	// Something has to show that there still are clients: the other edges, or requests that failed or are waiting.
 	hasClients := s.othersHad || s.instead > 0 || s.open >= some

@@ -585,3 +585,30 @@ func TestReportIsBounded(t *testing.T) {
 		t.Errorf("%d bytes without watches", got)
 	}
 }
+
+// TestClientsMayMoveBetweenRingsThatHaveTheChange has a client that keeps its connection, and so uses one edge at a time.
+func TestClientsMayMoveBetweenRingsThatHaveTheChange(t *testing.T) {
+	watch := traffic.Watch{Rollout: 1, Generation: 1, Effect: effect.Effect{Routes: altered}}
+	// edge has had so many successes in the 20 s before the change, and in the 20 s with it.
+	edge := func(before, during uint64) []traffic.Report {
+		was, whole := traffic.Answers{Requests: before}, traffic.Counts{Millis: 20_000}
+		counts := traffic.Windows[traffic.Answers]{Start: was, Before: was, During: traffic.Answers{Requests: during}, Latest: traffic.Answers{Requests: during / 20}}
+		return []traffic.Report{{Counting: true, Watches: []traffic.Watched{{
+			Rollout: 1, Generation: 1, Routes: map[string]traffic.Windows[traffic.Answers]{web: counts},
+			Whole: traffic.Windows[traffic.Counts]{Start: whole, Before: whole, During: whole, Latest: traffic.Counts{Millis: 1000}},
+		}}}}
+	}
+	for name, c := range map[string]struct {
+		earlier, ring []traffic.Report
+		harm          bool
+	}{
+		"to the earlier ring":    {earlier: edge(0, 40), ring: edge(40, 0)},
+		"from the earlier ring":  {earlier: edge(40, 0), ring: edge(0, 40)},
+		"they hang in this ring": {earlier: edge(40, 40), ring: edge(40, 0), harm: true},
+	} {
+		v := traffic.Judge(policy, watch, traffic.Groups{Earlier: c.earlier, Ring: c.ring, Others: edge(40, 40)}, 20*time.Second)
+		if (v.Harm != "") != c.harm {
+			t.Errorf("%s: %+v", name, v)
+		}
+	}
+}

@@ -112,13 +112,17 @@ func (p *pace) add(a Answers, first, last uint64, now time.Time) {
 	}
 }
 
+// minSilence is the least time without server errors that ends a failure.
+const minSilence = 30 * time.Second
+
 // Troubles returns the troubles of those routes of a summary that have any.
-func (o *Onsets) Troubles(s Summary) map[string]Trouble {
+func (o *Onsets) Troubles(s Summary, now time.Time) map[string]Trouble {
 	out := map[string]Trouble{}
-	for counter, a := range s.Routes {
+	for counter := range s.Routes {
 		r := o.routes[counter]
 		t := Trouble{SlowSince: r.pace.slowSince, Bound: r.pace.bound}
-		if a.ServerErrors > 0 {
+		// Its clients may have moved to other edges, so a failure is also over when its errors are overdue.
+		if now.Sub(r.lastError) <= max(minSilence, 2*r.longestPause) {
 			t.FailingSince = r.BadAt
 		}
 		if t != (Trouble{}) {

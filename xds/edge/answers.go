@@ -75,7 +75,7 @@ func (c *answerCounts) summary() traffic.Summary {
 func (s *Server) summary() *traffic.Summary {
 	summary := s.answers.summary()
 	s.mu.Lock()
-	summary.Troubles = s.onsets.Troubles(summary)
+	summary.Troubles = s.onsets.Troubles(summary, time.Now())
 	s.mu.Unlock()
 	return new(summary.Bounded())
 }
