@@ -109,7 +109,7 @@ func protectionsOf(v *routev3.VirtualHost, r *routev3.Route, guards []guard, own
 				policy := keyOfPolicy(c.Policy)
 				out = append(out, Protection{
 					Type: ProtectionType(c.Type), Off: c.Audit, Audit: c.Audit, Detail: describer().describeCheck(c).What,
-					From: keyList(policy), Policy: policy, Counter: envoy.RefusalCounter(c.Policy, c.Type),
+					From: keyList(policy), Policy: policy, Counter: envoy.RefusalCounter(c.Policy, c.Type, c.Audit),
 				})
 			}
 			auth := envoy.RouteAuth(r)

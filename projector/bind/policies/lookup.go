@@ -100,7 +100,7 @@ func (s *Stage) at(key targetKey) (all Set) {
 }
 
 func attach(e *incr.Entry[ledger.ObjectKey, *row], t policy.Target) attached {
-	a := attached{policy: e.Key, target: t, version: e.Value.version, precedence: e.Value.precedence, required: e.Value.required}
+	a := attached{policy: e.Key, target: t, spec: e.Value.spec, precedence: e.Value.precedence, required: e.Value.required}
 	if !slices.Contains(e.Value.closed, t) {
 		a.content, a.cost = e.Value.content, e.Value.cost
 	}

@@ -273,7 +273,7 @@ func TestAuditRefusesNobody(t *testing.T) {
 		}
 	})
 	for _, kind := range kinds {
-		counts := strings.ReplaceAll("P/addresses:1 P/auth:3 P/body-size:1 P/jwt:1 P/rate-limit:1", "P", "east/default/api-"+strings.ToLower(kind))
+		counts := strings.ReplaceAll("P/addresses:1 P/auth:3 P/body-size:1 P/jwt:1 P/rate-limit:1", "P", "east/default/api-"+strings.ToLower(kind)+"/audit")
 		eventually(t, s.refusals, counts)
 	}
 }

@@ -215,7 +215,7 @@ func (s *Stage) notesOn(k ledger.ObjectKey, r *row, t policy.Target) (notes gate
 		fail(gateway.Warningf(projector.CodeNoTarget, targetsField, "there is no %.300s, so nothing applies there; create it or correct the reference", t),
 			gatewayv1.PolicyReasonTargetNotFound)
 	case !served, i < 0:
-	case own.policy != k && own.version != r.version:
+	case own.policy != k && own.spec != r.spec:
 		notes.Add(projector.Superseded(own.policy))
 	case own.content == nil:
 		notes.Add(gateway.Errorf(projector.CodeClosed, targetsField, "a protection is not in force, so %s for %s", closing(k), t))

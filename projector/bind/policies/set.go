@@ -31,7 +31,7 @@ type attached struct {
 	// required means that there is no such policy for the target, which has asked for it.
 	required bool
 
-	version    ledger.Digest
+	spec       string // see row
 	precedence *projector.Precedence
 }
 

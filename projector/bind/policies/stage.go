@@ -54,6 +54,7 @@ type tables struct {
 type row struct {
 	content *policy.Content // of the version that is served; nil if none is
 	version ledger.Digest   // of that version
+	spec    string          // the SpecDigest of that version
 	cost    int             // what the content adds to each route, in plain routes
 	// served has the targets of that version, and closed the others that the newest one would protect.
 	served, closed []policy.Target
@@ -197,7 +198,7 @@ func (s *Stage) choose(r *row, u routing.Unit) {
 		if err := s.try(k.Cluster, content); err != nil {
 			return served, append(found, bound.Unwritable(err)), false
 		}
-		return row{content: content, version: version.Digest, served: p.Targets, terms: p.Terms}, found, true
+		return row{content: content, version: version.Digest, spec: p.SpecDigest(), served: p.Targets, terms: p.Terms}, found, true
 	}
 	chosen := objects.Choose(s.stages.Objects, u, read, func(o *projector.Object) []routing.Unit { return s.stages.Objects.Decode(o).Units })
 	s.stages.Reports.Set(k, chosen.State)
@@ -205,7 +206,7 @@ func (s *Stage) choose(r *row, u routing.Unit) {
 	if !chosen.OK {
 		return
 	}
-	r.content, r.version = chosen.Value.content, chosen.Value.version
+	r.content, r.version, r.spec = chosen.Value.content, chosen.Value.version, chosen.Value.spec
 	r.served, r.terms = chosen.Value.served, chosen.Value.terms
 	sample := sampleRoute(r.content)
 	r.cost = s.stages.Tenants.RouteCost(&sample) - 1

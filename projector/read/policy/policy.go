@@ -150,6 +150,9 @@ func Of(o *projector.Object) *Policy {
 	return p
 }
 
+// SpecDigest is equal for policies with the same spec, such as the copies of one manifest in several clusters.
+func (p *Policy) SpecDigest() string { return ir.ShortDigest(p.spec) }
+
 // parse decodes as much of a spec as it can, and reports whether that is all.
 func (p *Policy) parse(text []byte, spec any) (legible bool) {
 	p.spec = spec

@@ -214,7 +214,7 @@ func enforcerManager(p *ir.Protection) (*hcmv3.HttpConnectionManager, error) {
 
 	refused := statusFilter(accesslogv3.ComparisonFilter_GE, 400)
 	authentication, _ := authenticationOf(p.Enforcer)
-	firstCheck := RefusalCounter(p.Policy, cmp.Or(authentication, CheckRate))
+	firstCheck := RefusalCounter(p.Policy, cmp.Or(authentication, CheckRate), p.Audit)
 	m := &hcmv3.HttpConnectionManager{
 		StatPrefix: EnforcerStats, CodecType: hcmv3.HttpConnectionManager_HTTP2,
 		MaxRequestHeadersKb: wrapperspb.UInt32(maxHeadersKiB), GenerateRequestId: wrapperspb.Bool(false),

@@ -42,9 +42,12 @@ const (
 // policyMark begins the names of the filters that a policy puts into the slot, and those of their statistics.
 const policyMark = "_policy/"
 
-// RefusalCounter returns the name under which the requests are counted that a check refuses, or would refuse. It has the form of a
-// route's name, so it belongs to the policy's namespace.
-func RefusalCounter(policy ir.Source, t CheckType) string {
+// RefusalCounter returns the name under which the requests are counted that a check refuses, or in an audit would refuse. It has
+// the form of a route's name, so it belongs to the policy's namespace.
+func RefusalCounter(policy ir.Source, t CheckType, audit bool) string {
+	if audit { // or its counts would pass for refusals once the policy is enforced
+		return ir.Name(policy.Cluster, policy.Namespace, policy.Name, "audit", string(t))
+	}
 	return ir.Name(policy.Cluster, policy.Namespace, policy.Name, string(t))
 }
 
@@ -71,7 +74,10 @@ func (s *slot) add(name string, config message, err error) {
 
 // addProtection adds the filters of a policy.
 func (s *slot) addProtection(p *ir.Protection) {
-	nameOf := func(t CheckType) string { return policyMark + RefusalCounter(p.Policy, t) }
+	nameOf := func(t CheckType) string {
+		return policyMark + ir.Name(p.Policy.Cluster, p.Policy.Namespace, p.Policy.Name, string(t))
+	}
+	statsOf := func(t CheckType) string { return policyMark + RefusalCounter(p.Policy, t, p.Audit) }
 	addList := func(list string, ranges []string) {
 		if len(ranges) == 0 {
 			return
@@ -81,7 +87,7 @@ func (s *slot) addProtection(p *ir.Protection) {
 			f.IP = append(f.IP, ir.CIDR{Range: r, Remote: true})
 		}
 		config, err := ipRules(f)
-		s.add(nameOf(CheckAddresses)+" "+list, countedRules(config.GetRules(), nameOf(CheckAddresses), p.Audit), err)
+		s.add(nameOf(CheckAddresses)+" "+list, countedRules(config.GetRules(), statsOf(CheckAddresses), p.Audit), err)
 	}
 	addList("ip-deny", p.Deny)
 	addList("ip-allow", p.Allow)
@@ -89,7 +95,7 @@ func (s *slot) addProtection(p *ir.Protection) {
 	switch name := nameOf(CheckBodySize); {
 	case p.MaxBodyBytes == 0:
 	case p.Audit: // the filter below cannot only count, so this goes by the length that requests announce
-		s.add(name, countedRules(largerThan(p.MaxBodyBytes), name, true), nil)
+		s.add(name, countedRules(largerThan(p.MaxBodyBytes), statsOf(CheckBodySize), true), nil)
 	default:
 		s.add(name, &bodysizev3.BodySizeLimit{MaxRequestBytes: wrapperspb.UInt64(uint64(p.MaxBodyBytes))}, nil)
 	}
@@ -98,7 +104,7 @@ func (s *slot) addProtection(p *ir.Protection) {
 	}
 	if p.Auth != nil {
 		config := s.addBeforeAuth(nameOf(CheckAuth)+" before", &ir.Route{Auth: p.Auth})
-		config.StatPrefix, config.ShadowMode = nameOf(CheckAuth), p.Audit
+		config.StatPrefix, config.ShadowMode = statsOf(CheckAuth), p.Audit
 		s.add(nameOf(CheckAuth), config, nil)
 	}
 }

@@ -19,7 +19,7 @@ type Listener struct {
 	BufferLimit uint32  // bytes per connection; 0 means the proxy's default
 	Chains      []Chain // the most specific match wins, whatever the order
 	AccessLogs  []AccessLog
-	// PublicPort is the port of a Service that leads to Port, or 0 if that is unknown. It is only for explanations.
+	// PublicPort is the port of a Service that leads to Port, or 0 if that is unknown. Envoy does not use it.
 	PublicPort uint32
 	// Datagrams makes a UDP listener without chains a proxy for these upstreams. The client's port selects one.
 	Datagrams []Weighted

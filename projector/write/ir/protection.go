@@ -164,7 +164,11 @@ const EnforcerPrefix = "_enforcer/"
 // EnforcerName returns the name of the listener and the upstream of the protection's Enforcer. It changes with the Enforcer, so
 // that a route names the very checks that its requests get.
 func (p *Protection) EnforcerName() string {
-	return EnforcerPrefix + Name(p.Policy.Cluster, p.Policy.Namespace, p.Policy.Name, ShortDigest(p.Enforcer))
+	parts := []any{p.Enforcer}
+	if p.Audit { // its refusals have other counters
+		parts = append(parts, "audit")
+	}
+	return EnforcerPrefix + Name(p.Policy.Cluster, p.Policy.Namespace, p.Policy.Name, ShortDigest(parts...))
 }
 
 // ShortDigest returns 32 hexadecimal digits that identify parts of the model.
