@@ -6,7 +6,10 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
+	"math/rand/v2"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -150,16 +153,22 @@ func (e *Edge) watch(ctx context.Context) error {
 	}
 }
 
-// DialListener connects to the listener with a port, of an Envoy on this host.
+// DialListener connects to an Envoy on this host, at the listener with a port or that of a Gateway with it. Gateways may have
+// the same port; it then picks one at random.
 func (e *Edge) DialListener(ctx context.Context, port string) (net.Conn, error) {
+	byListener := map[string]cache.Front{}
 	if g, _ := e.cache.Current(); g != nil {
 		for _, f := range g.Fronts() {
-			if !f.UDP && fmt.Sprint(f.Port) == port {
-				return dial(ctx, f, "")
+			if !f.UDP && (fmt.Sprint(f.Port) == port || fmt.Sprint(f.PublicPort) == port) {
+				byListener[f.Listener] = f
 			}
 		}
 	}
-	return nil, fmt.Errorf("no listener has port %s", port)
+	if len(byListener) == 0 {
+		return nil, fmt.Errorf("no listener has port %s", port)
+	}
+	fronts := slices.Collect(maps.Values(byListener))
+	return dial(ctx, fronts[rand.IntN(len(fronts))], "")
 }
 
 // serves reports whether the node was proven to serve the generation.

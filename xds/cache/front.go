@@ -27,8 +27,10 @@ type Front struct {
 	Hash    uint64
 	Address string // IP address that the listener binds to
 	Port    uint32
-	UDP     bool // QUIC
-	TLS     bool
+	// PublicPort is the port of the Gateway whose Service leads to Port, or 0.
+	PublicPort uint32
+	UDP        bool // QUIC
+	TLS        bool
 	// ServerName is an SNI that leads to the chain, or "" for any. For "*.example.com" it is a name
 	// below it.
 	ServerName string
@@ -111,7 +113,7 @@ func frontsOf(r projector.Resource, before []Front) []Front {
 	}
 	socket := l.GetAddress().GetSocketAddress()
 	base := Front{
-		Listener: r.Name, Address: socket.GetAddress(), Port: socket.GetPortValue(),
+		Listener: r.Name, Address: socket.GetAddress(), Port: socket.GetPortValue(), PublicPort: envoy.PublicPort(&l),
 		UDP: l.GetUdpListenerConfig() != nil,
 	}
 	for _, f := range l.GetListenerFilters() {

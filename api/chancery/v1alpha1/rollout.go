@@ -43,7 +43,7 @@ type Rollout struct {
 	// +optional
 	ProceedAfter *metav1.Duration `json:"proceedAfter,omitempty"`
 	// synthetic lists the URLs that each edge requests of its own Envoy during a rollout, if onNoData
-	// is synthetic. Their ports are those of Listeners.
+	// is synthetic. Their ports are those of Gateways or Listeners.
 	//
 	// +listType=set
 	// +kubebuilder:validation:MaxItems=16

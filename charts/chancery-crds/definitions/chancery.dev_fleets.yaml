@@ -273,7 +273,7 @@ spec:
                   synthetic:
                     description: |-
                       synthetic lists the URLs that each edge requests of its own Envoy during a rollout, if onNoData
-                      is synthetic. Their ports are those of Listeners.
+                      is synthetic. Their ports are those of Gateways or Listeners.
                     items:
                       type: string
                     maxItems: 16

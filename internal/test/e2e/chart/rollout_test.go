@@ -45,7 +45,6 @@ func TestRollouts(t *testing.T) {
 	s.kubectl("wait", "gateway/public", "--namespace=default", "--for=condition=Programmed", "--timeout", Patience.String())
 	r.chancery("wait", "--for", "promoted", "--timeout", "3m")
 	guide := s.open("docs/platform/rollouts.md", map[string]string{
-		"PORT":        s.kubectl("get", "targetports", "-o", "jsonpath={.items[0].metadata.name}"),
 		"ENVOY_IMAGE": "chancery-testbed/next-envoy", "ENVOY_TAG": "test",
 	})
 	guide.follow("Try it")
