@@ -44,23 +44,8 @@ func withStatus() (resources []schema.GroupResource) {
 // withdrawStatus deletes the ObjectReports, and removes what collectors wrote into the status of objects, which would
 // otherwise claim for ever that they are served. The collectors must have ended.
 func (c *cluster) withdrawStatus(ctx context.Context) error {
-	if c.release == nil {
-		// An interrupted run leaves the collectors' Lease. Without one, the statuses are those of some other install.
-		if _, err := c.CoordinationV1().Leases(c.namespace).Get(ctx, collectorName, metav1.GetOptions{}); err != nil {
-			return ignoreNotFound(err)
-		}
-	}
-	selector := "app.kubernetes.io/name=chancery," + labelComponent + "=collector"
-	collectors, err := c.AppsV1().Deployments("").List(ctx, metav1.ListOptions{LabelSelector: selector})
-	if err != nil {
+	if ours, err := c.ownsStatus(ctx); err != nil || !ours {
 		return err
-	}
-	for _, other := range collectors.Items {
-		isOurs := other.Namespace == c.namespace && other.Labels["app.kubernetes.io/instance"] == releaseName
-		if !isOurs { // it writes under the same names
-			c.note("statuses and ObjectReports are kept, because they may be those of the install in the namespace " + other.Namespace)
-			return nil
-		}
 	}
 	// A patch fails if its object has changed since it was listed.
 	return c.wait(ctx, "the status of objects to be removed", func() error {
@@ -71,6 +56,28 @@ func (c *cluster) withdrawStatus(ctx context.Context) error {
 		}
 		return c.forEach(ctx, objectReports, "", remove)
 	})
+}
+
+// ownsStatus reports whether the statuses in the cluster are this install's. All installs write under the same names.
+func (c *cluster) ownsStatus(ctx context.Context) (bool, error) {
+	if c.release == nil {
+		// An interrupted run leaves the collectors' Lease. Without one, the statuses are those of some other install.
+		if _, err := c.CoordinationV1().Leases(c.namespace).Get(ctx, collectorName, metav1.GetOptions{}); err != nil {
+			return false, ignoreNotFound(err)
+		}
+	}
+	selector := "app.kubernetes.io/name=chancery," + labelComponent + "=collector"
+	collectors, err := c.AppsV1().Deployments("").List(ctx, metav1.ListOptions{LabelSelector: selector})
+	if err != nil {
+		return false, err
+	}
+	for _, other := range collectors.Items {
+		if other.Namespace != c.namespace || other.Labels["app.kubernetes.io/instance"] != releaseName {
+			c.note("statuses and ObjectReports are kept, because they may be those of the install in the namespace " + other.Namespace)
+			return false, nil
+		}
+	}
+	return true, nil
 }
 
 // forEach calls do for the objects of a resource that a label selector matches. The resource need not be defined.
