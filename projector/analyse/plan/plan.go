@@ -176,6 +176,10 @@ func of(
 		compiler.Apply(behind)
 		after = compiler.Compile()
 	}
+	if ports := proposedPorts(compiler, changes); len(ports) > 0 {
+		compiler.Apply(ports)
+		after = compiler.Compile()
+	}
 	updates := projector.Diff(before.Snapshot, after.Snapshot)
 	checker.Apply(updates)
 	out := Plan{

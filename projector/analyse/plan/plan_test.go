@@ -344,3 +344,23 @@ func TestAMeteredPlanHasALimit(t *testing.T) {
 		t.Errorf("a small change: %v", err)
 	}
 }
+
+// A Gateway with a Service is served only once a collector has recorded its target ports.
+func TestANewGatewayGetsItsPorts(t *testing.T) {
+	const group = "gateway.networking.k8s.io"
+	ofGatewayAPI := func(kind, namespace, spec string) *projector.Object {
+		raw := fmt.Appendf(nil, `{"apiVersion":"%s/v1","kind":%q,"metadata":{"name":"web","namespace":%q},"spec":%s}`, group, kind, namespace, spec)
+		k := ledger.ObjectKey{Cluster: "east", Group: group, Kind: kind, Namespace: namespace, Name: "web"}
+		return compile.Objects([]ledger.ObjectKey{k}, [][]byte{raw})[0]
+	}
+	in := base(ofGatewayAPI("GatewayClass", "", `{"controllerName":"chancery.dev/gateway-controller"}`))
+	in.Settings.GatewayServices = true
+	p := planOf(t, in, plan.Change{Put: []*projector.Object{
+		ofGatewayAPI("Gateway", "default", `{"gatewayClassName":"web","listeners":[{"name":"http","port":80,"protocol":"HTTP"}]}`),
+		ofGatewayAPI("HTTPRoute", "default", `{"parentRefs":[{"name":"web"}],"rules":[{"backendRefs":[{"name":"web","port":80}]}]}`),
+	}})
+	hasFindings := func(o plan.Effect) bool { return len(o.Findings) > 0 }
+	if p.Diff.Summarise(diff.Reader{}).Counts[diff.New] != 1 || len(p.Objects) != 2 || slices.ContainsFunc(p.Objects, hasFindings) {
+		t.Errorf("the plan is %q", lines(p))
+	}
+}
