@@ -31,8 +31,6 @@ type RequestBlame struct {
 	Edges    []EdgeOnset `json:"edges,omitempty" doc:"the edges on which the request's route has had requests"`
 	Findings []Finding   `json:"findings,omitempty" doc:"errors and warnings of the routes that take the request, or took it"`
 	Withheld *Withheld   `json:"withheld,omitempty" doc:"changes in the source that would alter what the request gets, and are not served"`
-	// Routes has Envoy's names of the routes that take the request now. It is not sent, because they may be anybody's.
-	Routes []string `json:"-"`
 }
 
 // Withheld is what a request would get if some objects were served as the source has them.

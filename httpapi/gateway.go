@@ -3,10 +3,11 @@ package httpapi
 // Gateway is a Gateway as the author of a route needs to know it.
 type Gateway struct {
 	Cluster   string            `json:"cluster"`
+	Kind      string            `json:"kind" enum:"Gateway,ListenerSet" doc:"for a parentRef"`
 	Namespace string            `json:"namespace"`
 	Name      string            `json:"name"`
 	State     string            `json:"state" doc:"that of the object"`
-	Addresses []string          `json:"addresses,omitempty" doc:"as in its status"`
+	Addresses []string          `json:"addresses,omitempty" doc:"as in the status of the Gateway"`
 	Listeners []GatewayListener `json:"listeners" doc:"of another team's Gateway, only those that admit the caller's routes"`
 }
 

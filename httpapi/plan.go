@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -20,6 +21,18 @@ type PlanFilesCommand struct {
 	Prune bool `json:"prune,omitempty" doc:"delete other objects of the same kinds in the same namespaces"`
 }
 
+// UnmarshalJSON refuses unknown fields, as the validation of other requests does.
+func (c *PlanFilesCommand) UnmarshalJSON(b []byte) error {
+	type fields PlanFilesCommand
+	return unmarshalStrictly(b, (*fields)(c))
+}
+
+func unmarshalStrictly(b []byte, into any) error {
+	d := json.NewDecoder(bytes.NewReader(b))
+	d.DisallowUnknownFields()
+	return d.Decode(into)
+}
+
 // PlanObject is an object in its canonical form.
 type PlanObject struct {
 	Group     string          `json:"group,omitempty" maxLength:"253"`
@@ -32,7 +45,7 @@ type PlanObject struct {
 // UnmarshalJSON decodes the object, and checks its key. A list of empty objects is thus refused before it is allocated.
 func (o *PlanObject) UnmarshalJSON(b []byte) error {
 	type fields PlanObject
-	if err := json.Unmarshal(b, (*fields)(o)); err != nil {
+	if err := unmarshalStrictly(b, (*fields)(o)); err != nil {
 		return err
 	}
 	switch {

@@ -41,10 +41,8 @@ type RollbackPreview struct {
 	// Compared is false if a snapshot is not stored. The effect is then unknown.
 	Compared bool                 `json:"compared"`
 	Requests diff.ChangedRequests `json:"requests" doc:"the requests that would fare differently"`
-	// Effect lists the changes of the configuration, grouped by the objects that cause them. Counts
-	// has the number of changed parts of each kind.
+	// Effect lists the changes of the configuration, grouped by the objects that cause them.
 	Effect []explain.ObjectDifference `json:"effect,omitempty"`
-	Counts map[string]int             `json:"counts,omitempty"`
 	// Problems lists findings that do not exist now.
 	Problems []Finding `json:"problems,omitempty"`
 }
@@ -103,14 +101,4 @@ func (c *Client) Hold(ctx context.Context, fleet, id string) (Hold, error) {
 func (c *Client) Extend(ctx context.Context, id string, p ExtendCommand) (command.Answer, error) {
 	var out command.Answer
 	return out, c.Post(ctx, "/v1/holds/"+url.PathEscape(id)+"/extend", p, &out)
-}
-
-// CountParts sets Counts from Effect.
-func (p *RollbackPreview) CountParts() {
-	p.Counts = map[string]int{}
-	for _, o := range p.Effect {
-		for _, part := range o.Parts {
-			p.Counts[string(part.Kind)]++
-		}
-	}
 }

@@ -62,9 +62,9 @@ type RouteTrouble struct {
 type Diagnosis struct {
 	Backends []Trouble `json:"backends,omitempty" doc:"those of its backends that have no pod that can answer"`
 	Policies []Trouble `json:"policies,omitempty" doc:"those of its policies for which edges lack the keys; no change is suspected then"`
-	Cause    *Cause    `json:"cause,omitempty" doc:"the change that a blame of its URL suspects, if it fails or has slowed down"`
+	Cause    *Cause    `json:"cause,omitempty" doc:"the change that a blame of one of its requests suspects, if it fails or has slowed down"`
 	// Cleared is false if the search was not possible, or took too long.
-	Cleared bool `json:"cleared,omitempty" doc:"a blame of its URL suspects no change"`
+	Cleared bool `json:"cleared,omitempty" doc:"that blame suspects no change"`
 }
 
 // MaxDiagnosed is the number of routes at the top of a page that get a Diagnosis.
@@ -105,7 +105,7 @@ func (r Route) Targets() (targets []string) {
 
 // ExampleURL returns a URL that a route takes, or "" if none is obvious.
 func (r Route) ExampleURL() string {
-	if !slices.Contains([]string{"prefix", "exact", "element"}, r.PathType) {
+	if !slices.Contains([]string{"prefix", "exact", "element"}, r.PathType) || len(r.Conditions) > 0 {
 		return ""
 	}
 	scheme := "http://"

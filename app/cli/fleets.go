@@ -16,7 +16,7 @@ import (
 
 // fleetsFlag is the flag for the operator's file.
 func fleetsFlag(f *pflag.FlagSet, s *projector.Settings) {
-	f.Func("fleets", "read Fleets and HostClaims from this `file`", func(path string) error {
+	f.Func("fleets", "read Fleets and HostClaims from this `file`; serve has one Fleet, which must be named default", func(path string) error {
 		b, err := os.ReadFile(path)
 		if err != nil {
 			return err

@@ -6,11 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/chancery-dev/chancery/app/cli/show"
+	"github.com/chancery-dev/chancery/federation/command"
 	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/projector/message"
 )
@@ -34,7 +36,8 @@ source has none of the bad values and that version is served. Changes to labels,
 annotations and other fields do not release it. Endpoints, Services, Secrets,
 Namespaces and ReferenceGrants are never rolled back.
 
-  chancery rollback                      to the previous good revision
+  chancery rollback                      to the previous good revision, unless routes
+                                         fail for another reason
   chancery rollback --to 10m             what changed in the last 10 minutes
   chancery rollback --to 10m -n shop     the same, only in the namespace shop
   chancery rollback --to r41             what changed since r41
@@ -181,6 +184,11 @@ func (r *rollback) run(cmd *cobra.Command, g globals, ask httpapi.RollbackComman
 		return err
 	}
 	ask.Fleet = string(plan.Fleet)
+	if r.to == "" && len(ask.Objects) == 0 && !ask.Pin {
+		if err := checkCause(cmd, g, client, plan); err != nil {
+			return err
+		}
+	}
 	if r.dryRun {
 		return show.RollbackPlan(cmd.OutOrStdout(), plan, g.show)
 	}
@@ -242,4 +250,25 @@ func (r *rollback) run(cmd *cobra.Command, g globals, ask httpapi.RollbackComman
 	}
 	g.say("next: %s: ‹chancery hold release %s›", next, a.Hold)
 	return err
+}
+
+// checkCause refuses a rollback that names no objects and no restore point, if routes fail for reasons that it does not undo.
+// Where many teams deploy, the last change is seldom the bad one.
+func checkCause(cmd *cobra.Command, g globals, client *httpapi.Client, plan httpapi.RollbackPreview) error {
+	ctx, cancel := context.WithTimeout(cmd.Context(), g.timeout)
+	defer cancel()
+	failing, _ := client.TroubledRoutes(ctx, string(plan.Fleet), g.namespace) // a rollback must not depend on a diagnosis
+	mayHelp := func(r httpapi.Route) bool {
+		d := cmp.Or(r.Diagnosis, &httpapi.Diagnosis{})
+		if d.Cause == nil {
+			return !d.Cleared
+		}
+		return slices.ContainsFunc(plan.Objects, func(o command.PlannedObject) bool { return slices.Contains(d.Cause.Undo.Objects, o.Object.String()) })
+	}
+	if len(failing.Items) == 0 || len(plan.Objects) == 0 || slices.ContainsFunc(failing.Items, mayHelp) {
+		return nil
+	}
+	first := failing.Items[0]
+	return &exitError{code: exitRefused, err: message.Errorf(
+		"the last change, of %s, is not why %s fails; see ‹chancery status›, or to undo it anyway, add --to r%d", plan.Objects[0].Object, first.Host+first.Path, plan.To)}
 }

@@ -43,7 +43,8 @@ been noticed. Fields that an API server adds are ignored. To wait for the versio
 it has: kubectl get httproute cart -o yaml | chancery wait -f -
 
 Exit code 3: an object is rejected, ignored or inactive (no Host covers it, for example),
-a route fails requests itself (its Service lacks the port), or a file cannot be read.
+a route fails requests itself (its Service lacks the port), edges refuse a policy's
+Secret, or a file cannot be read.
 4: not within --timeout, here 10m by default; the message says what is missing. 5: a hold
 or a pin serves another version; without objects, holds that people made do not count.
 Other warnings of a named object are printed, and the exit code is 0.`,

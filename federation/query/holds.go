@@ -21,11 +21,17 @@ const (
 	maxNamed      = 3
 )
 
-// Holds lists a fleet's active holds.
+// Holds lists a fleet's active holds. It leaves out one whose objects are all deleted, which needs nobody's attention: it
+// holds nothing unless the bad change returns, and ends after federation.GoneFor.
 func Holds(in hub.Inside) []httpapi.Hold {
 	out := []httpapi.Hold{}
+	exists := func(o decision.HeldObject) bool { return in.Objects.Served(o.Object) != nil }
 	for _, h := range in.Fleet.Holds {
-		out = append(out, Hold(in, h))
+		v := Hold(in, h)
+		deleted := len(h.Objects) > 0 && !slices.ContainsFunc(h.Objects, exists)
+		if !deleted || v.Held > 0 || h.Declared != nil {
+			out = append(out, v)
+		}
 	}
 	return out
 }

@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
+	"github.com/chancery-dev/chancery/api/chancery/policies"
 	"github.com/chancery-dev/chancery/federation/decision"
 	"github.com/chancery-dev/chancery/federation/fleet"
 	"github.com/chancery-dev/chancery/federation/history"
@@ -24,6 +26,7 @@ type Waiter struct {
 	ledger Ledger
 	scope  httpapi.ObjectMatch
 	wanted []*wantedObject
+	began  time.Time
 
 	decided    []ledger.ObjectKey // that Decision names; none means all in the scope
 	unrecorded bool               // this replica does not have Decision yet
@@ -31,7 +34,7 @@ type Waiter struct {
 
 // NewWaiter returns a waiter, or an error that says what is wrong with p or files. For a decision, call ReadDecision next.
 func NewWaiter(p httpapi.Wait, files []httpapi.PlanObject, l Ledger) (*Waiter, error) {
-	w := &Waiter{Wait: p, ledger: l, scope: httpapi.ObjectMatch{Cluster: p.Cluster, Namespace: p.Namespace}}
+	w := &Waiter{Wait: p, ledger: l, began: time.Now(), scope: httpapi.ObjectMatch{Cluster: p.Cluster, Namespace: p.Namespace}}
 	if p.Object != "" {
 		m, err := httpapi.ParseMatch(p.Object)
 		switch {
@@ -423,6 +426,7 @@ func (w *Waiter) objects(fleets []hub.Locator) (httpapi.Arrival, []hub.Locator, 
 				w.Position = 0
 				return stillWaiting("%s, which %s refers to, is not recorded", want.name, by), fleets, nil
 			}
+			a = worse(a, w.keys(fleets, want.key))
 			continue
 		}
 		one, l := w.anyOf(want, recorded[i])
@@ -438,6 +442,36 @@ func (w *Waiter) objects(fleets []hub.Locator) (httpapi.Arrival, []hub.Locator, 
 		return a, fleets, nil
 	}
 	return a, concerned, nil
+}
+
+// keysDelay is how long edges get to read a Secret and to report what is wrong with it.
+const keysDelay = 2 * time.Second
+
+// keys returns whether edges refuse a Secret that may have the keys of a policy. Such a Secret is never recorded, so nothing
+// shows which version they have read. k has no cluster.
+func (w *Waiter) keys(fleets []hub.Locator, k ledger.ObjectKey) httpapi.Arrival {
+	for _, l := range fleets {
+		// Only where there is a policy can a Secret be refused. That also keeps out the namespaces that the caller may not see.
+		hasPolicy := map[ledger.ClusterName]bool{}
+		for o := range l.Objects.All() {
+			wanted := w.Cluster == "" || w.Cluster == string(o.Key.Cluster)
+			if wanted && o.Key.Kind == policies.RouteKind && o.Key.Namespace == k.Namespace {
+				hasPolicy[o.Key.Cluster] = true
+			}
+		}
+		if len(hasPolicy) > 0 && time.Since(w.began) < keysDelay {
+			return stillWaiting("edges may not have read Secret %s/%s yet", k.Namespace, k.Name)
+		}
+		for _, e := range l.Edges {
+			for _, f := range e.Findings {
+				if projector.WithoutCluster(f.Object) == k && hasPolicy[f.Object.Cluster] && e.Online(l.Now) {
+					text := message.Sprintf("%s is rejected: %s %s", f.Object, f.Code, f.Message)
+					return httpapi.Arrival{Delivery: projector.DeliveryRejected, Message: text}
+				}
+			}
+		}
+	}
+	return arrived
 }
 
 // appendProblems appends the errors and warnings of an object, up to maxWaitFindings in all.

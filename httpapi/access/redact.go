@@ -183,7 +183,6 @@ func (v Sight) redactStruct(value reflect.Value) {
 		}
 	case *httpapi.RollbackPreview:
 		v.HideManifests(x)
-		defer x.CountParts() // those that remain
 	}
 	for i := range value.NumField() {
 		if value.Field(i).CanSet() {

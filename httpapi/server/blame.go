@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"crypto/x509"
 	"maps"
@@ -46,7 +45,6 @@ func (s *server) blameRequest(ctx context.Context, c httpapi.RequestBlameCommand
 		present := h.Present()
 		first, last := present[0], present[1]
 		out.Fleet, out.Since, out.Now = string(in.Fleet.Name), h.Since, v.ResultOf(last)
-		out.Routes = slices.Concat(first.Routes, last.Routes)
 		out.URL = h.Request.Scheme + "://" + h.Request.Authority + h.Request.Path
 		if canary := v.ResultOf(first); canary.String() != out.Now.String() {
 			out.Canary = &canary
@@ -161,7 +159,7 @@ func (s *server) gatherEvidence(ctx context.Context, in hub.Inside, h *history.R
 		}
 		out.Troubles = append(out.Troubles, endpointTroubles(d, reports)...)
 		if n := failingToConnect(d.Upstream, reports); n > 0 {
-			out.Troubles = append(out.Troubles, httpapi.Trouble{What: httpapi.ConnectFailures, Of: cmp.Or(d.Service, d.Upstream), Edges: n})
+			out.Troubles = append(out.Troubles, httpapi.Trouble{What: httpapi.ConnectFailures, Of: d.Backend(), Edges: n})
 		}
 	}
 	var policies []ledger.ObjectKey

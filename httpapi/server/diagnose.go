@@ -5,13 +5,14 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/chancery-dev/chancery/federation/health"
 	"github.com/chancery-dev/chancery/httpapi"
 	"github.com/chancery-dev/chancery/httpapi/access"
+	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector/analyse/diff"
 	"github.com/chancery-dev/chancery/projector/analyse/explain"
 )
 
@@ -38,7 +39,7 @@ func (s *server) diagnose(ctx context.Context, f *fleetRoutes, routes []httpapi.
 		}
 		r.Diagnosis = &httpapi.Diagnosis{Policies: s.keyTroubles(context.WithoutCancel(ctx), r.Fleet, routePoliciesWithKeys(*r))}
 		if len(r.Diagnosis.Policies) == 0 {
-			r.Diagnosis = s.suspect(ctx, *r)
+			r.Diagnosis = s.suspect(ctx, f, *r)
 		}
 		for _, b := range r.Backends {
 			d := explain.Destination{Upstream: b.Upstream, Service: b.Service}
@@ -72,11 +73,9 @@ type suspicion struct {
 	at time.Time
 }
 
-// suspect returns a diagnosis with the change that a blame of a troubled route's URL suspects.
-func (s *server) suspect(ctx context.Context, r httpapi.Route) *httpapi.Diagnosis {
-	// Without its conditions, the request would be that of another route.
-	request, err := explain.NewRequest("", r.ExampleURL(), nil)
-	if r.Trouble == nil || r.ExampleURL() == "" || len(r.Conditions) > 0 || err != nil {
+// suspect returns a diagnosis with the change that a blame of one of a troubled route's requests suspects.
+func (s *server) suspect(ctx context.Context, f *fleetRoutes, r httpapi.Route) *httpapi.Diagnosis {
+	if r.Trouble == nil {
 		return &httpapi.Diagnosis{}
 	}
 	key := fmt.Sprint(access.CallerIn(ctx).Grants, r.Fleet, r.Name, *r.Trouble)
@@ -87,14 +86,8 @@ func (s *server) suspect(ctx context.Context, r httpapi.Route) *httpapi.Diagnosi
 		return &known.Diagnosis
 	}
 
-	c := httpapi.RequestBlameCommand{Fleet: r.Fleet, AboutRequest: httpapi.AboutRequest{Request: request}}
-	if _, began := r.Symptom(); !began.IsZero() && s.Now().Sub(began) > causeWindow {
-		c.Since = began.Add(-causeWindow) // blame would not look back that far by itself
-	}
 	var found suspicion
-	// Another route may take the URL, as one for the exact path does beside one for the prefix.
-	isThisRoute := func(name string) bool { return withoutCluster(name) == withoutCluster(r.Name) }
-	if blame, err := s.blameRequest(ctx, c); err == nil && slices.ContainsFunc(blame.Routes, isThisRoute) {
+	if blame, ok := s.blameRoute(ctx, f, r); ok {
 		found.Cause, found.Cleared = blame.Cause, blame.Cause == nil
 	}
 	found.at = s.Now()
@@ -108,8 +101,17 @@ func (s *server) suspect(ctx context.Context, r httpapi.Route) *httpapi.Diagnosi
 	return &found.Diagnosis
 }
 
-// withoutCluster returns the part of a route's name that its copies in all clusters have in common.
-func withoutCluster(route string) string {
-	_, rest, _ := strings.Cut(route, "/")
-	return rest
+// blameRoute returns the blame of a request that a troubled route takes. ok is false if there is none, or the blame fails.
+func (s *server) blameRoute(ctx context.Context, f *fleetRoutes, r httpapi.Route) (_ httpapi.RequestBlame, ok bool) {
+	owner, _ := ledger.ParseObjectKey(r.Owner) // without one, no request is found
+	request, ok := diff.RequestFor(f.snapshot, owner, r.Name)
+	if !ok {
+		return httpapi.RequestBlame{}, false
+	}
+	c := httpapi.RequestBlameCommand{Fleet: r.Fleet, AboutRequest: httpapi.AboutRequest{Request: request}}
+	if _, began := r.Symptom(); !began.IsZero() && s.Now().Sub(began) > causeWindow {
+		c.Since = began.Add(-causeWindow) // blame would not look back that far by itself
+	}
+	blame, err := s.blameRequest(ctx, c)
+	return blame, err == nil
 }

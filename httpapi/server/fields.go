@@ -34,10 +34,11 @@ func (s *server) addFields(events []httpapi.Event) error {
 		if previous == nil {
 			continue
 		}
-		fields, err := s.changedFields(k, ledger.Position(e.Position)-1, ledger.Position(e.Position), 10*maxEventFields)
+		version, err := s.versionAt(k, ledger.Position(e.Position))
 		if err != nil {
 			return err
 		}
+		fields := changedFields(previous, version, 10*maxEventFields)
 		events[i].MoreFields = max(len(fields)-maxEventFields, 0)
 		for _, f := range fields[:min(len(fields), maxEventFields)] {
 			d := httpapi.FieldDiff{Path: f.Path, Old: f.Good, New: f.Bad}
@@ -50,20 +51,20 @@ func (s *server) addFields(events []httpapi.Event) error {
 	return nil
 }
 
-// changedFields returns up to limit fields in which an object differs between two ledger positions. It returns nil if the
-// content of either version was dropped or cannot be decoded.
-func (s *server) changedFields(k ledger.ObjectKey, from, to ledger.Position, limit int) ([]projector.Field, error) {
+// changedFields returns up to limit fields in which two versions of an object differ. Either may be nil. It returns nil if
+// the content of one was dropped or cannot be decoded.
+func changedFields(from, to *projector.Object, limit int) []projector.Field {
 	var meanings [2]projector.Meaning
-	for i, pos := range []ledger.Position{from, to} {
-		o, err := s.versionAt(k, pos)
-		if err != nil || o != nil && o.Raw == nil {
-			return nil, err
+	for i, o := range []*projector.Object{from, to} {
+		if o != nil && o.Raw == nil {
+			return nil
 		}
+		var err error
 		if meanings[i], err = kinds.All.MeaningOf(o, []string{projector.AllLabels}); err != nil {
-			return nil, nil //nolint:nilerr // an object that cannot be decoded has no fields
+			return nil
 		}
 	}
-	return projector.ChangedFields(meanings[0], meanings[1], limit), nil
+	return projector.ChangedFields(meanings[0], meanings[1], limit)
 }
 
 // versionAt returns the newest version of an object up to a ledger position, with any Secret data removed. It returns nil if

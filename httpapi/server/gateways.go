@@ -24,7 +24,7 @@ type gatewaysParams struct {
 }
 
 func (s *server) registerGateways(api huma.API) {
-	summary := "The Gateways of the caller's namespaces, and those that admit their routes"
+	summary := "The Gateways and ListenerSets of the caller's namespaces, and those that admit their routes"
 	huma.Register(api, operation(httpapi.RightView, "gateways", http.MethodGet, "/v1/gateways", summary), s.gateways)
 }
 
@@ -35,7 +35,7 @@ func (s *server) gateways(ctx context.Context, p *gatewaysParams) (*body[httpapi
 	all, err := listAll(access.Unlimited(ctx), s, p.Fleet, func(in hub.Inside) (items []httpapi.Gateway) {
 		for o := range in.Objects.All() {
 			k := o.Key
-			listeners, isGateway := kinds.ListenersOf(o)
+			listeners, parent, isGateway := kinds.ListenersOf(o)
 			if !isGateway || p.Cluster != "" && p.Cluster != string(k.Cluster) {
 				continue
 			}
@@ -43,8 +43,11 @@ func (s *server) gateways(ctx context.Context, p *gatewaysParams) (*body[httpapi
 			own := p.Has(decision.Scope{Cluster: k.Cluster, Namespace: k.Namespace}) && access.SightOf(ctx).Sees(k)
 			namespaces := routeNamespaces(who, k.Cluster, p.Namespace)
 			g := httpapi.Gateway{
-				Cluster: string(k.Cluster), Namespace: k.Namespace, Name: k.Name, State: string(report.State), Addresses: in.AddressesOf(k),
+				Cluster: string(k.Cluster), Kind: k.Kind, Namespace: k.Namespace, Name: k.Name, State: string(report.State),
 				Listeners: []httpapi.GatewayListener{},
+			}
+			if parent == k || report.State == projector.Accepted { // anybody can name a Gateway as a parent
+				g.Addresses = in.AddressesOf(parent)
 			}
 			for _, l := range listeners {
 				admits := func(namespace string) bool { return l.Namespaces.Has(namespace, namespaceLabels(in, k.Cluster)) }

@@ -117,7 +117,7 @@ func mergeHealth(d *explain.Destination, reports []health.Report) (trouble strin
 	if empty+unusable < d.Asked {
 		where = fmt.Sprintf(" at %d of %d edges", empty+unusable, d.Asked)
 	}
-	switch service := cmp.Or(d.Service, d.Upstream); {
+	switch service := d.Backend(); {
 	case unusable > 0:
 		return fmt.Sprintf("but no endpoint of %s is healthy%s, so expect 503", service, where)
 	case empty > 0:
@@ -144,10 +144,10 @@ func withoutEndpoints(upstream string, reports []health.Report) (empty, unusable
 func endpointTroubles(d explain.Destination, reports []health.Report) (troubles []httpapi.Trouble) {
 	empty, unusable := withoutEndpoints(d.Upstream, reports)
 	if empty > 0 {
-		troubles = append(troubles, httpapi.Trouble{What: httpapi.NoEndpoints, Of: cmp.Or(d.Service, d.Upstream), Edges: empty})
+		troubles = append(troubles, httpapi.Trouble{What: httpapi.NoEndpoints, Of: d.Backend(), Edges: empty})
 	}
 	if unusable > 0 {
-		troubles = append(troubles, httpapi.Trouble{What: httpapi.Unhealthy, Of: cmp.Or(d.Service, d.Upstream), Edges: unusable})
+		troubles = append(troubles, httpapi.Trouble{What: httpapi.Unhealthy, Of: d.Backend(), Edges: unusable})
 	}
 	return troubles
 }

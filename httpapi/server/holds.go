@@ -271,6 +271,5 @@ func (s *server) preview(ctx context.Context, p command.RollbackPlan) (out httpa
 	}
 	out.Requests = d.found.Summarise(s.readerOf(ctx, string(p.Fleet), true))
 	out.Compared, out.Notes = d.Compared, append(out.Notes, d.Notes...)
-	out.CountParts()
 	return out, nil
 }

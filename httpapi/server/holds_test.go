@@ -84,7 +84,7 @@ func TestRollback(t *testing.T) {
 	if d := cmp.Diff(want, got); d != "" {
 		t.Errorf("planned (-want +got):\n%s", d)
 	}
-	if p.To != good || p.From != s.Newest || p.Digest == "" || p.ToAt.IsZero() || p.Edges != 1 || p.Envoys != 1 || !p.Compared || p.Counts["route"] != 1 {
+	if p.To != good || p.From != s.Newest || p.Digest == "" || p.ToAt.IsZero() || p.Edges != 1 || p.Envoys != 1 || !p.Compared || len(p.Effect) == 0 {
 		t.Errorf("plan %+v", p)
 	}
 	if len(p.Effect) != 1 || p.Effect[0].Object != webKey || len(p.Missing)+len(p.Exposes)+len(p.Problems) > 0 {

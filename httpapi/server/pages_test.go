@@ -100,6 +100,9 @@ func TestRoutes(t *testing.T) {
 			t.Errorf("series of %q: %+v, %v", namespace, s, err)
 		}
 	}
+	if s, err := c.Series(t.Context(), url.Values{"route": {"east/default/unknown"}}); err != nil || len(s.Points) > 0 {
+		t.Errorf("a route that has no series is plotted: %+v, %v", s, err)
+	}
 	for _, minutes := range []string{"5", "180"} {
 		s, err := c.Series(t.Context(), url.Values{"route": {cart.Name}, "minutes": {minutes}})
 		if err != nil || len(s.Points) != 1 || s.Points[0].Counts != want {

@@ -35,7 +35,7 @@ func (s *server) registerPlan(api huma.API) {
 	op := operation(httpapi.RightView, "plan-files", http.MethodPost, httpapi.PlanPath, "The effect of applying objects")
 	op.MaxBodyBytes = maxPlanBody
 	// Validation would decode every object into maps, at up to 50 times its size, before the meter has seen it.
-	// PlanObject checks itself instead.
+	// The command checks itself instead.
 	op.SkipValidateBody = true
 	huma.Register(api, op, func(ctx context.Context, p *struct{ Body httpapi.PlanFilesCommand }) (*body[httpapi.FilePlan], error) {
 		return s.planFiles(ctx, p.Body)
@@ -52,6 +52,9 @@ func (s *server) planFiles(ctx context.Context, p httpapi.PlanFilesCommand) (*bo
 		return nil, err
 	}
 	defer leave()
+	// The caller sees how the copies in other clusters would be served, but plans only for their own.
+	served := ctx
+	ctx = access.InOwnClusters(ctx)
 	var base compile.Inputs
 	out := httpapi.FilePlan{Against: "live"}
 	var clusters []ledger.ClusterName
@@ -118,13 +121,22 @@ func (s *server) planFiles(ctx context.Context, p httpapi.PlanFilesCommand) (*bo
 	for _, o := range p.Objects {
 		access.SightOf(ctx).AddHosts(o.Object)
 	}
-	out.Requests = out.Diff.Summarise(s.readerOf(ctx, out.Fleet, true))
+	out.Requests = out.Diff.Summarise(s.readerOf(served, out.Fleet, true))
 	// A reference needs no grant in every API, and must not reveal what another namespace has.
 	probes := func(r plan.Remark) bool {
 		return r.Refers != nil && r.Refers.Kind == "Service" && access.SightOf(ctx).Hides(*r.Refers)
 	}
-	for i, o := range out.Objects {
-		out.Objects[i].Findings, out.Objects[i].Fixed = slices.DeleteFunc(o.Findings, probes), slices.DeleteFunc(o.Fixed, probes)
+	effects := out.Objects
+	out.Objects = []plan.Effect{}
+	for _, o := range effects {
+		o.Findings, o.Fixed = slices.DeleteFunc(o.Findings, probes), slices.DeleteFunc(o.Fixed, probes)
+		if k, err := ledger.ParseObjectKey(o.Key); err == nil && access.SightOf(ctx).Hides(k) {
+			o = plan.Effect{Key: o.Key, Parts: o.Parts, More: o.More} // the rest is about its manifest
+			if len(o.Parts) == 0 {
+				continue
+			}
+		}
+		out.Objects = append(out.Objects, o)
 	}
 	return &body[httpapi.FilePlan]{out}, nil
 }

@@ -71,6 +71,11 @@ func TestPlanFiles(t *testing.T) {
 			t.Errorf("%+v: %v", command, err)
 		}
 	}
+	for _, misspelt := range []string{`{"objects":[],"prnue":true}`, `{"objects":[{"kind":"Mapping","name":"a","nmaespace":"b","object":{}}]}`} {
+		if code, answer := in.ask(in.web(pki.Operator), "POST "+httpapi.PlanPath+" "+misspelt); code/100 != 4 || !strings.Contains(answer, "unknown field") {
+			t.Errorf("%s: %d %s", misspelt, code, answer)
+		}
+	}
 	// More than other requests may bring.
 	large := other
 	large.Object = json.RawMessage(strings.Replace(string(other.Object), `"spec":{`, `"spec":{"docs":{"display_name":"`+strings.Repeat("x", 200<<10)+`"},`, 1))

@@ -141,7 +141,7 @@ func TestAnObjectIsRolledBackToWhatWasServed(t *testing.T) {
 
 	r.tell(r.route("shop", "10.0.1.2"))
 	r.awaitApprovals(1)
-	r.run("rollback mapping/shop --dry-run", 0, `(?s)"10.0.1.2" → "10.0.1.1".*That changes 1 route,`)
+	r.run("rollback mapping/shop --dry-run", 0, `(?s)"10.0.1.2" → "10.0.1.1".*It is sent to `)
 }
 
 func TestAVersionThatAGateTookBackIsNotServed(t *testing.T) {

@@ -17,6 +17,7 @@ import (
 	"github.com/chancery-dev/chancery/httpapi/access"
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/analyse/effect"
 	"github.com/chancery-dev/chancery/projector/analyse/explain"
 	"github.com/chancery-dev/chancery/projector/match"
 	"github.com/chancery-dev/chancery/projector/message"
@@ -127,14 +128,18 @@ func (s *server) selectRoutes(ctx context.Context, p *routesParams, selected fun
 				return all, nil, err
 			}
 		}
+		// A shared object is served under the name of one of its copies.
+		named := func(k ledger.ObjectKey) bool {
+			return selected(k) || byObject && slices.ContainsFunc(f.state.Objects.CopyKeys(k), selected)
+		}
 		for i, e := range entries {
 			mayFit := host == "" || sight.Limited || match.Within(host, e.Host)
 			if !mayFit || !strings.HasPrefix(e.Path, p.Path) || p.Name != "" && !sameRoute(f.state, p.Name, e.Name) {
 				continue
 			}
 			owner := f.ownerOf(ctx, e)
-			bySelected := func(p explain.Protection) bool { return byObject && p.Counter != "" && selected(p.Policy) }
-			wanted := selected(owner) || slices.ContainsFunc(e.Protections, bySelected)
+			bySelected := func(p explain.Protection) bool { return byObject && p.Counter != "" && named(p.Policy) }
+			wanted := named(owner) || slices.ContainsFunc(e.Protections, bySelected)
 			if !wanted || !who.MayIn(httpapi.RightView, decision.Scope{Cluster: owner.Cluster, Namespace: owner.Namespace}) {
 				continue
 			}
@@ -166,11 +171,11 @@ func (s *server) selectRoutes(ctx context.Context, p *routesParams, selected fun
 
 // sameRoute reports whether two names are those of one route. That of a shared route has the cluster of its newest copy.
 func sameRoute(in hub.Inside, a, b string) bool {
-	clusterA, restA, _ := strings.Cut(a, "/")
-	clusterB, restB, _ := strings.Cut(b, "/")
-	namespace, _, _ := strings.Cut(restA, "/")
+	clusterA, namespace, nameA := effect.SplitCounter(a)
+	clusterB, namespaceB, nameB := effect.SplitCounter(b)
 	shares := func(cluster string) bool { return in.Objects.SharesNamespace(ledger.ClusterName(cluster), namespace) }
-	return restA == restB && (clusterA == clusterB || shares(clusterA) && shares(clusterB))
+	areCopies := namespace == namespaceB && nameA == nameB && shares(clusterA) && shares(clusterB)
+	return a == b || areCopies
 }
 
 // troubled filters routes, in place, to those that fail or have slowed down. Of several entries with the same fleet and

@@ -18,7 +18,10 @@ import (
 // Like any right to view, that covers the past. The other clusters' manifests and events stay hidden.
 
 // servedPaths are the operations that show the served configuration.
-var servedPaths = []string{"/v1/routes", "/v1/explain", "/v1/traffic", "/v1/traffic/series", "/v1/rollback/plan", httpapi.RequestHistoryPath, httpapi.RequestBlamePath}
+var servedPaths = []string{
+	"/v1/routes", "/v1/explain", "/v1/traffic", "/v1/traffic/series", "/v1/rollback/plan",
+	httpapi.PlanPath, httpapi.RequestHistoryPath, httpapi.RequestBlamePath,
+}
 
 // acrossFleets returns a context in which the caller may view their shared namespaces in all clusters that share them.
 func (s *server) acrossFleets(ctx context.Context) context.Context {

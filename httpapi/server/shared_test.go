@@ -39,6 +39,7 @@ func TestATeamSeesItsSharedRoutesFromEveryCluster(t *testing.T) {
 	}{
 		{"west/default", "GET /v1/routes", true},
 		{"west/default", explain, true},
+		{"west/default", "GET /v1/routes?object=west:mapping/default/web", true},
 		{"west/*", "GET /v1/routes", true},
 		{"west/default", "GET /v1/objects", false},
 		{"west/default", "GET /v1/history", false},
@@ -49,6 +50,21 @@ func TestATeamSeesItsSharedRoutesFromEveryCluster(t *testing.T) {
 		if code != http.StatusOK || strings.Contains(answer, served) != c.sees || strings.Contains(answer, "zebra-cart") {
 			t.Errorf("%s, %s: %d %s", c.who, c.call, code, answer)
 		}
+	}
+}
+
+func TestATeamPlansAPolicyForTheCopyOfAnotherCluster(t *testing.T) {
+	in, _ := startFleet(t)
+	const objects = `"objects":[{"group":"chancery.dev","kind":"RoutePolicy","namespace":"default","name":"p","object":{
+		"apiVersion":"chancery.dev/v1alpha1","kind":"RoutePolicy","metadata":{"name":"p","namespace":"default"},
+		"spec":{"targetRefs":[{"group":"getambassador.io","kind":"Mapping","name":"web"}],"clientCIDRs":{"allow":["192.0.2.0/24"]}}}}]`
+	dana := in.holderOf("west/default")
+	code, answer := in.ask(dana, "POST "+httpapi.PlanPath+" {"+objects+"}")
+	if code != http.StatusOK || !strings.Contains(answer, "with address list") || strings.Contains(answer, "outside your namespaces") {
+		t.Errorf("%d %s", code, answer)
+	}
+	if code, answer := in.ask(dana, "POST "+httpapi.PlanPath+` {"cluster":"east",`+objects+"}"); code != http.StatusForbidden {
+		t.Errorf("a plan for the other cluster: %d %s", code, answer)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/analyse/diff"
 	"github.com/chancery-dev/chancery/projector/analyse/explain"
 	"github.com/chancery-dev/chancery/projector/analyse/plan"
 	"github.com/chancery-dev/chancery/projector/compile"
@@ -280,4 +281,40 @@ func TestIncrementalEqualsFullWithCopies(t *testing.T) {
 			f.expectFull()
 		}
 	})
+}
+
+// An API server gives each copy metadata of its own.
+func TestCopiesOfAPolicyDifferOnlyByTheirSpecs(t *testing.T) {
+	f := newTwoClusters(t, "shop", "infra")
+	policy := func(created, timeout string) string {
+		return fmt.Sprintf(`{apiVersion: chancery.dev/v1alpha1, kind: RoutePolicy, metadata: {name: p, namespace: infra, creationTimestamp: "%s-01-01T00:00:00Z"},
+  spec: {targetRefs: [{kind: Gateway, name: edge}], timeouts: {request: %s}}}`, created, timeout)
+	}
+	f.applyIn("east", policy("2025", "5s"))
+	west := f.applyIn("west", policy("2026", "5s"))
+	if report, _ := f.c.Report(west); len(report.Findings) > 0 {
+		t.Errorf("an equal copy has the findings %v", report.Findings)
+	}
+	f.applyIn("east", policy("2025", "7s"))
+	report, _ := f.c.Report(west)
+	if _, superseded := report.SupersededBy(); !superseded {
+		t.Errorf("a copy that is behind has the findings %v", report.Findings)
+	}
+}
+
+// The routes and upstreams of a shared route have the names of its newest copy, which makes no difference to requests.
+func TestAnotherCopyIsNoOtherBackend(t *testing.T) {
+	f := newTwoClusters(t, "shop", "infra")
+	route := func(canary int) string {
+		return gatewayObject("HTTPRoute shop/web", fmt.Sprintf("parentRefs: [{name: edge, namespace: infra}], hostnames: [shop.test], "+
+			"rules: [{backendRefs: [{name: v0, port: 80, weight: %d}, {name: v1, port: 80, weight: %d}]}]", 100-canary, canary))
+	}
+	f.applyIn("east", route(0))
+	f.applyIn("west", route(0))
+	before := f.c.Compile().Snapshot
+	f.applyIn("west", route(40))
+	groups := diff.Compare(f.c.Compile().Snapshot, before, diff.Options{}).Summarise(diff.Reader{}).Groups
+	if want := "HTTPRoute shop/web, 40 % of them, to v0.shop:80 in place of v1.shop:80"; len(groups) != 1 || groups[0].Change() != want {
+		t.Errorf("going back changes %+v, want only %q", groups, want)
+	}
 }

@@ -29,6 +29,9 @@ func unusableSecrets(problems []live.Problem) []federation.EdgeFinding {
 				f.Severity = projector.Error
 			}
 			out = append(out, f)
+			if p.Invalid {
+				out = append(out, federation.EdgeFinding{Object: p.Object, Namespace: f.Namespace, Code: f.Code, Severity: projector.Error, Message: f.Message})
+			}
 		case p.Unusable && p.Object.Namespace != ir.FilesNamespace:
 			out = append(out, federation.EdgeFinding{Object: p.Object, Code: projector.CodeSecretRefused, Severity: projector.Error, Message: p.Text})
 		}

@@ -24,6 +24,8 @@ const (
 	maxQuestions = 8
 	// healthLimit bounds the wait for Envoy. The hub has stopped listening by then.
 	healthLimit = 2 * time.Second
+	// redialLimit bounds the time that one question spends on connecting to endpoints.
+	redialLimit = 200 * time.Millisecond
 )
 
 // answerQuestions answers the health questions of hubs until ctx ends.
@@ -99,6 +101,8 @@ func UpstreamHealth(ctx context.Context, admin *process.Admin, names []string) (
 	if err := json.Unmarshal(b, &answer); err != nil {
 		return nil, fmt.Errorf("envoy's upstreams: %w", err)
 	}
+	ctx, cancel := context.WithTimeout(ctx, redialLimit)
+	defer cancel()
 	out := map[string]health.Upstream{}
 	for _, c := range answer.Clusters {
 		if !slices.Contains(names, c.Name) {
@@ -107,6 +111,10 @@ func UpstreamHealth(ctx context.Context, admin *process.Admin, names []string) (
 		u := health.Upstream{Count: len(c.Hosts)}
 		for _, h := range c.Hosts {
 			e := h.endpoint()
+			// Envoy's counts say so until its next connection, which takes a request.
+			if e.State == health.Unreachable && accepts(ctx, e.Address) {
+				e.State = health.Healthy
+			}
 			if e.State == health.Healthy || e.State == health.Draining {
 				u.Usable++
 			}
@@ -119,6 +127,12 @@ func UpstreamHealth(ctx context.Context, admin *process.Admin, names []string) (
 		out[c.Name] = u
 	}
 	return out, nil
+}
+
+// accepts reports whether a TCP connection to an address succeeds.
+func accepts(ctx context.Context, address string) bool {
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+	return err == nil && conn.Close() == nil
 }
 
 // endpoint converts Envoy's status of an endpoint to the form that the hub expects.

@@ -62,8 +62,12 @@ func (p *Data) answerKeys(need ir.SecretRef, now time.Time) {
 		problem.Object, problem.Remedy = ref.key(cluster), "correct the Secret's data"
 		switch known := c.certaintyOf(ref.Kind, ref.Namespace, ref.Name); {
 		case !errors.Is(err, errAbsent):
+			problem.Invalid = err != nil
 		case p.foreign(cluster):
 			err, problem.Remedy = errors.New("the edges of other clusters cannot read it"), "share its namespace, and create it in each cluster"
+		case known == upToDate && need.Shared:
+			deleted, problem.Remedy = true, "create it in every cluster, or correct the name"
+			err = fmt.Errorf("%w in cluster %s", err, cluster)
 		case known == upToDate:
 			deleted, problem.Remedy = true, "create it, or correct the name"
 		default:

@@ -238,6 +238,8 @@ type Problem struct {
 	Remedy string `json:"remedy,omitempty"`
 	// Unusable means that Object is a Secret whose content cannot be served, or that an enforcer is closed for lack of keys.
 	Unusable bool `json:"unusable,omitempty"`
+	// Invalid means that Object is a Secret whose data is not the keys that an enforcer needs, whatever is served instead.
+	Invalid bool `json:"invalid,omitempty"`
 }
 
 // String returns the problem as one line.

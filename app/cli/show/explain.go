@@ -144,6 +144,9 @@ func (p steps) routes(e explain.Explanation) {
 		}
 		match := fmt.Sprintf("%d. %s", r.Index, r.Match)
 		if r.Share > 0 {
+			if !p.wide && slices.ContainsFunc(e.Destinations, func(d explain.Destination) bool { return d.Route == r.Index }) {
+				r.Action = "" // its upstreams follow
+			}
 			p.line("route", match, r.Action, partOf(r.Share), origin(r.From))
 			continue
 		}
@@ -180,6 +183,7 @@ func (p steps) targets(e explain.Explanation) {
 	for _, t := range e.Destinations {
 		if !p.wide {
 			t.From = nil // they are all that lead to the upstream
+			t.Upstream = t.Backend()
 		}
 		p.line("upstream", t.Upstream, partOf(t.Share), origins(t.From))
 		if t.Path != "" {
@@ -194,7 +198,7 @@ func (p steps) targets(e explain.Explanation) {
 		}
 		switch {
 		case !t.EndpointsKnown:
-			p.line("endpoints", t.EndpointsFrom, "unknown here: the edges watch them, and they are always current")
+			p.line("endpoints", "unknown here: the edges watch them, and they are always current")
 		case len(t.Health) > 0:
 			p.health(t)
 		case len(t.Endpoints) == 0 && t.Asked > 0:
@@ -210,7 +214,7 @@ func (p steps) targets(e explain.Explanation) {
 // health lists the endpoints of a destination as the edges see them, the worst first.
 func (p steps) health(t explain.Destination) {
 	const few = 10
-	p.line("endpoints", t.Service, "as seen by "+count(t.Asked, "edge"))
+	p.line("endpoints", "as seen by "+count(t.Asked, "edge"))
 	listed := t.Health
 	if !p.wide {
 		listed = listed[:min(len(listed), few)]

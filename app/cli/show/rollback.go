@@ -201,15 +201,9 @@ func rollbackEffect(b *strings.Builder, p httpapi.RollbackPreview, o Options) {
 	case p.Before == p.After:
 		b.WriteString("\nWhat is served does not change.\n")
 		return
-	case len(p.Counts) == 0:
+	case len(p.Effect) == 0:
 		fmt.Fprintf(b, "\nIt is sent to %s: %s.\n", on, withoutParts(p.Requests))
 		return
-	}
-	var parts []string
-	for _, k := range explain.Kinds {
-		if n := p.Counts[string(k)]; n > 0 {
-			parts = append(parts, count(n, string(k)))
-		}
 	}
 	effect := slices.DeleteFunc(slices.Clone(p.Effect), func(e explain.ObjectDifference) bool {
 		return o.Format != Wide && (e.Object == "" || slices.ContainsFunc(p.Objects, func(x command.PlannedObject) bool { return x.Object.String() == e.Object }))
@@ -221,7 +215,7 @@ func rollbackEffect(b *strings.Builder, p httpapi.RollbackPreview, o Options) {
 	case len(effect) > 0:
 		end = ". Effects on other objects:"
 	}
-	fmt.Fprintf(b, "\nThat changes %s, on %s%s\n", strings.Join(parts, ", "), on, end)
+	fmt.Fprintf(b, "\nIt is sent to %s%s\n", on, end)
 	for i, x := range effect {
 		if i == maxPlanObjects {
 			fmt.Fprintf(b, "  and parts of %s more\n", count(len(effect)-i, "object"))

@@ -42,14 +42,14 @@ func routeTable(routes []httpapi.Route) Table {
 
 // Gateways writes Gateways with their addresses and listeners.
 func Gateways(w io.Writer, l httpapi.List[httpapi.Gateway], o Options) error {
-	t := Table{Columns: columns("CLUSTER", "NAMESPACE", "NAME", "STATE", "ADDRESSES", "LISTENERS")}
+	t := Table{Columns: columns("CLUSTER", "KIND", "NAMESPACE", "NAME", "STATE", "ADDRESSES", "LISTENERS")}
 	for _, g := range l.Items {
 		listeners := each(g.Listeners, func(l httpapi.GatewayListener) string {
 			return fmt.Sprintf("%s (%s %s:%d)", l.Name, l.Protocol, l.Hostname, l.Port)
 		})
-		t.Rows = append(t.Rows, []string{g.Cluster, g.Namespace, g.Name, g.State, strings.Join(g.Addresses, ","), strings.Join(listeners, ", ")})
+		t.Rows = append(t.Rows, []string{g.Cluster, g.Kind, g.Namespace, g.Name, g.State, strings.Join(g.Addresses, ","), strings.Join(listeners, ", ")})
 	}
-	name := func(g httpapi.Gateway) string { return g.Cluster + ":Gateway/" + g.Namespace + "/" + g.Name }
+	name := func(g httpapi.Gateway) string { return g.Cluster + ":" + g.Kind + "/" + g.Namespace + "/" + g.Name }
 	return list(w, "GatewayList", l, t, name, "No Gateway admits your routes; ask your platform team.", o)
 }
 
@@ -86,7 +86,7 @@ func diagnosisText(b *strings.Builder, r httpapi.Route, now time.Time) {
 		}
 	case d.Cleared:
 		line("suspect:", "no change of the configuration")
-	case r.ExampleURL() != "" && len(r.Conditions) == 0:
+	case r.ExampleURL() != "":
 		line("next:", message.Sprintf("‹chancery blame %s›", r.ExampleURL()))
 	default:
 		line("next:", message.Sprintf("‹chancery history %s›", r.Owner))

@@ -95,7 +95,7 @@ func rollbackPlan() httpapi.RollbackPreview {
 	if err := serving.UnmarshalText([]byte(digest)); err != nil {
 		panic(err)
 	}
-	p := httpapi.RollbackPreview{Compared: true, Counts: map[string]int{"route": 2, "host": 1}}
+	p := httpapi.RollbackPreview{Compared: true}
 	p.RollbackPlan = command.RollbackPlan{
 		Fleet: "default", Digest: digest, From: 5, To: 3, Position: 30, ToAt: now.Add(-time.Hour), Until: now.Add(time.Hour),
 		Before: projector.Fingerprint(serving), After: projector.Fingerprint{1}, Edges: 1, Envoys: 2,

@@ -147,3 +147,30 @@ func TestAPolicyIsAnOrdinaryObject(t *testing.T) {
 	s.command("rollback", "routepolicy/default/office", "--yes", "--consent", "--reason", "a test")
 	s.answers(get, "status 403")
 }
+
+// TestAWaitFailsForASecretThatAPolicyRefuses, although the last good passwords are served, and only edges read the data.
+func TestAWaitFailsForASecretThatAPolicyRefuses(t *testing.T) {
+	t.Parallel()
+	s := newSystem(t, "east")
+	users := func(line string) string {
+		return fmt.Sprintf("{apiVersion: v1, kind: Secret, metadata: {name: users, namespace: default}, stringData: {.htpasswd: %q}}\n", line)
+	}
+	const good = "ann:{SHA}GpHWL3ymc5liWkNopqtdSjuqYHM="
+	s.Write("east", "users.yaml", users(good))
+	s.Write("east", "base.yaml", join(gatewayClass, gatewayWith(httpListener), Service("web", s.Backend("web")),
+		httpRoute("shop", "shop.example.com", ruleFor("/", "web")),
+		policyFor("RoutePolicy", "login", "HTTPRoute shop", "basicAuth: {users: {name: users}}")))
+	s.Start()
+	s.Ready()
+	for _, step := range []struct {
+		line string
+		code int
+	}{{"ann has no hash", 3}, {good, 0}} {
+		s.Eventually(fmt.Sprint("wait exits with ", step.code), func() error {
+			if code, output := s.awaitFile("users.yaml", users(step.line)); code != step.code {
+				return errors.New(output)
+			}
+			return nil
+		})
+	}
+}

@@ -132,4 +132,6 @@ func TestStatisticsShowTrouble(t *testing.T) {
 		}
 		return nil
 	})
+	s.serving(99, nil, func(http.ResponseWriter, *http.Request) {})
+	s.prints("explain "+host+"/down/", "8080 healthy") // although no request has shown that to Envoy
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/chancery-dev/chancery/ledger"
+	"github.com/chancery-dev/chancery/projector"
 	"github.com/chancery-dev/chancery/projector/message"
 )
 
@@ -252,13 +253,18 @@ func objectName(k ledger.ObjectKey) message.Text {
 	return message.Object(k.Kind+" "+strings.TrimPrefix(k.Namespace+"/"+k.Name, "/"), k)
 }
 
+// sameName reports whether two objects differ at most in their cluster, as the copies of a shared object do.
+func sameName(a, b ledger.ObjectKey) bool {
+	return projector.WithoutCluster(a) == projector.WithoutCluster(b)
+}
+
 // describe returns phrases that say how the requests of g change. foreign means that the reader may not see one of g's
 // routes; whatever would reveal that route is then left out.
 func (r Reader) describe(g *Group, foreign bool) (out []message.Text) {
 	add := func(format string, args ...any) { out = append(out, message.Sprintf(format, args...)) }
 	a, b := g.Before, g.After
 	switch none := (ledger.ObjectKey{}); {
-	case a.Source != none && b.Source != none && a.Source != b.Source:
+	case a.Source != none && b.Source != none && (foreign || !sameName(a.Source, b.Source)):
 		add("%s → %s", objectName(a.Source), objectName(b.Source))
 	case a.Source != none || b.Source != none:
 		add("%s", objectName(cmp.Or(b.Source, a.Source)))
@@ -330,7 +336,7 @@ func describeAction(was, is Route) message.Text {
 		return message.Sprintf("answered with %d", is.Status)
 	case Forward:
 	}
-	if was.Action == Forward && was.Source == is.Source {
+	if was.Action == Forward && sameName(was.Source, is.Source) {
 		return message.Sprintf("to %s in place of %s", describeBackends(is), describeBackends(was))
 	}
 	return "to " + describeBackends(is)

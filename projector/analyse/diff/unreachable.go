@@ -8,6 +8,7 @@ import (
 
 	"github.com/chancery-dev/chancery/ledger"
 	"github.com/chancery-dev/chancery/projector"
+	"github.com/chancery-dev/chancery/projector/analyse/explain"
 	"github.com/chancery-dev/chancery/projector/write/ir"
 )
 
@@ -20,6 +21,19 @@ func Reached(s *projector.Snapshot, objects []ledger.ObjectKey, cache *Cache) (o
 		}
 	}
 	return out
+}
+
+// RequestFor returns a request that a route of an object takes, over HTTP. ok is false if none is found.
+func RequestFor(s *projector.Snapshot, owner ledger.ObjectKey, route string) (_ explain.Request, ok bool) {
+	groups := Compare(projector.EmptySnapshot(), s, Options{Objects: []ledger.ObjectKey{owner}}).Groups
+	i := slices.IndexFunc(groups, func(g Group) bool {
+		// The redirect of cleartext requests has the name of the route too.
+		return g.After.Name == route && g.After.Action != ToHTTPS && g.Protocol == "http" && g.Curl != "" && !g.Minor
+	})
+	if i < 0 {
+		return explain.Request{}, false
+	}
+	return groups[i].Example, true
 }
 
 // DeadRoute is a route that Envoy has, and that no request can reach.

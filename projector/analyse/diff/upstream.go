@@ -70,6 +70,9 @@ func (s *side) readEndpoints(u *upstream, name string) {
 	}
 	u.facets[Balancing] += fmt.Sprint(set.SlowStart)
 	set.Name, set.SlowStart, set.Charge = "", 0, ir.Charge{}
+	if len(set.Localities) > 0 && set.ClusterIP == "" {
+		set.Cluster, set.PortName = "", "" // the localities alone decide, so the copies of a shared route have one backend
+	}
 	u.facets[Backends] += fmt.Sprintf("%+v", set)
 }
 

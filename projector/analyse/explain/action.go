@@ -72,7 +72,7 @@ func (x *explainer) act(index int, r *routev3.Route, share float64) error {
 			return nil
 		}
 		x.e.Body = a.DirectResponse.GetBody().GetInlineString()
-		x.end(Answered, a.DirectResponse.Status, "answered %d by the proxy itself, as route %d says", a.DirectResponse.Status, index)
+		x.end(Answered, a.DirectResponse.Status, "answered %d by the proxy itself", a.DirectResponse.Status)
 	case *routev3.Route_Redirect:
 		if !first {
 			return nil
@@ -81,11 +81,11 @@ func (x *explainer) act(index int, r *routev3.Route, share float64) error {
 			x.unknown("the redirect of route %d has the setting %s", index, field)
 		}
 		x.e.Location = x.location(r.Match, a.Redirect)
-		why := fmt.Sprintf("as route %d says", index)
+		why := ""
 		if a.Redirect.GetHttpsRedirect() { // only Hosts have it made
-			why = "because " + x.hostName() + " redirects cleartext requests"
+			why = ", because " + x.hostName() + " redirects cleartext requests"
 		}
-		x.end(Redirected, redirectCode(a.Redirect), "redirected (%d) to %s, %s", redirectCode(a.Redirect), x.e.Location, why)
+		x.end(Redirected, redirectCode(a.Redirect), "redirected (%d) to %s%s", redirectCode(a.Redirect), x.e.Location, why)
 	case *routev3.Route_Route:
 		if field := unknownField(a.Route, actionFields); field != "" {
 			x.unknown("route %d has the setting %s", index, field)
@@ -100,7 +100,7 @@ func (x *explainer) act(index int, r *routev3.Route, share float64) error {
 			t.Host = cmp.Or(w.host, x.upstreamHost(a.Route))
 			x.e.Destinations = append(x.e.Destinations, t)
 			if first {
-				x.end(Forwarded, 0, "forwarded to %s, as route %d says", w.name, index)
+				x.end(Forwarded, 0, "forwarded to %s", t.Backend())
 			}
 		}
 	default:

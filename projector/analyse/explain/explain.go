@@ -168,6 +168,9 @@ type Destination struct {
 	More   int        `json:"more,omitempty" doc:"number of endpoints that are not listed"`
 }
 
+// Backend names the destination for people. Envoy's name has the cluster of the route, wherever the endpoints are.
+func (d Destination) Backend() string { return cmp.Or(d.Service, d.Upstream) }
+
 // Endpoint is an address of an upstream in one state. An address on which edges disagree is listed once for each state.
 type Endpoint struct {
 	Address string `json:"address"`
@@ -280,13 +283,15 @@ func explainBest(q Question) (*explainer, error) {
 		case err != nil:
 			return nil, err
 		case next.e.routed() && x.e.routed():
-			others = append(others, fmt.Sprint(portOf(l)))
+			if next.e.Sentence != x.e.Sentence { // the copies of a Gateway in other clusters do the same
+				others = append(others, fmt.Sprint(portOf(l)))
+			}
 		case next.e.routed(), x.e.Listener == nil, guessed && !x.e.routed() && next.e.Host != nil:
 			x, guessed = next, false
 		}
 	}
 	if len(others) > 0 {
-		x.note("other Gateways, or this one in other clusters, also have a route for it, on Envoy's port %s", strings.Join(others, " or "))
+		x.note("other Gateways, or this one in other clusters, handle it differently, on Envoy's port %s", strings.Join(others, " or "))
 	}
 	return x, nil
 }

@@ -130,10 +130,10 @@ func TestFilters(t *testing.T) {
 		path, source, want string
 	}{
 		{broken, "/a", "", "answered 500 by filter ext_authz: the service that belongs here cannot be used"},
-		{broken, "/open", "", "forwarded to open, as route 1 says"},
-		{allow, "/a", "10.0.0.1", "forwarded to a, as route 2 says"},
+		{broken, "/open", "", "forwarded to open"},
+		{allow, "/a", "10.0.0.1", "forwarded to a"},
 		{allow, "/none", "192.0.2.1", "answered 403 by filter rbac: the address 192.0.2.1 is refused"},
-		{allow, "/a", "", "forwarded to a, as route 2 says, unless the client's address is refused (403)"},
+		{allow, "/a", "", "forwarded to a, unless the client's address is refused (403)"},
 	} {
 		e := ask(t, c.snapshot, "http://h"+c.path, func(q *explain.Question) { q.Request.Source = c.source })
 		if e.Sentence != c.want {

@@ -107,7 +107,7 @@ func (x *explainer) route(v *routev3.VirtualHost) (*routev3.Route, error) {
 	if len(winners) > 1 && x.e.Outcome == Forwarded {
 		var parts []string
 		for _, t := range x.e.Destinations {
-			parts = append(parts, fmt.Sprintf("%g %% to %s", t.Share, t.Upstream))
+			parts = append(parts, fmt.Sprintf("%g %% to %s", t.Share, t.Backend()))
 		}
 		x.e.Sentence = "forwarded: " + strings.Join(parts, ", ")
 	}
